@@ -15,11 +15,12 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// patience bounds what a test waits for; only a failing test gets there.
-const patience = 60 * time.Second
+// testTimeout bounds the wait for expected events. Only a failing test reaches
+// it.
+const testTimeout = 60 * time.Second
 
-// behind starts a node that the others reach at proxy, an address of loopback, with the same ports; and the
-// proxy.
+// behind starts a proxy on the loopback address proxy, and a node behind it
+// that advertises that address. Both use the same ports.
 func behind(t *testing.T, proxy string, profile Profile, join ...string) (*node.Node, *Proxy) {
 	t.Helper()
 	gossip, link := strconv.Itoa(ports.New(t)), strconv.Itoa(ports.New(t))
@@ -35,16 +36,16 @@ func behind(t *testing.T, proxy string, profile Profile, join ...string) (*node.
 	return n, p
 }
 
-// TestCluster: two nodes join and route through a bad link, gossip and router link alike; what one publishes
-// comes at the other once and in order.
+// Two nodes join and route messages although both gossip and their link pass
+// through impaired proxies. Messages arrive exactly once and in order.
 func TestCluster(t *testing.T) {
 	a, pa := behind(t, "127.0.0.77", rough)
 	b, pb := behind(t, "127.0.0.78", rough, a.GossipAddr())
 	for _, flow := range []string{bench.PubSub, bench.RPC} {
-		ctx, cancel := context.WithTimeout(context.Background(), patience)
+		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
 		measured := false
-		for d := 300 * time.Millisecond; !measured; d *= 2 { // a hindered machine answers nothing that was due in so short a time
+		for d := 300 * time.Millisecond; !measured; d *= 2 { // a slow machine may complete nothing in a short run
 			rep, err := bench.Run(ctx, bench.Config{
 				Flow: flow, Client: client.Config{URLs: a.URLs(), Serializer: wamp.MsgPack}, ReceiverURLs: b.URLs(), Duration: d,
 				Senders: 2, Receivers: 2, Topics: 1, Concurrency: 4, PayloadBytes: 128, InFlight: 8,
@@ -58,8 +59,8 @@ func TestCluster(t *testing.T) {
 			}
 		}
 	}
-	x, y := pa.Stats(), pb.Stats() // which of both dials the link is their matter
+	x, y := pa.Stats(), pb.Stats() // either node may dial the link
 	if x[There].Datagrams == 0 || y[There].Datagrams == 0 || x[There].Bytes+y[There].Bytes == 0 || x[Back].Bytes+y[Back].Bytes == 0 {
-		t.Errorf("it did not go through the proxies: %+v, %+v", x, y)
+		t.Errorf("traffic bypassed the proxies: %+v, %+v", x, y)
 	}
 }

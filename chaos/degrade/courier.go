@@ -12,19 +12,22 @@ import (
 )
 
 const (
-	datagramBytesMax = 64 << 10
-	// pendingMax are the datagrams under way of one flow; more than that are dropped, and counted.
-	pendingMax = 4096
-	// peersMax are the addresses whose datagrams one port forwards; those of more are dropped, and counted.
-	peersMax = 1024
-	// peerIdle is when an address that sends nothing and is sent nothing is forgotten.
+	maxDatagramBytes = 64 << 10
+	// maxPending bounds a flow's datagrams in flight. Further ones are dropped
+	// and counted.
+	maxPending = 4096
+	// maxPeers bounds the UDP peers of one port. Datagrams from further peers are
+	// dropped and counted.
+	maxPeers = 1024
+	// peerIdle is how long a UDP peer is kept without traffic in either
+	// direction.
 	peerIdle = 2 * time.Minute
 )
 
-// courier delivers the datagrams of one flow, each at its time.
+// courier delivers the datagrams of one flow at their release times.
 type courier struct {
 	to      io.Writer
-	refused func() // called when to does not take one
+	refused func() // called when a write fails
 	wake    chan struct{}
 
 	mu      sync.Mutex
@@ -34,7 +37,7 @@ type courier struct {
 
 type datagram struct {
 	at     time.Time
-	number uint64 // those of the same time keep their order
+	number uint64 // keeps datagrams with equal times in order
 	bytes  []byte
 }
 
@@ -42,10 +45,11 @@ func newCourier(to io.Writer, refused func()) *courier {
 	return &courier{to: to, refused: refused, wake: make(chan struct{}, 1)}
 }
 
-// post takes b, which nobody may change any more, and reports whether there was room.
+// post queues b for delivery at the given time, and takes ownership of it. It
+// returns false if the queue is full.
 func (c *courier) post(at time.Time, b []byte) bool {
 	c.mu.Lock()
-	if len(c.pending) >= pendingMax {
+	if len(c.pending) >= maxPending {
 		c.mu.Unlock()
 		return false
 	}
@@ -97,11 +101,11 @@ func (c *courier) deliver() {
 	d := heap.Pop(&c.pending).(datagram)
 	c.mu.Unlock()
 	if _, err := c.to.Write(d.bytes); err != nil {
-		c.refused() // nobody listens there now
+		c.refused() // the destination is not listening
 	}
 }
 
-// datagrams is a heap by time.
+// datagrams is a min-heap ordered by release time.
 type datagrams []datagram
 
 func (h datagrams) Len() int { return len(h) }
@@ -118,7 +122,8 @@ func (h *datagrams) Pop() any {
 	return x
 }
 
-// peer is an address that sends datagrams, with a socket of its own to the node behind, so that answers find back.
+// peer is a UDP source address. It has its own socket to the node, so that
+// replies can be routed back to it.
 type peer struct {
 	far    net.Conn
 	flow   *flow
@@ -137,19 +142,19 @@ func (p *Proxy) packets(ctx context.Context, g gate) {
 			x.cancel()
 		}
 	}()
-	buffer := make([]byte, datagramBytesMax)
+	buffer := make([]byte, maxDatagramBytes)
 	for number := 0; ; {
 		n, from, err := g.udp.ReadFrom(buffer)
 		if err != nil {
 			if ctx.Err() != nil || !sleep(ctx, time.Now().Add(time.Millisecond)) {
 				return
 			}
-			continue // a peer that refused an answer
+			continue // a peer refused a reply
 		}
 		p.counted[There].datagrams.Add(1)
 		mu.Lock()
 		x, known := peers[from.String()]
-		full := len(peers) >= peersMax
+		full := len(peers) >= maxPeers
 		mu.Unlock()
 		if !known {
 			if !full {
@@ -165,14 +170,14 @@ func (p *Proxy) packets(ctx context.Context, g gate) {
 			peers[from.String()] = x
 			mu.Unlock()
 			p.work.Go(func() {
-				p.answers(x, back, writerTo{g.udp, from})
+				p.forwardReplies(x, back, writerTo{g.udp, from})
 				mu.Lock()
 				delete(peers, from.String())
 				mu.Unlock()
 			})
 		}
 		x.far.SetReadDeadline(time.Now().Add(peerIdle))
-		p.carry(x.flow, x.post, buffer[:n], There)
+		p.forward(x.flow, x.post, buffer[:n], There)
 	}
 }
 
@@ -189,30 +194,31 @@ func (p *Proxy) newPeer(ctx context.Context, g gate, from net.Addr, number int) 
 	return x, nil
 }
 
-// answers carries what the node behind sends to this peer, until nothing has been said for long.
-func (p *Proxy) answers(x *peer, f *flow, to io.Writer) {
+// forwardReplies forwards the node's datagrams to a peer, until the peer has
+// been idle for peerIdle.
+func (p *Proxy) forwardReplies(x *peer, f *flow, to io.Writer) {
 	ctx, cancel := context.WithCancel(context.Background())
 	post := newCourier(to, func() { p.counted[Back].dropped.Add(1) })
 	p.work.Go(func() { post.run(ctx) })
 	defer cancel()
 	defer x.cancel()
-	buffer := make([]byte, datagramBytesMax)
+	buffer := make([]byte, maxDatagramBytes)
 	for {
 		n, err := x.far.Read(buffer)
 		if errors.Is(err, syscall.ECONNREFUSED) {
-			continue // the node is not there now
+			continue // the node is down at the moment
 		}
 		if err != nil {
 			return
 		}
 		x.far.SetReadDeadline(time.Now().Add(peerIdle))
 		p.counted[Back].datagrams.Add(1)
-		p.carry(f, post, buffer[:n], Back)
+		p.forward(f, post, buffer[:n], Back)
 	}
 }
 
-// carry posts a datagram as its fate is.
-func (p *Proxy) carry(f *flow, post *courier, b []byte, d Direction) {
+// forward drops, delays or duplicates a datagram, as its flow decides.
+func (p *Proxy) forward(f *flow, post *courier, b []byte, d Direction) {
 	x, began := decide(p, f.datagram, len(b))
 	switch {
 	case x.lost:
@@ -227,7 +233,7 @@ func (p *Proxy) carry(f *flow, post *courier, b []byte, d Direction) {
 	}
 }
 
-// writerTo sends to one address.
+// writerTo is an io.Writer that sends datagrams to one address.
 type writerTo struct {
 	conn net.PacketConn
 	to   net.Addr

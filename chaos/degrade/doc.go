@@ -1,22 +1,26 @@
-// Package degrade is a bad network in user space: a proxy that stands before a node's ports, TCP and UDP, and
-// delays, holds up, loses, doubles and reorders what goes through it. It needs no privileges, so it works on
-// anybody's cluster.
+// Package degrade simulates a bad network in user space. It is a TCP and UDP
+// proxy in front of a node's ports that delays, stalls, drops, duplicates and
+// reorders traffic. It needs no privileges, so it works with any cluster.
 //
-//	profile, seed ─▶ weather (outages, clogs) ─▶ line, one per direction: bottleneck, delay ─▶ flow: jitter, loss, …
+//	profile, seed ─▶ schedule (outages, clogs) ─▶ line, one per direction: bottleneck, delay ─▶ flow: jitter, loss, …
 //	                                                                                             │ release times
 //	peer ──TCP──▶ pump: read, wait, write ──▶ node            peer ──UDP──▶ courier: a heap of datagrams ──▶ node
 //
-// What stands between two ends is one link: all connections and datagrams of one direction share its
-// bottleneck and its weather. In a stream nothing is lost or overtaken; what would be lost is late, as after
-// a retransmission, and what comes behind it waits. In an outage datagrams are lost and streams wait. In a
-// clog both wait, in one direction.
+// A proxy models one link: all connections and datagrams in one direction share
+// its bottleneck and its schedule of outages and clogs. TCP streams are never
+// truncated or reordered. A lost segment instead arrives late, as after a
+// retransmission, and delays the data behind it. During an outage, datagrams
+// are lost and streams stall. During a clog, both stall in one direction.
 //
-// The weather is a function of profile and seed ([Plan] tells it beforehand). So is what becomes of the n-th
-// chunk or datagram of the n-th flow of a port, given when they come. The rest is the traffic's.
+// The schedule depends only on the profile and the seed, and [Plan] returns it
+// in advance. Given the arrival times, they also determine the outcome for the
+// n-th chunk or datagram of a port's n-th flow. Everything else depends on the
+// traffic.
 //
-// Owners: weather, line and flow are pure (the time is an argument, chance comes from the seed) and stand
-// under their link's lock; each connection has two goroutines per direction, each peer's datagrams too.
-// Memory is bounded: see the constants of pump and courier.
+// The schedule, line and flow types are pure: they take the time as an argument
+// and their randomness from the seed. The proxy's mutex guards them. Each
+// connection has two goroutines per direction, as does each UDP peer. The
+// constants in pump.go and courier.go bound the memory use.
 //
-// Imports: none of ours.
+// The package imports no other package of this module.
 package degrade

@@ -7,36 +7,39 @@ import (
 )
 
 const (
-	// segmentBytes is what a TCP segment carries on an Ethernet: the unit in which streams lose.
+	// segmentBytes is the payload of a TCP segment on Ethernet. Loss in streams
+	// is simulated per segment.
 	segmentBytes = 1448
-	// resendMin is how long TCP waits at least before it sends again (Linux: 200 ms).
-	resendMin = 200 * time.Millisecond
-	// resendMax bounds the doubling of that.
-	resendMax = 10 * time.Second
+	// minRTO is TCP's minimum retransmission timeout on Linux.
+	minRTO = 200 * time.Millisecond
+	// maxRTO caps the exponential backoff of retransmissions.
+	maxRTO = 10 * time.Second
 )
 
-// line is one direction of a link. All times are since the proxy began; calls come in the order of their now.
+// line is one direction of a link. All times are relative to the start of the
+// proxy, and now must not decrease between calls.
 type line struct {
 	p      *Profile
-	outage *weather // shared with the other direction
-	clog   *weather
-	free   time.Duration // when the bottleneck will have sent all that it was given
+	outage *schedule // shared with the other direction
+	clog   *schedule
+	free   time.Duration // when the bottleneck will have sent everything queued so far
 }
 
 func newLines(p *Profile, seed uint64) (lines [2]*line) {
-	outage := newWeather(p.Outage, seed, "outage", Both)
+	outage := newSchedule(p.Outage, seed, "outage", Both)
 	for d := range lines {
-		lines[d] = &line{p: p, outage: outage, clog: newWeather(p.Clog, seed, "clog", Direction(d))}
+		lines[d] = &line{p: p, outage: outage, clog: newSchedule(p.Clog, seed, "clog", Direction(d))}
 	}
 	return lines
 }
 
-// begin is when the bottleneck begins with something that comes now.
+// begin returns when the bottleneck can start to send data that arrives now.
 func (l *line) begin(now time.Duration) time.Duration {
-	return l.clog.fair(now, max(now, l.free))
+	return l.clog.clearAt(now, max(now, l.free))
 }
 
-// send takes n bytes through the bottleneck from then on, and returns when they are at the other end at the earliest.
+// send occupies the bottleneck with n bytes from begin on, and returns their
+// earliest arrival time.
 func (l *line) send(begin time.Duration, n int) time.Duration {
 	l.free = begin
 	if l.p.Bandwidth > 0 {
@@ -47,36 +50,37 @@ func (l *line) send(begin time.Duration, n int) time.Duration {
 
 // flow is one direction of a connection, or of one peer's datagrams.
 type flow struct {
-	line   *line
-	chance *rand.Rand
-	last   time.Duration // the release of the last chunk
+	line *line
+	rng  *rand.Rand
+	last time.Duration // the release time of the last chunk
 }
 
-// newFlow: kind and number name it, so that its draws depend on no other.
+// newFlow returns a flow with its own random stream, derived from kind, number
+// and d, so that flows do not influence each other's draws.
 func newFlow(l *line, seed uint64, kind string, number int, d Direction) *flow {
-	return &flow{line: l, chance: chance(seed, kind, strconv.Itoa(number), d.String())}
+	return &flow{line: l, rng: newRand(seed, kind, strconv.Itoa(number), d.String())}
 }
 
-func (f *flow) hits(share float64) bool { return share > 0 && f.chance.Float64() < share }
+func (f *flow) hits(share float64) bool { return share > 0 && f.rng.Float64() < share }
 
-func (f *flow) jitter() time.Duration { return between(f.chance, 0, f.line.p.Jitter) }
+func (f *flow) jitter() time.Duration { return between(f.rng, 0, f.line.p.Jitter) }
 
-// chunk is when n bytes of a stream come out that come in now.
+// chunk returns the release time of n stream bytes that arrive now.
 func (f *flow) chunk(now time.Duration, n int) time.Duration {
 	l := f.line
 	begin := l.begin(now)
-	for { // neither of both may hold it up any more
-		fair := l.clog.fair(now, l.outage.fair(now, begin))
-		if fair == begin {
+	for { // find a time outside both outages and clogs
+		clearAt := l.clog.clearAt(now, l.outage.clearAt(now, begin))
+		if clearAt == begin {
 			break
 		}
-		begin = fair
+		begin = clearAt
 	}
 	at := l.send(begin, n) + f.jitter()
-	late := time.Duration(0) // of the segment that is sent again most often: they are sent again beside each other
+	late := time.Duration(0) // the worst delay of any segment, since retransmissions overlap
 	for rest := n; rest > 0; rest -= segmentBytes {
 		segment := time.Duration(0)
-		for wait := max(resendMin, 2*l.p.Delay); f.hits(l.p.Loss); wait = min(2*wait, resendMax) {
+		for wait := max(minRTO, 2*l.p.Delay); f.hits(l.p.Loss); wait = min(2*wait, maxRTO) {
 			segment += wait
 		}
 		late = max(late, segment)
@@ -85,24 +89,24 @@ func (f *flow) chunk(now time.Duration, n int) time.Duration {
 	return f.last
 }
 
-// fate is what becomes of a datagram.
-type fate struct {
+// outcome describes the delivery of a datagram.
+type outcome struct {
 	lost       bool
-	at         time.Duration // where it is not lost
+	at         time.Duration // the release time, unless it is lost
 	duplicated bool
-	again      time.Duration // of the second one
+	again      time.Duration // the release time of the duplicate
 }
 
-// datagram is what becomes of one of n bytes that comes now.
-func (f *flow) datagram(now time.Duration, n int) fate {
+// datagram decides the outcome for a datagram of n bytes that arrives now.
+func (f *flow) datagram(now time.Duration, n int) outcome {
 	l := f.line
 	begin := l.begin(now)
 	switch {
-	case l.outage.fair(now, begin) != begin, l.p.Queue > 0 && begin-now > l.p.Queue, f.hits(l.p.Loss):
-		return fate{lost: true}
+	case l.outage.clearAt(now, begin) != begin, l.p.Queue > 0 && begin-now > l.p.Queue, f.hits(l.p.Loss):
+		return outcome{lost: true}
 	}
 	at := l.send(begin, n)
-	x := fate{at: at + f.jitter()}
+	x := outcome{at: at + f.jitter()}
 	if f.hits(l.p.Reorder) {
 		x.at += l.p.ReorderBy
 	}

@@ -13,7 +13,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestPlans: the weather of a minute, by profile and seed. What a seed gave once it gives for ever.
+// The first minute of each profile's schedule matches a golden file, so that a
+// seed stays reproducible across versions.
 func TestPlans(t *testing.T) {
 	var out strings.Builder
 	for _, p := range Profiles() {
@@ -27,7 +28,8 @@ func TestPlans(t *testing.T) {
 	golden.ExpectFileContent(t, filepath.Join("testdata", "plans.txt"), out.String())
 }
 
-// TestFlows: what becomes of ten chunks and of twenty datagrams that come in every 20 ms.
+// The delays of ten chunks and twenty datagrams, sent 20 ms apart, match a
+// golden file.
 func TestFlows(t *testing.T) {
 	var out strings.Builder
 	for _, p := range Profiles() {
@@ -57,7 +59,7 @@ func TestFlows(t *testing.T) {
 
 func ms(d time.Duration) float64 { return float64(d) / 1e6 }
 
-// drawProfile draws one that is bad in every way at times.
+// drawProfile draws a profile that may have any combination of impairments.
 func drawProfile(t *rapid.T) *Profile {
 	span := func(name string) time.Duration {
 		return time.Duration(rapid.IntRange(0, 300).Draw(t, name)) * time.Millisecond
@@ -76,7 +78,9 @@ func drawProfile(t *rapid.T) *Profile {
 	}
 }
 
-// TestLaws holds the flows of a link against the plan, which knows nothing of traffic.
+// For random traffic, flows respect the profile's delay, bandwidth and queue
+// limit, keep streams in order, and lose datagrams in the outages that Plan
+// predicts.
 func TestLaws(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		p, seed := drawProfile(t), rapid.Uint64().Draw(t, "seed")
@@ -99,7 +103,7 @@ func TestLaws(t *testing.T) {
 				sent += n
 				at := stream.chunk(now, n)
 				if at < last || at < now+p.Delay || p.Bandwidth > 0 && at < time.Duration(float64(sent)/float64(p.Bandwidth)*1e9-1e3) {
-					t.Fatalf("a chunk at %v comes out at %v, the one before at %v, %d bytes in all", now, at, last, sent)
+					t.Fatalf("a chunk sent at %v is released at %v, the previous one at %v, after %d bytes in total", now, at, last, sent)
 				}
 				last = at
 				continue
@@ -109,16 +113,16 @@ func TestLaws(t *testing.T) {
 			case !x.lost:
 				sent += n
 				if most := p.Queue + p.Jitter + p.ReorderBy + p.Delay; p.Queue > 0 && p.Bandwidth == 0 && x.at-now > most || x.at < now+p.Delay {
-					t.Fatalf("a datagram at %v comes out at %v", now, x.at)
+					t.Fatalf("a datagram sent at %v is released at %v", now, x.at)
 				}
 				if x.duplicated && x.again < now+p.Delay {
-					t.Fatalf("a second datagram at %v comes out at %v", now, x.again)
+					t.Fatalf("the duplicate of a datagram sent at %v is released at %v", now, x.again)
 				}
 			case p.Loss == 0 && p.Queue == 0 && !bad(now, There, "outage") && lines[There].free <= now && !bad(now, There, "clog"):
-				t.Fatalf("a datagram at %v is lost in fair weather", now)
+				t.Fatalf("a datagram sent at %v is lost although the link is not impaired", now)
 			}
 			if bad(now, There, "outage") && !bad(now, There, "clog") && lines[There].free <= now && !x.lost {
-				t.Fatalf("a datagram at %v gets through an outage", now)
+				t.Fatalf("a datagram sent at %v is delivered during an outage", now)
 			}
 		}
 	})
@@ -137,7 +141,7 @@ func TestNamed(t *testing.T) {
 		"loss": {Loss: 1}, "negative": {Delay: -1}, "long": {Jitter: time.Hour}, "spell": {Outage: Spell{BadMax: time.Second}}, "bandwidth": {Bandwidth: -1},
 	} {
 		if p.Check() == nil {
-			t.Errorf("%s: %+v is good", name, p)
+			t.Errorf("%s: %+v was accepted", name, p)
 		}
 	}
 }

@@ -7,31 +7,34 @@ import (
 	"time"
 )
 
-// Profile says how bad a link is, the same in both directions. The zero value is a good one.
+// Profile describes the impairments of a link, which are the same in both
+// directions. The zero value is a perfect link.
 type Profile struct {
 	Name      string
-	About     string        // for people
-	Delay     time.Duration // one way
-	Jitter    time.Duration // up to so much more, evenly; datagrams overtake each other by it
-	Loss      float64       // share of the packets, 0 to 1
-	Duplicate float64       // share of the datagrams
-	Reorder   float64       // share of the datagrams that are ReorderBy later, so that others overtake them
+	About     string        // a human-readable description
+	Delay     time.Duration // one-way
+	Jitter    time.Duration // a uniformly distributed extra delay of up to this much, which can reorder datagrams
+	Loss      float64       // the fraction of packets lost, from 0 to 1
+	Duplicate float64       // the fraction of datagrams duplicated
+	Reorder   float64       // the fraction of datagrams delayed by ReorderBy, so that others overtake them
 	ReorderBy time.Duration
-	Bandwidth int           // bytes per second and direction; 0: no limit
-	Queue     time.Duration // datagrams that would wait longer for the bottleneck, or for the end of a clog, are lost; 0: none are
-	Outage    Spell         // of both directions at a time
-	Clog      Spell         // of one direction at a time
+	Bandwidth int           // bytes per second in each direction; 0 means unlimited
+	Queue     time.Duration // drops datagrams that would wait longer for the bottleneck or a clog; 0 means no limit
+	Outage    Spell         // drops datagrams and stalls streams in both directions
+	Clog      Spell         // stalls traffic in one direction; each direction has its own schedule
 }
 
-// Spell is bad weather that comes and goes: fair for a time between the first two, then bad for one between the others. The zero value
-// never comes.
+// Spell describes a recurring impairment. The link alternates between working
+// for FairMin to FairMax and being impaired for BadMin to BadMax. The zero
+// value never impairs it.
 type Spell struct{ FairMin, FairMax, BadMin, BadMax time.Duration }
 
-// profiles are what links are like in places where people have them. The figures are round ones of their kind, no measurements.
+// profiles are typical real-world links. Their values are plausible round
+// numbers, not measurements.
 var profiles = []Profile{
 	{Name: "3g", About: "a rural mobile connection: RTT of 200 ms or more, 1.5 Mbit/s, deep queues",
 		Delay: 100 * time.Millisecond, Jitter: 80 * time.Millisecond, Loss: 0.01, Bandwidth: 190_000, Queue: 2 * time.Second,
-		Clog: Spell{10 * time.Second, 40 * time.Second, 500 * time.Millisecond, 3 * time.Second}}, // a change of cell
+		Clog: Spell{10 * time.Second, 40 * time.Second, 500 * time.Millisecond, 3 * time.Second}}, // a cell handover
 	{Name: "lossy-wifi", About: "congested Wi-Fi: low delay, 5 % loss, brief outages",
 		Delay: 2 * time.Millisecond, Jitter: 12 * time.Millisecond, Loss: 0.05, Duplicate: 0.01, Reorder: 0.02, ReorderBy: 20 * time.Millisecond,
 		Bandwidth: 2_500_000, Queue: 500 * time.Millisecond,
@@ -45,10 +48,10 @@ var profiles = []Profile{
 	{Name: "none", About: "no impairment; a base for the flags below"},
 }
 
-// Profiles are the named ones. The slice is the caller's.
+// Profiles returns a copy of the built-in profiles.
 func Profiles() []Profile { return slices.Clone(profiles) }
 
-// Named finds a profile.
+// Named returns the built-in profile with the given name.
 func Named(name string) (Profile, error) {
 	names := make([]string, len(profiles))
 	for i, p := range profiles {
@@ -60,14 +63,15 @@ func Named(name string) (Profile, error) {
 	return Profile{}, fmt.Errorf("unknown profile %q: use one of %s", name, strings.Join(names, ", "))
 }
 
-// delayMax bounds every time in a profile: what waits longer has no sender any more.
-const delayMax = time.Minute
+// maxDelay bounds the delays in a profile. A sender would have given up on
+// anything that took longer.
+const maxDelay = time.Minute
 
-// Check says what is wrong with a profile.
+// Check validates the profile.
 func (p *Profile) Check() error {
 	for name, d := range map[string]time.Duration{"delay": p.Delay, "jitter": p.Jitter, "reorder-by": p.ReorderBy, "queue": p.Queue} {
-		if d < 0 || d > delayMax {
-			return fmt.Errorf("%s %v must be between 0 and %v", name, d, delayMax)
+		if d < 0 || d > maxDelay {
+			return fmt.Errorf("%s %v must be between 0 and %v", name, d, maxDelay)
 		}
 	}
 	for name, share := range map[string]float64{"loss": p.Loss, "duplicate": p.Duplicate, "reorder": p.Reorder} {
@@ -79,8 +83,8 @@ func (p *Profile) Check() error {
 		return fmt.Errorf("bandwidth %d must not be negative", p.Bandwidth)
 	}
 	for name, s := range map[string]Spell{"outage": p.Outage, "clog": p.Clog} {
-		if s != (Spell{}) && (s.FairMin <= 0 || s.FairMax < s.FairMin || s.BadMin <= 0 || s.BadMax < s.BadMin || s.FairMax > time.Hour || s.BadMax > delayMax) {
-			return fmt.Errorf("%s %+v: both ranges have to be above 0 and in order", name, s)
+		if s != (Spell{}) && (s.FairMin <= 0 || s.FairMax < s.FairMin || s.BadMin <= 0 || s.BadMax < s.BadMin || s.FairMax > time.Hour || s.BadMax > maxDelay) {
+			return fmt.Errorf("%s %+v: both ranges must be positive, with the minimum not above the maximum", name, s)
 		}
 	}
 	return nil

@@ -10,40 +10,41 @@ import (
 	"time"
 )
 
-// Pair is an address that the proxy listens on, TCP and UDP, and the one behind it. Both are HOST:PORT; a port 0 to listen on means any.
+// Pair maps a TCP and UDP listen address to the address behind the proxy. Both
+// are HOST:PORT. Port 0 in Listen selects a free port.
 type Pair struct{ Listen, To string }
 
-// Options say what a proxy is.
+// Options configures a Proxy.
 type Options struct {
 	Profile Profile
 	Seed    uint64
-	Pairs   []Pair // all of one link: they share its bottleneck and its weather
+	Pairs   []Pair // all pairs share one link's bottleneck, outages and clogs
 }
 
-// Stats are what went through. Index them by direction, There or Back.
+// Stats holds a proxy's traffic counters, indexed by direction: There or Back.
 type Stats [2]struct {
-	Connections          uint64 // opened by those who dial; counted There
-	Bytes                uint64 // of streams
-	Datagrams            uint64 // that came
-	Lost, Twice, Dropped uint64 // by the profile; for want of room in the proxy itself, or an address that answers nothing
+	Connections          uint64 // accepted TCP connections; counted only in There
+	Bytes                uint64 // TCP bytes forwarded
+	Datagrams            uint64 // datagrams received
+	Lost, Twice, Dropped uint64 // lost or duplicated by the profile; dropped at a proxy limit or for an unreachable address
 }
 
-// counters are Stats under way.
+// counters is the atomic form of one direction of Stats.
 type counters struct{ connections, bytes, datagrams, lost, twice, dropped atomic.Uint64 }
 
-// Proxy is a bad link. All methods may be called by any goroutine.
+// Proxy is an impaired link. Its methods are safe for concurrent use.
 type Proxy struct {
 	opt     Options
 	gates   []gate
 	counted [2]counters
 	work    sync.WaitGroup
-	began   time.Time // the link's time 0; of Serve
+	began   time.Time // time 0 of the link; set by Serve
 
-	mu    sync.Mutex // around lines and all flows
+	mu    sync.Mutex // guards lines and all flows
 	lines [2]*line
 }
 
-// gate is a pair that is listened on.
+// gate holds the listening sockets of one Pair.
 type gate struct {
 	number int
 	to     string
@@ -51,13 +52,14 @@ type gate struct {
 	udp    net.PacketConn
 }
 
-// Listen binds all addresses. Serve has to be called, and closes them.
+// Listen binds all addresses. The caller must call Serve, which closes them
+// when it returns.
 func Listen(opt Options) (*Proxy, error) {
 	if err := opt.Profile.Check(); err != nil {
 		return nil, fmt.Errorf("profile %s: %w", opt.Profile.Name, err)
 	}
 	if len(opt.Pairs) == 0 {
-		return nil, errors.New("there is nothing to listen on")
+		return nil, errors.New("no listen address was given")
 	}
 	p := &Proxy{opt: opt}
 	p.lines = newLines(&p.opt.Profile, opt.Seed)
@@ -76,12 +78,13 @@ func Listen(opt Options) (*Proxy, error) {
 	return p, nil
 }
 
-// bindsMax is how often a port is looked for that is free for TCP and UDP.
-const bindsMax = 16
+// maxBinds is the number of attempts to find a port that is free for both TCP
+// and UDP.
+const maxBinds = 16
 
 func bind(number int, pair Pair) (gate, error) {
 	_, port, err := net.SplitHostPort(pair.Listen)
-	for range bindsMax {
+	for range maxBinds {
 		var tcp net.Listener
 		if tcp, err = net.Listen("tcp", pair.Listen); err != nil {
 			return gate{}, err
@@ -98,10 +101,10 @@ func bind(number int, pair Pair) (gate, error) {
 	return gate{}, err
 }
 
-// Addr is where pair i is listened on.
+// Addr returns the listen address of pair i.
 func (p *Proxy) Addr(i int) string { return p.gates[i].tcp.Addr().String() }
 
-// Stats are what went through until now.
+// Stats returns the current counters.
 func (p *Proxy) Stats() (s Stats) {
 	for d := range p.counted {
 		c, x := &p.counted[d], &s[d]
@@ -111,7 +114,8 @@ func (p *Proxy) Stats() (s Stats) {
 	return s
 }
 
-// Serve is the link until ctx ends, then closes everything. Once.
+// Serve forwards traffic until ctx ends, and then closes all sockets. It must
+// be called only once.
 func (p *Proxy) Serve(ctx context.Context) {
 	p.began = time.Now()
 	for _, g := range p.gates {
@@ -134,7 +138,8 @@ func (p *Proxy) flow(kind string, pair, number int, d Direction) *flow {
 	return newFlow(p.lines[d], p.opt.Seed, fmt.Sprintf("%s %d", kind, pair), number, d)
 }
 
-// decide asks f under the link's lock, at the time that it is then.
+// decide calls ask with the current link time, under the lock. It also returns
+// the link's time 0.
 func decide[T any](p *Proxy, ask func(now time.Duration, n int) T, n int) (T, time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -142,7 +147,7 @@ func decide[T any](p *Proxy, ask func(now time.Duration, n int) T, n int) (T, ti
 	return ask(now, n), p.began
 }
 
-// sleep waits until then, and reports whether ctx still goes on.
+// sleep waits until the given time. It returns false if ctx has ended.
 func sleep(ctx context.Context, until time.Time) bool {
 	wait := time.Until(until)
 	if wait <= 0 {

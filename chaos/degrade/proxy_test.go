@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// arrivals records what comes and when.
+// arrivals records the bytes and the time of each write.
 type arrivals struct {
 	mu    sync.Mutex
 	began time.Time
@@ -37,8 +37,8 @@ func (a *arrivals) Write(b []byte) (int, error) {
 
 func (a *arrivals) CloseWrite() error { return nil }
 
-// TestPump: in virtual time, the same seed moves the same bytes at the same times, and another seed at
-// others.
+// In virtual time, the same seed delivers the same bytes at the same times, and
+// another seed at different times.
 func TestPump(t *testing.T) {
 	sent := bytes.Repeat([]byte("kleeblatt"), 40_000)
 	run := func(seed uint64) (times []time.Duration) {
@@ -51,7 +51,7 @@ func TestPump(t *testing.T) {
 			to := &arrivals{began: p.began}
 			p.pump(ctx, cancel, to, bytes.NewReader(sent), p.flow("tcp", 0, 0, There), There)
 			if !bytes.Equal(to.bytes, sent) {
-				t.Errorf("%d bytes became %d others", len(sent), len(to.bytes))
+				t.Errorf("sent %d bytes, received %d different ones", len(sent), len(to.bytes))
 			}
 			times = to.at
 		})
@@ -69,8 +69,8 @@ func TestPump(t *testing.T) {
 	}
 }
 
-// TestCourier: datagrams are delivered each at its time, those of one time in the order in which they were
-// posted.
+// Datagrams are delivered at their release times, and those with equal times in
+// posting order.
 func TestCourier(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
@@ -94,13 +94,13 @@ func TestCourier(t *testing.T) {
 		if string(to.bytes) != "abBcd" || !slices.Equal(to.at, want) {
 			t.Errorf("%q at %v", to.bytes, to.at)
 		}
-		for range pendingMax {
+		for range maxPending {
 			if !c.post(began.Add(time.Hour), nil) {
-				t.Fatal("no room")
+				t.Fatal("post failed below maxPending")
 			}
 		}
 		if c.post(began, nil) {
-			t.Error("there is room for more than pendingMax")
+			t.Error("post succeeded above maxPending")
 		}
 	})
 }
@@ -118,11 +118,11 @@ func start(t *testing.T, opt Options) *Proxy {
 	return p
 }
 
-// rough is bad in every way, but quick.
+// rough has every impairment except outages, with short delays.
 var rough = Profile{Name: "rough", Delay: time.Millisecond, Jitter: 3 * time.Millisecond, Loss: 0.02, Duplicate: 0.2, Reorder: 0.1, ReorderBy: 5 * time.Millisecond,
 	Bandwidth: 20_000_000, Clog: Spell{20 * time.Millisecond, 50 * time.Millisecond, time.Millisecond, 20 * time.Millisecond}}
 
-// TestStreams: what comes out of a stream is what went in, both ways, up to the end of each.
+// A stream arrives intact in both directions, including its EOF.
 func TestStreams(t *testing.T) {
 	text := bytes.Repeat([]byte("kleeblatt."), 30_000)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -139,7 +139,7 @@ func TestStreams(t *testing.T) {
 			go func() {
 				defer c.Close()
 				h := sha256.New()
-				n, _ := io.Copy(h, c) // to its end
+				n, _ := io.Copy(h, c) // until EOF
 				c.Write(h.Sum(text[:n]))
 			}()
 		}
@@ -169,8 +169,8 @@ func TestStreams(t *testing.T) {
 	}
 }
 
-// TestNobody: a connection to a node that is not there ends, like one to a port on which nobody listens.
-func TestNobody(t *testing.T) {
+// If the node behind the proxy is down, the client's connection is closed.
+func TestUpstreamDown(t *testing.T) {
 	p := start(t, Options{Profile: rough, Pairs: []Pair{{"127.0.0.1:0", ports.Address(t)}}})
 	c, err := net.Dial("tcp", p.Addr(0))
 	if err != nil {
@@ -182,8 +182,8 @@ func TestNobody(t *testing.T) {
 	}
 }
 
-// TestDatagrams: each one that comes is one that was sent to that address; some are lost, some come twice,
-// and the proxy counts them.
+// Each peer receives only its own datagrams. Some are lost or duplicated, and
+// the proxy counts them.
 func TestDatagrams(t *testing.T) {
 	echo, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -215,7 +215,7 @@ func TestDatagrams(t *testing.T) {
 			b := make([]byte, 100)
 			for n := range byte(each) {
 				c.Write([]byte{i, n})
-				for came[n] == 0 { // until it comes, however often it is lost
+				for came[n] == 0 { // resend until the echo arrives
 					c.SetReadDeadline(time.Now().Add(25 * time.Millisecond))
 					if k, err := c.Read(b); err != nil {
 						c.Write([]byte{i, n})
@@ -242,7 +242,7 @@ func TestListen(t *testing.T) {
 		"profile": {Profile: Profile{Loss: 2}, Pairs: []Pair{{"127.0.0.1:0", "127.0.0.1:1"}}},
 	} {
 		if _, err := Listen(opt); err == nil {
-			t.Errorf("%s is listened on", name)
+			t.Errorf("%s: Listen succeeded", name)
 		}
 	}
 }

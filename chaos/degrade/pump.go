@@ -8,16 +8,17 @@ import (
 )
 
 const (
-	// chunkBytes is what a stream is cut into.
+	// chunkBytes is the largest piece in which a stream is forwarded.
 	chunkBytes = 16 << 10
-	// chunksMax are under way in one direction of a connection; what comes then is not read, so that the sender feels the link. It is more
-	// than the product of bandwidth and delay of any named profile.
-	chunksMax = 64
-	// dialTimeout bounds the way to the node behind.
+	// maxChunks bounds the chunks in flight in one direction of a connection. At
+	// the limit the proxy stops reading, which applies backpressure to the
+	// sender. It exceeds the bandwidth-delay product of every built-in profile.
+	maxChunks = 64
+	// dialTimeout bounds the connection to the node behind the proxy.
 	dialTimeout = 5 * time.Second
 )
 
-// chunk is a part of a stream; no bytes means its end.
+// chunk is a piece of a stream. An empty chunk marks EOF.
 type chunk struct {
 	at    time.Time
 	bytes []byte
@@ -27,7 +28,7 @@ func (p *Proxy) accept(ctx context.Context, g gate) {
 	for number := 0; ; number++ {
 		near, err := g.tcp.Accept()
 		if err != nil {
-			if ctx.Err() != nil || !sleep(ctx, time.Now().Add(dialTimeout/100)) { // of descriptors there may be more later
+			if ctx.Err() != nil || !sleep(ctx, time.Now().Add(dialTimeout/100)) { // back off, in case file descriptors have run out
 				return
 			}
 			continue
@@ -41,7 +42,7 @@ func (p *Proxy) accept(ctx context.Context, g gate) {
 func (p *Proxy) connection(ctx context.Context, near net.Conn, g gate, number int) {
 	far, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", g.to)
 	if err != nil {
-		near.Close() // as if nobody listened
+		near.Close() // as if the port were closed
 		return
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -59,15 +60,16 @@ func (p *Proxy) connection(ctx context.Context, near net.Conn, g gate, number in
 	far.Close()
 }
 
-// pump moves one direction of a connection until its end has got through, or fails.
+// pump forwards one direction of a connection until EOF has been passed on, or
+// an error occurs.
 func (p *Proxy) pump(ctx context.Context, cancel context.CancelFunc, dst io.Writer, src io.Reader, f *flow, d Direction) {
-	chunks := make(chan chunk, chunksMax)
+	chunks := make(chan chunk, maxChunks)
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
 		if !p.write(ctx, dst, chunks, d) {
 			cancel()
-			for range chunks { // the reader must not wait for room
+			for range chunks { // drain, so that the reader does not block
 			}
 		}
 	}()
@@ -101,7 +103,8 @@ func chunkSize(bandwidth int) int {
 	return min(chunkBytes, max(segmentBytes, bandwidth/10))
 }
 
-// write writes each chunk at its time, and reports whether it came to the stream's end.
+// write writes each chunk at its release time, and reports whether it passed on
+// EOF.
 func (p *Proxy) write(ctx context.Context, dst io.Writer, chunks <-chan chunk, d Direction) bool {
 	for c := range chunks {
 		if !sleep(ctx, c.at) {

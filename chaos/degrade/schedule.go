@@ -9,19 +9,20 @@ import (
 	"time"
 )
 
-// Direction is which way bytes go through the proxy.
+// Direction is the direction of traffic through the proxy.
 type Direction int
 
-// The directions; Both is of outages.
+// The directions. Both is used only for outages.
 const (
-	There Direction = iota // from those who connect to the node behind the proxy
+	There Direction = iota // from the dialer to the node behind the proxy
 	Back
 	Both
 )
 
 func (d Direction) String() string { return [...]string{"there", "back", "both"}[d] }
 
-// Window is a time of bad weather, since the proxy began.
+// Window is one outage or clog. Its times are relative to the start of the
+// proxy.
 type Window struct {
 	From, To  time.Duration
 	Kind      string // outage or clog
@@ -32,7 +33,8 @@ func (w Window) String() string {
 	return fmt.Sprintf("%9.3f s  %-6s  %-5s  for %.3f s", w.From.Seconds(), w.Kind, w.Direction, (w.To - w.From).Seconds())
 }
 
-// Plan is the weather of a profile until then.
+// Plan returns the outages and clogs that begin before until for a profile and
+// seed, ordered by start time.
 func Plan(p Profile, seed uint64, until time.Duration) []Window {
 	var all []Window
 	for _, s := range []struct {
@@ -40,7 +42,7 @@ func Plan(p Profile, seed uint64, until time.Duration) []Window {
 		kind  string
 		d     Direction
 	}{{p.Outage, "outage", Both}, {p.Clog, "clog", There}, {p.Clog, "clog", Back}} {
-		w := newWeather(s.spell, seed, s.kind, s.d)
+		w := newSchedule(s.spell, seed, s.kind, s.d)
 		for w.spell != (Spell{}) {
 			w.more()
 			last := w.windows[len(w.windows)-1]
@@ -54,22 +56,23 @@ func Plan(p Profile, seed uint64, until time.Duration) []Window {
 	return all
 }
 
-// weather is the bad times of one kind, drawn as far as they were asked for.
-type weather struct {
+// schedule generates the windows of one Spell on demand.
+type schedule struct {
 	spell   Spell
-	chance  *rand.Rand
-	windows []Window // in order, the old ones dropped
+	rng     *rand.Rand
+	windows []Window // in order; past windows are removed
 	kind    string
 	d       Direction
-	end     time.Duration // of the last window
+	end     time.Duration // the end of the last window
 }
 
-func newWeather(s Spell, seed uint64, kind string, d Direction) *weather {
-	return &weather{spell: s, chance: chance(seed, kind, d.String()), kind: kind, d: d}
+func newSchedule(s Spell, seed uint64, kind string, d Direction) *schedule {
+	return &schedule{spell: s, rng: newRand(seed, kind, d.String()), kind: kind, d: d}
 }
 
-// chance is a source of its own for each name.
-func chance(seed uint64, names ...string) *rand.Rand {
+// newRand returns an independent random stream for each combination of seed and
+// names.
+func newRand(seed uint64, names ...string) *rand.Rand {
 	h := fnv.New64a()
 	for _, n := range names {
 		h.Write(append([]byte(n), 0))
@@ -78,9 +81,9 @@ func chance(seed uint64, names ...string) *rand.Rand {
 }
 
 // more draws the next window.
-func (w *weather) more() {
-	from := w.end + between(w.chance, w.spell.FairMin, w.spell.FairMax)
-	w.end = from + between(w.chance, w.spell.BadMin, w.spell.BadMax)
+func (w *schedule) more() {
+	from := w.end + between(w.rng, w.spell.FairMin, w.spell.FairMax)
+	w.end = from + between(w.rng, w.spell.BadMin, w.spell.BadMax)
 	w.windows = append(w.windows, Window{from, w.end, w.kind, w.d})
 }
 
@@ -88,8 +91,9 @@ func between(r *rand.Rand, least, most time.Duration) time.Duration {
 	return least + time.Duration(r.Int64N(int64(most-least)+1))
 }
 
-// fair is t, or the end of the bad time that t is in. Nobody asks about times before now any more.
-func (w *weather) fair(now, t time.Duration) time.Duration {
+// clearAt returns t, or the end of the window that contains t. It discards
+// windows that ended before now.
+func (w *schedule) clearAt(now, t time.Duration) time.Duration {
 	if w.spell == (Spell{}) {
 		return t
 	}
