@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// WAMP's message types (specification, 6.5).
+// The WAMP message types (specification, 6.5).
 const (
 	hello      = 1
 	welcome    = 2
@@ -25,36 +25,38 @@ const (
 )
 
 const (
-	// requestBits are those of an invocation's id that hold the caller's own request id; above them is the caller's slot.
+	// requestBits is the number of low bits of an invocation ID that hold the
+	// caller's request ID. The bits above hold the caller's slot.
 	requestBits = 32
-	// slotsMax keeps such an id within 2^53, as WAMP wants it.
-	slotsMax = 1 << 21
+	// maxSlots keeps invocation IDs within WAMP's limit of 2^53.
+	maxSlots = 1 << 21
 )
 
-// hub knows who wants what, and turns each message into frames for others.
+// hub holds the subscriptions and registrations, and turns each incoming
+// message into outgoing frames.
 type hub struct {
-	sessions     []*session // by slot; nil: free
+	sessions     []*session // by slot; nil if free
 	topics       map[string]*topic
 	procedures   map[string]*procedure
-	arena        []byte     // the frames of this turn
-	dirty        []*session // those that have some
+	arena        []byte     // the outgoing frames of this loop iteration
+	dirty        []*session // sessions with queued frames
 	spare        [][]span
 	joined       uint64
-	ids          uint64 // of topics and procedures
+	ids          uint64 // the last subscription or registration ID
 	publications uint64
 }
 
-// session is a connection. An idle one holds no buffer.
+// session is a client connection. An idle one holds no buffer.
 type session struct {
 	slot     int
-	gone     bool // to be closed by the loop
-	open     bool // the upgrade is done
+	gone     bool // closed by the loop
+	open     bool // the WebSocket handshake is complete
 	dirty    bool
-	wantsOut bool   // the loop's: the kernel took no more
-	fd       int    // the loop's
-	held     []byte // the loop's: a frame that is not whole
-	unsent   []byte // the loop's: what the kernel did not take
-	spans    []span // of the arena, in order
+	wantsOut bool // waiting for EPOLLOUT; owned by the loop, as are fd, held and unsent
+	fd       int
+	held     []byte // an incomplete incoming frame
+	unsent   []byte // output that the kernel has not accepted yet
+	spans    []span // queued output in the arena, in order
 	topics   []*topic
 	offers   []*procedure
 }
@@ -68,7 +70,7 @@ type topic struct {
 	subs []*session
 }
 
-// procedure has its callees in turn.
+// procedure distributes calls to its callees round-robin.
 type procedure struct {
 	name    string
 	id      uint64
@@ -80,7 +82,7 @@ func newHub() *hub {
 	return &hub{topics: map[string]*topic{}, procedures: map[string]*procedure{}}
 }
 
-// leave forgets what s wanted.
+// leave removes the subscriptions and registrations of s.
 func (h *hub) leave(s *session) {
 	for _, t := range s.topics {
 		if t.subs = without(t.subs, s); len(t.subs) == 0 {
@@ -102,7 +104,8 @@ func without(list []*session, s *session) []*session {
 	return list
 }
 
-// message handles one message from s, and reports whether it was one.
+// message handles one message from s. It returns false if the message is
+// malformed or unsupported.
 func (h *hub) message(s *session, p []byte) bool {
 	if len(p) < 3 || p[0]&0xf0 != 0x90 || p[1] >= 0x80 {
 		return false
@@ -111,11 +114,11 @@ func (h *hub) message(s *session, p []byte) bool {
 	switch kind {
 	case hello:
 		h.joined++
-		h.tell(s, appendWelcome(nil, h.joined))
+		h.send(s, appendWelcome(nil, h.joined))
 		return true
 	case goodbye:
 		h.leave(s)
-		h.tell(s, appendText([]byte{0x93, goodbye, 0x80}, "wamp.close.goodbye_and_out"))
+		h.send(s, appendText([]byte{0x93, goodbye, 0x80}, "wamp.close.goodbye_and_out"))
 		return true
 	}
 	request, p, ok := number(p)
@@ -123,7 +126,7 @@ func (h *hub) message(s *session, p []byte) bool {
 		return false
 	}
 	options := p
-	if p, ok = skip(p, depthMax); !ok {
+	if p, ok = skip(p, maxDepth); !ok {
 		return false
 	}
 	options = options[:len(options)-len(p)]
@@ -158,12 +161,12 @@ func (h *hub) publish(s *session, n byte, request uint64, options, uri, payload 
 		frame := h.frame(head, payload)
 		for _, to := range t.subs {
 			if to != s {
-				h.give(to, frame)
+				h.enqueue(to, frame)
 			}
 		}
 	}
 	if bytes.Contains(options, []byte("\xabacknowledge\xc3")) {
-		h.answer(s, published, request, h.publications)
+		h.reply(s, published, request, h.publications)
 	}
 }
 
@@ -171,7 +174,7 @@ func (h *hub) calls(s *session, n byte, request uint64, uri, payload []byte) {
 	p := h.procedures[string(uri)]
 	if p == nil {
 		e := appendNumber([]byte{0x95, failure, call}, request)
-		h.tell(s, appendText(append(e, 0x80), "wamp.error.no_such_procedure"))
+		h.send(s, appendText(append(e, 0x80), "wamp.error.no_such_procedure"))
 		return
 	}
 	p.next++
@@ -181,10 +184,11 @@ func (h *hub) calls(s *session, n byte, request uint64, uri, payload []byte) {
 	var b [32]byte
 	head := appendNumber(append(b[:0], 0x90|n, invocation), uint64(s.slot)<<requestBits|request)
 	head = append(appendNumber(head, p.id), 0x80)
-	h.give(p.callees[p.next], h.frame(head, payload))
+	h.enqueue(p.callees[p.next], h.frame(head, payload))
 }
 
-// yields gives the result to the session that has the caller's slot now. It is not looked at whether it is still the one that called.
+// yields sends a result to the session in the caller's slot. It does not check
+// whether the slot has been reused since the call.
 func (h *hub) yields(n byte, id uint64, payload []byte) bool {
 	slot := id >> requestBits
 	if slot >= uint64(len(h.sessions)) {
@@ -193,7 +197,7 @@ func (h *hub) yields(n byte, id uint64, payload []byte) bool {
 	if to := h.sessions[slot]; to != nil {
 		var b [32]byte
 		head := append(appendNumber(append(b[:0], 0x90|n, result), id&(1<<requestBits-1)), 0x80)
-		h.give(to, h.frame(head, payload))
+		h.enqueue(to, h.frame(head, payload))
 	}
 	return true
 }
@@ -208,7 +212,7 @@ func (h *hub) subscribe(s *session, request uint64, uri string) {
 		t.subs = append(t.subs, s)
 		s.topics = append(s.topics, t)
 	}
-	h.answer(s, subscribed, request, t.id)
+	h.reply(s, subscribed, request, t.id)
 }
 
 func (h *hub) register(s *session, request uint64, uri string) {
@@ -221,20 +225,21 @@ func (h *hub) register(s *session, request uint64, uri string) {
 		p.callees = append(p.callees, s)
 		s.offers = append(s.offers, p)
 	}
-	h.answer(s, registered, request, p.id)
+	h.reply(s, registered, request, p.id)
 }
 
 func (h *hub) nextID() uint64 { h.ids++; return h.ids }
 
-// answer sends [kind, request, id].
-func (h *hub) answer(s *session, kind byte, request, id uint64) {
+// reply sends [kind, request, id].
+func (h *hub) reply(s *session, kind byte, request, id uint64) {
 	var b [24]byte
-	h.give(s, h.frame(appendNumber(appendNumber(append(b[:0], 0x93, kind), request), id), nil))
+	h.enqueue(s, h.frame(appendNumber(appendNumber(append(b[:0], 0x93, kind), request), id), nil))
 }
 
-func (h *hub) tell(s *session, message []byte) { h.give(s, h.frame(message, nil)) }
+func (h *hub) send(s *session, message []byte) { h.enqueue(s, h.frame(message, nil)) }
 
-// frame puts a message of two parts into the arena.
+// frame appends a WebSocket frame whose payload is head followed by tail to the
+// arena.
 func (h *hub) frame(head, tail []byte) span {
 	from := len(h.arena)
 	h.arena = appendHead(h.arena, opBinary, len(head)+len(tail))
@@ -242,8 +247,9 @@ func (h *hub) frame(head, tail []byte) span {
 	return span{from, len(h.arena)}
 }
 
-// give queues a part of the arena for s; what continues its last part makes that longer.
-func (h *hub) give(s *session, f span) {
+// enqueue queues a span for s, and merges it with the previous span if they are
+// adjacent.
+func (h *hub) enqueue(s *session, f span) {
 	if s.gone {
 		return
 	}
@@ -261,7 +267,7 @@ func (h *hub) give(s *session, f span) {
 	}
 }
 
-// sent ends the turn for s: its spans are needed no more.
+// sent recycles the spans of s after they have been written.
 func (h *hub) sent(s *session) {
 	s.dirty = false
 	if s.spans != nil {
@@ -270,8 +276,9 @@ func (h *hub) sent(s *session) {
 	}
 }
 
-// turned ends the turn for all, once each session's spans are sent.
-func (h *hub) turned() { h.dirty, h.arena = h.dirty[:0], h.arena[:0] }
+// reset empties the arena at the end of a loop iteration, after all spans have
+// been sent.
+func (h *hub) reset() { h.dirty, h.arena = h.dirty[:0], h.arena[:0] }
 
 func appendWelcome(dst []byte, id uint64) []byte {
 	dst = append(appendNumber(append(dst, 0x93, welcome), id), 0x81)

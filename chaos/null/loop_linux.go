@@ -12,22 +12,25 @@ import (
 )
 
 const (
-	// readBytes is the loop's one read buffer, in front of which what was left of a frame is put.
+	// readBytes is the size of one read. All sessions share a buffer, and a
+	// session's incomplete frame is copied to its front.
 	readBytes = 256 << 10
-	// arenaBytes ends a turn early: frames that stay within the processor's cache are cheaper to write.
+	// arenaBytes triggers an early flush, because frames that are still in the
+	// CPU cache are cheaper to write.
 	arenaBytes = 1 << 20
-	// unsentBytesMax is what a session that does not read may have waiting: more than any generator has in flight.
-	unsentBytesMax = 64 << 20
-	eventsMax      = 512
-	acceptsMax     = 256  // in one turn
-	iovecsMax      = 1024 // the kernel's bound
+	// maxUnsentBytes bounds the backlog of a session that does not read. It
+	// exceeds what any load generator has in flight.
+	maxUnsentBytes = 64 << 20
+	maxEvents      = 512
+	maxAccepts     = 256  // per loop iteration
+	maxIovecs      = 1024 // the kernel's IOV_MAX
 	backlog        = 4096
 )
 
-// Router is a null router that listens. Its goroutine is that of Serve.
+// Router is a listening null router. It runs on the goroutine that calls Serve.
 type Router struct {
 	hub                   *hub
-	epoll, listener, ends int // descriptors; ends is an eventfd
+	epoll, listener, ends int // file descriptors; ends is an eventfd that wakes the loop for shutdown
 	url                   string
 	byFD                  []*session
 	freeSlots             []int
@@ -35,7 +38,8 @@ type Router struct {
 	iovecs                []syscall.Iovec
 }
 
-// Listen binds the URL's port, or any if that is 0. Serve has to be called, and closes it.
+// Listen binds the URL's port, or a free port if that is 0. The caller must
+// call Serve, which closes it.
 func Listen(rawURL string) (*Router, error) {
 	at, u, err := address(rawURL)
 	if err != nil {
@@ -92,25 +96,26 @@ func (r *Router) bind(at netip.AddrPort) (err error) {
 	return nil
 }
 
-// URL is where it listens.
+// URL returns the router's URL, with the bound port.
 func (r *Router) URL() string { return r.url }
 
-// Serve serves until ctx ends, then closes everything. Once.
+// Serve runs the router until ctx ends, and then closes all sockets. It must be
+// called only once.
 func (r *Router) Serve(ctx context.Context) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	defer r.close()
-	told := make(chan struct{})
+	woken := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
-		unix.Write(r.ends, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // a counter, of any byte order
-		close(told)
+		unix.Write(r.ends, []byte{1, 0, 0, 0, 0, 0, 0, 0}) // nonzero in either byte order
+		close(woken)
 	})
 	defer func() {
 		if !stop() {
-			<-told
+			<-woken
 		}
 	}()
-	var events [eventsMax]unix.EpollEvent
+	var events [maxEvents]unix.EpollEvent
 	for ctx.Err() == nil {
 		n, err := r.wait(events[:])
 		if err != nil {
@@ -127,9 +132,10 @@ func (r *Router) Serve(ctx context.Context) error {
 	return nil
 }
 
-// wait looks without giving the processor away first, and blocks only where there is nothing.
+// wait first polls with a raw system call, which bypasses the Go scheduler. It
+// blocks only if no event is ready.
 func (r *Router) wait(events []unix.EpollEvent) (int, error) {
-	n, _, errno := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(r.epoll), uintptr(unsafe.Pointer(&events[0])), eventsMax, 0, 0, 0)
+	n, _, errno := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(r.epoll), uintptr(unsafe.Pointer(&events[0])), maxEvents, 0, 0, 0)
 	if errno == 0 && n > 0 {
 		return int(n), nil
 	}
@@ -158,21 +164,21 @@ func (r *Router) event(fd int, mask uint32) {
 }
 
 func (r *Router) accept() {
-	for range acceptsMax {
+	for range maxAccepts {
 		fd, _, err := unix.Accept4(r.listener, unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC)
 		if err != nil {
 			return
 		}
 		unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
 		s := &session{fd: fd}
-		if !r.seat(s) || r.control(unix.EPOLL_CTL_ADD, fd, unix.EPOLLIN) != nil {
+		if !r.assignSlot(s) || r.control(unix.EPOLL_CTL_ADD, fd, unix.EPOLLIN) != nil {
 			r.drop(s)
 		}
 	}
 }
 
-// seat gives s a slot, if there is one.
-func (r *Router) seat(s *session) bool {
+// assignSlot gives s a slot, and reports whether the slot is below maxSlots.
+func (r *Router) assignSlot(s *session) bool {
 	for len(r.byFD) <= s.fd {
 		r.byFD = append(r.byFD, nil)
 	}
@@ -184,10 +190,10 @@ func (r *Router) seat(s *session) bool {
 		r.hub.sessions = append(r.hub.sessions, nil)
 	}
 	r.hub.sessions[s.slot] = s
-	return s.slot < slotsMax
+	return s.slot < maxSlots
 }
 
-// drop closes a session, with the descriptor's place in epoll.
+// drop closes a session, which also removes its descriptor from epoll.
 func (r *Router) drop(s *session) {
 	if s.gone {
 		return
@@ -219,7 +225,7 @@ func (r *Router) read(s *session) {
 	switch {
 	case s.gone:
 	case !ok:
-		r.flush() // what it is told about that
+		r.flush() // send queued replies before closing
 		r.drop(s)
 	case used == len(p):
 		s.held = s.held[:0]
@@ -233,12 +239,13 @@ func (r *Router) read(s *session) {
 	}
 }
 
-// input handles what is whole of p, and reports whether the session may go on.
+// input handles the complete frames in p. It returns the bytes consumed, and
+// false if the session must be closed.
 func (r *Router) input(s *session, p []byte) (used int, ok bool) {
 	if !s.open {
-		answer, n, ok := upgrade(p)
+		reply, n, ok := upgrade(p)
 		if n > 0 {
-			transfer(syscall.SYS_WRITE, s.fd, answer) // the first bytes of a connection: the kernel takes them
+			transfer(syscall.SYS_WRITE, s.fd, reply) // cannot block: the socket buffer is still empty
 		}
 		if s.open = ok && n > 0; !s.open {
 			return 0, ok
@@ -259,7 +266,7 @@ func (r *Router) input(s *session, p []byte) (used int, ok bool) {
 		case opPing:
 			from := len(r.hub.arena)
 			r.hub.arena = append(appendHead(r.hub.arena, opPong, len(body)), body...)
-			r.hub.give(s, span{from, len(r.hub.arena)})
+			r.hub.enqueue(s, span{from, len(r.hub.arena)})
 		case opClose:
 			return used, false
 		}
@@ -267,7 +274,7 @@ func (r *Router) input(s *session, p []byte) (used int, ok bool) {
 	return used, true
 }
 
-// flush writes what this turn gathered.
+// flush writes the frames queued in this loop iteration.
 func (r *Router) flush() {
 	for _, s := range r.hub.dirty {
 		if !s.gone {
@@ -275,14 +282,14 @@ func (r *Router) flush() {
 		}
 		r.hub.sent(s)
 	}
-	r.hub.turned()
+	r.hub.reset()
 }
 
 func (r *Router) write(s *session) {
 	spans := s.spans
 	for len(spans) > 0 && !s.wantsOut {
 		r.iovecs = r.iovecs[:0]
-		for _, f := range spans[:min(len(spans), iovecsMax)] {
+		for _, f := range spans[:min(len(spans), maxIovecs)] {
 			v := syscall.Iovec{Base: &r.hub.arena[f.from]}
 			v.SetLen(int(f.to - f.from))
 			r.iovecs = append(r.iovecs, v)
@@ -302,12 +309,12 @@ func (r *Router) write(s *session) {
 	for _, f := range spans {
 		s.unsent = append(s.unsent, r.hub.arena[f.from:f.to]...)
 	}
-	if len(s.unsent) > unsentBytesMax {
+	if len(s.unsent) > maxUnsentBytes {
 		r.drop(s)
 	}
 }
 
-// advance passes over n bytes.
+// advance removes n bytes from the front of spans.
 func advance(spans []span, n int) []span {
 	for n > 0 {
 		step := min(n, spans[0].to-spans[0].from)
@@ -319,7 +326,7 @@ func advance(spans []span, n int) []span {
 	return spans
 }
 
-// resume goes on with what the kernel did not take.
+// resume writes the session's backlog after EPOLLOUT.
 func (r *Router) resume(s *session) {
 	sent := 0
 	for sent < len(s.unsent) {
@@ -340,7 +347,7 @@ func (r *Router) resume(s *session) {
 	r.want(s, false)
 }
 
-// want tells epoll whether the session waits for the kernel to take more.
+// want enables or disables EPOLLOUT for the session.
 func (r *Router) want(s *session, out bool) {
 	if s.wantsOut == out {
 		return
@@ -372,7 +379,8 @@ func (r *Router) close() {
 	}
 }
 
-// transfer reads or writes once; the descriptor does not block, so the scheduler need not know.
+// transfer does one read or write. The descriptor is non-blocking, so the call
+// can bypass the Go scheduler.
 func transfer(call uintptr, fd int, p []byte) (int, syscall.Errno) {
 	n, _, errno := syscall.RawSyscall(call, uintptr(fd), uintptr(unsafe.Pointer(unsafe.SliceData(p))), uintptr(len(p)))
 	if errno != 0 {

@@ -7,14 +7,14 @@ import (
 	"errors"
 )
 
-// Router is a null router that listens.
+// Router is available only on Linux.
 type Router struct{}
 
-// Listen needs Linux.
+// Listen returns an error, because the router needs Linux.
 func Listen(string) (*Router, error) { return nil, errors.New("the null router needs Linux (epoll)") }
 
-// URL is where it listens.
+// URL returns "".
 func (*Router) URL() string { return "" }
 
-// Serve serves until ctx ends.
+// Serve does nothing.
 func (*Router) Serve(context.Context) error { return nil }

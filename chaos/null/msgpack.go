@@ -2,12 +2,14 @@ package null
 
 import "encoding/binary"
 
-// As much of MessagePack as finds the borders of a message's elements. Nothing here trusts a length.
+// This file has just enough MessagePack to find the boundaries of a message's
+// elements. Every length is checked against the input.
 
-// depthMax is how deep what is passed over may be nested: options are flat, payloads are never looked into.
-const depthMax = 16
+// maxDepth bounds the nesting of skipped values. Options are shallow, and
+// payloads are never parsed.
+const maxDepth = 16
 
-// skip is what follows the value that p begins with.
+// skip returns the bytes after the first value in p.
 func skip(p []byte, depth int) (rest []byte, ok bool) {
 	if len(p) == 0 || depth == 0 {
 		return nil, false
@@ -34,7 +36,7 @@ func skip(p []byte, depth int) (rest []byte, ok bool) {
 	case b >= 0xd9 && b <= 0xdb:
 		return sized(p, b-0xd9)
 	}
-	return nil, false // wide containers and extensions: no client's options need them
+	return nil, false // large containers and extensions do not occur in clients' options
 }
 
 func skipAll(p []byte, n, depth int) (rest []byte, ok bool) {
@@ -46,7 +48,7 @@ func skipAll(p []byte, n, depth int) (rest []byte, ok bool) {
 	return p, true
 }
 
-// sized is what follows a string or byte string whose length has 1<<width bytes.
+// sized skips a string or binary value whose length field has 1<<width bytes.
 func sized(p []byte, width byte) ([]byte, bool) {
 	head := 1 + 1<<width
 	if len(p) < head {
@@ -66,7 +68,7 @@ func after(p []byte, n uint64) ([]byte, bool) {
 	return p[n:], true
 }
 
-// number reads a WAMP id.
+// number decodes a WAMP ID.
 func number(p []byte) (v uint64, rest []byte, ok bool) {
 	if rest, ok = skip(p, 1); !ok {
 		return 0, nil, false
@@ -86,7 +88,7 @@ func number(p []byte) (v uint64, rest []byte, ok bool) {
 	return 0, nil, false
 }
 
-// text reads a string.
+// text decodes a string. The result aliases p.
 func text(p []byte) (s, rest []byte, ok bool) {
 	if rest, ok = skip(p, 1); !ok {
 		return nil, nil, false
@@ -103,7 +105,7 @@ func text(p []byte) (s, rest []byte, ok bool) {
 	return p[head : len(p)-len(rest)], rest, true
 }
 
-// appendNumber writes a WAMP id.
+// appendNumber encodes a WAMP ID.
 func appendNumber(dst []byte, v uint64) []byte {
 	switch {
 	case v < 0x80:
@@ -116,5 +118,5 @@ func appendNumber(dst []byte, v uint64) []byte {
 	return binary.BigEndian.AppendUint64(append(dst, 0xcf), v)
 }
 
-// appendText writes a string below 32 bytes.
+// appendText encodes a string of fewer than 32 bytes.
 func appendText(dst []byte, s string) []byte { return append(append(dst, 0xa0|byte(len(s))), s...) }

@@ -9,7 +9,8 @@ import (
 	"github.com/vmihailenco/msgpack/v5"
 )
 
-// FuzzMessages: whatever two clients send, the hub neither panics nor hands out what is not in its arena.
+// For any input from two clients, the hub does not panic and queues only frames
+// in its arena.
 func FuzzMessages(f *testing.F) {
 	for _, m := range [][]any{
 		{1, "realm", map[string]any{"roles": map[string]any{}}},
@@ -34,35 +35,36 @@ func FuzzMessages(f *testing.F) {
 		for _, s := range h.dirty {
 			for _, f := range s.spans {
 				if rest := h.arena[f.from:f.to]; len(rest) == 0 || rest[0] != finBit|opBinary {
-					t.Fatalf("%d–%d of the arena is no frame: %x", f.from, f.to, rest)
+					t.Fatalf("bytes %d–%d of the arena are not a frame: %x", f.from, f.to, rest)
 				}
 			}
 			h.sent(s)
 		}
-		h.turned()
+		h.reset()
 		for _, s := range h.sessions {
 			h.leave(s)
 		}
 		if len(h.topics)+len(h.procedures) != 0 {
-			t.Fatal("something is left of sessions that left")
+			t.Fatal("topics or procedures remain after all sessions have left")
 		}
 	})
 }
 
-// FuzzSkip: what a full decoder takes for one value is passed over whole, up to what clients have no need of.
+// For every value that skip accepts, it consumes the same bytes as a full
+// decoder.
 func FuzzSkip(f *testing.F) {
 	for _, v := range []any{nil, true, 1, -1, 300, int64(1 << 40), 1.5, float32(2), "text", string(make([]byte, 300)), make([]byte, 70_000), []any{1, []any{2}}, map[string]any{"a": 1}} {
 		f.Add(encode(f, v))
 	}
 	f.Fuzz(func(t *testing.T, p []byte) {
-		rest, ok := skip(p, depthMax)
+		rest, ok := skip(p, maxDepth)
 		if !ok {
 			return
 		}
 		d := msgpack.NewDecoder(bytes.NewReader(p))
 		raw, err := d.DecodeRaw()
 		if err != nil || len(raw) != len(p)-len(rest) {
-			t.Fatalf("%x: %d of %d bytes are a value; %d, %v", p, len(p)-len(rest), len(p), len(raw), err)
+			t.Fatalf("%x: skip consumed %d of %d bytes, the decoder %d, %v", p, len(p)-len(rest), len(p), len(raw), err)
 		}
 		if s, after, ok := text(p); ok {
 			if want, err := msgpack.NewDecoder(bytes.NewReader(p)).DecodeString(); err != nil || want != string(s) || len(after) != len(rest) {
@@ -82,7 +84,7 @@ func encode(t testing.TB, v any) []byte {
 	return b.Bytes()
 }
 
-// FuzzFrames: any stream, in any two pieces, gives the same frames.
+// A stream yields the same frames wherever it is split in two.
 func FuzzFrames(f *testing.F) {
 	f.Add(masked(opBinary, []byte("hello")), 3)
 	f.Add(slices.Concat(masked(opPing, nil), masked(opBinary, make([]byte, 300)), masked(opBinary, make([]byte, 70_000))), 350)
@@ -93,7 +95,7 @@ func FuzzFrames(f *testing.F) {
 		first, used, okFirst := frames(slices.Clone(stream[:cut]))
 		if !okFirst {
 			if ok || len(first) > len(whole) {
-				t.Fatal("a part is refused of what is not refused as a whole")
+				t.Fatal("a prefix is rejected although the whole stream gets further")
 			}
 			return
 		}
@@ -115,7 +117,7 @@ func frames(p []byte) (list [][]byte, used int, ok bool) {
 	}
 }
 
-// masked is a client's frame, masked octet by octet.
+// masked builds a client frame, and masks it one byte at a time.
 func masked(op byte, body []byte) []byte {
 	out := []byte{finBit | op}
 	switch n := len(body); {
@@ -144,7 +146,7 @@ func TestUnmask(t *testing.T) {
 	}
 }
 
-// TestAlloc: in steady state a message allocates nothing.
+// In steady state, handling a message does not allocate.
 func TestAlloc(t *testing.T) {
 	h := newHub()
 	h.sessions = []*session{{slot: 0}, {slot: 1}}
@@ -156,40 +158,40 @@ func TestAlloc(t *testing.T) {
 		encode(t, []any{48, 2, map[string]any{}, "procedure", []any{"argument"}}),
 		encode(t, []any{70, 0<<requestBits | 2, map[string]any{}, []any{"argument"}}),
 	}
-	turn := func() {
+	iterate := func() {
 		for _, m := range messages {
 			if !h.message(a, m) {
-				t.Fatalf("%x was no message", m)
+				t.Fatalf("message %x was rejected", m)
 			}
 		}
 		for _, s := range h.dirty {
 			h.sent(s)
 		}
-		h.turned()
+		h.reset()
 	}
-	if n := testing.AllocsPerRun(100, turn); n != 0 {
+	if n := testing.AllocsPerRun(100, iterate); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
 
 func TestUpgrade(t *testing.T) {
 	request := "GET /ws HTTP/1.1\r\nHost: x\r\nsec-websocket-protocol: wamp.2.json, wamp.2.msgpack\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n"
-	answer, used, ok := upgrade([]byte(request + "rest"))
+	reply, used, ok := upgrade([]byte(request + "rest"))
 	// RFC 6455, 1.3
-	if !ok || used != len(request) || !bytes.Contains(answer, []byte("Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n")) {
-		t.Errorf("%v, %d of %d: %s", ok, used, len(request), answer)
+	if !ok || used != len(request) || !bytes.Contains(reply, []byte("Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n")) {
+		t.Errorf("%v, %d of %d: %s", ok, used, len(request), reply)
 	}
 	for name, c := range map[string]struct {
 		request string
 		ok      bool
 	}{
-		"a part":      {request[:50], true},
-		"no key":      {"GET / HTTP/1.1\r\nSec-WebSocket-Protocol: wamp.2.msgpack\r\n\r\n", false},
-		"JSON alone":  {"GET / HTTP/1.1\r\nSec-WebSocket-Key: k\r\nSec-WebSocket-Protocol: wamp.2.json\r\n\r\n", false},
-		"without end": {string(bytes.Repeat([]byte("x"), headBytesMax)), false},
+		"a part":     {request[:50], true},
+		"no key":     {"GET / HTTP/1.1\r\nSec-WebSocket-Protocol: wamp.2.msgpack\r\n\r\n", false},
+		"JSON alone": {"GET / HTTP/1.1\r\nSec-WebSocket-Key: k\r\nSec-WebSocket-Protocol: wamp.2.json\r\n\r\n", false},
+		"too long":   {string(bytes.Repeat([]byte("x"), maxHeadBytes)), false},
 	} {
-		if answer, _, ok := upgrade([]byte(c.request)); ok != c.ok || bytes.Contains(answer, []byte("101")) {
-			t.Errorf("%s: %v, %s", name, ok, answer)
+		if reply, _, ok := upgrade([]byte(c.request)); ok != c.ok || bytes.Contains(reply, []byte("101")) {
+			t.Errorf("%s: %v, %s", name, ok, reply)
 		}
 	}
 }

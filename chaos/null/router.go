@@ -6,7 +6,8 @@ import (
 	"net/url"
 )
 
-// address is where the URL wants to listen: ws://HOST:PORT/PATH, with an IP address. Any path is served.
+// address parses a listen URL of the form ws://IP:PORT/PATH. The router serves
+// any path.
 func address(rawURL string) (netip.AddrPort, *url.URL, error) {
 	u, err := url.Parse(rawURL)
 	if err != nil {

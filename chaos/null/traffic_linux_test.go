@@ -14,8 +14,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience bounds what a test waits for; only a failing test gets there.
-const patience = 60 * time.Second
+// testTimeout bounds the wait for expected events. Only a failing test reaches
+// it.
+const testTimeout = 60 * time.Second
 
 func start(t *testing.T) *Router {
 	t.Helper()
@@ -35,8 +36,8 @@ func start(t *testing.T) *Router {
 	return r
 }
 
-// TestTraffic: the product's generator takes it for a router, in every flow; nothing is lost, doubled or out
-// of order.
+// kleeblatt's load generator can run each of its flows against the null router,
+// without losses, duplicates or reordering.
 func TestTraffic(t *testing.T) {
 	for name, change := range map[string]func(*bench.Config){
 		"fan-out":      func(*bench.Config) {},
@@ -57,9 +58,9 @@ func TestTraffic(t *testing.T) {
 				Sessions: 50, Concurrency: 4, PayloadBytes: 128, InFlight: 16,
 			}
 			change(&cfg)
-			ctx, cancel := context.WithTimeout(context.Background(), patience)
+			ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 			defer cancel()
-			for { // a machine that is busy elsewhere gets longer until something has come through
+			for { // on a busy machine, double the duration until messages get through
 				rep, err := bench.Run(ctx, cfg)
 				if err != nil {
 					t.Fatal(err)

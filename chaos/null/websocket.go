@@ -7,7 +7,8 @@ import (
 	"encoding/binary"
 )
 
-// As much of RFC 6455 as a client that behaves makes use of: whole messages, pings, close.
+// This file has the part of RFC 6455 that a well-behaved client needs:
+// unfragmented messages, ping and close.
 
 const (
 	opBinary = 2
@@ -18,20 +19,23 @@ const (
 	finBit  = 0x80
 	maskBit = 0x80
 
-	// headBytesMax is what a request for the upgrade may be long.
-	headBytesMax = 8 << 10
-	// messageBytesMax is what a WAMP router takes; memory grows only with what has arrived.
-	messageBytesMax = 16 << 20
+	// maxHeadBytes bounds the HTTP upgrade request.
+	maxHeadBytes = 8 << 10
+	// maxMessageBytes is a WAMP router's usual message limit. Memory grows only
+	// as data arrives.
+	maxMessageBytes = 16 << 20
 
 	subprotocol = "wamp.2.msgpack"
 	acceptGUID  = "258EAFA5-E914-47DA-95CA-C5AB0DC85B11" // RFC 6455, 1.3
 )
 
-// upgrade reads a request for the upgrade at the beginning of p. used is 0 while it is not whole; answer is nil where there is no way.
-func upgrade(p []byte) (answer []byte, used int, ok bool) {
-	end := bytes.Index(p[:min(len(p), headBytesMax)], []byte("\r\n\r\n"))
+// upgrade parses the HTTP upgrade request at the start of p and returns the
+// response. While the request is incomplete, used is 0 and there is no
+// response. ok is false if the request is invalid or too long.
+func upgrade(p []byte) (reply []byte, used int, ok bool) {
+	end := bytes.Index(p[:min(len(p), maxHeadBytes)], []byte("\r\n\r\n"))
 	if end < 0 {
-		return nil, 0, len(p) < headBytesMax
+		return nil, 0, len(p) < maxHeadBytes
 	}
 	var key []byte
 	speaks := false
@@ -50,20 +54,21 @@ func upgrade(p []byte) (answer []byte, used int, ok bool) {
 		return []byte("HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"), end + 4, false
 	}
 	sum := sha1.Sum(append(key[:len(key):len(key)], acceptGUID...))
-	answer = append(answer, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"+
+	reply = append(reply, "HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"+
 		"Sec-WebSocket-Protocol: "+subprotocol+"\r\nSec-WebSocket-Accept: "...)
-	answer = base64.StdEncoding.AppendEncode(answer, sum[:])
-	return append(answer, "\r\n\r\n"...), end + 4, true
+	reply = base64.StdEncoding.AppendEncode(reply, sum[:])
+	return append(reply, "\r\n\r\n"...), end + 4, true
 }
 
-// nextFrame takes the first frame of p and unmasks it in place. used is 0 while it is not whole.
+// nextFrame parses the first frame in p and unmasks it in place. used is 0
+// while the frame is incomplete.
 func nextFrame(p []byte) (op byte, body []byte, used int, ok bool) {
 	if len(p) < 2 {
 		return 0, nil, 0, true
 	}
 	op = p[0] & 15
 	if p[0]&^15 != finBit || p[1]&maskBit == 0 || op != opBinary && (op < opClose || op > opPong) {
-		return 0, nil, 0, false // fragments too: no generator has a reason for them
+		return 0, nil, 0, false // includes fragments, which load generators do not send
 	}
 	size, head := uint64(p[1]&^maskBit), 2
 	switch {
@@ -75,7 +80,7 @@ func nextFrame(p []byte) (op byte, body []byte, used int, ok bool) {
 		return 0, nil, 0, true
 	}
 	switch {
-	case size > messageBytesMax || op >= opClose && size > 125:
+	case size > maxMessageBytes || op >= opClose && size > 125:
 		return 0, nil, 0, false
 	case uint64(len(p)) < uint64(head)+4+size:
 		return 0, nil, 0, true
@@ -85,7 +90,7 @@ func nextFrame(p []byte) (op byte, body []byte, used int, ok bool) {
 	return op, body, head + 4 + int(size), true
 }
 
-// unmask applies the masking key in place, 32 octets at a time while there are so many.
+// unmask applies the masking key in place, 32 bytes at a time where possible.
 func unmask(b []byte, key uint32) {
 	wide := uint64(key) | uint64(key)<<32
 	for ; len(b) >= 32; b = b[32:] {
@@ -103,7 +108,7 @@ func unmask(b []byte, key uint32) {
 	}
 }
 
-// appendHead writes the head of a frame that holds a message of n bytes.
+// appendHead appends the header of a frame with a payload of n bytes.
 func appendHead(dst []byte, op byte, n int) []byte {
 	switch dst = append(dst, finBit|op); {
 	case n < 126:
