@@ -1,12 +1,16 @@
-// Package raw is the form of what a scenario measured: one file per run, JSON lines, written while it happens and never rewritten.
+// Package raw defines the format of a scenario's results. Each run has one JSON
+// Lines file, which is written during the run and never modified.
 //
-//	header                        what was run where: system, nodes, seed, commit, versions, load offered, machine, units
-//	attempt, fault, sample, …     as they happened, t in seconds since the load began
-//	figure, point                 what the scenario makes of them: the numbers of tables and the dots of curves
-//	end                           that the run was carried out, or why it is void
+//	header                        system, nodes, seed, commit, versions, offered load, machine and units
+//	attempt, fault, sample, …     observations as they occurred; t is in seconds since the load began
+//	figure, point                 derived results: the values of tables and the points of curves
+//	end                           marks the run as finished, or gives the reason why it is void
 //
-// A file without an end is of a run that was broken off. A run whose clients did not all report is void: its figures are not used.
-// Everything that a report says is a figure or a row of such a file. Files may be compressed (.gz) to be kept.
+// A file without an end line belongs to an interrupted run. A run in which some
+// client did not report is void, and its figures are not used. Everything in a
+// report comes from the rows of these files. They may be stored compressed
+// (.gz).
 //
-// Imports: the standard library. A [Writer] may be used by any goroutine.
+// The package imports only the standard library. A [Writer] is safe for
+// concurrent use.
 package raw

@@ -17,13 +17,14 @@ import (
 )
 
 const (
-	// lineMax bounds a line when it is read: a header takes one KiB.
-	lineMax = 64 << 10
-	// rowsMax bounds a file when it is read: six minutes of a thousand attempts per second are 360,000.
-	rowsMax = 2_000_000
+	// maxLineBytes bounds a line when reading. A header takes about 1 KiB.
+	maxLineBytes = 64 << 10
+	// maxRows bounds a file when reading. Six minutes at 1,000 attempts per
+	// second produce 360,000 rows.
+	maxRows = 2_000_000
 )
 
-// Writer writes one file.
+// Writer writes the file of one run.
 type Writer struct {
 	mu   sync.Mutex
 	file *os.File
@@ -31,7 +32,7 @@ type Writer struct {
 	err  error
 }
 
-// Create begins a file with its header. One that is there is replaced.
+// Create creates or truncates the file at path, and writes the header.
 func Create(path string, h Header) (*Writer, error) {
 	h.Kind, h.Format, h.Units = "header", Format, Units()
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -46,7 +47,8 @@ func Create(path string, h Header) (*Writer, error) {
 	return w, w.err
 }
 
-// Add writes a row. Times are kept to the microsecond, values to six digits. An error shows at End.
+// Add writes a row. It rounds times to microseconds and values to six
+// significant digits. End reports any error.
 func (w *Writer) Add(r Row) {
 	for _, v := range []*float64{&r.T, &r.CPU} {
 		*v = math.Round(*v*1e6) / 1e6
@@ -56,7 +58,8 @@ func (w *Writer) Add(r Row) {
 	w.put(r)
 }
 
-// digits rounds to six significant ones: more than any figure here is worth.
+// digits rounds to six significant digits, which exceeds the precision of any
+// measurement here. NaN and infinities become 0.
 func digits(v float64) float64 {
 	if v == 0 || math.IsNaN(v) || math.IsInf(v, 0) {
 		return 0
@@ -77,20 +80,22 @@ func (w *Writer) put(v any) {
 	}
 }
 
-// End writes the last line and closes the file. void says why the run does not count, "" that it does.
+// End writes the end line and closes the file. void is the reason why the run
+// is invalid, or "" if it is valid.
 func (w *Writer) End(void string) error {
 	w.put(Row{Kind: last, Void: void})
 	return w.Break()
 }
 
-// Break closes the file of a run that was not carried out.
+// Break closes the file without an end line, which marks the run as
+// interrupted.
 func (w *Writer) Break() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return errors.Join(w.err, w.out.Flush(), w.file.Close())
 }
 
-// Read reads a file of JSON lines, compressed when its name ends in .gz.
+// Read reads a run's file, and decompresses it if its name ends in .gz.
 func Read(path string) (*Run, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -111,21 +116,22 @@ func Read(path string) (*Run, error) {
 	return r, nil
 }
 
-// Parse reads the lines. What is behind a line that was cut short by a crash is not there.
+// Parse reads a run. It stops without an error at a malformed row, because a
+// crash can truncate the last line.
 func Parse(in io.Reader) (*Run, error) {
 	s := bufio.NewScanner(in)
-	s.Buffer(nil, lineMax)
+	s.Buffer(nil, maxLineBytes)
 	if !s.Scan() {
-		return nil, errors.Join(errors.New("there is no header"), s.Err())
+		return nil, errors.Join(errors.New("missing header"), s.Err())
 	}
 	r := &Run{}
 	if err := strict(s.Bytes(), &r.Header); err != nil || r.Header.Kind != "header" || r.Header.Format != Format {
-		return nil, fmt.Errorf("the first line is no header of format %d (%v)", Format, err)
+		return nil, fmt.Errorf("the first line is not a header of format %d (%v)", Format, err)
 	}
 	for s.Scan() {
 		var row Row
 		if r.Done {
-			return nil, errors.New("there is a line behind the end")
+			return nil, errors.New("unexpected line after the end line")
 		}
 		if err := strict(s.Bytes(), &row); err != nil {
 			return r, nil
@@ -134,8 +140,8 @@ func Parse(in io.Reader) (*Run, error) {
 			r.Done, r.Void = true, row.Void
 			continue
 		}
-		if len(r.Rows) == rowsMax {
-			return nil, fmt.Errorf("there are more than %d rows", rowsMax)
+		if len(r.Rows) == maxRows {
+			return nil, fmt.Errorf("more than %d rows", maxRows)
 		}
 		r.Rows = append(r.Rows, row)
 	}
@@ -148,7 +154,7 @@ func strict(b []byte, v any) error {
 	return d.Decode(v)
 }
 
-// ReadAll reads all files of a folder, in the order of their names.
+// ReadAll reads all runs in a directory, sorted by file name.
 func ReadAll(dir string) (runs []*Run, err error) {
 	var files []string
 	for _, pattern := range []string{"*.jsonl", "*.jsonl.gz"} {

@@ -4,26 +4,26 @@ import (
 	"time"
 )
 
-// Format is the version of the files.
+// Format is the version of the file format.
 const Format = 1
 
-// Header is the first line.
+// Header is the first line of a file.
 type Header struct {
 	Kind     string            `json:"k"` // "header"
 	Format   int               `json:"format"`
 	Scenario string            `json:"scenario"`
 	System   string            `json:"system"`
-	About    string            `json:"about"`   // of the system
-	Version  string            `json:"version"` // what the system's program says of itself
-	Commit   string            `json:"commit"`  // of this repository
+	About    string            `json:"about"`   // the system's description
+	Version  string            `json:"version"` // the version that the system's program reports
+	Commit   string            `json:"commit"`  // the commit of this repository
 	Nodes    int               `json:"nodes"`
 	Seed     uint64            `json:"seed"`
-	Repeat   int               `json:"repeat"` // from 1
+	Repeat   int               `json:"repeat"` // starts at 1
 	Length   string            `json:"length"` // Short or Full
 	Seconds  float64           `json:"seconds"`
 	Began    time.Time         `json:"began"`
-	Offered  string            `json:"offered"` // the load, in words
-	Pinned   string            `json:"pinned"`  // which processors had what
+	Offered  string            `json:"offered"` // a description of the load
+	Pinned   string            `json:"pinned"`  // a description of the CPU pinning
 	Machine  Machine           `json:"machine"`
 	Units    map[string]string `json:"units"`
 	Settings map[string]string `json:"settings,omitempty"` // how the nodes were configured
@@ -35,7 +35,7 @@ const (
 	Full  = "full"
 )
 
-// Machine is where a run took place.
+// Machine describes the host of a run.
 type Machine struct {
 	Processors int    `json:"processors"`
 	Model      string `json:"model"`
@@ -45,27 +45,28 @@ type Machine struct {
 	Go         string `json:"go"`
 }
 
-// Units are those of the rows' fields. Figures and points say their own.
+// Units returns the units of the row fields. Figures and points specify their
+// own.
 func Units() map[string]string {
 	return map[string]string{"t": "s since the load began", "ms": "ms", "rss": "bytes", "pss": "bytes", "cpu": "s of processor time of all nodes since they were started"}
 }
 
 // The kinds of rows.
 const (
-	Attempt = "attempt" // Client tried What at T: OK or not, after Ms
-	Fault   = "fault"   // What happened to Node at T
-	Sample  = "sample"  // memory and processor time at T
-	Figure  = "figure"  // Name is Value Unit, out of N
-	Point   = "point"   // of curve Name: at X (Unit) it is Value
+	Attempt = "attempt" // an operation by Client at T, with its outcome OK and duration Ms
+	Fault   = "fault"   // a fault applied to Node at T
+	Sample  = "sample"  // memory and CPU time at T
+	Figure  = "figure"  // Name has Value in Unit, based on Count samples
+	Point   = "point"   // the curve Name has Value at X; Unit is the unit of X
 	last    = "end"
 )
 
-// Row is any line behind the header. Fields that a kind does not have are 0.
+// Row is any line after the header. Fields that its kind does not use are zero.
 type Row struct {
 	Kind   string  `json:"k"`
 	T      float64 `json:"t,omitempty"`
-	Client int     `json:"c,omitempty"` // from 1
-	Node   int     `json:"n,omitempty"` // from 1: node 0 of the system is 1 here
+	Client int     `json:"c,omitempty"` // starts at 1
+	Node   int     `json:"n,omitempty"` // starts at 1, so the system's node 0 is 1 here
 	What   string  `json:"what,omitempty"`
 	OK     bool    `json:"ok,omitempty"`
 	Ms     float64 `json:"ms,omitempty"`
@@ -77,19 +78,19 @@ type Row struct {
 	X      float64 `json:"x,omitempty"`
 	Value  float64 `json:"value,omitempty"`
 	Count  int     `json:"count,omitempty"`
-	Void   string  `json:"void,omitempty"` // of the end: why the run does not count
+	Void   string  `json:"void,omitempty"` // in the end line, the reason why the run is invalid
 }
 
-// Run is a file that was read.
+// Run is a parsed file.
 type Run struct {
 	Header Header
 	Rows   []Row
-	Done   bool   // it has an end
-	Void   string // why it does not count; "": it does
+	Done   bool   // the file has an end line
+	Void   string // the reason why the run is invalid, or ""
 	File   string
 }
 
-// Figure is the value of that name.
+// Figure returns the figure row with the given name.
 func (r *Run) Figure(name string) (Row, bool) {
 	for _, row := range r.Rows {
 		if row.Kind == Figure && row.Name == name {
@@ -99,5 +100,6 @@ func (r *Run) Figure(name string) (Row, bool) {
 	return Row{}, false
 }
 
-// Counts reports whether the run was carried out and its figures may be used.
+// Counts reports whether the run finished and is valid, so that its figures may
+// be used.
 func (r *Run) Counts() bool { return r.Done && r.Void == "" }

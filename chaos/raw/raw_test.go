@@ -37,7 +37,7 @@ func TestFile(t *testing.T) {
 		t.Errorf("figure %+v", f)
 	}
 	if _, ok := r.Figure("none"); ok {
-		t.Error("a figure that is not there was found")
+		t.Error("a missing figure was found")
 	}
 	text, _ := os.ReadFile(path)
 	var b bytes.Buffer
@@ -51,10 +51,10 @@ func TestFile(t *testing.T) {
 	}
 }
 
-// A run that was broken off, or is void, does not count.
+// An interrupted, void or malformed run does not count.
 func TestBroken(t *testing.T) {
 	if r, err := Read(write(t, "a.jsonl", (*Writer).Break)); err != nil || r.Counts() || r.Done {
-		t.Errorf("broken off: %+v, %v", r, err)
+		t.Errorf("interrupted: %+v, %v", r, err)
 	}
 	if r, err := Read(write(t, "a.jsonl", func(w *Writer) error { return w.End("client 4 did not report") })); err != nil || r.Counts() || !r.Done {
 		t.Errorf("void: %+v, %v", r, err)
@@ -62,14 +62,14 @@ func TestBroken(t *testing.T) {
 	path := write(t, "a.jsonl", func(w *Writer) error { return w.End("") })
 	text, _ := os.ReadFile(path)
 	if r, err := Parse(bytes.NewReader(text[:len(text)-30])); err != nil || r.Done {
-		t.Errorf("cut short: %+v, %v", r, err)
+		t.Errorf("truncated: %+v, %v", r, err)
 	}
 	if _, err := Parse(strings.NewReader(string(text) + "{}\n")); err == nil {
-		t.Error("a line behind the end was read")
+		t.Error("a line after the end line was accepted")
 	}
 	for _, text := range []string{"", "{}", `{"k":"header","format":2}`, `{"k":"header","format":1,"other":1}`} {
 		if _, err := Parse(strings.NewReader(text)); err == nil {
-			t.Errorf("%q was read", text)
+			t.Errorf("%q was accepted", text)
 		}
 	}
 }
@@ -78,7 +78,7 @@ func FuzzParse(f *testing.F) {
 	f.Add([]byte("{\"k\":\"header\",\"format\":1}\n{\"k\":\"figure\",\"name\":\"a\",\"value\":1}\n{\"k\":\"end\"}\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if r, err := Parse(bytes.NewReader(b)); err == nil && r.Header.Format != Format {
-			t.Errorf("read with format %d", r.Header.Format)
+			t.Errorf("accepted format %d", r.Header.Format)
 		}
 	})
 }
