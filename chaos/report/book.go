@@ -9,19 +9,19 @@ import (
 	"kleeblatt/chaos/scenario"
 )
 
-// Book is all that a folder has.
+// Book holds the results of an evaluation, grouped by scenario.
 type Book struct {
 	Chapters []*Chapter
-	Void     []*raw.Run // that do not count
+	Void     []*raw.Run // the invalid runs
 }
 
-// Chapter is a scenario.
+// Chapter holds the results of one scenario.
 type Chapter struct {
 	Spec   *scenario.Spec
 	Tables []*Table
 }
 
-// Table is a scenario at one length and number of nodes.
+// Table holds the results of a scenario for one run length and cluster size.
 type Table struct {
 	Spec   *scenario.Spec
 	Length string
@@ -29,22 +29,22 @@ type Table struct {
 	Cells  []*Cell // in the scenario's order of systems
 }
 
-// Cell is a system in a table: the runs that count.
+// Cell holds the valid runs of one system in a table.
 type Cell struct {
 	System string
 	Nodes  int
 	Runs   []*raw.Run
 }
 
-// Value is a figure over the runs of a cell.
+// Value summarizes one figure over the runs of a cell.
 type Value struct {
 	System, Name, Unit  string
 	Median, Least, Most float64
-	Runs, Of            int // how many have it, of how many
-	Count               int // what it was made of, in all runs together
+	Runs, Of            int // the runs that have the figure, and all runs
+	Count               int // the number of underlying samples, summed over the runs
 }
 
-// Load reads a folder.
+// Load reads all raw files in a directory.
 func Load(dir string) (*Book, error) {
 	runs, err := raw.ReadAll(dir)
 	if err != nil {
@@ -56,7 +56,7 @@ func Load(dir string) (*Book, error) {
 	return Bind(runs), nil
 }
 
-// Bind orders runs.
+// Bind groups runs into chapters, tables and cells.
 func Bind(runs []*raw.Run) *Book {
 	b := &Book{}
 	for _, s := range scenario.All {
@@ -78,7 +78,8 @@ func Bind(runs []*raw.Run) *Book {
 	return b
 }
 
-// add puts a run into its cell. Systems that have but one number of nodes are put beside the others when all are there.
+// add puts a run into its cell. Single-node systems are placed next to the
+// clusters later, by order.
 func (c *Chapter) add(r *raw.Run) {
 	h := &r.Header
 	i := slices.IndexFunc(c.Tables, func(t *Table) bool { return t.Length == h.Length && t.Nodes == h.Nodes })
@@ -95,7 +96,8 @@ func (c *Chapter) add(r *raw.Run) {
 	t.Cells[j].Runs = append(t.Cells[j].Runs, r)
 }
 
-// order sorts the tables, full runs first, and puts who is always alone beside the clusters of its length.
+// order sorts the tables, full runs first, and adds the single-node systems to
+// the cluster tables of the same run length.
 func (c *Chapter) order() {
 	slices.SortFunc(c.Tables, func(a, b *Table) int {
 		return cmp.Or(cmp.Compare(a.Length, b.Length), cmp.Compare(a.Nodes, b.Nodes))
@@ -124,12 +126,13 @@ func (t *Table) has(system string) bool {
 	return slices.ContainsFunc(t.Cells, func(x *Cell) bool { return x.System == system })
 }
 
-// hasAll says that all cells of the other table are in this one too: not only cells of the same systems, which may have had other nodes.
+// hasAll reports whether t contains all cells of o. It compares cells and not
+// system names, because a system may have run with different cluster sizes.
 func (t *Table) hasAll(o *Table) bool {
 	return !slices.ContainsFunc(o.Cells, func(x *Cell) bool { return !slices.Contains(t.Cells, x) })
 }
 
-// rank puts a reader's own systems last.
+// rank returns a system's column position. User-defined systems come last.
 func rank(s *scenario.Spec, system string) int {
 	if i := slices.Index(s.Systems, system); i >= 0 {
 		return i
@@ -137,7 +140,8 @@ func rank(s *scenario.Spec, system string) int {
 	return len(s.Systems)
 }
 
-// Names are the figures of a table, in the order in which runs have them.
+// Names returns the names of the table's figures, in the order in which they
+// were recorded.
 func (t *Table) Names() (names []string) {
 	for _, c := range t.Cells {
 		for _, name := range c.names() {
@@ -149,7 +153,7 @@ func (t *Table) Names() (names []string) {
 	return names
 }
 
-// names are the figures of a cell.
+// names returns the names of the cell's figures.
 func (c *Cell) names() (names []string) {
 	for _, r := range c.Runs {
 		for _, row := range r.Rows {
@@ -161,7 +165,7 @@ func (c *Cell) names() (names []string) {
 	return names
 }
 
-// Cell is that of a system, nil where there is none.
+// Cell returns the cell of a system, or nil.
 func (t *Table) Cell(system string) *Cell {
 	for _, c := range t.Cells {
 		if c.System == system {
@@ -171,7 +175,8 @@ func (t *Table) Cell(system string) *Cell {
 	return nil
 }
 
-// Value is a figure of the cell, over its runs.
+// Value summarizes the named figure over the cell's runs. ok is false if no run
+// has it.
 func (c *Cell) Value(name string) (v Value, ok bool) {
 	var all []float64
 	for _, r := range c.Runs {
@@ -188,6 +193,6 @@ func (c *Cell) Value(name string) (v Value, ok bool) {
 	}
 	slices.Sort(all)
 	v.Runs, v.Least, v.Most = len(all), all[0], all[len(all)-1]
-	v.Median = all[(len(all)-1)/2] // the lower one of two: it was measured
+	v.Median = all[(len(all)-1)/2] // the lower middle value, so that it is a real measurement
 	return v, true
 }

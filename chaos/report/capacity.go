@@ -36,7 +36,8 @@ func withLoopBound(run *raw.Run) *raw.Run {
 	return &extended
 }
 
-// capacity has both bounds and the measured rate for each number of nodes.
+// capacity returns a sheet with both bounds and the measured rate for each
+// cluster size.
 func (b *Book) capacity() *Sheet {
 	figures := []struct{ label, name string }{
 		{"bound from the busiest loop", loopBound},

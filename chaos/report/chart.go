@@ -21,7 +21,7 @@ const (
 // standalone is the attribute that an SVG needs outside of a page.
 const standalone = ` xmlns="http://www.w3.org/2000/svg"`
 
-// chartStyle colours a chart that is a file of its own.
+// chartStyle is the CSS of a standalone chart.
 const chartStyle = `text{font:12px system-ui,sans-serif;fill:#1d2522}.title{font-size:15px;font-weight:600}.tick,.axis{fill:#5d6964}` +
 	`.grid{stroke:#e2e0d8}.range{stroke:#1d2522}.mark{stroke:#1d2522;stroke-dasharray:3 3}` +
 	`.series0{fill:#14804a}.series1{fill:#2b62d0}.series2{fill:#d9822b}.series3{fill:#a13fb5}.series4{fill:#8b9590}.failed{fill:#d5d3ca}`

@@ -8,7 +8,8 @@ import (
 	"kleeblatt/chaos/scenario"
 )
 
-// table is the table's sheet: the figure's name with its unit, then a value per system.
+// table returns a sheet with a row for each figure and a column for each
+// system.
 func (t *Table) table() *Sheet {
 	s := &Sheet{Head: []string{""}}
 	for _, c := range t.Cells {
@@ -31,7 +32,7 @@ func (t *Table) table() *Sheet {
 	return s
 }
 
-// row has one unit for all its values: that of the least one.
+// row formats values in one common unit, which the smallest of them determines.
 func row(name string, values []Value) []string {
 	large := !slices.ContainsFunc(values, func(v Value) bool { return v.Of >= 0 && (v.Unit != "bytes" || v.Least < million) })
 	cells := []string{name}
@@ -51,7 +52,8 @@ func row(name string, values []Value) []string {
 	return cells
 }
 
-// quiet says that a figure has nothing to tell a reader of this table.
+// quiet reports whether a figure is omitted from the table because it is not
+// informative.
 func (t *Table) quiet(name string) bool {
 	switch name {
 	case scenario.Idle, "cold start: all ready":
@@ -62,7 +64,7 @@ func (t *Table) quiet(name string) bool {
 	return false
 }
 
-// heading says what the runs of a table were.
+// heading describes the table's cluster size, number of runs and duration.
 func (t *Table) heading() string {
 	least, most := 0, 0
 	var seconds float64

@@ -7,7 +7,8 @@ import (
 	"strings"
 )
 
-// Number is a number with three significant digits, thousands apart. Whole numbers below 10,000 keep all of theirs.
+// Number formats v with three significant digits and thousands separators.
+// Integers below 10,000 are shown exactly.
 func Number(v float64) string {
 	if v == 0 {
 		return "0"
@@ -18,7 +19,7 @@ func Number(v float64) string {
 	return digits(v, 3)
 }
 
-// digits is a number with n significant digits.
+// digits formats v with n significant digits.
 func digits(v float64, n int) string {
 	if v == 0 {
 		return "0"
@@ -35,7 +36,7 @@ func digits(v float64, n int) string {
 	return thousands(s)
 }
 
-// short is a number for a narrow place, such as 7.2k.
+// short formats v compactly, such as 7.2k.
 func short(v float64) string {
 	switch {
 	case v >= million:
@@ -57,8 +58,9 @@ func thousands(s string) string {
 	return whole
 }
 
-// amount is a number of that unit, without the unit. A share just below 100 % is not rounded up to it: what is
-// missing has two digits.
+// amount formats a value of the given unit, without the unit. A percentage just
+// below 100 is not rounded up, but keeps two significant digits of its distance
+// from 100.
 func amount(v float64, unit string) string {
 	if unit == "%" && v > 99 && v < 100 {
 		places := 1 - int(math.Floor(math.Log10(100-v)))
@@ -68,10 +70,10 @@ func amount(v float64, unit string) string {
 	return Number(v)
 }
 
-// million is from where on bytes are told in millions.
+// million is the size from which bytes are shown as MB.
 const million = 1e6
 
-// scaled is a value in the unit that people use for its size.
+// scaled converts a large value from bytes to MB.
 func scaled(v Value) Value {
 	if v.Unit == "bytes" && v.Least >= million {
 		v.Median, v.Least, v.Most, v.Unit = v.Median/million, v.Least/million, v.Most/million, "MB"
@@ -79,7 +81,8 @@ func scaled(v Value) Value {
 	return v
 }
 
-// unit is what stands behind a number: names say what is counted, and per second.
+// unit returns the suffix for a value. Counts and rates have none, because the
+// figure's name specifies it.
 func unit(v Value) string {
 	switch v.Unit {
 	case "", "1/s", "procedures":
@@ -88,7 +91,8 @@ func unit(v Value) string {
 	return " " + v.Unit
 }
 
-// String is a value for people: 99.2 (98.7..99.5). One that some runs lack says so.
+// String formats the median and the range, such as 99.2 (98.7..99.5). It adds a
+// note if some runs lack the figure.
 func (v Value) String() string {
 	s := amount(v.Median, v.Unit)
 	if least, most := amount(v.Least, v.Unit), amount(v.Most, v.Unit); least != most {
@@ -100,7 +104,7 @@ func (v Value) String() string {
 	return s
 }
 
-// brief is the median alone, with its unit.
+// brief formats only the median, with its unit.
 func brief(v Value) string { v = scaled(v); return amount(v.Median, v.Unit) + unit(v) }
 
 // plural returns a number with its noun.

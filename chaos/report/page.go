@@ -24,7 +24,7 @@ func words(s string) template.HTML {
 	return template.HTML(code.ReplaceAllString(template.HTMLEscapeString(s), "<code>$1</code>"))
 }
 
-// HTML writes the report as one page that needs nothing else.
+// HTML writes the report as a self-contained page.
 func (b *Book) HTML(w io.Writer) error {
 	return pageTemplate.Execute(w, map[string]any{
 		"Legend": legend, "Sections": b.sections(), "Chapters": b.Chapters,

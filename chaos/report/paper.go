@@ -21,7 +21,8 @@ var paperRows = []struct {
 	{item: item{label: "L5: events per CPU second, 5 nodes, 10 subscribers", id: "L5", figure: "events per CPU second", nodes: 5}},
 }
 
-// paper has the figures measured here, followed by the published ones.
+// paper returns a sheet with the figures measured here, followed by the
+// published ones.
 func (b *Book) paper() *Sheet {
 	var items []item
 	var published [][len(paperRouters)]string

@@ -9,7 +9,8 @@ import (
 	"kleeblatt/chaos/raw"
 )
 
-// plots are the pictures of a table: what was tried over time, curves, memory over time.
+// plots returns the table's plots: success rates over time, curves, and memory
+// over time.
 func (t *Table) plots() (all []*Plot) {
 	all = append(t.timelines(), t.curves()...)
 	if p := t.memory(); t.Spec.Memory && len(p.Lines) > 0 {
@@ -18,7 +19,8 @@ func (t *Table) plots() (all []*Plot) {
 	return all
 }
 
-// timelines show, for each kind of attempt, the share that succeeded over time, in the first run of each system.
+// timelines plots the success rate over time for each kind of attempt, in the
+// first run of each system.
 func (t *Table) timelines() (all []*Plot) {
 	kinds := map[string]bool{}
 	for _, c := range t.Cells {
@@ -48,7 +50,7 @@ func (t *Table) timelines() (all []*Plot) {
 	return all
 }
 
-// share is how much of the attempts of a run succeeded.
+// share formats a run's success rate for one kind of attempt.
 func share(r *raw.Run, what string) string {
 	if f, ok := r.Figure(what + " ok"); ok {
 		return amount(f.Value, "%") + " %"
@@ -56,7 +58,7 @@ func share(r *raw.Run, what string) string {
 	return ""
 }
 
-// faults are the moments in which a fault began or ended in a run.
+// faults returns the times at which a fault began or ended in a run.
 func faults(r *raw.Run) (at []float64) {
 	for _, row := range r.Rows {
 		if row.Kind == raw.Fault && row.What != "start" && row.What != "complete" {
@@ -66,12 +68,12 @@ func faults(r *raw.Run) (at []float64) {
 	return at
 }
 
-// binsMax is how many points a timeline has.
-const binsMax = 60
+// maxBins bounds the number of time bins in a timeline.
+const maxBins = 60
 
-// timeline is the share of good attempts per bin of time.
+// timeline returns the success rate in each time bin.
 func timeline(r *raw.Run, what string) (points [][2]float64) {
-	width := max(r.Header.Seconds/binsMax, 1)
+	width := max(r.Header.Seconds/maxBins, 1)
 	good, all := map[int]int{}, map[int]int{}
 	for _, row := range r.Rows {
 		if row.Kind == raw.Attempt && row.What == what {
@@ -99,11 +101,12 @@ func (c *Cell) label() string {
 	return c.System
 }
 
-// groupsMax is how many groups of bars a picture has room for.
-const groupsMax = 8
+// maxGroups is the number of bar groups that fit in a plot.
+const maxGroups = 8
 
-// curves are those that runs have made themselves, of the first run of each system: a group of bars for each x. A curve whose systems have no x in
-// common is a distribution, which the table has in figures.
+// curves plots the point rows of each system's first run, with a group of bars
+// for each x. It skips curves with more than maxGroups distinct x values. Those
+// are distributions, which the table already summarizes.
 func (t *Table) curves() (all []*Plot) {
 	var names []string
 	for _, c := range t.Cells {
@@ -131,7 +134,7 @@ func (t *Table) curves() (all []*Plot) {
 				groups = append(groups, r.X)
 			}
 		})
-		if len(groups) > groupsMax {
+		if len(groups) > maxGroups {
 			continue
 		}
 		slices.Sort(groups)
@@ -152,7 +155,7 @@ func (t *Table) curves() (all []*Plot) {
 	return all
 }
 
-// memory shows the sum over all nodes.
+// memory plots the total RSS of all nodes over time.
 func (t *Table) memory() *Plot {
 	p := &Plot{Title: "total memory of all nodes", X: "time since the load started (s)", Y: "resident (MiB)", Note: "First run of each system, labeled with its median."}
 	for _, c := range t.Cells {
@@ -173,7 +176,7 @@ func (t *Table) memory() *Plot {
 	return p
 }
 
-// sweeps show figures over the number of nodes, a bar for each system.
+// sweeps plots figures against the cluster size, with a bar for each system.
 func (c *Chapter) sweeps() (all []*Plot) {
 	for _, name := range c.Spec.Sweeps {
 		for _, length := range []string{raw.Full, raw.Short} {

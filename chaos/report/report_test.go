@@ -78,7 +78,7 @@ func expectValidXML(t *testing.T, svg string) {
 	}
 }
 
-// The page is whole and needs nothing from elsewhere.
+// The HTML page has valid plots and no external references.
 func TestPage(t *testing.T) {
 	b, err := Load("testdata")
 	if err != nil {
@@ -113,7 +113,8 @@ func run(system, length string, nodes int, void string, value float64) *raw.Run 
 	}
 }
 
-// Runs that do not count are named and not used; of the others the median is one that was measured.
+// Invalid runs are listed but not used, and the median of the valid ones is a
+// measured value.
 func TestBook(t *testing.T) {
 	b := Bind([]*raw.Run{
 		run("gossip", "short", 5, "", 100), run("gossip", "short", 5, "", 98), run("gossip", "short", 5, "", 99), run("gossip", "short", 5, "", 97),
@@ -138,8 +139,8 @@ func TestBook(t *testing.T) {
 	}
 }
 
-// made is a full run of a scenario with these figures, by turns name and value.
-func made(id, system string, nodes int, figures ...any) *raw.Run {
+// newRun returns a full run of a scenario. figures alternates names and values.
+func newRun(id, system string, nodes int, figures ...any) *raw.Run {
 	r := &raw.Run{Header: raw.Header{Scenario: id, System: system, Length: raw.Full, Nodes: nodes, Seconds: 24}, Done: true}
 	for i := 0; i < len(figures); i += 2 {
 		row := raw.Row{Kind: raw.Figure, Name: figures[i].(string), Value: figures[i+1].(float64), Count: 6}
@@ -155,7 +156,7 @@ func made(id, system string, nodes int, figures ...any) *raw.Run {
 func TestMissing(t *testing.T) {
 	const name = "sessions per CPU second"
 	b := Bind([]*raw.Run{
-		made("C1", "gossip", 1, name, 5000.0), made("C1", "gossip", 7, name, 4000.0), made("C1", "raft-lan", 1, name, 5000.0), made("C1", "crossbar", 1, name, 50.0),
+		newRun("C1", "gossip", 1, name, 5000.0), newRun("C1", "gossip", 7, name, 4000.0), newRun("C1", "raft-lan", 1, name, 5000.0), newRun("C1", "crossbar", 1, name, 50.0),
 	})
 	seven := b.Chapters[0].Tables[1]
 	if seven.Nodes != 7 || seven.has("raft-lan") || !seven.has("crossbar") {
@@ -185,8 +186,8 @@ func TestPercentagesNearHundred(t *testing.T) {
 func TestSummaryShowsAbsentFigures(t *testing.T) {
 	const granted, both = "procedure granted again after", "both owners answer"
 	b := Bind([]*raw.Run{
-		made(ownerScenario, "gossip", 5, granted, 2.0, both, 9.0), made(ownerScenario, "gossip", 5, both, 12.0),
-		made(ownerScenario, "raft-etcd", 5, both, 0.0),
+		newRun(ownerScenario, "gossip", 5, granted, 2.0, both, 9.0), newRun(ownerScenario, "gossip", 5, both, 12.0),
+		newRun(ownerScenario, "raft-etcd", 5, both, 0.0),
 	})
 	want := `| 2/3 split, owner in the minority | gossip | raft-etcd |
 | --- | --- | --- |
@@ -199,7 +200,7 @@ func TestSummaryShowsAbsentFigures(t *testing.T) {
 }
 
 func TestOwnersChartHasABarForEachChangeOfOutcome(t *testing.T) {
-	r := made(ownerScenario, "gossip", 5)
+	r := newRun(ownerScenario, "gossip", 5)
 	for i, outcome := range []string{"first owner", "first owner", "timeout", "second owner", "second owner"} {
 		r.Rows = append(r.Rows, raw.Row{Kind: raw.Attempt, T: float64(i), What: "other side: call", Name: outcome})
 	}
@@ -216,7 +217,7 @@ func TestOwnersChartHasABarForEachChangeOfOutcome(t *testing.T) {
 }
 
 func TestVerdictsHaveFiguresButNoJudgement(t *testing.T) {
-	b := Bind([]*raw.Run{made("L1", "gossip", 5, "connect ok", 100.0), made("L1", "raft", 5, "connect ok", 10.0)})
+	b := Bind([]*raw.Run{newRun("L1", "gossip", 5, "connect ok", 100.0), newRun("L1", "raft", 5, "connect ok", 10.0)})
 	var rows [][]string
 	for _, v := range b.Verdicts() {
 		if v.Gossip != Open || v.Raft != Open || v.Sentence != "" {

@@ -9,7 +9,8 @@ import (
 // absent is the cell for a figure that no run has.
 const absent = "–"
 
-// Sheet is a small table: what was measured, then a column for each system.
+// Sheet is a small table with a column of labels, followed by a column for each
+// system.
 type Sheet struct {
 	Head []string
 	Rows [][]string
@@ -26,10 +27,11 @@ func (s *Sheet) markdown() string {
 // item selects a figure for a row of a sheet.
 type item struct {
 	label, id, figure string
-	nodes             int // 0: the most that were measured
+	nodes             int // 0 selects the largest cluster that was measured
 }
 
-// sheet has a row for each item that was measured, and a column for each system that has one of them.
+// sheet builds a sheet with a row for each item that was measured, and a column
+// for each system that has any of them.
 func (b *Book) sheet(head string, items []item) *Sheet {
 	var systems []string
 	for _, i := range items {

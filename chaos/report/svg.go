@@ -7,44 +7,45 @@ import (
 	"strings"
 )
 
-// The plots' sizes in units of the SVG; it scales with the page.
+// Plot dimensions in SVG units. The SVG scales with the page.
 const (
-	plotWidth   = 600.0
-	barsHeight  = 250.0
-	laneHeight  = 30.0
-	letterWidth = 6.8 // of the ticks' font, about
-	marginLeft  = 62.0
-	marginRight = 14.0
-	marginTop   = 16.0
-	marginFoot  = 42.0
-	nameWidth   = 122.0 // of a lane's name
-	saidWidth   = 66.0  // of what stands behind a lane
-	ticksX      = 8.0
-	ticksY      = 5.0
+	plotWidth    = 600.0
+	barsHeight   = 250.0
+	laneHeight   = 30.0
+	letterWidth  = 6.8 // approximate, in the tick font
+	marginLeft   = 62.0
+	marginRight  = 14.0
+	marginTop    = 16.0
+	marginFoot   = 42.0
+	nameWidth    = 122.0 // the label left of a lane
+	captionWidth = 66.0  // the caption right of a lane
+	ticksX       = 8.0
+	ticksY       = 5.0
 )
 
-// Plot is a picture with axes. Its systems never hide each other: each has a lane of its own, or bars beside those of the others.
+// Plot is a chart with axes. Systems never overlap in it: each has its own
+// lane, or its own bar in every group.
 type Plot struct {
 	Title  string
-	X, Y   string   // what the axes are, with units
-	Labels []string // of the groups of bars; nil: lanes over time
-	Top    float64  // of the y axis; 0: what the values need
+	X, Y   string   // axis labels, with units
+	Labels []string // labels of the bar groups; nil selects lanes over time
+	Top    float64  // the maximum of the y axis; 0 fits it to the values
 	Lines  []Line
-	Marked string // what the marks of lines are
+	Marked string // the legend text for the lines' Marks
 	Note   string
 }
 
-// Line is a system's.
+// Line is the data series of one system.
 type Line struct {
 	Name   string
 	Class  string
-	Said   string       // behind its lane
-	Points [][2]float64 // in order of x; x is the group of a bar
-	Ranges [][2]float64 // least and most of each bar; nil: none
-	Marks  []float64    // moments in which something was broken
+	Said   string       // the caption right of its lane
+	Points [][2]float64 // ordered by x; for bars, x is the index of the group
+	Ranges [][2]float64 // the minimum and maximum of each bar, or nil
+	Marks  []float64    // the times of faults
 }
 
-// step is a round number of which about n fit into span.
+// step returns a round tick interval that divides span into at most n parts.
 func step(span, n float64) float64 {
 	size := math.Pow(10, math.Floor(math.Log10(span/n)))
 	for _, m := range []float64{1, 2, 5, 10} {
@@ -55,7 +56,7 @@ func step(span, n float64) float64 {
 	return size * 10
 }
 
-// top is the end of the y axis.
+// top returns the maximum of the y axis.
 func (p *Plot) top() float64 {
 	if p.Top > 0 {
 		return p.Top
@@ -75,7 +76,7 @@ func (p *Plot) top() float64 {
 	return top * 1.08
 }
 
-// SVG is the picture.
+// SVG renders the plot.
 func (p *Plot) SVG() string {
 	if p.Labels != nil {
 		return p.bars()
@@ -100,7 +101,7 @@ func text(b *strings.Builder, class string, x, y float64, anchor, words string) 
 	fmt.Fprintf(b, `<text class="%s" x="%.1f" y="%.1f" text-anchor="%s">%s</text>`, class, x, y, anchor, html.EscapeString(words))
 }
 
-// bars are groups of bars, one for each system.
+// bars renders groups of bars, with one bar per system in each group.
 func (p *Plot) bars() string {
 	b, top := p.open(), p.top()
 	width, height := plotWidth-marginLeft-marginRight, barsHeight-marginTop-marginFoot
@@ -134,7 +135,7 @@ func (p *Plot) bars() string {
 	return b.String()
 }
 
-// lanes are areas over time, one below the other.
+// lanes renders one area chart over time for each system, stacked vertically.
 func (p *Plot) lanes() string {
 	rows := float64(len(p.Lines)) * laneHeight
 	b, top := p.open(), p.top()
@@ -145,7 +146,7 @@ func (p *Plot) lanes() string {
 	if x0 < x1/4 {
 		x0 = 0
 	}
-	width := plotWidth - nameWidth - saidWidth
+	width := plotWidth - nameWidth - captionWidth
 	x := func(v float64) float64 { return nameWidth + width*(v-x0)/(x1-x0) }
 	for i, l := range p.Lines {
 		foot := marginTop + laneHeight*float64(i+1) - 4
@@ -158,14 +159,14 @@ func (p *Plot) lanes() string {
 		fmt.Fprintf(b, `<rect class="%s" x="%.1f" y="%.1f" width="%.1f" height="%.1f"/>`, class, first, y(top), last-first, laneHeight-8)
 		fmt.Fprintf(b, `<path class="bar %s" d="M%.1f %.1f`, l.Class, first, foot)
 		for j, v := range l.Points {
-			if j > 0 && p.Top > 0 { // a share lasts until the next one
+			if j > 0 && p.Top > 0 { // draw rates as steps
 				fmt.Fprintf(b, "H%.1f", x(v[0]))
 			}
 			fmt.Fprintf(b, "L%.1f %.1f", x(v[0]), y(v[1]))
 		}
 		fmt.Fprintf(b, `V%.1fZ"/>`, foot)
 		text(b, "name", nameWidth-8, foot-6, "end", l.Name)
-		text(b, "said", plotWidth-saidWidth+8, foot-6, "start", l.Said)
+		text(b, "said", plotWidth-captionWidth+8, foot-6, "start", l.Said)
 		for _, m := range l.Marks {
 			if m >= x0 && m <= x1 {
 				fmt.Fprintf(b, `<line class="mark" x1="%.1f" x2="%.1f" y1="%.1f" y2="%.1f"/>`, x(m), x(m), foot-laneHeight+6, foot+2)
