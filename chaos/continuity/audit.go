@@ -18,7 +18,7 @@ const (
 	moveLag = 5 * time.Second
 )
 
-// rule names what a violation breaks.
+// rule names the guarantee that a violation breaks.
 type rule string
 
 const (
@@ -37,7 +37,7 @@ const (
 // noClient fills violation.publisher when no publisher is involved.
 const noClient = -1
 
-// violation is one broken promise.
+// violation is one observed breach of a guarantee.
 type violation struct {
 	rule              rule
 	at                time.Duration
@@ -185,10 +185,11 @@ func (a *account) cover(s *scene, subscription int, from *account, n int) *entry
 		e := &a.history[i]
 		switch {
 		case e.Type != recordGap || e.Subscription != subscription || !s.includes(e.at):
-		case e.Complete && p.acked: // crashed promises that everything acknowledged has arrived
+		case e.Complete && p.acked: // a crashed notice guarantees that all acknowledged events have arrived
 		case hole >= 0 && e.at > holes[hole].closedAt+noticeLag:
 		case e.at < p.sentAt-skew && !(e.Reason == "unreachable" && p.sentAt <= s.healed):
-			// Only unreachable also stands for what the node accepts later in the same outage.
+			// Only an unreachable notice also covers events that the node accepts
+			// later in the same outage.
 		case e.Node != "" && e.Reason != "out_of_order" && !from.mayHaveUsed(nodeOfName(e.Node), p):
 			// out_of_order may name the node of the later event.
 		default:

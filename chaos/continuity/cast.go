@@ -14,7 +14,7 @@ const (
 	quietEvery = 8
 )
 
-// cast is the clients of a run.
+// cast holds the clients of a run.
 type cast struct {
 	publishers, subscribers []int
 	processes               []*process
@@ -22,8 +22,9 @@ type cast struct {
 
 func (c *cast) all() []int { return slices.Concat(c.publishers, c.subscribers) }
 
-// newCast enters the clients into the ledger and spreads them over processes. url returns a client's URL for a node; node
-// cfg.Nodes is the one that joins later.
+// newCast adds the clients to the ledger and spreads them over processes. url
+// returns a client's URL for a node; node cfg.Nodes is the one that joins
+// later.
 func newCast(cfg *Config, l *ledger, url func(client, node int) string) *cast {
 	kinds := []Kind{Go}
 	if cfg.NodeJS != "" {

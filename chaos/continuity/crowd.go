@@ -94,7 +94,7 @@ func (a *account) connectedAfter(t time.Duration) *entry {
 	return nil
 }
 
-// survivorsCPU is the CPU time of all nodes but node 0.
+// survivorsCPU returns the total CPU time of all nodes except node 0.
 func (r *run) survivorsCPU() (sum time.Duration) {
 	for node := 1; node < r.cfg.Nodes; node++ {
 		sum += r.nodes.cluster.CPU(node)
@@ -102,7 +102,8 @@ func (r *run) survivorsCPU() (sum time.Duration) {
 	return sum
 }
 
-// crowdSpecs enters a publisher for each surviving node and the subscribers, which fail over to those nodes in turn.
+// crowdSpecs adds a publisher for each surviving node to the ledger, and the
+// subscribers, which fail over to those nodes in rotation.
 func (r *run) crowdSpecs(keep bool) (specs []spec) {
 	var urls, topics []string
 	for node, url := range r.nodes.cluster.URLs {

@@ -23,7 +23,8 @@ func (l *ledger) sceneAt(at time.Duration) *scene {
 	return l.scenes[i]
 }
 
-// explain describes a violation, with the faults of its scene and what its subscriber and publisher saw meanwhile.
+// explain describes a violation, with the faults of its scene and the statuses
+// and notices of its subscriber and publisher.
 func (l *ledger) explain(v violation) string {
 	s := l.sceneAt(v.at)
 	involved := []*account{l.clients[v.client]}

@@ -86,8 +86,9 @@ func (r *run) apply(ctx context.Context, s *scene, f *fault) (lift func() error,
 	return nil, errors.New("unknown action")
 }
 
-// hitsIdleNode reports whether a scene kills, drains, partitions or suspends a node that lacks a subscriber or one of
-// the two kinds of publisher. Clients do not return to a node by themselves.
+// hitsIdleNode reports whether a scene kills, drains, partitions or suspends a
+// node that lacks a subscriber or one of the two kinds of publisher. That
+// happens because clients do not fail back to their original node.
 func (r *run) hitsIdleNode(s *scene) (idle bool) {
 	r.locked(func(l *ledger) {
 		for _, f := range s.faults {

@@ -34,7 +34,7 @@ type gates struct {
 	closed  bool
 }
 
-// path is the way from a client to a node.
+// path identifies the traffic between a client and a node.
 type path struct{ client, node int }
 
 // block either stalls paths silently, or resets their connections and refuses new ones.
@@ -84,7 +84,7 @@ func (g *gates) route(node int, nodeURL string) error {
 	return nil
 }
 
-// url is where a client reaches a node.
+// url returns the URL at which a client reaches a node through its gate.
 func (g *gates) url(client, node int) string {
 	return fmt.Sprintf("ws://%s/ws?client=%d&node=n%d", g.listeners[node].Addr(), client, node)
 }
@@ -221,7 +221,8 @@ func (g *gates) forward(t *tunnel, to, from *net.TCPConn) {
 	}
 }
 
-// reset ends both connections and discards what is in flight.
+// reset aborts both connections with a TCP reset, which discards data in
+// flight.
 func (t *tunnel) reset() {
 	for _, c := range []*net.TCPConn{t.near, t.far} {
 		c.SetLinger(0)
@@ -262,5 +263,5 @@ func readClient(c net.Conn) (client int, head []byte, err error) {
 			return client, head, err
 		}
 	}
-	return 0, nil, errors.New("the request does not begin with a line")
+	return 0, nil, errors.New("the request line is too long")
 }

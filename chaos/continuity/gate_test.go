@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// echo is a node that echoes what it receives.
+// echo starts a fake node that echoes its input, and returns its URL.
 func echo(t *testing.T) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -53,13 +53,13 @@ func visit(t *testing.T, raw string) *visitor {
 	return v
 }
 
-// hears reports whether another line arrives.
-func (v *visitor) hears() bool {
+// readsLine reports whether another line arrives.
+func (v *visitor) readsLine() bool {
 	_, err := v.lines.ReadString('\n')
 	return err == nil
 }
 
-// testGates opens gates before two nodes.
+// testGates opens gates in front of two nodes.
 func testGates(t *testing.T) *gates {
 	g, err := openGates(2)
 	if err != nil {
@@ -78,20 +78,20 @@ func TestGateDisconnectsOneClient(t *testing.T) {
 	for _, everyNode := range []bool{false, true} {
 		g := testGates(t)
 		a, b := visit(t, g.url(1, 0)), visit(t, g.url(23, 0))
-		if !a.hears() || !b.hears() {
+		if !a.readsLine() || !b.readsLine() {
 			t.Fatal("the node is not reached")
 		}
 		unblock := g.block([]int{1}, everyNode, false)
-		if a.hears() || visit(t, g.url(1, 0)).hears() {
+		if a.readsLine() || visit(t, g.url(1, 0)).readsLine() {
 			t.Error("a disconnected client reaches its node")
 		}
-		if visit(t, g.url(1, 1)).hears() == everyNode {
-			t.Errorf("everyNode is %t, and so is whether the client reaches another node", everyNode)
+		if visit(t, g.url(1, 1)).readsLine() == everyNode {
+			t.Errorf("with everyNode = %t, the client's access to another node is wrong", everyNode)
 		}
-		if fmt.Fprintln(b, "hello"); !b.hears() {
+		if fmt.Fprintln(b, "hello"); !b.readsLine() {
 			t.Error("the other client has lost its connection, too")
 		}
-		if unblock(); !visit(t, g.url(1, 0)).hears() {
+		if unblock(); !visit(t, g.url(1, 0)).readsLine() {
 			t.Error("the client does not reach the node after the block")
 		}
 	}
@@ -100,15 +100,15 @@ func TestGateDisconnectsOneClient(t *testing.T) {
 func TestGateBlackHoleDelaysData(t *testing.T) {
 	g := testGates(t)
 	a, b := visit(t, g.url(1, 0)), visit(t, g.url(23, 0))
-	if !a.hears() || !b.hears() {
+	if !a.readsLine() || !b.readsLine() {
 		t.Fatal("the node is not reached")
 	}
 	unblock := g.block([]int{1}, false, true)
 	fmt.Fprintln(a, "hello")
 	heard := make(chan bool, 1)
-	go func() { heard <- a.hears() }()
+	go func() { heard <- a.readsLine() }()
 	for range 100 { // time for a's line to come back if the gate lets it through
-		if fmt.Fprintln(b, "hello"); !b.hears() {
+		if fmt.Fprintln(b, "hello"); !b.readsLine() {
 			t.Fatal("the other client has lost its connection")
 		}
 	}

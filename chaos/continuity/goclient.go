@@ -18,7 +18,7 @@ const (
 	flushEvery = 10 * time.Millisecond
 	// callInterval is the pause between two calls of one caller.
 	callInterval = 50 * time.Millisecond
-	// callTimeout bounds a call to a callee that is suspended or cut off.
+	// callTimeout bounds a call to a callee that is suspended or partitioned.
 	callTimeout = 2 * time.Second
 )
 

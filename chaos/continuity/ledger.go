@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// ledger holds what the applications saw. All times count from the start of the run.
+// ledger holds the applications' observations. All times are relative to the
+// start of the run.
 type ledger struct {
 	epoch      time.Time
 	clients    []*account
@@ -17,13 +18,13 @@ type ledger struct {
 	inversions []inversion
 }
 
-// account is one client over all its sessions.
+// account is the state of one client across all its sessions.
 type account struct {
 	spec
 	kind    Kind
-	history []entry // all records but those about single events
+	history []entry // all records except those about single events or calls
 	ready   bool
-	node    int  // of its latest session
+	node    int  // the node of its latest session
 	offline bool // it has lost its session and has no new one yet
 
 	publications []publication  // of a publisher, by n
@@ -45,10 +46,11 @@ type publication struct {
 	received       bool // by any subscriber
 }
 
-// accepted reports whether a node is known to have had the event. Only then do subscribers have a claim to it.
+// accepted reports whether a node is known to have had the event. Only then
+// must subscribers receive it.
 func (p *publication) accepted() bool { return p.acked || p.received }
 
-// inbox is what one subscriber has received from one publisher.
+// inbox tracks the events that one subscriber has received from one publisher.
 type inbox struct {
 	latest    int            // the highest n on any subscription; -1: none
 	bySession map[uint64]int // the same for each session of a publisher without once
@@ -90,7 +92,7 @@ func (b *bitset) add(n int) {
 
 func (s *stream) wants(n int) bool { return s.matches[n%len(s.matches)] }
 
-// add opens an account and returns the spec with the client's index.
+// add creates a client's account, and returns the spec with the client's index.
 func (l *ledger) add(kind Kind, s spec) spec {
 	s.Client = len(l.clients)
 	a := &account{spec: s, kind: kind, inboxes: map[int]*inbox{}}
@@ -139,7 +141,8 @@ func (a *account) String() string {
 	return fmt.Sprintf("client %d (%s, %s)", a.Client, a.kind, a.role())
 }
 
-// take enters a record. The records of one client must arrive in the order in which it saw them.
+// take processes a record. The records of one client must arrive in the order
+// in which it produced them.
 func (l *ledger) take(r record) {
 	a, at := l.clients[r.Client], time.UnixMilli(r.Millis).Sub(l.epoch)
 	switch r.Type {
@@ -225,8 +228,10 @@ func (s *stream) take(n int, session uint64, at time.Duration) {
 	s.last, s.session = n, session
 }
 
-// lagging describes a client that has not caught up with what was published at the given time, or returns "". A
-// subscriber has caught up when it has a later event of every publisher, and a callee when each caller has a later result.
+// lagging describes a client that has not caught up with the events published
+// at the given time, or returns "". A subscriber has caught up when it has a
+// later event of every publisher, and a callee when each caller has a later
+// result.
 func (l *ledger) lagging(since time.Duration) (client, publisher int, why string) {
 	for _, a := range l.clients {
 		if a.offline {

@@ -18,7 +18,7 @@ type CallTally struct {
 	Repeated  uint64 `json:"repeated"`
 }
 
-// takeInvocation enters that a callee's handler has started.
+// takeInvocation records that a callee's handler has started.
 func (l *ledger) takeInvocation(callee *account, r record, at time.Duration) {
 	invoked := &l.clients[r.Publisher].calls.invoked
 	if invoked.has(r.N) {
@@ -29,7 +29,7 @@ func (l *ledger) takeInvocation(callee *account, r record, at time.Duration) {
 	invoked.add(r.N)
 }
 
-// takeResult enters a result that a caller has received.
+// takeResult records a result that a caller has received.
 func (l *ledger) takeResult(caller *account, r record, at time.Duration) {
 	l.calls.Succeeded++
 	caller.calls.lastResult[r.Callee] = at

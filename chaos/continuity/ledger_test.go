@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// The clients of a story.
+// The clients of a fixture.
 const (
 	oncePublisher  = iota // at n1
 	plainPublisher        // at n2
-	subscriber            // the one that things happen to
+	subscriber            // the subscriber under test
 	witness               // receives t.a and t.b by one prefix
 )
 
@@ -22,15 +22,16 @@ const (
 	prefix
 )
 
-// story feeds records into a ledger with one scene, whose faults last from 10 s to 50 s.
-type story struct {
+// fixture feeds records into a ledger with one scene, whose faults last from
+// 10 s to 50 s.
+type fixture struct {
 	*ledger
 	now     time.Duration
 	session uint64
 }
 
-func newStory(p promise) *story {
-	s := &story{ledger: &ledger{epoch: time.Unix(1e9, 0)}, now: time.Second, session: 7}
+func newFixture(p promise) *fixture {
+	s := &fixture{ledger: &ledger{epoch: time.Unix(1e9, 0)}, now: time.Second, session: 7}
 	topics := []string{"t.a", "t.b"}
 	s.add(Go, spec{Topics: topics, Once: true})
 	s.add(JavaScript, spec{Topics: topics})
@@ -44,19 +45,19 @@ func newStory(p promise) *story {
 	return s
 }
 
-func (s *story) record(client int, r record) {
+func (s *fixture) record(client int, r record) {
 	r.Client, r.Millis = client, s.epoch.Add(s.now).UnixMilli()
 	s.take(r)
 }
 
-func (s *story) connect(client int, node string) {
+func (s *fixture) connect(client int, node string) {
 	s.record(client, record{Type: recordConnected, URL: "ws://gate/ws?client=0&node=" + node, Complete: true})
 }
 
-func (s *story) send(publisher, n int) { s.record(publisher, record{Type: recordSent, N: n}) }
+func (s *fixture) send(publisher, n int) { s.record(publisher, record{Type: recordSent, N: n}) }
 
 // publish sends events, has them acknowledged, and delivers them to the witness.
-func (s *story) publish(publisher int, events ...int) {
+func (s *fixture) publish(publisher int, events ...int) {
 	for _, n := range events {
 		s.send(publisher, n)
 		s.record(publisher, record{Type: recordAcked, N: n})
@@ -64,12 +65,12 @@ func (s *story) publish(publisher int, events ...int) {
 	}
 }
 
-func (s *story) receive(client, subscription, publisher, n int) {
+func (s *fixture) receive(client, subscription, publisher, n int) {
 	s.record(client, record{Type: recordEvent, Subscription: subscription, Publisher: publisher, N: n, Session: s.session})
 }
 
 // deliver gives events to both matching subscriptions of subscriber.
-func (s *story) deliver(publisher int, events ...int) {
+func (s *fixture) deliver(publisher int, events ...int) {
 	for _, n := range events {
 		s.receive(subscriber, n%2, publisher, n)
 		s.receive(subscriber, prefix, publisher, n)
@@ -77,25 +78,25 @@ func (s *story) deliver(publisher int, events ...int) {
 }
 
 // lose publishes event 0, which reaches every subscription but topicA.
-func (s *story) lose(publisher int) {
+func (s *fixture) lose(publisher int) {
 	s.publish(publisher, 0)
 	s.receive(subscriber, prefix, publisher, 0)
 }
 
-func (s *story) gap(subscription int, reason, node string) {
+func (s *fixture) gap(subscription int, reason, node string) {
 	s.record(subscriber, record{Type: recordGap, Subscription: subscription, Reason: reason, Node: node, Complete: reason == "crashed"})
 }
 
-func (s *story) wait(seconds int) { s.now += time.Duration(seconds) * time.Second }
+func (s *fixture) wait(seconds int) { s.now += time.Duration(seconds) * time.Second }
 
 func TestLedgerFindsPlantedFaults(t *testing.T) {
-	loseUnacknowledged := func(s *story) {
+	loseUnacknowledged := func(s *fixture) {
 		s.send(plainPublisher, 0)
 		s.receive(witness, 0, plainPublisher, 0)
 		s.receive(subscriber, prefix, plainPublisher, 0)
 	}
-	overtake := func(publisher int) func(*story) { // by an event of the publisher's next session
-		return func(s *story) {
+	overtake := func(publisher int) func(*fixture) { // by an event of the publisher's next session
+		return func(s *fixture) {
 			s.publish(publisher, 0, 1)
 			s.session++
 			s.deliver(publisher, 1)
@@ -103,19 +104,19 @@ func TestLedgerFindsPlantedFaults(t *testing.T) {
 			s.deliver(publisher, 0)
 		}
 	}
-	then := func(steps ...func(*story)) func(*story) {
-		return func(s *story) {
+	then := func(steps ...func(*fixture)) func(*fixture) {
+		return func(s *fixture) {
 			for _, step := range steps {
 				step(s)
 			}
 		}
 	}
-	lose := func(s *story) { s.lose(oncePublisher) }
-	gap := func(subscription int, reason, node string) func(*story) {
-		return func(s *story) { s.gap(subscription, reason, node) }
+	lose := func(s *fixture) { s.lose(oncePublisher) }
+	gap := func(subscription int, reason, node string) func(*fixture) {
+		return func(s *fixture) { s.gap(subscription, reason, node) }
 	}
-	wait := func(seconds int) func(*story) { return func(s *story) { s.wait(seconds) } }
-	skip := func(s *story) { // event 2, between two events of one session
+	wait := func(seconds int) func(*fixture) { return func(s *fixture) { s.wait(seconds) } }
+	skip := func(s *fixture) { // event 2, between two events of one session
 		s.publish(oncePublisher, 0, 1, 2, 3, 4)
 		s.deliver(oncePublisher, 0, 1)
 		s.receive(subscriber, prefix, oncePublisher, 2)
@@ -123,22 +124,22 @@ func TestLedgerFindsPlantedFaults(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		promise promise
-		play    func(*story)
+		play    func(*fixture)
 		want    []rule
 	}{
-		"nothing wrong": {promiseNoNotice, func(s *story) { s.publish(oncePublisher, 0, 1, 2); s.deliver(oncePublisher, 0, 1, 2) }, nil},
-		"duplicate": {promiseAnnounced, func(s *story) {
+		"nothing wrong": {promiseNoNotice, func(s *fixture) { s.publish(oncePublisher, 0, 1, 2); s.deliver(oncePublisher, 0, 1, 2) }, nil},
+		"duplicate": {promiseAnnounced, func(s *fixture) {
 			s.publish(oncePublisher, 0)
 			s.deliver(oncePublisher, 0)
 			s.session++
 			s.receive(subscriber, topicA, oncePublisher, 0)
 		}, []rule{ruleDuplicate}},
-		"event of another topic": {promiseAnnounced, func(s *story) {
+		"event of another topic": {promiseAnnounced, func(s *fixture) {
 			s.publish(oncePublisher, 0)
 			s.deliver(oncePublisher, 0)
 			s.receive(subscriber, topicB, oncePublisher, 0)
 		}, []rule{ruleStray}},
-		"reordering across subscriptions": {promiseAnnounced, func(s *story) {
+		"reordering across subscriptions": {promiseAnnounced, func(s *fixture) {
 			s.publish(plainPublisher, 0, 1)
 			s.receive(subscriber, prefix, plainPublisher, 0)
 			s.deliver(plainPublisher, 1)
@@ -148,7 +149,7 @@ func TestLedgerFindsPlantedFaults(t *testing.T) {
 		"sessions without once are not ordered": {promiseComplete, overtake(plainPublisher), nil},
 		"but a drain orders them":               {promiseNoNotice, overtake(plainPublisher), []rule{ruleOrder, ruleOrder}},
 		"unless the subscriber resumed": {promiseNoNotice,
-			then(overtake(plainPublisher), wait(1), func(s *story) { s.connect(subscriber, "n0") }), nil},
+			then(overtake(plainPublisher), wait(1), func(s *fixture) { s.connect(subscriber, "n0") }), nil},
 
 		"loss without a notice":           {promiseAnnounced, lose, []rule{ruleUnannounced}},
 		"loss with a notice":              {promiseAnnounced, then(lose, wait(9), gap(topicA, "evicted", "n1")), nil},
@@ -156,8 +157,8 @@ func TestLedgerFindsPlantedFaults(t *testing.T) {
 		"notice for another subscription": {promiseAnnounced, then(lose, gap(prefix, "evicted", "n1")), []rule{ruleUnannounced}},
 		"notice for another node":         {promiseAnnounced, then(lose, gap(topicA, "evicted", "n2")), []rule{ruleUnannounced}},
 		"notice for a node that the publisher left long ago": {promiseAnnounced,
-			then(func(s *story) { s.connect(oncePublisher, "n3") }, wait(9), lose, gap(topicA, "evicted", "n1")), []rule{ruleUnannounced}},
-		"notice for the node of a retry": {promiseAnnounced, then(func(s *story) {
+			then(func(s *fixture) { s.connect(oncePublisher, "n3") }, wait(9), lose, gap(topicA, "evicted", "n1")), []rule{ruleUnannounced}},
+		"notice for the node of a retry": {promiseAnnounced, then(func(s *fixture) {
 			s.send(oncePublisher, 0)
 			s.wait(12)
 			s.connect(oncePublisher, "n3")
@@ -168,27 +169,27 @@ func TestLedgerFindsPlantedFaults(t *testing.T) {
 		"notice before the publication":    {promiseAnnounced, then(gap(topicA, "evicted", "n1"), wait(1), lose), []rule{ruleUnannounced}},
 		"unreachable earlier in an outage": {promiseAnnounced, then(gap(topicA, "unreachable", "n1"), wait(9), lose), nil},
 		"unreachable, and a loss after the outage": {promiseAnnounced, then(gap(topicA, "unreachable", "n1"), wait(31), lose,
-			func(s *story) { s.scenes[0].ended = time.Minute }), []rule{ruleUnannounced}},
+			func(s *fixture) { s.scenes[0].ended = time.Minute }), []rule{ruleUnannounced}},
 		"notice in the next scene": {promiseAnnounced, then(lose, wait(60), gap(topicA, "evicted", "n1"),
-			func(s *story) { s.scenes[0].ended = time.Minute }), []rule{ruleUnannounced}},
+			func(s *fixture) { s.scenes[0].ended = time.Minute }), []rule{ruleUnannounced}},
 		"notice with the next event":       {promiseAnnounced, then(skip, gap(topicA, "evicted", "n1")), nil},
 		"notice long after the next event": {promiseAnnounced, then(skip, wait(9), gap(topicA, "evicted", "n1")), []rule{ruleUnannounced}},
 
 		"crashed does not cover an acknowledged event": {promiseComplete, then(lose, gap(topicA, "crashed", "n1")), []rule{ruleUnannounced}},
 		"crashed covers an unacknowledged event":       {promiseComplete, then(loseUnacknowledged, gap(topicA, "crashed", "n2")), nil},
 		"an unacknowledged event needs a notice, too":  {promiseComplete, loseUnacknowledged, []rule{ruleUnannounced}},
-		"a publication that no node accepted":          {promiseNoNotice, func(s *story) { s.send(plainPublisher, 0) }, nil},
+		"a publication that no node accepted":          {promiseNoNotice, func(s *fixture) { s.send(plainPublisher, 0) }, nil},
 
 		"announced loss in a strict scene": {promiseComplete, then(lose, wait(1), gap(topicA, "evicted", "n1")), []rule{ruleLoss, ruleNotice}},
 		"false alarm in a strict scene":    {promiseComplete, gap(topicA, "unreachable", "n1"), []rule{ruleNotice}},
 		"incomplete resume in a strict scene": {promiseComplete,
-			func(s *story) { s.record(subscriber, record{Type: recordConnected}) }, []rule{ruleNotice}},
+			func(s *fixture) { s.record(subscriber, record{Type: recordConnected}) }, []rule{ruleNotice}},
 		"crashed in a rolling restart": {promiseNoNotice, gap(topicA, "crashed", "n1"), []rule{ruleNotice}},
 		"once publication fails": {promiseAnnounced,
-			func(s *story) { s.record(oncePublisher, record{Type: recordFailed}) }, []rule{ruleOnceFailed}},
+			func(s *fixture) { s.record(oncePublisher, record{Type: recordFailed}) }, []rule{ruleOnceFailed}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newStory(c.promise)
+			s := newFixture(c.promise)
 			c.play(s)
 			var got []rule
 			for _, v := range s.audit(s.scenes...).violations {
@@ -206,7 +207,7 @@ func TestLedgerFindsPlantedFaults(t *testing.T) {
 }
 
 func TestLedgerWaitsForEverySubscriber(t *testing.T) {
-	s := newStory(promiseComplete)
+	s := newFixture(promiseComplete)
 	since := s.now
 	for _, publisher := range []int{oncePublisher, plainPublisher} {
 		s.publish(publisher, 0)
@@ -228,7 +229,7 @@ func TestLedgerWaitsForEverySubscriber(t *testing.T) {
 }
 
 func TestReportExplainsAViolation(t *testing.T) {
-	s := newStory(promiseAnnounced)
+	s := newFixture(promiseAnnounced)
 	s.lose(oncePublisher)
 	s.gap(prefix, "evicted", "n1")
 	report := newReport(&Config{Seed: 4711, Keep: true})
@@ -247,7 +248,7 @@ func TestReportExplainsAViolation(t *testing.T) {
 }
 
 func TestReportWithoutKeepNeedsLosses(t *testing.T) {
-	s := newStory(promiseComplete)
+	s := newFixture(promiseComplete)
 	report := newReport(&Config{})
 	if report.take(s.ledger); report.Good() {
 		t.Error("a run without keep and without losses passes")

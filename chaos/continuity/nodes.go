@@ -20,7 +20,8 @@ const (
 	drainTimeout = 20 * time.Second
 )
 
-// nodes is the node processes of a run: the permanent ones, and one more that joins and leaves.
+// nodes holds the node processes of a run: the permanent ones, and one more
+// that joins and leaves.
 type nodes struct {
 	cluster *systems.Cluster
 	joiner  *systems.Cluster // nil before the first join
@@ -72,11 +73,11 @@ func (n *nodes) join() (url string, err error) {
 
 func (n *nodes) leave() { n.joiner.End(len(n.cluster.URLs), syscall.SIGTERM, drainTimeout) }
 
-// crashed returns an error if a node has exited by itself.
+// crashed returns an error if a node has exited unexpectedly.
 func (n *nodes) crashed() error {
 	for _, c := range []*systems.Cluster{n.cluster, n.joiner} {
 		if c != nil && c.Crashed() >= 0 {
-			return fmt.Errorf("node %d has exited by itself", c.Crashed())
+			return fmt.Errorf("node %d exited unexpectedly", c.Crashed())
 		}
 	}
 	return nil

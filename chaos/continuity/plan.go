@@ -42,7 +42,8 @@ var deck = []SceneKind{
 // SceneKinds lists all kinds.
 func SceneKinds() []SceneKind { return slices.Compact(slices.Clone(deck)) }
 
-// promise is what a scene guarantees besides no duplicate, no reordering and no unannounced loss.
+// promise is a scene's guarantee in addition to no duplicates, no reordering
+// and no unannounced loss.
 type promise string
 
 const (
@@ -85,7 +86,7 @@ func (s *scene) cutoff() time.Duration {
 	return s.ended
 }
 
-// action is what a fault does.
+// action is the type of a fault.
 type action string
 
 const (

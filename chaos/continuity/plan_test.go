@@ -28,7 +28,8 @@ func TestPlanFollowsFromTheSeed(t *testing.T) {
 	}
 }
 
-// TestPlanRespectsTheLimits: strict scenes stay within what the design promises, and faults do not undo each other.
+// Strict scenes stay within the limits of the delivery guarantee, and faults do
+// not undo each other.
 func TestPlanRespectsTheLimits(t *testing.T) {
 	for seed := range uint64(100) {
 		for _, s := range testPlan(Config{Nodes: 3 + int(seed%3), Faults: 50, Seed: seed}) {

@@ -14,7 +14,8 @@ const (
 	Python     Kind = "Python"
 )
 
-// spec tells an application what to do. clients.mjs and clients.py read the same fields.
+// spec configures an application. clients.mjs and clients.py read the same
+// fields.
 type spec struct {
 	Client int      `json:"client"` // its index in the ledger
 	URLs   []string `json:"urls"`
@@ -83,7 +84,7 @@ const (
 	recordCallFailed = "call failed" // Callee, N
 )
 
-// record is one thing that an application saw.
+// record is one observation of an application.
 type record struct {
 	Millis int64  `json:"ms"` // Unix time
 	Client int    `json:"client"`
@@ -118,7 +119,7 @@ func (r record) String() string {
 	return strings.TrimSpace(r.Type + " " + r.Text)
 }
 
-// unknownNode stands for a node that a name or URL does not identify.
+// unknownNode is returned for a name or URL that identifies no node.
 const unknownNode = -1
 
 // nodeOfName returns the index of the node n3, or n5-2 for a later node at the same address.

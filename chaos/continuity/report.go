@@ -77,7 +77,7 @@ func (p *Report) Good() bool {
 	return len(p.Violations) == 0
 }
 
-// Text writes the summary for people.
+// Text writes a human-readable summary.
 func (p *Report) Text(w io.Writer) {
 	for _, example := range p.Wrong {
 		fmt.Fprintln(w, example)
@@ -121,7 +121,7 @@ func counts(m map[string]int) string {
 	return strings.Join(parts, ", ")
 }
 
-// summary is the outcome of a scene in one line.
+// summary describes the outcome of a scene in one line.
 func (f *findings) summary() string {
 	text := fmt.Sprintf("%d missing; notices: %s", f.Missing+f.Gone, counts(f.notices))
 	if len(f.violations) == 0 {
@@ -139,7 +139,7 @@ func (t *Tally) String() string {
 		"%d announced losses, %d unacknowledged ones lost in a crash", t.Published, t.Received, t.Double, t.Disorder, t.Unannounced, t.Announced, t.Gone)
 }
 
-// table has a row for each kind of subscriber and cause of a session change.
+// table writes a row for each kind of subscriber and cause of a session change.
 func (p *Report) table(out io.Writer) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "client\tcause\tresumes\tcomplete\treplayed events\tresumed after: p50\tp99\tmax")
@@ -163,5 +163,5 @@ func (c *Crowd) text(w io.Writer) {
 		c.Clients, how, netlab.Short(c.Back.Of(0.5)), netlab.Short(c.Back.Of(1)), backGoal, verdict, c.Tally.Missing, c.Cost)
 }
 
-// JSON writes the summary for programs, as one line.
+// JSON writes the summary as one line of JSON.
 func (p *Report) JSON(w io.Writer) error { return json.NewEncoder(w).Encode(p) }

@@ -67,7 +67,8 @@ type run struct {
 	ledger *ledger
 }
 
-// Run runs the scenes and then the crowd. The error is for what kept the test from running; violations are in the report.
+// Run runs the scenes and then the crowd. An error means that the test could
+// not be completed. Violations are returned in the report.
 func Run(ctx context.Context, cfg Config) (*Report, error) {
 	dir, err := cfg.Logs, error(nil)
 	if dir == "" {
@@ -137,7 +138,8 @@ func (r *run) playScenes(ctx context.Context, report *Report) (err error) {
 	return errors.Join(err, writeTimeline(filepath.Join(r.dir, "timeline.log"), r.ledger))
 }
 
-// startClients returns when every subscriber is subscribed. Scenes audit only what is published after that.
+// startClients returns when every subscriber is subscribed. Scenes audit only
+// events published after that.
 func (r *run) startClients(ctx context.Context) error {
 	for node, url := range r.nodes.cluster.URLs {
 		if err := r.gates.route(node, url); err != nil {
@@ -245,7 +247,7 @@ func (r *run) locked(f func(*ledger)) {
 	f(r.ledger)
 }
 
-// take enters an application's record into the ledger.
+// take passes an application's record to the ledger.
 func (r *run) take(rec record) {
 	r.locked(func(l *ledger) {
 		// Without the session the order of a publisher cannot be checked.
