@@ -22,7 +22,8 @@ type Audit struct {
 	Duplicates int `json:"duplicates"`
 	// OutOfOrder counts the acknowledged events that a subscriber got after a later event of the same publisher.
 	OutOfOrder int `json:"out_of_order"`
-	// OrderConflicts counts the deliveries that came after an event which the first subscriber got later.
+	// OrderConflicts counts the deliveries whose order contradicts the order that
+	// the first subscriber saw.
 	OrderConflicts int `json:"order_conflicts"`
 	// RefusedDelivered counts the deliveries of refused events.
 	RefusedDelivered int `json:"refused_delivered"`

@@ -12,7 +12,7 @@ type ID struct {
 	Sequence  int32
 }
 
-// Outcome is what a publisher has learned about a publication.
+// Outcome is the result of a publication, as far as its publisher knows.
 type Outcome uint8
 
 const (

@@ -8,11 +8,13 @@ import (
 	"time"
 )
 
-// record builds a ledger with two publishers, a and b, which publish one event per second. b's three events are
-// acknowledged. Of a's five, the fourth is refused and the fifth has an unknown outcome.
+// record builds a ledger with two publishers, a and b, which publish one event
+// per second. b's three events are acknowledged. Of a's five, the fourth is
+// refused and the fifth has an unknown outcome.
 //
-// Each view lists what one subscriber gets: an event such as a0, "gap" or "complete" for a notice after all
-// publications, or "early-gap" for one before the second.
+// Each view lists one subscriber's input: an event such as a0, "gap" or
+// "complete" for a notice after all publications, or "early-gap" for one before
+// the second.
 func record(views ...string) *Ledger {
 	l := new(Ledger)
 	for _, outcomes := range [][]Outcome{

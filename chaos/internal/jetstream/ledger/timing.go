@@ -15,7 +15,8 @@ type Latency struct {
 	Max    time.Duration `json:"max_ns"`
 }
 
-// Timing describes what a group of clients experienced during a period.
+// Timing holds the throughput, stalls and latencies of a group of clients
+// during a period.
 type Timing struct {
 	Subscribers int `json:"subscribers"`
 	// Acknowledgements and Deliveries count those that arrived during the period.
