@@ -121,7 +121,7 @@ compare-results: ## store the raw results of bin/compare, and regenerate the tab
 stream-bench: build ## measure streams and outboxes against their goals (1 min; needs an idle machine and 20,000 file descriptors)
 	@status=0; for name in throughput many backlog; do bin/kleeblatt-chaos streams $$name || status=1; done; exit $$status
 
-sync-bench: build ## count the synced clients that load again during a rolling restart and a crash (70 s; needs an idle machine and 6,000 file descriptors)
+sync-bench: build ## count the synced clients that load again during a rolling restart and a crash (75 s; needs an idle machine and 6,000 file descriptors)
 	$(RELEASE) -o bin/kleeblatt-syncbench ./chaos/internal/syncbench
 	bin/kleeblatt-syncbench
 

@@ -72,7 +72,7 @@ func TestSyncSurvivesPanicsAndEndsWithItsClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitView(t, views, func(view client.SyncView[int]) bool { return view.State == 2 })
-	if err := c.Publish(patient(t), "sync.panics", &client.PublishOptions{IncludeMe: true}, client.Keywords{"version": 1}); err != nil {
+	if err := dial(t, urls[0], nil).Publish(patient(t), "sync.panics", nil, client.Keywords{"version": 1}); err != nil {
 		t.Fatal(err)
 	}
 	if view := next(t, views); view.Status != client.SyncStale || view.State != 2 || view.Err == nil {
