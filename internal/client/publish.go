@@ -61,7 +61,7 @@ func (r *Receivers) validate() error {
 
 // hasOnlyAcknowledgeOrOnce reports whether the only options are Acknowledge and Once, as in most publications.
 func (o *PublishOptions) hasOnlyAcknowledgeOrOnce() bool {
-	return !o.IncludeMe && !o.DiscloseMe && !o.Retain && o.RetainFor == 0 && o.Eligible.isNil() && o.Exclude.isNil() && len(o.Custom) == 0
+	return !o.Volatile && !o.IncludeMe && !o.DiscloseMe && !o.Retain && o.RetainFor == 0 && o.Eligible.isNil() && o.Exclude.isNil() && len(o.Custom) == 0
 }
 
 // defaultPublishOptions and acknowledgedPublishOptions are shared by all publications without further options.
