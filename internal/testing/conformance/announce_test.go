@@ -10,7 +10,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// announcements are the feature keys of the specification that a router may announce, and the rows that say whether it may.
+// announcements maps each feature key that a router may announce to its group of checklist rows.
 var announcements = []struct{ role, key, rows string }{
 	{"broker", "publisher_exclusion", "XME"},
 	{"broker", "subscriber_blackwhite_listing", "BWL"},
@@ -41,10 +41,12 @@ var announcements = []struct{ role, key, rows string }{
 	{"dealer", "payload_passthru_mode", "PPT"},
 }
 
-// tolerated are features whose rows demand no more than that their options do no harm: the specification does not say what they do.
+// tolerated lists features whose behaviour the specification does not define. Their rows require
+// only that the router accepts their options.
 var tolerated = []string{"SHS"}
 
-// whole says whether the rows of a feature are kept: each has a test, or a reason of its own for having none, and one at least has a test.
+// whole reports whether a feature is fully covered: at least one of its rows has a test, and every
+// other row has a test or an entry in later.
 func whole(feature string, all map[string]string, tested map[string][]string) bool {
 	some := false
 	for id := range all {
@@ -59,26 +61,26 @@ func whole(feature string, all map[string]string, tested map[string][]string) bo
 	return some
 }
 
-// What is announced works, and what works is announced: a key stands in wamp.BrokerFeatures or DealerFeatures exactly if its rows are kept.
-// (Whether their tests pass, these say themselves.)
+// A key is in wamp.BrokerFeatures or wamp.DealerFeatures if and only if its rows are covered. This
+// test checks only that the rows have tests, not that those tests pass.
 func TestANN_01_P26_AnnouncedFeaturesMatchImplemented(t *testing.T) {
 	all, tested := rows(t), testedRows(t)
 	said := map[string][]string{"broker": wamp.BrokerFeatures(), "dealer": wamp.DealerFeatures()}
-	known := map[string]bool{"broker.x_resume": true, "broker.x_presence": true, "dealer.x_run": true} // ours, so the specification has no rows for them
+	known := map[string]bool{"broker.x_resume": true, "broker.x_presence": true, "dealer.x_run": true} // extensions, which have no rows
 	for _, a := range announcements {
 		known[a.role+"."+a.key] = true
 		is, should := slices.Contains(said[a.role], a.key), whole(a.rows, all, tested) && !slices.Contains(tolerated, a.rows)
 		switch {
 		case is && !should:
-			t.Errorf("%s.%s is announced, though not all of its rows (%s) are kept", a.role, a.key, a.rows)
+			t.Errorf("%s.%s is announced, but not all of its rows (%s) are covered", a.role, a.key, a.rows)
 		case should && !is:
-			t.Errorf("all rows of %s are kept, but %s.%s is not announced", a.rows, a.role, a.key)
+			t.Errorf("all rows of %s are covered, but %s.%s is not announced", a.rows, a.role, a.key)
 		}
 	}
 	for role, keys := range said {
 		for _, k := range keys {
 			if !known[role+"."+k] {
-				t.Errorf("%s.%s is announced, which no row speaks of", role, k)
+				t.Errorf("%s.%s is announced, but has no rows in the checklist", role, k)
 			}
 		}
 	}
@@ -89,7 +91,7 @@ func TestANN_01_ANN_02_ANN_03_ANN_04_ANN_05_Announcement(t *testing.T) {
 		roles := p.join("A").details["roles"].(map[string]any)
 		told := map[string][]string{}
 		for role, r := range roles {
-			for k, v := range r.(map[string]any)["features"].(map[string]any) { // ANN-02: here, and true or absent
+			for k, v := range r.(map[string]any)["features"].(map[string]any) { // ANN-02: features are listed here, and are true or absent
 				if v != true {
 					t.Errorf("%s.%s is %v", role, k, v)
 				}
@@ -100,15 +102,15 @@ func TestANN_01_ANN_02_ANN_03_ANN_04_ANN_05_Announcement(t *testing.T) {
 		for role, keys := range map[string][]string{"broker": wamp.BrokerFeatures(), "dealer": wamp.DealerFeatures()} {
 			sort.Strings(keys)
 			if !slices.Equal(told[role], keys) {
-				t.Errorf("%s: announced %v, the table says %v", role, told[role], keys)
+				t.Errorf("%s: announced %v, want %v", role, told[role], keys)
 			}
 		}
-		if len(told) != 2 { // ANN-05 with A-14: a router is no callee
-			t.Errorf("roles %v", roles)
+		if len(told) != 2 { // ANN-05 and A-14: a router does not announce the callee role
+			t.Errorf("announced roles %v, want broker and dealer", roles)
 		}
 		has := func(role, key string) bool { return slices.Contains(told[role], key) }
 		if has("broker", "session_meta_api") != has("dealer", "session_meta_api") {
-			t.Error("the session meta API is announced on one role alone")
+			t.Error("the session meta API is announced for only one role")
 		}
 		if (has("dealer", "progressive_call_results") || has("dealer", "progressive_call_invocations")) && !has("dealer", "call_canceling") {
 			t.Error("progressive calls are announced without call_canceling")
@@ -144,7 +146,7 @@ func TestANN_01_FeaturePageMatchesWelcome(t *testing.T) {
 	}
 }
 
-// TestWhole keeps the judge honest.
+// TestWhole checks the coverage rule that the announcement test relies on.
 func TestWhole(t *testing.T) {
 	all := map[string]string{"AAA-01": "M", "AAA-02": "P", "TMO-07": "O", "TMO-01": "M"}
 	for _, c := range []struct {

@@ -19,10 +19,11 @@ import (
 	"kleeblatt/internal/auth"
 )
 
-// proofRealm is where some users of the configuration may join, and those whom t.authenticator knows, which is asked in ruledRealm.
+// proofRealm is the realm of the authentication tests. It admits some configured users, and the
+// users known to the procedure t.authenticator, which is registered in ruledRealm.
 const proofRealm = "proof.realm"
 
-// privateKey and publicKey are a pair of the specification's examples.
+// privateKey and publicKey are a key pair from the specification's examples.
 const (
 	privateKey = "4d57d97a68f555696620a6d849c0ce582568518d729eb753dc7c732de2804510"
 	publicKey  = "1adfc8bfe1d35616e64dffbd900096f23b066f914c8c2ffbb66f6075b96e116d"
@@ -34,7 +35,7 @@ const (
 	noMethod = "wamp.error.no_matching_auth_method"
 )
 
-// configFile is a file with that text.
+// configFile writes text to a temporary file and returns its path.
 func configFile(t *testing.T, text string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "k.yaml")
@@ -50,13 +51,13 @@ func chance() uint64 {
 	return binary.NativeEndian.Uint64(b[:])
 }
 
-// offer sends HELLO with more details, written without the braces.
+// offer sends HELLO with additional details, given as JSON without the braces.
 func (p *peer) offer(details string) {
 	p.t.Helper()
 	p.send(`[1,%q,{"roles":%s,%s}]`, proofRealm, allRoles, details)
 }
 
-// prove sends HELLO with a proof.
+// prove sends the HELLO for the given credentials and returns its authextra.
 func (p *peer) prove(proof *auth.Credentials) (hello auth.Extra) {
 	p.t.Helper()
 	hello, err := proof.HelloExtra(chance)
@@ -72,7 +73,7 @@ func (p *peer) prove(proof *auth.Credentials) (hello auth.Extra) {
 	return hello
 }
 
-// challenge expects CHALLENGE.
+// challenge expects a CHALLENGE for method and returns its parameters.
 func (p *peer) challenge(method string) (x auth.Extra) {
 	p.t.Helper()
 	d := p.expect(`[4,%q,{}]`, method)[2].(map[string]any)
@@ -89,7 +90,7 @@ func (p *peer) challenge(method string) (x auth.Extra) {
 	}
 }
 
-// answer answers CHALLENGE; the router's own proof is returned.
+// answer sends AUTHENTICATE and returns the server signature that WELCOME should contain.
 func (p *peer) answer(proof *auth.Credentials, hello, challenge auth.Extra) (verifier string) {
 	p.t.Helper()
 	a, err := proof.Respond(&hello, &challenge)
@@ -104,14 +105,15 @@ func (p *peer) answer(proof *auth.Credentials, hello, challenge auth.Extra) (ver
 	return a.ExpectedServerSignature
 }
 
-// welcomed expects WELCOME for this name.
+// welcomed expects a WELCOME with the given identity and returns its details.
 func (p *peer) welcomed(authID, role, method, provider string) map[string]any {
 	p.t.Helper()
 	m := p.expect(`[2,"*",{"realm":%q,"authid":%q,"authrole":%q,"authmethod":%q,"authprovider":%q}]`, proofRealm, authID, role, method, provider)
 	return m[2].(map[string]any)
 }
 
-// TestAUT_02: each method lets in who has what it takes, as itself, and nobody else.
+// Each method admits a client with valid credentials under its own authid, and rejects a wrong
+// secret.
 func TestAUT_02_AUT_08_TIK_01_CRA_02_CRA_03_SCR_01_SCR_04_CSG_01_ValidCredentialsAreAdmitted(t *testing.T) {
 	here(t, func(p *place) {
 		p.nobodyElse()
@@ -129,7 +131,7 @@ func TestAUT_02_AUT_08_TIK_01_CRA_02_CRA_03_SCR_01_SCR_04_CSG_01_ValidCredential
 			verifier := q.answer(&c, hello, q.challenge(c.Method))
 			d := q.welcomed(c.AuthID, "proven", c.Method, "static")
 			if extra, _ := d["authextra"].(map[string]any); verifier != "" && extra["verifier"] != verifier && extra["scram_server_signature"] != verifier {
-				t.Errorf("%s: the router proves itself by %v, not %s", q.name, d["authextra"], verifier)
+				t.Errorf("%s: authextra is %v, want the server signature %s", q.name, d["authextra"], verifier)
 			}
 			wrong := c
 			wrong.Secret = "00" + c.Secret[2:]
@@ -178,7 +180,7 @@ func TestAUT_04_EachFailureHasItsReason(t *testing.T) {
 			q.offer(details)
 			q.aborted(reason)
 		}
-		q := p.connect("another role") // of somebody else
+		q := p.connect("another role") // a role that belongs to another user
 		q.offer(`"authmethods":["ticket"],"authid":"peter","authrole":"ruled"`)
 		q.expect(`[4,"ticket",{}]`)
 		q.send(`[5,"s3cret",{}]`)
@@ -202,7 +204,7 @@ func TestAUT_04_EachFailureHasItsReason(t *testing.T) {
 	}, "--config", file, "--realm", realm)
 }
 
-// TestCRA_01: the challenge says for whom it is, and when.
+// The WAMP-CRA challenge contains the identity, a nonce, a timestamp and the session id.
 func TestCRA_01_ChallengeContents(t *testing.T) {
 	here(t, func(p *place) {
 		q := p.connect("A")
@@ -218,16 +220,16 @@ func TestCRA_01_ChallengeContents(t *testing.T) {
 		}
 		at, err := time.Parse(time.RFC3339, c.Timestamp)
 		if c.AuthID != "peter" || c.AuthRole != "proven" || c.AuthMethod != "wampcra" || c.AuthProvider != "static" || c.Nonce == "" || err != nil || time.Since(at).Abs() > time.Hour {
-			t.Errorf("%s: %v", x.Challenge, err)
+			t.Errorf("unexpected challenge %s: %v", x.Challenge, err)
 		}
 		q.answer(proof, hello, x)
 		if m := q.expect(`[2,"*",{}]`); num(m[1]) != c.Session {
-			t.Errorf("the challenge is for session %d, WELCOME for %v", c.Session, m[1])
+			t.Errorf("the challenge has session id %d, but WELCOME has %v", c.Session, m[1])
 		}
-		mac := hmac.New(sha256.New, []byte("s3cret")) // CRA-02, without any code of the router's
+		mac := hmac.New(sha256.New, []byte("s3cret")) // CRA-02, computed independently of the router's code
 		mac.Write([]byte(x.Challenge))
 		if a, _ := proof.Respond(&hello, &x); a.Signature != base64.StdEncoding.EncodeToString(mac.Sum(nil)) {
-			t.Error("the signature is another")
+			t.Error("the signature differs from the HMAC-SHA256 of the challenge")
 		}
 	})
 }
@@ -242,7 +244,8 @@ func TestCRA_04_LateResponse(t *testing.T) {
 	}, "--config", file, "--realm", realm, "--limit-hello", "300ms")
 }
 
-// TestCSG_02, P30: what is signed has to be the challenge, and to be signed by the key.
+// The router rejects a signature unless it covers the current challenge and verifies with the
+// user's key.
 func TestCSG_02_P30_SignatureOfOtherData(t *testing.T) {
 	here(t, func(p *place) {
 		p.nobodyElse()
@@ -282,7 +285,7 @@ func flip(r rune) rune {
 	return '0'
 }
 
-// TestCSG_05: the router signs a challenge of the client's.
+// The router signs the client's challenge, and uses the same key for every connection.
 func TestCSG_05_CSG_06_TheRouterProvesItself(t *testing.T) {
 	here(t, func(p *place) {
 		challenge := strings.Repeat("5a", 32)
@@ -297,25 +300,26 @@ func TestCSG_05_CSG_06_TheRouterProvesItself(t *testing.T) {
 				t.Fatalf("%+v", x)
 			}
 			if known != "" && known != x.PubKey {
-				t.Error("another key than before")
+				t.Error("the router's public key changed between connections")
 			}
 			known = x.PubKey
 			q.answer(&auth.Credentials{Method: auth.MethodCryptosign, Secret: privateKey}, auth.Extra{}, x)
-			q.welcomed("peter", "proven", "cryptosign", "static") // CSG-06: the key is his
+			q.welcomed("peter", "proven", "cryptosign", "static") // CSG-06: the key identifies the user
 		}
 	})
 }
 
-// joinAuthenticator opens the session that knows the users of proofRealm whom the configuration does not know.
+// joinAuthenticator opens the session that authenticates those users of proofRealm that are not in
+// the configuration.
 func (p *place) joinAuthenticator() *peer {
 	p.Helper()
 	z := p.joinWithTicket("authenticator", "zoe", "decider")
-	z.register("t.authenticator", `{"invoke":"last"}`) // that of the test before may not be gone yet
+	z.register("t.authenticator", `{"invoke":"last"}`) // the previous test's callee may still be registered
 	p.settle()
 	return z
 }
 
-// nobodyElse opens an authenticator that knows nobody: who is not in the configuration may not join.
+// nobodyElse starts an authenticator that rejects every user, so only configured users can join.
 func (p *place) nobodyElse() {
 	p.Helper()
 	z := p.joinAuthenticator()
@@ -335,14 +339,15 @@ func (p *place) nobodyElse() {
 	}()
 }
 
-// vouches answers the authenticator's next question, which must be about this name.
+// vouches expects the authenticator's next invocation to be for authID, and yields answer.
 func (p *peer) vouches(answer, authID, details string) {
 	p.t.Helper()
 	i := p.expect(`[68,"*","*",{},[%q,%q,%s]]`, proofRealm, authID, details)
 	p.send(`[70,%d,{},[%s]]`, num(i[1]), answer)
 }
 
-// knowsNobody answers that there is no such user. A dict without a role says it too, and how the others are challenged.
+// knowsNobody reports an unknown user in reply to the next invocation. It returns an error or, if
+// parameters is set, a dict without a role that specifies how known users are challenged.
 func (p *peer) knowsNobody(parameters string) {
 	p.t.Helper()
 	i := p.expect(`[68,"*","*",{},["*","*",{}]]`)
@@ -353,7 +358,7 @@ func (p *peer) knowsNobody(parameters string) {
 	}
 }
 
-// scramKeys are what an authenticator keeps of the password s3cret.
+// scramKeys returns the SCRAM keys that an authenticator stores for the password s3cret.
 func scramKeys(t *testing.T) string {
 	t.Helper()
 	k, err := auth.NewScramKey(auth.KDFPBKDF2, "s3cret", []byte("0123456789abcdef"), 100, 0)
@@ -387,7 +392,7 @@ func TestAUT_02_AUT_09_DynamicAuthenticator(t *testing.T) {
 				z.vouches(c.answer, "eve", `{"authmethod":"ticket","ticket":"s3cret"}`)
 			}
 			q.welcomed("eve", "guest", c.method, "dynamic")
-			// She is who she is said to be, everywhere.
+			// Other sessions see the identity that the authenticator assigned.
 			if c.method == auth.MethodTicket {
 				b := p.connect("B")
 				b.send(`[1,%q,{"roles":%s}]`, proofRealm, allRoles)
@@ -429,7 +434,7 @@ func TestAUT_04_CRA_05_SCR_06_UnknownUserLooksLikeKnownUser(t *testing.T) {
 			if c.method == auth.MethodCryptosign {
 				secret = auth.Secret(strings.Repeat("09", 32))
 			}
-			home := p.count // nodes without a common key make up others
+			home := p.count // nodes without a shared key derive different decoy challenges
 			look := func(name string) auth.Extra {
 				proof := &auth.Credentials{Method: c.method, AuthID: name, Secret: secret}
 				q := p.connectOn(name+" by "+c.method, home)
@@ -439,7 +444,7 @@ func TestAUT_04_CRA_05_SCR_06_UnknownUserLooksLikeKnownUser(t *testing.T) {
 				}
 				x := q.challenge(c.method)
 				if c.method == auth.MethodCryptosign {
-					proof.Secret = auth.Secret(strings.Repeat("0a", 32)) // another key than the one that was shown
+					proof.Secret = auth.Secret(strings.Repeat("0a", 32)) // not the key that HELLO offered
 				}
 				q.answer(proof, hello, x)
 				if c.method == auth.MethodTicket {
@@ -448,30 +453,30 @@ func TestAUT_04_CRA_05_SCR_06_UnknownUserLooksLikeKnownUser(t *testing.T) {
 				m := q.expect(`[3,{"message":"invalid credentials"},%q]`, denied)
 				q.ended()
 				if keys := m[1].(map[string]any); len(keys) != 1 {
-					t.Errorf("%v tells more", m)
+					t.Errorf("ABORT %v reveals more than the generic message", m)
 				}
 				x.Nonce, x.Challenge = "", ""
 				return x
 			}
 			eve, alike := look("eve"), false
-			for i := 0; !alike && i < 64; i++ { // half of them are like those of the configuration
+			for i := 0; !alike && i < 64; i++ { // half of the decoys imitate a configured user instead
 				name := fmt.Sprint("nobody", i)
 				n := look(name)
 				if again := look(name); n != again {
-					t.Errorf("%s: the same nobody is challenged by %+v, then by %+v", c.method, n, again)
+					t.Errorf("%s: the same unknown user got the challenge %+v, and then %+v", c.method, n, again)
 				}
 				alike = len(n.Salt) == len(eve.Salt)
 				n.Salt = eve.Salt
 				alike = alike && n == eve
 			}
 			if !alike {
-				t.Errorf("%s: nobody is challenged like eve, by %+v", c.method, eve)
+				t.Errorf("%s: no unknown user got a challenge that resembles eve's %+v", c.method, eve)
 			}
 		}
 	})
 }
 
-// asked answers for eve, and knows nobody else.
+// asked replies to the next invocation of the authenticator, which knows only the user eve.
 func (p *place) asked(z *peer, name, answer, nobody string) {
 	p.Helper()
 	if name == "eve" {
@@ -481,7 +486,7 @@ func (p *place) asked(z *peer, name, answer, nobody string) {
 	}
 }
 
-// TestAUT_04: what an authenticator says may be of no use, and it may be away.
+// The session is aborted when the authenticator returns an invalid result or disconnects.
 func TestAUT_04_UnavailableAuthenticator(t *testing.T) {
 	everywhere(t, func(p *place) {
 		z := p.joinAuthenticator()
@@ -496,7 +501,7 @@ func TestAUT_04_UnavailableAuthenticator(t *testing.T) {
 			z.vouches(answer, "eve", "{}")
 			q.aborted(reason)
 		}
-		q := p.connect("eve, and nobody to ask")
+		q := p.connect("eve, without an authenticator")
 		q.offer(`"authmethods":["ticket"],"authid":"eve"`)
 		q.expect(`[4,"ticket",{}]`)
 		q.send(`[5,"x",{}]`)

@@ -5,10 +5,11 @@ import (
 	"testing"
 )
 
-// ruledRealm is where a user may join whose role has rules. Who proves nothing may do everything there, as in the other realms.
+// ruledRealm is the realm for users whose roles have permission rules. Anonymous sessions may do
+// everything there, as in the other realms.
 const ruledRealm = "ruled.realm"
 
-// rulesFile is the part of the configuration that only a file can say. A test's own URIs are t.NAME.…
+// rulesFile holds the settings that have no command-line flag. Each test uses URIs below t.NAME.
 const rulesFile = `
 anonymous: anonymous
 users:
@@ -58,7 +59,7 @@ func writeRules() (name string, err error) {
 	return f.Name(), err
 }
 
-// joinRuled opens a session whose role has rules.
+// joinRuled opens a session whose role has permission rules.
 func (p *place) joinRuled(name string) *peer {
 	p.Helper()
 	return p.joinWithTicket(name, "joe", "ruled")
@@ -69,7 +70,7 @@ func (p *place) joinWithTicket(name, authID, role string) *peer {
 	return p.joinProven(name, ruledRealm, authID, role)
 }
 
-// joinKiller opens a session whose role may end what others have.
+// joinKiller opens a session that may kill sessions and revoke subscriptions and registrations.
 func (p *place) joinKiller(name, realm string) *peer {
 	p.Helper()
 	return p.joinProven(name, realm, "root", "killer")
@@ -117,9 +118,9 @@ func TestSUB_07_REG_06_CAL_10_PUB_03_PUB_04_AZN_01_AZN_02_RolePermissions(t *tes
 		a.send(`[70,%d,{},[2]]`, num(i[1]))
 		b.expect(`[50,%d,{},[2]]`, call)
 		a.refused(48, a.call(two, "{}", ""), notAuthorized)
-		a.refused(48, a.call(p.uri("exact.nobody"), "{}", ""), notAuthorized) // whether it exists is not told
+		a.refused(48, a.call(p.uri("exact.nobody"), "{}", ""), notAuthorized) // does not reveal whether the procedure exists
 
-		// The protocol's own procedures and topics are no exception.
+		// The rules also apply to meta procedures and meta topics.
 		a.expect(`[50,%d,{},["*"]]`, a.call("wamp.session.count", "{}", ""))
 		a.refused(48, a.call("wamp.session.list", "{}", ""), notAuthorized)
 		a.send(`[32,%d,{},"wamp.session.on_join"]`, a.nextRequest())
@@ -128,7 +129,8 @@ func TestSUB_07_REG_06_CAL_10_PUB_03_PUB_04_AZN_01_AZN_02_RolePermissions(t *tes
 	})
 }
 
-// TestAZN_03: nothing comes by a pattern that may not be had by itself.
+// A pattern is allowed only if every URI that it matches is allowed, so it cannot bypass a deny
+// rule.
 func TestAZN_03_APatternIsGrantedAsAWhole(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.joinRuled("A"), p.joinAs("B", ruledRealm, allRoles)
@@ -144,7 +146,7 @@ func TestAZN_03_APatternIsGrantedAsAWhole(t *testing.T) {
 			a.send(`[64,%d,{"match":%q},%q]`, a.nextRequest(), c.match, c.uri)
 			a.refused(64, a.request, notAuthorized)
 		}
-		a.unregister(a.register("ruled.", `{"match":"prefix"}`)) // what is denied is subscribing
+		a.unregister(a.register("ruled.", `{"match":"prefix"}`)) // the deny rule covers only subscribing
 		all := a.subscribe("ruled."+own, `{"match":"prefix"}`)
 		lent := a.subscribe("ruled.secret.lent", "{}")
 		p.settle()

@@ -5,17 +5,18 @@ import (
 	"testing"
 )
 
-// joinAsked opens a session for whose role a procedure is asked, and the one that has the procedure.
+// joinAsked opens a session whose role uses a dynamic authorizer, and the authorizer's session.
 func (p *place) joinAsked(name string) (asked, authorizer *peer) {
 	p.Helper()
 	z := p.joinWithTicket("authorizer", "zoe", "decider")
-	z.register("t.authorizer", `{"invoke":"last"}`) // that of the test before may not be gone yet
+	z.register("t.authorizer", `{"invoke":"last"}`) // the previous test's callee may still be registered
 	a := p.joinWithTicket(name, "amy", "asked")
 	p.settle()
 	return a, z
 }
 
-// says answers the authorizer's next question, which must be this one.
+// says expects the authorizer's next invocation to be for the given session, URI and action, and
+// yields answer.
 func (p *peer) says(answer string, by *peer, uri, action string) {
 	p.t.Helper()
 	i := p.expect(`[68,"*","*",{},[{"session":%d,"realm":%q,"authid":"amy","authrole":"asked"},%q,%q,{}]]`, by.id, ruledRealm, uri, action)
@@ -54,7 +55,8 @@ func TestSUB_07_REG_06_CAL_10_PUB_03_AZN_01_DynamicAuthorizer(t *testing.T) {
 	})
 }
 
-// TestPUB_10: what is sent behind a question is not looked at before it is answered.
+// While an authorizer call is pending, the session's later messages wait, which preserves their
+// order.
 func TestPUB_10_CAL_06_OrderHoldsDuringAuthorizerCall(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, z := p.joinAsked("A")
@@ -68,7 +70,7 @@ func TestPUB_10_CAL_06_OrderHoldsDuringAuthorizerCall(t *testing.T) {
 		b.expect(`[36,%d,"*",{},[1]]`, first)
 		b.expect(`[36,%d,"*",{},[2]]`, second)
 		b.expect(`[36,%d,"*",{},[3]]`, first)
-		// Both answers hold for a while.
+		// Both decisions are cached, so the authorizer is not called again.
 		for i := 4; i < 20; i += 2 {
 			a.sendAll(`[16,`+itoa(uint64(i))+`,{},"`+one+`"]`, `[16,`+itoa(uint64(i+1))+`,{},"`+two+`"]`)
 			b.expect(`[36,%d,"*",{}]`, first)
@@ -78,7 +80,7 @@ func TestPUB_10_CAL_06_OrderHoldsDuringAuthorizerCall(t *testing.T) {
 	})
 }
 
-// TestAZN_03: a pattern is granted as a whole, or not.
+// The authorizer is called once for the whole pattern, and receives the match policy.
 func TestAZN_03_AuthorizerDecidesOnWholePattern(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, z := p.joinAsked("A")
@@ -89,8 +91,8 @@ func TestAZN_03_AuthorizerDecidesOnWholePattern(t *testing.T) {
 	})
 }
 
-// TestSMA_16: a rule for everything does not speak of what ends what others have. Beside it the authorizer is asked about that, and about
-// nothing else.
+// A catch-all rule does not cover the procedures that kill sessions or revoke entries. The role's
+// authorizer is called for those, and for nothing else.
 func TestSMA_16_RRV_04_SRV_01_AuthorizerWithCatchAllRule(t *testing.T) {
 	everywhere(t, func(p *place) {
 		z := p.joinWithTicket("warden", "zoe", "decider")
@@ -99,7 +101,7 @@ func TestSMA_16_RRV_04_SRV_01_AuthorizerWithCatchAllRule(t *testing.T) {
 		uri := p.uri("uri")
 		sub, reg := v.subscribe(uri, `{}`), v.register(uri, `{}`)
 		p.settle()
-		a.publish(uri, "", ",[1]") // what the rule speaks of
+		a.publish(uri, "", ",[1]") // covered by the rule
 		v.expect(`[36,%d,"*",{},[1]]`, sub)
 		a.expect(`[50,%d,{},["*"]]`, a.call("wamp.session.count", `{}`, ""))
 		z.quiet()
@@ -115,7 +117,7 @@ func TestSMA_16_RRV_04_SRV_01_AuthorizerWithCatchAllRule(t *testing.T) {
 				r := a.call(c.procedure, `{}`, c.args)
 				i := z.expect(`[68,"*","*",{},[{"session":%d,"realm":%q,"authid":"kim","authrole":"warded"},%q,"call",{}]]`, a.id, ruledRealm, c.procedure)
 				if answer == "false" {
-					v.quiet() // nothing is done before it is allowed
+					v.quiet() // nothing happens until the call is authorized
 				}
 				z.send(`[70,%d,{},[%s]]`, num(i[1]), answer)
 				if answer == "false" {

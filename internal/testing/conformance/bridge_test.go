@@ -12,13 +12,14 @@ import (
 	"time"
 )
 
-// post sends one request to the HTTP bridge of the node of that number, and returns the status and the answer as it was decoded.
+// post sends a request to the HTTP bridge of node home, and returns the status and the decoded
+// body.
 func (p *place) post(home int, path, body string, headers ...string) (int, map[string]any) {
 	p.Helper()
 	r := p.request(home, http.MethodPost, path, body, headers...)
 	a, err := http.DefaultClient.Do(r)
 	if err != nil {
-		return 0, map[string]any{"error": err.Error()} // this may not be the test's goroutine
+		return 0, map[string]any{"error": err.Error()} // t.Fatal is not allowed outside the test's goroutine
 	}
 	return p.answer(a)
 }
@@ -68,7 +69,7 @@ func (p *place) ok(status int, out map[string]any) map[string]any {
 	return out
 }
 
-// failed expects an error with its status.
+// failed returns a function that checks a response for the given status and error URI.
 func (p *place) failed(wantStatus int, wantURI string) func(status int, out map[string]any) {
 	p.Helper()
 	return func(status int, out map[string]any) {
@@ -90,16 +91,16 @@ func TestHTTP_01_Publish(t *testing.T) {
 		out := p.ok(p.post(1, "/publish", fmt.Sprintf(`{"topic":%q,"args":["ü",1.5,null],"kwargs":{"k":[true]}}`, topic)))
 		m := a.expect(`[36,%d,"*",{},["ü",1.5,null],{"k":[true]}]`, s)
 		if id := fmt.Sprint(out["id"]); id != fmt.Sprint(num(m[2])) {
-			p.Errorf("publication %s was told, %v is", id, m[2])
+			p.Errorf("the response has publication id %s, but the event has %v", id, m[2])
 		}
 		p.ok(p.post(1, "/publish?realm="+realm, fmt.Sprintf(`{"topic":%q,"args":[],"kwargs":null,"other":1}`, topic)))
 		if m := a.expect(`[36,%d,"*",{}]`, s); len(m) != 4 {
-			p.Errorf("no payload came as %s", show(m))
+			p.Errorf("a publication without a payload arrived as %s", show(m))
 		}
 		p.ok(p.post(2, "/publish", fmt.Sprintf(`{"topic":%q,"kwargs":{"a":9007199254740992}}`, topic), "Content-Type", "Application/JSON; charset=UTF-8"))
 		a.expect(`[36,%d,"*",{},[],{"a":9007199254740992}]`, s)
 
-		// Options count; this one keeps the event from everybody.
+		// Publish options apply: an empty eligible list excludes every subscriber.
 		p.ok(p.post(1, "/publish", fmt.Sprintf(`{"topic":%q,"options":{"eligible":[],"x_own":1}}`, topic)))
 		p.ok(p.post(1, "/publish?realm="+otherRealm, fmt.Sprintf(`{"topic":%q}`, topic)))
 		a.quiet()
@@ -134,21 +135,21 @@ func TestHTTP_01_Call(t *testing.T) {
 		}
 		x := call(`,"args":[1,2],"kwargs":{"k":1}`, `[70,%d,{},[3],{"l":"x"}]`)
 		if got, want := fmt.Sprint(p.ok(x.status, x.out)), "map[args:[3] kwargs:map[l:x]]"; got != want {
-			p.Errorf("%s, not %s", got, want)
+			p.Errorf("got %s, want %s", got, want)
 		}
 		x = call(``, `[70,%d,{}]`)
 		if got, want := fmt.Sprint(p.ok(x.status, x.out)), "map[args:[] kwargs:map[]]"; got != want {
-			p.Errorf("%s, not %s", got, want)
+			p.Errorf("got %s, want %s", got, want)
 		}
 		x = call(``, `[8,68,%d,{},"com.app.broken",["why"],{"k":2}]`)
 		p.failed(http.StatusInternalServerError, "com.app.broken")(x.status, x.out)
 		if got := fmt.Sprint(x.out["args"], x.out["kwargs"]); got != "[why] map[k:2]" {
-			p.Errorf("the error came with %s", got)
+			p.Errorf("unexpected error payload %s", got)
 		}
 		x = call(``, `[8,68,%d,{},"wamp.error.invalid_argument"]`)
 		p.failed(http.StatusBadRequest, "wamp.error.invalid_argument")(x.status, x.out)
 
-		// A callee that leaves, and one that does not answer in time.
+		// The call fails when the callee leaves or does not respond in time.
 		x = call(``, `[6,{"message":"%d"},"wamp.close.close_realm"]`)
 		p.failed(http.StatusBadGateway, "wamp.error.canceled")(x.status, x.out)
 		b := p.join("B")
@@ -161,7 +162,7 @@ func TestHTTP_01_Call(t *testing.T) {
 	})
 }
 
-// A caller that goes away cancels its call.
+// The call is canceled when the HTTP client disconnects.
 func TestHTTP_01_LEV_01_DisconnectCancelsCall(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a := p.join("A")
@@ -194,20 +195,20 @@ func TestHTTP_01_Authentication(t *testing.T) {
 		}
 		p.ok(basic("joe", "sesame"))
 		p.ok(basic("joe", "sesame"))
-		// A wrong secret and a name that does not exist are answered alike.
+		// A wrong secret and an unknown user get the same response.
 		status, wrong := basic("joe", "wrong")
 		p.failed(http.StatusUnauthorized, "wamp.error.authentication_denied")(status, wrong)
 		status, unknown := basic("nobody", "sesame")
 		p.failed(http.StatusUnauthorized, "wamp.error.authentication_denied")(status, unknown)
 		if fmt.Sprint(wrong) != fmt.Sprint(unknown) {
-			p.Errorf("%v for a wrong secret, %v for nobody", wrong, unknown)
+			p.Errorf("the responses differ: %v for a wrong secret, %v for an unknown user", wrong, unknown)
 		}
 		denied := p.failed(http.StatusUnauthorized, "wamp.error.invalid_argument")
 		denied(basic("", "sesame"))
 		p.failed(http.StatusUnauthorized, "wamp.error.authentication_denied")(p.post(0, "/call"+in, count, "Authorization", "Bearer abc"))
 		denied(p.post(0, "/call"+in+"&key=a&signature=b", count))
 
-		// Rules hold.
+		// The role's permissions apply.
 		r := p.request(0, http.MethodPost, "/publish"+in, fmt.Sprintf(`{"topic":%q}`, p.uri("forbidden")))
 		r.SetBasicAuth("joe", "sesame")
 		a, err := http.DefaultClient.Do(r)
@@ -257,13 +258,14 @@ func TestHTTP_01_BadRequests(t *testing.T) {
 			p.Fatal(err)
 		}
 		p.failed(http.StatusMethodNotAllowed, badInput)(p.answer(a))
-		// None of them has ended the session that they have in common, or any other.
+		// The bad requests have ended neither the shared bridge session nor any other session.
 		p.ok(p.post(0, "/publish", fmt.Sprintf(`{"topic":%q}`, topic)))
 		w.expect(`[36,"*","*",{}]`)
 	})
 }
 
-// While an authenticator is away, who is in the configuration gets in by whatever method it has. Others, and wrong secrets, are told to try again.
+// While the authenticator is unavailable, configured users can still authenticate with any of their
+// methods. Unknown users and wrong secrets get status 503, so that they retry.
 func TestHTTP_01_UnavailableAuthenticator(t *testing.T) {
 	file := configFile(t, "users: [{authid: ann, role: r, scram: ink}]\nauthenticator: com.app.who\n")
 	alone(t, func(p *place) {
@@ -282,7 +284,8 @@ func TestHTTP_01_UnavailableAuthenticator(t *testing.T) {
 	}, "--config", file, "--bridge", "realm1")
 }
 
-// A call whose session is ended under way may have been carried out: nothing invites the client to repeat it.
+// If the bridge session ends during a call, the call may already have run, so the response must not
+// invite a retry.
 func TestHTTP_01_SessionEndsDuringCall(t *testing.T) {
 	here(t, func(p *place) {
 		a, killer := p.joinAs("A", killRealm, allRoles), p.joinKiller("K", killRealm)
@@ -297,20 +300,21 @@ func TestHTTP_01_SessionEndsDuringCall(t *testing.T) {
 		killer.call("wamp.session.kill", `{}`, fmtArgs(num(m[3].(map[string]any)["caller"])))
 		answer := <-got
 		if answer == nil {
-			p.Fatal("no answer")
+			p.Fatal("no response")
 		}
 		if again := answer.Header.Get("Retry-After"); again != "" {
-			p.Errorf("Retry-After: %s", again)
+			p.Errorf("unexpected Retry-After: %s", again)
 		}
 		status, out := p.answer(answer)
 		p.failed(http.StatusBadGateway, "wamp.error.network_failure")(status, out)
 		if text := fmt.Sprint(out["args"]); !strings.Contains(text, "may have been processed") {
-			p.Errorf("the client is told %s", text)
+			p.Errorf("the error %s does not warn that the call may have been processed", text)
 		}
 	})
 }
 
-// Who announces a body and does not send it is in nobody's way, however many there are, and whatever realms they name.
+// Requests that never send their body do not block other clients, regardless of their number and
+// realms.
 func TestHTTP_01_MissingBodiesBlockNoOtherClient(t *testing.T) {
 	alone(t, func(p *place) {
 		for i := range 300 {
@@ -321,17 +325,17 @@ func TestHTTP_01_MissingBodiesBlockNoOtherClient(t *testing.T) {
 	}, "--bridge", realm, "--realm", realm, "--realm", tenantRealms)
 }
 
-// announce sends a request without its body, and returns when the node waits for that.
+// announce sends only the headers of a request, and returns once the node waits for the body.
 func (p *place) announce(path string, length int) {
 	p.Helper()
 	c := p.connection(0)
 	fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n", path, length)
 	if line, err := bufio.NewReader(c).ReadString('\n'); !strings.HasPrefix(line, "HTTP/1.1 100 ") {
-		p.Fatalf("%s: the body is not waited for: %q, %v", path, line, err)
+		p.Fatalf("%s: got %q, %v, want 100 Continue", path, line, err)
 	}
 }
 
-// A page of another site gets nothing done, as by WebSocket.
+// The bridge rejects cross-origin requests by the same rules as WebSocket.
 func TestHTTP_01_Origins(t *testing.T) {
 	alone(t, func(p *place) {
 		body := `{"topic":"a.b"}`
@@ -352,7 +356,7 @@ func TestHTTP_01_Origins(t *testing.T) {
 	}, "--bridge", "realm1", "--allowed-origins", "https://app.example")
 }
 
-// Without the option there is no bridge.
+// The bridge is disabled unless --bridge is set.
 func TestHTTP_01_Off(t *testing.T) {
 	alone(t, func(p *place) {
 		c := p.connection(0)
@@ -369,7 +373,7 @@ func TestHTTP_01_Off(t *testing.T) {
 	})
 }
 
-// Programs that were written for crossbar look for errors in an answer with status 200.
+// With like=crossbar, errors have status 200, because clients written for Crossbar expect that.
 func TestHTTP_01_ErrorsLikeCrossbar(t *testing.T) {
 	alone(t, func(p *place) {
 		p.failed(http.StatusOK, "wamp.error.no_such_procedure")(p.post(0, "/call", `{"procedure":"com.nobody"}`))

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// pending is a call that is being worked at.
+// pending is a call in flight, with its caller a and its callee b.
 type pending struct {
 	*place
 	a, b *peer
@@ -13,7 +13,8 @@ type pending struct {
 	id   int
 }
 
-// begin opens sessions and a call; the callee announces call_canceling or does not.
+// begin opens a caller and a callee and starts a call. The callee announces call_canceling if
+// interruptible is set.
 func (p *place) begin(interruptible bool) *pending {
 	p.Helper()
 	roles := allRoles
@@ -39,7 +40,8 @@ func (c *pending) cancel(options string) {
 	c.a.send(`[49,%d,%s]`, c.call, options)
 }
 
-// answersAreLate shows that whatever the callee says now goes nowhere and does no harm.
+// answersAreLate checks that the router drops further responses from the callee and keeps its
+// session open.
 func (c *pending) answersAreLate() {
 	c.Helper()
 	c.b.send(`[70,%d,{"progress":true}]`, c.id)
@@ -66,7 +68,7 @@ func TestCAN_02_CAN_10_Kill(t *testing.T) {
 		c := p.begin(true)
 		c.cancel(`{"mode":"kill"}`)
 		c.b.expect(`[69,%d,{"mode":"kill"}]`, c.id)
-		c.a.quiet() // the answer is the callee's
+		c.a.quiet() // the caller waits for the callee's response
 		c.b.send(`[8,68,%d,{},"app.was_killed",[1]]`, c.id)
 		c.a.expect(`[8,48,%d,{},"app.was_killed",[1]]`, c.call)
 
@@ -79,7 +81,7 @@ func TestCAN_02_CAN_10_Kill(t *testing.T) {
 		c.a.expect(`[50,%d,{},["done all the same"]]`, c.call)
 		c.answersAreLate()
 
-		c.again() // the answer was on its way: whatever comes first
+		c.again() // the response races with CANCEL, and the first to arrive wins
 		c.b.send(`[70,%d,{},["was on its way"]]`, c.id)
 		c.cancel(`{"mode":"kill"}`)
 		c.a.expect(`[50,%d,{},["was on its way"]]`, c.call)
@@ -116,17 +118,17 @@ func TestCAN_05_CAN_09_CancelsThatCancelNothing(t *testing.T) {
 	everywhere(t, func(p *place) {
 		c := p.begin(true)
 		for _, mode := range []string{"skip", "kill", "killnowait"} {
-			c.a.send(`[49,99,{"mode":%q}]`, mode) // never was
+			c.a.send(`[49,99,{"mode":%q}]`, mode) // unknown request id
 		}
 		c.a.quiet()
 		c.b.send(`[70,%d,{}]`, c.id)
 		c.a.expect(`[50,%d,{}]`, c.call)
 		for _, mode := range []string{"skip", "kill", "killnowait"} {
-			c.cancel(fmt.Sprintf(`{"mode":%q}`, mode)) // is over
+			c.cancel(fmt.Sprintf(`{"mode":%q}`, mode)) // the call has already ended
 		}
 		c.fence(c.a, c.b)
 		c.a.quiet()
-		for _, mode := range []string{"skip", "killnowait"} { // again and again
+		for _, mode := range []string{"skip", "killnowait"} { // repeated CANCEL
 			c.again()
 			for range 3 {
 				c.cancel(fmt.Sprintf(`{"mode":%q}`, mode))
@@ -150,7 +152,7 @@ func TestCAN_05_CAN_09_CancelsThatCancelNothing(t *testing.T) {
 	})
 }
 
-// TestCAN_07: an unknown mode cancels nothing and is answered (A-08).
+// CANCEL with an unknown mode gets an error and leaves the call running (A-08).
 func TestCAN_07_UnknownModes(t *testing.T) {
 	everywhere(t, func(p *place) {
 		c := p.begin(true)

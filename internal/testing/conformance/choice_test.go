@@ -11,9 +11,10 @@ import (
 	"kleeblatt/internal/auth"
 )
 
-// Rows that leave a router the choice. What it has chosen holds always, and everywhere.
+// These tests cover rows that allow several behaviours. They check that the router behaves
+// consistently, on one node and in a cluster.
 
-// TestPUB_14: a publisher that gets its own event has both, the event and PUBLISHED, in the same order each time.
+// A publisher that receives its own event always gets EVENT before PUBLISHED.
 func TestPUB_14_EventsAndTheirAcknowledgements(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")
@@ -29,8 +30,8 @@ func TestPUB_14_EventsAndTheirAcknowledgements(t *testing.T) {
 	})
 }
 
-// TestCAL_13: an error of the router's own has a text, whichever node it comes from; an error of the callee's goes as it came, even if it
-// has the URI of one of the router's.
+// Errors that the router generates have a text, on every node. A callee's error is forwarded
+// unchanged, even if it uses one of the router's URIs.
 func TestCAL_13_RouterErrorsHaveText(t *testing.T) {
 	everywhere(t, func(p *place) {
 		c := p.begin(true)
@@ -53,7 +54,8 @@ func TestCAL_13_RouterErrorsHaveText(t *testing.T) {
 	})
 }
 
-// TestPCR_12: a caller that does not read the progress that it asked for is cut off at a bound. Its callee is told, and nobody else notices.
+// A caller that does not read its progressive results is disconnected at the send queue limit. The
+// callee is interrupted, and other sessions are unaffected.
 func TestPCR_12_ACallerThatDoesNotRead(t *testing.T) {
 	everywhere(t, func(p *place) {
 		p.undisturbed(func() {
@@ -83,12 +85,12 @@ func TestPCR_12_ACallerThatDoesNotRead(t *testing.T) {
 			if err := <-ended; err != nil {
 				t.Fatal(err)
 			}
-			b.quiet() // and what it still yields is no violation
+			b.quiet() // late YIELDs are not a protocol violation
 		})
 	})
 }
 
-// TestREF_01: reflection is announced and there, or neither.
+// The router neither announces reflection nor provides its procedures.
 func TestREF_01_REF_02_REF_03_REF_04_REF_05_ReflectionIsNeitherAnnouncedNorImplemented(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")
@@ -109,13 +111,13 @@ func TestREF_01_REF_02_REF_03_REF_04_REF_05_ReflectionIsNeitherAnnouncedNorImple
 			a.refused(48, a.call(name, `{}`, `,["t.x",{}]`), noSuchProcedure)
 			b.refused(48, b.call(name, `{}`, ``), noSuchProcedure)
 			r := a.nextRequest()
-			a.send(`[64,%d,{},%q]`, r, name) // nor does anybody else provide it
+			a.send(`[64,%d,{},%q]`, r, name) // clients cannot register it either
 			a.refused(64, r, "wamp.error.invalid_uri")
 		}
-		sub := b.subscribe("wamp.reflect.on_define", `{}`) // which never comes
+		sub := b.subscribe("wamp.reflect.on_define", `{}`) // accepted, but never published
 		b.unsubscribe(sub)
 
-		// REF-05: payloads are their receivers' business.
+		// REF-05: the router does not validate payloads.
 		b.register(p.uri("procedure"), `{}`)
 		p.settle()
 		call := a.call(p.uri("procedure"), `{}`, `,["whatever",{"it":null}],{"is":[]}`)
@@ -125,7 +127,8 @@ func TestREF_01_REF_02_REF_03_REF_04_REF_05_ReflectionIsNeitherAnnouncedNorImple
 	})
 }
 
-// TestPPT_03: a realm may do without the mode. There it is not announced, and who uses it all the same is aborted, though it announced it.
+// A realm with payload passthru mode disabled does not announce it, and aborts a session that uses
+// it, even if the session announced the feature.
 func TestPPT_03_RealmWithoutPassthru(t *testing.T) {
 	everywhere(t, func(p *place) {
 		b := p.joinAs("B", plainRealm, passthru)
@@ -160,7 +163,7 @@ func TestPPT_03_RealmWithoutPassthru(t *testing.T) {
 	})
 }
 
-// TestPPT_12: what two sessions encrypt for each other passes through a router that has no key, and comes out as it went in.
+// An end-to-end encrypted payload passes through the router unchanged.
 func TestPPT_12_EncryptedFromEndToEnd(t *testing.T) {
 	block, err := aes.NewCipher([]byte("0123456789abcdef0123456789abcdef"))
 	if err != nil {
@@ -180,7 +183,7 @@ func TestPPT_12_EncryptedFromEndToEnd(t *testing.T) {
 			t.Fatalf("%s has no binary payload", show(m))
 		}
 		if text, err := seal.Open(nil, b[:len(nonce)], b[len(nonce):], nil); err != nil || string(text) != secret {
-			t.Errorf("%q, %v", text, err)
+			t.Errorf("decrypted %q, %v", text, err)
 		}
 	}
 	const ppt = `"ppt_scheme":"x_own","ppt_serializer":"json","ppt_cipher":"aes256gcm","ppt_keyid":"k1"`
@@ -198,7 +201,8 @@ func TestPPT_12_EncryptedFromEndToEnd(t *testing.T) {
 	})
 }
 
-// TestAUT_05: a second round of challenges is allowed. No method here has one: the first answer decides, and another one is a violation.
+// The specification allows several rounds of challenges, but no supported method uses them. The
+// first AUTHENTICATE decides, and a second one is a protocol violation.
 func TestAUT_05_OneRoundDecides(t *testing.T) {
 	here(t, func(p *place) {
 		p.nobodyElse()
@@ -227,17 +231,18 @@ func TestAUT_05_OneRoundDecides(t *testing.T) {
 	})
 }
 
-// TestMUX_01: a connection carries one session at a time; two are two connections, and have nothing in common but the node.
+// A connection carries one session at a time. Two sessions need two connections and are
+// independent.
 func TestMUX_01_MUX_02_OneSessionPerConnection(t *testing.T) {
 	here(t, func(p *place) {
 		a, b := p.joinAs("A", realm, allRoles), p.joinAs("B", otherRealm, allRoles)
 		if a.id == b.id || a.details["authid"] == b.details["authid"] || a.details["realm"] == b.details["realm"] {
-			t.Errorf("%v and %v", a.details, b.details)
+			t.Errorf("the sessions share an id, authid or realm: %v and %v", a.details, b.details)
 		}
 		a.subscribe(p.uri("topic"), `{}`)
 		b.publish(p.uri("topic"), `"exclude_me":false`, "")
 		a.quiet()
-		a.send(`[1,%q,{"roles":%s}]`, otherRealm, allRoles) // no second one beside the first
+		a.send(`[1,%q,{"roles":%s}]`, otherRealm, allRoles) // a second HELLO on the same connection
 		a.aborted(violation)
 		b.quiet()
 	})

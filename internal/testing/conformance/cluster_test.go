@@ -21,13 +21,13 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// clusters are shared by all tests: a node alone and a cluster of three. Tests keep apart by their topics and procedures.
+// clusters holds the single node and the three-node cluster that all tests share. Tests are
+// isolated by using their own topics and procedures.
 var clusters struct {
 	one, three []*node.Node
-	played     map[string]*testing.T // who has been here, by name
+	played     map[string]*testing.T // tests that have used the clusters, by name
 }
 
-// startClusters starts the clusters that are shared.
 func startClusters() (err error) {
 	clusters.played = map[string]*testing.T{}
 	clusters.one, err = startJoined(1, memberWords)
@@ -39,7 +39,8 @@ func startClusters() (err error) {
 
 func closeClusters() { closeAll(slices.Concat(clusters.one, clusters.three)) }
 
-// enter has to come before a test uses the clusters. Each round of -count gets new ones: nodes keep events that the same test would find again.
+// enter must be called before a test uses the shared clusters. It restarts them for each round of
+// -count, because the test would otherwise find the events that it stored in the last round.
 func enter(t *testing.T) {
 	t.Helper()
 	if before := clusters.played[t.Name()]; before != nil && before != t {
@@ -51,7 +52,7 @@ func enter(t *testing.T) {
 	clusters.played[t.Name()] = t
 }
 
-// The realms of every node: two alike, and others with rules of their own.
+// The realms of every node: two with default settings, and others with special settings.
 const (
 	realm       = "realm1"
 	otherRealm  = "realm2"
@@ -62,7 +63,7 @@ const (
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
-		f.Value.Set("8") // who has nodes of its own waits for them most of the time
+		f.Value.Set("8") // tests with their own nodes spend most of their time waiting
 	}
 	var err error
 	rulesPath, err = writeRules()
@@ -77,7 +78,7 @@ func TestMain(m *testing.M) {
 	os.Remove(rulesPath)
 	closeClusters()
 	err = goleak.Find()
-	for tries := 0; err != nil && tries < 10; tries++ { // membership does not wait for a probe that is under way
+	for tries := 0; err != nil && tries < 10; tries++ { // closing the membership does not wait for a probe in flight
 		err = goleak.Find()
 	}
 	if code == 0 && err != nil {
@@ -90,7 +91,7 @@ func TestMain(m *testing.M) {
 // rulesPath is the configuration file of all nodes.
 var rulesPath string
 
-// startJoined starts nodes that join the first one, each with the words for its name.
+// startJoined starts a cluster of n nodes. words returns the flags for each node name.
 func startJoined(n int, words func(name string) []string) ([]*node.Node, error) {
 	var nodes []*node.Node
 	for i := range n {
@@ -112,7 +113,7 @@ func startJoined(n int, words func(name string) []string) ([]*node.Node, error) 
 	return nodes, settled(nodes)
 }
 
-// memberWords are the options of one of the nodes of a cluster.
+// memberWords returns the flags of a cluster node.
 func memberWords(name string) []string {
 	return append([]string{"--name", name, "--config", rulesPath, "--gossip", "127.0.0.1:0", "--link", "127.0.0.1:0",
 		"--realm", realm, "--realm", otherRealm, "--realm", strictRealm + ",strict", "--realm", plainRealm + ",no-passthru", "--realm", metaRealm, "--realm", killRealm, "--realm", ruledRealm, "--realm", proofRealm, "--realm", tenantRealms, "--bridge", realm, "--longpoll", "accepted"}, historyWords...)
@@ -126,7 +127,7 @@ func startNode(words ...string) (*node.Node, error) {
 	return node.Start(cfg, slog.New(slog.DiscardHandler))
 }
 
-// settled waits until all nodes route by equal tables.
+// settled waits until all nodes reach each other and have equal routing tables.
 func settled(nodes []*node.Node) error {
 	deadline := time.Now().Add(patience)
 	for {
@@ -143,13 +144,13 @@ func settled(nodes []*node.Node) error {
 	}
 }
 
-// place says where the sessions of a test live, and in what they speak.
+// place is a test's environment. It chooses the node, serializer and transport of each session.
 type place struct {
 	*testing.T
 	nodes []*node.Node
 	count int // sessions so far
 	begun map[uint64]string
-	salt  int // where the rotation of serializers begins
+	salt  int // start of the serializer rotation
 }
 
 func at(t *testing.T, nodes []*node.Node) *place {
@@ -158,7 +159,8 @@ func at(t *testing.T, nodes []*node.Node) *place {
 	return &place{T: t, nodes: nodes, salt: int(h.Sum32() % 997)}
 }
 
-// both runs two parts of a test at the same time, and returns when they are over. They live on different nodes and do not concern each other.
+// both runs the one-node and three-node subtests concurrently and waits for them. They use separate
+// nodes, so they cannot interfere.
 func both(t *testing.T, one, three func(t *testing.T)) {
 	t.Helper()
 	var parts sync.WaitGroup
@@ -167,7 +169,7 @@ func both(t *testing.T, one, three func(t *testing.T)) {
 	parts.Wait()
 }
 
-// three runs the test on its own cluster of three nodes, each with the words for its name.
+// three runs f on a new three-node cluster. words returns the flags for each node name.
 func three(t *testing.T, f func(p *place), words func(name string) []string) {
 	t.Helper()
 	nodes, err := startJoined(3, words)
@@ -178,7 +180,7 @@ func three(t *testing.T, f func(p *place), words func(name string) []string) {
 	f(at(t, nodes))
 }
 
-// closeAll ends nodes at the same time: each may wait for what it has on its way.
+// closeAll closes the nodes concurrently, because each may wait for messages in flight.
 func closeAll(nodes []*node.Node) {
 	var all sync.WaitGroup
 	for _, n := range nodes {
@@ -187,7 +189,7 @@ func closeAll(nodes []*node.Node) {
 	all.Wait()
 }
 
-// mortal runs the test on three nodes that it may kill: the others wait for them no longer than a moment.
+// mortal runs f on a new three-node cluster with a short leave grace, for tests that stop a node.
 func mortal(t *testing.T, f func(p *place)) {
 	t.Helper()
 	t.Parallel()
@@ -196,21 +198,22 @@ func mortal(t *testing.T, f func(p *place)) {
 	})
 }
 
-// everywhere runs the test with all sessions on one node, and with each session on the next node of three.
+// everywhere runs f twice: with all sessions on one node, and with sessions spread over three
+// nodes.
 func everywhere(t *testing.T, f func(p *place)) {
 	t.Helper()
 	enter(t)
 	both(t, func(t *testing.T) { f(at(t, clusters.one)) }, func(t *testing.T) { f(at(t, clusters.three)) })
 }
 
-// here runs the test on one node, for rows that involve one session.
+// here runs f on the shared single node, for rows that involve one session.
 func here(t *testing.T, f func(p *place)) {
 	t.Helper()
 	enter(t)
 	f(at(t, clusters.one))
 }
 
-// watched is here, while two other sessions of the node exchange events and must not notice.
+// watched is like here, but also checks that two other sessions keep exchanging events undisturbed.
 func watched(t *testing.T, f func(p *place)) {
 	t.Helper()
 	enter(t)
@@ -218,7 +221,7 @@ func watched(t *testing.T, f func(p *place)) {
 	p.undisturbed(func() { f(p) })
 }
 
-// alone runs the test on a node of its own, with these settings, beside others that have their own.
+// alone runs f as a parallel test on a new node with the given flags.
 func alone(t *testing.T, f func(p *place), words ...string) {
 	t.Helper()
 	t.Parallel()
@@ -238,7 +241,7 @@ func single(t *testing.T, f func(p *place), words ...string) {
 	f(at(t, []*node.Node{n}))
 }
 
-// anew is everywhere on nodes of the test's own, with these settings.
+// anew is like everywhere, but starts new nodes with the given flags.
 func anew(t *testing.T, f func(p *place), words ...string) {
 	t.Helper()
 	t.Parallel()
@@ -249,26 +252,25 @@ func anew(t *testing.T, f func(p *place), words ...string) {
 	})
 }
 
-// within runs a part of the test under a name of its own, in the same place.
+// within runs f as a subtest on the same nodes.
 func (p *place) within(name string, f func(p *place)) {
 	p.Helper()
 	p.Run(name, func(t *testing.T) { f(at(t, p.nodes)) })
 }
 
-// uri is a URI of this test's own.
+// uri returns a URI that is unique to this test.
 func (p *place) uri(last string) string {
 	return "t." + clean(p.Name()) + "." + last
 }
 
-// speech is what a connection speaks.
+// speech is the serializer and transport of a connection.
 type speech struct {
 	ser     wamp.Serializer
 	ws      bool
 	batched bool
-	nibble  byte // RawSocket: how long messages may be that the router sends
+	nibble  byte // RawSocket: exponent of the largest message that the client accepts
 }
 
-// serializers are all there are.
 var serializers = []wamp.Serializer{wamp.JSON, wamp.MsgPack, wamp.CBOR}
 
 // nextSpeech rotates over serializers and transports.
@@ -277,7 +279,7 @@ func (p *place) nextSpeech() speech {
 	return speech{ser: serializers[i%3], ws: i/3%2 == 1, batched: i/3%4 == 3, nibble: 15}
 }
 
-// dial opens a connection to the node of that number; nothing of WAMP is said yet.
+// dial connects to node home and completes the transport handshake, but sends no HELLO.
 func (p *place) dial(name string, home int, s speech) *peer {
 	p.Helper()
 	c := p.connection(home)
@@ -294,7 +296,7 @@ func (p *place) dial(name string, home int, s speech) *peer {
 	return q
 }
 
-// connection is a bare one.
+// connection opens a plain TCP connection to node home.
 func (p *place) connection(home int) net.Conn {
 	p.Helper()
 	u, err := url.Parse(p.nodes[home].URLs()[0])
@@ -310,7 +312,7 @@ func (p *place) connection(home int) net.Conn {
 	return c
 }
 
-// connect opens the next session's connection: on the next node, in the next serializer.
+// connect dials the next node with the next serializer.
 func (p *place) connect(name string) *peer { p.Helper(); return p.connectOn(name, p.count) }
 
 func (p *place) connectOn(name string, home int) *peer {
@@ -320,17 +322,17 @@ func (p *place) connectOn(name string, home int) *peer {
 	return p.dial(name, home%len(p.nodes), s)
 }
 
-// allRoles is a HELLO.Details.roles with all that the router acts on.
+// allRoles is a HELLO.Details.roles value with all four roles and the commonly used features.
 const allRoles = `{"publisher":{},"subscriber":{},"caller":{"features":{"call_canceling":true,"progressive_call_results":true}},` +
 	`"callee":{"features":{"call_canceling":true,"progressive_call_results":true,"shared_registration":true}}}`
 
 // plainRoles announces no feature.
 const plainRoles = `{"publisher":{},"subscriber":{},"caller":{},"callee":{}}`
 
-// join opens a session with all roles; where there are several nodes, on the next one.
+// join opens a session with all roles on the next node.
 func (p *place) join(name string) *peer { p.Helper(); return p.joinAs(name, realm, allRoles) }
 
-// joinOn opens a session on the node of that number, as far as there are so many.
+// joinOn opens a session on node home, modulo the number of nodes.
 func (p *place) joinOn(name string, home int) *peer {
 	p.Helper()
 	return p.connectOn(name, home).hello(realm, allRoles)
@@ -341,10 +343,10 @@ func (p *place) joinAs(name, realm, roles string) *peer {
 	return p.connect(name).hello(realm, roles)
 }
 
-// joinIn opens a session that speaks in a certain way.
+// joinIn opens a session with the given serializer and transport.
 func (p *place) joinIn(name string, s speech) *peer { p.Helper(); return p.dialAs(name, s, allRoles) }
 
-// dialAs opens a session that speaks in a certain way and announces these roles.
+// dialAs opens a session with the given serializer, transport and roles.
 func (p *place) dialAs(name string, s speech, roles string) *peer {
 	p.Helper()
 	home := p.count % len(p.nodes)
@@ -352,7 +354,7 @@ func (p *place) dialAs(name string, s speech, roles string) *peer {
 	return p.dial(name, home, s).hello(realm, roles)
 }
 
-// hello opens the session.
+// hello sends HELLO and expects WELCOME.
 func (p *peer) hello(realm, roles string) *peer {
 	p.t.Helper()
 	p.send(`[1,%q,{"roles":%s}]`, realm, roles)
@@ -361,7 +363,7 @@ func (p *peer) hello(realm, roles string) *peer {
 	return p
 }
 
-// settle waits until what one node answered is routed by all.
+// settle waits until all acknowledged subscriptions and registrations have reached every node.
 func (p *place) settle() {
 	p.Helper()
 	if err := settled(p.nodes); err != nil {
@@ -369,12 +371,13 @@ func (p *place) settle() {
 	}
 }
 
-// eventually asks until it holds: what another node does comes in its own time.
+// eventually polls until holds returns true, for changes that propagate between nodes
+// asynchronously.
 func (p *place) eventually(what string, holds func() bool) {
 	p.Helper()
 	for deadline := time.Now().Add(patience); !holds(); {
 		if time.Now().After(deadline) {
-			p.Fatalf("after %v not yet: %s", patience, what)
+			p.Fatalf("timed out after %v waiting until %s", patience, what)
 		}
 		for _, n := range p.nodes {
 			n.WaitTurn()
@@ -382,8 +385,8 @@ func (p *place) eventually(what string, holds func() bool) {
 	}
 }
 
-// fence shows that what from sent so far has reached the others and that they got nothing by it: an event that it publishes now is the
-// next message of each of them.
+// fence checks that the earlier messages of from delivered nothing to others. It publishes a marker
+// event, which must be the next message that each of them receives.
 func (p *place) fence(from *peer, others ...*peer) {
 	p.Helper()
 	fresh := false
@@ -404,7 +407,7 @@ func (p *place) fence(from *peer, others ...*peer) {
 	}
 }
 
-// serve plays a callee: each INVOCATION is answered by its name, until the connection ends.
+// serve makes s respond to every INVOCATION with its name until the connection closes.
 func (p *place) serve(s *peer) {
 	done := make(chan struct{})
 	p.Cleanup(func() { s.conn.Close(); <-done })
@@ -426,7 +429,7 @@ func (p *place) serve(s *peer) {
 	}()
 }
 
-// answeredBy calls the procedure and returns who answered.
+// answeredBy calls the procedure and returns the name of the callee that responded.
 func (p *peer) answeredBy(procedure string) string {
 	p.t.Helper()
 	r := p.call(procedure, `{}`, "")
@@ -435,7 +438,8 @@ func (p *peer) answeredBy(procedure string) string {
 	return name
 }
 
-// undisturbed runs f while two other sessions of the node exchange acknowledged events. They must not notice anything.
+// undisturbed runs f while two other sessions on the node exchange acknowledged events, and fails
+// the test if that exchange breaks.
 func (p *place) undisturbed(f func()) {
 	p.Helper()
 	a, b := p.joinOn("bystander A", 0), p.joinOn("bystander B", 0)
@@ -459,13 +463,13 @@ func (p *place) undisturbed(f func()) {
 	defer func() {
 		close(stop)
 		if err := <-failed; err != nil {
-			p.Errorf("others noticed: %v", err)
+			p.Errorf("other sessions were affected: %v", err)
 		}
 	}()
 	f()
 }
 
-var errNotMine = errors.New("not what was published")
+var errNotMine = errors.New("the event differs from the publication")
 
 // exchange publishes one event and waits for it and its acknowledgement.
 func exchange(a, b *peer, topic string, sub uint64, i int) error {

@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// TestSHR_12: a callee says how many invocations of a procedure it takes at a time. Its node counts, whoever calls from wherever: a call that is
-// one too many goes to the next callee, and where all have enough, back.
+// A callee can limit its concurrent invocations of a procedure. The callee's node enforces the
+// limit for callers on all nodes. An excess call goes to the next callee, and is rejected when all
+// callees are at their limit.
 func TestSHR_12_ConcurrencyLimit(t *testing.T) {
 	everywhere(t, func(p *place) {
 		callers := []*peer{p.join("A"), p.join("B"), p.join("C")}
@@ -34,7 +35,7 @@ func TestSHR_12_ConcurrencyLimit(t *testing.T) {
 		two.expect(`[68,3,"*",{},["again"]]`)
 		one.send(`[8,68,1,{},"app.error"]`)
 		callers[0].expect(`[8,48,%d,{},"app.error"]`, calls[0])
-		// cancelled calls make room, too
+		// A canceled call also frees a slot.
 		callers[2].send(`[49,%d,{"mode":"killnowait"}]`, calls[2])
 		callers[2].refused(48, calls[2], canceled)
 		two.expect(`[69,2,{"mode":"killnowait"}]`)
@@ -50,7 +51,7 @@ func TestSHR_12_ConcurrencyLimit(t *testing.T) {
 	})
 }
 
-// A callee that leaves or gives the procedure back leaves no count behind.
+// The concurrency limit ends with the registration or the callee's session.
 func TestSHR_12_TheCountEndsWithTheCallee(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")
@@ -62,7 +63,7 @@ func TestSHR_12_TheCountEndsWithTheCallee(t *testing.T) {
 		b.unregister(id)
 		b.register(procedure, `{"concurrency":2}`)
 		p.settle()
-		second := a.call(procedure, `{}`, "") // what runs still counts for the session
+		second := a.call(procedure, `{}`, "") // the running invocation still counts against the new limit
 		b.expect(`[68,2,"*",{}]`)
 		a.refused(48, a.call(procedure, `{}`, ""), unavailable)
 		b.send(`[70,1,{}]`)

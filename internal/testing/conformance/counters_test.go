@@ -8,7 +8,7 @@ import (
 	"kleeblatt/internal/ops/admin"
 )
 
-// What is kept for later, and what could not be, is counted in what /metrics shows.
+// The metrics count the events that were stored and those that could not be stored.
 func TestCountersOfStoredEvents(t *testing.T) {
 	alone(t, func(p *place) {
 		counted := func(what string, want uint64, read func(c admin.Counters) uint64) {
@@ -22,7 +22,7 @@ func TestCountersOfStoredEvents(t *testing.T) {
 						return x.Value
 					}
 				}
-				return 1 << 63 // not there
+				return 1 << 63 // the label is missing
 			}
 		}
 		a := p.join("A")

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestXME_01: the steps of the specification's own vector, publisher_exclusion_disabled.
+// This test follows the specification's test vector publisher_exclusion_disabled.
 func TestXME_01_OfficialVector(t *testing.T) {
 	here(t, func(p *place) {
 		for range 3 {
@@ -44,7 +44,8 @@ func TestXME_01_XME_02_XME_03_PublisherIsExcludedByDefault(t *testing.T) {
 	})
 }
 
-// TestBWL: A publishes; B and C subscribe, once exactly and once by pattern, near A and far from it.
+// Receiver lists apply under every match policy, to subscribers on the publisher's node and on
+// other nodes.
 func TestBWL_01_BWL_02_BWL_03_BWL_04_BWL_05_BWL_06_BWL_08_BWL_09_P14_Lists(t *testing.T) {
 	everywhere(t, func(p *place) {
 		for _, match := range []string{"exact", "prefix", "wildcard"} {
@@ -67,7 +68,7 @@ func TestBWL_01_BWL_02_BWL_03_BWL_04_BWL_05_BWL_06_BWL_08_BWL_09_P14_Lists(t *te
 					{`"exclude":[]`, all},
 					{fmt.Sprintf(`"eligible":[%d]`, b.id), []*peer{b}},
 					{fmt.Sprintf(`"eligible":[%d,%d,7]`, near.id, c.id), []*peer{near, c}},
-					{`"eligible":[]`, nil}, // A-15: nobody is in an empty list
+					{`"eligible":[]`, nil}, // A-15: an empty list matches no session
 					{`"eligible":[1]`, nil},
 					{fmt.Sprintf(`"eligible":[%d,%d],"exclude":[%d]`, b.id, c.id, b.id), []*peer{c}},
 					{fmt.Sprintf(`"exclude_authid":[%q]`, authid(b)), []*peer{near, c}},
@@ -112,7 +113,7 @@ func TestBWL_07_EligibleDoesNotBringThePublisherBack(t *testing.T) {
 	})
 }
 
-// TestBWL_01: lists so long that they are searched in another way than short ones.
+// Long receiver lists use a different search than short ones.
 func TestBWL_01_BWL_02_LongLists(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b, c := p.join("A"), p.join("B"), p.join("C")

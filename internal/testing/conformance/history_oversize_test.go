@@ -57,10 +57,10 @@ func TestOversizedEventIsReportedAndDisplacesNothing(t *testing.T) {
 					p.Errorf("%s: a small event has the details %v", topic, details)
 				}
 				if _, details := other.publishText(topic, "", 9000); details != nil {
-					p.Errorf("%s: a publisher that did not ask gets the details %v", topic, details)
+					p.Errorf("%s: a publisher that did not opt in gets the details %v", topic, details)
 				}
 				if _, details := asking.publishText(topic, "", 9000); len(details) != 1 || details["x_not_recorded"] != "too_large" {
-					p.Errorf("%s: a publisher that asked gets the details %v", topic, details)
+					p.Errorf("%s: a publisher that opted in gets the details %v", topic, details)
 				}
 				if _, details := asking.publishText("no.history", "", 300<<10); details != nil {
 					p.Errorf("a topic without a history has the details %v", details)

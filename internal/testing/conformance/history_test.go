@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The subscriptions whose events are kept, and by whom: a realm of their own.
+// historyRealm is the separate realm in which event histories are configured.
 const historyRealm = "history.realm"
 
 var historyWords = []string{
@@ -18,14 +18,14 @@ var historyWords = []string{
 	"--history", ruledRealm + ",ruled.secret.log", "--history", ruledRealm + ",ruled.log",
 }
 
-// past is an event of a history, as far as tests look at it.
+// past holds the fields of a history event that the tests check.
 type past struct {
 	at          time.Time
 	publication uint64
 	event       map[string]any
 }
 
-// history asks for the events of a subscription.
+// history calls wamp.subscription.get_events and returns the events.
 func (p *peer) history(id uint64, kwargs string) (events []past) {
 	p.t.Helper()
 	r := p.call("wamp.subscription.get_events", `{}`, fmt.Sprintf(`,[%d],{%s}`, id, kwargs))
@@ -34,12 +34,12 @@ func (p *peer) history(id uint64, kwargs string) (events []past) {
 		p.t.Fatalf("%s: %v", p.name, err)
 	}
 	if len(m) == 3 {
-		return nil // no events are no arguments (EVH-13)
+		return nil // an empty history has no arguments (EVH-13)
 	}
 	for _, v := range m[3].([]any) { // the events are the arguments (A-17)
 		e, ok := v.(map[string]any)
 		if !ok {
-			p.t.Fatalf("%s: %s is no event", p.name, show([]any{v}))
+			p.t.Fatalf("%s: %s is not an event", p.name, show([]any{v}))
 		}
 		text, _ := e["timestamp"].(string)
 		at, err := time.Parse(time.RFC3339, text)
@@ -59,10 +59,11 @@ func idsOfPast(events []past) (ids []uint64) {
 	return ids
 }
 
-// lookup is the id of a subscription that the node has before anybody subscribes (EVH-14).
+// lookup returns the id of a history's subscription, which exists before any client subscribes
+// (EVH-14).
 func (p *place) lookup(s *peer, topic, match string) (id uint64) {
 	p.Helper()
-	p.eventually("a keeper subscribes to "+topic, func() bool {
+	p.eventually("a replica subscribes to "+topic, func() bool {
 		r := s.call("wamp.subscription.lookup", `{}`, fmt.Sprintf(`,[%q,{"match":%q}]`, topic, match))
 		m := s.expect(`[50,%d,{},["*"]]`, r)
 		id = num(m[3].([]any)[0])
@@ -71,7 +72,7 @@ func (p *place) lookup(s *peer, topic, match string) (id uint64) {
 	return id
 }
 
-// kept waits until the history has those publications, and returns it.
+// kept waits until the history contains exactly the publications in want, and returns it.
 func (p *place) kept(s *peer, id uint64, kwargs string, want []uint64) (events []past) {
 	p.Helper()
 	p.eventually(fmt.Sprintf("the history has %v", want), func() bool {
@@ -98,12 +99,13 @@ func TestEVH_01_EVH_02_EVH_03_EVH_04_EVH_14_InTheOrderOfArrival(t *testing.T) {
 			if err := matches([]any{e.event}, `[{"args":[%d,-1.5,null],"kwargs":{"n":{"k":[%d]}}}]`, i, i); err != nil {
 				t.Error(err)
 			}
-			// Two nodes keep a history, and each notes by its own clock when an event came. An answer may be of both.
+			// A history has two replicas, each with its own clock, and a response may merge events
+			// from both. Timestamps are therefore monotonic only on one node.
 			if i > 0 && len(p.nodes) == 1 && e.at.Before(events[i-1].at) {
 				t.Errorf("event %d is older than the one before", i)
 			}
 			if e.at.Before(began) || e.at.After(time.Now().Add(time.Second)) {
-				t.Errorf("event %d came at %v, and the first was published after %v", i, e.at, began)
+				t.Errorf("event %d has timestamp %v, but publishing began at %v", i, e.at, began)
 			}
 		}
 		back := slices.Clone(ids)
@@ -119,7 +121,7 @@ func TestEVH_01_EVH_02_EVH_03_EVH_04_EVH_14_InTheOrderOfArrival(t *testing.T) {
 	})
 }
 
-// before notes how a query begins behind all that was published so far by other tests.
+// before records the query bound that skips the events of earlier tests.
 func (p *place) before(s *peer, id uint64) {
 	if p.begun == nil {
 		p.begun = map[uint64]string{}
@@ -138,7 +140,7 @@ func TestEVH_05_EVH_07_EVH_08_Bounds(t *testing.T) {
 		var ids []uint64
 		for i := range 6 {
 			ids = append(ids, a.publish("h.order.x", "", fmt.Sprintf(`,[%d]`, i)))
-			for stop := time.Now().Add(3 * time.Millisecond); time.Now().Before(stop); { // timestamps differ
+			for stop := time.Now().Add(3 * time.Millisecond); time.Now().Before(stop); { // ensures distinct timestamps
 			}
 		}
 		all := p.kept(b, id, "", ids)
@@ -153,10 +155,11 @@ func TestEVH_05_EVH_07_EVH_08_Bounds(t *testing.T) {
 			fmt.Sprintf(`"from_publication":%d,"before_publication":%d`, ids[3], ids[2]): nil,
 		} {
 			if got := idsOfPast(b.history(id, kwargs)); !slices.Equal(got, want) {
-				t.Errorf("%s: %v, not %v", kwargs, got, want)
+				t.Errorf("%s: got %v, want %v", kwargs, got, want)
 			}
 		}
-		// Each keeper has its own clock, and several publications may share a millisecond: the bounds are held against the timestamps told.
+		// Each replica has its own clock, and publications may share a millisecond, so the bounds
+		// are checked against the returned timestamps.
 		for key, holds := range map[string]func(a, b time.Time) bool{
 			"from_time": func(a, b time.Time) bool { return !a.Before(b) }, "after_time": time.Time.After,
 			"before_time": time.Time.Before, "until_time": func(a, b time.Time) bool { return !a.After(b) },
@@ -203,7 +206,7 @@ func TestEVH_10_EVH_11_EVH_13_P14_FilteredPublications(t *testing.T) {
 		a, b, c := p.joinAs("A", historyRealm, allRoles), p.joinAs("B", historyRealm, allRoles), p.joinAs("C", historyRealm, allRoles)
 		id := p.lookup(b, "h.filter", "exact")
 		if got := b.history(p.lookup(b, "h.empty", "exact"), ""); got != nil {
-			t.Errorf("of nothing: %v", got)
+			t.Errorf("an empty history returned %v", got)
 		}
 		p.settle()
 		first := a.publish("h.filter", "", `,["all"]`)
@@ -218,7 +221,7 @@ func TestEVH_10_EVH_11_EVH_13_P14_FilteredPublications(t *testing.T) {
 		// a subscription without a history
 		s := b.subscribe("h.none", `{}`)
 		if got := b.history(s, ""); got != nil {
-			t.Errorf("of none: %v", got)
+			t.Errorf("a subscription without a history returned %v", got)
 		}
 	})
 }
@@ -243,7 +246,7 @@ func TestEVH_12_EVH_15_EVH_16_ReadPermissionsAndLimits(t *testing.T) {
 	})
 }
 
-// A keeper dies: no event is lost, and another node keeps on.
+// When a replica stops, no event is lost and another node continues to record.
 func TestEVH_01_ReplicaDies(t *testing.T) {
 	mortal(t, func(p *place) {
 		a, b := p.connectOn("A", 0).hello(historyRealm, allRoles), p.connectOn("B", 1).hello(historyRealm, allRoles)
@@ -265,16 +268,16 @@ func TestEVH_01_ReplicaDies(t *testing.T) {
 				list := m[3].([]any)
 				for i, e := range list {
 					if i >= len(ids) || num(e.(map[string]any)["publication"]) != ids[i] {
-						t.Fatalf("event %d is another one: %s", i, show(m))
+						t.Fatalf("event %d has the wrong publication id: %s", i, show(m))
 					}
 				}
 				if len(list) < len(ids) {
-					return false // the last one is on its way
+					return false // the last event is still in flight
 				}
 				return m[2].(map[string]any)["complete"] != false
 			}
 		}
-		p.eventually("all are kept", events(b))
-		p.eventually("all are kept", events(a))
+		p.eventually("all events are in the history", events(b))
+		p.eventually("all events are in the history", events(a))
 	})
 }

@@ -7,22 +7,22 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// spread shows that ids are random over the whole range: distinct, legal, and as many in each sixteenth as chance has it.
+// spread checks that ids are valid, distinct and roughly uniform over 16 buckets of the id range.
 func spread(t *testing.T, what string, ids []uint64) {
 	t.Helper()
 	seen := map[uint64]bool{}
 	var sixteenths [17]int
 	for _, id := range ids {
 		if !wamp.ValidID(id) || seen[id] {
-			t.Fatalf("%s %d is illegal or came twice", what, id)
+			t.Fatalf("%s %d is invalid or a duplicate", what, id)
 		}
 		seen[id] = true
 		sixteenths[id>>49]++
 	}
 	n := len(ids) / 16
 	for i, got := range sixteenths[:16] {
-		if got < n/3 || got > 3*n { // for 1000 ids beyond any chance: more than five standard deviations
-			t.Errorf("%d of %d %ss lie in sixteenth %d", got, len(ids), what, i)
+		if got < n/3 || got > 3*n { // more than five standard deviations for 1000 ids
+			t.Errorf("%d of %d %ss are in bucket %d", got, len(ids), what, i)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func TestIDS_06_PVI_10_StrictRealmsCountRequests(t *testing.T) {
 	})
 }
 
-// encodeType is the message type that a text begins with.
+// encodeType returns the message type of a message written as JSON.
 func (p *peer) encodeType(text string) any {
 	v, err := parseText(fmt.Sprintf(text, 1))
 	if err != nil {
@@ -126,7 +126,7 @@ func (p *peer) encodeType(text string) any {
 	return v.([]any)[0]
 }
 
-// TestIDS_06: what is lenient by default: any legal id that is not in use by a pending call.
+// By default, a realm accepts any valid request id that no pending call uses.
 func TestIDS_06_LenientRealmsTakeAnyID(t *testing.T) {
 	watched(t, func(p *place) {
 		s := p.join("S")

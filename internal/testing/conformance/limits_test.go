@@ -2,7 +2,7 @@ package conformance
 
 import "testing"
 
-// limitsFile are a node's roles and realms with little room.
+// limitsFile configures roles and realms with low limits.
 const limitsFile = `
 realms:
   realm1: {limits: {subscriptions: 2, calls: 1, sessions: 3}}
@@ -45,7 +45,7 @@ func TestPID_03_CID_03_DisclosureNever(t *testing.T) {
 		a.refused(48, 2, "wamp.error.option_disallowed.disclose_me")
 		b.send(`[64,77,{"disclose_caller":true},"c.d"]`)
 		b.refused(64, 77, "wamp.error.option_disallowed.disclose_me")
-		b.quiet() // A-16: neither was carried out
+		b.quiet() // A-16: neither request took effect
 		a.send(`[16,3,{},"a.b",[1]]`)
 		if d := b.expect(`[36,%d,"*",{},[1]]`, s)[3].(map[string]any); len(d) != 0 {
 			t.Errorf("details %v", d)
@@ -69,7 +69,7 @@ func TestPID_05_CID_06_DisclosureAlways(t *testing.T) {
 	}, "--config", configFile(t, limitsFile))
 }
 
-// TestLimitsOfARoleAndARealm: what a role and a realm allow, on sockets.
+// TestLimitsOfARoleAndARealm checks role and realm limits over real connections.
 func TestLimitsOfARoleAndARealm(t *testing.T) {
 	alone(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")
@@ -89,7 +89,7 @@ func TestLimitsOfARoleAndARealm(t *testing.T) {
 		d.send(`[1,%q,{"roles":%s}]`, realm, allRoles)
 		d.aborted("wamp.error.unavailable")
 		c.goodbye()
-		p.eventually("there is room again", func() bool {
+		p.eventually("the realm admits a session again", func() bool {
 			q := p.connect("E")
 			q.send(`[1,%q,{"roles":%s}]`, realm, allRoles)
 			return num(q.recv()[0]) == 2
@@ -99,7 +99,8 @@ func TestLimitsOfARoleAndARealm(t *testing.T) {
 	}, "--config", configFile(t, limitsFile))
 }
 
-// TestRateSlowedThenClosed: who never stops is slowed, then closed; its neighbours do not notice.
+// TestRateSlowedThenClosed checks that a session that keeps exceeding its rate is throttled and
+// then closed, without affecting other sessions.
 func TestRateSlowedThenClosed(t *testing.T) {
 	alone(t, func(p *place) {
 		a := p.joinAs("A", "rated.realm", allRoles)
@@ -107,12 +108,12 @@ func TestRateSlowedThenClosed(t *testing.T) {
 		p.undisturbed(func() {
 			for {
 				if err := a.wire.write(msg, msg, msg, msg); err != nil {
-					break // closed; what it was told may be lost behind what it sent
+					break // closed; the router's last message may be lost because of unread data
 				}
 			}
 		})
 		if n := p.nodes[0].Counters().RateClosed; n != 1 {
-			t.Errorf("%d sessions were closed for their rate", n)
+			t.Errorf("%d sessions were closed for exceeding their rate, want 1", n)
 		}
 	}, "--config", configFile(t, limitsFile), "--workers", "1")
 }

@@ -15,9 +15,10 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// pollWire is advanced/transport_http_longpoll.md: what is written is a request, what is read the answer to one.
+// pollWire implements advanced/transport_http_longpoll.md. Each write is an HTTP request, and each
+// read consumes a response.
 type pollWire struct {
-	net.Conn // nothing is said on it, it only ends
+	net.Conn // carries no data and is only closed
 	base     string
 	ser      wamp.Serializer
 	batched  bool
@@ -27,7 +28,7 @@ type pollWire struct {
 
 var pollClient = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 
-// poll makes one request.
+// poll sends one POST request and returns the response.
 func poll(url string, body []byte) (status int, answer []byte, err error) {
 	a, err := pollClient.Post(url, "application/json", bytes.NewReader(body))
 	if err != nil {
@@ -38,7 +39,8 @@ func poll(url string, body []byte) (status int, answer []byte, err error) {
 	return a.StatusCode, answer, err
 }
 
-// openPoll opens a transport with the first protocol that the node takes.
+// openPoll opens a long-poll transport. It offers the protocols in offer, followed by the expected
+// one.
 func (p *place) openPoll(home int, s wamp.Serializer, batched bool, offer ...string) *pollWire {
 	p.Helper()
 	u, err := url.Parse(p.nodes[home%len(p.nodes)].URLs()[0])
@@ -63,7 +65,7 @@ func (p *place) openPoll(home int, s wamp.Serializer, batched bool, offer ...str
 	return w
 }
 
-// pollPeer is a session over it.
+// pollPeer returns a peer on a long-poll transport. It has not sent HELLO yet.
 func (p *place) pollPeer(name string, s wamp.Serializer, batched bool) *peer {
 	p.Helper()
 	home := p.count % len(p.nodes)
@@ -149,7 +151,7 @@ func (w *pollWire) split(b []byte) (msgs [][]byte) {
 	return msgs
 }
 
-// Through every protocol: sessions over HTTP join, publish, subscribe, call and are called like others, and leave.
+// Long-poll sessions can join, publish, subscribe, call, register and leave with every protocol.
 func TestLPL_01_LPL_02_LPL_03_LPL_04_LPL_05_SessionsOverHTTP(t *testing.T) {
 	everywhere(t, func(p *place) {
 		var gone []*peer
@@ -182,7 +184,7 @@ func TestLPL_01_LPL_02_LPL_03_LPL_04_LPL_05_SessionsOverHTTP(t *testing.T) {
 				gone = append(gone, a)
 				b.refused(48, b.call(uri, `{}`, ""), noSuchProcedure)
 
-				// LPL-04: closing is leaving.
+				// LPL-04: closing the transport ends the session.
 				a = p.pollPeer("A2", s, batched).hello(realm, allRoles)
 				a.wire.(*pollWire).query = "?x=1"
 				a.register(uri, `{}`)
@@ -193,13 +195,13 @@ func TestLPL_01_LPL_02_LPL_03_LPL_04_LPL_05_SessionsOverHTTP(t *testing.T) {
 				b.refused(48, call, canceled)
 			}
 		}
-		for _, a := range gone { // they did not close, and the router does
+		for _, a := range gone { // the router closes transports that their clients left open
 			a.ended()
 		}
 	})
 }
 
-// LPL-02: one message at a time, or all that wait.
+// A receive returns one message, or all queued messages if the protocol is batched.
 func TestLPL_02_OneMessageOrAll(t *testing.T) {
 	everywhere(t, func(p *place) {
 		for _, batched := range []bool{false, true} {
@@ -218,7 +220,7 @@ func TestLPL_02_OneMessageOrAll(t *testing.T) {
 					t.Fatal(err)
 				}
 				if !batched && len(w.got) > 0 {
-					t.Error("several messages came at once")
+					t.Error("an unbatched receive returned several messages")
 				}
 				got += 1 + len(w.got)
 				w.got = nil
@@ -228,10 +230,11 @@ func TestLPL_02_OneMessageOrAll(t *testing.T) {
 	})
 }
 
-// TestLPL_01: offers without a protocol that is known, and what is no offer.
+// The router rejects malformed requests, unknown transports and offers without a supported
+// protocol.
 func TestLPL_01_LPL_03_BAT_04_BadRequests(t *testing.T) {
 	watched(t, func(p *place) {
-		w := p.openPoll(0, wamp.JSON, false, "wamp.2.foo", "foo") // the first that is known counts
+		w := p.openPoll(0, wamp.JSON, false, "wamp.2.foo", "foo") // the first supported protocol is chosen
 		base := strings.TrimSuffix(w.base, strings.Split(w.base, "/")[4]+"/")
 		w.Close()
 		for _, body := range []string{`{"protocols":["wamp.2.foo"]}`, `{"protocols":[]}`, `{}`, `{"protocols":"wamp.2.json"}`, `[`, ``} {
@@ -241,7 +244,7 @@ func TestLPL_01_LPL_03_BAT_04_BadRequests(t *testing.T) {
 		}
 		for _, path := range []string{"receive", "send"} {
 			if status, _, err := poll(base+"AAAAAAAAAAAAAAAAAAAAAAAA/"+path, []byte(`[6,{},"a.b"]`)); status != http.StatusNotFound || err != nil {
-				t.Errorf("%s of nothing: %d, %v", path, status, err)
+				t.Errorf("%s on an unknown transport: %d, %v", path, status, err)
 			}
 		}
 		bad := func(s wamp.Serializer, batched bool, body string) *peer {
@@ -252,7 +255,7 @@ func TestLPL_01_LPL_03_BAT_04_BadRequests(t *testing.T) {
 			return q
 		}
 		for _, body := range []string{`not json`, `{}`, `[99]`, `[32,"1",{},"a.b"]`} {
-			bad(wamp.JSON, false, body).aborted(violation) // as everywhere
+			bad(wamp.JSON, false, body).aborted(violation) // as on other transports
 		}
 		bad(wamp.JSON, false, ``).ended()
 		bad(wamp.JSON, true, ``).ended()
@@ -269,7 +272,7 @@ func TestLPL_01_LPL_03_BAT_04_BadRequests(t *testing.T) {
 	})
 }
 
-// TestLPL_06: of two who receive at a time the later one counts. A message is never received twice.
+// A second concurrent receive replaces the first, and no message is delivered twice.
 func TestLPL_06_LaterReceiveReplacesEarlier(t *testing.T) {
 	here(t, func(p *place) {
 		a, b := p.pollPeer("A", wamp.JSON, false).hello(realm, allRoles), p.join("B")
@@ -289,27 +292,27 @@ func TestLPL_06_LaterReceiveReplacesEarlier(t *testing.T) {
 		first := receive()
 		second := receive()
 		var held chan answer
-		select { // whichever came first is over
+		select { // the request that arrived first has ended
 		case x := <-first:
 			held = second
 			if x.status != http.StatusNoContent {
-				t.Errorf("the earlier one got %d %q", x.status, x.body)
+				t.Errorf("the earlier receive got %d %q", x.status, x.body)
 			}
 		case x := <-second:
 			held = first
 			if x.status != http.StatusNoContent {
-				t.Errorf("the earlier one got %d %q", x.status, x.body)
+				t.Errorf("the earlier receive got %d %q", x.status, x.body)
 			}
 		}
 		b.publish(p.uri("topic"), "", `,["once"]`)
 		if x := <-held; x.status != http.StatusOK || !strings.Contains(string(x.body), `["once"]`) {
-			t.Errorf("%d %q", x.status, x.body)
+			t.Errorf("the later receive got %d %q", x.status, x.body)
 		}
 		a.quiet()
 	})
 }
 
-// Who announces messages and does not send them is in nobody's way.
+// Send requests that never send their body do not block other clients.
 func TestLPL_03_MissingBodiesBlockNoOtherClient(t *testing.T) {
 	alone(t, func(p *place) {
 		stranger, err := url.Parse(p.openPoll(0, wamp.JSON, false).base)

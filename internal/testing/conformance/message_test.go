@@ -26,7 +26,8 @@ func TestMSG_04_HND_12_UnknownKeysAreIgnored(t *testing.T) {
 	})
 }
 
-// TestMSG_05: every message of the router's in every test goes through wellFormed; here are those with the most to say.
+// Every test passes the router's messages through wellFormed. This test triggers the messages with
+// the most details.
 func TestMSG_05_MSG_07_DictsAndTheirKeys(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")

@@ -5,15 +5,15 @@ import (
 	"testing"
 )
 
-// passthru are roles that know payload passthru mode.
+// passthru is a set of roles that announce payload passthru mode.
 const passthru = `{"publisher":{"features":{"payload_passthru_mode":true}},"subscriber":{"features":{"payload_passthru_mode":true}},` +
 	`"caller":{"features":{"payload_passthru_mode":true,"progressive_call_results":true,"progressive_call_invocations":true,"call_canceling":true}},` +
 	`"callee":{"features":{"payload_passthru_mode":true,"progressive_call_results":true,"progressive_call_invocations":true,"call_canceling":true}}}`
 
-// opaque is a payload of 16 bytes that are no message in any serializer, as JSON has it.
+// opaque is the JSON form of a 16-byte payload that is not a valid message in any serializer.
 const opaque = `["\u0000wcHBwcHBwcHBwcHBwcHBwQ=="]`
 
-// ppts are options of the mode, whatever they may mean.
+// ppts are sample passthru options. The router does not interpret their values.
 var ppts = []string{
 	`"ppt_scheme":"wamp","ppt_serializer":"cbor","ppt_cipher":"xsalsa20poly1305","ppt_keyid":"GTtQ37XGJO2O4R8Dvx4AUo8pe61D9evIWpKGQAPdOh0="`,
 	`"ppt_scheme":"mqtt","ppt_serializer":"native"`,
@@ -21,7 +21,7 @@ var ppts = []string{
 	`"ppt_scheme":"x_my_ppt","ppt_serializer":"custom","ppt_cipher":"custom","ppt_keyid":"Ä"`,
 }
 
-// Through every pair of serializers: the four keys and the bytes arrive as they were sent.
+// The four ppt_ options and the payload arrive unchanged for every pair of serializers.
 func TestPPT_01_PPT_07_PPT_08_PPT_09_PPT_10_PPT_11_OpaquePayloadRoundTrip(t *testing.T) {
 	everywhere(t, func(p *place) {
 		for _, from := range serializers {
@@ -53,7 +53,7 @@ func TestPPT_01_PPT_07_PPT_08_PPT_09_PPT_10_PPT_11_OpaquePayloadRoundTrip(t *tes
 	})
 }
 
-// exactly expects a message whose dict has no other keys than written.
+// exactly is like expect, but allows no additional dict keys.
 func exactly(s *peer, format string, args ...any) {
 	s.t.Helper()
 	m := s.expect(format, args...)
@@ -113,7 +113,8 @@ func TestPPT_04_CalleeWithoutFeature(t *testing.T) {
 	})
 }
 
-// TestPPT_05: both are told (A-32), the callee by an ERROR for its YIELD.
+// A passthru result for a caller without the feature fails on both sides (A-32). The callee gets an
+// ERROR for its YIELD.
 func TestPPT_05_CallerWithoutFeature(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.joinAs("B", realm, passthru)
@@ -130,13 +131,13 @@ func TestPPT_05_CallerWithoutFeature(t *testing.T) {
 		call := a.call(p.uri("procedure"), `{}`, "")
 		b.expect(`[68,3,"*",{}]`)
 		b.send(`[8,68,3,{"ppt_scheme":"wamp"},"app.error",%s]`, opaque)
-		exactly(a, `[8,48,%d,{},"app.error"]`, call) // the error is news all the same
+		exactly(a, `[8,48,%d,{},"app.error"]`, call) // the caller still gets the error URI
 		a.quiet()
 		b.quiet()
 	})
 }
 
-// TestPPT_06: what a subscriber makes of it is its business.
+// Passthru events are delivered even to subscribers that did not announce the feature.
 func TestPPT_06_SubscriberWithoutFeature(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.joinAs("A", realm, passthru), p.join("B")
@@ -147,7 +148,7 @@ func TestPPT_06_SubscriberWithoutFeature(t *testing.T) {
 	})
 }
 
-// What is retained, or left behind by who goes, is passed through like what is published now.
+// Retained events and testaments keep their passthru options and payload.
 func TestPPT_07_RetainedEventsAndTestaments(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.joinAs("A", realm, passthru), p.joinAs("B", realm, passthru)
@@ -164,7 +165,8 @@ func TestPPT_07_RetainedEventsAndTestaments(t *testing.T) {
 	})
 }
 
-// TestPPT_13: autobahn and crossbar say it in other words and without announcing it; one binary value stands in Arguments' place.
+// Autobahn and Crossbar use enc_ options without announcing a feature, and send a single binary
+// value in place of Arguments.
 func TestPPT_13_PayloadTransparencyOfOthers(t *testing.T) {
 	const enc = `"enc_algo":"cryptobox","enc_serializer":"json","enc_key":"k"`
 	everywhere(t, func(p *place) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// matched are patterns with URIs that they match and others that they do not, all behind a base.
+// matched lists patterns with URIs that they do and do not match. Tests prepend a base URI to both.
 var matched = []struct {
 	match, pattern string
 	yes, no        []string
@@ -45,7 +45,7 @@ func TestPBS_01_PBS_02_PBS_03_PBS_04_PBS_06_PBS_07_Patterns(t *testing.T) {
 	})
 }
 
-// TestPBS_04: a leading empty component, which has to stand at the very beginning.
+// A wildcard in the first component needs its own test, because the other tests prepend a base URI.
 func TestPBS_04_LeadingWildcard(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")
@@ -102,7 +102,7 @@ func TestPBS_09_PatternsAreNotMerged(t *testing.T) {
 
 func TestPBS_11_MatchEverything(t *testing.T) {
 	everywhere(t, func(p *place) {
-		a, b := p.joinAs("A", otherRealm, allRoles), p.joinAs("B", otherRealm, allRoles) // where nobody else is
+		a, b := p.joinAs("A", otherRealm, allRoles), p.joinAs("B", otherRealm, allRoles) // a realm without other traffic
 		id := b.subscribe("", `{"match":"prefix"}`)
 		p.settle()
 		for _, topic := range []string{p.uri("anything"), "b"} {
@@ -149,7 +149,7 @@ func TestSHS_01_SHD_01_ShardingOptionsAreTolerated(t *testing.T) {
 		b.expect(`[68,1,"*",{}]`)
 		a.call(uri, `{"runmode":"partition","rkey":{"a":[7]}}`, "")
 		b.expect(`[68,2,"*",{}]`)
-		a.refused(48, a.call(uri, `{"runmode":"partition"}`, ""), invalidArgument) // that it has to be there is all that is written
+		a.refused(48, a.call(uri, `{"runmode":"partition"}`, ""), invalidArgument) // the specification requires only that rkey is present
 		b.quiet()
 	})
 }

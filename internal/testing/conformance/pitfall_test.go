@@ -8,7 +8,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// crashers ended another router.
+// crashers returns inputs that have crashed another router.
 func crashers(p *place) map[string]func() {
 	return map[string]func(){
 		"RawSocket frames of reserved types": func() {
@@ -69,7 +69,8 @@ func TestP29_InputsThatCrashedOtherRouters(t *testing.T) {
 	})
 }
 
-// TestP25: the caller's identity travels along whether it is shown or not, and is shown only where disclosed.
+// The caller's identity is always forwarded between nodes, but the callee sees it only if either
+// side requested disclosure.
 func TestP25_CallerIsDisclosedOnlyOnRequest(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")
@@ -92,7 +93,7 @@ func TestP25_CallerIsDisclosedOnlyOnRequest(t *testing.T) {
 			} else {
 				for key := range m[3].(map[string]any) {
 					if strings.HasPrefix(key, "caller") {
-						t.Errorf("CALL %s: the callee is told %s", c.options, key)
+						t.Errorf("CALL %s: the callee received %s without disclosure", c.options, key)
 					}
 				}
 			}
@@ -102,7 +103,7 @@ func TestP25_CallerIsDisclosedOnlyOnRequest(t *testing.T) {
 	})
 }
 
-// TestP14: the lists also hold for sessions that come and go between the events.
+// Receiver lists apply to every combination of match policy and node.
 func TestP14_BWL_09_ListsOnEveryPath(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a := p.joinOn("A", 0)

@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-// calleeWith are roles whose callee announces these features.
+// calleeWith returns roles in which the callee announces the given features.
 func calleeWith(features string) string {
 	return `{"caller":{"features":{"progressive_call_results":true,"call_canceling":true}},"callee":{"features":{` + features + `}}}`
 }
 
-// TestPCR_01: receive_progress reaches a callee that announces progressive_call_results (A-50), in strict realms only if it announces
-// call_canceling too.
+// receive_progress is forwarded only to a callee that announces progressive_call_results (A-50).
+// Strict realms also require call_canceling.
 func TestPCR_01_PCR_02_P22_ReceiveProgressNeedsCalleeFeature(t *testing.T) {
 	const results, canceling = `"progressive_call_results":true`, `"call_canceling":true`
 	everywhere(t, func(p *place) {
@@ -69,11 +69,11 @@ func TestPCR_03_PCR_04_PCR_05_PCR_07_Progress(t *testing.T) {
 			call := begin()
 			for _, payload := range payloads {
 				b.send(`[70,%d,{"progress":true}%s]`, id, payload)
-				a.expect(`[50,%d,{"progress":true}%s]`, call, payload) // at once: nothing follows
+				a.expect(`[50,%d,{"progress":true}%s]`, call, payload) // delivered without waiting for another message
 			}
 			b.send(`[70,%d,{}%s]`, id, last)
 			if d := a.expect(`[50,%d,{}%s]`, call, last)[2].(map[string]any); d["progress"] == true {
-				t.Error("the final result says progress")
+				t.Error("the final result has progress set")
 			}
 		}
 		call := begin()
@@ -81,7 +81,7 @@ func TestPCR_03_PCR_04_PCR_05_PCR_07_Progress(t *testing.T) {
 		a.expect(`[50,%d,{"progress":true},["half"]]`, call)
 		b.send(`[8,68,%d,{},"app.error",["broke"]]`, id)
 		a.expect(`[8,48,%d,{},"app.error",["broke"]]`, call)
-		call = begin() // a callee need not take the offer
+		call = begin() // a callee does not have to send progressive results
 		b.send(`[70,%d,{},["all"]]`, id)
 		a.expect(`[50,%d,{},["all"]]`, call)
 		a.quiet()
@@ -113,7 +113,7 @@ func TestPCR_06_TenThousandResultsInOrder(t *testing.T) {
 	})
 }
 
-// TestPCR_10: progress that nobody asked for is dropped, the call goes on (A-24).
+// Progressive results that the caller did not request are dropped, and the call continues (A-24).
 func TestPCR_10_UnrequestedProgress(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")
@@ -129,7 +129,7 @@ func TestPCR_10_UnrequestedProgress(t *testing.T) {
 	})
 }
 
-// TestPCR_05: progress through every pair of serializers.
+// Progressive results are transcoded for every pair of serializers.
 func TestPCR_05_ProgressIsTranscoded(t *testing.T) {
 	everywhere(t, func(p *place) {
 		for _, from := range serializers {

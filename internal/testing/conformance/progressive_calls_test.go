@@ -7,7 +7,7 @@ import (
 
 const notSupported = "wamp.error.feature_not_supported"
 
-// inParts are roles that know progressive call invocations and all that goes with them.
+// inParts is a set of roles that announce progressive call invocations and the related features.
 const inParts = `{"publisher":{},"subscriber":{},"caller":{"features":{"progressive_call_invocations":true,"call_canceling":true,"progressive_call_results":true}},` +
 	`"callee":{"features":{"progressive_call_invocations":true,"call_canceling":true,"progressive_call_results":true,"call_timeout":true,"shared_registration":true}}}`
 
@@ -29,12 +29,12 @@ func TestPCI_01_PCI_11_OneCallInParts(t *testing.T) {
 		b.expect(`[68,1,%d,{"progress":true},[],{"k":2}]`, id)
 		a.part(call, `{}`, procedure, `,[3]`)
 		if d := b.expect(`[68,1,%d,{},[3]]`, id)[3].(map[string]any); d["progress"] == true {
-			t.Error("the last part says progress")
+			t.Error("the last part has progress set")
 		}
 		b.send(`[70,1,{},["all"]]`)
 		a.expect(`[50,%d,{},["all"]]`, call)
 
-		// both ways, and not in pairs
+		// Parts and progressive results flow in both directions, independently of each other.
 		call = a.call(procedure, `{"progress":true,"receive_progress":true}`, `,["a"]`)
 		b.expect(`[68,2,%d,{"progress":true,"receive_progress":true},["a"]]`, id)
 		for _, word := range []string{"A", "B", "C"} {
@@ -54,7 +54,8 @@ func TestPCI_01_PCI_11_OneCallInParts(t *testing.T) {
 	})
 }
 
-// Parts come in order and none is lost, however fast they are sent and although the first may still look for its callee.
+// Parts arrive complete and in order, even if they are sent while the first is still being routed
+// to a callee.
 func TestPCI_01_TenThousandPartsInOrder(t *testing.T) {
 	everywhere(t, func(p *place) {
 		const n = 10_000
@@ -104,7 +105,7 @@ func TestPCI_03_CalleeWithoutFeature(t *testing.T) {
 			p.settle()
 			call := a.call(procedure, `{"progress":true}`, `,[1]`)
 			a.refused(48, call, notSupported)
-			a.part(call, `{}`, procedure, `,[2]`) // it was on its way
+			a.part(call, `{}`, procedure, `,[2]`) // already in flight when the error was sent
 			again := a.call(procedure, `{}`, `,["whole"]`)
 			b.expect(`[68,1,"*",{},["whole"]]`)
 			b.send(`[70,1,{}]`)
@@ -113,7 +114,7 @@ func TestPCI_03_CalleeWithoutFeature(t *testing.T) {
 	})
 }
 
-// gather plays a callee: it answers the last part of a call by how many parts there were.
+// gather makes s respond to the last part of each call with the number of parts received.
 func (p *place) gather(s *peer) {
 	done := make(chan struct{})
 	p.Cleanup(func() { s.conn.Close(); <-done })
@@ -162,7 +163,7 @@ func TestPCI_04_AllPartsToOneCallee(t *testing.T) {
 				calls = append(calls, a.call(p.uri(policy), `{"progress":true}`, `,[0]`))
 			}
 			for i := 1; i < n; i++ {
-				for _, call := range calls { // all at a time
+				for _, call := range calls { // the calls are interleaved
 					a.part(call, fmt.Sprintf(`{"progress":%v}`, i < n-1), p.uri(policy), fmt.Sprintf(`,[%d]`, i))
 				}
 			}
@@ -175,7 +176,8 @@ func TestPCI_04_AllPartsToOneCallee(t *testing.T) {
 	})
 }
 
-// The first callee is busy: the call goes to the second, and with it the parts that were sent before that was known.
+// When the first callee is busy, the call moves to the second, together with the parts already
+// sent.
 func TestPCI_04_PartsFollowACallThatIsRefused(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b, c := p.joinAs("A", realm, inParts), p.joinAs("B", realm, inParts), p.joinAs("C", realm, inParts)
@@ -230,7 +232,7 @@ func TestPCI_06_PartsBetweenOtherCalls(t *testing.T) {
 		b.expect(`[68,1,"*",{"progress":true},[1]]`)
 		whole := a.call(other, `{}`, `,["whole"]`)
 		b.expect(`[68,2,"*",{},["whole"]]`)
-		a.part(call, `{"progress":true}`, other, `,["of another procedure"]`) // is no part of it
+		a.part(call, `{"progress":true}`, other, `,["of another procedure"]`) // another procedure, so not a part of this call
 		a.part(call, `{}`, procedure, `,[2]`)
 		b.expect(`[68,1,"*",{},[2]]`)
 		b.send(`[70,2,{},["whole"]]`)
@@ -258,7 +260,7 @@ func TestPCI_07_CallsThatAreNotInParts(t *testing.T) {
 	})
 }
 
-// TestPCI_08: what comes for a call that is over is dropped (A-25), and the session goes on.
+// Parts of a call that has ended are dropped (A-25), and the session stays open.
 func TestPCI_08_PCI_13_PartsOfEndedCalls(t *testing.T) {
 	everywhere(t, func(p *place) {
 		for _, r := range []string{realm, strictRealm} {
@@ -272,7 +274,7 @@ func TestPCI_08_PCI_13_PartsOfEndedCalls(t *testing.T) {
 				b.expect(`[68,%d,"*",{"progress":true},[1]]`, id)
 				b.send(answer, id)
 				if num(a.recv()[0]) == 0 {
-					t.Fatal("no answer")
+					t.Fatal("no response")
 				}
 				a.part(call, `{"progress":true}`, procedure, `,[2]`)
 				a.part(call, `{}`, procedure, `,[3]`)
@@ -344,7 +346,8 @@ func TestPCI_12_EitherEndLeavesInTheMiddle(t *testing.T) {
 	})
 }
 
-// TestPCI_14: as any invocation that runs, one in parts may finish after its procedure was given back (A-12).
+// Like any other invocation, a progressive one can finish after its procedure is unregistered
+// (A-12).
 func TestPCI_14_UnregisteredDuringCall(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.joinAs("A", realm, inParts), p.joinAs("B", realm, inParts)

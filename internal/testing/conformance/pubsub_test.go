@@ -89,7 +89,7 @@ func TestP1_OneOfTwoSubscribersLeaves(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a := p.joinOn("A", 0)
 		topic := p.uri("topic")
-		var there []*peer // on one node
+		var there []*peer // all on the same node
 		for i := range 3 {
 			s := p.joinOn(fmt.Sprintf("B%d", i), 1)
 			s.subscribe(topic, `{}`)
@@ -133,7 +133,7 @@ func TestSUB_08_PUB_01_PUB_02_PublishWithoutSubscribers(t *testing.T) {
 	})
 }
 
-// TestPUB_10: from one publisher to all subscribers, over two topics and two kinds of subscription.
+// Every subscriber receives one publisher's events in order, across two topics.
 func TestPUB_10_P8_TenThousandEventsInOrder(t *testing.T) {
 	everywhere(t, func(p *place) {
 		const n = 10_000
@@ -166,7 +166,7 @@ func TestPUB_10_P8_TenThousandEventsInOrder(t *testing.T) {
 	})
 }
 
-// flood sends n messages, many to a segment. It may run on a goroutine of its own.
+// flood sends n messages, 50 per write. It is safe to call outside the test's goroutine.
 func (p *peer) flood(n int, text func(i int) string) error {
 	var msgs [][]byte
 	for i := range n {
@@ -185,8 +185,8 @@ func (p *peer) flood(n int, text func(i int) string) error {
 	return nil
 }
 
-// while keeps sending requests, each as soon as the one before is answered, until stop is called. That waits for the last and returns the
-// error that ended it.
+// while sends requests in the background, one at a time, until stop is called. stop waits for the
+// last response and returns any error.
 func (p *peer) while(text func(i int) string) (stop func() error) {
 	end, ended := make(chan struct{}), make(chan error, 1)
 	go func() {
@@ -218,7 +218,7 @@ func TestPUB_11_PUB_13_ResponseComesFirst(t *testing.T) {
 		for range 50 {
 			r := b.nextRequest()
 			b.send(`[32,%d,{},%q]`, r, topic)
-			id := num(b.expect(`[33,%d,"*"]`, r)[2]) // and not an EVENT, of this subscription or the last
+			id := num(b.expect(`[33,%d,"*"]`, r)[2]) // no EVENT of this or the previous subscription may come first
 			b.expect(`[36,%d,"*",{}]`, id)
 			r = b.nextRequest()
 			b.send(`[34,%d,%d]`, r, id)
@@ -281,20 +281,20 @@ func TestP2_PBS_05_OneFrameCarriesAnEventToANode(t *testing.T) {
 		for range 20 {
 			b.expectAny(event(a.publish(topic, "", ""))...)
 		}
-		p.fence(a, b) // one more
+		p.fence(a, b) // adds one frame
 		want := before
 		if len(p.nodes) > 1 {
 			want[p.nodes[1].Status().Node] += 21
 		}
 		for name, n := range p.framesOut() {
 			if n != want[name] {
-				t.Errorf("%d frames to %s, not %d", n, name, want[name])
+				t.Errorf("%d frames to %s, want %d", n, name, want[name])
 			}
 		}
 	})
 }
 
-// framesOut is how many frames the first node has sent to each other.
+// framesOut returns the number of frames that the first node has sent to each peer.
 func (p *place) framesOut() map[string]uint64 {
 	frames := map[string]uint64{}
 	for _, l := range p.nodes[0].Counters().Links {

@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// answerTo sends bytes on a new connection and returns all that comes until its end.
+// answerTo writes sent on a new connection and returns everything received until it closes.
 func (p *place) answerTo(sent []byte) string {
 	p.Helper()
 	c := p.connection(0)
@@ -77,7 +77,7 @@ func TestRAW_05_TooManyConnections(t *testing.T) {
 	}, "--limit-connections", "2")
 }
 
-// small is a client that takes 1 KiB at most: WELCOME fits, much else does not.
+// small accepts messages of at most 1 KiB, which is enough for WELCOME.
 var small = speech{ser: wamp.MsgPack, nibble: 1}
 
 func TestRAW_06_PUB_09_TooLargeEventsAreNotSent(t *testing.T) {
@@ -118,18 +118,18 @@ func TestRAW_07_TooLargeMessagesEndTheTransport(t *testing.T) {
 		}
 		var got [4]byte
 		if _, err := io.ReadFull(c, got[:]); err != nil || got != [4]byte{0x7f, 0x71, 0, 0} {
-			t.Errorf("a router that takes 64 KiB answers % x, %v", got, err)
+			t.Errorf("handshake reply with a 64 KiB limit: % x, %v", got, err)
 		}
 		s := p.joinIn("S", speech{ser: wamp.JSON, nibble: 15})
 		s.frame(padded(`[16,1,{"acknowledge":true},"a.b",["`, `"]]`, 1<<16))
 		s.expect(`[17,1,"*"]`)
-		s.raw([]byte{0, 1, 0, 1}) // 65537 bytes are announced, none is sent
+		s.raw([]byte{0, 1, 0, 1}) // a header for 65537 bytes, without the payload
 		s.expect(`[3,{"message":"*"},"wamp.error.payload_size_exceeded"]`)
 		s.ended()
 	}, "--limit-message", "64KiB")
 }
 
-// padded fills up a message to so many bytes.
+// padded returns before and after with padding between them, size bytes in total.
 func padded(before, after string, size int) []byte {
 	return []byte(before + strings.Repeat("x", size-len(before)-len(after)) + after)
 }
@@ -168,7 +168,7 @@ func TestRAW_11_RAW_12_RAW_15_PingPong(t *testing.T) {
 			}
 			s.quiet()
 		}
-		// its length counts: who takes 1 KiB sends no longer ping
+		// A ping that exceeds the client's own 1 KiB limit closes the connection.
 		s = p.joinIn("small", small)
 		s.raw(rawFrame(nil, 1, make([]byte, 2000)))
 		s.ended()

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// reaches calls the URI, which has to reach the registration of the callee and nothing else.
+// reaches calls uri and checks that callee b is invoked through registration reg.
 func (p *place) reaches(a *peer, uri string, b *peer, reg uint64) {
 	p.Helper()
 	call := a.call(uri, `{}`, `,["x"]`)
@@ -51,11 +51,12 @@ func TestPBR_01_PBR_02_PBR_06_PBR_07_Patterns(t *testing.T) {
 	})
 }
 
-// TestPBR_03: the specification's table, but for the row in which it forgets that a prefix is a string (A-49).
+// This test follows the specification's table, except for the row that overlooks that prefixes
+// match as strings (A-49).
 func TestPBR_03_PBR_05_PBR_08_ExactThenPrefixThenWildcard(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b, c := p.join("A"), p.join("B"), p.join("C")
-		base := clean(p.Name()) // one component, so that the rest is as written
+		base := clean(p.Name()) // a single component, so that the patterns keep their structure
 		regs := make([]uint64, 8)
 		owner := make([]*peer, 8)
 		for i, r := range []struct{ match, uri string }{
@@ -91,7 +92,7 @@ func TestPBR_03_PBR_05_PBR_08_ExactThenPrefixThenWildcard(t *testing.T) {
 	})
 }
 
-// TestPBR_04: among wildcards the longer literal portion wins, portion by portion.
+// Wildcard patterns are compared portion by portion, and the longer literal portion wins.
 func TestPBR_04_TheMostLiteralWildcardWins(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")
@@ -114,7 +115,7 @@ func TestPBR_04_TheMostLiteralWildcardWins(t *testing.T) {
 				p.reaches(a, base+c.uri, b, regs[c.winner])
 			}
 		}
-		// a leading wildcard, whose first portion is empty
+		// With a leading wildcard, the first portion is empty.
 		last := clean(p.Name())
 		tied := b.register(".d4."+last+".", `{"match":"wildcard"}`)
 		b.register(".."+last+".e5", `{"match":"wildcard"}`)
@@ -129,9 +130,9 @@ func TestPBR_09_PBR_10_PBR_11_SameTextOtherMatch(t *testing.T) {
 		a, b, c := p.join("A"), p.join("B"), p.join("C")
 		uri := p.uri("a.b")
 		exact, prefix, wildcard := b.register(uri, `{}`), c.register(uri, `{"match":"prefix"}`), b.register(uri, `{"match":"wildcard"}`)
-		longer := b.register(uri+"b", `{"match":"prefix"}`) // of as many components
+		longer := b.register(uri+"b", `{"match":"prefix"}`) // same number of components
 		if exact == prefix || exact == wildcard || prefix == wildcard {
-			t.Error("the same id")
+			t.Error("registrations with different match policies share an id")
 		}
 		p.settle()
 		p.reaches(a, uri, b, exact)
@@ -144,7 +145,7 @@ func TestPBR_09_PBR_10_PBR_11_SameTextOtherMatch(t *testing.T) {
 		p.settle()
 		p.serve(c)
 		for _, u := range []string{uri, uri + "bx"} {
-			p.eventually("the prefix has them all", func() bool { // a call that meets the change may be refused
+			p.eventually("the prefix registration gets all calls", func() bool { // a call that races with the change may be rejected
 				call := a.call(u, `{}`, "")
 				return matches(a.recv(), `[50,%d,{},["C"]]`, call) == nil
 			})
@@ -153,7 +154,8 @@ func TestPBR_09_PBR_10_PBR_11_SameTextOtherMatch(t *testing.T) {
 	})
 }
 
-// callees joins sessions that register the procedure one after the other, each on the next node, and answer by their names.
+// callees opens one session per name on successive nodes. They register the procedure in that order
+// and respond with their names.
 func (p *place) callees(procedure, options string, names ...string) map[string]*peer {
 	p.Helper()
 	all := map[string]*peer{}
@@ -164,8 +166,8 @@ func (p *place) callees(procedure, options string, names ...string) map[string]*
 		if id == 0 {
 			id = got
 		}
-		if got != id { // all callees have one registration (SHR-04)
-			p.Errorf("%s has registration %d, not %d", name, got, id)
+		if got != id { // all callees share one registration (SHR-04)
+			p.Errorf("%s has registration %d, want %d", name, got, id)
 		}
 		all[name] = s
 		p.settle()
@@ -182,10 +184,10 @@ func TestSHR_01_SHR_04_SHR_05_RoundRobin(t *testing.T) {
 		p.callees(procedure, `{"invoke":"roundrobin"}`, "a", "b", "c")
 		next := map[string]string{"a": "b", "b": "c", "c": "a"}
 		last := a.answeredBy(procedure)
-		for range 8 { // exact for the callers of one node
+		for range 8 { // the order is exact for callers on one node
 			name := a.answeredBy(procedure)
 			if name != next[last] {
-				t.Errorf("%s after %s", name, last)
+				t.Errorf("callee %s was invoked after %s", name, last)
 			}
 			last = name
 		}
@@ -220,10 +222,10 @@ func TestSHR_06_Random(t *testing.T) {
 			d := counts[name] - n/3
 			chi += d * d / (n / 3)
 		}
-		if chi > 30 { // two degrees of freedom: once in three million
+		if chi > 30 { // two degrees of freedom: fails by chance once in three million runs
 			t.Errorf("%v: chi square is %.1f", counts, chi)
 		}
-		if changes < n*3/5 || changes > n*11/15 { // two thirds are expected, and 200 away is eight standard deviations
+		if changes < n*3/5 || changes > n*11/15 { // the mean is two thirds, and 200 is eight standard deviations
 			t.Errorf("%d changes of callee in %d calls", changes, n)
 		}
 	})
@@ -238,14 +240,14 @@ func TestSHR_01_SHR_07_FirstAndLast(t *testing.T) {
 			for _, name := range order {
 				for range 3 {
 					if got := a.answeredBy(procedure); got != name {
-						t.Errorf("%s: %s answered, not %s", invoke, got, name)
+						t.Errorf("%s: callee %s responded, want %s", invoke, got, name)
 					}
 				}
 				all[name].conn.Close()
 				if name == order[2] {
 					break
 				}
-				p.eventually("the next takes over", func() bool {
+				p.eventually("the next callee takes over", func() bool {
 					call := a.call(procedure, `{}`, "")
 					m := a.recv()
 					return isRefused(m, 48, call, canceled) != nil && m[3].([]any)[0] != name
@@ -304,18 +306,19 @@ func TestSHR_08_WhenCalleesLeave(t *testing.T) {
 	})
 }
 
-// TestSHR_09: who registers twice in a shared registration is in it once (A-29), and leaves nothing behind.
+// A callee that registers twice for a shared registration is added once (A-29), and one UNREGISTER
+// removes it.
 func TestSHR_09_P29_RegisteredTwice(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b, c := p.join("A"), p.join("B"), p.join("C")
 		procedure := p.uri("procedure")
 		reg := b.register(procedure, `{"invoke":"roundrobin"}`)
 		if again := b.register(procedure, `{"invoke":"roundrobin"}`); again != reg {
-			t.Error("another id")
+			t.Error("the second REGISTER returned a different id")
 		}
 		c.register(procedure, `{"invoke":"roundrobin"}`)
 		p.settle()
-		for range 2 { // one turn each
+		for range 2 { // each callee gets one call per round
 			calls := []uint64{a.call(procedure, `{}`, ""), a.call(procedure, `{}`, "")}
 			for _, s := range []*peer{b, c} {
 				s.send(`[70,%d,{}]`, num(s.expect(`[68,"*","*",{}]`)[1]))
@@ -331,7 +334,7 @@ func TestSHR_09_P29_RegisteredTwice(t *testing.T) {
 		b.goodbye()
 		p.settle()
 		c.goodbye()
-		p.eventually("nobody is left", func() bool {
+		p.eventually("no callee is left", func() bool {
 			call := a.call(procedure, `{}`, "")
 			return isRefused(a.recv(), 48, call, noSuchProcedure) == nil
 		})

@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// ends are ways in which a call goes, and what its two sides do. Each returns what the two sides saw, which must not depend on where they are.
+// ends lists the ways in which a call can end. Each records the messages that caller and callee
+// receive, which must not depend on their nodes.
 var ends = []struct {
 	name string
 	play func(c *pending, s *sights)
@@ -53,7 +54,7 @@ var ends = []struct {
 		s.interrupted()
 	}},
 	{"timeout", func(c *pending, s *sights) {
-		c.b.send(`[70,%d,{}]`, c.id) // the call without a timeout
+		c.b.send(`[70,%d,{}]`, c.id) // finishes the call that has no timeout
 		s.caller(1)
 		c.id++
 		c.call = c.a.call(c.uri("procedure"+itoa(c.b.id)), `{"timeout":1}`, "")
@@ -65,10 +66,11 @@ var ends = []struct {
 	{"the caller leaves", func(c *pending, s *sights) { c.a.conn.Close(); s.interrupted() }},
 }
 
-// procedureRE finds the names of procedures in errors: each call has one of its own.
+// procedureRE matches the procedure names in errors, which differ between calls.
 var procedureRE = regexp.MustCompile(`t\.\w+\.procedure\d+`)
 
-// sights are the messages that the sides of a call saw, without the ids and names that are never alike.
+// sights records the messages that caller and callee receive, without the ids and names that vary
+// between runs.
 type sights struct {
 	*pending
 	interruptible bool
@@ -78,7 +80,7 @@ type sights struct {
 func (s *sights) caller(n int) { s.take(s.a, n) }
 func (s *sights) callee(n int) { s.take(s.b, n) }
 
-// interrupted takes the callee's INTERRUPT, where it has announced that it takes one.
+// interrupted records the callee's INTERRUPT if it announced call_canceling.
 func (s *sights) interrupted() {
 	if s.interruptible {
 		s.callee(1)
@@ -101,12 +103,12 @@ func (s *sights) take(from *peer, n int) {
 	}
 }
 
-// TestP11: how a call ends that goes to another node differs in nothing from one that stays: cancelled in each mode, failed, in parts, late.
+// For every way in which a call can end, a remote call produces the same messages as a local one.
 func TestP11_RemoteCallsEndLikeLocalOnes(t *testing.T) {
 	for _, e := range ends {
 		for _, interruptible := range []bool{true, false} {
 			if !interruptible && slices.Contains([]string{"kill", "kill, and a result"}, e.name) {
-				continue // nobody is interrupted, so the callee has nothing to answer: CAN-04
+				continue // CAN-04: without an INTERRUPT, the callee has nothing to respond to
 			}
 			t.Run(fmt.Sprintf("%s interruptible %t", clean(e.name), interruptible), func(t *testing.T) {
 				local, remote := transcript(at(t, clusters.one), e.play, interruptible), transcript(at(t, clusters.three), e.play, interruptible)
@@ -118,7 +120,7 @@ func TestP11_RemoteCallsEndLikeLocalOnes(t *testing.T) {
 	}
 }
 
-// transcript plays the end of a call and returns what was seen; what is said afterwards goes nowhere.
+// transcript starts a call, ends it with play, and returns the recorded messages.
 func transcript(p *place, play func(c *pending, s *sights), interruptible bool) string {
 	p.Helper()
 	s := &sights{pending: p.begin(interruptible), interruptible: interruptible}

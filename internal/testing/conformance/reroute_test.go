@@ -9,11 +9,11 @@ const (
 	unavailable = "wamp.error.unavailable"
 	nobodyThere = "wamp.error.no_available_callee"
 
-	// away are roles of a callee that may be unavailable.
+	// away is a set of roles in which the callee announces call_reroute.
 	away = `{"publisher":{},"subscriber":{},"caller":{},"callee":{"features":{"call_reroute":true,"shared_registration":true,"progressive_call_results":true,"call_canceling":true}}}`
 )
 
-// isAway answers the invocation by unavailable.
+// isAway responds to the invocation with wamp.error.unavailable.
 func (p *peer) isAway(invocation int) {
 	p.t.Helper()
 	p.send(`[8,68,%d,{},%q]`, invocation, unavailable)
@@ -44,7 +44,8 @@ func TestRER_01_NextCalleeResponds(t *testing.T) {
 	})
 }
 
-// After progress the caller would notice: the error is its.
+// A call that has produced a progressive result is not rerouted, because the caller would notice.
+// The caller gets the error.
 func TestRER_01_NotAfterProgress(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b, c := p.join("A"), p.joinAs("B", realm, away), p.joinAs("C", realm, away)
@@ -86,7 +87,7 @@ func TestRER_03_RER_04_ByPolicyUntilNoCalleeIsLeft(t *testing.T) {
 			procedure := p.uri(c.policy)
 			for _, callee := range callees {
 				callee.register(procedure, `{"invoke":"`+c.policy+`"}`)
-				p.settle() // in this order, on all nodes
+				p.settle() // fixes the order of the callees on all nodes
 			}
 			for range 2 {
 				call := a.call(procedure, `{}`, `,["x"]`)
@@ -107,7 +108,7 @@ func TestRER_03_RER_04_ByPolicyUntilNoCalleeIsLeft(t *testing.T) {
 	})
 }
 
-// everyoneAway has each callee refuse one invocation, in whatever order they get it.
+// everyoneAway makes each callee reject one invocation as unavailable, in any order.
 func (p *place) everyoneAway(callees []*peer) {
 	p.Helper()
 	failed := make(chan error, len(callees))
@@ -135,7 +136,7 @@ func (p *place) everyoneAway(callees []*peer) {
 }
 
 func TestRER_03_RoundRobinContinuesWithNextCallee(t *testing.T) {
-	here(t, func(p *place) { // the order of turns is a node's own
+	here(t, func(p *place) { // each node has its own round-robin position
 		a := p.join("A")
 		callees := []*peer{p.joinAs("B", realm, away), p.joinAs("C", realm, away), p.joinAs("D", realm, away)}
 		for _, callee := range callees {

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// retained asks for the retained events of a topic in a subscription of its own, and returns those that come: they are there when the answer to
-// the next request is.
+// retained subscribes with get_retained, returns the retained events, and unsubscribes. The events
+// arrive before the response to the next request.
 func (p *peer) retained(topic, options string) (events [][]any) {
 	p.t.Helper()
 	if options != "" {
@@ -19,7 +19,8 @@ func (p *peer) retained(topic, options string) (events [][]any) {
 	return events
 }
 
-// soon asks until the peer's node knows of as many retained events as are expected: the publication may be on its way to it.
+// soon polls until the node of s has n retained events for topic, because publications may still be
+// in flight.
 func (p *place) soon(s *peer, topic, options string, n int) (events [][]any) {
 	p.Helper()
 	p.eventually(fmt.Sprintf("%d events of %s are retained", n, topic), func() bool {
@@ -43,7 +44,7 @@ func TestRET_01_RET_02_RET_03_RET_06_LastEventIsRetained(t *testing.T) {
 			}
 		}
 		if e := b.retained(p.uri("other"), ""); len(e) > 0 {
-			t.Errorf("of another topic: %s", show(e[0]))
+			t.Errorf("another topic has the retained event %s", show(e[0]))
 		}
 		s := b.subscribe(topic, `{}`)
 		b.quiet()
@@ -54,9 +55,9 @@ func TestRET_01_RET_02_RET_03_RET_06_LastEventIsRetained(t *testing.T) {
 		second := a.publish(topic, `"retain":true`, `,["two"]`)
 		m := b.expect(`[36,%d,%d,{},["two"]]`, s, second)
 		if d := m[3].(map[string]any); d["retained"] != nil && d["retained"] != false {
-			t.Errorf("a live event says that it is retained: %s", show(m))
+			t.Errorf("a live event is marked as retained: %s", show(m))
 		}
-		p.eventually("the second is kept", func() bool {
+		p.eventually("the second event is retained", func() bool {
 			e := c.retained(topic, "")
 			return len(e) == 1 && matches(e[0], `[36,"*",%d,{"retained":true},["two"]]`, second) == nil
 		})
@@ -76,7 +77,7 @@ func TestRET_04_RET_05_P14_ReceiverFiltersApply(t *testing.T) {
 			a.publish(topic(i+100), `"retain":true,`+options, `,["some"]`)
 		}
 		forC := []bool{false, true, true, false, true, true}
-		p.soon(b, p.uri("state"), `"match":"prefix"`, 6) // each of the topics below 100, none beyond
+		p.soon(b, p.uri("state"), `"match":"prefix"`, 6) // the six topics below 100, and none above
 		p.soon(c, p.uri("state"), `"match":"prefix"`, 10)
 		for i, some := range forC {
 			for s, want := range map[*peer]bool{b: false, c: some} {
@@ -96,9 +97,9 @@ func TestRET_04_RET_05_P14_ReceiverFiltersApply(t *testing.T) {
 		a.publish(mine, `"retain":true`, `,["x"]`)
 		a.publish(mine+".too", `"retain":true,"exclude_me":false,"disclose_me":true`, `,["y"]`)
 		p.soon(b, mine, `"match":"prefix"`, 2)
-		e := a.retained(mine, `"match":"prefix"`) // not what it published without exclude_me false (A-18)
+		e := a.retained(mine, `"match":"prefix"`) // A-18: its own events only if exclude_me was false
 		if len(e) != 1 || matches(e[0], `[36,"*","*",{"retained":true,"topic":%q,"publisher":%d},["y"]]`, mine+".too", a.id) != nil {
-			t.Errorf("of its own: %s", show(e[0]))
+			t.Errorf("unexpected retained event for its publisher: %s", show(e[0]))
 		}
 	})
 }
@@ -137,7 +138,7 @@ func TestRET_08_RET_09_OneForEachTopicOfAPattern(t *testing.T) {
 			{"wildcard", p.uri(".x"), []string{"a.x", "b.x"}},
 			{"exact", p.uri("a.x"), []string{"a.x"}},
 		} {
-			p.eventually("all are there", func() bool {
+			p.eventually("all events are retained", func() bool {
 				got := b.retained(c.uri, fmt.Sprintf(`"match":%q`, c.match))
 				if len(got) != len(c.want) {
 					return false
@@ -157,7 +158,8 @@ func TestRET_08_RET_09_OneForEachTopicOfAPattern(t *testing.T) {
 	})
 }
 
-// RET-12 and A-21: what is published with no payload is retained like any other event; there is no deleting.
+// An event without a payload is retained like any other, and does not delete the topic's event
+// (RET-12, A-21).
 func TestRET_10_RET_12_RetentionEdgeCases(t *testing.T) {
 	anew(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")
@@ -166,21 +168,21 @@ func TestRET_10_RET_12_RetentionEdgeCases(t *testing.T) {
 		}
 		p.settle()
 		if got := b.retained(p.uri("t"), `"match":"prefix"`); len(got) != 2 {
-			t.Errorf("%d events are kept, not 2", len(got))
+			t.Errorf("%d events are retained, want 2", len(got))
 		}
 		a.publish(p.uri("t0"), `"retain":true`, ``)
 		p.settle()
 		if got := b.retained(p.uri("t0"), ""); len(got) != 1 || len(got[0]) != 4 {
-			t.Errorf("without a payload: %v", got)
+			t.Errorf("retained after publishing without a payload: %v", got)
 		}
 		s := b.subscribe(p.uri("t1"), `{}`)
 		p.settle()
 		a.publish(p.uri("t1"), `"retain":true`, fmt.Sprintf(`,[%q]`, strings.Repeat("x", 30<<10)))
-		b.expect(`[36,%d,"*",{},["*"]]`, s) // it is routed all the same
+		b.expect(`[36,%d,"*",{},["*"]]`, s) // too large to retain, but still delivered
 		p.settle()
-		// What was retained before it is not the latest any more.
+		// The previous retained event is removed, because it is no longer the latest.
 		if got := b.retained(p.uri("t1"), ""); len(got) != 0 {
-			t.Errorf("too large: %v", got)
+			t.Errorf("retained after publishing an oversized event: %v", got)
 		}
 	}, "--limit-retained-events", "2")
 }
@@ -189,7 +191,7 @@ func TestRET_11_Announced(t *testing.T) {
 	here(t, func(p *place) { p.join("A").announced("broker", "event_retention") })
 }
 
-// However close subscription and publication are, nobody gets an event twice.
+// When SUBSCRIBE races with a retained publication, the subscriber gets the event at most once.
 func TestP15_OnceLiveOrRetained(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b, c := p.join("A"), p.join("B"), p.join("C")
@@ -200,9 +202,9 @@ func TestP15_OnceLiveOrRetained(t *testing.T) {
 			b.send(`[32,%d,{"get_retained":true},%q]`, s, topic)
 			a.expect(`[17,%d,"*"]`, r)
 			b.expect(`[33,%d,"*"]`, s)
-			p.soon(c, topic, "", 1) // it has come to the other nodes
+			p.soon(c, topic, "", 1) // the event has reached the other nodes
 			if got := b.drain(); len(got) > 1 {
-				t.Fatalf("twice: %s, %s", show(got[0]), show(got[1]))
+				t.Fatalf("the event arrived twice: %s, %s", show(got[0]), show(got[1]))
 			}
 		}
 		topic := p.uri("first")
@@ -214,7 +216,8 @@ func TestP15_OnceLiveOrRetained(t *testing.T) {
 	})
 }
 
-// A node with retained events is killed. The others have them, and so has a node that joins when it is gone.
+// Retained events survive the loss of their owner node, and also reach a node that joins
+// afterwards.
 func TestRET_04_OwnerNodeDies(t *testing.T) {
 	mortal(t, func(p *place) {
 		a, b := p.joinOn("A", 2), p.joinOn("B", 0)
@@ -225,7 +228,7 @@ func TestRET_04_OwnerNodeDies(t *testing.T) {
 		p.settle()
 		p.nodes[2].Close()
 		if got := b.retained(p.uri("t"), `"match":"prefix"`); len(got) != 20 {
-			t.Errorf("%d events are left", len(got))
+			t.Errorf("%d retained events are left, want 20", len(got))
 		}
 		late, err := startNode(append(memberWords("late"), "--join", p.nodes[0].GossipAddr())...)
 		if err != nil {

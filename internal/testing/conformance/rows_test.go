@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// later are the rows that have no test here, and why.
+// later maps each row without a test to the reason.
 var later = map[string]string{
 	"SER-11": "UBJSON is not supported, because two incompatible encodings use that name.",
 	"SER-12": "FlatBuffers is not supported, because the specification defines no schema for it.",
@@ -23,23 +23,25 @@ var later = map[string]string{
 	"TMO-07": "kleeblatt has no such setting.",
 }
 
-// unbuilt are groups of rows that belong to features which are not there yet, or not whole. A row of them that has a test is not concerned.
+// unbuilt gives the reason for groups of rows whose feature is missing or incomplete. It does not
+// apply to rows that have a test.
 var unbuilt = map[string]string{
 	"R2R": "Nodes use kleeblatt's own link protocol.",
 	"RSM": "Session resumption is a draft and not supported.",
 	"EVR": "Acknowledged events are a draft and not supported.",
 }
 
-// alsoHere are rooms whose tests show rows of the transports, of the router and of the methods of authentication, too.
+// alsoHere lists the other packages whose tests cover checklist rows.
 var alsoHere = []string{"../../../transport", "../../router/wire", "../../router/worker", "../../router/tables", "../../auth"}
 
 var (
-	// A row's id in the name of a test: TestPVI_17_PVI_18_…, TestTRP03to05…, TestP23_SER_08_….
+	// rowID matches a row id in a test name, as in TestPVI_17_PVI_18_…, TestTRP03to05… or
+	// TestP23_SER_08_….
 	rowID     = regexp.MustCompile(`([A-Z][A-Z0-9]{2,3})_?(\d\d)(?:to(\d\d))?`)
 	pitfallID = regexp.MustCompile(`(?:^Test|_)(P\d{1,2})(?:_|[A-Z])`)
 )
 
-// idsOf lists the rows that a test's name claims.
+// idsOf returns the ids of the rows that a test's name cites.
 func idsOf(test string) (ids []string) {
 	for _, m := range rowID.FindAllStringSubmatch(test, -1) {
 		from, _ := strconv.Atoi(m[2])
@@ -51,7 +53,7 @@ func idsOf(test string) (ids []string) {
 			ids = append(ids, m[1]+"-"+strconv.Itoa(i/10)+strconv.Itoa(i%10))
 		}
 	}
-	// one underscore may end one id and begin the next
+	// Matches may overlap, because one underscore can end an id and begin the next.
 	for rest := test; ; {
 		m := pitfallID.FindStringSubmatchIndex(rest)
 		if m == nil {
@@ -62,7 +64,7 @@ func idsOf(test string) (ids []string) {
 	}
 }
 
-// testsIn lists the test functions of a folder.
+// testsIn returns the names of the test functions in a directory.
 func testsIn(t *testing.T, folder string) (names []string) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(folder, "*_test.go"))
@@ -83,10 +85,10 @@ func testsIn(t *testing.T, folder string) (names []string) {
 	return names
 }
 
-// rule is a row of the checklist: what the specification asks, and where.
+// rule is a row of the checklist: a requirement and its section in the specification.
 type rule struct{ id, level, section, text string }
 
-// rows are the levels of the checklist's rows.
+// rows returns the requirement level of each row, by id.
 func rows(t *testing.T) map[string]string {
 	t.Helper()
 	levels := map[string]string{}
@@ -98,14 +100,14 @@ func rows(t *testing.T) map[string]string {
 
 var ruleLine = regexp.MustCompile(`^([A-Z0-9]+(?:-\d\d)?) ([MSPO-]) (-|(?:basic|advanced)/[a-z0-9_]+) (\S.*[.])$`)
 
-// rowList are the rows in their order.
+// rowList returns the rows in file order.
 func rowList(t *testing.T) (all []rule) {
 	t.Helper()
 	known := map[string]bool{}
 	for _, line := range dataLines(t, "rows.txt") {
 		m := ruleLine.FindStringSubmatch(line)
 		if m == nil {
-			t.Fatalf("rows.txt: %q is no row: ID LEVEL SECTION TEXT is needed, and the text ends with a full stop", line)
+			t.Fatalf("rows.txt: invalid row %q: want ID LEVEL SECTION TEXT, with a full stop at the end", line)
 		}
 		if known[m[1]] {
 			t.Errorf("rows.txt lists %s twice", m[1])
@@ -116,7 +118,7 @@ func rowList(t *testing.T) (all []rule) {
 	return all
 }
 
-// dataLines are the lines of a file in testdata, without comments and empty ones.
+// dataLines returns the lines of a file in testdata, except for comments and blank lines.
 func dataLines(t *testing.T, file string) (lines []string) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", file))
@@ -150,7 +152,8 @@ func headings(t *testing.T, file string) map[string]string {
 	return byID
 }
 
-// testedRows are the tests that are named after each row, as ROOM.TestName, those of this room first.
+// testedRows returns the tests that cite each row, as PACKAGE.TestName. Tests of this package come
+// first.
 func testedRows(t *testing.T) map[string][]string {
 	t.Helper()
 	tested := map[string][]string{}
@@ -189,13 +192,13 @@ func TestEveryRowHasATest(t *testing.T) {
 	}
 }
 
-// group is the feature of a row.
+// group returns the feature prefix of a row id.
 func group(id string) string {
 	g, _, _ := strings.Cut(id, "-")
 	return g
 }
 
-// TestIdsOf keeps the judge honest.
+// TestIdsOf checks the parsing of test names, on which the coverage checks rely.
 func TestIdsOf(t *testing.T) {
 	for name, want := range map[string]string{
 		"TestPVI_17_PVI_18_NothingBehind":  "PVI-17 PVI-18",
@@ -208,7 +211,7 @@ func TestIdsOf(t *testing.T) {
 		"TestPUB_10_P8_TenThousandInOrder": "PUB-10 P8",
 	} {
 		if got := strings.Join(idsOf(name), " "); got != want {
-			t.Errorf("%s: %s, not %s", name, got, want)
+			t.Errorf("%s: got %s, want %s", name, got, want)
 		}
 	}
 }

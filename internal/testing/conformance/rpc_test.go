@@ -32,7 +32,7 @@ func TestREG_01_REG_03_CAL_01_CAL_02_RegisterCallUnregister(t *testing.T) {
 		b.unregister(reg)
 		p.eventually("the procedure is gone", func() bool {
 			call := a.call(procedure, `{}`, "")
-			a.refused(48, call, noSuchProcedure) // also while the other node still believes in it
+			a.refused(48, call, noSuchProcedure) // also while the caller's node still lists the registration
 			return true
 		})
 		b.quiet()
@@ -73,7 +73,7 @@ func TestCAL_03_ErrorsPassUnchanged(t *testing.T) {
 	})
 }
 
-// TestCAL_04: a second answer to an invocation that was issued is dropped (A-02).
+// A second response to an invocation is dropped (A-02).
 func TestCAL_04_PCR_04_OneFinalResponse(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")
@@ -94,7 +94,7 @@ func TestCAL_04_PCR_04_OneFinalResponse(t *testing.T) {
 			} else {
 				a.expect(`[8,48,%d,{},"app.error"]`, call)
 			}
-			b.publish(topic, "", "") // and so everything that B sent has come
+			b.publish(topic, "", "") // once this event arrives, so have B's earlier messages
 			a.expect(`[36,"*","*",{}]`)
 		}
 		b.quiet()
@@ -120,7 +120,7 @@ func TestCAL_05_CAL_08_ResponsesInAnyOrder(t *testing.T) {
 		for range n {
 			m := a.expect(`[50,"*",{},["*"]]`)
 			if num(m[1]) != num(m[3].([]any)[0]) || seen[num(m[1])] {
-				t.Fatalf("the answer to another call, or twice: %s", show(m))
+				t.Fatalf("duplicate or mismatched result: %s", show(m))
 			}
 			seen[num(m[1])] = true
 		}
@@ -167,7 +167,7 @@ func TestCAL_07_ResponseComesFirst(t *testing.T) {
 		for range 30 {
 			r := b.nextRequest()
 			b.send(`[64,%d,{},%q]`, r, procedure)
-			reg := num(b.expect(`[65,%d,"*"]`, r)[2]) // and no INVOCATION before it
+			reg := num(b.expect(`[65,%d,"*"]`, r)[2]) // no INVOCATION may come first
 			answer := func(m []any) {
 				if err := matches(m, `[68,"*",%d,{}]`, reg); err != nil {
 					t.Fatal(err)
@@ -211,23 +211,23 @@ func TestCAL_11_RAW_06_MessageTooLargeForReceiver(t *testing.T) {
 		b.register(p.uri("b"), `{}`)
 		c.register(p.uri("c"), `{}`)
 		p.settle()
-		// a result
+		// An oversized result fails the call.
 		call := a.call(p.uri("b"), `{}`, "")
 		b.expect(`[68,1,"*",{}]`)
 		b.send(`[70,1,{},[%q]]`, large)
 		a.refused(48, call, exceeded)
-		// progress: the call ends, and its callee is told
+		// An oversized progressive result fails the call and interrupts the callee.
 		call = a.call(p.uri("b"), `{"receive_progress":true}`, "")
 		b.expect(`[68,2,"*",{"receive_progress":true}]`)
 		b.send(`[70,2,{"progress":true},[%q]]`, large)
 		a.refused(48, call, exceeded)
 		b.expect(`[69,2,{"mode":"killnowait"}]`)
-		// an error keeps its URI
+		// An oversized error keeps its URI and loses its payload.
 		call = a.call(p.uri("b"), `{}`, "")
 		b.expect(`[68,3,"*",{}]`)
 		b.send(`[8,68,3,{},"app.error",[%q]]`, large)
 		a.expect(`[8,48,%d,{},"app.error"]`, call)
-		// an invocation
+		// An oversized invocation fails the call.
 		call = b.call(p.uri("c"), `{}`, fmt.Sprintf(`,[%q]`, large))
 		b.refused(48, call, exceeded)
 		call = b.call(p.uri("c"), `{}`, `,["small"]`)
@@ -293,7 +293,7 @@ func TestLEV_02_CAN_04_NoInterruptWithoutCallCanceling(t *testing.T) {
 		a.call(p.uri("c"), `{}`, "")
 		c.expect(`[68,1,"*",{}]`)
 		a.goodbye()
-		c.expect(`[69,1,{"mode":"killnowait"}]`) // behind B's, had there been one
+		c.expect(`[69,1,{"mode":"killnowait"}]`) // an INTERRUPT for B would have been sent before this one
 		b.quiet()
 		b.send(`[70,1,{}]`)
 		b.quiet()
@@ -323,7 +323,7 @@ func TestLEV_04_LEV_05_PCR_09_TheCalleeLeaves(t *testing.T) {
 	})
 }
 
-// TestLEV_06: what runs may finish (A-12).
+// A running invocation can finish after its procedure is unregistered (A-12).
 func TestLEV_06_UnregisterWhileACallRuns(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")
@@ -339,7 +339,8 @@ func TestLEV_06_UnregisterWhileACallRuns(t *testing.T) {
 	})
 }
 
-// TestP20: one final answer to each call in every order of deaths, and an INTERRUPT for each invocation whose caller is gone.
+// However the sessions end, each call gets exactly one final response, and each invocation whose
+// caller has left gets an INTERRUPT.
 func TestP20_OneResponseInEveryOrderOfDisconnects(t *testing.T) {
 	everywhere(t, func(p *place) {
 		const n = 20
@@ -355,7 +356,7 @@ func TestP20_OneResponseInEveryOrderOfDisconnects(t *testing.T) {
 				c.call(procedure, `{}`, fmt.Sprintf(`,["c%d"]`, i))
 				b.expect(`[68,%d,"*",{},["c%d"]]`, 2*i+2, i)
 			}
-			for i := range n / 2 { // half of A's are answered
+			for i := range n / 2 { // completes half of A's calls
 				b.send(`[70,%d,{}]`, 2*i+1)
 				a.expect(`[50,%d,{}]`, calls[i])
 			}
@@ -376,7 +377,7 @@ func TestP20_OneResponseInEveryOrderOfDisconnects(t *testing.T) {
 			}
 			slices.Sort(left)
 			if !slices.Equal(left, calls[n/2:]) {
-				t.Errorf("%s: answers to %d, wanted %d", d.name, left, calls[n/2:])
+				t.Errorf("%s: got responses to %d, want %d", d.name, left, calls[n/2:])
 			}
 			a.quiet()
 		}

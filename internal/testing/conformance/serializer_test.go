@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// values is a payload of everything that all serializers can say.
+// values is a payload with every type that all serializers support.
 const values = `[1,"ü",true,null,{"a":[1.5]},-1,0,-9007199254740992,9007199254740992,1e-7,"",[],{},[[{"b":{"c":false}}]],"\u0000EOP/kFMHXFJvX8BtT+N82w=="],` +
 	`{"k":"v","null":null,"f":0.1}`
 
@@ -49,7 +49,8 @@ func TestTRP_08_SER_02_SER_05_SER_08_PUB_07_PayloadsArriveAsTheyWereSent(t *test
 	})
 }
 
-// TestSER_03_SER_04: bytes stay bytes, and JSON has its own way of writing them. The bytes on the wire are looked at.
+// Binary values survive transcoding, and JSON encodes them as base64 with a NUL prefix. The test
+// inspects the bytes on the wire.
 func TestSER_03_SER_04_Binary(t *testing.T) {
 	everywhere(t, func(p *place) {
 		const b64 = `"\u0000EOP/kFMHXFJvX8BtT+N82w=="`
@@ -78,7 +79,7 @@ func TestSER_03_SER_04_Binary(t *testing.T) {
 	})
 }
 
-// TestSER_05: the largest id is written as an integer, and without an exponent.
+// The largest id is encoded as an integer, without an exponent.
 func TestSER_05_IDS_09_TheLargestID(t *testing.T) {
 	watched(t, func(p *place) {
 		inside := map[wamp.Serializer]string{wamp.JSON: "9007199254740992", wamp.MsgPack: "\xcf\x00\x20\x00\x00\x00\x00\x00\x00", wamp.CBOR: "\x1b\x00\x20\x00\x00\x00\x00\x00\x00"}
@@ -114,7 +115,7 @@ func TestSER_09_SER_10_EmptyPayloadsAreLeftOut(t *testing.T) {
 	})
 }
 
-// broken are bytes that are no message in their serializer.
+// broken lists invalid messages for each serializer.
 var broken = map[wamp.Serializer][]string{
 	wamp.JSON: {`not json`, ``, `[48,1,{},"a.b"`, `[48,1,{},"a.b"]]`, `[48,1,{},"a.b",[01]]`, "[48,1,{},\"a\xff\"]",
 		"[48,1,{},\"a.b\",[\"\xff\"]]", `[48,1,{},"a.b",["\ud800x]]`, `[48,1,{},'a.b']`, `[48,1,{},"a.b",[nothing]]`, `[48,1,{"a":1,"a":2},"a.b"]`},
@@ -131,13 +132,13 @@ func TestSER_07_PVI_14_P33_UndecodableBytes(t *testing.T) {
 			for i, b := range all {
 				s := p.joinIn(fmt.Sprintf("%v %q", ser, b), speech{ser: ser, ws: i%2 == 1, nibble: 15})
 				if s.frame([]byte(b)); i%2 == 1 && ser == wamp.JSON && strings.Contains(b, "\xff") {
-					s.maybeAborted() // RFC 6455 may end it first: TEXT has to be UTF-8
+					s.maybeAborted() // WebSocket may close first, because RFC 6455 requires UTF-8 in text frames
 					continue
 				}
 				s.aborted(violation)
 			}
 		}
-		for ser, all := range broken { // and as the first message
+		for ser, all := range broken { // the same bytes as the first message
 			for i, b := range all {
 				s := p.dial(fmt.Sprintf("%v %q", ser, b), 0, speech{ser: ser, ws: i%2 == 0, nibble: 15})
 				if s.frame([]byte(b)); i%2 == 0 && ser == wamp.JSON && strings.Contains(b, "\xff") {
@@ -193,13 +194,13 @@ func TestP23_SER_08_TheSameSerializerKeepsTheBytes(t *testing.T) {
 			b.subscribe(topic, `{}`)
 			b.register(procedure, `{}`)
 			p.settle()
-			// message puts the payload behind a head that is written without one
+			// message encodes a message without a payload and appends the raw payload to it.
 			message := func(s *peer, payload, format string, args ...any) []byte {
 				m := s.encode(format, args...)
 				if ser == wamp.JSON {
 					return append(append(m[:len(m)-1:len(m)-1], ','), payload+"]"...)
 				}
-				m[0]++ // the length of the list
+				m[0]++ // increments the array length
 				return append(m, payload...)
 			}
 			arrives := func(s *peer, payload string) {
@@ -229,7 +230,7 @@ func TestP28_EveryLegalIntegerWidth(t *testing.T) {
 		wamp.CBOR: {"\x07", "\x18\x07", "\x19\x00\x07", "\x1a\x00\x00\x00\x07", "\x1b\x00\x00\x00\x00\x00\x00\x00\x07"},
 		wamp.JSON: {"7", " 7 "},
 	}
-	heads := map[wamp.Serializer][2]string{ // of PUBLISH, around its request id
+	heads := map[wamp.Serializer][2]string{ // the bytes of PUBLISH before and after the request id
 		wamp.MsgPack: {"\x94\x10", "\x81\xabacknowledge\xc3\xa3a.b"},
 		wamp.CBOR:    {"\x84\x10", "\xa1\x6backnowledge\xf5\x63a.b"},
 		wamp.JSON:    {`[16,`, `,{"acknowledge":true},"a.b"]`},
@@ -242,7 +243,7 @@ func TestP28_EveryLegalIntegerWidth(t *testing.T) {
 				s.expect(`[17,7,"*"]`)
 			}
 		}
-		// ids that name things, and message types
+		// Message types and subscription ids may also have any width.
 		s := p.joinIn("types", speech{ser: wamp.MsgPack, nibble: 15})
 		s.frame([]byte("\x94\xd3\x00\x00\x00\x00\x00\x00\x00\x20\xd1\x00\x01\x80\xa3a.b"))
 		sub := num(s.expect(`[33,1,"*"]`)[2])
@@ -265,7 +266,7 @@ func TestP34_ValuesThatCannotBeTranscoded(t *testing.T) {
 		head := a.encode(`[16,1,{"acknowledge":true},%q]`, topic)
 		head[0]++
 		a.frame(append(head, colliding...))
-		a.expect(`[17,1,"*"]`) // B alone gets nothing
+		a.expect(`[17,1,"*"]`) // only B misses the event
 		c.skipOne()
 		head = a.encode(`[48,2,{},%q]`, procedure)
 		head[0]++
@@ -274,7 +275,7 @@ func TestP34_ValuesThatCannotBeTranscoded(t *testing.T) {
 		a.publish(topic, "", `,["after"]`)
 		b.expect(`[36,"*","*",{},["after"]]`)
 		c.expect(`[36,"*","*",{},["after"]]`)
-		// a result that the caller cannot take
+		// A result that cannot be transcoded for the caller.
 		call := b.call(p.uri("back"), `{}`, "")
 		b.refused(48, call, "wamp.error.no_such_procedure")
 		a.register(p.uri("back"), `{}`)
@@ -287,7 +288,7 @@ func TestP34_ValuesThatCannotBeTranscoded(t *testing.T) {
 	})
 }
 
-// skipOne reads a message of which only the serializer's reader could say something.
+// skipOne reads and discards a message without decoding it.
 func (p *peer) skipOne() {
 	p.t.Helper()
 	if _, err := p.nextBytes(); err != nil {

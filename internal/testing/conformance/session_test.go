@@ -29,7 +29,7 @@ func TestHND_02_HND_03_HND_04_HND_05_HND_13_Welcome(t *testing.T) {
 	})
 }
 
-// TestSHR_10: what is announced is what the tests of this package show to work.
+// WELCOME announces the core features that the tests of this package cover.
 func TestSHR_10_HND_04_Features(t *testing.T) {
 	everywhere(t, func(p *place) {
 		for range 3 {
@@ -65,7 +65,7 @@ func TestHND_10_RealmsAreIsolated(t *testing.T) {
 		c.send(`[70,1,{}]`)
 		a.expect(`[50,%d,{}]`, call)
 		b.quiet()
-		// the other realm's call ends there too
+		// A call also stays within its own realm.
 		d := p.joinAs("D", otherRealm, allRoles)
 		d.publish(uri, `"eligible":[`+itoa(c.id)+`]`, "")
 		d.call(uri, `{}`, "")
@@ -108,7 +108,7 @@ func TestHND_09_CLS_06_SessionsThatWereNeverWelcomedHoldNothing(t *testing.T) {
 		topic := p.uri("topic")
 		a := p.join("A")
 		a.subscribe(topic, `{}`)
-		s := p.connect("S") // HELLO of an unknown realm, and more in the same segment
+		s := p.connect("S") // sends HELLO for an unknown realm, and more messages in the same write
 		s.sendAll(`[1,"no.such.realm",{"roles":`+allRoles+`}]`, `[16,1,{"acknowledge":true},"`+topic+`"]`)
 		s.aborted("wamp.error.no_such_realm")
 		a.quiet()
@@ -134,7 +134,7 @@ func TestCLS_01_Goodbye(t *testing.T) {
 		for range 6 {
 			p.join("S").goodbye()
 		}
-		// The router ends the connections of those who leave that to it, too.
+		// If the client does not close the connection, the router does.
 		s := p.join("S")
 		s.send(`[6,{"message":"I have to go"},"any.reason"]`)
 		s.expect(`[6,{},"wamp.close.goodbye_and_out"]`)
@@ -164,7 +164,7 @@ func TestCLS_02_CLS_04_Shutdown(t *testing.T) {
 		}
 		a.publish(topic, "", "")
 		opening := p.connect("no HELLO yet")
-		opening.send(`[1,"no.such.realm",{"roles":{"caller":{}}}]`) // its ABORT shows that the router knows of the connection
+		opening.send(`[1,"no.such.realm",{"roles":{"caller":{}}}]`) // the ABORT proves that the router has accepted the connection
 		opening.aborted("wamp.error.no_such_realm")
 		opening = p.connect("no HELLO yet")
 		drained := make(chan struct{})
@@ -172,7 +172,7 @@ func TestCLS_02_CLS_04_Shutdown(t *testing.T) {
 		for _, s := range all {
 			s.expect(`[36,"*","*",{}]`)
 			s.expect(`[6,{},"wamp.close.system_shutdown"]`)
-			s.send(`[16,1,{"acknowledge":true},%q]`, topic) // ignored, like all but GOODBYE
+			s.send(`[16,1,{"acknowledge":true},%q]`, topic) // ignored, like every message except GOODBYE
 			s.send(`[2,1,{}]`)
 			s.send(`[48,2,{},"no.such.procedure"]`)
 		}
@@ -184,7 +184,7 @@ func TestCLS_02_CLS_04_Shutdown(t *testing.T) {
 		select {
 		case <-drained:
 		case <-time.After(patience):
-			t.Fatal("the node does not come to an end")
+			t.Fatal("the node did not shut down")
 		}
 		if m, err := opening.next(); err == nil {
 			if err := matches(m, `[3,{},"wamp.close.system_shutdown"]`); err != nil {
@@ -219,7 +219,7 @@ func TestCLS_03_NothingAfterGoodbye(t *testing.T) {
 			}
 			gone = append(gone, b)
 		}
-		for _, b := range gone { // all those events are there long before the router ends the connections
+		for _, b := range gone { // any stray event would arrive long before the router closes the connection
 			b.ended()
 		}
 	})
@@ -250,19 +250,19 @@ func TestCLS_06_SUB_06_REG_05_SessionEndReleasesItsEntries(t *testing.T) {
 				switch {
 				case isRefused(m, 48, call, "wamp.error.no_such_procedure") == nil:
 					return true
-				case isRefused(m, 48, call, "wamp.error.canceled") != nil: // it was on its way
+				case isRefused(m, 48, call, "wamp.error.canceled") != nil: // the call was in flight
 					t.Fatalf("%s: %s", d.name, show(m))
 				}
 				return false
 			})
 			p.settle()
-			a.register(uri, `{"invoke":"first"}`) // the URI is free again, whatever the policy
+			a.register(uri, `{"invoke":"first"}`) // the URI is free again, even for another policy
 			a.publish(uri, "", "")
 		}
 	})
 }
 
-// TestREG_05: whoever says goodbye properly may register again at once.
+// After a GOODBYE, a new session can register the same procedure immediately.
 func TestREG_05_RegisterAgainAtOnce(t *testing.T) {
 	here(t, func(p *place) {
 		uri := p.uri("procedure")

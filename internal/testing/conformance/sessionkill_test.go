@@ -2,10 +2,11 @@ package conformance
 
 import "testing"
 
-// killRealm is where sessions are killed. Sessions of a test before may still be leaving it.
+// killRealm is the realm of the kill tests. Sessions of an earlier test may still be leaving it.
 const killRealm = "kill.realm"
 
-// killers opens a session that kills and some others, and waits until the first knows of all.
+// killers opens a session that may kill and one session per name, and waits until the first can see
+// them all.
 func (p *place) killers(names ...string) (k *peer, others []*peer) {
 	p.Helper()
 	k = p.joinKiller("killer", killRealm)
@@ -16,16 +17,17 @@ func (p *place) killers(names ...string) (k *peer, others []*peer) {
 	return k, others
 }
 
-// knows waits until the session counts that many.
+// knows waits until wamp.session.count returns count for s.
 func (p *place) knows(s *peer, count int) {
 	p.Helper()
-	p.eventually("all are counted", func() bool {
+	p.eventually("all sessions are counted", func() bool {
 		r := s.call("wamp.session.count", `{}`, "")
 		return num(s.expect(`[50,%d,{},["*"]]`, r)[3].([]any)[0]) == uint64(count)
 	})
 }
 
-// killed expects the GOODBYE of a session that somebody else ends, answers it, and sees the connection end.
+// killed expects GOODBYE with the given reason, replies to it, and waits for the connection to
+// close. It returns the details.
 func (p *peer) killed(reason string) map[string]any {
 	p.t.Helper()
 	m := p.expect(`[6,{},%q]`, reason)
@@ -45,7 +47,7 @@ func TestSMA_08_SMA_17_CLS_07_Kill(t *testing.T) {
 		if d := o[1].killed("com.example.enough"); d["message"] != "it is late" || len(d) != 1 {
 			t.Errorf("details %v", d)
 		}
-		k.expect(`[50,%d,{},[2]]`, k.call("wamp.session.count", `{}`, "")) // at once
+		k.expect(`[50,%d,{},[2]]`, k.call("wamp.session.count", `{}`, "")) // the count drops immediately
 		k.refused(48, k.call("wamp.session.kill", `{}`, fmtArgs(o[0].id)), "wamp.error.no_such_session")
 		k.refused(48, k.call("wamp.session.get", `{}`, fmtArgs(o[1].id)), "wamp.error.no_such_session")
 		p.fence(k, k)
@@ -113,7 +115,8 @@ func TestSMA_12_KillByAuthrole(t *testing.T) {
 	})
 }
 
-// SMA-13: and nobody is told, the one who asked least of all. What a session wanted to leave behind is void, too.
+// kill_all publishes no on_leave events, not even to its caller, and discards the testaments of the
+// killed sessions.
 func TestSMA_13_TST_08_KillAll(t *testing.T) {
 	everywhere(t, func(p *place) {
 		k, o := p.killers("A", "B", "C", "D")
@@ -138,8 +141,8 @@ func TestSMA_13_TST_08_KillAll(t *testing.T) {
 	})
 }
 
-// SMA-14: the session is over at once; the connection ends when the client has answered, which nothing else that it sends is taken for.
-// CLS-04 is about the same.
+// A killed session ends immediately. The router ignores everything except the client's GOODBYE, and
+// then closes the connection, as in CLS-04.
 func TestSMA_14_GoodbyeThenTheEnd(t *testing.T) {
 	everywhere(t, func(p *place) {
 		k, o := p.killers("A", "B")
@@ -147,7 +150,7 @@ func TestSMA_14_GoodbyeThenTheEnd(t *testing.T) {
 		sub := b.subscribe(p.uri("x"), `{}`)
 		p.settle()
 		k.expect(`[50,%d,{}]`, k.call("wamp.session.kill", `{}`, fmtArgs(a.id)))
-		a.send(`[16,%d,{},%q]`, a.nextRequest(), p.uri("x")) // nobody gets it
+		a.send(`[16,%d,{},%q]`, a.nextRequest(), p.uri("x")) // not delivered
 		a.expect(`[6,{},"wamp.close.killed"]`)
 		a.send(`[48,%d,{},"wamp.session.count"]`, a.nextRequest())
 		a.send(`[6,{},"wamp.close.goodbye_and_out"]`)
@@ -157,7 +160,7 @@ func TestSMA_14_GoodbyeThenTheEnd(t *testing.T) {
 	})
 }
 
-// SMA-16: whoever may not, does not.
+// A role without permission cannot call any of the kill procedures.
 func TestSMA_16_KillsAreAuthorized(t *testing.T) {
 	everywhere(t, func(p *place) {
 		s := p.joinRuled("S")
@@ -198,7 +201,7 @@ func TestSMA_19_KillPublishesLeaveEvent(t *testing.T) {
 		k := p.joinKiller("K", metaRealm)
 		p.settle()
 		k.expect(`[50,%d,{}]`, k.call("wamp.session.kill", `{}`, fmtArgs(s.id)))
-		for { // V's and K's joins come before
+		for { // skips the join events of V and K
 			m := w.recv()
 			if num(m[0]) == 36 && num(m[1]) == w.joins {
 				continue

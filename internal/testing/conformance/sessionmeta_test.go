@@ -6,10 +6,11 @@ import (
 	"testing"
 )
 
-// metaRealm is where no other test has sessions. Sessions of a test before may still be leaving it.
+// metaRealm is reserved for the meta API tests. Sessions of an earlier test may still be leaving
+// it.
 const metaRealm = "meta.realm"
 
-// watcher is a session of metaRealm that is told of joins and leaves.
+// watcher is a session in metaRealm that subscribes to join and leave events.
 type watcher struct {
 	*peer
 	joins, leaves uint64
@@ -18,14 +19,14 @@ type watcher struct {
 func (p *place) watch(name string) *watcher {
 	p.Helper()
 	w := &watcher{peer: p.joinAs(name, metaRealm, allRoles)}
-	p.settle() // who has joined before is known here, too, and no news
+	p.settle() // so that earlier joins on other nodes cause no events
 	w.joins = w.subscribe("wamp.session.on_join", `{}`)
 	w.leaves = w.subscribe("wamp.session.on_leave", `{}`)
 	p.settle()
 	return w
 }
 
-// about reads events until one is about that session: its join (true) or its leave.
+// about returns the next event about session, and reports whether it is a join.
 func (w *watcher) about(session uint64) (join bool, m []any) {
 	w.t.Helper()
 	for {
@@ -93,16 +94,17 @@ func TestSMA_03_NoEventsAboutOwnSession(t *testing.T) {
 		w.joined(s.peer)
 		last := p.joinAs("last", metaRealm, plainRoles)
 		if m := s.recvAbout(last.id); m != nil {
-			t.Errorf("told of itself: %s", show(m))
+			t.Errorf("got an event about its own session: %s", show(m))
 		}
 		w.joined(last)
 		s.farewell()
 		w.left(s.peer)
-		s.hangUp() // no EVENT came behind GOODBYE
+		s.hangUp() // no EVENT follows GOODBYE
 	})
 }
 
-// recvAbout reads to the event about that session and returns the one about the watcher itself, if it comes first.
+// recvAbout reads up to the event about session and returns nil. If an event about the watcher
+// itself comes first, it returns that event.
 func (w *watcher) recvAbout(session uint64) []any {
 	for {
 		m := w.recv()
@@ -123,7 +125,8 @@ func (w *watcher) recvAbout(session uint64) []any {
 	}
 }
 
-// HND-09 is about the same: who was not welcomed is nobody.
+// Sessions in other realms are invisible to wamp.session.get and cause no join events. HND-09 is
+// the related rule for sessions that never got WELCOME.
 func TestSMA_07_OnlyTheCallersRealm(t *testing.T) {
 	everywhere(t, func(p *place) {
 		s, other := p.joinAs("S", metaRealm, plainRoles), p.join("other")

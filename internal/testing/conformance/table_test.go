@@ -14,7 +14,8 @@ import (
 	"testing"
 )
 
-// results is what "go test -json" told of this room and those of alsoHere; with it the table is written. See the Makefile.
+// results is the output of "go test -json" for this package and those in alsoHere. If it is set,
+// TestTable writes the page. See the Makefile.
 var results = flag.String("results", "", "write conformance.md by this file of results")
 
 const tableFile = "../../../docs/reference/conformance.md"
@@ -49,13 +50,14 @@ const rulesHead = `
 |---|---|
 `
 
-// outcome is what a test came to.
+// outcome is the result of a test.
 type outcome struct {
 	passed, failed bool
-	three          bool // its sessions lived on three nodes, too
+	three          bool // it also ran on three nodes
 }
 
-// outcomes reads results: by folder and name of the test. What the tests that failed have printed is logged.
+// outcomes parses a results file into outcomes by package and test name. It logs the output of
+// failed tests.
 func outcomes(t *testing.T, file string) map[string]outcome {
 	t.Helper()
 	f, err := os.Open(file)
@@ -94,7 +96,7 @@ func outcomes(t *testing.T, file string) map[string]outcome {
 	return out
 }
 
-// reasonOf is why a row has no test.
+// reasonOf returns the reason why a row has no test.
 func reasonOf(id string) string {
 	if later[id] != "" {
 		return later[id]
@@ -102,7 +104,7 @@ func reasonOf(id string) string {
 	return unbuilt[group(id)]
 }
 
-// row writes one line of the table.
+// row formats one line of the table.
 func row(r rule, tests []string, told map[string]outcome) string {
 	what := fmt.Sprintf("| %s | %s | %s | %s |", r.id, r.level, r.text, r.section)
 	if len(tests) == 0 {
@@ -164,20 +166,20 @@ func TestTable(t *testing.T) {
 	for i, m := range listed {
 		switch {
 		case i >= len(all) || !strings.HasPrefix(row(all[i], nil, nil), m[1]):
-			t.Fatalf("%s has the line %q, which is not the next row: make conformance", tableFile, m[1])
+			t.Fatalf("%s has the line %q, which is not the next row: run make conformance", tableFile, m[1])
 		case strings.Contains(m[2], "fails"):
 			t.Errorf("%s fails", all[i].id)
 		}
 	}
 	if len(listed) != len(all) {
-		t.Errorf("%s lists %d rows of %d: make conformance", tableFile, len(listed), len(all))
+		t.Errorf("%s lists %d rows of %d: run make conformance", tableFile, len(listed), len(all))
 	}
 	if !strings.HasSuffix(string(text), otherRules(t)) {
-		t.Errorf("%s does not match testdata/rules.txt: make conformance", tableFile)
+		t.Errorf("%s does not match testdata/rules.txt: run make conformance", tableFile)
 	}
 }
 
-// TestOutcomes: a test was played on three nodes wherever in it that was.
+// TestOutcomes checks that a three-node subtest is recognized at any depth.
 func TestOutcomes(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "results.json")
 	var text strings.Builder
@@ -189,11 +191,11 @@ func TestOutcomes(t *testing.T) {
 	}
 	want := map[string]outcome{"a.TestOne": {passed: true}, "a.TestBoth": {passed: true, three: true}, "a.TestWithin": {passed: true, three: true}}
 	if got := outcomes(t, file); !maps.Equal(got, want) {
-		t.Errorf("%+v, not %+v", got, want)
+		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
-// TestRowLines keeps the writer honest: a test that was not played, or failed, is no pass.
+// TestRowLines checks that a row does not pass if one of its tests failed or did not run.
 func TestRowLines(t *testing.T) {
 	told := map[string]outcome{
 		"a.TestOne": {passed: true}, "a.TestBoth": {passed: true, three: true}, "a.TestBad": {failed: true}, "a.TestSub": {passed: true, failed: true},
@@ -207,7 +209,7 @@ func TestRowLines(t *testing.T) {
 		"a.TestMissing":        "| X-01 | M | It works. | basic/sessions | **fails** | yes |  | a.TestMissing |",
 	} {
 		if got := strings.TrimSpace(row(x, strings.Fields(tests), told)); got != want {
-			t.Errorf("%s, not %s", got, want)
+			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 }

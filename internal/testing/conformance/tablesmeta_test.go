@@ -8,15 +8,15 @@ import (
 	"testing"
 )
 
-// revocable announces that revocations are understood.
+// revocable is a set of roles that announce subscription and registration revocation.
 const revocable = `{"publisher":{},"subscriber":{"features":{"subscription_revocation":true}},"caller":{},` +
 	`"callee":{"features":{"registration_revocation":true,"shared_registration":true}}}`
 
-// listener is a session of metaRealm that is told what becomes of registrations and subscriptions.
+// listener is a session in metaRealm that subscribes to registration or subscription meta events.
 type listener struct {
 	*peer
 	topics map[uint64]string
-	of     []string // the URIs that are of interest: others are of tests before
+	of     []string // URIs to report; any others belong to earlier tests
 	ids    map[uint64]bool
 }
 
@@ -34,7 +34,8 @@ func (p *place) listen(name, kind string, of ...string) *listener {
 	return l
 }
 
-// tell reads the next event about what is of interest: the occasion, the session, and the second argument.
+// tell returns the kind, the session and the second argument of the next event about the listener's
+// URIs.
 func (l *listener) tell() (occasion string, session uint64, what any) {
 	l.t.Helper()
 	for {
@@ -53,23 +54,23 @@ func (l *listener) tell() (occasion string, session uint64, what any) {
 	}
 }
 
-// told expects an event that is not a creation.
+// told expects a meta event other than on_create.
 func (l *listener) told(occasion string, session, id uint64) {
 	l.t.Helper()
 	if o, s, what := l.tell(); o != occasion || s != session || fmt.Sprint(what) != fmt.Sprint(id) {
-		l.t.Fatalf("%s is told %s of %d: %v; want %s of %d: %d", l.name, o, s, what, occasion, session, id)
+		l.t.Fatalf("%s got %s for session %d: %v; want %s for session %d: %d", l.name, o, s, what, occasion, session, id)
 	}
 }
 
 var isoTime = regexp.MustCompile(`^20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$`)
 
-// created expects the creation of something; details is the text of a dict without id and created.
+// created expects an on_create event. details lists its JSON fields other than id and created.
 func (l *listener) created(session, id uint64, details string) {
 	l.t.Helper()
 	o, s, what := l.tell()
 	d, _ := what.(map[string]any)
 	if o != "on_create" || s != session {
-		l.t.Fatalf("%s is told %s of %d: %v", l.name, o, s, what)
+		l.t.Fatalf("%s got %s for session %d: %v; want on_create", l.name, o, s, what)
 	}
 	created, _ := d["created"].(string)
 	if err := matches([]any{d}, `[{"id":%d,%s}]`, id, details); err != nil || !isoTime.MatchString(created) {
@@ -84,7 +85,7 @@ func TestRMA_01_RMA_02_RMA_03_RMA_04_RegistrationsComeAndGo(t *testing.T) {
 		both := func(f func(l *listener)) { t.Helper(); f(l); f(m) }
 		a, b := p.joinAs("A", metaRealm, allRoles), p.joinAs("B", metaRealm, allRoles)
 		other := p.join("other realm")
-		other.register(x, `{}`) // nobody in this realm is told (RMA-04)
+		other.register(x, `{}`) // causes no event in this realm (RMA-04)
 
 		id := a.register(x, `{"invoke":"roundrobin"}`)
 		both(func(l *listener) {
@@ -124,7 +125,7 @@ func TestUMA_01_UMA_02_UMA_06_UMA_07_SubscriptionsComeAndGo(t *testing.T) {
 			l.told("on_subscribe", a.id, id)
 		})
 		p.settle()
-		a.subscribe(x, `{}`) // UMA-07: once more is nothing new
+		a.subscribe(x, `{}`) // UMA-07: subscribing again causes no event
 		b.subscribe(x, `{}`)
 		both(func(l *listener) { l.told("on_subscribe", b.id, id) })
 		a.unsubscribe(id)
@@ -142,7 +143,7 @@ func TestUMA_01_UMA_02_UMA_06_UMA_07_SubscriptionsComeAndGo(t *testing.T) {
 	})
 }
 
-// UMA_02: who had subscribed before anybody listened is told of when it leaves, too.
+// A subscriber that predates the listener still causes meta events when it leaves.
 func TestUMA_02_EarlierSubscribers(t *testing.T) {
 	everywhere(t, func(p *place) {
 		x := p.uri("x")
@@ -180,30 +181,30 @@ func TestUMA_04_UMA_05_NoEventsAboutSelfOrMetaTopics(t *testing.T) {
 			topic := m[3].(map[string]any)["topic"].(string)
 			args := m[4].([]any)
 			if !strings.HasPrefix(topic, "wamp.subscription.") && !strings.HasPrefix(topic, "wamp.registration.") {
-				continue // sessions of tests before
+				continue // sessions of earlier tests
 			}
 			if num(args[0]) == l.id {
-				t.Fatalf("told of itself: %s", show(m))
+				t.Fatalf("got an event about its own session: %s", show(m))
 			}
 			if num(args[0]) != a.id {
 				continue
 			}
 			if d, ok := args[1].(map[string]any); !ok || d["uri"] != p.uri("a") {
-				t.Fatalf("told of a meta topic: %s", show(m))
+				t.Fatalf("got an event about a meta topic: %s", show(m))
 			}
 			break
 		}
 	})
 }
 
-// lists asks for all registrations or subscriptions.
+// lists returns the ids of all registrations or subscriptions, by match policy.
 func (p *peer) lists(kind string) map[string][]uint64 {
 	p.t.Helper()
 	r := p.call("wamp."+kind+".list", `{}`, "")
 	all := map[string][]uint64{}
 	for match, list := range p.expect(`[50,%d,{},[{"exact":"*","prefix":"*","wildcard":"*"}]]`, r)[3].([]any)[0].(map[string]any) {
 		ids := []uint64{}
-		for _, id := range list.([]any) { // a list also where it is empty
+		for _, id := range list.([]any) { // must be a list even when empty
 			ids = append(ids, num(id))
 		}
 		all[match] = ids
@@ -334,7 +335,7 @@ func TestRRV_01_RRV_02_RRV_03_RRV_04_RMA_11_RegistrationsAreRevoked(t *testing.T
 		}
 		b.send(`[66,%d,%d]`, b.nextRequest(), onY)
 		b.refused(66, b.request, "wamp.error.no_such_registration")
-		a.register(x, `{}`) // it may come back
+		a.register(x, `{}`) // the callee may register again
 	})
 }
 
@@ -376,7 +377,7 @@ func TestSRV_01_SRV_02_SRV_03_SRV_04_UMA_08_SubscriptionsAreRevoked(t *testing.T
 	})
 }
 
-// UMA-09: the features are announced, each by its role.
+// The dealer announces the registration features, and the broker the subscription features.
 func TestUMA_09_MetaAndRevocationAreAnnounced(t *testing.T) {
 	here(t, func(p *place) {
 		s := p.join("S")
@@ -393,7 +394,7 @@ func TestUMA_09_MetaAndRevocationAreAnnounced(t *testing.T) {
 	})
 }
 
-// RMA-10: the node's own procedures are no registrations.
+// Built-in meta procedures are not listed as registrations.
 func TestRMA_10_OwnProceduresAreNotListed(t *testing.T) {
 	everywhere(t, func(p *place) {
 		s := p.joinAs("S", metaRealm, allRoles)

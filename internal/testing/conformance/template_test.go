@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A realm of this test's own, which the template tenantRealms makes.
+// tenant returns a realm name that is unique to this test and matches the template tenantRealms.
 func (p *place) tenant(name string) string {
 	return strings.ReplaceAll(tenantRealms, "*", strings.ReplaceAll(p.uri(name), ".", "-"))
 }
@@ -57,8 +57,8 @@ func TestHND_06_URI_05_NamesWithoutTemplate(t *testing.T) {
 	})
 }
 
-// A node makes so many realms and no more: who would make another is refused in plain words, and those that there are go on. A realm with
-// a retained event stays when everybody has left it.
+// At the realm limit, a HELLO for a new realm is rejected with an explanation, and existing realms
+// keep working. A realm with a retained event still counts after its last session has left.
 func TestHND_06_RealmsOnDemandAreBounded(t *testing.T) {
 	alone(t, func(p *place) {
 		a := p.joinAs("A", "tenant.a", allRoles)

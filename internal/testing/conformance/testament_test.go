@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// leaves adds a testament for the topic: what is said behind the topic in the call's payload.
+// leaves adds a testament for topic. rest is the JSON that follows the topic in the call's payload.
 func (p *peer) leaves(topic, rest string) {
 	p.t.Helper()
 	r := p.call("wamp.session.add_testament", `{}`, fmt.Sprintf(`,[%q%s`, topic, rest))
@@ -111,7 +111,8 @@ func TestTST_07_PublishOptions(t *testing.T) {
 	})
 }
 
-// The node of two sessions is killed. The others publish what they leave behind, each to its own subscribers: once, by the same publication id.
+// When a session's node stops, each remaining node publishes its testaments to the local
+// subscribers, once and with the same publication id.
 func TestTST_09_TheSessionsNodeDies(t *testing.T) {
 	mortal(t, func(p *place) {
 		a, b, c := p.joinOn("A", 2), p.joinOn("B", 0), p.joinOn("C", 1)
@@ -123,7 +124,7 @@ func TestTST_09_TheSessionsNodeDies(t *testing.T) {
 		a.leaves(topic, `,["last"]]`)
 		a.leaves(topic, `,["first"]],{"scope":"detached"}`)
 		a.leaves(topic, fmt.Sprintf(`,["to C"]],{"publish_options":{"eligible":[%d]}}`, c.id))
-		a.leaves(topic, `,["flushed"]]`) // with all of its scope, below
+		a.leaves(topic, `,["flushed"]]`) // flushed below with the rest of its scope
 		a.call("wamp.session.flush_testaments", `{}`, "")
 		a.recv()
 		a.leaves(topic, `,["last"]]`)

@@ -5,13 +5,13 @@ import (
 	"testing"
 )
 
-// timeouts are roles whose callee watches timeouts itself where it asks for that.
+// timeouts is a set of roles in which the callee announces call_timeout.
 const timeouts = `{"caller":{"features":{"progressive_call_results":true}},"callee":{"features":{"call_timeout":true,"call_canceling":true,"progressive_call_results":true}}}`
 
 const timedOut = "wamp.error.timeout"
 
-// TestTMO_01: how long it takes is tested against a clock that the test moves, in internal/router/worker; here, that a millisecond passes and an hour
-// does not.
+// A timeout of a millisecond expires, and one of an hour does not. internal/router/worker tests the
+// exact timing with a virtual clock.
 func TestTMO_01_TMO_02_TMO_03_TMO_04_DealerEnforcesTimeout(t *testing.T) {
 	everywhere(t, func(p *place) {
 		for _, interruptible := range []bool{true, false} {
@@ -25,7 +25,7 @@ func TestTMO_01_TMO_02_TMO_03_TMO_04_DealerEnforcesTimeout(t *testing.T) {
 			p.settle()
 			call := a.call(procedure, `{"timeout":1}`, "")
 			if d := b.expect(`[68,1,"*",{}]`)[3].(map[string]any); d["timeout"] != nil {
-				t.Error("the callee was told the time")
+				t.Error("the timeout was forwarded to the callee")
 			}
 			a.refused(48, call, timedOut)
 			if interruptible {
@@ -54,7 +54,7 @@ func TestTMO_05_TMO_06_CalleeEnforcesTimeout(t *testing.T) {
 			{timeouts, `{"forward_timeout":true}`, true},
 			{timeouts, `{"forward_timeout":false}`, false},
 			{timeouts, `{}`, false},
-			{allRoles, `{"forward_timeout":true}`, false}, // it does not say that it knows what to do with it
+			{allRoles, `{"forward_timeout":true}`, false}, // the callee did not announce call_timeout
 		} {
 			b := p.joinAs("B", realm, c.roles)
 			procedure := p.uri(fmt.Sprint("procedure", i))
@@ -70,17 +70,17 @@ func TestTMO_05_TMO_06_CalleeEnforcesTimeout(t *testing.T) {
 				b.expect(`[69,1,{"mode":"killnowait"}]`)
 				continue
 			}
-			// A call of another procedure, with the same time, is over; this one is not.
+			// The dealer expires another call with the same timeout, but leaves this one running.
 			other := p.joinAs("C", realm, plainRoles)
 			other.register(procedure+".other", `{}`)
 			p.settle()
 			a.refused(48, a.call(procedure+".other", `{"timeout":1}`, ""), timedOut)
 			b.send(`[8,68,1,{},%q]`, timedOut)
 			a.expect(`[8,48,%d,{},%q]`, call, timedOut)
-			// and what was not asked for is not told
+			// A call without a timeout forwards none.
 			call = a.call(procedure, `{}`, "")
 			if d := b.expect(`[68,2,"*",{}]`)[3].(map[string]any); d["timeout"] != nil {
-				t.Error("a timeout out of nowhere")
+				t.Error("INVOCATION has a timeout that the caller did not set")
 			}
 			b.send(`[70,2,{}]`)
 			a.expect(`[50,%d,{}]`, call)
@@ -97,7 +97,8 @@ func TestTMO_08_Announced(t *testing.T) {
 	})
 }
 
-// TestPCR_11: that the time begins anew is tested against a clock that the test moves, in internal/router/worker; here, that a stream that stalls ends.
+// A call times out when its progressive results stall. internal/router/worker uses a virtual clock
+// to test that each result restarts the timeout.
 func TestPCR_11_AStreamThatStalls(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")
@@ -107,7 +108,7 @@ func TestPCR_11_AStreamThatStalls(t *testing.T) {
 		b.expect(`[68,1,"*",{"receive_progress":true}]`)
 		b.send(`[70,1,{"progress":true},[1]]`)
 		m := a.recv()
-		if matches(m, `[50,%d,{"progress":true},[1]]`, call) == nil { // else this machine was too slow
+		if matches(m, `[50,%d,{"progress":true},[1]]`, call) == nil { // on a slow machine, the timeout may come first
 			m = a.recv()
 		}
 		if err := isRefused(m, 48, call, timedOut); err != nil {

@@ -15,7 +15,7 @@ import (
 func TestTRP_10_RAW_14_TLS(t *testing.T) {
 	cert, key, pool := certificate(t)
 	alone(t, func(p *place) {
-		for i, u := range p.nodes[0].URLs()[1:] { // the first is the port that every node has
+		for i, u := range p.nodes[0].URLs()[1:] { // skips the default listener
 			for _, how := range []speech{{ser: wamp.MsgPack, nibble: 15}, {ser: wamp.JSON, ws: true}} {
 				if i == 1 && how.ws {
 					continue // rss
@@ -44,7 +44,7 @@ func TestTRP_10_RAW_14_TLS(t *testing.T) {
 	}, "--listen", "wss://127.0.0.1:0/ws", "--listen", "rss://127.0.0.1:0", "--cert", cert, "--key", key)
 }
 
-// certificate makes a certificate for 127.0.0.1 that signs itself.
+// certificate creates a self-signed certificate for 127.0.0.1.
 func certificate(t *testing.T) (certFile, keyFile string, pool *x509.CertPool) {
 	t.Helper()
 	c := certs.Loopback()
@@ -55,7 +55,7 @@ func certificate(t *testing.T) (certFile, keyFile string, pool *x509.CertPool) {
 	return certFile, keyFile, c.Pool()
 }
 
-// TestMUX_01_OverQUIC: a QUIC connection carries one transport per stream, and what they do does not concern the others.
+// Each stream of a QUIC connection is an independent transport.
 func TestMUX_01_OverQUIC(t *testing.T) {
 	cert, key, pool := certificate(t)
 	alone(t, func(p *place) {

@@ -2,7 +2,8 @@ package conformance
 
 import "testing"
 
-// TestPTL_01: the level that the configuration gives a role is told of what its sessions publish and call; of others none is.
+// Events and invocations carry the trust level of the sender's role, and none if the role has no
+// configured level.
 func TestPTL_01_CTL_01_TrustLevels(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.joinWithTicket("A", "zoe", "decider"), p.joinAs("B", ruledRealm, allRoles)
@@ -23,7 +24,7 @@ func TestPTL_01_CTL_01_TrustLevels(t *testing.T) {
 			t.Errorf("details %v", d)
 		}
 	})
-	here(t, func(p *place) { // zero is a level
+	here(t, func(p *place) { // zero is a valid level
 		a := p.connect("A")
 		a.offer(`"authmethods":["ticket"],"authid":"peter"`)
 		a.expect(`[4,"ticket",{}]`)

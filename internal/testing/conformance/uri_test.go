@@ -74,7 +74,7 @@ func TestURI_06_ReservedNames(t *testing.T) {
 		s.send(`[16,4,{},"wamp.session.on_join"]`)
 		s.send(`[48,5,{},"wamp.no.such.procedure"]`)
 		s.refused(48, 5, "wamp.error.no_such_procedure")
-		s.subscribe("wamp.session.on_join", `{}`) // to listen is no harm
+		s.subscribe("wamp.session.on_join", `{}`) // subscribing to a reserved topic is allowed
 		s.register(p.uri("wamp.foo"), `{}`)
 	})
 }
@@ -97,7 +97,7 @@ func TestURI_07_EmptyComponentsInPatterns(t *testing.T) {
 				s.send(`[%d,%d,{"match":%q},%q]`, typ, r, c.match, c.uri)
 				if c.ok {
 					id := num(s.expect(`[%d,%d,"*"]`, answer, r)[2])
-					s.send(`[%d,%d,%d]`, typ+2, r, id) // patterns of everything would disturb other tests
+					s.send(`[%d,%d,%d]`, typ+2, r, id) // a catch-all pattern would disturb other tests
 					s.expect(`[%d,%d]`, answer+2, r)
 				} else {
 					s.refused(uint64(typ), r, invalidURI)
@@ -122,7 +122,7 @@ func TestURI_08_OneNameForTopicAndProcedure(t *testing.T) {
 	})
 }
 
-// TestURI_09: words that no policy has (A-08).
+// Unknown match and invocation policies are rejected with an error (A-08).
 func TestURI_09_SHR_12_UnknownPolicies(t *testing.T) {
 	watched(t, func(p *place) {
 		for range 3 {

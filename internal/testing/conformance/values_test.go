@@ -19,9 +19,11 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Values are nil, bool, int64, uint64 (beyond int64), float64, string, []byte, []any and map[string]any, whatever they were encoded in.
+// Decoded values have the same types for all serializers: nil, bool, int64, uint64 (above the int64
+// range), float64, string, []byte, []any and map[string]any.
 
-// parseText reads one JSON value. Integers stay integers, and a string that begins with NUL is base64 of bytes (SER-04).
+// parseText parses one JSON value. It preserves integers, and decodes a string that begins with NUL
+// as base64 (SER-04).
 func parseText(text string) (any, error) {
 	d := json.NewDecoder(strings.NewReader(text))
 	d.UseNumber()
@@ -35,7 +37,7 @@ func parseText(text string) (any, error) {
 	return plain(v)
 }
 
-// encode writes a message, given as JSON text, in the serializer.
+// encode converts a message from JSON text to serializer s.
 func encode(s wamp.Serializer, text string) ([]byte, error) {
 	if s == wamp.JSON {
 		return []byte(text), nil
@@ -54,7 +56,7 @@ func encode(s wamp.Serializer, text string) ([]byte, error) {
 	return b.Bytes(), err
 }
 
-// dicts reads CBOR maps as what a dict is here, and refuses a key that stands there twice.
+// dicts decodes CBOR maps as map[string]any and rejects duplicate keys.
 var dicts, _ = cbor.DecOptions{
 	DefaultMapType: reflect.TypeFor[map[string]any](),
 	DupMapKey:      cbor.DupMapKeyEnforcedAPF,
@@ -62,7 +64,7 @@ var dicts, _ = cbor.DecOptions{
 
 var errTrailing = errors.New("bytes behind the value")
 
-// decode reads one value.
+// decode decodes exactly one value.
 func decode(s wamp.Serializer, b []byte) (any, error) {
 	switch s {
 	case wamp.JSON:
@@ -85,7 +87,7 @@ func decode(s wamp.Serializer, b []byte) (any, error) {
 	return plain(v)
 }
 
-// plain brings what the libraries return into the few types that values have here.
+// plain converts the output of the decoding libraries to the types listed above.
 func plain(v any) (any, error) {
 	switch v := v.(type) {
 	case nil, bool, []byte, float64:
@@ -141,10 +143,10 @@ func number(text string) (any, error) {
 	return strconv.ParseFloat(text, 64)
 }
 
-// like compares by the rules of expect: "*" stands for any one value, and a dict may have more keys than are written.
+// like compares as expect does: "*" matches any value, and dicts may have additional keys.
 func like(want, got any) error { return compare(want, got, false) }
 
-// same compares to the letter.
+// same compares exactly.
 func same(want, got any) error { return compare(want, got, true) }
 
 func compare(want, got any, exact bool) error {
@@ -186,7 +188,7 @@ func compare(want, got any, exact bool) error {
 		return nil
 	}
 	if _, isBytes := got.([]byte); isBytes {
-		return fmt.Errorf("bytes, not %v", want)
+		return fmt.Errorf("got bytes, want %v", want)
 	}
 	switch got.(type) {
 	case []any, map[string]any:
@@ -198,7 +200,7 @@ func compare(want, got any, exact bool) error {
 	return nil
 }
 
-// num is an id or code, 0 for what is none.
+// num returns v as an id or message code, or 0 if it is not a positive integer.
 func num(v any) uint64 {
 	if i, ok := v.(int64); ok && i > 0 {
 		return uint64(i)
@@ -206,7 +208,7 @@ func num(v any) uint64 {
 	return 0
 }
 
-// show is a message for people.
+// show formats a message for test output.
 func show(m []any) string {
 	b, err := json.Marshal(m)
 	if err != nil {
@@ -215,7 +217,8 @@ func show(m []any) string {
 	return string(b)
 }
 
-// routerForms says of each message that a router sends how many elements are ids, where its dict and its URI stand and how long it may be.
+// routerForms describes each message type that a router sends: its number of ids, the positions of
+// its dict and URI, and its minimum and maximum length.
 var routerForms = map[uint64]struct{ ids, dict, uri, least, most int }{
 	2: {1, 2, 0, 3, 3}, 3: {0, 1, 2, 3, 5}, 4: {0, 2, 0, 3, 3}, 6: {0, 1, 2, 3, 3}, 8: {2, 3, 4, 5, 7}, 17: {2, 0, 0, 3, 3},
 	33: {2, 0, 0, 3, 3}, 35: {1, 0, 0, 2, 2}, 36: {2, 3, 0, 4, 6}, 50: {1, 2, 0, 3, 5}, 65: {2, 0, 0, 3, 3}, 67: {1, 0, 0, 2, 2},
@@ -227,7 +230,8 @@ var (
 	legalURI  = regexp.MustCompile(`^([^\s.#]+\.)*[^\s.#]+$`)
 )
 
-// wellFormed holds every message of the router against what is asked of all (MSG-01, MSG-05, MSG-07, IDS-01, SER-09).
+// wellFormed checks the rules that apply to every router message (MSG-01, MSG-05, MSG-07, IDS-01,
+// SER-09).
 func wellFormed(m []any) error {
 	if len(m) == 0 {
 		return errors.New("an empty message")
@@ -236,7 +240,7 @@ func wellFormed(m []any) error {
 	if !ok {
 		return errors.New("no message of a router's")
 	}
-	if (num(m[0]) == 35 || num(m[0]) == 67) && len(m) == 3 { // a revocation answers no request
+	if (num(m[0]) == 35 || num(m[0]) == 67) && len(m) == 3 { // a revocation has no request id
 		if _, dict := m[2].(map[string]any); !dict || num(m[1]) != 0 {
 			return errors.New("no revocation")
 		}
@@ -247,11 +251,11 @@ func wellFormed(m []any) error {
 	}
 	for i := 1; i <= f.ids; i++ {
 		if !wamp.ValidID(num(m[i])) {
-			return fmt.Errorf("element %d is no id", i)
+			return fmt.Errorf("element %d is not an id", i)
 		}
 	}
 	if uri, ok := m[f.uri].(string); f.uri != 0 && (!ok || !legalURI.MatchString(uri)) {
-		return fmt.Errorf("element %d is no URI", f.uri)
+		return fmt.Errorf("element %d is not a URI", f.uri)
 	}
 	if f.dict == 0 {
 		return nil
@@ -271,7 +275,7 @@ func wellFormed(m []any) error {
 func keys(d map[string]any) error {
 	for k, v := range d {
 		if !optionKey.MatchString(k) {
-			return fmt.Errorf("%q is no key", k)
+			return fmt.Errorf("%q is not a valid key", k)
 		}
 		if inner, ok := v.(map[string]any); ok {
 			if err := keys(inner); err != nil {
@@ -294,7 +298,7 @@ func empty(v any) bool {
 
 func itoa(id uint64) string { return strconv.FormatUint(id, 10) }
 
-// clean makes a component of a URI out of a name.
+// clean converts name to a valid URI component.
 func clean(name string) string {
 	return strings.Map(func(r rune) rune {
 		if r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r >= 'A' && r <= 'Z' {

@@ -5,13 +5,14 @@ import (
 	"testing"
 )
 
-// badInputs are messages that end a session by ABORT. first: sent instead of HELLO; else in an open session.
+// badInputs lists messages that cause an ABORT. Those with first set are sent instead of HELLO, and
+// the others in an open session.
 var badInputs = []struct {
 	rows  string
 	first bool
 	text  string
 }{
-	// messages that are none
+	// not a message
 	{"MSG-01 PVI-13", false, `{}`},
 	{"MSG-01 PVI-13", false, `"x"`},
 	{"MSG-01 PVI-13", false, `[]`},
@@ -26,7 +27,7 @@ var badInputs = []struct {
 	{"MSG-02 PVI-13", false, `[18446744073709551615]`},
 	{"MSG-01 PVI-13", true, `[]`},
 	{"MSG-02 PVI-13", true, `[99]`},
-	// elements
+	// wrong number or type of elements
 	{"MSG-03", false, `[32,1,{}]`},
 	{"MSG-03", false, `[32,1,{},"a.b",[]]`},
 	{"MSG-03", false, `[32,"1",{},"a.b"]`},
@@ -53,7 +54,7 @@ var badInputs = []struct {
 	{"MSG-03", true, `[1,"realm1",{"roles":{"caller":7}}]`},
 	{"MSG-03 HND-12", true, `[1,"realm1",{"roles":{"caller":{"features":{"call_canceling":1}}}}]`},
 	{"MSG-03", true, `[1,"realm1",{"roles":{"caller":{}},"authmethods":"ticket"}]`},
-	// options
+	// wrong option types
 	{"MSG-06", false, `[16,1,{"acknowledge":1},"a.b"]`},
 	{"MSG-06", false, `[16,1,{"exclude_me":"false"},"a.b"]`},
 	{"MSG-06", false, `[16,1,{"disclose_me":"yes"},"a.b"]`},
@@ -65,7 +66,7 @@ var badInputs = []struct {
 	{"MSG-06", false, `[48,1,{"receive_progress":0},"a.b"]`},
 	{"MSG-06", false, `[48,1,{"timeout":-1},"a.b"]`},
 	{"MSG-06", false, `[49,1,{"mode":1}]`},
-	// who says what, and when
+	// wrong sender or session state
 	{"PVI-01", false, `[1,"realm1",{"roles":{"caller":{}}}]`},
 	{"PVI-02", false, `[2,1,{}]`},
 	{"PVI-03", false, `[4,"x",{}]`},
@@ -112,7 +113,8 @@ var badInputs = []struct {
 	{"PVI-16", false, `[70,1,{"ppt_scheme":"x_mine"},["\u0000AAAA"]]`},
 }
 
-// Each bad input gets an ABORT and the end of its transport, and two others on the same node never notice.
+// Each bad input causes an ABORT and closes the transport, without affecting other sessions on the
+// node.
 func TestPVI_01_PVI_02_PVI_03_PVI_04_PVI_05_PVI_06_PVI_07_PVI_08_PVI_09_PVI_11_PVI_12_PVI_13_PVI_15_PVI_16_PVI_17_MSG_01_MSG_02_MSG_03_MSG_06_HND_01_CAN_12_BadInput(t *testing.T) {
 	watched(t, func(p *place) {
 		for _, bad := range badInputs {
@@ -129,7 +131,7 @@ func TestPVI_01_PVI_02_PVI_03_PVI_04_PVI_05_PVI_06_PVI_07_PVI_08_PVI_09_PVI_11_P
 	})
 }
 
-// TestPVI_17_PVI_18: nothing behind the violation is looked at, and what the session held is gone.
+// Messages that follow a violation are not processed, and the session's entries are removed.
 func TestPVI_17_PVI_18_NothingIsProcessedAfterViolation(t *testing.T) {
 	everywhere(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")

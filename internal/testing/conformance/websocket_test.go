@@ -40,7 +40,7 @@ func TestTRP_01_TRP_02_BAT_01_SubprotocolsAreNegotiated(t *testing.T) {
 	})
 }
 
-// Every frame of the router's is looked at by webSocket.read.
+// webSocket.read checks the opcode of every frame from the router.
 func TestTRP_03_TRP_04_TRP_05_OpcodesFollowTheSerializer(t *testing.T) {
 	watched(t, func(p *place) {
 		for _, ser := range serializers {
@@ -50,7 +50,7 @@ func TestTRP_03_TRP_04_TRP_05_OpcodesFollowTheSerializer(t *testing.T) {
 			s.raw(maskedFrame(nil, other, true, s.encode(`[48,1,{},"a.b"]`)))
 			s.ended()
 			if code := s.wire.(*webSocket).code; code != 1003 {
-				t.Errorf("%v: close code %d", ser, code)
+				t.Errorf("%v: close code %d, want 1003", ser, code)
 			}
 		}
 	})
@@ -118,7 +118,7 @@ func TestTRP_11_PingAndClose(t *testing.T) {
 	})
 }
 
-// maybeRegister reports whether the procedure was free.
+// maybeRegister tries to register the procedure and reports whether it succeeded.
 func (p *peer) maybeRegister(procedure string) bool {
 	p.t.Helper()
 	r := p.nextRequest()
@@ -139,12 +139,12 @@ func TestTRP_09_SilenceAfterGoodbye(t *testing.T) {
 			s := p.join("S")
 			s.sendAll(`[6,{},"wamp.close.close_realm"]`, `[1,"realm1",{"roles":`+allRoles+`}]`)
 			s.expect(`[6,{},"wamp.close.goodbye_and_out"]`)
-			s.hangUp() // an answer to what came with GOODBYE would be there before the end
+			s.hangUp() // a response to the HELLO would arrive before the close
 		}
 	})
 }
 
-// What batches look like on their way out is looked at by unbatch.
+// This test covers batches from the client. unbatch checks the format of the router's batches.
 func TestBAT_02_BAT_03_BAT_05_BatchesAreTakenInOrder(t *testing.T) {
 	here(t, func(p *place) {
 		for _, ser := range serializers {

@@ -15,21 +15,21 @@ import (
 
 // wire is one end of a WAMP transport.
 type wire interface {
-	// write sends messages, all in one segment.
+	// write sends all msgs in one write.
 	write(msgs ...[]byte) error
-	// read returns the next message, io.EOF after an orderly end.
+	// read returns the next message, or io.EOF after an orderly close.
 	read() ([]byte, error)
-	// shut ends this side in the order of the transport. What the other side still sends can be read.
+	// shut closes the sending side gracefully. Reading remains possible.
 	shut() error
 }
 
-// rawSocket is advanced/transport_rawsocket.md.
+// rawSocket implements advanced/transport_rawsocket.md.
 type rawSocket struct {
 	c net.Conn
 	r *bufio.Reader
 }
 
-// openRaw does the handshake; nibble says how long messages may be that are sent to us: 2^(9+nibble) bytes.
+// openRaw performs the handshake. The client accepts messages of up to 2^(9+nibble) bytes.
 func openRaw(c net.Conn, s wamp.Serializer, nibble byte) (*rawSocket, error) {
 	if _, err := c.Write([]byte{0x7f, nibble<<4 | byte(s), 0, 0}); err != nil {
 		return nil, err
@@ -40,7 +40,7 @@ func openRaw(c net.Conn, s wamp.Serializer, nibble byte) (*rawSocket, error) {
 		return nil, err
 	}
 	if hs[0] != 0x7f || hs[1]&15 != byte(s) || hs[2] != 0 || hs[3] != 0 {
-		return nil, fmt.Errorf("the handshake was answered %x", hs)
+		return nil, fmt.Errorf("unexpected handshake reply %x", hs)
 	}
 	return w, nil
 }
@@ -99,14 +99,14 @@ const (
 	opPong         = 10
 )
 
-// webSocket is a client of RFC 6455, plain and batched.
+// webSocket is an RFC 6455 client for the plain and batched subprotocols.
 type webSocket struct {
 	c       net.Conn
 	r       *bufio.Reader
 	ser     wamp.Serializer
 	batched bool
 	got     [][]byte // the rest of a batch
-	code    int      // of the close frame that came
+	code    int      // status code of the received close frame
 	closed  bool     // a close frame was sent
 }
 
@@ -119,7 +119,8 @@ func protocol(s wamp.Serializer, batched bool) string {
 
 var errNoUpgrade = errors.New("no upgrade")
 
-// upgrade asks for subprotocols and returns the answer; extra are further header lines.
+// upgrade sends an upgrade request that offers the given subprotocols, and returns the response.
+// extra holds additional header lines.
 func upgrade(c net.Conn, r *bufio.Reader, offer string, extra ...string) (*http.Response, error) {
 	b := bytes.NewBufferString("GET /ws HTTP/1.1\r\nHost: router.example\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n" +
 		"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Version: 13\r\n")
@@ -150,7 +151,7 @@ func openWebSocket(c net.Conn, s wamp.Serializer, batched bool) (*webSocket, err
 	return w, nil
 }
 
-// opcode is that of messages: TEXT for JSON, BINARY for the others (TRP-03 to TRP-05).
+// opcode returns the opcode for messages: text for JSON, and binary otherwise (TRP-03 to TRP-05).
 func (w *webSocket) opcode() byte {
 	if w.ser == wamp.JSON {
 		return opText
@@ -158,7 +159,7 @@ func (w *webSocket) opcode() byte {
 	return opBinary
 }
 
-// maskedFrame appends a client's frame.
+// maskedFrame appends a masked client frame to dst.
 func maskedFrame(dst []byte, op byte, fin bool, payload []byte) []byte {
 	if fin {
 		op |= 0x80
@@ -199,7 +200,8 @@ func (w *webSocket) shut() error {
 	return err
 }
 
-// batch is advanced/transport_batched_websocket.md: JSON ends each message with 0x1E, the others begin it with its length.
+// batch joins messages as in advanced/transport_batched_websocket.md: JSON messages end with 0x1E,
+// and the others have a length prefix.
 func batch(s wamp.Serializer, msgs ...[]byte) (b []byte) {
 	for _, m := range msgs {
 		if s == wamp.JSON {
@@ -278,7 +280,7 @@ func (w *webSocket) read() ([]byte, error) {
 				w.code = int(binary.BigEndian.Uint16(payload))
 			}
 			if !w.closed {
-				w.c.Write(maskedFrame(nil, opClose, true, payload)) // the other end may be gone already
+				w.c.Write(maskedFrame(nil, opClose, true, payload)) // the router may already have closed
 			}
 			return nil, io.EOF
 		case op != w.opcode():
