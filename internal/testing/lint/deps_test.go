@@ -11,8 +11,8 @@ import (
 	"kleeblatt/internal/testing/golden"
 )
 
-// TestDeps compares what is linked into the product with the list that was agreed to. A package that appears
-// there is a package that every user runs.
+// TestDeps compares the packages linked into the binary with the committed list, so that every new
+// dependency is reviewed.
 func TestDeps(t *testing.T) {
 	golist := exec.Command("go", "list", "-deps", "-f", "{{if not .Standard}}{{.ImportPath}}{{end}}", "./cmd/kleeblatt")
 	golist.Dir = filepath.FromSlash(root)
@@ -46,7 +46,7 @@ func TestDeps(t *testing.T) {
 		}
 	}
 	if t.Failed() {
-		t.Log("if that is meant: go test ./internal/testing/lint -run Deps -rewrite")
+		t.Log("if the change is intended, run: go test ./internal/testing/lint -run Deps -rewrite")
 	}
 }
 

@@ -14,8 +14,8 @@ var mayImport = map[string][]string{
 	"broker":                            {"internal/wamp", "internal/base/pagedarray"},
 	"dealer":                            {"internal/wamp", "internal/base/pagedarray"},
 	"gossip":                            {"crdt"},
-	"gossip/swim":                       {"internal/base/textfile"},                                                                                                                                                          // a file of seeds, as people save it
-	"gossip/node":                       {"internal/node", "internal/node/config", "internal/base/contain", "internal/base/logsample", "internal/ops/alarm", "internal/router/hook", "internal/wamp/codec", "internal/wamp"}, // codec: a program reads what it judges
+	"gossip/swim":                       {"internal/base/textfile"},                                                                                                                                                          // reads the seed file
+	"gossip/node":                       {"internal/node", "internal/node/config", "internal/base/contain", "internal/base/logsample", "internal/ops/alarm", "internal/router/hook", "internal/wamp/codec", "internal/wamp"}, // codec: hooks decode payloads
 	"transport":                         {"internal/wamp", "internal/base/deflate", "internal/base/logsample", "internal/base/reserve", "internal/web/cors"},
 	"transport/js":                      nil,
 	"transport/link":                    nil,
@@ -34,7 +34,7 @@ var mayImport = map[string][]string{
 	"internal/base/portblock":           nil,
 	"internal/base/reserve":             nil,
 	"internal/base/textfile":            nil,
-	"internal/client":                   {"internal/base/errno", "internal/wamp", "internal/wamp/codec", "internal/auth", "internal/base/deflate", "internal/client/resume"}, // auth: both halves of each method stand side by side
+	"internal/client":                   {"internal/base/errno", "internal/wamp", "internal/wamp/codec", "internal/auth", "internal/base/deflate", "internal/client/resume"}, // auth: also holds the client side of each method
 	"internal/client/bench":             {"internal/client", "internal/wamp/codec", "internal/wamp"},
 	"internal/client/resume":            {"internal/wamp", "internal/wamp/codec"},
 	"internal/cluster":                  {"broker", "crdt", "gossip", "transport", "internal/store/durable", "internal/store/eventstore", "internal/store/handover", "internal/store/history", "internal/store/pertopic", "internal/store/roll", "internal/base/machine", "internal/cluster/mesh", "internal/store/revocation", "internal/router/route", "internal/router/tables", "internal/wamp", "internal/router/wire", "internal/router/worker"},
@@ -43,7 +43,7 @@ var mayImport = map[string][]string{
 	"internal/node":                     {"broker", "gossip", "transport", "internal"},
 	"internal/node/scaffold":            nil,
 	"internal/node/crossbar":            {"internal/wamp", "internal/auth", "internal/base/textfile", "internal/node/config"},
-	"internal/node/config":              {"internal/wamp", "internal/auth", "internal/web/cors", "internal/base/textfile", "internal/store/datadir", "internal/auth/jwks", "gossip/swim"}, // swim: what a name and a seed look like is said once
+	"internal/node/config":              {"internal/wamp", "internal/auth", "internal/web/cors", "internal/base/textfile", "internal/store/datadir", "internal/auth/jwks", "gossip/swim"}, // swim: validates node names and seeds
 	"internal/ops/admin":                {"internal/ops/alarm", "internal/base/logsample", "internal/ops/timeline"},
 	"internal/ops/alarm":                nil,
 	"internal/ops/telemetry":            {"gossip", "transport", "internal/ops/admin", "internal/ops/alarm", "internal/auth", "internal/cluster", "internal/store/eventstore", "internal/router/hook", "internal/base/logsample", "internal/router/route", "internal/ops/timeline", "internal/router/traffic", "internal/wamp", "internal/router/worker"},
@@ -129,7 +129,7 @@ var testsMayImport = map[string][]string{
 	"internal/node":           {"internal/client", "github.com/tinylib/msgp"},
 	"internal/router/worker":  {"internal/testing/routertest", "internal/router/tables"},
 	"internal/router/tables":  {"internal/testing/routertest", "internal/router/worker"},
-	// auth: the client's half of each method; admin: what a node counts
+	// auth: the client side of each method; admin: the node's counters
 	"internal/testing/conformance": {"internal/node", "internal/node/config", "internal/client", "internal/wamp/codec", "internal/wamp", "internal/auth", "internal/ops/admin"},
 	"internal/testing/reference":   {"internal/node/config"},
 	"internal/client/bench":        {"internal/node", "internal/node/config"}, // real routers in process
@@ -145,17 +145,18 @@ var testsMayImport = map[string][]string{
 	"internal/store/handover":           {"internal/wamp/codec", "internal/router/route", "internal/wamp", "transport"},
 }
 
-// testHelpers are for the tests of every package.
+// testHelpers may be imported by the tests of any package.
 var testHelpers = []string{"internal/testing/golden", "internal/testing/certs", "internal/testing/platform", "internal/testing/ports", "chaos/simnode"}
 
-// thirdParties says which packages may import which third parties. A module that is not listed may not be imported at all.
+// thirdParties lists the packages that may import each third-party module. Unlisted modules are
+// forbidden.
 var thirdParties = map[string][]string{
 	"github.com/hashicorp/serf":       {"gossip/swim"},
 	"github.com/hashicorp/memberlist": {"gossip/swim"},
 	"github.com/hashicorp/raft":       {"chaos/baseline"},
-	"github.com/hashicorp/go-hclog":   {"chaos/baseline"}, // what raft logs by
+	"github.com/hashicorp/go-hclog":   {"chaos/baseline"}, // raft's logger
 	"go.etcd.io/raft/v3":              {"chaos/baseline"},
-	"google.golang.org/protobuf":      {"chaos/baseline"}, // what etcd's raft writes its messages by
+	"google.golang.org/protobuf":      {"chaos/baseline"}, // encodes the messages of etcd's raft
 	"github.com/nats-io/nats.go":      {"chaos/internal/jetstream"},
 	"go.etcd.io/bbolt":                {"internal/store/boltstore", "internal/base/boltfile", "transport/client/outbox"},
 	"github.com/gobwas/ws":            {"transport", "cmd/kleeblatt-chaos/internal/clientsuite"},
@@ -172,7 +173,7 @@ var thirdParties = map[string][]string{
 	"golang.org/x/term":               {"cmd/kleeblatt"},
 }
 
-// testTools are for tests alone, in any package.
+// testTools are modules that only tests may import, in any package.
 var testTools = []string{
 	"pgregory.net/rapid", "go.uber.org/goleak", "github.com/fxamacker/cbor/v2", "github.com/vmihailenco/msgpack/v5",
 }
@@ -187,7 +188,7 @@ func TestImports(t *testing.T) {
 	}
 }
 
-// forbidden says why a file of this package may not import path, "" where it may.
+// forbidden returns the reason why package from may not import path, or "" if it may.
 func forbidden(from, path string, test bool) string {
 	if !strings.HasPrefix(path, ours) {
 		return thirdParty(from, path, test)
@@ -227,7 +228,7 @@ func thirdParty(from, path string, test bool) string {
 	return ""
 }
 
-// rowOf finds the package's row: its own, or that of the nearest folder above.
+// rowOf returns the key in mayImport for a package: its own directory or the nearest parent.
 func rowOf(folder string) (string, bool) {
 	for f := folder; f != ""; f = folderOf(f) {
 		if _, ok := mayImport[f]; ok {
@@ -237,7 +238,7 @@ func rowOf(folder string) (string, bool) {
 	return "", false
 }
 
-// TestNoUnusedImportRule: an import that is allowed and that no file needs leaves the rules.
+// TestNoUnusedImportRule checks that every allowed import is used, so that the rules stay minimal.
 func TestNoUnusedImportRule(t *testing.T) {
 	type need struct{ from, to string }
 	needed := map[need]bool{}
@@ -260,20 +261,20 @@ func TestNoUnusedImportRule(t *testing.T) {
 	for row, all := range mayImport {
 		for _, to := range all {
 			if !needed[need{row, to}] {
-				t.Errorf("%s may import %s, and does not", row, to)
+				t.Errorf("%s may import %s, but does not: remove the rule", row, to)
 			}
 		}
 	}
 	for module, all := range thirdParties {
 		for _, by := range all {
 			if !needed[need{by, module}] {
-				t.Errorf("%s may import %s, and does not", by, module)
+				t.Errorf("%s may import %s, but does not: remove the rule", by, module)
 			}
 		}
 	}
 }
 
-// moduleOf is the listed module that a package belongs to, "" if it is none of them.
+// moduleOf returns the module in thirdParties that contains path, or "".
 func moduleOf(path string) string {
 	for module := range thirdParties {
 		if under(path, module) {
@@ -283,7 +284,7 @@ func moduleOf(path string) string {
 	return ""
 }
 
-// TestForbiddenImportsAreDetected keeps the judge honest.
+// TestForbiddenImportsAreDetected runs the import check on known good and bad imports.
 func TestForbiddenImportsAreDetected(t *testing.T) {
 	for _, c := range []struct {
 		from, path string

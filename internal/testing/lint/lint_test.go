@@ -11,13 +11,13 @@ import (
 	"testing"
 )
 
-// root is the top of the tree, seen from this package's folder.
+// root is the repository root, relative to this package.
 const root = "../../.."
 
 // ours is the module's import path.
 const ours = "kleeblatt/"
 
-// skipped are folders that hold no code of this module, whatever their depth.
+// skipped lists directories, at any depth, that contain no code of this module.
 var skipped = map[string]bool{
 	".git": true, "bin": true, "node_modules": true, ".venv": true, "__pycache__": true,
 	".pytest_cache": true, ".mypy_cache": true, ".ruff_cache": true,
@@ -35,7 +35,7 @@ func files(t *testing.T, keep func(path string) bool) []string {
 			if d.IsDir() {
 				return filepath.SkipDir
 			}
-			return nil // .git is a file in a second work tree
+			return nil // .git is a file in a linked worktree
 		}
 		rel, err := filepath.Rel(root, path)
 		if err != nil {
@@ -51,7 +51,7 @@ func files(t *testing.T, keep func(path string) bool) []string {
 		t.Fatal(err)
 	}
 	if len(all) == 0 {
-		t.Fatal("no file found: the test looks in the wrong place")
+		t.Fatal("no files found: check the root directory and the filter")
 	}
 	return all
 }
@@ -62,7 +62,7 @@ func isGo(path string) bool {
 
 func isTest(path string) bool { return strings.HasSuffix(path, "_test.go") }
 
-// folderOf is the folder of a file, "" at the top.
+// folderOf returns the directory of a file, or "" at the top level.
 func folderOf(path string) string {
 	if i := strings.LastIndexByte(path, '/'); i >= 0 {
 		return path[:i]
@@ -100,7 +100,7 @@ func sources(t *testing.T, keep func(path string) bool, mode parser.Mode) []sour
 	return all
 }
 
-// line is where n stands, for messages.
+// line returns the line number of n.
 func (s source) line(n ast.Node) int { return s.set.Position(n.Pos()).Line }
 
 // imports returns the import paths of s.
@@ -112,7 +112,7 @@ func (s source) imports() []string {
 	return paths
 }
 
-// under reports whether path is folder or lies in it.
+// under reports whether path is folder or is inside it.
 func under(path, folder string) bool { return path == folder || strings.HasPrefix(path, folder+"/") }
 
 func underAny(path string, folders []string) bool {

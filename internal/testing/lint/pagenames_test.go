@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// A page may name what the program has, and nothing else: flags, configuration keys, functions. So a name
-// that changes takes its pages along.
+// These tests check that the flags, configuration keys and functions named in the documentation
+// exist, so that a rename cannot leave a page outdated.
 
 var (
 	pageFlag     = regexp.MustCompile(`(?:^|[^\w-])--([a-z][a-z0-9-]*)`)
@@ -27,8 +27,8 @@ var (
 	flagName     = regexp.MustCompile(`^[a-z][a-z0-9-]*$`)
 )
 
-// foreignWords are names of other programs that pages speak of: nginx's, Apache's, nats-server's, and crossbar's that
-// become others here.
+// foreignWords lists names from other programs, such as nginx, Apache, nats-server and Crossbar,
+// that pages may mention.
 var foreignWords = map[string]bool{
 	"ip_hash": true, "server_name": true, "mod_proxy_http": true, "authorized_keys": true, "sync_interval": true,
 	"least_conn": true, "proxy_read_timeout": true, "mod_proxy_balancer": true, "mod_proxy_hcheck": true, "mod_lbmethod_byrequests": true,
@@ -37,15 +37,16 @@ var foreignWords = map[string]bool{
 // programNames are the names that a page may use.
 type programNames struct {
 	flags   map[string]bool // of all commands
-	options map[string]bool // keys of the table of options, with their section
-	// that stand in any text of the product: nested keys, options of messages, features, metrics
+	options map[string]bool // configuration keys, including their section
+	// words holds every name in the product's strings: nested keys, message options, features and
+	// metrics.
 	words map[string]bool
 }
 
 func TestPageNames(t *testing.T) {
 	known := namesOf(t)
 	if len(known.flags) < 80 || len(known.options) < 50 {
-		t.Fatalf("%d flags and %d options were found: the test looks in the wrong place", len(known.flags), len(known.options))
+		t.Fatalf("found only %d flags and %d options: check how namesOf reads the sources", len(known.flags), len(known.options))
 	}
 	for _, page := range files(t, func(path string) bool { return strings.HasSuffix(path, ".md") }) {
 		for _, fault := range known.faults(read(t, page)) {
@@ -54,9 +55,9 @@ func TestPageNames(t *testing.T) {
 	}
 }
 
-// faults lists what a page names and the program does not have.
+// faults returns a message for each unknown name in page.
 func (k *programNames) faults(page string) (faults []string) {
-	block := "" // the language of the block of code that the line is in
+	block := "" // language of the current code block
 	for _, line := range strings.Split(strings.ReplaceAll(page, "\\\n", " "), "\n") {
 		if language, fence := strings.CutPrefix(line, "```"); fence {
 			if block == "" {
@@ -92,7 +93,7 @@ func (k *programNames) faults(page string) (faults []string) {
 	return faults
 }
 
-// fault says what is wrong with a piece of code in a sentence, "" if nothing is.
+// fault returns the problem with an inline code span, or "" if there is none.
 func (k *programNames) fault(code string) string {
 	if key := pageOption.FindString(code); key != "" && !k.options[key] {
 		return "the configuration has no key " + key
@@ -113,8 +114,8 @@ func hasFunction(path, name string) bool {
 	return err == nil && regexp.MustCompile(`(?m)^func (\([^)]*\) )?`+name+`\b`).Match(b)
 }
 
-// namesOf reads them from the sources: the table of options, the keys that stand in the file alone, and each
-// flag that a command defines.
+// namesOf collects the known names from the sources: the options table, the keys that exist only in
+// the configuration file, and the flags of every command.
 func namesOf(t *testing.T) *programNames {
 	k := &programNames{flags: map[string]bool{"config": true, "help": true}, options: map[string]bool{"limits": true, "cluster": true}, words: map[string]bool{}}
 	for _, path := range files(t, func(p string) bool { return under(p, "transport/python/src") && strings.HasSuffix(p, ".py") }) {
@@ -159,15 +160,16 @@ func namesOf(t *testing.T) *programNames {
 	return k
 }
 
-// option notes a key of the table, and its flag: limits.outbox is --limit-outbox, cluster.retain is --retain.
+// option records a configuration key and its flag. For example, limits.outbox is --limit-outbox,
+// and cluster.retain is --retain.
 func (k *programNames) option(key string) {
 	k.options[key] = true
 	flag := strings.TrimPrefix(strings.Replace(key, "limits.", "limit-", 1), "cluster.")
 	k.flags[strings.ReplaceAll(flag, "_", "-")] = true
 }
 
-// defined notes the flag if the call may define one: fs.String(name, default, usage), fs.StringVar(&v, name,
-// default, usage) and their like.
+// defined records the flag name if call resembles a flag definition, such as fs.String(name,
+// default, usage) or fs.StringVar(&v, name, default, usage).
 func (k *programNames) defined(call *ast.CallExpr) {
 	at := 0
 	if method, ok := call.Fun.(*ast.SelectorExpr); ok && strings.HasSuffix(method.Sel.Name, "Var") {
@@ -180,7 +182,7 @@ func (k *programNames) defined(call *ast.CallExpr) {
 	}
 }
 
-// textOf is the text of a literal, "" of anything else.
+// textOf returns the value of a string literal, or "" for any other expression.
 func textOf(n ast.Expr) string {
 	if l, ok := n.(*ast.BasicLit); ok && l.Kind == token.STRING {
 		text, _ := strconv.Unquote(l.Value)
@@ -189,7 +191,7 @@ func textOf(n ast.Expr) string {
 	return ""
 }
 
-// TestUnknownPageNamesAreDetected keeps the judge honest.
+// TestUnknownPageNamesAreDetected runs the name check on known good and bad pages.
 func TestUnknownPageNamesAreDetected(t *testing.T) {
 	k := &programNames{
 		flags: map[string]bool{"data": true}, options: map[string]bool{"data": true, "limits.rate": true}, words: map[string]bool{"data": true, "x_barrier": true},

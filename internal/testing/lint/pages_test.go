@@ -13,7 +13,7 @@ var (
 	notName  = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 )
 
-// TestPageLinks: what a page refers to is there, the headings included.
+// TestPageLinks checks that the target file and heading of every relative link exist.
 func TestPageLinks(t *testing.T) {
 	isPage := func(path string) bool { return strings.HasSuffix(path, ".md") }
 	for _, page := range files(t, isPage) {
@@ -27,7 +27,7 @@ func TestPageLinks(t *testing.T) {
 				path = filepath.ToSlash(filepath.Join(filepath.Dir(page), target))
 			}
 			if _, err := os.Stat(filepath.Join(root, path)); err != nil {
-				t.Errorf("%s: %s leads nowhere", page, m[1])
+				t.Errorf("%s: broken link %s", page, m[1])
 			} else if heading != "" && !anchors(read(t, path))[heading] {
 				t.Errorf("%s: %s has no heading %q", page, path, heading)
 			}
@@ -35,7 +35,7 @@ func TestPageLinks(t *testing.T) {
 	}
 }
 
-// withoutCode leaves out blocks of code, where brackets are no links.
+// withoutCode removes code blocks, in which brackets are not links.
 func withoutCode(page string) string {
 	var out []string
 	code := false
@@ -49,7 +49,7 @@ func withoutCode(page string) string {
 	return strings.Join(out, "\n")
 }
 
-// anchors are the names under which a page's headings can be linked to.
+// anchors returns the link anchors of a page's headings.
 func anchors(page string) map[string]bool {
 	names := map[string]bool{}
 	for _, line := range strings.Split(withoutCode(page), "\n") {

@@ -13,9 +13,9 @@ import (
 	"testing"
 )
 
-// What programs of others are built on stays: the exported names of crdt, with their types, and the URIs that
-// clients call, subscribe to and compare with. The lists are those of version 0.1; a later one may add
-// lines of its own.
+// These tests protect the interfaces that other programs depend on: the exported names and types of
+// crdt, and the URIs that clients use. The lists are from version 0.1, and later versions may add
+// to them.
 
 func TestNamesOfCRDTStay(t *testing.T) {
 	there := map[string]bool{}
@@ -28,16 +28,16 @@ func TestNamesOfCRDTStay(t *testing.T) {
 	}
 	for line := range promised(t, "testdata/crdt.txt") {
 		if !there[line] {
-			t.Errorf("package crdt has no %s any more: give the old name back, beside the new one", line)
+			t.Errorf("package crdt no longer has %s: restore the old name next to the new one", line)
 		}
 	}
 }
 
-// forPrograms are packages that other modules import.
+// forPrograms lists the packages that other modules import.
 var forPrograms = []string{"gossip/node", "transport/client"}
 
-// TestProgramsSeeNoInternalTypes: another module cannot name a type of an internal package, so none shows in what
-// the packages for programs export.
+// TestProgramsSeeNoInternalTypes checks that the public API uses no internal types, because other
+// modules cannot name them.
 func TestProgramsSeeNoInternalTypes(t *testing.T) {
 	seen := map[string]bool{}
 	for _, s := range sources(t, func(p string) bool { return slices.Contains(forPrograms, folderOf(p)) && !isTest(p) }, 0) {
@@ -58,7 +58,7 @@ func TestProgramsSeeNoInternalTypes(t *testing.T) {
 		}
 	}
 	if len(seen) != len(forPrograms) {
-		t.Errorf("of %q only %v are there", forPrograms, seen)
+		t.Errorf("expected the packages %q, but found only %v", forPrograms, seen)
 	}
 }
 
@@ -76,7 +76,7 @@ func TestURIsStay(t *testing.T) {
 	}
 	for uri := range promised(t, "testdata/uris.txt") {
 		if !there[uri] {
-			t.Errorf("no code names %s any more, and clients may", uri)
+			t.Errorf("the URI %s is no longer in the code, but clients may use it", uri)
 		}
 	}
 }
@@ -97,7 +97,7 @@ func promised(t *testing.T, file string) map[string]bool {
 	return lines
 }
 
-// declarations are the exported ones of d, a line each, without the names of parameters.
+// declarations returns one line for each exported declaration in d, without parameter names.
 func declarations(t *testing.T, d ast.Decl) (lines []string) {
 	t.Helper()
 	switch d := d.(type) {
@@ -147,7 +147,7 @@ func typeLines(t *testing.T, s *ast.TypeSpec) []string {
 	return lines
 }
 
-// receiver is the name of a receiver's type.
+// receiver returns the name of a receiver's type.
 func receiver(e ast.Expr) string {
 	switch e := e.(type) {
 	case *ast.StarExpr:
@@ -160,7 +160,7 @@ func receiver(e ast.Expr) string {
 	return ""
 }
 
-// nameless is the same type with a parameter for each name, and no names.
+// nameless returns f without parameter and result names.
 func nameless(f *ast.FuncType) *ast.FuncType {
 	strip := func(l *ast.FieldList) *ast.FieldList {
 		if l == nil {
@@ -177,7 +177,7 @@ func nameless(f *ast.FuncType) *ast.FuncType {
 	return &ast.FuncType{TypeParams: f.TypeParams, Params: strip(f.Params), Results: strip(f.Results)}
 }
 
-// oneLine is a node's source on one line.
+// oneLine formats n on a single line.
 func oneLine(t *testing.T, n ast.Node) string {
 	t.Helper()
 	var b bytes.Buffer

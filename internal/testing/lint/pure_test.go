@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// purePackages are state machines: input and tick in, effects out. What lies below one is pure too, unless it is named in impure.
+// purePackages are state machines that turn inputs and ticks into effects. Their subpackages must
+// be pure too, unless they are listed in impure.
 var (
 	purePackages = []string{
 		"broker", "crdt", "dealer", "gossip", "transport/link",
@@ -22,7 +23,8 @@ var (
 	impure = []string{"gossip/swim", "gossip/node"}
 )
 
-// impureImports bring the world in. sync/atomic is a matter of its own.
+// impureImports lists the packages that a pure package may not import. atomicFiles covers
+// sync/atomic.
 var impureImports = []string{
 	"sync", "log", "log/slog", "os", "os/exec", "os/signal", "net", "net/http", "context", "crypto/rand", "runtime", "testing", "syscall",
 }
@@ -30,7 +32,8 @@ var impureImports = []string{
 // atomicFiles may use sync/atomic: the cell that holds a realm's snapshot, and the round robin counter of a registration.
 var atomicFiles = []string{"internal/router/route", "dealer"}
 
-// pureCalls are the only names that a pure package may use of these packages: plain values and what the caller seeds.
+// pureCalls lists the only names that a pure package may use from these packages: plain values, and
+// generators that the caller seeds.
 var pureCalls = map[string][]string{
 	"time": {
 		"Duration", "Nanosecond", "Microsecond", "Millisecond", "Second", "Minute", "Hour",
@@ -60,11 +63,11 @@ func (f fault) text(s source) string {
 	return s.set.Position(f.node.Pos()).String() + ": " + f.what + " in a pure package"
 }
 
-// impurities lists what a pure package's file may not do.
+// impurities returns the violations of the purity rules in s.
 func impurities(s source) []fault {
 	var faults []fault
 	add := func(n ast.Node, what string) { faults = append(faults, fault{n, what}) }
-	allowed := map[string][]string{} // by the package's name in this file
+	allowed := map[string][]string{} // keyed by the import's name in this file
 	for _, spec := range s.file.Imports {
 		path := strings.Trim(spec.Path.Value, `"`)
 		switch {
@@ -109,7 +112,7 @@ func importName(spec *ast.ImportSpec, path string) string {
 	return path[strings.LastIndexByte(path, '/')+1:]
 }
 
-// TestImpuritiesAreDetected keeps the judge honest.
+// TestImpuritiesAreDetected runs the purity check on known good and bad code.
 func TestImpuritiesAreDetected(t *testing.T) {
 	for code, faults := range map[string]int{
 		`import "time"; const d = 3 * time.Second`:                                                  0,

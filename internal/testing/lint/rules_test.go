@@ -10,23 +10,23 @@ import (
 	"testing"
 )
 
-// Comments, names of tests, stories and pages cite rules by ids: PUB-04, A-24, P12. A reader has to find what
-// an id says: rules have a sentence in internal/testing/conformance/testdata, measurements and claims have a title in
-// chaos.
+// Comments, test names, data-driven tests and pages cite rules by id, such as PUB-04, A-24 or P12.
+// Every id needs a definition: a sentence in internal/testing/conformance/testdata for a rule, or a
+// title in chaos for a measurement or claim.
 
 var (
 	rowInText  = regexp.MustCompile(`\b(?:[A-Z]{3,4}|R2R|A)-\d\d\b`)
 	ruleInText = regexp.MustCompile(`\b[A-Z][1-9]\d?b?\b`)
 
-	// In the name of a test an underscore may stand before the number.
+	// In a test name, an underscore may precede the number.
 	underscore = regexp.MustCompile(`([A-Z])_(\d)`)
 	idInName   = regexp.MustCompile(`([A-Z]+)(\d+)(b?)`)
 
-	// notRules are written like ids. Names with more or fewer digits, such as SHA-256 and UTF-8, are no
-	// problem.
+	// notRules matches names that resemble ids. Names such as SHA-256 and UTF-8 need no exception,
+	// because ids have two digits.
 	notRules = regexp.MustCompile(`^(UTF|TLS|ISO|AES)-`)
 
-	// A comment may cite a page of the repository, and a file of the WAMP specification.
+	// A comment may cite a page of the repository or a file of the WAMP specification.
 	pageInText    = regexp.MustCompile(`[\w./-]+\.md\b`)
 	fileInText    = regexp.MustCompile(`\b[a-z][\w/-]*\.go\b`)
 	specification = regexp.MustCompile(`^(basic/|advanced/|meta_api_)`)
@@ -35,13 +35,13 @@ var (
 	definedTitle = regexp.MustCompile(`(?:\bID: |id, claim = )"([A-Z]\db?)"`)
 )
 
-// idsInText are the ids that a text cites.
+// idsInText returns the ids that text cites.
 func idsInText(text string) []string {
 	ids := append(rowInText.FindAllString(text, -1), ruleInText.FindAllString(text, -1)...)
 	return slices.DeleteFunc(ids, notRules.MatchString)
 }
 
-// idsInName are the ids that the name of a test cites, as texts write them.
+// idsInName returns the ids that a test name cites, in the form used in text.
 func idsInName(name string) (ids []string) {
 	for _, m := range idInName.FindAllStringSubmatch(underscore.ReplaceAllString(name, "$1$2"), -1) {
 		switch letters, digits := m[1], m[2]; {
@@ -54,14 +54,14 @@ func idsInName(name string) (ids []string) {
 	return slices.DeleteFunc(ids, notRules.MatchString)
 }
 
-// definedIDs are all ids that have a text.
+// definedIDs returns all ids that have a definition.
 func definedIDs(t *testing.T) map[string]bool {
 	t.Helper()
 	defined := map[string]bool{}
 	add := func(path string, form *regexp.Regexp) {
 		for _, m := range form.FindAllStringSubmatch(read(t, path), -1) {
 			if defined[m[1]] {
-				t.Errorf("%s: %s has a text already", path, m[1])
+				t.Errorf("%s: %s is defined twice", path, m[1])
 			}
 			defined[m[1]] = true
 		}
@@ -74,8 +74,8 @@ func definedIDs(t *testing.T) map[string]bool {
 	return defined
 }
 
-// TestCitedFilesExist: a comment that names a file of Go without a folder means one beside it, and with a
-// folder one of the module.
+// TestCitedFilesExist checks the Go files that comments name. A path is relative to the comment's
+// directory, the module root or internal.
 func TestCitedFilesExist(t *testing.T) {
 	there := map[string]bool{}
 	for _, path := range files(t, isGo) {
@@ -85,14 +85,14 @@ func TestCitedFilesExist(t *testing.T) {
 		for _, group := range s.file.Comments {
 			for _, cited := range fileInText.FindAllString(group.Text(), -1) {
 				if !there[cited] && !there["internal/"+cited] && !there[folderOf(s.path)+"/"+cited] {
-					t.Errorf("%s:%d cites %s, which is not there: name its folder, too", s.path, s.line(group), cited)
+					t.Errorf("%s:%d cites %s, which does not exist: include its directory", s.path, s.line(group), cited)
 				}
 			}
 		}
 	}
 }
 
-// TestCitedPagesExist: a comment sends nobody to a page that is not in the repository.
+// TestCitedPagesExist checks that every page named in a comment is in the repository.
 func TestCitedPagesExist(t *testing.T) {
 	pages := map[string]bool{}
 	for _, path := range files(t, func(p string) bool { return strings.HasSuffix(p, ".md") }) {
@@ -102,7 +102,7 @@ func TestCitedPagesExist(t *testing.T) {
 		for _, group := range s.file.Comments {
 			for _, page := range pageInText.FindAllString(group.Text(), -1) {
 				if !specification.MatchString(page) && !pages[page[strings.LastIndexByte(page, '/')+1:]] {
-					t.Errorf("%s:%d cites %s, which is not in the repository: say in words what it says", s.path, s.line(group), page)
+					t.Errorf("%s:%d cites %s, which is not in the repository: state the fact in the comment instead", s.path, s.line(group), page)
 				}
 			}
 		}
@@ -114,7 +114,7 @@ func TestEveryIDIsDefined(t *testing.T) {
 	check := func(where string, ids []string) {
 		for _, id := range ids {
 			if !defined[id] {
-				t.Errorf("%s cites %s, which has no text: say the rule in words, or define it in internal/testing/conformance/testdata/rules.txt", where, id)
+				t.Errorf("%s cites %s, which is not defined: state the rule, or define it in internal/testing/conformance/testdata/rules.txt", where, id)
 			}
 		}
 	}
@@ -141,7 +141,7 @@ func TestEveryIDIsDefined(t *testing.T) {
 	}
 }
 
-// TestRuleIDsAreParsed keeps the judge honest.
+// TestRuleIDsAreParsed checks the id parsers against ids and similar names.
 func TestRuleIDsAreParsed(t *testing.T) {
 	for text, want := range map[string]string{
 		"PUB-10, CAL-06, P8: order (A-24)":                         "PUB-10 CAL-06 A-24 P8",
@@ -149,7 +149,7 @@ func TestRuleIDsAreParsed(t *testing.T) {
 		"R2R-01 and HTTP-01; F2b":                                  "R2R-01 HTTP-01 F2b",
 	} {
 		if got := strings.Join(idsInText(text), " "); got != want {
-			t.Errorf("%q cites %q, not %q", text, got, want)
+			t.Errorf("%q cites %q, want %q", text, got, want)
 		}
 	}
 	for name, want := range map[string]string{
@@ -163,7 +163,7 @@ func TestRuleIDsAreParsed(t *testing.T) {
 		"TestUTF8":                        "",
 	} {
 		if got := strings.Join(idsInName(name), " "); got != want {
-			t.Errorf("%s cites %q, not %q", name, got, want)
+			t.Errorf("%s cites %q, want %q", name, got, want)
 		}
 	}
 }

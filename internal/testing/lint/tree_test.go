@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// topLevel is all that stands at the top beside dot files, and what .gitignore names.
+// topLevel lists the allowed top-level entries, apart from dot files and ignored build output.
 var (
 	topLevel = []string{
 		"crdt", "gossip", "broker", "dealer", "transport", "chaos", "cmd", "internal", "docs",
@@ -32,7 +32,7 @@ func TestTopLevel(t *testing.T) {
 	}
 }
 
-// TestDocs: each package explains itself in doc.go.
+// TestDocs checks that every package has a package comment in doc.go.
 func TestDocs(t *testing.T) {
 	folders := map[string]bool{}
 	for _, s := range sources(t, func(string) bool { return true }, parser.ParseComments|parser.PackageClauseOnly) {
@@ -59,7 +59,7 @@ func TestDocs(t *testing.T) {
 
 func title(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
 
-// maxLines is the longest that a file may be: nobody reads more in one go. Aim at 300.
+// maxLines limits the length of a file, so that it can be read in one sitting. Aim for 300.
 const maxLines = 700
 
 func TestFileLength(t *testing.T) {
@@ -70,8 +70,8 @@ func TestFileLength(t *testing.T) {
 	}
 }
 
-// TestNoSleep: a test waits for an event or uses testing/synctest; one that sleeps is slow on a fast machine
-// and wrong on a slow one.
+// TestNoSleep bans time.Sleep in tests, because it wastes time on a fast machine and is flaky on a
+// slow one. Wait for an event or use testing/synctest.
 func TestNoSleep(t *testing.T) {
 	for _, s := range sources(t, isTest, 0) {
 		ast.Inspect(s.file, func(n ast.Node) bool {
@@ -87,15 +87,14 @@ func TestNoSleep(t *testing.T) {
 	}
 }
 
-// strangers are words that do not belong in the project: unfinished work, hosts of package registries,
-// folders of a workplace. They are written with a class of one letter, so that this file does not find
-// itself.
+// strangers matches banned text: markers of unfinished work, package registry hosts and local
+// paths. Each pattern contains a one-letter character class, so that this file does not match.
 var strangers = regexp.MustCompile(`\bTOD[O]\b|\bFIXM[E]\b|\bXX[X]\b|(?i:not implemente[d]|unimplemente[d])|` +
 	`proxy\.golang\.or[g]|sum\.golang\.or[g]|registry\.npmjs\.or[g]|pypi\.or[g]|pythonhosted\.or[g]|crates\.i[o]|` +
 	`/wor[k]/|/far[m]/|/roo[t]/|/home/[a-z]`)
 
-// hints are parts of the strangers, in lower case: a file without any of them is not looked at line by line,
-// which is slow.
+// hints are lower-case substrings of the banned words. Files without any of them skip the slow
+// line-by-line search.
 var hints = []string{"tod" + "o", "fixm" + "e", "xx" + "x", "implemente" + "d", ".or" + "g", "crates" + ".", "/wor" + "k", "/far" + "m", "/roo" + "t", "/hom" + "e"}
 
 func TestNoBannedWords(t *testing.T) {
@@ -104,12 +103,12 @@ func TestNoBannedWords(t *testing.T) {
 		text := read(t, path)
 		lower := strings.ToLower(text)
 		hinted := slices.ContainsFunc(hints, func(h string) bool { return strings.Contains(lower, h) })
-		if !hinted || strings.IndexByte(text, 0) >= 0 { // the latter is a binary
+		if !hinted || strings.IndexByte(text, 0) >= 0 { // a NUL byte indicates a binary file
 			continue
 		}
 		for i, line := range strings.Split(text, "\n") {
 			if word := strangers.FindString(line); word != "" {
-				t.Errorf("%s:%d: %q does not belong here", path, i+1, word)
+				t.Errorf("%s:%d: %q is banned", path, i+1, word)
 			}
 		}
 	}
