@@ -19,7 +19,7 @@ import (
 	"kleeblatt/internal/testing/ports"
 )
 
-// The five places where an operator meets an alarm.
+// alarmPlaces lists the five places that show an alarm to an operator.
 var alarmPlaces = []struct {
 	name  string
 	shows func(p *proc, alarm, text string) bool
@@ -29,7 +29,7 @@ var alarmPlaces = []struct {
 	{"/metrics", func(p *proc, alarm, _ string) bool { return p.metric("kleeblatt_alarm", alarm) > 0 }},
 	{"kleeblatt status", func(p *proc, _, text string) bool {
 		var out bytes.Buffer
-		run(p.t.Context(), []string{"status", "--admin", p.admin}, stdio{nil, &out, &out}) // it fails while the node is not ready
+		run(p.t.Context(), []string{"status", "--admin", p.admin}, stdio{nil, &out, &out}) // the command fails while the node is not ready
 		return strings.Contains(out.String(), text)
 	}},
 	{"the log", func(p *proc, alarm, text string) (open bool) {
@@ -47,10 +47,10 @@ func (p *proc) tells(path, text string) bool {
 	return err == nil && strings.Contains(string(body), text)
 }
 
-// alarmTime is for an alarm that stays for 35 s after its cause.
+// alarmTime is the timeout for alarm changes. An alarm can last for 35 s after its cause has ended.
 const alarmTime = 90 * time.Second
 
-// alarms waits until all places show an alarm, or none does.
+// alarms waits until every place shows the alarm or, if shown is false, until none does.
 func (p *proc) alarms(shown bool, alarm, text string) {
 	p.t.Helper()
 	for end := time.Now().Add(alarmTime); ; {
@@ -64,14 +64,14 @@ func (p *proc) alarms(shown bool, alarm, text string) {
 			return
 		}
 		if time.Now().After(end) {
-			p.t.Fatalf("%s: shown should be %v, and is not so in %v", alarm, shown, wrong)
+			p.t.Fatalf("%s: want shown=%v, but these places differ: %v", alarm, shown, wrong)
 		}
 		<-time.After(time.Second)
 	}
 }
 
-// Each alarm begins with its cause and ends with it, in all places at once. (TestClockAheadAlarm has the one that
-// takes another clock.)
+// Each alarm is raised and cleared with its cause, in all places. TestClockAheadAlarm covers the
+// alarm that needs a skewed clock.
 func TestProcessAlarms(t *testing.T) {
 	user := func(name string) string {
 		return "users: [{authid: " + name + ", role: r, ticket: t1}]\nanonymous: guest\n"
@@ -97,7 +97,7 @@ func TestProcessAlarms(t *testing.T) {
 		{"seed_unreachable", "no node responds at seed", func(t *testing.T, shown func(*proc, bool)) {
 			c := newCluster(t, 2)
 			c.nodes[0].start()
-			eventually(t, "the admin port answers", func() bool { return c.nodes[0].tells("/livez", "true") })
+			eventually(t, "the admin port responds", func() bool { return c.nodes[0].tells("/livez", "true") })
 			shown(c.nodes[0], true)
 			c.nodes[1].start()
 			shown(c.nodes[0], false)
@@ -106,7 +106,7 @@ func TestProcessAlarms(t *testing.T) {
 			n, file := newCluster(t, 1).nodes[0], filepath.Join(t.TempDir(), "seeds")
 			n.seeds = []string{"file:" + file}
 			n.start()
-			eventually(t, "the admin port answers", func() bool { return n.tells("/livez", "true") })
+			eventually(t, "the admin port responds", func() bool { return n.tells("/livez", "true") })
 			shown(n, true)
 			writeFile(t, file, n.gossip+" # this node\n")
 			shown(n, false)
@@ -114,7 +114,7 @@ func TestProcessAlarms(t *testing.T) {
 		{"address_unreachable", "check advertise", func(t *testing.T, shown func(*proc, bool)) {
 			c := newCluster(t, 2)
 			n1, n2, right := c.nodes[0], c.nodes[1], c.nodes[1].more
-			n1.seeds, n2.more = nil, append(slices.Clone(right), "--advertise", ports.Address(t)) // a port that nothing forwards
+			n1.seeds, n2.more = nil, append(slices.Clone(right), "--advertise", ports.Address(t)) // nothing listens on this port
 			n1.start()
 			n2.start()
 			c.awaitMesh()

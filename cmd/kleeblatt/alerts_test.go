@@ -15,10 +15,10 @@ import (
 	"time"
 )
 
-// scraped is what Prometheus would have of some nodes at one moment: values by series.
+// scraped is one Prometheus scrape of a cluster, as values by series.
 type scraped map[string]string
 
-// scrape asks all nodes for the metrics that the text names.
+// scrape fetches from all nodes the metrics that text mentions.
 func (c *cluster) scrape(text string) scraped {
 	c.t.Helper()
 	all := scraped{}
@@ -54,9 +54,9 @@ func (c *cluster) scrape(text string) scraped {
 	return all
 }
 
-// TestProcessAlertRules: a node is cut off. What the nodes told before makes none of the alert rules fire, and
-// what they tell now makes those fire that are meant for it, after their time, and no other. Prometheus' own
-// tool plays the time.
+// TestProcessAlertRules freezes a node and runs the alert rules in promtool, with scrapes from
+// before and after. No rule may fire before the fault. Afterwards, exactly the matching rules must
+// fire, each after its delay.
 func TestProcessAlertRules(t *testing.T) {
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
@@ -71,13 +71,13 @@ func TestProcessAlertRules(t *testing.T) {
 	before := c.scrape(rules)
 	c.nodes[2].signal(syscall.SIGSTOP)
 	for _, p := range c.nodes[:2] {
-		eventually(t, p.name+" says that a node is cut off", func() bool { return p.metric("kleeblatt_alarm", "partition") == 1 })
+		eventually(t, p.name+" reports a partition", func() bool { return p.metric("kleeblatt_alarm", "partition") == 1 })
 	}
 	after := c.scrape(rules)
 
 	const (
 		firing = `count by (alertname, instance) (ALERTS{alertstate="firing"})`
-		cutAt  = 4 // samples before the cut
+		cutAt  = 4 // samples before the partition
 	)
 	type object map[string]any
 	var series []object
@@ -96,7 +96,7 @@ func TestProcessAlertRules(t *testing.T) {
 	} {
 		expected = append(expected, object{"labels": labels, "value": 1})
 	}
-	b, err := json.Marshal(object{ // JSON is YAML, too
+	b, err := json.Marshal(object{ // JSON is valid YAML
 		"rule_files": []string{file}, "evaluation_interval": "15s",
 		"tests": []object{{"interval": "15s", "input_series": series, "promql_expr_test": []object{
 			{"expr": firing, "eval_time": "45s"},

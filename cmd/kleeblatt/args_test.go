@@ -10,7 +10,7 @@ import (
 	"kleeblatt/internal/node"
 )
 
-// ask runs the program in this process.
+// ask runs the command in this process, and returns its exit status, stdout and stderr.
 func ask(ctx context.Context, words ...string) (status int, out, complaints string) {
 	var o, e strings.Builder
 	status = run(ctx, words, stdio{strings.NewReader(""), &o, &e})
@@ -82,7 +82,7 @@ func TestVersion(t *testing.T) {
 	node.Commit, node.Date = "384acc4", "2026-12-20T15:36:34Z" // as the linker sets them for a release
 	defer func() { node.Commit, node.Date = "", "" }()
 	if _, out, _ := ask(t.Context(), "version"); !strings.HasSuffix(out, ")\ncommit 384acc4 (2026-12-20T15:36:34Z)\n") {
-		t.Errorf("a release says %q", out)
+		t.Errorf("the version of a release is %q", out)
 	}
 }
 

@@ -32,7 +32,7 @@ func TestBackupAndRestore(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := call(t, c, wamp.ProcedureRetainedList); err != nil { // it follows the publications
+	if _, err := call(t, c, wamp.ProcedureRetainedList); err != nil { // waits until the publications are processed
 		t.Fatal(err)
 	}
 	expect := func(want int) {
@@ -150,7 +150,7 @@ func retainAll(t *testing.T, url string, topics ...string) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := call(t, c, wamp.ProcedureRetainedList); err != nil { // it follows the publications
+	if _, err := call(t, c, wamp.ProcedureRetainedList); err != nil { // waits until the publications are processed
 		t.Fatal(err)
 	}
 	c.Close()

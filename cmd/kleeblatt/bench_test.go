@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/testing/golden"
 )
 
-// TestBench: each flow against a real node, as a user would run it.
+// TestBench runs each benchmark flow against a real node.
 func TestBench(t *testing.T) {
 	url := startNode(t, "ws://127.0.0.1:0/ws").URLs()[0]
 	for _, line := range []string{
@@ -43,8 +43,8 @@ func TestBench(t *testing.T) {
 	}
 }
 
-// TestBenchTexts: the help, the tables and the line of progress are what people have seen and found good.
-// Rewrite with -rewrite.
+// TestBenchTexts compares the help, the tables and the progress line with golden files. Update them
+// with -rewrite.
 func TestBenchTexts(t *testing.T) {
 	_, help, _ := ask(t.Context(), "bench", "--help")
 	help = withoutShared(help)
@@ -68,7 +68,7 @@ func TestBenchTexts(t *testing.T) {
 	golden.ExpectFileContent(t, filepath.Join("testdata", "bench.txt"), strings.Join(texts, "\n----\n"))
 }
 
-// withoutShared takes the flags that all tools share out of a help text.
+// withoutShared removes the common connection flags from a help text.
 func withoutShared(help string) string {
 	var d dialFlags
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
@@ -78,7 +78,7 @@ func withoutShared(help string) string {
 	for i := 0; i < len(lines); i++ {
 		name, _, _ := strings.Cut(strings.TrimSpace(strings.TrimPrefix(lines[i], "  --")), " ")
 		if strings.HasPrefix(lines[i], "  --") && fs.Lookup(name) != nil {
-			i++ // its text
+			i++ // skips the flag's description
 			continue
 		}
 		out.WriteString(lines[i])

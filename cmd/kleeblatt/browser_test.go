@@ -15,16 +15,16 @@ import (
 	"time"
 )
 
-// browser is a headless Chromium that shows one page. It is told what to do by a pair of pipes.
+// browser is a headless Chromium, controlled through the DevTools protocol over a pair of pipes.
 type browser struct {
 	t       *testing.T
 	to      io.Writer
 	from    *bufio.Reader
 	calls   int
-	session string // of the page
+	session string // DevTools session of the current page
 }
 
-// startBrowser skips the test where there is no Chromium.
+// startBrowser starts Chromium, or skips the test if it is not installed.
 func startBrowser(t *testing.T) *browser {
 	t.Helper()
 	program, err := exec.LookPath("chromium")
@@ -41,7 +41,7 @@ func startBrowser(t *testing.T) *browser {
 	}
 	cmd := exec.Command(program, "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
 		"--no-first-run", "--process-per-site", "--disable-background-networking", "--disable-component-update", "--remote-debugging-pipe", "--user-data-dir="+t.TempDir())
-	cmd.ExtraFiles = []*os.File{theirIn, theirOut} // 3 and 4, as Chromium wants them
+	cmd.ExtraFiles = []*os.File{theirIn, theirOut} // Chromium expects file descriptors 3 and 4
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -49,7 +49,7 @@ func startBrowser(t *testing.T) *browser {
 	theirOut.Close()
 	b := &browser{t: t, to: ourOut, from: bufio.NewReader(ourIn)}
 	t.Cleanup(func() {
-		io.WriteString(ourOut, `{"id":0,"method":"Browser.close"}`+"\x00") // it may end without an answer
+		io.WriteString(ourOut, `{"id":0,"method":"Browser.close"}`+"\x00") // Chromium may exit without responding
 		ourOut.Close()
 		late := time.AfterFunc(patience, func() { cmd.Process.Kill() })
 		cmd.Wait()
@@ -59,7 +59,7 @@ func startBrowser(t *testing.T) *browser {
 	return b
 }
 
-// call has the browser do something, and waits for the answer. Events are skipped.
+// call sends a DevTools command and decodes its response into result. It skips events.
 func (b *browser) call(method string, params map[string]any, result any) {
 	b.t.Helper()
 	b.calls++
@@ -80,7 +80,7 @@ func (b *browser) call(method string, params map[string]any, result any) {
 	for {
 		text, err := b.from.ReadBytes(0)
 		if err != nil {
-			b.t.Fatalf("%s: the browser has ended: %v", method, err)
+			b.t.Fatalf("%s: the browser has exited: %v", method, err)
 		}
 		var answer struct {
 			ID     int
@@ -105,7 +105,7 @@ func (b *browser) call(method string, params map[string]any, result any) {
 	}
 }
 
-// open shows a page, and returns when its script runs.
+// open opens url in a new tab and waits until the page has loaded.
 func (b *browser) open(url string) {
 	b.t.Helper()
 	var target struct{ TargetID string }
@@ -119,14 +119,14 @@ func (b *browser) open(url string) {
 	})
 }
 
-// see says how wide the window is, and whether it is dark.
+// see sets the window size and the color scheme.
 func (b *browser) see(width, height int, scheme string) {
 	b.t.Helper()
 	b.call("Emulation.setDeviceMetricsOverride", map[string]any{"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 500}, nil)
 	b.call("Emulation.setEmulatedMedia", map[string]any{"features": []map[string]string{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
 }
 
-// eval is what an expression comes to in the page, as text.
+// eval evaluates an expression in the page and returns the result as a string.
 func (b *browser) eval(expression string) string {
 	b.t.Helper()
 	var answer struct {
@@ -159,8 +159,8 @@ func (b *browser) click(selector string) {
 	b.await(fmt.Sprintf(`[document.querySelector(%q)].some((e) => e?.checkVisibility() && !e.click())`, selector))
 }
 
-// picture keeps what the page looks like in the folder KLEEBLATT_PICTURES, where there is one: for people who
-// change the page.
+// picture saves a screenshot in the directory KLEEBLATT_PICTURES, if that is set, for reviewing
+// changes to the page.
 func (b *browser) picture(name string) {
 	b.t.Helper()
 	folder := os.Getenv("KLEEBLATT_PICTURES")

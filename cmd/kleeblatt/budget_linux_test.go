@@ -51,7 +51,8 @@ func (p *rawPeer) batch(n int, limit, format string) (refused int) {
 	return refused
 }
 
-// One client takes all that it can get, in one realm after the other, and keeps its sessions open.
+// Node memory stays below its limit while one client exhausts the quotas of realm after realm and
+// keeps its sessions open.
 func TestProcessBudgets(t *testing.T) {
 	const memoryLimit, realms, batch = 256, 36, 150 // MiB; requests
 	t.Parallel()

@@ -15,22 +15,22 @@ import (
 	"kleeblatt/internal/testing/certs"
 )
 
-// TestCA: a file that cannot be read, or holds no certificate, is told before anything is dialed.
+// TestCA checks that an unreadable or invalid CA file is reported before dialing.
 func TestCA(t *testing.T) {
 	if _, err := (&dialFlags{caFile: filepath.Join(t.TempDir(), "none.pem")}).clientConfig(); err == nil {
-		t.Error("a file that is not there is taken")
+		t.Error("a missing file was accepted")
 	}
 	file := filepath.Join(t.TempDir(), "ca.pem")
 	if err := os.WriteFile(file, []byte("no certificate"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := (&dialFlags{caFile: file}).clientConfig(); err == nil {
-		t.Error("a file without a certificate is taken")
+		t.Error("a file without a certificate was accepted")
 	}
 }
 
-// TestCAVerifiesNodes: a tool that is given the right file joins over wss and rss, one with another file,
-// or the system's, does not.
+// TestCAVerifiesNodes checks that a command connects over wss and rss with the right CA, but not
+// with another CA or the system's roots.
 func TestCAVerifiesNodes(t *testing.T) {
 	dir := t.TempDir()
 	signs := x509.Certificate{Subject: pkix.Name{CommonName: "ca"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}

@@ -62,7 +62,8 @@ type chatApp struct {
 	browser *browser
 	url     string
 	pages   []*chatPage // those of users who are signed in
-	// sent has the texts that must appear in each panel, by "tenant/room" or "tenant/inbox/user" and then by sender.
+	// sent holds the texts that must appear in each panel, by "tenant/room" or "tenant/inbox/user"
+	// and then by sender.
 	sent     map[string]map[string][]string
 	messages int
 }

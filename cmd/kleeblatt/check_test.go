@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// textFile writes a file into a folder of the test.
+// textFile writes a temporary file and returns its path.
 func textFile(t *testing.T, name, text string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
@@ -22,13 +22,14 @@ func writeFile(t *testing.T, path, text string) {
 	}
 }
 
-// TestCheck: files that users wrote. A right one leaves no word; each mistake is told with its line.
+// TestCheck checks that a valid configuration produces no output, and that each mistake is reported
+// with its line.
 func TestCheck(t *testing.T) {
 	const joe = "users:\n  - {authid: joe, role: backend, ticket: secret}\n"
 	for _, c := range []struct {
 		text  string
 		words []string
-		want  []string // beginnings of lines; "FILE" stands for the file
+		want  []string // line prefixes, with "FILE" in place of the path
 	}{
 		{"\ufeff# node 1\r\nname: n1\r\n", nil, nil},
 		{"\nanonymous: false\n" + joe, nil, nil},
@@ -48,7 +49,7 @@ roles:
 		{"listen: [ws://0.0.0.0:8080/ws, wss://127.0.0.1:8443/ws]\nlimts: {}\n" + joe + "anonymous: guest\n", nil, []string{
 			"FILE:1: listen: anyone who can reach ws://0.0.0.0:8080/ws", "FILE:1: listen: wss://127.0.0.1:8443/ws requires --cert", "FILE:2: unknown key limts; did you mean limits?",
 		}},
-		// the node alone finds it
+		// detected by the node, not by the parser
 		{"users: [{authid: " + strings.Repeat("a", 1000) + ", role: r, ticket: x}]", nil, []string{"FILE: auth: the authid"}},
 		{"name: n1\n", []string{"--nmae", "n2"}, []string{"--nmae: unknown flag"}},
 	} {
@@ -63,12 +64,12 @@ roles:
 			right = right && strings.HasPrefix(lines[i], strings.Replace(want, "FILE", file, 1))
 		}
 		if !right {
-			t.Errorf("%q %q: status %d, printed %q, said\n%s\nand not\n%s", c.text, c.words, status, out, said, strings.Join(c.want, "\n"))
+			t.Errorf("%q %q: status %d, stdout %q, stderr\n%s\nwant\n%s", c.text, c.words, status, out, said, strings.Join(c.want, "\n"))
 		}
 	}
 }
 
-// TestCheckWarns: what works and should not stay so is told, and the file is right all the same.
+// TestCheckWarns checks that a questionable setting causes a warning, but no failure.
 func TestCheckWarns(t *testing.T) {
 	file := textFile(t, "node.yaml", "users: [{authid: joe, role: r, ticket: “x”}]")
 	if status, _, said := ask(t.Context(), "check", file); status != exitOK || !strings.HasPrefix(said, "warning: "+file+":1: curly quotes") {
@@ -76,7 +77,8 @@ func TestCheckWarns(t *testing.T) {
 	}
 }
 
-// TestCheckShows: the settings are a right file, whether --show stands before or behind the file.
+// TestCheckShows checks that --show prints a valid configuration, whether the flag precedes or
+// follows the file.
 func TestCheckShows(t *testing.T) {
 	file := textFile(t, "node.yaml", "users: [{authid: joe, role: r, cryptosign: 4d57d97a68f555696620a6d849c0ce582568518d729eb753dc7c732de2804510}]")
 	t.Setenv("KLEEBLATT_LOG_LEVEL", "warn")
@@ -85,14 +87,15 @@ func TestCheckShows(t *testing.T) {
 		t.Fatalf("%d, %q\n%s", status, said, before)
 	}
 	if _, behind, _ := ask(t.Context(), "check", file, "--limit-outbox", "1MiB", "--show"); behind != before {
-		t.Errorf("behind the file it shows\n%s", behind)
+		t.Errorf("with --show after the file, the output is\n%s", behind)
 	}
 	if status, out, said := ask(t.Context(), "check", textFile(t, "again.yaml", before)); status != exitOK || out+said != "" {
 		t.Errorf("%d, %q", status, said)
 	}
 }
 
-// TestCheckPlugins: each plugin is named with what it is, or with its line and why the node would not take it.
+// TestCheckPlugins checks that each plugin is either described, or rejected with its line and the
+// reason.
 func TestCheckPlugins(t *testing.T) {
 	const plugin = "plugins:\n  - file: ../../internal/router/plugin/examples/rules/rules.wasm\n    settings: "
 	if status, _, said := ask(t.Context(), "check", textFile(t, "node.yaml", plugin+"{rules: [{uri: a, allow: true}]}")); status != exitOK || !strings.HasPrefix(said, "plugin rules: ABI 1, ") || !strings.Contains(said, "kb_message") {

@@ -10,25 +10,26 @@ import (
 	"testing"
 )
 
-// Real clients talk through different nodes of a cluster of processes. What they do stands in
-// testdata/clients. They run where their packages are named:
+// These tests run real clients on different nodes of a cluster of processes. The scripts are in
+// testdata/clients. The tests are skipped unless these variables are set:
 //
-//	KLEEBLATT_NODE_MODULES  a node_modules folder with autobahn, wampy and ws
-//	KLEEBLATT_NODE          a Node.js of version 22 or above (autobahn needs it); wampy runs on the "node" of the PATH
+//	KLEEBLATT_NODE_MODULES  a node_modules directory with autobahn, wampy and ws
+//	KLEEBLATT_NODE          Node.js 22 or later, which autobahn needs; wampy uses the "node" in PATH
 //	KLEEBLATT_PYTHON        a Python with autobahn
 
-// What they do and what they cannot do themselves:
+// Each client is tested with pub/sub, patterns, calls, progressive results and cancellation. All of
+// them authenticate with anonymous, ticket, wampcra (plain and salted) and cryptosign. They differ
+// in their transports and in their support for SCRAM:
 //
-//	              pub/sub, patterns, calls, progress, cancel          proofs
-//	wampy         WebSocket × JSON, MessagePack, CBOR                 anonymous, ticket, wampcra (plain, salted), cryptosign
-//	              it has no RawSocket                                 it has no scram
-//	autobahn-js   WebSocket × JSON, MessagePack, CBOR;                the same
-//	              RawSocket and long polling × JSON, since it speaks  it has no scram
-//	              no other there
-//	autobahn      WebSocket, RawSocket × JSON, MessagePack, CBOR      the same, and scram by argon2id; its pbkdf2 fails by itself
-//	kleeblatt.js  WebSocket × JSON, MessagePack                       the same, and scram by pbkdf2: browsers have no argon2id
+//	client        transports and serializers                     SCRAM
+//	wampy         WebSocket: JSON, MessagePack, CBOR             not supported
+//	autobahn-js   WebSocket: JSON, MessagePack, CBOR             not supported
+//	              RawSocket, long polling: supports only JSON
+//	autobahn      WebSocket, RawSocket: JSON, MessagePack, CBOR  argon2id; its pbkdf2 is broken
+//	kleeblatt.js  WebSocket: JSON, MessagePack                   pbkdf2; browsers lack argon2id
 
-// TestClientsJS: autobahn-js, wampy and kleeblatt.js with themselves and with each other.
+// TestClientsJS runs autobahn-js, wampy and kleeblatt.js in pairs of the same and of different
+// libraries.
 func TestClientsJS(t *testing.T) {
 	dir, node := javaScript(t)
 	c := startCluster(t, 3, "--longpoll", "on")
@@ -71,7 +72,8 @@ func TestClientsAPI(t *testing.T) {
 	runClient(t, dir, node, "kleeblatt_node.mjs", c.nodes[0].ws(), c.nodes[1].ws())
 }
 
-// javaScript is a folder with the clients' scripts and packages, and the Node.js that runs them.
+// javaScript returns a directory with the client scripts and their packages, and the path of
+// Node.js.
 func javaScript(t *testing.T) (dir, node string) {
 	t.Helper()
 	modules, node := os.Getenv("KLEEBLATT_NODE_MODULES"), os.Getenv("KLEEBLATT_NODE")
@@ -86,7 +88,7 @@ func javaScript(t *testing.T) (dir, node string) {
 	return dir, node
 }
 
-// TestClientsPython: autobahn-python over WebSocket and RawSocket, in three serializers.
+// TestClientsPython runs autobahn-python over WebSocket and RawSocket with all three serializers.
 func TestClientsPython(t *testing.T) {
 	python := os.Getenv("KLEEBLATT_PYTHON")
 	if python == "" {
@@ -99,8 +101,8 @@ func TestClientsPython(t *testing.T) {
 	runClient(t, dir, python, "autobahn_python.py", c.nodes[1].rs(), c.nodes[0].ws())
 }
 
-// TestClientsAuthenticate: the clients prove who they are, in JavaScript and Python, by every method that they and we
-// know.
+// TestClientsAuthenticate logs in the JavaScript and Python clients with every method that they
+// support.
 func TestClientsAuthenticate(t *testing.T) {
 	dir, js := javaScript(t)
 	python := os.Getenv("KLEEBLATT_PYTHON")
@@ -136,7 +138,7 @@ func copyClients(t *testing.T, dir string) {
 	}
 }
 
-// runClient runs a script, which prints "ok - …" and "not ok - …" lines, each a test of its own here.
+// runClient runs a script and turns each of its "ok - …" and "not ok - …" lines into a subtest.
 func runClient(t *testing.T, dir string, words ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), words[0], words[1:]...)

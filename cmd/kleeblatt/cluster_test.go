@@ -30,7 +30,7 @@ func subscribe(t *testing.T, c *client.Client, topic string) chan string {
 	return events
 }
 
-// register answers with the name of the callee.
+// register registers a procedure that returns name.
 func register(t *testing.T, c *client.Client, procedure string, invoke wamp.Invoke, name string) {
 	t.Helper()
 	ctx, cancel := contextOf(t)
@@ -69,8 +69,8 @@ func next(t *testing.T, events chan string) string {
 	}
 }
 
-// TestProcesses: three nodes are one router. Events and calls cross nodes, framings and serializers, and the
-// tools see it.
+// TestProcesses checks that three nodes act as one router: events and calls cross nodes, transports
+// and serializers, and the command-line tools work with the cluster.
 func TestProcesses(t *testing.T) {
 	c := startCluster(t, 3)
 	n1, n2, n3 := c.nodes[0], c.nodes[1], c.nodes[2]
@@ -91,7 +91,7 @@ func TestProcesses(t *testing.T) {
 	ctx, cancel := contextOf(t)
 	defer cancel()
 	if _, err := sub.Register(ctx, "com.p", nil, nil); !client.HasURI(err, wamp.ErrProcedureAlreadyExists) {
-		t.Errorf("a second owner on another node: %v", err)
+		t.Errorf("registering the procedure again on another node: %v", err)
 	}
 	if out, _ := tell(t, "call", "--url", n1.ws(), "com.p"); out != `{"args":["n2"],"kwargs":{}}` {
 		t.Error(out)
@@ -101,7 +101,8 @@ func TestProcesses(t *testing.T) {
 	}
 }
 
-// TestProcessOrder (P8): what one session publishes arrives in order and once, on another node.
+// TestProcessOrder checks that a session's events reach another node in order and exactly once
+// (P8).
 func TestProcessOrder(t *testing.T) {
 	c := startCluster(t, 2)
 	sub := connect(t, client.Config{Serializer: wamp.MsgPack}, c.nodes[0].rs())
@@ -123,7 +124,7 @@ func TestProcessOrder(t *testing.T) {
 	}()
 	for i := range n {
 		if got := next(t, events); got != fmt.Sprintf("[%d]", i) {
-			t.Fatalf("event %s where [%d] was due", got, i)
+			t.Fatalf("got event %s, want [%d]", got, i)
 		}
 	}
 	if err := <-failed; err != nil {
@@ -131,8 +132,8 @@ func TestProcessOrder(t *testing.T) {
 	}
 }
 
-// TestProcessGoodbye (CLS-02, P33): SIGTERM tells every session before its connection closes, and the process
-// ends in good order.
+// TestProcessGoodbye checks that on SIGTERM every session gets GOODBYE before its connection
+// closes, and that the process exits cleanly (CLS-02, P33).
 func TestProcessGoodbye(t *testing.T) {
 	c := startCluster(t, 1)
 	const sessions = 30
@@ -153,9 +154,8 @@ func TestProcessGoodbye(t *testing.T) {
 	}
 }
 
-// TestProcessKilled: a node dies without a word. Its clients go on at another node without doing anything,
-// calls go to the callees that are left, and the node that comes back under the same name is one of the
-// cluster again.
+// TestProcessKilled kills a node. Its clients fail over automatically, calls go to the remaining
+// callees, and the node rejoins when it restarts under the same name.
 func TestProcessKilled(t *testing.T) {
 	c := startCluster(t, 3)
 	n1, n2, n3 := c.nodes[0], c.nodes[1], c.nodes[2]
@@ -187,10 +187,10 @@ func TestProcessKilled(t *testing.T) {
 	if got := next(t, events); got != `["after"]` {
 		t.Error(got)
 	}
-	// A call may still go to the dead callee until the call grace is over; it fails then, and nobody waits
-	// longer.
+	// Until the call grace ends, a call may still be routed to the dead callee. It then fails
+	// instead of hanging.
 	seen := map[string]bool{}
-	eventually(t, "calls go to the two that live", func() bool {
+	eventually(t, "calls reach both remaining callees", func() bool {
 		got, err := call(t, stays, "com.p")
 		switch {
 		case client.HasURI(err, wamp.ErrCanceled):
@@ -215,8 +215,8 @@ func TestProcessKilled(t *testing.T) {
 	}
 }
 
-// TestProcessCalleeKilled (LEV-04): a call that was under way on a node that dies ends with an error, and
-// soon.
+// TestProcessCalleeKilled checks that a call in flight fails promptly when the callee's node is
+// killed (LEV-04).
 func TestProcessCalleeKilled(t *testing.T) {
 	c := startCluster(t, 2)
 	callee := connect(t, client.Config{NoReconnect: true}, c.nodes[0].ws())
@@ -243,8 +243,8 @@ func TestProcessCalleeKilled(t *testing.T) {
 	}
 }
 
-// TestProcessStopped: a node that hangs (SIGSTOP) and goes on (SIGCONT) within the window loses nothing that
-// was published meanwhile.
+// TestProcessStopped checks that a node that is suspended, and resumed within the link's window,
+// receives everything that was published meanwhile.
 func TestProcessStopped(t *testing.T) {
 	c := startCluster(t, 2)
 	n1, n2 := c.nodes[0], c.nodes[1]
@@ -264,7 +264,7 @@ func TestProcessStopped(t *testing.T) {
 	n1.signal(syscall.SIGCONT)
 	for i := range n {
 		if got := next(t, events); got != fmt.Sprintf("[%d]", i) {
-			t.Fatalf("event %s where [%d] was due", got, i)
+			t.Fatalf("got event %s, want [%d]", got, i)
 		}
 	}
 	c.awaitMesh()

@@ -11,8 +11,8 @@ import (
 	"kleeblatt/transport/client"
 )
 
-// TestProcessContinue: an application counts events and answers calls while its nodes go, one by a crash and one by an upgrade.
-// It misses no event, and while a node is upgraded no call either.
+// TestProcessContinue checks that an application misses no event when its first node crashes and
+// its second one drains. No call to it may fail during the drain.
 func TestProcessContinue(t *testing.T) {
 	c := startCluster(t, 3)
 	first, second, third := c.nodes[0], c.nodes[1], c.nodes[2]
@@ -53,7 +53,7 @@ func TestProcessContinue(t *testing.T) {
 		select {
 		case n = <-notices:
 		case <-ctx.Done():
-			t.Fatal("the application has not gone on")
+			t.Fatal("the application did not resume")
 		}
 		return n
 	}
@@ -86,7 +86,7 @@ func TestProcessContinue(t *testing.T) {
 	goesOn(second.rs(), third.ws())
 	stop()
 	if err := <-calls; err != nil {
-		t.Errorf("a call while a node left: %v", err)
+		t.Errorf("a call failed during the drain: %v", err)
 	}
 	last, err := talk.stop()
 	if err != nil {

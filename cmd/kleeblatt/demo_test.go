@@ -21,7 +21,7 @@ import (
 // demo is a process of "kleeblatt demo".
 type demo struct {
 	t     *testing.T
-	port  int // the first one for clients
+	port  int // the first client port
 	env   []string
 	dir   string // the working directory, if it is not the test's
 	cmd   *exec.Cmd
@@ -29,7 +29,8 @@ type demo struct {
 	ended chan struct{}
 }
 
-// newDemo finds the ports of a demo, which lie in a row: three for clients, three for operators, and three pairs ten apart.
+// newDemo reserves the consecutive ports of a demo: three for clients, three for admin, and three
+// pairs that are ten apart.
 func newDemo(t *testing.T) *demo {
 	t.Helper()
 	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
@@ -38,7 +39,7 @@ func newDemo(t *testing.T) *demo {
 	t.Parallel()
 	const needed = 3 + 3 + 22
 	d := &demo{t: t, said: &output{}, ended: make(chan struct{})}
-	row := map[int]int{} // of each port that the test has: how many it has in a row up to that one
+	row := map[int]int{} // length of the consecutive run that ends at each reserved port
 	for d.port == 0 {
 		port := ports.New(t)
 		row[port] = row[port-1] + 1
@@ -69,17 +70,17 @@ func (d *demo) start(more ...string) {
 		close(d.ended)
 	}()
 	d.t.Cleanup(func() {
-		d.cmd.Process.Signal(syscall.SIGTERM) // it has to stop its nodes
+		d.cmd.Process.Signal(syscall.SIGTERM) // SIGTERM lets the demo stop its nodes
 		<-d.ended
 		if d.t.Failed() {
-			d.t.Logf("the demo said:\n%s", d.said)
+			d.t.Logf("output of the demo:\n%s", d.said)
 		}
 	})
 }
 
 func (d *demo) address(node int) string { return fmt.Sprintf("127.0.0.1:%d", d.port+node-1) }
 
-// pid waits until the demo has named the process of a node's nth run.
+// pid waits until the demo has printed the process id of a node's nth run, and returns it.
 func (d *demo) pid(node, run int) int {
 	d.t.Helper()
 	named := regexp.MustCompile(fmt.Sprintf(`(?m)^ *n%d [^|].*pid (\d+)`, node))
@@ -92,25 +93,25 @@ func (d *demo) pid(node, run int) int {
 	return pid
 }
 
-// ends waits for the demo's end, which has to have this exit status and these words.
+// ends waits for the demo to exit, and checks its exit status and that its output contains words.
 func (d *demo) ends(status int, words ...string) {
 	d.t.Helper()
 	select {
 	case <-d.ended:
 	case <-time.After(patience):
-		d.t.Fatal("the demo does not end")
+		d.t.Fatal("the demo did not exit")
 	}
 	if got := d.cmd.ProcessState.ExitCode(); got != status {
 		d.t.Errorf("exit status %d, want %d", got, status)
 	}
 	for _, w := range words {
 		if !strings.Contains(d.said.String(), w) {
-			d.t.Errorf("the demo does not say %q", w)
+			d.t.Errorf("the demo's output lacks %q", w)
 		}
 	}
 }
 
-// occupy takes the port that a node wants for its clients.
+// occupy binds a node's client port, so that the node cannot start.
 func (d *demo) occupy(node int) {
 	eventually(d.t, "the port is free", func() bool {
 		l, err := net.Listen("tcp", d.address(node))
@@ -121,7 +122,8 @@ func (d *demo) occupy(node int) {
 	})
 }
 
-// TestProcessDemoRestartsNodes: nodes that are killed or asked to end come back, the third one serves meanwhile, and Ctrl-C ends them all.
+// TestProcessDemoRestartsNodes checks that the demo restarts killed and terminated nodes while the
+// third keeps serving, and that Ctrl-C stops them all.
 func TestProcessDemoRestartsNodes(t *testing.T) {
 	d := newDemo(t)
 	d.start()
@@ -131,7 +133,7 @@ func TestProcessDemoRestartsNodes(t *testing.T) {
 	syscall.Kill(second, syscall.SIGTERM)
 	running := []int{d.pid(1, 2), d.pid(2, 2), third}
 	back := connect(t, client.Config{}, "ws://"+d.address(1)+"/ws")
-	eventually(t, "the survivor's first session hears the node that is back", func() bool {
+	eventually(t, "the surviving node's session gets events from the restarted node", func() bool {
 		publish(t, back, "com.demo", "hello")
 		return len(heard) > 0
 	})
@@ -144,7 +146,7 @@ func TestProcessDemoRestartsNodes(t *testing.T) {
 	}
 }
 
-// TestProcessDemoCannotStart: a node that fails at its start ends the demo with its reason.
+// TestProcessDemoCannotStart checks that the demo exits with the reason when a node fails to start.
 func TestProcessDemoCannotStart(t *testing.T) {
 	d := newDemo(t)
 	d.occupy(2)
@@ -152,7 +154,8 @@ func TestProcessDemoCannotStart(t *testing.T) {
 	d.ends(exitFailed, "kleeblatt demo: n2 exited", d.address(2))
 }
 
-// TestProcessDemoCannotStartAgain: so does one that fails at a later start, or the demo would try for ever.
+// TestProcessDemoCannotStartAgain checks that the demo exits when a node fails to restart, instead
+// of retrying forever.
 func TestProcessDemoCannotStartAgain(t *testing.T) {
 	d := newDemo(t)
 	d.start()
@@ -161,7 +164,8 @@ func TestProcessDemoCannotStartAgain(t *testing.T) {
 	d.ends(exitFailed, "kleeblatt demo: n2 exited: exit status")
 }
 
-// TestProcessDemoStopsQuietly: nodes that stop together raise no alarm about each other.
+// TestProcessDemoStopsQuietly checks that nodes that stop together raise no alarms about each
+// other.
 func TestProcessDemoStopsQuietly(t *testing.T) {
 	d := newDemo(t)
 	d.start()

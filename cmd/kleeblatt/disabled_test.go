@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// TestProcessDisabledRoutes: a request to the bridge or to long polling names the setting that is missing, whether or not the other one is enabled.
+// TestProcessDisabledRoutes checks that a request to the disabled bridge or long-poll endpoint
+// names the missing setting, whether or not the other one is enabled.
 func TestProcessDisabledRoutes(t *testing.T) {
 	t.Parallel()
 	for flags, paths := range map[string]map[string]string{

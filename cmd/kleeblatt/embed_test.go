@@ -16,8 +16,9 @@ import (
 	"kleeblatt/internal/testing/ports"
 )
 
-// TestProcessEmbeddingExampleBuilds: the program that the manual shows is built as a module of its own, with nothing but what the manual says and no
-// network. It is a node with a procedure, says nothing on its own, and ends in good order.
+// TestProcessEmbeddingExampleBuilds builds the manual's program as a separate module, offline and
+// with only the documented steps. The program must serve its procedure, print nothing and exit
+// cleanly.
 func TestProcessEmbeddingExampleBuilds(t *testing.T) {
 	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
 		t.Skip("it builds a program: set KLEEBLATT_PROCESSES=1")
@@ -42,7 +43,7 @@ func TestProcessEmbeddingExampleBuilds(t *testing.T) {
 	go func() { over <- run.Wait() }()
 	t.Cleanup(func() { run.Process.Kill() })
 	c := connect(t, client.Config{}, "ws://"+address+"/ws")
-	eventually(t, "the program's procedure answers", func() bool {
+	eventually(t, "the program's procedure responds", func() bool {
 		ctx, cancel := contextOf(t)
 		defer cancel()
 		sum, err := c.Call(ctx, "com.example.add", client.Args(2, 3), nil)
@@ -51,11 +52,12 @@ func TestProcessEmbeddingExampleBuilds(t *testing.T) {
 	c.Close()
 	run.Process.Signal(syscall.SIGTERM)
 	if err := <-over; err != nil || said.String() != "" {
-		t.Errorf("the program ended with %v, and said\n%s", err, said)
+		t.Errorf("the program exited with %v and printed\n%s", err, said)
 	}
 }
 
-// TestProcessClientExampleBuilds: the program that the client's package shows is built with nothing but what the package says.
+// TestProcessClientExampleBuilds builds the program in the client's package documentation with only
+// the documented steps.
 func TestProcessClientExampleBuilds(t *testing.T) {
 	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
 		t.Skip("it builds a program: set KLEEBLATT_PROCESSES=1")
@@ -74,7 +76,8 @@ func TestProcessClientExampleBuilds(t *testing.T) {
 // find it in the build cache. Concurrent builds would each compile it.
 var moduleBuilds sync.Mutex
 
-// buildAsTold builds a program as a module of its own, and returns its path. It runs go mod tidy only if the text tells its reader to.
+// buildAsTold builds a program as a separate module, and returns the path of the binary. It runs go
+// mod tidy only if text includes that step.
 func buildAsTold(t *testing.T, program, text string) string {
 	t.Helper()
 	source, err := filepath.Abs("../..")
@@ -97,7 +100,7 @@ func buildAsTold(t *testing.T, program, text string) string {
 	moduleBuilds.Lock()
 	defer moduleBuilds.Unlock()
 	if strings.Contains(text, "go mod tidy") {
-		goTool("mod", "tidy", "-e") // without a network it may lack what only the tests of libraries import
+		goTool("mod", "tidy", "-e") // offline, the test dependencies of libraries may be missing
 	}
 	goTool("build", "-o", "adder")
 	return filepath.Join(dir, "adder")

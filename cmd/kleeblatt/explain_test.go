@@ -33,7 +33,7 @@ func TestExplainCommand(t *testing.T) {
 	}
 	_, out, _ = ask(t.Context(), "explain", "--url", url, "nobody.there")
 	if !strings.Contains(out, "no subscriber: ") || !strings.Contains(out, "no callee: ") {
-		t.Errorf("said %s", out)
+		t.Errorf("unexpected output: %s", out)
 	}
 	status, _, complaints = ask(t.Context(), "explain", "--url", url, "a..b")
 	if status != exitFailed || !strings.Contains(complaints, "wamp.error.invalid_uri") {

@@ -9,9 +9,9 @@ import (
 	"testing"
 )
 
-// A connection breaks on the client's side, and the router has not heard of it: the old session counts still.
-// With --force the command is called again as soon as it is back, and nobody has to wait until the router
-// gives the old session up.
+// When a connection breaks without the router noticing, the old session keeps its registration.
+// With --force, the reconnected command takes it over without waiting for the old session to time
+// out.
 func TestForcedRegistrationComesBackAtOnce(t *testing.T) {
 	direct := startNode(t, "ws://127.0.0.1:0/ws").URLs()[0]
 	u, err := url.Parse(direct)
@@ -25,7 +25,7 @@ func TestForcedRegistrationComesBackAtOnce(t *testing.T) {
 	defer l.Close()
 	router := u.Host
 	clients := make(chan net.Conn, 10)
-	go func() { // a path that can lose its client
+	go func() { // a proxy that can drop the client's side
 		for {
 			near, err := l.Accept()
 			if err != nil {
@@ -37,7 +37,7 @@ func TestForcedRegistrationComesBackAtOnce(t *testing.T) {
 				continue
 			}
 			t.Cleanup(func() { near.Close(); far.Close() })
-			go io.Copy(far, near) // whose end the router does not see
+			go io.Copy(far, near) // does not forward the close to the router
 			go io.Copy(near, far)
 			clients <- near
 		}
@@ -56,6 +56,6 @@ func TestForcedRegistrationComesBackAtOnce(t *testing.T) {
 	another.says("registered p.echo")
 	callee.says("kleeblatt register: revoked by the router")
 	if status := <-callee.status; status != exitFailed {
-		t.Errorf("the one that it was taken from ended with %d", status)
+		t.Errorf("the displaced command exited with %d", status)
 	}
 }

@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// Each flag of version 0.1 is in the manual page and in the completions of the shells, where those of its
-// command are.
+// The manual page and the shell completions list each flag of version 0.1 under its command.
 func TestManPageAndCompletionsListAllFlags(t *testing.T) {
 	released, err := os.ReadFile("testdata/released.txt")
 	if err != nil {
@@ -47,7 +46,8 @@ func TestManPageAndCompletionsListAllFlags(t *testing.T) {
 	}
 }
 
-// The page has no request that man does not know: a line of text could begin with a dot.
+// Text lines that begin with a dot or an apostrophe are escaped, so that man does not read them as
+// requests.
 func TestManPage(t *testing.T) {
 	page := manPage([]helpText{parseHelpText(&command{name: "x"}, "one\n.two\n'three\\\n\na  b\n\n"+flagsHeading+"\n  --four FIVE\n        .six\n")})
 	for _, want := range []string{"\n\\&.two\n\\&'three\\e\n", "\n.nf\na  b\n.fi\n", "\n\\fB\\-\\-four\\fR FIVE\n\\&.six\n"} {

@@ -168,7 +168,7 @@ func (s *chatSite) forget(lost *proc) {
 	s.awaitNoAdviceToForget()
 }
 
-// siteRooms is enough for every pair of three nodes to keep some.
+// siteRooms is large enough that every pair of three nodes replicates some rooms.
 const siteRooms = 24
 
 // chatSite is a site in which each room has the messages 0 to published-1.
@@ -238,7 +238,7 @@ func (s *chatSite) read(c *client.Client) (complete int) {
 			messages[room] = append(messages[room], n)
 		}).Unsubscribe(ctx)
 	}
-	handled := make(chan string, 1) // handlers run in order, so this event follows the pasts
+	handled := make(chan string, 1) // handlers run in order, so this event follows the replayed ones
 	defer subscribe("marker", nil, func(*client.Event) { handled <- "" }).Unsubscribe(ctx)
 	if err := c.Publish(ctx, "marker", &client.PublishOptions{IncludeMe: true, Eligible: &client.Receivers{Sessions: []uint64{c.Session()}}}); err != nil {
 		s.t.Fatal(err)

@@ -27,7 +27,7 @@ func TestReleaseHistoryPerTopic(t *testing.T) {
 		publish(t, w.at[p], "com.news", i)
 		for _, other := range w.others(p) {
 			if got := next(t, w.heard[other]); got != fmt.Sprint("[", i, "]") {
-				t.Fatalf("%s got %s instead of [%d]", other.name, got, i)
+				t.Fatalf("%s got %s, want [%d]", other.name, got, i)
 			}
 		}
 	}

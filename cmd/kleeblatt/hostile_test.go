@@ -16,14 +16,14 @@ import (
 const (
 	outboxBound  = 8 << 20  // --limit-outbox
 	messageBound = 16 << 20 // --limit-message
-	// heapSlack is what the heap may grow by beside what a test is about: garbage until it is collected,
-	// buffers of those that read.
+	// heapSlack is the allowance for unrelated heap growth: uncollected garbage, and the buffers of
+	// healthy subscribers.
 	heapSlack = 48 << 20
-	// flatSlack is the same where nothing is to be kept at all.
+	// flatSlack is the allowance for cases in which the node should buffer nothing.
 	flatSlack = 16 << 20
 )
 
-// grewBy checks how much more memory than base the process has had since forgetPeak.
+// grewBy checks that the peak resident memory since forgetPeak exceeds base by no more than atMost.
 func (p *proc) grewBy(what string, base, atMost int) {
 	p.t.Helper()
 	grown := p.memory("VmHWM") - base
@@ -39,9 +39,9 @@ func needsProc(t *testing.T) {
 	}
 }
 
-// TestProcessSubscriberThatNeverReadsW2 (P13, P31): events of 1 KiB come as fast as a publisher can send
-// them, from its own node and from another. Memory stays within the outbox's bound, the session is closed and
-// counted, and whoever reads gets everything.
+// TestProcessSubscriberThatNeverReadsW2 floods a subscriber that never reads with 1 KiB events,
+// from its own node and from another (P13, P31). Memory stays within the send queue limit, the
+// session is closed and counted, and the other subscribers receive everything.
 func TestProcessSubscriberThatNeverReadsW2(t *testing.T) {
 	needsProc(t)
 	c := startCluster(t, 2)
@@ -73,29 +73,29 @@ func TestProcessSubscriberThatNeverReadsW2(t *testing.T) {
 			p.grewBy("a flood from "+from.name, bases[p], outboxBound+outboxBound/4+heapSlack)
 		}
 		if now := near.metric("kleeblatt_slow_consumers_closed_total", ""); now != closed+1 {
-			t.Errorf("%v sessions were closed for a full queue, then %v", closed, now)
+			t.Errorf("the count of slow consumers went from %v to %v, want one more", closed, now)
 		}
 		deaf.ended()
 	}
 }
 
-// attack is one way of making a router keep or reserve memory.
+// attack is an input that tries to make the router buffer or reserve memory.
 type attack struct {
 	name   string
 	speech speech
-	joined bool // behind WELCOME
+	joined bool // sent after WELCOME
 	conns  int
-	stays  bool // it is legal so far: the connection stays open
+	stays  bool // the input is valid so far, so the connection stays open
 	bytes  func(p *rawPeer) []byte
-	repeat int // how often bytes is sent, at most
-	grows  int // what it may cost, all connections together; a message that is growing, twice its bound
+	repeat int // maximum number of times that bytes is sent
+	grows  int // allowed growth for all connections; a growing message may use twice its limit
 }
 
 func attacks() []attack {
 	ws, rs := speech{true, wamp.JSON}, speech{false, wamp.MsgPack}
 	part := make([]byte, 64<<10)
 	for i := range part {
-		part[i] = ' ' // JSON, so far
+		part[i] = ' ' // a valid prefix of JSON
 	}
 	fragment := func(*rawPeer) []byte { return webFrame(nil, opContinuation, uint64(len(part)), part) }
 	huge := func(p *rawPeer) []byte { return webFrame(nil, finBit|p.opcode(), 1<<40, part[:100]) }
@@ -109,13 +109,14 @@ func attacks() []attack {
 		{name: "a prefix of 16 MiB", speech: rs, joined: true, conns: 50, stays: true, bytes: long, repeat: 1, grows: flatSlack},
 		{name: "an unknown frame type", speech: rs, joined: true, conns: 50, repeat: 1, grows: flatSlack,
 			bytes: func(*rawPeer) []byte { return rawFrame(nil, 3<<24|100, part[:100]) }},
-		// The last one: what it has freed would hide what another one takes.
+		// This attack comes last, because the memory that it frees would hide the growth of a later
+		// one.
 		{name: "endless fragments", speech: ws, joined: true, conns: 3, bytes: fragment, repeat: endless, grows: 3*2*messageBound + heapSlack},
 	}
 }
 
-// TestProcessHostileBytes (P29, P32): memory does not grow with what is announced, connections that ask for
-// too much are closed, and the others do not notice.
+// TestProcessHostileBytes checks that announced lengths reserve no memory, that connections that
+// exceed a limit are closed, and that other clients are unaffected (P29, P32).
 func TestProcessHostileBytes(t *testing.T) {
 	needsProc(t)
 	c := startCluster(t, 2)
@@ -164,8 +165,8 @@ func TestProcessHostileBytes(t *testing.T) {
 	}
 }
 
-// launch sends the attack's bytes until there are enough or the other end takes no more. For a while after it
-// has closed its sending side it reads and drops what still comes.
+// launch sends the attack's bytes until the repeat count is reached or a write fails. Writes can
+// still succeed after the router has closed its side, because it discards input for a while.
 func (a *attack) launch(p *rawPeer) {
 	p.conn.SetDeadline(time.Now().Add(patience))
 	b := a.bytes(p)

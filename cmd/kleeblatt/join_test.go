@@ -18,14 +18,14 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// known is a session whose subscription and registration every other node has to know before it takes
-// clients.
+// known is a session whose subscription and registration every other node must learn before it
+// accepts clients.
 type known struct {
 	t      *testing.T
 	name   string // of the topic and the procedure
 	events chan string
 	heard  int
-	lost   chan error // the session's end
+	lost   chan error // receives the error that ended the session
 }
 
 func becomeKnown(t *testing.T, name string, urls ...string) *known {
@@ -38,7 +38,7 @@ func becomeKnown(t *testing.T, name string, urls ...string) *known {
 	}}, urls...)
 	register(t, c, name, wamp.Single, "known")
 	k.events = subscribe(t, c, name)
-	for i := range 300 { // so that there is something to learn
+	for i := range 300 { // gives a joining node some state to fetch
 		subscribe(t, c, fmt.Sprint(name, ".", i))
 	}
 	return k
@@ -54,7 +54,7 @@ func (k *known) stays() {
 	}
 }
 
-// knownAt waits for p to take clients, and asks it at once.
+// knownAt waits until p accepts clients, and immediately calls and publishes through it.
 func (k *known) knownAt(p *proc) {
 	k.t.Helper()
 	var first *client.Client
@@ -74,7 +74,7 @@ func (k *known) knownAt(p *proc) {
 	}
 }
 
-// takesClients reports whether the client port is open.
+// takesClients reports whether the client port accepts connections.
 func (p *proc) takesClients() bool {
 	conn, err := net.Dial("tcp", p.client)
 	if err == nil {
@@ -83,8 +83,8 @@ func (p *proc) takesClients() bool {
 	return err == nil
 }
 
-// TestProcessJoinBeforeClients (P24): a node that is to join others refuses clients until it knows what the
-// others know, however long that takes.
+// TestProcessJoinBeforeClients checks that a joining node refuses clients until it has the
+// cluster's routing tables, even while its seed is frozen (P24).
 func TestProcessJoinBeforeClients(t *testing.T) {
 	c := newCluster(t, 2)
 	old, joining := c.nodes[0], c.nodes[1]
@@ -95,13 +95,13 @@ func TestProcessJoinBeforeClients(t *testing.T) {
 	t.Cleanup(func() { old.cmd.Process.Signal(syscall.SIGCONT) })
 	joining.start()
 	unready := 0
-	eventually(t, "it says often enough that it is not ready", func() bool {
+	eventually(t, "/readyz has reported not ready 100 times", func() bool {
 		status, body, err := joining.get("/readyz")
 		if err != nil {
-			return false // not even started
+			return false // the admin port is not open yet
 		}
 		if joining.takesClients() || status != http.StatusServiceUnavailable {
-			t.Fatalf("its seed hangs, and it is ready: %d %s", status, body)
+			t.Fatalf("the node is ready although its seed is frozen: %d %s", status, body)
 		}
 		unready++
 		return unready == 100
@@ -111,8 +111,8 @@ func TestProcessJoinBeforeClients(t *testing.T) {
 	c.awaitMesh()
 }
 
-// TestProcessRestartsInAnyOrder (P24): one after the other, in good order or without a word, and all at a
-// time, the first one last.
+// TestProcessRestartsInAnyOrder restarts the nodes one at a time, both gracefully and by SIGKILL,
+// and then all together with the first node last (P24).
 func TestProcessRestartsInAnyOrder(t *testing.T) {
 	c := startCluster(t, 3)
 	for round, order := range [][]int{{0, 2, 1}, {1, 0, 2}} {
@@ -140,36 +140,36 @@ func TestProcessRestartsInAnyOrder(t *testing.T) {
 	becomeKnown(t, "com.known", c.nodes[0].ws()).knownAt(c.nodes[2])
 }
 
-// another is a node that is not of the cluster's nodes, and wants to be.
+// another returns an unstarted node that uses the cluster's seeds, but is not in c.nodes.
 func (c *cluster) another(name string, more ...string) *proc {
 	c.t.Helper()
 	return &proc{t: c.t, name: name, client: ports.Address(c.t), gossip: ports.Address(c.t), admin: ports.Address(c.t),
 		data: c.t.TempDir(), temp: c.t.TempDir(), seeds: c.nodes[0].seeds, more: append([]string{"--link", ports.Address(c.t)}, more...)}
 }
 
-// fails waits until the process has ended by itself, with a status other than 0 and these words as its last
-// ones, for a person.
+// fails waits for the process to exit with an error. Its last line must be a plain message that
+// contains words.
 func (p *proc) fails(words ...string) {
 	p.t.Helper()
 	select {
 	case <-p.ended:
 	case <-time.After(patience):
-		p.t.Fatalf("%s goes on", p.name)
+		p.t.Fatalf("%s is still running", p.name)
 	}
 	lines := strings.Split(strings.TrimSpace(p.log.String()), "\n")
 	last := lines[len(lines)-1]
 	if code := p.cmd.ProcessState.ExitCode(); code != exitFailed || !strings.HasPrefix(last, "kleeblatt serve: ") {
-		p.t.Errorf("%s ended with %d and said %q", p.name, code, last)
+		p.t.Errorf("%s exited with %d and the last line %q", p.name, code, last)
 	}
 	for _, w := range words {
 		if !strings.Contains(last, w) {
-			p.t.Errorf("%s says %q, which does not tell of %q", p.name, last, w)
+			p.t.Errorf("%s printed %q, which lacks %q", p.name, last, w)
 		}
 	}
 }
 
-// TestProcessDuplicateNodeName: the second one ends, and says how to mend it. The clients of the first do not
-// notice.
+// TestProcessDuplicateNodeName checks that a node with a duplicate name or data directory exits and
+// names the remedy, without affecting the clients of the original.
 func TestProcessDuplicateNodeName(t *testing.T) {
 	c := startCluster(t, 2)
 	k := becomeKnown(t, "com.known", c.nodes[1].ws())
@@ -187,7 +187,7 @@ func TestProcessDuplicateNodeName(t *testing.T) {
 	third = c.another("other")
 	third.data = c.another("").data
 	third.start()
-	eventually(t, "it is one of three", func() bool { return c.nodes[0].state(third) == "reachable" })
+	eventually(t, "the third node is reachable", func() bool { return c.nodes[0].state(third) == "reachable" })
 	third.stop()
 	third.name = "renamed"
 	third.start()
@@ -195,8 +195,8 @@ func TestProcessDuplicateNodeName(t *testing.T) {
 	c.awaitMesh()
 }
 
-// TestProcessOtherClusterKey: with another key, or without one, a node joins nothing, takes no clients, and
-// says what is wrong.
+// TestProcessOtherClusterKey checks that a node with a wrong or missing cluster key does not join,
+// accepts no clients, and exits with the reason.
 func TestProcessOtherClusterKey(t *testing.T) {
 	dir := t.TempDir()
 	key := func(name string) []string {
@@ -212,11 +212,11 @@ func TestProcessOtherClusterKey(t *testing.T) {
 	for _, p := range strangers {
 		p.start()
 	}
-	eventually(t, "they have ended", func() bool {
+	eventually(t, "both nodes have exited", func() bool {
 		ended := 0
 		for _, p := range strangers {
 			if p.takesClients() {
-				t.Fatalf("%s takes clients", p.name)
+				t.Fatalf("%s accepts clients", p.name)
 			}
 			select {
 			case <-p.ended:
@@ -233,7 +233,8 @@ func TestProcessOtherClusterKey(t *testing.T) {
 	k.knownAt(c.nodes[0])
 }
 
-// TestProcessPortsTaken: each port that somebody else has is named, and the flag that chooses another.
+// TestProcessPortsTaken checks that the error for a port in use names the address and the flag that
+// changes it.
 func TestProcessPortsTaken(t *testing.T) {
 	c := newCluster(t, 1)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

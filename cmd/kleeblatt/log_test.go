@@ -33,7 +33,8 @@ func TestLogIsJSONWithoutTerminal(t *testing.T) {
 	}
 }
 
-// TestLogEnds: what a library's goroutine still has to say does not follow the command's last word.
+// TestLogEnds checks that the logger drops lines after it is closed, so that output from a
+// library's goroutine cannot follow the command's final message.
 func TestLogEnds(t *testing.T) {
 	for _, format := range []config.LogFormat{config.LogFormatText, config.LogFormatJSON} {
 		var b bytes.Buffer
@@ -47,7 +48,8 @@ func TestLogEnds(t *testing.T) {
 	}
 }
 
-// What libraries say by the standard log package are lines of the log like all others, as bad as they are.
+// Output of the standard log package is redirected to the node's log, at a level that matches its
+// content.
 func TestLibraryLines(t *testing.T) {
 	defer log.SetOutput(os.Stderr)
 	for line, want := range map[string]string{
@@ -68,7 +70,8 @@ func TestLibraryLines(t *testing.T) {
 	}
 }
 
-// What others wrote cannot steer a terminal, or look like a line of its own.
+// Control characters are escaped, so that untrusted text cannot control a terminal or forge a log
+// line.
 func TestLogEscapesControlCharacters(t *testing.T) {
 	var b bytes.Buffer
 	log, _ := newLogger(config.Config{LogFormat: config.LogFormatText}, &b)

@@ -10,8 +10,8 @@ import (
 	"kleeblatt/internal/ops/telemetry"
 )
 
-// TestMemoryIsReleasedWhenQuiet: memory is given back once a crowd has come and settled, and not again for what a quiet node
-// allocates in a minute.
+// TestMemoryIsReleasedWhenQuiet checks that memory is released once after a burst of sessions has
+// settled, and not again for the little that an idle node allocates in a minute.
 func TestMemoryIsReleasedWhenQuiet(t *testing.T) {
 	var s memoryReleasePolicy
 	var allocated uint64
@@ -25,21 +25,21 @@ func TestMemoryIsReleasedWhenQuiet(t *testing.T) {
 		return n
 	}
 	if n := given(10, 20<<20); n != 0 {
-		t.Errorf("%d times while sessions come", n)
+		t.Errorf("memory was released %d times during the burst", n)
 	}
 	if n := given(minQuietPollsBeforeRelease-1, 50<<10); n != 0 {
-		t.Error("at the first pause")
+		t.Error("memory was released at the first pause")
 	}
 	if n := given(60, 50<<10); n != 1 {
-		t.Errorf("%d times in a quiet minute, not once", n)
+		t.Errorf("memory was released %d times in an idle minute, want 1", n)
 	}
 	if n := given(600, 50<<10); n < 2 || n > 5 {
-		t.Errorf("%d times in ten more", n)
+		t.Errorf("memory was released %d times in ten more minutes, want 2 to 5", n)
 	}
 }
 
-// TestContainerMemory: the lowest limit of the groups counts, in both versions of control groups, and in a
-// container that sees its own group at the root.
+// TestContainerMemory checks that the lowest limit in the cgroup hierarchy applies, for cgroup v1
+// and v2, and in a container that sees its own cgroup as the root.
 func TestContainerMemory(t *testing.T) {
 	const mib = 1 << 20
 	for name, c := range map[string]struct {
@@ -69,19 +69,20 @@ func TestContainerMemory(t *testing.T) {
 			system[path] = &fstest.MapFile{Data: []byte(text)}
 		}
 		if got := telemetry.ContainerMemory(system); got != c.want {
-			t.Errorf("%s: %d, not %d", name, got, c.want)
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}
 }
 
-// TestLimitMemory: nine tenths of the container's memory are the collector's, unless GOMEMLIMIT is set.
+// TestLimitMemory checks that the Go memory limit is 90 % of the container's memory, unless
+// GOMEMLIMIT is set.
 func TestLimitMemory(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)
 	system := fstest.MapFS{"proc/self/cgroup": {Data: []byte("0::/\n")}, "sys/fs/cgroup/memory.max": {Data: []byte("10000000000\n")}}
 	t.Setenv("GOMEMLIMIT", "1GiB")
 	if setMemoryLimitFromContainer(system, slog.New(slog.DiscardHandler)); debug.SetMemoryLimit(-1) != before {
-		t.Error("GOMEMLIMIT does not win")
+		t.Error("the container's limit overrode GOMEMLIMIT")
 	}
 	t.Setenv("GOMEMLIMIT", "")
 	if setMemoryLimitFromContainer(system, slog.New(slog.DiscardHandler)); debug.SetMemoryLimit(-1) != 9_000_000_000 {

@@ -20,7 +20,7 @@ import (
 	"kleeblatt/internal/testing/ports"
 )
 
-// proxied is a cluster behind a proxy, as the browsers of a site see it.
+// proxied is an HTTP client for a cluster behind a reverse proxy.
 type proxied struct {
 	t       *testing.T
 	address string // of the proxy
@@ -48,7 +48,7 @@ func edited(t *testing.T, language string, words ...string) string {
 	return conf
 }
 
-// nginx starts one before the nodes.
+// nginx starts nginx in front of the nodes.
 func nginx(t *testing.T, nodes []*proc) *proxied {
 	t.Helper()
 	var words []string
@@ -75,7 +75,7 @@ func nginxWith(t *testing.T, conf string) *proxied {
 		";\nevents {}\nhttp {\naccess_log off;\n"+temp+conf+"}\n", "-p", dir, "-c")
 }
 
-// haproxy starts one before two nodes, with more options for each.
+// haproxy starts HAProxy in front of two nodes, and appends options to each server line.
 func haproxy(t *testing.T, nodes []*proc, options string) *proxied {
 	t.Helper()
 	address := ports.Address(t)
@@ -120,7 +120,7 @@ func startProxy(t *testing.T, address, name, conf string, args ...string) *proxi
 	return &proxied{t: t, address: address}
 }
 
-// peers are the addresses of all sessions, as the HTTP bridge tells them to one who asks.
+// peers returns the peer address of every session, queried through the HTTP bridge.
 func (p *proxied) peers(header ...string) (peers []string) {
 	p.t.Helper()
 	call := func(procedure string, args any, to any) {
@@ -146,7 +146,8 @@ func (p *proxied) peers(header ...string) (peers []string) {
 	return peers
 }
 
-// ask sends a request as a page of app.example does, where nothing else is said.
+// ask sends a request like one from a page of app.example. header holds pairs of names and values
+// that override the defaults.
 func (p *proxied) ask(method, path, body string, header ...string) (*http.Response, string) {
 	p.t.Helper()
 	r, err := http.NewRequestWithContext(p.t.Context(), method, "http://"+p.address+path, strings.NewReader(body))
@@ -173,7 +174,7 @@ func (p *proxied) ask(method, path, body string, header ...string) (*http.Respon
 	return a, string(b)
 }
 
-// handshake asks for a WebSocket, and returns the status.
+// handshake sends a WebSocket upgrade request and returns the status.
 func (p *proxied) handshake(header ...string) int {
 	p.t.Helper()
 	a, _ := p.ask("GET", "/ws", "", append([]string{"Upgrade", "websocket", "Connection", "Upgrade", "Sec-WebSocket-Key", "dGhlIHNhbXBsZSBub25jZQ==",
@@ -181,8 +182,9 @@ func (p *proxied) handshake(header ...string) int {
 	return a.StatusCode
 }
 
-// TestNginx: browsers, programs that speak HTTP and health checks reach a cluster through nginx, which uses
-// its connections to the nodes for all of them in turn. A node that ends takes nobody's service with it.
+// TestNginx checks that WebSocket clients, HTTP clients and health checks reach a cluster through
+// nginx, which reuses its upstream connections for all of them. Service continues when a node
+// stops.
 func TestNginx(t *testing.T) {
 	c := newCluster(t, 3, "--bridge", "realm1", "--trusted-proxies", "127.0.0.1")
 	for _, n := range c.nodes {
@@ -190,7 +192,7 @@ func TestNginx(t *testing.T) {
 	}
 	c.awaitMesh()
 	p := nginx(t, c.nodes)
-	// the publications come in at all nodes
+	// nginx spreads the publications over all nodes.
 	events := subscribe(t, connect(t, client.Config{SubscribeBarrierTimeout: 10 * time.Second}, "ws://"+p.address+"/ws"), "com.example.news")
 	mixed := func() {
 		t.Helper()
@@ -211,13 +213,13 @@ func TestNginx(t *testing.T) {
 	}
 	mixed()
 	if status := p.handshake("Origin", "https://evil.example"); status != http.StatusForbidden {
-		t.Errorf("a page of another site: %d", status)
+		t.Errorf("cross-origin handshake: status %d, want 403", status)
 	}
 	if a, _ := p.ask("POST", "/publish", "{}", "Origin", "https://evil.example"); a.StatusCode != http.StatusForbidden {
-		t.Errorf("a page of another site publishes: %s", a.Status)
+		t.Errorf("cross-origin publish: %s, want 403", a.Status)
 	}
 	if peers := p.peers("X-Forwarded-For", "192.0.2.1, 203.0.113.7"); !slices.Contains(peers, "tcp4:203.0.113.7") || !slices.Contains(peers, "tcp4:127.0.0.1") {
-		t.Errorf("sessions of %q", peers)
+		t.Errorf("unexpected peer addresses %q", peers)
 	}
 	c.nodes[2].stop()
 	events = subscribe(t, connect(t, client.Config{SubscribeBarrierTimeout: 10 * time.Second}, "ws://"+p.address+"/ws"), "com.example.news")
@@ -243,7 +245,8 @@ func TestNginxAdmitsClientsAfterAnOutage(t *testing.T) {
 	}
 }
 
-// TestHaproxy: by each of the ways in which it tells clients' addresses, and its health checks go on.
+// TestHaproxy checks that nodes learn the client's address with every forwarding method of HAProxy,
+// and that its health checks keep passing.
 func TestHaproxy(t *testing.T) {
 	c := newCluster(t, 2, "--bridge", "realm1", "--trusted-proxies", "127.0.0.1")
 	for _, n := range c.nodes {
@@ -255,10 +258,10 @@ func TestHaproxy(t *testing.T) {
 		from := net.IPv4(127, 0, 1, byte(i+1)) // haproxy itself connects from 127.0.0.1
 		p.web.Transport = &http.Transport{DialContext: (&net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}).DialContext}
 		if peers := p.peers(); !slices.Contains(peers, "tcp4:"+from.String()) {
-			t.Errorf("%q: sessions of %q, want one of %s", options, peers, from)
+			t.Errorf("%q: peer addresses %q, want one to be %s", options, peers, from)
 		}
 		if status := p.handshake(); status != http.StatusSwitchingProtocols {
-			t.Errorf("%q: a handshake is answered by %d", options, status)
+			t.Errorf("%q: handshake status %d, want 101", options, status)
 		}
 	}
 }

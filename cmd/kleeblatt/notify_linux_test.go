@@ -13,8 +13,8 @@ import (
 	"kleeblatt/internal/testing/platform"
 )
 
-// TestProcessSystemd: a node that systemd has started says when clients are welcome, that it lives, when it
-// reads its configuration anew, and when it ends.
+// TestProcessSystemd checks the sd_notify messages for readiness, the watchdog, reloads and
+// shutdown.
 func TestProcessSystemd(t *testing.T) {
 	c := newCluster(t, 1)
 	socket := filepath.Join(platform.SocketDir(t), "notify")
@@ -29,7 +29,7 @@ func TestProcessSystemd(t *testing.T) {
 		for b := make([]byte, 4096); ; {
 			n, err := heard.Read(b)
 			if err != nil {
-				t.Fatalf("it did not say %s: %v", want, err)
+				t.Fatalf("the node did not send %s: %v", want, err)
 			}
 			if strings.Contains("\n"+string(b[:n])+"\n", "\n"+want+"\n") {
 				return
@@ -42,7 +42,7 @@ func TestProcessSystemd(t *testing.T) {
 	p.start()
 	says("READY=1")
 	if status, _, err := p.get("/readyz"); status != 200 {
-		t.Errorf("systemd takes it for ready, and /readyz says %d, %v", status, err)
+		t.Errorf("READY=1 was sent, but /readyz returns %d, %v", status, err)
 	}
 	says("WATCHDOG=1")
 	says("STATUS=This node is running alone.")

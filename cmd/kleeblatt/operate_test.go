@@ -27,7 +27,8 @@ import (
 	"kleeblatt/internal/testing/ports"
 )
 
-// operated starts a node whose socket lies where only this test looks, so its tests do not run side by side.
+// operated starts a node with an admin socket in the directory that sockets has set. That setting
+// is global, so these tests cannot run in parallel.
 func operated(t *testing.T, name string, words ...string) *node.Node {
 	t.Helper()
 	return nodetest.Start(t, append([]string{
@@ -35,8 +36,8 @@ func operated(t *testing.T, name string, words ...string) *node.Node {
 	}, words...)...)
 }
 
-// sockets gives the nodes of a test, and its commands, a place of their own: no other node on this machine is
-// asked for anything.
+// sockets gives the test a private socket directory, so that its commands cannot reach other nodes
+// on this machine.
 func sockets(t *testing.T) (folder string) {
 	t.Helper()
 	place := platform.SocketDir(t)
@@ -48,7 +49,7 @@ func sockets(t *testing.T) (folder string) {
 	return folder
 }
 
-// does runs a command that has to work, and returns what it prints.
+// does runs a command that must succeed, and returns its output.
 func does(t *testing.T, words ...string) string {
 	t.Helper()
 	status, out, complaints := ask(t.Context(), words...)
@@ -58,7 +59,7 @@ func does(t *testing.T, words ...string) string {
 	return out
 }
 
-// declines runs a command that has to fail in these words.
+// declines runs a command that must fail with an error that contains why.
 func declines(t *testing.T, why string, words ...string) {
 	t.Helper()
 	status, out, complaints := ask(t.Context(), words...)
@@ -67,7 +68,7 @@ func declines(t *testing.T, why string, words ...string) {
 	}
 }
 
-// On the node's machine its user needs no address and no token.
+// On the node's machine, the user that runs the node needs neither an address nor a token.
 func TestOperateBySocket(t *testing.T) {
 	folder := sockets(t)
 	n := operated(t, "n1")
@@ -83,7 +84,7 @@ func TestOperateBySocket(t *testing.T) {
 		}
 	}
 	if out := does(t, "sessions", "-o", "json", "nobody"); out != `{"sessions":[],"more":false}`+"\n" {
-		t.Errorf("no session is %s", out)
+		t.Errorf("an empty result is printed as %s", out)
 	}
 	does(t, "end", "--reason", "too loud", id)
 	eventually(t, "the session ends", func() bool { return c.SessionID() == 0 })
@@ -93,7 +94,7 @@ func TestOperateBySocket(t *testing.T) {
 	declines(t, "k.yaml:3: unknown key lisen", "reload")
 	n.OnReload(func() (admin.Reloaded, error) { return admin.Reloaded{}, nil })
 	if out := does(t, "reload"); !strings.Contains(out, "The node reloaded") {
-		t.Errorf("reload says %q", out)
+		t.Errorf("reload prints %q", out)
 	}
 	started, err := config.Parse(nil)
 	if err != nil {
@@ -115,11 +116,11 @@ func TestOperateBySocket(t *testing.T) {
 		t.Errorf("the socket is left behind: %v", err)
 	}
 	if out := does(t, "sessions"); !strings.HasPrefix(out, "SESSION") {
-		t.Errorf("now there is one node, and it says %q", out)
+		t.Errorf("with one node left, sessions prints %q", out)
 	}
 }
 
-// A node that was killed leaves its socket, and the next one of its name takes its place.
+// A node replaces the stale socket that a killed node of the same name has left.
 func TestOperateAfterAKill(t *testing.T) {
 	folder := sockets(t)
 	if err := os.Mkdir(folder, 0o700); err != nil {
@@ -135,7 +136,7 @@ func TestOperateAfterAKill(t *testing.T) {
 	does(t, "sessions")
 }
 
-// The admin port does what an operator wants if the token is right, and tells nobody else anything.
+// The admin port accepts operator commands only with a valid token.
 func TestOperateByToken(t *testing.T) {
 	sockets(t)
 	const second = "the second token of this node\n"
@@ -151,15 +152,15 @@ func TestOperateByToken(t *testing.T) {
 	declines(t, "rejected the token", "sessions", "--admin", port, "--token-file", other)
 	declines(t, "needs at least 16", "sessions", "--admin", port, "--token-file", file)
 	if err := (&adminClient{url: "http://192.0.2.1:9090"}).loadToken(other); err == nil || !strings.Contains(err.Error(), "use https://192.0.2.1:9090") {
-		t.Errorf("others could read the token on its way: %v", err)
+		t.Errorf("the token would be sent to a remote host without TLS: %v", err)
 	}
 	if got := statusOf(t, http.DefaultClient, "http://"+port+"/cluster"); got != http.StatusOK {
-		t.Errorf("what was open on loopback is answered %d", got)
+		t.Errorf("/cluster on loopback needs no token, but returned %d", got)
 	}
 }
 
-// A port that other machines reach speaks HTTPS, and shows its health alone without the token. Health has a
-// port of its own, too.
+// A non-loopback admin port uses HTTPS, and serves only health checks without the token. Health
+// checks also have a separate port.
 func TestOperateOverTLS(t *testing.T) {
 	sockets(t)
 	dir := platform.SocketDir(t)
@@ -198,7 +199,7 @@ func statusOf(t *testing.T, web *http.Client, url string) int {
 	return answer.StatusCode
 }
 
-// A drain lets calls come to their end and its clients go, and then the node ends by itself.
+// A drain lets calls finish and disconnects the clients, and then the node exits.
 func TestOperateDrain(t *testing.T) {
 	sockets(t)
 	n := operated(t, "n1", "--drain-timeout", patience.String())
@@ -226,20 +227,20 @@ func TestOperateDrain(t *testing.T) {
 	}()
 	<-began
 	if out := does(t, "drain"); !strings.Contains(out, "draining") {
-		t.Errorf("drain says %q", out)
+		t.Errorf("drain prints %q", out)
 	}
-	eventually(t, "it is not ready", func() bool { return !n.Status().Ready })
+	eventually(t, "the node is not ready", func() bool { return !n.Status().Ready })
 	close(finish)
 	if got := <-result; !strings.Contains(got, "done") {
-		t.Errorf("the call under way ended with %s", got)
+		t.Errorf("the call in flight ended with %s", got)
 	}
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
-	eventually(t, "both clients are told", func() bool { return caller.SessionID() == 0 && callee.SessionID() == 0 })
+	eventually(t, "both clients are disconnected", func() bool { return caller.SessionID() == 0 && callee.SessionID() == 0 })
 }
 
-// A reload by command is one by signal that tells how it went.
+// The reload command works like SIGHUP, but also reports the outcome.
 func TestProcessOperateReload(t *testing.T) {
 	const user = "users: [{authid: joe, role: r, ticket: t1}]\nanonymous: guest\n"
 	file, token := textFile(t, "k.yaml", user), textFile(t, "token", "the token of this test")
@@ -249,7 +250,7 @@ func TestProcessOperateReload(t *testing.T) {
 	writeFile(t, file, user+"roles: {guest: [{uri: com.a, allow: call}]}\n")
 	does(t, "reload", "--admin", n.admin, "--token-file", token)
 	if _, err := call(t, connect(t, client.Config{}, n.ws()), "com.b"); err == nil || !strings.Contains(err.Error(), "not_authorized") {
-		t.Errorf("the new rules do not count: %v", err)
+		t.Errorf("the new rules do not apply: %v", err)
 	}
 	does(t, "drain", "--admin", n.admin, "--token-file", token)
 	n.ends()
@@ -264,7 +265,8 @@ func TestOperateUsageErrors(t *testing.T) {
 	}
 }
 
-// A health check finds the node by its socket if nobody answers at the usual address.
+// The status command falls back to the node's socket if the default address does not respond, but
+// not if an address was given.
 func TestStatusBySocket(t *testing.T) {
 	sockets(t)
 	operated(t, "n1")
@@ -276,7 +278,7 @@ func TestStatusBySocket(t *testing.T) {
 	}
 }
 
-// What clients say of themselves does not reach the terminal as it is.
+// Client-supplied text is escaped before it is written to a terminal.
 func TestVisible(t *testing.T) {
 	for text, want := range map[string]string{
 		"joe": "joe", "jörg 1": "jörg 1", "a\x1b[2Jb": `"a\x1b[2Jb"`, "a\tb": `"a\tb"`, "a\u202eb": `"a\u202eb"`, "a\nb": `"a\nb"`, "": "",

@@ -17,8 +17,9 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestPageInBrowser: an operator looks at the page of n1 while n3 is frozen, resumed, killed and restarted. The
-// summary, the nodes and the alarms are correct each time. When n1 itself does not respond, the page reports that.
+// TestPageInBrowser watches the status page of n1 while n3 is frozen, resumed, killed and
+// restarted. The summary, the nodes and the alarms must be correct at each step. The page must also
+// report when n1 itself does not respond.
 func TestPageInBrowser(t *testing.T) {
 	c := startCluster(t, 3)
 	b := startBrowser(t)
@@ -36,7 +37,7 @@ func TestPageInBrowser(t *testing.T) {
 				b.eval(`document.querySelectorAll("#attention li.critical").length`) == fmt.Sprint(alarms) &&
 				b.eval(`document.getElementById("lost").hidden`) == "true"
 		})
-		t.Logf("%s: right after %v", step, time.Since(began).Round(time.Millisecond))
+		t.Logf("%s: correct after %v", step, time.Since(began).Round(time.Millisecond))
 		b.picture(step)
 	}
 	shows("well", "All 3 nodes are connected.", "self,reached,reached", 0)
@@ -53,7 +54,7 @@ func TestPageInBrowser(t *testing.T) {
 	shows("restarted", "All 3 nodes are connected.", "self,reached,reached", 0)
 
 	n1.signal(syscall.SIGSTOP)
-	eventually(t, "the page has lost its node", func() bool {
+	eventually(t, "the page reports that its node is not responding", func() bool {
 		return strings.Contains(b.eval(`document.getElementById("lost").hidden || document.getElementById("lost").textContent`), "No updates from n1")
 	})
 	b.picture("lost")
@@ -61,7 +62,7 @@ func TestPageInBrowser(t *testing.T) {
 	shows("found", "All 3 nodes are connected.", "self,reached,reached", 0)
 }
 
-// busyCluster has clients on each node, and events and calls between them until the test ends.
+// busyCluster connects clients to each node, which exchange events and calls until the test ends.
 func busyCluster(t *testing.T, c *cluster) {
 	t.Helper()
 	ctx, cancel := contextOf(t)

@@ -21,15 +21,16 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// A cluster whose network can be cut: each node in a network namespace of its own, all joined by a bridge in
-// one more. Nothing of it is seen from outside; clients come over Unix sockets, which know no namespaces.
+// network connects nodes so that tests can partition them. Each node has its own network namespace,
+// and a bridge in a further namespace joins them, so the host's network is unaffected. Clients
+// connect over Unix sockets, whose paths work across namespaces.
 //
 //	n1: eth0 10.231.7.1 ──┐
 //	n2: eth0 10.231.7.2 ──┼── bridge
 //	n3: eth0 10.231.7.3 ──┘
 type network struct {
 	t      *testing.T
-	bridge string // namespaces
+	bridge string // namespace name, like those in nodes
 	nodes  []string
 }
 
@@ -72,7 +73,7 @@ func buildNetwork(t *testing.T, n int) *network {
 	return w
 }
 
-// port is the bridge's port to node i.
+// port returns the name of the bridge port for node i.
 func port(i int) string { return fmt.Sprint("port", i+1) }
 
 func (w *network) ip(words ...string) {
@@ -88,11 +89,11 @@ func (w *network) remove(namespace string) {
 	}
 }
 
-// cut takes the wire of node i out, or puts it in again.
+// cut disconnects node i from the bridge, and heal reconnects it.
 func (w *network) cut(i int)  { w.t.Helper(); w.ip("-n", w.bridge, "link", "set", port(i), "down") }
 func (w *network) heal(i int) { w.t.Helper(); w.ip("-n", w.bridge, "link", "set", port(i), "up") }
 
-// dialIn dials from inside of a namespace.
+// dialIn returns a dial function that connects from inside a namespace.
 func dialIn(namespace string) func(ctx context.Context, network, address string) (net.Conn, error) {
 	type result struct {
 		conn net.Conn
@@ -101,7 +102,8 @@ func dialIn(namespace string) func(ctx context.Context, network, address string)
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		done := make(chan result, 1)
 		go func() {
-			// never unlocked: the thread is in another namespace from now on, and ends with the goroutine
+			// The thread is never unlocked, because it has changed its namespace and must exit with
+			// the goroutine.
 			runtime.LockOSThread()
 			f, err := os.Open(filepath.Join("/run/netns", namespace))
 			if err == nil {
@@ -120,7 +122,7 @@ func dialIn(namespace string) func(ctx context.Context, network, address string)
 	}
 }
 
-// startCutCluster starts three nodes in that network, of these programs where they are given.
+// startCutCluster starts three nodes on a new network. programs optionally selects their binaries.
 func startCutCluster(t *testing.T, programs ...func() (string, error)) (*cluster, *network) {
 	t.Helper()
 	c := newCluster(t, 3)
@@ -152,15 +154,16 @@ func startCutCluster(t *testing.T, programs ...func() (string, error)) (*cluster
 }
 
 const (
-	// cutFor is longer than membership needs to give a node up, and shorter than links keep what they could
-	// not send.
+	// cutFor is the duration of a partition. It is longer than failure detection takes, and shorter
+	// than the time for which links keep unsent frames.
 	cutFor = 8 * time.Second
-	// healsIn is how soon after the cut all routes have to work again.
+	// healsIn is the deadline for all routes to work again after a partition.
 	healsIn = 10 * time.Second
 )
 
-// TestProcessNetworkPartition: one node is cut off the two others. Both sides go on; afterwards all tables are
-// equal, all routes live, nothing is missing, and no client did anything for it.
+// TestProcessNetworkPartition isolates one node from the other two. Both sides keep serving.
+// Afterwards the tables converge, all routes work and nothing is missing, without any action by the
+// clients.
 func TestProcessNetworkPartition(t *testing.T) { survivesCut(t) }
 
 // TestReleaseNetworkPartition is the same with a released version on both sides of the partition, and this version on one.
@@ -203,7 +206,7 @@ func survivesCut(t *testing.T, programs ...func() (string, error)) {
 	sides := map[*proc][]*proc{alone: {alone}, second: {second, third}, third: {second, third}}
 	for p, side := range sides {
 		if seen := reached(t, at[p], "com.shared"); len(seen) != len(side) || seen[p.name] == 0 {
-			t.Errorf("during the cut, asked at %s, there answered %v", p.name, seen)
+			t.Errorf("during the partition, calls from %s reached %v", p.name, seen)
 		}
 	}
 	fresh := map[*proc]chan string{}
@@ -216,7 +219,7 @@ func survivesCut(t *testing.T, programs ...func() (string, error)) {
 			t.Error(got)
 		}
 		if got, err := call(t, own, "com.new."+p.name); err != nil || got != `["`+p.name+`"]` {
-			t.Errorf("during the cut, at %s: %s, %v", p.name, got, err)
+			t.Errorf("during the partition, at %s: %s, %v", p.name, got, err)
 		}
 	}
 	for _, p := range []*proc{alone, second} {
@@ -234,10 +237,10 @@ func survivesCut(t *testing.T, programs ...func() (string, error)) {
 	w.heal(0)
 	healed := time.Now()
 	c.awaitMesh()
-	t.Logf("the nodes had a full mesh and equal tables %v after the end of the cut", time.Since(healed))
+	t.Logf("the nodes had a full mesh and equal tables %v after the partition healed", time.Since(healed))
 	for _, p := range c.nodes {
 		if seen := answers(t, at[p], "com.shared", 6); len(seen) != 3 {
-			t.Errorf("after the cut, asked at %s, there answered %v", p.name, seen)
+			t.Errorf("after the partition, calls from %s reached %v", p.name, seen)
 		}
 		for _, q := range c.others(p) {
 			publish(t, at[p], "com.new."+q.name, 2)
@@ -249,7 +252,7 @@ func survivesCut(t *testing.T, programs ...func() (string, error)) {
 			}
 		}
 	}
-	eventually(t, "one owner is left of what two have registered", func() bool {
+	eventually(t, "the conflicting registrations have one owner", func() bool {
 		for _, p := range c.nodes {
 			if got, err := call(t, at[p], "com.contested"); err != nil || got != `["`+alone.name+`"]` {
 				return false
@@ -258,7 +261,7 @@ func survivesCut(t *testing.T, programs ...func() (string, error)) {
 		return true
 	})
 	if took := time.Since(healed); took > healsIn {
-		t.Errorf("all routes worked again %v after the end of the cut, want at most %v", took, healsIn)
+		t.Errorf("all routes worked again %v after the partition healed, want at most %v", took, healsIn)
 	}
 	for _, p := range c.nodes {
 		last, err := talkers[p].stop()
@@ -274,8 +277,8 @@ func survivesCut(t *testing.T, programs ...func() (string, error)) {
 	}
 }
 
-// reached calls the procedure until six calls in a row have been answered, and returns who did: after a cut
-// some fail before others go elsewhere.
+// reached calls the procedure until six calls in a row succeed, and returns their count by callee.
+// After a partition, some calls fail before routing adapts.
 func reached(t *testing.T, c *client.Client, procedure string) (seen map[string]int) {
 	t.Helper()
 	eventually(t, procedure+" answers", func() bool {
@@ -293,14 +296,14 @@ func reached(t *testing.T, c *client.Client, procedure string) (seen map[string]
 }
 
 const (
-	// toldIn is how soon the nodes on both sides of a cut have to tell operators of it.
+	// toldIn is the deadline for both sides to report a partition.
 	toldIn = 2 * time.Second
-	// cutsForTold is how many cuts there are at most until one is told in time: the machine may be busy.
+	// cutsForTold is the number of attempts to meet that deadline, because the machine may be busy.
 	cutsForTold = 3
 )
 
-// TestProcessPartitionRaisesAlarm: nothing refuses what is sent to a node that is cut off. The page and /alarms tell of it soon all
-// the same, on both sides, and say soon when it is over.
+// TestProcessPartitionRaisesAlarm checks that the status page and /alarms promptly report a
+// partition and its end on both sides, even though packets are dropped without any error.
 func TestProcessPartitionRaisesAlarm(t *testing.T) {
 	c, w := startCutCluster(t)
 	first, last := c.nodes[0], c.nodes[2]
@@ -312,19 +315,19 @@ func TestProcessPartitionRaisesAlarm(t *testing.T) {
 	}
 	for cut := 1; ; cut++ {
 		w.cut(2)
-		told := took("both sides tell of the cut", func(p, lost *proc) bool {
+		told := took("both sides report the partition", func(p, lost *proc) bool {
 			return p.tells("/alarms", "node "+lost.name+" is not responding") && p.tells("/", "unreachable from")
 		})
 		w.heal(2)
-		over := took("both sides say that it is over", func(p, _ *proc) bool {
+		over := took("both sides report that the partition has healed", func(p, _ *proc) bool {
 			return p.tells("/alarms", `"alarms":[]`) && p.tells("/", "All 3 nodes are connected.")
 		})
-		t.Logf("told after %v, over after %v", told, over)
+		t.Logf("alarm raised after %v, cleared after %v", told, over)
 		if told <= toldIn {
 			return
 		}
 		if cut == cutsForTold {
-			t.Fatalf("%d times operators have not heard of a cut within %v", cut, toldIn)
+			t.Fatalf("in %d attempts, the partition was never reported within %v", cut, toldIn)
 		}
 	}
 }

@@ -23,10 +23,10 @@ import (
 	"kleeblatt/internal/testing/ports"
 )
 
-// This file is the harness for tests with real processes: they build the program once, start nodes on free
-// ports, and may stop, kill and restart each. They run only where KLEEBLATT_PROCESSES=1 is set.
+// This file is the harness for tests with real processes. It builds the binary once, and starts,
+// stops, kills and restarts nodes on free ports. The tests run only with KLEEBLATT_PROCESSES=1.
 
-// build compiles the program once for all tests of this run, buildSlim the slim one.
+// build and buildSlim compile the full and the slim binary, once per test run.
 var build, buildSlim = compile(), compile(append(strings.Fields(slimFlags), "-trimpath", "-ldflags=-s -w -funcalign=16")...)
 
 func compile(flags ...string) func() (string, error) {
@@ -55,25 +55,25 @@ func TestMain(m *testing.M) {
 	os.Exit(status)
 }
 
-// cluster is some nodes of one test, each a process.
+// cluster is the set of node processes of one test.
 type cluster struct {
 	t     *testing.T
 	nodes []*proc
 }
 
-// proc is one node. Its ports and its data directory stay over restarts.
+// proc is a node process. It keeps its ports and data directory across restarts.
 type proc struct {
 	t                     *testing.T
 	name                  string
 	client, gossip, admin string // host:port
-	url                   string // of client, where that is no WebSocket port
+	url                   string // client URL, if it is not the default WebSocket URL
 	web                   *http.Client
 	data                  string
 	seeds                 []string
-	more                  []string               // further words for serve
+	more                  []string               // additional flags for serve
 	program               func() (string, error) // nil: build
-	within                []string               // what runs the program, where it is not run directly
-	// its directory for temporary files, which a killed process leaves behind
+	within                []string               // command prefix, such as env or ip netns exec
+	// temp is the process's TMPDIR, because a killed process leaves files behind.
 	temp   string
 	log    *output
 	cmd    *exec.Cmd
@@ -81,7 +81,7 @@ type proc struct {
 	status error
 }
 
-// output is what a process has written so far.
+// output collects a process's output. It is safe for concurrent use.
 type output struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -99,8 +99,8 @@ func (o *output) String() string {
 	return o.b.String()
 }
 
-// startCluster starts n joined nodes n1…, and waits until each has a link to all others. more are further
-// words for serve.
+// startCluster starts the nodes n1, n2, … and waits for a full mesh. more holds additional flags
+// for serve.
 func startCluster(t *testing.T, n int, more ...string) *cluster {
 	t.Helper()
 	c := newCluster(t, n, more...)
@@ -111,7 +111,8 @@ func startCluster(t *testing.T, n int, more ...string) *cluster {
 	return c
 }
 
-// newCluster is the same before any of them is started. Each is a seed of all.
+// newCluster is like startCluster, but does not start the nodes. Every node uses all nodes as
+// seeds.
 func newCluster(t *testing.T, n int, more ...string) *cluster {
 	t.Helper()
 	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
@@ -142,7 +143,8 @@ func (p *proc) ws() string {
 
 func (p *proc) rs() string { return "rs://" + p.client }
 
-// start runs the node; the test's end kills it. A failed test shows the node's log.
+// start starts the node. It is killed when the test ends, and its log is printed if the test
+// failed.
 func (p *proc) start() {
 	p.t.Helper()
 	program := p.program
@@ -164,7 +166,7 @@ func (p *proc) start() {
 func (p *proc) run(args []string) {
 	p.t.Helper()
 	p.cmd = exec.Command(args[0], args[1:]...)
-	p.cmd.Env = append(os.Environ(), "TMPDIR="+p.temp, "XDG_RUNTIME_DIR=") // where its sockets lie, too
+	p.cmd.Env = append(os.Environ(), "TMPDIR="+p.temp, "XDG_RUNTIME_DIR=") // sockets then go to TMPDIR too
 	log := &output{}
 	p.log, p.cmd.Stderr, p.cmd.Stdout = log, log, log
 	if err := p.cmd.Start(); err != nil {
@@ -185,14 +187,13 @@ func (p *proc) run(args []string) {
 	})
 }
 
-// kill ends the process without a word (kill -9) and waits for it.
+// kill sends SIGKILL and waits for the process to exit.
 func (p *proc) kill() {
 	p.t.Helper()
 	p.cmd.Process.Kill()
 	<-p.ended
 }
 
-// signal sends the process a signal.
 func (p *proc) signal(s syscall.Signal) {
 	p.t.Helper()
 	if err := p.cmd.Process.Signal(s); err != nil {
@@ -200,27 +201,27 @@ func (p *proc) signal(s syscall.Signal) {
 	}
 }
 
-// stop asks the process to end (SIGTERM) and waits until it has, in good order.
+// stop sends SIGTERM and waits for a clean exit.
 func (p *proc) stop() {
 	p.t.Helper()
 	p.signal(syscall.SIGTERM)
 	p.ends()
 }
 
-// ends waits until the process, which has been asked to, has ended in good order.
+// ends waits for the process to exit, and checks that it exited with status 0.
 func (p *proc) ends() {
 	p.t.Helper()
 	select {
 	case <-p.ended:
 		if p.status != nil {
-			p.t.Errorf("%s ended with %v", p.name, p.status)
+			p.t.Errorf("%s exited with %v", p.name, p.status)
 		}
 	case <-time.After(patience):
-		p.t.Fatalf("%s does not end", p.name)
+		p.t.Fatalf("%s did not exit", p.name)
 	}
 }
 
-// get asks the admin address.
+// get sends a GET request to the admin port.
 func (p *proc) get(path string) (status int, body []byte, err error) {
 	web := p.web
 	if web == nil {
@@ -236,7 +237,7 @@ func (p *proc) get(path string) (status int, body []byte, err error) {
 	return answer.StatusCode, b.Bytes(), err
 }
 
-// cluster is the node's own view.
+// cluster returns the node's view of the cluster.
 func (p *proc) cluster() (admin.Status, error) {
 	var s admin.Status
 	code, body, err := p.get("/cluster")
@@ -249,8 +250,8 @@ func (p *proc) cluster() (admin.Status, error) {
 	return s, err
 }
 
-// eventually polls until ok holds. It is for what only another process knows; what this one can be told of,
-// it waits for.
+// eventually polls until ok returns true. Use it only for the state of another process, and
+// otherwise wait for an event.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	ticker := time.NewTicker(10 * time.Millisecond)
@@ -260,7 +261,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 		select {
 		case <-ticker.C:
 		case <-deadline:
-			t.Fatalf("not in time: %s", what)
+			t.Fatalf("timed out waiting for: %s", what)
 		}
 	}
 }
@@ -298,7 +299,7 @@ func (c *cluster) awaitMesh() {
 	})
 }
 
-// connect is a client of these URLs, closed with the test.
+// connect connects a client to the URLs, and closes it when the test ends.
 func connect(t *testing.T, cfg client.Config, urls ...string) *client.Client {
 	t.Helper()
 	cfg.URLs = urls
@@ -313,7 +314,7 @@ func connect(t *testing.T, cfg client.Config, urls ...string) *client.Client {
 	return c
 }
 
-// tell runs a tool of the built program to its end.
+// tell runs a command of the built binary, and returns its stdout and stderr.
 func tell(t *testing.T, words ...string) (out, complaints string) {
 	t.Helper()
 	binary, err := build()

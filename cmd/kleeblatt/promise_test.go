@@ -19,11 +19,11 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// What clients, dashboards and scripts of version 0.1 found goes on being there. testdata/released is
-// what two of its nodes said and wrote, asked as here. More may come; what there was keeps its name, place
-// and type.
+// These tests check that the interfaces of version 0.1 remain available to clients, dashboards and
+// scripts. testdata/released holds the responses and files of two 0.1 nodes for the same requests.
+// Fields may be added, but existing ones keep their name, position and type.
 
-// TestPromises asks two nodes that go on with version 0.1's data directories.
+// TestPromises queries two nodes that were started on the data directories of version 0.1.
 func TestPromises(t *testing.T) {
 	var addresses []string
 	for range 8 {
@@ -39,7 +39,7 @@ func TestPromises(t *testing.T) {
 		dirs[name] = dir
 		nodetest.Start(t, append([]string{"--data", dir, "--listen", "ws://" + at(i) + "/ws", "--admin", at(i + 1), "--gossip", at(i + 2), "--link", at(i + 3)}, more...)...)
 	}
-	start("node1", 0) // the directory knows the name
+	start("node1", 0) // the name comes from the data directory
 	start("node2", 4, "--join", at(2))
 	web := func(path string) (*http.Response, []byte) {
 		t.Helper()
@@ -95,13 +95,13 @@ func TestPromises(t *testing.T) {
 	checkData(t, dirs)
 }
 
-// askingPeer speaks JSON as a person would type it.
+// askingPeer sends handwritten JSON messages.
 type askingPeer struct {
 	*rawPeer
 	request int
 }
 
-// ask sends a message and returns the answer to it, with numbers as they are written.
+// ask sends a message and returns the response, with numbers as json.Number.
 func (c *askingPeer) ask(from int, format string, args ...any) (answer []any) {
 	c.t.Helper()
 	c.send(fmt.Appendf(nil, format, args...))
@@ -115,14 +115,14 @@ func (c *askingPeer) ask(from int, format string, args ...any) (answer []any) {
 	}
 	unpack(c.t, body, &answer)
 	if len(answer) < from+2 {
-		c.t.Fatalf("%s is answered by %s", fmt.Sprintf(format, args...), body)
+		c.t.Fatalf("%s got the response %s", fmt.Sprintf(format, args...), body)
 	}
 	return answer
 }
 
 func (c *askingPeer) next() int { c.request++; return c.request }
 
-// checkIDs: subscriptions and registrations have the numbers that nodes of version 0.1 give them.
+// checkIDs checks that subscriptions and registrations get the same ids as in version 0.1.
 func checkIDs(t *testing.T, c *askingPeer) {
 	t.Helper()
 	var want struct{ Subscriptions, Registrations map[string]json.Number }
@@ -135,13 +135,14 @@ func checkIDs(t *testing.T, c *askingPeer) {
 				options = `{"invoke":"roundrobin"}`
 			}
 			if got := c.ask(1, `[%s,%d,%s,%q]`, kind, c.next(), options, uri); got[2] != id {
-				t.Errorf("%s has number %v, and %v in version 0.1", of, got[2], id)
+				t.Errorf("%s has id %v, but had %v in version 0.1", of, got[2], id)
 			}
 		}
 	}
 }
 
-// checkProcedures calls what version 0.1 was asked: NAME or NAME[ARGUMENTS].
+// checkProcedures repeats the meta calls recorded from version 0.1, which are written as NAME or
+// NAME[ARGUMENTS].
 func checkProcedures(t *testing.T, c *askingPeer, session string) {
 	t.Helper()
 	for of, want := range fromFile(t, "meta_procedures.json").(map[string]any) {
@@ -153,23 +154,23 @@ func checkProcedures(t *testing.T, c *askingPeer, session string) {
 		got := c.ask(0, `[48,%d,{},%q,%s]`, c.next(), name, args)
 		if refusal, refused := want.(map[string]any); refused {
 			if len(got) < 5 || got[4] != refusal["error"] {
-				t.Errorf("%s is answered by %v, and by %s in version 0.1", of, got, refusal["error"])
+				t.Errorf("%s returned %v, but %s in version 0.1", of, got, refusal["error"])
 			}
 			continue
 		}
 		if got[0] != json.Number("50") {
-			t.Errorf("%s is answered by %v", of, got)
+			t.Errorf("%s returned %v, want RESULT", of, got)
 			continue
 		}
 		compare(t, of, want, any(got[2:]), false)
 	}
 }
 
-// releasedSession is the session that asked version 0.1.
+// releasedSession is the id of the session that made the recorded calls.
 const releasedSession = "4198879683233539"
 
-// checkData: the nodes have kept their names and taken higher epochs, and what they have written is what version
-// 0.1 reads.
+// checkData checks that the nodes kept their names, advanced their epochs, and wrote files that
+// version 0.1 can read.
 func checkData(t *testing.T, dirs map[string]string) {
 	t.Helper()
 	form := regexp.MustCompile(`^kleeblatt life 1\nname (\S+)\nepoch (\d+)\n$`)
@@ -179,7 +180,7 @@ func checkData(t *testing.T, dirs map[string]string) {
 		was := form.FindStringSubmatch(string(saved(t, "data/"+name+"/life")))
 		is := form.FindStringSubmatch(string(incarnation))
 		if err != nil || is == nil || is[1] != name || len(is[2]) < len(was[2]) || is[2] <= was[2] {
-			t.Errorf("%s goes on with %q, %v", name, incarnation, err)
+			t.Errorf("%s wrote the incarnation file %q, %v", name, incarnation, err)
 		}
 		if b, err := os.ReadFile(filepath.Join(dir, "peers")); err != nil || !peers.Match(b) {
 			t.Errorf("%s has written its peers as %q, %v", name, b, err)
@@ -187,20 +188,20 @@ func checkData(t *testing.T, dirs map[string]string) {
 	}
 }
 
-// compare says what of the old value is missing in the new one, or of another type. Where exact is set, yes
-// and no count too.
+// compare reports each part of old that is missing in now or has changed its type. If exact is set,
+// true values must also stay true.
 func compare(t *testing.T, place string, old, now any, exact bool) {
 	t.Helper()
 	switch old := old.(type) {
 	case map[string]any:
 		now, ok := now.(map[string]any)
 		if !ok {
-			t.Errorf("%s is no dict any more", place)
+			t.Errorf("%s is no longer a dict", place)
 			return
 		}
 		for key, v := range old {
 			if _, there := now[key]; !there {
-				t.Errorf("%s has no %q any more", place, key)
+				t.Errorf("%s no longer has %q", place, key)
 				continue
 			}
 			compare(t, place+"."+key, v, now[key], exact)
@@ -222,7 +223,7 @@ func compare(t *testing.T, place string, old, now any, exact bool) {
 	}
 }
 
-// metricNames are the lines "NAME TYPE {LABELS}" of a scrape.
+// metricNames returns a line "NAME TYPE {LABELS}" for each metric in a scrape.
 func metricNames(scrape string) map[string]bool {
 	types, labels := map[string]string{}, map[string]string{}
 	keys := regexp.MustCompile(`(\w+)="(?:[^"\\]|\\.)*"`)
@@ -265,7 +266,7 @@ func fromFile(t *testing.T, name string) (v any) {
 	return v
 }
 
-// unpack keeps numbers as they are written: ids have 53 bits.
+// unpack decodes JSON with json.Number, so that 53-bit ids keep their exact text.
 func unpack(t *testing.T, b []byte, to any) {
 	t.Helper()
 	d := json.NewDecoder(strings.NewReader(string(b)))

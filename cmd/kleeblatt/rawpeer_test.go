@@ -20,8 +20,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// rawPeer is a connection that does what the test says and nothing by itself: it may read late or never, and
-// break every rule.
+// rawPeer is a scripted connection without automatic behaviour. It can read late or never, and can
+// violate the protocol.
 type rawPeer struct {
 	t       *testing.T
 	name    string
@@ -33,7 +33,7 @@ type rawPeer struct {
 	request uint64
 }
 
-// speech is what a connection speaks.
+// speech is the transport and serializer of a connection.
 type speech struct {
 	ws  bool
 	ser wamp.Serializer
@@ -46,7 +46,7 @@ func (s speech) String() string {
 	return "RawSocket " + s.ser.String()
 }
 
-// speeches are all that a client may choose from.
+// speeches returns every combination of transport and serializer.
 func speeches() (all []speech) {
 	for _, ws := range []bool{true, false} {
 		for _, ser := range []wamp.Serializer{wamp.JSON, wamp.MsgPack, wamp.CBOR} {
@@ -56,11 +56,12 @@ func speeches() (all []speech) {
 	return all
 }
 
-// smallBuffer is a receive buffer that makes the router's outbox fill soon, and does not make reading slow.
+// smallBuffer is a receive buffer size that fills the router's send queue quickly, without making
+// reads slow.
 const smallBuffer = 64 << 10
 
-// dialRaw connects and agrees on framing and serializer; nothing of WAMP is said yet. receive is the size of
-// the socket's receive buffer, 0 for the system's own.
+// dialRaw connects and completes the transport handshake, but sends no HELLO. receive is the size
+// of the socket's receive buffer, or 0 for the default.
 func dialRaw(t *testing.T, addr string, s speech, receive int) *rawPeer {
 	t.Helper()
 	d := net.Dialer{Timeout: patience}
@@ -92,7 +93,7 @@ func dialRaw(t *testing.T, addr string, s speech, receive int) *rawPeer {
 	return p
 }
 
-// joinRaw is dialRaw and a session.
+// joinRaw is like dialRaw, but also opens a session.
 func joinRaw(t *testing.T, addr string, s speech, receive int) *rawPeer {
 	t.Helper()
 	p := dialRaw(t, addr, s, receive)
@@ -100,7 +101,7 @@ func joinRaw(t *testing.T, addr string, s speech, receive int) *rawPeer {
 	return p
 }
 
-// hello opens the session.
+// hello sends HELLO and expects WELCOME.
 func (p *rawPeer) hello() {
 	p.t.Helper()
 	p.send(codec.AppendHello(nil, p.ser, client.DefaultRealm, &codec.HelloDetails{
@@ -131,12 +132,12 @@ func (p *rawPeer) shake() error {
 	var answer [4]byte
 	_, err := io.ReadFull(p.in, answer[:])
 	if err == nil && answer[1]&0x0F != byte(p.ser) {
-		err = fmt.Errorf("handshake answered by % x", answer)
+		err = fmt.Errorf("unexpected handshake reply % x", answer)
 	}
 	return err
 }
 
-// raw writes bytes as they are.
+// raw writes b without framing.
 func (p *rawPeer) raw(b []byte) error {
 	_, err := p.conn.Write(b)
 	return err
@@ -150,7 +151,7 @@ const (
 	finBit         = 0x80
 )
 
-// opcode is that of whole messages.
+// opcode returns the WebSocket opcode for the peer's serializer.
 func (p *rawPeer) opcode() byte {
 	if p.ser == wamp.JSON {
 		return opText
@@ -158,19 +159,19 @@ func (p *rawPeer) opcode() byte {
 	return opBinary
 }
 
-// webFrame appends a client's WebSocket frame that announces size bytes and carries payload. Its key is 0,
-// which masks nothing.
+// webFrame appends a client WebSocket frame that announces size bytes and contains payload. Its
+// mask is zero, so the payload is unchanged.
 func webFrame(dst []byte, first byte, size uint64, payload []byte) []byte {
 	dst = binary.BigEndian.AppendUint64(append(dst, first, 0x80|127), size)
 	return append(append(dst, 0, 0, 0, 0), payload...)
 }
 
-// rawFrame is the same for RawSocket.
+// rawFrame is like webFrame, for RawSocket.
 func rawFrame(dst []byte, size int, payload []byte) []byte {
 	return append(binary.BigEndian.AppendUint32(dst, uint32(size)), payload...)
 }
 
-// send sends one message.
+// send frames and sends one message.
 func (p *rawPeer) send(msg []byte) {
 	p.t.Helper()
 	frame := rawFrame(nil, len(msg), msg)
@@ -182,7 +183,7 @@ func (p *rawPeer) send(msg []byte) {
 	}
 }
 
-// next reads one message. The end of the connection is an error: io.EOF when it came in good order.
+// next reads one message. It returns io.EOF after an orderly close.
 func (p *rawPeer) next() (*codec.Message, error) {
 	for {
 		op, size, err := p.header()
@@ -226,7 +227,7 @@ func (p *rawPeer) header() (op byte, size int, err error) {
 	return op, size, err
 }
 
-// expect reads one message that must be of the type.
+// expect reads one message, which must have the given type.
 func (p *rawPeer) expect(typ wamp.MessageType) *codec.Message {
 	p.t.Helper()
 	m, err := p.next()
@@ -243,7 +244,7 @@ func (p *rawPeer) subscribe(topic string) {
 	p.expect(wamp.Subscribed)
 }
 
-// ended waits until the other end has closed the connection, whatever it says before, and however it does.
+// ended discards input until the router closes or resets the connection.
 func (p *rawPeer) ended() {
 	p.t.Helper()
 	p.conn.SetReadDeadline(time.Now().Add(patience))
@@ -254,7 +255,7 @@ func (p *rawPeer) ended() {
 	}
 }
 
-// eventNumber is the number that an EVENT carries.
+// eventNumber returns the first argument of an EVENT.
 func (p *rawPeer) eventNumber(m *codec.Message) int {
 	return numberOf(client.Payload{Serializer: p.ser, Payload: codec.Payload{N: m.Payload.N, Raw: slices.Clone(m.Payload.Raw)}})
 }

@@ -22,7 +22,7 @@ func page(t *testing.T, path string) string {
 // manual is the configuration guide.
 const manual = "../../docs/configuration.md"
 
-// TestManualConfig: the manual's first example is a whole configuration file.
+// TestManualConfig checks that the manual's first example is a complete configuration file.
 func TestManualConfig(t *testing.T) {
 	_, rest, ok := strings.Cut(page(t, manual), "```yaml\n")
 	example, _, ok2 := strings.Cut(rest, "```")
@@ -57,11 +57,11 @@ func TestManualCommands(t *testing.T) {
 	}
 }
 
-// secretFile is a file with a key or a password, as the pages name them.
+// secretFile matches the paths of key and password files in the manual.
 var secretFile = regexp.MustCompile(`/etc/kleeblatt/[\w-]+\.(key|password)`)
 
-// TestPageExamples: each configuration that these pages show is one. An example that shows roles alone may
-// have warnings about who has them.
+// TestPageExamples checks that each YAML example of these pages is a valid configuration. An
+// example may show only roles or only users, so warnings about that are allowed.
 func TestPageExamples(t *testing.T) {
 	t.Setenv("ANN_PASSWORD", "pencil")
 	dir := t.TempDir()

@@ -10,8 +10,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// drop lets no packet of any kind through from one node to another, in these directions alone; without any it
-// lets all through.
+// drop drops all packets in the given directions between nodes, and replaces the previous rules.
+// Without arguments, it restores the network.
 func (w *network) drop(ways ...[2]int) {
 	w.t.Helper()
 	rules := "table bridge cuts\ndelete table bridge cuts\ntable bridge cuts {\nchain forward { type filter hook forward priority 0; policy accept;\n"
@@ -21,11 +21,11 @@ func (w *network) drop(ways ...[2]int) {
 	c := exec.Command("ip", "netns", "exec", w.bridge, "nft", "-f", "-")
 	c.Stdin = strings.NewReader(rules + "}\n}\n")
 	if out, err := c.CombinedOutput(); err != nil {
-		w.t.Fatalf("the cut cannot be made: %v: %s", err, out)
+		w.t.Fatalf("cannot install the nftables rules: %v: %s", err, out)
 	}
 }
 
-// linkedBy says how p is linked with q, and over whom.
+// linkedBy returns the kind of p's link to q, followed by the relay node if there is one.
 func (p *proc) linkedBy(q *proc) string {
 	s, err := p.cluster()
 	if err != nil {
@@ -39,9 +39,9 @@ func (p *proc) linkedBy(q *proc) string {
 	return ""
 }
 
-// TestProcessRelay: packets between two nodes are dropped, one way, the other way and both, while a third one
-// reaches both. Events arrive in order and once, calls are answered, nobody is hidden, and afterwards the
-// links are direct.
+// TestProcessRelay drops the packets between two nodes, in each direction and in both, while a
+// third node reaches both. Events arrive in order and once, calls succeed, both nodes stay
+// reachable, and the links become direct again afterwards.
 func TestProcessRelay(t *testing.T) {
 	if _, err := exec.LookPath("nft"); err != nil {
 		t.Skip("cuts of pairs need nftables: ", err)
@@ -68,7 +68,7 @@ func TestProcessRelay(t *testing.T) {
 	calls("before")
 	for what, ways := range map[string][][2]int{"a to b": {{0, 1}}, "b to a": {{1, 0}}, "both": {{0, 1}, {1, 0}}} {
 		w.drop(ways...)
-		calls(what) // through the time in which it is not noticed yet
+		calls(what) // includes the time before the fault is detected
 		want := "relay " + relay.name
 		eventually(t, what+": the links are relayed", func() bool {
 			calls(what)
@@ -77,7 +77,7 @@ func TestProcessRelay(t *testing.T) {
 		heard[b].await(b.name, chat(a), int(talkers[a].last.Load())+someTalk)
 		heard[a].await(a.name, chat(b), int(talkers[b].last.Load())+someTalk)
 		if a.state(b) != "reachable" || b.state(a) != "reachable" {
-			t.Errorf("%s: they are %s and %s to each other", what, a.state(b), b.state(a))
+			t.Errorf("%s: the nodes see each other as %s and %s", what, a.state(b), b.state(a))
 		}
 		w.drop()
 		eventually(t, what+": the links are direct again", func() bool {

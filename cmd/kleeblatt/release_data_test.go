@@ -187,7 +187,7 @@ func storeAndBackupOpen(t *testing.T, r release) {
 	a.fill(p, "new")
 	p.operate(build, "backup", newer)
 	p.operate(r.program, "backup", older)
-	p.operate(r.program, "backup", older) // it recognizes what it has written as a backup
+	p.operate(r.program, "backup", older) // an existing backup may be overwritten
 	restart(r.program, p.data)
 	a.expect(p, "the release with a newer store")
 	for _, command := range []func() (string, error){r.program, build} {

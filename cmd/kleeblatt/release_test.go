@@ -15,8 +15,8 @@ import (
 	"testing"
 )
 
-// firstRelease is the commit whose nodes work in one cluster with ours, and whose clients, scripts and data
-// directories go on working.
+// firstRelease is the commit of version 0.1. Its nodes, clients, scripts and data directories must
+// keep working with this version.
 const firstRelease = "f47e725e47d0c8bc2ea9fe7d597050349a9c4893"
 
 // secondRelease is the commit of version 0.2.
@@ -103,7 +103,7 @@ func buildCommit(commit string) (string, error) {
 	if _, err := execute(source, "tar", "-xf", archive); err != nil {
 		return "", err
 	}
-	fresh := fmt.Sprintf("%s.%d", binary, os.Getpid()) // another run may be at it as well
+	fresh := fmt.Sprintf("%s.%d", binary, os.Getpid()) // another test run may be building it too
 	if _, err := execute(source, "go", "build", "-trimpath", "-buildvcs=false", "-o", fresh, "./cmd/kleeblatt"); err != nil {
 		return "", err
 	}
@@ -128,7 +128,7 @@ func examplesWork(t *testing.T, r release) {
 	dir, words := t.TempDir(), []string{"go", "test", "-count=1", "-run", "^Example", "-v", "-overlay", ""}
 	overlay := struct{ Replace map[string]string }{map[string]string{}}
 	for i, file := range strings.Fields(files) {
-		// which nobody else can import
+		// Other modules cannot import internal packages.
 		if filepath.Base(file) != "example_test.go" || strings.HasPrefix(file, "internal/") {
 			continue
 		}

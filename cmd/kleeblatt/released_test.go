@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// The commands and flags of version 0.1 go on working, with their defaults: testdata/released.txt has a
-// command, a flag and its default in each line. Those of serve are held in internal/node/config.
+// The commands and flags of version 0.1 still exist, with the same defaults. Each line of
+// testdata/released.txt has a command, a flag and its default. internal/node/config checks the
+// flags of serve.
 func TestReleasedFlags(t *testing.T) {
 	text, err := os.ReadFile("testdata/released.txt")
 	if err != nil {
@@ -25,7 +26,7 @@ func TestReleasedFlags(t *testing.T) {
 			has[f[0]] = map[string]string{}
 			status, help, _ := ask(t.Context(), f[0], "--help")
 			if status != exitOK {
-				t.Errorf("%s --help ends with %d", f[0], status)
+				t.Errorf("%s --help exited with %d", f[0], status)
 			}
 			for _, m := range flags.FindAllStringSubmatch(help, -1) {
 				has[f[0]][m[1]] = ""
@@ -35,10 +36,10 @@ func TestReleasedFlags(t *testing.T) {
 			}
 		}
 		if def, ok := has[f[0]][f[1]]; !ok || def != f[2] {
-			t.Errorf("%s %s: there %v, with the default %q; version 0.1 had %q", f[0], f[1], ok, def, f[2])
+			t.Errorf("%s %s: exists %v, default %q; version 0.1 had %q", f[0], f[1], ok, def, f[2])
 		}
 	}
 	if len(has) != 8 {
-		t.Errorf("only the flags of %d commands are looked at", len(has))
+		t.Errorf("checked the flags of %d commands, want 8", len(has))
 	}
 }

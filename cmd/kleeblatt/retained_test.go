@@ -30,7 +30,7 @@ func TestRetainedCommand(t *testing.T) {
 	}
 	retainFor(t, c, "com.one", 0, "tea", 2)
 	retainFor(t, c, "com.two", 0)
-	if _, err := call(t, c, wamp.ProcedureRetainedList); err != nil { // it follows the publications
+	if _, err := call(t, c, wamp.ProcedureRetainedList); err != nil { // waits until the publications are processed
 		t.Fatal(err)
 	}
 	if out := does(t, "retained", "list"); strings.Count(out, "\n") != many+3 || !strings.HasPrefix(out, "TOPIC") {

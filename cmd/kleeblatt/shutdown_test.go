@@ -19,16 +19,16 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// lastEvents are published shortly before the node is told to end: those of the late topic are more than its
-// sockets take, and leave half of an outbox free.
+// lastEvents is the number of events published to each topic just before SIGTERM. Those of com.late
+// overflow the socket buffers, but leave half of the send queue free.
 var lastEvents = map[string]int{"com.last": 1000, "com.late": 7000}
 
 const lastBytes = 1 << 10
 
-// TestProcessShutdown (CLS-02, P21, P33): SIGTERM. The node is no longer ready; each of 30 sessions gets what
-// was queued for it and then GOODBYE, those that do not read meanwhile too; only then their connections
-// close. A call whose callee does not answer fails when the time for it is over. The others take the node out
-// at once.
+// TestProcessShutdown checks a graceful shutdown (CLS-02, P21, P33). The node stops being ready.
+// Each of 30 sessions gets its queued events and then GOODBYE before its connection closes, even if
+// it was not reading. A call to an unresponsive callee fails at the drain timeout. The other nodes
+// remove the node immediately.
 func TestProcessShutdown(t *testing.T) {
 	const drain = 3 * time.Second
 	c := startCluster(t, 3, "--drain-timeout", drain.String())
@@ -37,7 +37,7 @@ func TestProcessShutdown(t *testing.T) {
 	for i := range 30 {
 		topic := "com.last"
 		if i%5 == 0 {
-			topic = "com.late" // it reads when the node has been told to end
+			topic = "com.late" // starts reading only after SIGTERM
 		}
 		p := joinRaw(t, leaving.client, speeches()[i%6], 0)
 		p.subscribe(topic)
@@ -48,9 +48,9 @@ func TestProcessShutdown(t *testing.T) {
 	c.awaitMesh()
 	pending := hang.call(t, away)
 
-	told := make(chan struct{}) // SIGTERM is out
+	told := make(chan struct{}) // closed after SIGTERM
 	goodbyes := make(chan *rawPeer, len(peers))
-	answer := make(chan struct{}) // they may answer GOODBYE
+	answer := make(chan struct{}) // closed when the peers may reply to GOODBYE
 	var readers sync.WaitGroup
 	for i, p := range peers {
 		readers.Go(func() {
@@ -76,7 +76,7 @@ func TestProcessShutdown(t *testing.T) {
 		}
 	}
 	if leaving.metric("kleeblatt_queue_bytes", "outbox") == 0 {
-		t.Error("nothing is queued for those that do not read")
+		t.Error("nothing is queued for the sessions that are not reading")
 	}
 
 	leaving.signal(syscall.SIGTERM)
@@ -86,25 +86,25 @@ func TestProcessShutdown(t *testing.T) {
 		select {
 		case <-goodbyes:
 		case <-ctx.Done():
-			t.Fatal("not everybody is told goodbye")
+			t.Fatal("not every session received GOODBYE")
 		}
 	}
 	if status, body, err := leaving.get("/readyz"); err == nil && status != http.StatusServiceUnavailable {
-		t.Errorf("sessions have been told goodbye, and /readyz says %d %s", status, body)
+		t.Errorf("after GOODBYE, /readyz returns %d %s", status, body)
 	}
 	if conn, err := net.Dial("tcp", leaving.client); err == nil {
-		t.Error("it still takes clients")
+		t.Error("the node still accepts clients")
 		conn.Close()
 	}
 	close(answer)
 	canceled(t, over, pending)
 	leaving.ends()
 	if took := time.Since(over); took > time.Second+busyFor {
-		t.Errorf("it has ended %v after the time for its calls", took)
+		t.Errorf("the node exited %v after the drain timeout", took)
 	}
 	for _, p := range c.others(leaving) {
 		if state := p.state(leaving); state != "gone" {
-			t.Errorf("it has ended, and for %s it is %s", p.name, state)
+			t.Errorf("the node has exited, but %s sees it as %s", p.name, state)
 		}
 	}
 	readers.Wait()
@@ -113,14 +113,15 @@ func TestProcessShutdown(t *testing.T) {
 	c.awaitMesh()
 }
 
-// TestProcessSecondSignal: who has no time for the calls under way says so a second time.
+// TestProcessSecondSignal checks that a second SIGTERM stops the node without waiting for calls in
+// flight.
 func TestProcessSecondSignal(t *testing.T) {
 	c := startCluster(t, 1, "--drain-timeout", "1m")
 	n := c.nodes[0]
 	caller := connect(t, client.Config{NoReconnect: true}, n.ws())
 	hang(t, connect(t, client.Config{NoReconnect: true}, n.ws()), "com.hang").call(t, caller)
 	n.signal(syscall.SIGTERM)
-	eventually(t, "the node is not ready any more", func() bool {
+	eventually(t, "the node is no longer ready", func() bool {
 		status, _, err := n.get("/readyz")
 		return err == nil && status == http.StatusServiceUnavailable
 	})
@@ -128,12 +129,12 @@ func TestProcessSecondSignal(t *testing.T) {
 	select {
 	case <-n.ended:
 	case <-time.After(patience):
-		t.Error("it does not end")
+		t.Error("the node did not exit")
 	}
 }
 
-// readToTheEnd reads so many events, then GOODBYE, which it answers when it may, then the end of the
-// connection.
+// readToTheEnd expects the given number of events and then GOODBYE. It replies once answer is
+// closed, and expects the connection to close.
 func (p *rawPeer) readToTheEnd(events int, goodbyes chan<- *rawPeer, answer <-chan struct{}) error {
 	for n := 1; ; n++ {
 		m, err := p.next()

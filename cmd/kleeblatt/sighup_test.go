@@ -20,8 +20,8 @@ import (
 	"kleeblatt/internal/testing/ports"
 )
 
-// On SIGHUP a node reads its configuration again: who may join is what stands there now, unless it is not
-// right, and the sessions of those who still may go on.
+// On SIGHUP, a node reloads its users. Removed users are disconnected, other sessions continue, and
+// an invalid file changes nothing.
 func TestProcessReadsItsConfigurationAgain(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "k.yaml")
 	write := func(text string) {
@@ -51,21 +51,21 @@ func TestProcessReadsItsConfigurationAgain(t *testing.T) {
 		t.Error("joe may still join")
 	}
 	eventually(t, "joe's session ends", func() bool { return joe.SessionID() == 0 })
-	eventually(t, "what waits for the next start is told", func() bool { return strings.Contains(n.log.String(), "require a restart") })
+	eventually(t, "the log names the settings that require a restart", func() bool { return strings.Contains(n.log.String(), "require a restart") })
 
 	write("users: [{authid: zoe, role: r, ticket: t1")
 	n.signal(syscall.SIGHUP)
-	eventually(t, "the problem is told", func() bool { return strings.Contains(n.log.String(), "the node keeps the previous one") })
+	eventually(t, "the log reports the invalid file", func() bool { return strings.Contains(n.log.String(), "the node keeps the previous one") })
 	if !in("zoe") {
-		t.Error("a file that is not right has changed something")
+		t.Error("an invalid file changed the users")
 	}
 	if ann.SessionID() == 0 {
 		t.Error("ann's session has ended")
 	}
 }
 
-// A cluster changes its key while it runs, and what clients know of it stays. Afterwards the old key opens
-// nothing.
+// A running cluster can rotate its key without changing the ids that clients see. Afterwards the
+// old key is rejected.
 func TestProcessClusterChangesItsKey(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string) string {
@@ -92,7 +92,7 @@ func TestProcessClusterChangesItsKey(t *testing.T) {
 		write("k.yaml", "identity_file: "+past+"\ncluster_key_file: ["+keys+"]")
 		for _, n := range c.nodes {
 			n.signal(syscall.SIGHUP)
-			eventually(t, "it has read the keys", func() bool { return strings.Count(n.log.String(), "reloaded users") == i+1 })
+			eventually(t, "the node has reloaded the keys", func() bool { return strings.Count(n.log.String(), "reloaded users") == i+1 })
 		}
 	}
 	third := c.another("third", "--config", file)
@@ -103,12 +103,12 @@ func TestProcessClusterChangesItsKey(t *testing.T) {
 	c.nodes = append(c.nodes, third)
 	c.awaitMesh()
 	if is := id(third); is != was {
-		t.Errorf("the subscription has the id %s at a node that knows the new key only, and %s elsewhere", is, was)
+		t.Errorf("the subscription has id %s on a node with only the new key, but %s elsewhere", is, was)
 	}
 }
 
-// A node that has no file lives through SIGHUP, which who renews certificates sends to all servers, and shows
-// the new certificate from then on. That holds from the first thing that it says.
+// A node without a configuration file reloads its certificate on SIGHUP, which renewal tools send
+// to all servers. It survives the signal from its first log line on.
 func TestProcessReadsItsCertificatesAgain(t *testing.T) {
 	dir := t.TempDir()
 	renew := func(name string) {
@@ -123,7 +123,7 @@ func TestProcessReadsItsCertificatesAgain(t *testing.T) {
 	c := newCluster(t, 1, "--listen", "wss://"+port+"/ws", "--cert", filepath.Join(dir, "node.pem"), "--key", filepath.Join(dir, "node.key"))
 	n := c.nodes[0]
 	n.start()
-	eventually(t, "it says something", func() bool { return n.log.String() != "" })
+	eventually(t, "the first log line", func() bool { return n.log.String() != "" })
 	n.signal(syscall.SIGHUP)
 	c.awaitMesh()
 	shown := func() string {
@@ -134,14 +134,14 @@ func TestProcessReadsItsCertificatesAgain(t *testing.T) {
 		defer conn.Close()
 		return conn.ConnectionState().PeerCertificates[0].Subject.CommonName
 	}
-	eventually(t, "its port shows the certificate", func() bool { return shown() == "first" })
+	eventually(t, "the node presents the first certificate", func() bool { return shown() == "first" })
 	renew("second")
 	n.signal(syscall.SIGHUP)
-	eventually(t, "it shows the new one", func() bool { return shown() == "second" })
+	eventually(t, "the node presents the new certificate", func() bool { return shown() == "second" })
 	n.stop()
 }
 
-// A file that has lost its users lets nobody in who was not before.
+// Reloading an emptied or truncated file does not open the node to anonymous clients.
 func TestProcessKeepsItsUsers(t *testing.T) {
 	const text = "roles: {r: [{uri: com.a, allow: call}]}\nusers:\n  - {authid: joe, role: r, ticket: t1}\n"
 	file := filepath.Join(t.TempDir(), "k.yaml")
@@ -156,13 +156,13 @@ func TestProcessKeepsItsUsers(t *testing.T) {
 	for i, lost := range []string{"", "\x00\x00\x00\x00", "name: " + n.name + "\n", text[:len(text)-9], "users:\n  - {authid: joe, role: r, ticket: t1}\n"} {
 		write(lost)
 		n.signal(syscall.SIGHUP)
-		eventually(t, "the problem is told", func() bool { return strings.Count(n.log.String(), "the node keeps the previous one") == i+1 })
+		eventually(t, "the log reports the rejected file", func() bool { return strings.Count(n.log.String(), "the node keeps the previous one") == i+1 })
 		ctx, cancel := contextOf(t)
 		c, err := client.Dial(ctx, client.Config{URLs: []string{n.ws()}, NoReconnect: true})
 		cancel()
 		if err == nil {
 			c.Close()
-			t.Errorf("a stranger joins after %q", lost)
+			t.Errorf("an anonymous client joined after reloading %q", lost)
 		}
 	}
 }

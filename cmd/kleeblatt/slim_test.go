@@ -17,15 +17,16 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// slimFlags are those of "make slim". The second tag is the standard library's, and leaves HTTP/2 out.
+// slimFlags are the build flags of "make slim". The second tag omits HTTP/2 from the standard
+// library.
 const slimFlags = "-tags slim,nethttpomithttp2"
 
-// TestProcessSlim: a slim node serves clients and forms a cluster with a full one. What it does not have it
-// refuses in plain words.
+// TestProcessSlim checks that a slim node serves clients, forms a cluster with a full node, and
+// explains why it rejects the features that it lacks.
 func TestProcessSlim(t *testing.T) {
 	c := newCluster(t, 2)
 	if text, err := os.ReadFile("../../Makefile"); err != nil || !strings.Contains(string(text), slimFlags+"\n") {
-		t.Errorf("make slim has other flags than %s (%v)", slimFlags, err)
+		t.Errorf("the Makefile does not build slim with %s (%v)", slimFlags, err)
 	}
 	program, err := buildSlim()
 	if err != nil {
@@ -46,7 +47,7 @@ func TestProcessSlim(t *testing.T) {
 	here, there := connect(t, client.Config{}, slim.ws()), connect(t, client.Config{}, full.ws())
 	heard := subscribe(t, here, "com.slim")
 	register(t, here, "com.who", wamp.Single, "slim")
-	eventually(t, "the full node knows both", func() bool {
+	eventually(t, "the full node has both routes", func() bool {
 		publish(t, there, "com.slim", "hello")
 		who, err := call(t, there, "com.who")
 		return err == nil && strings.Contains(who, "slim") && len(heard) > 0

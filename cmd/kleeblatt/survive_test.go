@@ -13,14 +13,15 @@ import (
 )
 
 const (
-	// talkEvery is slow enough that the load of the machine does not matter.
+	// talkEvery is the publishing interval, which is long enough for a busy machine.
 	talkEvery = 2 * time.Millisecond
-	// someTalk is how many more events must have come before a test believes that they flow.
+	// someTalk is the number of new events that proves that events are flowing.
 	someTalk = 50
 )
 
-// TestProcessSurviveKills: each node of three dies without a word, the seed first and without seeds of its
-// own. The others do not notice but for the calls that ended with it; it comes back by itself.
+// TestProcessSurviveKills kills and restarts each of three nodes, starting with the seed, which has
+// no seeds of its own. The survivors lose only the calls to the killed node, and it rejoins
+// automatically.
 func TestProcessSurviveKills(t *testing.T) {
 	c := newCluster(t, 3)
 	c.nodes[0].seeds = nil
@@ -38,26 +39,26 @@ func TestProcessSurviveKills(t *testing.T) {
 		g.killed(i == 0)
 		killed := time.Now()
 		g.back()
-		t.Logf("%s: gathered in %v, survived in %v, back in %v", victim.name, gathered.Sub(begun), killed.Sub(gathered), time.Since(killed))
+		t.Logf("%s: setup took %v, failover %v, rejoining %v", victim.name, gathered.Sub(begun), killed.Sub(gathered), time.Since(killed))
 		g.leave()
 	}
 }
 
-// gathering is clients on every node around the death of one.
+// gathering is the set of clients on all nodes while one node is killed and restarted.
 type gathering struct {
 	t         *testing.T
 	c         *cluster
 	victim    *proc
-	clients   map[*proc]*client.Client // that reconnect to their own node alone
-	listeners map[*proc]*listener      // theirs
-	talkers   map[*proc]*talker        // theirs
-	hang      hanging                  // of a callee at the victim that does not come back
-	epoch     uint64                   // of the victim's old life
+	clients   map[*proc]*client.Client // each reconnects only to its own node
+	listeners map[*proc]*listener      // by node
+	talkers   map[*proc]*talker        // by node
+	hang      hanging                  // its callee is on the victim and does not reconnect
+	epoch     uint64                   // of the victim's previous incarnation
 }
 
 func chat(p *proc) string { return "com.chat." + p.name }
 
-// gather begins: everybody hears everybody.
+// gather connects a client to each node, and waits until all of them receive each other's events.
 func gather(t *testing.T, c *cluster, victim *proc) *gathering {
 	t.Helper()
 	g := &gathering{t: t, c: c, victim: victim, clients: map[*proc]*client.Client{}, listeners: map[*proc]*listener{},
@@ -86,19 +87,20 @@ func gather(t *testing.T, c *cluster, victim *proc) *gathering {
 	return g
 }
 
-// hearMore waits until each of the listeners has heard more of each of the talkers.
+// hearMore waits until each listener has received new events from each talker.
 func (g *gathering) hearMore(listeners, talkers []*proc) {
 	g.t.Helper()
 	for _, p := range listeners {
 		for _, q := range talkers {
-			if p != q { // nobody hears what it says itself
+			if p != q { // publishers do not receive their own events
 				g.listeners[p].await(p.name, chat(q), int(g.talkers[q].last.Load())+someTalk)
 			}
 		}
 	}
 }
 
-// killed kills the victim while calls wait for its callee. untilHidden waits for membership to see it.
+// killed kills the victim while calls to it are pending, and checks the survivors. If untilHidden
+// is set, it also waits until membership has detected the failure.
 func (g *gathering) killed(untilHidden bool) {
 	g.t.Helper()
 	survivors := g.c.others(g.victim)
@@ -110,7 +112,7 @@ func (g *gathering) killed(untilHidden bool) {
 	canceled(g.t, time.Now(), calls...)
 	for _, p := range survivors {
 		if seen := answers(g.t, g.clients[p], "com.shared", 6); seen[g.victim.name] > 0 || len(seen) != 2 {
-			g.t.Errorf("after the death of %s, asked at %s, there answered %v", g.victim.name, p.name, seen)
+			g.t.Errorf("after killing %s, calls from %s reached %v", g.victim.name, p.name, seen)
 		}
 	}
 	g.hearMore(survivors, survivors)
@@ -122,25 +124,27 @@ func (g *gathering) killed(untilHidden bool) {
 	}
 }
 
-// back starts the victim again. Its client comes back by itself; what else was on it is gone.
+// back restarts the victim. Its reconnecting client must return, and its other sessions must be
+// gone.
 func (g *gathering) back() {
 	g.t.Helper()
 	g.victim.start()
 	g.c.awaitMesh()
 	g.hearMore(g.c.nodes, g.c.nodes)
-	g.c.awaitMesh() // with what its client has said again
+	g.c.awaitMesh() // includes the entries that its client has restored
 	for _, p := range g.c.nodes {
 		if seen := answers(g.t, g.clients[p], "com.shared", 6); len(seen) != 3 {
-			g.t.Errorf("after the return of %s, asked at %s, there answered %v", g.victim.name, p.name, seen)
+			g.t.Errorf("after restarting %s, calls from %s reached %v", g.victim.name, p.name, seen)
 		}
 		if _, err := call(g.t, g.clients[p], g.hang.procedure); !client.HasURI(err, wamp.ErrNoSuchProcedure) {
-			g.t.Errorf("a callee of the old life of %s, asked at %s: %v", g.victim.name, p.name, err)
+			g.t.Errorf("calling a callee of the previous incarnation of %s from %s: %v", g.victim.name, p.name, err)
 		}
 		g.checkParts(p)
 	}
 }
 
-// checkParts sees that p holds one table of the victim, the new one.
+// checkParts checks that p has one table per node, and that the victim's is from its new
+// incarnation.
 func (g *gathering) checkParts(p *proc) {
 	g.t.Helper()
 	s, err := p.cluster()
@@ -151,7 +155,7 @@ func (g *gathering) checkParts(p *proc) {
 	for _, part := range s.Parts {
 		owners[part.Owner]++
 		if part.Owner == g.victim.name && part.Epoch <= g.epoch {
-			g.t.Errorf("%s holds %s's table of epoch %d, which is dead", p.name, part.Owner, part.Epoch)
+			g.t.Errorf("%s still has %s's table of the old epoch %d", p.name, part.Owner, part.Epoch)
 		}
 	}
 	for _, q := range g.c.nodes {
@@ -161,8 +165,8 @@ func (g *gathering) checkParts(p *proc) {
 	}
 }
 
-// leave ends the talk and counts: between the survivors nothing was lost or doubled, and with the victim
-// nothing was doubled.
+// leave stops the talkers. It checks that no event was duplicated, and that none was lost between
+// the survivors.
 func (g *gathering) leave() {
 	g.t.Helper()
 	for _, q := range g.c.nodes {
@@ -186,8 +190,9 @@ func (g *gathering) leave() {
 	}
 }
 
-// TestProcessSurviveStall: a node hangs for three seconds. Who calls there is told soon, and who publishes is
-// not held up for longer; when it goes on it gets everything that was published meanwhile.
+// TestProcessSurviveStall freezes a node for three seconds. Calls to it fail promptly, and
+// publishers are not blocked for longer than the stall. When it resumes, it receives everything
+// that was published meanwhile.
 func TestProcessSurviveStall(t *testing.T) {
 	c := startCluster(t, 3)
 	first, stalled, third := c.nodes[0], c.nodes[1], c.nodes[2]
@@ -210,7 +215,7 @@ func TestProcessSurviveStall(t *testing.T) {
 	canceled(t, since, calls...)
 	for _, p := range []*proc{first, third} {
 		if seen := answers(t, at[p], "com.shared", 6); seen[stalled.name] > 0 || len(seen) != 2 {
-			t.Errorf("while %s hangs, asked at %s, there answered %v", stalled.name, p.name, seen)
+			t.Errorf("while %s is frozen, calls from %s reached %v", stalled.name, p.name, seen)
 		}
 	}
 	heard[first].await(first.name, "com.bulk", bulkEvents)
@@ -231,12 +236,12 @@ func TestProcessSurviveStall(t *testing.T) {
 		heard[p].complete(p.name, "com.bulk", 1, bulkEvents)
 	}
 	if seen := answers(t, at[first], "com.shared", 6); len(seen) != 3 {
-		t.Errorf("after the stall there answered %v", seen)
+		t.Errorf("after the stall, calls reached %v", seen)
 	}
 }
 
-// bulkEvents of bulkBytes each are twice what a lane takes before it holds its publishers up, and fit its
-// window.
+// bulkEvents of bulkBytes each are twice the backlog at which a lane pauses its publishers, but fit
+// in its window.
 const (
 	bulkEvents = 250
 	bulkBytes  = 64 << 10
@@ -257,8 +262,8 @@ func publishBulk(t *testing.T, c *client.Client, topic string) <-chan error {
 	return done
 }
 
-// TestProcessSurviveMany (P8): what one session publishes arrives on every node in order and once, and is
-// sent to each node once.
+// TestProcessSurviveMany checks that a session's events reach every node in order and exactly once,
+// and are sent to each node only once (P8).
 func TestProcessSurviveMany(t *testing.T) {
 	c := startCluster(t, 3)
 	const events = 100_000

@@ -259,7 +259,7 @@ func (s *scene) awaitAlarm(limit string) {
 	s.alarm = limit
 }
 
-// play runs an abuse, and checks the other tenant and the memory of the nodes.
+// play runs an abuse, and checks the other tenant's requests and the memory of the nodes.
 func (s *scene) play(a abuse) {
 	t := s.t
 	defer func() {
@@ -296,7 +296,7 @@ func (s *scene) play(a abuse) {
 	s.bob.closeFrom(0)
 }
 
-// One user takes all that she can get of each pool in turn. A user of another tenant notices nothing.
+// One user exhausts her share of each pool in turn, without affecting a user of another tenant.
 func TestProcessOneUserCannotExhaustAPool(t *testing.T) {
 	t.Parallel()
 	for _, series := range abuses {

@@ -16,17 +16,17 @@ import (
 	"kleeblatt/internal/node/nodetest"
 )
 
-// patience bounds what a test waits for; only a failing test gets there.
+// patience is the timeout for events that must happen. Only a failing test reaches it.
 const patience = 20 * time.Second
 
-// startNode runs a node alone in this process.
+// startNode runs a single node in this process.
 func startNode(t *testing.T, listen string) *node.Node {
 	t.Helper()
 	n := nodetest.Start(t, "--listen", listen, "--admin", "off", "--gossip", "127.0.0.1:0", "--link", "127.0.0.1:0", "--workers", "2")
 	return n
 }
 
-// tool is a command that runs until the test ends it.
+// tool is a long-running command, such as sub.
 type tool struct {
 	t        *testing.T
 	out, err *bufio.Scanner
@@ -53,15 +53,15 @@ func startTool(t *testing.T, words ...string) *tool {
 	return tl
 }
 
-// says waits for the next line for people and compares its beginning.
+// says reads the next line of stderr and checks its prefix.
 func (tl *tool) says(begin string) {
 	tl.t.Helper()
 	if !tl.err.Scan() || !strings.HasPrefix(tl.err.Text(), begin) {
-		tl.t.Fatalf("the tool said %q, want %q", tl.err.Text(), begin)
+		tl.t.Fatalf("stderr has %q, want %q", tl.err.Text(), begin)
 	}
 }
 
-// prints waits for the next line for programs.
+// prints returns the next line of stdout.
 func (tl *tool) prints() string {
 	tl.t.Helper()
 	if !tl.out.Scan() {
@@ -70,7 +70,7 @@ func (tl *tool) prints() string {
 	return tl.out.Text()
 }
 
-// ends interrupts the tool and returns its status.
+// ends interrupts the command and returns its exit status.
 func (tl *tool) ends() int {
 	go func() {
 		for tl.err.Scan() {
@@ -140,7 +140,8 @@ func TestCallTools(t *testing.T) {
 	startTool(t, shared...).says("registered p.shared")
 }
 
-// TestToolsFailOver: when its node goes, sub goes on at the next one, and says so.
+// TestToolsFailOver checks that sub fails over to the next URL when its node stops, and reports
+// that.
 func TestToolsFailOver(t *testing.T) {
 	first, second := startNode(t, "ws://127.0.0.1:0/ws"), startNode(t, "ws://127.0.0.1:0/ws")
 	a, b := first.URLs()[0], second.URLs()[0]
@@ -158,7 +159,7 @@ func TestToolsFailOver(t *testing.T) {
 	}
 }
 
-// TestToolsKeep: with --keep sub says whether events may be missing each time when it goes on elsewhere.
+// TestToolsKeep checks that sub --keep reports after a failover whether events may be missing.
 func TestToolsKeep(t *testing.T) {
 	first, second := startNode(t, "ws://127.0.0.1:0/ws"), startNode(t, "ws://127.0.0.1:0/ws")
 	a, b := first.URLs()[0], second.URLs()[0]
@@ -167,7 +168,7 @@ func TestToolsKeep(t *testing.T) {
 	first.Close()
 	for !strings.HasPrefix(sub.err.Text(), "reconnected from "+a+" to "+b+": ") {
 		if !sub.err.Scan() {
-			t.Fatal("sub has not said how it went on")
+			t.Fatal("sub did not report the reconnect")
 		}
 	}
 	if status, _, complaints := ask(t.Context(), "pub", "--url", b, "com.x", "1"); status != exitOK {
@@ -216,7 +217,8 @@ func TestStatus(t *testing.T) {
 	if _, out, _ := ask(t.Context(), "status", "-o", "json", "--admin", admin); out != answer+"\n" {
 		t.Error(out)
 	}
-	// A node that is not ready is told of in the same way, and the exit status says it to health checks.
+	// A node that is not ready is printed in the same format, but the exit status fails health
+	// checks.
 	answer = strings.Replace(answer, `"ready":true`, `"ready":false`, 1)
 	for format, want := range map[string]string{"text": strings.Replace(want, "ready", "not ready", 1), "json": answer + "\n"} {
 		if status, out, complaints := ask(t.Context(), "status", "-o", format, "--admin", admin); status != exitFailed || out != want || complaints != "" {

@@ -20,8 +20,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Numbered events between clients, and what the processes say of themselves: how the tests with real
-// processes see that nothing was lost, doubled or grown.
+// This file has the numbered event streams and node metrics with which the process tests detect
+// lost events, duplicates and memory growth.
 
 // talker publishes 1, 2, 3, … to its topic until it is stopped.
 type talker struct {
@@ -31,7 +31,7 @@ type talker struct {
 	done   chan error
 }
 
-// talk starts a talker with a number per interval.
+// talk starts a talker that publishes once per interval.
 func talk(t *testing.T, c *client.Client, topic string, interval time.Duration) *talker {
 	ctx, cancel := context.WithCancel(t.Context())
 	k := &talker{t: t, cancel: cancel, done: make(chan error, 1)}
@@ -45,7 +45,7 @@ func (k *talker) run(ctx context.Context, c *client.Client, topic string, interv
 	defer tick.Stop()
 	var failed error
 	for n := int64(1); ; n++ {
-		// Not ctx itself: a message that is begun is sent.
+		// Ignore cancellation, so that a started publication is always sent.
 		if _, err := c.Publish(context.WithoutCancel(ctx), topic, client.Args(n), nil); err != nil && failed == nil {
 			failed = fmt.Errorf("%s %d: %w", topic, n, err)
 		}
@@ -58,7 +58,7 @@ func (k *talker) run(ctx context.Context, c *client.Client, topic string, interv
 	}
 }
 
-// stop ends the talker and returns its last number and the first error that it met.
+// stop stops the talker and returns its last number and its first error.
 func (k *talker) stop() (last int, err error) {
 	k.cancel()
 	err = <-k.done
@@ -66,7 +66,7 @@ func (k *talker) stop() (last int, err error) {
 	return int(k.last.Load()), err
 }
 
-// listener keeps the numbers that it hears, by topic, in the order of their arrival.
+// listener records the numbers that it receives, by topic and in order of arrival.
 type listener struct {
 	t     *testing.T
 	mu    sync.Mutex
@@ -102,7 +102,7 @@ func (l *listener) note(topic string, n int) {
 	}
 }
 
-// numberOf is the payload's first argument, -1 if that is no number.
+// numberOf returns the payload's first argument, or -1 if that is not a number.
 func numberOf(p client.Payload) int {
 	text, _, _ := strings.Cut(strings.TrimPrefix(p.String(), "["), ",")
 	n, err := strconv.Atoi(strings.TrimSuffix(text, "]"))
@@ -118,7 +118,7 @@ func (l *listener) numbers(topic string) []int {
 	return l.heard[topic][:len(l.heard[topic]):len(l.heard[topic])]
 }
 
-// last is the last number that it has heard, 0 for none.
+// last returns the last number received on topic, or 0.
 func (l *listener) last(topic string) int {
 	if n := l.numbers(topic); len(n) > 0 {
 		return n[len(n)-1]
@@ -126,7 +126,7 @@ func (l *listener) last(topic string) int {
 	return 0
 }
 
-// await waits until it has heard n or more.
+// await waits for a number of at least n on topic.
 func (l *listener) await(what, topic string, n int) {
 	l.t.Helper()
 	over := time.After(patience)
@@ -134,13 +134,13 @@ func (l *listener) await(what, topic string, n int) {
 		select {
 		case <-l.news:
 		case <-over:
-			l.t.Fatalf("%s has heard %d of %s, waiting for %d", what, l.last(topic), topic, n)
+			l.t.Fatalf("%s has received %d on %s, want %d", what, l.last(topic), topic, n)
 		}
 	}
 }
 
-// complete checks that it has heard the numbers first to last of the topic, each once and in order. first 0:
-// from wherever it began.
+// complete checks that the numbers first to last arrived on topic, each once and in order. If first
+// is 0, the sequence may start at any number.
 func (l *listener) complete(what, topic string, first, last int) {
 	l.t.Helper()
 	l.await(what, topic, last)
@@ -150,13 +150,13 @@ func (l *listener) complete(what, topic string, first, last int) {
 	}
 	for i, n := range numbers {
 		if n != first+i {
-			l.t.Errorf("%s: %s %d where %d was due", what, topic, n, first+i)
+			l.t.Errorf("%s: %s: got %d, want %d", what, topic, n, first+i)
 			return
 		}
 	}
 }
 
-// growing checks that it has heard no number of the topic twice, and none after a greater one.
+// growing checks that the numbers received on topic are strictly increasing.
 func (l *listener) growing(what, topic string) {
 	l.t.Helper()
 	before := 0
@@ -169,7 +169,7 @@ func (l *listener) growing(what, topic string) {
 	}
 }
 
-// hanging is a procedure whose calls do not end by themselves.
+// hanging is a procedure that never returns a result.
 type hanging struct {
 	procedure string
 	called    chan struct{}
@@ -190,7 +190,7 @@ func hang(t *testing.T, c *client.Client, procedure string) hanging {
 	return h
 }
 
-// call calls it and returns once the callee is at it.
+// call starts a call and returns once the callee has been invoked.
 func (h hanging) call(t *testing.T, c *client.Client) *client.PendingCall {
 	t.Helper()
 	ctx, cancel := contextOf(t)
@@ -202,31 +202,32 @@ func (h hanging) call(t *testing.T, c *client.Client) *client.PendingCall {
 	select {
 	case <-h.called:
 	case <-ctx.Done():
-		t.Fatalf("nobody has seen the call of %s", h.procedure)
+		t.Fatalf("the callee of %s was not invoked", h.procedure)
 	}
 	return p
 }
 
 const (
-	// callFailsIn is when calls at a node that cannot be reached have failed at the latest.
+	// callFailsIn is the deadline for calls to an unreachable node to fail.
 	callFailsIn = 1500 * time.Millisecond
-	// busyFor is what a machine that does other things meanwhile may add to it.
+	// busyFor is the additional allowance for a busy machine.
 	busyFor = time.Second
 )
 
-// canceled checks that the calls end with wamp.error.canceled, soon after since.
+// canceled checks that the calls fail with wamp.error.canceled within callFailsIn+busyFor of since.
 func canceled(t *testing.T, since time.Time, calls ...*client.PendingCall) {
 	t.Helper()
 	ctx, cancel := context.WithDeadline(t.Context(), since.Add(callFailsIn+busyFor))
 	defer cancel()
 	for _, p := range calls {
 		if _, err := p.Next(ctx); !client.HasURI(err, wamp.ErrCanceled) {
-			t.Errorf("%v after the loss of the callee's node its call has ended with: %v", time.Since(since), err)
+			t.Errorf("%v after the callee's node was lost, the call ended with: %v", time.Since(since), err)
 		}
 	}
 }
 
-// answers calls the procedure n times, each call must succeed, and returns who answered how often.
+// answers calls the procedure n times and returns the number of results by callee. Every call must
+// succeed.
 func answers(t *testing.T, c *client.Client, procedure string, n int) map[string]int {
 	t.Helper()
 	seen := map[string]int{}
@@ -240,7 +241,8 @@ func answers(t *testing.T, c *client.Client, procedure string, n int) map[string
 	return seen
 }
 
-// metric is one number of /metrics; label is "" for a metric without. Where there is no such line it is 0.
+// metric returns a value from /metrics, or 0 if the series is missing. label is "" for a metric
+// without labels.
 func (p *proc) metric(name, label string) float64 {
 	p.t.Helper()
 	status, body, err := p.get("/metrics")
@@ -261,7 +263,7 @@ func (p *proc) metric(name, label string) float64 {
 	return 0
 }
 
-// state is what p thinks of another node, "" when it cannot be asked or knows nothing of it.
+// state returns p's view of another node, or "" if p does not respond or does not know the node.
 func (p *proc) state(other *proc) string {
 	s, err := p.cluster()
 	if err != nil {
@@ -275,8 +277,8 @@ func (p *proc) state(other *proc) string {
 	return ""
 }
 
-// memory is what Linux says of the process's resident memory, in bytes: VmRSS for now, VmHWM for the most
-// since forgetPeak.
+// memory returns a field of /proc/PID/status in bytes: VmRSS for the current resident memory, or
+// VmHWM for the peak since forgetPeak.
 func (p *proc) memory(field string) int {
 	p.t.Helper()
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
@@ -289,11 +291,11 @@ func (p *proc) memory(field string) int {
 			return kib << 10
 		}
 	}
-	p.t.Fatalf("/proc says nothing of %s", field)
+	p.t.Fatalf("/proc has no field %s", field)
 	return 0
 }
 
-// forgetPeak begins to look for the most memory anew, and returns what is in use now.
+// forgetPeak resets the peak resident memory, and returns the current value.
 func (p *proc) forgetPeak() int {
 	p.t.Helper()
 	const resetPeak = "5" // proc_pid_clear_refs(5)
@@ -303,7 +305,7 @@ func (p *proc) forgetPeak() int {
 	return p.memory("VmRSS")
 }
 
-// others are the cluster's nodes but for one.
+// others returns all nodes except p.
 func (c *cluster) others(p *proc) (out []*proc) {
 	for _, o := range c.nodes {
 		if o != p {

@@ -17,8 +17,8 @@ import (
 	"kleeblatt/internal/client"
 )
 
-// TestProcessUnitReloads: what the unit runs for systemctl reload fails when the node declines a file in which
-// check finds no mistake. A node without an admin port has no socket for commands, and takes new files all the same.
+// TestProcessUnitReloads checks that the unit's ExecReload fails when the node rejects a file that
+// passes check. A node without an admin port has no command socket, but must still reload.
 func TestProcessUnitReloads(t *testing.T) {
 	unit, err := os.ReadFile("../release/kleeblatt.service")
 	if err != nil {
@@ -26,7 +26,7 @@ func TestProcessUnitReloads(t *testing.T) {
 	}
 	lines := regexp.MustCompile(`(?m)^ExecReload=/bin/sh -c '(.*)'$`).FindSubmatch(unit)
 	if lines == nil {
-		t.Fatal("the unit has no command of a shell for a reload")
+		t.Fatal("the unit has no ExecReload shell command")
 	}
 	file := func(user, more string) string {
 		return "users: [{authid: " + user + ", role: r, ticket: t1" + more + "}]\n"
@@ -63,19 +63,19 @@ func TestProcessUnitReloads(t *testing.T) {
 			}
 			joins("zoe")
 			if said, err := reload("users: ["); err == nil || !strings.Contains(said, path) {
-				t.Errorf("a mistake: %v: %s", err, said)
+				t.Errorf("an invalid file: %v: %s", err, said)
 			}
 			if more != nil {
-				return // the log alone says what follows
+				return // without a socket, only the log reports the next failure
 			}
 			if said, err := reload("name: n1\n"); err == nil || !strings.Contains(said, "users is missing") {
-				t.Errorf("a file that the node declines: %v: %s", err, said)
+				t.Errorf("a file that the node rejects: %v: %s", err, said)
 			}
 		})
 	}
 }
 
-// TestProcessUnitRestarts: the unit forbids a restart after a mistake in the configuration, and after nothing else.
+// TestProcessUnitRestarts checks that the unit prevents a restart only after a configuration error.
 func TestProcessUnitRestarts(t *testing.T) {
 	t.Parallel()
 	unit, err := os.ReadFile("../release/kleeblatt.service")

@@ -18,13 +18,13 @@ import (
 
 // These tests run released versions and this one in the same cluster.
 
-// town is a cluster with a client of each node, who hears and answers all the time.
+// town is a cluster with one client per node, each of which is a subscriber and a callee.
 type town struct {
 	*cluster
 	at    map[*proc]*client.Client
 	heard map[*proc]chan string
 	said  int
-	news  bool // the tables hold what version 0.1 does not know
+	news  bool // the tables have elements unknown to version 0.1
 }
 
 // found returns a cluster that has not been started yet, a node for each program.
@@ -60,7 +60,7 @@ func (w *town) settle() {
 	}
 }
 
-// awaitRoutes waits until the clients are back at their nodes and all nodes know it.
+// awaitRoutes waits until the clients have reconnected and all nodes route to them.
 func (w *town) awaitRoutes() {
 	w.t.Helper()
 	for _, p := range w.nodes {
@@ -77,7 +77,7 @@ func (w *town) awaitRoutes() {
 	w.awaitMesh()
 }
 
-// meta is what the node answers, "" for an error.
+// meta calls a meta procedure through p, and returns the result, or "" on an error.
 func (w *town) meta(p *proc, procedure string, args ...any) string {
 	got, err := call(w.t, w.at[p], procedure, args...)
 	if err != nil {
@@ -86,13 +86,13 @@ func (w *town) meta(p *proc, procedure string, args ...any) string {
 	return got
 }
 
-// id is the number by which a node calls a subscription or registration.
+// id returns the id that p has for a subscription or registration.
 func (w *town) id(p *proc, kind, uri string) (id uint64) {
 	fmt.Sscanf(w.meta(p, "wamp."+kind+".lookup", uri), "[%d]", &id)
 	return id
 }
 
-// works asks for everything that crosses nodes, from each node to each.
+// works checks every feature that crosses nodes, for each pair of nodes.
 func (w *town) works(when string) {
 	w.t.Helper()
 	ctx, cancel := contextOf(w.t)
@@ -105,21 +105,21 @@ func (w *town) works(when string) {
 		}
 		for _, q := range w.nodes {
 			if got := next(w.t, w.heard[q]); got != `["`+news+`"]` {
-				w.t.Errorf("%s: %s hears %s where %q was due", when, q.name, got, news)
+				w.t.Errorf("%s: %s received %s, want %q", when, q.name, got, news)
 			}
 		}
 		if seen := answers(w.t, w.at[p], "com.any", 2*len(w.nodes)); len(seen) != len(w.nodes) {
-			w.t.Errorf("%s: of the callees %v answer %s", when, seen, p.name)
+			w.t.Errorf("%s: only the callees %v responded to %s", when, seen, p.name)
 		}
 		for _, q := range w.others(p) {
 			if _, err := w.at[p].Register(ctx, "com.at."+q.name, nil, nil); !client.HasURI(err, wamp.ErrProcedureAlreadyExists) {
-				w.t.Errorf("%s: a second owner of what %s has, at %s: %v", when, q.name, p.name, err)
+				w.t.Errorf("%s: registering the procedure of %s again at %s: %v", when, q.name, p.name, err)
 			}
 		}
 		w.hasKept(p)
 		for _, uri := range [][2]string{{"registration", "com.any"}, {"subscription", "com.news"}} {
 			if a, b := w.id(p, uri[0], uri[1]), w.id(w.nodes[0], uri[0], uri[1]); a != b || a == 0 {
-				w.t.Errorf("%s: %s calls the %s %d, %s %d", when, p.name, uri[0], a, w.nodes[0].name, b)
+				w.t.Errorf("%s: on %s the %s has id %d, but on %s %d", when, p.name, uri[0], a, w.nodes[0].name, b)
 			}
 		}
 		if got := w.meta(p, "kleeblatt.barrier", w.id(p, "subscription", "com.news")); !strings.Contains(got, fmt.Sprintf(`"acked":%d,"of":%[1]d`, len(w.nodes)-1)) {
@@ -130,7 +130,7 @@ func (w *town) works(when string) {
 	w.complained(when)
 }
 
-// hasKept: the retained event is there for who subscribes at the node.
+// hasKept waits until a subscriber on p receives the retained event.
 func (w *town) hasKept(p *proc) {
 	w.t.Helper()
 	eventually(w.t, "the retained event is at "+p.name, func() bool {
@@ -144,7 +144,7 @@ func (w *town) hasKept(p *proc) {
 	})
 }
 
-// testaments: what a session leaves behind reaches the subscribers at all nodes.
+// testaments checks that a testament on any node reaches the subscribers on all nodes.
 func (w *town) testaments(when string) {
 	w.t.Helper()
 	for _, p := range w.nodes {
@@ -158,13 +158,13 @@ func (w *town) testaments(when string) {
 		heir.Close()
 		for _, q := range w.nodes {
 			if got := next(w.t, w.heard[q]); got != `["`+last+`"]` {
-				w.t.Errorf("%s: %s hears %s where %q was due", when, q.name, got, last)
+				w.t.Errorf("%s: %s received %s, want %q", when, q.name, got, last)
 			}
 		}
 	}
 }
 
-// complained looks whether a node has counted what it could not read, or has stopped talking to another.
+// complained fails the test if a node has counted unreadable data or a problem with a peer.
 func (w *town) complained(when string) {
 	w.t.Helper()
 	for _, p := range w.nodes {
@@ -183,8 +183,7 @@ func (w *town) complained(when string) {
 	}
 }
 
-// becomes ends the node, as a service manager does or by a crash, and goes on with the other program and the
-// same data.
+// becomes stops or kills the node, and restarts it with another binary and the same data directory.
 func (w *town) becomes(p *proc, program func() (string, error), crash bool) {
 	w.t.Helper()
 	if crash {
@@ -248,8 +247,8 @@ func upgrades(t *testing.T, r release) {
 	}
 }
 
-// TestReleaseLink: a link between the versions that breaks goes on where it was, whichever of the two was
-// away.
+// TestReleaseLink checks that an interrupted link between two versions resumes without loss,
+// regardless of which node was unavailable.
 func TestReleaseLink(t *testing.T) { eachRelease(t, linkResumes) }
 
 func linkResumes(t *testing.T, r release) {
@@ -266,7 +265,7 @@ func linkResumes(t *testing.T, r release) {
 		p.signal(syscall.SIGCONT)
 		for i := range n {
 			if got := next(t, w.heard[p]); got != fmt.Sprint("[", i, "]") {
-				t.Fatalf("%s hears %s where [%d] was due", p.name, got, i)
+				t.Fatalf("%s received %s, want [%d]", p.name, got, i)
 			}
 		}
 		w.awaitMesh()
@@ -282,9 +281,9 @@ func TestReleaseAllVersions(t *testing.T) {
 	w.works("with all versions")
 }
 
-// TestReleaseSkipsUnknownElements: of what this version adds to the tables, nodes of version 0.1 count what they
-// do not know, pass it on as it is, and go on. A realm that is like crossbar has further details of each
-// session there.
+// TestReleaseSkipsUnknownElements checks that 0.1 nodes count unknown table elements, forward them
+// unchanged and keep working. A like=crossbar realm supplies such elements, because it replicates
+// additional session details.
 func TestReleaseSkipsUnknownElements(t *testing.T) {
 	t.Parallel()
 	w := found(t, released, build, released)

@@ -11,7 +11,7 @@ import (
 	"kleeblatt/internal/node/nodetest"
 )
 
-// askWith runs the program with something on its standard input.
+// askWith is like ask, with input on stdin.
 func askWith(t *testing.T, input string, words ...string) (status int, out, complaints string) {
 	t.Helper()
 	var o, e strings.Builder
@@ -19,8 +19,8 @@ func askWith(t *testing.T, input string, words ...string) (status int, out, comp
 	return status, o.String(), e.String()
 }
 
-// TestUserLogsIn: a node takes each entry as it is printed, and the user gets in by the password, or by the
-// private key. The password stands in the entry for tickets alone.
+// TestUserLogsIn checks that a node accepts each entry that the user command prints, and that the
+// password or private key then logs in. Only ticket entries contain the password.
 func TestUserLogsIn(t *testing.T) {
 	const password = `pass "word" #1`
 	file := "users:\n"
@@ -36,10 +36,10 @@ func TestUserLogsIn(t *testing.T) {
 			_, key, _ := strings.Cut(strings.TrimSpace(said), "client): ")
 			secrets[method] = auth.Secret(key)
 			if key == "" || strings.Contains(entry, key) {
-				t.Fatalf("the private key is not apart: %q\n%s", said, entry)
+				t.Fatalf("the private key is missing from stderr, or is in the entry: %q\n%s", said, entry)
 			}
 		} else if said != "" {
-			t.Errorf("%s: said %q", method, said)
+			t.Errorf("%s: unexpected stderr %q", method, said)
 		}
 	}
 	n := nodetest.Start(t, "--config", textFile(t, "node.yaml", file), "--listen", "ws://127.0.0.1:0/ws", "--gossip", "off", "--admin", "off", "--workers", "1")
@@ -61,8 +61,8 @@ func TestUserLogsIn(t *testing.T) {
 	}
 }
 
-// TestUserChoice: without a method there is an entry for each. Pasted together they are one user too many,
-// which check says.
+// TestUserChoice checks that the user command prints one entry per method if none is given, and
+// that check rejects the duplicate authid when all of them are pasted.
 func TestUserChoice(t *testing.T) {
 	status, out, _ := askWith(t, "pencil", "user", "joe")
 	if status != exitOK || strings.Count(out, "  - authid: joe\n") != len(config.NewUserMethods) {

@@ -28,7 +28,7 @@ func showPage(t *testing.T, text string) *browser {
 	return b
 }
 
-// A page imports the client from a node, calls, and counts events. When its node is killed, it counts on.
+// countingPage imports the client from a node, makes a call, and collects events across a failover.
 const countingPage = `<!doctype html><title>counter</title><script type="module">
 import {connect} from "http://N1/kleeblatt.js";
 window.got = [];
@@ -37,7 +37,8 @@ window.answer = await session.call("com.upper", ["shout"]);
 for await (const {args} of session.subscribe("com.count", {keep: true})) got.push(args[0]);
 </script>`
 
-// TestClientInBrowser: a page of another origin goes on when its router is killed.
+// TestClientInBrowser checks that a cross-origin page fails over without missing events when its
+// node is killed.
 func TestClientInBrowser(t *testing.T) {
 	c := startCluster(t, 3)
 	callee := connect(t, client.Config{}, c.nodes[2].ws())
@@ -62,13 +63,13 @@ func TestClientInBrowser(t *testing.T) {
 	var before int
 	count("the page is at the next node", func(got int) bool { before = got; return b.eval("session.url") == c.nodes[1].ws() })
 	count("it counts on", func(got int) bool { return got > before+10 })
-	t.Logf("%s; it counted on after %v", b.eval("session.status.text"), time.Since(began).Round(time.Millisecond))
+	t.Logf("%s; events resumed after %v", b.eval("session.status.text"), time.Since(began).Round(time.Millisecond))
 	if b.eval("got.every((x, i) => !i || x === got[i - 1] + 1)") != "true" {
-		t.Errorf("other events than were published: %s", b.eval("got"))
+		t.Errorf("the events are not consecutive: %s", b.eval("got"))
 	}
 }
 
-// TestExamplesInBrowser: the page of the first screen runs as it stands there, and so does the manual's example.
+// TestExamplesInBrowser runs the README's page and the JavaScript guide's example as printed.
 func TestExamplesInBrowser(t *testing.T) {
 	c := startCluster(t, 2)
 	ports := strings.NewReplacer("127.0.0.1:8080", c.nodes[0].client, "127.0.0.1:8081", c.nodes[1].client, "console.log(", "document.body.append(")
@@ -96,7 +97,8 @@ func TestExamplesInBrowser(t *testing.T) {
 	}
 }
 
-// TestRefusedInBrowser: a page that does not get in is told where to look, and a file that it has to be served.
+// TestRefusedInBrowser checks the errors for a refused connection: a served page is referred to the
+// node's log, and a file:// page is advised to use a web server.
 func TestRefusedInBrowser(t *testing.T) {
 	c := startCluster(t, 1)
 	const refused = `<!doctype html><title>refused</title><script type="module">
@@ -112,7 +114,7 @@ connect("ws://NODE/PATH").catch((e) => (window.said = e.message));
 	}
 	b := showPage(t, strings.NewReplacer("NODE", c.nodes[0].client, "PATH", "typo").Replace(refused))
 	says(b, "the node's log")
-	eventually(t, "the node's log says why", func() bool { return strings.Contains(c.nodes[0].log.String(), "no WebSocket endpoint at this path") })
+	eventually(t, "the node logs the reason", func() bool { return strings.Contains(c.nodes[0].log.String(), "no WebSocket endpoint at this path") })
 	b.open("file://" + textFile(t, "index.html", strings.NewReplacer("NODE", c.nodes[0].client, "PATH", "ws").Replace(refused)))
 	says(b, "serve it")
 }
