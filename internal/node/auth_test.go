@@ -66,7 +66,8 @@ func login(t *testing.T, n *Node, realm string, s wamp.Serializer, p *auth.Crede
 	return err
 }
 
-// TestLogin: every method lets the right ones in over every serializer, and nobody else, who cannot tell why.
+// TestLogin checks that every method admits valid credentials with every serializer, and rejects
+// invalid ones without revealing the cause.
 func TestLogin(t *testing.T) {
 	t.Parallel()
 	n := runWithUsers(t)
@@ -98,7 +99,7 @@ func TestLogin(t *testing.T) {
 				if !errors.As(err, &a) || a.Reason != wamp.ErrAuthenticationDenied {
 					t.Errorf("%v %s as %q: %v", s, c.method, wrong.AuthID, err)
 				} else if said != "" && said != a.Error() {
-					t.Errorf("two refusals tell apart who exists: %q, %q", said, a.Error())
+					t.Errorf("the refusals differ, which reveals whether a user exists: %q, %q", said, a.Error())
 				} else {
 					said = a.Error()
 				}
@@ -117,8 +118,8 @@ func TestLogin(t *testing.T) {
 	}
 }
 
-// TestAuthenticatorHangs: while an authenticator does not answer, the users of the file get in by whatever method they have, also by the bridge, which
-// tries one after the other.
+// TestAuthenticatorHangs checks that configured users can log in with any method while the
+// authenticator does not respond. That includes the bridge, which tries the methods in sequence.
 func TestAuthenticatorHangs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -167,7 +168,8 @@ limits: {hello: 3s}
 	}
 }
 
-// TestLoginAndAnonymous: where both are allowed the client chooses.
+// TestLoginAndAnonymous checks that a client can choose between anonymous and authenticated login
+// when both are allowed.
 func TestLoginAndAnonymous(t *testing.T) {
 	t.Parallel()
 	n := runWithUsers(t, "--anonymous", "public")
@@ -179,7 +181,8 @@ func TestLoginAndAnonymous(t *testing.T) {
 	}
 }
 
-// TestLoginByCertificate: over TLS a client may get in by its certificate, and cryptosign may sign the channel.
+// TestLoginByCertificate checks login by TLS client certificate, and cryptosign with channel
+// binding.
 func TestLoginByCertificate(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -208,7 +211,7 @@ func TestLoginByCertificate(t *testing.T) {
 	}
 	for _, version := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 		if m := dial(version, client).hello("", auth.MethodCertificate); m.Type != wamp.Welcome {
-			t.Errorf("TLS %x: its certificate does not let the client in: %v %s", version, m.Type, m.URI)
+			t.Errorf("TLS %x: login by certificate failed: %v %s", version, m.Type, m.URI)
 		}
 		if m := dial(version).hello("", auth.MethodCertificate); m.Type != wamp.Abort || string(m.URI) != wamp.ErrNoMatchingAuthMethod {
 			t.Errorf("TLS %x: without a certificate: %v %s", version, m.Type, m.URI)
@@ -222,7 +225,7 @@ func TestLoginByCertificate(t *testing.T) {
 			channels := bindingsOf(t, &c.state, kind)
 			if len(channels) == 0 {
 				if m.Type != wamp.Abort {
-					t.Errorf("TLS %x: %s is not possible, but: %v", version, kind, m.Type)
+					t.Errorf("TLS %x: %s is unavailable, but got %v instead of ABORT", version, kind, m.Type)
 				}
 				continue
 			}
@@ -238,7 +241,7 @@ func TestLoginByCertificate(t *testing.T) {
 			}
 		}
 	}
-	// Who signs its certificate itself does not come as far as WAMP.
+	// An untrusted client certificate fails in the TLS handshake.
 	c, err := tls.Dial("tcp", address, &tls.Config{
 		RootCAs: roots, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &stranger, nil },
 	})
@@ -247,12 +250,13 @@ func TestLoginByCertificate(t *testing.T) {
 		c.SetDeadline(time.Now().Add(patience))
 		c.Write([]byte{0x7f, 0xf2, 0, 0})
 		if _, err = c.Read(make([]byte, 4)); err == nil {
-			t.Error("a certificate that nobody here trusts is taken")
+			t.Error("an untrusted certificate was accepted")
 		}
 	}
 }
 
-// bindingsOf are the values that clients sign: with the empty context of RFC 9266, as OpenSSL's programs do, and with none.
+// bindingsOf returns the channel bindings that clients may sign. For the exporter, that is one with
+// the empty context of RFC 9266, as OpenSSL uses, and one without a context.
 func bindingsOf(t *testing.T, state *tls.ConnectionState, kind string) (out [][]byte) {
 	t.Helper()
 	if kind == "tls-unique" {

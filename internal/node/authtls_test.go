@@ -17,7 +17,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// selfSigned makes a certificate that signs itself, and keeps it as NAME.pem and NAME.key.
+// selfSigned creates a self-signed certificate, and writes it to NAME.pem and NAME.key in dir.
 func selfSigned(t *testing.T, dir, name string) tls.Certificate {
 	t.Helper()
 	c := certs.New(x509.Certificate{
@@ -31,7 +31,7 @@ func selfSigned(t *testing.T, dir, name string) tls.Certificate {
 	return c.TLS()
 }
 
-// tlsPeer is a RawSocket client over TLS that knows its channel.
+// tlsPeer is a RawSocket client over TLS, with the connection state for channel binding.
 type tlsPeer struct {
 	*client
 	state tls.ConnectionState
@@ -56,7 +56,7 @@ func dialTLS(t *testing.T, address string, conf *tls.Config) *tlsPeer {
 	return &tlsPeer{x, c.ConnectionState()}
 }
 
-// hello sends HELLO and gives the answer.
+// hello sends HELLO and returns the response.
 func (p *tlsPeer) hello(authID, method string, extra ...codec.DictField) *codec.Message {
 	p.t.Helper()
 	return p.ask(codec.AppendHello(nil, ser, "realm1", &codec.HelloDetails{
@@ -64,7 +64,7 @@ func (p *tlsPeer) hello(authID, method string, extra ...codec.DictField) *codec.
 	}))
 }
 
-// authenticate signs the challenge for the channel.
+// authenticate signs the challenge, bound to channel, and returns the response.
 func (p *tlsPeer) authenticate(challenge string, channel []byte) *codec.Message {
 	p.t.Helper()
 	seed, _ := hex.DecodeString(privateKey)

@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// Above the bound a list request fails at once.
+// A list request fails immediately when the background queue is full.
 func TestBackgroundQueueIsBounded(t *testing.T) {
 	t.Parallel()
 	w := simtest.NewWorld(t, 1, "a")
@@ -20,13 +20,13 @@ func TestBackgroundQueueIsBounded(t *testing.T) {
 	<-begun
 	for range node.MaxJobs {
 		if !submit(func() {}) {
-			t.Fatal("refused too early")
+			t.Fatal("the queue refused a job below its limit")
 		}
 	}
 	w.Nodes[0].Background = submit
 	caller.Send(codec.AppendCall(nil, simtest.Serializer, 1, nil, "wamp.session.list", codec.Payload{}))
 	if m := caller.LastMessage(); m.Type != wamp.Error || string(m.URI) != wamp.ErrUnavailable {
-		t.Errorf("answered by %v %s", m.Type, m.URI)
+		t.Errorf("got %v %s, want wamp.error.unavailable", m.Type, m.URI)
 	}
 	close(release)
 	stop()

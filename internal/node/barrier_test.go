@@ -9,7 +9,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// TestBarrier: when it is over, every other node routes by what was changed before it.
+// TestBarrier checks that every other node has applied the earlier changes when a barrier
+// completes.
 func TestBarrier(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	sub := join(t, nodes[0])
@@ -55,7 +56,7 @@ func TestRealmBarrier(t *testing.T) {
 	}
 }
 
-// Clients that never asked for a barrier must not be refused for having too many.
+// A realm's barrier must not count against the limit on pending x_barrier requests.
 func TestRealmBarrierRefusesNoRequest(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a cluster of its own")

@@ -42,7 +42,7 @@ func TestBatchPanicsWhenUsedAfterPut(t *testing.T) {
 }
 
 func TestBatchAllocNothingInSteadyState(t *testing.T) {
-	b := new(frameBatch) // a Pool keeps its batches, but for what collections and the race detector take from it
+	b := new(frameBatch) // a Pool would lose batches to garbage collection and the race detector
 	f := make([]byte, 150)
 	n := 0
 	count := func(*frameAddr, []byte) { n++ }

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// TestManyProceduresAtOnce: a callee of a cluster registers 10,000 procedures without waiting in between, as Promise.all does. It gets them all.
+// TestManyProceduresAtOnce checks that 10,000 pipelined registrations, as Promise.all sends them,
+// all succeed in a cluster.
 func TestManyProceduresAtOnce(t *testing.T) {
 	var procedures []string
 	for i := range 10_000 {

@@ -9,7 +9,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// registerAll sends REGISTER for all procedures at once and says which of them were answered by what: "" for REGISTERED, or the error.
+// registerAll pipelines a REGISTER for each procedure. It returns "" for each success, and the
+// error URI otherwise.
 func (c *client) registerAll(o *codec.RegisterOptions, procedures []string) []string {
 	c.t.Helper()
 	base := c.req + 1
@@ -37,8 +38,8 @@ func (c *client) registerAll(o *codec.RegisterOptions, procedures []string) []st
 	return answers
 }
 
-// TestI3_RegisteredAtOnceHasOneOwner (REG-02 over nodes): clients of three nodes register the same procedures at the same
-// moment. Exactly one of them gets each; the others are told that it exists; all nodes route to that one.
+// When clients on three nodes register the same procedures concurrently, exactly one gets each
+// procedure, and all nodes route to it. The others get procedure_already_exists (REG-02).
 func TestI3_RegisteredAtOnceHasOneOwner(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	var procedures []string
@@ -70,7 +71,7 @@ func TestI3_RegisteredAtOnceHasOneOwner(t *testing.T) {
 			}
 		}
 		if owner < 0 {
-			t.Errorf("%s: nobody owns it", procedure)
+			t.Errorf("%s: no client owns it", procedure)
 			continue
 		}
 		for _, n := range nodes {
@@ -82,7 +83,8 @@ func TestI3_RegisteredAtOnceHasOneOwner(t *testing.T) {
 	}
 }
 
-// TestConcurrentSharedRegistrations: several nodes may begin a shared registration at the same moment.
+// TestConcurrentSharedRegistrations checks that several nodes can create the same shared
+// registration concurrently.
 func TestConcurrentSharedRegistrations(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	procedures := []string{"t.shared.1", "t.shared.2", "t.shared.3"}
@@ -108,8 +110,8 @@ func TestConcurrentSharedRegistrations(t *testing.T) {
 	}
 }
 
-// TestBarrierOption: SUBSCRIBED and REGISTERED with options.x_barrier come when every other node routes by the change. A second SUBSCRIBE is
-// answered the same.
+// TestBarrierOption checks that x_barrier delays SUBSCRIBED and REGISTERED until every other node
+// has the route. A repeated SUBSCRIBE returns the same id.
 func TestBarrierOption(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	c := join(t, nodes[0])
@@ -134,6 +136,6 @@ func TestBarrierOption(t *testing.T) {
 	}
 	c.send(codec.AppendSubscribeWithOptions(nil, ser, c.next(), &codec.SubscribeOptions{BarrierTimeoutMillis: 1 << 40}, "t.xb"))
 	if m := c.expect(wamp.Error); string(m.URI) != wamp.ErrInvalidArgument {
-		t.Fatalf("a barrier of years: %s", m.URI)
+		t.Fatalf("an excessive barrier timeout returned %s", m.URI)
 	}
 }

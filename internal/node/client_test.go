@@ -16,7 +16,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// client is one session over RawSocket and MessagePack that does exactly what it is told to.
+// client is a scripted session over RawSocket and MessagePack.
 type client struct {
 	t      *testing.T
 	conn   net.Conn
@@ -37,11 +37,12 @@ var allRoles = wamp.Roles{
 	CalleeFeatures: wamp.FeatureCallCanceling | wamp.FeatureProgressiveCallResults | wamp.FeatureSharedRegistration,
 }
 
-// dial opens a transport; the session is not begun. first is what a proxy writes before the client's handshake.
+// dial completes the transport handshake, but sends no HELLO. first is written before the
+// handshake, for a PROXY header.
 func dial(t *testing.T, n *Node, first ...string) *client {
 	t.Helper()
 	if err := n.WaitReady(patience); err != nil {
-		t.Fatalf("%s takes no clients: %v", n.name, err)
+		t.Fatalf("%s is not ready: %v", n.name, err)
 	}
 	c, err := net.Dial("tcp", strings.Trim(strings.TrimPrefix(n.URLs()[0], "rs://"), "/"))
 	if err != nil {
@@ -55,7 +56,7 @@ func dial(t *testing.T, n *Node, first ...string) *client {
 	}
 	var hs [4]byte
 	if _, err := io.ReadFull(x.r, hs[:]); err != nil || hs[0] != 0x7f || hs[1]&15 != byte(ser) {
-		t.Fatalf("the handshake was answered %x: %v", hs, err)
+		t.Fatalf("unexpected handshake reply %x: %v", hs, err)
 	}
 	return x
 }
@@ -69,7 +70,7 @@ func join(t *testing.T, n *Node, first ...string) *client {
 	return c
 }
 
-// queue frames a message; write sends what was queued.
+// queue frames a message and buffers it until the next write.
 func (c *client) queue(m []byte) {
 	if len(m) == 1<<24 {
 		c.out = append(append(c.out, 8, 0, 0, 0), m...)
@@ -95,7 +96,7 @@ func (c *client) send(m []byte) {
 
 func (c *client) next() uint64 { c.req++; return c.req }
 
-// read returns the next message, valid until the next one.
+// read returns the next message, which is valid until the next read.
 func (c *client) read() (*codec.Message, error) {
 	if c.r.Buffered() == 0 {
 		c.conn.SetReadDeadline(time.Now().Add(patience))
@@ -135,7 +136,7 @@ func (c *client) expect(typ wamp.MessageType) *codec.Message {
 	return m
 }
 
-// ended reads to the end of the connection, which must come.
+// ended discards messages until the connection closes.
 func (c *client) ended() {
 	c.t.Helper()
 	for {
@@ -184,7 +185,7 @@ func (c *client) event(n uint64) {
 	}
 }
 
-// call returns the final answer: RESULT or ERROR.
+// call calls the procedure and returns the final RESULT or ERROR.
 func (c *client) call(procedure string, n uint64) *codec.Message {
 	c.t.Helper()
 	c.send(codec.AppendCall(nil, ser, c.next(), nil, procedure, number(n, 0)))
@@ -193,12 +194,13 @@ func (c *client) call(procedure string, n uint64) *codec.Message {
 		c.t.Fatal(err)
 	}
 	if m.Request != c.req || m.Type != wamp.Result && m.Type != wamp.Error {
-		c.t.Fatalf("call %d was answered by %v of %d", c.req, m.Type, m.Request)
+		c.t.Fatalf("call %d got %v for request %d", c.req, m.Type, m.Request)
 	}
 	return m
 }
 
-// serve answers each INVOCATION with its own payload and size further bytes, until the connection ends.
+// serve responds to each INVOCATION with its number and size bytes of padding, until the connection
+// closes.
 func (c *client) serve(size int) {
 	done := make(chan struct{})
 	c.t.Cleanup(func() { c.conn.Close(); <-done })
@@ -220,7 +222,7 @@ func (c *client) serve(size int) {
 	}()
 }
 
-// number is the payload [n] or, with pad bytes behind it, [n, pad].
+// number returns the payload [n], or [n, padding] if pad is positive.
 func number(n uint64, pad int) codec.Payload {
 	b := msgp.AppendUint64(msgp.AppendArrayHeader(make([]byte, 0, 16+pad), 1), n)
 	if pad > 0 {

@@ -156,7 +156,7 @@ roles: {plain: {compress: off}, device: {compress: context}}
 	for i, c := range []struct {
 		user         string
 		client       wampclient.Compression
-		small, large string // a letter for what the client sends, and one for what it receives
+		small, large string // one letter for the messages sent, and one for those received
 	}{
 		{"device", wampclient.CompressOff, "pp", "pp"},
 		{"device", wampclient.CompressOn, "pp", "zz"},

@@ -11,7 +11,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// transportOf is what wamp.session.get tells of a session's connection, as "peer type framing serializer secure".
+// transportOf returns a session's transport details from wamp.session.get, as "peer type framing
+// serializer secure".
 func (c *client) transportOf(session uint64) string {
 	c.t.Helper()
 	args, _ := c.ask("wamp.session.get", session)
@@ -30,7 +31,8 @@ func (c *client) transportOf(session uint64) string {
 	return ""
 }
 
-// TestSessionDetailsIncludeConnection: wherever a session is and whoever asks, also behind proxies and in HTTP requests.
+// TestSessionDetailsIncludeConnection checks the transport details that each node reports for
+// direct, proxied and HTTP sessions.
 func TestSessionDetailsIncludeConnection(t *testing.T) {
 	t.Parallel()
 	for _, directory := range []string{"replicate", "query"} {
@@ -69,7 +71,7 @@ func TestSessionDetailsIncludeConnection(t *testing.T) {
 			direct.id:  "tcp4:" + direct.conn.LocalAddr().String() + " tcp rawsocket msgpack false",
 			proxied.id: "tcp4:203.0.113.7:4711 tcp rawsocket msgpack false",
 		}
-		for _, address := range []string{"203.0.113.8", "2001:db8::8", "203.0.113.8", "203.0.113.9"} { // by one connection
+		for _, address := range []string{"203.0.113.8", "2001:db8::8", "203.0.113.8", "203.0.113.9"} { // all over one connection
 			answer := make(chan string)
 			go func() { answer <- post("/call", `{"procedure":"t.who"}`, address) }()
 			v := callee.expect(wamp.Invocation)

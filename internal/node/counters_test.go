@@ -7,7 +7,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestMetricsAreCounted: what /metrics has a name for is counted.
+// TestMetricsAreCounted checks that activity increases the counters behind /metrics.
 func TestMetricsAreCounted(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	n := nodes[0]
@@ -62,6 +62,6 @@ func TestMetricsAreCounted(t *testing.T) {
 		}
 	}
 	if len(after.Lateness) != len(n.executors) {
-		t.Errorf("the lateness of %d loops is told, of %d", len(after.Lateness), len(n.executors))
+		t.Errorf("the lateness of %d loops is reported, want %d", len(after.Lateness), len(n.executors))
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"kleeblatt/internal/cluster"
 )
 
-// TestF5RestartFromData: a node that is started again with its data alone, without a seed, finds the others where they were, and takes
-// no client before it has. Its former life is over, its new one has a higher epoch.
+// A node that restarts with its data directory but no seeds rejoins through the stored peer
+// addresses before it accepts clients. Its new incarnation has a higher epoch.
 func TestF5RestartFromData(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -19,7 +19,7 @@ func TestF5RestartFromData(t *testing.T) {
 		t.Fatal(err)
 	}
 	settle(t, append(nodes, third)...)
-	eventually(t, "the others' addresses are kept", func() bool {
+	eventually(t, "the peer addresses are stored", func() bool {
 		peers, err := third.dataDir.Peers()
 		return err == nil && len(peers) == 2
 	}, third)
@@ -29,7 +29,7 @@ func TestF5RestartFromData(t *testing.T) {
 	third = run(t, embedderSettings{}, words...)
 	settle(t, append(nodes, third)...)
 	if r := third.readiness.Load(); r.Reason != cluster.ReasonReady {
-		t.Errorf("ready with a reservation: %s", r.Reason)
+		t.Errorf("the node is ready, but degraded: %s", r.Reason)
 	}
 	if now := third.incarnation.Load().Epoch; now <= epoch {
 		t.Errorf("epoch %d after %d", now, epoch)

@@ -10,8 +10,9 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// TestDrainWaitsForCalls: who is told to end while calls run lets them come to their end, with progress, for callers on all nodes. Clients without
-// a call are told at once. New calls go to other callees, or are refused in a way that says: try again.
+// TestDrainWaitsForCalls checks that a draining node lets running calls finish, including their
+// progressive results, for callers on all nodes. Idle clients get GOODBYE immediately. New calls go
+// to other callees, or fail with a retryable error.
 func TestDrainWaitsForCalls(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, "--drain-timeout", patience.String())
@@ -37,14 +38,14 @@ func TestDrainWaitsForCalls(t *testing.T) {
 		t.Errorf("GOODBYE %s", m.URI)
 	}
 	if s := leaving.Status(); s.Ready {
-		t.Error("it is still ready")
+		t.Error("the draining node is still ready")
 	}
 	other := join(t, stays)
 	if m := other.call("t.shared", 3); m.Type != wamp.Result {
-		t.Errorf("a call that another callee could take: %v %s", m.Type, m.URI)
+		t.Errorf("a call with another callee available: %v %s", m.Type, m.URI)
 	}
 	if m := other.call("t.slow", 4); m.Type != wamp.Error || string(m.URI) != wamp.ErrUnavailable {
-		t.Errorf("a call that nobody can take: %v %s", m.Type, m.URI)
+		t.Errorf("a call with no other callee: %v %s", m.Type, m.URI)
 	}
 	for _, final := range []bool{false, true} {
 		for _, id := range []uint64{one, two} {
@@ -65,11 +66,12 @@ func TestDrainWaitsForCalls(t *testing.T) {
 	}
 	<-done
 	if took := time.Since(began); took > leaving.cfg.DrainTimeout {
-		t.Errorf("it took %v, though the calls had ended", took)
+		t.Errorf("the drain took %v, although the calls had ended", took)
 	}
 }
 
-// TestContinuousCallsDoNotBlockDrain do not hold a node up: of those that a client adds meanwhile some are refused.
+// TestContinuousCallsDoNotBlockDrain checks that a client cannot prolong a drain by making new
+// calls, which may be refused.
 func TestContinuousCallsDoNotBlockDrain(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, "--drain-timeout", patience.String())
@@ -100,11 +102,12 @@ func TestContinuousCallsDoNotBlockDrain(t *testing.T) {
 	caller.conn.Close()
 	<-done
 	if took := time.Since(began); took > nodes[1].cfg.DrainTimeout/2 {
-		t.Errorf("it took %v", took)
+		t.Errorf("the drain took %v", took)
 	}
 }
 
-// TestDrainTimeoutEndsStuckCalls hold a node up for the drain timeout and no longer.
+// TestDrainTimeoutEndsStuckCalls checks that a stuck call delays a drain only until the drain
+// timeout.
 func TestDrainTimeoutEndsStuckCalls(t *testing.T) {
 	t.Parallel()
 	n := run(t, embedderSettings{}, "--name", "n1", "--drain-timeout", "1s")
@@ -117,7 +120,7 @@ func TestDrainTimeoutEndsStuckCalls(t *testing.T) {
 	n.Drain()
 	n.Close()
 	if took := time.Since(began); took < time.Second || took > 2*time.Second+patience/10 {
-		t.Errorf("it took %v", took)
+		t.Errorf("the drain took %v", took)
 	}
 	for _, c := range []*client{callee, caller} {
 		for {
@@ -132,8 +135,8 @@ func TestDrainTimeoutEndsStuckCalls(t *testing.T) {
 	}
 }
 
-// TestDrainDelay: a node that is told to end says so to probes first, and takes clients all the same until load
-// balancers had time to notice. These clients can make calls, which come to their end.
+// TestDrainDelay checks that a draining node fails readiness probes first, but accepts clients
+// until load balancers have had time to notice. The calls of those clients complete.
 func TestDrainDelay(t *testing.T) {
 	t.Parallel()
 	n := run(t, embedderSettings{}, "--name", "n1", "--drain-delay", "3s", "--drain-timeout", patience.String())
@@ -141,15 +144,15 @@ func TestDrainDelay(t *testing.T) {
 	callee := join(t, n)
 	callee.register("t.slow", nil)
 	adminOperator{n}.Drain()
-	adminOperator{n}.Drain() // who asks twice gets the same
+	adminOperator{n}.Drain() // a second request is harmless
 	ended := make(chan error, 1)
 	go func() { ended <- n.Serve(t.Context()) }()
-	eventually(t, "it is not ready", func() bool { return !n.Status().Ready })
+	eventually(t, "the node is not ready", func() bool { return !n.Status().Ready })
 	late := join(t, n)
 	late.send(codec.AppendCall(nil, ser, late.next(), nil, "t.slow", number(7, 0)))
 	call := callee.expect(wamp.Invocation).Request
 	port := strings.Trim(strings.TrimPrefix(n.URLs()[0], "rs://"), "/")
-	eventually(t, "it takes nobody any more", func() bool {
+	eventually(t, "the node refuses connections", func() bool {
 		c, err := net.Dial("tcp", port)
 		if err == nil {
 			c.Close()

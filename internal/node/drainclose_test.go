@@ -37,7 +37,7 @@ func TestDrainClose(t *testing.T) {
 	type peer struct {
 		realm  string
 		hello  codec.Dict
-		closed bool // by auto
+		closed bool // closed without GOODBYE in the mode auto
 	}
 	peers := map[string]peer{
 		"autobahn-js 0.9":         {"realm1", rolesWith("", ""), true},

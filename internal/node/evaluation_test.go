@@ -7,8 +7,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// TestAHugeMessageHoldsUpNoOtherSession: while one session's 12 MiB are on their way over a link, what other sessions publish
-// later arrives first. The lanes take turns; only sessions of the same lane wait.
+// While one session's 12 MiB message crosses a link, later events of other sessions overtake it.
+// The lanes are interleaved, so only sessions on the same lane wait.
 func TestAHugeMessageHoldsUpNoOtherSession(t *testing.T) {
 	t.Parallel()
 	const huge, others = 12 << 20, 32
@@ -38,12 +38,12 @@ func TestAHugeMessageHoldsUpNoOtherSession(t *testing.T) {
 			overtook++
 		}
 	}
-	if overtook < others/4 { // three of four are of other lanes, by chance
-		t.Errorf("only %d of %d small messages did not wait for the huge one", overtook, others)
+	if overtook < others/4 { // on average, three quarters are on other lanes
+		t.Errorf("only %d of %d small messages overtook the huge one", overtook, others)
 	}
 }
 
-// TestCallsCompleteOutOfOrder: a call that is never answered holds up neither its caller's next call nor anybody else's.
+// TestCallsCompleteOutOfOrder checks that a pending call does not block later calls.
 func TestCallsCompleteOutOfOrder(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2)
@@ -58,17 +58,17 @@ func TestCallsCompleteOutOfOrder(t *testing.T) {
 	invocation := mute.expect(wamp.Invocation).Request
 	for i := range uint64(50) {
 		if m := caller.call("h2.quick", i); m.Type != wamp.Result || numberOf(m) != i {
-			t.Fatalf("call %d was answered by %v", i, m.Type)
+			t.Fatalf("call %d got %v", i, m.Type)
 		}
 	}
 	mute.send(codec.AppendYield(nil, ser, invocation, false, number(1, 0)))
 	if m := caller.expect(wamp.Result); m.Request != first {
-		t.Errorf("the result is of request %d, not %d", m.Request, first)
+		t.Errorf("the result is for request %d, want %d", m.Request, first)
 	}
 }
 
-// TestW1_AcknowledgedPublicationsArrive: a publisher whose connection breaks in the middle of a message has published exactly what was
-// acknowledged; nobody gets the half message, and the subscribers notice nothing else.
+// When a publisher's connection breaks in the middle of a message, subscribers receive exactly the
+// acknowledged events, and nothing of the partial one.
 func TestW1_AcknowledgedPublicationsArrive(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2)

@@ -11,7 +11,7 @@ import (
 	"kleeblatt/internal/testing/ports"
 )
 
-// shownNodes are the other nodes in a node's status, and those of which its metrics tell.
+// shownNodes returns the peers in a node's status, and those in its metrics.
 func shownNodes(n *Node) (status, metrics []string) {
 	for _, m := range n.Status().Members {
 		status = append(status, m.Name)
@@ -22,8 +22,9 @@ func shownNodes(n *Node) (status, metrics []string) {
 	return status, metrics
 }
 
-// TestDepartedNodesAreEvicted: a node that has a new name at each start leaves nothing behind once `retain` is over, whether it says goodbye or is killed and its
-// successor has its address. One that is killed and not replaced stays in the status.
+// TestDepartedNodesAreEvicted checks that a node with a new name on each start is evicted after
+// `retain`, whether it left gracefully or was killed and replaced at the same address. A killed
+// node that is not replaced stays in the status.
 func TestDepartedNodesAreEvicted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -54,20 +55,20 @@ func TestDepartedNodesAreEvicted(t *testing.T) {
 			})
 		}
 	}()
-	eventually(t, "one row", func() bool {
+	eventually(t, "only one peer is listed", func() bool {
 		status, metrics := shownNodes(stays)
 		return len(status) == 1 && len(metrics) == 1 && status[0] == "last"
 	}, stays)
 	if c := stays.missingSome(); c {
-		t.Error("answers are not complete, though nobody is cut off")
+		t.Error("results are marked incomplete, although no node is partitioned")
 	}
 	works(t, stays, last)
 	last.Close()
 	stateIs := func(m admin.Member) bool { return m.Name == "last" && m.State != "reachable" && m.State != "suspect" }
-	eventually(t, "it is gone", func() bool { return stateIs(stays.Status().Members[0]) }, stays)
+	eventually(t, "the killed node is unreachable", func() bool { return stateIs(stays.Status().Members[0]) }, stays)
 	for end := time.Now().Add(time.Second); time.Now().Before(end); stays.WaitTurn() {
 		if status, _ := shownNodes(stays); len(status) != 1 {
-			t.Fatal("who may be cut off is not shown any more")
+			t.Fatal("a node that may only be partitioned was evicted")
 		}
 	}
 }

@@ -10,8 +10,9 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// BenchmarkForward measures publications to one subscriber on each of some other nodes, and calls to a procedure
-// of another node, 64 per turn. An op is one publication, or one call with its result, on all nodes together.
+// BenchmarkForward measures publications to one subscriber on each of several other nodes, and
+// calls to another node, at 64 per loop iteration. An op is the work of all nodes for one
+// publication, or for one call and its result.
 func BenchmarkForward(b *testing.B) {
 	const perTurn = 64
 	for _, x := range []struct{ workers, others, size int }{{1, 1, 128}, {1, 3, 128}, {2, 1, 128}, {1, 1, 8192}} {
@@ -55,7 +56,8 @@ func BenchmarkForward(b *testing.B) {
 	})
 }
 
-// forwarding is a publisher on the last worker of one node, and a subscriber of t.x on each of the others.
+// forwarding sets up a publisher on the last worker of one node, and a subscriber of t.x on each of
+// others nodes.
 func forwarding(b *testing.B, workers, others int) (*simtest.World, *simtest.Client) {
 	w := simtest.NewWorld(b, workers, "a", "b", "c", "d")
 	for i := range others {

@@ -19,18 +19,18 @@ import (
 	"go.uber.org/goleak"
 )
 
-// patience is how long a test waits for something that must come; nothing is measured by it.
+// patience is the timeout for events that must happen. No test measures time with it.
 const patience = time.Minute
 
-// soonAlone is of nodes that wait for somebody who never answers.
+// soonAlone shortens the join timeout, for tests in which the seed never responds.
 var soonAlone = embedderSettings{joinTimeout: 2 * time.Second}
 
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
-		f.Value.Set("12") // most of them wait for the clock
+		f.Value.Set("12") // most tests wait for timers
 		if raced {
-			f.Value.Set("5") // or for the processor
+			f.Value.Set("5") // under the race detector, they are CPU-bound
 		}
 	}
 	if os.Getenv("GOGC") == "" {
@@ -45,7 +45,7 @@ func TestMain(m *testing.M) {
 	})
 	if code == 0 {
 		err := goleak.Find()
-		for range 10 { // memberlist does not wait for a probe that is under way
+		for range 10 { // memberlist's shutdown does not wait for a probe in flight
 			if err != nil {
 				err = goleak.Find()
 			}
@@ -58,8 +58,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// shared are clusters of three that several tests use, by the number of workers, one test after the other: some look what is left, or count
-// frames.
+// shared holds a three-node cluster for each worker count. Tests use a cluster one at a time,
+// because some check for leftover state or count frames.
 var shared sync.Map
 
 type sharedNodes struct {
@@ -67,7 +67,8 @@ type sharedNodes struct {
 	used  sync.Mutex
 }
 
-// sharedCluster is the test's until that ends. It runs beside those that have clusters of their own.
+// sharedCluster reserves a shared cluster until the test ends. The test runs in parallel with those
+// that have their own clusters.
 func sharedCluster(t *testing.T, workers int) []*Node {
 	t.Helper()
 	t.Parallel()
@@ -92,7 +93,7 @@ func sharedCluster(t *testing.T, workers int) []*Node {
 	t.Cleanup(x.used.Unlock)
 	nodes := x.start()
 	if len(nodes) < 3 {
-		t.Fatal("there is no cluster")
+		t.Fatal("the shared cluster failed to start")
 	}
 	settle(t, nodes...)
 	return nodes
@@ -107,8 +108,8 @@ func launch(log *slog.Logger, h embedderSettings, words ...string) (*Node, error
 	return startWith(cfg, log, h)
 }
 
-// run starts a node that the test ends. Its port for gossip stays its own until then: the others go on asking there for
-// a node that has ended, and would join a node of another test.
+// run starts a node and closes it when the test ends. Its gossip port stays reserved until then,
+// because its peers keep probing that port and would otherwise join a node of another test.
 func run(t *testing.T, h embedderSettings, words ...string) *Node {
 	t.Helper()
 	n, err := launch(slog.New(slog.DiscardHandler), h, append([]string{"--gossip", ports.Address(t)}, words...)...)
@@ -144,17 +145,17 @@ func runNext(t *testing.T, nodes []*Node, words ...string) *Node {
 	return run(t, embedderSettings{}, words...)
 }
 
-// lookAgain is how long a test that waits leaves the processor to others before it looks again.
+// lookAgain is the polling interval.
 const lookAgain = 2 * time.Millisecond
 
-// eventually asks until it holds: what other goroutines do comes in its own time.
+// eventually polls until holds returns true, for state that other goroutines change asynchronously.
 func eventually(t *testing.T, what string, holds func() bool, nodes ...*Node) {
 	t.Helper()
 	look := time.NewTicker(lookAgain)
 	defer look.Stop()
 	for deadline := time.Now().Add(patience); !holds(); <-look.C {
 		if time.Now().After(deadline) {
-			t.Fatalf("after %v not yet: %s", patience, what)
+			t.Fatalf("timed out after %v waiting until %s", patience, what)
 		}
 		for _, n := range nodes {
 			n.WaitTurn()
@@ -182,7 +183,7 @@ func agree(nodes ...*Node) bool {
 	return true
 }
 
-// stats sums up the counters of the node's workers.
+// stats returns the sum of the counters of the node's workers.
 func stats(n *Node) (sum worker.Stats) {
 	for _, h := range n.executors {
 		h.runAndWait(func() {
@@ -203,7 +204,7 @@ func stats(n *Node) (sum worker.Stats) {
 	return sum
 }
 
-// linkTo is what a node counts of its link to another.
+// linkTo returns n's counters for its link to other.
 func linkTo(n, other *Node) admin.LinkCounters {
 	for _, l := range n.Counters().Links {
 		if l.Node == other.name {
@@ -213,7 +214,7 @@ func linkTo(n, other *Node) admin.LinkCounters {
 	return admin.LinkCounters{}
 }
 
-// configFile keeps a configuration for --config.
+// configFile writes a temporary configuration file and returns its path.
 func configFile(t *testing.T, text string) (name string) {
 	t.Helper()
 	name = filepath.Join(t.TempDir(), "k.yaml")

@@ -7,7 +7,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// rows is how much of another node stands in a node's tables.
+// rows returns the number of entries in n's routing tables that belong to the named node.
 func rows(n *Node, name string) (count int) {
 	n.executors[0].runAndWait(func() {
 		p, known := n.cluster.Peer(name)
@@ -32,8 +32,8 @@ func rows(n *Node, name string) (count int) {
 	return count
 }
 
-// TestP3F1KilledAndBackUnderAnotherName: a node dies without a word and comes back under another name: nothing of the dead one is left in
-// anybody's tables, and calls go to who is there.
+// When a killed node returns under another name, no entries of the old name remain in any table,
+// and calls go to the live callees.
 func TestP3F1KilledAndBackUnderAnotherName(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -52,7 +52,7 @@ func TestP3F1KilledAndBackUnderAnotherName(t *testing.T) {
 		t.Fatalf("%d and %d rows of n2", rows(a, "n2"), rows(c, "n2"))
 	}
 	b.Close()
-	eventually(t, "nothing of the dead node is left", func() bool { return rows(a, "n2") == 0 && rows(c, "n2") == 0 }, a, c)
+	eventually(t, "the dead node's entries are removed", func() bool { return rows(a, "n2") == 0 && rows(c, "n2") == 0 }, a, c)
 	caller := join(t, a)
 	for i := range uint64(4) {
 		if m := caller.call("t.p3", i); m.Type != wamp.Result || numberOf(m) != i {
@@ -63,6 +63,6 @@ func TestP3F1KilledAndBackUnderAnotherName(t *testing.T) {
 	settle(t, a, c, d)
 	works(t, a, c, d)
 	if n := rows(d, "n2"); n != 0 {
-		t.Errorf("the new node has heard of %d rows of the dead one", n)
+		t.Errorf("the new node has %d entries of the dead one", n)
 	}
 }

@@ -27,19 +27,19 @@ import (
 
 var web64 = base64.RawURLEncoding.EncodeToString
 
-// signer is a key of an issuer; tokens name it by its number.
+// signer returns the issuer's key with the given number, which tokens cite in their kid.
 func signer(number byte) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed([]byte(strings.Repeat(string(rune('a'+number)), ed25519.SeedSize)))
 }
 
-// tokenOf is a token of zoe, signed by the key of that number.
+// tokenOf returns a token for zoe, signed with the key of that number.
 func tokenOf(key byte, valid time.Duration) string {
 	text := web64(fmt.Appendf(nil, `{"alg":"EdDSA","kid":"k%d"}`, key)) + "." + web64(fmt.Appendf(nil,
 		`{"iss":"https://login.example/","aud":"kleeblatt","sub":"zoe","role":"customer","exp":%d}`, time.Now().Add(valid).Unix()))
 	return text + "." + web64(ed25519.Sign(signer(key), []byte(text)))
 }
 
-// showKeys writes the issuer's set of keys.
+// showKeys writes the keys with the given numbers as a JWKS file.
 func showKeys(t *testing.T, file string, numbers ...byte) {
 	t.Helper()
 	var set []string
@@ -51,7 +51,7 @@ func showKeys(t *testing.T, file string, numbers ...byte) {
 	}
 }
 
-// runWithTokens starts a node that takes the tokens of one issuer, by WAMP and by its HTTP bridge.
+// runWithTokens starts a node that accepts one issuer's tokens over WAMP and the HTTP bridge.
 func runWithTokens(t *testing.T) (n *Node, log *logbook, keys, file, text string) {
 	t.Helper()
 	keys = filepath.Join(t.TempDir(), "keys.json")
@@ -73,8 +73,8 @@ func showToken(t *testing.T, n *Node, token string) error {
 	return login(t, n, "realm1", wamp.JSON, &auth.Credentials{Method: auth.MethodTicket, Secret: auth.Secret(token)})
 }
 
-// TestTokens: a client gets in by its token, in the role that this gives, and so does a request to the
-// bridge. Who shows a token that is not valid learns only that; the operator learns the cause.
+// TestTokens checks that a token authenticates a session or a bridge request with the role that it
+// names. An invalid token gets a generic error, and only the log has the cause.
 func TestTokens(t *testing.T) {
 	t.Parallel()
 	n, log, _, _, _ := runWithTokens(t)
@@ -127,16 +127,16 @@ func TestTokens(t *testing.T) {
 		err = json.NewDecoder(a.Body).Decode(&body)
 		a.Body.Close()
 		if a.StatusCode != want || err != nil || (body.ID != 0) != (want == http.StatusOK) {
-			t.Errorf("Authorization: %.20s… is answered %s, %+v, %v", authorization, a.Status, body, err)
+			t.Errorf("Authorization: %.20s… got %s, %+v, %v", authorization, a.Status, body, err)
 		}
 		scheme, _, _ := strings.Cut(a.Header.Get("WWW-Authenticate"), " ")
 		if asked := authorization != ""; want == http.StatusUnauthorized && (scheme == "Bearer") != asked {
-			t.Errorf("Authorization: %.20s… is asked for %s", authorization, scheme)
+			t.Errorf("Authorization: %.20s… got the WWW-Authenticate scheme %s", authorization, scheme)
 		}
 	}
 }
 
-// TestBadTokenOverHTTP: a refused request leaves one line, too, and that has the cause.
+// TestBadTokenOverHTTP checks that a rejected bridge request logs one line with the cause.
 func TestBadTokenOverHTTP(t *testing.T) {
 	t.Parallel()
 	n, log, _, _, _ := runWithTokens(t)
@@ -151,11 +151,12 @@ func TestBadTokenOverHTTP(t *testing.T) {
 	}
 	a.Body.Close()
 	if log.line("login failed: authentication denied", "token is expired", "address=127.0.0.1") == "" || log.count("WARN") != 1 {
-		t.Errorf("%s, and the log says\n%s", a.Status, log)
+		t.Errorf("got %s and the log\n%s", a.Status, log)
 	}
 }
 
-// Who has come by an authenticator stays only as long as there is one, whatever roles tokens may give.
+// Sessions admitted by an authenticator must end when it is removed, even if tokens can grant the
+// same role.
 func TestTokenRolesDoNotPreserveAuthenticatorSessions(t *testing.T) {
 	cfg := config.Config{JWT: []config.JWT{{Rules: auth.TokenRules{Roles: []string{"customer"}}}}}
 	if who := principalsOf(&cfg); len(who.Vouched) > 0 || len(who.Bearers) != 1 {
@@ -163,31 +164,31 @@ func TestTokenRolesDoNotPreserveAuthenticatorSessions(t *testing.T) {
 	}
 }
 
-// TestTokenKeysRotate: the node takes new keys from their file without being told, and keeps the old ones
-// while the file is not whole.
+// TestTokenKeysRotate checks that the node picks up key file changes without a reload, and keeps
+// the old keys while the file is incomplete.
 func TestTokenKeysRotate(t *testing.T) {
 	t.Parallel()
 	n, log, keys, _, _ := runWithTokens(t)
 	in := func(key byte) bool { return showToken(t, n, tokenOf(key, time.Hour)) == nil }
 	if !in(1) || in(2) {
-		t.Fatal("to begin with the first key counts, and no other")
+		t.Fatal("initially, only the first key should be accepted")
 	}
 	showKeys(t, keys, 1, 2)
-	eventually(t, "the second key counts", func() bool { return in(2) })
+	eventually(t, "the second key is accepted", func() bool { return in(2) })
 	if !in(1) {
-		t.Error("the first key does not count beside the second")
+		t.Error("adding the second key disabled the first")
 	}
 	if err := os.WriteFile(keys, []byte(`{"keys":[{"kty"`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the log says that the file is not whole", func() bool { return log.says("keeps the previous ones") })
+	eventually(t, "the log reports the incomplete file", func() bool { return log.says("keeps the previous ones") })
 	if !in(1) || !in(2) {
-		t.Error("a file that is not whole takes keys away")
+		t.Error("an incomplete file removed keys")
 	}
 	showKeys(t, keys, 2)
-	eventually(t, "the first key counts no more", func() bool { return !in(1) })
+	eventually(t, "the first key is rejected", func() bool { return !in(1) })
 	if !in(2) {
-		t.Error("the second key has gone with the first")
+		t.Error("removing the first key disabled the second")
 	}
 }
 
@@ -248,7 +249,8 @@ func TestSharedSecretAndDefaultRole(t *testing.T) {
 	c.publish("shop.sold", 1)
 }
 
-// TestSessionEndsWithItsToken, and at a reload that takes its role away; the client learns why.
+// TestSessionEndsWithItsToken checks that a session gets GOODBYE with the reason when its token
+// expires, or when a reload removes its role.
 func TestSessionEndsWithItsToken(t *testing.T) {
 	t.Parallel()
 	n, _, _, file, text := runWithTokens(t)

@@ -37,7 +37,7 @@ func TestDetachedLanes(t *testing.T) {
 				caller.publish("t.lanes", number)
 			}
 			if m := caller.call("t.lanes", number); m.Type != wamp.Result || numberOf(m) != number {
-				t.Fatalf("%s: the call was answered by %v %s", kind, m.Type, m.URI)
+				t.Fatalf("%s: the call got %v %s", kind, m.Type, m.URI)
 			}
 			for n := number - 19; n <= number; n++ {
 				sub.event(n)

@@ -10,8 +10,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestQueriesDuringShutdownDoNotHang: whoever asks a node anything gets an answer, or none, but never waits for ever: before, during and after its end,
-// with or without a drain.
+// TestQueriesDuringShutdownDoNotHang checks that status queries return before, during and after a
+// shutdown, with or without a drain.
 func TestQueriesDuringShutdownDoNotHang(t *testing.T) {
 	t.Parallel()
 	for _, drain := range []bool{false, true} {
@@ -58,8 +58,9 @@ func TestQueriesDuringShutdownDoNotHang(t *testing.T) {
 // maxGreeters is how many unidentified connections internal/cluster/mesh allows.
 const maxGreeters = 64
 
-// TestLinkPortRejectsUnknownClients: connections to the link port that say nothing, nonsense, or that they are a node that nobody knows, take little,
-// are closed, and keep no node out.
+// TestLinkPortRejectsUnknownClients checks that connections to the link port that are silent, send
+// garbage or name an unknown node are bounded and closed, and do not prevent a real node from
+// joining.
 func TestLinkPortRejectsUnknownClients(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 1)
@@ -91,16 +92,16 @@ func TestLinkPortRejectsUnknownClients(t *testing.T) {
 		nodes[0].executors[0].runAndWait(func() { n = nodes[0].cluster.Mesh().Stats().Handshakes })
 		return n
 	}
-	eventually(t, "nonsense is closed", func() bool { return nodes[0].server.Stats().Connections <= maxGreeters }, nodes...)
+	eventually(t, "the invalid connections are closed", func() bool { return nodes[0].server.Stats().Connections <= maxGreeters }, nodes...)
 	if n := greeting(); n > maxGreeters {
-		t.Errorf("%d connections may greet", n)
+		t.Errorf("%d handshakes are pending, which exceeds the limit", n)
 	}
 	nodes = append(nodes, runNext(t, nodes))
 	settle(t, nodes...)
 	works(t, nodes...)
-	for _, c := range silent { // the oldest gave way long ago, the others after helloTimeout
+	for _, c := range silent { // the oldest were evicted, and the rest closed after helloTimeout
 		if _, err := c.Read(make([]byte, 1)); err == nil {
-			t.Error("a stranger got an answer")
+			t.Error("an unidentified connection got a response")
 		}
 	}
 	eventually(t, "no handshake is pending", func() bool { return greeting() == 0 }, nodes...)

@@ -17,8 +17,9 @@ func inAllKinds(t *testing.T, f func(t *testing.T, kind string)) {
 	}
 }
 
-// TestLinkResetsNeitherLoseNorDuplicate: connections that end amid a stream of events, with all that was on the way. Each part of the stream is
-// published once the link was cut amid the part before, so it needs a new path.
+// TestLinkResetsNeitherLoseNorDuplicate resets link connections during a stream of events, which
+// discards the data in flight. Each part of the stream is published after the reset in the previous
+// part, so it needs a new connection.
 func TestLinkResetsNeitherLoseNorDuplicate(t *testing.T) {
 	t.Parallel()
 	inAllKinds(t, func(t *testing.T, kind string) {
@@ -55,14 +56,15 @@ func TestLinkResetsNeitherLoseNorDuplicate(t *testing.T) {
 			t.Errorf("%+v", l)
 		}
 		if l.Ups <= cuts || l.Resumed != l.Ups-1 {
-			t.Errorf("%d paths came up, %d of them went on where the last ended", l.Ups, l.Resumed)
+			t.Errorf("the link came up %d times, but resumed %d times", l.Ups, l.Resumed)
 		}
 		settle(t, nodes...)
 	})
 }
 
-// TestCallsFailOverWhenLinkIsLost: while a node has no path, its calls fail after the grace, further ones go to other callees; once it
-// is back, what it had been told to do is called off, and it is called again.
+// TestCallsFailOverWhenLinkIsLost checks that pending calls to an unreachable node fail after the
+// call grace, and that new calls go to other callees. When the link returns, the stale invocation
+// is interrupted and the node gets calls again.
 func TestCallsFailOverWhenLinkIsLost(t *testing.T) {
 	t.Parallel()
 	outages := map[string]struct{ begin, end func(n network) }{
@@ -74,7 +76,7 @@ func TestCallsFailOverWhenLinkIsLost(t *testing.T) {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
 				nodes, net := runBehindProxies(t, kind, 2)
-				// The first to register is called as long as it can be.
+				// The first callee gets all calls while it is reachable.
 				first, second := join(t, nodes[1]), join(t, nodes[0])
 				o := &codec.RegisterOptions{Invoke: wamp.First}
 				first.register("t.call", o)
@@ -90,15 +92,15 @@ func TestCallsFailOverWhenLinkIsLost(t *testing.T) {
 				before := linkTo(nodes[0], nodes[1]).SuspectedTimes
 				outage.begin(net)
 				if m := caller.expect(wamp.Error); string(m.URI) != wamp.ErrCanceled {
-					t.Errorf("the call under way ended with %s", m.URI)
+					t.Errorf("the call in flight ended with %s", m.URI)
 				}
 				if got := linkTo(nodes[0], nodes[1]).SuspectedTimes; got != before+1 {
 					t.Errorf("the node became suspect %d times", got-before)
 				}
 				if m := caller.call("t.call", 2); m.Type != wamp.Result || numberOf(m) != 2 {
-					t.Errorf("the next call was answered by %v %s", m.Type, m.URI)
+					t.Errorf("the next call got %v %s", m.Type, m.URI)
 				}
-				for n := range uint64(100) { // they wait for the path
+				for n := range uint64(100) { // queued until the link returns
 					pub.publish("t.event", n)
 				}
 				outage.end(net)

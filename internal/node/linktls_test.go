@@ -15,13 +15,13 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// What internal/cluster/mesh logs when it cannot link.
+// These are the reasons that internal/cluster/mesh logs when a link fails.
 const (
 	kindsDiffer = "only one of the two nodes uses TLS for links: set --link-cert on all nodes or on none"
 	untrusted   = "its certificate is not signed by this node's link CA"
 )
 
-// authority signs the certificates of nodes; its own is the file ca.
+// authority is a CA for link certificates. ca is the path of its certificate.
 type authority struct {
 	t    *testing.T
 	ca   string
@@ -46,14 +46,15 @@ func (a *authority) write(c *certs.Cert) (certFile, keyFile string) {
 	return certFile, keyFile
 }
 
-// node gives a node a certificate of its name, as options.
+// node issues a certificate for name, and returns the flags that use it.
 func (a *authority) node(name string) []string {
 	a.t.Helper()
 	cert, key := a.write(certs.New(x509.Certificate{DNSNames: []string{name}, KeyUsage: x509.KeyUsageDigitalSignature}, a.cert))
 	return []string{"--name", name, "--link-cert", cert, "--link-key", key, "--link-ca", a.ca}
 }
 
-// TestLinkTLS: three nodes that prove themselves to each other by certificates alone; events and calls cross.
+// TestLinkTLS checks that events and calls cross three nodes that authenticate each other only by
+// certificate.
 func TestLinkTLS(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)
@@ -79,13 +80,14 @@ func TestLinkTLS(t *testing.T) {
 		caller.publish("t.tls", n)
 		sub.event(n)
 		if m := caller.call("t.tls", n); m.Type != wamp.Result || numberOf(m) != n {
-			t.Fatalf("the call was answered by %v %s", m.Type, m.URI)
+			t.Fatalf("the call got %v %s", m.Type, m.URI)
 		}
 	}
 	noRecords(t, nodes...)
 }
 
-// TestLinkTLSRefusals: who cannot prove that it is the node that it says gets no link, and both ends tell why, once however often they try.
+// TestLinkTLSRefusals checks that a node that cannot prove its name gets no link, and that both
+// nodes log the reason once, despite retries.
 func TestLinkTLSRefusals(t *testing.T) {
 	t.Parallel()
 	ca, other := newAuthority(t), newAuthority(t)
@@ -97,7 +99,7 @@ func TestLinkTLSRefusals(t *testing.T) {
 	const refused = "a peer rejected the link: "
 	for name, c := range map[string]struct {
 		first, second     []string
-		shown             []string // what the second shows in truth
+		shown             []string // the certificate that the second node actually presents
 		atFirst, atSecond string
 		dials             bool
 	}{
@@ -123,17 +125,17 @@ func TestLinkTLSRefusals(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(second.Close)
-			eventually(t, "both tell", func() bool { return says.says(c.atFirst) && too.says(c.atSecond) }, first, second)
+			eventually(t, "both nodes log the reason", func() bool { return says.says(c.atFirst) && too.says(c.atSecond) }, first, second)
 			if c.dials {
-				eventually(t, "both have tried again", func() bool { return dials(first) > 1 && dials(second) > 1 }, first, second)
+				eventually(t, "both nodes have retried", func() bool { return dials(first) > 1 && dials(second) > 1 }, first, second)
 			}
 			for _, l := range []*logbook{says, too} {
 				if n := l.count("level=ERROR"); n != 1 {
-					t.Errorf("%d errors are told:\n%s", n, l)
+					t.Errorf("%d errors were logged, want 1:\n%s", n, l)
 				}
 			}
 			if first.Reachable()+second.Reachable() > 0 {
-				t.Error("they are linked")
+				t.Error("the nodes are linked")
 			}
 		})
 	}
@@ -157,7 +159,7 @@ func readFile(t *testing.T, file string) []byte {
 	return b
 }
 
-// dials is how often a node has dialled others.
+// dials returns the number of times that n has dialed a peer.
 func dials(n *Node) (count uint64) {
 	n.executors[0].runAndWait(func() { count = n.cluster.Mesh().Stats().Dials })
 	return count

@@ -80,7 +80,7 @@ func TestMailboxIsReadInBoundedSteps(t *testing.T) {
 		w.AroundTurn = func(turn func()) {
 			before := handled
 			if turn(); handled-before > node.MailsPerIteration {
-				t.Fatalf("one iteration handled %d mails", handled-before)
+				t.Fatalf("one iteration handled %d mailbox entries", handled-before)
 			}
 			if handled > 0 && sent == backlog {
 				send()

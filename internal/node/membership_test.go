@@ -21,7 +21,7 @@ import (
 	"kleeblatt/transport/link"
 )
 
-// logbook keeps what a node says.
+// logbook collects a node's log. It is safe for concurrent use.
 type logbook struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -39,7 +39,7 @@ func (l *logbook) says(what string) bool {
 	return strings.Contains(l.text.String(), what)
 }
 
-// runLogged starts a node and keeps what it says.
+// runLogged starts a node and collects its log.
 func runLogged(t *testing.T, h embedderSettings, words ...string) (*Node, *logbook) {
 	t.Helper()
 	l := &logbook{}
@@ -51,7 +51,7 @@ func runLogged(t *testing.T, h embedderSettings, words ...string) (*Node, *logbo
 	return n, l
 }
 
-// stateOf is what a node thinks of another.
+// stateOf returns n's view of the named node.
 func stateOf(n *Node, other string) (s gossip.PeerState) {
 	n.executors[0].runAndWait(func() {
 		if p, known := n.cluster.Peer(other); known {
@@ -61,8 +61,8 @@ func stateOf(n *Node, other string) (s gossip.PeerState) {
 	return s
 }
 
-// TestMembershipDuplicateNameStopsNewcomer: with a text that says what to do. The first one goes on, and nobody notices: not even a
-// call that its callee has not answered yet ends.
+// A newcomer with a duplicate name exits with an error that names the remedy. The original node is
+// unaffected, and its pending call completes.
 func TestMembershipDuplicateNameStopsNewcomer(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 3)
@@ -89,18 +89,19 @@ func TestMembershipDuplicateNameStopsNewcomer(t *testing.T) {
 	}
 	callee.send(codec.AppendYield(nil, ser, inv, false, number(8, 0)))
 	if got := numberOf(caller.expect(wamp.Result)); got != 8 {
-		t.Errorf("the call that was under way brought %d", got)
+		t.Errorf("the call in flight returned %d, want 8", got)
 	}
 	for _, other := range []*Node{nodes[0], nodes[2]} {
 		if ups := linkTo(other, nodes[1]).Ups - before[other]; ups != 0 || nodes[1].Counters().Gossip.Rebirths != 0 {
-			t.Errorf("%s: link up %d more times, n2 was reborn %d times", other.name, ups, nodes[1].Counters().Gossip.Rebirths)
+			t.Errorf("%s: the link came up %d more times, and n2 began %d new incarnations", other.name, ups, nodes[1].Counters().Gossip.Rebirths)
 		}
 	}
 	settle(t, nodes...)
 	works(t, nodes...)
 }
 
-// TestMembershipOtherClusterKeyJoinsNothing: both sides say why, and the newcomer ends instead of serving apart.
+// A newcomer with another cluster key exits instead of serving alone, and both sides log the
+// reason.
 func TestMembershipOtherClusterKeyJoinsNothing(t *testing.T) {
 	t.Parallel()
 	key := func(text string) string {
@@ -116,26 +117,26 @@ func TestMembershipOtherClusterKeyJoinsNothing(t *testing.T) {
 	settle(t, n1, n2)
 	works(t, n1, n2)
 	if log2.says("cluster key") {
-		t.Error("something is wrong with the right key")
+		t.Error("a node with the right key logged a key problem")
 	}
 	stranger, log3 := runLogged(t, soonAlone, "--name", "n3", "--cluster-key-file", key("another secret of that size"), "--join", n1.GossipAddr())
 	err := <-stranger.Failed()
 	if !strings.Contains(err.Error(), "--cluster-key-file") {
-		t.Errorf("it ended with: %v", err)
+		t.Errorf("the newcomer exited with: %v", err)
 	}
 	if !log3.says("different cluster key") {
-		t.Error("the stranger does not say why")
+		t.Error("the newcomer did not log the reason")
 	}
 	if !log1.says("key") {
-		t.Errorf("the seed does not say why")
+		t.Errorf("the seed did not log the reason")
 	}
 	if stranger.isReady() || stateOf(n1, "n3") != 0 {
-		t.Error("it has joined")
+		t.Error("the newcomer has joined")
 	}
 }
 
-// TestMembershipForeignAddressStopsNoNode: a node is started again while it is cut off, and one of the addresses that it has kept is another
-// cluster's by now. It serves its side.
+// A node restarts during a partition, and one of its stored peer addresses now belongs to another
+// cluster. It must keep running and serve its own clients.
 func TestMembershipForeignAddressStopsNoNode(t *testing.T) {
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "key")
@@ -163,17 +164,18 @@ func TestMembershipForeignAddressStopsNoNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !log.says("different cluster key") {
-		t.Error("it does not say who refused it")
+		t.Error("the node did not log the key mismatch")
 	}
 	select {
 	case err := <-n.Failed():
-		t.Errorf("it ended with: %v", err)
+		t.Errorf("the node failed with: %v", err)
 	default:
 	}
 	works(t, n)
 }
 
-// TestMembershipOtherLinkVersionIsRefused: both sides say why. The newcomer serves its clients all the same after a while, with a reservation.
+// Nodes without a common link version both log the reason. After the join timeout, the newcomer
+// serves its clients and reports that it is degraded.
 func TestMembershipOtherLinkVersionIsRefused(t *testing.T) {
 	t.Parallel()
 	n1, log1 := runLogged(t, soonAlone, "--name", "n1")
@@ -181,13 +183,13 @@ func TestMembershipOtherLinkVersionIsRefused(t *testing.T) {
 	later.Link = func(c *link.Config) { c.VersionMin, c.VersionMax = link.ProtocolMax+1, link.ProtocolMax+1 }
 	n2, log2 := runLogged(t, later, "--name", "n2", "--join", n1.GossipAddr())
 	for _, l := range []*logbook{log1, log2} {
-		eventually(t, "both say why", func() bool { return l.says("no common link version") && l.says("upgrade node") }, n1, n2)
+		eventually(t, "both nodes log the reason", func() bool { return l.says("no common link version") && l.says("upgrade node") }, n1, n2)
 	}
 	if err := n2.WaitReady(patience); err != nil {
 		t.Fatal(err)
 	}
 	if s := n2.Status(); len(s.Reasons) != 1 || s.Reasons[0] != cluster.ReasonPartial {
-		t.Errorf("it is ready: %v", s.Reasons)
+		t.Errorf("unexpected readiness reasons: %v", s.Reasons)
 	}
 	works(t, n1)
 	works(t, n2)
@@ -196,8 +198,8 @@ func TestMembershipOtherLinkVersionIsRefused(t *testing.T) {
 	}
 }
 
-// TestMembershipRestart: a node that was killed comes back under its name, with its directory or without. What it had is gone,
-// what it has is known.
+// TestMembershipRestart checks that a killed node rejoins under its name, with or without its data
+// directory. Its old entries are removed, and its new ones are routed.
 func TestMembershipRestart(t *testing.T) {
 	t.Parallel()
 	for name, words := range map[string][]string{"with data": {"--data", ""}, "without data": nil} {
@@ -216,7 +218,7 @@ func TestMembershipRestart(t *testing.T) {
 				c.register("t.restart", nil)
 				settle(t, append(nodes, n3)...)
 				if m := join(t, nodes[0]).sendCall("t.restart"); m != c.expect(wamp.Invocation).Type {
-					t.Error("no call came")
+					t.Error("the callee was not invoked")
 				}
 				n3.Close()
 			}
@@ -227,13 +229,15 @@ func TestMembershipRestart(t *testing.T) {
 	}
 }
 
-// sendCall sends a CALL that is not waited for, and returns what its callee gets.
+// sendCall sends a CALL without waiting for the response, and returns the message type that the
+// callee should receive.
 func (c *client) sendCall(procedure string) wamp.MessageType {
 	c.send(codec.AppendCall(nil, ser, c.next(), nil, procedure, number(1, 0)))
 	return wamp.Invocation
 }
 
-// TestP3_DeadNodeIsNotRoutedTo: a node dies without a word, and another one with another name takes its place. Calls fail over.
+// After a node is killed, its calls fail and nothing is routed to it. Calls fail over to a
+// replacement with another name.
 func TestP3_DeadNodeIsNotRoutedTo(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2)
@@ -246,7 +250,7 @@ func TestP3_DeadNodeIsNotRoutedTo(t *testing.T) {
 	doomed.expect(wamp.Invocation)
 	nodes[1].Close()
 	if m := caller.expect(wamp.Error); string(m.URI) != wamp.ErrCanceled {
-		t.Errorf("the call under way ended with %s", m.URI)
+		t.Errorf("the call in flight ended with %s", m.URI)
 	}
 	third := run(t, embedderSettings{}, "--name", "n3", "--join", nodes[0].GossipAddr())
 	if err := third.WaitReady(patience); err != nil {
@@ -275,7 +279,8 @@ func TestP3_DeadNodeIsNotRoutedTo(t *testing.T) {
 	}
 }
 
-// TestP24_RestartOfTheSeed: it comes back at its address, without being told of the others: they find it.
+// A seed that restarts at its address without seeds of its own rejoins, because the other nodes
+// contact it.
 func TestP24_RestartOfTheSeed(t *testing.T) {
 	t.Parallel()
 	addr := ports.Address(t)
@@ -288,7 +293,7 @@ func TestP24_RestartOfTheSeed(t *testing.T) {
 	sub.subscribe("t.seed", wamp.Exact)
 	settle(t, nodes...)
 	nodes[0].Close()
-	for n := range uint64(100) { // the others do not need it
+	for n := range uint64(100) { // routing does not need the seed
 		pub.publish("t.seed", n)
 		sub.event(n)
 	}
@@ -300,7 +305,8 @@ func TestP24_RestartOfTheSeed(t *testing.T) {
 	works(t, nodes...)
 }
 
-// TestP33_Drain: sessions are told, all of them, readiness is gone, and the others route to it no more, at once.
+// When a node drains, every session gets GOODBYE, the node stops being ready, and its peers stop
+// routing to it immediately.
 func TestP33_Drain(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 3)
@@ -337,21 +343,22 @@ func TestP33_Drain(t *testing.T) {
 	<-done
 	for _, n := range nodes[:2] {
 		if s := stateOf(n, leaving.name); s == gossip.Reachable || s == gossip.Suspect {
-			t.Errorf("%s still thinks that it is %v", n.name, s)
+			t.Errorf("%s still sees the drained node as %v", n.name, s)
 		}
-		if l := linkTo(n, leaving); l.Lost > 1 { // where the news came from the third node first, there is a question whether it is true
+		if l := linkTo(n, leaving); l.Lost > 1 { // a node that learns of the leave from a third node sends one frame to verify it
 			t.Errorf("%d frames were lost", l.Lost)
 		}
 	}
 	if m := other.call("t.drain", 5); m.Type != wamp.Result {
-		t.Errorf("a call goes to %v %s", m.Type, m.URI)
+		t.Errorf("a call after the drain got %v %s", m.Type, m.URI)
 	}
 	leaving.Close()
 	settle(t, nodes[:2]...)
 	works(t, nodes[:2]...)
 }
 
-// TestP24_ReadyAloneWhenNoSeedResponds: when it has waited for them and not before, with a reservation that ends when the seed is there.
+// A node whose seed does not respond becomes ready only after the join timeout. It reports that it
+// is alone until the seed appears.
 func TestP24_ReadyAloneWhenNoSeedResponds(t *testing.T) {
 	t.Parallel()
 	addr := ports.Address(t)
@@ -375,6 +382,6 @@ func TestP24_ReadyAloneWhenNoSeedResponds(t *testing.T) {
 	mute.Close()
 	seed := run(t, embedderSettings{}, "--name", "n1", "--gossip", addr)
 	settle(t, seed, n)
-	eventually(t, "the reservation is over", func() bool { return len(n.Status().Reasons) == 0 }, n)
+	eventually(t, "the node no longer reports that it is alone", func() bool { return len(n.Status().Reasons) == 0 }, n)
 	works(t, seed, n)
 }

@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// ask calls one of the node's own procedures, which must succeed.
+// ask calls a meta procedure, which must succeed, and returns its arguments and keyword arguments.
 func (c *client) ask(procedure string, args ...any) ([]any, codec.Dict) {
 	c.t.Helper()
 	_, p := codec.AppendPayload(nil, ser, args, nil)
@@ -23,13 +23,13 @@ func (c *client) ask(procedure string, args ...any) ([]any, codec.Dict) {
 			continue
 		}
 		if m.Type != wamp.Result || m.Request != c.req {
-			c.t.Fatalf("%s is answered by %v %s", procedure, m.Type, m.URI)
+			c.t.Fatalf("%s returned %v %s", procedure, m.Type, m.URI)
 		}
 		return codec.ReadPayload(ser, m.Payload)
 	}
 }
 
-// nextMeta reads the next event of a session that listens to meta topics by prefix.
+// nextMeta reads the next meta event of a prefix subscription, and returns its kind and session id.
 func (c *client) nextMeta() string {
 	c.t.Helper()
 	m := c.expect(wamp.Event)
@@ -42,7 +42,8 @@ func (c *client) nextMeta() string {
 	return fmt.Sprint(topic, " ", args[0])
 }
 
-// TestP3_SessionsOfADeadNodeLeaveOnce: a node is killed. Each of the others tells its subscribers, once for each session, and counts on.
+// After a node is killed, each survivor publishes exactly one on_leave for each of its sessions,
+// and corrects the session count.
 func TestP3_SessionsOfADeadNodeLeaveOnce(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 3, "--leave-grace", "300ms")
@@ -57,7 +58,7 @@ func TestP3_SessionsOfADeadNodeLeaveOnce(t *testing.T) {
 	settle(t, nodes...)
 	for _, c := range watchers {
 		if args, _ := c.ask("wamp.session.count"); args[0] != uint64(22) {
-			t.Errorf("%v sessions of 22", args[0])
+			t.Errorf("%v sessions, want 22", args[0])
 		}
 		c.subscribe("wamp.session.", wamp.Prefix)
 	}
@@ -67,7 +68,7 @@ func TestP3_SessionsOfADeadNodeLeaveOnce(t *testing.T) {
 		for range ids {
 			e := c.nextMeta()
 			if !ids[e] || heard[e] {
-				t.Errorf("told %s", e)
+				t.Errorf("unexpected or duplicate event %s", e)
 			}
 			heard[e] = true
 		}
@@ -75,15 +76,16 @@ func TestP3_SessionsOfADeadNodeLeaveOnce(t *testing.T) {
 	last := join(t, nodes[0])
 	for _, c := range watchers {
 		if e := c.nextMeta(); e != fmt.Sprint("on_join ", last.id) {
-			t.Errorf("then told %s", e)
+			t.Errorf("got %s, want the last session's on_join", e)
 		}
 		if args, _ := c.ask("wamp.session.count"); args[0] != uint64(3) {
-			t.Errorf("%v sessions of 3", args[0])
+			t.Errorf("%v sessions, want 3", args[0])
 		}
 	}
 }
 
-// TestDirectoryQueryMode: nobody is told of sessions elsewhere; whoever asks is told of all of them.
+// TestDirectoryQueryMode checks that meta events cover only local sessions in query mode, while
+// meta procedures cover all nodes.
 func TestDirectoryQueryMode(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, "--directory", "query")
@@ -92,20 +94,21 @@ func TestDirectoryQueryMode(t *testing.T) {
 	join(t, nodes[1])
 	mine := join(t, nodes[0])
 	if e := a.nextMeta(); e != fmt.Sprint("on_join ", mine.id) {
-		t.Errorf("told %s", e)
+		t.Errorf("got %s, want the local session's on_join", e)
 	}
 	for _, c := range []*client{a, b} {
 		if args, _ := c.ask("wamp.session.count"); args[0] != uint64(4) {
-			t.Errorf("%v sessions of 4", args)
+			t.Errorf("%v sessions, want 4", args)
 		}
 	}
 	alone := runCluster(t, 1, "--directory", "query")
 	if _, kwargs := join(t, alone[0]).ask("wamp.session.list"); len(kwargs) != 0 {
-		t.Errorf("a node that is alone says %v", kwargs)
+		t.Errorf("a single node returned the keyword arguments %v", kwargs)
 	}
 }
 
-// TestBarrierProcedure: what a client has changed before is routed by everywhere when it is answered.
+// TestBarrierProcedure checks that a client's earlier changes have reached all nodes when
+// kleeblatt.barrier returns.
 func TestBarrierProcedure(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	sub, pub := join(t, nodes[0]), join(t, nodes[2])
@@ -121,7 +124,8 @@ func TestBarrierProcedure(t *testing.T) {
 	}
 }
 
-// TestExplain: who would get it, by name, whichever node is asked and whichever worker they are on.
+// TestExplain checks that every node lists the receivers of a URI: its own subscribers on all
+// workers, the other nodes by name, and the callee.
 func TestExplain(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	var subs []*client
@@ -143,14 +147,14 @@ func TestExplain(t *testing.T) {
 		}
 		for _, want := range []string{fmt.Sprint(callee.id), fmt.Sprint(id), "first", "nodes", nodes[(i+1)%3].name, nodes[(i+2)%3].name, "reachable"} {
 			if !strings.Contains(text, want) {
-				t.Errorf("%s does not say %s: %s", n.name, want, text)
+				t.Errorf("the result of %s lacks %s: %s", n.name, want, text)
 			}
 		}
 	}
 }
 
-// TestW9_IdentityIsTheSameOverALink: what callees and subscribers are told of who called or published is the same on the same node and on
-// another, and the directory knows them as well.
+// The disclosed identity of a caller or publisher is the same on its own node, on another node and
+// in the session directory.
 func TestW9_IdentityIsTheSameOverALink(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	from := join(t, nodes[0])

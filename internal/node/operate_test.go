@@ -12,7 +12,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestOperateOnSessions: an operator of one node finds the sessions of all, and ends them.
+// TestOperateOnSessions checks that an operator can find and end the sessions of all nodes through
+// one node.
 func TestOperateOnSessions(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 3)
@@ -62,18 +63,19 @@ func TestOperateOnSessions(t *testing.T) {
 		}
 		m := c.expect(wamp.Goodbye)
 		if string(m.URI) != wamp.CloseKilled || !strings.Contains(string(m.Dict), fmt.Sprint("reason ", i)) {
-			t.Errorf("the client is told %s %q", m.URI, m.Dict)
+			t.Errorf("the client got GOODBYE %s %q", m.URI, m.Dict)
 		}
 		if err := op.EndSession(c.id, ""); err == nil || !strings.Contains(err.Error(), "does not exist") {
-			t.Errorf("it ends twice: %v", err)
+			t.Errorf("ending the session again returned %v", err)
 		}
 	}
 	if got := find(); !slices.Equal(got, of(clients[3:]...)) {
-		t.Errorf("left are %v", got)
+		t.Errorf("the remaining sessions are %v", got)
 	}
 }
 
-// TestOperatorForgets: only a node that is lost is forgotten, and who names another one is told why not.
+// TestOperatorForgets checks that only an unreachable node can be forgotten, and that other names
+// get an explanation.
 func TestOperatorForgets(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2)
@@ -82,19 +84,20 @@ func TestOperatorForgets(t *testing.T) {
 			t.Errorf("%s: %v", node, err)
 		}
 	}
-	nodes[1].Close() // without a goodbye
+	nodes[1].Close() // no graceful leave
 	eventually(t, "n2 is forgotten", func() bool { return (adminOperator{nodes[0]}).ForgetNode("n2") == nil }, nodes[0])
 	if found, err := (adminOperator{nodes[0]}).SearchSessions(admin.SessionQuery{Most: 1}); err != nil || len(found) > 0 {
-		t.Errorf("then its sessions are missing nowhere: %v, %v", found, err)
+		t.Errorf("the session search after forgetting n2 returned %v, %v", found, err)
 	}
 }
 
-// TestOperatorReloads by what the program has registered, and hears what is wrong.
+// TestOperatorReloads checks that Reload calls the function registered with OnReload and returns
+// its error.
 func TestOperatorReloads(t *testing.T) {
 	t.Parallel()
 	n := run(t, embedderSettings{}, "--name", "n1")
 	if _, err := (adminOperator{n}).Reload(); err == nil {
-		t.Error("nothing is registered, and it is done")
+		t.Error("Reload succeeded without a registered function")
 	}
 	wrong := errors.New("line 3: there is no key lisen")
 	n.OnReload(func() (admin.Reloaded, error) { return admin.Reloaded{}, wrong })

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// TestTooLongOverRawSocket: a client that sends too long a message is told so before its connection ends.
+// TestTooLongOverRawSocket checks that an oversized message gets an ABORT with the limit before the
+// connection closes.
 func TestTooLongOverRawSocket(t *testing.T) {
 	n := run(t, embedderSettings{})
 	eventually(t, "listening for clients", func() bool { return len(n.URLs()) > 0 }, n)
@@ -23,6 +24,6 @@ func TestTooLongOverRawSocket(t *testing.T) {
 	c.Write([]byte{0x7f, 0xf1, 0, 0, 0, 0xff, 0xff, 0xff}) // JSON, and a message of 16 MiB before the client has joined
 	got, err := io.ReadAll(c)
 	if err != nil || !strings.Contains(string(got), `"wamp.error.payload_size_exceeded"]`) || !strings.Contains(string(got), "the message is longer than 65536 bytes") {
-		t.Errorf("the client heard %q, %v", got, err)
+		t.Errorf("the client received %q, %v", got, err)
 	}
 }

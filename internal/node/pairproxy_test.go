@@ -11,13 +11,14 @@ import (
 	"kleeblatt/transport/link"
 )
 
-// pairNet is the network between nodes whose links all go through proxies. It is cut for one pair at a time, in one direction or both.
+// pairNet proxies all links between nodes, so that a test can partition one pair of nodes in one or
+// both directions.
 type pairNet struct {
 	mu      sync.Mutex
 	moved   *sync.Cond
 	conns   map[*pairConn]bool
-	silent  map[[2]string]bool // bytes from the first to the second wait
-	refuses map[[2]string]bool // connections that the first dials to the second end at once
+	silent  map[[2]string]bool // data from the first node to the second is held back
+	refuses map[[2]string]bool // connections from the first node to the second are closed immediately
 	closed  bool
 	work    sync.WaitGroup
 }
@@ -50,7 +51,7 @@ func (n *pairNet) set(f func()) {
 	n.mu.Unlock()
 }
 
-// before returns the address of a new proxy that stands before the named node's link port.
+// before starts a proxy in front of the named node's link port, and returns its address.
 func (n *pairNet) before(t *testing.T, owner, target string) string {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -69,7 +70,7 @@ func (n *pairNet) before(t *testing.T, owner, target string) string {
 	return ln.Addr().String()
 }
 
-// serve learns from the dialer's hello who it is, then moves bytes both ways.
+// serve identifies the dialer from its hello, and then copies data in both directions.
 func (n *pairNet) serve(near net.Conn, owner, target string) {
 	c := &pairConn{near: near, owner: owner}
 	n.set(func() { n.conns[c] = true })
@@ -130,10 +131,10 @@ func (c *pairConn) close() {
 	}
 }
 
-// silence lets nothing through from a to b, or lets it go on.
+// silence starts or stops holding back data from a to b.
 func (n *pairNet) silence(a, b string, on bool) { n.set(func() { n.silent[[2]string{a, b}] = on }) }
 
-// refuse breaks the connections of the pair and lets none come up, or lets them.
+// refuse closes the connections between a and b and rejects new ones, or allows them again.
 func (n *pairNet) refuse(a, b string, on bool) {
 	n.set(func() {
 		n.refuses[[2]string{a, b}], n.refuses[[2]string{b, a}] = on, on
@@ -145,7 +146,7 @@ func (n *pairNet) refuse(a, b string, on bool) {
 	})
 }
 
-// runOverPairNet starts n1, n2, … on it. Calls survive without a path for the grace.
+// runOverPairNet starts n1, n2, … on a new pairNet, with the given call grace.
 func runOverPairNet(t *testing.T, count int, grace time.Duration, words ...string) (nodes []*Node, net *pairNet) {
 	t.Helper()
 	net = newPairNet(t)

@@ -15,7 +15,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// govern gives the node another configuration, as a file that was read again does.
+// reload writes text to file and reloads the node from it.
 func reload(t *testing.T, n *Node, file, text string) error {
 	t.Helper()
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
@@ -36,7 +36,8 @@ roles:
   worker: [{uri: a., match: prefix, allow: [publish, subscribe]}]
 `
 
-// Users come and go, and roles change, while sessions go on. With reload_keeps_grants these keep their subscriptions.
+// A reload changes users and roles while sessions stay open. With reload_keeps_grants, they keep
+// their subscriptions.
 func TestRightsChangeWhileTheNodeRuns(t *testing.T) {
 	t.Parallel()
 	file := configFile(t, before)
@@ -56,7 +57,7 @@ func TestRightsChangeWhileTheNodeRuns(t *testing.T) {
 		return login(t, n, realm, wamp.JSON, &auth.Credentials{AuthID: authID, Method: auth.MethodTicket, Secret: auth.Secret(ticket)}) == nil
 	}
 	if publish("a.one") != nil || publish("b.one") == nil || !in("tenant.old", "old", "t1") {
-		t.Fatal("the rules do not hold to begin with")
+		t.Fatal("the initial rules do not apply")
 	}
 
 	if err := reload(t, n, file, strings.NewReplacer("authid: old", "authid: zoe", "a., match: prefix, allow: [publish, subscribe]", "b., match: prefix, allow: [publish]").Replace(before)); err != nil {
@@ -64,20 +65,20 @@ func TestRightsChangeWhileTheNodeRuns(t *testing.T) {
 	}
 	eventually(t, "joe may publish b.one", func() bool { return publish("b.one") == nil }, n)
 	if err := publish("a.one"); !wampclient.HasURI(err, wamp.ErrNotAuthorized) {
-		t.Errorf("the old rule holds: %v", err)
+		t.Errorf("the old rule still applies: %v", err)
 	}
 	for _, realm := range []string{"realm1", "tenant.old", "tenant.new"} {
 		if in(realm, "old", "t1") || !in(realm, "zoe", "t1") {
-			t.Errorf("%s does not know who may join", realm)
+			t.Errorf("%s still uses the old users", realm)
 		}
 	}
 
-	// What cannot be changes nothing.
+	// An invalid configuration changes nothing.
 	if err := reload(t, n, file, strings.Replace(before, "authid: ann", "authid: "+strings.Repeat("a", 1000), 1)); err == nil {
-		t.Error("a name that no client may have is no error")
+		t.Error("an oversized authid was accepted")
 	}
 	if in("realm1", "old", "t1") || publish("b.two") != nil {
-		t.Error("something of what cannot be is in force")
+		t.Error("part of the invalid configuration was applied")
 	}
 
 	if err := reload(t, n, file, before); err != nil {
@@ -86,12 +87,12 @@ func TestRightsChangeWhileTheNodeRuns(t *testing.T) {
 	eventually(t, "joe may publish a.two", func() bool { return publish("a.two") == nil }, n)
 	for _, want := range []string{"a.one", "a.two"} {
 		if got := <-heard; got != want {
-			t.Errorf("ann heard %s, not %s", got, want)
+			t.Errorf("ann received %s, want %s", got, want)
 		}
 	}
 }
 
-// A session ends when the configuration would not let it be what it is any more; all others go on.
+// A reload ends the sessions whose user, role or realm it no longer allows, and only those.
 func TestSessionsEndWithTheirUsers(t *testing.T) {
 	t.Parallel()
 	const text = `
@@ -161,13 +162,13 @@ users:
 		select {
 		case <-clients[authID].Done():
 		case <-ctx.Done():
-			t.Errorf("%q goes on", authID)
+			t.Errorf("the session of %q is still open", authID)
 		}
 	}
 	stay("same", "tenant", "silver")
 }
 
-// Who has proven nothing and holds a procedure that begins to say who gets in is not asked.
+// An anonymous callee is not invoked when a reload makes its procedure the authenticator.
 func TestAnonymousCalleeIsNotUsedAsAuthenticatorAfterReload(t *testing.T) {
 	t.Parallel()
 	text := "anonymous: anonymous\nusers: [{authid: boss, role: admin, ticket: t1}]\n"
@@ -181,7 +182,7 @@ func TestAnonymousCalleeIsNotUsedAsAuthenticatorAfterReload(t *testing.T) {
 	}
 	defer stranger.Close()
 	who := func(_ context.Context, i *wampclient.Invocation) (wampclient.Payload, error) {
-		t.Errorf("the stranger is asked: %v", i.Payload)
+		t.Errorf("the anonymous callee was invoked: %v", i.Payload)
 		return wampclient.Args("admin"), nil
 	}
 	if _, err := stranger.Register(ctx, "com.app.who", nil, who); err != nil {
@@ -191,11 +192,11 @@ func TestAnonymousCalleeIsNotUsedAsAuthenticatorAfterReload(t *testing.T) {
 		t.Fatal(err)
 	}
 	if login(t, n, "realm1", wamp.JSON, &auth.Credentials{AuthID: "friend", Method: auth.MethodTicket, Secret: "x"}) == nil {
-		t.Error("a friend of the stranger got in")
+		t.Error("the anonymous callee admitted a user")
 	}
 }
 
-// Sessions that the bridge keeps for a user end with the user.
+// The bridge's cached sessions end when their user is removed.
 func TestRightsChangeForTheBridge(t *testing.T) {
 	t.Parallel()
 	file := configFile(t, before)
@@ -225,11 +226,11 @@ func TestRightsChangeForTheBridge(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s := status(); s != http.StatusUnauthorized {
-		t.Errorf("joe, who is no user any more: %d", s)
+		t.Errorf("the removed user joe got status %d", s)
 	}
 }
 
-// A new certificate is shown from the next handshake on.
+// After a reload, new handshakes use the new certificate.
 func TestCertificatesChangeWhileTheNodeRuns(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -245,12 +246,12 @@ func TestCertificatesChangeWhileTheNodeRuns(t *testing.T) {
 	if err := n.WaitReady(patience); err != nil {
 		t.Fatal(err)
 	}
-	address := n.server.Addrs()[1].String() // behind that of the links
+	address := n.server.Addrs()[1].String() // the first address is the link listener
 	shown := func() string {
 		return dialTLS(t, address, &tls.Config{InsecureSkipVerify: true}).state.PeerCertificates[0].Subject.CommonName
 	}
 	if shown() != "old" {
-		t.Fatal("another certificate")
+		t.Fatal("the node does not present the initial certificate")
 	}
 	if err := reload(t, n, file, text("new")); err != nil {
 		t.Fatal(err)

@@ -22,8 +22,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// actor is a plugin without WebAssembly, whose module is "actor". It refuses messages to the URI that its settings name,
-// and fails at the URI "com.trap".
+// actor is a fake plugin that needs no WebAssembly. Its module is the text "actor". It refuses
+// messages to the URI in its settings, and fails on "com.trap".
 type actor struct {
 	t        *testing.T
 	open     *atomic.Int64 // instances
@@ -40,7 +40,7 @@ func (a actor) Instance(say func(string)) (pluginInstance, error) {
 
 func (a *actor) Judge(m *hook.Message) hook.Verdict {
 	if a.closed {
-		a.t.Error("a plugin is asked that is closed")
+		a.t.Error("a closed plugin was called")
 	}
 	switch string(m.URI) {
 	case a.settings:
@@ -61,7 +61,7 @@ func (a *actor) Close() {
 	}
 }
 
-// stage compiles actors. open counts their instances.
+// stage returns settings that compile plugins to actors. open counts their instances.
 func stage(t *testing.T, open *atomic.Int64) embedderSettings {
 	return embedderSettings{compilePlugin: func(name string, module, settings []byte) (pluginCode, error) {
 		if string(module) != "actor" {
@@ -71,7 +71,7 @@ func stage(t *testing.T, open *atomic.Int64) embedderSettings {
 	}}
 }
 
-// actorCode has nothing to free.
+// actorCode is a compiled actor, which holds no resources.
 type actorCode struct{ actor }
 
 func (actorCode) Close() {}
@@ -85,7 +85,8 @@ func pluginFile(t *testing.T, name, text string) string {
 	return file
 }
 
-// Plugins judge what comes by each way into the node, and what they say is found in metrics, alarms and the log.
+// Plugins evaluate the messages of every transport, and their verdicts appear in the metrics, the
+// alarms and the log.
 func TestPluginsApplyToAllTransports(t *testing.T) {
 	t.Parallel()
 	var open atomic.Int64
@@ -100,7 +101,7 @@ func TestPluginsApplyToAllTransports(t *testing.T) {
 	c := join(t, n)
 	for uri, want := range map[string]string{"com.no": "com.example.error.refused", "com.odd": wamp.ErrNoSuchProcedure, "com.trap": wamp.ErrUnavailable} {
 		if m := c.call(uri, 1); string(m.URI) != want {
-			t.Errorf("%s is answered %s", uri, m.URI)
+			t.Errorf("%s returned %s", uri, m.URI)
 		}
 	}
 	base := strings.TrimSuffix(strings.Replace(n.URLs()[1], "ws://", "http://", 1), "/ws")
@@ -115,7 +116,7 @@ func TestPluginsApplyToAllTransports(t *testing.T) {
 	}
 	for _, path := range []string{"/call", "/publish"} {
 		if got := post(path, `{"procedure": "com.no", "topic": "com.no", "args": [1]}`); !strings.Contains(got, "refused by com.no") {
-			t.Errorf("%s is answered %s", path, got)
+			t.Errorf("%s returned %s", path, got)
 		}
 	}
 	_, id, _ := strings.Cut(post("/longpoll/open", `{"protocols":["wamp.2.json"]}`), `"transport":"`)
@@ -124,7 +125,7 @@ func TestPluginsApplyToAllTransports(t *testing.T) {
 	post("/longpoll/"+id+"/receive", "")
 	post("/longpoll/"+id+"/send", `[48,1,{},"com.no"]`)
 	if got := post("/longpoll/"+id+"/receive", ""); !strings.Contains(got, "refused by com.no") {
-		t.Errorf("long polling is answered %s", got)
+		t.Errorf("long polling returned %s", got)
 	}
 	counted := n.Counters().Plugins
 	if len(counted) != 2 || counted[0].Name != "actor" || counted[0].Refused != 5 || counted[0].Failed != 1 || counted[0].Time == 0 ||
@@ -137,7 +138,7 @@ func TestPluginsApplyToAllTransports(t *testing.T) {
 	}, n)
 	for _, want := range []string{`plugin actor refused a message" message=call uri=com.no`, "plugin actor failed to evaluate a message", "plugin tried would have refused a message", `plugin actor logged" text="there it is"`} {
 		if !strings.Contains(log.String(), want) {
-			t.Errorf("the log does not say %q:\n%s", want, log.String())
+			t.Errorf("the log lacks %q:\n%s", want, log.String())
 		}
 	}
 	n.Close()
@@ -146,7 +147,7 @@ func TestPluginsApplyToAllTransports(t *testing.T) {
 	}
 }
 
-// lines is a log that may be read while the node writes.
+// lines is a log buffer that can be read while the node writes to it.
 type lines struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -164,8 +165,8 @@ func (l *lines) String() string {
 	return l.b.String()
 }
 
-// While plugins are exchanged again and again, no event is lost, and nothing of the old ones is left. A plugin that cannot
-// be used declines the reload, and the one before it goes on.
+// Repeated plugin reloads lose no events and leak no instances. An invalid plugin fails the reload,
+// and the previous one stays active.
 func TestPluginsChangeUnderLoad(t *testing.T) {
 	t.Parallel()
 	const events, reloads = 60_000, 200
@@ -191,7 +192,7 @@ func TestPluginsChangeUnderLoad(t *testing.T) {
 	flooding.Wait()
 	await(t, "events while plugins change", got)
 	if left := open.Load(); left != 2 {
-		t.Errorf("%d instances are open, and there are 2 workers", left)
+		t.Errorf("%d instances are open, want one for each of 2 workers", left)
 	}
 	bad := fmt.Sprintf("\nplugins:\n  - {file: %q}\n  - {file: %q}", module, pluginFile(t, "bad.wasm", "x"))
 	if err := reload(t, first, file, bad); err == nil || !strings.Contains(err.Error(), "k.yaml:4: plugin bad: this is no module") {
@@ -202,7 +203,7 @@ func TestPluginsChangeUnderLoad(t *testing.T) {
 		return string(pub.expect(wamp.Error).URI) == "com.example.error.refused"
 	}
 	if !refused(fmt.Sprint("com.no", reloads)) || refused("com.no0") || open.Load() != 2 {
-		t.Errorf("the plugin that was there does not go on, or %d instances are open", open.Load())
+		t.Errorf("the previous plugin is not active, or %d instances are open instead of 2", open.Load())
 	}
 	if err := reload(t, first, file, "plugins: []"); err != nil || refused(fmt.Sprint("com.no", reloads)) || open.Load() != 0 {
 		t.Errorf("without plugins: %v, and %d instances are open", err, open.Load())

@@ -14,14 +14,15 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// passes is the smallest plugin: four functions that return constants, and two pages of memory. It lets all messages
-// pass.
+// passes is a minimal plugin that allows all messages. It has four functions that return constants,
+// and two pages of memory.
 const passes = "0061736d0100000001230760027f7f006000017e60037f7f7e006000017f60017f017f60017f017e60017f017e021e03026b" +
 	"62036c6f670000026b62036e6f770001026b6205636f756e740002030504030405060503010002073605066b625f61626900" +
 	"03096b625f6275666665720004076b625f696e697400050a6b625f6d6573736167650006066d656d6f727902000a1c040400" +
 	"41010b05004180200b040042000b0a03017f017f017e42000b"
 
-// A thousand reloads, each of which compiles a plugin anew, leave no memory behind. No other test may run beside it.
+// A thousand reloads that each compile a plugin must not leak memory. The test measures the whole
+// process, so it cannot run in parallel.
 func TestThousandReloadsLeaveMemoryFlat(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -39,7 +40,7 @@ func TestThousandReloadsLeaveMemoryFlat(t *testing.T) {
 		if err := reload(t, n, file, config(i+1)); err != nil {
 			t.Fatal(err)
 		}
-		if i == 100 || i == 1000 { // the first ones fill pools
+		if i == 100 || i == 1000 { // the first reloads fill pools
 			var m runtime.MemStats
 			runtime.GC()
 			runtime.ReadMemStats(&m)
@@ -47,9 +48,9 @@ func TestThousandReloadsLeaveMemoryFlat(t *testing.T) {
 		}
 	}
 	if c := join(t, n); c.call("com.nobody", 1) == nil || n.Counters().Plugins[0].Calls != 1 {
-		t.Error("the last plugin does not judge")
+		t.Error("the last plugin was not called")
 	}
-	const heapMax, mappedMax = 1 << 20, 16 << 20 // a kilobyte of the heap for each, and less than the least that is mapped
+	const heapMax, mappedMax = 1 << 20, 16 << 20 // 1 KiB of heap per reload, and less than the smallest mapping per reload
 	if grown := int64(heap[1] - heap[0]); grown > heapMax {
 		t.Errorf("%d reloads have left %d bytes in the heap", 900, grown)
 	}
@@ -95,8 +96,8 @@ plugins:
         - {uri: com.bank., allow: false, text: ask a manager}
 `
 
-// The two plugins of the repository in a cluster: whatever node a client has come to and whatever it speaks, orders have
-// a price, and a teller transfers no more than a thousand.
+// The two example plugins enforce their rules on every node and with every serializer: orders need
+// a price, and a teller can transfer at most 1000.
 func TestPluginsInACluster(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 3, "--config", configFile(t, shopAndBank))

@@ -11,7 +11,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestPresenceAcrossNodes: a client that listens and then asks knows who is online, on whatever node they are.
+// TestPresenceAcrossNodes checks that a client that subscribes and then lists the online users
+// learns of the users on all nodes.
 func TestPresenceAcrossNodes(t *testing.T) {
 	t.Parallel()
 	file := configFile(t, "anonymous: guest\nusers: [{authid: ann, role: r, ticket: t1}, {authid: joe, role: r, ticket: t2}, {authid: zoe, role: r, ticket: t3}]\n")
@@ -42,9 +43,9 @@ func TestPresenceAcrossNodes(t *testing.T) {
 	select {
 	case text := <-came:
 		if !strings.Contains(text, "zoe") {
-			t.Errorf("%s has come", text)
+			t.Errorf("got an online event for %s, want zoe", text)
 		}
 	case <-ctx.Done():
-		t.Error("nobody is told that zoe has come")
+		t.Error("no online event arrived for zoe")
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"kleeblatt/internal/testing/platform"
 )
 
-// proxy stands between a node's link port and those that dial it, and plays a bad network.
+// proxy sits in front of a node's link port and injects network faults.
 type proxy struct {
 	ln     net.Listener
 	target string
@@ -19,7 +19,7 @@ type proxy struct {
 	mu      sync.Mutex
 	moved   *sync.Cond
 	conns   map[net.Conn]bool
-	stalled bool // bytes wait
+	stalled bool // data is held back
 	refuses bool // new connections are closed at once
 	closed  bool
 }
@@ -105,7 +105,7 @@ func (p *proxy) pipe(from, to net.Conn) {
 	p.mu.Unlock()
 }
 
-// set changes what the network does from now on.
+// set changes the proxy's faults under its lock, and wakes its connections.
 func (p *proxy) set(f func(p *proxy)) {
 	p.mu.Lock()
 	f(p)
@@ -113,7 +113,7 @@ func (p *proxy) set(f func(p *proxy)) {
 	p.mu.Unlock()
 }
 
-// cut ends all connections; what is on the way is lost.
+// cut closes all connections, which loses the data in flight.
 func (p *proxy) cut() {
 	p.set(func(p *proxy) {
 		for c := range p.conns {
@@ -123,7 +123,7 @@ func (p *proxy) cut() {
 	})
 }
 
-// network is the proxies of two nodes.
+// network holds the proxies of all nodes.
 type network []*proxy
 
 func (n network) each(f func(p *proxy)) {

@@ -15,8 +15,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// middlebox stands before a node's link port, passes UDP and swallows TCP: connections come up, and nothing that is said on them arrives. It
-// returns its address. One other node dials it.
+// middlebox starts a proxy for a node's link port that forwards UDP and blackholes TCP: connections
+// open, but no data arrives. It supports one dialing node, and returns its address.
 func middlebox(t *testing.T, target string) string {
 	t.Helper()
 	tcp, near := twinPorts(t)
@@ -59,7 +59,7 @@ func middlebox(t *testing.T, target string) string {
 	return tcp.Addr().String()
 }
 
-// twinPorts are a TCP and a UDP port of one number. Nobody accepts at the former.
+// twinPorts binds the same port number for TCP and UDP. The TCP listener never accepts.
 func twinPorts(t *testing.T) (net.Listener, net.PacketConn) {
 	t.Helper()
 	for range 10 {
@@ -73,11 +73,12 @@ func twinPorts(t *testing.T) (net.Listener, net.PacketConn) {
 		}
 		tcp.Close()
 	}
-	t.Fatal("no number is free for both")
+	t.Fatal("no port is free for both TCP and UDP")
 	return nil, nil
 }
 
-// TestLinkOverQUIC: where TCP is swallowed, two nodes find each other over QUIC, say so, and events cross.
+// TestLinkOverQUIC checks that two nodes fall back to QUIC when TCP is blackholed, report that in
+// their status, and route events.
 func TestLinkOverQUIC(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)
@@ -101,7 +102,8 @@ func TestLinkOverQUIC(t *testing.T) {
 	}
 }
 
-// TestQUICPortIsTaken: a node goes on without it, and says so once.
+// TestQUICPortIsTaken checks that a node runs without QUIC if the UDP port is in use, and logs that
+// once.
 func TestQUICPortIsTaken(t *testing.T) {
 	t.Parallel()
 	const told = "links use TLS over TCP only"
@@ -113,8 +115,8 @@ func TestQUICPortIsTaken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n.listenQUIC(bound) || says.count(told) != before+1 { // by now it has it itself
-		t.Errorf("a port that is taken is bound, or not told once:\n%s", says)
+	if n.listenQUIC(bound) || says.count(told) != before+1 { // the node itself holds the port by now
+		t.Errorf("a port in use was bound, or was not logged once:\n%s", says)
 	}
 	for _, cfg := range []config.Config{
 		{Gossip: "127.0.0.2:7000"}, {Listen: []config.Listener{{Scheme: "quic", Addr: "127.0.0.2:7000"}}},
@@ -122,7 +124,7 @@ func TestQUICPortIsTaken(t *testing.T) {
 		l := &logbook{}
 		n := &Node{cfg: cfg, log: slog.New(slog.NewTextHandler(l, nil))}
 		if n.listenQUIC(&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7000}) || l.count(told) != 1 {
-			t.Errorf("the port of another use is taken, or not told once:\n%s", l)
+			t.Errorf("a port configured for another purpose was bound, or was not logged once:\n%s", l)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// linkWith is how a node is linked with another, and over which neighbour.
+// linkWith returns the kind of n's link to other, and the relay node if there is one.
 func linkWith(n, other *Node) (kind, via string) {
 	for _, m := range n.Status().Members {
 		if m.Name == other.name {
@@ -23,8 +23,8 @@ func relayed(n, other *Node) bool {
 	return kind == "relay" && via != ""
 }
 
-// TestRelayDuringPartialPartition: between two nodes that both reach a third one events and calls go on, in order and none twice, when
-// their own path is cut and when it is back.
+// TestRelayDuringPartialPartition checks that events and calls between two nodes continue, in order
+// and without duplicates, as their link moves to a relay and back.
 func TestRelayDuringPartialPartition(t *testing.T) {
 	t.Parallel()
 	cuts := map[string]func(n *pairNet, on bool){
@@ -37,7 +37,7 @@ func TestRelayDuringPartialPartition(t *testing.T) {
 	for name, cut := range cuts {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			nodes, net := runOverPairNet(t, 3, patience) // on a machine that is busy with other things a path may take its time
+			nodes, net := runOverPairNet(t, 3, patience) // a busy machine may be slow to switch paths
 			a, b, c := nodes[0], nodes[1], nodes[2]
 			sub, pub := join(t, b), join(t, a)
 			back, answer := join(t, a), join(t, b)
@@ -55,7 +55,7 @@ func TestRelayDuringPartialPartition(t *testing.T) {
 				pub.publish("t.there", n)
 				answer.publish("t.back", n)
 				if m := caller.call("t.call", n); m.Type != wamp.Result || numberOf(m) != n {
-					t.Fatalf("call %d was answered by %v %s", n, m.Type, m.URI)
+					t.Fatalf("call %d got %v %s", n, m.Type, m.URI)
 				}
 				sub.event(n)
 				back.event(n)
@@ -72,7 +72,7 @@ func TestRelayDuringPartialPartition(t *testing.T) {
 				t.Errorf("%d and %d nodes are reachable", a.Reachable(), b.Reachable())
 			}
 			if got := c.Counters().Carried; got < 600 {
-				t.Errorf("the neighbour has carried %d frames", got)
+				t.Errorf("the relay has forwarded only %d frames", got)
 			}
 			cut(net, false)
 			for relayed(a, b) || relayed(b, a) {
@@ -92,7 +92,7 @@ func TestRelayDuringPartialPartition(t *testing.T) {
 	}
 }
 
-// TestRelayFlood: a stream of large and small events over a neighbour, with its path changing amid it.
+// TestRelayFlood changes the path of a link repeatedly during a stream of events.
 func TestRelayFlood(t *testing.T) {
 	t.Parallel()
 	nodes, net := runOverPairNet(t, 4, 0)
@@ -123,7 +123,8 @@ func TestRelayFlood(t *testing.T) {
 	eventually(t, "all links are direct", func() bool { return !relayed(nodes[0], nodes[1]) && !relayed(nodes[1], nodes[0]) }, nodes...)
 }
 
-// TestDeadNodeIsNotRelayed: a process that is gone is not looked for at its neighbours for longer than they take to say so.
+// TestDeadNodeIsNotRelayed checks that a node stops trying to relay to a dead peer once the other
+// nodes report that they cannot reach it either.
 func TestDeadNodeIsNotRelayed(t *testing.T) {
 	t.Parallel()
 	nodes, _ := runOverPairNet(t, 3, 0)

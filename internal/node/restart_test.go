@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// What a cluster keeps while its nodes are restarted: retained events, a history, and what sessions leave behind.
+// These tests check that retained events, histories and testaments survive node restarts.
 
 const (
 	keptEvents = 40
@@ -23,7 +23,7 @@ const (
 type replicas struct {
 	t     *testing.T
 	nodes []*Node
-	count int // of names
+	count int // node names used so far
 	grace time.Duration
 }
 
@@ -36,7 +36,8 @@ func newReplicas(t *testing.T, count int, grace time.Duration) *replicas {
 	return k
 }
 
-// replace starts a node in the place of one that has ended, and waits until it takes clients. It has a new name unless one is given.
+// replace starts a node in place of the stopped node i, and waits until it is ready. It gets a new
+// name unless one is given.
 func (k *replicas) replace(i int, name string) {
 	k.t.Helper()
 	k.count++
@@ -59,19 +60,19 @@ func (k *replicas) replace(i int, name string) {
 		k.t.Error(err)
 	}
 	if r := n.readiness.Load(); r.Reason != cluster.ReasonReady {
-		k.t.Errorf("%s is ready with a reservation: %s", name, r.Reason)
+		k.t.Errorf("%s is ready, but degraded: %s", name, r.Reason)
 	}
 	k.nodes[i] = n
 }
 
-// restart ends a node in good order and replaces it at once.
+// restart drains node i and replaces it immediately.
 func (k *replicas) restart(i int, name string) {
 	k.nodes[i].Drain()
 	k.nodes[i].Close()
 	k.replace(i, name)
 }
 
-// fill publishes what is to be kept.
+// fill publishes the retained events and the history.
 func (k *replicas) fill() {
 	for i, n := range k.nodes {
 		c := join(k.t, n)
@@ -89,7 +90,7 @@ func (k *replicas) fill() {
 	settle(k.t, k.nodes...)
 }
 
-// check looks whether a client of each node still gets all.
+// check checks that every node still serves all retained events and the whole history.
 func (k *replicas) check(when string) {
 	k.t.Helper()
 	for _, n := range k.nodes {
@@ -120,7 +121,7 @@ func (k *replicas) check(when string) {
 	}
 }
 
-// say sends a message that is written out.
+// say sends a message with the given type and elements.
 func (c *client) say(what wamp.MessageType, rest ...any) {
 	c.t.Helper()
 	_, p := codec.AppendPayload(nil, ser, append([]any{uint64(what)}, rest...), nil)
@@ -169,8 +170,8 @@ func TestRestartsOfTwoAtATime(t *testing.T) {
 	k.check("all have been restarted, two at a time")
 }
 
-// TestRestartsBesideADeadNode: one is killed and stays away. What it carried, its history and what its sessions leave behind are there when the
-// others have been restarted within the time in which it might have come back.
+// TestRestartsBesideADeadNode kills one node and restarts the others within its leave grace. The
+// dead node's retained events, history and testaments must survive.
 func TestRestartsBesideADeadNode(t *testing.T) {
 	t.Parallel()
 	for grace := 6 * time.Second; !restartedBesideADeadNode(t, grace); grace *= 2 {
@@ -178,7 +179,8 @@ func TestRestartsBesideADeadNode(t *testing.T) {
 	}
 }
 
-// restartedBesideADeadNode says whether the restarts took less time than that.
+// restartedBesideADeadNode runs the test once, and reports whether the restarts finished within
+// grace.
 func restartedBesideADeadNode(t *testing.T, grace time.Duration) (soon bool) {
 	k := newReplicas(t, 3, grace)
 	k.fill()
@@ -208,10 +210,10 @@ func restartedBesideADeadNode(t *testing.T, grace time.Duration) (soon bool) {
 	return true
 }
 
-// TestNodesThatLeaveTogether do not wait for each other.
+// TestNodesThatLeaveTogether checks that nodes that drain concurrently do not wait for each other.
 func TestNodesThatLeaveTogether(t *testing.T) {
 	t.Parallel()
-	const wait = patience // if they did, they would wait as long
+	const wait = patience // the timeout that they would hit if they did
 	for range 3 {
 		var nodes []*Node
 		for i := range 3 {

@@ -9,7 +9,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// reader is a client that continues: it subscribes with x_keep, and remembers what it has had.
+// reader is a resuming client. It subscribes with x_keep and records the events that it has
+// received.
 type reader struct {
 	t      *testing.T
 	c      *client
@@ -18,7 +19,7 @@ type reader struct {
 	since  time.Time // of the first subscription
 	heard  time.Time
 	events []uint64
-	had    []uint64 // their publications
+	had    []uint64 // publication ids of the events
 }
 
 func newReader(t *testing.T, n *Node, topic string) *reader {
@@ -47,7 +48,7 @@ func (r *reader) reads(count int) {
 	r.heard = time.Now()
 }
 
-// goesOn continues at another node, and says whether all is there.
+// goesOn resumes on node n, and reports whether the replay was complete.
 func (r *reader) goesOn(n *Node) (complete bool) {
 	r.t.Helper()
 	was, heard := r.c.id, r.heard
@@ -66,7 +67,8 @@ func (r *reader) goesOn(n *Node) (complete bool) {
 	return complete
 }
 
-// missed asks for the numbers of a topic's latest events.
+// missed requests the recent events of a subscription. It returns their numbers and whether the
+// result is complete.
 func (c *client) missed(id uint64, ago time.Duration, was uint64, had ...uint64) (events []uint64, complete bool) {
 	c.t.Helper()
 	ids := []any{}
@@ -94,16 +96,16 @@ func (r *reader) hasAll(upTo uint64) {
 	r.t.Helper()
 	for i, e := range r.events {
 		if e != uint64(i+1) {
-			r.t.Fatalf("event %d came as number %d of %v", e, i+1, r.events)
+			r.t.Fatalf("event %d arrived at position %d in %v", e, i+1, r.events)
 		}
 	}
 	if len(r.events) != int(upTo) {
-		r.t.Errorf("%d events came of %d", len(r.events), upTo)
+		r.t.Errorf("got %d events, want %d", len(r.events), upTo)
 	}
 }
 
-// TestClientsResumeOnAnotherNode: whichever node ends, and however, the client that was there misses nothing that others have
-// published meanwhile.
+// TestClientsResumeOnAnotherNode checks that a client misses no events when it resumes after its
+// node was killed or drained.
 func TestClientsResumeOnAnotherNode(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"killed", "drained"} {
@@ -124,7 +126,7 @@ func TestClientsResumeOnAnotherNode(t *testing.T) {
 			}
 			say(1, 5)
 			for i, r := range all {
-				r.reads(3) // two more are on their way when it loses its node
+				r.reads(3) // two more are in flight when its node stops
 				if how == "drained" {
 					nodes[i].Drain()
 				}
@@ -132,7 +134,7 @@ func TestClientsResumeOnAnotherNode(t *testing.T) {
 				from := uint64(6 + 5*i)
 				say(from, from+4)
 				if !r.goesOn(nodes[3]) {
-					t.Errorf("%s may have missed something", r.topic)
+					t.Errorf("the replay of %s is incomplete", r.topic)
 				}
 				for _, o := range all[:i] {
 					o.reads(5)
@@ -143,7 +145,8 @@ func TestClientsResumeOnAnotherNode(t *testing.T) {
 	}
 }
 
-// TestReplicasAreReplaced: the topic outlives those who keep it.
+// TestReplicasAreReplaced checks that a topic's replay buffer survives the replacement of all its
+// replicas.
 func TestReplicasAreReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -161,13 +164,14 @@ func TestReplicasAreReplaced(t *testing.T) {
 		k.restart(i, "")
 	}
 	if !r.goesOn(k.nodes[1]) {
-		t.Error("something may be missing")
+		t.Error("the replay is incomplete")
 	}
 	r.hasAll(5)
 }
 
-// TestResumeWithoutKeptEventsReportsGap: who did not ask is told so, and so is who asks for a longer past than there is. Who may not
-// see a topic gets nothing of it. When nobody wants a topic any more, it is forgotten.
+// A replay is marked incomplete for a subscription without x_keep, and for a period before the
+// buffer began. It excludes the client's own events and requires a subscription. The buffer is
+// dropped after the last subscriber has left.
 func TestResumeWithoutKeptEventsReportsGap(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, "--resume-grace", "300ms")
@@ -179,19 +183,19 @@ func TestResumeWithoutKeptEventsReportsGap(t *testing.T) {
 	join(t, nodes[1]).publish("news", 1)
 	r := newReader(t, nodes[0], "news")
 	if _, complete := r.c.missed(r.id, 50*time.Second, 1); complete {
-		t.Error("the time before the first subscriber is said to be kept")
+		t.Error("the period before the first subscriber is reported as complete")
 	}
 	r.c.say(wamp.Publish, r.c.next(), codec.Dict{{Key: "acknowledge", Value: true}}, "news", []any{uint64(7)})
 	r.c.expect(wamp.Published)
 	if events, _ := r.c.missed(r.id, time.Second, r.c.id); len(events) > 0 {
-		t.Errorf("its own events come back: %v", events)
+		t.Errorf("the replay includes the client's own events: %v", events)
 	}
 	if events, _ := r.c.missed(r.id, time.Second, 1); len(events) != 1 {
-		t.Errorf("%v of one event", events)
+		t.Errorf("got %v, want one event", events)
 	}
 	c.say(wamp.Call, c.next(), codec.Dict{}, "wamp.subscription.get_events", []any{r.id}, codec.Dict{{Key: "ago", Value: uint64(1000)}})
 	if m := c.expect(wamp.Error); string(m.URI) != wamp.ErrNoSuchSubscription {
-		t.Errorf("who is no subscriber gets %s", m.URI)
+		t.Errorf("a session without the subscription got %s", m.URI)
 	}
 	kept := func() (topics int) {
 		for _, n := range nodes {
@@ -203,10 +207,10 @@ func TestResumeWithoutKeptEventsReportsGap(t *testing.T) {
 		t.Errorf("%d nodes keep the topic, want both", kept())
 	}
 	r.c.unsubscribe(r.id)
-	eventually(t, "the topic is forgotten", func() bool { return kept() == 0 }, nodes...)
+	eventually(t, "the replay buffer is dropped", func() bool { return kept() == 0 }, nodes...)
 }
 
-// TestDrainingNodeAsksClientsToFailOver: a node that is about to leave tells its clients so while their connections still deliver.
+// A draining node notifies its clients while their connections still deliver events.
 func TestDrainingNodeAsksClientsToFailOver(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, "--drain-timeout", "8s")
@@ -219,11 +223,11 @@ func TestDrainingNodeAsksClientsToFailOver(t *testing.T) {
 	go func() { nodes[0].Drain(); close(drained) }()
 	args, _ := codec.ReadPayload(ser, c.expect(wamp.Event).Payload)
 	if len(args) != 2 || args[0] != nodes[0].name || args[1].(uint64) == 0 || args[1].(uint64) > 2000 {
-		t.Errorf("it is told %v", args)
+		t.Errorf("unexpected on_drain arguments %v", args)
 	}
 	p.publish("news", 1)
 	if m := c.expect(wamp.Event); m.Request != id {
-		t.Errorf("an event of %d", m.Request)
+		t.Errorf("got an event for subscription %d", m.Request)
 	}
 	c.conn.Close()
 	<-drained

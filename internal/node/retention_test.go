@@ -6,7 +6,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// TestRetentionLimitIsLoggedOnce: the log names the topic of an event that its realm has no room for, and is not filled by the next ones.
+// TestRetentionLimitIsLoggedOnce checks that only the first event that exceeds the realm's
+// retention limit is logged, with its topic.
 func TestRetentionLimitIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	n, l := runLogged(t, embedderSettings{}, "--name", "n1", "--limit-retained-events", "1")
@@ -15,7 +16,7 @@ func TestRetentionLimitIsLoggedOnce(t *testing.T) {
 	for _, topic := range []string{"t.one", "t.two", "t.three"} {
 		c.send(codec.AppendPublish(nil, ser, c.next(), &codec.PublishOptions{Retain: true}, topic, number(1, 0)))
 	}
-	eventually(t, "two are counted", func() bool {
+	eventually(t, "two refused events are counted", func() bool {
 		var refused uint64
 		for _, x := range n.Counters().Dropped {
 			if x.Label == "not_retained" {
@@ -25,6 +26,6 @@ func TestRetentionLimitIsLoggedOnce(t *testing.T) {
 		return refused == 2
 	}, n)
 	if !l.says("topic=t.two") || l.says("topic=t.three") {
-		t.Errorf("the log says:\n%s", l.text.String())
+		t.Errorf("want only t.two in the log:\n%s", l.text.String())
 	}
 }

@@ -87,7 +87,7 @@ func TestWithdrawnKeyEndsSessionsWithoutReload(t *testing.T) {
 	leaked.publish("shop.sold", 1)
 	showKeys(t, keys, 2)
 	if m := leaked.expect(wamp.Goodbye); !strings.Contains(string(m.Options.Msg), "no longer accepts this session's token") {
-		t.Errorf("GOODBYE says %q", m.Options.Msg)
+		t.Errorf("GOODBYE has the message %q", m.Options.Msg)
 	}
 }
 

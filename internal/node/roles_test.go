@@ -25,7 +25,8 @@ roles:
     - {uri: open..wild, match: wildcard, allow: [call, register, publish, subscribe]}
 `
 
-// rolesMatrix is what the role "limited" may do, whatever the action: single URIs by each kind of rule, then patterns.
+// rolesMatrix lists the URIs and patterns that the role "limited" is granted or denied, for every
+// action. Single URIs for each kind of rule come first, followed by patterns.
 var rolesMatrix = []struct {
 	match   wamp.Match
 	uri     string
@@ -68,7 +69,8 @@ func joinAs(t *testing.T, n *Node, authID, ticket string) *wampclient.Client {
 	return c
 }
 
-// TestRoles, AZN-01 to AZN-03: over two nodes, a role may do what its rules say and nothing else, and a role without rules everything.
+// TestRoles checks across two nodes that a role may do only what its rules allow, and that a role
+// without rules may do everything (AZN-01 to AZN-03).
 func TestRoles(t *testing.T) {
 	t.Parallel()
 	file := configFile(t, rolesFile)
@@ -86,7 +88,8 @@ func TestRoles(t *testing.T) {
 		}
 	}
 
-	// The boss does it all, on the other node: its procedures are there to be called, its subscription sees what is published.
+	// On the other node, the unrestricted boss registers the procedures and subscribes to all
+	// topics.
 	heard := make(chan string, 100)
 	_, err := boss.Subscribe(ctx, "", wamp.Prefix, func(e wampclient.Event) {
 		if !strings.HasPrefix(e.Topic, "wamp.") && !strings.HasPrefix(e.Topic, "kleeblatt.") { // meta events
@@ -127,7 +130,7 @@ func TestRoles(t *testing.T) {
 		}
 		_, err = joe.Call(ctx, c.uri, nothing, nil)
 		check(auth.Call, c.match, c.uri, c.granted, err)
-		if _, err := joe.Publish(ctx, c.uri, nothing, nil); err != nil { // nobody is told
+		if _, err := joe.Publish(ctx, c.uri, nothing, nil); err != nil { // without acknowledge, a denial is silent
 			t.Errorf("publish %q: %v", c.uri, err)
 		}
 		_, err = joe.Publish(ctx, c.uri, nothing, acknowledged)
@@ -144,7 +147,7 @@ func TestRoles(t *testing.T) {
 		t.Errorf("published %q, want %q", all, published)
 	}
 
-	// What joe may not subscribe to by itself does not come by a pattern either.
+	// A pattern subscription does not deliver topics that joe may not subscribe to directly.
 	settle(t, nodes...)
 	for _, c := range rolesMatrix {
 		if c.match == wamp.Exact {
@@ -157,11 +160,11 @@ func TestRoles(t *testing.T) {
 	seen := until(t, ctx, got, "open.end.wild")
 	for _, c := range rolesMatrix {
 		if c.match == wamp.Exact && slices.Contains(seen, c.uri) != c.granted {
-			t.Errorf("joe hears of %q: %v", c.uri, !c.granted)
+			t.Errorf("joe received %q: %v, want the opposite", c.uri, !c.granted)
 		}
 	}
 
-	// A role without rules has the protocol's own procedures too, this one not.
+	// A role without rules may also call meta procedures, but joe's role may not.
 	_, err = boss.Call(ctx, "wamp.session.count", nothing, nil)
 	must(err)
 	_, err = joe.Call(ctx, "wamp.session.count", nothing, nil)
@@ -175,7 +178,7 @@ func TestRoles(t *testing.T) {
 	}
 }
 
-// until gathers what comes ahead of the last one.
+// until returns the values received before last.
 func until(t *testing.T, ctx context.Context, from <-chan string, last string) (all []string) {
 	t.Helper()
 	for {
@@ -186,13 +189,13 @@ func until(t *testing.T, ctx context.Context, from <-chan string, last string) (
 			}
 			all = append(all, x)
 		case <-ctx.Done():
-			t.Fatalf("%q did not come, only %q", last, all)
+			t.Fatalf("did not receive %q, only %q", last, all)
 		}
 	}
 }
 
-// TestOversizedByTheBridge: a request that is longer than its role may send is told so, and those of others with the same credentials go on, which share
-// its session.
+// TestOversizedByTheBridge checks that a request above the role's message limit gets status 413,
+// without failing other requests that share its credentials and session.
 func TestOversizedByTheBridge(t *testing.T) {
 	t.Parallel()
 	text := "anonymous: anonymous\nusers: [{authid: boss, role: admin, ticket: ticket1}]\nroles: {anonymous: {limits: {message: 1KiB}}}\n"
@@ -225,7 +228,7 @@ func TestOversizedByTheBridge(t *testing.T) {
 	go func() { neighbour <- post("/call", `{"procedure":"com.slow"}`) }()
 	<-called
 	if status := post("/publish", `{"topic":"a.b","args":["`+strings.Repeat("x", 3000)+`"]}`); status != http.StatusRequestEntityTooLarge {
-		t.Errorf("status %d for what is too long", status)
+		t.Errorf("an oversized request got status %d, want 413", status)
 	}
 	close(answer)
 	if status := <-neighbour; status != http.StatusOK {

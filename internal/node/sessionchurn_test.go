@@ -10,8 +10,8 @@ import (
 	"kleeblatt/transport"
 )
 
-// BenchmarkVisit is a session that comes, subscribes to a topic of its own and goes, with what that costs all nodes. 32 of
-// them take each step in the same turn.
+// BenchmarkVisit measures the work of all nodes for a session that joins, subscribes to its own
+// topic and leaves. Each loop iteration advances 32 sessions by one step.
 func BenchmarkVisit(b *testing.B) {
 	const together = 32
 	hello := codec.AppendHello(nil, simtest.Serializer, "realm1", &codec.HelloDetails{Roles: simtest.Roles})

@@ -14,7 +14,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// line is the line of the log that has all these words, "" while there is none.
+// line returns the first log line that contains all words, or "".
 func (l *logbook) line(words ...string) string {
 next:
 	for line := range strings.Lines(l.String()) {
@@ -28,10 +28,10 @@ next:
 	return ""
 }
 
-// ofSession are the words that only the line about the end of that session has.
+// ofSession returns text that appears only in the log line for the end of that session.
 func ofSession(id uint64) string { return fmt.Sprintf("session=%d lasted=", id) }
 
-// An operator reads in the log why a session has ended, whose it was, where it came from and how long it lasted.
+// The log line for the end of a session has the reason, the identity, the address and the duration.
 func TestLogReportsWhySessionsEnd(t *testing.T) {
 	t.Parallel()
 	file := configFile(t, "anonymous: boss\nroles: {boss: [{uri: wamp., match: prefix, allow: [call]}, {uri: t., match: prefix, allow: [publish, subscribe]}]}\n")
@@ -70,8 +70,7 @@ func TestLogReportsWhySessionsEnd(t *testing.T) {
 	}
 }
 
-// A client that leaves in good order, or because the node ends, is nothing to read about, but for those who want
-// to see everything.
+// Sessions that end cleanly, or because the node shuts down, are logged only at debug level.
 func TestCleanSessionEndsAreLoggedAtDebug(t *testing.T) {
 	t.Parallel()
 	for _, level := range []slog.Level{slog.LevelInfo, slog.LevelDebug} {
@@ -86,7 +85,7 @@ func TestCleanSessionEndsAreLoggedAtDebug(t *testing.T) {
 		polite.expect(wamp.Goodbye)
 		polite.conn.Close()
 		brief.conn.Close()
-		eventually(t, "they have left", func() bool { return stats(n).Sessions == 1 }, n)
+		eventually(t, "two sessions have left", func() bool { return stats(n).Sessions == 1 }, n)
 		drained := make(chan struct{})
 		go func() { n.Drain(); close(drained) }()
 		loyal.expect(wamp.Goodbye)
@@ -98,13 +97,13 @@ func TestCleanSessionEndsAreLoggedAtDebug(t *testing.T) {
 			{"this node is shutting down", ofSession(loyal.id)},
 		} {
 			if told := log.line(want...) != ""; told != (level == slog.LevelDebug) {
-				t.Errorf("level %v: %q is told: %v\n%s", level, want, told, log)
+				t.Errorf("level %v: %q logged: %v\n%s", level, want, told, log)
 			}
 		}
 	}
 }
 
-// A client that does not answer a ping is gone, and the log says so.
+// A client that does not respond to a ping is disconnected, and the log has the reason.
 func TestLogReportsPingTimeout(t *testing.T) {
 	t.Parallel()
 	n, log := runLogged(t, embedderSettings{}, "--name", "n1", "--workers", "1", "--listen", "ws://127.0.0.1:0/ws", "--limit-ping", "100ms", "--limit-pong", "100ms")
@@ -133,7 +132,8 @@ users: [{authid: joe, role: worker, ticket: t1}, {authid: ann, role: worker, scr
 bridge: realm1
 `
 
-// Failed logins are named once, and counted then. What a client writes stays text, of a bounded length.
+// The first failed login is logged, and repeats are only counted. Client-supplied text is escaped
+// and truncated.
 func TestLogNamesFailedLogins(t *testing.T) {
 	t.Parallel()
 	file := configFile(t, twoUsers)
@@ -145,7 +145,7 @@ func TestLogNamesFailedLogins(t *testing.T) {
 	wrong := func(authID string) {
 		t.Helper()
 		if login(t, n, "realm1", wamp.JSON, &auth.Credentials{Method: auth.MethodTicket, AuthID: authID, Secret: "wrong"}) == nil {
-			t.Fatalf("%q got in", authID)
+			t.Fatalf("%q logged in with a wrong ticket", authID)
 		}
 	}
 	const reason = `msg="login failed: authentication denied"`
@@ -153,11 +153,11 @@ func TestLogNamesFailedLogins(t *testing.T) {
 		wrong("joe")
 	}
 	if log.line("level=WARN", reason, `why="invalid credentials"`, "authid=joe", "realm=realm1", "address=127.0.0.1:") == "" || log.count(reason) != 1 {
-		t.Errorf("20 wrong tickets are told as\n%s", log)
+		t.Errorf("20 wrong tickets should log one line:\n%s", log)
 	}
 	wrong("eve\nlevel=ERROR \x1b[31m" + strings.Repeat("x", 400))
 	if line := log.line(reason, `authid="eve\nlevel=ERROR \x1b[31mxxx`); line == "" || strings.Contains(line, strings.Repeat("x", 200)) {
-		t.Errorf("a strange authid is told as\n%s", log)
+		t.Errorf("the authid is not escaped and truncated:\n%s", log)
 	}
 
 	post := func(authID, secret string) int {
@@ -176,10 +176,10 @@ func TestLogNamesFailedLogins(t *testing.T) {
 		return a.StatusCode
 	}
 	if status := post("ann", "ink"); status != http.StatusOK || log.line("authid=ann") != "" {
-		t.Errorf("%d: the bridge has tried all methods, and that is told\n%s", status, log)
+		t.Errorf("status %d: a successful bridge login should not log the methods that it tried\n%s", status, log)
 	}
 	if status := post("ann", "tea"); status != http.StatusUnauthorized || log.line("login failed", "authid=ann", "address=127.0.0.1") == "" {
-		t.Errorf("%d: a wrong password for the bridge is not told\n%s", status, log)
+		t.Errorf("status %d: a wrong password for the bridge should be logged\n%s", status, log)
 	}
 
 	if err := reload(t, n, file, strings.Replace(twoUsers, "authid: joe", "authid: zoe", 1)); err != nil {
@@ -189,8 +189,8 @@ func TestLogNamesFailedLogins(t *testing.T) {
 		return log.line("level=INFO", "session ended: its access was withdrawn", "is no longer allowed in this realm", "authid=joe") != ""
 	}, n)
 	n.Close()
-	// each login tries both ports: that makes 42 refusals, of which 2 have a line
+	// Each login tries both ports, which makes 42 refusals. Two of them are logged individually.
 	if log.line("repeated: login failed: authentication denied", "times=40 addresses=1") == "" {
-		t.Errorf("the others are not counted\n%s", log)
+		t.Errorf("the repeats are not counted\n%s", log)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestMixedDirectories: of nodes that tell each other of their sessions and nodes that are asked for them, each knows all sessions of the cluster, and
-// ends whichever it is told to.
+// TestMixedDirectories checks that every node can list and kill all sessions when the cluster mixes
+// the directory modes replicate and query.
 func TestMixedDirectories(t *testing.T) {
 	t.Parallel()
 	file := configFile(t, "anonymous: boss\nroles: {boss: [{uri: wamp., match: prefix, allow: [call]}]}\n")
@@ -47,7 +47,7 @@ func TestMixedDirectories(t *testing.T) {
 		}
 	}
 	all(ids)
-	for i, c := range clients[:4] { // each ends one of another node
+	for i, c := range clients[:4] { // each kills a session on another node
 		victim := clients[4+(i+1)%4]
 		c.ask("wamp.session.kill", victim.id)
 		victim.expect(wamp.Goodbye)

@@ -11,19 +11,20 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// outboxBytes is the bound of the nodes in these tests; kernelBytes is what a socket pair takes beyond it, and more.
+// outboxBytes is the send queue limit in these tests. kernelBytes is more than the socket buffers
+// can hold in addition.
 const (
 	outboxBytes = 1 << 20
 	kernelBytes = 16 << 20
 )
 
-// placements are where the stuck session may be, seen from those that send to it.
+// placements lists the nodes of the stuck session, relative to the sender.
 var placements = []struct {
 	name string
 	node int
 }{{"same node", 0}, {"another node", 1}}
 
-// stuck is a session that never reads again.
+// stuck returns a session with a small receive buffer, from which the test stops reading.
 func stuck(t *testing.T, n *Node) *client {
 	t.Helper()
 	c := join(t, n)
@@ -33,7 +34,8 @@ func stuck(t *testing.T, n *Node) *client {
 	return c
 }
 
-// publishStep publishes count events of a size, and returns when all neighbours have got them: whoever reads is never behind.
+// publishStep publishes count events and waits until all neighbours have received them, so that
+// healthy subscribers never fall behind.
 func publishStep(t *testing.T, pub *client, neighbours []*client, first uint64, count, size int) {
 	t.Helper()
 	for i := range count {
@@ -54,8 +56,9 @@ func publishStep(t *testing.T, pub *client, neighbours []*client, first uint64, 
 	}
 }
 
-// TestW2_P13_P31_StuckSubscriber: a subscriber that never reads costs its publisher one pause and its neighbours nothing; memory stays within
-// the outbox's bound, whatever is published, once 100 MB; what becomes of it is counted.
+// A subscriber that never reads pauses its publisher once and does not affect other subscribers.
+// Its memory stays within the send queue limit, even for 100 MB of events in one case, and the
+// disconnect or the dropped events are counted.
 func TestW2_P13_P31_StuckSubscriber(t *testing.T) {
 	t.Parallel()
 	for _, policy := range []string{"disconnect", "drop"} {
@@ -83,7 +86,7 @@ func TestW2_P13_P31_StuckSubscriber(t *testing.T) {
 					publishStep(t, pub, neighbours, next, count, size)
 					next += count
 					if held := cluster.server.Stats().OutboxBytes; held > outboxBytes+size+4096 {
-						t.Fatalf("%d bytes are kept for a bound of %d", held, outboxBytes)
+						t.Fatalf("%d bytes are queued, but the limit is %d", held, outboxBytes)
 					}
 				}
 				s, p := stats(cluster), stats(nodes[0])
@@ -100,7 +103,8 @@ func TestW2_P13_P31_StuckSubscriber(t *testing.T) {
 				if s.SlowClosed != 0 || s.EventsDropped == 0 {
 					t.Errorf("%d sessions were closed, %d events dropped", s.SlowClosed, s.EventsDropped)
 				}
-				// It reads again: what was queued is in order, what was dropped is missing at the end, and new events come.
+				// When it reads again, it gets the queued events in order, none of the dropped
+				// ones, and then new events.
 				last := uint64(0)
 				for got := uint64(0); got < next-1-s.EventsDropped; got++ {
 					n := numberOf(bad.expect(wamp.Event))
@@ -115,7 +119,7 @@ func TestW2_P13_P31_StuckSubscriber(t *testing.T) {
 	}
 }
 
-// paced reads at most so many bytes in each tick, and in none in which it may not.
+// paced is a connection that reads at most bytes per tick, and only while may returns true.
 type paced struct {
 	net.Conn
 	tick  *time.Ticker
@@ -132,13 +136,15 @@ func (p *paced) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// TestP13_HealthySlowerSubscriberLosesNothing: a publisher is as fast as the slower of its subscribers that goes on reading.
+// A publisher is slowed to the pace of its slowest subscriber that is still reading, so no event is
+// lost.
 func TestP13_HealthySlowerSubscriberLosesNothing(t *testing.T) {
 	t.Parallel()
 	for _, at := range placements {
 		t.Run(at.name, func(t *testing.T) {
 			t.Parallel()
-			// Only the pause is longer than by default: a busy machine may not let the subscriber read for 50 ms.
+			// Only the pause exceeds its default, because a busy machine may not schedule the
+			// subscriber within 50 ms.
 			nodes := runCluster(t, 2, "--limit-pause", "1s")
 			slow, fast := join(t, nodes[at.node]), join(t, nodes[at.node])
 			slow.subscribe("t.slow", wamp.Exact)
@@ -148,8 +154,8 @@ func TestP13_HealthySlowerSubscriberLosesNothing(t *testing.T) {
 			defer tick.Stop()
 			slow.conn.(*net.TCPConn).SetReadBuffer(64 << 10)
 			const last, size = 3000, 8 << 10
-			// However slow the machine is, this one is slower: it reads half of what the other one has got,
-			// until it has held the publisher up.
+			// To be slower on any machine, this subscriber reads only half as much as the other
+			// one, until it has paused the publisher.
 			var got atomic.Int64
 			held := false
 			slow.r.Reset(&paced{Conn: slow.conn, tick: tick, bytes: 64 << 10, may: func(read int) bool {
@@ -159,21 +165,22 @@ func TestP13_HealthySlowerSubscriberLosesNothing(t *testing.T) {
 			a := collect(slow, 1, last, nil)
 			b := collect(fast, 1, last, func(n uint64) { got.Store(int64(n)) })
 			join(t, nodes[0]).flood("t.slow", 1, last, size)
-			await(t, "the slower one", a)
-			await(t, "the fast one", b)
+			await(t, "the slow subscriber", a)
+			await(t, "the fast subscriber", b)
 			for _, n := range nodes {
 				if s := stats(n); s.SlowClosed != 0 || s.EventsDropped != 0 {
 					t.Errorf("%d sessions were closed, %d events dropped", s.SlowClosed, s.EventsDropped)
 				}
 			}
 			if stats(nodes[0]).Pauses == 0 {
-				t.Error("the publisher was never held up: the subscriber was not slower")
+				t.Error("the publisher was never paused, so the subscriber was not slow enough")
 			}
 		})
 	}
 }
 
-// TestP31_StuckCaller: a caller that does not read its results is cut; nothing is dropped for others.
+// TestP31_StuckCaller checks that a caller that does not read its results is disconnected, and that
+// other sessions lose nothing.
 func TestP31_StuckCaller(t *testing.T) {
 	t.Parallel()
 	for _, at := range placements {
@@ -186,10 +193,11 @@ func TestP31_StuckCaller(t *testing.T) {
 			callee.serve(64 << 10)
 			settle(t, nodes...)
 			bad, good := stuck(t, cluster), join(t, cluster)
-			// Calls are sent in steps, each of which a neighbour's call ends: it is answered behind them by the same callee.
+			// Each batch of calls ends with a neighbour's call to the same callee, whose result
+			// shows that the batch is done.
 			for n := uint64(1); stats(cluster).SlowClosed == 0; n++ {
 				if n > 100 {
-					t.Fatal("a caller that does not read is not cut")
+					t.Fatal("a caller that does not read was not disconnected")
 				}
 				for range 10 {
 					bad.queue(codec.AppendCall(nil, ser, bad.next(), nil, "t.big", number(n, 0)))
@@ -198,7 +206,7 @@ func TestP31_StuckCaller(t *testing.T) {
 					bad.out = nil
 				}
 				if m := good.call("t.big", n); m.Type != wamp.Result || numberOf(m) != n {
-					t.Fatalf("the neighbour's call %d was answered by %v %s", n, m.Type, m.URI)
+					t.Fatalf("the neighbour's call %d got %v %s", n, m.Type, m.URI)
 				}
 			}
 			bad.ended()
@@ -210,7 +218,8 @@ func TestP31_StuckCaller(t *testing.T) {
 	}
 }
 
-// TestP31_StuckCallee: a callee that does not read its invocations is cut, and each of their callers gets one error.
+// TestP31_StuckCallee checks that a callee that does not read its invocations is disconnected, and
+// that each call gets exactly one error.
 func TestP31_StuckCallee(t *testing.T) {
 	t.Parallel()
 	for _, at := range placements {
@@ -246,7 +255,7 @@ func TestP31_StuckCallee(t *testing.T) {
 				}
 				if n%8 == 0 {
 					if m := other.call("t.good", n); m.Type != wamp.Result || numberOf(m) != n {
-						t.Fatalf("the neighbour's call %d was answered by %v %s", n, m.Type, m.URI)
+						t.Fatalf("the neighbour's call %d got %v %s", n, m.Type, m.URI)
 					}
 				}
 			}
@@ -256,7 +265,7 @@ func TestP31_StuckCallee(t *testing.T) {
 			if s := stats(cluster); s.SlowClosed != 1 {
 				t.Errorf("%d sessions were closed", s.SlowClosed)
 			}
-			if s := stats(nodes[0]); at.node == 0 && s.Pauses > 1 { // over a link it may be the link that is full
+			if s := stats(nodes[0]); at.node == 0 && s.Pauses > 1 { // across nodes, a full link can also cause pauses
 				t.Errorf("%d pauses", s.Pauses)
 			}
 		})

@@ -11,7 +11,7 @@ import (
 	"kleeblatt/internal/testing/platform"
 )
 
-// What stands in the way of a Unix socket is found before the node joins anybody, and named.
+// An unusable Unix socket path is reported before the node joins the cluster.
 func TestSocketThatCannotBeOpened(t *testing.T) {
 	dir := platform.SocketDir(t)
 	file, live, left := filepath.Join(dir, "file"), filepath.Join(dir, "live"), filepath.Join(dir, "left")

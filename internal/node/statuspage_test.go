@@ -10,15 +10,16 @@ import (
 	"kleeblatt/internal/ops/timeline"
 )
 
-// A page that waits is woken by the next look, and sees the nodes, what was measured and what has happened.
+// A long poll of the status page wakes at the next snapshot, which has the nodes, the measurements
+// and the events.
 func TestStatusPageLongPoll(t *testing.T) {
 	n := sharedCluster(t, 2)[0]
-	eventually(t, "a look shows both other nodes and a measurement", func() bool {
+	eventually(t, "a snapshot has both other nodes and a measurement", func() bool {
 		l := n.Look()
 		select {
 		case <-l.Next:
 		case <-time.After(patience):
-			t.Fatal("the node does not look again")
+			t.Fatal("the node took no new snapshot")
 		}
 		reached := func(name string) bool {
 			return slices.ContainsFunc(l.Nodes, func(x alarm.Node) bool { return x.Name == name && x.State == alarm.Reachable }) &&

@@ -12,19 +12,20 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// storm is a client that does whatever comes to its mind, in any state, and is not surprised by any answer.
+// storm is a client that sends random messages in any state, and accepts any response.
 type storm struct {
 	t     *testing.T
 	nodes []*Node
 	r     *rand.Rand
 	c     *client
 	open  bool
-	ids   []uint64 // seen in answers: subscriptions, registrations, requests
+	ids   []uint64 // subscription, registration and request ids seen in responses
 	gone  chan struct{}
 	mu    sync.Mutex
 }
 
-// connect begins anew on some node; a reader answers and remembers what it sees.
+// connect opens a new connection to a random node, and starts a reader that responds to messages
+// and records their ids.
 func (s *storm) connect() {
 	s.c = dial(s.t, s.nodes[s.r.IntN(len(s.nodes))])
 	s.gone = make(chan struct{})
@@ -72,7 +73,7 @@ func (s *storm) id() uint64 {
 	return s.r.Uint64() >> s.r.IntN(64)
 }
 
-// message is any message, mostly one that is legal in an open session.
+// message returns a random message, which is usually valid in an open session.
 func (s *storm) message() []byte {
 	uri := fmt.Sprint("t.storm.", s.r.IntN(8))
 	if s.r.IntN(20) == 0 {
@@ -125,7 +126,7 @@ func (s *storm) message() []byte {
 	}
 }
 
-// blow does count things.
+// blow performs count random steps.
 func (s *storm) blow(count int) {
 	s.connect()
 	for range count {
@@ -158,8 +159,8 @@ func (s *storm) blow(count int) {
 	<-s.gone
 }
 
-// TestP19_P27_RandomOperationsLeaveNoState: sessions on three nodes do anything in any state, call and cancel each other and die.
-// Afterwards no node knows of them any more, all tables are equal, and everything works.
+// Sessions on three nodes send random messages, call and cancel each other, and disconnect.
+// Afterwards no state of theirs remains, the tables are equal, and routing works.
 func TestP19_P27_RandomOperationsLeaveNoState(t *testing.T) {
 	for _, workers := range []int{1, 2} {
 		t.Run(fmt.Sprint("workers ", workers), func(t *testing.T) {
@@ -169,14 +170,14 @@ func TestP19_P27_RandomOperationsLeaveNoState(t *testing.T) {
 				count = 300
 			}
 			seed := rand.Uint64()
-			t.Log("seed", seed) // of the clients; how they meet is up to the machine
+			t.Log("seed", seed) // determines the clients' messages, but not their interleaving
 			var work sync.WaitGroup
 			for i := range 9 {
 				s := &storm{t: t, nodes: nodes, r: rand.New(rand.NewPCG(seed, uint64(i)))}
 				work.Go(func() { s.blow(count) })
 			}
 			work.Wait()
-			eventually(t, "nothing is left of the storm", func() bool {
+			eventually(t, "all state of the sessions is gone", func() bool {
 				for _, n := range nodes {
 					s := stats(n)
 					if s.Sessions+s.Subscriptions+s.Registrations+s.CallsPending+s.InvocationsPending != 0 {
@@ -198,15 +199,15 @@ func TestP19_P27_RandomOperationsLeaveNoState(t *testing.T) {
 			}
 			works(t, nodes...)
 			if c := nodes[0].Counters(); c.Calls == 0 || c.Events == 0 || c.Violations == 0 {
-				t.Errorf("it was no storm: %d calls, %d events, %d violations", c.Calls, c.Events, c.Violations)
+				t.Errorf("the test generated too little activity: %d calls, %d events, %d violations", c.Calls, c.Events, c.Violations)
 			}
 		})
 	}
 }
 
-var worked atomic.Int64 // times that works was called: its procedures are new each time
+var worked atomic.Int64 // counts the calls of works, to make its URIs unique
 
-// works shows that events and calls go from each node to each.
+// works checks that events and calls flow between every pair of nodes.
 func works(t *testing.T, nodes ...*Node) {
 	t.Helper()
 	var subs []*client

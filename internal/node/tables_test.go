@@ -19,7 +19,7 @@ import (
 // subscribeMany subscribes to t.<prefix>.0 and so on, in pipelined steps, and returns the ids.
 func (c *client) subscribeMany(prefix string, count int) []uint64 {
 	c.t.Helper()
-	const step = 1000 // below what a session may have unanswered
+	const step = 1000 // below a session's limit of pending requests
 	ids := make([]uint64, 0, count)
 	for len(ids) < count {
 		n := min(step, count-len(ids))
@@ -36,8 +36,9 @@ func (c *client) subscribeMany(prefix string, count int) []uint64 {
 	return ids
 }
 
-// TestP12_200000EntriesReachAJoiningNode: all of them, before it takes clients, and they are routed by. CI and long runs have so many, a quick
-// one a tenth: still more than the log of changes holds (16,384), so that they travel as a snapshot.
+// A joining node receives and routes by all entries before it accepts clients. CI and long runs use
+// 200,000 entries. Other runs use a tenth, which still exceeds the change log's 16,384 and so
+// forces a snapshot.
 func TestP12_200000EntriesReachAJoiningNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -57,14 +58,15 @@ func TestP12_200000EntriesReachAJoiningNode(t *testing.T) {
 	}
 	work.Wait()
 	joining := runNext(t, []*Node{first})
-	// Where it has got nothing for 10 s, as on a machine that is busy with other things, it takes clients with a reservation, and says so.
-	eventually(t, "it takes clients without a reservation", func() bool {
+	// On a busy machine, the node may receive nothing for 10 s. It then becomes ready, but reports
+	// that it is degraded.
+	eventually(t, "the node is fully ready", func() bool {
 		r := joining.readiness.Load()
 		return r.Ready && r.Reason == cluster.ReasonReady
 	}, joining)
 	for _, p := range joining.Counters().Parts {
 		if want := map[string]int{first.name: sessions * (each + 1)}[p.Owner]; p.Entries != want { // each session is an entry, too
-			t.Errorf("the new node takes clients and knows %d of %d entries of %s", p.Entries, want, p.Owner)
+			t.Errorf("the new node is ready with %d of %d entries of %s", p.Entries, want, p.Owner)
 		}
 	}
 	settle(t, first, joining)
@@ -76,11 +78,12 @@ func TestP12_200000EntriesReachAJoiningNode(t *testing.T) {
 			c.event(n)
 		}
 	}
-	joining.Close() // before the sessions: their end is not what is tested
+	joining.Close() // before the sessions close, whose removal is not under test
 	first.Close()
 }
 
-// TestP17_DigestsAreEqualWhateverTheOrder: many sessions change the tables of all nodes at once, each in an order of its own.
+// The tables converge after many sessions have changed them concurrently on all nodes, each in a
+// different order.
 func TestP17_DigestsAreEqualWhateverTheOrder(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	var all []*client
@@ -107,8 +110,8 @@ func TestP17_DigestsAreEqualWhateverTheOrder(t *testing.T) {
 	for _, c := range all[:5] {
 		c.conn.Close()
 	}
-	// Equal digests are equal parts; the ends of the sessions may still be under way while one looks.
-	eventually(t, "all nodes hold the same parts", func() bool {
+	// Equal digests mean equal OR-Sets, but the removal of the sessions may still be in flight.
+	eventually(t, "all nodes have the same OR-Sets", func() bool {
 		for _, n := range nodes {
 			if stats(n).Sessions > 2 {
 				return false
@@ -120,14 +123,14 @@ func TestP17_DigestsAreEqualWhateverTheOrder(t *testing.T) {
 	settle(t, nodes...)
 }
 
-// partsOf are the parts that a node holds, by owner.
+// partsOf returns the status of a node's OR-Sets, sorted by owner.
 func partsOf(n *Node) []admin.ORSetStatus {
 	parts := n.Counters().Parts
 	slices.SortFunc(parts, func(a, b admin.ORSetStatus) int { return strings.Compare(a.Owner, b.Owner) })
 	return parts
 }
 
-// TestP1_OneOfTwoSubscribersLeaves: the other one still gets the events of another node.
+// When one of two subscribers on a node leaves, the other still receives events from another node.
 func TestP1_OneOfTwoSubscribersLeaves(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	pub := join(t, nodes[0])
@@ -155,7 +158,8 @@ func TestP1_OneOfTwoSubscribersLeaves(t *testing.T) {
 	}
 }
 
-// TestP2_ThreeMatchesOneFrame: a session that is subscribed exactly, by prefix and by wildcard gets three events by one frame.
+// A session with an exact, a prefix and a wildcard subscription gets three events from a single
+// link frame.
 func TestP2_ThreeMatchesOneFrame(t *testing.T) {
 	nodes := sharedCluster(t, 1)
 	pub, sub := join(t, nodes[0]), join(t, nodes[1])
@@ -168,18 +172,18 @@ func TestP2_ThreeMatchesOneFrame(t *testing.T) {
 	for range 3 {
 		m := sub.expect(wamp.Event)
 		if !want[m.Request] {
-			t.Errorf("an event of subscription %d", m.Request)
+			t.Errorf("unexpected event for subscription %d", m.Request)
 		}
 		delete(want, m.Request)
 	}
-	pub.publish("t.p2.y", 2) // the prefix alone: had anything come twice, it would be read here
+	pub.publish("t.p2.y", 2) // matches only the prefix; a duplicate would arrive before it
 	sub.event(2)
 	if got := linkTo(nodes[0], nodes[1]).FramesOut - before; got != 2 {
 		t.Errorf("%d frames for 2 events", got)
 	}
 }
 
-// TestP6_UnsubscribeOvertakenBySubscribe: what counts is the state in the end, however fast it changes.
+// After rapid alternation of UNSUBSCRIBE and SUBSCRIBE, other nodes route by the final state.
 func TestP6_UnsubscribeOvertakenBySubscribe(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	pub, sub := join(t, nodes[0]), join(t, nodes[1])
@@ -198,7 +202,7 @@ func TestP6_UnsubscribeOvertakenBySubscribe(t *testing.T) {
 	sub.event(1)
 }
 
-// TestP18_ManySubscribersOfSeveralKindsUnderLoad: 50 by the topic, 50 by its prefix, on three nodes, of three publishers.
+// Three publishers reach 50 exact and 50 prefix subscribers on three nodes, in order.
 func TestP18_ManySubscribersOfSeveralKindsUnderLoad(t *testing.T) {
 	const each, publishers = 300, 3
 	nodes := sharedCluster(t, 2)
@@ -212,7 +216,7 @@ func TestP18_ManySubscribersOfSeveralKindsUnderLoad(t *testing.T) {
 		}
 		errs := make(chan error, 1)
 		done = append(done, errs)
-		go func() { // the order holds per publisher: number n is the n/publishers-th of publisher n%publishers
+		go func() { // checks the order per publisher: event n is from publisher n%publishers
 			var last [publishers]uint64
 			for range each * publishers {
 				m, err := c.read()
@@ -251,7 +255,8 @@ func TestP18_ManySubscribersOfSeveralKindsUnderLoad(t *testing.T) {
 	}
 }
 
-// TestP32_AnnouncedLengthsCostNothing: sessions that announce 16 MiB and send little of it, and connections that never end a message.
+// Sessions that announce a 16 MiB message and never finish it must not make the node allocate that
+// much.
 func TestP32_AnnouncedLengthsCostNothing(t *testing.T) {
 	n := runCluster(t, 1)[0]
 	settle(t, n)
@@ -267,7 +272,7 @@ func TestP32_AnnouncedLengthsCostNothing(t *testing.T) {
 	var all []*client
 	for range 50 {
 		c := join(t, n)
-		// RawSocket: the X bit, a length of 16 MiB, and the head of a message without end
+		// A RawSocket header with the X bit for 16 MiB, followed by the start of a message.
 		c.out = append(append(c.out, 8, 0, 0, 0), codec.AppendPublish(nil, ser, 1, nil, "t.p32", number(1, 2000))[:1000]...)
 		if err := c.write(); err != nil {
 			t.Fatal(err)
@@ -275,7 +280,7 @@ func TestP32_AnnouncedLengthsCostNothing(t *testing.T) {
 		all = append(all, c)
 	}
 	other := join(t, n)
-	for i := range uint64(100) { // every loop has read what came before
+	for i := range uint64(100) { // ensures that every loop has read the earlier input
 		other.publish("t.p32", i)
 		good.event(i)
 	}

@@ -23,7 +23,7 @@ users:
   - {authid: bob, role: tenant, realms: [tenant.b, realm1, tenant.b], ticket: t5}
 `
 
-// Users may be let into all realms of a template, or into some of them by name.
+// A user can be allowed in all realms of a template, or only in named ones.
 func TestAuthenticationForRealmsOnDemand(t *testing.T) {
 	t.Parallel()
 	file := configFile(t, tenantsFile)
@@ -46,11 +46,11 @@ func TestAuthenticationForRealmsOnDemand(t *testing.T) {
 		}
 	}
 	if n.realms.Get("tenant.never") != nil {
-		t.Error("who was not let in has opened a realm")
+		t.Error("a rejected login created a realm")
 	}
 }
 
-// A hundred realms on three nodes: events go from node to node in each, and the nodes have the connections that they had before.
+// Events cross nodes in a hundred on-demand realms without any additional link connection.
 func TestRealmsOnDemandNeedNoConnection(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, "--realm", "*.tenant")
@@ -87,14 +87,14 @@ func TestRealmsOnDemandNeedNoConnection(t *testing.T) {
 		select {
 		case e := <-events:
 			if want := fmt.Sprintf("%s [%d]", realm, i); e != want {
-				t.Errorf("%s instead of %s", e, want)
+				t.Errorf("got %s, want %s", e, want)
 			}
 		case <-ctx.Done():
 			t.Fatal("no event in " + realm)
 		}
 	}
 	if after := linkConnections(nodes); after != before {
-		t.Errorf("%d connections between the nodes, and %d before", after, before)
+		t.Errorf("%d connections between the nodes, want %d as before", after, before)
 	}
 }
 

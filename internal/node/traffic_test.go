@@ -8,7 +8,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// collect reads the events first to last, in order and none twice, on a goroutine, and tells progress after each.
+// collect reads the events first to last in a goroutine, and fails on a gap or a duplicate. It
+// calls progress after each event.
 func collect(c *client, first, last uint64, progress func(n uint64)) <-chan error {
 	done := make(chan error, 1)
 	go func() {
@@ -31,7 +32,8 @@ func collect(c *client, first, last uint64, progress func(n uint64)) <-chan erro
 	return done
 }
 
-// flood publishes the numbers first to last, pad bytes with each, acknowledged in windows.
+// flood publishes the numbers first to last with pad bytes each. Periodic acknowledgements bound
+// the events in flight.
 func (c *client) flood(topic string, first, last uint64, pad int) {
 	c.t.Helper()
 	const step, open = 250, 4

@@ -16,7 +16,7 @@ import (
 	"kleeblatt/transport/link"
 )
 
-// linkedBy is how n is linked with the first other node.
+// linkedBy returns the kind of n's link to its first peer.
 func linkedBy(n *Node) string {
 	for _, m := range n.Status().Members {
 		return m.Link
@@ -24,7 +24,8 @@ func linkedBy(n *Node) string {
 	return ""
 }
 
-// TestLinkSocketsLeaveNothingBehind: not even those of a process that is killed, since no file is ever made.
+// TestLinkSocketsLeaveNothingBehind checks that link sockets are abstract, so that even a killed
+// process leaves no file.
 func TestLinkSocketsLeaveNothingBehind(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	nodes := runCluster(t, 2)
@@ -41,7 +42,8 @@ func TestLinkSocketsLeaveNothingBehind(t *testing.T) {
 	}
 }
 
-// TestLinkSocketOutOfReach: a socket of another network namespace of the same host is as one that nobody has bound; TCP links then.
+// TestLinkSocketOutOfReach checks that nodes fall back to TCP when the peer's socket is
+// unreachable, as it is in another network namespace.
 func TestLinkSocketOutOfReach(t *testing.T) {
 	t.Parallel()
 	elsewhere := embedderSettings{rewriteLinkSocket: func(path string) string { return path + "-elsewhere" }}
@@ -55,7 +57,8 @@ func TestLinkSocketOutOfReach(t *testing.T) {
 	}
 }
 
-// TestLinkSocketNotWanted: a node that is to link over TCP alone does, whoever dials.
+// TestLinkSocketNotWanted checks that a node with --same-host tcp links over TCP, regardless of
+// which side dials.
 func TestLinkSocketNotWanted(t *testing.T) {
 	t.Parallel()
 	a := run(t, embedderSettings{}, "--name", "n1", "--same-host", "tcp")
@@ -69,13 +72,14 @@ func TestLinkSocketNotWanted(t *testing.T) {
 				want = "unix"
 			}
 			if m.Name != n.name && m.Link != want {
-				t.Errorf("%s is linked with %s by %q, not by %s", n.name, m.Name, m.Link, want)
+				t.Errorf("%s is linked with %s by %q, want %s", n.name, m.Name, m.Link, want)
 			}
 		}
 	}
 }
 
-// TestLinkTLSOnOneHost: with a cluster key the Unix socket is used all the same.
+// TestLinkTLSOnOneHost checks that nodes with link certificates still use the Unix socket if they
+// have a cluster key.
 func TestLinkTLSOnOneHost(t *testing.T) {
 	t.Parallel()
 	ca := newAuthority(t)
@@ -97,7 +101,8 @@ func clusterKey(t *testing.T) []string {
 	return []string{"--cluster-key-file", file}
 }
 
-// TestLinkTLSOlderNode: one that knows nothing of links over TLS finds our Unix socket, and is told why it is turned away.
+// TestLinkTLSOlderNode checks that a node without support for TLS links is rejected with the reason
+// when it dials the Unix socket.
 func TestLinkTLSOlderNode(t *testing.T) {
 	t.Parallel()
 	n := run(t, embedderSettings{}, append(newAuthority(t).node("n1"), clusterKey(t)...)...)
@@ -129,6 +134,6 @@ func TestLinkTLSOlderNode(t *testing.T) {
 		}
 	}
 	if told != kindsDiffer {
-		t.Errorf("it is told %q", told)
+		t.Errorf("the rejection reason is %q", told)
 	}
 }

@@ -7,22 +7,22 @@ import (
 	"kleeblatt/internal/node/config"
 )
 
-// TestPortCheckUsesListenerProtocol: QUIC needs the UDP port, whoever has the TCP port of that number.
+// TestPortCheckUsesListenerProtocol checks that a QUIC listener needs only the UDP port to be free.
 func TestPortCheckUsesListenerProtocol(t *testing.T) {
 	t.Parallel()
 	stream, datagrams := bothPorts(t)
 	defer stream.Close()
 	ws, quic := &config.Listener{Scheme: "ws", Addr: stream.Addr().String()}, &config.Listener{Scheme: "quic", Addr: stream.Addr().String()}
 	if checkPortAvailable(ws) == nil || checkPortAvailable(quic) == nil {
-		t.Error("a port that is taken is thought to be free")
+		t.Error("a port in use was reported as free")
 	}
 	datagrams.Close()
 	if err := checkPortAvailable(quic); err != nil {
-		t.Errorf("QUIC is kept from its port by who has the one of TCP: %v", err)
+		t.Errorf("the TCP port in use blocked the QUIC listener: %v", err)
 	}
 }
 
-// bothPorts takes a TCP port and the UDP port of its number.
+// bothPorts binds the same port number for TCP and UDP.
 func bothPorts(t *testing.T) (net.Listener, net.PacketConn) {
 	t.Helper()
 	for range 100 {
@@ -33,7 +33,7 @@ func bothPorts(t *testing.T) (net.Listener, net.PacketConn) {
 		if datagrams, err := net.ListenPacket("udp", stream.Addr().String()); err == nil {
 			return stream, datagrams
 		}
-		stream.Close() // somebody has its UDP port
+		stream.Close() // the UDP port is in use
 	}
 	t.Fatal("no port is free for both")
 	return nil, nil
