@@ -19,7 +19,8 @@ import (
 	"kleeblatt/internal/web/pool"
 )
 
-// far is the other ends of a Server's connections: it greets, and does what the test does.
+// far is a fake router. It holds the router's end of each connection that the Server dials,
+// completes the handshake, and sends only the messages that the test specifies.
 type far struct {
 	mu    sync.Mutex
 	conns []net.Conn
@@ -28,7 +29,7 @@ type far struct {
 func (f *far) dial(*http.Request) (net.Conn, error) {
 	seq, theirs := net.Pipe()
 	f.mu.Lock()
-	f.conns = append(f.conns, theirs) // in the order of the dials
+	f.conns = append(f.conns, theirs) // in dial order
 	f.mu.Unlock()
 	go func() {
 		var hello [4]byte
@@ -73,7 +74,7 @@ func (f *far) login(t *testing.T, s *Server, user string) (id, response string) 
 	return id, post(s, home, id+"/receive", "").Body.String()
 }
 
-// post is a request from an address.
+// post sends a POST request from the given remote address.
 func post(s *Server, addressKey, path, body string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(http.MethodPost, PathPrefix+path, strings.NewReader(body))
 	r.RemoteAddr = addressKey
@@ -98,11 +99,12 @@ func open(t *testing.T, s *Server, addressKey string) string {
 func want(t *testing.T, w *httptest.ResponseRecorder, status int) {
 	t.Helper()
 	if w.Code != status {
-		t.Errorf("status %d %q, not %d", w.Code, w.Body, status)
+		t.Errorf("status %d %q, want %d", w.Code, w.Body, status)
 	}
 }
 
-// A receive without news ends after a while, and the next one gets what came meanwhile.
+// A receive without messages ends at the poll timeout, and later receives get the messages that
+// have arrived since.
 func TestLPL06ReceiveTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(far)
@@ -111,27 +113,27 @@ func TestLPL06ReceiveTimesOut(t *testing.T) {
 		before := time.Now()
 		want(t, post(s, home, id+"/receive", ""), http.StatusNoContent)
 		if d := time.Since(before); d != pollTimeout {
-			t.Errorf("held for %v", d)
+			t.Errorf("the request was held for %v, want the poll timeout", d)
 		}
 		f.say(t, 0, `[1]`)
 		f.say(t, 0, `[2]`)
 		for _, m := range []string{`[1]`, `[2]`} {
 			if w := post(s, home, id+"/receive?x=1", ""); w.Body.String() != m {
-				t.Errorf("%q, not %s", w.Body, m)
+				t.Errorf("got %q, want %s", w.Body, m)
 			}
 		}
-		// What was said last is received before the end is told.
+		// The last message is delivered before the close is reported.
 		f.say(t, 0, `[6]`)
 		f.conn(0).Close()
 		if w := post(s, home, id+"/receive", ""); w.Body.String() != `[6]` {
-			t.Errorf("%q, not [6]", w.Body)
+			t.Errorf("got %q, want [6]", w.Body)
 		}
 		want(t, post(s, home, id+"/receive", ""), http.StatusNotFound)
 		s.Close()
 	})
 }
 
-// A client that is gone leaves nothing behind; one that polls stays.
+// A transport expires when its client stops polling, and stays open while it polls.
 func TestLPL06LostClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(far)
@@ -142,15 +144,16 @@ func TestLPL06LostClients(t *testing.T) {
 		}
 		want(t, post(s, home, lost+"/receive", ""), http.StatusNotFound)
 		if _, err := f.conn(0).Read(make([]byte, 1)); err == nil {
-			t.Error("the connection of the lost one is open")
+			t.Error("the expired transport's connection is still open")
 		}
 		s.mu.Lock()
 		if len(s.transports) != 1 {
-			t.Errorf("%d transports", len(s.transports))
+			t.Errorf("%d transports are open, want 1", len(s.transports))
 		}
 		s.mu.Unlock()
 		want(t, post(s, home, there+"/close", ""), http.StatusNoContent)
-		// as autobahn-js does behind GOODBYE: else it never tells that it is closed
+		// A repeated close succeeds. autobahn-js sends close after GOODBYE, and never reports the
+		// close if that fails.
 		want(t, post(s, home, there+"/close", ""), http.StatusNoContent)
 		want(t, post(s, home, there+"/receive", ""), http.StatusNotFound)
 		s.Close()
@@ -158,7 +161,7 @@ func TestLPL06LostClients(t *testing.T) {
 	})
 }
 
-// What nobody receives waits in the router, up to a bound here.
+// The queue of a client that does not poll is bounded, so further messages wait in the router.
 func TestQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(far)
@@ -174,14 +177,14 @@ func TestQueueIsBounded(t *testing.T) {
 			sent++
 		}
 		if sent*len(m) > maxQueueBytes+2*len(m) || sent*len(m) < maxQueueBytes/2 {
-			t.Errorf("%d messages were taken", sent)
+			t.Errorf("%d messages were queued", sent)
 		}
 		want(t, post(s, home, id+"/receive", ""), http.StatusOK)
 		s.Close()
 	})
 }
 
-// One address gets so many transports; loopback is not counted. A page of another site gets none.
+// Transports are limited per address, except on loopback. Cross-origin pages cannot open any.
 func TestPerAddressLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(far)
@@ -190,7 +193,7 @@ func TestPerAddressLimit(t *testing.T) {
 			if a.IsLoopback() {
 				return 0
 			}
-			return uint64(a.As4()[3]) &^ 1 // two neighbours are one site
+			return uint64(a.As4()[3]) &^ 1 // adjacent addresses share a key
 		}})
 		for range 5 {
 			open(t, s, home)
@@ -216,7 +219,7 @@ func TestPerAddressLimit(t *testing.T) {
 	})
 }
 
-// slowReader is a client that does not read its answer: a write ends with its deadline only.
+// slowReader is a client that does not read its response, so a write blocks until its deadline.
 type slowReader struct {
 	*httptest.ResponseRecorder
 	deadline time.Time
@@ -232,7 +235,8 @@ func (w *slowReader) Write([]byte) (int, error) {
 	return 0, os.ErrDeadlineExceeded
 }
 
-// A client that does not read its answer has lost what was in it: its transport ends.
+// A transport is closed when its client does not read a response, because the messages in it are
+// lost.
 func TestUnreadResponseEndsTransport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(far)
@@ -242,13 +246,14 @@ func TestUnreadResponseEndsTransport(t *testing.T) {
 		s.ServeHTTP(&slowReader{ResponseRecorder: httptest.NewRecorder()}, httptest.NewRequest(http.MethodPost, PathPrefix+id+"/receive", nil))
 		want(t, post(s, home, id+"/receive", ""), http.StatusNotFound)
 		if _, err := f.conn(0).Read(make([]byte, 1)); err == nil {
-			t.Error("its connection is open")
+			t.Error("the transport's connection is still open")
 		}
 		s.Close()
 	})
 }
 
-// So many bodies wait for a router that does not take them; who sends another is told to try again.
+// The request bodies that wait for a blocked router are bounded. A further send of that user gets
+// status 503, and other users are unaffected.
 func TestSendsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := new(far)
@@ -315,7 +320,7 @@ func TestQueuesShareTheMemoryPool(t *testing.T) {
 		if w := post(s, home, id+"/receive", ""); w.Body.String() != `[1]` {
 			t.Errorf("another user receives %q", w.Body)
 		}
-		<-time.After(memoryWaitTimeout) // in the bubble's time
+		<-time.After(memoryWaitTimeout) // virtual time
 		if w := post(s, home, last+"/receive", ""); !strings.HasPrefix(w.Body.String(), "[6,") || !strings.Contains(w.Body.String(), "http_memory") {
 			t.Errorf("the transport without memory receives %.100q", w.Body)
 		}
@@ -326,7 +331,7 @@ func TestQueuesShareTheMemoryPool(t *testing.T) {
 	})
 }
 
-// Who asks for what is not there reads what that was, and what there is.
+// Error responses name the invalid value and the valid alternatives.
 func TestErrorsNameTheInvalidValue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer(Config{Dial: new(far).dial, MaxBodyBytes: 100})
@@ -339,14 +344,14 @@ func TestErrorsNameTheInvalidValue(t *testing.T) {
 			{id + "/send", strings.Repeat(" ", 101), "exceeds 100 bytes"},
 		} {
 			if w := post(s, home, c.path, c.body); !strings.Contains(w.Body.String(), c.want) {
-				t.Errorf("%s %s: %d %s, without %s", c.path, c.body, w.Code, w.Body, c.want)
+				t.Errorf("%s %s: %d %s, want it to contain %s", c.path, c.body, w.Code, w.Body, c.want)
 			}
 		}
 		want(t, post(s, home, id+"/close", ""), http.StatusNoContent)
 	})
 }
 
-// Whatever a body holds: what split takes, writeMessage makes again.
+// FuzzSplit checks that writeMessage reproduces every body that splitMessages accepts.
 func FuzzSplit(f *testing.F) {
 	f.Add([]byte("[1]\x1e[2]\x1e"), byte(0))
 	f.Add([]byte("\x00\x00\x00\x01x\x00\x00\x00\x02yz"), byte(1))
