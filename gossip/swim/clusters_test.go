@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// meet lets two clusters on one network learn of each other: the name of each one's first seed gives an address of the other too.
+// meet makes two clusters discover each other, by adding an address of each to the DNS name of the
+// other's first seed.
 func meet(a, b *fleet) {
 	for _, f := range [][2]*fleet{{a, b}, {b, a}} {
 		var ips []netip.Addr
@@ -18,8 +19,8 @@ func meet(a, b *fleet) {
 	}
 }
 
-// Two clusters with different keys, or only one of which has a key, that learn of each other's addresses stay two, and nobody is disturbed; they
-// say why.
+// Two clusters that discover each other stay separate if their keys differ or only one has a key.
+// Neither loses a member, and the mismatch is reported.
 func TestClustersWithDifferentKeysDoNotMerge(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -39,7 +40,8 @@ func TestClustersWithDifferentKeysDoNotMerge(t *testing.T) {
 				b.allSee(joinBound)
 				meet(a, b)
 				pass(90 * time.Second)
-				// A node moves to where one of the other cluster was, as addresses in a container network do.
+				// A node takes over the address of a dead node of the other cluster, as can happen
+				// in a container network.
 				gone, moved := a.seats[4], b.seats[4]
 				a.kill(gone)
 				b.kill(moved)
@@ -54,17 +56,17 @@ func TestClustersWithDifferentKeysDoNotMerge(t *testing.T) {
 					told := 0
 					for _, s := range f.up() {
 						if want := len(f.seats) - 1; len(s.entries) != want {
-							t.Errorf("%s knows %d members, not %d", s.name, len(s.entries), want)
+							t.Errorf("%s knows %d members, want %d", s.name, len(s.entries), want)
 						}
 						told += s.heard(EvRefused)
 					}
 					if told == 0 {
-						t.Error("nobody was told that the other cluster has another key")
+						t.Error("no node reported the key mismatch")
 					}
 				}
 				for _, s := range a.up() {
 					if slices.Contains(s.died(), moved.name) || s.knows(moved.name) {
-						t.Errorf("%s knows %s, which is another cluster's", s.name, moved.name)
+						t.Errorf("%s knows %s, which belongs to the other cluster", s.name, moved.name)
 					}
 				}
 			})
@@ -72,7 +74,7 @@ func TestClustersWithDifferentKeysDoNotMerge(t *testing.T) {
 	}
 }
 
-// Two of the same key that grew apart become one as soon as one knows an address of the other.
+// Two clusters with the same key merge as soon as one learns an address of the other.
 func TestClustersWithSameKeyMerge(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		net := newMemNet()
@@ -86,9 +88,9 @@ func TestClustersWithSameKeyMerge(t *testing.T) {
 		pass(5 * time.Minute)
 		meet(a, b)
 		both := &fleet{t: t, net: net, seats: slices.Concat(a.seats, b.seats)}
-		t.Logf("one after %v", both.allSee(2*idleRetryInterval))
+		t.Logf("merged after %v", both.allSee(2*idleRetryInterval))
 		if d := both.died(); len(d) > 0 {
-			t.Errorf("told dead meanwhile: %v", d)
+			t.Errorf("members reported dead during the merge: %v", d)
 		}
 		both.ledgers()
 	})

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/serf/serf"
 )
 
-// graves are addresses at which nobody is any more, and nothing refuses either.
+// graves returns count addresses for dead nodes.
 func graves(count int) (list []string) {
 	for i := range count {
 		list = append(list, fmt.Sprintf("10.66.%d.%d:7946", i/250, 1+i%250))
@@ -18,13 +18,13 @@ func graves(count int) (list []string) {
 	return list
 }
 
-// silence lets nothing pass to or from the graves, and cuts the side off from all others.
+// silence drops all traffic to and from graves, and partitions side from the other addresses.
 func silence(m *memNet, graves []string, side ...string) {
 	dead, in := set(graves), set(side)
 	m.setCut(func(from, to string) bool { return dead[from] || dead[to] || in[from] != in[to] })
 }
 
-// bury lets a node have known a member at each of the graves.
+// bury records a member at each of the addresses, and then its failure.
 func bury(n *Swim, graves []string) {
 	for _, g := range graves {
 		at := netip.MustParseAddrPort(g)
@@ -36,8 +36,9 @@ func bury(n *Swim, graves []string) {
 	}
 }
 
-// TestRestartWithManyDeadAddresses: most addresses that a node has kept are dead ones. It is back at once by those that were alive last, and within
-// seconds if these are the last of all.
+// TestRestartWithManyDeadAddresses restarts a node whose saved addresses are mostly dead. It
+// rejoins at once because it tries the most recently alive first, and within seconds even if the
+// live ones come last.
 func TestRestartWithManyDeadAddresses(t *testing.T) {
 	for what, within := range map[string]time.Duration{"alive at the end": time.Second, "alive long ago": 20 * time.Second} {
 		t.Run(what, func(t *testing.T) {
@@ -51,7 +52,7 @@ func TestRestartWithManyDeadAddresses(t *testing.T) {
 				bury(c.Swim, dead)
 				eventually(t, 3*time.Second, "kept", func() bool { return len(d.read()) == len(dead)+2 })
 				c.Shutdown()
-				eventually(t, time.Minute, "the others see its end", func() bool { return !a.sees("c", c.incarnation()) && !b.sees("c", c.incarnation()) })
+				eventually(t, time.Minute, "the other nodes detect the crash", func() bool { return !a.sees("c", c.incarnation()) && !b.sees("c", c.incarnation()) })
 				if what == "alive long ago" {
 					d.keep(append(dead, addrA, addrB))
 				}
@@ -63,7 +64,8 @@ func TestRestartWithManyDeadAddresses(t *testing.T) {
 	}
 }
 
-// TestMostRecentlyLostMembersAreSaved: of more dead ones than there is room for, those that were lost last are kept, the last one first.
+// TestMostRecentlyLostMembersAreSaved checks that when failed members exceed the limit, the most
+// recent ones are saved, newest first.
 func TestMostRecentlyLostMembersAreSaved(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m, d, dead := newMemNet(), &disk{}, graves(maxFailedMembers+KnownMax)
@@ -76,12 +78,13 @@ func TestMostRecentlyLostMembersAreSaved(t *testing.T) {
 		want := slices.Clone(dead[maxFailedMembers:])
 		slices.Reverse(want)
 		if got := d.read(); !slices.Equal(got, want) {
-			t.Errorf("kept are %v", got)
+			t.Errorf("saved %v", got)
 		}
 	})
 }
 
-// TestDeadAddressesDoNotDelayRunningAlone: that many addresses are silent does not keep a node from serving alone in time.
+// TestDeadAddressesDoNotDelayRunningAlone checks that a node starts alone on time even if all of
+// its saved addresses are silent.
 func TestDeadAddressesDoNotDelayRunningAlone(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m, d := newMemNet(), &disk{known: graves(KnownMax)}
@@ -89,12 +92,12 @@ func TestDeadAddressesDoNotDelayRunningAlone(t *testing.T) {
 		a := start(t, m, "a", addrA, nil, d.in)
 		eventually(t, AloneAfter+time.Second, "alone", func() bool { return len(a.events(EvJoined)) > 0 })
 		if !a.events(EvJoined)[0].Alone {
-			t.Error("joined though nobody is there")
+			t.Error("reported a join, although no peer exists")
 		}
 	})
 }
 
-// TestF5_PartitionsHealWithManyDeadAddresses: a cluster that has seen many nodes crash heals as fast as a new one.
+// A cluster with many crashed members heals from a partition within the usual bound.
 func TestF5_PartitionsHealWithManyDeadAddresses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -114,10 +117,10 @@ func TestF5_PartitionsHealWithManyDeadAddresses(t *testing.T) {
 			f.seats = f.seats[:5]
 			f.await(deathBound, "all see the crash", func() bool { return lost(f.seats, doomed) })
 		}
-		near, far := f.seats[:3], f.seats[3:] // all seeds are near
+		near, far := f.seats[:3], f.seats[3:] // all seeds are on the near side
 		for range 6 {
 			silence(f.net, dead, addrs(near)...)
-			f.await(deathBound, "each side holds the other for dead", func() bool { return lost(near, far) && lost(far, near) })
+			f.await(deathBound, "each side declares the other dead", func() bool { return lost(near, far) && lost(far, near) })
 			pass(time.Minute)
 			silence(f.net, dead)
 			t.Logf("healed after %v", f.allSee(healBound))

@@ -9,14 +9,14 @@ import (
 	"github.com/hashicorp/serf/serf"
 )
 
-// TestMemberEventIsQueuedBeforeMemberIsVisible: a node that hears that it has joined, and of nobody, takes clients with empty tables. So whoever can see
-// that a member lives finds it told already.
+// A node that gets EvJoined before any member event would accept clients with empty tables. A
+// member's event must therefore be queued before the member becomes visible.
 func TestMemberEventIsQueuedBeforeMemberIsVisible(t *testing.T) {
 	n := &Swim{
 		cfg: Config{Name: "a"}, mailbox: newMailbox(), members: map[string]*member{}, rejoinSignal: make(chan struct{}, 1), saveAddrsSignal: make(chan struct{}, 1),
 	}
 	b := tags{Tags: Tags{Life: Life{1, 1}, Proto: 1}, initialIncarnation: Life{1, 1}}
-	n.mailbox.mu.Lock() // telling takes as long as we like
+	n.mailbox.mu.Lock() // blocks the queueing of events
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -30,18 +30,19 @@ func TestMemberEventIsQueuedBeforeMemberIsVisible(t *testing.T) {
 		alive := n.aliveCount()
 		n.mu.Unlock()
 		if alive > 0 {
-			t.Error("a member is seen that is not told yet")
+			t.Error("a member is visible before its event is queued")
 			break
 		}
 	}
 	n.mailbox.mu.Unlock()
 	<-ended
 	if told := n.mailbox.takeQueuedEvents(nil); len(told) != 1 || told[0].Name != "b" || !told[0].Alive {
-		t.Errorf("told: %+v", told)
+		t.Errorf("unexpected events: %+v", told)
 	}
 }
 
-// TestJoinedFollowsAllMemberEvents: a node that joins a cluster of two waits until it has heard of both.
+// TestJoinedFollowsAllMemberEvents checks that a node joining a cluster of two reports EvJoined
+// only after both members.
 func TestJoinedFollowsAllMemberEvents(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -52,7 +53,7 @@ func TestJoinedFollowsAllMemberEvents(t *testing.T) {
 		eventually(t, time.Second, "joined", c.joined)
 		told := len(c.events(EvJoined))
 
-		// Once more, where the news of b are late.
+		// Repeat the join with the event for b delayed.
 		c.mu.Lock()
 		all := maps.Clone(c.members)
 		delete(c.members, "b")
@@ -61,7 +62,7 @@ func TestJoinedFollowsAllMemberEvents(t *testing.T) {
 		c.maybeReportJoined(nil, true, false)
 		pass(time.Millisecond)
 		if len(c.events(EvJoined)) != told {
-			t.Error("it has joined before it has heard of b")
+			t.Error("EvJoined was reported before member b")
 		}
 		c.mu.Lock()
 		c.members = all

@@ -12,21 +12,23 @@ import (
 	"time"
 )
 
-// Fleets make garbage all the time and keep little of it: with room for more of it they need a fifth less of the processor.
+// TestMain raises GOGC. Fleets allocate constantly but retain little, so this saves a fifth of the
+// CPU time.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	os.Exit(m.Run())
 }
 
-// long reports whether the runs of many nodes and many hours are wanted: minutes of a processor each.
+// long reports whether to run the cases with many nodes or hours of virtual time, which take
+// CPU-minutes each.
 func long() bool { return os.Getenv("KLEEBLATT_LONG") != "" }
 
-// ledger is what one node was told of the others. It holds each word against the ones before: a name lives and dies in turns, under
-// one life at a time, and lives only grow.
+// ledger records the membership events of one node and checks their consistency: a name alternates
+// between alive and dead, has one incarnation at a time, and its incarnations only increase.
 type ledger struct {
 	mu      sync.Mutex
 	entries map[string]*entry
-	deaths  []string // who was told to be dead, in order
+	deaths  []string // names reported dead, in order
 	count   map[EventKind]int
 	joined  bool
 	alone   bool
@@ -60,7 +62,7 @@ func (l *ledger) member(e Event) {
 		l.entries[e.Name] = m
 	}
 	odd := func(what string) {
-		l.wrong = append(l.wrong, fmt.Sprintf("%s: %s: told %v of life %v, knew %v of %v", e.Name, what, e.Alive, e.Life, m.alive, m.incarnation))
+		l.wrong = append(l.wrong, fmt.Sprintf("%s: %s: reported %v for incarnation %v, after %v for %v", e.Name, what, e.Alive, e.Life, m.alive, m.incarnation))
 	}
 	switch {
 	case e.Alive && m.alive && e.Life != m.incarnation:
@@ -92,14 +94,14 @@ func (l *ledger) isDead(name string) bool {
 	return m == nil || !m.alive
 }
 
-// knows reports whether anything was ever told of that name.
+// knows reports whether there was any member event for name.
 func (l *ledger) knows(name string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.entries[name] != nil
 }
 
-// died tells who died since the last time it was asked.
+// died returns the names reported dead since the last call.
 func (l *ledger) died() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -114,7 +116,7 @@ func (l *ledger) heard(k EventKind) int {
 	return l.count[k]
 }
 
-// seat is one node of a fleet: a name, whichever process and address has it.
+// seat is one named node of a fleet. Its process and its address can change.
 type seat struct {
 	*Swim
 	*ledger
@@ -123,7 +125,7 @@ type seat struct {
 	down       bool
 }
 
-// fleet is a cluster on a network in memory.
+// fleet is a cluster on an in-memory network.
 type fleet struct {
 	t     *testing.T
 	net   *memNet
@@ -134,7 +136,8 @@ type fleet struct {
 	calm  time.Duration // Config.intervalScale
 }
 
-// newFleet makes a cluster of nobody yet. Its first nodes will be everybody's seeds, each by a DNS name of its own.
+// newFleet returns an empty cluster. Its first nodes will be the seeds of all nodes, each with its
+// own DNS name.
 func newFleet(t *testing.T, net *memNet, seeds int) *fleet {
 	f := &fleet{t: t, net: net, dns: &fakeDNS{hosts: map[string][]netip.Addr{}}}
 	for i := range seeds {
@@ -152,7 +155,7 @@ func launch(t *testing.T, net *memNet, subnet, count int) *fleet {
 	return f
 }
 
-// add starts count nodes in 10.SUBNET.0.0/16, all at once.
+// add starts count nodes at once in 10.SUBNET.0.0/16.
 func (f *fleet) add(subnet, count int) {
 	for i := range count {
 		s := &seat{name: fmt.Sprintf("n%d-%d", subnet, i), addr: fmt.Sprintf("10.%d.%d.%d:7946", subnet, i/250, 1+i%250)}
@@ -164,14 +167,14 @@ func (f *fleet) add(subnet, count int) {
 	}
 }
 
-// name lets DNS tell the present address of a seed.
+// name updates the DNS record of s, if it is a seed.
 func (f *fleet) name(s *seat) {
 	if i := slices.Index(f.seats, s); i < len(f.seeds) {
 		f.dns.set(fmt.Sprintf("seed%d.example", i), netip.MustParseAddrPort(s.addr).Addr())
 	}
 }
 
-// boot starts the process of a seat, with a newer life than any before.
+// boot starts the node with a new, higher incarnation.
 func (f *fleet) boot(s *seat) {
 	f.t.Helper()
 	s.ledger = &ledger{entries: map[string]*entry{}, count: map[EventKind]int{}}
@@ -187,14 +190,14 @@ func (f *fleet) boot(s *seat) {
 	f.t.Cleanup(func() { n.Shutdown() })
 }
 
-// kill ends a seat's process without a goodbye.
+// kill stops the node without a graceful leave.
 func (f *fleet) kill(s *seat) {
 	f.ledgers()
 	s.Shutdown()
 	s.down = true
 }
 
-// move gives a seat another address, behind its name in DNS if it is a seed. Its process is not running.
+// move changes the address of a stopped node, and its DNS record if it is a seed.
 func (f *fleet) move(s *seat, addr string) {
 	s.addr = addr
 	f.name(s)
@@ -204,7 +207,8 @@ func (f *fleet) up() []*seat {
 	return slices.DeleteFunc(slices.Clone(f.seats), func(s *seat) bool { return s.down })
 }
 
-// unseen gives some pair of which the first does not see the second as it is; nil, nil where all see all.
+// unseen returns a pair in which a lacks the current incarnation and address of b, or nil, nil if
+// all views are correct.
 func unseen(seats []*seat) (a, b *seat) {
 	for _, a := range seats {
 		for _, b := range seats {
@@ -216,7 +220,8 @@ func unseen(seats []*seat) (a, b *seat) {
 	return nil, nil
 }
 
-// allSee waits until all that run see each other as they are, and tells how long that took.
+// allSee waits until all running nodes have a correct view of each other, and returns the time
+// taken.
 func (f *fleet) allSee(within time.Duration) time.Duration {
 	f.t.Helper()
 	began, seats := time.Now(), f.up()
@@ -226,13 +231,13 @@ func (f *fleet) allSee(within time.Duration) time.Duration {
 			return time.Since(began)
 		}
 		if time.Since(began) > within {
-			f.t.Fatalf("not within %v: %s sees %s as it is", within, a.name, b.name)
+			f.t.Fatalf("after %v, %s still has no correct view of %s", within, a.name, b.name)
 		}
 		pass(50 * time.Millisecond)
 	}
 }
 
-// await waits in virtual time.
+// await polls in virtual time until ok returns true, and returns the time taken.
 func (f *fleet) await(within time.Duration, what string, ok func() bool) time.Duration {
 	f.t.Helper()
 	began := time.Now()
@@ -240,7 +245,7 @@ func (f *fleet) await(within time.Duration, what string, ok func() bool) time.Du
 	return time.Since(began)
 }
 
-// ledgers fails the test for every contradiction in what the nodes were told.
+// ledgers fails the test if any node has received inconsistent events.
 func (f *fleet) ledgers() {
 	f.t.Helper()
 	for _, s := range f.seats {
@@ -249,14 +254,14 @@ func (f *fleet) ledgers() {
 		}
 		s.ledger.mu.Lock()
 		if len(s.wrong) > 0 {
-			f.t.Errorf("%s was told %d contradictions, the first: %s", s.name, len(s.wrong), s.wrong[0])
+			f.t.Errorf("%s received %d inconsistent events, the first: %s", s.name, len(s.wrong), s.wrong[0])
 			s.wrong = nil
 		}
 		s.ledger.mu.Unlock()
 	}
 }
 
-// died gives who was told dead by whom since the last time, sorted.
+// died returns a sorted "A lost B" for each death reported since the last call.
 func (f *fleet) died() (list []string) {
 	for _, s := range f.seats {
 		for _, d := range s.died() {
@@ -274,7 +279,7 @@ func addrs(seats []*seat) (list []string) {
 	return list
 }
 
-// bytes is what each node has sent so far.
+// bytes returns the number of bytes that each node has sent.
 func (f *fleet) bytes() (list []int64) {
 	for _, s := range f.seats {
 		list = append(list, f.net.bytes(s.addr))

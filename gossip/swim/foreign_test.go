@@ -12,7 +12,8 @@ import (
 	"github.com/hashicorp/serf/serf"
 )
 
-// threesome is a cluster of n1, n2 and n3 at 10.SUBNET.0.1 to 3, who have each other for seeds.
+// threesome starts the cluster n1, n2 and n3 at 10.SUBNET.0.1 to 10.SUBNET.0.3, with all three as
+// seeds.
 func threesome(t *testing.T, m *memNet, subnet int) (all []*probe) {
 	t.Helper()
 	seeds := []string{trioAddr(subnet, 1), trioAddr(subnet, 2), trioAddr(subnet, 3)}
@@ -26,18 +27,19 @@ func threesome(t *testing.T, m *memNet, subnet int) (all []*probe) {
 
 func trioAddr(subnet, i int) string { return fmt.Sprintf("10.%d.0.%d:7946", subnet, i) }
 
-// apart wants two clusters to be as they were: nobody has to end, and nobody sees a node of the other one.
+// apart checks that the clusters are intact and separate: no node had to yield its name, and none
+// has a member of another cluster.
 func apart(t *testing.T, clusters ...[]*probe) {
 	t.Helper()
 	for _, these := range clusters {
 		for _, p := range these {
 			if slices.ContainsFunc(p.events(EvConflict), func(e Event) bool { return e.Yield }) {
-				t.Errorf("%s at %s was told to end", p.name, p.addr)
+				t.Errorf("%s at %s had to yield its name", p.name, p.addr)
 			}
 			p.Swim.mu.Lock()
 			for name, m := range p.members {
 				if !slices.ContainsFunc(these, func(o *probe) bool { return o.name == name && o.addr == m.addr.String() }) {
-					t.Errorf("%s at %s has %s at %s for a member", p.name, p.addr, name, m.addr)
+					t.Errorf("%s at %s has the foreign member %s at %s", p.name, p.addr, name, m.addr)
 				}
 			}
 			p.Swim.mu.Unlock()
@@ -46,7 +48,7 @@ func apart(t *testing.T, clusters ...[]*probe) {
 	}
 }
 
-// warned says whether somebody was told of the other cluster, with an address in it and what to do.
+// warned reports whether a node got EvRefused with an address in subnet and the remedy.
 func warned(subnet int, ps ...*probe) bool {
 	return slices.ContainsFunc(ps, func(p *probe) bool {
 		return slices.ContainsFunc(p.events(EvRefused), func(e Event) bool {
@@ -55,8 +57,8 @@ func warned(subnet int, ps ...*probe) bool {
 	})
 }
 
-// Two clusters have nodes of the same names, and one node learns of an address of the other one: by DNS, while it serves clients. They stay two, and
-// both say why.
+// Two running clusters have the same node names, and one node finds an address of the other cluster
+// in DNS. They stay separate, and both report the reason.
 func TestForeignClusterOfTheSameNames(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -69,42 +71,44 @@ func TestForeignClusterOfTheSameNames(t *testing.T) {
 		pass(3 * time.Minute)
 		apart(t, ours, theirs)
 		if !warned(2, wrong) || !warned(1, theirs...) {
-			t.Error("not both have told of the other one")
+			t.Error("only one cluster, or neither, reported the other")
 		}
 	})
 }
 
-// A node is started again with a seed of the other cluster beside its own: it finds where it belongs, whichever it asks first.
+// A node that restarts with a foreign seed next to its own rejoins its cluster, regardless of which
+// seed it contacts first.
 func TestRestartWithAForeignSeed(t *testing.T) {
 	for round := range 6 {
 		bubble(t, func(t *testing.T) {
 			m := newMemNet()
 			ours, theirs := threesome(t, m, 1), threesome(t, m, 2)
 			ours[2].Shutdown()
-			pass(time.Duration(round) * 2 * time.Second) // its old life may not be given up
+			pass(time.Duration(round) * 2 * time.Second) // its old incarnation may not have been declared dead yet
 			ours[2] = start(t, m, "n3", trioAddr(1, 3), []string{trioAddr(2, 1), trioAddr(1, 1)}, nil)
 			allSee(t, 15*time.Second, ours...)
 			pass(time.Minute)
 			apart(t, ours, theirs)
 			if !warned(2, ours[2]) {
-				t.Error("it says nothing of the wrong seed")
+				t.Error("the node did not report the foreign seed")
 			}
 		})
 	}
 }
 
-// A node with a name of the other cluster and no seed but there is told to end, and both go on.
+// A node whose seeds all belong to a cluster that already has its name must yield, and that cluster
+// is unaffected.
 func TestStartInAForeignCluster(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
 		theirs := threesome(t, m, 2)
 		lost := start(t, m, "n3", trioAddr(1, 3), []string{trioAddr(2, 1), trioAddr(2, 2)}, nil)
-		eventually(t, 8*time.Second, "it is told to end", func() bool {
+		eventually(t, 8*time.Second, "the node has to yield", func() bool {
 			es := lost.events(EvConflict)
 			return len(es) == 1 && es[0].Yield && strings.Contains(es[0].Text, "--name") && strings.Contains(es[0].Text, "--join")
 		})
 		if lost.joined() {
-			t.Error("it has joined")
+			t.Error("the node has joined")
 		}
 		lost.Shutdown()
 		pass(30 * time.Second)
@@ -112,7 +116,7 @@ func TestStartInAForeignCluster(t *testing.T) {
 	})
 }
 
-// A newcomer has the addresses of two nodes of one name, each alone: as cluster of one. Both go on.
+// A newcomer has two single-node clusters with the same node name as seeds. Both keep running.
 func TestForeignClustersOfOne(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -124,14 +128,14 @@ func TestForeignClustersOfOne(t *testing.T) {
 		pass(2 * time.Minute)
 		for _, p := range []*probe{one, other, between} {
 			if slices.ContainsFunc(p.events(EvConflict), func(e Event) bool { return e.Yield }) {
-				t.Errorf("%s at %s was told to end", p.name, p.addr)
+				t.Errorf("%s at %s had to yield its name", p.name, p.addr)
 			}
 		}
 		if len(between.events(EvRefused)) == 0 {
-			t.Error("the newcomer says nothing")
+			t.Error("the newcomer reported no refusal")
 		}
 		if len(one.events(EvGhost))+len(other.events(EvGhost)) != 0 {
-			t.Errorf("told to take a higher epoch: %+v %+v, %+v", one.events(EvGhost), other.events(EvGhost), between.all)
+			t.Errorf("unexpected EvGhost: %+v %+v, %+v", one.events(EvGhost), other.events(EvGhost), between.all)
 		}
 	})
 }

@@ -7,7 +7,8 @@ import (
 	"github.com/hashicorp/serf/serf"
 )
 
-// A rumour of a former life of a member that lives changes nothing; an older life that answers for itself is told.
+// Gossip about an earlier incarnation of a live member is ignored. An older incarnation that the
+// member itself announces is reported.
 func TestGossipAboutOlderIncarnation(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -22,7 +23,7 @@ func TestGossipAboutOlderIncarnation(t *testing.T) {
 		a.handleMemberEvent(serf.EventMemberUpdate, &serf.Member{Name: "b", Addr: b.advertisedAddr.Addr().AsSlice(), Port: b.advertisedAddr.Port(), Tags: older.encode()})
 		pass(5 * time.Second)
 		if es := a.events(EvMember); len(es) != 0 {
-			t.Errorf("told %+v", es)
+			t.Errorf("unexpected events: %+v", es)
 		}
 		b.SetTags(Tags{Life: older.Life, LinkAddr: "10.9.9.9:1"})
 		allSee(t, 5*time.Second, a, b)

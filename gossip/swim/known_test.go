@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// disk is what a node keeps between its runs.
+// disk holds the state that a node persists across restarts.
 type disk struct {
 	mu      sync.Mutex
 	known   []string
@@ -35,7 +35,8 @@ func (d *disk) in(c *Config) {
 	c.Details, c.KeepDetails = d.details, func(details []byte) { d.details = details }
 }
 
-// TestF5RestartWithoutSeeds: a node finds the others again by where they were in its last run, its seeds being none or all dead.
+// TestF5RestartWithoutSeeds checks that a restarted node rejoins through its saved addresses when
+// it has no seeds or only dead ones.
 func TestF5RestartWithoutSeeds(t *testing.T) {
 	for _, seeds := range [][]string{nil, {addrD}} {
 		bubble(t, func(t *testing.T) {
@@ -46,34 +47,35 @@ func TestF5RestartWithoutSeeds(t *testing.T) {
 			allSee(t, 5*time.Second, a, b, c)
 			eventually(t, 3*time.Second, "kept", func() bool { return slices.Equal(d.read(), []string{addrA, addrB}) })
 			c.Shutdown()
-			a.Shutdown() // the seed of then is gone for good
-			eventually(t, time.Minute, "b misses both", func() bool { return !b.sees("a", a.incarnation()) && !b.sees("c", c.incarnation()) })
+			a.Shutdown() // the original seed never returns
+			eventually(t, time.Minute, "b declares both dead", func() bool { return !b.sees("a", a.incarnation()) && !b.sees("c", c.incarnation()) })
 			b.forget()
 			again := start(t, m, "c", addrC, seeds, d.in)
 			if es := again.events(EvJoined); len(es) != 0 {
-				t.Fatalf("ready before anybody could answer: %+v", es)
+				t.Fatalf("reported a join before any peer could respond: %+v", es)
 			}
 			eventually(t, 5*time.Second, "found again", func() bool {
 				return again.joined() && again.sees("b", b.incarnation()) && b.sees("c", again.incarnation())
 			})
 			if known := d.read(); !slices.Contains(known, addrA) {
-				t.Errorf("where the dead one was is no longer known: %v", known)
+				t.Errorf("the dead member's address was dropped: %v", known)
 			}
 			writes := d.writes
 			pass(10 * time.Minute)
 			if d.writes != writes {
-				t.Errorf("written %d times while nothing changed", d.writes-writes)
+				t.Errorf("saved %d times although nothing changed", d.writes-writes)
 			}
 		})
 	}
 }
 
-// TestRunsAloneWhenKnownMembersAreGone: nobody answers any more: alone after ten seconds, and trying on. Who said goodbye is not asked again.
+// TestRunsAloneWhenKnownMembersAreGone checks that a node runs alone after AloneAfter if no saved
+// address responds, and keeps retrying. It drops the address of a member that leaves gracefully.
 func TestRunsAloneWhenKnownMembersAreGone(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m, d := newMemNet(), &disk{known: []string{addrB, addrA, "nonsense", addrC}}
 		begin := time.Now()
-		a := start(t, m, "a", addrA, nil, d.in) // itself is passed over
+		a := start(t, m, "a", addrA, nil, d.in) // skips its own address
 		eventually(t, 20*time.Second, "alone", func() bool { return len(a.events(EvJoined)) > 0 })
 		if e := a.events(EvJoined)[0]; !e.Alone || time.Since(begin) < AloneAfter {
 			t.Fatalf("%+v after %v", e, time.Since(begin))
@@ -84,7 +86,7 @@ func TestRunsAloneWhenKnownMembersAreGone(t *testing.T) {
 		b.Leave()
 		eventually(t, 10*time.Second, "goodbye", func() bool { return !slices.Contains(d.read(), addrB) })
 		if known := d.read(); !slices.Equal(known, []string{addrC}) && !slices.Equal(known, []string{addrA, addrC}) {
-			t.Errorf("known: %v", known)
+			t.Errorf("saved %v", known)
 		}
 	})
 }
@@ -133,7 +135,7 @@ func TestSavesMembersFoundBeforeSaverStarts(t *testing.T) {
 	})
 }
 
-// TestKnownBounded: a mesh larger than the bound keeps those that are alive.
+// TestKnownBounded checks that live members take priority when the addresses exceed KnownMax.
 func TestKnownBounded(t *testing.T) {
 	n := &Swim{members: map[string]*member{}, savedAddrs: parseSavedAddrs(slices.Repeat([]string{addrD}, 2*KnownMax))}
 	for i := range 2 * KnownMax {
@@ -143,11 +145,11 @@ func TestKnownBounded(t *testing.T) {
 	}
 	known := n.knownAddrs()
 	if len(known) != KnownMax || len(n.savedAddrs) != KnownMax {
-		t.Fatalf("%d of %d", len(known), len(n.savedAddrs))
+		t.Fatalf("%d known and %d saved addresses, want KnownMax", len(known), len(n.savedAddrs))
 	}
 	for _, k := range known {
 		if m := n.members[k[len("10.0.0.1:"):]]; !m.isAlive {
-			t.Errorf("%s is kept, and is not alive", k)
+			t.Errorf("%s is saved, but is not alive", k)
 		}
 	}
 }

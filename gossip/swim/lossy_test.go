@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// F2: over a bad long-distance network, 300 ms ± 100 ms for a round trip and 2 % of the packets lost, nobody who lives is held for dead.
+// F2: no live node is declared dead on a poor WAN with a round trip of 300 ms ± 100 ms and 2 %
+// packet loss.
 func TestF2SlowAndLossyNetwork(t *testing.T) {
 	sizes, watch := []int{5}, 4*time.Minute
 	if long() {
@@ -23,7 +24,7 @@ func TestF2SlowAndLossyNetwork(t *testing.T) {
 				f := launch(t, net, 1, nodes)
 				pass(watch)
 				if d := f.died(); len(d) > 0 {
-					t.Errorf("told dead though alive: %v", d)
+					t.Errorf("live nodes were declared dead: %v", d)
 				}
 				f.allSee(0)
 				f.ledgers()
@@ -32,15 +33,19 @@ func TestF2SlowAndLossyNetwork(t *testing.T) {
 	}
 }
 
-// What one node's gossip may send in bytes per second, with packet heads and without encryption. quietBudget: when nothing happens;
-// that is probes, and the exchange of the membership, which grows with the cluster. againBudget: at rest after much was announced; the
-// last heads are still in every exchange. busyBudget: whatever happens; a fifth of a line of 1 Mbit/s.
+// These budgets limit a node's gossip in bytes per second, including packet headers but without
+// encryption.
+//
+// quietBudget applies to an idle cluster, which sends probes and a full state sync that grows with
+// the cluster. againBudget applies at rest after many announcements, because each sync still
+// includes the latest heads. busyBudget applies under any load, and is a fifth of 1 Mbit/s.
 func quietBudget(nodes int) int64 { return 1000 + 40*int64(nodes) }
 func againBudget(nodes int) int64 { return quietBudget(nodes) + 400*int64(nodes) }
 
 const busyBudget = 1_000_000 / 8 / 5
 
-// F3: gossip is bounded per node, in rest, while every node announces heads as fast as it can, and through a cut.
+// F3: each node's gossip stays within its budget at rest, while all nodes announce heads as fast as
+// they can, and during a partition.
 func TestF3BytesPerNode(t *testing.T) {
 	sizes := []int{5}
 	if long() {
@@ -59,7 +64,7 @@ func TestF3BytesPerNode(t *testing.T) {
 						worst, sum = max(worst, b-before[i]), sum+b-before[i]
 					}
 					s := int64(over / time.Second)
-					t.Logf("%s: %d bytes/s per node, the most %d", what, sum/s/int64(nodes), worst/s)
+					t.Logf("%s: %d bytes/s per node, maximum %d", what, sum/s/int64(nodes), worst/s)
 					if worst/s > budget {
 						t.Errorf("%s: a node sent %d bytes/s, the budget is %d", what, worst/s, budget)
 					}

@@ -13,23 +13,23 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// memNet is a network in memory: packets and streams between addresses, which can be cut (one way too), slow and lossy. It counts
-// what each address sends.
+// memNet is an in-memory network for packets and streams, with delay, loss and one-way or two-way
+// partitions. It counts the bytes that each address sends.
 type memNet struct {
 	mu         sync.Mutex
 	ends       map[string]*memEnd
 	cut        func(from, to string) bool
 	delay      func() time.Duration // one way
-	loss       float64              // the part of packets that is lost, and of writes to streams that is sent again
-	rumourless string               // packets to this address get lost if they carry any news
+	loss       float64              // fraction of packets that are dropped, and of stream writes that are retransmitted
+	rumourless string               // packets to this address are dropped if they carry gossip
 	rnd        *rand.Rand
-	sent       map[string]int64 // bytes, with packetOverhead each
+	sent       map[string]int64 // bytes, including packetOverhead
 }
 
 const (
 	memDelay       = time.Millisecond
-	packetOverhead = 28                     // of IPv4 and UDP; also counted for each write to a stream
-	streamAgain    = 200 * time.Millisecond // until TCP sends again what was lost
+	packetOverhead = 28                     // IPv4 and UDP headers; also counted for each stream write
+	streamAgain    = 200 * time.Millisecond // TCP retransmission delay
 )
 
 func newMemNet() *memNet {
@@ -39,29 +39,30 @@ func newMemNet() *memNet {
 	}
 }
 
-// setCut replaces the cut; it is asked with host:port of both ends.
+// setCut sets the function that decides which traffic is dropped. It receives the host:port of both
+// ends.
 func (m *memNet) setCut(cut func(from, to string) bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.cut = cut
 }
 
-// heal ends every cut.
+// heal removes all partitions.
 func (m *memNet) heal() { m.setCut(func(string, string) bool { return false }) }
 
-// split cuts the named host:port addresses off from all others, both ways.
+// split partitions the given addresses from all others, in both directions.
 func (m *memNet) split(side ...string) {
 	in := set(side)
 	m.setCut(func(from, to string) bool { return in[from] != in[to] })
 }
 
-// deafen lets nothing reach the named addresses from outside, while what they send arrives.
+// deafen drops traffic from other nodes to the given addresses, but not in the opposite direction.
 func (m *memNet) deafen(side ...string) {
 	in := set(side)
 	m.setCut(func(from, to string) bool { return in[to] && !in[from] })
 }
 
-// slow makes each way take d ± spread and lose the part loss.
+// slow sets a one-way delay of d ± spread and the loss rate.
 func (m *memNet) slow(d, spread time.Duration, loss float64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -76,7 +77,7 @@ func set(list []string) map[string]bool {
 	return in
 }
 
-// bytes is what that address has sent so far.
+// bytes returns the number of bytes that addr has sent.
 func (m *memNet) bytes(addr string) int64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -91,10 +92,10 @@ func (m *memNet) listen(addr string) *memEnd {
 	return e
 }
 
-// trip is one way over the network.
+// trip describes the delivery of one packet or write.
 type trip struct {
-	to     *memEnd // nil where nobody listens
-	cut    bool    // what is sent vanishes
+	to     *memEnd // nil if nothing listens
+	cut    bool    // dropped by a partition
 	lost   bool
 	noNews bool
 	delay  time.Duration
@@ -107,7 +108,8 @@ func (m *memNet) trip(from, to string, bytes int) trip {
 	return trip{to: m.ends[to], cut: m.cut(from, to), lost: m.loss > 0 && m.rnd.Float64() < m.loss, delay: m.delay(), noNews: to == m.rumourless}
 }
 
-// hasNews reports whether an unencrypted packet of memberlist is more than a bare probe or its answer.
+// hasNews reports whether an unencrypted memberlist packet contains more than a probe or its
+// response.
 func hasNews(b []byte) bool {
 	const crcMark, crcHead = 12, 5
 	b = b[2+len(memberlistLabel):]
@@ -123,7 +125,7 @@ func (m *memNet) dropNewsTo(addr string) {
 	m.rumourless = addr
 }
 
-// memEnd is one address of a memNet, as memberlist's transport.
+// memEnd is the memberlist transport for one address of a memNet.
 type memEnd struct {
 	net     *memNet
 	addr    string
@@ -143,7 +145,7 @@ func (e *memEnd) WriteTo(b []byte, to string) (time.Time, error) {
 		time.AfterFunc(t.delay, func() {
 			select {
 			case t.to.packets <- &memberlist.Packet{Buf: b, From: from, Timestamp: time.Now()}:
-			default: // packets may be lost
+			default: // the receiver's queue is full, so drop the packet
 			}
 		})
 	}
@@ -189,7 +191,8 @@ func (e *memEnd) Shutdown() error {
 	return nil
 }
 
-// memConn is one end of a stream. What is written into a cut never arrives; the stream does not outlive it.
+// memConn is one end of a stream. Data written during a partition is lost, and the stream does not
+// recover.
 type memConn struct {
 	net.Conn
 	net      *memNet
@@ -209,7 +212,8 @@ func (c *memConn) RemoteAddr() net.Addr {
 	return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(c.to))
 }
 
-// left is how long a write may take. Where memberlist sets no deadline it trusts the buffer of the socket; a pipe has none.
+// left returns the time until the write deadline. It sets one if memberlist has not, because
+// memberlist then relies on a socket buffer, which a pipe lacks.
 func (c *memConn) left() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

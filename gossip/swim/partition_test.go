@@ -7,16 +7,18 @@ import (
 	"time"
 )
 
-// Bounds of virtual time.
+// Deadlines in virtual time.
 const (
-	joinBound  = 15 * time.Second // all started at once see all
-	deathBound = 30 * time.Second // who is cut off is held for dead by all, at 64 nodes too
-	healBound  = 10 * time.Second // after a cut of any length all see all again (F5)
+	joinBound  = 15 * time.Second // for nodes started together to see each other
+	deathBound = 30 * time.Second // for all to declare an isolated node dead, even with 64 nodes
+	healBound  = 10 * time.Second // for all to see each other after any partition (F5)
 )
 
-// A cut of any length heals by itself, also when it was longer than serf remembers: nobody is lost for good, no life is taken for
-// another, and no side falls apart meanwhile. The longest cuts of many nodes run with slower gossip, and bounds that much wider; what goes on
-// for all that time, rejoin and serf's own reconnecting and reaping, keeps its pace.
+// A partition of any length heals automatically, even after serf has forgotten the members. No node
+// is lost permanently, no incarnation is confused with another, and each side stays intact.
+//
+// The longest runs slow down gossip and widen the deadlines by the same factor. Rejoining, and
+// serf's own reconnecting and reaping, keep their normal intervals.
 func TestF5_PartitionsHeal(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -43,14 +45,14 @@ func TestF5_PartitionsHeal(t *testing.T) {
 				f.calm = r.calm
 				f.add(1, r.nodes)
 				f.allSee(joinBound * r.calm)
-				near, far := f.seats[:(r.nodes+1)/2], f.seats[(r.nodes+1)/2:] // all seeds are near
+				near, far := f.seats[:(r.nodes+1)/2], f.seats[(r.nodes+1)/2:] // all seeds are on the near side
 				f.net.split(addrs(near)...)
 				cut := time.Now()
 				f.await(deathBound*r.calm, "each side holds the other for dead", func() bool { return lost(near, far) && lost(far, near) })
 				pass(r.cut - time.Since(cut))
 				for _, side := range [][]*seat{near, far} {
 					if a, b := unseen(side); a != nil {
-						t.Errorf("during the cut %s lost %s, which is on its side", a.name, b.name)
+						t.Errorf("during the partition, %s lost %s on its own side", a.name, b.name)
 					}
 				}
 				f.net.heal()
@@ -61,7 +63,7 @@ func TestF5_PartitionsHeal(t *testing.T) {
 	}
 }
 
-// lost reports whether each of these holds each of those for dead.
+// lost reports whether every node in these has declared every node in those dead.
 func lost(these, those []*seat) bool {
 	for _, a := range these {
 		for _, b := range those {
@@ -73,8 +75,8 @@ func lost(these, those []*seat) bool {
 	return true
 }
 
-// After a break too short to be agreed on, all see all as they are by the time that any suspicion of it is over: what was wrongly held for
-// dead was refuted.
+// After a partition too short for the cluster to agree on, all views are correct once the
+// suspicions have expired, because false deaths were refuted.
 func TestF1_ShortBreaksAreRefuted(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := launch(t, newMemNet(), 1, 9)
@@ -82,18 +84,18 @@ func TestF1_ShortBreaksAreRefuted(t *testing.T) {
 			f.net.split(f.seats[i%9].addr)
 			pass(time.Duration(500+i*137%1500) * time.Millisecond)
 			f.net.heal()
-			pass(2 * suspicionMult * suspicionMaxTimeoutMult * probeInterval) // any suspicion of that time is over by then
+			pass(2 * suspicionMult * suspicionMaxTimeoutMult * probeInterval) // all suspicions from the partition have expired
 			f.allSee(0)
 		}
 		f.ledgers()
 	})
 }
 
-// A node that nobody can reach, though it reaches all, is held for dead at most as long as that lasts; so is one that reaches nobody. Who
-// sees whom meanwhile is left open: only one half of each conversation arrives.
+// A node that can only send, or only receive, is declared dead at most while the fault lasts. The
+// views across the fault are unspecified during it, because only half of each exchange arrives.
 func TestOneWayPartition(t *testing.T) {
 	for nodes, cuts := range map[int][]time.Duration{
-		5: {4 * time.Second, 20 * time.Second, 2 * time.Minute}, 16: {20 * time.Second}, // long enough to be held for dead
+		5: {4 * time.Second, 20 * time.Second, 2 * time.Minute}, 16: {20 * time.Second}, // long enough to be declared dead
 	} {
 		if long() {
 			cuts = []time.Duration{4 * time.Second, 20 * time.Second, 2 * time.Minute, 10 * time.Minute}
@@ -111,7 +113,7 @@ func TestOneWayPartition(t *testing.T) {
 						}
 						pass(cut)
 						if a, b := unseen(rest); a != nil {
-							t.Errorf("%s lost %s, both on the good side", a.name, b.name)
+							t.Errorf("%s lost %s, although both are unaffected", a.name, b.name)
 						}
 						f.net.heal()
 						t.Logf("healed after %v", f.allSee(healBound))
@@ -123,7 +125,7 @@ func TestOneWayPartition(t *testing.T) {
 	}
 }
 
-// Cuts that come and go faster than anybody can agree leave no trace.
+// The cluster recovers from partitions that change faster than it can agree on them.
 func TestFlapping(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := launch(t, newMemNet(), 1, 7)
@@ -143,7 +145,8 @@ func TestFlapping(t *testing.T) {
 	})
 }
 
-// A crash is seen by all within the bound, whatever the size, and nobody else is thought dead for it.
+// Every node detects a crash within crashBound, at every cluster size, and no other node is
+// declared dead.
 func TestF1_CrashIsSeenByAll(t *testing.T) {
 	sizes := []int{5, 16}
 	if long() {
@@ -154,16 +157,17 @@ func TestF1_CrashIsSeenByAll(t *testing.T) {
 			f := launch(t, newMemNet(), 1, nodes)
 			f.died()
 			dead := f.seats[nodes-1]
-			f.net.split(dead.addr) // the power fails: nothing is refused either
+			f.net.split(dead.addr) // like a power failure: packets are dropped, not refused
 			f.kill(dead)
 			t.Logf("%d nodes: seen by all after %v", nodes, f.await(crashBound, "all see the crash", func() bool { return lost(f.up(), f.seats[nodes-1:]) }))
 			if d := f.died(); len(d) != nodes-1 || slices.ContainsFunc(d, func(s string) bool { return s[len(s)-len(dead.name):] != dead.name }) {
-				t.Errorf("%d deaths told: %v", len(d), d)
+				t.Errorf("%d deaths reported: %v", len(d), d)
 			}
 			f.ledgers()
 		})
 	}
 }
 
-// crashBound is suspicionMult × max(1, log10 n) × probeInterval until a confirmed suspicion ends, and a few probes before.
+// crashBound covers a few probes, and the suspicionMult × max(1, log10 n) × probeInterval that a
+// confirmed suspicion lasts.
 const crashBound = 8 * time.Second

@@ -2,5 +2,5 @@
 
 package swim
 
-// raced says that the race detector is on, under which tests do less.
+// raced reports whether the race detector is enabled. Tests then use smaller workloads.
 const raced = true

@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// A node without seeds that comes back after its end was seen, by a crash or a goodbye, is taken in soon: the others were idle until then,
-// and look for it now. It may also have become known by a mere packet, and know nobody.
+// A node without seeds rejoins quickly after its crash or leave was detected, because that wakes
+// the idle rejoin loops of its peers. They may also learn of it from a single packet, while it
+// knows no member yet.
 func TestRejoinWithoutSeeds(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -15,7 +16,7 @@ func TestRejoinWithoutSeeds(t *testing.T) {
 		c := start(t, m, "c", addrC, []string{addrA}, nil)
 		allSee(t, 2*time.Second, a, b, c)
 		for quiet := 16 * time.Second; quiet <= 40*time.Second; quiet += 4 * time.Second {
-			pass(quiet) // idle, for another part of a pause each time
+			pass(quiet) // varies the phase within the idle retry interval
 			old := a.incarnation()
 			if quiet%(8*time.Second) == 0 {
 				a.Leave()
@@ -28,8 +29,8 @@ func TestRejoinWithoutSeeds(t *testing.T) {
 	})
 }
 
-// A node that comes back after its goodbye, by one that knows nothing of it but the goodbye, has a life like any other: its crash is no second
-// goodbye.
+// A node leaves gracefully and rejoins through a member that has only seen the leave. Its later
+// crash must be reported as a failure, not as another leave.
 func TestRejoinAfterGracefulLeave(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -50,7 +51,7 @@ func TestRejoinAfterGracefulLeave(t *testing.T) {
 		b.Shutdown()
 		eventually(t, 10*time.Second, "c sees the crash", func() bool { return len(c.events(EvMember)) > 0 })
 		if e := c.events(EvMember)[0]; e.Alive || e.Left {
-			t.Errorf("told as %+v", e)
+			t.Errorf("the crash was reported as %+v", e)
 		}
 	})
 }

@@ -6,15 +6,16 @@ import (
 	"time"
 )
 
-// rejoinBound is how long after its return a node, or a whole cluster, is as one again.
+// rejoinBound is the deadline for a restarted node, or a whole restarted cluster, to form one
+// cluster again.
 const rejoinBound = 15 * time.Second
 
 // movedRejoinBound replaces rejoinBound for nodes that return at other addresses before their failure is detected. A peer accepts a new
 // address only after it has declared the old one dead, and a peer that has lost most of the cluster probes up to four times less often.
 const movedRejoinBound = 30 * time.Second
 
-// A seed that dies and comes back at another address behind its DNS name is found, however long it was away, and its new life replaces the
-// old one with all; so is one that comes back at the same address.
+// A crashed seed is found again after any downtime, at its old address or at a new one behind its
+// DNS name. Its new incarnation replaces the old one on all nodes.
 func TestF5_SeedReturns(t *testing.T) {
 	downs := []time.Duration{10 * time.Millisecond, time.Second, 3 * time.Second, 20 * time.Second, 2 * time.Minute}
 	if long() {
@@ -40,7 +41,8 @@ func TestF5_SeedReturns(t *testing.T) {
 	}
 }
 
-// All seeds restart at once, at their addresses or at others: they find the cluster that is there, or it finds them; no second one is founded.
+// When all seeds restart at once, at the same or new addresses, they rejoin the existing cluster
+// instead of forming a second one.
 func TestF5_AllSeedsRestartAtOnce(t *testing.T) {
 	sizes := []int{5}
 	if long() {
@@ -75,7 +77,7 @@ func TestF5_AllSeedsRestartAtOnce(t *testing.T) {
 	}
 }
 
-// The power of the whole cluster fails, and all come back at once at other addresses: only DNS knows them.
+// After a power failure, all nodes restart at new addresses and find each other through DNS alone.
 func TestAllRestartElsewhere(t *testing.T) {
 	for _, nodes := range []int{3, 5, 20} {
 		bubble(t, func(t *testing.T) {
@@ -96,7 +98,7 @@ func TestAllRestartElsewhere(t *testing.T) {
 	}
 }
 
-// DNS fails during the restart and knows the old address for a while: the seed is found as soon as it tells the new one.
+// A restarted seed rejoins even while its DNS record is missing or stale.
 func TestSeedMovesBeforeDNS(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := launch(t, newMemNet(), 1, 5)
@@ -107,7 +109,7 @@ func TestSeedMovesBeforeDNS(t *testing.T) {
 		f.dns.set("seed0.example") // no such host
 		pass(time.Minute)
 		s.addr = "10.9.0.1:7946"
-		f.boot(s) // it finds the others by the other seeds
+		f.boot(s) // joins through the other seeds
 		f.allSee(rejoinBound)
 		f.kill(s)
 		pass(time.Minute)
@@ -119,7 +121,8 @@ func TestSeedMovesBeforeDNS(t *testing.T) {
 	})
 }
 
-// A node restarts, or moves to the other side, while the cluster is cut: after the heal everybody sees its newest life alone.
+// A node restarts or changes sides during a partition. After the partition heals, all nodes see
+// only its newest incarnation.
 func TestRestartDuringPartition(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")

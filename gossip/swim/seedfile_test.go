@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// A file of seeds names the same nodes in whatever form it was saved, and one that a crash cut off names none.
+// A seed file yields the same seeds in every encoding and line-ending style. A file that a crash
+// has padded with zero bytes is rejected.
 func TestSeedFileEncodings(t *testing.T) {
 	const text = "# the others\n10.0.0.2:7946  # rack 4\n\n  node3.example:7946#old\nsrv+_k._tcp.example\n"
 	wide := "\xff\xfe"

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/serf/serf"
 )
 
-// probe is a node under test and what it was told.
+// probe is a node under test, with the events that it has received.
 type probe struct {
 	*Swim
 	t    *testing.T
@@ -22,7 +22,7 @@ type probe struct {
 	all  []Event
 }
 
-// start runs a node on the network in memory. change may alter its configuration.
+// start runs a node on the in-memory network. change, if not nil, modifies its configuration.
 func start(t *testing.T, m *memNet, name, addr string, seeds []string, change func(*Config)) *probe {
 	t.Helper()
 	p := &probe{t: t, name: name, addr: addr}
@@ -55,14 +55,14 @@ func (p *probe) events(kind EventKind) []Event {
 	return slices.DeleteFunc(slices.Clone(p.all), func(e Event) bool { return e.Kind != kind })
 }
 
-// forget starts the record anew.
+// forget clears the recorded events.
 func (p *probe) forget() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.all = nil
 }
 
-// sees reports whether the last word about that name was that this life is alive.
+// sees reports whether the latest event for name shows the given incarnation as alive.
 func (p *probe) sees(name string, incarnation Life) bool {
 	es := p.events(EvMember)
 	for i := len(es) - 1; i >= 0; i-- {
@@ -83,7 +83,7 @@ func (p *probe) joined() bool {
 	return slices.ContainsFunc(p.events(EvJoined), func(e Event) bool { return !e.Alone })
 }
 
-// eventually waits in virtual time.
+// eventually polls in virtual time until ok returns true.
 func eventually(t *testing.T, within time.Duration, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(within); time.Now().Before(end); <-time.After(20 * time.Millisecond) {
@@ -92,11 +92,11 @@ func eventually(t *testing.T, within time.Duration, what string, ok func() bool)
 		}
 	}
 	if !ok() {
-		t.Fatalf("not within %v: %s", within, what)
+		t.Fatalf("timed out after %v waiting for: %s", within, what)
 	}
 }
 
-// pass lets virtual time pass.
+// pass advances virtual time by d.
 func pass(d time.Duration) { <-time.After(d) }
 
 // allSee waits until each of the nodes sees all others.
@@ -114,11 +114,11 @@ func allSee(t *testing.T, within time.Duration, ps ...*probe) {
 	})
 }
 
-// bubble runs f in virtual time, and lets what the libraries still wait for end before time stops.
+// bubble runs f in virtual time, and then lets the libraries' pending timers expire.
 func bubble(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { pass(time.Minute) }) // the last of all
+		t.Cleanup(func() { pass(time.Minute) }) // runs after all other cleanups
 		f(t)
 	})
 }
@@ -136,28 +136,28 @@ func TestJoin(t *testing.T) {
 		a := start(t, m, "a", addrA, nil, nil)
 		eventually(t, time.Second, "ready at once without seeds", a.joined)
 		b := start(t, m, "b", addrB, []string{addrA}, nil)
-		c := start(t, m, "c", addrC, []string{addrA, addrB, addrC}, nil) // itself is passed over
+		c := start(t, m, "c", addrC, []string{addrA, addrB, addrC}, nil) // skips its own address
 		allSee(t, 2*time.Second, a, b, c)
-		eventually(t, time.Second, "first exchange told", func() bool { return b.joined() && c.joined() })
+		eventually(t, time.Second, "both report EvJoined", func() bool { return b.joined() && c.joined() })
 		es := a.events(EvMember)
 		e := es[slices.IndexFunc(es, func(e Event) bool { return e.Name == "b" })]
 		if e.Addr != addrB || e.LinkAddr != "10.0.0.2:7947" || e.Proto != 1 {
-			t.Errorf("member told as %+v", e)
+			t.Errorf("unexpected member event %+v", e)
 		}
 		if n := len(c.events(EvJoined)); n != 1 {
-			t.Errorf("joined told %d times", n)
+			t.Errorf("EvJoined was reported %d times, want 1", n)
 		}
 	})
 }
 
-// A seed that comes late is found; meanwhile the node serves alone.
+// A node runs alone until its seed starts, and then joins it.
 func TestLateSeed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
 		b := start(t, m, "b", addrB, []string{addrA}, nil)
 		pass(AloneAfter - time.Second)
 		if len(b.events(EvJoined)) != 0 {
-			t.Error("joined without anybody before the time was over")
+			t.Error("reported EvJoined without a peer before AloneAfter")
 		}
 		eventually(t, 3*time.Second, "alone", func() bool {
 			es := b.events(EvJoined)
@@ -166,11 +166,11 @@ func TestLateSeed(t *testing.T) {
 		pass(10 * time.Minute)
 		a := start(t, m, "a", addrA, nil, nil)
 		allSee(t, 5*time.Second, a, b)
-		eventually(t, time.Second, "joined after all", b.joined)
+		eventually(t, time.Second, "b joins the late seed", b.joined)
 	})
 }
 
-// P24, second part: the seed's restart does not found a second cluster.
+// A restarted seed rejoins instead of forming a second cluster (P24).
 func TestSeedRestart(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -189,15 +189,15 @@ func TestSeedRestart(t *testing.T) {
 		died := slices.IndexFunc(es, func(e Event) bool { return e.Name == "a" && e.Life == old && !e.Alive })
 		born := slices.IndexFunc(es, func(e Event) bool { return e.Name == "a" && e.Life != old && e.Alive })
 		if died < 0 || born < died {
-			t.Errorf("the old life's end is told at %d, the new life at %d", died, born)
+			t.Errorf("the old incarnation's death is event %d, and the new incarnation event %d", died, born)
 		}
 		if len(a.events(EvConflict))+len(b.events(EvConflict)) != 0 {
-			t.Error("a restart was taken for a conflict")
+			t.Error("a restart was reported as a name conflict")
 		}
 	})
 }
 
-// The cluster tells a node that comes back which lives of its name were known, before it says that it has joined.
+// A restarted node gets EvGhost for its earlier incarnation before EvJoined.
 func TestGhostIsReportedBeforeJoined(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -214,12 +214,12 @@ func TestGhostIsReportedBeforeJoined(t *testing.T) {
 		ghost := slices.IndexFunc(b.all, func(e Event) bool { return e.Kind == EvGhost && e.Life == old })
 		joined := slices.IndexFunc(b.all, func(e Event) bool { return e.Kind == EvJoined })
 		if ghost < 0 || ghost > joined {
-			t.Errorf("ghost told at %d, joined at %d", ghost, joined)
+			t.Errorf("EvGhost is event %d, and EvJoined event %d", ghost, joined)
 		}
 	})
 }
 
-// A cut that outlasts serf's memory heals all the same, with and without seeds.
+// A partition heals even after serf has forgotten the members, with and without seeds.
 func TestPartitionHeals(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -230,19 +230,19 @@ func TestPartitionHeals(t *testing.T) {
 		d := start(t, m, "d", addrD, []string{addrC}, quick)
 		allSee(t, 3*time.Second, a, b, c, d)
 		m.split(addrA, addrB)
-		eventually(t, 20*time.Second, "both sides see the cut", func() bool {
+		eventually(t, 20*time.Second, "both sides detect the partition", func() bool {
 			return !a.sees("c", c.incarnation()) && !b.sees("d", d.incarnation()) && !c.sees("a", a.incarnation()) && !d.sees("b", b.incarnation())
 		})
 		pass(10 * time.Minute)
 		if !a.sees("b", b.incarnation()) || !c.sees("d", d.incarnation()) {
-			t.Error("the sides fell apart")
+			t.Error("nodes on the same side lost each other")
 		}
 		m.heal()
 		allSee(t, 15*time.Second, a, b, c, d)
 	})
 }
 
-// A crash is seen within a few seconds, and a goodbye at once.
+// A crash is detected within a few seconds, and a graceful leave immediately.
 func TestFailureAndLeave(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -259,7 +259,7 @@ func TestFailureAndLeave(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.Shutdown()
-		eventually(t, time.Second, "a sees the goodbye", func() bool {
+		eventually(t, time.Second, "a sees the leave", func() bool {
 			es := a.events(EvMember)
 			return len(es) == 1 && es[0].Name == "c" && !es[0].Alive && es[0].Left
 		})
@@ -312,14 +312,15 @@ func TestKeysAndAlone(t *testing.T) {
 				b := start(t, m, "b", addrB, c.seeds, func(cfg *Config) { cfg.Known, cfg.dnsResolver = c.known, &fakeDNS{} })
 				eventually(t, AloneAfter+2*maxInitialRetryInterval, "alone", func() bool { return len(b.events(EvJoined)) > 0 })
 				if e := b.events(EvJoined)[0]; !e.Alone || (e.Text == "") != c.serves || !c.serves && !strings.Contains(e.Text, "--cluster-key-file") {
-					t.Errorf("told %+v", e)
+					t.Errorf("unexpected event %+v", e)
 				}
 			})
 		})
 	}
 }
 
-// A cluster changes its key step by step, and nobody is lost on the way; afterwards the old one opens nothing.
+// A cluster can rotate its key in steps without losing a member. Afterwards the old key is
+// rejected.
 func TestSetKeys(t *testing.T) {
 	past, next := DeriveKey([]byte("the old one")), DeriveKey([]byte("the new one"))
 	bubble(t, func(t *testing.T) {
@@ -338,7 +339,7 @@ func TestSetKeys(t *testing.T) {
 		}
 		lost := func(e Event) bool { return !e.Alive }
 		if slices.ContainsFunc(append(a.events(EvMember), b.events(EvMember)...), lost) {
-			t.Error("they have lost each other")
+			t.Error("a member was lost during the rotation")
 		}
 		c := start(t, m, "c", addrC, []string{addrA}, withKey(past))
 		eventually(t, 5*time.Second, "the old key is refused", func() bool { return len(c.events(EvRefused)) > 0 })
@@ -346,7 +347,8 @@ func TestSetKeys(t *testing.T) {
 	})
 }
 
-// A second node of a name gives way, whatever its clock says, and disturbs nobody.
+// A newcomer with a duplicate name yields regardless of its clock, without affecting the other
+// nodes.
 func TestNameConflict(t *testing.T) {
 	for name, epoch := range map[string]uint64{"younger": 1 << 50, "older by its clock": 5} {
 		t.Run(name, func(t *testing.T) {
@@ -356,16 +358,16 @@ func TestNameConflict(t *testing.T) {
 				b := start(t, m, "b", addrB, []string{addrA}, nil)
 				c := start(t, m, "c", addrC, []string{addrA}, nil)
 				allSee(t, 2*time.Second, a, b, c)
-				pass(2 * time.Second) // that it has joined has gone round
+				pass(2 * time.Second) // lets the gossip about b's join spread
 				a.forget()
 				c.forget()
 				b2 := start(t, m, "b", addrD, []string{addrA}, func(cfg *Config) { cfg.Tags.Life = Life{epoch, 1} })
-				eventually(t, 5*time.Second, "the newcomer is told to end", func() bool {
+				eventually(t, 5*time.Second, "the newcomer has to yield", func() bool {
 					es := b2.events(EvConflict)
 					return len(es) == 1 && es[0].Yield && es[0].Addr == addrB && es[0].Text != ""
 				})
 				if b2.joined() {
-					t.Error("the newcomer joined before it gave way")
+					t.Error("the newcomer joined before it yielded")
 				}
 				if err := b2.Leave(); err != nil {
 					t.Error(err)
@@ -373,20 +375,20 @@ func TestNameConflict(t *testing.T) {
 				b2.Shutdown()
 				pass(30 * time.Second)
 				if len(a.events(EvMember))+len(c.events(EvMember)) != 0 || !c.sees0("b", b.incarnation()) {
-					t.Error("the others noticed")
+					t.Error("the conflict affected the other nodes")
 				}
 				if es := b.events(EvConflict); len(es) > 1 || len(es) == 1 && es[0].Yield {
-					t.Errorf("the first was told %+v", es)
+					t.Errorf("the original node got %+v", es)
 				}
 				if len(b.events(EvGhost)) != 0 {
-					t.Error("the first was told to take a higher epoch, which would end its calls")
+					t.Error("the original node got EvGhost, which would raise its epoch and end its calls")
 				}
 			})
 		})
 	}
 }
 
-// sees0 asks the node's own view, not its record.
+// sees0 is like sees, but reads the node's member table instead of its events.
 func (p *probe) sees0(name string, incarnation Life) bool {
 	p.Swim.mu.Lock()
 	defer p.Swim.mu.Unlock()
@@ -394,8 +396,8 @@ func (p *probe) sees0(name string, incarnation Life) bool {
 	return m != nil && m.isAlive && m.tags.Life == incarnation
 }
 
-// A node that crashed and comes back at another address is no conflict: its name is its own as soon as the others hold the old
-// process for dead.
+// A crashed node that restarts at another address causes no name conflict. It regains its name once
+// the others have declared the old process dead.
 func TestGhostElsewhere(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -407,12 +409,12 @@ func TestGhostElsewhere(t *testing.T) {
 		b = start(t, m, "b", addrD, []string{addrA}, nil)
 		allSee(t, 15*time.Second, a, b, c)
 		if es := b.events(EvConflict); len(es) != 0 {
-			t.Errorf("conflict with its own ghost: %+v", es)
+			t.Errorf("conflict with its own previous incarnation: %+v", es)
 		}
 	})
 }
 
-// Two of a name that met only after a cut: the younger gives way.
+// When two nodes with the same name meet after a partition, the younger one yields.
 func TestNameConflictAfterPartition(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -426,13 +428,13 @@ func TestNameConflictAfterPartition(t *testing.T) {
 		allSee(t, 3*time.Second, c, x2)
 		pass(AloneAfter + 5*time.Second)
 		m.heal()
-		// Who stands between them ignores the second address, so that they meet only when one of them exchanges the membership with
-		// a node of the other side.
-		eventually(t, 3*time.Minute, "the younger gives way", func() bool {
+		// Other nodes ignore the second address, so the two meet only when one of them syncs its
+		// state with a node of the other side.
+		eventually(t, 3*time.Minute, "the younger node yields", func() bool {
 			return slices.ContainsFunc(x2.events(EvConflict), func(e Event) bool { return e.Yield })
 		})
 		if slices.ContainsFunc(x1.events(EvConflict), func(e Event) bool { return e.Yield }) {
-			t.Error("the older gave way")
+			t.Error("the older node yielded")
 		}
 		x2.Shutdown()
 		allSee(t, 40*time.Second, a, x1, c)
@@ -452,11 +454,11 @@ func TestSetTags(t *testing.T) {
 		allSee(t, 2*time.Second, a, b)
 		es := a.events(EvMember)
 		if len(es) != 2 || es[0].Alive || es[0].Life != old || es[1].LinkAddr != "10.9.9.9:1" || es[1].Proto != 2 {
-			t.Errorf("told %+v", es)
+			t.Errorf("unexpected events: %+v", es)
 		}
 		pass(30 * time.Second)
 		if len(b.events(EvGhost))+len(b.events(EvConflict)) != 0 {
-			t.Error("its own former life was taken for another's")
+			t.Error("the node mistook its own earlier incarnation for another node")
 		}
 	})
 }
@@ -476,15 +478,15 @@ func TestDigest(t *testing.T) {
 			return len(b.events(EvProbe)) > 1 && len(a.events(EvProbe)) > 1
 		})
 		if e := b.events(EvProbe)[0]; e.Name != "a" || len(e.Digest) != DigestMax || e.Life != a.incarnation() || e.RTT != 2*memDelay {
-			t.Errorf("probe told %s, %d bytes, %v", e.Name, len(e.Digest), e.RTT)
+			t.Errorf("the probe event has %s, %d bytes, %v", e.Name, len(e.Digest), e.RTT)
 		}
 		if e := a.events(EvProbe)[0]; len(e.Digest) != 0 {
-			t.Errorf("a digest of %d bytes came", len(e.Digest))
+			t.Errorf("received a digest of %d bytes, want none", len(e.Digest))
 		}
 	})
 }
 
-// Heads: the newest arrives soon, and however many are announced, few travel.
+// The newest head arrives quickly, and frequent announcements are coalesced.
 func TestHeads(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -506,16 +508,17 @@ func TestHeads(t *testing.T) {
 			})
 			es := p.events(EvHead)
 			if len(es) > 10 || es[0].Name != "a" || es[0].Life != a.incarnation() {
-				t.Errorf("%d heads were told, the first %+v", len(es), es[0])
+				t.Errorf("received %d heads, the first %+v", len(es), es[0])
 			}
 		}
 		if len(a.events(EvHead)) != 0 {
-			t.Error("its own heads were told to the announcer")
+			t.Error("the announcer received its own heads")
 		}
 	})
 }
 
-// A head that nobody is there to hear does not wait for him: who comes learns all from the link. Without, a lone node's queue grew by one each time.
+// A node without peers does not queue heads, because its queue would grow without bound. A later
+// peer gets the state from the link.
 func TestHeadsOfALoneNode(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		a := start(t, newMemNet(), "a", addrA, nil, nil)
@@ -524,12 +527,12 @@ func TestHeadsOfALoneNode(t *testing.T) {
 			pass(time.Second)
 		}
 		if n := a.serf.Stats()["event_queue"]; n != "0" {
-			t.Errorf("%s heads wait for somebody to hear them", n)
+			t.Errorf("%s heads are queued, want 0", n)
 		}
 	})
 }
 
-// Rolling restarts: each node in turn says goodbye and comes back, at its address and at another.
+// Each node in turn leaves gracefully and rejoins, at the same or another address.
 func TestRollingRestart(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -551,7 +554,7 @@ func TestRollingRestart(t *testing.T) {
 			if round >= 3 {
 				addr = fmt.Sprintf("10.0.1.%d:7946", round)
 			}
-			seeds[i] = addr // as DNS would have it
+			seeds[i] = addr // simulates a DNS update
 			nodes[i] = start(t, m, p.name, addr, seeds, nil)
 			allSee(t, 20*time.Second, nodes...)
 			if es := nodes[i].events(EvConflict); len(es) != 0 {
@@ -561,7 +564,7 @@ func TestRollingRestart(t *testing.T) {
 	})
 }
 
-// Many at once: all find each other, and a failure is agreed on, within seconds.
+// Nodes that start together find each other, and agree on a failure, within seconds.
 func TestManyNodesStartTogether(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -580,7 +583,7 @@ func TestManyNodesStartTogether(t *testing.T) {
 	})
 }
 
-// Another program's serf is not taken in.
+// A serf node of another program is not accepted as a member.
 func TestForeignSerfClusterIsRejected(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
@@ -599,7 +602,7 @@ func TestForeignSerfClusterIsRejected(t *testing.T) {
 		s.Join([]string{addrA}, false)
 		pass(30 * time.Second)
 		if es := a.events(EvMember); len(es) != 0 {
-			t.Errorf("told %+v", es)
+			t.Errorf("unexpected events: %+v", es)
 		}
 	})
 }

@@ -23,11 +23,11 @@ import (
 	"kleeblatt/internal/testing/ports"
 )
 
-// On real sockets: three nodes find each other, and nothing of them is left when they have ended.
+// Three nodes find each other over real sockets, and leak no goroutines after shutdown.
 func TestLoopback(t *testing.T) {
 	defer func() {
 		err := goleak.Find()
-		for range 10 { // memberlist does not wait for a probe that is under way
+		for range 10 { // memberlist's shutdown does not wait for a probe in flight
 			if err != nil {
 				err = goleak.Find()
 			}
@@ -65,7 +65,7 @@ func TestLoopback(t *testing.T) {
 			t.Error(err)
 		}
 		if err := errors.Join(n.Shutdown(), n.Leave()); err != nil {
-			t.Error("a second end:", err)
+			t.Error("stopping the node again:", err)
 		}
 	}
 }
@@ -103,7 +103,7 @@ func TestCheckSeed(t *testing.T) {
 	}
 }
 
-// fakeDNS answers from two maps.
+// fakeDNS resolves names from two maps.
 type fakeDNS struct {
 	mu    sync.Mutex
 	hosts map[string][]netip.Addr
@@ -132,7 +132,8 @@ func (f *fakeDNS) LookupSRV(_ context.Context, _, _, name string) (string, []*ne
 	return "", nil, errors.New("no such service")
 }
 
-// A, AAAA, SRV and a watched file; itself is excluded; what cannot be resolved is said, and the rest used.
+// Seeds are resolved from A, AAAA and SRV records and a watched file. The node excludes itself,
+// reports seeds that do not resolve, and uses the rest.
 func TestSeeds(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "seeds")
 	write := func(s string) {
@@ -194,10 +195,11 @@ func TestIsSelf(t *testing.T) {
 	}
 }
 
-// A node that is its own seed, by whatever name, is ready at once; one of whose seeds is another node is not.
+// A node whose only seed is itself, under any name, is ready immediately. With another node as a
+// seed, it waits.
 func TestOwnSeeds(t *testing.T) {
 	port := ports.New(t)
-	forward, err := net.Listen("tcp", "127.0.0.1:0") // a port that leads back to the node, as containers and balancers have
+	forward, err := net.Listen("tcp", "127.0.0.1:0") // forwards back to the node, as a container's port mapping or a load balancer does
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -247,11 +249,11 @@ func TestOwnSeeds(t *testing.T) {
 		select {
 		case <-joined:
 			if !own {
-				t.Errorf("%s: it does not wait for another node", seed)
+				t.Errorf("%s: the node does not wait for its seed", seed)
 			}
 		case <-time.After(map[bool]time.Duration{true: AloneAfter - time.Second, false: 2 * maxInitialRetryInterval}[own]):
 			if own {
-				t.Errorf("%s: it waits for itself", seed)
+				t.Errorf("%s: the node waits for itself", seed)
 			}
 		}
 		n.Shutdown()
@@ -316,15 +318,15 @@ func TestLibraryLog(t *testing.T) {
 	if !strings.Contains(out, `level=WARN msg="memberlist: broken"`) || strings.Contains(out, "chatter") || !strings.Contains(out, `level=INFO msg="no level"`) {
 		t.Error(out)
 	}
-	if n := strings.Count(out, "flood"); n > 2*maxLogLinesPerSecond { // two seconds may have been touched
-		t.Errorf("%d lines passed", n)
+	if n := strings.Count(out, "flood"); n > 2*maxLogLinesPerSecond { // the loop may span two seconds
+		t.Errorf("%d lines were logged", n)
 	}
 	if d, ok := l.allowLine(1); d == 0 || !ok {
 		t.Errorf("a new second: %d dropped, %v", d, ok)
 	}
 }
 
-// Node names and the derived key are what other nodes of other versions derive: they must not change.
+// Nodes of different versions must derive the same key, so the derivation has to be deterministic.
 func TestDeriveKeyIsStable(t *testing.T) {
 	a, b := DeriveKey([]byte("k")), DeriveKey([]byte("k"))
 	if !bytes.Equal(a, b) || len(a) != 32 || bytes.Equal(a, DeriveKey([]byte("l"))) {
