@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// ownBinary is a program that Go has built: this test.
+// ownBinary returns the test binary, as an example of a Go executable.
 func ownBinary(t *testing.T) []byte {
 	t.Helper()
 	name, err := os.Executable()
@@ -51,12 +51,13 @@ func TestBundle(t *testing.T) {
 			t.Errorf("%s\nwant %s", got, want)
 		}
 		if _, again, _ := Bundle([]byte("program"), platform, with, options); !bytes.Equal(packed, again) {
-			t.Errorf("%s: written twice, it is not the same", name)
+			t.Errorf("%s: building the bundle twice gave different archives", name)
 		}
 	}
 }
 
-// filesOf lists the files of an archive, each with a star if it is a program, and with what it holds.
+// filesOf lists the files of an archive as NAME=CONTENT, with a star after the names of
+// executables.
 func filesOf(t *testing.T, name string, packed []byte) (list string) {
 	t.Helper()
 	add := func(name string, mode os.FileMode, at time.Time, r io.Reader) {
@@ -112,12 +113,12 @@ func TestLicences(t *testing.T) {
 	parts := strings.Split(string(b), "\n======== ")[1:]
 	for _, want := range []string{"kleeblatt: LICENSE\n", "github.com/miekg/dns@v", "github.com/goccy/go-yaml@v", "the library of Go: LICENSE\n"} {
 		if !slices.ContainsFunc(parts, func(p string) bool { return strings.HasPrefix(p, want) }) {
-			t.Errorf("there is no text of %s", want)
+			t.Errorf("the license text of %s is missing", want)
 		}
 	}
 	for _, p := range parts {
 		if len(p) < 200 {
-			t.Errorf("this is no licence: %s", p)
+			t.Errorf("too short for a license: %s", p)
 		}
 	}
 }

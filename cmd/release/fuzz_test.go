@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// Read takes or refuses any bytes; what it takes holds an image.
+// FuzzRead checks that Read returns either an error or at least one image.
 func FuzzRead(f *testing.F) {
 	var b bytes.Buffer
 	if _, err := Write(&b, [][]byte{program(elf.EM_X86_64, false, "text")}, options); err != nil {

@@ -19,8 +19,8 @@ import (
 	"kleeblatt/internal/node/config"
 )
 
-// program is the head of a static Linux binary, followed by text. With an interpreter it is a dynamically
-// linked one.
+// program returns the ELF header of a static Linux binary, followed by text. If interpreter is set,
+// the binary is dynamically linked.
 func program(machine elf.Machine, interpreter bool, text string) []byte {
 	h := elf.Header64{
 		Type: uint16(elf.ET_EXEC), Machine: uint16(machine), Version: uint32(elf.EV_CURRENT),
@@ -62,7 +62,7 @@ func TestWriteReadRoundTrip(t *testing.T) {
 				t.Errorf("%+v", img)
 			}
 			if !bytes.Equal(img.Files["kleeblatt"], binaries[i]) {
-				t.Errorf("%s: another binary came back", img.Arch)
+				t.Errorf("%s: the binary changed in the round trip", img.Arch)
 			}
 			if _, ok := img.Files[strings.TrimPrefix(img.Entrypoint[0], "/")]; !ok {
 				t.Errorf("%q is not in the image", img.Entrypoint[0])
@@ -72,13 +72,13 @@ func TestWriteReadRoundTrip(t *testing.T) {
 			}
 		}
 		if Write(&again, binaries, options); !bytes.Equal(b.Bytes(), again.Bytes()) {
-			t.Error("written twice, it is not the same")
+			t.Error("writing the same images twice gave different archives")
 		}
 	}
 }
 
-// The node of a container listens on all addresses. It starts where its user says how it is guarded, and not
-// before.
+// The image's node listens on all addresses, so it refuses to start until the user has configured
+// its security.
 func TestImageNodeConfig(t *testing.T) {
 	var b bytes.Buffer
 	if _, err := Write(&b, [][]byte{program(elf.EM_X86_64, false, "")}, options); err != nil {
@@ -89,7 +89,7 @@ func TestImageNodeConfig(t *testing.T) {
 		t.Fatal(err)
 	}
 	img, root := images[0], t.TempDir()
-	words := slices.Clone(img.Entrypoint[2:]) // the program and "serve" are before
+	words := slices.Clone(img.Entrypoint[2:]) // skips the program and "serve"
 	file := words[1]
 	words[1] = filepath.Join(root, "node.yaml")
 	if err := os.WriteFile(words[1], img.Files[strings.TrimPrefix(file, "/")], 0o600); err != nil {
@@ -98,7 +98,7 @@ func TestImageNodeConfig(t *testing.T) {
 	words = append(words, "--data", filepath.Join(root, "data"))
 	var problems config.Problems
 	if _, err := config.Parse(words); !errors.As(err, &problems) {
-		t.Errorf("open to everybody without a word: %v", err)
+		t.Errorf("the unsecured configuration was not rejected: %v", err)
 	}
 	c, err := config.Parse(append(words, "--insecure", "--name", "n1"))
 	if err != nil {
@@ -108,11 +108,12 @@ func TestImageNodeConfig(t *testing.T) {
 		t.Errorf("%+v, gossip %s, link %s", c.Listen, c.Gossip, c.Link)
 	}
 	if _, ok := img.Files["data/"]; !ok {
-		t.Error("there is no folder for the data")
+		t.Error("the image has no data directory")
 	}
 }
 
-// Docker finds each image by manifest.json, and the command kleeblatt by the image's PATH.
+// The archive has the manifest.json that Docker needs, and each image has the kleeblatt command in
+// its PATH.
 func TestDockerLoadsAndRuns(t *testing.T) {
 	var b bytes.Buffer
 	if _, err := Write(&b, [][]byte{program(elf.EM_X86_64, false, ""), program(elf.EM_ARM, false, "")}, options); err != nil {
@@ -148,7 +149,7 @@ func TestDockerLoadsAndRuns(t *testing.T) {
 			}
 		}
 		if target != c.Config.Entrypoint[0] {
-			t.Errorf("%s leads to %s", command, target)
+			t.Errorf("%s resolves to %s", command, target)
 		}
 	}
 	if tags["amd64"] != "kleeblatt:1.2 kleeblatt:1.2-amd64" || tags["arm"] != "kleeblatt:1.2-arm" {
@@ -171,7 +172,7 @@ func TestWriteRejectsInvalidBinaries(t *testing.T) {
 	}
 }
 
-// Whatever is changed in a blob, the index or the layout, Read notices.
+// Read detects every change to a blob, the index or the layout file.
 func TestBrokenArchive(t *testing.T) {
 	var b bytes.Buffer
 	if _, err := Write(&b, [][]byte{program(elf.EM_X86_64, false, "text")}, options); err != nil {
@@ -206,7 +207,7 @@ func TestBrokenArchive(t *testing.T) {
 			}
 			change(broken)
 			if _, err := Read(pack(t, broken)); err == nil {
-				t.Errorf("%s %s: not noticed", name, what)
+				t.Errorf("%s %s: not detected", name, what)
 			}
 		}
 	}

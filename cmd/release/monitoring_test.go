@@ -14,9 +14,10 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// The alert rules and the dashboard may only ask for what a node tells.
+// These tests check that the alert rules and the dashboard use only metrics and labels that a node
+// exports.
 
-// rules is alerts.yaml.
+// rules is the structure of alerts.yaml.
 type rules struct {
 	Groups []struct {
 		Name  string
@@ -35,7 +36,7 @@ func readRules(t *testing.T) (r rules) {
 	return r
 }
 
-// dashboard is dashboard.json, as far as a test can judge it.
+// dashboard holds the fields of dashboard.json that the tests check.
 type dashboard struct {
 	Panels []struct {
 		ID         int
@@ -54,14 +55,14 @@ func readDashboard(t *testing.T) (d dashboard) {
 	return d
 }
 
-// told are the metrics that a node tells, each with its labels.
+// told returns the metrics that a node exports, with their labels.
 func told(t *testing.T) map[string][]string {
 	t.Helper()
 	b, err := os.ReadFile("../../internal/ops/admin/testdata/metrics.txt")
 	if err != nil {
 		t.Fatal(err)
 	}
-	metrics := map[string][]string{"up": nil} // of Prometheus itself
+	metrics := map[string][]string{"up": nil} // added by Prometheus
 	for _, m := range regexp.MustCompile(`(?m)^([a-z_]+)(?:\{(.*)\})? \S+$`).FindAllStringSubmatch(string(b), -1) {
 		metrics[m[1]] = nil
 		for _, label := range matcher.FindAllStringSubmatch(m[2], -1) {
@@ -69,7 +70,7 @@ func told(t *testing.T) map[string][]string {
 		}
 	}
 	if len(metrics) < 100 {
-		t.Fatalf("%d metrics were found: the test looks in the wrong place", len(metrics))
+		t.Fatalf("found only %d metrics: check the path and the pattern", len(metrics))
 	}
 	return metrics
 }
@@ -81,9 +82,10 @@ var (
 	inLegend      = regexp.MustCompile(`\{\{ ?(?:\$labels\.)?(\w+) ?\}\}`)
 )
 
-// strange lists what a query, or the text beside it, names and no node tells.
+// strange returns a message for each metric or label in a query or its accompanying text that nodes
+// do not export.
 func strange(metrics map[string][]string, query, text string) (faults []string) {
-	labels := []string{"instance", "job"} // that Prometheus adds
+	labels := []string{"instance", "job"} // added by Prometheus
 	asked := metricInQuery.FindAllStringSubmatch(query, -1)
 	if len(asked) == 0 {
 		faults = append(faults, "it asks for no metric")
@@ -129,7 +131,7 @@ func TestQueryCheckerFindsUnknownMetricsAndLabels(t *testing.T) {
 		}
 	}
 	if got := strange(metrics, "kleeblatt_a", "{{ $labels.name }}, {{node}}"); len(got) != 1 {
-		t.Errorf("a legend with a label that is not there: %q", got)
+		t.Errorf("a legend with an unknown label: %q", got)
 	}
 }
 
@@ -156,13 +158,13 @@ func TestDashboard(t *testing.T) {
 	metrics, ids, taken := told(t), map[int]bool{}, map[[2]int]string{}
 	for _, p := range readDashboard(t).Panels {
 		if ids[p.ID] || p.Datasource.UID != "${datasource}" || len(p.Targets) == 0 {
-			t.Errorf("%s: its id is there twice, or it does not ask the Prometheus that was chosen", p.Title)
+			t.Errorf("%s: duplicate id, no query, or a data source other than the selected one", p.Title)
 		}
 		ids[p.ID] = true
 		for x := p.GridPos.X; x < p.GridPos.X+p.GridPos.W; x++ {
 			for y := p.GridPos.Y; y < p.GridPos.Y+p.GridPos.H; y++ {
 				if other := taken[[2]int{x, y}]; other != "" || x >= width {
-					t.Fatalf("%s lies over %q, or beside the page", p.Title, other)
+					t.Fatalf("%s overlaps %q, or exceeds the page width", p.Title, other)
 				}
 				taken[[2]int{x, y}] = p.Title
 			}
@@ -175,7 +177,7 @@ func TestDashboard(t *testing.T) {
 	}
 }
 
-// Prometheus' own tool can read the rules, and the queries of the dashboard.
+// promtool accepts the alert rules and the dashboard's queries.
 func TestPromtool(t *testing.T) {
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {
@@ -192,7 +194,7 @@ func TestPromtool(t *testing.T) {
 			queries = append(queries, rule{fmt.Sprintf("panel:%d:%d", p.ID, i), variables.Replace(q.Expr)})
 		}
 	}
-	b, err := json.Marshal(map[string]any{"groups": []any{map[string]any{"name": "dashboard", "rules": queries}}}) // JSON is YAML, too
+	b, err := json.Marshal(map[string]any{"groups": []any{map[string]any{"name": "dashboard", "rules": queries}}}) // JSON is valid YAML
 	if err != nil {
 		t.Fatal(err)
 	}

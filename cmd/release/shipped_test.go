@@ -13,7 +13,8 @@ import (
 	"kleeblatt/internal/testing/certs"
 )
 
-// The files that a release brings fit each other and the program.
+// These tests check that the files shipped with a release are consistent with each other and with
+// the binary.
 
 func shipped(t *testing.T, name string) string {
 	t.Helper()
@@ -24,8 +25,8 @@ func shipped(t *testing.T, name string) string {
 	return string(b)
 }
 
-// configured parses the words of serve with this text in the place of /etc/kleeblatt/node.yaml. Files with keys
-// and passwords are there.
+// configured parses the flags of serve with text in place of /etc/kleeblatt/node.yaml. It creates
+// the key and password files that text names.
 func configured(t *testing.T, text string, words ...string) config.Config {
 	t.Helper()
 	dir := t.TempDir()
@@ -55,8 +56,8 @@ func configured(t *testing.T, text string, words ...string) config.Config {
 	return c
 }
 
-// The unit's command line takes the configuration that the package installs: as it is, and with the lines for a
-// cluster in force.
+// The systemd unit's command line accepts the packaged configuration, both as shipped and with the
+// cluster settings uncommented.
 func TestUnit(t *testing.T) {
 	line := between(t, shipped(t, "kleeblatt.service"), "\nExecStart=/usr/bin/kleeblatt serve ", "\n")
 	if strings.Contains(shipped(t, "kleeblatt.service"), "\nMemoryDenyWriteExecute=yes") {
@@ -73,7 +74,8 @@ func TestUnit(t *testing.T) {
 	}
 }
 
-// The manifest's nodes have a configuration, and more time to end than they take.
+// Each Kubernetes manifest has a valid configuration, and a termination grace period longer than a
+// drain.
 func TestKubernetes(t *testing.T) {
 	for _, name := range []string{"kubernetes.yaml", "kubernetes-durable.yaml"} {
 		t.Run(name, func(t *testing.T) {
@@ -84,7 +86,7 @@ func TestKubernetes(t *testing.T) {
 				t.Errorf("persistent volumes: %v, realms: %+v", persistent, c.Realms)
 			}
 			if !strings.Contains(shipped(t, "../../Makefile"), " cmd/release/"+name+" ") {
-				t.Error("make release does not ship it")
+				t.Error("make release does not ship the manifest")
 			}
 		})
 	}
@@ -117,7 +119,7 @@ func checkManifest(t *testing.T, manifest string) config.Config {
 	}
 	grace, err := time.ParseDuration(strings.Fields(between(t, manifest, "\n      terminationGracePeriodSeconds: ", "\n"))[0] + "s")
 	if err != nil || grace < c.DrainTimeout+5*time.Second {
-		t.Errorf("Kubernetes kills a node after %v, which may take %v to end (%v)", grace, c.DrainTimeout, err)
+		t.Errorf("Kubernetes kills a node after %v, but its drain may take %v (%v)", grace, c.DrainTimeout, err)
 	}
 	return c
 }
@@ -127,12 +129,12 @@ func between(t *testing.T, text, begin, end string) string {
 	_, rest, ok := strings.Cut(text, begin)
 	found, _, ok2 := strings.Cut(rest, end)
 	if !ok || !ok2 {
-		t.Fatalf("there is nothing between %q and %q", begin, end)
+		t.Fatalf("found no text between %q and %q", begin, end)
 	}
 	return found
 }
 
-// The page says what to do for each alarm.
+// The manual has a section for each alarm.
 func TestPageKnowsAlarms(t *testing.T) {
 	page := shipped(t, "../../docs/alarms.md")
 	for _, name := range alarm.Names() {
