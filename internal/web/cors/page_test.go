@@ -6,15 +6,15 @@ import (
 	"testing"
 )
 
-// pageCase is a request as a node with one port sees it.
+// pageCase is a request as seen by a node with one listener.
 type pageCase struct {
 	name, origin, host string
-	page               Page // the rest
+	page               Page // the fields other than Origin and Host
 	refused            string
 }
 
-// TestPages: each side of the rule, by what a browser sends and what proxies make of it. The node listens on
-// 127.0.0.1:8080 where nothing else is said.
+// TestPages checks allowed and refused origins, with the headers that browsers and proxies send.
+// The node listens on 127.0.0.1:8080 unless a case specifies otherwise.
 func TestPages(t *testing.T) {
 	const here = "8080"
 	behind := func(hosts ...string) Page { return Page{LoopbackPort: here, Proxied: true, ForwardedHosts: hosts} }
@@ -22,7 +22,7 @@ func TestPages(t *testing.T) {
 	for _, c := range []pageCase{
 		{"no page", "", "anything", loopback, ""},
 
-		// a developer's own machine
+		// local development
 		{"dev server", "http://localhost:5173", "localhost:8080", loopback, ""},
 		{"dev server and an address", "http://localhost:5173", "127.0.0.1:8080", loopback, ""},
 		{"dev server on an address", "http://127.0.0.1:3000", "[::1]:8080", loopback, ""},
@@ -34,7 +34,7 @@ func TestPages(t *testing.T) {
 		{"a name that only looks local", "http://localhost.evil.example", "localhost:8080", loopback, "localhost.evil.example"},
 		{"an app is no page of this machine", "capacitor://localhost", "localhost:8080", loopback, "capacitor://localhost"},
 
-		// one site
+		// same host
 		{"the same site", "https://app.example", "app.example", Page{}, ""},
 		{"the same port", "http://app.example:8080", "app.example:8080", Page{}, ""},
 		{"another port", "http://app.example:81", "app.example:8080", Page{}, "app.example:81"},
@@ -43,7 +43,7 @@ func TestPages(t *testing.T) {
 		{"a name that goes on", "https://app.example.evil.example", "app.example", Page{}, "evil.example"},
 		{"two writings of an address", "http://[0:0::1]:90", "[::1]:90", Page{}, ""},
 
-		// proxies on this machine
+		// reverse proxies on the same machine
 		{"nginx: $host", "https://app.example:8443", "app.example", loopback, ""},
 		{"nginx: $host:$server_port", "https://app.example", "app.example:443", loopback, ""},
 		{"nginx behind a balancer with TLS", "https://app.example", "app.example:80", loopback, ""},
@@ -54,7 +54,8 @@ func TestPages(t *testing.T) {
 		{"Apache, and another site", "https://evil.example", "127.0.0.1:8080", behind("app.example"), "evil.example"},
 		{"Apache, and a page of the visitor's machine", "http://localhost:3000", "127.0.0.1:8080", behind("app.example"), "http://localhost:3000"},
 
-		// a name of a stranger that leads to 127.0.0.1: the browser writes our port
+		// DNS rebinding: an attacker's name resolves to 127.0.0.1, and the browser sends the node's
+		// port
 		{"rebound", "http://evil.example:8080", "evil.example:8080", loopback, "an external name may resolve to it"},
 		{"rebound, port 80", "http://evil.example", "evil.example", Page{LoopbackPort: "80"}, "an external name may resolve to it"},
 		{"not on a port for others", "http://app.example:8080", "app.example:8080", Page{}, ""},
@@ -70,7 +71,8 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// TestSuggestedEntryAllowsThePage: what a refusal tells people to write lets the page in.
+// TestSuggestedEntryAllowsThePage checks that the allowed_origins entry suggested in a refusal
+// allows that origin.
 func TestSuggestedEntryAllowsThePage(t *testing.T) {
 	for _, origin := range []string{
 		"https://app.example", "http://app.example:81", "capacitor://localhost", "ionic://localhost", "tauri://localhost", "app://.", "http://[2001:db8::1]:80",
@@ -79,7 +81,7 @@ func TestSuggestedEntryAllowsThePage(t *testing.T) {
 		p := Page{Origin: origin, Host: "router.example"}
 		err := p.Check()
 		if err == nil {
-			t.Errorf("%s gets in", origin)
+			t.Errorf("%s is allowed without an entry", origin)
 			continue
 		}
 		_, rest, _ := strings.Cut(err.Error(), `allowed_origins: ["`)
@@ -108,7 +110,7 @@ func TestAllowed(t *testing.T) {
 		{"HTTPS://App.Example", "https://app.example", "https://app"},
 		{"http://[::1]:*", "http://[::1]:9", "http://[::2]:9"},
 		{"app://.", "app://.", "app://x"},
-		{"file://", "file://", "null"}, // each frame in a sandbox says null
+		{"file://", "file://", "null"}, // every sandboxed frame sends the origin null
 		{"null", "null", "file://"},
 		{"*", "null", ""},
 	} {
@@ -132,7 +134,7 @@ func TestAllowed(t *testing.T) {
 	}
 }
 
-// TestUntrustedTextIsSanitized: what a refusal repeats stays on one line, and short.
+// TestUntrustedTextIsSanitized checks that headers quoted in a refusal are escaped and truncated.
 func TestUntrustedTextIsSanitized(t *testing.T) {
 	p := Page{Origin: "https://evil.example/\n\x1b[31m" + strings.Repeat("x", 5000), Host: strings.Repeat("ü", 5000)}
 	err := p.Check()
