@@ -19,7 +19,7 @@ import (
 	"kleeblatt/internal/testing/certs"
 )
 
-// renewing is a node with a certificate, whose files a test renews.
+// renewing is a node whose certificate files a test replaces.
 type renewing struct {
 	*Reloader
 	t         *testing.T
@@ -53,7 +53,7 @@ func certificate(name string) (cert, key string) {
 	return certs.New(x509.Certificate{Subject: pkix.Name{CommonName: name}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}, nil).PEM()
 }
 
-// write writes the files; an empty text leaves its file as it is.
+// write writes the certificate and key files. It skips a file whose text is empty.
 func (r *renewing) write(cert, key string) {
 	r.t.Helper()
 	for name, text := range map[string]string{"node.pem": cert, "node.key": key} {
@@ -70,7 +70,7 @@ func (r *renewing) save(path, text string) {
 	}
 }
 
-// shows checks which certificate a client sees.
+// shows checks the name in the certificate that the node presents.
 func (r *renewing) shows(want, when string) {
 	r.t.Helper()
 	conn, err := tls.Dial("tcp", r.port, &tls.Config{InsecureSkipVerify: true})
@@ -79,12 +79,12 @@ func (r *renewing) shows(want, when string) {
 	}
 	defer conn.Close()
 	if got := conn.ConnectionState().PeerCertificates[0].Subject.CommonName; got != want {
-		r.t.Errorf("%s the port shows the certificate %s, not %s", when, got, want)
+		r.t.Errorf("%s, the node presents the certificate %s, want %s", when, got, want)
 	}
 }
 
-// TestRenewedCertificates: the node takes them by itself when two looks have found the same. A pair of which
-// one half is new changes nothing.
+// TestRenewedCertificates checks that the node loads new certificate files once two consecutive
+// polls have seen the same content. A certificate without its key is not loaded.
 func TestRenewedCertificates(t *testing.T) {
 	r := startRenewing(t)
 	cert, key := certificate("second")
@@ -106,19 +106,19 @@ func TestRenewedCertificates(t *testing.T) {
 		r.runWatchLoop(ctx, nil, looks)
 		close(ended)
 	}()
-	for range 3 { // the third one begins when two are over
+	for range 3 { // the third send returns only after two polls have finished
 		looks <- time.Time{}
 	}
 	r.shows("third", "when it was time for two looks")
 	cancel()
 	<-ended
 	if log := r.log.String(); strings.Count(log, "keeps the previous certificates") != 1 || strings.Count(log, "loaded renewed certificates") != 2 {
-		t.Errorf("the log says\n%s", log)
+		t.Errorf("unexpected log:\n%s", log)
 	}
 }
 
-// TestRenewalErrorIsLoggedOnce: whatever keeps the node from using renewed certificates has one line of the log, and
-// another one when it changes.
+// TestRenewalErrorIsLoggedOnce checks that a renewal error is logged once, and again only when it
+// changes.
 func TestRenewalErrorIsLoggedOnce(t *testing.T) {
 	r := startRenewing(t)
 	says := func(when, what string, times int) {
@@ -127,7 +127,7 @@ func TestRenewalErrorIsLoggedOnce(t *testing.T) {
 			r.renewCertificates()
 		}
 		if n := strings.Count(r.log.String(), what); n != times {
-			t.Errorf("%s the log says %d times: %s\n%s", when, n, what, &r.log)
+			t.Errorf("%s, the log has %d occurrences of: %s\n%s", when, n, what, &r.log)
 		}
 	}
 	cert, key := certificate("second")
@@ -136,7 +136,7 @@ func TestRenewalErrorIsLoggedOnce(t *testing.T) {
 	r.write("nothing", "")
 	says("without a certificate", "keeps the previous certificates", 2)
 	r.write(cert, key)
-	for i, file := range []string{"one", "another"} { // the node refuses all of it because of the keys for tokens
+	for i, file := range []string{"one", "another"} { // the token keys make the whole reload fail
 		cfg := *r.activeConfig
 		cfg.JWT = []config.JWT{{Keys: []string{filepath.Join(r.dir, file)}}}
 		r.activeConfig = &cfg
@@ -144,7 +144,8 @@ func TestRenewalErrorIsLoggedOnce(t *testing.T) {
 	}
 }
 
-// TestTruncatedChainIsNotLoaded: a full disk may cut a file within the certificates that sign the node's.
+// TestTruncatedChainIsNotLoaded covers a file that ends within an issuer's certificate, as a full
+// disk can cause.
 func TestTruncatedChainIsNotLoaded(t *testing.T) {
 	r := startRenewing(t)
 	cert, key := certificate("second")
@@ -153,14 +154,15 @@ func TestTruncatedChainIsNotLoaded(t *testing.T) {
 	for range 3 {
 		r.renewCertificates()
 	}
-	r.shows("first", "with a chain that is cut off")
+	r.shows("first", "with a truncated chain")
 	r.write(cert+signer, "")
 	r.renewCertificates()
 	r.renewCertificates()
 	r.shows("second", "with the whole chain")
 }
 
-// TestRenewalLoadsOnlyCertificates: what somebody is just writing into the configuration waits until it is asked for.
+// TestRenewalLoadsOnlyCertificates checks that a renewal does not apply other edits to the
+// configuration, which may be unfinished and need an explicit reload.
 func TestRenewalLoadsOnlyCertificates(t *testing.T) {
 	r := startRenewing(t)
 	r.save(r.file, "users: [{authid: ann, role: r, ticket: t1}]\n")
@@ -169,13 +171,13 @@ func TestRenewalLoadsOnlyCertificates(t *testing.T) {
 	r.renewCertificates()
 	r.shows("second", "after two looks")
 	if who := r.activeConfig.Users[0].AuthID; who != "joe" {
-		t.Errorf("%s may join now", who)
+		t.Errorf("the renewal applied the new user %s", who)
 	}
 	if _, err := r.Reload(); err != nil || r.activeConfig.Users[0].AuthID != "ann" {
-		t.Errorf("%v, and %s may join", err, r.activeConfig.Users[0].AuthID)
+		t.Errorf("after a reload: %v, and the user is %s", err, r.activeConfig.Users[0].AuthID)
 	}
 	r.save(r.file, "users: [{authid")
 	if _, err := r.Reload(); err == nil || r.activeConfig.Users[0].AuthID != "ann" {
-		t.Errorf("a file with a mistake: %v, and %s may join", err, r.activeConfig.Users[0].AuthID)
+		t.Errorf("after reloading an invalid file: %v, and the user is %s", err, r.activeConfig.Users[0].AuthID)
 	}
 }
