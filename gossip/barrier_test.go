@@ -10,13 +10,13 @@ import (
 	"pgregory.net/rapid"
 )
 
-// wanted is the version that a barrier waits for since then.
+// wanted is the version that a barrier waits for, and the barrier's start time.
 type wanted struct {
 	version uint64
 	since   int64
 }
 
-// settle tells a host that its workers route by all that came.
+// settle notifies a host that its workers have applied all received changes.
 func (w *network) settle(h *host) {
 	for _, e := range h.settled {
 		w.feed(h, Input{Kind: InSettled, Name: e.Name, Life: e.Life, Version: e.Version})
@@ -31,11 +31,12 @@ func (w *network) barrier(name string, d time.Duration) {
 	w.feed(h, Input{Kind: InBarrier, Token: h.token, Until: w.now + int64(d)})
 }
 
-// checkBarrier proves that whoever is counted has what the barrier waited for, or had it and was restarted since.
+// checkBarrier checks that a barrier counts only nodes that have its version, or that have
+// restarted since it began.
 func (w *network) checkBarrier(h *host, e *Effect) {
 	b, open := h.barriers[e.Token]
 	if !open {
-		w.t.Fatalf("%s: %s, which is not under way", h.name, describe(e))
+		w.t.Fatalf("%s: %s, but no such barrier is pending", h.name, describe(e))
 	}
 	delete(h.barriers, e.Token)
 	have := 0
@@ -48,12 +49,12 @@ func (w *network) checkBarrier(h *host, e *Effect) {
 		}
 	}
 	if e.Acked > have && !w.forged || e.Acked > e.Of {
-		w.t.Fatalf("%s: %s, but %d have it", h.name, describe(e), have)
+		w.t.Fatalf("%s: %s, but only %d nodes have the change", h.name, describe(e), have)
 	}
 }
 
-// TestBarriers: whatever happens, each barrier ends exactly once, in time, and counts nobody who does not have the change; while all
-// is well, everybody has it.
+// TestBarriers checks under random faults that each barrier ends exactly once and on time, and
+// counts only nodes that have the change. Without faults, all nodes acknowledge it.
 func TestBarriers(t *testing.T) {
 	const limit = time.Second
 	rapid.Check(t, func(t *rapid.T) {
@@ -98,7 +99,7 @@ func TestBarriers(t *testing.T) {
 		w.run(100 * time.Millisecond)
 		for _, h := range w.hosts {
 			if len(h.barriers) > 0 {
-				t.Fatalf("%s: a barrier is not over although everybody has the change: %v\n%s", h.name, h.barriers, w.dump())
+				t.Fatalf("%s: a barrier is pending although all nodes have the change: %v\n%s", h.name, h.barriers, w.dump())
 			}
 			if !h.m.Settled() {
 				t.Fatalf("%s is not settled\n%s", h.name, w.dump())
@@ -107,7 +108,8 @@ func TestBarriers(t *testing.T) {
 	})
 }
 
-// TestRefusalAheadOfAck: an owner hears of an objection before it hears that everybody has its change, also when the link breaks in between.
+// TestRefusalAheadOfAck checks that an owner receives a refusal before the ack of the same change,
+// even if the link breaks in between.
 func TestRefusalAheadOfAck(t *testing.T) {
 	s := newSolo(t)
 	a := partOf(incarnation(1), "x", "y")
@@ -119,7 +121,7 @@ func TestRefusalAheadOfAck(t *testing.T) {
 	fx = s.m.Flush(s.now, fx)
 	s.want("first", fx, "→a refusal 1.1 y", "→a ack 1.1:2")
 	if s.m.Unsent() {
-		t.Fatal("still something to say")
+		t.Fatal("frames are still unsent")
 	}
 	s.step(Input{Kind: InLink, Name: "a", Life: incarnation(1)})
 	fx = s.m.Flush(s.now, s.up("a", incarnation(1), 2))
@@ -131,11 +133,12 @@ func TestRefusalAheadOfAck(t *testing.T) {
 	s.control("a", deltaOf("a", a, 2))
 	s.step(Input{Kind: InLink, Name: "a", Life: incarnation(1)})
 	if all := lines(s.up("a", incarnation(1), 3)); strings.Contains(all, "refusal") {
-		t.Fatalf("what is withdrawn is refused once more:\n%s", all)
+		t.Fatalf("a withdrawn element was refused again:\n%s", all)
 	}
 }
 
-// TestAckOfAnotherIncarnationIsIgnored: only what is said of our present life, and of versions that exist, counts.
+// TestAckOfAnotherIncarnationIsIgnored checks that acks and refusals count only for the current
+// incarnation, and for versions and elements that exist.
 func TestAckOfAnotherIncarnationIsIgnored(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", incarnation(1), 0)
@@ -153,20 +156,21 @@ func TestAckOfAnotherIncarnationIsIgnored(t *testing.T) {
 	n += barriers(s.control("a", appendAck(nil, incarnation(10), 2)))
 	n += barriers(s.control("a", appendAck(nil, incarnation(10), 0)))
 	if n != 0 {
-		t.Fatal("over although nobody has the change")
+		t.Fatal("the barrier ended although no peer has the change")
 	}
 	if barriers(s.control("a", appendAck(nil, incarnation(10), 1))) != 1 {
-		t.Fatal("not over although all have the change")
+		t.Fatal("the barrier is pending although all peers have the change")
 	}
 	refusals := func(b []byte) int {
 		return len(slices.DeleteFunc(s.control("a", b), func(e Effect) bool { return e.Kind != FxRefusal }))
 	}
 	if refusals(appendRefusal(nil, incarnation(9), "x"))+refusals(appendRefusal(nil, incarnation(10), "z")) != 0 || refusals(appendRefusal(nil, incarnation(10), "x")) != 1 {
-		t.Fatal("a refusal of what we do not have, or none of what we have")
+		t.Fatal("an invalid refusal was reported, or a valid one was not")
 	}
 }
 
-// TestUnknownFrameKindIsSkipped: a frame of a kind that a later version adds is skipped and counted; it is no reason for alarm.
+// TestUnknownFrameKindIsSkipped checks that frame kinds of later versions are skipped and counted
+// without an alarm.
 func TestUnknownFrameKindIsSkipped(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", incarnation(1), 0)
@@ -177,11 +181,12 @@ func TestUnknownFrameKindIsSkipped(t *testing.T) {
 		t.Fatalf("%d frames counted", got)
 	}
 	if all := lines(s.control("a", []byte{1, kindVersionAck})); !strings.Contains(all, "alarm") {
-		t.Fatalf("a broken ack passes: %s", all)
+		t.Fatalf("a malformed ack raised no alarm: %s", all)
 	}
 }
 
-// TestManyBarriers: they cost what they are, not what there are nodes.
+// TestManyBarriers checks that barriers share one group, so that their cost does not multiply with
+// the number of nodes.
 func TestManyBarriers(t *testing.T) {
 	s := newSolo(t)
 	for i := range 60 {
@@ -193,7 +198,7 @@ func TestManyBarriers(t *testing.T) {
 		s.step(Input{Kind: InBarrier, Token: uint64(i), Until: s.now + int64(time.Second)})
 	}
 	if len(s.m.barrierGroups) != 1 {
-		t.Fatalf("%d cohorts", len(s.m.barrierGroups))
+		t.Fatalf("%d barrier groups, want 1", len(s.m.barrierGroups))
 	}
 	ended := 0
 	for i := range 60 {
@@ -204,6 +209,6 @@ func TestManyBarriers(t *testing.T) {
 		}
 	}
 	if ended != many || len(s.m.barrierGroups) != 0 {
-		t.Fatalf("%d over", ended)
+		t.Fatalf("%d barriers have ended", ended)
 	}
 }

@@ -10,13 +10,20 @@ import (
 	"pgregory.net/rapid"
 )
 
-// healTime bounds how long the tables may differ once everything works again: a lost answer costs a timeout, a lost delta a
-// comparison, and each may happen to the one who would have helped.
+// healTime is the deadline for convergence after all faults have ended. A lost response costs a
+// timeout and a lost delta costs a digest comparison, and either may also hit the peer that would
+// have repaired the other.
 const healTime = 5 * time.Second
 
-// TestF2b_AllTablesConverge: whatever happens, effects and parts agree, each copy is what its owner's part was at that life and version, versions never
-// go back unless a part was forgotten, nothing of a buried life is routed, sessions are given up once each, digests are equal exactly
-// where tables are, and all is equal soon after all works.
+// TestF2b_AllTablesConverge checks these invariants under random faults:
+//
+//   - The effects agree with the OR-Sets.
+//   - Each replica equals its owner's OR-Set at that incarnation and version.
+//   - Versions never decrease, unless the OR-Set was forgotten.
+//   - Nothing of a tombstoned incarnation is routed.
+//   - An incarnation's sessions are reported gone only once.
+//   - Digests are equal if and only if the tables are.
+//   - The tables converge soon after the faults end.
 func TestF2b_AllTablesConverge(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -76,8 +83,8 @@ func TestF2b_AllTablesConverge(t *testing.T) {
 	})
 }
 
-// TestP5_SplitHeal: a split of ten minutes with churn on both sides. Each side goes on; after the heal all live routes are back within
-// a second, and no dead ones.
+// TestP5_SplitHeal partitions the cluster for ten minutes with churn on both sides. Each side keeps
+// working. Within a second of healing, all live routes are back and no stale ones remain.
 func TestP5_SplitHeal(t *testing.T) {
 	left, right := []string{"a", "b"}, []string{"c", "d", "e"}
 	w := newNetwork(t, 5, append(left, right...)...)
@@ -101,7 +108,7 @@ func TestP5_SplitHeal(t *testing.T) {
 		if i == 20 {
 			w.check()
 			if len(w.host("a").routed) != 1 || len(w.host("c").routed) != 2 {
-				t.Fatalf("routed to over the split: %v", w.dump())
+				t.Fatalf("routes cross the partition: %v", w.dump())
 			}
 		}
 	}
@@ -109,7 +116,8 @@ func TestP5_SplitHeal(t *testing.T) {
 	t.Log("converged after", w.within(time.Second))
 }
 
-// TestChangesTravelThroughThirdNode: a's news reach c by b when c does not reach a, whether c still routes to a or not.
+// TestChangesTravelThroughThirdNode checks that a's changes reach c through b when a and c are
+// partitioned, whether or not c still routes to a.
 func TestChangesTravelThroughThirdNode(t *testing.T) {
 	w := newNetwork(t, 7, "a", "b", "c")
 	w.propose("a", true, "before")
@@ -119,21 +127,22 @@ func TestChangesTravelThroughThirdNode(t *testing.T) {
 	w.propose("a", true, "suspect")
 	w.run(2 * time.Second)
 	if c := w.host("c"); !c.routed["a"]["suspect"] || c.m.nodes["a"].state != Suspect {
-		t.Fatal("no news by a third party", w.dump())
+		t.Fatal("the change did not arrive through b", w.dump())
 	}
 	w.run(time.Minute)
 	w.propose("a", true, "hidden")
 	w.run(3 * time.Second)
 	c := w.host("c")
 	if c.routed["a"] != nil || !c.m.nodes["a"].set.Contains("hidden") {
-		t.Fatal("a hidden part does not go on", w.dump())
+		t.Fatal("the replica of a hidden node is not updated", w.dump())
 	}
 	w.check()
 	w.healAll()
 	w.within(time.Second)
 }
 
-// TestVersionAnnouncedBySWIMTriggersFetch: c is told by membership that a has news, and does not wait for a comparison.
+// TestVersionAnnouncedBySWIMTriggersFetch checks that a version announced through membership
+// triggers a fetch without waiting for a digest comparison.
 func TestVersionAnnouncedBySWIMTriggersFetch(t *testing.T) {
 	w := newNetwork(t, 7, "a", "b", "c")
 	w.within(healTime)
@@ -145,12 +154,13 @@ func TestVersionAnnouncedBySWIMTriggersFetch(t *testing.T) {
 	w.feed(w.host("c"), Input{Kind: InHead, Name: "a", Life: self.Life, Version: self.Version})
 	w.run(100 * time.Millisecond)
 	if !w.host("c").routed["a"]["x"] {
-		t.Fatal("the news did not come", w.dump())
+		t.Fatal("the change did not arrive", w.dump())
 	}
 }
 
-// TestJoinLarge (P12): 200,000 elements reach a node that joins, while they change, also from a third party, and each served copy is
-// given up afterwards. The 20,000 of a quick test are still more than the log holds, so that they travel as a snapshot.
+// TestJoinLarge checks that a joining node fetches 200,000 changing elements, from their owner or a
+// third node, and that served snapshots are released afterwards (P12). A quick run has 20,000,
+// which still exceed the log and so force a snapshot.
 func TestJoinLarge(t *testing.T) {
 	w := newNetwork(t, 9, "a", "b", "c")
 	w.cut("a", "c")
@@ -189,14 +199,15 @@ func TestJoinLarge(t *testing.T) {
 	w.run(15 * time.Second)
 	for _, h := range w.hosts {
 		if len(h.m.servedSnapshots) != 0 {
-			t.Errorf("%s keeps %d frozen copies", h.name, len(h.m.servedSnapshots))
+			t.Errorf("%s still holds %d snapshots", h.name, len(h.m.servedSnapshots))
 		}
 	}
 }
 
 func (m *Machine) shows(name string) bool { n := m.nodes[name]; return n != nil && n.isFullyRouted() }
 
-// TestReplicaBehindLogReceivesSnapshot: a node that missed more than the log holds gets a snapshot, and is told the differences, not everything.
+// TestReplicaBehindLogReceivesSnapshot checks that a node that has missed more than the log holds
+// gets a snapshot, but emits effects only for the differences.
 func TestReplicaBehindLogReceivesSnapshot(t *testing.T) {
 	w := newNetwork(t, 3, "a", "b")
 	for i := range 1000 {
@@ -222,7 +233,7 @@ func TestReplicaBehindLogReceivesSnapshot(t *testing.T) {
 	}
 }
 
-// TestF2bOldReplicaIsRoutedWhileSnapshotIsBuilt: while a snapshot is built the old part is routed by.
+// The old replica stays routed until its replacement snapshot is complete.
 func TestF2bOldReplicaIsRoutedWhileSnapshotIsBuilt(t *testing.T) {
 	w := newNetwork(t, 3, "a", "b")
 	for i := range 3000 {
@@ -239,7 +250,7 @@ func TestF2bOldReplicaIsRoutedWhileSnapshotIsBuilt(t *testing.T) {
 	w.loss = 0
 	for !b.routed["a"]["new"] {
 		if len(b.routed["a"]) < 3000 {
-			t.Fatal("the old part was dropped early")
+			t.Fatal("the old replica was dropped early")
 		}
 		w.run(time.Duration(step))
 	}

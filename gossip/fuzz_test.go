@@ -71,7 +71,7 @@ func TestTruncated(t *testing.T) {
 			}
 		}
 		if _, err := parseFrame(append(bytes.Clone(b), "later version"...)); err != nil {
-			t.Errorf("what a later version appends to %s makes it unreadable", Describe(b))
+			t.Errorf("trailing fields of a later version make %s unreadable", Describe(b))
 		}
 	}
 }
@@ -87,7 +87,8 @@ func FuzzProbeDigest(f *testing.F) {
 	})
 }
 
-// FuzzStep (P19): a machine takes any inputs in any state. The bytes choose inputs; some are frames of their own, bent by other bytes.
+// FuzzStep checks that a machine accepts any input in any state (P19). The bytes select the inputs,
+// some of which are valid frames with mutations.
 func FuzzStep(f *testing.F) {
 	f.Add([]byte{2, 0, 1, 3, 0, 5, 3, 0, 6, 3, 0, 7, 0, 1, 9, 6, 0, 0, 8, 0, 0})
 	f.Add(bytes.Repeat([]byte{2, 0, 0, 3, 4, 1, 1, 2, 3, 0, 1, 1, 7, 40, 200}, 5))
@@ -118,7 +119,7 @@ func FuzzStep(f *testing.F) {
 				}
 			}
 			w.now += int64(y) * ms * 8
-			if in.Kind == InBarrier { // each has a token of its own
+			if in.Kind == InBarrier { // each barrier needs a unique token
 				h.token++
 				in.Token, in.Until = h.token, w.now+int64(x)*ms
 				h.barriers[h.token] = wanted{h.m.localSet.Version(), w.now}

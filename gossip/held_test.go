@@ -9,7 +9,7 @@ import (
 	"kleeblatt/crdt"
 )
 
-// joining is a machine that fetches the part of a, whose 2,000 elements take about 260 KB.
+// joining is a machine that fetches the OR-Set of a, whose 2,000 elements take about 260 KB.
 type joining struct {
 	*solo
 	owner    *crdt.Part

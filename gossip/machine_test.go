@@ -15,7 +15,7 @@ import (
 	"kleeblatt/crdt"
 )
 
-// solo is one machine whose peers are played by the test.
+// solo is a single machine whose peers the test simulates.
 type solo struct {
 	t   *testing.T
 	m   *Machine
@@ -46,7 +46,7 @@ func (s *solo) control(name string, b []byte) []Effect {
 	return s.step(Input{Kind: InControl, Name: name, Bytes: b})
 }
 
-// lines renders effects; comparisons of digests and wake-ups are left out.
+// lines formats effects, except for digest frames and wake-ups.
 func lines(fx []Effect) string {
 	var all []string
 	for i := range fx {
@@ -83,7 +83,7 @@ func partOf(l Life, elements ...string) *crdt.Part {
 	return p
 }
 
-// TestUnsubscribeOvertakenBySubscribe (P6): an unsubscribe that is overtaken by a later subscribe leaves the element routed: routes follow the merged state.
+// An element stays routed when its removal arrives after a later add (P6).
 func TestUnsubscribeOvertakenBySubscribe(t *testing.T) {
 	s := newSolo(t)
 	a := partOf(incarnation(1), "t")
@@ -91,15 +91,15 @@ func TestUnsubscribeOvertakenBySubscribe(t *testing.T) {
 	_, _ = a.Add("t")
 	s.up("a", incarnation(1), 0)
 	s.want("the later add first", s.control("a", deltaOf("a", a, 2)), "→a ask a@1.1 have 0")
-	s.want("what comes before", s.control("a", deltaOf("a", a, 0)),
+	s.want("the earlier deltas", s.control("a", deltaOf("a", a, 0)),
 		"add a t", "remove a t", "add a t", "reached a:3")
 	s.want("again", s.control("a", deltaOf("a", a, 1)))
 	if !s.m.nodes["a"].set.Contains("t") || len(s.m.nodes["a"].bufferedDeltas) != 0 {
-		t.Error("not routed")
+		t.Error("the element is missing, or deltas are still buffered")
 	}
 }
 
-// TestDeltasBeyondGapAreBuffered: deltas beyond a gap wait, within bounds, and come in when it closes.
+// Out-of-order deltas are buffered up to a limit, and applied when the gap closes.
 func TestDeltasBeyondGapAreBuffered(t *testing.T) {
 	s := newSolo(t)
 	a := partOf(incarnation(1), "1", "2", "3", "4")
@@ -111,7 +111,7 @@ func TestDeltasBeyondGapAreBuffered(t *testing.T) {
 	}
 	s.control("a", frame(1, 2))
 	s.want("the next", s.control("a", frame(2, 3)))
-	s.want("within the held", s.control("a", frame(1, 3)))
+	s.want("a delta within the buffered range", s.control("a", frame(1, 3)))
 	s.want("the gap", s.control("a", frame(0, 1)), "add a 1", "reached a:1", "add a 2", "reached a:2", "add a 3", "reached a:3")
 	s.want("the rest", s.control("a", frame(3, 4)), "add a 4", "reached a:4")
 
@@ -125,68 +125,69 @@ func TestDeltasBeyondGapAreBuffered(t *testing.T) {
 	}
 	n := s.m.nodes["a"]
 	if n.bufferedDeltaBytes > 1000 || n.bufferedDeltaBytes < 900 {
-		t.Errorf("%d bytes held", n.bufferedDeltaBytes)
+		t.Errorf("%d bytes are buffered", n.bufferedDeltaBytes)
 	}
 	s.control("a", frame(4, 5))
 	if n.bufferedDeltaBytes != 0 || n.set.Version() <= 5 || !n.isReplicaOutdated() {
-		t.Errorf("%d bytes held at version %d", n.bufferedDeltaBytes, n.set.Version())
+		t.Errorf("%d bytes are buffered at version %d", n.bufferedDeltaBytes, n.set.Version())
 	}
 }
 
-// TestStaleIncarnation: a newer life replaces the part at once; an older life's delta is refused from anyone, and for ever.
+// A newer incarnation replaces the replica at once. Deltas of the older one are then always
+// rejected, from any sender.
 func TestStaleIncarnation(t *testing.T) {
 	s := newSolo(t)
 	old, young := partOf(incarnation(1), "old"), partOf(incarnation(2), "young")
 	s.up("b", incarnation(5), 0)
 	s.up("a", incarnation(1), 0)
 	s.control("a", deltaOf("a", old, 0))
-	s.want("membership tells of a newer life", s.step(Input{Kind: InMember, Name: "a", Life: incarnation(2), Alive: true}),
+	s.want("membership reports a newer incarnation", s.step(Input{Kind: InMember, Name: "a", Life: incarnation(2), Alive: true}),
 		"hide a", "unroute a old", "a is hidden", "gone a@1.1", "→a heads a@2.1:0")
 	s.want("a late delta by the old link", s.control("a", deltaOf("a", old, 0)))
 	s.want("and by another", s.control("b", deltaOf("a", old, 0)))
-	s.want("the new life's", s.control("b", deltaOf("a", young, 0)))
+	s.want("the new incarnation's delta", s.control("b", deltaOf("a", young, 0)))
 	s.want("its link", s.up("a", incarnation(2), 1),
 		"→a heads me@10.1:0 a@2.1:1 b@5.1:0", "show a", "add a young", "a is reachable", "reached a:1")
-	s.want("the old life's link", s.up("a", incarnation(1), 1), "a is suspect", "→a heads a@2.1:1")
-	s.want("the old life by it", s.control("a", deltaOf("a", old, 0)))
+	s.want("the old incarnation's link", s.up("a", incarnation(1), 1), "a is suspect", "→a heads a@2.1:1")
+	s.want("an old delta on that link", s.control("a", deltaOf("a", old, 0)))
 	s.want("the new one's link again", s.up("a", incarnation(2), 1), "→a heads me@10.1:0 a@2.1:1 b@5.1:0", "a is reachable")
 	s.want("membership calls the old one alive", s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true}))
 	s.want("or dead", s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1)}))
 	s.want("late again", s.control("b", deltaOf("a", old, 0)))
-	s.want("the old one's death hides nobody", s.step(Input{Kind: InLinkSuspect, Name: "a"}), "a is suspect")
+	s.want("the old incarnation's failure hides nothing", s.step(Input{Kind: InLinkSuspect, Name: "a"}), "a is suspect")
 	s.want("after all", s.up("a", incarnation(2), 1), "→a heads me@10.1:0 a@2.1:1 b@5.1:0", "a is reachable")
 	if got := s.m.Parts()[0]; got.Life != incarnation(2) || got.Entries != 1 || got.State != Reachable {
 		t.Errorf("%+v", got)
 	}
 }
 
-// TestSetsOfNonMembersAreRejected: parts of nodes that are no members are not accepted; of members they are, from anyone.
+// An OR-Set is accepted from any peer, but only if its owner is a member.
 func TestSetsOfNonMembersAreRejected(t *testing.T) {
 	s := newSolo(t)
 	c := partOf(incarnation(3), "x")
 	s.up("b", incarnation(5), 0)
 	news := appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "c", Life: incarnation(3), Version: 1, Hash: c.Hash()}}})
-	s.want("news of a stranger", s.control("b", news))
-	s.want("a delta of it", s.control("b", deltaOf("c", c, 0)))
+	s.want("a summary of a non-member", s.control("b", news))
+	s.want("a delta of the non-member", s.control("b", deltaOf("c", c, 0)))
 	if len(s.m.Parts()) != 1 {
-		t.Error("a stranger's part is kept")
+		t.Error("a non-member's OR-Set was stored")
 	}
 	s.step(Input{Kind: InMember, Name: "c", Life: incarnation(3), Alive: true})
 	s.want("news of a member", s.control("b", news), "→b ask c@3.1 have 0")
 	s.want("its delta", s.control("b", deltaOf("c", c, 0)))
 	s.want("a frame without a link", s.control("c", news))
 	if s.m.nodes["c"].set.Len() != 1 {
-		t.Error("a member's part is not accepted")
+		t.Error("a member's OR-Set was not accepted")
 	}
 	s.step(Input{Kind: InMember, Name: "c", Life: incarnation(3)})
 	_, _ = c.Add("y")
 	s.control("b", deltaOf("c", c, 1))
 	if s.m.nodes["c"].set.Len() != 1 {
-		t.Error("accepted after membership called it failed")
+		t.Error("a delta was accepted after membership reported the owner as failed")
 	}
 }
 
-// TestHiddenNodeIsShownAtHandshakeVersion: a hidden node is shown when its part has reached the head that it told, not before.
+// A hidden node is shown only when its replica has reached the version from the handshake.
 func TestHiddenNodeIsShownAtHandshakeVersion(t *testing.T) {
 	s := newSolo(t)
 	a := partOf(incarnation(1), "1", "2", "3")
@@ -198,7 +199,7 @@ func TestHiddenNodeIsShownAtHandshakeVersion(t *testing.T) {
 
 	s.want("bytes are late", s.step(Input{Kind: InLinkSuspect, Name: "a"}), "a is suspect")
 	s.want("29 s", s.after(29*time.Second))
-	s.want("who does not hear us may still be heard", s.control("a", appendDigest(nil, s.m.DigestRoot())))
+	s.want("a frame over a one-way link", s.control("a", appendDigest(nil, s.m.DigestRoot())))
 	s.want("30 s", s.after(time.Second), "hide a", "unroute a 1", "unroute a 2", "unroute a 3", "a is hidden")
 	s.want("down", s.step(Input{Kind: InLink, Name: "a", Life: incarnation(1)}))
 	s.want("up again, behind", s.up("a", incarnation(1), 4), "→a heads me@10.1:0 a@1.1:3", "→a ask a@1.1 have 3")
@@ -220,7 +221,7 @@ func TestHiddenNodeIsShownAtHandshakeVersion(t *testing.T) {
 	s.want("it lives", s.up("a", incarnation(1), 4), "→a heads me@10.1:0 a@1.1:4", "show a", "add a 3", "add a 2", "a is reachable", "reached a:4")
 }
 
-// TestHashMismatchRefetchesFromOwner: equal versions with unequal hashes are an alarm, and the part is fetched anew from its owner alone.
+// Equal versions with different hashes raise an alarm, and force a refetch from the owner only.
 func TestHashMismatchRefetchesFromOwner(t *testing.T) {
 	s := newSolo(t)
 	right, wrong := partOf(incarnation(1), "right", "both"), partOf(incarnation(1), "wrong", "both")
@@ -235,34 +236,35 @@ func TestHashMismatchRefetchesFromOwner(t *testing.T) {
 	s.want("again", s.control("b", tell(right)))
 	snap := right.Snapshot()
 	chunk := appendSnapshotChunk(nil, "a", snap, 0, snap.Chunk(0, math.MaxInt))
-	s.want("a chunk that nobody asked for", s.control("b", chunk))
+	s.want("an unrequested chunk", s.control("b", chunk))
 	s.want("the owner's", s.control("a", chunk), "remove a wrong", "add a right", "reached a:2")
 	s.now += int64(time.Minute)
 	s.want("now the third party is known to be wrong", s.control("b", tell(wrong)))
 
-	// A wrong hash at the end of a delta shows at once.
+	// A wrong hash at the end of a delta is detected immediately.
 	_, _ = right.Add("more")
 	d, _ := right.Delta(2, math.MaxInt)
 	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
 	s.step(Input{Kind: InLinkSuspect, Name: "a"})
 	s.want("a delta by a third party with a wrong hash", s.control("b", appendDelta(nil, "a", &d, crdt.Hash{1}, true)),
 		"add a more", "reached a:3", strings.Replace(alarm, "2:", "3:", 1))
-	s.want("no one but the owner is asked", s.after(5*time.Second))
-	s.want("as soon as it can be", s.up("a", incarnation(1), 3), "→a heads me@10.1:0 a@1.1:0 b@5.1:0", "a is reachable", "→a ask a@1.1 have 3 full")
-	// Its snapshot is older than what has been applied since. Versions do not go back, and what a third party had to say since is no help.
+	s.want("only the owner is queried", s.after(5*time.Second))
+	s.want("the owner is linked again", s.up("a", incarnation(1), 3), "→a heads me@10.1:0 a@1.1:0 b@5.1:0", "a is reachable", "→a ask a@1.1 have 3 full")
+	// The owner's snapshot is older than the deltas applied since. The version must not decrease,
+	// and a third node's later deltas cannot repair the replica.
 	snap = right.Snapshot()
 	_, _ = wrong.Add("more")
 	_, _ = wrong.Add("bogus")
 	_, _ = right.Add("meanwhile")
 	s.want("a delta meanwhile", s.control("b", deltaOf("a", wrong, 3)), "add a bogus", "reached a:4")
-	s.want("what is not trusted is not passed on", s.control("b", appendFetchRequest(nil, &frame{setOwner: "a", incarnation: incarnation(1), requesterSetVersion: 2})), "→b heads a@1.1:0")
+	s.want("an untrusted replica is not served", s.control("b", appendFetchRequest(nil, &frame{setOwner: "a", incarnation: incarnation(1), requesterSetVersion: 2})), "→b heads a@1.1:0")
 	s.want("the snapshot", s.control("a", appendSnapshotChunk(nil, "a", snap, 0, snap.Chunk(0, math.MaxInt))), "→a ask a@1.1 have 3")
 	s.want("the owner's changes since", s.control("a", deltaOf("a", right, 3)),
 		"remove a bogus", "add a meanwhile", "reached a:4")
 	s.want("trusted again", s.control("b", appendFetchRequest(nil, &frame{setOwner: "a", incarnation: incarnation(1), requesterSetVersion: 4})), "→b heads a@1.1:4")
 }
 
-// TestFailedRequestGoesToAnotherPeer: who does not answer, or has nothing, is not asked again while there is somebody else.
+// A fetch moves to another peer when one does not respond or has nothing.
 func TestFailedRequestGoesToAnotherPeer(t *testing.T) {
 	s := newSolo(t)
 	s.up("b", incarnation(5), 0)
@@ -271,21 +273,22 @@ func TestFailedRequestGoesToAnotherPeer(t *testing.T) {
 	s.want("b knows", s.control("b", appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 7}}})),
 		"→b ask a@1.1 have 0")
 	s.want("one request at a time", s.control("c", appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 7}}})))
-	s.want("b does not answer", s.after(defaultRequestTimeout))
-	s.want("c is asked", s.after(defaultDelayBeforeFetch), "→c ask a@1.1 have 0")
+	s.want("b does not respond", s.after(defaultRequestTimeout))
+	s.want("c is queried", s.after(defaultDelayBeforeFetch), "→c ask a@1.1 have 0")
 	s.want("c has nothing", s.control("c", appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1)}}})))
 	s.want("b again", s.after(defaultDelayBeforeFetch), "→b ask a@1.1 have 0")
 	s.want("b goes", s.step(Input{Kind: InLink, Name: "b", Life: incarnation(5)}), "b is suspect")
 	s.want("c again", s.after(defaultDelayBeforeFetch), "→c ask a@1.1 have 0")
 	s.want("the owner is back", s.up("a", incarnation(1), 0),
 		"→a heads me@10.1:0 a@1.1:0 b@5.1:0 c@6.1:0", "show a", "a is reachable", "reached a:0")
-	s.want("c does not answer", s.after(defaultRequestTimeout))
-	s.want("the owner is asked", s.after(defaultDelayBeforeFetch), "→a ask a@1.1 have 0")
-	s.want("what it does not have does not exist", s.control("a", appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1)}}})))
-	s.want("nobody is asked", s.after(5*time.Second))
+	s.want("c does not respond", s.after(defaultRequestTimeout))
+	s.want("the owner is queried", s.after(defaultDelayBeforeFetch), "→a ask a@1.1 have 0")
+	s.want("the owner lacks the version", s.control("a", appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1)}}})))
+	s.want("no further request", s.after(5*time.Second))
 }
 
-// TestChunks: a snapshot is taken only in order, from who was asked, and as one version; what is missing after it is asked for.
+// TestChunks checks that chunks are accepted only in order, from the requested peer and for a
+// single version. Changes after the snapshot are then requested.
 func TestChunks(t *testing.T) {
 	s := newSolo(t)
 	a := partOf(incarnation(1), "1", "2", "3", "4")
@@ -316,11 +319,11 @@ func TestChunks(t *testing.T) {
 	s.control("a", chunk(later, 0))
 	built("its beginning", 1)
 	s.control("a", chunk(later, 1))
-	s.want("its end: more is to be had", s.control("a", chunk(later, 2)), "→a ask a@1.1 have 5")
+	s.want("the last chunk, with newer changes left", s.control("a", chunk(later, 2)), "→a ask a@1.1 have 5")
 	a.Remove("2")
 	s.want("that", s.control("a", deltaOf("a", a, 5)), "show a", "add a 4", "add a 3", "a is reachable", "reached a:6")
 
-	// A snapshot that is not what it says.
+	// A snapshot whose content does not match its header.
 	s.want("news", s.control("a", appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 9}}})), "→a ask a@1.1 have 6")
 	bad := crdt.NewPart(incarnation(1))
 	for range 4 {
@@ -333,7 +336,7 @@ func TestChunks(t *testing.T) {
 	if !strings.HasPrefix(got, "alarm: the snapshot of the table of a received from a does not match its hash") || n.set.Version() != 6 {
 		t.Error(got)
 	}
-	s.want("the same again from whoever there is", s.after(defaultDelayBeforeFetch), "→a ask a@1.1 have 6")
+	s.want("the request is repeated", s.after(defaultDelayBeforeFetch), "→a ask a@1.1 have 6")
 	s.now += int64(time.Second)
 	b = appendSnapshotChunk(nil, "a", bad.Snapshot(), 0, []crdt.Entry{{Element: "z", Counter: 10}})
 	if got := lines(s.control("a", b)); !strings.HasPrefix(got, "alarm: a sent an invalid snapshot of the table of a") {
@@ -341,7 +344,8 @@ func TestChunks(t *testing.T) {
 	}
 }
 
-// TestSnapshotIsOvertaken: deltas take the copy beyond a snapshot that is still on its way. It does not go back when that is complete.
+// TestSnapshotIsOvertaken checks that a replica that deltas have advanced beyond a snapshot in
+// flight does not regress when the snapshot completes.
 func TestSnapshotIsOvertaken(t *testing.T) {
 	s := newSolo(t)
 	a := partOf(incarnation(1), "1", "2")
@@ -350,11 +354,11 @@ func TestSnapshotIsOvertaken(t *testing.T) {
 	s.up("a", incarnation(1), 4)
 	s.control("a", appendSnapshotChunk(nil, "a", snap, 0, snap.Chunk(0, 1)))
 	s.control("a", deltaOf("a", a, 0))
-	s.want("its end", s.control("a", appendSnapshotChunk(nil, "a", snap, 1, snap.Chunk(1, 1))), "→a ask a@1.1 have 3")
+	s.want("the last chunk", s.control("a", appendSnapshotChunk(nil, "a", snap, 1, snap.Chunk(1, 1))), "→a ask a@1.1 have 3")
 }
 
-// TestReadersShareServedSnapshot: readers of one part share a frozen copy as long as a delta leads on from it; there are few copies, and the one that has
-// not been read for longest goes first.
+// Readers share a snapshot as long as the log still reaches back to it. The number of snapshots is
+// bounded, and the least recently read one is evicted.
 func TestReadersShareServedSnapshot(t *testing.T) {
 	s := newSolo(t)
 	churn := func() {
@@ -392,12 +396,12 @@ func TestReadersShareServedSnapshot(t *testing.T) {
 	v = 4*crdt.LogOpsMax + 3
 	wantSame("no delta leads on from the copy", ask("b", 0, 0, 0), chunk("b", v))
 	if len(s.m.servedSnapshots) != 2 {
-		t.Fatalf("%d copies", len(s.m.servedSnapshots))
+		t.Fatalf("%d snapshots, want 2", len(s.m.servedSnapshots))
 	}
 	f := frame{setOwner: "me", incarnation: incarnation(10), requesterSetVersion: uint64(v), forceSnapshot: true}
 	wantSame("a copy that is no newer does not do", lines(s.control("a", appendFetchRequest(nil, &f))), chunk("a", v))
 	if len(s.m.servedSnapshots) != 3 {
-		t.Fatalf("%d copies", len(s.m.servedSnapshots))
+		t.Fatalf("%d snapshots, want 3", len(s.m.servedSnapshots))
 	}
 	first, second := s.m.servedSnapshots[0].snapshot.Version(), s.m.servedSnapshots[1]
 	s.now += ms
@@ -408,7 +412,7 @@ func TestReadersShareServedSnapshot(t *testing.T) {
 		ask("a", 0, 0, 0)
 	}
 	if len(s.m.servedSnapshots) != maxServedSnapshots || s.m.servedSnapshots[0].snapshot.Version() != first || slices.Contains(s.m.servedSnapshots, second) {
-		t.Errorf("%d copies, the first is of version %d", len(s.m.servedSnapshots), s.m.servedSnapshots[0].snapshot.Version())
+		t.Errorf("%d snapshots, the first at version %d", len(s.m.servedSnapshots), s.m.servedSnapshots[0].snapshot.Version())
 	}
 	v = int(s.m.Self().Version)
 	wantSame("going on with one that is gone", ask("a", 0, 7, 5), chunk("a", v))
@@ -416,11 +420,12 @@ func TestReadersShareServedSnapshot(t *testing.T) {
 	wantSame("a stranger", lines(s.control("a", appendFetchRequest(nil, &frame{setOwner: "who", incarnation: incarnation(9)}))), "→a heads who@9.1:0")
 	s.after(time.Duration(servedSnapshotTTL))
 	if len(s.m.servedSnapshots) != 0 {
-		t.Errorf("%d copies are kept", len(s.m.servedSnapshots))
+		t.Errorf("%d snapshots are still held", len(s.m.servedSnapshots))
 	}
 }
 
-// TestRivalIncarnationRaisesEpoch: another life of our name with an epoch not below ours is outbid; the same elements are published under the new life.
+// A node raises its epoch above that of a rival with its name and an equal or higher epoch, and
+// republishes its elements under the new incarnation.
 func TestRivalIncarnationRaisesEpoch(t *testing.T) {
 	s := newSolo(t)
 	for i, e := range []string{"x", "y", "z"} {
@@ -436,7 +441,7 @@ func TestRivalIncarnationRaisesEpoch(t *testing.T) {
 		t.Error(got)
 	}
 	s.step(Input{Kind: InPropose, Add: true, Element: "v"})
-	s.want("nothing is sent by links of the old life", s.m.Flush(s.now, nil))
+	s.want("nothing is sent on links of the old incarnation", s.m.Flush(s.now, nil))
 	if self := s.m.Self(); self.Life.Epoch != 11 || self.Entries != 3 || self.Version != 3 {
 		t.Errorf("%+v", self)
 	}
@@ -444,14 +449,14 @@ func TestRivalIncarnationRaisesEpoch(t *testing.T) {
 	s.want("until then", s.after(999*time.Millisecond))
 	s.after(time.Millisecond)
 	if e := s.m.Self().Life.Epoch; e != 31 {
-		t.Errorf("epoch %d", e)
+		t.Errorf("epoch %d, want 31", e)
 	}
 
 	s.now += int64(time.Minute)
 	s.up("a", incarnation(1), 0)
 	s.control("a", appendSummariesFrame(nil, []setSummary{{crdt.Head{Owner: "me", Life: s.m.Self().Life}, true}}))
 	if e := s.m.Self().Life.Epoch; e != 32 {
-		t.Errorf("buried and not reborn: epoch %d", e)
+		t.Errorf("no new incarnation after being tombstoned: epoch %d", e)
 	}
 	s.now += int64(time.Minute)
 	fx = s.step(Input{Kind: InHead, Name: "me", Life: s.m.Self().Life, Version: 1000})
@@ -463,7 +468,7 @@ func TestRivalIncarnationRaisesEpoch(t *testing.T) {
 	s.want("an epoch that cannot be", s.step(other(incarnation(math.MaxUint64))))
 }
 
-// TestRetire: the last delta says goodbye; the life is buried, and others hear of it from anyone.
+// A shutdown notice tombstones the incarnation, and any peer can relay it.
 func TestRetire(t *testing.T) {
 	s := newSolo(t)
 	a := partOf(incarnation(1), "x")
@@ -477,21 +482,21 @@ func TestRetire(t *testing.T) {
 	s.want("twice", s.control("b", goodbye))
 	s.want("its delta", s.control("b", deltaOf("a", a, 0)))
 	s.want("its link", s.up("a", incarnation(1), 1), "→a heads a@1.1:0†")
-	s.want("others hear", s.up("c", incarnation(6), 0),
+	s.want("other peers are notified", s.up("c", incarnation(6), 0),
 		"→c heads me@10.1:0 a@1.1:0† b@5.1:0 c@6.1:0")
-	s.want("a new life", s.up("a", incarnation(2), 0), "a is hidden",
+	s.want("a new incarnation", s.up("a", incarnation(2), 0), "a is hidden",
 		"→a heads me@10.1:0 a@2.1:0 b@5.1:0 c@6.1:0", "show a", "a is reachable", "reached a:0")
-	s.want("its goodbye by way of heads", s.control("b", appendSummariesFrame(nil, []setSummary{{crdt.Head{Owner: "a", Life: incarnation(2)}, true}})),
+	s.want("its shutdown, learned from a summary", s.control("b", appendSummariesFrame(nil, []setSummary{{crdt.Head{Owner: "a", Life: incarnation(2)}, true}})),
 		"hide a", "a is hidden", "gone a@2.1", "a is buried", "→a heads a@2.1:0†", "→c retire a@2.1 at 0")
 
 	s.step(Input{Kind: InPropose, Add: true, Element: "mine"})
 	s.want("we leave", s.step(Input{Kind: InRetire}),
 		"→b delta me@10.1 0..1", "→c delta me@10.1 0..1", "→b retire me@10.1 at 1", "→c retire me@10.1 at 1")
 	s.want("once", s.step(Input{Kind: InRetire}))
-	s.want("that is no rival", s.control("b", appendSummariesFrame(nil, []setSummary{{crdt.Head{Owner: "me", Life: incarnation(10)}, true}})))
+	s.want("not a rival", s.control("b", appendSummariesFrame(nil, []setSummary{{crdt.Head{Owner: "me", Life: incarnation(10)}, true}})))
 }
 
-// TestIterationSendsOneDelta: the changes of a turn go out as one frame, at its end, however many there are.
+// The changes of a loop iteration are sent as one delta, split only to fit the frame limit.
 func TestIterationSendsOneDelta(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", incarnation(1), 0)
@@ -528,8 +533,8 @@ func TestIterationSendsOneDelta(t *testing.T) {
 	}
 }
 
-// TestChurnFlat: a million subscribe and unsubscribe keep the heap flat, at the owner and at a copy. A quick test
-// has a tenth of them, and still finds three bytes that each leaves behind.
+// TestChurnFlat checks that a million adds and removes do not grow the heap of the owner or a
+// replica. A quick run has a tenth of them, and still detects a leak of three bytes each.
 func TestChurnFlat(t *testing.T) {
 	owner, copyOf := newSolo(t), newSolo(t)
 	copyOf.m = New(Config{Name: "copy", Life: incarnation(1), Rand: owner.m.cfg.Rand})
@@ -559,13 +564,13 @@ func TestChurnFlat(t *testing.T) {
 		t.Errorf("the heap grew by %d bytes", grown)
 	}
 	if v := copyOf.m.nodes["me"].set.Version(); v < uint64(2*n) {
-		t.Errorf("the copy is at %d", v)
+		t.Errorf("the replica is only at version %d", v)
 	}
 	runtime.KeepAlive(owner)
 	runtime.KeepAlive(copyOf)
 }
 
-// atScale is n in CI and in long runs, and a tenth of it in quick tests and under the race detector.
+// atScale returns n in CI and long runs, and n/10 in quick runs and under the race detector.
 func atScale(n int) int {
 	if long := os.Getenv("CI") != "" || os.Getenv("KLEEBLATT_LONG") != ""; long && !underRace {
 		return n
@@ -580,7 +585,7 @@ func heap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// TestNodeNamesAreBounded: the number of names is bounded; members are not pushed out by strangers, and who is gone makes room.
+// Known nodes are bounded. A new name evicts the non-member unlinked for longest, never a member.
 func TestNodeNamesAreBounded(t *testing.T) {
 	s := newSolo(t)
 	for i := range 2 * defaultMaxKnownNodes {
@@ -594,18 +599,18 @@ func TestNodeNamesAreBounded(t *testing.T) {
 	s.step(Input{Kind: InMember, Name: "n3", Life: incarnation(1)})
 	s.step(Input{Kind: InMember, Name: "late", Life: incarnation(1), Alive: true})
 	if s.m.nodes["n3"] != nil || s.m.nodes["n7"] == nil || s.m.nodes["late"] == nil {
-		t.Error("not the oldest made room")
+		t.Error("the wrong node was evicted")
 	}
 	for _, name := range []string{"", "me", strings.Repeat("x", NameBytesMax+1)} {
 		s.up(name, incarnation(1), 0)
 		s.step(Input{Kind: InMember, Name: name, Life: incarnation(1), Alive: true})
 		if s.m.nodes[name] != nil {
-			t.Errorf("%q is a name", name)
+			t.Errorf("the invalid name %q was accepted", name)
 		}
 	}
 }
 
-// TestDigest: it fits beside a probe's answer, and all heads take their turn.
+// TestDigest checks that the digest fits in a probe ack, and rotates through all heads.
 func TestDigest(t *testing.T) {
 	s := newSolo(t)
 	for i := range 64 {
@@ -626,19 +631,19 @@ func TestDigest(t *testing.T) {
 		}
 	}
 	if len(told) != 65 {
-		t.Errorf("%d of 65 heads told", len(told))
+		t.Errorf("the digests contained %d of 65 heads", len(told))
 	}
 	s.up("node-1.example.com", Life{Epoch: 1 << 41, Nonce: math.MaxUint64}, 0)
 	s.now += int64(time.Second)
 	fx := s.step(Input{Kind: InDigest, Name: "node-1.example.com", Bytes: make([]byte, digestRootBytes)})
 	if got := lines(fx); !strings.HasPrefix(got, "→node-1.example.com heads me@10.1:0") {
-		t.Error("another root does not start a comparison:", got)
+		t.Error("a different root did not start a comparison:", got)
 	}
 	root := s.m.DigestRoot()
 	s.want("an equal root", s.step(Input{Kind: InDigest, Name: "node-1.example.com", Bytes: root[:]}))
 }
 
-// TestMalformed: what cannot be read is an alarm, once a second at most.
+// TestMalformed checks that an unreadable frame raises an alarm, at most once per second.
 func TestMalformed(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", incarnation(1), 0)
@@ -649,7 +654,7 @@ func TestMalformed(t *testing.T) {
 	}
 }
 
-// TestTickIsRequestedOnlyWhenDue: a tick is asked for when something is due, and an idle machine without peers asks for none.
+// A machine requests a tick only for pending work, and none while it is idle without peers.
 func TestTickIsRequestedOnlyWhenDue(t *testing.T) {
 	s := newSolo(t)
 	if fx := s.after(time.Hour); len(fx) != 0 {
@@ -665,7 +670,7 @@ func TestTickIsRequestedOnlyWhenDue(t *testing.T) {
 	}
 	at := wake(s.up("a", incarnation(1), 0))
 	if d := time.Duration(at - s.now); d < 800*time.Millisecond || d > 1200*time.Millisecond {
-		t.Errorf("compared after %v", d)
+		t.Errorf("the comparison is due after %v", d)
 	}
 	s.now = at
 	fx := s.step(Input{Kind: InTick})
@@ -678,18 +683,18 @@ func TestTickIsRequestedOnlyWhenDue(t *testing.T) {
 	}
 }
 
-// TestRequestIsRepeatedWhenNodeRejoins: an answer that comes while its node is no member, since it does not hear us and membership has given it up, is asked for again as
-// soon as it is one, and not when the request has timed out.
+// A response is ignored while its sender is not a member, which happens during a one-way partition.
+// The request is repeated as soon as the node rejoins, without waiting for the timeout.
 func TestRequestIsRepeatedWhenNodeRejoins(t *testing.T) {
 	s := newSolo(t)
 	a := partOf(incarnation(1), "1", "2")
 	s.want("up", s.up("a", incarnation(1), 2), "→a heads me@10.1:0 a@1.1:0", "→a ask a@1.1 have 0")
 	s.want("one way only", s.step(Input{Kind: InLinkSuspect, Name: "a"}))
-	s.want("the answer", s.control("a", deltaOf("a", a, 0)))
+	s.want("the response", s.control("a", deltaOf("a", a, 0)))
 	s.want("both ways", s.up("a", incarnation(1), 2), "→a heads me@10.1:0 a@1.1:0", "→a ask a@1.1 have 0")
 	s.want("one way only", s.step(Input{Kind: InLinkSuspect, Name: "a"}))
-	s.want("the answer", s.control("a", deltaOf("a", a, 0)))
+	s.want("the response", s.control("a", deltaOf("a", a, 0)))
 	s.want("a member again", s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true}), "→a ask a@1.1 have 0")
 	s.want("both ways again", s.up("a", incarnation(1), 2), "→a heads me@10.1:0 a@1.1:0")
-	s.want("the answer again", s.control("a", deltaOf("a", a, 0)), "show a", "add a 1", "add a 2", "a is reachable", "reached a:2")
+	s.want("the repeated response", s.control("a", deltaOf("a", a, 0)), "show a", "add a 1", "add a 2", "a is reachable", "reached a:2")
 }

@@ -11,7 +11,7 @@ import (
 	"kleeblatt/crdt"
 )
 
-// failer is what testing.T and rapid.T have in common.
+// failer is the subset of methods shared by testing.T and rapid.T.
 type failer interface {
 	Helper()
 	Fatalf(format string, args ...any)
@@ -20,55 +20,56 @@ type failer interface {
 
 const (
 	ms   = int64(time.Millisecond)
-	step = 5 * ms // how far simulated time jumps
+	step = 5 * ms // granularity of simulated time
 )
 
-// network is N machines in one thread, from one seed: links that lose, delay and break, membership that finds out late, restarts.
+// network simulates several machines on one goroutine from one seed, with lossy, slow and breaking
+// links, delayed membership, and restarts.
 type network struct {
-	forged bool // what comes from the others is made up: they have nothing
+	forged bool // peer frames are fabricated, so no peer has real state
 	t      failer
 	rng    *rand.Rand
 	now    int64
 	hosts  []*host // by name
 	links  map[[2]string]*wire
 	cuts   map[[2]string]bool // by sorted pair: no direct path
-	loss   float64            // of each frame while the link is up
+	loss   float64            // probability of losing a frame while the link is up
 	delay  int64              // longest delay of a frame
 	trace  func(format string, args ...any)
-	swim   int64 // when membership is looked at next
-	acks   bool  // nodes tell what counts with them
+	swim   int64 // time of the next membership update
+	acks   bool  // nodes acknowledge the versions that they have applied
 	epoch  uint64
-	cfg    Config            // of those that are started from now on
-	past   map[moment]string // what each part was at each version; nil where nobody asks
+	cfg    Config            // for hosts started from now on
+	past   map[moment]string // content of each OR-Set at each version; nil if not recorded
 }
 
-// moment is one version of an owner's part.
+// moment identifies one version of an owner's OR-Set.
 type moment struct {
 	owner string
 	version
 }
 
-// host is one node: its machine and the dumb twins of it.
+// host is one node: its machine, and simple reference models of the machine's state.
 type host struct {
 	name   string
 	m      *Machine
 	alive  bool
 	wakeAt int64
-	own    map[string]bool            // what has been applied
-	routed map[string]map[string]bool // what the effects say: shown node → its elements
-	left   map[string]map[string]bool // hidden node → elements that are still to be taken out
-	told   map[string]Life            // shown lives whose sessions have not been given up since
-	buried map[string]Life            // lives that have said goodbye
-	seen   map[string]version         // versions never go back
-	member map[string]Life            // whom membership calls alive, and which life
+	own    map[string]bool            // applied local changes
+	routed map[string]map[string]bool // elements by shown node, according to the effects
+	left   map[string]map[string]bool // elements still to be unrouted, by hidden node
+	told   map[string]Life            // shown incarnations whose sessions have not been reported gone
+	buried map[string]Life            // incarnations that have shut down
+	seen   map[string]version         // last versions seen, which must not decrease
+	member map[string]Life            // incarnations that membership reports as alive
 	alarms int
 	reborn int
 	token  uint64
 	ops    map[uint64]Op
 	fx     []Effect
 
-	settled  []Effect          // versions that count at the end of the turn
-	barriers map[uint64]wanted // those under way
+	settled  []Effect          // versions to settle at the end of the loop iteration
+	barriers map[uint64]wanted // pending barriers
 	born     int64
 }
 
@@ -77,14 +78,14 @@ type version struct {
 	n           uint64
 }
 
-// Op is a proposed change under way.
+// Op is a proposed change that has not been applied yet.
 type Op = crdt.Op
 
 // wire is one direction of a link.
 type wire struct {
 	up    bool
 	queue []parcel
-	dead  int64 // when the broken link gives up and calls itself down; 0 for never
+	dead  int64 // when the broken link is reported down; 0 for never
 }
 
 type parcel struct {
@@ -122,7 +123,7 @@ func (w *network) host(name string) *host {
 	return nil
 }
 
-// start begins a new life of a host, with nothing but what a disk would have kept: its epoch.
+// start begins a new incarnation of a host. Only its epoch survives, as it would on disk.
 func (w *network) start(h *host, epoch uint64) {
 	*h = host{
 		name: h.name, alive: true, own: map[string]bool{}, routed: map[string]map[string]bool{}, left: map[string]map[string]bool{},
@@ -159,7 +160,7 @@ func (w *network) cut(a, b string)  { w.cuts[pair(a, b)] = true }
 func (w *network) heal(a, b string) { delete(w.cuts, pair(a, b)) }
 func (w *network) healAll()         { clear(w.cuts) }
 
-// feed gives a host one input and carries out what follows.
+// feed passes one input to a host and performs the effects.
 func (w *network) feed(h *host, in Input) {
 	in.Now = w.now
 	h.fx = h.m.Step(&in, h.fx[:0])
@@ -173,7 +174,8 @@ func (w *network) propose(name string, add bool, element string) {
 	w.feed(h, Input{Kind: InPropose, Add: add, Element: element, Token: h.token})
 }
 
-// perform carries out effects, and proves that each makes sense where it comes.
+// perform applies effects to the reference models, and checks that each is valid in the current
+// state.
 func (w *network) perform(h *host, fx []Effect) {
 	shakeAnew := false
 	for _, e := range fx {
@@ -238,7 +240,7 @@ func (w *network) perform(h *host, fx []Effect) {
 		}
 		w.trace("%s: %s", h.name, describe(&e))
 		if !ok {
-			w.t.Fatalf("%s: %s makes no sense here", h.name, describe(&e))
+			w.t.Fatalf("%s: %s is invalid in this state", h.name, describe(&e))
 		}
 	}
 	if shakeAnew {
@@ -259,12 +261,13 @@ func (w *network) post(from, to string, b []byte) {
 	}
 	at := w.now + step + w.rng.Int64N(w.delay)
 	if n := len(l.queue); n > 0 {
-		at = max(at, l.queue[n-1].at) // in order on each link, in any order between links
+		at = max(at, l.queue[n-1].at) // each link preserves order
 	}
 	l.queue = append(l.queue, parcel{at, b})
 }
 
-// breakLink loses what is under way in both directions. Both ends notice at once, and call the link down 30 s later.
+// breakLink drops the frames in flight in both directions. Both ends suspect the link immediately,
+// and report it down 30 s later.
 func (w *network) breakLink(a, b string) {
 	for _, p := range [][2]string{{a, b}, {b, a}} {
 		l := w.links[p]
@@ -286,7 +289,7 @@ func (w *network) connect(a, b *host) {
 	w.feed(b, Input{Kind: InLink, Name: a.name, Life: as.Life, Version: as.Version, Up: true})
 }
 
-// run lets d of simulated time pass.
+// run advances simulated time by d.
 func (w *network) run(d time.Duration) {
 	for end := w.now + int64(d); w.now < end; {
 		next := w.next()
@@ -295,7 +298,7 @@ func (w *network) run(d time.Duration) {
 	}
 }
 
-// next is the time of the next event.
+// next returns the time of the next event.
 func (w *network) next() int64 {
 	next := w.swim
 	due := func(at int64) {
@@ -363,7 +366,7 @@ func (w *network) tickLink(a, b *host) {
 	}
 	l = w.links[[2]string{b.name, a.name}]
 	if !l.up && l.dead != 0 && w.now >= l.dead && b.alive {
-		// The other direction's end is b's own view of its link to a.
+		// This direction also holds b's view of its link to a.
 		l.dead = 0
 		if n := b.m.nodes[a.name]; n != nil {
 			w.feed(b, Input{Kind: InLink, Name: a.name, Life: n.incarnation})
@@ -371,7 +374,7 @@ func (w *network) tickLink(a, b *host) {
 	}
 }
 
-// reachable says whether membership gets from a to b, by others if need be.
+// reachable reports whether membership traffic from a can reach b, directly or through other nodes.
 func (w *network) reachable(a, b *host) bool {
 	seen := map[string]bool{a.name: true}
 	for todo := []*host{a}; len(todo) > 0; todo = todo[1:] {
@@ -388,7 +391,7 @@ func (w *network) reachable(a, b *host) bool {
 	return false
 }
 
-// gossipMembers is SWIM: it knows within half a second whom it reaches.
+// gossipMembers simulates SWIM, which detects changes in reachability within half a second.
 func (w *network) gossipMembers() {
 	for _, h := range w.hosts {
 		for _, o := range w.hosts {
@@ -413,7 +416,7 @@ func (w *network) gossipMembers() {
 	}
 }
 
-// probe gives h the digest of o, as the answer to a probe does.
+// probe delivers o's digest to h, as a probe ack does.
 func (w *network) probe(h, o *host) {
 	d := o.m.AppendDigest(nil)
 	if len(d) > DigestBytesMax {
@@ -422,7 +425,7 @@ func (w *network) probe(h, o *host) {
 	w.feed(h, Input{Kind: InDigest, Name: o.name, Bytes: d})
 }
 
-// remember notes what a host's own part is now.
+// remember records the current content of a host's own OR-Set.
 func (w *network) remember(h *host) {
 	if w.past != nil {
 		w.past[moment{h.name, version{h.m.localSet.Life(), h.m.localSet.Version()}}] = elementsOf(h.m.localSet)
@@ -438,7 +441,8 @@ func elementsOf(p *crdt.Part) string {
 	return strings.Join(l, " ")
 }
 
-// checkVersions proves that no part goes back, but for one that was forgotten, and that each is what its owner's was at that version.
+// checkVersions checks that versions never decrease, except after an OR-Set was forgotten, and that
+// each replica equals its owner's OR-Set at that version.
 func (w *network) checkVersions(h *host) {
 	for _, n := range h.m.sortedNodes {
 		if n.set == nil {
@@ -446,20 +450,20 @@ func (w *network) checkVersions(h *host) {
 		}
 		now := moment{n.name, version{n.incarnation, n.set.Version()}}
 		if then, known := w.past[now]; known && then != elementsOf(n.set) {
-			w.t.Fatalf("%s: the part of %s at %v is %q, and was %q with its owner", h.name, n.name, now, elementsOf(n.set), then)
+			w.t.Fatalf("%s: the replica of %s at %v is %q, but the owner had %q", h.name, n.name, now, elementsOf(n.set), then)
 		}
 		if n.isRoutedTo() && now.n < n.minRoutableVersion {
-			w.t.Fatalf("%s: %s is routed to at %d, below what was remembered: %d", h.name, n.name, now.n, n.minRoutableVersion)
+			w.t.Fatalf("%s: %s is routed at version %d, below the minimum of %d", h.name, n.name, now.n, n.minRoutableVersion)
 		}
 	}
 	self := h.m.Self()
 	for _, p := range append(h.m.Parts(), self) {
 		was, is := h.seen[p.Owner], version{p.Life, p.Version}
 		if n := h.m.nodes[p.Owner]; n != nil && n.minRoutableVersion > is.n && is.incarnation == was.incarnation {
-			continue // begun anew, and not there yet
+			continue // the replica was restarted and has not caught up
 		}
 		if is.incarnation.Less(was.incarnation) || is.incarnation == was.incarnation && is.n < was.n && !h.m.isRetired(p.Owner) {
-			w.t.Fatalf("%s: the part of %s goes back from %v to %v", h.name, p.Owner, was, is)
+			w.t.Fatalf("%s: the replica of %s regressed from %v to %v", h.name, p.Owner, was, is)
 		}
 		h.seen[p.Owner] = is
 	}
@@ -470,7 +474,7 @@ func (m *Machine) isRetired(name string) bool {
 	return n != nil && n.shutdownAnnounced
 }
 
-// tables is all that a host routes by, dots included.
+// tables returns the OR-Sets that a host routes by, including their dots.
 func (h *host) tables() map[string]string {
 	tables := map[string]string{h.name: tableOf(h.m.localSet)}
 	for name := range h.routed {
@@ -487,14 +491,15 @@ func tableOf(p *crdt.Part) string {
 	return fmt.Sprint(p.Life(), p.Version(), entries)
 }
 
-// check proves that each machine is what its effects say, and that digests are equal exactly where tables are.
+// check checks that each machine's state matches its effects, and that digests are equal if and
+// only if the tables are.
 func (w *network) check() {
 	w.t.Helper()
 	live := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return !h.alive })
 	for _, h := range live {
 		for _, e := range h.m.localSet.Entries() {
 			if !h.own[e.Element] {
-				w.t.Fatalf("%s: %q is in the part and was not applied", h.name, e.Element)
+				w.t.Fatalf("%s: %q is in the OR-Set, but was not applied", h.name, e.Element)
 			}
 		}
 		for _, n := range h.m.sortedNodes {
@@ -505,15 +510,15 @@ func (w *network) check() {
 				w.t.Fatalf("%s: effects and state of %s disagree: %v", h.name, n.name, n.state)
 			}
 			if n.isFullyRouted() && n.set.Len() != len(h.routed[n.name]) {
-				w.t.Fatalf("%s: %s has %d elements, routed are %d", h.name, n.name, n.set.Len(), len(h.routed[n.name]))
+				w.t.Fatalf("%s: %s has %d elements, but %d are routed", h.name, n.name, n.set.Len(), len(h.routed[n.name]))
 			}
 			for e := range h.routed[n.name] {
 				if !n.set.Contains(e) {
-					w.t.Fatalf("%s: %q of %s is routed and not in the part", h.name, e, n.name)
+					w.t.Fatalf("%s: %q of %s is routed, but is not in the replica", h.name, e, n.name)
 				}
 			}
 			if n.bufferedDeltaBytes > max(h.m.cfg.BufferedBytes, n.estimatedSnapshotBytes) || len(h.m.servedSnapshots) > maxServedSnapshots {
-				w.t.Fatalf("%s: a bound is broken", h.name)
+				w.t.Fatalf("%s: too many buffered deltas or served snapshots", h.name)
 			}
 		}
 		for _, o := range live {
@@ -525,7 +530,7 @@ func (w *network) check() {
 	}
 }
 
-// converged says whether all who live route by the same tables, which are those of their authors.
+// converged reports whether all live hosts route by the same tables, and those match their owners.
 func (w *network) converged() bool {
 	for _, h := range w.hosts {
 		for _, o := range w.hosts {

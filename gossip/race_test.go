@@ -2,5 +2,6 @@
 
 package gossip
 
-// underRace: the race detector makes everything ten times slower, so what is only large is made smaller.
+// underRace reports whether the race detector is enabled. It slows tests tenfold, so large cases
+// are scaled down.
 const underRace = true

@@ -7,10 +7,12 @@ import (
 	"kleeblatt/crdt"
 )
 
-// A change is judged by the same histories every time; go test -rapid.seed=N looks at others.
+// A fixed seed makes the property tests reproducible. Run go test -rapid.seed=N to try other
+// histories.
 func init() { flag.Set("rapid.seed", "20261124") }
 
-// TestRejectionOfTombstonedIncarnationIsRepeated: a life that we refuse is told so again as long as it compares tables with us: the first word may have been lost.
+// A rejected incarnation is notified again at every digest comparison, because the first notice may
+// have been lost.
 func TestRejectionOfTombstonedIncarnationIsRepeated(t *testing.T) {
 	m := New(Config{Name: "b", Life: Life{Epoch: 1, Nonce: 8}, Rand: func() uint64 { return 7 }})
 	step := func(in Input) (told bool) {
@@ -26,16 +28,16 @@ func TestRejectionOfTombstonedIncarnationIsRepeated(t *testing.T) {
 	}
 	step(Input{Kind: InMember, Name: "a", Life: Life{Epoch: 2, Nonce: 900}, Alive: true})
 	if !step(Input{Kind: InLink, Name: "a", Life: Life{Epoch: 2, Nonce: 3}, Up: true}) {
-		t.Fatal("an older life is not told of the newer one")
+		t.Fatal("the older incarnation was not notified of the newer one")
 	}
 	digest := appendDigest(nil, crdt.Hash{1})
 	for range 2 {
 		if !step(Input{Kind: InControl, Name: "a", Bytes: digest}) {
-			t.Fatal("it is told only once")
+			t.Fatal("the notice was not repeated")
 		}
 	}
 	step(Input{Kind: InLink, Name: "a", Life: Life{Epoch: 3, Nonce: 1}, Up: true})
 	if step(Input{Kind: InControl, Name: "a", Bytes: digest}) {
-		t.Fatal("it is told although it has taken a higher epoch")
+		t.Fatal("the notice was repeated after the peer had raised its epoch")
 	}
 }

@@ -8,12 +8,13 @@ import (
 	"testing"
 )
 
-// TestReleasedFrames reads the control frames that two nodes of version 0.1 sent each other, and writes the same.
+// TestReleasedFrames checks that control frames recorded from version 0.1 can be parsed, and are
+// encoded to the same bytes.
 func TestReleasedFrames(t *testing.T) {
 	for _, b := range releasedFrames(t) {
 		f, err := parseFrame(b)
 		if err != nil {
-			t.Errorf("%x cannot be read any more: %v", b, err)
+			t.Errorf("%x is no longer readable: %v", b, err)
 			continue
 		}
 		var now []byte
@@ -30,7 +31,7 @@ func TestReleasedFrames(t *testing.T) {
 			now = appendAck(nil, f.incarnation, f.setVersion)
 		}
 		if !bytes.Equal(now, b) {
-			t.Errorf("%s was written as\n%x, and is\n%x", kindNames[f.kind], b, now)
+			t.Errorf("%s was encoded as\n%x, but is now\n%x", kindNames[f.kind], b, now)
 		}
 	}
 }
@@ -50,7 +51,8 @@ func releasedFrames(t testing.TB) (all [][]byte) {
 	return all
 }
 
-// TestProbeDigestFormatIsStable: the digest in the answer to a probe goes to any member, so version 0.1 has to read it.
+// TestProbeDigestFormatIsStable pins the digest format. Probe acks go to every member, so version
+// 0.1 must be able to read it.
 func TestProbeDigestFormatIsStable(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", incarnation(1), 0)

@@ -7,32 +7,33 @@ import (
 	"time"
 )
 
-// TestRetainBytesOfNodesNeverShown: the part of a node that membership knows and nobody has linked with counts against the budget as soon as
-// the time for it has come, though no session of it has to be given up then.
+// The replica of a member that was never linked counts against RetainBytes when its leave grace
+// ends, even though it has no sessions to report as gone.
 func TestRetainBytesOfNodesNeverShown(t *testing.T) {
 	c := Config{Name: "me", Life: incarnation(10), Rand: rand.New(rand.NewPCG(1, 1)).Uint64, LeaveGrace: 5 * time.Second, RetainBytes: 1}
-	c.CompareEvery = time.Hour // no other tick helps
+	c.CompareEvery = time.Hour // so that no comparison causes a tick
 	s := &solo{t, New(c), int64(time.Hour)}
 	s.up("b", incarnation(1), 0)
 	s.step(Input{Kind: InMember, Name: "c", Life: incarnation(1), Alive: true})
 	s.control("b", deltaOf("c", partOf(incarnation(1), "x", "y"), 0))
 	if len(s.m.Elements("c")) != 2 {
-		t.Fatal("the part of c has not come by way of b")
+		t.Fatal("c's OR-Set did not arrive through b")
 	}
 	begun := s.now
-	s.step(Input{Kind: InLink, Name: "b", Life: incarnation(1), Up: false}) // nor any other news
+	s.step(Input{Kind: InLink, Name: "b", Life: incarnation(1), Up: false}) // and no further input arrives
 	for s.m.Elements("c") != nil {
 		next := s.m.earliestDeadline()
 		if next == 0 || next > begun+int64(c.LeaveGrace) {
-			t.Fatalf("it is kept, and looked at again %v after it came", time.Duration(next-begun))
+			t.Fatalf("the replica is still held, and the next check is %v after its arrival", time.Duration(next-begun))
 		}
 		s.now = max(next, s.now+1)
 		s.step(Input{Kind: InTick})
 	}
 }
 
-// TestOldSnapshotOfForgottenSetIsNotRouted: what an owner has frozen for others may be older than what we once had of it. It is taken, not routed
-// by, and brought on by the owner's deltas; to refuse it would be to ask for it again for ever.
+// An owner's served snapshot may be older than a replica that this node has forgotten. The node
+// accepts it, but routes by it only after deltas have caught up. Rejecting it would repeat the
+// request forever.
 func TestOldSnapshotOfForgottenSetIsNotRouted(t *testing.T) {
 	c := Config{Name: "me", Life: incarnation(10), Rand: rand.New(rand.NewPCG(1, 1)).Uint64, HideAfter: time.Second, LeaveGrace: time.Second, Retain: time.Second}
 	s := &solo{t, New(c), int64(time.Hour)}
@@ -46,13 +47,13 @@ func TestOldSnapshotOfForgottenSetIsNotRouted(t *testing.T) {
 	s.after(2 * time.Second)
 	s.after(2 * time.Second)
 	if n := s.m.nodes["a"]; n.state != Forgotten || n.minRoutableVersion != 3 {
-		t.Fatalf("%v, at least %d", n.state, n.minRoutableVersion)
+		t.Fatalf("state %v, minimum routable version %d", n.state, n.minRoutableVersion)
 	}
 	_, _ = a.Add("w")
 	s.up("a", incarnation(1), 4)
 	s.want("the snapshot", s.control("a", appendSnapshotChunk(nil, "a", old, 0, old.Chunk(0, math.MaxInt))), "→a ask a@1.1 have 2")
 	if n := s.m.nodes["a"]; n.state != Hidden {
-		t.Errorf("%v by what is older than it was", n.state)
+		t.Errorf("the node is %v after an outdated snapshot, want it hidden", n.state)
 	}
 	s.control("a", deltaOf("a", a, 2))
 	if n := s.m.nodes["a"]; n.state != Reachable || n.set.Version() != 4 {
@@ -60,7 +61,8 @@ func TestOldSnapshotOfForgottenSetIsNotRouted(t *testing.T) {
 	}
 }
 
-// TestLeaveGraceStartsAtLastPathLoss: a hidden node had a path again, and lost it before it had caught up.
+// TestLeaveGraceStartsAtLastPathLoss checks that the grace restarts when a hidden node regains its
+// link and loses it again before catching up.
 func TestLeaveGraceStartsAtLastPathLoss(t *testing.T) {
 	c := Config{Name: "me", Life: incarnation(10), Rand: rand.New(rand.NewPCG(1, 1)).Uint64, HideAfter: time.Second, LeaveGrace: 5 * time.Second}
 	s := &solo{t, New(c), int64(time.Hour)}
@@ -75,10 +77,10 @@ func TestLeaveGraceStartsAtLastPathLoss(t *testing.T) {
 	s.step(down)
 	s.after(4 * time.Second)
 	if x := s.m.nodes["a"].state; x != Hidden {
-		t.Errorf("4 s after it was last there it is %v", x)
+		t.Errorf("4 s after the last link loss, the node is %v", x)
 	}
 	s.after(time.Second)
 	if x := s.m.nodes["a"].state; x != Gone {
-		t.Errorf("5 s after it was last there it is %v", x)
+		t.Errorf("5 s after the last link loss, the node is %v", x)
 	}
 }

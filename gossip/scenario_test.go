@@ -12,24 +12,26 @@ import (
 	"kleeblatt/internal/testing/golden"
 )
 
-// TestScenarios plays testdata/*.txt: paragraphs of commands, each followed by ---- and what came of them. Lines with # are prose.
+// TestScenarios runs the data-driven tests in testdata/*.txt. Each block of commands is followed by
+// ---- and its expected output. Lines that begin with # are comments.
 //
-//	nodes a b c        nodes that do not know each other yet; links come up and membership finds them as time passes
-//	propose a +x -y    changes of a's part
-//	run 1s             time passes
-//	cut a b, heal a b  the direct path between two is lost, is back
-//	restart a          a new process under the same name, with a higher epoch
-//	clone a 3          the same, but its epoch is 3 (a disk that was restored)
-//	stop a             the process is gone
-//	retire a           it says goodbye, and is gone
-//	acks               from now on nodes acknowledge what counts with them
-//	barrier a 1s       a waits until all have what it has
-//	refuse b a x       b objects to x of a
-//	retain 500         before nodes: how many bytes of parts of nodes that are gone are kept
-//	hush               comparisons are not told from now on: where nodes do not route by the same tables they go on and on
-//	tables             what each routes by
+//	nodes a b c        creates nodes, which link and discover each other as time passes
+//	propose a +x -y    adds x to a's OR-Set and removes y
+//	run 1s             advances time
+//	cut a b, heal a b  breaks or restores the direct path between two nodes
+//	restart a          restarts a with a higher epoch
+//	clone a 3          restarts a with epoch 3, as from a restored disk
+//	stop a             kills a
+//	retire a           shuts a down gracefully
+//	acks               makes nodes acknowledge the versions that they have applied
+//	barrier a 1s       waits until all nodes have a's changes
+//	refuse b a x       makes b refuse a's element x
+//	retain 500         limits the bytes retained for departed nodes; must precede nodes
+//	hush               omits comparisons, which repeat forever while routing tables differ
+//	tables             prints each node's routing tables
 //
-// What is said: frames as they arrive and effects as they are carried out; comparisons of digests only where they differ.
+// The output lists frames as they arrive and effects as they are performed. Digest comparisons
+// appear only if the digests differ.
 func TestScenarios(t *testing.T) {
 	golden.RunFiles(t, "testdata/*.txt", play)
 }
@@ -146,7 +148,7 @@ func (s *story) command(words []string) {
 	s.w.check()
 }
 
-// fix gives a restarted node a life that can be read, and chance that is none.
+// fix gives a restarted node a readable incarnation and a constant random source.
 func (s *story) fix(name string, epoch uint64) {
 	s.w.host(name).m = New(s.config(name, Life{Epoch: epoch, Nonce: 1}))
 }

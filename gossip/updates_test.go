@@ -10,8 +10,9 @@ import (
 	"kleeblatt/crdt"
 )
 
-// A peer is shown, changed, replaced by a snapshot and hidden while earlier updates are still queued. Each element is
-// added and withdrawn exactly once, no step exceeds the portion, and the routing table ends up with the part or with nothing.
+// A peer is shown, changed, replaced by a snapshot and hidden while earlier updates are still
+// queued. Each element is added and withdrawn exactly once, no step exceeds the portion, and the
+// routing table ends up equal to the replica or empty.
 func TestQueuedUpdatesSurviveHidingAtAnyPoint(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		incarnation, portion := Life{Epoch: 1, Nonce: 1}, rapid.IntRange(1, 6).Draw(t, "portion")

@@ -2,10 +2,11 @@ package gossip
 
 import "testing"
 
-// TestVersions shows what becomes of a kind of frame that version 1 does not have: only a peer that has agreed on version 2 is sent it.
+// TestVersions checks that a frame kind newer than protocol 1 is sent only to peers that have
+// negotiated protocol 2.
 func TestVersions(t *testing.T) {
 	s := newSolo(t)
-	news := appendFrameHeader(nil, lastKindOfProtocol1+1) // the next one that somebody adds
+	news := appendFrameHeader(nil, lastKindOfProtocol1+1) // the first kind after protocol 1
 	if news[0] != 2 || appendFrameHeader(nil, lastKindOfProtocol1)[0] != 1 {
 		t.Fatalf("a new kind needs version %d", news[0])
 	}
@@ -23,7 +24,7 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// TestUnsupportedProtocolVersionRaisesAlarm: the alarm names both versions.
+// TestUnsupportedProtocolVersionRaisesAlarm checks that the alarm names both versions.
 func TestUnsupportedProtocolVersionRaisesAlarm(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", incarnation(1), 0)
