@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// A program reads what clients of each serializer send, and puts another payload in its place.
+// A hook can decode and replace the payload of a client with any serializer.
 func TestEmbeddedHookReplacesPayload(t *testing.T) {
 	var asked atomic.Int32
 	n := start(t, Config{Hook: func(m *Message) Verdict {
@@ -47,16 +47,16 @@ func TestEmbeddedHookReplacesPayload(t *testing.T) {
 			t.Errorf("%v: %v, %v", s, r.Payload, err)
 		}
 		if _, err := c.Call(contextOf(t), "com.echo", client.Payload{}, nil); err == nil {
-			t.Errorf("%v: a call without arguments passes", s)
+			t.Errorf("%v: a call without arguments was allowed", s)
 		}
 		c.Close()
 	}
 	if asked.Load() != 6 {
-		t.Errorf("asked %d times about 6 calls", asked.Load())
+		t.Errorf("the hook ran %d times, want 6", asked.Load())
 	}
 }
 
-// The types for programs say what the node's own say.
+// Messages and verdicts convert between the public and internal types without loss or allocation.
 func TestHookAllocatesNothing(t *testing.T) {
 	var got Message
 	says := Verdict{Action: Refuse, Error: "e", Text: "t", Payload: []byte("p")}
@@ -73,7 +73,7 @@ func TestHookAllocatesNothing(t *testing.T) {
 	}
 	want, _ := json.Marshal(m)
 	if have, _ := json.Marshal(got); string(have) != string(want) {
-		t.Errorf("the program sees %s, not %s", have, want)
+		t.Errorf("the hook received %s, want %s", have, want)
 	}
 	if n := testing.AllocsPerRun(100, func() { j.Judge(&m) }); n > 0 {
 		t.Errorf("%v allocations", n)

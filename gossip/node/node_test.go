@@ -19,15 +19,15 @@ import (
 	"go.uber.org/goleak"
 )
 
-// patience bounds what waits; only a failing test gets there.
+// patience is the timeout for events that must happen. Only a failing test reaches it.
 const patience = 30 * time.Second
 
-// TestMain looks what is left when all nodes have ended.
+// TestMain checks for leaked goroutines after all nodes have stopped.
 func TestMain(m *testing.M) {
 	code := m.Run()
 	if code == 0 {
 		err := goleak.Find()
-		for range 10 { // memberlist does not wait for a probe that is under way
+		for range 10 { // memberlist's shutdown does not wait for a probe in flight
 			if err != nil {
 				err = goleak.Find()
 			}
@@ -57,7 +57,7 @@ func start(t *testing.T, cfg Config) *Node {
 	return n
 }
 
-// free fills in ports of which any will do.
+// free fills in a listener on a free port, and disables gossip and admin unless they are set.
 func free(cfg Config) Config {
 	if cfg.Listen == nil {
 		cfg.Listen = []string{"ws://127.0.0.1:0/ws"}
@@ -80,13 +80,13 @@ func dial(t *testing.T, cfg client.Config) (*client.Client, error) {
 	return c, err
 }
 
-// TestNodesOfOneProcess: they form a cluster, with clients that come by a port and without one. A drained node hands its clients GOODBYE and
-// leaves; the other goes on.
+// TestNodesOfOneProcess checks that embedded nodes form a cluster, with both network and in-process
+// clients. A drained node sends GOODBYE and leaves, and the other keeps running.
 func TestNodesOfOneProcess(t *testing.T) {
 	a := start(t, Config{Gossip: "127.0.0.1:0"})
 	b := start(t, Config{Gossip: "127.0.0.1:0", Join: []string{a.GossipAddr()}, Listen: []string{"rs://127.0.0.1:0", "ws://127.0.0.1:0/ws"}})
 	if urls := b.URLs(); len(urls) != 2 || strings.HasSuffix(urls[0], ":0") || !strings.HasPrefix(urls[1], "ws://127.0.0.1:") {
-		t.Errorf("clients reach the node at %s", urls)
+		t.Errorf("unexpected URLs %s", urls)
 	}
 	at, err := dial(t, client.Config{URLs: a.URLs(), SubscribeBarrierTimeout: patience})
 	if err != nil {
@@ -110,24 +110,25 @@ func TestNodesOfOneProcess(t *testing.T) {
 			t.Errorf("got %s", text)
 		}
 	case <-ctx.Done():
-		t.Fatal("the event does not come")
+		t.Fatal("the event did not arrive")
 	}
 	if err := b.Drain(ctx); err != nil || b.Err() != nil {
 		t.Errorf("drained with %v, ended with %v", err, b.Err())
 	}
 	<-within.Done()
 	if err := b.Ready(); !errors.Is(err, ErrNotReady) {
-		t.Errorf("a node that has ended: %v", err)
+		t.Errorf("Ready on a stopped node returned %v", err)
 	}
 	if _, err := b.Dial(ctx); err == nil {
-		t.Error("a node that has ended takes a connection")
+		t.Error("a stopped node accepted a connection")
 	}
 	if err := a.Ready(); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestConfigErrorsNameKeys: an error names the key, the cause and the remedy, and no flag.
+// TestConfigErrorsNameKeys checks that errors name the configuration key, the cause and the remedy,
+// but no command-line flag.
 func TestConfigErrorsNameKeys(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -151,18 +152,19 @@ func TestConfigErrorsNameKeys(t *testing.T) {
 		n, err := Start(contextOf(t), free(c.cfg))
 		if err == nil {
 			n.Close()
-			t.Errorf("%+v is taken", c.cfg)
+			t.Errorf("%+v was accepted", c.cfg)
 			continue
 		}
 		for _, want := range c.says {
 			if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "--") {
-				t.Errorf("the error says %q, and should say %q and no flag", err, want)
+				t.Errorf("got the error %q, want %q and no flag", err, want)
 			}
 		}
 	}
 }
 
-// TestReloadUsersFromYAML: a program has its users in variables, and changes them while the node runs. Their secrets are any text.
+// TestReloadUsersFromYAML checks that a program can generate its users, with arbitrary secrets, and
+// change them at runtime.
 func TestReloadUsersFromYAML(t *testing.T) {
 	users := func(secrets map[string]string) Config {
 		type user struct {
@@ -190,24 +192,25 @@ func TestReloadUsersFromYAML(t *testing.T) {
 	}
 	for name, secret := range secrets {
 		if !joins(name, secret) {
-			t.Errorf("%s cannot join by %q", name, secret)
+			t.Errorf("%s cannot join with %q", name, secret)
 		}
 	}
 	if err := n.Reload(users(map[string]string{"zoe": "new"})); err != nil {
 		t.Fatal(err)
 	}
 	if !joins("zoe", "new") || joins("bob", "no") {
-		t.Error("the new users do not count")
+		t.Error("the new users were not applied")
 	}
 	if err := n.Reload(Config{}); err == nil || strings.HasPrefix(err.Error(), ":") {
-		t.Errorf("the users are missing, and the node says %v", err)
+		t.Errorf("a reload without users returned %v", err)
 	}
 	if !joins("zoe", "new") {
-		t.Error("a configuration with a mistake changes something")
+		t.Error("an invalid configuration changed the users")
 	}
 }
 
-// TestFieldsOverrideConfigFile: the fields win over it.
+// TestFieldsOverrideConfigFile checks that Config fields override the file, and that the
+// environment is ignored.
 func TestFieldsOverrideConfigFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "node.yaml")
 	if err := os.WriteFile(file, []byte("name: of-the-file\nrealm: [a, b]\nlisten: ws://127.0.0.1:1/ws\n"), 0o600); err != nil {
@@ -222,7 +225,8 @@ func TestFieldsOverrideConfigFile(t *testing.T) {
 	}
 }
 
-// TestNameConflictStopsNode: the node ends by itself, and says why.
+// TestNameConflictStopsNode checks that a node with a duplicate name fails to start with the
+// reason, and leaves the original running.
 func TestNameConflictStopsNode(t *testing.T) {
 	a := start(t, Config{Name: "n1", Gossip: "127.0.0.1:0"})
 	_, err := Start(contextOf(t), free(Config{Name: "n1", Gossip: "127.0.0.1:0", Join: []string{a.GossipAddr()}}))
@@ -234,7 +238,8 @@ func TestNameConflictStopsNode(t *testing.T) {
 	}
 }
 
-// TestStartEndsWithContext: a node that waits for others ends with its context, and says what it has waited for.
+// TestStartEndsWithContext checks that Start stops waiting for its seeds when the context is
+// canceled, and returns ErrNotReady with the cause.
 func TestStartEndsWithContext(t *testing.T) {
 	silent, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -249,7 +254,7 @@ func TestStartEndsWithContext(t *testing.T) {
 	}
 }
 
-// TestCanceledDrainStopsNode: the node has ended when Drain returns.
+// TestCanceledDrainStopsNode checks that the node has stopped when a canceled Drain returns.
 func TestCanceledDrainStopsNode(t *testing.T) {
 	n := start(t, Config{})
 	c, err := dial(t, client.Config{Dial: n.Dial})
@@ -273,7 +278,7 @@ func TestCanceledDrainStopsNode(t *testing.T) {
 		t.Error(err)
 	}
 	if !closed(n.Done()) {
-		t.Error("the node is still there")
+		t.Error("the node is still running")
 	}
 }
 
