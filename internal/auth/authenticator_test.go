@@ -10,7 +10,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// realmWithAuthenticator is a realm whose authenticator is asked by every method.
+// realmWithAuthenticator returns a realm whose authenticator handles every method.
 func realmWithAuthenticator(t *testing.T) *Realm {
 	return realm(t, func(c *RealmConfig) {
 		c.Roles = []string{"guest", "operator"}
@@ -18,8 +18,8 @@ func realmWithAuthenticator(t *testing.T) *Realm {
 	})
 }
 
-// try offers a wrong proof and tells what happened on the way; says is what becomes of each question to the
-// authenticator.
+// try logs in with a wrong proof, and returns the steps taken and the outcome. says responds to
+// each auth callout.
 func try(t *testing.T, r *Realm, a *Attempt, says func(q *Callout) Outcome) (steps string, last Outcome) {
 	t.Helper()
 	o := r.Begin(a, seededRand())
@@ -39,8 +39,8 @@ func try(t *testing.T, r *Realm, a *Attempt, says func(q *Callout) Outcome) (ste
 	return
 }
 
-// Beside an authenticator, too, nothing tells whether a user exists: neither who is asked, nor how often, nor
-// in which words it ends. That holds when the authenticator is away.
+// With an authenticator, neither the callouts nor the final error reveal whether a user exists,
+// even while the authenticator is unavailable.
 func TestCalloutsDoNotRevealUsers(t *testing.T) {
 	r := realmWithAuthenticator(t)
 	for _, method := range []string{MethodTicket, MethodCRA, MethodScram, MethodScramShort, MethodCryptosign} {
@@ -59,14 +59,14 @@ func TestCalloutsDoNotRevealUsers(t *testing.T) {
 				if known == "" {
 					known = steps
 				} else if steps != known {
-					t.Errorf("%s, and the authenticator %s: joe is %s, nobody %s", method, what, known, steps)
+					t.Errorf("%s, authenticator %s: the known user is %s, but an unknown user is %s", method, what, known, steps)
 				}
 			}
 		}
 	}
 }
 
-// Who is in the configuration gets in, whatever the authenticator says, and while it is away.
+// A configured user can log in regardless of the authenticator's response or availability.
 func TestConfiguredUsersOverrideAuthenticator(t *testing.T) {
 	r := realmWithAuthenticator(t)
 	for _, says := range []func(q *Callout) Outcome{
@@ -88,7 +88,7 @@ func TestConfiguredUsersOverrideAuthenticator(t *testing.T) {
 	}
 }
 
-// The challenges for names that nobody has look like those of the configuration and like those of an
+// Decoy challenges for unknown names resemble those of both configured users and the
 // authenticator's users.
 func TestDecoysResembleAuthenticatorUsers(t *testing.T) {
 	r := realmWithAuthenticator(t)
@@ -119,15 +119,15 @@ func TestDecoysResembleAuthenticatorUsers(t *testing.T) {
 		}
 		for subject, l := range map[string]look{"joe": of("joe", nil), "ann": of("ann", nil), "a guest": of("zoe", &vouched)} {
 			if !seen[l] {
-				t.Errorf("%s is challenged by %+v, and nobody is: %v", subject, l, seen)
+				t.Errorf("%s gets the challenge %+v, which no decoy resembles: %v", subject, l, seen)
 			}
 		}
 	}
 }
 
-// Nobody gets in under a name of the configuration by what an authenticator says of it, whether the client
-// asked for the name or the authenticator gave it; and no ticket that comes with such a name is shown to it:
-// it may be the user's secret for another method.
+// An authenticator cannot admit a client under a configured name, whether the client requested the
+// name or the authenticator assigned it. It never receives a ticket sent with such a name, because
+// that may be the user's secret for another method.
 func TestAuthenticatorCannotClaimConfiguredNames(t *testing.T) {
 	r := realm(t, func(c *RealmConfig) {
 		c.Users = append(c.Users, User{AuthID: "tom", Role: "backend", Ticket: "ticket4"})
@@ -139,8 +139,8 @@ func TestAuthenticatorCannotClaimConfiguredNames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// join answers all questions and challenges as the authenticator has it, and says whether that lets in
-	// who asks for asked and is called authID.
+	// join runs a login that requests the name asked, while the authenticator assigns authID. It
+	// reports whether the client is admitted.
 	join := func(method, asked, authID string) bool {
 		p := Credentials{Method: method, AuthID: asked, Secret: "theirs"}
 		if method == MethodCryptosign {
@@ -167,7 +167,7 @@ func TestAuthenticatorCannotClaimConfiguredNames(t *testing.T) {
 		for o.Refusal == nil && o.Principal == nil {
 			if q := o.Inquiry; q != nil {
 				if q.Ticket != "" && authID != "zoe" {
-					t.Errorf("the authenticator is shown what %s says", authID)
+					t.Errorf("the authenticator received the ticket of %s", authID)
 				}
 				o = q.Answered(vouched)
 				continue
@@ -183,7 +183,7 @@ func TestAuthenticatorCannotClaimConfiguredNames(t *testing.T) {
 	for _, c := range []struct{ method, taken string }{
 		{MethodAnonymous, "ann"}, {MethodCertificate, "ann"}, {MethodCryptosign, "ann"}, {MethodTicket, "ann"}, {MethodCRA, "tom"}, {MethodScram, "tom"},
 	} {
-		for _, names := range []bool{true, false} { // the client names itself, or the authenticator does
+		for _, names := range []bool{true, false} { // whether the client or the authenticator supplies the name
 			if !names && (c.method == MethodTicket || c.method == MethodCRA || c.method == MethodScram) || names && c.method == MethodAnonymous {
 				continue
 			}
@@ -193,15 +193,15 @@ func TestAuthenticatorCannotClaimConfiguredNames(t *testing.T) {
 					asked = authID
 				}
 				if in := join(c.method, asked, authID); in != (authID == "zoe") {
-					t.Errorf("%s, asked for %q: the authenticator lets %s in: %v", c.method, asked, authID, in)
+					t.Errorf("%s, requested name %q: admitted as %s: %v", c.method, asked, authID, in)
 				}
 			}
 		}
 	}
 }
 
-// What cannot be used of an authenticator's answer ends a wrong proof in the same words, whoever is in the
-// configuration.
+// After an invalid authenticator response, a wrong proof fails with the same error for configured
+// and unknown users.
 func TestInvalidAuthenticatorResponseRevealsNothing(t *testing.T) {
 	r := realmWithAuthenticator(t)
 	for _, method := range []string{MethodCRA, MethodScram} {
@@ -214,7 +214,7 @@ func TestInvalidAuthenticatorResponseRevealsNothing(t *testing.T) {
 				said[name] = fmt.Sprintf("%s%+v", steps, *o.Refusal)
 			}
 			if said["joe"] != said["nobody"] {
-				t.Errorf("%s, and the authenticator says %s: %q", method, what, said)
+				t.Errorf("%s, authenticator returns %s: the outcomes differ: %q", method, what, said)
 			}
 		}
 	}

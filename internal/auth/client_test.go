@@ -7,7 +7,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestClientCredentials: the client's half of each method gets in by the right secret, and not by another.
+// TestClientCredentials checks that the client side of each method logs in with the right secret,
+// and fails with a wrong one.
 func TestClientCredentials(t *testing.T) {
 	r := realm(t)
 	for _, c := range []struct{ method, authID, secret string }{
@@ -47,7 +48,8 @@ func TestClientCredentials(t *testing.T) {
 	}
 }
 
-// TestClientRejectsUnsafeChallenges: a router cannot make a client work without end, nor take it for another's challenge.
+// TestClientRejectsUnsafeChallenges checks that a client rejects excessive work factors, invalid
+// parameters and a nonce that does not extend its own.
 func TestClientRejectsUnsafeChallenges(t *testing.T) {
 	p := Credentials{Method: MethodScram, AuthID: "joe", Secret: "x"}
 	hello := Extra{Nonce: "abc"}
@@ -62,7 +64,7 @@ func TestClientRejectsUnsafeChallenges(t *testing.T) {
 		{},
 	} {
 		if _, err := p.Respond(&hello, &c); err == nil {
-			t.Errorf("%+v was answered", c)
+			t.Errorf("the client responded to %+v", c)
 		}
 	}
 	p.Method = MethodCRA
@@ -70,9 +72,9 @@ func TestClientRejectsUnsafeChallenges(t *testing.T) {
 		t.Error("ten million iterations were done")
 	}
 	if _, err := (&Credentials{Method: "foo"}).HelloExtra(seededRand()); err == nil {
-		t.Error("an unknown method is no error")
+		t.Error("an unknown method was accepted")
 	}
 	if _, err := (&Credentials{Method: MethodCryptosign, Secret: "short"}).HelloExtra(seededRand()); err == nil {
-		t.Error("a short key is no error")
+		t.Error("a short key was accepted")
 	}
 }

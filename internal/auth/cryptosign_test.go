@@ -25,7 +25,6 @@ func signedBy(key ed25519.PrivateKey, challenge string, channel []byte) string {
 	return hex.EncodeToString(append(ed25519.Sign(key, m), m...))
 }
 
-// TestCSG_01_CSG_02_CSG_06_Cryptosign: CSG-01, CSG-02, CSG-06.
 func TestCSG_01_CSG_02_CSG_06_Cryptosign(t *testing.T) {
 	r := realm(t)
 	pub := hex.EncodeToString(joeKey.Public().(ed25519.PublicKey))
@@ -70,7 +69,7 @@ func flip(s string, i int) string {
 	return hex.EncodeToString(b)
 }
 
-// TestCSG_03_TheChannelIsSigned: what is signed depends on the channel (CSG-03).
+// The signature is bound to the TLS channel (CSG-03).
 func TestCSG_03_TheChannelIsSigned(t *testing.T) {
 	r := realm(t)
 	channel := unhex(strings.Repeat("62e935ae", 8))
@@ -98,8 +97,8 @@ func TestCSG_03_TheChannelIsSigned(t *testing.T) {
 	refused(t, r.Begin(a, seededRand()), wamp.ErrAuthenticationFailed)
 }
 
-// TestCSG_02_CSG_03_TheVectorsOfTheSpecification: a router that gives these challenges
-// takes these signatures, without and with a channel.
+// The router accepts the signatures of the specification's test vectors, with and without channel
+// binding.
 func TestCSG_02_CSG_03_TheVectorsOfTheSpecification(t *testing.T) {
 	const channel = "62e935ae755f3d48f80d4d59f6121358c435722a67e859cc0caa8b539027f2ff"
 	const ones = "ffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffffff"

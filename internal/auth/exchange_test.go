@@ -19,7 +19,7 @@ var (
 	joeKey = ed25519.NewKeyFromSeed(seed[:])
 )
 
-// realm has a user of each kind. Joe can prove himself in every way.
+// realm returns a realm with a user of each kind. joe has credentials for every method.
 func realm(t *testing.T, change ...func(*RealmConfig)) *Realm {
 	t.Helper()
 	must := func(k *ScramKey, err error) *ScramKey {
@@ -84,8 +84,8 @@ func challenged(t *testing.T, o Outcome, method string) *Exchange {
 	return o.Exchange
 }
 
-// TestMethods: the client's first method that is possible counts, and what none is says so (AUT-01, AUT-03,
-// AUT-04, AUT-07).
+// TestMethods checks that the first usable method of the client is chosen, and the error if there
+// is none (AUT-01, AUT-03, AUT-04, AUT-07).
 func TestMethods(t *testing.T) {
 	r := realm(t)
 	open := realm(t, func(c *RealmConfig) { c.Anonymous, c.AnonymousRole = true, "public" })
@@ -105,8 +105,8 @@ func TestMethods(t *testing.T) {
 	}
 }
 
-// Who has proven nothing gets no long text kept, nor repeated in a challenge, by whatever method and whether
-// or not the name is somebody's.
+// Oversized HELLO fields are refused, so that an unauthenticated client cannot make the router
+// store or echo them. This holds for every method, and for known and unknown users.
 func TestLongTextsAreRefused(t *testing.T) {
 	long := strings.Repeat("\x01", maxHelloFieldBytes+1)
 	for what, lengthen := range map[string]func(a *Attempt){
@@ -134,7 +134,7 @@ func TestLongTextsAreRefused(t *testing.T) {
 		t.Errorf("a challenge of %d bytes", n)
 	}
 	if _, err := NewRealm(RealmConfig{Users: []User{{AuthID: long, Role: "r", Ticket: "t"}}}); err == nil {
-		t.Error("a user who could never get in")
+		t.Error("a user with an oversized authid was accepted")
 	}
 }
 
@@ -168,7 +168,7 @@ func TestCRA(t *testing.T) {
 	if err := json.Unmarshal([]byte(x.Challenge.Challenge), &c); err != nil {
 		t.Fatal(err)
 	}
-	for k, want := range map[string]any{ // for whom the challenge is (CRA-01)
+	for k, want := range map[string]any{ // the identity in the challenge (CRA-01)
 		"authid": "joe", "authrole": "backend", "authmethod": "wampcra", "authprovider": "static", "session": 4711.0,
 		"timestamp": "2017-07-14T02:40:00.123Z",
 	} {
@@ -192,7 +192,7 @@ func TestCRA(t *testing.T) {
 	refused(t, x.Answer(sign("secret3", x.Challenge.Challenge), &Extra{}), wamp.ErrAuthenticationDenied)
 }
 
-// TestCRAQuotes: a name cannot write into the challenge.
+// TestCRAQuotes checks that an authid cannot inject fields into the challenge's JSON.
 func TestCRAQuotes(t *testing.T) {
 	r := realm(t)
 	name := "a\",\"authrole\":\"admin\\\n\x01ü"
@@ -203,9 +203,8 @@ func TestCRAQuotes(t *testing.T) {
 	}
 }
 
-// TestUnknownUsersGetDecoyChallenges: the challenges for somebody who does not exist look like those for somebody who does, are the
-// same each time and on each node, and differ from user to user and from realm key to realm key (CRA-05,
-// SCR-06).
+// Challenges for unknown users resemble those for real users. They are the same on every attempt
+// and node, and differ by name and by realm secret (CRA-05, SCR-06).
 func TestUnknownUsersGetDecoyChallenges(t *testing.T) {
 	r, again := realm(t), realm(t)
 	other := realm(t, func(c *RealmConfig) { c.DecoyAndSaltSecret = []byte("another") })
@@ -236,9 +235,9 @@ func TestUnknownUsersGetDecoyChallenges(t *testing.T) {
 	}
 }
 
-// A reload that adds or takes a user does not tell who was there before: names that nobody has are challenged
-// as ever, but for the few that get to be like a user of a new kind. The new one has the salt that its name
-// had before.
+// Comparing challenges across a reload must not reveal which users exist. Decoys stay the same,
+// except for the few that start to imitate a new kind of user. A new user keeps the salt that its
+// name had as a decoy.
 func TestDecoysAreStableAcrossReloads(t *testing.T) {
 	const names = 2000
 	challenge := func(r *Realm, name, method string) (x Extra) {
@@ -246,7 +245,8 @@ func TestDecoysAreStableAcrossReloads(t *testing.T) {
 		a.Extra.Nonce = "abc"
 		return challenged(t, r.Begin(a, seededRand()), method).Challenge
 	}
-	// more is the realm with as many users more; theirs is like joe's by each method but for the role.
+	// more returns the realm with n additional users, who have joe's credentials and the given
+	// role.
 	more := func(n int, role string) *Realm {
 		return realm(t, func(c *RealmConfig) {
 			joe := c.Users[0]
@@ -302,7 +302,8 @@ func TestDecoysAreStableAcrossReloads(t *testing.T) {
 	}
 }
 
-// Users whose salts are random hexadecimal text are of one kind, and nobody is challenged with another one.
+// All users with random hexadecimal salts count as one kind, so adding more of them changes no
+// decoy.
 func TestHexadecimalSalts(t *testing.T) {
 	with := func(users int) *Realm {
 		return realm(t, func(c *RealmConfig) {
@@ -323,7 +324,7 @@ func TestHexadecimalSalts(t *testing.T) {
 	}
 }
 
-// TestConfiguration: what cannot work is an error.
+// TestConfiguration checks that NewRealm rejects incomplete and ambiguous users.
 func TestConfiguration(t *testing.T) {
 	key := PublicKey{1}
 	for what, users := range map[string][]User{
@@ -335,7 +336,7 @@ func TestConfiguration(t *testing.T) {
 		"one certificate": {{AuthID: "a", Role: "r", Certificates: []string{"c"}}, {AuthID: "b", Role: "r", Certificates: []string{"c"}}},
 	} {
 		if _, err := NewRealm(RealmConfig{Name: "realm1", Users: users}); err == nil {
-			t.Errorf("%s is no error", what)
+			t.Errorf("%s was accepted", what)
 		}
 	}
 	for _, c := range []struct {
@@ -343,7 +344,7 @@ func TestConfiguration(t *testing.T) {
 		iterations, memory int
 	}{{"md5", 0, 0}, {KDFArgon2, 1, maxArgon2MemoryKiB + 1}, {KDFArgon2, -1, 64}, {KDFPBKDF2, -1, 0}} {
 		if _, err := NewScramKey(c.kdf, "p", []byte("salt"), c.iterations, c.memory); err == nil {
-			t.Errorf("%+v is no error", c)
+			t.Errorf("%+v was accepted", c)
 		}
 	}
 }

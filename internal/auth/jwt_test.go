@@ -27,7 +27,7 @@ import (
 
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
-// signers are the issuer's private keys, by algorithm.
+// signers returns the issuer's private keys, by algorithm.
 var signers = sync.OnceValue(func() map[string]crypto.Signer {
 	r, err := rsa.GenerateKey(rand.Reader, minRSABits)
 	if err != nil {
@@ -47,7 +47,8 @@ var signers = sync.OnceValue(func() map[string]crypto.Signer {
 
 func base64URL(b []byte) string { return base64.RawURLEncoding.EncodeToString(b) }
 
-// tokenOf makes a token with the standard library alone. A key of bytes is a shared secret, nil signs nothing.
+// tokenOf builds a token with only the standard library. A []byte key is a shared secret, and a nil
+// key leaves the token unsigned.
 func tokenOf(t *testing.T, alg, kid string, key any, claims map[string]any) string {
 	t.Helper()
 	part := func(v any) string {
@@ -94,7 +95,7 @@ func signed(t *testing.T, alg string, key any, text string) string {
 	return text + "." + base64URL(signature)
 }
 
-// zoe's token says this, but for changes; nil takes a claim away.
+// claimsOfZoe returns the default claims with changes applied. A nil value removes a claim.
 func claimsOfZoe(changes map[string]any) map[string]any {
 	c := map[string]any{
 		"iss": "https://login.example/", "aud": []string{"shop", "kleeblatt"}, "sub": "zoe", "role": "customer", "exp": noon.Add(time.Hour).Unix(),
@@ -108,7 +109,7 @@ func claimsOfZoe(changes map[string]any) map[string]any {
 	return c
 }
 
-// defaultTokenRules are what a configuration says with few words.
+// defaultTokenRules returns the rules of a minimal configuration.
 func defaultTokenRules() TokenRules {
 	return TokenRules{
 		Issuer: "https://login.example/", Audience: []string{"kleeblatt"}, Lifetime: 24 * time.Hour,
@@ -116,7 +117,7 @@ func defaultTokenRules() TokenRules {
 	}
 }
 
-// tokenFixture is a realm that takes tokens, and what its operator is told.
+// tokenFixture is a realm that accepts tokens. It records the cause of the last rejection.
 type tokenFixture struct {
 	*Realm
 	keys []TokenKey
@@ -149,7 +150,7 @@ func (d *tokenFixture) show(t *testing.T, token string, change ...func(*Attempt)
 	return o
 }
 
-// keysOf are those in a file.
+// keysOf parses the keys in a file.
 func keysOf(t *testing.T, text string) []TokenKey {
 	t.Helper()
 	keys, _, err := ParseTokenKeys([]byte(text))
@@ -168,7 +169,7 @@ func pemOf(t *testing.T, key crypto.PublicKey) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
 }
 
-// jwkOf is a key as an issuer publishes it.
+// jwkOf returns a key in JWK format.
 func jwkOf(t *testing.T, kid string, key crypto.PublicKey) string {
 	t.Helper()
 	switch key := key.(type) {
@@ -184,7 +185,7 @@ func jwkOf(t *testing.T, kid string, key crypto.PublicKey) string {
 	return fmt.Sprintf(`{"kty":"OKP","crv":"Ed25519","kid":%q,"x":%q}`, kid, base64URL(key.(ed25519.PublicKey)))
 }
 
-// Each algorithm lets the bearer in, with the key in each form, and until the token expires.
+// A valid token authenticates until it expires, with every algorithm and key format.
 func TestValidTokenAuthenticates(t *testing.T) {
 	for alg, key := range signers() {
 		for _, text := range keyForms(t, alg, key) {
@@ -204,7 +205,7 @@ func TestValidTokenAuthenticates(t *testing.T) {
 	}
 }
 
-// What claims say of the bearer, in the forms in which issuers write it.
+// The authid and role are read from claims in the formats that issuers use.
 func TestClaims(t *testing.T) {
 	key := signers()["EdDSA"]
 	for _, c := range []struct {
@@ -251,7 +252,7 @@ func TestClaims(t *testing.T) {
 	}
 }
 
-// Whatever is wrong, the client learns the same, and the operator the cause.
+// Every invalid token gets the same refusal, and only the operator learns the cause.
 func TestInvalidTokensAreRejected(t *testing.T) {
 	key, public := signers()["RS256"], pemOf(t, signers()["RS256"].Public())
 	_, stranger, err := ed25519.GenerateKey(rand.Reader)
@@ -325,7 +326,7 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 			t.Errorf("a token %s: %+v", c.what, o)
 		}
 		if d.err == "" || !strings.Contains(d.err, c.cause) {
-			t.Errorf("a token %s: the operator is told %v, want %s", c.what, d.err, c.cause)
+			t.Errorf("a token %s: the logged cause is %v, want %s", c.what, d.err, c.cause)
 		}
 	}
 	d := newTokenFixture(t, defaultTokenRules(), keysOf(t, public)...)
@@ -336,11 +337,12 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 	rules := defaultTokenRules()
 	rules.RealmsClaim, rules.RealmsNeeded = "tenant", true
 	if o := newTokenFixture(t, rules, keysOf(t, public)...).show(t, good); o.Refusal != InvalidTokenRefusal {
-		t.Errorf("without the claim that says which realm: %+v", o)
+		t.Errorf("without the required realm claim: %+v", o)
 	}
 }
 
-// While an issuer changes its key both are in the set. Tokens by the old one end with it.
+// During a key rotation, both keys are valid. Tokens of the old key are rejected once it leaves the
+// set.
 func TestKeysRotate(t *testing.T) {
 	old, now := signers()["ES256"], signers()["RS256"]
 	second, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -358,13 +360,14 @@ func TestKeysRotate(t *testing.T) {
 		d.keys = keysOf(t, `{"keys":[`+set+`]}`)
 		for i, token := range []string{first, next} {
 			if in := d.show(t, token).Principal != nil; in != want[i] {
-				t.Errorf("key k%d with the set %s: let in is %v (%v)", i+1, set, in, d.err)
+				t.Errorf("key k%d with the set %s: admitted is %v (%v)", i+1, set, in, d.err)
 			}
 		}
 	}
 }
 
-// Beside tokens the users of the file join as before, and an authenticator is asked about other tickets only.
+// With tokens enabled, configured users still log in, and the authenticator receives only tickets
+// that are not tokens.
 func TestTokensCoexistWithUsersAndAuthenticator(t *testing.T) {
 	key := signers()["EdDSA"]
 	rules := defaultTokenRules()
@@ -380,7 +383,7 @@ func TestTokensCoexistWithUsersAndAuthenticator(t *testing.T) {
 	}
 	admitted(t, show("joe", "ticket1"), "joe", "backend", MethodTicket)
 	if o := show("zoe", "sesame"); o.Inquiry == nil || o.Inquiry.Ticket != "sesame" {
-		t.Errorf("a ticket that is no token: %+v", o)
+		t.Errorf("a ticket that is not a token: %+v", o)
 	}
 	if o := show("zoe", tokenOf(t, "none", "", nil, claimsOfZoe(nil))); o.Refusal != InvalidTokenRefusal {
 		t.Errorf("a bad token: %+v", o)
@@ -436,7 +439,7 @@ func TestNotATokenWithAuthID(t *testing.T) {
 	known := d.show(t, "sesame", func(a *Attempt) { a.AuthID = "joe" })
 	unknown := d.show(t, "sesame", func(a *Attempt) { a.AuthID = "zoe" })
 	if known.Refusal == nil || known.Refusal != unknown.Refusal || known.Cause != "" {
-		t.Errorf("a user gets %+v, a stranger %+v", known, unknown)
+		t.Errorf("a known user gets %+v, but an unknown one %+v", known, unknown)
 	}
 	if !strings.Contains(unknown.Cause, "not a JSON Web Token") || strings.Contains(unknown.Cause, "sesame") {
 		t.Errorf("the log gets %q", unknown.Cause)

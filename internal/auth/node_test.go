@@ -15,10 +15,10 @@ func TestVerifyNodeName(t *testing.T) {
 		{[]string{"n1"}, "", "n1", true},
 		{[]string{"host.example", "n1"}, "", "n1", true},
 		{nil, "n1", "n1", true},
-		{[]string{"n2"}, "n1", "n1", false}, // the common name counts only where there is nothing better
+		{[]string{"n2"}, "n1", "n1", false}, // the common name is used only if there are no DNS names
 		{[]string{"*"}, "", "n1", false},
 		{[]string{"*.example"}, "", "n1.example", false},
-		{[]string{"N1"}, "", "n1", false}, // two nodes may differ by that
+		{[]string{"N1"}, "", "n1", false}, // node names are case-sensitive
 		{nil, "", "n1", false},
 	} {
 		err := VerifyNodeName(&x509.Certificate{DNSNames: c.dns, Subject: pkix.Name{CommonName: c.cn}}, c.node)

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// HND-13, AUT-07: anonymous sessions get all four, and an id of their own.
+// Anonymous sessions get an authrole, an authmethod, an authprovider and a unique authid (HND-13,
+// AUT-07).
 func TestAnonymous(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	seen := map[string]bool{}
@@ -30,7 +31,7 @@ func TestAnonymous(t *testing.T) {
 	for c, n := range letters {
 		// 5000 expected, standard deviation 70
 		if !strings.ContainsRune(authIDAlphabet, c) || n < 4000 || n > 6000 {
-			t.Errorf("letter %q came %d times", c, n)
+			t.Errorf("letter %q occurred %d times", c, n)
 		}
 	}
 }

@@ -19,7 +19,7 @@ func mustCompile(t rapid.TB, list []Rule, precedence Precedence) *Rules {
 	return r
 }
 
-// allowedWildcardFirst evaluates rules in the words of the manual.
+// allowedWildcardFirst is a reference implementation of the precedence that the manual describes.
 func allowedWildcardFirst(list []Rule, uri string) bool {
 	var exact, wildcards, prefixes []Rule
 	longestText := -1

@@ -168,7 +168,8 @@ func TestClaimsAreBounded(t *testing.T) {
 	}
 }
 
-// FuzzTemplate: any template is refused or usable, and a value allows exactly the component that decodes to it.
+// FuzzTemplate checks that every template is either rejected or usable, and that a value allows
+// exactly the component that decodes to it.
 func FuzzTemplate(f *testing.F) {
 	f.Add("a.{authid}.{claim.x.y}.", uint8(1), "joe.smith", "a.joe%2Esmith.b")
 	f.Add("{realm}..{claim.x}", uint8(2), "% #\xff", "..a")

@@ -10,9 +10,9 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// The dumb twin of the set relations: all URIs over a small alphabet are listed, and sets are compared by
-// what they hold. The URIs have one more letter, one more component and longer components than the patterns,
-// so that what a pattern leaves open does occur.
+// The reference model for pattern relations enumerates all URIs over a small alphabet, and compares
+// the sets that patterns match. The URIs have one more letter, one more component and longer
+// components than the patterns, so that every wildcard has something to match.
 var (
 	universe = paths([]string{"a", "b", "c", "ab", "ac", "abc"}, 4)
 	patterns = allPatterns()
@@ -61,8 +61,8 @@ func allPatterns() (all []pattern) {
 	return all
 }
 
-// holds is exact, prefix and wildcard matching (URI-07, PBS-02, PBS-03), written a second time in another
-// way.
+// holds is an independent implementation of exact, prefix and wildcard matching (URI-07, PBS-02,
+// PBS-03).
 func holds(m wamp.Match, p, uri string) bool {
 	switch m {
 	case wamp.Exact:
@@ -82,7 +82,8 @@ func holds(m wamp.Match, p, uri string) bool {
 	return true
 }
 
-// TestPatternsAgainstEnumeration: covers and meets say of every two patterns what their members say.
+// TestPatternsAgainstEnumeration checks covers and meets against the enumerated sets, for every
+// pair of patterns.
 func TestPatternsAgainstEnumeration(t *testing.T) {
 	for i, p := range patterns {
 		for j, q := range patterns {
@@ -112,15 +113,15 @@ func drawRules(t *rapid.T) (list []Rule) {
 			x.Allow = ActionsOf(Subscribe)
 		}
 		if rapid.IntRange(0, 4).Draw(t, "other") == 0 {
-			x.Allow, x.Deny = 0, ActionsOf(Call) // nothing that subscribing has to do with
+			x.Allow, x.Deny = 0, ActionsOf(Call) // a rule that does not affect subscribing
 		}
 		list = append(list, x)
 	}
 	return list
 }
 
-// expected is Decide for one URI in the words of the rule: look for the best rank, then whether anything of
-// that rank denies.
+// expected is a reference implementation of Decide for one URI. It finds the highest matching rank,
+// and denies if any rule of that rank does.
 func expected(list []Rule, a Action, uri string) bool {
 	rank := func(x Rule) int {
 		switch {
@@ -145,9 +146,9 @@ func expected(list []Rule, a Action, uri string) bool {
 	return allowed
 }
 
-// TestRulesAgainstEnumeration, AZN-03: a URI gets what its most specific rule says; a pattern is granted
-// where one rule allows all of its URIs and none denies one, and then each of them would have been granted
-// alone.
+// TestRulesAgainstEnumeration checks that a URI follows its most specific rule. A pattern is
+// granted if one rule allows all its URIs and none denies any, which implies that each URI alone
+// would be granted (AZN-03).
 func TestRulesAgainstEnumeration(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		list := drawRules(t)
@@ -165,7 +166,7 @@ func TestRulesAgainstEnumeration(t *testing.T) {
 		got := r.Decide(Subscribe, p.match, p.uri).Allowed
 		if patternOf(p.match, p.uri).match == wamp.Exact {
 			if got != expected(list, Subscribe, p.uri) {
-				t.Fatalf("%v %q is one URI and gets another answer: %v", p.match, p.uri, got)
+				t.Fatalf("%v %q matches a single URI, but gets a different verdict: %v", p.match, p.uri, got)
 			}
 			return
 		}
@@ -195,7 +196,7 @@ func TestRulesAgainstEnumeration(t *testing.T) {
 	})
 }
 
-// TestRulesByExample: what an operator would expect, in words.
+// TestRulesByExample checks the verdicts for a typical set of rules.
 func TestRulesByExample(t *testing.T) {
 	r, err := NewRules([]Rule{
 		{URI: "com.", Match: wamp.Prefix, Allow: ActionsOf(Call, Publish, Subscribe)},
@@ -243,7 +244,7 @@ func TestRulesByExample(t *testing.T) {
 	}
 	for _, bad := range [][]Rule{{{URI: "", Match: wamp.Exact}}, {{URI: "a..b", Match: wamp.Prefix}}, {{URI: "a b"}}, make([]Rule, MaxRules+1)} {
 		if _, err := NewRules(bad); err == nil {
-			t.Errorf("%d rules, the first for %q, are taken", len(bad), bad[0].URI)
+			t.Errorf("%d invalid rules, the first for %q, were accepted", len(bad), bad[0].URI)
 		}
 	}
 }
@@ -262,8 +263,8 @@ func TestDecideAllocs(t *testing.T) {
 	}
 }
 
-// TestPrivilegedProceduresNeedExplicitRule: a catch-all does not let a role end what others have, whatever its rank;
-// a rule in the name space does.
+// A catch-all rule of any rank does not allow the procedures that kill sessions or revoke entries.
+// A rule in their namespace does.
 func TestPrivilegedProceduresNeedExplicitRule(t *testing.T) {
 	all := Rule{Match: wamp.Prefix, Allow: ActionsOf(Call)}
 	anything := Rule{URI: "..", Match: wamp.Wildcard, Allow: ActionsOf(Call)}

@@ -31,12 +31,12 @@ func TestSCR_08_TheExampleOfRFC7677(t *testing.T) {
 	}
 	proof[0] ^= 1
 	if k.verifyProof(proof, message) {
-		t.Error("a wrong proof counts")
+		t.Error("a wrong proof was accepted")
 	}
 }
 
-// scramClient answers a challenge as a client that knows the password does, with the header that it writes
-// for "no channel binding".
+// scramClient computes a client's proof and the expected verifier. header is the client's encoding
+// of "no channel binding".
 func scramClient(authID, password, nonce, header string, c *Extra) (proof, verifier string) {
 	salt, _ := base64.StdEncoding.DecodeString(c.Salt)
 	var saltedSecret []byte
@@ -56,8 +56,8 @@ func scramClient(authID, password, nonce, header string, c *Extra) (proof, verif
 	return base64.StdEncoding.EncodeToString(sig), base64.StdEncoding.EncodeToString(hmacSHA256(hmacSHA256(saltedSecret, "Server Key"), message))
 }
 
-// TestSCR_01to04_SCR_07_BothDerivations: both derivations, both spellings of the method, both ways of clients
-// to say that they bind no channel (SCR-01 to SCR-07, A-48).
+// SCRAM works with both key derivations, both names of the method, and both encodings of "no
+// channel binding" (SCR-01 to SCR-07, A-48).
 func TestSCR_01to04_SCR_07_BothDerivations(t *testing.T) {
 	r := realm(t)
 	for _, method := range []string{MethodScram, MethodScramShort} {
@@ -75,16 +75,17 @@ func TestSCR_01to04_SCR_07_BothDerivations(t *testing.T) {
 				if o.Welcome.Verifier != verifier {
 					t.Errorf("SCR-04: verifier %q, want %q", o.Welcome.Verifier, verifier)
 				}
-				for what, extra := range map[string]*Extra{ // the answer repeats what was agreed on (SCR-03)
+				for what, extra := range map[string]*Extra{ // the response must repeat the negotiated values (SCR-03)
 					"another nonce":   {Nonce: x.Challenge.Nonce + "x"},
 					"a binding":       {Nonce: x.Challenge.Nonce, ChannelBinding: "tls-unique"},
 					"data of binding": {Nonce: x.Challenge.Nonce, BindingData: "xyz"},
 				} {
 					if o := x.Answer(proof, extra); o.Refusal == nil {
-						t.Errorf("%s is let in", what)
+						t.Errorf("%s was accepted", what)
 					}
 				}
-				// Clients that spell the method short do not repeat the nonce, which is in what they sign.
+				// Clients that use the short method name omit the nonce, which their signature
+				// already covers.
 				if o := x.Answer(proof, &Extra{}); (o.Principal != nil) != (method == MethodScramShort) {
 					t.Errorf("%s without a nonce: %+v", method, o)
 				}
@@ -114,8 +115,8 @@ func TestSaslName(t *testing.T) {
 	}
 }
 
-// A password without a kdf: each client gets the derivation that it can do. autobahn-python asks for "scram"
-// and fails at pbkdf2.
+// If a password has no kdf, each client gets a derivation that it supports. autobahn-python
+// requests "scram", and its pbkdf2 is broken.
 func TestEachClientGetsItsDerivation(t *testing.T) {
 	r := realm(t, func(c *RealmConfig) {
 		k, err := NewScramKey("", "pencil", []byte("0123456789abcdef"), 0, 0)
@@ -128,7 +129,7 @@ func TestEachClientGetsItsDerivation(t *testing.T) {
 		MethodScram:      {KDF: "pbkdf2", Iterations: 4096},
 		MethodScramShort: {KDF: "argon2id-13", Iterations: 3, Memory: 1024},
 	} {
-		for _, name := range []string{"joe", "nobody"} { // the challenge does not tell who there is
+		for _, name := range []string{"joe", "nobody"} { // the challenge must not reveal whether the user exists
 			a := attempt(name, method)
 			a.Extra.Nonce = "egVDf3DMJh0="
 			x := challenged(t, r.Begin(a, seededRand()), method)
@@ -146,8 +147,8 @@ func TestEachClientGetsItsDerivation(t *testing.T) {
 	}
 }
 
-// Derived keys as autobahn.wamp.auth.derive_scram_credential makes them for crossbar, of joe@example.com and
-// "pencil", but with 2 iterations.
+// The keys are those that autobahn.wamp.auth.derive_scram_credential derives for Crossbar from
+// joe@example.com and "pencil", but with 2 iterations.
 func TestKeysOfCrossbar(t *testing.T) {
 	k := &ScramKey{
 		KDF: KDFArgon2Text, Iterations: 2, Memory: 512, Salt: DecodeSalt(KDFArgon2Text, "2481f36dfc515ca76451aaadf1399026"),
