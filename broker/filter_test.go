@@ -81,7 +81,8 @@ func TestBWL08UnknownIdsAreIgnored(t *testing.T) {
 	wantAdmitted(t, Filter{Has: HasExclude | HasEligible, Exclude: []uint64{77, 1 << 53}, Eligible: []uint64{99, 1, 98, 2}}, "AB")
 }
 
-// P14: the six rules, word by word, against the filter, sorted and not, with short and long lists.
+// The filter agrees with a literal implementation of the six list rules, for sorted and unsorted,
+// short and long lists (P14).
 func TestP14FilterAgainstTheSixRules(t *testing.T) {
 	names := []string{"", "a", "b", "ab", "c", "admin"}
 	rapid.Check(t, func(t *rapid.T) {
@@ -149,6 +150,6 @@ func TestFilterAllocatesNothing(t *testing.T) {
 		t.Fatalf("%v allocations", n)
 	}
 	if (*Filter)(nil).Admits(1, "", "") != true {
-		t.Fatal("no filter admits everybody")
+		t.Fatal("a nil filter must admit every session")
 	}
 }

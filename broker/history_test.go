@@ -17,7 +17,8 @@ func namesOf(events []*HistoryEvent) string {
 	return strings.TrimSpace(b.String())
 }
 
-// The twin of a history is the list of all events, of which the last ones that fit are looked at.
+// A history holds the newest events that fit its limits. The reference model is the list of all
+// events.
 func TestHistoryKeepsTheLatest(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		h := History{EventsMax: rapid.IntRange(1, 10).Draw(t, "events"), BytesMax: rapid.IntRange(0, 8000).Draw(t, "bytes")}
@@ -40,15 +41,15 @@ func TestHistoryKeepsTheLatest(t *testing.T) {
 			}
 			want = slices.Insert(want, 0, all[i])
 		}
-		// One large event makes room by itself, so that there may be fewer.
+		// A large event evicts others, so fewer may remain.
 		if got := h.Events(); len(got) > len(want) || !slices.Equal(got, want[len(want)-len(got):]) || len(h.publicationIDs) != len(got) {
-			t.Fatalf("%s, not %s", namesOf(got), namesOf(want))
+			t.Fatalf("got %s, want %s", namesOf(got), namesOf(want))
 		}
 	})
 }
 
-// Two keepers that have each missed some of one sequence: merged it is in its order, each event once, whoever
-// asks whom.
+// Merging two replicas that each missed part of a sequence restores its order without duplicates,
+// in either direction.
 func TestMergedHistoriesKeepTheOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var all, a, b []*HistoryEvent
@@ -82,7 +83,7 @@ func TestMergedHistoriesKeepTheOrder(t *testing.T) {
 	})
 }
 
-// Whatever two keepers have, each event comes once.
+// Merging arbitrary replicas never duplicates an event.
 func TestMergedHistoriesOfAnyOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		some := rapid.Custom(func(t *rapid.T) (l []*HistoryEvent) {
@@ -112,7 +113,7 @@ func TestMergedHistoriesOfAnyOrder(t *testing.T) {
 
 func TestHistoryQueries(t *testing.T) {
 	var events []*HistoryEvent
-	for i, id := range []uint64{50, 20, 90, 10, 70} { // ids are random: their place counts
+	for i, id := range []uint64{50, 20, 90, 10, 70} { // ids are random, so only their position defines the order
 		e := &HistoryEvent{ID: id, At: int64(i+1) * 10, Topic: "odd"}
 		if i%2 == 1 {
 			e.Topic = "even"

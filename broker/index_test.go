@@ -75,7 +75,7 @@ func TestP7TopicsAreNotTheirHashes(t *testing.T) {
 	}
 }
 
-// P6: what is routed follows from the last word, in whatever order the words came before.
+// Routing depends only on the latest change, not on earlier ones (P6).
 func TestP6LatestChangeWins(t *testing.T) {
 	k := Key{wamp.Exact, "t"}
 	rapid.Check(t, func(t *rapid.T) {
@@ -102,11 +102,11 @@ func TestIndexEditsThatChangeNothing(t *testing.T) {
 		t.Fatal("an edit without a change made a new index")
 	}
 	if y := x.WithWorker(k, 8, 0, true); y.Get(k).ID != 7 || x.Get(k).Workers != 0 {
-		t.Fatal("a subscription keeps its id, an index its contents")
+		t.Fatal("the subscription's id changed, or the old index was modified")
 	}
 }
 
-// The index does what a map of sets does, version by version.
+// After every edit, the index matches a map of sets.
 func TestIndexMatchesReferenceModel(t *testing.T) {
 	type holders struct {
 		w WorkerSet
@@ -223,7 +223,7 @@ func TestMatchAllocatesNothing(t *testing.T) {
 	}
 }
 
-// indexOf holds n topics; some of them are returned.
+// indexOf returns an index with n topics, and a sample of them.
 func indexOf(n int) (x *Index, topics [][]byte) {
 	for i := range n {
 		topic := fmt.Sprintf("com.example.sensor.%07d.value", i*7919%n)
@@ -250,7 +250,8 @@ func BenchmarkIndexMatch(b *testing.B) {
 	}
 }
 
-// P18: readers on any goroutine go on with the version they loaded while the writer makes the next.
+// Concurrent readers keep using the version that they loaded while the writer builds the next
+// (P18).
 func TestP18ReadersWhileWriting(t *testing.T) {
 	var now atomic.Pointer[Index]
 	keep := Key{wamp.Prefix, "a"}
@@ -278,7 +279,7 @@ func TestP18ReadersWhileWriting(t *testing.T) {
 	done.Wait()
 }
 
-// TestPublishedIndexIsImmutable while its editor goes on in place.
+// TestPublishedIndexIsImmutable checks that in-place edits do not change a published version.
 func TestPublishedIndexIsImmutable(t *testing.T) {
 	a, b := Key{Topic: "a"}, Key{Topic: "b"}
 	x := new(Index).With(&Entry{Key: a, ID: 1, Workers: 1})

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// localTwin is Local's dumb twin: the pairs, in the order in which they came.
+// localTwin is the reference model of Local: a list of pairs in insertion order.
 type localTwin []pair
 
 type pair struct {
@@ -95,7 +95,7 @@ func TestLocalMatchesReferenceModel(t *testing.T) {
 	})
 }
 
-// P6: what counts is who holds it now, not that someone's leaving came last.
+// A session that unsubscribes and subscribes again is routed to (P6).
 func TestP6LeaveAndComeBack(t *testing.T) {
 	var l Local
 	l.Add(1, 7)
@@ -107,7 +107,7 @@ func TestP6LeaveAndComeBack(t *testing.T) {
 	}
 }
 
-// Sessions that go during a walk leave a gap and move nobody.
+// Removing a session during an iteration leaves a gap and does not move the others.
 func TestRemoveDuringAWalk(t *testing.T) {
 	var l Local
 	for s := range Slot(10) {
@@ -169,7 +169,7 @@ func TestChurnAllocatesNothing(t *testing.T) {
 	}
 }
 
-// P10 on one worker: a million comings and goings leave no more behind than the peak took.
+// A million subscribes and unsubscribes on one worker use no more memory than their peak (P10).
 func TestP10ChurnStaysFlat(t *testing.T) {
 	var l Local
 	for i := range 100_000 {
@@ -190,7 +190,7 @@ func heap() uint64 {
 	return m.HeapAlloc
 }
 
-// BenchmarkLocalMemory tells the bytes per session with one subscription.
+// BenchmarkLocalMemory reports the bytes per session with one subscription.
 func BenchmarkLocalMemory(b *testing.B) {
 	const sessions = 1_000_000
 	for name, topics := range map[string]uint64{"shared": 10, "own": sessions} {
@@ -208,8 +208,8 @@ func BenchmarkLocalMemory(b *testing.B) {
 	}
 }
 
-// BenchmarkLeave is one of many subscribers that leaves and another that comes, without a publish in between,
-// and with.
+// BenchmarkLeave measures removing and adding one of many subscribers, with and without a
+// publication in between.
 func BenchmarkLeave(b *testing.B) {
 	for _, n := range []int{10, 100_000} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {

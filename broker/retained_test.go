@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// The twin keeps all events that were ever retained, and finds the latest of each topic by looking at all.
+// The reference model keeps every retained event, and scans them for the latest of each topic.
 func TestRetainedAgainstAListOfAll(t *testing.T) {
 	topics := []string{"a", "a.b", "a.b.c", "b", "b.b.c"}
 	roles := []string{"user", "admin"}
@@ -39,7 +39,7 @@ func TestRetainedAgainstAListOfAll(t *testing.T) {
 				r = r.With(e)
 			}
 		}
-		// latest are what may be found: of each topic and set of lists the latest.
+		// latest holds the newest event for each topic and receiver filter.
 		latest := map[string]*RetainedEvent{}
 		for _, e := range all {
 			k := e.Topic + " " + e.Filter.canonicalKey()
@@ -52,7 +52,7 @@ func TestRetainedAgainstAListOfAll(t *testing.T) {
 			size += e.Size()
 		}
 		if r.Len() != len(latest) || r.Bytes() != size || len(slices.Collect(r.All)) != len(latest) {
-			t.Fatalf("%d events of %d bytes, not %d of %d", r.Len(), r.Bytes(), len(latest), size)
+			t.Fatalf("%d events of %d bytes, want %d of %d", r.Len(), r.Bytes(), len(latest), size)
 		}
 		session, role := rapid.Uint64Range(1, 3).Draw(t, "session"), rapid.SampledFrom(roles).Draw(t, "role")
 		k := rapid.SampledFrom([]Key{
@@ -73,24 +73,24 @@ func TestRetainedAgainstAListOfAll(t *testing.T) {
 		maps.DeleteFunc(want, func(_ string, e *RetainedEvent) bool { return e.Void })
 		got := r.AppendFor(nil, k, session, "", role)
 		if !slices.IsSortedFunc(got, func(a, b *RetainedEvent) int { return strings.Compare(a.Topic, b.Topic) }) || len(got) != len(want) {
-			t.Fatalf("%d events, not %d", len(got), len(want))
+			t.Fatalf("%d events, want %d", len(got), len(want))
 		}
 		for _, e := range got {
 			if want[e.Topic] != e {
-				t.Fatalf("of %s: %+v, not %+v", e.Topic, e, want[e.Topic])
+				t.Fatalf("%s: got %+v, want %+v", e.Topic, e, want[e.Topic])
 			}
 		}
 	})
 }
 
-// An edit leaves what others read as it was.
+// An edit does not change the versions that readers hold.
 func TestRetainedIsImmutable(t *testing.T) {
 	var r *Retained
 	for i := range uint64(10) {
 		before := slices.Collect(r.All)
 		next := r.With(&RetainedEvent{Topic: fmt.Sprint("t", i%3), Clock: i, ID: i})
 		if !slices.Equal(before, slices.Collect(r.All)) {
-			t.Fatal("an edit has changed it")
+			t.Fatal("an edit changed the previous version")
 		}
 		r = next
 	}
@@ -99,7 +99,7 @@ func TestRetainedIsImmutable(t *testing.T) {
 	}
 }
 
-// Each of some nodes is preferred for its share, and one that goes gives up its own alone.
+// Keys are spread evenly over the nodes, and removing a node moves only its own keys.
 func TestPrefersSpreads(t *testing.T) {
 	nodes := []string{"n1", "n2", "n3", "n4", "n5"}
 	best := func(what string, of []string) string {

@@ -9,12 +9,12 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// A story is a text file of commands, each followed by its answers, two spaces indented; '#' begins a
-// comment.
+// TestScenarios runs the data-driven tests in testdata. Each command is followed by its output,
+// indented by two spaces. '#' begins a comment.
 //
 //	subscribe WORKER POLICY TOPIC      unsubscribe WORKER POLICY TOPIC      ("" is the empty topic)
 //	interest NODE POLICY TOPIC         lost NODE
-//	publish TOPIC                      which subscriptions get it, and who has receivers
+//	publish TOPIC                      prints the matching subscriptions, and their workers and nodes
 func TestScenarios(t *testing.T) {
 	golden.RunFiles(t, "testdata/*.txt", func(_ *testing.T, told string) string {
 		var x *Index
@@ -69,7 +69,7 @@ func holders(e *Entry) (s string) {
 	return s
 }
 
-// idOf is any id, as long as it differs from key to key.
+// idOf returns an id that is unique to the key.
 func idOf(k Key) (id uint64) {
 	id = uint64(k.Match) + 1
 	for _, c := range []byte(k.Topic) {

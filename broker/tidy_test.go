@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestTidyPreservesRemainingSubscriptions: after most have left, all that the others hold is as before, in the same orders,
-// and goes on to work; the memory is back.
+// After most sessions have left, tidying releases their memory. The remaining subscriptions keep
+// their order and still work.
 func TestTidyPreservesRemainingSubscriptions(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var l Local
@@ -38,7 +38,7 @@ func TestTidyPreservesRemainingSubscriptions(t *testing.T) {
 	wantHeld, wantSubscribers, pairs := held, subscribers, l.Pairs()
 	held, subscribers = map[Slot][]uint64{}, map[uint64][]Slot{}
 	if !l.Tidy() || l.Tidy() {
-		t.Fatal("it tidies up once")
+		t.Fatal("only the first Tidy should have work to do")
 	}
 	read()
 	for s := range Slot(sessions) {

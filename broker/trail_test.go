@@ -9,14 +9,15 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What a trail says to have since some time is there, whatever it has dropped. The twin is the list of all events.
+// The replay buffer holds every event from Since onward, regardless of evictions. The reference
+// model is the list of all events.
 func TestTrailIsCompleteSinceReportedTime(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		x := NewTrail()
 		var all []*HistoryEvent
 		now := int64(1)
 		if x.Since() <= now {
-			t.Fatal("something is certain of an empty trail")
+			t.Fatal("an empty buffer claims to be complete")
 		}
 		for range rapid.IntRange(0, 40).Draw(t, "n") {
 			now += rapid.Int64Range(0, 20).Draw(t, "later")
@@ -42,14 +43,15 @@ func TestTrailIsCompleteSinceReportedTime(t *testing.T) {
 			}
 			for _, e := range all {
 				if e.At >= x.Since() && !slices.Contains(x.From(x.Since()), e) {
-					t.Fatalf("since %d all is said to be there: not event %d of %d", x.Since(), e.ID, e.At)
+					t.Fatalf("the buffer claims completeness since %d, but lacks event %d at %d", x.Since(), e.ID, e.At)
 				}
 			}
 		}
 	})
 }
 
-// A trail that takes another one's past in has all that either had, in order, each event once.
+// Merging another replica's earlier events yields the union of both, in order and without
+// duplicates.
 func TestTrailMergesEarlierEvents(t *testing.T) {
 	var all []*HistoryEvent
 	old, young := NewTrail(), NewTrail()
@@ -73,12 +75,13 @@ func TestTrailMergesEarlierEvents(t *testing.T) {
 	}
 }
 
-// What has come since the other keeper answered stands behind its events, also if both have none in common.
+// Events that arrived after the other replica's response are ordered after its events, even if the
+// two have none in common.
 func TestTrailKeepsOrder(t *testing.T) {
 	x := NewTrail()
 	x.Certain(30)
 	x.Add(&HistoryEvent{ID: 3, At: 30})
-	x.Merge([]*HistoryEvent{{ID: 1, At: 31}, {ID: 2, At: 32}}, 0) // by another clock
+	x.Merge([]*HistoryEvent{{ID: 1, At: 31}, {ID: 2, At: 32}}, 0) // timestamps from another clock
 	for i, e := range x.From(0) {
 		if e.ID != uint64(i+1) {
 			t.Fatalf("out of order: %s", namesOf(x.From(0)))
@@ -86,17 +89,17 @@ func TestTrailKeepsOrder(t *testing.T) {
 	}
 }
 
-// What another keeper had is older than what is here already, and an answer begins at a time.
+// From omits merged events that are older than the requested time, wherever they are in the buffer.
 func TestTrailFromOmitsOlderEvents(t *testing.T) {
 	x := NewTrail()
 	x.Add(&HistoryEvent{ID: 1, At: 50})
 	x.Merge([]*HistoryEvent{{ID: 2, At: 10}, {ID: 1, At: 50}, {ID: 3, At: 20}, {ID: 4, At: 60}}, 0)
 	if got := namesOf(x.From(50)); got != namesOf([]*HistoryEvent{{ID: 1, At: 50}, {ID: 4, At: 60}}) {
-		t.Errorf("from 50 on it has %s", got)
+		t.Errorf("From(50) returned %s", got)
 	}
 }
 
-// A gap that another keeper has filled counts no more when old events go.
+// A gap that another replica has filled stays closed when old events are evicted.
 func TestTrailFillsGaps(t *testing.T) {
 	x := NewTrail()
 	x.Certain(0)
@@ -107,7 +110,7 @@ func TestTrailFillsGaps(t *testing.T) {
 	x.Merge([]*HistoryEvent{{ID: 40, At: 40}, {ID: 45, At: 45}, {ID: 50, At: 50}}, 5)
 	x.Shrink(15, math.MaxInt)
 	if x.Since() != 11 || x.Len() != 5 {
-		t.Errorf("%d events, all of them since %d", x.Len(), x.Since())
+		t.Errorf("%d events, complete since %d", x.Len(), x.Since())
 	}
 }
 
