@@ -8,7 +8,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestRoster: it holds who was added and not removed, with their roles, and a view stays as it was.
+// TestRoster checks that the session list matches the adds and removes, including roles, and that
+// snapshots do not change.
 func TestRoster(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		type seen struct {

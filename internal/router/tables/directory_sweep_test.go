@@ -32,7 +32,7 @@ func (l *largeDirectory) start(node route.NodeSlot) uint64 {
 	return l.next
 }
 
-// resend lets a node send its whole table again.
+// resend makes a node send its whole table again.
 func (l *largeDirectory) resend(node route.NodeSlot) {
 	l.d.Show(node)
 	for id := uint64(1); id <= l.next; id++ {
@@ -43,7 +43,8 @@ func (l *largeDirectory) resend(node route.NodeSlot) {
 	l.d.Reached(node)
 }
 
-// settle runs the remaining batches, and checks that the subscriber has heard of exactly the sessions that are alive.
+// settle runs the remaining batches, and checks that the subscriber's view has exactly the live
+// sessions.
 func (l *largeDirectory) settle() {
 	l.t.Helper()
 	for ticks := 0; !l.d.sessionSweep.nodesToSweep.Empty(); ticks++ {

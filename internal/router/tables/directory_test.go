@@ -18,17 +18,17 @@ import (
 	"pgregory.net/rapid"
 )
 
-// eventListener is a directory with somebody who hears everything that it says of sessions in realm r.
+// eventListener is a directory with a subscriber to all session events in realm r.
 type eventListener struct {
 	t interface {
 		Helper()
 		Fatalf(string, ...any)
 	}
 	d      *Directory
-	there  map[uint64]bool // as heard
-	online map[string]bool // likewise
-	heard  []string        // since it was last asked, but for users
-	users  []string        // likewise, of users
+	there  map[uint64]bool // sessions, according to the events
+	online map[string]bool // users, according to the events
+	heard  []string        // recent events, except those about users
+	users  []string        // recent events about users
 }
 
 func newEventListener(t interface {
@@ -52,7 +52,7 @@ func subscribe(realms *route.Realms, to ...broker.Key) {
 	realms.Get("r").Cell.Store(&route.Snapshot{Broker: all, Dealer: new(dealer.Index)})
 }
 
-// listen takes all events. A session's have to be bracketed: join, leave, join, leave.
+// listen consumes all pending events, and checks that each session's joins and leaves alternate.
 func (e *eventListener) listen() []string {
 	e.t.Helper()
 	for {
@@ -76,7 +76,7 @@ func (e *eventListener) listen() []string {
 		case topicLeave:
 			id, _ := args[0].(uint64)
 			if !e.there[id] {
-				e.t.Fatalf("session %d leaves, and was not there", id)
+				e.t.Fatalf("session %d left without having joined", id)
 			}
 			delete(e.there, id)
 			e.heard = append(e.heard, fmt.Sprint("-", id))
@@ -100,14 +100,13 @@ func testSession(id uint64) string {
 	return string(wire.AppendSession(nil, "r", id, &auth.Principal{AuthID: fmt.Sprint("u", id), AuthRole: fmt.Sprint("role", id%3)}))
 }
 
-// TestSessionJoinsAndLeavesAlternate: whatever sessions and nodes do, each session's joins and leaves come in
-// turn, and what a subscriber makes of them is what the directory knows, which is what a plain set for each
-// node says.
+// Under random session and node changes, each session's joins and leaves alternate. The
+// subscriber's view matches the directory, which matches a plain set per node.
 func TestSessionJoinsAndLeavesAlternate(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		e := newEventListener(t, false)
-		own := map[uint64]bool{} // that count
-		flying := []Effect{}     // at the Replicator
+		own := map[uint64]bool{} // local sessions that are visible
+		flying := []Effect{}     // proposals that the Replicator has not applied yet
 		parts := [3]map[uint64]bool{nil, {}, {}}
 		known := [3]map[uint64]bool{nil, {}, {}}
 		shown := [3]bool{}
@@ -140,12 +139,12 @@ func TestSessionJoinsAndLeavesAlternate(t *testing.T) {
 				maps.Copy(want, k)
 			}
 			if !maps.Equal(want, e.there) {
-				t.Fatalf("a subscriber believes in %v, there are %v", e.there, want)
+				t.Fatalf("the subscriber's view is %v, want %v", e.there, want)
 			}
 			q := &route.Query{Kind: route.QuerySessionList, Serializer: wamp.MsgPack, Realm: "r", MaxBytes: 1 << 20}
 			args, _ := codec.ReadPayload(wamp.MsgPack, e.d.Respond(q, true).Payload)
 			if n := len(args[0].([]any)); n != len(want) || e.d.Len() != n || e.d.sessionsByRealm[0].countMatchingSessions(q) != n {
-				t.Fatalf("%d are listed, %d counted, %d there", n, e.d.Len(), len(want))
+				t.Fatalf("%d are listed and %d counted, want %d", n, e.d.Len(), len(want))
 			}
 			q.Filtered, q.Roles = true, []string{"role0", "role1"}
 			n := 0
@@ -213,7 +212,7 @@ func TestSessionJoinsAndLeavesAlternate(t *testing.T) {
 			"show": func(t *rapid.T) {
 				n := node.Draw(t, "node")
 				e.listen()
-				e.d.Show(route.NodeSlot(n)) // also a part that is replaced while it is shown
+				e.d.Show(route.NodeSlot(n)) // also replaces the OR-Set of a node that is already shown
 				tellAll(n)
 				shown[n] = true
 				joined := false
@@ -230,14 +229,14 @@ func TestSessionJoinsAndLeavesAlternate(t *testing.T) {
 				known[n] = map[uint64]bool{}
 				e.d.Gone(route.NodeSlot(n))
 			},
-			"another run": func(t *rapid.T) { // the node has crashed, and comes back with other sessions
+			"another run": func(t *rapid.T) { // the node crashes and returns with other sessions
 				n := node.Draw(t, "node")
 				if !shown[n] {
 					parts[n] = map[uint64]bool{}
 				}
 			},
 			"listen": func(*rapid.T) {
-				// who was refused has no element to take back: it is over as soon as it leaves
+				// A refused session has no element to remove, so it ends as soon as it leaves.
 				maps.DeleteFunc(own, func(s uint64, _ bool) bool { return !slices.Contains(open, s) && !underWay(s) })
 				check()
 			},
@@ -245,7 +244,7 @@ func TestSessionJoinsAndLeavesAlternate(t *testing.T) {
 	})
 }
 
-// A session that is told under an id that another one has is left out, and counted.
+// A session that is announced with the id of another one is ignored and counted.
 func TestDirectoryClashes(t *testing.T) {
 	e := newEventListener(t, false)
 	e.d.Show(1)
@@ -261,7 +260,7 @@ func TestDirectoryClashes(t *testing.T) {
 		t.Errorf("%s, %d clashes", got, e.d.Clashes())
 	}
 	if err := e.d.RemoteAdd(1, "\x01\x03half"); err == nil {
-		t.Error("half an element is taken")
+		t.Error("a truncated element was accepted")
 	}
 	if err := e.d.RemoteAdd(1, string(wire.AppendSession(nil, "elsewhere", 9, &auth.Principal{}))); err != nil || e.d.Len() != 1 || e.d.Unknown() != 2 {
 		t.Errorf("a realm that is not served: %v, %d are known, %d not", err, e.d.Len(), e.d.Unknown())
@@ -272,7 +271,8 @@ func TestDirectoryClashes(t *testing.T) {
 	}
 }
 
-// Where nothing is told to the others, nothing is proposed; and the answers say so.
+// In query mode, sessions are not proposed for replication, and local results are marked
+// incomplete.
 func TestDirectoryQuery(t *testing.T) {
 	e := newEventListener(t, true)
 	fx := e.d.Propose(&route.Op{Kind: route.OpSessionOpen, Realm: "r", Session: 5, Element: testSession(5)}, nil)
@@ -286,7 +286,7 @@ func TestDirectoryQuery(t *testing.T) {
 		}
 	}
 	if a := e.d.Respond(&route.Query{Kind: route.QuerySessionList, Serializer: wamp.JSON, Realm: "r", MaxBytes: 8}, true); a.Err != wamp.ErrPayloadSizeExceeded {
-		t.Errorf("a list that nobody takes: %s", a.Err)
+		t.Errorf("an oversized list: %s", a.Err)
 	}
 	e.d.Propose(&route.Op{Kind: route.OpSessionClose, Realm: "r", Session: 5}, nil)
 	e.d.Propose(&route.Op{Kind: route.OpSessionClose, Realm: "r", Session: 5}, nil)
@@ -309,20 +309,21 @@ func TestSessionEventIDsAreEqualOnAllNodes(t *testing.T) {
 	}
 }
 
-// Nothing is encoded, or waits, where nobody listens.
+// No event is encoded or queued for a realm without subscribers.
 func TestDirectoryQueuesNothingWithoutListeners(t *testing.T) {
 	e := newEventListener(t, false)
 	e.d.RemoteAdd(1, string(wire.AppendSession(nil, "quiet", 9, &auth.Principal{})))
 	e.d.Tell(TopicNodeUp, "n2")
-	if got := fmt.Sprint(e.listen()); got != "[kleeblatt.node.on_up[n2]]" { // in one realm of two
+	if got := fmt.Sprint(e.listen()); got != "[kleeblatt.node.on_up[n2]]" { // in only one of two realms
 		t.Error(got)
 	}
 	if e.d.Pending() {
-		t.Error("something waits")
+		t.Error("an event is still queued")
 	}
 }
 
-// What the directory keeps of a session beside its element, which the part of the tables holds anyway.
+// This test measures the directory's memory per session, excluding the element, which the OR-Set
+// already holds.
 func TestMemoryPerSessionInTheDirectory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("fills memory")
@@ -333,7 +334,7 @@ func TestMemoryPerSessionInTheDirectory(t *testing.T) {
 		elements[i] = testSession(uint64(i + 1))
 	}
 	e := newEventListener(t, false)
-	subscribe(e.d.realms, broker.Key{Topic: topicJoin}) // users are a matter of their own
+	subscribe(e.d.realms, broker.Key{Topic: topicJoin}) // excludes the cost of tracking users
 	before := heapBytes()
 	for _, el := range elements {
 		e.d.RemoteAdd(1, el)
@@ -349,7 +350,7 @@ func TestMemoryPerSessionInTheDirectory(t *testing.T) {
 	runtime.KeepAlive(elements)
 }
 
-// Respond is what a node answers that asks nobody else.
+// Respond returns the response of a node that queries no other nodes.
 func (d *Directory) Respond(q *route.Query, complete bool) route.Response {
 	p := d.PartialAnswer(q)
 	a := p.Return(q)

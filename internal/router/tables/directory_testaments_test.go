@@ -12,15 +12,15 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// testTestament is one that says its own name.
+// testTestament returns a testament whose payload identifies its session, scope and index.
 func testTestament(session uint64, scope wire.Scope, index uint64, id uint64) string {
 	_, p := codec.AppendPayload(nil, wamp.MsgPack, []any{fmt.Sprint(session, ".", scope, ".", index)}, nil)
 	f := wire.Frame{Kind: wire.PublishTestament, Realm: []byte("r"), URI: []byte("t.end"), ID: id, Serializer: wamp.MsgPack, Payload: p}
 	return string(wire.AppendTestament(nil, &wire.Element{Realm: "r", Session: session, Scope: scope, TestamentSortKey: index, Frame: string(wire.AppendFrame(nil, &f))}))
 }
 
-// What a node that is gone leaves behind is told once, in order, ahead of the leaves; and not what was
-// published, taken back or told untrue.
+// The testaments of a departed node are published once, in order and before the leave events,
+// except those already published, flushed or invalid.
 func TestTST_09_TestamentsOfANodeThatIsGone(t *testing.T) {
 	const node = route.NodeSlot(3)
 	add := func(e *eventListener, elements ...string) {
@@ -68,7 +68,7 @@ func TestTST_09_TestamentsOfANodeThatIsGone(t *testing.T) {
 			add(e, testSession(1))
 			c.do(e)
 			if got := e.listen(); strings.Contains(fmt.Sprint(got), "t.end") {
-				t.Fatalf("heard %v of a node that is there", got)
+				t.Fatalf("got %v while the node is still present", got)
 			}
 			e.d.Gone(node)
 			got := e.listen()
@@ -76,30 +76,30 @@ func TestTST_09_TestamentsOfANodeThatIsGone(t *testing.T) {
 			for _, w := range c.want {
 				want = append(want, "t.end["+w+"]")
 			}
-			if strings.HasPrefix(name, "cut off") { // the session was not told anew
+			if strings.HasPrefix(name, "cut off") { // the session was not announced again
 				got = slices.DeleteFunc(got, func(s string) bool { return s == "-1" })
 			} else {
 				want = append(want, "-1")
 			}
 			if !slices.Equal(got, want) {
-				t.Errorf("heard %v, want %v", got, want)
+				t.Errorf("got %v, want %v", got, want)
 			}
 			e.d.Gone(node)
 			if got := e.listen(); len(got) != 0 {
-				t.Errorf("heard again: %v", got)
+				t.Errorf("published again: %v", got)
 			}
 		})
 	}
 }
 
-// What another node sends is refused where it is no testament.
+// A remote testament element is rejected unless it contains a testament frame.
 func TestInvalidTestamentsAreRefused(t *testing.T) {
 	e := newEventListener(t, false)
 	publish := wire.AppendFrame(nil, &wire.Frame{Kind: wire.Publish, Realm: []byte("r"), URI: []byte("t"), Serializer: wamp.MsgPack})
 	for _, f := range []string{"", "x", string(publish), string(publish[:5])} {
 		x := string(wire.AppendTestament(nil, &wire.Element{Realm: "r", Session: 1, Frame: f}))
 		if e.d.RemoteAdd(1, x) == nil {
-			t.Errorf("%q is taken", f)
+			t.Errorf("%q was accepted", f)
 		}
 		e.d.RemoteRemove(1, x)
 		e.d.Published(1, []byte(f))

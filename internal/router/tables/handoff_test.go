@@ -11,7 +11,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// testHandoffItems are one of each kind.
+// testHandoffItems returns one item of each kind.
 func testHandoffItems() []HandoffItem {
 	_, p := codec.AppendPayload(nil, wamp.MsgPack, []any{uint64(7)}, nil)
 	f := wire.Frame{Kind: wire.Publish, Realm: wamp.UnsafeBytes("realm1"), URI: wamp.UnsafeBytes("a.b"), ID: 71, Serializer: wamp.MsgPack, Payload: p}
@@ -44,8 +44,8 @@ func TestTestamentsAreListedByID(t *testing.T) {
 	}
 }
 
-// TestHandoffEncodingRoundTrip: what nodes tell each other of those that are away comes as it was, and its sums tell
-// whether two have the same.
+// TestHandoffEncodingRoundTrip checks that handoff items and their digests survive encoding, and
+// that different sets have different digests.
 func TestHandoffEncodingRoundTrip(t *testing.T) {
 	want := testHandoffItems()
 	var sums, less HandoffDigests
@@ -56,15 +56,16 @@ func TestHandoffEncodingRoundTrip(t *testing.T) {
 	}
 	less.Add(&want[0])
 	if got := ParseHandoffDigests(AppendHandoffDigests(nil, &sums)); got != sums || got == less {
-		t.Errorf("sums %v came as %v", sums, got)
+		t.Errorf("the digests %v were decoded as %v", sums, got)
 	}
 	var got []HandoffItem
 	if !ParseHandoffItems(b, func(x *HandoffItem) { got = append(got, *x) }) || !slices.Equal(got, want) {
-		t.Errorf("%+v came as %+v", want, got)
+		t.Errorf("%+v was decoded as %+v", want, got)
 	}
 }
 
-// FuzzHandoffItems: whatever comes is read to its end or refused, and never breaks who reads it.
+// FuzzHandoffItems checks that any input is either parsed or rejected, and that applying it does
+// not panic.
 func FuzzHandoffItems(f *testing.F) {
 	for _, x := range testHandoffItems() {
 		f.Add(AppendHandoffItem(nil, &x))

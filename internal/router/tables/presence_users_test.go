@@ -18,9 +18,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-const maxAway = 30 * time.Second // of users in these tests
+const maxAway = 30 * time.Second // the users' grace period in these tests
 
-// presenceFixture is an ear that hears of users, whose sessions are on another node.
+// presenceFixture is a subscriber to user events. The users' sessions are on another node.
 type presenceFixture struct {
 	*eventListener
 	now int64
@@ -55,7 +55,7 @@ func (c *presenceFixture) leave(name string, id uint64) {
 	c.wait(0)
 }
 
-// wait lets time pass, and the directory look at it whenever it wants to.
+// wait advances time, and ticks the directory whenever it requests a tick.
 func (c *presenceFixture) wait(d time.Duration) {
 	end := c.now + int64(d)
 	for {
@@ -69,7 +69,7 @@ func (c *presenceFixture) wait(d time.Duration) {
 	c.now = end
 }
 
-// events is what was heard of users since the last time.
+// events returns the user events since the last call.
 func (c *presenceFixture) events() string {
 	c.listen()
 	all := strings.Join(c.users, " ")
@@ -77,7 +77,7 @@ func (c *presenceFixture) events() string {
 	return all
 }
 
-// list asks who is online.
+// list returns the users that are online.
 func (c *presenceFixture) list() (names []string) {
 	q := &route.Query{Kind: route.QueryOnlineUsers, Serializer: wamp.MsgPack, Realm: "r", MaxBytes: 1 << 20}
 	a, counted := c.d.Users(q)
@@ -95,11 +95,11 @@ func (c *presenceFixture) list() (names []string) {
 func (c *presenceFixture) expect(want string) {
 	c.t.Helper()
 	if got := c.events(); got != want {
-		c.t.Fatalf("heard %q, want %q", got, want)
+		c.t.Fatalf("got the events %q, want %q", got, want)
 	}
 }
 
-// Who has another session, or comes back in time, was there all the while.
+// A user stays online while another session is open, or if it reconnects within the grace period.
 func TestUsersStayOnlineAcrossReconnects(t *testing.T) {
 	c := newPresenceFixture(t)
 	c.join("joe", 1)
@@ -119,7 +119,7 @@ func TestUsersStayOnlineAcrossReconnects(t *testing.T) {
 	c.leave("joe", 7)
 	c.wait(maxAway - 1)
 	if principal := c.list(); !slices.Equal(principal, []string{"joe"}) {
-		t.Errorf("%v are listed, though nobody was told that joe is offline", principal)
+		t.Errorf("%v are listed, although no offline event was published for joe", principal)
 	}
 	c.expect("")
 	c.wait(1)
@@ -128,8 +128,8 @@ func TestUsersStayOnlineAcrossReconnects(t *testing.T) {
 	c.expect("+joe")
 }
 
-// A client that has two nodes for a moment hears of a user from both. By the publication id it knows that this is one
-// event, and the next one another.
+// A user event has the same publication id on every node, and successive events have different ids.
+// A client that is briefly connected to two nodes can therefore deduplicate them.
 func TestUserEventsHaveOneIDEverywhere(t *testing.T) {
 	ids := func(random uint64) (all []uint64) {
 		c := newPresenceFixture(t)
@@ -153,11 +153,11 @@ func TestUserEventsHaveOneIDEverywhere(t *testing.T) {
 	}
 	here, exists := ids(1<<40), ids(1<<50)
 	if !slices.Equal(here, exists) || len(here) != 6 || len(slices.Compact(slices.Sorted(slices.Values(here)))) != 6 {
-		t.Errorf("one node says %d, the other %d", here, exists)
+		t.Errorf("the ids differ between nodes or repeat: %d and %d", here, exists)
 	}
 }
 
-// Who was there before somebody listened has not come.
+// Users that were online before the first subscriber cause no online event.
 func TestUsersBeforeTheFirstListener(t *testing.T) {
 	c := newPresenceFixture(t)
 	subscribe(c.d.realms)
@@ -165,7 +165,7 @@ func TestUsersBeforeTheFirstListener(t *testing.T) {
 	c.join("ann", 2)
 	c.join("bob", 3)
 	if c.d.sessionsByRealm[0].users != nil || c.d.WakeAt() != 0 {
-		t.Error("users are counted where nobody listens")
+		t.Error("users are counted without a subscriber")
 	}
 	subscribe(c.d.realms, userTopics...)
 	c.join("joe", 4)
@@ -173,12 +173,12 @@ func TestUsersBeforeTheFirstListener(t *testing.T) {
 	c.join("zoe", 5)
 	c.leave("ann", 2)
 	c.wait(maxAway)
-	c.online["ann"] = true // as a client learns that asks first
+	c.online["ann"] = true // as a client learns from the initial list
 	c.expect("+zoe -ann")
 	subscribe(c.d.realms)
 	c.wait(2 * time.Duration(userListDemandCheckInterval))
 	if c.d.sessionsByRealm[0].users != nil || c.d.WakeAt() != 0 {
-		t.Error("users are still counted when nobody listens any more")
+		t.Error("users are still counted after the last subscriber has left")
 	}
 	subscribe(c.d.realms, userTopics...)
 	c.leave("bob", 3)
@@ -187,7 +187,7 @@ func TestUsersBeforeTheFirstListener(t *testing.T) {
 	c.expect("-bob")
 }
 
-// A node that does not know of the others' sessions tells nothing, and lists its own.
+// A node with a local-only directory publishes no user events, and lists only its own users.
 func TestUsersWithoutADirectory(t *testing.T) {
 	c := newPresenceFixture(t)
 	c.d.localOnly = true
@@ -200,12 +200,12 @@ func TestUsersWithoutADirectory(t *testing.T) {
 	c.expect("")
 }
 
-// Whatever becomes of sessions and nodes, a client that has asked and listens knows who is online: those with a
-// session, and those who had one a while ago.
+// Under random session and node changes, the list plus the events gives a client the online users:
+// those with a session, and those within the grace period.
 func TestUserEventsMatchTheUserList(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newPresenceFixture(t)
-		exists := map[uint64]string{} // sessions, whose node is their number modulo 2
+		exists := map[uint64]string{} // sessions; the node is the id modulo 2
 		left := map[string]int64{}    // when the last session of a user ended
 		next := uint64(0)
 		end := func(id uint64) {
@@ -232,13 +232,13 @@ func TestUserEventsMatchTheUserList(t *testing.T) {
 				delete(want, "")
 				maps.DeleteFunc(c.online, func(_ string, on bool) bool { return !on })
 				if !maps.Equal(want, c.online) {
-					t.Fatalf("a listener believes in %v, there are %v", c.online, want)
+					t.Fatalf("the subscriber's view is %v, want %v", c.online, want)
 				}
 				if rapid.IntRange(0, 4).Draw(t, "asks") > 0 {
 					return
 				}
 				if principal := c.list(); !slices.Equal(principal, slices.Sorted(maps.Keys(want))) {
-					t.Fatalf("%v are listed, there are %v", principal, want)
+					t.Fatalf("%v are listed, want %v", principal, want)
 				}
 			},
 			"join": func(t *rapid.T) {
@@ -271,8 +271,8 @@ func TestUserEventsMatchTheUserList(t *testing.T) {
 	})
 }
 
-// Users who are away are remembered up to a bound; then who has been away for longest is offline early. They all go offline, whatever their
-// number.
+// The number of users in their grace period is bounded. Above the limit, the one that left first
+// goes offline early, and every user goes offline eventually.
 func TestUsersInGraceAreBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("fills memory")
@@ -298,7 +298,8 @@ func TestUsersInGraceAreBounded(t *testing.T) {
 	}
 }
 
-// A count goes over many turns. What changes meanwhile is neither missed nor counted twice.
+// The initial count spans many loop iterations. Changes during it are neither missed nor counted
+// twice.
 func TestUsersChangeWhileTheyAreCounted(t *testing.T) {
 	const n = 5 * sessionsCountedPerTick
 	c := newPresenceFixture(t)
@@ -310,7 +311,8 @@ func TestUsersChangeWhileTheyAreCounted(t *testing.T) {
 	subscribe(c.d.realms, userTopics...)
 	turns := uint64(0)
 	for ; turns == 0 || c.d.sessionsByRealm[0].users.initialCountInProgress != nil; turns++ {
-		// at each end of the count and in its midst: one of two sessions ends, both do, somebody comes, and comes and goes
+		// At the start, middle and end of the count: one of a user's sessions ends, both end, a
+		// user joins, and a user joins and leaves.
 		for _, at := range []uint64{0, n / 2, n - 10} {
 			id := at + 3*turns
 			c.d.RemoteRemove(1, sessionOf(name(id), id+1))
@@ -323,11 +325,11 @@ func TestUsersChangeWhileTheyAreCounted(t *testing.T) {
 		c.d.Tick(c.now)
 	}
 	if turns < 5 {
-		t.Fatalf("%d sessions were counted in %d turns", 2*n, turns)
+		t.Fatalf("%d sessions were counted in only %d iterations", 2*n, turns)
 	}
 	c.listen()
 	if came := len(c.users); came != 2*int(turns) {
-		t.Errorf("%d are told to have come, want %d", came, 2*turns)
+		t.Errorf("got %d online events, want %d", came, 2*turns)
 	}
 	c.users = nil
 	for name := range c.d.sessionsByRealm[0].users.graceEntryByAuthID {
@@ -336,11 +338,12 @@ func TestUsersChangeWhileTheyAreCounted(t *testing.T) {
 	c.wait(maxAway)
 	c.listen()
 	if left := len(c.users); left != 4*int(turns) {
-		t.Errorf("%d are told to have left, want %d", left, 4*turns)
+		t.Errorf("got %d offline events, want %d", left, 4*turns)
 	}
 }
 
-// Where nobody listens to users, sessions that come and go pay next to nothing for it.
+// BenchmarkSessionUnwatched measures a join and a leave without subscribers to user events, when
+// user tracking should cost almost nothing.
 func BenchmarkSessionUnwatched(b *testing.B) {
 	c := newPresenceFixture(b)
 	subscribe(c.d.realms, broker.Key{Topic: "com.example.a"}, broker.Key{Topic: "com.example.b", Match: wamp.Prefix})

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// FuzzPartialResponse: so is its part of an answer.
+// FuzzPartialResponse checks that every partial response that parses survives a round trip.
 func FuzzPartialResponse(f *testing.F) {
 	f.Add(AppendPartialResponse(nil, &PartialResponse{Found: true, Count: 3, Created: 1 << 60, Element: "e", IDs: []uint64{1, 2, 1 << 53}}))
 	f.Add(AppendPartialResponse(nil, &PartialResponse{}))

@@ -31,8 +31,8 @@ func (t *Tables) remoteAdd(tb testing.TB, element string) []Effect {
 	return fx
 }
 
-// Who is earlier refuses: a claim of ours the later one of another node, in each of its phases; an entry of
-// ours every claim.
+// A local claim refuses a later remote claim in each of its phases, and a local registration
+// refuses every claim.
 func TestEarlierClaimRefusesLaterOne(t *testing.T) {
 	late, early := remoteElement(1<<62, true), remoteElement(1, true)
 	for phase, name := range []string{"claiming", "claimed", "confirming", "confirmed"} {
@@ -60,7 +60,8 @@ func TestEarlierClaimRefusesLaterOne(t *testing.T) {
 	}
 }
 
-// What is refused, or left, before the Replicator has taken it is withdrawn as soon as it has.
+// A claim that is refused or canceled before the Replicator has applied it is withdrawn as soon as
+// it is applied.
 func TestClaimIsWithdrawn(t *testing.T) {
 	leave := claimOp(1)
 	leave.Kind = route.OpCancelRegister
@@ -94,7 +95,7 @@ func TestClaimIsWithdrawn(t *testing.T) {
 	}
 }
 
-// Several REGISTERs of one procedure wait for each other; a session that ends takes its own out of the queue.
+// REGISTERs of one procedure are queued, and a session that ends removes its own from the queue.
 func TestClaimsQueue(t *testing.T) {
 	a, _ := newTables(t)
 	first := a.Propose(claimOp(1), 1, 1, nil)[0].Token
@@ -109,12 +110,12 @@ func TestClaimsQueue(t *testing.T) {
 	leave.Session = 1
 	fx := a.Propose(leave, 0, 1, nil)
 	if add := only(fx, TxPropose); len(add) != 2 || !add[1].Op.Add {
-		t.Errorf("the third does not have its turn: %+v", fx)
+		t.Errorf("the third claim did not start: %+v", fx)
 	}
 }
 
-// A clock more than a minute ahead is told of once a minute and counted each time; whoever follows it is not
-// blamed.
+// A peer clock more than a minute ahead is counted each time and reported once a minute. A node
+// that only follows that clock is not blamed.
 func TestClockAhead(t *testing.T) {
 	const wall = 1_000_000
 	a, _ := newTables(t)
@@ -132,18 +133,18 @@ func TestClockAhead(t *testing.T) {
 		t.Errorf("an hour: %+v", fx)
 	}
 	if fx := ahead(7_200_000, 2); len(fx) != 0 || a.Stats().ClockAhead != 2 {
-		t.Errorf("told twice: %+v, %+v", fx, a.Stats())
+		t.Errorf("reported twice: %+v, %+v", fx, a.Stats())
 	}
 	e := wire.Element{Realm: "r", URI: "q", Session: 5, HybridClock: uint64(wall+7_200_001) << hybridClockCounterBits}
 	if _, err := a.RemoteAdd(4, "follower", string(wire.AppendRegistration(nil, &e)), nil); err != nil || a.WakeAt() != 0 || a.Stats().ClockAhead != 2 {
-		t.Errorf("who follows is blamed: %+v", a.Stats())
+		t.Errorf("the follower was blamed: %+v", a.Stats())
 	}
 	if fx := ahead(20_000_000, clockWarnInterval+10); len(fx) != 1 {
-		t.Errorf("not told again: %+v", fx)
+		t.Errorf("not reported again: %+v", fx)
 	}
 }
 
-// An answer that waits for the other nodes stands for what is true when it is given.
+// A response that waits for a barrier reflects the state at the time when it is sent.
 func TestDelayedResponses(t *testing.T) {
 	a, _ := newTables(t)
 	sub := route.Op{Kind: route.OpSubscribe, Realm: "r", URI: "t", Barrier: 500}
@@ -153,14 +154,14 @@ func TestDelayedResponses(t *testing.T) {
 	}
 	token := fx[0].Token
 	unsub := route.Op{Kind: route.OpUnsubscribe, Realm: "r", URI: "t"}
-	a.Applied(a.Propose(unsub, 0, 1, nil)[0].Token, nil) // another session of the worker came and went meanwhile
+	a.Applied(a.Propose(unsub, 0, 1, nil)[0].Token, nil) // another session of the worker subscribes and leaves meanwhile
 	fx = a.Barrier(token, 1, 1, nil)
 	if len(fx) != 1 || fx[0].Kind != TxPropose || !fx[0].Op.Add {
-		t.Fatalf("a subscription that is not there is confirmed: %+v", fx)
+		t.Fatalf("a subscription that no longer exists was confirmed: %+v", fx)
 	}
 	fx = a.Applied(fx[0].Token, nil)
 	if len(fx) != 1 || fx[0].Token != 1 || fx[0].ID == 0 {
-		t.Errorf("answer %+v", fx)
+		t.Errorf("unexpected response %+v", fx)
 	}
 	if e := a.subscriptionEntry(tableKey{kind: wire.Interest, uri: "t"}); e == nil || e.Workers != broker.WorkerSet(1) {
 		t.Errorf("entry %+v", e)
@@ -185,8 +186,9 @@ func TestDelayedResponses(t *testing.T) {
 	}
 }
 
-// What loses here may have won elsewhere: a callee that would join a policy is asked for like the first one,
-// and refused by who has a better right. Who loses has none.
+// A registration that loses here may have won elsewhere, so a callee that joins a conflicted
+// registration needs a claim, like the first callee. A callee with a better claim refuses it, but
+// one that has lost does not.
 func TestJoiningConflictedRegistrationNeedsClaim(t *testing.T) {
 	add := func(a *Tables, node route.NodeSlot, order uint64, invoke wamp.Invoke, tentative bool) []Effect {
 		e := wire.Element{Realm: "r", URI: "p", Session: 70 + uint64(node), HybridClock: order, Invoke: invoke, Tentative: tentative}
@@ -199,22 +201,22 @@ func TestJoiningConflictedRegistrationNeedsClaim(t *testing.T) {
 	join := claimOp(1)
 	join.Invoke = wamp.RoundRobin
 	a, _ := newTables(t)
-	add(a, 3, 1, wamp.RoundRobin, false) // has been given up, which is not known here yet
-	add(a, 4, 2, wamp.Single, false)     // has followed it
+	add(a, 3, 1, wamp.RoundRobin, false) // already withdrawn, which this node does not know yet
+	add(a, 4, 2, wamp.Single, false)     // registered after that withdrawal
 	fx := a.Propose(join, 1, 3, nil)
 	element := fx[0].Op.Element
 	fx = a.RefusedBy(element, a.Applied(fx[0].Token, nil))
 	if told := only(fx, TxProposalResult); len(told) != 1 || told[0].Err != wamp.ErrProcedureAlreadyExists {
-		t.Errorf("joins what another has followed: %+v", fx)
+		t.Errorf("the callee joined a superseded registration: %+v", fx)
 	}
 
 	b, _ := newTables(t)
 	b.changes(claimOp(1))
 	if fx := add(b, 4, 1<<62, wamp.RoundRobin, true); len(only(fx, TxRefuseClaim)) != 1 {
-		t.Errorf("who is called does not object: %+v", fx)
+		t.Errorf("the winning callee did not refuse the claim: %+v", fx)
 	}
 	add(b, 3, 1, wamp.RoundRobin, false)
 	if fx := add(b, 5, 1<<62, wamp.RoundRobin, true); len(only(fx, TxRefuseClaim)) != 0 {
-		t.Errorf("who has lost objects: %+v", fx)
+		t.Errorf("the losing callee refused the claim: %+v", fx)
 	}
 }

@@ -11,8 +11,9 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// BenchmarkRetainedOrphans is what the death of a node costs each of the others that had retained as much as
-// a realm may hold: the longest turn counts, for it sends heartbeats too. An op is all of it.
+// BenchmarkRetainedOrphans measures a survivor's work after the death of a node that owned a
+// realm's maximum of retained events. An op is the whole adoption. The longest loop iteration
+// matters most, because the loop also sends heartbeats.
 func BenchmarkRetainedOrphans(b *testing.B) {
 	for _, bytes := range []int{100, 27 << 10} {
 		for _, nodes := range []int{5, 64} {
@@ -32,7 +33,7 @@ func benchOrphans(b *testing.B, bytes, nodes int) {
 		f.URI, f.ID = fmt.Append(nil, "com.example.device.", i), uint64(i+1)*0x9e3779b97f4a7c15>>11
 		elements = append(elements, string(wire.AppendRetained(nil, &wire.Element{Realm: "r", HybridClock: uint64(i + 1), PublisherNodeName: "dead", Frame: string(wire.AppendFrame(nil, &f))})))
 	}
-	least := time.Hour // of all ops, for other processes only make a turn longer
+	least := time.Hour // the minimum over all ops, because other processes can only add time
 	for b.Loop() {
 		b.StopTimer()
 		var longest time.Duration

@@ -49,8 +49,9 @@ func (m *mirrored) served(role string) (ids []uint64) {
 	return ids
 }
 
-// TestMergeInAnyOrder writes on nodes that never hear of each other. Another node then merges copies of their storage of any age, in
-// any order and while time passes. Its subscribers must get what a model without tombstones and horizons predicts.
+// TestMergeInAnyOrder writes on nodes that never communicate. Another node then merges copies of
+// their storage of any age, in any order and while time passes. Its subscribers must get the result
+// that a model without tombstones and horizons predicts.
 func TestMergeInAnyOrder(t *testing.T) {
 	type write struct {
 		topic, role string

@@ -14,14 +14,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// retentionCluster are nodes whose retained events travel as the elements of their parts do: at once, or all anew
-// when a cut is over.
+// retentionCluster simulates the replication of retained events between nodes. Elements arrive
+// immediately, or are all resent when a partition heals.
 type retentionCluster struct {
 	t     interface{ Fatal(args ...any) }
 	nodes []*retentionNode
 	clock uint64
 	at    int64
-	max   int // events of a node; 0: the default
+	max   int // event limit per node; 0 for the default
 }
 
 type retentionNode struct {
@@ -44,7 +44,7 @@ func newRetentionCluster(t interface{ Fatal(args ...any) }, n, most int) *retent
 	return x
 }
 
-// join adds a node, which is told what the others carry.
+// join adds a node, and sends it the events that the others own.
 func (x *retentionCluster) join(name string) int {
 	realms, err := route.NewRealms(route.RealmConfig{Name: "r"})
 	if err != nil {
@@ -61,7 +61,7 @@ func (x *retentionCluster) join(name string) int {
 	return len(x.nodes) - 1
 }
 
-// run carries out what node i wants of its part, and tells those that it reaches.
+// run applies the proposals of node i to its OR-Set, and delivers them to the reachable nodes.
 func (x *retentionCluster) run(i int) {
 	n := x.nodes[i]
 	for len(n.tx) > 0 {
@@ -121,7 +121,7 @@ func (x *retentionCluster) sendAll(from, to int) {
 	}
 }
 
-// slotFor is how node i numbers node j.
+// slotFor returns the slot that node i uses for node j.
 func slotFor(i, j int) route.NodeSlot {
 	if j < i {
 		return route.NodeSlot(j + 1)
@@ -145,7 +145,7 @@ func (x *retentionCluster) retain(i int, topic string, id uint64, role string) {
 	x.run(i)
 }
 
-// settle lets everything come to rest: cuts are over, and orphans found homes.
+// settle heals all partitions, and runs until every orphaned event has a new owner.
 func (x *retentionCluster) settle() {
 	for i, n := range x.nodes {
 		for j := range x.nodes {
@@ -201,9 +201,9 @@ func (x *retentionCluster) die(i int) {
 	}
 }
 
-// TestRetainedEventsConverge: whatever is retained where, whoever is cut off or dies: at rest all nodes hold
-// the same, of each topic and filter the latest that a living node has learnt of, and each is carried by a
-// living node, so that one that joins learns of all. No node ever holds more than it may, whoever sends.
+// TestRetainedEventsConverge runs random publications, partitions and crashes. At rest, all nodes
+// hold the latest event per topic and filter that any live node has seen. Each event has a live
+// owner, so a joining node receives all of them. No node ever exceeds its limit.
 func TestRetainedEventsConverge(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		most := rapid.SampledFrom([]int{100, 4, 2}).Draw(t, "most")
@@ -265,13 +265,13 @@ func TestRetainedEventsConverge(t *testing.T) {
 			t.Fatalf("%d are carried of %d", len(carried), len(want))
 		}
 		if got := x.holds(x.join("late")); !slices.Equal(got, want) {
-			t.Fatalf("who joins learns of %v, not %v", got, want)
+			t.Fatalf("a joining node has %v, want %v", got, want)
 		}
 	})
 }
 
-// TestRetentionIsBounded: what is too much or too large is refused, and counted; what replaces another is not
-// one more.
+// TestRetentionIsBounded checks that events beyond the count or size limits are refused and
+// counted, and that a replacement does not count as an additional event.
 func TestRetentionIsBounded(t *testing.T) {
 	x := newRetentionCluster(t, 1, 0)
 	n := x.nodes[0]
@@ -292,15 +292,14 @@ func TestRetentionIsBounded(t *testing.T) {
 	for _, e := range []string{"", "x", string(wire.AppendInterest(nil, "r", 0, "t")), string(wire.AppendRetained(nil, &wire.Element{Realm: "r", Frame: "x"})),
 		string(wire.AppendRetained(nil, &wire.Element{Realm: "r2", Frame: string(retainedFrame("t", 1, ""))}))} {
 		if _, _, err := n.r.RemoteAdd(1, e, nil); err == nil {
-			t.Errorf("%q is taken", e)
+			t.Errorf("%q was accepted", e)
 		}
 		n.r.RemoteRemove(1, e, 1)
 	}
 }
 
-// TestARefusedEventLeavesNoOutdatedOne: who subscribes later, on whatever node, gets nothing rather than the
-// event before the one that was too much; what is retained of other topics stays, and the next that fits
-// counts again.
+// A refused event removes the topic's previous event on all nodes, so later subscribers get nothing
+// instead of stale state. Other topics are unaffected, and the next event that fits is retained.
 func TestARefusedEventLeavesNoOutdatedOne(t *testing.T) {
 	for _, c := range []struct {
 		name string
@@ -319,7 +318,7 @@ func TestARefusedEventLeavesNoOutdatedOne(t *testing.T) {
 						got = append(got, fmt.Sprint(e.Topic, " ", e.ID))
 					}
 					if fmt.Sprint(got) != want {
-						t.Errorf("a subscriber of %s is given %v, not %s", x.nodes[i].name, got, want)
+						t.Errorf("a subscriber of %s gets %v, want %s", x.nodes[i].name, got, want)
 					}
 				}
 			}
@@ -332,7 +331,7 @@ func TestARefusedEventLeavesNoOutdatedOne(t *testing.T) {
 			x.run(1)
 			given("[b 2]")
 			if got := x.nodes[1].unretained; !slices.Equal(got, []string{"a"}) {
-				t.Errorf("the log is told of %q", got)
+				t.Errorf("the logged topics are %q", got)
 			}
 			x.retain(0, "a", 4, "")
 			given("[a 4 b 2]")
@@ -340,8 +339,8 @@ func TestARefusedEventLeavesNoOutdatedOne(t *testing.T) {
 	}
 }
 
-// TestRetentionIsBoundedAfterPartition: two nodes that did not know of each other's events have too many together.
-// Both let go of the same, and count them.
+// When two nodes together exceed the limit after a partition, both drop the same events and count
+// them.
 func TestRetentionIsBoundedAfterPartition(t *testing.T) {
 	x := newRetentionCluster(t, 2, 0)
 	a, b := x.nodes[0], x.nodes[1]
@@ -358,8 +357,8 @@ func TestRetentionIsBoundedAfterPartition(t *testing.T) {
 	}
 }
 
-// TestOrphansAreAdoptedInBatches: what a node with many retained events leaves behind is not dealt with
-// in one turn of the loop, which has heartbeats to send, but soon.
+// The events of a dead node are adopted promptly, but over several loop iterations, because the
+// loop also has to send heartbeats.
 func TestOrphansAreAdoptedInBatches(t *testing.T) {
 	x := newRetentionCluster(t, 2, 0)
 	const events = 100
@@ -375,12 +374,12 @@ func TestOrphansAreAdoptedInBatches(t *testing.T) {
 	for adopted := 0; adopted < events; adopted += len(n.tx) {
 		at := n.r.WakeAt()
 		if at <= x.at || at > start+2*unownedEventGracePeriod {
-			t.Fatalf("%d of %d are carried on, and the next turn is at %d after %d", adopted, events, at, x.at)
+			t.Fatalf("%d of %d events are adopted, and the next tick is at %d after %d", adopted, events, at, x.at)
 		}
 		x.at = at
 		n.tx = n.r.Tick(at, nil, nil)
 		if len(n.tx)*len(pad) > 2*unownedBytesPerTick {
-			t.Fatalf("%d events of %d bytes in one turn", len(n.tx), len(pad))
+			t.Fatalf("%d events of %d bytes in one iteration", len(n.tx), len(pad))
 		}
 	}
 	if at := n.r.WakeAt(); at != 0 {

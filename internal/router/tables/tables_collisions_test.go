@@ -10,7 +10,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Ids that collide differ from node to node; calls find their callee all the same.
+// Calls reach their callee even if a collision gives the registration different ids on different
+// nodes.
 func TestCallsWhereIDsCollide(t *testing.T) {
 	for _, match := range []wamp.Match{wamp.Exact, wamp.Prefix, wamp.Wildcard} {
 		c := routertest.New(t, 2, 1, 0, worker.Limits{})

@@ -23,8 +23,8 @@ func newTables(t testing.TB) (*Tables, *route.Realms) {
 	return New(Config{NodeName: "me", Key: []byte("secret"), Realms: realms}), realms
 }
 
-// changes carries out what Tables propose, at once and with nobody else to ask, and returns the answers in
-// the order of ops.
+// changes applies ops immediately, as on a node without peers, and returns the responses in the
+// order of ops.
 func (t *Tables) changes(ops ...route.Op) (responses []Effect) {
 	var fx []Effect
 	for i, op := range ops {
@@ -78,7 +78,7 @@ func TestIDsAreDerivedIDS05(t *testing.T) {
 	}
 }
 
-// A collision gives the later the next salt, and it keeps that as long as it lives.
+// On an id collision, the later entry uses the next salt, and keeps that id for its lifetime.
 func TestIDsDoNotCollide(t *testing.T) {
 	a, realms := newTables(t)
 	key := tableKey{kind: wire.Interest, uri: "x"}
@@ -98,7 +98,8 @@ func TestIDsDoNotCollide(t *testing.T) {
 	}
 }
 
-// Only 0→1 and 1→0 leave the node, and what waits for the Replicator is answered after it.
+// Only a node's first subscribe and last unsubscribe are replicated. A request is acknowledged
+// after the Replicator has applied it.
 func TestTablesProposeFirstAndLastOnly(t *testing.T) {
 	a, realms := newTables(t)
 	sub := func(index uint8) route.Op {
@@ -114,7 +115,7 @@ func TestTablesProposeFirstAndLastOnly(t *testing.T) {
 	}
 	fx = a.Applied(fx[0].Token, nil)
 	if len(fx) != 2 || fx[0].Token != 10 || fx[1].Token != 11 || fx[1].Worker != 1 || fx[0].ID != fx[1].ID {
-		t.Fatalf("want two answers, got %+v", fx)
+		t.Fatalf("want two responses, got %+v", fx)
 	}
 	if realms.Get("r").Cell.Load().Broker.Len() != 0 {
 		t.Error("routed before Commit")
@@ -138,7 +139,7 @@ func TestTablesProposeFirstAndLastOnly(t *testing.T) {
 	if len(fx) != 1 || fx[0].Op.Add {
 		t.Errorf("both left: %+v", fx)
 	}
-	// P6: while the removal is under way somebody comes again.
+	// P6: a session subscribes again while the removal is in flight.
 	if more := a.Propose(sub(0), 12, 1, nil); len(more) != 0 {
 		t.Errorf("overtakes the removal: %+v", more)
 	}
@@ -151,8 +152,7 @@ func TestTablesProposeFirstAndLastOnly(t *testing.T) {
 	}
 }
 
-// REG-02, SHR-02, SHR-03: conflicts with visible registrations, here and elsewhere, and with one that is
-// still under way.
+// REG-02, SHR-02, SHR-03: a REGISTER conflicts with local, remote and pending registrations.
 func TestRegistrationConflictsREG02SHR02SHR03(t *testing.T) {
 	a, _ := newTables(t)
 	reg := func(session uint64, uri string, i wamp.Invoke) route.Op {
@@ -169,10 +169,10 @@ func TestRegistrationConflictsREG02SHR02SHR03(t *testing.T) {
 	}
 	fx = a.Barrier(fx[0].Token, 0, 0, nil)
 	fx = a.Applied(fx[0].Token, nil)
-	// the tentative element's end
+	// removes the tentative element
 	fx = slices.DeleteFunc(fx, func(e Effect) bool { return e.Kind == TxPropose })
 	if len(fx) != 2 || fx[0].Err != "" || fx[1].Err != wamp.ErrProcedureAlreadyExists {
-		t.Fatalf("answers: %+v", fx)
+		t.Fatalf("unexpected responses: %+v", fx)
 	}
 	remote := wire.Element{Realm: "r", URI: "q", Session: 77, Invoke: wamp.RoundRobin, HybridClock: 5}
 	if _, err := a.RemoteAdd(3, "other", string(wire.AppendRegistration(nil, &remote)), nil); err != nil {
@@ -181,7 +181,7 @@ func TestRegistrationConflictsREG02SHR02SHR03(t *testing.T) {
 	responses := a.changes(reg(1, "q", wamp.Single), reg(2, "q", wamp.Random), reg(3, "q", wamp.RoundRobin), reg(3, "q", wamp.RoundRobin))
 	for i, want := range []string{wamp.ErrProcedureAlreadyExists, wamp.ErrProcedureAlreadyExists, "", ""} {
 		if responses[i].Err != want {
-			t.Errorf("answer %d is %q, want %q", i, responses[i].Err, want)
+			t.Errorf("response %d is %q, want %q", i, responses[i].Err, want)
 		}
 	}
 	if responses[2].ID != responses[3].ID {
@@ -194,14 +194,14 @@ func TestRegistrationConflictsREG02SHR02SHR03(t *testing.T) {
 	a.RemoteRemove(3, "other", string(wire.AppendRegistration(nil, &remote)))
 	a.changes(route.Op{Kind: route.OpUnregister, Realm: "r", URI: "q", Session: 3}, route.Op{Kind: route.OpUnregister, Realm: "r", URI: "q", Session: 3})
 	if a.draftSnapshots[0].Dealer.Len() != 1 {
-		t.Error("q is still there")
+		t.Error("q is still registered")
 	}
 	if fx := a.changes(reg(9, "q", wamp.Last)); fx[0].Err != "" {
 		t.Errorf("the policy is not free again: %s", fx[0].Err)
 	}
 }
 
-// The hybrid clock never goes back, follows what it sees, and cannot be driven to its end.
+// The hybrid clock is monotonic, follows remote clocks, and cannot be driven to overflow.
 func TestOrderOfRegistrations(t *testing.T) {
 	a, _ := newTables(t)
 	last := uint64(0)
@@ -241,12 +241,11 @@ func TestElementsThatCannotBeUsed(t *testing.T) {
 		t.Errorf("%d unknown, %d procedures", a.Unknown(), a.draftSnapshots[0].Dealer.Len())
 	}
 	if got := a.changes(route.Op{Kind: route.OpSubscribe, Realm: "not a realm", URI: "a"}); got[0].Err != wamp.ErrNoSuchRealm {
-		t.Errorf("answer %+v", got)
+		t.Errorf("unexpected response %+v", got)
 	}
 }
 
-// The tables against a plain set of (node, element): whatever the order of edits, the snapshots say what the
-// set says.
+// After any sequence of edits, the snapshots match a plain set of (node, element) pairs.
 func TestTablesAgainstASet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		realms, err := route.NewRealms(route.RealmConfig{Name: "r"}, route.RealmConfig{Name: "s"})
@@ -317,8 +316,8 @@ func TestTablesAgainstASet(t *testing.T) {
 	})
 }
 
-// The registrations of a node that is not routed to stand in nobody's way, although taking them out of the
-// tables takes a while.
+// A hidden node's registrations cause no conflicts, even before they have been removed from the
+// tables.
 func TestHiddenNodesRegistrationsAreFree(t *testing.T) {
 	a, _ := newTables(t)
 	for i, uri := range []string{"p", "q"} {
@@ -338,10 +337,10 @@ func TestHiddenNodesRegistrationsAreFree(t *testing.T) {
 	}
 	a.Hidden(4)
 	if err := register("p", 1); err != "" {
-		t.Errorf("nobody who is shown holds p: %q", err)
+		t.Errorf("only hidden nodes hold p, but got %q", err)
 	}
 	a.Shown(3)
 	if err := register("q", 1); err != wamp.ErrProcedureAlreadyExists {
-		t.Errorf("who is shown again holds q: %q", err)
+		t.Errorf("a shown node holds q again, but got %q", err)
 	}
 }
