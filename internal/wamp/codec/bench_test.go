@@ -19,7 +19,7 @@ func in(t testing.TB, s wamp.Serializer, json string) []byte {
 	return b
 }
 
-// args is a payload of one text of n bytes.
+// args returns a payload with one string of n bytes.
 func args(t testing.TB, s wamp.Serializer, n int) Payload {
 	return Payload{N: 1, Raw: in(t, s, `["`+string(bytes.Repeat([]byte("x"), n))+`"]`)}
 }
@@ -38,7 +38,7 @@ func hotFrames(t testing.TB, s wamp.Serializer, size int) map[string][]byte {
 	}
 }
 
-// joined puts two payload values behind one another.
+// joined concatenates two payload values.
 func joined(s wamp.Serializer, a, b []byte) []byte {
 	if s == wamp.JSON {
 		return append(append(bytes.Clone(a), ','), b...)

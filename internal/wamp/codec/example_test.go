@@ -7,7 +7,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// A publisher speaks MessagePack, its subscriber JSON.
+// This example converts a MessagePack publication to a JSON event.
 func Example() {
 	frame := []byte("\x95\x10\x07\x81\xabacknowledge\xc3\xa5a.b.c\x92\x2a\xc4\x03\x01\x02\x03")
 

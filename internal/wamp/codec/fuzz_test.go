@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// seedValues are values that say everything that can be said, for the fuzzers.
+// seedValues are fuzz seeds that cover every type and encoding boundary.
 var seedValues = []string{
 	`[]`, `[1,-1,127,128,255,256,-32,-33,-128,-129,65535,65536,-32768,-32769,4294967295,4294967296,-2147483648,-2147483649]`,
 	`[9007199254740992,-9007199254740992,18446744073709551615,-9223372036854775808,18446744073709551616,20000000000000000000,-20000000000000000000,1e21,1e-7,-0,-0.0,1.5,1.0]`,
@@ -20,7 +20,7 @@ var seedValues = []string{
 	`[[[[[[]]]]],[0,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16],{"a":1,"b":2,"c":3,"d":4,"e":5,"f":6,"g":7,"h":8,"i":9,"j":10,"k":11,"l":12,"m":13,"n":14,"o":15,"p":16}]`,
 }
 
-// seedBytes are such values of one serializer.
+// seedBytes are fuzz seeds that are specific to one serializer.
 var seedBytes = map[wamp.Serializer][]string{
 	wamp.JSON:    {" [ 1 , { \"a\" : 2 } ] ", `["\ud800"]`, `[1e400]`, `[{"a":1,"a":1}]`, `["\u0000x"]`, "[\"\xff\"]"},
 	wamp.MsgPack: {"\x91\xd4\x01\x00", "\x92\x81\x01\x02\x81\xc4\x01a\xc0", "\x92\xca\x7f\x80\x00\x00\xcb\x7f\xf8\x00\x00\x00\x00\x00\x00", "\x91\xc1", "\x91\xdd\xff\xff\xff\xff"},
@@ -48,8 +48,8 @@ func walkWhole(s wamp.Serializer, b []byte) (reason string) {
 	return c.failureReason
 }
 
-// FuzzWalk: what the full decoders call well-formed is walked, and nothing else, but for our depth and
-// (MessagePack, CBOR) our UTF-8.
+// FuzzWalk checks that the walker accepts exactly the input that the reference decoders accept,
+// except for its depth limit and its UTF-8 check in MessagePack and CBOR.
 func FuzzWalk(f *testing.F) {
 	addValueSeeds(f, func(s wamp.Serializer, v []byte) { f.Add(uint8(s), v) })
 	f.Fuzz(func(t *testing.T, kind uint8, b []byte) {
@@ -67,7 +67,8 @@ func FuzzWalk(f *testing.F) {
 	})
 }
 
-// What clients say of themselves before anybody knows them is read or refused, and left as it is.
+// FuzzAuthExtra checks that authextra from an unauthenticated client is parsed or rejected without
+// being modified.
 func FuzzAuthExtra(f *testing.F) {
 	for _, s := range serializers {
 		for _, text := range []string{
@@ -86,16 +87,17 @@ func FuzzAuthExtra(f *testing.F) {
 			t.Errorf("%x was changed to %x", before, dict)
 		}
 		if err == nil && len(x.Nonce)+len(x.PubKey)+len(x.Challenge) > 4*len(dict) {
-			t.Errorf("%x: %+v is more than was there", dict, x)
+			t.Errorf("%x: the result %+v is larger than the input allows", dict, x)
 		}
 	})
 }
 
-// noNumber finds what Python writes for numbers that JSON has not, and texts, in which it may stand.
+// noNumber matches Python's NaN and Infinity literals, and strings, which may contain the same
+// words.
 var noNumber = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|-?Infinity|NaN`)
 
-// FuzzParse: no bytes make Parse, Hello or Welcome panic; what parses, parses again to the same after it was
-// written anew, in each serializer.
+// FuzzParse checks that no input makes Parse, Hello or Welcome panic, and that a parsed message
+// survives a round trip through every serializer.
 func FuzzParse(f *testing.F) {
 	for _, s := range serializers {
 		for _, text := range []string{
@@ -120,7 +122,7 @@ func FuzzParse(f *testing.F) {
 		if !bytes.Equal(before, frame) {
 			t.Fatal("Parse has changed the frame")
 		}
-		_ = p.ParseHelloDetails(s, frame, new(Hello)) // whatever it is
+		_ = p.ParseHelloDetails(s, frame, new(Hello)) // must not panic on any input
 		_ = p.ParseWelcomeDetails(s, frame, new(WelcomeDetails))
 		var syntaxFailure *SyntaxError
 		if err != nil {
@@ -141,7 +143,7 @@ func FuzzParse(f *testing.F) {
 		if !wellFormed(s, bytes.TrimSpace(whole)) && !wellFormed(s, whole) {
 			t.Fatalf("%v: %q parses, but is not well-formed", s, frame)
 		}
-		if err := p.Parse(s, frame, &m); err != nil { // into used memory
+		if err := p.Parse(s, frame, &m); err != nil { // parse into a Message that was used before
 			t.Fatal(err)
 		}
 		if err := WalkPayload(s, m.Payload); err != nil {
@@ -161,13 +163,14 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// checkTyped: what the function for a type has written says at least the same about ids, URI and payload.
+// checkTyped checks that the output of a message type's Append function preserves at least the ids,
+// URI and payload.
 func checkTyped(t *testing.T, s wamp.Serializer, m *Message, out []byte) {
 	zero := (m.Type == wamp.Unsubscribed && m.Options.Subscription == 0 || m.Type == wamp.Unregistered && m.Options.Registration == 0) && m.Request == 0
 	var p Parser
 	var again Message
 	if err := p.Parse(s, out, &again); err != nil {
-		if zero { // a revocation of nothing
+		if zero { // a revocation without an id
 			return
 		}
 		t.Fatalf("%v: %+v, written as %q: %v", s, m, out, err)
@@ -198,8 +201,8 @@ func acrossSerializers(t *testing.T, s wamp.Serializer, m *Message) {
 	}
 }
 
-// FuzzTranscode: what is well-formed is carried, but for the few things that docs/serialization.md names, and is
-// well-formed in the other serializer. What is carried exactly says the same there, and comes back the same.
+// FuzzTranscode checks that well-formed input transcodes to well-formed output, except for the
+// cases in docs/serialization.md. A lossless conversion must preserve the value in both directions.
 func FuzzTranscode(f *testing.F) {
 	addValueSeeds(f, func(s wamp.Serializer, v []byte) {
 		for _, to := range serializers {
@@ -212,7 +215,7 @@ func FuzzTranscode(f *testing.F) {
 	})
 }
 
-// refusals are what has no form in another serializer.
+// refusals are the reasons why a value cannot be represented in another serializer.
 var refusals = []string{reasonKeyCollision, reasonUnsupportedReference, reasonIntegerRange, reasonNestedContainerKey}
 
 func checkTranscode(t *testing.T, from, to wamp.Serializer, b []byte) {
@@ -264,7 +267,7 @@ func checkTranscode(t *testing.T, from, to wamp.Serializer, b []byte) {
 	}
 	back, err := tr.transcodeValue(nil, to, from, out)
 	if err != nil {
-		t.Fatalf("%q from %v to %v is %q, which does not come back: %v", b, from, to, out, err)
+		t.Fatalf("%q from %v to %v is %q, which cannot be converted back: %v", b, from, to, out, err)
 	}
 	if again, err := tr.transcodeValue(nil, from, to, back); err != nil || !bytes.Equal(again, out) {
 		t.Fatalf("%q from %v to %v is %q, then %q: %v", b, from, to, out, again, err)

@@ -11,8 +11,8 @@ import (
 	"testing"
 )
 
-// checkCompactJSON verifies that compactJSONLen accepts only what validateJSONValue accepts, and declines a valid value only for
-// white space or depth.
+// checkCompactJSON verifies that compactJSONLen accepts only input that validateJSONValue accepts,
+// and declines a valid value only for white space or depth.
 func checkCompactJSON(t *testing.T, b []byte) {
 	if !cpuSupportsBlockScan {
 		t.Skip("the CPU lacks the instructions")

@@ -19,7 +19,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// The oracles: full decoders of others, for tests only.
+// This file has the third-party decoders that the tests use as references.
 
 var fullCBOR = func() cbor.DecMode {
 	d, err := cbor.DecOptions{MaxNestedLevels: 256, DefaultMapType: nil, TimeTag: cbor.DecTagIgnored}.DecMode()
@@ -29,24 +29,24 @@ var fullCBOR = func() cbor.DecMode {
 	return d
 }()
 
-// wellFormed asks the full decoder of s whether b is one value with nothing behind it.
+// wellFormed reports whether the reference decoder of s accepts b as exactly one value.
 func wellFormed(s wamp.Serializer, b []byte) bool {
 	switch s {
 	case wamp.JSON:
 		return json.Valid(b) && utf8.Valid(b)
 	case wamp.CBOR:
 		err := fullCBOR.Wellformed(b)
-		var tag *cbor.InadmissibleTagContentTypeError // well-formed, if senseless: for the receiver to judge
+		var tag *cbor.InadmissibleTagContentTypeError // well formed but invalid, which is for the receiver to decide
 		return err == nil || errors.As(err, &tag)
 	}
 	r := bytes.NewReader(b)
 	return msgpack.NewDecoder(r).Skip() == nil && r.Len() == 0
 }
 
-// meaning is what a value says, whatever the serializer: numbers with their kind, texts, bytes, lists, dicts
-// in the order of their keys. ok is false where the full decoder knows less than we do.
+// meaning returns a canonical text for a value, independent of the serializer, with typed numbers
+// and sorted dict keys. ok is false if the reference decoder cannot represent the value.
 func meaning(s wamp.Serializer, b []byte) (text string, ok bool) {
-	defer func() { // a decoder that puts a list into a Go map's key
+	defer func() { // a decoder panics if it uses a list as a Go map key
 		if recover() != nil {
 			ok = false
 		}
@@ -77,7 +77,7 @@ func meaning(s wamp.Serializer, b []byte) (text string, ok bool) {
 	return out.String(), ok
 }
 
-// teller writes what a decoded value says.
+// teller writes the canonical text of a decoded value.
 type teller struct {
 	s wamp.Serializer
 }
@@ -154,7 +154,7 @@ func (t teller) sayDict(out *strings.Builder, v map[any]any) bool {
 	return true
 }
 
-// sayKey: among keys JSON has no form for bytes.
+// sayKey writes a dict key. JSON cannot represent binary keys.
 func (t teller) sayKey(out *strings.Builder, k any) bool {
 	t.s = wamp.CBOR
 	return t.say(out, k)

@@ -7,8 +7,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// An error says where in the message the fault is, what belongs there, and what came instead; in all
-// serializers the same.
+// A syntax error names the position, the expected value and the actual one, identically in all
+// serializers.
 func TestSyntaxErrorsLocateTheValue(t *testing.T) {
 	long := strings.Repeat("x", 5000)
 	for text, want := range map[string]string{
@@ -50,7 +50,7 @@ func TestSyntaxErrorsLocateTheValue(t *testing.T) {
 	}
 }
 
-// What is said of HELLO.Details is as exact, and tells no secrets.
+// Errors in HELLO.Details are equally precise, but do not quote secrets.
 func TestHelloErrorsLocateTheValue(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"roles":{"caller":{"features":{"call_timeout":1}}}}`: `malformed HELLO: details.roles.caller.features.call_timeout: true or false expected, got 1`,

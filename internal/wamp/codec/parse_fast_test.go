@@ -7,7 +7,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// briefTexts are messages and whether they are read without the grammar.
+// briefTexts lists messages, and whether the fast path accepts them.
 var briefTexts = []struct {
 	json  string
 	brief bool
@@ -48,7 +48,8 @@ func TestParseFast(t *testing.T) {
 	}
 }
 
-// sameAsGrammar: what is read without the grammar, the grammar reads in the same way.
+// sameAsGrammar checks that the general parser agrees with the fast path on every message that the
+// latter accepts.
 func sameAsGrammar(t testing.TB, b []byte) {
 	t.Helper()
 	var m, twin Message

@@ -66,7 +66,7 @@ func TestHelloRefused(t *testing.T) {
 			var p Parser
 			var h Hello
 			err := p.ParseHelloDetails(s, in(t, s, dict), &h)
-			if want == "loose" { // PHP's empty dicts: not for strict realms
+			if want == "loose" { // PHP's empty dicts, which strict realms reject
 				if err != nil || p.CheckStrict(wamp.Hello) == nil {
 					t.Errorf("%s in %v: %v", dict, s, err)
 				}
@@ -89,7 +89,7 @@ func TestHelloRefused(t *testing.T) {
 	}
 }
 
-// What a client writes, the router reads, and the other way round. HND-04, HND-13, P26.
+// HELLO and WELCOME details survive a round trip (HND-04, HND-13, P26).
 func TestHelloAndWelcomeRoundTrip(t *testing.T) {
 	hello := HelloDetails{AuthID: "joe", Agent: "kleeblatt", AuthMethods: []string{"ticket", "anonymous"},
 		AuthExtra: []DictField{TextField("channel_binding", "tls-unique"), UintField("n", 300)},

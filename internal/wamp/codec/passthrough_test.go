@@ -53,7 +53,8 @@ func TestPassIsBounded(t *testing.T) {
 	}
 }
 
-// FuzzPass: whatever is parsed passes into every serializer, or is refused, and is read there as what it was.
+// FuzzPass checks that parsed passthrough options are either refused or keep their value in every
+// serializer.
 func FuzzPass(f *testing.F) {
 	addValueSeeds(f, func(s wamp.Serializer, v []byte) { f.Add(uint8(s), v) })
 	f.Fuzz(func(t *testing.T, kind uint8, value []byte) {
@@ -69,7 +70,7 @@ func FuzzPass(f *testing.F) {
 			return
 		}
 		if m.Pass.N == 0 || string(m.Options.PPTScheme) == "any" && m.Pass.N < 2 {
-			return // the value was more than one
+			return // the input contained more than one value
 		}
 		for _, to := range serializers {
 			var c Transcoder

@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// A payload that stands as arguments in another one is taken out of it as it was.
+// A payload nested in the arguments of another one is extracted unchanged.
 func TestPayloadPartsRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := rapid.SampledFrom(serializers).Draw(t, "serializer")
@@ -57,7 +57,8 @@ func TestPublishOptionsAlone(t *testing.T) {
 	}
 }
 
-// FuzzParts: whatever the bytes, they are read or refused, and what is joined is a payload.
+// FuzzParts checks that any input is parsed or rejected, and that JoinPayload returns only valid
+// payloads.
 func FuzzParts(f *testing.F) {
 	f.Add(uint8(0), uint8(2), []byte(`["t",[1],{}],{"scope":"x"}`))
 	f.Add(uint8(1), uint8(2), []byte("\x92\xa1t\x91\x01\x81\xa1a\x02"))
@@ -67,14 +68,14 @@ func FuzzParts(f *testing.F) {
 		ser := wamp.JSON + wamp.Serializer(s)%(wamp.SerializerBound-wamp.JSON)
 		EncodedKeywordArgument(ser, p, "scope")
 		if _, j, err := JoinPayload(nil, ser, raw, raw); err == nil && WalkPayload(ser, j) != nil {
-			t.Fatalf("%q joined is no payload", raw)
+			t.Fatalf("joining %q gave an invalid payload", raw)
 		}
 		var reader Parser
 		_, _, _ = reader.ParsePublishOptions(ser, raw)
 		for _, v := range EncodedArguments(ser, p) {
 			_, j, err := JoinPayload(nil, ser, v, nil)
 			if err == nil && WalkPayload(ser, p) == nil && WalkPayload(ser, j) != nil {
-				t.Fatalf("%q of %q is no payload", v, raw)
+				t.Fatalf("%q from %q is not a valid payload", v, raw)
 			}
 		}
 	})

@@ -7,7 +7,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestPlainMessages are the bytes that the writers for all serializers and details give, for ids of every width.
+// TestPlainMessages checks that the fast paths write the same bytes as the general writers, for ids
+// of every width.
 func TestPlainMessages(t *testing.T) {
 	ids := []uint64{0, 1, 127, 128, 255, 256, 1<<16 - 1, 1 << 16, 1<<32 - 1, 1 << 32, wamp.MaxID}
 	_, args := AppendPayload(nil, wamp.MsgPack, []any{"x"}, nil)
@@ -31,17 +32,18 @@ func TestPlainMessages(t *testing.T) {
 	}
 }
 
-// TestValidTextSeesEachByte: one that is no UTF-8 is found wherever it stands in a text of any length.
+// TestValidTextSeesEachByte checks that an invalid UTF-8 byte is detected at every position, for
+// every length.
 func TestValidTextSeesEachByte(t *testing.T) {
 	for n := range 200 {
 		text := bytes.Repeat([]byte("a"), n)
 		if !isValidUTF8(text) {
-			t.Errorf("%d letters are no text", n)
+			t.Errorf("%d ASCII letters were rejected", n)
 		}
 		for i := range text {
 			text[i] = 0xff
 			if isValidUTF8(text) {
-				t.Errorf("byte %d of %d is not looked at", i, n)
+				t.Errorf("invalid byte %d of %d was not detected", i, n)
 			}
 			text[i] = 'a'
 		}

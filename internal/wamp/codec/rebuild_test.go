@@ -8,8 +8,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// rebuild is the dumb twin of the AppendX functions: it writes whatever Parse has read, element by element of
-// the form.
+// rebuild is the reference implementation of the AppendX functions. It encodes a parsed message by
+// following its grammar.
 func rebuild(s wamp.Serializer, m *Message) []byte {
 	f := &messageGrammars[m.Type]
 	n := 1 + len(f.elements) + int(m.Payload.N)
@@ -37,8 +37,8 @@ func rebuild(s wamp.Serializer, m *Message) []byte {
 	return closeList(appendPayload(dst, s, m.Payload), s)
 }
 
-// typed writes a message with the function for its type. What a message says in options beyond the function's
-// arguments is lost.
+// typed encodes a message with the Append function for its type, and drops options that the
+// function does not take.
 func typed(s wamp.Serializer, m *Message) []byte {
 	o, uri := &m.Options, string(m.URI)
 	mode, _ := wamp.ParseCancelMode(o.Mode)
@@ -145,7 +145,7 @@ func appendOptions(dst []byte, s wamp.Serializer, o *Options) []byte {
 	return closeDict(dst, s)
 }
 
-// values are all options in the order of their bits.
+// values returns all options in the order of their bits.
 func (o *Options) values() func(yield func(Opt, any) bool) {
 	all := [...]any{o.Acknowledge, o.ExcludeMe, o.DiscloseMe, o.Exclude, o.Eligible, o.ExcludeAuthID, o.ExcludeAuthRole,
 		o.EligibleAuthID, o.EligibleAuthRole, o.Retain, o.GetRetained, o.Match, o.Invoke, o.Mode, o.ReceiveProgress,
@@ -163,8 +163,8 @@ func (o *Options) values() func(yield func(Opt, any) bool) {
 	}
 }
 
-// same compares what two messages say; dicts may differ in unknown keys, payloads must be byte for byte equal
-// unless transcoded.
+// same checks that two messages are equivalent. Dicts may differ in unknown keys, and payloads must
+// be identical unless transcoded.
 func same(t *testing.T, what string, a, b *Message, payload bool) {
 	t.Helper()
 	if a.Type != b.Type || a.Request != b.Request || a.ID != b.ID || a.RequestType != b.RequestType || string(a.URI) != string(b.URI) {
@@ -191,7 +191,7 @@ func same(t *testing.T, what string, a, b *Message, payload bool) {
 	}
 }
 
-// Each AppendX function writes what it was given, and what it writes parses to just that.
+// The output of each AppendX function parses back to its arguments.
 func TestAppendRoundTrip(t *testing.T) {
 	for _, text := range []string{
 		`[3,{"message":"the \"reason\" \u00e4\n"},"wamp.error.protocol_violation"]`,
@@ -252,7 +252,7 @@ func TestAppendRoundTrip(t *testing.T) {
 			if s == wamp.JSON && !json.Valid(out) {
 				t.Errorf("not JSON: %s", out)
 			}
-			if len(out) != len(frame) && s != wamp.JSON { // the order of keys is free, their number is not
+			if len(out) != len(frame) && s != wamp.JSON { // keys may be in any order, but none may be added or lost
 				t.Errorf("%s in %v: %d bytes, were %d", text, s, len(out), len(frame))
 			}
 		}

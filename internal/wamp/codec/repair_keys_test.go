@@ -8,20 +8,20 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// PHP and Lua write numbers for keys. Client libraries end their own session at a keyword that is no text, so
-// receivers of every serializer get text, and the values as they were sent.
+// PHP and Lua can send numeric keyword keys, on which client libraries end their session. Receivers
+// of every serializer therefore get string keys, with unchanged values.
 func TestKeywordKeysBecomeStrings(t *testing.T) {
 	for _, c := range []struct {
 		s           wamp.Serializer
-		frame, want string // want: the payload in the same serializer, or a part of the error
+		frame, want string // want is the payload in the same serializer, or a substring of the error
 	}{
 		{wamp.MsgPack, "\x96\x10\x01\x80\xa1t\x90\x81\x01\xa1a", "\x90\x81\xa11\xa1a"},
 		{wamp.MsgPack, "\x96\x10\x01\x80\xa1t\xc0\x81\x01\xa1a", "\x90\x81\xa11\xa1a"},
 		{wamp.MsgPack, "\x96\x10\x01\x80\xa1t\x91\x07\x84\xa1k\xcd\x00\x01\xff\x81\x01\x02\xc3\xc0\xc4\x01b\xd4\x05\x01",
 			"\x91\x07\x84\xa1k\xcd\x00\x01\xa2-1\x81\x01\x02\xa4true\xc0\xa1b\xd4\x05\x01"},
-		// with half an emoji
+		// with an unpaired surrogate
 		{wamp.MsgPack, "\x96\x10\x01\x80\xa1t\x90\x82\x01\xa3\xed\xa0\xbd\xa3\xed\xa0\xbd\x02", "\x90\x82\xa11\xa3\ufffd\xa3\ufffd\x02"},
-		// the last one counts, as ever
+		// Duplicate keys are kept, so the last one wins as usual.
 		{wamp.MsgPack, "\x96\x10\x01\x80\xa1t\x90\x82\x01\x07\x01\x08", "\x90\x82\xa11\x07\xa11\x08"},
 		{wamp.CBOR, "\x86\x10\x01\xa0\x61t\x80\xa1\x01\x61a", "\x80\xa1\x611\x61a"},
 		{wamp.CBOR, "\x86\x10\x01\xa0\x61t\x80\xbf\x19\x12\x67\xc1\x01\x7f\x61k\xff\x02\xff", "\x80\xbf\x644711\xc1\x01\x61k\x02\xff"},
@@ -49,7 +49,7 @@ func TestKeywordKeysBecomeStrings(t *testing.T) {
 			t.Errorf("strict realms take %q in %v", c.frame, c.s)
 		}
 		if p.Parse(c.s, in(t, c.s, `[16,2,{},"t"]`), m) != nil || p.CheckStrict(m.Type) != nil {
-			t.Error("the next message is to blame for it")
+			t.Error("the strict-mode error carried over to the next message")
 		}
 	}
 }

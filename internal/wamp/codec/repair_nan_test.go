@@ -8,10 +8,10 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Python's JSON writes numbers that are none. Receivers get null in their place, and everything else as it
-// was sent.
+// Python's JSON encoder writes NaN and Infinity. Receivers get null instead, and the rest is
+// unchanged.
 func TestNaNBecomesNull(t *testing.T) {
-	for frame, want := range map[string]string{ // want: what is passed on, or a part of the error
+	for frame, want := range map[string]string{ // want is the forwarded payload, or a substring of the error
 		`[16,1,{},"t",[NaN]]`: `[16,1,{},"t",[null]]`,
 		`[16, 1, {}, "t", [-Infinity, 1.0, -1], {"k": Infinity}]`: `[16,1,{},"t",[null, 1.0, -1], {"k": null}]`,
 		`[16,1,{},"t",["NaN\"NaN",[{"-Infinity":NaN}]]]`:          `[16,1,{},"t",["NaN\"NaN",[{"-Infinity":null}]]]`,
@@ -39,14 +39,14 @@ func TestNaNBecomesNull(t *testing.T) {
 			continue
 		}
 		if got := string(rebuild(wamp.JSON, m)); got != want {
-			t.Errorf("%s is passed on as %s, not %s", frame, got, want)
+			t.Errorf("%s is forwarded as %s, want %s", frame, got, want)
 		}
 		var p Parser
 		if p.Parse(wamp.JSON, []byte(frame), m) != nil || p.CheckStrict(m.Type) == nil {
 			t.Errorf("strict realms take %s", frame)
 		}
 		if p.Parse(wamp.JSON, []byte(`[16,2,{},"t",[null]]`), m) != nil || p.CheckStrict(m.Type) != nil {
-			t.Error("the next message is to blame for it")
+			t.Error("the strict-mode error carried over to the next message")
 		}
 	}
 	m, err := parse(wamp.JSON, []byte(`[16,1,{"x_a":NaN,"exclude":NaN},"t"]`))

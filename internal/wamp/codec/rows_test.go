@@ -90,7 +90,7 @@ func FuzzPlainJSON(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte, room uint16) { checkPlainJSON(t, b, int(room)) })
 }
 
-// TestShortDecimals: a decimal fraction becomes the float that strconv reads.
+// TestShortDecimals checks that decimal fractions convert to the same float as with strconv.
 func TestShortDecimals(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	var tr Transcoder

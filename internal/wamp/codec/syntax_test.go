@@ -23,7 +23,8 @@ func parse(s wamp.Serializer, frame []byte) (*Message, error) {
 
 // Each text is tried in all serializers: MSG-01..04, MSG-06, SER-06, IDS-01, HND-08, IDS-10, PPT-08.
 func TestSyntax(t *testing.T) {
-	// "" is accepted, "loose" is outside of strict realms, else a part of the reason
+	// "" means accepted, "loose" means accepted except in strict realms, and anything else is a
+	// substring of the reason.
 	for text, want := range map[string]string{
 		`{}`:                                    reasonTooFewElements,
 		`"x"`:                                   reasonListExpected,
@@ -57,7 +58,7 @@ func TestSyntax(t *testing.T) {
 		`[32,1,{},["a.b"]]`:                     reasonTextExpected,
 		`[32,1,{},"a.b"]`:                       "",
 		`[32,1,{},""]`:                          "",
-		`[32,1,{},"a..b #"]`:                    "", // an invalid URI is answered with an ERROR (URI-04)
+		`[32,1,{},"a..b #"]`:                    "", // the router responds to an invalid URI with an ERROR (URI-04)
 		`[48,1,{},"a",{}]`:                      "loose",
 		`[48,1,{},"a",null]`:                    "",
 		`[48,1,{},"a","x"]`:                     reasonArgsExpected,
@@ -87,9 +88,9 @@ func TestSyntax(t *testing.T) {
 		`[16,1,{"eligible":[[1]]},"a.b"]`:                   "eligible",
 		`[16,1,{"eligible":[]},"a.b"]`:                      "",
 		`[16,1,{"eligible_authid":[1]},"a.b"]`:              "eligible_authid",
-		`[16,1,{"timeout":"x","match":5,"foo":[{}]},"a.b"]`: "", // not PUBLISH's: unknown, skipped
+		`[16,1,{"timeout":"x","match":5,"foo":[{}]},"a.b"]`: "", // not options of PUBLISH, so they are skipped
 		`[32,1,{"match":5},"a.b"]`:                          "match",
-		`[32,1,{"match":"nonsense"},"a.b"]`:                 "", // answered with invalid_argument (A-08)
+		`[32,1,{"match":"nonsense"},"a.b"]`:                 "", // the router responds with invalid_argument (A-08)
 		`[32,1,{"foo_bar":1,"_my_opt":[2,{"x":null}]},"a"]`: "",
 		`[48,1,{"timeout":-1},"a.b"]`:                       "timeout",
 		`[48,1,{"timeout":1.5},"a.b"]`:                      "timeout",
@@ -150,7 +151,7 @@ func TestSyntax(t *testing.T) {
 					}
 				}
 				if _, err := parse(s, append(frame[:len(frame):len(frame)], '1')); err == nil {
-					t.Errorf("%s in %v: parses with a byte behind it", text, s)
+					t.Errorf("%s in %v: a trailing byte was accepted", text, s)
 				}
 			}
 		}
@@ -184,7 +185,7 @@ func TestSyntaxDuplicateKeys(t *testing.T) {
 	}
 }
 
-// P28, SER-07, SER-06 and the like: what only one serializer can say.
+// These cases cover syntax that is specific to one serializer (P28, SER-06, SER-07).
 func TestSyntaxOfOneSerializer(t *testing.T) {
 	for _, c := range []struct {
 		s     wamp.Serializer
@@ -305,8 +306,8 @@ func TestSyntaxOfOneSerializer(t *testing.T) {
 	}
 }
 
-// Programs compute a timeout in floats, and Python writes 5000.0 then. A whole number counts as one in every
-// serializer.
+// Programs compute timeouts as floats, which Python writes as 5000.0. A whole float is accepted as
+// an integer in every serializer.
 func TestWholeFloats(t *testing.T) {
 	for _, s := range serializers {
 		frame := in(t, s, `[48.0,9007199254740992.0,{"timeout":5000.0},"a",[1.0]]`)
@@ -321,7 +322,8 @@ func TestWholeFloats(t *testing.T) {
 	}
 }
 
-// SER-09: what is empty at the end of a payload is not sent on; SER-10: what stands before something is.
+// Trailing empty Arguments and ArgumentsKw are omitted (SER-09), but empty Arguments before
+// keywords are kept (SER-10).
 func TestEmptyPayload(t *testing.T) {
 	for text, want := range map[string]uint8{
 		`[16,1,{},"t"]`: 0, `[16,1,{},"t",[]]`: 0, `[16,1,{},"t",[ ], { }]`: 0, `[16,1,{},"t",[1],{}]`: 1, `[16,1,{},"t",[],{"a":1}]`: 2,
@@ -341,7 +343,8 @@ func TestEmptyPayload(t *testing.T) {
 	}
 }
 
-// What Go, PHP and Lua write for nothing reaches receivers as an empty list, or not at all.
+// The empty values that Go, PHP and Lua send for missing arguments become an empty list, or are
+// omitted.
 func TestNoArguments(t *testing.T) {
 	for text, want := range map[string]string{
 		`[16,1,{},"t",null]`:              `[16,1,{},"t"]`,
@@ -376,8 +379,8 @@ func TestNoArguments(t *testing.T) {
 	}
 }
 
-// JavaScript's encoders write the half of an emoji as three octets that are no UTF-8. It ends no session;
-// what is broken otherwise does.
+// JavaScript encoders write an unpaired surrogate as three bytes of invalid UTF-8. These are
+// replaced instead of ending the session, but other invalid UTF-8 is still an error.
 func TestUnpairedSurrogates(t *testing.T) {
 	for _, c := range []struct {
 		s           wamp.Serializer

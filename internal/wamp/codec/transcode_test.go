@@ -7,9 +7,9 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// SER-02, SER-04, SER-05, SER-08, TRP-08, P34: value by value, as docs/serialization.md lists them. "~" and a reason say
-// that the value becomes another one, which is refused where nothing may be changed; "!" and a reason that
-// there is no word for it.
+// TestTranscode checks each conversion listed in docs/serialization.md (SER-02, SER-04, SER-05,
+// SER-08, TRP-08, P34). A reason in loss marks a lossy conversion, which exact mode refuses. "!"
+// and a reason in want mark a value that cannot be converted.
 func TestTranscode(t *testing.T) {
 	const j, m, c = wamp.JSON, wamp.MsgPack, wamp.CBOR
 	for _, v := range []struct {
@@ -63,7 +63,7 @@ func TestTranscode(t *testing.T) {
 		{c, "\xc3\x41\x00", m, "\xff", ""},
 		{c, "\xc2\x4a\x00\x00\xff\xff\xff\xff\xff\xff\xff\xff", m, "\xcf\xff\xff\xff\xff\xff\xff\xff\xff", ""},
 		{c, "\xc2\x49\x01\x00\x00\x00\x00\x00\x00\x00\x00", m, "\xcb\x43\xf0\x00\x00\x00\x00\x00\x00", reasonIntegerRange},
-		{c, "\xc2\x01", m, "\x01", ""}, // what is no big number is what it is
+		{c, "\xc2\x01", m, "\x01", ""}, // a bignum tag on another type is ignored
 
 		// floats
 		{j, `1.0`, m, "\xcb\x3f\xf0\x00\x00\x00\x00\x00\x00", ""},
@@ -78,7 +78,7 @@ func TestTranscode(t *testing.T) {
 		{m, "\xca\x3d\xcc\xcc\xcd", c, "\xfa\x3d\xcc\xcc\xcd", ""},
 		{c, "\xf9\x3e\x00", j, `1.5`, ""},
 		{c, "\xf9\x3e\x00", m, "\xca\x3f\xc0\x00\x00", ""},
-		{c, "\xf9\x00\x01", m, "\xca\x33\x80\x00\x00", ""}, // the smallest half
+		{c, "\xf9\x00\x01", m, "\xca\x33\x80\x00\x00", ""}, // the smallest half-precision float
 		{c, "\xf9\x7c\x00", m, "\xca\x7f\x80\x00\x00", ""},
 		{c, "\xf9\x7c\x00", j, `null`, reasonNotFinite},
 		{m, "\xcb\x7f\xf8\x00\x00\x00\x00\x00\x00", j, `null`, reasonNotFinite},
@@ -100,7 +100,7 @@ func TestTranscode(t *testing.T) {
 		{c, "\x7f\x61a\x60\x62bc\xff", m, "\xa3abc", ""},
 		{m, "\xda\x00\x01a", c, "\x61a", ""},
 
-		// nothing, truth, what only one can say
+		// null, booleans, and values specific to one serializer
 		{j, `[null,true,false]`, c, "\x83\xf6\xf5\xf4", ""},
 		{c, "\x84\xf6\xf7\xf5\xf4", m, "\x94\xc0\xc0\xc3\xc2", ""},
 		{c, "\x82\xf7\xf6", j, `[null,null]`, ""},
@@ -159,7 +159,7 @@ func TestTranscode(t *testing.T) {
 		{j, `{"\ud800":1,"\ud801":2}`, m, "!" + reasonKeyCollision, ""},
 		{c, "\xa1\x41a\x02", j, `{"a":2}`, reasonNonStringJSONKey},
 		{c, "\xa1\x41a\x02", m, "\x81\xc4\x01a\x02", ""},
-		// of a key that stands there several times the last counts, as it does for JavaScript, Python and Go
+		// the last of duplicate keys wins, as in JavaScript, Python and Go
 		{j, `{"a":1,"a":2}`, m, "\x81\xa1a\x02", reasonKeyCollision},
 		{j, `{"a":1,"\u0061":2}`, c, "\xa1\x61a\x02", reasonKeyCollision},
 		{m, "\x83\xa1a\x01\xa1b\x00\xd9\x01a\x02", j, `{"b":0,"a":2}`, reasonKeyCollision},
@@ -169,7 +169,7 @@ func TestTranscode(t *testing.T) {
 			"\xde\x00\x10\xa10\x00\xa11\x00\xa12\x00\xa13\x00\xa14\x00\xa16\x00\xa17\x00\xa18\x00\xa19\x00\xa1a\x00\xa1b\x00\xa1c\x00\xa1d\x81\xa1a\x00\xa1e\x00\xa1f\x00\xa15\x01", reasonKeyCollision},
 		{j, `[{"a":1},{"a":2}]`, m, "\x92\x81\xa1a\x01\x81\xa1a\x02", ""},
 
-		// malformed, should anybody ask
+		// malformed input
 		{j, `[1`, m, "!" + reasonTruncated, ""},
 		{j, ``, m, "!" + reasonTruncated, ""},
 		{j, `[1]]`, m, "!" + reasonTrailingBytes, ""},
@@ -193,7 +193,7 @@ func TestTranscode(t *testing.T) {
 	}
 }
 
-// careful carries one value as the only argument, and returns it without the list around it.
+// careful transcodes one value as the only argument, and returns it without the enclosing list.
 func careful(from, to wamp.Serializer, value []byte, policy LossPolicy) ([]byte, error) {
 	list := map[wamp.Serializer][2]string{wamp.JSON: {"[", "]"}, wamp.MsgPack: {"\x91", ""}, wamp.CBOR: {"\x81", ""}}
 	var tr Transcoder
@@ -234,7 +234,7 @@ func TestTranscodePayload(t *testing.T) {
 	}
 }
 
-// P23: within one serializer the payload's bytes are untouched, whatever they are.
+// Within one serializer, the payload's bytes are never changed (P23).
 func TestSameSerializerKeepsBytes(t *testing.T) {
 	for s, values := range seedBytes {
 		for _, v := range values {
@@ -245,7 +245,7 @@ func TestSameSerializerKeepsBytes(t *testing.T) {
 			}
 			m, err := parse(s, AppendPublish(nil, s, 1, nil, "t", p))
 			if err != nil {
-				continue // not well-formed: FuzzWalk asks others about it
+				continue // malformed; FuzzWalk checks these against the reference decoders
 			}
 			if string(m.Payload.Raw) != strings.TrimSpace(v) {
 				t.Errorf("%q became %q", v, m.Payload.Raw)

@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// anyValue draws what both AppendPayload and ReadPayload know.
+// anyValue draws a value of a type that both AppendPayload and ReadPayload support.
 func anyValue(t *rapid.T, depth int) any {
 	kinds := 6
 	if depth > 3 {
@@ -39,7 +39,7 @@ func anyValue(t *rapid.T, depth int) any {
 	return dict
 }
 
-// What is written is well-formed, and read as it was written.
+// An encoded payload is well formed and decodes to the original values.
 func TestPayloadValuesRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := rapid.SampledFrom(serializers).Draw(t, "serializer")
@@ -48,7 +48,7 @@ func TestPayloadValuesRoundTrip(t *testing.T) {
 		before := []byte("before")
 		b, p := AppendPayload(before, s, args, kwargs)
 		if string(b[:6]) != "before" || len(b) != 6+len(p.Raw) {
-			t.Fatalf("%q is behind what stood before", b)
+			t.Fatalf("the prefix or the length is wrong: %q", b)
 		}
 		if err := WalkPayload(s, p); err != nil {
 			t.Fatalf("%x: %v", p.Raw, err)
@@ -81,7 +81,8 @@ func TestReadPayloadOfForeignValues(t *testing.T) {
 	}
 }
 
-// FuzzReadPayload: what the walk lets through is read to its end, and never panics.
+// FuzzReadPayload checks that ReadPayload never panics, and fully reads every payload that
+// WalkPayload accepts.
 func FuzzReadPayload(f *testing.F) {
 	f.Add(uint8(1), uint8(1), []byte(`[1,"a",{"b":null}]`))
 	f.Add(uint8(2), uint8(2), []byte("\x91\x01\x81\xa1a\x02"))
@@ -89,7 +90,7 @@ func FuzzReadPayload(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s, n uint8, raw []byte) {
 		p := Payload{n % 3, raw}
 		ser := wamp.JSON + wamp.Serializer(s)%(wamp.SerializerBound-wamp.JSON)
-		args, kwargs := ReadPayload(ser, p) // whatever the bytes
+		args, kwargs := ReadPayload(ser, p) // must not panic on any input
 		if WalkPayload(ser, p) != nil {
 			return
 		}

@@ -60,11 +60,12 @@ func vectorFiles(t *testing.T) map[string]vectorFile {
 	return files
 }
 
-// beyondText are attributes of the vectors that the specification's text does not define: to this router they
-// are unknown keys, which it ignores (MSG-04, PPT-13), whatever their values are.
+// beyondText lists attributes in the vectors that the specification does not define. The router
+// ignores them as unknown keys (MSG-04, PPT-13).
 var beyondText = []string{"forward_for", "transaction_hash", "x_acknowledged_delivery", "enc_algo", "enc_serializer"}
 
-// SER-01: every variant parses to what it says; ours is one of the variants.
+// Every encoding in the vectors parses to the expected attributes, and this codec's encoding is one
+// of them (SER-01).
 func TestVectorsSerialization(t *testing.T) {
 	variants := 0
 	for name, f := range vectorFiles(t) {
@@ -126,7 +127,7 @@ func checkVector(t *testing.T, what string, s wamp.Serializer, frame []byte, exp
 	}
 }
 
-// attributeOf is what a message says, as JSON.
+// attributeOf returns the named attribute of a message as JSON.
 func attributeOf(t *testing.T, s wamp.Serializer, p *Parser, m *Message, attribute string) json.RawMessage {
 	t.Helper()
 	asJSON := func(value []byte) json.RawMessage {
@@ -165,7 +166,7 @@ func attributeOf(t *testing.T, s wamp.Serializer, p *Parser, m *Message, attribu
 	return nil
 }
 
-// payloadOf is one part of the payload as JSON; bytes in hexadecimal as the vectors write them.
+// payloadOf returns one part of the payload as JSON, with bytes in hexadecimal as in the vectors.
 func payloadOf(t *testing.T, s wamp.Serializer, p Payload, attribute string) json.RawMessage {
 	t.Helper()
 	var tr Transcoder
@@ -209,9 +210,9 @@ func equalJSON(t *testing.T, a, b json.RawMessage) bool {
 	return canonical(a) == canonical(b)
 }
 
-// MSG-06, A-05, A-15: the validation samples, in every serializer. Two filters: keys of beyondText are
-// ignored rather than checked; an unknown text of match is no syntax error but answered with
-// wamp.error.invalid_argument.
+// TestVectorsValidation runs the validation samples in every serializer (MSG-06, A-05, A-15), with
+// two exceptions. Keys in beyondText are ignored, and an unknown match policy is not a syntax
+// error, because the router responds with wamp.error.invalid_argument.
 func TestVectorsValidation(t *testing.T) {
 	samples := 0
 	for name, f := range vectorFiles(t) {

@@ -8,7 +8,7 @@ func WalkPayload(s wamp.Serializer, p Payload) error {
 	var c valueReader
 	c.startReading(s, p.Raw)
 	it := entryIter{remainingEntries: int(p.N)}
-	if s == wamp.JSON { // the values of a list whose brackets stand elsewhere
+	if s == wamp.JSON { // JSON values without their enclosing brackets
 		c.offset = skipJSONSpace(c.input, 0)
 	}
 	if p.N > 2 {
