@@ -41,7 +41,7 @@ func TestJWT(t *testing.T) {
 			t.Errorf("%s\ngot  %+v\nwant %+v", text, c.JWT, want)
 		}
 		if c.Anonymous != "" || len(c.Warnings) != 0 {
-			t.Errorf("%s: strangers are %q, warnings %q", text, c.Anonymous, c.Warnings)
+			t.Errorf("%s: the anonymous role is %q, warnings %q", text, c.Anonymous, c.Warnings)
 		}
 	}
 	odd := write(t, "odd.json", strings.Replace(issuerKey, "[", `[{"kty":"AKP","kid":"next"},`, 1))
@@ -70,7 +70,7 @@ func TestJWTSecretStaysHidden(t *testing.T) {
 	}
 }
 
-// A mistake lets nobody in, and is told with its line.
+// Each mistake in the jwt section is rejected and reported with its line.
 func TestJWTMistakes(t *testing.T) {
 	keys := write(t, "keys.json", issuerKey)
 	private := write(t, "key.pem", "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n")
@@ -108,7 +108,8 @@ func TestJWTMistakes(t *testing.T) {
 	}
 }
 
-// While a node runs nothing that bounds tokens gets lost in silence. Tokens count at once, on all nodes alike.
+// A reload cannot silently drop a restriction on tokens. Token settings take effect immediately,
+// and are compared between nodes.
 func TestJWTReload(t *testing.T) {
 	keys := write(t, "keys.json", issuerKey)
 	read := func(text string) Config {

@@ -17,7 +17,7 @@ func TestWarnsOfOpenAccess(t *testing.T) {
 	)
 	for _, c := range []struct {
 		text string
-		want []string // a part of each warning
+		want []string // a substring of each warning
 	}{
 		{tokens, []string{"role customer may do everything"}},
 		{issuer + "roles: [staff], default_role: customer}", []string{"role staff may do everything", "role customer may do everything"}},

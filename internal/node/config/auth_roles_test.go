@@ -42,13 +42,13 @@ roles:
 	}
 	for _, r := range c.Roles {
 		if _, err := auth.NewRules(r.Rules); err != nil {
-			t.Errorf("what is taken here is refused later: %v", err)
+			t.Errorf("NewRules rejects rules that the parser accepted: %v", err)
 		}
 	}
 }
 
-// With unlisted_roles: refuse each role that somebody can have may do what the file says, and nothing where
-// it says nothing.
+// With "unlisted_roles: refuse", every assignable role that is not listed gets an empty set of
+// rules.
 func TestUnlistedRoles(t *testing.T) {
 	text := `
 anonymous: public
@@ -106,7 +106,7 @@ func TestAuthenticators(t *testing.T) {
 			t.Errorf("%s\ngot  %+v\nwant %+v", text, c.Authenticators, want)
 		}
 		if c.Anonymous != "" {
-			t.Errorf("%s: anonymous clients are let in", text)
+			t.Errorf("%s: anonymous clients are allowed", text)
 		}
 		if len(c.Warnings) != 0 {
 			t.Errorf("%s: %q", text, c.Warnings)
@@ -144,7 +144,7 @@ limits: {rate: 1000, rate_burst: 10, rate_grace: 5s}
 	}
 }
 
-// A user entry with keys as crossbar's configuration has them, and as kleeblatt's own.
+// SCRAM keys are accepted in both Crossbar's format and kleeblatt's.
 func TestScramKeys(t *testing.T) {
 	const hexSalt, hexKey = "2481f36dfc515ca76451aaadf1399026", "dcfbd9d9e065556f6cd72c06b3987101890dbdcfd69691e6f413930e425b0806"
 	const key64 = "3PvZ2eBlVW9s1ywGs5hxAYkNvc/WlpHm9BOTDkJbCAY="

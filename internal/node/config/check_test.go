@@ -11,7 +11,7 @@ import (
 	"kleeblatt/internal/store/datadir"
 )
 
-// What is in force, written as a file, means the same when it is read again.
+// The effective settings, written as a file, parse to the same configuration.
 func TestSettingsRoundTrip(t *testing.T) {
 	key := write(t, "a key", "0123456789abcdef0123456789abcdef\n")
 	file := write(t, "k.yaml", `
@@ -54,7 +54,7 @@ cluster: {retain: 1h}
 	}
 }
 
-// No secret stands in the settings, and nobody gets in by what stands there instead.
+// The printed settings contain no secrets, and their placeholders cannot be used to log in.
 func TestSettingsHideSecrets(t *testing.T) {
 	const key = "f1d2d2f924e986ac86fdf7b36c94bcdf32beec15f1d2d2f924e986ac86fdf7b3"
 	secrets := `
@@ -82,7 +82,7 @@ func TestSettingsHideSecrets(t *testing.T) {
 	}
 }
 
-// A check finds what is wrong with the data directory, and leaves it as it is.
+// Check reports problems with the data directory without creating or changing it.
 func TestCheckInspectsDataDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	file := write(t, "k.yaml", "x-a: 1\ndata: "+dir+"\n")
@@ -90,13 +90,13 @@ func TestCheckInspectsDataDirectory(t *testing.T) {
 		t.Errorf("%v\n%s", err, settings)
 	}
 	if _, err := os.Stat(dir); err == nil {
-		t.Error("the directory has been made")
+		t.Error("check created the directory")
 	}
 	d, err := datadir.Open(dir, "n1")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer d.Close() // a node uses it all the time
+	defer d.Close() // a running node holds it open
 	if _, err := d.NextEpoch(0, time.UnixMilli(1)); err != nil {
 		t.Fatal(err)
 	}

@@ -6,7 +6,7 @@ import (
 	"kleeblatt/internal/node/config"
 )
 
-// Every mistake is told at once, with what to do about it.
+// Parse reports all mistakes at once, each with its remedy.
 func ExampleParse() {
 	_, err := config.Parse([]string{"--slow-consumer", "wait", "--gossip", "10.0.0.1:7946", "--relam", "bank"})
 	fmt.Println(err)

@@ -8,8 +8,9 @@ import (
 	"testing"
 )
 
-// Version 0.1's flags, keys and defaults go on working. testdata/released.txt has them: flag, argument,
-// whether it may be given many times, key, default. More may come; what stands there stays.
+// The flags, keys and defaults of version 0.1 still work. Each line of testdata/released.txt has a
+// flag, its argument, whether it is repeatable, its key and its default. Options may be added, but
+// not changed.
 func TestReleasedOptions(t *testing.T) {
 	text, err := os.ReadFile("testdata/released.txt")
 	if err != nil {
@@ -17,7 +18,7 @@ func TestReleasedOptions(t *testing.T) {
 	}
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	if len(lines) != 57 {
-		t.Fatalf("version 0.1 had 57 options beside --config, not %d", len(lines))
+		t.Fatalf("version 0.1 had 57 options besides --config, but the file has %d", len(lines))
 	}
 	// Computed defaults whose description was reworded. The formulas are unchanged.
 	reworded := strings.NewReplacer(
@@ -35,12 +36,12 @@ func TestReleasedOptions(t *testing.T) {
 		}
 		switch {
 		case o == nil || o != findOption(key):
-			t.Errorf("%s, in the file %s, is no option any more", name, key)
+			t.Errorf("%s (key %s) is no longer an option", name, key)
 			continue
 		case many && !o.isRepeatable:
-			t.Errorf("%s may not be given several times any more", name)
+			t.Errorf("%s is no longer repeatable", name)
 		case (arg == "") != (o.valuePlaceholder == ""):
-			t.Errorf("%s takes a value or none, and it was the other way", name)
+			t.Errorf("%s has changed whether it takes a value", name)
 		case o.defaultText != def:
 			t.Errorf("%s has the default %s, and had %s", name, o.defaultText, def)
 		}
@@ -54,17 +55,17 @@ func TestReleasedOptions(t *testing.T) {
 		}
 		for from, c := range map[string]Config{"as a flag": mustParse(t, name, def), "in the file": fromText(t, file)} {
 			if !reflect.DeepEqual(c, usual) {
-				t.Errorf("%s %s %s is not what it is without", name, def, from)
+				t.Errorf("%s %s %s differs from the default configuration", name, def, from)
 			}
 		}
 	}
 }
 
-// What version 0.1's file could say beside the options still stands there.
+// The file-only keys of version 0.1 still exist.
 func TestReleasedKeys(t *testing.T) {
 	for _, key := range []string{"limits", "cluster", "realms", "users", "roles", "authenticator"} {
 		if !slices.Contains(knownKeyNames(), key) {
-			t.Errorf("%s is no key any more", key)
+			t.Errorf("%s is no longer a key", key)
 		}
 	}
 	for what, keys := range map[string][2][]string{
@@ -80,7 +81,7 @@ func TestReleasedKeys(t *testing.T) {
 	} {
 		for _, k := range keys[1] {
 			if !slices.Contains(keys[0], k) {
-				t.Errorf("%s: %s is no key any more", what, k)
+				t.Errorf("%s: %s is no longer a key", what, k)
 			}
 		}
 	}

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// A node within a program has the text's and the words' settings, and not those of the environment.
+// An embedded node takes its settings from the text and the flags, and ignores KLEEBLATT_
+// variables.
 func TestParseEmbedded(t *testing.T) {
 	t.Setenv("KLEEBLATT_SLOW_CONSUMER", "drop")
 	t.Setenv("KLEEBLATT_CONFIG", "/nowhere.yaml")
@@ -19,7 +20,7 @@ func TestParseEmbedded(t *testing.T) {
 	}
 }
 
-// Errors and warnings name keys, and where the text has them.
+// Errors and warnings name keys and their lines in the text.
 func TestParseEmbeddedErrorsNameKeys(t *testing.T) {
 	_, err := ParseEmbedded([]byte("users:\n- {authid: joe, role: r, ticket: t}\nlisten: wss://0.0.0.0:1/ws\n"), "YAML", []string{"--gossip", "10.0.0.1:7946", "--slow-consumer", "wait"})
 	const want = `3 problems:
@@ -42,7 +43,7 @@ func TestParseEmbeddedErrorsNameKeys(t *testing.T) {
 		"raise it by --ulimit nofile=":                "raise it by --ulimit nofile=",
 	} {
 		if got := FlagsToKeys(text); got != want {
-			t.Errorf("%q becomes %q, not %q", text, got, want)
+			t.Errorf("%q became %q, want %q", text, got, want)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// withVariables is an environment that holds these alone.
+// withVariables returns an environment with only the given variables.
 func withVariables(variables map[string]string) environment {
 	e := testEnv()
 	e.lookupVariable = func(name string) (string, bool) {
@@ -86,8 +86,8 @@ func TestVariablesWithLists(t *testing.T) {
 	}
 }
 
-// What others put into the environment changes nothing: Kubernetes for services, a template where it has no
-// value, an operator for secrets.
+// Unrelated variables have no effect: those that Kubernetes sets for services, empty ones from a
+// template, and those that hold an operator's secrets.
 func TestForeignVariablesAreIgnored(t *testing.T) {
 	usual := mustParse(t)
 	others := map[string]string{
@@ -101,7 +101,7 @@ func TestForeignVariablesAreIgnored(t *testing.T) {
 	t.Setenv("KLEEBLATT_KEY", "hush")
 	file := write(t, "k.yaml", "users: [{authid: joe, role: r, ticket: {env: KLEEBLATT_KEY}}]")
 	if c, err := parse([]string{"--config", file}, withVariables(map[string]string{"KLEEBLATT_KEY": "hush"})); err != nil || c.Key != "" {
-		t.Errorf("the secret of a user is taken for a path: %v", err)
+		t.Errorf("a user's secret was read as a key path: %v", err)
 	}
 }
 
@@ -120,7 +120,8 @@ func TestVariableNamesDoNotCollide(t *testing.T) {
 	}
 }
 
-// A mistake names the variable. Nothing behind anonymous closes the node, as in the file.
+// An invalid value is reported with the variable's name. An empty KLEEBLATT_ANONYMOUS disables
+// anonymous access, as an empty key does in the file.
 func TestVariablesWithMistakes(t *testing.T) {
 	_, err := parse(nil, withVariables(map[string]string{"KLEEBLATT_LISTEN": "ws://0.0.0.0:8080/ws", "KLEEBLATT_WORKERS": "many"}))
 	for _, want := range []string{"KLEEBLATT_LISTEN: anyone who can reach ws://0.0.0.0:8080/ws", `KLEEBLATT_WORKERS: "many" is not a number`} {
@@ -130,11 +131,11 @@ func TestVariablesWithMistakes(t *testing.T) {
 	}
 	file := write(t, "k.yaml", "anonymous: guest\nusers: [{authid: joe, role: r, ticket: x}]")
 	if c, err := parse([]string{"--config", file}, withVariables(map[string]string{"KLEEBLATT_ANONYMOUS": ""})); err != nil || c.Anonymous != "" {
-		t.Errorf("strangers are %q, %v", c.Anonymous, err)
+		t.Errorf("the anonymous role is %q, %v", c.Anonymous, err)
 	}
 }
 
-// Of two files the last one counts, and the node says so.
+// If --config is given twice, the last file is used, with a warning.
 func TestLastConfigFlagWins(t *testing.T) {
 	a, b := write(t, "a.yaml", "name: a\nworkers: 1\n"), write(t, "b.yaml", "name: b\n")
 	c := mustParse(t, "--config", a, "--config", b)

@@ -175,8 +175,8 @@ func TestComputedDefaults(t *testing.T) {
 	}
 }
 
-// Every mistake is told, all at once, each with its line. The cases and what is said of them stand in
-// testdata/problems.txt.
+// All mistakes are reported at once, each with its line. The cases and their expected messages are
+// in testdata/problems.txt.
 func TestProblems(t *testing.T) {
 	path := filepath.Join("testdata", "problems.txt")
 	text, err := os.ReadFile(path)
@@ -199,7 +199,7 @@ func TestProblems(t *testing.T) {
 		if rest, ok := strings.CutPrefix(head, "$ serve"); ok {
 			words = strings.Fields(rest)
 		} else {
-			t.Fatalf("story %d begins with %q", i, head)
+			t.Fatalf("case %d begins with %q", i, head)
 		}
 		if file != "" {
 			if err := os.WriteFile("k.yaml", []byte(unbar(file)), 0o600); err != nil {
@@ -224,7 +224,8 @@ func TestProblems(t *testing.T) {
 	golden.ExpectFileContent(t, filepath.Join(origin, path), out.String())
 }
 
-// unbar takes the bar off the lines of a file in a story; it lets them be empty.
+// unbar removes the leading "|" from the lines of a file in a test case. The bar allows empty
+// lines.
 func unbar(s string) string {
 	lines := strings.Split(s, "\n")
 	for i, l := range lines {
@@ -252,8 +253,8 @@ func TestHelp(t *testing.T) {
 	}
 }
 
-// The table itself: names are unique and said in one form, each option has a default and a help, each list is
-// cleared when it is set.
+// Option names are unique and follow one convention, every option has a default and a help text,
+// and setting a list replaces its content.
 func TestOptionsTable(t *testing.T) {
 	seen := map[string]bool{configFlag: true}
 	for i := range options {
@@ -276,13 +277,13 @@ func TestOptionsTable(t *testing.T) {
 			before := p.config
 			p.clearListOption(o.key)
 			if reflect.DeepEqual(before, p.config) {
-				t.Errorf("%s: clear does not know it", o.key)
+				t.Errorf("%s: clear does not reset this list", o.key)
 			}
 		}
 	}
 	for key := range hasComputedDefault {
 		if findOption(key) == nil {
-			t.Errorf("formula for %s, which is no option", key)
+			t.Errorf("a formula for %s, which is not an option", key)
 		}
 	}
 }

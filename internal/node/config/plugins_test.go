@@ -58,7 +58,8 @@ plugins:
 	}
 }
 
-// The settings in force, as kleeblatt check --show prints them, are the same to a plugin.
+// A plugin gets the same settings from the output of kleeblatt check --show as from the original
+// file.
 func TestPluginsAreShown(t *testing.T) {
 	file := moduleFile(t, "a.wasm")
 	read := func(text string) (Config, string) {
@@ -80,7 +81,8 @@ func TestPluginsAreShown(t *testing.T) {
 	}
 }
 
-// What is wrong is told with its line and what to do, and nothing is left out in silence.
+// Every invalid plugin setting is reported with its line and a remedy, and none is silently
+// ignored.
 func TestInvalidPlugins(t *testing.T) {
 	file := moduleFile(t, "a.wasm")
 	for text, says := range map[string]string{
@@ -108,7 +110,7 @@ func TestInvalidPlugins(t *testing.T) {
 	}
 }
 
-// A reload without the plugins opens nothing, and nodes notice that another one has others.
+// A reload that omits the plugins is rejected, and nodes detect that their plugins differ.
 func TestReloadRejectsMissingPlugins(t *testing.T) {
 	file, same := moduleFile(t, "a.wasm"), moduleFile(t, "a.wasm")
 	with, alike := fromText(t, "plugins: [{file: "+file+"}]"), fromText(t, "workers: 1\nplugins: [{file: "+same+"}]")
@@ -124,6 +126,6 @@ func TestReloadRejectsMissingPlugins(t *testing.T) {
 	}
 	sum := func(c Config) uint64 { return c.Shared(nil)["plugins"] }
 	if sum(with) != sum(alike) || sum(with) == sum(none) || sum(none) != sum(without) {
-		t.Error("nodes are told apart by where their plugins lie, or not by what they are")
+		t.Error("the checksum depends on the plugin's path, or does not depend on its content")
 	}
 }

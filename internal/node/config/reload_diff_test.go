@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// What counts only at the next start is told by name; users, roles and certificates do not.
+// Changed keys that require a restart are reported by name. Users, roles and certificates do not
+// require one.
 func TestRestartRequiredKeys(t *testing.T) {
 	read := func(text string) *Config {
 		t.Helper()
@@ -34,7 +35,8 @@ func TestRestartRequiredKeys(t *testing.T) {
 		}
 	}
 
-	// Another certificate counts at once, the first one and none do not.
+	// Replacing a certificate takes effect on reload, but adding the first or removing the last
+	// does not.
 	one, another := *was, *was
 	one.Cert, another.Cert = "one.pem", "another.pem"
 	one.LinkCert, another.LinkCert = "one.pem", "another.pem"
@@ -43,7 +45,7 @@ func TestRestartRequiredKeys(t *testing.T) {
 		want    string
 	}{{&one, &another, "[]"}, {&one, was, "[cert link_cert]"}, {was, &one, "[cert link_cert]"}} {
 		if got := fmt.Sprint(c.was.ChangedForLater(c.is)); got != c.want {
-			t.Errorf("certificate %q after %q: %s, not %s", c.is.Cert, c.was.Cert, got, c.want)
+			t.Errorf("certificate %q after %q: got %s, want %s", c.is.Cert, c.was.Cert, got, c.want)
 		}
 	}
 }

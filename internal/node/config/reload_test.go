@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// While a node runs nothing opens because something is missing. What is taken away on purpose is said.
+// A reload never widens access because a section is missing. Intentional removals must be explicit.
 func TestCheckReload(t *testing.T) {
 	const was = `anonymous: public
 users:
@@ -76,8 +76,8 @@ roles:
 	}
 }
 
-// Wherever a crash cuts a file off, what is left lets nobody do more: it is refused, or each user has the
-// role and the rules that it had.
+// A file truncated at any byte grants no additional access: either it is rejected, or each
+// remaining user keeps its role and rules.
 func TestTruncatedFileGrantsNothing(t *testing.T) {
 	const text = `roles:
   meter: [{uri: com.meter, allow: call}]
@@ -102,7 +102,7 @@ users:
 		}
 		taken++
 		if now.Anonymous != "" || len(now.Users) == 0 {
-			t.Errorf("strangers get in after %q", text[:i])
+			t.Errorf("anonymous clients are allowed after reloading %q", text[:i])
 		}
 		for _, u := range now.Users {
 			if u.Role != "meter" || len(u.Realms) != 1 || now.findRole(u.Role) == nil || !now.findRole(u.Role).isRestricted() {
@@ -111,6 +111,6 @@ users:
 		}
 	}
 	if taken == 0 {
-		t.Error("a file that lost whole lines at its end is never taken")
+		t.Error("no truncated file was accepted, so the test checked nothing")
 	}
 }

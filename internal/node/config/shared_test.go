@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// Two nodes of one cluster have the same sums, however their files are written, and differ in what differs.
+// Equivalent configurations have the same checksums regardless of formatting, and a difference
+// changes only the checksum of its section.
 func TestShared(t *testing.T) {
 	parse := func(text string) *Config {
 		c := fromText(t, text)
@@ -34,7 +35,7 @@ func TestShared(t *testing.T) {
 	}
 	a, b := parse(one), parse("users: [{authid: joe, role: r, ticket: other}, {authid: ann, role: r, ticket: y}]\n")
 	if a.Shared(nil)["users"] != b.Shared(nil)["users"] {
-		t.Error("without a secret a sum tells something of passwords")
+		t.Error("without a secret, the checksum depends on passwords")
 	}
 }
 

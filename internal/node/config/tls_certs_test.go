@@ -18,7 +18,7 @@ import (
 	"kleeblatt/internal/testing/certs"
 )
 
-// A certificate and its key are taken in each form in which authorities, tools and Windows hand them out.
+// Certificates and keys are accepted in every format that CAs, tools and Windows produce.
 func TestCertificateForms(t *testing.T) {
 	root := certs.New(x509.Certificate{Subject: pkix.Name{CommonName: "root"}, IsCA: true, BasicConstraintsValid: true}, nil)
 	between := certs.New(x509.Certificate{Subject: pkix.Name{CommonName: "between"}, IsCA: true, BasicConstraintsValid: true}, root)
@@ -81,7 +81,7 @@ func TestCertificateForms(t *testing.T) {
 			names += c.Subject.CommonName + " "
 		}
 		if want := strings.Join(strings.SplitAfter("node between root ", " ")[:f.chain], ""); names != want {
-			t.Errorf("%s: the chain is %s, not %s", form, names, want)
+			t.Errorf("%s: the chain is %s, want %s", form, names, want)
 		}
 	}
 
@@ -101,7 +101,7 @@ func TestCertificateForms(t *testing.T) {
 	}
 }
 
-// RSA keys come as PKCS #1.
+// RSA keys in PKCS #1 format are accepted.
 func TestPKCS1(t *testing.T) {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
@@ -118,7 +118,8 @@ func TestPKCS1(t *testing.T) {
 	}
 }
 
-// A certificate that nobody accepts today is taken, with a warning: the node may be of use to others.
+// An expired or not yet valid certificate is loaded with a warning, because the node may still
+// serve other clients.
 func TestCertificateDates(t *testing.T) {
 	now := time.Now()
 	for want, template := range map[string]x509.Certificate{
@@ -132,12 +133,12 @@ func TestCertificateDates(t *testing.T) {
 		c := mustParse(t, "--cert", path, "--key", path)
 		got := strings.ReplaceAll(strings.Join(c.Warnings, "\n"), strings.TrimSuffix(path, "cert.pem"), "")
 		if (want == "") != (got == "") || !strings.Contains(got, want) {
-			t.Errorf("warned of %q, not %q", got, want)
+			t.Errorf("got the warning %q, want %q", got, want)
 		}
 	}
 }
 
-// The key of a cluster and the secrets of users are the same whatever editor has saved their file.
+// The cluster key and user secrets do not depend on their file's encoding or line ending.
 func TestSecretForms(t *testing.T) {
 	const secret = "0123456789abcdef0123456789abcdef"
 	wide := "\xff\xfe"
@@ -155,7 +156,7 @@ func TestSecretForms(t *testing.T) {
 	if c := fromText(t, "users: [{authid: joe, role: r, ticket: {env: KLEEBLATT_TEST_SECRET}}]"); c.Users[0].Ticket != secret {
 		t.Errorf("joe's ticket is %q", string(c.Users[0].Ticket))
 	}
-	// A key may be any bytes; those of a key that is no text stay as they are.
+	// A binary key is used unchanged.
 	random := "\xff\xfe\x01\x00\x02\x80\x90\r\n\x00\x05\x06\x07\x08\x09\x0a\x0b\xff"
 	if c := mustParse(t, "--cluster-key-file", write(t, "key", random)); string(c.ClusterKey) != random {
 		t.Errorf("%q", c.ClusterKey)

@@ -10,21 +10,21 @@ import (
 	"kleeblatt/internal/testing/certs"
 )
 
-// nodeCert makes a certificate that signs itself, with its key behind it in the same file.
+// nodeCert writes a self-signed certificate and its key to one file.
 func nodeCert(t *testing.T, node string, until time.Time) (file string) {
 	t.Helper()
 	cert, key := certs.New(x509.Certificate{DNSNames: []string{node}, NotAfter: until, IsCA: true, BasicConstraintsValid: true}, nil).PEM()
 	return write(t, node+".pem", cert+key)
 }
 
-// A certificate that the other nodes would refuse is refused at once.
+// A link certificate that peers would reject is rejected at startup.
 func TestLinkCertificate(t *testing.T) {
 	hour := time.Now().Add(time.Hour)
 	own, other, old := nodeCert(t, "n1", hour), nodeCert(t, "n2", hour), nodeCert(t, "n1", time.Now().Add(-time.Hour))
 	words := func(cert, ca string) []string {
 		return []string{"--name", "n1", "--link", "10.0.0.1:7947", "--link-cert", cert, "--link-key", cert, "--link-ca", ca}
 	}
-	c := mustParse(t, words(own, own)...) // open to others without a cluster key: it proves enough
+	c := mustParse(t, words(own, own)...) // certificates make a cluster key unnecessary, even on a public address
 	if c.LinkTLS == nil || len(c.LinkTLS.Certificates) != 1 || c.LinkTLS.MinVersion != tls.VersionTLS13 {
 		t.Errorf("%+v", c.LinkTLS)
 	}

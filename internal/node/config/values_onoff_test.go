@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// refused says what is wrong with a file and flags, "" where they are taken.
+// refused returns the error for a file and flags, or "" if they are valid.
 func refused(t *testing.T, text string, words ...string) string {
 	t.Helper()
 	_, err := parse(append([]string{"--config", write(t, "k.yaml", text)}, words...), testEnv())
@@ -15,8 +15,8 @@ func refused(t *testing.T, text string, words ...string) string {
 	return err.Error()
 }
 
-// A star in a rule would match nothing, so that what it was to deny stays open. Users of other routers write
-// so.
+// A star in a rule's URI is rejected. Users of other routers expect a wildcard, but it would match
+// nothing, so a deny rule would have no effect.
 func TestStarInRuleURIIsRejected(t *testing.T) {
 	for uri, want := range map[string]string{
 		"com.secret.*":    `use uri: "com.secret.", match: prefix`,
@@ -38,15 +38,15 @@ func TestStarInRuleURIIsRejected(t *testing.T) {
 	}
 }
 
-// A word that closes never becomes the name of a role that may do everything.
+// A word that means "off" never becomes the name of an unrestricted role.
 func TestAnonymousNegativeWordIsNotARole(t *testing.T) {
 	const joe = "users: [{authid: joe, role: r, ticket: x}]\n"
 	for _, word := range []string{"off ", " off", " ", "\t", "  no\t", "None ", "\u00a0off\u00a0", "off\u200b"} {
 		if c := fromText(t, joe+"anonymous: \""+word+"\"\n"); c.Anonymous != "" {
-			t.Errorf("%q lets strangers in as %q", word, c.Anonymous)
+			t.Errorf("%q admits anonymous clients as %q", word, c.Anonymous)
 		}
 		if c := mustParse(t, "--config", write(t, "k.yaml", joe), "--anonymous", word); c.Anonymous != "" {
-			t.Errorf("--anonymous %q lets strangers in as %q", word, c.Anonymous)
+			t.Errorf("--anonymous %q admits anonymous clients as %q", word, c.Anonymous)
 		}
 	}
 	for _, word := range []string{"disable", "deny", "f", "Denied", " forbidden ", "refuse", "closed", "no one"} {
@@ -58,7 +58,7 @@ func TestAnonymousNegativeWordIsNotARole(t *testing.T) {
 		}
 		name := trimInvisibleSpace(word)
 		if c := fromText(t, joe+"anonymous: '"+word+"'\nroles: {'"+name+"': []}\n"); c.Anonymous != name {
-			t.Errorf("%q is listed, and strangers are %q", word, c.Anonymous)
+			t.Errorf("%q is a listed role, but the anonymous role is %q", word, c.Anonymous)
 		}
 	}
 	if c := fromText(t, joe+"anonymous: ' guest '\nroles: {guest: []}\n"); c.Anonymous != "guest" {
@@ -66,8 +66,8 @@ func TestAnonymousNegativeWordIsNotARole(t *testing.T) {
 	}
 }
 
-// The same holds for the roles of users and authenticators: a blank behind a name does not take its rules
-// away.
+// The same applies to the roles of users and authenticators, and trailing white space does not
+// separate a role from its rules.
 func TestNegativeRoleNamesGrantNothing(t *testing.T) {
 	for _, who := range []string{"users: [{authid: joe, ticket: x, role: 'ROLE'}]\n", "authenticator: {procedure: com.who, roles: ['ROLE']}\n"} {
 		for _, word := range []string{"none", "no", "off", "deny"} {
@@ -86,7 +86,7 @@ func TestNegativeRoleNamesGrantNothing(t *testing.T) {
 	}
 }
 
-// An end of line that YAML does not know hides nothing behind a comment.
+// A line break that YAML does not recognize must not extend a comment over the next setting.
 func TestUnusualLineBreaks(t *testing.T) {
 	const joe = "users: [{authid: joe, role: r, ticket: 'a"
 	for _, end := range []string{"\v", "\f", "\u0085", "\u2028", "\u2029", "\x85"} {
@@ -116,7 +116,8 @@ func TestUnusualLineBreaks(t *testing.T) {
 	}
 }
 
-// Words for off close each key that takes a name, or are refused; none makes a folder or a procedure.
+// For a key that takes a name, a word that means "off" disables it or is rejected. It never names a
+// directory or a procedure.
 func TestOffWordIsNotAName(t *testing.T) {
 	const joe = "users: [{authid: joe, role: r, ticket: x}]\n"
 	for _, word := range []string{"none", "no", "off", "No", "'off '"} {
@@ -127,7 +128,7 @@ func TestOffWordIsNotAName(t *testing.T) {
 			t.Errorf("--data %s makes a folder %q", word, c.Data)
 		}
 		if c := fromText(t, joe+"authenticator: "+word+"\n"); len(c.Authenticators) != 0 || c.Anonymous != "" {
-			t.Errorf("authenticator: %s: %+v, strangers are %q", word, c.Authenticators, c.Anonymous)
+			t.Errorf("authenticator: %s: %+v, the anonymous role is %q", word, c.Authenticators, c.Anonymous)
 		}
 		if got := refused(t, "authenticator: "+word+"\n"); !strings.Contains(got, "no client could join") {
 			t.Errorf("authenticator: %s alone: %q", word, got)
@@ -148,14 +149,14 @@ func TestOffWordIsNotAName(t *testing.T) {
 	}
 }
 
-// A template that was filled with nothing leaves a secret empty. The message says so.
+// An empty secret, as an unfilled template produces, is reported as empty.
 func TestEmptySecret(t *testing.T) {
 	for value, want := range map[string]string{
 		`""`: "ticket is empty", `null`: "ticket is empty", ``: "ticket is empty", `[a]`: "not a list",
 	} {
 		got := refused(t, "users:\n  - authid: joe\n    role: r\n    ticket: "+value+"\n")
 		if !strings.Contains(got, "k.yaml:4: ") || !strings.Contains(got, want) {
-			t.Errorf("%s: %q, not: %s", value, got, want)
+			t.Errorf("%s: got %q, want %s", value, got, want)
 		}
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"unicode/utf16"
 )
 
-// sample has each kind of thing that a file has; the tests below save it in other forms.
+// sample uses every construct of a configuration file. The tests below save it in other forms.
 const sample = `# node 1
 name: n1
 listen:
@@ -30,7 +30,7 @@ limits:
   outbox: 2MiB
 `
 
-// fromText is the configuration that a file with that text makes, but for what names the file.
+// fromText parses text as a configuration file, and clears the fields that identify the file.
 func fromText(t *testing.T, text string) Config {
 	t.Helper()
 	c := mustParse(t, "--config", write(t, "k.yaml", text))
@@ -38,7 +38,7 @@ func fromText(t *testing.T, text string) Config {
 	return c
 }
 
-// A file means the same in whatever form an editor, Windows or a web page leaves it.
+// Encodings and the artifacts of editors, Windows and web pages do not change a file's meaning.
 func TestFileEncodingsAndEditorArtifacts(t *testing.T) {
 	want := fromText(t, sample)
 	if len(want.Users) != 2 || want.Users[1].Ticket != "it's" || want.Limits.OutboxBytes != 2<<20 || len(want.Warnings) != 0 {
@@ -94,7 +94,7 @@ func TestFileEncodingsAndEditorArtifacts(t *testing.T) {
 	}
 }
 
-// Quotes that an editor has made curly count as quotes, with a warning; inside of other text they stay.
+// Curly quotes around a value count as quotes, with a warning. Within a value, they are kept.
 func TestCurlyQuotes(t *testing.T) {
 	for text, want := range map[string]string{
 		"ticket: “pass: word”":       "pass: word",
@@ -119,7 +119,8 @@ func TestCurlyQuotes(t *testing.T) {
 	}
 }
 
-// Each switch takes the words that YAML has had for it, in any case, quoted or not, and as a flag.
+// Every boolean accepts YAML's historical spellings, in any case, with or without quotes, and as a
+// flag.
 func TestBooleanWords(t *testing.T) {
 	const joe = "users: [{authid: joe, role: r, ticket: x}]\n"
 	for _, word := range []string{"false", "False", "FALSE", "no", "NO", "No", "off", "Off", "OFF", "n", `"false"`, "'no'", `"Off"`, "none", "0"} {
@@ -144,7 +145,7 @@ func TestBooleanWords(t *testing.T) {
 			t.Errorf("%s: %+v", word, c)
 		}
 	}
-	// No value closes, too.
+	// An empty value also disables anonymous access.
 	for _, nothing := range []string{"", " ~", " null", ` ""`, " # later"} {
 		if c := fromText(t, joe+"anonymous:"+nothing+"\nbridge:"+nothing+"\n"); c.Anonymous != "" || c.Bridge != "" {
 			t.Errorf("%q: %+v", nothing, c)
@@ -153,7 +154,7 @@ func TestBooleanWords(t *testing.T) {
 	if c := mustParse(t, "--config", write(t, "k.yaml", joe), "--anonymous", "", "--bridge="); c.Anonymous != "" || c.Bridge != "" {
 		t.Errorf("%+v", c)
 	}
-	// A role of that very name is meant where it has rules.
+	// The word names a role if the file has rules for that role.
 	if c := fromText(t, joe+"anonymous: no\nroles: {no: []}"); c.Anonymous != "no" {
 		t.Errorf("%q", c.Anonymous)
 	}
