@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// bareLoop is a loop that nobody runs: the test calls its steps itself.
+// bareLoop returns a loop that is not running, so that the test can call its steps directly.
 func bareLoop(t testing.TB, h *hooks) *loop {
 	t.Helper()
 	s, err := New(Config{Loops: 1, NewHandler: func(_ int, l Loop) Handler { h.l = l; return h }})
@@ -46,7 +46,8 @@ func devNull(t testing.TB) int {
 	return int(f.Fd())
 }
 
-// TestAllocReceiveSend: a read with whole and partial frames, echoed and flushed, allocates nothing.
+// TestAllocReceiveSend checks that reading, echoing and flushing whole and partial frames does not
+// allocate.
 func TestAllocReceiveSend(t *testing.T) {
 	h := &hooks{}
 	l := bareLoop(t, h)
@@ -120,7 +121,8 @@ func (l *loop) sinks(fd, n int) (ids []ConnID) {
 	return ids
 }
 
-// BenchmarkFanout is one message to 100 or 1000 connections of one framing, 64 or 16 messages per flush; ns/op is per delivery.
+// BenchmarkFanout measures one message to 100 or 1000 connections of one framing, with 64 or 16
+// messages per flush. An op is one delivery.
 func BenchmarkFanout(b *testing.B) {
 	for _, x := range []struct {
 		name        string
@@ -146,7 +148,8 @@ func BenchmarkFanout(b *testing.B) {
 	}
 }
 
-// BenchmarkEcho is scanning, unmasking, delivering and sending one message of 150 bytes, 64 per read.
+// BenchmarkEcho measures scanning, unmasking, delivering and sending a 150-byte message, with 64
+// per read.
 func BenchmarkEcho(b *testing.B) {
 	h := &hooks{}
 	l := bareLoop(b, h)

@@ -284,7 +284,7 @@ func TestCompressedInput(t *testing.T) {
 			c.wantFrame(ws.OpPong, []byte("ping"))
 		}
 		c.expect(msg)
-		// Uncompressed fragments are no part of the context.
+		// Uncompressed fragments do not enter the context.
 		c.put(slices.Concat(clientFrame(ws.OpBinary, false, []byte("pla")), clientFrame(ws.OpContinuation, true, []byte("in")))...)
 		c.expect([]byte("plain"))
 	}

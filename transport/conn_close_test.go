@@ -10,10 +10,10 @@ import (
 	"github.com/gobwas/ws"
 )
 
-// TestP21LastMessageBeforeClose: what is queued before Close is written, all of it, then the close frame, then the end;
-// also when the socket is full at that moment.
+// Everything queued before Close is written before the close frame, even if the socket is full at
+// that moment (P21).
 func TestP21LastMessageBeforeClose(t *testing.T) {
-	big := bytes.Repeat([]byte("x"), 6<<20) // more than the kernel takes at once
+	big := bytes.Repeat([]byte("x"), 6<<20) // more than the socket buffer holds
 	for _, first := range [][]byte{nil, big} {
 		h := &hooks{}
 		closed := make(chan error, 1)
@@ -31,7 +31,7 @@ func TestP21LastMessageBeforeClose(t *testing.T) {
 		s := serve(t, Config{}, h)
 		for range 2 {
 			c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
-			// The client goes on sending: closing a socket with unread input would reset it.
+			// The client keeps sending, because closing a socket with unread input would reset it.
 			c.frame(ws.OpText, true, []byte("bye"))
 			c.frame(ws.OpText, true, []byte("and more"))
 			if first != nil {
@@ -54,7 +54,8 @@ func TestP21LastMessageBeforeClose(t *testing.T) {
 	}
 }
 
-// TestLingerIsBounded: a client that does not read is not waited for longer than the linger time.
+// TestLingerIsBounded checks that Close waits for a client that does not read only until the linger
+// time ends.
 func TestLingerIsBounded(t *testing.T) {
 	h := &hooks{}
 	closed := make(chan error, 1)
@@ -68,12 +69,12 @@ func TestLingerIsBounded(t *testing.T) {
 	c.frame(ws.OpText, true, nil)
 	wantError(t, recv(t, closed), ErrTimeout)
 	if n := s.Stats().OutboxBytes; n != 0 {
-		// The counter is published at the end of the turn that told us.
+		// The counter is published at the end of the iteration that reported the close.
 		waitFor(t, func() bool { return s.Stats().OutboxBytes == 0 })
 	}
 }
 
-// waitFor polls a counter that is published once per turn.
+// waitFor polls until ok returns true, for counters that are published once per loop iteration.
 func waitFor(t testing.TB, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
@@ -83,7 +84,7 @@ func waitFor(t testing.TB, ok func() bool) {
 		select {
 		case <-tick.C:
 		case <-end:
-			t.Fatal("it did not come to that")
+			t.Fatal("timed out waiting for the condition")
 		}
 	}
 }
@@ -100,7 +101,7 @@ func TestReset(t *testing.T) {
 		h.l.Resume(c)
 		h.l.SetLimit(c, 1)
 		if h.l.Send(c, msg, false) || h.l.Queued(c) != 0 {
-			t.Error("a reset connection takes messages")
+			t.Error("a reset connection accepted a message")
 		}
 	}
 	h.closed = func(_ ConnID, err error) { closed <- err }
@@ -109,14 +110,14 @@ func TestReset(t *testing.T) {
 	c.frame(ws.OpText, true, nil)
 	wantError(t, recv(t, closed), ErrReset)
 	if p, _ := io.ReadAll(c.r); len(p) > 0 {
-		t.Errorf("%q came after Reset", p)
+		t.Errorf("received %q after Reset", p)
 	}
 	if len(closed) > 0 {
 		t.Error("Closed twice")
 	}
 }
 
-// TestIDsAreNotReused: a slot is, an id is not.
+// TestIDsAreNotReused checks that a reused slot gets a new connection id.
 func TestIDsAreNotReused(t *testing.T) {
 	seen := map[ConnID]bool{}
 	opened, closed := make(chan ConnID, 1), make(chan error, 1)
@@ -135,14 +136,15 @@ func TestIDsAreNotReused(t *testing.T) {
 	}
 }
 
-// TestStop: ports close first, connections are told that we go away, each handler sees Closed for each connection.
+// TestStop checks that the listeners close first, that clients get a going-away close, and that the
+// handler sees Closed for every connection.
 func TestStop(t *testing.T) {
 	closed := make(chan error, 3)
 	s := serve(t, Config{}, &hooks{closed: func(_ ConnID, err error) { closed <- err }})
 	a := s.Addrs()[0]
 	web, raw, young := upgrade1(t, a, "wamp.2.json"), connect(t, a), connect(t, a)
 	raw.rawHello(15, 1)
-	waitFor(t, func() bool { return s.Stats().Connections == 3 }) // the kernel resets who has not been accepted when the port closes
+	waitFor(t, func() bool { return s.Stats().Connections == 3 }) // closing the listener would reset connections that have not been accepted
 	s.StopAccepting()
 	if c, err := dialTimeout(a); err == nil {
 		c.Close()
@@ -170,7 +172,7 @@ func TestStop(t *testing.T) {
 	}
 }
 
-// TestStopAtOnce: a client that does not go is cut when the context is done.
+// TestStopAtOnce checks that Stop closes lingering connections when its context is done.
 func TestStopAtOnce(t *testing.T) {
 	h := &hooks{}
 	closed := make(chan error, 1)
@@ -186,7 +188,8 @@ func TestStopAtOnce(t *testing.T) {
 	wantError(t, recv(t, closed), ErrStopped)
 }
 
-// TestPing: silence is answered by a ping, silence after a ping by the end; any sign of life is enough.
+// TestPing checks that an idle client is pinged, and closed if it stays silent. Any input counts as
+// a response.
 func TestPing(t *testing.T) {
 	closed := make(chan error, 1)
 	s := serve(t, Config{Limits: Limits{PingInterval: 100 * time.Millisecond, PongTimeout: 200 * time.Millisecond}},
@@ -201,13 +204,14 @@ func TestPing(t *testing.T) {
 	c.wantEnd()
 }
 
-// TestHandshakeTimeout: whoever says nothing, or half a handshake, is closed and counted.
+// TestHandshakeTimeout checks that connections with a missing or partial handshake are closed and
+// counted.
 func TestHandshakeTimeout(t *testing.T) {
 	s := serve(t, Config{Limits: Limits{HandshakeTimeout: 80 * time.Millisecond}}, nil)
 	for _, p := range []string{"", "GET / HTTP/1.1\r\n", "\x7f\xf1"} {
 		c := connect(t, s.Addrs()[0])
 		c.put([]byte(p)...)
-		io.Copy(io.Discard, c.r) // reset or end, as the kernel likes
+		io.Copy(io.Discard, c.r) // ends with a reset or EOF, depending on the kernel
 	}
 	if n := s.Stats().Refused[RefusedTimeout]; n != 3 {
 		t.Errorf("%d timeouts counted", n)

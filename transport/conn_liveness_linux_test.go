@@ -14,7 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ownNetwork puts the test into a network of its own, with loopback and these addresses alone. Its goroutine keeps its thread, which ends with it.
+// ownNetwork moves the test to a new network namespace with only loopback and the given addresses.
+// Its goroutine stays locked to its thread, which exits with it.
 func ownNetwork(t *testing.T, addresses ...string) {
 	t.Helper()
 	runtime.LockOSThread()
@@ -39,8 +40,8 @@ func ip(t *testing.T, words ...string) {
 	}
 }
 
-// TestVanishedRawSocketClients: a client whose machine is gone is given up within the times of ping and pong, whether or not anything is on its way
-// to it. One that lives and reads nothing stays.
+// A client whose machine has vanished is closed within the ping and pong timeouts, with or without
+// data in flight. A live client that does not read stays connected.
 func TestVanishedRawSocketClients(t *testing.T) {
 	ownNetwork(t, "10.9.0.1", "10.9.0.2", "10.9.0.3")
 	h := &hooks{}
@@ -82,7 +83,7 @@ func TestVanishedRawSocketClients(t *testing.T) {
 		}
 	}
 	if took := time.Since(began); took > 10*time.Second {
-		t.Errorf("it took %v", took)
+		t.Errorf("detecting the lost clients took %v", took)
 	}
-	waitFor(t, func() bool { return s.Stats().Connections == 1 }) // the one that lives
+	waitFor(t, func() bool { return s.Stats().Connections == 1 }) // the live client
 }

@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// TestCheckLiveness: who acknowledges lives, at whatever pace; who has not for both times is lost, if it was asked in between.
+// TestCheckLiveness checks that a peer is alive as long as it acknowledges, however slowly. It is
+// lost if it has acknowledged nothing for the ping and pong timeouts, despite being probed.
 func TestCheckLiveness(t *testing.T) {
 	const ping, pong, s = 30 * time.Second, 20 * time.Second, time.Second
 	for _, x := range []struct {
@@ -30,7 +31,8 @@ func TestCheckLiveness(t *testing.T) {
 	}
 }
 
-// TestKeepAliveIsWithinPingAndPong: the kernel asks silent clients in the times that WebSocket clients have.
+// TestKeepAliveIsWithinPingAndPong checks that TCP keepalive detects a dead client as quickly as
+// WebSocket pings do.
 func TestKeepAliveIsWithinPingAndPong(t *testing.T) {
 	for _, x := range []struct{ ping, pong, most time.Duration }{
 		{30 * time.Second, 30 * time.Second, time.Minute}, {time.Second, time.Second, 2 * time.Second},

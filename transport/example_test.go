@@ -10,7 +10,7 @@ import (
 	"kleeblatt/transport"
 )
 
-// echo is the smallest useful Handler: it sends back what it receives.
+// echo is a minimal Handler that sends every message back.
 type echo struct{ l transport.Loop }
 
 func (e echo) Opened(transport.ConnID, *transport.Info)       {}

@@ -22,10 +22,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience is how long a test waits for an event before it gives up; nothing is measured by it.
+// patience is the timeout for events that must happen. No test measures time with it.
 const patience = 20 * time.Second
 
-// hooks is a Handler made of functions; without any it echoes.
+// hooks is a Handler built from functions. By default, it echoes.
 type hooks struct {
 	l        Loop
 	opened   func(c ConnID, info *Info)
@@ -117,7 +117,7 @@ var (
 	securedURL = map[string]string{"ws": "wss", "rs": "rss"}
 )
 
-// secured is the same port over TLS.
+// secured returns the TLS version of a listener.
 func secured(l Listener) Listener {
 	scheme, rest, _ := strings.Cut(l.URL, "://")
 	if over := securedURL[scheme]; over != "" {
@@ -160,7 +160,7 @@ func serve(t testing.TB, cfg Config, h *hooks) *Server {
 	return s
 }
 
-// client is a connection as a user's program has it.
+// client is the client's end of a connection.
 type client struct {
 	t testing.TB
 	net.Conn
@@ -179,7 +179,8 @@ func connect(t testing.TB, a net.Addr) *client {
 	return newClient(t, nc)
 }
 
-// narrow keeps the kernel from taking more and more for a client that reads a part.
+// narrow fixes the receive buffer size, so that the kernel does not grow it for a client that reads
+// slowly.
 func (c *client) narrow() {
 	c.t.Helper()
 	nc := c.Conn
@@ -233,7 +234,7 @@ func (c *client) want(p ...byte) {
 	}
 }
 
-// wantEnd reads to the end of the connection and returns what came.
+// wantEnd reads until an orderly close, and returns the data received.
 func (c *client) wantEnd() []byte {
 	c.t.Helper()
 	p, err := io.ReadAll(c.r)
@@ -243,7 +244,8 @@ func (c *client) wantEnd() []byte {
 	return p
 }
 
-// request sends an upgrade request with extra header lines and returns the status line and the head that came back.
+// request sends an upgrade request with extra header lines, and returns the status line and headers
+// of the response.
 func (c *client) request(path, protocol string, extra ...string) (status string, head []string) {
 	c.t.Helper()
 	lines := []string{"GET " + path + " HTTP/1.1", "Host: router.example", "Upgrade: websocket", "Connection: Upgrade",
@@ -274,7 +276,7 @@ func (c *client) response() (status string, head []string) {
 	}
 }
 
-// upgrade is a WebSocket connection with a subprotocol.
+// upgrade performs the WebSocket handshake with a subprotocol.
 func upgrade1(t testing.TB, a net.Addr, protocol string) *client {
 	t.Helper()
 	c := connect(t, a)
@@ -351,7 +353,7 @@ func (c *client) wantClose(code ws.StatusCode) {
 	}
 }
 
-// rawHello is a RawSocket handshake that has to succeed.
+// rawHello performs a RawSocket handshake, which must succeed.
 func (c *client) rawHello(length, serializer byte) {
 	c.t.Helper()
 	c.put(rawMagic, length<<4|serializer, 0, 0)

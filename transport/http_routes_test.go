@@ -36,12 +36,12 @@ func (j *journal) String() string {
 	return j.b.String()
 }
 
-// ask sends a request as text and reads the answer's head and body.
+// ask sends a raw HTTP request, and returns the status, headers and body of the response.
 func (c *client) ask(request string) (status int, header http.Header, body string) {
 	c.t.Helper()
 	c.put([]byte(strings.ReplaceAll(request, "\n", "\r\n") + "\r\n\r\n")...)
 	method, _, _ := strings.Cut(strings.TrimSpace(request), " ")
-	line, lines := c.response() // http.ReadResponse takes Connection away
+	line, lines := c.response() // http.ReadResponse would remove the Connection header
 	header = http.Header{}
 	for _, l := range lines {
 		k, v, _ := strings.Cut(l, ": ")
@@ -56,8 +56,8 @@ func (c *client) ask(request string) (status int, header http.Header, body strin
 
 const handshakeLines = "\nUpgrade: websocket\nConnection: keep-alive, Upgrade\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\nSec-WebSocket-Version: 13\nSec-WebSocket-Protocol: wamp.2.json"
 
-// TestUpgradeAfterRequests: proxies use a connection for one thing after the other. It is counted once, and
-// its first frames may follow the handshake at once.
+// TestUpgradeAfterRequests checks an upgrade on a connection that a proxy has already used for
+// requests. The connection is counted once, and frames may directly follow the handshake.
 func TestUpgradeAfterRequests(t *testing.T) {
 	s := serve(t, Config{HTTP: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.Copy(w, r.Body) })}, nil)
 	for range 3 {
@@ -86,8 +86,8 @@ func TestUpgradeAfterRequests(t *testing.T) {
 	}
 }
 
-// TestStrippedUpgradeHeadersGet426: what proxies do to a handshake if nobody tells them otherwise is answered by 426 and the
-// remedy, whatever else the port serves.
+// A handshake whose upgrade headers a default proxy configuration has removed gets status 426 and
+// the remedy, whatever else the port serves.
 func TestStrippedUpgradeHeadersGet426(t *testing.T) {
 	var log journal
 	for _, more := range []http.Handler{nil, http.NotFoundHandler()} {
@@ -113,15 +113,15 @@ func TestStrippedUpgradeHeadersGet426(t *testing.T) {
 	}
 }
 
-// TestHealth: load balancers ask the port to which they send clients, each in its own way, and learn whether
-// to send more.
+// TestHealth checks that the client port reports readiness on the health check paths of common load
+// balancers.
 func TestHealth(t *testing.T) {
 	var ready atomic.Bool
 	s := serve(t, Config{Ready: ready.Load}, nil)
 	for _, well := range []bool{false, true} {
 		ready.Store(well)
 		want := map[bool]int{false: http.StatusServiceUnavailable, true: http.StatusOK}[well]
-		c := connect(t, s.Addrs()[0]) // one for all of them
+		c := connect(t, s.Addrs()[0]) // one connection for all requests
 		for _, request := range []string{"GET /", "GET /healthz", "GET /healthz/", "HEAD /healthz", "GET /readyz", "GET /livez", "GET /health", "OPTIONS /", "GET http://x/ping?from=balancer"} {
 			if status, _, body := c.ask(request + " HTTP/1.1\nHost: x"); status != want || len(body) > len("not ready\n") {
 				t.Errorf("%s: %d %q", request, status, body)
@@ -133,7 +133,8 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-// TestJavaScriptClientIsServed: a port serves the JavaScript client to pages of any origin, whatever else it serves.
+// TestJavaScriptClientIsServed checks that the client module is served to any origin, with or
+// without an HTTP handler.
 func TestJavaScriptClientIsServed(t *testing.T) {
 	for _, more := range []http.Handler{nil, http.NotFoundHandler()} {
 		s := serve(t, Config{HTTP: more}, nil)
@@ -143,13 +144,13 @@ func TestJavaScriptClientIsServed(t *testing.T) {
 			t.Errorf("%d %v, %d bytes", status, h, len(body))
 		}
 		if status, _, _ := c.ask("GET /other.js HTTP/1.1\nHost: x"); status == http.StatusOK {
-			t.Error("it serves other paths, too")
+			t.Error("/other.js was served too")
 		}
 	}
 }
 
-// TestLenientRequestParsing: an empty line before, bare line feeds, and the heads that sites with many
-// cookies have.
+// TestLenientRequestParsing checks that leading blank lines, bare line feeds and large cookies are
+// accepted.
 func TestLenientRequestParsing(t *testing.T) {
 	s := serve(t, Config{Ready: func() bool { return true }}, nil)
 	for _, request := range []string{
@@ -170,7 +171,7 @@ func TestLenientRequestParsing(t *testing.T) {
 	}
 }
 
-// TestRefusedOriginIsExplainedAndLoggedOnce: in the answer, and once in the log however often they come back.
+// A refused origin gets an explanation in every response, but only one log line.
 func TestRefusedOriginIsExplainedAndLoggedOnce(t *testing.T) {
 	var log journal
 	s := serve(t, Config{Log: slog.New(slog.NewTextHandler(&log, nil))}, nil)
@@ -187,8 +188,8 @@ func TestRefusedOriginIsExplainedAndLoggedOnce(t *testing.T) {
 	}
 }
 
-// TestForwardedHost: a page cannot write it on the handshake of a WebSocket. In other requests it can, so
-// there only a trusted proxy is believed.
+// TestForwardedHost checks that X-Forwarded-Host in a plain request is used only from a trusted
+// proxy. A page can set that header there, although not in a WebSocket handshake.
 func TestForwardedHost(t *testing.T) {
 	judge := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if JudgePage(r) != nil {
@@ -207,7 +208,8 @@ func TestForwardedHost(t *testing.T) {
 	}
 }
 
-// TestPlaintextOnTLSPort: who speaks HTTP to a port with TLS is told so, and the other way round the log has a word.
+// TestPlaintextOnTLSPort checks that plain HTTP on a TLS port gets an explanation, and that
+// mismatches in both directions are logged.
 func TestPlaintextOnTLSPort(t *testing.T) {
 	var log journal
 	conf := &tls.Config{Certificates: []tls.Certificate{certs.Loopback().TLS()}}
@@ -216,11 +218,11 @@ func TestPlaintextOnTLSPort(t *testing.T) {
 		t.Errorf("%d %q", status, body)
 	}
 	if _, err := tls.Dial("tcp", s.Addrs()[1].String(), &tls.Config{InsecureSkipVerify: true}); err == nil {
-		t.Error("TLS on a port without it")
+		t.Error("a TLS handshake succeeded on a plaintext port")
 	}
 	for _, word := range []string{"did not use TLS", "used TLS on"} {
 		if strings.Count(log.String(), word) != 1 {
-			t.Errorf("the log has no word of a client that %s: %s", word, &log)
+			t.Errorf("want one log line about a client that %s: %s", word, &log)
 		}
 	}
 }

@@ -11,14 +11,15 @@ import (
 	"time"
 )
 
-// A body comes in time or its connection ends, whether the handler reads it or not. Who has sent all waits for the handler as long as it takes.
+// A connection is closed if its body is late, whether or not the handler reads it. Once the body
+// has been sent, the handler may take any time.
 func TestSlowBodies(t *testing.T) {
 	const limit = 80 * time.Millisecond
 	s := serve(t, Config{Limits: Limits{HandshakeTimeout: limit}, HTTP: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/unread":
 			return
-		case "/late": // it finds out first who asks
+		case "/late": // like a handler that authenticates first
 			<-time.After(2 * limit)
 		}
 		if _, err := io.ReadAll(r.Body); err != nil {
@@ -49,7 +50,7 @@ func TestSlowBodies(t *testing.T) {
 	}
 }
 
-// Who asks first whether its body is wanted is refused without it.
+// A request with "Expect: 100-continue" can be refused without waiting for its body.
 func TestRefusedBeforeTheBody(t *testing.T) {
 	s := serve(t, Config{Limits: Limits{HandshakeTimeout: 2 * patience}, HTTP: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
@@ -59,7 +60,7 @@ func TestRefusedBeforeTheBody(t *testing.T) {
 	}
 }
 
-// post sends a request with a body that may be shorter than it says.
+// post sends a request whose body may be shorter than its Content-Length.
 func post(t *testing.T, s *Server, path, length, body string) *bufio.Reader {
 	t.Helper()
 	c, err := net.Dial("tcp", s.Addrs()[0].String())

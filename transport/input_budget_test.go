@@ -6,8 +6,8 @@ import (
 	"github.com/gobwas/ws"
 )
 
-// TestInputBudgetEvictsLargestHolder: all unfinished input has one bound; past it the client ends that has the most of it, and is told. Any one legal message
-// gets through meanwhile.
+// All incomplete input shares one budget. Above it, the client that holds the most is notified and
+// closed. A single valid message still gets through.
 func TestInputBudgetEvictsLargestHolder(t *testing.T) {
 	const message, budget = 1 << 20, 8 << 20
 	for _, protocol := range []string{"raw", "wamp.2.msgpack"} {

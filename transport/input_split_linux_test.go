@@ -14,7 +14,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// memory is a descriptor that keeps what is written to it.
+// memory returns an in-memory file descriptor that records writes.
 func memory(t testing.TB) int {
 	fd, err := unix.MemfdCreate("out", unix.MFD_CLOEXEC)
 	if err != nil {
@@ -32,7 +32,8 @@ func contents(t testing.TB, fd int) []byte {
 	return p[:n]
 }
 
-// FuzzSplit: any split of a byte stream gives the same messages, the same end and the same answers.
+// FuzzSplit checks that the messages, the close and the responses do not depend on how the input is
+// split.
 func FuzzSplit(f *testing.F) {
 	ok := append(clientFrame(1, true, []byte("[1,2]")), clientFrame(9, true, []byte("p"))...)
 	ok = append(append(ok, clientFrame(1, false, []byte("ab\x1e"))...), clientFrame(0, true, []byte("cd\x1e"))...)
@@ -50,7 +51,8 @@ func FuzzSplit(f *testing.F) {
 	})
 }
 
-// FuzzHandshakeSplit: the same for a connection that has just been accepted, up to the messages behind its handshake.
+// FuzzHandshakeSplit is like FuzzSplit, for the handshake of a new connection and the messages
+// after it.
 func FuzzHandshakeSplit(f *testing.F) {
 	f.Add(uint64(1), append([]byte(handshake), clientFrame(1, true, []byte("[1,2]"))...))
 	f.Add(uint64(2), append([]byte{rawMagic, 0xF2, 0, 0}, rawFrame(0, []byte("hello"))...))
@@ -66,10 +68,11 @@ func FuzzHandshakeSplit(f *testing.F) {
 	})
 }
 
-// kindGreeting is runSplit's kind of a connection without a handshake.
+// kindGreeting makes runSplit start before the handshake.
 const kindGreeting = 255
 
-// runSplit feeds in to a connection, in random pieces and with random pauses if r is not nil, and tells what happened.
+// runSplit feeds in to a connection and returns a transcript. If r is not nil, it uses random
+// pieces and pauses.
 func runSplit(t *testing.T, kind uint8, in []byte, r *rand.Rand) string {
 	h := &hooks{}
 	l := bareLoop(t, h)
@@ -102,7 +105,7 @@ func runSplit(t *testing.T, kind uint8, in []byte, r *rand.Rand) string {
 		f, s = WebSocketBatched, wamp.MsgPack
 	}
 	defer unix.Close(out)
-	fd, _ := unix.Dup(out) // the loop closes its own
+	fd, _ := unix.Dup(out) // the loop closes the duplicate
 	c := l.sink(fd, f, s)
 	if kind == kindGreeting {
 		c.state, c.framing, c.listener = stateHandshake, 0, &listener{webSocketPath: "/ws"}

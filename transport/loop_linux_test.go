@@ -18,7 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// listenFull returns an address whose backlog is full, so that a connect gets no answer.
+// listenFull returns an address whose backlog is full, so that a connect gets no response.
 func listenFull(t *testing.T) string {
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -39,7 +39,7 @@ func listenFull(t *testing.T) string {
 	return a.String()
 }
 
-// rss is the process's resident memory in bytes.
+// rss returns the process's resident memory in bytes.
 func rss(t testing.TB) int64 {
 	p, err := os.ReadFile("/proc/self/statm")
 	if err != nil {
@@ -49,7 +49,8 @@ func rss(t testing.TB) int64 {
 	return pages * int64(os.Getpagesize())
 }
 
-// TestP32AnnouncedLengths: announced lengths cost nothing: 50 messages of 16 MiB begun, endless fragments, 2^40 in a header.
+// Announced lengths reserve no memory: not for 50 partial messages of 16 MiB, endless fragments, or
+// a header with 2^40 (P32).
 func TestP32AnnouncedLengths(t *testing.T) {
 	const limit = 16 << 20
 	h := &hooks{}
@@ -79,7 +80,8 @@ func TestP32AnnouncedLengths(t *testing.T) {
 		}
 		return n
 	}
-	// A further connection's echo shows that the loop has read all that was sent before; the loop is then stopped to be looked at.
+	// The echo on another connection proves that the loop has read all earlier input. The loop is
+	// then paused for inspection.
 	e := upgrade1(t, a, "wamp.2.cbor")
 	e.frame(ws.OpBinary, false, nil)
 	for range 20000 {
@@ -101,7 +103,7 @@ func TestP32AnnouncedLengths(t *testing.T) {
 	}
 }
 
-// TestIdleMemory: an idle connection costs a table entry and no buffer.
+// TestIdleMemory checks that an idle connection costs only a table entry, and no buffer.
 func TestIdleMemory(t *testing.T) {
 	const n = 2000
 	s := serve(t, Config{}, nil)
@@ -137,7 +139,8 @@ func TestIdleMemory(t *testing.T) {
 	}
 }
 
-// BenchmarkIdle reports the resident bytes of an idle session; both ends are in this process, so the client's part counts too.
+// BenchmarkIdle reports the resident bytes per idle session. That includes the client's end, which
+// is in the same process.
 func BenchmarkIdle(b *testing.B) {
 	s := serve(b, Config{}, nil)
 	sa, _ := s.Addrs()[0].(*net.TCPAddr)
@@ -164,7 +167,8 @@ func BenchmarkIdle(b *testing.B) {
 	b.ReportMetric(float64(rss(b)-before)/float64(b.N), "B/session")
 }
 
-// TestLoopYieldsOnOneCPU: at GOMAXPROCS=1 a loop that waits, and one that never waits, let other goroutines run.
+// TestLoopYieldsOnOneCPU checks that both an idle and a busy loop let other goroutines run at
+// GOMAXPROCS=1.
 func TestLoopYieldsOnOneCPU(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	var busy atomic.Bool
@@ -192,7 +196,8 @@ func TestLoopYieldsOnOneCPU(t *testing.T) {
 	busy.Store(false)
 }
 
-// TestWake: none is lost, whatever the loop is doing; many are cheap.
+// TestWake checks that no wake-up is lost in any state of the loop, and that repeated ones are
+// cheap.
 func TestWake(t *testing.T) {
 	h := &hooks{}
 	var n, seen atomic.Int64
@@ -207,7 +212,7 @@ func TestWake(t *testing.T) {
 	}
 }
 
-// TestHandlerDeadline: Turn is called again at the time that it asked for.
+// TestHandlerDeadline checks that Turn is called again at the deadline that it returned.
 func TestHandlerDeadline(t *testing.T) {
 	h := &hooks{}
 	done := make(chan bool, 1)
@@ -230,7 +235,7 @@ func TestHandlerDeadline(t *testing.T) {
 	recv(t, done)
 }
 
-// TestDialTimeout: a peer that does not answer is given up.
+// TestDialTimeout checks that a dial to an unresponsive peer fails at its timeout.
 func TestDialTimeout(t *testing.T) {
 	h := &hooks{}
 	q := &commands{}

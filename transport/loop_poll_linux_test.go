@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// A wait that keeps the processor ends by itself, is not woken by the tick of an earlier one as by an event, and ends early for what happens.
+// A wait that holds the CPU ends at its timeout, does not report an earlier wait's timer as an
+// event, and ends early on a real event.
 func TestShortWaitEnds(t *testing.T) {
 	var p poller
 	if err := p.open(); err != nil {
@@ -21,10 +22,10 @@ func TestShortWaitEnds(t *testing.T) {
 		}
 	}
 	if waited := Nanotime() - began; waited < maxWaitHoldingCPU {
-		t.Errorf("it ended after %d ns", waited)
+		t.Errorf("the wait ended after only %d ns", waited)
 	}
 	p.setTimer(int64(time.Hour))
-	p.timerAt = 1 // it is set, and comes after whatever holds this test up
+	p.timerAt = 1 // marks the timer as set; it fires after any delay of this test
 	p.wake()
 	if n := p.waitHoldingCPU(Nanotime(), -1); n != 1 || uint32(p.events[0].Fd) != slotWake {
 		t.Fatalf("%d events, want the bell", n)
@@ -32,13 +33,14 @@ func TestShortWaitEnds(t *testing.T) {
 	if p.timerAt != 1 {
 		t.Error("the tick that is set is forgotten")
 	}
-	p.timerAt = Nanotime() + int64(time.Hour) // later than the deadline: it is set anew
+	p.timerAt = Nanotime() + int64(time.Hour) // later than the deadline, so the timer is set again
 	if n := p.waitHoldingCPU(Nanotime(), 1); n != 0 {
 		t.Fatalf("%d events after its deadline", n)
 	}
 }
 
-// A tick that an earlier wait has set does not end a later one before its time: the loop would go to sleep although its peer is about to answer.
+// A timer left by an earlier wait must not end a later wait early, or the loop would sleep just
+// before its peer responds.
 func TestShortWaitIgnoresAnEarlierTimer(t *testing.T) {
 	var p poller
 	if err := p.open(); err != nil {
@@ -56,10 +58,10 @@ func TestShortWaitIgnoresAnEarlierTimer(t *testing.T) {
 			return
 		}
 	}
-	t.Error("it always ends with the earlier tick")
+	t.Error("every wait ended at the earlier timer")
 }
 
-// A wait in which others run ends for an event, and at its deadline.
+// A blocking wait ends on an event, or at its deadline.
 func TestBlockEnds(t *testing.T) {
 	var p poller
 	if err := p.open(); err != nil {
@@ -75,27 +77,28 @@ func TestBlockEnds(t *testing.T) {
 		t.Fatalf("%d events, want the tick", p.eventCount)
 	}
 	if Nanotime()-began < int64(time.Millisecond) {
-		t.Error("it ended before its deadline")
+		t.Error("the wait ended before its deadline")
 	}
 }
 
-// A loop whose waits are long gives the processor away at once; one short wait, and it lingers again.
+// After a long wait, the loop releases the CPU immediately. One short wait makes it hold the CPU
+// again.
 func TestShortWaitIsSkippedAfterLongWait(t *testing.T) {
 	l := bareLoop(t, &hooks{})
-	for tries := 0; !l.lastWaitWasLong; tries++ { // this process may be stopped until the long wait is a short one
+	for tries := 0; !l.lastWaitWasLong; tries++ { // retries, because descheduling can make the long wait short
 		if tries == 1000 {
-			t.Fatal("it still lingers after a long wait")
+			t.Fatal("the loop still holds the CPU after a long wait")
 		}
 		l.runIteration()
 		l.handlerDeadline = l.now + 4*maxWaitHoldingCPU
 		l.waitForEvents()
 	}
-	for range 1000 { // this process may be stopped in a wait that is no wait at all
+	for range 1000 { // retries, because descheduling can make the short wait long
 		l.runIteration()
 		l.poller.wake()
 		if l.waitForEvents(); !l.lastWaitWasLong {
 			return
 		}
 	}
-	t.Error("it does not linger after a short wait")
+	t.Error("the loop does not hold the CPU after a short wait")
 }

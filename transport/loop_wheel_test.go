@@ -66,7 +66,8 @@ func TestWheelMatchesModel(t *testing.T) {
 	}
 }
 
-// TestBufferClasses: get gives room for what was asked, at most twice as much, and put ones come back.
+// TestBufferClasses checks that get returns at least the requested capacity and at most twice that,
+// and that buffers are reused.
 func TestBufferClasses(t *testing.T) {
 	var b bufferPool
 	for n := 1; n < 4<<20; n = n*3/2 + 1 {
@@ -76,7 +77,7 @@ func TestBufferClasses(t *testing.T) {
 		}
 		b.put(p)
 		if n <= maxBufferBytes && cap(b.get(n)) != cap(p) {
-			t.Fatalf("%d did not come back", n)
+			t.Fatalf("the buffer for %d bytes was not reused", n)
 		}
 	}
 	p := append(b.get(10), "abc"...)

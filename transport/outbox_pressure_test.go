@@ -9,8 +9,9 @@ import (
 	"github.com/gobwas/ws"
 )
 
-// TestPressure: a reader that stops leads to HalfFull, then to Full with the message refused, urgent messages go further;
-// when it reads again everything that was queued comes, in order, and Drained is told.
+// TestPressure checks that a stalled reader causes HalfFull and then Full, which refuses normal
+// messages before urgent ones. When it reads again, all queued messages arrive in order, followed
+// by Drained.
 func TestPressure(t *testing.T) {
 	const bound, size = 8 << 20, 64 << 10
 	h := &hooks{}
@@ -18,7 +19,8 @@ func TestPressure(t *testing.T) {
 	queued := make(chan uint32, 1)
 	h.pressure = func(_ ConnID, level Level) { levels <- level }
 	h.received = func(c ConnID, _ []byte) {
-		// Messages until the outbox refuses one, then urgent ones until it refuses those too.
+		// Send until the queue refuses a message, and then send urgent ones until it refuses those
+		// too.
 		n := uint32(0)
 		msg := make([]byte, size)
 		for _, urgent := range []bool{false, true} {
@@ -53,7 +55,7 @@ func TestPressure(t *testing.T) {
 	for i := range n {
 		c.get(4)
 		if got := binary.BigEndian.Uint32(c.get(size)); got != i {
-			t.Fatalf("message %d came as number %d", got, i)
+			t.Fatalf("message %d arrived at position %d", got, i)
 		}
 	}
 	for recv(t, levels) != Drained {
@@ -64,8 +66,8 @@ func TestPressure(t *testing.T) {
 	waitFor(t, func() bool { return s.Stats().OutboxBytes == 0 })
 }
 
-// TestHalfFull is told at the flush that leaves more than half of the bound. What the kernels take afterwards
-// does not count as read.
+// TestHalfFull checks that HalfFull is reported by a flush that leaves more than half of the limit
+// queued. Data that only fills kernel buffers afterwards does not count as read.
 func TestHalfFull(t *testing.T) {
 	h := &hooks{}
 	levels := make(chan Level, 10)
@@ -82,7 +84,7 @@ func TestHalfFull(t *testing.T) {
 	var id ConnID
 	h.received = func(c ConnID, _ []byte) {
 		id = c
-		h.l.Send(c, make([]byte, 12<<20), false) // an empty outbox takes any one message
+		h.l.Send(c, make([]byte, 12<<20), false) // an empty queue accepts one message of any size
 	}
 	q := &commands{}
 	h.woken = q.run
@@ -93,7 +95,7 @@ func TestHalfFull(t *testing.T) {
 	if l := recv(t, levels); l != HalfFull {
 		t.Errorf("level %d", l)
 	}
-	// The kernels take some of it for a client that does not read, until the socket is full.
+	// Kernel buffers absorb data for a client that does not read, until the socket is full.
 	full := make(chan bool, 1)
 	waitFor(t, func() bool {
 		q.do(func() {
@@ -104,19 +106,19 @@ func TestHalfFull(t *testing.T) {
 	})
 	waitFor(t, func() bool { return s.Stats().BytesOut >= readProgressStepBytes })
 	if draining.Load() != 0 {
-		t.Error("the far end has not read yet, but it is draining")
+		t.Error("Draining was reported before the client had read anything")
 	}
 	c.wantFrame(ws.OpBinary, make([]byte, 12<<20))
 	if l := recv(t, levels); l != Drained {
 		t.Errorf("level %d", l)
 	}
 	if draining.Load() == 0 {
-		t.Error("nothing told that the far end reads")
+		t.Error("Draining was not reported")
 	}
 }
 
-// TestOutboxLimitDoublesWhileClientDrains: who reads of its backlog has twice the bound until that has drained. A publisher on
-// another node is told to wait when much of what it has sent is still on its way.
+// A client that is reading its backlog gets twice the limit until it has drained, because a remote
+// publisher is paused only when much of its data is already in flight.
 func TestOutboxLimitDoublesWhileClientDrains(t *testing.T) {
 	const bound, size = 8 << 20, 64 << 10
 	h := &hooks{}
@@ -136,7 +138,7 @@ func TestOutboxLimitDoublesWhileClientDrains(t *testing.T) {
 	}
 	s := serve(t, Config{}, h)
 	c := connect(t, s.Addrs()[0])
-	c.narrow() // or the kernels may take so much more that the backlog has drained
+	c.narrow() // otherwise kernel buffers may absorb the whole backlog
 	c.rawHello(15, 2)
 	left := 0
 	fill := func(limit int) {
@@ -162,7 +164,8 @@ func TestOutboxLimitDoublesWhileClientDrains(t *testing.T) {
 	fill(bound)
 }
 
-// TestHugeMessage: who is sent a message larger than the bound has all of the bound for what comes behind it, once.
+// TestHugeMessage checks that one message above the limit still leaves the full limit for the
+// messages after it, but only once.
 func TestHugeMessage(t *testing.T) {
 	const bound, huge, size = 8 << 20, 12 << 20, 64 << 10
 	h := &hooks{}
@@ -185,7 +188,7 @@ func TestHugeMessage(t *testing.T) {
 	s := serve(t, Config{}, h)
 	c := connect(t, s.Addrs()[0])
 	c.rawHello(15, 2)
-	for range 2 { // when it is drained all is as before
+	for range 2 { // once the queue has drained, the same allowance applies again
 		c.put(rawFrame(0, nil)...)
 		o := recv(t, done)
 		if o.queued > huge+bound+1024 || o.queued < huge+bound-2*size {
@@ -199,7 +202,8 @@ func TestHugeMessage(t *testing.T) {
 	}
 }
 
-// TestSlowReader (P13, transport's part): one stuck subscriber costs the others nothing and the node a bounded memory.
+// TestSlowReader checks that a stuck subscriber does not affect others, and uses bounded memory
+// (P13).
 func TestSlowReader(t *testing.T) {
 	h := &hooks{}
 	var ids []ConnID
@@ -230,7 +234,8 @@ func TestSlowReader(t *testing.T) {
 	}
 }
 
-// TestNodeBudget: with the node's budget used up, connections with a backlog take nothing more, healthy ones everything.
+// TestNodeBudget checks that an exhausted node budget refuses messages only for connections with a
+// backlog.
 func TestNodeBudget(t *testing.T) {
 	h := &hooks{}
 	var ids []ConnID
@@ -253,14 +258,15 @@ func TestNodeBudget(t *testing.T) {
 	}
 }
 
-// TestUnreadPongs: who pings and never reads is ended before it has us keep more than a little; who reads may ping for ever.
+// TestUnreadPongs checks that a client that pings without reading is closed after a small backlog,
+// while one that reads may ping indefinitely.
 func TestUnreadPongs(t *testing.T) {
 	raw, frame := rawFrame(byte(rawPing), make([]byte, 4000)), clientFrame(ws.OpPing, true, make([]byte, 125))
 	for _, x := range []struct {
 		protocol string
 		ping     []byte
 		pong     int
-		limit    int // of messages; above the first one's: it is known
+		limit    int // message limit; raising it marks the client as authenticated
 		most     int
 	}{
 		{"raw", raw, len(raw), 0, maxUnauthenticatedPongBytes}, {"raw", raw, len(raw), 1 << 20, maxPongBytes},
@@ -300,7 +306,8 @@ func TestUnreadPongs(t *testing.T) {
 	}
 }
 
-// TestPauseResume: nothing is delivered while paused, also what came in one read; afterwards all comes in order.
+// TestPauseResume checks that a paused connection delivers nothing, not even messages already read,
+// and delivers everything in order afterwards.
 func TestPauseResume(t *testing.T) {
 	for _, protocol := range []string{"wamp.2.json", "wamp.2.json.batched", "raw"} {
 		t.Run(protocol, func(t *testing.T) { pauseResume(t, protocol) })
@@ -348,7 +355,7 @@ func pauseResume(t *testing.T, protocol string) {
 			want |= 0x20
 		}
 		if v := recv(t, got); v != want {
-			t.Fatalf("message %d came as number %d", v, i)
+			t.Fatalf("message %d arrived at position %d", v, i)
 		}
 		if len(got) > 0 {
 			t.Fatal("delivered while paused")
@@ -357,7 +364,8 @@ func pauseResume(t *testing.T, protocol string) {
 	}
 }
 
-// TestPausedIsNotRead: a paused publisher is held back by TCP, and its silence is not taken for death.
+// TestPausedIsNotRead checks that TCP backpressure blocks a paused publisher, and that the ping
+// timeout does not close it.
 func TestPausedIsNotRead(t *testing.T) {
 	h := &hooks{}
 	q := &commands{}
@@ -391,7 +399,7 @@ func TestPausedIsNotRead(t *testing.T) {
 	}
 	select {
 	case <-written:
-		t.Error("the publisher was not held back")
+		t.Error("the publisher was not blocked")
 	default:
 	}
 	q.do(func() { h.l.Resume(id) })
@@ -399,7 +407,8 @@ func TestPausedIsNotRead(t *testing.T) {
 	waitFor(t, func() bool { return n.Load() == total/(32<<10) })
 }
 
-// TestIterationTimeIsBounded: a handler that takes long leaves the rest of a read to the next turn, in order.
+// TestIterationTimeIsBounded checks that a slow handler defers the rest of a read to the next
+// iteration, in order.
 func TestIterationTimeIsBounded(t *testing.T) {
 	h := &hooks{}
 	var next byte
@@ -408,7 +417,7 @@ func TestIterationTimeIsBounded(t *testing.T) {
 	h.turn = func(int64) (int64, bool) { turns++; return 0, false }
 	h.received = func(_ ConnID, msg []byte) {
 		if msg[0] != next {
-			t.Errorf("message %d came after %d", msg[0], next-1)
+			t.Errorf("message %d arrived after %d", msg[0], next-1)
 		}
 		next++
 		for end := Nanotime() + 100_000; Nanotime() < end; {
@@ -429,6 +438,6 @@ func TestIterationTimeIsBounded(t *testing.T) {
 	}
 	c.put(in...)
 	if n := recv(t, done); n < 2 {
-		t.Errorf("%d turns for 25 ms of work", n)
+		t.Errorf("%d iterations for 25 ms of work", n)
 	}
 }

@@ -20,12 +20,13 @@ import (
 	"kleeblatt/internal/testing/platform"
 )
 
-// trusted are the proxies of these tests: this machine but for 127.0.0.2, and a network behind it.
+// trusted reports whether a is a proxy in these tests. 127.0.0.2 is not, so it can act as a client.
 func trusted(a netip.Addr) bool {
 	return a == netip.MustParseAddr("127.0.0.1") || netip.MustParsePrefix("10.0.0.0/8").Contains(a) || a == netip.MustParseAddr("2001:db8::aa")
 }
 
-// told is a server that has TrustedProxy, and tells what it knows of those who open.
+// told starts a server with TrustedProxy, and returns the Info of each opened connection and the
+// log.
 func told(t *testing.T, cfg Config) (s *Server, opened chan Info, log *journal) {
 	opened, log = make(chan Info, 16), &journal{}
 	cfg.TrustedProxy = trusted
@@ -34,35 +35,36 @@ func told(t *testing.T, cfg Config) (s *Server, opened chan Info, log *journal) 
 	h.opened = func(c ConnID, info *Info) {
 		later, ok := h.l.Describe(c)
 		if !ok || later.Peer != info.Peer || later.Local != info.Local || later.Framing != info.Framing || later.Serializer != info.Serializer || (later.TLS == nil) != (info.TLS == nil) {
-			t.Errorf("asked later it is %+v, and was %+v", later, info)
+			t.Errorf("Describe returned %+v, but Opened got %+v", later, info)
 		}
 		opened <- *info
 	}
 	return serve(t, cfg, h), opened, log
 }
 
-// TestForwardedClients: who is known for the client, by what proxies write into headers, on WebSockets and in requests.
+// TestForwardedClients checks the client address derived from forwarding headers, for WebSockets
+// and plain requests.
 func TestForwardedClients(t *testing.T) {
 	peers := make(chan string, 1)
 	s, opened, _ := told(t, Config{HTTP: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		client, key := ClientOf(r)
 		peers <- fmt.Sprint(client.Address, " ", key != 0)
 	})})
-	const itself = "127.0.0.1:" // and a port
+	const itself = "127.0.0.1:" // followed by a port
 	for _, x := range []struct{ headers, peer, request string }{
 		{"", itself, "127.0.0.1 false"},
 		{"X-Forwarded-For: 203.0.113.7", "203.0.113.7", "203.0.113.7 true"},
 		{"x-forwarded-for:203.0.113.7:4711", "203.0.113.7:4711", "203.0.113.7 true"},
-		{"X-Forwarded-For: 192.0.2.1, 203.0.113.7", "203.0.113.7", "203.0.113.7 true"}, // the first is what the client claims
+		{"X-Forwarded-For: 192.0.2.1, 203.0.113.7", "203.0.113.7", "203.0.113.7 true"}, // the first entry is supplied by the client
 		{"X-Forwarded-For: 192.0.2.1,203.0.113.7,10.1.2.3 , 10.0.0.1", "203.0.113.7", "203.0.113.7 true"},
 		{"X-Forwarded-For: 192.0.2.1\nX-Forwarded-For: 203.0.113.7\nX-Forwarded-For: 10.0.0.1, ,", "203.0.113.7", "203.0.113.7 true"},
 		{"X-Forwarded-For: 10.0.0.2, 10.0.0.1", "10.0.0.2", "10.0.0.2 false"},
 		{"X-Forwarded-For: 2001:db8::7", "2001:db8::7", "2001:db8::7 true"},
 		{"X-Forwarded-For: [2001:db8::7]:4711", "[2001:db8::7]:4711", "2001:db8::7 true"},
 		{"X-Forwarded-For: ::ffff:203.0.113.7", "203.0.113.7", "203.0.113.7 true"},
-		{"X-Forwarded-For: ::1", "::1", "::1 true"}, // no proof of being on this machine
+		{"X-Forwarded-For: ::1", "::1", "::1 true"}, // does not make the client local
 		{"X-Forwarded-For: 127.0.0.9", "127.0.0.9", "127.0.0.9 true"},
-		{"X-Forwarded-For: 203.0.113.7, unknown", itself, "127.0.0.1 false"}, // what is before "unknown" may be anybody's word
+		{"X-Forwarded-For: 203.0.113.7, unknown", itself, "127.0.0.1 false"}, // entries before "unknown" cannot be trusted
 		{"X-Forwarded-For: 203.0.113.7, <script>", itself, "127.0.0.1 false"},
 		{"Forwarded: for=203.0.113.7", "203.0.113.7", "203.0.113.7 true"},
 		{`Forwarded: for=192.0.2.1, For="[2001:db8:cafe::17]:4711";proto=https;by=203.0.113.43`, "[2001:db8:cafe::17]:4711", "2001:db8:cafe::17 true"},
@@ -71,13 +73,13 @@ func TestForwardedClients(t *testing.T) {
 		{`Forwarded: for=192.0.2.1;x=", for="203.0.113.7:1"`, "203.0.113.7:1", "203.0.113.7 true"}, // a client's open quote
 		{"Forwarded: for=203.0.113.7, for=_hidden", itself, "127.0.0.1 false"},
 		{"Forwarded: for=203.0.113.7, proto=https", itself, "127.0.0.1 false"},
-		{"Forwarded: for=192.0.2.1\nX-Forwarded-For: 203.0.113.7", "203.0.113.7", "203.0.113.7 true"}, // nginx passes the first on as it came
+		{"Forwarded: for=192.0.2.1\nX-Forwarded-For: 203.0.113.7", "203.0.113.7", "203.0.113.7 true"}, // nginx forwards the client's Forwarded header unchanged
 	} {
 		headers := strings.Split(x.headers, "\n")
 		if x.headers == "" {
 			headers = nil
 		}
-		// A proxy uses its connections for one client after the other.
+		// A proxy reuses a connection for different clients.
 		c := connect(t, s.Addrs()[0])
 		c.ask("POST /publish HTTP/1.1\nHost: x\nX-Forwarded-For: 192.0.2.99")
 		if got := recv(t, peers); got != "192.0.2.99 true" {
@@ -97,7 +99,7 @@ func TestForwardedClients(t *testing.T) {
 	}
 }
 
-// TestProxyOnUnixSocket: it is believed where 127.0.0.1 is.
+// TestProxyOnUnixSocket checks that a proxy on a Unix socket is trusted if 127.0.0.1 is.
 func TestProxyOnUnixSocket(t *testing.T) {
 	name := filepath.Join(platform.SocketDir(t), "s")
 	for _, trust := range []bool{true, false} {
@@ -113,7 +115,7 @@ func TestProxyOnUnixSocket(t *testing.T) {
 	}
 }
 
-// stranger connects from an address that is no trusted proxy.
+// stranger connects from an address that is not a trusted proxy.
 func stranger(t *testing.T, a net.Addr) *client {
 	t.Helper()
 	nc, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}).Dial("tcp", a.String())
@@ -134,7 +136,7 @@ func TestUntrustedProxyIsIgnored(t *testing.T) {
 		c = stranger(t, s.Addrs()[0])
 		c.put([]byte(header + handshake)...)
 		if got := c.wantEnd(); len(got) > 0 {
-			t.Errorf("%q is answered by %q", header, got)
+			t.Errorf("%q got the response %q", header, got)
 		}
 	}
 	if n := strings.Count(log.String(), "127.0.0.2 was refused"); n != 1 || !strings.Contains(log.String(), "trusted_proxies") {
@@ -142,7 +144,7 @@ func TestUntrustedProxyIsIgnored(t *testing.T) {
 	}
 }
 
-// binaryHeader is version 2 of the PROXY protocol, with so many bytes behind the addresses.
+// binaryHeader returns a PROXY protocol v2 header with additional bytes after the addresses.
 func binaryHeader(command, family byte, from string, more int) []byte {
 	b := append([]byte(proxyV2Prefix), command, family)
 	var body []byte
@@ -155,7 +157,8 @@ func binaryHeader(command, family byte, from string, more int) []byte {
 	return append(binary.BigEndian.AppendUint16(b, uint16(len(body))), body...)
 }
 
-// TestProxyProtocol: both versions, before whatever a port takes, with and without TLS, also byte by byte.
+// TestProxyProtocol checks both PROXY protocol versions on every kind of listener, with and without
+// TLS, including byte-by-byte delivery.
 func TestProxyProtocol(t *testing.T) {
 	port, user := quicListener(t)
 	secure := port.TLS
@@ -192,10 +195,10 @@ func TestProxyProtocol(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if i == 1 && strings.HasPrefix(x.name, "two") { // the second header comes inside of TLS there
+				if i == 1 && strings.HasPrefix(x.name, "two") { // there, the second header would be inside TLS
 					continue
 				}
-				for j := range []byte(x.header) { // it may come in pieces
+				for j := range []byte(x.header) { // the header may arrive in pieces
 					if j < 20 || j == len(x.header)-1 {
 						nc.Write([]byte(x.header)[j : j+1])
 					} else if j == 20 {
@@ -219,7 +222,7 @@ func TestProxyProtocol(t *testing.T) {
 				}
 			}
 		}
-		// A client that is known does not get another address by its own headers.
+		// Headers cannot override the address from the PROXY header.
 		c := connect(t, s.Addrs()[0])
 		c.put([]byte("PROXY TCP4 203.0.113.7 192.0.2.1 4711 443\r\n")...)
 		if _, _, body := c.ask("POST /publish HTTP/1.1\nHost: x\nX-Forwarded-For: 192.0.2.9"); body != "{203.0.113.7 false false}" {
@@ -234,7 +237,7 @@ func TestProxyProtocol(t *testing.T) {
 	}
 }
 
-// TestBrokenProxyHeaders end their connection, and the log says why.
+// TestBrokenProxyHeaders checks that an invalid header closes the connection and logs the reason.
 func TestBrokenProxyHeaders(t *testing.T) {
 	port, user := quicListener(t)
 	for _, secure := range []bool{false, true} {
@@ -266,7 +269,7 @@ func TestBrokenProxyHeaders(t *testing.T) {
 			waitFor(t, func() bool { return s.Stats().Connections == 0 })
 		}
 	}
-	// Behind TLS a client can write what it likes, so there it does not count.
+	// A header inside TLS is not trusted, because the client controls it.
 	s, _, log := told(t, Config{Listeners: []Listener{{URL: "wss://127.0.0.1:0/ws", TLS: port.TLS}}})
 	user = user.Clone()
 	user.NextProtos, user.ServerName = nil, "127.0.0.1"
@@ -279,7 +282,8 @@ func TestBrokenProxyHeaders(t *testing.T) {
 	waitFor(t, func() bool { return strings.Contains(log.String(), "127.0.0.2 was refused") })
 }
 
-// TestLimitBehindProxies: clients are counted one by one, and not their proxy; who is one too many is told so.
+// TestLimitBehindProxies checks that the per-address limit counts clients instead of their proxy,
+// and that excess clients get an error response.
 func TestLimitBehindProxies(t *testing.T) {
 	hold, held := make(chan bool), make(chan bool)
 	s, opened, log := told(t, Config{
@@ -300,7 +304,7 @@ func TestLimitBehindProxies(t *testing.T) {
 	for range 5 {
 		join("10.0.0.7")
 		if _, status := join("192.0.2.1, unknown"); !strings.HasPrefix(status, "HTTP/1.1 101 ") {
-			t.Error("who is hidden:", status)
+			t.Error("a client with an unknown address:", status)
 		}
 	}
 	if c, status := join("203.0.113.7"); !strings.HasPrefix(status, "HTTP/1.1 503 ") {
@@ -329,7 +333,7 @@ func TestLimitBehindProxies(t *testing.T) {
 	if n := s.Stats().Refused[RefusedAddress]; n != 4 {
 		t.Errorf("%d refusals are counted", n)
 	}
-	// A request counts while it is under way, and a place that became free is given again.
+	// A request counts while it is in flight, and a freed slot is reused.
 	first.frame(ws.OpClose, true, nil)
 	first.wantEnd()
 	waitFor(t, func() bool {
@@ -357,7 +361,7 @@ func TestLimitBehindProxies(t *testing.T) {
 	}
 }
 
-// TestPipeFor: who speaks on a pipe is whom it was opened for.
+// TestPipeFor checks that a pipe reports the client for which it was opened.
 func TestPipeFor(t *testing.T) {
 	s, opened, _ := told(t, Config{})
 	for _, client := range []Client{{}, {Address: "203.0.113.7"}, {Address: "2001:db8::7", Secure: true}} {
@@ -390,9 +394,9 @@ func FuzzProxyHeader(f *testing.F) {
 			t.Fatal(n, err)
 		}
 		if n == 0 && err == nil && len(b) >= maxProxyV2Bytes {
-			t.Fatal("more is wanted for ever")
+			t.Fatal("the parser still waits for input beyond the maximum header size")
 		}
-		for i := range n { // in pieces it is the same
+		for i := range n { // a partial header yields neither a result nor an error
 			if _, k, err := parseProxyHeader(b[:i+1]); i+1 < n && (k != 0 || err != nil) {
 				t.Fatalf("%d of %d bytes: %d %v", i+1, n, k, err)
 			}
@@ -403,7 +407,8 @@ func FuzzProxyHeader(f *testing.F) {
 	})
 }
 
-// FuzzForwarded: whatever a client has written, the address that the proxy appends is the one that counts.
+// FuzzForwarded checks that the address appended by the proxy is used, regardless of the client's
+// own header.
 func FuzzForwarded(f *testing.F) {
 	f.Add(`for=192.0.2.43, For="[2001:db8:cafe::17]:4711";proto=https;by=203.0.113.43`)
 	f.Add(`for="a\"b,c;d"x;;,,for`)
@@ -419,7 +424,7 @@ func FuzzForwarded(f *testing.F) {
 			for ok, n := true, 0; ok; n++ {
 				hop, ok = h.popLast()
 				if n > len(v) {
-					t.Fatal("there is no end")
+					t.Fatal("the loop does not terminate")
 				}
 				if a, ok := parseHop(hop); ok && (!a.IsValid() || a.Addr().Is4In6()) {
 					t.Fatal(a)

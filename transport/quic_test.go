@@ -20,7 +20,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// trunk is one QUIC connection as a user's program has it: each of its clients is a stream.
+// trunk is the client's end of a QUIC connection. Each of its clients is a stream.
 type trunk struct {
 	t    testing.TB
 	conn *quic.Conn
@@ -55,7 +55,8 @@ func quicListener(t testing.TB) (Listener, *tls.Config) {
 	return Listener{URL: "quic://127.0.0.1:0", TLS: &tls.Config{Certificates: []tls.Certificate{cert}}}, &tls.Config{RootCAs: pool}
 }
 
-// TestQUICStreamsAreTransports: RawSocket and WebSocket side by side on one connection, each with its own end.
+// TestQUICStreamsAreTransports checks that RawSocket and WebSocket streams share a connection and
+// close independently.
 func TestQUICStreamsAreTransports(t *testing.T) {
 	port, user := quicListener(t)
 	infos, closed := make(chan Info, 2), make(chan error, 2)
@@ -78,7 +79,7 @@ func TestQUICStreamsAreTransports(t *testing.T) {
 	web.wantFrame(ws.OpText, msg)
 	raw.Conn.(*quicStream).Stream.Close()
 	if err := recv(t, closed); err != nil {
-		t.Errorf("an orderly end is told as %v", err)
+		t.Errorf("an orderly close was reported as %v", err)
 	}
 	raw.wantEnd()
 	web.frame(ws.OpText, true, []byte("still here"))
@@ -87,7 +88,7 @@ func TestQUICStreamsAreTransports(t *testing.T) {
 	recv(t, closed)
 }
 
-// TestQUICLastMessageBeforeClose: what is sent right before a connection is closed, or the server stops, arrives.
+// TestQUICLastMessageBeforeClose checks that a message sent just before Close or Stop arrives.
 func TestQUICLastMessageBeforeClose(t *testing.T) {
 	port, user := quicListener(t)
 	h := &hooks{}
@@ -106,7 +107,8 @@ func TestQUICLastMessageBeforeClose(t *testing.T) {
 	}
 }
 
-// TestQUICStops: a port that is closed takes no further stream, those that are there go on, and with the server all ends.
+// TestQUICStops checks that StopAccepting refuses new streams but keeps existing ones, and that
+// Stop closes all.
 func TestQUICStops(t *testing.T) {
 	port, user := quicListener(t)
 	s := serve(t, Config{Listeners: []Listener{port}}, nil)
@@ -134,7 +136,8 @@ func TestQUICStops(t *testing.T) {
 	<-k.conn.Context().Done()
 }
 
-// TestQUICConnectionWithoutAStream: nobody keeps one for long, and each counts for the limits.
+// TestQUICConnectionWithoutAStream checks that such a connection times out, and counts against the
+// limits.
 func TestQUICConnectionWithoutAStream(t *testing.T) {
 	port, user := quicListener(t)
 	s := serve(t, Config{Listeners: []Listener{port}, Limits: Limits{HandshakeTimeout: 200 * time.Millisecond, ConnectionsMax: 1}}, nil)
@@ -144,7 +147,7 @@ func TestQUICConnectionWithoutAStream(t *testing.T) {
 		select {
 		case <-k.conn.Context().Done():
 		case <-time.After(patience):
-			t.Fatal("it stays")
+			t.Fatal("the connection is still open")
 		}
 	}
 	for s.openConns.Load() != 0 {
@@ -152,7 +155,8 @@ func TestQUICConnectionWithoutAStream(t *testing.T) {
 	}
 }
 
-// TestQUICAfterARestart: a node that has begun anew tells a client of the one before that it does not know him.
+// TestQUICAfterARestart checks that a restarted server sends a stateless reset to the clients of
+// its predecessor.
 func TestQUICAfterARestart(t *testing.T) {
 	port, user := quicListener(t)
 	s := serve(t, Config{Listeners: []Listener{port}}, nil)
@@ -162,23 +166,24 @@ func TestQUICAfterARestart(t *testing.T) {
 	c.want(0x7f, 0xf1, 0, 0)
 	port.URL = "quic://" + s.Addrs()[0].String()
 	p := s.listeners[0].netListener.(*quicEndpoint)
-	p.transport.Close() // without a word, as a process that is killed
+	p.transport.Close() // no close frames, as when a process is killed
 	p.socket.Close()
 	serve(t, Config{Listeners: []Listener{port}}, nil)
 	c.put(append([]byte{0, 0, 0, 100}, make([]byte, 100)...)...) // packets as small as a reset get none (RFC 9000 section 10.3.3)
 	_, err := c.Read(make([]byte, 1))
 	if reset := (*quic.StatelessResetError)(nil); !errors.As(err, &reset) {
-		t.Errorf("the client is told %v", err)
+		t.Errorf("got %v, want a stateless reset", err)
 	}
 }
 
-// TestStopWaitsForQUICConnections: a port that ends waits for its connections, and each of them is counted out.
+// TestStopWaitsForQUICConnections checks that Stop waits for a listener's connections, which can
+// still update the address counts.
 func TestStopWaitsForQUICConnections(t *testing.T) {
 	s := serve(t, Config{}, nil)
 	left := make(chan struct{})
 	s.mu.Lock()
 	s.listeners = append(s.listeners, &listener{netListener: s.listeners[0].netListener, fd: -1, cleanup: func() {
-		s.addToAddressCount(1, -1) // of an address that is not loopback's
+		s.addToAddressCount(1, -1) // a non-loopback address
 		close(left)
 	}})
 	s.mu.Unlock()
@@ -186,7 +191,7 @@ func TestStopWaitsForQUICConnections(t *testing.T) {
 	recv(t, left)
 }
 
-// TestQUICNeedsItsProtocol: who does not say that he wants WAMP gets no connection.
+// TestQUICNeedsItsProtocol checks that a client must offer WAMP in ALPN.
 func TestQUICNeedsItsProtocol(t *testing.T) {
 	port, user := quicListener(t)
 	s := serve(t, Config{Listeners: []Listener{port}}, nil)
@@ -198,7 +203,6 @@ func TestQUICNeedsItsProtocol(t *testing.T) {
 	}
 }
 
-// TestQUICNeedsACertificate: there is no QUIC without TLS.
 func TestQUICNeedsACertificate(t *testing.T) {
 	s, err := New(Config{Listeners: []Listener{{URL: "quic://127.0.0.1:0"}}, NewHandler: func(int, Loop) Handler { return &hooks{} }})
 	if err == nil {
@@ -209,7 +213,7 @@ func TestQUICNeedsACertificate(t *testing.T) {
 	}
 }
 
-// linkEnd is a server with a port for links over QUIC, and what its handler was told.
+// linkEnd is a server with a QUIC link listener, and the callbacks that its handler has received.
 type linkEnd struct {
 	s      *Server
 	q      *commands
@@ -247,17 +251,18 @@ func (e *linkEnd) send(c ConnID, msg string) { e.q.do(func() { e.q.l.Send(c, []b
 
 func (e *linkEnd) dial(to string) { e.q.do(func() { e.q.l.Dial("quic", to, 7, patience) }) }
 
-// errStranger is what the link tests' ends say of a certificate that they do not take.
+// errStranger is the error for an untrusted certificate in the link tests.
 var errStranger = errors.New("a stranger")
 
-// mutual is a configuration as nodes have it: each end shows a certificate and looks at the other's.
+// mutual returns a mutual TLS configuration, as nodes use for links.
 func mutual(cert tls.Certificate, verify func(tls.ConnectionState) error) *tls.Config {
 	return &tls.Config{
 		Certificates: []tls.Certificate{cert}, ClientAuth: tls.RequireAnyClientCert, InsecureSkipVerify: true, VerifyConnection: verify,
 	}
 }
 
-// TestLinksOverQUIC: frames go both ways, large ones, too, and each end knows the other's certificate.
+// TestLinksOverQUIC checks that small and large frames flow in both directions, and that each end
+// has the other's certificate.
 func TestLinksOverQUIC(t *testing.T) {
 	cert := certs.Loopback().TLS()
 	near, far := newLinkEnd(t, mutual(cert, nil)), newLinkEnd(t, mutual(cert, nil))
@@ -289,31 +294,32 @@ func TestLinksOverQUIC(t *testing.T) {
 	}
 }
 
-// TestLinksOverQUICRejectUntrustedCertificate: who does not take the other's certificate says so as over TLS, and so does the other.
+// A rejected certificate is reported on both ends with the same errors as over TLS.
 func TestLinksOverQUICRejectUntrustedCertificate(t *testing.T) {
 	cert := certs.Loopback().TLS()
 	distrusts := func(tls.ConnectionState) error { return fmt.Errorf("%w%.0w", errStranger, tls.AlertError(42)) }
 	trusting, strict := newLinkEnd(t, mutual(cert, nil)), newLinkEnd(t, mutual(cert, distrusts))
 	strict.dial(trusting.port)
 	if err := recv(t, strict.failed); err.Error() != errStranger.Error() || !errors.Is(err, errStranger) {
-		t.Errorf("the dialler is told %v", err)
+		t.Errorf("the dialer got %v", err)
 	}
 	trusting.dial(strict.port)
 	var err error
-	select { // its own part of the handshake is over before the other end has looked
+	select { // the dialer's handshake completes before the other end has verified it
 	case <-trusting.opened:
 		err = recv(t, trusting.closed)
 	case err = <-trusting.failed:
 	}
 	if op := (*net.OpError)(nil); !errors.As(err, &op) || op.Op != "remote error" || op.Err != tls.AlertError(42) {
-		t.Errorf("who is not taken is told %v", err)
+		t.Errorf("the rejected end got %v", err)
 	}
 	if len(strict.opened) > 0 {
-		t.Error("a link with a stranger has opened")
+		t.Error("a link with an untrusted peer has opened")
 	}
 }
 
-// TestLinksOverQUICPorts: a port that is taken is told, a server without one does not dial, and one for clients takes no links.
+// TestLinksOverQUICPorts checks that a port in use is an error, that dialing needs a QUIC link
+// listener, and that a client listener accepts no links.
 func TestLinksOverQUICPorts(t *testing.T) {
 	cert := certs.Loopback().TLS()
 	taken, err := net.ListenPacket("udp", "127.0.0.1:0")
@@ -328,7 +334,7 @@ func TestLinksOverQUICPorts(t *testing.T) {
 	s := serve(t, Config{LinkTLS: mutual(cert, nil), Listeners: []Listener{port}}, h)
 	q.l = h.l
 	if _, err := s.ListenLink("quic://" + taken.LocalAddr().String()); err == nil {
-		t.Error("a port that is taken was bound")
+		t.Error("a port in use was bound")
 	}
 	q.do(func() { q.l.Dial("quic", taken.LocalAddr().String(), 1, patience) })
 	if recv(t, failed) == nil {

@@ -13,25 +13,26 @@ func rawServer(t *testing.T, h *hooks, limits Limits) *Server {
 	return serve(t, Config{Listeners: []Listener{{URL: "rs://127.0.0.1:0"}}, Limits: limits}, h)
 }
 
-// TestRAW01FirstOctet: on a RawSocket port anything but 0x7F is closed without an answer.
+// On a RawSocket port, a first octet other than 0x7F closes the connection without a response.
 func TestRAW01FirstOctet(t *testing.T) {
 	s := rawServer(t, nil, Limits{})
 	for _, first := range []string{"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "\x00\x00\x00\x00", "\x7e"} {
 		c := connect(t, s.Addrs()[0])
 		c.put([]byte(first)...)
 		if p := c.wantEnd(); len(p) > 0 {
-			t.Errorf("%q was answered by %q", first, p)
+			t.Errorf("%q got the response %q", first, p)
 		}
 	}
-	u := serve(t, Config{}, nil) // a universal port closes what is neither
+	u := serve(t, Config{}, nil) // a universal port also closes input that is neither RawSocket nor HTTP
 	c := connect(t, u.Addrs()[0])
 	c.put(0, 0, 0, 0)
 	if p := c.wantEnd(); len(p) > 0 {
-		t.Errorf("answered by %q", p)
+		t.Errorf("got the response %q", p)
 	}
 }
 
-// TestRAW02to04Handshake: the answer has our own length and the client's serializer; errors have their code.
+// The handshake reply has the router's maximum length and the client's serializer, or an error
+// code.
 func TestRAW02to04Handshake(t *testing.T) {
 	for _, x := range []struct{ in, out string }{
 		{"\x7f\xf1\x00\x00", "\x7f\xf1\x00\x00"},
@@ -61,7 +62,8 @@ func TestRAW02to04Handshake(t *testing.T) {
 	c.want(0x7f, 0x21, 0, 0) // 2^11 is the largest power of two within
 }
 
-// TestRAW05TooManyConnections: one above the limit is told so, on RawSocket and HTTP alike; a place that becomes free is used.
+// A connection above the limit gets an error on both RawSocket and HTTP, and a freed slot is
+// reused.
 func TestRAW05TooManyConnections(t *testing.T) {
 	gone := make(chan error, 1)
 	s := serve(t, Config{Limits: Limits{ConnectionsMax: 1}}, &hooks{closed: func(_ ConnID, err error) { gone <- err }})
@@ -82,7 +84,7 @@ func TestRAW05TooManyConnections(t *testing.T) {
 	recv(t, gone)
 }
 
-// TestRAW06PeerLimit: a message above what the client takes is not sent, and nothing else happens.
+// A message above the client's maximum length is not sent, and has no other effect.
 func TestRAW06PeerLimit(t *testing.T) {
 	h := &hooks{}
 	sent := make(chan bool, 1)
@@ -104,7 +106,7 @@ func TestRAW06PeerLimit(t *testing.T) {
 	}
 }
 
-// TestRAW07OwnLimit: an announced length above our limit fails before its payload comes.
+// An announced length above the router's limit fails before the payload arrives.
 func TestRAW07OwnLimit(t *testing.T) {
 	closed := make(chan error, 1)
 	s := rawServer(t, &hooks{closed: func(_ ConnID, err error) { closed <- err }}, Limits{})
@@ -115,7 +117,7 @@ func TestRAW07OwnLimit(t *testing.T) {
 	wantError(t, recv(t, closed), ErrMessageTooLarge)
 }
 
-// TestRAW09XBit: exactly 2^24 octets are a message with the X bit, in both directions.
+// A message of exactly 2^24 octets uses the X bit, in both directions.
 func TestRAW09XBit(t *testing.T) {
 	h := &hooks{opened: func(c ConnID, _ *Info) {}}
 	h.opened = func(c ConnID, _ *Info) { h.l.SetLimit(c, 1<<24) }
@@ -141,7 +143,7 @@ func TestRAW09XBit(t *testing.T) {
 	}
 }
 
-// TestRAW10to13Reserved (P29): reserved bits and types, and an X bit with a length, end that connection and no other.
+// Reserved bits, reserved types, and an X bit with a length close only that connection (P29).
 func TestRAW10to13Reserved(t *testing.T) {
 	closed := make(chan error, 16)
 	s := rawServer(t, &hooks{closed: func(_ ConnID, err error) { closed <- err }}, Limits{})
@@ -155,13 +157,13 @@ func TestRAW10to13Reserved(t *testing.T) {
 		c.rawHello(15, 1)
 		c.put(p...)
 		if rest := c.wantEnd(); len(rest) > 0 {
-			t.Errorf("% x was answered by % x", p, rest)
+			t.Errorf("% x got the response % x", p, rest)
 		}
 		wantError(t, recv(t, closed), ErrRawSocketFrame)
 		other.put(rawFrame(0, []byte("[]"))...)
 		other.want(rawFrame(0, []byte("[]"))...)
 	}
-	// P29: 2^24 announced before WELCOME is only too large.
+	// P29: announcing 2^24 octets before WELCOME is valid, but too large.
 	c := connect(t, s.Addrs()[0])
 	c.rawHello(15, 1)
 	c.put(8, 0, 0, 0)
@@ -169,7 +171,8 @@ func TestRAW10to13Reserved(t *testing.T) {
 	wantError(t, recv(t, closed), ErrMessageTooLarge)
 }
 
-// TestRAW11Ping: one PONG each, in order with the messages, same payload; RAW-12: a PONG has no effect.
+// Each PING gets one PONG with the same payload, in order with the messages. An unsolicited PONG
+// has no effect (RAW-12).
 func TestRAW11Ping(t *testing.T) {
 	s := rawServer(t, nil, Limits{})
 	c := connect(t, s.Addrs()[0])
@@ -185,11 +188,11 @@ func TestRAW11Ping(t *testing.T) {
 	c.want(out...)
 	small := connect(t, s.Addrs()[0])
 	small.rawHello(0, 1)
-	small.put(rawFrame(1, make([]byte, 513))...) // it sends what it does not take
+	small.put(rawFrame(1, make([]byte, 513))...) // exceeds the client's own maximum length
 	small.wantEnd()
 }
 
-// TestRAW14Unix: RawSocket and WebSocket over one Unix socket.
+// One Unix socket serves both RawSocket and WebSocket.
 func TestRAW14Unix(t *testing.T) {
 	path := platform.SocketDir(t) + "/router.sock"
 	infos := make(chan Info, 2)
@@ -205,7 +208,8 @@ func TestRAW14Unix(t *testing.T) {
 	}
 }
 
-// FuzzScanRaw: any prefix is judged without a panic, and what appendRawHeader writes is read back.
+// FuzzScanRaw checks that parsing a header never panics, and that appendRawHeader reproduces every
+// valid one.
 func FuzzScanRaw(f *testing.F) {
 	f.Add([]byte{8, 0, 0, 0})
 	f.Add([]byte{0, 0, 0, 1, 2})
@@ -220,7 +224,8 @@ func FuzzScanRaw(f *testing.F) {
 	})
 }
 
-// TestRawSocketFinalMessage: a client whose message is too long is told so in a message of its own serializer, behind what waits for it already.
+// TestRawSocketFinalMessage checks that an oversized message gets an error in the client's
+// serializer, after the messages already queued.
 func TestRawSocketFinalMessage(t *testing.T) {
 	s := serve(t, Config{
 		Listeners: []Listener{{URL: "rs://127.0.0.1:0"}}, Limits: Limits{MessageBytesMax: 512},
@@ -229,10 +234,10 @@ func TestRawSocketFinalMessage(t *testing.T) {
 	c := connect(t, s.Addrs()[0])
 	c.put(rawMagic, 15<<4|1, 0, 0)
 	c.want(rawMagic, 0x01, 0, 0)
-	c.put(append(rawFrame(0, []byte("[]")), 0, 0, 2, 1)...) // the second one would have 513 bytes
+	c.put(append(rawFrame(0, []byte("[]")), 0, 0, 2, 1)...) // the second header announces 513 bytes
 	c.want(rawFrame(0, []byte("[]"))...)
 	c.want(rawFrame(0, []byte("json: the message is longer than 512 bytes, the current limit for this session"))...)
 	if rest := c.wantEnd(); len(rest) > 0 {
-		t.Errorf("then came %q", rest)
+		t.Errorf("unexpected trailing data %q", rest)
 	}
 }

@@ -13,7 +13,8 @@ import (
 	"kleeblatt/internal/testing/certs"
 )
 
-// TestRefusalsAreLoggedAndSampled: an address at its limit is named in the log with the option, once; so are some others, and the rest is counted.
+// An address at its limit is logged once, with the option's name. After a few addresses, further
+// refusals are only counted.
 func TestRefusalsAreLoggedAndSampled(t *testing.T) {
 	var log bytes.Buffer
 	s, err := New(Config{
@@ -50,7 +51,8 @@ func TestAddressText(t *testing.T) {
 	}
 }
 
-// TestDescriptorsAreReserved: clients get all but the last ones, the first above are told so, and links get every one.
+// TestDescriptorsAreReserved checks that the last file descriptors are reserved for links. The
+// first clients above the limit still get an error response.
 func TestDescriptorsAreReserved(t *testing.T) {
 	s := &Server{fdBudget: newFDBudget(800)}
 	s.cfg.Log = slog.New(slog.DiscardHandler)
@@ -65,7 +67,7 @@ func TestDescriptorsAreReserved(t *testing.T) {
 	}
 }
 
-// Whoever is refused before it can join leaves a line with its address and the reason.
+// Every client that is refused before it can join is logged with its address and the reason.
 func TestRefusedClientsAreLogged(t *testing.T) {
 	for reason, say := range map[string]string{
 		"used a protocol that this port does not support":   "\x01\x02\x03\x04",
@@ -85,7 +87,7 @@ func TestRefusedClientsAreLogged(t *testing.T) {
 	}
 }
 
-// A client that does not trust the node's certificate is one that an operator wants to know of.
+// A client's rejection of the node's certificate is logged for the operator.
 func TestRefusedCertificateIsLogged(t *testing.T) {
 	var log journal
 	conf := &tls.Config{Certificates: []tls.Certificate{certs.Loopback().TLS()}}

@@ -11,7 +11,8 @@ import (
 	"kleeblatt/internal/testing/platform"
 )
 
-// TestOrigin: same host or allowed; no Origin is no browser.
+// TestOrigin checks that the origin must be the same host or be allowed. A request without Origin
+// is not from a browser, and is accepted.
 func TestOrigin(t *testing.T) {
 	s := serve(t, Config{Listeners: []Listener{
 		{URL: "ws://127.0.0.1:0/ws", AllowedOrigins: []string{"https://app.example", "other.example:8080"}},
@@ -38,7 +39,7 @@ func TestOrigin(t *testing.T) {
 	}
 }
 
-// TestPaths: the port's own path and "/" are endpoints, others are not.
+// TestPaths checks that only the listener's path and "/" are WebSocket endpoints.
 func TestPaths(t *testing.T) {
 	s := serve(t, Config{}, nil)
 	for path, code := range map[string]string{"/ws": "101", "/": "101", "/ws?x=1": "101", "/ws/": "101", "//ws": "101", "http://router.example/ws": "101", "http://router.example": "101",
@@ -50,7 +51,8 @@ func TestPaths(t *testing.T) {
 	}
 }
 
-// TestBadRequests: heads that are too long, no HTTP, no key, an old version: refused, never a panic, others unaffected.
+// TestBadRequests checks that oversized and malformed handshakes are refused without affecting
+// other connections.
 func TestBadRequests(t *testing.T) {
 	s := serve(t, Config{}, nil)
 	other := upgrade1(t, s.Addrs()[0], "wamp.2.json")
@@ -107,7 +109,8 @@ func TestPerAddressLimit(t *testing.T) {
 	}
 }
 
-// TestConfig: every problem of the limits is listed at once; addresses that cannot be are errors of Start.
+// TestConfig checks that New reports all invalid limits at once, and that Start rejects invalid
+// addresses.
 func TestConfig(t *testing.T) {
 	handler := func(int, Loop) Handler { return &hooks{} }
 	_, err := New(Config{NewHandler: handler, Limits: Limits{MessageBytesMax: 1, OutboxBytesMax: -1, Linger: -1}})
@@ -117,7 +120,7 @@ func TestConfig(t *testing.T) {
 		}
 	}
 	if _, err = New(Config{}); err == nil {
-		t.Error("no handler is no error")
+		t.Error("a missing handler was accepted")
 	}
 	for _, url := range []string{"http://127.0.0.1:0", "wss://127.0.0.1:0", "ws://256.0.0.1:0", "::"} {
 		s, err := New(Config{Loops: 1, NewHandler: handler, Listeners: []Listener{{URL: "ws://127.0.0.1:0"}, {URL: url}}})
@@ -125,7 +128,7 @@ func TestConfig(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s.Start() == nil {
-			t.Errorf("%s is no error", url)
+			t.Errorf("%s was accepted", url)
 		}
 	}
 	s, err := New(Config{Loops: 1, NewHandler: handler})
@@ -137,7 +140,7 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// TestLeastLoaded: connections are spread over the loops, link connections go to loop 0.
+// TestLeastLoaded checks that clients are spread over the loops, and that links go to loop 0.
 func TestLeastLoaded(t *testing.T) {
 	at, links := make(chan int, 1), make(chan int, 1)
 	s := serve(t, Config{Loops: 3, NewHandler: func(i int, l Loop) Handler {
@@ -169,7 +172,8 @@ func TestLeastLoaded(t *testing.T) {
 	}
 }
 
-// TestStaleSocketFile: what a killed process left is replaced; a living one's is not.
+// TestStaleSocketFile checks that the socket file of a killed process is replaced, but not that of
+// a running one.
 func TestStaleSocketFile(t *testing.T) {
 	path := platform.SocketDir(t) + "/s"
 	leaveSocketFile(t, path)
@@ -192,7 +196,8 @@ func leaveSocketFile(t *testing.T, path string) {
 	ln.Close()
 }
 
-// TestListenLater: a client port that is bound while the loops run serves like the others, and none is after StopAccepting.
+// TestListenLater checks that a listener can be added to a running server, but not after
+// StopAccepting.
 func TestListenLater(t *testing.T) {
 	s := serve(t, Config{Listeners: []Listener{}}, nil)
 	a, err := s.Listen(Listener{URL: "ws://127.0.0.1:0/ws"})

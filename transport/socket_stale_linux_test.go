@@ -12,8 +12,8 @@ import (
 	"kleeblatt/internal/testing/platform"
 )
 
-// A node whose socket is full has no time for one more client. It keeps the socket when a second node is
-// started by mistake.
+// A socket whose backlog is full is not stale, so a second node that is started by mistake does not
+// replace it.
 func TestBusySocketIsNotStale(t *testing.T) {
 	path := filepath.Join(platform.SocketDir(t), "busy")
 	fd, err := syscall.Socket(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)

@@ -16,7 +16,7 @@ import (
 	"kleeblatt/internal/testing/ports"
 )
 
-// TestGoroutinePath runs what a client notices over connections that are served by goroutines.
+// TestGoroutinePath repeats the client-facing tests on connections that goroutines serve.
 func TestGoroutinePath(t *testing.T) {
 	onStreams = true
 	defer func() { onStreams = false }()
@@ -36,7 +36,8 @@ func TestGoroutinePath(t *testing.T) {
 	}
 }
 
-// TestTLSOnLoopPath runs what a client notices over TLS, where the loop serves those who are in.
+// TestTLSOnLoopPath repeats the client-facing tests over TLS, where the loop serves established
+// connections.
 func TestTLSOnLoopPath(t *testing.T) {
 	onTLS = true
 	defer func() { onTLS = false }()
@@ -53,7 +54,7 @@ func TestTLSOnLoopPath(t *testing.T) {
 	}
 }
 
-// TestTRP10TLS: WebSocket, RawSocket and HTTP over TLS, orderly to the end.
+// WebSocket, RawSocket and HTTP work over TLS, including an orderly close.
 func TestTRP10TLS(t *testing.T) {
 	own := certs.Loopback()
 	cert, pool := own.TLS(), own.Pool()
@@ -105,7 +106,8 @@ func TestTRP10TLS(t *testing.T) {
 	io.Copy(io.Discard, c.r)
 }
 
-// TestHTTP: requests that are no upgrades reach the HTTP handler, with a body, pipelined or kept alive; the loop goes on.
+// TestHTTP checks that plain requests reach the HTTP handler, with bodies, pipelining and
+// keep-alive, while the loop keeps running.
 func TestHTTP(t *testing.T) {
 	s := serve(t, Config{HTTP: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -133,7 +135,8 @@ func TestHTTP(t *testing.T) {
 	w.wantFrame(ws.OpText, []byte("x"))
 }
 
-// TestLinks: link connections over tcp, a name and unix, between two servers; frames go both ways.
+// TestLinks checks that frames flow in both directions over links dialed by TCP address, host name
+// and Unix socket.
 func TestLinks(t *testing.T) {
 	own := certs.Loopback()
 	cert, pool := own.TLS(), own.Pool()
@@ -185,7 +188,7 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// TestDialFailures: each Dial has exactly one outcome.
+// TestDialFailures checks that each Dial has exactly one outcome.
 func TestDialFailures(t *testing.T) {
 	h := &hooks{}
 	q := &commands{}
@@ -211,7 +214,8 @@ func TestDialFailures(t *testing.T) {
 	}
 }
 
-// TestStopEndsDials: the other end of one over TLS takes the connection and says nothing.
+// TestStopEndsDials checks that Stop cancels a TLS dial whose peer accepts the connection but never
+// responds.
 func TestStopEndsDials(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

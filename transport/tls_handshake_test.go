@@ -186,7 +186,7 @@ func TestHandshakeTimeoutExcludesTheQueue(t *testing.T) {
 		waitFor(t, func() bool { return x.Stats().HandshakesWaiting == 1 || x.Stats().Refused[RefusedTimeout] > timeouts })
 	}
 	timeouts := x.Stats().Refused[RefusedTimeout]
-	io.Copy(io.Discard, x.dial()) // a silent client that came later times out
+	io.Copy(io.Discard, x.dial()) // a silent client that connected later times out
 	if s := x.Stats(); s.Refused[RefusedTimeout] != timeouts+1 || s.HandshakesWaiting != 1 {
 		t.Fatalf("the waiting client timed out: %+v", s)
 	}

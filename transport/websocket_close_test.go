@@ -12,7 +12,7 @@ import (
 	"github.com/gobwas/ws"
 )
 
-// closing reads up to a close frame.
+// closing reads up to a close frame, and returns its code and reason.
 func (c *client) closing() (code ws.StatusCode, reason string) {
 	c.t.Helper()
 	for {
@@ -26,28 +26,28 @@ func (c *client) closing() (code ws.StatusCode, reason string) {
 	}
 }
 
-// TestCloseCodesAreEchoed: all that an endpoint may send, those of restarting servers and of
-// applications among them; others are a fault.
+// TestCloseCodesAreEchoed checks that all valid close codes are echoed, including those for
+// restarts and applications. Other codes are a protocol error.
 func TestCloseCodesAreEchoed(t *testing.T) {
 	s := serve(t, Config{}, nil)
 	for _, code := range []ws.StatusCode{1000, 1001, 1002, 1003, 1007, 1011, 1012, 1013, 1014, 3000, 3999, 4000, 4999} {
 		c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
 		c.frame(ws.OpClose, true, ws.NewCloseFrameBody(code, "by hand: café"))
 		if got, reason := c.closing(); got != code || reason != "by hand: café" {
-			t.Errorf("%d is answered by %d %q", code, got, reason)
+			t.Errorf("%d got the response %d %q", code, got, reason)
 		}
 	}
 	for _, code := range []ws.StatusCode{0, 999, 1004, 1005, 1006, 1015, 1016, 2999, 5000, 65535} {
 		c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
 		c.frame(ws.OpClose, true, ws.NewCloseFrameBody(code, ""))
 		if got, reason := c.closing(); got != ws.StatusProtocolError || !strings.Contains(reason, fmt.Sprint(uint16(code))) {
-			t.Errorf("%d is answered by %d %q", code, got, reason)
+			t.Errorf("%d got the response %d %q", code, got, reason)
 		}
 	}
 }
 
-// TestEveryCloseHasAReason: in words that name the limit where one was passed, and never more of them than a
-// frame holds.
+// TestEveryCloseHasAReason checks that a close reason names the exceeded limit, if any, and always
+// fits in a frame.
 func TestEveryCloseHasAReason(t *testing.T) {
 	h := &hooks{}
 	var reason atomic.Value
@@ -81,7 +81,8 @@ func TestEveryCloseHasAReason(t *testing.T) {
 	}
 }
 
-// TestTheClientMayCloseFirst: for as long as Part says, on each framing; then the end comes by itself.
+// TestTheClientMayCloseFirst checks on each framing that Part gives the client time to close, and
+// closes the connection afterwards.
 func TestTheClientMayCloseFirst(t *testing.T) {
 	h := &hooks{}
 	wait := make(chan time.Duration, 1)
@@ -111,7 +112,8 @@ func TestTheClientMayCloseFirst(t *testing.T) {
 	wantError(t, recv(t, closed), nil)
 }
 
-// TestOctalBatches: autobahn-python ends messages with 0x18 and looks for it in what it gets.
+// TestOctalBatches covers autobahn-python, which terminates batched messages with 0x18 and expects
+// the same in return.
 func TestOctalBatches(t *testing.T) {
 	s := serve(t, Config{}, nil)
 	for _, end := range []string{"\x18", "\x1e"} {

@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestTRP01SubprotocolNegotiated: the first subprotocol that the client offers and we speak is echoed.
+// The first supported subprotocol that the client offers is selected.
 func TestTRP01SubprotocolNegotiated(t *testing.T) {
 	s := serve(t, Config{}, nil)
 	for offer, want := range map[string]string{
@@ -51,7 +51,8 @@ func TestTRP02NoCommonSubprotocol(t *testing.T) {
 	}
 }
 
-// TestTRP03to05Opcodes: JSON is TEXT, msgpack and CBOR are BINARY, in both directions; the other opcode fails.
+// JSON uses text frames, and MessagePack and CBOR use binary frames, in both directions. The wrong
+// opcode fails the connection.
 func TestTRP03to05Opcodes(t *testing.T) {
 	closed := make(chan error, 1)
 	s := serve(t, Config{}, &hooks{closed: func(_ ConnID, err error) { closed <- err }})
@@ -68,7 +69,7 @@ func TestTRP03to05Opcodes(t *testing.T) {
 	}
 }
 
-// TestTRP06Fragments: a message in three frames, with a ping between two of them, is one message.
+// Three fragments form one message, even with a ping between them.
 func TestTRP06Fragments(t *testing.T) {
 	s := serve(t, Config{}, nil)
 	c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
@@ -78,12 +79,12 @@ func TestTRP06Fragments(t *testing.T) {
 	c.frame(ws.OpContinuation, true, []byte(`"r",{}]`))
 	c.wantFrame(ws.OpPong, []byte("still there?"))
 	c.wantFrame(ws.OpText, []byte(`[1,"r",{}]`))
-	c.frame(ws.OpText, false, nil) // a message may begin with nothing
+	c.frame(ws.OpText, false, nil) // the first fragment may be empty
 	c.frame(ws.OpContinuation, true, []byte("[]"))
 	c.wantFrame(ws.OpText, []byte("[]"))
 }
 
-// TestTRP07Offer: each serializer over each transport, and what the handler is told of it.
+// Every serializer works over every transport, and the handler receives the matching Info.
 func TestTRP07Offer(t *testing.T) {
 	infos := make(chan Info, 1)
 	s := serve(t, Config{}, &hooks{opened: func(_ ConnID, i *Info) { infos <- *i }})
@@ -106,7 +107,7 @@ func TestTRP07Offer(t *testing.T) {
 	}
 }
 
-// TestTRP11PingClose: ping is answered with its payload; close is echoed with its code and ends the session.
+// A ping gets a pong with its payload. A close frame is echoed with its code and ends the session.
 func TestTRP11PingClose(t *testing.T) {
 	closed := make(chan error, 1)
 	s := serve(t, Config{}, &hooks{closed: func(_ ConnID, err error) { closed <- err }})
@@ -133,7 +134,7 @@ func TestTRP11PingClose(t *testing.T) {
 	}
 }
 
-// TestWebSocketViolations: each ends the connection with its close code.
+// TestWebSocketViolations checks the close code for each protocol violation.
 func TestWebSocketViolations(t *testing.T) {
 	s := serve(t, Config{Limits: Limits{FirstMessageBytesMax: 1000}}, nil)
 	unmasked := []byte{0x81, 1, 'x'}
@@ -183,7 +184,8 @@ func TestSetLimit(t *testing.T) {
 	c.wantClose(ws.StatusMessageTooBig)
 }
 
-// TestBAT01to05: batched subprotocols, in order, one frame per turn at least; an empty or broken batch fails.
+// Batched subprotocols preserve order and send at least one frame per iteration. An empty or
+// malformed batch fails the connection.
 func TestBAT01to05(t *testing.T) {
 	s := serve(t, Config{}, nil)
 	for protocol, x := range map[string]struct {
@@ -197,7 +199,7 @@ func TestBAT01to05(t *testing.T) {
 	} {
 		c := upgrade1(t, s.Addrs()[0], protocol)
 		c.frame(x.op, true, []byte(x.batch))
-		c.wantFrame(x.op, []byte(x.batch)) // the echoes of one turn come as one batch
+		c.wantFrame(x.op, []byte(x.batch)) // the echoes of one iteration form one batch
 		c.frame(x.op, false, []byte(x.batch[:3]))
 		c.frame(ws.OpContinuation, true, []byte(x.batch[3:]))
 		c.wantFrame(x.op, []byte(x.batch))
@@ -209,8 +211,8 @@ func TestBAT01to05(t *testing.T) {
 	}
 }
 
-// TestFinalMessageIsFlushedAfterHandlerTurn: what a handler sends before it closes a connection leaves after Turn, which hands over what the other end may
-// rely on once it has read it.
+// A message sent just before Close is flushed only after Turn, because Turn hands over the state
+// that the client may rely on once it has read the message.
 func TestFinalMessageIsFlushedAfterHandlerTurn(t *testing.T) {
 	for _, protocol := range []string{"wamp.2.json", "wamp.2.json.batched"} {
 		h := &hooks{}
@@ -231,14 +233,14 @@ func TestFinalMessageIsFlushedAfterHandlerTurn(t *testing.T) {
 		c := upgrade1(t, serve(t, Config{}, h).Addrs()[0], protocol)
 		c.frame(ws.OpText, true, []byte("[1]\x1e"))
 		if n := recv(t, queued); n < len("[1]") {
-			t.Errorf("%s: %d bytes are queued at the end of the turn", protocol, n)
+			t.Errorf("%s: %d bytes are queued at the end of the iteration", protocol, n)
 		}
 		c.wantFrame(ws.OpText, []byte("[1]\x1e"))
 		c.wantClose(ws.StatusNormalClosure)
 	}
 }
 
-// TestFramesDirectlyAfterTheHandshake: a client may send before it has read the answer, in one packet with the request.
+// A client may send frames in the same packet as its handshake, before it has read the response.
 func TestFramesDirectlyAfterTheHandshake(t *testing.T) {
 	s := serve(t, Config{}, nil)
 	c := connect(t, s.Addrs()[0])
