@@ -2,7 +2,7 @@ package link
 
 import "testing"
 
-// pairUp is two machines with an open connection and nothing between them: what one writes the other reads at once.
+// pairUp is two machines with an open connection and no network delay.
 type pairUp struct {
 	a, b *Machine
 	now  int64
@@ -34,7 +34,7 @@ func (p *pairUp) step(m, peer *Machine, in Input) {
 	}
 }
 
-// turn is one turn of both loops.
+// turn runs one loop iteration on both machines.
 func (p *pairUp) turn() {
 	p.now += 1e6
 	p.move(p.a, p.b)

@@ -50,7 +50,8 @@ func TestDetachedLaneDoesNotAllocate(t *testing.T) {
 	}
 }
 
-// Whatever arrives on a lane's connection, the ends do not panic, and deliver only bytes of that input.
+// FuzzDetachedLane checks that no input on a lane's connection causes a panic, and that only bytes
+// of that input are delivered.
 func FuzzDetachedLane(f *testing.F) {
 	now, s, r := detachedPair(f)
 	s.Add([]byte("a frame"), false, true)

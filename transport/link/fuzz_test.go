@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// FuzzDecoders: any bytes into each decoder; what parses, encodes and parses to the same.
+// FuzzDecoders checks that every decoder accepts any input without a panic, and that parsed values
+// survive a round trip.
 func FuzzDecoders(f *testing.F) {
 	f.Add(appendHello(nil, &hello{minProtocol: 1, maxProtocol: 2, nodeName: "a", challenge: make([]byte, challengeLen)}))
 	f.Add(appendHandshakeState(nil, &handshakeState{}))
@@ -24,7 +25,7 @@ func FuzzDecoders(f *testing.F) {
 		if s, ok := readHandshakeState(b); ok {
 			moreToWrite, ok := readHandshakeState(appendHandshakeState(nil, &s))
 			for i := range s.lanes {
-				s.lanes[i].hasCountsByKind = true // the version before did not say
+				s.lanes[i].hasCountsByKind = true // the previous version did not send this field
 			}
 			if !ok || moreToWrite != s {
 				t.Fatalf("%+v %+v", s, moreToWrite)
@@ -103,7 +104,7 @@ func inState(which byte) (m *Machine, conn uint64, now int64) {
 	return p.a, 1, p.now
 }
 
-// FuzzAnyBytesInAnyState: Step is total, and its bookkeeping stays sound whatever a peer sends.
+// FuzzAnyBytesInAnyState checks that Step keeps its invariants for any input from a peer.
 func FuzzAnyBytesInAnyState(f *testing.F) {
 	frames := func(fs ...[]byte) (b []byte) {
 		for _, x := range fs {
@@ -149,8 +150,9 @@ func FuzzAnyBytesInAnyState(f *testing.F) {
 	})
 }
 
-// FuzzRelayItems: any items from any neighbour, amid virtual connections that live: RelayPaths is total, bounded, and passes nothing on but
-// from whom it says it comes to whom it says it is for.
+// FuzzRelayItems feeds arbitrary items from any neighbour into a mesh with live relayed
+// connections. RelayPaths must not panic or grow, and forwards an item only from its stated sender
+// to its stated receiver.
 func FuzzRelayItems(f *testing.F) {
 	item := func(h relayHeader, frame string) []byte { return appendRelayItem(nil, &h, []byte(frame)) }
 	f.Add(byte(0), item(relayHeader{fromDialer: true, dialNumber: 1, senderName: []byte("b"), receiverName: []byte("a")}, "\x00\x01"))
@@ -186,7 +188,7 @@ func FuzzRelayItems(f *testing.F) {
 	})
 }
 
-// appendDataless is a batch with b as a relay item and as a list of neighbours.
+// appendDataless builds a batch with b as both a relay item and a list of neighbours.
 func appendDataless(b []byte) []byte {
 	f := []byte{ProtocolMax, kindBatch}
 	for _, item := range []byte{itemRelay, itemNeighbours} {

@@ -63,7 +63,7 @@ func TestOverloadedNodeDoesNotDialDuringThePeersHandshake(t *testing.T) {
 			t.Errorf("after a stall of %v: dials = %v", stall, dials)
 		}
 		if !dials && !hasEffect(m.Step(&Input{Kind: InDown, Now: now, Conn: 1}, nil), FxDial) {
-			t.Error("it does not dial after the peer's handshake has failed")
+			t.Error("no dial after the peer's handshake failed")
 		}
 	}
 }

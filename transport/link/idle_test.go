@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// atRest is two ends that have had nothing to say for ten seconds. Of calls that are under way it is told by calls.
+// atRest returns two ends that have been idle for ten seconds. *calls sets whether they report
+// calls in flight.
 func atRest(t *testing.T, change func(a, b *Config)) (s *sim, a, b *simNode, calls *bool) {
 	t.Helper()
 	s = newSim()
@@ -28,25 +29,25 @@ func atRest(t *testing.T, change func(a, b *Config)) (s *sim, a, b *simNode, cal
 
 func asNow(_, _ *Config) {}
 
-// written is how many frames both ends write in that time.
+// written returns the number of frames that both ends write during the given time.
 func written(s *sim, a, b *simNode, d time.Duration) uint64 {
 	before := a.m.Stats().Writes + b.m.Stats().Writes
 	s.run(int64(d))
 	return a.m.Stats().Writes + b.m.Stats().Writes - before
 }
 
-// TestIdleLinkSendsFewHeartbeats: a question and its answer every two seconds. While a call is under way, and with a node of version 0.1, four
-// each way in each second.
+// An idle link exchanges one heartbeat and its reply every two seconds. With a call in flight, or a
+// peer of version 0.1, each end sends four per second.
 func TestIdleLinkSendsFewHeartbeats(t *testing.T) {
 	s, a, b, calls := atRest(t, asNow)
 	if n := written(s, a, b, 20*time.Second); n < 18 || n > 22 {
-		t.Errorf("%d frames in 20 s in which there was nothing to say", n)
+		t.Errorf("%d frames in 20 s on an idle link", n)
 	}
 	*calls = true
 	a.input(Input{Kind: InData, Call: true, Bytes: []byte("a call that takes long")})
 	s.run(int64(5 * time.Second))
 	if n := written(s, a, b, 10*time.Second); n < 70 {
-		t.Errorf("%d frames in 10 s in which a call was under way", n)
+		t.Errorf("%d frames in 10 s with a call in flight", n)
 	}
 	*calls = false
 	s.run(int64(5 * time.Second))
@@ -59,8 +60,8 @@ func TestIdleLinkSendsFewHeartbeats(t *testing.T) {
 	}
 }
 
-// TestCallDetectsAPartitionOnAnIdleLink: whenever a cut came, a call that meets it has failed 1.5 s later, whoever makes it and whether the whole link is cut or
-// one way. Without one the ends know after three and a half seconds.
+// A call over a partitioned link fails within 1.5 s, regardless of the partition's timing and
+// direction and of the caller's side. Without a call, both ends detect it within 3.5 s.
 func TestCallDetectsAPartitionOnAnIdleLink(t *testing.T) {
 	for phase := time.Duration(0); phase < 2500*time.Millisecond; phase += 170 * time.Millisecond {
 		for k := range 2 {
@@ -77,19 +78,19 @@ func TestCallDetectsAPartitionOnAnIdleLink(t *testing.T) {
 				a.input(Input{Kind: InData, Call: true, Bytes: []byte("a call")})
 				s.run(int64(1500 * time.Millisecond))
 				if !failed {
-					t.Errorf("%s: the call waits, cut %v after the rest began", a.name, phase)
+					t.Errorf("%s: the call is still pending; the partition began %v into the idle period", a.name, phase)
 				}
 			}
 			s.run(int64(1700 * time.Millisecond))
 			if b.m.State() != Suspect {
-				t.Errorf("%s is %v 3.5 s after the cut, which came %v after the rest began", b.name, b.m.State(), phase)
+				t.Errorf("%s is %v 3.5 s after a partition that began %v into the idle period", b.name, b.m.State(), phase)
 			}
 		}
 	}
 }
 
-// TestFailedCallDoesNotRunAfterAStallOnAnIdleLink: a process is stopped while its link is at rest, so that no timer of its own tells it. A call that came meanwhile has
-// failed for its caller, and must not run.
+// A process is suspended while its link is idle, so none of its timers reveals the stall. A call
+// that arrived meanwhile and has failed for its caller must not run.
 func TestFailedCallDoesNotRunAfterAStallOnAnIdleLink(t *testing.T) {
 	for _, stop := range []time.Duration{100 * time.Millisecond, 600 * time.Millisecond, 1300 * time.Millisecond, 1800 * time.Millisecond} {
 		s, a, b, _ := atRest(t, asNow)
@@ -110,7 +111,7 @@ func TestFailedCallDoesNotRunAfterAStallOnAnIdleLink(t *testing.T) {
 	}
 }
 
-// TestClocksThatDriftApart do not look like a process that was stopped.
+// TestClocksThatDriftApart checks that clock drift is not mistaken for a suspended process.
 func TestClocksThatDriftApart(t *testing.T) {
 	s, a, b, _ := atRest(t, asNow)
 	for range 2000 {
@@ -118,9 +119,9 @@ func TestClocksThatDriftApart(t *testing.T) {
 		for _, c := range b.m.conns.pendingConns {
 			c.startedAt += 3e6
 		}
-		b.m.heartbeat.clockOffset -= 3e6 // as if the other clock had lost a thousandth
+		b.m.heartbeat.clockOffset -= 3e6 // simulates a drift of 0.1 %
 	}
 	if n := a.m.Stats().Stopped + b.m.Stats().Stopped; n > 0 || a.m.Stats().Ups != 1 {
-		t.Errorf("%d connections were given up", n)
+		t.Errorf("%d connections were closed as stalled", n)
 	}
 }

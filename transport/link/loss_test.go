@@ -6,8 +6,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestLostIsCountedByKind: once the two have met again, what was sent of each kind has arrived or is counted, also where the
-// acknowledgement alone was lost.
+// After a reconnect, every frame has either arrived or is counted as lost under its kind, even if
+// only its acknowledgement was lost.
 func TestLostIsCountedByKind(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newSim()
@@ -52,14 +52,14 @@ func TestLostIsCountedByKind(t *testing.T) {
 	})
 }
 
-// TestLossesWithAPeerThatReportsNoKinds: the sum is exact all the same.
+// The total of lost frames is exact even if the peer reports no counts by kind.
 func TestLossesWithAPeerThatReportsNoKinds(t *testing.T) {
 	l := sendLane{acceptedFrames: frameCounts{5, 4, 3, 0}, lostFrames: frameCounts{3, 2, 1, 1}}
 	l.correctLosses(&laneState{receivedFrameCount: 8})
 	if l.lostFrames.total() != 4 || l.lostFrames != (frameCounts{3, 0, 0, 1}) {
 		t.Fatalf("%v", l.lostFrames)
 	}
-	l.correctLosses(&laneState{receivedFrameCount: 13}) // of another machine of ours
+	l.correctLosses(&laneState{receivedFrameCount: 13}) // a count that refers to an earlier machine
 	if l.lostFrames.total() != 4 {
 		t.Fatalf("%v", l.lostFrames)
 	}

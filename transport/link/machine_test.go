@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestPartlySentFailedCallIsVoided: a call of several records of which the peer has some becomes a no-op, and the frames
-// around it arrive.
+// A failed call of which the peer has only some records becomes a no-op, and the frames around it
+// still arrive.
 func TestPartlySentFailedCallIsVoided(t *testing.T) {
 	s := newSim()
 	s.fail = t.Fatalf
@@ -24,7 +24,7 @@ func TestPartlySentFailedCallIsVoided(t *testing.T) {
 	a.input(Input{Kind: InData, Bytes: make([]byte, 30)})
 	s.run(1e6)
 	if b.m.recvLanes[1].nextRecordNumber < 3 || !b.m.recvLanes[1].isReassembling {
-		t.Fatalf("nothing of the call is there: next %d", b.m.recvLanes[1].nextRecordNumber)
+		t.Fatalf("no record of the call has arrived: next %d", b.m.recvLanes[1].nextRecordNumber)
 	}
 	s.hole = true
 	cutAll(s)
@@ -39,8 +39,8 @@ func TestPartlySentFailedCallIsVoided(t *testing.T) {
 	}
 }
 
-// TestFailedCallIsNotDeliveredAfterAClog: the bytes of a call wait on a connection on which nothing gets through. Its caller has been told
-// that it failed; when the network lets them through, they are not there any more.
+// A call fails while its bytes are stuck in a blocked connection. It must not be delivered when the
+// connection clears.
 func TestFailedCallIsNotDeliveredAfterAClog(t *testing.T) {
 	s := newSim()
 	s.fail = t.Fatalf
@@ -62,7 +62,7 @@ func TestFailedCallIsNotDeliveredAfterAClog(t *testing.T) {
 	if failed == 0 {
 		t.Fatal("the call has not failed")
 	}
-	s.run(11e9) // what lay on the connection has come through, before any new one
+	s.run(11e9) // the stuck data arrives before any new connection
 	s.latency = func() int64 { return 1e6 }
 	s.run(20e9)
 	if len(got) != 1 || got[0] != "an event" {
@@ -73,7 +73,8 @@ func TestFailedCallIsNotDeliveredAfterAClog(t *testing.T) {
 	}
 }
 
-// TestPeerThatLostItsMachineReconnects: an end that lost its machine in the same life neither blocks nor is taken for a duplicate.
+// A peer that replaces its machine within one incarnation can reconnect, and its frames are not
+// mistaken for duplicates.
 func TestPeerThatLostItsMachineReconnects(t *testing.T) {
 	s := newSim()
 	s.fail = t.Fatalf
@@ -85,7 +86,7 @@ func TestPeerThatLostItsMachineReconnects(t *testing.T) {
 		a.input(Input{Kind: InData, Bytes: make([]byte, 20)})
 	}
 	s.run(1e8)
-	a.restart(a.cfg.Life) // same life, new machine
+	a.restart(a.cfg.Life) // same incarnation, new machine
 	a.input(Input{Kind: InMember, Alive: true})
 	a.input(Input{Kind: InData, Bytes: make([]byte, 20)})
 	s.run(1e9)
@@ -102,7 +103,7 @@ func TestPeerThatLostItsMachineReconnects(t *testing.T) {
 
 func TestFlushIsBoundedAndLanesAlternate(t *testing.T) {
 	p := newPairUp(t)
-	p.a.rttEstimator.unloadedRTT = int64(10 * time.Millisecond) // a path that takes more than a turn's bound at once
+	p.a.rttEstimator.unloadedRTT = int64(10 * time.Millisecond) // a path whose in-flight limit exceeds one flush
 	large, small := make([]byte, 3<<20), make([]byte, 100)
 	p.send(p.a, 0, large)
 	p.send(p.a, 1, small)
@@ -122,13 +123,13 @@ func TestFlushIsBoundedAndLanesAlternate(t *testing.T) {
 		}
 	}
 	if last := out[len(out)-1]; total > maxFlushBytes || total < maxFlushBytes/2 || last.Kind != FxWakeAt || last.At != p.now {
-		t.Fatalf("%d bytes in a turn, then %+v", total, last)
+		t.Fatalf("%d bytes in one iteration, then %+v", total, last)
 	}
-	p.turn() // the rest may follow in the next turns
+	p.turn() // the rest may follow in later iterations
 }
 
-// TestInflightFollowsThePathNotItsQueues: what lies between two nodes is what the path takes by itself. A round trip that was measured
-// behind our own data does not make it more.
+// The in-flight limit depends on the unloaded RTT. Samples that were delayed by the link's own data
+// do not raise it.
 func TestInflightFollowsThePathNotItsQueues(t *testing.T) {
 	m := New(Config{Self: "a", Peer: "b", Nonce: func() uint64 { return 1 }})
 	for _, c := range []struct {
@@ -157,7 +158,7 @@ func TestInflightFollowsThePathNotItsQueues(t *testing.T) {
 	}
 }
 
-// TestWindowMemoryFollowsTheBytesInFlight: after a burst it is given back.
+// The window's memory is released after a burst.
 func TestWindowMemoryFollowsTheBytesInFlight(t *testing.T) {
 	p := newPairUp(t)
 	frame := make([]byte, 1000)
@@ -184,7 +185,7 @@ func TestWindowMemoryFollowsTheBytesInFlight(t *testing.T) {
 	}
 }
 
-// TestLocalStallIsNotThePeersSilence: after a stop of our own process the peer is heard before it is judged.
+// After a stall of the local process, the peer gets time to respond before it is suspected.
 func TestLocalStallIsNotThePeersSilence(t *testing.T) {
 	p := newPairUp(t)
 	for range 400 {
@@ -195,7 +196,7 @@ func TestLocalStallIsNotThePeersSilence(t *testing.T) {
 		t.Fatalf("%v, %v", p.a.State(), out)
 	}
 	p.a.Flush(p.now, nil)
-	for _, want := range []State{Up, Suspect} { // silence with punctual ticks counts, after twice the stall in addition
+	for _, want := range []State{Up, Suspect} { // with punctual ticks, silence counts after an additional twice the stall
 		for range 20 {
 			p.now += 100e6
 			p.a.Step(&Input{Kind: InTick, Now: p.now}, nil)
@@ -207,12 +208,12 @@ func TestLocalStallIsNotThePeersSilence(t *testing.T) {
 	}
 }
 
-// TestFailedCallsAreDiscardedFromTheSupersededConnection: while a new connection is not accepted by the other end yet, the call lies in the one that it
-// supersedes, which the other end still reads.
+// Until the peer accepts a new connection, it still reads the superseded one, so a failed call must
+// be discarded from that too.
 func TestFailedCallsAreDiscardedFromTheSupersededConnection(t *testing.T) {
 	p := newPairUp(t)
 	p.a.Step(&Input{Kind: InData, Now: p.now, Lane: 1, Call: true, Bytes: []byte("a call")}, nil)
-	p.a.Flush(p.now, nil) // on its way
+	p.a.Flush(p.now, nil) // now in flight
 	until := func(s State) {
 		for range 100 {
 			p.now += 20e6
@@ -270,7 +271,7 @@ func TestRTTIsMeasuredByHeartbeats(t *testing.T) {
 	}
 }
 
-// TestItemsOfALaterVersionAreSkipped and the frame's other items count.
+// Unknown items are skipped, and the other items of the frame are still processed.
 func TestItemsOfALaterVersionAreSkipped(t *testing.T) {
 	p := newPairUp(t)
 	f := []byte{ProtocolMax, kindBatch, itemRelay, 3, 9, 9, 9, 0x33, 0}
@@ -281,7 +282,8 @@ func TestItemsOfALaterVersionAreSkipped(t *testing.T) {
 	}
 }
 
-// TestAGapClosesTheConnection: a write that got lost on the way out (a full outbox) is noticed and healed by a new connection.
+// A write that was dropped by a full send queue is detected as a gap, and repaired by a new
+// connection.
 func TestAGapClosesTheConnection(t *testing.T) {
 	s := newSim()
 	s.fail = t.Fatalf
@@ -318,7 +320,7 @@ func TestTooLargeFramesAreRefusedWhereTheyEnter(t *testing.T) {
 	}
 }
 
-// TestUnauthenticatedHellosDoNotBlockThePeer: hellos in the peer's name, without the key, change nothing.
+// Hellos that use the peer's name without the key have no effect.
 func TestUnauthenticatedHellosDoNotBlockThePeer(t *testing.T) {
 	p := newPairUp(t)
 	h := hello{minProtocol: 1, maxProtocol: 1, clusterName: "test", nodeName: "b", incarnation: Life{Epoch: 1 << 40}, challenge: make([]byte, 16), connGeneration: 1 << 60}
@@ -334,7 +336,7 @@ func TestUnauthenticatedHellosDoNotBlockThePeer(t *testing.T) {
 	p.send(p.a, 1, []byte("still here"))
 	p.turn()
 	if p.n != 1 {
-		t.Fatal("the link does not work any more")
+		t.Fatal("the link no longer works")
 	}
 }
 
@@ -342,7 +344,7 @@ func batch(items ...[]byte) []byte {
 	return append([]byte{ProtocolMax, kindBatch}, bytes.Join(items, nil)...)
 }
 
-// TestDuplicateRecordsAreSkipped: on whatever path they come again.
+// Duplicate records are skipped, however they are batched.
 func TestDuplicateRecordsAreSkipped(t *testing.T) {
 	p := newPairUp(t)
 	three := appendRecord(appendRecord(appendRecord(nil, flagEndOfFrame, 0, []byte("1")), flagEndOfFrame, 0, []byte("2")), flagEndOfFrame, 0, []byte("3"))
@@ -364,7 +366,7 @@ func TestDuplicateRecordsAreSkipped(t *testing.T) {
 	}
 }
 
-// TestAHeldFrameIsNotOvertaken, not even by one that need not wait itself.
+// A frame that waits for a table version also holds back later frames that need none.
 func TestAHeldFrameIsNotOvertaken(t *testing.T) {
 	p := newPairUp(t)
 	f := batch(appendDataItem(nil, 1, 1, appendRecord(appendRecord(nil, flagEndOfFrame, 7, []byte("1")), flagEndOfFrame, 0, []byte("2"))))
@@ -377,7 +379,8 @@ func TestAHeldFrameIsNotOvertaken(t *testing.T) {
 	}
 }
 
-// TestHoldingIsBounded: above the bound the oldest go, in order, with what we know.
+// Above the limit on held frames, the oldest are delivered in order, without waiting for their
+// table version.
 func TestHoldingIsBounded(t *testing.T) {
 	p := newPairUp(t)
 	p.a.Step(&Input{Kind: InVersion, Version: 5}, nil)

@@ -6,12 +6,13 @@ import (
 	"slices"
 )
 
-// mesh is several nodes with machines for each other and their RelayPaths, and a network whose paths are cut one way at a time.
+// mesh simulates several nodes, each with a machine per peer and its RelayPaths, on a network with
+// one-way partitions.
 type mesh struct {
 	*sim
 	nodes []*meshNode
 	conns map[uint64]*meshConn
-	cuts  map[[2]string]bool // nothing gets from the first to the second
+	cuts  map[[2]string]bool // traffic from the first node to the second is dropped
 	gone  map[string]bool    // killed: dials are refused
 	delay map[[2]string]int64
 	last  uint64
@@ -23,7 +24,7 @@ type meshNode struct {
 	name  string
 	m     map[string]*Machine
 	d     *RelayPaths
-	full  map[string]bool // the connection to this peer takes nothing more of others
+	full  map[string]bool // the connection to this peer accepts no more relayed frames
 	busy  map[string]bool
 	wait  map[string][]Input
 	wakes map[string]int64
@@ -40,7 +41,7 @@ type meshConn struct {
 	id   uint64
 	end  [2]*meshNode
 	up   [2]bool
-	dead [2]bool // towards that end: something was lost, and so is all that follows
+	dead [2]bool // a frame to that end was lost, so all later ones are too
 	at   [2]int64
 }
 
@@ -79,7 +80,7 @@ func (w *mesh) node(name string) *meshNode {
 	return nil
 }
 
-// meet makes everybody a member for everybody.
+// meet makes every node a member on every other node.
 func (w *mesh) meet() {
 	for _, n := range w.nodes {
 		for _, peer := range n.peers() {
@@ -96,7 +97,8 @@ func (n *meshNode) peers() (names []string) {
 	return names
 }
 
-// feed steps one machine and does what follows; what arises for it meanwhile waits.
+// feed steps one machine and performs the effects. Inputs that those cause for the same machine are
+// queued.
 func (n *meshNode) feed(peer string, in Input) {
 	if n.busy[peer] {
 		in.Bytes = bytes.Clone(in.Bytes)
@@ -182,7 +184,7 @@ func (n *meshNode) do(peer string, out []Effect) {
 		case FxWakeAt:
 			at := e.At
 			if at < n.w.now {
-				n.w.fail("%s>%s: asks at %d to be woken at %d", n.name, peer, n.w.now, at)
+				n.w.fail("%s>%s: at %d, requested a wake-up at %d", n.name, peer, n.w.now, at)
 			}
 			n.wakes[peer] = at
 			n.w.at(at, func() {
@@ -272,7 +274,8 @@ func (w *mesh) send(n *meshNode, id uint64, frame []byte) {
 	})
 }
 
-// kill ends a node: its port refuses, and who is among heard learns at once that its connection has ended.
+// kill stops a node. Dials to it are refused, and the nodes in heard see their connections close
+// immediately.
 func (w *mesh) kill(name string, heard ...string) {
 	w.gone[name] = true
 	for id := range w.last {
@@ -291,7 +294,8 @@ func (w *mesh) kill(name string, heard ...string) {
 	}
 }
 
-// oneHop fails where a relay item goes between two nodes of which neither is an end of its connection, or came a second time.
+// oneHop fails the test if a relay item takes more than one relay hop, or returns to a node that it
+// has passed.
 func (w *mesh) oneHop(from, to *meshNode, frame []byte) {
 	if len(frame) < 4 || frame[1] != kindBatch || frame[2] != itemRelay {
 		return
@@ -320,7 +324,7 @@ func (w *mesh) shut(n *meshNode, id uint64) {
 	})
 }
 
-// links says how each pair is linked.
+// links describes the state and relay of every link.
 func (w *mesh) links() (s string) {
 	for _, n := range w.nodes {
 		for _, p := range n.peers() {

@@ -15,8 +15,8 @@ func (n *simNode) feed(hash uint64, size int, call bool) {
 	n.input(Input{Kind: InData, Lane: hash, Call: call, Bytes: payload(id, size)})
 }
 
-// watch checks everything that n receives: intact, in order per lane, none twice; it returns how many came per sender
-// incarnation.
+// watch checks that n receives frames intact, in order per lane and without duplicates. It returns
+// their counts by sender incarnation.
 func (n *simNode) watch() *[16]uint64 {
 	var last [16][maxLanesWithControl]uint64
 	counts := new([16]uint64)
@@ -27,7 +27,7 @@ func (n *simNode) watch() *[16]uint64 {
 		}
 		inc, l, k := id>>56, id>>48&0xff, id&(1<<48-1)
 		if uint64(lane) != l {
-			n.s.fail("%s: frame of lane %d came on %d", n.name, l, lane)
+			n.s.fail("%s: a frame of lane %d arrived on lane %d", n.name, l, lane)
 		}
 		if k <= last[inc][l] {
 			n.s.fail("%s: lane %d: %d after %d", n.name, l, k, last[inc][l])
@@ -60,7 +60,8 @@ var sizes = rapid.Custom(func(t *rapid.T) int {
 	}
 })
 
-// TestP8_EveryLaneArrivesInOrderOnce: whatever the network does, as long as both lives live and the outage fits the window.
+// Every lane is delivered in order and exactly once under any network fault, provided that neither
+// node restarts and the outage fits the window (P8).
 func TestP8_EveryLaneArrivesInOrderOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newSim()
@@ -157,8 +158,8 @@ func cutAll(s *sim) {
 	}
 }
 
-// TestLossyResetCountsMatch: with restarts and outages beyond every bound nothing comes twice or out of order, and once the
-// pair has met again sent = delivered + counted lost.
+// Even with restarts and outages beyond all limits, no frame is duplicated or reordered. After
+// reconnecting, sent = delivered + counted as lost.
 func TestLossyResetCountsMatch(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newSim()
@@ -204,7 +205,8 @@ func TestLossyResetCountsMatch(t *testing.T) {
 		for _, n := range atB {
 			arrived += n
 		}
-		// What a restarted b took with it is unknown to both; a counts what b had not acknowledged.
+		// Neither end knows which frames a restarted b had received, so a counts the unacknowledged
+		// ones.
 		if b.incarnation == 0 && sent != arrived+sa.Lost || arrived > sent || sa.WindowBytes != 0 {
 			t.Fatalf("sent %d, arrived %d, lost %d (%+v)", sent, arrived, sa.Lost, sa)
 		}
@@ -220,7 +222,7 @@ func TestLossyResetCountsMatch(t *testing.T) {
 	})
 }
 
-// TestP8_TenThousandOnFourLanes: 10,000 frames of four senders through cuts: in order, none twice, on 4 lanes.
+// 10,000 frames on four lanes arrive in order and exactly once despite broken connections (P8).
 func TestP8_TenThousandOnFourLanes(t *testing.T) {
 	s := newSim()
 	s.fail = t.Fatalf

@@ -2,8 +2,8 @@ package link
 
 import "testing"
 
-// TestOlderIncarnationLearnsOfTheNewer: a node whose clock was set back comes with an older life than its peer has met. It is refused, and
-// told what to outbid; that is no proof of anything to somebody who is not the peer, so only a peer that has proven itself is heard.
+// A node whose clock was set back has an older incarnation than its peer has seen. The peer refuses
+// it and returns the incarnation to exceed, which counts only if the peer has authenticated.
 func TestOlderIncarnationLearnsOfTheNewer(t *testing.T) {
 	s := newSim()
 	s.fail = t.Fatalf
@@ -26,7 +26,7 @@ func TestOlderIncarnationLearnsOfTheNewer(t *testing.T) {
 	b.input(Input{Kind: InMember, Alive: true})
 	s.run(10e9)
 	if peerLane != (Life{Epoch: 100, Nonce: 1}) {
-		t.Fatalf("b was told of %v", peerLane)
+		t.Fatalf("b learned of the incarnation %v", peerLane)
 	}
 	b.restart(Life{Epoch: 101, Nonce: 3})
 	b.input(Input{Kind: InMember, Alive: true})
@@ -36,8 +36,8 @@ func TestOlderIncarnationLearnsOfTheNewer(t *testing.T) {
 	}
 }
 
-// TestExpiredDialDemandSetsNoTimer: a frame asks for a path to a node that is no member for a while. When the while is over, and a dial would
-// have been due within it, there is nothing left to wake for.
+// A frame for a non-member allows dialing for a limited time. After that, a dial that would have
+// been due must leave no timer.
 func TestExpiredDialDemandSetsNoTimer(t *testing.T) {
 	s := newSim()
 	s.fail = t.Fatalf
@@ -56,7 +56,7 @@ func TestExpiredDialDemandSetsNoTimer(t *testing.T) {
 	}
 	a.input(Input{Kind: InMember, Alive: false})
 	s.run(33e9)    // it is down
-	for range 20 { // the loop is late when the while is over
+	for range 20 { // the tick arrives after the dial demand has expired
 		a.input(Input{Kind: InData, Bytes: []byte("x")})
 		s.run(3e9)
 		a.stalled = true
@@ -66,6 +66,6 @@ func TestExpiredDialDemandSetsNoTimer(t *testing.T) {
 	wakes = 0
 	s.run(60e9)
 	if wakes > 100 {
-		t.Errorf("%d wake-ups in a minute in which there is nothing to do", wakes)
+		t.Errorf("%d wake-ups in an idle minute", wakes)
 	}
 }

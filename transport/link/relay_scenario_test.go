@@ -11,7 +11,8 @@ import (
 	"kleeblatt/internal/testing/golden"
 )
 
-// TestRelayScenarios plays testdata/relay/*.txt: as TestScenarios, with several nodes and paths that are cut one way at a time.
+// TestRelayScenarios is like TestScenarios, for testdata/relay/*.txt, with several nodes and
+// one-way partitions.
 func TestRelayScenarios(t *testing.T) {
 	golden.RunFiles(t, "testdata/relay/*.txt", func(t *testing.T, peerLane string) string {
 		st := &meshStory{t: t}
@@ -39,7 +40,7 @@ type meshStory struct {
 func (st *meshStory) command(words []string) {
 	args := words[1:]
 	switch words[0] {
-	case "nodes": // a b c, old=c for one that knows no relays
+	case "nodes": // a b c; old=c marks a node without relay support
 		st.nodes(args)
 	case "run":
 		d, err := time.ParseDuration(args[0])
@@ -54,7 +55,7 @@ func (st *meshStory) command(words []string) {
 		} else {
 			st.w.cutBoth(args[0], args[1], on)
 		}
-	case "full", "roomy": // c b: c's connection to b takes nothing (or something again) of others
+	case "full", "roomy": // c b: c's connection to b refuses or accepts relayed frames
 		st.w.node(args[0]).full[args[1]] = words[0] == "full"
 	case "delay": // a c 20ms, one way
 		d, _ := time.ParseDuration(args[2])

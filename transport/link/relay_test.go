@@ -28,7 +28,7 @@ func (w *mesh) cutBoth(a, b string, on bool) {
 	w.cut(b, a, on)
 }
 
-// TestRelayIsUsedOnlyWithoutADirectPath: and once there is a direct one again the relay carries nothing more.
+// A relay is used only while there is no direct path, and forwards nothing once that returns.
 func TestRelayIsUsedOnlyWithoutADirectPath(t *testing.T) {
 	for _, oneWay := range []bool{false, true} {
 		w := meshOf(t, "a", "b", "c")
@@ -61,7 +61,7 @@ func TestRelayIsUsedOnlyWithoutADirectPath(t *testing.T) {
 	}
 }
 
-// TestCallsSurviveIfARelayIsFoundInTime, and fail where there is none.
+// Calls survive a partition if a relay is found in time, and fail otherwise.
 func TestCallsSurviveIfARelayIsFoundInTime(t *testing.T) {
 	for _, names := range [][]string{{"a", "b", "c"}, {"a", "b"}} {
 		w := meshOf(t, names...)
@@ -73,8 +73,8 @@ func TestCallsSurviveIfARelayIsFoundInTime(t *testing.T) {
 	}
 }
 
-// TestCallsToADeadProcessFailAtOnce: a refused redial says enough. A neighbour that has not noticed yet is asked in vain, and meanwhile the
-// search for a direct path goes on: whoever comes back is found at once.
+// A refused redial fails calls immediately. Direct dialing continues while a relay that has not
+// noticed the crash is tried, so a restarted peer is found at once.
 func TestCallsToADeadProcessFailAtOnce(t *testing.T) {
 	w := meshOf(t, "a", "b", "c")
 	a, dials := w.node("a"), 0
@@ -90,12 +90,12 @@ func TestCallsToADeadProcessFailAtOnce(t *testing.T) {
 	}
 	w.run(700e6)
 	if dials < 3 {
-		t.Errorf("%d dials while a neighbour was asked", dials)
+		t.Errorf("only %d dials while a relay was tried", dials)
 	}
 }
 
-// TestRetransmittedBytesDoNotProveLiveness: where one way is cut a stream is not acknowledged, and its sender's system repeats pieces of it for seconds.
-// Calls fail as soon as in a cut that silences both ends, whenever it comes.
+// In a one-way partition, the peer's kernel retransmits unacknowledged data for seconds. Calls must
+// still fail as quickly as in a full partition, whenever it begins.
 func TestRetransmittedBytesDoNotProveLiveness(t *testing.T) {
 	for phase := int64(0); phase < int64(2*heartbeatInterval); phase += 30e6 {
 		w := meshOf(t, "a", "b")
@@ -110,13 +110,13 @@ func TestRetransmittedBytesDoNotProveLiveness(t *testing.T) {
 			w.run(100e6)
 		}
 		if a.calls == 0 {
-			t.Errorf("calls wait for a peer that has told of nothing for 1.5 s: %s (cut after %d ms)", w.links(), phase/1e6)
+			t.Errorf("calls are still pending after 1.5 s without a heartbeat: %s (partition after %d ms)", w.links(), phase/1e6)
 		}
 	}
 }
 
-// TestCallDetectsAOneWayPartition: both ends are busy, and one of them is not heard any more. It hears the other until that one's system waits for
-// acknowledgements, and then repetitions.
+// Both ends are busy when one direction fails. The muted end keeps receiving new data until the
+// peer's kernel waits for acknowledgements, and then retransmissions.
 func TestCallDetectsAOneWayPartition(t *testing.T) {
 	for _, mute := range []string{"a", "b"} {
 		other := map[string]string{"a": "b", "b": "a"}[mute]
@@ -143,13 +143,14 @@ func TestCallDetectsAOneWayPartition(t *testing.T) {
 				talk(100e6)
 			}
 			if n.calls == 0 {
-				t.Errorf("%s is not heard, and its call waits for 1.5 s: %s (cut after %d ms)", mute, w.links(), phase/1e6)
+				t.Errorf("%s is muted, but its call is still pending after 1.5 s: %s (partition after %d ms)", mute, w.links(), phase/1e6)
 			}
 		}
 	}
 }
 
-// TestTheBestNeighbourRelays: the least sum of round trips, the least name among equals, another one when it fails, none that cannot.
+// The relay is the usable neighbour with the lowest total RTT, with ties broken by name. Another
+// one takes over when it fails.
 func TestTheBestNeighbourRelays(t *testing.T) {
 	over := func(w *mesh, want string) {
 		t.Helper()
@@ -185,7 +186,7 @@ func TestTheBestNeighbourRelays(t *testing.T) {
 	}
 }
 
-// TestOlderNodesGetNoRelayItems: an end or a neighbour of the version before.
+// A node without relay support gets no relay items, either as an end or as a neighbour.
 func TestOlderNodesGetNoRelayItems(t *testing.T) {
 	w := newMesh(func(self, peer string, c *Config) { c.Relay = self != "c" }, "a", "b", "c")
 	w.fail = t.Fatalf
@@ -225,7 +226,8 @@ func itemsOf(b []byte) (types []byte) {
 	return types
 }
 
-// TestAFullNeighbourEndsThePath: it neither waits nor grows; another one carries on, and nothing is lost.
+// A relay with a full queue closes the path instead of waiting or buffering. Another relay takes
+// over without loss.
 func TestAFullNeighbourEndsThePath(t *testing.T) {
 	w := meshOf(t, "a", "b", "c", "d")
 	a, b := w.node("a"), w.node("b")
@@ -247,7 +249,7 @@ func TestAFullNeighbourEndsThePath(t *testing.T) {
 	}
 }
 
-// TestNodeThatJoinsDuringAPartitionIsRelayed: there never was a direct path.
+// Nodes that never had a direct path can link through a relay.
 func TestNodeThatJoinsDuringAPartitionIsRelayed(t *testing.T) {
 	w := newMesh(nil, "a", "b", "c")
 	w.fail = t.Fatalf
@@ -257,7 +259,7 @@ func TestNodeThatJoinsDuringAPartitionIsRelayed(t *testing.T) {
 	w.allUp(t, 2)
 }
 
-// TestForgedRelayItemsAreNotForwarded: from others than they say, to themselves, to nobody, or none at all.
+// Items with a forged sender, an invalid receiver or a malformed header are not forwarded.
 func TestForgedRelayItemsAreNotForwarded(t *testing.T) {
 	w := meshOf(t, "a", "b", "c")
 	c := w.node("c")
@@ -280,7 +282,8 @@ func TestForgedRelayItemsAreNotForwarded(t *testing.T) {
 	}
 }
 
-// TestP8_RelaysLoseDoubleAndReorderNothing: whatever is cut, one way or both, as long as no outage is long.
+// Relayed lanes are delivered in order and exactly once under short one-way and two-way partitions
+// (P8).
 func TestP8_RelaysLoseDoubleAndReorderNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		names := []string{"a", "b", "c", "d"}[:rapid.IntRange(3, 4).Draw(t, "nodes")]
@@ -337,7 +340,7 @@ func TestP8_RelaysLoseDoubleAndReorderNothing(t *testing.T) {
 	})
 }
 
-// TestHelloWithoutFeatures has one field less, and speaks of no features.
+// TestHelloWithoutFeatures checks that a hello without the features field announces no features.
 func TestHelloWithoutFeatures(t *testing.T) {
 	h := hello{minProtocol: 1, maxProtocol: 1, nodeName: "a", challenge: make([]byte, challengeLen), connGeneration: 7, features: featureRelay}
 	b := appendHello(nil, &h)
@@ -348,7 +351,7 @@ func TestHelloWithoutFeatures(t *testing.T) {
 	}
 }
 
-// TestFailuresOfOneNeighbourAreRememberedOnce, however often a neighbour begins and ends what nobody asked for.
+// A neighbour that repeatedly opens and closes unsolicited paths leaves only one failure record.
 func TestFailuresOfOneNeighbourAreRememberedOnce(t *testing.T) {
 	w := meshOf(t, "a", "b", "c")
 	a := w.node("a")

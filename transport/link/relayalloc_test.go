@@ -2,7 +2,7 @@ package link
 
 import "testing"
 
-// relayPump moves frames over a relay with nothing between the nodes: what one writes the other reads at once.
+// relayPump moves frames through a relay without network delay.
 type relayPump struct {
 	w   *mesh
 	now int64

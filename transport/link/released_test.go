@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestReleasedFrames reads what two nodes of version 0.1 said to each other: a handshake, tables, an event, a call, a goodbye. Each line is
-// the end that spoke, and a link frame.
+// TestReleasedFrames parses a recorded exchange between two nodes of version 0.1: a handshake,
+// tables, an event, a call and a shutdown. Each line has the sender and one link frame.
 func TestReleasedFrames(t *testing.T) {
 	b, err := os.ReadFile("testdata/released/frames.txt")
 	if err != nil {
@@ -21,7 +21,7 @@ func TestReleasedFrames(t *testing.T) {
 		if err != nil || len(f) < 2 {
 			t.Fatalf("%s: %v", line, err)
 		}
-		ok := f[0] <= ProtocolMin // 0 in the handshake's first two
+		ok := f[0] <= ProtocolMin // the first two handshake frames have version 0
 		switch r := (msgpackReader{unread: f[2:]}); f[1] {
 		case kindHello:
 			_, fine := readHello(f[2:])
@@ -44,7 +44,7 @@ func TestReleasedFrames(t *testing.T) {
 			ok = false
 		}
 		if !ok {
-			t.Errorf("the %s's frame cannot be read any more: %x", who, f)
+			t.Errorf("the %s's frame is no longer readable: %x", who, f)
 		}
 	}
 	for _, item := range []byte{itemAck, itemHeartbeat, itemNeighbours, itemGoodbye, itemData, itemData | 1} {

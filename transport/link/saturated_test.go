@@ -5,8 +5,7 @@ import (
 	"testing"
 )
 
-// TestF3_ControlPassesASaturatedLink: while a link has more data to send than its path takes, what nodes have to tell each other does not wait for
-// it: news of the tables, and that they live.
+// On a saturated link, table updates and heartbeats do not wait behind queued data.
 func TestF3_ControlPassesASaturatedLink(t *testing.T) {
 	const frames, size = 400, 64 << 10
 	s := newSim()
@@ -33,9 +32,9 @@ func TestF3_ControlPassesASaturatedLink(t *testing.T) {
 	a.input(Input{Kind: InControl, Bytes: news})
 	s.run(10e9)
 	if before < 0 || before > (minInflightBytes+maxFlushBytes)/size+1 {
-		t.Errorf("the news came behind %d of %d frames", before, frames)
+		t.Errorf("the control frame arrived after %d of %d frames", before, frames)
 	}
 	if data != frames || a.m.Stats().Ups != 1 || b.m.Stats().Ups != 1 {
-		t.Errorf("%d of %d frames came; %d paths", data, frames, a.m.Stats().Ups)
+		t.Errorf("%d of %d frames arrived over %d connections", data, frames, a.m.Stats().Ups)
 	}
 }

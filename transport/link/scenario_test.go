@@ -11,7 +11,8 @@ import (
 	"kleeblatt/internal/testing/golden"
 )
 
-// TestScenarios plays testdata/*.txt: lines with > are commands, the indented lines below are what both ends are told to do.
+// TestScenarios runs the data-driven tests in testdata/*.txt. Lines with > are commands, and the
+// indented lines below them are the effects at both ends.
 func TestScenarios(t *testing.T) {
 	golden.RunFiles(t, "testdata/*.txt", func(t *testing.T, peerLane string) string { return string(playStory(t, peerLane)) })
 }
@@ -40,7 +41,7 @@ func playStory(t *testing.T, text string) []byte {
 	return st.out.Bytes()
 }
 
-// args splits words into plain ones and key=value.
+// args splits words into positional arguments and key=value pairs.
 func args(words []string) (plain []string, set map[string]string) {
 	set = map[string]string{}
 	for _, w := range words {
@@ -72,7 +73,7 @@ func (st *story) node(name string) *simNode {
 	return n
 }
 
-// nodes a.key=… b.name=… begins a world of two.
+// nodes handles "nodes a.key=… b.name=…", which creates the two nodes.
 func (st *story) nodes(set map[string]string) {
 	st.s = newSim()
 	st.s.say = st.say

@@ -49,10 +49,10 @@ func (h *eventHeap) Pop() any {
 type simConn struct {
 	id           uint64
 	end          [2]*simNode
-	up           [2]bool  // the end has been told InUp and not yet InDown
-	ended        [2]bool  // the end has been told InDown
+	up           [2]bool  // the end has received InUp, but not InDown
+	ended        [2]bool  // the end has received InDown
 	shut         bool     // nothing more may be written
-	dead         bool     // what is under way vanishes
+	dead         bool     // data in flight is dropped
 	last         [2]int64 // arrival of the last frame towards end i
 	incarnations [2]int   // incarnations of the nodes
 }
@@ -116,7 +116,7 @@ func (s *sim) at(t int64, do func()) {
 	heap.Push(&s.events, event{max(t, s.now), s.seq, do})
 }
 
-// run lets time pass for d nanoseconds.
+// run advances time by d nanoseconds.
 func (s *sim) run(d int64) {
 	end := s.now + d
 	for len(s.events) > 0 && s.events[0].at <= end {
@@ -127,7 +127,7 @@ func (s *sim) run(d int64) {
 	s.now = end
 }
 
-// input gives the node one input, now or when it is not stalled any more.
+// input delivers one input to the node, or queues it while the node is stalled.
 func (n *simNode) input(in Input) {
 	if n.stalled {
 		n.waiting = append(n.waiting, func() { n.input(in) })
@@ -262,7 +262,7 @@ func (s *sim) write(n *simNode, id uint64, frame []byte) {
 				return
 			}
 			if name, _, ok := ParseHello(frame); !ok || name == "" {
-				s.fail("first frame of a connection is no hello: %x", frame)
+				s.fail("the first frame of a connection is not a hello: %x", frame)
 			}
 			c.up[to] = true
 			p.input(Input{Kind: InUp, Conn: id})
@@ -271,7 +271,7 @@ func (s *sim) write(n *simNode, id uint64, frame []byte) {
 	})
 }
 
-// arrive schedules something at an end, behind whatever is under way to it on this connection.
+// arrive schedules do at one end, after everything in flight to it on this connection.
 func (s *sim) arrive(c *simConn, to int, do func()) {
 	t := max(s.now+s.latency(), c.last[to])
 	c.last[to] = t
@@ -282,7 +282,7 @@ func (s *sim) arrive(c *simConn, to int, do func()) {
 	})
 }
 
-// closeConn is an orderly close by one end.
+// closeConn closes a connection gracefully from one end.
 func (s *sim) closeConn(n *simNode, id uint64) {
 	c := s.conns[id]
 	side := c.side(n)
@@ -303,7 +303,8 @@ func (s *sim) tellDown(c *simConn, side int) {
 	n.input(Input{Kind: InDown, Conn: c.id})
 }
 
-// cut breaks a connection: what is under way is lost. Each end hears of it, or not (half-open).
+// cut breaks a connection and drops the data in flight. hear selects the ends that notice; the
+// others stay half-open.
 func (s *sim) cut(c *simConn, hear [2]bool) {
 	c.dead, c.shut = true, true
 	for side := range c.end {
@@ -333,7 +334,7 @@ func (s *sim) halfOpen() (n int) {
 	return n
 }
 
-// restart is a crash and a new life: connections reset, everything forgotten.
+// restart simulates a crash and a new incarnation, which resets all connections and state.
 func (n *simNode) restart(incarnation Life) {
 	n.incarnation++
 	n.cfg.Life = incarnation
@@ -346,7 +347,7 @@ func (n *simNode) restart(incarnation Life) {
 	}
 }
 
-// payload of a frame: its id, its size, and bytes that follow from both.
+// payload returns a frame with its id, its size, and bytes derived from both.
 func payload(id uint64, size int) []byte {
 	b := make([]byte, max(size, 16))
 	binary.BigEndian.PutUint64(b, id)
@@ -365,7 +366,7 @@ func readPayload(b []byte) (id uint64, ok bool) {
 	return id, bytes.Equal(b, payload(id, len(b)))
 }
 
-// check panics when the machine's own bookkeeping does not add up.
+// check panics if the machine's internal counters are inconsistent.
 func (n *simNode) check() {
 	if err := n.m.check(); err != nil {
 		n.s.fail("%s: %v", n.name, err)

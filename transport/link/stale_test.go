@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestStaleHandshakeIsRejected: one frame of the handshakes after a cut is held up on the way, until another connection has come, has carried
-// frames and is lost again. What a handshake tells of the lanes is older then than what has arrived: it must not take them back.
+// One handshake frame is delayed until another connection has come up, carried frames and failed.
+// The handshake's lane positions are stale by then, and must not rewind the lanes.
 func TestStaleHandshakeIsRejected(t *testing.T) {
 	for held := range 12 {
 		t.Run(fmt.Sprint("frame ", held), func(t *testing.T) {
@@ -43,7 +43,7 @@ func TestStaleHandshakeIsRejected(t *testing.T) {
 					s.cut(c, [2]bool{true, true})
 				}
 			}
-			s.run(3e9) // what was held up comes
+			s.run(3e9) // the delayed frame arrives
 			if got := b.m.recvLanes[1].nextRecordNumber; got < high {
 				t.Errorf("lane 1 went back from %d to %d", high, got)
 			}

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// TestStallIsExcludedFromRTT: what was under way while one end slept says nothing of the path. Taken for a round trip it would make the dead
-// time grow to several seconds, just when the next failure may come.
+// A sample that spans a stall of one end is excluded from the RTT. Otherwise the silence timeout
+// would grow to several seconds, just when another failure is likely.
 func TestStallIsExcludedFromRTT(t *testing.T) {
 	s := newSim()
 	s.fail = t.Fatalf
@@ -51,7 +51,8 @@ func hasEffect(out []Effect, kind EffectKind) bool {
 	return slices.ContainsFunc(out, func(e Effect) bool { return e.Kind == kind })
 }
 
-// The callers of the calls in the socket have been told that they failed. See also testdata/suspect_and_down.txt.
+// The calls in the socket have already failed for their callers. See also
+// testdata/suspect_and_down.txt.
 func TestCallThatWasUnreadDuringALongStallDoesNotRun(t *testing.T) {
 	for _, tickFirst := range []bool{false, true} {
 		p := stalledPair(t, func(*pairUp) {})
