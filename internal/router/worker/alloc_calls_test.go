@@ -14,7 +14,7 @@ import (
 
 const options = `"disclose_me":true,"receive_progress":true,"timeout":70000,"ppt_scheme":"wamp","ppt_serializer":"cbor","ppt_keyid":"0x17","x_any":[1,null]`
 
-// numbered is a message whose request id is written over time and again.
+// numbered is a message whose request id can be overwritten in place.
 type numbered struct {
 	bytes []byte
 	id    []byte
@@ -22,7 +22,7 @@ type numbered struct {
 
 func newNumbered(t testing.TB, json string) numbered {
 	m := routertest.EncodeFromJSON(t, wamp.MsgPack, json)
-	return numbered{m, m[3:11]} // behind the list's head, the type and the head of a 64-bit number
+	return numbered{m, m[3:11]} // after the array header, the type and the uint64 marker
 }
 
 func (m numbered) at(id uint64) []byte {
@@ -32,8 +32,8 @@ func (m numbered) at(id uint64) []byte {
 
 const anyNumber = "4294967296"
 
-// A progressive call allocates nothing, not even for its first one, with every option and through other
-// serializers.
+// A progressive call does not allocate, even for its first part, with every option, or when it is
+// transcoded.
 func TestProgressiveCallAllocs(t *testing.T) {
 	for _, s := range routertest.AllSerializers {
 		b := routertest.NewBench(t, 1)
@@ -133,17 +133,17 @@ func TestPublishPassthruAllocs(t *testing.T) {
 	}
 }
 
-// An error that explains itself allocates nothing either: where nobody takes the call, and where its callee's
-// worker ends it.
+// Errors with a text do not allocate either, whether no callee exists or the callee's worker ends
+// the call.
 func TestRefusedCallAllocs(t *testing.T) {
 	for _, s := range routertest.AllSerializers {
 		b := routertest.NewBench(t, 1)
-		b.HelloDetails = `{"roles":{"callee":{}}}` // its worker answers, since it cannot be interrupted
+		b.HelloDetails = `{"roles":{"callee":{}}}` // it cannot be interrupted, so its worker responds
 		callee, _ := b.Join(wamp.MsgPack, `[64,1,{},"p.q"]`)
 		b.HelloDetails = routertest.EveryFeature
 		caller, _ := b.Join(s)
 		nobody := routertest.EncodeFromJSON(t, s, `[48,7,{},"p.nobody"]`)
-		b.ExpectNoAllocs("call that nobody takes", func() { b.ExpectEffectKinds(b.FeedMessage(caller, nobody), worker.FxSend) })
+		b.ExpectNoAllocs("call without a callee", func() { b.ExpectEffectKinds(b.FeedMessage(caller, nobody), worker.FxSend) })
 		call, cancel := routertest.EncodeFromJSON(t, s, `[48,8,{},"p.q"]`), routertest.EncodeFromJSON(t, s, `[49,8,{"mode":"kill"}]`)
 		i := uint64(0)
 		yield := newNumbered(t, `[70,`+anyNumber+`,{},[1]]`)

@@ -12,8 +12,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// TestAllFeaturesAllocs: with rules, an authorizer whose answers are remembered, disclosure, trust levels,
-// limits and a rate, publications and calls allocate nothing either.
+// TestAllFeaturesAllocs checks that publications and calls do not allocate with rules, cached
+// authorizer decisions, disclosure, trust levels, limits and a rate limit.
 func TestAllFeaturesAllocs(t *testing.T) {
 	for _, s := range routertest.AllSerializers {
 		b := routertest.NewBench(t, 1)
@@ -45,12 +45,12 @@ func TestAllFeaturesAllocs(t *testing.T) {
 			})
 		}
 		if b.Worker.Stats().Inquiries != 0 {
-			t.Error("somebody was asked")
+			t.Error("the authorizer was called")
 		}
 	}
 }
 
-// TestAllFeaturesForwardAllocs: what comes from another node costs the same.
+// TestAllFeaturesForwardAllocs checks the same for publications from another node.
 func TestAllFeaturesForwardAllocs(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	for range 10 {

@@ -175,7 +175,7 @@ func BenchmarkCall(b *testing.B) {
 	caller, _ := x.Join(wamp.MsgPack)
 	call := routertest.EncodeFromJSON(b, wamp.MsgPack, `[48,1,{},"p.q",`+routertest.SamplePayloadJSON+`]`)
 	yield := routertest.EncodeFromJSON(b, wamp.MsgPack, `[70,4294967296,{},`+routertest.SamplePayloadJSON+`]`)
-	id := yield[3:11] // behind the list's head, the type and the head of a 64-bit number
+	id := yield[3:11] // after the array header, the type and the uint64 marker
 	b.ReportAllocs()
 	for i := uint64(1); b.Loop(); i++ {
 		x.FeedMessage(caller, call)
@@ -183,6 +183,6 @@ func BenchmarkCall(b *testing.B) {
 		x.FeedMessage(callee, yield)
 	}
 	if x.Worker.Pending() != 0 {
-		b.Fatal("calls without an answer")
+		b.Fatal("calls are still pending")
 	}
 }

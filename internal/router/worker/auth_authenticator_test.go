@@ -10,7 +10,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// AUT-06: an authenticator is told of the certificate that a client has shown, and vouches for whom it is.
+// An authenticator receives the client's certificate and assigns its identity (AUT-06).
 func TestAUT_06_TheCertificateIsForwarded(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	z := c.Connect("z", 0, 0, wamp.JSON, 0)
@@ -21,7 +21,7 @@ func TestAUT_06_TheCertificateIsForwarded(t *testing.T) {
 	c.Nodes[0].Workers[0].SetChannel(a.ID, &auth.Channel{Certificate: print})
 	c.SendAndSettle(a, `[1,"dyn",{"roles":{"caller":{}},"authmethods":["tls"]}]`)
 	if len(z.Received) != 1 || !strings.Contains(z.Received[0], `"transport":{"auth":{"certificate":"`+print+`"}}`) {
-		t.Fatalf("the authenticator was asked %q", z.Received)
+		t.Fatalf("the authenticator received %q", z.Received)
 	}
 	c.SendAndSettle(z, `[70,1,{},[{"role":"guest","authid":"box"}]]`)
 	if len(a.Received) == 0 || !strings.Contains(a.Received[len(a.Received)-1], `"authid":"box","authrole":"guest","authmethod":"tls","authprovider":"dynamic"`) {
@@ -29,7 +29,8 @@ func TestAUT_06_TheCertificateIsForwarded(t *testing.T) {
 	}
 }
 
-// An authenticator decides by what the client says of itself, whatever that is, and by where the client is.
+// An authenticator receives the client's authextra, with arbitrary values, and its transport
+// details.
 func TestAuthenticatorGetsAuthExtraAndTransport(t *testing.T) {
 	for _, method := range []string{"ticket", "anonymous"} {
 		c := routertest.New(t, 1, 1, 0, worker.Limits{})
@@ -44,20 +45,20 @@ func TestAuthenticatorGetsAuthExtraAndTransport(t *testing.T) {
 			c.SendAndSettle(a, `[5,"t0k",{}]`)
 		}
 		if len(z.Received) != 1 {
-			t.Fatalf("%s: the authenticator was asked %q", method, z.Received)
+			t.Fatalf("%s: the authenticator received %q", method, z.Received)
 		}
 		for _, want := range []string{
 			`"authextra":{"device":"abc-123","tags":["x",-1.5,null],"tenant":{"id":7}}`,
 			`"transport":{"peer":"tcp4:203.0.113.7:4711","channel_type":"tls","channel_framing":"websocket","channel_serializer":"json","is_secure":true}`,
 		} {
 			if !strings.Contains(z.Received[0], want) {
-				t.Errorf("%s: the authenticator was not told %s, but %s", method, want, z.Received[0])
+				t.Errorf("%s: want %s in the authenticator's invocation %s", method, want, z.Received[0])
 			}
 		}
 	}
 }
 
-// What a client says is kept while it is challenged, so it has a bound, and the client is told.
+// authextra is stored during the challenge, so its size is limited. The ABORT names the limit.
 func TestOversizedAuthExtraIsRefused(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	a := c.Connect("a", 0, 0, wamp.JSON, 0)
@@ -67,7 +68,7 @@ func TestOversizedAuthExtraIsRefused(t *testing.T) {
 	}
 }
 
-// An operator whose authenticator answers what means nothing reads so in the log, once for many clients.
+// An unusable authenticator response is logged once, not for every client.
 func TestUnusableAuthenticatorResponseIsLoggedOnce(t *testing.T) {
 	for _, answer := range []string{`{"role":5}`, `[]`, `null`, `{}`} {
 		c := routertest.New(t, 1, 1, 0, worker.Limits{})
@@ -84,7 +85,7 @@ func TestUnusableAuthenticatorResponseIsLoggedOnce(t *testing.T) {
 				}
 			}
 			if i == 0 && (len(logged) != 1 || !strings.Contains(logged[0], "com.auth.who") || !strings.Contains(logged[0], "a role")) || i > 0 && len(logged) > 0 {
-				t.Errorf("%s, client %d: the log says %q", answer, i, logged)
+				t.Errorf("%s, client %d: the log has %q", answer, i, logged)
 			}
 		}
 	}

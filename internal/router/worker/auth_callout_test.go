@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Clients that wait for an authenticator, as many as like, leave room for the questions of sessions.
+// Pending logins, however many, leave auth callout capacity for established sessions.
 func TestLoginsLeaveCalloutCapacityForSessions(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{Invocations: 3 * worker.MaxInquiries})
 	z, a := c.Connect("z", 0, 0, wamp.JSON, 0), c.Connect("a", 0, 0, wamp.JSON, 0)
@@ -30,11 +30,12 @@ func TestLoginsLeaveCalloutCapacityForSessions(t *testing.T) {
 	c.DisconnectAll()
 	c.ExpectNoStateLeft()
 	if q := c.Nodes[0].Workers[0].CalloutState(); q != [4]int{} {
-		t.Errorf("%d wait, %d of them to get in, with %d of %d bytes", q[0], q[1], q[2], q[3])
+		t.Errorf("%d callouts are pending, %d of them for logins, with %d of %d bytes", q[0], q[1], q[2], q[3])
 	}
 }
 
-// What an authorizer answers after the rights have changed does not count: the one of now is asked.
+// An authorizer response that arrives after a reload is discarded, and the current authorizer is
+// called instead.
 func TestReloadDiscardsAuthorizerResponsesInFlight(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	z, a := c.Connect("z", 0, 0, wamp.JSON, 0), c.Connect("a", 0, 0, wamp.JSON, 0)

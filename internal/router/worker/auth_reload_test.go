@@ -11,8 +11,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// realmWithAuthProcedures is a realm that asks com.app.who about clients, and com.app.may about what those of a role may
-// do.
+// realmWithAuthProcedures returns a realm with the authenticator com.app.who, and a role with the
+// authorizer com.app.may.
 func realmWithAuthProcedures(t *testing.T, roles map[string]*route.RoleConfig) []route.RealmConfig {
 	t.Helper()
 	subject, err := auth.NewRealm(auth.RealmConfig{
@@ -28,8 +28,8 @@ func realmWithAuthProcedures(t *testing.T, roles map[string]*route.RoleConfig) [
 	return []route.RealmConfig{{Name: "r", Auth: subject, Roles: roles}}
 }
 
-// A procedure that begins to decide about others is taken from those who could not register it now, whatever
-// the match, and they are told.
+// When a reload makes a procedure an authenticator or authorizer, callees that could no longer
+// register it lose their registration and are notified, under any match policy.
 func TestReloadRevokesNewAuthProcedure(t *testing.T) {
 	some := routertest.MustCompileRules(auth.Rule{URI: "com.app.", Match: wamp.Prefix, Allow: auth.ActionsOf(auth.Register)}, auth.Rule{URI: "com.app.who", Deny: auth.ActionsOf(auth.Register)})
 	ruled := map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: some}}
@@ -54,7 +54,7 @@ func TestReloadRevokesNewAuthProcedure(t *testing.T) {
 			a.Received = nil
 			c.Nodes[0].Reload(realmWithAuthProcedures(t, x.roles))
 			if told := len(a.Received) == 1 && strings.HasPrefix(a.Received[0], `[67,0,{`) && strings.Contains(a.Received[0], wamp.ErrNotAuthorized); told == x.keeps {
-				t.Errorf("it got %q", a.Received)
+				t.Errorf("the callee got %q", a.Received)
 			}
 			if n := c.Nodes[0].Realms.Get("r").Cell.Load().Dealer.Len(); n != 0 && !x.keeps || n != 1 && x.keeps {
 				t.Errorf("%d procedures are left", n)
@@ -63,20 +63,21 @@ func TestReloadRevokesNewAuthProcedure(t *testing.T) {
 	}
 }
 
-// So is one whose REGISTER was under way.
+// A REGISTER of such a procedure that is in flight during the reload is refused.
 func TestReloadRefusesPendingAuthProcedure(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
 	a.Send(`[64,1,{},"com.app.who"]`)
 	c.Nodes[0].Reload(realmWithAuthProcedures(t, nil))
 	if len(a.Received) != 1 || !strings.HasPrefix(a.Received[0], `[8,64,1,{},"`+wamp.ErrNotAuthorized) {
-		t.Errorf("it got %q", a.Received)
+		t.Errorf("the callee got %q", a.Received)
 	}
 	c.DisconnectAll()
 	c.ExpectNoStateLeft()
 }
 
-// Sessions are counted under the role of now, so that its bound holds, and none is left under that of before.
+// After a reload, sessions count against their new role, so that its limit holds, and no longer
+// against the old one.
 func TestReloadCountsSessionsUnderNewRole(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	w := c.Nodes[0].Workers[0]
@@ -110,7 +111,8 @@ func TestReloadCountsSessionsUnderNewRole(t *testing.T) {
 	}
 }
 
-// Who is no user any more is told goodbye, and who is being challenged has to begin anew.
+// A reload sends GOODBYE to the sessions of removed users, and aborts logins in progress with a
+// retryable error.
 func TestReloadEndsSessions(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	hello := `[1,"ruled",{"roles":{"caller":{}},"authmethods":["ticket"],"authid":"boss"}]`
@@ -127,10 +129,10 @@ func TestReloadEndsSessions(t *testing.T) {
 		t.Errorf("the user got %q", a.Received)
 	}
 	if len(b.Received) != 2 || !strings.HasPrefix(b.Received[0], "[3,") || !strings.Contains(b.Received[0], wamp.ErrUnavailable) {
-		t.Errorf("who is challenged got %q", b.Received)
+		t.Errorf("the client that was being challenged got %q", b.Received)
 	}
 	if len(guest.Received) != 0 {
-		t.Errorf("who needs no user got %q", guest.Received)
+		t.Errorf("the anonymous client got %q", guest.Received)
 	}
 	c.DisconnectAll()
 	c.ExpectNoStateLeft()

@@ -99,7 +99,7 @@ func (w *tokenWorld) expect(a *routertest.Client, want ...string) {
 	}
 }
 
-// respond answers the invocation that boss has received, which must match want.
+// respond checks the invocation that boss has received against want, and yields result.
 func (w *tokenWorld) respond(want, result string) {
 	w.T.Helper()
 	var request int

@@ -11,7 +11,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestAuthorizedAllocs: rules cost nothing for the URIs that are in use, granted or not.
+// TestAuthorizedAllocs checks that rules cause no allocations for recently used URIs, whether
+// granted or denied.
 func TestAuthorizedAllocs(t *testing.T) {
 	for _, s := range routertest.AllSerializers {
 		b := routertest.NewBench(t, 1)
@@ -39,8 +40,8 @@ func TestAuthorizedAllocs(t *testing.T) {
 	}
 }
 
-// TestVerdictsAreBounded: a client that tries one URI after the other does not make the worker remember them
-// all, and still gets the right answers.
+// TestVerdictsAreBounded checks that the verdict cache stays bounded and correct when a client uses
+// many URIs.
 func TestVerdictsAreBounded(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	c, _ := b.JoinRealm("ruled", wamp.JSON)

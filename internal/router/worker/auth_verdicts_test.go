@@ -8,7 +8,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestVerdictCacheDistinguishesKeys: what is remembered for one action, policy, role or URI is not taken for another's.
+// TestVerdictCacheDistinguishesKeys checks that verdicts are cached separately by action, match
+// policy, role and URI.
 func TestVerdictCacheDistinguishesKeys(t *testing.T) {
 	one, err := auth.NewRules([]auth.Rule{{URI: "a.b", Match: wamp.Exact, Allow: auth.ActionsOf(auth.Subscribe)}})
 	if err != nil {
@@ -39,21 +40,22 @@ func TestVerdictCacheDistinguishesKeys(t *testing.T) {
 			}
 		}
 	}
-	// A URI is read where the message stands, which is gone afterwards.
+	// The URI points into the message buffer, which is reused afterwards.
 	message := []byte("a.b.message")
 	v.get(verdictKey{two, auth.Call, wamp.Exact, wamp.UnsafeString(message)})
 	copy(message, "overwritten")
 	if _, kept := v[verdictKey{two, auth.Call, wamp.Exact, "a.b.message"}]; !kept {
-		t.Error("what is remembered changes with the message that it came by")
+		t.Error("the cache key aliases the message buffer")
 	}
 }
 
-// TestAdministrativeProceduresNeedExplicitRule: what rules must name, a role without rules may not do either.
+// The procedures that need an explicit rule are the same ones that a role without rules may not
+// call.
 func TestAdministrativeProceduresNeedExplicitRule(t *testing.T) {
 	end := reflect.ValueOf((*Worker).mayAdminister).Pointer()
 	for uri, b := range metaProcedures {
 		if got := reflect.ValueOf(b.checkPermission).Pointer() == end; got != auth.IsPrivileged(uri) {
-			t.Errorf("%s: its row says that it ends what others have: %v, the rules: %v", uri, got, auth.IsPrivileged(uri))
+			t.Errorf("%s: privileged in metaProcedures: %v, in the rules: %v", uri, got, auth.IsPrivileged(uri))
 		}
 	}
 }

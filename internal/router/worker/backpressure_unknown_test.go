@@ -9,7 +9,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// A program that reads slowly looks stuck until its TCP window reopens. Its senders wait for that, unless others would suffer.
+// A slow reader appears stuck until its TCP window reopens. Its senders wait for that, unless
+// waiting would delay other receivers.
 func TestSenderWaitsForASoleReceiverToProveThatItReads(t *testing.T) {
 	const halfFull, readUnknown = 1, 7
 	const subscribe, publish = `[32,1,{},"a.b"]`, `[16,1,{},"a.b"]`

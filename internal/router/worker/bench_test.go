@@ -12,11 +12,11 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// Paths beside the hottest one, so that none falls an order of magnitude behind its neighbours unseen. An op
-// is a publication, unless something else is said.
+// These benchmarks cover the paths next to the hottest one, so that a tenfold slowdown in any of
+// them is noticed. An op is one publication unless stated otherwise.
 
-// BenchmarkPublishFrom is one to ten subscribers that speak the publisher's serializer, another one, or all
-// of them.
+// BenchmarkPublishFrom measures a publication to ten subscribers that use the publisher's
+// serializer, another one, or a mix.
 func BenchmarkPublishFrom(b *testing.B) {
 	for _, from := range routertest.AllSerializers {
 		for _, to := range append([]wamp.Serializer{wamp.SerializerBound}, routertest.AllSerializers...) {
@@ -43,7 +43,7 @@ func BenchmarkPublishFrom(b *testing.B) {
 // publishes is the loop of most benchmarks.
 func publishes(b *testing.B, x *routertest.Bench, pub worker.Conn, m []byte) {
 	if len(x.FeedMessage(pub, m)) == 0 {
-		b.Fatal("nobody gets it")
+		b.Fatal("the publication has no receiver")
 	}
 	b.ReportAllocs()
 	for b.Loop() {
@@ -51,8 +51,8 @@ func publishes(b *testing.B, x *routertest.Bench, pub worker.Conn, m []byte) {
 	}
 }
 
-// BenchmarkPublishPatterns is one that ten wildcard and ten prefix subscriptions match, of a session each,
-// among a thousand others of either kind.
+// BenchmarkPublishPatterns measures a publication that matches ten wildcard and ten prefix
+// subscriptions, each with one session, among a thousand others of each kind.
 func BenchmarkPublishPatterns(b *testing.B) {
 	x := routertest.NewBench(b, 1)
 	for i := range 1000 {
@@ -69,8 +69,8 @@ func BenchmarkPublishPatterns(b *testing.B) {
 	publishes(b, x, pub, routertest.EncodeFromJSON(b, wamp.MsgPack, `[16,1,{},"`+topic+`",`+routertest.SamplePayloadJSON+`]`))
 }
 
-// BenchmarkPublishMillionTopics is to each of a million topics in turn, so that nothing is remembered of the
-// last time: some that nobody but a prefix subscriber wants, and some with a subscriber of their own.
+// BenchmarkPublishMillionTopics cycles through a million topics, which defeats caching. All match a
+// prefix subscription, and some also have an exact one.
 func BenchmarkPublishMillionTopics(b *testing.B) {
 	const topics = 1_000_000
 	for _, own := range []int{0, 60_000} { // as many as a session may have
@@ -82,7 +82,7 @@ func BenchmarkPublishMillionTopics(b *testing.B) {
 			}
 			pub, _ := x.Join(wamp.MsgPack)
 			m := routertest.EncodeFromJSON(b, wamp.MsgPack, `[16,1,{},"com.t000000",`+routertest.SamplePayloadJSON+`]`)
-			// behind the heads of list and text, the type, the request and the options
+			// after the array and string headers, the type, the request id and the options
 			digits := m[5+len("com.t"):][:6]
 			i := 0
 			b.ReportAllocs()
@@ -91,7 +91,7 @@ func BenchmarkPublishMillionTopics(b *testing.B) {
 					digits[k] = byte('0' + v%10)
 				}
 				if len(x.FeedMessage(pub, m)) == 0 {
-					b.Fatal("nobody gets it")
+					b.Fatal("the publication has no receiver")
 				}
 				i += 7919
 				if i >= topics {
@@ -102,8 +102,8 @@ func BenchmarkPublishMillionTopics(b *testing.B) {
 	}
 }
 
-// BenchmarkChurn is a subscription ended and made anew while ten publications go to another topic; ns/op is
-// of all twelve.
+// BenchmarkChurn measures an unsubscribe, a subscribe and ten publications to another topic as one
+// op.
 func BenchmarkChurn(b *testing.B) {
 	for _, others := range []int{0, 60_000} {
 		b.Run(fmt.Sprintf("%d subscriptions", others), func(b *testing.B) {
@@ -133,7 +133,7 @@ func BenchmarkChurn(b *testing.B) {
 	}
 }
 
-// subscriptionID subscribes, and returns the id, which is the topic's for ever.
+// subscriptionID subscribes and returns the id, which is stable for the topic.
 func subscriptionID(x *routertest.Bench, c worker.Conn, topic string) uint64 {
 	x.ApplyProposals(x.FeedMessage(c, codec.AppendSubscribe(nil, wamp.MsgPack, 1, topic, wamp.Exact)))
 	var parser codec.Parser
@@ -146,8 +146,8 @@ func subscriptionID(x *routertest.Bench, c worker.Conn, topic string) uint64 {
 	panic("not subscribed")
 }
 
-// BenchmarkForward is a publication that leaves for three nodes, and one that comes from a node for ten
-// sessions.
+// BenchmarkForward measures a publication forwarded to three nodes, and one received from a node
+// for ten sessions.
 func BenchmarkForward(b *testing.B) {
 	b.Run("out", func(b *testing.B) {
 		x := routertest.NewBench(b, 1)
@@ -177,8 +177,8 @@ func BenchmarkForward(b *testing.B) {
 	})
 }
 
-// BenchmarkFrame is the head of each kind of frame that a remote call or event costs, written once and read
-// once.
+// BenchmarkFrame measures encoding and parsing the header of each frame kind that a remote call or
+// event needs.
 func BenchmarkFrame(b *testing.B) {
 	caller := wire.Identity{Session: 1 << 51, AuthID: []byte("anonymous-1234"), AuthRole: []byte("anonymous")}
 	payload := codec.Payload{N: 1, Raw: make([]byte, 128)}

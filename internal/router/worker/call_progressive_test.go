@@ -11,8 +11,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// What a session's progressive calls keep is bounded; another session does not notice, and what is over makes
-// room.
+// The memory of progressive calls is bounded per session. Other sessions are unaffected, and
+// finished calls free their share.
 func TestProgressiveCallsAreBoundedPerSession(t *testing.T) {
 	c := routertest.New(t, 2, 1, 0, worker.Limits{})
 	open := func(name string, node int) *routertest.Client {
@@ -24,7 +24,7 @@ func TestProgressiveCallsAreBoundedPerSession(t *testing.T) {
 	}
 	callee, caller, other := open("callee", 1), open("caller", 0), open("other", 0)
 	c.SendAndSettle(callee, `[64,1,{"match":"prefix"},"p."]`)
-	long := strings.Repeat("x", codec.MaxPassthroughBytes-100) // goes with every part, so it is kept
+	long := strings.Repeat("x", codec.MaxPassthroughBytes-100) // stored, because it is sent with every part
 	call := func(id int) string { return fmt.Sprintf(`[48,%d,{"progress":true,"x_long":%q},"p.q"]`, id, long) }
 	refused := 0
 	const calls = 2*worker.MaxProgressiveSession/codec.MaxPassthroughBytes + 10
@@ -38,11 +38,11 @@ func TestProgressiveCallsAreBoundedPerSession(t *testing.T) {
 		refused++
 	}
 	if accepted := len(callee.Received) - 1; accepted+refused != calls || refused < 10 || accepted < worker.MaxProgressiveSession/worker.MaxProgressiveHead {
-		t.Errorf("%d calls in parts were accepted, %d refused", accepted, refused)
+		t.Errorf("%d progressive calls were accepted, %d refused", accepted, refused)
 	}
 	c.SendAndSettle(other, call(1))
 	if len(other.Received) != 0 {
-		t.Errorf("another session's call was answered by %q", other.Received)
+		t.Errorf("another session's call got %q", other.Received)
 	}
 	accepted := len(callee.Received) - 2
 	for i := range accepted {
@@ -51,6 +51,6 @@ func TestProgressiveCallsAreBoundedPerSession(t *testing.T) {
 	caller.Received = nil
 	c.SendAndSettle(caller, call(calls+1))
 	if len(caller.Received) != 0 {
-		t.Errorf("there is room again, but: %q", caller.Received)
+		t.Errorf("a call after capacity was freed got %q", caller.Received)
 	}
 }

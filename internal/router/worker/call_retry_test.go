@@ -10,8 +10,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// A call finds the callee that is free, however many are busy or away, on whatever node; and only where
-// nobody is, the caller is told.
+// A call reaches an available callee on any node, however many are busy or unavailable. It fails
+// only if there is none.
 func TestCallSkipsBusyAndUnavailableCallees(t *testing.T) {
 	const callees = 20
 	for _, place := range []struct{ nodes, workers int }{{1, 1}, {1, 2}, {2, 1}, {2, 2}} {
@@ -58,7 +58,7 @@ func TestCallSkipsBusyAndUnavailableCallees(t *testing.T) {
 					}
 				}
 				if len(a.Received) != 1 || !strings.Contains(a.Received[0], wamp.ErrNoAvailableCallee) {
-					t.Errorf("nobody was available: %q", a.Received)
+					t.Errorf("want no_available_callee, got %q", a.Received)
 				}
 			})
 		}

@@ -10,8 +10,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Each ERROR of the router names the procedure or topic, what was wrong with it, and what is right. It does
-// so in one text.
+// Each router ERROR has one text that names the URI, the problem and the remedy.
 func TestErrorTextsNameURICauseAndRemedy(t *testing.T) {
 	long := "com." + strings.Repeat("x", 2000)
 	for _, c := range []struct {
@@ -47,17 +46,17 @@ func TestErrorTextsNameURICauseAndRemedy(t *testing.T) {
 		got := fmt.Sprint(a.Received)
 		for _, w := range c.want {
 			if !strings.Contains(got, w) {
-				t.Errorf("%.60s is answered by %s, without %q", c.request, got, w)
+				t.Errorf("%.60s got %s, which lacks %q", c.request, got, w)
 			}
 		}
 		if len(got) > 500 {
-			t.Errorf("%.60s is answered by %d bytes", c.request, len(got))
+			t.Errorf("%.60s got an error of %d bytes", c.request, len(got))
 		}
 	}
 }
 
-// So does each ABORT of those who do not get in. It names what the client has sent, and what may stand there,
-// but nobody who exists.
+// The ABORT for a failed login names the client's value and the valid alternatives, but reveals no
+// existing users or realms.
 func TestAbortTextsNameCauseAndRemedy(t *testing.T) {
 	const roles = `"roles":{"caller":{}}`
 	for _, c := range []struct{ hello, want string }{
@@ -76,12 +75,13 @@ func TestAbortTextsNameCauseAndRemedy(t *testing.T) {
 			got += string(e.Bytes)
 		}
 		if !strings.Contains(got, c.want) {
-			t.Errorf("%s is answered by %s, without %s", c.hello, got, c.want)
+			t.Errorf("%s got %s, which lacks %s", c.hello, got, c.want)
 		}
 	}
 }
 
-// Calls of a procedure that nobody has may come as fast as others: their errors cost no memory.
+// Calls to an unknown procedure can arrive as fast as any others, so their errors must not
+// allocate.
 func TestRefusedCallsAllocateNothing(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	b.Step(worker.Input{Kind: worker.InOpened, Conn: 1, Serializer: wamp.MsgPack - 1})
@@ -93,6 +93,6 @@ func TestRefusedCallsAllocateNothing(t *testing.T) {
 		t.Errorf("a refused call allocates %v times", n)
 	}
 	if len(out) == 0 || !strings.Contains(string(out[0].Bytes), wamp.ErrNoSuchProcedure) {
-		t.Errorf("it is answered by %+v", out)
+		t.Errorf("the call got %+v", out)
 	}
 }

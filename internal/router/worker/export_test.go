@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// What the tests of this package that run whole clusters look at beside what it exports.
+// This file exports internals for the external tests that run whole clusters.
 
 const (
 	DefaultHelloBytes     = defaultMaxHelloBytes
@@ -36,7 +36,7 @@ const (
 	MaxVerdicts           = maxCachedVerdicts
 )
 
-// SessionBytes is what a session takes in the tables of its worker.
+// SessionBytes is the size of a session in its worker's tables.
 const SessionBytes = unsafe.Sizeof(session{}) + unsafe.Sizeof(receiver{})
 
 func (w *Worker) slotAt(c Conn) uint32 {
@@ -47,13 +47,13 @@ func (w *Worker) slotAt(c Conn) uint32 {
 	return slot
 }
 
-// SetChannel says how a connection came, as InOpened does.
+// SetChannel sets a connection's transport details, as InOpened does.
 func (w *Worker) SetChannel(c Conn, to *auth.Channel) { w.logins.channels.add(w.slotAt(c), to) }
 
-// SessionOf is the id of a connection's session.
+// SessionOf returns the session id of a connection.
 func (w *Worker) SessionOf(c Conn) uint64 { return w.sessions.sessions[w.slotAt(c)].id }
 
-// SetLastRequest lets a session have used all request ids up to this one.
+// SetLastRequest sets the last request id that a session has used.
 func (w *Worker) SetLastRequest(c Conn, id uint64) {
 	w.sessions.sessions[w.slotAt(c)].lastRequestID = id
 }
@@ -61,10 +61,10 @@ func (w *Worker) SetLastRequest(c Conn, id uint64) {
 // SetRateGrace changes a limit of all sessions.
 func (w *Worker) SetRateGrace(nanoseconds int64) { w.limits.RateGrace = time.Duration(nanoseconds) }
 
-// ThrottledSessions counts the sessions that are too fast.
+// ThrottledSessions counts the sessions that exceed their rate.
 func (w *Worker) ThrottledSessions() int { return len(w.resourceUsage.throttledSince) }
 
-// Allow remembers that an authorizer has allowed it.
+// Allow caches an authorizer's permission for an action and URI.
 func (w *Worker) Allow(c Conn, action auth.Action, uri string) {
 	d := authorizerResult{action: action, uri: uri}
 	d.Allowed = true
@@ -73,7 +73,7 @@ func (w *Worker) Allow(c Conn, action auth.Action, uri string) {
 	w.authorization.cache.store(w.now, crossbarAuthorizerCacheKey{authorizerCacheKey: key}, &route.Authorizer{}, d)
 }
 
-// CachedURIs are those of the verdicts by rules.
+// CachedURIs returns the URIs in the cache of rule verdicts.
 func (w *Worker) CachedURIs() (uris []string) {
 	for k := range w.authorization.cache.ruleVerdicts {
 		uris = append(uris, k.uri)
@@ -81,7 +81,7 @@ func (w *Worker) CachedURIs() (uris []string) {
 	return uris
 }
 
-// PublicExtra is what session details show of an authextra.
+// PublicExtra returns the part of an authextra that session details expose.
 func (w *Worker) PublicExtra(s wamp.Serializer, dict []byte) codec.EncodedValue {
 	return w.encodePublicAuthExtra(s, dict)
 }
@@ -89,13 +89,15 @@ func (w *Worker) PublicExtra(s wamp.Serializer, dict []byte) codec.EncodedValue 
 // RecordingHistories counts the subscriptions whose events it keeps.
 func (w *Worker) RecordingHistories() int { return w.histories.Recording() }
 
-// CalloutState is what is left of inquiries: those that wait, to get in or not, and the bytes that they take.
+// CalloutState returns the number of pending auth callouts, the number of those for logins, the
+// bytes for logins, and the total bytes.
 func (w *Worker) CalloutState() [4]int {
 	q := &w.callouts
 	return [4]int{len(q.suspendedBySlot), int(q.pools.loginCallouts.count.Used()), int(q.pools.loginCallouts.bytes.Used()), int(q.pools.allCallouts.bytes.Used())}
 }
 
-// PendingCleanups counts the sessions that are leaving in steps, Proposed what the last step has proposed.
+// PendingCleanups counts the sessions being cleaned up in steps. Proposed counts the last step's
+// proposals.
 func (w *Worker) PendingCleanups() int { return len(w.cleanupQueue.queue) }
 func (w *Worker) Proposed() int        { return len(w.scratch.ops) }
 
@@ -106,10 +108,10 @@ func (w *Worker) Waiting() int { return len(w.proposals.bySlot) }
 func (w *Worker) Timers() int { return len(w.timers.heap) }
 func (w *Worker) DropTimers() { w.timers.heap = nil }
 
-// NextTimer is when the next one is due, 0 for never.
+// NextTimer returns the earliest deadline, or 0 if there is none.
 func (w *Worker) NextTimer() int64 { return w.timers.earliestDeadline() }
 
-// SessionIDs are the ids of all sessions.
+// SessionIDs returns the ids of all sessions.
 func (w *Worker) SessionIDs() (ids []uint64) {
 	for i := range w.sessions.sessions {
 		if id := w.sessions.sessions[i].id; id != 0 {
@@ -119,7 +121,7 @@ func (w *Worker) SessionIDs() (ids []uint64) {
 	return ids
 }
 
-// CallIDs are the worker's numbers of the calls under way.
+// CallIDs returns the worker's ids of the calls in flight.
 func (w *Worker) CallIDs() (ids []uint64) {
 	for slot := range w.sessions.sessions {
 		w.outgoingCalls.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
@@ -130,12 +132,12 @@ func (w *Worker) CallIDs() (ids []uint64) {
 	return ids
 }
 
-// Calls and Invocations count what is under way.
+// Calls and Invocations count those in flight.
 func (w *Worker) Calls() int       { return w.outgoingCalls.Len() }
 func (w *Worker) Invocations() int { return w.openInvocations.Len() }
 
-// Unbalanced lists what is wrong when everything is at rest: calls that no callee has taken, and sessions
-// that are not read or are counted for more or fewer bytes than they keep.
+// Unbalanced returns the invariant violations of an idle worker: calls that no callee has accepted,
+// paused sessions, and sessions whose byte count is wrong.
 func (w *Worker) Unbalanced() (faults []string) {
 	for slot := range w.sessions.sessions {
 		kept := uint32(0)
@@ -157,7 +159,7 @@ func (w *Worker) Unbalanced() (faults []string) {
 	return faults
 }
 
-// RoleOf counts the sessions that are under the rights that the connection's session has now.
+// RoleOf returns a function that counts the sessions with the current role of c's session.
 func (w *Worker) RoleOf(c Conn) (sessions func() int64) {
 	return w.sessions.sessions[w.slotAt(c)].role.OpenSessions
 }
@@ -165,5 +167,5 @@ func (w *Worker) RoleOf(c Conn) (sessions func() int64) {
 // Quotas counts the roles that have sessions here.
 func (w *Worker) Quotas() int { return len(w.authorization.cache.quotasByRole) }
 
-// ResetPublishBatch makes the next publication the first of its kind.
+// ResetPublishBatch makes the next publication start a new batch.
 func (w *Worker) ResetPublishBatch() { w.fanout.batch = publishBatch{} }

@@ -13,7 +13,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// chaosMessages are messages of every type, right and wrong; %d is a small number.
+// chaosMessages are valid and invalid messages of every type. %d is replaced by a small number.
 var chaosMessages = []string{
 	`[1,"r",{"roles":{"caller":{},"callee":{"features":{"call_canceling":true}}}}]`, `[1,"strict",{"roles":{"publisher":{}}}]`, `[1,"r",{}]`,
 	`[2,%d,{}]`, `[3,{},"x.y"]`, `[4,"x",{}]`, `[5,"x",{}]`, `[6,{},"wamp.close.normal"]`, `[8,68,%d,{},"e.r",[%d]]`, `[8,48,%d,{},"e.r"]`,
@@ -32,7 +32,7 @@ var chaosMessages = []string{
 	`[48,%d,{},"wamp.session.add_testament",["a.b",[%d]]]`,
 }
 
-// randomHook is a hook that says something else each time, also what makes no sense.
+// randomHook returns a hook that cycles through verdicts, including invalid ones.
 func randomHook() hookFunc {
 	verdicts := []hook.Verdict{
 		{}, {Action: hook.Replace, Payload: []byte("\x91\xa3new\x81\xa1k\x01")}, {}, {Action: hook.Refuse, Error: "a.no", Text: "no"}, {Action: hook.Replace, Payload: []byte("\x91")},
@@ -45,8 +45,8 @@ func randomHook() hookFunc {
 	}
 }
 
-// playChaos does what the bytes say: any input of any kind, in any state of any session. It must not panic,
-// and the wiring's own checks (nothing behind the last message, one close) must hold.
+// playChaos interprets script as arbitrary inputs in any session state. The worker must not panic,
+// and the harness checks that each connection closes once and gets nothing after its last message.
 func playChaos(t testing.TB, script []byte) {
 	c := routertest.New(t, 2, 2, 1, worker.Limits{Calls: 4, Subscriptions: 4, Registrations: 4, Sessions: 16, Waiting: 3})
 	for _, w := range c.Nodes[1].Workers {
@@ -97,7 +97,7 @@ func playChaos(t testing.TB, script []byte) {
 			n, w := anyWorker()
 			n.Feed(w, worker.Input{Kind: worker.InProposalResult, Token: uint64(next()), ID: uint64(next()), Err: []string{"", "x.y"}[next()%2]})
 			n.Feed(w, worker.Input{Kind: worker.InQueryResponse, Token: someCall(c, next()), Response: &route.Response{Err: []string{"", "x.y"}[next()%2]}})
-		case op < 30: // a frame out of nowhere
+		case op < 30: // an unsolicited frame
 			n, w := anyWorker()
 			f := wire.Frame{
 				Kind: wire.Kind(next()%int(wire.AcceptProgressiveCall) + 1), Flags: uint16(next()) | uint16(next())<<8, Level: uint8(next()), Worker: uint8(next() % 2), Mode: wamp.CancelMode(next() % 3),
@@ -137,7 +137,7 @@ func fillIn(text string, number func() uint64) string {
 	return fmt.Sprintf(text, args...)
 }
 
-// someNumber is a small number, or an id that is in use.
+// someNumber returns a small number or an id that is in use.
 func someNumber(c *routertest.Cluster, pick int) uint64 {
 	n := c.Nodes[pick%2]
 	w := n.Workers[pick/2%2]
@@ -158,7 +158,7 @@ func someNumber(c *routertest.Cluster, pick int) uint64 {
 	return uint64(pick % 9)
 }
 
-// someCall is the number of a call that is pending, if the pick is lucky.
+// someCall returns a call id that may belong to a pending call.
 func someCall(c *routertest.Cluster, pick int) (id uint64) {
 	id = uint64(pick)
 	w := c.Nodes[pick%2].Workers[pick/2%2]
@@ -168,7 +168,7 @@ func someCall(c *routertest.Cluster, pick int) (id uint64) {
 	return id
 }
 
-// FuzzAnythingInAnyStateP19: any sequence of inputs is taken without a panic.
+// FuzzAnythingInAnyStateP19 checks that no sequence of inputs causes a panic.
 func FuzzAnythingInAnyStateP19(f *testing.F) {
 	for seed := range uint64(4) {
 		f.Add(randomScript(seed))

@@ -12,8 +12,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// A history is a subscriber of its topic as long as it keeps, whoever else comes and goes, and has what it
-// kept until it is dropped.
+// A history holds its own subscription while it records, independently of clients, and keeps its
+// events until it is dropped.
 func TestEVH_14_HistoryHoldsItsOwnSubscription(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	n := c.Nodes[0]
@@ -28,7 +28,7 @@ func TestEVH_14_HistoryHoldsItsOwnSubscription(t *testing.T) {
 	tell(worker.HistoryStart)
 	tell(worker.HistoryStart)
 	if entry() == nil {
-		t.Fatal("it is no subscriber")
+		t.Fatal("the history has no subscription")
 	}
 	publish := func(i int) { c.SendAndSettle(a, fmt.Sprintf(`[16,%d,{"acknowledge":true},"t",[1.5]]`, i)) }
 	publish(1)
@@ -42,7 +42,7 @@ func TestEVH_14_HistoryHoldsItsOwnSubscription(t *testing.T) {
 	tell(worker.HistoryStop)
 	publish(4)
 	if entry() != nil || kept() != 3 {
-		t.Errorf("it keeps on: %d", kept())
+		t.Errorf("the history is still subscribed, or has %d events instead of 3", kept())
 	}
 	tell(worker.HistoryStart)
 	publish(5)
@@ -51,12 +51,12 @@ func TestEVH_14_HistoryHoldsItsOwnSubscription(t *testing.T) {
 	}
 	tell(worker.HistoryDrop)
 	if entry() != nil || kept() != 0 || n.Workers[0].RecordingHistories() != 0 {
-		t.Error("it is still there")
+		t.Error("the dropped history still exists")
 	}
 	n.Feed(0, worker.Input{Kind: worker.InHistoryCommand, Realm: "r", History: h, Level: worker.HistoryStart})
-	tell(worker.HistoryDrop) // before the tables have answered
+	tell(worker.HistoryDrop) // before the tables have responded
 	if entry() != nil || n.Workers[0].RecordingHistories() != 0 {
-		t.Error("it is there again")
+		t.Error("the dropped history's subscription has returned")
 	}
 	c.DisconnectAll()
 	c.ExpectNoStateLeft()

@@ -15,12 +15,12 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// hookFunc is a hook.
+// hookFunc adapts a function to the hook interface.
 type hookFunc func(*hook.Message) hook.Verdict
 
 func (f hookFunc) Judge(m *hook.Message) hook.Verdict { return f(m) }
 
-// clusterWithHooks is a cluster in which all workers ask the same hooks.
+// clusterWithHooks returns a cluster with the same hooks on all workers.
 func clusterWithHooks(t testing.TB, nodes int, all ...*worker.InstalledHook) *routertest.Cluster {
 	c := routertest.New(t, nodes, 2, 0, worker.Limits{})
 	for _, n := range c.Nodes {
@@ -40,7 +40,7 @@ func clusterWithHooks(t testing.TB, nodes int, all ...*worker.InstalledHook) *ro
 	return c
 }
 
-// said is a message as a hook has seen it.
+// said formats a message as a hook has received it.
 func said(m *hook.Message) string {
 	value := func(b []byte) string {
 		if len(b) == 0 {
@@ -60,7 +60,8 @@ func said(m *hook.Message) string {
 	return fmt.Sprintf("%d %s %s %s %s", m.Kind, m.Role, m.URI, value(m.Options), value(m.Payload))
 }
 
-// Whatever a client speaks, hooks see MessagePack, once, on the client's node.
+// Hooks see each message once, on the client's node, in MessagePack regardless of the client's
+// serializer.
 func TestHooksSeeMessagePack(t *testing.T) {
 	for _, s := range routertest.AllSerializers {
 		var saw []string
@@ -82,7 +83,8 @@ func TestHooksSeeMessagePack(t *testing.T) {
 	}
 }
 
-// Who is refused reads why, others get nothing of it, and a hook cannot break the protocol.
+// A refused message reaches no receiver, and its sender gets the reason. An invalid verdict cannot
+// break the protocol.
 func TestRefusedMessages(t *testing.T) {
 	answers := map[string]hook.Verdict{
 		"a.no":      {Action: hook.Refuse, Error: "com.example.error.no", Text: "not today"},
@@ -115,7 +117,7 @@ func TestRefusedMessages(t *testing.T) {
 		a.Received = nil
 		c.SendAndSettle(a, x.says)
 		if got := strings.Join(a.Received, " "); x.reads == "" && got != "" || !strings.HasPrefix(got, x.reads) {
-			t.Errorf("%s is answered %s", x.says, got)
+			t.Errorf("%s got %s", x.says, got)
 		}
 	}
 	c.Disconnect(a)
@@ -128,8 +130,8 @@ func TestRefusedMessages(t *testing.T) {
 	}
 }
 
-// Another payload reaches everybody in the payload's place, whatever both sides speak, and later hooks see it.
-// One that no client could have sent reaches nobody.
+// A replaced payload reaches later hooks and all receivers, for every pair of serializers. An
+// invalid replacement is not delivered.
 func TestReplacedPayloads(t *testing.T) {
 	replaced := map[string]string{
 		"a.new": "\x92\xa3new\xc4\x02\x01\x02\x81\xa1k\x01", "a.none": "\x90\x80", "a.null": "\xc0\x81\xa1k\x01",
@@ -169,7 +171,7 @@ func TestReplacedPayloads(t *testing.T) {
 				}
 			}
 			if len(b.Received) > 0 || len(a.Received) != 7 || strings.Count(strings.Join(a.Received, ""), "wamp.error.unavailable") != 7 {
-				t.Errorf("%v to %v: a payload that is none is answered %q, and others got %q", from, to, a.Received, b.Received)
+				t.Errorf("%v to %v: after an invalid replacement, the sender got %q and the receiver %q", from, to, a.Received, b.Received)
 			}
 			c.Disconnect(b)
 			c.Settle()
@@ -177,7 +179,8 @@ func TestReplacedPayloads(t *testing.T) {
 	}
 }
 
-// A payload that two readers may read differently reaches no hook, and nobody else.
+// A payload with duplicate keys, which decoders may read differently, reaches neither hooks nor
+// receivers.
 func TestHooksSeeEachKeyOnce(t *testing.T) {
 	c := clusterWithHooks(t, 1, &worker.InstalledHook{Hook: hookFunc(func(m *hook.Message) hook.Verdict { return hook.Verdict{} })})
 	many, twice := "\xde\x00\x14", "\xde\x00\x14"
@@ -199,17 +202,18 @@ func TestHooksSeeEachKeyOnce(t *testing.T) {
 		a.SendRaw([]byte(head + payload))
 		c.Settle()
 		if len(a.Received) != 1 || strings.HasPrefix(a.Received[0], "[17,") != passes || !passes && !strings.Contains(a.Received[0], "duplicate key") {
-			t.Errorf("%q is answered %q", payload, a.Received)
+			t.Errorf("%q got %q", payload, a.Received)
 		}
 	}
 	a := c.Join("a", 0, 0, wamp.JSON)
 	c.SendAndSettle(a, `[16,1,{"acknowledge":true},"a.b",[],{"k":[{"n":1,"n":2}]}]`)
 	if len(a.Received) != 1 || !strings.Contains(a.Received[0], "duplicate key") {
-		t.Errorf("answered %q", a.Received)
+		t.Errorf("want a duplicate key error, got %q", a.Received)
 	}
 }
 
-// Each part of a call in parts is judged; the callee of one that is refused later hears that it is over.
+// Hooks evaluate each part of a progressive call. If a later part is refused, the callee is
+// notified that the call has ended.
 func TestHooksEvaluateEachProgressiveCall(t *testing.T) {
 	c := clusterWithHooks(t, 2, &worker.InstalledHook{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
 		if bytes.Contains(m.Payload, []byte("bad")) {
@@ -238,7 +242,8 @@ func TestHooksEvaluateEachProgressiveCall(t *testing.T) {
 	}
 }
 
-// A hook is asked only about what concerns it. What it says under report_only has no effect.
+// A hook is called only for messages that match its filters. Under report_only, its verdicts have
+// no effect.
 func TestHookFiltersAndReportOnly(t *testing.T) {
 	rules, err := auth.NewRules([]auth.Rule{
 		{URI: "wamp.session.", Match: wamp.Prefix, Allow: auth.ActionsOf(auth.Publish)}, {URI: "a..c", Match: wamp.Wildcard, Allow: auth.ActionsOf(auth.Publish)},
@@ -265,8 +270,8 @@ func TestHookFiltersAndReportOnly(t *testing.T) {
 	}
 }
 
-// A session whose messages make hooks fail again and again ends; others go on, and so does one that does so now
-// and then.
+// A session whose messages keep making hooks fail is closed. Occasional failures and other sessions
+// are unaffected.
 func TestRepeatedHookFailuresEndSession(t *testing.T) {
 	c := clusterWithHooks(t, 1, &worker.InstalledHook{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
 		return hook.Verdict{Action: hook.Refuse, Failed: string(m.URI) == "a.trap"}
@@ -277,7 +282,7 @@ func TestRepeatedHookFailuresEndSession(t *testing.T) {
 		c.Now += worker.FaultsTime / worker.MaxFaults * 3 / 2
 	}
 	if b.Closed {
-		t.Error("a session ended that makes hooks fail now and then")
+		t.Error("a session with occasional hook failures was closed")
 	}
 	for i := range worker.MaxFaults - 1 {
 		c.SendAndSettle(a, fmt.Sprintf(`[48,%d,{},"a.trap"]`, i+1))
@@ -292,7 +297,7 @@ func TestRepeatedHookFailuresEndSession(t *testing.T) {
 	}
 	c.SendAndSettle(a, `[48,1001,{},"a.trap"]`)
 	if !a.Closed || !strings.Contains(strings.Join(a.Received, ""), "50 messages from this session within 10 s") {
-		t.Errorf("the session goes on, and reads %q", a.Received)
+		t.Errorf("want the session closed with the reason, got %q", a.Received)
 	}
 	c.SendAndSettle(b, `[48,1000,{},"a.other"]`)
 	if b.Closed {
@@ -322,7 +327,7 @@ func TestHookAllocs(t *testing.T) {
 			i++
 		})
 		if counts.Calls == 0 || b.Worker.Pending() != 0 {
-			t.Error("nobody asked the hook, or a call did not end")
+			t.Error("the hook was not called, or a call did not end")
 		}
 	}
 }

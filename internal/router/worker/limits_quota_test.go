@@ -14,7 +14,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// rateLimitedClient is a session that says the same again and again, at times of the test's choice.
+// rateLimitedClient is a session that repeats a message at times that the test controls.
 type rateLimitedClient struct {
 	*routertest.Bench
 	conn   worker.Conn
@@ -49,7 +49,7 @@ func (c *rateLimitedClient) send(msg string) {
 	c.step(worker.Input{Kind: worker.InMessage, Conn: c.conn, Bytes: []byte(msg)})
 }
 
-// advance lets time pass, in ticks as a loop has them.
+// advance advances time in ticks, as a loop does.
 func (c *rateLimitedClient) advance(d time.Duration) {
 	for end := c.now + int64(d); c.now < end; {
 		c.now = min(end, c.now+int64(10*time.Millisecond))
@@ -59,18 +59,19 @@ func (c *rateLimitedClient) advance(d time.Duration) {
 
 const publishMessage = `[16,1,{},"com.a"]`
 
-// TestRateLimitThrottlesSession: who says more than it may is slowed to its rate, and is left in peace when it has caught up.
+// TestRateLimitThrottlesSession checks that a session above its rate is throttled until it has
+// caught up.
 func TestRateLimitThrottlesSession(t *testing.T) {
-	c := newRateLimitedClient(t, "rated") // 100 a second, 50 ahead
+	c := newRateLimitedClient(t, "rated") // 100 per second, with a burst of 50
 	for range 50 {
 		c.send(publishMessage)
 	}
 	if c.paused {
-		t.Fatal("what a session may be ahead holds it up")
+		t.Fatal("the session was paused within its burst")
 	}
 	c.send(publishMessage)
 	if !c.paused {
-		t.Fatal("it is not held up")
+		t.Fatal("the session was not paused after its burst")
 	}
 	said := 0
 	for range 1000 { // ten seconds of a client that never stops
@@ -84,7 +85,7 @@ func TestRateLimitThrottlesSession(t *testing.T) {
 		t.Errorf("%d messages in ten seconds, not 1000", said)
 	}
 	if c.pauses > 210 {
-		t.Errorf("it was stopped %d times: the loop has better to do", c.pauses)
+		t.Errorf("the session was paused %d times, which wastes the loop's time", c.pauses)
 	}
 	c.advance(time.Second)
 	if c.send(publishMessage); c.paused || c.Worker.Stats().Throttled == 0 {
@@ -92,8 +93,8 @@ func TestRateLimitThrottlesSession(t *testing.T) {
 	}
 }
 
-// TestRateLimitWithoutGraceNeverCloses: where nobody asked for a grace, a session that never stops is held to its rate for an
-// hour, and is never closed.
+// Without a grace period, a session that floods for an hour is limited to its rate, but never
+// closed.
 func TestRateLimitWithoutGraceNeverCloses(t *testing.T) {
 	c := newRateLimitedClient(t, "rated")
 	said := 0
@@ -108,12 +109,12 @@ func TestRateLimitWithoutGraceNeverCloses(t *testing.T) {
 		t.Errorf("closed: %v, %d for their rate, %d sessions", c.closed, s.RateClosed, s.Sessions)
 	}
 	if most := 100*3600 + 100; said < most*9/10 || said > most || s.Throttled == 0 {
-		t.Errorf("%d messages in an hour at 100 a second, held up %d times", said, s.Throttled)
+		t.Errorf("%d messages in an hour at 100 per second, throttled %d times", said, s.Throttled)
 	}
 }
 
-// TestRateLimitClosesSessionAfterGrace: where there is a grace, who never catches up is closed when it is over; who does now and
-// then is not.
+// With a grace period, a session that never catches up is closed when it ends. One that catches up
+// occasionally stays open.
 func TestRateLimitClosesSessionAfterGrace(t *testing.T) {
 	const grace = time.Minute
 	c := newRateLimitedClient(t, "rated")
@@ -146,7 +147,8 @@ func TestRateLimitClosesSessionAfterGrace(t *testing.T) {
 	}
 }
 
-// TestTableChangesCostMoreRate: what every node hears of counts for more.
+// TestTableChangesCostMoreRate checks that changes that are replicated to every node count more
+// against the rate.
 func TestTableChangesCostMoreRate(t *testing.T) {
 	c := newRateLimitedClient(t, "rated")
 	n := 0
@@ -154,12 +156,11 @@ func TestTableChangesCostMoreRate(t *testing.T) {
 		c.send(`[34,1,7]`)
 		n++
 	}
-	if n != 3 { // 20 each, 50 ahead
-		t.Errorf("held up after %d changes", n)
+	if n != 3 { // each costs 20, and the burst is 50
+		t.Errorf("paused after %d changes, want 3", n)
 	}
 }
 
-// TestNoThrottlingWithoutRateLimit: without a rate nobody is slowed.
 func TestNoThrottlingWithoutRateLimit(t *testing.T) {
 	c := newRateLimitedClient(t, "r")
 	for range 100_000 {
@@ -170,8 +171,8 @@ func TestNoThrottlingWithoutRateLimit(t *testing.T) {
 	}
 }
 
-// TestOversizedMessageFailsOnlyItsRequest: what is longer than a role allows fails with an answer where one is due, and the session
-// goes on, with the calls that it has. The transport takes what the node takes, as its handshake says.
+// A message above the role's limit fails with an error if a response is due, and the session and
+// its calls continue. The transport still accepts the node's limit, which its handshake announces.
 func TestOversizedMessageFailsOnlyItsRequest(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	b.Step(worker.Input{Kind: worker.InOpened, Conn: 1, Serializer: wamp.JSON})
@@ -198,7 +199,7 @@ func TestOversizedMessageFailsOnlyItsRequest(t *testing.T) {
 	a.Received, z.Received = nil, nil
 	c.SendAndSettle(a, `[16,1,{},"com.a",`+long+`]`)
 	if len(a.Received) != 0 {
-		t.Errorf("a PUBLISH that wants no answer: %q", a.Received)
+		t.Errorf("an unacknowledged PUBLISH got %q", a.Received)
 	}
 	c.SendAndSettle(a, `[16,2,{"acknowledge":true},"com.a",`+long+`]`)
 	refused(a, "16,2")
@@ -247,10 +248,10 @@ func TestOversizedMessageFailsOnlyItsRequest(t *testing.T) {
 	c.ExpectNoStateLeft()
 }
 
-// TestLargeResponsesCountAgainstRate: who asks for large lists is held to its rate by their length, and never for much
-// longer than a second.
+// Large lists count against the rate by their size, but one never pauses a session for much more
+// than a second.
 func TestLargeResponsesCountAgainstRate(t *testing.T) {
-	c := newRateLimitedClient(t, "rated") // 100 a second, 50 ahead
+	c := newRateLimitedClient(t, "rated") // 100 per second, with a burst of 50
 	request := 0
 	list := func(bytes int) {
 		request++
@@ -283,6 +284,6 @@ func TestLargeResponsesCountAgainstRate(t *testing.T) {
 		t.Error("a list of four MiB costs nothing")
 	}
 	if c.advance(1100 * time.Millisecond); c.paused {
-		t.Error("who asked for a large list is not heard for more than a second")
+		t.Error("a large list paused the session for more than a second")
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// What is wrong with a publication is said once.
+// The error for a malformed request names its URI only once.
 func TestRefusalsNameTheTopicOnce(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	a := newListener(c, 0, 0, wamp.JSON)
@@ -18,13 +18,13 @@ func TestRefusalsNameTheTopicOnce(t *testing.T) {
 		a.SendRaw(message(wamp.JSON, []byte(what), codec.Payload{N: 1, Raw: []byte(strings.Repeat("[", 600) + strings.Repeat("]", 600))}))
 		c.Settle()
 		if r := a.last(); r.kind != wamp.Error || !strings.HasPrefix(r.payload, `["`+want) || strings.Count(r.payload, "cannot ") != 1 {
-			t.Errorf("%s is answered by %+v", what, r)
+			t.Errorf("%s got %+v", what, r)
 		}
 	}
 	b := newListener(c, 0, 0, wamp.MsgPack)
 	b.SendRaw([]byte("\x96\x10\x01\x81\xabacknowledge\xc3\xa1t\x90\x82\x01\x07\xa11\x08"))
 	c.Settle()
 	if r := b.last(); r.kind != wamp.Error || !strings.Contains(r.payload, `cannot publish to "t": malformed PUBLISH: ArgumentsKw: distinct keys collide `) || strings.Count(r.payload, "cannot ") != 1 {
-		t.Errorf("keys that collide are answered by %+v", r)
+		t.Errorf("colliding keys got %+v", r)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// counted is a distribution by the upper bounds of its places; "longer" stands for the last one.
+// counted returns a histogram's counts by upper bound. "longer" is the last bucket.
 func counted(d *worker.DurationHistogram) map[string]uint64 {
 	out := map[string]uint64{}
 	for i, n := range d.Counts {
@@ -37,7 +37,7 @@ func wantCounted(t *testing.T, d worker.DurationHistogram, total time.Duration, 
 	}
 }
 
-// A call is measured from its CALL to the caller's final answer, whatever that is and whoever gives it.
+// A call's time runs from CALL to the caller's final response, of any kind and from any source.
 func TestCallTimes(t *testing.T) {
 	c := routertest.New(t, 2, 1, 0, worker.Limits{})
 	a, b := c.Join("a", 0, 0, wamp.JSON), c.Join("b", 1, 0, wamp.CBOR)
@@ -69,14 +69,14 @@ func TestCallTimes(t *testing.T) {
 	before := c.Nodes[0].Workers[0].Stats().CallTimes
 	c.DisconnectAll()
 	if c.Nodes[0].Workers[0].Stats().CallTimes != before {
-		t.Error("a call whose caller left is counted as answered")
+		t.Error("a call whose caller left was counted as completed")
 	}
 	if c.Nodes[1].Workers[0].Stats().CallTimes != (worker.DurationHistogram{}) {
 		t.Error("the callee's node counts calls, too")
 	}
 }
 
-// What an authorizer takes is a part of the call that waits for it. The question is no call of a client.
+// Authorizer time is included in the waiting call's time. The authorizer's own call is not counted.
 func TestCallTimesWithAuthorizer(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	judge := c.Connect("judge", 0, 0, wamp.JSON, 0)
@@ -88,8 +88,8 @@ func TestCallTimesWithAuthorizer(t *testing.T) {
 	wantCounted(t, c.Nodes[0].Workers[0].Stats().CallTimes, 40*time.Millisecond, map[string]uint64{"50ms": 1})
 }
 
-// A join is measured from HELLO to WELCOME, with the time that the client takes to prove who it is. Who is
-// not let in is not counted.
+// A join's time runs from HELLO to WELCOME, including the client's time to authenticate. Failed
+// logins are not counted.
 func TestJoinTimes(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	for _, ticket := range []string{"sesame", "wrong"} {

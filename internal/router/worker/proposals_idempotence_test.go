@@ -12,9 +12,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestI1_RepeatedRequestsAreIdempotent: sessions on two nodes subscribe, unsubscribe, register and unregister,
-// often what they have or have not. A second SUBSCRIBE has the first one's id; a second UNSUBSCRIBE or
-// UNREGISTER is refused and changes nothing. A model says who gets each event.
+// Sessions on two nodes subscribe, unsubscribe, register and unregister at random, often
+// redundantly. A repeated SUBSCRIBE returns the same id, and a repeated UNSUBSCRIBE or UNREGISTER
+// is refused without effect. A model predicts the receivers of each event.
 func TestI1_RepeatedRequestsAreIdempotent(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		c := routertest.New(t, 2, 2, 0, worker.Limits{})
@@ -42,7 +42,7 @@ func TestI1_RepeatedRequestsAreIdempotent(t *testing.T) {
 			}
 			return id
 		}
-		var ids [3][2]uint64  // of subscriptions, by session and topic; known for good
+		var ids [3][2]uint64  // subscription ids by session and topic, which never change
 		var holds [3][2]bool  // now
 		var owner = -1        // of the procedure
 		var registered uint64 // its last id

@@ -11,8 +11,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// A callee of a cluster registers much without waiting for the answers. Each REGISTER succeeds; meanwhile the
-// callee is not read for a while.
+// Many pipelined REGISTERs all succeed in a cluster, and the session is paused while too many are
+// pending.
 func TestPipelinedRegistersSucceed(t *testing.T) {
 	c := routertest.New(t, 2, 2, 0, worker.Limits{Waiting: 10})
 	a := c.Join("a", 0, 0, wamp.JSON)
@@ -21,7 +21,7 @@ func TestPipelinedRegistersSucceed(t *testing.T) {
 		a.Send(fmt.Sprintf(`[32,%d,{},"t%d"]`, 2*i+2, i))
 	}
 	if !a.Paused {
-		t.Error("a session with 100 unanswered requests is still read")
+		t.Error("a session with too many pending requests was not paused")
 	}
 	c.Settle()
 	answers := 0
@@ -40,8 +40,8 @@ func TestPipelinedRegistersSucceed(t *testing.T) {
 	c.ExpectNoStateLeft()
 }
 
-// Who wants to wait for other nodes waits as long as it said. Its session is read all the same, so there is a
-// bound to such requests.
+// Requests with x_barrier may wait for their full timeout. They do not pause the session, so their
+// number is limited instead.
 func TestBarriersDoNotPauseSession(t *testing.T) {
 	c := routertest.New(t, 2, 1, 0, worker.Limits{Waiting: 10})
 	a := c.Join("a", 0, 0, wamp.JSON)
@@ -57,11 +57,12 @@ func TestBarriersDoNotPauseSession(t *testing.T) {
 	a.Received = nil
 	c.SendAndSettle(a, `[32,13,{"x_barrier":1000},"t"]`)
 	if len(a.Received) != 11 {
-		t.Errorf("%d answers, want the 10 that waited and the next: %q", len(a.Received), a.Received)
+		t.Errorf("%d responses, want the 10 that waited and the next: %q", len(a.Received), a.Received)
 	}
 }
 
-// A session that ends while much of it waits leaves nothing behind, and its place is read.
+// A session that ends with many pending requests leaves no state, and the next session in its slot
+// is not paused.
 func TestSessionEndsWithPendingRequests(t *testing.T) {
 	c := routertest.New(t, 2, 1, 0, worker.Limits{Waiting: 10})
 	a := c.Join("a", 0, 0, wamp.JSON)

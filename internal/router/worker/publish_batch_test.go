@@ -19,8 +19,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestPublishBatchesDoNotChangeOutput: two workers get the same inputs, and one of them looks at each publication anew.
-// Their clients and the other nodes cannot tell them apart.
+// Two workers get the same inputs, but one has its publish batch reset before each. Their output to
+// clients and other nodes must be identical.
 func TestPublishBatchesDoNotChangeOutput(t *testing.T) {
 	realms := []string{"r", "ruled", "always"}
 	topics := []string{"com.open.a", "com.open.b", "com.closed"}
@@ -39,7 +39,7 @@ func TestPublishBatchesDoNotChangeOutput(t *testing.T) {
 				b.Tables.Commit()
 			}
 			if !slices.Equal(told[0], told[1]) {
-				r.Fatalf("in a streak %s, alone %s", told[0], told[1])
+				r.Fatalf("with batching %s, without %s", told[0], told[1])
 			}
 		}
 		roster := eventstore.NewRoster(eventstore.RosterConfig{ID: 1, Workers: 1})
@@ -78,7 +78,7 @@ func TestPublishBatchesDoNotChangeOutput(t *testing.T) {
 				say(other, `[6,{},"wamp.close.close_realm"]`)
 			case 5:
 				both(worker.Input{Kind: worker.InOutboxPressure, Conn: other, Level: uint8(rapid.IntRange(0, 1).Draw(r, "level"))})
-			case 6: // which the worker is not told
+			case 6: // without notifying the worker
 				for _, b := range twins {
 					b.Tables.RemoteAdd(route.NodeSlot(other), "n", string(wire.AppendInterest(nil, realm, wamp.Exact, topic)), nil)
 					b.Tables.Commit()
@@ -96,7 +96,7 @@ func TestPublishBatchesDoNotChangeOutput(t *testing.T) {
 				msg := fmt.Sprintf(`[16,4,%s,%q,[%q]]`, rapid.SampledFrom(options).Draw(r, "options"), topic, text)
 				publication = worker.Input{Kind: worker.InMessage, Conn: client, Bytes: routertest.EncodeFromJSON(t, serializer(client), msg)}
 			}
-			if publication.Kind != 0 { // so each step comes in the middle of a streak
+			if publication.Kind != 0 { // so that each step occurs within a batch
 				both(publication)
 				both(publication)
 			}
@@ -107,7 +107,7 @@ func TestPublishBatchesDoNotChangeOutput(t *testing.T) {
 	})
 }
 
-// TestHooksEvaluateEachPublicationOfBatch of publications that differ in nothing else, also if they are set in the middle of it.
+// Hooks evaluate each publication of a batch, even if they are installed in the middle of it.
 func TestHooksEvaluateEachPublicationOfBatch(t *testing.T) {
 	seen := 0
 	c := clusterWithHooks(t, 1)
@@ -123,7 +123,7 @@ func TestHooksEvaluateEachPublicationOfBatch(t *testing.T) {
 	}
 }
 
-// TestCachedDecisionExpiresWithinPublishBatch: what an authorizer has allowed for 10 s is asked again then, also if nothing else has happened.
+// A cached authorizer decision expires after 10 s, even within an uninterrupted publish batch.
 func TestCachedDecisionExpiresWithinPublishBatch(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	authorizer, a := c.Connect("z", 0, 0, wamp.JSON, 0), c.Connect("a", 0, 0, wamp.JSON, 0)
@@ -134,6 +134,6 @@ func TestCachedDecisionExpiresWithinPublishBatch(t *testing.T) {
 	c.Now += int64(11 * time.Second)
 	c.SendAndSettle(a, `[16,3,{},"com.mine"]`)
 	if s := c.Nodes[0].Workers[0].Stats(); s.Published != 2 || s.Inquiries != 2 {
-		t.Errorf("%d were published, want 2; %d questions, want 2", s.Published, s.Inquiries)
+		t.Errorf("%d publications, want 2; %d auth callouts, want 2", s.Published, s.Inquiries)
 	}
 }

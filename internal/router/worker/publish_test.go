@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Who publishes is not told to other nodes, unless the receivers are to see it.
+// A forwarded event includes the publisher's identity only if it is disclosed to the receivers.
 func TestFrameNamesPublisherOnlyIfDisclosed(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	pub, _ := b.Join(wamp.MsgPack)

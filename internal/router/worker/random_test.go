@@ -11,18 +11,18 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// stormClient is a client that knows what it may get.
+// stormClient tracks its own state, so that it can validate every message that it receives.
 type stormClient struct {
 	*routertest.Client
 	t        testing.TB
 	request  uint64
 	pending  map[uint64]string  // request → "subscribe", …, without calls
-	calls    map[uint64]bool    // request → progress asked for
+	calls    map[uint64]bool    // request → whether progress was requested
 	subs     map[uint64]bool    // held
 	regs     map[uint64]bool    // held
-	invoked  map[uint64]bool    // invocations that wait for an answer
+	invoked  map[uint64]bool    // invocations that await a response
 	lastInv  uint64             // invocations are counted without a gap (IDS-07)
-	seen     map[string]float64 // publisher → newest number got, over all subscriptions (PUB-10)
+	seen     map[string]float64 // publisher → latest number received, over all subscriptions (PUB-10)
 	seenSub  map[string]float64 // publisher and subscription → the same (no duplicates)
 	of       map[uint64]string  // request of a progressive call → procedure
 	parts    map[uint64]int     // request of a progressive call → number of the next one
@@ -31,7 +31,7 @@ type stormClient struct {
 	inParts  int // INVOCATIONs that were not the first of their call
 	events   int
 	goodbyes bool
-	knows    bool // all features of calls
+	knows    bool // announces all call features
 }
 
 type storm struct {
@@ -41,11 +41,14 @@ type storm struct {
 	number  float64
 }
 
-// TestRandomOperationsP8P20P27 lets clients do anything at any time in clusters of several shapes whose queues are
-// shuffled, and holds every message against what its receiver may get: one answer per request, one final
-// answer per call (CAL-04, P20), events in order and none twice (PUB-10, P8), nothing before SUBSCRIBED or
-// behind UNSUBSCRIBED (PUB-11, PUB-13), invocations in sequence (IDS-07) and not before REGISTERED (CAL-07).
-// At the end nothing is left (P27).
+// TestRandomOperationsP8P20P27 runs random client operations in clusters of several shapes with
+// shuffled queues, and validates every message received:
+//
+//   - Each request gets one response, and each call one final response (CAL-04, P20).
+//   - Events arrive in order and without duplicates (PUB-10, P8).
+//   - No event precedes SUBSCRIBED or follows UNSUBSCRIBED (PUB-11, PUB-13).
+//   - Invocation ids are sequential (IDS-07), and none precedes REGISTERED (CAL-07).
+//   - No state is left at the end (P27).
 func TestRandomOperationsP8P20P27(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -72,7 +75,7 @@ func TestRandomOperationsP8P20P27(t *testing.T) {
 			events, finals, parts := 0, 0, 0
 			for _, c := range s.clients {
 				if !c.Closed && len(c.calls) > 0 {
-					t.Errorf("%s: %d calls have no answer", c.Name, len(c.calls))
+					t.Errorf("%s: %d calls have no response", c.Name, len(c.calls))
 				}
 				events += c.events
 				finals += c.finals
@@ -87,11 +90,11 @@ func TestRandomOperationsP8P20P27(t *testing.T) {
 		})
 	}
 	if all < 100 {
-		t.Errorf("%d parts of calls in all storms", all)
+		t.Errorf("only %d parts of progressive calls in all runs", all)
 	}
 }
 
-// balanced: at rest each pending call has its invocation, and each invocation its call.
+// balanced checks that, at rest, pending calls and invocations correspond one to one.
 func (s *storm) balanced() {
 	calls, invocations := 0, 0
 	for _, n := range s.Nodes {
@@ -170,7 +173,7 @@ func (s *storm) act() {
 	case what < 26:
 		if id, ok := pickKey(s.r, c.subs); ok {
 			ask("unsubscribe", `[34,%d,%d]`, id)
-			delete(c.subs, id) // events may still come until UNSUBSCRIBED, which comes within this very step
+			delete(c.subs, id) // events may arrive until UNSUBSCRIBED, which is sent within this step
 		}
 	case what < 50:
 		s.number++
@@ -211,7 +214,8 @@ func (s *storm) act() {
 	}
 }
 
-// part sends a further part of a call, whether it is over or not: the client may not know.
+// part sends another part of a call, even if the call has ended, because a client may not know that
+// yet.
 func (s *storm) part(c *stormClient, request uint64) {
 	n, open := c.parts[request]
 	if !open {
@@ -252,7 +256,7 @@ func (s *storm) respond(c *stormClient) {
 	}
 }
 
-// respondToAll lets every callee answer what it was asked, until nobody gives a call to another one any more.
+// respondToAll makes every callee respond to its invocations, until no call is rerouted any more.
 func (s *storm) respondToAll() {
 	for again := true; again; {
 		again = false
@@ -266,26 +270,26 @@ func (s *storm) respondToAll() {
 	}
 }
 
-// atRest: every request but calls has its answer when nothing moves.
+// atRest checks that all requests other than calls have a response once the cluster is idle.
 func (c *stormClient) atRest() {
 	if !c.Closed && len(c.pending) > 0 {
-		c.t.Errorf("%s: no answer to %v", c.Name, c.pending)
+		c.t.Errorf("%s: no response to %v", c.Name, c.pending)
 	}
 }
 
 func (c *stormClient) onMessage(kind string, msg []byte) {
 	if kind != "" {
-		return // closed, paused: the wiring checks that nothing comes behind
+		return // closed or paused; the harness checks that nothing follows a close
 	}
 	var m []any
 	if err := json.Unmarshal([]byte(c.FormatReceived("", msg)), &m); err != nil {
-		c.t.Errorf("%s got what is no message: %s", c.Name, msg)
+		c.t.Errorf("%s got an invalid message: %s", c.Name, msg)
 		return
 	}
 	num := func(i int) uint64 { return uint64(m[i].(float64)) }
 	answers := func(kind string, request uint64) {
 		if c.pending[request] != kind {
-			c.t.Errorf("%s: an answer to %q that was not asked: %v", c.Name, kind, m)
+			c.t.Errorf("%s: a response to a %q request that is not pending: %v", c.Name, kind, m)
 		}
 		delete(c.pending, request)
 	}
@@ -330,7 +334,7 @@ func (c *stormClient) onMessage(kind string, msg []byte) {
 			}[t], num(2))
 		}
 	default:
-		c.t.Errorf("%s: what is this: %v", c.Name, m)
+		c.t.Errorf("%s: unexpected message: %v", c.Name, m)
 	}
 }
 
@@ -340,7 +344,7 @@ func (c *stormClient) isPart(id uint64, m []any) bool {
 	details, n := m[3].(map[string]any), int(m[4].([]any)[0].(float64))
 	want, running := c.running[id]
 	if n != want || id <= c.lastInv != running || running && details["ppt_scheme"] != "any" || (details["progress"] == true || running) && !c.knows {
-		c.t.Errorf("%s: part %d instead of %d of invocation %d: %v", c.Name, n, want, id, m)
+		c.t.Errorf("%s: got part %d, want %d, of invocation %d: %v", c.Name, n, want, id, m)
 	}
 	if running {
 		c.inParts++
@@ -371,7 +375,7 @@ func (c *stormClient) onEvent(sub uint64, args []any) {
 
 func (c *stormClient) onResponse(request uint64, progress bool) {
 	if !c.calls[request] {
-		c.t.Errorf("%s: an answer to call %d, which is over", c.Name, request)
+		c.t.Errorf("%s: a response to call %d, which has ended", c.Name, request)
 	}
 	if !progress {
 		delete(c.calls, request)

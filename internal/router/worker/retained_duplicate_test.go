@@ -9,7 +9,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestP15_LiveCopyOfReplayedEventIsDropped: the tables' news are ahead of the event itself.
+// When the table update overtakes a retained event, the subscriber gets the replay, and the live
+// copy is dropped (P15).
 func TestP15_LiveCopyOfReplayedEventIsDropped(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	b := c.Join("b", 0, 0, wamp.JSON)

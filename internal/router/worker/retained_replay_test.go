@@ -2,7 +2,7 @@ package worker
 
 import "testing"
 
-// What is remembered of replays is bounded, and the oldest goes first.
+// The record of replayed events is bounded, and evicts the oldest first.
 func TestReplayedEventsAreBounded(t *testing.T) {
 	var r replayedEvents
 	for i := range uint64(3 * maxTrackedReplayedEvents / 2) {

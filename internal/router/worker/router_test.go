@@ -39,7 +39,7 @@ func TestOneFramePerNodeAndWorkerP2(t *testing.T) {
 	}
 	for _, n := range c.Nodes[1:] {
 		if n.ForwardedFrameCount != 0 || n.PostedFrameCount != 0 {
-			t.Errorf("node %d sent %d frames and %d posts: what came in must not go on", n.Index, n.ForwardedFrameCount, n.PostedFrameCount)
+			t.Errorf("node %d sent %d frames and %d posts, but received frames must not be forwarded", n.Index, n.ForwardedFrameCount, n.PostedFrameCount)
 		}
 	}
 	c.SendAndSettle(a, `[16,2,{},"nobody.listens",[1]]`)
@@ -116,7 +116,7 @@ func TestIDsAreUniformIDS02IDS03(t *testing.T) {
 	high := 0
 	check := func(id uint64) {
 		if !wamp.ValidID(id) || seen[id] {
-			t.Fatalf("id %d is out of range or came twice", id)
+			t.Fatalf("id %d is out of range or a duplicate", id)
 		}
 		seen[id] = true
 		if id > 1<<49 {
@@ -145,7 +145,7 @@ func TestIDsAreUniformIDS02IDS03(t *testing.T) {
 	}
 }
 
-// IDS-08: the id behind 2^53 is 1.
+// IDS-08: request ids wrap from 2^53 to 1.
 func TestRequestIDsWrapIDS08(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	a := c.Connect("a", 0, 0, wamp.JSON, 0)
@@ -203,7 +203,7 @@ func TestOrderPUB10CAL06P8(t *testing.T) {
 	}
 }
 
-// SHR-06: random goes to everybody about as often.
+// SHR-06: the random policy selects all callees about equally often.
 func TestRandomPolicySHR06(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
@@ -223,7 +223,7 @@ func TestRandomPolicySHR06(t *testing.T) {
 	}
 }
 
-// P26, ANN-01: what WELCOME announces is what the stories show.
+// P26, ANN-01: every feature that WELCOME announces has scenarios.
 func TestAnnouncedFeaturesHaveScenariosP26(t *testing.T) {
 	rows := map[string][]string{
 		"publisher_exclusion":           {"XME-01", "XME-02", "XME-03"},
@@ -243,15 +243,15 @@ func TestAnnouncedFeaturesHaveScenariosP26(t *testing.T) {
 		"shared_registration":           {"SHR-01", "SHR-03", "SHR-04", "SHR-05", "SHR-07", "SHR-08", "SHR-09", "SHR-11"},
 		"sharded_registration":          {"SHD-01"},
 		"registration_meta_api":         {"RMA-01", "RMA-02", "RMA-03", "RMA-05", "RMA-06", "RMA-07", "RMA-08", "RMA-09"},
-		// who subscribes: internal/testing/conformance
+		// internal/testing/conformance covers the subscriber queries
 		"subscription_meta_api":   {"UMA-01", "UMA-02", "UMA-03", "UMA-04", "UMA-05", "UMA-07"},
 		"registration_revocation": {"RRV-01", "RRV-02", "RRV-03", "RRV-04"},
 		"subscription_revocation": {"SRV-01", "SRV-02", "SRV-03"},
-		// its kills: internal/testing/conformance
+		// internal/testing/conformance covers the kill procedures
 		"session_meta_api": {"SMA-01", "SMA-02", "SMA-03", "SMA-04", "SMA-05", "SMA-06", "SMA-07", "SMA-15"},
-		// the others take keepers: internal/testing/conformance
+		// the other rows need replicas; see internal/testing/conformance
 		"event_history":      {"EVH-04", "EVH-13"},
-		"x_resume":           {"X1"}, // delivery itself takes a cluster: internal/store/eventstore
+		"x_resume":           {"X1"}, // delivery needs a cluster; see internal/store/eventstore
 		"x_presence":         {"x_presence"},
 		"x_run":              {"x_run"},
 		"event_retention":    {"RET-01", "RET-02", "RET-03", "RET-04", "RET-05", "RET-06", "RET-07"},
@@ -279,13 +279,14 @@ func TestAnnouncedFeaturesHaveScenariosP26(t *testing.T) {
 		}
 		for _, row := range rows[key] {
 			if !strings.Contains(titles.String(), row) {
-				t.Errorf("%s is announced, but no story shows %s", key, row)
+				t.Errorf("%s is announced, but no scenario covers %s", key, row)
 			}
 		}
 	}
 }
 
-// HND-14: the worker asks to be woken in time, and again after it was.
+// HND-14: the worker requests a wake-up for its earliest deadline, and another one after each
+// wake-up.
 func TestWakeUpsHND14(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	wake := func(fx []worker.Effect) (at int64) {
@@ -301,7 +302,7 @@ func TestWakeUpsHND14(t *testing.T) {
 		t.Errorf("woken at %d", at)
 	}
 	if at := wake(step(worker.Input{Kind: worker.InOpened, Now: 200, Conn: 2, Serializer: wamp.JSON})); at != 0 {
-		t.Errorf("asked for a later one: %d", at)
+		t.Errorf("requested a later wake-up at %d", at)
 	}
 	if at := wake(step(worker.Input{Kind: worker.InTick, Now: 50})); at != 100+int64(worker.DefaultHelloTimeout) {
 		t.Errorf("woken too early, and then at %d", at)
@@ -321,7 +322,7 @@ func TestTooManySessions(t *testing.T) {
 	}
 }
 
-// The size of a HELLO is bounded tighter than that of what follows.
+// HELLO has a lower size limit than later messages.
 func TestMessageBounds(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	fx := b.Step(worker.Input{Kind: worker.InOpened, Conn: 1, Serializer: wamp.JSON})
@@ -334,7 +335,7 @@ func TestMessageBounds(t *testing.T) {
 	}
 }
 
-// An idle session with one subscription takes little memory in this room and those that it calls.
+// An idle session with one subscription uses little memory in this package and its dependencies.
 func TestMemoryPerIdleSession(t *testing.T) {
 	if n := worker.SessionBytes; n > 160 {
 		t.Errorf("session and receiver are %d bytes", n)
@@ -370,7 +371,8 @@ func heap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// A payload is not copied into what it cannot be: the frame says how many values it has.
+// A frame states its number of payload values, so trailing bytes after an empty payload are
+// rejected.
 func TestFramesWithoutPayload(t *testing.T) {
 	b := wire.AppendFrame(nil, &wire.Frame{Kind: wire.Reply, Session: 1, Serializer: wamp.JSON, Payload: codec.Payload{}})
 	var f wire.Frame
@@ -379,7 +381,7 @@ func TestFramesWithoutPayload(t *testing.T) {
 	}
 }
 
-// A reply counts only from the node that was called, and for the session that called.
+// A reply is accepted only from the called node, and for the calling session.
 func TestReplyFromWrongNodeOrSessionIsIgnored(t *testing.T) {
 	c := routertest.New(t, 3, 1, 0, worker.Limits{})
 	a, b := c.Join("a", 0, 0, wamp.JSON), c.Join("b", 1, 0, wamp.JSON)
@@ -401,11 +403,11 @@ func TestReplyFromWrongNodeOrSessionIsIgnored(t *testing.T) {
 	forge(routertest.SlotOf(0, 1), wire.Frame{Kind: wire.Reply, Session: session + 1, Call: call})
 	forge(routertest.SlotOf(0, 1), wire.Frame{Kind: wire.Reply, Session: session, Call: call + 1})
 	if len(a.Received) != 0 || w.Stats().RepliesLate != 4 {
-		t.Errorf("forged answers arrived: %q", a.Received)
+		t.Errorf("forged replies were delivered: %q", a.Received)
 	}
 	c.SendAndSettle(b, `[70,1,{},["mine"]]`)
 	if len(a.Received) != 1 {
-		t.Errorf("the answer did not: %q", a.Received)
+		t.Errorf("the real reply was not delivered: %q", a.Received)
 	}
 }
 
@@ -449,7 +451,7 @@ func TestOneSidedLossEndsCallsOnBothSidesLEV04(t *testing.T) {
 	}
 }
 
-// CAN-01, LEV-01: a callee that was told to stop is not told once more when its caller's node is lost.
+// CAN-01, LEV-01: an interrupted callee gets no second INTERRUPT when its caller's node is lost.
 func TestKilledInvocationIsInterruptedOnce(t *testing.T) {
 	c := routertest.New(t, 2, 1, 0, worker.Limits{})
 	a, b := c.Join("a", 0, 0, wamp.JSON), c.Join("b", 1, 0, wamp.JSON)
@@ -485,8 +487,8 @@ func TestCallsAvoidLostNodes(t *testing.T) {
 	}
 }
 
-// A publisher waits for a link that is full as long as the node can be reached, and not for one that is lost
-// (a cut costs nobody on this side).
+// A full link pauses a publisher only while the peer is reachable, so a partition does not block
+// the publishers on this side.
 func TestLostNodePausesNoPublisher(t *testing.T) {
 	c := routertest.New(t, 2, 1, 0, worker.Limits{})
 	a, b := c.Join("a", 0, 0, wamp.JSON), c.Join("b", 1, 0, wamp.JSON)
@@ -513,9 +515,9 @@ func TestLostNodePausesNoPublisher(t *testing.T) {
 	publish("it has drained", false)
 }
 
-// A publisher waits for a full link as long as it moves. One that stands still, though heartbeats come, costs
-// it a second once: a node that is stopped, or a network that carries small packets only, must not stop those
-// who publish elsewhere too.
+// A full link pauses a publisher as long as it makes progress. A stuck link pauses it only once,
+// for a second, even if heartbeats arrive. A suspended node, or a network that passes only small
+// packets, must not block publications to other nodes.
 func TestStuckLinkPausesPublisherOnce(t *testing.T) {
 	c := routertest.New(t, 2, 1, 0, worker.Limits{})
 	a, b := c.Join("a", 0, 0, wamp.JSON), c.Join("b", 1, 0, wamp.JSON)
@@ -543,7 +545,7 @@ func TestStuckLinkPausesPublisherOnce(t *testing.T) {
 		tick(10 * pause)
 		full(true)
 		if !a.Paused {
-			t.Fatal("the publisher goes on while the link moves")
+			t.Fatal("the publisher was resumed although the full link makes progress")
 		}
 	}
 	for range 21 {
@@ -568,8 +570,8 @@ func TestStuckLinkPausesPublisherOnce(t *testing.T) {
 	}
 }
 
-// A receiver that reads slowly is waited for as long as it reads, on this node and on another; one that is
-// stuck once.
+// Senders stay paused as long as a slow receiver, local or remote, keeps reading. A stuck receiver
+// pauses them only once.
 func TestSlowReaderKeepsSendersPausedP13(t *testing.T) {
 	for _, far := range []int{0, 1} {
 		c := routertest.New(t, 2, 1, 0, worker.Limits{})
@@ -591,7 +593,7 @@ func TestSlowReaderKeepsSendersPausedP13(t *testing.T) {
 		for range 20 {
 			tick(3 * pause)
 			if !a.Paused {
-				t.Fatalf("node %d: the publisher goes on while its receiver reads", far)
+				t.Fatalf("node %d: the publisher was resumed while its receiver still reads", far)
 			}
 			n.Feed(0, worker.Input{Kind: worker.InOutboxPressure, Conn: b.ID, Level: 3})
 			c.Settle()
@@ -604,13 +606,13 @@ func TestSlowReaderKeepsSendersPausedP13(t *testing.T) {
 		}
 		c.SendAndSettle(a, `[16,2,{},"a.b"]`)
 		if a.Paused {
-			t.Fatalf("node %d: the publisher waits for it again", far)
+			t.Fatalf("node %d: the publisher was paused again for the same receiver", far)
 		}
 	}
 }
 
-// While the node itself is writing to a receiver, its publisher waits. When that is done and the receiver does
-// not read, the publisher waits for one pause more.
+// A publisher stays paused while the node is writing to the receiver. If the receiver then does not
+// read, the publisher waits for one more pause.
 func TestSendersStayPausedWhileNodeWritesP13(t *testing.T) {
 	for _, far := range []int{0, 1} {
 		c := routertest.New(t, 2, 1, 0, worker.Limits{})
@@ -632,7 +634,7 @@ func TestSendersStayPausedWhileNodeWritesP13(t *testing.T) {
 			c.Settle()
 			tick(pause / 2)
 			if !a.Paused {
-				t.Fatalf("node %d: the publisher goes on while the node writes", far)
+				t.Fatalf("node %d: the publisher was resumed while the node still writes", far)
 			}
 		}
 		tick(pause / 2)
@@ -643,8 +645,8 @@ func TestSendersStayPausedWhileNodeWritesP13(t *testing.T) {
 	}
 }
 
-// P34: a publication that a receiver's serializer cannot say is counted, and does not reach that receiver.
-// Everybody else gets it, wherever they are, and the publisher notices nothing.
+// P34: an event that a receiver's serializer cannot represent is skipped for that receiver and
+// counted. All other receivers get it, and the publisher is unaffected.
 func TestUnrepresentableEventSkipsOnlyItsReceiverP34(t *testing.T) {
 	c := routertest.New(t, 2, 2, 0, worker.Limits{})
 	a := c.Join("a", 0, 0, wamp.MsgPack)

@@ -16,29 +16,33 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestScenarios plays every scene of testdata/*.txt on one worker, on two workers of one node, on two nodes,
-// and on two nodes of two workers with all queues shuffled. What clients see must be the same everywhere.
+// TestScenarios runs every scenario in testdata/*.txt on one worker, on two workers of one node, on
+// two nodes, and on two nodes of two workers with shuffled queues. Clients must see the same
+// messages in all of them.
 //
-//	== ROW ROW: title          a scene begins, in a new cluster; the test's name is this line
-//	only 2x1                   it is played on two nodes of one worker alone
-//	join A [SERIALIZER] [max=BYTES] [realm=R] [plain] [+FEATURE]     open and HELLO with all roles and usual features (plain: without) and this one in each role
-//	open A [SERIALIZER] [max=BYTES]                       open only
-//	A > MESSAGE                JSON; $B is B's session id, @B its authid, #1 the first other id that appeared
-//	A raw BYTES                a quoted Go string
-//	+ A > MESSAGE              at once with the next line: nothing settles in between
-//	A drops                    the connection ends
-//	A pressure N / urgent      its outbox passes a level; urgent: a reply did not fit
-//	tick 100ms                 time passes
-//	drain                      all nodes shut down
-//	lose / heal                the nodes cannot / can reach each other
-//	full / flowing             the links of all nodes to all others are full / flow again
-//	records                    how many calls and invocations are pending
+//	== ROW ROW: title      starts a scenario in a new cluster, and names the subtest
+//	only 2x1               runs it only on two nodes of one worker
+//	join A [SERIALIZER] [max=BYTES] [realm=R] [plain] [+FEATURE]
+//	                       connects and sends HELLO with all roles and the usual features;
+//	                       plain omits the features, and +FEATURE adds one to each role
+//	open A [SERIALIZER] [max=BYTES]
+//	                       connects without HELLO
+//	A > MESSAGE            sends JSON; $B is B's session id, @B its authid, #1 the first other id seen
+//	A raw BYTES            sends a quoted Go string
+//	+ A > MESSAGE          sends together with the next line, without settling in between
+//	A drops                closes the connection
+//	A pressure N / urgent  reports a send queue level; urgent means that a reply did not fit
+//	tick 100ms             advances time
+//	drain                  shuts all nodes down
+//	lose / heal            partitions or reconnects the nodes
+//	full / flowing         marks all links as full or as flowing again
+//	records                prints the number of pending calls and invocations
 //
-// What clients get is indented: "A < MESSAGE", "A closed", "A reset", "A paused", "A resumed".
+// The output is indented: "A < MESSAGE", "A closed", "A reset", "A paused" or "A resumed".
 func TestScenarios(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {
-		t.Fatal("no stories", err)
+		t.Fatal("no scenarios found:", err)
 	}
 	for _, file := range files {
 		told, err := os.ReadFile(file)
@@ -60,9 +64,9 @@ func TestScenarios(t *testing.T) {
 						return
 					}
 					if !*golden.Rewrite {
-						t.Errorf("%s tells another story (-rewrite to accept):\n%s", file, got)
+						t.Errorf("%s has different output (-rewrite to accept):\n%s", file, got)
 					} else if got != retold[i+1] {
-						t.Errorf("%s: this stage tells another story than the first:\n%s", file, got)
+						t.Errorf("%s: this cluster shape has different output than the first:\n%s", file, got)
 					}
 				})
 			}
@@ -107,9 +111,9 @@ type player struct {
 	p       stage
 	clients map[string]*routertest.Client
 	names   []string
-	ids     map[string]string // as they come → as they are told
+	ids     map[string]string // actual id → name in the output
 	actual  map[string]string // the reverse
-	literal map[string]bool   // numbers that the story itself wrote
+	literal map[string]bool   // numbers that appear literally in the scenario
 	told    int
 }
 
@@ -204,7 +208,7 @@ func (x *player) act(line string) (answer string) {
 	}
 	conn := x.clients[words[0]]
 	if conn == nil || len(words) < 2 {
-		x.t.Fatalf("what does this mean: %s", line)
+		x.t.Fatalf("unknown command: %s", line)
 	}
 	switch words[1] {
 	case ">":
@@ -234,12 +238,12 @@ func (x *player) act(line string) (answer string) {
 		}
 		conn.Node.Feed(conn.WorkerIndex, worker.Input{Kind: worker.InOutboxPressure, Conn: conn.ID, Level: uint8(level), On: len(words) > 3})
 	default:
-		x.t.Fatalf("what does this mean: %s", line)
+		x.t.Fatalf("unknown command: %s", line)
 	}
 	return ""
 }
 
-// connect gives the clients in turn to the nodes and their workers.
+// connect assigns clients to nodes and workers in rotation.
 func (x *player) connect(words []string) {
 	name, s, limit, realm, details := words[1], wamp.JSON, 0, "r", routertest.CancelAndProgressFeatures
 	for _, w := range words[2:] {
@@ -255,7 +259,7 @@ func (x *player) connect(words []string) {
 		} else if v, ok := wamp.ParseSerializer(w); ok {
 			s = v
 		} else {
-			x.t.Fatalf("what does this mean: %s", w)
+			x.t.Fatalf("unknown option: %s", w)
 		}
 	}
 	i := len(x.names)
@@ -270,7 +274,7 @@ func (x *player) connect(words []string) {
 	conn.Send(fmt.Sprintf(`[1,%q,%s]`, realm, details))
 	x.Settle()
 	if len(conn.Received) != 1 || !x.welcomed(name, conn.Received[0]) {
-		x.t.Fatalf("%s is not welcome: %q", name, conn.Received)
+		x.t.Fatalf("%s got no WELCOME: %q", name, conn.Received)
 	}
 	conn.Received = nil
 }
@@ -290,7 +294,7 @@ func (x *player) name(id, as string) {
 	x.actual[as] = id
 }
 
-// tell is a line as the story has it: with names for the ids.
+// tell formats a line for the scenario's output, with names in place of ids.
 func (x *player) tell(line string) string {
 	if !strings.HasPrefix(line, "[") {
 		return line
@@ -300,7 +304,7 @@ func (x *player) tell(line string) string {
 			x.welcomed(name, line)
 		}
 	}
-	// of WELCOME, whose features grow: TestAnnouncedFeaturesHaveScenariosP26
+	// Omit WELCOME's roles, which TestAnnouncedFeaturesHaveScenariosP26 checks.
 	if said, _, is := strings.Cut(line, `,"roles":{"broker":`); is {
 		line = said + `,"roles":{…}}]`
 	}
@@ -310,7 +314,7 @@ func (x *player) tell(line string) string {
 		}
 	}
 	line = nonceRE.ReplaceAllString(line, `\"nonce\":…`)
-	// what is announced changes; TestAnnouncedFeaturesHaveScenariosP26 is about it
+	// Omit the features, which change often. TestAnnouncedFeaturesHaveScenariosP26 checks them.
 	if strings.HasPrefix(line, "[2,") {
 		line = featuresRE.ReplaceAllString(line, `"features":{…}`)
 	}

@@ -10,9 +10,9 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestLargeSessionIsCleanedUpInSteps: no step proposes more than a few changes; what others take up meanwhile stays
-// theirs; the session is over behind the last, on this worker, on another one of its node, and on another
-// node; and nothing is left of it.
+// A large session is cleaned up with a few proposals per step. Entries that other sessions acquire
+// meanwhile stay theirs. The session ends after its last entry, as seen from any worker or node,
+// and leaves no state.
 func TestLargeSessionIsCleanedUpInSteps(t *testing.T) {
 	const many = 4 * worker.LeaveStep
 	c := routertest.New(t, 2, 2, 0, worker.Limits{Subscriptions: 2 * many, Registrations: 2 * many})
@@ -55,7 +55,7 @@ func TestLargeSessionIsCleanedUpInSteps(t *testing.T) {
 		b.Received = nil
 		c.SendAndSettle(c.Join("d", 1, 1, wamp.JSON), fmt.Sprintf(`[16,1,{},"t.n%d"]`, many-1))
 		if len(b.Received) != 1 {
-			t.Errorf("who subscribed meanwhile got %q", b.Received)
+			t.Errorf("the session that subscribed meanwhile got %q", b.Received)
 		}
 		c.Disconnect(b)
 		c.Disconnect(watcher)

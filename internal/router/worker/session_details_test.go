@@ -11,8 +11,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Programs that were written for crossbar find in session details what clients said of themselves, on every
-// node; labgrid's coordinator knows its exporters by it.
+// Programs written for Crossbar find a client's authextra in its session details, on every node.
+// labgrid's coordinator identifies its exporters that way.
 func TestSessionDetailsLikeCrossbar(t *testing.T) {
 	for _, kind := range []wamp.Serializer{wamp.JSON, wamp.MsgPack, wamp.CBOR} {
 		sessionDetailsLikeCrossbar(t, kind)
@@ -53,7 +53,7 @@ func sessionDetailsLikeCrossbar(t *testing.T, kind wamp.Serializer) {
 	watcher.Received = nil
 	c.SendAndSettle(exporter, `[48,1,{},"org.labgrid.coordinator.attach"]`)
 	if len(watcher.Received) != 1 || !strings.Contains(watcher.Received[0], `"caller":`+id) {
-		t.Errorf("the callee is not told who calls: %q", watcher.Received)
+		t.Errorf("the caller was not disclosed to the callee: %q", watcher.Received)
 	}
 	c.SendAndSettle(watcher, `[70,1,{}]`)
 	watcher.Received = nil
@@ -65,7 +65,8 @@ func sessionDetailsLikeCrossbar(t *testing.T, kind wamp.Serializer) {
 	c.ExpectNoStateLeft()
 }
 
-// What clients say of themselves is kept by every node, so it is bounded, and what does not fit is left out.
+// Every node stores a client's public authextra, so it is bounded, and entries that do not fit are
+// omitted.
 func TestPublicAuthExtraIsBounded(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	w := c.Nodes[0].Workers[0]

@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestDrainClosesSessionsGradually: many sessions are spread over the time that there is, few leave at once.
+// A drain spreads many sessions over the available time, but closes a few immediately.
 func TestDrainClosesSessionsGradually(t *testing.T) {
 	const within, look = 4 * time.Second, 10 * time.Millisecond
 	for _, many := range []int{10, 3000} {
@@ -29,7 +29,7 @@ func TestDrainClosesSessionsGradually(t *testing.T) {
 		}
 		switch {
 		case told != many:
-			t.Errorf("%d of %d sessions are told to leave within %v", told, many, within)
+			t.Errorf("%d of %d sessions got GOODBYE within %v", told, many, within)
 		case many < 100 && elapsed > 0:
 			t.Errorf("%d sessions leave within %v, and not at once", many, elapsed)
 		case many > 100 && (elapsed < within/2 || most > many/50):

@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// ends are what the effects say of sessions that are over.
+// ends returns the session ends that the effects report.
 func ends(fx []worker.Effect) (out []worker.End) {
 	for i := range fx {
 		if fx[i].Kind == worker.FxLogSessionEnd {
@@ -19,12 +19,12 @@ func ends(fx []worker.Effect) (out []worker.End) {
 	return out
 }
 
-// Each session that ends says once why, and whose it was.
+// The end of each session is reported once, with its cause and identity.
 func TestSessionEndIsReportedWithCause(t *testing.T) {
 	cut := errors.New("cut")
 	for name, c := range map[string]struct {
 		in   worker.Input
-		say  string // what the client sends; "": in counts
+		say  string // message from the client; if empty, in is used
 		want worker.End
 	}{
 		"GOODBYE":       {say: `[6,{},"com.app.done"]`, want: worker.End{Cause: worker.EndClientGoodbye, Reason: "com.app.done"}},
@@ -54,12 +54,12 @@ func TestSessionEndIsReportedWithCause(t *testing.T) {
 			t.Errorf("%s: %+v, want %+v", name, got[0], c.want)
 		}
 		if again := ends(b.Step(worker.Input{Kind: worker.InClosed, Conn: conn})); len(again) > 0 {
-			t.Errorf("%s: it ends again: %+v", name, again)
+			t.Errorf("%s: the end was reported again: %+v", name, again)
 		}
 	}
 }
 
-// Who does not get in is told of, but not who only goes away.
+// A failed login is reported, but not a connection that just closes.
 func TestFailedLoginIsReported(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	for conn, say := range map[worker.Conn]string{1: `[1,"nowhere",{"roles":{"caller":{}}}]`, 2: ""} {

@@ -37,7 +37,7 @@ func TestSlotIndexAgreesWithMap(t *testing.T) {
 				}
 			}
 			if _, ok := table.get(k + 1<<63); ok {
-				t.Fatal("found what was never there")
+				t.Fatal("found a key that was never inserted")
 			}
 			if table.entryCount != len(twin) {
 				t.Fatalf("%d entries, want %d", table.entryCount, len(twin))
@@ -120,7 +120,7 @@ func TestMatchCacheAgreesWithIndex(t *testing.T) {
 	})
 }
 
-// TestPrunedTimersFireInOrder: those whose reason is gone take no room, and the others come as before.
+// Pruning frees obsolete timers, and the remaining ones still fire in order.
 func TestPrunedTimersFireInOrder(t *testing.T) {
 	var h timers
 	var want []int64
@@ -141,6 +141,6 @@ func TestPrunedTimersFireInOrder(t *testing.T) {
 		}
 	}
 	if slices.Sort(want); !slices.Equal(got, want) {
-		t.Errorf("%d of %d came, in order: %v", len(got), len(want), slices.IsSorted(got))
+		t.Errorf("%d of %d timers fired, in order: %v", len(got), len(want), slices.IsSorted(got))
 	}
 }

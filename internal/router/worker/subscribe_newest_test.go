@@ -11,7 +11,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// What waits is bounded, and an event beyond the bound comes at once instead of never.
+// Held events are bounded, and an event beyond the limit is delivered immediately instead of being
+// dropped.
 func TestNewestIsBounded(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	w := c.Nodes[0].Workers[0]
@@ -26,7 +27,7 @@ func TestNewestIsBounded(t *testing.T) {
 	}
 	c.Settle()
 	if len(b.Received) != topics+10 {
-		t.Errorf("%d events have come at once, not %d", len(b.Received), topics+10)
+		t.Errorf("%d events arrived immediately, want %d", len(b.Received), topics+10)
 	}
 	b.Received = nil
 	long := strings.Repeat("x", worker.MaxNewestBytes/2)
@@ -35,14 +36,14 @@ func TestNewestIsBounded(t *testing.T) {
 	}
 	c.Settle()
 	if len(b.Received) != 3 {
-		t.Errorf("%d of 4 long events have come at once", len(b.Received))
+		t.Errorf("%d of 4 large events arrived immediately, want 3", len(b.Received))
 	}
 	b.Received = nil
 	c.Now += int64(time.Minute)
 	c.FeedAllWorkers(worker.Input{Kind: worker.InTick})
 	c.Settle()
 	if len(b.Received) != worker.MaxNewestTopics-3 {
-		t.Errorf("%d events have come when the time was over", len(b.Received))
+		t.Errorf("%d events arrived at the end of the interval", len(b.Received))
 	}
 	c.Disconnect(b)
 	c.Now += int64(time.Minute)
@@ -52,7 +53,7 @@ func TestNewestIsBounded(t *testing.T) {
 	}
 }
 
-// Those who wait for the same event get it as one, however many they are.
+// Subscribers that wait for the same event get it in one fanout per serializer.
 func TestNewestIsSentOnce(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	pub, _ := b.Join(wamp.MsgPack)
@@ -67,7 +68,7 @@ func TestNewestIsSentOnce(t *testing.T) {
 	b.ExpectEffectKinds(fx, worker.FxFanout, worker.FxFanout, worker.FxFanout, worker.FxWakeAt)
 	for _, e := range fx[:3] {
 		if len(e.Conns) != 20 {
-			t.Errorf("an event goes to %d subscribers, not 20", len(e.Conns))
+			t.Errorf("an event goes to %d subscribers, want 20", len(e.Conns))
 		}
 	}
 }

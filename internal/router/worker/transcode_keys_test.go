@@ -10,8 +10,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// Who writes numbers for the keys of keyword arguments keeps the session, and nobody gets a key that is no
-// text: client libraries would end theirs.
+// Numeric keyword keys do not end the sender's session. Receivers get string keys, because client
+// libraries end their session on other types.
 func TestNumericKeywordKeysAreDeliveredAsStrings(t *testing.T) {
 	for s, dicts := range map[wamp.Serializer][2]string{wamp.MsgPack: {"\x81\x01\xa1a", "\x82\x01\x07\xa11\x08"}, wamp.CBOR: {"\xa1\x01\x61a", "\xa2\x01\x07\x611\x08"}} {
 		c := routertest.New(t, 2, 1, 0, worker.Limits{})
@@ -36,17 +36,17 @@ func TestNumericKeywordKeysAreDeliveredAsStrings(t *testing.T) {
 		say(`[16,1,{},"t"]`, dicts[0])
 		for l, want := range all {
 			if r := l.last(); r.kind != wamp.Event || r.payload != want {
-				t.Errorf("%v: %s got %+v, not %q", s, l.Name, r, want)
+				t.Errorf("%v: %s got %+v, want %q", s, l.Name, r, want)
 			}
 		}
 		say(`[48,2,{},"com.example.sum"]`, dicts[1])
 		if r := a.last(); r.kind != wamp.Error || r.uri != wamp.ErrInvalidArgument || !strings.Contains(r.payload, `cannot call "com.example.sum": `) ||
 			!strings.Contains(r.payload, `ArgumentsKw: distinct keys collide after conversion: "1"; use unique string keys`) {
-			t.Errorf("%v: keys that collide are answered by %+v", s, r)
+			t.Errorf("%v: colliding keys got %+v", s, r)
 		}
 		say(`[16,3,{"acknowledge":true},"t"]`, dicts[0])
 		if r := a.last(); r.kind != wamp.Published {
-			t.Errorf("%v: the session does not go on: %+v", s, r)
+			t.Errorf("%v: the session did not continue: %+v", s, r)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// Who writes NaN into JSON, as Python does, keeps the session, and everybody can read what arrives.
+// NaN in JSON, as Python writes it, does not end the session, and every receiver gets null.
 func TestJSONNaNIsDeliveredAsNull(t *testing.T) {
 	c := routertest.New(t, 2, 1, 0, worker.Limits{})
 	all := map[*listener]string{}
@@ -28,11 +28,11 @@ func TestJSONNaNIsDeliveredAsNull(t *testing.T) {
 		return a.last().kind
 	}
 	if kind := say(`[16,1,{"acknowledge":true},"t"]`, `[1.5,NaN]`); kind != wamp.Published {
-		t.Errorf("NaN is answered by %v", a.last())
+		t.Errorf("NaN got %v", a.last())
 	}
 	for l, want := range all {
 		if r := l.last(); r.kind != wamp.Event || r.payload != want {
-			t.Errorf("%s got %+v, not %q", l.Name, r, want)
+			t.Errorf("%s got %+v, want %q", l.Name, r, want)
 		}
 	}
 }

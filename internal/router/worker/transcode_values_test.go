@@ -14,8 +14,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// What clients of each serializer write, encoded: values that are well-formed, whether or not others have
-// them.
+// clientValues are well-formed encoded values for each serializer, including some that other
+// serializers cannot represent.
 var clientValues = map[wamp.Serializer][]string{
 	wamp.JSON: {`null`, `true`, `0`, `-1`, `1.0`, `-0`, `1e400`, `1500000000000000000001`, `-18446744073709551616`, `"text"`, `""`, `"half a smiley: \ud83d"`,
 		`"\u0000EOP/kFMHXFJvX8BtT+N82w=="`, `"\u0000hello"`, `[]`, `{}`, `{"a":1,"a":2}`, `{"\ud800":1,"\ud801":2}`, `{"":{"1":[null]}}`},
@@ -28,7 +28,7 @@ var clientValues = map[wamp.Serializer][]string{
 		"\xa1\x19\x12\x67\x68sold out", "\xa2\x01\x61a\x611\x61b", "\xd8\x1d\x00"},
 }
 
-// clientValue draws one of them, or a list or dict of them.
+// clientValue draws a value from clientValues, or a list or dict of them.
 func clientValue(t *rapid.T, s wamp.Serializer, depth int) string {
 	if depth > 4 || rapid.IntRange(0, 2).Draw(t, "inner") > 0 {
 		return rapid.SampledFrom(clientValues[s]).Draw(t, "value")
@@ -55,7 +55,7 @@ func clientValue(t *rapid.T, s wamp.Serializer, depth int) string {
 	return clientContainer(s, values, false)
 }
 
-// clientContainer is a list, or a dict of pairs.
+// clientContainer encodes a list, or a dict of pairs.
 func clientContainer(s wamp.Serializer, values []string, dict bool) string {
 	switch {
 	case s == wamp.JSON && dict:
@@ -71,7 +71,7 @@ func clientContainer(s wamp.Serializer, values []string, dict bool) string {
 	return string([]byte{byte(head[i] + len(values))}) + strings.Join(values, "")
 }
 
-// received is what a client got, parsed.
+// received is a parsed message that a client has received.
 type received struct {
 	kind    wamp.MessageType
 	uri     string
@@ -80,7 +80,7 @@ type received struct {
 	request uint64
 }
 
-// listener is a client that notes what it gets.
+// listener is a client that records its messages.
 type listener struct {
 	*routertest.Client
 	got []received
@@ -102,7 +102,7 @@ func newListener(c *routertest.Cluster, node, worker int, s wamp.Serializer) *li
 	return l
 }
 
-// last takes the only message that has come.
+// last returns the only recorded message and clears the record.
 func (l *listener) last() (r received) {
 	if len(l.got) != 1 {
 		l.Node.Cluster.T.Fatalf("%s got %d messages: %+v", l.Name, len(l.got), l.got)
@@ -111,7 +111,7 @@ func (l *listener) last() (r received) {
 	return r
 }
 
-// message puts a payload behind a message that was written without one.
+// message appends a payload to a message that was encoded without one.
 func message(s wamp.Serializer, head []byte, p codec.Payload) []byte {
 	if p.N == 0 {
 		return head
@@ -124,11 +124,10 @@ func message(s wamp.Serializer, head []byte, p codec.Payload) []byte {
 	return append(head, p.Raw...)
 }
 
-// One policy for all values between all serializers: whoever listens, on whatever worker and node, gets what
-// its serializer has for a payload, the bytes as they were sent where it is the sender's, and well-formed
-// ones always. Nobody's session ends, and what has no form is missing for those alone who would have to get
-// it; a call is told which value it was. It is the same for events, retained ones, calls, results, errors and
-// testaments.
+// Every receiver, on any worker or node, gets a well-formed payload in its serializer, with
+// unchanged bytes if that is the sender's. No session ends. A value that cannot be converted is
+// withheld only from the affected receivers, and a failed call names the value. This holds for
+// events, retained events, calls, results, errors and testaments.
 func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 	for _, shape := range [][2]int{{1, 1}, {1, 2}, {2, 1}} {
 		t.Run(fmt.Sprintf("%d nodes of %d workers", shape[0], shape[1]), func(t *testing.T) {
@@ -152,7 +151,7 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 				if err := checkPayload(s, sent); err != nil {
 					rt.Fatalf("%q: %v", sent.Raw, err)
 				}
-				want := map[wamp.Serializer]string{} // what each serializer makes of it; "": it cannot
+				want := map[wamp.Serializer]string{} // expected payload by serializer; "" if it cannot be converted
 				for _, to := range routertest.AllSerializers {
 					var tr codec.Transcoder
 					raw, _ := tr.TranscodePayload(nil, s, to, sent)
@@ -174,22 +173,23 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 							rt.Fatalf("%q: %s got %+v", sent.Raw, l.Name, l.got)
 						}
 					} else if r := l.last(); r.kind != wamp.Event || r.payload != want[l.Serializer] {
-						rt.Fatalf("%q: %s got %+v, not %q", sent.Raw, l.Name, r, want[l.Serializer])
+						rt.Fatalf("%q: %s got %+v, want %q", sent.Raw, l.Name, r, want[l.Serializer])
 					}
 				}
-				// it calls everybody, who fail with what they got, and return it to whoever called
+				// The sender calls every callee, which returns the payload in an error and in a
+				// result.
 				for i, l := range all {
 					say(from, fmt.Sprintf(`[48,1,{},"p%d"]`, i), sent)
 					if want[l.Serializer] == "" {
 						if r := from.last(); r.kind != wamp.Error || r.uri != wamp.ErrInvalidArgument || !strings.Contains(r.payload, "args[") {
-							rt.Fatalf("%q: calling %s is answered by %+v", sent.Raw, l.Name, r)
+							rt.Fatalf("%q: calling %s returned %+v", sent.Raw, l.Name, r)
 						}
 						continue
 					}
 					r := l.last()
 					invocations[i]++
 					if r.kind != wamp.Invocation || r.payload != want[l.Serializer] || r.request != invocations[i] {
-						rt.Fatalf("%q: %s is called with %+v, not %q", sent.Raw, l.Name, r, want[l.Serializer])
+						rt.Fatalf("%q: %s is called with %+v, want %q", sent.Raw, l.Name, r, want[l.Serializer])
 					}
 					say(l, fmt.Sprintf(`[70,%d,{}]`, r.request), codec.Payload{})
 					if r := from.last(); r.kind != wamp.Result {
@@ -208,7 +208,7 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 						r := l.last()
 						switch {
 						case want[l.Serializer] != "" && (r.payload != want[l.Serializer] || r.kind == wamp.Error && r.uri != "e.r"):
-							rt.Fatalf("%q: %s gets %+v, not %q", sent.Raw, l.Name, r, want[l.Serializer])
+							rt.Fatalf("%q: %s gets %+v, want %q", sent.Raw, l.Name, r, want[l.Serializer])
 						case want[l.Serializer] == "" && (r.kind != wamp.Error || r.n != 1 || r.uri != "e.r" && !strings.Contains(r.payload, "args[")):
 							rt.Fatalf("%q: %s gets %+v", sent.Raw, l.Name, r)
 						}
@@ -222,7 +222,7 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 	}
 }
 
-// What nests deeper than anybody reads ends what it begins or answers, with a reason; the session goes on.
+// A payload above the depth limit fails its request with a reason, and the session continues.
 func TestTooDeepPayloadFailsOnlyItsRequest(t *testing.T) {
 	c := routertest.New(t, 1, 1, 0, worker.Limits{})
 	for _, s := range routertest.AllSerializers {
@@ -263,12 +263,12 @@ func TestTooDeepPayloadFailsOnlyItsRequest(t *testing.T) {
 		}
 		say(a, `[16,5,{},`+topic+`]`, deep(512))
 		if r := b.last(); r.kind != wamp.Event || len(r.payload) != 513 {
-			t.Errorf("%v: 512 deep it is %+v", s, r)
+			t.Errorf("%v: a payload of depth 512 arrived as %+v", s, r)
 		}
 	}
 }
 
-// A person hears once in a while of events that do not reach everybody, and of the value that is to blame.
+// Undeliverable events are logged at most once per interval, with the offending value.
 func TestUnrepresentableEventsAreLoggedOnce(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	b.Join(wamp.JSON, `[32,1,{},"com.orders"]`)
@@ -285,10 +285,10 @@ func TestUnrepresentableEventsAreLoggedOnce(t *testing.T) {
 	const want = `an event on topic "com.orders" (realm r) was not delivered to some subscribers: payload cannot be transcoded from msgpack to json: ` +
 		`args[1]["k"]: distinct keys collide after conversion: "1"; deliveries skipped by this worker so far: 1`
 	if got := told(2); got != want {
-		t.Errorf("told: %s", got)
+		t.Errorf("logged: %s", got)
 	}
 	if told(3) != "" || told(worker.UncarriedLogEvery) != "" || told(worker.UncarriedLogEvery+2) == "" {
-		t.Error("told too often, or not at all")
+		t.Error("logged too often, or not at all")
 	}
 }
 

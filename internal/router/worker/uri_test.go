@@ -10,7 +10,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// What a session names stays in the tables of every node: its length is bounded, whatever it is for.
+// URIs are stored in the tables of every node, so their length is limited in every kind of request.
 func TestLongURIsAreRefused(t *testing.T) {
 	c := routertest.New(t, 2, 1, 0, worker.Limits{})
 	a := c.Join("a", 0, 0, wamp.JSON)
