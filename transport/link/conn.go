@@ -151,7 +151,7 @@ func (m *Machine) onLinkFrame(in *Input, out []Effect) []Effect {
 
 // onCurrentConnFrame handles a frame of the current connection.
 func (m *Machine) onCurrentConnFrame(now int64, c *conn, b []byte, out []Effect) []Effect {
-	m.failureDetector.lastReceivedAt = now
+	m.failureDetector.lastReceivedAt, m.failureDetector.inputLag.frameStartedAt = now, 0
 	fault := "frame of an unknown kind or version"
 	switch {
 	case len(b) >= 2 && c.phase == phaseEstablished && b[1] == kindBatch && b[0] == c.protocolVersion:

@@ -95,6 +95,8 @@
 // receives data, but its peer has received nothing for the silence timeout, both ends become Suspect until a heartbeat
 // reports that data arrives again.
 //
+// On a slow path, heartbeats wait behind data. Any byte that arrives counts as a sign of life (slowpath.go).
+//
 // # Stalls
 //
 // A stall is a period in which the local process did not run. It does not count as the peer's silence. For a while

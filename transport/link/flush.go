@@ -170,6 +170,7 @@ func (m *Machine) onHeartbeat(now int64, b []byte, out []Effect) ([]Effect, stri
 	if v.echoedTimestamp != 0 && v.echoDelay >= 0 && v.echoedTimestamp >= m.rttEstimator.ignoreEchoesBefore {
 		m.rttEstimator.addSample(now-v.echoedTimestamp-v.echoDelay, v.echoedTimestamp == m.heartbeat.sentAt && m.heartbeat.sentWithoutBacklog)
 	}
+	m.measureHeartbeatDelay(now, v.timestamp)
 	m.heartbeat.peerTimestamp, m.heartbeat.peerHeartbeatAt = v.timestamp, now
 	m.peer.tableVersion, m.peer.tableDigest = v.tableVersion, v.tableDigest
 	m.stallHistory.peer = Health{stallTolerance: min(max(v.stallTolerance, 0), int64(maxStallTolerance)), expiresAt: now + int64(stallTolerancePeriod)}
@@ -180,7 +181,7 @@ func (m *Machine) onHeartbeat(now int64, b []byte, out []Effect) ([]Effect, stri
 	m.heartbeat.replyDue = m.heartbeat.replyDue || v.wantsReply && m.supportsIdle()
 	silence := v.silenceNanos
 	if m.failureDetector.firstUnechoedAt != 0 {
-		silence = max(silence, now-m.failureDetector.firstUnechoedAt)
+		silence = max(silence, now-m.echoExpectedSince())
 	}
 	out = m.onPeerSilence(now, silence, out)
 	return append(out, Effect{Kind: FxDigest, Version: v.tableVersion, Bytes: m.peer.tableDigest[:]}), ""
@@ -357,6 +358,7 @@ func (m *Machine) appendLocalHeartbeat(now int64, w []byte) []byte {
 	m.expireStallTolerance(now)
 	m.scheduleHeartbeat(now)
 	m.chunkPool.releaseUnused()
+	w = m.appendReceiving(w)
 	m.heartbeat.sentAt, m.heartbeat.sentWithoutBacklog = now, m.windowBytes() < chunkBytes
 	v := heartbeatMsg{timestamp: now, tableVersion: m.tableVersion, tableDigest: m.tableDigest, wantsReply: !m.heartbeat.replyDue, stallTolerance: m.cfg.Health.stallTolerance}
 	if since := m.failureDetector.silentSince(m.supportsIdle()); since != 0 {

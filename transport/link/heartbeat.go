@@ -35,11 +35,14 @@ type failureDetector struct {
 	// The send times of the oldest and the newest heartbeat whose timestamp the peer has not echoed back yet.
 	// firstUnechoedAt is 0 if there is no such heartbeat.
 	firstUnechoedAt, lastUnechoedAt int64
+
+	inputLag inputLag
 }
 
 // resetForNewConn restarts detection for a connection that has just authenticated.
 func (l *failureDetector) resetForNewConn(now int64) {
 	l.lastReceivedAt, l.firstUnechoedAt, l.awaitingEcho = now, 0, false
+	l.inputLag = inputLag{}
 }
 
 // expectEcho records that a heartbeat was sent now, and that the peer must send its timestamp back.

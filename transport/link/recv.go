@@ -106,6 +106,8 @@ func (m *Machine) onBatch(now int64, b []byte, out []Effect) ([]Effect, string) 
 			out, fault = m.onHeartbeat(now, body, out)
 		case itemLaneSecret:
 			out, fault = m.onLaneSecret(now, body, out)
+		case itemReceiving:
+			m.failureDetector.onPeerReceiving()
 		case itemGoodbye:
 			m.peer.goodbyeReceived = true
 		case itemRelay:
@@ -124,6 +126,7 @@ func (m *Machine) onBatch(now int64, b []byte, out []Effect) ([]Effect, string) 
 			if lane := item & itemLaneMask; m.detachedLanes.announcedIncoming.contains(lane) { // the peer has moved the lane back to this connection
 				out = m.reattachReceiver(now, lane, out)
 			}
+			m.failureDetector.inputLag.lastDataAt = now
 			out, fault = m.inbound.onDataItem(now, item, firstRecord, body, out)
 		}
 		if fault != "" {

@@ -18,10 +18,12 @@ type sim struct {
 	lastID uint64
 
 	latency func() int64
-	refuse  bool // dials are refused
-	hole    bool // dials and frames vanish
-	say     func(format string, args ...any)
-	fail    func(format string, args ...any)
+	// bytesPerSecond is the speed of each direction of a connection, or 0 for no limit. A frame then arrives in pieces.
+	bytesPerSecond int64
+	refuse         bool // dials are refused
+	hole           bool // dials and frames vanish
+	say            func(format string, args ...any)
+	fail           func(format string, args ...any)
 }
 
 type event struct {
@@ -255,6 +257,13 @@ func (s *sim) write(n *simNode, id uint64, frame []byte) {
 		s.fail("frame of %d bytes", len(frame))
 	}
 	to := 1 - c.side(n)
+	for rest := len(frame); s.bytesPerSecond > 0 && rest > 0; rest -= 1400 {
+		c.last[to] = max(s.now, c.last[to]) + int64(min(rest, 1400))*1e9/s.bytesPerSecond
+		s.arrive(c, to, func() {
+			c.end[to].m.Receiving(s.now, id)
+			c.end[to].endTurn()
+		})
+	}
 	s.arrive(c, to, func() {
 		p := c.end[to]
 		if !c.up[to] {

@@ -49,7 +49,7 @@ func (m *Machine) echoDeadline() int64 {
 	if m.failureDetector.firstUnechoedAt == 0 || m.supportsIdle() && m.failureDetector.lastReceivedAt <= m.failureDetector.firstUnechoedAt {
 		return 0
 	}
-	return max(m.failureDetector.firstUnechoedAt+m.rttEstimator.oneWaySilenceTimeout()+m.stallTolerance(), m.failureDetector.ignoreSilenceUntil)
+	return max(m.echoExpectedSince()+m.rttEstimator.oneWaySilenceTimeout()+m.stallTolerance(), m.failureDetector.ignoreSilenceUntil)
 }
 
 func (m *Machine) abortHandshake(now int64, c *conn, out []Effect) []Effect {

@@ -119,6 +119,14 @@ func (m *Mesh) Received(id transport.ConnID, msg []byte) {
 	p.feedLink(link.Input{Kind: link.InBytes, Conn: uint64(id), Bytes: msg})
 }
 
+// LinkReceiving implements transport.LinkActivity.
+func (m *Mesh) LinkReceiving(id transport.ConnID) {
+	if p := m.conns.connsBySlot[id.Slot()].peer; p != nil {
+		p.link.Receiving(m.loop.Now(), uint64(id))
+		p.needsFlush = true
+	}
+}
+
 // Closed implements transport.Handler for link connections.
 func (m *Mesh) Closed(id transport.ConnID, err error) {
 	c := m.conns.connsBySlot[id.Slot()]

@@ -1,0 +1,61 @@
+package link
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// slowPair returns two linked nodes on a path of the given speed, and counts how often either suspects the other.
+func slowPair(t *testing.T, bytesPerSecond int64) (s *sim, a, b *simNode, suspicions *int) {
+	s = newSim()
+	s.fail = t.Fatalf
+	a, b = s.addPair(testConfig("a", "b"), testConfig("b", "a"))
+	suspicions = new(int)
+	for _, n := range []*simNode{a, b} {
+		n.input(Input{Kind: InMember, Alive: true})
+		n.onEffect = func(e *Effect) {
+			if e.Kind == FxSuspect {
+				*suspicions++
+			}
+		}
+	}
+	s.run(int64(5 * time.Second))
+	s.bytesPerSecond = bytesPerSecond
+	return s, a, b, suspicions
+}
+
+func TestDataOnSlowPathCausesNoSuspicion(t *testing.T) {
+	const frames, size = 64, 16 << 10
+	for _, speed := range []int64{20e3, 100e3, 280e3, 1e6} {
+		for _, senders := range []string{"a", "b", "ab"} {
+			t.Run(fmt.Sprint(speed, senders), func(t *testing.T) {
+				s, a, b, suspicions := slowPair(t, speed)
+				for _, name := range senders {
+					for i := range frames {
+						s.nodes[string(name)].feed(uint64(i), size, false)
+					}
+				}
+				s.run(int64(3 * time.Minute))
+				if got := a.delivered + b.delivered; got != frames*len(senders) || *suspicions != 0 {
+					t.Errorf("%d frames were delivered with %d suspicions, want %d and 0", got, *suspicions, frames*len(senders))
+				}
+			})
+		}
+	}
+}
+
+func TestFailureOfSlowPathIsDetectedInTime(t *testing.T) {
+	for after := 300 * time.Millisecond; after < 4*time.Second; after += 370 * time.Millisecond {
+		s, a, b, _ := slowPair(t, 100e3)
+		for i := range 64 {
+			a.feed(uint64(i), 16<<10, false)
+		}
+		s.run(int64(after))
+		s.hole = true
+		s.run(max(a.m.rttEstimator.silenceTimeout(), b.m.rttEstimator.silenceTimeout()) + int64(heartbeatInterval))
+		if a.m.State() != Suspect || b.m.State() != Suspect {
+			t.Errorf("after %v of data: the states are %v and %v, want both suspect", after, a.m.State(), b.m.State())
+		}
+	}
+}
