@@ -102,7 +102,8 @@ type Loop interface {
 	// the limit by a quarter.
 	Send(c ConnID, msg []byte, urgent bool) bool
 	// Fanout queues an event on each of the connections. It makes one copy of msg per framing,
-	// regardless of the number of connections.
+	// regardless of the number of connections. A saturated loop may write the event in a later iteration, but
+	// never after a later message to the same connection.
 	Fanout(cs []ConnID, msg []byte)
 	// Pause stops delivering messages from c until Resume is called. Input that has already been
 	// read is kept.

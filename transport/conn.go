@@ -25,7 +25,7 @@ const (
 type connFlags uint16
 
 const (
-	flagNeedsFlush      connFlags = 1 << iota // the connection is listed in arena.slotsToFlush, because it needs a flush
+	flagInFlushQueue    connFlags = 1 << iota // the slot is listed in flushQueue.slots; the flag survives the reuse of the slot
 	flagHasBacklog                            // conn.outputBacklog holds unsent bytes; the loop polls for EPOLLOUT, or the writer goroutine is busy
 	flagPaused                                // Pause was called
 	flagReadDisarmed                          // EPOLLIN is disabled, because input arrived while the connection was paused
@@ -67,6 +67,7 @@ type conn struct {
 	timerTick                            uint32 // the timer wheel's tick at which the connection's timer fires
 	nextInTimerBucket, prevInTimerBucket uint32 // the neighboring connections in the timer wheel's bucket, as slot + 1, or 0
 	hasTimer                             bool
+	isExpedited                          bool // the next flush must write the output; the slot is then listed in flushQueue.expeditedSlots
 	framing                              Framing
 	serializer                           wamp.Serializer
 	opcode                               ws.OpCode      // the WebSocket opcode of this connection's data frames
@@ -214,6 +215,7 @@ func (l *loop) open(c *conn, f Framing, s wamp.Serializer, info *Info) {
 	switch f {
 	case Link:
 		c.maxReceiveBytes, c.maxSendBytes = l.limits.LinkFrameBytesMax, l.limits.LinkFrameBytesMax
+		l.connTable.addLink(c)
 	case WebSocket, WebSocketBatched:
 		c.maxSendBytes = maxSizeLimit // RFC 6455 cannot announce a limit
 		l.schedulePing(c)

@@ -97,7 +97,7 @@ func (l *loop) beginClosing(c *conn, linger time.Duration) {
 	c.flags &^= flagPaused | flagReadDisarmed
 	l.setConnTimer(c, l.now+int64(linger))
 	l.updatePolledEvents(c)
-	l.arena.scheduleFlush(c)
+	l.arena.flushQueue.expedite(c)
 }
 
 // shutdownWrite shuts down the write side of a closing connection that has written everything.

@@ -14,6 +14,7 @@ type connTable struct {
 	freeSlots     []uint32 // unused slots
 	usedSlotCount int      // the number of slots in use
 	streamCount   int      // the number of connections that are served by goroutines
+	links         []ConnID // the link connections, including some that have closed
 }
 
 func (t *connTable) connAt(slot uint32) *conn { return &t.pages[slot>>connPageBits][slot&connPageMask] }
@@ -56,7 +57,7 @@ func (t *connTable) add(state connState, tick uint32) *conn {
 	slot := t.freeSlots[len(t.freeSlots)-1]
 	t.freeSlots = t.freeSlots[:len(t.freeSlots)-1]
 	c := t.connAt(slot)
-	*c = conn{generation: c.generation + 1, slot: slot, state: state, fd: -1, lastReadTick: tick}
+	*c = conn{generation: c.generation + 1, slot: slot, state: state, flags: c.flags, fd: -1, lastReadTick: tick}
 	t.usedSlotCount++
 	return c
 }
@@ -64,7 +65,7 @@ func (t *connTable) add(state connState, tick uint32) *conn {
 // remove frees the slot of c. A slot whose generation counter has reached its maximum is never reused.
 func (t *connTable) remove(c *conn) {
 	t.usedSlotCount--
-	*c = conn{generation: c.generation, slot: c.slot}
+	*c = conn{generation: c.generation, slot: c.slot, flags: c.flags & flagInFlushQueue}
 	if c.generation != ^uint32(0) {
 		t.freeSlots = append(t.freeSlots, c.slot)
 	}

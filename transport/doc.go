@@ -39,6 +39,12 @@
 // does not accept is copied to the connection's backlog, whose reference-counted blocks let the receivers of a large
 // message share that copy too (outbox_backlog.go).
 //
+// # Saturation
+//
+// An iteration that cannot handle all ready sockets serves the links first (link_input.go). A flush that cannot reach all
+// connections leaves their events in the arena for the next one (outbox_flush.go). If those events accumulate, the loop
+// asks its handler to pause the heaviest publishers (outbox_overload.go).
+//
 // # Connection types
 //
 // On Linux, plain TCP and Unix sockets are served by level-triggered epoll. QUIC streams (quic.go) and all connections

@@ -70,6 +70,9 @@ func (l *loop) recordRead(c *conn, n int) {
 	c.lastReadTick = tickOf(l.now)
 	c.flags &^= flagPingOutstanding
 	l.counters.bytesIn += uint64(n)
+	if c.framing == Link && c.state == stateOpen && l.optionalHandlers.linkActivity != nil {
+		l.optionalHandlers.linkActivity.LinkReceiving(c.id())
+	}
 }
 
 // feedInput delivers the messages in p, and saves an incomplete last frame in c.pendingInput. It may modify p, but does not refer
@@ -197,26 +200,34 @@ func (l *loop) deferInput(c *conn) {
 }
 
 // resumeDeferredInput delivers the buffered input of the connections that the last iteration deferred, or that have been
-// resumed since.
+// resumed since. Those that do not fit in the iteration's time come first in the next one.
 func (l *loop) resumeDeferredInput() {
 	n := len(l.deferredSlots)
-	for i := range n {
-		c := l.connTable.connAt(l.deferredSlots[i])
-		if !c.hasFlag(flagInputDeferred) {
-			continue
+	for i := 0; i < n; {
+		l.resumeInput(l.connTable.connAt(l.deferredSlots[i]))
+		i++
+		if i%eventsPerClockCheck == 0 && Nanotime() > l.iterationDeadline {
+			n = i
 		}
-		c.flags &^= flagInputDeferred
-		if c.acceptsInput() && len(c.pendingInput) > 0 {
-			l.consumeBufferedInput(c)
-		}
-		if st := c.stream(); st != nil && c.acceptsInput() {
-			l.deliverStreamInput(c, st)
-		}
-		l.finishTLSInput(c)
-		l.accountInput(c)
-		l.deliverNotifications()
 	}
 	l.deferredSlots = l.deferredSlots[:copy(l.deferredSlots, l.deferredSlots[n:])]
+}
+
+// resumeInput delivers the buffered input of c if it has been deferred.
+func (l *loop) resumeInput(c *conn) {
+	if !c.hasFlag(flagInputDeferred) {
+		return
+	}
+	c.flags &^= flagInputDeferred
+	if c.acceptsInput() && len(c.pendingInput) > 0 {
+		l.consumeBufferedInput(c)
+	}
+	if st := c.stream(); st != nil && c.acceptsInput() {
+		l.deliverStreamInput(c, st)
+	}
+	l.finishTLSInput(c)
+	l.accountInput(c)
+	l.deliverNotifications()
 }
 
 // Pause implements Loop.

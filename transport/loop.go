@@ -37,6 +37,7 @@ type loopTiming struct {
 	pollBatchStartedAt int64 // when the loop began to handle the current poll batch
 	pollBatchNanos     int64 // the time spent on the latest poll batch, as of the end of the previous iteration
 	lastYieldAt        int64 // when the loop last called runtime.Gosched
+	saturation         saturationMeter
 }
 
 // loop is one worker's event loop. Its goroutine owns all fields, except for inbox, published, done and the atomic
@@ -99,15 +100,17 @@ type loop struct {
 
 // optionalHandlers are the optional interfaces that the loop's Handler implements, or nil.
 type optionalHandlers struct {
-	owners    Owners
-	inflation Inflation
+	owners       Owners
+	inflation    Inflation
+	linkActivity LinkActivity
+	overload     Overload
 }
 
 func newLoop(s *Server, index int) *loop {
 	l := &loop{
 		server: s, index: index, limits: &s.cfg.Limits, log: s.cfg.Log,
 		now:              Nanotime(),
-		arena:            arena{buf: make([]byte, arenaStartOffset, minArenaBytes), ranges: make([]arenaRange, 1, 64)},
+		arena:            arena{buf: make([]byte, arenaStartOffset, minArenaBytes), ranges: make([]arenaRange, 1, 64), earlyFlushAt: arenaFlushBytes},
 		maxFastPathBytes: s.cfg.Limits.OutboxBytesMax / 2,
 		done:             make(chan struct{}),
 	}
@@ -127,6 +130,7 @@ func (l *loop) run() {
 		l.runIteration()
 		end := Nanotime()
 		l.busyNanos.Add(end - l.now)
+		l.timing.saturation.set(end, l.arena.flushQueue.isBehind || l.poller.isSaturated())
 		l.timing.pollBatchNanos = end - l.timing.pollBatchStartedAt
 		if !l.poller.hasUnhandledEvents() {
 			l.timing.pollBatchStartedAt = end
@@ -142,7 +146,7 @@ func (l *loop) waitForEvents() {
 	if l.poller.hasUnhandledEvents() {
 		return
 	}
-	if l.skipNextWait || l.inbox.wasNotified.Load() || len(l.deferredSlots) > 0 || len(l.arena.slotsToFlush) > 0 || len(l.notifications) > 0 {
+	if l.skipNextWait || l.inbox.wasNotified.Load() || len(l.deferredSlots) > 0 || !l.arena.flushQueue.isEmpty() || len(l.notifications) > 0 {
 		l.poller.poll()
 		if l.now-l.timing.lastYieldAt > yieldInterval {
 			l.timing.lastYieldAt = l.now
@@ -165,6 +169,7 @@ func (l *loop) waitForEvents() {
 	l.inbox.loopIsSleeping.Store(true)
 	if !l.inbox.wasNotified.Load() && l.tryWaitHoldingCPU(timeout) == 0 && !l.inbox.wasNotified.Load() {
 		from := Nanotime()
+		l.timing.saturation.set(from, false)
 		l.poller.waitBlocking(l.now, timeout)
 		l.timing.pollBatchStartedAt = Nanotime()
 		l.lastWaitWasLong = l.timing.pollBatchStartedAt-from > maxWaitHoldingCPU
@@ -210,6 +215,9 @@ func (l *loop) runIteration() {
 	}
 	if l.resumeAcceptAt != 0 && l.now >= l.resumeAcceptAt {
 		l.resumeAccepting()
+	}
+	if l.poller.isSaturated() || len(l.deferredSlots) > eventsPerClockCheck {
+		l.readLinks()
 	}
 	l.resumeDeferredInput()
 	l.readEvents()
@@ -268,6 +276,7 @@ const (
 	notifySending
 	notifyUnproven
 	notifyInputDropped
+	notifyOverload     // the tag is the argument of Overload.LimitPublishers
 	notifySlotReusable // the slot can be freed
 )
 
@@ -322,6 +331,10 @@ func (l *loop) deliverNotifications() {
 			}
 		case notifyInputDropped:
 			l.notifyInputEvicted(n.id)
+		case notifyOverload:
+			if h := l.optionalHandlers.overload; h != nil {
+				h.LimitPublishers(int64(n.tag))
+			}
 		case notifySlotReusable:
 			if c := l.connTable.find(n.id); c != nil && c.state == stateDead {
 				l.freeConnSlot(c)

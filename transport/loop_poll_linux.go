@@ -100,10 +100,18 @@ func (p *poller) remove(fd int) { unix.EpollCtl(p.epollFD, unix.EPOLL_CTL_DEL, f
 var eventfdIncrement = [8]byte{1}
 
 // wake ends a blocking wait. Safe from any goroutine.
-func (p *poller) wake() { writeFD(p.wakeFD, eventfdIncrement[:]) }
+func (p *poller) wake() {
+	writeSyscall(syscall.SYS_WRITE, p.wakeFD, unsafe.Pointer(&eventfdIncrement), len(eventfdIncrement), 0)
+}
 
 // hasUnhandledEvents reports whether events of the last wait are still to be handled.
 func (p *poller) hasUnhandledEvents() bool { return p.nextEventIndex < p.eventCount }
+
+// isSaturated reports whether sockets may be ready that are not among the unhandled events: the last wait returned as many
+// as it could, or the loop has needed more than one iteration for them.
+func (p *poller) isSaturated() bool {
+	return p.eventCount == maxEvents || p.nextEventIndex > 0 && p.hasUnhandledEvents()
+}
 
 func (p *poller) nextEvent() (e pollEvent, ok bool) {
 	if p.nextEventIndex == p.eventCount {

@@ -22,6 +22,10 @@ const Unproven Level = Sending + 1
 // empty. The writer goroutine is most likely just writing that data, so it does not show that the socket is full.
 const writerAllowanceBytes = 128 << 10
 
+// waitingOutboxDivisor is the outbox limit divided by the most output with which a connection waits in the flush queue.
+// If more were written at once, the client would look slow although it has had no chance to read.
+const waitingOutboxDivisor = 4
+
 // Send implements Loop.
 func (l *loop) Send(id ConnID, msg []byte, urgent bool) bool {
 	c := l.connTable.findOpen(id)
@@ -34,7 +38,7 @@ func (l *loop) Send(id ConnID, msg []byte, urgent bool) bool {
 	start := len(a.buf)
 	n := headerBytes + len(msg)
 	if c.encoding > encBinary || len(msg) >= 1<<16 || len(msg) > c.maxSendBytes ||
-		start+n > cap(a.buf) || start+n > arenaFlushBytes || c.queuedBytes+n > l.maxFastPathBytes {
+		start+n > cap(a.buf) || start+n > a.earlyFlushAt || c.queuedBytes+n > l.maxFastPathBytes {
 		return l.sendSlowPath(c, msg, urgent)
 	}
 	header := (*[headerBytes]byte)(a.buf[start : start+headerBytes : start+n])
@@ -55,6 +59,7 @@ func (l *loop) Send(id ConnID, msg []byte, urgent bool) bool {
 		a.pushRange(c, uint32(start), uint32(end))
 	}
 	c.lastRangeEndOffset = uint32(end)
+	a.flushQueue.expedite(c)
 	a.buf = a.buf[:end]
 	copy(a.buf[end-len(msg):], msg)
 	return true
@@ -66,6 +71,7 @@ func (l *loop) sendSlowPath(c *conn, msg []byte, urgent bool) bool {
 	n := encodedLen(c.encoding, len(msg))
 	if c.queuedBytes+n > l.maxFastPathBytes || len(msg) > c.maxSendBytes {
 		if c.maxSendBytes == compressingSentinel {
+			l.arena.flushQueue.expedite(c)
 			return l.sendCompressing(c, msg, urgent)
 		}
 		if !l.admitMessage(c, n, len(msg), urgent) {
@@ -74,13 +80,16 @@ func (l *loop) sendSlowPath(c *conn, msg []byte, urgent bool) bool {
 	}
 	start := uint32(len(l.arena.buf))
 	l.arena.buf = appendFrame(l.arena.buf, c.encoding, msg)
-	l.arena.push(c, start, uint32(len(l.arena.buf)))
+	l.arena.pushExpedited(c, start)
 	return true
 }
 
 // Fanout implements Loop.
 func (l *loop) Fanout(cs []ConnID, msg []byte) {
 	l.flushIfArenaFull(len(msg))
+	if l.arena.flushQueue.isBehind {
+		l.countFanout(len(cs), len(msg))
+	}
 	const slots = 8 // a power of two, so that the index needs no bounds check
 	const _ = uint(slots - encodingCount)
 	var copies [slots]struct{ start, end uint32 }
@@ -110,13 +119,6 @@ func (l *loop) Fanout(cs []ConnID, msg []byte) {
 	}
 }
 
-// flushIfArenaFull flushes early if n more bytes would make the arena exceed arenaFlushBytes.
-func (l *loop) flushIfArenaFull(n int) {
-	if len(l.arena.buf) > arenaStartOffset && len(l.arena.buf)+n > arenaFlushBytes {
-		l.flush()
-	}
-}
-
 func (l *loop) outboxLimit(c *conn) int {
 	if c.framing == Link {
 		return l.limits.LinkOutboxBytesMax
@@ -141,6 +143,9 @@ func (l *loop) admitMessage(c *conn, n, size int, urgent bool) bool {
 // outboxAccepts reports whether the outbox of c can take n more bytes. If not, it reports Full to the handler.
 func (l *loop) outboxAccepts(c *conn, n int, urgent bool) bool {
 	bound := l.outboxLimit(c)
+	if c.queuedBytes > bound/waitingOutboxDivisor {
+		l.arena.flushQueue.expedite(c)
+	}
 	if l.isOutboxEmpty(c) || n > bound/2 && c.queuedBytes <= bound/4 {
 		if n > bound/2 {
 			c.extraOutboxBytes = uint32(n)
@@ -209,21 +214,6 @@ func (l *loop) Queued(id ConnID) int {
 	return 0
 }
 
-// flush writes the output of this iteration, with one system call per connection, and empties the arena.
-func (l *loop) flush() {
-	for i := 0; i < len(l.arena.slotsToFlush); i++ {
-		c := l.connTable.connAt(l.arena.slotsToFlush[i])
-		if c.hasFlag(flagNeedsFlush) {
-			c.flags &^= flagNeedsFlush
-			l.flushConn(c)
-		}
-	}
-	l.arena.reset()
-	if cap(l.tlsBuffers.outgoingCiphertext)+cap(l.tlsBuffers.plaintext) > 2*maxIdleArenaBytes {
-		l.tlsBuffers.outgoingCiphertext, l.tlsBuffers.plaintext = nil, nil
-	}
-}
-
 // flushConn writes the output that c has queued in the arena. Output that the socket does not accept now is copied to
 // the connection's backlog, conn.outputBacklog.
 func (l *loop) flushConn(c *conn) {
@@ -253,7 +243,7 @@ func (l *loop) flushConn(c *conn) {
 	}
 }
 
-// prependBatchHeader puts one WebSocket header in front of all messages that are queued for c in this iteration.
+// prependBatchHeader puts one WebSocket header in front of all messages that are queued for c in the arena.
 func (l *loop) prependBatchHeader(c *conn) {
 	n := 0
 	for at := c.firstRangeIndex; at != 0; at = l.arena.ranges[at].nextIndex {

@@ -1,18 +1,23 @@
 package transport
 
+import "unsafe"
+
 const (
 	arenaStartOffset  = 1        // the first offset that is used, because offset 0 means no range
 	minArenaBytes     = 64 << 10 // the initial capacity
-	arenaFlushBytes   = 2 << 20  // flush early above this size, to stay within the CPU cache
+	arenaFlushBytes   = 2 << 20  // flush early after this much new output, to stay within the CPU cache
 	maxIdleArenaBytes = 4 << 20  // a larger buffer, grown for one huge message, is freed after the flush
+	arenaRangeBytes   = int(unsafe.Sizeof(arenaRange{}))
 )
 
-// arena holds the output of one loop iteration. Each connection has a linked list of ranges in it, so a fan-out shares
-// one copy of a message. Every connection with ranges is listed in slotsToFlush, and no range survives a flush.
+// arena holds the output that the loop has not written yet, which is normally that of one iteration. Each connection has
+// a linked list of ranges in it, so a fan-out shares one copy of a message. Every connection with ranges is in
+// flushQueue.
 type arena struct {
 	buf          []byte
-	ranges       []arenaRange    // the entries of all connections' lists; index 0 is unused and means none
-	slotsToFlush []uint32        // the slots of the connections to flush
+	ranges       []arenaRange // the entries of all connections' lists; index 0 is unused and means none
+	flushQueue   flushQueue
+	earlyFlushAt int             // the length of buf at which the loop flushes before the iteration ends
 	iovecs       []iovec         // scratch space for writev
 	blocks       []*backlogBlock // the copies of buf that backlogs share, by offset/maxBacklogBlockBytes; nil where there is none
 }
@@ -44,15 +49,16 @@ func (a *arena) pushRange(c *conn, start, end uint32) {
 		t.endOffset, t.nextIndex = c.lastRangeEndOffset, at
 	}
 	c.lastRangeIndex, c.lastRangeEndOffset = at, end
-	a.scheduleFlush(c)
+	a.flushQueue.add(c)
 }
 
-func (a *arena) scheduleFlush(c *conn) {
-	if !c.hasFlag(flagNeedsFlush) {
-		c.flags |= flagNeedsFlush
-		a.slotsToFlush = append(a.slotsToFlush, c.slot)
-	}
+// pushExpedited queues buf[start:] for c, and makes the next flush write it.
+func (a *arena) pushExpedited(c *conn, start uint32) {
+	a.push(c, start, uint32(len(a.buf)))
+	a.flushQueue.expedite(c)
 }
+
+func (a *arena) memoryBytes() int { return len(a.buf) + len(a.ranges)*arenaRangeBytes }
 
 // fillIovecs fills iovs from the list that starts at head. It returns the first range that did not fit, and the number
 // of bytes in iovs.
@@ -68,13 +74,42 @@ func (a *arena) fillIovecs(head uint32) (uint32, int) {
 	return head, total
 }
 
-// reset empties the arena after all connections in slotsToFlush have been flushed.
+// dropFinishedRound removes what the arena held when the flush queue's round began, and moves the rest to the front.
+// All connections of that round must have been flushed.
+func (a *arena) dropFinishedRound(conns *connTable) {
+	q := &a.flushQueue
+	byteShift, rangeShift := uint32(q.round.bufBytes-arenaStartOffset), uint32(q.round.rangeCount-1)
+	a.buf = append(a.buf[:arenaStartOffset], a.buf[q.round.bufBytes:]...)
+	a.ranges = append(a.ranges[:1], a.ranges[q.round.rangeCount:]...)
+	a.blocks = a.blocks[:0]
+	q.slots, q.next = append(q.slots[:0], q.slots[q.next:]...), 0
+	for i := 1; i < len(a.ranges); i++ {
+		r := &a.ranges[i]
+		r.start -= byteShift
+		r.endOffset -= byteShift
+		if r.nextIndex != 0 {
+			r.nextIndex -= rangeShift
+		}
+	}
+	for _, slot := range q.slots {
+		if c := conns.connAt(slot); c.firstRangeIndex != 0 {
+			c.firstRangeIndex -= rangeShift
+			c.lastRangeIndex -= rangeShift
+			c.lastRangeEndOffset -= byteShift
+		}
+	}
+}
+
+// reset empties the arena after all connections have been flushed.
 func (a *arena) reset() {
-	a.slotsToFlush = a.slotsToFlush[:0]
+	a.flushQueue.slots, a.flushQueue.next = a.flushQueue.slots[:0], 0
 	a.ranges = a.ranges[:1]
 	a.blocks = a.blocks[:0]
 	if cap(a.buf) > maxIdleArenaBytes {
 		a.buf = make([]byte, arenaStartOffset, minArenaBytes)
 	}
-	a.buf = a.buf[:arenaStartOffset]
+	if cap(a.ranges) > maxIdleArenaBytes/arenaRangeBytes {
+		a.ranges = make([]arenaRange, 1, 64)
+	}
+	a.buf, a.earlyFlushAt = a.buf[:arenaStartOffset], arenaFlushBytes
 }

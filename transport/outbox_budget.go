@@ -34,9 +34,13 @@ func (l *loop) isOverOutboxShare(c *conn) bool {
 }
 
 // updateFastPathLimit disables the fast path of Send and Fanout while more than three quarters of the outbox budget is
-// used, so that isOverOutboxShare checks every event. With Config.DisconnectsSlow the fast path stays enabled.
+// used, so that isOverOutboxShare checks every event. With Config.DisconnectsSlow the fast path stays enabled. While
+// connections wait in the flush queue, the fast path ends at the size at which they are expedited.
 func (l *loop) updateFastPathLimit() {
 	l.maxFastPathBytes = l.limits.OutboxBytesMax / 2
+	if l.arena.flushQueue.isBehind {
+		l.maxFastPathBytes = l.limits.OutboxBytesMax / waitingOutboxDivisor
+	}
 	if l.outboxUsageAbove(12) && !l.server.cfg.DisconnectsSlow {
 		l.maxFastPathBytes = 0
 	}

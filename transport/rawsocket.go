@@ -127,7 +127,7 @@ func (l *loop) queueRawPong(c *conn, payload []byte) bool {
 	l.flushIfArenaFull(len(payload))
 	start := uint32(len(l.arena.buf))
 	l.arena.buf = append(appendRawHeader(l.arena.buf, rawPong, len(payload)), payload...)
-	l.arena.push(c, start, uint32(len(l.arena.buf)))
+	l.arena.pushExpedited(c, start)
 	return c.acceptsInput()
 }
 
@@ -146,5 +146,5 @@ func (l *loop) queueFinalMessage(c *conn, reason string) {
 func (l *loop) queueUnframed(c *conn, p ...byte) {
 	start := uint32(len(l.arena.buf))
 	l.arena.buf = append(l.arena.buf, p...)
-	l.arena.push(c, start, uint32(len(l.arena.buf)))
+	l.arena.pushExpedited(c, start)
 }

@@ -103,6 +103,8 @@ func New(cfg Config) (*Server, error) {
 		l.handler = cfg.NewHandler(i, l)
 		l.optionalHandlers.owners, _ = l.handler.(Owners)
 		l.optionalHandlers.inflation, _ = l.handler.(Inflation)
+		l.optionalHandlers.linkActivity, _ = l.handler.(LinkActivity)
+		l.optionalHandlers.overload, _ = l.handler.(Overload)
 	}
 	return s, nil
 }

@@ -234,7 +234,7 @@ func (l *loop) queueControlFrame(c *conn, op ws.OpCode, payload []byte) {
 	}
 	start := uint32(len(l.arena.buf))
 	l.arena.buf = append(appendHeader(l.arena.buf, op, len(payload)), payload...)
-	l.arena.push(c, start, uint32(len(l.arena.buf)))
+	l.arena.pushExpedited(c, start)
 	if batched && op != ws.OpClose {
 		c.flags |= flagUnbatched
 		l.flushConn(c)

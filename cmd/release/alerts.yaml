@@ -90,6 +90,12 @@ groups:
         annotations:
           summary: "At least 10% of the calls to a procedure fail on {{ $labels.instance }}"
           description: kleeblatt top names the procedure and its errors. Check its callees.
+      - alert: KleeblattNodeSaturated
+        expr: max_over_time(kleeblatt_alarm{name="node_saturated"}[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} lacks CPU time for its traffic"
+          description: Events are delayed. Add CPUs or a node. kleeblatt top names the busiest topics.
       - alert: KleeblattSlowLink
         expr: max_over_time(kleeblatt_alarm{name="slow_link"}[5m]) > 0
         labels: {severity: warning}

@@ -52,6 +52,7 @@ type executor struct {
 	backpressure
 	takenEntries     []mailboxEntry // the entries that the latest read of the mailbox returned
 	unhandledEntries []mailboxEntry // the suffix of takenEntries that has not been handled yet
+	fanoutCount      int            // the deliveries to subscribers since the handling of the latest mailbox entry began
 	// loopDelay measures how long after their deadlines the loop's iterations start.
 	loopDelay      telemetry.LoopDelayTracker
 	clientsBySlot  []telemetry.Client // describes the client of each connection for the log, indexed by the connection's slot
@@ -89,7 +90,7 @@ func (h *executor) feedWithoutCopy(in *worker.Input) {
 	}
 	effects := h.worker.Step(in, h.driver.BeginStep())
 	for i := range effects {
-		if e := &effects[i]; e.Kind == worker.FxSend && e.Token == 0 { // the most frequent effect, without the call
+		if e := &effects[i]; e.Kind == worker.FxSend && e.Token == 0 && !e.MayWait { // the most frequent effect, without the call
 			h.sendingResponse = e.Urgent
 			h.loop.Send(transport.ConnID(e.Conn), e.Bytes, e.Urgent)
 			h.sendingResponse = false
@@ -108,9 +109,14 @@ func (h *executor) execEffect(e *worker.Effect) {
 			return
 		}
 		h.sendingResponse = e.Urgent
-		h.loop.Send(c, e.Bytes, e.Urgent)
+		if e.MayWait {
+			transport.SendWithEvents(h.loop, c, e.Bytes, e.Urgent)
+		} else {
+			h.loop.Send(c, e.Bytes, e.Urgent)
+		}
 		h.sendingResponse = false
 	case worker.FxFanout:
+		h.fanoutCount += len(e.Conns)
 		if e.Token != 0 {
 			h.loop.Fanout(connIDs(e.Conns), h.worker.Message(e))
 			return
@@ -234,6 +240,13 @@ func (h *executor) Received(c transport.ConnID, msg []byte) {
 	h.currentConn = 0
 }
 
+// LinkReceiving implements transport.LinkActivity.
+func (h *executor) LinkReceiving(c transport.ConnID) {
+	if h.isLink(c) {
+		h.mesh.LinkReceiving(c)
+	}
+}
+
 // Closed implements transport.Handler.
 func (h *executor) Closed(c transport.ConnID, err error) {
 	if h.isLink(c) {
@@ -284,6 +297,11 @@ func (h *executor) Pressure(c transport.ConnID, level transport.Level) {
 		return
 	}
 	h.Step(worker.Input{Kind: worker.InOutboxPressure, Conn: worker.Conn(c), Level: uint8(level), On: h.sendingResponse, Token: h.currentSendID})
+}
+
+// LimitPublishers implements transport.Overload.
+func (h *executor) LimitPublishers(allowanceBytes int64) {
+	h.Step(worker.Input{Kind: worker.InPublisherLimit, ID: uint64(allowanceBytes)})
 }
 
 // Turn implements transport.Handler. It runs the timers that are due, and hands over the output for other loops.

@@ -21,6 +21,8 @@ const (
 	// connections and timers again. A large entry counts as several, so that an iteration also handles at most about
 	// maxMailboxBytes. The limit is on work rather than time, which keeps the simulator deterministic.
 	entriesPerIteration = 128
+	// fanoutsPerEntry is the number of deliveries to subscribers that count as one more mailbox entry.
+	fanoutsPerEntry = 4096
 )
 
 // pendingOutput holds the output that an executor hands to other loops at the end of an iteration.
@@ -89,7 +91,9 @@ func (h *executor) Woken() {
 	for work := int64(0); work < entriesPerIteration && len(h.unhandledEntries) > 0; h.unhandledEntries = h.unhandledEntries[1:] {
 		entry := &h.unhandledEntries[0]
 		work += 1 + entry.backlogBytes()/(maxMailboxBytes/entriesPerIteration)
+		h.fanoutCount = 0
 		h.handleEntry(entry)
+		work += int64(h.fanoutCount / fanoutsPerEntry)
 		*entry = mailboxEntry{}
 	}
 	if hadLeftoverEntries || len(h.unhandledEntries) > 0 { // the wakeup for newer entries may have been spent on leftover ones, so wake the loop again

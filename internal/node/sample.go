@@ -9,6 +9,7 @@ import (
 	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/ops/telemetry"
 	"kleeblatt/internal/router/route"
+	"kleeblatt/transport"
 )
 
 // livenessTimeout is how long an event loop may take to respond to the liveness check (Node.Live) before the check
@@ -28,7 +29,7 @@ func (n *Node) collectTelemetry() *telemetry.Sample {
 		h.runAndWait(func() {
 			s.Workers = append(s.Workers, telemetry.WorkerSample{
 				Stats: h.worker.Stats(), Lateness: h.loopDelay.MaxRecentDelay(h.loop.Now()), Busy: n.server.Busy(i),
-				MailboxBytes: backlog, Plugins: h.pluginCounters(), Traffic: h.worker.SampleTraffic(h.loop.Now()),
+				IsSaturated: h.isSaturated(), MailboxBytes: backlog, Plugins: h.pluginCounters(), Traffic: h.worker.SampleTraffic(h.loop.Now()),
 			})
 			if h.cluster != nil {
 				s.Cluster = h.cluster.Report()
@@ -44,6 +45,11 @@ func (n *Node) collectTelemetry() *telemetry.Sample {
 	s.OversizedMessages, s.OversizedBodies = n.oversizedCounts.messages.Load(), n.oversizedCounts.bodies.Load()
 	s.HTTPRefusalsByLimit = n.webHandlers.refusalCounts()
 	return s
+}
+
+func (h *executor) isSaturated() bool {
+	loop, ok := h.loop.(transport.Saturation)
+	return ok && loop.Saturated()
 }
 
 func alarmBudgetOf(l route.Limit, b *route.Budget, localLimitBytes int64) alarm.Budget {

@@ -162,6 +162,8 @@ type Counters struct {
 	Throttled  uint64  // times that reading from a session was paused by its rate limit
 	RateClosed uint64  // sessions closed for exceeding their rate limit
 	Pauses     uint64  // times that reading from a publisher was paused by backpressure
+	// OverloadPauses counts the times that a publisher was paused because a worker could not write its events fast enough.
+	OverloadPauses uint64
 	// StuckNodes counts the times that a full link made no progress, so that publishers stopped waiting for it.
 	StuckNodes uint64
 	QueueBytes []Count // the queued bytes, by kind of queue: outbox, mailbox, window

@@ -51,6 +51,10 @@ func TestEachAlarm(t *testing.T) {
 		{"budget_short", "limits.tables_total", "75 % of limits.tables_total (4.0 MiB)", func(f *Facts) { f.Budgets = []Budget{{"limits.tables_total", 3 << 20, 4 << 20, false}} }},
 		{"slow_consumers", "", "are reading too slowly", func(f *Facts) { f.Slow = 5 }},
 		{"calls_failing", "", "16 % of the calls", func(f *Facts) { f.FailingCalls, f.FailingOf = 10, 60 }},
+		{"node_saturated", "", "1 of its 4 workers is not enough for the traffic, so events are delayed", func(f *Facts) {
+			f.Workers, f.SaturatedWorkers, f.Nodes[1].SlowLink = 4, 1, true
+		}},
+		{"node_saturated", "", "the heaviest publishers are slowed down", func(f *Facts) { f.Workers, f.SaturatedWorkers, f.OverloadPauses = 1, 1, 1 }},
 		{"slow_link", "n3", "the link from n1 to n3 cannot keep up, so messages for that node are delayed", func(f *Facts) { f.Nodes[1].SlowLink = true }},
 		{"slow_link", "n3", "events for that node are being dropped", func(f *Facts) { f.Nodes[1].Dropped = 1 }},
 		{"logins_throttled", "", "logins from 192.0.2.7 after", func(f *Facts) {

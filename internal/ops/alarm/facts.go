@@ -40,6 +40,9 @@ type Facts struct {
 	Limited []Count
 	Budgets []Budget
 
+	Workers, SaturatedWorkers int    // the number of workers, and of those that do not keep up with their connections
+	OverloadPauses            uint64 // how often a worker that did not keep up has paused a publisher, since the start
+
 	RechecksFailed   uint64       // failed attempts since the start to authorize a grant again
 	LoginsThrottled  uint64       // logins refused since the start because too many had failed
 	ThrottledAddress netip.Prefix // the client address of the last login that LoginsThrottled counts

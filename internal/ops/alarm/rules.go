@@ -220,8 +220,21 @@ var rules = []rule{
 			}
 		},
 	}, {
+		name: "node_saturated", severity: Warning, clearAfter: counterAlarmHoldTime,
+		remedyText: "Give the node more CPUs, or add a node. Find the busiest topics and sessions with: kleeblatt top",
+		detectConditions: func(f, before *Facts, found func(condition)) {
+			if f.SaturatedWorkers == 0 {
+				return
+			}
+			text := fmt.Sprintf("the node is saturated: the CPU time of %d of its %d workers is not enough for the traffic, so events are delayed", f.SaturatedWorkers, f.Workers)
+			if f.OverloadPauses > before.OverloadPauses {
+				text += " and the heaviest publishers are slowed down"
+			}
+			found(condition{text: text})
+		},
+	}, {
 		name: "slow_link", severity: Warning, clearAfter: counterAlarmHoldTime,
-		remedyText: "Check the bandwidth to that node and its CPU load, or send it fewer events. With slow_link: drop, " +
+		remedyText: "If that node reports node_saturated, give it more CPUs. Otherwise check the bandwidth to it, or send it fewer events. With slow_link: drop, " +
 			"publishers keep their pace and only that node's subscribers miss events",
 		detectConditions: func(f, before *Facts, found func(condition)) {
 			for _, n := range f.Nodes {
@@ -229,7 +242,7 @@ var rules = []rule{
 				text := "the link from " + f.Name + " to " + n.Name + " cannot keep up, so "
 				if i >= 0 && n.Dropped > before.Nodes[i].Dropped {
 					found(condition{subject: n.Name, text: text + "events for that node are being dropped"})
-				} else if n.SlowLink {
+				} else if n.SlowLink && f.SaturatedWorkers == 0 { // a saturated node fills its links by itself
 					found(condition{subject: n.Name, text: text + "messages for that node are delayed"})
 				}
 			}

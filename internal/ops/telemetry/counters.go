@@ -101,6 +101,7 @@ func addWorkerMetrics(c *admin.Counters, w *WorkerSample) {
 	c.SlowClosed += w.SlowClosed
 	c.SlowSessions += w.SlowSessions
 	c.Pauses += w.Pauses
+	c.OverloadPauses += w.OverloadPauses
 	c.StuckNodes += w.StuckNodes
 	c.Posts += w.Posts
 	c.MessagesOut += w.Sent

@@ -26,6 +26,7 @@ func (s *Sample) Facts() alarm.Facts {
 		TokenKeyURLs: s.BadKeyURLs,
 		SilentSeeds:  s.SilentSeeds, UnusableSeeds: s.UnusableSeeds, Advertised: s.Advertised,
 	}
+	f.Workers = len(s.Workers)
 	f.KeylessIssuers = s.KeylessIssuers
 	f.NodesLostTogether = s.Cluster.Histories.NodesLostTogether
 	f.ProgramPanics = s.ProgramPanics
@@ -41,6 +42,10 @@ func (s *Sample) Facts() alarm.Facts {
 	for i := range s.Workers {
 		w := &s.Workers[i]
 		sessionsRefused += w.Crowded
+		f.OverloadPauses += w.OverloadPauses
+		if w.IsSaturated {
+			f.SaturatedWorkers++
+		}
 		f.RechecksFailed += w.RechecksFailed
 		f.Slow += w.SlowClosed + w.EventsDropped
 		outcomes = append(outcomes, w.Traffic.Outcomes...)

@@ -66,6 +66,7 @@ type WorkerSample struct {
 	worker.Stats
 	Lateness     time.Duration // the event loop's longest recent scheduling delay
 	Busy         time.Duration // the total time that the event loop has spent working
+	IsSaturated  bool          // the event loop has been behind with its connections for most of the last few seconds
 	MailboxBytes int64         // the size of the backlog in the executor's mailbox
 	Plugins      []admin.PluginCounters
 	Traffic      worker.TrafficSample

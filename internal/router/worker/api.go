@@ -65,6 +65,9 @@ const (
 	// InHistoryRecorded reports that more of the awaited OpRecordInHistory operations have reached a peer or need no
 	// replica. The ID field holds their number, and the Token field the clock that orders the histories' events.
 	InHistoryRecorded
+	// InPublisherLimit reports that the event loop cannot write events fast enough. The ID field holds the bytes of
+	// output that each publisher may cause before it is paused, or 0 when the limit ends.
+	InPublisherLimit
 )
 
 // Input is the input of one Step. Now is the loop iteration's reading of a monotonic clock, in nanoseconds.
@@ -105,7 +108,7 @@ type Input struct {
 type EffectKind uint8
 
 const (
-	FxSend            EffectKind = iota + 1 // send a message to a client: Conn, Bytes, Urgent, Token (usually 0; see InOutboxPressure)
+	FxSend            EffectKind = iota + 1 // send a message to a client: Conn, Bytes, Urgent, MayWait, Token (usually 0; see InOutboxPressure)
 	FxFanout                                // send one message to all Conns: Bytes, or Worker.Message if Token is set
 	FxClose                                 // flush the output of Conn, then close it: Conn, GoingAway
 	FxResetConnection                       // discard the output of Conn and close it at once
@@ -136,6 +139,7 @@ const (
 type Effect struct {
 	Kind      EffectKind // determines which other fields are set; see the EffectKind constants
 	Urgent    bool       // the message is a response, which may exceed the outbox limit by a quarter
+	MayWait   bool       // a saturated loop may delay the message like an event
 	GoingAway bool       // the connection is closed because the node is shutting down
 	Level     int8       // for FxLog, the slog.Level of the message
 	Worker    uint8

@@ -31,7 +31,7 @@ type pausedSender struct {
 }
 
 // receiverKey identifies the full queue for which senders are paused: a session's outbox, the output that is held for a
-// session during a payload conversion, or the link to a node.
+// session during a payload conversion, the link to a node, or the event loop's unwritten events.
 type receiverKey uint32
 
 func linkReceiverKey(node uint8) receiverKey { return 1<<31 | receiverKey(node) }
@@ -49,12 +49,14 @@ type pauseTracker struct {
 	pausedSenders map[pauseKey]struct{}
 
 	resultBackpressure *resultBackpressure
+	publisherLimit     publisherLimit
 	// readStateUnknownAt holds, for each session slot, the last time that the transport could not determine whether the
 	// client is reading (level outboxReadStateUnknown).
 	readStateUnknownAt map[uint32]int64
 }
 
-func (p *pauseTracker) init() {
+func (p *pauseTracker) init(host publisherLimitHost) {
+	p.publisherLimit = publisherLimit{host: host, bySession: map[uint64]limitedPublisher{}}
 	p.recordsByReceiver = map[receiverKey]*pauseRecord{}
 	p.pausedSenders = map[pauseKey]struct{}{}
 	p.readStateUnknownAt = map[uint32]int64{}

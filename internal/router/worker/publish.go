@@ -191,6 +191,7 @@ func (w *Worker) failPublish(slot uint32, m *codec.Message, acknowledge bool, ur
 func (w *Worker) onPublishFrame(node route.NodeSlot, f *wire.Frame) {
 	if w.fanout.batch.tryContinueWithFrame(f) {
 		w.sendToReceiverGroups(f, w.fanout.batch.realm, w.fanout.batch.matches, false)
+		w.pauses.publisherLimit.count(f, node, &w.fanout)
 		return
 	}
 	realm := w.config.Realms.Get(wamp.UnsafeString(f.Realm))

@@ -57,6 +57,7 @@ func (w *Worker) publishInBatch(slot uint32, m *codec.Message) {
 	f.URI, f.ID, f.Number, f.Payload = m.URI, w.randomID(), w.eventRecovery.store.NextPublicationNumber(), m.Payload
 	w.stats.Published++
 	w.sendToReceiverGroups(f, w.fanout.batch.realm, w.fanout.batch.matches, true)
+	w.pauses.publisherLimit.count(f, 0, &w.fanout)
 	w.forwardPublication(f, w.fanout.batch.matches, slot)
 }
 

@@ -83,6 +83,7 @@ func (w *Worker) deliverPublication(f *wire.Frame, realm *route.Realm, to *topic
 	if w.sendToReceiverGroups(f, realm, to, slot != noSlot); hasReaders {
 		w.eventRecovery.store.FinishLivePublication()
 	}
+	w.pauses.publisherLimit.count(f, node, &w.fanout)
 	return reusable
 }
 

@@ -174,6 +174,7 @@ func (h *storeHost) SendPosition(r *eventstore.SessionReader, position []byte, g
 	}
 	if msg := w.encodeSessionTopicEvent(r.SessionSlot, positionSubscriptionID, wamp.UnsafeString(position), list); len(msg) <= int(min(w.sessions.receivers[r.SessionSlot].maxMessageBytes, math.MaxInt32)) {
 		w.sendBytes(r.SessionSlot, msg, true)
+		w.effects[len(w.effects)-1].MayWait = true
 	} else {
 		w.onPositionTooLarge(r)
 	}

@@ -99,6 +99,7 @@ type Stats struct {
 	RepairsSkipped  uint64                    // checks of a topic's retained event that were skipped for lack of memory
 	Testaments      uint64                    // testaments published at the end of this worker's sessions
 	Pauses          uint64                    // times that reading from a session was paused
+	OverloadPauses  uint64                    // times that a publisher was paused because the event loop could not write its events fast enough
 	// StuckNodes counts how often a node's full link made no progress, so that publishers stopped waiting for it.
 	StuckNodes uint64
 	// RetainedCut counts the retained events that new subscribers did not get because there were too many.
@@ -241,7 +242,7 @@ func NewWorker(c WorkerConfig) *Worker {
 	w.initEventStore()
 	w.topicMatchCache.setPolicy(c.Realms.Policy())
 	w.callouts.init(&w.limits)
-	w.pauses.init()
+	w.pauses.init(workerPublisherLimitHost{w})
 	w.retainedRepairs.init(w)
 	w.retainedReplays.init(w, c.OutboxBytes)
 	w.pauses.resultBackpressure = newResultBackpressure(w)
@@ -342,6 +343,8 @@ func (w *Worker) onControlInput(in *Input) {
 		w.peers.unreachableNodes.Remove(uint8(in.Node))
 	case InLinkPressure:
 		w.onLinkPressure(in.Node, in.On)
+	case InPublisherLimit:
+		w.pauses.publisherLimit.setAllowance(int64(in.ID))
 	case InTick:
 		w.onTick()
 	case InDrain:

@@ -1,0 +1,66 @@
+package worker
+
+import (
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/wire"
+)
+
+// overloadReceiverKey stands for the event loop itself among the receivers for which senders are paused.
+const overloadReceiverKey receiverKey = 1 << 29
+
+// eventOverheadBytes is the approximate size of an EVENT without its payload.
+const eventOverheadBytes = 32
+
+// publisherLimit pauses the publishers that cause the most output while the event loop cannot write events as fast as
+// they arrive (InPublisherLimit). A publisher is paused once its events for this worker's subscribers exceed the
+// allowance, so the heaviest are paused first, and light ones not at all.
+type publisherLimit struct {
+	host           publisherLimitHost
+	allowanceBytes int64                       // 0 while there is no limit
+	bySession      map[uint64]limitedPublisher // at most maxPausedSenders entries
+}
+
+// limitedPublisher is what one publisher has caused since the limit began.
+type limitedPublisher struct {
+	outputBytes int64
+	pausedUntil int64 // when the pause expires by itself, or 0 if the publisher was not paused
+}
+
+// publisherLimitHost is the interface through which a publisherLimit uses its worker.
+type publisherLimitHost interface {
+	Now() int64
+	// PausePublisher stops reading from a session on any worker or node, and returns when that pause expires.
+	PausePublisher(session uint64, node route.NodeSlot) (until int64)
+	ResumePublishers()
+}
+
+// setAllowance starts or tightens the limit, or lifts it if bytes is 0.
+func (p *publisherLimit) setAllowance(bytes int64) {
+	p.allowanceBytes = bytes
+	if bytes == 0 {
+		clear(p.bySession)
+		p.host.ResumePublishers()
+	}
+}
+
+// count charges a delivered publication to its publisher, whose session is on the given node.
+func (p *publisherLimit) count(f *wire.Frame, node route.NodeSlot, fanout *fanoutState) {
+	if p.allowanceBytes != 0 {
+		p.charge(f, node, fanout.receiverGroups)
+	}
+}
+
+func (p *publisherLimit) charge(f *wire.Frame, node route.NodeSlot, receivers []receiverGroup) {
+	session := f.From.Session
+	x, known := p.bySession[session]
+	if session == 0 || len(receivers) == 0 || !known && len(p.bySession) >= maxPausedSenders {
+		return
+	}
+	for i := range receivers {
+		x.outputBytes += int64(len(receivers[i].conns)) * int64(eventOverheadBytes+len(f.Payload.Raw))
+	}
+	if x.outputBytes > p.allowanceBytes && p.host.Now() >= x.pausedUntil {
+		x.pausedUntil = p.host.PausePublisher(session, node)
+	}
+	p.bySession[session] = x
+}
