@@ -49,7 +49,7 @@ func (s *Store) FinishLivePublication() {
 	s.currentDelivery = currentPublication{deliverySerial: s.currentDelivery.deliverySerial}
 	for i, r := range s.sessionReaders.readersNeedingPosition {
 		s.sessionReaders.readersNeedingPosition[i] = nil
-		r.sendPositionIfDue()
+		r.sendPositionAfterEvent()
 	}
 	s.sessionReaders.readersNeedingPosition = s.sessionReaders.readersNeedingPosition[:0]
 }
@@ -108,7 +108,7 @@ func (r *SessionReader) AdmitEvent(f *wire.Frame, id uint64) bool {
 		if r.resume != nil {
 			r.resume.replayedEventCount++
 		}
-	} else if due {
+	} else if due || r.isPeriodEnding() {
 		s.sessionReaders.readersNeedingPosition = append(s.sessionReaders.readersNeedingPosition, r)
 	}
 	return true

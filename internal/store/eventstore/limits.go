@@ -92,6 +92,10 @@ const (
 	// applies, which lies between the two.
 	positionInterval     = 10 * second
 	idlePositionInterval = minute
+	// maxPositionAdvance is how much earlier than positionInterval a position is sent if it can accompany an event.
+	maxPositionAdvance = 2 * second
+	// minReadersToSpreadPositions is the number of a worker's sessions with positions from which it spreads them over time.
+	minReadersToSpreadPositions = 256
 	// maxPositionLateness is how much later than its interval a position can be sent: one tick for the source to announce its
 	// latest number, and one to send the position.
 	maxPositionLateness = 2 * housekeepingInterval

@@ -22,11 +22,43 @@ func TestPositionsFollowTheSessionsOwnEvents(t *testing.T) {
 	w := newResumeWorld(t, 1, "a", "b")
 	quiet, busy, pub := w.subscriber("a", "t"), w.subscriber("a", "u"), w.session("b", 0)
 	publish := func() { pub.emit("u", 1, 0) }
-	for sub, want := range map[*subscriber]int{quiet: 58, busy: 10} {
+	for sub, want := range map[*subscriber]int{quiet: 58, busy: 8} {
 		sub.awaitPosition(publish)
 		if got := sub.awaitPosition(publish); got < want || got > want+1 {
 			t.Errorf("the subscriber of %v got a position after %d s, want %d s", sub.topics, got, want)
 		}
+	}
+}
+
+func TestPositionsOfManySessionsAreSpreadOverThePeriod(t *testing.T) {
+	t.Parallel()
+	const sessions, step = 300, 100 * time.Millisecond
+	w := newResumeWorld(t, 1, "a")
+	var subs []*subscriber
+	for range sessions {
+		subs = append(subs, w.subscriber("a", "t"))
+	}
+	w.session("a", 0).publish("t", 1)
+	received := map[*subscriber]int{}
+	for elapsed := time.Duration(0); elapsed < 12*time.Second; elapsed += step {
+		var before []any
+		for _, sub := range subs {
+			before = append(before, sub.position)
+		}
+		w.Advance(step)
+		count := 0
+		for i, sub := range subs {
+			if sub.position != before[i] {
+				received[sub]++
+				count++
+			}
+		}
+		if count > sessions/20 {
+			t.Fatalf("%d of %d sessions got a position within %v, after %v", count, sessions, step, elapsed)
+		}
+	}
+	if len(received) != sessions {
+		t.Errorf("only %d of %d sessions got a position", len(received), sessions)
 	}
 }
 

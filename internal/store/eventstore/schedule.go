@@ -25,6 +25,7 @@ type positionSchedule struct {
 	recentPositionCount int
 	subscriptionAdded   bool // a subscription was added since the last position
 	hasProgressed       bool // since the last position, a cursor has moved or an event was withheld
+	hasPeriodOffset     bool // the periodic positions have been moved to the reader's own second of the period
 	resumeCheckQueued   bool
 	isClosed            bool
 }
@@ -49,10 +50,32 @@ func (x *positionSchedule) isDueAfter(events, bytes int) bool {
 	return events >= min(max(eventsBetweenPositions, x.lastPositionBytes/16), maxEventsBetweenPositions) || bytes >= max(bytesBetweenPositions, 16*x.lastPositionBytes)
 }
 
+// isPeriodEnding reports whether the reader's periodic position is due so soon that it should accompany an event. It then
+// needs no write of its own.
+func (r *SessionReader) isPeriodEnding() bool {
+	return r.store.now-r.lastPositionSentAt >= positionInterval-maxPositionAdvance
+}
+
 func (r *SessionReader) sendPositionIfDue() {
 	if r.isDue() {
 		r.sendPosition()
 	}
+}
+
+// sendPositionAfterEvent sends a position if the live event that the reader has just received makes one due.
+func (r *SessionReader) sendPositionAfterEvent() {
+	if r.isPeriodEnding() {
+		r.removeExpired()
+		r.sendPosition()
+	} else {
+		r.sendPositionIfDue()
+	}
+}
+
+// removeExpired removes the entries that a position no longer needs.
+func (r *SessionReader) removeExpired() {
+	r.onceStreams.removeExpired(r.store.now)
+	r.receivedEvents.removeExpired(r.store.now)
 }
 
 // AnnounceNewSubscriptions sends the client a position that includes its newly added subscriptions. If many positions
@@ -148,18 +171,33 @@ func (s *Store) quietSessionPositionInterval() int64 {
 
 // schedulePeriodicPositions schedules the periodic positions, so that a client's position stays recent enough to be resumed from a
 // replica.
+//
+// Many clients often join at the same time, and their positions would then delay events at the end of every period. If there
+// are many readers, each therefore has a second of the period and an offset within that second. It gets one position early
+// to start there.
 func (s *Store) schedulePeriodicPositions() {
-	quiet := s.quietSessionPositionInterval()
-	for _, r := range s.sessionReaders.all {
+	const secondsPerPeriod = int(positionInterval / housekeepingInterval)
+	x, quiet := &s.sessionReaders, s.quietSessionPositionInterval()
+	spreads := len(x.all) >= minReadersToSpreadPositions
+	secondOfPeriod := int(s.now % positionInterval / housekeepingInterval)
+	for i, r := range x.all {
 		r.recentPositionCount = max(r.recentPositionCount-1, 0)
-		age := s.now - r.lastPositionSentAt
-		if age < positionInterval || r.nextPositionAt != 0 || len(r.subscriptions) == 0 {
+		if r.nextPositionAt != 0 || len(r.subscriptions) == 0 {
 			continue
 		}
-		if r.hasProgressed || r.eventsSinceLastPosition > 0 || age >= quiet && s.sessionReaders.feedAdvancedAt >= r.lastPositionSentAt || age >= idlePositionInterval {
-			r.onceStreams.removeExpired(s.now)
-			r.receivedEvents.removeExpired(s.now)
-			r.schedulePosition(0)
+		var offset int64
+		if spreads {
+			offset = housekeepingInterval * int64(i) / int64(len(x.all))
+		}
+		age := s.now + offset - r.lastPositionSentAt
+		hasNews := r.hasProgressed || r.eventsSinceLastPosition > 0 || age >= quiet && x.feedAdvancedAt >= r.lastPositionSentAt
+		isDue := age >= positionInterval && hasNews || age >= idlePositionInterval
+		if spreads && !r.hasPeriodOffset && i%secondsPerPeriod == secondOfPeriod {
+			r.hasPeriodOffset, isDue = true, true
+		}
+		if isDue {
+			r.removeExpired()
+			r.schedulePosition(offset)
 		}
 	}
 }
