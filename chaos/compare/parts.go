@@ -16,6 +16,7 @@ type part struct {
 
 // pageParts are the parts of docs/performance.md, in order.
 var pageParts = []part{
+	{connectionsName, (*run).measureConnections, connectionsTable},
 	againstNull.part("node"),
 	againstOneNode.part("cluster"),
 	againstOneWorker.part("workers"),

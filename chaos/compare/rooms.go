@@ -136,7 +136,7 @@ func (t *trial) raiseRoomRate(ctx context.Context) error {
 	}
 	var generators []*roomGenerator
 	for i := range roomProcesses {
-		cfg := rooms.Config{URLs: c.URLs, Realm: c.System.Realm, Name: fmt.Sprint("g", i), Rooms: t.scaled(roomsPerGenerator), Seed: roomsSeed}
+		cfg := rooms.Config{URLs: c.URLs, Protocol: rooms.WAMP, Realm: c.System.Realm, Name: fmt.Sprint("g", i), Rooms: t.scaled(roomsPerGenerator), Seed: roomsSeed}
 		g, err := t.startRoomGenerator(ctx, cfg)
 		if err != nil {
 			return err

@@ -6,10 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
-
-	"kleeblatt/internal/client"
-	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/wamp/codec"
+	"time"
 )
 
 const (
@@ -18,55 +15,77 @@ const (
 	// deliveriesPerPublication is the mean of one delivery on a client's own topic and Size in its room.
 	deliveriesPerPublication = (1 + Size) / 2.0
 	joinConcurrency          = 32
-	readBufferBytes          = 1 << 10
+	readBufferBytes          = 1 << 20
 )
 
 // Config describes the clients of one generator.
 type Config struct {
-	URLs  []string // plain WebSocket
-	Realm string
-	Name  string // distinguishes the topics of generators that share a realm
-	Rooms int
-	Seed  uint64 // determines the order in which the clients publish
+	URLs       []string // plain WebSocket
+	Protocol   string   // WAMP, NATS or Bun
+	Realm      string
+	Name       string // distinguishes the topics of generators that share a realm
+	Rooms      int
+	Seed       uint64 // determines the order in which the clients publish
+	Broadcasts bool   // makes the members also subscribe to a common topic, for Step.BroadcastInterval
 }
 
 // The indexes of a member's two topics.
 const ownTopic, roomTopic = 0, 1
 
-// member is a client in a room.
+// A message comes from one of these sources, or from a seat in the receiver's room.
+const (
+	ownSource = Size + iota
+	broadcastSource
+	callSource
+	responseSource
+	sourceCount
+)
+
+// member is a client in a room, or a bystander.
 type member struct {
-	session  *client.BareSession
+	conn     *conn
 	seat     int // its index in the room
 	topics   [2]string
-	sent     [2]uint32        // by topic
-	received [Size + 1]uint32 // by the sender's seat, and last for the member's own topic
+	sent     [2]uint32           // by topic
+	received [sourceCount]uint32 // by source
 }
 
 // Generator is a set of connected clients. One goroutine uses it.
 type Generator struct {
-	members []member
-	order   []int // a permutation of the members, so that a room's publications are spread over time
-	poller  *poller
+	protocol                  protocol
+	clients                   []member // the members of the rooms, then the caller and the callee
+	order                     []int    // a permutation of the members, so that a room's publications are spread over time
+	broadcastTopic, procedure string
+	broadcasts, calls         uint32  // the numbers sent
+	poller, bystanderPoller   *poller // of all clients, and of the bystanders alone
 }
 
 // Open connects and subscribes all clients. They are disconnected when ctx ends, or by Close.
 func Open(ctx context.Context, cfg Config) (*Generator, error) {
-	opener, err := client.NewBareSessionOpener(client.Config{URLs: cfg.URLs, Realm: cfg.Realm, Serializer: wamp.JSON})
+	g := &Generator{protocol: protocols[cfg.Protocol], clients: make([]member, cfg.Rooms*Size+2)}
+	if g.protocol == nil {
+		return nil, fmt.Errorf("unknown protocol %q", cfg.Protocol)
+	}
+	g.broadcastTopic, g.procedure = "rooms."+cfg.Name+".all", "rooms."+cfg.Name+".echo"
+	g.order = rand.New(rand.NewPCG(cfg.Seed, 0)).Perm(cfg.Rooms * Size)
+	var err error
+	g.poller, err = newPoller()
 	if err != nil {
 		return nil, err
 	}
-	g := &Generator{members: make([]member, cfg.Rooms*Size)}
-	g.order = rand.New(rand.NewPCG(cfg.Seed, 0)).Perm(len(g.members))
-	g.poller, err = newPoller()
+	g.bystanderPoller, err = newPoller()
 	if err != nil {
+		g.poller.close()
 		return nil, err
 	}
 	errs := make([]error, joinConcurrency)
 	var joins sync.WaitGroup
 	for k := range errs {
 		joins.Go(func() {
-			for i := k; i < len(g.members) && errs[k] == nil; i += len(errs) {
-				errs[k] = g.join(ctx, opener, cfg.Name, i)
+			for i := k; i < len(g.clients) && errs[k] == nil; i += len(errs) {
+				if err := g.join(ctx, &cfg, i); err != nil {
+					errs[k] = fmt.Errorf("client %d: %w", i, err)
+				}
 			}
 		})
 	}
@@ -78,47 +97,64 @@ func Open(ctx context.Context, cfg Config) (*Generator, error) {
 	return g, nil
 }
 
-func (g *Generator) join(ctx context.Context, opener *client.BareSessionOpener, name string, i int) error {
-	session, err := opener.Open(ctx, i, client.BareOptions{ReadBufferBytes: readBufferBytes})
+func (g *Generator) caller() *member { return &g.clients[len(g.order)] }
+
+func (g *Generator) join(ctx context.Context, cfg *Config, i int) error {
+	c, err := dial(ctx, cfg.URLs[i%len(cfg.URLs)], g.protocol, i)
 	if err != nil {
-		return fmt.Errorf("client %d: %w", i, err)
+		return err
 	}
-	context.AfterFunc(ctx, session.CloseWithTCPReset)
-	m := &g.members[i]
-	m.session = session
-	m.seat = i % Size
-	m.topics[ownTopic] = fmt.Sprintf("rooms.%s.own%d", name, i)
-	m.topics[roomTopic] = fmt.Sprintf("rooms.%s.room%d", name, i/Size)
-	for _, topic := range m.topics {
-		_, err := session.QueueRequest(func(dst []byte, request uint64) []byte {
-			return codec.AppendSubscribe(dst, wamp.JSON, request, topic, wamp.Exact)
-		})
-		if err != nil {
-			return err
-		}
+	context.AfterFunc(ctx, func() { c.socket.Close() })
+	m := &g.clients[i]
+	m.conn = c
+	if err := g.protocol.login(c, cfg.Realm); err != nil {
+		return err
 	}
-	var response codec.Message
-	for range m.topics {
-		if err := session.FlushAndReceive(&response); err != nil {
-			return err
-		}
-		if response.Type != wamp.Subscribed {
-			return fmt.Errorf("client %d: the response to SUBSCRIBE is %s %s", i, response.Type, response.URI)
-		}
+	switch {
+	case i < len(g.order):
+		err = g.takeSeat(m, cfg, i)
+	case m == g.caller():
+		err = g.protocol.prepareCalls(c, g.procedure)
+	default:
+		err = g.protocol.register(c, g.procedure)
 	}
-	socket, err := session.SyscallConn()
+	if err != nil {
+		return err
+	}
+	c.socket.SetDeadline(time.Time{})
+	socket, err := c.socket.SyscallConn()
+	if err == nil && i >= len(g.order) {
+		err = g.bystanderPoller.add(socket, i)
+	}
 	if err != nil {
 		return err
 	}
 	return g.poller.add(socket, i)
 }
 
+func (g *Generator) takeSeat(m *member, cfg *Config, i int) error {
+	m.seat = i % Size
+	m.topics[ownTopic] = fmt.Sprintf("rooms.%s.own%d", cfg.Name, i)
+	m.topics[roomTopic] = fmt.Sprintf("rooms.%s.room%d", cfg.Name, i/Size)
+	topics := m.topics[:]
+	if cfg.Broadcasts {
+		topics = append(topics, g.broadcastTopic)
+	}
+	for _, topic := range topics {
+		if err := g.protocol.subscribe(m.conn, topic); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Close disconnects all clients.
 func (g *Generator) Close() {
-	for i := range g.members {
-		if session := g.members[i].session; session != nil {
-			session.CloseWithTCPReset()
+	for i := range g.clients {
+		if c := g.clients[i].conn; c != nil {
+			c.socket.Close()
 		}
 	}
 	g.poller.close()
+	g.bystanderPoller.close()
 }

@@ -1,0 +1,151 @@
+package rooms
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"time"
+)
+
+// The WebSocket opcodes.
+const opText, opBinary, opClose, opPing, opPong = 1, 2, 8, 9, 10
+
+// joinTimeout bounds the handshake, login and subscriptions of one client.
+const joinTimeout = time.Minute
+
+// conn is a WebSocket client that has no buffer while it is idle.
+type conn struct {
+	socket        *net.TCPConn
+	opcode        byte
+	lastRequestID int64
+	unparsed      []byte
+	frame         []byte // the last frame that was sent
+}
+
+// dial opens a WebSocket. The client's number selects one of many source addresses if the server is on loopback, because
+// finding a free port on one address becomes slow.
+func dial(ctx context.Context, address string, p protocol, number int) (*conn, error) {
+	u, err := url.Parse(address)
+	if err != nil {
+		return nil, err
+	}
+	var dialer net.Dialer
+	if u.Hostname() == "127.0.0.1" {
+		dialer.LocalAddr = &net.TCPAddr{IP: net.IPv4(127, 0, 1, byte(1+number%199))}
+	}
+	socket, err := dialer.DialContext(ctx, "tcp", u.Host)
+	if err != nil {
+		return nil, err
+	}
+	subprotocol, opcode := p.handshake()
+	c := &conn{socket: socket.(*net.TCPConn), opcode: opcode}
+	c.socket.SetLinger(0) // closing resets the connection, so that the next round finds its port free
+	c.socket.SetDeadline(time.Now().Add(joinTimeout))
+	if err := c.upgrade(u, subprotocol); err != nil {
+		c.socket.Close()
+		return nil, err
+	}
+	return c, nil
+}
+
+func (c *conn) upgrade(u *url.URL, subprotocol string) error {
+	if subprotocol != "" {
+		subprotocol = "Sec-WebSocket-Protocol: " + subprotocol + "\r\n"
+	}
+	_, err := fmt.Fprintf(c.socket, "GET %s HTTP/1.1\r\nHost: %s\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"+
+		"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Version: 13\r\n%s\r\n", u.RequestURI(), u.Host, subprotocol)
+	for err == nil {
+		if head, rest, found := bytes.Cut(c.unparsed, []byte("\r\n\r\n")); found {
+			if c.unparsed = rest; !bytes.HasPrefix(head, []byte("HTTP/1.1 101")) {
+				return fmt.Errorf("the WebSocket handshake was refused: %q", head)
+			}
+			return nil
+		}
+		err = c.readMore()
+	}
+	return err
+}
+
+func (c *conn) nextRequestID() int64 {
+	c.lastRequestID++
+	return c.lastRequestID
+}
+
+func (c *conn) send(message []byte) error { return c.sendFrame(c.opcode, message) }
+
+// sendFrame sends a frame of less than 64 KiB. Its mask is zero.
+func (c *conn) sendFrame(opcode byte, body []byte) error {
+	c.frame = append(c.frame[:0], 0x80|opcode, 0x80|byte(min(len(body), 126)))
+	if len(body) >= 126 {
+		c.frame = binary.BigEndian.AppendUint16(c.frame, uint16(len(body)))
+	}
+	c.frame = append(append(c.frame, 0, 0, 0, 0), body...)
+	_, err := c.socket.Write(c.frame)
+	return err
+}
+
+// request sends a message, and waits for one that contains the text want. It skips others.
+func (c *conn) request(message, want string) error {
+	err := c.send([]byte(message))
+	for last := []byte(nil); err == nil; {
+		_, body, rest, ok := cutFrame(c.unparsed)
+		if c.unparsed = rest; bytes.Contains(body, []byte(want)) {
+			return nil
+		} else if ok {
+			last = body
+		} else if err = c.readMore(); err != nil {
+			err = fmt.Errorf("no response to %q: %w; the last message was %q", message, err, last)
+		}
+	}
+	return err
+}
+
+func (c *conn) readMore() error {
+	var buffer [1024]byte
+	n, err := c.socket.Read(buffer[:])
+	c.unparsed = append(c.unparsed, buffer[:n]...)
+	return err
+}
+
+// receive reads once into the shared buffer, and calls handle with each complete message. The socket must be readable.
+func (c *conn) receive(buffer []byte, handle func(message []byte) error) error {
+	saved := copy(buffer, c.unparsed)
+	n, err := c.socket.Read(buffer[saved:])
+	for p := buffer[:saved+n]; err == nil; {
+		opcode, body, rest, ok := cutFrame(p)
+		switch p = rest; {
+		case !ok:
+			c.unparsed = append(c.unparsed[:0], p...)
+			return nil
+		case opcode == opPing:
+			err = c.sendFrame(opPong, body)
+		case opcode == opClose:
+			err = errors.New("the server has closed the connection")
+		default:
+			err = handle(body)
+		}
+	}
+	return err
+}
+
+// cutFrame splits off the first frame of p. If that is incomplete, ok is false and rest is p.
+func cutFrame(p []byte) (opcode byte, body, rest []byte, ok bool) {
+	if len(p) < 2 {
+		return 0, nil, p, false
+	}
+	header, size := 2, int(p[1]&127)
+	switch {
+	case size == 126 && len(p) >= 4:
+		header, size = 4, int(binary.BigEndian.Uint16(p[2:]))
+	case size == 127 && len(p) >= 10:
+		header, size = 10, int(binary.BigEndian.Uint64(p[2:]))
+	}
+	if len(p) < header+size {
+		return 0, nil, p, false
+	}
+	return p[0] & 15, p[header : header+size], p[header+size:], true
+}
