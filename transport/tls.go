@@ -150,6 +150,9 @@ func (l *loop) decryptInput(c *conn) {
 			var more int
 			more, err = s.tls.Read(l.readBuffer[n:])
 			n += more
+			if err == nil && s.hasNoInput() {
+				err = errWouldBlock // saves the Read that would report it
+			}
 		}
 		l.writeCiphertext(c, s, 0) // reading a TLS key update may have produced a response to send
 		if n > 0 && l.isReading(c) {

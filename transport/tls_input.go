@@ -71,3 +71,9 @@ func (l *loop) reclaimRecordBuffer(s *tlsAdapter) {
 		*messages = bytes.Buffer{}
 	}
 }
+
+// hasNoInput reports whether s is known to have nothing left to decrypt or deliver, not even an EOF.
+func (s *tlsAdapter) hasNoInput() bool {
+	return tlsFieldsFound && len(s.unreadCiphertext) == 0 && !s.reachedEOF &&
+		tlsRawInputField.pointerIn(s.tls).Len() == 0 && tlsPlaintextField.pointerIn(s.tls).Len() == 0
+}
