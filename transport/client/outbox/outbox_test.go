@@ -267,11 +267,17 @@ func TestDamageWhileOpenFailsSend(t *testing.T) {
 
 func TestRecordDamagedWhileOpenFailsFlush(t *testing.T) {
 	path := newPath(t)
-	box := open(t, dialWithCallee(t, func(string, int) error { return errors.New("the database is busy") }), path, anonymous)
+	// The first attempt ends only after the damage, because storing its failure moves the record to another page.
+	damaged := make(chan struct{})
+	box := open(t, dialWithCallee(t, func(string, int) error {
+		<-damaged
+		return errors.New("the database is busy")
+	}), path, anonymous)
 	must(box.Send(123456789))
 	file := must(os.OpenFile(path, os.O_WRONLY, 0))
 	defer file.Close()
 	must(file.WriteAt([]byte("0"), int64(bytes.Index(must(os.ReadFile(path)), []byte("123456789")))))
+	close(damaged)
 	if err := box.Flush(patient(t)); !errors.Is(err, ErrDamaged) {
 		t.Errorf("got %v", err)
 	}
