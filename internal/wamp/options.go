@@ -118,7 +118,7 @@ const (
 	// Message: CALL, YIELD.
 	//
 	// Value: In CALL, `"open"`, or `"open_unbound"` for a run that is not bound to the caller's authid. In YIELD,
-	// `[NAME, ID]`, where `ID` is the secret id of the run.
+	// `[NAME, ID]`, where `ID` is the secret id of the run. In a read of the run, `"paced"` or `"brief"` selects its flow control.
 	OptionRun = "x_run"
 
 	// OptionTraceparent carries a trace context to the callee or the subscribers, who find it in their details. The
@@ -147,6 +147,15 @@ const (
 	//
 	// Value: Milliseconds, including `jwt.leeway`.
 	DetailExpiresIn = "x_expires_in"
+
+	// DetailLimits announces the limits that a client library needs for flow control. They are those of the login, and a
+	// reload does not announce new ones.
+	//
+	// Message: WELCOME.
+	//
+	// Value: `{"message": BYTES, "calls": N}`. `message` is the node's `limits.message`, above which it closes the connection.
+	// `calls` is the number of calls that the session may have in flight. Later releases may add keys.
+	DetailLimits = "x_limits"
 
 	// DetailNotRecorded reports that the event was delivered, but that a history of its topic has not recorded it. Only
 	// publishers that use `x_once` or have announced `x_published_details` get it. A retry gets it again.

@@ -160,12 +160,17 @@ func (w *Worker) openSessionAndWelcome(slot uint32, x *pendingLogin, p *auth.Pri
 	w.emitEffect(Effect{Kind: FxSetMessageLimit, Conn: r.conn, N: int64(s.role.MessageBytes)})
 	at := len(w.arena)
 	d.ExpiresInMillis = w.tokenExpiresInMillis(slot)
+	d.Limits = codec.WelcomeLimits{MessageBytes: uint64(s.role.MessageBytes), Calls: uint64(s.role.Calls)}
 	d.BrokerFeatures, d.DealerFeatures = w.logins.brokerFeatures, w.logins.dealerFeatures
 	if realm.NoPassthru {
 		d.BrokerFeatures, d.DealerFeatures = withoutPassthru(d.BrokerFeatures), withoutPassthru(d.DealerFeatures)
 	}
 	w.arena = codec.AppendWelcome(w.arena, r.serializer, id, &d)
-	// RAW-06: omit the features if WELCOME is too large for the client.
+	// RAW-06: omit the limits, and then the features, if WELCOME is too large for the client.
+	if uint64(len(w.arena)-at) > uint64(r.maxMessageBytes) {
+		d.Limits = codec.WelcomeLimits{}
+		w.arena = codec.AppendWelcome(w.arena[:at], r.serializer, id, &d)
+	}
 	if uint64(len(w.arena)-at) > uint64(r.maxMessageBytes) {
 		d.BrokerFeatures, d.DealerFeatures = nil, nil
 		w.arena = codec.AppendWelcome(w.arena[:at], r.serializer, id, &d)

@@ -17,7 +17,8 @@ func AppendWelcome(dst []byte, s wamp.Serializer, session uint64, w *WelcomeDeta
 	if w.SCRAMServerSignature != "" {
 		extra = append(slices.Clip(extra), DictEntry{Key: w.SCRAMServerSignatureKey, Value: w.SCRAMServerSignature})
 	}
-	dst = openDict(dst, s, 1+countTrue(w.Realm != "", w.AuthID != "", w.AuthRole != "", w.AuthMethod != "", w.AuthProvider != "", w.Agent != "", len(extra) > 0, w.ExpiresInMillis != 0))
+	hasLimits := w.Limits != WelcomeLimits{}
+	dst = openDict(dst, s, 1+countTrue(w.Realm != "", w.AuthID != "", w.AuthRole != "", w.AuthMethod != "", w.AuthProvider != "", w.Agent != "", len(extra) > 0, w.ExpiresInMillis != 0, hasLimits))
 	dst = appendTextEntryIfSet(dst, s, "realm", w.Realm)
 	dst = appendTextEntryIfSet(dst, s, "authid", w.AuthID)
 	dst = appendTextEntryIfSet(dst, s, "authrole", w.AuthRole)
@@ -26,6 +27,12 @@ func AppendWelcome(dst []byte, s wamp.Serializer, session uint64, w *WelcomeDeta
 	dst = appendTextEntryIfSet(dst, s, "agent", w.Agent)
 	if w.ExpiresInMillis != 0 {
 		dst = appendUint(appendKey(dst, s, "x_expires_in"), s, w.ExpiresInMillis)
+	}
+	if hasLimits {
+		dst = openDict(appendKey(dst, s, wamp.DetailLimits), s, 2)
+		dst = appendUint(appendKey(dst, s, "message"), s, w.Limits.MessageBytes)
+		dst = appendUint(appendKey(dst, s, "calls"), s, w.Limits.Calls)
+		dst = closeDict(dst, s)
 	}
 	if len(extra) > 0 {
 		dst = appendAny(appendKey(dst, s, "authextra"), s, extra)

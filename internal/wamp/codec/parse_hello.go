@@ -173,6 +173,13 @@ type WelcomeDetails struct {
 	AuthExtra                                     Dict     // further entries of authextra, for AppendWelcome; ParseWelcomeDetails does not set it
 	BrokerFeatures, DealerFeatures                []string // the features that the router announces for each role
 	ExpiresInMillis                               uint64   // the milliseconds until the session's token expires (x_expires_in); 0 omits the key
+	Limits                                        WelcomeLimits
+}
+
+// WelcomeLimits is the detail x_limits. The zero value omits it.
+type WelcomeLimits struct {
+	MessageBytes uint64 // the size of the largest message that does not close the connection
+	Calls        uint64 // the number of calls that the session may have in flight
 }
 
 // ParseWelcomeDetails parses WELCOME.Details, which is Message.Dict of the message that p parsed last. The strings in w are copies.
@@ -195,6 +202,8 @@ func (p *Parser) ParseWelcomeDetails(s wamp.Serializer, dict []byte, w *WelcomeD
 			w.Agent = string(c.readText())
 		case "x_expires_in":
 			w.ExpiresInMillis = c.readUint()
+		case wamp.DetailLimits:
+			w.Limits = c.readWelcomeLimits()
 		case "authextra":
 			w.SCRAMServerSignature = c.readSCRAMVerifier()
 		case "roles":
@@ -203,6 +212,20 @@ func (p *Parser) ParseWelcomeDetails(s wamp.Serializer, dict []byte, w *WelcomeD
 			c.validateAndSkipValue(1)
 		}
 	})
+}
+
+func (c *valueReader) readWelcomeLimits() (l WelcomeLimits) {
+	c.eachKey(func(key []byte) {
+		switch string(key) {
+		case "message":
+			l.MessageBytes = c.readUint()
+		case "calls":
+			l.Calls = c.readUint()
+		default:
+			c.validateAndSkipValue(2)
+		}
+	})
+	return l
 }
 
 // readSCRAMVerifier reads the authextra dict of a WELCOME, and returns the SCRAM server signature in it, or "".
