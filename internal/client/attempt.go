@@ -49,19 +49,19 @@ func (c *Client) PreferResumableCallNodes() (release func()) {
 	return func() { c.resumableCallUserCount.Add(-1) }
 }
 
-// AttemptCall sends a call once and waits for its end. It cancels the call when ctx ends, and with [ErrStalled] when nothing
-// arrives for timeout. If the session ends, the error matches [ErrLost].
+// AttemptCall sends a call once and waits for its end. It cancels the call when ctx ends, and with [ErrStalled] when the callee
+// sends nothing for timeout (see stallDetector). If the session ends, the error matches [ErrLost].
 //
 // onProgress, which may be nil, receives the progressive results on the session's reader goroutine, also after a
-// cancellation. It must not block or retain its argument. onQueued, which may be nil, is called once the request has its
-// place among the session's messages.
-func (c Connection) AttemptCall(ctx context.Context, call *PreparedCall, timeout time.Duration, onProgress func(Payload), onQueued func()) (Result, error) {
+// cancellation. It must not block or retain its argument. It returns how much longer than timeout the next one may take. onQueued,
+// which may be nil, is called once the request has its place among the session's messages.
+func (c Connection) AttemptCall(ctx context.Context, call *PreparedCall, timeout time.Duration, onProgress func(Payload) time.Duration, onQueued func()) (Result, error) {
 	s := c.session
 	if err := s.awaitOwnProcedure(ctx, call.procedure); err != nil {
 		return Result{}, err
 	}
 	outcome := make(chan callOutcome, 1)
-	var lastProgressAt atomic.Int64
+	stall := &stallDetector{session: s, timeout: timeout}
 	requestID, err := s.sendRequest(func(m *codec.Message, err error) (final bool) {
 		switch {
 		case err != nil:
@@ -69,38 +69,79 @@ func (c Connection) AttemptCall(ctx context.Context, call *PreparedCall, timeout
 		case !m.Options.Progress:
 			outcome <- callOutcome{result: Result{Payload: clonePayload(s.serializer, m.Payload), PassedOptions: clonePassthroughOptions(s.serializer, m.Pass)}}
 		case onProgress != nil:
-			lastProgressAt.Store(int64(s.client.now()))
-			onProgress(Payload{s.serializer, m.Payload})
+			stall.restart(onProgress(Payload{s.serializer, m.Payload}))
 		}
 		return err != nil || !m.Options.Progress
 	}, call.appendTo)
 	if err != nil {
 		return Result{}, err
 	}
+	stall.pingStart = s.pingCounter()
 	if onQueued != nil {
 		onQueued()
 	}
 	defer s.client.dispatchQueue.beginResponseWait()()
-	timer := time.NewTimer(timeout)
+	timer := time.NewTimer(timeout / firstPingDivisor)
 	defer timer.Stop()
-	for err == nil {
+	for nextPong := (<-chan struct{})(nil); err == nil; {
 		select {
 		case o := <-outcome:
 			return o.result, o.err
 		case <-ctx.Done():
 			err = context.Cause(ctx)
+			continue
 		case <-timer.C:
-			remaining := time.Duration(lastProgressAt.Load()) + timeout - s.client.now()
-			if remaining <= 0 {
-				err = ErrStalled
-			}
-			timer.Reset(remaining)
+		case <-nextPong:
 		}
+		nextPong, err = stall.check(timer)
+	}
+	if len(outcome) > 0 { // the response has preceded the pong
+		o := <-outcome
+		return o.result, o.err
 	}
 	s.sendMessage(func(dst []byte) []byte {
 		return codec.AppendCancel(dst, s.serializer, requestID, wamp.CancelKillNoWait)
 	})
 	return Result{}, err
+}
+
+// firstPingDivisor is the fraction of its timeout for which a call waits before it needs a ping. Most calls have ended by then.
+const firstPingDivisor = 10
+
+// stallDetector times a call out without counting the time that its messages spend on the line. The timeout starts when the
+// router has responded to a ping that followed the call. When it expires, another ping waits for the messages that are arriving.
+type stallDetector struct {
+	session  *session
+	timeout  time.Duration
+	deadline atomic.Int64 // on the clock of Client.now; 0 until the call is known to have reached the router
+
+	pingedDeadline int64  // the deadline for which pingStart was set
+	pingStart      uint64 // the argument of session.requestPong
+}
+
+func (d *stallDetector) restart(extra time.Duration) {
+	d.deadline.Store(int64(d.session.client.now() + d.timeout + extra))
+}
+
+// check returns ErrStalled, or else arranges for the next check: it returns a channel to wait for, or resets the timer.
+func (d *stallDetector) check(timer *time.Timer) (<-chan struct{}, error) {
+	deadline := d.deadline.Load()
+	if remaining := time.Duration(deadline) - d.session.client.now(); remaining > 0 {
+		timer.Reset(min(remaining, d.timeout))
+		return nil, nil
+	}
+	if deadline != d.pingedDeadline {
+		d.pingedDeadline = deadline
+		d.pingStart = d.session.pingCounter()
+	}
+	if nextPong := d.session.requestPong(d.pingStart); nextPong != nil {
+		return nextPong, nil
+	}
+	if deadline != 0 && deadline == d.deadline.Load() {
+		return nil, ErrStalled
+	}
+	d.deadline.CompareAndSwap(0, int64(d.session.client.now()+d.timeout))
+	return d.check(timer)
 }
 
 // Backoff returns the pause before a request is retried, after the given number of earlier failures.

@@ -43,12 +43,16 @@ func (s *session) findFatalRequests(endErr error) (requestIDs []uint64, err erro
 	switch {
 	case closedForSize(endErr): // some message was above the router's limit, so the largest one certainly was
 		text := fmt.Sprintf("the node closed the connection because of a message of %d bytes; send less, or raise limits.message", s.largestSent.bytes)
-		cause := fmt.Errorf("%w: %w", ErrTooLarge, &Error{URI: wamp.ErrPayloadSizeExceeded, Payload: Args(text)})
-		return []uint64{s.largestSent.requestID}, fatalRequestError{cause}
+		return []uint64{s.largestSent.requestID}, fatalRequestError{tooLargeError(text)}
 	case errors.As(endErr, &abort) && abort.Reason == wamp.ErrProtocolViolation:
 		return s.suspectedRequests(), fatalRequestError{&Error{URI: abort.Reason, Payload: Args(abort.Message)}}
 	}
 	return nil, nil
+}
+
+// tooLargeError returns an error that matches both ErrTooLarge and the URI with which a router refuses a large message.
+func tooLargeError(text string) error {
+	return fmt.Errorf("%w: %w", ErrTooLarge, &Error{URI: wamp.ErrPayloadSizeExceeded, Payload: Args(text)})
 }
 
 func closedForSize(endErr error) bool {

@@ -151,6 +151,16 @@ func (c *Client) PrepareOutboxCall(procedure, key string, p Payload) (*PreparedC
 	return &PreparedCall{serializer: s, procedure: procedure, options: options, payload: payload}, err
 }
 
+// PrepareRunCall encodes a call of the private procedure of a run, and likewise skips the checks. procedure must be valid. A read
+// has a mode, which is the value of x_run.
+func (c *Client) PrepareRunCall(procedure, readMode string, p codec.Payload) *PreparedCall {
+	call := &PreparedCall{serializer: c.cfg.Serializer, procedure: procedure, payload: p}
+	if readMode != "" {
+		call.options = codec.CallOptions{ReceiveProgress: true, ExtraOptions: codec.TextPassthrough(call.serializer, wamp.OptionRun, readMode)}
+	}
+	return call
+}
+
 func (p *PreparedCall) appendTo(dst []byte, request uint64) []byte {
 	if p.rawOptions != nil {
 		return appendRawRequest(dst, wamp.Call, request, p.rawOptions, p.procedure, p.payload)
@@ -196,7 +206,7 @@ func (c *Client) startPreparedCall(ctx context.Context, prepared *PreparedCall, 
 		if err == nil {
 			call, err = s.call(prepared)
 		}
-		if err != errNotSent { // errNotSent means that the session has just ended or been replaced, so use the next one
+		if err != ErrNotSent { // ErrNotSent means that the session has just ended or been replaced, so use the next one
 			return call, err
 		}
 	}

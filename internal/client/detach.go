@@ -18,5 +18,5 @@ type DetachedConn struct {
 func (b *BareSession) Detach() DetachedConn {
 	w := b.session.messageConn.(*rawSocketWire)
 	unread, _ := w.reader.Peek(w.reader.Buffered())
-	return DetachedConn{Conn: w.conn.conn, Welcome: w.messageBuffer, Unread: bytes.Clone(unread), MaxMessageBytes: w.routerMaxMessageBytes}
+	return DetachedConn{Conn: w.conn.conn, Welcome: w.messageBuffer, Unread: bytes.Clone(unread), MaxMessageBytes: w.conn.routerMaxMessageBytes}
 }

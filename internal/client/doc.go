@@ -52,7 +52,8 @@
 // # Resumable calls and the outbox
 //
 // The subpackages stream and outbox build on a Client. As callers they send single attempts of a call (attempt.go), and as
-// a callee, stream answers invocations through a queue that is written in batches (respond.go).
+// a callee, stream answers invocations through a queue that is written in batches (respond.go). Both take turns within
+// the router's limit of calls, and send no more than the measured line transfers in a few seconds (flow.go).
 //
 // # Other uses
 //

@@ -16,8 +16,8 @@ var (
 	ErrLost = errors.New("connection lost before the response")
 	// ErrMayHaveRun reports that the connection ended during a call, so the procedure may have run. It wraps ErrLost.
 	ErrMayHaveRun = fmt.Errorf("%w: the call may have run", ErrLost)
-	// errNotSent reports that a request was not sent, because its session had ended or been replaced. It wraps ErrLost.
-	errNotSent = fmt.Errorf("%w: nothing was sent", ErrLost)
+	// ErrNotSent reports that a request was not sent, because its session had ended or been replaced. It wraps ErrLost.
+	ErrNotSent = fmt.Errorf("%w: nothing was sent", ErrLost)
 	// errNotRepeatable reports that a publication with Once was unacknowledged when the connection ended, and that
 	// repeating it could cause a duplicate. It wraps ErrLost.
 	errNotRepeatable = fmt.Errorf("%w: the event may have been published, and cannot be repeated safely because a node does not support x_once", ErrLost)

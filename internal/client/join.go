@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -118,6 +119,10 @@ func (s *session) onWelcome(m *codec.Message, verifier string) error {
 	s.routerSupportsResume = slices.Contains(w.BrokerFeatures, resume.Feature)
 	s.routerSupportsPresence = slices.Contains(w.BrokerFeatures, wamp.OptionPresence)
 	s.routerSupportsResumableCalls = slices.Contains(w.DealerFeatures, wamp.OptionRun)
+	s.turns = newTurns(w.Limits.Calls)
+	if out := s.sharedConn(); w.Limits.MessageBytes > 0 {
+		out.routerMaxMessageBytes = int(min(w.Limits.MessageBytes, uint64(cmp.Or(out.routerMaxMessageBytes, maxMessageBytes))))
+	}
 	if w.ExpiresInMillis > 0 {
 		s.tokenExpiresAt = s.client.now() + millisToDuration(w.ExpiresInMillis)
 	}

@@ -11,7 +11,7 @@ func (c *Client) now() time.Duration { return time.Since(c.createdAt) }
 
 // pingState is the state of a session's pings.
 type pingState struct {
-	pingInFlight         bool          // a ping of awaitPingRoundTrip is in flight
+	pingInFlight         bool          // a ping of requestPong is in flight
 	confirmedPingCounter uint64        // the highest value of sharedConn.pingCounter that a pong has returned
 	nextPong             chan struct{} // closed at the next pong
 }
@@ -23,26 +23,52 @@ func (s *session) sharedConn() *sharedConn {
 
 func (s *session) ping() { s.messageConn.ping(s.sharedConn().pingCounter.Add(1)) }
 
+// onWrite sends a ping after each segment, so that the router keeps responding while a backlog crosses a slow line.
+func (s *session) onWrite(bytes int, pingCounter uint64) (backlogBytes int) {
+	if s.sendWindow.onWrite(bytes, pingCounter) {
+		s.ping()
+	}
+	return int(s.sendWindow.backlogBytes.Load())
+}
+
 // onPong records the counter value that a pong has echoed (see sharedConn.pingCounter). The pong proves that the router
 // has received everything that was written before the ping. onPong runs on the session's reader goroutine.
 func (s *session) onPong(pingCounter uint64) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.pingState.confirmedPingCounter = max(s.pingState.confirmedPingCounter, min(pingCounter, s.sharedConn().pingCounter.Load()))
+	s.pingState.confirmedPingCounter = max(s.pingState.confirmedPingCounter, min(pingCounter, s.pingCounter()))
 	s.pingState.pingInFlight = false
 	close(s.pingState.nextPong)
 	s.pingState.nextPong = make(chan struct{})
+	s.mu.Unlock()
+	s.sendWindow.onPong(pingCounter)
 }
 
-// unconfirmedBytes returns about how many bytes of large messages may still be on their way to the router.
-func (s *session) unconfirmedBytes() uint64 {
+func (s *session) pingCounter() uint64 { return s.sharedConn().pingCounter.Load() }
+
+// requestPong returns nil if the router has responded to a ping that was sent after pingCounter had the value start.
+// Otherwise it makes sure that a ping is in flight, and returns a channel that is closed at the next pong.
+func (s *session) requestPong(start uint64) <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.sharedConn().pingCounter.Load() - s.pingState.confirmedPingCounter
+	if s.pingState.confirmedPingCounter > start {
+		return nil
+	}
+	if !s.pingState.pingInFlight && s.pendingRequests != nil {
+		s.pingState.pingInFlight = true
+		s.client.goroutines.Go(func() {
+			s.flush() // a ping would overtake the messages that wait in a batch
+			s.ping()
+		})
+	}
+	return s.pingState.nextPong
 }
 
 // watchdogChecksPerTimeout is how often the watchdog checks a connection within Config.SilenceTimeout.
 const watchdogChecksPerTimeout = 4
+
+// downloadPingInterval is the time without a write after which the watchdog pings although data arrives. The node's own
+// ping may wait behind a long download, and the node would then disconnect the client.
+const downloadPingInterval = 20 * time.Second
 
 // watchdog closes a connection on which no data arrives although a ping was sent. It measures silence as a number of
 // periodic checks, not as elapsed time. A process that was suspended can therefore read the data that has arrived
@@ -51,12 +77,13 @@ type watchdog struct {
 	session       *session
 	checkInterval time.Duration
 
-	mu                   sync.Mutex
-	timer                *time.Timer // triggers the next check; nil once the watchdog has stopped
-	lastReadCounter      uint64      // the value of sharedConn.readActivityCounter at the last check
-	checksWithoutData    int         // the number of consecutive checks that found no new data
-	maxChecksWithoutData int         // the value of checksWithoutData at which the watchdog closes the connection
-	err                  error
+	mu                 sync.Mutex
+	timer              *time.Timer // triggers the next check; nil once the watchdog has stopped
+	lastReadCounter    uint64      // the value of sharedConn.readActivityCounter at the last check
+	checksWithoutData  int         // the number of consecutive checks that found no new data
+	lastPingCounter    uint64      // the value of sharedConn.pingCounter at the last check
+	checksWithoutWrite int
+	err                error
 }
 
 func (s *session) startWatchdog() *watchdog {
@@ -81,20 +108,22 @@ func (w *watchdog) check() (shouldPing, timedOut bool) {
 	if w.timer == nil {
 		return false, false
 	}
-	reads, unconfirmed := w.session.sharedConn().readActivityCounter.Load(), w.session.unconfirmedBytes()
+	reads, writes := w.session.sharedConn().readActivityCounter.Load(), w.session.pingCounter()
+	w.checksWithoutWrite++
+	if writes != w.lastPingCounter {
+		w.lastPingCounter, w.checksWithoutWrite = writes, 0
+	}
 	w.checksWithoutData++
 	if reads != w.lastReadCounter || reads%2 == 0 { // data has arrived, or the reader is not in Read (an even counter), for example because a handler is slow
 		w.lastReadCounter, w.checksWithoutData = reads, 0
 	}
-	if w.checksWithoutData == 1 { // the ping is sent now, so allow time for the large messages that are ahead of it
-		w.maxChecksWithoutData = watchdogChecksPerTimeout - 1 + int(slowLinkTransferTime(unconfirmed)/w.checkInterval)
-	}
-	if w.checksWithoutData > 0 && w.checksWithoutData >= w.maxChecksWithoutData {
+	if w.checksWithoutData >= watchdogChecksPerTimeout-1+int(w.session.sendWindow.timeToNextPong()/w.checkInterval) {
 		w.err = fmt.Errorf("no data received from the node for %v", time.Duration(w.checksWithoutData)*w.checkInterval)
 		return false, true
 	}
 	w.timer.Reset(w.checkInterval)
-	return w.checksWithoutData == 1 || w.checksWithoutData == 0 && unconfirmed > largeWriteBytes, false
+	isDownloading := w.checksWithoutData == 0 && time.Duration(w.checksWithoutWrite)*w.checkInterval >= downloadPingInterval
+	return w.checksWithoutData == 1 || isDownloading, false
 }
 
 // stop ends the watchdog. It returns an error if the watchdog has closed the connection.
@@ -112,23 +141,10 @@ func (s *session) awaitPingRoundTrip(timeout time.Duration) {
 	if s.hasEnded() {
 		return
 	}
-	startCounter := s.sharedConn().pingCounter.Load()
+	start := s.pingCounter()
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
-	for {
-		s.mu.Lock()
-		confirmed, pinged, nextPong := s.pingState.confirmedPingCounter > startCounter, s.pingState.pingInFlight, s.pingState.nextPong
-		s.pingState.pingInFlight = pinged || !confirmed
-		s.mu.Unlock()
-		if confirmed {
-			return
-		}
-		if !pinged { // if a ping is already in flight, wait for its pong
-			s.client.goroutines.Go(func() {
-				s.flush() // a ping would overtake the messages that wait in a batch
-				s.ping()
-			})
-		}
+	for nextPong := s.requestPong(start); nextPong != nil; nextPong = s.requestPong(start) {
 		select {
 		case <-nextPong:
 		case <-s.endedSignal:

@@ -202,7 +202,7 @@ func (c *Client) publish(ctx context.Context, a responseHandler, build requestBu
 		case s.userEpoch != epoch:
 			return ErrUserChanged
 		default:
-			if err = s.publish(a, build); err != errNotSent {
+			if err = s.publish(a, build); err != ErrNotSent {
 				return err
 			}
 			err = nil // the session has just ended or stopped accepting publications, so try again
@@ -216,7 +216,7 @@ func (c *Client) publish(ctx context.Context, a responseHandler, build requestBu
 // publish sends a PUBLISH. Without a handler, it waits for the write and returns ErrLost if that fails.
 func (s *session) publish(a responseHandler, build requestBuilder) error {
 	s.lockWriterAndAddQueuedRequests()
-	err := errNotSent
+	err := ErrNotSent
 	if !s.publishingStopped {
 		s.hasPublished = true
 		_, err = s.addRequest(a, build)

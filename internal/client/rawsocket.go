@@ -33,11 +33,10 @@ var rawHandshakeErrors = [16]string{
 }
 
 type rawSocketWire struct {
-	conn                  sharedConn
-	reader                *bufio.Reader
-	routerMaxMessageBytes int // the size in bytes of the largest message that the router accepts
-	headerBuffer          [rawHeaderSize]byte
-	messageBuffer         []byte
+	conn          sharedConn
+	reader        *bufio.Reader
+	headerBuffer  [rawHeaderSize]byte
+	messageBuffer []byte
 }
 
 // handshakeRaw opens RawSocket on conn.
@@ -62,7 +61,7 @@ func handshakeRaw(conn net.Conn, s wamp.Serializer) (*rawSocketWire, error) {
 	case reply[1]&0x0F != byte(s) || reply[2]|reply[3] != 0:
 		return nil, fmt.Errorf("rawsocket handshake: invalid response % x", reply)
 	}
-	w.routerMaxMessageBytes = 1 << (9 + code)
+	w.conn.routerMaxMessageBytes = 1 << (9 + code)
 	return w, nil
 }
 
@@ -106,21 +105,14 @@ func (w *rawSocketWire) readFrameHeader() (kind byte, size int, err error) {
 }
 
 func (w *rawSocketWire) write(b []byte) error {
-	if err := w.checkSize(b); err != nil {
+	if err := w.conn.checkSize(b); err != nil {
 		return err
 	}
 	return w.conn.writeFrames(func(dst []byte) []byte { return appendRawSocketFrame(dst, rawMessageFrame, b) })
 }
 
-func (w *rawSocketWire) checkSize(b []byte) error {
-	if len(b) > w.routerMaxMessageBytes {
-		return fmt.Errorf("%w: %d bytes, but the router's limit is %d", ErrTooLarge, len(b), w.routerMaxMessageBytes)
-	}
-	return nil
-}
-
 func (w *rawSocketWire) appendFrame(dst, b []byte, _ uint64) ([]byte, error) {
-	if err := w.checkSize(b); err != nil {
+	if err := w.conn.checkSize(b); err != nil {
 		return dst, err
 	}
 	return appendRawSocketFrame(dst, rawMessageFrame, b), nil

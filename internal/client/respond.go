@@ -40,6 +40,7 @@ func (inv *Invocation) Respond(r Response) {
 	if s.pendingRequests == nil {
 		return
 	}
+	s.sendWindow.backlogBytes.Add(int64(len(r.Payload.Raw)))
 	s.queuedResponses = append(s.queuedResponses, queuedResponse{r, inv})
 	if !s.isWritingResponses {
 		s.isWritingResponses = true
@@ -67,7 +68,9 @@ func (s *session) writeResponses() {
 			return
 		}
 		for rest := responses; len(rest) > 0; {
-			rest = s.writeResponseBatch(rest)
+			var payloadBytes int
+			rest, payloadBytes = s.writeResponseBatch(rest)
+			s.sendWindow.release(payloadBytes)
 		}
 		for _, r := range responses {
 			if !r.Progress {
@@ -80,14 +83,15 @@ func (s *session) writeResponses() {
 }
 
 // writeResponseBatch writes about maxBatchBytes of responses, so that requests can be sent between two batches. It
-// returns the remaining responses.
-func (s *session) writeResponseBatch(responses []queuedResponse) []queuedResponse {
+// returns the remaining responses, and the size of the others' payloads.
+func (s *session) writeResponseBatch(responses []queuedResponse) (rest []queuedResponse, payloadBytes int) {
 	s.writer.lock()
 	defer s.writer.unlockAfterWrite(false)
 	var largest sentMessage
 	for len(responses) > 0 && !s.writer.isFull() {
 		r := &responses[0]
 		responses = responses[1:]
+		payloadBytes += len(r.Payload.Raw)
 		s.encodeBuffer = r.appendTo(s.encodeBuffer[:0], s.serializer)
 		if s.writer.add(s.encodeBuffer) != nil {
 			s.replaceOversizedResponse(r)
@@ -98,7 +102,7 @@ func (s *session) writeResponseBatch(responses []queuedResponse) []queuedRespons
 	s.mu.Lock()
 	s.recordSent(largest)
 	s.mu.Unlock()
-	return responses
+	return responses, payloadBytes
 }
 
 // replaceOversizedResponse reports a response that is too large to send. If it is the final one, the caller gets an

@@ -60,7 +60,7 @@ func newRestoreProgress(subs []*Subscription, regs []*Registration) *restoreProg
 }
 
 // awaitOwnProcedure delays a call of one of the client's own procedures until the session has restored it, because the call
-// would otherwise find no callee. It returns errNotSent if the session ends or is replaced first.
+// would otherwise find no callee. It returns ErrNotSent if the session ends or is replaced first.
 func (s *session) awaitOwnProcedure(ctx context.Context, procedure string) error {
 	if s.restoreState == nil {
 		return nil
@@ -79,9 +79,9 @@ func (s *session) awaitOwnProcedure(ctx context.Context, procedure string) error
 	case <-lost.restored:
 		return nil
 	case <-s.endedSignal:
-		return errNotSent
+		return ErrNotSent
 	case <-s.replacedSignal:
-		return errNotSent
+		return ErrNotSent
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-s.client.ctx.Done():

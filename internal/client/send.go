@@ -134,7 +134,7 @@ func (s *session) addRequest(a responseHandler, build requestBuilder) (uint64, e
 	request := s.lastRequestID + 1
 	s.encodeBuffer = build(s.encodeBuffer[:0], request)
 	if !s.recordRequest(request, a) {
-		return 0, errNotSent
+		return 0, ErrNotSent
 	}
 	if err := s.writer.add(s.encodeBuffer); err != nil {
 		s.removePending(request)

@@ -56,6 +56,8 @@ type session struct {
 	testaments                 []*testament                   // the testaments that were added in this session; guarded by client.mu
 
 	waitingResultBytes atomic.Int64 // the size of the handlers' results that wait for writer
+	sendWindow         *sendWindow
+	turns              chan struct{} // a semaphore that holds one token for each call of bulk work
 
 	writer            *batchWriter // its lock ensures that request ids are sent in order (IDS-06)
 	lastRequestID     uint64
@@ -120,12 +122,14 @@ func (c *Client) openSession(ctx context.Context, i int) (*session, error) {
 		endedSignal:       make(chan struct{}),
 		replacedSignal:    make(chan struct{}),
 		goodbyeReceived:   make(chan struct{}),
+		sendWindow:        newSendWindow(),
 		pingState:         pingState{nextPong: make(chan struct{})},
 	}
 	s.sharedConn().onPong = s.onPong
 	if err := s.joinOrClose(ctx); err != nil {
 		return nil, err
 	}
+	s.sharedConn().onWrite = s.onWrite
 	return s, nil
 }
 

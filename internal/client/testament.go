@@ -44,7 +44,7 @@ func (s *session) sendTestamentRequest(procedure string, p codec.Payload, r requ
 	c.mu.Lock()
 	if s.isReplaced {
 		c.mu.Unlock()
-		return 0, errNotSent
+		return 0, ErrNotSent
 	}
 	var flushed []*testament
 	if procedure == addTestamentProcedure {

@@ -8,7 +8,7 @@ func (c *Client) publishVolatile(build requestBuilder) error {
 	if s == nil || isPaused {
 		return c.Err()
 	}
-	if err := s.publish(nil, build); err != errNotSent && err != ErrLost {
+	if err := s.publish(nil, build); err != ErrNotSent && err != ErrLost {
 		return err
 	}
 	return c.Err()

@@ -325,7 +325,7 @@ func (w *websocketWire) handleControlFrame(h frameHeader) error {
 }
 
 func (w *websocketWire) write(b []byte) error {
-	if err := checkSize(b); err != nil {
+	if err := w.conn.checkSize(b); err != nil {
 		return err
 	}
 	b, bit := w.deflateExtension.compress(b)
@@ -334,15 +334,8 @@ func (w *websocketWire) write(b []byte) error {
 	})
 }
 
-func checkSize(b []byte) error {
-	if len(b) > maxMessageBytes {
-		return fmt.Errorf("%w: %d bytes", ErrTooLarge, len(b))
-	}
-	return nil
-}
-
 func (w *websocketWire) appendFrame(dst, b []byte, random uint64) ([]byte, error) {
-	if err := checkSize(b); err != nil {
+	if err := w.conn.checkSize(b); err != nil {
 		return dst, err
 	}
 	b, bit := w.deflateExtension.compress(b)

@@ -27,10 +27,8 @@ const (
 	handshakeTimeout = 10 * time.Second
 	// writeTimeout is how long one write may block. A router may pause a publisher, but not forever.
 	writeTimeout = 30 * time.Second
-	// A write of more than largeWriteBytes gets extra time to reach the router. The extra time assumes a speed of
-	// slowLinkBytesPerSecond.
-	largeWriteBytes        = 64 << 10
-	slowLinkBytesPerSecond = 16 << 10
+	// slowLineBytesPerSecond is the lowest speed for which the timeouts allow.
+	slowLineBytesPerSecond = 4 << 10
 	// closeTimeout is how long the closing handshake may block before the connection is closed anyway.
 	closeTimeout = time.Second
 	// maxQueuedControlFrames limits the control frames that wait while a write blocks. Further ones are dropped.
@@ -141,14 +139,20 @@ func tlsConfigFor(e endpoint, tc *tls.Config) *tls.Config {
 type sharedConn struct {
 	conn   net.Conn
 	onPong func(pingCounter uint64) // receives the payload of each pong, on the reader goroutine; may be nil
+	// onWrite receives the size of each write of messages, and the new pingCounter. It returns the bytes that have not reached the
+	// router yet. It is called while mu is held, and may be nil.
+	onWrite func(bytes int, pingCounter uint64) (backlogBytes int)
+	// routerMaxMessageBytes is the size of the largest message that may be sent. It changes only until WELCOME.
+	routerMaxMessageBytes int
 
 	readActivityCounter atomic.Uint64 // incremented before and after each Read, so it is odd while the reader waits
-	// pingCounter is a counter that grows by 1 per ping and by the size of each large write. Each ping contains its current
+	// pingCounter is a counter that grows by 1 per ping and by the size of each write. Each ping contains its current
 	// value, so the pong confirms that the router has received the earlier writes.
 	pingCounter atomic.Uint64
 
-	mu  sync.Mutex // held while writing
-	buf []byte     // a scratch buffer for the frames of one write; guarded by mu
+	mu           sync.Mutex // held while writing
+	buf          []byte     // a scratch buffer for the frames of one write; guarded by mu
+	backlogBytes int        // the latest result of onWrite; guarded by mu
 
 	queueMu             sync.Mutex
 	queuedControlFrames [][]byte
@@ -177,8 +181,9 @@ func (o *sharedConn) writeFramed(frames []byte) error {
 
 // writeData writes frames other than control frames. mu is held.
 func (o *sharedConn) writeData(frames []byte) error {
-	if len(frames) > largeWriteBytes {
-		o.pingCounter.Add(uint64(len(frames)))
+	pingCounter := o.pingCounter.Add(uint64(len(frames)))
+	if o.onWrite != nil {
+		o.backlogBytes = o.onWrite(len(frames), pingCounter)
 	}
 	return o.write(frames)
 }
@@ -219,9 +224,18 @@ func (o *sharedConn) Read(b []byte) (int, error) {
 	return o.conn.Read(b)
 }
 
-// slowLinkTransferTime returns how long n bytes take to send at slowLinkBytesPerSecond.
-func slowLinkTransferTime(n uint64) time.Duration {
-	return time.Duration(n/slowLinkBytesPerSecond) * time.Second
+// SlowTransferTime returns how long the slowest supported line takes for the given bytes.
+func SlowTransferTime(bytes int) time.Duration {
+	return time.Duration(bytes/slowLineBytesPerSecond) * time.Second
+}
+
+// checkSize returns an error if the router would close the connection because of the message.
+func (o *sharedConn) checkSize(message []byte) error {
+	limit := cmp.Or(o.routerMaxMessageBytes, maxMessageBytes)
+	if len(message) <= limit {
+		return nil
+	}
+	return tooLargeError(fmt.Sprintf("the message has %d bytes, but the router's limit is %d; send less, or raise limits.message", len(message), limit))
 }
 
 // handlePong decodes the counter value that a pong echoes, and passes it to onPong.
@@ -251,7 +265,7 @@ func (o *sharedConn) closeWithFinalFrame(last []byte) {
 
 func (o *sharedConn) write(b []byte) error {
 	o.queueMu.Lock()
-	timeout := writeTimeout + slowLinkTransferTime(uint64(len(b)))
+	timeout := writeTimeout + SlowTransferTime(max(len(b), o.backlogBytes))
 	if o.isClosing {
 		timeout = closeTimeout
 	}

@@ -149,9 +149,17 @@ func (b *Box) startCall(ctx context.Context, conn client.Connection, e *recordSt
 func (b *Box) deliverRecord(ctx context.Context, conn client.Connection, r Record, timeout time.Duration, onQueued func()) error {
 	p := client.Payload{Serializer: wamp.JSON, Payload: codec.Payload{N: 1, Raw: slices.Concat([]byte("["), r.Value, []byte("]"))}}
 	call, err := b.client.PrepareOutboxCall(b.options.Procedure, r.Key, p)
-	if err == nil {
-		_, err = conn.AttemptCall(ctx, call, timeout, nil, onQueued)
+	if err != nil {
+		return err
 	}
+	if err := conn.AwaitSendCapacity(ctx); err != nil {
+		return err
+	}
+	if err := conn.TakeTurn(ctx); err != nil {
+		return err
+	}
+	defer conn.EndTurn()
+	_, err = conn.AttemptCall(ctx, call, timeout, nil, onQueued)
 	return err
 }
 
@@ -171,6 +179,10 @@ func (b *Box) onDeliveryResult(e *recordState, l *lane, err error) {
 		delete(b.outcomes.failed, e)
 		b.outcomes.delivered = append(b.outcomes.delivered, e)
 		b.pacer.onSuccess(l)
+		return
+	}
+	if err == client.ErrNotSent { // the record has only waited for its turn, so it has not failed
+		b.enqueueDue(e)
 		return
 	}
 	failure := failureOf(err)

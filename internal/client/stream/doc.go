@@ -5,12 +5,13 @@
 //	Reader ─────── kleeblatt.run.P.NAME ["read", ID, …] ──▶ run ◀── yield ── handler
 //	       ◀────── [N, args, kwargs] … ["more"] ─────────── itemLog
 //
-// A run is one execution of the handler. Its first read starts it, so each step (open, read, cancel) is safe to repeat.
+// A run is one execution of the handler. Its first read starts it, so each step (open, read, confirm, cancel) is safe to repeat.
 //
 // # The caller
 //
 // A [Reader] has one goroutine, which keeps one read in flight and repeats failed steps (step.go). The session's reader
-// goroutine appends the items to the Reader's queue, and the window of each read bounds that queue.
+// goroutine appends the items to the Reader's queue, and the window of each read bounds that queue. The window follows the
+// rate of the previous read.
 //
 // # The callee
 //

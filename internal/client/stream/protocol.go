@@ -13,12 +13,23 @@ import (
 const (
 	openBound   = "open"         // only the caller's authid may use the run
 	openUnbound = "open_unbound" // the handle alone suffices
+	readPaced   = "paced"        // the reader confirms items during a large read, and understands responseLarge
+	readBrief   = "brief"        // the reader needs its turn back soon, and understands responseLarge
+)
+
+const (
+	// A paced read with a window above twice confirmBytes is confirmed each time that confirmBytes have arrived.
+	confirmBytes = 256 << 10
+	// briefReadDivisor is the fraction of Timers.ReadHoldTime for which a brief read stays open.
+	briefReadDivisor = 20
 )
 
 // The first arguments of the calls and results of a private procedure.
 const (
 	requestRead    = "read"
 	requestCancel  = "cancel"
+	requestConfirm = "confirm"
+	responseLarge  = "large"
 	responseMore   = "more"
 	responseResult = "result"
 )

@@ -12,10 +12,12 @@ import (
 )
 
 const (
-	// maxReadBufferBytes limits the items that a Reader has requested or received, and that the application has not taken.
-	maxReadBufferBytes = 256 << 10
-	// sharedReadBufferBytes is divided among the Readers of a client, so that their items fit in its session's outbox at the node.
-	sharedReadBufferBytes = 4 << 20
+	// initialBufferBytes limits the items that a Reader has requested or received, and that the application has not taken. The
+	// limit rises to bufferGrowth times the bytes that the application has taken, so only a run that is being read gets a large window.
+	initialBufferBytes = 256 << 10
+	bufferGrowth       = 8
+	// maxAnnouncedBytes bounds the size that a callee can announce, and so the extra time that it gets.
+	maxAnnouncedBytes = 16 << 20
 )
 
 // Reader reads the items of one run in order.
@@ -38,7 +40,18 @@ type Reader struct {
 	refillThresholdBytes int    // the value of queuedBytes for which awaitBufferSpace waits, or -1
 	nextItemToReceive    uint64 // the number of the next item that the Reader needs
 	nextItemToReturn     uint64 // the number of the next item that the application takes
+	takenBytes           int    // the size of the items that the application has taken, up to client.MaxWindowBytes
+	latestRead           readProgress
 	outcome              *runOutcome
+}
+
+// readProgress measures one attempt of a read.
+type readProgress struct {
+	conn             client.Connection
+	sentAt           time.Time
+	receivedBytes    int
+	confirms         bool // the window is so large that the handler needs confirmations before the read ends
+	unconfirmedBytes int
 }
 
 type queuedItem struct {
@@ -87,8 +100,8 @@ func (r *Reader) setOutcome(o runOutcome) {
 // startRun sends a read with an empty window, which starts the handler and returns at once. A later reader gets any error.
 func (r *Reader) startRun() {
 	c := r.caller
-	c.callWithRetries(c.client.Context(), r.userEpoch, runRequest{prepareCall: func(client.Connection) (*client.PreparedCall, error) {
-		return c.preparePrivateCall(r.handle, requestRead, r.handle.runID, uint64(0), 0)
+	c.callWithRetries(c.client.Context(), r.userEpoch, runRequest{prepareCall: func(client.Connection) *client.PreparedCall {
+		return c.preparePrivateCall(r.handle, readBrief, requestRead, r.handle.runID, uint64(0), 0)
 	}})
 }
 
@@ -125,6 +138,7 @@ func (r *Reader) Next() (p client.Payload, done bool, err error) {
 		r.queue = r.queue[1:]
 	}
 	r.queuedBytes -= item.bytes
+	r.takenBytes = min(r.takenBytes+item.bytes, client.MaxWindowBytes)
 	r.nextItemToReturn++
 	if r.queuedBytes <= r.refillThresholdBytes {
 		r.refillThresholdBytes = -1
@@ -143,8 +157,8 @@ func (r *Reader) Close() { r.stop() }
 func (r *Reader) Cancel(ctx context.Context) error {
 	c := r.caller
 	defer c.client.PreferResumableCallNodes()()
-	_, err := c.callWithRetries(ctx, r.userEpoch, runRequest{prepareCall: func(client.Connection) (*client.PreparedCall, error) {
-		return c.preparePrivateCall(r.handle, requestCancel, r.handle.runID)
+	_, err := c.callWithRetries(ctx, r.userEpoch, runRequest{skipsTurn: true, prepareCall: func(client.Connection) *client.PreparedCall {
+		return c.preparePrivateCall(r.handle, "", requestCancel, r.handle.runID)
 	}})
 	return err
 }
@@ -214,20 +228,37 @@ func (r *Reader) nextNeededItemNumber() uint64 {
 	return r.nextItemToReceive
 }
 
-func (r *Reader) bufferLimitBytes() int {
-	return max(min(maxReadBufferBytes, sharedReadBufferBytes/int(r.caller.readerCount.Load())), 1)
+// shareBytes divides one window among the Readers of a client, so that their items fit in its session's outbox at the node.
+func (r *Reader) shareBytes() int {
+	return max(client.MaxWindowBytes/int(r.caller.readerCount.Load()), 1)
 }
 
-func (r *Reader) prepareRead(client.Connection) (*client.PreparedCall, error) {
+// prepareRead sizes the window by the rate since the previous read.
+func (r *Reader) prepareRead(conn client.Connection) *client.PreparedCall {
+	mode := readPaced
+	if !conn.HasFreeTurn() {
+		mode = readBrief
+	}
+	now := time.Now()
 	r.mu.Lock()
-	from, free := r.nextItemToReceive, max(r.bufferLimitBytes()-r.queuedBytes, 0)
+	from := r.nextItemToReceive
+	free := min(max(initialBufferBytes, bufferGrowth*r.takenBytes), r.shareBytes()) - r.queuedBytes
+	window := min(client.NextWindow(r.latestRead.receivedBytes, now.Sub(r.latestRead.sentAt)), max(free, 0))
+	r.latestRead = readProgress{conn: conn, sentAt: now, confirms: mode == readPaced && window > 2*confirmBytes}
 	r.mu.Unlock()
-	return r.caller.preparePrivateCall(r.handle, requestRead, r.handle.runID, from, free)
+	return r.caller.preparePrivateCall(r.handle, mode, requestRead, r.handle.runID, from, window)
 }
 
-// onItem queues an item if it is the next one. It runs on the session's reader goroutine.
-func (r *Reader) onItem(p client.Payload) {
+// onItem queues an item if it is the next one. If the callee announces a large one instead, it returns the time that this
+// may take. It runs on the session's reader goroutine.
+func (r *Reader) onItem(p client.Payload) (extraTime time.Duration) {
 	n, list, dict, hasNumber := codec.SplitNumberedPayload(p.Serializer, p.Payload)
+	if !hasNumber {
+		if e := envelopeOf(p); e.stringArg(0) == responseLarge {
+			bytes, _ := e.uintArg(1)
+			return client.SlowTransferTime(int(min(bytes, maxAnnouncedBytes)))
+		}
+	}
 	item, hasPayload := joinPayload(p.Serializer, list, dict)
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -239,14 +270,37 @@ func (r *Reader) onItem(p client.Payload) {
 		r.nextItemToReceive++
 		r.queue = append(r.queue, queuedItem{item, len(p.Raw)})
 		r.queuedBytes += len(p.Raw)
+		r.countReceived(len(p.Raw))
 	}
 	r.itemOrOutcomeReady.Broadcast()
+	return 0
 }
 
-// awaitBufferSpace waits until half of the window is free, but at most for limit.
+// countReceived records an item of the latest read, and confirms the items if that is due. r.mu is held.
+func (r *Reader) countReceived(bytes int) {
+	read := &r.latestRead
+	read.receivedBytes += bytes
+	read.unconfirmedBytes += bytes
+	if read.confirms && read.unconfirmedBytes >= confirmBytes {
+		read.unconfirmedBytes = 0
+		go r.confirm(read.conn, r.nextItemToReceive)
+	}
+}
+
+// confirm lets the handler continue during a read. It ignores a failure, because the next read confirms the items too.
+func (r *Reader) confirm(conn client.Connection, from uint64) {
+	if conn.TakeTurn(r.ctx) != nil {
+		return
+	}
+	defer conn.EndTurn()
+	c := r.caller
+	conn.AttemptCall(r.ctx, c.preparePrivateCall(r.handle, "", requestConfirm, r.handle.runID, from), c.client.Timers().StepTimeout, nil, nil)
+}
+
+// awaitBufferSpace waits until the queue holds at most half of its initial limit, but at most for limit.
 func (r *Reader) awaitBufferSpace(limit time.Duration) error {
 	r.mu.Lock()
-	half := r.bufferLimitBytes() / 2
+	half := min(initialBufferBytes, r.shareBytes()) / 2
 	isFree := r.queuedBytes <= half
 	if !isFree {
 		r.refillThresholdBytes = half

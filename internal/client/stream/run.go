@@ -15,6 +15,9 @@ import (
 // maxReadsPerRun limits the reads of one run that are in flight, because each can queue all its items again.
 const maxReadsPerRun = 256
 
+// smallOutcomeBytes is the size up to which the end of a run does not wait for capacity of the connection.
+const smallOutcomeBytes = 1 << 10
+
 // run is the callee's state of one resumable call. service.mu guards the fields that change, except those below mu, and
 // is held in all methods unless their comment says otherwise.
 type run struct {
@@ -50,6 +53,8 @@ type pendingRead struct {
 	invocation          *client.Invocation
 	nextItemNumber      uint64 // the number of the next item to send
 	creditBytes         uint64 // the bytes that may still be sent
+	mode                string // the value of x_run, or "" for a reader without flow control
+	stopWaiting         func() // set while the read waits for capacity of its connection
 	timer               *time.Timer
 	stopWatchingContext func() bool
 }
@@ -92,7 +97,8 @@ func (r *run) readerState() (isAbsent, isPaused bool) {
 func (r *run) startRead(inv *client.Invocation, from, window uint64) {
 	s := r.service
 	r.lastReadAt = time.Now()
-	if err := r.addRead(&pendingRead{invocation: inv, nextItemNumber: from, creditBytes: window}); err != nil {
+	mode, _ := inv.PassedOptions.Get(wamp.OptionRun).(string)
+	if err := r.addRead(&pendingRead{invocation: inv, nextItemNumber: from, creditBytes: window, mode: mode}); err != nil {
 		s.refuse(inv, err)
 		return
 	}
@@ -122,10 +128,22 @@ func (r *run) addRead(rd *pendingRead) *client.Error {
 	r.pendingReads = append(r.pendingReads, rd)
 	r.servePendingReads()
 	if slices.Contains(r.pendingReads, rd) {
-		rd.timer = time.AfterFunc(r.service.client.Timers().ReadHoldTime, func() { r.endReadEarly(rd, r.readAgainResponse()) })
+		holdTime := r.service.client.Timers().ReadHoldTime
+		if rd.mode == readBrief {
+			holdTime /= briefReadDivisor
+		}
+		rd.timer = time.AfterFunc(holdTime, func() { r.endReadEarly(rd, r.readAgainResponse()) })
 		rd.stopWatchingContext = context.AfterFunc(rd.invocation.Context(), func() { r.endReadEarly(rd, client.Response{ErrorURI: wamp.ErrCanceled}) })
 	}
 	return nil
+}
+
+// confirm confirms the items before from, without starting a read.
+func (r *run) confirm(from uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.itemLog.confirmBefore(min(from, r.itemLog.producedCount()), r.service.options.Buffer)
+	r.hasSpace.Broadcast()
 }
 
 func (r *run) readAgainResponse() client.Response {
@@ -146,6 +164,9 @@ func (rd *pendingRead) end(response client.Response) {
 	if rd.timer != nil {
 		rd.timer.Stop()
 		rd.stopWatchingContext()
+	}
+	if rd.stopWaiting != nil {
+		rd.stopWaiting()
 	}
 	rd.invocation.Respond(response)
 }
@@ -171,26 +192,62 @@ func (r *run) serveRead(rd *pendingRead) (hasEnded bool) {
 		return true
 	}
 	for ; rd.nextItemNumber < r.itemLog.producedCount() && rd.creditBytes > 0; rd.nextItemNumber++ {
+		if !r.maySend(rd) {
+			return false
+		}
 		item := r.itemLog.at(rd.nextItemNumber)
+		rd.announceIfLarge(s.client.Serializer(), len(item.Raw))
 		rd.invocation.Respond(client.Response{Payload: item, Progress: true, OnTooLarge: r.onTooLarge, Tag: rd.nextItemNumber})
 		rd.creditBytes -= min(rd.creditBytes, uint64(len(item.Raw)))
 	}
+	isConfirmedMeanwhile := rd.mode == readPaced && s.options.Buffer >= 2*confirmBytes
 	switch {
 	case r.outcome != nil && rd.nextItemNumber >= r.itemLog.producedCount():
+		response := r.outcomeResponse()
+		if len(response.Payload.Raw) > smallOutcomeBytes && !r.maySend(rd) {
+			return false
+		}
+		rd.announceIfLarge(s.client.Serializer(), len(response.Payload.Raw))
 		s.unwrittenOutcomes.Begin()
 		context.AfterFunc(rd.invocation.Context(), s.unwrittenOutcomes.End)
-		rd.end(r.outcomeResponse())
+		rd.end(response)
 		r.expectsReader = false
 		if r.unreadBytes > 0 {
 			s.endedRunBudget.chargeRun(r, r.unreadBytes)
 			s.unreadOutcomes.setCharge(r, 0)
 		}
-	case rd.creditBytes == 0 || r.itemLog.unconfirmedBytes >= s.options.Buffer: // the handler is paused until the next read confirms its items
+	case rd.creditBytes == 0 || r.itemLog.unconfirmedBytes >= s.options.Buffer && !isConfirmedMeanwhile: // the handler is paused until the next read confirms its items
 		rd.end(r.readAgainResponse())
 	default:
 		return false
 	}
 	return true
+}
+
+// maySend reports whether the connection of a read has capacity. If not, the read is served again when it is its turn. r.mu is held.
+func (r *run) maySend(rd *pendingRead) bool {
+	if rd.stopWaiting == nil && !rd.invocation.HasSendCapacity() {
+		rd.stopWaiting = rd.invocation.OnSendCapacity(func() { r.resumeRead(rd) })
+	}
+	return rd.stopWaiting == nil
+}
+
+// resumeRead serves a read that has waited for its connection. It locks service.mu.
+func (r *run) resumeRead(rd *pendingRead) {
+	r.service.mu.Lock()
+	defer r.service.mu.Unlock()
+	r.mu.Lock()
+	rd.stopWaiting = nil
+	r.servePendingReads()
+	r.mu.Unlock()
+	r.service.enforceBudget(&r.service.endedRunBudget)
+}
+
+// announceIfLarge notifies the reader of a response that may take longer than its timeout to leave the callee.
+func (rd *pendingRead) announceIfLarge(s wamp.Serializer, bytes int) {
+	if rd.mode != "" && bytes > rd.invocation.SendWindowBytes() {
+		rd.invocation.Respond(client.Response{Payload: encodeArgs(s, responseLarge, bytes), Progress: true})
+	}
 }
 
 // outcomeResponse returns the response that reports the run's outcome.

@@ -250,12 +250,13 @@ func (s *Service) onPrivateCall(inv *client.Invocation) bool {
 	kind, id := e.stringArg(0), e.stringArg(1)
 	from, hasFrom := e.uintArg(2)
 	window, hasWindow := e.uintArg(3)
+	isValid := kind == requestCancel || kind == requestConfirm && hasFrom || kind == requestRead && hasFrom && hasWindow
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := s.runs[id]
 	switch {
-	case id == "" || kind != requestCancel && (kind != requestRead || !hasFrom || !hasWindow):
-		s.refuse(inv, newError(wamp.ErrInvalidArgument, `the arguments must be ["read", ID, FROM, WINDOW] or ["cancel", ID]`))
+	case id == "" || !isValid:
+		s.refuse(inv, newError(wamp.ErrInvalidArgument, `the arguments must be ["read", ID, FROM, WINDOW], ["confirm", ID, FROM] or ["cancel", ID]`))
 	case r == nil && kind == requestCancel: // the run is not running, which is all that the caller wants
 		inv.Respond(client.Response{})
 	case r == nil || r.isBoundToCaller && r.callerAuthID != inv.CallerAuthID:
@@ -263,6 +264,9 @@ func (s *Service) onPrivateCall(inv *client.Invocation) bool {
 	case kind == requestCancel:
 		r.finish(runOutcome{err: errRunCanceled})
 		r.expectsReader = false
+		inv.Respond(client.Response{})
+	case kind == requestConfirm:
+		r.confirm(from)
 		inv.Respond(client.Response{})
 	default:
 		r.startRead(inv, from, window)

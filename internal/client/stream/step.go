@@ -14,7 +14,7 @@ import (
 // Caller opens and reads the runs of one client.
 type Caller struct {
 	client      *client.Client
-	readerCount atomic.Int64 // the number of Readers that share sharedReadBufferBytes
+	readerCount atomic.Int64 // the number of Readers that share client.MaxWindowBytes
 }
 
 // NewCaller returns the Caller of c. A client needs only one.
@@ -51,7 +51,7 @@ func (c *Caller) Attach(ctx context.Context, h Handle, from uint64) *Reader {
 }
 
 // prepareOpen encodes an open in both its forms, because the choice depends on the session.
-func (c *Caller) prepareOpen(procedure string, p client.Payload, o client.CallOptions) (func(client.Connection) (*client.PreparedCall, error), error) {
+func (c *Caller) prepareOpen(procedure string, p client.Payload, o client.CallOptions) (func(client.Connection) *client.PreparedCall, error) {
 	if _, isSet := o.Custom[wamp.OptionRun]; isSet {
 		return nil, client.InvalidRequestf("custom option %s: the client sets it itself", wamp.OptionRun)
 	}
@@ -70,27 +70,26 @@ func (c *Caller) prepareOpen(procedure string, p client.Payload, o client.CallOp
 			return nil, err
 		}
 	}
-	return func(conn client.Connection) (*client.PreparedCall, error) {
+	return func(conn client.Connection) *client.PreparedCall {
 		if conn.IsAnonymous() { // the next session has another authid
-			return calls[openUnbound], nil
+			return calls[openUnbound]
 		}
-		return calls[openBound], nil
+		return calls[openBound]
 	}, nil
 }
 
-// preparePrivateCall encodes a call of the private procedure of a run.
-func (c *Caller) preparePrivateCall(h Handle, args ...any) (*client.PreparedCall, error) {
-	s := c.client.Serializer()
-	p := client.Payload{Serializer: s, Payload: encodeArgs(s, args...)}
-	return c.client.PrepareCall(privateProcedure(h.procedure, h.calleeID), p, &client.CallOptions{Streaming: args[0] == requestRead})
+// preparePrivateCall encodes a call of the private procedure of a run. readMode is "" unless the call is a read.
+func (c *Caller) preparePrivateCall(h Handle, readMode string, args ...any) *client.PreparedCall {
+	return c.client.PrepareRunCall(privateProcedure(h.procedure, h.calleeID), readMode, encodeArgs(c.client.Serializer(), args...))
 }
 
 // runRequest is an open, a read or a cancel.
 type runRequest struct {
 	opensRun    bool
-	prepareCall func(client.Connection) (*client.PreparedCall, error) // returns the call for the next attempt
-	onItem      func(client.Payload)                                  // set for a read
-	onQueued    func()                                                // set for a read; called when an attempt has its place among the session's messages
+	skipsTurn   bool                                         // set for a cancel, which must not wait for the reads that it ends
+	prepareCall func(client.Connection) *client.PreparedCall // returns the call for the next attempt
+	onItem      func(client.Payload) time.Duration           // set for a read
+	onQueued    func()                                       // set for a read; called when an attempt has its place among the session's messages
 	// hasReceivedItem is set for a read. It reports whether the step has received an item, so that a failure starts a new step.
 	hasReceivedItem func() bool
 }
@@ -104,12 +103,15 @@ func (c *Caller) callWithRetries(ctx context.Context, epoch client.UserEpoch, s 
 	timeout := timers.StepTimeout
 	var waited time.Duration // the connected time that counts towards Timers.GiveUpAfter
 	for failures := 0; ; failures++ {
-		conn, call, err := c.prepareAttempt(ctx, epoch, s)
+		conn, err := c.awaitTurn(ctx, epoch, s)
 		if err != nil {
 			return client.Result{}, err
 		}
 		began := time.Now()
-		result, err := conn.AttemptCall(ctx, call, timeout, s.onItem, s.onQueued)
+		result, err := conn.AttemptCall(ctx, s.prepareCall(conn), timeout, s.onItem, s.onQueued)
+		if !s.skipsTurn {
+			conn.EndTurn()
+		}
 		isAbsent := client.HasURI(err, wamp.ErrNoSuchProcedure)
 		switch {
 		case err == nil || ctx.Err() != nil:
@@ -138,19 +140,21 @@ func (c *Caller) callWithRetries(ctx context.Context, epoch client.UserEpoch, s 
 	}
 }
 
-func (c *Caller) prepareAttempt(ctx context.Context, epoch client.UserEpoch, s runRequest) (client.Connection, *client.PreparedCall, error) {
-	if ctx.Err() != nil {
-		return client.Connection{}, nil, context.Cause(ctx)
+// awaitTurn returns the connection for the next attempt. It has taken a turn, unless the step needs none.
+func (c *Caller) awaitTurn(ctx context.Context, epoch client.UserEpoch, s runRequest) (client.Connection, error) {
+	for ctx.Err() == nil {
+		conn, err := c.client.AwaitConnection(ctx, epoch)
+		if err == nil {
+			err = conn.CheckResumableCalls()
+		}
+		if err == nil && !s.skipsTurn {
+			err = conn.TakeTurn(ctx)
+		}
+		if err != client.ErrNotSent {
+			return conn, err
+		}
 	}
-	conn, err := c.client.AwaitConnection(ctx, epoch)
-	if err == nil {
-		err = conn.CheckResumableCalls()
-	}
-	if err != nil {
-		return conn, nil, err
-	}
-	call, err := s.prepareCall(conn)
-	return conn, call, err
+	return client.Connection{}, context.Cause(ctx)
 }
 
 // awaitBackoff waits before the next attempt. It returns early if the connection is lost, because reconnects have their own backoff.
