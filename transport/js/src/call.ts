@@ -4,7 +4,7 @@ import {withDeadline} from "./deadline.ts";
 import {ConnectionLost, uriOf} from "./errors.ts";
 import type {Host} from "./host.ts";
 import {toWireOptions} from "./options.ts";
-import {encodePayload, resultValue} from "./payload.ts";
+import {encodePayload, payloadBytes, resultValue} from "./payload.ts";
 import {calleeLostErrors, type Dict, type Message, noSuchProcedure, Type} from "./protocol.ts";
 import type {Login} from "./queue.ts";
 
@@ -28,7 +28,9 @@ export function call(host: Host, procedure: string, args: unknown, parsedOptions
   const {requests, codec, timers, timing} = host;
   const {kwargs, timeout, idempotent, onprogress, signal, ...options} = parsedOptions;
   const wireOptions = {...toWireOptions(codec, options), receive_progress: !!onprogress};
-  const message = [Type.Call, 0, wireOptions, procedure, ...encodePayload(codec, args, kwargs)];
+  const payload = encodePayload(codec, args, kwargs);
+  const message = [Type.Call, 0, wireOptions, procedure, ...payload];
+  const bytes = payloadBytes(payload);
   const {login} = requests;
 
   function send(connection: Connection, attempt: number, deadline: AbortSignal): Promise<any> {
@@ -50,7 +52,7 @@ export function call(host: Host, procedure: string, args: unknown, parsedOptions
   return withDeadline({name: procedure, timeout, signal}, async (deadline) => {
     for (let attempt = 1; ; attempt++) {
       try {
-        return await requests.run((connection) => send(connection, attempt, deadline), {isReady: hooks.isReady, signal: deadline, login});
+        return await requests.run((connection) => send(connection, attempt, deadline), {isReady: hooks.isReady, signal: deadline, bytes, login});
       } catch (e) {
         if (!idempotent || attempt >= maxAttempts || deadline.aborted || !isRetryable(e, attempt)) throw e;
         await timers.sleep(timing.backoff(attempt - 1, 10_000));

@@ -3,6 +3,7 @@ import type {Authenticator} from "./auth.ts";
 import {utf8} from "./bytes.ts";
 import type {Codec, Data} from "./codec.ts";
 import {checkRequestLimit, ConnectionLost, FatalRequest, isTransient, uriOf, WampError} from "./errors.ts";
+import {Flow} from "./flow.ts";
 import {Liveness} from "./liveness.ts";
 import {resultValue} from "./payload.ts";
 import {
@@ -69,6 +70,9 @@ export class Connection {
   timers = new Timers();
   /** The size of the message that is being handled. */
   lastMessageBytes = 0;
+  /** The size of the events that wait until an earlier connection has delivered its last ones. */
+  heldBytes = 0;
+  readonly flow = new Flow(this);
   /** The results that wait for the send buffer. Meanwhile, new invocations are declined. */
   waitingResults = 0;
 
@@ -162,10 +166,12 @@ export class Connection {
    * Browsers cannot send a WebSocket ping, so this unsubscribes from a subscription that does not exist.
    */
   async ping(): Promise<boolean> {
-    const endPing = this.#liveness.startPing();
-    const response = await this.request([Type.Unsubscribe, 0, 1]).catch((e) => e);
-    endPing();
-    return !(response instanceof ConnectionLost);
+    const ping = this.#liveness.startPing();
+    const response = this.request([Type.Unsubscribe, 0, 1]).catch((e) => e);
+    this.flow.measure(response, ping.bytes);
+    const isLost = (await response) instanceof ConnectionLost;
+    this.#liveness.pings.delete(ping);
+    return !isLost;
   }
 
   /** Sends a message that is not a request. */
@@ -275,14 +281,16 @@ export class Connection {
     const [type] = message;
     const {bufferedAmount} = this.socket;
     const isControlMessage = type !== Type.Publish && type !== Type.Call && type !== Type.Yield;
-    if (bufferedAmount > maxBufferedBytes && !isControlMessage && !force) {
+    // Bulk work queues at most a window and one message, so it cannot reach this limit.
+    if (bufferedAmount > maxBufferedBytes + this.flow.windowBytes && !isControlMessage && !force) {
       throw new WampError(unavailable, `the send buffer is full (${bufferedAmount} bytes): await each publish`);
     }
     const data = this.#codec.encode(message);
     // A node would close the connection. A character of JSON takes up to three bytes.
-    const bytes = typeof data === "string" && 3 * data.length > maxMessageBytes ? utf8(data).length : data.length;
-    if (bytes > maxMessageBytes && this.resumable) {
-      throw new WampError(payloadSizeExceeded, `the message has ${bytes} bytes, and nodes accept at most 16 MiB: send it in parts`);
+    const limit = this.details.x_limits?.message ?? maxMessageBytes;
+    const bytes = typeof data === "string" && 3 * data.length > limit ? utf8(data).length : data.length;
+    if (bytes > limit && this.resumable) {
+      throw new WampError(payloadSizeExceeded, `the message has ${bytes} bytes, and the node accepts at most ${limit}: send it in parts`);
     }
     return data;
   }

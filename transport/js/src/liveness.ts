@@ -2,6 +2,8 @@ import {maxTimerDelay} from "./async.ts";
 
 /** A link that transfers this many bytes per silenceTimeout is slow, but not dead. */
 const chunkBytes = 32 << 10;
+/** The node's own ping may wait behind a long download, so the client sends something this often while messages arrive. */
+const downloadPingInterval = 20_000;
 /** A resolver waits 5 s for each name server that is down, and may do so for several search domains. */
 const lookupTimeout = 30_000;
 
@@ -29,6 +31,7 @@ export class Liveness {
   /** The time until which the lookup of the host name excuses silence. It is undefined until that has been checked. */
   #lookupDeadline?: number;
   #quietTicks = 0;
+  #ticksSinceSend = 0;
   #bytesSincePing = 0;
   #bufferedAtLastTick = 0;
 
@@ -49,17 +52,18 @@ export class Liveness {
   }
 
   sent(bytes: number): void {
+    this.#ticksSinceSend = 0;
     this.#bytesSincePing += bytes;
     // A ping after every half chunk makes the router respond while a backlog drains over a slow link.
     if (this.#bytesSincePing > chunkBytes / 2 && this.#host.id) this.#host.ping();
   }
 
-  /** Records a ping. Call the result when the ping has ended. */
-  startPing(): () => void {
+  /** Records a ping. Delete the result from `pings` when the ping has ended. */
+  startPing(): {bytes: number} {
     const ping = {bytes: this.#bytesSincePing};
     this.#bytesSincePing = 0;
     this.pings.add(ping);
-    return () => this.pings.delete(ping);
+    return ping;
   }
 
   stop(): void {
@@ -111,12 +115,15 @@ export class Liveness {
     const [oldestPing] = this.pings;
     const chunks = Math.max(1, (this.announcedBytes + (oldestPing?.bytes ?? 0)) / chunkBytes);
     const isConnecting = readyState === 0;
+    const hasReceived = !this.#quietTicks;
     const now = performance.now();
     this.#quietTicks++;
     if (globalThis.document?.hidden) this.#countHiddenTick(now - this.#lastTickAt);
     this.#lastTickAt = now;
     if (isConnecting && this.#isLookingUp(now)) this.#quietTicks = 0;
+    const isDownloading = hasReceived && this.#ticksSinceSend * this.#interval >= downloadPingInterval;
+    this.#ticksSinceSend++;
     if (this.#quietTicks >= (isConnecting ? 5 : 9 * chunks)) this.#host.close("the node is not responding");
-    else if (this.#quietTicks % 4 === 0 && this.#host.id) this.#host.ping();
+    else if ((this.#quietTicks % 4 === 0 || isDownloading) && this.#host.id) this.#host.ping();
   }
 }

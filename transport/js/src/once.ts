@@ -4,7 +4,7 @@ import type {Connection} from "./connection.ts";
 import {ConnectionLost, uriOf, WampError} from "./errors.ts";
 import type {Host} from "./host.ts";
 import {type Payload, payloadBytes} from "./payload.ts";
-import {type Dict, invalidArgument, maxBufferedBytes, type Message, Type, unavailable} from "./protocol.ts";
+import {type Dict, invalidArgument, maxBufferedBytes, type Message, payloadSizeExceeded, Type, unavailable} from "./protocol.ts";
 import type {Login} from "./queue.ts";
 
 const maxUnacknowledged = 4096;
@@ -126,6 +126,8 @@ export class OnceStream {
       } else if (e instanceof ConnectionLost && publication.sequence) {
         publication.lost = e;
       } else {
+        // The node has not read the receipt.
+        if (sendsReceipt && uriOf(e) === payloadSizeExceeded) this.#connection = undefined;
         this.#fail(publication, e);
       }
     }

@@ -47,11 +47,13 @@ export function privateProcedure(procedure: string, name: string): string {
   return `kleeblatt.run.${procedure}.${name}`;
 }
 
+/** A paced read with a window above twice this size is confirmed each time that this many bytes have arrived. */
+export const confirmBytes = 256 << 10;
 /** Requests that wait for a response, and requests that wait for a connection. */
 export const maxRequests = 16384;
 /** Events that are held back or remembered during a drain, and events received since the last position. */
 export const maxEvents = 65536;
-/** Bytes in the socket's send buffer, and bytes of unacknowledged `once` publications. */
+/** Bytes in the socket's send buffer, of unacknowledged `once` publications, of waiting requests and of held events. */
 export const maxBufferedBytes = 16 << 20;
 /** The largest message that a node can be configured to accept. */
 export const maxMessageBytes = 16 << 20;

@@ -1,5 +1,6 @@
 import type {Connection} from "./connection.ts";
-import {checkRequestLimit, type WampError} from "./errors.ts";
+import {checkRequestLimit, WampError} from "./errors.ts";
+import {maxBufferedBytes, unavailable} from "./protocol.ts";
 
 /** The period in which a session is logged in as one user. A request is sent only in the login in which it was made. */
 export interface Login {
@@ -14,6 +15,8 @@ export interface RunOptions {
   signal?: AbortSignal;
   /** For a retry: the login of the first attempt. */
   login?: Login;
+  /** The size of the request's arguments. */
+  bytes?: number;
 }
 
 /** Holds requests until the current connection is ready for them, and then sends them in their original order. */
@@ -22,14 +25,15 @@ export class RequestQueue {
   login: Login = {};
   /** Set when the session is closed. */
   error?: WampError;
-  /** Each function sends its request if it can, and returns whether it has left the queue. */
-  #waiting = new Set<() => boolean>();
+  /** The sizes of the requests. Each function sends its request if it can, and returns whether it has left the queue. */
+  #waiting = new Map<() => boolean, number>();
+  #waitingBytes = 0;
 
   /** Runs an action as soon as a connection is ready for it: synchronously, if one is ready now. */
-  run<T>(action: (connection: Connection) => T | Promise<T>, {isReady, signal, login = this.login}: RunOptions = {}): Promise<T> {
+  run<T>(action: (connection: Connection) => T | Promise<T>, {isReady, signal, bytes = 0, login = this.login}: RunOptions = {}): Promise<T> {
     return new Promise((resolve, reject) => {
       const abort = () => {
-        this.#waiting.delete(attempt);
+        this.#remove(attempt);
         reject(signal?.reason);
       };
       const attempt = () => {
@@ -47,7 +51,11 @@ export class RequestQueue {
       };
       if (attempt()) return;
       checkRequestLimit(this.#waiting.size);
-      this.#waiting.add(attempt);
+      if (bytes && this.#waitingBytes && this.#waitingBytes + bytes > maxBufferedBytes) {
+        throw new WampError(unavailable, `${this.#waitingBytes} bytes of requests wait for a connection: await some of them first`);
+      }
+      this.#waiting.set(attempt, bytes);
+      this.#waitingBytes += bytes;
       signal?.addEventListener("abort", abort);
     });
   }
@@ -61,9 +69,14 @@ export class RequestQueue {
 
   /** Sends the requests that have become ready. Call it whenever a condition may have changed. */
   flush(): void {
-    for (const attempt of this.#waiting) {
-      if (attempt()) this.#waiting.delete(attempt);
+    for (const attempt of this.#waiting.keys()) {
+      if (attempt()) this.#remove(attempt);
     }
+  }
+
+  #remove(attempt: () => boolean): void {
+    this.#waitingBytes -= this.#waiting.get(attempt) ?? 0;
+    this.#waiting.delete(attempt);
   }
 
   /** Fails the waiting requests and all later retries of earlier ones. New requests belong to the next login. */

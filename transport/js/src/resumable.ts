@@ -131,11 +131,13 @@ class RunServer implements RunOwner {
     const [step, id, from, windowBytes] = call.args;
     const run = this.#runs.get(id);
     try {
-      if (step !== "read" && step !== "cancel") throw new WampError(invalidArgument, "the step must be read or cancel");
+      if (!["read", "confirm", "cancel"].includes(step)) throw new WampError(invalidArgument, "the step must be read, confirm or cancel");
       const isForeign = run?.isBound && run.caller !== call.details.caller_authid;
-      if (isForeign || (!run && step === "read")) throw runLost("the callee has forgotten the run, or another user has opened it");
+      if (isForeign || (!run && step !== "cancel")) throw runLost("the callee has forgotten the run, or another user has opened it");
       if (run && step === "read") return this.#read(run, call, from, windowBytes);
-      if (run) {
+      if (step === "confirm") {
+        run?.confirm(from);
+      } else if (run) {
         run.abort(new WampError(canceled, "the run was canceled"));
         run.expectsReader = false;
       }

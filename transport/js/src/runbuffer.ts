@@ -13,11 +13,11 @@ export class RunBuffer {
   first = 0;
   /** The number of items produced. */
   count = 0;
+  /** The number of the first unconfirmed item. */
+  confirmed = 0;
 
   #limit: number;
   #items = new Map<number, Payload>();
-  /** The number of the first unconfirmed item. */
-  #confirmed = 0;
   #confirmedBytes = 0;
   #unconfirmedBytes = 0;
 
@@ -45,12 +45,12 @@ export class RunBuffer {
 
   /** Records that a reader has all items before this number. */
   confirm(number: number): void {
-    for (; this.#confirmed < number; this.#confirmed++) {
-      const bytes = itemBytes(this.get(this.#confirmed));
+    for (; this.confirmed < number; this.confirmed++) {
+      const bytes = itemBytes(this.get(this.confirmed));
       this.#unconfirmedBytes -= bytes;
       this.#confirmedBytes += bytes;
     }
-    for (; this.first < this.#confirmed; this.first++) {
+    for (; this.first < this.confirmed; this.first++) {
       const remaining = this.#confirmedBytes - itemBytes(this.get(this.first));
       if (remaining < this.#limit) break;
       this.#confirmedBytes = remaining;
@@ -60,7 +60,7 @@ export class RunBuffer {
 
   /** Removes the unconfirmed items from this number on. */
   truncate(number: number): void {
-    while (this.count > Math.max(number, this.#confirmed)) {
+    while (this.count > Math.max(number, this.confirmed)) {
       this.count--;
       this.#unconfirmedBytes -= itemBytes(this.get(this.count));
       this.#items.delete(this.count);

@@ -6,7 +6,7 @@ import {drainGenerator} from "./generator.ts";
 import type {Host} from "./host.ts";
 import type {IncomingCall, ProcedureHandler} from "./invocation.ts";
 import {encodeError, encodeResult, type Payload, payloadBytes} from "./payload.ts";
-import {invalidArgument, maxBufferedBytes, payloadSizeExceeded, runFailed} from "./protocol.ts";
+import {confirmBytes, invalidArgument, payloadSizeExceeded, runFailed} from "./protocol.ts";
 import {itemBytes, RunBuffer} from "./runbuffer.ts";
 
 /** The registration of a run. */
@@ -25,7 +25,14 @@ interface Read {
   next: number;
   remainingBytes: number;
   cancelTimer(): void;
+  /** Serves the read when its connection has capacity again. */
+  resume(): void;
 }
+
+/** The fraction of Timing.readDuration for which a brief read stays open. */
+const briefReadDivisor = 20;
+/** The end of a run does not wait for capacity of the connection up to this size. */
+const smallEndBytes = 1 << 10;
 
 function isCount(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
@@ -102,14 +109,20 @@ export class ServedRun {
     if (from > this.#buffer.count) throw new WampError(invalidArgument, `cannot read from item ${from}: the run has ${this.#buffer.count} items`);
     this.expectsReader = true;
     this.lastReadAt = performance.now();
-    this.#buffer.confirm(from);
-    this.#unpause.notify();
+    this.confirm(from);
     // A read is short, so that the nodes on its path can drain.
-    const cancelTimer = startTimer(this.#owner.host.timing.readDuration, () => this.#finishRead(read, ["more"]));
-    const read = {call, next: from, remainingBytes: windowBytes, cancelTimer};
+    const duration = this.#owner.host.timing.readDuration / (call.details.x_run === "brief" ? briefReadDivisor : 1);
+    const cancelTimer = startTimer(duration, () => this.#finishRead(read, ["more"]));
+    const read: Read = {call, next: from, remainingBytes: windowBytes, cancelTimer, resume: () => this.#serve(read)};
     this.#reads.add(read);
     call.signal.addEventListener("abort", () => this.#removeRead(read));
     this.#serve(read);
+  }
+
+  /** Records that a reader has all items before this number. */
+  confirm(from: unknown): void {
+    if (isCount(from)) this.#buffer.confirm(Math.min(from, this.#buffer.count));
+    this.#unpause.notify();
   }
 
   /** Fails a run that has not ended, and stops its handler. */
@@ -175,19 +188,22 @@ export class ServedRun {
     }
     try {
       while (read.next < buffer.count && read.remainingBytes > 0) {
-        // The response waits behind the backlog, which paces the reader.
-        if (call.connection.socket.bufferedAmount > maxBufferedBytes / 2) return this.#finishRead(read, ["more"]);
         const item = buffer.get(read.next);
+        const bytes = itemBytes(item);
+        if (!prepareToSend(read, bytes)) return;
         const [args = [], kwargs = {}] = item;
         call.progress([[read.next, args, kwargs]], this.#sendOptions(read.next));
         read.next++;
-        read.remainingBytes -= itemBytes(item);
+        read.remainingBytes -= bytes;
       }
+      const isConfirmedMeanwhile = call.details.x_run === "paced" && this.#owner.bufferBytes >= 2 * confirmBytes;
       if (this.#end && read.next >= buffer.count) this.#sendEnd(read, this.#end.uri, this.#end.payload);
       // If the buffer is smaller than the window, only the next read can confirm its items and let the handler continue.
-      else if (read.remainingBytes <= 0 || buffer.isFull) this.#finishRead(read, ["more"]);
+      else if (read.remainingBytes <= 0 || (buffer.isFull && !isConfirmedMeanwhile)) this.#finishRead(read, ["more"]);
     } catch (e) {
-      this.#onTooLarge(read.next, e as WampError);
+      // A confirmed item has passed a node with a higher limit, so the run is intact.
+      if (read.next < buffer.confirmed) this.#failRead(read, e as WampError);
+      else this.#onTooLarge(read.next, e as WampError);
     }
   }
 
@@ -195,8 +211,11 @@ export class ServedRun {
     return {force: true, onTooLarge: (error: WampError) => this.#onTooLarge(number, error)};
   }
 
-  #sendEnd(read: Read, uri: string | undefined, [args, kwargs]: Payload): void {
+  #sendEnd(read: Read, uri: string | undefined, payload: Payload): void {
+    const bytes = payloadBytes(payload);
+    if (bytes > smallEndBytes && !prepareToSend(read, bytes)) return;
     const {count} = this.#buffer;
+    const [args, kwargs] = payload;
     const values = [args ?? [], kwargs ?? {}];
     if (uri) read.call.fail(new WampError(runFailed, [count, uri, ...values]), this.#sendOptions(count));
     else read.call.finish([["result", count, ...values]], {}, this.#sendOptions(count));
@@ -217,8 +236,23 @@ export class ServedRun {
 
   #removeRead(read: Read): void {
     read.cancelTimer();
+    read.call.connection.flow.waiters.delete(read.resume);
     this.#reads.delete(read);
   }
+}
+
+/**
+ * Reports whether the connection of a read has capacity. If not, the read is served again when it is its turn. A response
+ * that exceeds the window is announced, because it may take longer than the reader's timeout to leave.
+ */
+function prepareToSend({call, resume}: Read, bytes: number): boolean {
+  const {flow} = call.connection;
+  if (!flow.hasCapacity) {
+    flow.waiters.add(resume);
+    return false;
+  }
+  if (call.details.x_run && bytes > flow.windowBytes) call.progress([["large", bytes]], {force: true});
+  return true;
 }
 
 function refuseProgress(): never {

@@ -20,7 +20,7 @@ import {
   subscribeOptions,
   toWireOptions,
 } from "./options.ts";
-import {encodePayload} from "./payload.ts";
+import {encodePayload, payloadBytes} from "./payload.ts";
 import {Memberships} from "./presence.ts";
 import {Procedures, serveWith} from "./procedures.ts";
 import {type Dict, maxBufferedBytes, type Message, Type, unavailable} from "./protocol.ts";
@@ -178,7 +178,7 @@ export class Session implements api.Session {
       while (!connection.closeReason && connection.socket.bufferedAmount > maxBufferedBytes / 16) await connection.timers.sleep(10);
       return undefined;
     };
-    return this.#requests.run(send, {isReady});
+    return this.#requests.run(send, {isReady, bytes: payloadBytes(payload)});
   }
 
   async call(procedure: string, args: unknown[] = [], ...rest: unknown[]): Promise<any> {

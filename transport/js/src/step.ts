@@ -1,8 +1,9 @@
-import {startTimer} from "./async.ts";
+import {ignore} from "./async.ts";
 import type {Connection} from "./connection.ts";
 import {ConnectionLost, isTransient, uriOf, WampError} from "./errors.ts";
+import type {BulkCall} from "./flow.ts";
 import type {Host} from "./host.ts";
-import {featureNotSupported, type Message, type MessageHandler, noSuchProcedure, timedOut} from "./protocol.ts";
+import {featureNotSupported, type Message, noSuchProcedure} from "./protocol.ts";
 import type {Login} from "./queue.ts";
 
 const maxRetryDelay = 2000;
@@ -20,7 +21,12 @@ export interface Step {
   /** Returns the CALL for the next attempt. */
   message(connection: Connection): Message;
   isOpen?: boolean;
-  onitem?(item: Message, bytes: number): void;
+  /** The size of an open's arguments. */
+  bytes?: number;
+  /** A cancel must not wait for the reads that it ends. */
+  skipsTurn?: boolean;
+  /** Returns the size of the next response, if the callee has announced it. */
+  onitem?(item: Message, connection: Connection): number | void;
   signal?: AbortSignal;
 }
 
@@ -28,7 +34,7 @@ export interface Step {
 export class StepSender {
   #host: Host;
   #login: Login;
-  /** It doubles whenever it expires, so that a large item gets through on a slow link. */
+  /** It doubles whenever it expires, so that a slow callee gets through. */
   #timeout: number;
 
   constructor(host: Host) {
@@ -49,16 +55,20 @@ export class StepSender {
       let sentAt = 0;
       const attempt = (current: Connection) => {
         connection = current;
-        sentAt = performance.now();
-        return this.#attempt(current, step, (item) => {
-          failures = 0;
-          waited = 0;
-          isWaiting = false;
-          step.onitem?.(item, current.lastMessageBytes);
-        });
+        const send = () => {
+          sentAt = performance.now();
+          return this.#attempt(current, step, (item) => {
+            failures = 0;
+            waited = 0;
+            isWaiting = false;
+            return step.onitem?.(item, current);
+          });
+        };
+        requireRuns(current);
+        return step.skipsTurn ? send() : current.flow.withTurn(send);
       };
       try {
-        return await requests.run(attempt, {signal: step.signal, login: this.#login});
+        return await requests.run(attempt, {signal: step.signal, bytes: step.bytes, login: this.#login});
       } catch (e) {
         // An open that has already failed may have lost its callee, who needs a moment to register again.
         const isAbsent = uriOf(e) === noSuchProcedure && (!step.isOpen || failures > 0);
@@ -77,32 +87,16 @@ export class StepSender {
     }
   }
 
+  /** Sends a step that does not have to succeed. */
+  sendOnce(connection: Connection, step: Step): void {
+    connection.flow.withTurn(() => this.#attempt(connection, step)).catch(ignore);
+  }
+
   /** Sends a step once. It times out if neither the response nor an item arrives. */
-  async #attempt(connection: Connection, {message, signal}: Step, onitem: MessageHandler): Promise<Message> {
-    requireRuns(connection);
-    const controller = new AbortController();
-    const abort = () => controller.abort(signal?.reason);
-    let lastActivity = performance.now();
-    const checkActivity = () => {
-      const remaining = lastActivity + this.#timeout - performance.now();
-      if (remaining > 0) {
-        cancelTimer = startTimer(remaining, checkActivity);
-        return;
-      }
-      controller.abort(new WampError(timedOut, `the callee did not respond within ${this.#timeout} ms`));
+  #attempt(connection: Connection, {message, signal}: Step, onprogress?: BulkCall["onprogress"]): Promise<Message> {
+    const ontimeout = () => {
       this.#timeout *= 2;
     };
-    let cancelTimer = startTimer(this.#timeout, checkActivity);
-    const onprogress = (item: Message) => {
-      lastActivity = performance.now();
-      onitem(item);
-    };
-    signal?.addEventListener("abort", abort);
-    try {
-      return await connection.request(message(connection), {onprogress, signal: controller.signal});
-    } finally {
-      cancelTimer();
-      signal?.removeEventListener("abort", abort);
-    }
+    return connection.flow.call(message(connection), {timeout: this.#timeout, ontimeout, onprogress, signal});
   }
 }

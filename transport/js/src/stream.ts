@@ -4,15 +4,16 @@ import type * as api from "../kleeblatt.js";
 import {deferred, ignore, Notifier, Timers} from "./async.ts";
 import type {Connection} from "./connection.ts";
 import {uriOf, WampError} from "./errors.ts";
+import {maxWindowBytes, nextWindow} from "./flow.ts";
 import type {Host} from "./host.ts";
 import {toWireOptions} from "./options.ts";
-import {encodePayload, resultValue} from "./payload.ts";
-import {canceled, type Dict, featureNotSupported, type Message, privateProcedure, runFailed, Type} from "./protocol.ts";
+import {encodePayload, payloadBytes, resultValue} from "./payload.ts";
+import {canceled, confirmBytes, type Dict, featureNotSupported, maxMessageBytes, type Message, privateProcedure, runFailed, Type} from "./protocol.ts";
 import {StepSender} from "./step.ts";
 
-const maxWindowBytes = 256 << 10;
-/** The windows of all readers of a session. */
-const maxTotalWindowBytes = 4 << 20;
+/** A reader holds this many bytes, or bufferGrowth times those that the application has taken. */
+const initialBufferBytes = 256 << 10;
+const bufferGrowth = 8;
 
 interface Address {
   procedure: string;
@@ -39,8 +40,9 @@ export class Streams {
     });
   }
 
-  get windowBytes(): number {
-    return Math.min(maxWindowBytes, Math.ceil(maxTotalWindowBytes / (this.active.size || 1)));
+  /** The readers share one window, so that their items fit in the session's outbox at the node. */
+  get shareBytes(): number {
+    return Math.ceil(maxWindowBytes / (this.active.size || 1));
   }
 
   open(procedure: string, args: unknown, {kwargs, signal, ...options}: Dict): Run {
@@ -49,7 +51,7 @@ export class Streams {
     // An anonymous client gets a new authid in every session, so its run cannot be bound to one.
     const message = ({anonymous}: Connection) => [Type.Call, 0, {...wireOptions, x_run: anonymous ? "open_unbound" : "open"}, procedure, ...payload];
     return new Run(this, 0, signal, async (steps, opening) => {
-      const [, , {x_run: address}] = await steps.send({message, isOpen: true, signal: opening});
+      const [, , {x_run: address}] = await steps.send({message, isOpen: true, signal: opening, bytes: payloadBytes(payload)});
       if (!Array.isArray(address)) throw new WampError(featureNotSupported, `${procedure} is not resumable, and has run as an ordinary call`);
       return parseHandle([procedure, ...address].join(" "));
     });
@@ -80,6 +82,10 @@ export class Run implements api.Run {
   /** The items that have arrived and are not consumed, by number. */
   #items = new Map<number, {value: unknown; bytes: number}>();
   #unconsumedBytes = 0;
+  #takenBytes = 0;
+  /** The time of the latest read, and the bytes that it has received. They give the rate of the run. */
+  #readAt = 0;
+  #readBytes = 0;
   /** The number of the next item that the reader needs from the callee. */
   #nextNumber: number;
   #outcome?: {value: unknown} | {error: unknown};
@@ -128,7 +134,7 @@ export class Run implements api.Run {
     const address = this.#address;
     // Only a read starts the handler, so a run without a handle has nothing to stop.
     if (!address) this.fail(new WampError(canceled, "the run was canceled"));
-    else if (!this.#hasFinished) await this.#steps.send({message: () => stepMessage(address, {}, ["cancel", address.id])});
+    else if (!this.#hasFinished) await this.#steps.send({message: () => stepMessage(address, {}, ["cancel", address.id]), skipsTurn: true});
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<any, any> {
@@ -180,7 +186,7 @@ export class Run implements api.Run {
   }
 
   get #isHalfFree(): boolean {
-    return this.#unconsumedBytes <= this.#streams.windowBytes / 2;
+    return this.#unconsumedBytes <= Math.min(initialBufferBytes, this.#streams.shareBytes) / 2;
   }
 
   #onDemandChanged(): void {
@@ -193,6 +199,7 @@ export class Run implements api.Run {
     this.#items.delete(this.position);
     this.position++;
     this.#unconsumedBytes -= bytes;
+    this.#takenBytes += bytes;
     if (this.#isHalfFree) this.#timers.wake();
     return value;
   }
@@ -226,21 +233,37 @@ export class Run implements api.Run {
   }
 
   async #readOnce(address: Address): Promise<void> {
-    const message = () => {
-      const free = Math.max(this.#streams.windowBytes - this.#unconsumedBytes, 0);
-      return stepMessage(address, {receive_progress: true}, ["read", address.id, this.#nextNumber, free]);
+    const {signal} = this.#controller;
+    // The value of #readBytes at which the next confirmation is due.
+    let confirmAt = Infinity;
+    const message = ({flow}: Connection) => {
+      const limit = Math.min(Math.max(initialBufferBytes, bufferGrowth * this.#takenBytes), this.#streams.shareBytes);
+      const bytes = Math.min(nextWindow(this.#readBytes, this.#readAt), Math.max(limit - this.#unconsumedBytes, 0));
+      const isPaced = flow.hasFreeTurn;
+      this.#readAt = performance.now();
+      this.#readBytes = 0;
+      confirmAt = isPaced && bytes > 2 * confirmBytes ? confirmBytes : Infinity;
+      return stepMessage(address, {receive_progress: true, x_run: isPaced ? "paced" : "brief"}, ["read", address.id, this.#nextNumber, bytes]);
     };
-    const onitem = (item: Message, bytes: number) => {
+    const onitem = (item: Message, connection: Connection) => {
       const [number, args, kwargs] = item[3] ?? [];
-      if (number !== this.#nextNumber) return;
+      if (number === "large") return Math.min(args, maxMessageBytes);
+      if (number !== this.#nextNumber) return 0;
+      const bytes = connection.lastMessageBytes;
       this.#items.set(number, {value: resultValue(args, kwargs), bytes});
       this.#nextNumber++;
       this.#unconsumedBytes += bytes;
+      this.#readBytes += bytes;
       this.#changed.notify();
+      if (this.#readBytes >= confirmAt) {
+        confirmAt = this.#readBytes + confirmBytes;
+        this.#steps.sendOnce(connection, {message: () => stepMessage(address, {}, ["confirm", address.id, this.#nextNumber])});
+      }
+      return 0;
     };
     // An end whose count differs has overtaken a lost item, which the next read requests again.
     try {
-      const response = await this.#steps.send({message, onitem, signal: this.#controller.signal});
+      const response = await this.#steps.send({message, onitem, signal});
       const [kind, count, args, kwargs] = response[3] ?? [];
       if (kind !== "result" || count !== this.#nextNumber || this.#outcome) return;
       const value = resultValue(args, kwargs);

@@ -1,7 +1,9 @@
 import type {Connection} from "./connection.ts";
-import {type Dict, maxEvents, type Message} from "./protocol.ts";
+import {type Dict, maxBufferedBytes, maxEvents, type Message} from "./protocol.ts";
 import {RecentSet} from "./recentset.ts";
 import type {Subscription} from "./subscription.ts";
+
+type HeldEvent = [event: Message, bytes: number, connection: Connection];
 
 /** During a drain both connections may deliver an event. This filter skips the second copy. */
 export class DuplicateFilter {
@@ -45,7 +47,7 @@ export class Topic {
   source?: Connection;
 
   /** The events of `subscribed` that wait until `source` has delivered its last ones. */
-  #held?: Message[];
+  #held?: HeldEvent[];
   #duplicates: DuplicateFilter;
 
   constructor(key: string, uri: string, match: string, duplicates: DuplicateFilter) {
@@ -78,7 +80,7 @@ export class Topic {
 
   /** Holds back the events of the new connection. `started` resolves when that connection receives all events. */
   async holdEvents(started?: unknown): Promise<void> {
-    const held: Message[] = [];
+    const held: HeldEvent[] = [];
     this.#held = held;
     if (started) await started;
     await this.source?.ping();
@@ -90,19 +92,23 @@ export class Topic {
     if (!held) return;
     this.#held = undefined;
     this.source = this.subscribed;
-    for (const event of held) this.#deliver(event);
+    for (const [event, bytes, connection] of held) {
+      connection.heldBytes -= bytes;
+      this.#deliver(event, bytes);
+    }
   }
 
   receive(connection: Connection, event: Message): void {
     if (connection === this.source) {
       this.#deliver(event, connection.lastMessageBytes);
     } else if (connection === this.subscribed && this.#held) {
-      this.#held.push(event);
-      if (this.#held.length >= maxEvents) this.finishHandover();
+      this.#held.push([event, connection.lastMessageBytes, connection]);
+      connection.heldBytes += connection.lastMessageBytes;
+      if (this.#held.length >= maxEvents || connection.heldBytes > maxBufferedBytes) this.finishHandover();
     }
   }
 
-  #deliver([, , publication, details, args, kwargs]: Message, bytes?: number): void {
+  #deliver([, , publication, details, args, kwargs]: Message, bytes: number): void {
     if (!details.retained && this.#duplicates.isDuplicate(this.key, publication)) return;
     const event = {args: args ?? [], kwargs: kwargs ?? {}, topic: details.topic ?? this.uri, publication, details};
     // A handler may subscribe, and the new listener must not get this event.

@@ -243,3 +243,17 @@ test("a result waits for a full send buffer, and only calls that have not run ar
   assert.equal(await waiting, "done");
   assert.equal(starts, 2);
 });
+
+test("requests that wait for a connection are limited in bytes", async (t) => {
+  const proxy = await Proxy.start(t);
+  proxy.down();
+  const session = await open(t, {url: proxy.url, background: true});
+  const args = [new Uint8Array(9 << 20)];
+  const controller = new AbortController();
+  const first = session.call(uniqueUri(), args, {signal: controller.signal});
+  await assert.rejects(session.call(uniqueUri(), args), {uri: "wamp.error.unavailable"});
+  await assert.rejects(session.publish(uniqueUri(), args), {uri: "wamp.error.unavailable"});
+  controller.abort();
+  await assert.rejects(first, {name: "AbortError"});
+  await assert.rejects(session.call(uniqueUri(), args, {timeout: 1}), {uri: "wamp.error.timeout"});
+});

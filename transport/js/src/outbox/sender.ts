@@ -1,7 +1,7 @@
 import {ignore, Notifier, startTimer} from "../async.ts";
 import type {Connection} from "../connection.ts";
 import type {Host} from "../host.ts";
-import {payloadSizeExceeded, timedOut, Type} from "../protocol.ts";
+import {payloadSizeExceeded, Type} from "../protocol.ts";
 import {type Lane, Pacer} from "./pacer.ts";
 import {type Delivery, StorageError, type StoredRecord} from "./store.ts";
 import type {StoreView} from "./view.ts";
@@ -30,6 +30,8 @@ export class Sender {
   #inFlight = new Set<number>();
   /** Whether the pacer has every failed record of the store. */
   #knowsFailed = false;
+  /** A record waits until the connection may have another call in flight. */
+  #waitsForTurn = false;
 
   constructor(owner: SenderOwner) {
     this.#owner = owner;
@@ -54,20 +56,34 @@ export class Sender {
   /** Sends records on one connection until the signal aborts. Those in flight then continue. */
   async run(connection: Connection, signal: AbortSignal): Promise<void> {
     const pacer = this.#pacer;
-    const mayStart = (lane: Lane) => connection.current && !signal.aborted && pacer.mayStart(lane, performance.now());
+    const {flow} = connection;
+    // The connection has had capacity since the latest record. Streams may have taken it again, and must not starve the outbox.
+    let isAdmitted = false;
+    const admit = () => {
+      isAdmitted = true;
+      this.wake();
+    };
+    const isFree = () => isAdmitted && !this.#waitsForTurn && connection.current && !signal.aborted;
+    const mayStart = (lane: Lane) => isFree() && pacer.mayStart(lane, performance.now());
     signal.addEventListener("abort", () => this.wake());
     this.reload();
     let storeFailed = false;
     while (!signal.aborted) {
       const woken = this.#wake.wait();
       const now = performance.now();
+      isAdmitted ||= flow.hasCapacity;
+      if (!isAdmitted) flow.waiters.add(admit);
       try {
         const mayRead: boolean = !storeFailed || now >= pacer.pausedUntil;
         const record = mayRead && (mayStart(pacer.first) || mayStart(pacer.retry)) ? await this.#nextRecord(mayStart) : undefined;
         storeFailed &&= !mayRead;
         const lane = record?.state === "failed" ? pacer.retry : pacer.first;
-        if (record && mayStart(lane)) this.#deliver(connection, record, lane);
-        else await this.#sleep(woken, pacer.nextChange(now));
+        if (record && mayStart(lane)) {
+          isAdmitted = false;
+          this.#deliver(connection, record, lane);
+        } else {
+          await this.#sleep(woken, pacer.nextChange(now));
+        }
       } catch (e) {
         storeFailed = true;
         pacer.pause(performance.now());
@@ -125,7 +141,12 @@ export class Sender {
     const queue = pacer.unschedule(record.id);
     this.#inFlight.add(record.id);
     lane.inFlight++;
-    const failure = await this.#call(connection, record);
+    this.#waitsForTurn = true;
+    const failure = await connection.flow.withTurn(() => {
+      this.#waitsForTurn = false;
+      this.wake();
+      return this.#call(connection, record);
+    });
     if (closing.aborted) return;
     const hasFailed = failure?.state === "failed";
     if (hasFailed) pacer.onFailure(lane, performance.now());
@@ -143,21 +164,17 @@ export class Sender {
   async #call(connection: Connection, {key, data, timeouts}: StoredRecord): Promise<Delivery | undefined> {
     const {host, procedure, closing} = this.#owner;
     if (!data.length) return {state: "rejected", timeouts, error: {message: "the record is damaged on disk: remove it"}};
-    const controller = new AbortController();
-    const timeout = host.timing.recordTimeout * 2 ** timeouts;
-    const abort = () => controller.abort(new host.library.WampError(timedOut, `${procedure} did not respond within ${timeout} ms`));
-    const cancelTimer = startTimer(timeout, abort);
-    closing.addEventListener("abort", abort);
+    let hasTimedOut = false;
+    const ontimeout = () => {
+      hasTimedOut = true;
+    };
     try {
-      const args = [host.library.msgpack.decode(data)];
-      await connection.request([Type.Call, 0, {x_key: key}, procedure, args], {onresponse: ignore, signal: controller.signal});
+      const message = [Type.Call, 0, {x_key: key}, procedure, [host.library.msgpack.decode(data)]];
+      await connection.flow.call(message, {timeout: host.timing.recordTimeout * 2 ** timeouts, ontimeout, signal: closing});
       return undefined;
     } catch (e: any) {
       const state = permanentErrors.includes(e.uri) ? "rejected" : "failed";
-      return {state, timeouts: controller.signal.aborted ? timeouts + 1 : timeouts, error: {uri: e.uri, message: e.message.slice(0, 1000)}};
-    } finally {
-      cancelTimer();
-      closing.removeEventListener("abort", abort);
+      return {state, timeouts: hasTimedOut ? timeouts + 1 : timeouts, error: {uri: e.uri, message: e.message.slice(0, 1000)}};
     }
   }
 }
