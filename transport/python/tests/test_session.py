@@ -489,3 +489,17 @@ async def test_queued_events_are_limited_in_bytes(url, uri, monkeypatch):
             await session.publish(uri, bytes(1000), exclude_me=False)
         with pytest.raises(kleeblatt.WampError, match="too slow, 3 events"):
             await events.wait_ended()
+
+
+async def test_requests_that_wait_for_a_connection_are_limited_in_bytes(unreachable, uri):
+    data = bytes(9 << 20)
+    async with kleeblatt.connect(unreachable, background=True) as session:
+        first = asyncio.ensure_future(session.call(uri, data))
+        await asyncio.sleep(0)
+        for request in session.call, session.publish:
+            with pytest.raises(kleeblatt.WampError, match="wait for a connection"):
+                await request(uri, data)
+        first.cancel()
+        await asyncio.wait([first])
+        with pytest.raises(kleeblatt.Timeout):
+            await session.call(uri, data, timeout=0.001)

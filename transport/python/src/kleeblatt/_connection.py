@@ -2,11 +2,13 @@
 
 import asyncio
 import functools
+import math
 from collections.abc import Callable
 from typing import Any, Protocol, TypeAlias
 
 from . import errors
 from ._codec import Codec
+from ._flow import SendWindow, Turns
 from ._network import Connector
 from ._settings import Settings
 from ._tasks import Timers, logger, reject, resolve, start_task, wait_all, wait_any
@@ -35,12 +37,14 @@ YIELD = 70
 
 # Requests that wait for a response, and requests that wait for a connection.
 MAX_REQUESTS = 16384
-# Bytes in the send buffer, and bytes of unacknowledged `once` publications.
+# Bytes in the send buffer, of unacknowledged `once` publications, of waiting requests and of held events.
 MAX_BUFFERED_BYTES = 16 << 20
 # The highest value of a node's limits.message.
 MAX_SENT_BYTES = 16 << 20
 # A link that carries this many bytes per silence timeout is slow, not silent.
 CHUNK_BYTES = 32 << 10
+# The node's own ping may wait behind a long download, so the client sends something this often while data arrives.
+DOWNLOAD_PING_SECONDS = 20
 
 # Replaces the arguments of an event that cannot be decoded.
 UNDECODABLE = object()
@@ -143,6 +147,12 @@ class Connection:
         self.message_bytes = 0
         # The results that wait for the send buffer. Meanwhile, new invocations are declined.
         self.waiting_results = 0
+        # The size of the events that wait until an earlier connection has delivered its last ones.
+        self.held_bytes = 0
+        # The node closes the connection if a message is larger.
+        self.message_limit: float = math.inf
+        self.send_window = SendWindow()
+        self.turns = Turns(MAX_REQUESTS)
 
         self.subscriptions: dict[int, Handler] = {}
         # The router's topics that the client itself watches.
@@ -162,12 +172,22 @@ class Connection:
 
         # Liveness is counted in timer ticks, not read from a clock, so a blocked process does not blame its node.
         self._quiet_ticks = 0
+        self._ticks_since_send = 0
         self._buffered_at_tick = 0
         # The bytes sent since the last ping, and those sent ahead of each ping in flight.
         self._unconfirmed_bytes = 0
         self._pings: dict[asyncio.Future[bool], int] = {}
+        self._latest_ping: tuple[float, asyncio.Future[bool]] | None = None
         self._tick: asyncio.TimerHandle | None = None
         self._schedule_tick()
+
+    def on_welcome(self, session_id: int, details: dict[str, Any]) -> None:
+        self.id = session_id
+        self.details = details
+        self.resumable = self.has_feature("broker", "x_resume")
+        limits = details.get("x_limits", {})
+        self.message_limit = limits.get("message", MAX_SENT_BYTES if self.resumable else math.inf)
+        self.turns = Turns(min(limits.get("calls", MAX_REQUESTS), MAX_REQUESTS))
 
     def has_feature(self, role: str, feature: str) -> bool:
         return bool(self.details.get("roles", {}).get(role, {}).get("features", {}).get(feature))
@@ -200,6 +220,7 @@ class Connection:
         self, data: bytes, on_too_large: Callable[[WampError], None] | None = None, flush: bool = False
     ) -> None:
         self.socket.send(data, flush)
+        self._ticks_since_send = 0
         if len(data) > self._largest_bytes:
             self._largest_bytes = len(data)
             self._on_largest_refused = on_too_large
@@ -209,10 +230,23 @@ class Connection:
             self.ping()
 
     def check_buffer(self) -> None:
-        """Raises if the send buffer cannot take another call, publication or item."""
-        if self.socket.drained is not None and self.socket.buffered_bytes > MAX_BUFFERED_BYTES:
+        """Raises if the send buffer cannot take another call or publication."""
+        # Bulk work queues at most a window and one message, so it cannot reach this limit.
+        if self.socket.drained is not None and self.socket.buffered_bytes > MAX_BUFFERED_BYTES + self.send_window.limit:
             size = self.socket.buffered_bytes
             raise WampError(errors.UNAVAILABLE, f"the send buffer is full ({size} bytes): await each request")
+
+    def size_error(self, data: bytes, kind: type[WampError] = WampError) -> WampError:
+        """Returns the error for a message that exceeds `message_limit`."""
+        text = f"the message has {len(data)} bytes, and the node accepts at most {self.message_limit}"
+        return kind(errors.PAYLOAD_SIZE_EXCEEDED, f"{text}: send it in parts")
+
+    async def wait_for_send_window(self) -> None:
+        if self.send_window.has_capacity:
+            return
+        ready: asyncio.Future[None] = self.loop.create_future()
+        self.send_window.waiters[functools.partial(resolve, ready)] = None
+        await ready
 
     async def wait_for_result_buffer(self) -> None:
         """Waits while the send buffer is more than half full, so that results leave room for requests."""
@@ -226,8 +260,11 @@ class Connection:
     def publish(self, options: dict[str, Any], body: bytes) -> None:
         """Sends a PUBLISH that gets no response."""
         self.check_buffer()
+        data = self.codec.join([PUBLISH, self._last_request + 1, options], body)
+        if len(data) > self.message_limit:
+            raise self.size_error(data)
         self._last_request += 1
-        self.send([PUBLISH, self._last_request, options], body, flush=True)
+        self.send_encoded(data, flush=True)
 
     def submit(self, request: Request) -> None:
         """Sends a call or publication of the application, or raises if a limit is exceeded."""
@@ -236,12 +273,17 @@ class Connection:
         self.send_request(request)
 
     def send_request(self, request: Request) -> None:
+        head = [request.type, self._last_request + 1, *request.head]
+        data = self.codec.encode(head) if request.body is None else self.codec.join(head, request.body)
+        if len(data) > self.message_limit:
+            # The application gets the same class as from a node that announces no limit.
+            request.fail(self.size_error(data, SessionAborted if request.uri else WampError))
+            return
         self._last_request += 1
         request.id = self._last_request
         request.connection = self
         self._pending[request.id] = request
-        head = [request.type, request.id, *request.head]
-        self.send(head, request.body, functools.partial(self._fail, request.id), len(self._pending) == 1)
+        self.send_encoded(data, functools.partial(self._fail, request.id), len(self._pending) == 1)
         if self.close_reason:
             self._fail_pending()
 
@@ -274,15 +316,23 @@ class Connection:
         overtake earlier messages.
         """
         done: asyncio.Future[bool] = self.loop.create_future()
+        sent_at = self.loop.time()
+        self._latest_ping = sent_at, done
         self._pings[done] = self._unconfirmed_bytes
+        self.send_window.backlog += self._unconfirmed_bytes
         self._unconfirmed_bytes = 0
+        backlog = self.send_window.backlog
 
         def finish(_: object) -> None:
-            del self._pings[done]
             resolve(done, not self.close_reason)
+            self.send_window.confirm(self._pings.pop(done), backlog, self.loop.time() - sent_at)
 
         self.request(UNSUBSCRIBE, 1, on_response=finish, on_error=finish)
         return done
+
+    def ping_since(self, time: float) -> "asyncio.Future[bool]":
+        """Like `ping`, but reuses one that was sent after this time."""
+        return self._latest_ping[1] if self._latest_ping and self._latest_ping[0] > time else self.ping()
 
     def watch(self, topic: str, on_notice: Callable[..., None], **options: Any) -> "asyncio.Future[int]":
         """Subscribes to one of the router's topics. Resolves with the subscription id, or with 0 if that fails."""
@@ -467,7 +517,10 @@ class Connection:
         if self._quiet_ticks >= (5 if self._handshake is None else 9 * chunks):
             self.close("the node is not responding")
             return
-        if self._quiet_ticks % 4 == 0 and self.id:
+        unsent_for = self._ticks_since_send * (self._settings.silence_timeout or 0) / 10
+        is_downloading = self._quiet_ticks == 1 and unsent_for >= DOWNLOAD_PING_SECONDS
+        self._ticks_since_send += 1
+        if (self._quiet_ticks % 4 == 0 or is_downloading) and self.id:
             self.ping()
         self._schedule_tick()
 

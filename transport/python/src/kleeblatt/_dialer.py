@@ -158,9 +158,7 @@ class Dialer:
         details = response[2]
         if login is not None and challenged:
             login.verify(details.get("authextra") or {})
-        connection.id = response[1]
-        connection.details = details
-        connection.resumable = connection.has_feature("broker", "x_resume")
+        connection.on_welcome(response[1], details)
         # This is not an error, because an authenticator or a cookie may vouch for a name alone.
         if auth and auth.authid and details.get("authid") != auth.authid and details.get("authmethod") == "anonymous":
             logger.warning("the session is anonymous, not %s: use a login method with a secret", auth.authid)

@@ -217,8 +217,9 @@ class OrdinaryInvocation:
 
     def _encode(self, message: Message) -> bytes:
         data = self._connection.codec.encode(message)
-        if len(data) > MAX_SENT_BYTES:
-            text = f"{self._call.procedure} returned {len(data)} bytes, but no node accepts more than {MAX_SENT_BYTES}"
+        limit = min(self._connection.message_limit, MAX_SENT_BYTES)
+        if len(data) > limit:
+            text = f"{self._call.procedure} returned {len(data)} bytes, but the node accepts at most {limit}"
             raise WampError(errors.PAYLOAD_SIZE_EXCEEDED, f"{text}: yield the result in parts")
         return data
 

@@ -109,6 +109,9 @@ class OnceStream:
             self._receipt = ""
             self._send(publication, connection)
             return
+        if publication is self._blocking and error.uri == errors.PAYLOAD_SIZE_EXCEEDED:
+            # The node has not read the receipt.
+            self._connection = None
         if isinstance(error, ConnectionLost) and publication.number:
             publication.lost = error
         else:

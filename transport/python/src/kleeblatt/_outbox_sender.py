@@ -13,6 +13,7 @@ from . import _requests, errors
 from ._client import Client
 from ._codec import MessagePack
 from ._connection import CALL, Connection, Request
+from ._flow import MIN_WINDOW_BYTES
 from ._outbox_disk import Disk
 from ._outbox_pacer import MAX_IN_FLIGHT, Lane, Pacer
 from ._outbox_view import Change
@@ -65,6 +66,8 @@ class Sender:
         # The records that wait for a response or for the disk, and those of them that wait for a response.
         self._busy: dict[int, asyncio.Future[None]] = {}
         self._in_flight: dict[int, Lane] = {}
+        # The sizes of the records in flight whose task has not sent them yet.
+        self._unsent: dict[int, int] = {}
         self._refused_connection: Connection | None = None
         self._changed: asyncio.Future[None] = self._loop.create_future()
         self._task: asyncio.Task[None] | None = None
@@ -124,7 +127,10 @@ class Sender:
         """Starts a delivery. Returns False if there is nothing to do until the state changes."""
         if not any(self._pacer.may_start(lane, self._loop.time()) for lane in (self._pacer.first, self._pacer.retry)):
             return False
+        if sum(self._unsent.values()) >= MIN_WINDOW_BYTES:
+            return False
         connection, _ = await self._client.requests.run(lambda _: None, self._may_send)
+        await connection.wait_for_send_window()
         edits = self._edits
         record = await self._choose()
         if record is None:
@@ -139,6 +145,7 @@ class Sender:
                 self._pacer.unschedule(record.number)
             lane.in_flight += 1
             self._in_flight[record.number] = lane
+            self._unsent[record.number] = len(record.payload)
             self._busy[record.number] = self._client.tasks.spawn(self._deliver(connection, record, lane))
             self._busy[record.number].add_done_callback(functools.partial(self._release, record.number))
         return True
@@ -232,6 +239,7 @@ class Sender:
 
     def _land(self, number: int) -> None:
         """Ends a record's time in flight."""
+        self._unsent.pop(number, None)
         lane = self._in_flight.pop(number, None)
         if lane is not None:
             lane.in_flight -= 1
@@ -258,15 +266,16 @@ class Sender:
         failure = self.failures.get(record.number)
         timeout = self._client.settings.timings.record if failure is None else failure.timeout
         request = Request(self._loop.create_future(), CALL, [{"x_key": record.key.hex()}], body, procedure)
-        connection.submit(request)
         try:
-            await _requests.with_timeout(procedure, timeout, lambda: request.future)
+            async with connection.turns:
+                if sum(self._unsent.values()) >= MIN_WINDOW_BYTES:
+                    self._notify()
+                del self._unsent[record.number]
+                await _requests.BulkCall(connection, request, timeout).run()
         except WampError as error:
             if error.uri in (errors.REJECTED, errors.PAYLOAD_SIZE_EXCEEDED):
                 return error
             raise
-        finally:
-            connection.cancel(request)
         return None
 
     def _report(self, error: WampError) -> None:

@@ -5,7 +5,8 @@ import copy
 from collections.abc import Callable
 from typing import Any, TypeAlias, TypeVar
 
-from ._connection import Connection, Request, limit_requests
+from . import errors
+from ._connection import MAX_BUFFERED_BYTES, Connection, Request, limit_requests
 from ._tasks import reject, resolve
 from .errors import UserChanged, WampError
 
@@ -27,7 +28,8 @@ class RequestQueue:
         self.error: WampError | None = None
         # The latest change of the user. An operation that outlives a connection compares it with the one at its start.
         self.user_change: UserChanged | None = None
-        self._waiting: dict[object, tuple[Condition, Callable[[Connection], Any], Callable[[WampError], Any]]] = {}
+        self._waiting: dict[object, tuple[Condition, Callable[[Connection], Any], Callable[[WampError], Any], int]] = {}
+        self._waiting_bytes = 0
 
     def available(self, is_ready: Condition = always) -> Connection | None:
         """Returns the current connection if it is ready."""
@@ -35,9 +37,14 @@ class RequestQueue:
         return connection if connection is not None and connection.current and is_ready(connection) else None
 
     def add(
-        self, key: object, is_ready: Condition, send: Callable[[Connection], Any], fail: Callable[[WampError], Any]
+        self,
+        key: object,
+        is_ready: Condition,
+        send: Callable[[Connection], Any],
+        fail: Callable[[WampError], Any],
+        size: int = 0,
     ) -> None:
-        """Calls `send` as soon as a connection is ready, which may be at once, or else `fail`."""
+        """Calls `send` as soon as a connection is ready, which may be at once, or else `fail`. `size` is in bytes."""
         try:
             self.check_open()
             connection = self.available(is_ready)
@@ -45,23 +52,34 @@ class RequestQueue:
                 send(connection)
             else:
                 limit_requests(len(self._waiting))
-                self._waiting[key] = (is_ready, send, fail)
+                if size and self._waiting_bytes and self._waiting_bytes + size > MAX_BUFFERED_BYTES:
+                    text = f"{self._waiting_bytes} bytes of requests wait for a connection: await some of them first"
+                    raise WampError(errors.UNAVAILABLE, text)
+                self._waiting[key] = (is_ready, send, fail, size)
+                self._waiting_bytes += size
         except WampError as error:
             fail(error)
 
     def withdraw(self, key: object) -> bool:
         """Removes a request, and reports whether it was still waiting."""
-        return self._waiting.pop(key, None) is not None
+        entry = self._waiting.pop(key, None)
+        if entry is not None:
+            self._waiting_bytes -= entry[3]
+        return entry is not None
 
     def submit(self, request: Request, is_ready: Condition = always) -> None:
-        self.add(request, is_ready, lambda connection: connection.submit(request), request.fail)
+        self.add(
+            request, is_ready, lambda connection: connection.submit(request), request.fail, len(request.body or b"")
+        )
 
     def cancel(self, request: Request) -> None:
         """Cancels a call, whether or not it has been sent."""
         if not self.withdraw(request) and request.connection is not None:
             request.connection.cancel(request)
 
-    async def run(self, action: Callable[[Connection], T], is_ready: Condition = always) -> tuple[Connection, T]:
+    async def run(
+        self, action: Callable[[Connection], T], is_ready: Condition = always, size: int = 0
+    ) -> tuple[Connection, T]:
         """Calls `action` as soon as a connection is ready, and returns that connection and the action's result."""
         done: asyncio.Future[tuple[Connection, T]] = self._loop.create_future()
 
@@ -69,7 +87,7 @@ class RequestQueue:
             if not done.done():
                 resolve(done, (connection, action(connection)))
 
-        self.add(done, is_ready, send, lambda error: reject(done, error))
+        self.add(done, is_ready, send, lambda error: reject(done, error), size)
         try:
             return await done
         finally:
@@ -86,7 +104,7 @@ class RequestQueue:
 
     def flush(self) -> None:
         """Sends the requests that have become ready. Call it whenever a condition may have changed."""
-        for key, (is_ready, send, fail) in list(self._waiting.items()):
+        for key, (is_ready, send, fail, _) in list(self._waiting.items()):
             connection = self.available(is_ready)
             if connection is not None and self.withdraw(key):
                 try:
@@ -97,5 +115,6 @@ class RequestQueue:
     def fail_all(self, error: WampError) -> None:
         waiting = self._waiting
         self._waiting = {}
-        for _, _, fail in waiting.values():
+        self._waiting_bytes = 0
+        for _, _, fail, _ in waiting.values():
             fail(copy.copy(error))

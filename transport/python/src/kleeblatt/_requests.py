@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 from . import errors
 from ._client import Client
 from ._connection import CALL, PUBLISH, Connection, Request
+from ._flow import SLOW_BYTES_PER_SECOND
 from ._tasks import MAX_QUEUED_BYTES, MAX_QUEUED_CALLBACKS, CallbackQueue, wait_any
 from ._testaments import ADD_TESTAMENT, FLUSH_TESTAMENTS
 from ._values import Message, Progress, result_of
@@ -33,6 +34,58 @@ async def with_timeout(uri: str, seconds: float, request: Callable[[], Awaitable
 
 def timeout_error(uri: str, seconds: float) -> Timeout:
     return Timeout(errors.TIMEOUT, f"{uri} did not respond within {seconds:g} s")
+
+
+class BulkCall:
+    """One attempt of a call of a stream or an outbox. Its timeout excludes the time that messages spend on the line.
+
+    The timeout starts when the node has responded to a ping that followed the call. When it expires, another ping waits
+    for the messages that are arriving.
+    """
+
+    __slots__ = ("_connection", "_deadline", "_request", "_seconds", "_timer", "has_timed_out")
+
+    def __init__(self, connection: Connection, request: Request, seconds: float) -> None:
+        self._connection = connection
+        self._request = request
+        self._seconds = seconds
+        # 0 until the call is known to have reached the node.
+        self._deadline = 0.0
+        self.has_timed_out = False
+
+    async def run(self) -> Any:
+        """Sends the call, and returns its RESULT. If it gives up, it cancels the call."""
+        self._connection.submit(self._request)
+        # Most calls end within this time, and need no ping. The others share pings.
+        self._timer = self._connection.loop.call_later(self._seconds / 10, self._check)
+        try:
+            return await self._request.future
+        finally:
+            self._timer.cancel()
+            self._connection.cancel(self._request)
+
+    def restart_timeout(self, announced_bytes: int = 0) -> None:
+        self._deadline = self._connection.loop.time() + self._seconds + announced_bytes / SLOW_BYTES_PER_SECOND
+
+    def _check(self) -> None:
+        loop = self._connection.loop
+        now = loop.time()
+        if now < self._deadline:
+            self._timer = loop.call_at(min(self._deadline, now + self._seconds), self._check)
+        else:
+            ping = self._connection.ping_since(now - self._seconds / 10)
+            ping.add_done_callback(functools.partial(self._on_pong, self._deadline))
+
+    def _on_pong(self, expired: float, _: object) -> None:
+        if self._request.future.done():
+            return
+        if not self._deadline:
+            self.restart_timeout()
+        if self._deadline != expired:
+            self._check()
+            return
+        self.has_timed_out = True
+        self._request.fail(timeout_error(self._request.uri, self._seconds))
 
 
 async def call_once(
@@ -138,7 +191,9 @@ async def publish(client: Client, options: dict[str, Any], body: bytes) -> None:
     """Publishes without an acknowledgement, and waits while the send buffer is full."""
     connection: Connection | None = client.requests.available(client.may_publish)
     if connection is None:
-        connection, _ = await client.requests.run(lambda ready: ready.publish(options, body), client.may_publish)
+        connection, _ = await client.requests.run(
+            lambda ready: ready.publish(options, body), client.may_publish, len(body)
+        )
     else:
         connection.publish(options, body)
     if connection.socket.drained is not None:

@@ -4,6 +4,7 @@ import asyncio
 import functools
 import os
 from collections import Counter, OrderedDict
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -11,6 +12,7 @@ from . import _checks, errors
 from ._budget import Budget, UnreadEnds
 from ._client import Client
 from ._connection import ERROR, INVOCATION, YIELD, Connection
+from ._flow import CONFIRM_BYTES
 from ._handlers import Call, Handler, error_fields, split, split_result
 from ._tasks import ends_task, resolve
 from ._values import Message, payload_of
@@ -20,6 +22,10 @@ from .errors import WampError
 MAX_IDLE_BYTES = 64 << 20
 MIN_RUN_BYTES = 1 << 10
 DRAIN_POLL_SECONDS = 0.05
+# The fraction of Timings.read for which a brief read stays open.
+BRIEF_READ_DIVISOR = 20
+# The end of a run does not wait for capacity of the connection up to this size.
+SMALL_END_BYTES = 1 << 10
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -95,24 +101,56 @@ class Run:
 class Read:
     """One invocation of the private procedure that waits for items."""
 
-    __slots__ = ("connection", "id", "next", "run", "timer", "window")
+    __slots__ = ("connection", "id", "mode", "next", "resume", "run", "timer", "window")
 
-    def __init__(self, connection: Connection, invocation_id: int, run: Run, start: int, window: int) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        invocation: Message,
+        run: Run,
+        start: int,
+        window: int,
+        resume: "Callable[[Read], None]",
+    ) -> None:
         self.connection = connection
-        self.id = invocation_id
+        self.id: int = invocation[1]
+        # "paced" or "brief", or None for a reader without flow control.
+        self.mode = invocation[3].get("x_run")
+        self.resume = resume
         self.run = run
         self.next = start
         self.window = window
         self.timer: asyncio.TimerHandle | None = None
-        connection.invocations[invocation_id] = self
+        connection.invocations[self.id] = self
         run.reads[self] = None
 
     def interrupt(self) -> None:
         """Ends the read. The run continues."""
         self.connection.invocations.pop(self.id, None)
+        self.connection.send_window.waiters.pop(self._on_capacity, None)
         self.run.reads.pop(self, None)
         if self.timer is not None:
             self.timer.cancel()
+
+    def may_send(self) -> bool:
+        """Reports whether the connection has capacity. If not, the read is resumed when it is its turn."""
+        if self.connection.send_window.has_capacity:
+            return True
+        self.connection.send_window.waiters[self._on_capacity] = None
+        return False
+
+    def _on_capacity(self) -> None:
+        self.resume(self)
+
+    def send(self, head: Message, tail: bytes, on_too_large: Callable[[WampError], None]) -> None:
+        connection = self.connection
+        data = connection.codec.join(head, tail)
+        if len(data) > connection.message_limit:
+            raise connection.size_error(data)
+        # The response may take longer than the reader's timeout to leave.
+        if self.mode and len(tail) > connection.send_window.limit:
+            connection.send([YIELD, self.id, {"progress": True}, ["large", len(tail)]])
+        connection.send_encoded(data, on_too_large)
 
     def end_with_more(self) -> None:
         self.interrupt()
@@ -187,7 +225,12 @@ class Runs:
             case ["read", str(run_id), int(start), int(window)] if start >= 0 and window >= 0:
                 run = self._find(connection, invocation, run_id)
                 if run is not None:
-                    self._read(Read(connection, invocation_id, run, start, window))
+                    self._read(Read(connection, invocation, run, start, window, self._resume_read))
+            case ["confirm", str(run_id), int(start)]:
+                run = self._find(connection, invocation, run_id)
+                if run is not None:
+                    run.confirm(min(start, run.count), self._limits.buffer)
+                    connection.send([YIELD, invocation_id, {}])
             case ["cancel", str(run_id)] if run_id not in self._runs:
                 connection.send([YIELD, invocation_id, {}])
             case ["cancel", str(run_id)]:
@@ -197,7 +240,7 @@ class Runs:
                     run.expects_reader = False
                     connection.send([YIELD, invocation_id, {}])
             case _:
-                text = 'the arguments must be ["read", ID, FROM, WINDOW] or ["cancel", ID]'
+                text = 'the arguments must be ["read", ID, FROM, WINDOW], ["confirm", ID, FROM] or ["cancel", ID]'
                 connection.fail_invocation(invocation_id, errors.INVALID_ARGUMENT, text)
 
     def _find(self, connection: Connection, invocation: Message, run_id: str) -> Run | None:
@@ -222,37 +265,53 @@ class Runs:
             self._start_waiting()
         self._serve(run)
         if read in run.reads:
-            read.timer = self._loop.call_later(self._client.settings.timings.read, read.end_with_more)
+            seconds = self._client.settings.timings.read / (BRIEF_READ_DIVISOR if read.mode == "brief" else 1)
+            read.timer = self._loop.call_later(seconds, read.end_with_more)
         self._trim_ended()
 
     def _serve(self, run: Run) -> None:
         for read in list(run.reads):
-            try:
-                self._send_items(run, read)
-            except WampError as error:
+            self._serve_read(read)
+
+    def _serve_read(self, read: Read) -> None:
+        if read not in read.run.reads or read.connection.close_reason:
+            return
+        try:
+            self._send_items(read.run, read)
+        except WampError as error:
+            # A confirmed item has passed a node with a higher limit, so the run is intact.
+            if error.uri == errors.PAYLOAD_SIZE_EXCEEDED and read.next >= read.run.confirmed:
+                self._fail_from(read.run, read.next, error)
+            else:
                 read.fail(error.uri, error.args[0])
 
     def _send_items(self, run: Run, read: Read) -> None:
         if read.next < run.first:
             raise WampError(errors.EVICTED, f"item {read.next} is no longer buffered: another reader is too far ahead")
-        connection = read.connection
         too_large = functools.partial(self._on_too_large, run.id)
         while read.next < run.count and read.window > 0:
             item = run.items[read.next]
-            connection.check_buffer()
-            connection.send([YIELD, read.id, {"progress": True}], item, too_large)
+            if not read.may_send():
+                return
+            read.send([YIELD, read.id, {"progress": True}], item, too_large)
             read.next += 1
             read.window -= len(item)
+        confirmed_meanwhile = read.mode == "paced" and self._limits.buffer >= 2 * CONFIRM_BYTES
         if run.end is not None and read.next >= run.count:
-            read.interrupt()
             kind, tail = run.end
-            head = [YIELD, read.id, {}] if kind == YIELD else [ERROR, INVOCATION, read.id, {}]
-            connection.send(head, tail, too_large)
+            if len(tail) > SMALL_END_BYTES and not read.may_send():
+                return
+            read.send([YIELD, read.id, {}] if kind == YIELD else [ERROR, INVOCATION, read.id, {}], tail, too_large)
+            read.interrupt()
             run.expects_reader = False
             self._unpin(run)
-        elif read.window <= 0 or run.unconfirmed_bytes >= self._limits.buffer:
+        elif read.window <= 0 or (run.unconfirmed_bytes >= self._limits.buffer and not confirmed_meanwhile):
             # With a full buffer, only the next read can let the handler continue.
             read.end_with_more()
+
+    def _resume_read(self, read: Read) -> None:
+        self._serve_read(read)
+        self._trim_ended()
 
     def _on_too_large(self, run_id: str, error: WampError) -> None:
         """Fails a run whose largest message has made the node close the connection, and drops that message."""
@@ -262,13 +321,21 @@ class Runs:
         for read in list(run.reads):
             read.interrupt()
         largest = max(run.items, key=lambda number: len(run.items[number]), default=None)
-        if largest is not None and (run.end is None or len(run.items[largest]) > len(run.end[1])):
-            while run.count > max(largest, run.confirmed):
-                run.count -= 1
-                run.unconfirmed_bytes -= len(run.items.pop(run.count))
+        if largest is None or (run.end is not None and len(run.items[largest]) <= len(run.end[1])):
+            largest = run.count
+        self._fail_from(run, largest, error)
+
+    def _fail_from(self, run: Run, number: int, error: WampError) -> None:
+        """Fails a run at an item, or at its end, that is too large for the node."""
+        while run.count > max(number, run.confirmed):
+            run.count -= 1
+            run.unconfirmed_bytes -= len(run.items.pop(run.count))
         text = f"an item or the result exceeds the node's message limit: {error.args[0]}"
-        self._fail(run, errors.PAYLOAD_SIZE_EXCEEDED, text)
-        run.end = self._encode_failure(run, [errors.PAYLOAD_SIZE_EXCEEDED, [text], {}])
+        if run.end is None:
+            self._fail(run, errors.PAYLOAD_SIZE_EXCEEDED, text)
+        else:
+            run.end = self._encode_failure(run, [errors.PAYLOAD_SIZE_EXCEEDED, [text], {}])
+            self._serve(run)
 
     # Handlers
 

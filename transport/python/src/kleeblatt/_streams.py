@@ -1,25 +1,33 @@
 """The caller's side of resumable calls."""
 
 import asyncio
+import contextlib
 import copy
-import functools
+import math
 import re
 import weakref
 from collections import deque
 from collections.abc import Callable
-from typing import Any, Self
+from typing import Any, Self, TypeAlias
 
 from . import errors
 from ._client import Client
-from ._connection import CALL, Connection, Request
+from ._connection import CALL, MAX_SENT_BYTES, Connection, Request
+from ._flow import CONFIRM_BYTES, MAX_WINDOW_BYTES, next_window
 from ._procedures import require_runs
+from ._requests import BulkCall
 from ._tasks import resolve
 from ._values import Message, error_of, payload_of, value_of
-from .errors import ConnectionLost, Timeout, WampError
+from .errors import ConnectionLost, WampError
 
-# The bytes that one reader may have unconsumed or in flight, and all readers of a session together.
-WINDOW_BYTES = 256 << 10
-SESSION_WINDOW_BYTES = 4 << 20
+# A reader holds this many bytes, or BUFFER_GROWTH times those that the application has taken.
+INITIAL_BUFFER_BYTES = 256 << 10
+BUFFER_GROWTH = 8
+
+# Returns the options and the encoded tail of the CALL for one attempt.
+Encoder: TypeAlias = Callable[[Connection], tuple[dict[str, Any], bytes]]
+# Receives a progressive result. Returns the size of the next response if the callee has announced it, or else 0.
+ItemHandler: TypeAlias = Callable[[Message, Connection], int]
 
 _HANDLE = re.compile(r"(\S+) ([0-9a-f]{32}) ([0-9a-f]{32})")
 _RETRYABLE = errors.TRANSIENT | {errors.NO_AVAILABLE_CALLEE}
@@ -41,42 +49,34 @@ class Steps:
 
     async def send(
         self,
-        options: Callable[[Connection], dict[str, Any]],
-        body: Callable[[], bytes],
+        encode: Encoder,
         uri: str,
-        on_progress: Callable[[Message, int], None] | None = None,
+        on_progress: ItemHandler | None = None,
+        size: int = 0,
+        skips_turn: bool = False,
     ) -> Message:
-        """Makes one attempt, and returns the RESULT."""
-        deadline = 0.0
-
-        def on_item(connection: Connection, message: Message) -> None:
-            nonlocal deadline
-            deadline = self._loop.time() + self._timeout
-            self._succeed()
-            if on_progress is not None:
-                on_progress(message, connection.message_bytes)
-
-        def submit(connection: Connection) -> Request:
-            self._began = self._loop.time()
-            require_runs(connection)
-            request = Request(self._loop.create_future(), CALL, [options(connection)], body(), uri)
-            request.on_progress = functools.partial(on_item, connection)
-            connection.submit(request)
-            return request
-
+        """Makes one attempt, and returns the RESULT. `size` is that of an open's arguments."""
         self._began = self._loop.time()
         self._client.requests.check_user(self._user)
-        connection, request = await self._client.requests.run(submit, self._client.may_call)
-        deadline = self._loop.time() + self._timeout
-        try:
-            while not request.future.done():
-                if self._loop.time() >= deadline:
+        connection, _ = await self._client.requests.run(require_runs, self._client.may_call, size)
+        async with contextlib.nullcontext() if skips_turn else connection.turns:
+            self._began = self._loop.time()
+            options, body = encode(connection)
+            request = Request(self._loop.create_future(), CALL, [options], body, uri)
+            call = BulkCall(connection, request, self._timeout)
+
+            def on_item(message: Message) -> None:
+                self._succeed()
+                call.restart_timeout(on_progress(message, connection) if on_progress else 0)
+
+            request.on_progress = on_item
+            try:
+                response: Message = await call.run()
+            finally:
+                # This ends a reference cycle, which would keep the request in memory.
+                request.on_progress = None
+                if call.has_timed_out:
                     self._timeout *= 2
-                    raise Timeout(errors.TIMEOUT, f"{uri} did not respond")
-                await asyncio.wait([request.future], timeout=deadline - self._loop.time())
-        finally:
-            connection.cancel(request)
-        response: Message = request.future.result()
         self._succeed()
         return response
 
@@ -98,17 +98,15 @@ class Steps:
     async def call_private(
         self,
         uri: str,
-        arguments: Callable[[], Message],
-        on_item: Callable[[Message, int], None] | None = None,
+        encode: Encoder,
+        on_item: ItemHandler | None = None,
         wanted: Callable[[], bool] = lambda: True,
     ) -> Message:
         """Repeats a read or a cancel until the callee responds, or until it is no longer wanted."""
-        options = {} if on_item is None else {"receive_progress": True}
         while True:
             try:
-                return await self.send(
-                    lambda _: options, lambda: self._client.codec.encode([uri, arguments()]), uri, on_item
-                )
+                # A cancel must not wait for the reads that it ends.
+                return await self.send(encode, uri, on_item, skips_turn=on_item is None)
             except WampError as error:
                 self._client.requests.check_open()
                 absent = error.uri == errors.NO_SUCH_PROCEDURE
@@ -125,16 +123,16 @@ def is_retryable(error: WampError) -> bool:
 
 
 async def open_run(client: Client, procedure: str, options: dict[str, Any], body: bytes) -> "Run":
-    def open_options(connection: Connection) -> dict[str, Any]:
+    def encode(connection: Connection) -> tuple[dict[str, Any], bytes]:
         # An anonymous client gets another authid in each session.
         anonymous = connection.details.get("authmethod", "anonymous") == "anonymous"
-        return {**options, "x_run": "open_unbound" if anonymous else "open"}
+        return {**options, "x_run": "open_unbound" if anonymous else "open"}, body
 
     steps = Steps(client)
     retried = False
     while True:
         try:
-            response = await steps.send(open_options, lambda: body, procedure)
+            response = await steps.send(encode, procedure, size=len(body))
             break
         except WampError as error:
             # A callee that was lost needs a moment to register again.
@@ -163,6 +161,12 @@ class Reader:
         self._next = start
         self._items: deque[tuple[Any, int]] = deque()
         self._queued_bytes = 0
+        self._taken_bytes = 0
+        # The time of the latest read, and the bytes that it has received. They give the rate of the run.
+        self._read_at = 0.0
+        self._read_bytes = 0
+        # The value of `_read_bytes` at which the next confirmation is due.
+        self._confirm_at = math.inf
         self._ended = False
         self._detached = False
         self._result: Any = None
@@ -177,11 +181,31 @@ class Reader:
     def position(self) -> int:
         return self._next - len(self._items)
 
-    def _window(self) -> int:
-        return min(WINDOW_BYTES, max(SESSION_WINDOW_BYTES // max(self._client.readers, 1), 1))
+    def _share(self) -> int:
+        """The readers share one window, so that their items fit in the session's outbox at the node."""
+        return max(MAX_WINDOW_BYTES // max(self._client.readers, 1), 1)
 
-    def _read_arguments(self) -> Message:
-        return ["read", self._run_id, self._next, max(self._window() - self._queued_bytes, 0)]
+    def _is_half_free(self) -> bool:
+        return self._queued_bytes <= min(INITIAL_BUFFER_BYTES, self._share()) / 2
+
+    def _encode_read(self, connection: Connection) -> tuple[dict[str, Any], bytes]:
+        now = connection.loop.time()
+        limit = min(max(INITIAL_BUFFER_BYTES, BUFFER_GROWTH * self._taken_bytes), self._share())
+        window = min(next_window(self._read_bytes, now - self._read_at), max(limit - self._queued_bytes, 0))
+        paced = connection.turns.has_free
+        self._read_at = now
+        self._read_bytes = 0
+        self._confirm_at = CONFIRM_BYTES if paced and window > 2 * CONFIRM_BYTES else math.inf
+        options = {"receive_progress": True, "x_run": "paced" if paced else "brief"}
+        return options, connection.codec.encode([self._uri, ["read", self._run_id, self._next, window]])
+
+    async def _confirm(self, connection: Connection) -> None:
+        """Lets the handler continue during a read. It ignores a failure, because the next read confirms too."""
+        with contextlib.suppress(WampError):
+            async with connection.turns:
+                body = connection.codec.encode([self._uri, ["confirm", self._run_id, self._next]])
+                request = Request(connection.loop.create_future(), CALL, [{}], body, self._uri)
+                await BulkCall(connection, request, self._client.settings.timings.step).run()
 
     async def _read_all(self) -> None:
         # The first read starts the handler, so it is sent even if the application has already detached.
@@ -189,25 +213,33 @@ class Reader:
         while True:
             try:
                 response = await steps.call_private(
-                    self._uri, self._read_arguments, self._on_item, lambda: not self._detached
+                    self._uri, self._encode_read, self._on_item, lambda: not self._detached
                 )
                 self._on_response(payload_of(response, 3)[0])
             except WampError as error:
                 self._on_error(error)
-            if not self._ended and self._queued_bytes > self._window() / 2:
+            if not self._ended and not self._is_half_free():
                 self._window_freed = self._client.tasks.loop.create_future()
                 await asyncio.wait([self._window_freed], timeout=self._client.settings.timings.keepalive)
                 self._window_freed = None
             if self._ended:
                 return
 
-    def _on_item(self, message: Message, size: int) -> None:
+    def _on_item(self, message: Message, connection: Connection) -> int:
         match payload_of(message, 3)[0]:
             case [self._next, *payload] if not self._ended:
+                size = connection.message_bytes
                 self._items.append((value_of(*payload_of(payload, 0)), size))
                 self._queued_bytes += size
+                self._read_bytes += size
                 self._next += 1
                 self._wake()
+                if self._read_bytes >= self._confirm_at:
+                    self._confirm_at = self._read_bytes + CONFIRM_BYTES
+                    self._client.tasks.spawn(self._confirm(connection))
+            case ["large", int(size)]:
+                return min(size, MAX_SENT_BYTES)
+        return 0
 
     def _on_response(self, args: list[Any]) -> None:
         match args:
@@ -265,7 +297,8 @@ class Reader:
             await consumer
         item, size = self._items.popleft()
         self._queued_bytes -= size
-        if self._window_freed is not None and self._queued_bytes <= self._window() / 2:
+        self._taken_bytes += size
+        if self._window_freed is not None and self._is_half_free():
             resolve(self._window_freed)
         return item
 
@@ -316,7 +349,8 @@ class Run:
 
     async def cancel(self) -> None:
         """Stops the handler. The readers of an unfinished run get its items so far, and then `wamp.error.canceled`."""
-        await Steps(self._client).call_private(self._uri, lambda: ["cancel", self._id])
+        body = self._client.codec.encode([self._uri, ["cancel", self._id]])
+        await Steps(self._client).call_private(self._uri, lambda _: ({}, body))
 
     def detach(self) -> None:
         """Stops reading, without canceling the run."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from . import errors
-from ._connection import CALL, SUBSCRIBE, UNDECODABLE, UNSUBSCRIBE, Connection, is_transient
+from ._connection import CALL, MAX_BUFFERED_BYTES, SUBSCRIBE, UNDECODABLE, UNSUBSCRIBE, Connection, is_transient
 from ._listener import Listener, RecentSet
 from ._queue import RequestQueue
 from ._tasks import Tasks, logger, resolve, wait_all, wait_any
@@ -42,8 +42,8 @@ class Topic:
     subscribed: Connection | None = None
     # The connection whose events are delivered. In a planned move it is still the old one.
     source: Connection | None = None
-    # The events of `subscribed` that wait until `source` has delivered its last ones.
-    held: list[Message] | None = None
+    # The events of `subscribed` that wait until `source` has delivered its last ones, with their sizes and connection.
+    held: list[tuple[Message, int, Connection]] | None = None
 
     @property
     def wants_keep(self) -> bool:
@@ -310,8 +310,9 @@ class Topics:
         if connection is topic.source:
             self._deliver(topic, event, connection.message_bytes)
         elif connection is topic.subscribed and topic.held is not None:
-            topic.held.append(event)
-            if len(topic.held) >= MAX_EVENTS:
+            topic.held.append((event, connection.message_bytes, connection))
+            connection.held_bytes += connection.message_bytes
+            if len(topic.held) >= MAX_EVENTS or connection.held_bytes > MAX_BUFFERED_BYTES:
                 self._finish_handover(topic)
 
     def _deliver(self, topic: Topic, message: Message, size: int = 0) -> None:
@@ -372,7 +373,7 @@ class Topics:
 
         `started` resolves when the new connection receives all events.
         """
-        held: list[Message] = []
+        held: list[tuple[Message, int, Connection]] = []
         topic.held = held
 
         async def hand_over() -> None:
@@ -391,8 +392,9 @@ class Topics:
             return
         topic.held = None
         topic.source = topic.subscribed
-        for event in held:
-            self._deliver(topic, event)
+        for event, size, connection in held:
+            connection.held_bytes -= size
+            self._deliver(topic, event, size)
 
     # Restoring
 

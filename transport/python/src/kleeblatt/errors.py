@@ -89,7 +89,7 @@ class ConnectionLost(WampError):
 
 
 class SessionAborted(WampError):
-    """The router closed the connection because of this request. The client reconnects, and does not repeat it."""
+    """The router has closed the connection because of this request, or would close it. The request is not repeated."""
 
 
 class SessionClosed(WampError):
