@@ -12,3 +12,8 @@ users:
     wampcra: {secret: secret1, salt: salt123, iterations: 1000}
     cryptosign: 1adfc8bfe1d35616e64dffbd900096f23b066f914c8c2ffbb66f6075b96e116d
   - {authid: eva, role: user, ticket: ticket2, wampcra: secret2, scram: pencil}
+  - {authid: tim, role: limited, ticket: ticket3}
+roles:
+  limited:
+    rules: [{uri: "", match: prefix, allow: [call, register, publish, subscribe]}]
+    limits: {calls: 4}

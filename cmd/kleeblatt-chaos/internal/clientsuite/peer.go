@@ -11,7 +11,8 @@ import (
 
 // A peerSession is a bare WAMP session that sends the messages of a scenario as they are written. It connects without a proxy.
 type peerSession struct {
-	socket *webSocket
+	socket         *webSocket
+	welcomeDetails map[string]any
 
 	mu               sync.Mutex
 	responseHandlers map[any]func(response message) // by request id
@@ -49,6 +50,7 @@ func (p *peerSession) login(realm, token string) error {
 	if err == nil && response.typeName() != "WELCOME" {
 		return fmt.Errorf("the node refuses the peer:%s", formatValues(response))
 	}
+	p.welcomeDetails = dictOf(response.at(2))
 	return err
 }
 

@@ -175,10 +175,13 @@ func (p *proxy) hideFeatures(features []string) {
 	p.hiddenFeatures = features
 }
 
-// removeHiddenFeatures deletes the hidden features from a WELCOME, and reports whether there are any.
+// removeHiddenFeatures deletes the hidden features and details from a WELCOME, and reports whether there are any.
 func (p *proxy) removeHiddenFeatures(welcome message) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	for _, feature := range p.hiddenFeatures {
+		delete(dictOf(welcome.at(2)), feature)
+	}
 	for _, role := range dictOf(dictOf(welcome.at(2))["roles"]) {
 		for _, feature := range p.hiddenFeatures {
 			delete(dictOf(dictOf(role)["features"]), feature)

@@ -47,6 +47,8 @@ type suiteRun struct {
 	launcher   *clusterLauncher
 	sharedNode *systems.Cluster
 	processes  []*adapterProcess // one for each of Adapters
+	// nodeFeatures are the details of the nodes' WELCOME. Scenarios can need them like the features of an adapter.
+	nodeFeatures map[string]any
 }
 
 // A scenarioJob is a scenario with the indexes of its adapters. Unless the scenario is mixed, both are the same.
@@ -72,6 +74,12 @@ func Run(ctx context.Context, cfg Config) error {
 	}
 	defer os.RemoveAll(dir)
 	defer r.sharedNode.Kill()
+	probe, err := joinPeer(starting, r.sharedNode.URLs[0], "suite.probe", "", func(message) {})
+	if err != nil {
+		return err
+	}
+	probe.close()
+	r.nodeFeatures = probe.welcomeDetails
 	for _, a := range cfg.Adapters {
 		p, err := startProcess(starting, a, cfg.Stderr)
 		if err != nil {
@@ -128,6 +136,9 @@ func (r *suiteRun) play(ctx context.Context, j scenarioJob, realm string) Result
 		result.AdapterNames += "+" + r.Adapters[j.otherAdapterIndex].Name
 	}
 	for _, feature := range j.scenario.requiredFeatures {
+		if r.nodeFeatures[feature] != nil {
+			continue
+		}
 		if !slices.Contains(r.processes[j.mainAdapterIndex].features, feature) || !slices.Contains(r.processes[j.otherAdapterIndex].features, feature) {
 			result.MissingFeature = feature
 			return result
