@@ -114,6 +114,21 @@ func (d *shutdownHandover) awaitsHistories() bool {
 	return false
 }
 
+// awaitsUnreachableSuccessor reports whether this node has per-topic histories that no reachable peer can take over, while
+// SWIM reports a live member that could. The link to that member may only be slow, or about to reconnect.
+func (d *shutdownHandover) awaitsUnreachableSuccessor() bool {
+	c := d.cluster
+	if !c.topicHistories.LacksSuccessor() {
+		return false
+	}
+	for m := range c.Members {
+		if m.isAlive && !m.isRoutable() && m.state != gossip.Buried && !m.link.Refusing() && !c.handover.IsPeerLeaving(uint8(m.slot)) {
+			return true
+		}
+	}
+	return false
+}
+
 // tick ends the wait when the handover is finished, or has made no progress for the timeout.
 func (d *shutdownHandover) tick(now int64) {
 	if d.onDone == nil {
@@ -129,7 +144,8 @@ func (d *shutdownHandover) tick(now int64) {
 		d.transfersAtLastTick = progress
 		d.deadline = now + d.timeout
 	}
-	isFinished := d.requestsInFlight == 0 && topics.AllEventsReplicated() && !topics.AwaitsJoiningNode() && !d.awaitsHistories()
+	isFinished := d.requestsInFlight == 0 && topics.AllEventsReplicated() && !topics.AwaitsJoiningNode() && !d.awaitsHistories() &&
+		!d.awaitsUnreachableSuccessor()
 	if isFinished || machine.IsDue(d.deadline, now) {
 		done := d.onDone
 		d.onDone = nil
@@ -176,8 +192,9 @@ func (d *shutdownHandover) logIncompleteHandover() {
 	for h, successors := range d.unconfirmedHistories {
 		l.add(h.realm, h.Topic, len(successors) > 0, c.storage.persistsRealm(h.realm), len(c.histories.fetcher.localEvents(h)))
 	}
+	hasUnreachableSuccessor := d.awaitsUnreachableSuccessor()
 	for t := range c.topicHistories.UnconfirmedTopics {
-		l.add(t.Realm, t.Topic, t.HasSuccessor, c.storage.persistsRealm(t.Realm), t.UnreplicatedEventCount)
+		l.add(t.Realm, t.Topic, t.HasSuccessor || hasUnreachableSuccessor, c.storage.persistsRealm(t.Realm), t.UnreplicatedEventCount)
 	}
 	if l.historiesWithoutSuccessor > 0 {
 		c.log.Info("no peer can take over the histories of realms that are not durable, so this node's copies end with it", "histories", l.historiesWithoutSuccessor)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/wamp"
 )
@@ -97,4 +98,36 @@ func TestSuccessorThatLeavesTooDoesNotUndoTheHandover(t *testing.T) {
 		w.stop(n)
 	}
 	expect(t, w.readRoom(last).texts(), "0")
+}
+
+// SWIM still reports the peer as alive, but its link is down.
+func TestLeavingNodeWaitsForTheLinkToItsOnlyPeer(t *testing.T) {
+	for _, linkReturns := range []bool{true, false} {
+		w := newWorld(t, five, 0, "a", "b")
+		leaving := w.live[0]
+		w.Isolated["a"] = true
+		w.Advance(simtest.IdleDetection + time.Minute)
+		w.say(leaving, "1")
+
+		hasFinished := false
+		leaving.SetLeaving()
+		leaving.Later(0, func() { leaving.Cluster().Leave(cluster.HandoverTimeout, func() { hasFinished = true }) })
+		w.Advance(time.Second)
+		if hasFinished {
+			t.Fatal("the node does not wait")
+		}
+		w.Isolated["a"] = !linkReturns
+		w.until("the handover has ended", func() bool { return hasFinished })
+		leaving.Drain()
+		leaving.Retire()
+		w.Advance(2 * time.Second)
+		w.kill(leaving)
+
+		if err := leaving.Cluster().HandoverError(); (err == nil) != linkReturns {
+			t.Errorf("the link returns: %v, but the error is %v", linkReturns, err)
+		}
+		if linkReturns {
+			w.expectWhole("1")
+		}
+	}
 }

@@ -40,8 +40,11 @@ func (h *Histories) ShutdownFinished() bool {
 
 // isHandoverComplete reports whether peers have all events that this node holds. It is meaningful after StopPublishing.
 func (h *Histories) isHandoverComplete() bool {
-	return h.AllEventsReplicated() && (len(h.peerReplicas) > 0 || h.store.Len() == 0)
+	return h.AllEventsReplicated() && !h.LacksSuccessor()
 }
+
+// LacksSuccessor reports whether this node has topics, and no peer that could take them over.
+func (h *Histories) LacksSuccessor() bool { return len(h.peerReplicas) == 0 && h.store.Len() > 0 }
 
 // recordHandoverProgress remembers that the successors have all events so far. If they leave too, they pass those events on
 // themselves, so the events do not count as lost if this node has no time left to send them again.
