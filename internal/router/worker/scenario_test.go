@@ -121,6 +121,7 @@ var (
 	numberRE   = regexp.MustCompile(`\d{7,}`)
 	nameRE     = regexp.MustCompile(`[$@#][A-Z0-9][a-z0-9]*`)
 	featuresRE = regexp.MustCompile(`"features":\{"[^}]*\}`)
+	limitsRE   = regexp.MustCompile(`,"x_limits":\{[^}]*\}`)
 	nonceRE    = regexp.MustCompile(`\\"nonce\\":\\"[^"]*"`)
 	welcomeRE  = regexp.MustCompile(`^\[2,(\d+),.*"authid":"([^"]+)"`)
 )
@@ -317,6 +318,7 @@ func (x *player) tell(line string) string {
 	// Omit the features, which change often. TestAnnouncedFeaturesHaveScenariosP26 checks them.
 	if strings.HasPrefix(line, "[2,") {
 		line = featuresRE.ReplaceAllString(line, `"features":{…}`)
+		line = limitsRE.ReplaceAllString(line, "") // the client suite checks them
 	}
 	return "< " + numberRE.ReplaceAllStringFunc(line, func(id string) string {
 		if x.literal[id] {
