@@ -128,7 +128,7 @@ test("a realm that never discloses callers has streams", async (t) => {
   assert.deepEqual(await collect(session.stream(uri, [2])), [0, 1]);
 });
 
-test("an item or result that the node refuses fails its run, and is not sent again", async (t) => {
+test("an item or result above the limit of the node fails its run, and keeps the connection", async (t) => {
   const [callee, caller] = [await open(t), await open(t)];
   const uri = uniqueUri();
   const tooLarge = new Uint8Array(3 << 20);
@@ -144,7 +144,7 @@ test("an item or result that the node refuses fails its run, and is not sent aga
     await assert.rejects(collect(run), {uri: "wamp.error.payload_size_exceeded"}, kind);
     assert.equal(run.position, 1);
   }
-  assert.equal(callee.losses(), 2);
+  assert.equal(callee.losses(), 0);
 });
 
 test("beyond 64 MiB of ended runs, the caller that holds the most loses its oldest", async (t) => {
