@@ -51,7 +51,7 @@ SLIM        := -tags slim,nethttpomithttp2
 export CGO_ENABLED := 0
 export GOFLAGS     := $(GOFLAGS) -trimpath '-toolexec=env GOGC=400'
 
-.PHONY: platforms sync-bench line-bench stream-bench build run example example-stream example-fleet test check lint race fuzz bench bench-python compare compare-results price docs conformance table processes partition-test continue-test crossbar-test fleet-test sim evaluate evaluate-full evaluate-jetstream results long slim image release ci clean help
+.PHONY: platforms sync-bench line-bench stream-bench build run example example-stream example-fleet example-board board-test-postgres test check lint race fuzz bench bench-python compare compare-results price docs conformance table processes partition-test continue-test crossbar-test fleet-test sim evaluate evaluate-full evaluate-jetstream results long slim image release ci clean help
 
 build: ## bin/kleeblatt and bin/kleeblatt-chaos
 	$(RELEASE) -o bin/ ./cmd/...
@@ -83,6 +83,11 @@ example-fleet: bin/venv/installed ## three nodes and the devices of docs/example
 	@mkdir -p bin/fleet && cd bin/fleet && export PATH="$(CURDIR)/bin/venv/bin:$$PATH" && \
 	python ../../docs/examples/fleet/provision.py $(METERS) && \
 	exec ../kleeblatt demo --config node.yaml --exec '../../docs/examples/fleet/start.sh $(METERS)'
+
+example-board: bin/venv/installed ## three nodes and the React and FastAPI board of docs/examples/board on http://127.0.0.1:8000/, until Ctrl-C; needs Node.js 22
+	$(RELEASE) -o bin/ ./cmd/kleeblatt
+	@mkdir -p bin/board && cp -R docs/examples/board/. bin/board && cd bin/board && export PATH="$(CURDIR)/bin/venv/bin:$$PATH" && \
+	../kleeblatt init . >/dev/null && exec ../kleeblatt demo --config kleeblatt.yaml --exec ./start.sh
 
 test: ## the tests of the product that need only Go, except the slow ones
 	go test -vet=off -p $(AT_ONCE) $(SHORT) $(TESTFLAGS) $(TESTED)
@@ -158,6 +163,9 @@ fleet-test: bin/venv/installed ## DEVICES devices on slow lines lose line and po
 
 platforms: build ## the client suite in other browsers, runtimes and Pythons and against other CPUs, and the tests of the portable code; PLATFORMS="bun 386" selects parts
 	@.ci/platforms $(PLATFORMS)
+board-test-postgres: ## the tests of the board example on a new PostgreSQL server (1 min; needs PostgreSQL, Chromium, Node.js 22 and an idle machine)
+	$(RELEASE) -o bin/ ./cmd/kleeblatt
+	@.ci/board postgres
 
 crossbar-test: build ## compare Crossbar from PyPI with kleeblatt on 200 imported configurations (SEED); needs Linux and Python
 	test -d $(CROSSBARENV) || python3 -m venv $(CROSSBARENV)

@@ -36,7 +36,7 @@ export function tokenFor(sub: string, rooms: string[] = []) {
 }
 
 /** Renders a hook below a provider, in StrictMode, and records the result of every render. */
-export function mount<T, Props = undefined>(useHook: (props: Props) => T, provider: Partial<ProviderProps> = {}, initialProps?: Props) {
+export function mount<T, Props = undefined>(useHook: (props: Props) => T, provider: Partial<ProviderProps> = {}, initialProps?: NoInfer<Props>) {
   const renders: T[] = [];
   const useRecorded = (props: Props) => {
     const value = useHook(props);

@@ -142,7 +142,10 @@ describe("the hooks of a topic", () => {
     const topic = uniqueUri();
     const loads: string[] = [];
     function Counter({name, filter = "all"}: {name: string; filter?: string}) {
-      const load = async () => ({version: 0, state: loads.push(name) && `${filter} by ${name}`});
+      const load = () => {
+        loads.push(name);
+        return {version: 0, state: `${filter} by ${name}`};
+      };
       return useSync<string>(topic, {key: filter, load, apply: (state, {args}) => `${state}+${args[0]}`}).state + ";";
     }
     const tree = (...counters: {name: string; filter?: string}[]) => (
