@@ -114,7 +114,7 @@ bench: ## all benchmarks into bin/bench.txt, beside the baseline (minutes; what 
 bench-python: build ## CPU time per message of the Python client, autobahn-python and nats-py (1 min; needs Python 3.11 and an idle machine)
 	@.ci/python bench
 
-compare: build bin/nats-server ## measure all figures of docs/performance.md into bin/compare, and update its tables (16 min; resumes; needs an idle machine)
+compare: build bin/nats-server ## measure all figures of docs/performance.md into bin/compare, and update its tables (18 min; resumes; needs an idle machine)
 	@status=0; bin/kleeblatt-chaos compare --parts all --rounds $(ROUNDS) --duration 1s --results bin/compare || status=1; \
 	if [ -f bin/compare/python.jsonl ]; then $(MAKE) --no-print-directory compare-results || status=1; fi; exit $$status
 

@@ -22,5 +22,6 @@
 // requires Linux.
 //
 // Imports: chaos/systems starts the programs, chaos/scenario detects a complete cluster and describes the machine,
-// internal/client/bench generates the load, and chaos/nats is its client for nats-server.
+// internal/client/bench generates the load, and chaos/nats is its client for nats-server. The parts rooms and connections have
+// their own generator, chaos/compare/internal/rooms.
 package compare

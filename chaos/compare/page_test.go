@@ -1,7 +1,9 @@
 package compare
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"regexp"
@@ -46,6 +48,7 @@ func TestPagesMatchResults(t *testing.T) {
 func publishedBlocks(t *testing.T) map[string]string {
 	contents := map[string]string{}
 	var all journal
+	var connections []Result
 	for _, p := range pageParts {
 		j, err := readJournal("testdata/results/" + p.name + ".jsonl.gz")
 		if errors.Is(err, fs.ErrNotExist) {
@@ -57,31 +60,49 @@ func publishedBlocks(t *testing.T) map[string]string {
 		if !regexp.MustCompile(`^[0-9a-f]+$`).MatchString(j.Commit) || j.Scale != 1 || j.Program != "" {
 			t.Fatalf("part %s is not a full-size run of a commit without changes: %+v", p.name, j.conditions)
 		}
+		contents[p.name] = p.table(j.results)
+		if p.name == connectionsName { // the page states the conditions of this part separately
+			connections, contents["connections-conditions"] = j.results, j.summary()+loadNote(j)
+			continue
+		}
 		if all.results != nil && j.conditions != all.conditions {
 			t.Fatalf("part %s was measured under other conditions:\n%+v\n%+v", p.name, j.conditions, all.conditions)
 		}
 		all.conditions = j.conditions
 		all.results = append(all.results, j.results...)
-		contents[p.name] = p.table(j.results)
 		contents["conditions"] = all.summary()
 		if p.name == "node" {
-			contents["headline"] = headline(j.results)
+			contents["headline"] = headline(connections, j.results)
 		}
 	}
 	return contents
 }
 
-// headline returns the medians of kleeblatt and NATS for the main workloads.
-func headline(results []Result) string {
-	programs := []string{oneNode.name}
-	if i := slices.IndexFunc(results, func(r Result) bool { return strings.HasPrefix(r.Program, "NATS") }); i >= 0 {
-		programs = append(programs, results[i].Program)
+// loadNote returns a warning if other programs have competed for the CPUs during a part, and otherwise "".
+func loadNote(j *journal) string {
+	load := slices.MaxFunc(j.results, func(a, b Result) int { return cmp.Compare(a.Load, b.Load) }).Load
+	if load <= 2*float64(j.Machine.Processors) {
+		return ""
 	}
-	var rows [][]string
+	return fmt.Sprintf("The load average reached %.0f, so other programs may have raised the latencies.\n", load)
+}
+
+// headline returns the medians of kleeblatt, Bun and NATS for the main workloads. Bun runs only the first.
+func headline(connections, results []Result) string {
+	programs := measuredServers(connections)
+	first := []string{"18,000 clients in rooms of six, 25,000 deliveries a second"}
+	for _, program := range programs {
+		first = append(first, short(median(column(valuesOf(connections, connectionsName, program), 0))))
+	}
+	rows := [][]string{first}
 	for _, w := range []row{fanOutRow, pairsRow, documentsRow, callsRow, singleCallRow} {
 		cells := []string{w.what}
 		for _, program := range programs {
-			cells = append(cells, short(median(sorted(rounds(results, w.what, program, perSecond)))))
+			if values := sorted(rounds(results, w.what, program, perSecond)); len(values) > 0 {
+				cells = append(cells, short(median(values)))
+			} else {
+				cells = append(cells, absent)
+			}
 		}
 		rows = append(rows, cells)
 	}
