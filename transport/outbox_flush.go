@@ -11,7 +11,7 @@ import "math"
 // it has queued, in order. That covers links, responses, invocations, pings and close frames.
 //
 // A round is one pass over the connections that were in the queue when it began. Afterwards no connection refers to
-// what the arena held at that time, so the arena never holds more than the output of two rounds.
+// the output from before that time, so the arena never holds more than the output of two rounds.
 
 const (
 	// A flush writes to at least minFlushConns connections, or at least minFlushBytes. That takes about a millisecond.

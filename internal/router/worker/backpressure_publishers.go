@@ -20,10 +20,10 @@ type publisherLimit struct {
 	bySession      map[uint64]limitedPublisher // at most maxPausedSenders entries
 }
 
-// limitedPublisher is what one publisher has caused since the limit began.
+// limitedPublisher is the state of one publisher since the limit began.
 type limitedPublisher struct {
 	outputBytes int64
-	pausedUntil int64 // when the pause expires by itself, or 0 if the publisher was not paused
+	pausedUntil int64 // when the pause expires, or 0 if the publisher was not paused
 }
 
 // publisherLimitHost is the interface through which a publisherLimit uses its worker.
