@@ -208,7 +208,7 @@ image: build ## bin/kleeblatt.oci.tar: a container's image for the CPUs in LINUX
 release: NODE = kleeblatt/internal/node
 release: STAMP = -X $(NODE).Version=$(VERSION) -X $(NODE).Commit=$(COMMIT) -X $(NODE).Date=$(DATE) -X main.version=$(VERSION)
 release: export SOURCE_DATE_EPOCH = $(shell git log -1 --format=%ct)
-release: image ## bin/release: archives, Debian packages, the image, the npm package, the Python wheel, checksums; LINUX=amd64 SYSTEMS=linux builds one platform
+release: image ## bin/release: archives, Debian packages, the image, wheels and npm packages of the server and the clients, checksums; LINUX=amd64 SYSTEMS=linux builds one platform
 	rm -rf bin/release bin/share && mkdir -p bin/release bin/share
 	for s in $(filter-out linux,$(SYSTEMS)); do for p in $(PROCESSORS); do GOOS=$$s GOARCH=$$p $(RELEASE) -o bin/$$s-$$p/ ./cmd/kleeblatt || exit 1; done; done
 	bin/kleeblatt completion bash >bin/share/kleeblatt.bash

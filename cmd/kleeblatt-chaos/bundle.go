@@ -16,8 +16,8 @@ import (
 const bundleUsage = `usage: kleeblatt-chaos bundle --with FOLDER --out FOLDER BINARY…
 
 Packs each kleeblatt binary into an archive, together with the files in --with. It first writes the manual (docs/)
-and the licences of all linked modules (LICENSES) into that folder. It also writes the npm package kleeblatt.tgz
-and the Python client's wheel to --out. Run it in the root of the source tree, as make release does.
+and the licences of all linked modules (LICENSES) into that folder. It also writes wheels and npm packages of each
+binary and of the clients to --out. Run it in the root of the source tree, as make release does.
 
 `
 
@@ -94,8 +94,14 @@ func writeBundles(files []string, extrasDir, outDir string, o release.Options, o
 		if err != nil {
 			return err
 		}
-		if err := os.WriteFile(filepath.Join(outDir, name), packed, 0o644); err != nil {
+		packages, err := release.ServerPackages(b, platform, licences, o)
+		if err != nil {
 			return err
+		}
+		for _, f := range append(packages, release.File{Name: name, Mode: 0o644, Text: packed}) {
+			if err := os.WriteFile(filepath.Join(outDir, f.Name), f.Text, f.Mode); err != nil {
+				return err
+			}
 		}
 		fmt.Fprintf(out, "%s: the binary has %d bytes, the archive %d\n", name, len(b), len(packed))
 	}

@@ -60,7 +60,7 @@ func TestInstallation(t *testing.T) {
 	repository, work := publishSource(t), t.TempDir()
 	shell(t, work, pageCommands(t, "git clone URL", "URL", "file://"+repository), "GOBIN="+work+"/bin")
 	shell(t, work+"/kleeblatt", "make release LINUX="+runtime.GOARCH+" SYSTEMS=linux\ncd bin/release\nsha256sum -c SHA256SUMS\n"+
-		"dpkg-deb -x kleeblatt_*.deb ../../../deb\ntar -xzf kleeblatt-*.tar.gz -C ../../..\nls kubernetes.yaml kubernetes-durable.yaml\ncp kleeblatt.tgz ../../..\ncd ../../..\nrm -rf kleeblatt")
+		"dpkg-deb -x kleeblatt_*.deb ../../../deb\ntar -xzf kleeblatt-*.tar.gz -C ../../..\nls kubernetes.yaml kubernetes-durable.yaml\ncp kleeblatt.tgz ../../..\nmkdir ../../../release\nmv *.whl *.tgz ../../../release\ncd ../../..\nrm -rf kleeblatt")
 	installed, packaged := work+"/bin/kleeblatt", work+"/deb/usr/bin/kleeblatt"
 	for i, binary := range []string{installed, packaged} {
 		c.nodes[i].program = func() (string, error) { return binary, nil }
@@ -88,6 +88,7 @@ func TestInstallation(t *testing.T) {
 		t.Log(shell(t, work, packaged+" version"))
 		routes(t, packaged, n2, work, packaged, "sub", "--url", n2.ws(), "com.example.greeting")
 	})
+	t.Run("without Go", func(t *testing.T) { testPackagesWithoutGo(t, work+"/release") })
 	t.Run("manual", func(t *testing.T) {
 		// cmd/release tests the links. Here the package and the archive have to contain the same, complete folder.
 		shell(t, work, "diff -r -x copyright deb/usr/share/doc/kleeblatt kleeblatt-"+node.Version+"-linux-*/docs\n"+
@@ -108,7 +109,7 @@ func TestInstallation(t *testing.T) {
 		dir := t.TempDir() // allow_remote=none is the default of npm 12
 		writeFile(t, dir+"/package.json", "{}")
 		writeFile(t, dir+"/app.mjs", jsSubscriber)
-		t.Log(shell(t, dir, pageCommands(t, "npm install", "127.0.0.1:8080", n2.client)+"npm ci\nnpm ls --parseable --long kleeblatt | cut -d: -f2",
+		t.Log(shell(t, dir, pageCommands(t, "curl -fO", "127.0.0.1:8080", n2.client)+"npm ci\nnpm ls --parseable --long kleeblatt | cut -d: -f2",
 			"npm_config_cache="+t.TempDir(), "npm_config_audit=false", "npm_config_fund=false", "npm_config_update_notifier=false",
 			"npm_config_loglevel=error", "no_proxy=127.0.0.1", "npm_config_allow_remote=none"))
 		routes(t, installed, n1, dir, js, "app.mjs", n2.ws())

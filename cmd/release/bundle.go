@@ -52,7 +52,11 @@ func Bundle(binary []byte, platform string, extraFiles []File, o Options) (name 
 }
 
 func packTar(w io.Writer, folder string, files []File, modTime time.Time) error {
-	packed, err := gzip.NewWriterLevel(w, gzip.BestCompression)
+	return packTarAtLevel(w, folder, files, modTime, gzip.BestCompression)
+}
+
+func packTarAtLevel(w io.Writer, folder string, files []File, modTime time.Time, level int) error {
+	packed, err := gzip.NewWriterLevel(w, level)
 	if err != nil {
 		return err
 	}

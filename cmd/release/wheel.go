@@ -36,11 +36,20 @@ func Wheel(source fs.FS, o Options) (name string, packed []byte, err error) {
 	}
 	distribution := o.Name + "-" + o.Version
 	info := distribution + ".dist-info/"
-	files = append(files,
+	return packWheel(distribution, "any", o, append(files,
 		File{info + "licenses/LICENSE", 0o644, licence},
 		File{info + "entry_points.txt", 0o644, []byte("[pytest11]\nkleeblatt.pytest_plugin=kleeblatt.pytest_plugin\n\n")},
-		File{info + "METADATA", 0o644, metadata},
-		File{info + "WHEEL", 0o644, []byte("Wheel-Version: 1.0\nGenerator: kleeblatt\nRoot-Is-Purelib: true\nTag: py3-none-any\n")})
+		File{info + "METADATA", 0o644, metadata}))
+}
+
+// packWheel packs files as a wheel, and adds WHEEL and RECORD. platforms is "any", or platform tags with dots between them.
+func packWheel(distribution, platforms string, o Options, files []File) (name string, packed []byte, err error) {
+	info := distribution + ".dist-info/"
+	wheel := fmt.Appendf(nil, "Wheel-Version: 1.0\nGenerator: kleeblatt\nRoot-Is-Purelib: %t\n", platforms == "any")
+	for platform := range strings.SplitSeq(platforms, ".") {
+		wheel = fmt.Appendf(wheel, "Tag: py3-none-%s\n", platform)
+	}
+	files = append(files, File{info + "WHEEL", 0o644, wheel})
 
 	var record []byte
 	for _, f := range files {
@@ -52,7 +61,7 @@ func Wheel(source fs.FS, o Options) (name string, packed []byte, err error) {
 
 	var b bytes.Buffer
 	err = packZip(&b, "", files, o.Time)
-	return distribution + "-py3-none-any.whl", b.Bytes(), err
+	return distribution + "-py3-none-" + platforms + ".whl", b.Bytes(), err
 }
 
 // wheelMetadataFields maps the keys of pyproject.toml to the lines of METADATA. A list gives one line for each of its strings.

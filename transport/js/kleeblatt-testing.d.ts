@@ -3,7 +3,7 @@
 /** Starts nodes on free ports of 127.0.0.1, and resolves when they are ready. An open cluster does not keep the process alive. */
 export function startCluster(options?: ClusterOptions): Promise<Cluster>;
 
-/** Returns the server's path: from KLEEBLATT_BINARY, from the package kleeblatt-server, or else its name, to be found on PATH. */
+/** Returns the server's path: from KLEEBLATT_BINARY, from this platform's kleeblatt-server package, or else its name, to be found on PATH. */
 export function findBinary(): string;
 
 export interface ClusterOptions {

@@ -17,17 +17,18 @@ function nodeModule(name: string): any {
 }
 
 // Test runners replace the global process, and tests set variables in that one.
-declare const process: {env: Record<string, string | undefined>; cwd(): string};
+declare const process: {env: Record<string, string | undefined>; platform: string; arch: string; cwd(): string};
 
 export const findBinary: typeof api.findBinary = () => {
   if (process.env.KLEEBLATT_BINARY) return process.env.KLEEBLATT_BINARY;
-  const load = nodeModule("module").createRequire(nodeModule("path").join(process.cwd(), "index.js"));
+  const {join} = nodeModule("path");
+  const {resolve} = nodeModule("module").createRequire(join(process.cwd(), "index.js"));
   try {
-    load.resolve("kleeblatt-server");
+    const manifest = resolve(`kleeblatt-server-${process.platform}-${process.arch}/package.json`);
+    return join(manifest, "..", process.platform === "win32" ? "kleeblatt.exe" : "kleeblatt");
   } catch {
     return "kleeblatt";
   }
-  return load("kleeblatt-server").findBinary();
 };
 
 /** The process of kleeblatt testcluster. It keeps this process alive only while a response is awaited. */
