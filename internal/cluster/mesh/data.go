@@ -51,8 +51,9 @@ type laneFlowControl struct {
 	// congestionNanos grows by the time during which some lane is under backpressure, and shrinks by the time during
 	// which none is. congestionUpdatedAt is when it was last updated.
 	congestionNanos, congestionUpdatedAt int64
-	// storeFramesSent and storeFramesReceived count the frames between event stores, apart from those of lanes that are detached now.
-	storeFramesSent, storeFramesReceived uint64
+	// internalFramesSent and internalFramesReceived count the frames between event stores, apart from those of lanes that are
+	// detached now, and the background requests with their responses.
+	internalFramesSent, internalFramesReceived uint64
 }
 
 // Send queues a frame. Frames in one lane stay in order.
@@ -73,19 +74,25 @@ func (p *Peer) send(lane uint64, frame []byte, call bool) {
 
 // SendStore is Send for a message between event stores, which Stats does not count as data.
 func (p *Peer) SendStore(lane uint64, msg []byte) {
-	if p.Send(lane, msg); p.State() < link.Down {
-		p.laneFlowControl.storeFramesSent++
+	p.Send(lane, msg)
+	p.countInternalFrameSent()
+}
+
+// countInternalFrameSent excludes the frame that was just sent from the data in Stats, unless the link has rejected it.
+func (p *Peer) countInternalFrameSent() {
+	if p.State() < link.Down {
+		p.laneFlowControl.internalFramesSent++
 	}
 }
 
 // ReceivedStore counts a received frame as a message between event stores, so that Stats does not report it as client
 // data.
-func (p *Peer) ReceivedStore() { p.laneFlowControl.storeFramesReceived++ }
+func (p *Peer) ReceivedStore() { p.laneFlowControl.internalFramesReceived++ }
 
 // Stats returns the counters of the link.
 func (p *Peer) Stats() link.Stats {
 	defer p.unlockIfLocked(p.lockIfDetached())
-	s, out, in := p.link.Stats(), p.laneFlowControl.storeFramesSent, p.laneFlowControl.storeFramesReceived
+	s, out, in := p.link.Stats(), p.laneFlowControl.internalFramesSent, p.laneFlowControl.internalFramesReceived
 	for i := range p.detachedLanes.outgoing {
 		out, in = out+p.detachedLanes.outgoing[i].storeFrameCountOrZero(), in+p.detachedLanes.incoming[i].storeFrameCountOrZero()
 	}

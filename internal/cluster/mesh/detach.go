@@ -223,7 +223,7 @@ func (p *Peer) removeLane(l *lane) {
 	l.requestFlush()
 	if l.isOutgoing {
 		m.detachState.outgoingCount--
-		p.laneFlowControl.storeFramesSent += l.storeFrameCount
+		p.laneFlowControl.internalFramesSent += l.storeFrameCount
 		if now-l.createdAt > maxLaneRedialDelay {
 			d.retryBackoffNanos[l.laneNumber] = 0
 		}
@@ -232,7 +232,7 @@ func (p *Peer) removeLane(l *lane) {
 	} else {
 		m.detachState.incomingCount--
 		l.host.incomingLaneCount--
-		p.laneFlowControl.storeFramesReceived += l.storeFrameCount
+		p.laneFlowControl.internalFramesReceived += l.storeFrameCount
 	}
 	if l.sender != nil || l.receiver != nil {
 		p.adjustDetachedCount(-1)

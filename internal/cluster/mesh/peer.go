@@ -152,7 +152,7 @@ func (p *Peer) Restart() {
 	for lane := range uint8(32) {
 		p.setLaneFull(lane, false)
 	}
-	p.laneFlowControl.storeFramesSent, p.laneFlowControl.storeFramesReceived = 0, 0
+	p.laneFlowControl.internalFramesSent, p.laneFlowControl.internalFramesReceived = 0, 0
 	p.connectAttempt = connectAttempt{}
 	p.neighbours.cacheValid = false
 	config := m.config.NewLinkConfig(p.name)

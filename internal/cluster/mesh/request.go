@@ -35,6 +35,7 @@ type request struct {
 	requestNumber uint64
 	targetPeer    *Peer
 	deadline      int64
+	isBackground  bool
 	onResponse    func(response []byte, ok bool)
 }
 
@@ -57,7 +58,8 @@ func (m *Mesh) RemoveHandler(kind wire.RequestKind) { delete(m.requests.handlers
 
 // SetBackgroundRequestKinds sets the kinds of requests that no client waits for, and that do no harm if they arrive
 // after they have failed. The link treats all other requests like calls: it detects a failure quickly even under
-// overload, and then closes its connection so that those requests are not executed late.
+// overload, and then closes its connection so that those requests are not executed late. Peer.Stats counts only
+// those as data.
 func (m *Mesh) SetBackgroundRequestKinds(kinds ...wire.RequestKind) {
 	m.requests.backgroundKinds = kinds
 }
@@ -73,10 +75,14 @@ func (p *Peer) Request(kind wire.RequestKind, body []byte, timeout time.Duration
 	}
 	r.lastRequestNumber++
 	deadline := p.mesh.loop.Now() + int64(timeout)
-	r.inFlight = append(r.inFlight, request{requestNumber: r.lastRequestNumber, targetPeer: p, deadline: deadline, onResponse: done})
+	isBackground := slices.Contains(r.backgroundKinds, kind)
+	r.inFlight = append(r.inFlight, request{requestNumber: r.lastRequestNumber, targetPeer: p, deadline: deadline, isBackground: isBackground, onResponse: done})
 	r.earliestDeadline = machine.EarlierDeadline(r.earliestDeadline, deadline)
 	frame := wire.AppendRequest(nil, &wire.Request{ID: r.lastRequestNumber, Kind: kind, Body: body})
-	p.send(r.lastRequestNumber%wire.NumSharedLanes, frame, !slices.Contains(r.backgroundKinds, kind))
+	p.send(r.lastRequestNumber%wire.NumSharedLanes, frame, !isBackground)
+	if isBackground {
+		p.countInternalFrameSent()
+	}
 }
 
 // ExpireRequests fails the requests whose timeout has passed.
@@ -97,7 +103,10 @@ func (p *Peer) receiveRequest(frame []byte) {
 		m.requests.completeRequest(p, &q)
 		return
 	}
-	number := q.ID
+	number, isBackground := q.ID, slices.Contains(m.requests.backgroundKinds, q.Kind)
+	if isBackground {
+		p.laneFlowControl.internalFramesReceived++
+	}
 	respond := func(response []byte, ok bool) {
 		if m.peersBySlot[p.slot] != p {
 			return // the peer has been removed meanwhile
@@ -106,6 +115,9 @@ func (p *Peer) receiveRequest(frame []byte) {
 			response, ok = nil, false
 		}
 		p.Send(number%wire.NumSharedLanes, wire.AppendRequest(nil, &wire.Request{ID: number, IsResponse: true, WasHandled: ok, Body: response}))
+		if isBackground {
+			p.countInternalFrameSent()
+		}
 	}
 	if h := m.requests.handlers[q.Kind]; h != nil {
 		h(p.name, q.Body, respond)
@@ -127,6 +139,9 @@ func (r *requestTable) completeRequest(from *Peer, response *wire.Request) {
 	i, found := slices.BinarySearchFunc(r.inFlight, response.ID, func(q request, n uint64) int { return cmp.Compare(q.requestNumber, n) })
 	if !found || r.inFlight[i].targetPeer != from {
 		return // the request has timed out
+	}
+	if r.inFlight[i].isBackground {
+		from.laneFlowControl.internalFramesReceived++
 	}
 	done := r.inFlight[i].onResponse
 	r.inFlight = slices.Delete(r.inFlight, i, i+1)

@@ -116,3 +116,18 @@ func TestRequestsInFlightAreBounded(t *testing.T) {
 		t.Errorf("%d have ended, %d wait", refused, n.Cluster().Mesh().Stats().Requests)
 	}
 }
+
+// Nodes compare their settings every few seconds. That must not show in the metrics of the clients' traffic.
+func TestBackgroundRequestIsNotCountedAsData(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewWorld(t, 1, "a", "b")
+	counts := func() [4]uint64 {
+		a, b := w.Nodes[0].Member("b").Link().Stats(), w.Nodes[1].Member("a").Link().Stats()
+		return [4]uint64{a.DataOut, a.DataIn, b.DataOut, b.DataIn}
+	}
+	before := counts()
+	requestAll(w, w.Nodes[0], wire.RequestSettingsChecksums, time.Second).expect(t, 1, 1, true)
+	if after := counts(); after != before {
+		t.Errorf("the frame counts have changed from %v to %v", before, after)
+	}
+}
