@@ -65,7 +65,7 @@ func guideConfig(t *testing.T, example string) string {
 // may show only roles or only users, so warnings about that are allowed.
 func TestGuideConfigurations(t *testing.T) {
 	for _, name := range []string{
-		"authentication.md", "authorization.md", "clustering.md", "history.md", "load-balancing.md", "monitoring.md", "plugins.md", "presence.md",
+		"authentication.md", "authorization.md", "clustering.md", "history.md", "monitoring.md", "plugins.md", "presence.md",
 		"resource-limits.md", "retained-events.md", "reverse-proxies.md", "rolling-restarts.md", "tls.md", "transports.md",
 	} {
 		for _, example := range guideBlocks(t, name, "", "yaml") {

@@ -312,7 +312,7 @@ func TestProcessOneUserCannotExhaustAPool(t *testing.T) {
 }
 
 func TestEveryPoolOfTheManualIsAbused(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/resource-limits.md")
+	manual, err := os.ReadFile("../../docs/reference/resources.md")
 	if err != nil {
 		t.Fatal(err)
 	}

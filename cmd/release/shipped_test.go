@@ -136,10 +136,10 @@ func between(t *testing.T, text, begin, end string) string {
 
 // The manual has a section for each alarm.
 func TestPageKnowsAlarms(t *testing.T) {
-	page := shipped(t, "../../docs/alarms.md")
+	page := shipped(t, "../../docs/reference/alarms.md")
 	for _, name := range alarm.Names() {
 		if !strings.Contains(page, "\n### "+name+"\n") {
-			t.Errorf("docs/alarms.md has no section for the alarm %s", name)
+			t.Errorf("docs/reference/alarms.md has no section for the alarm %s", name)
 		}
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// These thresholds decide which traffic problems are reported. docs/monitoring.md lists them.
+// These thresholds decide which traffic problems are reported. docs/reference/diagnostics.md lists them.
 const (
 	maxProblemsPerKind = 3
 
