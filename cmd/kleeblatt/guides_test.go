@@ -67,6 +67,7 @@ func TestGuideConfigurations(t *testing.T) {
 	for _, name := range []string{
 		"authentication.md", "authorization.md", "clustering.md", "history.md", "monitoring.md", "plugins.md", "presence.md",
 		"resource-limits.md", "retained-events.md", "reverse-proxies.md", "rolling-restarts.md", "tls.md", "transports.md",
+		"tokens.md", "reference/crossbar-authentication.md",
 	} {
 		for _, example := range guideBlocks(t, name, "", "yaml") {
 			cfg, err := config.Parse([]string{"--config", guideConfig(t, example)})
