@@ -1,3 +1,4 @@
+import type {Dispatcher} from "./addresses.ts";
 import {deferred, ignore, Timers} from "./async.ts";
 import type {Authenticator} from "./auth.ts";
 import {utf8} from "./bytes.ts";
@@ -99,11 +100,11 @@ export class Connection {
   #suspectPublication?: {message: Message; reject: () => void};
   #largestSent: {bytes: number; id: number} & SendOptions = {bytes: 0, id: 0};
 
-  constructor(url: string, codec: Codec, timing: Timing, silenceTimeout: number) {
+  constructor(url: string, codec: Codec, timing: Timing, silenceTimeout: number, dispatcher?: Dispatcher) {
     this.url = url;
     this.#codec = codec;
     this.#timing = timing;
-    this.socket = new WebSocket(url, codec.protocol);
+    this.socket = new WebSocket(url, dispatcher ? ({protocols: codec.protocol, dispatcher} as any) : codec.protocol);
     this.socket.binaryType = "arraybuffer";
     this.socket.onopen = () => this.#opened.resolve();
     this.socket.onclose = (event) => this.#onSocketClosed(event);

@@ -1,9 +1,11 @@
+import {type Dispatcher, otherAddresses} from "./addresses.ts";
 import {maxTimerDelay, Timers} from "./async.ts";
 import {type Authenticator, findAuthMethod} from "./auth.ts";
 import type {Config} from "./config.ts";
 import {Connection} from "./connection.ts";
 import {withDeadline} from "./deadline.ts";
 import {messageOf, SignedOut, uriOf, WampError} from "./errors.ts";
+import {notResponding} from "./liveness.ts";
 import {Prober} from "./probe.ts";
 import {featureNotSupported, networkFailure} from "./protocol.ts";
 
@@ -117,8 +119,8 @@ export class Dialer {
     throw error;
   }
 
-  /** Opens a connection and joins the realm. */
-  async #dial(url: string): Promise<Connection> {
+  /** Opens a connection and joins the realm. `addresses` are those that remain if the first one of the host has been silent. */
+  async #dial(url: string, addresses?: Dispatcher[]): Promise<Connection> {
     const {realm, auth, codec, timing, silenceTimeout} = this.#config;
     if (await this.#prober.isDown(url, this.#host.closing)) throw new WampError(networkFailure, `${url}: cannot connect`);
     const {authid, ...secrets} = auth;
@@ -131,7 +133,7 @@ export class Dialer {
       authenticators[name] = await createAuthenticator(secret, authid as string);
     }
     if (this.#host.closing.aborted) throw this.#host.closing.reason;
-    const connection = new Connection(url, codec, timing, silenceTimeout);
+    const connection = new Connection(url, codec, timing, silenceTimeout, addresses?.shift());
     this.#host.onConnection(connection);
     try {
       await connection.join(realm, authid, authenticators);
@@ -140,6 +142,8 @@ export class Dialer {
     } catch (e) {
       this.#prober.record(url, uriOf(e) !== networkFailure);
       connection.close(messageOf(e));
+      const remaining = uriOf(e) === networkFailure && (addresses ?? (connection.closeReason === notResponding && (await otherAddresses(url))));
+      if (remaining && remaining.length) return this.#dial(url, remaining);
       throw e;
     }
     this.#prober.record(url, true);

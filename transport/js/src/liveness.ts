@@ -7,6 +7,8 @@ const downloadPingInterval = 20_000;
 /** A resolver waits 5 s for each name server that is down, and may do so for several search domains. */
 const lookupTimeout = 30_000;
 
+export const notResponding = "the node is not responding";
+
 declare const process: {getBuiltinModule?(name: string): any} | undefined;
 
 export interface LivenessHost {
@@ -123,7 +125,7 @@ export class Liveness {
     if (isConnecting && this.#isLookingUp(now)) this.#quietTicks = 0;
     const isDownloading = hasReceived && this.#ticksSinceSend * this.#interval >= downloadPingInterval;
     this.#ticksSinceSend++;
-    if (this.#quietTicks >= (isConnecting ? 5 : 9 * chunks)) this.#host.close("the node is not responding");
+    if (this.#quietTicks >= (isConnecting ? 5 : 9 * chunks)) this.#host.close(notResponding);
     else if ((this.#quietTicks % 4 === 0 || isDownloading) && this.#host.id) this.#host.ping();
   }
 }

@@ -1,8 +1,10 @@
 // When the client reconnects, and as whom.
 import assert from "node:assert/strict";
 import dns from "node:dns";
-import {getEventListeners} from "node:events";
+import {getEventListeners, once} from "node:events";
+import net from "node:net";
 import {test} from "node:test";
+import {setImmediate} from "node:timers/promises";
 import {open, Proxy, tokenFor, uniqueUri, until, url} from "./helpers.mjs";
 
 const userChanged = {uri: "kleeblatt.error.user_changed"};
@@ -206,6 +208,23 @@ test("a slow name server does not count as a silent node", async (t) => {
   await until(() => lookups.length);
   for (let i = 0; i < 12; i++) tick(1000);
   for (const respond of lookups) respond();
+  assert.equal((await opening).status.state, "connected");
+});
+
+test("a frozen node at the first address of a host name is skipped", {skip: process.platform !== "linux" && "needs 127.0.0.2"}, async (t) => {
+  const frozen = net.createServer().listen(Number(new URL(url).port), "127.0.0.2");
+  await once(frozen, "listening");
+  t.after(() => frozen.close());
+  const addresses = [{address: "127.0.0.2", family: 4}, {address: "127.0.0.1", family: 4}];
+  t.mock.method(dns, "lookup", (/** @type {any[]} */ ...args) => process.nextTick(args.at(-1), null, addresses));
+  const tick = controlTicks(t);
+  const opening = open(t, {url: url.replace("127.0.0.1", "nodes.test"), silenceTimeout: 10_000});
+  const [socket] = await once(frozen, "connection");
+  t.after(() => socket.destroy());
+  for (let i = 0; i < 5; i++) {
+    await setImmediate(); // lets the client's own lookup finish
+    tick(1000);
+  }
   assert.equal((await opening).status.state, "connected");
 });
 

@@ -1,0 +1,27 @@
+declare const process: {getBuiltinModule?(name: string): any};
+
+/** The part of undici's Dispatcher that the WebSocket of Node.js uses. */
+export interface Dispatcher {
+  dispatch(options: {origin: string; headers: object}, handler: unknown): unknown;
+}
+
+/**
+ * Node.js stays with the first address that accepts a TCP connection, which a frozen node still does. This returns a dispatcher
+ * for each further address of the URL's host. Other runtimes do not let a WebSocket choose its address, and get none.
+ */
+export async function otherAddresses(url: string): Promise<Dispatcher[]> {
+  // The global dispatcher has the application's settings for proxies and TLS.
+  const agent: Dispatcher | undefined = (globalThis as any)[Symbol.for("undici.globalDispatcher.1")];
+  if (!agent) return [];
+  const {host, hostname} = new URL(url);
+  const found = await new Promise<{address: string; family: number}[]>((resolve) => {
+    process.getBuiltinModule!("node:dns").lookup(hostname, {all: true}, (_: unknown, all = []) => resolve(all));
+  }).catch(() => []);
+  return found.slice(1).map(({address, family}) => ({
+    dispatch(options, handler) {
+      const origin = options.origin.replace(`//${hostname}`, family === 6 ? `//[${address}]` : `//${address}`);
+      // The name for the certificate is also taken from the Host header.
+      return agent.dispatch({...options, origin, headers: {...options.headers, host}}, handler);
+    },
+  }));
+}
