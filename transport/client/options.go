@@ -1,6 +1,10 @@
 package client
 
-import engine "kleeblatt/internal/client"
+import (
+	"bytes"
+
+	engine "kleeblatt/internal/client"
+)
 
 // Custom holds custom options, whose names start with "x_". Values are encoded as in [Args].
 //
@@ -36,6 +40,11 @@ func decodeCustomOptions(p engine.PassedOptions) Custom {
 	}
 	c := make(Custom, len(encoded))
 	for name, text := range encoded {
+		// Each record of an outbox has a key. encoding/json would make the stack of every handler's goroutine grow.
+		if len(text) >= 2 && text[0] == '"' && text[len(text)-1] == '"' && bytes.IndexByte(text, '\\') < 0 {
+			c[name] = string(text[1 : len(text)-1])
+			continue
+		}
 		var v any
 		if unmarshalWithBinary(text, &v) == nil {
 			c[name] = v

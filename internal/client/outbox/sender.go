@@ -130,6 +130,9 @@ func (b *Box) sendNext(ctx context.Context, conn client.Connection, now time.Tim
 func (b *Box) startCall(ctx context.Context, conn client.Connection, e *recordState, r Record, l *lane) {
 	l.inFlight++
 	timeout := e.callTimeout
+	// The record is encoded here, because that would make the stack of each new goroutine grow.
+	p := client.Payload{Serializer: wamp.JSON, Payload: codec.Payload{N: 1, Raw: slices.Concat([]byte("["), r.Value, []byte("]"))}}
+	call, err := b.client.PrepareOutboxCall(b.options.Procedure, r.Key, p)
 	previous, queued := b.lastCallQueued, make(chan struct{})
 	b.lastCallQueued = queued
 	b.goroutines.Go(func() {
@@ -137,7 +140,9 @@ func (b *Box) startCall(ctx context.Context, conn client.Connection, e *recordSt
 			<-previous
 		}
 		onQueued := sync.OnceFunc(func() { close(queued) })
-		err := b.deliverRecord(ctx, conn, r, timeout, onQueued)
+		if err == nil {
+			err = deliver(ctx, conn, call, timeout, onQueued)
+		}
 		onQueued()
 		if err == nil || ctx.Err() == nil {
 			b.onDeliveryResult(e, l, err)
@@ -145,13 +150,8 @@ func (b *Box) startCall(ctx context.Context, conn client.Connection, e *recordSt
 	})
 }
 
-// deliverRecord sends a record and waits for the outcome. It does not use b.mu.
-func (b *Box) deliverRecord(ctx context.Context, conn client.Connection, r Record, timeout time.Duration, onQueued func()) error {
-	p := client.Payload{Serializer: wamp.JSON, Payload: codec.Payload{N: 1, Raw: slices.Concat([]byte("["), r.Value, []byte("]"))}}
-	call, err := b.client.PrepareOutboxCall(b.options.Procedure, r.Key, p)
-	if err != nil {
-		return err
-	}
+// deliver sends a record when the connection has capacity for it, and waits for the outcome.
+func deliver(ctx context.Context, conn client.Connection, call *client.PreparedCall, timeout time.Duration, onQueued func()) error {
 	if err := conn.AwaitSendCapacity(ctx); err != nil {
 		return err
 	}
@@ -159,7 +159,7 @@ func (b *Box) deliverRecord(ctx context.Context, conn client.Connection, r Recor
 		return err
 	}
 	defer conn.EndTurn()
-	_, err = conn.AttemptCall(ctx, call, timeout, nil, onQueued)
+	_, err := conn.AttemptCall(ctx, call, timeout, nil, onQueued)
 	return err
 }
 
