@@ -56,6 +56,7 @@ type historyScenario struct {
 	lastFaultAt, lastSlowLinkAt, lastNodeAbsentAt, lastStartOrExitAt int64
 
 	lastDiskLoadAt int64 // when a node last started with a disk
+	lastExitAt     int64
 
 	topics [historyTopicCount]*topicLog
 	events []*historyEvent // all published events, by payloadIndex
@@ -302,6 +303,7 @@ func (r *historyScenario) onProcessExit(p *process) {
 	if !p.shutdownComplete {
 		r.removeWitness(h)
 	}
+	r.lastExitAt = w.now
 	h.isDraining = false
 	h.wasKilledWhileExiting = p.isShuttingDown && !p.shutdownComplete
 	h.peerLinkedSince = [maxHistoryHosts]int64{}

@@ -315,6 +315,13 @@ func (k copyTracker) unknownHolders(h *historyHost, t *topicLog, since int64) ho
 	})
 }
 
+// isDiscardingHistories reports whether all nodes are shutting down without a disk, and one of them no longer responds. None has
+// a successor, so its events end with it.
+func (r *historyScenario) isDiscardingHistories() bool {
+	return !r.isDurable && r.countHosts((*historyHost).isRunningAndNotDraining) == 0 &&
+		(r.countHosts((*historyHost).isExiting) > 0 || r.world.now-r.lastExitAt < int64(drainTimeout))
+}
+
 // beginRead sets the fields of x that describe lost and unknown copies. h is the reader's host.
 func (k copyTracker) beginRead(x *historyRead, h *historyHost) {
 	r := k.scenario
@@ -326,8 +333,11 @@ func (k copyTracker) beginRead(x *historyRead, h *historyHost) {
 			reachable = append(reachable, peer.historyCopies[x.topic.index].events...)
 		}
 	}
+	wasStopping := r.isDiscardingHistories()
 	x.mayBeLost = func(e *historyEvent) bool {
 		switch {
+		case wasStopping || r.isDiscardingHistories():
+			return true
 		case e.isLost || e.lostUntil >= x.sentAt || e.isExposed && x.topic.doubleLossAt >= x.sentAt:
 			return true
 		case unknown != 0 && !slices.Contains(reachable, e):
