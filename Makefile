@@ -114,11 +114,11 @@ bench: ## all benchmarks into bin/bench.txt, beside the baseline (minutes; what 
 bench-python: build ## CPU time per message of the Python client, autobahn-python and nats-py (1 min; needs Python 3.11 and an idle machine)
 	@.ci/python bench
 
-compare: build bin/nats-server ## measure all figures of docs/performance.md into bin/compare, and update its tables (18 min; resumes; needs an idle machine)
+compare: build bin/nats-server ## measure all figures of docs/internals/performance.md into bin/compare, and update its tables (18 min; resumes; needs an idle machine)
 	@status=0; bin/kleeblatt-chaos compare --parts all --rounds $(ROUNDS) --duration 1s --results bin/compare || status=1; \
 	if [ -f bin/compare/python.jsonl ]; then $(MAKE) --no-print-directory compare-results || status=1; fi; exit $$status
 
-compare-results: ## store the raw results of bin/compare, and regenerate the tables of docs/performance.md and README.md from them
+compare-results: ## store the raw results of bin/compare, and regenerate the tables of docs/internals/performance.md and README.md from them
 	mkdir -p $(COMPARED)
 	for f in bin/compare/*.jsonl; do gzip -9nc $$f >$(COMPARED)/$$(basename $$f).gz || exit 1; done
 	go test -vet=off -count=1 ./chaos/compare -run '^TestPagesMatchResults$$' -rewrite
@@ -137,15 +137,15 @@ line-bench: build bin/venv/installed ## downloads and backlogs of all three clie
 price: build ## count the instructions that a message costs, for CI to compare with (valgrind; 2 min)
 	bin/kleeblatt-chaos price --write $(PRICES)
 
-docs: ## regenerate docs/reference from the code (except conformance.md)
+docs: ## regenerate docs/reference from the code
 	go test -vet=off -count=1 ./internal/testing/reference -rewrite
 
-conformance: ## run the conformance tests and write their results to docs/reference/conformance.md
+conformance: ## run the conformance tests and write their results to docs/internals/conformance.md
 	@mkdir -p bin; status=0; \
 	go test -vet=off -json -count=1 $(ROWS) -skip '^TestTable$$' >bin/conformance.json || status=1; \
 	$(TABLE) && exit $$status
 
-table: ## write docs/reference/conformance.md from TOLD, a file with the output of go test -json
+table: ## write docs/internals/conformance.md from TOLD, a file with the output of go test -json
 	@$(TABLE)
 
 processes: ## tests that start, stop and kill real nodes

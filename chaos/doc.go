@@ -1,5 +1,5 @@
 // Package chaos contains no code. Its subpackages test and benchmark the router, and the kleeblatt-chaos command runs
-// them. None of them is linked into the product. See docs/testing.md for usage.
+// them. None of them is linked into the product. See docs/internals/testing.md for usage.
 //
 //	sim        deterministic simulation of whole clusters, with faults and checkers for the guarantees
 //	netlab     real nodes in network namespaces, with partitions between them

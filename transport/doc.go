@@ -1,7 +1,7 @@
 // Package transport moves WAMP messages and link frames between sockets and workers. It implements
 // framing, handshakes, resource limits and timeouts, and passes each message to a [Handler] without
 // interpreting it. Applications that need a WAMP client should use [kleeblatt/transport/client]
-// instead. For operating a node, see docs/transports.md in the repository.
+// instead. For operating a node, see docs/operate/transports.md in the repository.
 //
 //	           one Server                        one goroutine per loop
 //	┌──────────┐  least    ┌──────────────────────────────────────────────────────┐

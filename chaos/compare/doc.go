@@ -1,5 +1,5 @@
 // Package compare benchmarks kleeblatt against other routers on the same machine, and a cluster against a single node.
-// It implements `kleeblatt-chaos compare`, which generates the tables of docs/performance.md.
+// It implements `kleeblatt-chaos compare`, which generates the tables of docs/internals/performance.md.
 //
 //	table: programs × rows, alternating in each round
 //	                 │

@@ -31,7 +31,7 @@ func TestPageTakesFigures(t *testing.T) {
 // TestPagesMatchResults checks the generated tables of the manual against the raw results. -rewrite updates them.
 func TestPagesMatchResults(t *testing.T) {
 	contents := publishedBlocks(t)
-	for _, file := range []string{"../../docs/performance.md", "../../README.md"} {
+	for _, file := range []string{"../../docs/internals/performance.md", "../../README.md"} {
 		page, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

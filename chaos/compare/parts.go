@@ -14,7 +14,7 @@ type part struct {
 	table   func([]Result) string
 }
 
-// pageParts are the parts of docs/performance.md, in order.
+// pageParts are the parts of docs/internals/performance.md, in order.
 var pageParts = []part{
 	{connectionsName, (*run).measureConnections, connectionsTable},
 	againstNull.part("node"),

@@ -37,7 +37,7 @@ type Options struct {
 	Rounds   int
 	Duration time.Duration     // measured in each run
 	Rows     *regexp.Regexp    // the rows that are wanted
-	Parts    []string          // the names of the parts, or "all" for those of docs/performance.md; nil: node
+	Parts    []string          // the names of the parts, or "all" for those of docs/internals/performance.md; nil: node
 	Results  string            // the directory for raw results, from which a later run resumes; "": none
 	Cluster  bool              // adds the part cluster
 	Workers  bool              // adds the part workers

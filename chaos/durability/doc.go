@@ -1,6 +1,6 @@
 // Package durability tests and measures durable realms with real node processes on the loopback interface.
 //
-//	Kill     kills all nodes under load, and checks the guarantee of docs/durability.md after each restart
+//	Kill     kills all nodes under load, and checks the guarantee of docs/operate/durability.md after each restart
 //	Damage   restarts a node with a truncated file, flipped bits or a full file system
 //	Startup  measures the time until a node with a large store is ready
 //	Speed    compares retaining in a durable realm with a realm that is not

@@ -1,6 +1,6 @@
 """The fleet test: devices on slow lines lose line and power while nodes and backends are killed. At the end, every
 accepted reading must be in the database exactly once, or still in its outbox if the backend always fails on it.
-docs/testing.md describes it.
+docs/internals/testing.md describes it.
 """
 
 import argparse

@@ -10,7 +10,7 @@
 // the bound from the busiest loop, which is the quotient of two.
 // Invalid runs are listed but not used. The same input always produces the same bytes.
 //
-// docs/evaluation.md and docs/evaluation-figures.md are written by hand, around generated blocks. TestPagesMatchResults checks
+// docs/internals/evaluation.md and docs/internals/evaluation-figures.md are written by hand, around generated blocks. TestPagesMatchResults checks
 // the blocks and charts against the raw results in testdata, and updates them with -rewrite.
 //
 // Imports: chaos/raw, chaos/scenario (titles), the standard library.

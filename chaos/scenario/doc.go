@@ -19,7 +19,7 @@
 //   - Any node may be killed, and the node that bootstrapped the cluster is
 //     killed first.
 //
-// [Published] is the matrix behind docs/evaluation.md. [Plan] has every
+// [Published] is the matrix behind docs/internals/evaluation.md. [Plan] has every
 // scenario with all of its systems.
 //
 // Clients pick nodes as a load balancer would: they try them in random order,

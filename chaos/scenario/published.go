@@ -34,7 +34,7 @@ type selection struct {
 	concurrent   bool          // the runs mostly wait, so several run at a time
 }
 
-// published is the matrix behind docs/evaluation.md.
+// published is the matrix behind docs/internals/evaluation.md.
 var published = []selection{
 	{part: "owner", id: "A4", overhead: 11 * time.Second, concurrent: true},
 	{part: "faults", id: "A5", overhead: 11 * time.Second, concurrent: true},

@@ -10,7 +10,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// The delivery checker tests the guarantee of docs/recovery.md. It reads only the fault journal and the records of the
+// The delivery checker tests the guarantee of docs/build/recovery.md. It reads only the fault journal and the records of the
 // resumers, which are the simulated clients that reconnect and resume their subscriptions. The code in this file
 // detects duplicates and reorderings as events arrive. Losses (check_loss.go) and needless gap notices
 // (check_notices.go) are detected at the end of a run.

@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/auth"
 )
 
-// This file checks the guarantee in docs/durability.md. A disk covers (must contain) a write once its node has had that
+// This file checks the guarantee in docs/operate/durability.md. A disk covers (must contain) a write once its node has had that
 // write for 2 s without the disk alarm, or has shut down gracefully. A copy of a disk covers the same writes as the
 // original did, and a damaged or empty disk covers none.
 //

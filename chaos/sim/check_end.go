@@ -111,7 +111,7 @@ func (l *ledger) checkRequestsResponded(s *session) {
 	for id := uint64(1); id <= s.lastRequestID; id++ {
 		if q := s.pendingRequests[id]; q != nil && isOverdueSince(q.sentAt) {
 			if q.messageType == wamp.Publish && l.linksUnstableSince != nil && l.linksUnstableSince(s.node, q.sentAt) {
-				continue // The PUBLISHED is delayed until a replica has the event, as docs/recovery.md allows.
+				continue // The PUBLISHED is delayed until a replica has the event, as docs/build/recovery.md allows.
 			}
 			l.reportViolation("one answer per request", "session %v waits for the answer to %v since %v", s, q.messageType, timeSinceRunStart(q.sentAt))
 		}

@@ -48,7 +48,7 @@
 // # Resuming clients
 //
 // Resumers are clients that reconnect. They run the Go client's state machines (package resume) with kept subscriptions
-// and x_once publications. The delivery checker compares the records of their applications with docs/recovery.md, given
+// and x_once publications. The delivery checker compares the records of their applications with docs/build/recovery.md, given
 // the fault journal:
 //
 //	resumer ─▶ application (duplicates, order) ─▶ check_loss (missing events), check_notices (needless gap notices)

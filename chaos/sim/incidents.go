@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// faultSeverity classifies a fault by the rows of the table in docs/recovery.md.
+// faultSeverity classifies a fault by the rows of the table in docs/build/recovery.md.
 type faultSeverity uint8
 
 const (

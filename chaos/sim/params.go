@@ -69,7 +69,7 @@ const defaultLanesOneInNRuns = 3
 const lowRetainedLimitOneInNRuns = 6
 
 // faultRegime selects which kinds of fault a run injects. Every regime but regimeAnyFaults injects one fault at a time on a
-// network without packet loss. Under those conditions, docs/recovery.md promises that no event is missing.
+// network without packet loss. Under those conditions, docs/build/recovery.md promises that no event is missing.
 type faultRegime uint8
 
 const (

@@ -19,7 +19,7 @@ const clientsUsage = `usage: kleeblatt-chaos clients --adapter NAME=COMMAND [--F
 
 Checks client libraries against the client specification. It starts nodes on the loopback interface, and plays
 scenarios with each adapter through a proxy that injects faults. With several adapters it also tests them with
-each other. The exit status is 0 only if no scenario fails. See docs/reference/client-suite.md.
+each other. The exit status is 0 only if no scenario fails. See docs/internals/client-suite.md.
 
 `
 

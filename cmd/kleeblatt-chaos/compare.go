@@ -22,7 +22,7 @@ workloads as from "kleeblatt bench", and the result is messages per CPU second o
 on the first CPU and the load generator on the last, so keep the machine otherwise idle. The exit status
 is 1 if any message was lost, duplicated or reordered. If nats-server or bun is installed, it is measured too.
 
-The parts of docs/performance.md are connections, node, cluster, workers, transports, recovery, latency, rooms,
+The parts of docs/internals/performance.md are connections, node, cluster, workers, transports, recovery, latency, rooms,
 overhead, stress, streams and python. The part diagnostics has further experiments for work on the router.
 
   kleeblatt-chaos compare --parts all --results bin/compare
@@ -31,7 +31,7 @@ overhead, stress, streams and python. The part diagnostics has further experimen
 
 `
 
-// compareRouters implements the compare command, which runs the benchmarks whose results appear in docs/performance.md.
+// compareRouters implements the compare command, which runs the benchmarks whose results appear in docs/internals/performance.md.
 func compareRouters(args []string, out, stderr io.Writer) int {
 	o := compare.Options{Rows: regexp.MustCompile(""), Commit: buildRevision(), Progress: stderr}
 	var format, page string

@@ -3,5 +3,5 @@
 //
 //	arguments ─▶ command ─▶ a package under chaos ─▶ report
 //
-// It has no state. Each command parses its flags and calls one of those packages. See docs/testing.md for usage.
+// It has no state. Each command parses its flags and calls one of those packages. See docs/internals/testing.md for usage.
 package main

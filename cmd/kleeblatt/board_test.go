@@ -19,7 +19,7 @@ func TestBoardTutorial(t *testing.T) {
 		for _, name := range names {
 			sources.WriteString(page(t, name))
 		}
-		for _, snippet := range guideBlocks(t, "board-tutorial.md", "", language) {
+		for _, snippet := range guideBlocks(t, "start/board-tutorial.md", "", language) {
 			if !strings.Contains(sources.String(), snippet) {
 				t.Errorf("the tutorial has a snippet that is not in %s:\n%s", pattern, snippet)
 			}

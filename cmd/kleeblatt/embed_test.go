@@ -24,14 +24,14 @@ func TestProcessEmbeddingExampleBuilds(t *testing.T) {
 		t.Skip("it builds a program: set KLEEBLATT_PROCESSES=1")
 	}
 	t.Parallel()
-	_, program, shown := strings.Cut(page(t, "../../docs/embedding.md"), "```go\n")
+	_, program, shown := strings.Cut(page(t, "../../docs/clients/embedding.md"), "```go\n")
 	program, _, ended := strings.Cut(program, "```")
 	if !shown || !ended {
 		t.Fatal("the manual shows no program")
 	}
 	address := ports.Address(t)
 	program = strings.Replace(program, "127.0.0.1:8080", address, 1)
-	binary := buildAsTold(t, program, page(t, "../../docs/embedding.md"))
+	binary := buildAsTold(t, program, page(t, "../../docs/clients/embedding.md"))
 
 	said := &output{}
 	run := exec.Command(binary)

@@ -28,7 +28,7 @@ func TestFleetTutorial(t *testing.T) {
 		for _, name := range names {
 			code += page(t, filepath.Join(fleetDir, name))
 		}
-		for _, snippet := range guideBlocks(t, "fleet-tutorial.md", "", language) {
+		for _, snippet := range guideBlocks(t, "start/fleet-tutorial.md", "", language) {
 			if !strings.Contains(code, snippet) {
 				t.Errorf("the tutorial has a snippet that is not in %v:\n%s", names, snippet)
 			}

@@ -65,9 +65,9 @@ func guideConfig(t *testing.T, example string) string {
 // may show only roles or only users, so warnings about that are allowed.
 func TestGuideConfigurations(t *testing.T) {
 	for _, name := range []string{
-		"authentication.md", "authorization.md", "clustering.md", "history.md", "monitoring.md", "plugins.md", "presence.md",
-		"resource-limits.md", "retained-events.md", "reverse-proxies.md", "rolling-restarts.md", "tls.md", "transports.md",
-		"tokens.md", "reference/crossbar-authentication.md",
+		"security/authentication.md", "security/authorization.md", "operate/clustering.md", "build/history.md", "operate/monitoring.md", "build/plugins.md", "build/presence.md",
+		"operate/resource-limits.md", "build/retained-events.md", "operate/reverse-proxies.md", "operate/rolling-restarts.md", "security/tls.md", "operate/transports.md",
+		"security/tokens.md", "reference/crossbar-authentication.md",
 	} {
 		for _, example := range guideBlocks(t, name, "", "yaml") {
 			cfg, err := config.Parse([]string{"--config", guideConfig(t, example)})
@@ -89,9 +89,9 @@ func TestClientsGuides(t *testing.T) {
 	t.Parallel()
 	dir, node := javaScript(t)
 	for _, e := range []struct{ mode, page, heading string }{
-		{"open", "history.md", "Event history"},
-		{"authentication", "authentication.md", "Authenticators"},
-		{"authorization", "authorization.md", "Authorizers"},
+		{"open", "build/history.md", "Event history"},
+		{"authentication", "security/authentication.md", "Authenticators"},
+		{"authorization", "security/authorization.md", "Authorizers"},
 	} {
 		c := startCluster(t, 1, "--config", guideConfig(t, guideBlocks(t, e.page, e.heading, "yaml")[0]))
 		runClient(t, dir, node, "guides.mjs", e.mode, c.nodes[0].ws())
@@ -102,9 +102,9 @@ func TestClientsGuides(t *testing.T) {
 func TestProcessGoGuide(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 1)
-	program := strings.NewReplacer("127.0.0.1:8080", c.nodes[0].client, "127.0.0.1:8081", c.nodes[0].client).Replace(guideBlocks(t, "go.md", "", "go")[0])
-	out, err := exec.CommandContext(t.Context(), buildAsTold(t, program, page(t, "../../docs/go.md"))).CombinedOutput()
-	if want := guideBlocks(t, "go.md", "", "text")[0]; err != nil || string(out) != want {
+	program := strings.NewReplacer("127.0.0.1:8080", c.nodes[0].client, "127.0.0.1:8081", c.nodes[0].client).Replace(guideBlocks(t, "clients/go.md", "", "go")[0])
+	out, err := exec.CommandContext(t.Context(), buildAsTold(t, program, page(t, "../../docs/clients/go.md"))).CombinedOutput()
+	if want := guideBlocks(t, "clients/go.md", "", "text")[0]; err != nil || string(out) != want {
 		t.Errorf("the program ended with %v and printed\n%s\nwant\n%s", err, out, want)
 	}
 }
@@ -121,10 +121,10 @@ import ("context"; "errors"; "fmt"; "log"; "log/slog"; "os"; "time"; "kleeblatt/
 
 func main() {}
 `
-	for _, name := range []string{"go.md", "embedding.md"} {
+	for _, name := range []string{"clients/go.md", "clients/embedding.md"} {
 		for _, snippet := range guideBlocks(t, name, "", "go")[1:] {
 			program += "func _(ctx context.Context, c *client.Client, n *node.Node) (err error) {\n{\n" + snippet + "}\nreturn err\n}\n"
 		}
 	}
-	buildAsTold(t, program, page(t, "../../docs/go.md"))
+	buildAsTold(t, program, page(t, "../../docs/clients/go.md"))
 }

@@ -75,7 +75,7 @@ func TestImportWritesPrivateFiles(t *testing.T) {
 
 // TestImportExampleInGuide checks that the guide shows the real result for its example.
 func TestImportExampleInGuide(t *testing.T) {
-	const guide = "migrating-from-crossbar.md"
+	const guide = "operate/migrating-from-crossbar.md"
 	status, out, messages := askWith(t, guideBlocks(t, guide, "Example", "json")[0], "import", "crossbar", "-")
 	got := regexp.MustCompile(`(?m)^(#.*)?\n|  #.*`).ReplaceAllString(out, "")
 	if want := guideBlocks(t, guide, "Example", "yaml")[0]; status != exitOK || got != want {

@@ -14,7 +14,7 @@ import (
 	"kleeblatt/internal/node"
 )
 
-const installationPage = "../../docs/installation.md"
+const installationPage = "../../docs/start/installation.md"
 
 // These programs subscribe at the URL in their argument, and print each event.
 const (
@@ -92,7 +92,7 @@ func TestInstallation(t *testing.T) {
 	t.Run("manual", func(t *testing.T) {
 		// cmd/release tests the links. Here the package and the archive have to contain the same, complete folder.
 		shell(t, work, "diff -r -x copyright deb/usr/share/doc/kleeblatt kleeblatt-"+node.Version+"-linux-*/docs\n"+
-			"cd deb/usr/share/doc/kleeblatt\nls README.md installation.md files/cmd/release/kleeblatt.service")
+			"cd deb/usr/share/doc/kleeblatt\nls README.md start/installation.md files/cmd/release/kleeblatt.service")
 	})
 	t.Run("Go library", func(t *testing.T) {
 		dir := t.TempDir()

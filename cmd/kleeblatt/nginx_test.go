@@ -27,21 +27,21 @@ type proxied struct {
 	web     http.Client
 }
 
-// edited returns the proxy configuration from docs/reverse-proxies.md. words are pairs of a text and its replacement.
+// edited returns the proxy configuration from docs/operate/reverse-proxies.md. words are pairs of a text and its replacement.
 func edited(t *testing.T, language string, words ...string) string {
 	t.Helper()
-	b, err := os.ReadFile("../../docs/reverse-proxies.md")
+	b, err := os.ReadFile("../../docs/operate/reverse-proxies.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, rest, _ := strings.Cut(string(b), "```"+language+"\n")
 	conf, _, ok := strings.Cut(rest, "```")
 	if !ok {
-		t.Fatalf("docs/reverse-proxies.md has no configuration of %s", language)
+		t.Fatalf("docs/operate/reverse-proxies.md has no configuration of %s", language)
 	}
 	for i := 0; i < len(words); i += 2 {
 		if !strings.Contains(conf, words[i]) {
-			t.Fatalf("the configuration in docs/reverse-proxies.md lacks %q", words[i])
+			t.Fatalf("the configuration in docs/operate/reverse-proxies.md lacks %q", words[i])
 		}
 		conf = strings.ReplaceAll(conf, words[i], words[i+1])
 	}

@@ -20,7 +20,7 @@ func page(t *testing.T, path string) string {
 }
 
 // manual is the configuration guide.
-const manual = "../../docs/configuration.md"
+const manual = "../../docs/operate/configuration.md"
 
 // TestManualConfig checks that the manual's first example is a complete configuration file.
 func TestManualConfig(t *testing.T) {
@@ -49,7 +49,7 @@ func TestManualConfig(t *testing.T) {
 
 // TestManualCommands checks that the overview of commands is complete.
 func TestManualCommands(t *testing.T) {
-	text := strings.ReplaceAll(page(t, "../../docs/command-line.md"), `\|`, "|")
+	text := strings.ReplaceAll(page(t, "../../docs/operate/command-line.md"), `\|`, "|")
 	for _, c := range commands() {
 		if !strings.Contains(text, "| `"+c.name+" ") && !strings.Contains(text, "| `"+c.name+"` |") {
 			t.Errorf("the manual does not name %s", c.name)
@@ -67,7 +67,7 @@ func TestPageExamples(t *testing.T) {
 	dir := t.TempDir()
 	const keys = `{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`
 	secret, issuer := textFile(t, "secret", strings.Repeat("k", 32)), textFile(t, "issuer.json", keys)
-	for _, path := range []string{manual, "../../docs/migrating-from-crossbar.md", "../../docs/clustering.md"} {
+	for _, path := range []string{manual, "../../docs/operate/migrating-from-crossbar.md", "../../docs/operate/clustering.md"} {
 		parts := strings.Split(page(t, path), "```yaml\n")
 		if len(parts) < 2 {
 			t.Errorf("%s shows no configuration", path)

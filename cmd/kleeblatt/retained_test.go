@@ -62,7 +62,7 @@ func TestRetainedCommand(t *testing.T) {
 	declines(t, "has no retained event", "retained", "get", "com.one")
 }
 
-// TestReleaseExpiry checks what docs/retained-events.md states about 0.2 nodes.
+// TestReleaseExpiry checks what docs/build/retained-events.md states about 0.2 nodes.
 func TestReleaseExpiry(t *testing.T) {
 	t.Parallel()
 	w := found(t, secondReleaseBinary, build)

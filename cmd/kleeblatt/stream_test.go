@@ -41,10 +41,10 @@ async def generate(prompt):
 // TestStreamTutorial checks that each snippet of the tutorial is in the example, and that the snippets add up to the
 // backend and the page's script. The section on real models shows a replacement, which is not in the example.
 func TestStreamTutorial(t *testing.T) {
-	replacement := guideBlocks(t, "stream-tutorial.md", "6. Use a real model", "python")[0]
+	replacement := guideBlocks(t, "start/stream-tutorial.md", "6. Use a real model", "python")[0]
 	for language, name := range map[string]string{"python": "backend.py", "js": "page/stream.js"} {
 		rest := page(t, filepath.Join(streamDir, name))
-		for _, snippet := range guideBlocks(t, "stream-tutorial.md", "", language) {
+		for _, snippet := range guideBlocks(t, "start/stream-tutorial.md", "", language) {
 			before, after, found := strings.Cut(rest, snippet)
 			if !found && snippet != replacement {
 				t.Errorf("the tutorial has a snippet that is not in %s:\n%s", name, snippet)

@@ -116,7 +116,7 @@ func thirdPartySubscribers(t *testing.T, first, second string) []*subscriber {
 	if python == "" {
 		t.Skip("set KLEEBLATT_PYTHON")
 	}
-	page, err := os.ReadFile("../../docs/third-party-clients.md")
+	page, err := os.ReadFile("../../docs/clients/third-party-clients.md")
 	if err != nil {
 		t.Fatal(err)
 	}

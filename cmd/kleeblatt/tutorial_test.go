@@ -15,7 +15,7 @@ const chatDir = "../../docs/examples/chat"
 func TestChatTutorial(t *testing.T) {
 	for language, name := range map[string]string{"yaml": "node.yaml", "go": "main.go", "js": "chat.js", "html": "index.html"} {
 		rest := page(t, filepath.Join(chatDir, name))
-		for _, snippet := range guideBlocks(t, "chat-tutorial.md", "", language) {
+		for _, snippet := range guideBlocks(t, "start/chat-tutorial.md", "", language) {
 			before, after, found := strings.Cut(rest, snippet)
 			if !found {
 				t.Errorf("the tutorial has a snippet that is not in %s:\n%s", name, snippet)
@@ -28,7 +28,7 @@ func TestChatTutorial(t *testing.T) {
 		}
 	}
 	const command = "bin/kleeblatt demo --config docs/examples/chat/node.yaml --exec bin/chat\n"
-	for _, name := range []string{"../../Makefile", "../../docs/chat-tutorial.md"} {
+	for _, name := range []string{"../../Makefile", "../../docs/start/chat-tutorial.md"} {
 		if !strings.Contains(page(t, name), command) {
 			t.Errorf("%s does not start the chat with %s", name, command)
 		}

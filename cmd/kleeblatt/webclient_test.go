@@ -75,8 +75,8 @@ func TestExamplesInBrowser(t *testing.T) {
 	ports := strings.NewReplacer("127.0.0.1:8080", c.nodes[0].client, "127.0.0.1:8081", c.nodes[1].client, "console.log(", "document.body.append(")
 	publisher := connect(t, client.Config{}, c.nodes[1].ws())
 	for path, e := range map[string]struct{ from, before, behind, shows string }{
-		"../../README.md":          {"```html\n", "", "", "Connected clients: "},
-		"../../docs/javascript.md": {"```js\n", `<script type="module">`, "</script>", "HELLO"},
+		"../../README.md":                  {"```html\n", "", "", "Connected clients: "},
+		"../../docs/clients/javascript.md": {"```js\n", `<script type="module">`, "</script>", "HELLO"},
 	} {
 		text, err := os.ReadFile(path)
 		if err != nil {

@@ -1,5 +1,5 @@
 # Prometheus alert rules. Add this file to rule_files. The scrape job must be named kleeblatt and have each node as a
-# target (see monitoring.md in the manual).
+# target (see operate/monitoring.md in the manual).
 #
 # Severities match the node's own alarms: critical means that clients are affected now, warning that it can wait a few hours.
 groups:

@@ -1,4 +1,4 @@
-# Node configuration. See /usr/share/doc/kleeblatt/configuration.md and kleeblatt serve --help.
+# Node configuration. See /usr/share/doc/kleeblatt/operate/configuration.md and kleeblatt serve --help.
 # Apply changes to realms, users, roles and certificates with "systemctl reload kleeblatt". Most others need a restart.
 listen: [ws://127.0.0.1:8080/ws]
 admin: 127.0.0.1:9090

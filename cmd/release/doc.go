@@ -1,4 +1,4 @@
-// Package release builds the files that users install. docs/installation.md describes them. This directory also holds
+// Package release builds the files that users install. docs/start/installation.md describes them. This directory also holds
 // the static files of a release: the systemd unit, the Debian package's configuration and scripts, the Kubernetes
 // manifest, the Prometheus alert rules and the Grafana dashboard.
 //

@@ -80,7 +80,7 @@
 //
 // With [SubscribeOptions.Keep], the cluster replays the events that the client missed. Each event
 // arrives at most once and in its publisher's order across all kept subscriptions, and every
-// missing event is covered by a [Gap]. See docs/recovery.md in the repository for the guarantee and
+// missing event is covered by a [Gap]. See docs/build/recovery.md in the repository for the guarantee and
 // its limits.
 //
 // A gap is delivered to [SubscribeOptions.OnGap] of each affected subscription. It is also
@@ -111,15 +111,15 @@
 //
 // [Client.Stream] calls a procedure that was registered with [RegisterOptions.Resumable]. Its handler
 // starts at most once, and the caller receives each item once and in order, across reconnects and
-// node failures. See docs/streams.md in the repository.
+// node failures. See docs/build/streams.md in the repository.
 //
 // The subpackage outbox stores calls on disk until a callee has returned a result for them. See
-// docs/outbox.md.
+// docs/build/outbox.md.
 //
 // # State that follows a database
 //
 // [Sync] keeps a value equal to a database: it subscribes, loads the value, and applies the topic's events or loads again.
-// The guide is docs/sync.md.
+// The guide is docs/build/sync.md.
 //
 // # Panics in handlers
 //

@@ -81,7 +81,7 @@ type Synced[S any] struct {
 
 // Sync subscribes to a topic, loads a state, and keeps it equal to the database. It returns at once, and runs until ctx is
 // done, the sync or the client is closed, the right to the topic is withdrawn, or a load fails with [ErrFinal].
-// docs/sync.md describes the events that the backend has to publish.
+// docs/build/sync.md describes the events that the backend has to publish.
 func Sync[S any](ctx context.Context, c *Client, topic string, o SyncOptions[S]) (*Synced[S], error) {
 	if o.Load == nil {
 		return nil, engine.InvalidRequestf("client: SyncOptions.Load must be set")

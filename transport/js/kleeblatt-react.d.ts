@@ -1,4 +1,4 @@
-/** React hooks. The guide is docs/react.md in the kleeblatt manual. */
+/** React hooks. The guide is docs/clients/react.md in the kleeblatt manual. */
 
 import type {ReactElement, ReactNode} from "react";
 import type {SyncOptions, SyncView} from "./kleeblatt-sync.js";

@@ -1,4 +1,4 @@
-/** State that follows a database. The guide is docs/sync.md in the kleeblatt manual. */
+/** State that follows a database. The guide is docs/build/sync.md in the kleeblatt manual. */
 
 import type {Event, Session} from "./kleeblatt.js";
 

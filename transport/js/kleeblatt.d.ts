@@ -1,4 +1,4 @@
-/** A WAMP client with automatic failover. The guide is docs/javascript.md in the kleeblatt manual. */
+/** A WAMP client with automatic failover. The guide is docs/clients/javascript.md in the kleeblatt manual. */
 
 /**
  * Connects to the first node that accepts the client, and joins a realm. URLs are tried in order, and may use the

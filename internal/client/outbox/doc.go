@@ -1,5 +1,5 @@
 // Package outbox delivers stored records to a procedure at least once. It is the part of transport/client/outbox that
-// does not depend on the storage, which it reaches through [Store]. docs/outbox.md describes the behavior.
+// does not depend on the storage, which it reaches through [Store]. docs/build/outbox.md describes the behavior.
 //
 //	Send ──▶ stored ──▶ in flight ──▶ delivered ──▶ deleted
 //	                     ▲  │  │

@@ -1,5 +1,5 @@
 // Package stream implements both ends of resumable calls, on a Client of internal/client. The protocol is in
-// docs/streams.md and the client specification.
+// docs/build/streams.md and the client specification.
 //
 //	Caller.Open ── P, x_run ──────────────────────────────▶ Service: stores the arguments as a run
 //	Reader ─────── kleeblatt.run.P.NAME ["read", ID, …] ──▶ run ◀── yield ── handler

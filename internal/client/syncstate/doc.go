@@ -1,5 +1,5 @@
 // Package syncstate decides when a sync applies an event and when it loads its state from the database: section 14 of
-// docs/reference/client-spec.md.
+// docs/internals/client-spec.md.
 //
 // A [Machine] is pure. It uses no goroutines, locks, clocks or I/O, and only the random numbers of its [Settings]. Its
 // owner, Sync in transport/client, creates it for one subscription, reports every input, and calls [Machine.Poll] after

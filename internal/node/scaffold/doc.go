@@ -1,8 +1,8 @@
 // Package scaffold writes the production set-up of kleeblatt init: a configuration, fresh secrets, data directories and
-// an nginx configuration. docs/production.md describes the result.
+// an nginx configuration. docs/start/production.md describes the result.
 //
 //	Options ─▶ New ─▶ Setup{Nodes, Files} ─▶ File.Create
 //
 // The files kleeblatt.yaml and nginx.conf in this directory are the templates. The latter is also the example of
-// docs/reverse-proxies.md, which the tests in cmd/kleeblatt run in front of real nodes.
+// docs/operate/reverse-proxies.md, which the tests in cmd/kleeblatt run in front of real nodes.
 package scaffold

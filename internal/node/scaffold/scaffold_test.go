@@ -14,11 +14,11 @@ func TestManualShowsTheNginxConfiguration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../../docs/reverse-proxies.md")
+	page, err := os.ReadFile("../../../docs/operate/reverse-proxies.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if conf := renderNginx(nodes, "app.example"); conf != nginxTemplate || !strings.Contains(string(page), "```nginx\n"+conf+"```\n") {
-		t.Errorf("docs/reverse-proxies.md and nginx.conf must both have this text:\n%s", conf)
+		t.Errorf("docs/operate/reverse-proxies.md and nginx.conf must both have this text:\n%s", conf)
 	}
 }

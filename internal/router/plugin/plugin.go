@@ -14,7 +14,7 @@ import (
 	"github.com/tetratelabs/wazero/api"
 )
 
-// ABIVersion is the version of the interface between router and plugins. docs/writing-plugins.md describes it.
+// ABIVersion is the version of the interface between router and plugins. docs/build/writing-plugins.md describes it.
 const ABIVersion = 1
 
 // The limits of an instance.

@@ -52,7 +52,7 @@ func BenchmarkPass(b *testing.B) {
 	}
 }
 
-// order is a message that the schema of docs/plugins.md takes.
+// order is a message that the schema of docs/build/plugins.md takes.
 var order = &hook.Message{
 	Kind: hook.Call, Session: 1, Realm: "realm1", AuthID: "anna", Role: "user", URI: []byte("com.example.order"),
 	Payload: appendMsgPack([]byte{0x90}, map[string]any{"item": "tea", "price": 2.5, "tags": []any{"gift", "fast"}}),

@@ -1,4 +1,4 @@
-// Package durable turns the changes of durable realms into commits of an eventstore.Storage. docs/durability.md states the guarantee.
+// Package durable turns the changes of durable realms into commits of an eventstore.Storage. docs/operate/durability.md states the guarantee.
 //
 //	cluster loop                                         committing goroutine
 //	Put, Delete ──▶ pendingBatch ── every 500 ms ──▶ batch ──▶ Storage.Commit

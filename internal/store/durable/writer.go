@@ -12,7 +12,7 @@ const (
 	// CommitDelay is how long changes accumulate before they are committed.
 	CommitDelay = 500 * time.Millisecond
 	// MaxCommitLag is the age of an uncommitted change at which the disk counts as too slow. It leaves time to raise the
-	// alarm within the 2 s that docs/durability.md guarantees.
+	// alarm within the 2 s that docs/operate/durability.md guarantees.
 	MaxCommitLag = 1800 * time.Millisecond
 	// MaxPendingBytes bounds the changes that wait for the next batch.
 	MaxPendingBytes = 128 << 20

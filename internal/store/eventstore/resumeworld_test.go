@@ -13,7 +13,7 @@ import (
 	"kleeblatt/transport"
 )
 
-// resumeWorld is a simtest.World whose clients speak the resume protocol as docs/recovery.md describes it.
+// resumeWorld is a simtest.World whose clients speak the resume protocol as docs/build/recovery.md describes it.
 type resumeWorld struct {
 	*simtest.World
 	sessions   map[*simtest.Loop]map[transport.ConnID]*session

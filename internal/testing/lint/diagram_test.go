@@ -7,11 +7,11 @@ import (
 	"testing"
 )
 
-// TestArchitectureDiagram checks that every arrow in docs/architecture.md is an import, and that every import between
+// TestArchitectureDiagram checks that every arrow in docs/internals/architecture.md is an import, and that every import between
 // the packages of the diagram follows its arrows.
 func TestArchitectureDiagram(t *testing.T) {
 	arrows := map[string][]string{}
-	for line := range strings.Lines(read(t, "docs/architecture.md")) {
+	for line := range strings.Lines(read(t, "docs/internals/architecture.md")) {
 		if from, to, ok := strings.Cut(strings.TrimSpace(line), " --> "); ok {
 			arrows[from] = strings.Split(to, " & ")
 		}

@@ -21,8 +21,8 @@ func TestVersion(t *testing.T) {
 		"cmd/release/kubernetes.yaml":                "image: kleeblatt:" + version + "\n",
 		"cmd/release/kubernetes-durable.yaml":        "image: kleeblatt:" + version + "\n",
 		"transport/python/src/kleeblatt/__init__.py": `__version__ = "` + version + `"`,
-		"docs/python.md":                             "kleeblatt-" + version + "-py3-none-any.whl",
-		"docs/installation.md":                       "kleeblatt-" + version + "-py3-none-any.whl",
+		"docs/clients/python.md":                     "kleeblatt-" + version + "-py3-none-any.whl",
+		"docs/start/installation.md":                 "kleeblatt-" + version + "-py3-none-any.whl",
 		"README.md":                                  "kleeblatt-" + version + "-py3-none-any.whl",
 		"transport/js/package.json":                  `"version": "` + semver + `"`,
 	} {

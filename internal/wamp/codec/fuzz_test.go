@@ -202,7 +202,7 @@ func acrossSerializers(t *testing.T, s wamp.Serializer, m *Message) {
 }
 
 // FuzzTranscode checks that well-formed input transcodes to well-formed output, except for the
-// cases in docs/serialization.md. A lossless conversion must preserve the value in both directions.
+// cases in docs/build/serialization.md. A lossless conversion must preserve the value in both directions.
 func FuzzTranscode(f *testing.F) {
 	addValueSeeds(f, func(s wamp.Serializer, v []byte) {
 		for _, to := range serializers {

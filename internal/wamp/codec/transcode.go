@@ -8,7 +8,7 @@ import (
 type LossPolicy uint8
 
 const (
-	// LossUseNearest writes the nearest value that the receiver can read, as listed in docs/serialization.md. If there is
+	// LossUseNearest writes the nearest value that the receiver can read, as listed in docs/build/serialization.md. If there is
 	// none, it fails with a *TranscodeError.
 	LossUseNearest LossPolicy = iota
 	// LossUseNearestOrNull is like LossUseNearest, but writes null if there is no nearest value.
@@ -18,7 +18,7 @@ const (
 	LossForbidden
 )
 
-// Transcoder converts payloads between serializers, as docs/serialization.md specifies. It holds only scratch memory,
+// Transcoder converts payloads between serializers, as docs/build/serialization.md specifies. It holds only scratch memory,
 // and the zero value is ready to use. It is not safe for concurrent use.
 type Transcoder struct {
 	// NotFiniteJSON, if set, is written to JSON for NaN and the infinities, in place of null.

@@ -7,7 +7,7 @@
 // Each record is delivered at least once, always with the same key. The callee finds that key in
 // [client.Invocation.OutboxKey], and uses it to drop duplicates. It returns the error
 // kleeblatt.error.rejected for a record that it will never accept. After any other error the outbox
-// retries. See docs/outbox.md in the repository.
+// retries. See docs/build/outbox.md in the repository.
 //
 // This is a package of its own so that other programs do not link bbolt.
 //

@@ -1,4 +1,4 @@
-// The adapter of the JavaScript client for the client suite. docs/reference/client-suite.md describes the protocol.
+// The adapter of the JavaScript client for the client suite. docs/internals/client-suite.md describes the protocol.
 import {join} from "node:path";
 import {createInterface} from "node:readline";
 import {openOutbox} from "../kleeblatt-outbox.js";

@@ -1,4 +1,4 @@
-// The entry point of kleeblatt.js. docs/javascript.md is the guide, and kleeblatt.d.ts has the public types.
+// The entry point of kleeblatt.js. docs/clients/javascript.md is the guide, and kleeblatt.d.ts has the public types.
 //
 // A Connection is one WebSocket with one WAMP session. A Session is the object that the application holds, and it
 // outlives its connections. These parts keep the state that has to be restored on the next one:

@@ -1,4 +1,4 @@
-// kleeblatt/ai with the real useChat, in jsdom and StrictMode, and with the backends of docs/ai-sdk.md.
+// kleeblatt/ai with the real useChat, in jsdom and StrictMode, and with the backends of docs/build/ai-sdk.md.
 import assert from "node:assert/strict";
 import {spawn} from "node:child_process";
 import {once} from "node:events";
@@ -20,7 +20,7 @@ const load = (/** @type {string} */ name) => createRequire(`${modules}/`)(name);
 
 /** Returns the manual's example in a language, for the given procedure. @param {string} language @param {string} procedure */
 function example(language, procedure) {
-  const manual = readFileSync(new URL("../../../docs/ai-sdk.md", import.meta.url), "utf8");
+  const manual = readFileSync(new URL("../../../docs/build/ai-sdk.md", import.meta.url), "utf8");
   return manual.split(`\`\`\`${language}\n`)[1].split("```")[0].replace("app.api.chat", procedure);
 }
 

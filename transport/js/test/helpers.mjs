@@ -115,13 +115,13 @@ export class Proxy {
 }
 
 /**
- * Runs a JavaScript example of docs/javascript.md without its imports, and returns the value of an expression.
+ * Runs a JavaScript example of docs/clients/javascript.md without its imports, and returns the value of an expression.
  * @param {string} heading
  * @param {number} index of the example below the heading
  * @param {Record<string, unknown>} variables
  */
 export function manualExample(heading, index, variables, result = "") {
-  const manual = readFileSync(new URL("../../../docs/javascript.md", import.meta.url), "utf8");
+  const manual = readFileSync(new URL("../../../docs/clients/javascript.md", import.meta.url), "utf8");
   const code = manual.split(`# ${heading}\n`)[1].split("```js\n")[index + 1].split("```")[0].replace(/^import .*/gm, "");
   const AsyncFunction = /** @type {FunctionConstructor} */ (until.constructor);
   return new AsyncFunction(...Object.keys(variables), `${code}; return ${result}`)(...Object.values(variables));

@@ -1,4 +1,4 @@
-"""Connects the Python client to the client suite. docs/reference/client-suite.md defines the protocol."""
+"""Connects the Python client to the client suite. docs/internals/client-suite.md defines the protocol."""
 
 import asyncio
 import itertools

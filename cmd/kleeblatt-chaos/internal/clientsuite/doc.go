@@ -1,4 +1,4 @@
-// Package clientsuite checks a client library against docs/reference/client-spec.md.
+// Package clientsuite checks a client library against docs/internals/client-spec.md.
 //
 // A scenario is a short script. The runner plays it by sending commands to an adapter, which is a process that wraps the
 // library. Each client of a scenario reaches the nodes through a proxy of its own, which records the WAMP messages and
@@ -9,6 +9,6 @@
 //	              └──────────┴─── transcript ────┴───────────────┘
 //
 // Everything that happens is appended to the scenario's transcript, and every expectation is a query on it. Scenarios
-// run concurrently, each in its own realm. docs/reference/client-suite.md describes the adapter protocol and the
+// run concurrently, each in its own realm. docs/internals/client-suite.md describes the adapter protocol and the
 // scenario language.
 package clientsuite

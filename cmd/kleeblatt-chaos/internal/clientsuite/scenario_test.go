@@ -19,7 +19,7 @@ func builtin(t *testing.T) []*Scenario {
 }
 
 func TestEveryClauseHasAScenario(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/reference/client-spec.md")
+	page, err := os.ReadFile("../../../../docs/internals/client-spec.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,3 +1,3 @@
 // Package goadapter lets the client suite drive the Go client. It speaks the adapter protocol of
-// docs/reference/client-suite.md, and uses only the client's public API, except to shorten its timers.
+// docs/internals/client-suite.md, and uses only the client's public API, except to shorten its timers.
 package goadapter

@@ -21,7 +21,7 @@ const (
 
 	slowLinkQdisc = "tbf rate 100mbit burst 128k latency 20ms"
 	// handoverWarning is the start of the message that a node logs if it exits before it has transferred its histories
-	// to other nodes. docs/rolling-restarts.md quotes the message.
+	// to other nodes. docs/operate/rolling-restarts.md quotes the message.
 	handoverWarning = "the handover of the histories is incomplete"
 )
 

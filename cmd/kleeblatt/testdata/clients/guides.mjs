@@ -36,12 +36,12 @@ const login = (authid, method = "scram", secret = "pencil") => connect("", {auth
 const tests = {
   open: {
     async "publish and subscribe"() {
-      await expectOutput(await run("pubsub.md", "Publish and subscribe"), ["hello"]);
+      await expectOutput(await run("build/pubsub.md", "Publish and subscribe"), ["hello"]);
       const [session, publisher] = [await connect(), await connect()];
-      const pattern = await run("pubsub.md", "Pattern subscriptions", {session});
-      const newest = await run("pubsub.md", "Rate-limited subscriptions", {session});
-      await run("pubsub.md", "Choosing the recipients", {session: publisher});
-      assert((await run("pubsub.md", "Acknowledgements", {session: publisher}, "id")).value > 0);
+      const pattern = await run("build/pubsub.md", "Pattern subscriptions", {session});
+      const newest = await run("build/pubsub.md", "Rate-limited subscriptions", {session});
+      await run("build/pubsub.md", "Choosing the recipients", {session: publisher});
+      assert((await run("build/pubsub.md", "Acknowledgements", {session: publisher}, "id")).value > 0);
       await expectOutput(pattern, ["com.shop.orders", [{item: "tea"}]]);
       for (const price of [1, 2, 3]) publisher.publish("com.example.price", [price]);
       await until(() => newest.logged.at(-1)?.[0] === 3, "the last price");
@@ -49,8 +49,8 @@ const tests = {
 
     async "retained events and history"() {
       const session = await connect();
-      await expectOutput(await run("retained-events.md", "Retaining an event", {publisher: await connect(), subscriber: session}), [21.5, true]);
-      const history = async () => (await run("history.md", "Event history", {session})).logged.map(([, order]) => order.item);
+      await expectOutput(await run("build/retained-events.md", "Retaining an event", {publisher: await connect(), subscriber: session}), [21.5, true]);
+      const history = async () => (await run("build/history.md", "Event history", {session})).logged.map(([, order]) => order.item);
       await until(async () => `${await history()}` === "tea", "a history of one event");
       await session.publish("com.shop.orders", [{item: "milk"}]);
       await until(async () => `${await history()}` === "milk,tea", "a history of two events");
@@ -58,13 +58,13 @@ const tests = {
 
     async presence() {
       const [session, device] = [await connect(), await connect()];
-      const lobby = await run("presence.md", "Members of a topic", {session}, "room");
+      const lobby = await run("build/presence.md", "Members of a topic", {session}, "room");
       await expectOutput(lobby, [["Ann"]], [["Ann"]]);
-      await run("javascript.md", "Presence", {session: device, render() {}});
+      await run("clients/javascript.md", "Presence", {session: device, render() {}});
       await lobby.value.leave();
 
       const statuses = [];
-      await run("presence.md", "Testaments", {session: device});
+      await run("build/presence.md", "Testaments", {session: device});
       await session.subscribe("com.example.device.42.status", ({args}) => statuses.push(args[0]), {getRetained: true});
       await until(() => statuses.at(-1) === "online", "the retained status");
       await device.close();
@@ -72,19 +72,19 @@ const tests = {
     },
 
     async calls() {
-      await expectOutput(await run("calls.md", "Remote procedure calls"), [5]);
+      await expectOutput(await run("build/calls.md", "Remote procedure calls"), [5]);
       const session = await connect();
-      await run("calls.md", "Identifying the caller", {session});
+      await run("build/calls.md", "Identifying the caller", {session});
       assert.equal(await session.call("com.example.whoami"), session.details.authid);
-      await run("javascript.md", "Registering procedures", {session, find: async (text) => [text, "leaf"]});
-      const search = await run("javascript.md", "Calling procedures", {session}, "[sum, count]");
+      await run("clients/javascript.md", "Registering procedures", {session, find: async (text) => [text, "leaf"]});
+      const search = await run("clients/javascript.md", "Calling procedures", {session}, "[sum, count]");
       assert.deepEqual(search, {logged: [["clover"], ["leaf"]], value: [5, 2]});
     },
 
     async "custom options and tracing"() {
       const session = await connect();
-      await expectOutput(await run("javascript.md", "Custom options", {session}), ["r-17"]);
-      const service = await run("tracing.md", "Custom options", {session});
+      await expectOutput(await run("clients/javascript.md", "Custom options", {session}), ["r-17"]);
+      const service = await run("build/tracing.md", "Custom options", {session});
       const parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
       await session.call("com.shop.order", [], {x_traceparent: parent});
       await session.call("com.shop.order");
@@ -92,13 +92,13 @@ const tests = {
     },
 
     async serialization() {
-      await expectOutput(await run("serialization.md", "Serialization"), [new Uint8Array([202, 254])]);
+      await expectOutput(await run("build/serialization.md", "Serialization"), [new Uint8Array([202, 254])]);
     },
   },
 
   authentication: {
     async authenticator() {
-      await run("authentication.md", "Authenticators", {session: await login("auth-service"), checkTicket: (_, ticket) => ticket === "right"});
+      await run("security/authentication.md", "Authenticators", {session: await login("auth-service"), checkTicket: (_, ticket) => ticket === "right"});
       assert.equal((await login("ann", "ticket", "right")).details.authrole, "customer");
       await assert.rejects(login("ann", "ticket", "wrong"), {uri: "wamp.error.authentication_denied"});
     },
@@ -106,7 +106,7 @@ const tests = {
 
   authorization: {
     async authorizer() {
-      await run("authorization.md", "Authorizers", {session: await login("auth-service")});
+      await run("security/authorization.md", "Authorizers", {session: await login("auth-service")});
       const ann = await login("ann");
       await ann.subscribe("com.example.inbox.ann", () => {});
       await assert.rejects(ann.subscribe("com.example.inbox.joe", () => {}), {uri: "wamp.error.not_authorized"});

@@ -51,7 +51,7 @@ tell('warns of a name without a secret', unproved.authmethod === 'anonymous' && 
 
 // The manual's list of who is online: joe is there before it. The user late comes later, and stays for resume_grace.
 await connect(process.argv[2], {auth: {authid: 'joe', ticket: 'ticket1'}})
-const [, recipe = 'const online = new Set()'] = readFileSync('docs/presence.md', 'utf8').match(/## Online users.*?```js\n(.*?)```/s) ?? []
+const [, recipe = 'const online = new Set()'] = readFileSync('docs/build/presence.md', 'utf8').match(/## Online users.*?```js\n(.*?)```/s) ?? []
 const online = await new (async () => {}).constructor('session', recipe + '; return online')(await connect(process.argv[2]))
 const before = [...online]
 await join('json', {authid: 'late', ticket: 'ticket2'})

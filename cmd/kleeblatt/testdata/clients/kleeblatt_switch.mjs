@@ -101,7 +101,7 @@ const tests = {
     assert.match((await lost).message, /com\.once may have been published.*once: true/);
     assert.doesNotMatch((await lost).message, /idempotent/);
 
-    const manual = readFileSync("docs/javascript.md", "utf8");
+    const manual = readFileSync("docs/clients/javascript.md", "utf8");
     const [, recipe] = manual.match(/### Publishing without loss.*?```js\n(.*?)```/s);
     const done = new (async () => {}).constructor("session", "text", recipe)(session, "hello");
     await until(() => sent(1).length, "the first try");

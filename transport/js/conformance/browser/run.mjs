@@ -85,7 +85,7 @@ process.on("exit", () => {
 for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
 for (const event of ["error", "exit"]) {
   browser.on(event, (reason) => {
-    console.error(`${[command, ...flags].join(" ")} has failed (${reason}): install the browser as docs/testing.md describes`);
+    console.error(`${[command, ...flags].join(" ")} has failed (${reason}): install the browser as docs/internals/testing.md describes`);
     process.exit(1);
   });
 }

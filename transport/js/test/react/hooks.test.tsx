@@ -9,7 +9,7 @@ import {get} from "svelte/store";
 import {describe, expect, expectTypeOf, test, vi} from "vitest";
 import {effectScope} from "vue";
 import {backend, cluster, eventually, isSubscribed, mount, publish, tokenFor, uniqueUri, useNode} from "./helpers";
-// .ci/board extracts these four modules from docs/react.md.
+// .ci/board extracts these four modules from docs/clients/react.md.
 import {App} from "./setup";
 import {syncedStore} from "./svelte";
 import {useInvalidation} from "./tanstack";

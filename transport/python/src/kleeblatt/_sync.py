@@ -1,4 +1,4 @@
-"""State that follows a database. The guide is docs/sync.md."""
+"""State that follows a database. The guide is docs/build/sync.md."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-// Allows or refuses requests based on their arguments. docs/plugins.md describes the rules.
+// Allows or refuses requests based on their arguments. docs/build/plugins.md describes the rules.
 import { Message, PASS, Type, Value, read, refuse, settings, wrong } from "./kb";
 
 export { kb_abi, kb_buffer } from "./kb";

@@ -1,4 +1,4 @@
-//! Validates the arguments of messages against JSON Schema. docs/plugins.md lists the supported keywords.
+//! Validates the arguments of messages against JSON Schema. docs/build/plugins.md lists the supported keywords.
 mod kb;
 
 use kb::{Message, Plugin, Value, Verdict};

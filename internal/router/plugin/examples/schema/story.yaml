@@ -1,4 +1,4 @@
-# The order and price examples from docs/plugins.md.
+# The order and price examples from docs/build/plugins.md.
 settings:
   com.example.order:
     kwargs:
