@@ -103,6 +103,11 @@ func (l *loop) becomeHalfFull(c *conn) {
 	}
 }
 
+// maxKernelUnsentBytes limits the unsent data that the kernel buffers for a client (TCP_NOTSENT_LOWAT). By default the kernel
+// buffers megabytes, and the socket becomes writable only about once per megabyte, so a slow client would look like a
+// stuck one.
+const maxKernelUnsentBytes = 128 << 10
+
 // sentBacklogBytes returns how many bytes of the backlog have been sent to the client, and whether the network rather than
 // the client is holding up the rest.
 func (l *loop) sentBacklogBytes(c *conn) (position int64, networkBusy bool) {
@@ -149,7 +154,10 @@ func (l *loop) recordReadProgress(c *conn, position int64) {
 	c.readProgressBytes = uint32(progress % readProgressStepBytes)
 	if progress >= readProgressStepBytes {
 		m.extendReadCredit(l.now, progress/readProgressStepBytes)
-		l.doubleOutboxLimit(c)
+		// Without the kernel's statistics, the first bytes may only have filled the buffers of both kernels.
+		if hasTCPStatus || m.bytesReadWhileHalfFull > 4*maxKernelUnsentBytes {
+			l.doubleOutboxLimit(c)
+		}
 		l.notifications = append(l.notifications, notification{kind: notifyDraining, id: c.id()})
 	}
 }

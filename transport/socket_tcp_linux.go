@@ -12,11 +12,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// maxKernelUnsentBytes limits the unsent data that the kernel buffers for a client (TCP_NOTSENT_LOWAT). By default the kernel
-// buffers megabytes, and the socket becomes writable only about once per megabyte, so a slow client would look like a
-// stuck one.
-const maxKernelUnsentBytes = 128 << 10
-
 // setTCPOptions disables Nagle's algorithm and enables the TCP keep-alive.
 func setTCPOptions(fd int, k net.KeepAliveConfig) {
 	unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
@@ -48,6 +43,8 @@ func listenerControl(l *Limits, link bool) func(network, _ string, port syscall.
 		})
 	}
 }
+
+const hasTCPStatus = true
 
 // queryTCPStatus returns the kernel's TCP statistics for c, or false if c is not a TCP connection.
 func (l *loop) queryTCPStatus(c *conn) (tcpStatus, bool) {

@@ -4,11 +4,22 @@ package transport
 
 import (
 	"net"
+	"strings"
 	"syscall"
 )
 
-// listenerControl returns nil on systems other than Linux, where Go itself sets the TCP keep-alive.
-func listenerControl(*Limits, bool) func(string, string, syscall.RawConn) error { return nil }
+// listenerControl returns a net.ListenConfig.Control function that sets the options which accepted sockets inherit. On
+// systems other than Linux, Go itself sets the TCP keep-alive.
+func listenerControl(_ *Limits, link bool) func(network, _ string, port syscall.RawConn) error {
+	return func(network, _ string, port syscall.RawConn) error {
+		if link || !strings.HasPrefix(network, "tcp") {
+			return nil
+		}
+		return port.Control(limitUnsentBytes)
+	}
+}
+
+const hasTCPStatus = false
 
 // queryTCPStatus is supported only on Linux. Elsewhere, a client that vanishes with data in flight is detected when the
 // kernel stops retransmitting.

@@ -6,6 +6,7 @@ import (
 	"net"
 	"strings"
 	"sync/atomic"
+	"syscall"
 )
 
 const (
@@ -225,7 +226,16 @@ func (l *loop) onStreamEnded(c *conn, s *stream, err error) {
 		return
 	}
 	l.logTLSFailure(c, err)
-	l.closeNow(c, err)
+	l.closeNow(c, withoutAddresses(err))
+}
+
+// withoutAddresses returns the bare error of a system call, as the loop gets it for a descriptor. Package net adds both
+// addresses, which the log already has.
+func withoutAddresses(err error) error {
+	if code, ok := errors.AsType[syscall.Errno](err); ok {
+		return code
+	}
+	return err
 }
 
 // logTLSFailure warns about a client's failed TLS handshake, such as a rejected certificate or version. It skips plain
@@ -293,7 +303,7 @@ func (l *loop) onStreamWriteDone(m *loopCommand) {
 	s.writeBuffers = s.writeBuffers[:0]
 	s.writtenBufferCount = 0
 	if m.err != nil {
-		l.closeNow(c, m.err)
+		l.closeNow(c, withoutAddresses(m.err))
 		return
 	}
 	l.advanceBacklog(c.outputBacklog, n)
