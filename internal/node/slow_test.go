@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -85,7 +86,9 @@ func TestW2_P13_P31_StuckSubscriber(t *testing.T) {
 				for sent := 0; sent < all; sent += count * size {
 					publishStep(t, pub, neighbours, next, count, size)
 					next += count
-					if held := cluster.server.Stats().OutboxBytes; held > outboxBytes+size+4096 {
+					if !platform.HasLinuxCode { // a writer goroutine reports its write only after the neighbour may have read it
+						eventually(t, "the queues are within the limit", func() bool { return cluster.server.Stats().OutboxBytes <= outboxBytes+size+4096 }, nodes...)
+					} else if held := cluster.server.Stats().OutboxBytes; held > outboxBytes+size+4096 {
 						t.Fatalf("%d bytes are queued, but the limit is %d", held, outboxBytes)
 					}
 				}
