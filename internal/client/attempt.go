@@ -54,7 +54,7 @@ func (c *Client) PreferResumableCallNodes() (release func()) {
 //
 // onProgress, which may be nil, receives the progressive results on the session's reader goroutine, also after a
 // cancellation. It must not block or retain its argument. It returns how much longer than timeout the next one may take. onQueued,
-// which may be nil, is called once the request has its place among the session's messages.
+// which may be nil, is called once the request has its place among the session's messages. It must not block.
 func (c Connection) AttemptCall(ctx context.Context, call *PreparedCall, timeout time.Duration, onProgress func(Payload) time.Duration, onQueued func()) (Result, error) {
 	s := c.session
 	if err := s.awaitOwnProcedure(ctx, call.procedure); err != nil {
@@ -62,7 +62,7 @@ func (c Connection) AttemptCall(ctx context.Context, call *PreparedCall, timeout
 	}
 	outcome := make(chan callOutcome, 1)
 	stall := &stallDetector{session: s, timeout: timeout}
-	requestID, err := s.sendRequest(func(m *codec.Message, err error) (final bool) {
+	requestID, err := s.sendBulkRequest(func(m *codec.Message, err error) (final bool) {
 		switch {
 		case err != nil:
 			outcome <- callOutcome{err: err}
@@ -72,14 +72,11 @@ func (c Connection) AttemptCall(ctx context.Context, call *PreparedCall, timeout
 			stall.restart(onProgress(Payload{s.serializer, m.Payload}))
 		}
 		return err != nil || !m.Options.Progress
-	}, call.appendTo)
+	}, call.appendTo, onQueued)
 	if err != nil {
 		return Result{}, err
 	}
 	stall.pingStart = s.pingCounter()
-	if onQueued != nil {
-		onQueued()
-	}
 	defer s.client.dispatchQueue.beginResponseWait()()
 	timer := time.NewTimer(timeout / firstPingDivisor)
 	defer timer.Stop()

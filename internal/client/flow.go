@@ -172,6 +172,22 @@ func (c Connection) AwaitSendCapacity(ctx context.Context) error {
 	return s.awaitTurnOrSignal(ctx, nil, ready)
 }
 
+// sendBulkRequest is like sendRequest, and calls onQueued, which may be nil, after a success. That precedes the write of a small
+// batch, so that the next request can join it. It follows the write of a large one, which the window must count first.
+func (s *session) sendBulkRequest(a responseHandler, build requestBuilder, onQueued func()) (uint64, error) {
+	s.lockWriterAndAddQueuedRequests()
+	requestID, err := s.addRequest(a, build)
+	if err == nil && onQueued != nil {
+		if len(s.writer.frames) < minWindowBytes {
+			onQueued()
+		} else {
+			defer onQueued()
+		}
+	}
+	s.unlockAfterRequest()
+	return requestID, err
+}
+
 // newTurns returns a semaphore for the calls of bulk work. It leaves a quarter of the router's limit to other calls.
 func newTurns(callLimit uint64) chan struct{} {
 	callLimit = min(cmp.Or(callLimit, fallbackCallLimit), math.MaxInt32)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -38,6 +39,7 @@ func (b *Box) runSendLoop(ctx context.Context) {
 		}
 		select {
 		case <-b.senderWakeSignal:
+			runtime.Gosched() // the other calls that have ended report first, so that one commit deletes their records too
 		case <-timeout:
 		case <-conn.Lost():
 		case <-ctx.Done():

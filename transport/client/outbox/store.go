@@ -153,8 +153,9 @@ func putRecord(b *bolt.Bucket, r sender.Record) error {
 
 func (s *store) Delete(seqs []uint64) error {
 	return s.runTransaction(s.db.Update, func(b *bolt.Bucket) error {
+		meta := metaOf(b)
 		for _, seq := range seqs {
-			if err := errors.Join(b.Delete(encodeSeq(seq)), metaOf(b).Delete(failureKey(seq))); err != nil {
+			if err := errors.Join(b.Delete(encodeSeq(seq)), meta.Delete(failureKey(seq))); err != nil {
 				return err
 			}
 		}
