@@ -72,7 +72,8 @@ class Pacer:
 
     def unschedule(self, number: int) -> None:
         for queue in self._queues:
-            queue.pop(number, None)
+            if number in queue:
+                del queue[number]
 
     def _heads(self) -> list[tuple[int, float]]:
         return [next(iter(queue.items())) for queue in self._queues if queue]

@@ -68,6 +68,7 @@ class Sender:
         self._in_flight: dict[int, Lane] = {}
         # The sizes of the records in flight whose task has not sent them yet.
         self._unsent: dict[int, int] = {}
+        self._waits_for_unsent = False
         self._refused_connection: Connection | None = None
         self._changed: asyncio.Future[None] = self._loop.create_future()
         self._task: asyncio.Task[None] | None = None
@@ -125,11 +126,17 @@ class Sender:
 
     async def _send_next(self) -> bool:
         """Starts a delivery. Returns False if there is nothing to do until the state changes."""
-        if not any(self._pacer.may_start(lane, self._loop.time()) for lane in (self._pacer.first, self._pacer.retry)):
+        now = self._loop.time()
+        if not self._pacer.may_start(self._pacer.first, now) and not self._pacer.may_start(self._pacer.retry, now):
             return False
-        if sum(self._unsent.values()) >= MIN_WINDOW_BYTES:
+        connection = self._client.requests.available(self._may_send)
+        if connection is None:
+            connection, _ = await self._client.requests.run(lambda _: None, self._may_send)
+        # Records that start together share their writes to the socket and to the disk.
+        window = connection.send_window
+        self._waits_for_unsent = sum(self._unsent.values()) >= max(window.limit - window.backlog, MIN_WINDOW_BYTES)
+        if self._waits_for_unsent:
             return False
-        connection, _ = await self._client.requests.run(lambda _: None, self._may_send)
         await connection.wait_for_send_window()
         edits = self._edits
         record = await self._choose()
@@ -268,7 +275,8 @@ class Sender:
         request = Request(self._loop.create_future(), CALL, [{"x_key": record.key.hex()}], body, procedure)
         try:
             async with connection.turns:
-                if sum(self._unsent.values()) >= MIN_WINDOW_BYTES:
+                if self._waits_for_unsent:
+                    self._waits_for_unsent = False
                     self._notify()
                 del self._unsent[record.number]
                 await _requests.BulkCall(connection, request, timeout).run()

@@ -122,8 +122,9 @@ class Tasks:
 
     def _forget(self, task: "asyncio.Task[Any]") -> None:
         self._tasks.discard(task)
-        if not task.cancelled() and not isinstance(task.exception(), KeyboardInterrupt | SystemExit | None):
-            logger.error("a task of the client failed", exc_info=task.exception())
+        error = None if task.cancelled() else task.exception()
+        if error is not None and not isinstance(error, KeyboardInterrupt | SystemExit):
+            logger.error("a task of the client failed", exc_info=error)
 
     def run_in_thread(self, function: Callable[..., T], /, *args: Any, **kwargs: Any) -> "asyncio.Future[T]":
         if self._executor is None:
