@@ -86,7 +86,7 @@ export class Outbox implements api.Outbox {
   async retry(key: string): Promise<boolean> {
     const found = await this.#useStore((store) => store.edit(`${key}`, {state: "new", timeouts: 0}));
     if (!found) return false;
-    this.#sender.endPause();
+    this.#sender.onRetry();
     this.#onChange();
     return true;
   }

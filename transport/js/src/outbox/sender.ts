@@ -7,6 +7,8 @@ import {type Delivery, StorageError, type StoredRecord} from "./store.ts";
 import type {StoreView} from "./view.ts";
 
 const permanentErrors = ["kleeblatt.error.rejected", payloadSizeExceeded];
+/** The number of new records whose ids are listed at once. */
+const lookaheadIds = 32;
 
 export interface SenderOwner {
   host: Host;
@@ -28,6 +30,8 @@ export class Sender {
   #wake = new Notifier();
   /** The ids of the records in flight. */
   #inFlight = new Set<number>();
+  /** The ids of the next new records, oldest first. Replacing the array also discards a listing that is in progress. */
+  #nextIds: number[] = [];
   /** Whether the pacer has every failed record of the store. */
   #knowsFailed = false;
   /** A record waits until the connection may have another call in flight. */
@@ -46,9 +50,12 @@ export class Sender {
   /** Another tab may have changed any record. */
   reload(): void {
     this.#knowsFailed = false;
+    this.#nextIds = [];
   }
 
-  endPause(): void {
+  /** The application has made a record new again. */
+  onRetry(): void {
+    this.#nextIds = [];
     this.#pacer.pausedUntil = 0;
     this.wake();
   }
@@ -107,6 +114,7 @@ export class Sender {
       if (id === undefined) return undefined;
       // The record may have been removed or rejected since its id was listed.
       const record = await store.get(id);
+      if (record?.state !== "new") this.#nextIds = [];
       if (record && record.state !== "rejected") return record;
       if (id === skippedId) throw new StorageError("damaged", `the outbox is damaged: record ${id} is listed, but missing`);
       this.#pacer.unschedule(id);
@@ -117,11 +125,13 @@ export class Sender {
   async #nextUnorderedId(mayStart: (lane: Lane) => boolean): Promise<number | undefined> {
     const {store} = this.#owner;
     const pacer = this.#pacer;
+    const nextIds = this.#nextIds;
+    if (nextIds.length) return mayStart(pacer.first) ? nextIds[0] : undefined;
     // A record that is settled during a read may be listed with its former state.
     const busy = new Set(this.#inFlight);
     const isIdle = (id: number) => !busy.has(id);
-    const oldest = (await store.ids("new", busy.size + 1)).find(isIdle);
-    if (oldest !== undefined) return mayStart(pacer.first) ? oldest : undefined;
+    nextIds.push(...(await store.ids("new", busy.size + lookaheadIds)).filter(isIdle));
+    if (nextIds.length) return mayStart(pacer.first) ? nextIds[0] : undefined;
     if (!mayStart(pacer.retry)) return undefined;
     if (!this.#knowsFailed) {
       this.#knowsFailed = true;
@@ -139,6 +149,7 @@ export class Sender {
     const {store, closing, ordered} = this.#owner;
     const pacer = this.#pacer;
     const queue = pacer.unschedule(record.id);
+    this.#nextIds = this.#nextIds.filter((id) => id !== record.id);
     this.#inFlight.add(record.id);
     lane.inFlight++;
     this.#waitsForTurn = true;

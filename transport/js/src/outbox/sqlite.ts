@@ -142,6 +142,7 @@ class SqliteStore implements Store {
   #db: Database;
   #file: string;
   #guard: FileGuard;
+  #pageBytes: number;
   #stampPages: number[] = [];
   /** The stamp table that the next commit writes to. */
   #turn = 0;
@@ -153,6 +154,7 @@ class SqliteStore implements Store {
     this.#db = db;
     this.#file = file;
     this.#guard = guard;
+    this.#pageBytes = db.prepare("PRAGMA page_size").get().page_size;
     this.#findStamps();
     this.#rememberContent();
   }
@@ -239,7 +241,7 @@ class SqliteStore implements Store {
   #rememberContent(expected?: Pages): void {
     // After a failed rollback, this read restores the file or fails.
     this.#usedBytes();
-    this.#guard.remember([1, ...this.#stampPages], this.#sql("PRAGMA page_size").get().page_size, expected);
+    this.#guard.remember([1, ...this.#stampPages], this.#pageBytes, expected);
   }
 
   #usedBytes(): number {
