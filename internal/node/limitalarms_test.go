@@ -9,6 +9,7 @@ import (
 	wampclient "kleeblatt/internal/client"
 	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
 )
 
 func TestLimitsRaiseAlarms(t *testing.T) {
@@ -35,7 +36,11 @@ func TestLimitsRaiseAlarms(t *testing.T) {
 		c.Publish(ctx, topic, text(1), retain)
 	}
 	c.Publish(ctx, "a", text(30<<10), retain)
-	c.Publish(ctx, "a", text(100<<10), retain)
+	raw := dial(t, n) // the Go client would not send an oversized message
+	raw.send(codec.AppendHello(nil, ser, "tenant.a", &codec.HelloDetails{Roles: allRoles}))
+	raw.expect(wamp.Welcome)
+	raw.queue(codec.AppendPublish(nil, ser, 1, nil, "a", number(1, 100<<10)))
+	raw.write() // fails if the node has already closed the connection
 	for _, limit := range []string{"limits.realms", "limits.subscriptions", "limits.testaments", "limits.retained_events", "retained event size", "limits.message"} {
 		eventually(t, "an alarm about "+limit, func() bool {
 			_, alarms := n.Alarms()
