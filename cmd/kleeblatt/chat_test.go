@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -64,8 +65,11 @@ func TestChatInBrowser(t *testing.T) {
 	}
 	c.talk()
 	syscall.Kill(victim, syscall.SIGSTOP)
+	// Its peers would take a second of silence for a partition, and report a gap, so a slow round does not delay the kill.
+	kill := sync.OnceFunc(func() { syscall.Kill(victim, syscall.SIGKILL) })
+	time.AfterFunc(400*time.Millisecond, kill)
 	c.talk()
-	syscall.Kill(victim, syscall.SIGKILL)
+	kill()
 	roundsBefore := len(c.sent["acme/room-general"]["ann"])
 	c.talkUntil("the users of n1 have failed over", func() bool {
 		return !slices.ContainsFunc(moved, func(p *chatPage) bool { return !p.shows(`$("#status.connected") && probe.reconnects`) })
