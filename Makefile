@@ -1,4 +1,4 @@
-# Everything is done by Go; `make help` tells what there is.
+# Most targets need only Go. `make help` lists them: it prints the ##@ headings and the ## comments of this file.
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
 BENCHSTAT   := golang.org/x/perf/cmd/benchstat@v0.0.0-20260908200009-22c9c6c9d4da
 BENCHED     := ./broker ./dealer ./transport ./transport/link ./internal/router/wire ./internal/router/worker ./internal/router/tables ./internal/wamp/... ./internal/client/bench
@@ -21,7 +21,7 @@ NATSSERVER  := github.com/nats-io/nats-server/v2@v2.15.2
 PARTS       := steady faults
 NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.0
 RELEASE      = CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -funcalign=16 $(STAMP)'
-# What a release is called, and what its program says of the source. Other builds inside of a clone have the commit from Go.
+# The version, commit and date that a release binary reports. Other builds in a clone get the commit from the Go toolchain.
 VERSION      = $(shell sed -n 's/^var Version = "\(.*\)"/\1/p' internal/node/build.go)
 COMMIT       = $(shell git describe --always --dirty --abbrev=40 --exclude='*')
 DATE         = $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ --format=%cd)
@@ -31,7 +31,7 @@ SHORT       := -short
 # It also leaves out the tests of the measuring tools and of the repository's rules, which do not test the product.
 TOOLING     := /chaos/(baseline|compare|degrade|internal|nats|netlab|null|price|raw|report|scenario|systems)|/cmd/kleeblatt-chaos|/testing/(lint|reference)
 TESTED       = $(if $(SHORT),$$(go list ./... | grep -vE '$(TOOLING)'),./...)
-# Tests of some packages wait for sockets, so twice as many packages as processors are tested at a time.
+# Tests of some packages wait for sockets, so twice as many packages as there are CPUs run in parallel.
 AT_ONCE     := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2))))
 ROWS        := ./internal/testing/conformance ./transport ./internal/router/wire ./internal/router/worker ./internal/router/tables ./internal/auth
 TOLD        := bin/conformance.json
@@ -46,23 +46,42 @@ JETRESULTS  := chaos/report/testdata/jetstream
 COMPARED    := chaos/compare/testdata/results
 SLIM        := -tags slim,nethttpomithttp2
 
-# What build, test and vet compile is the same only if they are told the same; otherwise each compiles Go's own library anew.
-# The compiler spends a quarter of its time on collecting garbage, unless it may use more memory.
+# Build, test and vet share the build cache only if they use the same flags. Otherwise each recompiles the standard library.
+# GOGC=400 gives the compiler more memory, because by default it spends a quarter of its time on garbage collection.
 export CGO_ENABLED := 0
 export GOFLAGS     := $(GOFLAGS) -trimpath '-toolexec=env GOGC=400'
 
 .PHONY: platforms sync-bench line-bench stream-bench build run example example-stream example-fleet example-board board-test-postgres test check lint race fuzz bench bench-python compare compare-results price docs conformance table processes partition-test continue-test crossbar-test fleet-test sim evaluate evaluate-full evaluate-jetstream results long slim image release ci clean help
 
-build: ## bin/kleeblatt and bin/kleeblatt-chaos
+##@ Everyday
+
+build: ## build bin/kleeblatt and bin/kleeblatt-chaos
 	$(RELEASE) -o bin/ ./cmd/...
 
-run: build ## three joined nodes on 127.0.0.1:8080, 8081, 8082, until Ctrl-C
+run: build ## run a cluster of three nodes on 127.0.0.1:8080, 8081 and 8082, until Ctrl-C
 	@exec bin/kleeblatt demo
 
-example: ## three nodes and the chat of docs/examples/chat on http://127.0.0.1:8000/, until Ctrl-C
-	$(RELEASE) -o bin/ ./cmd/kleeblatt ./docs/examples/chat
-	@export CHAT_SECRET=$$(od -An -N32 -tx1 /dev/urandom | tr -d ' \n'); \
-	exec bin/kleeblatt demo --config docs/examples/chat/node.yaml --exec bin/chat
+test: ## run the product's tests that need only Go, except the slow ones
+	go test -vet=off -p $(AT_ONCE) $(SHORT) $(TESTFLAGS) $(TESTED)
+
+check: lint ## run lint, then all tests that need only Go, including the rules of internal/testing/lint
+	@$(MAKE) --no-print-directory test SHORT=
+
+lint: ## check the formatting, and run go vet and staticcheck
+	@files=$$(gofmt -l .) && if [ -n "$$files" ]; then echo "gofmt -w $$files"; exit 1; fi
+	go vet ./... && go vet .ci/othersystems/*.go && go vet .ci/reachable/*.go
+	go run $(STATICCHECK) ./... && go run $(STATICCHECK) .ci/othersystems/*.go && go run $(STATICCHECK) .ci/reachable/*.go
+
+docs: ## regenerate docs/reference from the code
+	go test -vet=off -count=1 ./internal/testing/reference -rewrite
+
+clean: ## remove the build output
+	rm -rf bin
+
+help: ## print this list
+	@awk -F ':.*## ' '/^##@ / { printf "%s%s\n", gap, substr($$0, 5); gap = "\n" } /^[a-z-]+:.*## / { printf "  %-20s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+
+##@ Examples (each runs three nodes and a page on http://127.0.0.1:8000/, until Ctrl-C)
 
 # The Python client for the examples. It is installed as a link to its source, so it does not go out of date.
 # The directory is cleared first, because a failed attempt may have left another Python in it, or no pip.
@@ -73,46 +92,105 @@ bin/venv/installed: transport/python/pyproject.toml
 	bin/venv/bin/pip install -q --disable-pip-version-check -e './transport/python[cryptosign]'
 	@touch $@
 
-example-stream: bin/venv/installed ## three nodes and the streamed answer of docs/examples/stream on http://127.0.0.1:8000/, until Ctrl-C
+example: ## the chat of docs/examples/chat
+	$(RELEASE) -o bin/ ./cmd/kleeblatt ./docs/examples/chat
+	@export CHAT_SECRET=$$(od -An -N32 -tx1 /dev/urandom | tr -d ' \n'); \
+	exec bin/kleeblatt demo --config docs/examples/chat/node.yaml --exec bin/chat
+
+example-stream: bin/venv/installed ## the streamed response of docs/examples/stream
 	$(RELEASE) -o bin/ ./cmd/kleeblatt
 	@mkdir -p bin/stream && cd bin/stream && export PATH="$(CURDIR)/bin/venv/bin:$$PATH" && \
 	exec ../kleeblatt demo --exec ../../docs/examples/stream/start.sh
 
-example-fleet: bin/venv/installed ## three nodes and the devices of docs/examples/fleet on http://127.0.0.1:8000/, until Ctrl-C
+example-fleet: bin/venv/installed ## the devices of docs/examples/fleet
 	$(RELEASE) -o bin/ ./cmd/kleeblatt
 	@mkdir -p bin/fleet && cd bin/fleet && export PATH="$(CURDIR)/bin/venv/bin:$$PATH" && \
 	python ../../docs/examples/fleet/provision.py $(METERS) && \
 	exec ../kleeblatt demo --config node.yaml --exec '../../docs/examples/fleet/start.sh $(METERS)'
 
-example-board: bin/venv/installed ## three nodes and the React and FastAPI board of docs/examples/board on http://127.0.0.1:8000/, until Ctrl-C; needs Node.js 22
+example-board: bin/venv/installed ## the React and FastAPI board of docs/examples/board (needs Node.js 22)
 	$(RELEASE) -o bin/ ./cmd/kleeblatt
 	@mkdir -p bin/board && cp -R docs/examples/board/. bin/board && cd bin/board && export PATH="$(CURDIR)/bin/venv/bin:$$PATH" && \
 	../kleeblatt init . >/dev/null && exec ../kleeblatt demo --config kleeblatt.yaml --exec ./start.sh
 
-test: ## the tests of the product that need only Go, except the slow ones
-	go test -vet=off -p $(AT_ONCE) $(SHORT) $(TESTFLAGS) $(TESTED)
+##@ More tests
 
-check: lint ## formatting, vet, staticcheck, then all tests that need only Go, including the rules of internal/testing/lint
-	@$(MAKE) --no-print-directory test SHORT=
+ci: ## run all checks that a change must pass
+	CI=true bash .ci/run
 
-lint: ## formatting, vet, staticcheck
-	@files=$$(gofmt -l .) && if [ -n "$$files" ]; then echo "gofmt -w $$files"; exit 1; fi
-	go vet ./... && go vet .ci/othersystems/*.go && go vet .ci/reachable/*.go
-	go run $(STATICCHECK) ./... && go run $(STATICCHECK) .ci/othersystems/*.go && go run $(STATICCHECK) .ci/reachable/*.go
-
-race: ## all tests with the race detector (needs a C compiler)
+race: ## run all tests with the race detector (needs a C compiler)
 	CGO_ENABLED=1 go test -race ./...
 
-fuzz: ## every fuzz target for FUZZTIME
+fuzz: ## run every fuzz target for FUZZTIME
 	@bash .ci/fuzz $(FUZZTIME)
 
-bench: ## all benchmarks into bin/bench.txt, beside the baseline (minutes; what it says of time holds on the baseline's machine)
+processes: ## run the tests that start, stop and kill real nodes
+	KLEEBLATT_PROCESSES=1 go test -count=1 ./cmd/kleeblatt ./chaos/systems
+
+long: ## simulate hours of membership in large clusters, in virtual time (several CPU-minutes)
+	KLEEBLATT_LONG=1 go test -count=1 -timeout 30m ./gossip/swim
+
+conformance: ## run the conformance tests and write their results to docs/internals/conformance.md
+	@mkdir -p bin; status=0; \
+	go test -vet=off -json -count=1 $(ROWS) -skip '^TestTable$$' >bin/conformance.json || status=1; \
+	$(TABLE) && exit $$status
+
+table: ## write docs/internals/conformance.md from TOLD, a file with the output of go test -json
+	@$(TABLE)
+
+platforms: build ## run the client suite in other browsers, runtimes and Python versions and against other CPUs, and test the portable code; PLATFORMS="bun 386" selects parts
+	@.ci/platforms $(PLATFORMS)
+
+board-test-postgres: ## test the board example on a new PostgreSQL server (1 min; needs PostgreSQL, Chromium, Node.js 22 and an idle machine)
+	$(RELEASE) -o bin/ ./cmd/kleeblatt
+	@.ci/board postgres
+
+crossbar-test: build ## compare Crossbar from PyPI with kleeblatt on 200 imported configurations (SEED); needs Linux and Python
+	test -d $(CROSSBARENV) || python3 -m venv $(CROSSBARENV)
+	$(CROSSBARENV)/bin/pip install --quiet $(CROSSBAR)
+	$(CROSSBARENV)/bin/python internal/node/crossbar/differential/compare.py bin/kleeblatt --seed $(SEED)
+
+##@ Fault tests
+
+sim: build ## simulate clusters with faults for three minutes; fails on any violation
+	bin/kleeblatt-chaos sim --for 3m --stats --enough
+
+partition-test: build ## inject CUTS faults (SEED) between real nodes in network namespaces (needs root, iproute2, nftables)
+	bin/kleeblatt-chaos partition --cuts $(CUTS) --seed $(SEED)
+
+continue-test: build bin/venv/installed ## check the delivery guarantee in a rolling restart, KILLS kills and FAULTS mixed faults (SEED), then fail over CROWD clients (needs root, iproute2, nftables)
+	bin/kleeblatt-chaos continue --python $(CURDIR)/bin/venv/bin/python --clients 32 --topics 16 --rate 300 --kills $(KILLS) --faults $(FAULTS) --seed $(SEED) --crowd $(CROWD)
+
+fleet-test: bin/venv/installed ## check that DEVICES devices on slow links store each reading exactly once through outages, power losses and kills of nodes and backends (SEED; 11 min)
+	$(RELEASE) -o bin/ ./cmd/kleeblatt
+	bin/venv/bin/python chaos/fleet/run.py --devices $(DEVICES) --seed $(SEED)
+
+##@ Benchmarks
+
+bench: ## run all Go benchmarks into bin/bench.txt and compare them with the baseline (minutes; times are comparable only on the baseline's machine)
 	@mkdir -p bin
 	go test -run '^$$' -bench . -benchmem -benchtime $(BENCHTIME) -count $(BENCHCOUNT) -p 1 $(BENCHED) >bin/bench.txt || { cat bin/bench.txt; exit 1; }
 	go run $(BENCHSTAT) $(BASELINE) bin/bench.txt
 
-bench-python: build ## CPU time per message of the Python client, autobahn-python and nats-py (1 min; needs Python 3.11 and an idle machine)
+bench-python: build ## measure the CPU time per message of the Python client, autobahn-python and nats-py (1 min; needs Python 3.11 and an idle machine)
 	@.ci/python bench
+
+stream-bench: build ## measure streams and outboxes against their goals (1 min; needs an idle machine and 20,000 file descriptors)
+	@status=0; for name in throughput many backlog; do bin/kleeblatt-chaos streams $$name || status=1; done; exit $$status
+
+sync-bench: build ## count the synced clients that reload during a rolling restart and a crash (75 s; needs an idle machine and 6,000 file descriptors)
+	$(RELEASE) -o bin/kleeblatt-syncbench ./chaos/internal/syncbench
+	bin/kleeblatt-syncbench
+
+line-bench: build bin/venv/installed ## measure downloads and backlogs of all three clients on slow links; RUN=js/40kbit selects transfers (3 min; needs Node.js 22 and an idle machine)
+	bin/kleeblatt-chaos streams line --run '$(RUN)' --adapter go --adapter "js=$${KLEEBLATT_NODE:-node} transport/js/conformance/adapter.mjs" \
+		--adapter 'python=bin/venv/bin/python transport/python/conformance/adapter.py'
+
+price: build ## count the instructions per message, and store them as the baseline for CI (2 min; needs valgrind)
+	bin/kleeblatt-chaos price --write $(PRICES)
+
+bin/nats-server:
+	GOBIN=$(CURDIR)/bin go install $(NATSSERVER)
 
 compare: build bin/nats-server ## measure all figures of docs/internals/performance.md into bin/compare, and update its tables (18 min; resumes; needs an idle machine)
 	@status=0; bin/kleeblatt-chaos compare --parts all --rounds $(ROUNDS) --duration 1s --results bin/compare || status=1; \
@@ -123,66 +201,13 @@ compare-results: ## store the raw results of bin/compare, and regenerate the tab
 	for f in bin/compare/*.jsonl; do gzip -9nc $$f >$(COMPARED)/$$(basename $$f).gz || exit 1; done
 	go test -vet=off -count=1 ./chaos/compare -run '^TestPagesMatchResults$$' -rewrite
 
-stream-bench: build ## measure streams and outboxes against their goals (1 min; needs an idle machine and 20,000 file descriptors)
-	@status=0; for name in throughput many backlog; do bin/kleeblatt-chaos streams $$name || status=1; done; exit $$status
+##@ Evaluation
 
-sync-bench: build ## count the synced clients that load again during a rolling restart and a crash (75 s; needs an idle machine and 6,000 file descriptors)
-	$(RELEASE) -o bin/kleeblatt-syncbench ./chaos/internal/syncbench
-	bin/kleeblatt-syncbench
-
-line-bench: build bin/venv/installed ## downloads and backlogs of all three clients on slow lines; RUN=js/40kbit selects transfers (3 min; needs Node.js 22 and an idle machine)
-	bin/kleeblatt-chaos streams line --run '$(RUN)' --adapter go --adapter "js=$${KLEEBLATT_NODE:-node} transport/js/conformance/adapter.mjs" \
-		--adapter 'python=bin/venv/bin/python transport/python/conformance/adapter.py'
-
-price: build ## count the instructions that a message costs, for CI to compare with (valgrind; 2 min)
-	bin/kleeblatt-chaos price --write $(PRICES)
-
-docs: ## regenerate docs/reference from the code
-	go test -vet=off -count=1 ./internal/testing/reference -rewrite
-
-conformance: ## run the conformance tests and write their results to docs/internals/conformance.md
-	@mkdir -p bin; status=0; \
-	go test -vet=off -json -count=1 $(ROWS) -skip '^TestTable$$' >bin/conformance.json || status=1; \
-	$(TABLE) && exit $$status
-
-table: ## write docs/internals/conformance.md from TOLD, a file with the output of go test -json
-	@$(TABLE)
-
-processes: ## tests that start, stop and kill real nodes
-	KLEEBLATT_PROCESSES=1 go test -count=1 ./cmd/kleeblatt ./chaos/systems
-
-partition-test: build ## CUTS faults (SEED) between real nodes in network namespaces; needs root, iproute2, nftables
-	bin/kleeblatt-chaos partition --cuts $(CUTS) --seed $(SEED)
-
-continue-test: build bin/venv/installed ## the delivery guarantee in a rolling restart, KILLS kills and FAULTS mixed faults (SEED); then CROWD clients lose their node; needs root, iproute2, nftables
-	bin/kleeblatt-chaos continue --python $(CURDIR)/bin/venv/bin/python --clients 32 --topics 16 --rate 300 --kills $(KILLS) --faults $(FAULTS) --seed $(SEED) --crowd $(CROWD)
-
-fleet-test: bin/venv/installed ## DEVICES devices on slow lines lose line and power (SEED) while nodes and backends are killed; no reading may be lost or stored twice (11 min)
-	$(RELEASE) -o bin/ ./cmd/kleeblatt
-	bin/venv/bin/python chaos/fleet/run.py --devices $(DEVICES) --seed $(SEED)
-
-platforms: build ## the client suite in other browsers, runtimes and Pythons and against other CPUs, and the tests of the portable code; PLATFORMS="bun 386" selects parts
-	@.ci/platforms $(PLATFORMS)
-board-test-postgres: ## the tests of the board example on a new PostgreSQL server (1 min; needs PostgreSQL, Chromium, Node.js 22 and an idle machine)
-	$(RELEASE) -o bin/ ./cmd/kleeblatt
-	@.ci/board postgres
-
-crossbar-test: build ## compare Crossbar from PyPI with kleeblatt on 200 imported configurations (SEED); needs Linux and Python
-	test -d $(CROSSBARENV) || python3 -m venv $(CROSSBARENV)
-	$(CROSSBARENV)/bin/pip install --quiet $(CROSSBAR)
-	$(CROSSBARENV)/bin/python internal/node/crossbar/differential/compare.py bin/kleeblatt --seed $(SEED)
-
-sim: build ## three minutes of simulated clusters with faults; must end with 0 violations
-	bin/kleeblatt-chaos sim --for 3m --stats --enough
-
-evaluate: build slim ## short runs of the matrix that compares gossip, Raft and peers (12 min), and their report: bin/evaluate/report.html
+evaluate: build slim ## run a short comparison of gossip, Raft and other routers, and write bin/evaluate/report.html (12 min)
 	bin/kleeblatt-chaos evaluate --out bin/evaluate
 
-evaluate-full: build slim ## the published comparison of gossip and Raft, into bin/evaluate-full (24 min; resumes; needs root, iproute2, nftables, an idle machine)
+evaluate-full: build slim ## run the published comparison of gossip and Raft into bin/evaluate-full (24 min; resumes; needs root, iproute2, nftables, an idle machine)
 	bin/kleeblatt-chaos evaluate --full --out bin/evaluate-full
-
-bin/nats-server:
-	GOBIN=$(CURDIR)/bin go install $(NATSSERVER)
 
 evaluate-jetstream: build bin/nats-server ## compare recovery with NATS JetStream in the resumable PARTS, into bin/jetstream (24 min; needs root, iproute2, nftables, an idle machine)
 	$(RELEASE) -o bin/kleeblatt-jetstream ./chaos/internal/jetstream
@@ -195,20 +220,19 @@ results: ## store the raw results of bin/evaluate-full and bin/jetstream, and re
 	for f in bin/jetstream/*.jsonl; do gzip -9nc $$f >$(JETRESULTS)/$$(basename $$f).gz || exit 1; done
 	go test -vet=off -count=1 ./chaos/report -run '^TestPagesMatchResults$$' -rewrite
 
-long: ## many nodes and many hours of membership in virtual time: minutes of a processor
-	KLEEBLATT_LONG=1 go test -count=1 -timeout 30m ./gossip/swim
+##@ Packaging
 
-slim: ## bin/kleeblatt-slim: a node and nothing else, without tools, page, HTTP for clients and HTTP/2
+slim: ## build bin/kleeblatt-slim: only the node, without tools, status page, HTTP for clients and HTTP/2
 	$(RELEASE) $(SLIM) -o bin/kleeblatt-slim ./cmd/kleeblatt
 
-image: build ## bin/kleeblatt.oci.tar: a container's image for the CPUs in LINUX, made without a container engine
+image: build ## build bin/kleeblatt.oci.tar, a container image for the CPUs in LINUX, without a container engine
 	for p in $(LINUX); do GOOS=linux GOARCH=$$p $(RELEASE) -o bin/linux-$$p/ ./cmd/kleeblatt || exit 1; done
 	bin/kleeblatt-chaos image $(LINUX:%=--binary bin/linux-%/kleeblatt) --out bin/kleeblatt.oci.tar
 
 release: NODE = kleeblatt/internal/node
 release: STAMP = -X $(NODE).Version=$(VERSION) -X $(NODE).Commit=$(COMMIT) -X $(NODE).Date=$(DATE) -X main.version=$(VERSION)
 release: export SOURCE_DATE_EPOCH = $(shell git log -1 --format=%ct)
-release: image ## bin/release: archives, Debian packages, the image, wheels and npm packages of the server and the clients, checksums; LINUX=amd64 SYSTEMS=linux builds one platform
+release: image ## build bin/release: archives, Debian packages, the image, wheels and npm packages of the server and the clients, and checksums; LINUX=amd64 SYSTEMS=linux builds one platform
 	rm -rf bin/release bin/share && mkdir -p bin/release bin/share
 	for s in $(filter-out linux,$(SYSTEMS)); do for p in $(PROCESSORS); do GOOS=$$s GOARCH=$$p $(RELEASE) -o bin/$$s-$$p/ ./cmd/kleeblatt || exit 1; done; done
 	bin/kleeblatt completion bash >bin/share/kleeblatt.bash
@@ -220,12 +244,3 @@ release: image ## bin/release: archives, Debian packages, the image, wheels and 
 	for p in $(LINUX); do ARCH=$$p DEB_ARCH=$$(echo $$p | sed 's/^arm$$/arm7/') VERSION=$(VERSION) go run $(NFPM) package -f cmd/release/deb/nfpm.yaml -p deb -t bin/release/ || exit 1; done
 	cp bin/kleeblatt.oci.tar cmd/release/kubernetes.yaml cmd/release/kubernetes-durable.yaml cmd/release/alerts.yaml cmd/release/dashboard.json bin/release/
 	cd bin/release && sha256sum * >SHA256SUMS
-
-ci: ## all that a change has to pass
-	CI=true bash .ci/run
-
-clean: ## what was built
-	rm -rf bin
-
-help: ## this list
-	@sed -n 's/^\([a-z-]*\):.*## \(.*\)/\1\t\2/p' $(MAKEFILE_LIST) | expand -t 16
