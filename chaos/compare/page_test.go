@@ -106,7 +106,7 @@ func headline(connections, results []Result) string {
 		}
 		rows = append(rows, cells)
 	}
-	return blocks.Table(append([]string{"workload on one node with one worker"}, programs...), rows)
+	return blocks.Table(append([]string{"deliveries or calls per CPU-second, on one node with one worker"}, programs...), rows)
 }
 
 // TestSectionKeepsOtherSummaries: rewriting one table leaves the commit of the others as it is.

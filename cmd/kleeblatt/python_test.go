@@ -49,11 +49,11 @@ func writeWheel(t *testing.T) string {
 	return wheel
 }
 
-// writePythonExample saves the first program of a guide, with the addresses of a cluster's first two nodes.
-func writePythonExample(t *testing.T, guide, path string, c *cluster) {
+// writePythonExample saves the first program below a heading of a guide, with the addresses of a cluster's first two nodes.
+func writePythonExample(t *testing.T, guide, heading, path string, c *cluster) {
 	t.Helper()
 	addresses := strings.NewReplacer("127.0.0.1:8080", c.nodes[0].client, "127.0.0.1:8081", c.nodes[1].client)
-	writeFile(t, path, addresses.Replace(guideBlocks(t, guide, "", "python")[0]))
+	writeFile(t, path, addresses.Replace(guideBlocks(t, guide, heading, "python")[0]))
 }
 
 // TestClientsPythonPackage installs the wheel and a git URL. Each has to route an event and a call, and both must have the
@@ -72,7 +72,7 @@ git -c user.name=test -c user.email=test@example.com -c commit.gpgSign=false com
 	for _, requirement := range []string{wheel, "git+file://" + repository + "#subdirectory=transport/python"} {
 		dir, python := pipInstall(t, requirement)
 		contents = append(contents, shell(t, dir, "sha256sum kleeblatt/*; grep . kleeblatt-*.dist-info/METADATA | grep -v -e ^Metadata-Version -e ^Import-Name | sort"))
-		writePythonExample(t, "clients/python.md", dir+"/example.py", c)
+		writePythonExample(t, "clients/python.md", "", dir+"/example.py", c)
 		if got, want := shell(t, dir, python+" -W error example.py")+"\n", guideBlocks(t, "clients/python.md", "", "text")[0]; got != want {
 			t.Errorf("installed from %s, the example printed %q, want %q", requirement, got, want)
 		}
@@ -89,7 +89,7 @@ func TestClientsPythonFastAPI(t *testing.T) {
 	wheel := writeWheel(t)
 	c := startCluster(t, 3)
 	dir, python := pipInstall(t, wheel)
-	writePythonExample(t, "clients/python-web.md", dir+"/shop.py", c)
+	writePythonExample(t, "clients/python-web.md", "", dir+"/shop.py", c)
 	address := ports.Address(t)
 	_, port, _ := net.SplitHostPort(address)
 	service := startSubscriber(t, "uvicorn", dir, python, "-m", "uvicorn", "shop:app", "--no-access-log", "--port", port)
@@ -139,10 +139,10 @@ func postOrder(address string, number int) string {
 func TestClientsPythonDevice(t *testing.T) {
 	t.Parallel()
 	wheel := writeWheel(t)
-	config := guideBlocks(t, "clients/python-device.md", "", "yaml")[0] + "anonymous: backend\n"
+	config := guideBlocks(t, "clients/python.md", "A device", "yaml")[0] + "anonymous: backend\n"
 	c := newCluster(t, 2, "--config", textFile(t, "node.yaml", config))
 	dir, python := pipInstall(t, wheel)
-	writePythonExample(t, "clients/python-device.md", dir+"/meter.py", c)
+	writePythonExample(t, "clients/python.md", "A device", dir+"/meter.py", c)
 	writeFile(t, dir+"/meter.key", "4d57d97a68f555696620a6d849c0ce582568518d729eb753dc7c732de2804510\n")
 	device := startSubscriber(t, "meter.py", dir, python, "meter.py")
 	eventually(t, "a stored reading", func() bool {

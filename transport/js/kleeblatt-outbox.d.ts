@@ -1,4 +1,4 @@
-/** A durable queue of calls for clients that go offline. The guide is docs/clients/javascript.md in the kleeblatt manual. */
+/** A durable queue of calls for clients that go offline. The guide is docs/build/outbox.md in the kleeblatt manual. */
 
 import type {Session} from "./kleeblatt.js";
 

@@ -115,14 +115,14 @@ export class Proxy {
 }
 
 /**
- * Runs a JavaScript example of docs/clients/javascript.md without its imports, and returns the value of an expression.
- * @param {string} heading
- * @param {number} index of the example below the heading
+ * Runs a JavaScript example of a guide in docs/build without its imports, and returns the value of an expression.
+ * @param {string} page
+ * @param {number} index of the example among the page's JavaScript blocks
  * @param {Record<string, unknown>} variables
  */
-export function manualExample(heading, index, variables, result = "") {
-  const manual = readFileSync(new URL("../../../docs/clients/javascript.md", import.meta.url), "utf8");
-  const code = manual.split(`# ${heading}\n`)[1].split("```js\n")[index + 1].split("```")[0].replace(/^import .*/gm, "");
+export function manualExample(page, index, variables, result = "") {
+  const manual = readFileSync(new URL(`../../../docs/build/${page}`, import.meta.url), "utf8");
+  const code = manual.split("```js\n")[index + 1].split("```")[0].replace(/^import .*/gm, "");
   const AsyncFunction = /** @type {FunctionConstructor} */ (until.constructor);
   return new AsyncFunction(...Object.keys(variables), `${code}; return ${result}`)(...Object.values(variables));
 }

@@ -49,11 +49,11 @@ test("the manual's examples deliver and reject records", async (t) => {
     connect: (/** @type {unknown} */ _, /** @type {object} */ options) => open(t, {...options, auth: {ticket: tokenFor("meter-17")}}),
     openOutbox: (/** @type {any} */ session, /** @type {string} */ uri, /** @type {any} */ options) => openOutbox(session, uri, {...options, file}),
   };
-  const box = await manualExample("Outbox", 0, variables, "box");
+  const box = await manualExample("outbox.md", 0, variables, "box");
   const key = await box.send({});
   /** @type {unknown[][]} */
   const rows = [];
-  await manualExample("Outbox", 1, {service: await open(t), WampError, insertIfAbsent: (/** @type {unknown[]} */ ...row) => rows.push(row)});
+  await manualExample("outbox.md", 1, {service: await open(t), WampError, insertIfAbsent: (/** @type {unknown[]} */ ...row) => rows.push(row)});
   await box.flush();
   assert.deepEqual(rows.map((row) => row.slice(1)), [["meter-17", {celsius: 21.5}]]);
   const [rejected] = await box.rejected();

@@ -43,7 +43,7 @@ test("the manual's example streams, and a reloaded page reads the run again", as
   /** @type {string[]} */
   const shown = [];
   const model = (/** @type {string} */ prompt) => prompt.split(" ");
-  await manualExample("Streams", 0, {service, session, sessionStorage, model, prompt: "a b c", show: shown.push.bind(shown)});
+  await manualExample("streams.md", 0, {service, session, sessionStorage, model, prompt: "a b c", show: shown.push.bind(shown)});
   assert.deepEqual(shown, ["a", "b", "c"]);
   assert.deepEqual(await collect((await open(t)).attach(sessionStorage.run, {from: 1})), ["b", "c"]);
 });
