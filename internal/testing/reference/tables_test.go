@@ -272,14 +272,68 @@ var (
 	flagEntry   = regexp.MustCompile(`(?m)^  (-\S.*)\n((?: {8}.*\n)+)`)
 )
 
-// commands formats an index of the commands, followed by the help of each.
+// commands formats an index of the commands, followed by the flags that several share and the help of each.
 func (g *generator) commands() string {
+	groups := []flagGroup{
+		g.flagGroup("client", "pub", "", "--url", "--realm", "--authid", "--authmethod", "--secret-file", "--ca"),
+		g.flagGroup("admin", "drain", "Without `--admin`", "--admin", "--token-file", "--ca"),
+	}
 	index, sections := header("Command", "Purpose"), ""
+	for _, group := range groups {
+		sections += fmt.Sprintf("\n## %s flags\n%s\n%s%s", capital(group.name), group.note, flagHeader, strings.Join(group.rows, ""))
+	}
 	for _, m := range commandLine.FindAllStringSubmatch(g.run("help"), -1) {
 		index += row(fmt.Sprintf("[`%s`](#%[1]s)", m[1]), sentence(m[2]))
-		sections += fmt.Sprintf("\n## %s\n\n%s", m[1], command(m[1], m[2], g.run(m[1], "--help")))
+		text := command(m[1], m[2], g.run(m[1], "--help"))
+		for _, group := range groups {
+			text = group.replaceWithLink(text)
+		}
+		sections += fmt.Sprintf("\n## %s\n\n%s", m[1], text)
 	}
 	return strings.TrimSpace(index + sections)
+}
+
+var flagHeader = header("Flag", "Description")
+
+// flagGroup is a set of flags that several commands share, and that the page describes once.
+type flagGroup struct {
+	name string
+	note string   // a paragraph about the flags, or ""
+	rows []string // their rows in the table of flags
+}
+
+// flagGroup takes the flags, and the paragraph that starts with note, from the help of one command.
+func (g *generator) flagGroup(name, from, note string, flags ...string) flagGroup {
+	lines := slices.Collect(strings.Lines(command(from, from, g.run(from, "--help"))))
+	find := func(prefix string) string {
+		i := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, prefix) })
+		if i < 0 {
+			panic(fmt.Sprintf("the help of kleeblatt %s has no line that starts with %q", from, prefix))
+		}
+		return lines[i]
+	}
+	group := flagGroup{name: name}
+	if note != "" {
+		group.note = "\n" + find(note)
+	}
+	for _, flag := range flags {
+		group.rows = append(group.rows, find("| `"+flag+" "))
+	}
+	return group
+}
+
+// replaceWithLink replaces the group in a command's section. A section that lacks a part of the group, or words it
+// differently, stays as it is.
+func (f flagGroup) replaceWithLink(section string) string {
+	rest := section
+	for _, part := range append([]string{f.note}, f.rows...) {
+		before, after, found := strings.Cut(rest, part)
+		if !found {
+			return section
+		}
+		rest = before + after
+	}
+	return strings.TrimSuffix(rest, "\n"+flagHeader) + fmt.Sprintf("\nIt takes the [%s flags](#%[1]s-flags).\n", f.name)
 }
 
 // command converts a help text: the synopsis, the summary, paragraphs, and flags below a heading.
@@ -309,7 +363,7 @@ func command(name, summary, help string) string {
 		text += "\n`--config` names a YAML file. The [configuration reference](configuration.md) lists its keys and all other flags.\n"
 	}
 	if len(flags) > 0 {
-		text += "\n" + header("Flag", "Description")
+		text += "\n" + flagHeader
 	}
 	for _, f := range flags {
 		text += row(code(f[1]), sentence(f[2]))
