@@ -36,7 +36,7 @@ func (w *Worker) callAuthenticator(slot uint32, x pendingLogin, q *auth.Callout)
 		}
 	}
 	var suspended *suspendedSession
-	suspended = w.startCallout(slot, callout{realm, q.Procedure, timeout, argsOf(q, serializer)}, func(r *calloutResult) {
+	suspended = w.callouts.start(slot, callout{realm, q.Procedure, timeout, argsOf(q, serializer)}, func(r *calloutResult) {
 		v, ok := parseAuthenticatorResponse(r)
 		if ok && v != nil && x.realm.LikeCrossbar {
 			var err error
@@ -48,7 +48,7 @@ func (w *Worker) callAuthenticator(slot uint32, x pendingLogin, q *auth.Callout)
 		if !ok {
 			w.stats.Unanswered++
 		}
-		if !w.endSuspension(slot, suspended) {
+		if !w.callouts.endSuspension(slot, suspended) {
 			return
 		}
 		o := q.Failed()
@@ -63,7 +63,7 @@ func (w *Worker) callAuthenticator(slot uint32, x pendingLogin, q *auth.Callout)
 			w.logUnusableResponse(q, r)
 		}
 		w.applyAuthOutcome(slot, x, o)
-		w.processBacklog(slot, suspended)
+		w.callouts.processBacklog(slot, suspended)
 	})
 }
 

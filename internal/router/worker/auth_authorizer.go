@@ -105,14 +105,14 @@ func (d *authorizerResult) denialText() string {
 }
 
 // authorizerKeyOf returns the cache key for a session's permission, without the options.
-func authorizerKeyOf(w *Worker, slot uint32, p permission) crossbarAuthorizerCacheKey {
-	s := &w.sessions.sessions[slot]
-	key := crossbarAuthorizerCacheKey{authorizerCacheKey: authorizerCacheKey{s.realm, s.authRole, s.authID, w.claimsOf(slot), p.action, p.match, p.uri}}
+func (z *authorizationState) authorizerKeyOf(slot uint32, p permission) crossbarAuthorizerCacheKey {
+	s := &z.sessions.sessions[slot]
+	key := crossbarAuthorizerCacheKey{authorizerCacheKey: authorizerCacheKey{s.realm, s.authRole, s.authID, z.credentials.claimsOf(slot), p.action, p.match, p.uri}}
 	if s.realm.LikeCrossbar {
-		key.authMethod = w.sessions.receivers[slot].authMethod
+		key.authMethod = z.sessions.receivers[slot].authMethod
 		key.authSource = s.authSource
 		if s.authSource == route.AuthDynamic {
-			key.origin = w.originOf(slot)
+			key.origin = z.credentials.originOf(slot)
 		}
 	}
 	return key
@@ -120,20 +120,20 @@ func authorizerKeyOf(w *Worker, slot uint32, p permission) crossbarAuthorizerCac
 
 // authorizerDecision returns the authorizer's decision about an action. It looks first among the decisions already made
 // for the current message, and then in the cache. If it finds none, it calls the authorizer and returns nil.
-func (w *Worker) authorizerDecision(slot uint32, a auth.Action, match wamp.Match, m *codec.Message) *authorizerResult {
-	for i := range w.currentInput.authzDecisions {
-		if d := &w.currentInput.authzDecisions[i]; d.action == a && d.match == match && d.uri == wamp.UnsafeString(m.URI) {
+func (z *authorizationState) authorizerDecision(slot uint32, a auth.Action, match wamp.Match, m *codec.Message) *authorizerResult {
+	for i := range z.currentDecisions {
+		if d := &z.currentDecisions[i]; d.action == a && d.match == match && d.uri == wamp.UnsafeString(m.URI) {
 			return d
 		}
 	}
-	s := &w.sessions.sessions[slot]
-	r := &w.sessions.receivers[slot]
-	key := authorizerKeyOf(w, slot, permission{a, match, wamp.UnsafeString(m.URI)})
+	s := &z.sessions.sessions[slot]
+	r := &z.sessions.receivers[slot]
+	key := z.authorizerKeyOf(slot, permission{a, match, wamp.UnsafeString(m.URI)})
 	if s.realm.LikeCrossbar {
-		w.scratch.authzKeyOptions = w.transcoding.transcoder.AppendStandardOptions(w.scratch.authzKeyOptions[:0], r.serializer, m, match, false)
-		key.options = wamp.UnsafeString(w.scratch.authzKeyOptions)
+		z.keyOptions = z.transcoder.AppendStandardOptions(z.keyOptions[:0], r.serializer, m, match, false)
+		key.options = wamp.UnsafeString(z.keyOptions)
 	}
-	if d := w.authorization.cache.decision(w.now, &key); d != nil {
+	if d := z.cache.decision(z.host.now(), &key); d != nil {
 		return d
 	}
 	key.authID = strings.Clone(key.authID)
@@ -141,9 +141,9 @@ func (w *Worker) authorizerDecision(slot uint32, a auth.Action, match wamp.Match
 	key.options = strings.Clone(key.options)
 	var options any = matchOption(match)
 	if s.realm.LikeCrossbar {
-		options = codec.EncodedValue(w.transcoding.transcoder.AppendStandardOptions(nil, r.serializer, m, match, true))
+		options = codec.EncodedValue(z.transcoder.AppendStandardOptions(nil, r.serializer, m, match, true))
 	}
-	w.awaitAuthorizer(slot, key, options)
+	z.awaitAuthorizer(slot, key, options)
 	return nil
 }
 
@@ -172,53 +172,56 @@ func crossbarSessionDetails(method auth.MethodCode, source route.AuthSource, ori
 }
 
 // awaitAuthorizer calls the authorizer, and suspends the current message and all later ones until it responds.
-func (w *Worker) awaitAuthorizer(slot uint32, key crossbarAuthorizerCacheKey, options any) {
-	authorizer := w.sessions.sessions[slot].role.Authorizer
+func (z *authorizationState) awaitAuthorizer(slot uint32, key crossbarAuthorizerCacheKey, options any) {
+	authorizer := z.sessions.sessions[slot].role.Authorizer
 	var x *suspendedSession
-	x = w.callAuthorizer(slot, key.claims, permission{key.action, key.match, key.uri}, options, func(d authorizerResult, cache bool) {
-		if w.endSuspension(slot, x) {
+	x = z.callAuthorizer(slot, key.claims, permission{key.action, key.match, key.uri}, options, func(d authorizerResult, cache bool) {
+		if z.callouts.endSuspension(slot, x) {
 			// If a reload has replaced the authorizer, or the response may predate a change of permissions, the message
 			// is authorized again.
-			if w.sessions.sessions[slot].role.Authorizer != authorizer || x.decisionsAreOutdated {
+			if z.sessions.sessions[slot].role.Authorizer != authorizer || x.decisionsAreOutdated {
 				x.authorizerDecisions = nil
 			} else {
 				if cache {
-					w.authorization.cache.store(w.now, key, authorizer, d)
+					z.cache.store(z.host.now(), key, authorizer, d)
 				}
 				x.authorizerDecisions = append(x.authorizerDecisions, d)
 			}
-			w.redispatchAfterAuthorizer(slot, x)
+			z.currentDecisions = x.authorizerDecisions
+			z.host.redispatch(slot, x.pendingMessage, x.receivedAt)
+			z.currentDecisions = nil
+			z.callouts.processBacklog(slot, x)
 		}
 	})
-	x.authorizerDecisions = append(x.authorizerDecisions, w.currentInput.authzDecisions...)
-	x.pendingMessage = append([]byte(nil), w.currentInput.encodedMessage...)
-	w.callouts.chargeBytes(x, len(x.pendingMessage))
+	x.authorizerDecisions = append(x.authorizerDecisions, z.currentDecisions...)
+	x.pendingMessage = append([]byte(nil), z.host.currentMessage()...)
+	z.callouts.chargeBytes(x, len(x.pendingMessage))
 }
 
 // callAuthorizer suspends a session, calls the authorizer of its role, and passes the decision to the callback.
-func (w *Worker) callAuthorizer(slot uint32, claims auth.Claims, p permission, options any, callback func(d authorizerResult, cacheable bool)) *suspendedSession {
-	call, readResult := w.authorizerCall(slot, claims, p, options)
-	return w.startCallout(slot, call, func(r *calloutResult) { callback(readResult(r)) })
+func (z *authorizationState) callAuthorizer(slot uint32, claims auth.Claims, p permission, options any, callback func(d authorizerResult, cacheable bool)) *suspendedSession {
+	call, readResult := z.authorizerCall(slot, claims, p, options)
+	return z.callouts.start(slot, call, func(r *calloutResult) { callback(readResult(r)) })
 }
 
 // authorizerCall returns the callout to the authorizer of a session's role, and the function that reads its result.
-func (w *Worker) authorizerCall(slot uint32, claims auth.Claims, p permission, options any) (callout, func(*calloutResult) (d authorizerResult, cacheable bool)) {
-	s := &w.sessions.sessions[slot]
+func (z *authorizationState) authorizerCall(slot uint32, claims auth.Claims, p permission, options any) (callout, func(*calloutResult) (d authorizerResult, cacheable bool)) {
+	s := &z.sessions.sessions[slot]
 	authorizer := s.role.Authorizer
 	realm := s.realm
 	if authorizer.Realm != "" {
-		realm = w.config.Realms.Get(authorizer.Realm)
+		realm = z.realms.Get(authorizer.Realm)
 	}
 	details := codec.Dict{{Key: "session", Value: s.id}, {Key: "realm", Value: s.realm.Name}, {Key: "authid", Value: s.authID}, {Key: "authrole", Value: s.authRole}}
 	if text := claims.JSON(); text != "" {
-		encoded, err := w.transcoding.transcoder.TranscodeValue(nil, wamp.JSON, wamp.MsgPack, wamp.UnsafeBytes(text))
+		encoded, err := z.transcoder.TranscodeValue(nil, wamp.JSON, wamp.MsgPack, wamp.UnsafeBytes(text))
 		if err != nil {
 			realm = nil // a nil realm makes the callout fail, so the authorizer never decides without the claims
 		}
 		details = append(details, codec.DictEntry{Key: "claims", Value: codec.EncodedValue(encoded)})
 	}
 	if s.realm.LikeCrossbar {
-		details = append(details, crossbarSessionDetails(w.sessions.receivers[slot].authMethod, s.authSource, w.originOf(slot))...)
+		details = append(details, crossbarSessionDetails(z.sessions.receivers[slot].authMethod, s.authSource, z.credentials.originOf(slot))...)
 	}
 	args := []any{details, p.uri, auth.ActionNames[p.action], options}
 	call := callout{realm, authorizer.Procedure, cmp.Or(authorizer.Timeout, DefaultCalloutTimeout), args}
@@ -226,7 +229,7 @@ func (w *Worker) authorizerCall(slot uint32, claims auth.Claims, p permission, o
 		d := authorizerResult{failureReason: r.failureReason, tooManyCallouts: r.tooManyCallouts, errorURI: r.errorURI, action: p.action, match: p.match, uri: p.uri}
 		cacheable := d.parse(r)
 		if d.hasFailed {
-			w.stats.Unanswered++
+			z.stats.Unanswered++
 		}
 		return d, cacheable
 	}
@@ -272,17 +275,6 @@ func (c *authzCache) discard(selects func(sessionUser) bool) {
 }
 
 func (k *authorizerCacheKey) user() sessionUser { return sessionUser{k.realm.Name, k.authID, k.role} }
-
-// redispatchAfterAuthorizer dispatches the message that waited for the authorizer again, and then the messages that were queued
-// behind it.
-func (w *Worker) redispatchAfterAuthorizer(slot uint32, x *suspendedSession) {
-	if m := &w.currentInput.message; w.currentInput.parser.Parse(w.sessions.receivers[slot].serializer, x.pendingMessage, m) == nil {
-		w.currentInput.encodedMessage, w.currentInput.authzDecisions, w.currentInput.isRedispatch, w.currentInput.receivedAt = x.pendingMessage, x.authorizerDecisions, true, x.receivedAt
-		w.dispatchMessage(slot, m)
-		w.currentInput.encodedMessage, w.currentInput.authzDecisions, w.currentInput.isRedispatch = nil, nil, false
-	}
-	w.processBacklog(slot, x)
-}
 
 // parse reads the authorizer's response: a bool, or a dict with allow and optionally disclose and cache. An ERROR is a
 // denial. It reports whether the decision may be cached.

@@ -63,8 +63,34 @@ type suspendedSession struct {
 	chargedTo            reserve.Owner
 }
 
+// calloutHost is the part of a worker that a calloutState uses.
+type calloutHost interface {
+	// currentMessage returns the client message that is being handled, if any, and when it arrived.
+	currentMessage() (encoded []byte, receivedAt int64)
+	onMessage(slot uint32, msg []byte)
+	reloadGeneration() uint32
+	applyReload(slot uint32)
+
+	openInternalSession(realm *route.Realm) (slot uint32)
+	// routeCallout starts the timeout of the call c, and sends it to a callee.
+	routeCallout(c *dealer.Call, call callout)
+	// cancelCall closes the call's record, and interrupts its callee.
+	cancelCall(c *dealer.Call)
+
+	pauseSession(slot uint32)
+	unpauseSession(slot uint32)
+	abortSession(slot uint32, reason, message string)
+	// disconnect closes the session's connection without a final message.
+	disconnect(slot uint32, reason End)
+}
+
 // calloutState holds the callouts and suspended sessions of a worker.
 type calloutState struct {
+	host     calloutHost
+	sessions *sessionTable
+	calls    *dealer.Calls
+	stats    *Stats
+
 	callbacksByCallID    map[uint64]func(*calloutResult) // the function that receives each callout's result, by call id
 	suspendedBySlot      map[uint32]*suspendedSession    // the state of each suspended session, by slot
 	internalSessionSlots map[*route.Realm]uint32         // the slots of the internal sessions that make the calls
@@ -80,7 +106,11 @@ type finishedCallout struct {
 	calloutResult
 }
 
-func (q *calloutState) init(l *Limits) {
+func (q *calloutState) init(host calloutHost, sessions *sessionTable, calls *dealer.Calls, stats *Stats, l *Limits) {
+	q.host = host
+	q.sessions = sessions
+	q.calls = calls
+	q.stats = stats
 	q.callbacksByCallID = map[uint64]func(*calloutResult){}
 	q.suspendedBySlot = map[uint32]*suspendedSession{}
 	q.internalSessionSlots = map[*route.Realm]uint32{}
@@ -89,7 +119,7 @@ func (q *calloutState) init(l *Limits) {
 
 func (q *calloutState) addSuspension(slot uint32, x *suspendedSession) { q.suspendedBySlot[slot] = x }
 
-func (q *calloutState) endSuspension(slot uint32, x *suspendedSession) {
+func (q *calloutState) removeSuspension(slot uint32, x *suspendedSession) {
 	delete(q.suspendedBySlot, slot)
 	q.pools.charge(x, -x.chargedCallouts, -x.chargedBytes)
 }
@@ -97,87 +127,70 @@ func (q *calloutState) endSuspension(slot uint32, x *suspendedSession) {
 // chargeBytes charges the memory of a suspended session's stored messages to the callout pools.
 func (q *calloutState) chargeBytes(x *suspendedSession, bytes int) { q.pools.charge(x, 0, bytes) }
 
-// startCallout calls a procedure and suspends the session in slot. It passes the outcome to the callback exactly once,
+// start calls a procedure and suspends the session in slot. It passes the outcome to the callback exactly once,
 // at the end of this step or of a later one. To retry the current message afterwards, the caller stores it in the
 // returned suspension.
-func (w *Worker) startCallout(slot uint32, call callout, callback func(*calloutResult)) *suspendedSession {
-	q := &w.callouts
-	x := &suspendedSession{conn: w.sessions.receivers[slot].conn, isLogin: w.sessions.sessions[slot].state == stateOpening, receivedAt: w.currentInput.receivedAt, reloadGeneration: w.reloadRecheck.reloadGeneration}
-	x.chargedTo = w.sessions.sessions[slot].poolOwner()
+func (q *calloutState) start(slot uint32, call callout, callback func(*calloutResult)) *suspendedSession {
+	msg, receivedAt := q.host.currentMessage()
+	x := &suspendedSession{conn: q.sessions.receivers[slot].conn, isLogin: q.sessions.sessions[slot].state == stateOpening, receivedAt: receivedAt, reloadGeneration: q.host.reloadGeneration()}
+	x.chargedTo = q.sessions.sessions[slot].poolOwner()
 	q.addSuspension(slot, x)
-	w.sessions.sessions[slot].isSuspended = true
-	w.pauseSession(slot)
-	if !w.admitCallout(x, len(w.currentInput.encodedMessage)) {
-		w.stats.Inquiries++
+	q.sessions.sessions[slot].isSuspended = true
+	q.host.pauseSession(slot)
+	if !q.admit(x, len(msg)) {
+		q.stats.Inquiries++
 		q.finishedCallouts = append(q.finishedCallouts, finishedCallout{callback, calloutResult{failureReason: calloutsFullText, tooManyCallouts: true}})
 		return x
 	}
-	x.calloutCallID = w.sendCallout(call, callback)
+	x.calloutCallID = q.send(call, callback)
 	return x
 }
 
-// sendCallout calls a procedure without suspending a session. It passes the outcome to the callback exactly once, at the
+// send calls a procedure without suspending a session. It passes the outcome to the callback exactly once, at the
 // end of this step or of a later one. It returns the call's id, or 0 if the call could not be made.
-func (w *Worker) sendCallout(call callout, callback func(*calloutResult)) (callID uint64) {
-	q := &w.callouts
+func (q *calloutState) send(call callout, callback func(*calloutResult)) (callID uint64) {
 	realm := call.realm
-	w.stats.Inquiries++
+	q.stats.Inquiries++
 	if realm == nil || !realm.Opened() || !realm.Served() {
 		q.finishedCallouts = append(q.finishedCallouts, finishedCallout{callback, calloutResult{failureReason: noCalloutRealmText}})
 		return 0
 	}
 	q.lastRequestID++
-	c, _ := w.outgoingCalls.Open(dealer.Slot(w.internalSession(realm)), q.lastRequestID)
+	c, _ := q.calls.Open(dealer.Slot(q.internalSession(realm)), q.lastRequestID)
 	callID = c.ID
 	q.callbacksByCallID[c.ID] = callback
 	c.Timeout = int64(call.timeout)
-	w.outgoingCalls.Touch(c, w.now)
-	f := &w.scratch.requestFrame
-	*f = wire.Frame{Tried: f.Tried[:0], Filter: f.Filter}
-	f.Kind, f.Call, f.Worker = wire.Invoke, c.ID, uint8(w.config.Index)
-	f.Realm, f.URI = wamp.UnsafeBytes(realm.Name), wamp.UnsafeBytes(call.procedure)
-	f.From.Session = w.sessions.sessions[c.Caller].id
-	f.Serializer = wamp.MsgPack
-	_, f.Payload = codec.AppendPayload(nil, wamp.MsgPack, call.args, nil)
-	w.routeCall(c, f, nil, wire.RefusedCalleeGone)
+	q.host.routeCallout(c, call)
 	return callID
 }
 
 // internalSession returns the slot of the session that makes the router's calls in a realm, and creates it if
 // necessary.
-func (w *Worker) internalSession(realm *route.Realm) uint32 {
-	slot, ok := w.callouts.internalSessionSlots[realm]
+func (q *calloutState) internalSession(realm *route.Realm) uint32 {
+	slot, ok := q.internalSessionSlots[realm]
 	if !ok {
-		slot = w.sessions.allocateSlot()
-		w.sessions.sessions[slot] = session{id: w.newSessionID(), realm: realm, role: w.quotaOf(realm, realm.DefaultRole()), state: stateInternal}
-		w.sessions.receivers[slot] = receiver{serializer: wamp.MsgPack, maxMessageBytes: route.MaxQueryBytes}
-		w.callouts.internalSessionSlots[realm] = slot
+		slot = q.host.openInternalSession(realm)
+		q.internalSessionSlots[realm] = slot
 	}
 	return slot
 }
 
-// isCallout reports whether the router itself made the call.
-func (w *Worker) isCallout(c *dealer.Call) bool {
-	return w.sessions.sessions[c.Caller].state == stateInternal
+// fail ends a callout that gets no response. Its call record may already be closed.
+func (q *calloutState) fail(call uint64, reason string) {
+	q.finish(call, calloutResult{failureReason: reason})
 }
 
-// failCallout ends a callout that gets no response. Its call record may already be closed.
-func (w *Worker) failCallout(call uint64, reason string) {
-	w.finishCallout(call, calloutResult{failureReason: reason})
-}
-
-func (w *Worker) finishCallout(call uint64, r calloutResult) {
-	q := &w.callouts
+func (q *calloutState) finish(call uint64, r calloutResult) {
 	if callback := q.callbacksByCallID[call]; callback != nil {
 		delete(q.callbacksByCallID, call)
 		q.finishedCallouts = append(q.finishedCallouts, finishedCallout{callback, r})
 	}
 }
 
-// onCalloutReply handles the RESULT or ERROR of a callout.
-func (w *Worker) onCalloutReply(c *dealer.Call, f *wire.Frame) {
+// onReply handles the RESULT or ERROR of a callout.
+func (q *calloutState) onReply(c *dealer.Call, f *wire.Frame) {
 	id := c.ID
-	w.outgoingCalls.Close(c)
+	q.calls.Close(c)
 	var r calloutResult
 	switch {
 	case len(f.Payload.Raw) > route.MaxQueryBytes:
@@ -193,7 +206,7 @@ func (w *Worker) onCalloutReply(c *dealer.Call, f *wire.Frame) {
 			r.extra, r.serializer = encodedExtra(f.Serializer, f.Payload, r.args), f.Serializer
 		}
 	}
-	w.finishCallout(id, r)
+	q.finish(id, r)
 }
 
 // isRouterError reports whether an error URI is one that the callee's router sends, rather than the callee.
@@ -205,9 +218,8 @@ func isRouterError(uri []byte) bool {
 	return false
 }
 
-// runCalloutCallbacks runs the callbacks of the callouts that ended in this step.
-func (w *Worker) runCalloutCallbacks() {
-	q := &w.callouts
+// runCallbacks runs the callbacks of the callouts that ended in this step.
+func (q *calloutState) runCallbacks() {
 	for i := 0; i < len(q.finishedCallouts); i++ {
 		o := q.finishedCallouts[i]
 		o.callback(&o.calloutResult)
@@ -218,71 +230,66 @@ func (w *Worker) runCalloutCallbacks() {
 
 // endSuspension resumes the session in slot, which waited in suspension x. It returns false if x is obsolete, because
 // the session has ended.
-func (w *Worker) endSuspension(slot uint32, x *suspendedSession) bool {
-	q := &w.callouts
+func (q *calloutState) endSuspension(slot uint32, x *suspendedSession) bool {
 	if q.suspendedBySlot[slot] == x {
-		w.applyReload(slot)
+		q.host.applyReload(slot)
 	}
 	if q.suspendedBySlot[slot] != x {
 		return false
 	}
-	q.endSuspension(slot, x)
-	w.sessions.sessions[slot].isSuspended = false
-	w.unpauseSession(slot, 1)
+	q.removeSuspension(slot, x)
+	q.sessions.sessions[slot].isSuspended = false
+	q.host.unpauseSession(slot)
 	return true
 }
 
 // processBacklog handles the messages that arrived during a suspension, until the session is suspended again or ends.
-func (w *Worker) processBacklog(slot uint32, x *suspendedSession) {
+func (q *calloutState) processBacklog(slot uint32, x *suspendedSession) {
 	for i, b := range x.queuedMessages {
-		if next := w.callouts.suspendedBySlot[slot]; next != nil {
+		if next := q.suspendedBySlot[slot]; next != nil {
 			for _, b := range x.queuedMessages[i:] {
-				w.appendBacklog(next, b)
+				q.appendBacklog(next, b)
 			}
 			return
 		}
-		if w.sessions.receivers[slot].conn != x.conn {
+		if q.sessions.receivers[slot].conn != x.conn {
 			return
 		}
-		w.onMessage(slot, b)
+		q.host.onMessage(slot, b)
 	}
 }
 
 // onSuspendedMessage queues a message that was read before the session's pause took effect. It ends the session if the
 // message does not fit.
-func (w *Worker) onSuspendedMessage(slot uint32, msg []byte) {
-	x := w.callouts.suspendedBySlot[slot]
+func (q *calloutState) onSuspendedMessage(slot uint32, msg []byte) {
+	x := q.suspendedBySlot[slot]
 	switch {
 	case x.chargedBytes-len(x.pendingMessage)+len(msg) > maxSuspendedBacklogBytes:
-		w.setEndReason(End{Cause: EndByRouter, Reason: wamp.ErrPayloadSizeExceeded, Text: "the client sent too much data while its session was paused"})
-		w.closeConnection(slot)
-	case !w.callouts.pools.fits(x, 0, len(msg)):
-		w.stats.Limited[route.LimitCallouts]++
-		w.abortSession(slot, wamp.ErrUnavailable, calloutsFullText)
+		q.host.disconnect(slot, End{Cause: EndByRouter, Reason: wamp.ErrPayloadSizeExceeded, Text: "the client sent too much data while its session was paused"})
+	case !q.pools.fits(x, 0, len(msg)):
+		q.stats.Limited[route.LimitCallouts]++
+		q.host.abortSession(slot, wamp.ErrUnavailable, calloutsFullText)
 	default:
-		w.appendBacklog(x, append([]byte(nil), msg...))
+		q.appendBacklog(x, append([]byte(nil), msg...))
 	}
 }
 
-func (w *Worker) appendBacklog(x *suspendedSession, msg []byte) {
+func (q *calloutState) appendBacklog(x *suspendedSession, msg []byte) {
 	x.queuedMessages = append(x.queuedMessages, msg)
-	w.callouts.chargeBytes(x, len(msg))
+	q.chargeBytes(x, len(msg))
 }
 
 // cancelSuspension ends the suspension of a session that has ended, and cancels its callout.
-func (w *Worker) cancelSuspension(slot uint32) {
-	q := &w.callouts
+func (q *calloutState) cancelSuspension(slot uint32) {
 	x := q.suspendedBySlot[slot]
 	if x == nil {
 		return
 	}
-	q.endSuspension(slot, x)
-	w.sessions.sessions[slot].isSuspended = false
-	w.unpauseSession(slot, 1)
-	if c := w.outgoingCalls.FindByID(x.calloutCallID); c != nil && q.callbacksByCallID[x.calloutCallID] != nil {
+	q.removeSuspension(slot, x)
+	q.sessions.sessions[slot].isSuspended = false
+	q.host.unpauseSession(slot)
+	if c := q.calls.FindByID(x.calloutCallID); c != nil && q.callbacksByCallID[x.calloutCallID] != nil {
 		delete(q.callbacksByCallID, x.calloutCallID)
-		closedCall := *c
-		w.outgoingCalls.Close(c)
-		w.sendCancelToCallee(&closedCall, wamp.CancelKillNoWait)
+		q.host.cancelCall(c)
 	}
 }

@@ -73,14 +73,14 @@ func (p *calloutPools) charge(x *suspendedSession, count, bytes int) {
 	}
 }
 
-// admitCallout counts a suspension against the limit of callouts, if the pools have capacity for it and for a message
+// admit counts a suspension against the limit of callouts, if the pools have capacity for it and for a message
 // of the given size. Otherwise it counts a refusal and returns false.
-func (w *Worker) admitCallout(x *suspendedSession, bytes int) bool {
-	if !w.callouts.pools.fits(x, 1, bytes) {
-		w.stats.Limited[route.LimitCallouts]++
+func (q *calloutState) admit(x *suspendedSession, bytes int) bool {
+	if !q.pools.fits(x, 1, bytes) {
+		q.stats.Limited[route.LimitCallouts]++
 		return false
 	}
-	w.callouts.pools.charge(x, 1, 0)
+	q.pools.charge(x, 1, 0)
 	return true
 }
 

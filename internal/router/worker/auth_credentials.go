@@ -16,56 +16,98 @@ type credential struct {
 	renewBucketFullAt int64 // the time at which the rate limit on token renewals allows a full burst again
 }
 
-// credentialOf returns a copy of a session's credential.
-func (w *Worker) credentialOf(slot uint32) (c credential) {
-	if int(slot) < len(w.reloadRecheck.credentials) {
-		c = w.reloadRecheck.credentials[slot]
+// credentialHost is the part of a worker that a credentialTable uses.
+type credentialHost interface {
+	setExpiryTimer(slot uint32, at int64)
+}
+
+// credentialTable holds the credentials of a worker's sessions.
+type credentialTable struct {
+	host     credentialHost
+	sessions *sessionTable
+	bySlot   []credential // grows only for sessions that have a credential
+}
+
+// get returns a copy of a session's credential.
+func (t *credentialTable) get(slot uint32) (c credential) {
+	if int(slot) < len(t.bySlot) {
+		c = t.bySlot[slot]
 	}
 	return c
 }
 
-func (w *Worker) originOf(slot uint32) auth.Origin { return w.credentialOf(slot).origin }
+func (t *credentialTable) originOf(slot uint32) auth.Origin { return t.get(slot).origin }
 
-func (w *Worker) claimsOf(slot uint32) auth.Claims { return w.credentialOf(slot).claimValues.Claims }
+func (t *credentialTable) claimsOf(slot uint32) auth.Claims { return t.get(slot).claimValues.Claims }
 
-// setCredential stores the credential of a login or a renewal that was verified in this step.
-func (w *Worker) setCredential(slot uint32, p *auth.Principal) {
+// set stores the credential of a login or a renewal that was verified in this step.
+func (t *credentialTable) set(now int64, slot uint32, p *auth.Principal) {
 	if p.Origin == (auth.Origin{}) {
 		return
 	}
-	for int(slot) >= len(w.reloadRecheck.credentials) {
-		w.reloadRecheck.credentials = append(w.reloadRecheck.credentials, credential{})
+	for int(slot) >= len(t.bySlot) {
+		t.bySlot = append(t.bySlot, credential{})
 	}
-	c := &w.reloadRecheck.credentials[slot]
+	c := &t.bySlot[slot]
 	c.origin = p.Origin
 	if c.claimValues.Claims != p.Claims {
 		c.claimValues = auth.ClaimIndex{Claims: p.Claims}
 	}
 	if p.ValidFor > 0 {
-		c.expiresAt = w.now + int64(p.ValidFor)
-		w.timers.removeObsolete(w.isTimerObsolete)
-		w.timers.add(timer{dueAt: c.expiresAt, kind: tokenExpiryTimer, slot: slot, key: uint64(w.sessions.receivers[slot].conn)})
+		c.expiresAt = now + int64(p.ValidFor)
+		t.host.setExpiryTimer(slot, c.expiresAt)
 	}
 }
 
-func (w *Worker) dropCredential(slot uint32) {
-	if int(slot) < len(w.reloadRecheck.credentials) {
-		w.reloadRecheck.credentials[slot] = credential{}
+func (t *credentialTable) drop(slot uint32) {
+	if int(slot) < len(t.bySlot) {
+		t.bySlot[slot] = credential{}
 	}
+}
+
+// tokenExpiresInMillis returns the milliseconds after which a session's token expires, at least 1, or 0 if it has no token.
+func (t *credentialTable) tokenExpiresInMillis(now int64, slot uint32) uint64 {
+	endsAt := t.get(slot).expiresAt
+	if endsAt == 0 {
+		return 0
+	}
+	return uint64(max((endsAt-now)/int64(time.Millisecond), 1))
+}
+
+// subjectOf returns the session's authid, realm and claims, which fill the placeholders in the URI templates of rules.
+func (t *credentialTable) subjectOf(slot uint32) auth.Subject {
+	s := &t.sessions.sessions[slot]
+	subject := auth.Subject{AuthID: s.authID, Realm: s.realm.Name}
+	if int(slot) < len(t.bySlot) {
+		subject.Values = &t.bySlot[slot].claimValues
+	}
+	return subject
+}
+
+// tryConsumeRenewalQuota reports whether the session's rate limit allows another token renewal, and counts the renewal if so.
+func (t *credentialTable) tryConsumeRenewalQuota(now int64, slot uint32) bool {
+	const cost = int64(time.Second) / tokenRenewalsPerSecond
+	c := &t.bySlot[slot]
+	newFullAt := max(c.renewBucketFullAt, now) + cost
+	if newFullAt-now > tokenRenewalBurst*cost {
+		return false
+	}
+	c.renewBucketFullAt = newFullAt
+	return true
+}
+
+// workerCredentialHost implements credentialHost.
+type workerCredentialHost struct{ worker *Worker }
+
+func (h workerCredentialHost) setExpiryTimer(slot uint32, at int64) {
+	w := h.worker
+	w.timers.removeObsolete(w.isTimerObsolete)
+	w.timers.add(timer{dueAt: at, kind: tokenExpiryTimer, slot: slot, key: uint64(w.sessions.receivers[slot].conn)})
 }
 
 // isTimerObsolete reports whether a timer of a login or a token is no longer needed.
 func (w *Worker) isTimerObsolete(t timer) bool {
-	return w.isHelloTimerObsolete(t) || t.kind == tokenExpiryTimer && w.credentialOf(t.slot).expiresAt != t.dueAt
-}
-
-// tokenExpiresInMillis returns the milliseconds after which a session's token expires, at least 1, or 0 if it has no token.
-func (w *Worker) tokenExpiresInMillis(slot uint32) uint64 {
-	endsAt := w.credentialOf(slot).expiresAt
-	if endsAt == 0 {
-		return 0
-	}
-	return uint64(max((endsAt-w.now)/int64(time.Millisecond), 1))
+	return w.isHelloTimerObsolete(t) || t.kind == tokenExpiryTimer && w.authorization.credentials.get(t.slot).expiresAt != t.dueAt
 }
 
 const tokenExpiredText = "the token has expired: join again with a new one"

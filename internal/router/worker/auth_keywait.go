@@ -24,9 +24,9 @@ type issuerKeyWait struct {
 }
 
 func (w *Worker) awaitIssuerKey(slot uint32, login pendingLogin, k *auth.KeyWait) {
-	x := &suspendedSession{conn: w.sessions.receivers[slot].conn, isLogin: true, reloadGeneration: w.reloadRecheck.reloadGeneration}
+	x := &suspendedSession{conn: w.sessions.receivers[slot].conn, isLogin: true, reloadGeneration: w.authorization.reloadRecheck.reloadGeneration}
 	x.chargedTo = w.sessions.sessions[slot].poolOwner()
-	if !w.admitCallout(x, k.Bytes) {
+	if !w.callouts.admit(x, k.Bytes) {
 		w.abortSession(slot, wamp.ErrUnavailable, calloutsFullText)
 		return
 	}
@@ -55,8 +55,8 @@ func (w *Worker) onIssuerKeyTimer(t timer) {
 		o = k.Failed()
 	}
 	delete(w.logins.keyWaits, t.slot)
-	if w.endSuspension(t.slot, k.suspension) {
+	if w.callouts.endSuspension(t.slot, k.suspension) {
 		w.applyAuthOutcome(t.slot, k.login, o)
-		w.processBacklog(t.slot, k.suspension)
+		w.callouts.processBacklog(t.slot, k.suspension)
 	}
 }

@@ -49,7 +49,7 @@ func (l *loginState) removeLogin(slot uint32) {
 
 // authenticate starts a login with the realm's authentication methods.
 func (w *Worker) authenticate(slot uint32, realm *route.Realm, h *codec.Hello) {
-	x := pendingLogin{realm: realm, roles: h.Roles, helloAt: w.now, reloadGeneration: w.reloadRecheck.reloadGeneration}
+	x := pendingLogin{realm: realm, roles: h.Roles, helloAt: w.now, reloadGeneration: w.authorization.reloadRecheck.reloadGeneration}
 	if realm.Name == "" {
 		x.strictViolation = w.currentInput.parser.CheckStrict(wamp.Hello)
 		x.strictDrainWithoutGoodbye = w.config.DrainClose.appliesToClient(true, h)

@@ -15,22 +15,6 @@ import (
 
 const readDeniedText = "the right to subscribe to this topic was withdrawn while the call was in flight"
 
-// authorizationState holds what a worker knows about the permissions of its sessions.
-type authorizationState struct {
-	cache    authzCache
-	grants   grantRecords
-	rechecks grantRechecks
-
-	recheckLogLimiter logLimiter
-}
-
-func (a *authorizationState) init(w *Worker) {
-	host := workerGrantHost{w}
-	a.cache.init()
-	a.grants = grantRecords{bySlot: map[uint32]*sessionGrants{}, host: host}
-	a.rechecks.init(host, &w.sessions, &a.grants)
-}
-
 // workerGrantHost connects the grants to the sessions' subscriptions, registrations and testaments. It implements
 // recheckHost.
 type workerGrantHost struct{ worker *Worker }
@@ -55,7 +39,7 @@ func (h workerGrantHost) acceptGrant(slot uint32, a auth.Action, match wamp.Matc
 	w := h.worker
 	s := &w.sessions.sessions[slot]
 	p := permission{a, match, wamp.UnsafeString(m.URI)}
-	if s.role.Authorizer != nil && w.verdictOf(slot, a, match, p.uri).Silent && !w.isAlwaysPermitted(a, match, m.URI) {
+	if s.role.Authorizer != nil && w.authorization.verdictOf(slot, a, match, p.uri).Silent && !w.isAlwaysPermitted(a, match, m.URI) {
 		origin.byAuthorizer = true
 	}
 	if origin.byAuthorizer && s.realm.LikeCrossbar {
@@ -166,7 +150,7 @@ func (h workerGrantHost) decide(slot uint32, g grant) recheckOutcome {
 	if s.state != stateOpen || !s.role.Restricted() {
 		return recheckAllowedByRules
 	}
-	switch v := w.verdictOf(slot, g.action, g.match, g.uri); {
+	switch v := w.authorization.verdictOf(slot, g.action, g.match, g.uri); {
 	case v.Allowed, v.Silent && w.isAlwaysPermitted(g.action, g.match, wamp.UnsafeBytes(g.uri)):
 		return recheckAllowedByRules
 	case !v.Silent || s.role.Authorizer == nil:
@@ -191,7 +175,7 @@ func (d *authorizerResult) recheckOutcome() recheckOutcome {
 
 // cacheKey returns the key under which the request that led to a grant looks up its decision.
 func (h workerGrantHost) cacheKey(slot uint32, g grant) crossbarAuthorizerCacheKey {
-	key := authorizerKeyOf(h.worker, slot, g.permission)
+	key := h.worker.authorization.authorizerKeyOf(slot, g.permission)
 	key.options = g.options
 	if key.realm.LikeCrossbar && g.options == "" {
 		key.options = h.encodedMatchOption(g.match)
@@ -204,13 +188,13 @@ func (h workerGrantHost) callAuthorizer(slot uint32, g grant, isOutdated func() 
 	session := waitingRequest{slot: slot, sessionID: w.sessions.sessions[slot].id}
 	authorizer := w.sessions.sessions[slot].role.Authorizer
 	key := h.cacheKey(slot, g)
-	call, readResult := w.authorizerCall(slot, key.claims, g.permission, g.authorizerOptions())
-	w.sendCallout(call, func(r *calloutResult) {
+	call, readResult := w.authorization.authorizerCall(slot, key.claims, g.permission, g.authorizerOptions())
+	w.callouts.send(call, func(r *calloutResult) {
 		d, isCacheable := readResult(r)
 		if w.isSessionOpen(&session) {
 			w.applyReload(slot)
 		}
-		if !w.isSessionOpen(&session) || w.sessions.sessions[slot].role.Authorizer != authorizer || w.claimsOf(slot) != key.claims {
+		if !w.isSessionOpen(&session) || w.sessions.sessions[slot].role.Authorizer != authorizer || w.authorization.credentials.claimsOf(slot) != key.claims {
 			done(recheckUndecided) // the response is about a session, an authorizer or claims that are gone
 			return
 		}

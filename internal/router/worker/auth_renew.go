@@ -53,7 +53,7 @@ func (w *Worker) onRenewToken(c *dealer.Call, m *codec.Message) {
 		w.failRenewal(c, wamp.ErrNotAuthorized, "this session did not log in with a JSON Web Token")
 	case !ok:
 		w.failRenewal(c, wamp.ErrInvalidArgument, "argument 1 must be the new token, as a string")
-	case !w.tryConsumeRenewalQuota(slot):
+	case !w.authorization.credentials.tryConsumeRenewalQuota(w.now, slot):
 		w.failRenewal(c, wamp.ErrUnavailable, "this session renews its token too often; retry in a second")
 	default:
 		w.outgoingCalls.Bind(c, 0, 0, 0)
@@ -67,18 +67,6 @@ func (w *Worker) failRenewal(c *dealer.Call, uri, text string) {
 	})
 }
 
-// tryConsumeRenewalQuota reports whether the session's rate limit allows another token renewal, and counts the renewal if so.
-func (w *Worker) tryConsumeRenewalQuota(slot uint32) bool {
-	const cost = int64(time.Second) / tokenRenewalsPerSecond
-	c := &w.reloadRecheck.credentials[slot]
-	newFullAt := max(c.renewBucketFullAt, w.now) + cost
-	if newFullAt-w.now > tokenRenewalBurst*cost {
-		return false
-	}
-	c.renewBucketFullAt = newFullAt
-	return true
-}
-
 // tryRenewal verifies the new token and installs it. If the authorizer must first decide about the session's grants,
 // tryRenewal calls the authorizer and runs again afterwards, because meanwhile the token may have become invalid or the
 // session may have gained further grants.
@@ -87,7 +75,7 @@ func (w *Worker) tryRenewal(r *tokenRenewal) {
 	if c == nil {
 		return
 	}
-	previous := w.credentialOf(r.slot)
+	previous := w.authorization.credentials.get(r.slot)
 	currentPrincipal := &auth.Principal{AuthID: s.authID, AuthRole: s.authRole, AuthProvider: auth.ProviderToken, Origin: previous.origin}
 	o := s.realm.CurrentAuth().Renew(r.token, s.realm.Name, currentPrincipal)
 	if o.Principal == nil {
@@ -116,13 +104,15 @@ func (w *Worker) tryRenewal(r *tokenRenewal) {
 			return
 		}
 	}
-	w.setCredential(r.slot, o.Principal)
+	w.authorization.credentials.set(w.now, r.slot, o.Principal)
 	if claimsChanged && s.role.Restricted() {
 		w.recheckAllGrants(waitingRequest{slot: r.slot, sessionID: s.id, role: s.role.Role, claims: previous.claimValues.Claims, tokenRenewal: r})
 	}
 	c = w.outgoingCalls.FindByID(r.callID)
 	if c != nil { // revoking the grants may have ended the session
-		w.sendUncompressed(r.slot, func() { w.sendResultValues(c, codec.Dict{{Key: "expires_in", Value: w.tokenExpiresInMillis(r.slot)}}) })
+		w.sendUncompressed(r.slot, func() {
+			w.sendResultValues(c, codec.Dict{{Key: "expires_in", Value: w.authorization.credentials.tokenExpiresInMillis(w.now, r.slot)}})
+		})
 	}
 	if !claimsChanged && s.role.Authorizer != nil && !s.role.Authorizer.KeepOnRenewal {
 		w.authorization.rechecks.onRenewal(r.slot)
@@ -152,8 +142,8 @@ func (w *Worker) undecidedGrants(r *tokenRenewal, claims auth.Claims) (undecided
 func (w *Worker) reauthorizeGrants(r *tokenRenewal, claims auth.Claims) {
 	g := r.awaitingDecision[0]
 	var x *suspendedSession
-	x = w.callAuthorizer(r.slot, claims, g.permission, g.authorizerOptions(), func(d authorizerResult, _ bool) {
-		if !w.endSuspension(r.slot, x) {
+	x = w.authorization.callAuthorizer(r.slot, claims, g.permission, g.authorizerOptions(), func(d authorizerResult, _ bool) {
+		if !w.callouts.endSuspension(r.slot, x) {
 			return
 		}
 		wasAllowed, wasDecided := r.authorizerAllows[g.permission] // with other options
@@ -173,7 +163,7 @@ func (w *Worker) reauthorizeGrants(r *tokenRenewal, claims auth.Claims) {
 		default:
 			w.tryRenewal(r)
 		}
-		w.processBacklog(r.slot, x)
+		w.callouts.processBacklog(r.slot, x)
 	})
 }
 

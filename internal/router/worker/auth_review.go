@@ -29,8 +29,6 @@ type reloadRecheck struct {
 	nextSessionSlot      int  // the slot to review next
 	pendingGrantRechecks []grantRecheck
 	remainingStepBudget  int // the work budget that remains in this step
-
-	credentials []credential // each session's credential, by slot; grows only for sessions that have one
 }
 
 // grantRecheck lists the subscriptions and registrations of a session that have yet to be checked against new rules or claims.
@@ -40,14 +38,14 @@ type grantRecheck struct {
 }
 
 // Reviewing reports whether some sessions or grants have not been checked against the last reload yet.
-func (w *Worker) Reviewing() bool { return w.reloadRecheck.isRunning }
+func (w *Worker) Reviewing() bool { return w.authorization.reloadRecheck.isRunning }
 
 // onReloaded drops the cached authorization decisions, and starts or restarts the check of all sessions against the
 // reloaded configuration.
 func (w *Worker) onReloaded() {
 	w.authorization.cache.reset()
 	w.topicMatchCache.clear() // a realm that the reload has removed and added again may accept different URIs
-	r := &w.reloadRecheck
+	r := &w.authorization.reloadRecheck
 	r.reloadGeneration++
 	r.nextSessionSlot = 0
 	if !r.isRunning {
@@ -58,13 +56,13 @@ func (w *Worker) onReloaded() {
 // continueReloadRecheck checks sessions and grants against the reloaded configuration until the budget of this step is spent,
 // and then schedules the next step.
 func (w *Worker) continueReloadRecheck() {
-	r := &w.reloadRecheck
+	r := &w.authorization.reloadRecheck
 	for r.remainingStepBudget = reloadRecheckStepBudget; r.remainingStepBudget > 0; r.remainingStepBudget -= recheckCostPerCheck {
 		switch {
 		case len(r.pendingGrantRechecks) > 0:
 			// use the current claims: if a token renewal changed them, it has already checked the grants against that
 			// change
-			r.pendingGrantRechecks[0].claims = w.claimsOf(r.pendingGrantRechecks[0].slot)
+			r.pendingGrantRechecks[0].claims = w.authorization.credentials.claimsOf(r.pendingGrantRechecks[0].slot)
 			if !w.recheckNextGrant(&r.pendingGrantRechecks[0]) {
 				r.pendingGrantRechecks[0] = grantRecheck{}
 				r.pendingGrantRechecks = r.pendingGrantRechecks[1:]
@@ -83,14 +81,14 @@ func (w *Worker) continueReloadRecheck() {
 
 // applyReload applies the last reload to a session, unless that has been done. It may end the session.
 func (w *Worker) applyReload(slot uint32) {
-	s, generation := &w.sessions.sessions[slot], w.reloadRecheck.reloadGeneration
+	s, generation := &w.sessions.sessions[slot], w.authorization.reloadRecheck.reloadGeneration
 	switch s.state {
 	case stateInternal:
-		s.role = w.quotaOf(s.realm, s.realm.DefaultRole())
+		s.role = w.authorization.quotaOf(s.realm, s.realm.DefaultRole())
 	case stateOpening:
 		x, challenged := w.logins.awaitingAuthenticate[slot]
 		if challenged && x.reloadGeneration != generation || s.isSuspended && w.callouts.suspendedBySlot[slot].reloadGeneration != generation {
-			w.reloadRecheck.remainingStepBudget -= recheckCostPerRevocation
+			w.authorization.reloadRecheck.remainingStepBudget -= recheckCostPerRevocation
 			w.abortSession(slot, wamp.ErrUnavailable, "the authentication settings changed during the login; try again")
 		}
 	case stateOpen:
@@ -103,12 +101,12 @@ func (w *Worker) applyReload(slot uint32) {
 func (w *Worker) applyReloadToOpenSession(slot uint32) {
 	s, p := &w.sessions.sessions[slot], w.config.Realms.Policy()
 	previousRole := s.role
-	s.role = w.quotaOf(s.realm, s.realm.Role(s.authRole))
+	s.role = w.authorization.quotaOf(s.realm, s.realm.Role(s.authRole))
 	previousRole.MoveSession(s.role.Role)
 	w.setCompression(slot, w.compressionOf(previousRole))
-	a := grantRecheck{waitingRequest: waitingRequest{slot: slot, sessionID: s.id, role: previousRole.Role, claims: w.claimsOf(slot)}}
+	a := grantRecheck{waitingRequest: waitingRequest{slot: slot, sessionID: s.id, role: previousRole.Role, claims: w.authorization.credentials.claimsOf(slot)}}
 	w.revokeTestaments(&a.waitingRequest)
-	if reason := revocationReason(p, s, w.logins.channels.listenerOf(slot), w.sessions.receivers[slot].authMethod, w.originOf(slot)); reason != "" {
+	if reason := revocationReason(p, s, w.logins.channels.listenerOf(slot), w.sessions.receivers[slot].authMethod, w.authorization.credentials.originOf(slot)); reason != "" {
 		w.endRevokedSession(slot, reason)
 		return
 	}
@@ -117,7 +115,7 @@ func (w *Worker) applyReloadToOpenSession(slot uint32) {
 		a.subscriptions = w.subscriptionsOf(slot)
 	}
 	if len(a.registrations)+len(a.subscriptions) > 0 {
-		w.reloadRecheck.pendingGrantRechecks = append(w.reloadRecheck.pendingGrantRechecks, a)
+		w.authorization.reloadRecheck.pendingGrantRechecks = append(w.authorization.reloadRecheck.pendingGrantRechecks, a)
 	}
 }
 
@@ -159,7 +157,7 @@ func (w *Worker) subscriptionsOf(slot uint32) (ids []uint64) {
 		ids = append(ids, id)
 		return true
 	})
-	for _, m := range w.sessions.presenceRooms.sortedMemberships(slot) {
+	for _, m := range w.presence.sortedMemberships(slot) {
 		ids = append(ids, m.room.subscriptionID)
 	}
 	if w.sessions.sessions[slot].wantsLargeMessageNotice {
@@ -189,34 +187,6 @@ func (w *Worker) recheckNextGrant(a *grantRecheck) bool {
 	return true
 }
 
-// isGrantStillAllowed reports whether a session's current rules and claims still allow a subscription, registration or
-// testament that it made under q.role and q.claims. It never calls an authorizer. If no rule decides, the result is
-// true in two cases: an authorizer allowed the action under the same claims, or an authorizer has confirmed it during
-// the token renewal. The result is always false if a recheck has denied the grant.
-func (w *Worker) isGrantStillAllowed(q *waitingRequest, a auth.Action, match wamp.Match, uri string) bool {
-	isPending := q.requestID != 0
-	if q.isDenied || isPending && w.authorization.grants.isRequestDenied(q.slot, grant{permission{a, match, uri}, q.origin.options}) {
-		return false
-	}
-	s := &w.sessions.sessions[q.slot]
-	role, sameClaims := s.role.Role, q.claims == w.claimsOf(q.slot)
-	if !role.Restricted() || sameClaims && (role == q.role || w.config.Realms.Policy().KeepsGrants()) {
-		return true
-	}
-	switch v := w.verdictOf(q.slot, a, match, uri); {
-	case !v.Silent:
-		return v.Allowed
-	case w.isAlwaysPermitted(a, match, wamp.UnsafeBytes(uri)):
-		return true
-	case role.Authorizer == nil || q.role.Authorizer == nil:
-		return false
-	case !sameClaims:
-		return q.tokenRenewal != nil && q.tokenRenewal.authorizerAllows[permission{a, match, uri}]
-	}
-	previousRules := q.role.Rules
-	return previousRules == nil || previousRules.DecideFor(&auth.Subject{AuthID: s.authID, Realm: s.realm.Name, Values: &auth.ClaimIndex{Claims: q.claims}}, a, match, uri).Silent
-}
-
 func (w *Worker) recheckRegistration(q *waitingRequest, id uint64) {
 	s, x := &w.sessions.sessions[q.slot], w.registrations.get(q.slot, id)
 	if x == nil || w.registrationRevocationReason(q, x.match, x.uri) == "" {
@@ -227,7 +197,7 @@ func (w *Worker) recheckRegistration(q *waitingRequest, id uint64) {
 			", and its client does not support registration_revocation")
 		return
 	}
-	w.reloadRecheck.remainingStepBudget -= recheckCostPerRevocation
+	w.authorization.reloadRecheck.remainingStepBudget -= recheckCostPerRevocation
 	w.unregister(q.slot, x)
 	w.sendRegistrationRevoked(q.slot, id, wamp.ErrNotAuthorized)
 }
@@ -239,10 +209,10 @@ func (w *Worker) recheckSubscription(q *waitingRequest, id uint64) {
 		t.topic = wamp.TopicPosition
 	case id == largeNoticeSubscriptionID:
 		t.topic = wamp.TopicLarge
-	case !w.subscribers.Has(id, broker.Slot(q.slot)) && !w.sessions.presenceRooms.hasMembership(q.slot, id):
+	case !w.subscribers.Has(id, broker.Slot(q.slot)) && !w.presence.hasMembership(q.slot, id):
 		return
 	}
-	if w.isGrantStillAllowed(q, auth.Subscribe, t.match, t.topic) {
+	if w.authorization.isGrantStillAllowed(q, auth.Subscribe, t.match, t.topic) {
 		return
 	}
 	if w.sessions.sessions[q.slot].wampRoles.SubscriberFeatures&wamp.FeatureSubscriptionRevocation == 0 {
@@ -250,7 +220,7 @@ func (w *Worker) recheckSubscription(q *waitingRequest, id uint64) {
 			", and its client does not support subscription_revocation")
 		return
 	}
-	w.reloadRecheck.remainingStepBudget -= recheckCostPerRevocation
+	w.authorization.reloadRecheck.remainingStepBudget -= recheckCostPerRevocation
 	if w.unsubscribeSessionTopic(q.slot, id) {
 		w.sendSubscriptionRevoked(q.slot, id, wamp.ErrNotAuthorized)
 		return
@@ -261,7 +231,7 @@ func (w *Worker) recheckSubscription(q *waitingRequest, id uint64) {
 // refuseRevokedSubscribe fails a pending SUBSCRIBE if a reload or a recheck has forbidden it in the meantime. It then clears q.session, so
 // that the request gets no second response.
 func (w *Worker) refuseRevokedSubscribe(q *waitingRequest, match wamp.Match, topic string, barrier uint32) {
-	if !w.isSessionOpen(q) || w.isGrantStillAllowed(q, auth.Subscribe, match, topic) {
+	if !w.isSessionOpen(q) || w.authorization.isGrantStillAllowed(q, auth.Subscribe, match, topic) {
 		return
 	}
 	w.countDenial(q.slot, auth.Subscribe, match, topic, deniedByRouter, revokedInFlightText)
@@ -277,7 +247,7 @@ func (w *Worker) registrationRevocationReason(q *waitingRequest, match wamp.Matc
 	switch {
 	case !w.mayRegisterAuthProcedure(q.slot, match, uri):
 		return authProcedureDeniedText
-	case !w.isGrantStillAllowed(q, auth.Register, match, uri):
+	case !w.authorization.isGrantStillAllowed(q, auth.Register, match, uri):
 		return revokedInFlightText
 	}
 	return ""
@@ -287,12 +257,12 @@ const revokedInFlightText = "this session's permissions have changed and no long
 
 // revokeTestaments discards the testaments that the session may no longer publish.
 func (w *Worker) revokeTestaments(q *waitingRequest) {
-	w.reloadRecheck.remainingStepBudget -= recheckCostPerCheck * w.testaments.count(q.slot)
+	w.authorization.reloadRecheck.remainingStepBudget -= recheckCostPerCheck * w.testaments.count(q.slot)
 	w.testaments.discardIf(q.slot, func(element string) bool {
-		if w.isGrantStillAllowed(q, auth.Publish, wamp.Exact, testamentTopic(element)) {
+		if w.authorization.isGrantStillAllowed(q, auth.Publish, wamp.Exact, testamentTopic(element)) {
 			return false
 		}
-		w.reloadRecheck.remainingStepBudget -= recheckCostPerRevocation
+		w.authorization.reloadRecheck.remainingStepBudget -= recheckCostPerRevocation
 		return true
 	})
 }
@@ -313,7 +283,7 @@ func testamentTopic(element string) string {
 
 // endRevokedSession ends a session that the configuration, its new token or a recheck no longer allows.
 func (w *Worker) endRevokedSession(slot uint32, reason string) {
-	w.reloadRecheck.remainingStepBudget -= recheckCostPerRevocation * (1 + w.subscribers.Held(broker.Slot(slot)) + int(w.sessions.sessions[slot].registrationCount))
+	w.authorization.reloadRecheck.remainingStepBudget -= recheckCostPerRevocation * (1 + w.subscribers.Held(broker.Slot(slot)) + int(w.sessions.sessions[slot].registrationCount))
 	w.setEndReason(End{Cause: EndReloaded, Text: reason})
 	w.sendGoodbyeWithText(slot, wamp.CloseKilled, reason, stateAwaitingGoodbye)
 	w.awaitGoodbye(slot)

@@ -133,7 +133,7 @@ func (w *Worker) continueRevocationSweep(x *RevocationSweep) {
 			}
 			continue
 		}
-		t := w.originOf(slot).Token
+		t := w.authorization.credentials.originOf(slot).Token
 		isUserRevoked := x.revokesToken(s.realm, revocation.User, s.authID, t.Issued)
 		if isUserRevoked || x.revokesToken(s.realm, revocation.Token, t.ID, t.Issued) {
 			if !isUserRevoked && s.role.Authorizer != nil {

@@ -70,29 +70,19 @@ func (v verdictCache) get(k verdictKey) auth.Verdict {
 
 // verdictOf evaluates the rules of a session's role for an action. A verdict that depends on the session's identity or
 // claims is not cached. It therefore cannot be applied to another session, and per-user topics do not fill the cache.
-func (w *Worker) verdictOf(slot uint32, a auth.Action, match wamp.Match, uri string) auth.Verdict {
-	s := &w.sessions.sessions[slot]
+func (z *authorizationState) verdictOf(slot uint32, a auth.Action, match wamp.Match, uri string) auth.Verdict {
+	s := &z.sessions.sessions[slot]
 	rules := s.role.Rules
 	if rules == nil {
 		return auth.Verdict{Silent: true}
 	}
 	if rules.Personal(a) {
-		subject := w.subjectOf(slot)
+		subject := z.credentials.subjectOf(slot)
 		if v, personal := rules.DecidePersonal(&subject, a, match, uri); personal {
 			return v
 		}
 	}
-	return w.authorization.cache.ruleVerdicts.get(verdictKey{rules, a, match, uri})
-}
-
-// subjectOf returns the session's authid, realm and claims, which fill the placeholders in the URI templates of rules.
-func (w *Worker) subjectOf(slot uint32) auth.Subject {
-	s := &w.sessions.sessions[slot]
-	subject := auth.Subject{AuthID: s.authID, Realm: s.realm.Name}
-	if int(slot) < len(w.reloadRecheck.credentials) {
-		subject.Values = &w.reloadRecheck.credentials[slot].claimValues
-	}
-	return subject
+	return z.cache.ruleVerdicts.get(verdictKey{rules, a, match, uri})
 }
 
 // authorize reports whether the session may perform an action on m.URI, which must be valid, and whether its identity
@@ -104,14 +94,14 @@ func (w *Worker) authorize(slot uint32, a auth.Action, match wamp.Match, m *code
 	if !s.role.Restricted() {
 		return s.realm.LikeCrossbar && s.realm.Disclosure == route.DiscloseOnRequest, true
 	}
-	v := w.verdictOf(slot, a, match, wamp.UnsafeString(m.URI))
+	v := w.authorization.verdictOf(slot, a, match, wamp.UnsafeString(m.URI))
 	if v.Silent && w.isAlwaysPermitted(a, match, m.URI) {
 		return false, true
 	}
 	err, denier := wamp.ErrNotAuthorized, deniedByRules
 	var reason, detail string
 	if v.Silent && s.role.Authorizer != nil && !auth.NeedsExactRule(a, wamp.UnsafeString(m.URI)) {
-		d := w.authorizerDecision(slot, a, match, m)
+		d := w.authorization.authorizerDecision(slot, a, match, m)
 		if d == nil {
 			return false, false
 		}
@@ -158,8 +148,36 @@ func (w *Worker) denialText(slot uint32, a auth.Action, match wamp.Match, uri st
 	case auth.NeedsExactRule(a, uri) && (rules == nil || !rules.AllowsExactly(a, uri)):
 		reason = "add the rule {uri: " + uri + ", allow: call} to the role, because only an exact rule can allow this procedure"
 	case rules != nil && rules.Personal(a):
-		subject := w.subjectOf(slot)
+		subject := w.authorization.credentials.subjectOf(slot)
 		reason = rules.Diagnose(&subject, a, match, uri)
 	}
 	return w.textWithQuotedName("role ", wamp.UnsafeBytes(s.authRole), " is not authorized; ", cmp.Or(reason, "add a rule to the role to allow it"))
+}
+
+// isGrantStillAllowed reports whether a session's current rules and claims still allow a subscription, registration or
+// testament that it made under q.role and q.claims. It never calls an authorizer. If no rule decides, the result is
+// true in two cases: an authorizer allowed the action under the same claims, or an authorizer has confirmed it during
+// the token renewal. The result is always false if a recheck has denied the grant.
+func (z *authorizationState) isGrantStillAllowed(q *waitingRequest, a auth.Action, match wamp.Match, uri string) bool {
+	isPending := q.requestID != 0
+	if q.isDenied || isPending && z.grants.isRequestDenied(q.slot, grant{permission{a, match, uri}, q.origin.options}) {
+		return false
+	}
+	s := &z.sessions.sessions[q.slot]
+	role, sameClaims := s.role.Role, q.claims == z.credentials.claimsOf(q.slot)
+	if !role.Restricted() || sameClaims && (role == q.role || z.realms.Policy().KeepsGrants()) {
+		return true
+	}
+	switch v := z.verdictOf(q.slot, a, match, uri); {
+	case !v.Silent:
+		return v.Allowed
+	case z.host.isAlwaysPermitted(a, match, wamp.UnsafeBytes(uri)):
+		return true
+	case role.Authorizer == nil || q.role.Authorizer == nil:
+		return false
+	case !sameClaims:
+		return q.tokenRenewal != nil && q.tokenRenewal.authorizerAllows[permission{a, match, uri}]
+	}
+	previousRules := q.role.Rules
+	return previousRules == nil || previousRules.DecideFor(&auth.Subject{AuthID: s.authID, Realm: s.realm.Name, Values: &auth.ClaimIndex{Claims: q.claims}}, a, match, uri).Silent
 }

@@ -396,7 +396,7 @@ func (w *Worker) onOutboxPressure(slot uint32, level uint8, urgent bool) {
 		w.clearCongestion(slot)
 		w.resumeSenders(receiverKey(slot))
 		w.pauses.resultBackpressure.slowCallers.onOutboxDrained(slot)
-		w.requestMissedMemberLists(slot)
+		w.presence.requestMissedMemberLists(slot)
 		w.retainedReplays.scheduleSession(slot)
 		w.eventRecovery.readScheduler.advanceSession(w.sessions.sessions[slot].id)
 	case outboxHalfFull:
@@ -430,7 +430,7 @@ func (w *Worker) onOutboxPressure(slot uint32, level uint8, urgent bool) {
 			w.stats.EventsDropped++
 			w.trafficMeter.CountDroppedEvent(slot)
 			w.diagnostics.recordMissByKey(w.now, slot, 0, MissOutboxFull)
-			w.markMemberListsStale(slot)
+			w.presence.markMemberListsStale(slot)
 			return
 		}
 		w.stats.SlowClosed++

@@ -264,7 +264,7 @@ func (w *Worker) failWithoutCallee(c *dealer.Call, f *wire.Frame, reason uint8) 
 // endCallWithError ends a call with an ERROR that the router generates itself.
 func (w *Worker) endCallWithError(c *dealer.Call, uri, text string) {
 	if w.isCallout(c) {
-		w.failCallout(c.ID, uri)
+		w.callouts.fail(c.ID, uri)
 	}
 	slot, request := uint32(c.Caller), c.Request
 	w.countFailedCall(c, FromRouter, uri, text)
@@ -298,7 +298,7 @@ func (w *Worker) onReplyFrame(f *wire.Frame, node route.NodeSlot) {
 		return
 	}
 	if w.isCallout(c) {
-		w.onCalloutReply(c, f)
+		w.callouts.onReply(c, f)
 		return
 	}
 	slot := uint32(c.Caller)
@@ -351,7 +351,7 @@ func (w *Worker) onErrorFrame(f *wire.Frame, node route.NodeSlot) {
 		return
 	}
 	if w.isCallout(c) {
-		w.onCalloutReply(c, f)
+		w.callouts.onReply(c, f)
 		return
 	}
 	// If the payload is the default one for this error URI, the error comes from the callee's worker and not from the
@@ -491,7 +491,7 @@ func (w *Worker) onNodeLost(node route.NodeSlot) {
 
 func (w *Worker) failLostCall(c dealer.Call) {
 	w.stats.Failed[FailedNodeLost]++
-	w.failCallout(c.ID, wamp.ErrCanceled)
+	w.callouts.fail(c.ID, wamp.ErrCanceled)
 	w.countFailedCall(&c, FromRouter, wamp.ErrCanceled, "the callee's node is unreachable")
 	w.recordFinalResponse(&c)
 	w.failRequest(uint32(c.Caller), wamp.Call, c.Request, wamp.ErrCanceled, w.callErrorText(&c, "", "failed: the callee's node is unreachable; the call may have run"))

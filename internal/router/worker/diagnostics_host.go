@@ -20,12 +20,16 @@ func (w *Worker) countDenial(slot uint32, a auth.Action, match wamp.Match, uri s
 // workerDiagnosticsHost implements diagnosticsHost.
 type workerDiagnosticsHost struct{ worker *Worker }
 
-func (h workerDiagnosticsHost) claimsOf(slot uint32) auth.Claims { return h.worker.claimsOf(slot) }
+func (h workerDiagnosticsHost) claimsOf(slot uint32) auth.Claims {
+	return h.worker.authorization.credentials.claimsOf(slot)
+}
 
-func (h workerDiagnosticsHost) subjectOf(slot uint32) auth.Subject { return h.worker.subjectOf(slot) }
+func (h workerDiagnosticsHost) subjectOf(slot uint32) auth.Subject {
+	return h.worker.authorization.credentials.subjectOf(slot)
+}
 
 func (h workerDiagnosticsHost) evaluateRules(slot uint32, a auth.Action, uri string) auth.Verdict {
-	return h.worker.verdictOf(slot, a, wamp.Exact, uri)
+	return h.worker.authorization.verdictOf(slot, a, wamp.Exact, uri)
 }
 
 func (h workerDiagnosticsHost) allowedByDefault(a auth.Action, uri string) bool {
@@ -51,8 +55,8 @@ func (h workerDiagnosticsHost) describeSession(slot uint32, limit int) (r *Sessi
 	if r == nil {
 		return nil
 	}
-	s, rooms := &w.sessions.sessions[slot], w.sessions.presenceRooms.sortedMemberships(slot)
-	if c := w.credentialOf(slot); c.expiresAt != 0 {
+	s, rooms := &w.sessions.sessions[slot], w.presence.sortedMemberships(slot)
+	if c := w.authorization.credentials.get(slot); c.expiresAt != 0 {
 		issuer, leeway := s.realm.CurrentAuth().TokenIssuer(c.origin)
 		r.TokenIssuer = truncateRecordedText(issuer)
 		r.TokenExpires = c.expiresAt - int64(leeway)

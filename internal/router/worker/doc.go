@@ -24,7 +24,9 @@
 // the caller's slice, alias the worker's memory and are valid until its next Step.
 //
 // Worker groups its state into types such as sessionTable, logins, peerStates, fanout and transcoding, each of which
-// states its invariants. New state belongs in one of them, because a lint test limits Worker to 40 fields.
+// states its invariants. New state belongs in one of them, because a lint test limits Worker to 40 fields. A feature
+// type, such as presenceRooms or calloutState, also has the methods for its state, and calls the worker through a host
+// interface.
 //
 // # Files
 //

@@ -4,6 +4,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/store/history"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -74,4 +75,43 @@ func (w *Worker) mayReadHistory(slot uint32, m *codec.Message) bool {
 	topic := codec.Message{Type: m.Type, Request: m.Request, URI: wamp.UnsafeBytes(h.Topic)}
 	_, permitted := w.authorize(slot, auth.Subscribe, h.Match, &topic)
 	return permitted
+}
+
+// subscribedTopic returns the topic of an exact subscription that the session holds, or "".
+func (w *Worker) subscribedTopic(slot uint32, id uint64) string {
+	if t := w.subscriptionsByID.get(id); t.match == wamp.Exact && w.subscribers.Has(id, broker.Slot(slot)) {
+		return t.topic
+	}
+	return ""
+}
+
+// validateLastEventsCall returns the limits of the history that a call of kleeblatt.session.last reads, or the error
+// URI and text if the call cannot be served now.
+func (w *Worker) validateLastEventsCall(slot uint32, id uint64) (limits route.TopicLimits, err, text string) {
+	if !w.subscribers.Has(id, broker.Slot(slot)) {
+		return limits, wamp.ErrNoSuchSubscription, w.textWithNumber("this session has no subscription ", int64(id), "; subscribe first")
+	}
+	t, x, newest := w.subscriptionsByID.get(id), w.resumableSessionOf(slot), w.newestSubscriptions.bySlot[slot]
+	limits, ok := w.config.Realms.Policy().TopicHistories(t.realm.Name).Limits(t.topic)
+	switch {
+	case t.match != wamp.Exact:
+		return limits, wamp.ErrInvalidArgument, "the last events can be read for one topic, but not for the pattern " + wamp.Quoted(t.topic)
+	case !ok:
+		return limits, wamp.ErrNoHistory, "topic " + wamp.Quoted(t.topic) + " has no history in realm " + wamp.Quoted(t.realm.Name) +
+			"; add an entry with per_topic to the setting history"
+	case newest != nil && newest.intervalsBySubscription[id] != 0:
+		return limits, wamp.ErrInvalidArgument, "a subscription with x_newest skips events, so they cannot be joined to its history"
+	case x != nil && (x.storeReader == nil && !x.usesKeepOption || w.isKept(slot, id) && (x.storeReader == nil || !x.storeReader.HasSubscription(id))):
+		return limits, wamp.ErrUnavailable, "the session has not resumed yet; wait for the result of " + wamp.ProcedureResume
+	}
+	return limits, "", ""
+}
+
+// alreadyReceived reports whether the session has already received a publication that is now arriving as a live event:
+// either as a retained event, or in the result of kleeblatt.session.last.
+func (w *Worker) alreadyReceived(slot uint32, subscription uint64, f *wire.Frame) bool {
+	if f.Flags&wire.FlagRetain != 0 && w.wasReplayed(slot, subscription, f.ID) {
+		return true
+	}
+	return w.eventRecovery.historyReads.wasReturned(subscriber{w.sessions.sessions[slot].id, subscription}, f)
 }

@@ -4,13 +4,11 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/store/eventstore"
 	"kleeblatt/internal/store/history"
-	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
 
@@ -103,46 +101,16 @@ func readLastEventsArguments(q *route.Query, args []any, _ codec.Dict) (err, tex
 	return "", ""
 }
 
-// subscribedTopic returns the topic of an exact subscription that the session holds, or "".
-func (w *Worker) subscribedTopic(slot uint32, id uint64) string {
-	if t := w.subscriptionsByID.get(id); t.match == wamp.Exact && w.subscribers.Has(id, broker.Slot(slot)) {
-		return t.topic
-	}
-	return ""
-}
-
-// validateLastEventsCall returns the limits of the history that a call of kleeblatt.session.last reads, or the error
-// URI and text if the call cannot be served now.
-func (w *Worker) validateLastEventsCall(slot uint32, id uint64) (limits route.TopicLimits, err, text string) {
-	if !w.subscribers.Has(id, broker.Slot(slot)) {
-		return limits, wamp.ErrNoSuchSubscription, w.textWithNumber("this session has no subscription ", int64(id), "; subscribe first")
-	}
-	t, x, newest := w.subscriptionsByID.get(id), w.resumableSessionOf(slot), w.newestSubscriptions.bySlot[slot]
-	limits, ok := w.config.Realms.Policy().TopicHistories(t.realm.Name).Limits(t.topic)
-	switch {
-	case t.match != wamp.Exact:
-		return limits, wamp.ErrInvalidArgument, "the last events can be read for one topic, but not for the pattern " + wamp.Quoted(t.topic)
-	case !ok:
-		return limits, wamp.ErrNoHistory, "topic " + wamp.Quoted(t.topic) + " has no history in realm " + wamp.Quoted(t.realm.Name) +
-			"; add an entry with per_topic to the setting history"
-	case newest != nil && newest.intervalsBySubscription[id] != 0:
-		return limits, wamp.ErrInvalidArgument, "a subscription with x_newest skips events, so they cannot be joined to its history"
-	case x != nil && (x.storeReader == nil && !x.usesKeepOption || w.isKept(slot, id) && (x.storeReader == nil || !x.storeReader.HasSubscription(id))):
-		return limits, wamp.ErrUnavailable, "the session has not resumed yet; wait for the result of " + wamp.ProcedureResume
-	}
-	return limits, "", ""
-}
-
-func (w *Worker) beginLastEventsCall(c *dealer.Call, q *route.Query) {
-	limits, err, text := w.validateLastEventsCall(uint32(c.Caller), q.ID)
+func (h *historyReads) beginLastEventsCall(now int64, c *dealer.Call, q *route.Query) {
+	limits, err, text := h.host.validateLastEventsCall(uint32(c.Caller), q.ID)
 	if err != "" {
-		w.endCallWithError(c, err, text)
+		h.host.endCallWithError(c, err, text)
 		return
 	}
-	if !w.beginHistoryRead(c, q) {
+	if !h.begin(c, q) {
 		return
 	}
-	x := &w.eventRecovery.lastEventsCalls
+	x := &h.lastEvents
 	if x.calls == nil {
 		x.calls, x.liveEventsBySubscription, x.returnedBySubscriber = map[uint64]*lastEventsCall{}, map[uint64]*liveEventsDuringRead{}, map[subscriber]*returnedEvents{}
 	}
@@ -152,40 +120,40 @@ func (w *Worker) beginLastEventsCall(c *dealer.Call, q *route.Query) {
 		x.liveEventsBySubscription[q.ID] = t
 	}
 	t.callCount++
-	call := &lastEventsCall{callID: c.ID, query: q, firstLiveEventIndex: t.NextIndex(), deadline: w.now + sourceConfirmTimeout}
-	call.confirmationTicket = w.eventRecovery.store.RequestConfirmations(w.now, call.deadline)
+	call := &lastEventsCall{callID: c.ID, query: q, firstLiveEventIndex: t.NextIndex(), deadline: now + sourceConfirmTimeout}
+	call.confirmationTicket = h.store.RequestConfirmations(now, call.deadline)
 	x.calls[c.ID], x.awaitingSources = call, append(x.awaitingSources, call)
-	w.scheduleStoreTick(w.now)
+	h.host.scheduleStoreTick(now)
 }
 
-// recordLiveEventDuringRead adds a live publication to the liveEventsDuringRead of its topic, if a call of kleeblatt.session.last
+// recordLiveEvent adds a live publication to the liveEventsDuringRead of its topic, if a call of kleeblatt.session.last
 // is collecting that topic's publications.
-func (w *Worker) recordLiveEventDuringRead(f *wire.Frame, to *topicMatches) {
+func (h *historyReads) recordLiveEvent(now int64, f *wire.Frame, to *topicMatches) {
 	for _, e := range to.entries {
-		if t := w.eventRecovery.lastEventsCalls.liveEventsBySubscription[e.ID]; t != nil {
-			t.Add(w.config.Epoch+w.now/1e6, f, w.eventRecovery.store.FirstUnconfirmedSerial(f.Source()), t.limits)
+		if t := h.lastEvents.liveEventsBySubscription[e.ID]; t != nil {
+			t.Add(h.epoch+now/1e6, f, h.store.FirstUnconfirmedSerial(f.Source()), t.limits)
 		}
 	}
 }
 
 // advanceLastEventsCalls requests the history for each call of kleeblatt.session.last whose sources have all confirmed
 // the subscription, or whose wait has timed out. It also deletes the expired records of returned events.
-func (w *Worker) advanceLastEventsCalls() {
-	x := &w.eventRecovery.lastEventsCalls
+func (h *historyReads) advanceLastEventsCalls(now int64) {
+	x := &h.lastEvents
 	for len(x.awaitingSources) > 0 {
 		call := x.awaitingSources[0]
-		call.sourcesConfirmed = w.eventRecovery.store.SourcesConfirmed(call.confirmationTicket)
-		if !call.sourcesConfirmed && w.now < call.deadline {
-			w.scheduleStoreTick(call.deadline)
+		call.sourcesConfirmed = h.store.SourcesConfirmed(call.confirmationTicket)
+		if !call.sourcesConfirmed && now < call.deadline {
+			h.host.scheduleStoreTick(call.deadline)
 			break
 		}
 		x.awaitingSources[0], x.awaitingSources = nil, x.awaitingSources[1:]
-		w.emitEffect(Effect{Kind: FxQuery, Query: call.query, Token: call.callID})
+		h.host.sendQuery(call.callID, call.query)
 	}
 	for len(x.returnedInExpiryOrder) > 0 {
 		g := x.returnedInExpiryOrder[0]
-		if w.now < g.expiresAt && x.returnedKeyCount <= maxDedupeKeys {
-			w.scheduleStoreTick(g.expiresAt)
+		if now < g.expiresAt && x.returnedKeyCount <= maxDedupeKeys {
+			h.host.scheduleStoreTick(g.expiresAt)
 			break
 		}
 		if x.returnedBySubscriber[g.subscriber] == g {
@@ -197,9 +165,14 @@ func (w *Worker) advanceLastEventsCalls() {
 	}
 }
 
-// finishLastEventsCall turns the fetched history into the result of a call. c is nil if the history is not needed.
-func (w *Worker) finishLastEventsCall(call *lastEventsCall, c *dealer.Call, fetched *route.Response) *route.Response {
-	x, q := &w.eventRecovery.lastEventsCalls, call.query
+// finishLastEventsCall turns the fetched history into the result of a call of kleeblatt.session.last. For any other call
+// it returns fetched. c is nil if the history is not needed.
+func (h *historyReads) finishLastEventsCall(now int64, callID uint64, c *dealer.Call, fetched *route.Response) *route.Response {
+	call := h.lastEvents.calls[callID]
+	if call == nil {
+		return fetched
+	}
+	x, q := &h.lastEvents, call.query
 	t := x.liveEventsBySubscription[q.ID]
 	delete(x.calls, call.callID)
 	t.callCount--
@@ -210,14 +183,14 @@ func (w *Worker) finishLastEventsCall(call *lastEventsCall, c *dealer.Call, fetc
 		return fetched
 	}
 	slot := uint32(c.Caller)
-	if _, err, text := w.validateLastEventsCall(slot, q.ID); err != "" {
+	if _, err, text := h.host.validateLastEventsCall(slot, q.ID); err != "" {
 		return &route.Response{Err: err, Text: text}
 	}
-	r := w.storeReaderOf(slot)
+	r := h.host.storeReaderOf(slot)
 	if r != nil && !r.HasSubscription(q.ID) {
 		r = nil
 	}
-	joined := t.MergeWithStored(call.firstLiveEventIndex, fetched.Records, fetched.Truncation, &q.History, historySubscriber{w.eventRecovery.store, r, q.ID, call.confirmationTicket})
+	joined := t.MergeWithStored(call.firstLiveEventIndex, fetched.Records, fetched.Truncation, &q.History, historySubscriber{h.store, r, q.ID, call.confirmationTicket})
 	a := joined.Respond(q)
 	a.Incomplete = a.Incomplete || fetched.Incomplete || !call.sourcesConfirmed
 	if a.Err != "" {
@@ -225,27 +198,23 @@ func (w *Worker) finishLastEventsCall(call *lastEventsCall, c *dealer.Call, fetc
 	}
 	for _, d := range joined.UnreachableSourceLastNumbers {
 		if r != nil {
-			r.SkipReplayUpTo(w.now, q.ID, d.Source, d.Number)
+			r.SkipReplayUpTo(now, q.ID, d.Source, d.Number)
 		}
 	}
 	if len(joined.PossibleDuplicates) > 0 {
 		slices.SortFunc(joined.PossibleDuplicates, wire.PublicationKey.Compare)
-		g := &returnedEvents{subscriber{q.Caller, q.ID}, joined.PossibleDuplicates, w.now + lastEventsDedupeTime}
+		g := &returnedEvents{subscriber{q.Caller, q.ID}, joined.PossibleDuplicates, now + lastEventsDedupeTime}
 		x.returnedBySubscriber[g.subscriber] = g
 		x.returnedInExpiryOrder = append(x.returnedInExpiryOrder, g)
 		x.returnedKeyCount += len(g.keys)
-		w.scheduleStoreTick(w.now)
+		h.host.scheduleStoreTick(now)
 	}
 	return &a
 }
 
-// alreadyReceived reports whether the session has already received a publication that is now arriving as a live event:
-// either as a retained event, or in the result of kleeblatt.session.last.
-func (w *Worker) alreadyReceived(slot uint32, subscription uint64, f *wire.Frame) bool {
-	if f.Flags&wire.FlagRetain != 0 && w.wasReplayed(slot, subscription, f.ID) {
-		return true
-	}
-	g := w.eventRecovery.lastEventsCalls.returnedBySubscriber[subscriber{w.sessions.sessions[slot].id, subscription}]
+// wasReturned reports whether a result of kleeblatt.session.last has already given the publication f to a subscriber.
+func (h *historyReads) wasReturned(to subscriber, f *wire.Frame) bool {
+	g := h.lastEvents.returnedBySubscriber[to]
 	if g == nil {
 		return false
 	}

@@ -4,6 +4,7 @@ import (
 	"kleeblatt/dealer"
 	"kleeblatt/internal/base/reserve"
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/store/eventstore"
 	"kleeblatt/internal/wamp"
 )
 
@@ -16,51 +17,71 @@ const (
 	minHistoryReadPoolBytes = 9 << 20
 )
 
-// historyReads limits the number and the memory of the calls that wait for past events: kleeblatt.session.last, and
-// wamp.subscription.get_events with the keyword "ago". A read continues after its call is canceled or its session has
-// ended, so the per-session limits are not sufficient.
+// historyReadsHost is the part of a worker that historyReads uses.
+type historyReadsHost interface {
+	validateLastEventsCall(slot uint32, subscriptionID uint64) (limits route.TopicLimits, err, text string)
+	// storeReaderOf returns the reader of a session's kept subscriptions, or nil.
+	storeReaderOf(slot uint32) *eventstore.SessionReader
+	// scheduleStoreTick requests a call of advanceLastEventsCalls.
+	scheduleStoreTick(at int64)
+	// sendQuery passes a call's query to the cluster loop.
+	sendQuery(callID uint64, q *route.Query)
+	endCallWithError(c *dealer.Call, uri, text string)
+}
+
+// historyReads runs the calls that wait for past events: kleeblatt.session.last (history_last.go), and
+// wamp.subscription.get_events with the keyword "ago" (recovery_byage.go). It also limits their number and their memory.
+// A read continues after its call is canceled or its session has ended, so the per-session limits are not sufficient.
 type historyReads struct {
+	host  historyReadsHost
+	store *eventstore.Store
+	stats *Stats
+	epoch int64 // WorkerConfig.Epoch
+
+	lastEvents lastEventsCalls
+	ageQueries map[*eventstore.SessionReader]ageQuery
+
 	countPool, memoryPool reserve.Pool
 	chargeByCallID        map[uint64]callMemoryCharge
 }
 
-func (x *historyReads) init(c *WorkerConfig) {
-	x.countPool = reserve.NewSlotPool(maxHistoryReads)
+func (h *historyReads) init(host historyReadsHost, store *eventstore.Store, stats *Stats, c *WorkerConfig) {
+	*h = historyReads{host: host, store: store, stats: stats, epoch: c.Epoch}
+	h.countPool = reserve.NewSlotPool(maxHistoryReads)
 	if c.DelayedBytes > 0 {
-		x.memoryPool = reserve.NewSlotPool(max(c.DelayedBytes/int64(c.Count), minHistoryReadPoolBytes))
+		h.memoryPool = reserve.NewSlotPool(max(c.DelayedBytes/int64(c.Count), minHistoryReadPoolBytes))
 	}
-	x.chargeByCallID = map[uint64]callMemoryCharge{}
+	h.chargeByCallID = map[uint64]callMemoryCharge{}
 }
 
 // chargeBytes charges the bytes of one more event to a call's history read, and reports whether they fit.
-func (x *historyReads) chargeBytes(call uint64, bytes int) bool {
-	c := x.chargeByCallID[call]
-	if !x.memoryPool.Take(c.chargedTo, int64(bytes)) {
+func (h *historyReads) chargeBytes(call uint64, bytes int) bool {
+	c := h.chargeByCallID[call]
+	if !h.memoryPool.Take(c.chargedTo, int64(bytes)) {
 		return false
 	}
 	c.bytes += int64(bytes)
-	x.chargeByCallID[call] = c
+	h.chargeByCallID[call] = c
 	return true
 }
 
 // releaseCharges releases the charges of a call's history read, if it has one.
-func (x *historyReads) releaseCharges(call uint64) {
-	if c, ok := x.chargeByCallID[call]; ok {
-		x.countPool.Release(c.chargedTo, 1)
-		x.memoryPool.Release(c.chargedTo, c.bytes)
-		delete(x.chargeByCallID, call)
+func (h *historyReads) releaseCharges(call uint64) {
+	if c, ok := h.chargeByCallID[call]; ok {
+		h.countPool.Release(c.chargedTo, 1)
+		h.memoryPool.Release(c.chargedTo, c.bytes)
+		delete(h.chargeByCallID, call)
 	}
 }
 
-// beginHistoryRead counts a history read against the worker's limit until the cluster loop has responded. If the limit is
+// begin counts a history read against the worker's limit until the cluster loop has responded. If the limit is
 // reached, it ends the call and returns false.
-func (w *Worker) beginHistoryRead(c *dealer.Call, q *route.Query) bool {
-	x := &w.eventRecovery.historyReads
-	if !x.countPool.Take(q.Owner, 1) {
-		w.stats.ReadsRefused++
-		w.endCallWithError(c, wamp.ErrUnavailable, "the node has reached its limit of waiting history reads; send fewer at a time, and retry")
+func (h *historyReads) begin(c *dealer.Call, q *route.Query) bool {
+	if !h.countPool.Take(q.Owner, 1) {
+		h.stats.ReadsRefused++
+		h.host.endCallWithError(c, wamp.ErrUnavailable, "the node has reached its limit of waiting history reads; send fewer at a time, and retry")
 		return false
 	}
-	x.chargeByCallID[c.ID] = callMemoryCharge{chargedTo: q.Owner}
+	h.chargeByCallID[c.ID] = callMemoryCharge{chargedTo: q.Owner}
 	return true
 }

@@ -4,6 +4,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/store/eventstore"
 	"kleeblatt/internal/wamp"
 )
 
@@ -12,7 +13,7 @@ const ageQueryResultBytes = 1 << 20
 
 const ageQueryNeedsSubscriptionText = "only subscribers can request missed events; subscribe first"
 
-// workerReadHost connects the readScheduler to the worker.
+// workerReadHost connects the readScheduler and historyReads to the worker.
 type workerReadHost struct{ worker *Worker }
 
 // schedule passes a call that reads past events to the readScheduler.
@@ -39,13 +40,13 @@ func (h workerReadHost) startRead(c *dealer.Call, q *route.Query) bool {
 	case q.Ago > 0 && !w.subscribers.Has(q.ID, broker.Slot(slot)):
 		w.endCallWithError(c, wamp.ErrNoSuchSubscription, ageQueryNeedsSubscriptionText)
 	case q.Ago > 0:
-		w.queryEventsByAge(c, q)
+		w.eventRecovery.historyReads.queryEventsByAge(w.now, c, q, w.subscriptionsByID.get(q.ID))
 	case q.Kind == route.QueryLastEvents:
 		q.URI = w.subscribedTopic(slot, q.ID)
-		w.beginLastEventsCall(c, q)
+		w.eventRecovery.historyReads.beginLastEventsCall(w.now, c, q)
 	default:
 		q.URI = w.subscribedTopic(slot, q.ID)
-		w.emitEffect(Effect{Kind: FxQuery, Query: q, Token: id})
+		h.sendQuery(id, q)
 	}
 	return w.outgoingCalls.FindByID(id) != nil
 }
@@ -76,4 +77,22 @@ func (h workerReadHost) setPaused(slot uint32, paused bool) {
 
 func (h workerReadHost) setReadTimer(at int64) {
 	h.worker.timers.add(timer{dueAt: at, kind: waitingReadTimer})
+}
+
+func (h workerReadHost) validateLastEventsCall(slot uint32, subscriptionID uint64) (limits route.TopicLimits, err, text string) {
+	return h.worker.validateLastEventsCall(slot, subscriptionID)
+}
+
+func (h workerReadHost) storeReaderOf(slot uint32) *eventstore.SessionReader {
+	return h.worker.storeReaderOf(slot)
+}
+
+func (h workerReadHost) scheduleStoreTick(at int64) { h.worker.scheduleStoreTick(at) }
+
+func (h workerReadHost) sendQuery(callID uint64, q *route.Query) {
+	h.worker.emitEffect(Effect{Kind: FxQuery, Query: q, Token: callID})
+}
+
+func (h workerReadHost) endCallWithError(c *dealer.Call, uri, text string) {
+	h.worker.endCallWithError(c, uri, text)
 }

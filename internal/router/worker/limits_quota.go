@@ -66,18 +66,18 @@ func (w *Worker) chargeDelayedEvent(o reserve.Owner, bytes int) bool {
 }
 
 // quotaOf returns the quota of a role, and creates it for the role's first session.
-func (w *Worker) quotaOf(realm *route.Realm, r *route.Role) *roleQuota {
-	q := w.authorization.cache.quotasByRole[r]
+func (z *authorizationState) quotaOf(realm *route.Realm, r *route.Role) *roleQuota {
+	q := z.cache.quotasByRole[r]
 	if q == nil {
 		nodeLimits := route.SessionLimits{
-			Subscriptions: w.limits.Subscriptions, Registrations: w.limits.Registrations, Calls: w.limits.Calls,
-			Invocations: w.limits.Invocations, MessageBytes: w.limits.MessageBytes, Rate: w.limits.Rate, Burst: w.limits.Burst,
+			Subscriptions: z.limits.Subscriptions, Registrations: z.limits.Registrations, Calls: z.limits.Calls,
+			Invocations: z.limits.Invocations, MessageBytes: z.limits.MessageBytes, Rate: z.limits.Rate, Burst: z.limits.Burst,
 		}
-		q = &roleQuota{Role: r, reloadGeneration: w.reloadRecheck.reloadGeneration, SessionLimits: r.Limits.Or(realm.Limits).Or(nodeLimits)}
+		q = &roleQuota{Role: r, reloadGeneration: z.reloadRecheck.reloadGeneration, SessionLimits: r.Limits.Or(realm.Limits).Or(nodeLimits)}
 		if r.Trust != nil {
 			q.trustLevelPlusOne = min(*r.Trust, wire.MaxTrustLevel) + 1
 		}
-		q.maxRoleMessageBytes, q.MessageBytes = q.MessageBytes, w.limits.MessageBytes
+		q.maxRoleMessageBytes, q.MessageBytes = q.MessageBytes, z.limits.MessageBytes
 		if q.Rate > 0 {
 			if q.Burst == 0 {
 				q.Burst = q.Rate
@@ -85,7 +85,7 @@ func (w *Worker) quotaOf(realm *route.Realm, r *route.Role) *roleQuota {
 			q.nanosPerMessage = max(1, int64(time.Second)/int64(q.Rate))
 			q.bucketCapacityNanos = q.nanosPerMessage * int64(max(q.Burst, 2*tableChangeCostInMessages))
 		}
-		w.authorization.cache.quotasByRole[r] = q
+		z.cache.quotasByRole[r] = q
 	}
 	return q
 }

@@ -120,7 +120,7 @@ func (w *Worker) onMessageDecompressed(in *Input) {
 // onTruncatedMessage refuses a compressed message whose decompression was stopped at its session's size limit.
 func (w *Worker) onTruncatedMessage(in *Input) {
 	slot, ok := w.sessions.byConn.get(uint64(in.Conn))
-	if ok && w.reloadRecheck.isRunning {
+	if ok && w.authorization.reloadRecheck.isRunning {
 		w.applyReload(slot)
 	}
 	if !ok || w.sessions.sessions[slot].state != stateOpen {

@@ -65,7 +65,7 @@ func (w *Worker) tableBytesOf(slot uint32) (plain, kept, memberships int) {
 	for at := s.firstRegistrationIndex; at != 0; at = w.registrations.byIndex[at].nextIndexInSession {
 		plain += w.registrations.byIndex[at].tableBytes(s.realm)
 	}
-	for _, m := range w.sessions.presenceRooms.bySlot[slot] {
+	for _, m := range w.presence.bySlot[slot] {
 		memberships += m.chargedTableBytes
 	}
 	return plain, kept, memberships

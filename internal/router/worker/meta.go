@@ -373,9 +373,7 @@ func (w *Worker) onQueryResponse(in *Input) {
 	if isRepeated {
 		c = nil
 	}
-	if call := w.eventRecovery.lastEventsCalls.calls[in.Token]; call != nil {
-		response = w.finishLastEventsCall(call, c, response)
-	}
+	response = w.eventRecovery.historyReads.finishLastEventsCall(w.now, in.Token, c, response)
 	if isRepeated {
 		return
 	}

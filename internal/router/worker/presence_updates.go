@@ -24,23 +24,23 @@ const (
 	numPresenceForms
 )
 
-// onPresence delivers a presence update to the topic's members on this worker. Each form of the update (changes, list
+// onUpdate delivers a presence update to the topic's members on this worker. Each form of the update (changes, list
 // or partial list) is encoded once per serializer.
-func (w *Worker) onPresence(u *route.PresenceUpdate) {
-	r := w.sessions.presenceRooms.byName[roomName{u.Realm, u.Topic}]
-	if r == nil {
+func (r *presenceRooms) onUpdate(u *route.PresenceUpdate) {
+	room := r.byName[roomName{u.Realm, u.Topic}]
+	if room == nil {
 		return
 	}
 	var audiences [numPresenceForms][wamp.SerializerBound][]*presenceMember
 	var waiting *presenceMember
-	listBytesLeft := maxMemberListBytes / w.config.Count
-	for _, m := range r.members {
+	listBytesLeft := maxMemberListBytes / r.workerCount
+	for _, m := range room.members {
 		sendsMemberList := m.subscribedSent && u.Members != nil && (!m.hasCurrentMemberList || m.hasPartialMemberList && !u.Partial)
 		if sendsMemberList && listBytesLeft <= 0 {
 			sendsMemberList, waiting = false, m
 		}
-		if form, ok := w.selectPresenceForm(m, u, sendsMemberList); ok {
-			to := &audiences[form][w.sessions.receivers[m.slot].serializer]
+		if form, ok := r.selectPresenceForm(m, u, sendsMemberList); ok {
+			to := &audiences[form][r.sessions.receivers[m.slot].serializer]
 			*to = append(*to, m)
 			if sendsMemberList {
 				listBytesLeft -= len(u.Members)
@@ -48,7 +48,7 @@ func (w *Worker) onPresence(u *route.PresenceUpdate) {
 		}
 	}
 	if waiting != nil {
-		w.sendRoomOpToTables(route.OpListRoomMembers, waiting)
+		r.sendRoomOpToTables(route.OpListRoomMembers, waiting)
 	}
 	payloadByForm := [numPresenceForms]any{
 		presencePayloadChangesOnly: u.Changes,
@@ -58,7 +58,7 @@ func (w *Worker) onPresence(u *route.PresenceUpdate) {
 	for form := range audiences {
 		for serializer, members := range audiences[form] {
 			if len(members) > 0 {
-				w.sendPresence(r, members, wamp.Serializer(serializer), payloadByForm[form])
+				r.sendPresence(room, members, wamp.Serializer(serializer), payloadByForm[form])
 			}
 		}
 	}
@@ -66,11 +66,11 @@ func (w *Worker) onPresence(u *route.PresenceUpdate) {
 
 // selectPresenceForm selects whether a member receives a presence update as changes, as a list or as a partial list, and records
 // whether the member's list is then up to date. ok is false if the member receives nothing.
-func (w *Worker) selectPresenceForm(m *presenceMember, u *route.PresenceUpdate, withList bool) (form int, ok bool) {
+func (r *presenceRooms) selectPresenceForm(m *presenceMember, u *route.PresenceUpdate, withList bool) (form int, ok bool) {
 	switch {
 	case !withList && (!m.hasCurrentMemberList || u.Changes == nil):
 		return 0, false
-	case w.sessions.receivers[m.slot].flags&outboxCongestedFlag != 0:
+	case r.sessions.receivers[m.slot].flags&outboxCongestedFlag != 0:
 		m.hasCurrentMemberList = false
 		return 0, false
 	case !withList:
@@ -85,57 +85,49 @@ func (w *Worker) selectPresenceForm(m *presenceMember, u *route.PresenceUpdate, 
 
 // sendPresence sends one presence EVENT to members that share a serializer. A client that cannot receive the event
 // loses its membership, because its member list would be wrong.
-func (w *Worker) sendPresence(r *presenceRoom, members []*presenceMember, s wamp.Serializer, value any) {
+func (r *presenceRooms) sendPresence(room *presenceRoom, members []*presenceMember, s wamp.Serializer, value any) {
 	_, p := codec.AppendPayload(nil, wamp.MsgPack, []any{value}, nil)
-	p, err := w.transcoding.transcodePayload(wamp.MsgPack, s, p, codec.LossUseNearestOrNull)
-	at := len(w.arena)
-	w.arena = codec.AppendEvent(w.arena, s, r.subscriptionID, w.randomID(), &codec.EventDetails{}, p)
-	msg := w.arena[at:len(w.arena):len(w.arena)]
+	p, err := r.transcoding.transcodePayload(wamp.MsgPack, s, p, codec.LossUseNearestOrNull)
+	msg := r.host.encodeEvent(s, room.subscriptionID, p)
 	conns := make([]Conn, 0, len(members))
 	for _, m := range members {
-		if to := &w.sessions.receivers[m.slot]; err == nil && uint64(len(msg)) <= uint64(to.maxMessageBytes) {
+		if to := &r.sessions.receivers[m.slot]; err == nil && uint64(len(msg)) <= uint64(to.maxMessageBytes) {
 			conns = append(conns, to.conn)
 			continue
 		}
-		w.stats.EventsTooLarge++
-		w.removeMember(m, route.OpLeaveRoom)
-		w.sendSubscriptionRevoked(m.slot, r.subscriptionID, wamp.ErrPayloadSizeExceeded)
+		r.stats.EventsTooLarge++
+		r.removeMember(m, route.OpLeaveRoom)
+		r.host.sendSubscriptionRevoked(m.slot, room.subscriptionID, wamp.ErrPayloadSizeExceeded)
 	}
 	if len(conns) > 0 {
-		w.stats.Sent += uint64(len(conns))
-		w.emitEffect(Effect{Kind: FxFanout, Conns: conns, Bytes: msg})
-		if !w.trafficMeter.SkipsEvent() {
-			w.countSampledEvent(conns, nil, len(msg))
-		}
+		r.host.fanOut(conns, msg)
 	}
 }
 
 // sendPresenceSequenceNumber sends a member the order number of its new presence state, which ranks the states of one user
 // (x_order). The number follows the response to the request that set the state. m may be nil.
-func (w *Worker) sendPresenceSequenceNumber(m *presenceMember, order uint64) {
+func (r *presenceRooms) sendPresenceSequenceNumber(m *presenceMember, order uint64) {
 	if m == nil || !m.wantsSequenceNumbers || !m.subscribedSent {
 		return
 	}
-	s := w.sessions.receivers[m.slot].serializer
+	s := r.sessions.receivers[m.slot].serializer
 	_, p := codec.AppendPayload(nil, s, []any{codec.Dict{{Key: "order", Value: order}}}, nil)
-	at := len(w.arena)
-	w.arena = codec.AppendEvent(w.arena, s, m.room.subscriptionID, w.randomID(), &codec.EventDetails{}, p)
-	w.send(m.slot, at, true)
+	r.host.sendEvent(m.slot, m.room.subscriptionID, p)
 }
 
 // markMemberListsStale marks a session's member lists as out of date. It is called when the session's outbox has dropped an
 // event, which may have been a presence update.
-func (w *Worker) markMemberListsStale(slot uint32) {
-	for _, m := range w.sessions.presenceRooms.bySlot[slot] {
+func (r *presenceRooms) markMemberListsStale(slot uint32) {
+	for _, m := range r.bySlot[slot] {
 		m.hasCurrentMemberList = false
 	}
 }
 
 // requestMissedMemberLists requests the member lists that a session has missed, once its outbox has drained.
-func (w *Worker) requestMissedMemberLists(slot uint32) {
-	for _, m := range w.sessions.presenceRooms.sortedMemberships(slot) {
+func (r *presenceRooms) requestMissedMemberLists(slot uint32) {
+	for _, m := range r.sortedMemberships(slot) {
 		if m.subscribedSent && !m.hasCurrentMemberList {
-			w.sendRoomOpToTables(route.OpListRoomMembers, m)
+			r.sendRoomOpToTables(route.OpListRoomMembers, m)
 		}
 	}
 }

@@ -48,7 +48,7 @@ func (w *Worker) deliverPublication(f *wire.Frame, realm *route.Realm, to *topic
 		w.fanout.isDuplicatePublication = f.Flags&wire.FlagOnceStream != 0 && w.eventRecovery.store.RecordAndCheckRepeat(&f.Once)
 		if f.Flags&wire.FlagRecordedInHistory != 0 {
 			reusable = false
-			w.recordLiveEventDuringRead(f, to)
+			w.eventRecovery.historyReads.recordLiveEvent(w.now, f, to)
 		}
 		if f.Flags&wire.FlagRetain != 0 && !w.fanout.isDuplicatePublication && to.workers&w.selfWorkerSet != 0 {
 			w.recordRetainedDelivery(realm, 0, f)
@@ -172,7 +172,7 @@ func (w *Worker) admitEventForSubscriber(at uint32, f *wire.Frame, e *broker.Ent
 		w.diagnostics.recordEventMiss(w.now, at, e, f, MissExcludedByFilter)
 	case f.Flags&(wire.FlagRetain|wire.FlagRecordedInHistory) != 0 && w.alreadyReceived(at, e.ID, f):
 	case flags&resumableFlag != 0 && w.holdUntilResume(at, f, e.ID):
-	case flags&usesNewestFlag != 0 && w.delayForNewest(at, e, f):
+	case flags&usesNewestFlag != 0 && w.newestSubscriptions.delay(w.now, at, e, f):
 	default:
 		w.applyBackpressure(at, f, slot, node)
 		return true

@@ -18,12 +18,10 @@ type recoveryState struct {
 	host              storeHost
 	resumableSessions []*resumableSession          // the state of each resumable session, by slot; nil for other sessions
 	onceStreamsBySlot map[uint32]*publisherStreams // the x_once streams of each open session that uses them, by slot
-	ageQueries        map[*eventstore.SessionReader]ageQuery
-	historyReads      historyReads // limits the pending calls that read past events
+	historyReads      historyReads
 	readScheduler     readScheduler
 	ackQueues         ackQueues
 	keptSubscriptions keptSubscriptions
-	lastEventsCalls   lastEventsCalls
 }
 
 // storeHost connects the event store to the worker: it implements the store's callbacks.
@@ -40,7 +38,6 @@ type storeHost struct {
 
 func (w *Worker) initEventStore() {
 	c := &w.config
-	w.eventRecovery.historyReads.init(c)
 	w.eventRecovery.readScheduler.init(workerReadHost{w}, w.outgoingCalls, c)
 	w.eventRecovery.host.worker = w
 	bytes := c.KeptBytes
@@ -55,6 +52,7 @@ func (w *Worker) initEventStore() {
 		WorkerIndex: c.Index, MaxBytes: bytes / c.Count, ReplayBytes: replayPageBytes, PageBytes: c.PageBytes, SigningKey: c.Key,
 		BufferBytes: c.KeptTopicBytes, ReadersPerBatch: c.ReaderBatch, ResumeGrace: c.resumeGrace(),
 	}, &w.eventRecovery.host)
+	w.eventRecovery.historyReads.init(workerReadHost{w}, w.eventRecovery.store, &w.stats, c)
 }
 
 // maxResumeReplayPageBytes limits the bytes that one page of replayed events adds to a session's outbox when the session's
@@ -99,7 +97,7 @@ func (w *Worker) handleStoreProgress() {
 	}
 	h.storeHasAdvanced = false
 	w.completeConfirmedSubscriptions()
-	w.advanceLastEventsCalls()
+	w.eventRecovery.historyReads.advanceLastEventsCalls(w.now)
 	w.sendReadyAcks()
 	if !h.shutdownReadyReported && w.eventRecovery.store.ReadyForShutdown() {
 		h.shutdownReadyReported = true
@@ -190,9 +188,7 @@ func (w *Worker) onPositionTooLarge(r *eventstore.SessionReader) {
 
 func (h *storeHost) CompleteResume(r *eventstore.SessionReader, result eventstore.Result) {
 	w := h.worker
-	if q, ok := w.eventRecovery.ageQueries[r]; ok {
-		delete(w.eventRecovery.ageQueries, r)
-		w.finishAgeQuery(q, result)
+	if w.eventRecovery.historyReads.onReplayRead(r, result) {
 		return
 	}
 	x := w.resumableSessionOf(r.SessionSlot)

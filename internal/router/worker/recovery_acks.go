@@ -152,7 +152,7 @@ func (w *Worker) onFlush(c *dealer.Call, _ *codec.Message) {
 // queueGoodbye ends a session of a draining node once the other nodes have received the session's publications.
 func (w *Worker) queueGoodbye(slot uint32) {
 	w.overrideQuota(slot, func(q *roleQuota) { q.Invocations = 0 })
-	if w.postponeClose(slot) {
+	if w.drainState.postponeClose(slot) {
 		return
 	}
 	a := pendingAck{kind: ackGoodbye}

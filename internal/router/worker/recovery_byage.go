@@ -26,33 +26,42 @@ type ageQuery struct {
 	match   wamp.Match
 }
 
-func (w *Worker) queryEventsByAge(c *dealer.Call, q *route.Query) {
-	t := w.subscriptionsByID.get(q.ID)
+func (h *historyReads) queryEventsByAge(now int64, c *dealer.Call, q *route.Query, t subscription) {
 	x := ageQuery{q, c.ID, t.match}
-	if !w.eventRecovery.store.Topics().Has(t.eventStoreKey()) {
-		w.finishAgeQuery(x, eventstore.Result{})
+	if !h.store.Topics().Has(t.eventStoreKey()) {
+		h.finishAgeQuery(x, eventstore.Result{})
 		return
 	}
-	if !w.beginHistoryRead(c, q) {
+	if !h.begin(c, q) {
 		return
 	}
-	if w.eventRecovery.ageQueries == nil {
-		w.eventRecovery.ageQueries = map[*eventstore.SessionReader]ageQuery{}
+	if h.ageQueries == nil {
+		h.ageQueries = map[*eventstore.SessionReader]ageQuery{}
 	}
 	charge := func(bytes int) bool {
-		fits := w.eventRecovery.historyReads.chargeBytes(x.callID, bytes)
+		fits := h.chargeBytes(x.callID, bytes)
 		if !fits {
-			w.stats.ReadsRefused++
+			h.stats.ReadsRefused++
 		}
 		return fits
 	}
-	reader := w.eventRecovery.store.StartQuery(w.now, eventstore.Query{SubscriptionKey: t.eventStoreKey(), MaxAgeNanos: q.Ago * int64(time.Millisecond), ReceivedIDs: q.Had, ReserveMemory: charge})
-	w.eventRecovery.ageQueries[reader] = x
+	reader := h.store.StartQuery(now, eventstore.Query{SubscriptionKey: t.eventStoreKey(), MaxAgeNanos: q.Ago * int64(time.Millisecond), ReceivedIDs: q.Had, ReserveMemory: charge})
+	h.ageQueries[reader] = x
+}
+
+// onReplayRead finishes the ageQuery that the reader r has served. It returns false if r belongs to a session instead.
+func (h *historyReads) onReplayRead(r *eventstore.SessionReader, result eventstore.Result) bool {
+	x, ok := h.ageQueries[r]
+	if ok {
+		delete(h.ageQueries, r)
+		h.finishAgeQuery(x, result)
+	}
+	return ok
 }
 
 // finishAgeQuery passes the events that were read for wamp.subscription.get_events with the keyword "ago" to the
 // cluster loop. The cluster loop arranges for large responses to be encoded outside the event loops.
-func (w *Worker) finishAgeQuery(x ageQuery, result eventstore.Result) {
-	x.request.Prepared = history.RespondFromReplay(x.request, x.match, w.config.Epoch, result)
-	w.emitEffect(Effect{Kind: FxQuery, Query: x.request, Token: x.callID})
+func (h *historyReads) finishAgeQuery(x ageQuery, result eventstore.Result) {
+	x.request.Prepared = history.RespondFromReplay(x.request, x.match, h.epoch, result)
+	h.host.sendQuery(x.callID, x.request)
 }

@@ -114,7 +114,7 @@ func (w *Worker) removeSubscriber(slot uint32, id uint64) (last, removed bool) {
 	if removed {
 		w.releaseSubscriptionCharge(slot, id)
 		w.unmarkSubscriptionKept(slot, id)
-		w.clearNewestInterval(slot, id, nil)
+		w.newestSubscriptions.clearInterval(slot, id, nil)
 		w.updateSubscriberMemoryCharge(slot)
 		w.retainedReplays.cancel(slot, id)
 	}

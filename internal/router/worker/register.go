@@ -218,7 +218,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 	}
 	origin := workerGrantHost{w}.acceptGrant(slot, auth.Register, match, request)
 	p := w.openProposal(s.realm, proposalKey{}, op)
-	p.waitingRequests = append(p.waitingRequests, waitingRequest{slot: slot, sessionID: s.id, requestID: m.Request, role: s.role.Role, claims: w.claimsOf(slot), origin: origin})
+	p.waitingRequests = append(p.waitingRequests, waitingRequest{slot: slot, sessionID: s.id, requestID: m.Request, role: s.role.Role, claims: w.authorization.credentials.claimsOf(slot), origin: origin})
 	if op.Owner != "" || op.ForceReregister || op.Shard != 0 {
 		w.callData.earlyCalls.addPendingTakeover(p)
 	}
@@ -236,7 +236,7 @@ func (w *Worker) mayRegisterAuthProcedure(slot uint32, match wamp.Match, uri str
 		!w.config.Realms.Policy().Guards(s.realm.Name, match, uri) {
 		return true
 	}
-	return w.verdictOf(slot, auth.Register, match, uri).Allowed
+	return w.authorization.verdictOf(slot, auth.Register, match, uri).Allowed
 }
 
 // registerErrorText returns the text for a registration that the tables have refused, or "" for the default text.

@@ -91,7 +91,7 @@ func (w *Worker) mayListRetained(slot uint32, m *codec.Message) bool {
 }
 
 func (w *Worker) authorizerDecisionForPrefix(slot uint32, prefix string) *authorizerResult {
-	return w.authorizerDecision(slot, auth.Subscribe, wamp.Prefix, &codec.Message{URI: wamp.UnsafeBytes(prefix), Options: codec.Options{Has: codec.OptGetRetained, GetRetained: true}})
+	return w.authorization.authorizerDecision(slot, auth.Subscribe, wamp.Prefix, &codec.Message{URI: wamp.UnsafeBytes(prefix), Options: codec.Options{Has: codec.OptGetRetained, GetRetained: true}})
 }
 
 // restrictRetainedList limits a query to the retained events that the session could receive. The filter functions that
@@ -108,7 +108,7 @@ func (w *Worker) restrictRetainedList(slot uint32, q *route.RetainedQuery) {
 		q.Visible = func(string) bool { return granted }
 		return
 	}
-	subject := auth.Subject{AuthID: authID, Realm: s.realm.Name, Values: &auth.ClaimIndex{Claims: w.claimsOf(slot)}}
+	subject := auth.Subject{AuthID: authID, Realm: s.realm.Name, Values: &auth.ClaimIndex{Claims: w.authorization.credentials.claimsOf(slot)}}
 	q.Visible = func(topic string) bool {
 		v := rules.DecideFor(&subject, auth.Subscribe, wamp.Exact, topic)
 		return v.Allowed || v.Silent && granted

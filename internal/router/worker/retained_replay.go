@@ -90,7 +90,7 @@ func (w *Worker) sendRetained(to *retainedReplay, e *broker.RetainedEvent) int {
 	w.realmStatsOf(to.realm).Events++
 	w.send(to.slot, at, false)
 	if r.flags&usesNewestFlag != 0 {
-		w.startNewestInterval(to.slot, to.subscriptionID, to.match, f)
+		w.newestSubscriptions.startInterval(w.now, to.slot, to.subscriptionID, to.match, f)
 	}
 	return size
 }

@@ -42,7 +42,7 @@ func (w *Worker) onRetainApplied(p *proposal, reached route.Limit) {
 		panic("worker: cannot parse a frame that this worker wrote: " + err.Error())
 	}
 	slot := q.slot
-	if !w.endSuspension(slot, r.suspension) {
+	if !w.callouts.endSuspension(slot, r.suspension) {
 		slot = noSlot
 	}
 	respond := slot != noSlot && r.wantsAck
@@ -64,7 +64,7 @@ func (w *Worker) onRetainApplied(p *proposal, reached route.Limit) {
 	}
 	if slot != noSlot {
 		w.pauseForFullLinks(slot)
-		w.processBacklog(slot, r.suspension)
+		w.callouts.processBacklog(slot, r.suspension)
 	}
 }
 

@@ -18,7 +18,6 @@ type scratchBuffers struct {
 	effectsCopy      []Effect   // a copy of the step's effects, used by announceLargeMessages and holdOutput
 	// a retained event; it has its own frame because it may be sent while another frame is being delivered
 	retainedEventFrame   wire.Frame
-	authzKeyOptions      []byte // the options of a request, as part of a crossbarAuthorizerCacheKey
 	invocationDetails    codec.InvocationDetails
 	authorizationRequest *codec.Message // see requestToAuthorize; nil until it is first needed
 }

@@ -128,15 +128,15 @@ func (w *Worker) terminateSession(slot uint32, next sessionState) {
 	unresponsive := w.pendingEndReason.TimedOut || w.pendingEndReason.Cause == EndSlowConsumer
 	w.recordClosedSessionTraffic(slot)
 	w.stopTrackingTableMemory(slot)
-	if w.sessions.presenceRooms.bySlot != nil {
-		w.leaveRooms(slot)
+	if w.presence.bySlot != nil {
+		w.presence.leaveRooms(slot, &w.pendingEndReason, w.drainState.isDraining || w.eventRecovery.host.nodeIsLeaving)
 	}
 	w.reportSessionEnd(slot)
 	s := &w.sessions.sessions[slot]
 	previous := s.state
 	s.state = next
 	if s.isSuspended {
-		w.cancelSuspension(slot)
+		w.callouts.cancelSuspension(slot)
 	}
 	if previous != stateOpen {
 		w.logins.removeLogin(slot)
@@ -145,11 +145,11 @@ func (w *Worker) terminateSession(slot uint32, next sessionState) {
 	w.stats.Sessions--
 	s.role.RemoveSession(s.realm)
 	w.config.Realms.ReleaseSession(w.loginOf(s.realm, s.authID, s.authSource))
-	w.dropCredential(slot)
+	w.authorization.credentials.drop(slot)
 	w.authorization.rechecks.forgetSession(slot)
 	w.resourceUsage.forgetSession(slot)
 	w.hooks.forgetFailures(slot)
-	w.dropNewestSession(slot)
+	w.newestSubscriptions.dropSession(slot)
 	delete(w.eventRecovery.onceStreamsBySlot, slot)
 	w.dropAcks(slot)
 	w.endResumable(slot)

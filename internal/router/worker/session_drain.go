@@ -44,96 +44,98 @@ type drainingSession struct {
 	pendingCallIDs []uint64
 }
 
+// drainHost is the part of a worker that a drainState uses.
+type drainHost interface {
+	addTimer(t timer)
+	openSessions() int
+	hasWorkInFlight(slot uint32) bool
+	overrideQuota(slot uint32, change func(*roleQuota))
+	queueGoodbye(slot uint32)
+	closeForShutdown(slot uint32)
+}
+
 // drainState is the progress of a node's shutdown.
 type drainState struct {
+	host        drainHost
+	sessions    *sessionTable
+	calls       *dealer.Calls
+	invocations *dealer.Invocations
+
 	isDraining            bool // the node is draining and refuses new sessions; never reset
 	schedule              drainSchedule
 	sessionsAwaitingCalls []drainingSession // sessions whose GOODBYE waits for calls in flight
 	postponedCloses       postponedCloses
 }
 
-// startGradualDrain starts to close all sessions. The parameter within is the time, in nanoseconds, over which the
-// closes are spread.
-func (w *Worker) startGradualDrain(within int64) {
-	w.drainState.isDraining = true
-	for slot := range w.sessions.sessions {
-		if w.sessions.sessions[slot].state == stateOpening {
-			w.closeForShutdown(uint32(slot))
+// start begins to close all sessions. The parameter within is the time, in nanoseconds, over which the closes are spread.
+func (d *drainState) start(now, within int64) {
+	d.isDraining = true
+	for slot := range d.sessions.sessions {
+		if d.sessions.sessions[slot].state == stateOpening {
+			d.host.closeForShutdown(uint32(slot))
 		}
 	}
-	w.drainState.schedule = drainSchedule{startedAt: w.now, durationNanos: max(within, 1), totalSessions: int64(w.Sessions())}
-	w.continueDrain()
+	d.schedule = drainSchedule{startedAt: now, durationNanos: max(within, 1), totalSessions: int64(d.host.openSessions())}
+	d.advance(now)
 }
 
 // drainDueSessions starts to close as many sessions as the drain's schedule requires by now. That is at least one per
 // poll interval, so that a node with few clients does not wait for the whole duration.
-func (w *Worker) drainDueSessions() {
-	t := &w.drainState.schedule
-	elapsed := w.now - t.startedAt
+func (d *drainState) drainDueSessions(now int64) {
+	t := &d.schedule
+	elapsed := now - t.startedAt
 	due := sessionsClosedAtDrainStart + max(elapsed/drainPollInterval, t.totalSessions*elapsed/t.durationNanos)
-	for ; t.closesStarted < due && t.nextSlot < len(w.sessions.sessions); t.nextSlot++ {
+	for ; t.closesStarted < due && t.nextSlot < len(d.sessions.sessions); t.nextSlot++ {
 		slot := uint32(t.nextSlot)
-		if w.sessions.sessions[slot].state != stateOpen {
+		if d.sessions.sessions[slot].state != stateOpen {
 			continue
 		}
 		t.closesStarted++
-		if w.hasWorkInFlight(slot) {
-			w.drainAfterCalls(slot)
+		if d.host.hasWorkInFlight(slot) {
+			d.drainAfterCalls(slot)
 		} else {
-			w.queueGoodbye(slot)
+			d.host.queueGoodbye(slot)
 		}
 	}
-}
-
-// hasWorkInFlight reports whether the session has a call in flight, or output that waits for a payload conversion.
-func (w *Worker) hasWorkInFlight(slot uint32) bool {
-	return w.outgoingCalls.Pending(dealer.Slot(slot))+w.openInvocations.Pending(dealer.Slot(slot)) > 0 || w.transcoding.heldOutput.hasOutputFor(w.sessions.receivers[slot].conn)
 }
 
 // drainAfterCalls lets a session finish its calls. It gets no new invocations, but may make new calls, because its
 // current work may need them.
-func (w *Worker) drainAfterCalls(slot uint32) {
-	x := drainingSession{slot: slot, conn: w.sessions.receivers[slot].conn}
-	w.outgoingCalls.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
+func (d *drainState) drainAfterCalls(slot uint32) {
+	x := drainingSession{slot: slot, conn: d.sessions.receivers[slot].conn}
+	d.calls.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
 		x.pendingCallIDs = append(x.pendingCallIDs, c.ID)
 		return true
 	})
-	w.overrideQuota(slot, func(q *roleQuota) { q.Invocations = 0 })
-	w.drainState.sessionsAwaitingCalls = append(w.drainState.sessionsAwaitingCalls, x)
+	d.host.overrideQuota(slot, func(q *roleQuota) { q.Invocations = 0 })
+	d.sessionsAwaitingCalls = append(d.sessionsAwaitingCalls, x)
 }
 
-// overrideQuota gives one session a modified copy of its role's quota.
-func (w *Worker) overrideQuota(slot uint32, change func(*roleQuota)) {
-	q := *w.sessions.sessions[slot].role
-	change(&q)
-	w.sessions.sessions[slot].role = &q
-}
-
-// continueDrain closes the sessions that the drain's schedule has reached, and those in sessionsAwaitingCalls whose
+// advance closes the sessions that the drain's schedule has reached, and those in sessionsAwaitingCalls whose
 // calls have ended.
-func (w *Worker) continueDrain() {
-	w.drainDueSessions()
-	w.drainState.sessionsAwaitingCalls = slices.DeleteFunc(w.drainState.sessionsAwaitingCalls, func(x drainingSession) bool {
-		return w.sessions.sessions[x.slot].state != stateOpen || w.sessions.receivers[x.slot].conn != x.conn
+func (d *drainState) advance(now int64) {
+	d.drainDueSessions(now)
+	d.sessionsAwaitingCalls = slices.DeleteFunc(d.sessionsAwaitingCalls, func(x drainingSession) bool {
+		return d.sessions.sessions[x.slot].state != stateOpen || d.sessions.receivers[x.slot].conn != x.conn
 	})
-	remaining := w.drainState.sessionsAwaitingCalls[:0]
-	for _, x := range w.drainState.sessionsAwaitingCalls {
-		x.pendingCallIDs = slices.DeleteFunc(x.pendingCallIDs, func(id uint64) bool { return w.outgoingCalls.FindByID(id) == nil })
+	remaining := d.sessionsAwaitingCalls[:0]
+	for _, x := range d.sessionsAwaitingCalls {
+		x.pendingCallIDs = slices.DeleteFunc(x.pendingCallIDs, func(id uint64) bool { return d.calls.FindByID(id) == nil })
 		switch {
-		case !w.hasWorkInFlight(x.slot):
-			w.queueGoodbye(x.slot)
+		case !d.host.hasWorkInFlight(x.slot):
+			d.host.queueGoodbye(x.slot)
 			continue
-		case len(x.pendingCallIDs) == 0 && w.openInvocations.Pending(dealer.Slot(x.slot)) == 0:
-			if w.sessions.sessions[x.slot].role.Calls > 0 { // forbid new calls, or a client that calls continuously would never become idle
-				w.overrideQuota(x.slot, func(q *roleQuota) { q.Calls = 0 })
+		case len(x.pendingCallIDs) == 0 && d.invocations.Pending(dealer.Slot(x.slot)) == 0:
+			if d.sessions.sessions[x.slot].role.Calls > 0 { // forbid new calls, or a client that calls continuously would never become idle
+				d.host.overrideQuota(x.slot, func(q *roleQuota) { q.Calls = 0 })
 			}
 		}
 		remaining = append(remaining, x)
 	}
-	clear(w.drainState.sessionsAwaitingCalls[len(remaining):])
-	w.drainState.sessionsAwaitingCalls = remaining
-	if len(remaining) > 0 || w.drainState.schedule.nextSlot < len(w.sessions.sessions) {
-		w.timers.add(timer{dueAt: w.now + drainPollInterval, kind: drainTimer})
+	clear(d.sessionsAwaitingCalls[len(remaining):])
+	d.sessionsAwaitingCalls = remaining
+	if len(remaining) > 0 || d.schedule.nextSlot < len(d.sessions.sessions) {
+		d.host.addTimer(timer{dueAt: now + drainPollInterval, kind: drainTimer})
 	}
 }
 
@@ -203,41 +205,22 @@ type postponedCloses struct {
 
 // postponeClose reports whether a drain must leave an idle session open until the node's other clients have left, and
 // records the session if so. The session may make no new calls meanwhile.
-func (w *Worker) postponeClose(slot uint32) bool {
-	r := &w.sessions.receivers[slot]
-	if !w.drainState.postponedCloses.isEnabled || !r.drainWithoutGoodbye {
+func (d *drainState) postponeClose(slot uint32) bool {
+	r := &d.sessions.receivers[slot]
+	if !d.postponedCloses.isEnabled || !r.drainWithoutGoodbye {
 		return false
 	}
-	w.overrideQuota(slot, func(q *roleQuota) { q.Calls = 0 })
-	w.drainState.postponedCloses.sessions = append(w.drainState.postponedCloses.sessions, drainingSession{slot: slot, conn: r.conn})
+	d.host.overrideQuota(slot, func(q *roleQuota) { q.Calls = 0 })
+	d.postponedCloses.sessions = append(d.postponedCloses.sessions, drainingSession{slot: slot, conn: r.conn})
 	return true
 }
 
-// Postponed returns the number of sessions whose close a drain has postponed until the node's other clients have left.
-// The number includes sessions that have ended since.
-func (w *Worker) Postponed() int { return len(w.drainState.postponedCloses.sessions) }
-
-func (w *Worker) setPostponeCloses(enabled bool) {
-	waiting := w.drainState.postponedCloses.sessions
-	w.drainState.postponedCloses = postponedCloses{isEnabled: enabled}
+func (d *drainState) setPostponeCloses(enabled bool) {
+	waiting := d.postponedCloses.sessions
+	d.postponedCloses = postponedCloses{isEnabled: enabled}
 	for _, x := range waiting {
-		if w.sessions.sessions[x.slot].state == stateOpen && w.sessions.receivers[x.slot].conn == x.conn {
-			w.queueGoodbye(x.slot)
+		if d.sessions.sessions[x.slot].state == stateOpen && d.sessions.receivers[x.slot].conn == x.conn {
+			d.host.queueGoodbye(x.slot)
 		}
-	}
-}
-
-// closeForShutdown ends a session or a login, because the node is shutting down.
-func (w *Worker) closeForShutdown(slot uint32) {
-	switch r := &w.sessions.receivers[slot]; {
-	case r.drainWithoutGoodbye:
-		w.setEndReason(End{Cause: EndByRouter, Reason: wamp.CloseSystemShutdown})
-		w.terminateSession(slot, stateClosing)
-		w.emitEffect(Effect{Kind: FxClose, Conn: r.conn, GoingAway: true})
-	case w.sessions.sessions[slot].state == stateOpening:
-		w.abortSession(slot, wamp.CloseSystemShutdown, "this router is shutting down")
-	default:
-		w.sendGoodbye(slot, wamp.CloseSystemShutdown, stateAwaitingGoodbye)
-		w.awaitGoodbye(slot)
 	}
 }

@@ -150,16 +150,16 @@ func (w *Worker) openSessionAndWelcome(slot uint32, x *pendingLogin, p *auth.Pri
 	}
 	*s = session{
 		id: id, realm: realm, state: stateOpen, wampRoles: roles, authID: p.AuthID, authRole: p.AuthRole,
-		role: w.quotaOf(realm, role), authSource: authSourceOf(p), openedAtSeconds: uint32(w.now / int64(time.Second)),
+		role: w.authorization.quotaOf(realm, role), authSource: authSourceOf(p), openedAtSeconds: uint32(w.now / int64(time.Second)),
 	}
-	w.setCredential(slot, p)
+	w.authorization.credentials.set(w.now, slot, p)
 	w.sessions.byID.add(slot)
 	w.stats.Sessions++
 	w.stats.JoinTimes.add(w.now - x.helloAt)
 	r.authMethod = p.MethodCode()
 	w.emitEffect(Effect{Kind: FxSetMessageLimit, Conn: r.conn, N: int64(s.role.MessageBytes)})
 	at := len(w.arena)
-	d.ExpiresInMillis = w.tokenExpiresInMillis(slot)
+	d.ExpiresInMillis = w.authorization.credentials.tokenExpiresInMillis(w.now, slot)
 	d.Limits = codec.WelcomeLimits{MessageBytes: uint64(s.role.MessageBytes), Calls: uint64(s.role.Calls)}
 	d.BrokerFeatures, d.DealerFeatures = w.logins.brokerFeatures, w.logins.dealerFeatures
 	if realm.NoPassthru {

@@ -10,7 +10,6 @@ type sessionTable struct {
 	byConn         slotIndex
 	byID           slotIndex
 	lastSenderSlot uint32 // the slot that the last message came from; may be stale
-	presenceRooms  presenceRooms
 }
 
 func (t *sessionTable) init() {

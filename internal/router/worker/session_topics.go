@@ -65,7 +65,7 @@ func (w *Worker) unsubscribeSessionTopic(slot uint32, id uint64) bool {
 		s.wantsLargeMessageNotice = false
 		return true
 	}
-	return id == positionSubscriptionID && w.endResumable(slot) || w.leaveRoom(slot, id)
+	return id == positionSubscriptionID && w.endResumable(slot) || w.presence.leaveRoom(slot, id)
 }
 
 // encodeSessionTopicEvent encodes an EVENT of one of the router's per-session topics into the arena.

@@ -68,7 +68,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	// stored the retained events that this node has already acknowledged, so the subscriber gets those events.
 	wantsRetained := m.Options.Has&codec.OptGetRetained != 0 && m.Options.GetRetained
 	keep := m.Options.Keep
-	q := waitingRequest{slot: slot, sessionID: s.id, requestID: m.Request, role: s.role.Role, claims: w.claimsOf(slot), origin: origin, wantsRetained: wantsRetained, wantsKeep: keep, newestIntervalMillis: newestIntervalMillis}
+	q := waitingRequest{slot: slot, sessionID: s.id, requestID: m.Request, role: s.role.Role, claims: w.authorization.credentials.claimsOf(slot), origin: origin, wantsRetained: wantsRetained, wantsKeep: keep, newestIntervalMillis: newestIntervalMillis}
 	realmBarrier := defaultBarrierMillis(s.realm, &m.Options)
 	hasBarrier := barrier != 0 || realmBarrier != 0
 	if !w.subscriptionFitsTableBudget(slot, subscription{s.realm, wamp.UnsafeString(m.URI), match}, e, keep, hasBarrier) {
@@ -132,7 +132,7 @@ func (w *Worker) addSubscriber(q *waitingRequest, id uint64) {
 		w.updateSubscriberMemoryCharge(slot)
 		w.reportSubscriberChange(route.OpSubscribed, slot, id)
 	}
-	w.setNewestInterval(slot, id, q.newestIntervalMillis)
+	w.newestSubscriptions.setInterval(slot, id, q.newestIntervalMillis)
 	if q.wantsKeep {
 		w.markSubscriptionKept(slot, id)
 	}

@@ -2,7 +2,6 @@ package worker
 
 import (
 	"cmp"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -36,8 +35,22 @@ const (
 // usesNewestFlag is a receiver flag: the session has a subscription with x_newest.
 const usesNewestFlag = nearlyFullFlag << 1
 
+// newestHost is the part of a worker that a newestState uses.
+type newestHost interface {
+	addTimer(t timer)
+	chargeDelayedEvent(o reserve.Owner, bytes int) bool
+	releaseDelayedEvent(o reserve.Owner, bytes int)
+	// sendStoredEvent sends a publication to the topics' sessions, which have the same subscription and serializer.
+	sendStoredEvent(frame []byte, to []*newestTopicState)
+}
+
 // newestState holds a worker's subscriptions with x_newest and their waiting events.
 type newestState struct {
+	host        newestHost
+	sessions    *sessionTable
+	diagnostics *diagnostics
+	stats       *Stats
+
 	bySlot             map[uint32]*newestSessionState
 	byTimer            map[uint64]*newestTopicState // the topics with a running interval, by the key of their timer
 	timerPool          reserve.Pool                 // limits the number of entries in byTimer
@@ -83,17 +96,16 @@ func parseNewestInterval(o *codec.Options) (ms uint32, ok bool) {
 	return uint32(min(o.Newest, maxNewestIntervalMillis)), o.Newest <= maxNewestIntervalMillis
 }
 
-// setNewestInterval sets a subscription's x_newest interval. With 0, the waiting events are sent, and the session gets
+// setInterval sets a subscription's x_newest interval. With 0, the waiting events are sent, and the session gets
 // every event again.
-func (w *Worker) setNewestInterval(slot uint32, id uint64, ms uint32) {
-	x := &w.newestSubscriptions
+func (x *newestState) setInterval(slot uint32, id uint64, ms uint32) {
 	c := x.bySlot[slot]
 	switch {
 	case ms == 0 && (c == nil || c.intervalsBySubscription[id] == 0):
 		return
 	case ms == 0:
-		w.clearNewestInterval(slot, id, func(l *newestTopicState) { x.dueTopics = append(x.dueTopics, l) })
-		w.sendDueEvents()
+		x.clearInterval(slot, id, func(l *newestTopicState) { x.dueTopics = append(x.dueTopics, l) })
+		x.sendDueEvents()
 		return
 	case c == nil:
 		c = &newestSessionState{intervalsBySubscription: map[uint64]int64{}, topics: map[subscriptionTopicKey]*newestTopicState{}}
@@ -103,15 +115,15 @@ func (w *Worker) setNewestInterval(slot uint32, id uint64, ms uint32) {
 			x.timerPool.Rule = reserve.Rule{Limit: reserve.CapacityWithReserve(maxNewestIntervalTimers)}
 		}
 		x.bySlot[slot] = c
-		w.sessions.receivers[slot].flags |= usesNewestFlag
+		x.sessions.receivers[slot].flags |= usesNewestFlag
 	}
 	c.intervalsBySubscription[id] = int64(ms) * int64(time.Millisecond)
 }
 
-// clearNewestInterval removes a subscription's x_newest interval. It calls onWaiting for each topic that has a waiting
+// clearInterval removes a subscription's x_newest interval. It calls onWaiting for each topic that has a waiting
 // event, or discards those events if onWaiting is nil.
-func (w *Worker) clearNewestInterval(slot uint32, id uint64, onWaiting func(*newestTopicState)) {
-	c := w.newestSubscriptions.bySlot[slot]
+func (x *newestState) clearInterval(slot uint32, id uint64, onWaiting func(*newestTopicState)) {
+	c := x.bySlot[slot]
 	if c == nil || c.intervalsBySubscription[id] == 0 {
 		return
 	}
@@ -124,25 +136,25 @@ func (w *Worker) clearNewestInterval(slot uint32, id uint64, onWaiting func(*new
 		if l.event != nil && onWaiting != nil {
 			onWaiting(l)
 		} else {
-			w.takeWaitingEvent(c, l)
+			x.takeWaitingEvent(c, l)
 		}
 	}
 	if len(c.intervalsBySubscription) == 0 {
-		w.dropNewestSession(slot)
+		x.dropSession(slot)
 	}
 }
 
-// dropNewestSession removes all x_newest state of a session.
-func (w *Worker) dropNewestSession(slot uint32) {
-	if w.sessions.receivers[slot].flags&usesNewestFlag != 0 {
-		w.sessions.receivers[slot].flags &^= usesNewestFlag
-		delete(w.newestSubscriptions.bySlot, slot) // the topics' timers release the remaining state when they fire
+// dropSession removes all x_newest state of a session.
+func (x *newestState) dropSession(slot uint32) {
+	if x.sessions.receivers[slot].flags&usesNewestFlag != 0 {
+		x.sessions.receivers[slot].flags &^= usesNewestFlag
+		delete(x.bySlot, slot) // the topics' timers release the remaining state when they fire
 	}
 }
 
 // takeWaitingEvent removes and returns the waiting event of the topic l, and releases the memory that was charged for
 // it. It returns nil if no event is waiting. The session state c is nil if the subscription has ended.
-func (w *Worker) takeWaitingEvent(c *newestSessionState, l *newestTopicState) *waitingEvent {
+func (x *newestState) takeWaitingEvent(c *newestSessionState, l *newestTopicState) *waitingEvent {
 	e := l.event
 	if e == nil {
 		return nil
@@ -153,31 +165,30 @@ func (w *Worker) takeWaitingEvent(c *newestSessionState, l *newestTopicState) *w
 	}
 	e.waiterCount--
 	if e.waiterCount == 0 {
-		w.resourceUsage.delayedEventPool.Release(e.realm.PoolOwner(), int64(len(e.frame)))
+		x.host.releaseDelayedEvent(e.realm.PoolOwner(), len(e.frame))
 	}
 	return e
 }
 
-// delayForNewest delays a publication until the topic's x_newest interval ends, and discards any older event that waits
+// delay delays a publication until the topic's x_newest interval ends, and discards any older event that waits
 // for that interval. It returns false if the publication has to be sent now instead.
-func (w *Worker) delayForNewest(slot uint32, e *broker.Entry, f *wire.Frame) bool {
-	c := w.newestSubscriptions.bySlot[slot]
+func (x *newestState) delay(now int64, slot uint32, e *broker.Entry, f *wire.Frame) bool {
+	c := x.bySlot[slot]
 	interval := c.intervalsBySubscription[e.ID]
 	if interval == 0 {
 		return false
 	}
-	l := w.newestTopicOf(slot, c, e.ID, e.Match, f.URI)
+	l := x.topicStateOf(now, slot, c, e.ID, e.Match, f.URI)
 	if l == nil {
 		return false
 	}
-	if w.takeWaitingEvent(c, l) != nil {
-		w.diagnostics.recordEventMiss(w.now, slot, e, f, MissReplacedByNewer)
+	if x.takeWaitingEvent(c, l) != nil {
+		x.diagnostics.recordEventMiss(now, slot, e, f, MissReplacedByNewer)
 	}
-	if w.sessions.receivers[slot].flags&outboxCongestedFlag == 0 && w.now >= l.nextSendAt {
-		l.nextSendAt = w.now + interval
+	if x.sessions.receivers[slot].flags&outboxCongestedFlag == 0 && now >= l.nextSendAt {
+		l.nextSendAt = now + interval
 		return false
 	}
-	x := &w.newestSubscriptions
 	if len(f.Payload.Raw) > maxNewestWaitingBytes {
 		return false
 	}
@@ -188,7 +199,7 @@ func (w *Worker) delayForNewest(slot uint32, e *broker.Entry, f *wire.Frame) boo
 	if c.waitingEventBytes+len(x.lastWaitingEvent.frame) > maxNewestWaitingBytes {
 		return false
 	}
-	if x.lastWaitingEvent.waiterCount == 0 && !w.chargeDelayedEvent(x.lastWaitingEvent.realm.PoolOwner(), len(x.lastWaitingEvent.frame)) {
+	if x.lastWaitingEvent.waiterCount == 0 && !x.host.chargeDelayedEvent(x.lastWaitingEvent.realm.PoolOwner(), len(x.lastWaitingEvent.frame)) {
 		return false
 	}
 	x.lastWaitingEvent.waiterCount++
@@ -197,9 +208,9 @@ func (w *Worker) delayForNewest(slot uint32, e *broker.Entry, f *wire.Frame) boo
 	return true
 }
 
-// newestTopicOf returns the x_newest state of a subscription's topic, and creates that state with a timer if necessary.
+// topicStateOf returns the x_newest state of a subscription's topic, and creates that state with a timer if necessary.
 // It returns nil if a limit is reached.
-func (w *Worker) newestTopicOf(slot uint32, c *newestSessionState, id uint64, match wamp.Match, topic []byte) *newestTopicState {
+func (x *newestState) topicStateOf(now int64, slot uint32, c *newestSessionState, id uint64, match wamp.Match, topic []byte) *newestTopicState {
 	k := subscriptionTopicKey{subscriptionID: id}
 	if match != wamp.Exact {
 		k.topic = wamp.UnsafeString(topic)
@@ -207,109 +218,92 @@ func (w *Worker) newestTopicOf(slot uint32, c *newestSessionState, id uint64, ma
 	if l := c.topics[k]; l != nil || len(c.topics) >= maxNewestTopicsPerSession {
 		return l
 	}
-	realm := w.sessions.sessions[slot].realm
-	if !w.newestSubscriptions.timerPool.Take(realm.PoolOwner(), 1) {
-		w.stats.Limited[route.LimitDelayedEvents]++
+	realm := x.sessions.sessions[slot].realm
+	if !x.timerPool.Take(realm.PoolOwner(), 1) {
+		x.stats.Limited[route.LimitDelayedEvents]++
 		return nil
 	}
 	k.topic = strings.Clone(k.topic)
 	l := &newestTopicState{subscriptionTopicKey: k, realm: realm, slot: slot}
 	c.topics[k] = l
-	w.setNewestTimer(l, w.now+c.intervalsBySubscription[id])
+	x.setTimer(l, now+c.intervalsBySubscription[id])
 	return l
 }
 
-func (w *Worker) setNewestTimer(l *newestTopicState, at int64) {
-	x := &w.newestSubscriptions
+func (x *newestState) setTimer(l *newestTopicState, at int64) {
 	x.lastSequenceNumber++
 	x.byTimer[x.lastSequenceNumber] = l
-	w.timers.add(timer{dueAt: at, kind: newestIntervalTimer, key: x.lastSequenceNumber})
+	x.host.addTimer(timer{dueAt: at, kind: newestIntervalTimer, key: x.lastSequenceNumber})
 }
 
-// onNewestTimer is called when a topic's x_newest interval may have ended.
-func (w *Worker) onNewestTimer(key uint64) {
-	x := &w.newestSubscriptions
+// onTimer is called when a topic's x_newest interval may have ended.
+func (x *newestState) onTimer(now int64, key uint64) {
 	l := x.byTimer[key]
 	delete(x.byTimer, key)
 	c := x.bySlot[l.slot]
 	if c == nil || c.topics[l.subscriptionTopicKey] != l {
-		w.takeWaitingEvent(nil, l)
+		x.takeWaitingEvent(nil, l)
 		x.timerPool.Release(l.realm.PoolOwner(), 1)
 		return
 	}
 	interval := c.intervalsBySubscription[l.subscriptionID]
 	switch {
-	case w.now < l.nextSendAt: // an event was sent meanwhile
-		w.setNewestTimer(l, l.nextSendAt)
+	case now < l.nextSendAt: // an event was sent meanwhile
+		x.setTimer(l, l.nextSendAt)
 	case l.event == nil:
 		delete(c.topics, l.subscriptionTopicKey)
 		x.timerPool.Release(l.realm.PoolOwner(), 1)
-	case w.sessions.receivers[l.slot].flags&outboxCongestedFlag != 0:
-		w.setNewestTimer(l, w.now+interval)
+	case x.sessions.receivers[l.slot].flags&outboxCongestedFlag != 0:
+		x.setTimer(l, now+interval)
 	default:
 		x.dueTopics = append(x.dueTopics, l)
-		l.nextSendAt = w.now + interval
-		w.setNewestTimer(l, l.nextSendAt)
+		l.nextSendAt = now + interval
+		x.setTimer(l, l.nextSendAt)
 	}
 }
 
 // sendDueEvents sends the delayed events whose x_newest interval has ended. Each event is encoded once per subscription
 // and serializer.
-func (w *Worker) sendDueEvents() {
-	x := &w.newestSubscriptions
+func (x *newestState) sendDueEvents() {
 	// Skip the topics whose waiting event is gone. Another timer of this tick may have delivered a newer event, which
 	// was sent at once and replaced the waiting one.
 	x.dueTopics = slices.DeleteFunc(x.dueTopics, func(l *newestTopicState) bool { return l.event == nil })
 	slices.SortFunc(x.dueTopics, func(a, b *newestTopicState) int {
-		return cmp.Or(cmp.Compare(a.event.arrivalSequenceNumber, b.event.arrivalSequenceNumber), cmp.Compare(a.subscriptionID, b.subscriptionID), cmp.Compare(w.sessions.receivers[a.slot].serializer, w.sessions.receivers[b.slot].serializer))
+		return cmp.Or(cmp.Compare(a.event.arrivalSequenceNumber, b.event.arrivalSequenceNumber), cmp.Compare(a.subscriptionID, b.subscriptionID), cmp.Compare(x.sessions.receivers[a.slot].serializer, x.sessions.receivers[b.slot].serializer))
 	})
 	for due := x.dueTopics; len(due) > 0; {
 		first, n := due[0], 1
-		for n < len(due) && due[n].event == first.event && due[n].subscriptionID == first.subscriptionID && w.sessions.receivers[due[n].slot].serializer == w.sessions.receivers[first.slot].serializer {
+		for n < len(due) && due[n].event == first.event && due[n].subscriptionID == first.subscriptionID && x.sessions.receivers[due[n].slot].serializer == x.sessions.receivers[first.slot].serializer {
 			n++
 		}
-		w.sendWaitingEvent(due[:n])
+		x.sendWaitingEvent(due[:n])
 		due = due[n:]
 	}
 	clear(x.dueTopics)
 	x.dueTopics = x.dueTopics[:0]
 }
 
-func (w *Worker) sendWaitingEvent(to []*newestTopicState) {
-	f := &w.scratch.reparsedFrame
-	if f.Parse(to[0].event.frame) != nil {
-		panic("worker: cannot parse a pending event")
-	}
-	sub, s := w.subscriptionsByID.get(to[0].subscriptionID), w.sessions.receivers[to[0].slot].serializer
-	a, from := receiverGroup{entry: &broker.Entry{Key: broker.Key{Match: sub.match}, ID: to[0].subscriptionID}, maxMessageBytes: math.MaxUint32, serializer: s}, len(w.fanout.receiverConnsBuffer)
+// sendWaitingEvent sends the event for which all of the topics wait.
+func (x *newestState) sendWaitingEvent(to []*newestTopicState) {
+	frame := to[0].event.frame
 	for _, l := range to {
-		if w.sessions.sessions[l.slot].state != stateOpen { // the session has just ended
-			continue
-		}
-		r := &w.sessions.receivers[l.slot]
-		w.fanout.receiverConnsBuffer = append(w.fanout.receiverConnsBuffer, r.conn)
-		a.maxMessageBytes = min(a.maxMessageBytes, r.maxMessageBytes)
-		if c := w.newestSubscriptions.bySlot[l.slot]; c != nil {
-			w.takeWaitingEvent(c, l)
+		if c := x.bySlot[l.slot]; c != nil && x.sessions.sessions[l.slot].state == stateOpen {
+			x.takeWaitingEvent(c, l)
 		}
 	}
-	w.transcoding.clearEventCache()
-	a.conns = w.fanout.receiverConnsBuffer[from:]
-	if len(a.conns) > 0 {
-		w.sendEvents(f, sub.realm, &a)
-	}
+	x.host.sendStoredEvent(frame, to)
 }
 
-// startNewestInterval starts a topic's x_newest interval when the session gets a retained event.
-func (w *Worker) startNewestInterval(slot uint32, id uint64, match wamp.Match, f *wire.Frame) {
-	c := w.newestSubscriptions.bySlot[slot]
+// startInterval starts a topic's x_newest interval when the session gets a retained event.
+func (x *newestState) startInterval(now int64, slot uint32, id uint64, match wamp.Match, f *wire.Frame) {
+	c := x.bySlot[slot]
 	if c.intervalsBySubscription[id] == 0 {
 		return
 	}
-	if l := w.newestTopicOf(slot, c, id, match, f.URI); l != nil {
-		l.nextSendAt = w.now + c.intervalsBySubscription[id]
+	if l := x.topicStateOf(now, slot, c, id, match, f.URI); l != nil {
+		l.nextSendAt = now + c.intervalsBySubscription[id]
 		if l.event != nil && l.event.publicationID == f.ID {
-			w.takeWaitingEvent(c, l)
+			x.takeWaitingEvent(c, l)
 		}
 	}
 }

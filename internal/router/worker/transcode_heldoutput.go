@@ -274,7 +274,7 @@ func (w *Worker) completeConversion() {
 	for _, notify := range notifications {
 		notify()
 	}
-	w.runCalloutCallbacks()
+	w.callouts.runCallbacks()
 	w.fanout.batch.end()
 	w.holdOutput(from)
 }

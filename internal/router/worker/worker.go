@@ -143,7 +143,6 @@ type Worker struct {
 	logins           loginState
 	authorization    authorizationState
 	callouts         calloutState
-	reloadRecheck    reloadRecheck
 	hooks            hookRunner
 	resourceUsage    resourceUsage
 	testaments       testaments
@@ -157,6 +156,7 @@ type Worker struct {
 	retainedReplays     retainedReplaySet
 	retainedRepairs     retainedRepairSet
 	newestSubscriptions newestState
+	presence            presenceRooms
 	eventRecovery       recoveryState
 	histories           history.Store
 
@@ -196,8 +196,7 @@ type clientInput struct {
 	message        codec.Message
 	encodedMessage []byte // the encoded message; set only during dispatch
 	receivedAt     int64
-	isRedispatch   bool               // the message waited for an authorizer, and is dispatched again
-	authzDecisions []authorizerResult // the authorizer's decisions about the message; set only if isRedispatch is true
+	isRedispatch   bool // the message waited for an authorizer, and is dispatched again
 }
 
 // boundCallbacks holds method values of the worker that are bound once, because creating a method value allocates.
@@ -233,6 +232,9 @@ func NewWorker(c WorkerConfig) *Worker {
 		bySlot: map[uint32]*sessionTestaments{}, host: workerTestamentHost{w}, slots: &w.sessions, limits: &w.limits, scratchFrame: &w.scratch.reparsedFrame,
 	}
 	w.diagnostics = diagnostics{host: workerDiagnosticsHost{w}, slots: &w.sessions}
+	w.presence = presenceRooms{host: workerPresenceHost{w}, sessions: &w.sessions, transcoding: &w.transcoding, stats: &w.stats, workerCount: c.Count}
+	w.newestSubscriptions = newestState{host: workerNewestHost{w}, sessions: &w.sessions, diagnostics: &w.diagnostics, stats: &w.stats}
+	w.drainState = drainState{host: workerDrainHost{w}, sessions: &w.sessions, calls: w.outgoingCalls, invocations: w.openInvocations}
 	w.sessions.init()
 	w.logins.init()
 	w.authorization.init(w)
@@ -241,7 +243,7 @@ func NewWorker(c WorkerConfig) *Worker {
 	w.proposals.init()
 	w.initEventStore()
 	w.topicMatchCache.setPolicy(c.Realms.Policy())
-	w.callouts.init(&w.limits)
+	w.callouts.init(workerCalloutHost{w}, &w.sessions, w.outgoingCalls, &w.stats, &w.limits)
 	w.pauses.init(workerPublisherLimitHost{w})
 	w.retainedRepairs.init(w)
 	w.retainedReplays.init(w, c.OutboxBytes)
@@ -298,7 +300,7 @@ func (w *Worker) Step(in *Input, out []Effect) []Effect {
 	}
 	if len(w.callouts.finishedCallouts) > 0 {
 		w.fanout.batch.end()
-		w.runCalloutCallbacks()
+		w.callouts.runCallbacks()
 		w.fanout.batch.end()
 	}
 	if len(w.arena) > w.transcoding.inspectArenaThreshold {
@@ -349,16 +351,16 @@ func (w *Worker) onControlInput(in *Input) {
 		w.onTick()
 	case InDrain:
 		if in.On {
-			w.startGradualDrain(in.Within)
+			w.drainState.start(w.now, in.Within)
 		} else {
 			w.drainAllSessionsNow()
 		}
 	case InPostponeDrainClose:
-		w.setPostponeCloses(in.On)
+		w.drainState.setPostponeCloses(in.On)
 	case InHistoryCommand:
 		w.onHistoryCommand(in)
 	case InPresenceUpdate:
-		w.onPresence(in.Presence)
+		w.presence.onUpdate(in.Presence)
 	case InPrematureTestament:
 		w.testaments.renewPublicationID(in.Session, in.ID)
 	case InRetainedMissed:
@@ -459,7 +461,7 @@ func (w *Worker) onTick() {
 		t, ok := w.timers.popDue(w.now)
 		if !ok {
 			if len(w.newestSubscriptions.dueTopics) > 0 {
-				w.sendDueEvents()
+				w.newestSubscriptions.sendDueEvents()
 			}
 			if storeDue { // the store ticks once, after all timers, so that any work that it defers waits for the next loop iteration
 				w.tickStore()
@@ -493,7 +495,7 @@ func (w *Worker) onTick() {
 			continue
 		}
 		if t.kind == newestIntervalTimer {
-			w.onNewestTimer(t.key)
+			w.newestSubscriptions.onTimer(w.now, t.key)
 			continue
 		}
 		if t.kind == linkPauseTimer {
@@ -501,7 +503,7 @@ func (w *Worker) onTick() {
 			continue
 		}
 		if t.kind == drainTimer {
-			w.continueDrain()
+			w.drainState.advance(w.now)
 			continue
 		}
 		if t.kind == tableChargeExpiryTimer {
@@ -558,14 +560,14 @@ func (w *Worker) onTick() {
 func (w *Worker) onMessage(slot uint32, msg []byte) {
 	w.fanout.batch.onNextInput()
 	s := &w.sessions.sessions[slot]
-	if w.reloadRecheck.isRunning {
+	if w.authorization.reloadRecheck.isRunning {
 		w.applyReload(slot)
 	}
 	if s.state == stateClosing {
 		return
 	}
 	if s.isSuspended {
-		w.onSuspendedMessage(slot, msg)
+		w.callouts.onSuspendedMessage(slot, msg)
 		return
 	}
 	w.currentInput.receivedAt = w.now

@@ -34,7 +34,7 @@ func TestFieldCount(t *testing.T) {
 
 // workerMethods is the number of methods that Worker declares outside tests. It may only fall: a new feature is a type
 // with a small host interface, like hookRunner or eventstore.Store.
-const workerMethods = 506
+const workerMethods = 440
 
 func TestWorkerMethodCount(t *testing.T) {
 	methods := 0
