@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/cluster"
 )
 
 // membership is a model of SWIM. Each node has its own belief about whether each other node is alive. A belief follows
@@ -299,7 +300,9 @@ func (m *membership) setBelief(a *site, name string, o *memberBelief, s *site, i
 	o.isKnown, o.isAlive, o.site, o.incarnation, o.changedAt = true, alive, s, incarnation, m.world.now
 	e := swim.Event{Kind: swim.EvMember, Name: name, Life: swim.Life(incarnation), Alive: alive, LinkAddr: s.addr, Proto: linkProtocolVersion}
 	if s.process != nil {
-		e.Directory = s.process.simNode.Tags().Directory
+		tags := s.process.simNode.Tags()
+		e.Directory, e.Zone = tags.Directory, tags.Zone
+		e.Traits = cluster.NodeTraits{KnowsZones: true}.String()
 	}
 	m.deliverEvent(a.process, e)
 }

@@ -26,6 +26,7 @@ const maxTemplateRealms = 64
 // Config configures a Node. Every function but Rand and Wall may be nil.
 type Config struct {
 	Name string
+	Zone string // the node's zone; "" for none
 	// Life is the node's first incarnation.
 	Life     gossip.Life
 	LinkAddr string
@@ -101,6 +102,7 @@ func New(c Config) *Node {
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
 	}
+	cfg.Zone = c.Zone
 	n := &Node{name: c.Name, workers: len(c.Loops), incarnation: c.Life}
 	n.realms, err = realms(&c)
 	if err != nil {

@@ -127,6 +127,12 @@ func (c *Config) validate() error {
 	if len(c.Tags.Directory) > 1 {
 		errs = append(errs, fmt.Errorf("directory tag %q is longer than one letter", c.Tags.Directory))
 	}
+	if zone := c.Tags.Zone; zone != "" && !ValidName(zone) {
+		errs = append(errs, fmt.Errorf("zone %q: use 1 to %d characters of A-Z a-z 0-9 . _ -", zone, NameMax))
+	} else if zone != "" && c.Tags.maxEncodedBytes() > memberlist.MetaMaxSize {
+		errs = append(errs, fmt.Errorf("zone %q and link address %q do not fit in the %d bytes that a node can advertise: shorten one of them",
+			zone, c.Tags.LinkAddr, memberlist.MetaMaxSize))
+	}
 	if c.OnEvent == nil {
 		errs = append(errs, errors.New("OnEvent is required"))
 	}

@@ -185,7 +185,7 @@ func (m *member) toEvent(name string, alive, left bool) Event {
 	return Event{
 		Kind: EvMember, Name: name, Alive: alive, Left: left, Life: m.tags.Life, Proto: m.tags.Proto,
 		Addr: m.addr.String(), LinkAddr: linkAddr(m.tags.LinkAddr, m.addr.Addr().String()), LinkUnix: m.tags.LinkUnix, Tables: m.tags.Tables,
-		Directory: m.tags.Directory, Traits: m.tags.Traits,
+		Directory: m.tags.Directory, Traits: m.tags.Traits, Zone: m.tags.Zone,
 	}
 }
 

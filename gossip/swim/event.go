@@ -59,6 +59,7 @@ type Event struct {
 
 	Directory string        // how the member shares its session directory; see [Tags.Directory]
 	Traits    string        // the member's additional properties; see [Tags.Traits]
+	Zone      string        // the member's zone; see [Tags.Zone]
 	Text      string        // advice for the operator on how to fix the problem
 	Life      Life          // the incarnation that the event is about
 	Version   uint64        // in an EvHead, the version that the member's table has reached

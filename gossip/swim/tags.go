@@ -3,6 +3,7 @@ package swim
 import (
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"strconv"
 	"strings"
@@ -10,8 +11,8 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// These limits keep the tags within memberlist's 512 bytes. A Unix socket path takes at most 108
-// bytes.
+// These limits keep the tags within memberlist's 512 bytes, unless they include a zone. A Unix socket path takes
+// at most 108 bytes.
 const (
 	maxLinkAddrBytes       = 200
 	maxLinkUnixSocketBytes = 140
@@ -39,6 +40,8 @@ type Tags struct {
 	Directory string
 	// Traits holds up to 24 bytes of additional properties, which this package does not interpret.
 	Traits string
+	// Zone names the group of nodes that may fail together with this one. It is "" or a valid name, see [ValidName].
+	Zone string
 }
 
 // tags extends Tags with the fields that this package uses internally.
@@ -59,6 +62,7 @@ const (
 	tagTableReplication   = "t"
 	tagSessionDirectory   = "d"
 	tagTraits             = "m"
+	tagZone               = "z"
 )
 
 var errInvalidTags = errors.New("not a kleeblatt node, or an incompatible version")
@@ -82,10 +86,23 @@ func (t tags) encode() map[string]string {
 	if t.Traits != "" {
 		m[tagTraits] = t.Traits
 	}
+	if t.Zone != "" {
+		m[tagZone] = t.Zone
+	}
 	if t.hasJoined {
 		m[tagJoined] = "1"
 	}
 	return m
+}
+
+// maxEncodedBytes returns the size that serf's encoding of the tags can reach while the node runs.
+func (t Tags) maxEncodedBytes() int {
+	t.Life = Life{math.MaxUint64, math.MaxUint64}
+	size := 2 // the byte 255 and the header of the map
+	for key, value := range (tags{Tags: t, initialIncarnation: t.Life, hasJoined: true}).encode() {
+		size += 1 + len(key) + 3 + len(value)
+	}
+	return size
 }
 
 // decodeTags reads serf's encoding of a member's tags: the byte 255 and a map of strings in MessagePack. It returns nil for
@@ -127,6 +144,9 @@ func parseTags(m map[string]string) (tags, error) {
 	}
 	t.Proto, t.LinkAddr, t.LinkUnix, t.Tables, t.hasJoined = uint8(v), m[tagLinkAddr], m[tagLinkUnixSocket], m[tagTableReplication], m[tagJoined] != ""
 	t.Directory, t.Traits = m[tagSessionDirectory], m[tagTraits]
+	if t.Zone = m[tagZone]; t.Zone != "" && !ValidName(t.Zone) {
+		return tags{}, errInvalidTags
+	}
 	return t, nil
 }
 

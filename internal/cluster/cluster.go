@@ -28,6 +28,7 @@ const (
 // Config configures a Cluster.
 type Config struct {
 	Name   string
+	Zone   string // "" if the node has no zone
 	Realms *route.Realms
 	Loop   transport.Loop
 	Log    *slog.Logger

@@ -11,6 +11,7 @@ import (
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/store/history"
+	"kleeblatt/internal/store/placement"
 )
 
 // HistoryStore holds the events of the histories for which this node is a replica.
@@ -41,7 +42,7 @@ func (h *realmHistory) encodedName() []byte {
 }
 
 func (x *histories) init(c *Cluster) {
-	x.cluster, x.replicas = c, history.NewReplicas(c.config.Name, nil, x)
+	x.cluster, x.replicas = c, history.NewReplicas(placement.Node{Name: c.config.Name, Zone: c.config.Zone}, nil, x)
 	x.fetcher.init(x)
 	x.applyRealmConfigs()
 	c.mesh.Handle(wire.RequestHistory, x.serveHistoryRequest)
@@ -86,11 +87,12 @@ func (x *histories) tick(now int64) {
 	}
 	if x.peerListStale || peers != x.eligiblePeers {
 		x.eligiblePeers, x.peerListStale = peers, false
-		var names []string
+		var nodes []placement.Node
 		for slot := range peers.Each {
-			names = append(names, c.peers.slots[slot].name)
+			m := c.peers.slots[slot]
+			nodes = append(nodes, placement.Node{Name: m.name, Zone: m.zone, IgnoresZones: !m.knowsZones})
 		}
-		x.replicas.SetPeers(now, names)
+		x.replicas.SetPeers(now, nodes)
 	}
 	x.replicas.Tick(now)
 	x.fetcher.retryFailed(now)

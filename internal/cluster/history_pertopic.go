@@ -52,6 +52,7 @@ func (c *Cluster) initTopicHistories() {
 		EntryRetention: cmp.Or(c.config.Gossip.Retain, defaultPeerStateRetention),
 	}
 	h := pertopic.New(config, cmp.Or(c.config.HistoryBytes, DefaultHistoryBytes), c.realms.Policy(), topicHistoriesHost{c})
+	h.SetZone(c.config.Zone)
 	c.topicHistories.Histories = h
 	handle := func(kind wire.RequestKind, serve func(body []byte) ([]byte, bool)) {
 		c.mesh.Handle(kind, func(_ string, body []byte, respond func([]byte, bool)) {
@@ -82,6 +83,7 @@ func (c *Cluster) updateTopicReplicas() {
 		if m.canBeReplica() && eventstore.ProtocolHasEventStore(m.link.Protocol()) {
 			x.peerScratch = append(x.peerScratch, pertopic.Peer{
 				Name: m.name, Incarnation: m.incarnation(), Legacy: m.link.Protocol() < minHandoverProtocol, Suspect: m.state == gossip.Suspect,
+				Zone: m.zone, IgnoresZones: !m.knowsZones,
 			})
 		}
 	}

@@ -102,6 +102,9 @@ func (m *Member) applyMembershipEvent(e *swim.Event) {
 		m.directoryMode, m.traits = e.Directory, parseTraits(e.Traits)
 		m.link.SetAddress(e.LinkAddr, e.LinkUnix)
 	}
+	if e.Alive || e.Traits != "" { // a peer may link to this node although SWIM has only ever reported it as failed
+		m.setZone(e.Zone, parseTraits(e.Traits).KnowsZones)
+	}
 	c.applyBudgets()
 	if m.isConfirmedDead() {
 		m.stopQueueingEvents()
@@ -112,6 +115,18 @@ func (m *Member) applyMembershipEvent(e *swim.Event) {
 		r.Member(e.Name, e.Tables, e.Alive)
 	}
 	m.link.AcceptWaiting()
+}
+
+// setZone records the peer's zone. The histories and the replay buffers then move to the replicas that follow from it.
+func (m *Member) setZone(zone string, knowsZones bool) {
+	c := m.cluster
+	if m.zone != zone {
+		c.roster.SetPeerZone(c.Now(), uint8(m.slot), zone)
+		c.flushRoster()
+	}
+	c.histories.peerListStale = c.histories.peerListStale || m.zone != zone || m.knowsZones != knowsZones
+	m.zone = zone
+	m.knowsZones = knowsZones
 }
 
 // reportOtherIncarnation notifies gossip that the cluster knows another incarnation of this node. If that is a later

@@ -24,6 +24,8 @@ type Member struct {
 	isAlive       bool
 	directoryMode string
 	traits        NodeTraits
+	zone          string
+	knowsZones    bool
 	// absentSince is when SWIM last reported on the peer, or when its link last went down. It is used only while Absent
 	// returns true.
 	absentSince int64
@@ -55,7 +57,7 @@ func (m *Member) Info() peer.Info {
 	p := peer.Info{
 		Name: m.name, Slot: m.slot, Life: m.incarnation(), State: m.state, Link: "none", Alive: m.isAlive, CutOff: m.isPartitioned,
 		Refusing: m.link.Refusing(), Unrouted: m.hiddenState.isUnrouted, HiddenAt: m.hiddenState.hiddenAt, Directory: m.directoryMode,
-		LinkProtocol: m.link.Protocol(),
+		LinkProtocol: m.link.Protocol(), Zone: m.zone, IgnoresZones: !m.knowsZones,
 	}
 	if m.link.State() == link.Up {
 		p.Link, _ = m.link.Path()

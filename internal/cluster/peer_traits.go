@@ -13,6 +13,8 @@ type NodeTraits struct {
 	EphemeralName bool
 	// CompactPeerEntries is set if the node charges its peers' entries less memory than its own, which release 0.3 does not.
 	CompactPeerEntries bool
+	// KnowsZones is set if the node places histories by the zones of the nodes, which release 0.4 does not.
+	KnowsZones bool
 }
 
 // TraitBudgetUnitBytes is the unit in which NodeTraits.String encodes the memory budgets. It is coarse because SWIM tags
@@ -27,6 +29,9 @@ func (t NodeTraits) String() string {
 	}
 	if t.CompactPeerEntries {
 		flags += "c"
+	}
+	if t.KnowsZones {
+		flags += "z"
 	}
 	return fmt.Sprintf("%s.%s.%s", strconv.FormatInt(t.TableBudgetBytes/TraitBudgetUnitBytes, 36), strconv.FormatInt(t.RetainedBudgetBytes/TraitBudgetUnitBytes, 36), flags)
 }
@@ -45,6 +50,7 @@ func parseTraits(tag string) (t NodeTraits) {
 	}
 	t.EphemeralName = strings.Contains(fields[2], "e")
 	t.CompactPeerEntries = strings.Contains(fields[2], "c")
+	t.KnowsZones = strings.Contains(fields[2], "z")
 	return t
 }
 

@@ -17,7 +17,7 @@ import (
 func (c *Cluster) initRoster() {
 	c.roster = eventstore.NewRoster(eventstore.RosterConfig{
 		ID: c.randomUint64() | 1, Secret: string(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, c.randomUint64()), c.randomUint64())),
-		Name: c.config.Name, Workers: c.workerCount, ResumeGrace: int64(c.config.ResumeGrace), Now: c.Now(),
+		Name: c.config.Name, Zone: c.config.Zone, Workers: c.workerCount, ResumeGrace: int64(c.config.ResumeGrace), Now: c.Now(),
 		ChargeMemory: c.realms.ChargeTablesByName,
 	})
 }

@@ -212,7 +212,7 @@ func topicHistoriesOf(cfg *config.Config, realm string) (out route.TopicHistorie
 func (n *Node) clusterConfig() cluster.Config {
 	k, l := &n.cfg.Cluster, &n.cfg.Limits
 	c := cluster.Config{
-		Name: n.name, Realms: n.realms, Loop: n.clusterExecutor.loop, Log: n.log, NewRandom: n.env.NewRandom, WallMillis: n.env.WallMillis,
+		Name: n.name, Zone: n.cfg.Zone, Realms: n.realms, Loop: n.clusterExecutor.loop, Log: n.log, NewRandom: n.env.NewRandom, WallMillis: n.env.WallMillis,
 		Mesh: mesh.Config{
 			NewLinkConfig: n.linkConfig, TLS: n.cfg.LinkTLS != nil, QUIC: n.linkListeners.acceptsQUIC, Unix: n.usesUnixLinks(),
 			OutboxBytes: l.OutboxBytes, WindowBytes: n.memoryBudgets.linkBytes,
@@ -240,7 +240,10 @@ func (n *Node) joinTimeout() time.Duration {
 }
 
 func (n *Node) advertisedTraits() cluster.NodeTraits {
-	return cluster.NodeTraits{TableBudgetBytes: n.memoryBudgets.tableBytes, RetainedBudgetBytes: n.memoryBudgets.retainedBytes, EphemeralName: !n.cfg.NameSaid && n.cfg.Data == "", CompactPeerEntries: true}
+	return cluster.NodeTraits{
+		TableBudgetBytes: n.memoryBudgets.tableBytes, RetainedBudgetBytes: n.memoryBudgets.retainedBytes, EphemeralName: !n.cfg.NameSaid && n.cfg.Data == "",
+		CompactPeerEntries: true, KnowsZones: true,
+	}
 }
 
 func (n *Node) linkConfig(name string) link.Config {
@@ -256,7 +259,7 @@ func (n *Node) linkConfig(name string) link.Config {
 func (n *Node) swimTags() swim.Tags {
 	t := swim.Tags{
 		Life: swim.Life(*n.incarnation.Load()), LinkAddr: n.linkListeners.advertisedAddr, LinkUnix: n.linkListeners.advertisedSocket, Proto: link.ProtocolMax,
-		Tables: n.replicatorTag, Directory: peer.DirectoryReplicated, Traits: n.advertisedTraits().String(),
+		Tables: n.replicatorTag, Directory: peer.DirectoryReplicated, Traits: n.advertisedTraits().String(), Zone: n.cfg.Zone,
 	}
 	if n.cfg.Directory == config.DirectoryQuery {
 		t.Directory = peer.DirectoryQueried

@@ -23,6 +23,7 @@ const (
 // Info is the state of a peer at one moment.
 type Info struct {
 	Name  string
+	Zone  string // "" if the peer has no zone
 	Slot  route.NodeSlot
 	Life  gossip.Life // the peer's most recently linked incarnation
 	State gossip.PeerState
@@ -39,6 +40,7 @@ type Info struct {
 	Directory    string
 	LinkProtocol uint8 // the protocol version of the last link, or 1 if there was none
 	Outdated     bool  // set if the link is up, but with an older protocol version than this node's
+	IgnoresZones bool  // set if the peer runs release 0.4 or older
 }
 
 // Routed reports whether messages and requests are sent to the peer.

@@ -20,6 +20,7 @@ type Config struct {
 	// NameSaid is true if the operator set Name explicitly, and false if the node generated it or read it from the data
 	// directory.
 	NameSaid bool
+	Zone     string // the group of nodes that may fail together with this one, "" for none
 	Data     string // the directory for state that survives a restart, "" for none
 
 	Listen         []Listener // the client listeners

@@ -42,6 +42,10 @@ var options = []option{
 	{key: "name", valuePlaceholder: "NAME", helpGroup: groupNode, defaultText: "the host name and a suffix; stable across restarts with --data",
 		helpText: "name of this node, unique in the cluster: 1 to 64 characters from A-Z a-z 0-9 . _ -",
 		set:      func(c *Config, v string) error { return setNodeName(&c.Name, v) }},
+	{key: "zone", valuePlaceholder: "NAME", helpGroup: groupNode, defaultText: "none",
+		helpText: "availability zone of this node, or another group of nodes that may fail together. The copies of histories and " +
+			"kept events are placed in different zones: 1 to 64 characters from A-Z a-z 0-9 . _ -",
+		set: func(c *Config, v string) error { return setNodeName(&c.Zone, v) }},
 	{key: "data", valuePlaceholder: "DIR", helpGroup: groupNode, defaultText: "none",
 		helpText: "directory for state that survives a restart: the node's name, its epoch, the addresses of its peers, " +
 			"and the durable realms",
@@ -421,7 +425,7 @@ const (
 // a value to parse. These options stay zero or are computed later, mostly by applyComputedDefaults. The defaults of all
 // other options are parsed like configured values.
 var hasComputedDefault = map[string]bool{
-	"name": true, "data": true, "workers": true, "history": true, "anonymous": true, "allowed_origins": true, "trusted_proxies": true, "cert": true, "key": true, "client_ca": true, "link": true,
+	"name": true, "zone": true, "data": true, "workers": true, "history": true, "anonymous": true, "allowed_origins": true, "trusted_proxies": true, "cert": true, "key": true, "client_ca": true, "link": true,
 	"link_cert": true, "link_key": true, "link_ca": true,
 	"advertise": true, "join": true, "cluster_key_file": true, "identity_file": true, "admin_hosts": true, "admin_token_file": true, "insecure": true,
 	"reload_keeps_grants": true, "metrics_prefixes": true, "calls_failing_ignore": true,

@@ -8,8 +8,8 @@
 // # Model
 //
 // Every worker is a source: it numbers its publications, and stores those of kept subscriptions in replay buffers
-// (log.go). Two other nodes hold replicas (replicate.go). A Reader tracks how far one session has read each source. For
-// each source, the Reader is either live and gets the frames as they arrive, or it has a cursor and fetches pages
+// (log.go). Two other nodes hold replicas (replicate.go), in other zones if possible (replicas.go). A Reader tracks how
+// far one session has read each source. For each source, the Reader is either live and gets the frames as they arrive, or it has a cursor and fetches pages
 // (batches of buffered events) until it reaches the source's head (its latest number). Subscribing, resuming and
 // recovering lost frames all use this one operation.
 //

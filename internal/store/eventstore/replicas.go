@@ -1,11 +1,11 @@
 package eventstore
 
 import (
-	"cmp"
 	"slices"
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/base/machine"
+	"kleeblatt/internal/store/placement"
 )
 
 const (
@@ -60,7 +60,8 @@ func (c announcedReplicaSets) acknowledgingReplicas() (replicas []uint64, alone 
 	return replicas, alone
 }
 
-// chooseReplicas replaces the replicas that have failed or are leaving. Healthy replicas are never replaced, so no data
+// chooseReplicas replaces the replicas that have failed or are leaving. It prefers nodes outside this node's zone,
+// and among those two in different zones. A healthy replica is replaced only for that reason, so without zones no data
 // moves when a node joins.
 func (r *Roster) chooseReplicas() {
 	self := r.localNodeRecord()
@@ -85,10 +86,18 @@ func (r *Roster) chooseReplicas() {
 		}
 		return broker.Prefers(m.ID, self.ID) >> 1
 	}
-	slices.SortStableFunc(candidates, func(a, b *nodeRecord) int { return cmp.Compare(rank(b), rank(a)) })
+	var otherZones, ownZone placement.Choice[uint64]
+	for _, m := range candidates {
+		if zone := r.zoneOf(m); placement.SameZone(zone, r.zone) {
+			ownZone.Consider(m.ID, zone, rank(m))
+		} else {
+			otherZones.Consider(m.ID, zone, rank(m))
+		}
+	}
 	var replicas []uint64
-	for _, m := range candidates[:min(len(candidates), replicaCount)] {
-		replicas = append(replicas, m.ID)
+	for _, choice := range [...]*placement.Choice[uint64]{&otherZones, &ownZone} {
+		ids, n := choice.Holders()
+		replicas = append(replicas, ids[:min(n, replicaCount-len(replicas))]...)
 	}
 	if slices.Sort(replicas); slices.Equal(replicas, self.Replicas) {
 		return
@@ -96,6 +105,34 @@ func (r *Roster) chooseReplicas() {
 	self.Replicas, self.Debt = replicas, r.ensureNextPublicationBase().number
 	r.announceStatus()
 	r.replicaSets.add(self.Version, replicas)
+}
+
+// SetPeerZone records the zone of the peer in slot, or "" if it has none.
+func (r *Roster) SetPeerZone(now int64, slot uint8, zone string) {
+	if r.links[slot].zone == zone {
+		return
+	}
+	r.now = now
+	r.links[slot].zone = zone
+	r.invalidateNodes()
+	r.pruneNodesAndChooseReplicas()
+}
+
+// zoneOf returns the zone of a peer that has, or recently had, a link to this node.
+func (r *Roster) zoneOf(m *nodeRecord) string { return r.links[m.Slot].zone }
+
+// replicasInOtherZones returns the value of Nodes.OtherZoneReplicas.
+func (r *Roster) replicasInOtherZones() (outside []uint64) {
+	replicas := r.localNodeRecord().Replicas
+	for _, m := range r.nodeRecords[1:] {
+		if slices.Contains(replicas, m.ID) && !placement.SameZone(r.zoneOf(m), r.zone) {
+			outside = append(outside, m.ID)
+		}
+	}
+	if len(outside) == len(replicas) {
+		return nil
+	}
+	return outside
 }
 
 // announceStatus sends a new version of this node's status to all peers.

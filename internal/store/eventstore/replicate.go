@@ -99,11 +99,16 @@ func (s *Store) scheduleReplication() {
 	}
 }
 
-// IsReplicated reports whether a replica has confirmed the buffered publication with this number, or the node has no
-// replica to wait for.
+// IsReplicated reports whether the buffered publication with this number has the confirmations that its acknowledgement
+// needs, or the node has no replica to wait for.
 func (s *Store) IsReplicated(number uint64) bool {
-	return s.rosterView.Nodes.Alone || slices.ContainsFunc(s.ownLog.replicaSenders, func(f *replicaSender) bool {
-		return f.ackedUpTo >= number && slices.Contains(s.rosterView.Nodes.AckFrom, f.replicaNodeID)
+	nodes := s.rosterView.Nodes
+	return nodes.Alone || s.isConfirmedByAny(nodes.AckFrom, number) && (len(nodes.OtherZoneReplicas) == 0 || s.isConfirmedByAny(nodes.OtherZoneReplicas, number))
+}
+
+func (s *Store) isConfirmedByAny(replicas []uint64, number uint64) bool {
+	return slices.ContainsFunc(s.ownLog.replicaSenders, func(f *replicaSender) bool {
+		return f.ackedUpTo >= number && slices.Contains(replicas, f.replicaNodeID)
 	})
 }
 

@@ -29,6 +29,7 @@ type RosterConfig struct {
 	ID          uint64 // this incarnation: random, not 0
 	Secret      string // a random key for signing tokens, see Status.Secret
 	Name        string
+	Zone        string // "" if the node has no zone
 	Workers     int
 	ResumeGrace int64 // the setting resume_grace in nanoseconds, see SubscriptionKeepDuration
 	Now         int64
@@ -59,6 +60,7 @@ type nodeRecord struct {
 // peerLinkState is the Roster's state for the peer in one slot.
 type peerLinkState struct {
 	peer                 *nodeRecord // the record of the peer; nil until its first status arrives
+	zone                 string      // the zone of the peer, as membership reports it
 	incarnation          uint64      // identifies the other end of the link; changes with the process and with its gossip epoch
 	peerRecordIsCurrent  bool        // the record in peer describes the link's current incarnation
 	isUp                 bool        // the link is connected, and the peer has an event store
@@ -78,6 +80,7 @@ type peerLinkState struct {
 // the result of Roster.Messages, and pass the result of Roster.View to every worker before any other input.
 type Roster struct {
 	nodeRecords       []*nodeRecord // the known incarnations, this node's first
+	zone              string        // this node's zone
 	links             [broker.MaxNodes]peerLinkState
 	keptSubscriptions keptSubscriptions
 	replicaSets       announcedReplicaSets
@@ -103,7 +106,7 @@ func NewRoster(c RosterConfig) *Roster {
 	if c.ChargeMemory == nil {
 		c.ChargeMemory = func(string, int) {}
 	}
-	r := &Roster{nodeRecords: []*nodeRecord{self}, now: c.Now, publicationBase: timedPublicationNumber{timeNanos: c.Now}}
+	r := &Roster{nodeRecords: []*nodeRecord{self}, zone: c.Zone, now: c.Now, publicationBase: timedPublicationNumber{timeNanos: c.Now}}
 	r.keptSubscriptions = keptSubscriptions{resumeGrace: c.ResumeGrace, chargeRealmMemory: c.ChargeMemory, internedSubscribers: map[subscriberSet]*subscriberSet{}}
 	r.replicaSets.add(1, nil)
 	r.invalidateNodes()
@@ -137,6 +140,7 @@ func (r *Roster) View() *RosterView {
 	if r.nodes == nil {
 		r.nodes = &Nodes{All: make([]Node, 0, len(r.nodeRecords)), Replicas: r.localNodeRecord().Replicas, Sealing: r.publishingStopped, ConsecutiveIDs: r.usesConsecutiveIDs}
 		r.nodes.AckFrom, r.nodes.Alone = r.replicaSets.acknowledgingReplicas()
+		r.nodes.OtherZoneReplicas = r.replicasInOtherZones()
 		for _, m := range r.nodeRecords {
 			r.nodes.All = append(r.nodes.All, m.Node)
 		}

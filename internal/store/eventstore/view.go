@@ -27,6 +27,9 @@ type Nodes struct {
 	// Replicas lists the nodes to which the workers copy their logs. A publication may be acknowledged once one of the
 	// nodes in AckFrom has it, or immediately if Alone is true.
 	Replicas, AckFrom []uint64
+	// OtherZoneReplicas lists the Replicas outside this node's zone if there is also one inside it. One of them must then
+	// have the publication too.
+	OtherZoneReplicas []uint64
 	Alone             bool
 	Sealing           bool // this node has stopped publishing and is about to exit
 	// ConsecutiveIDs is true if the publication ids of an x_once stream must be consecutive, as in release 0.3, instead of

@@ -1,12 +1,13 @@
 package history
 
 import (
-	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/base/machine"
+	"kleeblatt/internal/store/placement"
 )
 
 const (
@@ -43,15 +44,15 @@ type ReplicaHost interface {
 	OnCaughtUp()
 }
 
-// Replicas decides which configured histories this node stores. Every node ranks the nodes by rendezvous hashing, so
-// they agree without exchanging messages.
+// Replicas decides which configured histories this node stores. Every node ranks the nodes by rendezvous hashing and
+// zone, so they agree without exchanging messages.
 type Replicas struct {
-	localNodeName string
-	host          ReplicaHost
-	states        []*replicaState
-	indexByName   map[string]int // the index of each history, by name
-	peers         []string       // the names of the peers that can store histories, sorted
-	peersKnown    bool           // SetPeers has been called
+	localNode   placement.Node
+	host        ReplicaHost
+	states      []*replicaState
+	indexByName map[string]int   // the index of each history, by name
+	peers       []placement.Node // the peers that can store histories, sorted by name
+	peersKnown  bool             // SetPeers has been called
 }
 
 // replicaState is this node's state for one history.
@@ -65,8 +66,8 @@ type replicaState struct {
 }
 
 // NewReplicas returns the Replicas for histories whose names are the same on all nodes.
-func NewReplicas(self string, names []string, host ReplicaHost) *Replicas {
-	k := &Replicas{localNodeName: self, host: host, indexByName: map[string]int{}}
+func NewReplicas(self placement.Node, names []string, host ReplicaHost) *Replicas {
+	k := &Replicas{localNode: self, host: host, indexByName: map[string]int{}}
 	for _, name := range names {
 		k.SetEnabled(0, k.IndexOrAdd(name), true)
 	}
@@ -126,7 +127,7 @@ func (k *Replicas) ReplicasOf(name string) []string { return k.chooseReplicas(na
 
 // ReplicasAfterLeaving returns the replicas of the history with this name after this node has left.
 func (k *Replicas) ReplicasAfterLeaving(name string) []string {
-	return topRankedNodes(name, slices.Clone(k.peers))
+	return topRankedNodes(name, k.peers)
 }
 
 // IsReplica reports whether this node is a replica of a history.
@@ -137,27 +138,31 @@ func (k *Replicas) IsCatchingUp() bool {
 	return slices.ContainsFunc(k.states, func(h *replicaState) bool { return h.isReplica && h.activeFetchCount > 0 })
 }
 
-func (k *Replicas) chooseReplicas(name string, peers []string) []string {
-	return topRankedNodes(name, append([]string{k.localNodeName}, peers...))
+func (k *Replicas) chooseReplicas(name string, peers []placement.Node) []string {
+	return topRankedNodes(name, append([]placement.Node{k.localNode}, peers...))
 }
 
-// topRankedNodes sorts the nodes by their rank for a history, and returns the first replicaCount.
-func topRankedNodes(name string, nodes []string) []string {
+// topRankedNodes returns the names of the nodes that store a history, at most replicaCount.
+func topRankedNodes(name string, nodes []placement.Node) []string {
 	key := broker.Hash(name)
-	slices.SortFunc(nodes, func(a, b string) int {
-		return cmp.Or(cmp.Compare(broker.Prefers(broker.Hash(b), key), broker.Prefers(broker.Hash(a), key)), cmp.Compare(a, b))
-	})
-	return nodes[:min(len(nodes), replicaCount)]
+	var choice placement.Choice[string]
+	for _, node := range nodes {
+		choice.IgnoreZones = choice.IgnoreZones || node.IgnoresZones
+		choice.Consider(node.Name, node.Zone, broker.Prefers(broker.Hash(node.Name), key))
+	}
+	names, n := choice.Holders()
+	return names[:min(n, replicaCount)]
 }
 
-// SetPeers sets the names of the peers that can store histories. If this node becomes a replica of a history, it
+// SetPeers sets the peers that can store histories. If this node becomes a replica of a history, it
 // fetches the earlier events. An existing replica also fetches when a peer appears, because that peer may have recorded
 // events during a partition.
-func (k *Replicas) SetPeers(now int64, peers []string) {
-	if slices.Sort(peers); k.peersKnown && slices.Equal(peers, k.peers) {
+func (k *Replicas) SetPeers(now int64, peers []placement.Node) {
+	slices.SortFunc(peers, func(a, b placement.Node) int { return strings.Compare(a.Name, b.Name) })
+	if k.peersKnown && slices.Equal(peers, k.peers) {
 		return
 	}
-	peerAppeared := slices.ContainsFunc(peers, func(name string) bool { return !slices.Contains(k.peers, name) })
+	peerAppeared := slices.ContainsFunc(peers, func(p placement.Node) bool { return !slices.Contains(k.peers, p) })
 	for i := range k.states {
 		k.updateRole(now, i, peers, peerAppeared)
 	}
@@ -165,9 +170,9 @@ func (k *Replicas) SetPeers(now int64, peers []string) {
 }
 
 // updateRole makes this node start or stop being a replica of a history.
-func (k *Replicas) updateRole(now int64, i int, peers []string, peerAppeared bool) {
+func (k *Replicas) updateRole(now int64, i int, peers []placement.Node, peerAppeared bool) {
 	h := k.states[i]
-	isReplica := h.isEnabled && slices.Contains(k.chooseReplicas(h.name, peers), k.localNodeName)
+	isReplica := h.isEnabled && slices.Contains(k.chooseReplicas(h.name, peers), k.localNode.Name)
 	becomesReplica := isReplica && !h.isReplica
 	switch {
 	case becomesReplica:

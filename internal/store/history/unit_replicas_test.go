@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/store/history"
+	"kleeblatt/internal/store/placement"
 )
 
 // fakeReplicaHost records the calls of Keepers. Barriers and fetches stay pending until finish.
@@ -55,8 +56,8 @@ func (h *fakeReplicaHost) expect(t *testing.T, want string) {
 
 // historyKeptBy returns the name of a history that node a does or does not keep in a cluster with b and c.
 func historyKeptBy(a bool) string {
-	k := history.NewReplicas("a", nil, nil)
-	k.SetPeers(1, []string{"b", "c"})
+	k := history.NewReplicas(placement.Node{Name: "a"}, nil, nil)
+	k.SetPeers(1, nodesNamed("b", "c"))
 	for i := 0; ; i++ {
 		if name := fmt.Sprint("h", i); slices.Contains(k.ReplicasOf(name), "a") == a {
 			return name
@@ -73,8 +74,8 @@ func TestAllNodesAgreeOnReplicas(t *testing.T) {
 		nodes := []string{"c", "a", "e", "b", "d"}[:size]
 		var views []*history.Replicas
 		for i, self := range nodes {
-			k := history.NewReplicas(self, names, &fakeReplicaHost{})
-			k.SetPeers(1, slices.Concat(nodes[i+1:], nodes[:i]))
+			k := history.NewReplicas(placement.Node{Name: self}, names, &fakeReplicaHost{})
+			k.SetPeers(1, nodesNamed(slices.Concat(nodes[i+1:], nodes[:i])...))
 			views = append(views, k)
 		}
 		used := map[string]bool{}
@@ -98,8 +99,8 @@ func TestAllNodesAgreeOnReplicas(t *testing.T) {
 
 func TestNewReplicaCatchesUp(t *testing.T) {
 	host := &fakeReplicaHost{}
-	k := history.NewReplicas("a", []string{"h"}, host)
-	k.SetPeers(1, []string{"b"})
+	k := history.NewReplicas(placement.Node{Name: "a"}, []string{"h"}, host)
+	k.SetPeers(1, nodesNamed("b"))
 	host.expect(t, "start barrier")
 	host.finish()
 	if host.expect(t, "fetch(0,)"); !k.IsCatchingUp() {
@@ -119,24 +120,24 @@ func TestNewReplicaCatchesUp(t *testing.T) {
 
 	k.SetPeers(2, nil)
 	host.expect(t, "")
-	k.SetPeers(3, []string{"b"}) // b may have recorded events during a partition
+	k.SetPeers(3, nodesNamed("b")) // b may have recorded events during a partition
 	host.expect(t, "barrier")
 }
 
 func TestFormerReplicaDropsEventsLater(t *testing.T) {
 	for _, resumes := range []bool{false, true} {
 		host := &fakeReplicaHost{}
-		k := history.NewReplicas("a", []string{historyKeptBy(false)}, host)
+		k := history.NewReplicas(placement.Node{Name: "a"}, []string{historyKeptBy(false)}, host)
 		k.SetPeers(1, nil)
 		host.reset()
-		k.SetPeers(2, []string{"b", "c"})
+		k.SetPeers(2, nodesNamed("b", "c"))
 		host.expect(t, "stop")
 		dropAt := 2 + int64(time.Minute)
 		k.Tick(dropAt - 1)
 		host.expect(t, "")
 		want := "drop"
 		if resumes {
-			k.SetPeers(dropAt-1, []string{"b"})
+			k.SetPeers(dropAt-1, nodesNamed("b"))
 			want = "start barrier"
 		}
 		k.Tick(dropAt)
@@ -146,8 +147,8 @@ func TestFormerReplicaDropsEventsLater(t *testing.T) {
 
 func TestTakeOverFetchesHistoriesFromLeavingPeer(t *testing.T) {
 	host := &fakeReplicaHost{}
-	k := history.NewReplicas("a", []string{historyKeptBy(false), historyKeptBy(true)}, host)
-	k.SetPeers(1, []string{"b", "c"})
+	k := history.NewReplicas(placement.Node{Name: "a"}, []string{historyKeptBy(false), historyKeptBy(true)}, host)
+	k.SetPeers(1, nodesNamed("b", "c"))
 	host.reset()
 	k.TakeOverFromPeer("d", func() { host.calls = append(host.calls, "done") })
 	host.expect(t, "barrier")
@@ -155,4 +156,11 @@ func TestTakeOverFetchesHistoriesFromLeavingPeer(t *testing.T) {
 	host.expect(t, "fetch(1,d)")
 	host.finish()
 	host.expect(t, "done")
+}
+
+func nodesNamed(names ...string) (nodes []placement.Node) {
+	for _, name := range names {
+		nodes = append(nodes, placement.Node{Name: name})
+	}
+	return nodes
 }

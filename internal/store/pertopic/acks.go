@@ -9,8 +9,9 @@ import (
 	"kleeblatt/internal/base/machine"
 )
 
-// A PUBLISHED message and the result of Clear are sent only after one peer has confirmed the change. These
-// acknowledgements are released in order, so a worker only needs to be notified of their number.
+// A PUBLISHED message and the result of Clear are sent only after one peer has confirmed the change. That peer
+// must be outside this node's zone while any such peer is reachable (zones.go). These acknowledgements are
+// released in order, so a worker only needs to be notified of their number.
 
 const (
 	// fallbackReplicaDelay is how long a change waits for its replicas' confirmation before it is also sent to the next
@@ -28,11 +29,12 @@ type pendingAck struct {
 	queuedAt          int64
 	previousAckSerial uint64 // the sequence number of the topic's preceding ack; 0 if there is none
 
-	replicas        [replicaCount]*replica // the replicas for which the change was queued
-	fallbackReplica *replica
-	declinedBy      []*replica // the peers that have evicted the event on arrival
-	isConfirmed     bool
-	evictionSerial  uint64 // the value of Histories.evictionSerial when the topic was found to be removed; 0 until then
+	replicas             [replicaCount]*replica // the replicas for which the change was queued
+	fallbackReplica      *replica
+	declinedBy           []*replica // the peers that have evicted the event on arrival
+	isConfirmed          bool
+	isConfirmedInOwnZone bool   // a peer in this node's zone has confirmed the change
+	evictionSerial       uint64 // the value of Histories.evictionSerial when the topic was found to be removed; 0 until then
 
 	worker      uint8
 	onConfirmed func() // called instead of Host.AcknowledgePublications when the change is confirmed; may be nil
@@ -68,9 +70,13 @@ func (x *pendingAckQueue) acksIn(s sentRange, lastAckSerial uint64) iter.Seq[*pe
 }
 
 // markConfirmed records that a peer has confirmed the range s, so that its pending acknowledgements can be sent.
-func (x *pendingAckQueue) markConfirmed(s sentRange, lastAckSerial uint64) {
+func (x *pendingAckQueue) markConfirmed(s sentRange, lastAckSerial uint64, byOtherZone bool) {
 	for a := range x.acksIn(s, lastAckSerial) {
-		a.isConfirmed = true
+		if byOtherZone {
+			a.isConfirmed = true
+		} else {
+			a.isConfirmedInOwnZone = true
+		}
 	}
 }
 
@@ -107,27 +113,30 @@ func (h *Histories) moveAcksToOriginal(k Key, retry, original int64) {
 }
 
 // sendToFallbackReplica queues a change for a further peer, if its replicas are slow, unreachable or have declined it. If
-// that peer declines it too, or there is none, the acknowledgement no longer waits.
+// that peer declines it too, or there is none, the acknowledgement waits only for a replica in this node's zone.
 func (h *Histories) sendToFallbackReplica(a *pendingAck) {
-	if a.isConfirmed || a.topic.IsRemoved() {
+	if a.isConfirmed || a.topic.IsRemoved() || a.isConfirmedInOwnZone && !h.otherZoneIsReachable {
 		return
 	}
-	mayConfirm := func(k *replica) bool { return h.isReachable(k) && !slices.Contains(a.declinedBy, k) }
+	mayConfirm := func(k *replica) bool { return h.countsForAck(k) && !slices.Contains(a.declinedBy, k) }
 	awaitsReplica := mayConfirm(a.replicas[0]) || mayConfirm(a.replicas[1])
 	if mayConfirm(a.fallbackReplica) || awaitsReplica && h.host.Now() < a.queuedAt+fallbackReplicaDelay {
 		return
 	}
-	if !h.isReachable(a.fallbackReplica) {
+	if !h.countsForAck(a.fallbackReplica) {
 		h.chooseFallbackReplica(a)
 	}
-	a.isConfirmed = len(a.declinedBy) > 0 && !awaitsReplica && !mayConfirm(a.fallbackReplica)
+	if len(a.declinedBy) > 0 && !awaitsReplica && !mayConfirm(a.fallbackReplica) {
+		mayStore := func(k *replica) bool { return h.isReachable(k) && !slices.Contains(a.declinedBy, k) }
+		a.isConfirmed = a.isConfirmedInOwnZone || !mayStore(a.replicas[0]) && !mayStore(a.replicas[1])
+	}
 }
 
 func (h *Histories) chooseFallbackReplica(a *pendingAck) {
 	var best *replica
 	hash := topicHash(a.topic.Key())
 	for _, k := range h.peerReplicas {
-		if h.isReachable(k) && !slices.Contains(a.replicas[:], k) && (best == nil || k.rendezvousScore(hash) > best.rendezvousScore(hash)) {
+		if h.countsForAck(k) && !slices.Contains(a.replicas[:], k) && (best == nil || k.rendezvousScore(hash) > best.rendezvousScore(hash)) {
 			best = k
 		}
 	}
@@ -158,6 +167,9 @@ func (h *Histories) sendOverdueChangesToFallback(now int64) {
 // peer has to confirm the eviction instead, so that reads report it even if this node fails.
 func (h *Histories) canReleaseAck(a *pendingAck) bool {
 	if a.isConfirmed || len(h.peerReplicas) == 0 || h.pendingAcks.noReachablePeer && h.host.Now() >= h.pendingAcks.ackWithoutReplicaAt {
+		return true
+	}
+	if a.isConfirmedInOwnZone && h.ownZoneSuffices() {
 		return true
 	}
 	if !a.topic.IsRemoved() {

@@ -7,13 +7,13 @@
 // cluster loop. No subscription is involved, so a history needs neither sessions nor an open realm on the nodes that
 // store it.
 //
-// Rendezvous hashing of realm and topic selects two replicas. One rule covers publishing, failures, joins and shutdowns
-// (replicate.go): a node holds a topic until the replicas have confirmed it, and then drops it, unless the node is one
-// of them or is leaving.
+// Rendezvous hashing of realm and topic selects two replicas, in different zones (package placement). One rule covers
+// publishing, failures, joins and shutdowns (replicate.go): a node holds a topic until the replicas have confirmed it,
+// and then drops it, unless the node is one of them or is leaving.
 //
 //	PUBLISH ──▶ Record ──▶ Store ── push, until confirmed ──▶ Store of each replica
 //
-// PUBLISHED waits until one peer has confirmed the event (acks.go).
+// PUBLISHED waits until one peer has confirmed the event (acks.go), in another zone if one is reachable (zones.go).
 //
 // A topic is offered to a node that has become its replica, and sent if their digests differ (offer.go). It is offered
 // to both replicas after a node has left, and by a node that ceases to be its replica. A

@@ -110,8 +110,10 @@ func (h *Histories) awaitsEvictions(k *replica) bool {
 // evictionsAreReplicated reports whether a peer has this node's evictions up to a value of evictionSerial, or no peer
 // needs them.
 func (h *Histories) evictionsAreReplicated(serial uint64) bool {
-	return slices.ContainsFunc(h.peerReplicas, func(k *replica) bool { return k.evictionSync.confirmedSerial >= serial }) ||
-		!slices.ContainsFunc(h.peerReplicas, h.awaitsEvictions)
+	hasConfirmed := func(k *replica) bool {
+		return k.evictionSync.confirmedSerial >= serial && (h.isInOtherZone(k) || h.ownZoneSuffices())
+	}
+	return slices.ContainsFunc(h.peerReplicas, hasConfirmed) || !slices.ContainsFunc(h.peerReplicas, h.awaitsEvictions)
 }
 
 // nextEvictionSyncAt returns when sendEvictions is due for k, or 0.

@@ -53,6 +53,7 @@ func (h *Histories) dropConfirmedEvents() {
 	for _, t := range topics {
 		unconfirmedSince[t] = math.MaxInt64
 	}
+	h.delayedForwards.lowerToUnconfirmed(unconfirmedSince)
 	for _, k := range h.peerReplicas {
 		for _, b := range k.backlogs() {
 			b.lowerToUnconfirmed(unconfirmedSince)

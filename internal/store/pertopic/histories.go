@@ -69,6 +69,7 @@ type Histories struct {
 	evictionSerial uint64 // the number of changes that this node has made to evictedTopics
 
 	replicationState
+	zoneState
 	pendingAcks pendingAckQueue
 	readQueue   readQueue
 	startup     startupState
@@ -234,6 +235,7 @@ func (h *Histories) Tick() {
 	now := h.host.Now()
 	h.tickRoll()
 	h.scanTopics(now)
+	h.tickDelayedForwards(now)
 	h.dropConfirmedEvents()
 	h.sendOverdueChangesToFallback(now)
 	for _, k := range h.peerReplicas {
@@ -252,6 +254,7 @@ func (h *Histories) tickRoll() {
 	h.hasLeftRoll = h.hasLeftRoll || h.publishingStopped && h.isHandoverComplete()
 	h.roll.SetLocalNode(h.describeLocalNode())
 	h.roll.Tick()
+	h.roll.SetCopiesSeparated(h.separatesCopies())
 	if losses := h.roll.LostPeerCount(); losses != h.lostPeerCount {
 		h.lostPeerCount = losses
 		h.repairGeneration++
@@ -332,7 +335,7 @@ func (h *Histories) WakeAt() int64 {
 		}
 		at = machine.EarlierDeadline(at, h.nextEvictionSyncAt(k, now))
 	}
-	for _, other := range [...]int64{h.readsWakeAt(), h.acksWakeAt(now), h.startupWakeAt(), h.roll.WakeAt()} {
+	for _, other := range [...]int64{h.forwardAt, h.readsWakeAt(), h.acksWakeAt(now), h.startupWakeAt(), h.roll.WakeAt()} {
 		at = machine.EarlierDeadline(at, other)
 	}
 	return at

@@ -11,6 +11,7 @@ func (h *Histories) StartHandover() {
 	h.resendEvictionsToAll()
 	h.replicaChoiceVersion++
 	h.unscannedTopicCount = h.store.Len()
+	h.queueDelayedForwards()
 }
 
 // AllEventsReplicated reports whether the replicas have every event that this node holds, and the peers have its table of

@@ -8,6 +8,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/gossip"
 	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/store/placement"
 	"kleeblatt/internal/store/roll"
 )
 
@@ -34,6 +35,9 @@ const (
 type Peer struct {
 	Name        string
 	Incarnation gossip.Life
+	Zone        string // "" if the peer has no zone
+	// IgnoresZones is true if the peer runs release 0.4 or older.
+	IgnoresZones bool
 	// Legacy is true if the peer runs release 0.3, which supports only plain pushes and reads, and no dropSummary.
 	Legacy bool
 	// Suspect is true while the link to the peer is silent or broken. The peer remains a replica, but is sent no
@@ -42,7 +46,7 @@ type Peer struct {
 }
 
 func (p Peer) isSameProcess(q Peer) bool {
-	return p.Name == q.Name && p.Incarnation == q.Incarnation && p.Legacy == q.Legacy
+	return p.Name == q.Name && p.Incarnation == q.Incarnation && p.Legacy == q.Legacy && p.Zone == q.Zone && p.IgnoresZones == q.IgnoresZones
 }
 
 // replicationState is the state of moving events to their replicas.
@@ -90,7 +94,7 @@ func (k *replica) isHandoverComplete() bool {
 	return k.offerBacklog.isEmpty() && k.handoverBacklog.isEmpty()
 }
 
-// rendezvousScore returns the node's rendezvous score for the topic with this hash. The highest scores are the topic's replicas.
+// rendezvousScore returns the node's rendezvous score for the topic with this hash.
 func (k *replica) rendezvousScore(topic uint64) uint64 { return broker.Prefers(k.nameHash, topic) }
 
 func topicHash(key Key) uint64 {
@@ -120,6 +124,7 @@ func (h *Histories) SetPeers(peers []Peer) {
 	for i, p := range peers {
 		h.peerReplicas[i].Suspect = p.Suspect
 	}
+	h.reviewZones()
 }
 
 func (h *Histories) replacePeers(peers []Peer) {
@@ -148,23 +153,18 @@ func (h *Histories) replacePeers(peers []Peer) {
 	h.unscannedTopicCount = h.store.Len()
 }
 
-// replicasOf ranks the nodes by rendezvous hashing. Entries are nil if there are too few nodes.
-func (h *Histories) replicasOf(key Key) (best [replicaCount]*replica) {
+// replicasOf chooses the replicas of a topic. Entries are nil if there are too few nodes.
+func (h *Histories) replicasOf(key Key) [replicaCount]*replica {
 	hash := topicHash(key)
-	consider := func(k *replica) {
-		for i := range best {
-			if k != nil && (best[i] == nil || k.rendezvousScore(hash) > best[i].rendezvousScore(hash)) {
-				best[i], k = k, best[i]
-			}
-		}
-	}
-	if !h.isLeaving || len(h.peerReplicas) == 0 {
-		consider(h.localReplica)
+	choice := placement.Choice[*replica]{IgnoreZones: h.ignoresZones}
+	if k := h.localReplica; !h.isLeaving || len(h.peerReplicas) == 0 {
+		choice.Consider(k, k.Zone, k.rendezvousScore(hash))
 	}
 	for _, k := range h.peerReplicas {
-		consider(k)
+		choice.Consider(k, k.Zone, k.rendezvousScore(hash))
 	}
-	return best
+	replicas, _ := choice.Holders()
+	return replicas
 }
 
 // updateReplicas recomputes the replicas of t. If handOver is true, it also offers t to the new replicas. After the
@@ -296,7 +296,7 @@ func (h *Histories) finishPush(k *replica, b *topicBacklog, p *pushRequest, ok b
 	for _, s := range p.topicRanges {
 		s.topic.pendingSendCount--
 		if ok {
-			h.pendingAcks.markConfirmed(s, p.lastAckSerial)
+			h.pendingAcks.markConfirmed(s, p.lastAckSerial, h.isInOtherZone(k))
 		} else if !k.isGone {
 			b.add(s.topic, s.fromTimestamp)
 		}
@@ -318,8 +318,7 @@ func (h *Histories) decodePeerMessage(message []byte, ok bool) ([]topicSection, 
 }
 
 // ServePush stores the events that a peer has pushed. If this node is not a replica of their topic, because the peer
-// used an outdated list of nodes, it forwards the events to the replicas. Forwarding cannot loop, because each hop goes
-// to a node with a higher rendezvous rank, and a leaving node accepts nothing.
+// used an outdated list of nodes, it forwards the events to the replicas. A leaving node accepts nothing.
 func (h *Histories) ServePush(kind wire.RequestKind, body []byte) (response []byte, ok bool) {
 	h.recordPush(kind, len(body))
 	sections, ok := h.decodePeerMessage(body, !h.isLeaving)
@@ -341,7 +340,7 @@ func (h *Histories) ServePush(kind wire.RequestKind, body []byte) (response []by
 		t.wasConfigured = t.wasConfigured || configured
 		h.updateReplicas(t, known)
 		if !h.isReplicaOf(t) {
-			h.queueForReplicas(t, from)
+			h.forwardPush(t, from)
 		}
 	}
 	response = appendClock(nil, h.hybridClockMicros())

@@ -9,6 +9,7 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/store/placement"
 )
 
 // When a node is lost, the others copy its topics again. If a second node is lost before it has finished that, some topics
@@ -29,6 +30,9 @@ const (
 	assumedRepairTime = int64(10 * time.Second)
 	// lossReportDuration is how long NodesLostTogether reports a loss.
 	lossReportDuration = int64(time.Hour)
+	// separationTime is how long after the copies of all topics were assigned to different zones they count as having
+	// arrived there.
+	separationTime = int64(time.Minute)
 	// maxTrackedLosses bounds the losses that wait for a repair. The oldest is dropped first.
 	maxTrackedLosses = 64
 )
@@ -42,6 +46,7 @@ type Process struct {
 // holder is a process that may have events.
 type holder struct {
 	Process
+	zone    string
 	hasDisk bool // the process has a disk, and no successor has started without it
 }
 
@@ -65,6 +70,10 @@ type lossTracker struct {
 	nextPollAt       int64 // 0 if there are no losses
 	polls            map[string]*repairPoll
 
+	// separatedAt is the time from which no zone has both copies of a topic. It is 0 if the replicas of a topic may be in
+	// one zone.
+	separatedAt int64
+
 	lostTogether []string // sorted by name
 	reportUntil  int64
 }
@@ -78,6 +87,17 @@ func (r *Roll) NodesLostTogether() []string {
 	return r.lossTracker.lostTogether
 }
 
+// SetCopiesSeparated specifies whether the two replicas of every topic are in different zones. Nodes of one zone then
+// cannot lose both copies, so they are not reported as lost together.
+func (r *Roll) SetCopiesSeparated(isSeparated bool) {
+	switch x := &r.lossTracker; {
+	case !isSeparated:
+		x.separatedAt = 0
+	case x.separatedAt == 0:
+		x.separatedAt = r.host.Now() + separationTime
+	}
+}
+
 // reviewLosses records the holders that have disappeared since its last call, and checks the earlier losses.
 func (r *Roll) reviewLosses() {
 	x := &r.lossTracker
@@ -85,7 +105,7 @@ func (r *Roll) reviewLosses() {
 	for i := range r.entries {
 		e := &r.entries[i]
 		if p, known := r.host.Peer(e.name); known && p.Routed() && p.Life.Epoch == e.incarnation && e.state == mayHoldEvents {
-			connected = append(connected, holder{Process{e.name, e.incarnation}, e.hasDisk})
+			connected = append(connected, holder{Process{e.name, e.incarnation}, p.Zone, e.hasDisk})
 		}
 	}
 	isConnected := func(h holder) bool {
@@ -93,7 +113,9 @@ func (r *Roll) reviewLosses() {
 	}
 	for _, h := range x.connectedHolders {
 		if !isConnected(h) {
-			others := slices.DeleteFunc(slices.Clone(x.connectedHolders), func(other holder) bool { return other == h })
+			others := slices.DeleteFunc(slices.Clone(x.connectedHolders), func(other holder) bool {
+				return other == h || placement.SameZone(other.zone, h.zone) && machine.IsDue(x.separatedAt, r.host.Now())
+			})
 			x.losses = append(x.losses, &loss{h, others})
 			x.lastLossAt = r.host.Now()
 			x.nextPollAt = x.lastLossAt + repairPollInterval
