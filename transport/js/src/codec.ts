@@ -6,8 +6,11 @@ export type Data = string | Uint8Array<ArrayBuffer>;
 export interface Codec {
   /** The WebSocket subprotocol. */
   protocol: string;
-  /** Calls onLoss for each value whose content is left out. The default warns once for each type. */
-  encode(value: unknown, onLoss?: LossHandler): Data;
+  /**
+   * Calls onLoss for each value whose content is left out. The default warns once for each type. With mayShare, the result
+   * may be a view of a larger buffer, so it should not be stored.
+   */
+  encode(value: unknown, onLoss?: LossHandler, mayShare?: boolean): Data;
   /** Decodes a message from the socket, or a result of encode. */
   decode(data: any): any;
   /** Returns the type of an encoded container, and undefined for any other value. */

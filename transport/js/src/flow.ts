@@ -1,6 +1,6 @@
 // Flow control for bulk work, which is the streams and outboxes of a session.
 
-import {startTimer} from "./async.ts";
+import {onAbort, startTimer} from "./async.ts";
 import {WampError} from "./errors.ts";
 import {type Dict, maxRequests, type Message, timedOut} from "./protocol.ts";
 
@@ -100,7 +100,6 @@ export class Flow {
   async call(message: Message, {timeout, ontimeout, onprogress, signal}: BulkCall): Promise<Message> {
     if (signal?.aborted) throw signal.reason;
     const controller = new AbortController();
-    const abort = () => controller.abort(signal?.reason);
     // Most calls end within this time, and need no ping. The others share pings.
     const pingDelay = timeout / 10;
     let deadline = 0;
@@ -123,13 +122,13 @@ export class Flow {
     };
     const response = this.#host.request(message, {onprogress: (result) => restart(onprogress?.(result)), signal: controller.signal});
     let cancelTimer = startTimer(pingDelay, check);
-    signal?.addEventListener("abort", abort);
+    const removeListener = onAbort(signal, () => controller.abort(signal!.reason));
     try {
       return await response;
     } finally {
       hasEnded = true;
       cancelTimer();
-      signal?.removeEventListener("abort", abort);
+      removeListener();
     }
   }
 }

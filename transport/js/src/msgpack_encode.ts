@@ -6,11 +6,15 @@ import {checkContent, isBoxed, type LossHandler, warnOnce} from "./content.ts";
 
 const initialBufferBytes = 4096;
 const maxIdleBufferBytes = 1 << 20;
+const slabBytes = 16 << 10;
 
 let output = new Uint8Array(initialBufferBytes);
 let outputView = new DataView(output.buffer);
 let outputLength = 0;
 let onLoss: LossHandler;
+/** Short messages are views of a common buffer, because an allocation costs more than their encoding. */
+let slab: Bytes;
+let slabLength = slabBytes;
 
 function replaceBuffer(size: number): void {
   const used = output.subarray(0, outputLength);
@@ -143,14 +147,26 @@ function writeValue(value: unknown): void {
   }
 }
 
-export function encodeMsgpack(value: unknown, handler = warnOnce): Bytes {
+/** Copies the end of the output. A full slab is never reused, because a WebSocket library may read its data later. */
+function copyToSlab(start: number): Bytes {
+  const size = outputLength - start;
+  if (slabLength + size > slabBytes) {
+    slab = new Uint8Array(slabBytes);
+    slabLength = 0;
+  }
+  slab.set(output.subarray(start, outputLength), slabLength);
+  slabLength += size;
+  return slab.subarray(slabLength - size, slabLength);
+}
+
+export function encodeMsgpack(value: unknown, handler = warnOnce, mayShare?: boolean): Bytes {
   // The buffer is not empty if a getter or toJSON has made a request of its own.
   const start = outputLength;
   const outerHandler = onLoss;
   onLoss = handler;
   try {
     writeValue(value);
-    return output.slice(start, outputLength);
+    return mayShare && outputLength - start < slabBytes / 8 ? copyToSlab(start) : output.slice(start, outputLength);
   } finally {
     outputLength = start;
     onLoss = outerHandler;

@@ -1,7 +1,7 @@
 // The caller's side of resumable calls.
 
 import type * as api from "../kleeblatt.js";
-import {deferred, ignore, Notifier, Timers} from "./async.ts";
+import {deferred, ignore, Notifier, onAbort, Timers} from "./async.ts";
 import type {Connection} from "./connection.ts";
 import {uriOf, WampError} from "./errors.ts";
 import {maxWindowBytes, nextWindow} from "./flow.ts";
@@ -114,7 +114,8 @@ export class Run implements api.Run {
     // The application gets an error from whichever of the handle, the loop and the result it awaits.
     this.#result.promise.catch(ignore);
     streams.active.add(this);
-    if (signal) this.#stopOn(signal);
+    this.#signal = signal;
+    this.#removeSignalListener = onAbort(signal, () => this.fail(signal!.reason));
     this.handle = open(this.#steps, this.#controller.signal).then((opened) => {
       if (!address && this.#controller.signal.aborted) throw this.#controller.signal.reason;
       this.#address = opened;
@@ -170,14 +171,6 @@ export class Run implements api.Run {
     this.#timers.stop();
     this.#changed.notify();
     this.#removeSignalListener();
-  }
-
-  #stopOn(signal: AbortSignal): void {
-    const stop = () => this.fail(signal.reason);
-    this.#signal = signal;
-    if (signal.aborted) return stop();
-    signal.addEventListener("abort", stop);
-    this.#removeSignalListener = () => signal.removeEventListener("abort", stop);
   }
 
   /** A run is read from the start. After the application has left its loop, it is read only on demand, so it can expire. */

@@ -257,3 +257,20 @@ test("requests that wait for a connection are limited in bytes", async (t) => {
   await assert.rejects(first, {name: "AbortError"});
   await assert.rejects(session.call(uniqueUri(), args, {timeout: 1}), {uri: "wamp.error.timeout"});
 });
+
+test("the data that a WebSocket library gets is not changed by later messages", async (t) => {
+  const session = await open(t, {serializer: "msgpack"});
+  const uri = uniqueUri();
+  await session.register(uri, ({args}) => args[0]);
+  const {send} = WebSocket.prototype;
+  /** @type {Uint8Array[][]} */
+  const sent = [];
+  t.mock.method(WebSocket.prototype, "send", /** @this {WebSocket} @param {any} data */ function (data) {
+    sent.push([data, data.slice()]);
+    send.call(this, data);
+  });
+  const values = Array.from({length: 100}, (_, i) => new Uint8Array(30 * i).fill(i));
+  assert.deepEqual(await Promise.all(values.map((value) => session.call(uri, [value]))), values);
+  assert.ok(sent.length >= 2 * values.length);
+  for (const [data, copy] of sent) assert.deepEqual(data, copy);
+});
