@@ -75,7 +75,7 @@ func (w *Worker) subscribePresence(slot uint32, match wamp.Match, m *codec.Messa
 }
 
 // readPresenceState converts a member's presence state to MessagePack. It refuses a state that any serializer cannot represent,
-// because all members receive the same list, whatever their serializer.
+// because all members receive the same list, regardless of their serializer.
 func (w *Worker) readPresenceState(from wamp.Serializer, value []byte) (state, err, reason string) {
 	tooLarge := func() (string, string, string) {
 		return "", wamp.ErrPayloadSizeExceeded, w.textWithCount("a presence state is limited to ", maxPresenceStateBytes, " bytes; send a smaller one")
