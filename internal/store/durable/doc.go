@@ -9,6 +9,8 @@
 // disk is full. Whenever the changes are not enough, because they exceed their limit, the store is damaged or other
 // realms have become durable, the Writer discards them and writes a snapshot of memory instead.
 //
+// AfterCommit starts a commit without that delay, and reports its end. The changes that arrive during one commit share the next.
+//
 // record.go defines the keys and values, backup.go which records a backup contains, and transfer.go how records are
 // encoded for the admin port.
 //

@@ -72,6 +72,10 @@ type Writer struct {
 	retryBackoffNanos int64
 	hasTicked         bool // Tick has been called
 
+	isUrgent bool // the next batch does not wait for CommitDelay
+	// the callbacks of AfterCommit that wait for pendingBatch, and for submittedBatch
+	pendingCallbacks, submittedCallbacks []func()
+
 	deleteAtByKey map[string]int64 // for each key passed to DeleteAfterDelay, the time at which it is deleted
 	// the delayed deletions in time order; an entry is outdated if its key was inserted or scheduled again
 	delayedDeletes []scheduledDelete
@@ -189,6 +193,35 @@ func (w *Writer) ScheduleCommit() {
 	}
 }
 
+// CommitSoon makes the next Tick start a commit, or the first Tick after the running commit has ended. It does not shorten the
+// pause after a failed commit.
+func (w *Writer) CommitSoon() {
+	w.ScheduleCommit()
+	w.isUrgent = true
+}
+
+// AfterCommit is like CommitSoon, and calls f once all earlier changes are on disk. A commit that is already running does not
+// count, because it may lack those changes. While commits fail, f waits. Flush discards f.
+func (w *Writer) AfterCommit(f func()) {
+	w.CommitSoon()
+	w.pendingCallbacks = append(w.pendingCallbacks, f)
+}
+
+// IsFailing reports whether the last commit has failed.
+func (w *Writer) IsFailing() bool { return w.stats.Err != nil }
+
+// nextCommitAt returns when Tick submits a batch, or 0.
+func (w *Writer) nextCommitAt() int64 {
+	switch since := w.pendingBatch.firstChangeAt; {
+	case w.submittedBatch != nil:
+		return w.retryAt
+	case since == 0 || w.isUrgent:
+		return since
+	default:
+		return since + int64(CommitDelay)
+	}
+}
+
 // ScheduleRewrite makes the next batch replace the content of the storage by a snapshot. If setAside is true, the old
 // content is preserved under another name.
 func (w *Writer) ScheduleRewrite(setAside bool) {
@@ -207,10 +240,7 @@ func (w *Writer) SetAsideAndRewrite() {
 
 // WakeAt returns when Tick is due, or 0.
 func (w *Writer) WakeAt() (at int64) {
-	at = w.retryAt
-	if w.submittedBatch == nil && w.pendingBatch.firstChangeAt != 0 {
-		at = w.pendingBatch.firstChangeAt + int64(CommitDelay)
-	}
+	at = w.nextCommitAt()
 	if w.submittedBatch != nil && !w.stats.Behind {
 		at = machine.EarlierDeadline(at, w.submittedBatch.firstChangeAt+int64(MaxCommitLag))
 	}
@@ -233,7 +263,7 @@ func (w *Writer) Tick(now int64) {
 		}
 		w.delayedDeletes[0], w.delayedDeletes = scheduledDelete{}, w.delayedDeletes[1:]
 	}
-	if machine.IsDue(w.retryAt, now) || w.submittedBatch == nil && w.pendingBatch.firstChangeAt != 0 && now >= w.pendingBatch.firstChangeAt+int64(CommitDelay) {
+	if machine.IsDue(w.nextCommitAt(), now) {
 		b := w.takeBatch()
 		w.host.Submit(func() { b.write(w.storage) }, func() {
 			if b == w.submittedBatch { // otherwise Flush has already handled the batch's result
@@ -258,6 +288,9 @@ func (w *Writer) takeBatch() *writeBatch {
 		w.deleteAtByKey, w.delayedDeletes = map[string]int64{}, nil
 	}
 	w.submittedBatch, w.pendingBatch = b, writeBatch{}
+	w.submittedCallbacks = append(w.submittedCallbacks, w.pendingCallbacks...)
+	w.pendingCallbacks = nil
+	w.isUrgent = false
 	return b
 }
 
@@ -311,6 +344,11 @@ func (w *Writer) handleBatchResult() {
 		w.stats.Commits++
 		w.submittedBatch, w.retryBackoffNanos = nil, 0
 		w.checkHealth()
+		callbacks := w.submittedCallbacks
+		w.submittedCallbacks = nil
+		for _, f := range callbacks {
+			f()
+		}
 		return
 	}
 	w.stats.Failures++
@@ -339,6 +377,8 @@ func (w *Writer) checkHealth() {
 // Flush writes all remaining changes, and blocks until that is done. The cluster loop must have stopped, and no
 // submitted job may be running.
 func (w *Writer) Flush() error {
+	w.pendingCallbacks = nil
+	w.submittedCallbacks = nil
 	if w.submittedBatch != nil && w.retryAt == 0 {
 		w.submittedBatch.write(w.storage)
 		w.handleBatchResult()

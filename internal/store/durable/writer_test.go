@@ -194,3 +194,68 @@ func FuzzParseTransfer(f *testing.F) {
 		}
 	})
 }
+
+func TestAfterCommitStartsAtOnceAndSkipsTheRunningCommit(t *testing.T) {
+	h := newHost()
+	var called []string
+	await := func(key string) {
+		h.put(key, "value")
+		h.AfterCommit(func() { called = append(called, key) })
+	}
+	await("a")
+	if h.WakeAt() > h.now {
+		t.Fatal("the commit is not due at once")
+	}
+	h.Tick(h.now)
+	await("b")
+	await("c")
+	h.Tick(h.now)
+	h.job()
+	if !slices.Equal(called, []string{"a"}) {
+		t.Fatalf("the first commit has confirmed %q", called)
+	}
+	h.Tick(h.now)
+	h.job()
+	if !slices.Equal(called, []string{"a", "b", "c"}) || !h.stored() || h.Stats().Commits != 2 {
+		t.Fatalf("%d commits have confirmed %q", h.Stats().Commits, called)
+	}
+	h.put("d", "value")
+	if h.WakeAt() != h.now+int64(CommitDelay) {
+		t.Fatal("a change without a callback does not wait for CommitDelay")
+	}
+}
+
+func TestAfterCommitOutlastsFailuresAndRewrites(t *testing.T) {
+	for name, fail := range map[string]func(*host){
+		"full":    func(h *host) { h.disk.Err = errors.New("full") },
+		"damaged": func(h *host) { h.disk.Damaged = true },
+		"rewrite": func(h *host) { h.disk.Err = errors.New("full"); h.ScheduleRewrite(false) },
+	} {
+		h, calls := newHost(), 0
+		h.put("a", "value")
+		h.AfterCommit(func() {
+			calls++
+			if !h.stored() {
+				t.Errorf("%s: the callback precedes the commit", name)
+			}
+		})
+		fail(h)
+		h.advance(time.Second, false)
+		h.disk.Err = nil
+		h.advance(10*time.Second, false)
+		if calls != 1 {
+			t.Errorf("%s: the callback ran %d times", name, calls)
+		}
+	}
+}
+
+func TestFlushDiscardsCallbacks(t *testing.T) {
+	h := newHost()
+	for range 2 {
+		h.AfterCommit(func() { t.Error("a callback ran after the cluster loop had stopped") })
+		h.Tick(h.now)
+	}
+	if err := h.Flush(); err != nil {
+		t.Fatal(err)
+	}
+}
