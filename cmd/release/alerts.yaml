@@ -140,6 +140,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot store its durable realms in time"
           description: The disk is full, slow or failing. The node serves from memory, and catches up when the disk allows it.
+      - alert: KleeblattAcksWithheld
+        expr: kleeblatt_alarm{name="acks_withheld"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot acknowledge publications to histories with disks"
+          description: It lacks a healthy disk in a second zone. `kleeblatt status` names the cause.
+      - alert: KleeblattDisksMismatch
+        expr: kleeblatt_alarm{name="disks_mismatch"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has a peer without the same disks settings"
+          description: That peer may acknowledge publications before they are on disk. `kleeblatt status` names it.
       - alert: KleeblattHistoryLost
         expr: kleeblatt_alarm{name="history_lost"} > 0
         for: 1m

@@ -44,6 +44,8 @@ type Config struct {
 	StorageConfig
 
 	HistoryBytes int // the memory budget of the per-topic histories; 0 selects DefaultHistoryBytes
+	// SyncedHistoryBytes is the separate budget of those with the option disks; 0 selects the value of HistoryBytes.
+	SyncedHistoryBytes int
 
 	LocalDirectory bool          // disables the replication of this node's sessions to its peers
 	ResumeGrace    time.Duration // how long a client may take to resume; 0 selects 30 s
@@ -197,7 +199,7 @@ func New(config Config, host Host, workers Workers) *Cluster {
 	// failure timeout while it is in flight. That would break links when many nodes start at once.
 	c.mesh.SetBackgroundRequestKinds(wire.RequestHandoffState, wire.RequestRecentUsers, wire.RequestSettingsChecksums,
 		wire.RequestRevocationCompare, wire.RequestHistoryNodeList, wire.RequestAwaitTopicHandover, wire.RequestEvictedTopics,
-		wire.RequestHistoryRepairStatus, wire.RequestForgetAddresses)
+		wire.RequestHistoryRepairStatus, wire.RequestSyncedHistories, wire.RequestForgetAddresses)
 	return c
 }
 

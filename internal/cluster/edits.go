@@ -53,6 +53,8 @@ func (c *Cluster) Notify(op route.Op) {
 		c.setWorkerKeptInterest(&op, op.Kind == route.OpAddKeptSubscription)
 	case route.OpRecordInHistory:
 		c.recordTopicHistoryEvent(&op)
+	case route.OpAbandonTickets:
+		c.topicHistories.AbandonTickets(op.Worker, op.Element)
 	case route.OpAdvanceHistoryClock:
 		c.topicHistories.AdvanceClock(op.HistoryClock)
 	case route.OpLeaveRoom, route.OpDisconnectFromRoom, route.OpListRoomMembers, route.OpUnwatchRoom:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"kleeblatt/gossip"
+	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/router/worker"
@@ -45,6 +46,20 @@ func (h topicHistoriesHost) AcknowledgePublications(index, n int, clock int64) {
 	h.workers.Send(index, worker.Input{Kind: worker.InHistoryRecorded, ID: uint64(n), Token: uint64(clock)})
 }
 
+func (h topicHistoriesHost) AcknowledgeSynced(index int, tickets string, clock int64) {
+	h.workers.Send(index, worker.Input{Kind: worker.InHistorySynced, Text: tickets, Token: uint64(clock)})
+}
+
+func (h topicHistoriesHost) AfterCommit(f func()) {
+	if h.storage.writer != nil { // a node without a store confirms nothing
+		h.storage.writer.AfterCommit(f)
+	}
+}
+
+func (h topicHistoriesHost) DiskIsFailing() bool {
+	return h.storage.writer != nil && h.storage.writer.IsFailing()
+}
+
 func (c *Cluster) initTopicHistories() {
 	config := roll.Config{
 		Name:           c.config.Name,
@@ -53,6 +68,8 @@ func (c *Cluster) initTopicHistories() {
 	}
 	h := pertopic.New(config, cmp.Or(c.config.HistoryBytes, DefaultHistoryBytes), c.realms.Policy(), topicHistoriesHost{c})
 	h.SetZone(c.config.Zone)
+	c.realms.SyncedHistories.SetLimit(int64(cmp.Or(c.config.SyncedHistoryBytes, c.config.HistoryBytes, DefaultHistoryBytes)))
+	h.SetSyncedBudget(&c.realms.SyncedHistories)
 	c.topicHistories.Histories = h
 	handle := func(kind wire.RequestKind, serve func(body []byte) ([]byte, bool)) {
 		c.mesh.Handle(kind, func(_ string, body []byte, respond func([]byte, bool)) {
@@ -70,6 +87,26 @@ func (c *Cluster) initTopicHistories() {
 	handle(wire.RequestHistoryRepairStatus, h.ServeRepairStatus)
 	handle(wire.RequestHistoryNodeList, h.Roll().ServeExchange)
 	c.mesh.Handle(wire.RequestAwaitTopicHandover, h.ServeAwaitHandover)
+	c.handleSyncedRequests()
+}
+
+// handleSyncedRequests registers the handlers for the histories with the option disks.
+func (c *Cluster) handleSyncedRequests() {
+	h := c.topicHistories.Histories
+	handle := func(kind wire.RequestKind, serve mesh.RequestHandler) {
+		c.mesh.Handle(kind, func(from string, body []byte, respond func([]byte, bool)) {
+			h.SetPolicy(c.realms.Policy())
+			c.updateTopicReplicas()
+			serve(from, body, respond)
+		})
+	}
+	for _, kind := range []wire.RequestKind{wire.RequestSyncedPush, wire.RequestSyncedHandover} {
+		handle(kind, func(_ string, body []byte, respond func([]byte, bool)) { h.ServeSyncedPush(kind, body, respond) })
+	}
+	handle(wire.RequestSyncedOffer, func(_ string, body []byte, respond func([]byte, bool)) { h.ServeSyncedOffer(body, respond) })
+	handle(wire.RequestSyncedHistories, func(from string, body []byte, respond func([]byte, bool)) {
+		respond(h.ServeSyncedHistories(from, body))
+	})
 }
 
 func (c *Cluster) roll() *roll.Roll { return c.topicHistories.Roll() }
@@ -93,6 +130,10 @@ func (c *Cluster) updateTopicReplicas() {
 // recordTopicHistoryEvent adds a worker's publication to the per-topic history of its topic.
 func (c *Cluster) recordTopicHistoryEvent(op *route.Op) {
 	c.topicHistories.SetPolicy(c.realms.Policy())
+	if op.SyncTicket != 0 {
+		c.topicHistories.RecordSynced(op.Element, op.Worker, op.SyncTicket)
+		return
+	}
 	c.topicHistories.Record(op.Element, op.Worker, op.PublisherAwaitsRecord)
 }
 
@@ -104,9 +145,19 @@ func (c *Cluster) tickTopicHistories() {
 	}
 	c.updateTopicReplicas()
 	x.Tick()
-	if revision := c.roll().Revision(); revision != x.storedRollRevision && c.storage.writer != nil {
+	writer, hasSyncedHistories := c.storage.writer, c.realms.Policy().HistoryDisks() > 0
+	if writer == nil {
+		return
+	}
+	if revision := c.roll().Revision(); revision != x.storedRollRevision {
 		x.storedRollRevision = revision
-		c.storage.writer.Put(durable.RollKey, string(c.roll().EncodeForDisk()))
+		writer.Put(durable.RollKey, string(c.roll().EncodeForDisk()))
+		if hasSyncedHistories { // after a power loss, reads must wait for every node that has confirmed an event
+			writer.CommitSoon()
+		}
+	}
+	if hasSyncedHistories { // the commit starts before this iteration's pushes are sent, so that all disks work in parallel
+		writer.Tick(c.Now())
 	}
 }
 

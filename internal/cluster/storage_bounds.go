@@ -29,7 +29,7 @@ func (o topicHistoryPersister) BoundsRemoved(k pertopic.Key, handedOver bool) {
 	delete(o.changedBounds, k)
 	switch {
 	case !o.persistsRealm(k.Realm):
-	case handedOver:
+	case handedOver && !o.isSynced(k):
 		o.writer.DeleteAfterDelay(durable.TopicBoundsKey(k.Realm, k.Topic))
 	default:
 		o.writer.Delete(durable.TopicBoundsKey(k.Realm, k.Topic))

@@ -47,10 +47,20 @@ func (o topicHistoryPersister) EventAdded(k pertopic.Key, e wire.HistoryRecord) 
 	}
 }
 
+// isSynced reports whether a topic's history has the option disks. Its replicas confirm a handover only after their commit, so
+// the deletion of this node's copy needs no delay.
+func (o topicHistoryPersister) isSynced(k pertopic.Key) bool {
+	if o.policy.HistoryDisks() == 0 {
+		return false
+	}
+	entry, _ := o.policy.TopicHistories(k.Realm).Entry(k.Topic)
+	return entry.Disks > 0
+}
+
 func (o topicHistoryPersister) EventDropped(k pertopic.Key, e wire.HistoryRecord, handedOver bool) {
 	switch {
 	case !o.persistsRealm(k.Realm):
-	case handedOver:
+	case handedOver && !o.isSynced(k):
 		o.writer.DeleteAfterDelay(durable.TopicEventKey(k.Realm, k.Topic, e))
 	default:
 		o.writer.Delete(durable.TopicEventKey(k.Realm, k.Topic, e))

@@ -40,12 +40,27 @@ func (c *Cluster) currentSettings() (s storedSettings) {
 	limits := fmt.Append(nil, c.config.HistoryBytes)
 	for _, name := range policy.DurableRealms() {
 		if r := policy.DurableConfig(name); r != nil {
-			limits = fmt.Append(limits, name, r.Histories, r.TopicHistories)
+			limits = fmt.Append(limits, name, r.Histories, limitsOf(r.TopicHistories))
 			s.realms = append(s.realms, route.RealmConfig{Name: name, RetainFor: r.RetainFor, TopicHistories: r.TopicHistories})
 		}
 	}
 	s.epoch, s.limitsHash = c.incarnation.Epoch, durable.EncodeUint64(broker.Hash(string(limits)))
 	return s
+}
+
+// historyLimits are the fields of a route.TopicHistory that enter storedSettings.limitsHash. Earlier releases have stored that
+// hash, so the fields must not change.
+type historyLimits struct {
+	Match   wamp.Match
+	Pattern string
+	route.TopicLimits
+}
+
+func limitsOf(histories route.TopicHistories) (limits []historyLimits) {
+	for _, h := range histories {
+		limits = append(limits, historyLimits{h.Match, h.Pattern, h.TopicLimits})
+	}
+	return limits
 }
 
 func (s *storedSettings) record() durable.Record {

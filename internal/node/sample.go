@@ -42,6 +42,9 @@ func (n *Node) collectTelemetry() *telemetry.Sample {
 		alarmBudgetOf(route.LimitTables, &n.realms.Tables, n.memoryBudgets.tableBytes),
 		alarmBudgetOf(route.LimitRetainedTotal, &n.realms.Retained, n.memoryBudgets.retainedBytes),
 	}
+	if b := &n.realms.SyncedHistories; b.Used() > 0 {
+		s.Budgets = append(s.Budgets, alarmBudgetOf(route.LimitSyncedHistoryBytes, b.Total(), b.Limit()))
+	}
 	s.OversizedMessages, s.OversizedBodies = n.oversizedCounts.messages.Load(), n.oversizedCounts.bodies.Load()
 	s.HTTPRefusalsByLimit = n.webHandlers.refusalCounts()
 	return s

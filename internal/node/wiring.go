@@ -204,7 +204,7 @@ func historiesOf(cfg *config.Config, realm string) (out []route.HistoryConfig) {
 
 func topicHistoriesOf(cfg *config.Config, realm string) (out route.TopicHistories) {
 	for _, h := range cfg.TopicHistoriesOf(realm) {
-		out = append(out, route.TopicHistory{Match: h.Match, Pattern: h.Topic, TopicLimits: route.TopicLimits{Events: h.PerTopic, Bytes: h.Bytes, MaxAge: h.MaxAge}})
+		out = append(out, route.TopicHistory{Match: h.Match, Pattern: h.Topic, TopicLimits: route.TopicLimits{Events: h.PerTopic, Bytes: h.Bytes, MaxAge: h.MaxAge}, Disks: h.Disks})
 	}
 	return out
 }
@@ -221,6 +221,7 @@ func (n *Node) clusterConfig() cluster.Config {
 		Tables:    tables.Config{NodeName: n.name, Key: n.deriveSecret("ids"), Realms: n.realms, Decided: n.embedderSettings.newReplicator != nil},
 		Retention: tables.RetentionConfig{NodeName: n.name, Realms: n.realms, MaxEventsPerRealm: l.RetainedEvents, MaxBytesPerRealm: l.RetainedBytes, MaxTombstonesPerRealm: l.RetainedTombstones},
 		Traits:    n.advertisedTraits(), HistoryBytes: int(n.memoryBudgets.historyBytes), StorageConfig: n.env.StorageConfig,
+		SyncedHistoryBytes: l.SyncedHistoryBytes,
 
 		LocalDirectory: n.cfg.Directory == config.DirectoryQuery, ResumeGrace: n.cfg.ResumeGrace,
 		JoinTimeout: n.joinTimeout(), EvictAfter: max(k.Retain, k.LeaveGrace),

@@ -201,6 +201,12 @@ const (
 	//
 	// Remedy: Reconnect to another node.
 	CloseSystemShutdown = "wamp.close.system_shutdown"
+
+	// CloseDisksUnavailable means that a publication to a history with `disks` has waited 5 s for its acknowledgement. It may
+	// still be stored. Only clients that subscribe to `kleeblatt.node.on_drain`, as kleeblatt's own do, are disconnected for this.
+	//
+	// Remedy: Reconnect to another node, and resend the publications that have `x_once`. See the alarm `acks_withheld`.
+	CloseDisksUnavailable = "kleeblatt.close.disks_unavailable"
 )
 
 // Error URIs that only the clients and command-line tools create.
@@ -223,7 +229,7 @@ const (
 	ErrExecFailed = "kleeblatt.error.exec_failed"
 
 	// ErrMayHaveRun means that the JavaScript client lost its connection before it got the response to a call or an
-	// acknowledged publication.
+	// acknowledged publication. The HTTP bridge returns it if a publication has waited 5 s for disks.
 	//
 	// Remedy: Set `idempotent` on calls that may run twice, and `once` on publications. The client then retries them.
 	ErrMayHaveRun = "kleeblatt.error.may_have_run"

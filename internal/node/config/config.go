@@ -200,6 +200,8 @@ type History struct {
 	// applies to each topic's history.
 	PerTopic int           `shared:"omitzero"`
 	MaxAge   time.Duration `shared:"omitzero"` // how long a per-topic history stores an event; 0 for no limit
+	// Disks is how many nodes must have synced an event to disk before it is acknowledged: 1, 2, or 0 for none.
+	Disks int `shared:"omitzero"`
 }
 
 // ConflictPolicy specifies what happens to a registration if, after a partition heals, an earlier one exists for the same
@@ -312,10 +314,11 @@ type Limits struct {
 	RetainedBytes           int // the maximum total size of a realm's retained events
 	RetainedTombstones      int // the maximum number of cleared or expired retained events that a realm remembers
 	KeptTopicBytes          int // the maximum size of one kept subscription's replay buffer at one worker
-	// The next five fields are node-wide memory budgets in bytes. Zero selects the default, which depends on the
+	// The next six fields are node-wide memory budgets in bytes. Zero selects the default, which depends on the
 	// process's memory limit.
-	KeptBytes    int // the memory budget of all replay buffers
-	HistoryBytes int // the memory budget of all per-topic histories
+	KeptBytes          int // the memory budget of all replay buffers
+	HistoryBytes       int // the memory budget of the per-topic histories without the option disks
+	SyncedHistoryBytes int // the memory budget of those with it
 	// The budgets for the retained events of all realms, for the routing tables, and for the frames that peers have not
 	// acknowledged yet.
 	RetainedTotalBytes, TablesTotalBytes, LinkTotalBytes int64

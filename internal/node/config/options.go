@@ -89,7 +89,8 @@ var options = []option{
 		helpText: "subscription with an event history, which two nodes store for wamp.subscription.get_events. match is " +
 			"exact, prefix or wildcard. A history holds 1000 events and 1MiB unless you set events= or bytes=, and at most 8MiB. " +
 			"With per_topic=N in place of events=, each matching topic keeps its own last N events, for at most max_age=TIME if " +
-			"that is set, and REALM may be a template",
+			"that is set, and REALM may be a template. With disks=2, which needs per_topic, max_age and a durable realm, a publication " +
+			"is acknowledged once two nodes in different zones have synced it to disk; disks=1 is for development",
 		set: func(c *Config, v string) error {
 			h, err := parseHistory(v)
 			c.Histories = append(c.Histories, h)
@@ -380,9 +381,13 @@ var options = []option{
 		helpText: "maximum bytes awaiting acknowledgement from other nodes. Above the limit, events are dropped for the nodes that are furthest behind",
 		set:      bytesOption(func(c *Config) *int64 { return &c.Limits.LinkTotalBytes }, 1<<20, 1<<40)},
 	{key: "limits.history_bytes", valuePlaceholder: "BYTES", helpGroup: groupLimits, defaultText: "256MiB, at most 1/16 of the memory limit",
-		helpText: "maximum size of the histories with per_topic on this node. Above the limit, the largest topic of the largest realm " +
+		helpText: "maximum size of the histories with per_topic and without disks on this node. Above the limit, the largest topic of the largest realm " +
 			"loses its oldest events",
 		set: bytesOption(func(c *Config) *int { return &c.Limits.HistoryBytes }, 64<<10, 1<<40)},
+	{key: "limits.synced_history_bytes", valuePlaceholder: "BYTES", helpGroup: groupLimits, defaultText: "the value of limits.history_bytes",
+		helpText: "maximum size of the histories with disks on this node. They are never evicted, so the node refuses publications " +
+			"instead. One realm can use three quarters of it",
+		set: bytesOption(func(c *Config) *int { return &c.Limits.SyncedHistoryBytes }, 64<<10, 1<<40)},
 	{key: "limits.kept_bytes", valuePlaceholder: "BYTES", helpGroup: groupLimits, defaultText: "1/16 of the memory limit, or else of the machine's memory and at least 64MiB",
 		helpText: "maximum size of this node's replay buffers, including its copies for other nodes",
 		set:      bytesOption(func(c *Config) *int { return &c.Limits.KeptBytes }, 1<<10, 1<<40)},
@@ -431,6 +436,7 @@ var hasComputedDefault = map[string]bool{
 	"reload_keeps_grants": true, "metrics_prefixes": true, "calls_failing_ignore": true,
 	"limits.outbox_total":   true,
 	"limits.retained_total": true, "limits.tables_total": true, "limits.link_total": true, "limits.kept_bytes": true, "limits.history_bytes": true,
+	"limits.synced_history_bytes": true,
 }
 
 var logLevels = map[string]slog.Level{"debug": slog.LevelDebug, "info": slog.LevelInfo, "warn": slog.LevelWarn, "error": slog.LevelError}

@@ -3,6 +3,7 @@ package config
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -55,8 +56,13 @@ func parseHistory(v string) (h History, err error) {
 			if err != nil || h.MaxAge < time.Second || h.MaxAge > maxHistoryAge {
 				return h, fmt.Errorf("max_age: %s is not a time from 1s to 365d, such as 90m or 7d", quoteForError(value))
 			}
+		case "disks":
+			if value != "1" && value != "2" {
+				return h, fmt.Errorf("disks: %s is not 2, or 1 for development", quoteForError(value))
+			}
+			h.Disks, _ = strconv.Atoi(value)
 		default:
-			return h, fmt.Errorf("unknown history option %s: the topic can be followed by match=, events=, bytes=, per_topic= and max_age=", quoteForError(p))
+			return h, fmt.Errorf("unknown history option %s: the topic can be followed by match=, events=, bytes=, per_topic=, max_age= and disks=", quoteForError(p))
 		}
 	}
 	if h.PerTopic != 0 && h.Events != 0 {
@@ -64,6 +70,9 @@ func parseHistory(v string) (h History, err error) {
 	}
 	if h.PerTopic == 0 && h.MaxAge != 0 {
 		return h, errors.New("max_age= requires per_topic=")
+	}
+	if h.Disks != 0 && h.MaxAge == 0 {
+		return h, errors.New("disks= requires per_topic= and max_age=, because such a history is never evicted")
 	}
 	if !wamp.ValidURI([]byte(h.Topic), h.Match, false) {
 		return h, fmt.Errorf("%s is not a valid topic for match=%s", quoteForError(h.Topic), h.Match)
@@ -89,7 +98,23 @@ func (p *parser) validateHistories() {
 		case isTemplate && h.PerTopic == 0:
 			p.addProblem(p.locationOf("history", i), "the history is for the realm template %s, which requires per_topic=", h.Realm)
 		}
+		if h.Disks == 0 {
+			continue
+		}
+		if realm := p.config.volatileRealmOf(h); realm != "" {
+			p.addProblem(p.locationOf("history", i), "the history has disks=, but realm %s is not durable: set durable and retain_for for that realm", realm)
+		}
 	}
+}
+
+// volatileRealmOf returns a realm or template that the history applies to and that is not durable, or "".
+func (c *Config) volatileRealmOf(h History) string {
+	for _, r := range c.Realms {
+		if !r.Durable && slices.Contains(c.TopicHistoriesOf(r.Name), h) {
+			return r.Name
+		}
+	}
+	return ""
 }
 
 // TopicHistoriesOf returns the per-topic histories of a configured realm or template, in their order of precedence. For

@@ -30,6 +30,25 @@ func TestHistoryPerTopic(t *testing.T) {
 	}
 }
 
+func TestDisksFailsClosed(t *testing.T) {
+	const durable, history = "tenant.*,durable,retain-for=never", "tenant.*,a,per_topic=5,max_age=1h,disks=2"
+	if c := mustParse(t, "--data", t.TempDir(), "--realm", durable, "--history", history); c.Histories[0].Disks != 2 {
+		t.Errorf("got %+v", c.Histories)
+	}
+	for want, args := range map[string][]string{
+		"is not 2, or 1":                   {"--realm", durable, "--history", "tenant.*,a,per_topic=5,max_age=1h,disks=3"},
+		"for development":                  {"--realm", durable, "--history", "tenant.*,a,per_topic=5,max_age=1h,disks=0"},
+		"requires per_topic= and max_age=": {"--realm", durable, "--history", "tenant.*,a,per_topic=5,disks=2"},
+		"disks= requires per_topic=":       {"--realm", durable, "--history", "tenant.*,a,disks=1"},
+		"realm tenant.* is not durable":    {"--realm", "tenant.*", "--history", history},
+		"realm tenant.a is not durable":    {"--realm", durable, "--realm", "tenant.a", "--history", history},
+	} {
+		if _, err := parse(append(args, "--data", t.TempDir()), testEnv()); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %s", args, err, want)
+		}
+	}
+}
+
 func TestHistoryTopicThatLooksLikeAPatternIsWarnedAbout(t *testing.T) {
 	for topic, want := range map[string]bool{"app.room.*": true, "app.{authid}.inbox": true, "app.room.,match=prefix": false} {
 		c := mustParse(t, "--realm", "tenant.*", "--history", "tenant.*,"+topic+",per_topic=5")

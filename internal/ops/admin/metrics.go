@@ -156,8 +156,12 @@ var metrics = []metric{
 
 	{"kleeblatt_history_topics", metricTypeGauge, "", "Topics whose per_topic history this node holds.",
 		intCollector(func(c *Counters) int { return c.HistoryTopics })},
-	{"kleeblatt_history_bytes", metricTypeGauge, "", "Approximate size of those histories in bytes, which limits.history_bytes bounds.",
+	{"kleeblatt_history_bytes", metricTypeGauge, "", "Approximate size in bytes of those without the option disks, which limits.history_bytes bounds.",
 		intCollector(func(c *Counters) int { return c.HistoryBytes })},
+	{"kleeblatt_history_synced_bytes", metricTypeGauge, "", "Approximate size in bytes of those with the option disks, which limits.synced_history_bytes bounds.",
+		intCollector(func(c *Counters) int { return c.SyncedHistoryBytes })},
+	{"kleeblatt_history_withheld_acks", metricTypeGauge, "", "Publications of this node's clients whose acknowledgement is waiting for disks.",
+		intCollector(func(c *Counters) int { return c.WithheldAcks })},
 
 	{"kleeblatt_revocations", metricTypeGauge, "", "Revoked users and tokens in all realms whose revocation has not expired.",
 		intCollector(func(c *Counters) int { return c.Revocations })},

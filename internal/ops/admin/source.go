@@ -141,6 +141,8 @@ type Counters struct {
 	RetainedAdopted    uint64 // retained events that this node has taken over from gone nodes
 
 	HistoryTopics, HistoryBytes int // the number and total size of the per-topic histories on this node
+	SyncedHistoryBytes          int // the size of those with the option disks, which HistoryBytes does not include
+	WithheldAcks                int // the publications that wait for disks
 
 	Revocations int // the revoked users and tokens in all realms
 

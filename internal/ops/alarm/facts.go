@@ -57,6 +57,10 @@ type Facts struct {
 
 	// NodesLostTogether are the nodes that may have held both copies of some per-topic histories, if they were lost recently.
 	NodesLostTogether []string
+	// WithheldAckCause is why the node cannot acknowledge publications to histories with the option disks, or "".
+	WithheldAckCause string
+	// NodesWithOtherDisks are the peers that run an older release, or have that option on other histories than this node.
+	NodesWithOtherDisks []string
 
 	TokenKeyFiles []UnusableFile  // the key files that the setting jwt.keys names and that cannot be used
 	TokenKeyURLs  []FailingKeyURL // key and discovery URLs whose last fetch failed

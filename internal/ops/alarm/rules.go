@@ -28,6 +28,8 @@ const (
 	// budgetNearLimitPercent is the usage of a memory budget, in percent, that raises an alarm. The alarm is an early
 	// warning: from 75 %, the node refuses requests of the sessions that use the most memory.
 	budgetNearLimitPercent = 70
+	// withheldAckGracePeriod covers a reload of all nodes, and a link that reconnects.
+	withheldAckGracePeriod = 3 * time.Second
 )
 
 // rule defines one kind of alarm, and how to detect its condition.
@@ -102,6 +104,24 @@ var rules = []rule{
 				found(condition{text: "the disk is too slow: changes to durable realms have been waiting for " + f.DiskLag.Round(time.Second).String()})
 			case f.DiskDelays > before.DiskDelays:
 				found(condition{text: "the disk was too slow or failing for a moment, and has caught up"})
+			}
+		},
+	}, {
+		name: "acks_withheld", severity: Critical, raiseAfter: withheldAckGracePeriod,
+		remedyText: "The node delivers these publications, and acknowledges them once two nodes in different zones have them on disk. " +
+			"Start or reconnect a node in another zone, or check the named nodes. For a single node in development, use disks=1",
+		detectConditions: func(f, _ *Facts, found func(condition)) {
+			if f.WithheldAckCause != "" {
+				found(condition{text: "cannot acknowledge publications to histories with disks: " + f.WithheldAckCause})
+			}
+		},
+	}, {
+		name: "disks_mismatch", severity: Critical, raiseAfter: withheldAckGracePeriod,
+		remedyText: "A node without the option never counts as a disk, and acknowledges its own clients' publications before they are on disk. " +
+			"Upgrade it, and use the same history settings on all nodes",
+		detectConditions: func(f, _ *Facts, found func(condition)) {
+			for _, name := range f.NodesWithOtherDisks {
+				found(condition{subject: name, text: "node " + name + " runs release 0.4 or older, or does not have the option disks on the same histories"})
 			}
 		},
 	}, {

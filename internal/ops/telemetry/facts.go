@@ -29,6 +29,8 @@ func (s *Sample) Facts() alarm.Facts {
 	f.Workers = len(s.Workers)
 	f.KeylessIssuers = s.KeylessIssuers
 	f.NodesLostTogether = s.Cluster.Histories.NodesLostTogether
+	f.WithheldAckCause = s.Cluster.Histories.WithheldCause
+	f.NodesWithOtherDisks = s.Cluster.Histories.NodesWithOtherDisks
 	f.ProgramPanics = s.ProgramPanics
 	storageStats := &s.Cluster.Storage
 	f.DiskDelays, f.StoreSetAside = storageStats.Delays, storageStats.SetAsideCause

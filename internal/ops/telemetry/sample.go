@@ -113,6 +113,7 @@ func orSetStatuses(all []gossip.PartStatus) (out []admin.ORSetStatus) {
 func (s *Sample) limitsReached() (list []alarm.Count, realmLimitRefusals uint64) {
 	counts := s.Cluster.Retention.Limited
 	counts.Add(&s.TimesReachedByLimit)
+	counts[route.LimitSyncedHistoryBytes] += s.Cluster.Histories.SyncedRefused
 	var rate, message, kept uint64
 	refusedHistoryReads := s.Cluster.Histories.ReadsRefused
 	oversizedHistoryEvents := s.Cluster.Histories.TooLarge

@@ -29,6 +29,8 @@ const (
 	LimitCallData // the call data that a worker stores; not configurable
 	// the limit on pausing a callee whose caller reads progressive results slowly; not configurable
 	LimitSlowCaller
+	LimitSyncedHistoryBytes
+	LimitWithheldAcks // the publications of a worker that wait for disks; not configurable
 	numLimitKinds
 )
 
@@ -41,7 +43,7 @@ var limitNames = [numLimitKinds]string{
 	"limits.retained_total", "limits.retained_tombstones", "retained event size",
 	"limits.connections", "pending authentication requests", "pending meta calls", "pending lists", "pending barriers and claims",
 	"delayed events",
-	"stored call data", "the pause for a slow caller",
+	"stored call data", "the pause for a slow caller", "limits.synced_history_bytes", "publications waiting for disks",
 }
 
 // String returns the limit's configuration key.

@@ -53,6 +53,9 @@ const (
 	// OpRecheckDone reports that the worker has authorized a user's grants again. Op.Session holds the id of the recheck.
 	OpRecheckDone
 	OpRecheckFailed // like OpRecheckDone, but the authorizer has failed to decide about some grant
+
+	// OpAbandonTickets reports that no publisher waits for some Op.SyncTicket any more. Op.Element has the output of AppendSyncTicket.
+	OpAbandonTickets
 )
 
 // Op is a proposed change of the tables.
@@ -77,6 +80,7 @@ type Op struct {
 	User                  UserKey // for OpRetain: the user whose budget is charged for the event; 0 charges the session
 	RetainFor             int64   // for OpRetain: the option x_retain_for in milliseconds, or 0 if it is not set
 	HistoryClock          int64   // for OpAdvanceHistoryClock: the clock in a publisher's receipt
+	SyncTicket            uint64  // for OpRecordInHistory: if not 0, PUBLISHED waits until InHistorySynced has this number
 	Owner                 string  // for OpRegister: the hash of the option x_owner, or "" if it is not set
 	Shard                 uint64  // for OpRegister: the hash of the option x_shard, or 0 if it is not set
 	// Element is an encoded element of the node's set. For OpSubscribe it may hold the encoded interest, and the URI

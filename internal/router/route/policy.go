@@ -83,6 +83,8 @@ type Principals struct {
 type Policy struct {
 	hasTopicHistories         bool // some realm or template has per-topic histories
 	hasVolatileTopicHistories bool // one of those is not durable
+	historyDisks              int
+	syncedHistoriesDigest     uint64
 
 	principals          *Principals             // the identities that may have a session; if nil, every session may stay
 	users               map[string][]*auth.User // the configured users, by authid
@@ -103,10 +105,12 @@ func newPolicy(configs []RealmConfig, templates []RealmTemplate) *Policy {
 	p.hasVolatileTopicHistories = anyRealmConfig(configs, templates, func(c RealmConfig) bool { return len(c.TopicHistories) > 0 && !c.Durable })
 	for i := range configs {
 		p.configByRealmName[configs[i].Name] = &configs[i]
+		p.addSyncedHistories(configs[i].Name, configs[i].TopicHistories)
 		p.addCalloutProcedures(&configs[i])
 		p.setRealmless(configs[i].RealmlessAuth)
 	}
 	for i := range templates {
+		p.addSyncedHistories(templates[i].Pattern, templates[i].TopicHistories)
 		p.addCalloutProcedures(&templates[i].RealmConfig)
 		p.setRealmless(templates[i].RealmlessAuth)
 	}

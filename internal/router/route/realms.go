@@ -33,6 +33,8 @@ type Realms struct {
 	// The following fields are large. They come last, so that the small fields above stay close together in memory.
 	TablesByUser UserCounts // the bytes of the Tables budget that each local user holds; used when the budget is nearly full
 	sessionPool  sessionPool
+	// SyncedHistories is the memory budget of the histories that have TopicHistory.Disks.
+	SyncedHistories RealmBudget
 }
 
 // NewRealms returns the configured realms with empty routing tables.

@@ -72,6 +72,14 @@ func ValidateRealms(configs []RealmConfig, templates []RealmTemplate, maxTemplat
 			return fmt.Errorf("realm %q is defined twice", name)
 		}
 		seen[name] = true
+		if err := checkDisks(name, &configs[i]); err != nil {
+			return err
+		}
+	}
+	for i := range templates {
+		if err := checkDisks(templates[i].Pattern, &templates[i].RealmConfig); err != nil {
+			return err
+		}
 	}
 	return checkTemplates(templates)
 }

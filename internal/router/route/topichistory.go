@@ -2,9 +2,11 @@ package route
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
+	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/wamp"
 )
@@ -33,6 +35,9 @@ type TopicHistory struct {
 	Match   wamp.Match
 	Pattern string
 	TopicLimits
+	// Disks is how many nodes in different zones must have synced an event to disk before it is acknowledged: 1 or 2. With 0,
+	// the acknowledgement waits for no disk.
+	Disks int
 }
 
 // TopicHistories are the per-topic histories of a realm. The first one that matches a topic applies.
@@ -48,7 +53,7 @@ func (list TopicHistories) Limits(topic string) (TopicLimits, bool) {
 func (list TopicHistories) Entry(topic string) (TopicHistory, bool) {
 	for i := range list {
 		if h := &list[i]; auth.Matches(h.Match, h.Pattern, topic) && !wamp.IsReservedURI(wamp.UnsafeBytes(topic)) {
-			return TopicHistory{h.Match, h.Pattern, TopicLimits{h.Events, cmp.Or(h.Bytes, defaultHistoryBytes), h.MaxAge}}, true
+			return TopicHistory{h.Match, h.Pattern, TopicLimits{h.Events, cmp.Or(h.Bytes, defaultHistoryBytes), h.MaxAge}, h.Disks}, true
 		}
 	}
 	return TopicHistory{}, false
@@ -59,6 +64,29 @@ func (p *Policy) HasTopicHistories() bool { return p.hasTopicHistories }
 
 // HasVolatileTopicHistories reports whether a realm or template that is not durable has per-topic histories.
 func (p *Policy) HasVolatileTopicHistories() bool { return p.hasVolatileTopicHistories }
+
+// HistoryDisks returns the highest TopicHistory.Disks of all realms and templates.
+func (p *Policy) HistoryDisks() int { return p.historyDisks }
+
+// SyncedHistoriesDigest returns a hash of the histories that have TopicHistory.Disks, or 0 if there are none.
+func (p *Policy) SyncedHistoriesDigest() uint64 { return p.syncedHistoriesDigest }
+
+// checkDisks returns an error if a realm or template has a history with TopicHistory.Disks, but is not durable.
+func checkDisks(name string, c *RealmConfig) error {
+	if !c.Durable && slices.ContainsFunc(c.TopicHistories, func(h TopicHistory) bool { return h.Disks > 0 }) {
+		return fmt.Errorf("realm %q has a history with disks=, but is not durable: set durable for it, and restart the node", name)
+	}
+	return nil
+}
+
+func (p *Policy) addSyncedHistories(realm string, list TopicHistories) {
+	for _, h := range list {
+		if h.Disks > 0 {
+			p.historyDisks = max(p.historyDisks, h.Disks)
+			p.syncedHistoriesDigest += broker.Prefers(broker.Hash(realm+" "+h.Pattern), uint64(h.Match)<<8|uint64(h.Disks))
+		}
+	}
+}
 
 // TopicHistories returns the per-topic histories of a realm, which need not be open. p may be nil.
 func (p *Policy) TopicHistories(realm string) TopicHistories {

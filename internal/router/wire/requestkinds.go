@@ -83,6 +83,17 @@ const (
 
 	// 64 to 67 are reserved, because release 0.2 used them.
 
+	// The following requests serve histories with the option disks (internal/store/pertopic). Release 0.4 refuses them.
+
+	// RequestSyncedPush is RequestTopicPush for such histories. The receiver responds once the events are on its disk.
+	RequestSyncedPush RequestKind = 72
+	// RequestSyncedHandover is the same for RequestTopicHandover.
+	RequestSyncedHandover RequestKind = 73
+	// RequestSyncedOffer is the same for RequestTopicOffer.
+	RequestSyncedOffer RequestKind = 74
+	// RequestSyncedHistories has a hash of the sender's histories with that option, and the response has the receiver's.
+	RequestSyncedHistories RequestKind = 75
+
 	// Revocations (internal/store/revocation/replica). Entries are encoded by revocation.AppendEntry.
 
 	// RequestRevocationPush has one entry. The response reports whether the receiver now holds it, and the result of ending

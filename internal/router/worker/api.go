@@ -68,6 +68,9 @@ const (
 	// InPublisherLimit reports that the event loop cannot write events fast enough. The ID field holds the bytes of
 	// output that each publisher may cause before it is paused, or 0 when the limit ends.
 	InPublisherLimit
+	// InHistorySynced reports that publications are on enough disks. The Text field holds their tickets (see
+	// route.AppendSyncTicket), and the Token field the clock that orders the histories' events.
+	InHistorySynced
 )
 
 // Input is the input of one Step. Now is the loop iteration's reading of a monotonic clock, in nanoseconds.

@@ -69,6 +69,9 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 	if stream != nil {
 		stream.AssignPublicationID(w.now, f, o.StreamNumber)
 	}
+	if to.historyDisks != 0 && !w.eventRecovery.withheldAcks.admit(slot, m, f, to.historyLimits, w.now) {
+		return
+	}
 	if o.RetainRequired {
 		w.retainBeforeDelivery(slot, m, f, stream)
 		return
@@ -121,10 +124,16 @@ func (w *Worker) attachSequenceNumber(f *wire.Frame, to *topicMatches, acknowled
 		w.fanout.oversizedEvents.report(w, &w.stats.HistoryTooLarge, w.now, f, size)
 		return true
 	}
-	if acknowledge {
+	op := route.Op{Kind: route.OpRecordInHistory, Element: string(frame)}
+	switch {
+	case !acknowledge:
+	case to.historyDisks != 0:
+		op.SyncTicket = w.eventRecovery.withheldAcks.issueTicket(f.Number, len(frame))
+	default:
+		op.PublisherAwaitsRecord = true
 		w.eventRecovery.ackQueues.historyConfirmationsRequested++
 	}
-	w.notifyTables(route.Op{Kind: route.OpRecordInHistory, Element: string(frame), PublisherAwaitsRecord: acknowledge})
+	w.notifyTables(op)
 	return false
 }
 

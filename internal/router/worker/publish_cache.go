@@ -19,6 +19,7 @@ type topicMatches struct {
 	trafficCounters      traffic.TopicRef
 	hasHistory           bool              // the topic has a history of its own
 	historyLimits        route.TopicLimits // the limits of that history
+	historyDisks         int               // its option disks, or 0
 }
 
 func (m *topicMatches) recompute(x *realmCache, topic []byte) {
@@ -33,8 +34,12 @@ func (m *topicMatches) recompute(x *realmCache, topic []byte) {
 		m.nodes.Or(e.Nodes)
 	}
 	m.hasHistory = false
+	m.historyDisks = 0
 	if x.histories != nil {
-		m.historyLimits, m.hasHistory = x.histories.Limits(wamp.UnsafeString(topic))
+		var entry route.TopicHistory
+		entry, m.hasHistory = x.histories.Entry(wamp.UnsafeString(topic))
+		m.historyLimits = entry.TopicLimits
+		m.historyDisks = entry.Disks
 	}
 }
 

@@ -21,6 +21,7 @@ type recoveryState struct {
 	historyReads      historyReads
 	readScheduler     readScheduler
 	ackQueues         ackQueues
+	withheldAcks      withheldAcks
 	keptSubscriptions keptSubscriptions
 }
 
@@ -38,6 +39,7 @@ type storeHost struct {
 
 func (w *Worker) initEventStore() {
 	c := &w.config
+	w.eventRecovery.withheldAcks.init(workerWithheldAckHost{w}, &w.config.Realms.SyncedHistories)
 	w.eventRecovery.readScheduler.init(workerReadHost{w}, w.outgoingCalls, c)
 	w.eventRecovery.host.worker = w
 	bytes := c.KeptBytes

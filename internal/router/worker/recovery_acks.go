@@ -47,6 +47,7 @@ type pendingAck struct {
 	needsReplica                 bool   // the publication is in a replay buffer, so a replica must confirm it first
 	reportsTooLarge              bool   // PUBLISHED reports that the publication was too large for a history
 	requiredHistoryConfirmations uint64 // the value that ackQueues.historyConfirmationsReceived must reach; 0 if no history is involved
+	diskTicket                   uint64 // the publication's ticket in withheldAcks; 0 if it waits for no disk
 	stream                       *eventstore.OnceStream
 	streamSeq                    uint64
 
@@ -119,6 +120,9 @@ func (s *ackQueues) removeEnded() {
 func (w *Worker) acknowledgePublication(slot uint32, request uint64, f *wire.Frame, stream *eventstore.OnceStream, tooLarge bool) {
 	a := pendingAck{requestOrCallID: request, publicationID: f.ID, sequenceNumber: f.Number, needsReplica: f.Flags&wire.FlagInReplayBuffer != 0, stream: stream, streamSeq: f.Once.N - 1}
 	if f.Flags&wire.FlagRecordedInHistory != 0 {
+		a.diskTicket = w.eventRecovery.withheldAcks.withholdIssued(f.Number, slot, w.now)
+	}
+	if f.Flags&wire.FlagRecordedInHistory != 0 && a.diskTicket == 0 {
 		a.requiredHistoryConfirmations = w.eventRecovery.ackQueues.historyConfirmationsRequested
 	}
 	// Other WAMP libraries reject a PUBLISHED that has details.
@@ -161,6 +165,9 @@ func (w *Worker) queueGoodbye(slot uint32) {
 }
 
 func (w *Worker) isAckReady(a *pendingAck) bool {
+	if a.diskTicket != 0 && w.eventRecovery.withheldAcks.isWithheld(a.diskTicket) {
+		return false
+	}
 	return a.requiredHistoryConfirmations <= w.eventRecovery.ackQueues.historyConfirmationsReceived && (!a.needsReplica || w.eventRecovery.store.IsReplicated(a.sequenceNumber)) && (w.now >= a.syncDeadline || w.eventRecovery.store.SyncConfirmed(a.syncTicket))
 }
 
@@ -242,6 +249,7 @@ func (w *Worker) sendReadyAcks() {
 
 func (w *Worker) dropAcks(slot uint32) {
 	if q := w.eventRecovery.ackQueues.bySlot[slot]; q != nil {
+		w.eventRecovery.withheldAcks.abandon(q.list)
 		q.hasEnded, q.list = true, nil
 		delete(w.eventRecovery.ackQueues.bySlot, slot)
 	}

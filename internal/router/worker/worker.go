@@ -367,6 +367,8 @@ func (w *Worker) onControlInput(in *Input) {
 		w.onRetainedMissed(in)
 	case InHistoryRecorded:
 		w.onHistoryConfirmed(in.ID, int64(in.Token))
+	case InHistorySynced:
+		w.eventRecovery.withheldAcks.onSynced(in.Text, int64(in.Token), w.now)
 	case InEventStoreView:
 		w.onEventStoreView(in.View)
 	case InRealmsFreed:
@@ -500,6 +502,10 @@ func (w *Worker) onTick() {
 		}
 		if t.kind == linkPauseTimer {
 			w.onLinkPauseTimer(uint8(t.key))
+			continue
+		}
+		if t.kind == withheldAckTimer {
+			w.eventRecovery.withheldAcks.onTimer(w.now)
 			continue
 		}
 		if t.kind == drainTimer {

@@ -1,6 +1,8 @@
 package history
 
 import (
+	"math"
+
 	"kleeblatt/broker"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
@@ -67,4 +69,14 @@ func CheckRecordSize(f *wire.Frame, frameBytes int, limits route.TopicLimits) Ov
 		frameBytes += wire.UnusedUintBytes(f.Node) + wire.UnusedUintBytes(f.Number)
 	}
 	return checkSize(frameBytes, limits.Bytes)
+}
+
+// MaxRecordBytes returns the largest size that AppendRecordFrame can produce for a publication that has no sequence number yet.
+// It may overwrite the capacity of scratch.
+func MaxRecordBytes(f *wire.Frame, scratch []byte) int {
+	largest := *f
+	largest.Flags |= wire.FlagRecordedInHistory
+	largest.Node, largest.Worker, largest.Number = math.MaxUint64, math.MaxUint8, math.MaxUint64
+	largest.Payload.Raw = nil
+	return len(AppendRecordFrame(scratch[:0], &largest)) + len(f.Payload.Raw)
 }

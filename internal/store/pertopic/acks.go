@@ -102,6 +102,7 @@ func (h *Histories) awaitConfirmation(a pendingAck) {
 // A push that starts at the retry's timestamp would otherwise confirm them without containing the event.
 func (h *Histories) moveAcksToOriginal(k Key, retry, original int64) {
 	t := h.store.Get(k)
+	h.moveWaitsToOriginal(t, retry, original)
 	for a := range h.pendingAcks.acksIn(sentRange{t, retry, retry + 1}, math.MaxUint64) {
 		a.changeTimestamp = original
 		for _, peer := range [...]*replica{a.replicas[0], a.replicas[1], a.fallbackReplica} {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/wamp"
 )
 
@@ -16,7 +17,7 @@ var (
 	errReadsRefused = errors.New("the node has reached its limit of waiting history reads; retry later")
 	errLegacyPeer   = errors.New("a node of release 0.3 or older cannot delete its copy; upgrade all nodes, and retry")
 	errNoCapacity   = errors.New("the realm has used up its share of the limit of cleared histories; raise limits.history_bytes, " +
-		"or set max_age so that cleared histories expire earlier")
+		"or limits.synced_history_bytes for a history with disks, or set max_age so that cleared histories expire earlier")
 )
 
 // Clear deletes the events of a topic that were published before the call. It deletes them on all nodes, including
@@ -76,6 +77,10 @@ func (h *Histories) markCleared(k Key, clearTimestamp int64, otherHolders []stri
 		done(ErrNoHistory)
 		return
 	}
+	if err := h.syncedClearError(entry); err != nil {
+		done(err)
+		return
+	}
 	t := h.mergeLocalEvents(k, entry, &dropSummary{Bounds: Bounds{clearedAt: clearTimestamp}}, nil)
 	if t.IsRemoved() {
 		h.clearsRefused++
@@ -85,14 +90,36 @@ func (h *Histories) markCleared(k Key, clearTimestamp int64, otherHolders []stri
 	h.queueForReplicas(t, clearTimestamp)
 	for _, peer := range h.peerReplicas {
 		if slices.Contains(otherHolders, peer.Name) && !slices.Contains(t.replicas[:], peer) {
-			peer.newEventBacklog.add(t, clearTimestamp)
+			peer.backlogsOf(t).newEventBacklog.add(t, clearTimestamp)
 		}
+	}
+	if t.isSynced() {
+		h.syncWaits.clearCount++
+		h.awaitDisks(&syncWait{topic: t, changeTimestamp: clearTimestamp, onConfirmed: func() {
+			h.syncWaits.clearCount--
+			done(nil)
+		}})
+		return
 	}
 	h.awaitConfirmation(pendingAck{topic: t, changeTimestamp: clearTimestamp, onConfirmed: func() { done(nil) }})
 }
 
+// syncedClearError returns why a topic of this configuration entry cannot be cleared on enough disks now, or nil.
+func (h *Histories) syncedClearError(entry route.TopicHistory) error {
+	if cause := h.missingZoneCause(); entry.Disks == replicaCount && cause != "" {
+		return fmt.Errorf("the history has disks=2, and %s; retry later", cause)
+	}
+	if entry.Disks > 0 && h.syncWaits.clearCount >= maxWaitingClears {
+		return errors.New("too many cleared histories are waiting for disks; retry later")
+	}
+	return nil
+}
+
 // lacksCapacityToClear reports whether this node would refuse to store one more cleared log of a topic's realm.
 func (h *Histories) lacksCapacityToClear(k Key) bool {
+	if h.syncsTopic(k) {
+		return !h.hasCapacityFor(topicSection{Key: k})
+	}
 	return !h.store.hasCapacityToClear(k, h.policy.Templated(k.Realm))
 }
 

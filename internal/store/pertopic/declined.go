@@ -23,6 +23,16 @@ func (h *Histories) appendEvictedOnArrival(response []byte, pushed []topicSectio
 	return response
 }
 
+// appendRefusal appends a section that reports all pushed events of a topic as evicted. The sender of a plain push knows no
+// other way to decline them.
+func appendRefusal(response []byte, pushed topicSection) []byte {
+	m := new(dropSummary)
+	if n := len(pushed.records); n > 0 {
+		m.evictedUpToTimestamp = pushed.records[n-1].Stamp
+	}
+	return appendSection(response, topicSection{Key: pushed.Key, dropSummary: m})
+}
+
 // excludeEvictedEvents removes the events that k has evicted on arrival from the ranges that its response to p confirms.
 func (h *Histories) excludeEvictedEvents(k *replica, p *pushRequest, evicted []topicSection) {
 	if len(evicted) == 0 {

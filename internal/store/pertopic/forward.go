@@ -39,7 +39,7 @@ func (h *Histories) mayDropConfirmedEvents(t *Topic) bool {
 		return false
 	}
 	h.updateReplicas(t, true)
-	return !h.isReplicaOf(t) && !h.isLeaving && !t.isSpareCopy
+	return !h.isReplicaOf(t) && !h.isLeaving && !t.isSpareCopy && !h.isNeededInThisZone(t)
 }
 
 // dropConfirmedEvents deletes the confirmed events of the forwarded topics that exceed their limits.
@@ -54,6 +54,7 @@ func (h *Histories) dropConfirmedEvents() {
 		unconfirmedSince[t] = math.MaxInt64
 	}
 	h.delayedForwards.lowerToUnconfirmed(unconfirmedSince)
+	h.syncWaits.lowerToUnconfirmed(unconfirmedSince)
 	for _, k := range h.peerReplicas {
 		for _, b := range k.backlogs() {
 			b.lowerToUnconfirmed(unconfirmedSince)

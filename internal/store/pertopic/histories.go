@@ -40,6 +40,13 @@ type Host interface {
 	// AcknowledgePublications reports that the next n publications that a worker passed to Record with awaited set may be
 	// acknowledged to their publishers. clock is at least as late as their ordering timestamps (see AdvanceClock).
 	AcknowledgePublications(worker, n int, clock int64)
+	// AcknowledgeSynced is the same for publications that were passed to RecordSynced. tickets is a list of route.AppendSyncTicket.
+	AcknowledgeSynced(worker int, tickets string, clock int64)
+	// AfterCommit starts a commit, and calls f once all changes that the ChangeListener has received so far are on disk. It
+	// calls the functions in order, and never before it has returned.
+	AfterCommit(f func())
+	// DiskIsFailing reports whether the last commit has failed.
+	DiskIsFailing() bool
 }
 
 // Stats describe the per-topic histories of one node.
@@ -54,6 +61,14 @@ type Stats struct {
 	AbsentNodes []string
 	// NodesLostTogether are the nodes that may have held both copies of some topics, if they were lost recently.
 	NodesLostTogether []string
+
+	// The following fields concern the histories with the option disks.
+	SyncedBytes   int    // their total size, which Bytes does not include
+	SyncedRefused uint64 // the number of pushes and events without an acknowledgement that their budget has refused
+	WithheldAcks  int    // the number of changes that wait for disks
+	WithheldCause string // why this node cannot acknowledge changes, or ""
+	// NodesWithOtherDisks are the peers that run an older release, or have the option on other histories than this node.
+	NodesWithOtherDisks []string
 }
 
 // Histories is one node's part of the per-topic histories.
@@ -71,6 +86,7 @@ type Histories struct {
 	replicationState
 	zoneState
 	pendingAcks pendingAckQueue
+	syncWaits   syncWaits
 	readQueue   readQueue
 	startup     startupState
 
@@ -80,7 +96,9 @@ type Histories struct {
 	// the node may announce its exit before a further change of its roll entry would reach the peers.
 	hasLeftRoll bool
 
-	oversizedEventCount, clearsRefused uint64
+	awaitedCommitCount int // the number of peers' requests that wait for this node's disk
+
+	oversizedEventCount, clearsRefused, syncedRefusedCount uint64
 
 	unscannedTopicCount int   // the topics below this index in the store have yet to be checked by scanTopics
 	nextScanAt          int64 // when the next periodic scan of all topics starts; 0 if none is scheduled
@@ -88,7 +106,7 @@ type Histories struct {
 
 // New returns the histories of a node without peers. budget is in bytes.
 func New(config roll.Config, budget int, policy *route.Policy, host Host) *Histories {
-	h := &Histories{host: host, store: Store{BudgetBytes: budget}, roll: roll.New(config, host)}
+	h := &Histories{host: host, store: Store{BudgetBytes: budget, syncedBudget: new(route.RealmBudget)}, roll: roll.New(config, host)}
 	h.localReplica = newReplica(Peer{Name: config.Name})
 	h.replicaChoiceVersion = 1
 	h.store.onlyForwards = h.onlyForwards
@@ -108,6 +126,11 @@ func (h *Histories) Stats() Stats {
 	s := Stats{
 		Topics: h.store.Len(), Bytes: h.store.Bytes(), Evicted: h.store.EvictedEventCount(),
 		TooLarge: h.oversizedEventCount, ReadsRefused: h.readQueue.refusedCount, ClearsRefused: h.clearsRefused,
+		SyncedBytes: int(h.store.syncedBudget.Used()), SyncedRefused: h.syncedRefusedCount, WithheldAcks: h.syncWaits.count,
+	}
+	if h.policy.HistoryDisks() > 0 {
+		s.WithheldCause = h.withheldCause()
+		s.NodesWithOtherDisks = h.nodesWithOtherOption()
 	}
 	if h.policy.HasTopicHistories() {
 		s.AbsentNodes = h.roll.NodeSummary().AbsentNodes
@@ -120,7 +143,7 @@ func (h *Histories) Stats() Stats {
 // requests. If not, Tick has no work.
 func (h *Histories) InUse() bool {
 	return h.policy.HasTopicHistories() || h.store.Len() > 0 || !h.roll.IsEmpty() ||
-		h.readQueue.hasWaitingReads() || len(h.startup.waiters) > 0 || len(h.pendingAcks.queue) > 0
+		h.readQueue.hasWaitingReads() || len(h.startup.waiters) > 0 || len(h.pendingAcks.queue) > 0 || len(h.syncWaits.all)+len(h.syncWaits.confirmed) > 0
 }
 
 // SetPolicy applies the current configuration. The events of histories that it has removed are dropped.
@@ -182,7 +205,7 @@ func (h *Histories) clockLead() int64 { return h.hybridClockMicros() - h.host.Wa
 // Record adds a publication of one of this node's workers to the history of its topic. If awaited is true,
 // Host.AcknowledgePublications is called once the event is replicated.
 func (h *Histories) Record(frame string, worker uint8, awaited bool) {
-	t, stamp := h.storePublication(frame)
+	t, stamp := h.storePublication(frame, awaited)
 	if t != nil && !t.IsRemoved() {
 		h.queueForReplicas(t, stamp)
 	}
@@ -193,7 +216,9 @@ func (h *Histories) Record(frame string, worker uint8, awaited bool) {
 
 // storePublication stores a publication, and returns its topic and ordering timestamp. t is nil if the publication is
 // not recorded, and removed if it was evicted at once. For an x_once retry, stamp is the timestamp of the original publication.
-func (h *Histories) storePublication(frame string) (t *Topic, stamp int64) {
+//
+// A worker has checked the budget of the synced topics for the awaited publications, but cannot count the others that are in flight.
+func (h *Histories) storePublication(frame string, awaited bool) (t *Topic, stamp int64) {
 	f := &h.scratchFrame
 	if f.Parse(wamp.UnsafeBytes(frame)) != nil {
 		return nil, 0
@@ -209,7 +234,12 @@ func (h *Histories) storePublication(frame string) (t *Topic, stamp int64) {
 	}
 	h.hybridClockMicros()
 	r := wire.HistoryRecord{Stamp: h.clock.nextTimestamp(h.host.Now()), At: max(h.host.WallMillis(), 0), ID: f.ID, Key: f.Key(), Frame: frame}
-	t = h.mergeLocalEvents(k, entry, nil, []wire.HistoryRecord{r})
+	records := []wire.HistoryRecord{r}
+	if entry.Disks > 0 && !awaited && !h.hasCapacityFor(topicSection{Key: k, records: records}) {
+		h.syncedRefusedCount++
+		return nil, 0
+	}
+	t = h.mergeLocalEvents(k, entry, nil, records)
 	for _, x := range slices.Backward(t.records) {
 		if x.Key == r.Key {
 			return t, x.Stamp
@@ -238,16 +268,22 @@ func (h *Histories) Tick() {
 	h.tickDelayedForwards(now)
 	h.dropConfirmedEvents()
 	h.sendOverdueChangesToFallback(now)
+	h.tickSyncWaits(now)
 	for _, k := range h.peerReplicas {
 		h.pushBacklog(k, &k.newEventBacklog)
-		h.sendOffers(k)
+		h.sendOffers(k, &k.backlogSet)
 		h.pushBacklog(k, &k.handoverBacklog)
 		h.sendEvictions(k, now)
+		if machine.IsDue(h.nextOptionQueryAt(k), now) {
+			h.queryOption(k)
+		}
+		h.sendSyncedBacklogs(k, now)
 	}
 	h.recordHandoverProgress(now)
 	h.startReads(now)
 	h.tickStartup(now)
 	h.releaseAcks()
+	h.releaseSyncedAcks()
 }
 
 func (h *Histories) tickRoll() {
@@ -330,12 +366,12 @@ func (h *Histories) WakeAt() int64 {
 		return now
 	}
 	for _, k := range h.peerReplicas {
-		if k.canSend(&k.newEventBacklog) || k.canSend(&k.offerBacklog) || k.canSend(&k.handoverBacklog) {
-			at = machine.EarlierDeadline(at, max(k.retryAt, now))
-		}
+		at = machine.EarlierDeadline(at, k.nextSendAt(&k.backlogSet, now))
+		at = machine.EarlierDeadline(at, k.nextSendAt(&k.synced.backlogSet, now))
+		at = machine.EarlierDeadline(at, h.nextOptionQueryAt(k))
 		at = machine.EarlierDeadline(at, h.nextEvictionSyncAt(k, now))
 	}
-	for _, other := range [...]int64{h.forwardAt, h.readsWakeAt(), h.acksWakeAt(now), h.startupWakeAt(), h.roll.WakeAt()} {
+	for _, other := range [...]int64{h.forwardAt, h.readsWakeAt(), h.acksWakeAt(now), h.syncWaitsWakeAt(now), h.startupWakeAt(), h.roll.WakeAt()} {
 		at = machine.EarlierDeadline(at, other)
 	}
 	return at

@@ -21,7 +21,9 @@ func (h *Histories) AllEventsReplicated() bool {
 		return false
 	}
 	return h.store.Len() == 0 ||
-		h.unscannedTopicCount == 0 && !slices.ContainsFunc(h.peerReplicas, func(k *replica) bool { return !k.newEventBacklog.isEmpty() || !k.isHandoverComplete() })
+		h.unscannedTopicCount == 0 && !slices.ContainsFunc(h.peerReplicas, func(k *replica) bool {
+			return !k.newEventBacklog.isEmpty() || !k.synced.newEventBacklog.isEmpty() || !k.isHandoverComplete()
+		})
 }
 
 // AwaitsJoiningNode reports whether a link to another node is about to come up. A leaving node waits for that link. Otherwise the
@@ -41,7 +43,7 @@ func (h *Histories) ShutdownFinished() bool {
 
 // isHandoverComplete reports whether peers have all events that this node holds. It is meaningful after StopPublishing.
 func (h *Histories) isHandoverComplete() bool {
-	return h.AllEventsReplicated() && !h.LacksSuccessor()
+	return h.AllEventsReplicated() && !h.LacksSuccessor() && h.syncedTopicsAreHandedOver()
 }
 
 // LacksSuccessor reports whether this node has topics, and no peer that could take them over.
@@ -97,6 +99,10 @@ func (h *Histories) UnconfirmedTopics(yield func(UnconfirmedTopic) bool) {
 			l.HasSuccessor = true
 			pending = pending || lacks
 			from = max(from, stamp)
+		}
+		if h.lacksSyncedSuccessors(t) {
+			pending = true
+			from = 0
 		}
 		l.UnreplicatedEventCount = len(t.recordsSince(from))
 		if (pending || !l.HasSuccessor) && !yield(l) {

@@ -20,6 +20,7 @@ const (
 	wantNoEvents = iota
 	wantAllEvents
 	wantDropSummaryOnly
+	cannotConfirm // only in the response to a wire.RequestSyncedOffer: the receiver wants nothing, and may lack the topic on disk
 )
 
 // maxTopicsPerOffer bounds the topics of one request.
@@ -29,9 +30,9 @@ const maxTopicsPerOffer = 1024
 // is sent the events directly.
 func (k *replica) queueOffer(t *Topic) {
 	if k.Legacy {
-		k.handoverBacklog.add(t, 0)
+		k.backlogsOf(t).handoverBacklog.add(t, 0)
 	} else {
-		k.offerBacklog.add(t, 0)
+		k.backlogsOf(t).offerBacklog.add(t, 0)
 	}
 }
 
@@ -44,10 +45,14 @@ func (h *Histories) offerToReplicas(t *Topic) {
 	}
 }
 
-// sendOffers sends k the digests of the topics in its offerBacklog, up to the limit on requests in flight.
-func (h *Histories) sendOffers(k *replica) {
-	b := &k.offerBacklog
-	for k.canSend(b) && h.host.Now() >= k.retryAt {
+// sendOffers sends k the digests of the topics in the offerBacklog of one of its sets, up to the limit on requests in flight.
+func (h *Histories) sendOffers(k *replica, set *backlogSet) {
+	b := &set.offerBacklog
+	for k.canSend(b) && h.host.Now() >= set.retryAt {
+		kind := wire.RequestTopicOffer
+		if k.isSyncedBacklog(b) && !k.runsOlderRelease() {
+			kind = wire.RequestSyncedOffer
+		}
 		body, p := appendClock(nil, h.hybridClockMicros()), new(pushRequest)
 		for len(b.queue) > 0 && len(p.topicRanges) < maxTopicsPerOffer && len(body) < maxPushBytes {
 			t := b.queue[0]
@@ -59,27 +64,30 @@ func (h *Histories) sendOffers(k *replica) {
 			body = msgp.AppendUint64(body, t.dropSummary.droppedStreamsDigest())
 		}
 		b.addInFlight(p, len(body))
-		h.host.Request(k.Name, wire.RequestTopicOffer, body, pushTimeout, func(response []byte, ok bool) {
+		h.host.Request(k.Name, kind, body, pushTimeout, func(response []byte, ok bool) {
 			r := wire.Reader{Unread: response}
 			clock, wanted := int64(r.ReadUint(maxTimestamp)), r.ReadText()
 			ok = ok && !r.HasFailed && len(wanted) == len(p.topicRanges)
 			if ok {
 				h.clock.advanceTo(h.host.Now(), clock)
-				k.queueWantedTopics(p, wanted)
+				k.queueWantedTopics(p, wanted, kind)
 			}
 			h.finishPush(k, b, p, ok)
 		})
 	}
 }
 
-func (k *replica) queueWantedTopics(p *pushRequest, wanted []byte) {
+func (k *replica) queueWantedTopics(p *pushRequest, wanted []byte, kind wire.RequestKind) {
 	for i, s := range p.topicRanges {
 		switch t := s.topic; {
-		case k.isGone || wanted[i] == wantNoEvents:
+		case k.isGone:
+		case wanted[i] == cannotConfirm || wanted[i] == wantNoEvents && t.isSynced() && kind != wire.RequestSyncedOffer:
+			t.markUnconfirmedBy(k)
+		case wanted[i] == wantNoEvents:
 		case wanted[i] == wantDropSummaryOnly && len(t.records) > 0:
-			k.handoverBacklog.add(t, t.records[len(t.records)-1].Stamp) // dropSummary are sent only with events, so resend the last event
+			k.backlogsOf(t).handoverBacklog.add(t, t.records[len(t.records)-1].Stamp) // dropSummary are sent only with events, so resend the last event
 		default:
-			k.handoverBacklog.add(t, 0)
+			k.backlogsOf(t).handoverBacklog.add(t, 0)
 		}
 	}
 }
@@ -87,22 +95,28 @@ func (k *replica) queueWantedTopics(p *pushRequest, wanted []byte) {
 // ServeOffer handles a peer's offer of topic digests, and responds with the topics whose events this node needs. That
 // includes the topics that this node is about to drop, because the peer relies on it to store them or pass them on.
 func (h *Histories) ServeOffer(body []byte) (response []byte, ok bool) {
+	return h.serveOffer(body, func(_ Key, wanted byte) byte { return wanted })
+}
+
+// serveOffer is ServeOffer with a function that can change the response for each topic.
+func (h *Histories) serveOffer(body []byte, adjust func(k Key, wanted byte) byte) (response []byte, ok bool) {
 	r := wire.Reader{Unread: body}
 	clock := int64(r.ReadUint(maxTimestamp))
 	var wanted []byte
 	for len(r.Unread) > 0 && len(wanted) < maxTopicsPerOffer {
-		t := h.store.Get(Key{wamp.UnsafeString(r.ReadText()), wamp.UnsafeString(r.ReadText())})
+		k := Key{wamp.UnsafeString(r.ReadText()), wamp.UnsafeString(r.ReadText())}
+		t := h.store.Get(k)
 		digest, droppedStreamsDigest := r.ReadUint(math.MaxUint64), r.ReadUint(math.MaxUint64)
 		if t != nil {
 			h.updateReplicas(t, true)
 		}
 		switch {
 		case t == nil || !h.isReplicaOf(t) || t.digest() != digest:
-			wanted = append(wanted, wantAllEvents)
+			wanted = append(wanted, adjust(k, wantAllEvents))
 		case droppedStreamsDigest != 0 && droppedStreamsDigest != t.dropSummary.droppedStreamsDigest():
-			wanted = append(wanted, wantDropSummaryOnly)
+			wanted = append(wanted, adjust(k, wantDropSummaryOnly))
 		default:
-			wanted = append(wanted, wantNoEvents)
+			wanted = append(wanted, adjust(k, wantNoEvents))
 		}
 	}
 	if r.HasFailed || len(r.Unread) > 0 || h.isLeaving {

@@ -76,22 +76,38 @@ type replica struct {
 	isGone         bool
 	clockExchanged bool // the two nodes have exchanged their clocks
 
-	// New events have a backlog of their own, so that they overtake the topics that are being handed over.
-	newEventBacklog, offerBacklog, handoverBacklog topicBacklog
-	retryAt                                        int64
+	backlogSet
+	synced syncedBacklogs // the backlogs of the synced topics, so that a slow disk delays no other topic
+	option peerOption
 
 	evictionSync evictionSync
 
 	incomingHandover // the progress of this peer's handover of topics to this node while it starts
 }
 
-func (k *replica) backlogs() [3]*topicBacklog {
-	return [3]*topicBacklog{&k.newEventBacklog, &k.offerBacklog, &k.handoverBacklog}
+// backlogSet holds the topics that a peer has yet to confirm.
+type backlogSet struct {
+	// New events have a backlog of their own, so that they overtake the topics that are being handed over.
+	newEventBacklog, offerBacklog, handoverBacklog topicBacklog
+	retryAt                                        int64
+}
+
+func (k *replica) backlogs() [6]*topicBacklog {
+	s := &k.synced
+	return [...]*topicBacklog{&k.newEventBacklog, &k.offerBacklog, &k.handoverBacklog, &s.newEventBacklog, &s.offerBacklog, &s.handoverBacklog}
+}
+
+// nextSendAt returns when some backlog of s, a set of k, is due to be sent, or 0.
+func (k *replica) nextSendAt(s *backlogSet, now int64) int64 {
+	if k.canSend(&s.newEventBacklog) || k.canSend(&s.offerBacklog) || k.canSend(&s.handoverBacklog) {
+		return max(s.retryAt, now)
+	}
+	return 0
 }
 
 // isHandoverComplete reports whether k has confirmed all topics that this node has offered or handed over to it.
 func (k *replica) isHandoverComplete() bool {
-	return k.offerBacklog.isEmpty() && k.handoverBacklog.isEmpty()
+	return k.offerBacklog.isEmpty() && k.handoverBacklog.isEmpty() && k.synced.offerBacklog.isEmpty() && k.synced.handoverBacklog.isEmpty()
 }
 
 // rendezvousScore returns the node's rendezvous score for the topic with this hash.
@@ -107,10 +123,11 @@ type replicaPlacement struct {
 	replicaChoiceVersion uint32 // the replicationState.replicaChoiceVersion in which replicas was chosen
 	lastAckSerial        uint64 // the sequence number of the topic's latest ack
 	repairGeneration     uint32 // replicationState.repairGeneration when the topic was last offered to both replicas
-	pendingSendCount     int32  // the number of backlog entries and requests in flight that contain the topic
+	pendingSendCount     int32  // the number of backlog entries and requests in flight that contain the topic, and of its syncWaits
+	disks                uint8  // the option disks of the topic's history, or 0
 	wasConfigured        bool   // this node's configuration has had a history for the topic
-	// isSpareCopy is set if a replica has evicted a new event at once. This node then holds the topic until its next scan,
-	// and offers it once more.
+	// isSpareCopy is set if a replica has evicted a new event at once, or has not confirmed a synced topic. This node then
+	// holds the topic until its next scan, and offers it once more.
 	isSpareCopy bool
 }
 
@@ -200,7 +217,7 @@ func (h *Histories) isReachable(k *replica) bool { return h.isPeer(k) && !k.Susp
 func (h *Histories) queueForReplicas(t *Topic, from int64) {
 	for _, k := range t.replicas {
 		if h.isPeer(k) {
-			k.newEventBacklog.add(t, from)
+			k.backlogsOf(t).newEventBacklog.add(t, from)
 		}
 	}
 }
@@ -268,6 +285,8 @@ func (h *Histories) dropSummaryToSend(k *replica, b *topicBacklog, t *Topic, rec
 		return nil
 	case b == &k.handoverBacklog || !h.isReplicaOf(t) || len(t.records) == 0:
 		return all
+	case k.isSyncedBacklog(b) && (b == &k.synced.handoverBacklog || len(records) == 0):
+		return all
 	case len(records) == 0 && (all.clearedAt != 0 || all.evictedUpToTimestamp != 0):
 		return all
 	}
@@ -287,10 +306,13 @@ func (h *Histories) dropSummaryToSend(k *replica, b *topicBacklog, t *Topic, rec
 func (h *Histories) finishPush(k *replica, b *topicBacklog, p *pushRequest, ok bool) {
 	b.inFlightBytes -= p.bytes
 	b.inFlight = slices.DeleteFunc(b.inFlight, func(x *pushRequest) bool { return x == p })
-	if !ok {
+	switch {
+	case !ok && k.isSyncedBacklog(b):
+		k.synced.retryAt = h.host.Now() + retryDelay
+	case !ok:
 		k.clockExchanged = false
 		k.retryAt = h.host.Now() + retryDelay
-	} else if len(p.topicRanges) > 0 {
+	case len(p.topicRanges) > 0:
 		h.confirmedPushCount++
 	}
 	for _, s := range p.topicRanges {
@@ -322,32 +344,45 @@ func (h *Histories) decodePeerMessage(message []byte, ok bool) ([]topicSection, 
 func (h *Histories) ServePush(kind wire.RequestKind, body []byte) (response []byte, ok bool) {
 	h.recordPush(kind, len(body))
 	sections, ok := h.decodePeerMessage(body, !h.isLeaving)
-	wallMillis, evictedBefore := h.host.WallMillis(), h.store.EvictedEventCount()
+	evictedBefore := h.store.EvictedEventCount()
+	var refusals []byte
 	for _, s := range sections {
-		from := int64(maxTimestamp)
-		if len(s.records) > 0 {
-			from = s.records[0].Stamp
-		}
-		entry, configured := h.policy.TopicHistories(s.Realm).Entry(s.Topic)
-		if !configured {
-			entry.TopicLimits = s.limits
-		}
-		known := h.store.Get(s.Key) != nil
-		t := h.store.merge(wallMillis, s.Key, entry, s.dropSummary, s.records)
-		if t.IsRemoved() {
-			continue
-		}
-		t.wasConfigured = t.wasConfigured || configured
-		h.updateReplicas(t, known)
-		if !h.isReplicaOf(t) {
-			h.forwardPush(t, from)
+		if !h.mergePushed(s) {
+			refusals = appendRefusal(refusals, s)
 		}
 	}
-	response = appendClock(nil, h.hybridClockMicros())
+	response = append(appendClock(nil, h.hybridClockMicros()), refusals...)
 	if kind == wire.RequestTopicPush && h.store.EvictedEventCount() != evictedBefore {
 		response = h.appendEvictedOnArrival(response, sections)
 	}
 	return response, ok
+}
+
+// mergePushed merges a section of a peer's push. It returns false if the budget of the synced topics refuses it.
+func (h *Histories) mergePushed(s topicSection) bool {
+	entry, configured := h.policy.TopicHistories(s.Realm).Entry(s.Topic)
+	if !configured {
+		entry.TopicLimits = s.limits
+	}
+	if entry.Disks > 0 && !h.hasCapacityFor(s) {
+		h.syncedRefusedCount++
+		return false
+	}
+	known := h.store.Get(s.Key) != nil
+	t := h.store.merge(h.host.WallMillis(), s.Key, entry, s.dropSummary, s.records)
+	if t.IsRemoved() {
+		return true
+	}
+	t.wasConfigured = t.wasConfigured || configured
+	h.updateReplicas(t, known)
+	if !h.isReplicaOf(t) {
+		from := int64(maxTimestamp)
+		if len(s.records) > 0 {
+			from = s.records[0].Stamp
+		}
+		h.forwardPush(t, from)
+	}
+	return true
 }
 
 // ServeRepairStatus reports to a peer whether this node has copied its topics again after the loss of some nodes.

@@ -38,7 +38,8 @@ type Store struct {
 	realms            map[string]*realm
 	realmsBySize      evictionHeap[*realm] // the realms that have events, ordered for eviction
 	topicList         []*Topic
-	clearedTopicPool  reserve.Pool // the memory of the cleared topics without events, by realm
+	clearedTopicPool  reserve.Pool       // the memory of the cleared topics without events, by realm
+	syncedBudget      *route.RealmBudget // the memory of the synced topics, which bytes does not include
 
 	clockLead       int64                              // see logEditor.clockLead
 	onTopicEvicted  func(addressedCell)                // is called when a topic without events may lack some; may be nil
@@ -53,6 +54,8 @@ type realm struct {
 	topics               map[string]*Topic
 	evictionGroupsBySize evictionHeap[*evictionGroup]
 	peakTopicCount       int // the peak size of the topics map
+
+	evictableTopicCount, syncedTopicCount int
 }
 
 // evictionGroup holds the topics of a realm that one configuration entry matches.
@@ -68,7 +71,7 @@ type evictionGroup struct {
 type Topic struct {
 	evictionRank
 	realm         *realm
-	evictionGroup *evictionGroup // the topics of the same configuration entry; nil while this topic is cleared and has no events
+	evictionGroup *evictionGroup // the topics of the same configuration entry; nil if this topic is synced, or cleared and without events
 	name          string
 	limits        route.TopicLimits
 	storeIndex    int // the index in Store.topicList; -1 once it is removed
@@ -110,7 +113,8 @@ func (s *Store) merge(wallMillis int64, k Key, entry route.TopicHistory, m *drop
 	if t == nil {
 		t = s.createTopic(k, entry)
 	}
-	if t.evictionGroup == nil {
+	s.setDisks(t, entry)
+	if t.evictionGroup == nil && !t.isSynced() {
 		s.chargeClearedTopic(t, 0)
 		s.addToEvictionGroup(t, entry)
 	}
@@ -118,6 +122,9 @@ func (s *Store) merge(wallMillis int64, k Key, entry route.TopicHistory, m *drop
 		e.unite(m, records)
 		s.trim(t, e)
 	})
+	if t.isSynced() {
+		return t
+	}
 	for s.bytes > s.BudgetBytes && len(s.realmsBySize) > 0 {
 		s.evictFrom(wallMillis, s.realmsBySize[0].evictionGroupsBySize[0].topicsBySize[0])
 	}
@@ -194,6 +201,7 @@ func (s *Store) settleEmptyTopic(t *Topic, e logEditor, isNew bool) {
 // Configure assigns t to an entry of the history configuration. The entry's limits take effect with the next TrimToLimits.
 func (s *Store) Configure(t *Topic, entry route.TopicHistory) {
 	t.limits = entry.TopicLimits
+	s.setDisks(t, entry)
 	if t.evictionGroup != nil && !t.evictionGroup.belongsToConfigEntry(entry) {
 		s.setTopicSize(t, 0)
 		s.removeFromEvictionGroup(t)
@@ -233,11 +241,13 @@ func (s *Store) createTopic(k Key, entry route.TopicHistory) *Topic {
 		}
 		r = &realm{name: strings.Clone(k.Realm), topics: map[string]*Topic{}}
 		r.bytes = realmOverheadBytes + allocatedBytes(len(r.name))
-		s.realms[r.name], s.bytes = r, s.bytes+r.bytes
+		s.realms[r.name] = r
 	}
 	t := &Topic{realm: r, name: strings.Clone(k.Topic), limits: entry.TopicLimits, storeIndex: len(s.topicList)}
 	r.topics[t.name], s.topicList = t, append(s.topicList, t)
 	r.peakTopicCount = max(r.peakTopicCount, len(r.topics))
+	t.disks = uint8(entry.Disks)
+	s.countTopic(t, 1)
 	return t
 }
 
@@ -299,6 +309,8 @@ func (s *Store) setTopicSize(t *Topic, bytes int) {
 func (s *Store) updateSizeAccounting(t *Topic) {
 	r := t.realm
 	switch n := len(t.records); {
+	case t.isSynced():
+		s.accountSyncedTopic(t)
 	case n > 0:
 		t.newestTimestamp = t.records[n-1].Stamp
 		s.setTopicSize(t, t.memoryBytes())
@@ -312,7 +324,6 @@ func (s *Store) updateSizeAccounting(t *Topic) {
 	}
 	if len(r.topics) == 0 {
 		delete(s.realms, r.name)
-		s.bytes -= r.bytes
 	}
 }
 
@@ -338,6 +349,7 @@ func (t *Topic) memoryBytes() int {
 func (s *Store) unlinkTopic(t *Topic) {
 	r, last := t.realm, len(s.topicList)-1
 	delete(r.topics, t.name)
+	s.countTopic(t, -1)
 	s.topicList[t.storeIndex], s.topicList[last].storeIndex = s.topicList[last], t.storeIndex
 	s.topicList[last], s.topicList, t.storeIndex = nil, s.topicList[:last], -1
 	if len(r.topics) < r.peakTopicCount/4 { // rebuild the map to free memoryBytes, because Go maps do not shrink

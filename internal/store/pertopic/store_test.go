@@ -168,6 +168,9 @@ func (p *pair) WallMillis() int64 { return 1 }
 func (p *pair) Incarnation() uint64                     { return 1 }
 func (p *pair) NoSeedHasResponded() bool                { return false }
 func (p *pair) AcknowledgePublications(int, int, int64) {}
+func (*pair) AcknowledgeSynced(int, string, int64)      {}
+func (*pair) AfterCommit(func())                        {}
+func (*pair) DiskIsFailing() bool                       { return false }
 func (p *pair) OnCaughtUp()                             {}
 func (p *pair) Peers(yield func(peer.Info) bool) {
 	yield(peer.Info{Name: p.other.name, State: gossip.Reachable, LinkProtocol: wire.LatestProtocolVersion})

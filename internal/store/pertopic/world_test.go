@@ -161,6 +161,7 @@ type client struct {
 	authID    string
 	requests  int
 	responses map[int]message
+	goodbye   string // the reason of the router's GOODBYE
 
 	subscription uint64
 	position     any
@@ -202,6 +203,7 @@ func (c *client) receive(body []byte) {
 	case m.is(wamp.Welcome):
 		c.session, c.authID = uint64(m[1].(float64)), m[2].(map[string]any)["authid"].(string)
 	case m.is(wamp.Goodbye):
+		c.goodbye = m[2].(string)
 	case m.is(wamp.Error):
 		c.responses[int(m[2].(float64))] = m
 	case m.is(wamp.Event) && uint64(m[1].(float64)) == c.subscription:

@@ -165,14 +165,19 @@ func (c *caller) isPending(request uint64) bool {
 
 // run reads until the session ends, and then fails the pending requests.
 func (c *caller) run() {
-	for c.handleNextMessage() == nil {
+	var err error
+	for err == nil {
+		err = c.handleNextMessage()
+	}
+	if err != errDisksUnavailable {
+		err = client.ErrLost
 	}
 	c.Close()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	close(c.done)
 	for _, to := range c.pendingReplies {
-		to <- reply{err: client.ErrLost}
+		to <- reply{err: err}
 	}
 	c.pendingReplies = nil
 }
@@ -232,12 +237,19 @@ func (c *caller) reserveResultMemory(size int) (*pool.Hold, error) {
 	return hold, err
 }
 
-// confirmGoodbye responds to a GOODBYE with which the router ends the session. It always returns client.ErrLost.
+// errDisksUnavailable is the outcome of a session's pending requests when one of its publications has waited too long for disks.
+var errDisksUnavailable = errors.New("the outcome is unknown, because this node cannot get publications onto enough disks; " +
+	"the request may have been processed, and an event may have been delivered and stored")
+
+// confirmGoodbye responds to a GOODBYE with which the router ends the session. It returns the error for the pending requests.
 func (c *caller) confirmGoodbye(m *codec.Message) error {
 	if m.Type == wamp.Goodbye && string(m.URI) != wamp.CloseGoodbyeAndOut {
 		timer := time.AfterFunc(goodbyeTimeout, c.Close)
 		defer timer.Stop()
 		c.Write(nil, codec.AppendGoodbye(nil, wamp.JSON, wamp.CloseGoodbyeAndOut, ""))
+	}
+	if string(m.URI) == wamp.CloseDisksUnavailable {
+		return errDisksUnavailable
 	}
 	return client.ErrLost
 }

@@ -246,6 +246,8 @@ func classifyError(err error) (status int, uri, text string) {
 			"the request exceeds the maximum message size"
 	case errors.Is(err, context.DeadlineExceeded):
 		return http.StatusGatewayTimeout, wamp.ErrTimeout, "timed out waiting for a response"
+	case errors.Is(err, errDisksUnavailable):
+		return http.StatusGatewayTimeout, wamp.ErrMayHaveRun, err.Error()
 	case errors.Is(err, client.ErrLost): // the status is not 503, because 503 invites the client to repeat the request
 		return http.StatusBadGateway, wamp.ErrNetworkFailure,
 			"the session ended before the response arrived; the request may have been processed"

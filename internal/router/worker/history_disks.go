@@ -1,0 +1,189 @@
+package worker
+
+import (
+	"time"
+
+	"kleeblatt/internal/base/reserve"
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/store/history"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
+)
+
+// A publication to a history with the option disks is either refused before delivery, or acknowledged once it is on enough
+// disks. It never fails afterwards, because the event may survive, and the application would then publish it a second time.
+// Each such publication has a ticket, which the cluster loop returns in any order, so that a stalled topic delays no other
+// session.
+
+const (
+	// maxWithheldAcks and maxWithheldBytes bound the publications of a worker that wait for disks. Both are pools with an
+	// additional reserve.
+	maxWithheldAcks  = 16384
+	maxWithheldBytes = 16 << 20
+	// diskStallTime is how long a publication waits for disks before its client is sent to another node, if it can move.
+	diskStallTime = int64(5 * time.Second)
+	// diskStallCheckInterval is how often a worker with withheld acknowledgements looks for such clients.
+	diskStallCheckInterval = int64(250 * time.Millisecond)
+)
+
+// withheldAckHost is the part of the Worker that withheldAcks needs.
+type withheldAckHost interface {
+	poolOwner(slot uint32) reserve.Owner
+	// scratch returns an empty slice whose capacity may be overwritten.
+	scratch() []byte
+	// refuse responds to a PUBLISH with an error if it has requested a response, and counts the limit.
+	refuse(slot uint32, m *codec.Message, limit route.Limit, uri, reason string)
+	// sendElsewhere ends a session whose client can move to another node, and reports whether it did.
+	sendElsewhere(slot uint32) bool
+	// firstQueuedAcks yields the slot and the oldest queued acknowledgement of each session that has one.
+	firstQueuedAcks(yield func(uint32, *pendingAck) bool)
+	// sendSyncedAcks sends the acknowledgements that are ready. clock is the clock that orders the histories' events.
+	sendSyncedAcks(clock int64)
+	notifyTables(route.Op)
+	addTimer(timer)
+}
+
+// withheldAcks holds the publications of a worker's open sessions whose acknowledgement waits for disks.
+type withheldAcks struct {
+	host          withheldAckHost
+	historyBudget *route.RealmBudget
+
+	byTicket            map[uint64]withheldAck
+	countPool, bytePool reserve.Pool
+	lastProgressAt      int64 // when a ticket was last returned, or byTicket was last empty
+	hasTimer            bool
+
+	// The latest ticket, with the sequence number and the size of its publication.
+	lastTicket, lastPublicationNumber uint64
+	lastPublicationBytes              int
+}
+
+type withheldAck struct {
+	chargedTo reserve.Owner
+	bytes     int
+	since     int64
+}
+
+func (x *withheldAcks) init(host withheldAckHost, historyBudget *route.RealmBudget) {
+	x.host = host
+	x.historyBudget = historyBudget
+	x.countPool = reserve.NewSlotPool(maxWithheldAcks)
+	x.bytePool = reserve.NewSlotPool(maxWithheldBytes)
+}
+
+// admit reports whether the publication f, to a history with these limits, may be delivered. Otherwise it refuses the PUBLISH m.
+func (x *withheldAcks) admit(slot uint32, m *codec.Message, f *wire.Frame, limits route.TopicLimits, now int64) bool {
+	const refused = "the topic's history has the option disks, and the event was neither delivered nor stored: "
+	owner, bytes := x.host.poolOwner(slot), history.MaxRecordBytes(f, x.host.scratch())
+	inFlightBytes, _ := x.bytePool.Held(owner) // the cluster loop may not have charged these yet
+	switch {
+	case history.FiltersBySessionID(&f.Filter):
+		x.host.refuse(slot, m, route.NoLimit, wamp.ErrInvalidArgument,
+			refused+"a history cannot store options.eligible or options.exclude; filter by authid or authrole")
+	case !limits.Fits(bytes):
+		x.host.refuse(slot, m, route.NoLimit, wamp.ErrPayloadSizeExceeded,
+			refused+"it exceeds the history's option bytes, or 256 KiB; publish a smaller event")
+	case !x.historyBudget.Fits(owner, bytes+int(inFlightBytes)):
+		x.host.refuse(slot, m, route.LimitSyncedHistoryBytes, wamp.ErrUnavailable,
+			refused+"the realm has used up its share of limits.synced_history_bytes; clear histories, or ask the operator to raise the limit")
+	case !m.Options.Acknowledge || x.countPool.Fits(owner, 1) && x.bytePool.Fits(owner, int64(bytes)):
+		return true
+	case now-x.lastProgressAt >= diskStallTime && x.host.sendElsewhere(slot):
+	default:
+		x.host.refuse(slot, m, route.LimitWithheldAcks, wamp.ErrUnavailable,
+			refused+"too many publications are waiting for disks; retry later, or on another node")
+	}
+	return false
+}
+
+// issueTicket returns the ticket for the publication with this sequence number and size.
+func (x *withheldAcks) issueTicket(publicationNumber uint64, bytes int) uint64 {
+	x.lastTicket++
+	x.lastPublicationNumber = publicationNumber
+	x.lastPublicationBytes = bytes
+	return x.lastTicket
+}
+
+// withholdIssued makes the acknowledgement of a publication wait, if issueTicket has just been called for it. It returns the
+// ticket, or 0.
+func (x *withheldAcks) withholdIssued(publicationNumber uint64, slot uint32, now int64) uint64 {
+	if x.lastTicket == 0 || publicationNumber != x.lastPublicationNumber {
+		return 0
+	}
+	if len(x.byTicket) == 0 {
+		x.lastProgressAt = now
+	}
+	if x.byTicket == nil {
+		x.byTicket = map[uint64]withheldAck{}
+	}
+	a := withheldAck{chargedTo: x.host.poolOwner(slot), bytes: x.lastPublicationBytes, since: now}
+	x.byTicket[x.lastTicket] = a
+	x.countPool.Charge(a.chargedTo, 1)
+	x.bytePool.Charge(a.chargedTo, int64(a.bytes))
+	x.scheduleCheck(now)
+	return x.lastTicket
+}
+
+func (x *withheldAcks) isWithheld(ticket uint64) bool {
+	_, found := x.byTicket[ticket]
+	return found
+}
+
+// release removes a ticket, and reports whether it was withheld.
+func (x *withheldAcks) release(ticket uint64) bool {
+	a, found := x.byTicket[ticket]
+	if found {
+		delete(x.byTicket, ticket)
+		x.countPool.Release(a.chargedTo, 1)
+		x.bytePool.Release(a.chargedTo, int64(a.bytes))
+	}
+	return found
+}
+
+// onSynced handles InHistorySynced.
+func (x *withheldAcks) onSynced(tickets string, clock, now int64) {
+	for ticket := range route.SyncTickets(tickets) {
+		x.release(ticket)
+	}
+	x.lastProgressAt = now
+	x.host.sendSyncedAcks(clock)
+}
+
+// abandon releases the tickets of a session that has ended. Its events stay in their histories.
+func (x *withheldAcks) abandon(acks []pendingAck) {
+	if len(x.byTicket) == 0 {
+		return
+	}
+	var tickets []byte
+	for i := range acks {
+		if ticket := acks[i].diskTicket; x.release(ticket) {
+			tickets = route.AppendSyncTicket(tickets, ticket)
+		}
+	}
+	if tickets != nil {
+		x.host.notifyTables(route.Op{Kind: route.OpAbandonTickets, Element: string(tickets)})
+	}
+}
+
+func (x *withheldAcks) scheduleCheck(now int64) {
+	if !x.hasTimer && len(x.byTicket) > 0 {
+		x.hasTimer = true
+		x.host.addTimer(timer{dueAt: now + diskStallCheckInterval, kind: withheldAckTimer})
+	}
+}
+
+// onTimer sends the clients whose publications have stalled to another node.
+func (x *withheldAcks) onTimer(now int64) {
+	x.hasTimer = false
+	var stalled []uint32
+	for slot, first := range x.host.firstQueuedAcks {
+		if a, found := x.byTicket[first.diskTicket]; found && now-a.since >= diskStallTime {
+			stalled = append(stalled, slot)
+		}
+	}
+	for _, slot := range stalled {
+		x.host.sendElsewhere(slot)
+	}
+	x.scheduleCheck(now)
+}

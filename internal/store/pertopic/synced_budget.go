@@ -1,0 +1,88 @@
+package pertopic
+
+import (
+	"kleeblatt/internal/base/reserve"
+	"kleeblatt/internal/router/route"
+)
+
+// Synced topics are in no evictionGroup, and are charged to Store.syncedBudget. That budget is enforced before a merge, by
+// refusing publications and pushes. What is loaded from a disk or backup is always stored.
+
+// syncedRecordOverheadBytes approximates what an event adds to Topic.memoryBytes besides its frame.
+const syncedRecordOverheadBytes = 2 * recordOverheadBytes
+
+// SetSyncedBudget sets the memory budget of the histories with the option disks. It must be called before any event is stored.
+func (h *Histories) SetSyncedBudget(b *route.RealmBudget) { h.store.syncedBudget = b }
+
+func (t *Topic) isSynced() bool { return t.disks > 0 }
+
+// hasCapacityFor reports whether the budget of the synced topics admits a section. A section that adds neither a topic nor an
+// event always fits, so that a full node can still be cleared.
+func (h *Histories) hasCapacityFor(s topicSection) bool {
+	t, growth := h.store.Get(s.Key), 0
+	if t == nil {
+		growth = topicOverheadBytes + dropSummaryOverheadBytes + len(s.Topic)
+	}
+	for _, r := range s.records {
+		if t != nil {
+			if _, found := t.findRecord(r); found {
+				continue
+			}
+		}
+		growth += syncedRecordOverheadBytes + len(r.Frame)
+	}
+	return growth == 0 || h.store.syncedBudget.Fits(reserve.Owner{Realm: s.Realm, RealmFromTemplate: h.policy.Templated(s.Realm)}, growth)
+}
+
+// setDisks applies the option disks of t's configuration entry, and moves t to the budget that belongs to it.
+func (s *Store) setDisks(t *Topic, entry route.TopicHistory) {
+	if t.isSynced() == (entry.Disks > 0) {
+		t.disks = uint8(entry.Disks)
+		return
+	}
+	switch {
+	case t.isSynced():
+		s.chargeSyncedTopic(t, 0)
+		s.addToEvictionGroup(t, entry)
+	case t.evictionGroup != nil:
+		s.setTopicSize(t, 0)
+		s.removeFromEvictionGroup(t)
+	default:
+		s.chargeClearedTopic(t, 0)
+	}
+	s.countTopic(t, -1)
+	t.disks = uint8(entry.Disks)
+	s.countTopic(t, 1)
+	s.updateSizeAccounting(t)
+}
+
+func (s *Store) chargeSyncedTopic(t *Topic, bytes int) {
+	s.syncedBudget.Charge(t.realm.name, bytes-t.bytes)
+	t.bytes = bytes
+}
+
+// accountSyncedTopic is updateSizeAccounting for a synced topic.
+func (s *Store) accountSyncedTopic(t *Topic) {
+	if len(t.records) > 0 || t.dropSummary != nil {
+		s.chargeSyncedTopic(t, t.memoryBytes())
+		return
+	}
+	s.chargeSyncedTopic(t, 0)
+	s.unlinkTopic(t)
+}
+
+// countTopic adds t to the topics of its realm if change is 1, and removes it if change is -1. The realm's own memory is charged to
+// each budget in which it has topics.
+func (s *Store) countTopic(t *Topic, change int) {
+	r, count := t.realm, &t.realm.evictableTopicCount
+	if t.isSynced() {
+		count = &r.syncedTopicCount
+	}
+	growth := (realmOverheadBytes + allocatedBytes(len(r.name))) * (min(*count+change, 1) - min(*count, 1))
+	*count += change
+	if t.isSynced() {
+		s.syncedBudget.Charge(r.name, growth)
+	} else {
+		s.bytes += growth
+	}
+}

@@ -1,0 +1,149 @@
+package pertopic
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"kleeblatt/internal/router/wire"
+)
+
+// A node with synced histories exchanges their hash with each peer (route.Policy.SyncedHistoriesDigest), to find the peers that
+// cannot confirm anything. The guarantee does not depend on that exchange, because each response confirms its own topics.
+
+const (
+	// optionQueryInterval is how often a peer is queried while its hash is unknown or differs.
+	optionQueryInterval = int64(time.Second)
+	// olderReleaseRefusals is the number of failed queries after which a reachable peer counts as running an older release.
+	olderReleaseRefusals = 2
+	// stalledAckAge is the age from which a withheld acknowledgement is reported in Stats.WithheldCause.
+	stalledAckAge = int64(2 * time.Second)
+)
+
+// peerOption is what a node knows about a peer's synced histories.
+type peerOption struct {
+	isKnown      bool
+	digest       uint64 // the peer's hash, if isKnown is set
+	sentDigest   uint64 // the hash that the peer has of this node
+	failureCount int
+	isInFlight   bool
+	nextQueryAt  int64
+}
+
+// runsOlderRelease reports whether k refuses the requests for synced topics.
+func (k *replica) runsOlderRelease() bool {
+	return k.Legacy || !k.option.isKnown && k.option.failureCount >= olderReleaseRefusals
+}
+
+// lacksOption reports whether k is known to have no synced history.
+func (k *replica) lacksOption() bool {
+	return k.runsOlderRelease() || k.option.isKnown && k.option.digest == 0
+}
+
+// nextOptionQueryAt returns when queryOption is due for k, or 0.
+func (h *Histories) nextOptionQueryAt(k *replica) int64 {
+	o, own := &k.option, h.policy.SyncedHistoriesDigest()
+	if o.sentDigest == own && (own == 0 || o.digest == own) || o.isInFlight || k.Suspect || k.Legacy {
+		return 0
+	}
+	return max(o.nextQueryAt, 1)
+}
+
+func (h *Histories) queryOption(k *replica) {
+	o, own := &k.option, h.policy.SyncedHistoriesDigest()
+	o.isInFlight = true
+	h.host.Request(k.Name, wire.RequestSyncedHistories, msgp.AppendUint64(nil, own), pushTimeout, func(response []byte, ok bool) {
+		o.isInFlight = false
+		o.nextQueryAt = h.host.Now() + optionQueryInterval
+		if ok && h.learnOption(k, response) {
+			o.sentDigest = own
+			return
+		}
+		o.failureCount++
+		if o.failureCount < olderReleaseRefusals {
+			o.nextQueryAt = h.host.Now() + retryDelay
+		}
+	})
+}
+
+// learnOption records a peer's hash, and reports whether the message is valid.
+func (h *Histories) learnOption(k *replica, message []byte) bool {
+	r := wire.Reader{Unread: message}
+	digest := r.ReadUint(math.MaxUint64)
+	if r.HasFailed {
+		return false
+	}
+	if k.runsOlderRelease() || k.option.isKnown && k.option.digest != digest {
+		h.unscannedTopicCount = h.store.Len() // the peer may now confirm the spare copies
+	}
+	k.option.isKnown = true
+	k.option.digest = digest
+	return true
+}
+
+// ServeSyncedHistories handles a peer's wire.RequestSyncedHistories.
+func (h *Histories) ServeSyncedHistories(from string, body []byte) (response []byte, ok bool) {
+	if i := slices.IndexFunc(h.peerReplicas, func(k *replica) bool { return k.Name == from }); i >= 0 {
+		h.learnOption(h.peerReplicas[i], body)
+	}
+	return msgp.AppendUint64(nil, h.policy.SyncedHistoriesDigest()), true
+}
+
+// nodesWithOtherOption returns the peers that run an older release, or whose synced histories differ from this node's.
+func (h *Histories) nodesWithOtherOption() (names []string) {
+	for _, k := range h.peerReplicas {
+		if k.runsOlderRelease() || k.option.isKnown && k.option.digest != h.policy.SyncedHistoriesDigest() {
+			names = append(names, k.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// missingZoneCause returns why no node outside this node's zone can confirm anything, or "" if one can.
+func (h *Histories) missingZoneCause() string {
+	var withoutOption []string
+	for _, k := range h.peerReplicas {
+		switch {
+		case k.Suspect || !h.isInOtherZone(k):
+		case k.lacksOption():
+			withoutOption = append(withoutOption, k.Name)
+		default:
+			return ""
+		}
+	}
+	switch {
+	case len(withoutOption) > 0:
+		return "the reachable nodes in other zones run an older release or lack the option: " + sortedList(withoutOption)
+	case slices.ContainsFunc(h.peerReplicas, h.isReachable):
+		return "all reachable nodes are in zone " + h.localReplica.Zone
+	}
+	return "no other node is reachable"
+}
+
+// withheldCause returns why this node cannot acknowledge publications to synced topics, or "" if it can.
+func (h *Histories) withheldCause() string {
+	if cause := h.missingZoneCause(); h.policy.HistoryDisks() == replicaCount && cause != "" {
+		return cause
+	}
+	i := slices.IndexFunc(h.syncWaits.all, func(w *syncWait) bool { return !w.hasEnded })
+	if i < 0 || h.host.Now()-h.syncWaits.all[i].queuedAt < stalledAckAge {
+		return ""
+	}
+	w := h.syncWaits.all[i]
+	var names []string
+	for _, k := range slices.Concat([]*replica{h.localReplica}, w.sentTo, w.declinedBy) {
+		if w.firstConfirmer == nil || !w.firstConfirmer.sharesZoneWith(k) {
+			names = append(names, k.Name)
+		}
+	}
+	return "these nodes have a full or slow disk, or have reached limits.synced_history_bytes: " + sortedList(names)
+}
+
+func sortedList(names []string) string {
+	slices.Sort(names)
+	return strings.Join(slices.Compact(names), ", ")
+}
