@@ -9,6 +9,7 @@ import (
 
 	"kleeblatt/chaos/compare/internal/rooms"
 	"kleeblatt/chaos/internal/blocks"
+	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/scenario"
 	"kleeblatt/chaos/systems"
@@ -69,16 +70,7 @@ func installedNATSOverWebSocket() *systems.System {
 
 // measureConnections runs the rounds of the part. Each round starts the servers in turn.
 func (r *run) measureConnections(ctx context.Context) error {
-	if !r.Rows.MatchString(connectionsName) {
-		return nil
-	}
-	for round := 1; round <= min(r.Rounds, roomRounds); round++ {
-		err := r.runTrial(ctx, connectionsName, round, func(t *trial, ctx context.Context) ([]float64, error) { return nil, t.compareConnections(ctx) })
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.runRoomTrials(ctx, connectionsName, (*trial).compareConnections)
 }
 
 func (t *trial) compareConnections(ctx context.Context) error {
@@ -113,7 +105,7 @@ func (t *trial) loadServer(ctx context.Context, s *systems.System, protocol stri
 		return nil, err
 	}
 	server := contestant{Cluster: cluster}.process(0)
-	emptyBytes, err := server.memory(residentMemory)
+	emptyBytes, err := server.memory(procfs.ResidentMemory)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +129,7 @@ func (t *trial) loadServer(ctx context.Context, s *systems.System, protocol stri
 	if err != nil {
 		return nil, err
 	}
-	loadedBytes, err := server.memory(residentMemory)
+	loadedBytes, err := server.memory(procfs.ResidentMemory)
 	milliseconds := func(d time.Duration) float64 { return d.Seconds() * 1e3 }
 	return []float64{
 		float64(steady.Delivered) / cpu.Seconds(), milliseconds(steady.P99), milliseconds(broadcast.P99), milliseconds(broadcast.CallP99),

@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
+
+	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/testbed"
 )
 
 // manyLoops is the number of workers of a node in the experiments about large machines.
@@ -21,7 +24,7 @@ func busiestLoop(variant string, l load, linkTLS bool) experiment {
 		if err != nil {
 			return nil, err
 		}
-		rate, err := t.throughput(ctx, c, l.with(func(l *load) { l.URLs, l.ReceiverURLs = c.URLs, slices.Concat(c.URLs[1:], c.URLs[:1]) }))
+		rate, err := t.throughput(ctx, c, l.with(func(l *load) { l.URLs, l.ReceiverURLs = c.URLs, testbed.Rotate(c.URLs, 1) }))
 		if err != nil {
 			return nil, err
 		}
@@ -45,7 +48,7 @@ func busiestLoop(variant string, l load, linkTLS bool) experiment {
 func (c contestant) busyTimes(ctx context.Context) (nodes [][]float64, err error) {
 	nodes = make([][]float64, len(c.URLs))
 	for i := range nodes {
-		if nodes[i], err = c.metric(ctx, i, "kleeblatt_loop_busy_seconds_total"); err != nil {
+		if nodes[i], err = testbed.Series(ctx, c.Cluster, i, "kleeblatt_loop_busy_seconds_total"); err != nil {
 			return nil, err
 		}
 	}
@@ -54,7 +57,7 @@ func (c contestant) busyTimes(ctx context.Context) (nodes [][]float64, err error
 
 // shares returns each counter's part of the total increase, in percent.
 func shares(before, after []float64) []float64 {
-	total, percent := sum(after)-sum(before), make([]float64, len(after))
+	total, percent := stats.Sum(after)-stats.Sum(before), make([]float64, len(after))
 	for i := range after {
 		percent[i] = 100 * (after[i] - before[i]) / total
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/internal/blocks"
+	"kleeblatt/internal/testing/stats"
 )
 
 const (
@@ -110,7 +111,7 @@ func (f figure) row(values []float64) []string {
 	if len(values) > 1 {
 		span = rounded(values[0]) + " to " + rounded(values[len(values)-1])
 	}
-	return []string{f.what, rounded(median(values)) + f.unit, span, fmt.Sprint(len(values))}
+	return []string{f.what, rounded(stats.Median(values)) + f.unit, span, fmt.Sprint(len(values))}
 }
 
 // valuesOf returns the values of each round that has succeeded.

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/wamp"
 )
 
@@ -86,15 +87,15 @@ func TestDocumentsHaveTheirStatedSize(t *testing.T) {
 }
 
 func TestLoopShares(t *testing.T) {
-	const scrape = `# TYPE busy counter
+	const text = `# TYPE busy counter
 busy{loop="0"} 7.5
 busy{loop="1"} 3e0
 busy_other 9
 `
-	if got := shares([]float64{1.5, 1}, series(scrape, "busy")); !slices.Equal(got, []float64{75, 25}) {
+	if got := shares([]float64{1.5, 1}, scrape.Values(text, "busy")); !slices.Equal(got, []float64{75, 25}) {
 		t.Error(got)
 	}
-	if got := series(scrape, `busy{loop="1"}`); !slices.Equal(got, []float64{3}) {
+	if got := scrape.Values(text, `busy{loop="1"}`); !slices.Equal(got, []float64{3}) {
 		t.Error(got)
 	}
 }

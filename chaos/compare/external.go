@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/testbed"
 )
 
 // The benchmarks in this file are programs of their own. Their figures are read from their output, which the raw results
@@ -42,11 +42,11 @@ var streamExperiments = []experiment{
 // streams returns the experiment for a stream benchmark. pattern has one group for each figure.
 func streams(name string, rounds int, pattern string, figures ...figure) experiment {
 	measure := func(t *trial, ctx context.Context) ([]float64, error) {
-		program, err := t.programPath()
+		program, err := testbed.Find("single", t.Program)
 		if err != nil {
 			return nil, err
 		}
-		err = t.runBenchmark(exec.CommandContext(ctx, t.generator, "streams", name, "--binary", program))
+		err = t.runBenchmark(exec.CommandContext(ctx, t.generator, "streams", name, "--binary", program.Path()))
 		match := regexp.MustCompile(pattern).FindStringSubmatch(t.output)
 		if match == nil {
 			return nil, fmt.Errorf("streams %s did not print its figures (%v): %s", name, err, t.output)
@@ -79,12 +79,12 @@ func (r *run) measurePython(ctx context.Context) error {
 		return nil
 	}
 	return r.runTrial(ctx, pythonName, 1, func(t *trial, ctx context.Context) ([]float64, error) {
-		program, err := t.programPath()
+		program, err := testbed.Find("single", t.Program)
 		if err != nil {
 			return nil, err
 		}
 		cmd := exec.CommandContext(ctx, ".ci/python", "bench")
-		cmd.Env = append(os.Environ(), "KLEEBLATT="+program, "KLEEBLATT_PYTHON=") // so that it uses the pinned libraries
+		cmd.Env = append(os.Environ(), "KLEEBLATT="+program.Path(), "KLEEBLATT_PYTHON=") // so that it uses the pinned libraries
 		err = t.runBenchmark(cmd)
 		if !strings.Contains(t.output, "import kleeblatt: ") {
 			return nil, fmt.Errorf(".ci/python bench did not print its figures (%v): %s", err, t.output)
@@ -113,17 +113,4 @@ func (t *trial) runBenchmark(cmd *exec.Cmd) error {
 	output, err := cmd.CombinedOutput()
 	t.output, _, _ = strings.Cut(string(output), "The logs of the nodes are in")
 	return err
-}
-
-// programPath returns the path of the kleeblatt to measure.
-func (r *run) programPath() (string, error) {
-	s, err := systems.Load("single")
-	if err != nil {
-		return "", err
-	}
-	if r.Program != "" {
-		s.Program = r.Program
-	}
-	err = s.Find()
-	return s.Path(), err
 }

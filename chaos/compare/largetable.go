@@ -7,6 +7,8 @@ import (
 	"syscall"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 )
 
@@ -43,15 +45,15 @@ func (t *trial) largePeer(ctx context.Context) ([]float64, error) {
 		return nil, err
 	}
 	heap := func() (float64, error) {
-		values, err := c.metric(ctx, 1, "go_memstats_alloc_bytes")
-		return sum(values), err
+		values, err := testbed.Series(ctx, c.Cluster, 1, "go_memstats_alloc_bytes")
+		return stats.Sum(values), err
 	}
 	n := t.scaled(largeTable)
 	grown, err := c.process(1).grownBy(ctx, heap, func() error { return c.fillTable(ctx, 1, n) })
 	if err != nil {
 		return nil, err
 	}
-	size, err := c.metric(ctx, 1, tableBytes)
+	size, err := testbed.Series(ctx, c.Cluster, 1, tableBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -68,14 +70,14 @@ func (t *trial) largePeer(ctx context.Context) ([]float64, error) {
 		if err := await(`kleeblatt_nodes{state="reachable"}`, func(n float64) bool { return n == 1 }); err != nil {
 			return err
 		}
-		return await(tableBytes, func(n float64) bool { return n > sum(size)/2 }) // a peer's entries are smaller than a node's own
+		return await(tableBytes, func(n float64) bool { return n > stats.Sum(size)/2 }) // a peer's entries are smaller than a node's own
 	})
 	if err != nil {
 		return nil, err
 	}
 	dies, err := c.longestDelay(ctx, func() error {
 		c.End(1, syscall.SIGKILL, 0)
-		return await(tableBytes, func(n float64) bool { return n < sum(size)/20 })
+		return await(tableBytes, func(n float64) bool { return n < stats.Sum(size)/20 })
 	})
 	return []float64{joins, dies, grown / float64(n)}, err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/certs"
@@ -50,7 +51,7 @@ func (t *trial) idleAfterLargeMessage(ctx context.Context) ([]float64, error) {
 	}
 	n := t.scaled(3000)
 	node := c.process(0)
-	grown, err := node.grownBy(ctx, func() (float64, error) { return node.memory(residentMemory) }, func() error {
+	grown, err := node.grownBy(ctx, func() (float64, error) { return node.memory(procfs.ResidentMemory) }, func() error {
 		_, err := at.openMany(ctx, n, func(i int, b *client.BareSession) error {
 			topic := fmt.Sprint("compare.idle.t", i)
 			if err := subscribe(b, topic); err != nil {

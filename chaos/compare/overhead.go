@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"kleeblatt/chaos/netlab"
@@ -11,6 +12,7 @@ import (
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -90,37 +92,28 @@ func visit(ctx context.Context, c *systems.Cluster, d time.Duration) (perSecond 
 		return 0, err
 	}
 	cpu, end := c.CPUs(), time.Now().Add(d)
-	came, failed := make(chan int, visitors), make(chan error, visitors)
-	for i := range visitors {
-		go func() {
-			n := 0
-			defer func() { came <- n }()
-			for ; time.Now().Before(end); n++ {
-				b, err := o.Open(ctx, i+n, client.BareOptions{ReadBufferBytes: 1 << 10})
-				if err == nil {
-					err = hold(b, 1, func(int) (string, wamp.Match) { return fmt.Sprintf("compare.visit.%d.%d", i, n), wamp.Exact })
-					b.Close()
-				}
-				if err != nil {
-					failed <- err
-					return
-				}
+	var all atomic.Int64
+	err = task.Parallel(visitors, visitors, func(i int) error {
+		for n := 0; time.Now().Before(end); n++ {
+			b, err := o.Open(ctx, i+n, client.BareOptions{ReadBufferBytes: 1 << 10})
+			if err == nil {
+				err = subscribe(b, fmt.Sprintf("compare.visit.%d.%d", i, n))
+				b.Close()
 			}
-		}()
-	}
-	all := 0
-	for range visitors {
-		all += <-came
-	}
-	select {
-	case err := <-failed:
+			if err != nil {
+				return err
+			}
+			all.Add(1)
+		}
+		return nil
+	})
+	if err != nil {
 		return 0, err
-	default:
 	}
 	if err := netlab.Pause(ctx, time.Second/2); err != nil { // what the other nodes have still to do belongs to it
 		return 0, err
 	}
-	return float64(all) / (c.CPUs() - cpu).Seconds(), nil
+	return float64(all.Load()) / (c.CPUs() - cpu).Seconds(), nil
 }
 
 // joinTime measures the seconds until a fourth node is ready, in a cluster with a large table.

@@ -13,6 +13,7 @@ import (
 
 	"kleeblatt/chaos/internal/blocks"
 	"kleeblatt/internal/testing/golden"
+	"kleeblatt/internal/testing/stats"
 )
 
 // TestPageTakesFigures: a run's tables and its summary replace those of the page, and nothing else.
@@ -92,14 +93,14 @@ func headline(connections, results []Result) string {
 	programs := measuredServers(connections)
 	first := []string{"18,000 clients in rooms of six, 25,000 deliveries a second"}
 	for _, program := range programs {
-		first = append(first, short(median(column(valuesOf(connections, connectionsName, program), 0))))
+		first = append(first, short(stats.Median(column(valuesOf(connections, connectionsName, program), 0))))
 	}
 	rows := [][]string{first}
 	for _, w := range []row{fanOutRow, pairsRow, documentsRow, callsRow, singleCallRow} {
 		cells := []string{w.what}
 		for _, program := range programs {
 			if values := sorted(rounds(results, w.what, program, perSecond)); len(values) > 0 {
-				cells = append(cells, short(median(values)))
+				cells = append(cells, short(stats.Median(values)))
 			} else {
 				cells = append(cells, absent)
 			}

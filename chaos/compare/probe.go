@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -50,7 +51,7 @@ func (p process) longestDelay(probe *stream, f func() error) (float64, error) {
 // longestInterval calls start and receives n events. It returns the most CPU time that the process used between two of them,
 // or before the first.
 func (p process) longestInterval(start func() error, subscriber *client.BareSession, n int) (longest time.Duration, err error) {
-	previous, err := cpuTime(int(p))
+	previous, err := procfs.CPUTime(int(p))
 	if err == nil {
 		err = start()
 	}
@@ -60,7 +61,7 @@ func (p process) longestInterval(start func() error, subscriber *client.BareSess
 			return 0, err
 		}
 		var now time.Duration
-		now, err = cpuTime(int(p))
+		now, err = procfs.CPUTime(int(p))
 		longest, previous = max(longest, now-previous), now
 	}
 	return longest, err

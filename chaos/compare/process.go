@@ -3,11 +3,9 @@ package compare
 import (
 	"context"
 	"errors"
-	"fmt"
-	"os"
-	"strings"
 	"time"
 
+	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/chaos/netlab"
 )
 
@@ -51,7 +49,7 @@ func cpuTimeDuring(pids []int, f func() error) (time.Duration, error) {
 
 func totalCPUTime(pids []int) (total time.Duration, err error) {
 	for _, pid := range pids {
-		used, err := cpuTime(pid)
+		used, err := procfs.CPUTime(pid)
 		if err != nil {
 			return 0, err
 		}
@@ -70,17 +68,8 @@ func (p process) awaitIdle(ctx context.Context) error {
 	}
 }
 
-// The fields of /proc/PID/status for memory.
-const residentMemory, peakMemory = "VmRSS:", "VmHWM:"
-
 // memory returns a field of the process's status in bytes.
 func (p process) memory(field string) (float64, error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p))
-	if err != nil {
-		return 0, err
-	}
-	var kib float64
-	_, value, _ := strings.Cut(string(status), field)
-	_, err = fmt.Sscan(value, &kib)
-	return kib * 1024, err
+	n, err := procfs.Memory(int(p), field)
+	return float64(n), err
 }

@@ -12,6 +12,8 @@ import (
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -58,7 +60,7 @@ func (t *trial) reconnectStorm(ctx context.Context) ([]float64, error) {
 	if err = c.awaitMetric(storm, 1, "kleeblatt_realm_calls_total", func(n float64) bool { return n > stormCallRate/5 }); err == nil {
 		took = t.joinAtOnce(ctx, c, n)
 		netlab.Pause(ctx, stormAftermath)
-		sessions, err = c.metric(ctx, 0, "kleeblatt_sessions")
+		sessions, err = testbed.Series(ctx, c.Cluster, 0, "kleeblatt_sessions")
 	}
 	stop()
 	background.Wait()
@@ -75,7 +77,7 @@ func (t *trial) reconnectStorm(ctx context.Context) ([]float64, error) {
 		return nil, errLoadFailed
 	}
 	dropped := max(0, float64(n+l.Receivers)-sessions[0])
-	return []float64{100 * float64(failed) / float64(report.Sent), dropped, sum(alarmed), took.Seconds()}, nil
+	return []float64{100 * float64(failed) / float64(report.Sent), dropped, stats.Sum(alarmed), took.Seconds()}, nil
 }
 
 // joinAtOnce opens n sessions over TLS at the first node, and returns the time until all have joined or failed.

@@ -14,6 +14,7 @@ import (
 	"kleeblatt/chaos/compare/internal/rooms"
 	"kleeblatt/chaos/internal/blocks"
 	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/stats"
 )
 
 // The rooms workload has the shape of Supabase Realtime's broadcast benchmark: 32,000 clients and 224,000 deliveries a second.
@@ -116,16 +117,15 @@ func (g *roomGenerator) stop() {
 
 // measureRooms runs the rounds of the rooms workload.
 func (r *run) measureRooms(ctx context.Context) error {
-	if !r.Rows.MatchString(roomsName) {
-		return nil
-	}
-	for round := 1; round <= min(r.Rounds, roomRounds); round++ {
-		err := r.runTrial(ctx, roomsName, round, func(t *trial, ctx context.Context) ([]float64, error) { return nil, t.raiseRoomRate(ctx) })
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return r.runRoomTrials(ctx, roomsName, (*trial).raiseRoomRate)
+}
+
+// runRoomTrials runs the rounds of a part that records its own results.
+func (r *run) runRoomTrials(ctx context.Context, name string, measure func(*trial, context.Context) error) error {
+	return r.runExperiments(ctx, []experiment{{
+		figures: []figure{{what: name}}, rounds: roomRounds,
+		measure: func(t *trial, ctx context.Context) ([]float64, error) { return nil, measure(t, ctx) },
+	}})
 }
 
 // raiseRoomRate connects the clients, and raises the rate until it is not sustained. It always ends with the full rate.
@@ -225,13 +225,13 @@ func roomsTable(results []Result) string {
 		}
 		rows = append(rows, []string{
 			roomStepName(rate),
-			short(median(column(steps, roomDelivered))),
+			short(stats.Median(column(steps, roomDelivered))),
 			fmt.Sprintf("%d of %d", sustained, len(steps)),
-			rounded(median(column(steps, roomP50))),
+			rounded(stats.Median(column(steps, roomP50))),
 			withRange(column(steps, roomP99), rounded),
-			rounded(median(column(steps, roomSendDelay))),
-			fmt.Sprintf("%.0f %%", median(column(steps, roomNodeCPU))),
-			fmt.Sprintf("%.0f %%", median(column(steps, roomGeneratorCPU))),
+			rounded(stats.Median(column(steps, roomSendDelay))),
+			fmt.Sprintf("%.0f %%", stats.Median(column(steps, roomNodeCPU))),
+			fmt.Sprintf("%.0f %%", stats.Median(column(steps, roomGeneratorCPU))),
 		})
 	}
 	head := []string{"deliveries offered", "delivered", "rounds sustained", "p50 (ms)", "p99 (ms)", "send delay p99 (ms)", "nodes' CPU", "generators' CPU"}

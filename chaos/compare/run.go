@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,9 +16,11 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/chaos/scenario"
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -73,8 +76,8 @@ type run struct {
 	journal   *journal
 	file      string // of the journal; "": it is not saved
 	home      string
-	generator string // kleeblatt-chaos
-	idleMeter idleMeter
+	generator string       // kleeblatt-chaos
+	ticks     procfs.Ticks // at the previous result
 }
 
 // Run measures the selected parts, and writes their tables to out. It reports whether all runs succeeded.
@@ -88,10 +91,7 @@ func Run(ctx context.Context, o Options, out io.Writer) (clean bool, err error) 
 	case runtime.NumCPU() < 2:
 		return false, errors.New("compare requires two CPUs: one for the routers and one for the load generator")
 	}
-	chaos, err := systems.Load(nullSystem)
-	if err == nil {
-		err = chaos.Find()
-	}
+	chaos, err := testbed.Find(nullSystem, "")
 	if err != nil {
 		return false, err
 	}
@@ -129,7 +129,7 @@ func (r *run) runPart(ctx context.Context, p part, out io.Writer) (err error) {
 		}
 	}
 	began := time.Now()
-	r.idleMeter.read()
+	r.ticks = procfs.ReadTicks()
 	if err := p.measure(r, ctx); err != nil {
 		return err
 	}
@@ -322,8 +322,11 @@ func notClean(report *bench.Report) string {
 
 // record adds a result to those of the run.
 func (r *run) record(result Result) {
-	result.Load = loadAverage()
-	result.Idle = r.idleMeter.read()
+	fmt.Sscan(procfs.Read("/proc/loadavg"), &result.Load)
+	ticks := procfs.ReadTicks()
+	idle, _ := ticks.IdleSince(r.ticks)
+	result.Idle = math.Round(100*idle) / 100
+	r.ticks = ticks
 	if result.Error != "" {
 		fmt.Fprintf(r.Progress, "%s, %s: %s\n", result.What, result.Program, result.Error)
 	}

@@ -1,12 +1,11 @@
 package compare
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"sync"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -38,19 +37,14 @@ func (c clients) open(ctx context.Context, readBytes int) (*client.BareSession, 
 
 // openMany opens n sessions and calls prepare for each, on several goroutines.
 func (c clients) openMany(ctx context.Context, n int, prepare func(i int, b *client.BareSession) error) ([]*client.BareSession, error) {
-	sessions, errs := make([]*client.BareSession, n), make([]error, joinConcurrency)
-	var all sync.WaitGroup
-	for k := range errs {
-		all.Go(func() {
-			for i := k; i < n && errs[k] == nil; i += len(errs) {
-				if sessions[i], errs[k] = c.open(ctx, 1<<10); errs[k] == nil {
-					errs[k] = prepare(i, sessions[i])
-				}
-			}
-		})
-	}
-	all.Wait()
-	return sessions, cmp.Or(errs...)
+	sessions := make([]*client.BareSession, n)
+	err := task.Parallel(n, joinConcurrency, func(i int) (err error) {
+		if sessions[i], err = c.open(ctx, 1<<10); err != nil {
+			return err
+		}
+		return prepare(i, sessions[i])
+	})
+	return sessions, err
 }
 
 // expect flushes a session and receives its next message, which must have the given type.

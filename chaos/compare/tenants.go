@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"kleeblatt/chaos/internal/procfs"
 )
 
 // tenantStart starts a node whose users each belong to a realm of a template, ten to a realm. It returns the node's peak
@@ -24,7 +26,7 @@ func (t *trial) tenantStart(ctx context.Context, users int) (peak float64, took 
 		return 0, 0, err
 	}
 	took = time.Since(began)
-	peak, err = c.process(0).memory(peakMemory)
+	peak, err = c.process(0).memory(procfs.PeakMemory)
 	c.Kill()
 	return peak, took, err
 }

@@ -9,6 +9,7 @@ import (
 
 	"kleeblatt/chaos/internal/blocks"
 	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/testing/stats"
 )
 
 // absent is the cell for a figure without a result.
@@ -51,7 +52,7 @@ func (t *table) absoluteColumns(results []Result) ([]string, rowCells) {
 		cells := []string{withRange(sorted(own), short)}
 		for _, program := range others {
 			other := throughputs(program)
-			cells = append(cells, short(median(sorted(other))), withRange(ratios(own, other), twoDecimals))
+			cells = append(cells, short(stats.Median(sorted(other))), withRange(ratios(own, other), twoDecimals))
 		}
 		return cells
 	}
@@ -142,16 +143,7 @@ func withRange(values []float64, format func(float64) string) string {
 	case 1:
 		return format(values[0])
 	}
-	return fmt.Sprintf("%s (%s–%s)", format(median(values)), format(values[0]), format(values[len(values)-1]))
-}
-
-// median returns the median of sorted values, or 0 if there are none.
-func median(values []float64) float64 {
-	n := len(values)
-	if n == 0 {
-		return 0
-	}
-	return (values[(n-1)/2] + values[n/2]) / 2
+	return fmt.Sprintf("%s (%s–%s)", format(stats.Median(values)), format(values[0]), format(values[len(values)-1]))
 }
 
 func twoDecimals(v float64) string { return fmt.Sprintf("%.2f", v) }

@@ -142,7 +142,7 @@ func (l *ledger) auditLosses(s *scene, from *account, f *findings) {
 			stream := &a.inbox(from).streams[subscription]
 			lost := map[rule][]int{}
 			for _, n := range accepted {
-				if stream.wants(n) && !stream.has.has(n) {
+				if stream.wants(n) && !stream.events.Has(n) {
 					if broken := f.countLoss(s, &from.publications[n], a.cover(s, subscription, from, n)); broken != "" {
 						lost[broken] = append(lost[broken], n)
 					}

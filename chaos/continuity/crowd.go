@@ -6,12 +6,13 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
-	"sync"
 	"syscall"
 	"time"
 
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
@@ -117,9 +118,8 @@ func (r *run) crowdSpecs(keep bool) (specs []spec) {
 		specs = append(specs, r.ledger.add(Go, spec{URLs: others[i : i+1], Topics: topics, Rate: crowdRate / float64(len(others))}))
 	}
 	for i := range r.cfg.Crowd {
-		first := i % len(others)
 		specs = append(specs, r.ledger.add(Go, spec{
-			URLs: slices.Concat(urls[:1], others[first:], others[:first]), Patterns: []pattern{{topics[i%crowdTopics], "exact"}}, Keep: keep,
+			URLs: slices.Concat(urls[:1], testbed.Rotate(others, i)), Patterns: []pattern{{topics[i%crowdTopics], "exact"}}, Keep: keep,
 		}))
 	}
 	return specs
@@ -132,27 +132,14 @@ func (r *run) gather(ctx context.Context, keep bool) (leave func(), err error) {
 	defer timeout.Stop()
 	specs := r.crowdSpecs(keep)
 	clients := make([]*client.Client, len(specs))
-	var joining sync.WaitGroup
-	slots := make(chan struct{}, maxConcurrentJoins)
-	for i, s := range specs {
-		slots <- struct{}{}
-		joining.Go(func() {
-			defer func() { <-slots }()
-			var err error
-			if clients[i], err = (&goApp{s, r.take}).start(ctx); err != nil {
-				cancel(err)
-			}
-		})
-	}
-	joining.Wait()
+	task.Parallel(len(specs), maxConcurrentJoins, func(i int) (err error) {
+		if clients[i], err = (&goApp{specs[i], r.take}).start(ctx); err != nil {
+			cancel(err)
+		}
+		return err
+	})
 	return func() {
 		cancel(nil)
-		var leaving sync.WaitGroup
-		for _, c := range clients {
-			if c != nil {
-				leaving.Go(func() { c.Close() })
-			}
-		}
-		leaving.Wait()
+		task.CloseAll(clients)
 	}, context.Cause(ctx)
 }

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"kleeblatt/chaos/internal/child"
 	"kleeblatt/chaos/netlab"
 )
 
@@ -81,7 +82,7 @@ func (r *run) apply(ctx context.Context, s *scene, f *fault) (lift func() error,
 		return func() error { unblock(); return nil }, nil
 	case actSuspendClients:
 		p := r.cast.processes[f.process]
-		return p.resume, p.suspend()
+		return func() error { return child.Resume(p.cmd) }, child.Suspend(p.cmd)
 	}
 	return nil, errors.New("unknown action")
 }

@@ -3,6 +3,8 @@ package continuity
 import (
 	"fmt"
 	"time"
+
+	"kleeblatt/chaos/internal/receipt"
 )
 
 // ledger holds the applications' observations. All times are relative to the
@@ -60,9 +62,8 @@ type inbox struct {
 // stream is the part of an inbox that belongs to one subscription.
 type stream struct {
 	matches []bool // by index in the publisher's topics
-	has     bitset
-	last    int    // the latest n; -1: none
-	session uint64 // that published it
+	events  receipt.Log
+	session uint64 // that published the highest n
 	holes   []hole
 }
 
@@ -77,17 +78,6 @@ type hole struct {
 type inversion struct {
 	client, subscription, publisher, n, after int
 	at                                        time.Duration
-}
-
-type bitset []uint64
-
-func (b bitset) has(n int) bool { return n/64 < len(b) && b[n/64]&(1<<(n%64)) != 0 }
-
-func (b *bitset) add(n int) {
-	for n/64 >= len(*b) {
-		*b = append(*b, 0)
-	}
-	(*b)[n/64] |= 1 << (n % 64)
 }
 
 func (s *stream) wants(n int) bool { return s.matches[n%len(s.matches)] }
@@ -116,7 +106,7 @@ func (a *account) inbox(from *account) *inbox {
 	if in == nil {
 		in = &inbox{latest: -1, bySession: map[uint64]int{}}
 		for _, p := range a.Patterns {
-			s := stream{last: -1}
+			var s stream
 			for _, topic := range from.Topics {
 				s.matches = append(s.matches, p.matches(topic))
 			}
@@ -195,7 +185,7 @@ func (l *ledger) takeEvent(a *account, r record, at time.Duration) {
 	case !s.wants(r.N):
 		report(ruleStray, "was published to %s", from.Topics[r.N%len(from.Topics)])
 		return
-	case s.has.has(r.N):
+	case s.events.Has(r.N):
 		report(ruleDuplicate, "arrived again")
 		return
 	case from.Once && r.N < in.latest:
@@ -213,19 +203,19 @@ func (l *ledger) takeEvent(a *account, r record, at time.Duration) {
 }
 
 func (s *stream) take(n int, session uint64, at time.Duration) {
-	s.has.add(n)
-	if n < s.last {
+	last := s.events.Highest()
+	if s.events.Take(n) != receipt.InOrder {
 		return
 	}
-	if s.last >= 0 && s.session == session {
-		for skipped := s.last + 1; skipped < n; skipped++ {
+	if last >= 0 && s.session == session {
+		for skipped := last + 1; skipped < n; skipped++ {
 			if s.wants(skipped) {
-				s.holes = append(s.holes, hole{s.last, n, at})
+				s.holes = append(s.holes, hole{last, n, at})
 				break
 			}
 		}
 	}
-	s.last, s.session = n, session
+	s.session = session
 }
 
 // lagging describes a client that has not caught up with the events published

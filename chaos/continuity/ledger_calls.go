@@ -3,11 +3,13 @@ package continuity
 import (
 	"fmt"
 	"time"
+
+	"kleeblatt/chaos/internal/receipt"
 )
 
 // callLog holds the calls of one caller.
 type callLog struct {
-	invoked    bitset                // by n
+	invoked    receipt.Log           // by n
 	lastResult map[int]time.Duration // by callee
 }
 
@@ -20,13 +22,11 @@ type CallTally struct {
 
 // takeInvocation records that a callee's handler has started.
 func (l *ledger) takeInvocation(callee *account, r record, at time.Duration) {
-	invoked := &l.clients[r.Publisher].calls.invoked
-	if invoked.has(r.N) {
+	if l.clients[r.Publisher].calls.invoked.Take(r.N) == receipt.Duplicate {
 		l.calls.Repeated++
 		text := fmt.Sprintf("call %d ran again", r.N)
 		l.found = append(l.found, violation{rule: ruleRepeatedCall, at: at, client: callee.Client, publisher: r.Publisher, text: text})
 	}
-	invoked.add(r.N)
 }
 
 // takeResult records a result that a caller has received.

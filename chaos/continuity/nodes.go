@@ -11,6 +11,7 @@ import (
 
 	"kleeblatt/chaos/scenario"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -31,23 +32,10 @@ type nodes struct {
 var severalConnections = []string{"--workers", "3", "--lane-connections", "always"}
 
 func startNodes(ctx context.Context, network systems.Net, count int, dir string, flags ...string) (*nodes, error) {
-	system, err := systems.Load("kleeblatt")
-	if err == nil {
-		err = system.Find()
-	}
-	if err != nil {
-		return nil, err
-	}
-	system.Command = append(system.Command, flags...)
-	n := new(nodes)
-	if n.cluster, err = systems.StartIn(&joinNet{Net: network, joiner: count}, system, count, dir); err == nil {
-		err = n.formed(ctx)
-	}
-	if err != nil {
-		n.stop()
-		return nil, err
-	}
-	return n, nil
+	cluster, err := testbed.Start(ctx, testbed.Config{
+		Nodes: count, Dir: dir, Net: &joinNet{Net: network, joiner: count}, Flags: flags, Await: scenario.Complete, Timeout: formTimeout,
+	})
+	return &nodes{cluster: cluster}, err
 }
 
 // formed waits until every permanent node exchanges events with every other one.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/stats"
 )
 
 const (
@@ -70,7 +71,7 @@ func Startup(ctx context.Context, cfg Config) error {
 	}
 	size, err := c.metric(ctx, 0, "kleeblatt_store_bytes")
 	fmt.Fprintf(cfg.Out, "%d retained events and %d topic histories, a store of %.0f MiB: ready after %.2f s and %.2f CPU-seconds per node "+
-		"(median of %d starts, slowest %.2f s)\n", storedRetained, storedRooms, size/(1<<20), median(wall), median(cpu), cfg.Rounds, slices.Max(wall))
+		"(median of %d starts, slowest %.2f s)\n", storedRetained, storedRooms, size/(1<<20), stats.Median(wall), stats.Median(cpu), cfg.Rounds, slices.Max(wall))
 	return err
 }
 
@@ -131,8 +132,8 @@ func Speed(ctx context.Context, cfg Config) error {
 				rates[i], perCPU[i] = append(rates[i], rate), append(perCPU[i], efficiency)
 			}
 		}
-		without, with := median(rates[0]), median(rates[1])
-		fmt.Fprintf(cfg.Out, "%-36s %12.0f %12.0f %6.2f %10.2f\n", row.name, without, with, with/without, median(perCPU[1])/median(perCPU[0]))
+		without, with := stats.Median(rates[0]), stats.Median(rates[1])
+		fmt.Fprintf(cfg.Out, "%-36s %12.0f %12.0f %6.2f %10.2f\n", row.name, without, with, with/without, stats.Median(perCPU[1])/stats.Median(perCPU[0]))
 	}
 	return nil
 }
@@ -172,5 +173,3 @@ func (c cluster) startNeighbor(ctx context.Context, realm string, topics int) (s
 	}()
 	return func() error { cancel(); return <-result }, nil
 }
-
-func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }

@@ -1,20 +1,16 @@
 package durability
 
 import (
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"os"
-	"strconv"
-	"strings"
-	"sync"
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
@@ -47,41 +43,19 @@ type cluster struct{ *systems.Cluster }
 // startCluster starts nodes with a data directory and further settings, and waits until they are ready. The caller must stop the
 // cluster, unless there is an error.
 func startCluster(ctx context.Context, cfg Config, settings string) (cluster, error) {
-	system, err := systems.Load("kleeblatt")
-	if err == nil {
-		err = system.Find()
-	}
-	if err != nil {
-		return cluster{}, err
-	}
-	system.Files = map[string]string{"node.yaml": "data: \"{dir}/data\"\n" + settings}
-	system.Command = append(system.Command, "--config", "{dir}/node.yaml")
-	started, err := systems.Start(system, cfg.Nodes, cfg.Dir)
-	c := cluster{started}
-	if err == nil {
-		err = c.awaitReady(ctx)
-	}
-	if err != nil {
-		c.Stop()
-	}
-	return c, err
+	started, err := testbed.Start(ctx, testbed.Config{
+		Nodes: cfg.Nodes, Dir: cfg.Dir, Settings: "data: \"{dir}/data\"\n" + settings, Await: testbed.AwaitReady, Timeout: patience,
+	})
+	return cluster{started}, err
 }
 
 // each calls f for all nodes concurrently.
-func (c cluster) each(f func(node int) error) error {
-	errs := make([]error, len(c.URLs))
-	var all sync.WaitGroup
-	for node := range errs {
-		all.Go(func() { errs[node] = f(node) })
-	}
-	all.Wait()
-	return errors.Join(errs...)
-}
+func (c cluster) each(f func(node int) error) error { return task.Each(len(c.URLs), f) }
 
 func (c cluster) awaitReady(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return c.each(func(node int) error { return c.Ready(ctx, node) })
+	return testbed.AwaitReady(ctx, c.Cluster)
 }
 
 // shutDown stops all nodes in good order, and waits until they have exited.
@@ -106,16 +80,8 @@ func (c cluster) dial(ctx context.Context, node int, realm string, login client.
 
 // metric returns the value of a metric without labels.
 func (c cluster) metric(ctx context.Context, node int, name string) (float64, error) {
-	body, err := c.Get(ctx, node, c.System.Metrics)
-	if err != nil {
-		return 0, err
-	}
-	for line := range strings.Lines(string(body)) {
-		if value, found := strings.CutPrefix(line, name+" "); found {
-			return strconv.ParseFloat(strings.TrimSpace(value), 64)
-		}
-	}
-	return 0, fmt.Errorf("node %d has no metric %s", node, name)
+	values, err := testbed.Series(ctx, c.Cluster, node, name)
+	return stats.Sum(values), err
 }
 
 // awaitMetric waits until a metric is between two bounds, inclusive.
@@ -135,22 +101,13 @@ func (c cluster) awaitCommitted(ctx context.Context) error {
 }
 
 // diskAlarms counts the mentions of the disk alarm in the logs of all nodes.
-func (c cluster) diskAlarms() (n int) {
-	for node := range c.URLs {
-		log, _ := os.ReadFile(c.Fill(node, "{dir}/log")) // without a log, no loss is excused
-		n += bytes.Count(log, []byte("disk_behind"))
-	}
-	return n
-}
+func (c cluster) diskAlarms() int { return testbed.CountInLogs(c.Cluster, "disk_behind") }
 
 // eventually retries f until it succeeds, and returns its last error when patience has run out.
 func eventually(ctx context.Context, f func(context.Context) error) error {
-	deadline := time.Now().Add(patience)
-	for {
-		attempt, cancel := context.WithTimeout(ctx, patience)
-		err := f(attempt)
-		if cancel(); err == nil || time.Now().After(deadline) || netlab.Pause(ctx, pollInterval) != nil {
-			return err
-		}
-	}
+	return task.RetryWithin(ctx, patience, pollInterval, func(context.Context) error {
+		attempt, cancel := context.WithTimeout(ctx, patience) // not cut short, so that the last error is the violation
+		defer cancel()
+		return f(attempt)
+	})
 }

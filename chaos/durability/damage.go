@@ -7,11 +7,11 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"syscall"
 	"time"
 
+	"kleeblatt/chaos/internal/child"
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/store/boltstore"
 )
@@ -180,12 +180,12 @@ func (d *damager) startFull(ctx context.Context, store []byte) (err error) {
 		}
 		files[boltstore.FileName] = store[:min(len(store), (usedBytes(store)/pageSize+1)*pageSize)] // without space to grow into
 	}
-	if err := command("mount", "-t", "tmpfs", "-o", "size=32m,mode=700", "tmpfs", d.data); err != nil {
+	if err := child.Tool("mount", "-t", "tmpfs", "-o", "size=32m,mode=700", "tmpfs", d.data); err != nil {
 		return err
 	}
 	defer func() {
 		d.End(victim, syscall.SIGKILL, stopTimeout)
-		err = errors.Join(err, command("umount", d.data))
+		err = errors.Join(err, child.Tool("umount", d.data))
 	}()
 	for name, content := range files {
 		if err := os.WriteFile(filepath.Join(d.data, name), content, 0o600); err != nil {
@@ -216,11 +216,4 @@ func (d *damager) startFull(ctx context.Context, store []byte) (err error) {
 	}
 	d.End(victim, syscall.SIGKILL, stopTimeout)
 	return d.startVictim(ctx)
-}
-
-func command(name string, args ...string) error {
-	if out, err := exec.Command(name, args...).CombinedOutput(); err != nil {
-		return fmt.Errorf("%s: %w: %s", name, err, out)
-	}
-	return nil
 }

@@ -2,15 +2,13 @@ package durability
 
 import (
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/transport/client"
 )
@@ -212,9 +210,6 @@ func (c cluster) checkRevoked(ctx context.Context, b *bank) error {
 
 // login has a token without iat, which every revocation of its user covers.
 func login(user string) client.Login {
-	encode := base64.RawURLEncoding.EncodeToString
-	signed := encode([]byte(`{"alg":"HS256"}`)) + "." + encode(fmt.Appendf(nil, `{"sub":%q,"exp":%d}`, user, time.Now().Add(time.Hour).Unix()))
-	mac := hmac.New(sha256.New, []byte(tokenSecret))
-	mac.Write([]byte(signed))
-	return client.Ticket(user, signed+"."+encode(mac.Sum(nil)))
+	claims := fmt.Sprintf(`{"sub":%q,"exp":%d}`, user, time.Now().Add(time.Hour).Unix())
+	return client.Ticket(user, testbed.Token(tokenSecret, claims))
 }

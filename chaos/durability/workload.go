@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/transport/client"
 )
@@ -99,11 +100,7 @@ func (l *workload) start(ctx context.Context, b *bank) (stop func() error, err e
 	clients := make([]*client.Client, len(l.URLs))
 	closeAll := func() {
 		cancel()
-		for _, c := range clients {
-			if c != nil {
-				c.Close()
-			}
-		}
+		task.CloseAll(clients)
 	}
 	if err := l.each(func(node int) (err error) {
 		clients[node], err = l.dial(ctx, node, durableRealm, login("writer"))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )
 
@@ -133,7 +134,7 @@ func (l *lab) callee(ctx context.Context, s *session) error {
 		{shared, client.RegisterOptions{Inline: true, Invoke: wamp.RoundRobin}, echo},
 		{hangOf(s.node), client.RegisterOptions{}, hang},
 	} {
-		err := retry(ctx, func() error {
+		err := task.Retry(ctx, redialPause, func() error { // the router may reject it temporarily
 			_, err := s.Register(ctx, r.name, &r.options, r.handler)
 			return err
 		})

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/chaos/internal/child"
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/wamp"
 )
 
 const (
@@ -122,13 +122,13 @@ func (l *lab) inject(ctx context.Context, f *Fault) error {
 		if err := Pause(ctx, f.Lasts()); err != nil {
 			return err
 		}
-		return p.start()
+		return p.start(l.network)
 	case StopOne:
-		if err := p.stop(); err != nil {
+		if err := child.Suspend(p.life.Cmd); err != nil {
 			return err
 		}
 		err := Pause(ctx, f.Lasts())
-		return errors.Join(err, p.cont())
+		return errors.Join(err, child.Resume(p.life.Cmd))
 	}
 	for i, d := range f.Phases {
 		act := clearCuts
@@ -155,20 +155,6 @@ func (l *lab) scrape(ctx context.Context) {
 				l.alarms = n
 				l.violation("%s reported %d inconsistencies between tables", p.name, n)
 			}
-		}
-	}
-}
-
-// watchLateness records how late this process's timers fire, until ctx ends.
-// That indicates a CPU shortage, which affects the nodes too.
-func (l *lab) watchLateness(ctx context.Context) {
-	for {
-		began := time.Now()
-		if Pause(ctx, pollInterval) != nil {
-			return
-		}
-		late := int64(time.Since(began) - pollInterval)
-		for was := l.late.Load(); late > was && !l.late.CompareAndSwap(was, late); was = l.late.Load() {
 		}
 	}
 }
@@ -339,21 +325,19 @@ func (l *lab) churn(ctx context.Context, f *Fault) {
 }
 
 func (l *lab) add(ctx context.Context, s *session, fault int, uri string) error {
-	u, err := s.Subscribe(ctx, uri, wamp.Exact, l.probed)
-	if err != nil {
-		return err
-	}
-	r, err := s.Register(ctx, uri, &client.RegisterOptions{Inline: true}, func(context.Context, *client.Invocation) (client.Payload, error) {
-		return client.Args(s.node), nil
-	})
-	if err != nil {
-		return err
+	var fresh []freshRoute
+	for _, kind := range []routeKind{toSubscriber, toCallee} {
+		r := route{kind, s.at.node, uri}
+		remove, err := l.grant(ctx, s, r)
+		if err != nil {
+			return err
+		}
+		fresh = append(fresh, freshRoute{fault, r, remove})
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s.ctx.Err() == nil {
-		l.fresh[s] = append(l.fresh[s],
-			freshRoute{fault, route{toSubscriber, s.at.node, uri}, u.Unsubscribe}, freshRoute{fault, route{toCallee, s.at.node, uri}, r.Unregister})
+		l.fresh[s] = append(l.fresh[s], fresh...)
 	}
 	return nil
 }

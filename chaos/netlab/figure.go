@@ -2,8 +2,9 @@ package netlab
 
 import (
 	"encoding/json"
-	"slices"
 	"time"
+
+	"kleeblatt/internal/testing/stats"
 )
 
 // Figure holds the samples of one measured duration, and the goals for its
@@ -21,17 +22,7 @@ func (f *Figure) Add(d time.Duration) { f.all = append(f.all, d) }
 
 // Of returns the p-quantile by the nearest-rank method, for p from 0 to 1. It
 // returns 0 if there are no samples.
-func (f *Figure) Of(p float64) time.Duration {
-	if len(f.all) == 0 {
-		return 0
-	}
-	sorted := slices.Sorted(slices.Values(f.all))
-	rank := int(p * float64(len(sorted)))
-	if float64(rank) < p*float64(len(sorted)) {
-		rank++
-	}
-	return sorted[max(rank, 1)-1]
-}
+func (f *Figure) Of(p float64) time.Duration { return stats.Quantile(f.all, p) }
 
 // upper returns the value that is compared with the p99 goal.
 func (f *Figure) upper() time.Duration {

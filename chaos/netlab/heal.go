@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )
 
@@ -167,7 +169,7 @@ func (l *lab) owned(r route) bool { return slices.Contains(l.routes(), r) }
 // tables. It returns the tables' digest.
 func (l *lab) awaitTables(ctx context.Context) (digest string, err error) {
 	for {
-		var all []view
+		var all []scrape.View
 		if all, err = l.views(ctx); err == nil {
 			if err = equal(all); err == nil {
 				return all[0].Digest, nil
@@ -182,25 +184,24 @@ func (l *lab) awaitTables(ctx context.Context) (digest string, err error) {
 	}
 }
 
-func (l *lab) views(ctx context.Context) ([]view, error) {
-	all, errs := make([]view, len(l.processes)), make([]error, len(l.processes))
-	var wg sync.WaitGroup
-	for i, p := range l.processes {
-		wg.Go(func() { all[i], errs[i] = p.view(ctx) })
-	}
-	wg.Wait()
-	return all, errors.Join(errs...)
+func (l *lab) views(ctx context.Context) ([]scrape.View, error) {
+	all := make([]scrape.View, len(l.processes))
+	err := task.Each(len(all), func(i int) (err error) {
+		all[i], err = scrape.ParseView(l.processes[i].get(ctx, "/cluster"))
+		return err
+	})
+	return all, err
 }
 
 // equal returns an error that describes the first node that has not converged,
 // or nil.
-func equal(all []view) error {
+func equal(all []scrape.View) error {
 	for i, v := range all {
 		switch {
 		case !v.Ready:
 			return fmt.Errorf("%s is not ready", nodeName(i))
-		case v.reaches() != len(all)-1:
-			return fmt.Errorf("%s reaches %d of %d others", nodeName(i), v.reaches(), len(all)-1)
+		case v.Reachable() != len(all)-1:
+			return fmt.Errorf("%s reaches %d of %d others", nodeName(i), v.Reachable(), len(all)-1)
 		case v.Digest != all[0].Digest:
 			return fmt.Errorf("%s and %s have unequal tables", nodeName(i), nodeName(0))
 		}
@@ -292,25 +293,16 @@ func (l *lab) grant(ctx context.Context, s *session, r route) (remove func(conte
 // waiting for events that may be lost.
 func (l *lab) awaitVisible(ctx context.Context, s *session, r route) {
 	if r.kind == toCallee {
-		for !l.works(ctx, s, r) && Pause(ctx, visibleEvery) == nil {
-		}
+		task.Until(ctx, visibleEvery, func() bool { return l.works(ctx, s, r) })
 		return
 	}
 	token := l.token()
 	came := l.probes.expect(token).came
 	defer l.probes.forget(token)
-	for {
-		if _, err := s.Publish(ctx, r.uri, client.Args(token), nil); err != nil {
-			return
-		}
-		select {
-		case <-came:
-			return
-		case <-ctx.Done():
-			return
-		case <-time.After(visibleEvery):
-		}
-	}
+	task.Resend(ctx, visibleEvery, came, func() error {
+		_, err := s.Publish(ctx, r.uri, client.Args(token), nil)
+		return err
+	})
 }
 
 // checkLosses reports missing events that the nodes' metrics do not account
@@ -327,19 +319,14 @@ func (l *lab) checkLosses() {
 // checks.
 func (l *lab) finish(ctx context.Context) error {
 	l.quiet.Store(true)
-	ctx, cancel := context.WithTimeout(ctx, settleTime)
-	defer cancel()
-	for {
+	task.Within(ctx, settleTime, pollInterval, func() bool {
 		l.mu.Lock()
-		behind := l.ledger.behind()
-		l.mu.Unlock()
-		if behind == 0 || Pause(ctx, pollInterval) != nil {
-			break
-		}
-	}
-	scrape, done := context.WithTimeout(context.WithoutCancel(ctx), settleTime)
+		defer l.mu.Unlock()
+		return l.ledger.behind() == 0
+	})
+	scraping, done := context.WithTimeout(context.WithoutCancel(ctx), settleTime)
 	defer done()
-	l.scrape(scrape)
+	l.scrape(scraping)
 	strays := uint64(0)
 	for _, seats := range l.seats {
 		for _, t := range seats {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"kleeblatt/internal/testing/scrape"
 )
 
 // Counts holds the values of one scrape, keyed by metric name and labels, such
@@ -14,13 +16,9 @@ type Counts map[string]uint64
 // unsigned integers.
 func parseMetrics(text string) Counts {
 	c := Counts{}
-	for line := range strings.Lines(text) {
-		at := strings.LastIndexByte(strings.TrimSpace(line), ' ')
-		if strings.HasPrefix(line, "#") || at < 0 {
-			continue
-		}
-		if v, err := strconv.ParseUint(strings.TrimSpace(line[at:]), 10, 64); err == nil {
-			c[line[:at]] = v
+	for series, value := range scrape.Samples(text) {
+		if v, err := strconv.ParseUint(value, 10, 64); err == nil {
+			c[series] = v
 		}
 	}
 	return c

@@ -10,6 +10,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"kleeblatt/chaos/internal/child"
 )
 
 // subnet exists only inside the test's namespaces, so it cannot conflict with
@@ -77,8 +79,8 @@ func plugVeth(node int, port string) error {
 // ip runs ip(8) once for each list of arguments, and stops at the first error.
 func ip(commands ...[]string) error {
 	for _, args := range commands {
-		if out, err := exec.Command("ip", args...).CombinedOutput(); err != nil {
-			return fmt.Errorf("ip %s: %w: %s", strings.Join(args, " "), err, out)
+		if err := child.Tool("ip", args...); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -88,10 +90,7 @@ func ip(commands ...[]string) error {
 func nft(script string) error {
 	cmd := exec.Command("nft", "-f", "-")
 	cmd.Stdin = strings.NewReader(script)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("nft: %w: %s", err, out)
-	}
-	return nil
+	return child.Run(cmd)
 }
 
 // cut installs all of the given cuts atomically.

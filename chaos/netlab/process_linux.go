@@ -2,18 +2,15 @@ package netlab
 
 import (
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"sync/atomic"
-	"syscall"
 	"time"
 
+	"kleeblatt/chaos/internal/child"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/wamp"
 )
 
@@ -25,8 +22,6 @@ const (
 	// adminTimeout bounds a request to the admin port, because a stopped process
 	// never responds.
 	adminTimeout = 2 * time.Second
-	// maxResponseBytes bounds the body of an admin response.
-	maxResponseBytes = 4 << 20
 )
 
 // process is one node. It keeps its addresses and data directory across
@@ -36,19 +31,15 @@ type process struct {
 	name  string
 	words []string
 	log   *os.File
-	cmd   *exec.Cmd
-	ended chan struct{}
-	why   error
+	life  *child.Process // nil before the first start
 	// deaths counts how often the test has killed the node. A session that ends
 	// without a kill is a violation.
 	deaths atomic.Int64
-	down   atomic.Bool // killed and not yet restarted
 	web    *http.Client
 }
 
 func newProcess(node, nodes int, bin, dir, key string) (*process, error) {
-	p := &process{node: node, name: nodeName(node), ended: make(chan struct{}), web: &http.Client{Timeout: adminTimeout}}
-	close(p.ended)
+	p := &process{node: node, name: nodeName(node), web: &http.Client{Timeout: adminTimeout}}
 	at := func(port int) string { return fmt.Sprintf("%s:%d", host(node), port) }
 	p.words = []string{
 		bin, "serve", "--insecure", "--name", p.name, "--data", filepath.Join(dir, p.name), "--cluster-key-file", key,
@@ -77,94 +68,27 @@ func (p *process) serializer() wamp.Serializer {
 	return []wamp.Serializer{wamp.MsgPack, wamp.JSON, wamp.CBOR}[p.node%3]
 }
 
-func (p *process) start() error {
-	cmd := exec.Command(p.words[0], p.words[1:]...)
-	cmd.Stdout, cmd.Stderr = p.log, p.log
-	if err := startWithin(p.node, cmd); err != nil {
+func (p *process) start(network *Network) (err error) {
+	p.life, err = child.Start(network, p.node, child.Command(p.words, p.log), nil)
+	if err != nil {
 		return fmt.Errorf("%s: %w", p.name, err)
 	}
-	ended := make(chan struct{})
-	p.cmd, p.ended = cmd, ended
-	p.down.Store(false)
-	go func() {
-		p.why = cmd.Wait()
-		close(ended)
-	}()
 	return nil
 }
 
 // kill sends SIGKILL and waits for the process to exit.
 func (p *process) kill() error {
-	p.down.Store(true)
 	p.deaths.Add(1)
-	err := p.cmd.Process.Kill()
-	<-p.ended
+	err := p.life.Stop(os.Kill)
+	<-p.life.Exited()
 	return err
 }
 
-func (p *process) stop() error { return p.cmd.Process.Signal(syscall.SIGSTOP) }
-func (p *process) cont() error { return p.cmd.Process.Signal(syscall.SIGCONT) }
-
-// dead returns an error if the process has exited without being killed by the
-// test.
-func (p *process) dead() error {
-	select {
-	case <-p.ended:
-		if !p.down.Load() {
-			return fmt.Errorf("%s exited unexpectedly: %v", p.name, p.why)
-		}
-	default:
-	}
-	return nil
-}
-
 func (p *process) get(ctx context.Context, path string) ([]byte, error) {
-	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s:%d%s", host(p.node), adminPort, path), nil)
-	if err != nil {
-		return nil, err
-	}
-	answer, err := p.web.Do(ask)
-	if err != nil {
-		return nil, err
-	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(answer.Body, maxResponseBytes))
-	if err == nil && answer.StatusCode != http.StatusOK {
-		err = errors.New(answer.Status)
-	}
-	return body, err
+	return scrape.Get(ctx, p.web, fmt.Sprintf("http://%s:%d%s", host(p.node), adminPort, path), "")
 }
 
 func (p *process) counts(ctx context.Context) (Counts, error) {
 	text, err := p.get(ctx, "/metrics")
 	return parseMetrics(string(text)), err
-}
-
-// view is a node's response to GET /cluster.
-type view struct {
-	Ready   bool   `json:"ready"`
-	Digest  string `json:"digest"`
-	Members []struct {
-		Name  string `json:"name"`
-		State string `json:"state"`
-		Link  string `json:"link"`
-	} `json:"members"`
-}
-
-func (p *process) view(ctx context.Context) (v view, err error) {
-	text, err := p.get(ctx, "/cluster")
-	if err == nil {
-		err = json.Unmarshal(text, &v)
-	}
-	return v, err
-}
-
-// reaches returns the number of peers that the node routes to.
-func (v *view) reaches() (n int) {
-	for _, m := range v.Members {
-		if m.State == "reachable" {
-			n++
-		}
-	}
-	return n
 }

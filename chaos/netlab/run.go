@@ -12,6 +12,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -34,6 +36,7 @@ const (
 type lab struct {
 	cfg          Config
 	began        time.Time
+	network      *Network
 	processes    []*process
 	seats        map[string][]*seat // by role, then by node
 	lossCounters *lossCounters      // owned by the run's goroutine, as are the next four fields
@@ -99,7 +102,7 @@ func (l *lab) run(ctx context.Context, dir string) error {
 	if err := l.startAll(ctx, living); err != nil {
 		return err
 	}
-	l.spawn(func() { l.watchLateness(living) })
+	l.spawn(func() { task.WatchLag(living, pollInterval, &l.late) })
 	for _, f := range Plan(l.cfg.Seed, l.cfg.Cuts, l.cfg.Nodes, l.cfg.Only) {
 		if err := l.runFault(ctx, f); err != nil {
 			return fmt.Errorf("fault %d (%v): %w", f.Number, &f, err)
@@ -110,11 +113,8 @@ func (l *lab) run(ctx context.Context, dir string) error {
 }
 
 // build creates the network and prepares the node processes.
-func (l *lab) build(dir string) error {
-	if err := isolateMounts(); err != nil {
-		return err
-	}
-	if err := buildNetwork(l.cfg.Nodes, plugVeth); err != nil {
+func (l *lab) build(dir string) (err error) {
+	if l.network, err = NewNetwork(l.cfg.Nodes); err != nil {
 		return err
 	}
 	key := filepath.Join(dir, "key")
@@ -144,7 +144,7 @@ func (l *lab) startAll(ctx, living context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTime)
 	defer cancel()
 	for _, p := range l.processes {
-		if err := p.start(); err != nil {
+		if err := p.start(l.network); err != nil {
 			return err
 		}
 	}
@@ -187,27 +187,23 @@ func (l *lab) awaitSeats(ctx context.Context, roles []string) error {
 }
 
 // spawn runs f on a goroutine that the run waits for.
-func (l *lab) spawn(f func()) {
-	l.clients.Add(1)
-	go func() {
-		defer l.clients.Done()
-		f()
-	}()
-}
+func (l *lab) spawn(f func()) { l.clients.Go(f) }
 
 func (l *lab) now() time.Duration { return time.Since(l.began) }
 
 // dead returns an error for each node that has exited unexpectedly.
 func (l *lab) dead() (err error) {
 	for _, p := range l.processes {
-		err = errors.Join(err, p.dead())
+		if crash := p.life.Crash(); crash != nil {
+			err = errors.Join(err, fmt.Errorf("%s %w", p.name, crash))
+		}
 	}
 	return err
 }
 
 func (l *lab) endProcesses() {
 	for _, p := range l.processes {
-		if p.cmd != nil {
+		if p.life != nil {
 			p.kill()
 		}
 		p.log.Close()

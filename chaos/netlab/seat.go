@@ -101,17 +101,3 @@ func (t *seat) connect(ctx context.Context) (*session, context.CancelFunc, error
 	t.now.Store(s)
 	return s, cancel, nil
 }
-
-// retry calls f until it succeeds or ctx ends, for requests that the router may
-// reject temporarily.
-func retry(ctx context.Context, f func() error) error {
-	for {
-		err := f()
-		if err == nil || ctx.Err() != nil {
-			return err
-		}
-		if Pause(ctx, redialPause) != nil {
-			return err
-		}
-	}
-}

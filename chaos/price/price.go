@@ -13,8 +13,10 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/chaos/internal/child"
 	"kleeblatt/chaos/scenario"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -113,10 +115,7 @@ func Run(ctx context.Context, o Options) (prices []Price, err error) {
 // count runs the flow on a new node. It returns the instructions per message
 // and the path of the profile.
 func (f *flow) count(ctx context.Context, dir string) (n int, profile string, err error) {
-	s, err := systems.Load("single")
-	if err == nil {
-		err = s.Find()
-	}
+	s, err := testbed.Find("single", "")
 	if err != nil {
 		return 0, "", err
 	}
@@ -141,10 +140,7 @@ func (f *flow) count(ctx context.Context, dir string) (n int, profile string, er
 	}
 	vgdb := func(command string) { // sends a monitor command to callgrind
 		if err == nil {
-			var out []byte
-			if out, err = exec.CommandContext(ctx, "vgdb", "--pid="+strconv.Itoa(c.PIDs()[0]), command).CombinedOutput(); err != nil {
-				err = fmt.Errorf("vgdb %s: %w\n%s", command, err, out)
-			}
+			err = child.Run(exec.CommandContext(ctx, "vgdb", "--pid="+strconv.Itoa(c.PIDs()[0]), command))
 		}
 	}
 	batches := counted / p.batch
@@ -174,8 +170,8 @@ func (f *flow) countBenchmark(ctx context.Context, dir string) (n int, profile s
 		if err := wrapInCallgrind(cmd, profile); err != nil {
 			return 0, "", err
 		}
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return 0, "", fmt.Errorf("%w\n%s", err, out)
+		if err := child.Run(cmd); err != nil {
+			return 0, "", err
 		}
 		if totals[i], err = total(profile); err != nil {
 			return 0, "", err

@@ -7,6 +7,7 @@ import (
 
 	"kleeblatt/chaos/raw"
 	"kleeblatt/chaos/scenario"
+	"kleeblatt/internal/testing/stats"
 )
 
 // Book holds the results of an evaluation, grouped by scenario.
@@ -191,8 +192,7 @@ func (c *Cell) Value(name string) (v Value, ok bool) {
 	if len(all) == 0 {
 		return v, false
 	}
-	slices.Sort(all)
-	v.Runs, v.Least, v.Most = len(all), all[0], all[len(all)-1]
-	v.Median = all[(len(all)-1)/2] // the lower middle value, so that it is a real measurement
+	v.Runs, v.Least, v.Most = len(all), slices.Min(all), slices.Max(all)
+	v.Median = stats.Quantile(all, 0.5) // the lower middle value, so that it is a real measurement
 	return v, true
 }

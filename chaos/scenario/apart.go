@@ -2,17 +2,15 @@ package scenario
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -151,9 +149,7 @@ func (d *divided) close() {
 		s.b.Close()
 	}
 	d.wg.Wait()
-	for _, c := range d.senders {
-		c.Close()
-	}
+	task.CloseAll(d.senders)
 }
 
 // swap adds count subscriptions across all sessions. If ends is true, it
@@ -272,10 +268,7 @@ func (s *divider) readEvents() {
 	var m codec.Message
 	for s.b.Receive(&m) == nil {
 		if came := s.came[m.Request]; m.Type == wamp.Event && came != nil {
-			select {
-			case came <- struct{}{}:
-			default:
-			}
+			task.Offer(came, struct{}{})
 		}
 	}
 }
@@ -302,9 +295,7 @@ func (d *divided) equal(ctx context.Context, routes []func(context.Context)) err
 		all.Go(func() { r(ctx) })
 	}
 	all.Wait()
-	for ctx.Err() == nil && !d.agree(ctx) {
-		netlab.Pause(ctx, pollInterval)
-	}
+	task.Until(ctx, pollInterval, func() bool { return d.agree(ctx) })
 	return context.Cause(ctx)
 }
 
@@ -326,17 +317,10 @@ func (d *divided) route(from, to, number int) func(context.Context) {
 	}
 	return func(ctx context.Context) {
 		for _, r := range all {
-			for here := false; !here && ctx.Err() == nil; {
-				d.senders[from].Publish(ctx, r.topic, client.Payload{}, nil)
-				again := time.NewTimer(pollInterval)
-				select {
-				case <-r.came:
-					here = true
-				case <-again.C:
-				case <-ctx.Done():
-				}
-				again.Stop()
-			}
+			task.Resend(ctx, pollInterval, r.came, func() error {
+				d.senders[from].Publish(ctx, r.topic, client.Payload{}, nil) // a failure is retried
+				return nil
+			})
 		}
 	}
 }
@@ -345,9 +329,8 @@ func (d *divided) route(from, to, number int) func(context.Context) {
 func (d *divided) agree(ctx context.Context) bool {
 	var first string
 	for i := range d.cell.Nodes {
-		var view struct{ Digest string }
-		text, err := d.cluster.Get(ctx, i, strings.Replace(d.system.Metrics, "/metrics", "/cluster", 1))
-		if err != nil || json.Unmarshal(text, &view) != nil {
+		view, err := d.view(ctx, i)
+		if err != nil {
 			return false
 		}
 		if i == 0 {

@@ -4,18 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/scrape"
 )
 
 const (
@@ -148,19 +147,12 @@ func (l *lab) recordLoopTimes(node int, seconds float64, profile []byte) {
 	}
 }
 
-// nodeCPUTimes returns the CPU time of each node. It reads the scheduler's statistics, which unlike /proc/PID/stat are not
+// nodeCPUTimes returns the CPU time of each node. It reads their CPU clocks, which unlike /proc/PID/stat are not
 // rounded to 10 ms.
 func (l *lab) nodeCPUTimes() (times []time.Duration) {
 	for _, pid := range l.cluster.PIDs() {
-		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
-		var sum time.Duration
-		for _, file := range threads {
-			var nanos int64
-			text, _ := os.ReadFile(file)
-			fmt.Sscan(string(text), &nanos)
-			sum += time.Duration(nanos)
-		}
-		times = append(times, sum)
+		used, _ := procfs.CPUTime(pid)
+		times = append(times, used)
 	}
 	return times
 }
@@ -168,19 +160,5 @@ func (l *lab) nodeCPUTimes() (times []time.Duration) {
 // cpuProfile records a node's CPU profile.
 func (l *lab) cpuProfile(ctx context.Context, node int, duration time.Duration) ([]byte, error) {
 	url := l.cluster.Fill(node, l.adminURL(fmt.Sprintf("/debug/pprof/profile?seconds=%.0f", duration.Seconds())))
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return nil, err
-	}
-	request.Close = true
-	request.Header.Set("Authorization", "Bearer "+l.adminToken)
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: %s", url, response.Status)
-	}
-	return io.ReadAll(response.Body)
+	return scrape.Get(ctx, &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, url, l.adminToken)
 }

@@ -8,6 +8,7 @@ import (
 
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -27,21 +28,12 @@ func churn(ctx context.Context, l *lab) error {
 	l.clients = l.cell.Nodes
 	for half := range cycles {
 		end := time.Now().Add(l.cell.For / 2)
-		failed := make(chan error, l.cell.Nodes)
-		for i := range l.cell.Nodes {
-			l.spawn(func() {
-				if err := cycle(ctx, o, i, end, &cycles[half]); err != nil {
-					failed <- err
-					return
-				}
-				l.report(i + 1)
-			})
-		}
-		l.wg.Wait()
-		select {
-		case err := <-failed:
+		err := task.Parallel(l.cell.Nodes, l.cell.Nodes, func(i int) error {
+			defer l.report(i + 1)
+			return cycle(ctx, o, i, end, &cycles[half])
+		})
+		if err != nil {
 			return err
-		default:
 		}
 		if err := netlab.Pause(ctx, sampleEvery); err != nil {
 			return err

@@ -11,6 +11,8 @@ import (
 	"kleeblatt/chaos/raw"
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )
 
@@ -42,8 +44,8 @@ func grow(ctx context.Context, l *lab) error {
 	if err != nil {
 		return err
 	}
-	l.figure("a new node serves after", quantile(g.took, 0.5), "s", len(g.took))
-	l.figure("a new node serves after, longest", quantile(g.took, 1), "s", len(g.took))
+	l.figure("a new node serves after", stats.Quantile(g.took, 0.5), "s", len(g.took))
+	l.figure("a new node serves after, longest", stats.Quantile(g.took, 1), "s", len(g.took))
 	failed, all := t.failed()
 	l.figure("failed while the cluster grew", 100*float64(failed)/float64(all), "%", all)
 	t.figures(nil)
@@ -131,11 +133,8 @@ func (g *growth) meet(ctx context.Context) int {
 // close closes the sessions and stops the added nodes, which lab.stop does not
 // know about.
 func (g *growth) close() {
+	task.CloseAll(g.sessions)
 	var all sync.WaitGroup
-	for _, c := range g.sessions {
-		all.Go(func() { c.Close() })
-	}
-	all.Wait()
 	for _, c := range g.added {
 		all.Go(c.Stop)
 	}

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -56,36 +56,22 @@ func route(ctx context.Context, to, from pubsubClient, topic, mark string) bool 
 	came := make(chan struct{}, 1)
 	seen := func(got string) {
 		if got == mark {
-			select {
-			case came <- struct{}{}:
-			default:
-			}
+			task.Offer(came, struct{}{})
 		}
 	}
-	for {
-		var u subscription
+	var u subscription
+	if task.Retry(ctx, routeEvery, func() error {
 		_, err := timed(ctx, func(ctx context.Context) (err error) {
 			u, err = to.subscribe(ctx, topic, seen)
 			return err
 		})
-		if err == nil {
-			defer u.Unsubscribe(context.WithoutCancel(ctx))
-			break
-		}
-		if netlab.Pause(ctx, routeEvery) != nil {
-			return false
-		}
+		return err
+	}) != nil {
+		return false
 	}
-	for ctx.Err() == nil {
-		from.publish(ctx, topic, mark)
-		again := time.NewTimer(routeEvery)
-		select {
-		case <-came:
-			again.Stop()
-			return true
-		case <-again.C:
-		case <-ctx.Done():
-		}
-	}
-	return false
+	defer u.Unsubscribe(context.WithoutCancel(ctx))
+	return task.Resend(ctx, routeEvery, came, func() error {
+		from.publish(ctx, topic, mark) // a failure is retried
+		return nil
+	}) == nil
 }

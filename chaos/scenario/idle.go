@@ -10,6 +10,7 @@ import (
 
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/testing/stats"
 )
 
 const (
@@ -73,7 +74,7 @@ func idlers(ctx context.Context, l *lab) error {
 		memory = append(memory, s.memory)
 	}
 	first, last := seen[0], seen[len(seen)-1]
-	resident, n := quantile(memory, 0.5), l.cell.Nodes
+	resident, n := stats.Quantile(memory, 0.5), l.cell.Nodes
 	l.figure("idle sessions", float64(clients), "", clients)
 	l.figure("resident per session", (resident-float64(before.RSS))/float64(clients), "bytes", clients)
 	l.figure("resident, all nodes, before them", float64(before.RSS)/(1<<20), "MiB", n)

@@ -17,6 +17,7 @@ import (
 	"kleeblatt/chaos/raw"
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 )
 
@@ -87,9 +88,7 @@ func (l *lab) config(node int) client.Config {
 // anywhere returns the configuration of a client that tries all nodes in
 // rotation, beginning with first.
 func (l *lab) anywhere(first int) client.Config {
-	urls := l.cluster.URLs
-	first %= len(urls)
-	return client.Config{URLs: append(slices.Clone(urls[first:]), urls[:first]...), Realm: l.system.Realm, Serializer: wamp.MsgPack}
+	return client.Config{URLs: testbed.Rotate(l.cluster.URLs, first), Realm: l.system.Realm, Serializer: wamp.MsgPack}
 }
 
 // balanced returns the configuration of a client that tries each node once, in

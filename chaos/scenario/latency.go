@@ -11,6 +11,7 @@ import (
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/wamp"
 )
 
@@ -100,11 +101,11 @@ func (r *latencyRun) figures(latencies [][]float64, leader int) {
 		}
 	}
 	l, name := r.lab, r.mode+": SUBSCRIBED "
-	l.figure(name+"p50", quantile(all, 0.5), "ms", len(all))
-	l.figure(name+"max", quantile(all, 1), "ms", len(all))
+	l.figure(name+"p50", stats.Quantile(all, 0.5), "ms", len(all))
+	l.figure(name+"max", stats.Quantile(all, 1), "ms", len(all))
 	if leader >= 0 {
-		l.figure(name+"p50 on the leader", quantile(latencies[leader], 0.5), "ms", len(latencies[leader]))
-		l.figure(name+"p50 on followers", quantile(followers, 0.5), "ms", len(followers))
+		l.figure(name+"p50 on the leader", stats.Quantile(latencies[leader], 0.5), "ms", len(latencies[leader]))
+		l.figure(name+"p50 on followers", stats.Quantile(followers, 0.5), "ms", len(followers))
 	}
 	published := int(r.published.Load())
 	l.figure(r.mode+": missed right after SUBSCRIBED", percent(published-int(r.delivered.Load()), published), "%", published)

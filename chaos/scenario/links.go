@@ -3,11 +3,12 @@ package scenario
 import (
 	"context"
 	"fmt"
-	"sync"
+	"slices"
 	"time"
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/testing/task"
 )
 
 // manyRealms is the number of realms in the second half of the run.
@@ -20,11 +21,7 @@ func links(ctx context.Context, l *lab) error {
 		return err
 	}
 	sessions, err := l.fill(ctx, manyRealms)
-	defer func() {
-		for _, s := range sessions {
-			s.Close()
-		}
-	}()
+	defer task.CloseAll(sessions)
 	if err != nil {
 		return err
 	}
@@ -59,29 +56,14 @@ func (l *lab) across(ctx context.Context, name string) error {
 func (l *lab) fill(ctx context.Context, n int) (sessions []*client.Client, err error) {
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()
-	var mu sync.Mutex
-	realms := make(chan int)
-	for range openers {
-		l.spawn(func() {
-			for k := range realms {
-				pair, one := l.inRealm(ctx, k)
-				mu.Lock()
-				sessions = append(sessions, pair...)
-				if err == nil {
-					err = one
-				}
-				mu.Unlock()
-			}
-		})
-	}
+	pairs := make([][]*client.Client, n)
 	began := time.Now()
-	for k := range n {
-		realms <- k
-	}
-	close(realms)
-	l.wg.Wait()
+	err = task.Parallel(n, openers, func(k int) (err error) {
+		pairs[k], err = l.inRealm(ctx, k)
+		return err
+	})
 	l.figure("time until events cross in all realms", time.Since(began).Seconds(), "s", n)
-	return sessions, err
+	return slices.Concat(pairs...), err
 }
 
 // inRealm opens a session in realm k on each of two nodes, and waits until an

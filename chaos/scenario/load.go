@@ -8,6 +8,7 @@ import (
 
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/testing/stats"
 )
 
 const (
@@ -244,9 +245,9 @@ func literalMemory(ctx context.Context, l *lab) error {
 		return err
 	}
 	n := float64(l.cell.Nodes)
-	l.figure("resident, all nodes, median", quantile(samples, 0.5)/(1<<20), "MiB", len(samples))
-	l.figure("resident, all nodes, most", quantile(samples, 1)/(1<<20), "MiB", len(samples))
-	l.figure("proportional, all nodes, median", quantile(pss, 0.5)/(1<<20), "MiB", len(pss))
-	l.figure("resident per node, median", quantile(samples, 0.5)/n/(1<<20), "MiB", len(samples))
+	l.figure("resident, all nodes, median", stats.Quantile(samples, 0.5)/(1<<20), "MiB", len(samples))
+	l.figure("resident, all nodes, most", stats.Quantile(samples, 1)/(1<<20), "MiB", len(samples))
+	l.figure("proportional, all nodes, median", stats.Quantile(pss, 0.5)/(1<<20), "MiB", len(pss))
+	l.figure("resident per node, median", stats.Quantile(samples, 0.5)/n/(1<<20), "MiB", len(samples))
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -101,11 +102,7 @@ func partitions(ctx context.Context, l *lab) (err error) {
 	return nil
 }
 
-func (s *split) close() {
-	for _, c := range append(s.asks, s.sends...) {
-		c.Close()
-	}
-}
+func (s *split) close() { task.CloseAll(slices.Concat(s.asks, s.sends)) }
 
 // faultCases draws the nodes for each fault. Each function takes the current
 // leader, or -1. Node 0 is in the minority of the first fault.
@@ -256,10 +253,7 @@ func (s *split) round(ctx context.Context, k, round int, b *faultCase, inFlight 
 				came := make(chan struct{}, 1)
 				ok := s.write(ctx, "subscribes", b.names[p], i, func(ctx context.Context) error {
 					_, err := s.asks[i].subscribe(ctx, topic, func(string) {
-						select {
-						case came <- struct{}{}:
-						default:
-						}
+						task.Offer(came, struct{}{})
 					})
 					return err
 				})
@@ -318,20 +312,8 @@ func (s *split) event(ctx context.Context, node int, subscribed bool, sender pub
 		return
 	}
 	ms, err := timed(ctx, func(ctx context.Context) error {
-		for { // retry, because the subscription may not have reached the sender's node yet
-			if err := sender.publish(ctx, topic, ""); err != nil {
-				return err
-			}
-			again := time.NewTimer(routeEvery)
-			select {
-			case <-came:
-				again.Stop()
-				return nil
-			case <-again.C:
-			case <-ctx.Done():
-				return ctx.Err()
-			}
-		}
+		// Resend, because the subscription may not have reached the sender's node yet.
+		return task.Resend(ctx, routeEvery, came, func() error { return sender.publish(ctx, topic, "") })
 	})
 	s.t.add(1, node+1, "event within the part", at, ms, err == nil)
 }

@@ -2,11 +2,12 @@ package scenario
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )
 
@@ -23,18 +24,14 @@ const (
 // the message, which reveals little about the router, so the acknowledged time
 // is measured too. Each measurement runs for the given duration.
 func (l *lab) perPublication(ctx context.Context, lasts time.Duration) error {
-	var clients []*client.Client
-	defer func() {
-		for _, c := range clients {
-			c.Close()
-		}
-	}()
+	clients := make([]*client.Client, paperClients)
+	defer task.CloseAll(clients)
 	for i := range paperClients {
 		c, err := client.Dial(ctx, l.config(i%l.cell.Nodes))
 		if err != nil {
 			return err
 		}
-		clients = append(clients, c)
+		clients[i] = c
 		if _, err := c.Subscribe(ctx, "scenario.paper", wamp.Exact, func(client.Event) {}); err != nil {
 			return err
 		}
@@ -47,7 +44,7 @@ func (l *lab) perPublication(ctx context.Context, lasts time.Duration) error {
 		if err != nil {
 			return err
 		}
-		l.figure(way.name, quantile(ms, 0.5), "ms", len(ms))
+		l.figure(way.name, stats.Quantile(ms, 0.5), "ms", len(ms))
 	}
 	return nil
 }
@@ -55,28 +52,19 @@ func (l *lab) perPublication(ctx context.Context, lasts time.Duration) error {
 // publications has all clients publish every paperTimer, and returns each
 // client's mean time per publication in milliseconds.
 func publications(ctx context.Context, clients []*client.Client, acknowledge bool, lasts time.Duration) (ms []float64, err error) {
-	var all sync.WaitGroup
-	var mu sync.Mutex
+	ms = make([]float64, len(clients))
 	until := time.Now().Add(lasts)
-	for _, c := range clients {
-		all.Go(func() {
-			var sum float64
-			var failed error
-			n := 0
-			for ; failed == nil && time.Now().Before(until); n++ {
-				at := time.Now()
-				_, failed = c.Publish(ctx, "scenario.paper", client.Payload{}, &client.PublishOptions{Acknowledge: acknowledge})
-				sum += since(at)
-				netlab.Pause(ctx, paperTimer-time.Since(at))
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			ms = append(ms, sum/float64(n))
-			if failed != nil {
-				err = failed
-			}
-		})
-	}
-	all.Wait()
+	err = task.Parallel(len(clients), len(clients), func(i int) (err error) {
+		var sum float64
+		n := 0
+		for ; err == nil && time.Now().Before(until); n++ {
+			at := time.Now()
+			_, err = clients[i].Publish(ctx, "scenario.paper", client.Payload{}, &client.PublishOptions{Acknowledge: acknowledge})
+			sum += since(at)
+			netlab.Pause(ctx, paperTimer-time.Since(at))
+		}
+		ms[i] = sum / float64(n)
+		return err
+	})
 	return ms, err
 }

@@ -10,6 +10,7 @@ import (
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/stats"
 )
 
 const (
@@ -63,8 +64,8 @@ func (l *lab) roll(ctx context.Context) (faults []fault, err error) {
 	}
 	l.figure("restarts", float64(len(faults)), "", l.cell.Nodes)
 	l.figure("restarts after which the node had no part in the cluster for 20 s", float64(late), "", len(faults))
-	l.figure("part in the cluster after a restart, median", quantile(took, 0.5), "s", len(took))
-	l.figure("part in the cluster after a restart, longest", quantile(took, 1), "s", len(took))
+	l.figure("part in the cluster after a restart, median", stats.Quantile(took, 0.5), "s", len(took))
+	l.figure("part in the cluster after a restart, longest", stats.Quantile(took, 1), "s", len(took))
 	return faults, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/chaos/systems"
@@ -139,11 +140,10 @@ func Run(ctx context.Context, c Cell, dir string) (err error) {
 // measure runs the scenario on the complete cluster, and records the conditions.
 func (l *lab) measure(ctx context.Context) error {
 	l.recordLinks(ctx)
-	idleBefore, allBefore := parseCPUTicks(line("/proc/stat"))
+	before := procfs.ReadTicks()
 	err := l.cell.Spec.run(ctx, l)
-	idleAfter, allAfter := parseCPUTicks(line("/proc/stat"))
-	if allAfter > allBefore {
-		l.figure(IdleDuring, 100*(idleAfter-idleBefore)/(allAfter-allBefore), "%", ThisMachine().Processors)
+	if share, ok := procfs.ReadTicks().IdleSince(before); ok {
+		l.figure(IdleDuring, 100*share, "%", ThisMachine().Processors)
 	}
 	return err
 }

@@ -165,15 +165,6 @@ func TestLost(t *testing.T) {
 	}
 }
 
-func TestQuantile(t *testing.T) {
-	if got := quantile([]float64{4, 1, 3, 2}, 0.5); got != 2 {
-		t.Errorf("median %v", got)
-	}
-	if got := quantile(nil, 0.5); got != 0 {
-		t.Errorf("quantile of no values: %v", got)
-	}
-}
-
 // Connection times are sorted, and their rate rises from 10 to about 1,000 per
 // second.
 func TestRising(t *testing.T) {
@@ -198,17 +189,6 @@ func TestTraffic(t *testing.T) {
 	}
 	if sum != (traffic{frames: 14, links: 3e6}) {
 		t.Errorf("%+v", sum)
-	}
-}
-
-// iowait counts as idle, and guest time is not counted twice.
-func TestParseCPUTicks(t *testing.T) {
-	idle, all := parseCPUTicks("cpu  10 0 20 60 5 1 2 2 10 0\ncpu0 10 0 20 60 5 1 2 2 10 0\n")
-	if idle != 65 || all != 100 {
-		t.Errorf("%v of %v", idle, all)
-	}
-	if _, all := parseCPUTicks(""); all != 0 {
-		t.Errorf("%v ticks in an empty file", all)
 	}
 }
 

@@ -2,12 +2,12 @@ package scenario
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 	"strings"
 
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/scrape"
 )
 
 // settings describes the configuration of a run's nodes. Whatever the command does not set has its default.
@@ -36,9 +36,8 @@ func (l *lab) recordLinks(ctx context.Context) {
 	}
 	links, overTCP := 0, 0
 	for i := range l.cell.Nodes {
-		var view struct{ Members []struct{ Link string } }
-		text, err := l.cluster.Get(ctx, i, l.adminURL("/cluster"))
-		if err != nil || json.Unmarshal(text, &view) != nil {
+		view, err := l.view(ctx, i)
+		if err != nil {
 			return
 		}
 		for _, m := range view.Members {
@@ -49,6 +48,11 @@ func (l *lab) recordLinks(ctx context.Context) {
 		}
 	}
 	l.figure("links over TCP", percent(overTCP, links), "%", links)
+}
+
+// view returns a node's view of the cluster.
+func (l *lab) view(ctx context.Context, node int) (scrape.View, error) {
+	return scrape.ParseView(l.cluster.Get(ctx, node, l.adminURL("/cluster")))
 }
 
 // adminURL returns the address of a path on a node's admin port, with the placeholders of a system's file.

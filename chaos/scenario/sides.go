@@ -11,6 +11,7 @@ import (
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )
 
@@ -152,24 +153,17 @@ func (s *sidesRun) open(ctx context.Context) error {
 		return err
 	}
 	for _, caller := range s.senders {
-		for {
+		if err := task.Retry(ctx, probeEvery, func() error {
 			_, err := caller.Call(ctx, ownedProcedure, client.Payload{}, nil)
-			if err == nil {
-				break
-			}
-			if netlab.Pause(ctx, probeEvery) != nil {
-				return err
-			}
+			return err
+		}); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-func (s *sidesRun) close() {
-	for _, c := range s.clients {
-		c.Close()
-	}
-}
+func (s *sidesRun) close() { task.CloseAll(s.clients) }
 
 // run starts the clients, cuts the network and heals it. It returns when the clients have finished.
 func (s *sidesRun) run(ctx context.Context, leadIn time.Duration) error {

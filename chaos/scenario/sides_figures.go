@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"kleeblatt/chaos/raw"
+	"kleeblatt/internal/testing/stats"
 )
 
 // The kinds of probes, as they appear in the raw results.
@@ -186,7 +187,7 @@ func requestFigures(f *figureRows, name string, requests []probe) {
 	}
 	for _, result := range slices.Sorted(maps.Keys(latencies)) {
 		ms := latencies[result]
-		f.add(name+" "+result+" p50", quantile(ms, 0.5), "ms", len(ms))
-		f.add(name+" "+result+" max", quantile(ms, 1), "ms", len(ms))
+		f.add(name+" "+result+" p50", stats.Quantile(ms, 0.5), "ms", len(ms))
+		f.add(name+" "+result+" max", stats.Quantile(ms, 1), "ms", len(ms))
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )
 
@@ -80,7 +82,6 @@ func staleness(clients int) func(context.Context, *lab) error {
 // attempts from a different base, so that no topic is reused.
 func (l *lab) sample(ctx context.Context, part int, c condition, lasts time.Duration) (*observations, error) {
 	seen := &observations{tried: make([]int, len(taus)), missed: make([]int, len(taus))}
-	failed := make(chan error, staleWorkers)
 	if c.clients > 0 {
 		o, err := client.NewBareSessionOpener(l.anywhere(0))
 		if err != nil {
@@ -88,28 +89,20 @@ func (l *lab) sample(ctx context.Context, part int, c condition, lasts time.Dura
 		}
 		l.spawn(func() { churnSessions(ctx, o, c.clients, 0, lasts) })
 	}
-	for w := range staleWorkers {
-		l.spawn(func() {
-			o, err := l.observer(ctx, w, c.barrier)
-			if err != nil {
-				failed <- err
-				return
-			}
-			defer o.from.Close()
-			defer o.to.Close()
-			began := time.Now()
-			for k := part * partTries; time.Since(began) < lasts && ctx.Err() == nil; k++ {
-				o.observe(ctx, k, seen)
-			}
-		})
-	}
-	l.wg.Wait()
-	select {
-	case err := <-failed:
-		return nil, err
-	default:
-		return seen, nil
-	}
+	defer l.wg.Wait()
+	return seen, task.Parallel(staleWorkers, staleWorkers, func(w int) error {
+		o, err := l.observer(ctx, w, c.barrier)
+		if err != nil {
+			return err
+		}
+		defer o.from.Close()
+		defer o.to.Close()
+		began := time.Now()
+		for k := part * partTries; time.Since(began) < lasts && ctx.Err() == nil; k++ {
+			o.observe(ctx, k, seen)
+		}
+		return nil
+	})
 }
 
 // partTries exceeds the number of attempts that one observer makes in one part.
@@ -130,28 +123,15 @@ func (l *lab) observer(ctx context.Context, w int, barrier time.Duration) (o *ob
 	if _, err = o.to.Subscribe(ctx, o.mark(), wamp.Exact, func(e client.Event) {
 		var k int
 		if e.Payload.Decode(&k) == nil {
-			select {
-			case o.marks <- k:
-			default:
-			}
+			task.Offer(o.marks, k)
 		}
 	}); err != nil {
 		return nil, err
 	}
-	for {
-		if _, err := o.from.Publish(ctx, o.mark(), client.Args(-1), nil); err != nil {
-			return nil, err
-		}
-		again := time.NewTimer(routeEvery)
-		select {
-		case <-o.marks:
-			again.Stop()
-			return o, nil
-		case <-again.C:
-		case <-ctx.Done():
-			return nil, context.Cause(ctx)
-		}
-	}
+	return o, task.Resend(ctx, routeEvery, o.marks, func() error {
+		_, err := o.from.Publish(ctx, o.mark(), client.Args(-1), nil)
+		return err
+	})
 }
 
 func (o *observer) mark() string { return fmt.Sprint("scenario.mark.", o.number) }
@@ -296,8 +276,8 @@ func (s *observations) figures(l *lab, name string) error {
 		}
 	}
 	l.figure(name+"tries for each of these", float64(s.tried[0]), "", s.all)
-	l.figure(name+"seen from the other node p50", quantile(s.seen, 0.5), "ms", len(s.seen))
-	l.figure(name+"seen from the other node p99", quantile(s.seen, 0.99), "ms", len(s.seen))
+	l.figure(name+"seen from the other node p50", stats.Quantile(s.seen, 0.5), "ms", len(s.seen))
+	l.figure(name+"seen from the other node p99", stats.Quantile(s.seen, 0.99), "ms", len(s.seen))
 	l.figure(name+"never seen", float64(s.unseen), "", len(s.seen)+s.unseen)
 	l.figure(name+"not tried: SUBSCRIBE or PUBLISH failed", 100*float64(s.refused)/float64(s.all), "%", s.all)
 	return nil

@@ -10,6 +10,7 @@ import (
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -137,12 +138,12 @@ func (l *lab) stormBy(ctx context.Context, clients int, barrier, lasts time.Dura
 	if good == 0 {
 		return nil
 	}
-	point("SUBSCRIBED p50", quantile(subscribed, 0.5), "ms", good)
-	point("SUBSCRIBED p99", quantile(subscribed, 0.99), "ms", good)
+	point("SUBSCRIBED p50", stats.Quantile(subscribed, 0.5), "ms", good)
+	point("SUBSCRIBED p99", stats.Quantile(subscribed, 0.99), "ms", good)
 	if l.hasLinkMetrics() {
 		point("bytes between nodes per session", (after.bytes()-before.bytes())/float64(good), "bytes", good)
 	}
-	l.figure(name+"WELCOME p50", quantile(opened, 0.5), "ms", good)
+	l.figure(name+"WELCOME p50", stats.Quantile(opened, 0.5), "ms", good)
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/raw"
+	"kleeblatt/internal/testing/stats"
 )
 
 // tally collects the clients' attempts by kind.
@@ -67,7 +68,7 @@ func (t *tally) figures(faults []fault) {
 			}
 		}
 		t.lab.figure(what+" ok", 100*float64(good)/float64(len(tries)), "%", len(tries))
-		t.lab.figure(what+" p99", quantile(ms, 0.99), "ms", len(ms))
+		t.lab.figure(what+" p99", stats.Quantile(ms, 0.99), "ms", len(ms))
 		for _, how := range []string{byKill, byStop} {
 			if seconds, n := lost(tries, faults, how, t.lab.until.Seconds()); n > 0 {
 				t.lab.figure(what+" lost per "+how, seconds, "s", n)
@@ -75,8 +76,8 @@ func (t *tally) figures(faults []fault) {
 		}
 		if len(faults) > 0 {
 			after := recoveries(tries, faults)
-			t.lab.figure(what+" back after a fault, median", quantile(after, 0.5), "s", len(after))
-			t.lab.figure(what+" back after a fault, longest", quantile(after, 1), "s", len(after))
+			t.lab.figure(what+" back after a fault, median", stats.Quantile(after, 0.5), "s", len(after))
+			t.lab.figure(what+" back after a fault, longest", stats.Quantile(after, 1), "s", len(after))
 		}
 	}
 }
@@ -160,17 +161,4 @@ func lost(tries []try, faults []fault, how string, over float64) (seconds float6
 		}
 	}
 	return over * float64(failed) / float64(len(tries)) / float64(max(n, 1)), n
-}
-
-// quantile returns the value of rank ⌈q·n⌉, or 0 if there are no values.
-func quantile(values []float64, q float64) float64 {
-	if len(values) == 0 {
-		return 0
-	}
-	sorted := slices.Sorted(slices.Values(values))
-	rank := int(q * float64(len(sorted)))
-	if float64(rank) < q*float64(len(sorted)) {
-		rank++
-	}
-	return sorted[max(rank, 1)-1]
 }

@@ -5,9 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
-	"strings"
 	"time"
+
+	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/stats"
 )
 
 // traffic is the total that all nodes have sent to each other since they
@@ -72,15 +73,6 @@ func (t traffic) bytes() float64 { return t.links + t.log }
 
 // read adds the counters in one node's metrics.
 func (t *traffic) read(metrics string) {
-	for line := range strings.Lines(metrics) {
-		name, value, _ := strings.Cut(strings.TrimSpace(line), "} ")
-		v, err := strconv.ParseFloat(value, 64)
-		switch {
-		case err != nil:
-		case strings.HasPrefix(name, "kleeblatt_relay_out_total{"):
-			t.frames += v
-		case strings.HasPrefix(name, "kleeblatt_link_written_bytes_total{"):
-			t.links += v
-		}
-	}
+	t.frames += stats.Sum(scrape.Values(metrics, "kleeblatt_relay_out_total"))
+	t.links += stats.Sum(scrape.Values(metrics, "kleeblatt_link_written_bytes_total"))
 }

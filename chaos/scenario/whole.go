@@ -7,8 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
 )
 
 // Settled waits until every node has its final role in the cluster.
@@ -40,17 +41,14 @@ func Complete(ctx context.Context, c *systems.Cluster) error {
 // over to the same surviving node and would not notice a split brain.
 func (l *lab) apart(ctx context.Context) int {
 	sessions := make([]pubsubClient, l.cell.Nodes) // nil if the node accepted no session
-	var all sync.WaitGroup
-	for i := range sessions {
-		all.Go(func() {
-			for sessions[i] == nil && ctx.Err() == nil { // a rejection may be temporary
-				if sessions[i], _ = l.openClient(ctx, l.config(i)); sessions[i] == nil {
-					netlab.Pause(ctx, routeEvery)
-				}
-			}
+	defer task.CloseAll(sessions)
+	task.Each(len(sessions), func(i int) error {
+		return task.Retry(ctx, routeEvery, func() (err error) { // a rejection may be temporary
+			sessions[i], err = l.openClient(ctx, l.config(i))
+			return err
 		})
-	}
-	all.Wait()
+	})
+	var all sync.WaitGroup
 	var cold atomic.Int64
 	for i, to := range sessions {
 		for j, from := range sessions {
@@ -65,11 +63,6 @@ func (l *lab) apart(ctx context.Context) int {
 		}
 	}
 	all.Wait()
-	for _, s := range sessions {
-		if s != nil {
-			s.Close()
-		}
-	}
 	return int(cold.Load())
 }
 
@@ -107,6 +100,6 @@ func (u *convergence) figures(l *lab) {
 	}
 	l.figure("one cluster after a kill: pairs of nodes that exchange events", 100*float64(u.pairs-u.apart)/float64(u.pairs), "%", u.pairs)
 	if len(u.took) > 0 {
-		l.figure("one cluster again after a kill, longest", quantile(u.took, 1), "s", len(u.took))
+		l.figure("one cluster again after a kill, longest", stats.Quantile(u.took, 1), "s", len(u.took))
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"os"
@@ -15,7 +14,10 @@ import (
 	"syscall"
 	"time"
 
+	"kleeblatt/chaos/internal/child"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )
 
@@ -41,7 +43,7 @@ type Cluster struct {
 	places []place
 	net    Net
 	web    http.Client
-	lines  []*exec.Cmd // the delay proxies in front of the nodes
+	lines  []*child.Process // the delay proxies in front of the nodes
 
 	mu      sync.Mutex // guards the fields below
 	nodes   []*process
@@ -51,28 +53,10 @@ type Cluster struct {
 // process is the state of one node across restarts.
 type process struct {
 	log    *os.File
-	life   *life         // the current or last incarnation; nil if never started
-	starts int           // successful starts since the cluster was created or reset
-	past   time.Duration // CPU time of earlier incarnations
-}
-
-// life is one incarnation of a node, which is one OS process.
-type life struct {
-	cmd   *exec.Cmd
-	ended chan struct{} // closed under Cluster.mu once the process has exited and cpu is final
-	asked bool          // the cluster signaled it, so its exit is not a crash
-	cpu   time.Duration
-}
-
-func (l *life) pid() int { return l.cmd.Process.Pid }
-
-func (l *life) hasEnded() bool {
-	select {
-	case <-l.ended:
-		return true
-	default:
-		return false
-	}
+	life   *child.Process // the current or last incarnation; nil if never started
+	cpu    time.Duration  // CPU time of that incarnation; final once it has exited
+	starts int            // successful starts since the cluster was created or reset
+	past   time.Duration  // CPU time of earlier incarnations
 }
 
 // Net is the network in which nodes run.
@@ -217,38 +201,40 @@ func (c *Cluster) Restart(i int) error {
 	switch {
 	case c.stopped:
 		return fmt.Errorf("%s has been stopped", c.System.Name)
-	case p.life != nil && !p.life.hasEnded():
+	case p.life.Running():
 		return fmt.Errorf("node %d of %s is already running", i, c.System.Name)
 	}
-	words := c.System.command(i, c.places, p.starts > 0)
-	cmd := exec.Command(words[0], words[1:]...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = c.places[i].dir, p.log, p.log
-	cmd.SysProcAttr = ownGroup()
-	if err := c.net.Start(i, cmd); err != nil {
+	life, err := c.startChild(i, c.System.command(i, c.places, p.starts > 0), func() { c.reap(p) })
+	if err != nil {
 		return err
 	}
-	if p.life != nil {
-		p.past += p.life.cpu
-	}
-	p.life = &life{cmd: cmd, ended: make(chan struct{})}
+	p.life = life
+	p.past += p.cpu
+	p.cpu = 0
 	p.starts++
-	go c.await(p.life)
 	return nil
 }
 
-// await waits for a process to exit, records its CPU time, and kills its
+// startChild starts a process group with the directory, log and network of node i.
+func (c *Cluster) startChild(i int, words []string, onExit func()) (*child.Process, error) {
+	cmd := child.Command(words, c.nodes[i].log)
+	cmd.Dir = c.places[i].dir
+	child.OwnGroup(cmd)
+	return child.Start(c.net, i, cmd, onExit)
+}
+
+// reap records the CPU time of a node whose process has ended, and kills its
 // remaining children.
-func (c *Cluster) await(l *life) {
-	l.cmd.Wait()
+func (c *Cluster) reap(p *process) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	used := l.cmd.ProcessState.UserTime() + l.cmd.ProcessState.SystemTime() // includes reaped children
-	if left := readGroups()[l.pid()]; len(left) > 0 {
+	state := p.life.Cmd.ProcessState
+	used := state.UserTime() + state.SystemTime() // includes reaped children
+	if left := readGroups()[p.life.PID()]; len(left) > 0 {
 		used += times(left)
-		killGroup(l.pid()) // safe, because a group ID is not reused while the group has members
+		child.KillGroup(p.life.PID()) // safe, because a group ID is not reused while the group has members
 	}
-	l.cpu = max(l.cpu, used)
-	close(l.ended)
+	p.cpu = max(p.cpu, used)
 }
 
 // End sends sig to node i, and SIGKILL if it is still running after grace. It
@@ -258,48 +244,45 @@ func (c *Cluster) End(i int, sig syscall.Signal, grace time.Duration) {
 	c.mu.Lock()
 	p := c.nodes[i]
 	l := p.life
-	if l == nil || l.hasEnded() {
+	if !l.Running() {
 		c.mu.Unlock()
 		return
 	}
 	p.used(readGroups()) // sample now, because the exit status omits children that were not reaped
-	l.asked = true
-	l.cmd.Process.Signal(sig)
+	l.Stop(sig)
 	c.mu.Unlock()
-	t := time.NewTimer(grace)
-	defer t.Stop()
-	select {
-	case <-l.ended:
-	case <-t.C:
-		l.cmd.Process.Kill()
-		<-l.ended
-	}
+	defer time.AfterFunc(grace, func() { l.Stop(os.Kill) }).Stop()
+	<-l.Exited()
 }
 
 // Kill sends SIGKILL to all nodes without delay, and waits until they have ended. Unlike End, it does not first read their CPU time.
 func (c *Cluster) Kill() {
-	var killed []*life
+	var killed []*child.Process
 	c.mu.Lock()
 	for _, p := range c.nodes {
-		if l := p.life; l != nil && !l.hasEnded() {
-			l.asked, killed = true, append(killed, l)
-			l.cmd.Process.Kill()
+		if p.life.Running() {
+			p.life.Stop(os.Kill)
+			killed = append(killed, p.life)
 		}
 	}
 	c.mu.Unlock()
 	for _, l := range killed {
-		<-l.ended
+		<-l.Exited()
 	}
+}
+
+// endAll ends all nodes concurrently.
+func (c *Cluster) endAll(sig syscall.Signal) {
+	task.Each(len(c.nodes), func(i int) error {
+		c.End(i, sig, politeTime)
+		return nil
+	})
 }
 
 // Anew kills all nodes concurrently and starts them again with the command
 // lines of a first start.
 func (c *Cluster) Anew() error {
-	var all sync.WaitGroup
-	for i := range c.nodes {
-		all.Go(func() { c.End(i, syscall.SIGKILL, politeTime) })
-	}
-	all.Wait()
+	c.endAll(syscall.SIGKILL)
 	c.mu.Lock()
 	for _, p := range c.nodes {
 		p.starts = 0
@@ -319,7 +302,7 @@ func (c *Cluster) Crashed() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, p := range c.nodes {
-		if p.life != nil && p.life.hasEnded() && !p.life.asked {
+		if p.life.Crash() != nil {
 			return i
 		}
 	}
@@ -332,11 +315,7 @@ func (c *Cluster) Stop() {
 	c.mu.Lock()
 	c.stopped = true
 	c.mu.Unlock()
-	var all sync.WaitGroup
-	for i := range c.nodes {
-		all.Go(func() { c.End(i, syscall.SIGTERM, politeTime) })
-	}
-	all.Wait()
+	c.endAll(syscall.SIGTERM)
 	c.closeLines()
 	for _, p := range c.nodes {
 		p.log.Close()
@@ -345,16 +324,16 @@ func (c *Cluster) Stop() {
 }
 
 // Pause sends SIGSTOP to the process group of node i.
-func (c *Cluster) Pause(i int) error { return c.signal(i, pauseGroup) }
+func (c *Cluster) Pause(i int) error { return c.signal(i, child.Suspend) }
 
 // Resume sends SIGCONT to the process group of node i.
-func (c *Cluster) Resume(i int) error { return c.signal(i, resumeGroup) }
+func (c *Cluster) Resume(i int) error { return c.signal(i, child.Resume) }
 
-func (c *Cluster) signal(i int, send func(pid int) error) error {
+func (c *Cluster) signal(i int, send func(*exec.Cmd) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if l := c.nodes[i].life; l != nil && !l.hasEnded() {
-		return send(l.pid())
+	if l := c.nodes[i].life; l.Running() {
+		return send(l.Cmd)
 	}
 	return fmt.Errorf("node %d of %s is not running", i, c.System.Name)
 }
@@ -376,19 +355,10 @@ func (c *Cluster) Settled(ctx context.Context, i int) error {
 }
 
 func (c *Cluster) until(ctx context.Context, i int, what string, ask func(context.Context, int) error) error {
-	t := time.NewTicker(readyPoll)
-	defer t.Stop()
-	for {
-		err := ask(ctx, i)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return fmt.Errorf("node %d of %s is not %s: %w", i, c.System.Name, what, err)
-		}
+	if err := task.Retry(ctx, readyPoll, func() error { return ask(ctx, i) }); err != nil {
+		return fmt.Errorf("node %d of %s is not %s: %w", i, c.System.Name, what, err)
 	}
+	return nil
 }
 
 // Fill expands the placeholders of [System] in text for node i.
@@ -400,20 +370,7 @@ func (c *Cluster) Fill(i int, text string) string {
 // address may contain the placeholders of [System], as in
 // http://{host}:{admin}/metrics.
 func (c *Cluster) Get(ctx context.Context, i int, address string) ([]byte, error) {
-	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, c.Fill(i, address), nil)
-	if err != nil {
-		return nil, err
-	}
-	answer, err := c.web.Do(ask)
-	if err != nil {
-		return nil, err
-	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(answer.Body, answerMax))
-	if err == nil && answer.StatusCode != http.StatusOK {
-		err = fmt.Errorf("HTTP status %s", answer.Status)
-	}
-	return body, err
+	return scrape.Get(ctx, &c.web, c.Fill(i, address), "")
 }
 
 func (c *Cluster) ask(ctx context.Context, i int) error {
@@ -429,6 +386,3 @@ func (c *Cluster) ask(ctx context.Context, i int) error {
 	}
 	return err
 }
-
-// answerMax bounds the response body that Get reads.
-const answerMax = 4 << 20

@@ -53,7 +53,7 @@ func TestCrashedNode(t *testing.T) {
 	}
 	ask(t, c, 0, "/use")
 	ask(t, c, 0, "/crash")
-	<-c.nodes[0].life.ended
+	<-c.nodes[0].life.Exited()
 	if i := c.Crashed(); i != 0 {
 		t.Errorf("crashed: %d", i)
 	}
@@ -154,7 +154,7 @@ func TestConcurrent(t *testing.T) {
 func TestEndStubborn(t *testing.T) {
 	c := startReady(t, helperSystem(t, "stubborn"), 1)
 	c.End(0, syscall.SIGTERM, 10*time.Millisecond)
-	if status := c.nodes[0].life.cmd.ProcessState.String(); status != "signal: killed" {
+	if status := c.nodes[0].life.Cmd.ProcessState.String(); status != "signal: killed" {
 		t.Errorf("exit status: %s", status)
 	}
 }

@@ -2,7 +2,7 @@ package systems
 
 import (
 	"fmt"
-	"os/exec"
+	"os"
 )
 
 // openLines starts a proxy in front of each node that delays traffic in both
@@ -14,14 +14,11 @@ func (c *Cluster) openLines() error {
 		return fmt.Errorf("%s cannot be run with a delay: its file has no \"line\" command", s.Name)
 	}
 	for i, p := range c.places {
-		words := fill(s.Line, s.words(i, len(c.places), p))
-		cmd := exec.Command(words[0], words[1:]...)
-		cmd.Dir, cmd.Stdout, cmd.Stderr = p.dir, c.nodes[i].log, c.nodes[i].log
-		cmd.SysProcAttr = ownGroup()
-		if err := c.net.Start(i, cmd); err != nil {
+		line, err := c.startChild(i, fill(s.Line, s.words(i, len(c.places), p)), nil)
+		if err != nil {
 			return fmt.Errorf("starting the delay proxy for node %d of %s: %w", i, s.Name, err)
 		}
-		c.lines = append(c.lines, cmd)
+		c.lines = append(c.lines, line)
 	}
 	return nil
 }
@@ -29,8 +26,8 @@ func (c *Cluster) openLines() error {
 // closeLines kills the delay proxies. It is called after the nodes have
 // stopped.
 func (c *Cluster) closeLines() {
-	for _, cmd := range c.lines {
-		cmd.Process.Kill()
-		cmd.Wait()
+	for _, line := range c.lines {
+		line.Stop(os.Kill)
+		<-line.Exited()
 	}
 }

@@ -1,7 +1,6 @@
 package systems
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"kleeblatt/chaos/internal/procfs"
 )
 
 // clockTick is the unit of CPU times in /proc. USER_HZ is 100 on all
@@ -39,9 +40,9 @@ func (c *Cluster) Memory() (sum Memory, err error) {
 			case err != nil:
 				return sum, err
 			}
-			rss := kilobytes(text, "Rss:")
+			rss := procfs.Bytes(string(text), "Rss")
 			sum.RSS += rss
-			sum.PSS += kilobytes(text, "Pss:")
+			sum.PSS += procfs.Bytes(string(text), "Pss")
 			if m.pid == first {
 				leader = rss
 			}
@@ -51,17 +52,6 @@ func (c *Cluster) Memory() (sum Memory, err error) {
 		}
 	}
 	return sum, nil
-}
-
-// kilobytes returns the value of the line "Name: 123 kB" in text, in bytes.
-func kilobytes(text []byte, name string) uint64 {
-	for line := range bytes.Lines(text) {
-		if f := strings.Fields(string(line)); len(f) == 3 && f[0] == name && f[2] == "kB" {
-			n, _ := strconv.ParseUint(f[1], 10, 64)
-			return n << 10
-		}
-	}
-	return 0
 }
 
 // PIDs returns the PIDs of all running nodes and their children.
@@ -81,7 +71,7 @@ func (c *Cluster) PIDs() (all []int) {
 func (c *Cluster) running(yield func(first int, group []member) bool) {
 	groups := readGroups()
 	for _, p := range c.nodes {
-		if p.life != nil && !p.life.hasEnded() && !yield(p.life.pid(), groups[p.life.pid()]) {
+		if p.life.Running() && !yield(p.life.PID(), groups[p.life.PID()]) {
 			return
 		}
 	}
@@ -108,13 +98,10 @@ func (c *Cluster) CPUs() (sum time.Duration) {
 
 // used samples and returns the CPU time of all incarnations.
 func (p *process) used(groups map[int][]member) time.Duration {
-	if p.life == nil {
-		return p.past
+	if p.life.Running() {
+		p.cpu = max(p.cpu, times(groups[p.life.PID()]))
 	}
-	if !p.life.hasEnded() {
-		p.life.cpu = max(p.life.cpu, times(groups[p.life.pid()]))
-	}
-	return p.past + p.life.cpu
+	return p.past + p.cpu
 }
 
 // member is one process of a group, as read from /proc/PID/stat.

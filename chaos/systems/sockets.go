@@ -33,10 +33,10 @@ func (c *Cluster) Links() (n int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, p := range c.nodes {
-		if p.life == nil || p.life.hasEnded() {
+		if !p.life.Running() {
 			continue
 		}
-		n += accepted(string(tcp), string(unix), c.places[i].link, inodes(p.life.pid()))
+		n += accepted(string(tcp), string(unix), c.places[i].link, inodes(p.life.PID()))
 	}
 	return n, nil
 }

@@ -5,19 +5,20 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
+	"kleeblatt/chaos/internal/child"
 	"kleeblatt/chaos/internal/jetstream/results"
+	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -65,9 +66,8 @@ type cluster struct {
 
 // process is the current process of a node.
 type process struct {
-	cmd     *exec.Cmd // nil while the node is down
-	exited  chan struct{}
-	earlier results.Usage // of the node's earlier processes
+	*child.Process               // nil while the node is down
+	earlier        results.Usage // of the node's earlier processes
 }
 
 func startCluster(ctx context.Context, spec results.Spec, binaries binaries, dir string) (*cluster, error) {
@@ -104,7 +104,7 @@ func startCluster(ctx context.Context, spec results.Spec, binaries binaries, dir
 	if err := c.awaitReady(ctx, allNodes...); err != nil {
 		return nil, err
 	}
-	if err := retry(ctx, startTimeout, 100*time.Millisecond, c.system.prepare); err != nil {
+	if err := task.RetryWithin(ctx, startTimeout, 100*time.Millisecond, c.system.prepare); err != nil {
 		return nil, fmt.Errorf("preparing the cluster: %w", err)
 	}
 	return c, c.awaitReady(ctx, allNodes...)
@@ -136,31 +136,20 @@ func (c *cluster) start(node int) error {
 		return err
 	}
 	defer log.Close()
-	cmd := exec.Command(command[0], command[1:]...)
+	cmd := child.Command(command, log)
 	cmd.Env = []string{"GOMAXPROCS=1"}
-	cmd.Stdout = log
-	cmd.Stderr = log
-	if err := c.network.Start(node, cmd); err != nil {
-		return err
-	}
-	exited := make(chan struct{})
-	go func() {
-		cmd.Wait()
-		close(exited)
-	}()
-	c.nodes[node].cmd = cmd
-	c.nodes[node].exited = exited
-	return nil
+	c.nodes[node].Process, err = child.Start(c.network, node, cmd, nil)
+	return err
 }
 
 func (c *cluster) awaitReady(ctx context.Context, nodes ...int) error {
 	return forNodes(nodes, func(node int) error {
-		return retry(ctx, startTimeout, 100*time.Millisecond, func(ctx context.Context) error { return c.system.ready(ctx, node) })
+		return task.RetryWithin(ctx, startTimeout, 100*time.Millisecond, func(ctx context.Context) error { return c.system.ready(ctx, node) })
 	})
 }
 
 func (c *cluster) signal(signal syscall.Signal, nodes ...int) error {
-	return forNodes(nodes, func(node int) error { return c.nodes[node].cmd.Process.Signal(signal) })
+	return forNodes(nodes, func(node int) error { return c.nodes[node].Cmd.Process.Signal(signal) })
 }
 
 // end sends a signal to the nodes, and waits until they have exited.
@@ -168,13 +157,13 @@ func (c *cluster) end(ctx context.Context, signal syscall.Signal, nodes ...int) 
 	for _, node := range nodes {
 		c.nodes[node].earlier = c.usage(node)
 	}
-	if err := c.signal(signal, nodes...); err != nil {
+	if err := forNodes(nodes, func(node int) error { return c.nodes[node].Stop(signal) }); err != nil {
 		return err
 	}
 	return forNodes(nodes, func(node int) error {
 		select {
-		case <-c.nodes[node].exited:
-			c.nodes[node].cmd = nil
+		case <-c.nodes[node].Exited():
+			c.nodes[node].Process = nil
 			return nil
 		case <-ctx.Done():
 			return ctx.Err()
@@ -200,55 +189,33 @@ func (c *cluster) isolate(node int) error { return c.network.Cut([]int{node}, ot
 func (c *cluster) running() []int {
 	var nodes []int
 	for node, p := range c.nodes {
-		if p.cmd != nil {
+		if p.Process != nil {
 			nodes = append(nodes, node)
 		}
 	}
 	return nodes
 }
 
-// checkAlive returns an error if a node has exited by itself.
+// checkAlive returns an error if a node has exited unexpectedly.
 func (c *cluster) checkAlive() error {
-	return forNodes(c.running(), func(node int) error {
-		select {
-		case <-c.nodes[node].exited:
-			return errors.New("the process has exited by itself")
-		default:
-			return nil
-		}
-	})
+	return forNodes(allNodes, func(node int) error { return c.nodes[node].Crash() })
 }
 
 // usage returns what a node has used so far, over all its processes.
 func (c *cluster) usage(node int) results.Usage {
 	p := c.nodes[node]
-	if p.cmd == nil {
+	if p.Process == nil {
 		return p.earlier
 	}
-	current := processUsage(p.cmd.Process.Pid)
+	current := processUsage(p.PID())
 	return results.Usage{CPU: p.earlier.CPU + current.CPU, PeakBytes: max(p.earlier.PeakBytes, current.PeakBytes)}
 }
 
 // processUsage returns the usage of a running process, or zero if it has exited.
 func processUsage(pid int) results.Usage {
-	var usage results.Usage
-	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", pid))
-	for _, thread := range threads {
-		usage.CPU += time.Duration(numberAfter(thread, ""))
-	}
-	usage.PeakBytes = numberAfter(fmt.Sprintf("/proc/%d/status", pid), "VmHWM:") << 10
-	return usage
-}
-
-// numberAfter returns the number that follows label in a file, or 0.
-func numberAfter(path, label string) int64 {
-	text, _ := os.ReadFile(path)
-	_, rest, _ := strings.Cut(string(text), label)
-	for field := range strings.FieldsSeq(rest) {
-		number, _ := strconv.ParseInt(field, 10, 64)
-		return number
-	}
-	return 0
+	cpu, _ := procfs.CPUTime(pid)
+	peak, _ := procfs.Memory(pid, procfs.PeakMemory)
+	return results.Usage{CPU: cpu, PeakBytes: int64(peak)}
 }
 
 // monitorClient ignores proxy settings, because the nodes are in this process's own network.
@@ -256,20 +223,9 @@ var monitorClient = &http.Client{Timeout: 2 * time.Second, Transport: &http.Tran
 
 // getMonitor queries a node's monitoring port, and decodes the response into result unless that is nil.
 func getMonitor(ctx context.Context, host, path string, result any) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://%s:%d%s", host, monitorPort, path), nil)
-	if err != nil {
+	body, err := scrape.Get(ctx, monitorClient, fmt.Sprintf("http://%s:%d%s", host, monitorPort, path), "")
+	if err != nil || result == nil {
 		return err
 	}
-	response, err := monitorClient.Do(request)
-	if err != nil {
-		return err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("GET %s: %s", path, response.Status)
-	}
-	if result == nil {
-		return nil
-	}
-	return json.NewDecoder(response.Body).Decode(result)
+	return json.Unmarshal(body, result)
 }

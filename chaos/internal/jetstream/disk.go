@@ -5,11 +5,10 @@ package main
 import (
 	"bytes"
 	"errors"
-	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"strings"
+
+	"kleeblatt/chaos/internal/child"
 )
 
 // disk is an ext4 file system with default options, on a loop device. Its image holds only what the kernel has written
@@ -22,19 +21,19 @@ type disk struct {
 func (d disk) image() string { return filepath.Join(d.mountPoint+".device", "image") }
 
 func (d disk) create() error {
-	if err := runTool("mount", "--mkdir", "-t", "tmpfs", "none", filepath.Dir(d.image())); err != nil {
+	if err := child.Tool("mount", "--mkdir", "-t", "tmpfs", "none", filepath.Dir(d.image())); err != nil {
 		return err
 	}
-	if err := runTool("mkfs.ext4", "-q", "-T", "default", "-N", "1024", "-E", "lazy_itable_init=0,lazy_journal_init=0", d.image(), "16M"); err != nil {
+	if err := child.Tool("mkfs.ext4", "-q", "-T", "default", "-N", "1024", "-E", "lazy_itable_init=0,lazy_journal_init=0", d.image(), "16M"); err != nil {
 		return err
 	}
 	return d.mount()
 }
 
-func (d disk) mount() error { return runTool("mount", "-o", "loop", d.image(), d.mountPoint) }
+func (d disk) mount() error { return child.Tool("mount", "-o", "loop", d.image(), d.mountPoint) }
 
 // sync writes everything in the page cache to the device.
-func (d disk) sync() error { return runTool("sync", "--file-system", d.mountPoint) }
+func (d disk) sync() error { return child.Tool("sync", "--file-system", d.mountPoint) }
 
 // snapshot returns the content of the device at one moment. The kernel may be writing in the background, so it reads
 // until two copies are equal.
@@ -52,7 +51,7 @@ func (d disk) snapshot() ([]byte, error) {
 
 // restore replaces the device with a snapshot. Mounting it replays the journal, as after a loss of power.
 func (d disk) restore(snapshot []byte) error {
-	if err := runTool("umount", d.mountPoint); err != nil {
+	if err := child.Tool("umount", d.mountPoint); err != nil {
 		return err
 	}
 	// A new file gets a new loop device, even if the old one has not been released yet.
@@ -63,12 +62,4 @@ func (d disk) restore(snapshot []byte) error {
 		return err
 	}
 	return d.mount()
-}
-
-func runTool(command ...string) error {
-	output, err := exec.Command(command[0], command[1:]...).CombinedOutput()
-	if err != nil {
-		return fmt.Errorf("%s: %w: %s", strings.Join(command, " "), err, bytes.TrimSpace(output))
-	}
-	return nil
 }

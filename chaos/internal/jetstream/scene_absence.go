@@ -12,6 +12,7 @@ import (
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -110,7 +111,7 @@ func (a *absentee) leaveAndReturn(ctx context.Context, t *traffic, start time.Du
 	}}
 	// On a busy machine a request may time out, which should not cost the whole run.
 	var client connection
-	err = retry(ctx, startTimeout, time.Second, func(context.Context) (err error) {
+	err = task.RetryWithin(ctx, startTimeout, time.Second, func(context.Context) (err error) {
 		client, err = t.cluster.system.connect(ctx, []string{gate.listener.Addr().String()})
 		if err != nil {
 			return err
@@ -133,11 +134,11 @@ func (a *absentee) leaveAndReturn(ctx context.Context, t *traffic, start time.Du
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	sleep(ctx, a.stay)
+	task.Pause(ctx, a.stay)
 
 	gate.close()
 	a.absence.Start = t.now()
-	sleep(ctx, time.Duration(a.result.Seconds)*time.Second)
+	task.Pause(ctx, time.Duration(a.result.Seconds)*time.Second)
 	a.absence.End = t.now()
 	a.mu.Lock()
 	a.firstLive = int32((a.absence.End-start)/t.interval()) + 1
@@ -145,7 +146,7 @@ func (a *absentee) leaveAndReturn(ctx context.Context, t *traffic, start time.Du
 	gate.open()
 
 	// Each lane's events arrive in order, so the replay is over when every lane has delivered a live event.
-	waitUntil(ctx, catchUpTimeout, 100*time.Millisecond, func() bool {
+	task.Within(ctx, catchUpTimeout, 100*time.Millisecond, func() bool {
 		a.mu.Lock()
 		defer a.mu.Unlock()
 		if len(a.liveLanes) < len(t.lanes) {
@@ -154,7 +155,7 @@ func (a *absentee) leaveAndReturn(ctx context.Context, t *traffic, start time.Du
 		a.result.CatchUp = a.liveSince - a.absence.End
 		return true
 	})
-	sleep(ctx, noticeTime)
+	task.Pause(ctx, noticeTime)
 	return nil
 }
 

@@ -11,6 +11,7 @@ import (
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -45,7 +46,7 @@ func runFault(ctx context.Context, t *traffic) (*results.FaultResult, error) {
 		if err := forNodes(allNodes, func(node int) error { return c.disk(node).sync() }); err != nil {
 			return nil, err
 		}
-		sleep(ctx, writebackInterval*time.Duration(2*c.spec.Seed-1)/(2*shortFaultSeeds))
+		task.Pause(ctx, writebackInterval*time.Duration(2*c.spec.Seed-1)/(2*shortFaultSeeds))
 	}
 
 	result, err := chooseTarget(ctx, c, random)
@@ -67,16 +68,16 @@ func runFault(ctx context.Context, t *traffic) (*results.FaultResult, error) {
 		if err := c.network.Mend(); err != nil {
 			return nil, err
 		}
-		sleep(ctx, rejoinTime)
+		task.Pause(ctx, rejoinTime)
 	}
 	if c.spec.Scene == results.PowerLoss {
-		sleep(ctx, rollbackTime)
+		task.Pause(ctx, rollbackTime)
 	}
-	sleep(ctx, recoveryTime)
+	task.Pause(ctx, recoveryTime)
 	period := ledger.Period{Start: result.Start - leadTime, End: t.stop(settleTimeout)}
 
 	stopped := t.now()
-	waitUntil(ctx, settleTimeout, 500*time.Millisecond, func() bool {
+	task.Within(ctx, settleTimeout, 500*time.Millisecond, func() bool {
 		result.Live = t.ledger.Audit()
 		return result.Live.Lost == 0 || result.Live.LostSilently == 0 && t.now()-stopped > patience
 	})
@@ -116,7 +117,7 @@ func chooseTarget(ctx context.Context, c *cluster, random *rand.Rand) (*results.
 func inject(ctx context.Context, c *cluster, target int) error {
 	end := time.Now().Add(time.Duration(c.spec.Seconds) * time.Second)
 	wait := func() error {
-		sleep(ctx, time.Until(end))
+		task.Pause(ctx, time.Until(end))
 		return ctx.Err()
 	}
 	kill := func(nodes ...int) func() error {
@@ -189,7 +190,7 @@ type reader func(ctx context.Context, c connection, node int, to receiver) error
 // because a replica may still be catching up.
 func readBack(ctx context.Context, t *traffic, result *results.FaultResult, read reader) {
 	started := t.now()
-	waitUntil(ctx, settleTimeout, 2*time.Second, func() bool {
+	task.Within(ctx, settleTimeout, 2*time.Second, func() bool {
 		reads := t.ledger.WithoutSubscribers()
 		result.ReadErrors = nil
 		for _, node := range t.cluster.running() {

@@ -9,6 +9,7 @@ import (
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
+	"kleeblatt/internal/testing/task"
 )
 
 // runOneKey cuts one node off, and writes the same key once on each side, within the same second. The partition heals
@@ -16,7 +17,7 @@ import (
 func runOneKey(ctx context.Context, t *traffic) (*results.FaultResult, error) {
 	c := t.cluster
 	random := newRandom(c.spec)
-	sleep(ctx, leadTime)
+	task.Pause(ctx, leadTime)
 	result, err := chooseTarget(ctx, c, random)
 	if err != nil {
 		return nil, err
@@ -43,7 +44,7 @@ func runOneKey(ctx context.Context, t *traffic) (*results.FaultResult, error) {
 	if err := c.network.Mend(); err != nil {
 		return nil, err
 	}
-	sleep(ctx, recoveryTime)
+	task.Pause(ctx, recoveryTime)
 
 	result.TargetAcknowledgements = t.ledger.Timing(ledger.Period{Start: result.Start, End: result.End}, result.Target).Acknowledgements
 	result.Values = make([]int, nodeCount)

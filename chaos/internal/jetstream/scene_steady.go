@@ -9,6 +9,7 @@ import (
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -28,7 +29,7 @@ func runSteady(ctx context.Context, t *traffic) (*results.SteadyResult, error) {
 		}
 	}
 	// RePublish has no confirmation that the other nodes know about a subscription.
-	sleep(ctx, 100*time.Millisecond)
+	task.Pause(ctx, 100*time.Millisecond)
 	t.sleepUntil(ctx, t.start(ctx, false)+warmUp)
 
 	result := &results.SteadyResult{NodeCPU: make([]time.Duration, nodeCount)}
@@ -40,11 +41,11 @@ func runSteady(ctx context.Context, t *traffic) (*results.SteadyResult, error) {
 	}
 	addCPU(-1)
 	window := ledger.Period{Start: t.now()}
-	sleep(ctx, time.Duration(t.cluster.spec.Seconds)*time.Second)
+	task.Pause(ctx, time.Duration(t.cluster.spec.Seconds)*time.Second)
 	addCPU(+1)
 	window.End = t.stop(drainTimeout)
 
-	waitUntil(ctx, drainTimeout, 10*time.Millisecond, func() bool { return t.backlog() <= 0 })
+	task.Within(ctx, drainTimeout, 10*time.Millisecond, func() bool { return t.backlog() <= 0 })
 	result.Window = window.End - window.Start
 	result.Timing = t.ledger.Timing(window, allNodes...)
 	result.Audit = t.ledger.Audit()

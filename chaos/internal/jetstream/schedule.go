@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"kleeblatt/chaos/internal/jetstream/results"
+	"kleeblatt/chaos/internal/procfs"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -102,14 +104,14 @@ func (s *scheduler) runQueue(ctx context.Context, specs []results.Spec, parallel
 				s.save(record)
 			}
 		})
-		sleep(ctx, startInterval)
+		task.Pause(ctx, startInterval)
 	}
 	running.Wait()
 }
 
 func (s *scheduler) runOne(ctx context.Context, spec results.Spec) results.Record {
 	started := time.Now()
-	before := readCPUTimes()
+	before := procfs.ReadTicks()
 	record, err := s.execute(ctx, spec)
 	if err != nil {
 		record = results.Record{Failure: err.Error()}
@@ -117,7 +119,7 @@ func (s *scheduler) runOne(ctx context.Context, spec results.Spec) results.Recor
 	record.Spec = spec
 	record.Conditions = s.conditions
 	record.Started = started.UTC().Truncate(time.Second)
-	record.IdleShare = readCPUTimes().idleShareSince(before)
+	record.IdleShare, _ = procfs.ReadTicks().IdleSince(before)
 	fmt.Printf("%s: %.0f s, %.0f %% idle %s\n", describe(spec), time.Since(started).Seconds(), 100*record.IdleShare, record.Failure)
 	return record
 }

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -76,43 +75,4 @@ func decodePayload[T string | []byte](payload T) ledger.ID {
 		return ledger.ID{Publisher: -1}
 	}
 	return ledger.ID{Publisher: int32(number >> 32), Sequence: int32(number)}
-}
-
-// sleep waits for d, or until ctx is done.
-func sleep(ctx context.Context, d time.Duration) {
-	if d <= 0 {
-		return
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-}
-
-// retry calls attempt until it succeeds. After the timeout, it returns the last error.
-func retry(ctx context.Context, timeout, pause time.Duration, attempt func(context.Context) error) error {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	for {
-		err := attempt(ctx)
-		if err == nil {
-			return nil
-		}
-		sleep(ctx, pause)
-		if ctx.Err() != nil {
-			return err
-		}
-	}
-}
-
-// waitUntil polls a condition until it holds or the timeout has passed.
-func waitUntil(ctx context.Context, timeout, pause time.Duration, condition func() bool) {
-	retry(ctx, timeout, pause, func(context.Context) error {
-		if !condition() {
-			return errors.New("the condition does not hold")
-		}
-		return nil
-	})
 }

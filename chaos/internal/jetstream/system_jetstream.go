@@ -18,6 +18,7 @@ import (
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -110,7 +111,7 @@ func (j *jetStream) streamConfig(stream int) jetstream.StreamConfig {
 }
 
 func (j *jetStream) prepare(ctx context.Context) error {
-	sleep(ctx, routeSettleTime)
+	task.Pause(ctx, routeSettleTime)
 	c, err := j.dial(clientAddresses(j.hosts, 0))
 	if err != nil {
 		return err
@@ -148,7 +149,7 @@ func (c *natsConnection) moveLeader(ctx context.Context, stream jetstream.Stream
 		if _, err := c.conn.RequestWithContext(ctx, "$JS.API.STREAM.LEADER.STEPDOWN."+info.Config.Name, request); err != nil {
 			return err
 		}
-		sleep(ctx, attemptPause)
+		task.Pause(ctx, attemptPause)
 	}
 }
 
@@ -257,12 +258,12 @@ func (c *natsConnection) write(ctx context.Context, attempt func(context.Context
 		}
 		var refusal *jetstream.APIError
 		if errors.Is(err, jetstream.ErrNoStreamResponse) || errors.As(err, &refusal) {
-			sleep(ctx, attemptPause)
+			task.Pause(ctx, attemptPause)
 			continue
 		}
 		outcome = ledger.Unknown
 		if !errors.Is(err, context.DeadlineExceeded) {
-			sleep(ctx, attemptPause)
+			task.Pause(ctx, attemptPause)
 		}
 	}
 	return outcome

@@ -8,6 +8,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"kleeblatt/internal/testing/task"
 )
 
 // cursor passes the messages of a whole stream on. JetStream has no gap notices, but an application can see that the
@@ -52,7 +54,7 @@ func (s *supervisor) start(ctx context.Context) error {
 		}
 		return err
 	}
-	if err := retry(ctx, startTimeout, attemptPause, replace); err != nil {
+	if err := task.RetryWithin(ctx, startTimeout, attemptPause, replace); err != nil {
 		return err
 	}
 	go func() {
@@ -65,7 +67,7 @@ func (s *supervisor) start(ctx context.Context) error {
 			}
 			go current.Stop() // blocks while the client waits for its own request
 			for replace(ctx) != nil && ctx.Err() == nil {
-				sleep(ctx, attemptPause)
+				task.Pause(ctx, attemptPause)
 			}
 		}
 	}()

@@ -11,6 +11,7 @@ import (
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/transport/client"
 )
 
@@ -68,17 +69,11 @@ func (k *kleeblatt) ready(ctx context.Context, node int) error {
 
 func (k *kleeblatt) prepare(ctx context.Context) error {
 	for node, host := range k.hosts {
-		var cluster struct{ Members []struct{ State string } }
+		var cluster scrape.View
 		if err := getMonitor(ctx, host, "/cluster", &cluster); err != nil {
 			return err
 		}
-		reachable := 0
-		for _, member := range cluster.Members {
-			if member.State == "reachable" {
-				reachable++
-			}
-		}
-		if reachable < nodeCount-1 {
+		if reachable := cluster.Reachable(); reachable < nodeCount-1 {
 			return fmt.Errorf("%s reaches only %d peers", nodeName(node), reachable)
 		}
 	}

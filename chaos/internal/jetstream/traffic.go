@@ -11,6 +11,7 @@ import (
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -64,7 +65,7 @@ func newTraffic(ctx context.Context, c *cluster) (*traffic, error) {
 
 func (t *traffic) now() time.Duration { return time.Since(t.epoch) }
 
-func (t *traffic) sleepUntil(ctx context.Context, at time.Duration) { sleep(ctx, at-t.now()) }
+func (t *traffic) sleepUntil(ctx context.Context, at time.Duration) { task.Pause(ctx, at-t.now()) }
 
 // connect opens a client on node. In a partition that heals, a client stays on its side. Otherwise it may fail over.
 func (t *traffic) connect(ctx context.Context, node int) (connection, error) {

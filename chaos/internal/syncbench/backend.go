@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
@@ -59,7 +60,7 @@ type backend struct {
 func startBackend(ctx context.Context, urls []string, db *database, writesPerSecond int) (*backend, error) {
 	b := &backend{db: db, stopping: make(chan struct{})}
 	for i := range urls {
-		c, err := client.Dial(ctx, startingAt(urls, i), &client.Options{Serializer: client.MsgPack})
+		c, err := client.Dial(ctx, testbed.Rotate(urls, i), &client.Options{Serializer: client.MsgPack})
 		if err != nil {
 			return nil, err
 		}

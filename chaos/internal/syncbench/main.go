@@ -6,12 +6,12 @@ import (
 	"flag"
 	"fmt"
 	"log"
-	"os"
 	"syscall"
 	"time"
 
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -54,32 +54,14 @@ func run(cfg config) error {
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
-	system, err := systems.Load("kleeblatt")
-	if err != nil {
-		return err
-	}
-	system.Program = cfg.binary
-	if err := system.Find(); err != nil {
-		return err
-	}
-	system.Files = map[string]string{"node.yaml": nodeConfig}
-	system.Command = append(system.Command, "--config", "{dir}/node.yaml")
-	dir, err := os.MkdirTemp("", "kleeblatt-sync")
-	if err != nil {
-		return err
-	}
-	nodes, err := systems.Start(system, nodeCount, dir)
-	for i := 0; i < nodeCount && err == nil; i++ {
-		err = nodes.Ready(ctx, i)
-	}
-	if err == nil {
-		err = measure(ctx, cfg, nodes)
-	}
-	nodes.Kill()
-	if err != nil {
-		return fmt.Errorf("%w\nThe logs of the nodes are in %s", err, dir)
-	}
-	return os.RemoveAll(dir)
+	return testbed.WithLogDir("kleeblatt-sync", func(dir string) error {
+		nodes, err := testbed.Start(ctx, testbed.Config{Binary: cfg.binary, Nodes: nodeCount, Dir: dir, Settings: nodeConfig, Await: testbed.AwaitReady})
+		if err != nil {
+			return err
+		}
+		defer nodes.Kill()
+		return measure(ctx, cfg, nodes)
+	})
 }
 
 // measure leaves its clients open, because they end with the process.
@@ -135,10 +117,4 @@ func measure(ctx context.Context, cfg config, nodes *systems.Cluster) error {
 		return errors.New("a figure misses its goal")
 	}
 	return nil
-}
-
-// startingAt returns the URLs in the order in which the client with this number tries them.
-func startingAt(urls []string, number int) []string {
-	first := number % len(urls)
-	return append(urls[first:len(urls):len(urls)], urls[:first]...)
 }

@@ -8,7 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
@@ -34,7 +35,7 @@ type viewers struct {
 func startViewers(ctx context.Context, urls []string, db *database, count int) (*viewers, error) {
 	vs := &viewers{db: db, gaps: map[string]int{}}
 	for i := range count {
-		c, err := client.Dial(ctx, startingAt(urls, i), &client.Options{Serializer: client.MsgPack, Notify: vs.record})
+		c, err := client.Dial(ctx, testbed.Rotate(urls, i), &client.Options{Serializer: client.MsgPack, Notify: vs.record})
 		if err != nil {
 			return nil, err
 		}
@@ -86,18 +87,15 @@ func (vs *viewers) reloaded() int {
 }
 
 // awaitEqual returns the number of clients that are live and equal to the database, as soon as all are or after the timeout.
-func (vs *viewers) awaitEqual(ctx context.Context, timeout time.Duration) int {
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	for {
-		equal := vs.count(func(v *viewer) bool {
+func (vs *viewers) awaitEqual(ctx context.Context, timeout time.Duration) (equal int) {
+	task.Within(ctx, timeout, 100*time.Millisecond, func() bool {
+		equal = vs.count(func(v *viewer) bool {
 			view := v.synced.Current()
 			return view.Status == client.SyncLive && view.State == vs.db.read(v.board).State
 		})
-		if equal == len(vs.all) || netlab.Pause(ctx, 100*time.Millisecond) != nil {
-			return equal
-		}
-	}
+		return equal == len(vs.all)
+	})
+	return equal
 }
 
 // busiestNode returns the node with the most clients.

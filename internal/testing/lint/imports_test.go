@@ -75,6 +75,10 @@ var mayImport = map[string][]string{
 	"internal/testing/ports":            {"internal/base/portblock"},
 	"internal/testing/platform":         nil,
 	"internal/testing/reference":        nil,
+	"internal/testing/scrape":           nil,
+	"internal/testing/stats":            nil,
+	"internal/testing/task":             nil,
+	"internal/testing/testbed":          {"chaos/systems", "internal/testing/scrape", "internal/testing/task"},
 	"internal/testing/routertest":       {"broker", "dealer", "internal/router/route", "internal/store/history", "internal/router/tables", "internal/router/worker", "internal/router/wire", "internal/wamp", "internal/wamp/codec", "internal/auth"},
 	"internal/wamp":                     nil,
 	"internal/wamp/codec":               {"internal/wamp"},
@@ -92,12 +96,12 @@ var mayImport = map[string][]string{
 
 	"cmd/kleeblatt-chaos/internal/capacity": {
 		"chaos", "gossip", "gossip/swim", "internal/auth", "internal/base/machine", "internal/testing/certs", "internal/wamp", "internal/router/wire", "transport/client",
-		"transport/link",
+		"transport/link", "internal/testing/scrape", "internal/testing/stats", "internal/testing/task", "internal/testing/testbed",
 	},
-	"cmd/kleeblatt-chaos/internal/clientsuite": {"chaos", "internal/ops/admin", "internal/wamp", "internal/wamp/codec"},
+	"cmd/kleeblatt-chaos/internal/clientsuite": {"chaos", "internal/testing/testbed", "internal/wamp", "internal/wamp/codec"},
 	"cmd/kleeblatt-chaos/internal/goadapter":   {"cmd/kleeblatt-chaos/internal/clientsuite", "internal/client", "transport/client"}, // internal/client: the timers
-	"cmd/kleeblatt-chaos/internal/streambench": {"chaos", "cmd/kleeblatt-chaos/internal/clientsuite", "internal/client", "internal/client/bench", "transport/client"},
-	"cmd/kleeblatt-chaos/internal/histories":   {"chaos", "internal/ops/admin", "transport/client"},
+	"cmd/kleeblatt-chaos/internal/streambench": {"chaos", "cmd/kleeblatt-chaos/internal/clientsuite", "internal/client", "internal/client/bench", "transport/client", "internal/testing/stats", "internal/testing/task", "internal/testing/testbed"},
+	"cmd/kleeblatt-chaos/internal/histories":   {"chaos", "transport/client", "internal/testing/stats", "internal/testing/task", "internal/testing/testbed"},
 }
 
 // separatePackages lie below another package's folder because they belong to its topic, but are not part of it.

@@ -1,12 +1,12 @@
 package rooms
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"sync"
 	"time"
+
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -78,19 +78,13 @@ func Open(ctx context.Context, cfg Config) (*Generator, error) {
 		g.poller.close()
 		return nil, err
 	}
-	errs := make([]error, joinConcurrency)
-	var joins sync.WaitGroup
-	for k := range errs {
-		joins.Go(func() {
-			for i := k; i < len(g.clients) && errs[k] == nil; i += len(errs) {
-				if err := g.join(ctx, &cfg, i); err != nil {
-					errs[k] = fmt.Errorf("client %d: %w", i, err)
-				}
-			}
-		})
-	}
-	joins.Wait()
-	if err := cmp.Or(errs...); err != nil {
+	err = task.Parallel(len(g.clients), joinConcurrency, func(i int) error {
+		if err := g.join(ctx, &cfg, i); err != nil {
+			return fmt.Errorf("client %d: %w", i, err)
+		}
+		return nil
+	})
+	if err != nil {
 		g.Close()
 		return nil, err
 	}

@@ -1,6 +1,10 @@
 package ledger
 
-import "time"
+import (
+	"time"
+
+	"kleeblatt/chaos/internal/receipt"
+)
 
 // Audit counts the outcomes of the publications, and the ways in which the subscribers' view differs from them.
 type Audit struct {
@@ -34,9 +38,8 @@ type Audit struct {
 	Notices map[string]int `json:"notices,omitempty"`
 }
 
-// entry is the state of one publication during an audit. Subscribers are numbered from 1, so 0 means none.
+// entry is the state of one publication during an audit.
 type entry struct {
-	receivedBy   int32 // the last subscriber that has received it
 	rank         int32 // its position in the first subscriber's order, from 1; 0 if that subscriber lacks it
 	expected     bool
 	lost         bool
@@ -59,8 +62,8 @@ func (l *Ledger) Audit() Audit {
 	}
 	for i, s := range l.subscribers {
 		deliveries, notices := s.snapshot()
-		a.checkDeliveries(int32(i+1), s, deliveries)
-		a.checkLosses(int32(i+1), s, a.countNotices(notices))
+		received := a.checkDeliveries(i == 0, s, deliveries)
+		a.checkLosses(s, received, a.countNotices(notices))
 	}
 	for publisher, publications := range a.publications {
 		for sequence, publication := range publications {
@@ -70,37 +73,37 @@ func (l *Ledger) Audit() Audit {
 	return a.Audit
 }
 
-func (a *auditor) checkDeliveries(number int32, s *Subscriber, deliveries []delivery) {
-	latest := make(map[int32]int32, len(s.publishers)) // the highest sequence number so far, by publisher
+// checkDeliveries returns the events that a subscriber has received, by publisher.
+func (a *auditor) checkDeliveries(isFirst bool, s *Subscriber, deliveries []delivery) map[int32]*receipt.Log {
+	received := make(map[int32]*receipt.Log, len(s.publishers))
 	for _, p := range s.publishers {
-		latest[p.index] = -1
+		received[p.index] = new(receipt.Log)
 	}
 	var highestRank int32
 	a.Deliveries += len(deliveries)
 	for position, d := range deliveries {
-		highest, followed := latest[d.id.Publisher]
+		events, followed := received[d.id.Publisher]
 		if !followed || d.id.Sequence < 0 || int(d.id.Sequence) >= len(a.entries[d.id.Publisher]) {
 			a.Unexpected++
 			continue
 		}
-		e := &a.entries[d.id.Publisher][d.id.Sequence]
-		if e.receivedBy == number {
+		arrival := events.Take(int(d.id.Sequence))
+		if arrival == receipt.Duplicate {
 			a.Duplicates++
 			continue
 		}
-		e.receivedBy = number
 
 		// A publication with an unknown outcome may take effect at any later time, so it cannot be out of order.
 		outcome := a.publications[d.id.Publisher][d.id.Sequence].Outcome
-		if outcome == Acknowledged && d.id.Sequence < highest {
+		if outcome == Acknowledged && arrival == receipt.Late {
 			a.OutOfOrder++
 		}
 		if outcome == Refused {
 			a.RefusedDelivered++
 		}
-		latest[d.id.Publisher] = max(highest, d.id.Sequence)
 
-		if number == 1 {
+		e := &a.entries[d.id.Publisher][d.id.Sequence]
+		if isFirst {
 			e.rank = int32(position + 1)
 		}
 		if e.rank != 0 && e.rank < highestRank {
@@ -108,6 +111,7 @@ func (a *auditor) checkDeliveries(number int32, s *Subscriber, deliveries []deli
 		}
 		highestRank = max(highestRank, e.rank)
 	}
+	return received
 }
 
 // countNotices returns the time of the last notice that announces a loss, or -1.
@@ -125,7 +129,7 @@ func (a *auditor) countNotices(notices []notice) time.Duration {
 	return last
 }
 
-func (a *auditor) checkLosses(number int32, s *Subscriber, lastNotice time.Duration) {
+func (a *auditor) checkLosses(s *Subscriber, received map[int32]*receipt.Log, lastNotice time.Duration) {
 	for _, p := range s.publishers {
 		for sequence, publication := range a.publications[p.index] {
 			if publication.Outcome != Acknowledged || !s.expected.contains(publication.Due) {
@@ -133,7 +137,7 @@ func (a *auditor) checkLosses(number int32, s *Subscriber, lastNotice time.Durat
 			}
 			e := &a.entries[p.index][sequence]
 			e.expected = true
-			if e.receivedBy == number {
+			if received[p.index].Has(sequence) {
 				continue
 			}
 			e.lost = true

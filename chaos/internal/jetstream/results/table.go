@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"kleeblatt/internal/testing/stats"
 )
 
 // table builds a Markdown table.
@@ -58,9 +60,7 @@ func median[T any](items []T, value func(T) float64) string {
 	if len(items) == 0 {
 		return "–"
 	}
-	values := collect(items, value)
-	slices.Sort(values)
-	return formatNumber((values[(len(values)-1)/2] + values[len(values)/2]) / 2)
+	return formatNumber(stats.Median(collect(items, value)))
 }
 
 // spread formats the median of the items' values, followed by their range unless that is a single number.

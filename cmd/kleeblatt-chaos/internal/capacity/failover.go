@@ -13,6 +13,8 @@ import (
 
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/client"
 )
 
@@ -65,7 +67,7 @@ func BenchmarkFailover(ctx context.Context, cfg Config) error {
 	cert, key := certs.Loopback().PEM()
 	var err error
 	// Each node listens for QUIC on the UDP port with the same number as its TCP admin port.
-	r.nodes, err = cfg.startNodes(failoverNodes, failoverConfigYAML, map[string]string{"cert.pem": cert, "key.pem": key},
+	r.nodes, err = cfg.startNodes(ctx, failoverNodes, failoverConfigYAML, map[string]string{"cert.pem": cert, "key.pem": key},
 		"--listen", "quic://{host}:{admin}", "--cert", "{dir}/cert.pem", "--key", "{dir}/key.pem")
 	if err != nil {
 		return err
@@ -97,7 +99,7 @@ func topicOf(i int) string { return fmt.Sprintf("app.topic.%08d", i) }
 func (r *failoverRun) connectSubscribers(ctx context.Context) error {
 	began := time.Now()
 	cpuAtStart := r.nodes.CPUs()
-	if err := inParallel(len(r.subscribers), concurrentDialers, func(i int) error { return r.subscribe(ctx, i) }); err != nil {
+	if err := task.Parallel(len(r.subscribers), concurrentDialers, func(i int) error { return r.subscribe(ctx, i) }); err != nil {
 		return err
 	}
 	cpuPerSession := (r.nodes.CPUs() - cpuAtStart) / time.Duration(len(r.subscribers))
@@ -148,7 +150,7 @@ func (r *failoverRun) publish(ctx context.Context, stop <-chan struct{}) error {
 	defer c.Close()
 	began := time.Now()
 	var sent atomic.Int64
-	return inParallel(eventsPerSecond, eventsPerSecond, func(first int) error {
+	return task.Parallel(eventsPerSecond, eventsPerSecond, func(first int) error {
 		for i := first; ; i += eventsPerSecond {
 			select {
 			case <-stop:
@@ -179,19 +181,19 @@ func (r *failoverRun) killAndMeasure(ctx context.Context) error {
 	killedAt := time.Now()
 	r.nodes.End(0, syscall.SIGKILL, postKillWaitTimeout)
 	affectedSessions := (len(r.subscribers) + failoverNodes - 1) / failoverNodes
-	allResumed := pollUntil(ctx, func() bool { return len(r.sortedResumeDelays(killedAt)) >= affectedSessions })
+	allResumed := task.Within(ctx, postKillWaitTimeout, pollInterval, func() bool { return len(r.sortedResumeDelays(killedAt)) >= affectedSessions })
 	netlab.Pause(ctx, faultFreeDuration)
 	close(stop)
 	if err := <-published; err != nil {
 		return err
 	}
-	pollUntil(ctx, func() bool { return r.missingEventCount() == 0 })
+	task.Within(ctx, postKillWaitTimeout, pollInterval, func() bool { return r.missingEventCount() == 0 })
 	times := r.sortedResumeDelays(killedAt)
 	if !allResumed {
 		return fmt.Errorf("only %d of %d sessions have resumed", len(times), affectedSessions)
 	}
 	r.printf("%d sessions have resumed %.1f to %.1f s after the kill (median %.1f s), with %d replayed events",
-		len(times), times[0].Seconds(), times[len(times)-1].Seconds(), times[len(times)/2].Seconds(), r.replayedEvents.Load())
+		len(times), times[0].Seconds(), times[len(times)-1].Seconds(), stats.Median(times).Seconds(), r.replayedEvents.Load())
 	r.printf("%d events missing, %d duplicated or out of order, %d gap notices that report a loss", r.missingEventCount(), r.outOfOrderEvents.Load(), r.gapNotices.Load())
 	if r.missingEventCount()+r.outOfOrderEvents.Load()+r.gapNotices.Load() > 0 {
 		return errors.New("the sessions have not received all events once and in order")
@@ -217,14 +219,4 @@ func (r *failoverRun) missingEventCount() (n int64) {
 		n += r.publishedPerTopic[i%len(r.publishedPerTopic)] - r.subscribers[i].lastEventNumber.Load()
 	}
 	return n
-}
-
-// pollUntil calls done repeatedly until it returns true, and reports whether that happened within postKillWaitTimeout.
-func pollUntil(ctx context.Context, done func() bool) bool {
-	for began := time.Now(); !done(); {
-		if time.Since(began) > postKillWaitTimeout || netlab.Pause(ctx, pollInterval) != nil {
-			return false
-		}
-	}
-	return true
 }

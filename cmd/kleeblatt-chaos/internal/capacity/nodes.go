@@ -1,18 +1,17 @@
 package capacity
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"net/http"
-	"strconv"
-	"sync"
 	"time"
 
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -42,43 +41,18 @@ type nodeProcesses struct{ *systems.Cluster }
 // startNodes starts count node processes. settings is the text of their configuration file, files holds additional
 // files for the same directory, and flags holds additional command-line flags. If startNodes succeeds, the caller must
 // stop the nodes.
-func (c *Config) startNodes(count int, settings string, files map[string]string, flags ...string) (nodeProcesses, error) {
-	system, err := systems.Load("kleeblatt")
-	if err != nil {
-		return nodeProcesses{}, err
-	}
-	system.Program = c.Binary
-	if err := system.Find(); err != nil {
-		return nodeProcesses{}, err
-	}
-	system.Files = files
-	system.Files["node.yaml"] = settings
-	system.Files["admin.token"] = adminToken
-	system.Command = append(system.Command, "--config", "{dir}/node.yaml", "--admin-token-file", "{dir}/admin.token", "--same-host", "tcp")
-	system.Command = append(system.Command, flags...)
-	started, err := systems.Start(system, count, c.Dir)
-	if err != nil {
-		started.Stop()
-	}
+func (c *Config) startNodes(ctx context.Context, count int, settings string, files map[string]string, flags ...string) (nodeProcesses, error) {
+	files["admin.token"] = adminToken
+	started, err := testbed.Start(ctx, testbed.Config{
+		Binary: c.Binary, Nodes: count, Dir: c.Dir, Settings: settings, Files: files,
+		Flags: append([]string{"--admin-token-file", "{dir}/admin.token", "--same-host", "tcp"}, flags...),
+	})
 	return nodeProcesses{started}, err
 }
 
 // getFromAdminPort requests a path of a node's admin port.
 func (n nodeProcesses) getFromAdminPort(ctx context.Context, node int, path string) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, n.Fill(node, "http://{host}:{admin}")+path, nil)
-	if err != nil {
-		return nil, err
-	}
-	request.Header.Set("Authorization", "Bearer "+adminToken)
-	response, err := http.DefaultClient.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("GET %s: %s", path, response.Status)
-	}
-	return io.ReadAll(response.Body)
+	return scrape.Get(ctx, http.DefaultClient, n.Fill(node, "http://{host}:{admin}")+path, adminToken)
 }
 
 // readMetric returns the value of a Prometheus series on a node. series is the metric's name, followed by its labels if it
@@ -88,10 +62,8 @@ func (n nodeProcesses) readMetric(ctx context.Context, node int, series string) 
 	if err != nil {
 		return 0, err
 	}
-	for line := range bytes.Lines(page) {
-		if value, found := bytes.CutPrefix(line, []byte(series+" ")); found {
-			return strconv.ParseFloat(string(bytes.TrimSpace(value)), 64)
-		}
+	if values := scrape.Values(string(page), series); len(values) > 0 {
+		return values[0], nil
 	}
 	return 0, fmt.Errorf("the node has no metric %s", series)
 }
@@ -121,18 +93,3 @@ func (n nodeProcesses) awaitMetric(ctx context.Context, node int, series string,
 }
 
 const reachablePeersMetric = `kleeblatt_nodes{state="reachable"}`
-
-// inParallel calls f for each i from 0 to n-1, using the given number of goroutines, and returns the first error.
-func inParallel(n, goroutines int, f func(i int) error) error {
-	errs := make([]error, goroutines)
-	var all sync.WaitGroup
-	for g := range errs {
-		all.Go(func() {
-			for i := g; i < n && errs[g] == nil; i += goroutines {
-				errs[g] = f(i)
-			}
-		})
-	}
-	all.Wait()
-	return cmp.Or(errs...)
-}

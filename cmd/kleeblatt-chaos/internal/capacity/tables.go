@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/client"
 )
 
@@ -55,7 +56,7 @@ func BenchmarkTables(ctx context.Context, cfg Config) error {
 		return err
 	}
 	var err error
-	r.node, err = cfg.startNodes(1, tablesConfigYAML, map[string]string{}, "--join", r.peers[0].swim.Addr())
+	r.node, err = cfg.startNodes(ctx, 1, tablesConfigYAML, map[string]string{}, "--join", r.peers[0].swim.Addr())
 	if err != nil {
 		return err
 	}
@@ -77,7 +78,7 @@ func (r *tablesRun) generatePeers(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	err = inParallel(generatedPeerCount-1, runtime.GOMAXPROCS(0), func(i int) (err error) {
+	err = task.Parallel(generatedPeerCount-1, runtime.GOMAXPROCS(0), func(i int) (err error) {
 		r.peers[i+1], err = newPeer(ctx, i+1, generatedPeerCount, r.peerSessionCount, []string{r.peers[0].swim.Addr()})
 		return err
 	})

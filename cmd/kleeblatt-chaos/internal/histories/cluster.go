@@ -1,18 +1,15 @@
 package histories
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
-	"fmt"
 	"slices"
-	"sync"
 	"syscall"
 	"time"
 
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/systems"
-	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
@@ -32,7 +29,6 @@ const (
 same_host: tcp
 limits: {rate: 0, history_bytes: 512MiB}
 `
-	configFile = "node.yaml"
 )
 
 // cluster holds the node processes of one benchmark run.
@@ -41,48 +37,10 @@ type cluster struct{ *systems.Cluster }
 // startCluster starts nodes that are configured with baseConfigYAML followed by extraConfig, and waits until they all
 // reach each other. If startCluster succeeds, the caller must stop the cluster.
 func (t *Trial) startCluster(ctx context.Context, network systems.Net, nodes int, extraConfig string) (cluster, error) {
-	system, err := systems.Load("kleeblatt")
-	if err != nil {
-		return cluster{}, err
-	}
-	system.Program = t.binary
-	if err := system.Find(); err != nil {
-		return cluster{}, err
-	}
-	system.Files = map[string]string{configFile: baseConfigYAML + extraConfig}
-	system.Command = append(system.Command, "--config", "{dir}/"+configFile)
-	started, err := systems.StartIn(network, system, nodes, t.dir)
-	c := cluster{started}
-	if err == nil {
-		err = c.awaitFullMesh(ctx)
-	}
-	if err != nil {
-		c.Stop()
-	}
-	return c, err
-}
-
-func (c cluster) awaitFullMesh(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, nodeWaitTimeout)
-	defer cancel()
-	return runInParallel(len(c.URLs), func(node int) error {
-		for !c.reachesAllPeers(ctx, node) {
-			if err := netlab.Pause(ctx, pollInterval); err != nil {
-				return fmt.Errorf("node %d does not reach all its peers: %w", node, err)
-			}
-		}
-		return nil
+	started, err := testbed.Start(ctx, testbed.Config{
+		Binary: t.binary, Nodes: nodes, Dir: t.dir, Net: network, Settings: baseConfigYAML + extraConfig, Await: testbed.AwaitMesh, Timeout: nodeWaitTimeout,
 	})
-}
-
-func (c cluster) reachesAllPeers(ctx context.Context, node int) bool {
-	var status admin.Status
-	body, err := c.Get(ctx, node, "http://{host}:{admin}/cluster")
-	if err != nil || json.Unmarshal(body, &status) != nil {
-		return false
-	}
-	reachable := slices.DeleteFunc(status.Members, func(m admin.Member) bool { return m.State != "reachable" })
-	return status.Ready && len(reachable) == len(c.URLs)-1
+	return cluster{started}, err
 }
 
 // awaitIdle waits until the nodes have finished the work that earlier steps have caused.
@@ -115,41 +73,14 @@ func dialClients(ctx context.Context, urls []string, n int) ([]*client.Client, e
 	defer cancel()
 	clients := make([]*client.Client, n)
 	options := &client.Options{Serializer: client.MsgPack, Wait: true, Notify: func(client.Notice) {}}
-	err := runInParallel(dialers, func(first int) (err error) {
-		for i := first; i < n && err == nil; i += dialers {
-			rotatedURLs := rotateList(urls, i)
-			clients[i], err = client.Dial(ctx, slices.Concat(rotatedURLs[:1], rotateList(rotatedURLs[1:], i/len(urls))), options)
-		}
+	err := task.Parallel(n, dialers, func(i int) (err error) {
+		rotatedURLs := testbed.Rotate(urls, i)
+		clients[i], err = client.Dial(ctx, slices.Concat(rotatedURLs[:1], testbed.Rotate(rotatedURLs[1:], i/len(urls))), options)
 		return err
 	})
 	if err != nil {
-		closeClients(clients)
+		task.CloseAll(clients)
 		return nil, err
 	}
 	return clients, nil
-}
-
-func rotateList(urls []string, by int) []string {
-	by %= max(1, len(urls))
-	return slices.Concat(urls[by:], urls[:by])
-}
-
-func closeClients(clients []*client.Client) {
-	runInParallel(len(clients), func(i int) error {
-		if clients[i] != nil {
-			clients[i].Close()
-		}
-		return nil
-	})
-}
-
-// runInParallel calls f concurrently for 0 to n-1, and returns the first error.
-func runInParallel(n int, f func(i int) error) error {
-	errs := make([]error, n)
-	var all sync.WaitGroup
-	for i := range errs {
-		all.Go(func() { errs[i] = f(i) })
-	}
-	all.Wait()
-	return cmp.Or(errs...)
 }

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"text/tabwriter"
+
+	"kleeblatt/internal/testing/stats"
 )
 
 // Config configures a comparison.
@@ -103,9 +105,8 @@ func aggregateRounds(rounds []*Trial, row int) float64 {
 	for _, t := range rounds {
 		values = append(values, t.measurements[row].value)
 	}
-	slices.Sort(values)
 	if rounds[0].measurements[row].isErrorCount {
-		return values[len(values)-1]
+		return slices.Max(values)
 	}
-	return (values[(len(values)-1)/2] + values[len(values)/2]) / 2
+	return stats.Median(values)
 }

@@ -1,7 +1,6 @@
 package histories
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +11,8 @@ import (
 	"time"
 
 	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -68,7 +69,7 @@ func NewHandoverBenchmark(network *netlab.Network) Benchmark {
 // still shuts down under its old configuration.
 func (c cluster) restartAllWithConfig(ctx context.Context, extraConfig string) error {
 	for node := range c.URLs {
-		if err := os.WriteFile(c.Fill(node, "{dir}/"+configFile), []byte(baseConfigYAML+extraConfig), 0o600); err != nil {
+		if err := os.WriteFile(c.Fill(node, "{dir}/"+testbed.SettingsFile), []byte(baseConfigYAML+extraConfig), 0o600); err != nil {
 			return err
 		}
 		if err := c.restart(ctx, node, func() {}); err != nil {
@@ -80,13 +81,7 @@ func (c cluster) restartAllWithConfig(ctx context.Context, extraConfig string) e
 
 // countHandoverWarnings counts, in the logs of all nodes, the warnings that a stopping node did not transfer all its
 // histories.
-func (c cluster) countHandoverWarnings() (n int) {
-	for node := range c.URLs {
-		log, _ := os.ReadFile(c.Fill(node, "{dir}/log")) // a missing log has no warning
-		n += bytes.Count(log, []byte(handoverWarning))
-	}
-	return n
-}
+func (c cluster) countHandoverWarnings() int { return testbed.CountInLogs(c.Cluster, handoverWarning) }
 
 // readAllHistories reads the history of every chat room and counts the reads that were incomplete, failed or wrong. It
 // uses one client per node, and each client subscribes to one room at a time.
@@ -97,12 +92,10 @@ func (ch chatContent) readAllHistories(ctx context.Context, c cluster) (reads fa
 	if err != nil {
 		return reads, err
 	}
-	defer closeClients(pageClients)
+	defer task.CloseAll(pageClients)
 	subscriptions := make([]*roomSubscription, ch.roomCount)
-	runInParallel(len(pageClients), func(page int) error {
-		for room := page; room < ch.roomCount; room += len(pageClients) {
-			subscriptions[room] = openRoom(ctx, pageClients[page], room)
-		}
+	task.Parallel(ch.roomCount, len(pageClients), func(room int) error {
+		subscriptions[room] = openRoom(ctx, pageClients[room%len(pageClients)], room)
 		return nil
 	})
 	reads.awaitAndCount(ctx, subscriptions, ch.messagesPerRoom)

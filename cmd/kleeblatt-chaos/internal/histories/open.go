@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/client"
 )
 
@@ -70,7 +71,7 @@ func BenchmarkOpenRooms(ctx context.Context, t *Trial) error {
 		c.awaitIdle(ctx)
 		cr := &clientGroup{cluster: c, chat: ch, clients: pageClients}
 		err = scene.play(cr)
-		closeClients(pageClients)
+		task.CloseAll(pageClients)
 		if err != nil {
 			return err
 		}
@@ -108,7 +109,7 @@ func (cr *clientGroup) openRoomsAtOnce(ctx context.Context, done func()) {
 	subscriptions := make([]*roomSubscription, len(cr.clients))
 	cpuAtStart := cr.cluster.CPUs()
 	began := time.Now()
-	runInParallel(len(subscriptions), func(i int) error {
+	task.Each(len(subscriptions), func(i int) error {
 		subscriptions[i] = openRoom(openCtx, cr.clients[i], (cr.burstCount*len(subscriptions)+i)%cr.chat.roomCount)
 		return nil
 	})
@@ -117,7 +118,7 @@ func (cr *clientGroup) openRoomsAtOnce(ctx context.Context, done func()) {
 	cr.burstCount++
 	done()
 	cr.faultyReads.awaitAndCount(ctx, subscriptions, cr.chat.messagesPerRoom)
-	runInParallel(len(subscriptions), func(i int) error {
+	task.Each(len(subscriptions), func(i int) error {
 		if subscriptions[i].err == nil {
 			subscriptions[i].subscription.Unsubscribe(openCtx)
 		}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/client"
 )
 
@@ -34,7 +35,7 @@ func BenchmarkPublish(ctx context.Context, t *Trial) error {
 	if err != nil {
 		return err
 	}
-	defer closeClients(clients)
+	defer task.CloseAll(clients)
 	rooms := t.scaledCount(publishBenchRooms)
 	if err := publishDeduplicated(ctx, clients, "room.", rooms, warmUpEventsPerRoom*rooms); err != nil {
 		return err
@@ -61,7 +62,7 @@ func publishDeduplicated(ctx context.Context, clients []*client.Client, prefix s
 	text := strings.Repeat("x", 100)
 	options := &client.PublishOptions{Once: true}
 	writers := len(clients) * inFlightPerPublisher
-	return runInParallel(writers, func(writer int) error {
+	return task.Parallel(writers, writers, func(writer int) error {
 		for n := writer * count / writers; n < (writer+1)*count/writers; n++ {
 			if err := clients[writer%len(clients)].Publish(ctx, prefix+strconv.Itoa(n%topics), options, text); err != nil {
 				return err

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/client"
 )
 
@@ -30,15 +30,12 @@ func (ch chatContent) publishMessages(ctx context.Context, c cluster) error {
 	if err != nil {
 		return err
 	}
-	defer closeClients(clients)
+	defer task.CloseAll(clients)
 	text := strings.Repeat("x", ch.messageBytes)
-	writers := writersPerNode * len(clients)
-	return runInParallel(writers, func(writer int) error {
-		for room := writer; room < ch.roomCount; room += writers {
-			for n := range ch.messagesPerRoom {
-				if _, err := clients[writer%len(clients)].PublishAcknowledged(ctx, roomTopic(room), nil, n, text); err != nil {
-					return err
-				}
+	return task.Parallel(ch.roomCount, writersPerNode*len(clients), func(room int) error {
+		for n := range ch.messagesPerRoom {
+			if _, err := clients[room%len(clients)].PublishAcknowledged(ctx, roomTopic(room), nil, n, text); err != nil {
+				return err
 			}
 		}
 		return nil
@@ -83,8 +80,7 @@ func (v *roomSubscription) HandleGap(g client.Gap) {
 // awaitHistory waits until the subscription has received all messages of its chat room, or a gap notice. It gives up
 // when ctx is done.
 func (v *roomSubscription) awaitHistory(ctx context.Context, wantMessages int) {
-	for v.err == nil && !v.hasHistoryOrGap(wantMessages) && netlab.Pause(ctx, time.Millisecond) == nil {
-	}
+	task.Until(ctx, time.Millisecond, func() bool { return v.err != nil || v.hasHistoryOrGap(wantMessages) })
 }
 
 func (v *roomSubscription) hasHistoryOrGap(wantMessages int) bool {

@@ -3,15 +3,14 @@ package streambench
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
-	"os"
 	"regexp"
-	"sync"
 	"time"
 
 	"kleeblatt/chaos/systems"
 	"kleeblatt/cmd/kleeblatt-chaos/internal/clientsuite"
+	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
@@ -59,42 +58,16 @@ type benchmarkEnv struct {
 func Run(ctx context.Context, benchmark Benchmark, cfg Config) error {
 	ctx, cancel := context.WithTimeout(ctx, runTimeout+time.Duration(2*len(itemSizes))*cfg.Duration)
 	defer cancel()
-	system, err := systems.Load("kleeblatt")
-	if err != nil {
-		return err
-	}
-	system.Program = cfg.Binary
-	if err := system.Find(); err != nil {
-		return err
-	}
-	system.Files = map[string]string{"node.yaml": nodeConfig}
-	system.Command = append(system.Command, "--config", "{dir}/node.yaml")
-	dir, err := os.MkdirTemp("", "kleeblatt-streams")
-	if err != nil {
-		return err
-	}
-	s := &benchmarkEnv{Config: cfg}
-	s.nodes, err = systems.Start(system, cfg.Nodes, dir)
-	for i := 0; i < cfg.Nodes && err == nil; i++ {
-		err = s.nodes.Ready(ctx, i)
-	}
-	if err == nil {
-		err = benchmark(ctx, s)
-	}
-	s.close()
-	if err != nil {
-		return fmt.Errorf("%w\nThe logs of the nodes are in %s", err, dir)
-	}
-	return os.RemoveAll(dir)
-}
-
-func (s *benchmarkEnv) close() {
-	var closing sync.WaitGroup
-	for _, c := range s.clients {
-		closing.Go(func() { c.Close() })
-	}
-	closing.Wait()
-	s.nodes.Stop()
+	return testbed.WithLogDir("kleeblatt-streams", func(dir string) error {
+		nodes, err := testbed.Start(ctx, testbed.Config{Binary: cfg.Binary, Nodes: cfg.Nodes, Dir: dir, Settings: nodeConfig, Await: testbed.AwaitReady})
+		if err != nil {
+			return err
+		}
+		defer nodes.Stop()
+		s := &benchmarkEnv{Config: cfg, nodes: nodes}
+		defer func() { task.CloseAll(s.clients) }()
+		return benchmark(ctx, s)
+	})
 }
 
 // dial connects a client to the next node in rotation.

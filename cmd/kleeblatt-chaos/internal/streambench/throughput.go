@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/internal/testing/stats"
 	"kleeblatt/transport/client"
 )
 
@@ -47,8 +48,8 @@ func benchmarkThroughput(ctx context.Context, s *benchmarkEnv) error {
 			ratios = append(ratios, streamRate/plainRate)
 		}
 		fmt.Fprintf(s.Out, "items of %5d bytes: progressive results %4.0f MB/s, stream %4.0f MB/s, ratio %.2f (%.2f to %.2f; goal %.1f)\n",
-			size, median(plain)/1e6, median(streamed)/1e6, median(ratios), slices.Min(ratios), slices.Max(ratios), minThroughputRatio)
-		isMet = isMet && median(ratios) >= minThroughputRatio
+			size, stats.Median(plain)/1e6, stats.Median(streamed)/1e6, stats.Median(ratios), slices.Min(ratios), slices.Max(ratios), minThroughputRatio)
+		isMet = isMet && stats.Median(ratios) >= minThroughputRatio
 	}
 	return checkGoal(isMet)
 }
@@ -103,5 +104,3 @@ func bytesPerSecond(size int, receive func() (items int, err error)) (float64, e
 	items, err := receive()
 	return float64(items*size) / time.Since(began).Seconds(), err
 }
-
-func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }

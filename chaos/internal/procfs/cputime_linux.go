@@ -1,4 +1,4 @@
-package compare
+package procfs
 
 import (
 	"fmt"
@@ -7,8 +7,8 @@ import (
 	"unsafe"
 )
 
-// cpuTime returns the CPU time of a process. Its CPU clock is finer than /proc, which counts in steps of 10 ms.
-func cpuTime(pid int) (time.Duration, error) {
+// CPUTime returns the CPU time of a process. Its CPU clock is finer than /proc, which counts in steps of 10 ms.
+func CPUTime(pid int) (time.Duration, error) {
 	const schedulerClock = 2
 	var t syscall.Timespec
 	clock := ^pid<<3 | schedulerClock // see clock_getcpuclockid(3)

@@ -1,0 +1,89 @@
+package scrape
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"iter"
+	"net/http"
+	"strconv"
+	"strings"
+)
+
+// maxResponseBytes bounds the body that Get reads.
+const maxResponseBytes = 4 << 20
+
+// Get returns the body of the response to a GET request, with an error unless the status is 200. It sends token as a
+// bearer token, unless that is "".
+func Get(ctx context.Context, client *http.Client, url, token string) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	if token != "" {
+		request.Header.Set("Authorization", "Bearer "+token)
+	}
+	response, err := client.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
+	if err == nil && response.StatusCode != http.StatusOK {
+		err = fmt.Errorf("GET %s: HTTP status %s", url, response.Status)
+	}
+	return body, err
+}
+
+// Samples yields the lines of the Prometheus text format: the name with its labels, and the value.
+func Samples(text string) iter.Seq2[string, string] {
+	return func(yield func(series, value string) bool) {
+		for line := range strings.Lines(text) {
+			line = strings.TrimSpace(line)
+			at := strings.LastIndexByte(line, ' ')
+			if at >= 0 && line[0] != '#' && !yield(line[:at], line[at+1:]) {
+				return
+			}
+		}
+	}
+}
+
+// Values returns the values of a metric's series, in the order of the text. The name may include all labels of one series.
+func Values(text, name string) (values []float64) {
+	for series, value := range Samples(text) {
+		if series != name && !strings.HasPrefix(series, name+"{") {
+			continue
+		}
+		if v, err := strconv.ParseFloat(value, 64); err == nil {
+			values = append(values, v)
+		}
+	}
+	return values
+}
+
+// View is a node's response to GET /cluster.
+type View struct {
+	Ready   bool
+	Digest  string
+	Members []struct{ State, Link string }
+}
+
+// ParseView decodes the results of a request for /cluster.
+func ParseView(body []byte, err error) (View, error) {
+	var v View
+	if err == nil {
+		err = json.Unmarshal(body, &v)
+	}
+	return v, err
+}
+
+// Reachable returns the number of peers that the node routes to.
+func (v View) Reachable() (n int) {
+	for _, m := range v.Members {
+		if m.State == "reachable" {
+			n++
+		}
+	}
+	return n
+}

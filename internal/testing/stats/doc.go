@@ -1,0 +1,2 @@
+// Package stats summarizes the samples of the fault tests and benchmarks.
+package stats
