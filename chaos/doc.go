@@ -16,4 +16,7 @@
 //	scenario   the workloads and faults of the evaluation
 //	raw        the file format of scenario results
 //	report     tables, plots and verdicts from those results
+//
+// They share the packages child, procfs, receipt and jsonl in chaos/internal, and testbed, scrape, task and stats in
+// internal/testing. The second group is outside chaos because cmd/kleeblatt-chaos cannot import chaos/internal.
 package chaos

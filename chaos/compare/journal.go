@@ -2,7 +2,6 @@ package compare
 
 import (
 	"bytes"
-	"compress/gzip"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,8 +9,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 
+	"kleeblatt/chaos/internal/jsonl"
 	"kleeblatt/chaos/raw"
 )
 
@@ -38,29 +37,14 @@ type journal struct {
 
 // readJournal reads a file, which is compressed if its name ends in .gz.
 func readJournal(path string) (*journal, error) {
-	data, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	var in io.Reader = bytes.NewReader(data)
-	if strings.HasSuffix(path, ".gz") {
-		in, err = gzip.NewReader(in)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
+	return jsonl.Read(path, func(in io.Reader) (j *journal, err error) {
+		j, lines := &journal{}, json.NewDecoder(in)
+		if err := lines.Decode(&j.conditions); err != nil || j.Format != journalFormat {
+			return nil, fmt.Errorf("it does not begin with conditions in format %d", journalFormat)
 		}
-	}
-	j, lines := &journal{}, json.NewDecoder(in)
-	if err := lines.Decode(&j.conditions); err != nil || j.Format != journalFormat {
-		return nil, fmt.Errorf("%s does not begin with conditions in format %d", path, journalFormat)
-	}
-	for lines.More() {
-		var result Result
-		if err := lines.Decode(&result); err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
-		}
-		j.results = append(j.results, result)
-	}
-	return j, nil
+		j.results, err = jsonl.Records[Result](lines)
+		return j, err
+	})
 }
 
 // resumeJournal returns the results that a file already has, or an empty journal if there is no such file.

@@ -3,7 +3,6 @@ package raw
 import (
 	"bufio"
 	"bytes"
-	"compress/gzip"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -11,9 +10,9 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"slices"
-	"strings"
 	"sync"
+
+	"kleeblatt/chaos/internal/jsonl"
 )
 
 const (
@@ -97,20 +96,9 @@ func (w *Writer) Break() error {
 
 // Read reads a run's file, and decompresses it if its name ends in .gz.
 func Read(path string) (*Run, error) {
-	f, err := os.Open(path)
+	r, err := jsonl.Read(path, Parse)
 	if err != nil {
 		return nil, err
-	}
-	defer f.Close()
-	var in io.Reader = f
-	if strings.HasSuffix(path, ".gz") {
-		if in, err = gzip.NewReader(f); err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
-		}
-	}
-	r, err := Parse(in)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	r.File = filepath.Base(path)
 	return r, nil
@@ -156,12 +144,10 @@ func strict(b []byte, v any) error {
 
 // ReadAll reads all runs in a directory, sorted by file name.
 func ReadAll(dir string) (runs []*Run, err error) {
-	var files []string
-	for _, pattern := range []string{"*.jsonl", "*.jsonl.gz"} {
-		found, _ := filepath.Glob(filepath.Join(dir, pattern))
-		files = append(files, found...)
+	files, err := jsonl.Files(dir)
+	if err != nil {
+		return nil, err
 	}
-	slices.Sort(files)
 	for _, f := range files {
 		r, err := Read(f)
 		if err != nil {

@@ -22,30 +22,24 @@ binary and of the clients to --out. Run it in the root of the source tree, as ma
 `
 
 // runBundleCommand builds the archives of a release.
-func runBundleCommand(args []string, out, stderr io.Writer) int {
+func runBundleCommand(args []string, out, stderr io.Writer) error {
 	o := release.Options{Name: "kleeblatt"}
 	flags := flag.NewFlagSet("bundle", flag.ContinueOnError)
 	extrasDir := flags.String("with", "", "`FOLDER` of the files that go into each archive")
 	outDir := flags.String("out", "", "`FOLDER` to write the archives to")
 	flags.StringVar(&o.Version, "tag", version, "`VERSION` in the names of the archives")
-	if status, ok := parseFlags(flags, args, bundleUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, bundleUsage, out, stderr); err != nil {
+		return err
 	}
 	if *extrasDir == "" || *outDir == "" || flags.NArg() == 0 {
-		fmt.Fprintln(stderr, "bundle needs --with, --out and a binary")
-		return 2
+		return usageError("bundle needs --with, --out and a binary")
 	}
 	var err error
 	o.Time, err = releaseTimestamp()
 	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 2
+		return exitError{exitStatusUsage, err}
 	}
-	if err := writeBundles(flags.Args(), *extrasDir, *outDir, o, out); err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
-	}
-	return 0
+	return writeBundles(flags.Args(), *extrasDir, *outDir, o, out)
 }
 
 func writeBundles(files []string, extrasDir, outDir string, o release.Options, out io.Writer) error {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -10,7 +11,6 @@ import (
 	"slices"
 	"strings"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/cmd/kleeblatt-chaos/internal/clientsuite"
 	"kleeblatt/cmd/kleeblatt-chaos/internal/goadapter"
 )
@@ -27,7 +27,7 @@ each other. The exit status is 0 only if no scenario fails. See docs/internals/c
 const goAdapterSubcommand = "go-adapter"
 
 // runClientSuite implements the clients command.
-func runClientSuite(args []string, out, stderr io.Writer) int {
+func runClientSuite(ctx context.Context, args []string, out, stderr io.Writer) error {
 	cfg := clientsuite.Config{Stderr: os.Stderr}
 	selected := regexp.MustCompile("")
 	var skipped *regexp.Regexp
@@ -52,26 +52,21 @@ func runClientSuite(args []string, out, stderr io.Writer) int {
 	flags.IntVar(&cfg.Parallel, "parallel", clientsuite.DefaultParallel, "number of scenarios that run at the same time")
 	flags.DurationVar(&cfg.Timeout, "timeout", clientsuite.DefaultTimeout, "how long a step may wait")
 	flags.BoolVar(&verbose, "v", false, "also list the scenarios that pass or are skipped")
-	if status, ok := parseFlags(flags, args, clientsUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, clientsUsage, out, stderr); err != nil {
+		return err
 	}
 	if flags.NArg() > 0 || len(cfg.Adapters) == 0 || cfg.Parallel < 1 || cfg.Timeout <= 0 {
-		fmt.Fprintln(stderr, "clients needs at least one --adapter and a --parallel and --timeout above 0, and accepts no positional arguments")
-		return 2
+		return usageError("clients needs at least one --adapter and a --parallel and --timeout above 0, and accepts no positional arguments")
 	}
 	var err error
 	cfg.Scenarios, err = selectScenarios(dir, selected, skipped)
 	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 2
+		return exitError{exitStatusUsage, err}
 	}
 	tally := suiteTally{out: out, verbose: verbose}
 	cfg.Report = tally.recordResult
-	ctx, stop := netlab.Interrupted()
-	defer stop()
 	if err := clientsuite.Run(ctx, cfg); err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
+		return err
 	}
 	return tally.printSummary()
 }
@@ -130,20 +125,16 @@ func (t *suiteTally) recordResult(r clientsuite.Result) {
 	}
 }
 
-// printSummary prints the failures and the totals, and returns the exit status.
-func (t *suiteTally) printSummary() int {
+// printSummary prints the failures and the totals, and returns an error if a scenario has failed.
+func (t *suiteTally) printSummary() error {
 	slices.Sort(t.failed)
 	fmt.Fprintf(t.out, "%s%d passed, %d failed, %d skipped\n", strings.Join(t.failed, ""), t.passed, len(t.failed), t.skipped)
 	if len(t.failed) > 0 {
-		return 1
+		return errReported
 	}
-	return 0
+	return nil
 }
 
-func runGoAdapter(_ []string, out, stderr io.Writer) int {
-	if err := goadapter.Run(os.Stdin, out); err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
-	}
-	return 0
+func runGoAdapter(_ []string, out, _ io.Writer) error {
+	return goadapter.Run(os.Stdin, out)
 }

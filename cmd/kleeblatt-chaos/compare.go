@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -12,7 +13,6 @@ import (
 	"time"
 
 	"kleeblatt/chaos/compare"
-	"kleeblatt/chaos/netlab"
 )
 
 const compareUsage = `usage: kleeblatt-chaos compare [--FLAG VALUE]…
@@ -32,7 +32,7 @@ overhead, stress, streams and python. The part diagnostics has further experimen
 `
 
 // compareRouters implements the compare command, which runs the benchmarks whose results appear in docs/internals/performance.md.
-func compareRouters(args []string, out, stderr io.Writer) int {
+func compareRouters(ctx context.Context, args []string, out, stderr io.Writer) error {
 	o := compare.Options{Rows: regexp.MustCompile(""), Commit: buildRevision(), Progress: stderr}
 	var format, page string
 	flags := flag.NewFlagSet("compare", flag.ContinueOnError)
@@ -64,8 +64,8 @@ func compareRouters(args []string, out, stderr io.Writer) int {
 		o.Also = append(o.Also, s)
 		return err
 	})
-	if status, ok := parseFlags(flags, args, compareUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, compareUsage, out, stderr); err != nil {
+		return err
 	}
 	var err error
 	switch {
@@ -83,8 +83,7 @@ func compareRouters(args []string, out, stderr io.Writer) int {
 		err = errors.New("--page needs all workloads: remove --rows")
 	}
 	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 2
+		return exitError{exitStatusUsage, err}
 	}
 	tableOutput := out
 	if format == "json" {
@@ -92,31 +91,20 @@ func compareRouters(args []string, out, stderr io.Writer) int {
 		jsonEncoder := json.NewEncoder(out)
 		o.Each = func(r compare.Result) { jsonEncoder.Encode(r) }
 	}
-	ctx, stop := netlab.Interrupted()
-	defer stop()
 	var printed strings.Builder
 	noDeliveryErrors, err := compare.Run(ctx, o, io.MultiWriter(tableOutput, &printed))
 	if err == nil && page != "" {
 		err = updateMarkdownTables(page, printed.String())
 	}
-	if err != nil {
-		fmt.Fprintln(stderr, err)
+	if err == nil && !noDeliveryErrors {
+		return errReported
 	}
-	if err != nil || !noDeliveryErrors {
-		return 1
-	}
-	return 0
+	return err
 }
 
 // runLoadGenerator runs the load generator of compareRouters, in a process of its own.
-func runLoadGenerator(_ []string, out, stderr io.Writer) int {
-	ctx, stop := netlab.Interrupted()
-	defer stop()
-	if err := compare.Generate(ctx, os.Stdin, out); err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
-	}
-	return 0
+func runLoadGenerator(ctx context.Context, _ []string, out, _ io.Writer) error {
+	return compare.Generate(ctx, os.Stdin, out)
 }
 
 // updateMarkdownTables updates a Markdown file with new benchmark results. Each table in resultTables replaces the

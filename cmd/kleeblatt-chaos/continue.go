@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -31,7 +32,7 @@ const goClientsSubcommand = continuity.ClientsCommand
 
 // runContinuityTest implements the continue command, which checks that kept subscriptions survive faults without losing
 // events unnoticed. With --faults it re-executes this program inside new network namespaces.
-func runContinuityTest(args []string, out, stderr io.Writer) int {
+func runContinuityTest(ctx context.Context, args []string, out, stderr io.Writer) error {
 	cfg := continuity.Config{Lines: out}
 	var summaryFile string
 	var withoutKeep bool
@@ -60,28 +61,23 @@ func runContinuityTest(args []string, out, stderr io.Writer) int {
 	flags.StringVar(&cfg.Python, "python", "", "`PATH` of a Python that can import kleeblatt, or none to leave out Python clients (default $KLEEBLATT_PYTHON, or python3)")
 	flags.StringVar(&cfg.Logs, "logs", "", "`DIR` for the node logs (default a temporary directory that is kept only after a failure)")
 	flags.StringVar(&summaryFile, "json", "", "write the JSON summary to `FILE` instead of the last line of output")
-	if status, ok := parseFlags(flags, args, continueUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, continueUsage, out, stderr); err != nil {
+		return err
 	}
 	if flags.NArg() > 0 || cfg.Nodes < continuity.NodesMin || cfg.Nodes > systems.NodesMax || cfg.Longest < 0 || cfg.Topics < 2 || cfg.Rate <= 0 ||
 		min(cfg.Clients, cfg.Restarts, cfg.Kills, cfg.Faults, cfg.Crowd) < 0 {
-		fmt.Fprintf(stderr, "continue needs %d to %d nodes, at least 2 topics and a rate above 0, and accepts no negative numbers or positional arguments\n", continuity.NodesMin, systems.NodesMax)
-		return 2
+		return usageError("continue needs %d to %d nodes, at least 2 topics and a rate above 0, and accepts no negative numbers or positional arguments", continuity.NodesMin, systems.NodesMax)
 	}
-	ctx, stop := netlab.Interrupted()
-	defer stop()
 	if cfg.Faults > 0 && !netlab.Inside() {
 		status, err := netlab.Enter(ctx, out, stderr)
 		if err != nil {
-			fmt.Fprintf(stderr, "%v; with --faults 0 (make continue-test FAULTS=0 KILLS=20) restarts and kills run without namespaces\n", err)
-			return 1
+			return fmt.Errorf("%w; with --faults 0 (make continue-test FAULTS=0 KILLS=20) restarts and kills run without namespaces", err)
 		}
-		return status
+		return exitError{status: status}
 	}
 	self, err := os.Executable()
 	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
+		return err
 	}
 	cfg.Keep, cfg.GoClients, cfg.NodeJS = !withoutKeep, self, findNodeJS(cfg.NodeJS, stderr)
 	cfg.Python = findPython(cfg.Python, stderr)
@@ -90,13 +86,10 @@ func runContinuityTest(args []string, out, stderr io.Writer) int {
 		report.Text(out)
 		err = errors.Join(err, writeJSON(report, summaryFile, out))
 	}
-	if err != nil {
-		fmt.Fprintln(stderr, err)
+	if err == nil && !report.Good() {
+		return errReported
 	}
-	if err != nil || !report.Good() {
-		return 1
-	}
-	return 0
+	return err
 }
 
 // findNodeJS returns the Node.js command to use, or "" for none. If program is empty, findNodeJS tries $KLEEBLATT_NODE,
@@ -138,10 +131,6 @@ func findPython(program string, stderr io.Writer) string {
 }
 
 // runContinuityClients is the entry point of a child process that runs Go test clients for the continue command.
-func runContinuityClients(_ []string, out, stderr io.Writer) int {
-	if err := continuity.RunClients(os.Stdin, out); err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
-	}
-	return 0
+func runContinuityClients(_ []string, out, _ io.Writer) error {
+	return continuity.RunClients(os.Stdin, out)
 }

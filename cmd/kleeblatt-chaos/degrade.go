@@ -100,7 +100,7 @@ func (d *degradeFlags) options(fs *flag.FlagSet) (degrade.Options, error) {
 
 // degradeLink implements the degrade command. It emulates a bad network connection until the duration of --for has
 // passed or the process is interrupted.
-func degradeLink(args []string, out, stderr io.Writer) int {
+func degradeLink(ctx context.Context, args []string, out, stderr io.Writer) error {
 	var d degradeFlags
 	fs := flag.NewFlagSet("degrade", flag.ContinueOnError)
 	d.registerFlags(fs)
@@ -108,13 +108,12 @@ func degradeLink(args []string, out, stderr io.Writer) int {
 	for _, p := range degrade.Profiles() {
 		usage += fmt.Sprintf("  %-11s %s\n", p.Name, p.About)
 	}
-	if status, ok := parseFlags(fs, args, usage+"\n", out, stderr); !ok {
-		return status
+	if err := parseFlags(fs, args, usage+"\n", out, stderr); err != nil {
+		return err
 	}
 	o, err := d.options(fs)
 	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 2
+		return exitError{exitStatusUsage, err}
 	}
 	if d.printScheduleOnly {
 		if d.runDuration == 0 {
@@ -123,10 +122,8 @@ func degradeLink(args []string, out, stderr io.Writer) int {
 		for _, w := range degrade.Plan(o.Profile, o.Seed, d.runDuration) {
 			fmt.Fprintln(out, w)
 		}
-		return 0
+		return nil
 	}
-	ctx, stop := netlab.Interrupted()
-	defer stop()
 	if d.runDuration > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, d.runDuration)
@@ -134,8 +131,7 @@ func degradeLink(args []string, out, stderr io.Writer) int {
 	}
 	proxy, err := degrade.Listen(o)
 	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
+		return err
 	}
 	fmt.Fprintf(out, "profile %s, seed %d\n", o.Profile.Name, o.Seed)
 	for i, p := range o.Pairs {
@@ -146,7 +142,7 @@ func degradeLink(args []string, out, stderr io.Writer) int {
 	proxy.Serve(ctx)
 	<-printerDone
 	printLinkStats(out, proxy.Stats())
-	return 0
+	return nil
 }
 
 // faultScheduleHorizon is how far ahead the fault schedule is computed.
@@ -156,12 +152,10 @@ const faultScheduleHorizon = time.Hour
 func printFaults(ctx context.Context, o degrade.Options, out io.Writer) {
 	began := time.Now()
 	for _, w := range degrade.Plan(o.Profile, o.Seed, faultScheduleHorizon) {
-		select {
-		case <-time.After(w.From - time.Since(began)):
-			fmt.Fprintln(out, w)
-		case <-ctx.Done():
+		if netlab.Pause(ctx, w.From-time.Since(began)) != nil {
 			return
 		}
+		fmt.Fprintln(out, w)
 	}
 }
 

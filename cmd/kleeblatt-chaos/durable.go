@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 
 	"kleeblatt/chaos/durability"
-	"kleeblatt/chaos/netlab"
 )
 
 const durableUsage = `usage: kleeblatt-chaos durable kill|damage|startup|speed [--FLAG VALUE]…
@@ -30,7 +30,7 @@ var durableTests = map[string]struct {
 	"startup": {durability.Startup, 1, 1, 5}, "speed": {durability.Speed, 1, 1, 3},
 }
 
-func runDurabilityTest(args []string, out, stderr io.Writer) int {
+func runDurabilityTest(ctx context.Context, args []string, out, stderr io.Writer) error {
 	name := ""
 	if len(args) > 0 && durableTests[args[0]].run != nil {
 		name, args = args[0], args[1:]
@@ -41,29 +41,23 @@ func runDurabilityTest(args []string, out, stderr io.Writer) int {
 	flags.IntVar(&cfg.Rounds, "rounds", test.rounds, "number of kills, damaged files or measurements")
 	flags.Uint64Var(&cfg.Seed, "seed", 1, "random seed for the writes, the times of the kills and the damage")
 	parent := flags.String("dir", "", "`DIR` on the disk to test. The data and logs go into a new directory there, which is kept only after a failure (default $TMPDIR)")
-	if status, ok := parseFlags(flags, args, durableUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, durableUsage, out, stderr); err != nil {
+		return err
 	}
 	if test.run == nil || flags.NArg() > 0 {
-		fmt.Fprint(stderr, durableUsage)
-		return 2
+		return usageError("%s", strings.TrimSuffix(durableUsage, "\n"))
 	}
 	if cfg.Nodes < test.minNodes || cfg.Nodes > durability.MaxNodes || cfg.Rounds < 1 {
-		fmt.Fprintf(stderr, "durable %s needs %d to %d nodes and at least one round\n", name, test.minNodes, durability.MaxNodes)
-		return 2
+		return usageError("durable %s needs %d to %d nodes and at least one round", name, test.minNodes, durability.MaxNodes)
 	}
 	var err error
 	cfg.Dir, err = os.MkdirTemp(*parent, "kleeblatt-durable")
 	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
+		return err
 	}
-	ctx, stop := netlab.Interrupted()
-	defer stop()
 	if err := test.run(ctx, cfg); err != nil {
-		fmt.Fprintf(stderr, "%v\nThe data and logs of the nodes are in %s\n", err, cfg.Dir)
-		return 1
+		return fmt.Errorf("%w\nThe data and logs of the nodes are in %s", err, cfg.Dir)
 	}
 	os.RemoveAll(cfg.Dir)
-	return 0
+	return nil
 }

@@ -15,7 +15,6 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/chaos/scenario"
 )
@@ -50,7 +49,7 @@ type evaluation struct {
 }
 
 // runEvaluateCommand runs each selected scenario with each selected system, and writes the report.
-func runEvaluateCommand(args []string, out, stderr io.Writer) int {
+func runEvaluateCommand(ctx context.Context, args []string, out, stderr io.Writer) error {
 	var full, all, plan bool
 	var only, systems, parts string
 	var repeats int
@@ -65,8 +64,8 @@ func runEvaluateCommand(args []string, out, stderr io.Writer) int {
 	flags.StringVar(&systems, "systems", "", "comma-separated system `NAMES` (default all)")
 	flags.IntVar(&repeats, "repeats", 0, "runs per scenario and system (default 1, or the planned number with --full)")
 	flags.DurationVar(&e.timeLimit, "within", 0, "start no new runs after this duration (default no limit)")
-	if status, ok := parseFlags(flags, args, evaluateUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, evaluateUsage, out, stderr); err != nil {
+		return err
 	}
 	runLength := raw.Short
 	if full {
@@ -96,18 +95,15 @@ func runEvaluateCommand(args []string, out, stderr io.Writer) int {
 		}
 	}
 	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 2
+		return exitError{exitStatusUsage, err}
 	}
 	cells = slices.DeleteFunc(cells, func(c scenario.Cell) bool {
 		return !isEmptyOrListsName(only, c.Spec.ID) || !isEmptyOrListsName(systems, c.System) || !isEmptyOrListsName(parts, c.Part)
 	})
 	if plan {
 		printPlan(out, cells, e.resultDir)
-		return 0
+		return nil
 	}
-	ctx, stop := netlab.Interrupted()
-	defer stop()
 	e.executable, err = os.Executable()
 	if err == nil {
 		err = e.run(ctx, cells)
@@ -115,11 +111,7 @@ func runEvaluateCommand(args []string, out, stderr io.Writer) int {
 	for _, reason := range e.skipReasons { // repeat why runs were skipped, because the first messages have scrolled off the screen
 		e.printf("%s", reason)
 	}
-	if err := errors.Join(err, writeReport(e.resultDir, "", "", out)); err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
-	}
-	return 0
+	return errors.Join(err, writeReport(e.resultDir, "", "", out))
 }
 
 // cellsIncludeAll reports whether the cells include all of the given scenarios, and all of the given systems within them.

@@ -3,14 +3,14 @@ package main
 import (
 	"context"
 	"flag"
-	"fmt"
 	"io"
-	"os"
 	"os/exec"
 	"slices"
+	"strings"
 
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/cmd/kleeblatt-chaos/internal/histories"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const historyUsage = `usage: kleeblatt-chaos history open|publish|handover [--FLAG VALUE]…
@@ -24,7 +24,7 @@ the last to the first. It fails if the last one loses messages or gives needless
 
 `
 
-func runHistoryCommand(args []string, out, stderr io.Writer) int {
+func runHistoryCommand(ctx context.Context, args []string, out, stderr io.Writer) error {
 	name := ""
 	if len(args) > 0 && slices.Contains([]string{"open", "publish", "handover"}, args[0]) {
 		name = args[0]
@@ -39,38 +39,25 @@ func runHistoryCommand(args []string, out, stderr io.Writer) int {
 	})
 	flags.IntVar(&cfg.Rounds, "rounds", 1, "number of measurements of each binary")
 	flags.Float64Var(&cfg.Scale, "scale", 1, "factor for the numbers of rooms and pages, above 0 and at most 1")
-	if status, ok := parseFlags(flags, args, historyUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, historyUsage, out, stderr); err != nil {
+		return err
 	}
 	if name == "" || flags.NArg() > 0 {
-		fmt.Fprint(stderr, historyUsage)
-		return 2
+		return usageError("%s", strings.TrimSuffix(historyUsage, "\n"))
 	}
 	if valid := cfg.Rounds >= 1 && cfg.Scale > 0 && cfg.Scale <= 1; !valid {
-		fmt.Fprintln(stderr, "history needs --rounds of at least 1, and --scale above 0 and at most 1")
-		return 2
+		return usageError("history needs --rounds of at least 1, and --scale above 0 and at most 1")
 	}
 	if cfg.Binaries == nil {
 		cfg.Binaries = []string{pathBesideExecutable("kleeblatt")}
 	}
-	ctx, stop := netlab.Interrupted()
-	defer stop()
 	if name == "handover" && !netlab.Inside() {
-		status, err := netlab.Enter(ctx, out, stderr)
-		if err != nil {
-			fmt.Fprintln(stderr, err)
-			return 1
-		}
-		return status
+		return exitWith(netlab.Enter(ctx, out, stderr))
 	}
-	if err := runHistoryBenchmark(ctx, name, cfg); err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
-	}
-	return 0
+	return runHistoryBenchmark(ctx, name, cfg)
 }
 
-func runHistoryBenchmark(ctx context.Context, name string, cfg histories.Config) (err error) {
+func runHistoryBenchmark(ctx context.Context, name string, cfg histories.Config) error {
 	benchmark := histories.BenchmarkOpenRooms
 	switch name {
 	case "publish":
@@ -82,12 +69,8 @@ func runHistoryBenchmark(ctx context.Context, name string, cfg histories.Config)
 		}
 		benchmark = histories.NewHandoverBenchmark(network)
 	}
-	cfg.Dir, err = os.MkdirTemp("", "kleeblatt-history")
-	if err != nil {
-		return err
-	}
-	if err := histories.CompareBinaries(ctx, cfg, benchmark); err != nil {
-		return fmt.Errorf("%w\nThe logs of the nodes are in %s", err, cfg.Dir)
-	}
-	return os.RemoveAll(cfg.Dir)
+	return testbed.WithLogDir("kleeblatt-history", func(dir string) error {
+		cfg.Dir = dir
+		return histories.CompareBinaries(ctx, cfg, benchmark)
+	})
 }

@@ -28,7 +28,7 @@ The archive is reproducible. Its file times come from SOURCE_DATE_EPOCH if that 
 `
 
 // runImageCommand builds a container image from binaries.
-func runImageCommand(args []string, out, stderr io.Writer) int {
+func runImageCommand(args []string, out, stderr io.Writer) error {
 	var binaries []string
 	var o release.Options
 	var file string
@@ -40,27 +40,21 @@ func runImageCommand(args []string, out, stderr io.Writer) int {
 	flags.StringVar(&file, "out", "bin/kleeblatt.oci.tar", "`FILE` to write")
 	flags.StringVar(&o.Name, "name", "kleeblatt", "`NAME` of the image")
 	flags.StringVar(&o.Version, "tag", version, "`TAG` of the image")
-	if status, ok := parseFlags(flags, args, imageUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, imageUsage, out, stderr); err != nil {
+		return err
 	}
 	if flags.NArg() > 0 {
-		fmt.Fprintln(stderr, "image accepts no positional arguments")
-		return 2
+		return usageError("image accepts no positional arguments")
 	}
 	var err error
 	o.Time, err = releaseTimestamp()
 	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 2
+		return exitError{exitStatusUsage, err}
 	}
 	if len(binaries) == 0 {
 		binaries = []string{pathBesideExecutable("kleeblatt")}
 	}
-	if err := writeImage(binaries, file, o, out); err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
-	}
-	return 0
+	return writeImage(binaries, file, o, out)
 }
 
 // releaseTimestamp returns the timestamp for all files of a release: SOURCE_DATE_EPOCH if it is set, and otherwise the Unix

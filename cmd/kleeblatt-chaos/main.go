@@ -50,11 +50,13 @@ Releases:
 
 // commands maps each command's name to a function that takes the remaining arguments and returns the exit status.
 var commands = map[string]func(words []string, out, stderr io.Writer) int{
-	"sim": sim.Command, "partition": runPartitionTest, "continue": runContinuityTest, "node": baseline.Node, "degrade": degradeLink, "null": runNullRouter,
-	"compare": compareRouters, "price": countInstructions, "run": runOneScenario, "evaluate": runEvaluateCommand, "report": makeReport, "image": runImageCommand,
-	"bundle": runBundleCommand, "durable": runDurabilityTest, "history": runHistoryCommand, "capacity": runCapacityCommand,
-	"streams": runStreamsCommand, "clients": runClientSuite, goAdapterSubcommand: runGoAdapter,
-	goClientsSubcommand: runContinuityClients, compare.GeneratorCommand: runLoadGenerator,
+	"sim": sim.Command, "partition": interruptible(runPartitionTest), "continue": interruptible(runContinuityTest),
+	"node": baseline.Node, "degrade": interruptible(degradeLink), "null": interruptible(runNullRouter),
+	"compare": interruptible(compareRouters), "price": interruptible(countInstructions), "run": interruptible(runOneScenario),
+	"evaluate": interruptible(runEvaluateCommand), "report": command(makeReport), "image": command(runImageCommand),
+	"bundle": command(runBundleCommand), "durable": interruptible(runDurabilityTest), "history": interruptible(runHistoryCommand),
+	"capacity": interruptible(runCapacityCommand), "streams": interruptible(runStreamsCommand), "clients": interruptible(runClientSuite),
+	goAdapterSubcommand: command(runGoAdapter), goClientsSubcommand: command(runContinuityClients), compare.GeneratorCommand: interruptible(runLoadGenerator),
 }
 
 func main() { os.Exit(run(os.Args[1:], os.Stdout, os.Stderr)) }
@@ -77,20 +79,19 @@ func run(args []string, out, stderr io.Writer) int {
 	return 2
 }
 
-// parseFlags parses a command's flags. If ok is false, the user requested help or the flags are invalid, and the
-// command must exit with status.
-func parseFlags(flags *flag.FlagSet, args []string, usage string, out, stderr io.Writer) (status int, ok bool) {
+// parseFlags parses a command's flags. It also returns an error, with status 0, if the user requested help.
+func parseFlags(flags *flag.FlagSet, args []string, usage string, out, stderr io.Writer) error {
 	flags.SetOutput(stderr)
 	flags.Usage = func() {} // do not print the help text on a usage error
 	err := flags.Parse(args)
 	switch {
 	case err == nil:
-		return 0, true
+		return nil
 	case errors.Is(err, flag.ErrHelp):
 		fmt.Fprint(out, usage)
 		flags.SetOutput(out)
 		flags.PrintDefaults()
-		return 0, false
+		return exitError{status: 0}
 	}
-	return 2, false
+	return exitError{status: exitStatusUsage} // the flag package has printed the error
 }

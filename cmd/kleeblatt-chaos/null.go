@@ -1,11 +1,11 @@
 package main
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"io"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/null"
 )
 
@@ -20,26 +20,19 @@ thread. It validates nothing and has no resource limits, so do not expose it to 
 `
 
 // runNullRouter runs the baseline router for benchmarks until it is interrupted.
-func runNullRouter(args []string, out, stderr io.Writer) int {
+func runNullRouter(ctx context.Context, args []string, out, stderr io.Writer) error {
 	flags := flag.NewFlagSet("null", flag.ContinueOnError)
 	listen := flags.String("listen", "ws://127.0.0.1:18080/ws", "`URL` to listen on, with an IP address and a port; port 0 picks a free one")
-	if status, ok := parseFlags(flags, args, nullUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, nullUsage, out, stderr); err != nil {
+		return err
 	}
 	if flags.NArg() > 0 {
-		fmt.Fprintln(stderr, "null accepts no positional arguments")
-		return 2
+		return usageError("null accepts no positional arguments")
 	}
-	ctx, stop := netlab.Interrupted()
-	defer stop()
 	r, err := null.Listen(*listen)
 	if err == nil {
 		fmt.Fprintf(out, "null router listening on %s\n", r.URL())
 		err = r.Serve(ctx)
 	}
-	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
-	}
-	return 0
+	return err
 }

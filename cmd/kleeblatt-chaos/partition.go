@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -23,7 +24,7 @@ Requires Linux, root, iproute2 and nftables.
 
 // runPartitionTest tests network partitions between real processes. It creates network namespaces, and then re-executes
 // this program inside them.
-func runPartitionTest(args []string, out, stderr io.Writer) int {
+func runPartitionTest(ctx context.Context, args []string, out, stderr io.Writer) error {
 	cfg := netlab.Config{Lines: out}
 	var summaryFile string
 	var strict bool
@@ -44,39 +45,27 @@ func runPartitionTest(args []string, out, stderr io.Writer) int {
 	flags.StringVar(&cfg.Logs, "logs", "", "`DIR` for the node logs (default a temporary directory that is kept only after a failure)")
 	flags.StringVar(&summaryFile, "json", "", "write the JSON summary to `FILE` instead of the last line of output")
 	flags.BoolVar(&strict, "strict", false, "also fail on a missed performance goal, not only on a violated guarantee")
-	if status, ok := parseFlags(flags, args, partitionUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, partitionUsage, out, stderr); err != nil {
+		return err
 	}
 	if flags.NArg() > 0 || cfg.Cuts < 1 || cfg.Nodes < netlab.NodesMin || cfg.Nodes > netlab.NodesMax {
-		fmt.Fprintf(stderr, "partition needs --cuts of at least 1 and %d to %d nodes, and accepts no positional arguments\n", netlab.NodesMin, netlab.NodesMax)
-		return 2
+		return usageError("partition needs --cuts of at least 1 and %d to %d nodes, and accepts no positional arguments", netlab.NodesMin, netlab.NodesMax)
 	}
 	if _, err := os.Stat(cfg.Bin); err != nil {
-		fmt.Fprintf(stderr, "kleeblatt binary not found: %v; run make build or set --bin\n", err)
-		return 2
+		return usageError("kleeblatt binary not found: %v; run make build or set --bin", err)
 	}
-	ctx, stop := netlab.Interrupted()
-	defer stop()
 	if !netlab.Inside() {
-		status, err := netlab.Enter(ctx, out, stderr)
-		if err != nil {
-			fmt.Fprintln(stderr, err)
-			return 1
-		}
-		return status
+		return exitWith(netlab.Enter(ctx, out, stderr))
 	}
 	report, err := netlab.Run(ctx, cfg)
 	if report != nil {
 		report.Text(out)
 		err = errors.Join(err, writeJSON(report, summaryFile, out))
 	}
-	if err != nil {
-		fmt.Fprintln(stderr, err)
+	if err == nil && (len(report.Violations) > 0 || strict && len(report.Missed()) > 0) {
+		return errReported
 	}
-	if err != nil || len(report.Violations) > 0 || strict && len(report.Missed()) > 0 {
-		return 1
-	}
-	return 0
+	return err
 }
 
 // pathBesideExecutable returns the path of a program in the same directory as this one.

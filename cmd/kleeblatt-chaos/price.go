@@ -8,7 +8,6 @@ import (
 	"os"
 	"regexp"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/price"
 )
 
@@ -19,28 +18,24 @@ the result hardly depends on the load of the machine.
 
 `
 
-func countInstructions(args []string, out, stderr io.Writer) int {
+func countInstructions(ctx context.Context, args []string, out, stderr io.Writer) error {
 	flags := flag.NewFlagSet("price", flag.ContinueOnError)
 	flowPattern := flags.String("flows", "", "measure only the message flows that match `REGEXP`")
 	profiles := flags.String("profiles", "", "`DIR` for callgrind profiles, to be read with callgrind_annotate")
 	baselineFile := flags.String("against", "", "fail if a count is more than 3 % above the baseline in `FILE`")
 	outputFile := flags.String("write", "", "write the counts to `FILE`")
-	if status, ok := parseFlags(flags, args, priceUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, priceUsage, out, stderr); err != nil {
+		return err
 	}
 	flowRegexp, err := regexp.Compile(*flowPattern)
 	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 2
+		return exitError{exitStatusUsage, err}
 	}
-	ctx, stop := netlab.Interrupted()
-	defer stop()
 	var baseline []byte
 	if *baselineFile != "" {
 		baseline, err = os.ReadFile(*baselineFile)
 		if err != nil {
-			fmt.Fprintln(stderr, err)
-			return 1
+			return err
 		}
 	}
 	options := price.Options{Wanted: flowRegexp.MatchString, Profiles: *profiles, Progress: stderr}
@@ -57,11 +52,7 @@ func countInstructions(args []string, out, stderr io.Writer) int {
 	if err == nil && *baselineFile != "" {
 		err = price.Against(string(baseline), instructionCounts)
 	}
-	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
-	}
-	return 0
+	return err
 }
 
 // maxRemeasurements is the maximum number of times that a message flow is measured again if its instruction count exceeds the

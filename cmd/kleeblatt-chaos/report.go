@@ -19,23 +19,18 @@ the page with all figures are written next to the Markdown report.
 `
 
 // makeReport generates the HTML and Markdown reports.
-func makeReport(args []string, out, stderr io.Writer) int {
+func makeReport(args []string, out, stderr io.Writer) error {
 	var htmlPath, markdownPath string
 	flags := flag.NewFlagSet("report", flag.ContinueOnError)
 	flags.StringVar(&htmlPath, "page", "", "`FILE` for the HTML report (default DIR/report.html)")
 	flags.StringVar(&markdownPath, "text", "", "`FILE` for the Markdown report (default DIR/"+report.TextFile+")")
-	if status, ok := parseFlags(flags, args, reportUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, reportUsage, out, stderr); err != nil {
+		return err
 	}
 	if flags.NArg() != 1 {
-		fmt.Fprintln(stderr, "report requires exactly one directory, after any flags")
-		return 2
+		return usageError("report requires exactly one directory, after any flags")
 	}
-	if err := writeReport(flags.Arg(0), htmlPath, markdownPath, out); err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
-	}
-	return 0
+	return writeReport(flags.Arg(0), htmlPath, markdownPath, out)
 }
 
 func writeReport(dir, htmlPath, markdownPath string, out io.Writer) error {

@@ -101,50 +101,43 @@ func (c *scenarioRunFlags) validateAndSetDefaults() error {
 }
 
 // runOneScenario runs one scenario with one system.
-func runOneScenario(args []string, out, stderr io.Writer) int {
+func runOneScenario(ctx context.Context, args []string, out, stderr io.Writer) error {
 	var c scenarioRunFlags
 	flags := c.flagSet()
-	if status, ok := parseFlags(flags, args, runUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, runUsage, out, stderr); err != nil {
+		return err
 	}
 	err := c.validateAndSetDefaults()
 	if flags.NArg() > 0 {
 		err = errors.New("run accepts no positional arguments")
 	}
 	if err != nil {
-		fmt.Fprintln(stderr, err)
-		return 2
+		return exitError{exitStatusUsage, err}
 	}
-	ctx, stop := netlab.Interrupted()
-	defer stop()
 	if c.cell.Spec.Network && !netlab.Inside() {
 		status, err := netlab.Enter(ctx, out, stderr)
 		if err != nil {
-			fmt.Fprintln(stderr, err)
-			return exitStatusUnavailable
+			return exitError{exitStatusUnavailable, err}
 		}
-		return status
+		return exitError{status: status}
 	}
 	if err := c.reexecPinnedToCPUs(args); err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
+		return err
 	}
-	return c.run(ctx, out, stderr)
+	return c.run(ctx, out)
 }
 
-func (c *scenarioRunFlags) run(ctx context.Context, out, stderr io.Writer) int {
+func (c *scenarioRunFlags) run(ctx context.Context, out io.Writer) error {
 	began := time.Now()
 	err := scenario.Run(ctx, c.cell, c.outputPath)
 	switch {
 	case errors.Is(err, systems.ErrMissing):
-		fmt.Fprintln(stderr, err)
-		return exitStatusUnavailable
+		return exitError{exitStatusUnavailable, err}
 	case err != nil:
-		fmt.Fprintln(stderr, err)
-		return 1
+		return err
 	}
 	fmt.Fprintf(out, "%s: %s\n", c.cell.File(), time.Since(began).Round(time.Second))
-	return 0
+	return nil
 }
 
 // reexecPinnedToCPUs re-executes this program under taskset, so that the test clients and the nodes run on separate CPUs. It does so

@@ -1,15 +1,15 @@
 package main
 
 import (
+	"context"
 	"flag"
-	"fmt"
 	"io"
 	"os"
 	"regexp"
 	"runtime/pprof"
+	"strings"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/cmd/kleeblatt-chaos/internal/streambench"
 )
 
@@ -24,7 +24,7 @@ Measures resumable calls and outboxes on real nodes, by default of the Go client
 
 `
 
-func runStreamsCommand(args []string, out, stderr io.Writer) int {
+func runStreamsCommand(ctx context.Context, args []string, out, stderr io.Writer) error {
 	var benchmark streambench.Benchmark
 	if len(args) > 0 && streambench.Benchmarks[args[0]] != nil {
 		benchmark = streambench.Benchmarks[args[0]]
@@ -47,27 +47,19 @@ func runStreamsCommand(args []string, out, stderr io.Writer) int {
 		return err
 	})
 	profile := flags.String("cpuprofile", "", "write a CPU profile of the clients to `FILE`")
-	if status, ok := parseFlags(flags, args, streamsUsage, out, stderr); !ok {
-		return status
+	if err := parseFlags(flags, args, streamsUsage, out, stderr); err != nil {
+		return err
 	}
 	if benchmark == nil || flags.NArg() > 0 {
-		fmt.Fprint(stderr, streamsUsage)
-		return 2
+		return usageError("%s", strings.TrimSuffix(streamsUsage, "\n"))
 	}
 	if min(cfg.Nodes, cfg.StreamOrDeviceCount, cfg.RecordsPerDevice) < 1 || cfg.Duration <= 0 {
-		fmt.Fprintln(stderr, "streams needs --nodes, --count, --records and --duration above 0")
-		return 2
+		return usageError("streams needs --nodes, --count, --records and --duration above 0")
 	}
-	if err := runStreamsBenchmark(benchmark, cfg, *profile); err != nil {
-		fmt.Fprintln(stderr, err)
-		return 1
-	}
-	return 0
+	return runStreamsBenchmark(ctx, benchmark, cfg, *profile)
 }
 
-func runStreamsBenchmark(benchmark streambench.Benchmark, cfg streambench.Config, profile string) error {
-	ctx, stop := netlab.Interrupted()
-	defer stop()
+func runStreamsBenchmark(ctx context.Context, benchmark streambench.Benchmark, cfg streambench.Config, profile string) error {
 	if profile != "" {
 		f, err := os.Create(profile)
 		if err != nil {

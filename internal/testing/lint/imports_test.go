@@ -90,7 +90,7 @@ var mayImport = map[string][]string{
 	"internal/web/pool":                 {"internal/wamp", "internal/wamp/codec", "internal/auth", "internal/base/reserve"},
 	"chaos":                             {"crdt", "broker", "dealer", "gossip", "transport", "internal", "cmd/release"},
 	"cmd/kleeblatt":                     {"internal/node", "internal/base/portblock", "internal/store/boltstore", "internal/store/durable", "internal/store/eventstore", "internal/router/plugin", "internal/node/config", "internal/client", "internal/auth", "internal/wamp", "internal/ops/admin", "internal/ops/telemetry", "internal/ops/top", "internal/client/bench"},
-	"cmd/kleeblatt-chaos":               {"chaos", "cmd/release", "transport/js"},
+	"cmd/kleeblatt-chaos":               {"chaos", "cmd/release", "transport/js", "internal/testing/testbed"},
 	"cmd/release":                       nil,
 	"docs/examples/chat":                {"transport/client", "transport/js"}, // only what other modules can import
 

@@ -1,17 +1,12 @@
 package results
 
 import (
-	"compress/gzip"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"io"
-	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
+	"kleeblatt/chaos/internal/jsonl"
 )
 
 // System is a product with its configuration.
@@ -156,48 +151,14 @@ type AbsenceResult struct {
 
 // Read returns the records of all files in dir whose names end in .jsonl or .jsonl.gz.
 func Read(dir string) ([]Record, error) {
-	files, err := os.ReadDir(dir)
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return nil, err
-	}
+	paths, err := jsonl.Files(dir)
 	var all []Record
-	for _, file := range files {
-		if !strings.HasSuffix(strings.TrimSuffix(file.Name(), ".gz"), ".jsonl") {
-			continue
-		}
-		path := filepath.Join(dir, file.Name())
-		records, err := readFile(path)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", path, err)
-		}
-		all = append(all, records...)
-	}
-	return all, nil
-}
-
-func readFile(path string) ([]Record, error) {
-	file, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer file.Close()
-	var lines io.Reader = file
-	if strings.HasSuffix(path, ".gz") {
-		lines, err = gzip.NewReader(file)
+	for _, path := range paths {
+		records, err := jsonl.Read(path, func(in io.Reader) ([]Record, error) { return jsonl.Records[Record](json.NewDecoder(in)) })
 		if err != nil {
 			return nil, err
 		}
+		all = append(all, records...)
 	}
-	var records []Record
-	for decoder := json.NewDecoder(lines); ; {
-		var record Record
-		err := decoder.Decode(&record)
-		if err == io.EOF {
-			return records, nil
-		}
-		if err != nil {
-			return nil, fmt.Errorf("record %d: %w", len(records)+1, err)
-		}
-		records = append(records, record)
-	}
+	return all, err
 }
