@@ -12,6 +12,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"sync/atomic"
+
+	"kleeblatt/internal/testing/task"
 )
 
 //go:embed clients.mjs
@@ -32,7 +34,11 @@ type process struct {
 
 // writeScripts writes clients.py, and puts clients.mjs beside the client module that the nodes serve to web pages.
 func (r *run) writeScripts(ctx context.Context) error {
-	module, err := r.nodes.cluster.Get(ctx, 0, "http://{host}:{port}/kleeblatt.js")
+	var module []byte
+	err := task.RetryWithin(ctx, joinTimeout, pollEvery, func(ctx context.Context) (err error) { // a request may time out on a busy machine
+		module, err = r.nodes.cluster.Get(ctx, 0, "http://{host}:{port}/kleeblatt.js")
+		return err
+	})
 	if err != nil {
 		return fmt.Errorf("kleeblatt.js: %w", err)
 	}
