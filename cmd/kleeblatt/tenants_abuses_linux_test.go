@@ -35,6 +35,8 @@ type abuse struct {
 	// use is the other tenant's request for the pool, unless checkOrdinaryRequests has one. If the pool drains by itself,
 	// run makes that request.
 	use func(bob *tenantUser)
+	// isDurable, in the first abuse of a series, makes the realms durable and gives the topics below app.ledger. the option disks.
+	isDurable bool
 }
 
 // noAlarm marks a pool without an alarm. Its abuse checks a counter instead.
@@ -156,6 +158,12 @@ var abuses = [][]abuse{{
 }, {
 	{pool: "checks after a retained testament", alarm: noAlarm, run: abuseTestamentChecks, use: (*tenantUser).checkRetainedTestament},
 	{pool: "limits.tables_total", run: abuseKeptSubscriptions, use: (*tenantUser).checkRecovery},
+}, {
+	{pool: "limits.synced_history_bytes", isDurable: true, run: func(s *scene) {
+		s.eve.reconnectUntilRefused(10, `[16,%[1]d,{"acknowledge":true},"app.ledger.SESSION.%[1]d",["`+filler(100<<10)+`"]]`)
+	}, use: func(bob *tenantUser) {
+		bob.login().must(`[16,%d,{"acknowledge":true},"app.ledger.own",["entry"]]`)
+	}},
 }, {
 	{pool: "revocations per realm", run: abuseRevocations, use: (*tenantUser).checkRevocation},
 	{pool: "revocations of all realms", run: abuseAllRevocations, use: (*tenantUser).checkRevocation},

@@ -231,9 +231,19 @@ type scene struct {
 	alarm      string // the last limit that an alarm has named during this abuse
 }
 
-func newScene(t *testing.T) *scene {
+// durableTenants turns tenantConfig into a configuration with durable realms and a history with the option disks.
+var durableTenants = strings.NewReplacer(
+	`"tenant.*": {}`, `"tenant.*": {durable: yes, retain_for: never}`,
+	`history: [`, `history: ["tenant.*,app.ledger.,match=prefix,per_topic=50,max_age=1h,disks=2", `,
+)
+
+func newScene(t *testing.T, isDurable bool) *scene {
+	config := tenantConfig
+	if isDurable {
+		config = durableTenants.Replace(config)
+	}
 	path := filepath.Join(t.TempDir(), "node.yaml")
-	if err := os.WriteFile(path, []byte(tenantConfig), 0o600); err != nil {
+	if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c := newCluster(t, 2, "--config", path, "--workers", "1", "--log-level", "warn") // or each revocation is a line
@@ -301,7 +311,7 @@ func TestProcessOneUserCannotExhaustAPool(t *testing.T) {
 	t.Parallel()
 	for _, series := range abuses {
 		t.Run(series[0].pool, func(t *testing.T) {
-			s := newScene(t)
+			s := newScene(t, series[0].isDurable)
 			t.Parallel()
 			s.start()
 			for _, a := range series {

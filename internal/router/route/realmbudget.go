@@ -9,6 +9,9 @@ import (
 	"kleeblatt/internal/base/reserve"
 )
 
+// acceptedDataMarginDivisor is the part of a RealmBudget that FitsAccepted adds to its limit.
+const acceptedDataMarginDivisor = 16
+
 // RealmBudget is a memory budget that is charged to realms by name, so they need not be open. Only the cluster loop may
 // charge it, and any event loop may read it.
 type RealmBudget struct {
@@ -30,15 +33,24 @@ func (b *RealmBudget) Used() int64 { return b.total.Used() }
 func (b *RealmBudget) Total() *Budget { return &b.total }
 
 // Fits reports whether the reserve rule lets the owner's realm take this many more bytes.
-func (b *RealmBudget) Fits(o reserve.Owner, bytes int) bool {
-	if !b.total.NeedsReserve(bytes) {
+func (b *RealmBudget) Fits(o reserve.Owner, bytes int) bool { return b.fitsWithin(b.Limit(), o, bytes) }
+
+// FitsAccepted is like Fits for data that some node has already accepted from a client. It applies a slightly higher limit, so
+// that equally full nodes refuse the client and not each other.
+func (b *RealmBudget) FitsAccepted(o reserve.Owner, bytes int) bool {
+	return b.fitsWithin(b.Limit()+b.Limit()/acceptedDataMarginDivisor, o, bytes)
+}
+
+func (b *RealmBudget) fitsWithin(limit int64, o reserve.Owner, bytes int) bool {
+	rule := reserve.Rule{Limit: limit}
+	if !rule.NeedsReserve(b.Used(), int64(bytes)) {
 		return true
 	}
 	q := reserve.Request{Amount: int64(bytes), RealmOnly: true, Templated: o.RealmFromTemplate}
 	if _, realms := b.shardOf(o.Realm); realms[o.Realm] != nil {
 		q.Realm = realms[o.Realm].Load()
 	}
-	return b.total.Admits(q)
+	return rule.Admits(b.Used(), q)
 }
 
 // Charge adds bytes to the usage of a realm, or subtracts them if negative.

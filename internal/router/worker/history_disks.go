@@ -21,6 +21,8 @@ const (
 	// additional reserve.
 	maxWithheldAcks  = 16384
 	maxWithheldBytes = 16 << 20
+	// newTopicOverheadBytes approximates the memory of a topic's history besides its first event.
+	newTopicOverheadBytes = 512
 	// diskStallTime is how long a publication waits for disks before its client is sent to another node, if it can move.
 	diskStallTime = int64(5 * time.Second)
 	// diskStallCheckInterval is how often a worker with withheld acknowledgements looks for such clients.
@@ -54,7 +56,7 @@ type withheldAcks struct {
 	lastProgressAt      int64 // when a ticket was last returned, or byTicket was last empty
 	hasTimer            bool
 
-	// The latest ticket, with the sequence number and the size of its publication.
+	// The latest ticket, with the sequence number and the size of its publication. The size is 0 once the ticket is withheld.
 	lastTicket, lastPublicationNumber uint64
 	lastPublicationBytes              int
 }
@@ -76,7 +78,6 @@ func (x *withheldAcks) init(host withheldAckHost, historyBudget *route.RealmBudg
 func (x *withheldAcks) admit(slot uint32, m *codec.Message, f *wire.Frame, limits route.TopicLimits, now int64) bool {
 	const refused = "the topic's history has the option disks, and the event was neither delivered nor stored: "
 	owner, bytes := x.host.poolOwner(slot), history.MaxRecordBytes(f, x.host.scratch())
-	inFlightBytes, _ := x.bytePool.Held(owner) // the cluster loop may not have charged these yet
 	switch {
 	case history.FiltersBySessionID(&f.Filter):
 		x.host.refuse(slot, m, route.NoLimit, wamp.ErrInvalidArgument,
@@ -84,10 +85,10 @@ func (x *withheldAcks) admit(slot uint32, m *codec.Message, f *wire.Frame, limit
 	case !limits.Fits(bytes):
 		x.host.refuse(slot, m, route.NoLimit, wamp.ErrPayloadSizeExceeded,
 			refused+"it exceeds the history's option bytes, or 256 KiB; publish a smaller event")
-	case !x.historyBudget.Fits(owner, bytes+int(inFlightBytes)):
+	case !x.historyBudget.Fits(owner, x.unchargedBytes(owner, bytes)):
 		x.host.refuse(slot, m, route.LimitSyncedHistoryBytes, wamp.ErrUnavailable,
 			refused+"the realm has used up its share of limits.synced_history_bytes; clear histories, or ask the operator to raise the limit")
-	case !m.Options.Acknowledge || x.countPool.Fits(owner, 1) && x.bytePool.Fits(owner, int64(bytes)):
+	case !wantsAck(m) || x.countPool.Fits(owner, 1) && x.bytePool.Fits(owner, int64(bytes)):
 		return true
 	case now-x.lastProgressAt >= diskStallTime && x.host.sendElsewhere(slot):
 	default:
@@ -95,6 +96,19 @@ func (x *withheldAcks) admit(slot uint32, m *codec.Message, f *wire.Frame, limit
 			refused+"too many publications are waiting for disks; retry later, or on another node")
 	}
 	return false
+}
+
+func wantsAck(m *codec.Message) bool {
+	return m.Options.Has&codec.OptAcknowledge != 0 && m.Options.Acknowledge
+}
+
+// unchargedBytes estimates the memory of a new publication of this size, and of its realm's withheld ones, which the cluster loop
+// may not have charged to historyBudget yet.
+func (x *withheldAcks) unchargedBytes(owner reserve.Owner, bytes int) int {
+	count, _ := x.countPool.Held(owner)
+	heldBytes, _ := x.bytePool.Held(owner)
+	bytes += int(heldBytes)
+	return bytes + bytes/8 + int(count+1)*newTopicOverheadBytes
 }
 
 // issueTicket returns the ticket for the publication with this sequence number and size.
@@ -108,7 +122,7 @@ func (x *withheldAcks) issueTicket(publicationNumber uint64, bytes int) uint64 {
 // withholdIssued makes the acknowledgement of a publication wait, if issueTicket has just been called for it. It returns the
 // ticket, or 0.
 func (x *withheldAcks) withholdIssued(publicationNumber uint64, slot uint32, now int64) uint64 {
-	if x.lastTicket == 0 || publicationNumber != x.lastPublicationNumber {
+	if x.lastPublicationBytes == 0 || publicationNumber != x.lastPublicationNumber {
 		return 0
 	}
 	if len(x.byTicket) == 0 {
@@ -118,6 +132,7 @@ func (x *withheldAcks) withholdIssued(publicationNumber uint64, slot uint32, now
 		x.byTicket = map[uint64]withheldAck{}
 	}
 	a := withheldAck{chargedTo: x.host.poolOwner(slot), bytes: x.lastPublicationBytes, since: now}
+	x.lastPublicationBytes = 0
 	x.byTicket[x.lastTicket] = a
 	x.countPool.Charge(a.chargedTo, 1)
 	x.bytePool.Charge(a.chargedTo, int64(a.bytes))

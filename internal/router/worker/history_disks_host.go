@@ -23,7 +23,7 @@ func (h workerWithheldAckHost) refuse(slot uint32, m *codec.Message, limit route
 	if uri == wamp.ErrPayloadSizeExceeded {
 		h.worker.stats.HistoryTooLarge++
 	}
-	h.worker.failPublish(slot, m, m.Options.Acknowledge, uri, reason)
+	h.worker.failPublish(slot, m, wantsAck(m), uri, reason)
 }
 
 func (h workerWithheldAckHost) sendElsewhere(slot uint32) bool {

@@ -24,7 +24,7 @@ func (w *Worker) onPublish(slot uint32, m *codec.Message) {
 		w.abortForViolation(slot, passthruUnannouncedText)
 		return
 	}
-	acknowledge := o.Has&codec.OptAcknowledge != 0 && o.Acknowledge
+	acknowledge := wantsAck(m)
 	var stream *eventstore.OnceStream
 	if o.Has&(codec.OptOnce|codec.OptAfter) != 0 { // These options are handled before validation, so that x_after takes effect even if the publication is refused.
 		var reason string

@@ -31,7 +31,7 @@ func (h *Histories) hasCapacityFor(s topicSection) bool {
 		}
 		growth += syncedRecordOverheadBytes + len(r.Frame)
 	}
-	return growth == 0 || h.store.syncedBudget.Fits(reserve.Owner{Realm: s.Realm, RealmFromTemplate: h.policy.Templated(s.Realm)}, growth)
+	return growth == 0 || h.store.syncedBudget.FitsAccepted(reserve.Owner{Realm: s.Realm, RealmFromTemplate: h.policy.Templated(s.Realm)}, growth)
 }
 
 // setDisks applies the option disks of t's configuration entry, and moves t to the budget that belongs to it.

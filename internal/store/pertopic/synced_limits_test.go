@@ -60,6 +60,24 @@ func TestFullBudgetRefusesOneRealmBeforeDelivery(t *testing.T) {
 	}
 }
 
+func TestEquallyFullNodesRefuseInsteadOfWithholding(t *testing.T) {
+	for _, text := range []string{"x", kilobyte} {
+		w := newDiskWorld(t)
+		w.budget = smallBudget
+		c := w.with("a", "b").join(w.live[0], 1, tenant)
+		for burst := range 10 {
+			for i := range 50 {
+				c.send(wamp.Publish, dict{"acknowledge": true}, fmt.Sprint("app.room.", burst, "-", i), []string{text})
+			}
+			w.Advance(time.Second)
+		}
+		if len(c.responses) != c.requests {
+			t.Fatalf("%d of %d publications have a response", len(c.responses), c.requests)
+		}
+		w.expectRefused(publication{client: c, request: c.requests}, wamp.ErrUnavailable, "limits.synced_history_bytes")
+	}
+}
+
 func TestPeerOverBudgetDeclinesOneRealm(t *testing.T) {
 	w := newDiskWorld(t)
 	w.syncedBudget["b"] = smallBudget
