@@ -68,7 +68,8 @@
 // With Options.Durable, a run has none of these clients. It restarts the whole cluster with stale, empty and failing
 // disks instead (durable.go), and checks the guarantee of durable realms (check_durable.go). With --histories, it
 // checks the guarantee of the histories with per_topic under operations and faults of its own (topics.go,
-// check_topics.go).
+// check_topics.go). With --disks, it checks the histories with disks=2 under lost zones, power losses and failing disks
+// (disks.go, check_disks.go).
 //
 // # Testing the simulator
 //

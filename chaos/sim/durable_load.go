@@ -131,6 +131,7 @@ type jsonClient struct {
 	unsentMessages    [][]byte            // the messages that wait to be sent after WELCOME
 	responseCallbacks []func(reply []any) // the response callback of each request, indexed by request id - 1
 	events            [][]any
+	closeReason       string            // the reason of the GOODBYE or ABORT that has ended the session
 	onEvent           func(event []any) // if set, it gets each EVENT in place of the events field
 }
 
@@ -182,6 +183,7 @@ func (c *jsonClient) onMessage(msg []byte) {
 		c.conn.world.logf("%v responds with %s", c.conn.process, msg)
 		c.responseCallbacks[int(m[2].(float64))-1](m)
 	default:
+		c.closeReason, _ = m[len(m)-1].(string)
 		c.conn.close()
 		c.closed()
 	}

@@ -81,14 +81,15 @@ func (m *membership) joinCluster(p *process, aloneDeadline int64) {
 			contacts = append(contacts, o)
 		}
 	}
-	if w.options.checkHistories {
+	isExact := w.options.checkHistories || w.options.checkDisks // reads depend on which nodes have met
+	if isExact {
 		contacts = bestContacts(contacts)
 	}
 	switch {
 	case len(contacts) > 0:
 		contact := contacts[w.random.IntN(len(contacts))]
 		p.hasReachedPeer = true
-		if w.options.checkHistories { // a join makes both nodes members, even if the contact has just started
+		if isExact { // a join makes both nodes members, even if the contact has just started
 			contact.process.hasReachedPeer = true
 		}
 		m.exchangeMemberLists(p, contact)

@@ -13,6 +13,9 @@ type mutant struct {
 // needsHistories reports whether only a run with --histories can find the bug.
 func (m *mutant) needsHistories() bool { return strings.HasPrefix(m.bugDescription, "histories: ") }
 
+// needsDisks reports whether only a run with --disks can find the bug.
+func (m *mutant) needsDisks() bool { return strings.HasPrefix(m.bugDescription, "disks: ") }
+
 // mutants lists the known bugs. A test checks that each can still be planted.
 var mutants = []mutant{
 	// crdt
@@ -164,4 +167,13 @@ var mutants = []mutant{
 	{"internal/store/roll/review.go", "if e.state != processEnded || e.hasDisk {", "if e.state != processEnded || e.hasDisk || e.epoch > 0 {", "histories: only one crashed node is ever excused"},
 	{"internal/store/roll/roll.go", "e != nil && e.status == want {", "e != nil && (e.status == want || e.state == holdsNoEvents && e.incarnation == want.incarnation) {", "histories: a forgotten node is released for good"},
 	{"internal/store/pertopic/clear.go", "\tcase !r.Complete:\n", "\tcase !r.Complete && len(r.AbsentNodes) == 0:\n", "histories: clear succeeds in a partition"},
+
+	// Histories with disks=2. Runs with --disks look for these. The simulator replaces the bbolt file, so the first changes its disk.
+	{"chaos/sim/disks_storage.go", "\t\td.sync()\n", "", "disks: a commit skips the fsync"},
+	{"internal/store/pertopic/synced.go", "\tif !needsCommit {\n", "\tif true {\n", "disks: a peer confirms from memory"},
+	{"internal/store/pertopic/synced.go", "needsCommit = needsCommit || wanted != wantAllEvents\n", "\n", "disks: an equal digest is confirmed from memory"},
+	{"internal/store/durable/writer.go", "\tw.pendingCallbacks = append(w.pendingCallbacks, f)\n", "\tif w.submittedBatch != nil {\n\t\tw.submittedCallbacks = append(w.submittedCallbacks, f)\n\t\treturn\n\t}\n\tw.pendingCallbacks = append(w.pendingCallbacks, f)\n", "disks: a confirmation waits only for the running commit"},
+	{"internal/store/pertopic/synced_acks.go", "!w.firstConfirmer.sharesZoneWith(k) {\n\t\th.endWait(", "w.firstConfirmer.Name != k.Name {\n\t\th.endWait(", "disks: two confirmations from one zone suffice"},
+	{"internal/store/pertopic/synced_acks.go", "if !h.mayConfirm(k) || first != nil", "if !slices.Contains(w.topic.replicas[:], k) || !h.mayConfirm(k) || first != nil", "disks: only the replicas are tried"},
+	{"internal/store/pertopic/synced.go", "\t\tt.isSpareCopy = true\n", "", "disks: a copy is dropped although a replica has declined it"},
 }

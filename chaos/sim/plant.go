@@ -45,6 +45,7 @@ type mutantRun struct {
 	faultFree bool // the run injects no faults
 	// checksHistories selects a run with --histories.
 	checksHistories bool
+	checksDisks     bool // selects a run with --disks
 }
 
 // mutationTest is the state of one call of Plant.
@@ -218,9 +219,9 @@ func (p *mutationTest) runsToTry(m *mutant) (list []mutantRun) {
 	if g, known := killingRunsByMutant[m.bugDescription]; known {
 		list = append(list, g)
 	}
-	if m.needsHistories() {
+	if m.needsHistories() || m.needsDisks() {
 		for i := range uint64(historyRunsPerMutant) {
-			list = append(list, mutantRun{seed: p.firstSeed + i, checksHistories: true})
+			list = append(list, mutantRun{seed: p.firstSeed + i, checksHistories: m.needsHistories(), checksDisks: m.needsDisks()})
 		}
 		return list
 	}
@@ -257,7 +258,7 @@ func (p *mutationTest) passesWithoutMutant(ctx context.Context, g mutantRun) boo
 func runSimulator(ctx context.Context, program string, g mutantRun) string {
 	limited, cancel := context.WithTimeout(ctx, mutantRunTimeout)
 	defer cancel()
-	args := []string{"--workers=1", "--first", fmt.Sprint("--calm=", g.faultFree), fmt.Sprint("--histories=", g.checksHistories), fmt.Sprint("--seed=", g.seed)}
+	args := []string{"--workers=1", "--first", fmt.Sprint("--calm=", g.faultFree), fmt.Sprint("--histories=", g.checksHistories), fmt.Sprint("--disks=", g.checksDisks), fmt.Sprint("--seed=", g.seed)}
 	out, err := exec.CommandContext(limited, program, args...).CombinedOutput()
 	switch {
 	case err == nil, ctx.Err() != nil:

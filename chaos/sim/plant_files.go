@@ -113,7 +113,7 @@ func writeKillingRunsFile(root string, planted []*mutant, found map[string]mutan
 	b.WriteString(killersFileHeader)
 	for _, breaks := range slices.Sorted(maps.Keys(all)) {
 		g := all[breaks]
-		fmt.Fprintf(&b, "%q: {%d, %v, %v},\n", breaks, g.seed, g.faultFree, g.checksHistories)
+		fmt.Fprintf(&b, "%q: {%d, %v, %v, %v},\n", breaks, g.seed, g.faultFree, g.checksHistories, g.checksDisks)
 	}
 	b.WriteString("}\n")
 	source, err := format.Source(b.Bytes())

@@ -14,7 +14,7 @@ import (
 // simUsage is the help text of Command.
 const simUsage = `usage: kleeblatt-chaos sim [--seed N] [--seeds K] [--nodes N] [--duration D] [--mode safety|liveness|both] [--calm] [--workers W] [--for D] [--first] [--twice] [--stats] [--enough] [-v]
        kleeblatt-chaos sim --durable [--seed N] [--seeds K] [--nodes N] [--duration D] [--workers W] [--for D] [--first] [--twice] [--stats] [-v]
-       kleeblatt-chaos sim --histories [--seed N] [--seeds K] [--duration D] [--workers W] [--for D] [--first] [--twice] [--stats] [--enough] [-v]
+       kleeblatt-chaos sim --histories|--disks [--seed N] [--seeds K] [--duration D] [--workers W] [--for D] [--first] [--twice] [--stats] [--enough] [-v]
        kleeblatt-chaos sim --mutants [--refresh] [--seed N] [--workers W] [--for D] [PART]
 
 Plays whole clusters in virtual time, one per seed, and prints a line for each seed whose run broke a promise. Ctrl-C begins no
@@ -27,6 +27,7 @@ further run; a second one ends at once.
   --calm        no faults
   --durable     restart the whole cluster with stale, empty and failing disks, and check durable realms (default duration 15m)
   --histories   check the guarantee of histories with per_topic, on up to 6 nodes (default duration 10m)
+  --disks       check the guarantee of histories with disks=2, with zones, power losses and failing disks (default duration 1m)
   --workers W   runs at a time (default 2)
   --for D       begin no run after this time
   --first       end with the first broken promise
@@ -78,6 +79,7 @@ func Command(args []string, out, stderr io.Writer) int {
 	faultFree := f.Bool("calm", false, "")
 	durable := f.Bool("durable", false, "")
 	histories := f.Bool("histories", false, "")
+	disks := f.Bool("disks", false, "")
 	f.Bool("roamers", true, "") // accepted for compatibility: every run has resuming clients
 	stats := f.Bool("stats", false, "")
 	requireCoverage := f.Bool("enough", false, "")
@@ -102,7 +104,7 @@ func Command(args []string, out, stderr io.Writer) int {
 	context.AfterFunc(ctx, stop)
 	now := time.Now()
 	b := &seedBatch{output: out, progressOut: stderr, ctx: ctx, startedAt: now, lastProgress: now, nextSeedToRun: *seed, seedCount: *seeds, runTwice: *twice, resultsBySeed: map[uint64]Result{}}
-	b.options = Options{Nodes: *nodes, Duration: *duration, Mode: Mode(*mode), Calm: *faultFree, First: *stopAtFirstViolation, Durable: *durable, checkHistories: *histories}
+	b.options = Options{Nodes: *nodes, Duration: *duration, Mode: Mode(*mode), Calm: *faultFree, First: *stopAtFirstViolation, Durable: *durable, checkHistories: *histories, checkDisks: *disks}
 	switch {
 	case f.NArg() > 0 || *workers < 1 || *duration != 0 && *duration < time.Second || *nodes != 0 && (*nodes < 3 || *nodes > maxNodes):
 		fmt.Fprint(stderr, simUsage)
@@ -112,6 +114,9 @@ func Command(args []string, out, stderr io.Writer) int {
 		return 2
 	case *histories && (*durable || *faultFree || *nodes != 0 || *mode != "both"):
 		fmt.Fprintln(stderr, "--histories cannot be combined with --durable, --calm, --nodes or --mode")
+		return 2
+	case *disks && (*histories || *durable || *faultFree || *nodes != 0 || *mode != "both"):
+		fmt.Fprintln(stderr, "--disks cannot be combined with --histories, --durable, --calm, --nodes or --mode")
 		return 2
 	case *mode == "both":
 		b.options.Mode = ""
@@ -128,7 +133,7 @@ func Command(args []string, out, stderr io.Writer) int {
 		b.options.Trace, b.seedCount, *workers = out, 1, 1
 	}
 	b.replayCommand = "kleeblatt-chaos sim"
-	for _, name := range []string{"durable", "histories", "nodes", "duration", "mode", "calm", "twice"} {
+	for _, name := range []string{"durable", "histories", "disks", "nodes", "duration", "mode", "calm", "twice"} {
 		f.Visit(func(x *flag.Flag) {
 			if x.Name == name {
 				b.replayCommand += fmt.Sprintf(" --%s=%s", x.Name, x.Value)
@@ -144,7 +149,9 @@ func Command(args []string, out, stderr io.Writer) int {
 	if *requireCoverage {
 		coverageGaps := b.totalCounters.missingCoverage(b.simulatedTime)
 		if *histories {
-			coverageGaps = b.totalCounters.historyCounters.missingCoverage()
+			coverageGaps = unappliedChecks(&b.totalCounters.historyCounters)
+		} else if *disks {
+			coverageGaps = unappliedChecks(&b.totalCounters.diskCounters)
 		}
 		for _, text := range coverageGaps {
 			fmt.Fprintln(out, "not enough:", text)
@@ -236,11 +243,16 @@ func (b *seedBatch) printProgress() {
 func (b *seedBatch) printSummary(stats bool) {
 	if stats && b.options.checkHistories {
 		printFields(b.output, &b.totalCounters.historyCounters, b.totalCounters.Runs)
+	} else if stats && b.options.checkDisks {
+		printFields(b.output, &b.totalCounters.diskCounters, b.totalCounters.Runs)
 	} else if stats {
 		b.totalCounters.printTo(b.output)
 	}
 	if b.options.checkHistories {
 		b.totalCounters.historyCounters.summary(b.output)
+	}
+	if b.options.checkDisks {
+		b.totalCounters.diskCounters.summary(b.output)
 	}
 	if c := &b.totalCounters; b.options.Durable {
 		fmt.Fprintf(b.output, "%d power cuts, %d orderly stops; %d stale, %d empty, %d damaged and %d failing disks; %d writes\n",

@@ -219,6 +219,7 @@ type Counters struct {
 	KeptDuplicates, KeptReorderings, KeptLossesUnannounced, NeedlessNotices uint64
 
 	historyCounters topicCounters
+	diskCounters    diskCounters
 }
 
 // gapCounter returns the counter for gap notices that have the given reason, or nil if the reason is unknown.
@@ -348,6 +349,7 @@ func (w *World) checkNoRecoveryWithoutFault() {
 func (c *Counters) add(o *Counters) {
 	addFields(c, o)
 	addFields(&c.historyCounters, &o.historyCounters)
+	addFields(&c.diskCounters, &o.diskCounters)
 }
 
 // addFields adds each exported counter field of the struct other to the same field of sum.

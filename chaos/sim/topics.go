@@ -344,7 +344,7 @@ func (r *historyScenario) startHost(h *historyHost) {
 	r.recordStartOrExit()
 }
 
-// shutDownGracefully shuts a node down gracefully, with the same sequence of steps as node.Node.Drain.
+// shutDownGracefully begins the graceful shutdown of a node.
 func (r *historyScenario) shutDownGracefully(h *historyHost, timeout time.Duration) {
 	w, p := r.world, h.process
 	if !h.isRunningAndNotDraining() || p.isPaused {
@@ -359,6 +359,14 @@ func (r *historyScenario) shutDownGracefully(h *historyHost, timeout time.Durati
 	h.isDraining = true
 	h.drainBeganAt = w.now
 	r.recordStartOrExit()
+	p.drainWithin(timeout, func() {
+		h.witnesses = r.hostsWhere(func(peer *historyHost) bool { return peer != h && !peer.isDraining && r.areConnected(h, peer) })
+	})
+}
+
+// drainWithin runs the steps of node.Node.Drain with a drain_timeout, and then ends the process.
+func (p *process) drainWithin(timeout time.Duration, beforeRetiring func()) {
+	w := p.site.world
 	handedOver, deadline := false, w.now+int64(timeout)
 	p.simNode.SetLeaving()
 	p.simNode.Later(0, func() { p.simNode.Cluster().Leave(cluster.HandoverTimeout, func() { handedOver = true }) })
@@ -370,7 +378,7 @@ func (r *historyScenario) shutDownGracefully(h *historyHost, timeout time.Durati
 			w.scheduleAfter(10*time.Millisecond, await)
 		default:
 			p.isShuttingDown = true // from now on, the membership protocol does not announce this node to nodes that join
-			h.witnesses = r.hostsWhere(func(peer *historyHost) bool { return peer != h && !peer.isDraining && r.areConnected(h, peer) })
+			beforeRetiring()
 			p.simNode.Retire()
 			w.scheduleAfter(10*time.Millisecond, func() { p.exitWhenShutdownCompletes(w.now + int64(2500*time.Millisecond)) })
 		}

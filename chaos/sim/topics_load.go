@@ -231,13 +231,13 @@ func (l *historyWorkload) readHistoriesOnAllNodes() {
 	}
 }
 
-// callInNewSession calls a procedure on host h in a new session, and returns the response, or nil if none arrives.
-func (r *historyScenario) callInNewSession(h *historyHost, procedure, argument string) (reply []any) {
-	c := r.world.connectJSON(h.site, durableRealm)
+// callInNewSession calls a procedure on a site in a new session, and returns the response, or nil if none arrives.
+func (w *World) callInNewSession(s *site, procedure, argument string) (reply []any) {
+	c := w.connectJSON(s, durableRealm)
 	c.request(func(m []any) { reply = m }, wamp.Call, `{},%q,[%q]`, procedure, argument)
-	r.world.waitFor(callTimeout, func() bool { return reply != nil || c.conn.isClosed })
+	w.waitFor(callTimeout, func() bool { return reply != nil || c.conn.isClosed })
 	c.conn.close()
-	r.world.logf("%s(%s) on %s returns %v", procedure, argument, h.name, reply)
+	w.logf("%s(%s) on %s returns %v", procedure, argument, s.name, reply)
 	return reply
 }
 
@@ -247,7 +247,7 @@ func (l *historyWorkload) clearRandomHistory() {
 	r := l.scenario
 	if h := r.randomHostWhere((*historyHost).acceptsClients); h != nil {
 		t := pickRandom(r.world.random, r.topics[:])
-		r.checkClear(t, h, func() []any { return r.callInNewSession(h, wamp.ProcedureHistoryClear, t.name) })
+		r.checkClear(t, h, func() []any { return r.world.callInNewSession(h.site, wamp.ProcedureHistoryClear, t.name) })
 	}
 }
 
@@ -256,5 +256,5 @@ func (l *historyWorkload) clearRandomHistory() {
 func (r *historyScenario) declareNodeLost(h, via *historyHost) bool {
 	r.counters.NodesDeclaredLost++
 	r.copies.onDeclaredLost(h)
-	return callSucceeded(r.callInNewSession(via, wamp.ProcedureForget, h.name))
+	return callSucceeded(r.world.callInNewSession(via.site, wamp.ProcedureForget, h.name))
 }

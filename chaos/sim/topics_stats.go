@@ -55,9 +55,9 @@ func (c *topicCounters) summary(out io.Writer) {
 		c.ReadsIncomplete, c.NeedlessUnreachable, c.ReadsEvicted, c.NeedlessEvicted)
 }
 
-// missingCoverage names the checks that have never applied.
-func (c *topicCounters) missingCoverage() (texts []string) {
-	v := reflect.ValueOf(c).Elem()
+// unappliedChecks names the checks that have never applied, given a pointer to a struct of counters.
+func unappliedChecks(counters any) (texts []string) {
+	v := reflect.ValueOf(counters).Elem()
 	for i := range v.NumField() {
 		if name := v.Type().Field(i).Name; strings.Contains(name, "Checked") && v.Field(i).Uint() == 0 {
 			texts = append(texts, name+" is 0")

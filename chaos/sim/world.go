@@ -33,6 +33,7 @@ type Options struct {
 	Trace    io.Writer     // receives a log of the run; may be nil
 
 	checkHistories bool // check the histories with per_topic
+	checkDisks     bool // check the histories with disks=2
 }
 
 // DefaultDuration is the default simulated length of a run. With the simulator's short timeouts, it is long enough for
@@ -67,7 +68,7 @@ type World struct {
 	revocationWorkload revocationWorkload
 	bufferPool         bufferPool
 
-	scenario scenario // the scenario of a run with --durable or --histories; otherwise nil
+	scenario scenario // the scenario of a run with --durable, --histories or --disks; otherwise nil
 
 	retainedDropTimes []int64 // when nodes counted retained events as dropped, in order
 
@@ -77,7 +78,7 @@ type World struct {
 	counters      Counters
 }
 
-// scenario is the interface of a run with --durable or --histories. Such a run brings its own faults and clients in
+// scenario is the interface of a run with --durable, --histories or --disks. Such a run brings its own faults and clients in
 // place of the ordinary ones.
 type scenario interface {
 	// configure is called for each process before it starts.
@@ -113,6 +114,8 @@ func NewWorld(o Options) *World {
 		o.Duration = defaultDurableRunLength
 	case o.checkHistories:
 		o.Duration = defaultHistoryRunDuration
+	case o.checkDisks:
+		o.Duration = defaultDiskRunDuration
 	default:
 		o.Duration = DefaultDuration
 	}
@@ -124,6 +127,8 @@ func NewWorld(o Options) *World {
 		w.randomizeDurableParams(&w.params)
 	} else if o.checkHistories {
 		w.randomizeHistoryParams(&w.params)
+	} else if o.checkDisks {
+		w.randomizeDiskParams(&w.params)
 	}
 	w.faultJournal.world, w.revocationWorkload.world = w, w
 	w.network.init(w)
@@ -160,6 +165,9 @@ func (w *World) Run() Result {
 	}
 	if w.options.checkHistories {
 		return w.runHistoryScenario()
+	}
+	if w.options.checkDisks {
+		return w.runDiskScenario()
 	}
 	w.startAll()
 	w.healthHistory.init(w)

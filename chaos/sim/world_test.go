@@ -56,6 +56,17 @@ func TestHistoriesRun(t *testing.T) {
 	}
 }
 
+func TestDisksRun(t *testing.T) {
+	o := Options{Seed: 1, Duration: 15 * time.Second, checkDisks: true}
+	a, b := run(t, o), run(t, o)
+	if a.checkSameAsRerun(b); len(a.Violations) > 0 {
+		t.Error(a.Violations)
+	}
+	if c := a.Count.diskCounters; c.AcksChecked == 0 || c.EventsChecked == 0 {
+		t.Errorf("the run has not checked acknowledgements and reads: %+v", c)
+	}
+}
+
 // TestReplayThatDiffersIsAViolation covers the comparison behind --twice.
 func TestReplayThatDiffersIsAViolation(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -95,6 +106,7 @@ func TestSim(t *testing.T) {
 		{[]string{"--twice", "--nodes", "3", "--duration", "20s"}, 0, "1 runs, 0 violations, "},
 		{[]string{"--nodes", "2"}, 2, ""},
 		{[]string{"--histories", "--durable"}, 2, ""},
+		{[]string{"--disks", "--histories"}, 2, ""},
 		{[]string{"--mode", "hope"}, 2, ""},
 		{[]string{"more"}, 2, ""},
 	} {

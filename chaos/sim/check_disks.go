@@ -1,0 +1,320 @@
+package sim
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/store/durable"
+	"kleeblatt/internal/wamp"
+)
+
+// The checks of a run with --disks use what the clients saw, the injected faults, and the records that the disks have synced.
+
+const (
+	// eventIndexPrefix precedes an event's index in its payload, and a semicolon follows it.
+	eventIndexPrefix = "event#"
+	// maxAckWait bounds the wait for an acknowledgement while the faults allow one.
+	maxAckWait = 3 * time.Second
+	// maxOrdinaryAckWait bounds that wait for a session without disks topics, while the only faults are those of disks.
+	maxOrdinaryAckWait = 200 * time.Millisecond
+	// maxWaitBeforeGoodbye bounds the time for which a node withholds an acknowledgement from a client that can move.
+	maxWaitBeforeGoodbye = 6 * time.Second
+)
+
+// diskTopic is a topic with a history.
+type diskTopic struct {
+	name     string
+	limits   route.TopicLimits
+	isSynced bool // the history has the option disks=2
+	events   []*diskEvent
+}
+
+// diskEvent is a publication with all its attempts.
+type diskEvent struct {
+	index         int
+	topic         *diskTopic
+	stream        *eventStream // the publisher's sequence, or without x_once its session
+	number        int          // the event's position in stream
+	requiredError string       // the error with which every attempt has to fail, or ""
+
+	attemptCount                     int
+	firstSentAt, lastSentAt, ackedAt int64
+	publicationID                    float64
+	isRefused                        bool   // the only attempt has failed with an ERROR
+	effect                           string // the latest proof that a node has accepted the event, or ""
+	isGuaranteed                     bool   // the event is acknowledged, and the faults since then were within its guarantee
+
+	recordCounts [maxHistoryHosts]int8 // by host; retries have records of their own
+	hasLostCopy  bool                  // a disk with the event was destroyed since the last repair
+}
+
+func (e *diskEvent) String() string {
+	return fmt.Sprintf("%s%d (%s, %s/%d)", eventIndexPrefix, e.index, e.topic.name, e.stream.name, e.number)
+}
+
+// precedes reports whether every history must order e before other.
+func (e *diskEvent) precedes(other *diskEvent) bool {
+	return e.ackedAt != 0 && e.ackedAt < other.firstSentAt || e.stream == other.stream && e.number < other.number
+}
+
+// mayBeDisplaced reports whether per_topic publications may have arrived after e.
+func (e *diskEvent) mayBeDisplaced() bool {
+	laterCount := 0
+	for _, other := range slices.Backward(e.topic.events) {
+		wasResentLater := other.attemptCount > 1 && other.lastSentAt >= e.firstSentAt
+		if other == e || other.isRefused || other.precedes(e) && !wasResentLater {
+			continue
+		}
+		if laterCount++; laterCount == e.topic.limits.Events {
+			return true
+		}
+	}
+	return false
+}
+
+// diskRead is a call of wamp.subscription.get_events.
+type diskRead struct {
+	host   *diskHost
+	topic  *diskTopic
+	sentAt int64
+	notice historyNotice
+	events []*diskEvent
+}
+
+func (x *diskRead) String() string {
+	return fmt.Sprintf("a read of %s on %s", x.topic.name, x.host.name)
+}
+
+// eventIn returns the event whose payload is part of text.
+func (r *diskScenario) eventIn(text string) *diskEvent {
+	_, text, _ = strings.Cut(text, eventIndexPrefix)
+	digits, _, _ := strings.Cut(text, ";")
+	index, err := strconv.Atoi(digits)
+	if err != nil {
+		panic(err)
+	}
+	return r.events[index]
+}
+
+// observeEffect records that e was delivered, stored or returned.
+func (r *diskScenario) observeEffect(e *diskEvent, effect string) {
+	e.effect = effect
+	if e.isRefused || e.requiredError != "" {
+		r.world.reportViolation("%v was %s, although it is refused", e, effect)
+	}
+}
+
+// observeSync tracks the events on the disk of h, and checks that those which it has deleted are still in two zones.
+func (r *diskScenario) observeSync(h *diskHost, changes []durable.Record) {
+	var deleted []*diskEvent
+	for _, c := range changes {
+		kind, _, _ := durable.ParseKey(c.Key)
+		switch e := h.eventsByKey[c.Key]; {
+		case kind != durable.KindTopicEvent:
+		case e == nil && c.Value != "":
+			e = r.eventIn(c.Value)
+			r.world.logf("%s syncs %v", h.name, e)
+			r.observeEffect(e, "stored")
+			h.eventsByKey[c.Key] = e
+			e.recordCounts[h.index]++
+		case e != nil && c.Value == "":
+			r.world.logf("%s deletes %v", h.name, e)
+			delete(h.eventsByKey, c.Key)
+			e.recordCounts[h.index]--
+			deleted = append(deleted, e)
+		}
+	}
+	for _, e := range deleted {
+		countIf(&r.counters.DeletionsChecked, r.checkZones(e, "after a deletion on "+h.name))
+	}
+}
+
+// discardDisk gives a stopped host a blank disk. Unless that is a fault, the other disks must still have each event in two zones.
+func (r *diskScenario) discardDisk(h *diskHost, isFault bool) {
+	r.installBlankDisk(h)
+	for _, e := range r.events {
+		if e.recordCounts[h.index] > 0 {
+			e.recordCounts[h.index] = 0
+			e.hasLostCopy = e.hasLostCopy || isFault
+			countIf(&r.counters.LostCopiesChecked, r.checkZones(e, "without the disk of "+h.name))
+		}
+	}
+}
+
+func (r *diskScenario) zoneCountOf(e *diskEvent) int {
+	return r.zonesWhere(func(h *diskHost) bool { return e.recordCounts[h.index] > 0 }).count()
+}
+
+// checkZones checks that an acknowledged event of a synced topic is on disks in two zones, or in one after a fault has destroyed
+// a copy. It reports whether the event has passed because of its copies.
+func (r *diskScenario) checkZones(e *diskEvent, when string) bool {
+	if !e.topic.isSynced || !e.isGuaranteed {
+		return false
+	}
+	zoneCount := r.zoneCountOf(e)
+	if zoneCount >= 2 || zoneCount == 1 && e.hasLostCopy {
+		return true
+	}
+	if !e.mayBeDisplaced() {
+		r.world.reportViolation("%v is synced in %d zones %s (records by node: %v)", e, zoneCount, when, e.recordCounts[:len(r.hosts)])
+	}
+	return false
+}
+
+// checkRepair checks that each event returns to two zones, after which disks in any zone may be destroyed again.
+func (r *diskScenario) checkRepair(hasCapacity bool) {
+	limit := replicaRepairTime
+	if r.hadDiskFault {
+		limit = spareCopyRepairTime
+	}
+	lacking := slices.Clone(r.events)
+	isRepaired := r.world.waitFor(limit, func() bool {
+		lacking = slices.DeleteFunc(lacking, func(e *diskEvent) bool {
+			return !e.isGuaranteed || e.topic.isSynced && !hasCapacity || r.zoneCountOf(e) >= 2 || e.mayBeDisplaced()
+		})
+		return len(lacking) == 0
+	})
+	if !isRepaired && !r.world.isAborted() {
+		e := lacking[0]
+		r.world.reportViolation("%v is not in two zones %v after all faults were repaired (records by node: %v)", e, limit, e.recordCounts[:len(r.hosts)])
+	}
+	if !isRepaired || !hasCapacity {
+		return
+	}
+	for _, e := range r.events {
+		if e.hasLostCopy && e.isGuaranteed && r.zoneCountOf(e) >= 2 {
+			countIf(&r.counters.RepairsChecked, e.topic.isSynced)
+			countIf(&r.counters.OrdinaryRepairsChecked, !e.topic.isSynced)
+		}
+		e.hasLostCopy = false
+	}
+	r.destroyedZone = 0
+}
+
+func (r *diskScenario) checkPublicationID(e *diskEvent, id float64) {
+	if e.publicationID != 0 && e.publicationID != id {
+		r.world.reportViolation("%v has the publication ids %.0f and %.0f", e, e.publicationID, id)
+	}
+	e.publicationID = id
+}
+
+func (r *diskScenario) checkAcknowledgement(e *diskEvent, x *diskPublisher, publicationID float64) {
+	w := r.world
+	e.ackedAt = w.now
+	e.isGuaranteed = e.topic.isSynced || r.outageCount <= 1
+	r.observeEffect(e, "acknowledged")
+	r.checkPublicationID(e, publicationID)
+	countIf(&r.counters.AcksChecked, r.checkZones(e, "at its PUBLISHED"))
+	countIf(&r.counters.WaitsInFaultsChecked, e.topic.isSynced && x.lastUnableAt < e.lastSentAt && (r.outageCount > 0 || r.hadDiskFault))
+	if x.usesDisks || r.outageCount > 0 || !r.isLoaded {
+		return
+	}
+	countIf(&r.counters.OrdinaryWaitsChecked, r.hadDiskFault)
+	if wait := time.Duration(w.now - e.lastSentAt); wait > maxOrdinaryAckWait {
+		w.reportViolation("%v has waited %v, although its session does not use disks and no node is unreachable", e, wait)
+	}
+}
+
+// checkRefusal checks that an ERROR has a cause, and that its publication has had no effect.
+func (r *diskScenario) checkRefusal(e *diskEvent, h *diskHost, uri any) {
+	isOverBudget := uri == wamp.ErrUnavailable && e.topic.isSynced && h.hasSmallBudget()
+	if uri != e.requiredError && !isOverBudget {
+		r.world.reportViolation("%s refuses %v with %v", h.name, e, uri)
+	}
+	countIf(&r.counters.BudgetRefusals, isOverBudget)
+	if e.attemptCount > 1 { // an earlier attempt may have been accepted
+		return
+	}
+	r.counters.RefusalsChecked++
+	e.isRefused = true
+	if e.effect != "" {
+		r.observeEffect(e, e.effect)
+	}
+}
+
+// mustAcknowledge reports whether the node of a publisher serves clients and, if the publisher needs them, is connected to
+// healthy disks in two zones.
+func (r *diskScenario) mustAcknowledge(x *diskPublisher) bool {
+	if !x.isConnected() || !x.host.acceptsClients() {
+		return false
+	}
+	return !x.usesDisks || r.zonesWhere(func(h *diskHost) bool {
+		return h.acceptsClients() && !h.hasSmallBudget() && r.world.now >= h.diskHealthyAt && r.areConnected(x.host, h)
+	}).count() >= 2
+}
+
+// checkWaitsRepeatedly checks how long each publisher's oldest publication has waited.
+func (r *diskScenario) checkWaitsRepeatedly() {
+	w := r.world
+	w.scheduleAfter(clusterPollInterval, r.checkWaitsRepeatedly)
+	for _, x := range r.publishers {
+		if len(x.unackedEvents) == 0 {
+			continue
+		}
+		if !r.mustAcknowledge(x) {
+			x.lastUnableAt = w.now
+		}
+		switch e := x.unackedEvents[0]; {
+		case w.now-max(e.lastSentAt, x.lastUnableAt, r.lastChangeAt) > int64(maxAckWait):
+			w.reportViolation("%s has not acknowledged %v within %v, although it reaches enough healthy nodes", x.host.name, e, maxAckWait)
+			x.reconnect()
+		case x.canMove && x.isConnected() && x.host.acceptsClients() && e.topic.isSynced && w.now-e.lastSentAt > int64(maxWaitBeforeGoodbye):
+			w.reportViolation("%s has sent neither PUBLISHED nor GOODBYE within %v for %v", x.host.name, maxWaitBeforeGoodbye, e)
+			x.reconnect()
+		}
+	}
+}
+
+func (r *diskScenario) checkRead(x *diskRead) {
+	w, t := r.world, x.topic
+	w.logf("%v returns %d events, with the notice %q", x, len(x.events), x.notice)
+	isReturned, latest := make(map[*diskEvent]bool, len(x.events)), map[*eventStream]*diskEvent{}
+	for _, e := range x.events {
+		r.observeEffect(e, "returned")
+		if previous := latest[e.stream]; isReturned[e] || e.topic != t {
+			w.reportViolation("%v has %v twice, or in the wrong topic", x, e)
+		} else if previous != nil && previous.number > e.number {
+			w.reportViolation("%v has %v after %v", x, e, previous)
+		}
+		isReturned[e] = true
+		latest[e.stream] = e
+	}
+	if len(x.events) > t.limits.Events || x.notice == noticeEvicted && len(t.events) <= t.limits.Events {
+		w.reportViolation("%v has %d of %d events and the notice %q, with per_topic=%d", x, len(x.events), len(t.events), x.notice, t.limits.Events)
+	}
+	if x.notice == noticeUnreachable {
+		return
+	}
+	r.counters.ReadsChecked++
+	countIf(&r.counters.ReadsInFaultsChecked, r.isLoaded && r.outageCount > 0)
+	for _, e := range t.events {
+		switch {
+		case !e.isGuaranteed || e.ackedAt >= x.sentAt:
+		case isReturned[e]:
+			countIf(&r.counters.EventsChecked, t.isSynced)
+			countIf(&r.counters.OrdinaryEventsChecked, !t.isSynced)
+		case len(x.events) == t.limits.Events && !slices.ContainsFunc(x.events, func(other *diskEvent) bool { return other.precedes(e) }):
+			// the returned events have displaced e
+		case x.notice == noticeEvicted && e.mayBeDisplaced():
+			r.counters.ExcusedDisplacements++
+			return
+		case r.mayNotKnowHolders(x.host, e):
+			r.counters.ExcusedUnknownNodes++
+			return
+		default:
+			w.reportViolation("%v lacks %v, with %d events and the notice %q (records by node: %v)", x, e, len(x.events), x.notice, e.recordCounts[:len(r.hosts)])
+			return
+		}
+	}
+}
+
+// mayNotKnowHolders reports whether e is on some disks, and the reader may not have met any of their nodes in this round.
+func (r *diskScenario) mayNotKnowHolders(reader *diskHost, e *diskEvent) bool {
+	return r.isLoaded && r.zoneCountOf(e) > 0 && !slices.ContainsFunc(r.hosts, func(h *diskHost) bool {
+		return e.recordCounts[h.index] > 0 && (h == reader || !reader.hasBlankDisk && !h.hasRejoined)
+	})
+}

@@ -1,0 +1,359 @@
+package sim
+
+import (
+	"fmt"
+	"math"
+	"math/bits"
+	"slices"
+	"time"
+
+	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/store/durable"
+	"kleeblatt/internal/wamp"
+)
+
+// A run with --disks checks the guarantee of the histories with disks=2, and that other histories survive the loss of a zone:
+//
+//	operator (disks.go, disks_faults.go) ─▶ nodes ◀─ publishers and readers (disks_clients.go)
+//	                                          │                 │
+//	                       disks (disks_storage.go) ─▶ checks (check_disks.go)
+//
+// The run consists of rounds. Each injects a few faults under load, repairs them all, and then reads every topic.
+
+const (
+	defaultDiskRunDuration = time.Minute
+	// diskRecoveryTime is how long a node may need to commit again after its disk was repaired.
+	diskRecoveryTime = 4500 * time.Millisecond
+	// spareCopyRepairTime is how long the nodes may take to copy events to a replica that has declined them.
+	spareCopyRepairTime = time.Minute + replicaRepairTime
+	// maxDiskEventBytes is the option bytes of the histories that displace events.
+	maxDiskEventBytes = 8 << 10
+	never             = math.MaxInt64
+)
+
+// zoneSet is a set of zones, with one bit for each.
+type zoneSet uint16
+
+func (s zoneSet) count() int { return bits.OnesCount16(uint16(s)) }
+
+// diskScenario is the scenario of a run with --disks.
+type diskScenario struct {
+	world      *World
+	counters   *diskCounters
+	hosts      []*diskHost
+	histories  route.TopicHistories
+	topics     []*diskTopic
+	events     []*diskEvent // all published events, by index
+	publishers []*diskPublisher
+	isLoaded   bool // the clients publish and read
+
+	blockedPairs [][2]*diskHost
+	// destroyedZone is the zone in which disks were destroyed since the last repair, if any. The guarantee allows only one.
+	destroyedZone zoneSet
+	// outageCount counts the partitions, stops and crashed zones of this round. Histories without disks survive one.
+	outageCount  int
+	hadDiskFault bool // in this round
+	lastChangeAt int64
+}
+
+// diskHost is a simulated host in a run with --disks.
+type diskHost struct {
+	*site
+	zoneName    string  // "" if the node has no zone
+	zone        zoneSet // a node without a zone has a bit of its own
+	budgetBytes int     // limits.synced_history_bytes; 0 selects the default, which a run never reaches
+
+	disk               *cachedDisk
+	eventsByKey        map[string]*diskEvent // the events that are synced to the disk
+	usualCommitLatency time.Duration
+	maxCommitLatency   time.Duration
+	isDiskStuck        bool
+	diskHealthyAt      int64  // the time from which the node has to commit without delay
+	runningCommit      func() // the job that the disk has yet to finish, or nil
+
+	isDraining bool
+	isRemoved  bool // the operator does not start this node again, except to scale up
+	hasLeft    bool // the last process has shut down gracefully, or was removed
+	// These are reset at the end of a round.
+	hasBlankDisk bool // the node has started without data, so it may not know the other nodes
+	hasRejoined  bool // the node has started after hasLeft, so the other nodes may not know it
+}
+
+func (h *diskHost) isRunning() bool      { return h.process != nil }
+func (h *diskHost) isMember() bool       { return !h.isRemoved }
+func (h *diskHost) acceptsClients() bool { return h.process != nil && h.process.isServing }
+func (h *diskHost) hasSmallBudget() bool { return h.budgetBytes > 0 }
+
+func (w *World) randomizeDiskParams(d *runParams) {
+	w.randomizeHistoryParams(d)
+	d.nodeCount = pickRandom(w.random, []int{2, 3, 3, 3, 4, 4, 5, 6})
+}
+
+func (w *World) runDiskScenario() Result {
+	r := &diskScenario{world: w, counters: &w.counters.diskCounters}
+	w.scenario = r
+	w.healthHistory.world = w
+	r.createHosts()
+	r.createTopics()
+	r.startPublishers()
+	r.readRepeatedly()
+	r.heal()
+	for w.now < w.endsAt && !w.isAborted() {
+		r.injectFaults()
+		r.heal()
+	}
+	return w.result()
+}
+
+func (r *diskScenario) createHosts() {
+	w := r.world
+	hasBudgets := w.withProbability(0.2)
+	for _, s := range w.sites {
+		s.clockSkew = 0
+		h := &diskHost{site: s, usualCommitLatency: pickRandom(w.random, []time.Duration{2 * time.Millisecond, 10 * time.Millisecond, healthyCommitLatency})}
+		h.maxCommitLatency = h.usualCommitLatency
+		if hasBudgets && w.withProbability(0.6) {
+			h.budgetBytes = 8<<10 + w.random.IntN(120<<10)
+		}
+		r.installBlankDisk(h)
+		r.hosts = append(r.hosts, h)
+	}
+	for r.zonesWhere((*diskHost).isMember).count() < 2 {
+		r.assignZones()
+	}
+	for _, h := range r.hosts {
+		w.logf("%s is in zone %q, with the budget %d", h.name, h.zoneName, h.budgetBytes)
+	}
+	labelledCount := len(r.hostsWhere(func(h *diskHost) bool { return h.zoneName != "" }))
+	countIf(&r.counters.RunsWithoutZones, labelledCount == 0)
+	countIf(&r.counters.RunsWithSomeZones, labelledCount > 0 && labelledCount < len(r.hosts))
+	countIf(&r.counters.RunsWithZones, labelledCount == len(r.hosts))
+}
+
+// assignZones gives the hosts no zones, equal zones, unequal zones, or zones on only some hosts.
+func (r *diskScenario) assignZones() {
+	w := r.world
+	layout, zoneCount := w.random.IntN(5), 2+w.random.IntN(2)
+	for i, h := range r.hosts {
+		zone := w.random.IntN(zoneCount)
+		if layout <= 2 {
+			zone = i % zoneCount
+		}
+		h.zoneName = fmt.Sprintf("%c", 'a'+zone)
+		h.zone = 1 << (maxHistoryHosts + zone)
+		if layout == 0 || layout == 4 && w.withProbability(0.4) {
+			h.zoneName = ""
+			h.zone = 1 << i
+		}
+	}
+}
+
+func (r *diskScenario) createTopics() {
+	add := func(prefix string, topicCount, disks, events, bytes int) {
+		limits := route.TopicLimits{Events: events, Bytes: bytes, MaxAge: time.Hour}
+		r.histories = append(r.histories, route.TopicHistory{Match: wamp.Prefix, Pattern: prefix, TopicLimits: limits, Disks: disks})
+		for i := range topicCount {
+			r.topics = append(r.topics, &diskTopic{name: fmt.Sprint(prefix, i), limits: limits, isSynced: disks > 0})
+		}
+	}
+	add(syncedTopicPrefix+"long.", 8, 2, route.MaxTopicHistoryEvents, 1<<20)
+	add(syncedTopicPrefix+"short.", 4, 2, 1+r.world.random.IntN(15), maxDiskEventBytes)
+	add(roomTopicPrefix, 6, 0, route.MaxTopicHistoryEvents, 1<<20)
+}
+
+func (r *diskScenario) installBlankDisk(h *diskHost) {
+	h.disk = &cachedDisk{random: r.world.random, onSync: func(changes []durable.Record) { r.observeSync(h, changes) }}
+	h.eventsByKey = map[string]*diskEvent{}
+	h.hasBlankDisk = true
+}
+
+// hostsWhere returns the matching hosts in random order.
+func (r *diskScenario) hostsWhere(is func(*diskHost) bool) []*diskHost {
+	hosts := slices.DeleteFunc(slices.Clone(r.hosts), func(h *diskHost) bool { return !is(h) })
+	r.world.random.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
+	return hosts
+}
+
+// randomHostWhere returns a matching host, or nil.
+func (r *diskScenario) randomHostWhere(is func(*diskHost) bool) *diskHost {
+	if hosts := r.hostsWhere(is); len(hosts) > 0 {
+		return hosts[0]
+	}
+	return nil
+}
+
+func (r *diskScenario) zonesWhere(is func(*diskHost) bool) (zones zoneSet) {
+	for _, h := range r.hosts {
+		if is(h) {
+			zones |= h.zone
+		}
+	}
+	return zones
+}
+
+func (r *diskScenario) configure(p *process, c *simnode.Config) {
+	w, h := r.world, r.hosts[p.site.index]
+	c.Realms = []string{durableRealm}
+	c.TokenLifetimes = nil
+	c.Histories = nil
+	c.Frame = nil
+	c.Rules = historyAuthRules
+	c.TopicHistories = r.histories
+	c.Zone = h.zoneName
+	c.Durable = true
+	c.Storage = h.disk
+	c.RetainFor = time.Hour
+	c.Ready = func() {
+		w.logf("%v is ready", p)
+		p.isServing = !h.isDraining
+		w.faultJournal.recordSiteUp(p.site)
+	}
+	c.Config = func(c *config.Config) {
+		w.adjustNodeConfig(c)
+		c.Limits.SyncedHistoryBytes = h.budgetBytes
+	}
+	c.Commit = func(job func()) {
+		h.runningCommit = job
+		r.finishCommitLater(h, p)
+	}
+}
+
+func (r *diskScenario) finishCommitLater(h *diskHost, p *process) {
+	r.world.scheduleAfter(r.world.randomDuration(h.maxCommitLatency/4, h.maxCommitLatency), func() {
+		switch job := h.runningCommit; {
+		case p.hasExited:
+		case h.isDiskStuck:
+			r.world.scheduleAfter(clusterPollInterval, func() { r.finishCommitLater(h, p) })
+		default:
+			h.runningCommit = nil
+			job()
+		}
+	})
+}
+
+func (r *diskScenario) afterIteration(*process) {}
+
+func (r *diskScenario) onProcessExit(p *process) {
+	w, h := r.world, r.hosts[p.site.index]
+	if err := p.simNode.Failure(); err != nil {
+		w.reportViolation("%v has exited: %v", p, err)
+	}
+	switch {
+	case h.isDiskStuck:
+	case p.shutdownComplete:
+		if err := p.simNode.Cluster().FlushStorage(); err != nil && h.disk.space == spaceAvailable {
+			w.reportViolation("%v cannot flush to a working disk: %v", p, err)
+		}
+	case h.runningCommit != nil:
+		r.interruptCommit(h)
+	}
+	h.runningCommit = nil
+	h.hasLeft = h.isDraining
+	h.isDraining = false
+	r.lastChangeAt = w.now
+}
+
+// interruptCommit ends a commit before its write, between its write and its sync, or after its sync.
+func (r *diskScenario) interruptCommit(h *diskHost) {
+	r.counters.InterruptedCommits++
+	if progress := r.world.random.IntN(3); progress > 0 {
+		h.disk.diesBeforeSync = progress == 1
+		h.runningCommit()
+		h.disk.diesBeforeSync = false
+	}
+}
+
+func (r *diskScenario) startHost(h *diskHost) {
+	if h.isRunning() {
+		return
+	}
+	h.hasRejoined = h.hasRejoined || h.hasLeft || h.isRemoved
+	h.isRemoved = false
+	h.powerOn()
+	h.start()
+}
+
+// startStoppedMembers starts the nodes in random order, with pauses in which the first ones may serve clients alone.
+func (r *diskScenario) startStoppedMembers() {
+	w := r.world
+	maxPause := pickRandom(w.random, []time.Duration{0, 300 * time.Millisecond, 3 * time.Second})
+	for _, h := range r.hostsWhere(func(h *diskHost) bool { return h.isMember() && !h.isRunning() }) {
+		r.startHost(h)
+		w.advanceRandomTime(0, maxPause)
+	}
+}
+
+func (r *diskScenario) areConnected(a, b *diskHost) bool {
+	return a.isRunning() && b.isRunning() &&
+		(a == b || !r.world.network.isTCPBlocked(a.site, b.site) && a.process.canReach(b.process) && b.process.canReach(a.process))
+}
+
+func (r *diskScenario) allMembersAreConnected() bool {
+	for _, a := range r.hosts {
+		for _, b := range r.hosts {
+			if a.isMember() && b.isMember() && !(a.acceptsClients() && r.areConnected(a, b)) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// heal ends a round. It repairs all faults, waits until the nodes have recovered, and reads every topic.
+func (r *diskScenario) heal() {
+	w := r.world
+	r.repairNetwork()
+	r.repairDisks()
+	w.waitFor(2*drainTimeout, func() bool { return !slices.ContainsFunc(r.hosts, func(h *diskHost) bool { return h.isDraining }) })
+	r.startStoppedMembers()
+	r.isLoaded = false
+	if !r.require(replicaRepairTime, "the nodes are not ready and connected", r.allMembersAreConnected) {
+		return
+	}
+	// A node at its budget confirms nothing, so publications may wait and copies may be missing for good.
+	hasCapacity := !slices.ContainsFunc(r.hosts, (*diskHost).hasSmallBudget)
+	if hasCapacity {
+		r.require(replicaRepairTime, "publications are not acknowledged", r.publishersAreIdle)
+	}
+	w.advanceRandomTime(time.Second, time.Second)
+	r.require(replicaRepairTime, "reads have the notice unreachable", r.readsAreComplete)
+	r.checkRepair(hasCapacity)
+	r.readAllTopics()
+	for _, h := range r.hosts {
+		w.waitFor(diskRecoveryTime, func() bool { return w.now >= h.diskHealthyAt })
+		h.hasBlankDisk = h.isRemoved
+		h.hasRejoined = false
+	}
+	r.outageCount = 0
+	r.hadDiskFault = false
+}
+
+// require waits for a condition that must hold after all faults were repaired.
+func (r *diskScenario) require(limit time.Duration, failure string, holds func() bool) bool {
+	if r.world.waitFor(limit, holds) {
+		return true
+	}
+	if !r.world.isAborted() {
+		r.world.reportViolation("%v after all faults were repaired, %s", limit, failure)
+	}
+	return false
+}
+
+// readsAreComplete reports whether a read on each node reaches all nodes. If not, it forgets the removed ones, as an operator would.
+func (r *diskScenario) readsAreComplete() bool {
+	for _, via := range r.hostsWhere((*diskHost).acceptsClients) {
+		if r.readIsComplete(via) {
+			continue
+		}
+		for _, h := range r.hosts {
+			if h.isRemoved {
+				countIf(&r.counters.ForgottenNodes, callSucceeded(r.world.callInNewSession(via.site, wamp.ProcedureForget, h.name)))
+			}
+		}
+		r.world.advanceRandomTime(time.Second, time.Second)
+		return false
+	}
+	return true
+}
