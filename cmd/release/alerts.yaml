@@ -210,6 +210,13 @@ groups:
         annotations:
           summary: "The settings of {{ $value }} peer(s) differ from those of {{ $labels.instance }}"
           description: Give all nodes the same settings, and reload them.
+      - alert: KleeblattZoneMissing
+        expr: kleeblatt_alarm{name="zone_missing"} > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Only some nodes in the cluster of {{ $labels.instance }} have a zone"
+          description: Set zone on every node. The command kleeblatt status lists the nodes without one.
 
   # Conditions that a node cannot report itself.
   - name: kleeblatt-calls

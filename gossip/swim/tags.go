@@ -144,7 +144,8 @@ func parseTags(m map[string]string) (tags, error) {
 	}
 	t.Proto, t.LinkAddr, t.LinkUnix, t.Tables, t.hasJoined = uint8(v), m[tagLinkAddr], m[tagLinkUnixSocket], m[tagTableReplication], m[tagJoined] != ""
 	t.Directory, t.Traits = m[tagSessionDirectory], m[tagTraits]
-	if t.Zone = m[tagZone]; t.Zone != "" && !ValidName(t.Zone) {
+	t.Zone = m[tagZone]
+	if t.Zone != "" && !ValidName(t.Zone) {
 		return tags{}, errInvalidTags
 	}
 	return t, nil

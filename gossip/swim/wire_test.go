@@ -414,3 +414,22 @@ func FuzzDecodeTags(f *testing.F) {
 		}
 	})
 }
+
+func TestZoneTag(t *testing.T) {
+	longest := strings.Repeat("z", NameMax)
+	for _, c := range []struct{ zone, linkAddr, problem string }{
+		{longest, "tls://[2001:db8:1111:2222:3333:4444:5555:6666]:7947", ""},
+		{"eu west", ":7947", "characters"},
+		{longest, strings.Repeat("a", maxLinkAddrBytes), "shorten"},
+	} {
+		config := Config{Name: "n1", OnEvent: func(Event) {}, Tags: Tags{
+			Life: Life{1, 1}, Zone: c.zone, LinkAddr: c.linkAddr, LinkUnix: strings.Repeat("u", maxLinkUnixSocketBytes), Traits: strings.Repeat("t", maxTraitsBytes),
+		}}
+		if err := config.validate(); (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
+			t.Errorf("zone %q: %v", c.zone, err)
+		}
+		if got, err := parseTags(tags{Tags: config.Tags}.encode()); (err == nil && got.Zone == c.zone) != ValidName(c.zone) {
+			t.Errorf("zone %q is parsed as %q, %v", c.zone, got.Zone, err)
+		}
+	}
+}

@@ -32,6 +32,7 @@ func (c *Cluster) Counters() Counters { return c.counters }
 // Report is a snapshot of the cluster loop, which other goroutines may read.
 type Report struct {
 	Counters
+	Zone   string              // this node's zone, or ""
 	Peers  []PeerReport        // the peers, in the order of their slots
 	Parts  []gossip.PartStatus // the status of each node's set, starting with this node's
 	Digest [16]byte            // the hash of the sets, which is equal on nodes that have converged
@@ -89,7 +90,7 @@ type PeerReport struct {
 func (c *Cluster) Report() Report {
 	g := c.Gossip()
 	r := Report{
-		Counters: c.counters, Parts: append([]gossip.PartStatus{g.Self()}, g.Parts()...), Digest: g.DigestRoot(),
+		Counters: c.counters, Zone: c.config.Zone, Parts: append([]gossip.PartStatus{g.Self()}, g.Parts()...), Digest: g.DigestRoot(),
 		Mesh: c.mesh.Stats(), Gossip: g.Stats(), Tables: c.tables.Stats(), Retention: c.retention.Stats(),
 		Sessions: c.directory.Len(), KeptTopics: c.roster.Topics(), Storage: c.storageReport(), Revocations: c.Revocations().Len(), Histories: c.topicHistories.Stats(),
 		UnknownEntries: c.tables.Unknown() + c.directory.Unknown() + c.presenceRooms.Unknown(), SessionClashes: c.directory.Clashes(),

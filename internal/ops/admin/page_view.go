@@ -19,6 +19,7 @@ type statusPageData struct {
 	Version       string       `json:"version"`
 	AcceptsTokens bool         `json:"token"`   // the port accepts admin tokens
 	Guarded       bool         `json:"-"`       // the page must ask for a token before it can show anything
+	HasZones      bool         `json:"-"`       // some node has a zone
 	Grade         string       `json:"grade"`   // the node's overall health: critical, warning or healthGradeNoAlarms
 	Summary       string       `json:"summary"` // a few sentences on the cluster's health
 	About         string       `json:"about"`   // a sentence on this node's readiness
@@ -39,6 +40,7 @@ type pageAlarm struct {
 // pageNode describes a node, and this node's link to it, for the status page.
 type pageNode struct {
 	Name  string `json:"name"`
+	Zone  string `json:"zone,omitempty"`
 	State string `json:"state"` // a state from nodeStates, or "self"
 	Label string `json:"label"` // the state for display
 	Lasts string `json:"lasts"` // how long the node has been in its state, or "" if that is unknown
@@ -97,8 +99,8 @@ func newStatusPageData(h *handler, check *ClusterCheck, meter *linkRateMeter) st
 	p := statusPageData{
 		Node: s.Node, Version: c.Version, AcceptsTokens: h.loadTokens != nil && h.operator != nil,
 		Grade: healthGradeNoAlarms, Summary: summary, About: readinessSentence(&s), Alarms: []pageAlarm{},
-		Nodes:   []pageNode{{Name: s.Node, State: "self", Label: "this node", Sessions: s.Sessions, UnlinkedPeers: []string{}}},
-		Plugins: pagePlugins(c.Plugins),
+		Nodes:   []pageNode{{Name: s.Node, Zone: s.Zone, State: "self", Label: "this node", Sessions: s.Sessions, UnlinkedPeers: []string{}}},
+		Plugins: pagePlugins(c.Plugins), HasZones: s.hasZones(),
 	}
 	switch {
 	case len(alarms) > 0: // the most urgent alarm comes first
@@ -120,6 +122,7 @@ func newStatusPageData(h *handler, check *ClusterCheck, meter *linkRateMeter) st
 			d.Lasts = alarm.FormatDuration(check.At.Sub(n.Since))
 		}
 		if i := slices.IndexFunc(s.Members, func(m Member) bool { return m.Name == n.Name }); i >= 0 {
+			d.Zone = s.Members[i].Zone
 			d.Link, d.Via, d.RTTus = s.Members[i].Link, s.Members[i].Via, s.Members[i].RTTus
 		}
 		if i := slices.IndexFunc(c.Links, func(l LinkCounters) bool { return l.Node == n.Name }); i >= 0 {

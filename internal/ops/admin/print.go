@@ -3,6 +3,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -35,26 +36,38 @@ func (s *Status) Print(out io.Writer) error {
 		setsByOwner[p.Owner] = p
 	}
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NODE\tSTATE\tLINK\tRTT\tENTRIES\tVERSION\tEPOCH")
-	printRow := func(name, state, link, rtt string, epoch uint64) {
+	hasZones := s.hasZones()
+	zoneCell := func(zone string) string {
+		if !hasZones {
+			return ""
+		}
+		return "\t" + cmp.Or(zone, "-")
+	}
+	fmt.Fprintln(w, "NODE\tSTATE\tLINK\tRTT\tENTRIES\tVERSION\tEPOCH"+zoneCell("ZONE"))
+	printRow := func(name, zone, state, link, rtt string, epoch uint64) {
 		entries, version := "-", "-"
 		if p, ok := setsByOwner[name]; ok {
 			entries, version = fmt.Sprint(p.Entries), fmt.Sprint(p.Version)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%d\n", name, state, link, rtt, entries, version, epoch)
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\t%d%s\n", name, state, link, rtt, entries, version, epoch, zoneCell(zone))
 	}
-	printRow(s.Node, "self", "-", "-", s.Epoch)
+	printRow(s.Node, s.Zone, "self", "-", "-", s.Epoch)
 	for _, m := range s.Members {
 		rtt := "-"
 		if m.RTTus > 0 {
 			rtt = (time.Duration(m.RTTus) * time.Microsecond).String()
 		}
-		printRow(m.Name, m.State, m.Link, rtt, m.Epoch)
+		printRow(m.Name, m.Zone, m.State, m.Link, rtt, m.Epoch)
 	}
 	for _, name := range s.AbsentHistoryNodes {
 		if !slices.ContainsFunc(s.Members, func(m Member) bool { return m.Name == name }) {
-			fmt.Fprintf(w, "%s\tabsent\tnone\t-\t-\t-\t-\n", name)
+			fmt.Fprintf(w, "%s\tabsent\tnone\t-\t-\t-\t-%s\n", name, zoneCell(""))
 		}
 	}
 	return w.Flush()
+}
+
+// hasZones reports whether this node or a peer has a zone.
+func (s *Status) hasZones() bool {
+	return s.Zone != "" || slices.ContainsFunc(s.Members, func(m Member) bool { return m.Zone != "" })
 }

@@ -26,6 +26,7 @@ type Source interface {
 // Status is the node's view of the cluster. It is the JSON response of /cluster.
 type Status struct {
 	Node    string        `json:"node"`
+	Zone    string        `json:"zone,omitempty"`
 	Epoch   uint64        `json:"epoch"` // the epoch of this node's incarnation
 	Ready   bool          `json:"ready"`
 	Members []Member      `json:"members"` // the other nodes
@@ -48,6 +49,7 @@ type Status struct {
 // Member describes a peer.
 type Member struct {
 	Name  string `json:"name"`
+	Zone  string `json:"zone,omitempty"`
 	Epoch uint64 `json:"epoch"` // the epoch of the peer's incarnation
 	// State is reachable, suspect, hidden, gone (also after a graceful shutdown) or forgotten.
 	State string `json:"state"`

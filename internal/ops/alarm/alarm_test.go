@@ -79,6 +79,7 @@ func TestEachAlarm(t *testing.T) {
 		{"memory_short", "", "the node is using 1000 MiB of its 1024 MiB", func(f *Facts) { f.Memory = 1000 << 20 }},
 		{"clock_ahead", "n2", "the clock of node n2 is 1 min 30 s ahead", func(f *Facts) { f.Nodes[0].ClockAhead = 90 * time.Second }},
 		{"settings_differ", "n2", "node n2 has different settings from this node: roles, users", func(f *Facts) { f.Nodes[0].Differs = []string{"roles", "users"} }},
+		{"zone_missing", "", "these have none: n1, n3", func(f *Facts) { f.Nodes[0].Zone = "a" }},
 	}
 	tested := map[string]bool{}
 	for _, c := range causes {
@@ -219,5 +220,27 @@ func TestNoNewAlarmDuringShutdown(t *testing.T) {
 	f.Now, f.Ending, f.Nodes[0].State, f.Nodes[1].State = noon, true, Unreachable, Crashed
 	if began, _ := new(Tracker).Update(f); len(began) > 0 {
 		t.Errorf("%+v", began)
+	}
+}
+
+func TestMissingZones(t *testing.T) {
+	const prefix = "some nodes have a zone, but these have none: "
+	for _, c := range []struct {
+		zone  string
+		peers []Node
+		want  string
+	}{
+		{"", []Node{{Name: "n2", IgnoresZones: true}}, ""},
+		{"a", nil, ""},
+		{"a", []Node{{Name: "n2", Zone: "a"}, {Name: "n3", Zone: "b"}}, ""},
+		{"a", []Node{{Name: "n2", State: Left}, {Name: "n3", State: Unknown}}, ""},
+		{"", []Node{{Name: "n2", Zone: "a", State: Left}}, ""},
+		{"a", []Node{{Name: "n2"}, {Name: "n3", Zone: "b"}}, prefix + "n2"},
+		{"a", []Node{{Name: "n2", IgnoresZones: true}}, prefix + "n2. Histories are placed without zones while a node runs release 0.4 or older"},
+	} {
+		f := Facts{Name: "n1", Zone: c.zone, Nodes: c.peers}
+		if got := f.describeMissingZones(); got != c.want {
+			t.Errorf("zone %q with the peers %+v: got %q, want %q", c.zone, c.peers, got, c.want)
+		}
 	}
 }

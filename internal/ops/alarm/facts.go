@@ -9,6 +9,7 @@ import (
 type Facts struct {
 	Now   time.Time
 	Name  string // this node's name
+	Zone  string // this node's zone, or ""
 	Nodes []Node // the peers, sorted by name
 	// Advertised is the gossip address that the node advertises.
 	Advertised string
@@ -97,6 +98,9 @@ type Node struct {
 
 	SlowLink bool   // the link to the peer has been full for most of the last few seconds
 	Dropped  uint64 // events for the peer that were dropped because its link was full
+
+	Zone         string // "" if the peer has no zone
+	IgnoresZones bool   // the peer runs release 0.4 or older
 
 	ClockAhead time.Duration // how far the peer's clock is ahead of this node's, if that is significant; else 0
 	Differs    []string      // the settings that should be equal on all nodes, but differ between the peer and this node

@@ -127,7 +127,7 @@ var rules = []rule{
 	}, {
 		name: "history_lost", severity: Warning,
 		remedyText: "Reads of the affected topics have no notice. Restore a backup, or publish the events again from your own records. " +
-			"Run each node on a machine of its own, or make the realm durable",
+			"Run each node on a machine of its own, set zone, or make the realm durable",
 		detectConditions: func(f, _ *Facts, found func(condition)) {
 			if len(f.NodesLostTogether) > 0 {
 				found(condition{text: "histories with per_topic may have lost both copies of some topics, because these nodes were lost " +
@@ -365,7 +365,44 @@ var rules = []rule{
 				}
 			}
 		},
+	}, {
+		name: "zone_missing", severity: Warning, raiseAfter: startupGracePeriod,
+		remedyText: "Upgrade those nodes if necessary, set zone on them, and restart them one at a time. Until then, losing one zone can " +
+			"lose both copies of an event",
+		detectConditions: func(f, _ *Facts, found func(condition)) {
+			if text := f.describeMissingZones(); text != "" {
+				found(condition{text: text})
+			}
+		},
 	},
+}
+
+// describeMissingZones names the running nodes without a zone if another one has a zone, and otherwise returns "".
+func (f *Facts) describeMissingZones() string {
+	var names []string
+	if f.Zone == "" {
+		names = append(names, f.Name)
+	}
+	anyHasZone, anyIgnoresZones := f.Zone != "", false
+	for _, n := range f.Nodes {
+		switch {
+		case n.State != Reachable:
+		case n.Zone != "":
+			anyHasZone = true
+		default:
+			names = append(names, n.Name)
+			anyIgnoresZones = anyIgnoresZones || n.IgnoresZones
+		}
+	}
+	if !anyHasZone || len(names) == 0 {
+		return ""
+	}
+	slices.Sort(names)
+	text := "some nodes have a zone, but these have none: " + strings.Join(names, ", ")
+	if anyIgnoresZones {
+		text += ". Histories are placed without zones while a node runs release 0.4 or older"
+	}
+	return text
 }
 
 // addressHint returns a sentence that advises checking the peer's advertise setting, or "" if a link to the peer has

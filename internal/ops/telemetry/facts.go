@@ -26,6 +26,7 @@ func (s *Sample) Facts() alarm.Facts {
 		TokenKeyURLs: s.BadKeyURLs,
 		SilentSeeds:  s.SilentSeeds, UnusableSeeds: s.UnusableSeeds, Advertised: s.Advertised,
 	}
+	f.Zone = s.Cluster.Zone
 	f.Workers = len(s.Workers)
 	f.KeylessIssuers = s.KeylessIssuers
 	f.NodesLostTogether = s.Cluster.Histories.NodesLostTogether
@@ -74,7 +75,7 @@ func (s *Sample) Facts() alarm.Facts {
 		f.Nodes = append(f.Nodes, alarm.Node{
 			Name: p.Name, State: peerAlarmState(p), Since: s.At.Add(-p.Age), Why: p.Problem, Sessions: p.Sessions, Apart: p.Unlinked,
 			ClockAhead: p.ClockAhead, Differs: p.SettingsDiffer, SlowLink: p.Slow, Dropped: p.Stats.Dropped,
-			Advertised: p.Advertised, NeverProbed: p.NeverProbed, NeverLinked: p.AddressUntried,
+			Advertised: p.Advertised, NeverProbed: p.NeverProbed, NeverLinked: p.AddressUntried, Zone: p.Zone, IgnoresZones: p.IgnoresZones,
 		})
 	}
 	for _, name := range s.Cluster.Histories.AbsentNodes {

@@ -85,6 +85,7 @@ func (s *Sample) CallP99() time.Duration {
 // Status converts the sample to the response of /cluster, without the summary and the alarms.
 func (s *Sample) Status() admin.Status {
 	status := admin.Status{Node: s.Name, Epoch: s.Epoch, Ready: s.Readiness.Ready, Parts: orSetStatuses(s.Cluster.Parts), Digest: hex.EncodeToString(s.Cluster.Digest[:])}
+	status.Zone = s.Cluster.Zone
 	if caveat := s.Readiness.Caveat(); caveat != "" {
 		status.Reasons = []string{caveat}
 	}
@@ -94,7 +95,7 @@ func (s *Sample) Status() admin.Status {
 	for i := range s.Cluster.Peers {
 		p := &s.Cluster.Peers[i]
 		status.Members = append(status.Members, admin.Member{
-			Name: p.Name, Epoch: p.Life.Epoch, State: p.StateName(), Link: p.Link, Via: p.Via, RTTus: p.RTT.Microseconds(),
+			Name: p.Name, Zone: p.Zone, Epoch: p.Life.Epoch, State: p.StateName(), Link: p.Link, Via: p.Via, RTTus: p.RTT.Microseconds(),
 		})
 	}
 	status.AbsentHistoryNodes = s.Cluster.Histories.AbsentNodes

@@ -138,7 +138,7 @@ var testsMayImport = map[string][]string{
 	"internal/testing/conformance": {"internal/node", "internal/node/config", "internal/client", "internal/wamp/codec", "internal/wamp", "internal/auth", "internal/ops/admin"},
 	"internal/testing/reference":   {"internal/node/config"},
 	"internal/client/bench":        {"internal/node", "internal/node/config"}, // real routers in process
-	"cmd/kleeblatt":                {"cmd/release", "internal/wamp/codec", "transport/client", "golang.org/x/sys", "github.com/golang-jwt/jwt/v5", "github.com/goccy/go-yaml"},
+	"cmd/kleeblatt":                {"chaos/degrade", "cmd/release", "internal/wamp/codec", "transport/client", "golang.org/x/sys", "github.com/golang-jwt/jwt/v5", "github.com/goccy/go-yaml"},
 	"cmd/release":                  {"internal/node/config", "internal/ops/alarm", "github.com/goccy/go-yaml"}, // yaml: the alert rules
 	// These tests run whole nodes with chaos/simnode/simtest.
 	"internal/cluster":                  {"internal/ops/alarm", "internal/auth", "internal/store/boltstore", "internal/wamp/codec", "internal/node/config", "internal/client/resume"},
@@ -146,7 +146,7 @@ var testsMayImport = map[string][]string{
 	"internal/router/metaapi":           {"internal/node/config", "internal/router/hook", "transport"},
 	"internal/store/eventstore":         {"gossip/swim", "internal/auth", "internal/wamp/codec", "internal/node/config", "internal/router/route", "internal/router/worker", "transport"},
 	"internal/store/revocation/replica": {"internal/router/tables", "internal/wamp", "transport"},
-	"internal/store/pertopic":           {"internal/cluster", "internal/wamp/codec", "internal/node/config", "internal/store/eventstore", "internal/router/worker", "transport"},
+	"internal/store/pertopic":           {"internal/cluster", "gossip/swim", "internal/wamp/codec", "internal/node/config", "internal/store/eventstore", "internal/router/worker", "transport"},
 	"internal/store/handover":           {"internal/wamp/codec", "internal/router/route", "internal/wamp", "transport"},
 }
 

@@ -46,9 +46,10 @@ const isUp = (n) => n.state === "self" || n.state === "reached";
 
 /** @type {Table<NodeRow>} */
 const nodes = new Table("nodes", {
-  key: (n) => n.name, sort: "state", filter: "Filter by name, state or link",
+  key: (n) => n.name, sort: "state", filter: "Filter by name, zone, state or link",
   columns: [
     {key: "node", title: "Node", value: (n) => n.name, text: (n) => nodeName(n.name), width: 10.5, link: (n) => isUp(n) ? link("sessions", {q: n.name}) : ""},
+    {key: "zone", title: "Zone", value: (n) => n.zone, width: 7, class: "medium", optional: true},
     {key: "state", title: "State", value: (n) => stateOf(n).rank + 1, tone: (n) => "wrap sign " + stateOf(n).tone,
       text: (n) => stateOf(n).label + (isUp(n) || !n.lasts ? "" : ` (${n.lasts})`)},
     {key: "sessions", title: "Sessions", value: (n) => isUp(n) ? n.sessions : undefined, format: count, width: 5.4},

@@ -15,6 +15,7 @@ import {linkWith, params, replace} from "./route.js";
  * @property {(row: T) => string} [tone] the cell's class
  * @property {number} [width] in rem; text columns without one share the remaining space
  * @property {string} [class] "minor" and "medium" hide the column in narrower windows
+ * @property {boolean} [optional] the column is hidden while no row has a value in it
  * @property {boolean} [exact] the value is exact even in an estimated row
  */
 
@@ -87,6 +88,8 @@ export class Table {
     this.#sort = columnOf(sort) ? sort : this.#options.sort;
     const sorted = columnOf(this.#sort) ?? columns[0], descending = this.#sort.startsWith("-");
     columns.forEach((c, i) => setAttribute(this.#headers[i], "aria-sort", c !== sorted ? "" : descending ? "descending" : "ascending"));
+    const unused = columns.map((c) => !!c.optional && rows.every((row) => c.value(row) === undefined));
+    columns.forEach((_, i) => this.#headers[i].toggleAttribute("hidden", unused[i]));
     if (document.activeElement !== this.#filter) this.#filter.value = q;
 
     const words = q.toLowerCase().split(/\s+/);
@@ -110,6 +113,7 @@ export class Table {
       setAttribute(tr, "class", current.has(key(row)) ? "" : "gone");
       setAttribute(tr, "aria-current", key(row) === select ? "true" : "");
       columns.forEach((c, i) => this.#fill(/** @type {HTMLElement} */ (tr.children[i]), c, row, c === sorted ? largest : 0));
+      columns.forEach((_, i) => tr.children[i].toggleAttribute("hidden", unused[i]));
     });
     setText(this.#total, (held ? "Order paused · " : "") + (q ? `${found.length} of ` : "") + rows.length + (rows.length === 1 ? " row" : " rows"));
     setNote(this.#empty, order.length ? "" : q ? "No row matches the filter." : "There is no activity.");

@@ -3,7 +3,7 @@
 /**
  * @typedef {{name: string, about?: string, severity: string, since: string, text: string, remedy: string, lasts: string}} Alarm
  * @typedef {{name: string, state: string, label: string, lasts: string, sessions: number, apart: string[], link: string,
- *   via: string, rtt_us: number, traffic: number, lost: number, missed: boolean}} Member
+ *   via: string, rtt_us: number, traffic: number, lost: number, missed: boolean, zone?: string}} Member
  * @typedef {{name: string, evaluated: number, average_us: number, refused: number, dropped: number, changed: number, failed: number}} Plugin
  * @typedef {{node: string, version: string, token: boolean, grade: string, summary: string, about: string, alarms: Alarm[],
  *   nodes: Member[], plugins: Plugin[]}} Status
