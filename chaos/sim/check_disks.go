@@ -78,11 +78,12 @@ func (e *diskEvent) mayBeDisplaced() bool {
 
 // diskRead is a call of wamp.subscription.get_events.
 type diskRead struct {
-	host   *diskHost
-	topic  *diskTopic
-	sentAt int64
-	notice historyNotice
-	events []*diskEvent
+	host           *diskHost
+	topic          *diskTopic
+	sentAt         int64
+	isDuringFaults bool
+	notice         historyNotice
+	events         []*diskEvent
 }
 
 func (x *diskRead) String() string {
@@ -290,7 +291,7 @@ func (r *diskScenario) checkRead(x *diskRead) {
 		return
 	}
 	r.counters.ReadsChecked++
-	countIf(&r.counters.ReadsInFaultsChecked, r.isLoaded && r.outageCount > 0)
+	countIf(&r.counters.ReadsInFaultsChecked, x.isDuringFaults)
 	for _, e := range t.events {
 		switch {
 		case !e.isGuaranteed || e.ackedAt >= x.sentAt:
@@ -302,7 +303,7 @@ func (r *diskScenario) checkRead(x *diskRead) {
 		case x.notice == noticeEvicted && e.mayBeDisplaced():
 			r.counters.ExcusedDisplacements++
 			return
-		case r.mayNotKnowHolders(x.host, e):
+		case r.mayNotKnowHolders(x, e):
 			r.counters.ExcusedUnknownNodes++
 			return
 		default:
@@ -312,9 +313,15 @@ func (r *diskScenario) checkRead(x *diskRead) {
 	}
 }
 
-// mayNotKnowHolders reports whether e is on some disks, and the reader may not have met any of their nodes in this round.
-func (r *diskScenario) mayNotKnowHolders(reader *diskHost, e *diskEvent) bool {
-	return r.isLoaded && r.zoneCountOf(e) > 0 && !slices.ContainsFunc(r.hosts, func(h *diskHost) bool {
-		return e.recordCounts[h.index] > 0 && (h == reader || !reader.hasBlankDisk && !h.hasRejoined)
-	})
+// mayNotKnowHolders reports whether the node of a read during faults may not have met any node whose disk has e. If no disk has
+// e, that applies to the nodes with the events that have displaced it.
+func (r *diskScenario) mayNotKnowHolders(x *diskRead, e *diskEvent) bool {
+	mayBeUnknown := func(h *diskHost) bool { return h != x.host && (x.host.hasBlankDisk || h.hasRejoined) }
+	switch {
+	case !x.isDuringFaults:
+		return false
+	case r.zoneCountOf(e) == 0:
+		return e.mayBeDisplaced() && slices.ContainsFunc(r.hosts, mayBeUnknown)
+	}
+	return !slices.ContainsFunc(r.hosts, func(h *diskHost) bool { return e.recordCounts[h.index] > 0 && !mayBeUnknown(h) })
 }

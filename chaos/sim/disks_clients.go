@@ -188,7 +188,7 @@ func (r *diskScenario) read(h *diskHost, t *diskTopic, done func(*diskRead)) *js
 	w, c := r.world, r.world.connectJSON(h.site, durableRealm)
 	c.onEvent = func([]any) {}
 	c.request(func(subscribed []any) {
-		x := &diskRead{host: h, topic: t, sentAt: w.now}
+		x := &diskRead{host: h, topic: t, sentAt: w.now, isDuringFaults: r.isLoaded && r.outageCount > 0}
 		c.request(func(reply []any) {
 			c.conn.close()
 			r.parseRead(x, reply)

@@ -30,6 +30,11 @@ func (r *diskScenario) injectFaults() {
 			w.advanceRandomTime(0, 2*time.Second)
 		}
 	}
+	if r.hadDiskFault && w.withProbability(0.5) { // the nodes merge their copies while disks still fail
+		r.repairNetwork()
+		r.startStoppedMembers()
+		w.advanceRandomTime(time.Second, 3*time.Second)
+	}
 }
 
 func (r *diskScenario) breakDisk() {
