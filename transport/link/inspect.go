@@ -62,6 +62,9 @@ func (m *Machine) Lane(i int) (s LaneStatus) {
 // Paused reports whether an outgoing lane has paused its senders.
 func (m *Machine) Paused(lane uint8) bool { return m.sendLanes[lane].isPaused }
 
+// StoppedByPeer reports whether the link is up, and the peer has asked this node to stop sending data.
+func (m *Machine) StoppedByPeer() bool { return m.state == Up && m.sendLanes[1].stoppedByPeer }
+
 // Records returns the number of records that an outgoing lane has accepted for the peer's current
 // incarnation. A frame takes one record for each 64 KiB.
 func (m *Machine) Records(lane uint8) uint64 { return m.sendLanes[lane].nextRecordNumber - 1 }

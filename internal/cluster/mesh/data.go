@@ -13,6 +13,9 @@ const (
 	// backpressureReportInterval is how often the DataHandler is notified that a link under backpressure is making progress.
 	// Workers wait far longer before they consider the link stuck.
 	backpressureReportInterval = int64(20 * time.Millisecond)
+	// maxCreditWait is how long a peer that withholds flow-control credit counts as making progress. Such a peer is working
+	// through its backlog, unless one of its workers hangs.
+	maxCreditWait = int64(10 * time.Second)
 	// budgetCheckInterval is how often the total size of all link windows is checked against the budget. In between,
 	// the windows grow by one loop iteration's input at most.
 	budgetCheckInterval = int64(10 * time.Millisecond)
@@ -46,7 +49,8 @@ type laneFlowControl struct {
 	reusedInput    link.Input // the input to the link, reused for every frame
 	fullLaneBits   uint32     // a bit for each lane that lacks window space or flow-control credit
 	lastAckedCount uint64     // the number of acknowledged records when the handler was last notified of backpressure
-	ackedAt        int64
+	ackedAt        int64      // when lastAckedCount was set
+	reportedAt     int64      // when the handler was last notified of backpressure
 	overBudget     bool
 	// congestionNanos grows by the time during which some lane is under backpressure, and shrinks by the time during
 	// which none is. congestionUpdatedAt is when it was last updated.
@@ -161,7 +165,7 @@ func (p *Peer) setLaneFull(lane uint8, full bool) {
 	l.congestionNanos, l.congestionUpdatedAt = p.congestionNanos(), p.mesh.loop.Now()
 	l.fullLaneBits = after
 	if (before != 0) != (after != 0) {
-		l.lastAckedCount, l.ackedAt = p.ackedFrameCount(), p.mesh.loop.Now()
+		l.lastAckedCount, l.ackedAt, l.reportedAt = p.ackedFrameCount(), p.mesh.loop.Now(), p.mesh.loop.Now()
 		p.dataHandler.Full(l.fullLaneBits != 0)
 	}
 }
@@ -178,11 +182,19 @@ func (p *Peer) congestionNanos() int64 {
 // Slow reports whether the link is up, but has been under backpressure for most of the last few seconds.
 func (p *Peer) Slow() bool { return p.State() == link.Up && p.congestionNanos() >= slowLinkThreshold }
 
+// reportProgress notifies the handler that a full link is not stuck.
 func (p *Peer) reportProgress(now int64) {
-	if l := &p.laneFlowControl; now-l.ackedAt >= backpressureReportInterval && p.ackedFrameCount() != l.lastAckedCount {
-		l.lastAckedCount, l.ackedAt = p.ackedFrameCount(), now
-		p.dataHandler.Full(true)
+	l := &p.laneFlowControl
+	if now-l.reportedAt < backpressureReportInterval {
+		return
 	}
+	if acked := p.ackedFrameCount(); acked != l.lastAckedCount {
+		l.lastAckedCount, l.ackedAt = acked, now
+	} else if !p.link.StoppedByPeer() || now-l.ackedAt >= maxCreditWait {
+		return
+	}
+	l.reportedAt = now
+	p.dataHandler.Full(true)
 }
 
 // Stopped reports whether this node has paused the peers' data by withholding flow-control credit; see SetStopped.

@@ -1,6 +1,7 @@
 package mesh_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -92,6 +93,56 @@ func TestSlowLink(t *testing.T) {
 		}
 		if !ok || a.Member("b").Link().Slow() {
 			t.Errorf("%s: %d published, %d received, %d dropped, %d gaps", c.name, published, received, dropped, notices)
+		}
+	}
+}
+
+// A worker of the peer does not run for a while, so the peer withholds credit. Afterwards that worker is slower than the
+// publisher, which offers 10 MB/s.
+func TestPublishersWaitForABusyPeer(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		name       string
+		stall      time.Duration
+		losesEvent bool
+	}{
+		{"a backlog", 5 * time.Second, false},
+		{"a worker that hangs", 13 * time.Second, true},
+	} {
+		w := simtest.NewWorld(t, 2)
+		w.Configure = func(n *simnode.Config) {
+			n.Config = func(n *config.Config) { n.LaneConnections = config.LanesOff }
+			n.Link = func(l *link.Config) { l.Window = 4 << 20 }
+		}
+		w.StartCluster(2, "a", "b")
+		publisher, subscriber := w.Join(w.Nodes[0], 0), w.Join(w.Nodes[1], 1)
+		var published, received uint64
+		subscriber.OnEvent(func(*codec.Message) { received++ })
+		subscriber.Send(codec.AppendSubscribeWithOptions(nil, simtest.Serializer, 1, &codec.SubscribeOptions{}, "t.x"))
+		w.Advance(time.Second)
+		offer := func(d time.Duration) (dropped uint64) {
+			for range d / (10 * time.Millisecond) {
+				if !publisher.Loop.Paused[publisher.Conn] {
+					published++
+					publisher.Send(codec.AppendPublish(nil, simtest.Serializer, published, nil, "t.x", simtest.Number(published, 100_000)))
+				}
+				w.Advance(10 * time.Millisecond)
+			}
+			return w.Nodes[0].Member("b").Link().Stats().Dropped
+		}
+		w.Loops = slices.DeleteFunc(w.Loops, func(l *simtest.Loop) bool { return l == subscriber.Loop })
+		if dropped := offer(c.stall); (dropped > 0) != c.losesEvent {
+			t.Errorf("%s: %d events were dropped during the stall", c.name, dropped)
+		}
+		var dropped []uint64
+		for range 12 {
+			subscriber.Loop.Turn()
+			dropped = append(dropped, offer(300*time.Millisecond))
+		}
+		w.Loops = append(w.Loops, subscriber.Loop)
+		w.Advance(time.Second)
+		if final := dropped[len(dropped)-1]; final != dropped[len(dropped)/2] || received+final != published {
+			t.Errorf("%s: %d published, %d received, and while the peer was working, the drops were %v", c.name, published, received, dropped)
 		}
 	}
 }

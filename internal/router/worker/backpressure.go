@@ -208,8 +208,8 @@ func (w *Worker) setLinkPauseTimer(node uint8, at int64) {
 	}
 }
 
-// onLinkPauseTimer resumes the senders of a link that has made no progress for fullLinkPauseNanos. Events that do not fit in its
-// window are then dropped and counted.
+// onLinkPauseTimer resumes the senders of a link that has made no progress for fullLinkPauseNanos. Until it moves again,
+// events that do not fit in its window are dropped and counted.
 func (w *Worker) onLinkPauseTimer(node uint8) {
 	w.peers.hasPauseTimer.Remove(node)
 	switch e := w.pauses.recordsByReceiver[linkReceiverKey(node)]; {

@@ -12,10 +12,7 @@ type peerStates struct {
 	unreachableNodes   broker.NodeSet // the nodes that are unreachable
 	nodesWithFullLink  broker.NodeSet // the nodes whose link is full, and for which senders are paused
 	nodesWithStuckLink broker.NodeSet // the nodes whose full link has made no progress, so senders no longer wait
-	// stuckButProgressing holds the stuck nodes whose link has since sent some data. Sessions that change the routing
-	// tables are paused for these nodes, because table changes cannot be dropped. Other senders are not.
-	stuckButProgressing broker.NodeSet
-	hasPauseTimer       broker.NodeSet // the nodes for which a linkPauseTimer is set
+	hasPauseTimer      broker.NodeSet // the nodes for which a linkPauseTimer is set
 
 	// The state that pickUntriedCallee uses while it selects a callee.
 	triedCallees []uint64 // the callees that have refused the call
@@ -38,23 +35,22 @@ func (p *peerStates) allReachable() bool {
 	return p.unreachableNodes.Empty() && p.nodesWithStuckLink.Empty()
 }
 
+// onLinkFull records that a link has become full, or that a full link makes progress. Senders wait for a stuck link again
+// as soon as it moves, because it would never drain while they send at full speed.
 func (p *peerStates) onLinkFull(node uint8) {
-	if p.isReachable(node) {
+	if !p.unreachableNodes.Has(node) {
+		p.nodesWithStuckLink.Remove(node)
 		p.nodesWithFullLink.Add(node)
-	} else if p.nodesWithStuckLink.Has(node) {
-		p.stuckButProgressing.Add(node)
 	}
 }
 
 func (p *peerStates) onLinkStuck(node uint8) {
 	p.nodesWithFullLink.Remove(node)
-	p.stuckButProgressing.Remove(node)
 	p.nodesWithStuckLink.Add(node)
 }
 
 func (p *peerStates) onLinkDrained(node uint8) {
 	p.nodesWithFullLink.Remove(node)
-	p.stuckButProgressing.Remove(node)
 	p.nodesWithStuckLink.Remove(node)
 }
 

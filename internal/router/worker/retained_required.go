@@ -87,9 +87,4 @@ func (w *Worker) pauseForFullLinks(slot uint32) {
 	for n := range w.peers.nodesWithFullLink.Each {
 		w.pauseForFullLink(slot, n)
 	}
-	for n := range w.peers.stuckButProgressing.Each {
-		if !w.peers.unreachableNodes.Has(n) {
-			w.pauseForFullLink(slot, n)
-		}
-	}
 }

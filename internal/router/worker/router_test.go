@@ -517,7 +517,7 @@ func TestLostNodePausesNoPublisher(t *testing.T) {
 
 // A full link pauses a publisher as long as it makes progress. A stuck link pauses it only once,
 // for a second, even if heartbeats arrive. A suspended node, or a network that passes only small
-// packets, must not block publications to other nodes.
+// packets, must not block publications to other nodes. Once the link moves, publishers wait for it again.
 func TestStuckLinkPausesPublisherOnce(t *testing.T) {
 	c := routertest.New(t, 2, 1, 0, worker.Limits{})
 	a, b := c.Join("a", 0, 0, wamp.JSON), c.Join("b", 1, 0, wamp.JSON)
@@ -554,8 +554,9 @@ func TestStuckLinkPausesPublisherOnce(t *testing.T) {
 	if a.Paused {
 		t.Fatal("the publisher waits for a link that stands still")
 	}
+	publish("it still stands still", false)
 	full(true)
-	publish("it moves, but has not drained", false)
+	publish("it moves, but has not drained", true)
 	full(false)
 	full(true)
 	publish("it has drained, and is full again", true)
