@@ -28,7 +28,7 @@ const (
 	flagInFlushQueue    connFlags = 1 << iota // the slot is listed in flushQueue.slots; the flag survives the reuse of the slot
 	flagHasBacklog                            // conn.outputBacklog holds unsent bytes; the loop polls for EPOLLOUT, or the writer goroutine is busy
 	flagPaused                                // Pause was called
-	flagReadDisarmed                          // EPOLLIN is disabled, because input arrived while the connection was paused
+	flagReadDisarmed                          // EPOLLIN is disabled, because input arrived while the connection was paused or had to wait for its turn
 	flagInputDeferred                         // conn.pendingInput has messages for the next iteration; see loop.deferredSlots
 	flagHalfFull                              // HalfFull was reported and Drained was not
 	flagUnbatched                             // the queued output is not part of a WebSocket batch
@@ -40,6 +40,9 @@ const (
 	flagEOF                                   // the remote end has shut down its write side
 	flagNearlyFull                            // NearlyFull was reported and Drained was not
 	flagInputDropped                          // the buffered input was evicted to meet the input budget; further input is discarded
+	// flagAwaitingClose is set by Loop.Part while the loop waits for the remote end to close the connection. The
+	// connection's timer then marks the end of that wait instead of the next ping.
+	flagAwaitingClose
 )
 
 // conn is one connection. The fields that Send and Fanout access come first, so that they are close together in memory.
@@ -68,12 +71,15 @@ type conn struct {
 	nextInTimerBucket, prevInTimerBucket uint32 // the neighboring connections in the timer wheel's bucket, as slot + 1, or 0
 	hasTimer                             bool
 	isExpedited                          bool // the next flush must write the output; the slot is then listed in flushQueue.expeditedSlots
+	isInPublisherQueue                   bool // the connection is listed in publisherQueue.conns
+	hadFirstRead                         bool // the connection has been read while the publisher queue was active
 	framing                              Framing
 	serializer                           wamp.Serializer
 	opcode                               ws.OpCode      // the WebSocket opcode of this connection's data frames
 	polledEvents                         uint8          // the epoll events that the socket is polled for: pollReadable and pollWritable
 	maxReceiveBytes                      int            // the size of the largest message that is accepted from the remote end
 	chargedInputBytes                    uint32         // memory of the buffered input, as last counted by accountInput
+	publishedInRound                     uint32         // the publisher queue's round at the latest publication, or 0 if a later read had only other messages
 	addressKey                           uint64         // the key under which the client's address is counted for its connection limit, or 0
 	pendingInput                         []byte         // a partial frame, or messages held while paused or deferred; nil when idle
 	outputBacklog                        *outputBacklog // output that the socket has not accepted; nil when idle

@@ -47,10 +47,6 @@ func (l *loop) Refuse(id ConnID, linger time.Duration, msg []byte, reason string
 	l.close(c, linger, sessionEndReason(reason))
 }
 
-// flagAwaitingClose is set by Loop.Part while the loop waits for the remote end to close the connection. The
-// connection's timer then marks the end of that wait instead of the next ping.
-const flagAwaitingClose connFlags = 1 << 15
-
 // Part implements Loop.
 func (l *loop) Part(id ConnID, wait time.Duration) {
 	if c := l.connTable.findOpen(id); c != nil {
@@ -221,7 +217,7 @@ func (l *loop) pingOrExpireConn(c *conn) {
 func (l *loop) pingOrTimeOut(c *conn) {
 	idleTime := int64(tickOf(l.now)-c.lastReadTick) << tickNanosLog2
 	switch {
-	case c.hasFlag(flagPaused) || c.hasFlag(flagInputDeferred): // the loop is not reading, so it cannot expect a response
+	case c.hasFlag(flagPaused|flagInputDeferred) || c.isInPublisherQueue: // the loop is not reading, so it cannot expect a response
 		c.flags &^= flagPingOutstanding
 		l.schedulePing(c)
 	case c.hasFlag(flagPingOutstanding) && l.poller.hasUnhandledEvents(): // the client's response may be among the events that this iteration has not handled

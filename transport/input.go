@@ -27,7 +27,7 @@ func (l *loop) onReadable(c *conn) {
 // complete messages.
 func (l *loop) readIntoSharedBuffer(c *conn) {
 	saved := copy(l.readBuffer, c.pendingInput)
-	n, again, err := readFD(int(c.fd), l.readBuffer[saved:saved+l.limits.ReadBytesPerTurn])
+	n, again, err := readFD(int(c.fd), l.readBuffer[saved:saved+l.readLimit(c)])
 	if n <= 0 {
 		l.handleEmptyRead(c, again, err)
 		return
@@ -36,6 +36,17 @@ func (l *loop) readIntoSharedBuffer(c *conn) {
 	p := l.readBuffer[:saved+n]
 	used := l.consumeInput(c, p)
 	l.saveInput(c, p[used:])
+}
+
+// readLimit returns the most that the next read may take from c.
+func (l *loop) readLimit(c *conn) int {
+	switch {
+	case c.framing == Link:
+		return l.limits.ReadBytesPerTurn
+	case l.publishers.isActive:
+		return min(l.publishers.readLimit(c), l.maxClientReadBytes)
+	}
+	return l.maxClientReadBytes
 }
 
 // readIntoConnBuffer reads directly into c.pendingInput, which avoids copying the large partial frame that c.pendingInput holds.
@@ -204,7 +215,11 @@ func (l *loop) deferInput(c *conn) {
 func (l *loop) resumeDeferredInput() {
 	n := len(l.deferredSlots)
 	for i := 0; i < n; {
-		l.resumeInput(l.connTable.connAt(l.deferredSlots[i]))
+		if c := l.connTable.connAt(l.deferredSlots[i]); l.publishers.isActive {
+			l.resumeOrQueue(c)
+		} else {
+			l.resumeInput(c)
+		}
 		i++
 		if i%eventsPerClockCheck == 0 && Nanotime() > l.iterationDeadline {
 			n = i

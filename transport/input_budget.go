@@ -21,6 +21,9 @@ var ErrInputFull = errors.New("transport: the node's memory budget for partially
 // inputPublishStepBytes is how much a loop's buffered input may grow before the loop adds it to the node's total.
 const inputPublishStepBytes = 64 << 10
 
+// minReadBytes is the smallest size to which a loop reduces its reads from clients.
+const minReadBytes = 4 << 10
+
 // BoundInput sets the memory budget for partially received messages. The budget is at least three
 // times MessageBytesMax, so one valid message always fits while its buffer grows by doubling.
 // BoundInput may be called from any goroutine.
@@ -29,6 +32,16 @@ func (s *Server) BoundInput(bytes int64) {
 }
 
 func (l *loop) publishInputBytes() { l.bufferedInputBytes.publish(&l.server.inputBytes) }
+
+// updateReadLimit reduces the size of reads once an eighth of the input budget is used. A client that is paused keeps the rest
+// of its last read in memory, so full reads from thousands of paused publishers would exhaust the budget.
+func (l *loop) updateReadLimit() {
+	l.maxClientReadBytes = l.limits.ReadBytesPerTurn
+	if used, budget := l.server.inputBytes.Load(), l.server.maxInputBytes.Load(); used > budget/8 {
+		share := (budget - used) / 4 / int64(l.server.cfg.Loops*max(l.connTable.usedSlotCount, 1))
+		l.maxClientReadBytes = int(min(max(share, minReadBytes), int64(l.maxClientReadBytes)))
+	}
+}
 
 // accountInput updates the input budget with the memory of c's buffered input, and enforces the budget.
 func (l *loop) accountInput(c *conn) {
@@ -49,6 +62,7 @@ func (l *loop) accountSavedInput(c *conn) {
 	}
 	if l.bufferedInputBytes.bytes-l.bufferedInputBytes.publishedBytes >= inputPublishStepBytes {
 		l.publishInputBytes()
+		l.updateReadLimit()
 	}
 	if l.server.inputBytes.Load() > l.server.maxInputBytes.Load() {
 		l.enforceInputBudget(c)

@@ -18,20 +18,27 @@ const maxLinkReadsPerIteration = 5
 // ready sockets. Otherwise a link would wait behind thousands of clients, and its peer would take this node for dead.
 func (l *loop) readLinks() {
 	t := &l.connTable
+	l.publishers.linksAreBehind = false
 	if len(t.links) == 0 {
 		return
 	}
 	t.removeClosedLinks()
+	if n := len(t.links); n > 1 { // the first link may use up the time, so the links take turns at being first
+		first := t.links[0]
+		copy(t.links, t.links[1:])
+		t.links[n-1] = first
+	}
 	for _, id := range t.links {
-		if c := t.findOpen(id); c != nil && c.fd >= 0 {
-			l.serveLink(c)
+		if c := t.findOpen(id); c != nil && c.fd >= 0 && l.serveLink(c) {
+			l.publishers.linksAreBehind = true
 		}
 	}
 	l.iterationDeadline = Nanotime() + int64(l.limits.TurnTime) // busy links must not use up the clients' time
 }
 
-// serveLink writes the backlog of a link and reads its input, without waiting for the poller to report them.
-func (l *loop) serveLink(c *conn) {
+// serveLink writes the backlog of a link and reads its input, without waiting for the poller to report them. It reports
+// whether it has run out of time before the end of the input.
+func (l *loop) serveLink(c *conn) (isBehind bool) {
 	if c.hasFlag(flagHasBacklog) {
 		l.onWritable(c)
 	}
@@ -42,11 +49,14 @@ func (l *loop) serveLink(c *conn) {
 		}
 		before := l.counters.bytesIn
 		l.onReadable(c)
+		isBehind = l.counters.bytesIn-before >= uint64(l.limits.ReadBytesPerTurn)/2
 		if l.counters.bytesIn == before || Nanotime() > l.iterationDeadline {
 			break
 		}
 	}
+	isBehind = isBehind || c.hasFlag(flagInputDeferred)
 	l.deliverNotifications()
+	return isBehind
 }
 
 func (t *connTable) addLink(c *conn) {

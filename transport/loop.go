@@ -37,6 +37,7 @@ type loopTiming struct {
 	pollBatchStartedAt int64 // when the loop began to handle the current poll batch
 	pollBatchNanos     int64 // the time spent on the latest poll batch, as of the end of the previous iteration
 	lastYieldAt        int64 // when the loop last called runtime.Gosched
+	lastWokeAt         int64 // when the last blocking wait ended
 	saturation         saturationMeter
 }
 
@@ -69,9 +70,11 @@ type loop struct {
 	timing            loopTiming
 
 	// Input.
-	readBuffer    []byte
-	bufferPool    bufferPool
-	deferredSlots []uint32 // the slots of connections with messages left over from an earlier iteration
+	readBuffer         []byte
+	bufferPool         bufferPool
+	maxClientReadBytes int // the most that one read takes from a client; see updateReadLimit
+	publishers         publisherQueue
+	deferredSlots      []uint32 // the slots of connections with messages left over from an earlier iteration
 	// the sum of conn.chargedInputBytes over this loop's connections, which is periodically added to Server.inputBytes
 	bufferedInputBytes byteCountShare
 	upgrader           ws.Upgrader
@@ -104,15 +107,17 @@ type optionalHandlers struct {
 	inflation    Inflation
 	linkActivity LinkActivity
 	overload     Overload
+	admission    Admission
 }
 
 func newLoop(s *Server, index int) *loop {
 	l := &loop{
 		server: s, index: index, limits: &s.cfg.Limits, log: s.cfg.Log,
-		now:              Nanotime(),
-		arena:            arena{buf: make([]byte, arenaStartOffset, minArenaBytes), ranges: make([]arenaRange, 1, 64), earlyFlushAt: arenaFlushBytes},
-		maxFastPathBytes: s.cfg.Limits.OutboxBytesMax / 2,
-		done:             make(chan struct{}),
+		now:                Nanotime(),
+		arena:              arena{buf: make([]byte, arenaStartOffset, minArenaBytes), ranges: make([]arenaRange, 1, 64), earlyFlushAt: arenaFlushBytes},
+		maxFastPathBytes:   s.cfg.Limits.OutboxBytesMax / 2,
+		maxClientReadBytes: s.cfg.Limits.ReadBytesPerTurn,
+		done:               make(chan struct{}),
 	}
 	l.timerWheel.lastExpiredTick = tickOf(l.now)
 	l.initUpgrader()
@@ -130,7 +135,7 @@ func (l *loop) run() {
 		l.runIteration()
 		end := Nanotime()
 		l.busyNanos.Add(end - l.now)
-		l.timing.saturation.set(end, l.arena.flushQueue.isBehind || l.poller.isSaturated())
+		l.timing.saturation.set(end, l.arena.flushQueue.isBehind || l.poller.isSaturated() || l.publishers.isActive)
 		l.timing.pollBatchNanos = end - l.timing.pollBatchStartedAt
 		if !l.poller.hasUnhandledEvents() {
 			l.timing.pollBatchStartedAt = end
@@ -146,7 +151,8 @@ func (l *loop) waitForEvents() {
 	if l.poller.hasUnhandledEvents() {
 		return
 	}
-	if l.skipNextWait || l.inbox.wasNotified.Load() || len(l.deferredSlots) > 0 || !l.arena.flushQueue.isEmpty() || len(l.notifications) > 0 {
+	if l.skipNextWait || l.inbox.wasNotified.Load() || len(l.deferredSlots) > 0 || !l.arena.flushQueue.isEmpty() || len(l.notifications) > 0 ||
+		l.publishers.isReady() {
 		l.poller.poll()
 		if l.now-l.timing.lastYieldAt > yieldInterval {
 			l.timing.lastYieldAt = l.now
@@ -169,9 +175,10 @@ func (l *loop) waitForEvents() {
 	l.inbox.loopIsSleeping.Store(true)
 	if !l.inbox.wasNotified.Load() && l.tryWaitHoldingCPU(timeout) == 0 && !l.inbox.wasNotified.Load() {
 		from := Nanotime()
-		l.timing.saturation.set(from, false)
+		l.timing.saturation.set(from, l.publishers.isResting)
 		l.poller.waitBlocking(l.now, timeout)
 		l.timing.pollBatchStartedAt = Nanotime()
+		l.timing.lastWokeAt = l.timing.pollBatchStartedAt
 		l.lastWaitWasLong = l.timing.pollBatchStartedAt-from > maxWaitHoldingCPU
 	}
 	l.inbox.loopIsSleeping.Store(false)
@@ -195,7 +202,7 @@ func (l *loop) tryWaitHoldingCPU(timeout int64) int {
 // nextDeadline returns the earliest deadline of the loop, or 0 if there is none.
 func (l *loop) nextDeadline() int64 {
 	next := l.timerWheel.nextExpiry(l.now)
-	for _, at := range [...]int64{l.handlerDeadline, l.resumeAcceptAt, l.halfFullConns.pollAt} {
+	for _, at := range [...]int64{l.handlerDeadline, l.resumeAcceptAt, l.halfFullConns.pollAt, l.publishers.recheckAt(l.now)} {
 		if at != 0 && (next == 0 || at < next) {
 			next = at
 		}
@@ -216,11 +223,16 @@ func (l *loop) runIteration() {
 	if l.resumeAcceptAt != 0 && l.now >= l.resumeAcceptAt {
 		l.resumeAccepting()
 	}
-	if l.poller.isSaturated() || len(l.deferredSlots) > eventsPerClockCheck {
+	if l.isInputBehind() || l.publishers.isActive {
 		l.readLinks()
 	}
 	l.resumeDeferredInput()
 	l.readEvents()
+	if l.isInputBehind() || l.publishers.isActive {
+		l.schedulePublishers()
+	} else {
+		l.publishers.caughtUpAt = l.now
+	}
 	l.expireTimers(l.now)
 	if l.halfFullConns.pollAt != 0 && l.now >= l.halfFullConns.pollAt {
 		l.pollHalfFullConns()

@@ -216,8 +216,15 @@ func (l *loop) handleEvent(e pollEvent) {
 	}
 	switch {
 	case e.eventMask&^unix.EPOLLOUT == 0:
-	case c.polledEvents&pollReadable != 0:
+	case l.publishers.isActive && c.polledEvents&pollReadable != 0 && e.eventMask&(unix.EPOLLERR|unix.EPOLLHUP) == 0:
+		l.readOrQueue(c)
+	case c.polledEvents&pollReadable != 0 && !c.isInPublisherQueue:
 		l.onReadable(c)
+	case c.isInPublisherQueue && !c.hasFlag(flagPaused): // the client has hung up, but its input still counts
+		l.resumeInput(c)
+		if c.state != stateDead {
+			l.onReadable(c)
+		}
 	case e.eventMask&(unix.EPOLLERR|unix.EPOLLHUP) != 0:
 		// The loop is not reading from this socket, so no read will detect the error, and epoll would report it
 		// forever.

@@ -395,9 +395,10 @@ func (l *loop) becomeDrained(c *conn) {
 	l.notifications = append(l.notifications, notification{kind: notifyDrained, id: c.id()})
 }
 
-// syncBudgets adds the change in this loop's buffered input to the node's total. It also updates maxFastPathBytes
-// according to the node's outbox usage.
+// syncBudgets adds the change in this loop's buffered input to the node's total. It also updates the limits
+// that depend on the node's memory usage.
 func (l *loop) syncBudgets() {
 	l.publishInputBytes()
+	l.updateReadLimit()
 	l.updateFastPathLimit()
 }

@@ -125,7 +125,7 @@ func (l *loop) readTLS(c *conn) {
 	if l.tlsBuffers.receivedCiphertext == nil {
 		l.tlsBuffers.receivedCiphertext = make([]byte, l.limits.ReadBytesPerTurn)
 	}
-	n, wouldBlock, err := readFD(int(c.fd), l.tlsBuffers.receivedCiphertext)
+	n, wouldBlock, err := readFD(int(c.fd), l.tlsBuffers.receivedCiphertext[:l.readLimit(c)])
 	switch {
 	case wouldBlock:
 		return

@@ -304,6 +304,12 @@ func (h *executor) LimitPublishers(allowanceBytes int64) {
 	h.Step(worker.Input{Kind: worker.InPublisherLimit, ID: uint64(allowanceBytes)})
 }
 
+// Publications implements transport.Admission.
+func (h *executor) Publications() uint64 { return h.worker.Stats().Published }
+
+// HasBacklog implements transport.Admission. Its threshold is below that at which the links resume, so they go first.
+func (h *executor) HasBacklog() bool { return h.node.anyMailboxExceeds(maxMailboxBytes / 4) }
+
 // Turn implements transport.Handler. It runs the timers that are due, and hands over the output for other loops.
 func (h *executor) Turn(now int64) (next int64, again bool) {
 	h.loopDelay.RecordIterationStart(now)
