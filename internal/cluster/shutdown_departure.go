@@ -202,7 +202,10 @@ func (d *shutdownHandover) logIncompleteHandover() {
 	if l.unconfirmedHistories == 0 {
 		return
 	}
-	const remedy = "raise drain_timeout, and check the links between the nodes"
+	remedy := "raise drain_timeout, and check the links between the nodes"
+	if c.realms.Policy().HistoryDisks() > 1 {
+		remedy += "; a history with disks=2 needs two other nodes with healthy disks in different zones"
+	}
 	c.log.Warn("the handover of the histories is incomplete", "histories", l.unconfirmedHistories, "events_possibly_lost", l.eventsLost,
 		"events_only_in_store", l.eventsOnDisk, "examples", l.historyNames, "remedy", remedy)
 	if l.eventsLost > 0 {

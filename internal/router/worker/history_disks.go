@@ -55,6 +55,7 @@ type withheldAcks struct {
 	countPool, bytePool reserve.Pool
 	lastProgressAt      int64 // when a ticket was last returned, or byTicket was last empty
 	hasTimer            bool
+	canMoveBySlot       []bool
 
 	// The latest ticket, with the sequence number and the size of its publication. The size is 0 once the ticket is withheld.
 	lastTicket, lastPublicationNumber uint64
@@ -72,6 +73,22 @@ func (x *withheldAcks) init(host withheldAckHost, historyBudget *route.RealmBudg
 	x.historyBudget = historyBudget
 	x.countPool = reserve.NewSlotPool(maxWithheldAcks)
 	x.bytePool = reserve.NewSlotPool(maxWithheldBytes)
+}
+
+// setCanMove records whether a session's client reconnects after wamp.CloseDisksUnavailable, or reports that the outcome is
+// unknown. Each HELLO must call it.
+func (x *withheldAcks) setCanMove(slot uint32, canMove bool) {
+	if canMove == x.canMove(slot) {
+		return
+	}
+	for int(slot) >= len(x.canMoveBySlot) {
+		x.canMoveBySlot = append(x.canMoveBySlot, false)
+	}
+	x.canMoveBySlot[slot] = canMove
+}
+
+func (x *withheldAcks) canMove(slot uint32) bool {
+	return int(slot) < len(x.canMoveBySlot) && x.canMoveBySlot[slot]
 }
 
 // admit reports whether the publication f, to a history with these limits, may be delivered. Otherwise it refuses the PUBLISH m.

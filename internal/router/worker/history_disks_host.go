@@ -28,7 +28,7 @@ func (h workerWithheldAckHost) refuse(slot uint32, m *codec.Message, limit route
 
 func (h workerWithheldAckHost) sendElsewhere(slot uint32) bool {
 	w := h.worker
-	if s := &w.sessions.sessions[slot]; s.state != stateOpen || !s.movesOnGoodbye {
+	if w.sessions.sessions[slot].state != stateOpen || !w.eventRecovery.withheldAcks.canMove(slot) {
 		return false
 	}
 	w.sendGoodbyeWithText(slot, wamp.CloseDisksUnavailable,

@@ -65,7 +65,6 @@ type session struct {
 	hasUnreadLargeResult     bool  // the session got a large result of a meta procedure, and its outbox has not drained since
 	wantsLargeMessageNotice  bool  // the session has subscribed to kleeblatt.session.on_large
 	throttledSinceBucketFull bool  // the session has been throttled since its token bucket was last full
-	movesOnGoodbye           bool  // the client reconnects after wamp.CloseDisksUnavailable, or reports that the outcome is unknown
 	outputLastReadAt         int64 // when the client last read some of its queued output; 0 means never
 	rateBucketFullAt         int64 // when the token bucket of the session's rate limit is full again
 	remotePausesExpireAt     int64 // when the pauses that other workers have requested time out

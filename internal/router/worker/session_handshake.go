@@ -92,7 +92,7 @@ func (w *Worker) onHello(slot uint32, m *codec.Message) {
 		return
 	}
 	w.sessions.receivers[slot].drainWithoutGoodbye = w.config.DrainClose.appliesToClient(realm.Strict, &h)
-	w.sessions.sessions[slot].movesOnGoodbye = string(h.Agent) == wamp.BridgeAgent
+	w.eventRecovery.withheldAcks.setCanMove(slot, string(h.Agent) == wamp.BridgeAgent)
 	w.authenticate(slot, realm, &h)
 }
 
@@ -152,7 +152,6 @@ func (w *Worker) openSessionAndWelcome(slot uint32, x *pendingLogin, p *auth.Pri
 	*s = session{
 		id: id, realm: realm, state: stateOpen, wampRoles: roles, authID: p.AuthID, authRole: p.AuthRole,
 		role: w.authorization.quotaOf(realm, role), authSource: authSourceOf(p), openedAtSeconds: uint32(w.now / int64(time.Second)),
-		movesOnGoodbye: s.movesOnGoodbye,
 	}
 	w.authorization.credentials.set(w.now, slot, p)
 	w.sessions.byID.add(slot)

@@ -50,7 +50,7 @@ func (w *Worker) subscribeSessionTopic(slot uint32, m *codec.Message) bool {
 	case wamp.TopicLarge:
 		id, w.sessions.sessions[slot].wantsLargeMessageNotice = largeNoticeSubscriptionID, true
 	case wamp.TopicDrain: // this is an ordinary subscription, which also shows that the client can move to another node
-		w.sessions.sessions[slot].movesOnGoodbye = true
+		w.eventRecovery.withheldAcks.setCanMove(slot, true)
 		return false
 	default:
 		return false
