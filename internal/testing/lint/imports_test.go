@@ -146,7 +146,7 @@ var testsMayImport = map[string][]string{
 	"internal/router/metaapi":           {"internal/node/config", "internal/router/hook", "transport"},
 	"internal/store/eventstore":         {"gossip/swim", "internal/auth", "internal/wamp/codec", "internal/node/config", "internal/router/route", "internal/router/worker", "transport"},
 	"internal/store/revocation/replica": {"internal/router/tables", "internal/wamp", "transport"},
-	"internal/store/pertopic":           {"internal/cluster", "gossip/swim", "internal/wamp/codec", "internal/node/config", "internal/store/eventstore", "internal/router/worker", "transport"},
+	"internal/store/pertopic":           {"internal/cluster", "gossip/swim", "internal/wamp/codec", "internal/node/config", "internal/store/durable", "internal/store/eventstore", "internal/router/worker", "transport"},
 	"internal/store/handover":           {"internal/wamp/codec", "internal/router/route", "internal/wamp", "transport"},
 }
 
