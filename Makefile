@@ -18,7 +18,7 @@ DEVICES     := 200
 PYTHON      := python3
 METERS      := meter-1 meter-2 meter-3 meter-4 meter-5 meter-6
 NATSSERVER  := github.com/nats-io/nats-server/v2@v2.15.2
-PARTS       := steady faults
+PARTS       := steady faults isolation disks-safety disks-stall disks-speed
 NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.0
 RELEASE      = CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -funcalign=16 $(STAMP)'
 # The version, commit and date that a release binary reports. Other builds in a clone get the commit from the Go toolchain.
@@ -51,7 +51,7 @@ SLIM        := -tags slim,nethttpomithttp2
 export CGO_ENABLED := 0
 export GOFLAGS     := $(GOFLAGS) -trimpath '-toolexec=env GOGC=400'
 
-.PHONY: platforms sync-bench line-bench stream-bench build run example example-stream example-fleet example-board board-test-postgres test check lint race fuzz bench bench-python compare compare-results price docs conformance table processes partition-test continue-test crossbar-test fleet-test sim evaluate evaluate-full evaluate-jetstream results long slim image release ci clean help
+.PHONY: platforms sync-bench line-bench stream-bench build run example example-stream example-fleet example-board board-test-postgres test check lint race fuzz bench bench-python compare compare-results price docs conformance table processes partition-test continue-test crossbar-test fleet-test sim evaluate evaluate-full evaluate-jetstream jetstream-results results long slim image release ci clean help
 
 ##@ Everyday
 
@@ -209,14 +209,18 @@ evaluate: build slim ## run a short comparison of gossip, Raft and other routers
 evaluate-full: build slim ## run the published comparison of gossip and Raft into bin/evaluate-full (24 min; resumes; needs root, iproute2, nftables, an idle machine)
 	bin/kleeblatt-chaos evaluate --full --out bin/evaluate-full
 
-evaluate-jetstream: build bin/nats-server ## compare recovery with NATS JetStream in the resumable PARTS, into bin/jetstream (24 min; needs root, iproute2, nftables, an idle machine)
+evaluate-jetstream: build bin/nats-server ## compare recovery with NATS JetStream in the resumable PARTS, into bin/jetstream (35 min; needs root, iproute2, nftables, an idle machine)
 	$(RELEASE) -o bin/kleeblatt-jetstream ./chaos/internal/jetstream
 	bin/kleeblatt-jetstream $(PARTS) report
 
 results: ## store the raw results of bin/evaluate-full and bin/jetstream, and regenerate the tables and charts of the evaluation from them
 	ls bin/evaluate-full/*.jsonl bin/jetstream/*.jsonl >/dev/null
-	mkdir -p $(JETRESULTS) && rm -f $(RESULTS)/*.jsonl.gz $(JETRESULTS)/*.jsonl.gz
+	rm -f $(RESULTS)/*.jsonl.gz $(JETRESULTS)/*.jsonl.gz
 	for f in bin/evaluate-full/*.jsonl; do gzip -9nc $$f >$(RESULTS)/$$(basename $$f).gz || exit 1; done
+	$(MAKE) --no-print-directory jetstream-results
+
+jetstream-results: ## the same for only the parts in bin/jetstream; the other stored results stay
+	ls bin/jetstream/*.jsonl >/dev/null
 	for f in bin/jetstream/*.jsonl; do gzip -9nc $$f >$(JETRESULTS)/$$(basename $$f).gz || exit 1; done
 	go test -vet=off -count=1 ./chaos/report -run '^TestPagesMatchResults$$' -rewrite
 

@@ -1,7 +1,6 @@
 package report
 
 import (
-	"fmt"
 	"slices"
 
 	"kleeblatt/chaos/raw"
@@ -10,7 +9,6 @@ import (
 // The figures of capacityScenario. A run records all of them except loopBound.
 const (
 	loopBound    = "bound from the busiest loop of any node"
-	processBound = "bound from the busiest process"
 	measuredRate = "sessions per second"
 )
 
@@ -36,20 +34,11 @@ func withLoopBound(run *raw.Run) *raw.Run {
 	return &extended
 }
 
-// capacity returns a sheet with both bounds and the measured rate for each
-// cluster size.
+// capacity returns a sheet with the measured rate for each cluster size.
 func (b *Book) capacity() *Sheet {
-	figures := []struct{ label, name string }{
-		{"bound from the busiest loop", loopBound},
-		{"bound from the busiest process", processBound},
-		{"measured on one shared CPU", measuredRate},
-	}
 	var items []item
-	for _, figure := range figures {
-		for _, t := range b.tables(capacityScenario) {
-			label := fmt.Sprintf("%s, %s", figure.label, plural(t.Nodes, "node"))
-			items = append(items, item{label: label, id: capacityScenario, figure: figure.name, nodes: t.Nodes})
-		}
+	for _, t := range b.tables(capacityScenario) {
+		items = append(items, item{label: plural(t.Nodes, "node"), id: capacityScenario, figure: measuredRate, nodes: t.Nodes})
 	}
-	return b.sheet("sessions per second", items)
+	return b.sheet("sessions per second, all nodes on one CPU", items)
 }

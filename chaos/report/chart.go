@@ -1,7 +1,6 @@
 package report
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -28,7 +27,7 @@ const chartStyle = `text{font:12px system-ui,sans-serif;fill:#1d2522}.title{font
 
 // Chart returns the owners of a procedure through a partition as an SVG file. Without that scenario, it returns the first plot.
 func (b *Book) Chart() string {
-	if chart := cmp.Or(b.ownersChart(), b.capacityChart()); chart != "" {
+	if chart := b.ownersChart(); chart != "" {
 		return chart
 	}
 	for _, c := range b.Chapters {
@@ -41,21 +40,6 @@ func (b *Book) Chart() string {
 		}
 	}
 	return chartFile("These results have no chart", nil, 0, "")
-}
-
-// capacityChart shows the bound from the busiest loop over the number of nodes. It returns "" without that scenario.
-func (b *Book) capacityChart() string {
-	c := b.chapter(capacityScenario)
-	if c == nil {
-		return ""
-	}
-	p := c.sweep(loopBound, c.Tables[0].Length)
-	if p == nil {
-		return ""
-	}
-	p.Title = "Session churn: bound from the busiest loop (median and range)"
-	p.Y = "sessions/s (extrapolated)"
-	return plotFile(p)
 }
 
 // plotFile returns a plot as an SVG file.

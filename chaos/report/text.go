@@ -63,13 +63,8 @@ func (b *Book) manualBlocks() map[string]string {
 		contents[s.Block] = s.Sheet.markdown()
 	}
 	contents["raft-invalid"] = cmp.Or(contents["raft-invalid"], "No run was invalid.")
-	for _, c := range b.Chapters {
-		contents["raft-figures-"+strings.ToLower(c.Spec.ID)] = c.markdown()
-	}
-	for name, chart := range map[string]string{"evaluation-owners.svg": b.ownersChart(), "evaluation-capacity.svg": b.capacityChart()} {
-		if chart != "" {
-			contents[name] = chart
-		}
+	if chart := b.ownersChart(); chart != "" {
+		contents["evaluation-owners.svg"] = chart
 	}
 	return contents
 }

@@ -29,20 +29,20 @@ const (
 	generatorCPU = "1"
 )
 
-var allNodes = []int{0, 1, 2}
-
 func nodeName(node int) string { return fmt.Sprint("n", node) }
 
 // nodeNumber is the inverse of nodeName. It returns -1 for any other name.
-func nodeNumber(name string) int {
-	for node := range nodeCount {
-		if name == nodeName(node) {
-			return node
-		}
+func nodeNumber(name string) (node int) {
+	if _, err := fmt.Sscanf(name, "n%d", &node); err != nil {
+		return -1
 	}
-	return -1
+	return node
 }
 
+// zoneName returns the zone of a node in the scene LostZone. Other scenes have no zones.
+func zoneName(node int) string { return fmt.Sprint("z", node%zoneCount) }
+
+// otherNodes returns the other nodes of a cluster of three.
 func otherNodes(node int) []int { return []int{(node + 1) % nodeCount, (node + 2) % nodeCount} }
 
 // clientAddresses returns the client ports of all nodes, beginning with first.
@@ -54,14 +54,15 @@ func clientAddresses(hosts []string, first int) []string {
 	return addresses
 }
 
-// cluster is the three nodes of a run. Its processes, networks and mounts end with the namespaces of this process.
+// cluster is the nodes of a run. Its processes, networks and mounts end with the namespaces of this process.
 type cluster struct {
 	spec    results.Spec
 	system  system
 	dir     string
 	network *netlab.Network
 	hosts   []string
-	nodes   [nodeCount]process
+	all     []int // the numbers of the nodes
+	nodes   []process
 }
 
 // process is the current process of a node.
@@ -75,12 +76,13 @@ func startCluster(ctx context.Context, spec results.Spec, binaries binaries, dir
 	if spec.DelayMillis > 0 {
 		newNetwork = netlab.NewDelayNetwork
 	}
-	network, err := newNetwork(nodeCount)
+	network, err := newNetwork(spec.Nodes())
 	if err != nil {
 		return nil, err
 	}
-	c := &cluster{spec: spec, dir: dir, network: network}
-	for node := range nodeCount {
+	c := &cluster{spec: spec, dir: dir, network: network, nodes: make([]process, spec.Nodes())}
+	for node := range c.nodes {
+		c.all = append(c.all, node)
 		c.hosts = append(c.hosts, network.Host(node))
 		if spec.DelayMillis > 0 {
 			network.Delay(node, time.Duration(spec.DelayMillis)*time.Millisecond/2)
@@ -90,24 +92,24 @@ func startCluster(ctx context.Context, spec results.Spec, binaries binaries, dir
 		}
 	}
 	c.system = &jetStream{binary: binaries.NATSServer, spec: spec, hosts: c.hosts}
-	if spec.System == results.Kleeblatt {
-		c.system = &kleeblatt{binary: binaries.Kleeblatt, spec: spec, hosts: c.hosts, topics: map[string]bool{}}
+	if spec.System.IsKleeblatt() {
+		c.system = &kleeblatt{binary: binaries.Kleeblatt, spec: spec, hosts: c.hosts, topics: map[historyTopic]bool{}}
 	}
-	if spec.Scene == results.PowerLoss {
-		if err := forNodes(allNodes, func(node int) error { return c.disk(node).create() }); err != nil {
+	if spec.Scene == results.PowerLoss || spec.Scene == results.LostDisk {
+		if err := forNodes(c.all, func(node int) error { return c.disk(node).create() }); err != nil {
 			return nil, err
 		}
 	}
-	if err := forNodes(allNodes, c.start); err != nil {
+	if err := forNodes(c.all, c.start); err != nil {
 		return nil, err
 	}
-	if err := c.awaitReady(ctx, allNodes...); err != nil {
+	if err := c.awaitReady(ctx, c.all...); err != nil {
 		return nil, err
 	}
 	if err := task.RetryWithin(ctx, startTimeout, 100*time.Millisecond, c.system.prepare); err != nil {
 		return nil, fmt.Errorf("preparing the cluster: %w", err)
 	}
-	return c, c.awaitReady(ctx, allNodes...)
+	return c, c.awaitReady(ctx, c.all...)
 }
 
 func forNodes(nodes []int, action func(node int) error) error {
@@ -171,34 +173,39 @@ func (c *cluster) end(ctx context.Context, signal syscall.Signal, nodes ...int) 
 	})
 }
 
-// destroy takes a machine away silently: its network goes down first, so that no peer or client sees a connection close.
-func (c *cluster) destroy(ctx context.Context, node int) error {
+// destroy takes machines away silently and at once: their networks go down before their processes end, so that no peer or
+// client sees a connection close.
+func (c *cluster) destroy(ctx context.Context, nodes ...int) error {
+	if err := c.signal(syscall.SIGSTOP, nodes...); err != nil {
+		return err
+	}
+	if err := forNodes(nodes, c.unplug); err != nil {
+		return err
+	}
+	return c.end(ctx, syscall.SIGKILL, nodes...)
+}
+
+func (c *cluster) unplug(node int) error {
 	unplug := exec.Command("ip", "link", "set", "eth0", "down")
 	if err := c.network.Start(node, unplug); err != nil {
 		return err
 	}
 	if err := unplug.Wait(); err != nil {
-		return fmt.Errorf("taking the network of %s down: %w", nodeName(node), err)
+		return fmt.Errorf("taking the network down: %w", err)
 	}
-	return c.end(ctx, syscall.SIGKILL, node)
+	return nil
 }
 
 func (c *cluster) isolate(node int) error { return c.network.Cut([]int{node}, otherNodes(node)) }
 
-// running returns the nodes that should be up.
-func (c *cluster) running() []int {
-	var nodes []int
-	for node, p := range c.nodes {
-		if p.Process != nil {
-			nodes = append(nodes, node)
-		}
-	}
-	return nodes
+// syncDisks writes the page cache to the disks of a scene with a loss of power.
+func (c *cluster) syncDisks() error {
+	return forNodes(c.all, func(node int) error { return c.disk(node).sync() })
 }
 
 // checkAlive returns an error if a node has exited unexpectedly.
 func (c *cluster) checkAlive() error {
-	return forNodes(allNodes, func(node int) error { return c.nodes[node].Crash() })
+	return forNodes(c.all, func(node int) error { return c.nodes[node].Crash() })
 }
 
 // usage returns what a node has used so far, over all its processes.

@@ -24,7 +24,12 @@ func (d disk) create() error {
 	if err := child.Tool("mount", "--mkdir", "-t", "tmpfs", "none", filepath.Dir(d.image())); err != nil {
 		return err
 	}
-	if err := child.Tool("mkfs.ext4", "-q", "-T", "default", "-N", "1024", "-E", "lazy_itable_init=0,lazy_journal_init=0", d.image(), "16M"); err != nil {
+	return d.format()
+}
+
+// format mounts an empty file system.
+func (d disk) format() error {
+	if err := child.Tool("mkfs.ext4", "-q", "-T", "default", "-N", "1024", "-E", "lazy_itable_init=0,lazy_journal_init=0", d.image(), "32M"); err != nil {
 		return err
 	}
 	return d.mount()
@@ -51,15 +56,27 @@ func (d disk) snapshot() ([]byte, error) {
 
 // restore replaces the device with a snapshot. Mounting it replays the journal, as after a loss of power.
 func (d disk) restore(snapshot []byte) error {
-	if err := child.Tool("umount", d.mountPoint); err != nil {
-		return err
-	}
-	// A new file gets a new loop device, even if the old one has not been released yet.
-	if err := os.Remove(d.image()); err != nil {
+	if err := d.remove(); err != nil {
 		return err
 	}
 	if err := os.WriteFile(d.image(), snapshot, 0o600); err != nil {
 		return err
 	}
 	return d.mount()
+}
+
+// replace swaps the device for an empty one.
+func (d disk) replace() error {
+	if err := d.remove(); err != nil {
+		return err
+	}
+	return d.format()
+}
+
+// remove deletes the image, because a new file gets a new loop device even if the old one has not been released yet.
+func (d disk) remove() error {
+	if err := child.Tool("umount", d.mountPoint); err != nil {
+		return err
+	}
+	return os.Remove(d.image())
 }

@@ -1,7 +1,7 @@
 // Jetstream compares kleeblatt's recovery with NATS JetStream, under steady loads and through faults. It is a
 // program of its own, so that no released binary links the NATS client. Run it with "make evaluate-jetstream".
 //
-// Each run starts three nodes of one system in their own network namespaces, and drives them with that system's official
+// Each run starts a cluster of one system in their own network namespaces, and drives them with that system's official
 // Go client over WebSocket. The scenes see both systems through one interface, and one ledger audits both.
 //
 //	plan.go                the runs of each part

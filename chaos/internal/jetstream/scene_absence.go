@@ -62,7 +62,7 @@ func runAbsence(ctx context.Context, t *traffic) ([]*results.AbsenceResult, erro
 	var all []*results.AbsenceResult
 	for _, a := range absentees {
 		a.result.Audit = t.ledger.Only(a.subscriber, a.absence).Audit()
-		a.result.AcknowledgementLatency = t.ledger.WithoutSubscribers().Timing(a.absence, allNodes...).AcknowledgementLatency
+		a.result.AcknowledgementLatency = t.ledger.WithoutSubscribers().Timing(a.absence, t.cluster.all...).AcknowledgementLatency
 		all = append(all, &a.result)
 	}
 	return all, errors.Join(failures...)

@@ -35,7 +35,7 @@ const (
 // runFault injects one fault. Each node starts with one publisher and one subscriber, which receives all events.
 func runFault(ctx context.Context, t *traffic) (*results.FaultResult, error) {
 	c := t.cluster
-	if err := forNodes(allNodes, func(node int) error { return t.subscribe(ctx, node, allTopics) }); err != nil {
+	if err := forNodes(c.all, func(node int) error { return t.subscribe(ctx, node, allTopics) }); err != nil {
 		return nil, err
 	}
 	random := newRandom(c.spec)
@@ -43,7 +43,7 @@ func runFault(ctx context.Context, t *traffic) (*results.FaultResult, error) {
 	if c.spec.Scene == results.PowerLoss {
 		// Machines differ in when they write back, so the harness does it. The seeds divide the time until the next
 		// writeback evenly. A system that does not sync loses what it has written in that time.
-		if err := forNodes(allNodes, func(node int) error { return c.disk(node).sync() }); err != nil {
+		if err := c.syncDisks(); err != nil {
 			return nil, err
 		}
 		task.Pause(ctx, writebackInterval*time.Duration(2*c.spec.Seed-1)/(2*shortFaultSeeds))
@@ -86,9 +86,7 @@ func runFault(ctx context.Context, t *traffic) (*results.FaultResult, error) {
 	result.OtherSide = t.ledger.Timing(period, otherNodes(result.Target)...)
 	result.TargetAcknowledgements = t.ledger.Timing(ledger.Period{Start: result.Start, End: result.End}, result.Target).Acknowledgements
 	result.Unsent = int(t.unsent.Load())
-	readBack(ctx, t, result, func(ctx context.Context, c connection, node int, to receiver) error {
-		return c.readStored(ctx, node, to)
-	})
+	readBack(ctx, t, result, c.all, readStored)
 	return result, nil
 }
 
@@ -103,12 +101,14 @@ func chooseTarget(ctx context.Context, c *cluster, random *rand.Rand) (*results.
 	}
 	result := &results.FaultResult{StreamLeader: stream, MetaLeader: meta}
 	switch {
+	case c.spec.System == results.Disks:
+		result.Target = c.spec.Seed % len(c.all)
 	case stream < 0:
 		result.Target = random.IntN(nodeCount)
 	case c.spec.HitsLeader():
 		result.Target = stream
 	default:
-		result.Target = otherNodes(stream)[random.IntN(nodeCount-1)]
+		result.Target = otherNodes(stream % nodeCount)[random.IntN(nodeCount-1)] // with zones, it is in another zone
 	}
 	return result, nil
 }
@@ -140,8 +140,8 @@ func inject(ctx context.Context, c *cluster, target int) error {
 		results.RollingRestart: {restartAll},
 		results.Partition:      {wait},
 		results.Destroy:        {wait, destroy},
-		results.KillAll:        {kill(allNodes...), wait, start(allNodes...)},
-		results.PowerLoss:      {cutPower, wait, start(allNodes...)},
+		results.KillAll:        {kill(c.all...), wait, start(c.all...)},
+		results.PowerLoss:      {cutPower, wait, start(c.all...)},
 	}
 	for _, step := range steps[c.spec.Scene] {
 		if err := step(); err != nil {
@@ -166,34 +166,41 @@ func rollingRestart(ctx context.Context, c *cluster, first int) error {
 
 // cutPower stops all nodes, and drops what has not reached their disks.
 func cutPower(ctx context.Context, c *cluster) error {
-	if err := c.signal(syscall.SIGSTOP, allNodes...); err != nil {
+	if err := c.signal(syscall.SIGSTOP, c.all...); err != nil {
 		return err
 	}
 	var snapshots [nodeCount][]byte
-	err := forNodes(allNodes, func(node int) (err error) {
+	err := forNodes(c.all, func(node int) (err error) {
 		snapshots[node], err = c.disk(node).snapshot()
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	if err := c.end(ctx, syscall.SIGKILL, allNodes...); err != nil {
+	if err := c.end(ctx, syscall.SIGKILL, c.all...); err != nil {
 		return err
 	}
-	return forNodes(allNodes, func(node int) error { return c.disk(node).restore(snapshots[node]) })
+	return forNodes(c.all, func(node int) error { return c.disk(node).restore(snapshots[node]) })
 }
 
 // reader reads stored data through a client that is connected to node.
 type reader func(ctx context.Context, c connection, node int, to receiver) error
 
-// readBack reads through every running node with a new client. If anything is missing, it reads again for a while,
+func readStored(ctx context.Context, c connection, node int, to receiver) error {
+	return c.readStored(ctx, node, to)
+}
+
+// readBack reads through each of nodes that is running, with a new client. If anything is missing, it reads again for a while,
 // because a replica may still be catching up.
-func readBack(ctx context.Context, t *traffic, result *results.FaultResult, read reader) {
-	started := t.now()
+func readBack(ctx context.Context, t *traffic, result *results.FaultResult, nodes []int, read reader) {
+	readableSince := t.now()
 	task.Within(ctx, settleTimeout, 2*time.Second, func() bool {
 		reads := t.ledger.WithoutSubscribers()
 		result.ReadErrors = nil
-		for _, node := range t.cluster.running() {
+		for _, node := range nodes {
+			if t.cluster.nodes[node].Process == nil {
+				continue
+			}
 			// Only a read that succeeds enters the ledger.
 			var replay []func(receiver)
 			err := readNode(ctx, t, node, read, receiver{
@@ -212,7 +219,11 @@ func readBack(ctx context.Context, t *traffic, result *results.FaultResult, read
 			}
 		}
 		result.Stored = reads.Audit()
-		return result.ReadErrors == nil && (result.Stored.Lost == 0 || t.now()-started > patience)
+		if result.ReadErrors != nil {
+			readableSince = t.now()
+			return false
+		}
+		return result.Stored.Lost == 0 || t.now()-readableSince > patience
 	})
 }
 

@@ -48,7 +48,7 @@ func runOneKey(ctx context.Context, t *traffic) (*results.FaultResult, error) {
 
 	result.TargetAcknowledgements = t.ledger.Timing(ledger.Period{Start: result.Start, End: result.End}, result.Target).Acknowledgements
 	result.Values = make([]int, nodeCount)
-	readBack(ctx, t, result, func(ctx context.Context, c connection, node int, to receiver) error {
+	readBack(ctx, t, result, c.all, func(ctx context.Context, c connection, node int, to receiver) error {
 		result.Values[node] = -1
 		return c.get(ctx, receiver{gap: to.gap, event: func(id ledger.ID) {
 			result.Values[node] = int(id.Publisher) // each node has one lane

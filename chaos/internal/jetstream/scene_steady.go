@@ -47,7 +47,7 @@ func runSteady(ctx context.Context, t *traffic) (*results.SteadyResult, error) {
 
 	task.Within(ctx, drainTimeout, 10*time.Millisecond, func() bool { return t.backlog() <= 0 })
 	result.Window = window.End - window.Start
-	result.Timing = t.ledger.Timing(window, allNodes...)
+	result.Timing = t.ledger.Timing(window, t.cluster.all...)
 	result.Audit = t.ledger.Audit()
 	return result, nil
 }

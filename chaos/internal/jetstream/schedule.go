@@ -26,6 +26,8 @@ const (
 	startInterval = 400 * time.Millisecond
 	// runOverhead bounds the time of a run beyond the seconds in its spec.
 	runOverhead = 8 * time.Minute
+	// maxBusyRuns bounds the concurrent runs that saturate their nodes, or that share the real disk and measure a time.
+	maxBusyRuns = 5
 )
 
 // scheduler carries out runs, each in a process of its own, and appends their records to a file.
@@ -67,9 +69,13 @@ func (s *scheduler) run(ctx context.Context, part string, specs []results.Spec) 
 		}
 	}
 	s.runQueue(ctx, steady, 1)
+	parallel := s.parallel
+	if p := results.Part(part); p == results.DisksSafety || p == results.DisksStall {
+		parallel = min(parallel, maxBusyRuns)
+	}
 	var queues sync.WaitGroup
 	queues.Go(func() { s.runQueue(ctx, absences, len(absences)) })
-	queues.Go(func() { s.runQueue(ctx, faults, s.parallel) })
+	queues.Go(func() { s.runQueue(ctx, faults, parallel) })
 	queues.Wait()
 	return errors.Join(append(s.failures, ctx.Err(), s.file.Close())...)
 }
@@ -81,7 +87,7 @@ func (s *scheduler) withoutRecorded(specs []results.Spec) ([]results.Spec, error
 	}
 	recorded := map[results.Spec]bool{}
 	for _, record := range records {
-		if record.Conditions.Commit != s.conditions.Commit {
+		if record.Spec.Part == specs[0].Part && record.Conditions.Commit != s.conditions.Commit {
 			return nil, fmt.Errorf("%s has results of commit %s: remove them, or choose another directory with --out", s.dir, record.Conditions.Commit)
 		}
 		recorded[record.Spec] = true
@@ -135,7 +141,7 @@ func (s *scheduler) execute(ctx context.Context, spec results.Spec) (record resu
 		return record, err
 	}
 	defer func() {
-		if !s.keepLogs && (err == nil || errors.Is(ctx.Err(), context.Canceled)) {
+		if !s.keepLogs && (err == nil && record.CheckGuarantee() == nil || errors.Is(ctx.Err(), context.Canceled)) {
 			os.RemoveAll(dir)
 		}
 	}()
@@ -162,6 +168,7 @@ func (s *scheduler) execute(ctx context.Context, spec results.Spec) (record resu
 		return record, fmt.Errorf("%w: %.500s", err, bytes.TrimSpace(complaints.Bytes()))
 	}
 	err = json.Unmarshal(output, &record)
+	record.Spec = spec
 	return record, err
 }
 
@@ -170,6 +177,9 @@ func (s *scheduler) save(record results.Record) {
 	defer s.mu.Unlock()
 	if record.Failure != "" {
 		s.failures = append(s.failures, fmt.Errorf("%s is recorded as failed: %s", describe(record.Spec), record.Failure))
+	}
+	if err := record.CheckGuarantee(); err != nil {
+		s.failures = append(s.failures, fmt.Errorf("%s: %w", describe(record.Spec), err))
 	}
 	if err := json.NewEncoder(s.file).Encode(record); err != nil {
 		s.failures = append(s.failures, err)

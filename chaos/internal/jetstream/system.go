@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	nodeCount   = 3
+	nodeCount   = 3 // except in the scenes LostZone and Split
+	zoneCount   = 3
 	clientPort  = 8080
 	monitorPort = 9090
 
@@ -36,6 +37,8 @@ type system interface {
 	prepare(ctx context.Context) error
 	// leaders returns the nodes that lead the stream and the cluster's metadata, or -1 if the system has no leaders.
 	leaders(ctx context.Context) (stream, meta int, err error)
+	// replicas returns the nodes that store the events, beginning with the leader if there is one.
+	replicas(ctx context.Context) ([]int, error)
 	// drainSignal starts a graceful shutdown.
 	drainSignal() syscall.Signal
 	// connect opens a client on the first address. It fails over to the others.

@@ -46,7 +46,7 @@ listen: "%[2]s:4222"
 http: "%[2]s:%[3]d"
 websocket { listen: "%[2]s:%[4]d", no_tls: true }
 cluster { name: lab, listen: "%[2]s:%[5]d", routes: [%[6]s], ping_interval: "1s", ping_max: 3 }
-jetstream { store_dir: %[7]q, sync_interval: %[8]q }
+jetstream { store_dir: %[7]q, sync_interval: %[8]q%[9]s }
 `
 
 // jetStream publishes with Nats-Msg-Id to streams with three replicas, and subscribes with ordered consumers or RePublish.
@@ -65,8 +65,13 @@ func (j *jetStream) command(node int, dir, dataDir string) ([]string, error) {
 	if j.spec.System == results.FileSync {
 		syncInterval = "always"
 	}
+	var zoneRule, zoneTag string
+	if j.spec.Scene == results.LostZone {
+		zoneRule = `, unique_tag: "zone:"`
+		zoneTag = fmt.Sprintf("server_tags: [%q]\n", "zone:"+zoneName(node))
+	}
 	config := fmt.Sprintf(serverConfig,
-		nodeName(node), j.hosts[node], monitorPort, clientPort, routePort, strings.Join(routes, ", "), dataDir, syncInterval)
+		nodeName(node), j.hosts[node], monitorPort, clientPort, routePort, strings.Join(routes, ", "), dataDir, syncInterval, zoneRule) + zoneTag
 	path := filepath.Join(dir, nodeName(node)+".conf")
 	return []string{j.binary, "--config", path}, os.WriteFile(path, []byte(config), 0o600)
 }
@@ -153,13 +158,29 @@ func (c *natsConnection) moveLeader(ctx context.Context, stream jetstream.Stream
 	}
 }
 
-func (j *jetStream) leaders(ctx context.Context) (stream, meta int, err error) {
+func (j *jetStream) replicas(ctx context.Context) ([]int, error) {
 	c, err := j.dial(clientAddresses(j.hosts, 0))
 	if err != nil {
-		return 0, 0, err
+		return nil, err
 	}
 	defer c.close()
-	handle, err := c.api.Stream(ctx, j.streamName(0))
+	stream, err := c.api.Stream(ctx, j.streamName(0))
+	if err != nil {
+		return nil, err
+	}
+	group := stream.CachedInfo().Cluster
+	if group.Leader == "" {
+		return nil, errors.New("the stream has no leader")
+	}
+	nodes := []int{nodeNumber(group.Leader)}
+	for _, follower := range group.Replicas {
+		nodes = append(nodes, nodeNumber(follower.Name))
+	}
+	return nodes, nil
+}
+
+func (j *jetStream) leaders(ctx context.Context) (stream, meta int, err error) {
+	replicas, err := j.replicas(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -169,11 +190,7 @@ func (j *jetStream) leaders(ctx context.Context) (stream, meta int, err error) {
 	if err := getMonitor(ctx, j.hosts[0], "/jsz", &status); err != nil {
 		return 0, 0, err
 	}
-	stream = nodeNumber(handle.CachedInfo().Cluster.Leader)
-	if stream < 0 {
-		return 0, 0, errors.New("the stream has no leader")
-	}
-	return stream, nodeNumber(status.Meta.Leader), nil
+	return replicas[0], nodeNumber(status.Meta.Leader), nil
 }
 
 func (j *jetStream) connect(ctx context.Context, addresses []string) (connection, error) {
@@ -245,8 +262,8 @@ func (c *natsConnection) put(ctx context.Context, payload string) ledger.Outcome
 // write repeats an attempt until it is acknowledged or ctx is done.
 func (c *natsConnection) write(ctx context.Context, attempt func(context.Context) error) ledger.Outcome {
 	timeout := attemptTimeout
-	if c.system.spec.Scene == results.Steady || c.system.spec.Scene == results.Absence {
-		timeout = publishTimeout // no request is lost, so a retry would only add load
+	if spec := c.system.spec; spec.Scene == results.Steady || spec.Scene == results.Absence || spec.Load.Rate == 0 {
+		timeout = publishTimeout // no request is lost, or the load ends with the fault, so a retry would only add load
 	}
 	outcome := ledger.Refused
 	for ctx.Err() == nil {

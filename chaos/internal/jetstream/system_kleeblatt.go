@@ -3,9 +3,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -26,17 +29,26 @@ const (
 )
 
 // kleeblatt publishes with once and subscribes with keep. In the scenes that read events back, it also has a history per
-// topic, and in those that stop all nodes, a durable realm.
+// topic, and in those that stop all nodes, a durable realm. With disks=2 it always has both.
 type kleeblatt struct {
 	binary string
 	spec   results.Spec
 	hosts  []string
 
 	mu     sync.Mutex
-	topics map[string]bool // those with a history that were published to
+	topics map[historyTopic]bool // those that were published to
 }
 
-func (k *kleeblatt) hasHistory() bool {
+// historyTopic is one of the topics that the publishers of a subject use in turn.
+type historyTopic struct{ subject, turn int }
+
+func (t historyTopic) name() string { return fmt.Sprintf("%s.%d", subject(t.subject), t.turn) }
+
+func (t historyTopic) compare(other historyTopic) int {
+	return cmp.Or(cmp.Compare(t.subject, other.subject), cmp.Compare(t.turn, other.turn))
+}
+
+func (k *kleeblatt) isReadBack() bool {
 	return k.spec.Scene != results.Steady && k.spec.Scene != results.Absence
 }
 
@@ -51,14 +63,20 @@ func (k *kleeblatt) command(node int, _, dataDir string) ([]string, error) {
 	for _, host := range k.hosts {
 		command = append(command, "--join", fmt.Sprintf("%s:%d", host, gossipPort))
 	}
-	if k.hasHistory() {
-		command = append(command, "--history", fmt.Sprint("realm1,events.,match=prefix,per_topic=", historyEvents))
+	history := fmt.Sprint("realm1,events.,match=prefix,per_topic=", historyEvents)
+	if k.spec.System == results.Disks {
+		command = append(command, "--history", history+",max_age=7d,disks=2")
+	} else if k.isReadBack() {
+		command = append(command, "--history", history)
+	}
+	if k.spec.System == results.Disks || k.spec.Scene == results.KillAll || k.spec.Scene == results.PowerLoss {
+		command = append(command, "--realm", "realm1,durable,retain-for=never")
 	}
 	switch k.spec.Scene {
 	case results.Steady:
 		command = append(command, "--limit-kept-topic-bytes", fmt.Sprint(steadyBufferBytes/k.spec.Load.Topics))
-	case results.KillAll, results.PowerLoss:
-		command = append(command, "--realm", "realm1,durable,retain-for=never")
+	case results.LostZone:
+		command = append(command, "--zone", zoneName(node))
 	}
 	return command, nil
 }
@@ -73,7 +91,7 @@ func (k *kleeblatt) prepare(ctx context.Context) error {
 		if err := getMonitor(ctx, host, "/cluster", &cluster); err != nil {
 			return err
 		}
-		if reachable := cluster.Reachable(); reachable < nodeCount-1 {
+		if reachable := cluster.Reachable(); reachable < len(k.hosts)-1 {
 			return fmt.Errorf("%s reaches only %d peers", nodeName(node), reachable)
 		}
 	}
@@ -81,6 +99,13 @@ func (k *kleeblatt) prepare(ctx context.Context) error {
 }
 
 func (k *kleeblatt) leaders(context.Context) (stream, meta int, err error) { return -1, -1, nil }
+
+func (k *kleeblatt) replicas(context.Context) (nodes []int, err error) {
+	for node := range k.hosts {
+		nodes = append(nodes, node)
+	}
+	return nodes, nil
+}
 
 func (k *kleeblatt) drainSignal() syscall.Signal { return syscall.SIGTERM }
 
@@ -106,14 +131,14 @@ func (k *kleeblatt) connect(ctx context.Context, addresses []string) (connection
 
 // topicName returns the topic for a publication, and remembers it for readStored.
 func (k *kleeblatt) topicName(topic int, id ledger.ID) string {
-	if !k.hasHistory() {
+	if !k.isReadBack() {
 		return subject(topic)
 	}
-	name := fmt.Sprintf("%s.%d", subject(topic), id.Sequence/historyEvents)
+	current := historyTopic{topic, int(id.Sequence) / (historyEvents / k.spec.Load.InFlight)}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.topics[name] = true
-	return name
+	k.topics[current] = true
+	return current.name()
 }
 
 // subject returns the name of a topic in both systems.
@@ -163,11 +188,12 @@ func (c *kleeblattConnection) subscribeWith(ctx context.Context, name string, op
 	return err
 }
 
+// readStored reads the topics in the order in which they were used, so that the ledger can check each publisher's order.
 func (c *kleeblattConnection) readStored(ctx context.Context, _ int, to receiver) error {
 	c.system.mu.Lock()
 	defer c.system.mu.Unlock()
-	for name := range c.system.topics {
-		if err := c.subscribeWith(ctx, name, client.SubscribeOptions{Last: historyEvents}, to); err != nil {
+	for _, topic := range slices.SortedFunc(maps.Keys(c.system.topics), historyTopic.compare) {
+		if err := c.subscribeWith(ctx, topic.name(), client.SubscribeOptions{Last: historyEvents}, to); err != nil {
 			return err
 		}
 	}

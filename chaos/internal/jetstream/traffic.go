@@ -33,6 +33,7 @@ type traffic struct {
 
 	end          atomic.Int64 // publications that are due before this time are sent
 	acknowledged atomic.Int64
+	inFlight     atomic.Int64
 	delivered    atomic.Int64
 	unsent       atomic.Int64
 	publishing   sync.WaitGroup
@@ -51,7 +52,7 @@ func newTraffic(ctx context.Context, c *cluster) (*traffic, error) {
 	t := &traffic{cluster: c, load: c.spec.Load, epoch: time.Now()}
 	t.end.Store(math.MaxInt64)
 	for topic := range t.load.Topics {
-		node := topic % nodeCount
+		node := topic % len(c.all)
 		connection, err := t.connect(ctx, node)
 		if err != nil {
 			return nil, err
@@ -67,10 +68,11 @@ func (t *traffic) now() time.Duration { return time.Since(t.epoch) }
 
 func (t *traffic) sleepUntil(ctx context.Context, at time.Duration) { task.Pause(ctx, at-t.now()) }
 
-// connect opens a client on node. In a partition that heals, a client stays on its side. Otherwise it may fail over.
+// connect opens a client on node. In a partition that heals, a client stays on its side. In the part DisksSafety it stays too,
+// so that no retry replaces a lost event. Otherwise it may fail over.
 func (t *traffic) connect(ctx context.Context, node int) (connection, error) {
 	addresses := clientAddresses(t.cluster.hosts, node)
-	if scene := t.cluster.spec.Scene; scene == results.Partition || scene == results.OneKey {
+	if spec := t.cluster.spec; spec.Scene == results.Partition || spec.Scene == results.OneKey || spec.Part == results.DisksSafety {
 		addresses = addresses[:1]
 	}
 	return t.cluster.system.connect(ctx, addresses)
@@ -145,7 +147,9 @@ func (t *traffic) publish(ctx context.Context, lane lane, due time.Duration) {
 		}
 		id := lane.Next()
 		publishCtx, cancel := context.WithTimeout(ctx, publishTimeout)
+		t.inFlight.Add(1)
 		outcome := lane.connection.publish(publishCtx, lane.topic, id, encodePayload(id, t.load.Bytes))
+		t.inFlight.Add(-1)
 		cancel()
 		lane.Record(ledger.Publication{Due: due, Done: t.now(), Outcome: outcome})
 		if outcome == ledger.Acknowledged {

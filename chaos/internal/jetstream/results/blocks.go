@@ -3,6 +3,7 @@ package results
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -16,7 +17,10 @@ func Blocks(dir string) (map[string]string, error) {
 		return nil, err
 	}
 	slices.SortStableFunc(records, func(a, b Record) int { return compareSpecs(a.Spec, b.Spec) })
-	completed := filter(records, func(r Record) bool { return r.Failure == "" })
+	part := func(p Part) []Record {
+		return filter(records, func(r Record) bool { return r.Failure == "" && r.Spec.Part == p })
+	}
+	completed := part(Recovery)
 	return map[string]string{
 		"jetstream-conditions":    conditionsTable(records),
 		"jetstream-summary":       summaryTable(completed),
@@ -26,15 +30,22 @@ func Blocks(dir string) (map[string]string, error) {
 		"jetstream-losses":        lossTable(completed),
 		"jetstream-absences":      absenceTable(completed),
 		"jetstream-key":           keyTable(completed),
+		"jetstream-isolation":     isolationTable(part(Isolation)),
+		"disks-safety":            safetyTable(part(DisksSafety)),
+		"disks-split":             splitTable(part(DisksSafety)),
+		"disks-stall":             disksStallTable(part(DisksStall)),
+		"disks-speed":             speedTable(part(DisksSpeed)),
 		"evaluation-timeline.svg": timelineChart(completed),
 	}, nil
 }
 
 var (
-	sceneOrder  = []Scene{Steady, Kill, MachineLoss, Pause, RollingRestart, Partition, Destroy, KillAll, PowerLoss, OneKey, Absence}
-	systemOrder = []System{Kleeblatt, Memory, MemoryPerNode, RePublish, File, FileSync}
+	partOrder   = []Part{Recovery, Isolation, DisksSafety, DisksStall, DisksSpeed}
+	sceneOrder  = []Scene{Steady, Kill, MachineLoss, Pause, RollingRestart, Partition, Destroy, KillAll, PowerLoss, LostDisk, LostZone, Split, OneKey, Absence}
+	systemOrder = []System{Kleeblatt, Disks, Memory, MemoryPerNode, RePublish, File, FileSync}
 	systemNames = map[System]string{
 		Kleeblatt:     "kleeblatt",
+		Disks:         "kleeblatt, `disks=2`",
 		Memory:        "JetStream, memory",
 		MemoryPerNode: "JetStream, memory, stream per node",
 		RePublish:     "JetStream, memory, RePublish",
@@ -45,6 +56,7 @@ var (
 
 func compareSpecs(a, b Spec) int {
 	return cmp.Or(
+		cmp.Compare(slices.Index(partOrder, a.Part), slices.Index(partOrder, b.Part)),
 		cmp.Compare(slices.Index(sceneOrder, a.Scene), slices.Index(sceneOrder, b.Scene)),
 		cmp.Compare(a.Load.Rate, b.Load.Rate),
 		cmp.Compare(a.Load.Subscribers, b.Load.Subscribers),
@@ -77,6 +89,10 @@ func sceneName(s Spec) string {
 		return "kill -9 of all nodes"
 	case PowerLoss:
 		return "all machines lose power"
+	case LostDisk:
+		return "all machines lose power, and one its disk"
+	case LostZone:
+		return "one of three zones is lost"
 	}
 	return string(s.Scene)
 }
@@ -103,7 +119,7 @@ func loadName(s Spec) string {
 // targetName tells which kind of node a fault hit. It is empty if the system or the scene makes no such difference.
 func targetName(s Spec) string {
 	switch {
-	case s.System == Kleeblatt, s.Scene == KillAll, s.Scene == PowerLoss, s.Scene == RollingRestart:
+	case s.System.IsKleeblatt(), s.Scene == KillAll, s.Scene == PowerLoss, s.Scene == RollingRestart:
 		return ""
 	case s.HitsLeader():
 		return "leader"
@@ -116,37 +132,35 @@ func systemAndTarget(s Spec) string {
 	return strings.TrimSuffix(systemNames[s.System]+", "+targetName(s), ", ")
 }
 
+// conditionsTable has a row for each part, and one for each failed run.
 func conditionsTable(records []Record) string {
-	distinct := func(value func(Record) string) string {
-		values := collect(records, value)
-		slices.Sort(values)
-		return strings.Join(slices.Compact(values), "; ")
-	}
-	idle := func(steady bool) string {
-		runs := filter(records, func(r Record) bool { return r.Failure == "" && (r.Spec.Scene == Steady) == steady })
-		return spread(runs, func(r Record) float64 { return 100 * r.IdleShare })
-	}
-	t := newTable("condition", "value")
-	t.row("commit", distinct(func(r Record) string {
-		commit := fmt.Sprintf("%.8s", r.Conditions.Commit)
-		if r.Conditions.Dirty {
-			return commit + " with uncommitted changes"
+	t := newTable("part", "commit", "date", "versions", "machine", "idle CPU time, %", "runs")
+	for _, runs := range group(records, func(r Record) string { return string(r.Spec.Part) }) {
+		distinct := func(value func(Record) string) string {
+			values := collect(runs, value)
+			slices.Sort(values)
+			return strings.Join(slices.Compact(values), "; ")
 		}
-		return commit
-	}))
-	t.row("date", distinct(func(r Record) string { return r.Started.Format(time.DateOnly) }))
-	t.row("versions", distinct(func(r Record) string {
-		return fmt.Sprintf("nats-server %s, nats.go %s, %s", r.Conditions.NATSServer, r.Conditions.NATSClient, r.Conditions.Go)
-	}))
-	t.row("machine", distinct(func(r Record) string { return r.Conditions.Machine }))
-	t.row("idle CPU time during steady loads, %", idle(true))
-	t.row("idle CPU time during the other runs, %", idle(false))
-	t.row("longest scheduling delay in a run with a fault, ms",
-		spread(faultRecords(records), func(r Record) float64 { return millis(r.LongestLag) }))
-	failed := filter(records, func(r Record) bool { return r.Failure != "" })
-	t.row("runs", fmt.Sprintf("%d, of which %d failed", len(records), len(failed)))
-	for _, r := range failed {
-		t.row(fmt.Sprintf("failed: %s; %s; seed %d", sceneName(r.Spec), systemNames[r.Spec.System], r.Spec.Seed), r.Failure)
+		failed := filter(runs, func(r Record) bool { return r.Failure != "" })
+		t.row(cmp.Or(string(runs[0].Spec.Part), "steady, faults"), distinct(commitName),
+			distinct(func(r Record) string { return r.Started.Format(time.DateOnly) }),
+			distinct(func(r Record) string {
+				return fmt.Sprintf("nats-server %s, nats.go %s, %s", r.Conditions.NATSServer, r.Conditions.NATSClient, r.Conditions.Go)
+			}),
+			distinct(func(r Record) string { return r.Conditions.Machine }),
+			spread(runs, func(r Record) float64 { return math.Round(100 * r.IdleShare) }),
+			fmt.Sprintf("%d, of which %d failed", len(runs), len(failed)))
+		for _, r := range failed {
+			t.row("", "", "", "", "", fmt.Sprintf("failed: %s; %s; seed %d", sceneName(r.Spec), systemNames[r.Spec.System], r.Spec.Seed), r.Failure)
+		}
 	}
 	return t.String()
+}
+
+func commitName(r Record) string {
+	commit := fmt.Sprintf("%.8s", r.Conditions.Commit)
+	if r.Conditions.Dirty {
+		return commit + " with uncommitted changes"
+	}
+	return commit
 }

@@ -72,7 +72,6 @@ func TestBlocks(t *testing.T) {
 		{"leaders and followers apart", "jetstream-summary", "| leader 6, follower 0.1 |"},
 		{"a loss in one run, and an unreadable node", "jetstream-summary", "| 0 (0–1,200) | 0; a node was unreadable in 1 of 3 runs |"},
 		{"the median with its range", "jetstream-stalls", "| JetStream, file, leader | 3 | 6 (5–9) |"},
-		{"no slowest delivery where events were lost", "jetstream-stalls", "| events lost | events lost |"},
 		{"the stalls before and after the heal", "jetstream-partitions", "| JetStream, file, follower | 1 | 0.5 | 1.5 |"},
 		{"no time to catch up where events were lost", "jetstream-absences", "| 7 | 0 | 0 | events lost |"},
 		{"the number of failed runs", "jetstream-conditions", "10, of which 1 failed"},
@@ -98,5 +97,37 @@ func TestBlocksWithoutResults(t *testing.T) {
 	blocks, err := Blocks(filepath.Join(t.TempDir(), "missing"))
 	if err != nil || len(blocks) != 0 {
 		t.Errorf("got %d blocks and error %v, want neither", len(blocks), err)
+	}
+}
+
+func safetyRecord(seed int, fault FaultResult) Record {
+	return Record{Spec: Spec{Part: DisksSafety, Scene: PowerLoss, System: Disks, Seed: seed}, Fault: &fault}
+}
+
+func TestSafetyTableShowsALossInOneRun(t *testing.T) {
+	intact := FaultResult{InFlight: 480, Stored: ledger.Audit{Acknowledged: 1000}}
+	damaged := FaultResult{InFlight: 300, Stored: ledger.Audit{Acknowledged: 1000, Lost: 7}}
+	blocks := blocksOf(t, []Record{safetyRecord(1, intact), safetyRecord(2, damaged), safetyRecord(3, intact)})
+	if want := "| 3 | 300 | 3,000 | 7 in 1 of 3 runs | 0 |"; !strings.Contains(blocks["disks-safety"], want) {
+		t.Errorf("the table lacks %q:\n%s", want, blocks["disks-safety"])
+	}
+	if strings.Contains(blocks["jetstream-summary"], "disks=2") {
+		t.Errorf("the summary has runs of another part:\n%s", blocks["jetstream-summary"])
+	}
+}
+
+func TestCheckGuarantee(t *testing.T) {
+	for want, fault := range map[string]FaultResult{
+		"":                          {InFlight: 200, Stored: ledger.Audit{Expected: 10}},
+		"1 of 10 acknowledged":      {InFlight: 200, Stored: ledger.Audit{Expected: 10, Lost: 1}},
+		"out of order":              {InFlight: 200, Stored: ledger.Audit{Expected: 10, OutOfOrder: 1}},
+		"unreadable: n1":            {InFlight: 200, Stored: ledger.Audit{Expected: 10}, ReadErrors: []string{"n1: timeout"}},
+		"no event was acknowledged": {InFlight: 200},
+		"only 199":                  {InFlight: 199, Stored: ledger.Audit{Expected: 10}},
+	} {
+		err := safetyRecord(1, fault).CheckGuarantee()
+		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+			t.Errorf("got error %v, want %q", err, want)
+		}
 	}
 }

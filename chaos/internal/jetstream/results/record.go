@@ -1,7 +1,10 @@
 package results
 
 import (
+	"cmp"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"time"
 
@@ -15,11 +18,27 @@ type System string
 // The systems. Every JetStream stream has three replicas.
 const (
 	Kleeblatt     System = "kleeblatt"
+	Disks         System = "kleeblatt-disks" // a history per topic with disks=2
 	Memory        System = "jetstream-memory"
 	MemoryPerNode System = "jetstream-memory-per-node" // three streams, with one leader on each node
 	RePublish     System = "jetstream-republish"       // a memory stream, with plain subscribers instead of consumers
 	File          System = "jetstream-file"
 	FileSync      System = "jetstream-file-sync" // sync_interval: always
+)
+
+// IsKleeblatt reports whether s is kleeblatt, in any configuration.
+func (s System) IsKleeblatt() bool { return s == Kleeblatt || s == Disks }
+
+// Part is a group of runs with a results file, a commit and tables of its own.
+type Part string
+
+// The parts.
+const (
+	Recovery    Part = "" // the steady loads, the faults under a light load, and the absences
+	Isolation   Part = "isolation"
+	DisksSafety Part = "disks-safety"
+	DisksStall  Part = "disks-stall"
+	DisksSpeed  Part = "disks-speed"
 )
 
 // Scene is what happens in a run.
@@ -36,6 +55,9 @@ const (
 	Destroy        Scene = "destroy"
 	KillAll        Scene = "kill-all"
 	PowerLoss      Scene = "power-loss"
+	LostDisk       Scene = "lost-disk" // a loss of power, after which one disk is empty
+	LostZone       Scene = "lost-zone"
+	Split          Scene = "split" // five nodes into two, two and one
 	OneKey         Scene = "one-key"
 	Absence        Scene = "absence"
 )
@@ -51,6 +73,7 @@ type Load struct {
 
 // Spec identifies a run and holds its parameters.
 type Spec struct {
+	Part   Part   `json:"part,omitempty"`
 	Scene  Scene  `json:"scene"`
 	System System `json:"system"`
 	Seed   int    `json:"seed"` // the round, for a steady load
@@ -60,6 +83,12 @@ type Spec struct {
 	// DelayMillis is the one-way delay between nodes. Clients have half of it.
 	DelayMillis int `json:"delay_ms,omitempty"`
 }
+
+// Nodes returns the size of the cluster.
+func (s Spec) Nodes() int { return cmp.Or(map[Scene]int{LostZone: 6, Split: 5}[s.Scene], 3) }
+
+// JoinsReplicas reports whether the scene Split leaves JetStream's leader with a second replica of the stream.
+func (s Spec) JoinsReplicas() bool { return s.Seed%2 == 1 }
 
 // HitsLeader reports whether the fault aims at the leader of the JetStream stream, and not at a follower.
 func (s Spec) HitsLeader() bool { return s.Seed%2 == 1 }
@@ -92,6 +121,29 @@ type Record struct {
 	Steady   *SteadyResult    `json:"steady,omitempty"`
 	Fault    *FaultResult     `json:"fault,omitempty"`
 	Absences []*AbsenceResult `json:"absences,omitempty"`
+}
+
+// MinInFlight is the number of publications that must be in flight when a fault of the part DisksSafety begins.
+const MinInFlight = 200
+
+// CheckGuarantee returns an error if a run of disks=2 with a fault does not show that the acknowledged events have survived.
+func (r Record) CheckGuarantee() error {
+	if r.Spec.System != Disks || r.Fault == nil {
+		return nil
+	}
+	switch f := r.Fault; {
+	case f.ReadErrors != nil:
+		return fmt.Errorf("a node was unreadable: %s", f.ReadErrors[0])
+	case f.Stored.Expected == 0:
+		return errors.New("no event was acknowledged")
+	case f.Stored.Lost > 0:
+		return fmt.Errorf("%d of %d acknowledged events are missing from storage", f.Stored.Lost, f.Stored.Expected)
+	case anomalies(f.Stored) > 0:
+		return fmt.Errorf("%d stored events are duplicated, out of order or unexpected", anomalies(f.Stored))
+	case r.Spec.Part == DisksSafety && r.Spec.Scene != Split && f.InFlight < MinInFlight:
+		return fmt.Errorf("only %d publications were in flight", f.InFlight)
+	}
+	return nil
 }
 
 // Usage is what the processes of one node have used.
@@ -128,6 +180,10 @@ type FaultResult struct {
 	TargetAcknowledgements int `json:"target_acknowledgements"`
 	// Unsent counts the publications that were due, but still waited behind a stalled one when the run ended.
 	Unsent int `json:"unsent"`
+	// InFlight counts the publications that had no outcome yet at Start, in the part DisksSafety.
+	InFlight int `json:"in_flight,omitempty"`
+	// SideAcknowledgements counts the acknowledgements on each side of the scene Split, between Start and End.
+	SideAcknowledgements []int `json:"side_acknowledgements,omitempty"`
 
 	// Live audits the subscribers, and Stored audits the reads through each running node at the end.
 	Live   ledger.Audit `json:"live"`

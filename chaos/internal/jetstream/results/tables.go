@@ -24,39 +24,43 @@ func peakMiB(r Record) float64 {
 	return slices.Max(collect(r.Nodes, func(u Usage) float64 { return float64(u.PeakBytes) / (1 << 20) }))
 }
 
-func busiestCPUSeconds(r Record) float64 {
-	return slices.Max(collect(r.Nodes, func(u Usage) float64 { return u.CPU.Seconds() }))
-}
-
 // anomalies counts the deliveries that should not have happened, or not in that order.
 func anomalies(a ledger.Audit) int {
 	return a.Duplicates + a.OutOfOrder + a.RefusedDelivered + a.Unexpected
 }
 
 func steadyTable(records []Record) string {
-	t := newTable("load", "system", "rounds", "deliveries per second", "deliveries per CPU second of all nodes",
-		"busiest node, % of a CPU", "generator, % of a CPU", "acknowledgement p50, ms", "acknowledgement p99, ms",
-		"delivery p50, ms", "delivery p99, ms", "largest node, MiB", "not acknowledged, lost, duplicated or out of order, total")
+	t := newTable("load", "system", "deliveries per second", "deliveries per CPU second of all nodes",
+		"generator, % of a CPU", "acknowledgement p50, ms", "acknowledgement p99, ms",
+		"largest node, MiB", "not acknowledged, lost, duplicated or out of order, total")
 	for _, runs := range group(filter(records, func(r Record) bool { return r.Steady != nil }), bySceneAndSystem) {
 		figure := func(value func(*SteadyResult) float64) string {
 			return spread(runs, func(r Record) float64 { return value(r.Steady) })
 		}
-		t.row(sceneName(runs[0].Spec), systemNames[runs[0].Spec.System], fmt.Sprint(len(runs)),
-			figure(func(s *SteadyResult) float64 { return float64(s.Timing.Deliveries) / s.Window.Seconds() }),
+		t.row(sceneName(runs[0].Spec), systemNames[runs[0].Spec.System],
+			figure(deliveriesPerSecond),
 			figure(deliveriesPerCPUSecond),
-			figure(func(s *SteadyResult) float64 { return 100 * slices.Max(s.NodeCPU).Seconds() / s.Window.Seconds() }),
-			figure(func(s *SteadyResult) float64 { return 100 * s.GeneratorCPU.Seconds() / s.Window.Seconds() }),
-			figure(func(s *SteadyResult) float64 { return millis(s.Timing.AcknowledgementLatency.Median) }),
-			figure(func(s *SteadyResult) float64 { return millis(s.Timing.AcknowledgementLatency.P99) }),
-			figure(func(s *SteadyResult) float64 { return millis(s.Timing.DeliveryLatency.Median) }),
-			figure(func(s *SteadyResult) float64 { return millis(s.Timing.DeliveryLatency.P99) }),
-			spread(runs, peakMiB),
-			total(runs, func(r Record) int {
-				a := r.Steady.Audit
-				return a.Refused + a.Unknown + a.Lost + anomalies(a)
-			}))
+			figure(generatorPercent), figure(medianLatency), figure(p99Latency),
+			median(runs, peakMiB), total(runs, steadyFailures))
 	}
 	return t.String()
+}
+
+func deliveriesPerSecond(s *SteadyResult) float64 {
+	return float64(s.Timing.Deliveries) / s.Window.Seconds()
+}
+
+func generatorPercent(s *SteadyResult) float64 {
+	return 100 * s.GeneratorCPU.Seconds() / s.Window.Seconds()
+}
+
+func medianLatency(s *SteadyResult) float64 { return millis(s.Timing.AcknowledgementLatency.Median) }
+
+func p99Latency(s *SteadyResult) float64 { return millis(s.Timing.AcknowledgementLatency.P99) }
+
+func steadyFailures(r Record) int {
+	a := r.Steady.Audit
+	return a.Refused + a.Unknown + a.Lost + anomalies(a)
 }
 
 func deliveriesPerCPUSecond(s *SteadyResult) float64 {
@@ -72,7 +76,6 @@ func tenths(d time.Duration) float64 { return math.Round(d.Seconds()*10) / 10 }
 
 func acknowledgementStall(t ledger.Timing) float64 { return tenths(t.AcknowledgementStall) }
 func deliveryStall(t ledger.Timing) float64        { return tenths(t.DeliveryStall) }
-func longestDelivery(t ledger.Timing) float64      { return tenths(t.DeliveryLatency.Max) }
 
 func targetSide(value func(ledger.Timing) float64) func(Record) float64 {
 	return func(r Record) float64 { return value(r.Fault.TargetSide) }
@@ -105,12 +108,16 @@ func summaryTable(records []Record) string {
 // no such figure.
 func storedLosses(runs []Record) string {
 	readable := filter(runs, func(r Record) bool { return r.Fault.ReadErrors == nil || r.Fault.Stored.Expected > 0 })
-	text := spread(readable, func(r Record) float64 { return float64(r.Fault.Stored.Lost) })
+	return spread(readable, func(r Record) float64 { return float64(r.Fault.Stored.Lost) }) + unreadableNote(runs)
+}
+
+// unreadableNote returns a remark to append to a number of stored events, or "" if all nodes were read.
+func unreadableNote(runs []Record) string {
 	hasErrors := func(r Record) bool { return r.Fault.ReadErrors != nil }
 	if slices.ContainsFunc(runs, hasErrors) {
-		text += "; a node was unreadable in " + countRuns(runs, hasErrors) + " runs"
+		return "; a node was unreadable in " + countRuns(runs, hasErrors) + " runs"
 	}
-	return text
+	return ""
 }
 
 func countRuns(runs []Record, holds func(Record) bool) string {
@@ -119,25 +126,15 @@ func countRuns(runs []Record, holds func(Record) bool) string {
 
 func stallTable(records []Record) string {
 	t := newTable("fault", "system", "runs", "no acknowledgement, clients of the node that was hit, s", "other clients, s",
-		"no delivery, clients of the node that was hit, s", "other clients, s", "slowest delivery, clients of the node that was hit, s",
-		"other clients, s", "duration of the fault, s", "acknowledgements to the clients of the node that was hit, during the fault")
+		"no delivery, clients of the node that was hit, s", "other clients, s",
+		"acknowledgements to the clients of the node that was hit, during the fault")
 	for _, runs := range group(faultRecords(records), bySceneAndTarget) {
 		t.row(sceneName(runs[0].Spec), systemAndTarget(runs[0].Spec), fmt.Sprint(len(runs)),
 			spread(runs, targetSide(acknowledgementStall)), spread(runs, otherSide(acknowledgementStall)),
 			spread(runs, targetSide(deliveryStall)), spread(runs, otherSide(deliveryStall)),
-			slowestDelivery(runs, targetSide(longestDelivery)), slowestDelivery(runs, otherSide(longestDelivery)),
-			spread(runs, func(r Record) float64 { return tenths(r.Fault.End - r.Fault.Start) }),
 			spread(runs, func(r Record) float64 { return float64(r.Fault.TargetAcknowledgements) }))
 	}
 	return t.String()
-}
-
-// slowestDelivery formats the longest latency. It is left out if an event never arrived, because losing old events lowers it.
-func slowestDelivery(runs []Record, latency func(Record) float64) string {
-	if slices.ContainsFunc(runs, func(r Record) bool { return r.Fault.Live.Lost > 0 }) {
-		return "events lost"
-	}
-	return spread(runs, latency)
 }
 
 // partitionTable separates the majority's stall at the start of a partition from its stall when the node returns.
@@ -169,33 +166,45 @@ func longestSilence(timeline []int) float64 {
 }
 
 func lossTable(records []Record) string {
-	t := newTable("fault", "system", "runs", "acknowledged", "refused", "unknown", "never sent",
+	t := newTable("fault", "system", "acknowledged",
 		"missed by a subscriber", "of these without a notice", "missing from storage at the end", "of these without a notice",
-		"age of the oldest of these at the fault, s", "duplicates", "delivered out of a publisher's order", "refused or never published, but delivered",
-		"in conflicting order between subscribers", "runs with gap notices", "busiest node, CPU seconds per run", "largest node, MiB")
+		"age of the oldest of these at the fault, s", "duplicated, out of a publisher's order, or refused but delivered",
+		"in conflicting order between subscribers", "runs with gap notices")
 	for _, runs := range group(faultRecords(records), bySceneAndSystem) {
 		figure := func(value func(*FaultResult) int) string {
 			return spread(runs, func(r Record) float64 { return float64(value(r.Fault)) })
 		}
 		lostEarlier := filter(runs, func(r Record) bool { return r.Fault.Stored.Lost > 0 && r.Fault.Stored.FirstLost < r.Fault.Start })
-		t.row(sceneName(runs[0].Spec), systemNames[runs[0].Spec.System], fmt.Sprint(len(runs)),
-			figure(func(f *FaultResult) int { return f.Live.Acknowledged }),
-			figure(func(f *FaultResult) int { return f.Live.Refused }),
-			figure(func(f *FaultResult) int { return f.Live.Unknown }),
-			figure(func(f *FaultResult) int { return f.Unsent }),
+		t.row(sceneName(runs[0].Spec), systemNames[runs[0].Spec.System],
+			median(runs, func(r Record) float64 { return float64(r.Fault.Live.Acknowledged) }),
 			figure(func(f *FaultResult) int { return f.Live.Lost }),
 			figure(func(f *FaultResult) int { return f.Live.LostSilently }),
 			storedLosses(runs),
 			figure(func(f *FaultResult) int { return f.Stored.LostSilently }),
 			spread(lostEarlier, func(r Record) float64 { return (r.Fault.Start - r.Fault.Stored.FirstLost).Seconds() }),
-			figure(func(f *FaultResult) int { return f.Live.Duplicates + f.Stored.Duplicates }),
-			// Stored.OutOfOrder is left out, because a publisher's events span several topics, which are read back in any order.
-			figure(func(f *FaultResult) int { return f.Live.OutOfOrder }),
-			figure(func(f *FaultResult) int {
-				return f.Live.RefusedDelivered + f.Live.Unexpected + f.Stored.RefusedDelivered + f.Stored.Unexpected
-			}),
+			// isolationTable has the order of stored events, because older records read a publisher's topics in any order.
+			figure(func(f *FaultResult) int { return anomalies(f.Live) + anomalies(f.Stored) - f.Stored.OutOfOrder }),
 			figure(func(f *FaultResult) int { return f.Live.OrderConflicts }),
-			notices(runs), spread(runs, busiestCPUSeconds), spread(runs, peakMiB))
+			notices(runs))
+	}
+	return t.String()
+}
+
+// isolationTable shows the partitions in which a publisher's events span several topics.
+func isolationTable(records []Record) string {
+	t := newTable("fault", "events per second and publisher", "system", "runs", "acknowledged", "missed by a subscriber",
+		"of these without a notice", "missing from storage", "stored out of a publisher's order")
+	for _, runs := range group(records, bySceneAndSystem) {
+		figure := func(value func(*FaultResult) int) string {
+			return spread(runs, func(r Record) float64 { return float64(value(r.Fault)) })
+		}
+		spec := runs[0].Spec
+		t.row(sceneName(spec), fmt.Sprint(spec.Load.Rate/spec.Load.Topics), systemNames[spec.System], fmt.Sprint(len(runs)),
+			figure(func(f *FaultResult) int { return f.Live.Acknowledged }),
+			figure(func(f *FaultResult) int { return f.Live.Lost }),
+			figure(func(f *FaultResult) int { return f.Live.LostSilently }),
+			storedLosses(runs),
+			figure(func(f *FaultResult) int { return f.Stored.OutOfOrder }))
 	}
 	return t.String()
 }
@@ -232,7 +241,7 @@ func absenceTable(records []Record) string {
 	slices.SortStableFunc(all, func(a, b absence) int { return compareSpecs(a.spec, b.spec) })
 
 	t := newTable("events per second", "absence, s", "system", "clusters", "subscribers", "published meanwhile", "missed",
-		"of these without a notice", "duplicated or out of order", "time to catch up, s", "publisher's longest delay, s")
+		"of these without a notice", "duplicated or out of order", "time to catch up, s")
 	for _, runs := range group(all, func(a absence) string { return fmt.Sprint(a.spec.Load.Rate, a.Seconds, a.spec.System) }) {
 		figure := func(value func(ledger.Audit) int) string {
 			return spread(runs, func(a absence) float64 { return float64(value(a.Audit)) })
@@ -252,8 +261,7 @@ func absenceTable(records []Record) string {
 			figure(func(a ledger.Audit) int { return a.Expected }),
 			figure(func(a ledger.Audit) int { return a.Lost }),
 			figure(func(a ledger.Audit) int { return a.LostSilently }),
-			figure(anomalies), catchUp,
-			spread(runs, func(a absence) float64 { return tenths(a.AcknowledgementLatency.Max) }))
+			figure(anomalies), catchUp)
 	}
 	return t.String()
 }
