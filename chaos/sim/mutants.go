@@ -145,7 +145,7 @@ var mutants = []mutant{
 	{"internal/router/worker/auth_credentials.go", "c.claimValues = auth.ClaimIndex{Claims: p.Claims}", "c.claimValues.Claims = p.Claims", "templates keep the values of the first token"},
 	{"internal/router/worker/recovery_keep.go", "			w.refuseRevokedSubscribe(&s.waitingRequest, t.match, t.topic, s.barrierMillis)\n", "			_ = t\n", "a kept subscription starts although a renewal has forbidden it meanwhile"},
 	{"internal/router/worker/recovery_keep.go", "		r.RemoveSubscription(w.now, id)\n", "", "a reader keeps replaying a revoked subscription"},
-	{"internal/router/worker/worker.go", "			w.onTokenExpiry(t)\n", "", "sessions outlive their tokens"},
+	{"internal/router/worker/timers_tick.go", "			w.onTokenExpiry(t)\n", "", "sessions outlive their tokens"},
 
 	// Kept subscriptions, and get_events with ago.
 	{"internal/store/eventstore/keeps.go", "			k.remove(l.subscription)\n", "", "topics are kept for ever"},
