@@ -69,7 +69,8 @@ func (e *diskEvent) mayBeDisplaced() bool {
 		if other == e || other.isRefused || other.precedes(e) && !wasResentLater {
 			continue
 		}
-		if laterCount++; laterCount == e.topic.limits.Events {
+		laterCount++
+		if laterCount == e.topic.limits.Events {
 			return true
 		}
 	}
