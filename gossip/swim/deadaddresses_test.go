@@ -108,14 +108,17 @@ func TestF5_PartitionsHealWithManyDeadAddresses(t *testing.T) {
 		for i := range 5 {
 			f.add(2+i, 12)
 			f.allSee(joinBound)
-			doomed := f.seats[5:]
-			dead = append(dead, addrs(doomed)...)
-			silence(f.net, dead)
-			for _, s := range doomed {
-				f.kill(s)
+			// Three crash at a time. If most members crashed at once, a survivor could have to probe them one after the other.
+			for survivors := len(f.seats) - 3; survivors >= 5; survivors -= 3 {
+				doomed := f.seats[survivors:]
+				dead = append(dead, addrs(doomed)...)
+				silence(f.net, dead)
+				for _, s := range doomed {
+					f.kill(s)
+				}
+				f.seats = f.seats[:survivors]
+				f.await(deathBound, "all see the crash", func() bool { return lost(f.seats, doomed) })
 			}
-			f.seats = f.seats[:5]
-			f.await(deathBound, "all see the crash", func() bool { return lost(f.seats, doomed) })
 		}
 		near, far := f.seats[:3], f.seats[3:] // all seeds are on the near side
 		for range 6 {

@@ -87,13 +87,14 @@ func TestRunawayPluginsHitTheSameLimitInBothEngines(t *testing.T) {
 	bothEngines(t, func(t *testing.T) {
 		for name, a := range hostile() {
 			i, lines := load(t, a.bytes(), "")
-			best := time.Hour // the system may take the processor away for a while, but not each time
-			for round := 0; round < 2 || round < 10 && i.plugin.description.RunsAsMachineCode; round++ {
-				start := time.Now()
+			best := time.Hour // a round may include a garbage collection, but not each one
+			isTooSlow := func() bool { return i.plugin.description.RunsAsMachineCode && best > 100*time.Millisecond }
+			for round := 0; round < 2 || round < 10 && isTooSlow(); round++ {
+				start := cpuTime()
 				if v := i.Judge(message); !v.Failed || v.Action != hook.Refuse {
 					t.Fatalf("%s: %+v", name, v)
 				}
-				best = min(best, time.Since(start))
+				best = min(best, cpuTime()-start)
 				if before, seen := steps[name]; seen && before != i.stepsTaken() {
 					t.Errorf("%s: ended after %d steps, and before after %d", name, i.stepsTaken(), before)
 				}
@@ -101,8 +102,8 @@ func TestRunawayPluginsHitTheSameLimitInBothEngines(t *testing.T) {
 			}
 			reason := (*lines)[len(*lines)-1]
 			t.Logf("%-17s %8v %.70s", name, best.Round(time.Microsecond), reason)
-			if i.plugin.description.RunsAsMachineCode && best > 100*time.Millisecond {
-				t.Errorf("%s: a message takes %v", name, best)
+			if isTooSlow() {
+				t.Errorf("%s: a message takes %v of CPU time", name, best)
 			}
 			if !strings.Contains(reason, "step limit exceeded") && !strings.Contains(reason, "call stack limit exceeded") {
 				t.Errorf("%s: %s", name, reason)
