@@ -30,7 +30,9 @@ TESTFLAGS   :=
 SHORT       := -short
 # It also leaves out the tests of the measuring tools and of the repository's rules, which do not test the product.
 TOOLING     := /chaos/(baseline|compare|degrade|internal|nats|netlab|null|price|raw|report|scenario|systems)|/cmd/kleeblatt-chaos|/testing/(lint|reference)
-TESTED       = $(if $(SHORT),$$(go list ./... | grep -vE '$(TOOLING)'),./...)
+# The packages that take longest start first, so that no CPU is idle at the end.
+LONGEST     := ./internal/node ./transport ./internal/testing/conformance ./internal/cluster
+TESTED       = $(if $(SHORT),$$(go list $(LONGEST) ./... | grep -vE '$(TOOLING)'),$(LONGEST) ./...)
 # Tests of some packages wait for sockets, so twice as many packages as there are CPUs run in parallel.
 AT_ONCE     := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2))))
 ROWS        := ./internal/testing/conformance ./transport ./internal/router/wire ./internal/router/worker ./internal/router/tables ./internal/auth

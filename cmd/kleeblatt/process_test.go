@@ -27,27 +27,38 @@ import (
 // stops, kills and restarts nodes on free ports. The tests run only with KLEEBLATT_PROCESSES=1.
 
 // build and buildSlim compile the full and the slim binary, once per test run.
-var build, buildSlim = compile(), compile(append(strings.Fields(slimFlags), "-trimpath", "-ldflags=-s -w -funcalign=16")...)
-
-func compile(flags ...string) func() (string, error) {
-	return sync.OnceValues(func() (string, error) {
-		dir, err := os.MkdirTemp("", "kleeblatt")
-		if err != nil {
-			return "", err
+var (
+	build = sync.OnceValues(func() (string, error) {
+		if prebuilt != "" {
+			return prebuilt, nil
 		}
-		binary := filepath.Join(dir, "kleeblatt.exe")
-		cmd := exec.Command("go", slices.Concat([]string{"build", "-o", binary}, flags, []string{"."})...)
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return "", fmt.Errorf("go build: %w\n%s", err, out)
-		}
-		return binary, nil
+		return compile()
 	})
+	buildSlim = sync.OnceValues(func() (string, error) {
+		return compile(append(strings.Fields(slimFlags), "-trimpath", "-ldflags=-s -w -funcalign=16")...)
+	})
+)
+
+// prebuilt is the path of a full binary that several test runs share, or "".
+var prebuilt = os.Getenv("KLEEBLATT_PREBUILT")
+
+func compile(flags ...string) (string, error) {
+	dir, err := os.MkdirTemp("", "kleeblatt")
+	if err != nil {
+		return "", err
+	}
+	binary := filepath.Join(dir, "kleeblatt.exe")
+	cmd := exec.Command("go", slices.Concat([]string{"build", "-o", binary}, flags, []string{"."})...)
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("go build: %w\n%s", err, out)
+	}
+	return binary, nil
 }
 
 func TestMain(m *testing.M) {
 	status := m.Run()
-	if os.Getenv("KLEEBLATT_PROCESSES") == "1" {
+	if os.Getenv("KLEEBLATT_PROCESSES") == "1" && prebuilt == "" {
 		if binary, err := build(); err == nil {
 			os.RemoveAll(filepath.Dir(binary))
 		}
@@ -254,12 +265,12 @@ func (p *proc) cluster() (admin.Status, error) {
 // otherwise wait for an event.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	ticker := time.NewTicker(10 * time.Millisecond)
-	defer ticker.Stop()
-	deadline := time.After(patience)
+	began, deadline := time.Now(), time.After(patience)
 	for !ok() {
+		// Each poll costs the nodes CPU time, so long waits poll less often.
+		pause := min(10*time.Millisecond+time.Since(began)/20, 50*time.Millisecond)
 		select {
-		case <-ticker.C:
+		case <-time.After(pause):
 		case <-deadline:
 			t.Fatalf("timed out waiting for: %s", what)
 		}
