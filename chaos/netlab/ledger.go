@@ -1,6 +1,10 @@
 package netlab
 
-import "time"
+import (
+	"time"
+
+	"kleeblatt/chaos/internal/receipt"
+)
 
 // Tally holds the ledger's counters.
 type Tally struct {
@@ -43,7 +47,7 @@ type ledger struct {
 // publisher session.
 type stream struct {
 	from, to party
-	Sequence
+	events   receipt.Log
 }
 
 type callKey struct {
@@ -82,17 +86,17 @@ func (l *ledger) received(from, to party, seq uint64) string {
 	key := [2]string{from.name, to.name}
 	s := l.streams[key]
 	if s == nil {
-		s = &stream{from, to, SequenceFrom(seq)}
+		s = &stream{from, to, receipt.From(int(seq))}
 		l.streams[key] = s
 	}
-	before := len(s.Missing)
-	order := s.Take(seq)
-	l.tally.Missing += uint64(len(s.Missing) - before)
-	switch order {
-	case Late:
+	before := s.events.Missing()
+	arrival := s.events.Take(int(seq))
+	l.tally.Missing += uint64(s.events.Missing() - before)
+	switch arrival {
+	case receipt.Late:
 		l.tally.Disorder++
 		return "out of order"
-	case Double:
+	case receipt.Duplicate:
 		l.tally.Duplicates++
 		return "a duplicate"
 	}
@@ -107,23 +111,26 @@ func (l *ledger) left(p party) { l.gone[p.name] = true }
 // to receive after their last one.
 func (l *ledger) behind() (n uint64) {
 	for _, s := range l.streams {
-		if sent := l.sent[s.from.name]; l.lives(s) && sent > s.Last {
-			n += sent - s.Last
-		}
+		n += l.outstanding(s)
 	}
 	return n
 }
 
-func (l *ledger) lives(s *stream) bool { return !l.gone[s.from.name] && !l.gone[s.to.name] }
+// outstanding is the share of one stream in behind.
+func (l *ledger) outstanding(s *stream) uint64 {
+	if l.gone[s.from.name] || l.gone[s.to.name] {
+		return 0
+	}
+	return uint64(max(0, int(l.sent[s.from.name])-s.events.Highest()))
+}
 
 // close counts the events that are still outstanding as missing. Call it when
 // nothing is in flight any more.
 func (l *ledger) close() {
 	for _, s := range l.streams {
-		if l.lives(s) {
-			before := len(s.Missing)
-			s.Expect(l.sent[s.from.name])
-			l.tally.Missing += uint64(len(s.Missing) - before)
+		if n := l.outstanding(s); n > 0 {
+			l.tally.Missing += n
+			s.events.Expect(int(l.sent[s.from.name]))
 		}
 	}
 }
@@ -133,7 +140,7 @@ func (l *ledger) close() {
 func (l *ledger) missing() map[[2]string]uint64 {
 	m := map[[2]string]uint64{}
 	for _, s := range l.streams {
-		if n := len(s.Missing); n > 0 {
+		if n := s.events.Missing(); n > 0 {
 			m[[2]string{s.from.node, s.to.node}] += uint64(n)
 		}
 	}
