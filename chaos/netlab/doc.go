@@ -26,5 +26,5 @@
 // The plan, ledger, figures and metrics code uses no clock or network and has
 // unit tests.
 //
-// Imports: internal/client, and golang.org/x/sys for namespaces.
+// Imports: internal/client, chaos/systems for the nodes, and golang.org/x/sys for namespaces.
 package netlab

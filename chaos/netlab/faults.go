@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
-	"kleeblatt/chaos/internal/child"
 	"kleeblatt/internal/client"
 )
 
@@ -115,20 +115,22 @@ func (l *lab) inject(ctx context.Context, f *Fault) error {
 	p := l.processes[f.Side[0]]
 	switch f.Kind {
 	case KillOne:
-		l.lossCounters.ended(p.name)
-		if err := p.kill(); err != nil {
+		if err := l.dead(); err != nil { // the restart would hide a crash
 			return err
 		}
+		l.lossCounters.ended(p.name)
+		p.deaths.Add(1)
+		l.cluster.End(p.node, syscall.SIGKILL, 0)
 		if err := Pause(ctx, f.Lasts()); err != nil {
 			return err
 		}
-		return p.start(l.network)
+		return l.cluster.Restart(p.node)
 	case StopOne:
-		if err := child.Suspend(p.life.Cmd); err != nil {
+		if err := l.cluster.Pause(p.node); err != nil {
 			return err
 		}
 		err := Pause(ctx, f.Lasts())
-		return errors.Join(err, child.Resume(p.life.Cmd))
+		return errors.Join(err, l.cluster.Resume(p.node))
 	}
 	for i, d := range f.Phases {
 		act := clearCuts
@@ -149,7 +151,8 @@ func (l *lab) inject(ctx context.Context, f *Fault) error {
 // previous values.
 func (l *lab) scrape(ctx context.Context) {
 	for _, p := range l.processes {
-		if c, err := p.counts(ctx); err == nil {
+		if text, err := l.cluster.Get(ctx, p.node, l.cluster.System.Metrics); err == nil {
+			c := parseMetrics(string(text))
 			l.lossCounters.scraped(p.name, c)
 			if n := c["kleeblatt_gossip_alarms_total"]; n > l.alarms {
 				l.alarms = n

@@ -187,7 +187,7 @@ func (l *lab) awaitTables(ctx context.Context) (digest string, err error) {
 func (l *lab) views(ctx context.Context) ([]scrape.View, error) {
 	all := make([]scrape.View, len(l.processes))
 	err := task.Each(len(all), func(i int) (err error) {
-		all[i], err = scrape.ParseView(l.processes[i].get(ctx, "/cluster"))
+		all[i], err = scrape.ParseView(l.cluster.Get(ctx, i, "http://{host}:{admin}/cluster"))
 		return err
 	})
 	return all, err

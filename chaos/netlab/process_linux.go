@@ -3,92 +3,84 @@ package netlab
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
-	"time"
 
-	"kleeblatt/chaos/internal/child"
-	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
-)
-
-const (
-	clientPort = 8080
-	gossipPort = 7946
-	linkPort   = 7947
-	adminPort  = 9090
-	// adminTimeout bounds a request to the admin port, because a stopped process
-	// never responds.
-	adminTimeout = 2 * time.Second
 )
 
 // process is one node. It keeps its addresses and data directory across
 // restarts.
 type process struct {
-	node  int
-	name  string
-	words []string
-	log   *os.File
-	life  *child.Process // nil before the first start
+	node int
+	name string
 	// deaths counts how often the test has killed the node. A session that ends
 	// without a kill is a violation.
 	deaths atomic.Int64
-	web    *http.Client
 }
 
-func newProcess(node, nodes int, bin, dir, key string) (*process, error) {
-	p := &process{node: node, name: nodeName(node), web: &http.Client{Timeout: adminTimeout}}
-	at := func(port int) string { return fmt.Sprintf("%s:%d", host(node), port) }
-	p.words = []string{
-		bin, "serve", "--insecure", "--name", p.name, "--data", filepath.Join(dir, p.name), "--cluster-key-file", key,
-		"--listen", fmt.Sprintf("ws://%s/ws", at(clientPort)), "--gossip", at(gossipPort), "--link", at(linkPort), "--admin", at(adminPort),
-		"--workers", "3", "--lane-connections", "always", // faults must also hit links with several connections
-	}
-	for i := range nodes {
-		p.words = append(p.words, "--join", fmt.Sprintf("%s:%d", host(i), gossipPort))
-	}
-	var err error
-	p.log, err = os.Create(filepath.Join(dir, p.name+".log"))
-	return p, err
+// namingNet gives each node the name of its namespace.
+type namingNet struct{ *Network }
+
+func (n namingNet) Start(i int, cmd *exec.Cmd) error {
+	cmd.Args[slices.Index(cmd.Args, "--name")+1] = nodeName(i)
+	return n.Network.Start(i, cmd)
 }
 
-// url returns the node's client URL. Transport and serializer vary by node, so
+// startNodes creates the network and starts the nodes, without waiting for them.
+func (l *lab) startNodes(ctx context.Context, dir string) error {
+	network, err := NewNetwork(l.cfg.Nodes)
+	if err != nil {
+		return err
+	}
+	key := filepath.Join(dir, "key")
+	if err := os.WriteFile(key, []byte("the cluster key of the laboratory"), 0o600); err != nil {
+		return err
+	}
+	bin, err := filepath.Abs(l.cfg.Bin)
+	if err != nil {
+		return err
+	}
+	l.cluster, err = testbed.Start(ctx, testbed.Config{
+		Binary: bin, Nodes: l.cfg.Nodes, Dir: dir, Net: namingNet{network},
+		Flags: []string{
+			"--data", "{dir}/data", "--cluster-key-file", key,
+			"--workers", "3", "--lane-connections", "always", // faults must also hit links with several connections
+		},
+	})
+	if err != nil {
+		return err
+	}
+	var names []string
+	for i := range l.cfg.Nodes {
+		l.processes = append(l.processes, &process{node: i, name: nodeName(i)})
+		names = append(names, nodeName(i))
+	}
+	l.lossCounters = newLossCounters(names)
+	return nil
+}
+
+// url returns a node's client URL. Transport and serializer vary by node, so
 // that a run covers all of them.
-func (p *process) url() string {
-	scheme, path := "ws", "/ws"
-	if p.node%2 == 1 {
-		scheme, path = "rs", ""
+func (l *lab) url(node int) string {
+	if node%2 == 1 {
+		return l.cluster.Fill(node, "rs://{host}:{port}")
 	}
-	return fmt.Sprintf("%s://%s:%d%s", scheme, host(p.node), clientPort, path)
+	return l.cluster.URLs[node]
 }
 
 func (p *process) serializer() wamp.Serializer {
 	return []wamp.Serializer{wamp.MsgPack, wamp.JSON, wamp.CBOR}[p.node%3]
 }
 
-func (p *process) start(network *Network) (err error) {
-	p.life, err = child.Start(network, p.node, child.Command(p.words, p.log), nil)
-	if err != nil {
-		return fmt.Errorf("%s: %w", p.name, err)
+// dead returns an error if a node has exited unexpectedly.
+func (l *lab) dead() error {
+	if node := l.cluster.Crashed(); node >= 0 {
+		return fmt.Errorf("%s exited unexpectedly", nodeName(node))
 	}
 	return nil
-}
-
-// kill sends SIGKILL and waits for the process to exit.
-func (p *process) kill() error {
-	p.deaths.Add(1)
-	err := p.life.Stop(os.Kill)
-	<-p.life.Exited()
-	return err
-}
-
-func (p *process) get(ctx context.Context, path string) ([]byte, error) {
-	return scrape.Get(ctx, p.web, fmt.Sprintf("http://%s:%d%s", host(p.node), adminPort, path), "")
-}
-
-func (p *process) counts(ctx context.Context) (Counts, error) {
-	text, err := p.get(ctx, "/metrics")
-	return parseMetrics(string(text)), err
 }

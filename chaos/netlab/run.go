@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/testing/task"
 )
 
@@ -36,7 +37,7 @@ const (
 type lab struct {
 	cfg          Config
 	began        time.Time
-	network      *Network
+	cluster      *systems.Cluster
 	processes    []*process
 	seats        map[string][]*seat // by role, then by node
 	lossCounters *lossCounters      // owned by the run's goroutine, as are the next four fields
@@ -84,7 +85,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	l := &lab{cfg: cfg, began: time.Now(), ledger: newLedger(), report: newReport(cfg.Seed, cfg.Nodes), fresh: map[*session][]freshRoute{}}
 	err = l.run(ctx, dir)
 	if cfg.Logs != "" || err != nil || len(l.report.Violations) > 0 {
-		err = errors.Join(err, l.keepLogs(dir))
+		err = errors.Join(err, l.keepLogs())
 	}
 	os.RemoveAll(dir)
 	l.report.Took, l.report.Tally = time.Since(l.began), l.ledger.tally
@@ -92,14 +93,15 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 }
 
 func (l *lab) run(ctx context.Context, dir string) error {
-	if err := l.build(dir); err != nil {
+	if err := l.startNodes(ctx, dir); err != nil {
 		return err
 	}
-	defer l.endProcesses()
+	defer l.cluster.Stop()
+	defer l.cluster.Kill()
 	living, leave := context.WithCancel(ctx)
 	defer l.clients.Wait()
 	defer leave()
-	if err := l.startAll(ctx, living); err != nil {
+	if err := l.startClients(ctx, living); err != nil {
 		return err
 	}
 	l.spawn(func() { task.WatchLag(living, pollInterval, &l.late) })
@@ -112,42 +114,11 @@ func (l *lab) run(ctx context.Context, dir string) error {
 	return l.finish(ctx)
 }
 
-// build creates the network and prepares the node processes.
-func (l *lab) build(dir string) (err error) {
-	if l.network, err = NewNetwork(l.cfg.Nodes); err != nil {
-		return err
-	}
-	key := filepath.Join(dir, "key")
-	if err := os.WriteFile(key, []byte("the cluster key of the laboratory"), 0o600); err != nil {
-		return err
-	}
-	bin, err := filepath.Abs(l.cfg.Bin)
-	if err != nil {
-		return err
-	}
-	var names []string
-	for i := range l.cfg.Nodes {
-		p, err := newProcess(i, l.cfg.Nodes, bin, dir, key)
-		if err != nil {
-			return err
-		}
-		l.processes = append(l.processes, p)
-		names = append(names, p.name)
-	}
-	l.lossCounters = newLossCounters(names)
-	return nil
-}
-
-// startAll starts the nodes and clients, and waits until the cluster has formed
-// and all clients are connected.
-func (l *lab) startAll(ctx, living context.Context) error {
+// startClients starts the clients, and waits until the cluster has formed and
+// all clients are connected.
+func (l *lab) startClients(ctx, living context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTime)
 	defer cancel()
-	for _, p := range l.processes {
-		if err := p.start(l.network); err != nil {
-			return err
-		}
-	}
 	l.seats = map[string][]*seat{}
 	for role, begin := range map[string]func(context.Context, *session) error{
 		"listener": l.listener, "callee": l.callee, "prober": l.idle, "fresh": l.idle, "talker": l.talker, "caller": l.caller,
@@ -190,25 +161,6 @@ func (l *lab) awaitSeats(ctx context.Context, roles []string) error {
 func (l *lab) spawn(f func()) { l.clients.Go(f) }
 
 func (l *lab) now() time.Duration { return time.Since(l.began) }
-
-// dead returns an error for each node that has exited unexpectedly.
-func (l *lab) dead() (err error) {
-	for _, p := range l.processes {
-		if crash := p.life.Crash(); crash != nil {
-			err = errors.Join(err, fmt.Errorf("%s %w", p.name, crash))
-		}
-	}
-	return err
-}
-
-func (l *lab) endProcesses() {
-	for _, p := range l.processes {
-		if p.life != nil {
-			p.kill()
-		}
-		p.log.Close()
-	}
-}
 
 // withLedger calls f with the ledger locked, and records a non-empty result as
 // a violation.
@@ -270,7 +222,7 @@ func (l *lab) token() string { return fmt.Sprint("t", l.tokens.Add(1)) }
 
 // keepLogs copies the nodes' logs to a permanent directory, and prints its
 // path.
-func (l *lab) keepLogs(dir string) error {
+func (l *lab) keepLogs() error {
 	to := l.cfg.Logs
 	if to == "" {
 		var err error
@@ -282,7 +234,7 @@ func (l *lab) keepLogs(dir string) error {
 		return err
 	}
 	for _, p := range l.processes {
-		text, err := os.ReadFile(filepath.Join(dir, p.name+".log"))
+		text, err := os.ReadFile(l.cluster.Fill(p.node, "{dir}/log"))
 		if err == nil {
 			err = os.WriteFile(filepath.Join(to, p.name+".log"), text, 0o644)
 		}

@@ -77,7 +77,7 @@ func (t *seat) connect(ctx context.Context) (*session, context.CancelFunc, error
 	s := &session{party: party{name: fmt.Sprintf("%s.%s.%d", t.role, t.at.name, t.number), node: t.at.name}, at: t.at}
 	var err error
 	s.Client, err = client.Dial(setup, client.Config{
-		URLs: []string{t.at.url()}, Serializer: t.at.serializer(), NoReconnect: true, Agent: s.name,
+		URLs: []string{t.lab.url(t.at.node)}, Serializer: t.at.serializer(), NoReconnect: true, Agent: s.name,
 		Notify: func(n client.Notice) {
 			if n.Err != nil {
 				s.lost.Store(n.Err.Error())
