@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/task"
 )
 
 // This file implements options.x_barrier, which delays a reply until every peer
@@ -116,7 +116,7 @@ func (r *replicator) queryLoop(ctx context.Context, w *witness, a querier) {
 				if err == nil && answer == yes {
 					break
 				}
-				if netlab.Pause(ctx, retryAfter) != nil {
+				if task.Pause(ctx, retryAfter) != nil {
 					return
 				}
 			}

@@ -5,11 +5,11 @@ import (
 	"crypto/rand"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )
 
@@ -40,7 +40,7 @@ func newGate(cfg *config.Config) *gate {
 // keep registers the gate's procedure and serves it until ctx ends. Clients can
 // log in once that registration is committed.
 func (g *gate) keep(ctx context.Context, n *node.Node, r *replicator) {
-	for len(n.URLs()) == 0 && netlab.Pause(ctx, tickEvery) == nil {
+	for len(n.URLs()) == 0 && task.Pause(ctx, tickEvery) == nil {
 	}
 	proof := auth.Credentials{Method: auth.MethodTicket, AuthID: gateName, Secret: g.key}
 	c, err := client.Dial(ctx, client.Config{URLs: n.URLs(), Realm: g.realm, WaitForRouter: true, Credentials: &proof})
@@ -58,7 +58,7 @@ func (g *gate) keep(ctx context.Context, n *node.Node, r *replicator) {
 		if err == nil {
 			<-ctx.Done()
 		}
-		if netlab.Pause(ctx, tickEvery) != nil {
+		if task.Pause(ctx, tickEvery) != nil {
 			return
 		}
 	}

@@ -4,10 +4,10 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/chaos/netlab"
-
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"kleeblatt/internal/testing/task"
 )
 
 // hashicorp/raft sends a new commit index to followers only with the next
@@ -88,7 +88,7 @@ func (l *raftLog) send(s raft.Server, n notice) {
 	for range noticeTries {
 		var resp raft.AppendEntriesResponse
 		err := l.wire.AppendEntries(s.ID, s.Address, req, &resp)
-		if err != nil || resp.Success || resp.Term > n.term || netlab.Pause(l.ctx, noticeAgain) != nil {
+		if err != nil || resp.Success || resp.Term > n.term || task.Pause(l.ctx, noticeAgain) != nil {
 			return
 		}
 	}

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/chaos/netlab"
-
 	"github.com/hashicorp/raft"
+
+	"kleeblatt/internal/testing/task"
 )
 
 // With hashicorp/raft, a follower forwards its queued entries to the leader in
@@ -70,7 +70,7 @@ func (l *raftLog) sendAll() {
 		case <-l.ctx.Done():
 			return
 		}
-		if all := l.out.all(); len(all) > 0 && s.send(all) != nil && netlab.Pause(l.ctx, retryAfter) == nil {
+		if all := l.out.all(); len(all) > 0 && s.send(all) != nil && task.Pause(l.ctx, retryAfter) == nil {
 			l.lost()
 		}
 	}
@@ -152,7 +152,7 @@ func (l *raftLog) watch(c net.Conn) {
 	io.Copy(io.Discard, c)
 	l.stream.forget(c)
 	c.Close()
-	if netlab.Pause(l.ctx, retryAfter) == nil {
+	if task.Pause(l.ctx, retryAfter) == nil {
 		l.lost()
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"net"
 	"time"
 
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/task"
 )
 
 // Nodes query each other over the Raft port. A query is a framed entry without
@@ -100,7 +100,7 @@ func (r *replicator) probe(name string, p place) {
 				r.host.Do(func() { r.recordProbe(name, p, answer == no) })
 				return
 			}
-			if netlab.Pause(ctx, tickEvery) != nil {
+			if task.Pause(ctx, tickEvery) != nil {
 				return
 			}
 		}

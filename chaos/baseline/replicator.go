@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )
 
@@ -216,7 +216,7 @@ func (r *replicator) gather(rest time.Duration) {
 	}
 	r.gathers = true
 	r.journal.keep(func(ctx context.Context) {
-		if netlab.Pause(ctx, rest) == nil {
+		if task.Pause(ctx, rest) == nil {
 			r.host.Do(func() {
 				r.gathers = false
 				r.flush()

@@ -10,9 +10,9 @@ import (
 	"kleeblatt/chaos/compare/internal/rooms"
 	"kleeblatt/chaos/internal/blocks"
 	"kleeblatt/chaos/internal/procfs"
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/scenario"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/task"
 )
 
 // The part connections runs the rooms workload against one process each of kleeblatt, Bun and NATS.
@@ -118,7 +118,7 @@ func (t *trial) loadServer(ctx context.Context, s *systems.System, protocol stri
 	if _, err := g.nextReport(); err != nil {
 		return nil, err
 	}
-	if err := netlab.Pause(ctx, settleTime); err != nil {
+	if err := task.Pause(ctx, settleTime); err != nil {
 		return nil, err
 	}
 	steady, cpu, err := t.measureStep(ctx, server, g, rooms.Step{DeliveriesPerSecond: float64(t.scaled(connectionRate))})
@@ -143,10 +143,10 @@ func (t *trial) measureStep(ctx context.Context, server process, g *roomGenerato
 	step.MeasureFrom = step.Start.Add(roomWarmup)
 	step.End = step.MeasureFrom.Add(connectionPeriods * t.Duration)
 	g.steps.Encode(step) // a failure shows in the next report
-	if err := netlab.Pause(ctx, time.Until(step.MeasureFrom)); err != nil {
+	if err := task.Pause(ctx, time.Until(step.MeasureFrom)); err != nil {
 		return rooms.Report{}, 0, err
 	}
-	cpu, err := server.cost(func() error { return netlab.Pause(ctx, time.Until(step.End)) })
+	cpu, err := server.cost(func() error { return task.Pause(ctx, time.Until(step.End)) })
 	if err != nil {
 		return rooms.Report{}, 0, err
 	}

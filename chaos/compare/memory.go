@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"kleeblatt/chaos/internal/procfs"
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )
 
@@ -28,7 +28,7 @@ func (p process) grownBy(ctx context.Context, read func() (float64, error), f fu
 	if err := f(); err != nil {
 		return 0, err
 	}
-	if err := netlab.Pause(ctx, releaseTime); err != nil {
+	if err := task.Pause(ctx, releaseTime); err != nil {
 		return 0, err
 	}
 	if err := p.awaitIdle(ctx); err != nil {

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/scenario"
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/client"
@@ -38,10 +37,10 @@ func idleNodes(n int) func(*trial, context.Context) ([]float64, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err := netlab.Pause(ctx, idleSettle); err != nil {
+		if err := task.Pause(ctx, idleSettle); err != nil {
 			return nil, err
 		}
-		used, err := cpuTimeDuring(c.PIDs(), func() error { return netlab.Pause(ctx, idleTime) })
+		used, err := cpuTimeDuring(c.PIDs(), func() error { return task.Pause(ctx, idleTime) })
 		return []float64{100 * used.Seconds() / idleTime.Seconds() / float64(n)}, err
 	}
 }
@@ -110,7 +109,7 @@ func visit(ctx context.Context, c *systems.Cluster, d time.Duration) (perSecond 
 	if err != nil {
 		return 0, err
 	}
-	if err := netlab.Pause(ctx, time.Second/2); err != nil { // what the other nodes have still to do belongs to it
+	if err := task.Pause(ctx, time.Second/2); err != nil { // what the other nodes have still to do belongs to it
 		return 0, err
 	}
 	return float64(all.Load()) / (c.CPUs() - cpu).Seconds(), nil
@@ -127,7 +126,7 @@ func (t *trial) joinTime(ctx context.Context) ([]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := netlab.Pause(ctx, time.Second); err != nil {
+	if err := task.Pause(ctx, time.Second); err != nil {
 		return nil, err
 	}
 	began := time.Now()
@@ -157,7 +156,7 @@ func (t *trial) manyPatterns(ctx context.Context) ([]float64, error) {
 	})
 	defer leave(holders)
 	if err == nil {
-		err = netlab.Pause(ctx, idleSettle) // the node releases the memory that subscribing took
+		err = task.Pause(ctx, idleSettle) // the node releases the memory that subscribing took
 	}
 	if err != nil {
 		return nil, err

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/internal/procfs"
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/task"
 )
 
 // A process is idle if it uses less than idleShare of a CPU during idleWindow.
@@ -61,7 +61,7 @@ func totalCPUTime(pids []int) (total time.Duration, err error) {
 // awaitIdle waits until the process has finished its background work.
 func (p process) awaitIdle(ctx context.Context) error {
 	for {
-		used, err := p.cost(func() error { return netlab.Pause(ctx, idleWindow) })
+		used, err := p.cost(func() error { return task.Pause(ctx, idleWindow) })
 		if err != nil || used.Seconds() < idleShare*idleWindow.Seconds() {
 			return err
 		}

@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/client/bench"
 	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testbed"
 )
 
@@ -59,7 +59,7 @@ func (t *trial) reconnectStorm(ctx context.Context) ([]float64, error) {
 	var took time.Duration
 	if err = c.awaitMetric(storm, 1, "kleeblatt_realm_calls_total", func(n float64) bool { return n > stormCallRate/5 }); err == nil {
 		took = t.joinAtOnce(ctx, c, n)
-		netlab.Pause(ctx, stormAftermath)
+		task.Pause(ctx, stormAftermath)
 		sessions, err = testbed.Series(ctx, c.Cluster, 0, "kleeblatt_sessions")
 	}
 	stop()

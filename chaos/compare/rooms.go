@@ -13,8 +13,8 @@ import (
 
 	"kleeblatt/chaos/compare/internal/rooms"
 	"kleeblatt/chaos/internal/blocks"
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
 )
 
 // The rooms workload has the shape of Supabase Realtime's broadcast benchmark: 32,000 clients and 224,000 deliveries a second.
@@ -183,12 +183,12 @@ func (t *trial) runRoomStep(ctx context.Context, c contestant, generators []*roo
 		g.steps.Encode(step) // a failure shows in the next report
 		generatorPIDs = append(generatorPIDs, g.cmd.Process.Pid)
 	}
-	if err := netlab.Pause(ctx, time.Until(step.MeasureFrom)); err != nil {
+	if err := task.Pause(ctx, time.Until(step.MeasureFrom)); err != nil {
 		return nil, err
 	}
 	var generatorCPU time.Duration
 	nodeCPU, cpuErr := cpuTimeDuring(c.PIDs(), func() (err error) {
-		generatorCPU, err = cpuTimeDuring(generatorPIDs, func() error { return netlab.Pause(ctx, time.Until(step.End)) })
+		generatorCPU, err = cpuTimeDuring(generatorPIDs, func() error { return task.Pause(ctx, time.Until(step.End)) })
 		return err
 	})
 	values := make([]float64, roomValueCount)

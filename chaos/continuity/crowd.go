@@ -54,9 +54,9 @@ func (r *run) measureCrowd(ctx context.Context, keep bool, report *Report) (err 
 	}
 	s := &scene{kind: "crowd", promise: promiseComplete}
 	r.begin(s)
-	netlab.Pause(ctx, idleTime)
+	task.Pause(ctx, idleTime)
 	before := r.survivorsCPU()
-	if err := netlab.Pause(ctx, idleTime); err != nil {
+	if err := task.Pause(ctx, idleTime); err != nil {
 		return err
 	}
 	idle := float64(r.survivorsCPU()-before) / float64(idleTime)

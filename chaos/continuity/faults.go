@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/internal/child"
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/task"
 )
 
 // inject runs the faults of a scene, and returns when all of them are lifted. A delay without a duration lasts as long
@@ -19,12 +19,12 @@ func (r *run) inject(ctx context.Context, s *scene) {
 	var timed, background sync.WaitGroup
 	others, othersEnded := context.WithCancel(ctx)
 	for _, f := range s.faults {
-		group, hold := &timed, func() { netlab.Pause(ctx, f.duration) }
+		group, hold := &timed, func() { task.Pause(ctx, f.duration) }
 		if f.duration == 0 && f.action == actDelay {
 			group, hold = &background, func() { <-others.Done() }
 		}
 		group.Go(func() {
-			if netlab.Pause(ctx, f.at) != nil {
+			if task.Pause(ctx, f.at) != nil {
 				return
 			}
 			r.logStep(s, "begin: %v", &f)

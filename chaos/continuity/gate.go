@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -61,13 +63,7 @@ func openGates(nodes int) (*gates, error) {
 		}
 		g.listeners = append(g.listeners, l)
 		g.all.Go(func() {
-			for {
-				near, err := l.Accept()
-				if err != nil {
-					return
-				}
-				g.all.Go(func() { g.serve(near.(*net.TCPConn), node) })
-			}
+			task.Serve(l, func(near net.Conn) { g.serve(near.(*net.TCPConn), node) })
 		})
 	}
 	return g, nil

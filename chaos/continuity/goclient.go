@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/client"
 )
 
@@ -48,7 +48,7 @@ func RunClients(in io.Reader, out io.Writer) error {
 			return err
 		}
 	}
-	for netlab.Pause(ctx, flushEvery) == nil {
+	for task.Pause(ctx, flushEvery) == nil {
 		mu.Lock()
 		err := buffer.Flush()
 		mu.Unlock()
@@ -107,7 +107,7 @@ func (a *goApp) start(ctx context.Context) (*client.Client, error) {
 
 // callInTurn calls one callee after the other until ctx ends.
 func (a *goApp) callInTurn(ctx context.Context, c *client.Client) {
-	for n := 0; netlab.Pause(ctx, callInterval) == nil; n++ {
+	for n := 0; task.Pause(ctx, callInterval) == nil; n++ {
 		r := record{Type: recordResult, Callee: a.Callees[n%len(a.Callees)], N: n}
 		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 		result, err := c.Call(callCtx, echoProcedure(r.Callee), nil, a.Client, n)

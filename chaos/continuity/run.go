@@ -13,6 +13,7 @@ import (
 
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/task"
 )
 
 // Config describes a run.
@@ -181,7 +182,7 @@ func (r *run) playAll(ctx context.Context) error {
 // play runs one scene and prints its outcome.
 func (r *run) play(ctx context.Context, s *scene) error {
 	r.begin(s)
-	if err := netlab.Pause(ctx, rest); err != nil {
+	if err := task.Pause(ctx, rest); err != nil {
 		return err
 	}
 	r.inject(ctx, s)
@@ -232,7 +233,7 @@ func (r *run) settle(ctx context.Context, s *scene, noticesDue bool) error {
 func (r *run) await(ctx context.Context, timeout time.Duration, done func(*ledger) bool) (ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	for !ok && netlab.Pause(ctx, pollEvery) == nil {
+	for !ok && task.Pause(ctx, pollEvery) == nil {
 		r.locked(func(l *ledger) { ok = done(l) })
 	}
 	return ok

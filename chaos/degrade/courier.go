@@ -9,6 +9,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -58,10 +60,7 @@ func (c *courier) post(at time.Time, b []byte) bool {
 	first := c.pending[0].number == c.sent
 	c.mu.Unlock()
 	if first {
-		select {
-		case c.wake <- struct{}{}:
-		default:
-		}
+		task.Offer(c.wake, struct{}{})
 	}
 	return true
 }
@@ -146,7 +145,7 @@ func (p *Proxy) packets(ctx context.Context, g gate) {
 	for number := 0; ; {
 		n, from, err := g.udp.ReadFrom(buffer)
 		if err != nil {
-			if ctx.Err() != nil || !sleep(ctx, time.Now().Add(time.Millisecond)) {
+			if task.Pause(ctx, time.Millisecond) != nil {
 				return
 			}
 			continue // a peer refused a reply

@@ -21,6 +21,4 @@
 // and their randomness from the seed. The proxy's mutex guards them. Each
 // connection has two goroutines per direction, as does each UDP peer. The
 // constants in pump.go and courier.go bound the memory use.
-//
-// The package imports no other package of this module.
 package degrade

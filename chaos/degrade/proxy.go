@@ -146,19 +146,3 @@ func decide[T any](p *Proxy, ask func(now time.Duration, n int) T, n int) (T, ti
 	now := time.Since(p.began)
 	return ask(now, n), p.began
 }
-
-// sleep waits until the given time. It returns false if ctx has ended.
-func sleep(ctx context.Context, until time.Time) bool {
-	wait := time.Until(until)
-	if wait <= 0 {
-		return ctx.Err() == nil
-	}
-	t := time.NewTimer(wait)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}

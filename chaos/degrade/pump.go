@@ -5,6 +5,8 @@ import (
 	"io"
 	"net"
 	"time"
+
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -28,7 +30,7 @@ func (p *Proxy) accept(ctx context.Context, g gate) {
 	for number := 0; ; number++ {
 		near, err := g.tcp.Accept()
 		if err != nil {
-			if ctx.Err() != nil || !sleep(ctx, time.Now().Add(dialTimeout/100)) { // back off, in case file descriptors have run out
+			if task.Pause(ctx, dialTimeout/100) != nil { // back off, in case file descriptors have run out
 				return
 			}
 			continue
@@ -107,7 +109,7 @@ func chunkSize(bandwidth int) int {
 // EOF.
 func (p *Proxy) write(ctx context.Context, dst io.Writer, chunks <-chan chunk, d Direction) bool {
 	for c := range chunks {
-		if !sleep(ctx, c.at) {
+		if task.Pause(ctx, time.Until(c.at)) != nil {
 			return false
 		}
 		if len(c.bytes) == 0 {

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -165,7 +165,7 @@ func (c cluster) startNeighbor(ctx context.Context, realm string, topics int) (s
 	result := make(chan error)
 	go func() {
 		var err error
-		for next := time.Now(); err == nil && netlab.Pause(running, time.Until(next)) == nil; next = next.Add(neighborInterval) {
+		for next := time.Now(); err == nil && task.Pause(running, time.Until(next)) == nil; next = next.Add(neighborInterval) {
 			err = p.batch(batchSize)
 		}
 		p.Close()

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"kleeblatt/chaos/internal/child"
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/store/boltstore"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -123,11 +123,11 @@ func (d *damager) fill(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(netlab.Pause(ctx, fillTime), stop()); err != nil {
+	if err := errors.Join(task.Pause(ctx, fillTime), stop()); err != nil {
 		return err
 	}
 	d.bank.require(time.Now())
-	if err := netlab.Pause(ctx, maxLoss); err != nil { // for the writes that were in flight
+	if err := task.Pause(ctx, maxLoss); err != nil { // for the writes that were in flight
 		return err
 	}
 	_, err = d.verify(ctx, d.bank)

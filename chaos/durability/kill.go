@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/client"
 )
 
@@ -68,7 +68,7 @@ func (k *killer) round(ctx context.Context, b, previous *bank) error {
 	}
 	due := time.Now().Add(maxLoss + minCovered + time.Duration(k.rnd.Int64N(int64(killWindow))))
 	if err = k.verify(ctx, previous); err == nil {
-		err = netlab.Pause(ctx, time.Until(due))
+		err = task.Pause(ctx, time.Until(due))
 	}
 	k.killed = time.Now()
 	k.Kill()

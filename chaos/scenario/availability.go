@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/wamp"
@@ -57,7 +56,7 @@ func (l *lab) underKills(ctx context.Context, first, period time.Duration, both 
 	// measured.
 	faults, err := l.kills(ctx, first, period, l.cell.For-period/2, both)
 	if err == nil {
-		err = netlab.Pause(ctx, time.Until(l.began.Add(l.cell.For+2*attemptTimeout)))
+		err = l.pauseUntil(ctx, l.cell.For+2*attemptTimeout)
 	}
 	stopWaiting()
 	l.wg.Wait()

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"kleeblatt/chaos/internal/procfs"
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -74,7 +74,7 @@ func churnBound(ctx context.Context, l *lab) error {
 	}
 	var samples [2]churnSample
 	for i, wait := range []time.Duration{boundMargin, l.cell.For} {
-		netlab.Pause(ctx, wait) // if ctx ends, the profiles fail
+		task.Pause(ctx, wait) // if ctx ends, the profiles fail
 		samples[i] = churnSample{time.Now(), int(sessions.Load()), int(failed.Load()), l.nodeCPUTimes(), ownCPU()}
 	}
 	profiling.Wait()

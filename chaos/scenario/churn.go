@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
@@ -35,7 +34,7 @@ func churn(ctx context.Context, l *lab) error {
 		if err != nil {
 			return err
 		}
-		if err := netlab.Pause(ctx, sampleEvery); err != nil {
+		if err := task.Pause(ctx, sampleEvery); err != nil {
 			return err
 		}
 		m, err := l.cluster.Memory()

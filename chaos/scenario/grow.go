@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/client"
@@ -57,7 +56,7 @@ func grow(ctx context.Context, l *lab) error {
 func (g *growth) run(ctx context.Context) error {
 	period := g.cell.For / addedNodes
 	for k := range addedNodes {
-		if err := netlab.Pause(ctx, time.Until(g.began.Add(period/4+period*time.Duration(k)))); err != nil {
+		if err := g.pauseUntil(ctx, period/4+period*time.Duration(k)); err != nil {
 			return err
 		}
 		if err := g.add(ctx); err != nil {

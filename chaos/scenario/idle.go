@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/client/bench"
 	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -89,7 +89,7 @@ func idlers(ctx context.Context, l *lab) error {
 // time, in percent of one CPU.
 func (l *lab) alone(ctx context.Context, d time.Duration) (float64, error) {
 	cpu, began := l.cluster.CPUs(), time.Now()
-	err := netlab.Pause(ctx, d)
+	err := task.Pause(ctx, d)
 	return 100 * (l.cluster.CPUs() - cpu).Seconds() / time.Since(began).Seconds(), err
 }
 

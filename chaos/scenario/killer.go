@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -39,7 +39,7 @@ func (l *lab) kills(ctx context.Context, first, period, until time.Duration, bot
 				}
 			}
 		}
-		if err := netlab.Pause(ctx, time.Until(l.began.Add(due))); err != nil {
+		if err := l.pauseUntil(ctx, due); err != nil {
 			return faults, err
 		}
 		node := order[0]
@@ -64,7 +64,7 @@ func (l *lab) kills(ctx context.Context, first, period, until time.Duration, bot
 func (l *lab) replace(ctx context.Context, node int, sig syscall.Signal, what string, down time.Duration) (seconds float64, err error) {
 	l.raw.Add(raw.Row{Kind: raw.Fault, T: l.now(), Node: node + 1, What: what})
 	l.cluster.End(node, sig, graceTime)
-	if err := netlab.Pause(ctx, down); err != nil {
+	if err := task.Pause(ctx, down); err != nil {
 		return 0, err
 	}
 	began := l.now()

@@ -17,6 +17,7 @@ import (
 	"kleeblatt/chaos/raw"
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 )
@@ -167,19 +168,16 @@ func (l *lab) watch(ctx context.Context, see func(systems.Memory)) {
 	}
 }
 
+// pauseUntil waits until a time that is relative to l.began. If ctx ends first, it returns the cause.
+func (l *lab) pauseUntil(ctx context.Context, at time.Duration) error {
+	return task.Pause(ctx, time.Until(l.began.Add(at)))
+}
+
 // every calls f at offset, and then every period up to until, all relative to
 // l.began. f should not block, because overdue calls follow immediately. It
 // returns the number of calls.
 func (l *lab) every(ctx context.Context, offset, period, until time.Duration, f func(k int)) (due int) {
-	t := time.NewTimer(0)
-	defer t.Stop()
-	for at := offset; at < until; at += period {
-		t.Reset(time.Until(l.began.Add(at)))
-		select {
-		case <-t.C:
-		case <-ctx.Done():
-			return due
-		}
+	for at := offset; at < until && l.pauseUntil(ctx, at) == nil; at += period {
 		f(due)
 		due++
 	}

@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )
 
@@ -69,7 +69,7 @@ func (r *latencyRun) run(ctx context.Context, barrier time.Duration) error {
 		})
 	}
 	running.Wait()
-	if err := errors.Join(append(failures, netlab.Pause(ctx, l.cell.Spec.Apart+latencyPeriod))...); err != nil {
+	if err := errors.Join(append(failures, task.Pause(ctx, l.cell.Spec.Apart+latencyPeriod))...); err != nil {
 		return err
 	}
 	r.figures(latencies, leader)

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"kleeblatt/chaos/internal/procfs"
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
+	"kleeblatt/internal/testing/task"
 )
 
 // ThisMachine describes the local machine, as far as the OS reveals it.
@@ -39,7 +39,7 @@ const idleTime = 200 * time.Millisecond
 // percent. ok is false if that is unknown.
 func idle(ctx context.Context) (percent float64, ok bool) {
 	before := procfs.ReadTicks()
-	if netlab.Pause(ctx, idleTime) != nil {
+	if task.Pause(ctx, idleTime) != nil {
 		return 0, false
 	}
 	share, ok := procfs.ReadTicks().IdleSince(before)

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"sync"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )
 
@@ -98,7 +98,7 @@ func (p *pair) run(ctx context.Context) {
 		})
 	})
 	inFlight.Wait()
-	netlab.Pause(ctx, attemptTimeout)
+	task.Pause(ctx, attemptTimeout)
 	p.receiver.Close()
 	p.sender.Close()
 	p.mu.Lock()

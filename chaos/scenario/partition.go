@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/task"
@@ -157,7 +156,7 @@ func (s *split) runFault(ctx context.Context, k int, b *faultCase) error {
 	only := s.compete(ctx, k, b, &inFlight)
 	for round := 0; time.Now().Before(end); round++ {
 		s.round(ctx, k, round, b, &inFlight)
-		if err := netlab.Pause(ctx, writeEvery); err != nil {
+		if err := task.Pause(ctx, writeEvery); err != nil {
 			return err
 		}
 	}
@@ -329,7 +328,7 @@ func (s *split) compete(ctx context.Context, k int, b *faultCase, inFlight *sync
 		inFlight.Go(func() {
 			// Wait until the partition has been detected, because a claim waits for
 			// all nodes that are considered alive.
-			netlab.Pause(ctx, s.broken()/2)
+			task.Pause(ctx, s.broken()/2)
 			ctx, cancel := context.WithTimeout(ctx, s.broken()*9/20)
 			defer cancel()
 			_, err := s.asks[part[0]].(wampClient).Register(ctx, fmt.Sprintf("scenario.only.%d", k), nil, nothing)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/task"
@@ -61,7 +60,7 @@ func publications(ctx context.Context, clients []*client.Client, acknowledge boo
 			at := time.Now()
 			_, err = clients[i].Publish(ctx, "scenario.paper", client.Payload{}, &client.PublishOptions{Acknowledge: acknowledge})
 			sum += since(at)
-			netlab.Pause(ctx, paperTimer-time.Since(at))
+			task.Pause(ctx, paperTimer-time.Since(at))
 		}
 		ms[i] = sum / float64(n)
 		return err

@@ -7,10 +7,10 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
 )
 
 const (
@@ -45,7 +45,7 @@ func (l *lab) roll(ctx context.Context) (faults []fault, err error) {
 	late := 0
 	period := l.until / time.Duration(l.cell.Nodes+1)
 	for node := range l.cell.Nodes {
-		if err := netlab.Pause(ctx, time.Until(l.began.Add(period/2+period*time.Duration(node)))); err != nil {
+		if err := l.pauseUntil(ctx, period/2+period*time.Duration(node)); err != nil {
 			return faults, err
 		}
 		if l.now() > l.until.Seconds() {
@@ -88,7 +88,7 @@ func (l *lab) rush(ctx context.Context) error {
 	l.spawn(func() { l.formed(ctx, began) })
 	r := l.newRand(uint64(number))
 	for _, due := range rising(l.cell.For - l.until) {
-		if err := netlab.Pause(ctx, time.Until(began.Add(due))); err != nil {
+		if err := task.Pause(ctx, time.Until(began.Add(due))); err != nil {
 			return err
 		}
 		order := r.Perm(l.cell.Nodes)

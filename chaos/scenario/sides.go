@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/task"
@@ -200,7 +199,7 @@ func (s *sidesRun) run(ctx context.Context, leadIn time.Duration) error {
 	if err := s.fault(ctx, healAt, "healed", &s.log.healedAt, l.net.Mend); err != nil {
 		return err
 	}
-	if err := netlab.Pause(ctx, time.Until(l.began.Add(end+attemptTimeout))); err != nil {
+	if err := l.pauseUntil(ctx, end+attemptTimeout); err != nil {
 		return err
 	}
 	for _, c := range s.clients {
@@ -222,7 +221,7 @@ func (s *sidesRun) cut(ctx context.Context) error {
 
 // fault changes the network when that is due, and stores the time at which the change had taken effect.
 func (s *sidesRun) fault(ctx context.Context, due time.Duration, what string, at *float64, change func() error) error {
-	if err := netlab.Pause(ctx, time.Until(s.lab.began.Add(due))); err != nil {
+	if err := s.lab.pauseUntil(ctx, due); err != nil {
 		return err
 	}
 	if err := change(); err != nil {
@@ -243,7 +242,7 @@ func (s *sidesRun) register(ctx context.Context, side int) error {
 // keepRegistering makes a side's callee try to register the procedure whenever it does not own it.
 func (s *sidesRun) keepRegistering(ctx context.Context, side int) {
 	owns := side == 0
-	for netlab.Pause(ctx, probeEvery) == nil {
+	for task.Pause(ctx, probeEvery) == nil {
 		if !owns && s.register(ctx, side) != nil {
 			continue
 		}

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/stats"
@@ -164,7 +163,7 @@ func (o *observer) reaches(ctx context.Context, k int, topic string, tau time.Du
 	}
 	defer u.Unsubscribe(context.WithoutCancel(ctx))
 	if tau > 0 {
-		netlab.Pause(ctx, tau)
+		task.Pause(ctx, tau)
 	}
 	if _, err := o.from.Publish(ctx, topic, client.Payload{}, nil); err != nil {
 		return false, err

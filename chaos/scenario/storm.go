@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -102,7 +102,7 @@ func (l *lab) stormBy(ctx context.Context, clients int, barrier, lasts time.Dura
 	all := churnSessions(ctx, o, clients, barrier, lasts)
 	took := time.Since(began).Seconds()
 	own = ownCPU() - own
-	if err := netlab.Pause(ctx, restTime); err != nil {
+	if err := task.Pause(ctx, restTime); err != nil {
 		return err
 	}
 	used := (l.cluster.CPUs() - cpu).Seconds()

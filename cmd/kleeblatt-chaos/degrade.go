@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/degrade"
-	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/task"
 )
 
 const degradeUsage = `usage: kleeblatt-chaos degrade --profile NAME --listen A --to B [--listen A --to B]… [--FLAG VALUE]…
@@ -152,7 +152,7 @@ const faultScheduleHorizon = time.Hour
 func printFaults(ctx context.Context, o degrade.Options, out io.Writer) {
 	began := time.Now()
 	for _, w := range degrade.Plan(o.Profile, o.Seed, faultScheduleHorizon) {
-		if netlab.Pause(ctx, w.From-time.Since(began)) != nil {
+		if task.Pause(ctx, w.From-time.Since(began)) != nil {
 			return
 		}
 		fmt.Fprintln(out, w)

@@ -17,6 +17,7 @@ import (
 
 	"kleeblatt/chaos/raw"
 	"kleeblatt/chaos/scenario"
+	"kleeblatt/internal/testing/task"
 )
 
 const evaluateUsage = `usage: kleeblatt-chaos evaluate --out DIR [--FLAG VALUE]…
@@ -192,9 +193,7 @@ func (e *evaluation) runConcurrently(ctx context.Context, firstRunIndex int, cel
 		}
 		e.printf("%s: %v, about %v remaining", label, c.For, remaining)
 		running.Go(func() {
-			select {
-			case <-time.After(time.Duration(i) * c.StartDelay()):
-			case <-ctx.Done():
+			if task.Pause(ctx, time.Duration(i)*c.StartDelay()) != nil {
 				return
 			}
 			status, message := e.runInSubprocess(ctx, c)

@@ -11,6 +11,7 @@ import (
 
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testbed"
 )
 
@@ -81,17 +82,17 @@ func measure(ctx context.Context, cfg config, nodes *systems.Cluster) error {
 	}
 	restart := func(node int, signal syscall.Signal, downtime, observation time.Duration) error {
 		nodes.End(node, signal, shutdownTimeout)
-		netlab.Pause(ctx, downtime)
+		task.Pause(ctx, downtime)
 		if err := nodes.Restart(node); err != nil {
 			return err
 		}
 		if err := nodes.Ready(ctx, node); err != nil {
 			return err
 		}
-		return netlab.Pause(ctx, observation)
+		return task.Pause(ctx, observation)
 	}
 
-	netlab.Pause(ctx, pauseAfterFault)
+	task.Pause(ctx, pauseAfterFault)
 	report("connected")
 	for node := range nodeCount {
 		if err := restart(node, syscall.SIGTERM, 0, pauseAfterFault); err != nil {

@@ -90,7 +90,7 @@ var mayImport = map[string][]string{
 	"internal/web/pool":                 {"internal/wamp", "internal/wamp/codec", "internal/auth", "internal/base/reserve"},
 	"chaos":                             {"crdt", "broker", "dealer", "gossip", "transport", "internal", "cmd/release"},
 	"cmd/kleeblatt":                     {"internal/node", "internal/base/portblock", "internal/store/boltstore", "internal/store/durable", "internal/store/eventstore", "internal/router/plugin", "internal/node/config", "internal/client", "internal/auth", "internal/wamp", "internal/ops/admin", "internal/ops/telemetry", "internal/ops/top", "internal/client/bench"},
-	"cmd/kleeblatt-chaos":               {"chaos", "cmd/release", "transport/js", "internal/testing/testbed"},
+	"cmd/kleeblatt-chaos":               {"chaos", "cmd/release", "transport/js", "internal/testing/task", "internal/testing/testbed"},
 	"cmd/release":                       nil,
 	"docs/examples/chat":                {"transport/client", "transport/js"}, // only what other modules can import
 
@@ -98,7 +98,7 @@ var mayImport = map[string][]string{
 		"chaos", "gossip", "gossip/swim", "internal/auth", "internal/base/machine", "internal/testing/certs", "internal/wamp", "internal/router/wire", "transport/client",
 		"transport/link", "internal/testing/scrape", "internal/testing/stats", "internal/testing/task", "internal/testing/testbed",
 	},
-	"cmd/kleeblatt-chaos/internal/clientsuite": {"chaos", "internal/testing/testbed", "internal/wamp", "internal/wamp/codec"},
+	"cmd/kleeblatt-chaos/internal/clientsuite": {"chaos", "internal/testing/task", "internal/testing/testbed", "internal/wamp", "internal/wamp/codec"},
 	"cmd/kleeblatt-chaos/internal/goadapter":   {"cmd/kleeblatt-chaos/internal/clientsuite", "internal/client", "transport/client"}, // internal/client: the timers
 	"cmd/kleeblatt-chaos/internal/streambench": {"chaos", "cmd/kleeblatt-chaos/internal/clientsuite", "internal/client", "internal/client/bench", "transport/client", "internal/testing/stats", "internal/testing/task", "internal/testing/testbed"},
 	"cmd/kleeblatt-chaos/internal/histories":   {"chaos", "transport/client", "internal/testing/stats", "internal/testing/task", "internal/testing/testbed"},

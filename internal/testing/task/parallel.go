@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"net"
 	"sync"
 )
 
@@ -43,4 +44,18 @@ func CloseAll[C interface {
 		}
 	}
 	all.Wait()
+}
+
+// Serve handles each connection of a listener on its own goroutine. It returns when the listener is closed and all
+// handlers have returned.
+func Serve(listener net.Listener, handle func(net.Conn)) {
+	var all sync.WaitGroup
+	defer all.Wait()
+	for {
+		conn, err := listener.Accept()
+		if err != nil {
+			return
+		}
+		all.Go(func() { handle(conn) })
+	}
 }

@@ -11,7 +11,6 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/task"
@@ -176,13 +175,13 @@ func (r *failoverRun) killAndMeasure(ctx context.Context) error {
 	published := make(chan error, 1)
 	go func() { published <- r.publish(ctx, stop) }()
 	cpuAtStart := r.nodes.CPUs()
-	netlab.Pause(ctx, faultFreeDuration)
+	task.Pause(ctx, faultFreeDuration)
 	r.printf("before the failure, the nodes use %.2f CPUs together", (r.nodes.CPUs()-cpuAtStart).Seconds()/faultFreeDuration.Seconds())
 	killedAt := time.Now()
 	r.nodes.End(0, syscall.SIGKILL, postKillWaitTimeout)
 	affectedSessions := (len(r.subscribers) + failoverNodes - 1) / failoverNodes
 	allResumed := task.Within(ctx, postKillWaitTimeout, pollInterval, func() bool { return len(r.sortedResumeDelays(killedAt)) >= affectedSessions })
-	netlab.Pause(ctx, faultFreeDuration)
+	task.Pause(ctx, faultFreeDuration)
 	close(stop)
 	if err := <-published; err != nil {
 		return err

@@ -8,9 +8,9 @@ import (
 	"net/http"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testbed"
 )
 
@@ -86,7 +86,7 @@ func (n nodeProcesses) awaitMetric(ctx context.Context, node int, series string,
 		if i := n.Crashed(); i >= 0 {
 			return fmt.Errorf("node %d has exited", i)
 		}
-		if stopped := netlab.Pause(ctx, pollInterval); stopped != nil {
+		if stopped := task.Pause(ctx, pollInterval); stopped != nil {
 			return fmt.Errorf("waiting for %s, which is %.0f: %w", series, value, cmp.Or(err, stopped))
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/link"
 )
 
@@ -87,8 +88,8 @@ func (p *peer) run() {
 			p.disconnect()
 			p.swim.Shutdown()
 			return
-		case task := <-p.tasks:
-			task()
+		case f := <-p.tasks:
+			f()
 		case <-ticker.C:
 			p.replaceDueSessions()
 			p.feedGossip(gossip.Input{Kind: gossip.InTick})
@@ -101,10 +102,10 @@ func (p *peer) run() {
 }
 
 // runTaskAndWait runs a task on the peer's goroutine and waits for it, unless the peer has stopped.
-func (p *peer) runTaskAndWait(task func()) {
+func (p *peer) runTaskAndWait(f func()) {
 	done := make(chan struct{})
 	select {
-	case p.tasks <- func() { task(); close(done) }:
+	case p.tasks <- func() { f(); close(done) }:
 		<-done
 	case <-p.ctx.Done():
 	}
@@ -136,15 +137,7 @@ func (p *peer) listen() error {
 	}
 	p.listener = listener
 	p.address = listener.Addr().String()
-	go func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			go p.serve(conn)
-		}
-	}()
+	go task.Serve(listener, p.serve)
 	return nil
 }
 

@@ -8,7 +8,6 @@ import (
 	"runtime/debug"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/client"
 )
@@ -122,13 +121,13 @@ func (r *tablesRun) runFaultScenarios(ctx context.Context) error {
 	awaitPeers := func(want float64) error {
 		return r.node.awaitMetric(ctx, 0, reachablePeersMetric, func(n float64) bool { return n == want })
 	}
-	err := r.measureScenario(ctx, "no fault", func() error { return netlab.Pause(ctx, r.scaleWait(steadyStateDuration)) })
+	err := r.measureScenario(ctx, "no fault", func() error { return task.Pause(ctx, r.scaleWait(steadyStateDuration)) })
 	if err != nil {
 		return err
 	}
 	err = r.measureScenario(ctx, "a peer is hidden", func() error {
 		failingPeer.runTaskAndWait(failingPeer.disconnect)
-		return cmp.Or(awaitPeers(generatedPeerCount-1), netlab.Pause(ctx, r.scaleWait(peerOutageDuration)))
+		return cmp.Or(awaitPeers(generatedPeerCount-1), task.Pause(ctx, r.scaleWait(peerOutageDuration)))
 	})
 	if err != nil {
 		return err
@@ -138,7 +137,7 @@ func (r *tablesRun) runFaultScenarios(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return cmp.Or(awaitPeers(generatedPeerCount), netlab.Pause(ctx, r.scaleWait(steadyStateDuration/3)))
+		return cmp.Or(awaitPeers(generatedPeerCount), task.Pause(ctx, r.scaleWait(steadyStateDuration/3)))
 	})
 	if err != nil {
 		return err
@@ -150,7 +149,7 @@ func (r *tablesRun) runFaultScenarios(ctx context.Context) error {
 		failingPeer.runTaskAndWait(failingPeer.disconnect)
 		failingPeer.swim.Shutdown()
 		maxKeptTopics := float64((generatedPeerCount-1)*r.peerSessionCount) + keptTopicExpiryWait.Seconds()*sessionChurnPerSecond
-		return cmp.Or(netlab.Pause(ctx, keptTopicExpiryWait), r.node.awaitMetric(ctx, 0, "kleeblatt_kept_topics", func(n float64) bool { return n <= maxKeptTopics }))
+		return cmp.Or(task.Pause(ctx, keptTopicExpiryWait), r.node.awaitMetric(ctx, 0, "kleeblatt_kept_topics", func(n float64) bool { return n <= maxKeptTopics }))
 	})
 }
 

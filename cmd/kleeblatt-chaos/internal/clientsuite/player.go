@@ -14,8 +14,9 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 )
 
 // A scenarioObject is something that a scenario can name: a command to an adapter and whatever it has created, a callback, a
@@ -158,7 +159,7 @@ func (p *player) playStep(ctx context.Context, st step) error {
 	case "unrelated":
 		return p.checkUnrelated(st.words[1:])
 	case "wait":
-		return netlab.Pause(ctx, time.Duration(numberAt(st.words, 1))*time.Millisecond)
+		return task.Pause(ctx, time.Duration(numberAt(st.words, 1))*time.Millisecond)
 	case "kill":
 		return p.signalNode(numberAt(st.words, 1), syscall.SIGKILL)
 	case "terminate":
@@ -234,8 +235,7 @@ func (p *player) nodeURLs(fields map[string]any) []string {
 		return []string{urls[0], urls[0]}
 	}
 	number, _ := fields["node"].(float64)
-	first := max(int(number)-1, 0) % len(urls)
-	return slices.Concat(urls[first:], urls[:first])
+	return testbed.Rotate(urls, max(int(number)-1, 0))
 }
 
 func (p *player) joinPeer(ctx context.Context, st step) error {

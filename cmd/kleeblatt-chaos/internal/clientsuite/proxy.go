@@ -11,6 +11,8 @@ import (
 	"sync"
 
 	"github.com/gobwas/ws"
+
+	"kleeblatt/internal/testing/task"
 )
 
 // The directions of a message, as seen by the client. They are also kinds of transcript entries.
@@ -50,15 +52,7 @@ func startProxy(nodes []string, record func(kind string, conn int, values ...any
 		return nil, err
 	}
 	p := &proxy{listener: listener, nodeURLs: nodes, recordEntry: record, isDownByURLNumber: map[int]bool{}}
-	go func() {
-		for {
-			conn, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			go p.serve(conn)
-		}
-	}()
+	go task.Serve(listener, p.serve)
 	return p, nil
 }
 

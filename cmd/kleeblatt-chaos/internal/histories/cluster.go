@@ -6,7 +6,6 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testbed"
@@ -47,7 +46,7 @@ func (t *Trial) startCluster(ctx context.Context, network systems.Net, nodes int
 func (c cluster) awaitIdle(ctx context.Context) {
 	for began := time.Now(); time.Since(began) < maxIdleWait; {
 		cpuAtStart := c.CPUs()
-		if netlab.Pause(ctx, pollInterval) != nil || (c.CPUs()-cpuAtStart).Seconds() < idleCPUFraction*pollInterval.Seconds() {
+		if task.Pause(ctx, pollInterval) != nil || (c.CPUs()-cpuAtStart).Seconds() < idleCPUFraction*pollInterval.Seconds() {
 			return
 		}
 	}

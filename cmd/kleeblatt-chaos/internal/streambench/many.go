@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"kleeblatt/chaos/netlab"
 	"kleeblatt/internal/client/bench/histogram"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/transport/client"
 )
 
@@ -54,9 +54,9 @@ func benchmarkManyStreams(ctx context.Context, s *benchmarkEnv) error {
 			t.recordFirstError(t.readStream(ctx, callers[i%len(callers)], start))
 		})
 	}
-	netlab.Pause(ctx, time.Until(t.measureFrom))
+	task.Pause(ctx, time.Until(t.measureFrom))
 	nodeCPUs := s.startCPUMeasurement()
-	netlab.Pause(ctx, time.Until(t.measureUntil))
+	task.Pause(ctx, time.Until(t.measureUntil))
 	used := nodeCPUs()
 	readers.Wait()
 	if t.err != nil {
@@ -86,7 +86,7 @@ func sendOnSchedule(_ context.Context, call *client.Invocation) (any, error) {
 }
 
 func (t *itemTally) readStream(ctx context.Context, c *client.Client, start time.Time) error {
-	if err := netlab.Pause(ctx, time.Until(start)); err != nil {
+	if err := task.Pause(ctx, time.Until(start)); err != nil {
 		return err
 	}
 	run, err := c.Stream(ctx, procedure, nil, start, t.measureUntil)
