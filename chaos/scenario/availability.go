@@ -105,7 +105,7 @@ func (l *lab) visitOnce(ctx context.Context, t *tally, cfg client.Config, c, k i
 			return err
 		},
 		"register": func(ctx context.Context, uri string) error {
-			_, err := w.Register(ctx, uri, nil, func(context.Context, *client.Invocation) (client.Payload, error) { return client.Payload{}, nil })
+			_, err := w.Register(ctx, uri, nil, nothing)
 			return err
 		},
 	} {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"kleeblatt/chaos/raw"
@@ -113,20 +112,13 @@ func (g *growth) connect(ctx context.Context, url string) error {
 // meet waits for events in both directions between the newest node and every
 // other. It returns the number of routes that did not work before ctx ended.
 func (g *growth) meet(ctx context.Context) int {
-	var cold atomic.Int64
-	var all sync.WaitGroup
-	last := len(g.sessions) - 1
-	for i, other := range g.sessions[:last] {
-		for way, ends := range [][2]*client.Client{{g.sessions[last], other}, {other, g.sessions[last]}} {
-			all.Go(func() {
-				if !route(ctx, wampClient{ends[0]}, wampClient{ends[1]}, fmt.Sprintf("scenario.grow.%d.%d.%d", last, i, way), "") {
-					cold.Add(1)
-				}
-			})
+	newest := len(g.sessions) - 1
+	return failingPairs(len(g.sessions), func(to, from int) bool {
+		if to != newest && from != newest {
+			return true
 		}
-	}
-	all.Wait()
-	return int(cold.Load())
+		return route(ctx, wampClient{g.sessions[to]}, wampClient{g.sessions[from]}, fmt.Sprintf("scenario.grow.%d.%d", to, from), "")
+	})
 }
 
 // close closes the sessions and stops the added nodes, which lab.stop does not

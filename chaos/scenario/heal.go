@@ -23,30 +23,35 @@ func (s *split) heal(ctx context.Context, b *faultCase, granted []string) {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, healTime)
 	defer cancel()
-	var cold atomic.Int64
-	var all sync.WaitGroup
-	for i, topic := range granted {
-		for j, sender := range s.sends {
-			if i == j {
-				continue
-			}
-			all.Go(func() {
-				if topic == "" || !route(ctx, s.asks[i], sender, topic, fmt.Sprint(i, ".", j)) {
-					cold.Add(1)
-				}
-			})
-		}
-	}
-	all.Wait()
+	cold := failingPairs(len(granted), func(to, from int) bool {
+		return granted[to] != "" && route(ctx, s.asks[to], s.sends[from], granted[to], fmt.Sprint(to, ".", from))
+	})
 	s.figure("healed after "+b.name, time.Since(began).Seconds(), "s", 1)
 	s.mu.Lock()
-	s.cold += int(cold.Load())
+	s.cold += cold
 	s.mu.Unlock()
 	for i := range s.cell.Nodes { // the next fault must start with a complete cluster
 		if s.cluster.Settled(ctx, i) != nil {
 			return
 		}
 	}
+}
+
+// failingPairs probes all ordered pairs of different nodes concurrently, and returns the number that do not work.
+func failingPairs(nodes int, works func(to, from int) bool) int {
+	var failing atomic.Int64
+	var all sync.WaitGroup
+	for to := range nodes {
+		for from := range nodes {
+			all.Go(func() {
+				if to != from && !works(to, from) {
+					failing.Add(1)
+				}
+			})
+		}
+	}
+	all.Wait()
+	return int(failing.Load())
 }
 
 // route publishes mark from one client until the other receives it, and reports

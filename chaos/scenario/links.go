@@ -46,8 +46,7 @@ func (l *lab) across(ctx context.Context, name string) error {
 	if r.ReceivedRate > 0 && cpu > 0 {
 		l.figure(name+"processor time per event, all nodes", 1e6*cpu/r.ReceivedRate, "µs", int(r.Received))
 	}
-	l.figure(name+"delivery p50", r.Latency.P50/1e3, "ms", int(r.Latency.Count))
-	l.figure(name+"delivery p99", r.Latency.P99/1e3, "ms", int(r.Latency.Count))
+	l.latency(name+"delivery", r.Latency)
 	return nil
 }
 

@@ -91,13 +91,17 @@ func (l *lab) load(ctx context.Context, cfg bench.Config, senders, receivers int
 func (l *lab) events(name string, r *bench.Report, cpu float64) {
 	l.figure(name+"events per second", r.ReceivedRate, "1/s", int(r.Received))
 	l.perCPU(name+"events per CPU second", r.ReceivedRate, cpu)
-	l.figure(name+"delivery p50", r.Latency.P50/1e3, "ms", int(r.Latency.Count))
-	l.figure(name+"delivery p99", r.Latency.P99/1e3, "ms", int(r.Latency.Count))
+	l.latency(name+"delivery", r.Latency)
 	if r.Second != nil {
-		l.figure(name+"acknowledgement p50", r.Second.P50/1e3, "ms", int(r.Second.Count))
-		l.figure(name+"acknowledgement p99", r.Second.P99/1e3, "ms", int(r.Second.Count))
+		l.latency(name+"acknowledgement", *r.Second)
 	}
 	l.figure(name+"lost", float64(r.Lost), "", int(r.Sent))
+}
+
+// latency records the median and the 99th percentile in milliseconds.
+func (l *lab) latency(name string, micros bench.Latency) {
+	l.figure(name+" p50", micros.P50/1e3, "ms", int(micros.Count))
+	l.figure(name+" p99", micros.P99/1e3, "ms", int(micros.Count))
 }
 
 func (l *lab) perCPU(name string, rate, cpu float64) {
@@ -143,8 +147,7 @@ func calls(ctx context.Context, l *lab) error {
 		}
 		l.figure(shape.name+"calls per second", r.ReceivedRate, "1/s", int(r.Received))
 		l.perCPU(shape.name+"calls per CPU second", r.ReceivedRate, cpu)
-		l.figure(shape.name+"call p50", r.Latency.P50/1e3, "ms", int(r.Latency.Count))
-		l.figure(shape.name+"call p99", r.Latency.P99/1e3, "ms", int(r.Latency.Count))
+		l.latency(shape.name+"call", r.Latency)
 		l.figure(shape.name+"failed", float64(r.Failed+r.Lost), "", int(r.Sent))
 	}
 	return nil
@@ -196,8 +199,7 @@ func (l *lab) literal(ctx context.Context, clients int, rate float64, duration t
 	l.figure("lost or never published", max(0, 100*(1-r.ReceivedRate/(rate*float64(clients*clients)))), "%", int(r.Sent))
 	l.figure("lost", float64(r.Lost), "", int(r.Sent))
 	l.perCPU("events per CPU second", r.ReceivedRate, cpu)
-	l.figure("delivery p50", r.Latency.P50/1e3, "ms", int(r.Latency.Count))
-	l.figure("delivery p99", r.Latency.P99/1e3, "ms", int(r.Latency.Count))
+	l.latency("delivery", r.Latency)
 	return nil
 }
 

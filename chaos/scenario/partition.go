@@ -168,11 +168,7 @@ func (s *split) runFault(ctx context.Context, k int, b *faultCase) error {
 	s.raw.Add(raw.Row{Kind: raw.Fault, T: s.now(), Node: b.paused + 1, What: "mended"})
 	s.heal(ctx, b, s.granted)
 	if len(b.parts) > 1 && s.calls {
-		accepted := 0.0
-		if *only > 1 {
-			accepted = 1
-		}
-		s.figure("accepted twice, "+b.name, accepted, "procedures", 1)
+		s.figure("accepted twice, "+b.name, oneIf(*only > 1), "procedures", 1)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -109,17 +110,9 @@ func (l *lab) rush(ctx context.Context) error {
 func (l *lab) formed(ctx context.Context, began time.Time) {
 	ctx, cancel := context.WithTimeout(ctx, settleTime)
 	defer cancel()
-	never := 0.0
-	for i := range l.cell.Nodes {
-		if l.cluster.Ready(ctx, i) != nil || l.cluster.Settled(ctx, i) != nil {
-			never = 1
-		}
-	}
-	if never == 0 && l.apart(ctx) > 0 {
-		never = 1
-	}
-	l.figure("no complete cluster 60 s after a start under load", never, "", 1)
-	if never == 0 {
+	complete := testbed.AwaitReady(ctx, l.cluster) == nil && Complete(ctx, l.cluster) == nil
+	l.flag("no complete cluster 60 s after a start under load", !complete)
+	if complete {
 		l.figure("complete after a start under load", time.Since(began).Seconds(), "s", l.cell.Nodes)
 	}
 }

@@ -123,11 +123,7 @@ func Run(ctx context.Context, c Cell, dir string) (err error) {
 		return errors.Join(ctx.Err(), err, w.Break())
 	}
 	if err == nil {
-		crashed := 0.0
-		if l.cluster.Crashed() >= 0 {
-			crashed = 1
-		}
-		l.figure("a node ended by itself", crashed, "", c.Nodes)
+		l.figure("a node ended by itself", oneIf(l.cluster.Crashed() >= 0), "", c.Nodes)
 		err = l.checkClients()
 	}
 	if err != nil {

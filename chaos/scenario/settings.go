@@ -63,10 +63,11 @@ func (l *lab) adminURL(path string) string {
 func percent(part, all int) float64 { return 100 * float64(part) / float64(max(all, 1)) }
 
 // flag records a figure that is 1 or 0.
-func (l *lab) flag(name string, set bool) {
-	value := 0.0
+func (l *lab) flag(name string, set bool) { l.figure(name, oneIf(set), "", 1) }
+
+func oneIf(set bool) float64 {
 	if set {
-		value = 1
+		return 1
 	}
-	l.figure(name, value, "", 1)
+	return 0
 }

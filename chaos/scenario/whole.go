@@ -3,8 +3,6 @@ package scenario
 import (
 	"context"
 	"fmt"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"kleeblatt/chaos/systems"
@@ -48,22 +46,9 @@ func (l *lab) apart(ctx context.Context) int {
 			return err
 		})
 	})
-	var all sync.WaitGroup
-	var cold atomic.Int64
-	for i, to := range sessions {
-		for j, from := range sessions {
-			if i == j { // a publisher does not receive its own events
-				continue
-			}
-			all.Go(func() {
-				if to == nil || from == nil || !route(ctx, to, from, fmt.Sprintf("scenario.apart.%d.%d", i, j), "") {
-					cold.Add(1)
-				}
-			})
-		}
-	}
-	all.Wait()
-	return int(cold.Load())
+	return failingPairs(len(sessions), func(to, from int) bool {
+		return sessions[to] != nil && sessions[from] != nil && route(ctx, sessions[to], sessions[from], fmt.Sprintf("scenario.apart.%d.%d", to, from), "")
+	})
 }
 
 // minConvergenceWait is the minimum time that the nodes get to show that they
