@@ -7,7 +7,6 @@ import (
 	"syscall"
 
 	"kleeblatt/internal/client"
-	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 )
@@ -44,16 +43,13 @@ func (t *trial) largePeer(ctx context.Context) ([]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	heap := func() (float64, error) {
-		values, err := testbed.Series(ctx, c.Cluster, 1, "go_memstats_alloc_bytes")
-		return stats.Sum(values), err
-	}
+	heap := func() (float64, error) { return testbed.Metric(ctx, c.Cluster, 1, "go_memstats_alloc_bytes") }
 	n := t.scaled(largeTable)
 	grown, err := c.process(1).grownBy(ctx, heap, func() error { return c.fillTable(ctx, 1, n) })
 	if err != nil {
 		return nil, err
 	}
-	size, err := testbed.Series(ctx, c.Cluster, 1, tableBytes)
+	size, err := testbed.Metric(ctx, c.Cluster, 1, tableBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -70,14 +66,14 @@ func (t *trial) largePeer(ctx context.Context) ([]float64, error) {
 		if err := await(`kleeblatt_nodes{state="reachable"}`, func(n float64) bool { return n == 1 }); err != nil {
 			return err
 		}
-		return await(tableBytes, func(n float64) bool { return n > stats.Sum(size)/2 }) // a peer's entries are smaller than a node's own
+		return await(tableBytes, func(n float64) bool { return n > size/2 }) // a peer's entries are smaller than a node's own
 	})
 	if err != nil {
 		return nil, err
 	}
 	dies, err := c.longestDelay(ctx, func() error {
 		c.End(1, syscall.SIGKILL, 0)
-		return await(tableBytes, func(n float64) bool { return n < stats.Sum(size)/20 })
+		return await(tableBytes, func(n float64) bool { return n < size/20 })
 	})
 	return []float64{joins, dies, grown / float64(n)}, err
 }

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testbed"
 )
@@ -17,9 +16,9 @@ const metricsPoll = 100 * time.Millisecond
 // node may not respond in time.
 func (c contestant) awaitMetric(ctx context.Context, node int, prefix string, reached func(float64) bool) error {
 	return task.Retry(ctx, metricsPoll, func() error {
-		values, err := testbed.Series(ctx, c.Cluster, node, prefix)
-		if err == nil && !reached(stats.Sum(values)) {
-			err = fmt.Errorf("waiting for %s, which is %v", prefix, values)
+		value, err := testbed.Metric(ctx, c.Cluster, node, prefix)
+		if err == nil && !reached(value) {
+			err = fmt.Errorf("waiting for %s, which is %v", prefix, value)
 		}
 		return err
 	})

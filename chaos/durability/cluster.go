@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"kleeblatt/chaos/systems"
-	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
@@ -78,16 +77,10 @@ func (c cluster) dial(ctx context.Context, node int, realm string, login client.
 	return client.Dial(ctx, c.URLs[node:node+1], &client.Options{Realm: realm, Login: login, Serializer: client.MsgPack, SilenceTimeout: patience})
 }
 
-// metric returns the value of a metric without labels.
-func (c cluster) metric(ctx context.Context, node int, name string) (float64, error) {
-	values, err := testbed.Series(ctx, c.Cluster, node, name)
-	return stats.Sum(values), err
-}
-
 // awaitMetric waits until a metric is between two bounds, inclusive.
 func (c cluster) awaitMetric(ctx context.Context, node int, name string, low, high float64) error {
 	return eventually(ctx, func(ctx context.Context) error {
-		value, err := c.metric(ctx, node, name)
+		value, err := testbed.Metric(ctx, c.Cluster, node, name)
 		if err == nil && (value < low || value > high) {
 			err = fmt.Errorf("%s of node %d is %v, want %v to %v", name, node, value, low, high)
 		}

@@ -14,6 +14,7 @@ import (
 	"kleeblatt/chaos/internal/child"
 	"kleeblatt/internal/store/boltstore"
 	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -158,7 +159,7 @@ func (d *damager) startDamaged(ctx context.Context, file []byte) (setAside int, 
 	if err := d.awaitMetric(ctx, victim, "kleeblatt_store_commits_total", 1, math.Inf(1)); err != nil {
 		return 0, err
 	}
-	n, err := d.metric(ctx, victim, "kleeblatt_store_set_aside_total")
+	n, err := testbed.Metric(ctx, d.Cluster, victim, "kleeblatt_store_set_aside_total")
 	return int(n), err
 }
 

@@ -200,7 +200,7 @@ func (c cluster) checkRevoked(ctx context.Context, b *bank) error {
 				return err
 			}
 		}
-		n, err := c.metric(ctx, node, "kleeblatt_revocations")
+		n, err := testbed.Metric(ctx, c.Cluster, node, "kleeblatt_revocations")
 		if err == nil && int(n) < total {
 			err = fmt.Errorf("node %d has %v revocations, want at least %d", node, n, total)
 		}

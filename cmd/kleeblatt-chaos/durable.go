@@ -3,12 +3,11 @@ package main
 import (
 	"context"
 	"flag"
-	"fmt"
 	"io"
-	"os"
 	"strings"
 
 	"kleeblatt/chaos/durability"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const durableUsage = `usage: kleeblatt-chaos durable kill|damage|startup|speed [--FLAG VALUE]…
@@ -50,14 +49,8 @@ func runDurabilityTest(ctx context.Context, args []string, out, stderr io.Writer
 	if cfg.Nodes < test.minNodes || cfg.Nodes > durability.MaxNodes || cfg.Rounds < 1 {
 		return usageError("durable %s needs %d to %d nodes and at least one round", name, test.minNodes, durability.MaxNodes)
 	}
-	var err error
-	cfg.Dir, err = os.MkdirTemp(*parent, "kleeblatt-durable")
-	if err != nil {
-		return err
-	}
-	if err := test.run(ctx, cfg); err != nil {
-		return fmt.Errorf("%w\nThe data and logs of the nodes are in %s", err, cfg.Dir)
-	}
-	os.RemoveAll(cfg.Dir)
-	return nil
+	return testbed.WithLogDir(*parent, "kleeblatt-durable", func(dir string) error {
+		cfg.Dir = dir
+		return test.run(ctx, cfg)
+	})
 }

@@ -69,7 +69,7 @@ func runHistoryBenchmark(ctx context.Context, name string, cfg histories.Config)
 		}
 		benchmark = histories.NewHandoverBenchmark(network)
 	}
-	return testbed.WithLogDir("kleeblatt-history", func(dir string) error {
+	return testbed.WithLogDir("", "kleeblatt-history", func(dir string) error {
 		cfg.Dir = dir
 		return histories.CompareBinaries(ctx, cfg, benchmark)
 	})

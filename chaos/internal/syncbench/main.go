@@ -55,7 +55,7 @@ func run(cfg config) error {
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
 	defer cancel()
-	return testbed.WithLogDir("kleeblatt-sync", func(dir string) error {
+	return testbed.WithLogDir("", "kleeblatt-sync", func(dir string) error {
 		nodes, err := testbed.Start(ctx, testbed.Config{Binary: cfg.binary, Nodes: nodeCount, Dir: dir, Settings: nodeConfig, Await: testbed.AwaitReady})
 		if err != nil {
 			return err

@@ -78,7 +78,7 @@ var mayImport = map[string][]string{
 	"internal/testing/scrape":           nil,
 	"internal/testing/stats":            nil,
 	"internal/testing/task":             nil,
-	"internal/testing/testbed":          {"chaos/systems", "internal/testing/scrape", "internal/testing/task"},
+	"internal/testing/testbed":          {"chaos/systems", "internal/testing/scrape", "internal/testing/stats", "internal/testing/task"},
 	"internal/testing/routertest":       {"broker", "dealer", "internal/router/route", "internal/store/history", "internal/router/tables", "internal/router/worker", "internal/router/wire", "internal/wamp", "internal/wamp/codec", "internal/auth"},
 	"internal/wamp":                     nil,
 	"internal/wamp/codec":               {"internal/wamp"},

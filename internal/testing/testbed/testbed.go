@@ -16,6 +16,7 @@ import (
 
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/task"
 )
 
@@ -117,6 +118,12 @@ func Series(ctx context.Context, c *systems.Cluster, node int, name string) ([]f
 	return values, nil
 }
 
+// Metric returns the sum of a metric's [Series].
+func Metric(ctx context.Context, c *systems.Cluster, node int, name string) (float64, error) {
+	values, err := Series(ctx, c, node, name)
+	return stats.Sum(values), err
+}
+
 // CountInLogs counts a text in the logs of all nodes. A missing log counts as empty.
 func CountInLogs(c *systems.Cluster, text string) (n int) {
 	for node := range c.URLs {
@@ -126,9 +133,10 @@ func CountInLogs(c *systems.Cluster, text string) (n int) {
 	return n
 }
 
-// WithLogDir calls f with a new temporary directory. If f fails, the directory is kept and the error names it.
-func WithLogDir(pattern string, f func(dir string) error) error {
-	dir, err := os.MkdirTemp("", pattern)
+// WithLogDir calls f with a new directory in parent, or in the temporary directory if that is "". If f fails, the new
+// directory is kept and the error names it.
+func WithLogDir(parent, pattern string, f func(dir string) error) error {
+	dir, err := os.MkdirTemp(parent, pattern)
 	if err != nil {
 		return err
 	}

@@ -58,7 +58,7 @@ type benchmarkEnv struct {
 func Run(ctx context.Context, benchmark Benchmark, cfg Config) error {
 	ctx, cancel := context.WithTimeout(ctx, runTimeout+time.Duration(2*len(itemSizes))*cfg.Duration)
 	defer cancel()
-	return testbed.WithLogDir("kleeblatt-streams", func(dir string) error {
+	return testbed.WithLogDir("", "kleeblatt-streams", func(dir string) error {
 		nodes, err := testbed.Start(ctx, testbed.Config{Binary: cfg.Binary, Nodes: cfg.Nodes, Dir: dir, Settings: nodeConfig, Await: testbed.AwaitReady})
 		if err != nil {
 			return err
