@@ -3,7 +3,7 @@ package transport
 import "math"
 
 // A loop normally reads its ready sockets in the poller's order. When thousands of publishers send more than it can
-// handle, one pass over them takes seconds, and every other client waits for that pass too. Once input waits that long,
+// handle, one pass over them takes seconds, and every other client waits for that pass too. Once input accumulates,
 // the loop therefore works in rounds. A client is read as soon as it is ready, until it has published in the current round.
 // Its further input stays in the kernel, and the client waits in the publisher queue, oldest first. The poller then
 // reports only clients that publish rarely or never.
@@ -16,6 +16,9 @@ const (
 	// inputLagTurns is the multiple of Limits.TurnTime for which a loop may be behind with its input before it starts the
 	// publisher queue. That is 100 ms by default.
 	inputLagTurns = 20
+	// backloggedMessagesPerRead is the average number of messages per read from which the queue starts. With fewer, input
+	// does not accumulate, and the queue would only delay the clients that happen to publish twice.
+	backloggedMessagesPerRead = 3
 	// firstReadBytes is the size of the read that shows whether a client publishes. It is small, because the other clients
 	// wait until each publisher has had it.
 	firstReadBytes = 512
@@ -86,8 +89,9 @@ func (l *loop) isInputBehind() bool {
 	return l.poller.isSaturated() || len(l.deferredSlots) > eventsPerClockCheck
 }
 
-// schedulePublishers starts, serves or stops the publisher queue. It is called after the iteration's ready sockets.
-func (l *loop) schedulePublishers() {
+// schedulePublishers starts, serves or stops the publisher queue. It is called after the iteration has read the
+// given number of messages from the given number of ready sockets.
+func (l *loop) schedulePublishers(messages uint64, sockets int) {
 	q := &l.publishers
 	isBehind := l.isInputBehind()
 	if !isBehind {
@@ -99,7 +103,8 @@ func (l *loop) schedulePublishers() {
 		if q.next >= q.roundEnd && (!isBehind || q.roundEnd > 0) {
 			l.endPublisherRound()
 		}
-	case isBehind && l.now-max(q.caughtUpAt, l.timing.lastWokeAt) > l.inputLagLimit() && l.optionalHandlers.admission != nil:
+	case isBehind && l.now-max(q.caughtUpAt, l.timing.lastWokeAt) > l.inputLagLimit() && l.optionalHandlers.admission != nil &&
+		messages >= backloggedMessagesPerRead*uint64(max(sockets, eventsPerClockCheck)):
 		q.isActive = true
 		q.beginRound(l.now)
 	}

@@ -70,11 +70,9 @@ type loop struct {
 	timing            loopTiming
 
 	// Input.
-	readBuffer         []byte
-	bufferPool         bufferPool
-	maxClientReadBytes int // the most that one read takes from a client; see updateReadLimit
-	publishers         publisherQueue
-	deferredSlots      []uint32 // the slots of connections with messages left over from an earlier iteration
+	readBuffer []byte
+	bufferPool bufferPool
+	inputSchedule
 	// the sum of conn.chargedInputBytes over this loop's connections, which is periodically added to Server.inputBytes
 	bufferedInputBytes byteCountShare
 	upgrader           ws.Upgrader
@@ -101,6 +99,13 @@ type loop struct {
 	done  chan struct{}
 }
 
+// inputSchedule determines which connections a loop reads next, and how much.
+type inputSchedule struct {
+	maxClientReadBytes int // the most that one read takes from a client; see updateReadLimit
+	publishers         publisherQueue
+	deferredSlots      []uint32 // the slots of connections with messages left over from an earlier iteration
+}
+
 // optionalHandlers are the optional interfaces that the loop's Handler implements, or nil.
 type optionalHandlers struct {
 	owners       Owners
@@ -113,11 +118,11 @@ type optionalHandlers struct {
 func newLoop(s *Server, index int) *loop {
 	l := &loop{
 		server: s, index: index, limits: &s.cfg.Limits, log: s.cfg.Log,
-		now:                Nanotime(),
-		arena:              arena{buf: make([]byte, arenaStartOffset, minArenaBytes), ranges: make([]arenaRange, 1, 64), earlyFlushAt: arenaFlushBytes},
-		maxFastPathBytes:   s.cfg.Limits.OutboxBytesMax / 2,
-		maxClientReadBytes: s.cfg.Limits.ReadBytesPerTurn,
-		done:               make(chan struct{}),
+		now:              Nanotime(),
+		arena:            arena{buf: make([]byte, arenaStartOffset, minArenaBytes), ranges: make([]arenaRange, 1, 64), earlyFlushAt: arenaFlushBytes},
+		maxFastPathBytes: s.cfg.Limits.OutboxBytesMax / 2,
+		inputSchedule:    inputSchedule{maxClientReadBytes: s.cfg.Limits.ReadBytesPerTurn},
+		done:             make(chan struct{}),
 	}
 	l.timerWheel.lastExpiredTick = tickOf(l.now)
 	l.initUpgrader()
@@ -226,10 +231,11 @@ func (l *loop) runIteration() {
 	if l.isInputBehind() || l.publishers.isActive {
 		l.readLinks()
 	}
+	messagesBefore, eventsBefore := l.counters.messagesIn, l.poller.handledEventCount()
 	l.resumeDeferredInput()
 	l.readEvents()
 	if l.isInputBehind() || l.publishers.isActive {
-		l.schedulePublishers()
+		l.schedulePublishers(l.counters.messagesIn-messagesBefore, l.poller.handledEventCount()-eventsBefore)
 	} else {
 		l.publishers.caughtUpAt = l.now
 	}

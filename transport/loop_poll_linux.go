@@ -107,6 +107,9 @@ func (p *poller) wake() {
 // hasUnhandledEvents reports whether events of the last wait are still to be handled.
 func (p *poller) hasUnhandledEvents() bool { return p.nextEventIndex < p.eventCount }
 
+// handledEventCount returns how many events of the last wait have been handled.
+func (p *poller) handledEventCount() int { return p.nextEventIndex }
+
 // isSaturated reports whether sockets may be ready that are not among the unhandled events: the last wait returned as many
 // as it could, or the loop has needed more than one iteration for them.
 func (p *poller) isSaturated() bool {
