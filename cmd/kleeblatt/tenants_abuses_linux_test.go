@@ -236,43 +236,28 @@ func isRefused(limit string, floods ...flood) bool {
 }
 
 // floodWhilePeerStalls stops the peer, so that the floods wait for it, until the limit refuses them. Then bob sends his requests.
-// There are several attempts, because on a busy machine the node may give up on the peer before the pool is full, or only after
-// a call of bob has timed out.
+// On a busy machine the node may give up on the peer before the pool is full, so there are several attempts.
 func (s *scene) floodWhilePeerStalls(limit string, prepare func() []flood, bob *rawPeer, requests ...string) {
 	for range 10 {
 		floods := prepare()
 		s.peer.signal(syscall.SIGSTOP)
 		refused := isRefused(limit, floods...)
-		served := refused && bob.isServedInTime(requests)
 		if refused {
+			for _, request := range requests {
+				bob.must(request)
+			}
 			s.awaitAlarm(limit)
 		}
 		s.peer.signal(syscall.SIGCONT)
 		s.awaitMesh()
-		if served {
+		if refused {
 			return
 		}
 		for _, f := range floods {
 			f.from.conn.Close()
 		}
 	}
-	s.t.Fatalf("in every attempt, no response named %s or a call of the other tenant timed out", limit)
-}
-
-// isServedInTime sends the requests, and returns false if one times out. Any other error fails the test.
-func (p *rawPeer) isServedInTime(requests []string) bool {
-	p.t.Helper()
-	for _, request := range requests {
-		m := p.ask(request)
-		if m.Type == wamp.Error && string(m.URI) == wamp.ErrTimeout {
-			p.t.Logf("%.80s: %s", request, m.Payload.Raw)
-			return false
-		}
-		if m.Type == wamp.Error {
-			p.t.Errorf("%.80s: %s %s", request, m.URI, m.Payload.Raw)
-		}
-	}
-	return true
+	s.t.Fatalf("no response names %s", limit)
 }
 
 // abuseMetaCalls counts the subscribers of a topic that has one on the peer.

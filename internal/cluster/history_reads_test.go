@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -190,5 +191,19 @@ func TestWaitingHistoryReadsEndLikeOtherCalls(t *testing.T) {
 				t.Errorf("after UNSUBSCRIBE: %.200s, want %s", got, want)
 			}
 		})
+	}
+}
+
+// The worker's node keeps its link alive, so only the timeout of the confirmations ends the wait.
+func TestLastEventsAreIncompleteWhileAPeersWorkerStalls(t *testing.T) {
+	t.Parallel()
+	r := newPipelinedReader(t, historyReadKinds["last"], 0, 1000)
+	stalled := r.world.Nodes[1].Loops[1]
+	r.world.Loops = slices.DeleteFunc(slices.Clone(r.world.Loops), func(l *simtest.Loop) bool { return l == stalled })
+	r.read(1)
+	r.world.Advance(6 * time.Second)
+	got := strings.Join(r.Received, "\n")
+	if !strings.HasPrefix(got, "[50,") || !strings.Contains(got, `["past`) || !strings.Contains(got, `"complete":false`) {
+		t.Errorf("want the event in an incomplete result, got %s", got)
 	}
 }

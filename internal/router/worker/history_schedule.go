@@ -230,6 +230,9 @@ func (x *readScheduler) start(c *dealer.Call, r *scheduledRead) {
 // restartTimeout gives a running read another metaQueryTimeout, within the caller's own timeout.
 func (x *readScheduler) restartTimeout(c *dealer.Call, r *scheduledRead) {
 	c.Timeout = int64(metaQueryTimeout)
+	if r.query.Kind == route.QueryLastEvents {
+		c.Timeout += sourceConfirmTimeout // the query starts after that wait
+	}
 	deadline := x.host.now() + c.Timeout
 	if r.callerTimeout > 0 && r.calledAt+r.callerTimeout <= deadline {
 		c.Timeout = r.callerTimeout
