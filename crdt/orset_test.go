@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// tombstones is the dumb twin of ORSet: it keeps each add and each remove for ever.
+// tombstones is the reference model of ORSet. It keeps every add and every remove.
 type tombstones struct {
 	added   map[tag]bool
 	removed map[tag]bool
@@ -50,7 +50,7 @@ func (s *tombstones) elements() []string {
 	return slices.Sorted(maps.Keys(live))
 }
 
-// replica is one replica with its twin and the deltas that it has made.
+// replica is one replica with its reference model and the deltas that it has made.
 type replica struct {
 	incarnation Life
 	set         ORSet
@@ -83,7 +83,7 @@ func (r *replica) mergeFrom(o *replica) {
 	r.twin.merge(o.twin)
 }
 
-// drawHistory lets replicas change and merge at will.
+// drawHistory returns replicas after a random sequence of changes and merges.
 func drawHistory(t *rapid.T) []*replica {
 	all := newReplicas(3)
 	for range rapid.IntRange(0, 30).Draw(t, "steps") {
@@ -141,7 +141,7 @@ func TestORSetMatchesReferenceModel(t *testing.T) {
 	})
 }
 
-// TestF2bORSetDeltas: deltas in any order, some twice, lead where the whole set leads.
+// TestF2bORSetDeltas checks that deltas in any order, with duplicates, give the same result as merging the whole set.
 func TestF2bORSetDeltas(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		all := drawHistory(t)
@@ -168,8 +168,8 @@ func TestORSetAddWins(t *testing.T) {
 	var x, y ORSet
 	x.Add(a, "t")
 	y.Merge(&x)
-	y.Remove("t") // sees one add …
-	x.Add(b, "t") // … and this one is at the same time
+	y.Remove("t") // observes one add …
+	x.Add(b, "t") // … and this add is concurrent
 	if m := joined(&x, &y); !m.Contains("t") || m.Len() != 1 {
 		t.Fatalf("a concurrent add lost: %q", m.Elements())
 	}
@@ -179,7 +179,7 @@ func TestORSetAddWins(t *testing.T) {
 	}
 }
 
-// TestContextCompact: the cloud is empty as soon as there is no gap.
+// TestContextCompact checks that the dot cloud is empty once there is no gap.
 func TestContextCompact(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var dots []Dot

@@ -28,7 +28,7 @@ type failer interface {
 	Fatalf(format string, args ...any)
 }
 
-// check proves the invariants of a part from its entries alone.
+// check verifies the invariants of a Part, using only its entries.
 func check(t failer, p *Part) {
 	t.Helper()
 	var sum Hash
@@ -54,7 +54,7 @@ func check(t failer, p *Part) {
 	}
 }
 
-// TestPartIsORSet: a part and its copies are the OR-Set with one writer.
+// TestPartIsORSet checks that a Part and its replicas behave like an OR-Set with one writer.
 func TestPartIsORSet(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		own, far := NewPart(testIncarnation), NewPart(testIncarnation)
@@ -93,8 +93,7 @@ func TestPartIsORSet(t *testing.T) {
 	})
 }
 
-// pull brings to up to from by deltas, over the wire, and proves that the reported changes lead from the old
-// set to the new one.
+// pull updates to with encoded deltas of from, and checks that the reported changes turn the old set into the new one.
 func pull(t *rapid.T, to, from *Part, bytesMax int) {
 	set := map[string]bool{}
 	for _, e := range to.Entries() {
@@ -131,7 +130,7 @@ func pull(t *rapid.T, to, from *Part, bytesMax int) {
 	}
 }
 
-// TestHashOrder (P17): the hash of equal entries is equal, whatever the order in which they came.
+// TestHashOrder checks that equal entries have the same hash in any order of insertion (P17).
 func TestHashOrder(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		own := NewPart(testIncarnation)
@@ -211,7 +210,7 @@ func TestApplyRefuses(t *testing.T) {
 	if p.Version() != 0 || p.Len() != 0 {
 		t.Error("something was applied")
 	}
-	// Total: adds of what is there and removes of what is not only take versions.
+	// Adding a present element or removing an absent one only advances the version.
 	changes, err := p.Apply(&Delta{Life: testIncarnation, Ops: []Op{{"b", false}, {"a", true}, {"a", true}, {"a", false}, {"a", false}}}, nil)
 	if err != nil || !slices.Equal(changes, []Op{{"a", true}, {"a", false}}) || p.Version() != 5 {
 		t.Errorf("%v %v at %d", changes, err, p.Version())
@@ -243,7 +242,8 @@ func TestBuilderRefuses(t *testing.T) {
 	}
 }
 
-// TestLogTrims: the log stays within its bounds, and a delta is to be had exactly as far as it reaches.
+// TestLogTrims checks that the log stays within its limits, and that a delta is available exactly for the versions that
+// it covers.
 func TestLogTrims(t *testing.T) {
 	p := NewPart(testIncarnation)
 	for range LogOpsMax {
@@ -293,7 +293,7 @@ func TestChurnFlat(t *testing.T) {
 	runtime.KeepAlive(p)
 }
 
-// atScale is n, or less where all is slow.
+// atScale returns n, or a tenth of it under the race detector.
 func atScale(n int) int {
 	if underRace {
 		return n / 10
@@ -330,7 +330,7 @@ func heap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// TestSnapshot: a snapshot stays as it was while the part goes on, and its chunks make the part.
+// TestSnapshot checks that a snapshot does not change when the Part does, and that its chunks rebuild the Part.
 func TestSnapshot(t *testing.T) {
 	p := NewPart(testIncarnation)
 	for i := range 10_000 {

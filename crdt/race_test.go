@@ -2,5 +2,5 @@
 
 package crdt
 
-// underRace: the race detector makes everything ten times slower, so what is only large is made smaller.
+// underRace makes large tests smaller, because the race detector is about ten times slower.
 const underRace = true

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The book of calls does what a list does. Every way out leads out.
+// The call table behaves like a plain list, and every way of ending a call removes its record.
 func TestP27CallsMatchReferenceModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := NewCalls(rapid.Uint64().Draw(t, "seed"))
@@ -129,14 +129,14 @@ func TestP27CallsMatchReferenceModel(t *testing.T) {
 	})
 }
 
-// crowded draws numbers of which many have the same place in a quick table.
+// crowded generates numbers of which many collide in a directMappedTable.
 func crowded(from, to uint64) *rapid.Generator[uint64] {
 	return rapid.Custom(func(t *rapid.T) uint64 {
 		return rapid.Uint64Range(from, to).Draw(t, "number") + directTableSize*rapid.Uint64Range(0, 2).Draw(t, "turn")
 	})
 }
 
-// count is the number of records in the table.
+// count returns the number of records in the table.
 func (q *directMappedTable[T]) count() int {
 	n := int(q.overflowTable.entryCount)
 	if q.records == nil {
@@ -160,7 +160,7 @@ func TestP27InvocationsMatchReferenceModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		b := NewInvocations(rapid.Uint64().Draw(t, "seed"))
 		var twin []Invocation
-		limited := map[uint64]bool{} // call id: it counts
+		limited := map[uint64]bool{} // by call id: whether the call counts towards the limit
 		issued := map[Slot]uint64{}
 		end := func(gone func(*Invocation) bool) (ids []uint64) {
 			twin = slices.DeleteFunc(twin, func(v Invocation) bool {
@@ -260,7 +260,7 @@ func TestP27InvocationsMatchReferenceModel(t *testing.T) {
 				t.Fatalf("%d records, want %d; %d issued, want %d", b.Len(), len(twin), b.Issued(slot), issued[slot])
 			}
 		}
-		// A-02 for every id there ever was and some more.
+		// Check A-02 for every id that was issued, and for some that were not.
 		for slot := range Slot(4) {
 			for id := range issued[slot] + 3 {
 				running := slices.ContainsFunc(twin, func(v Invocation) bool { return v.Callee == slot && v.ID == id })
@@ -323,7 +323,7 @@ func TestCallCyclesAllocateNothing(t *testing.T) {
 	}
 }
 
-// PCR-11: each progressive result starts the timeout anew.
+// PCR-11: each progressive result restarts the timeout.
 func TestProgressiveResultRestartsTimeout(t *testing.T) {
 	b := NewCalls(0)
 	c, _ := b.Open(1, 1)
@@ -346,7 +346,7 @@ func TestProgressiveResultRestartsTimeout(t *testing.T) {
 	}
 }
 
-// Dropping may lead to anything, further drops in the same book included.
+// A drop may cause any other operation, including further drops in the same table.
 func TestNestedDrops(t *testing.T) {
 	b, v := NewCalls(0), NewInvocations(0)
 	for i := range uint64(20) {
@@ -407,7 +407,7 @@ func BenchmarkCall(b *testing.B) {
 	}
 }
 
-// indexOf holds n procedures; some of them are returned.
+// indexOf returns an index with n procedures, and some of their names.
 func indexOf(n int) (x *Index, procedures [][]byte) {
 	for i := range n {
 		p := fmt.Sprintf("com.example.service.%07d.get", i*7919%n)

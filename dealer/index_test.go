@@ -61,7 +61,7 @@ func TestPBR03Precedence(t *testing.T) {
 	wantRouted(t, x, "a1.b2.c3.d98.e74", "prefix a1.b2.c3")
 	wantRouted(t, x, "a1.b2.c3.d4.e325", "prefix a1.b2.c3.d4")
 	wantRouted(t, x, "a1.b2.c55.d4.e5", "wildcard a1.b2..d4.e5")
-	wantRouted(t, x, "a1.b2.c33.d4.e5", "prefix a1.b2.c3") // A-49; the table says wildcard 5
+	wantRouted(t, x, "a1.b2.c33.d4.e5", "prefix a1.b2.c3") // A-49; the specification's table has wildcard 5
 	wantRouted(t, x, "a1.b2.c88.d4.e5.f6.g7", "wildcard a1.b2..d4.e5..g7")
 	wantRouted(t, x, "a2.b2.c2.d2.e2", "none")
 }
@@ -89,8 +89,7 @@ func TestPBR05OneRegistration(t *testing.T) {
 	})
 }
 
-// PBR-06 and PBR-07 are said by the match policy: of a pattern, the router tells the procedure that was
-// called.
+// PBR-06 and PBR-07 follow from the match policy: the callee of a pattern receives the procedure that was called.
 func TestPBR06PatternCalleeReceivesProcedure(t *testing.T) {
 	x := specTable()
 	for _, p := range []string{"a1.b2.c3.d4.e55", "a1.b2.c3.x", "a1.b2.q.d4.e5"} {
@@ -151,8 +150,8 @@ func TestIndexEditsThatChangeNothing(t *testing.T) {
 	}
 }
 
-// The index holds what a map of lists holds; who is called follows from the callees alone, not from the order
-// of the edits.
+// The index behaves like a map of lists. The choice of a callee depends only on the callees, not on the order of the
+// edits.
 func TestIndexMatchesReferenceModel(t *testing.T) {
 	type who struct {
 		k Key

@@ -8,8 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// A note is what was written for its record, whatever other records do, and is empty for the record that
-// comes after it.
+// A record's note is unaffected by other records, and is empty when a later record reuses the slot.
 func TestNotesAgainstAMap(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		calls, invs := NewCalls(1), NewInvocations(1)

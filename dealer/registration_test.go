@@ -14,7 +14,7 @@ import (
 
 var shared = Key{wamp.Exact, "p"}
 
-// withCallees is an index in which sessions 1..n have registered, in that order.
+// withCallees returns an index in which sessions 1..n have registered, in that order.
 func withCallees(invoke wamp.Invoke, n int) *Index {
 	var x *Index
 	for i := range n {
@@ -24,7 +24,7 @@ func withCallees(invoke wamp.Invoke, n int) *Index {
 	return x
 }
 
-// picks is who is called by the next n calls.
+// picks returns the callees of the next n calls.
 func picks(x *Index, n int) (l []uint64) {
 	for range n {
 		l = append(l, x.Get(shared).Pick(0, nil).Session)
@@ -94,11 +94,11 @@ func TestSHR09SameSessionTwice(t *testing.T) {
 	}
 }
 
-// Over any coming, going and being unusable, a round robin is what a list with a finger on it does.
+// Round robin behaves like a list with a cursor while callees join, leave and become unusable.
 func TestRoundRobinMatchesReferenceModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		x := withCallees(wamp.RoundRobin, 1)
-		list, finger := []uint64{1}, 0 // finger: whose turn it is
+		list, finger := []uint64{1}, 0 // finger is the cursor: the index of the next callee
 		next := uint64(2)
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			switch rapid.IntRange(0, 5).Draw(t, "step") {
@@ -153,7 +153,7 @@ func TestPickAllocatesNothing(t *testing.T) {
 	}
 }
 
-// Round robin is exact on a node: all workers together go round.
+// Round robin is exact on a node, because all workers share one rotation.
 func TestRoundRobinIsExactOverWorkers(t *testing.T) {
 	r := withCallees(wamp.RoundRobin, 4).Get(shared)
 	var n [5]atomic.Int64

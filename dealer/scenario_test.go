@@ -9,8 +9,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// A story is a text file of commands, each followed by its answers, two spaces indented; '#' begins a
-// comment. What the commands are is said by the function that acts them.
+// runStories runs data-driven tests. Each is a text file of commands, followed by their output indented by two spaces.
+// '#' begins a comment. The function that actor returns defines and runs the commands.
 func runStories(t *testing.T, pattern string, actor func() func(words []string) []string) {
 	golden.RunFiles(t, pattern, func(_ *testing.T, told string) string { return golden.RunScript(told, actor()) })
 }

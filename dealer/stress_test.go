@@ -9,8 +9,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// P27, P20: any storm of calls, answers, cancels and deaths, with frames as late as they like, ends with no
-// record anywhere and with exactly one final answer to each CALL whose caller lived to hear it.
+// P27, P20: a random sequence of calls, responses, cancels and failures, with arbitrarily delayed frames, leaves no
+// record. Each CALL whose caller is still connected gets exactly one final response.
 func TestP27RandomOperationsLeaveNoRecords(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld()
@@ -59,7 +59,7 @@ func TestP27RandomOperationsLeaveNoRecords(t *testing.T) {
 				}
 			}
 		}
-		// Every callee answers what it still has to, or leaves.
+		// Every callee responds to its remaining invocations, or leaves.
 		w.held = false
 		w.flow()
 		for _, name := range names {

@@ -72,8 +72,7 @@ func TestDeadlinesAgainstList(t *testing.T) {
 	})
 }
 
-// Ids are never used again: not by the next record in the place, not when the place's generations are used
-// up.
+// An id is never reused, neither by the slot's next record nor after the slot's generations are exhausted.
 func TestIdsAreNeverUsedAgain(t *testing.T) {
 	s := slab[int]{firstGeneration: math.MaxUint32 - 5}
 	seen := map[uint64]bool{}

@@ -6,21 +6,21 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// world is the least router around the books: a few nodes of one worker each, with sessions, and frames in
-// order between any two nodes. What clients see is told in log. Stories and storms run it.
+// world is a minimal router around the call and invocation tables, for the data-driven and the random tests. It has a
+// few nodes with one worker each, and delivers frames in order between any two nodes. log records the messages to
+// clients.
 type world struct {
 	nodes    [worldNodes]*worldNode
 	sessions map[string]*worldSession
 	links    [worldNodes][worldNodes][]worldFrame
-	held     bool // frames wait
+	held     bool // frames are queued instead of delivered
 	log      []string
-	finals   map[string]int // "A 1" → how many final answers that CALL had
+	finals   map[string]int // "A 1" → the number of final responses to that CALL
 }
 
 const worldNodes = 3
 
-// numberOf is a node's number in the books of all: 0 would be a book's own node, which is not lost. nodeOf is
-// its inverse.
+// numberOf returns a node's number in the tables. It avoids 0, which means a table's own node. nodeOf is its inverse.
 func numberOf(node uint8) uint8 { return node + 1 }
 func nodeOf(number uint8) uint8 { return number - 1 }
 
@@ -47,7 +47,7 @@ type worldFrame struct {
 	caller       uint64
 	callee       *worldSession
 	registration uint64
-	what         string // of an answer: RESULT, PROGRESS or an error
+	what         string // for a response: RESULT, PROGRESS or an error
 	mode         wamp.CancelMode
 }
 
@@ -69,7 +69,7 @@ func (w *world) tell(s *worldSession, format string, args ...any) {
 	}
 }
 
-// join seats a session in the lowest free slot of its node.
+// join adds a session in the lowest free slot of its node.
 func (w *world) join(name string, node int, interruptible bool, limit uint32) {
 	n := w.nodes[node]
 	slot := Slot(0)
@@ -212,8 +212,7 @@ func (w *world) leave(s *worldSession) {
 	delete(n.slots, s.slot)
 }
 
-// lose ends a node: its sessions are gone with it, nothing of or for it arrives any more, and the others
-// notice.
+// lose fails a node: its sessions end, frames from and to it are dropped, and the other nodes are notified.
 func (w *world) lose(lost int) {
 	w.nodes[lost].up = false
 	for _, s := range w.sessions {
@@ -237,7 +236,7 @@ func (w *world) lose(lost int) {
 	}
 }
 
-// records is how many there are on the nodes that are up.
+// records returns the numbers of records on the running nodes.
 func (w *world) records() (calls, invocations int) {
 	for _, n := range w.nodes {
 		if n.up {

@@ -85,8 +85,8 @@ func busyCluster(t *testing.T, c *cluster) {
 	}
 }
 
-// TestPageActsInBrowser: with the token the page explains, reloads and ends sessions. Each action asks for a
-// confirmation. The page is behind a proxy that adds a path prefix and rewrites Host.
+// TestPageActsInBrowser checks that the page can explain, reload and end sessions with the token, and that each action
+// needs a confirmation. The page is behind a proxy that adds a path prefix and rewrites Host.
 func TestPageActsInBrowser(t *testing.T) {
 	const token, topic = "a token of sixteen", "com.<svg/onload=alert(1)>"
 	n := startCluster(t, 1, "--admin-token-file", textFile(t, "token", token+"\n")).nodes[0]

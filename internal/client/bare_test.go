@@ -23,8 +23,8 @@ func openBare(t *testing.T, f *fake, cfg Config, opt BareOptions) *BareSession {
 	return b
 }
 
-// TestBare: what is gathered goes out with the next flush and not before, requests are counted, answers are
-// read one by one.
+// TestBare checks that queued messages are sent only by the next flush, requests are numbered, and responses are read
+// one at a time.
 func TestBare(t *testing.T) {
 	f := newFake(t)
 	quiet := make(chan struct{})
@@ -50,7 +50,7 @@ func TestBare(t *testing.T) {
 	go func() {
 		var m codec.Message
 		for range 2 {
-			answered <- b.Receive(&m) // answers the ping of quiet meanwhile
+			answered <- b.Receive(&m) // also responds to the ping that quiet sends
 		}
 	}()
 	if id, err := b.QueueRequest(publish); id != 1 || err != nil {
@@ -80,8 +80,7 @@ func TestBare(t *testing.T) {
 	}
 }
 
-// TestBareTooLarge: a message that the router does not take is told to whoever asked, and costs no request
-// id.
+// TestBareTooLarge checks that a message above the router's limit returns an error, and uses no request id.
 func TestBareTooLarge(t *testing.T) {
 	f := newFake(t)
 	tale(t, func() { f.welcome().expect(`[16,1,{},"com.t"]`) })

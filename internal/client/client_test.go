@@ -90,7 +90,7 @@ func TestClose(t *testing.T) {
 	}
 }
 
-// wished plays the router for a client that subscribes to a… and registers p.
+// wished acts as the router for a client that subscribes to a… and registers p.
 func (f *fake) wished(subscription int) *line {
 	f.t.Helper()
 	l := f.welcome()
@@ -101,7 +101,8 @@ func (f *fake) wished(subscription int) *line {
 	return l
 }
 
-// TestReconnect: the session ends in four ways, and each time the next URL's session carries the same wishes.
+// TestReconnect ends the session in four ways. Each time, the client must restore its subscription and registration at
+// the next URL.
 func TestReconnect(t *testing.T) {
 	fakes := []*fake{newFake(t), newFake(t)}
 	lines := make(chan *line, 1)
@@ -143,7 +144,7 @@ func TestReconnect(t *testing.T) {
 	fakes[1].ln.Close()
 }
 
-// TestOnce: without reconnects the client ends with its session.
+// TestOnce checks that a client without reconnects ends with its session.
 func TestOnce(t *testing.T) {
 	f := newFake(t)
 	tale(t, func() { f.welcome().Close() })
@@ -154,8 +155,8 @@ func TestOnce(t *testing.T) {
 	}
 }
 
-// TestRefusedRegistrationIsRetried: a registration that the cluster still holds for the old session is asked for until
-// it is granted. The application hears of that only if it lasts. It hears of any other refusal at once.
+// TestRefusedRegistrationIsRetried checks that the client retries a registration that the cluster still holds for the
+// old session, and notifies the application only if the refusal persists. It reports any other refusal at once.
 func TestRefusedRegistrationIsRetried(t *testing.T) {
 	for name, story := range map[string]struct {
 		uri            string
@@ -206,7 +207,7 @@ func TestRefusedRegistrationIsRetried(t *testing.T) {
 	}
 }
 
-// TestRevoked: what a router takes back is not asked for again.
+// TestRevoked checks that the client does not restore a grant that the router has revoked.
 func TestRevoked(t *testing.T) {
 	f := newFake(t)
 	checked := make(chan struct{})

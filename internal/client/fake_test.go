@@ -20,8 +20,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// fake is a router by hand: it accepts RawSocket connections with JSON on a Unix socket, and the test says
-// each message.
+// fake is a scripted router. It accepts RawSocket connections with JSON on a Unix socket, and the test specifies each
+// message.
 type fake struct {
 	t   *testing.T
 	url string
@@ -55,10 +55,10 @@ type line struct {
 	t *testing.T
 	net.Conn
 	in     *bufio.Reader
-	pinged func() // called before a ping is answered
+	pinged func() // called before the pong is sent
 }
 
-// accept waits for a connection and shakes hands.
+// accept waits for a connection and completes the handshake.
 func (f *fake) accept() *line {
 	f.t.Helper()
 	conn, err := f.ln.Accept()
@@ -90,7 +90,7 @@ func (f *fake) welcomeAs(session int) *line {
 	return l
 }
 
-// receive returns the next message. It answers pings.
+// receive returns the next message. It responds to pings.
 func (l *line) receive() string {
 	l.t.Helper()
 	var h [4]byte
@@ -126,14 +126,14 @@ func (l *line) say(format string, a ...any) {
 	}
 }
 
-// bye answers the client's GOODBYE.
+// bye responds to the client's GOODBYE.
 func (l *line) bye() {
 	l.t.Helper()
 	l.expect(`[6,`)
 	l.say(`[6,{},"wamp.close.goodbye_and_out"]`)
 }
 
-// quiet asserts that nothing comes but what follows an answer that the client must give: a ping.
+// quiet sends a ping, and checks that the client sends nothing before the pong.
 func (l *line) quiet() {
 	l.t.Helper()
 	l.Write(appendRawSocketFrame(nil, rawPingFrame, []byte("?")))

@@ -22,15 +22,15 @@ func wants(t *testing.T, got chan uint64, publications ...uint64) {
 	}
 }
 
-// drains accepts the wish to hear that the node is about to leave.
+// drains accepts the client's subscription to the drain topic.
 func (l *line) drains() {
 	l.t.Helper()
 	l.expect(`[32,1,{},"kleeblatt.node.on_drain"]`)
 	l.say(`[33,1,99]`)
 }
 
-// TestDrainWithoutResume: at routers without x_resume a kept topic is handed over like an ordinary one, and reports a gap.
-// The old session ends when its call has.
+// TestDrainWithoutResume checks that, on routers without x_resume, a kept topic is handed over like an ordinary one and
+// reports a gap. The old session ends after its call.
 func TestDrainWithoutResume(t *testing.T) {
 	play(t, Config{MoveOnDrain: true}, oldRouter, func(s *scene, p *mockNode) {
 		kept := s.listen("t", SubscribeOptions{Keep: true})
@@ -59,7 +59,8 @@ func TestDrainWithoutResume(t *testing.T) {
 	})
 }
 
-// TestDrainOrdersOrdinaryEvents: what the old node has sent before the new one comes first, also of a topic that is not kept.
+// TestDrainOrdersOrdinaryEvents checks that the old node's earlier events are delivered before the new node's, also on
+// a topic that is not kept.
 func TestDrainOrdersOrdinaryEvents(t *testing.T) {
 	a, b := newFake(t), newFake(t)
 	tale(t, func() {
@@ -94,8 +95,8 @@ func TestDrainOrdersOrdinaryEvents(t *testing.T) {
 	until(t, notices, Continued)
 }
 
-// TestDrainAnonymous: the router does not take a procedure from an old session that has it by the usual REGISTER. So the old
-// session gives it back. The only URL leads to another node now, as a balancer's does.
+// TestDrainAnonymous checks that the old session unregisters its procedure, because an ordinary REGISTER cannot take it
+// over. The only URL then leads to another node, as with a load balancer.
 func TestDrainAnonymous(t *testing.T) {
 	f, left := newFake(t), make(chan struct{})
 	tale(t, func() {

@@ -20,28 +20,29 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// town is a cluster by hand, whose replay buffers have everything. Each event goes to a kept topic and to a plain one. It comes to
-// a session when the script wants, in its publisher's order. Whenever the client says something, the script goes on.
+// town is a scripted cluster with unlimited replay buffers. Each event goes to a kept topic and to a plain one. The
+// script decides when it reaches a session, in its publisher's order. The script advances whenever the client sends a
+// message.
 type town struct {
 	urls []string
 
 	mu        sync.Mutex
 	script    []step
 	published [publishers]int // how many events each has published
-	log       [][2]int        // publisher and number of each publication, whose id is its place from 1
-	sessions  []*resident     // that live, in the order in which they have joined
+	log       [][2]int        // publisher and number of each publication; its id is its index plus 1
+	sessions  []*resident     // the open sessions, in the order in which they have joined
 	joined    int
-	prompt    bool // every event comes at once
+	prompt    bool // every event is delivered at once
 }
 
-// step is what happens at one moment.
+// step is one action of the script.
 type step struct{ What, Publisher, Session int }
 
 const (
 	stepPublish  = iota // by Publisher
 	stepDeliver         // the next event of Publisher to Session
 	stepBreak           // the connection of Session
-	stepDrain           // the node of Session says that it is about to leave
+	stepDrain           // the node of Session announces a drain
 	stepPosition        // to Session
 
 	publishers = 3
@@ -54,14 +55,14 @@ var topicIDs = map[string]uint64{"kept": 10, "plain": 11, drainTopic: 99, resume
 type resident struct {
 	town       *town
 	conn       net.Conn
-	heeds      bool                       // it has asked to be told of a drain, and was not yet
+	heeds      bool                       // subscribed to the drain topic, and not notified yet
 	subscribed bool                       // to one of the two topics
 	sent       map[uint64][publishers]int // by subscription that gets events
 	resumed    bool
 	seen       map[uint64]bool // publications of the kept topic that the replay skips
 }
 
-// found opens three nodes, which close with the returned function.
+// found starts three nodes, and returns a function that closes them.
 func found(dir string) (*town, func(), error) {
 	w := &town{}
 	var open []net.Listener
@@ -176,7 +177,7 @@ func (r *resident) answer(m *codec.Message) {
 	}
 }
 
-// act plays up to n steps of the script, and reports whether the client has to find another node now. w.mu is held.
+// act runs up to n steps of the script, and reports whether the client has to change nodes now. w.mu is held.
 func (w *town) act(n int) (moves bool) {
 	for ; n > 0 && len(w.script) > 0; n-- {
 		s := w.script[0]
@@ -191,7 +192,7 @@ func (w *town) act(n int) (moves bool) {
 		}
 		i := s.Session % len(w.sessions)
 		r := w.sessions[i]
-		// One that has not subscribed may be one that the client does not want any more.
+		// The client may have abandoned a session that has not subscribed.
 		latest := r.subscribed && !slices.ContainsFunc(w.sessions[i+1:], func(r *resident) bool { return r.subscribed })
 		switch s.What {
 		case stepDeliver:
@@ -246,7 +247,7 @@ func (r *resident) position() {
 	}
 }
 
-// heard is what the application has got of a topic.
+// heard records the events that the application has received on a topic.
 type heard struct {
 	mu     sync.Mutex
 	events [][2]int
@@ -262,13 +263,13 @@ func (h *heard) hear(e Event) {
 	h.events = append(h.events, [2]int{p, n})
 	h.mu.Unlock()
 	select {
-	case h.news <- struct{}{}: // nobody waits for the plain ones
+	case h.news <- struct{}{}: // the test does not wait for events of the plain topic
 	default:
 	}
 }
 
-// count is how many events have come of each publisher. An error is an event that comes twice, too late, or after a gap where
-// there may be none.
+// count returns the next expected event number of each publisher. It fails if an event is duplicated or out of order,
+// or if one is missing and gaps is false.
 func (h *heard) count(gaps bool) (next [publishers]int, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -281,8 +282,8 @@ func (h *heard) count(gaps bool) (next [publishers]int, err error) {
 	return next, nil
 }
 
-// TestEachEventOnce: whatever happens to connections and nodes, and whenever, a kept topic brings each event once and in its
-// publisher's order. Of a plain topic nothing comes twice or in another order.
+// TestEachEventOnce checks that a kept topic delivers each event once and in its publisher's order, under any sequence
+// of disconnects and drains. A plain topic may lose events, but must not duplicate or reorder them.
 func TestEachEventOnce(t *testing.T) {
 	steps := []int{stepPublish, stepPublish, stepPublish, stepDeliver, stepDeliver, stepDeliver, stepDeliver, stepBreak, stepDrain, stepPosition}
 	one := rapid.Custom(func(t *rapid.T) step {
@@ -304,7 +305,7 @@ func TestEachEventOnce(t *testing.T) {
 	})
 }
 
-// play lets a client live through the script.
+// play runs the script against a client.
 func (w *town) play(script []step) error {
 	ctx, cancel := context.WithTimeout(context.Background(), testPatience)
 	defer cancel()
@@ -337,7 +338,7 @@ func (w *town) play(script []step) error {
 		}
 		moves := w.act(1)
 		w.mu.Unlock()
-		if moves { // the script goes on with what the client says
+		if moves { // the client's next message advances the script
 			select {
 			case <-continued:
 			case <-ctx.Done():

@@ -17,8 +17,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestQUICSessionsShareAConnection: each is a stream of it; what is said last is heard, and with the last
-// session the connection ends.
+// TestQUICSessionsShareAConnection checks that each session is a QUIC stream of one connection, that its last message
+// arrives, and that the connection closes with the last session.
 func TestQUICSessionsShareAConnection(t *testing.T) {
 	server := httptest.NewTLSServer(nil) // for its certificate
 	defer server.Close()
@@ -37,7 +37,7 @@ func TestQUICSessionsShareAConnection(t *testing.T) {
 	heard, ended := make(chan string, sessions), make(chan struct{})
 	tale(t, func() {
 		defer close(ended)
-		c, err := ln.Accept(patient(t)) // one, and no other
+		c, err := ln.Accept(patient(t)) // only one connection is accepted
 		if err != nil {
 			t.Error(err)
 			return
@@ -81,7 +81,7 @@ func TestQUICSessionsShareAConnection(t *testing.T) {
 	o.client.cfg.quicPool.closingStreams.Wait()
 }
 
-// lastWords welcomes a session and returns what it says until it ends.
+// lastWords welcomes a session, and returns the data that it sends until it ends.
 func lastWords(s *quic.Stream) string {
 	defer s.Close()
 	in := bufio.NewReader(s)

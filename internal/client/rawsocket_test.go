@@ -40,7 +40,7 @@ func TestRawSocketMessages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, n := range []int{0, 1, 300, 1<<24 - 1, 1 << 24} { // RAW-09: the last has a length of its own
+	for _, n := range []int{0, 1, 300, 1<<24 - 1, 1 << 24} { // RAW-09: the last length has a special encoding
 		want := make([]byte, n)
 		sent := appendRawSocketFrame(nil, rawMessageFrame, want)
 		if n == 1<<24 && !bytes.Equal(sent[:4], []byte{0x08, 0, 0, 0}) {
@@ -78,7 +78,8 @@ func TestRawSocketPing(t *testing.T) {
 	}
 }
 
-// TestRawSocketLimit: what the router does not take is refused here, and the connection lives on (RAW-06).
+// TestRawSocketLimit checks that the client refuses a message above the router's limit, and keeps the connection
+// (RAW-06).
 func TestRawSocketLimit(t *testing.T) {
 	w, p, err := rawOpened(t, "\x7F\x03\x00\x00") // 512 bytes
 	if err != nil {

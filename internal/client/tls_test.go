@@ -34,7 +34,7 @@ func TestTLS(t *testing.T) {
 			serveTLS(t, conn)
 		}
 	})
-	defer ln.Close() // before the tale is waited for
+	defer ln.Close() // runs before the test waits for the router's goroutine
 	for url, roots := range map[string]*x509.CertPool{
 		"wss://" + ln.Addr().String() + "/ws": roots,
 		"rss://" + ln.Addr().String():         roots,
@@ -52,14 +52,14 @@ func TestTLS(t *testing.T) {
 	}
 }
 
-// serveTLS welcomes one client, whichever framing it speaks, and leaves.
+// serveTLS welcomes one client, in either framing, and closes the connection.
 func serveTLS(t *testing.T, conn net.Conn) {
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(testPatience))
 	p := &peer{t, conn, bufio.NewReader(conn)}
 	first, err := p.in.Peek(1)
 	if err != nil {
-		return // the client did not like the certificate
+		return // the client has rejected the certificate
 	}
 	const welcome = `[2,7,{"roles":{"broker":{},"dealer":{}}}]`
 	if first[0] == rawMagic {

@@ -20,7 +20,7 @@ func TestEventsInOrder(t *testing.T) {
 			l.say(`[36,3,%d,{"publisher":9},[%d]]`, i+1, i)
 		}
 		l.expect(`[34,2,3]`)
-		l.say(`[36,3,1,{}]`) // on its way when we unsubscribed (PUB-13)
+		l.say(`[36,3,1,{}]`) // in flight when the client unsubscribed (PUB-13)
 		l.say(`[35,2]`)
 		l.say(`[36,3,1,{}]`)
 		l.bye()
@@ -51,8 +51,8 @@ func TestEventsInOrder(t *testing.T) {
 	}
 }
 
-// TestTwoHandlers: the router knows one subscription of a session per topic; the last handler to leave ends
-// it.
+// TestTwoHandlers checks that two handlers share the session's subscription to a topic, which ends when the last one
+// leaves.
 func TestTwoHandlers(t *testing.T) {
 	f := newFake(t)
 	tale(t, func() {
@@ -101,7 +101,7 @@ func TestSubscribeRefused(t *testing.T) {
 	}
 }
 
-// TestLateSubscribedIsUndone: a grant that comes after the asker has gone is given back.
+// TestLateSubscribedIsUndone checks that the client unsubscribes if SUBSCRIBED arrives after the caller has given up.
 func TestLateSubscribedIsUndone(t *testing.T) {
 	f := newFake(t)
 	ctx, cancel := context.WithCancel(patient(t))
@@ -156,7 +156,8 @@ func TestPublish(t *testing.T) {
 	}
 }
 
-// TestStrayResponsesAreCounted: a second answer to one request, and an answer to none, are counted and do no harm.
+// TestStrayResponsesAreCounted checks that a second response to a request, and a response to an unknown one, are
+// counted and ignored.
 func TestStrayResponsesAreCounted(t *testing.T) {
 	f := newFake(t)
 	tale(t, func() {
@@ -270,7 +271,7 @@ func TestInvocations(t *testing.T) {
 		l.say(`[68,5,3,{},["wait"]]`)
 		l.say(`[69,5,{"mode":"kill"}]`)
 		l.expect(`[8,68,5,{},"wamp.error.canceled"]`)
-		l.say(`[69,5,{}]`) // it is over: ignored
+		l.say(`[69,5,{}]`) // ignored, because the invocation has ended
 		l.say(`[68,6,77,{}]`)
 		l.expect(`[8,68,6,{},"wamp.error.no_such_registration"]`)
 		close(answered)
@@ -355,7 +356,7 @@ func TestInlineInvocationsInOrder(t *testing.T) {
 	<-c.Done()
 }
 
-// TestSerializers: payloads are built and read in one serializer and travel in the client's.
+// TestSerializers checks that payloads are built and read in one serializer, and sent in the client's.
 func TestSerializers(t *testing.T) {
 	p, err := NewPayload([]any{1.5, "ü", []int{1}, nil}, map[string]any{"big": uint64(1) << 53})
 	if err != nil {
@@ -387,8 +388,7 @@ func TestSerializers(t *testing.T) {
 	}
 }
 
-// TestCallEndsOnce: a call under way when the connection breaks is not made again, unless its caller has said that this does no
-// harm.
+// TestCallEndsOnce checks that a call in flight is not retried when the connection breaks, unless it is idempotent.
 func TestCallEndsOnce(t *testing.T) {
 	f := newFake(t)
 	tale(t, func() {
@@ -412,7 +412,8 @@ func TestCallEndsOnce(t *testing.T) {
 	}
 }
 
-// TestHandlerCanCallWithFullQueue: a handler may call while more events wait behind it than the client usually takes.
+// TestHandlerCanCallWithFullQueue checks that a handler can make a call while more events are queued behind it than the
+// usual limit.
 func TestHandlerCanCallWithFullQueue(t *testing.T) {
 	f := newFake(t)
 	const n = 3 * softQueuedJobLimit

@@ -14,10 +14,10 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// testPatience bounds what a test waits for; only a failing test gets there.
+// testPatience limits every wait. Only a failing test reaches it.
 const testPatience = 10 * time.Second
 
-// peer is the router's end of a connection, by hand.
+// peer is the router's end of a connection, scripted by the test.
 type peer struct {
 	t *testing.T
 	net.Conn
@@ -31,7 +31,7 @@ func newPipe(t *testing.T) (net.Conn, *peer) {
 	return ours, &peer{t, theirs, bufio.NewReader(theirs)}
 }
 
-// upgraded is a client's WebSocket and the other end of it.
+// upgraded returns a client's WebSocket and its other end.
 func upgraded(t *testing.T, s wamp.Serializer) (*websocketWire, *peer) {
 	conn, p := newPipe(t)
 	go p.answerUpgrade(func(key string) string {
@@ -45,7 +45,7 @@ func upgraded(t *testing.T, s wamp.Serializer) (*websocketWire, *peer) {
 	return w, p
 }
 
-// answerUpgrade reads a request head and answers it.
+// answerUpgrade reads a request head and responds to it.
 func (p *peer) answerUpgrade(answer func(key string) string) {
 	var key string
 	for {
@@ -77,7 +77,7 @@ func frame(first byte, body []byte) []byte {
 	return append(b, body...)
 }
 
-// next reads one masked frame and unmasks it byte by byte: the dumb twin of mask.
+// next reads one masked frame and unmasks it byte by byte, as a reference for mask.
 func (p *peer) next() (first byte, body []byte) {
 	p.t.Helper()
 	read := func(n uint64) []byte {
@@ -141,7 +141,7 @@ func TestUpgradeRefused(t *testing.T) {
 	}
 }
 
-// TestUpgradeRefusedWithReason: what the server says about its refusal is part of the error, as far as it is
+// TestUpgradeRefusedWithReason checks that the error includes the server's reason for the refusal, as far as that is
 // text.
 func TestUpgradeRefusedWithReason(t *testing.T) {
 	const head = "HTTP/1.1 404 Not Found\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: "
@@ -205,7 +205,7 @@ func TestWebSocketFragmentsAroundPing(t *testing.T) {
 func TestWebSocketClose(t *testing.T) {
 	for name, c := range map[string]struct {
 		body []byte
-		code uint16 // that we see
+		code uint16 // the close code that the client reports
 		echo uint16
 	}{
 		"with status":    {[]byte("\x03\xE9bye"), 1001, 1001},
@@ -266,8 +266,8 @@ func TestWebSocketViolations(t *testing.T) {
 	}
 }
 
-// TestControlFrameDoesNotWaitForBlockedWrite: a router that does not read must not keep our reader, which answers pings,
-// from reading.
+// TestControlFrameDoesNotWaitForBlockedWrite checks that a router that does not read cannot block the client's reader,
+// which responds to pings.
 func TestControlFrameDoesNotWaitForBlockedWrite(t *testing.T) {
 	w, p := upgraded(t, wamp.CBOR)
 	wrote := make(chan error)
@@ -297,7 +297,7 @@ func TestMaskAlloc(t *testing.T) {
 	}
 }
 
-// stream is a connection of which only reading matters.
+// stream is a connection that is only read from.
 type stream struct {
 	io.Reader
 	net.Conn

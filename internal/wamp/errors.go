@@ -264,10 +264,10 @@ const (
 	// Remedy: Attach to the handle again later. If the callee's process has ended, its runs are lost.
 	ErrRunUnreachable = "kleeblatt.error.run_unreachable"
 
-	// ErrSignedOut means that the token function of the JavaScript client threw `SignedOut`, so the client stopped
+	// ErrSignedOut means that the token function of a client has reported `SignedOut`, so the client stopped
 	// reconnecting.
 	//
-	// Remedy: Sign the user in again, then call `connect`.
+	// Remedy: Sign the user in again, then connect.
 	ErrSignedOut = "kleeblatt.error.signed_out"
 
 	// ErrUserChanged means that a client has reconnected under another authid. It fails the requests of the previous user

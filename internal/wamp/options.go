@@ -4,7 +4,7 @@ package wamp
 
 // Options that clients send.
 const (
-	// OptionAfter continues an `x_once` stream in a new session, so that the stream's events stay in order across the
+	// OptionAfter continues an `x_once` publisher sequence in a new session, so that its events stay in order across the
 	// reconnect. Send it with the first PUBLISH of the new session.
 	//
 	// Message: PUBLISH, together with `x_once`.
@@ -58,7 +58,7 @@ const (
 	//
 	// Message: PUBLISH.
 	//
-	// Value: `[stream, n]`. `stream` is a random string that the client keeps secret. `n` increases with each
+	// Value: `[name, n]`. `name` is a secret random string that identifies the publisher sequence. `n` increases with each
 	// publication, across all topics.
 	OptionOnce = "x_once"
 
@@ -170,7 +170,7 @@ const (
 	//
 	// Message: PUBLISHED, in a dictionary that is added as the fourth element.
 	//
-	// Value: An opaque string that is bound to the stream and the user.
+	// Value: An opaque string that is bound to the publisher sequence and the user.
 	DetailReceipt = "x_receipt"
 
 	// DetailResume announces that the router supports kept subscriptions and `x_once`.

@@ -45,7 +45,7 @@ users:
   - {authid: box, role: r, certificate: DIGEST}
 `
 
-// TestLogins: every way to prove who one is lets the right ones in, over every transport.
+// TestLogins checks that every authentication method admits the right clients, over every transport.
 func TestLogins(t *testing.T) {
 	key := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{7}, ed25519.SeedSize))
 	server := certs.Loopback()
@@ -112,7 +112,7 @@ type shape struct {
 	Serial uint64            `json:"serial"`
 }
 
-// TestValues: what one client sends another one gets, whatever their serializers are.
+// TestValues checks that values arrive unchanged between clients with any serializers.
 func TestValues(t *testing.T) {
 	all := []client.Serializer{client.JSON, client.MsgPack, client.CBOR}
 	leaf := shape{"leaf", []float64{1, -2.5, 1e100}, []byte("\x00\xffimage\\\""), nil, 1 << 60}
@@ -155,7 +155,7 @@ func TestValues(t *testing.T) {
 	}
 }
 
-// TestUnencodableValuesAreNotSent: what has no form in JSON is not sent, neither by a caller nor by a callee.
+// TestUnencodableValuesAreNotSent checks that neither a caller nor a callee sends a value that JSON cannot represent.
 func TestUnencodableValuesAreNotSent(t *testing.T) {
 	c := dial(t, urls[0], nil)
 	for _, args := range [][]any{{make(chan int)}, {client.Keywords{"f": func() {}}}, {client.Keywords{}, 1}, {1, client.Args(2)}} {
@@ -174,7 +174,7 @@ func TestUnencodableValuesAreNotSent(t *testing.T) {
 	}
 }
 
-// TestCancel: a call ends with its context, and the callee hears of it.
+// TestCancel checks that a call ends with its context, and that the callee is notified.
 func TestCancel(t *testing.T) {
 	c := dial(t, urls[0], nil)
 	called, ended := make(chan bool), make(chan error, 1)
@@ -235,7 +235,8 @@ func TestPatterns(t *testing.T) {
 	}
 }
 
-// TestNewest: who wants the newest gets the first event and the last one, until somebody wants all.
+// TestNewest checks that a subscriber with Newest skips events but gets the first and the last, until another handler
+// subscribes to all events.
 func TestNewest(t *testing.T) {
 	c, other := dial(t, urls[0], nil), dial(t, urls[0], nil)
 	var got []int
@@ -273,7 +274,6 @@ func TestNewest(t *testing.T) {
 	}
 }
 
-// TestDialErrorNamesURLAndCause: the error says which URL, and why.
 func TestDialErrorNamesURLAndCause(t *testing.T) {
 	_, err := client.Dial(patient(t), []string{"unix:///nonexistent/socket"}, nil)
 	if err == nil || !strings.Contains(err.Error(), "/nonexistent/socket") {
@@ -285,7 +285,8 @@ func TestDialErrorNamesURLAndCause(t *testing.T) {
 	}
 }
 
-// TestWrongScheme: a client that speaks TLS to a port without it is told what to write, and so is a WebSocket the other way round.
+// TestWrongScheme checks that the error suggests the right URL when a client uses TLS on a plain port, or a plain
+// WebSocket on a TLS port.
 func TestWrongScheme(t *testing.T) {
 	cert, key, err := certs.Loopback().Write(t.TempDir(), "server")
 	if err != nil {
@@ -303,7 +304,7 @@ func TestWrongScheme(t *testing.T) {
 	}
 }
 
-// TestRefusedNotice: the notice does not speak of an option that the program has never set.
+// TestRefusedNotice checks that the notice does not mention an option that the program has not set.
 func TestRefusedNotice(t *testing.T) {
 	n := client.Notice{Kind: client.Refused, Name: "com.test", Err: client.NewError("wamp.error.procedure_already_exists", "force_reregister needs the same user")}
 	if text := n.String(); strings.Contains(text, "force") || !strings.Contains(text, "another session has registered the procedure") {

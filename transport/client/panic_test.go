@@ -10,7 +10,7 @@ import (
 	"kleeblatt/transport/client"
 )
 
-// watched is a client whose notices of panics go to the channel.
+// watched returns a client, and a channel that receives its notices of panics.
 func watched(t *testing.T) (*client.Client, chan client.Notice) {
 	panics := make(chan client.Notice, 10)
 	return dial(t, urls[0], &client.Options{Notify: func(n client.Notice) {
@@ -30,7 +30,8 @@ func next[T any](t *testing.T, from chan T) (v T) {
 	return v
 }
 
-// TestPanicInProcedure: the caller gets an error without the stack, the program gets the stack, and the next call is answered.
+// TestPanicInProcedure checks that the caller gets an error without the stack, the program gets the stack, and the next
+// call succeeds.
 func TestPanicInProcedure(t *testing.T) {
 	c, panics := watched(t)
 	if _, err := c.Register(patient(t), "com.test.panic.divide", nil, func(_ context.Context, inv *client.Invocation) (any, error) {
@@ -53,7 +54,7 @@ func TestPanicInProcedure(t *testing.T) {
 	}
 }
 
-// TestPanicInSubscriber: the program is told, and the next event comes.
+// TestPanicInSubscriber checks that the program is notified, and that the next event is delivered.
 func TestPanicInSubscriber(t *testing.T) {
 	c, panics := watched(t)
 	heard := make(chan int, 1)
@@ -85,7 +86,8 @@ func (l lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// TestPanicWithoutNotify: a program that takes no notices finds the panic in its log. A panic with an Error is no answer of the handler's.
+// TestPanicWithoutNotify checks that the panic is logged if Notify is not set. A panic with an Error does not count as
+// the handler's error.
 func TestPanicWithoutNotify(t *testing.T) {
 	logged := make(lines, 10)
 	defer log.SetOutput(log.Writer())

@@ -43,7 +43,7 @@ func TestServedClientIsSmall(t *testing.T) {
 	}
 }
 
-// TestFiles: pages of any origin may read them, and a browser that has them gets no second copy.
+// TestFiles checks that pages of any origin may read the files, and that a browser's cached copy is not sent again.
 func TestFiles(t *testing.T) {
 	for path, kind := range map[string]string{
 		"/kleeblatt.js": "text/javascript", "/kleeblatt.d.ts": "application/typescript",
@@ -69,7 +69,8 @@ func TestFiles(t *testing.T) {
 	}
 }
 
-// TestConditionalRequests: proxies weaken a tag or name several, and HEAD gets the length without the file.
+// TestConditionalRequests checks that weak tags and lists of tags match, as proxies send them, and that HEAD returns
+// the length without the file.
 func TestConditionalRequests(t *testing.T) {
 	whole := ask("/kleeblatt.js")
 	tag := whole.Header().Get("ETag")

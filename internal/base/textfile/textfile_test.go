@@ -24,7 +24,7 @@ func utf32As(order binary.AppendByteOrder, s string) string {
 	return string(b)
 }
 
-// One text in all the forms in which programs save it.
+// TestDecode checks that a text is the same in all the encodings in which editors save it.
 func TestDecode(t *testing.T) {
 	const want = "name: n1\n# für 🍀\n"
 	windows := strings.ReplaceAll(want, "\n", "\r\n")
@@ -52,7 +52,7 @@ func TestDecode(t *testing.T) {
 	}
 }
 
-// What a crash cut short is not taken for the whole.
+// TestDecodeRefuses checks that a file that a crash has truncated is not accepted as complete.
 func TestDecodeRefuses(t *testing.T) {
 	for saved, want := range map[string]string{
 		"name: n1\nusers:\n\x00\x00\x00\x00":                                                "zero bytes starting on line 3",
@@ -68,7 +68,7 @@ func TestDecodeRefuses(t *testing.T) {
 	}
 }
 
-// Secrets that are no text count as they are: random bytes are good ones.
+// A secret that is not text is used unchanged, because random bytes are a valid secret.
 func TestSecretOfAnyBytes(t *testing.T) {
 	for _, s := range []string{"\x00\x01\x02", "\xff\xfe\x03\x00", "a\x00b", "\xe9t\xe9\r\n", "\x1b\r\n"} {
 		if got := DecodeSecret([]byte(s)); string(got) != s {

@@ -17,10 +17,10 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience bounds what a test waits for; only a failing test gets there.
+// patience limits every wait. Only a failing test reaches it.
 const patience = 60 * time.Second
 
-// startNode runs a node in this process, of a cluster where it is given another's gossip address.
+// startNode runs a node in this process. It joins the cluster at the gossip addresses in join, if there are any.
 func startNode(t *testing.T, join ...string) *node.Node {
 	t.Helper()
 	words := []string{"--listen", "ws://127.0.0.1:0/ws", "--admin", "off", "--gossip", "127.0.0.1:0", "--link", "127.0.0.1:0", "--workers", "2"}
@@ -31,7 +31,7 @@ func startNode(t *testing.T, join ...string) *node.Node {
 	return n
 }
 
-// short is a configuration for a run that is over soon.
+// short returns the configuration of a short run.
 func short(flow string, urls ...string) Config {
 	return Config{
 		Flow: flow, Client: client.Config{URLs: urls, Serializer: wamp.MsgPack}, Duration: 200 * time.Millisecond, Warmup: 50 * time.Millisecond,
@@ -86,8 +86,8 @@ func TestPubSub(t *testing.T) {
 	}
 }
 
-// TestPubSubAcrossNodes: publishers and subscribers at different nodes. Not one event is missed, though what a
-// node knows of the other takes a hop.
+// TestPubSubAcrossNodes checks that no event is missed with publishers and subscribers on different nodes, although
+// subscriptions take time to replicate.
 func TestPubSubAcrossNodes(t *testing.T) {
 	a := startNode(t)
 	b := startNode(t, a.GossipAddr())
@@ -136,7 +136,7 @@ func TestIdle(t *testing.T) {
 	}
 }
 
-// TestLostSession: a router that goes away ends the run, and the report says so.
+// TestLostSession checks that the run ends when the router disconnects, and that the report shows it.
 func TestLostSession(t *testing.T) {
 	n := startNode(t)
 	cfg := short(PubSub, n.URLs()...)
@@ -159,7 +159,7 @@ func TestLostSession(t *testing.T) {
 	}
 }
 
-// TestInterrupted: what was measured until then is told.
+// TestInterrupted checks that an interrupted run reports its measurements so far.
 func TestInterrupted(t *testing.T) {
 	n := startNode(t)
 	cfg := short(PubSub, n.URLs()...)

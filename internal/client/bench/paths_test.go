@@ -15,8 +15,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// BenchmarkPath is what a message costs on each way into and out of a real node, the client's part included:
-// a publication to one subscriber (event) and a call (call), 64 of them per write. An op is one of them.
+// BenchmarkPath measures the cost of a message on each transport of a real node, including the client's work. An op is
+// a publication to one subscriber (event) or a call (call), with 64 of them per write.
 func BenchmarkPath(b *testing.B) {
 	urls := listenAll(b)
 	for _, scheme := range []string{"ws", "rs", "unix", "wss", "rss", "quic"} {
@@ -34,7 +34,7 @@ func BenchmarkPath(b *testing.B) {
 	}
 }
 
-// BenchmarkRelay is the same from one node to another.
+// BenchmarkRelay is like BenchmarkPath, but from one node to another.
 func BenchmarkRelay(b *testing.B) {
 	words := []string{"--listen", "ws://127.0.0.1:0/ws", "--admin", "off", "--gossip", "127.0.0.1:0", "--link", "127.0.0.1:0", "--workers", "1"}
 	first := nodetest.Start(b, words...)
@@ -62,7 +62,7 @@ func listenAll(b *testing.B) map[string]string {
 		b.Fatal(err)
 	}
 	n := nodetest.Start(b, "--listen", "ws://127.0.0.1:0/ws", "--listen", "rs://127.0.0.1:0", "--listen", "unix://"+filepath.Join(dir, "s"),
-		// the other processor is the client's
+		// leave the other CPU to the client
 		"--listen", "wss://127.0.0.1:0/ws", "--listen", "rss://127.0.0.1:0", "--listen", "quic://127.0.0.1:0", "--cert", cert, "--key", key, "--admin", "off", "--gossip", "off", "--workers", "1")
 	urls := map[string]string{}
 	for _, u := range n.URLs() {
@@ -86,7 +86,7 @@ func open(b *testing.B, o *client.BareSessionOpener) *client.BareSession {
 	return s
 }
 
-// askOne sends one request and waits for its answer.
+// askOne sends one request and waits for its response.
 func askOne(b *testing.B, s *client.BareSession, want wamp.MessageType, build func(dst []byte, request uint64) []byte) {
 	if _, err := s.QueueRequest(build); err != nil {
 		b.Fatal(err)
@@ -96,8 +96,8 @@ func askOne(b *testing.B, s *client.BareSession, want wamp.MessageType, build fu
 	}
 }
 
-// rounds has from ask perWrite times and flush, then to receive as many messages of that type, until b.N are
-// through.
+// rounds sends perWrite requests on from and flushes, and then receives as many messages of type want on to. It repeats
+// that for b.N messages.
 func rounds(b *testing.B, from, to *client.BareSession, want wamp.MessageType, build func(dst []byte, request uint64) []byte) {
 	var m codec.Message
 	b.ReportAllocs()

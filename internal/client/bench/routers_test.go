@@ -20,7 +20,7 @@ func TestStat(t *testing.T) {
 	}
 }
 
-// TestRouters: what the router's process uses is told in every flow; here it is this one.
+// TestRouters checks that every flow reports the resource usage of the router's process, which here is the test's own.
 func TestRouters(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("needs /proc")
@@ -35,7 +35,7 @@ func TestRouters(t *testing.T) {
 		}
 	}
 	cfg := short(PubSub, url)
-	cfg.PIDs = []int{1 << 30} // above what any kernel gives
+	cfg.PIDs = []int{1 << 30} // above the highest process id of any kernel
 	if rep, err := Run(t.Context(), cfg); err == nil {
 		t.Errorf("nobody's process used %+v", rep.Routers)
 	}

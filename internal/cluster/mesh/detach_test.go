@@ -116,7 +116,8 @@ func TestOnlyBusyLanesGetConnections(t *testing.T) {
 	}
 }
 
-// The node that only responds to heartbeats has no deadline of its own while calls arrive.
+// Both nodes must detach a lane, although the one that only responds to heartbeats sets no timer of its own while calls
+// arrive.
 func TestCallsDetachLanesInBothDirections(t *testing.T) {
 	t.Parallel()
 	w := simtest.NewWorld(t, 2, "a", "b")

@@ -58,8 +58,8 @@ func (m *Mesh) RemoveHandler(kind wire.RequestKind) { delete(m.requests.handlers
 
 // SetBackgroundRequestKinds sets the kinds of requests that no client waits for, and that do no harm if they arrive
 // after they have failed. The link treats all other requests like calls: it detects a failure quickly even under
-// overload, and then closes its connection so that those requests are not executed late. Peer.Stats counts only
-// those as data.
+// overload, and then closes its connection so that they are not executed late. Peer.Stats does not count background
+// requests as data.
 func (m *Mesh) SetBackgroundRequestKinds(kinds ...wire.RequestKind) {
 	m.requests.backgroundKinds = kinds
 }

@@ -15,7 +15,7 @@ import (
 
 const token, readOnlyToken = "correct horse battery staple", "look but do not touch"
 
-// asked is a node that notes what operators want of it, and declines it with err.
+// asked is a fake node that records the operators' actions, and refuses them with err.
 type asked struct {
 	did         []string
 	err         error
@@ -90,7 +90,7 @@ func TestActions(t *testing.T) {
 	}
 }
 
-// Only who shows the token in the header gets anything done, and the others learn nothing.
+// An action needs the token in the header. Requests without it get no information.
 func TestToken(t *testing.T) {
 	node := &asked{}
 	open, closed := port(node, nil), port(node, func(c *Config) { c.LoadTokens = nil })
@@ -133,7 +133,7 @@ func TestToken(t *testing.T) {
 	}
 }
 
-// A port that other machines reach shows its health to everybody, and nothing else.
+// A port that other machines can reach serves only the health check without a token.
 func TestGuardedPort(t *testing.T) {
 	h := port(&asked{}, func(c *Config) { c.RequireToken = true })
 	for path, status := range map[string]int{"/livez": 200, "/readyz": 200, "/metrics": 401, "/cluster": 401, "/alarms": 401, "/nothing": 401} {
@@ -146,7 +146,7 @@ func TestGuardedPort(t *testing.T) {
 	}
 }
 
-// The node is told of each request without the right token, and why there is no right one.
+// The node is notified of each request without a valid token, and of the reason.
 func TestRequestsWithoutTokenAreReported(t *testing.T) {
 	var got []string
 	note := func(from string, tokenReadErr error) { got = append(got, fmt.Sprint(from, " ", tokenReadErr)) }

@@ -20,7 +20,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// fake is a node that says what it was told to say.
+// fake is a node that returns the values that the test has set.
 type fake struct {
 	live     error
 	status   Status
@@ -49,8 +49,8 @@ func busy() *fake {
 	}
 }
 
-// distinct fills every field of Counters with a number of its own, so that a metric that reads a wrong field,
-// and a field that no metric reads, both show.
+// distinct fills every field of Counters with a different number, which reveals a metric that reads a wrong field, and
+// a field that no metric reads.
 func distinct() Counters {
 	var c Counters
 	n := int64(1000)
@@ -104,7 +104,6 @@ func get(t *testing.T, src Source, path, host string) (*http.Response, string) {
 	return w.Result(), w.Body.String()
 }
 
-// What each path answers is a file that is read like prose.
 func TestResponsesMatchGoldenFiles(t *testing.T) {
 	empty := &fake{status: Status{Node: "n1", Reasons: []string{"first exchange is not done"}}, live: errors.New("loop 0 stands still")}
 	alone := busy()
@@ -143,7 +142,7 @@ func TestResponsesMatchGoldenFiles(t *testing.T) {
 	}
 }
 
-// The shape of /cluster is a promise to programs, to the letter.
+// Programs depend on the exact format of /cluster.
 func TestClusterShape(t *testing.T) {
 	src := busy()
 	src.status.Members, src.status.Parts = src.status.Members[:1], src.status.Parts[1:]
@@ -155,7 +154,7 @@ func TestClusterShape(t *testing.T) {
 	}
 }
 
-// Every count of the node is in the metrics, once, and every metric has values and is described.
+// Every counter of the node appears once in the metrics, and every metric has values and a description.
 func TestEveryMetric(t *testing.T) {
 	c := distinct()
 	text := string(appendMetrics(nil, &c))
@@ -191,7 +190,7 @@ func TestEveryMetric(t *testing.T) {
 			values[line[strings.LastIndexByte(line, ' ')+1:]]++
 		}
 	}
-	// Numbers that are told elsewhere: in /cluster.
+	// These fields are reported in /cluster instead.
 	elsewhere := map[string]bool{"Parts.Epoch": true}
 	var check func(v reflect.Value, path string)
 	check = func(v reflect.Value, path string) {
@@ -229,7 +228,7 @@ func TestLabelsAreEscaped(t *testing.T) {
 	}
 }
 
-// Each place of a histogram has what took no longer than its bound, the shorter ones included.
+// The buckets of a histogram are cumulative: each counts all durations up to its bound.
 func TestHistogram(t *testing.T) {
 	c := Counters{CallTimes: Histogram{Bounds: []time.Duration{250 * time.Microsecond, time.Second}, Counts: []uint64{2, 1, 4}, Seconds: 7.25}}
 	const want = `# TYPE kleeblatt_call_duration_seconds histogram
@@ -244,7 +243,7 @@ kleeblatt_call_duration_seconds_count 7
 	}
 }
 
-// What a system does not tell is left out: 0 open files would be wrong.
+// A metric that the system does not provide is omitted, because 0 open files would be wrong.
 func TestUnknownProcessMetricsAreOmitted(t *testing.T) {
 	if text := string(appendMetrics(nil, &Counters{})); strings.Contains(text, "\nprocess_") || strings.Contains(text, "_seconds -") {
 		t.Error(text)
@@ -259,7 +258,7 @@ func TestMetricValueFormat(t *testing.T) {
 	}
 }
 
-// DNS rebinding: the port answers under its own names only.
+// To prevent DNS rebinding, the port serves only its own host names.
 func TestForeignHostHeaderIsRejected(t *testing.T) {
 	for _, c := range []struct {
 		bound, host string
@@ -316,7 +315,7 @@ func TestOnlyReading(t *testing.T) {
 	}
 }
 
-// On a real socket, and more clients than slots: nobody is lost, nothing is left.
+// TestServer uses a real socket and more clients than slots. Every client must be served, and nothing may leak.
 func TestServer(t *testing.T) {
 	defer goleak.VerifyNone(t)
 	s, err := Start(Config{Addr: "127.0.0.1:0", Source: busy()})

@@ -20,7 +20,7 @@ import (
 	"kleeblatt/internal/ops/timeline"
 )
 
-// Look says of the other nodes what the status says.
+// Look returns the state of the other nodes as the status has it.
 func (f *fake) Look() ClusterCheck {
 	at := time.Date(2026, 5, 1, 12, 4, 10, 0, time.UTC)
 	l := ClusterCheck{At: at, Past: timeline.Snapshot{Events: []timeline.Event{{At: at.UnixMilli(), Kind: timeline.Info, Text: "node n2 is reachable"}}}}
@@ -41,7 +41,7 @@ func (f *fake) Explain(realm, uri string) ([]byte, error) {
 	return json.Marshal(map[string]string{"realm": realm, "uri": uri})
 }
 
-// A browser gets each file that the page is made of, and nothing else of the folder.
+// The port serves the page's files, and no other file of their directory.
 func TestPageFiles(t *testing.T) {
 	files, err := pageFiles.ReadDir("page")
 	if err != nil || len(files) < 5 {
@@ -66,7 +66,7 @@ func TestPageFiles(t *testing.T) {
 			}
 		}
 		for _, m := range inline.FindAllStringSubmatch(text, -1) {
-			if m[1] == "" { // the name space of SVG is no request
+			if m[1] == "" { // the SVG namespace causes no request
 				t.Errorf("%s has %q", name, m[0])
 			}
 		}
@@ -78,7 +78,7 @@ func TestPageFiles(t *testing.T) {
 	}
 }
 
-// The page allows the browser nothing but the node's own files, and makes no markup of names.
+// The page lets the browser load only the node's own files, and never interprets names as markup.
 func TestPageEscapesClientNames(t *testing.T) {
 	const hostile = `"><script>alert(1)</script><img src=x onerror=alert(1)>`
 	src := busy()
@@ -100,12 +100,12 @@ func TestPageEscapesClientNames(t *testing.T) {
 	}
 }
 
-// changing is a node that looks at its cluster when the test says so.
+// changing is a fake node that checks its cluster when the test triggers it.
 type changing struct {
 	mu    sync.Mutex
 	node  *fake
 	next  chan struct{}
-	drawn int // how often somebody wanted its counters
+	drawn int // how often its counters were read
 }
 
 func (c *changing) Live() error                               { return nil }
@@ -146,13 +146,13 @@ func (c *changing) change(summary string) {
 	c.next = make(chan struct{})
 }
 
-// openPage is the stream of one page.
+// openPage reads the server-sent events of one page.
 type openPage struct {
 	t    *testing.T
 	body *bufio.Reader
 }
 
-// next reads the next event, which has to be of that name.
+// next reads the next event, which must have the given name.
 func (p *openPage) next(name string, into any) {
 	p.t.Helper()
 	event, _ := p.body.ReadString('\n')
@@ -166,8 +166,8 @@ func (p *openPage) next(name string, into any) {
 	}
 }
 
-// All open pages are told of a change at once, and the node is asked once for all of them. When the port closes,
-// they end in good order.
+// All open pages are notified of a change at once, with a single query to the node. They end cleanly when the port
+// closes.
 func TestStream(t *testing.T) {
 	node := &changing{node: busy(), next: make(chan struct{})}
 	node.node.summary = "All 3 nodes are connected."
@@ -218,7 +218,7 @@ func TestStream(t *testing.T) {
 	}
 }
 
-// Open pages leave room on the port for programs.
+// Open pages cannot take all of the port's connections, so programs can still connect.
 func TestTooManyPages(t *testing.T) {
 	l := &statusPageStreamer{}
 	for range maxOpenStatusPages {
@@ -249,8 +249,8 @@ func TestLinkMeter(t *testing.T) {
 	}
 }
 
-// An explanation names sessions, so it needs the token. A port that other machines reach shows nothing at all
-// without it, and its page asks for it.
+// An explanation names sessions, so it needs the token. A port that other machines can reach shows nothing without it,
+// and its page prompts for it.
 func TestPageAndToken(t *testing.T) {
 	src := busy()
 	src.summary = "All 3 nodes are connected."

@@ -11,7 +11,7 @@ import (
 
 var noon = time.Date(2026, 5, 1, 12, 0, 0, 0, time.UTC)
 
-// well is a cluster of three nodes without any trouble.
+// well returns the facts of a healthy cluster of three nodes.
 func well() Facts {
 	return Facts{
 		Name:           "n1",
@@ -26,7 +26,7 @@ func well() Facts {
 	}
 }
 
-// Each alarm begins with its cause, says what to do, and ends when the cause is over, after its hold at the latest.
+// Each alarm is raised by its cause, names a remedy, and ends after the cause does, at the latest after its hold time.
 func TestEachAlarm(t *testing.T) {
 	causes := []struct {
 		name, about, says string
@@ -34,7 +34,7 @@ func TestEachAlarm(t *testing.T) {
 	}{
 		{"partition", "n3", "node n3 is not responding", func(f *Facts) { f.Nodes[1].State = Unreachable }},
 		{"partition", "n3", "no link to node n3: port closed", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].Why = Unreachable, "port closed" }},
-		{"partition", "n3", "node n3 is not responding", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].ClockAhead = Unreachable, time.Hour }}, // its clock may be set by now
+		{"partition", "n3", "node n3 is not responding", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].ClockAhead = Unreachable, time.Hour }}, // its clock may have been corrected since
 		{"partition", "n3", "never been reachable at 10.0.2.15:7946: if that address is wrong, set advertise on n3", func(f *Facts) {
 			f.Nodes[1].State, f.Nodes[1].NeverLinked, f.Nodes[1].Advertised = Unreachable, true, "10.0.2.15:7946"
 		}},
@@ -129,7 +129,7 @@ func TestEachAlarm(t *testing.T) {
 	}
 }
 
-// What was counted before a node looked for the first time is no news.
+// Counts from before the first update raise no alarm.
 func TestFirstUpdateIgnoresEarlierCounts(t *testing.T) {
 	var l Tracker
 	f := well()
@@ -139,7 +139,7 @@ func TestFirstUpdateIgnoresEarlierCounts(t *testing.T) {
 	}
 }
 
-// The most urgent comes first, and a large cluster that falls apart still fits a page.
+// The most urgent alarm comes first, and the list stays short when a large cluster fails.
 func TestOrderAndBound(t *testing.T) {
 	var l Tracker
 	f := well()
@@ -214,7 +214,7 @@ func TestNameAndDurationFormats(t *testing.T) {
 	}
 }
 
-// Nodes that stop together lose each other's links, which is no partition.
+// Nodes that stop together lose their links to each other, which is not a partition.
 func TestNoNewAlarmDuringShutdown(t *testing.T) {
 	f := well()
 	f.Now, f.Ending, f.Nodes[0].State, f.Nodes[1].State = noon, true, Unreachable, Crashed

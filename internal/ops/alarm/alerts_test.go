@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The rules for Prometheus have one for each alarm, as urgent as the alarm.
+// Each alarm has a Prometheus rule of the same severity.
 func TestAlertRules(t *testing.T) {
 	b, err := os.ReadFile("../../../cmd/release/alerts.yaml")
 	if err != nil {

@@ -4,7 +4,7 @@ package plugin
 
 import "encoding/binary"
 
-// asm is a module that a test writes by hand. Functions follow the imported ones in their numbers.
+// asm is a WebAssembly module that a test assembles. Its functions are numbered after the imported ones.
 type asm struct {
 	imports   []string
 	functions []asmFunction
@@ -15,7 +15,7 @@ type asm struct {
 	table     []int  // functions
 	start     int    // a function, if above 0
 	exports   map[string]int
-	extra     []byte // a section behind the others
+	extra     []byte // an additional section after the others
 }
 
 type asmFunction struct {
@@ -24,7 +24,7 @@ type asmFunction struct {
 	code   []byte // without the end
 }
 
-// code puts opcodes and numbers together. A number above 255 or below 0 is written by one of the functions below.
+// code concatenates opcodes and numbers. Use one of the functions below for a number above 255 or below 0.
 func code(parts ...any) (b []byte) {
 	for _, p := range parts {
 		switch p := p.(type) {
@@ -113,11 +113,11 @@ func (a *asm) bytes() []byte {
 	return append(out, a.extra...)
 }
 
-// bufferAt is where the plugins of judge have their buffer; below it is room for the test's data.
+// bufferAt is the address of the buffer in the plugins that judge builds. The test's data is below it.
 const bufferAt = 4096
 
-// judge is a plugin whose function kb_message has this code. Its only argument is the length of the message. The functions of the router are
-// number 0 (log), 1 (now) and 2 (count); further functions begin with 7.
+// judge returns a plugin whose function kb_message has this code. Its only argument is the length of the message. The
+// router's functions have the numbers 0 (log), 1 (now) and 2 (count), and those in more begin at 7.
 func judge(message []byte, more ...asmFunction) *asm {
 	a := &asm{
 		imports: []string{"log", "now", "count"},
@@ -134,10 +134,10 @@ func judge(message []byte, more ...asmFunction) *asm {
 	return a
 }
 
-// answer is the value of a verdict with a text that stands in the buffer.
+// answer returns code that pushes a verdict, whose text of the given length is in the buffer.
 func answer(verdict, length int) []byte { return num64(int64(verdict)<<32 | int64(length)) }
 
-// say writes a text of up to 8 bytes into the buffer.
+// say returns code that writes a text of up to 8 bytes into the buffer.
 func say(at int, text string) []byte {
 	var b [8]byte
 	copy(b[:], text)

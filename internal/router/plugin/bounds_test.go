@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/router/hook"
 )
 
-// forever runs code again and again. It may use the variables 1 and 2 (i32) and 3 (i64).
+// forever returns code that repeats body endlessly. It may use the variables 1 and 2 (i32) and 3 (i64).
 func forever(body ...any) []byte {
 	return code(opLoop, emptyBlockType, code(body...), opBr, 0, opEnd, num64(0))
 }
@@ -55,11 +55,12 @@ func hostile() map[string]*asm {
 	return all
 }
 
-// chase prepares a way through all of the memory that no processor foresees: each 64 bytes hold the address of the next to read.
+// chase prepares a pointer chase through all memory, which defeats the CPU's prefetcher: each 64 bytes hold the next
+// address to read.
 func chase(message []byte) *asm {
 	a := judge(message)
 	a.pages = maxWasmPages
-	a.functions[1].code = num(8 << 20) // the buffer lies behind
+	a.functions[1].code = num(8 << 20) // the buffer comes after the chase
 	a.functions[2].locals = valueTypeI32 + valueTypeI32
 	a.functions[2].code = code(
 		opLoop, emptyBlockType,

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestExamples plays the stories of the examples with the modules that are in the repository, compiled and interpreted.
+// TestExamples runs the examples' test files against the committed modules, compiled and interpreted.
 func TestExamples(t *testing.T) {
 	stories, _ := filepath.Glob("examples/*/story.yaml")
 	if len(stories) < 2 {
@@ -39,7 +39,7 @@ func TestExamples(t *testing.T) {
 	})
 }
 
-// TestNewCreatesAllReferencedFiles: a new plugin has all that its sources and its Makefile name.
+// TestNewCreatesAllReferencedFiles checks that a new plugin has every file that its sources and its Makefile refer to.
 func TestNewCreatesAllReferencedFiles(t *testing.T) {
 	for _, language := range TemplateLanguages {
 		folder := filepath.Join(t.TempDir(), "my-chat")

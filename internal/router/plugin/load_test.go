@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// broken are modules that are none, or no plugins, with what is said of them.
+// broken returns invalid modules and modules that are not plugins, with their expected errors.
 func broken() map[string]string {
 	with := func(change func(a *asm)) string {
 		a := judge(num64(0))
@@ -75,10 +75,11 @@ func TestBrokenModules(t *testing.T) {
 	}
 }
 
-// TestInvalidResultFailsOnlyThatMessage: whatever a plugin answers, the message fails and the next one is judged.
+// TestInvalidResultFailsOnlyThatMessage checks that an invalid result of a plugin fails the message, and that the next
+// one is still evaluated.
 func TestInvalidResultFailsOnlyThatMessage(t *testing.T) {
 	for _, c := range [][]byte{answer(4, 0), answer(1, -1), answer(3, 1<<30), num64(-1), code(opUnreachable), code(num(-1), load64, 0, 0)} {
-		// each second message is judged wrongly: variable 1 is 1 for it
+		// every second message gets an invalid result: variable 1 is 1 for it
 		i, lines := load(t, judge(code(num(bufferAt), load32, 2, messageSessionOffset, num(1), opI32And, opIf, emptyBlockType, c, opReturn, opEnd, num64(0))).bytes(), "")
 		for n := range uint64(6) {
 			m := *message
@@ -90,7 +91,7 @@ func TestInvalidResultFailsOnlyThatMessage(t *testing.T) {
 	}
 }
 
-// FuzzLoad: no file makes the router fail, or wait.
+// FuzzLoad checks that no file makes the router panic or hang.
 func FuzzLoad(f *testing.F) {
 	for file := range broken() {
 		if len(file) < 1<<16 {

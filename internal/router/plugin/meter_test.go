@@ -12,11 +12,11 @@ import (
 	"github.com/tetratelabs/wazero"
 )
 
-// author writes programs. They are valid, end by themselves, and use every instruction that changes where the code goes on.
+// author generates random programs. They are valid, terminate, and use every control flow instruction.
 type author struct {
 	*rand.Rand
-	labels int // blocks around this place, without the function itself
-	me     int // the function that is written; it calls later ones alone
+	labels int // the number of enclosing blocks, without the function itself
+	me     int // the function being generated; it calls only later ones
 }
 
 // The programs of an author have these functions and variables. Each function takes and returns an i32.
@@ -33,7 +33,7 @@ func (a *author) inside(labels int, write func() []byte) []byte {
 	return write()
 }
 
-// value writes code that leaves an i32.
+// value generates code that leaves an i32 on the stack.
 func (a *author) value(depth int) []byte {
 	next := func() []byte { return a.value(depth - 1) }
 	address := func() []byte { return code(next(), num(0xfff8), opI32And) }
@@ -74,7 +74,7 @@ func (a *author) value(depth int) []byte {
 	return code(next(), 0xac, num64(a.Int64()), 0x7e, 0xa7) // extend, multiply, wrap
 }
 
-// statement writes code that leaves nothing.
+// statement generates code that leaves nothing on the stack.
 func (a *author) statement(depth int) []byte {
 	some := func() (b []byte) {
 		for range a.IntN(4) {
@@ -100,7 +100,7 @@ func (a *author) statement(depth int) []byte {
 		if a.labels > 0 {
 			return code(value(), opBrIf, a.IntN(a.labels))
 		}
-	case 5: // what stands behind a jump is not reached, and has to be valid all the same
+	case 5: // code after a jump is unreachable, but must still be valid
 		if a.labels > 0 {
 			return code(opBlock, emptyBlockType, opBr, a.IntN(a.labels+1), a.inside(1, some), opEnd)
 		}
@@ -137,7 +137,7 @@ func (a *author) module() *asm {
 	return m
 }
 
-// TestMeteringPreservesBehavior: a module with the counting in it does what it did without.
+// TestMeteringPreservesBehavior checks that a module behaves the same with and without step counting.
 func TestMeteringPreservesBehavior(t *testing.T) {
 	ctx := context.Background()
 	r := wazero.NewRuntimeWithConfig(ctx, wazero.NewRuntimeConfig().WithMemoryLimitPages(maxWasmPages))

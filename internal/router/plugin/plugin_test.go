@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/router/hook"
 )
 
-// load compiles a module and makes an instance of it. The log's lines are gathered behind the pointer.
+// load compiles and instantiates a module. The returned slice collects its log lines.
 func load(t testing.TB, module []byte, settings string) (*Instance, *[]string) {
 	t.Helper()
 	p, err := Compile("test", module, []byte(settings))

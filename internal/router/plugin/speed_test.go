@@ -10,7 +10,8 @@ import (
 	"kleeblatt/internal/router/hook"
 )
 
-// sumPayload adds up the bytes of the payload and passes. Variables: 1 where, 2 how many are left, 3 the sum.
+// sumPayload adds up the bytes of the payload and passes the message. Variables: 1 the address, 2 the remaining bytes,
+// 3 the sum.
 var sumPayload = code(
 	num(bufferAt), 0x28, 2, messageHeaderBytes-8, opLocalSet, 1,
 	num(bufferAt), 0x28, 2, messageHeaderBytes-4, opLocalSet, 2,
@@ -52,7 +53,7 @@ func BenchmarkPass(b *testing.B) {
 	}
 }
 
-// order is a message that the schema of docs/build/plugins.md takes.
+// order is a message that the schema of docs/build/plugins.md accepts.
 var order = &hook.Message{
 	Kind: hook.Call, Session: 1, Realm: "realm1", AuthID: "anna", Role: "user", URI: []byte("com.example.order"),
 	Payload: appendMsgPack([]byte{0x90}, map[string]any{"item": "tea", "price": 2.5, "tags": []any{"gift", "fast"}}),

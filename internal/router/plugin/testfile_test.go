@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// atLeast128 refuses what has a shorter payload than 128 bytes.
+// atLeast128 returns a plugin that refuses payloads of less than 128 bytes.
 func atLeast128() []byte {
 	return judge(code(num(bufferAt), load32, 2, messageHeaderBytes-4, num(128), 0x49, opIf, emptyBlockType,
 		num(bufferAt+200), num(3), opCall, 0,
@@ -61,7 +61,8 @@ messages:
 	}
 }
 
-// TestMsgPackRoundTrip: what stories and settings hold becomes MessagePack, and is shown again as it was.
+// TestMsgPackRoundTrip checks that the values of test files and settings are unchanged after a conversion to
+// MessagePack and back.
 func TestMsgPackRoundTrip(t *testing.T) {
 	long := strings.Repeat("x", 300)
 	many := make([]any, 20)

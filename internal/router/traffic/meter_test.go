@@ -268,7 +268,7 @@ func TestWorstOutcomesAddsUpTheWorkers(t *testing.T) {
 	}
 }
 
-// Whatever a peer sends, a report that is accepted can be merged, ranked and encoded.
+// Any report that is accepted from a peer can be merged, ranked and encoded.
 func FuzzParseReport(f *testing.F) {
 	m := NewMeter(Config{})
 	call(&m, "p", time.Second, "app.error")

@@ -103,7 +103,7 @@ func (r *ProcedureRef) BeginCall() CallHandle {
 	return e.Value.callHandle
 }
 
-// BeginUntimedCall counts a call with UntimedFlag.
+// BeginUntimedCall counts a call that waits by design, so it affects neither the latency nor the calls in flight.
 func (r *ProcedureRef) BeginUntimedCall() CallHandle {
 	r.entry.Value.inFlight-- // flushPendingCalls adds every call that has begun
 	return r.BeginCall() | UntimedFlag

@@ -55,7 +55,7 @@ var anyElement = rapid.Custom(func(t *rapid.T) Element {
 
 func encode(e *Element) string { return string(AppendElement(nil, e)) }
 
-// P17: equal elements are equal bytes, differing ones differ.
+// P17: two elements have the same encoding exactly if they are equal.
 func TestElementEncodingIsCanonicalP17(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := anyElement.Draw(t, "a"), anyElement.Draw(t, "b")
@@ -76,7 +76,7 @@ func TestElementEncodingIsCanonicalP17(t *testing.T) {
 	})
 }
 
-// FuzzParseElement: whatever is accepted is exactly what would be written.
+// FuzzParseElement checks that an accepted input is the canonical encoding of its element.
 func FuzzParseElement(f *testing.F) {
 	f.Add(string(AppendInterest(nil, "r", wamp.Prefix, "a.b")))
 	f.Add(string(AppendRegistration(nil, &Element{Realm: "r", URI: "p.q", Session: 300, Concurrency: 3, HybridClock: 1 << 40})))

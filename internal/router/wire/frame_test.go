@@ -86,7 +86,7 @@ var anyFrame = rapid.Custom(func(t *rapid.T) Frame {
 	return f
 })
 
-// same compares what counts of two frames.
+// same compares the significant fields of two frames.
 func same(a, b *Frame) bool {
 	x, y := *a, *b
 	for _, f := range []*Frame{&x, &y} {
@@ -147,7 +147,8 @@ func TestFrameRoundTrip(t *testing.T) {
 	})
 }
 
-// FuzzFrame: any bytes are read or refused, and what was read is read again from what it is written as.
+// FuzzFrame checks that any input is parsed or refused, and that a parsed frame is unchanged by encoding and parsing it
+// again.
 func FuzzFrame(f *testing.F) {
 	f.Add(AppendFrame(nil, &Frame{Kind: Reply, Session: 7, Serializer: 1}))
 	f.Add(AppendFrame(nil, &Frame{Kind: Publish, Realm: []byte("r"), URI: []byte("a.b"), Serializer: 2,

@@ -10,7 +10,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestVersions shows what becomes of a field and of a kind of frame that version 1 does not have.
+// TestVersions checks the handling of a field and of a frame kind that version 1 does not have.
 func TestVersions(t *testing.T) {
 	const flagNews = FlagInReplayBuffer
 	f := Frame{
@@ -35,7 +35,7 @@ func TestVersions(t *testing.T) {
 	}
 }
 
-// What version 0.1 can say, it can read from us as it was: no byte of a frame without news has changed.
+// A frame that uses no newer feature is encoded exactly as in version 0.1.
 func TestDowngradePreservesVersion1Frames(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		f := anyFrame.Draw(t, "frame")

@@ -8,8 +8,8 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// Heads of frames are what msgpack makes of their values: a node that reads them by the library understands
-// one that writes them by hand.
+// The hand-written encoder produces standard MessagePack headers, so a node that decodes them with the library can read
+// them.
 func TestFrameHeadersAreMsgpack(t *testing.T) {
 	for shift := range 64 {
 		for _, v := range []uint64{1<<shift - 1, 1 << shift, 1<<shift + 1} {

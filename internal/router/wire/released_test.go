@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// What version 0.1 wrote is read, and written as it was: frames between two of its nodes, and elements
-// of the tables, which reach nodes of any version.
+// These tests check that data from version 0.1 is decoded, and encoded to the same bytes: frames between two of its
+// nodes, and elements of the tables, which reach nodes of any version.
 
 func TestReleasedFrames(t *testing.T) {
 	for _, b := range released(t, "frames.txt") {

@@ -9,7 +9,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestPublishedMapsAreImmutable while their editor goes on in batches, and the last one has all that was edited.
+// TestPublishedMapsAreImmutable checks that later batches do not change a published map, and that the last map has all
+// edits.
 func TestPublishedMapsAreImmutable(t *testing.T) {
 	type version struct {
 		m    Map[int]

@@ -12,7 +12,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// drawURI draws from few components, so that patterns and topics meet, and now and then from the odd corners.
+// drawURI draws from few components, so that patterns and topics often match, and occasionally from edge cases.
 func drawURI(t *rapid.T, name string) string {
 	if rapid.IntRange(0, 9).Draw(t, name+" odd") == 0 {
 		return rapid.SampledFrom([]string{
@@ -34,7 +34,7 @@ func drawVal(t *rapid.T) *val {
 	return &val{wamp.Match(rapid.IntRange(0, 2).Draw(t, "match")), drawURI(t, "pattern")}
 }
 
-// clash makes keys whose hashes are all equal: the second word takes away what the first one left.
+// clash returns keys that all have the same hash: the second word cancels the contribution of the first.
 func clash(i uint64) string {
 	b := binary.LittleEndian.AppendUint64(nil, i)
 	state := foldedMultiply(uint64(hashInitialState)^20^i, hashWordMultiplier)
@@ -95,7 +95,7 @@ func checkContents(t interface{ Fatalf(string, ...any) }, m *Map[val], tw twin) 
 	}
 }
 
-// The map does what a linear scan does; every version keeps doing it while later ones are made.
+// The map behaves like a linear scan, and each version stays unchanged while later ones are built.
 func TestMapAgainstLinearScan(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		type version struct {
@@ -134,7 +134,7 @@ func TestMapAgainstLinearScan(t *testing.T) {
 	})
 }
 
-// The order of All follows from the contents alone, whatever the history.
+// The order of All depends only on the contents, not on the order of the edits.
 func TestOrderDependsOnlyOnContents(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		vals := rapid.SliceOfN(rapid.Custom(drawVal), 1, 40).Draw(t, "vals")
@@ -208,7 +208,7 @@ func TestP7IdentityIsTheWholeKey(t *testing.T) {
 	}
 }
 
-// A pattern of nothing but dots must cost a bounded number of levels.
+// A pattern that consists only of dots must use a bounded number of levels.
 func TestDeepWildcards(t *testing.T) {
 	var m Map[val]
 	dots := strings.Repeat(".", 1<<20)
@@ -277,15 +277,13 @@ func FuzzMap(f *testing.F) {
 	})
 }
 
-// A change copies the way to it, not the map: the number of allocations hardly grows with the number of
-// patterns.
+// An edit copies only its path, so the number of allocations hardly grows with the number of patterns.
 func TestEditsCopyLittle(t *testing.T) {
 	for match := wamp.Exact; match <= wamp.Wildcard; match++ {
 		m := build(match, topics(30_000))
 		v := &val{match, "com.example.sensor.new.value"}
 		n := testing.AllocsPerRun(10, func() { x := m.With(match, v.uri, v); _ = x.Without(match, v.uri) })
-		// some 6 levels with 2 or 3 allocations each, there and back; for wildcards a node of each component,
-		// too
+		// about 6 levels with 2 or 3 allocations each, to add and to remove; a wildcard also needs a node per component
 		if n > 80 {
 			t.Errorf("%v: %v allocations", match, n)
 		}

@@ -7,13 +7,13 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// val is what the tests map patterns to: the pattern itself.
+// val is the value that the tests store for a pattern: the pattern itself.
 type val struct {
 	match wamp.Match
 	uri   string
 }
 
-// twin is the Map's dumb twin: a list, matched by the words of the specification.
+// twin is the reference model of Map: a list that is matched exactly as the specification describes.
 type twin []*val
 
 func (t twin) with(v *val) twin {
@@ -59,7 +59,7 @@ func (v *val) matches(uri string) bool {
 	return true
 }
 
-// portions is how many components stand before the first wildcard, between it and the second, and so on.
+// portions returns the number of components before the first wildcard, between it and the second, and so on.
 func portions(pattern string) []int {
 	l := []int{0}
 	for _, c := range strings.Split(pattern, ".") {
@@ -72,7 +72,7 @@ func portions(pattern string) []int {
 	return l
 }
 
-// compare is the order of precedence of two patterns that match one URI.
+// compare orders two patterns that match one URI by precedence.
 func (v *val) compare(o *val) int {
 	if v.match != o.match {
 		return int(v.match) - int(o.match)
@@ -83,7 +83,7 @@ func (v *val) compare(o *val) int {
 	return slices.Compare(portions(o.uri), portions(v.uri))
 }
 
-// matching is all that match, by precedence.
+// matching returns all patterns that match uri, by precedence.
 func (t twin) matching(uri string) (l []*val) {
 	for _, v := range t {
 		if v.matches(uri) {
@@ -94,7 +94,7 @@ func (t twin) matching(uri string) (l []*val) {
 	return l
 }
 
-// byMatch is l in the order of Map.Match: as by precedence, but prefixes from the shortest.
+// byMatch returns l in the order of Map.Match: by precedence, except that prefixes start with the shortest.
 func byMatch(l []*val) []*val {
 	lo := slices.IndexFunc(l, func(v *val) bool { return v.match == wamp.Prefix })
 	if lo >= 0 {

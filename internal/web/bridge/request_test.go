@@ -9,8 +9,8 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// Whatever comes in: what parseRequest takes, the router can read, so that nobody ends a session that others
-// use, too.
+// FuzzRequest checks that the router can decode every request that parseRequest accepts. Otherwise one client could end
+// a session that others share.
 func FuzzRequest(f *testing.F) {
 	for _, body := range []string{
 		`{"topic":"a.b","args":[1,"x"],"kwargs":{"k":null},"options":{"exclude":[1],"x_own":{}}}`,
@@ -55,7 +55,7 @@ func FuzzRequest(f *testing.F) {
 	})
 }
 
-// What PHP and Lua write for empty values, and null, stand for nothing.
+// null, and the empty values that PHP and Lua write, count as absent.
 func TestEmptyValues(t *testing.T) {
 	for body, want := range map[string]string{
 		`{"topic":"a.b","args":[],"kwargs":[],"options":[]}`:           ``,
@@ -72,8 +72,8 @@ func TestEmptyValues(t *testing.T) {
 	}
 }
 
-// Bodies as people's programs write them: Python has NaN, Windows begins files with a byte-order mark, and
-// its older PowerShell sends Latin-1. That must not become another topic in silence.
+// Real programs send non-standard bodies: Python writes NaN, Windows begins files with a byte-order mark, and older
+// PowerShell sends Latin-1. None of that may silently change the topic.
 func TestLenientBodyParsing(t *testing.T) {
 	for body, want := range map[string]string{
 		`{"topic":"a.b","args":[NaN,-Infinity,"NaN"],"kwargs":{"a":Infinity}}`: `[null,null,"NaN"],{"a":null}`,

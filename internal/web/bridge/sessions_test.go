@@ -172,8 +172,8 @@ func TestAuthenticatorLoginsAreRepeated(t *testing.T) {
 	}
 }
 
-// TestSessionsOfAddresses: each address has its own session, and is told as it is; very many share one, of
-// which none is told.
+// TestSessionsOfAddresses checks that each address has its own session, which reports that address to the router.
+// Addresses beyond the limit share one session, which reports SharedAddress.
 func TestSessionsOfAddresses(t *testing.T) {
 	var r router
 	var dialled []Client
@@ -258,8 +258,8 @@ func TestFailuresAreNotRemembered(t *testing.T) {
 	}
 }
 
-// Each method has its time to let a client in: where the router waits for an authenticator by each of them,
-// who comes by the last one is still heard.
+// Each login method has its own timeout. If the router waits for an authenticator for each method, a client that uses
+// the last one still logs in.
 func TestLoginTimeoutIsPerMethod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const hello = 10 * time.Second
@@ -272,7 +272,7 @@ func TestLoginTimeoutIsPerMethod(t *testing.T) {
 				readFull(theirs, make([]byte, 4))
 				theirs.Write([]byte{0x7f, 0xf1, 0, 0})
 				readFrame(theirs)
-				<-time.After(hello / 2) // of the bubble: nobody waits
+				<-time.After(hello / 2) // virtual time, so the test does not wait
 				write(theirs, codec.AppendAbort(nil, wamp.JSON, wamp.ErrAuthenticationDenied, "no"))
 				readFrame(theirs)
 			}()

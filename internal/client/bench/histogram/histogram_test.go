@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// twin is the same without buckets: it keeps every value.
+// twin is the reference model. It keeps every value instead of buckets.
 type twin []int64
 
 func (t twin) quantile(q float64) int64 {
@@ -60,7 +60,7 @@ func TestQuantilesGrow(t *testing.T) {
 	})
 }
 
-// TestBuckets: the buckets lie one behind the other without a hole, and each ends where top says.
+// TestBuckets checks that the buckets are contiguous, and that top returns the end of each.
 func TestBuckets(t *testing.T) {
 	for i := range bucketCount - 1 {
 		if bucketIndex(bucketUpperBound(i)) != i || bucketIndex(bucketUpperBound(i)+1) != i+1 {
