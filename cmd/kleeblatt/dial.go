@@ -34,6 +34,8 @@ type dialFlags struct {
 	keepSubscriptions bool          // the value of the sub command's --keep flag
 	failOverOnDrain   bool          // fail over to another node when the current one starts to drain
 	silenceTimeout    time.Duration // the value of --silence-timeout, a flag of the commands that stay connected
+
+	notify func(client.Notice) // receives the client's notices; may be nil
 }
 
 func (d *dialFlags) addFlags(fs *flag.FlagSet) {
@@ -78,6 +80,7 @@ func (d *dialFlags) clientConfig() (client.Config, error) {
 		}
 	}
 	c := client.Config{URLs: urls, Realm: d.realm, Agent: "kleeblatt-" + node.Version, MoveOnDrain: d.keepSubscriptions || d.failOverOnDrain, SilenceTimeout: d.silenceTimeout}
+	c.Notify = d.notify
 	if d.caFile != "" {
 		pool, err := loadRootCAs(d.caFile)
 		if err != nil {

@@ -4,13 +4,19 @@ package main
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"time"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/wamp"
 )
 
 // connectTimeout is how long commands that perform a single operation, such as pub, try to connect to a node.
 const connectTimeout = 10 * time.Second
+
+// pubRetryTimeout is how long pub --ack tries further nodes after it has lost its first session.
+const pubRetryTimeout = 30 * time.Second
 
 var pubCommand = &command{
 	name:         "pub",
@@ -18,7 +24,8 @@ var pubCommand = &command{
 	summary:      "publish one event",
 	help: payloadArgsHelp + `
 With --ack, pub waits for the router's acknowledgement and prints {"publication":…}. The acknowledgement means
-that the router has forwarded the event, not that a subscriber has received it.
+that the router has forwarded the event, not that a subscriber has received it. If the connection is lost, or the
+node cannot get the event onto enough disks, pub retries on the next URL for up to 30 s, without duplicates.
 `,
 }
 
@@ -45,15 +52,37 @@ func runPub(ctx context.Context, args []string, io stdio) error {
 	if err != nil {
 		return err
 	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	if *ack {
+		dial.failOverOnDrain = true // only such a client is sent elsewhere by a node that lacks disks
+		dial.notify = retryLimiter(ctx, io, cancel)
+	}
 	c, err := dialWithTimeout(ctx, dial)
 	if err != nil {
 		return err
 	}
 	// Close waits for the router's GOODBYE, so the router has handled the earlier PUBLISH before pub exits
 	defer c.Close()
-	published, err := c.PublishWithDetails(ctx, args[0], payload, &client.PublishOptions{Acknowledge: *ack})
+	published, err := c.PublishWithDetails(ctx, args[0], payload, &client.PublishOptions{Once: *ack})
 	if err != nil || !*ack {
 		return err
 	}
 	return printJSONLine(io, publicationJSONLine{published.ID, published.NotRecorded})
+}
+
+// retryLimiter returns a function that prints each lost session, and calls giveUp pubRetryTimeout after the first one.
+func retryLimiter(ctx context.Context, io stdio, giveUp context.CancelCauseFunc) func(client.Notice) {
+	startTimer := sync.OnceFunc(func() {
+		timer := time.AfterFunc(pubRetryTimeout, func() {
+			giveUp(fmt.Errorf("%s: the event may have been published, but no node has acknowledged it within %v", wamp.ErrMayHaveRun, pubRetryTimeout))
+		})
+		context.AfterFunc(ctx, func() { timer.Stop() })
+	})
+	return func(n client.Notice) {
+		if n.Kind == client.Lost {
+			io.printErr("lost connection to %s: %v", n.URL, n.Err)
+			startTimer()
+		}
+	}
 }

@@ -110,6 +110,8 @@ type Client struct {
 	consecutiveShortSessions int    // the number of consecutive sessions that lasted less than stableSessionDuration
 	roomJoinCount            uint64 // the number of presence joins (SUBSCRIBE with x_member) sent so far
 
+	avoidedAddresses map[int]string // endpoint.avoidedAddress, by the index of the endpoint
+
 	user identity // the user of the latest session
 
 	oncePublisher  resume.Publisher[*oncePublication]
@@ -201,6 +203,7 @@ func newClient(cfg Config) (*Client, error) {
 		dispatchQueue:       newQueue(),
 		invocationSemaphore: make(chan struct{}, maxConcurrentInvocations),
 		connectedSignal:     make(chan struct{}),
+		avoidedAddresses:    map[int]string{},
 	}
 	if cfg.Dial != nil {
 		c.endpoints = []endpoint{{url: "pipe"}}

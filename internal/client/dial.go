@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 )
 
@@ -27,7 +28,13 @@ func dialWire(ctx context.Context, e endpoint, cfg *Config) (messageConn, error)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: e.network, Err: err}
 	}
-	return dialFirst(ctx, e, addresses, cfg)
+	return dialFirst(ctx, e, startAfter(e.avoidedAddress, addresses), cfg)
+}
+
+// startAfter rotates the addresses so that the avoided one comes last, if it is among them.
+func startAfter(avoided string, addresses []string) []string {
+	first := slices.Index(addresses, avoided) + 1
+	return slices.Concat(addresses[first:], addresses[:first])
 }
 
 // lookUp returns the addresses of e with their port, and at least one.

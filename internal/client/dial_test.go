@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 
@@ -52,4 +53,22 @@ func TestDialSkipsDeadAddresses(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "503") {
 		t.Errorf("got %v, want the response of the server that was reached", err)
 	}
+}
+
+func TestAddressOfNodeWithoutDisksComesLast(t *testing.T) {
+	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+		node := p.conn.LocalAddr().String()
+		expectOrder := func(want ...string) {
+			t.Helper()
+			if got := startAfter(s.c.endpointToDial(0).avoidedAddress, []string{"a", node, "c"}); !slices.Equal(got, want) {
+				t.Errorf("the addresses are tried in the order %v, want %v", got, want)
+			}
+		}
+		p.send(`[6,{},%q]`, wamp.CloseSystemShutdown)
+		p = s.accept(newRouter, false)
+		expectOrder("a", node, "c")
+		p.send(`[6,{},%q]`, wamp.CloseDisksUnavailable)
+		s.accept(newRouter, false)
+		expectOrder("c", "a", node)
+	})
 }

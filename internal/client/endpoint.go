@@ -21,6 +21,7 @@ type endpoint struct {
 	localAddr   netip.Addr // local address to dial from; if invalid, the system chooses
 
 	resolvedAddress string // the IP address and port of one connection attempt
+	avoidedAddress  string // the IP address and port to try last, because its node has sent wamp.CloseDisksUnavailable
 }
 
 // defaultPorts maps each URL scheme to its default port.

@@ -8,9 +8,17 @@ import (
 )
 
 // GoodbyeError reports that the router ended the session with GOODBYE, as it does when it shuts down.
-type GoodbyeError struct{ Reason string }
+type GoodbyeError struct {
+	Reason  string
+	Message string // set only for wamp.CloseDisksUnavailable
+}
 
-func (e *GoodbyeError) Error() string { return "the router closed the session: " + e.Reason }
+func (e *GoodbyeError) Error() string {
+	if e.Message == "" {
+		return "the router closed the session: " + e.Reason
+	}
+	return "the router closed the session: " + e.Reason + ": " + e.Message
+}
 
 // handle processes one message of an established session. An error ends the session.
 func (s *session) handle(m *codec.Message) error {
@@ -67,7 +75,11 @@ func (s *session) onGoodbye(m *codec.Message) error {
 	if reason != wamp.CloseGoodbyeAndOut {
 		s.sendMessage(func(dst []byte) []byte { return codec.AppendGoodbye(dst, s.serializer, wamp.CloseGoodbyeAndOut, "") })
 	}
-	return &GoodbyeError{Reason: reason}
+	if reason != wamp.CloseDisksUnavailable {
+		return &GoodbyeError{Reason: reason}
+	}
+	s.markNodeWithoutDisks()
+	return &GoodbyeError{Reason: reason, Message: string(m.Options.Msg)}
 }
 
 // onRevocation handles an unsolicited UNSUBSCRIBED or UNREGISTERED, whose Details contain the id and the reason.

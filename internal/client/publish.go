@@ -301,6 +301,8 @@ type oncePublication struct {
 	payload  codec.Payload
 	options  *codec.PublishOptions
 	response publishResponse
+	// firstSession is the number of the session that has sent it first, or 0. It is guarded by Client.mu.
+	firstSession uint64
 }
 
 // publishOnce sends a publication in each session until the router responds. If it fails, the publication is no longer retried.
@@ -342,6 +344,7 @@ func (c *Client) sendDueOncePublications() {
 	s := c.activeSession
 	for next, ok := c.oncePublisher.Next(); ok; next, ok = c.oncePublisher.Next() {
 		pub, stream, sequenceNumber, receipt := next.Key, c.onceStreamName, next.OnceSeq, next.AfterReceipt
+		pub.firstSession = cmp.Or(pub.firstSession, s.sessionNumber)
 		s.enqueueRequest(func(m *codec.Message, err error) bool {
 			s.onOnceResponse(pub, m, err)
 			return true
@@ -369,6 +372,10 @@ func (s *session) onOnceResponse(pub *oncePublication, m *codec.Message, err err
 		final = c.oncePublisher.OnSendFailed(s.sessionNumber, pub)
 	default:
 		final = c.oncePublisher.OnPublishError(s.sessionNumber, pub, URIOf(err))
+	}
+	if final && err != nil && pub.firstSession != s.sessionNumber {
+		// The refusal is not wrapped, because a caller that finds it would conclude that the event was not published.
+		err = fmt.Errorf("%w: the event may have been published, and its retry was refused (%v)", ErrLost, err)
 	}
 	if final {
 		pub.response.completePublish(s.serializer, m, err)

@@ -37,7 +37,8 @@ func TestOnceIsRepeatedUntilAcknowledged(t *testing.T) {
 		p.refuse(16, p.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",4]},"c"]`), wamp.ErrNotAuthorized)
 		p.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",5]},"d"]`)
 		s.succeeds(b)
-		if err := receive(s, c); !HasURI(err, wamp.ErrNotAuthorized) {
+		// The first attempt may have succeeded, so the refusal appears only in the text.
+		if err := receive(s, c); !errors.Is(err, ErrLost) || URIOf(err) != "" || !strings.Contains(err.Error(), wamp.ErrNotAuthorized) {
 			t.Error(err)
 		}
 		s.c.Close()

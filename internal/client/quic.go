@@ -64,7 +64,7 @@ func (t *quicPool) dial(ctx context.Context, e endpoint, tc *tls.Config) (net.Co
 		return nil, context.Cause(ctx)
 	}
 	for _, k := range t.openConns {
-		if k.address != e.address || k.localAddr != e.localAddr || k.isUnresponsive.Load() {
+		if k.address != e.address || k.localAddr != e.localAddr || k.isUnresponsive.Load() || k.conn.RemoteAddr().String() == e.avoidedAddress {
 			continue
 		}
 		if s, err := k.conn.OpenStream(); err == nil { // on an error, the connection is lost or has no free streams, so try the next one

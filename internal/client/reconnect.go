@@ -22,6 +22,10 @@ const (
 	// subscriptions and registrations.
 	stableSessionDuration = 3 * time.Second
 	maxRejoinBackoff      = 10 * time.Second
+	// stableDurationWithoutDisks replaces stableSessionDuration after wamp.CloseDisksUnavailable, which a node sends only
+	// when it has waited for 5 s. The pause after such a session grows only up to maxBackoff, because the node can
+	// still serve the client's other requests.
+	stableDurationWithoutDisks = 10 * time.Second
 	// maxRevokedTokenBackoff is the longest pause between logins while the router rejects the tokens from Config.GetCredentials
 	// because they are revoked.
 	maxRevokedTokenBackoff = 30 * time.Second
@@ -68,12 +72,39 @@ func (s *session) retryWithBackoff(refusals *atomic.Int32, limit time.Duration, 
 func (c *Client) reconnectDelay(s *session) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.now()-s.becameCurrentAt >= c.cfg.stableSessionDuration {
+	var limit time.Duration
+	switch duration := c.now() - s.becameCurrentAt; {
+	case duration < c.cfg.stableSessionDuration:
+		limit = maxRejoinBackoff
+	case duration < stableDurationWithoutDisks && s.nodeLacksDisks:
+		limit = maxBackoff
+	default:
 		c.consecutiveShortSessions = 0
 		return 0
 	}
 	c.consecutiveShortSessions++
-	return c.backoff(c.consecutiveShortSessions-1, maxRejoinBackoff)
+	return c.backoff(c.consecutiveShortSessions-1, limit)
+}
+
+// markNodeWithoutDisks records that the session's node cannot get publications onto enough disks. Later sessions prefer the
+// other addresses of its host name.
+func (s *session) markNodeWithoutDisks() {
+	c := s.client
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s.nodeLacksDisks = true
+	if address := s.sharedConn().conn.RemoteAddr(); address != nil {
+		c.avoidedAddresses[s.endpointIndex] = address.String()
+	}
+}
+
+// endpointToDial returns endpoint i with its avoided address.
+func (c *Client) endpointToDial(i int) endpoint {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.endpoints[i]
+	e.avoidedAddress = c.avoidedAddresses[i]
+	return e
 }
 
 // runSessions reads from s, and reconnects whenever a session ends. It returns when the client ends. It also returns if

@@ -34,6 +34,31 @@ func TestShortSessionsBackOff(t *testing.T) {
 	})
 }
 
+func TestNodesWithoutDisksCauseShortBackoff(t *testing.T) {
+	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+		pauseAfter := func(sessionDuration time.Duration) time.Duration {
+			<-time.After(sessionDuration)
+			lost := time.Now()
+			p.send(`[6,{"message":"no peer"},%q]`, wamp.CloseDisksUnavailable)
+			if err := s.notice(Lost).Err; !strings.Contains(err.Error(), "no peer") {
+				t.Errorf("the notice lacks the node's message: %v", err)
+			}
+			p = s.accept(newRouter, false)
+			return time.Since(lost)
+		}
+		var pause time.Duration
+		for range 12 {
+			pause = pauseAfter(5 * time.Second)
+		}
+		if pause < maxBackoff/2 || pause > maxBackoff {
+			t.Errorf("a pause of %v after 12 nodes without disks", pause)
+		}
+		if pause := pauseAfter(stableDurationWithoutDisks); pause != 0 {
+			t.Errorf("a pause of %v after a stable session", pause)
+		}
+	})
+}
+
 func TestSilence(t *testing.T) {
 	const large = 1 << 20
 	cfg := Config{SilenceTimeout: DefaultSilenceTimeout}

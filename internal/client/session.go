@@ -52,6 +52,7 @@ type session struct {
 	replacedSignal chan struct{}
 	// whether the node is draining, and whether a later session has replaced this one; guarded by client.mu
 	nodeIsDraining, isReplaced bool
+	nodeLacksDisks             bool                           // the node has sent wamp.CloseDisksUnavailable; guarded by client.mu
 	resumeState                *resume.Session[*Subscription] // this session's state for resuming kept subscriptions; guarded by client.mu
 	testaments                 []*testament                   // the testaments that were added in this session; guarded by client.mu
 
@@ -102,7 +103,7 @@ func (c *Client) openSession(ctx context.Context, i int) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := c.endpoints[i]
+	e := c.endpointToDial(i)
 	w, err := dialWire(ctx, e, &c.cfg)
 	if err != nil {
 		return nil, err

@@ -228,8 +228,8 @@ const (
 	// Remedy: Fix the command or its input.
 	ErrExecFailed = "kleeblatt.error.exec_failed"
 
-	// ErrMayHaveRun means that the JavaScript client lost its connection before it got the response to a call or an
-	// acknowledged publication. The HTTP bridge returns it if a publication has waited 5 s for disks.
+	// ErrMayHaveRun means that a client lost its connection before it got the response to a call or an acknowledged
+	// publication, or a node refused the retry of a `once` publication. The HTTP bridge returns it if a publication has waited 5 s for disks.
 	//
 	// Remedy: Set `idempotent` on calls that may run twice, and `once` on publications. The client then retries them.
 	ErrMayHaveRun = "kleeblatt.error.may_have_run"

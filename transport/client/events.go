@@ -134,7 +134,8 @@ type PublishOptions struct {
 	RetainFor time.Duration
 	// Once retries the publication across reconnects until a node acknowledges it, and the cluster
 	// drops the duplicates. Publish then waits like PublishAcknowledged. If ctx is done first, the
-	// event may have been published.
+	// event may have been published. The same holds for [ErrLost], which Publish returns if a node
+	// refuses a retry.
 	Once bool
 	// Eligible, if set, limits the event to the subscribers that are in each of its non-nil lists.
 	// If one of these is empty, or if all are nil, no subscriber receives the event.

@@ -2,14 +2,18 @@ declare const process: {getBuiltinModule?(name: string): any};
 
 /** The part of undici's Dispatcher that the WebSocket of Node.js uses. */
 export interface Dispatcher {
+  /** The IP address to which it connects. undici does not use this. */
+  address?: string;
   dispatch(options: {origin: string; headers: object}, handler: unknown): unknown;
 }
 
 /**
  * Node.js stays with the first address that accepts a TCP connection, which a frozen node still does. This returns a dispatcher
  * for each further address of the URL's host. Other runtimes do not let a WebSocket choose its address, and get none.
+ *
+ * The list omits `avoided`, and begins with its successor. If the host does not have that address, its first one is avoided.
  */
-export async function otherAddresses(url: string): Promise<Dispatcher[]> {
+export async function otherAddresses(url: string, avoided?: string): Promise<Dispatcher[]> {
   // The global dispatcher has the application's settings for proxies and TLS.
   const agent: Dispatcher | undefined = (globalThis as any)[Symbol.for("undici.globalDispatcher.1")];
   if (!agent) return [];
@@ -17,7 +21,9 @@ export async function otherAddresses(url: string): Promise<Dispatcher[]> {
   const found = await new Promise<{address: string; family: number}[]>((resolve) => {
     process.getBuiltinModule!("node:dns").lookup(hostname, {all: true}, (_: unknown, all = []) => resolve(all));
   }).catch(() => []);
+  found.push(...found.splice(0, found.findIndex(({address}) => address === avoided)));
   return found.slice(1).map(({address, family}) => ({
+    address,
     dispatch(options, handler) {
       const origin = options.origin.replace(`//${hostname}`, family === 6 ? `//[${address}]` : `//${address}`);
       // The name for the certificate is also taken from the Host header.

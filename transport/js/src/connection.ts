@@ -12,6 +12,7 @@ import {
   type Dict,
   maxBufferedBytes,
   maxMessageBytes,
+  mayHaveRun,
   type Message,
   type MessageHandler,
   networkFailure,
@@ -65,6 +66,8 @@ export class Connection {
   current = false;
   /** Empty while the connection is open. */
   closeReason = "";
+  /** The node has ended the session, because it cannot get publications onto enough disks. */
+  lacksDisks = false;
   closed = deferred();
   /** Resolves when a subscription of an earlier connection has to be retried. */
   retrying = deferred();
@@ -341,6 +344,7 @@ export class Connection {
         break;
       case Type.Goodbye:
         if (message[2] !== goodbyeReply) this.send([Type.Goodbye, {}, goodbyeReply]);
+        this.lacksDisks = message[2] === "kleeblatt.close.disks_unavailable";
         this.close(message[1].message ?? message[2]);
         break;
       case Type.Error:
@@ -406,7 +410,7 @@ export class Connection {
       const outcome = isPublication ? "been published" : "run";
       const remedy = isPublication ? "To retry safely, set once" : "If it is safe to retry, set idempotent";
       const text = `${message[3]} may have ${outcome}: the response was lost (${cause}). ${remedy}: true`;
-      reject(id === handshakeId ? new WampError(networkFailure, cause) : new ConnectionLost("kleeblatt.error.may_have_run", text));
+      reject(id === handshakeId ? new WampError(networkFailure, cause) : new ConnectionLost(mayHaveRun, text));
     }
     this.#pending.clear();
   }

@@ -44,6 +44,8 @@ export class Dialer {
   #config: Config;
   #host: DialerHost;
   #nextUrl = 0;
+  /** By URL, the address of a node that lacks disks, or the URL if Node.js has chosen it. The next attempt at the URL skips it. */
+  #avoided = new Map<string, string>();
   #timers = new Timers();
   #prober = new Prober();
   /** The browser has reported a change since the current attempt started, so a failure says nothing about the next one. */
@@ -107,8 +109,10 @@ export class Dialer {
     for (let i = 0; i < urls.length; i++) {
       const url = urls[this.#nextUrl];
       this.#nextUrl = (this.#nextUrl + 1) % urls.length;
+      const avoided = this.#avoided.get(url);
+      this.#avoided.delete(url);
       try {
-        return await this.#dial(url);
+        return await this.#dial(url, avoided ? await otherAddresses(url, avoided) : undefined);
       } catch (e) {
         if (unwrap(e) instanceof SignedOut || uriOf(unwrap(e)) === revoked || this.#host.closing.aborted) throw e;
         // Another URL does not help a function that fails.
@@ -119,7 +123,7 @@ export class Dialer {
     throw error;
   }
 
-  /** Opens a connection and joins the realm. `addresses` are those that remain if the first one of the host has been silent. */
+  /** Opens a connection and joins the realm. `addresses` are those that remain if one address of the host is silent or avoided. */
   async #dial(url: string, addresses?: Dispatcher[]): Promise<Connection> {
     const {realm, auth, codec, timing, silenceTimeout} = this.#config;
     if (await this.#prober.isDown(url, this.#host.closing)) throw new WampError(networkFailure, `${url}: cannot connect`);
@@ -133,7 +137,9 @@ export class Dialer {
       authenticators[name] = await createAuthenticator(secret, authid as string);
     }
     if (this.#host.closing.aborted) throw this.#host.closing.reason;
-    const connection = new Connection(url, codec, timing, silenceTimeout, addresses?.shift());
+    const dispatcher = addresses?.shift();
+    const connection = new Connection(url, codec, timing, silenceTimeout, dispatcher);
+    connection.closed.promise.then(() => connection.lacksDisks && this.#avoided.set(url, dispatcher?.address ?? url));
     this.#host.onConnection(connection);
     try {
       await connection.join(realm, authid, authenticators);

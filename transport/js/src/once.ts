@@ -1,10 +1,10 @@
 import {type Deferred, deferred} from "./async.ts";
 import {randomToken} from "./bytes.ts";
 import type {Connection} from "./connection.ts";
-import {ConnectionLost, uriOf, WampError} from "./errors.ts";
+import {ConnectionLost, messageOf, uriOf, WampError} from "./errors.ts";
 import type {Host} from "./host.ts";
 import {type Payload, payloadBytes} from "./payload.ts";
-import {type Dict, invalidArgument, maxBufferedBytes, type Message, payloadSizeExceeded, Type, unavailable} from "./protocol.ts";
+import {type Dict, invalidArgument, maxBufferedBytes, mayHaveRun, type Message, payloadSizeExceeded, Type, unavailable} from "./protocol.ts";
 import type {Login} from "./queue.ts";
 
 const maxUnacknowledged = 4096;
@@ -22,6 +22,8 @@ interface Publication {
   inFlight?: Promise<void>;
   /** The error of an attempt that got no response. While it is set, the publication waits for a retry. */
   lost?: WampError;
+  /** An earlier attempt got no response, so it may have been published even if this one is refused. */
+  resent?: boolean;
 }
 
 /** The `once` publications of a session. They are numbered, so the cluster can drop duplicates. */
@@ -72,6 +74,7 @@ export class OnceStream {
         this.#fail(publication, publication.login.error ?? publication.lost);
         continue;
       }
+      publication.resent = true;
       const attempt = this.#send(connection, publication);
       if (this.blocked) await attempt;
     }
@@ -128,7 +131,8 @@ export class OnceStream {
       } else {
         // The node has not read the receipt.
         if (sendsReceipt && uriOf(e) === payloadSizeExceeded) this.#connection = undefined;
-        this.#fail(publication, e);
+        const text = `${publication.topic} may have been published: the retry was refused (${messageOf(e)})`;
+        this.#fail(publication, publication.resent ? new ConnectionLost(mayHaveRun, text) : e);
       }
     }
     if (!sendsReceipt) return;

@@ -30,6 +30,7 @@ export const enum Type {
 export const canceled = "wamp.error.canceled";
 export const featureNotSupported = "wamp.error.feature_not_supported";
 export const invalidArgument = "wamp.error.invalid_argument";
+export const mayHaveRun = "kleeblatt.error.may_have_run";
 export const networkFailure = "wamp.error.network_failure";
 export const noSuchProcedure = "wamp.error.no_such_procedure";
 export const payloadSizeExceeded = "wamp.error.payload_size_exceeded";

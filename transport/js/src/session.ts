@@ -34,6 +34,8 @@ import {type RestoredTopics, Topics} from "./topics.ts";
 
 /** A session that ends within this time after WELCOME counts as a failed attempt. */
 const shortSessionTime = 3000;
+/** The same for a node that lacks disks, which first waits 5 s for them. It can serve other requests, so the pause stays shorter. */
+const shortSessionTimeWithoutDisks = 10_000;
 
 /** The object that the application holds. When a connection fails or its node drains, it opens the next one. */
 export class Session implements api.Session {
@@ -350,9 +352,11 @@ export class Session implements api.Session {
     const joinedAt = performance.now();
     await connection.closed.promise;
     if (connection !== this.#requests.connection || this.#requests.error) return;
-    this.#shortSessionsInARow = performance.now() - joinedAt < shortSessionTime ? this.#shortSessionsInARow + 1 : 0;
+    const duration = performance.now() - joinedAt;
+    const hasFailed = duration < (connection.lacksDisks ? shortSessionTimeWithoutDisks : shortSessionTime);
+    this.#shortSessionsInARow = hasFailed ? this.#shortSessionsInARow + 1 : 0;
     this.#notify({state: "lost", text: `lost the connection to ${connection.url} (${connection.closeReason}); reconnecting`});
-    this.#reconnect(this.#host.timing.backoff(this.#shortSessionsInARow, 10_000));
+    this.#reconnect(this.#host.timing.backoff(this.#shortSessionsInARow, duration < shortSessionTime ? 10_000 : 2000));
   }
 
   // Closing

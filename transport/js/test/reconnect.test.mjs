@@ -228,6 +228,42 @@ test("a frozen node at the first address of a host name is skipped", {skip: proc
   assert.equal((await opening).status.state, "connected");
 });
 
+test("a node that lacks disks is left for the next address of its host name", {skip: process.platform !== "linux" && "needs 127.0.0.2"}, async (t) => {
+  const port = Number(new URL(url).port);
+  const addresses = ["127.0.0.2", "127.0.0.3", "127.0.0.4"];
+  /** @type {net.Socket[]} */
+  const clients = [];
+  for (const address of addresses) {
+    const server = net.createServer((client) => {
+      const node = net.connect(port, "127.0.0.1");
+      for (const [from, to] of [[client, node], [node, client]]) {
+        from.on("error", () => {}).on("close", () => to.destroy()).pipe(to);
+      }
+      clients.push(client);
+    });
+    await once(server.listen(port, address), "listening");
+    t.after(() => server.close());
+  }
+  t.after(() => clients.forEach((client) => client.destroy()));
+  const found = addresses.map((address) => ({address, family: 4}));
+  const {lookup} = dns;
+  t.mock.method(dns, "lookup", (/** @type {any[]} */ ...args) => {
+    if (args[0] === "zones.test") process.nextTick(args.at(-1), null, found);
+    else Reflect.apply(lookup, dns, args);
+  });
+  // The name is not that of the previous test, whose connections Node.js may have pooled.
+  const session = await open(t, {url: url.replace("127.0.0.1", "zones.test"), serializer: "json"});
+  const goodbye = Buffer.from(JSON.stringify([6, {}, "kleeblatt.close.disks_unavailable"]));
+  await session.call("wamp.session.count");
+  for (let i = 0; i < 3; i++) {
+    clients[i].write(Buffer.concat([Buffer.of(0x81, goodbye.length), goodbye]));
+    await until(() => session.losses() > i);
+    await session.call("wamp.session.count");
+    assert.equal(clients[i + 1].localAddress, addresses[(i + 1) % 3]);
+  }
+  await session.close();
+});
+
 test("in Firefox, HTTP requests stand in for WebSockets that would fail", async (t) => {
   t.mock.getter(navigator, "userAgent", () => "Gecko/20100101 Firefox/140.0");
   const proxy = await Proxy.start(t);

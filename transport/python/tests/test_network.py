@@ -88,12 +88,34 @@ async def test_unknown_name_is_reported(hosts):
     assert raised.value.uri == errors.NETWORK_FAILURE
 
 
-def tunnel_to(port, requests):
-    async def copy(reader, writer):
-        with contextlib.closing(writer), contextlib.suppress(ConnectionError):
-            while data := await reader.read(65536):
-                writer.write(data)
+async def copy(reader, writer):
+    with contextlib.closing(writer), contextlib.suppress(ConnectionError):
+        while data := await reader.read(65536):
+            writer.write(data)
 
+
+async def test_node_that_lacks_disks_is_left_for_the_next_address(hosts, port):
+    clients = asyncio.Queue()
+    goodbye = b'[6,{},"kleeblatt.close.disks_unavailable"]'
+
+    async def forward(reader, writer):
+        clients.put_nowait(writer)
+        node_reader, node_writer = await asyncio.open_connection("127.0.0.1", port)
+        await asyncio.gather(copy(reader, node_writer), copy(node_reader, writer))
+
+    async with serve(forward) as first, serve(forward) as second, serve(forward) as third:
+        hosts["nodes.test"] = lambda: [first, second, third]
+        async with kleeblatt.connect("ws://nodes.test/ws", serializer="json", silence_timeout=None) as session:
+            client = await clients.get()
+            for expected in (second, third, first):
+                await session.call("wamp.session.count")
+                client.write(bytes([0x81, len(goodbye)]) + goodbye)
+                client = await clients.get()
+                assert client.get_extra_info("sockname")[1] == expected
+            await session.call("wamp.session.count")
+
+
+def tunnel_to(port, requests):
     async def handle(reader, writer):
         requests.append((await reader.readuntil(b"\r\n\r\n")).decode())
         node_reader, node_writer = await asyncio.open_connection("127.0.0.1", port)

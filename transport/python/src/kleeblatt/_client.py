@@ -334,10 +334,13 @@ class Client:
         def on_closed(_: object) -> None:
             if connection is not self.requests.connection or self.requests.error is not None:
                 return
-            self._short_sessions = self._short_sessions + 1 if time.monotonic() - joined < 3 else 0
+            # A node that lacks disks first waits 5 s for them. It can serve other requests, so the pause stays shorter.
+            duration = time.monotonic() - joined
+            has_failed = duration < (10 if connection.lacks_disks else 3)
+            self._short_sessions = self._short_sessions + 1 if has_failed else 0
             text = f"lost the connection to {connection.url} ({connection.close_reason}); reconnecting"
             self._notify(Status("lost", text), logging.WARNING)
-            self._reconnect(self.settings.timings.backoff(self._short_sessions, 10))
+            self._reconnect(self.settings.timings.backoff(self._short_sessions, 10 if duration < 3 else 2))
 
         connection.on_revoke = on_revoke
         connection.watch("kleeblatt.node.on_drain", on_drain)

@@ -140,6 +140,8 @@ class Connection:
         self.current = False
         # Why the connection has closed; empty while it is open.
         self.close_reason = ""
+        # The node has ended the session, because it cannot get publications onto enough disks.
+        self.lacks_disks = False
         self.closed: asyncio.Future[None] = self.loop.create_future()
         # Resolves when a subscription of an earlier connection has to be retried.
         self.retrying: asyncio.Future[None] = self.loop.create_future()
@@ -465,6 +467,7 @@ class Connection:
             reject(self._handshake, WampError(reason, text))
         if reason == errors.PROTOCOL_VIOLATION:
             self._fail_suspects(text)
+        self.lacks_disks = reason == "kleeblatt.close.disks_unavailable"
         self.close(str(text))
 
     def _fail_suspects(self, text: str) -> None:

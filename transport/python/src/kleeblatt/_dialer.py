@@ -10,7 +10,7 @@ from typing import Any
 from . import errors
 from ._codec import Codec
 from ._connection import AUTHENTICATE, CHALLENGE, HELLO, Connection
-from ._network import LOOKUP_TIMEOUT, Network, Route
+from ._network import LOOKUP_TIMEOUT, Address, Network, Route
 from ._settings import Settings
 from ._tasks import Tasks, is_cancellation, logger
 from ._values import Message
@@ -43,6 +43,8 @@ class Dialer:
         self._tasks = tasks
         self._on_signed_out = on_signed_out
         self._attempts = 0
+        # By URL, the address of the latest node that has lacked disks.
+        self._avoided: dict[str, Address | None] = {}
         self.network = Network(tasks)
         # All that are not closed: the current one, those being left, and one being opened.
         self._connections: list[Connection] = []
@@ -81,7 +83,7 @@ class Dialer:
                 untried -= 1
                 url = urls[self._attempts % len(urls)]
                 self._attempts += 1
-                route = self.network.find_route(url, self._settings.proxies.get(url))
+                route = self.network.find_route(url, self._settings.proxies.get(url), self._avoided.get(url))
                 if not await _is_done_within(route.addresses, self._settings.timings.lookup):
                     postponed.append(route)
                     continue
@@ -120,6 +122,7 @@ class Dialer:
             login = auth.login(await self._fetch_secret(), auth.authid or "")
         connection = Connection(url, self._codec, self._settings)
         connection.connector = functools.partial(self.network.connect, route)
+        connection.closed.add_done_callback(lambda _: self._avoid_without_disks(connection, route))
         self._connections = [*self.connections, connection]
         try:
             await connection.open()
@@ -132,6 +135,10 @@ class Dialer:
         if auth and login and callable(auth.secret) and connection.details.get("x_expires_in"):
             self._tasks.spawn(self._keep_renewing(connection, login.secret))
         return connection
+
+    def _avoid_without_disks(self, connection: Connection, route: Route) -> None:
+        if connection.lacks_disks:
+            self._avoided[route.url] = route.connected
 
     async def _join(self, connection: Connection, login: Login | None) -> None:
         auth = self._settings.auth

@@ -36,6 +36,8 @@ class Route:
     proxy: Proxy | None
     # The addresses of the node or the proxy. `connect` leaves only those in the list that it has not used up.
     addresses: "asyncio.Future[list[Address]]"
+    # The address to which `connect` has connected last.
+    connected: Address | None = None
 
 
 class Network:
@@ -47,15 +49,15 @@ class Network:
         # Each socket with its inode number.
         self._sockets: weakref.WeakKeyDictionary[socket.socket, int] = weakref.WeakKeyDictionary()
 
-    def find_route(self, url: str, proxy: Proxy | None) -> Route:
-        """Starts to resolve the host of the proxy, or else that of the URL."""
+    def find_route(self, url: str, proxy: Proxy | None, avoided: Address | None) -> Route:
+        """Starts to resolve the host of the proxy, or else that of the URL. The avoided address comes last."""
         host, port = _host_and_port(url) if proxy is None else (proxy.host, proxy.port)
         addresses: asyncio.Future[list[Address]] = self._loop.create_future()
 
         def look_up() -> None:
             with contextlib.suppress(RuntimeError):  # the loop has closed
                 try:
-                    self._loop.call_soon_threadsafe(resolve, addresses, _look_up(host, port))
+                    self._loop.call_soon_threadsafe(resolve, addresses, _start_after(avoided, _look_up(host, port)))
                 except (OSError, UnicodeError) as error:
                     self._loop.call_soon_threadsafe(reject, addresses, error)
 
@@ -72,7 +74,7 @@ class Network:
     async def connect(self, route: Route) -> socket.socket:
         """Returns a socket that leads to the node. The route must have addresses."""
         try:
-            sock = await self._connect_first(route.addresses.result())
+            sock, route.connected = await self._connect_first(route.addresses.result())
         except OSError as error:
             if route.proxy is None:
                 raise
@@ -85,7 +87,7 @@ class Network:
             raise
         return sock
 
-    async def _connect_first(self, addresses: list[Address]) -> socket.socket:
+    async def _connect_first(self, addresses: list[Address]) -> tuple[socket.socket, Address]:
         """Returns the first connection that succeeds. Only the addresses that are worth another attempt remain."""
         untried = addresses.copy()
         addresses.clear()
@@ -99,11 +101,11 @@ class Network:
                 delay = ATTEMPT_DELAY if untried else None
                 done, _ = await asyncio.wait(attempts, timeout=delay, return_when=asyncio.FIRST_COMPLETED)
                 for attempt in [attempt for attempt in attempts if attempt in done]:
-                    del attempts[attempt]
+                    address = attempts.pop(attempt)
                     outcome = attempt.result()
                     if isinstance(outcome, socket.socket):
                         addresses += [*untried, *attempts.values()]
-                        return outcome
+                        return outcome, address
                     failures.append(str(outcome))
             raise OSError(", ".join(failures))
         finally:
@@ -161,6 +163,11 @@ def _look_up(host: str, port: int) -> list[Address]:
     for family, _, _, _, sockaddr in dict.fromkeys(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)):
         families.setdefault(family, []).append(Address(family, sockaddr))
     return [address for group in itertools.zip_longest(*families.values()) for address in group if address]
+
+
+def _start_after(avoided: Address | None, addresses: list[Address]) -> list[Address]:
+    first = addresses.index(avoided) + 1 if avoided in addresses else 0
+    return addresses[first:] + addresses[:first]
 
 
 def _inode(sock: socket.socket) -> int:

@@ -30,6 +30,8 @@ class Publication:
     request: Request | None = None
     # The error of an attempt that got no response. The publication waits for a retry.
     lost: WampError | None = None
+    # An earlier attempt got no response, so it may have been published even if this one is refused.
+    resent: bool = False
 
 
 class OnceStream:
@@ -114,6 +116,9 @@ class OnceStream:
             self._connection = None
         if isinstance(error, ConnectionLost) and publication.number:
             publication.lost = error
+        elif publication.resent:
+            text = f"{publication.topic} may have been published: its retry was refused ({error})"
+            self._fail(publication, ConnectionLost(errors.MAY_HAVE_RUN, text))
         else:
             self._fail(publication, error)
         self._unblock(publication)
@@ -137,6 +142,7 @@ class OnceStream:
             if not connection.resumable:
                 self._fail(publication, publication.lost)
                 continue
+            publication.resent = True
             self._send(publication, connection)
             while self._blocking is publication and publication.request is not None:
                 await wait_any(publication.request.future)
