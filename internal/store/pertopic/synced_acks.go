@@ -55,6 +55,9 @@ type syncWaits struct {
 	abandoned   map[workerTicket]bool
 	nextCheckAt int64
 
+	abandonedCause      string // see rememberStalledWait
+	abandonedCauseUntil int64
+
 	requestedSerial     uint64  // the lastSerial for which Host.AfterCommit was last called
 	committedSerial     uint64  // this node's disk has the changes up to this serial
 	commitsRequestedAt  []int64 // the times of the calls of Host.AfterCommit that are outstanding
@@ -87,6 +90,7 @@ func (h *Histories) AbandonTickets(worker uint8, tickets string) {
 	if x.count == 0 {
 		return
 	}
+	h.rememberStalledWait()
 	if x.abandoned == nil {
 		x.abandoned = map[workerTicket]bool{}
 	}

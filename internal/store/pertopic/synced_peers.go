@@ -21,6 +21,9 @@ const (
 	olderReleaseRefusals = 2
 	// stalledAckAge is the age from which a withheld acknowledgement is reported in Stats.WithheldCause.
 	stalledAckAge = int64(2 * time.Second)
+	// abandonedCauseDuration is how long that cause is still reported when its publisher has left. A client that moves after 5 s
+	// would otherwise end it before the alarm is raised.
+	abandonedCauseDuration = int64(10 * time.Second)
 )
 
 // peerOption is what a node knows about a peer's synced histories.
@@ -129,6 +132,25 @@ func (h *Histories) withheldCause() string {
 	if cause := h.missingZoneCause(); h.policy.HistoryDisks() == replicaCount && cause != "" {
 		return cause
 	}
+	if cause := h.stalledWaitCause(); cause != "" {
+		return cause
+	}
+	if h.host.Now() < h.syncWaits.abandonedCauseUntil {
+		return h.syncWaits.abandonedCause
+	}
+	return ""
+}
+
+// rememberStalledWait makes withheldCause report the current stall for a while, because its publisher may be leaving.
+func (h *Histories) rememberStalledWait() {
+	if cause := h.stalledWaitCause(); cause != "" && (h.policy.HistoryDisks() < replicaCount || h.missingZoneCause() == "") {
+		h.syncWaits.abandonedCause = cause
+		h.syncWaits.abandonedCauseUntil = h.host.Now() + abandonedCauseDuration
+	}
+}
+
+// stalledWaitCause names the nodes that the oldest change waits for, if it has waited for stalledAckAge.
+func (h *Histories) stalledWaitCause() string {
 	i := slices.IndexFunc(h.syncWaits.all, func(w *syncWait) bool { return !w.hasEnded })
 	if i < 0 || h.host.Now()-h.syncWaits.all[i].queuedAt < stalledAckAge {
 		return ""

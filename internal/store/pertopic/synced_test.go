@@ -150,6 +150,23 @@ func TestOneHealthyDiskDoesNotAcknowledge(t *testing.T) {
 	w.expectPublished(p, 5*time.Second)
 }
 
+// The alarm needs a cause that lasts for 3 s, and a client that can move leaves after 5 s.
+func TestCauseOutlastsThePublisherThatMoves(t *testing.T) {
+	w := newDiskWorld(t).with("a", "b", "c")
+	w.fill(w.live[1], w.live[2])
+	a := w.live[0]
+	mover := w.join(a, 1, tenant).subscribe(wamp.TopicDrain, dict{})
+	w.expectWithheld(mover.begin(room, "event", nil), 6*time.Second)
+	mover.Disconnect()
+	w.Advance(4 * time.Second)
+	if n := stats(a).WithheldAcks; mover.goodbye != wamp.CloseDisksUnavailable || n != 0 {
+		t.Fatalf("the publisher got GOODBYE %q, and %d acknowledgements are withheld", mover.goodbye, n)
+	}
+	w.expectCause(a, ": b, c")
+	w.Advance(10 * time.Second)
+	w.expectCause(a, "")
+}
+
 func TestSlowPeerIsSkippedUntilItResponds(t *testing.T) {
 	w := newDiskWorld(t).with("a", "b", "c")
 	replicas, others := w.placeRoom()
