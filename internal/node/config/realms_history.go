@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/wamp"
 )
 
@@ -104,7 +105,20 @@ func (p *parser) validateHistories() {
 		if realm := p.config.volatileRealmOf(h); realm != "" {
 			p.addProblem(p.locationOf("history", i), "the history has disks=, but realm %s is not durable: set durable and retain_for for that realm", realm)
 		}
+		if j := slices.IndexFunc(p.config.Histories[:i], h.losesDisksTo); j >= 0 {
+			p.addProblem(p.locationOf("history", i), "the history's disks= has no effect, because the earlier entry for %s matches all of its topics: "+
+				"move this entry before that one", quoteForError(p.config.Histories[j].Topic))
+		}
 	}
+}
+
+// losesDisksTo reports whether an earlier entry applies to all topics of h in its place, and with fewer disks.
+func (h History) losesDisksTo(earlier History) bool {
+	if earlier.Realm != h.Realm || earlier.PerTopic == 0 || earlier.Disks >= h.Disks {
+		return false
+	}
+	isAsBroad := earlier.Match == wamp.Prefix || earlier.Match == h.Match || h.Match == wamp.Exact
+	return isAsBroad && auth.Matches(earlier.Match, earlier.Topic, h.Topic)
 }
 
 // volatileRealmOf returns a realm or template that the history applies to and that is not durable, or "".

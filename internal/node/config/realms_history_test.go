@@ -49,6 +49,28 @@ func TestDisksFailsClosed(t *testing.T) {
 	}
 }
 
+func TestDisksBehindABroaderEntryAreRefused(t *testing.T) {
+	for _, c := range []struct {
+		first, second string
+		isRefused     bool
+	}{
+		{"app.,match=prefix", "app.order.,match=prefix", true},
+		{"app.,match=prefix,disks=1", "app..paid,match=wildcard", true},
+		{"app..paid,match=wildcard", "app.order.paid", true},
+		{"app.,match=prefix,disks=2", "app.order.,match=prefix", false},
+		{"app.order.draft", "app.order.,match=prefix", false},
+		{"app.order", "app.order,match=prefix", false},
+		{"app.,match=wildcard", "app.order,match=prefix", false},
+	} {
+		const limits = ",per_topic=5,max_age=1h"
+		_, err := parse([]string{"--data", t.TempDir(), "--realm", "shop,durable,retain-for=never",
+			"--history", "shop," + c.first + limits, "--history", "shop," + c.second + limits + ",disks=2"}, testEnv())
+		if c.isRefused != (err != nil) || err != nil && !strings.Contains(err.Error(), "has no effect") {
+			t.Errorf("%s before %s: got %v", c.first, c.second, err)
+		}
+	}
+}
+
 func TestHistoryTopicThatLooksLikeAPatternIsWarnedAbout(t *testing.T) {
 	for topic, want := range map[string]bool{"app.room.*": true, "app.{authid}.inbox": true, "app.room.,match=prefix": false} {
 		c := mustParse(t, "--realm", "tenant.*", "--history", "tenant.*,"+topic+",per_topic=5")
