@@ -245,6 +245,10 @@ test("a node that lacks disks is left for the next address of its host name", {s
     t.after(() => server.close());
   }
   t.after(() => clients.forEach((client) => client.destroy()));
+  // On a slow machine, Node.js would give up on the first address after 250 ms.
+  const attemptTimeout = net.getDefaultAutoSelectFamilyAttemptTimeout();
+  net.setDefaultAutoSelectFamilyAttemptTimeout(30_000);
+  t.after(() => net.setDefaultAutoSelectFamilyAttemptTimeout(attemptTimeout));
   const found = addresses.map((address) => ({address, family: 4}));
   const {lookup} = dns;
   t.mock.method(dns, "lookup", (/** @type {any[]} */ ...args) => {

@@ -94,7 +94,9 @@ async def copy(reader, writer):
             writer.write(data)
 
 
-async def test_node_that_lacks_disks_is_left_for_the_next_address(hosts, port):
+async def test_node_that_lacks_disks_is_left_for_the_next_address(hosts, port, monkeypatch):
+    # On a slow machine, the client would also dial the following address.
+    monkeypatch.setattr("kleeblatt._network.ATTEMPT_DELAY", 30)
     clients = asyncio.Queue()
     goodbye = b'[6,{},"kleeblatt.close.disks_unavailable"]'
 
