@@ -70,6 +70,12 @@ func (o topicHistoryPersister) EventDropped(k pertopic.Key, e wire.HistoryRecord
 	}
 }
 
+func (o topicHistoryPersister) RetryDiscarded(k pertopic.Key, e wire.HistoryRecord) {
+	if o.persistsRealm(k.Realm) {
+		o.writer.DeleteAfterCommit(durable.TopicEventKey(k.Realm, k.Topic, e))
+	}
+}
+
 // snapshotDurableRealms copies references to the state of the durable realms. The returned function encodes that state,
 // and may run on another goroutine.
 func (c *Cluster) snapshotDurableRealms() durable.Snapshot {

@@ -76,7 +76,10 @@ type Writer struct {
 	// the callbacks of AfterCommit that wait for pendingBatch, and for submittedBatch
 	pendingCallbacks, submittedCallbacks []func()
 
-	deleteAtByKey map[string]int64 // for each key passed to DeleteAfterDelay, the time at which it is deleted
+	// deleteAtByKey has the time of the deletion for each key passed to DeleteAfterDelay, and a negative mark that identifies the call
+	// for each key passed to DeleteAfterCommit.
+	deleteAtByKey  map[string]int64
+	lastDeleteMark int64
 	// the delayed deletions in time order; an entry is outdated if its key was inserted or scheduled again
 	delayedDeletes []scheduledDelete
 }
@@ -164,6 +167,24 @@ func (w *Writer) DeleteAfterDelay(key string) {
 	}
 	due := w.host.Now() + deleteDelay
 	w.deleteAtByKey[key], w.delayedDeletes = due, append(w.delayedDeletes, scheduledDelete{key, due})
+}
+
+// DeleteAfterCommit deletes a record that a change of the pending batch replaces, but only after that batch is on disk. A full
+// disk would otherwise commit the deletion alone. If the node stops in the meantime, the record stays in the storage.
+func (w *Writer) DeleteAfterCommit(key string) {
+	if w.pendingBatch.changes[key].isNewKey {
+		w.Delete(key)
+		return
+	}
+	w.lastDeleteMark--
+	mark := w.lastDeleteMark
+	w.deleteAtByKey[key] = mark
+	w.AfterCommit(func() {
+		if w.deleteAtByKey[key] == mark {
+			delete(w.deleteAtByKey, key)
+			w.Delete(key)
+		}
+	})
 }
 
 func (w *Writer) queueChange(key string, c pendingChange) {

@@ -15,6 +15,7 @@ type logEditor struct {
 	// isPartial is set in a read that is still collecting events, and on a node that only forwards the topic. Neither
 	// can tell a retry from a new event yet, so only the largest possible limits apply.
 	isPartial      bool
+	isSynced       bool // the topic has the option disks
 	wallMillis     int64
 	clockLead      int64 // how many microseconds the ordering clock is ahead of wallMillis
 	key            Key
@@ -92,8 +93,11 @@ func (e logEditor) add(r wire.HistoryRecord) {
 		if e.onRetryReplaced != nil {
 			e.onRetryReplaced(e.key, e.records[same].Stamp, r.Stamp)
 		}
-		e.removeAt(same)
+		e.removeRetry(same)
 	case same >= 0:
+		if e.isSynced && e.changeListener != nil { // the record may have been loaded from this node's disk
+			e.changeListener.RetryDiscarded(e.key, r)
+		}
 		return
 	}
 	e.records = slices.Insert(e.records, i, r)
@@ -102,6 +106,15 @@ func (e logEditor) add(r wire.HistoryRecord) {
 	if e.changeListener != nil {
 		e.changeListener.EventAdded(e.key, r)
 	}
+}
+
+// removeRetry removes a record that an earlier attempt of its publication replaces.
+func (e logEditor) removeRetry(i int) {
+	if e.isSynced && e.changeListener != nil {
+		e.changeListener.RetryDiscarded(e.key, e.records[i])
+		e.changeListener = nil // e is a copy
+	}
+	e.removeAt(i)
 }
 
 // dropLateRetries drops the stored retries of the publications that s covers. There rarely are any, so it rewrites the

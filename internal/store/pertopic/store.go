@@ -161,6 +161,7 @@ func (s *Store) editLog(wallMillis int64, t *Topic, change func(logEditor)) {
 	before, isNew := t.bounds(), len(t.records) == 0 && t.dropSummary == nil
 	wasStored := t.dropSummary != nil
 	e := logEditor{eventLog: &t.eventLog, limits: t.limits, wallMillis: wallMillis, clockLead: s.clockLead, key: t.Key(), changeListener: s.changeListener, onRetryReplaced: s.onRetryReplaced}
+	e.isSynced = t.isSynced()
 	change(e)
 	if len(t.records) == 0 && t.dropSummary != nil {
 		s.settleEmptyTopic(t, e, isNew)
