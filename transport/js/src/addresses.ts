@@ -7,6 +7,11 @@ export interface Dispatcher {
   dispatch(options: {origin: string; headers: object}, handler: unknown): unknown;
 }
 
+interface HostAddress {
+  address: string;
+  family: number;
+}
+
 /**
  * Node.js stays with the first address that accepts a TCP connection, which a frozen node still does. This returns a dispatcher
  * for each further address of the URL's host. Other runtimes do not let a WebSocket choose its address, and get none.
@@ -18,7 +23,7 @@ export async function otherAddresses(url: string, avoided?: string): Promise<Dis
   const agent: Dispatcher | undefined = (globalThis as any)[Symbol.for("undici.globalDispatcher.1")];
   if (!agent) return [];
   const {host, hostname} = new URL(url);
-  const found = await new Promise<{address: string; family: number}[]>((resolve) => {
+  const found: HostAddress[] = await new Promise<HostAddress[]>((resolve) => {
     process.getBuiltinModule!("node:dns").lookup(hostname, {all: true}, (_: unknown, all = []) => resolve(all));
   }).catch(() => []);
   found.push(...found.splice(0, found.findIndex(({address}) => address === avoided)));
