@@ -7,7 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/chaos/simnode"
 	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/store/durable"
 	"kleeblatt/internal/wamp"
 )
 
@@ -268,6 +270,40 @@ func TestRetryNeedsTwoFreshConfirmations(t *testing.T) {
 		}
 	}
 	w.expectWhole("event")
+}
+
+// A full disk commits deletions, so the retry must stay on it until the original fits.
+func TestOriginalReplacesAnAcknowledgedRetryOnAFullDisk(t *testing.T) {
+	w := newDiskWorld(t)
+	isFull := false
+	configure := w.Configure
+	w.Configure = func(c *simnode.Config) {
+		configure(c)
+		c.Storage = deletingStorage{c.Storage, &isFull}
+	}
+	w.with("a", "b", "c")
+	replicas, others := w.placeRoom()
+	once := dict{"x_once": []any{"stream", 1}}
+	w.cutOff(others[0])
+	w.expectWithheld(w.join(others[0], 0, tenant).begin(room, "event", once), time.Second)
+	w.expectPublished(w.join(replicas[0], 0, tenant).begin(room, "event", once), 0)
+
+	isFull = true
+	delete(w.Isolated, others[0].Name())
+	w.Advance(2 * time.Minute)
+	if names := w.disksWith("event"); !slices.Contains(names, replicas[0].Name()) || !slices.Contains(names, replicas[1].Name()) {
+		t.Fatalf("the event is only on the disks of %v", names)
+	}
+
+	isFull = false
+	w.Advance(2 * time.Minute)
+	for _, n := range replicas {
+		records := slices.DeleteFunc(w.disks[n.Name()].Records(), func(r durable.Record) bool { return r.Key[0] != byte(durable.KindTopicEvent) })
+		if len(records) != 2 {
+			t.Errorf("the disk of %s has %d records for 2 events", n.Name(), len(records))
+		}
+	}
+	w.expectWhole("first", "event")
 }
 
 func TestRetryOfADisplacedEventWaitsForItsDisplacement(t *testing.T) {

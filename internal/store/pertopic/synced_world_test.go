@@ -240,3 +240,17 @@ func (w *diskWorld) expectCause(n *simtest.Node, want string) {
 		w.T.Fatalf("%s withholds acknowledgements because of %q, want %q", n.Name(), got, want)
 	}
 }
+
+// deletingStorage commits only deletions while it is full, as package boltstore may.
+type deletingStorage struct {
+	eventstore.Storage
+	isFull *bool
+}
+
+func (s deletingStorage) Commit(changes []durable.Record) error {
+	if !*s.isFull {
+		return s.Storage.Commit(changes)
+	}
+	deletions := slices.DeleteFunc(slices.Clone(changes), func(r durable.Record) bool { return r.Value != "" })
+	return errors.Join(s.Storage.Commit(deletions), errors.New("the disk is full"))
+}
