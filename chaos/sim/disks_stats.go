@@ -22,7 +22,7 @@ type diskCounters struct {
 	Resends            uint64 // counts further attempts of publications with x_once
 	BudgetRefusals     uint64 // counts publications that limits.synced_history_bytes has refused
 
-	// How often each check has applied. The counters for ordinary topics, which lack the option disks, say so.
+	// How often each check has applied. The Ordinary counters are for the topics without the option disks.
 	AcksChecked            uint64 // counts events that were in two zones at their PUBLISHED
 	DeletionsChecked       uint64 // counts acknowledged events that were in enough zones after a node had deleted them
 	LostCopiesChecked      uint64 // counts the same after a disk was destroyed or removed
