@@ -39,11 +39,11 @@ func (n *Node) collectTelemetry() *telemetry.Sample {
 	}
 	s.Transport, s.MaxConnections, s.Realms = n.server.Stats(), n.server.Room(), n.realms.All()
 	s.Budgets = []alarm.Budget{
-		alarmBudgetOf(route.LimitTables, &n.realms.Tables, n.memoryBudgets.tableBytes),
-		alarmBudgetOf(route.LimitRetainedTotal, &n.realms.Retained, n.memoryBudgets.retainedBytes),
+		alarmBudgetOf(route.LimitTables.String(), &n.realms.Tables, n.memoryBudgets.tableBytes),
+		alarmBudgetOf(route.LimitRetainedTotal.String(), &n.realms.Retained, n.memoryBudgets.retainedBytes),
 	}
 	if b := &n.realms.SyncedHistories; b.Used() > 0 {
-		s.Budgets = append(s.Budgets, alarmBudgetOf(route.LimitSyncedHistoryBytes, b.Total(), b.Limit()))
+		s.Budgets = append(s.Budgets, alarmBudgetOf("limits.synced_history_bytes", b.Total(), b.Limit()))
 	}
 	s.OversizedMessages, s.OversizedBodies = n.oversizedCounts.messages.Load(), n.oversizedCounts.bodies.Load()
 	s.HTTPRefusalsByLimit = n.webHandlers.refusalCounts()
@@ -55,8 +55,8 @@ func (h *executor) isSaturated() bool {
 	return ok && loop.Saturated()
 }
 
-func alarmBudgetOf(l route.Limit, b *route.Budget, localLimitBytes int64) alarm.Budget {
-	return alarm.Budget{Name: l.String(), Used: uint64(max(b.Used(), 0)), Limit: uint64(b.Limit()), OfPeer: b.Limit() <= localLimitBytes-cluster.TraitBudgetUnitBytes}
+func alarmBudgetOf(name string, b *route.Budget, localLimitBytes int64) alarm.Budget {
+	return alarm.Budget{Name: name, Used: uint64(max(b.Used(), 0)), Limit: uint64(b.Limit()), OfPeer: b.Limit() <= localLimitBytes-cluster.TraitBudgetUnitBytes}
 }
 
 // monitoredNode adapts a Node to telemetry.Node.

@@ -114,8 +114,8 @@ func orSetStatuses(all []gossip.PartStatus) (out []admin.ORSetStatus) {
 func (s *Sample) limitsReached() (list []alarm.Count, realmLimitRefusals uint64) {
 	counts := s.Cluster.Retention.Limited
 	counts.Add(&s.TimesReachedByLimit)
-	counts[route.LimitSyncedHistoryBytes] += s.Cluster.Histories.SyncedRefused
-	var rate, message, kept uint64
+	var rate, message, kept, withheldAcksFull uint64
+	syncedHistoryFull := s.Cluster.Histories.SyncedRefused
 	refusedHistoryReads := s.Cluster.Histories.ReadsRefused
 	oversizedHistoryEvents := s.Cluster.Histories.TooLarge
 	for i := range s.Workers {
@@ -123,6 +123,8 @@ func (s *Sample) limitsReached() (list []alarm.Count, realmLimitRefusals uint64)
 		counts.Add(&w.Limited)
 		oversizedHistoryEvents += w.HistoryTooLarge
 		refusedHistoryReads += w.ReadsRefused
+		syncedHistoryFull += w.SyncedHistoryFull
+		withheldAcksFull += w.WithheldAcksFull
 		rate, message, kept = rate+w.Throttled+w.RateClosed, message+w.Oversized, kept+w.Store.Trimmed
 	}
 	for i, count := range counts {
@@ -130,6 +132,9 @@ func (s *Sample) limitsReached() (list []alarm.Count, realmLimitRefusals uint64)
 			list = append(list, alarm.Count{Label: l.String(), Value: count})
 		}
 	}
+	list = append(list,
+		alarm.Count{Label: "limits.synced_history_bytes", Value: syncedHistoryFull},
+		alarm.Count{Label: "publications waiting for disks", Value: withheldAcksFull})
 	list = append(list, s.HTTPRefusalsByLimit...)
 	return append(list,
 		alarm.Count{Label: "limits.rate", Value: rate},

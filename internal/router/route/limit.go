@@ -29,12 +29,10 @@ const (
 	LimitCallData // the call data that a worker stores; not configurable
 	// the limit on pausing a callee whose caller reads progressive results slowly; not configurable
 	LimitSlowCaller
-	LimitSyncedHistoryBytes
-	LimitWithheldAcks // the publications of a worker that wait for disks; not configurable
 	numLimitKinds
 )
 
-// LimitCounts counts how often each limit was reached.
+// LimitCounts counts how often each limit was reached. Its length is part of the released API, so a new limit needs a counter of its own.
 type LimitCounts [numLimitKinds]uint64
 
 var limitNames = [numLimitKinds]string{
@@ -43,7 +41,7 @@ var limitNames = [numLimitKinds]string{
 	"limits.retained_total", "limits.retained_tombstones", "retained event size",
 	"limits.connections", "pending authentication requests", "pending meta calls", "pending lists", "pending barriers and claims",
 	"delayed events",
-	"stored call data", "the pause for a slow caller", "limits.synced_history_bytes", "publications waiting for disks",
+	"stored call data", "the pause for a slow caller",
 }
 
 // String returns the limit's configuration key.

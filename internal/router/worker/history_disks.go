@@ -34,8 +34,9 @@ type withheldAckHost interface {
 	poolOwner(slot uint32) reserve.Owner
 	// scratch returns an empty slice whose capacity may be overwritten.
 	scratch() []byte
-	// refuse responds to a PUBLISH with an error if it has requested a response, and counts the limit.
-	refuse(slot uint32, m *codec.Message, limit route.Limit, uri, reason string)
+	counters() *Stats
+	// refuse responds to a PUBLISH with an error if it has requested a response.
+	refuse(slot uint32, m *codec.Message, uri, reason string)
 	// sendElsewhere ends a session whose client can move to another node, and reports whether it did.
 	sendElsewhere(slot uint32) bool
 	// firstQueuedAcks yields the slot and the oldest queued acknowledgement of each session that has one.
@@ -97,19 +98,22 @@ func (x *withheldAcks) admit(slot uint32, m *codec.Message, f *wire.Frame, limit
 	owner, bytes := x.host.poolOwner(slot), history.MaxRecordBytes(f, x.host.scratch())
 	switch {
 	case history.FiltersBySessionID(&f.Filter):
-		x.host.refuse(slot, m, route.NoLimit, wamp.ErrInvalidArgument,
+		x.host.refuse(slot, m, wamp.ErrInvalidArgument,
 			refused+"a history cannot store options.eligible or options.exclude; filter by authid or authrole")
 	case !limits.Fits(bytes):
-		x.host.refuse(slot, m, route.NoLimit, wamp.ErrPayloadSizeExceeded,
+		x.host.counters().HistoryTooLarge++
+		x.host.refuse(slot, m, wamp.ErrPayloadSizeExceeded,
 			refused+"it exceeds the history's option bytes, or 256 KiB; publish a smaller event")
 	case !x.historyBudget.Fits(owner, x.unchargedBytes(owner, bytes)):
-		x.host.refuse(slot, m, route.LimitSyncedHistoryBytes, wamp.ErrUnavailable,
+		x.host.counters().SyncedHistoryFull++
+		x.host.refuse(slot, m, wamp.ErrUnavailable,
 			refused+"the realm has used up its share of limits.synced_history_bytes; clear histories, or ask the operator to raise the limit")
 	case !wantsAck(m) || x.countPool.Fits(owner, 1) && x.bytePool.Fits(owner, int64(bytes)):
 		return true
 	case now-x.lastProgressAt >= diskStallTime && x.host.sendElsewhere(slot):
 	default:
-		x.host.refuse(slot, m, route.LimitWithheldAcks, wamp.ErrUnavailable,
+		x.host.counters().WithheldAcksFull++
+		x.host.refuse(slot, m, wamp.ErrUnavailable,
 			refused+"too many publications are waiting for disks; retry later, or on another node")
 	}
 	return false

@@ -16,13 +16,9 @@ func (h workerWithheldAckHost) poolOwner(slot uint32) reserve.Owner {
 
 func (h workerWithheldAckHost) scratch() []byte { return h.worker.arena[len(h.worker.arena):] }
 
-func (h workerWithheldAckHost) refuse(slot uint32, m *codec.Message, limit route.Limit, uri, reason string) {
-	if limit != route.NoLimit {
-		h.worker.stats.Limited[limit]++
-	}
-	if uri == wamp.ErrPayloadSizeExceeded {
-		h.worker.stats.HistoryTooLarge++
-	}
+func (h workerWithheldAckHost) counters() *Stats { return &h.worker.stats }
+
+func (h workerWithheldAckHost) refuse(slot uint32, m *codec.Message, uri, reason string) {
 	h.worker.failPublish(slot, m, wantsAck(m), uri, reason)
 }
 

@@ -112,6 +112,9 @@ type Stats struct {
 	Limited route.LimitCounts // requests that a limit has refused, by limit
 	Store   eventstore.Stats
 
+	SyncedHistoryFull uint64 // publications that were refused because of limits.synced_history_bytes
+	WithheldAcksFull  uint64 // publications that were refused because too many were waiting for disks
+
 	CallTimes DurationHistogram                        // the times from a CALL to its RESULT or ERROR
 	JoinTimes DurationHistogram                        // the times from HELLO to WELCOME
 	Realms    [MaxRealmsWithOwnCounters + 1]RealmStats // the counters by realm index; the last entry sums all further realms
