@@ -178,7 +178,7 @@ func (n *Swim) Announce(version uint64) {
 }
 
 // Leave announces a graceful shutdown, so peers do not have to detect a failure. It blocks for up
-// to about 2.5 s while the announcement spreads. Call Shutdown afterwards. After an EvConflict with
+// to 3 s while the announcement spreads. Call Shutdown afterwards. After an EvConflict with
 // Yield, Leave does nothing, because peers would attribute the announcement to the other process.
 func (n *Swim) Leave() error {
 	n.cancel()
@@ -188,7 +188,15 @@ func (n *Swim) Leave() error {
 	if stopped || n.lostNameConflict.Load() {
 		return nil
 	}
-	return n.serf.Leave()
+	if err := n.serf.Leave(); err != nil {
+		return err
+	}
+	// A peer ignores the first leave intent if it has learned that intent's Lamport time from an exchange of member lists,
+	// and then reports a failure. A second intent corrects that. It is only a repetition, so its timeout is not an error.
+	propagated := time.After(leavePropagateDelay)
+	_ = n.serf.RemoveFailedNode(n.cfg.Name)
+	<-propagated
+	return nil
 }
 
 // Shutdown stops gossiping and waits for all goroutines to exit, which can take up to 4 s if joins

@@ -266,6 +266,33 @@ func TestFailureAndLeave(t *testing.T) {
 	})
 }
 
+// serf reads a leaving member in an exchange of member lists as one that joins, and then ignores its leave intent as outdated.
+func TestLeaveDuringAnExchangeOfMemberLists(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		m := newMemNet()
+		a := start(t, m, "a", addrA, nil, nil)
+		b := start(t, m, "b", addrB, []string{addrA}, nil)
+		allSee(t, 2*time.Second, a, b)
+		pass(10 * time.Second)
+		m.dropNewsTo(addrA)
+		left := make(chan error)
+		go func() { left <- b.Leave() }()
+		pass(time.Millisecond)
+		if _, err := a.serf.Memberlist().Join([]string{addrB}); err != nil {
+			t.Fatal(err)
+		}
+		m.dropNewsTo("")
+		if err := <-left; err != nil {
+			t.Fatal(err)
+		}
+		b.Shutdown()
+		eventually(t, time.Second, "a sees a graceful leave", func() bool {
+			es := a.events(EvMember)
+			return es[len(es)-1].Left
+		})
+	})
+}
+
 func TestKeys(t *testing.T) {
 	right, wrong := DeriveKey([]byte("the right one")), DeriveKey([]byte("another"))
 	for _, c := range []struct{ of, joiner []byte }{{right, wrong}, {right, nil}, {nil, right}} {

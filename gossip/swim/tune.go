@@ -132,7 +132,8 @@ func (c *Config) serfConfig(n *Swim) (*serf.Config, error) {
 	s.EnableNameConflictResolution = false // serf would hold a majority vote and shut the losing node down
 	s.ReconnectInterval, s.ReconnectTimeout = reconnectInterval, c.reconnectTimeout
 	s.TombstoneTimeout, s.ReapInterval = c.reconnectTimeout, reapInterval
-	s.BroadcastTimeout, s.LeavePropagateDelay = leaveBroadcastTimeout, leavePropagateDelay
+	s.BroadcastTimeout = leaveBroadcastTimeout
+	s.LeavePropagateDelay = 0 // Swim.Leave waits instead
 	return s, nil
 }
 
