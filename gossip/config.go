@@ -46,6 +46,9 @@ const (
 	servedSnapshotTTL = int64(10 * time.Second)
 	// maxSummariesPerFrame limits the number of sets whose version and hash one frame reports. Each takes at least 20 bytes.
 	maxSummariesPerFrame = 4096
+	// reconnectGrace is how long a link may be down before SWIM's report of a failure takes effect. After a partition has
+	// healed, such a report can be outdated, while links move from relays to direct connections. Calls wait as long for a link.
+	reconnectGrace = 250 * time.Millisecond
 	// maxEpoch is the highest accepted epoch. It is far above the wall clock in milliseconds, and far enough below the
 	// integer limit that a higher epoch always exists.
 	maxEpoch = 1 << 62

@@ -209,8 +209,8 @@ func TestHiddenNodeIsShownAtHandshakeVersion(t *testing.T) {
 
 	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
 	s.want("membership fails with the link up", s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1)}))
-	s.want("and then the link", s.step(Input{Kind: InLinkSuspect, Name: "a"}), "a is suspect", "hide a",
-		"unroute a 3", "unroute a 2", "a is hidden")
+	s.want("and then the link", s.step(Input{Kind: InLinkSuspect, Name: "a"}), "a is suspect")
+	s.want("no reconnect", s.after(reconnectGrace), "hide a", "unroute a 3", "unroute a 2", "a is hidden")
 	s.want("it carries again", s.up("a", incarnation(1), 4),
 		"→a heads me@10.1:0 a@1.1:4", "show a", "add a 3", "add a 2", "a is reachable", "reached a:4")
 
@@ -697,4 +697,31 @@ func TestRequestIsRepeatedWhenNodeRejoins(t *testing.T) {
 	s.want("a member again", s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true}), "→a ask a@1.1 have 0")
 	s.want("both ways again", s.up("a", incarnation(1), 2), "→a heads me@10.1:0 a@1.1:0")
 	s.want("the repeated response", s.control("a", deltaOf("a", a, 0)), "show a", "add a 1", "add a 2", "a is reachable", "reached a:2")
+}
+
+// After a partition has healed, SWIM can still report a failure until the peer has refuted it. A reconnect of the link during that
+// time must not remove the peer's procedures.
+func TestFailureReportWaitsForAReconnect(t *testing.T) {
+	failure := Input{Kind: InMember, Name: "a", Life: incarnation(1)}
+	linkBreaks := Input{Kind: InLinkSuspect, Name: "a"}
+	for name, inputs := range map[string][]Input{"report first": {failure, linkBreaks}, "break first": {linkBreaks, failure}} {
+		t.Run(name, func(t *testing.T) {
+			s := newSolo(t)
+			s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
+			s.up("a", incarnation(1), 0)
+			hides := func(fx []Effect) bool {
+				return slices.ContainsFunc(fx, func(e Effect) bool { return e.Kind == FxHide })
+			}
+			if hides(s.step(inputs[0])) || hides(s.step(inputs[1])) || hides(s.after(200*time.Millisecond)) {
+				t.Fatal("the peer is hidden before its link can reconnect")
+			}
+			s.up("a", incarnation(1), 0)
+			if hides(s.after(time.Minute)) || hides(s.step(linkBreaks)) {
+				t.Fatal("the peer is hidden although its link has reconnected")
+			}
+			if !hides(s.after(250 * time.Millisecond)) {
+				t.Fatal("the peer is not hidden although SWIM reports its failure and its link stays down")
+			}
+		})
+	}
 }

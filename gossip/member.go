@@ -126,14 +126,19 @@ func (m *Machine) onLinkWorking(n *node) {
 	}
 }
 
-// maybeStopRouting stops routing to a peer without a working link once SWIM reports its failure or HideAfter has passed.
+// maybeStopRouting stops routing to a peer that has had no working link for too long.
 func (m *Machine) maybeStopRouting(n *node) {
-	if !n.isRoutedTo() || n.hasWorkingLink() {
-		return
-	}
-	if n.swimStatus == swimFailed || m.now-n.linkLostAt >= int64(m.cfg.HideAfter) {
+	if n.isRoutedTo() && !n.hasWorkingLink() && m.now >= m.routingDeadline(n) {
 		m.stopRouting(n)
 	}
+}
+
+// routingDeadline returns when routing stops for a peer without a working link.
+func (m *Machine) routingDeadline(n *node) int64 {
+	if n.swimStatus == swimFailed {
+		return n.linkLostAt + int64(min(reconnectGrace, m.cfg.HideAfter))
+	}
+	return n.linkLostAt + int64(m.cfg.HideAfter)
 }
 
 // maybeStartRouting starts routing to the peer n once its link works and the replica of its set is current. The replica

@@ -107,7 +107,7 @@ func (m *Machine) evictSetsOverLimit() {
 func (m *Machine) nextStateChangeTime(n *node) int64 {
 	switch {
 	case n.isRoutedTo() && !n.hasWorkingLink():
-		return n.linkLostAt + int64(m.cfg.HideAfter)
+		return m.routingDeadline(n)
 	case !n.isAbsent():
 		return 0
 	case n.sessionsAnnounced, n.set != nil && m.now < n.routingStoppedAt+int64(m.cfg.LeaveGrace): // after LeaveGrace, n's set counts toward RetainBytes
