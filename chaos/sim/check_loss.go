@@ -169,11 +169,6 @@ func (x expectedDelivery) isCoveredByNotice(n *receivedGapNotice, t *publishAtte
 	if n.Node != "" && n.Node != nodeName(t.session.node) {
 		return false
 	}
-	if n.Reason == gapReasonUnreachable && n.Node == "" && x.publication.eligibleSession != nil && x.publication.eligibleSession.joinedAt < n.receivedAt && n.receivedAt < t.sentAt {
-		// The subscriber's node could not verify the client's earlier sessions. The notice therefore covers all later
-		// events whose eligible option names such a session, from any node.
-		return true
-	}
 	source := x.application.checker.receivingIncarnation(t)
 	switch {
 	case n.Complete && isActiveAt(source.exitedAt, n.receivedAt), n.receivedAt < source.startedAt:

@@ -124,7 +124,7 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 	case gapReasonCrashed:
 		return worst >= crashWithClosedSockets && d.faultJournal.mayHaveEnded(n.Node, n.receivedAt)
 	case gapReasonUnreachable:
-		return worst == severeFault
+		return worst == severeFault || a.addressedToUnverifiedSession(n, from)
 	case gapReasonEvicted:
 		return worst == severeFault || graceExpired || d.replayBufferMayOverflow(n, from) || a.subscribedDuringFault(from, n.receivedAt)
 	case gapReasonNoStart:
@@ -135,6 +135,21 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 	// No other reason is acceptable, because simulated clients always subscribe again before they resume, and never
 	// drop events.
 	return false
+}
+
+// addressedToUnverifiedSession reports whether a publication to one of the notice's subscriptions was addressed to a session
+// that a node could not verify. The application knows of that from an earlier notice that names no node.
+func (a *resumingClientApp) addressedToUnverifiedSession(n *receivedGapNotice, from int64) bool {
+	isUnverified := func(s *session) bool {
+		return a.connectionOf(s) != nil && slices.ContainsFunc(a.gapNotices, func(o *receivedGapNotice) bool {
+			return o.Reason == gapReasonUnreachable && o.Node == "" && s.joinedAt < o.receivedAt && o.receivedAt < from
+		})
+	}
+	ledger := a.checker.ledger
+	return n.Node == "" && slices.ContainsFunc(slices.Concat(ledger.publications, ledger.oncePublications), func(p *publication) bool {
+		return p.eligibleSession != nil && p.sentAt <= n.receivedAt && isActiveAt(p.ackedAt, from) && isUnverified(p.eligibleSession) &&
+			slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool { return k.matches(p.topic) })
+	})
 }
 
 // gapNodeRecentlyReturned reports whether the node named in the gap notice had earlier been reported as unreachable, and had no

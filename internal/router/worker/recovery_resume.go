@@ -130,8 +130,11 @@ func (w *Worker) admitKeptEvent(r *eventstore.SessionReader, f *wire.Frame, id u
 	switch {
 	case f.Flags&wire.FlagExcludeMe != 0 && r.OwnsSession(f.From.Session):
 		w.diagnostics.recordMissByKey(w.now, r.SessionSlot, missedEventKey(id, w.subscriptionsByID.get(id).match, f.URI), MissOwnPublication)
-	case f.Filter.Has != 0 && !w.clientPassesFilter(&f.Filter, r):
+	case f.Filter.Has != 0 && !w.clientPassesFilter(&f.Filter, r, r.SessionIDs()):
 		w.diagnostics.recordMissByKey(w.now, r.SessionSlot, missedEventKey(id, w.subscriptionsByID.get(id).match, f.URI), MissExcludedByFilter)
+		if ids := r.UnverifiedSessionIDs(); len(ids) > 0 && w.clientPassesFilter(&f.Filter, r, ids) && r.AdmitEvent(f, id) {
+			r.RecordUnverifiedRecipient(id)
+		}
 	case !r.AdmitEvent(f, id):
 	case f.Flags&(wire.FlagRetain|wire.FlagRecordedInHistory) != 0 && w.alreadyReceivedKeptEvent(r.SessionSlot, id, f):
 		r.RecordSkippedEvent()
@@ -157,13 +160,14 @@ func (w *Worker) recordSkippedOwnEvent(slot uint32, e *broker.Entry, f *wire.Fra
 	}
 }
 
-func (w *Worker) clientPassesFilter(f *broker.Filter, r *eventstore.SessionReader) bool {
+// clientPassesFilter reports whether a filter admits the reader's client, if the client's sessions are sessionIDs.
+func (w *Worker) clientPassesFilter(f *broker.Filter, r *eventstore.SessionReader, sessionIDs []uint64) bool {
 	s := &w.sessions.sessions[r.SessionSlot]
 	if f.Has&broker.HasExclude != 0 && r.IsExcludedBy(f.Exclude) {
 		return false
 	}
 	sessionID := s.id
-	for _, id := range r.SessionIDs() {
+	for _, id := range sessionIDs {
 		if f.Has&broker.HasEligible != 0 && slices.Contains(f.Eligible, id) {
 			sessionID = id
 		}

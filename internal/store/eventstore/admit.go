@@ -119,6 +119,17 @@ func (r *SessionReader) AdmitEvent(f *wire.Frame, id uint64) bool {
 // position that lies after the event.
 func (r *SessionReader) RecordSkippedEvent() { r.schedulePosition(0) }
 
+// RecordUnverifiedRecipient records that an event that AdmitEvent accepted was not sent, because it is addressed to one of
+// UnverifiedSessionIDs. The client gets a gap notice for the subscription id before any later event.
+func (r *SessionReader) RecordUnverifiedRecipient(id uint64) {
+	s := r.store
+	r.addGap(GapUnreachable, "", id)
+	r.eventsSinceLastPosition = maxEventsBetweenPositions
+	if s.currentDelivery.replayCursor == nil {
+		s.sessionReaders.readersNeedingPosition = append(s.sessionReaders.readersNeedingPosition, r)
+	}
+}
+
 // RecordWithheldEvent records that a publication on one of the reader's subscriptions is not sent to the session. The client must
 // still get a position that lies after the publication before the replay buffer evicts it, or a resume would report a
 // gap.

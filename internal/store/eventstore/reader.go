@@ -112,6 +112,9 @@ func (r *SessionReader) HasSubscription(id uint64) bool {
 // SessionIDs returns the ids of the client's latest sessions, which publication filters apply to.
 func (r *SessionReader) SessionIDs() []uint64 { return r.sessionIDs }
 
+// UnverifiedSessionIDs returns the ids of the client's earlier sessions that could not be verified.
+func (r *SessionReader) UnverifiedSessionIDs() []uint64 { return r.unverifiedSessionIDs }
+
 // IsExcludedBy reports whether a publication's exclude list names a session of the client.
 func (r *SessionReader) IsExcludedBy(exclude []uint64) bool {
 	return slices.ContainsFunc(exclude, func(id uint64) bool {

@@ -171,6 +171,33 @@ func TestExclusionHoldsAtANodeThatDoesNotKnowTheIssuer(t *testing.T) {
 	sub.has("2", "unreachable t")
 }
 
+// b cannot verify the earlier session, so it withholds the events addressed to that session, and reports each of them.
+func TestEventForAnUnverifiedSessionIsReported(t *testing.T) {
+	t.Parallel()
+	for _, isReplayed := range []bool{false, true} {
+		w := newResumeWorld(t, 1, "a")
+		sub := w.subscriber("a", "t")
+		eligible := codec.DictEntry{Key: "eligible", Value: []uint64{sub.id}}
+		w.addAlone("b")
+		sub.connect("b")
+		w.Advance(time.Minute)
+		sub.subscribe("u", true)
+		w.Advance(time.Second)
+		sub.gaps = nil
+		if isReplayed {
+			sub.close()
+		}
+		pub := w.session("b", 0)
+		pub.emit("t", 1, 0, eligible, codec.DictEntry{Key: "eligible_authrole", Value: []any{"another"}})
+		pub.emit("u", 2, 0, eligible)
+		pub.publish("u", 3)
+		if isReplayed {
+			sub.connect("b")
+		}
+		sub.has("3", "unreachable u")
+	}
+}
+
 // The reader learns of c from a, and asks a's copy. The page arrives when c is linked, and cannot be used.
 func TestCopyRespondsAfterTheSourceIsBack(t *testing.T) {
 	t.Parallel()
