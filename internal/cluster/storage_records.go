@@ -72,7 +72,7 @@ func (o topicHistoryPersister) EventDropped(k pertopic.Key, e wire.HistoryRecord
 
 func (o topicHistoryPersister) RetryDiscarded(k pertopic.Key, e wire.HistoryRecord) {
 	if o.persistsRealm(k.Realm) {
-		o.writer.DeleteAfterCommit(durable.TopicEventKey(k.Realm, k.Topic, e))
+		o.writer.DeleteAfterCommit(durable.Record{Key: durable.TopicEventKey(k.Realm, k.Topic, e), Value: durable.TopicEventValue(e)})
 	}
 }
 

@@ -76,10 +76,8 @@ type Writer struct {
 	// the callbacks of AfterCommit that wait for pendingBatch, and for submittedBatch
 	pendingCallbacks, submittedCallbacks []func()
 
-	// deleteAtByKey has the time of the deletion for each key passed to DeleteAfterDelay, and a negative mark that identifies the call
-	// for each key passed to DeleteAfterCommit.
-	deleteAtByKey  map[string]int64
-	lastDeleteMark int64
+	supersededByKey map[string]*Record // the records passed to DeleteAfterCommit that are not deleted yet
+	deleteAtByKey   map[string]int64   // for each key passed to DeleteAfterDelay, the time at which it is deleted
 	// the delayed deletions in time order; an entry is outdated if its key was inserted or scheduled again
 	delayedDeletes []scheduledDelete
 }
@@ -103,6 +101,7 @@ type writeBatch struct {
 	setsOldFileAside      bool
 	changesBeforeSetAside map[string]pendingChange // changes to commit before the storage is set aside
 	snapshot              Snapshot
+	supersededRecords     []Record // records that a rewrite keeps beside the snapshot; see Writer.DeleteAfterCommit
 	clockRecord           Record
 
 	// The result of the write.
@@ -113,7 +112,7 @@ type writeBatch struct {
 
 // NewWriter returns a writer for a storage that has been loaded, or is about to be.
 func NewWriter(storage eventstore.Storage, host Host) *Writer {
-	return &Writer{storage: storage, host: host, deleteAtByKey: map[string]int64{}}
+	return &Writer{storage: storage, host: host, supersededByKey: map[string]*Record{}, deleteAtByKey: map[string]int64{}}
 }
 
 // Stats returns the counters.
@@ -135,17 +134,25 @@ func (w *Writer) oldestChangeAt() int64 {
 
 // Put sets the value of a key, and cancels a delayed deletion of it. An empty value deletes it.
 func (w *Writer) Put(key, value string) {
-	delete(w.deleteAtByKey, key)
+	w.cancelDeletion(key)
 	w.queueChange(key, pendingChange{value: value})
 }
 
 // Insert is like Put, for a key that the storage does not have or whose deletion is still delayed (see Writer.DeleteAfterDelay).
 // If a new key is deleted again before the next batch, nothing is written.
 func (w *Writer) Insert(key, value string) {
-	_, released := w.deleteAtByKey[key]
+	wasDelayed := w.cancelDeletion(key)
 	_, pending := w.pendingBatch.changes[key]
+	w.queueChange(key, pendingChange{value, !wasDelayed && !pending})
+}
+
+// cancelDeletion cancels the delayed deletion of a key, and reports whether there was one.
+func (w *Writer) cancelDeletion(key string) bool {
+	_, isScheduled := w.deleteAtByKey[key]
+	_, isSuperseded := w.supersededByKey[key]
 	delete(w.deleteAtByKey, key)
-	w.queueChange(key, pendingChange{value, !released && !pending})
+	delete(w.supersededByKey, key)
+	return isScheduled || isSuperseded
 }
 
 // Delete removes a key.
@@ -170,19 +177,18 @@ func (w *Writer) DeleteAfterDelay(key string) {
 }
 
 // DeleteAfterCommit deletes a record that a change of the pending batch replaces, but only after that batch is on disk. A full
-// disk would otherwise commit the deletion alone. If the node stops in the meantime, the record stays in the storage.
-func (w *Writer) DeleteAfterCommit(key string) {
-	if w.pendingBatch.changes[key].isNewKey {
-		w.Delete(key)
+// disk would otherwise commit the deletion alone. Until then a rewrite includes the record, and it stays in the storage if the
+// node stops.
+func (w *Writer) DeleteAfterCommit(r Record) {
+	if w.pendingBatch.changes[r.Key].isNewKey {
+		w.Delete(r.Key)
 		return
 	}
-	w.lastDeleteMark--
-	mark := w.lastDeleteMark
-	w.deleteAtByKey[key] = mark
+	w.supersededByKey[r.Key] = &r
 	w.AfterCommit(func() {
-		if w.deleteAtByKey[key] == mark {
-			delete(w.deleteAtByKey, key)
-			w.Delete(key)
+		if w.supersededByKey[r.Key] == &r {
+			delete(w.supersededByKey, r.Key)
+			w.Delete(r.Key)
 		}
 	})
 }
@@ -306,6 +312,9 @@ func (w *Writer) takeBatch() *writeBatch {
 	b.clockRecord = clock
 	if b.isFullRewrite {
 		b.snapshot = w.host.Snapshot()
+		for _, r := range w.supersededByKey {
+			b.supersededRecords = append(b.supersededRecords, *r)
+		}
 		w.deleteAtByKey, w.delayedDeletes = map[string]int64{}, nil
 	}
 	w.submittedBatch, w.pendingBatch = b, writeBatch{}
@@ -342,7 +351,8 @@ func (b *writeBatch) write(s eventstore.Storage) {
 		b.changesBeforeSetAside = nil
 	}
 	if b.isFullRewrite {
-		b.err = s.Replace(SortByKey(append(b.snapshot(), b.clockRecord)), b.setsOldFileAside)
+		records := append(b.snapshot(), b.supersededRecords...)
+		b.err = s.Replace(SortByKey(append(records, b.clockRecord)), b.setsOldFileAside)
 	} else {
 		b.err = b.commit(s, b.changes)
 	}

@@ -115,6 +115,54 @@ func (d smallDisk) Replace(records []Record, setAside bool) error {
 	return refuseLarge(records, func() error { return d.MemoryStorage.Replace(records, setAside) })
 }
 
+// fullDisk applies only the deletions of a write, as package boltstore may on a full volume.
+type fullDisk struct{ *eventstore.MemoryStorage }
+
+func (d fullDisk) Commit(changes []Record) error {
+	d.MemoryStorage.Commit(slices.DeleteFunc(slices.Clone(changes), func(r Record) bool { return r.Value != "" }))
+	return errors.New("full")
+}
+
+func (d fullDisk) Replace(records []Record, _ bool) error {
+	var deletions []Record
+	for _, stored := range d.Records() {
+		if !slices.ContainsFunc(records, func(r Record) bool { return r.Key == stored.Key }) {
+			deletions = append(deletions, Record{Key: stored.Key})
+		}
+	}
+	return d.Commit(deletions)
+}
+
+func TestSupersededRecordStaysUntilItsReplacementIsCommitted(t *testing.T) {
+	for _, rewriteAt := range []string{"never", "before", "after"} {
+		h := newHost()
+		retry := Record{Key: "retry", Value: "event"}
+		h.put(retry.Key, retry.Value)
+		h.advance(time.Second, false)
+
+		h.storage = fullDisk{&h.disk}
+		if rewriteAt == "before" {
+			h.ScheduleRewrite(false)
+		}
+		h.memory.Commit([]Record{{Key: retry.Key}})
+		h.DeleteAfterCommit(retry)
+		h.put("original", "event")
+		if rewriteAt == "after" {
+			h.ScheduleRewrite(false)
+		}
+		h.advance(time.Minute, false)
+		if !slices.Contains(h.disk.Records(), retry) {
+			t.Errorf("rewrite %s: the full disk has lost the event: %v", rewriteAt, h.disk.Records())
+		}
+
+		h.storage = &h.disk
+		h.advance(time.Minute, false)
+		if !h.stored() {
+			t.Errorf("rewrite %s: the disk has %v and memory %v", rewriteAt, h.disk.Records(), h.memory.Records())
+		}
+	}
+}
+
 func TestFailedBatchDoesNotBlockItsDeletion(t *testing.T) {
 	for _, isRewrite := range []bool{false, true} {
 		h := newHost()
