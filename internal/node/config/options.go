@@ -152,7 +152,7 @@ var options = []option{
 		helpText: "minimum size of a message that is compressed without context",
 		set:      bytesOption(func(c *Config) *int { return &c.CompressThreshold }, 32, 16<<20)},
 	{key: "slow_consumer", valuePlaceholder: "POLICY", helpGroup: groupClients, defaultText: string(SlowConsumerDisconnect),
-		helpText: "action when a client reads too slowly and its outbox is full: disconnect (close the connection) or drop " +
+		helpText: "action when a client reads too slowly and its send queue is full: disconnect (close the connection) or drop " +
 			"(drop events and count them)",
 		set: func(c *Config, v string) error {
 			return setOneOf(&c.SlowConsumer, v, SlowConsumerDisconnect, SlowConsumerDrop)
@@ -317,7 +317,7 @@ var options = []option{
 			"and Unix sockets are exempt; 0 means unlimited",
 		set: intOption(func(c *Config) *int { return &c.Limits.FailedLogins }, 0, 1<<24)},
 	{key: "limits.outbox", valuePlaceholder: "BYTES", helpGroup: groupLimits, defaultText: "8MiB",
-		helpText: "maximum bytes queued for one client before the slow_consumer policy applies. An outbox that is at most " +
+		helpText: "maximum bytes queued for one client before the slow_consumer policy applies. A send queue that is at most " +
 			"a quarter full accepts one message of any size",
 		set: bytesOption(func(c *Config) *int { return &c.Limits.OutboxBytes }, 4<<10, 1<<30)},
 	{key: "limits.outbox_total", valuePlaceholder: "BYTES", helpGroup: groupLimits, defaultText: "1GiB, at most 1/4 of the memory limit",

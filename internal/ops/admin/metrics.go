@@ -199,7 +199,7 @@ var metrics = []metric{
 		"Messages to a client or node that this node dropped, by reason.",
 		labeledCountsCollector(func(c *Counters) []Count { return c.Dropped })},
 	{"kleeblatt_slow_consumers_closed_total", metricTypeCounter, "",
-		"Sessions closed because their outbox was full.",
+		"Sessions closed because their send queue was full.",
 		uintCollector(func(c *Counters) uint64 { return c.SlowClosed })},
 	{"kleeblatt_rate_pauses_total", metricTypeCounter, "",
 		"Times that this node paused reading from a session because it exceeded its rate limit.",

@@ -170,7 +170,7 @@ func describeSessionEnd(e *worker.End) (level slog.Level, message, reason string
 	case worker.EndAborted:
 		return slog.LevelInfo, "session ended: the client aborted it", ""
 	case worker.EndSlowConsumer:
-		return slog.LevelInfo, "session ended: the client reads too slowly and its outbox is full (limits.outbox)", ""
+		return slog.LevelInfo, "session ended: the client reads too slowly and its send queue is full (limits.outbox)", ""
 	case worker.EndKilled:
 		return slog.LevelInfo, "session ended: killed", e.Text
 	case worker.EndReloaded:

@@ -24,7 +24,7 @@ const (
 // diagnosisByMissCause has the diagnosis for each cause of a missed event. Each text is a format string that takes the time
 // since the miss.
 var diagnosisByMissCause = map[worker.MissCause]diagnosis{
-	worker.MissOutboxFull: {admin.VerdictSlow, "It is subscribed, but %s the node dropped an event because the client's outbox was full. " +
+	worker.MissOutboxFull: {admin.VerdictSlow, "It is subscribed, but %s the node dropped an event because the client's send queue was full. " +
 		"The topics of dropped events are not recorded. Make the client read faster, subscribe with x_newest, or raise limits.outbox."},
 	worker.MissExcludedByFilter: {admin.VerdictFiltered, "It is subscribed, but %s a publisher's exclude or eligible list left it out of an event of this topic. " +
 		"Check the options exclude, eligible and their _authid and _authrole forms in the publisher."},
@@ -84,7 +84,7 @@ func (x *workerInspection) diagnoseMissedEvents(d *worker.TopicDeliveryState) (a
 		}
 	}
 	if d.Slow {
-		all = append(all, diagnosis{admin.VerdictSlow, "It is not keeping up with its messages, so events wait in its outbox. " +
+		all = append(all, diagnosis{admin.VerdictSlow, "It is not keeping up with its messages, so events wait in its send queue. " +
 			"Check whether the client is blocked or its network is slow."})
 	}
 	if d.Resuming {
@@ -212,8 +212,8 @@ func (x *workerInspection) diagnoseEndedSession(e *worker.EndedSession) diagnosi
 	case e.Session == 0:
 		return diagnosis{admin.VerdictNotConnected, fmt.Sprintf("A login under this name failed %s: %s. Check the client's realm and credentials.", x.formatTimeAgo(e.At), reason)}
 	case e.Cause == worker.EndSlowConsumer:
-		return diagnosis{admin.VerdictSlow, "The node closed the session " + x.formatTimeAgo(e.At) + " because the client read too slowly and its outbox was full. " +
-			"The events in the outbox were discarded. Make the client read faster, subscribe with x_newest or x_keep, or raise limits.outbox."}
+		return diagnosis{admin.VerdictSlow, "The node closed the session " + x.formatTimeAgo(e.At) + " because the client read too slowly and its send queue was full. " +
+			"The events in that queue were discarded. Make the client read faster, subscribe with x_newest or x_keep, or raise limits.outbox."}
 	case e.Cause == worker.EndClientGoodbye, e.Cause == worker.EndAborted:
 		reason = "the client left"
 	case e.Cause == worker.EndKilled:

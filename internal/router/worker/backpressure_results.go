@@ -191,7 +191,7 @@ func (s *slowCallers) cancelIfResultRejected(token uint64) bool {
 	if c == nil || token != s.lastResultSendID || token != s.worker.stats.Sent {
 		return false
 	}
-	s.cancelCall(c, "was canceled because its progressive results have filled the caller's outbox (limits.outbox); read them faster, or request less")
+	s.cancelCall(c, "was canceled because its progressive results have filled the caller's send queue (limits.outbox); read them faster, or request less")
 	return true
 }
 
