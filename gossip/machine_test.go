@@ -709,9 +709,6 @@ func TestFailureReportWaitsForAReconnect(t *testing.T) {
 			s := newSolo(t)
 			s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
 			s.up("a", incarnation(1), 0)
-			hides := func(fx []Effect) bool {
-				return slices.ContainsFunc(fx, func(e Effect) bool { return e.Kind == FxHide })
-			}
 			if hides(s.step(inputs[0])) || hides(s.step(inputs[1])) || hides(s.after(200*time.Millisecond)) {
 				t.Fatal("the peer is hidden before its link can reconnect")
 			}
@@ -724,4 +721,38 @@ func TestFailureReportWaitsForAReconnect(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A restarted peer can link and crash again before SWIM has reported its new incarnation. SWIM then never reports its failure.
+func TestFailureReportOfAnEarlierIncarnationHidesAnUnreportedOne(t *testing.T) {
+	report := Input{Kind: InMember, Name: "a", Life: incarnation(1)}
+	restart := Input{Kind: InLink, Name: "a", Life: incarnation(2), Up: true}
+	restartReport := Input{Kind: InMember, Name: "a", Life: incarnation(2), Alive: true}
+	for name, c := range map[string]struct {
+		inputs   []Input
+		isHidden bool
+	}{
+		"report before the restart":   {[]Input{report, restart}, true},
+		"report after the restart":    {[]Input{restart, report}, true},
+		"no report":                   {[]Input{restart}, false},
+		"the restart is reported":     {[]Input{report, restart, restartReport}, false},
+		"the report follows that one": {[]Input{restart, restartReport, report}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSolo(t)
+			s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
+			s.up("a", incarnation(1), 0)
+			for _, in := range c.inputs {
+				s.step(in)
+			}
+			s.step(Input{Kind: InLinkSuspect, Name: "a"})
+			if isHidden := hides(s.after(time.Second)); isHidden != c.isHidden {
+				t.Errorf("hidden: %v", isHidden)
+			}
+		})
+	}
+}
+
+func hides(fx []Effect) bool {
+	return slices.ContainsFunc(fx, func(e Effect) bool { return e.Kind == FxHide })
 }

@@ -11,10 +11,11 @@ func (m *Machine) onMembershipChange(name string, incarnation Life, alive bool) 
 	if n == nil && alive {
 		n = m.getOrAddNode(name)
 	}
-	if n != nil && alive && n.isTombstoned(incarnation) {
-		m.stats.Obituaries++
+	if n == nil || incarnation.Epoch > maxEpoch {
+		return
 	}
-	if n == nil || n.isTombstoned(incarnation) || incarnation.Epoch > maxEpoch {
+	if n.isTombstoned(incarnation) {
+		m.onTombstonedMemberReport(n, incarnation, alive)
 		return
 	}
 	if n.incarnation.Less(incarnation) {
@@ -33,6 +34,17 @@ func (m *Machine) onMembershipChange(name string, incarnation Life, alive bool) 
 	}
 	m.maybeStopRouting(n)
 	m.maybeRequestChanges(n)
+}
+
+// onTombstonedMemberReport handles SWIM's report about an incarnation that has ended. After a failure SWIM no longer probes the
+// name. Until it reports a later incarnation as alive, it would not report that one's failure, so this report stands in for it.
+func (m *Machine) onTombstonedMemberReport(n *node, incarnation Life, alive bool) {
+	if alive {
+		m.stats.Obituaries++
+	} else if incarnation == n.incarnation || n.swimStatus != swimAlive {
+		n.swimStatus = swimFailed
+		m.maybeStopRouting(n)
+	}
 }
 
 func (m *Machine) onLinkUp(name string, incarnation Life, version uint64, protocol uint8, resumed bool) {
@@ -169,7 +181,11 @@ func (m *Machine) emitVersionReached(n *node) {
 func (m *Machine) switchToNewerIncarnation(n *node, incarnation Life) {
 	linked := n.hasLink
 	m.tombstoneIncarnation(n)
-	n.incarnation, n.shutdownAnnounced, n.swimStatus = incarnation, false, swimUnknown
+	n.incarnation = incarnation
+	n.shutdownAnnounced = false
+	if n.swimStatus == swimAlive {
+		n.swimStatus = swimUnknown
+	}
 	n.set = m.cfg.newSet(incarnation)
 	n.routingStoppedAt = m.now
 	m.setPeerState(n, Hidden)

@@ -29,7 +29,7 @@ type swimStatus uint8
 const (
 	swimUnknown swimStatus = iota // SWIM has not reported this incarnation
 	swimAlive                     // SWIM considers the incarnation alive or suspect
-	swimFailed                    // SWIM no longer considers the incarnation a member
+	swimFailed                    // SWIM has reported the failure of this incarnation, or of an earlier one and nothing since
 )
 
 // node holds the local state for one peer: its membership, its link and the replica of its set.
