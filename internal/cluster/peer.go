@@ -47,6 +47,9 @@ type Member struct {
 	clockAndSettings     peerClockAndSettings
 
 	clockOffset clockOffsetRange
+	// leavingIncarnation is the incarnation that has announced its shutdown. Gossip does not report the end of one that it
+	// has never routed to, so a flag would outlast it.
+	leavingIncarnation gossip.Life
 }
 
 // Link returns the link to the peer.
@@ -57,7 +60,7 @@ func (m *Member) Info() peer.Info {
 	p := peer.Info{
 		Name: m.name, Slot: m.slot, Life: m.incarnation(), State: m.state, Link: "none", Alive: m.isAlive, CutOff: m.isPartitioned,
 		Refusing: m.link.Refusing(), Unrouted: m.hiddenState.isUnrouted, HiddenAt: m.hiddenState.hiddenAt, Directory: m.directoryMode,
-		LinkProtocol: m.link.Protocol(), Zone: m.zone, IgnoresZones: !m.knowsZones,
+		LinkProtocol: m.link.Protocol(), Zone: m.zone, IgnoresZones: !m.knowsZones, Leaving: m.isLeaving(),
 	}
 	if m.link.State() == link.Up {
 		p.Link, _ = m.link.Path()
@@ -75,6 +78,11 @@ func (m *Member) Absent() bool {
 func (m *Member) incarnation() gossip.Life { return gossip.Life(m.link.Life()) }
 
 func (m *Member) isRoutable() bool { return m.state == gossip.Reachable || m.state == gossip.Suspect }
+
+// isLeaving reports whether the peer has announced that it is about to shut down.
+func (m *Member) isLeaving() bool {
+	return !m.leavingIncarnation.IsZero() && m.leavingIncarnation == m.incarnation()
+}
 
 // isConfirmedDead reports whether the peer's machine refuses connections and SWIM has declared the peer dead.
 func (m *Member) isConfirmedDead() bool { return m.link.Refusing() && !m.isAlive }
@@ -212,7 +220,8 @@ func (m *Member) endSessions() {
 	c.directory.Gone(m.slot)
 	c.retainTestaments(max(m.link.HeardAt()-1, 0), c.directory.TakeUnretained()...) // minus 1, so that an event from the same instant counts as newer than the testament
 	c.retention.Left(m.slot, c.Now())
-	c.handover.ForgetPeer(m.name, uint8(m.slot))
+	c.handover.ForgetPeer(m.name)
+	m.leavingIncarnation = gossip.Life{}
 }
 
 func (m *Member) setPartitioned(partitioned bool) {

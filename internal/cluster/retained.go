@@ -141,7 +141,7 @@ func (c *Cluster) tickRetention(now int64) {
 
 // canBeReplica reports whether the peer can own retained events and be a replica of histories.
 func (m *Member) canBeReplica() bool {
-	return m.isRoutable() && !m.cluster.handover.IsPeerLeaving(uint8(m.slot))
+	return m.isRoutable() && !m.isLeaving()
 }
 
 // handoverHost adapts a Cluster to handover.Host.

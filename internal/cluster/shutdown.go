@@ -36,7 +36,7 @@ func (c *Cluster) Leave(timeout time.Duration, done func()) {
 
 func (c *Cluster) serveLeavingRequest(from string, _ []byte, respond func([]byte, bool)) {
 	m := c.Member(from)
-	c.handover.MarkPeerLeaving(uint8(m.slot))
+	m.leavingIncarnation = m.incarnation()
 	if c.host.IsShuttingDown() {
 		respond([]byte(responseAlsoLeaving), true)
 		return

@@ -122,7 +122,7 @@ func (d *shutdownHandover) awaitsUnreachableSuccessor() bool {
 		return false
 	}
 	for m := range c.Members {
-		if m.isAlive && !m.isRoutable() && m.state != gossip.Buried && !m.link.Refusing() && !c.handover.IsPeerLeaving(uint8(m.slot)) {
+		if m.isAlive && !m.isRoutable() && m.state != gossip.Buried && !m.link.Refusing() && !m.isLeaving() {
 			return true
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/simnode"
+	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/wamp"
@@ -118,5 +119,39 @@ func TestUnfinishedHandoverIsAnErrorOnlyIfEventsAreLost(t *testing.T) {
 				t.Errorf("%s, %+v: the error is %v", kind, c, err)
 			}
 		}
+	}
+}
+
+// a announces its shutdown and exits before b has fetched its routing table. That must not exclude its next incarnation.
+func TestNodeThatLeftBeforeItWasRoutedToBecomesAReplicaAgain(t *testing.T) {
+	t.Parallel()
+	w := newHandoverWorld(t, "per topic", true, link.ProtocolMax)
+	a := w.node("a")
+	subscriber := w.Join(w.running["a"], "realm1")
+	for i := range 5000 { // b needs several round trips for these
+		subscriber.Must("[33,", `[32,%d,{},"topic.%d.%s"]`, i+1, i, strings.Repeat("x", 900))
+	}
+	w.boot("b")
+	w.until("a routes to b", func() bool { return a.Member("b") != nil && a.Member("b").Info().Routed() })
+	a.Later(0, func() { a.Cluster().Leave(time.Second, func() {}) })
+	w.until("b has the announcement", func() bool { return w.node("b").Member("a").Info().Leaving })
+	if err := w.retire("a"); err != nil {
+		t.Fatal(err)
+	}
+	w.until("b knows of the shutdown", func() bool {
+		if w.node("b").Member("a").Info().Routed() {
+			t.Fatal("b routes to a, so the test does not cover its case")
+		}
+		return w.node("b").Member("a").State() == gossip.Buried
+	})
+	w.crash("a")
+	w.Latency = 0
+	w.start("a")
+	w.Advance(time.Minute)
+	before := w.events("a")
+	w.publish("b", "realm1", "", "log", strings.Repeat("x", 100_000), strings.Repeat("y", 100_000))
+	w.Advance(time.Second)
+	if w.events("a") == before {
+		t.Errorf("b has %d events, and a still has %d", w.events("b"), before)
 	}
 }

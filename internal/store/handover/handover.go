@@ -45,9 +45,8 @@ type Config struct {
 
 // Handover is one node's side of the protocol.
 type Handover struct {
-	config       Config
-	host         Host
-	leavingPeers broker.NodeSet // the peers that have announced their shutdown
+	config Config
+	host   Host
 
 	isComplete bool
 	// The remaining fields are used until the handover is complete.
@@ -79,17 +78,8 @@ func (h *Handover) MarkSynced(owner tables.Incarnation) {
 	}
 }
 
-// MarkPeerLeaving records that a peer is about to shut down.
-func (h *Handover) MarkPeerLeaving(slot uint8) { h.leavingPeers.Add(slot) }
-
-// IsPeerLeaving reports whether a peer is about to shut down.
-func (h *Handover) IsPeerLeaving(slot uint8) bool { return h.leavingPeers.Has(slot) }
-
 // ForgetPeer records that a peer's incarnation has ended.
-func (h *Handover) ForgetPeer(name string, slot uint8) {
-	delete(h.respondedAt, name)
-	h.leavingPeers.Remove(slot)
-}
+func (h *Handover) ForgetPeer(name string) { delete(h.respondedAt, name) }
 
 // IsComplete reports whether every reachable peer has responded, and the caller has no other pending work. Once true, the
 // result stays true and no further requests are sent, because a late response could contain the handoff state of nodes
@@ -235,7 +225,7 @@ func (h *Handover) eachHandoffItem(f func(*tables.HandoffItem)) {
 	now := h.host.Now()
 	var present broker.NodeSet
 	for p := range h.host.Peers {
-		if p.State == gossip.Reachable && !h.IsPeerLeaving(uint8(p.Slot)) {
+		if p.State == gossip.Reachable && !p.Leaving {
 			present.Add(uint8(p.Slot))
 			continue
 		}
