@@ -368,6 +368,7 @@ func (r *historyScenario) shutDownGracefully(h *historyHost, timeout time.Durati
 func (p *process) drainWithin(timeout time.Duration, beforeRetiring func()) {
 	w := p.site.world
 	handedOver, deadline := false, w.now+int64(timeout)
+	isFinishing := false
 	p.simNode.SetLeaving()
 	p.simNode.Later(0, func() { p.simNode.Cluster().Leave(cluster.HandoverTimeout, func() { handedOver = true }) })
 	var await func()
@@ -376,6 +377,11 @@ func (p *process) drainWithin(timeout time.Duration, beforeRetiring func()) {
 		case p.hasExited:
 		case w.now < deadline && (!handedOver || p.hasClients()):
 			w.scheduleAfter(10*time.Millisecond, await)
+		case w.now < deadline && !isFinishing:
+			isFinishing = true
+			handedOver = false
+			p.simNode.Later(0, func() { p.simNode.Cluster().FinishHandover(func() { handedOver = true }) })
+			w.scheduleAfter(time.Millisecond, await)
 		default:
 			p.isShuttingDown = true // from now on, the membership protocol does not announce this node to nodes that join
 			beforeRetiring()

@@ -6,8 +6,8 @@ import (
 	"kleeblatt/gossip"
 )
 
-// A graceful shutdown has three steps. The node calls Leave while it still serves clients, calls Seal when the clients
-// have disconnected, and exits once Retired returns true.
+// In a graceful shutdown, the node calls Leave while it still serves clients. When the clients have disconnected, it calls
+// FinishHandover and then Seal. It exits once Retired returns true.
 
 // FinalReplicationTimeout is the longest time that a node that is shutting down waits for its replicas to confirm its last events.
 const FinalReplicationTimeout = time.Second
@@ -34,6 +34,17 @@ func (c *Cluster) Leave(timeout time.Duration, done func()) {
 	c.shutdownHandover.begin(c, timeout, done)
 }
 
+// FinishHandover calls done when the peers also have the history events that clients have published since the wait of Leave
+// ended. It has the timeout of Leave, and calls done at once if that wait has not succeeded.
+func (c *Cluster) FinishHandover(done func()) {
+	d := &c.shutdownHandover
+	if !d.hasSucceeded || c.topicHistories.AllEventsReplicated() {
+		done()
+		return
+	}
+	d.wait(done)
+}
+
 func (c *Cluster) serveLeavingRequest(from string, _ []byte, respond func([]byte, bool)) {
 	m := c.Member(from)
 	m.leavingIncarnation = m.incarnation()
@@ -47,8 +58,7 @@ func (c *Cluster) serveLeavingRequest(from string, _ []byte, respond func([]byte
 	c.histories.replicas.TakeOverFromPeer(from, func() { respond(nil, true) })
 }
 
-// Seal is the second step of a graceful shutdown. It stops publishing, and calls Retire once the replicas have
-// confirmed this node's last events or the timeout has passed.
+// Seal stops publishing, and calls Retire once the replicas have confirmed this node's last events or the timeout has passed.
 func (c *Cluster) Seal(timeout time.Duration) {
 	c.mesh.StopDetaching() // the workers' last frames must be on the link before its goodbye message
 	c.finalReplication = finalReplicationWait{deadline: c.Now() + max(int64(timeout), 1), pendingWorkers: c.workerCount}

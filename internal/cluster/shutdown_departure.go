@@ -26,9 +26,10 @@ const (
 // shutdownHandover is the state of a node that is shutting down, and waits for its peers to take over its histories and
 // retained events.
 type shutdownHandover struct {
-	cluster  *Cluster
-	hasBegun bool
-	onDone   func() // called when the wait ends; nil while the node is not waiting
+	cluster      *Cluster
+	hasBegun     bool
+	onDone       func() // called when the wait ends; nil while the node is not waiting
+	hasSucceeded bool   // the latest wait has ended before its timeout
 
 	timeout             int64
 	deadline            int64
@@ -54,9 +55,16 @@ const (
 )
 
 func (d *shutdownHandover) begin(c *Cluster, timeout time.Duration, done func()) {
-	*d = shutdownHandover{cluster: c, hasBegun: true, onDone: done, timeout: int64(timeout), takeOverStates: map[string]takeOverState{}, confirmedHistories: map[string]bool{}}
-	d.deadline = c.Now() + d.timeout
-	d.tick(c.Now())
+	*d = shutdownHandover{cluster: c, hasBegun: true, timeout: int64(timeout), takeOverStates: map[string]takeOverState{}, confirmedHistories: map[string]bool{}}
+	d.wait(done)
+}
+
+// wait calls done when the handover is finished, or has made no progress for the timeout.
+func (d *shutdownHandover) wait(done func()) {
+	now := d.cluster.Now()
+	d.onDone = done
+	d.deadline = now + d.timeout
+	d.tick(now)
 }
 
 func (d *shutdownHandover) requestTakeOver(m *Member) {
@@ -150,6 +158,7 @@ func (d *shutdownHandover) tick(now int64) {
 		done := d.onDone
 		d.onDone = nil
 		d.deadline = 0
+		d.hasSucceeded = isFinished
 		done()
 	}
 }

@@ -105,6 +105,23 @@ func TestLeavingNodeWaitsWhileTheHandoverProgresses(t *testing.T) {
 	}
 }
 
+func TestLeavingNodeWaitsForEventsPublishedAfterTheHandover(t *testing.T) {
+	t.Parallel()
+	w := newHandoverWorld(t, "per topic", false, link.ProtocolMax)
+	w.link()
+	a, isDone := w.node("a"), false
+	publisher := w.Join(w.running["a"], "realm1")
+	a.Later(0, func() { a.Cluster().Leave(cluster.HandoverTimeout, func() { isDone = true }) })
+	w.until("the histories are handed over", func() bool { return isDone })
+	publisher.Request(`[16,1,{},"log",[%q]]`, strings.Repeat("x", 120_000))
+	isDone = false
+	a.Later(0, func() { a.Cluster().FinishHandover(func() { isDone = true }) })
+	w.until("the last event is handed over", func() bool { return isDone })
+	if got, err := w.events("b"), w.retire("a"); got != largeEvents+1 || err != nil {
+		t.Errorf("%d of %d events were handed over: %v", got, largeEvents+1, err)
+	}
+}
+
 func TestUnfinishedHandoverIsAnErrorOnlyIfEventsAreLost(t *testing.T) {
 	t.Parallel()
 	for kind := range slowHistories {

@@ -85,6 +85,11 @@ func (n *Node) Drain() {
 		// wait for one more loop iteration, so that the worker's frames for other nodes have reached the cluster loop
 		h.runAndWait(func() {})
 	}
+	lastEventsHandedOver := make(chan struct{})
+	n.clusterExecutor.runAndWait(func() {
+		n.cluster.FinishHandover(func() { close(lastEventsHandedOver) })
+	})
+	n.waitUntil(callsDeadline, func() bool { return isClosed(lastEventsHandedOver) })
 	n.clusterExecutor.runAndWait(func() {
 		n.cluster.Seal(min(time.Until(deadline.Add(-linkFlushMargin))/2, cluster.FinalReplicationTimeout))
 	})
