@@ -45,9 +45,10 @@ type historyScenario struct {
 	historyBudgetBytes   int // each node's memory limit for histories, in bytes; 0 selects the default
 	hosts                []*historyHost
 
-	skewedHost     *historyHost  // the one host whose clock may go wrong, or nil
-	clockSkew      time.Duration // the error of skewedHost's clock while it is wrong
-	clockWasSkewed bool          // skewedHost's clock has been wrong at some time
+	skewedHost       *historyHost  // the one host whose clock may go wrong, or nil
+	clockSkew        time.Duration // the error of skewedHost's clock while it is wrong
+	clockWasSkewed   bool          // skewedHost's clock has been wrong at some time
+	clocksComparedAt int64         // when compareClocks last ran
 
 	activePartitions, activeSlowLinks int // the number of partitions and pauses in progress, and the number of slow links
 
@@ -589,6 +590,7 @@ func (r *historyScenario) pollCluster() {
 	w := r.world
 	w.scheduleAfter(clusterPollInterval, r.pollCluster)
 	r.recordActiveFaults()
+	r.compareClocks()
 	for _, h := range r.hosts {
 		h.lacksWitness = r.isDurable && h.isDown() && h.startCount > 0 && h.witnesses&r.hostsWhere((*historyHost).isRunning) == 0
 		if h.isAwaitedByReads() || h.isRunning() && !h.process.hasReachedPeer && w.now-h.process.startedAt > int64(time.Second) {
@@ -604,6 +606,15 @@ func (r *historyScenario) pollCluster() {
 	}
 	if r.isRepairComplete() {
 		r.checkCopiesRepaired()
+	}
+}
+
+// compareClocks makes the node with the wrong clock read its peers' clocks again, as telemetry.Monitor does in a real node.
+func (r *historyScenario) compareClocks() {
+	if h := r.skewedHost; r.clockWasSkewed && h.isRunning() && r.world.now-r.clocksComparedAt >= int64(10*time.Second) {
+		r.clocksComparedAt = r.world.now
+		n := h.process.simNode
+		n.Later(0, func() { n.Cluster().CompareSettings(false) })
 	}
 }
 
