@@ -1,13 +1,10 @@
 package compare
 
 import (
-	"cmp"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -62,9 +59,8 @@ func publishedBlocks(t *testing.T) map[string]string {
 			t.Fatalf("part %s is not a full-size run of a commit without changes: %+v", p.name, j.conditions)
 		}
 		contents[p.name] = p.table(j.results)
-		if p.name == connectionsName { // the page states the conditions of this part separately
-			connections, contents["connections-conditions"] = j.results, j.summary()+loadNote(j)
-			continue
+		if p.name == connectionsName {
+			connections = j.results
 		}
 		if all.results != nil && j.conditions != all.conditions {
 			t.Fatalf("part %s was measured under other conditions:\n%+v\n%+v", p.name, j.conditions, all.conditions)
@@ -77,15 +73,6 @@ func publishedBlocks(t *testing.T) map[string]string {
 		}
 	}
 	return contents
-}
-
-// loadNote returns a warning if other programs have competed for the CPUs during a part, and otherwise "".
-func loadNote(j *journal) string {
-	load := slices.MaxFunc(j.results, func(a, b Result) int { return cmp.Compare(a.Load, b.Load) }).Load
-	if load <= 2*float64(j.Machine.Processors) {
-		return ""
-	}
-	return fmt.Sprintf("The load average reached %.0f, so other programs may have raised the latencies.\n", load)
 }
 
 // headline returns the medians of kleeblatt, Bun and NATS for the main workloads. Bun runs only the first.
