@@ -37,10 +37,14 @@ func (m *Machine) onMembershipChange(name string, incarnation Life, alive bool) 
 }
 
 // onTombstonedMemberReport handles SWIM's report about an incarnation that has ended. After a failure SWIM no longer probes the
-// name. Until it reports a later incarnation as alive, it would not report that one's failure, so this report stands in for it.
+// name, and would not report the failure of a later incarnation. The report therefore applies until SWIM reports the name as
+// alive again, with any incarnation.
 func (m *Machine) onTombstonedMemberReport(n *node, incarnation Life, alive bool) {
 	if alive {
 		m.stats.Obituaries++
+		if n.swimStatus == swimFailed {
+			n.swimStatus = swimUnknown
+		}
 	} else if incarnation == n.incarnation || n.swimStatus != swimAlive {
 		n.swimStatus = swimFailed
 		m.maybeStopRouting(n)

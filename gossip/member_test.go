@@ -35,6 +35,8 @@ func TestFailureReportOfAnEarlierIncarnationHidesAnUnreportedOne(t *testing.T) {
 	report := Input{Kind: InMember, Name: "a", Life: incarnation(1)}
 	restart := Input{Kind: InLink, Name: "a", Life: incarnation(2), Up: true}
 	restartReport := Input{Kind: InMember, Name: "a", Life: incarnation(2), Alive: true}
+	// A peer that restarts with an earlier clock first appears with an outdated incarnation.
+	outdatedReport := Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true}
 	for name, c := range map[string]struct {
 		inputs   []Input
 		isHidden bool
@@ -44,6 +46,8 @@ func TestFailureReportOfAnEarlierIncarnationHidesAnUnreportedOne(t *testing.T) {
 		"no report":                   {[]Input{restart}, false},
 		"the restart is reported":     {[]Input{report, restart, restartReport}, false},
 		"the report follows that one": {[]Input{restart, restartReport, report}, false},
+		"the name is alive again":     {[]Input{report, restart, outdatedReport}, false},
+		"the name fails again":        {[]Input{report, restart, outdatedReport, report}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSolo(t)
