@@ -40,7 +40,10 @@ type SessionReader struct {
 	positionSchedule
 }
 
-type subscription struct{ id, key uint64 }
+type subscription struct {
+	id, key        uint64
+	addedAtVersion uint64 // the SessionReader.subscriptionsVersion that first included the subscription
+}
 
 // sourceCursor is a reader's progress in a source that it does not receive live.
 type sourceCursor struct {
@@ -55,6 +58,9 @@ type sourceCursor struct {
 	// Subtracting it from publicationNumber gives the number at which the source itself last confirmed the subscriptions.
 	// The distinction matters because reading from a replica does not renew the subscriptions at the source.
 	numbersReadFromReplicas uint64
+	// confirmedVersion limits startIsUnconfirmed to the subscriptions that were added after this
+	// SessionReader.subscriptionsVersion. Positions do not store it, so it is 0 after a resume.
+	confirmedVersion uint64
 
 	// sourceHasEnded and endedAt record whether and when the source's node ended, according to the client's position. They are
 	// used only while the source's node is unknown here.
@@ -89,6 +95,14 @@ func (c *sourceCursor) advanceTo(to uint64, fromSource bool) {
 		c.numbersReadFromReplicas += to - c.publicationNumber
 	}
 	c.publicationNumber = max(c.publicationNumber, to)
+}
+
+// markLatestSubscriptionUnconfirmed records that the source may not know of the subscription that the reader has just added.
+func (c *sourceCursor) markLatestSubscriptionUnconfirmed() {
+	if !c.startIsUnconfirmed {
+		c.confirmedVersion = c.reader.subscriptionsVersion - 1
+	}
+	c.startIsUnconfirmed = true
 }
 
 func (c *sourceCursor) setSkipUpTo(id, number uint64) {
@@ -195,8 +209,8 @@ func (r *SessionReader) startReadingNode(o *sourceNode) {
 
 func (r *SessionReader) appendSubscription(id, key uint64) {
 	r.subscriptionIndexByID[id] = len(r.subscriptions)
-	r.subscriptions = append(r.subscriptions, subscription{id, key})
 	r.subscriptionsVersion++
+	r.subscriptions = append(r.subscriptions, subscription{id, key, r.subscriptionsVersion})
 }
 
 // AddSubscription starts a subscription at the latest publication of every source. ticket is the serial from a
@@ -224,7 +238,8 @@ func (r *SessionReader) AddSubscription(now int64, id, key uint64, ticket Confir
 			c.setSkipUpTo(id, skipUntilSourceResponds)
 		}
 		if !f.hasEnded() && !f.hasConfirmed(ticket) {
-			c.startIsUnconfirmed, c.unbufferedGapReported = true, false
+			c.markLatestSubscriptionUnconfirmed()
+			c.unbufferedGapReported = false
 			if c.outageReported { // the earlier gap notice did not cover this subscription
 				c.outageReported = false
 				s.enqueueCursor(c)
@@ -236,7 +251,8 @@ func (r *SessionReader) AddSubscription(now int64, id, key uint64, ticket Confir
 			c.setSkipUpTo(id, skipUntilSourceResponds)
 		}
 		if !c.sourceHasEnded { // send another gap notice for the new subscription, after its SUBSCRIBED
-			c.startIsUnconfirmed, c.outageReported = true, false
+			c.markLatestSubscriptionUnconfirmed()
+			c.outageReported = false
 			s.scheduleReaderCheck(r, now+millisecond)
 		}
 	}
@@ -375,7 +391,9 @@ func (r *SessionReader) skipLostEvents(c *sourceCursor, p *fetchResponsePage, re
 	for i, sub := range r.subscriptions {
 		if fromSource && c.skipUpTo[sub.id] == skipUntilSourceResponds {
 			delete(c.skipUpTo, sub.id)
-			losses, c.startIsUnconfirmed = append(losses, lostEventsOfBuffer{i, timedPublicationNumber{number: p.latestNumber}}), true
+			losses = append(losses, lostEventsOfBuffer{i, timedPublicationNumber{number: p.latestNumber}})
+			c.startIsUnconfirmed = true
+			c.confirmedVersion = min(c.confirmedVersion, sub.addedAtVersion-1)
 		}
 	}
 	if len(losses) == 0 && !mayHaveMissedEvents {
@@ -393,9 +411,13 @@ func (r *SessionReader) skipLostEvents(c *sourceCursor, p *fetchResponsePage, re
 		r.addGapToAll(reason, c.nodeName())
 	}
 	for _, l := range losses {
-		id := r.subscriptions[l.subscriptionIndex].id
-		c.setSkipUpTo(id, l.number)
-		r.addGap(reason, c.nodeName(), id)
+		sub := r.subscriptions[l.subscriptionIndex]
+		c.setSkipUpTo(sub.id, l.number)
+		if !mayHaveMissedEvents && sub.addedAtVersion <= c.confirmedVersion {
+			r.addGap(GapEvicted, c.nodeName(), sub.id)
+		} else {
+			r.addGap(reason, c.nodeName(), sub.id)
+		}
 	}
 	r.sendPosition()
 	return !r.isClosed

@@ -382,3 +382,21 @@ func TestSubscriptionThatThePositionLacksGetsNoDuplicates(t *testing.T) {
 		}
 	}
 }
+
+// A new subscription makes the session read all its subscriptions from the replay buffers until the source has confirmed it.
+func TestLossOfAnEstablishedSubscriptionIsAnEvictionWhileAnotherOneStarts(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub, pub := w.subscriber("b", "t"), w.session("a", 0)
+	pub.publish("t", 1)
+	w.Hold("b", "a")
+	sub.subscribe("u", true)
+	for n := 2; n <= 8; n++ { // more than a replay buffer holds
+		pub.emit("t", n, 200<<10)
+	}
+	w.Release("b", "a")
+	w.Advance(10 * time.Second)
+	if !slices.Contains(sub.gaps, "evicted a t") || slices.Contains(sub.gaps, "no_start a t") {
+		t.Errorf("events %q, gaps %q", sub.events, sub.gaps)
+	}
+}
