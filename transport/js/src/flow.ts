@@ -13,9 +13,9 @@ const windowGrowth = 8;
 /** The lowest speed for which an announced response gets time. */
 const slowBytesPerMs = 4;
 
-/** Returns the window of a line that has transferred these bytes since the given time. */
-export function nextWindow(bytes: number, since: number): number {
-  const factor = Math.min(windowTime / (performance.now() - since), windowGrowth);
+/** Returns the window of a line that has transferred these bytes since the given time. It lasts for `time` milliseconds. */
+export function nextWindow(bytes: number, since: number, time = windowTime): number {
+  const factor = Math.min(time / (performance.now() - since), windowGrowth);
   return Math.ceil(Math.max(Math.min(bytes * factor, maxWindowBytes), minWindowBytes));
 }
 

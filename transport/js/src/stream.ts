@@ -14,6 +14,8 @@ import {StepSender} from "./step.ts";
 /** A reader holds this many bytes, or bufferGrowth times those that the application has taken. */
 const initialBufferBytes = 256 << 10;
 const bufferGrowth = 8;
+/** More than the items of this many round trips would hardly use the line better, but cost time in the garbage collector. */
+const bufferedRoundTrips = 10;
 
 interface Address {
   procedure: string;
@@ -86,6 +88,9 @@ export class Run implements api.Run {
   /** The time of the latest read, and the bytes that it has received. They give the rate of the run. */
   #readAt = 0;
   #readBytes = 0;
+  /** The duration of the open. It describes the path to the callee only on the connection of the first read. */
+  #roundTrip = Infinity;
+  #firstConnection?: Connection;
   /** The number of the next item that the reader needs from the callee. */
   #nextNumber: number;
   #outcome?: {value: unknown} | {error: unknown};
@@ -116,9 +121,11 @@ export class Run implements api.Run {
     streams.active.add(this);
     this.#signal = signal;
     this.#removeSignalListener = onAbort(signal, () => this.fail(signal!.reason));
+    const openedAt = performance.now();
     this.handle = open(this.#steps, this.#controller.signal).then((opened) => {
       if (!address && this.#controller.signal.aborted) throw this.#controller.signal.reason;
       this.#address = opened;
+      if (!address) this.#roundTrip = performance.now() - openedAt;
       this.#read();
       return `${opened.procedure} ${opened.name} ${opened.id}`;
     });
@@ -229,10 +236,14 @@ export class Run implements api.Run {
     const {signal} = this.#controller;
     // The value of #readBytes at which the next confirmation is due.
     let confirmAt = Infinity;
-    const message = ({flow}: Connection) => {
-      const limit = Math.min(Math.max(initialBufferBytes, bufferGrowth * this.#takenBytes), this.#streams.shareBytes);
+    const message = (connection: Connection) => {
+      this.#firstConnection ??= connection;
+      if (connection !== this.#firstConnection) this.#roundTrip = Infinity;
+      const usefulBytes = nextWindow(this.#readBytes, this.#readAt, bufferedRoundTrips * this.#roundTrip);
+      const grownBytes = Math.min(bufferGrowth * this.#takenBytes, usefulBytes);
+      const limit = Math.min(Math.max(initialBufferBytes, grownBytes), this.#streams.shareBytes);
       const bytes = Math.min(nextWindow(this.#readBytes, this.#readAt), Math.max(limit - this.#unconsumedBytes, 0));
-      const isPaced = flow.hasFreeTurn;
+      const isPaced = connection.flow.hasFreeTurn;
       this.#readAt = performance.now();
       this.#readBytes = 0;
       confirmAt = isPaced && bytes > 2 * confirmBytes ? confirmBytes : Infinity;
