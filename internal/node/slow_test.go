@@ -268,7 +268,13 @@ func TestP31_StuckCallee(t *testing.T) {
 			if s := stats(cluster); s.SlowClosed != 1 {
 				t.Errorf("%d sessions were closed", s.SlowClosed)
 			}
-			if s := stats(nodes[0]); at.node == 0 && s.Pauses > 1 { // across nodes, a full link can also cause pauses
+			// A client that has read a little pauses its senders again when its send queue is nearly full. Without the TCP
+			// statistics of Linux, the bytes that the kernels have accepted count as read.
+			maxPauses := uint64(1)
+			if !platform.HasLinuxCode {
+				maxPauses = 2
+			}
+			if s := stats(nodes[0]); at.node == 0 && s.Pauses > maxPauses { // across nodes, a full link can also cause pauses
 				t.Errorf("%d pauses", s.Pauses)
 			}
 		})
