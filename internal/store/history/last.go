@@ -10,106 +10,6 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// LiveEventBuffer collects the live publications to one topic that reach a worker while the topic's history is being fetched. All
-// calls that wait for that topic share it.
-type LiveEventBuffer struct {
-	records  []wire.HistoryRecord
-	arrivals []liveArrival // one for each record
-
-	bytes                  int // the size of all records
-	retryCount, retryBytes int // the number and size of the records that are retries
-	droppedCount           int // how many of the oldest records were dropped because of the limits
-	// lastDroppedByStream holds the highest number among the dropped records of up to maxDroppedStreams x_once streams.
-	lastDroppedByStream map[uint64]uint64
-}
-
-const maxDroppedStreams = 256
-
-// liveArrival describes how a record of a LiveEventBuffer arrived.
-type liveArrival struct {
-	// firstUnconfirmedSerial is the serial of the first eventstore.Store.RequestConfirmations call that the record's
-	// source had not confirmed.
-	firstUnconfirmedSerial eventstore.ConfirmationSerial
-	isRetry                bool // the buffer already had a copy of this x_once publication
-}
-
-// retryAllowanceFactor is the room that a LiveEventBuffer has for retries, as a multiple of the history's limits.
-const retryAllowanceFactor = 3
-
-// NextIndex returns the index that the next publication will have, counting dropped ones. Pass it to MergeWithStored.
-func (t *LiveEventBuffer) NextIndex() int { return t.droppedCount + len(t.records) }
-
-// Add appends a publication. The time at is in Unix milliseconds. pending is the result of
-// eventstore.Store.FirstUnconfirmedSerial for the publication's source.
-func (t *LiveEventBuffer) Add(at int64, f *wire.Frame, pending eventstore.ConfirmationSerial, limits route.TopicLimits) {
-	frame := AppendRecordFrame(nil, f)
-	if !limits.Fits(len(frame)) {
-		return
-	}
-	key := f.Key()
-	isRetry := key.Stream != 0 && slices.ContainsFunc(t.records, func(r wire.HistoryRecord) bool { return r.Key == key })
-	if !isRetry && t.hasDropped(key) {
-		return
-	}
-	t.records = append(t.records, wire.HistoryRecord{At: at, ID: f.ID, Key: key, Frame: wamp.UnsafeString(frame)})
-	t.arrivals = append(t.arrivals, liveArrival{firstUnconfirmedSerial: pending, isRetry: isRetry})
-	t.bytes += len(frame)
-	if isRetry {
-		t.retryCount++
-		t.retryBytes += len(frame)
-	}
-	for t.exceedsLimits(limits) {
-		t.dropOldest()
-	}
-}
-
-// exceedsLimits reports whether the buffer has to drop a record. Retries are counted separately, because the history
-// stores a publication only once, so they displace none of its events.
-func (t *LiveEventBuffer) exceedsLimits(limits route.TopicLimits) bool {
-	tooManyEvents := len(t.records)-t.retryCount > limits.Events || t.bytes-t.retryBytes > limits.Bytes
-	tooManyRetries := t.retryCount > retryAllowanceFactor*limits.Events || t.retryBytes/retryAllowanceFactor > limits.Bytes
-	return tooManyEvents || tooManyRetries
-}
-
-func (t *LiveEventBuffer) dropOldest() {
-	size := len(t.records[0].Frame)
-	t.bytes -= size
-	if t.arrivals[0].isRetry {
-		t.retryCount--
-		t.retryBytes -= size
-	}
-	t.rememberDropped(t.records[0].Key)
-	t.records[0] = wire.HistoryRecord{}
-	t.records = t.records[1:]
-	t.arrivals = t.arrivals[1:]
-	t.droppedCount++
-}
-
-// hasDropped reports whether an x_once publication, or a later one of its stream, has left the buffer. Any further copy is
-// a late one.
-func (t *LiveEventBuffer) hasDropped(k wire.PublicationKey) bool {
-	return k.Stream != 0 && k.N <= t.lastDroppedByStream[k.Stream]
-}
-
-func (t *LiveEventBuffer) rememberDropped(k wire.PublicationKey) {
-	last, known := t.lastDroppedByStream[k.Stream]
-	if k.Stream == 0 || !known && len(t.lastDroppedByStream) >= maxDroppedStreams {
-		return
-	}
-	if t.lastDroppedByStream == nil {
-		t.lastDroppedByStream = map[uint64]uint64{}
-	}
-	t.lastDroppedByStream[k.Stream] = max(last, k.N)
-}
-
-// displacesHistory reports whether the live publications since startIndex exceed the history's limits, so that they
-// replace all stored events. It returns false if one of them arrived before its source had confirmed the subscription,
-// whose confirmation serial is ticket. After a partition or on a slow link, such a publication can be older than the
-// stored events.
-func (t *LiveEventBuffer) displacesHistory(startIndex int, ticket eventstore.ConfirmationSerial) bool {
-	return t.droppedCount > startIndex && !slices.ContainsFunc(t.arrivals, func(a liveArrival) bool { return a.firstUnconfirmedSerial <= ticket })
-}
-
 // PastEvents is the history that a subscriber receives before the live events.
 type PastEvents struct {
 	Events []*broker.HistoryEvent // oldest first
@@ -117,18 +17,16 @@ type PastEvents struct {
 	PossibleDuplicates []wire.PublicationKey
 	// UnreachableSourceLastNumbers holds, for each unreachable source, its highest publication number among Events.
 	UnreachableSourceLastNumbers []wire.OnceStreamDependency
-	// HasOlder is true if the topic has had events older than those in Events. Evicted is true if Events may be
-	// incomplete because of the memory budget.
+	// HasOlder is true if the topic has had events older than those in Events. MayLackEvictedEvents is true if Events may be
+	// incomplete because of the memory budget or of retries.
 	HasOlder, MayLackEvictedEvents bool
 }
 
 // parsedRecord is a wire.HistoryRecord whose frame has been parsed.
 type parsedRecord struct {
-	event             *broker.HistoryEvent
-	source            wire.Source
-	publicationNumber uint64
-	publicationKey    wire.PublicationKey
-	orderTimestamp    int64 // the event's wire.HistoryRecord.Stamp; 0 for a publication from a LiveEventBuffer
+	event *broker.HistoryEvent
+	publishAttempt
+	orderTimestamp int64 // the event's wire.HistoryRecord.Stamp; 0 for a publication from a LiveEventBuffer
 }
 
 // isLateCopyPreceding reports whether e is a late copy of a publication that precedes a stored one in its x_once stream.
@@ -143,7 +41,7 @@ func parseRecords(records []wire.HistoryRecord) []parsedRecord {
 		if f.Parse(wamp.UnsafeBytes(r.Frame)) == nil {
 			f.Filter.Sort()
 			e := &broker.HistoryEvent{ID: f.ID, At: r.At, Topic: wamp.UnsafeString(f.URI), Filter: f.Filter, Body: r.Frame}
-			entries = append(entries, parsedRecord{e, f.Source(), f.Number, f.Key(), r.Stamp})
+			entries = append(entries, parsedRecord{e, publishAttempt{f.Key(), f.Source(), f.Number}, r.Stamp})
 		}
 	}
 	return entries
@@ -170,15 +68,29 @@ func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored []wire.HistoryR
 		x := s.ProgressOf(e.source)
 		return x.CatchingUp && e.publicationNumber > x.ProcessedUpTo && !s.HasSeen(e.event.ID)
 	})
+	storedRecords := parseRecords(stored)
+	hasGap, afterGap := t.findGap(startIndex, s.ConfirmationSerial(), storedRecords, truncation)
 	arrived, included := map[wire.PublicationKey]bool{}, map[wire.PublicationKey]bool{}
+	attemptsAfterGap := map[wire.PublicationKey]publishAttempt{}
+	for _, a := range afterGap {
+		attemptsAfterGap[a.publicationKey] = a
+	}
 	for _, e := range tail {
 		arrived[e.publicationKey] = true
+		attemptsAfterGap[e.publicationKey] = e.publishAttempt
 	}
 	var past []parsedRecord
-	overflowed := t.displacesHistory(startIndex, s.ConfirmationSerial()) // events between the stored and the buffered live ones may be missing
-	for _, e := range parseRecords(stored) {
-		if x := s.ProgressOf(e.source); arrived[e.publicationKey] || !overflowed && (!x.WillDeliverLaterEvents || e.publicationNumber <= x.ProcessedUpTo || s.HasSeen(e.event.ID)) {
-			past, included[e.publicationKey] = append(past, e), true
+	omitsStored := false
+	for _, e := range storedRecords {
+		x := s.ProgressOf(e.source)
+		_, followsGap := attemptsAfterGap[e.publicationKey]
+		switch {
+		case !arrived[e.publicationKey] && x.WillDeliverLaterEvents && e.publicationNumber > x.ProcessedUpTo && !s.HasSeen(e.event.ID):
+		case hasGap && !followsGap:
+			omitsStored = true
+		default:
+			past = append(past, e)
+			included[e.publicationKey] = true
 		}
 	}
 	// A publication that the history has dropped is usually a late retry. But if the stored events are all in transit, it
@@ -204,9 +116,15 @@ func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored []wire.HistoryR
 		past, included[e.publicationKey] = slices.Insert(past, i, e), true
 	}
 	past = slices.DeleteFunc(past, func(e parsedRecord) bool { return !e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) })
-	p.HasOlder = len(past) > q.Limit || truncation.Truncated || overflowed
+	p.HasOlder = len(past) > q.Limit || truncation.Truncated || hasGap
 	past = past[max(len(past)-q.Limit, 0):]
-	p.MayLackEvictedEvents = truncation.EvictedUpToStamp != 0 && (!overflowed || omitsDropped) && (len(past) < q.Limit || past[0].orderTimestamp != 0 && past[0].orderTimestamp <= truncation.EvictedUpToStamp)
+	reachesEvicted := truncation.EvictedUpToStamp != 0 && (!hasGap || omitsDropped) && (len(past) < q.Limit || past[0].orderTimestamp != 0 && past[0].orderTimestamp <= truncation.EvictedUpToStamp)
+	// If retries have taken the place of a new event in the buffer, the result is too short, or includes an event from before the gap.
+	isRetried := func(e parsedRecord) bool {
+		return e.orderTimestamp != 0 && attemptsAfterGap[e.publicationKey] != e.publishAttempt
+	}
+	lostToRetries := hasGap && (omitsStored && omitsDropped && len(past) < q.Limit || slices.ContainsFunc(past, isRetried))
+	p.MayLackEvictedEvents = reachesEvicted || lostToRetries
 	for _, e := range past {
 		p.add(e, s.ProgressOf(e.source))
 	}

@@ -134,3 +134,49 @@ func TestLateCopyOfABurstDuringReadIsOmitted(t *testing.T) {
 		}
 	}
 }
+
+// The history keeps two events. Each publication is named by its id, and has the x_once stream and the number of its last
+// two digits. Ids above 100 are retries through another node. The history has dropped stream 1 up to number 5.
+func TestRetriesThatOverflowTheBufferLoseNothingSilently(t *testing.T) {
+	limits := route.TopicLimits{Events: 2, Bytes: 1 << 20}
+	truncation := wire.HistoryTruncation{Truncated: true, LastDropped: &[]wire.PublicationKey{{Stream: 1, N: 5}}}
+	frame := func(id uint64) *wire.Frame {
+		f := numberedFrame(id)
+		f.Flags |= wire.FlagOnceStream
+		f.Once.Stream, f.Once.N = id/10%10, id%10
+		return f
+	}
+	for _, c := range []struct {
+		name               string
+		stored, live, want []uint64
+		hasNotice          bool
+	}{
+		{name: "retries of dropped events", stored: []uint64{21, 22}, live: []uint64{113, 114, 115}, want: []uint64{21, 22}},
+		{name: "a retry of a stored event comes first", stored: []uint64{21, 22}, live: []uint64{122, 114, 115}, want: []uint64{21, 22}},
+		{name: "retries follow a stored event", stored: []uint64{21, 22}, live: []uint64{22, 114, 115}, want: []uint64{21, 22}},
+		{name: "retries follow a new event", stored: []uint64{21, 22}, live: []uint64{31, 114, 115}, hasNotice: true},
+		{name: "stored events are retried after a new one", stored: []uint64{21, 22}, live: []uint64{31, 121, 122}, want: []uint64{21, 22}, hasNotice: true},
+		{name: "new events follow the retries", stored: []uint64{21, 22}, live: []uint64{115, 31, 32, 33}, want: []uint64{32, 33}},
+		{name: "the history has another order", stored: []uint64{21, 22}, live: []uint64{31, 21, 22, 15}, want: []uint64{21, 22}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			var stored []wire.HistoryRecord
+			for _, id := range c.stored {
+				stored = append(stored, wire.HistoryRecord{Stamp: int64(id), ID: id, Frame: string(wire.AppendFrame(nil, frame(id)))})
+			}
+			var tail LiveEventBuffer
+			for _, id := range c.live {
+				tail.Add(0, frame(id), callTicket+1, limits)
+			}
+
+			past := tail.MergeWithStored(0, stored, truncation, &broker.HistoryQuery{Limit: 100}, caughtUp{})
+			var got []uint64
+			for _, e := range past.Events {
+				got = append(got, e.ID)
+			}
+			if !slices.Equal(got, c.want) || past.MayLackEvictedEvents != c.hasNotice {
+				t.Errorf("got %v with a notice: %v, want %v with a notice: %v", got, past.MayLackEvictedEvents, c.want, c.hasNotice)
+			}
+		})
+	}
+}
