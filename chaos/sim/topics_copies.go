@@ -221,9 +221,11 @@ func (k copyTracker) onProcessExit(h *historyHost, orderly bool) {
 	others := r.hostsWhere((*historyHost).isRunning) &^ h.asSet()
 	successors := r.hostsWhere((*historyHost).isRunningAndNotDraining) &^ h.asSet()
 	isLoss := !orderly || successors == 0 || r.readMayBeIncomplete(r.world.now)
-	// After a handover, no read waits for the disk. It counts only for the events that no running node has.
+	// After a handover, no read waits for the disk. It counts only for the events that the node had still to hand over. A disk
+	// can also have events that the node handed over earlier.
 	kept := slices.DeleteFunc(k.eventsOnDisk(h), func(e *historyEvent) bool {
-		return orderly && (e.holders&others != 0 || others != 0 && r.mayBeRemoved(e))
+		wasHandedOver := e.holders&others != 0 || others != 0 && e.holders&h.asSet() == 0
+		return orderly && (wasHandedOver || others != 0 && r.mayBeRemoved(e))
 	})
 	for _, t := range r.topics {
 		hadTrace := h.holdsTraceOf(t)
