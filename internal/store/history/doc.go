@@ -8,7 +8,7 @@
 // A new replica fetches the events that it lacks in batches (pieces.go).
 //
 // Histories with per_topic are stored by package pertopic. This package encodes their events too, and joins them to a
-// subscriber's live events (livebuffer.go, last.go).
+// subscriber's live events (livebuffer.go, pastmerger.go).
 //
 // An event that is too large for a history is skipped, and its publisher can be notified (size.go).
 //

@@ -29,11 +29,6 @@ type parsedRecord struct {
 	orderTimestamp int64 // the event's wire.HistoryRecord.Stamp; 0 for a publication from a LiveEventBuffer
 }
 
-// isLateCopyPreceding reports whether e is a late copy of a publication that precedes a stored one in its x_once stream.
-func (e parsedRecord) isLateCopyPreceding(stored parsedRecord) bool {
-	return e.publicationKey.Stream != 0 && stored.orderTimestamp != 0 && stored.publicationKey.Stream == e.publicationKey.Stream && stored.publicationKey.N > e.publicationKey.N
-}
-
 func parseRecords(records []wire.HistoryRecord) []parsedRecord {
 	entries := make([]parsedRecord, 0, len(records))
 	for _, r := range records {
@@ -64,67 +59,20 @@ type Subscriber interface {
 // the result of LiveEventBuffer.NextIndex from before that fetch. Each publication is therefore in the stored history,
 // in t, or still in transit to the subscriber. Subscriber.ProgressOf distinguishes these cases.
 func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored []wire.HistoryRecord, truncation wire.HistoryTruncation, q *broker.HistoryQuery, s Subscriber) (p PastEvents) {
-	tail := slices.DeleteFunc(parseRecords(t.records), func(e parsedRecord) bool {
-		x := s.ProgressOf(e.source)
-		return x.CatchingUp && e.publicationNumber > x.ProcessedUpTo && !s.HasSeen(e.event.ID)
-	})
-	storedRecords := parseRecords(stored)
-	hasGap, afterGap := t.findGap(startIndex, s.ConfirmationSerial(), storedRecords, truncation)
-	arrived, included := map[wire.PublicationKey]bool{}, map[wire.PublicationKey]bool{}
-	attemptsAfterGap := map[wire.PublicationKey]publishAttempt{}
-	for _, a := range afterGap {
-		attemptsAfterGap[a.publicationKey] = a
-	}
-	for _, e := range tail {
-		arrived[e.publicationKey] = true
-		attemptsAfterGap[e.publicationKey] = e.publishAttempt
-	}
-	var past []parsedRecord
-	omitsStored := false
-	for _, e := range storedRecords {
-		x := s.ProgressOf(e.source)
-		_, followsGap := attemptsAfterGap[e.publicationKey]
-		switch {
-		case !arrived[e.publicationKey] && x.WillDeliverLaterEvents && e.publicationNumber > x.ProcessedUpTo && !s.HasSeen(e.event.ID):
-		case hasGap && !followsGap:
-			omitsStored = true
-		default:
-			past = append(past, e)
-			included[e.publicationKey] = true
-		}
-	}
-	// A publication that the history has dropped is usually a late retry. But if the stored events are all in transit, it
-	// may be an original that they have just displaced, and omitting it would leave a gap after the preceding live events.
-	storedAreInTransit, omitsDropped := len(stored) > 0 && len(past) == 0, false
-	for _, e := range tail {
-		if included[e.publicationKey] || t.hasDropped(e.publicationKey) {
-			continue
-		}
-		if slices.ContainsFunc(past, e.isLateCopyPreceding) || truncation.HasDropped(e.publicationKey) && !(storedAreInTransit && len(past) > 0) {
-			omitsDropped = true
-			continue
-		}
-		i := slices.IndexFunc(past, func(later parsedRecord) bool {
-			return later.source == e.source && later.publicationNumber > e.publicationNumber
-		})
-		if i >= 0 && truncation.Truncated { // the history has dropped this event, and may have dropped later ones
-			continue
-		}
-		if i < 0 {
-			i = len(past)
-		}
-		past, included[e.publicationKey] = slices.Insert(past, i, e), true
-	}
-	past = slices.DeleteFunc(past, func(e parsedRecord) bool { return !e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) })
+	m := newPastMerger(t, stored, truncation, s)
+	live := slices.DeleteFunc(parseRecords(t.records), func(e parsedRecord) bool { return m.willBeReplayed(e.publishAttempt) && !s.HasSeen(e.event.ID) })
+	afterGap := m.findGap(startIndex)
+	m.addStored(live, afterGap)
+	m.addLive(live)
+
+	hasGap := afterGap != nil
+	// Retries or delayed events have pushed a new event out of the buffer, and the events after it do not replace the history.
+	isTooShort := m.omitsStored && m.omitsLive && len(m.past) < min(q.Limit, len(stored))
+	past := slices.DeleteFunc(m.past, func(e parsedRecord) bool { return !e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) })
 	p.HasOlder = len(past) > q.Limit || truncation.Truncated || hasGap
 	past = past[max(len(past)-q.Limit, 0):]
-	reachesEvicted := truncation.EvictedUpToStamp != 0 && (!hasGap || omitsDropped) && (len(past) < q.Limit || past[0].orderTimestamp != 0 && past[0].orderTimestamp <= truncation.EvictedUpToStamp)
-	// If retries have taken the place of a new event in the buffer, the result is too short, or includes an event from before the gap.
-	isRetried := func(e parsedRecord) bool {
-		return e.orderTimestamp != 0 && attemptsAfterGap[e.publicationKey] != e.publishAttempt
-	}
-	lostToRetries := hasGap && (omitsStored && omitsDropped && len(past) < q.Limit || slices.ContainsFunc(past, isRetried))
-	p.MayLackEvictedEvents = reachesEvicted || lostToRetries
+	reachesEvicted := len(past) < q.Limit || past[0].orderTimestamp != 0 && past[0].orderTimestamp <= truncation.EvictedUpToStamp
+	p.MayLackEvictedEvents = isTooShort || truncation.EvictedUpToStamp != 0 && (!hasGap || m.omitsLive) && reachesEvicted
 	for _, e := range past {
 		p.add(e, s.ProgressOf(e.source))
 	}

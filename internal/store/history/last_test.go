@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"slices"
 	"testing"
 
@@ -39,12 +40,12 @@ func TestJoinDistinguishesBacklogFromNewEvents(t *testing.T) {
 		stored, backlog, live, want []uint64
 	}{
 		{name: "new events follow", stored: []uint64{11, 12, 13}, live: []uint64{13, 14}, want: []uint64{11, 12, 13, 14}},
-		{name: "new events displace the history", stored: []uint64{11, 12, 13}, live: []uint64{14, 15, 16, 17}, want: []uint64{15, 16, 17}},
+		{name: "new events exceed the history", stored: []uint64{12, 13}, live: []uint64{14, 15, 16, 17}, want: []uint64{12, 13, 14, 15, 16, 17}},
 		{name: "a short backlog leaves no hole", stored: []uint64{11, 12, 13}, backlog: []uint64{1, 2}, want: []uint64{11, 12, 13}},
 		{name: "a long backlog displaces nothing", stored: []uint64{11, 12, 13}, backlog: []uint64{1, 2, 3, 4}, want: []uint64{11, 12, 13}},
 		{
 			name:   "a backlog of another source displaces nothing",
-			stored: []uint64{11, 12, 13}, backlog: []uint64{101, 102, 103, 104}, want: []uint64{11, 12, 13, 102, 103, 104},
+			stored: []uint64{11, 12, 13}, backlog: []uint64{101, 102, 103, 104}, want: []uint64{11, 12, 13, 101, 102, 103, 104},
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -73,13 +74,13 @@ func TestJoinDistinguishesBacklogFromNewEvents(t *testing.T) {
 }
 
 func TestRetriesDuringReadDoNotDisplaceHistory(t *testing.T) {
-	onceFrame := func(id, number uint64) *wire.Frame {
+	attempt := func(id, number uint64) *wire.Frame {
 		f := numberedFrame(id)
 		f.Flags |= wire.FlagOnceStream
 		f.Once.Stream, f.Once.N = 9, number
 		return f
 	}
-	frameBytes := len(wire.AppendFrame(nil, onceFrame(11, 1)))
+	frameBytes := len(wire.AppendFrame(nil, attempt(11, 1)))
 	for name, limits := range map[string]route.TopicLimits{
 		"limit on events": {Events: 3, Bytes: 1 << 20},
 		"limit on bytes":  {Events: 100, Bytes: 3 * frameBytes},
@@ -87,11 +88,11 @@ func TestRetriesDuringReadDoNotDisplaceHistory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var stored []wire.HistoryRecord
 			for number := uint64(1); number <= 3; number++ {
-				f := onceFrame(10+number, number)
+				f := attempt(10+number, number)
 				stored = append(stored, wire.HistoryRecord{Stamp: int64(f.ID), ID: f.ID, Frame: string(wire.AppendFrame(nil, f))})
 			}
 			var tail LiveEventBuffer
-			for _, f := range []*wire.Frame{onceFrame(12, 2), onceFrame(13, 3), onceFrame(14, 2), onceFrame(15, 3)} {
+			for _, f := range []*wire.Frame{attempt(12, 2), attempt(13, 3), attempt(14, 2), attempt(15, 3)} {
 				tail.Add(0, f, callTicket+1, limits)
 			}
 
@@ -105,71 +106,72 @@ func TestRetriesDuringReadDoNotDisplaceHistory(t *testing.T) {
 			}
 
 			for id := range uint64(1000) {
-				tail.Add(0, onceFrame(16+id, 3), callTicket+1, limits)
+				tail.Add(0, attempt(16+id, 3), callTicket+1, limits)
 			}
-			if n := len(tail.records); n > 20 {
+			if n := len(tail.records); n > 2*limits.Events+spareLiveEvents || tail.bytes/liveBytesFactor > limits.Bytes {
 				t.Errorf("after 1,000 retries, the buffer has %d records", n)
 			}
 		})
 	}
 }
 
-// The history was fetched before the burst. The buffer drops the original before or after its late copy arrives.
-func TestLateCopyOfABurstDuringReadIsOmitted(t *testing.T) {
-	for _, numbers := range [][]uint64{{1, 2, 3, 4, 1}, {1, 2, 3, 1, 4}} {
-		var tail LiveEventBuffer
-		for i, number := range numbers {
-			f := numberedFrame(uint64(11 + i))
-			f.Flags |= wire.FlagOnceStream
-			f.Once.Stream, f.Once.N = 9, number
-			tail.Add(0, f, callTicket+1, route.TopicLimits{Events: 3, Bytes: 1 << 20})
-		}
-		past := tail.MergeWithStored(0, nil, wire.HistoryTruncation{}, &broker.HistoryQuery{Limit: 100}, caughtUp{})
-		var got []uint64
-		for _, e := range past.Events {
-			got = append(got, numbers[e.ID-11])
-		}
-		if want := []uint64{2, 3, 4}; !slices.Equal(got, want) {
-			t.Errorf("after %v, got %v, want %v", numbers, got, want)
-		}
+// onceFrame returns a publication whose x_once stream and number are the last two digits of its id. Stream 0 stands for no x_once.
+// Ids above 100 are thus retries through another node.
+func onceFrame(id uint64) *wire.Frame {
+	f := numberedFrame(id)
+	if stream := id / 10 % 10; stream != 0 {
+		f.Flags |= wire.FlagOnceStream
+		f.Once.Stream, f.Once.N = stream, id%10
 	}
+	return f
 }
 
-// The history keeps two events. Each publication is named by its id, and has the x_once stream and the number of its last
-// two digits. Ids above 100 are retries through another node. The history has dropped stream 1 up to number 5.
-func TestRetriesThatOverflowTheBufferLoseNothingSilently(t *testing.T) {
-	limits := route.TopicLimits{Events: 2, Bytes: 1 << 20}
+// untracked is a subscriber to a topic that nobody keeps, so the event store knows only the numbers of the confirmations.
+type untracked struct{ caughtUp }
+
+func (untracked) ProgressOf(wire.Source) eventstore.DeliveryProgress {
+	return eventstore.DeliveryProgress{ProcessedUpTo: 1, WillDeliverLaterEvents: true}
+}
+
+// The buffer holds four events. The history has dropped stream 1 up to number 5.
+func TestMergeLosesNothingSilently(t *testing.T) {
+	limits := route.TopicLimits{Events: 100, Bytes: len(AppendRecordFrame(nil, onceFrame(199)))}
 	truncation := wire.HistoryTruncation{Truncated: true, LastDropped: &[]wire.PublicationKey{{Stream: 1, N: 5}}}
-	frame := func(id uint64) *wire.Frame {
-		f := numberedFrame(id)
-		f.Flags |= wire.FlagOnceStream
-		f.Once.Stream, f.Once.N = id/10%10, id%10
-		return f
-	}
+	type ids = []uint64
 	for _, c := range []struct {
 		name               string
-		stored, live, want []uint64
+		stored, live, want ids
+		subscriber         Subscriber
 		hasNotice          bool
 	}{
-		{name: "retries of dropped events", stored: []uint64{21, 22}, live: []uint64{113, 114, 115}, want: []uint64{21, 22}},
-		{name: "a retry of a stored event comes first", stored: []uint64{21, 22}, live: []uint64{122, 114, 115}, want: []uint64{21, 22}},
-		{name: "retries follow a stored event", stored: []uint64{21, 22}, live: []uint64{22, 114, 115}, want: []uint64{21, 22}},
-		{name: "retries follow a new event", stored: []uint64{21, 22}, live: []uint64{31, 114, 115}, hasNotice: true},
-		{name: "stored events are retried after a new one", stored: []uint64{21, 22}, live: []uint64{31, 121, 122}, want: []uint64{21, 22}, hasNotice: true},
-		{name: "new events follow the retries", stored: []uint64{21, 22}, live: []uint64{115, 31, 32, 33}, want: []uint64{32, 33}},
-		{name: "the history has another order", stored: []uint64{21, 22}, live: []uint64{31, 21, 22, 15}, want: []uint64{21, 22}},
+		{name: "new events displace the history", stored: ids{21, 22}, live: ids{31, 32, 33, 34, 35}, want: ids{32, 33, 34, 35}},
+		{name: "retries of dropped events", stored: ids{21, 22}, live: ids{111, 112, 113, 114, 115}, want: ids{21, 22}},
+		{name: "a retry of a stored event comes first", stored: ids{21, 22}, live: ids{122, 112, 113, 114, 115}, want: ids{21, 22}},
+		{name: "retries follow a new event", stored: ids{21, 22}, live: ids{31, 113, 114, 115}, want: ids{21, 22, 31}},
+		{name: "retries displace a new event", stored: ids{21, 22}, live: ids{31, 112, 113, 114, 115}, hasNotice: true},
+		{name: "retries of stored events displace one", stored: ids{21, 22, 23, 24}, live: ids{31, 121, 122, 123, 124}, hasNotice: true},
+		{name: "new events follow a retry", stored: ids{21, 22}, live: ids{115, 31, 32, 33, 34}, want: ids{21, 22, 31, 32, 33, 34}},
+		{name: "a late copy follows a burst", live: ids{31, 32, 33, 34, 35, 131}, want: ids{32, 33, 34, 35}},
+		{name: "a late copy is part of a burst", live: ids{31, 32, 33, 34, 131, 35}, want: ids{33, 34, 35}},
+		{name: "the fetch has missed events of a stream", stored: ids{21, 24}, live: ids{22, 23, 24}, want: ids{21, 22, 23, 24}},
+		{name: "the fetch has missed events of a source", stored: ids{1, 4}, live: ids{2, 3, 4}, want: ids{1, 2, 3, 4}},
+		{name: "the fetch has missed a source's first events", stored: ids{21, 104}, live: ids{103, 104}, want: ids{21, 103, 104}},
+		{
+			name: "the buffer has dropped a stored event", subscriber: untracked{},
+			stored: ids{1, 2, 3}, live: ids{2, 3, 4, 5, 6}, want: ids{1, 2, 3, 4, 5, 6},
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var stored []wire.HistoryRecord
 			for _, id := range c.stored {
-				stored = append(stored, wire.HistoryRecord{Stamp: int64(id), ID: id, Frame: string(wire.AppendFrame(nil, frame(id)))})
+				stored = append(stored, wire.HistoryRecord{Stamp: int64(id), ID: id, Frame: string(wire.AppendFrame(nil, onceFrame(id)))})
 			}
 			var tail LiveEventBuffer
 			for _, id := range c.live {
-				tail.Add(0, frame(id), callTicket+1, limits)
+				tail.Add(0, onceFrame(id), callTicket+1, limits)
 			}
 
-			past := tail.MergeWithStored(0, stored, truncation, &broker.HistoryQuery{Limit: 100}, caughtUp{})
+			past := tail.MergeWithStored(0, stored, truncation, &broker.HistoryQuery{Limit: 100}, cmp.Or[Subscriber](c.subscriber, caughtUp{}))
 			var got []uint64
 			for _, e := range past.Events {
 				got = append(got, e.ID)

@@ -18,8 +18,17 @@ var joinSeeds = flag.Uint64("join.seeds", 8, "how many seeds TestJoinHasNoGapOrD
 // Publishers on all workers of four nodes run while subscribers join. Links stall at random, and loops run in random order.
 // With odd seeds one node is killed on the way, and its subscribers resume on other nodes.
 func TestJoinHasNoGapOrDuplicate(t *testing.T) {
-	for seed := range *joinSeeds {
+	check := func(seed uint64) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { checkJoins(t, rand.New(rand.NewPCG(seed, 1)), seed%2 == 1) })
+	}
+	for seed := range *joinSeeds {
+		check(seed)
+	}
+	// In these, a fetch misses some of the events that are published meanwhile, or the live events exceed the history.
+	for _, seed := range []uint64{30, 75, 82, 144} {
+		if seed >= *joinSeeds {
+			check(seed)
+		}
 	}
 }
 

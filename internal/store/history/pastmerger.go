@@ -1,0 +1,160 @@
+package history
+
+import (
+	"slices"
+
+	"kleeblatt/internal/router/wire"
+)
+
+// pastMerger is the state of one call of LiveEventBuffer.MergeWithStored.
+type pastMerger struct {
+	buffer     *LiveEventBuffer
+	subscriber Subscriber
+	stored     []parsedRecord
+	truncation wire.HistoryTruncation
+	arrivals   map[publishAttempt]liveArrival // all that the buffer remembers
+
+	past        []parsedRecord
+	isHandled   map[wire.PublicationKey]bool // the publications that need no live copy in past
+	omitsStored bool                         // a stored event precedes the gap
+	omitsLive   bool                         // a live event is older than past
+}
+
+func newPastMerger(t *LiveEventBuffer, stored []wire.HistoryRecord, truncation wire.HistoryTruncation, s Subscriber) *pastMerger {
+	m := &pastMerger{
+		buffer: t, subscriber: s, stored: parseRecords(stored), truncation: truncation,
+		arrivals: map[publishAttempt]liveArrival{}, isHandled: map[wire.PublicationKey]bool{},
+	}
+	for _, a := range slices.Concat(t.droppedArrivals, t.arrivals) {
+		m.arrivals[a.publishAttempt] = a
+	}
+	return m
+}
+
+// precedesFetch reports whether a publication arrived before its source had confirmed the subscription. After a partition or on a
+// slow link, it can be older than the stored events.
+func (m *pastMerger) precedesFetch(a liveArrival) bool {
+	return a.firstUnconfirmedSerial <= m.subscriber.ConfirmationSerial()
+}
+
+// willBeReplayed reports whether the subscriber will get a publication from a replay buffer, even if it has reached the worker.
+func (m *pastMerger) willBeReplayed(a publishAttempt) bool {
+	x := m.subscriber.ProgressOf(a.source)
+	return x.CatchingUp && a.publicationNumber > x.ProcessedUpTo
+}
+
+// isInTransit reports whether the subscriber will still get a stored event as a live one.
+func (m *pastMerger) isInTransit(e parsedRecord) bool {
+	x := m.subscriber.ProgressOf(e.source)
+	deliveredUpTo := x.ProcessedUpTo
+	if !x.CatchingUp { // the event store does not follow the events of a topic that nobody keeps
+		deliveredUpTo = max(deliveredUpTo, m.buffer.arrivedUpTo[e.source])
+	}
+	return x.WillDeliverLaterEvents && e.publicationNumber > deliveredUpTo && !m.subscriber.HasSeen(e.event.ID)
+}
+
+// findGap returns the result of LiveEventBuffer.attemptsAfterGap. A gap is a publication that is missing between the stored and
+// the buffered events, because it came too late for the fetch and the buffer has dropped it.
+func (m *pastMerger) findGap(startIndex int) map[publishAttempt]bool {
+	if m.buffer.droppedCount <= startIndex {
+		return nil
+	}
+	isStored := make(map[wire.PublicationKey]bool, len(m.stored))
+	for _, e := range m.stored {
+		isStored[e.publicationKey] = true
+	}
+	return m.buffer.attemptsAfterGap(startIndex, func(a liveArrival) bool {
+		return m.precedesFetch(a) || isStored[a.publicationKey] || m.truncation.HasDropped(a.publicationKey) || m.willBeReplayed(a.publishAttempt)
+	})
+}
+
+// highestNumbers returns the highest number of each source and of each x_once stream.
+func highestNumbers(records []parsedRecord) (bySource map[wire.Source]uint64, byStream map[uint64]uint64) {
+	bySource, byStream = map[wire.Source]uint64{}, map[uint64]uint64{}
+	for _, e := range records {
+		bySource[e.source] = max(bySource[e.source], e.publicationNumber)
+		if k := e.publicationKey; k.Stream != 0 {
+			byStream[k.Stream] = max(byStream[k.Stream], k.N)
+		}
+	}
+	return bySource, byStream
+}
+
+// addStored adds the stored events that will not arrive live and that follow the gap, if there is one.
+func (m *pastMerger) addStored(live []parsedRecord, afterGap map[publishAttempt]bool) {
+	hasArrived := make(map[wire.PublicationKey]bool, len(live))
+	for _, e := range live {
+		hasArrived[e.publicationKey] = true
+	}
+	for _, e := range m.stored {
+		isInTransit := m.isInTransit(e)
+		switch {
+		case isInTransit && !hasArrived[e.publicationKey]:
+			continue
+		case !isInTransit && afterGap != nil && !afterGap[e.publishAttempt]:
+			m.omitsStored = true
+			m.omitsLive = m.omitsLive || hasArrived[e.publicationKey]
+		default:
+			m.past = append(m.past, e)
+		}
+		m.isHandled[e.publicationKey] = true
+	}
+}
+
+// addLive adds the live events that the history does not have, unless they are older than its events. Such an event can also
+// precede stored ones, because a fetch may find only some of the events that are published while it runs.
+func (m *pastMerger) addLive(live []parsedRecord) {
+	storedUpTo, storedUpToByStream := highestNumbers(m.past)
+	// A publication that the history has dropped is usually a late retry. But if the stored events are all in transit, it
+	// may be an original that they have just displaced, and omitting it would leave a gap after the preceding live events.
+	storedAreInTransit := len(m.stored) > 0 && len(m.isHandled) == 0
+	for _, e := range live {
+		k := e.publicationKey
+		precedesStored := e.publicationNumber < storedUpTo[e.source] || k.N < storedUpToByStream[k.Stream]
+		switch {
+		case m.isHandled[k] || m.buffer.hasDropped(k):
+			continue
+		case m.truncation.HasDropped(k) && !(storedAreInTransit && len(m.past) > 0) || precedesStored && m.mayBeDisplaced(e):
+			m.omitsLive = true
+			continue
+		case precedesStored:
+			m.past = slices.Insert(m.past, m.indexFor(e), e)
+		default:
+			m.past = append(m.past, e)
+		}
+		m.isHandled[k] = true
+	}
+}
+
+// mayBeDisplaced reports whether the history's limits may have dropped a live event that precedes a stored one.
+func (m *pastMerger) mayBeDisplaced(e parsedRecord) bool {
+	if !m.truncation.Truncated {
+		return false
+	}
+	if m.precedesFetch(m.arrivals[e.publishAttempt]) { // the fetch would have found it
+		return true
+	}
+	oldest, hasArrived := m.arrivals[m.stored[0].publishAttempt]
+	hasEventFromBeforeCall := hasArrived && m.precedesFetch(oldest) || !hasArrived && !m.isInTransit(m.stored[0])
+	return !hasEventFromBeforeCall && !slices.ContainsFunc(m.past, e.follows)
+}
+
+// indexFor returns the place in m.past of an event that precedes one of its events. The order of x_once streams takes priority
+// over that of sources.
+func (m *pastMerger) indexFor(e parsedRecord) int {
+	index := slices.IndexFunc(m.past, func(other parsedRecord) bool { return other.follows(e) })
+	for i := index; i < len(m.past); i++ {
+		if e.followsInStream(m.past[i]) {
+			index = i + 1
+		}
+	}
+	return index
+}
+
+func (e parsedRecord) follows(other parsedRecord) bool {
+	return e.source == other.source && e.publicationNumber > other.publicationNumber || e.followsInStream(other)
+}
+
+func (e parsedRecord) followsInStream(other parsedRecord) bool {
+	return e.publicationKey.Stream != 0 && e.publicationKey.Stream == other.publicationKey.Stream && e.publicationKey.N > other.publicationKey.N
+}
