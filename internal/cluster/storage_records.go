@@ -70,9 +70,13 @@ func (o topicHistoryPersister) EventDropped(k pertopic.Key, e wire.HistoryRecord
 	}
 }
 
-func (o topicHistoryPersister) RetryDiscarded(k pertopic.Key, e wire.HistoryRecord) {
-	if o.persistsRealm(k.Realm) {
-		o.writer.DeleteAfterCommit(durable.Record{Key: durable.TopicEventKey(k.Realm, k.Topic, e), Value: durable.TopicEventValue(e)})
+func (o topicHistoryPersister) EventSuperseded(k pertopic.Key, e wire.HistoryRecord) {
+	if !o.persistsRealm(k.Realm) {
+		return
+	}
+	o.writer.DeleteAfterCommit(durable.Record{Key: durable.TopicEventKey(k.Realm, k.Topic, e), Value: durable.TopicEventValue(e)})
+	if o.activeMerger != nil {
+		o.activeMerger.countDroppedTopicEvent(k, e)
 	}
 }
 

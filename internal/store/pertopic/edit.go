@@ -14,12 +14,13 @@ type logEditor struct {
 	limits route.TopicLimits
 	// isPartial is set in a read that is still collecting events, and on a node that only forwards the topic. Neither
 	// can tell a retry from a new event yet, so only the largest possible limits apply.
-	isPartial      bool
-	isSynced       bool // the topic has the option disks
-	wallMillis     int64
-	clockLead      int64 // how many microseconds the ordering clock is ahead of wallMillis
-	key            Key
-	changeListener ChangeListener // may be nil
+	isPartial bool
+	// defersDeletions is set while events are merged into a topic with the option disks; see ChangeListener.EventSuperseded.
+	defersDeletions bool
+	wallMillis      int64
+	clockLead       int64 // how many microseconds the ordering clock is ahead of wallMillis
+	key             Key
+	changeListener  ChangeListener // may be nil
 	// onRetryReplaced is called with the timestamps of a stored retry and of the earlier attempt that replaces it. It may be nil.
 	onRetryReplaced func(k Key, retry, original int64)
 }
@@ -41,6 +42,7 @@ func (e logEditor) unite(other *dropSummary, records []wire.HistoryRecord) {
 	// Cleared events are added first, so that they replace their retries.
 	if m := e.dropSummary; m != nil && m.clearedAt != 0 {
 		if len(e.records) > 0 && m.wasCleared(e.records[0]) {
+			e.defersDeletions = false // a clear must free space on a full disk
 			e.dropIf(m.wasCleared)
 		}
 		m.resetBoundsBeforeClear()
@@ -83,9 +85,7 @@ func (e logEditor) add(r wire.HistoryRecord) {
 	}
 	if s := e.dropSummary.droppedStreamCovering(r); s != nil {
 		e.reportIfMaybeOriginal(r, *s)
-		if e.changeListener != nil { // the record may have been loaded from this node's disk
-			e.changeListener.EventDropped(e.key, r, false)
-		}
+		e.reportRemoval(r, false) // the record may have been loaded from this node's disk
 		return
 	}
 	switch same := e.indexOf(r.Key); {
@@ -93,10 +93,10 @@ func (e logEditor) add(r wire.HistoryRecord) {
 		if e.onRetryReplaced != nil {
 			e.onRetryReplaced(e.key, e.records[same].Stamp, r.Stamp)
 		}
-		e.removeRetry(same)
+		e.removeAt(same)
 	case same >= 0:
-		if e.isSynced && e.changeListener != nil { // the record may have been loaded from this node's disk
-			e.changeListener.RetryDiscarded(e.key, r)
+		if e.defersDeletions { // the record may have been loaded from this node's disk
+			e.reportRemoval(r, false)
 		}
 		return
 	}
@@ -106,15 +106,6 @@ func (e logEditor) add(r wire.HistoryRecord) {
 	if e.changeListener != nil {
 		e.changeListener.EventAdded(e.key, r)
 	}
-}
-
-// removeRetry removes a record that an earlier attempt of its publication replaces.
-func (e logEditor) removeRetry(i int) {
-	if e.isSynced && e.changeListener != nil {
-		e.changeListener.RetryDiscarded(e.key, e.records[i])
-		e.changeListener = nil // e is a copy
-	}
-	e.removeAt(i)
 }
 
 // dropLateRetries drops the stored retries of the publications that s covers. There rarely are any, so it rewrites the
@@ -266,7 +257,15 @@ func (e logEditor) removeHandedOver(n int) {
 func (e logEditor) accountRemoval(r wire.HistoryRecord, handedOver bool) {
 	e.payloadBytes -= len(r.Frame)
 	e.checksum -= positionOf(r).hash()
-	if e.changeListener != nil {
+	e.reportRemoval(r, handedOver)
+}
+
+func (e logEditor) reportRemoval(r wire.HistoryRecord, handedOver bool) {
+	switch {
+	case e.changeListener == nil:
+	case e.defersDeletions:
+		e.changeListener.EventSuperseded(e.key, r)
+	default:
 		e.changeListener.EventDropped(e.key, r, handedOver)
 	}
 }

@@ -119,6 +119,7 @@ func (s *Store) merge(wallMillis int64, k Key, entry route.TopicHistory, m *drop
 		s.addToEvictionGroup(t, entry)
 	}
 	s.editLog(wallMillis, t, func(e logEditor) {
+		e.defersDeletions = t.isSynced()
 		e.unite(m, records)
 		s.trim(t, e)
 	})
@@ -161,7 +162,6 @@ func (s *Store) editLog(wallMillis int64, t *Topic, change func(logEditor)) {
 	before, isNew := t.bounds(), len(t.records) == 0 && t.dropSummary == nil
 	wasStored := t.dropSummary != nil
 	e := logEditor{eventLog: &t.eventLog, limits: t.limits, wallMillis: wallMillis, clockLead: s.clockLead, key: t.Key(), changeListener: s.changeListener, onRetryReplaced: s.onRetryReplaced}
-	e.isSynced = t.isSynced()
 	change(e)
 	if len(t.records) == 0 && t.dropSummary != nil {
 		s.settleEmptyTopic(t, e, isNew)

@@ -16,9 +16,9 @@ type ChangeListener interface {
 	// EventDropped reports that an event has left the store. handedOver is true if the event continues to exist on its
 	// replicas.
 	EventDropped(k Key, r wire.HistoryRecord, handedOver bool)
-	// RetryDiscarded reports that a synced topic has an earlier attempt in place of the retry r. A disk that has r must keep it until
-	// it has that attempt, because r may have been acknowledged.
-	RetryDiscarded(k Key, r wire.HistoryRecord)
+	// EventSuperseded reports that a synced topic has newer events or an earlier attempt in place of r. A disk that has r must
+	// keep it until it has those, because r may have been acknowledged.
+	EventSuperseded(k Key, r wire.HistoryRecord)
 	// BoundsChanged reports that the result of Histories.EncodeBounds has changed for a key.
 	BoundsChanged(Key)
 	// BoundsRemoved reports that a topic no longer has bounds. handedOver is true if its replicas have them.

@@ -306,6 +306,38 @@ func TestOriginalReplacesAnAcknowledgedRetryOnAFullDisk(t *testing.T) {
 	w.expectWhole("first", "event")
 }
 
+// A full disk commits deletions, so a displaced event must stay on it until the newer events fit.
+func TestEventsThatNoDiskHasDisplaceNothing(t *testing.T) {
+	w := newDiskWorld(t)
+	w.events = 2
+	isFull := false
+	configure := w.Configure
+	w.Configure = func(c *simnode.Config) {
+		configure(c)
+		c.Storage = deletingStorage{c.Storage, &isFull}
+	}
+	w.with("a", "b")
+	replicas, _ := w.placeRoom()
+	c := w.join(replicas[0], 0, tenant)
+	w.expectPublished(c.begin(room, "second", nil), 0)
+
+	isFull = true
+	c.begin(room, "third", nil)
+	w.expectWithheld(c.begin(room, "fourth", nil), 2*time.Second)
+	for _, event := range []string{"first", "second"} {
+		if names := w.disksWith(event); len(names) != 2 {
+			t.Fatalf("the acknowledged event %q is only on the disks of %v", event, names)
+		}
+	}
+
+	isFull = false
+	w.Advance(time.Minute)
+	if names := w.disksWith("second"); len(names) != 0 {
+		t.Errorf("a displaced event is still on the disks of %v", names)
+	}
+	w.expectWhole("third", "fourth")
+}
+
 func TestRetryOfADisplacedEventWaitsForItsDisplacement(t *testing.T) {
 	w := newDiskWorld(t)
 	w.events = 2
