@@ -130,7 +130,7 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 	case gapReasonNoStart:
 		return worst == severeFault || graceExpired || a.subscribedDuringFault(from, n.receivedAt) || n.precedesSubscriptionStart() || a.missedNodeJoin(n, from) || a.gapNodeRecentlyReturned(n, from)
 	case gapReasonOutOfOrder:
-		return worst == severeFault || graceExpired || d.reconnectedDuringPartition(from, n.receivedAt) || d.resentAcrossSubscribe(n, from)
+		return worst == severeFault || graceExpired || d.reconnectedDuringPartition(from, n.receivedAt) || d.resentAcrossSubscribe(n, from) || a.missedRetryOfEvictedEvent(n, from)
 	}
 	// No other reason is acceptable, because simulated clients always subscribe again before they resume, and never
 	// drop events.
@@ -221,6 +221,42 @@ func (d *deliveryChecker) resentAcrossSubscribe(n *receivedGapNotice, from int64
 			slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
 				return k.matches(p.topic) && p.sentAt <= k.startedAt && k.startedAt <= p.ackedAt
 			})
+	})
+}
+
+// missedRetryOfEvictedEvent reports whether the notice describes a real loss: a publication was evicted at one node, was
+// retried through the notice's node, and never reached the subscription, which had received a later one by then.
+func (a *resumingClientApp) missedRetryOfEvictedEvent(n *receivedGapNotice, from int64) bool {
+	for _, p := range a.checker.ledger.oncePublications {
+		isRetried := slices.ContainsFunc(p.attempts[min(1, len(p.attempts)):], func(t *publishAttempt) bool {
+			return nodeName(t.session.node) == n.Node && t.sentAt >= from && t.sentAt <= n.receivedAt
+		})
+		if !isRetried || !a.receivedLaterPublication(p, n.receivedAt) {
+			continue
+		}
+		for _, k := range n.Subscriptions {
+			if _, arrived := k.arrivalTimes[p.messageTag]; !arrived && k.matches(p.topic) && a.wasReportedEvicted(k, p, n.receivedAt) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// receivedLaterPublication reports whether the application had, by the given time, a later publication of p's publisher.
+func (a *resumingClientApp) receivedLaterPublication(p *publication, until int64) bool {
+	return slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
+		return slices.ContainsFunc(k.events, func(e receivedEvent) bool {
+			return e.receivedAt <= until && e.publication.oncePublisher == p.oncePublisher && e.publication.number > p.number
+		})
+	})
+}
+
+// wasReportedEvicted reports whether k had, by the given time, an evicted notice about a node that p had been sent to.
+func (a *resumingClientApp) wasReportedEvicted(k *keptSubscription, p *publication, until int64) bool {
+	return slices.ContainsFunc(a.gapNotices, func(n *receivedGapNotice) bool {
+		return n.Reason == gapReasonEvicted && n.receivedAt <= until && slices.Contains(n.Subscriptions, k) &&
+			slices.ContainsFunc(p.attempts, func(t *publishAttempt) bool { return nodeName(t.session.node) == n.Node && t.sentAt <= n.receivedAt })
 	})
 }
 

@@ -192,6 +192,42 @@ func TestDeliveryChecker(t *testing.T) {
 	}
 }
 
+// In a run without faults, an out_of_order notice about a retry needs both an eviction and an event that is missing.
+func TestOutOfOrderNoticeForARetry(t *testing.T) {
+	for _, c := range []struct {
+		name                             string
+		evictedAt, noticeFrom            string
+		arrives, laterArrives, wantCause bool
+	}{
+		{name: "evicted and overtaken", evictedAt: "n01", noticeFrom: "n02", laterArrives: true, wantCause: true},
+		{name: "the event arrived", evictedAt: "n01", noticeFrom: "n02", arrives: true, laterArrives: true},
+		{name: "no later event arrived", evictedAt: "n01", noticeFrom: "n02"},
+		{name: "evicted at another node", evictedAt: "n03", noticeFrom: "n02", laterArrives: true},
+		{name: "not retried through that node", evictedAt: "n01", noticeFrom: "n03", laterArrives: true},
+	} {
+		s := newScene()
+		publisher := s.d.newApplication()
+		first, second := s.publish("t.a", false), s.publish("t.a", false)
+		for _, p := range []*publication{first, second} {
+			p.oncePublisher = publisher
+			p.attempts = []*publishAttempt{{session: p.session, sentAt: p.sentAt}}
+		}
+		s.d.ledger.oncePublications = []*publication{first, second}
+		if c.arrives {
+			s.get(s.exact, first)
+		}
+		s.gap(gapReasonEvicted, c.evictedAt, s.exact)
+		if c.laterArrives {
+			s.get(s.exact, second)
+		}
+		first.attempts = append(first.attempts, &publishAttempt{session: &session{node: 2}, sentAt: s.now})
+		s.gap(gapReasonOutOfOrder, c.noticeFrom, s.exact)
+		if got := s.a.gapNoticeHasCause(s.a.gapNotices[1], 0); got != c.wantCause {
+			t.Errorf("%s: the notice has a cause: got %t, want %t", c.name, got, c.wantCause)
+		}
+	}
+}
+
 func TestSubscriptionIsWantedUntilItsGraceEnds(t *testing.T) {
 	l, p := newLedger(func() int64 { return 0 }), pattern{wamp.Exact, "t.a"}
 	l.keptSubscriptions[p] = []*subscription{{endedAt: seconds(100)}}
