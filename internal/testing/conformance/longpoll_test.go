@@ -183,6 +183,7 @@ func TestLPL_01_LPL_02_LPL_03_LPL_04_LPL_05_SessionsOverHTTP(t *testing.T) {
 				a.farewell()
 				gone = append(gone, a)
 				b.refused(48, b.call(uri, `{}`, ""), noSuchProcedure)
+				p.settle() // the next session may join a node that still has the registration
 
 				// LPL-04: closing the transport ends the session.
 				a = p.pollPeer("A2", s, batched).hello(realm, allRoles)
