@@ -40,9 +40,8 @@ func (s zoneSet) count() int { return bits.OnesCount16(uint16(s)) }
 
 // diskScenario is the scenario of a run with --disks.
 type diskScenario struct {
-	world      *World
+	hostPool[diskHost]
 	counters   *diskCounters
-	hosts      []*diskHost
 	histories  route.TopicHistories
 	topics     []*diskTopic
 	events     []*diskEvent // all published events, by index
@@ -92,7 +91,7 @@ func (w *World) randomizeDiskParams(d *runParams) {
 }
 
 func (w *World) runDiskScenario() Result {
-	r := &diskScenario{world: w, counters: &w.counters.diskCounters}
+	r := &diskScenario{hostPool: hostPool[diskHost]{world: w}, counters: &w.counters.diskCounters}
 	w.scenario = r
 	w.healthHistory.world = w
 	r.createHosts()
@@ -126,7 +125,7 @@ func (r *diskScenario) createHosts() {
 	for _, h := range r.hosts {
 		w.logf("%s is in zone %q, with the budget %d", h.name, h.zoneName, h.budgetBytes)
 	}
-	labelledCount := len(r.hostsWhere(func(h *diskHost) bool { return h.zoneName != "" }))
+	labelledCount := len(r.shuffledHostsWhere(func(h *diskHost) bool { return h.zoneName != "" }))
 	countIf(&r.counters.RunsWithoutZones, labelledCount == 0)
 	countIf(&r.counters.RunsWithSomeZones, labelledCount > 0 && labelledCount < len(r.hosts))
 	countIf(&r.counters.RunsWithZones, labelledCount == len(r.hosts))
@@ -167,21 +166,6 @@ func (r *diskScenario) installBlankDisk(h *diskHost) {
 	h.disk = &cachedDisk{random: r.world.random, onSync: func(changes []durable.Record) { r.observeSync(h, changes) }}
 	h.eventsByKey = map[string]*diskEvent{}
 	h.hasBlankDisk = true
-}
-
-// hostsWhere returns the matching hosts in random order.
-func (r *diskScenario) hostsWhere(is func(*diskHost) bool) []*diskHost {
-	hosts := slices.DeleteFunc(slices.Clone(r.hosts), func(h *diskHost) bool { return !is(h) })
-	r.world.random.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
-	return hosts
-}
-
-// randomHostWhere returns a matching host, or nil.
-func (r *diskScenario) randomHostWhere(is func(*diskHost) bool) *diskHost {
-	if hosts := r.hostsWhere(is); len(hosts) > 0 {
-		return hosts[0]
-	}
-	return nil
 }
 
 func (r *diskScenario) zonesWhere(is func(*diskHost) bool) (zones zoneSet) {
@@ -237,15 +221,11 @@ func (r *diskScenario) afterIteration(*process) {}
 
 func (r *diskScenario) onProcessExit(p *process) {
 	w, h := r.world, r.hosts[p.site.index]
-	if err := p.simNode.Failure(); err != nil {
-		w.reportViolation("%v has exited: %v", p, err)
-	}
+	p.checkNoFailure()
 	switch {
 	case h.isDiskStuck:
 	case p.shutdownComplete:
-		if err := p.simNode.Cluster().FlushStorage(); err != nil && h.disk.space == spaceAvailable {
-			w.reportViolation("%v cannot flush to a working disk: %v", p, err)
-		}
+		p.flushStorage(h.disk.space == spaceAvailable)
 	case h.runningCommit != nil:
 		r.interruptCommit(h)
 	}
@@ -279,7 +259,7 @@ func (r *diskScenario) startHost(h *diskHost) {
 func (r *diskScenario) startStoppedMembers() {
 	w := r.world
 	maxPause := pickRandom(w.random, []time.Duration{0, 300 * time.Millisecond, 3 * time.Second})
-	for _, h := range r.hostsWhere(func(h *diskHost) bool { return h.isMember() && !h.isRunning() }) {
+	for _, h := range r.shuffledHostsWhere(func(h *diskHost) bool { return h.isMember() && !h.isRunning() }) {
 		r.startHost(h)
 		w.advanceRandomTime(0, maxPause)
 	}
@@ -343,7 +323,7 @@ func (r *diskScenario) require(limit time.Duration, failure string, holds func()
 
 // readsAreComplete reports whether a read on each node reaches all nodes. If not, it forgets the removed ones, as an operator would.
 func (r *diskScenario) readsAreComplete() bool {
-	for _, via := range r.hostsWhere((*diskHost).acceptsClients) {
+	for _, via := range r.shuffledHostsWhere((*diskHost).acceptsClients) {
 		if r.readIsComplete(via) {
 			continue
 		}

@@ -86,11 +86,6 @@ func (r *diskScenario) recordOutages(n int) {
 	}
 }
 
-func (r *diskScenario) setBlocked(pair [2]*diskHost, on bool) {
-	r.world.network.setPathBlocked(pair[0].site, pair[1].site, true, true, on)
-	r.world.network.setPathBlocked(pair[1].site, pair[0].site, true, true, on)
-}
-
 // blockPaths blocks the paths between the pairs of hosts that the function selects.
 func (r *diskScenario) blockPaths(areSeparated func(a, b *diskHost) bool) {
 	r.world.counters.Partitions++
@@ -100,7 +95,7 @@ func (r *diskScenario) blockPaths(areSeparated func(a, b *diskHost) bool) {
 			if pair := [2]*diskHost{a, b}; areSeparated(a, b) || areSeparated(b, a) {
 				r.world.logf("%s is partitioned from %s", a.name, b.name)
 				r.blockedPairs = append(r.blockedPairs, pair)
-				r.setBlocked(pair, true)
+				r.world.network.setPairBlocked(a.site, b.site, true)
 			}
 		}
 	}
@@ -109,7 +104,7 @@ func (r *diskScenario) blockPaths(areSeparated func(a, b *diskHost) bool) {
 func (r *diskScenario) repairNetwork() {
 	r.world.logf("the network is repaired")
 	for _, pair := range r.blockedPairs {
-		r.setBlocked(pair, false)
+		r.world.network.setPairBlocked(pair[0].site, pair[1].site, false)
 	}
 	r.blockedPairs = nil
 }
@@ -126,7 +121,7 @@ func (r *diskScenario) partition() {
 }
 
 func (r *diskScenario) partitionPair() {
-	pair := r.hostsWhere((*diskHost).isMember)
+	pair := r.shuffledHostsWhere((*diskHost).isMember)
 	r.blockPaths(func(a, b *diskHost) bool { return a == pair[0] && b == pair[1] })
 }
 
@@ -150,7 +145,7 @@ func (r *diskScenario) crash(hosts []*diskHost, losesPower bool) {
 }
 
 func (r *diskScenario) crashOne() {
-	r.crash(r.hostsWhere((*diskHost).isMember)[:1], r.world.withProbability(0.5))
+	r.crash(r.shuffledHostsWhere((*diskHost).isMember)[:1], r.world.withProbability(0.5))
 }
 
 func (r *diskScenario) crashAll() {
@@ -191,7 +186,7 @@ func (r *diskScenario) loseZone() {
 		return
 	}
 	r.counters.LostZones++
-	hosts := r.hostsWhere(func(h *diskHost) bool { return h.zone == first.zone })
+	hosts := r.shuffledHostsWhere(func(h *diskHost) bool { return h.zone == first.zone })
 	r.crash(hosts, true)
 	for _, h := range hosts {
 		r.destroy(h)
@@ -230,7 +225,7 @@ func (r *diskScenario) awaitExit(h *diskHost) {
 
 // restartGracefully stops one or two nodes at once. They return with their disks.
 func (r *diskScenario) restartGracefully() {
-	hosts := r.hostsWhere((*diskHost).acceptsClients)
+	hosts := r.shuffledHostsWhere((*diskHost).acceptsClients)
 	hosts = hosts[:min(len(hosts), pickRandom(r.world.random, []int{1, 1, 2}))]
 	for _, h := range hosts {
 		r.shutDownGracefully(h)

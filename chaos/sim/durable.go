@@ -30,9 +30,8 @@ const (
 // durableScenario is the scenario that tests durable realms: it writes to the cluster, and restarts all nodes with stale,
 // empty or failing disks.
 type durableScenario struct {
-	world         *World
+	hostPool[durableHost]
 	retainFor     time.Duration // the default lifetime of retained events; 0 means that they never expire
-	hosts         []*durableHost
 	writesEnabled bool
 	ledger        durableLedger
 
@@ -81,7 +80,7 @@ func (w *World) randomizeDurableParams(d *runParams) {
 }
 
 func (w *World) runDurable() Result {
-	o := &durableScenario{world: w, retainFor: pickRandom(w.random, []time.Duration{0, 2 * time.Minute, 5 * time.Minute, time.Hour})}
+	o := &durableScenario{hostPool: hostPool[durableHost]{world: w}, retainFor: pickRandom(w.random, []time.Duration{0, 2 * time.Minute, 5 * time.Minute, time.Hour})}
 	w.scenario, w.healthHistory.world = o, w
 	for _, s := range w.sites {
 		s.clockSkew = 0 // the checker orders writes by the true time
@@ -104,12 +103,6 @@ func (w *World) runDurable() Result {
 		}
 	}
 	return w.result()
-}
-
-func (o *durableScenario) shuffledHosts() []*durableHost {
-	hosts := slices.Clone(o.hosts)
-	o.world.random.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
-	return hosts
 }
 
 func (o *durableScenario) configure(p *process, c *simnode.Config) {
@@ -141,18 +134,13 @@ func (o *durableScenario) afterIteration(*process) {}
 
 func (o *durableScenario) onProcessExit(p *process) {
 	h := o.hosts[p.site.index]
-	if err := p.simNode.Failure(); err != nil {
-		o.world.reportViolation("%v has exited: %v", p, err)
-	}
+	p.checkNoFailure()
 	o.markOverdueCommitted(h)
 	if p.shutdownComplete {
-		if err := p.simNode.Cluster().FlushStorage(); err == nil {
+		if p.flushStorage(h.disk.Err == nil) {
 			h.markCommitted(o.world.now)
 		} else {
 			h.lastDiskFaultAt = o.world.now
-			if h.disk.Err == nil {
-				o.world.reportViolation("%v cannot flush to a working disk: %v", p, err)
-			}
 		}
 	}
 	h.uncommittedWrites, h.client, o.lastTopologyChangeAt = nil, nil, o.world.now
@@ -228,8 +216,7 @@ func (o *durableScenario) setPartition(on bool) {
 	for _, a := range o.partitionedSites {
 		for _, b := range o.world.sites {
 			if !slices.Contains(o.partitionedSites, b) {
-				o.world.network.setPathBlocked(a, b, true, true, on)
-				o.world.network.setPathBlocked(b, a, true, true, on)
+				o.world.network.setPairBlocked(a, b, on)
 			}
 		}
 	}

@@ -61,6 +61,12 @@ func (n *network) isUDPBlocked(from, to *site) bool {
 	return n.path(from, to).udpBlockCount > 0 || from.isPoweredOff || to.isPoweredOff
 }
 
+// setPairBlocked blocks all traffic between two sites. If on is false, it removes one such block.
+func (n *network) setPairBlocked(a, b *site, on bool) {
+	n.setPathBlocked(a, b, true, true, on)
+	n.setPathBlocked(b, a, true, true, on)
+}
+
 // setPathBlocked blocks TCP, UDP or both in one direction between two sites. If on is false, it removes one such block.
 func (n *network) setPathBlocked(from, to *site, tcp, udp, on bool) {
 	x := n.path(from, to)

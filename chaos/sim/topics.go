@@ -37,13 +37,12 @@ const (
 
 // historyScenario is the scenario of a run with --histories.
 type historyScenario struct {
-	world                *World
+	hostPool[historyHost]
 	faultFree, isDurable bool
 	retryFree            bool    // no publisher sends an event twice
 	burstProbability     float64 // the share of a publisher's actions that exceed per_topic
 	limits               route.TopicLimits
 	historyBudgetBytes   int // each node's memory limit for histories, in bytes; 0 selects the default
-	hosts                []*historyHost
 
 	skewedHost       *historyHost  // the one host whose clock may go wrong, or nil
 	clockSkew        time.Duration // the error of skewedHost's clock while it is wrong
@@ -137,7 +136,7 @@ func (w *World) randomizeHistoryParams(d *runParams) {
 }
 
 func (w *World) runHistoryScenario() Result {
-	r := &historyScenario{world: w, faultFree: w.options.Seed%4 == 0, isDurable: w.withProbability(0.5), counters: &w.counters.historyCounters}
+	r := &historyScenario{hostPool: hostPool[historyHost]{world: w}, faultFree: w.options.Seed%4 == 0, isDurable: w.withProbability(0.5), counters: &w.counters.historyCounters}
 	w.scenario, w.healthHistory.world = r, w
 	for _, s := range w.sites {
 		s.clockSkew = 0
@@ -214,29 +213,6 @@ func (r *historyScenario) randomizeOperations() []func() {
 	return all
 }
 
-func (r *historyScenario) shuffledHostsWhere(are func(*historyHost) bool) []*historyHost {
-	hosts := slices.DeleteFunc(slices.Clone(r.hosts), func(h *historyHost) bool { return !are(h) })
-	r.world.random.Shuffle(len(hosts), func(i, j int) { hosts[i], hosts[j] = hosts[j], hosts[i] })
-	return hosts
-}
-
-// randomHostWhere returns a random host that satisfies the predicate, or nil if there is none.
-func (r *historyScenario) randomHostWhere(is func(*historyHost) bool) *historyHost {
-	if hosts := r.shuffledHostsWhere(is); len(hosts) > 0 {
-		return hosts[0]
-	}
-	return nil
-}
-
-func (r *historyScenario) countHosts(are func(*historyHost) bool) (n int) {
-	for _, h := range r.hosts {
-		if are(h) {
-			n++
-		}
-	}
-	return n
-}
-
 // hadFault reports whether, at or after the given time, a fault was in progress or had ended less than replicaRepairTime
 // earlier.
 func (r *historyScenario) hadFault(since int64) bool {
@@ -287,13 +263,9 @@ func (r *historyScenario) afterIteration(p *process) { r.copies.observeStore(r.h
 
 func (r *historyScenario) onProcessExit(p *process) {
 	w, h := r.world, r.hosts[p.site.index]
-	if err := p.simNode.Failure(); err != nil {
-		w.reportViolation("%v has exited: %v", p, err)
-	}
+	p.checkNoFailure()
 	if p.shutdownComplete {
-		if err := p.simNode.Cluster().FlushStorage(); err != nil {
-			w.reportViolation("%v cannot flush to a working disk: %v", p, err)
-		}
+		p.flushStorage(true)
 		h.disk.storedRollGenerations = h.knownRollGenerations
 	}
 	r.copies.onProcessExit(h, p.shutdownComplete)

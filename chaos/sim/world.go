@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 )
 
 // Mode selects the kind of property that a run checks.
@@ -76,17 +75,6 @@ type World struct {
 	tracer        tracer
 	violations    []string
 	counters      Counters
-}
-
-// scenario is the interface of a run with --durable, --histories or --disks. Such a run brings its own faults and clients in
-// place of the ordinary ones.
-type scenario interface {
-	// configure is called for each process before it starts.
-	configure(*process, *simnode.Config)
-	// afterIteration is called after each iteration of a process's first loop.
-	afterIteration(*process)
-	// onProcessExit is called when a process ends.
-	onProcessExit(*process)
 }
 
 // trafficDriver drives the clients of a run. It is called on the world's goroutine.
