@@ -189,4 +189,5 @@ func TestAnythingInAnyStateP19(t *testing.T) {
 	for seed := range uint64(100) {
 		playChaos(t, randomScript(seed))
 	}
+	playChaos(t, randomScript(11000057)) // an event store's request from a slot that does not exist
 }

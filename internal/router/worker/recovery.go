@@ -68,7 +68,7 @@ func (w *Worker) onEventStoreView(v *eventstore.RosterView) {
 }
 
 func (w *Worker) onStoreMessage(node route.NodeSlot, msg []byte) {
-	if w.eventRecovery.store.Receive(w.now, uint8(node), msg) != nil {
+	if int(node) >= broker.MaxNodes || w.eventRecovery.store.Receive(w.now, uint8(node), msg) != nil {
 		w.stats.BadFrames++
 	}
 	w.handleStoreProgress()
