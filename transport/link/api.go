@@ -20,10 +20,11 @@ const (
 	InDown
 	// InBytes (Conn, Bytes) delivers one link frame from a connection.
 	InBytes
-	// InData (Lane, Call, Event, Bytes) queues a copy of a forward frame. Lane is any hash, and is
-	// taken modulo the number of lanes.
+	// InData (Lane, Call, Event, On, Bytes) queues a copy of a forward frame. Lane is any hash, and is
+	// taken modulo the number of lanes. On lets the frame exceed Config.Window while a path is up. A caller sets it
+	// if its senders wait for FxPaused to end, and it limits the memory of the windows itself.
 	InData
-	// InControl (Bytes) queues a copy of a control frame on lane 0.
+	// InControl (On, Bytes) queues a copy of a control frame on lane 0. On has the same meaning as in InData.
 	InControl
 	// InVersion (Version) sets the version of the local routing table. Later data frames carry that version, so that
 	// the peer can wait until it has applied it.

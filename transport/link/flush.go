@@ -23,7 +23,7 @@ func (m *Machine) onSend(in *Input, lane uint8, out []Effect) []Effect {
 		return m.dialOnDemand(in.Now, out)
 	case l.bufferedBytes > 0 && l.bufferedBytes+n > m.cfg.Window:
 		var ok bool
-		out, ok = m.handleFullWindow(in.Now, l, flags, n, out)
+		out, ok = m.handleFullWindow(in, l, out)
 		if !ok {
 			return m.dialOnDemand(in.Now, out)
 		}
@@ -73,20 +73,27 @@ func (m *Machine) dialOnDemand(now int64, out []Effect) []Effect {
 }
 
 // handleFullWindow handles a frame that does not fit in the lane's window, and reports whether to queue it anyway.
-// While a path is up, events are dropped, and responses and calls may fill the window to twice its limit. Without a
-// path, or above twice the limit, the link discards all unacknowledged frames (a lossy reset).
-func (m *Machine) handleFullWindow(now int64, l *sendLane, flags byte, n int, out []Effect) (_ []Effect, ok bool) {
+//
+// While a path is up, a frame with Input.On extends the window. Other events are dropped, and other frames may take the
+// space of one more window. Without a path, or beyond that space, the link discards all unacknowledged frames (a lossy reset).
+func (m *Machine) handleFullWindow(in *Input, l *sendLane, out []Effect) (_ []Effect, ok bool) {
 	if m.state == Up {
-		if flags&flagEvent != 0 {
+		excess := l.bufferedBytes + len(in.Bytes) - m.cfg.Window
+		l.windowExtension = min(l.windowExtension, max(l.bufferedBytes-m.cfg.Window, 0))
+		isEvent := in.Event && !in.Call
+		switch {
+		case in.On && !(isEvent && m.cfg.ShedEvents):
+			l.windowExtension = excess
+			return out, true
+		case isEvent:
 			m.stats.Dropped++
 			return out, false
-		}
-		if l.bufferedBytes+n <= 2*m.cfg.Window {
+		case excess <= l.windowExtension+m.cfg.Window:
 			return out, true
 		}
 	}
-	out = m.lossyReset(now, "the window is full", out)
-	l.countRejected(flags)
+	out = m.lossyReset(in.Now, "the window is full", out)
+	l.countRejected(recordFlagsOf(in.Call, in.Event))
 	return out, false
 }
 

@@ -71,6 +71,9 @@ type sendLane struct {
 	unsentOffset     int // the offset of the first unsent record in its chunk
 
 	bufferedBytes int // the total size of the chunks in chunks[headChunkIndex:]
+	// windowExtension is by how many bytes the frames with Input.On have exceeded Config.Window. It may be out of date while
+	// the window has space.
+	windowExtension int
 	// inflightBytes is the bytes written to this connection and not yet acknowledged. It may be too high by up to one chunk.
 	inflightBytes       int
 	ackedHeadChunkBytes int // the bytes of chunks[headChunkIndex] that inflightBytes no longer includes

@@ -16,6 +16,9 @@ const (
 	// maxCreditWait is how long a peer that withholds flow-control credit counts as making progress. Such a peer is working
 	// through its backlog, unless one of its workers hangs.
 	maxCreditWait = int64(10 * time.Second)
+	// stuckLinkThreshold is how long a full link may make no progress before it counts as stuck. By default, workers
+	// resume its senders after the same time.
+	stuckLinkThreshold = int64(time.Second)
 	// budgetCheckInterval is how often the total size of all link windows is checked against the budget. In between,
 	// the windows grow by one loop iteration's input at most.
 	budgetCheckInterval = int64(10 * time.Millisecond)
@@ -72,8 +75,17 @@ func (p *Peer) send(lane uint64, frame []byte, call bool) {
 	}
 	in := &p.laneFlowControl.reusedInput
 	in.Kind, in.Now, in.Lane, in.Call, in.Event, in.Bytes = link.InData, p.mesh.loop.Now(), lane, call, wire.IsEvent(frame), frame
+	in.On = p.mayExtendWindow(in.Now)
 	p.needsFlush = true
 	p.driver.FeedByPointer(in)
+}
+
+// mayExtendWindow reports whether the link accepts frames beyond its window. A sender is paused only after its message has been
+// accepted, so a full link still gets one message from each. That is bounded by Config.WindowBytes, and ends if the link is stuck,
+// because its senders then stop waiting.
+func (p *Peer) mayExtendWindow(now int64) bool {
+	l := &p.laneFlowControl
+	return !l.overBudget && (l.fullLaneBits == 0 || now-l.reportedAt < stuckLinkThreshold)
 }
 
 // SendStore is Send for a message between event stores, which Stats does not count as data.

@@ -137,7 +137,9 @@ func (p *Peer) ClosedAfter() int64 { return p.contact.lastHeardBeforeClose }
 func (p *Peer) SetMember(alive bool) { p.feedLink(link.Input{Kind: link.InMember, Alive: alive}) }
 
 // SendControl queues a gossip message.
-func (p *Peer) SendControl(msg []byte) { p.feedLink(link.Input{Kind: link.InControl, Bytes: msg}) }
+func (p *Peer) SendControl(msg []byte) {
+	p.feedLink(link.Input{Kind: link.InControl, On: p.mayExtendWindow(p.mesh.loop.Now()), Bytes: msg})
+}
 
 // Reached reports that this node has applied the peer's tables up to a version. The link then delivers the frames that
 // were waiting for that version.

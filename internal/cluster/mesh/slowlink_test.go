@@ -1,7 +1,9 @@
 package mesh_test
 
 import (
+	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/wamp/codec"
+	"kleeblatt/transport"
 	"kleeblatt/transport/link"
 )
 
@@ -143,6 +146,60 @@ func TestPublishersWaitForABusyPeer(t *testing.T) {
 		w.Advance(time.Second)
 		if final := dropped[len(dropped)-1]; final != dropped[len(dropped)/2] || received+final != published {
 			t.Errorf("%s: %d published, %d received, and while the peer was working, the drops were %v", c.name, published, received, dropped)
+		}
+	}
+}
+
+// A sender is paused only after its message has been accepted. Many senders with one message each therefore exceed the
+// window of a link that works.
+func TestBurstOfManySendersExceedsTheWindowWithoutLoss(t *testing.T) {
+	t.Parallel()
+	const senders, rounds = 150, 2
+	payload := strings.Repeat("x", 25_000)
+	for _, c := range []struct {
+		name, receive, send string
+		worker              int
+	}{
+		{"events", `[32,1,{},%q]`, `[16,%d,{},%q,[%q]]`, 0},
+		{"events on a detached lane", `[32,1,{},%q]`, `[16,%d,{},%q,[%q]]`, 1},
+		{"retained events, which also fill the control lane", `[32,1,{},%q]`, `[16,%d,{"retain":true},%q,[%q]]`, 0},
+		{"calls", `[64,1,{},%q]`, `[48,%d,{},%q,[%q]]`, 0},
+		{"calls on a detached lane", `[64,1,{},%q]`, `[48,%d,{},%q,[%q]]`, 1},
+	} {
+		w := simtest.NewWorld(t, 2)
+		w.Configure = func(n *simnode.Config) {
+			n.Config = func(n *config.Config) { n.LaneConnections = config.LanesAlways }
+			n.Link = func(l *link.Config) { l.Inflight, l.Pause, l.Window = 128<<10, 128<<10, 1<<20 }
+		}
+		w.StartCluster(2, "a", "b")
+		send := func(from *simtest.Client, format string, args ...any) {
+			message, err := codec.FromJSON(nil, simtest.Serializer, fmt.Appendf(nil, format, args...))
+			if err != nil {
+				t.Fatal(err)
+			}
+			from.Send(message)
+		}
+		var from []*simtest.Client
+		for i := range senders {
+			from = append(from, w.Join(w.Nodes[0], c.worker))
+			send(w.Join(w.Nodes[1], 0), c.receive, fmt.Sprint("t", i))
+		}
+		w.Latency = 20 * time.Millisecond
+		w.Advance(time.Second)
+		received := 0
+		w.Nodes[1].Loops[0].OnSend = func(_ transport.ConnID, message []byte) {
+			if len(message) > len(payload) {
+				received++
+			}
+		}
+		for round := range rounds {
+			for i, sender := range from {
+				send(sender, c.send, round+1, fmt.Sprint("t", i), payload)
+			}
+			w.Advance(5 * time.Second)
+		}
+		if s := w.Nodes[0].Member("b").Link().Stats(); received != senders*rounds || s.Dropped+s.Lost > 0 {
+			t.Errorf("%s: %d of %d arrived, %d were dropped and %d lost", c.name, received, senders*rounds, s.Dropped, s.Lost)
 		}
 	}
 }
