@@ -42,12 +42,27 @@ type site struct {
 	exitTimes         []int64 // when each of this host's processes ended
 	gracefulExitTimes []int64 // when the processes that were shutting down gracefully ended
 
-	peerReachedTimes map[string][]int64 // by node name, the times at which that node became reachable from this host
+	peerReachedTimes map[*site][]int64 // the times at which the node on another host became reachable from this host
 }
 
-// ranWithoutReachingPeer reports whether, during the given period, this host ran a process that did not reach the node named
-// other before the time metBy.
-func (s *site) ranWithoutReachingPeer(other string, from, until, metBy int64) bool {
+// recordPeerReached records that an incarnation of the named node has become reachable from this host. If two hosts have that
+// name, it counts for the one that runs the incarnation, or for both if neither does any more.
+func (s *site) recordPeerReached(name string, incarnation gossip.Life) {
+	peers := slices.DeleteFunc(slices.Clone(s.world.sites), func(peer *site) bool { return peer.name != name })
+	if i := slices.IndexFunc(peers, func(peer *site) bool { return peer.process != nil && peer.process.simNode.Life() == incarnation }); i >= 0 {
+		peers = peers[i : i+1]
+	}
+	if s.peerReachedTimes == nil {
+		s.peerReachedTimes = map[*site][]int64{}
+	}
+	for _, peer := range peers {
+		s.peerReachedTimes[peer] = append(s.peerReachedTimes[peer], s.world.now)
+	}
+}
+
+// ranWithoutReachingPeer reports whether, during the given period, this host ran a process that did not reach the node on the
+// other host before the time metBy.
+func (s *site) ranWithoutReachingPeer(other *site, from, until, metBy int64) bool {
 	for i, began := range s.startTimes {
 		if i+1 < len(s.startTimes) && s.startTimes[i+1] <= from || began > until+exitTimeTolerance {
 			continue

@@ -267,10 +267,7 @@ func (t *tablesChecker) checkPeerTimeouts(p *process, x *gossip.PartStatus, befo
 		}
 	}
 	if x.State == gossip.Reachable && before.peerState != gossip.Reachable {
-		if p.site.peerReachedTimes == nil {
-			p.site.peerReachedTimes = map[string][]int64{}
-		}
-		p.site.peerReachedTimes[x.Owner] = append(p.site.peerReachedTimes[x.Owner], w.now)
+		p.site.recordPeerReached(x.Owner, x.Life)
 	}
 	if x.State == gossip.Hidden && (before.peerState != gossip.Hidden || before.incarnation != x.Life) {
 		h.unroutedSince = w.now

@@ -31,3 +31,19 @@ func TestATestamentThatComesAgain(t *testing.T) {
 		}
 	}
 }
+
+// A node that has reached only the duplicate of a peer can still inherit that peer's testaments from other nodes.
+func TestReachingADuplicateIsNotReachingTheNode(t *testing.T) {
+	w := NewWorld(Options{Seed: 1, Nodes: 3, Calm: true, Deserted: true})
+	observer, original := w.sites[0], w.sites[1]
+	duplicate := w.addSite(original.name)
+	for _, s := range []*site{observer, original, duplicate} {
+		s.start()
+	}
+	observer.recordPeerReached(duplicate.name, duplicate.process.simNode.Life())
+	for _, peer := range []*site{original, duplicate} {
+		if reached := !observer.ranWithoutReachingPeer(peer, w.now, w.now, w.now+1); reached != (peer == duplicate) {
+			t.Errorf("%s counts as reached: %t", peer.addr, reached)
+		}
+	}
+}

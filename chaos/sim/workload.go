@@ -120,7 +120,7 @@ func (t *workload) receivedHandoffState(a, b int, from, until int64) bool {
 			contactDeadline = min(contactDeadline, at)
 		}
 	}
-	if !t.world.sites[a].ranWithoutReachingPeer(t.world.sites[b].name, from, until, contactDeadline) {
+	if !t.world.sites[a].ranWithoutReachingPeer(t.world.sites[b], from, until, contactDeadline) {
 		return false
 	}
 	for other := range t.world.sites {
