@@ -3,6 +3,7 @@ package sim
 import (
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"kleeblatt/internal/cluster"
@@ -71,18 +72,23 @@ func (r *historyScenario) checkHandover(h *historyHost) {
 	if r.lastFaultAt > w.now-int64(replicaRepairTime+drainTimeout) || successors == 0 {
 		return
 	}
+	mayTimeOut := r.lastSlowLinkAt > h.drainBeganAt && w.now-h.drainBeganAt >= int64(cluster.HandoverTimeout)
 	if err := h.process.simNode.Cluster().HandoverError(); err != nil {
-		if r.lastSlowLinkAt > h.drainBeganAt && w.now-h.drainBeganAt >= int64(cluster.HandoverTimeout) {
+		if mayTimeOut {
 			return // the handover has timed out on a slow link, and the node has reported its loss
 		}
 		w.reportViolation("%v exits with an error: %v", h.process, err)
+	}
+	requiredCopies := min(successors, 2)
+	if mayTimeOut && strings.Contains(h.warnings.String(), "the handover of the histories is incomplete") {
+		requiredCopies = 1 // without an error, the node claims that it has lost nothing
 	}
 	others := r.hostsWhere((*historyHost).isRunning) &^ h.asSet()
 	for _, held := range h.historyCopies {
 		for _, e := range held.events {
 			switch n := (e.holders & others).count(); {
 			case e.ackedAt == 0 || e.isLost:
-			case n >= min(successors, 2):
+			case n >= requiredCopies:
 				r.counters.HandoversChecked++
 			case !r.mayBeRemoved(e):
 				w.reportViolation("%v exits while %v is on %d other nodes", h.process, e, n)

@@ -2,7 +2,9 @@ package sim
 
 import (
 	"fmt"
+	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"kleeblatt/chaos/simnode"
@@ -85,6 +87,7 @@ type historyHost struct {
 	witnesses    hostSet
 	lacksWitness bool
 	drainBeganAt int64
+	warnings     strings.Builder // the log of the current process, from the level WARN
 
 	// rollGeneration is a counter that identifies the node's current period on the roll, the list of nodes that history reads
 	// must query. It is incremented when the node returns after it may have been removed from the roll.
@@ -233,6 +236,9 @@ func (r *historyScenario) configure(p *process, c *simnode.Config) {
 	w := r.world
 	c.Realms, c.TokenLifetimes, c.Histories, c.Frame, c.Rules = []string{durableRealm}, nil, nil, nil, historyAuthRules
 	c.TopicHistories = route.TopicHistories{{Match: wamp.Prefix, Pattern: roomTopicPrefix, TopicLimits: r.limits}}
+	warnings := &r.hosts[p.site.index].warnings
+	warnings.Reset()
+	c.Log = slog.New(slog.NewTextHandler(warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	c.Ready = func() {
 		w.logf("%v is ready", p)
 		p.isServing = true

@@ -5,7 +5,6 @@ import (
 	"io"
 	"math/rand/v2"
 	"time"
-
 )
 
 // Mode selects the kind of property that a run checks.

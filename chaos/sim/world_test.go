@@ -34,6 +34,11 @@ func TestSameSeedSameRun(t *testing.T) {
 	}
 }
 
+// A handover times out on a link of 10 KB/s, when some events are on only one peer. The node logs that and exits without an error.
+func TestIncompleteHandoverOnASlowLink(t *testing.T) {
+	run(t, Options{Seed: 39300342, Duration: 130 * time.Second, checkHistories: true})
+}
+
 func TestDurableRun(t *testing.T) {
 	o := Options{Seed: 1, Nodes: 3, Durable: true, Duration: 5 * time.Minute}
 	a, b := run(t, o), run(t, o)
