@@ -82,3 +82,26 @@ func TestCrashedNodesThatReturnAreAwaited(t *testing.T) {
 		t.Errorf("the census is %+v", c)
 	}
 }
+
+// Without its entry, a peer that is cut off would count as absent again. The resulting exchange of rolls would fetch the entry
+// from a node on which it expires a moment later, and the two would repeat that, with a repair of all topics each time.
+func TestReleasedEntryLastsAsLongAsItsPeer(t *testing.T) {
+	n := newNode("a")
+	n.peers = []peer.Info{{Name: "b", Life: gossip.Life{Epoch: 5}, State: gossip.Forgotten, Link: "none", CutOff: true}}
+	n.Merge(encode(entry{name: "b", epoch: 6, status: status{incarnation: 5, state: holdsNoEvents}}))
+	n.Tick()
+	repairs := n.LostPeerCount()
+
+	n.now += int64(11 * time.Minute)
+	n.Tick()
+	if summary := n.NodeSummary(); !summary.HasAllEvents(false) || n.LostPeerCount() != repairs {
+		t.Errorf("absent nodes: %q; %d further repairs", summary.AbsentNodes, n.LostPeerCount()-repairs)
+	}
+
+	n.peers = nil
+	n.PeersChanged()
+	n.Tick()
+	if e := n.entryByName("b"); e != nil {
+		t.Errorf("the entry outlasts its peer: %+v", *e)
+	}
+}

@@ -111,7 +111,7 @@ func (r *Roll) expireEntries() {
 			r.revision++
 		}
 	}
-	r.entries = slices.DeleteFunc(r.entries, func(e entry) bool { return e.countsAsEmpty() && r.deadlineHasPassed(r.expiresAt(&e)) })
+	r.entries = slices.DeleteFunc(r.entries, func(e entry) bool { return r.mayExpire(&e) && r.deadlineHasPassed(r.expiresAt(&e)) })
 }
 
 // deadlineHasPassed reports whether the time at has been reached. If not, it schedules a refresh for that time.

@@ -25,7 +25,7 @@ type Host interface {
 type Config struct {
 	Name       string
 	LeaveGrace time.Duration // how long after its end a dead node without a disk counts as having no events
-	// how long the entry of a node without a disk stays on the roll once the node counts as having no events
+	// the least time for which the entry of a node without a disk stays on the roll once the node counts as having no events
 	EntryRetention time.Duration
 }
 
@@ -268,4 +268,14 @@ func (r *Roll) expiresAt(e *entry) int64 {
 	return e.changedAt + int64(r.config.EntryRetention)
 }
 
-func (r *Roll) isExpired(e *entry) bool { return e.countsAsEmpty() && r.host.Now() >= r.expiresAt(e) }
+func (r *Roll) isExpired(e *entry) bool { return r.mayExpire(e) && r.host.Now() >= r.expiresAt(e) }
+
+// mayExpire reports whether removing e leaves the NodeSummary as it is. A known peer without an entry may count as absent, so its
+// entry stays as long as the peer does.
+func (r *Roll) mayExpire(e *entry) bool {
+	if !e.countsAsEmpty() {
+		return false
+	}
+	p, known := r.host.Peer(e.name)
+	return !known || e.incarnation < p.Life.Epoch
+}
