@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/url"
 	"testing"
+
+	"kleeblatt/internal/testing/task"
 )
 
 // echo starts a fake node that echoes its input, and returns its URL.
@@ -16,18 +18,10 @@ func echo(t *testing.T) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { l.Close() })
-	go func() {
-		for {
-			c, err := l.Accept()
-			if err != nil {
-				return
-			}
-			go func() {
-				io.Copy(c, c)
-				c.Close()
-			}()
-		}
-	}()
+	go task.Serve(l, func(c net.Conn) {
+		io.Copy(c, c)
+		c.Close()
+	})
 	return "ws://" + l.Addr().String() + "/ws"
 }
 
@@ -65,7 +59,7 @@ func testGates(t *testing.T) *gates {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(g.close)
+	t.Cleanup(g.Close)
 	for node := range 2 {
 		if err := g.route(node, echo(t)); err != nil {
 			t.Fatal(err)

@@ -125,7 +125,7 @@ func (r *run) playScenes(ctx context.Context, report *Report) (err error) {
 	if r.gates, err = openGates(r.cfg.Nodes + 1); err != nil {
 		return err
 	}
-	defer r.gates.close()
+	defer r.gates.Close()
 	r.cast = newCast(r.cfg, r.ledger, r.gates.url)
 	err = r.startClients(ctx)
 	if err == nil {

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/goleak"
 
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/task"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -130,20 +131,12 @@ func TestStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	go func() {
-		for {
-			c, err := ln.Accept()
-			if err != nil {
-				return
-			}
-			go func() {
-				defer c.Close()
-				h := sha256.New()
-				n, _ := io.Copy(h, c) // until EOF
-				c.Write(h.Sum(text[:n]))
-			}()
-		}
-	}()
+	go task.Serve(ln, func(c net.Conn) {
+		defer c.Close()
+		h := sha256.New()
+		n, _ := io.Copy(h, c) // until EOF
+		c.Write(h.Sum(text[:n]))
+	})
 	p := start(t, Options{Profile: rough, Seed: 1, Pairs: []Pair{{"127.0.0.1:0", ln.Addr().String()}}})
 	var work sync.WaitGroup
 	for range 3 {

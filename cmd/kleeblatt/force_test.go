@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/url"
 	"testing"
+
+	"kleeblatt/internal/testing/task"
 )
 
 // When a connection breaks without the router noticing, the old session keeps its registration.
@@ -25,23 +27,17 @@ func TestForcedRegistrationComesBackAtOnce(t *testing.T) {
 	defer l.Close()
 	router := u.Host
 	clients := make(chan net.Conn, 10)
-	go func() { // a proxy that can drop the client's side
-		for {
-			near, err := l.Accept()
-			if err != nil {
-				return
-			}
-			far, err := net.Dial("tcp", router)
-			if err != nil {
-				near.Close()
-				continue
-			}
-			t.Cleanup(func() { near.Close(); far.Close() })
-			go io.Copy(far, near) // does not forward the close to the router
-			go io.Copy(near, far)
-			clients <- near
+	go task.Serve(l, func(near net.Conn) { // a proxy that can drop the client's side
+		far, err := net.Dial("tcp", router)
+		if err != nil {
+			near.Close()
+			return
 		}
-	}()
+		t.Cleanup(func() { near.Close(); far.Close() })
+		go io.Copy(far, near) // does not forward the close to the router
+		go io.Copy(near, far)
+		clients <- near
+	})
 	u.Host = l.Addr().String()
 	callee := startTool(t, "register", "--url", u.String(), "--force", "p.echo", "--echo")
 	callee.says("registered p.echo")

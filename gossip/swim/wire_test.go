@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -20,6 +19,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"kleeblatt/internal/testing/faultproxy"
 	"kleeblatt/internal/testing/ports"
 )
 
@@ -203,22 +203,9 @@ func TestOwnSeeds(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer forward.Close()
-	go func() {
-		for {
-			from, err := forward.Accept()
-			if err != nil {
-				return
-			}
-			to, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port))
-			if err != nil {
-				from.Close()
-				continue
-			}
-			go func() { io.Copy(to, from); to.Close() }()
-			go func() { io.Copy(from, to); from.Close() }()
-		}
-	}()
+	proxy := faultproxy.New(nil)
+	defer proxy.Close()
+	proxy.Add(forward, "a", fmt.Sprintf("127.0.0.1:%d", port))
 	file := filepath.Join(t.TempDir(), "seeds")
 	if err := os.WriteFile(file, fmt.Appendf(nil, "both.example:%d\n", port), 0o600); err != nil {
 		t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 
 	"kleeblatt/internal/client/resume"
 	"kleeblatt/internal/testing/platform"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -80,15 +81,7 @@ func found(dir string) (*town, func(), error) {
 		}
 		open = append(open, ln)
 		w.urls = append(w.urls, "unix://"+path)
-		go func() {
-			for {
-				conn, err := ln.Accept()
-				if err != nil {
-					return
-				}
-				go w.serve(conn)
-			}
-		}()
+		go task.Serve(ln, w.serve)
 	}
 	return w, shut, nil
 }

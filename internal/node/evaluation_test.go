@@ -3,6 +3,7 @@ package node
 import (
 	"testing"
 
+	"kleeblatt/internal/testing/faultproxy"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -22,13 +23,13 @@ func TestAHugeMessageHoldsUpNoOtherSession(t *testing.T) {
 		small = append(small, join(t, nodes[0]))
 	}
 
-	net.stall(true)
+	lift := net.Stall(faultproxy.All)
 	big.send(codec.AppendPublish(nil, ser, big.next(), acknowledged, "h2", number(1000, huge)))
 	big.expect(wamp.Published)
 	for i, c := range small {
 		c.publish("h2", uint64(i))
 	}
-	net.stall(false)
+	lift()
 
 	overtook := 0
 	for got, arrived := 0, false; got < others+1; got++ {

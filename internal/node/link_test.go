@@ -3,6 +3,7 @@ package node
 import (
 	"testing"
 
+	"kleeblatt/internal/testing/faultproxy"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -36,7 +37,7 @@ func TestLinkResetsNeitherLoseNorDuplicate(t *testing.T) {
 		cut := make(chan struct{}, cuts+1)
 		done := collect(sub, 1, last, func(n uint64) {
 			if n%part == part/2 && n < last-part {
-				net.cut()
+				net.Refuse(faultproxy.All)()
 				cut <- struct{}{}
 			}
 		})
@@ -67,9 +68,9 @@ func TestLinkResetsNeitherLoseNorDuplicate(t *testing.T) {
 // is interrupted and the node gets calls again.
 func TestCallsFailOverWhenLinkIsLost(t *testing.T) {
 	t.Parallel()
-	outages := map[string]struct{ begin, end func(n network) }{
-		"cut":   {func(n network) { n.refuse(true); n.cut() }, func(n network) { n.refuse(false) }},
-		"stall": {func(n network) { n.stall(true) }, func(n network) { n.stall(false) }},
+	outages := map[string]func(*faultproxy.Network, func(faultproxy.Path) bool) func(){
+		"cut":   (*faultproxy.Network).Refuse,
+		"stall": (*faultproxy.Network).Stall,
 	}
 	inAllKinds(t, func(t *testing.T, kind string) {
 		for name, outage := range outages {
@@ -90,7 +91,7 @@ func TestCallsFailOverWhenLinkIsLost(t *testing.T) {
 				caller.send(codec.AppendCall(nil, ser, caller.next(), nil, "t.call", number(1, 0)))
 				invocation := first.expect(wamp.Invocation).Request
 				before := linkTo(nodes[0], nodes[1]).SuspectedTimes
-				outage.begin(net)
+				lift := outage(net, faultproxy.All)
 				if m := caller.expect(wamp.Error); string(m.URI) != wamp.ErrCanceled {
 					t.Errorf("the call in flight ended with %s", m.URI)
 				}
@@ -103,7 +104,7 @@ func TestCallsFailOverWhenLinkIsLost(t *testing.T) {
 				for n := range uint64(100) { // queued until the link returns
 					pub.publish("t.event", n)
 				}
-				outage.end(net)
+				lift()
 				for n := range uint64(100) {
 					sub.event(n)
 				}

@@ -50,7 +50,7 @@ var linkKinds = map[string]linkKind{
 	}},
 	"relay": {start: func(t *testing.T, flags func(string) []string) []*Node {
 		nodes, net := runOverPairNet(t, 3, patience, flags("n1")[2:]...)
-		net.refuse("n1", "n2", true)
+		net.Refuse(fromTo("n1", "n2"))
 		eventually(t, "the link is relayed", func() bool { return relayed(nodes[0], nodes[1]) && relayed(nodes[1], nodes[0]) }, nodes...)
 		return nodes
 	}},

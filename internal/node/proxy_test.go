@@ -1,31 +1,22 @@
 package node
 
 import (
+	"encoding/binary"
+	"errors"
+	"fmt"
 	"io"
 	"net"
 	"path/filepath"
-	"sync"
 	"testing"
+	"time"
 
+	"kleeblatt/internal/testing/faultproxy"
 	"kleeblatt/internal/testing/platform"
+	"kleeblatt/transport/link"
 )
 
-// proxy sits in front of a node's link port and injects network faults.
-type proxy struct {
-	ln     net.Listener
-	target string
-	work   sync.WaitGroup
-
-	mu      sync.Mutex
-	moved   *sync.Cond
-	conns   map[net.Conn]bool
-	stalled bool // data is held back
-	refuses bool // new connections are closed at once
-	closed  bool
-}
-
-func newProxy(t *testing.T, network, target string) *proxy {
-	t.Helper()
+// proxyTo starts a proxy in front of a node's link, on TCP or a Unix socket, and returns its address.
+func proxyTo(t *testing.T, proxies *faultproxy.Network, network, name, target string) string {
 	address := "127.0.0.1:0"
 	if network == "unix" {
 		address = filepath.Join(platform.SocketDir(t), "p")
@@ -34,125 +25,26 @@ func newProxy(t *testing.T, network, target string) *proxy {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &proxy{ln: ln, target: target, conns: map[net.Conn]bool{}}
-	p.moved = sync.NewCond(&p.mu)
-	p.work.Go(p.accept)
-	t.Cleanup(func() {
-		p.ln.Close()
-		p.mu.Lock()
-		p.closed = true
-		p.mu.Unlock()
-		p.cut()
-		p.work.Wait()
-	})
-	return p
+	proxies.Add(ln, name, target)
+	return ln.Addr().String()
 }
-
-func (p *proxy) accept() {
-	for {
-		near, err := p.ln.Accept()
-		if err != nil {
-			return
-		}
-		far, err := net.Dial(p.ln.Addr().Network(), p.target)
-		if err != nil || !p.hold(near, far) {
-			near.Close()
-			if err == nil {
-				far.Close()
-			}
-			continue
-		}
-		p.work.Go(func() { p.pipe(near, far) })
-		p.work.Go(func() { p.pipe(far, near) })
-	}
-}
-
-func (p *proxy) hold(near, far net.Conn) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.refuses || p.closed {
-		return false
-	}
-	p.conns[near], p.conns[far] = true, true
-	return true
-}
-
-func (p *proxy) pipe(from, to net.Conn) {
-	defer from.Close()
-	defer to.Close()
-	b := make([]byte, 16<<10)
-	for {
-		n, err := from.Read(b)
-		p.mu.Lock()
-		for p.stalled && p.conns[from] {
-			p.moved.Wait()
-		}
-		p.mu.Unlock()
-		if n > 0 {
-			if _, err := to.Write(b[:n]); err != nil {
-				break
-			}
-		}
-		if err == io.EOF {
-			break
-		}
-		if err != nil {
-			break
-		}
-	}
-	p.mu.Lock()
-	delete(p.conns, from)
-	p.mu.Unlock()
-}
-
-// set changes the proxy's faults under its lock, and wakes its connections.
-func (p *proxy) set(f func(p *proxy)) {
-	p.mu.Lock()
-	f(p)
-	p.moved.Broadcast()
-	p.mu.Unlock()
-}
-
-// cut closes all connections, which loses the data in flight.
-func (p *proxy) cut() {
-	p.set(func(p *proxy) {
-		for c := range p.conns {
-			c.Close()
-			delete(p.conns, c)
-		}
-	})
-}
-
-// network holds the proxies of all nodes.
-type network []*proxy
-
-func (n network) each(f func(p *proxy)) {
-	for _, p := range n {
-		f(p)
-	}
-}
-func (n network) cut()           { n.each((*proxy).cut) }
-func (n network) stall(on bool)  { n.each(func(p *proxy) { p.set(func(p *proxy) { p.stalled = on }) }) }
-func (n network) refuse(on bool) { n.each(func(p *proxy) { p.set(func(p *proxy) { p.refuses = on }) }) }
 
 // runBehindProxies starts nodes whose links of that kind (tcp, tls, unix) go through proxies.
-func runBehindProxies(t *testing.T, kind string, count int) (nodes []*Node, net network) {
+func runBehindProxies(t *testing.T, kind string, count int) (nodes []*Node, proxies *faultproxy.Network) {
 	t.Helper()
+	proxies = faultproxy.New(nil)
+	t.Cleanup(proxies.Close)
 	carrier, ca := kind, (*authority)(nil)
 	if kind == "tls" {
 		carrier, ca = "tcp", newAuthority(t)
 	}
 	for i := range count {
-		through := func(target string) string {
-			p := newProxy(t, carrier, target)
-			net = append(net, p)
-			return p.ln.Addr().String()
-		}
+		name := fmt.Sprint("n", i+1)
+		through := func(target string) string { return proxyTo(t, proxies, carrier, name, target) }
 		h := embedderSettings{rewriteLinkAddr: through, disableUnixLinks: true}
 		if kind == "unix" {
 			h = embedderSettings{rewriteLinkSocket: through}
 		}
-		name := []string{"n1", "n2", "n3"}[i]
 		words := []string{"--name", name, "--workers", "2"}
 		if ca != nil {
 			words = append(words, ca.node(name)...)
@@ -170,5 +62,41 @@ func runBehindProxies(t *testing.T, kind string, count int) (nodes []*Node, net 
 			}
 		}
 	}
-	return nodes, net
+	return nodes, proxies
+}
+
+// runOverPairNet starts n1, n2, … with the given call grace. Their proxies know who dials, so a test can partition one
+// pair of nodes.
+func runOverPairNet(t *testing.T, count int, grace time.Duration, words ...string) (nodes []*Node, proxies *faultproxy.Network) {
+	t.Helper()
+	proxies = faultproxy.New(readDialer)
+	t.Cleanup(proxies.Close)
+	for i := range count {
+		name := fmt.Sprint("n", i+1)
+		w := append([]string{"--name", name, "--workers", "2"}, words...)
+		if i > 0 {
+			w = append(w, "--join", nodes[0].GossipAddr())
+		}
+		h := embedderSettings{disableUnixLinks: true, rewriteLinkAddr: func(bound string) string { return proxyTo(t, proxies, "tcp", name, bound) }}
+		h.Link = func(c *link.Config) { c.CallGrace = grace }
+		nodes = append(nodes, run(t, h, w...))
+	}
+	settle(t, nodes...)
+	return nodes, proxies
+}
+
+// readDialer returns the name of a node from the hello of its link connection.
+func readDialer(r io.Reader) (string, error) {
+	var size uint32
+	binary.Read(r, binary.BigEndian, &size) // after an error, the hello is empty
+	hello, _ := io.ReadAll(io.LimitReader(r, int64(size)))
+	if dialer, _, ok := link.ParseHello(hello); ok {
+		return dialer, nil
+	}
+	return "", errors.New("not a hello")
+}
+
+// fromTo selects the traffic from one node to another.
+func fromTo(from, to string) func(faultproxy.Path) bool {
+	return faultproxy.Path{From: from, To: to}.Is
 }

@@ -1,9 +1,11 @@
 package node
 
 import (
+	"slices"
 	"testing"
 
 	"kleeblatt/gossip"
+	"kleeblatt/internal/testing/faultproxy"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -27,12 +29,13 @@ func relayed(n, other *Node) bool {
 // and without duplicates, as their link moves to a relay and back.
 func TestRelayDuringPartialPartition(t *testing.T) {
 	t.Parallel()
-	cuts := map[string]func(n *pairNet, on bool){
-		"refused":         func(n *pairNet, on bool) { n.refuse("n1", "n2", on) },
-		"silent":          func(n *pairNet, on bool) { n.silence("n1", "n2", on); n.silence("n2", "n1", on) },
-		"one way":         func(n *pairNet, on bool) { n.silence("n1", "n2", on) },
-		"the other way":   func(n *pairNet, on bool) { n.silence("n2", "n1", on) },
-		"one, then other": func(n *pairNet, on bool) { n.silence("n1", "n2", on); n.refuse("n2", "n1", on) },
+	there, back := faultproxy.Path{From: "n1", To: "n2"}, faultproxy.Path{From: "n2", To: "n1"}
+	cuts := map[string]struct{ stalled, refused []faultproxy.Path }{
+		"refused":         {refused: []faultproxy.Path{there}},
+		"silent":          {stalled: []faultproxy.Path{there, back}},
+		"one way":         {stalled: []faultproxy.Path{there}},
+		"the other way":   {stalled: []faultproxy.Path{back}},
+		"one, then other": {stalled: []faultproxy.Path{there}, refused: []faultproxy.Path{back}},
 	}
 	for name, cut := range cuts {
 		t.Run(name, func(t *testing.T) {
@@ -61,7 +64,8 @@ func TestRelayDuringPartialPartition(t *testing.T) {
 				back.event(n)
 			}
 			round()
-			cut(net, true)
+			resume := net.Stall(func(p faultproxy.Path) bool { return slices.Contains(cut.stalled, p) })
+			admit := net.Refuse(func(p faultproxy.Path) bool { return slices.Contains(cut.refused, p) })
 			for !relayed(a, b) || !relayed(b, a) {
 				round()
 			}
@@ -74,7 +78,8 @@ func TestRelayDuringPartialPartition(t *testing.T) {
 			if got := c.Counters().Carried; got < 600 {
 				t.Errorf("the relay has forwarded only %d frames", got)
 			}
-			cut(net, false)
+			resume()
+			admit()
 			for relayed(a, b) || relayed(b, a) {
 				round()
 			}
@@ -103,15 +108,16 @@ func TestRelayFlood(t *testing.T) {
 	sub, pub := join(t, nodes[1]), join(t, nodes[0])
 	sub.subscribe("t.flood", wamp.Exact)
 	settle(t, nodes...)
+	var liftFirst, liftSecond func()
 	done := collect(sub, 1, last, func(n uint64) {
 		switch n {
 		case last / 4:
-			net.refuse("n1", "n2", true)
+			liftFirst = net.Refuse(fromTo("n1", "n2"))
 		case last / 2:
-			net.refuse("n2", "n3", true)
+			liftSecond = net.Refuse(fromTo("n2", "n3"))
 		case last * 3 / 4:
-			net.refuse("n2", "n3", false)
-			net.refuse("n1", "n2", false)
+			liftSecond()
+			liftFirst()
 		}
 	})
 	pub.flood("t.flood", 1, last, 3000)

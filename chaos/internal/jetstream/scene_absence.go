@@ -5,13 +5,13 @@ package main
 import (
 	"context"
 	"errors"
-	"io"
 	"net"
 	"sync"
 	"time"
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
+	"kleeblatt/internal/testing/faultproxy"
 	"kleeblatt/internal/testing/task"
 )
 
@@ -97,10 +97,13 @@ func planAbsentees(t *traffic) []*absentee {
 // leaveAndReturn subscribes, stays away, and catches up. start is when the load began.
 func (a *absentee) leaveAndReturn(ctx context.Context, t *traffic, start time.Duration) error {
 	t.sleepUntil(ctx, start+a.joinAt)
-	gate, err := newGate(clientAddresses(t.cluster.hosts, a.node)[0])
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
 	}
+	proxy := faultproxy.New(nil)
+	defer proxy.Close()
+	proxy.Add(listener, "node", clientAddresses(t.cluster.hosts, a.node)[0])
 	record := t.receiver(a.subscriber)
 	receiving := make(chan struct{})
 	markReceiving := sync.OnceFunc(func() { close(receiving) })
@@ -112,7 +115,7 @@ func (a *absentee) leaveAndReturn(ctx context.Context, t *traffic, start time.Du
 	// On a busy machine a request may time out, which should not cost the whole run.
 	var client connection
 	err = task.RetryWithin(ctx, startTimeout, time.Second, func(context.Context) (err error) {
-		client, err = t.cluster.system.connect(ctx, []string{gate.listener.Addr().String()})
+		client, err = t.cluster.system.connect(ctx, []string{listener.Addr().String()})
 		if err != nil {
 			return err
 		}
@@ -136,14 +139,14 @@ func (a *absentee) leaveAndReturn(ctx context.Context, t *traffic, start time.Du
 	}
 	task.Pause(ctx, a.stay)
 
-	gate.close()
+	readmit := proxy.Refuse(faultproxy.All)
 	a.absence.Start = t.now()
 	task.Pause(ctx, time.Duration(a.result.Seconds)*time.Second)
 	a.absence.End = t.now()
 	a.mu.Lock()
 	a.firstLive = int32((a.absence.End-start)/t.interval()) + 1
 	a.mu.Unlock()
-	gate.open()
+	readmit()
 
 	// Each lane's events arrive in order, so the replay is over when every lane has delivered a live event.
 	task.Within(ctx, catchUpTimeout, 100*time.Millisecond, func() bool {
@@ -170,69 +173,4 @@ func (a *absentee) observe(id ledger.ID, t *traffic) {
 		a.liveSince = t.now()
 	}
 	a.liveLanes[id.Publisher] = true
-}
-
-// gate is a TCP proxy that can disconnect its client and keep it away. It lasts as long as the process.
-type gate struct {
-	listener net.Listener
-	upstream string
-
-	mu          sync.Mutex
-	closed      bool
-	connections []net.Conn
-}
-
-func newGate(upstream string) (*gate, error) {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, err
-	}
-	g := &gate{listener: listener, upstream: upstream}
-	go func() {
-		for {
-			client, err := listener.Accept()
-			if err != nil {
-				return
-			}
-			g.admit(client)
-		}
-	}()
-	return g, nil
-}
-
-func (g *gate) admit(client net.Conn) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.closed {
-		client.Close()
-		return
-	}
-	node, err := net.Dial("tcp", g.upstream)
-	if err != nil {
-		client.Close()
-		return
-	}
-	g.connections = append(g.connections, client, node)
-	forward := func(to, from net.Conn) {
-		io.Copy(to, from)
-		to.Close()
-	}
-	go forward(client, node)
-	go forward(node, client)
-}
-
-func (g *gate) close() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.closed = true
-	for _, connection := range g.connections {
-		connection.Close()
-	}
-	g.connections = nil
-}
-
-func (g *gate) open() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.closed = false
 }

@@ -70,6 +70,7 @@ var mayImport = map[string][]string{
 	"internal/store/roll":               {"broker", "internal/store/placement", "gossip", "internal/cluster/peer", "internal/store/eventstore", "internal/base/machine", "internal/router/wire"},
 	"internal/testing/certs":            nil,
 	"internal/testing/conformance":      nil,
+	"internal/testing/faultproxy":       {"internal/testing/task"},
 	"internal/testing/golden":           nil,
 	"internal/testing/lint":             nil,
 	"internal/testing/ports":            {"internal/base/portblock"},
@@ -151,7 +152,10 @@ var testsMayImport = map[string][]string{
 }
 
 // testHelpers may be imported by the tests of any package.
-var testHelpers = []string{"internal/testing/golden", "internal/testing/certs", "internal/testing/platform", "internal/testing/ports", "chaos/simnode"}
+var testHelpers = []string{
+	"internal/testing/golden", "internal/testing/certs", "internal/testing/platform", "internal/testing/ports", "internal/testing/faultproxy",
+	"internal/testing/task", "chaos/simnode",
+}
 
 // thirdParties lists the packages that may import each third-party module. Unlisted modules are
 // forbidden.
