@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -48,7 +49,7 @@ func registerAll(callees []*client.BareSession) error {
 
 // awaitUnregistered waits until the first node has no registration.
 func (c contestant) awaitUnregistered(ctx context.Context) error {
-	return c.awaitMetric(ctx, 0, "kleeblatt_registrations", func(n float64) bool { return n == 0 })
+	return testbed.AwaitMetric(ctx, c.Cluster, 0, "kleeblatt_registrations", func(n float64) bool { return n == 0 })
 }
 
 // calleeGrowth measures the CPU time for a callee to register and leave among 8,000, relative to that among 2,000.

@@ -9,9 +9,9 @@ import (
 
 	"kleeblatt/chaos/compare/internal/rooms"
 	"kleeblatt/chaos/internal/blocks"
-	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/chaos/scenario"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/testing/task"
 )
 

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 
+	"kleeblatt/internal/testing/child"
 	"kleeblatt/internal/wamp"
 )
 
@@ -52,7 +53,7 @@ func (t *trial) javaScript(ctx context.Context) ([]float64, error) {
 	defer func() {
 		cancel()
 		for _, s := range subscribers {
-			s.cmd.Wait() // does nothing after result
+			s.Wait()
 		}
 	}()
 	for _, library := range []string{"kleeblatt", "autobahn"} {
@@ -82,7 +83,7 @@ func (t *trial) javaScript(ctx context.Context) ([]float64, error) {
 
 // scriptSubscriber is a running subscriber script, and the publisher of its events.
 type scriptSubscriber struct {
-	cmd       *exec.Cmd
+	*child.Piped
 	lines     *bufio.Scanner
 	stderr    strings.Builder
 	documents *stream
@@ -99,16 +100,13 @@ func (c contestant) startScript(ctx context.Context, cmd *exec.Cmd, topic string
 	if err != nil {
 		return nil, err
 	}
-	s := &scriptSubscriber{cmd: cmd, documents: newStream(publisher, nil, topic, rows10KB)}
+	s := &scriptSubscriber{documents: newStream(publisher, nil, topic, rows10KB)}
 	cmd.Stderr = &s.stderr
-	stdout, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
+	s.Piped, err = child.StartPiped(cmd)
 	if err != nil {
 		return nil, err
 	}
-	s.lines = bufio.NewScanner(stdout)
+	s.lines = bufio.NewScanner(s.Out)
 	s.await()
 	return s, nil
 }
@@ -129,7 +127,7 @@ func (s *scriptSubscriber) feed() error {
 
 // result waits until the script has exited, and returns its CPU time per event.
 func (s *scriptSubscriber) result() (float64, error) {
-	if err := s.cmd.Wait(); err != nil {
+	if err := s.Wait(); err != nil {
 		return 0, fmt.Errorf("%s: %w: %s", s.documents.topic, err, strings.TrimSpace(s.stderr.String()))
 	}
 	return strconv.ParseFloat(s.lines.Text(), 64)

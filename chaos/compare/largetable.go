@@ -54,7 +54,7 @@ func (t *trial) largePeer(ctx context.Context) ([]float64, error) {
 		return nil, err
 	}
 	await := func(metric string, reached func(float64) bool) error {
-		if err := c.awaitMetric(ctx, 0, metric, reached); err != nil {
+		if err := testbed.AwaitMetric(ctx, c.Cluster, 0, metric, reached); err != nil {
 			return err
 		}
 		return c.process(0).awaitIdle(ctx)

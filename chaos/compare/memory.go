@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )

@@ -5,8 +5,8 @@ import (
 	"context"
 	"time"
 
-	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"kleeblatt/chaos/internal/procfs"
+	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/testing/task"
 )
 

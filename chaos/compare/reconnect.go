@@ -48,7 +48,7 @@ func (t *trial) reconnectStorm(ctx context.Context) ([]float64, error) {
 	alarmed := make([]float64, len(c.URLs))
 	for node := range alarmed {
 		background.Go(func() {
-			if c.awaitMetric(storm, node, `kleeblatt_alarm{name="partition"}`, func(n float64) bool { return n > 0 }) == nil {
+			if testbed.AwaitMetric(storm, c.Cluster, node, `kleeblatt_alarm{name="partition"}`, func(n float64) bool { return n > 0 }) == nil {
 				alarmed[node] = 1
 			}
 		})
@@ -57,7 +57,7 @@ func (t *trial) reconnectStorm(ctx context.Context) ([]float64, error) {
 	n := t.scaled(5000)
 	var sessions []float64
 	var took time.Duration
-	if err = c.awaitMetric(storm, 1, "kleeblatt_realm_calls_total", func(n float64) bool { return n > stormCallRate/5 }); err == nil {
+	if err = testbed.AwaitMetric(storm, c.Cluster, 1, "kleeblatt_realm_calls_total", func(n float64) bool { return n > stormCallRate/5 }); err == nil {
 		took = t.joinAtOnce(ctx, c, n)
 		task.Pause(ctx, stormAftermath)
 		sessions, err = testbed.Series(ctx, c.Cluster, 0, "kleeblatt_sessions")

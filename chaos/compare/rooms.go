@@ -1,18 +1,16 @@
 package compare
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"strings"
 	"time"
 
 	"kleeblatt/chaos/compare/internal/rooms"
 	"kleeblatt/chaos/internal/blocks"
+	"kleeblatt/internal/testing/child"
 	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/task"
 )
@@ -75,27 +73,22 @@ func generateRooms(ctx context.Context, cfg rooms.Config, in *json.Decoder, out 
 
 // roomGenerator is a process that runs generateRooms.
 type roomGenerator struct {
-	cmd     *exec.Cmd
-	stdin   io.Closer
+	*child.Piped
 	steps   *json.Encoder
 	reports *json.Decoder
 	stderr  strings.Builder
 }
 
 func (t *trial) startRoomGenerator(ctx context.Context, cfg rooms.Config) (*roomGenerator, error) {
-	g := &roomGenerator{cmd: t.generatorCommand(ctx)}
-	g.cmd.Stderr = &g.stderr
-	in, inErr := g.cmd.StdinPipe()
-	out, outErr := g.cmd.StdoutPipe()
-	if err := cmp.Or(inErr, outErr); err != nil {
+	g, cmd := new(roomGenerator), t.generatorCommand(ctx)
+	cmd.Stderr = &g.stderr
+	started, err := child.StartPiped(cmd)
+	if err != nil {
 		return nil, err
 	}
-	if err := g.cmd.Start(); err != nil {
-		return nil, err
-	}
-	g.stdin = in
-	g.steps = json.NewEncoder(in)
-	g.reports = json.NewDecoder(out)
+	g.Piped = started
+	g.steps = json.NewEncoder(g.In)
+	g.reports = json.NewDecoder(g.Out)
 	g.steps.Encode(load{Rooms: &cfg}) // a failure shows in the next report
 	return g, nil
 }
@@ -110,9 +103,9 @@ func (g *roomGenerator) nextReport() (report rooms.Report, err error) {
 
 // stop lets the generator reset its connections, so that the next round finds their ports free.
 func (g *roomGenerator) stop() {
-	g.stdin.Close()
-	g.cmd.Process.Signal(os.Interrupt)
-	g.cmd.Wait()
+	g.In.Close()
+	g.Stop(os.Interrupt)
+	g.Wait()
 }
 
 // measureRooms runs the rounds of the rooms workload.
@@ -181,7 +174,7 @@ func (t *trial) runRoomStep(ctx context.Context, c contestant, generators []*roo
 	var generatorPIDs []int
 	for _, g := range generators {
 		g.steps.Encode(step) // a failure shows in the next report
-		generatorPIDs = append(generatorPIDs, g.cmd.Process.Pid)
+		generatorPIDs = append(generatorPIDs, g.PID())
 	}
 	if err := task.Pause(ctx, time.Until(step.MeasureFrom)); err != nil {
 		return nil, err

@@ -16,10 +16,10 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/chaos/scenario"
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/client/bench"
+	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/testing/testbed"
 )
 
@@ -245,20 +245,12 @@ type contestant struct {
 	*program
 }
 
-// seat is where the nodes of a program run: in this program's folder, and with a fixed number of threads.
-type seat struct {
-	systems.Net
-	threads int
-}
-
-func (s seat) Start(i int, cmd *exec.Cmd) error {
-	cmd.Dir, cmd.Env = "", append(os.Environ(), fmt.Sprintf("GOMAXPROCS=%d", s.threads))
-	return s.Net.Start(i, cmd)
-}
-
-// firstCPUs returns a seat on that many CPUs, starting with the first.
-func firstCPUs(cpus, threads int) seat {
-	return seat{systems.Pinned(fmt.Sprintf("0-%d", cpus-1)), threads}
+// firstCPUs returns a network that runs nodes on that many CPUs, starting with the first. The nodes have a fixed number of
+// threads, and this program's working directory.
+func firstCPUs(cpus, threads int) systems.Net {
+	return testbed.Editing(systems.Pinned(fmt.Sprintf("0-%d", cpus-1)), func(_ int, cmd *exec.Cmd) {
+		cmd.Dir, cmd.Env = "", append(os.Environ(), fmt.Sprintf("GOMAXPROCS=%d", threads))
+	})
 }
 
 // start starts a program on the first processors, and waits until it can be measured.
@@ -271,7 +263,7 @@ func (r *run) start(ctx context.Context, s *systems.System, nodes, processors in
 }
 
 // startIn starts a program and waits until await returns. The cluster is never nil.
-func (r *run) startIn(ctx context.Context, at seat, s *systems.System, nodes int, await func(context.Context, *systems.Cluster) error) (*systems.Cluster, error) {
+func (r *run) startIn(ctx context.Context, at systems.Net, s *systems.System, nodes int, await func(context.Context, *systems.Cluster) error) (*systems.Cluster, error) {
 	if s.FirstPort = r.Port; s.Program == "kleeblatt" && r.Program != "" {
 		s.Program = r.Program
 	}

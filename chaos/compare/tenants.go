@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/internal/procfs"
+	"kleeblatt/internal/testing/procfs"
 )
 
 // tenantStart starts a node whose users each belong to a realm of a template, ten to a realm. It returns the node's peak

@@ -9,8 +9,9 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/internal/child"
+	"kleeblatt/internal/testing/child"
 	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 )
 
 // inject runs the faults of a scene, and returns when all of them are lifted. A delay without a duration lasts as long
@@ -82,7 +83,7 @@ func (r *run) apply(ctx context.Context, s *scene, f *fault) (lift func() error,
 		return func() error { unblock(); return nil }, nil
 	case actSuspendClients:
 		p := r.cast.processes[f.process]
-		return func() error { return child.Resume(p.cmd) }, child.Suspend(p.cmd)
+		return func() error { return child.Resume(p.child.Cmd) }, child.Suspend(p.child.Cmd)
 	}
 	return nil, errors.New("unknown action")
 }
@@ -114,13 +115,10 @@ func (r *run) restartInTurn(ctx context.Context, s *scene, nodes []int) error {
 		r.logStep(s, "SIGTERM to node %d", node)
 		r.nodes.cluster.End(node, syscall.SIGTERM, drainTimeout)
 		r.logStep(s, "node %d has exited and starts again", node)
-		if err := r.nodes.cluster.Restart(node); err != nil || i == len(nodes)-1 {
-			return err
+		if i == len(nodes)-1 {
+			return r.nodes.cluster.Restart(node)
 		}
-		ready, cancel := context.WithTimeout(ctx, formTimeout)
-		err := r.nodes.cluster.Ready(ready, node)
-		cancel()
-		if err != nil {
+		if err := testbed.Restart(ctx, r.nodes.cluster, formTimeout, node); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package continuity
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,8 +33,15 @@ type nodes struct {
 var severalConnections = []string{"--workers", "3", "--lane-connections", "always"}
 
 func startNodes(ctx context.Context, network systems.Net, count int, dir string, flags ...string) (*nodes, error) {
+	joins := 0
+	rename := func(node int, cmd *exec.Cmd) { // so that the joining node is a new member at each start, and not a restarted one
+		if node == count {
+			joins++
+			cmd.Args[slices.Index(cmd.Args, "--name")+1] += fmt.Sprint("-", joins)
+		}
+	}
 	cluster, err := testbed.Start(ctx, testbed.Config{
-		Nodes: count, Dir: dir, Net: &joinNet{Net: network, joiner: count}, Flags: flags, Await: scenario.Complete, Timeout: formTimeout,
+		Nodes: count, Dir: dir, Net: testbed.Editing(network, rename), Flags: flags, Await: scenario.Complete, Timeout: formTimeout,
 	})
 	return &nodes{cluster: cluster}, err
 }
@@ -63,12 +71,7 @@ func (n *nodes) leave() { n.joiner.End(len(n.cluster.URLs), syscall.SIGTERM, dra
 
 // crashed returns an error if a node has exited unexpectedly.
 func (n *nodes) crashed() error {
-	for _, c := range []*systems.Cluster{n.cluster, n.joiner} {
-		if c != nil && c.Crashed() >= 0 {
-			return fmt.Errorf("node %d exited unexpectedly", c.Crashed())
-		}
-	}
-	return nil
+	return cmp.Or(testbed.CheckRunning(n.cluster), testbed.CheckRunning(cmp.Or(n.joiner, n.cluster)))
 }
 
 func (n *nodes) stop() {
@@ -76,18 +79,4 @@ func (n *nodes) stop() {
 		n.joiner.Stop()
 	}
 	n.cluster.Stop()
-}
-
-// joinNet gives the joining node a new name at each start, so that it is a new member and not a restarted one.
-type joinNet struct {
-	systems.Net
-	joiner, joins int
-}
-
-func (n *joinNet) Start(i int, cmd *exec.Cmd) error {
-	if i == n.joiner {
-		n.joins++
-		cmd.Args[slices.Index(cmd.Args, "--name")+1] += fmt.Sprint("-", n.joins)
-	}
-	return n.Net.Start(i, cmd)
 }

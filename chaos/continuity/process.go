@@ -11,8 +11,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sync/atomic"
+	"sync"
 
+	"kleeblatt/internal/testing/child"
 	"kleeblatt/internal/testing/task"
 )
 
@@ -27,9 +28,8 @@ type process struct {
 	kind  Kind
 	specs []spec
 
-	cmd      *exec.Cmd
-	stopping atomic.Bool
-	ended    chan struct{}
+	child   *child.Piped // its input stays open, so it ends with this process
+	reading sync.WaitGroup
 }
 
 // writeScripts writes clients.py, and puts clients.mjs beside the client module that the nodes serve to web pages.
@@ -64,27 +64,19 @@ func (r *run) startProcess(i int, p *process) error {
 	defer log.Close()
 	cmd := exec.Command(command[0], command[1:]...)
 	cmd.Stderr = log
-	in, err := cmd.StdinPipe() // stays open, so the process ends with this one
+	started, err := child.StartPiped(cmd)
 	if err != nil {
 		return err
 	}
-	out, err := cmd.StdoutPipe()
-	if err != nil {
-		return err
-	}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	p.cmd, p.ended = cmd, make(chan struct{})
-	go func() {
-		defer close(p.ended)
-		err := r.readRecords(out)
+	p.child = started
+	p.reading.Go(func() {
+		err := r.readRecords(started.Out)
 		cmd.Process.Kill()
-		if status := cmd.Wait(); !p.stopping.Load() {
+		if status := started.Wait(); started.Crash() != nil {
 			r.abort(fmt.Errorf("the %s clients of process %d have ended (%v; %v): see %s", p.kind, i, err, status, log.Name()))
 		}
-	}()
-	return json.NewEncoder(in).Encode(append([]spec{}, p.specs...))
+	})
+	return json.NewEncoder(started.In).Encode(append([]spec{}, p.specs...))
 }
 
 func (r *run) readRecords(out io.Reader) error {
@@ -98,9 +90,8 @@ func (r *run) readRecords(out io.Reader) error {
 }
 
 func (p *process) stop() {
-	if p.cmd != nil {
-		p.stopping.Store(true)
-		p.cmd.Process.Kill()
-		<-p.ended
+	if p.child != nil {
+		p.child.Stop(os.Kill)
+		p.reading.Wait()
 	}
 }

@@ -2,7 +2,6 @@ package durability
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"syscall"
 	"time"
@@ -51,12 +50,6 @@ func startCluster(ctx context.Context, cfg Config, settings string) (cluster, er
 // each calls f for all nodes concurrently.
 func (c cluster) each(f func(node int) error) error { return task.Each(len(c.URLs), f) }
 
-func (c cluster) awaitReady(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	return testbed.AwaitReady(ctx, c.Cluster)
-}
-
 // shutDown stops all nodes in good order, and waits until they have exited.
 func (c cluster) shutDown() {
 	c.each(func(node int) error { c.End(node, syscall.SIGTERM, stopTimeout); return nil })
@@ -64,13 +57,10 @@ func (c cluster) shutDown() {
 
 // restart starts all nodes at once, and waits until they are ready.
 func (c cluster) restart(ctx context.Context) error {
-	if node := c.Crashed(); node >= 0 {
-		return fmt.Errorf("node %d has exited by itself", node)
-	}
-	if err := c.each(c.Restart); err != nil {
+	if err := testbed.CheckRunning(c.Cluster); err != nil {
 		return err
 	}
-	return c.awaitReady(ctx)
+	return c.each(func(node int) error { return testbed.Restart(ctx, c.Cluster, patience, node) })
 }
 
 func (c cluster) dial(ctx context.Context, node int, realm string, login client.Login) (*client.Client, error) {
@@ -79,13 +69,9 @@ func (c cluster) dial(ctx context.Context, node int, realm string, login client.
 
 // awaitMetric waits until a metric is between two bounds, inclusive.
 func (c cluster) awaitMetric(ctx context.Context, node int, name string, low, high float64) error {
-	return eventually(ctx, func(ctx context.Context) error {
-		value, err := testbed.Metric(ctx, c.Cluster, node, name)
-		if err == nil && (value < low || value > high) {
-			err = fmt.Errorf("%s of node %d is %v, want %v to %v", name, node, value, low, high)
-		}
-		return err
-	})
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return testbed.AwaitMetric(ctx, c.Cluster, node, name, func(value float64) bool { return low <= value && value <= high })
 }
 
 // awaitCommitted waits until no node has uncommitted changes.

@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/internal/child"
 	"kleeblatt/internal/store/boltstore"
+	"kleeblatt/internal/testing/child"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testbed"
 )
@@ -137,10 +137,7 @@ func (d *damager) fill(ctx context.Context) error {
 
 // startVictim starts the node, and checks that it has all data.
 func (d *damager) startVictim(ctx context.Context) error {
-	err := d.Restart(victim)
-	if err == nil {
-		err = d.awaitReady(ctx)
-	}
+	err := testbed.Restart(ctx, d.Cluster, patience, victim)
 	if err == nil {
 		_, err = d.verify(ctx, d.bank)
 	}

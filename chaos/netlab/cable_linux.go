@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kleeblatt/internal/testing/netns"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -25,9 +27,9 @@ type cable struct {
 }
 
 // plugCable connects a node by a cable, which lasts as long as the process.
-func plugCable(node int, port string) (*cable, error) {
-	inner := port + "-node"
-	bridgeEnd, err := openTAP(port)
+func plugCable(node int) (*cable, error) {
+	inner := netns.Port(node) + "-node"
+	bridgeEnd, err := openTAP(netns.Port(node))
 	if err != nil {
 		return nil, err
 	}
@@ -39,7 +41,7 @@ func plugCable(node int, port string) (*cable, error) {
 	c := new(cable)
 	go c.forward(nodeEnd, bridgeEnd)
 	go c.forward(bridgeEnd, nodeEnd)
-	return c, ip([]string{"link", "set", inner, "netns", nodeName(node), "name", "eth0"})
+	return c, netns.IP("link set " + inner + " netns " + namespaces.Name(node) + " name eth0")
 }
 
 func openTAP(name string) (*os.File, error) {

@@ -11,6 +11,8 @@ import (
 	"runtime"
 	"syscall"
 
+	"kleeblatt/internal/testing/netns"
+
 	"golang.org/x/sys/unix"
 )
 
@@ -87,14 +89,11 @@ func isolateMounts() error {
 	// The host's /proc has different PIDs. A failure is ignored, because it only
 	// hides the nodes' resource usage.
 	unix.Mount("proc", "/proc", "proc", 0, "")
-	if err := os.MkdirAll(namespaces, 0o755); err != nil {
+	if err := os.MkdirAll(netns.Dir, 0o755); err != nil {
 		return err
 	}
-	if err := unix.Mount("none", namespaces, "tmpfs", 0, ""); err != nil {
-		return fmt.Errorf("tmpfs at %s: %w", namespaces, err)
+	if err := unix.Mount("none", netns.Dir, "tmpfs", 0, ""); err != nil {
+		return fmt.Errorf("tmpfs at %s: %w", netns.Dir, err)
 	}
 	return nil
 }
-
-// namespaces is the directory in which ip(8) keeps named network namespaces.
-const namespaces = "/run/netns"

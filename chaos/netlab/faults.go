@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/netns"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -90,7 +92,7 @@ func (l *lab) runFault(ctx context.Context, f Fault) error {
 	})
 	fmt.Fprintf(l.cfg.Lines, "%3d %-20v %6v  healed in %-8v (tables %v, routes %v)  %s  missing %d  timers late by %v%s\n", f.Number, &f, Short(lasted),
 		Short(healed.all()), Short(healed.tables), Short(healed.routes), calls, l.missing()-missingBefore, Short(late), l.newViolations(before))
-	return l.dead()
+	return testbed.CheckRunning(l.cluster)
 }
 
 // newViolations summarizes the violations after the first before, for the
@@ -115,7 +117,7 @@ func (l *lab) inject(ctx context.Context, f *Fault) error {
 	p := l.processes[f.Side[0]]
 	switch f.Kind {
 	case KillOne:
-		if err := l.dead(); err != nil { // the restart would hide a crash
+		if err := testbed.CheckRunning(l.cluster); err != nil { // the restart would hide a crash
 			return err
 		}
 		l.lossCounters.ended(p.name)
@@ -133,7 +135,7 @@ func (l *lab) inject(ctx context.Context, f *Fault) error {
 		return errors.Join(err, l.cluster.Resume(p.node))
 	}
 	for i, d := range f.Phases {
-		act := clearCuts
+		act := netns.Restore
 		if i%2 == 0 {
 			act = func() error { return cut(f.Cuts(l.cfg.Nodes)) }
 		}
@@ -144,7 +146,7 @@ func (l *lab) inject(ctx context.Context, f *Fault) error {
 			return err
 		}
 	}
-	return clearCuts()
+	return netns.Restore()
 }
 
 // scrape reads the metrics of all nodes. A node that does not respond keeps its

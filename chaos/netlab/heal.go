@@ -13,6 +13,7 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 )
 
@@ -111,7 +112,7 @@ func (l *lab) heal(ctx context.Context) (h healing, err error) {
 	var wg sync.WaitGroup
 	var tableErr error
 	wg.Go(func() {
-		_, tableErr = l.awaitTables(ctx)
+		tableErr = l.awaitTables(ctx)
 		h.tables = time.Since(began)
 	})
 	var mu sync.Mutex
@@ -165,48 +166,9 @@ func (l *lab) awaitRoute(ctx context.Context, i int, r route) error {
 // owned reports whether the route should still work.
 func (l *lab) owned(r route) bool { return slices.Contains(l.routes(), r) }
 
-// awaitTables waits until all nodes are ready, reach each other and have equal
-// tables. It returns the tables' digest.
-func (l *lab) awaitTables(ctx context.Context) (digest string, err error) {
-	for {
-		var all []scrape.View
-		if all, err = l.views(ctx); err == nil {
-			if err = equal(all); err == nil {
-				return all[0].Digest, nil
-			}
-		}
-		if dead := l.dead(); dead != nil {
-			return "", dead
-		}
-		if Pause(ctx, pollInterval) != nil {
-			return "", fmt.Errorf("%w: %w", context.Cause(ctx), err)
-		}
-	}
-}
-
-func (l *lab) views(ctx context.Context) ([]scrape.View, error) {
-	all := make([]scrape.View, len(l.processes))
-	err := task.Each(len(all), func(i int) (err error) {
-		all[i], err = scrape.ParseView(l.cluster.Get(ctx, i, "http://{host}:{admin}/cluster"))
-		return err
-	})
-	return all, err
-}
-
-// equal returns an error that describes the first node that has not converged,
-// or nil.
-func equal(all []scrape.View) error {
-	for i, v := range all {
-		switch {
-		case !v.Ready:
-			return fmt.Errorf("%s is not ready", nodeName(i))
-		case v.Reachable() != len(all)-1:
-			return fmt.Errorf("%s reaches %d of %d others", nodeName(i), v.Reachable(), len(all)-1)
-		case v.Digest != all[0].Digest:
-			return fmt.Errorf("%s and %s have unequal tables", nodeName(i), nodeName(0))
-		}
-	}
-	return nil
+// awaitTables waits until all nodes are ready, reach each other and have equal tables.
+func (l *lab) awaitTables(ctx context.Context) error {
+	return testbed.Await(ctx, l.cluster, pollInterval, func() error { return scrape.Converged(testbed.Views(ctx, l.cluster)) })
 }
 
 // verify probes all routes again, and checks that unregistered procedures are

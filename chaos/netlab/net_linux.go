@@ -1,9 +1,16 @@
 package netlab
 
 import (
+	"os"
 	"os/exec"
+	"slices"
 	"time"
+
+	"kleeblatt/internal/testing/netns"
 )
+
+// namespaces needs no prefix, because the directory of their names is private.
+const namespaces = netns.Network("")
 
 // Network is a set of network namespaces, one per node, on a bridge that can
 // partition them. It is for callers that start their own nodes. Client traffic
@@ -17,28 +24,28 @@ type Network struct {
 // process must have been started by [Enter].
 func NewNetwork(nodes int) (*Network, error) {
 	n := &Network{nodes: nodes}
-	return n, n.build(plugVeth)
+	return n, n.build(namespaces.PlugVeth)
 }
 
 // NewDelayNetwork is NewNetwork with links that [Network.Delay] can slow down. Every packet passes through this process, so it
 // does not suit throughput measurements.
 func NewDelayNetwork(nodes int) (*Network, error) {
 	n := &Network{nodes: nodes, cables: new([]*cable)}
-	return n, n.build(func(node int, port string) error {
-		c, err := plugCable(node, port)
+	return n, n.build(func(node int) error {
+		c, err := plugCable(node)
 		*n.cables = append(*n.cables, c)
 		return err
 	})
 }
 
-func (n *Network) build(plug func(node int, port string) error) error {
+func (n *Network) build(plug func(node int) error) error {
 	if !Inside() {
 		return errOutside
 	}
 	if err := isolateMounts(); err != nil {
 		return err
 	}
-	return buildNetwork(n.nodes, plug)
+	return namespaces.Build(n.nodes, plug)
 }
 
 // Delay sets the one-way delay of all packets to and from node i, those of clients included. The network must come from
@@ -46,14 +53,16 @@ func (n *Network) build(plug func(node int, port string) error) error {
 func (n *Network) Delay(i int, d time.Duration) { (*n.cables)[i].delay.Store(int64(d)) }
 
 // Host returns the address of node i.
-func (n *Network) Host(i int) string { return host(i) }
+func (n *Network) Host(i int) string { return netns.Host(i) }
 
 // Far returns a second address of node i. Partitions apply to both addresses.
-func (n *Network) Far(i int) string { return far(i) }
+func (n *Network) Far(i int) string { return netns.Far(i) }
 
-// Start starts a process of node i in its namespace.
+// Start starts a process of node i in its namespace, with this process's environment plus cmd.Env.
 func (n *Network) Start(i int, cmd *exec.Cmd) error {
-	return startWithin(i, cmd)
+	// The child did not create the namespaces, so it must not have insideVariable.
+	cmd.Env = slices.DeleteFunc(append(os.Environ(), cmd.Env...), func(v string) bool { return v == insideVariable+"=1" })
+	return netns.Within(namespaces.Name(i), cmd.Start)
 }
 
 // Cut atomically partitions the nodes into groups. A node that is in no group
@@ -92,4 +101,13 @@ func (n *Network) Lose(from, to []int) error {
 }
 
 // Mend removes all partitions.
-func (n *Network) Mend() error { return clearCuts() }
+func (n *Network) Mend() error { return netns.Restore() }
+
+// cut installs all of the given cuts atomically.
+func cut(cuts []Cut) error {
+	var rules []netns.Rule
+	for _, c := range cuts {
+		rules = append(rules, netns.Rule{From: c.From, To: c.To, Protocol: string(c.What)})
+	}
+	return netns.Drop(rules...)
+}

@@ -2,7 +2,6 @@ package netlab
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,14 +22,6 @@ type process struct {
 	deaths atomic.Int64
 }
 
-// namingNet gives each node the name of its namespace.
-type namingNet struct{ *Network }
-
-func (n namingNet) Start(i int, cmd *exec.Cmd) error {
-	cmd.Args[slices.Index(cmd.Args, "--name")+1] = nodeName(i)
-	return n.Network.Start(i, cmd)
-}
-
 // startNodes creates the network and starts the nodes, without waiting for them.
 func (l *lab) startNodes(ctx context.Context, dir string) error {
 	network, err := NewNetwork(l.cfg.Nodes)
@@ -45,8 +36,9 @@ func (l *lab) startNodes(ctx context.Context, dir string) error {
 	if err != nil {
 		return err
 	}
+	name := func(i int, cmd *exec.Cmd) { cmd.Args[slices.Index(cmd.Args, "--name")+1] = nodeName(i) } // as its namespace
 	l.cluster, err = testbed.Start(ctx, testbed.Config{
-		Binary: bin, Nodes: l.cfg.Nodes, Dir: dir, Net: namingNet{network},
+		Binary: bin, Nodes: l.cfg.Nodes, Dir: dir, Net: testbed.Editing(network, name),
 		Flags: []string{
 			"--data", "{dir}/data", "--cluster-key-file", key,
 			"--workers", "3", "--lane-connections", "always", // faults must also hit links with several connections
@@ -75,12 +67,4 @@ func (l *lab) url(node int) string {
 
 func (p *process) serializer() wamp.Serializer {
 	return []wamp.Serializer{wamp.MsgPack, wamp.JSON, wamp.CBOR}[p.node%3]
-}
-
-// dead returns an error if a node has exited unexpectedly.
-func (l *lab) dead() error {
-	if node := l.cluster.Crashed(); node >= 0 {
-		return fmt.Errorf("%s exited unexpectedly", nodeName(node))
-	}
-	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -84,7 +86,7 @@ func Run(ctx context.Context, cfg Config) (*Report, error) {
 	}
 	l := &lab{cfg: cfg, began: time.Now(), ledger: newLedger(), report: newReport(cfg.Seed, cfg.Nodes), fresh: map[*session][]freshRoute{}}
 	err = l.run(ctx, dir)
-	if cfg.Logs != "" || err != nil || len(l.report.Violations) > 0 {
+	if l.cluster != nil && (cfg.Logs != "" || err != nil || len(l.report.Violations) > 0) {
 		err = errors.Join(err, l.keepLogs())
 	}
 	os.RemoveAll(dir)
@@ -137,7 +139,7 @@ func (l *lab) startClients(ctx, living context.Context) error {
 		if err := l.awaitSeats(ctx, roles); err != nil {
 			return err
 		}
-		if _, err := l.awaitTables(ctx); err != nil {
+		if err := l.awaitTables(ctx); err != nil {
 			return fmt.Errorf("the nodes did not form a cluster: %w", err)
 		}
 	}
@@ -148,7 +150,7 @@ func (l *lab) awaitSeats(ctx context.Context, roles []string) error {
 	for _, role := range roles {
 		for _, t := range l.seats[role] {
 			for t.now.Load() == nil {
-				if err := errors.Join(l.dead(), Pause(ctx, redialPause)); err != nil {
+				if err := errors.Join(testbed.CheckRunning(l.cluster), Pause(ctx, redialPause)); err != nil {
 					return fmt.Errorf("no %s at %s: %w", role, t.at.name, err)
 				}
 			}
@@ -233,15 +235,6 @@ func (l *lab) keepLogs() error {
 	if err := os.MkdirAll(to, 0o755); err != nil {
 		return err
 	}
-	for _, p := range l.processes {
-		text, err := os.ReadFile(l.cluster.Fill(p.node, "{dir}/log"))
-		if err == nil {
-			err = os.WriteFile(filepath.Join(to, p.name+".log"), text, 0o644)
-		}
-		if err != nil {
-			return err
-		}
-	}
 	fmt.Fprintf(l.cfg.Lines, "node logs: %s\n", to)
-	return nil
+	return testbed.CopyLogs(l.cluster, math.MaxInt, func(node int) string { return filepath.Join(to, nodeName(node)+".log") })
 }

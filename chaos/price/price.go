@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/internal/child"
 	"kleeblatt/chaos/scenario"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/child"
 	"kleeblatt/internal/testing/testbed"
 )
 

@@ -10,7 +10,9 @@ import (
 
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -295,7 +297,7 @@ func (d *divided) equal(ctx context.Context, routes []func(context.Context)) err
 		all.Go(func() { r(ctx) })
 	}
 	all.Wait()
-	task.Until(ctx, pollInterval, func() bool { return d.agree(ctx) })
+	task.Until(ctx, pollInterval, func() bool { return scrape.EqualTables(testbed.Views(ctx, d.cluster)) == nil })
 	return context.Cause(ctx)
 }
 
@@ -323,22 +325,4 @@ func (d *divided) route(from, to, number int) func(context.Context) {
 			})
 		}
 	}
-}
-
-// agree reports whether all nodes have the same table digest.
-func (d *divided) agree(ctx context.Context) bool {
-	var first string
-	for i := range d.cell.Nodes {
-		view, err := d.view(ctx, i)
-		if err != nil {
-			return false
-		}
-		if i == 0 {
-			first = view.Digest
-		}
-		if view.Digest != first {
-			return false
-		}
-	}
-	return true
 }

@@ -10,11 +10,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -159,6 +160,6 @@ func (l *lab) nodeCPUTimes() (times []time.Duration) {
 
 // cpuProfile records a node's CPU profile.
 func (l *lab) cpuProfile(ctx context.Context, node int, duration time.Duration) ([]byte, error) {
-	url := l.cluster.Fill(node, l.adminURL(fmt.Sprintf("/debug/pprof/profile?seconds=%.0f", duration.Seconds())))
+	url := l.cluster.Fill(node, testbed.AdminURL(l.cluster, fmt.Sprintf("/debug/pprof/profile?seconds=%.0f", duration.Seconds())))
 	return scrape.Get(ctx, &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, url, l.adminToken)
 }

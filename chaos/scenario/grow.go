@@ -11,6 +11,7 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 )
 
@@ -63,8 +64,8 @@ func (g *growth) run(ctx context.Context) error {
 		}
 	}
 	for _, c := range g.added {
-		if c.Crashed() >= 0 {
-			return fmt.Errorf("node %d exited unexpectedly", c.Crashed()+1)
+		if err := testbed.CheckRunning(c); err != nil {
+			return err
 		}
 	}
 	return nil

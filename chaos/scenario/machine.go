@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/chaos/raw"
+	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/testing/task"
 )
 

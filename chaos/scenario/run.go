@@ -5,17 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
-	"kleeblatt/chaos/internal/procfs"
 	"kleeblatt/chaos/netlab"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/procfs"
+	"kleeblatt/internal/testing/testbed"
 )
 
 // Cell is one run of a scenario with one system and cluster size.
@@ -127,7 +127,11 @@ func Run(ctx context.Context, c Cell, dir string) (err error) {
 		err = l.checkClients()
 	}
 	if err != nil {
-		keepLogs(home, dir, c.File())
+		if l.cluster != nil {
+			testbed.CopyLogs(l.cluster, maxLogBytes, func(node int) string {
+				return filepath.Join(dir, fmt.Sprintf("%s.%s-%d.log", strings.TrimSuffix(c.File(), ".jsonl"), s.Name, node))
+			})
+		}
 		return errors.Join(fmt.Errorf("%w: %w", ErrVoid, err), w.End(err.Error()))
 	}
 	return w.End("")
@@ -162,24 +166,7 @@ func (c *Cell) KeepFailure(dir string) error {
 // ErrVoid means that a run is invalid, and its results must not be used.
 var ErrVoid = errors.New("the run is void")
 
-// keepLogs copies the nodes' logs of a void run next to its raw file.
-func keepLogs(home, dir, file string) {
-	logs, _ := filepath.Glob(filepath.Join(home, "*", "log"))
-	for _, from := range logs {
-		in, err := os.Open(from)
-		if err != nil {
-			continue
-		}
-		to := filepath.Join(dir, strings.TrimSuffix(file, ".jsonl")+"."+filepath.Base(filepath.Dir(from))+".log")
-		if out, err := os.Create(to); err == nil {
-			io.Copy(out, io.LimitReader(in, maxLogBytes))
-			out.Close()
-		}
-		in.Close()
-	}
-}
-
-// maxLogBytes is how much of each node's log is kept.
+// maxLogBytes is how much of each node's log is kept beside the raw file of a void run.
 const maxLogBytes = 1 << 20
 
 // network is the partitionable network of a scenario. It is nil for scenarios

@@ -8,6 +8,7 @@ import (
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/testbed"
 )
 
 // settings describes the configuration of a run's nodes. Whatever the command does not set has its default.
@@ -36,7 +37,7 @@ func (l *lab) recordLinks(ctx context.Context) {
 	}
 	links, overTCP := 0, 0
 	for i := range l.cell.Nodes {
-		view, err := l.view(ctx, i)
+		view, err := scrape.ParseView(l.cluster.Get(ctx, i, testbed.AdminURL(l.cluster, "/cluster")))
 		if err != nil {
 			return
 		}
@@ -48,16 +49,6 @@ func (l *lab) recordLinks(ctx context.Context) {
 		}
 	}
 	l.figure("links over TCP", percent(overTCP, links), "%", links)
-}
-
-// view returns a node's view of the cluster.
-func (l *lab) view(ctx context.Context, node int) (scrape.View, error) {
-	return scrape.ParseView(l.cluster.Get(ctx, node, l.adminURL("/cluster")))
-}
-
-// adminURL returns the address of a path on a node's admin port, with the placeholders of a system's file.
-func (l *lab) adminURL(path string) string {
-	return strings.TrimSuffix(l.system.Metrics, "/metrics") + path
 }
 
 func percent(part, all int) float64 { return 100 * float64(part) / float64(max(all, 1)) }

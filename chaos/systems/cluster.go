@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -14,8 +13,9 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/internal/child"
+	"kleeblatt/internal/base/portblock"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/child"
 	"kleeblatt/internal/testing/scrape"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
@@ -111,7 +111,7 @@ func Start(s *System, n int, dir string) (*Cluster, error) { return StartIn(loop
 
 // StartIn is like [Start], but runs the nodes in the given network.
 func StartIn(net Net, s *System, n int, dir string) (*Cluster, error) {
-	c := &Cluster{System: s, net: net, web: http.Client{Timeout: readyAsk}}
+	c := &Cluster{System: s, net: net, web: http.Client{Timeout: readyAsk, Transport: new(http.Transport)}} // without a proxy
 	if n < 1 || n > NodesMax || s.Nodes != 0 && n != s.Nodes {
 		return c, fmt.Errorf("%s cannot have %d nodes", s.Name, n)
 	}
@@ -176,19 +176,10 @@ func (c *Cluster) place(i, n int, dir string, next *int) (err error) {
 // UDP, and advances *next past it.
 func freePort(next *int) (int, error) {
 	for ; *next < portLast; *next++ {
-		at := fmt.Sprintf("127.0.0.1:%d", *next)
-		l, err := net.Listen("tcp", at)
-		if err != nil {
-			continue
+		if portblock.IsFree(*next) {
+			*next++
+			return *next - 1, nil
 		}
-		l.Close()
-		u, err := net.ListenPacket("udp", at)
-		if err != nil {
-			continue
-		}
-		u.Close()
-		*next++
-		return *next - 1, nil
 	}
 	return 0, fmt.Errorf("there is no free port from %d to %d", portFirst, portLast)
 }
@@ -217,10 +208,13 @@ func (c *Cluster) Restart(i int) error {
 
 // startChild starts a process group with the directory, log and network of node i.
 func (c *Cluster) startChild(i int, words []string, onExit func()) (*child.Process, error) {
-	cmd := child.Command(words, c.nodes[i].log)
-	cmd.Dir = c.places[i].dir
+	cmd := exec.Command(words[0], words[1:]...)
+	cmd.Dir, cmd.Stdout, cmd.Stderr = c.places[i].dir, c.nodes[i].log, c.nodes[i].log
 	child.OwnGroup(cmd)
-	return child.Start(c.net, i, cmd, onExit)
+	if err := c.net.Start(i, cmd); err != nil {
+		return nil, err
+	}
+	return child.Watch(cmd, onExit), nil
 }
 
 // reap records the CPU time of a node whose process has ended, and kills its
@@ -251,8 +245,7 @@ func (c *Cluster) End(i int, sig syscall.Signal, grace time.Duration) {
 	p.used(readGroups()) // sample now, because the exit status omits children that were not reaped
 	l.Stop(sig)
 	c.mu.Unlock()
-	defer time.AfterFunc(grace, func() { l.Stop(os.Kill) }).Stop()
-	<-l.Exited()
+	l.WaitOrKill(grace)
 }
 
 // Kill sends SIGKILL to all nodes without delay, and waits until they have ended. Unlike End, it does not first read their CPU time.
@@ -267,7 +260,7 @@ func (c *Cluster) Kill() {
 	}
 	c.mu.Unlock()
 	for _, l := range killed {
-		<-l.Exited()
+		l.Wait()
 	}
 }
 

@@ -53,7 +53,7 @@ func TestCrashedNode(t *testing.T) {
 	}
 	ask(t, c, 0, "/use")
 	ask(t, c, 0, "/crash")
-	<-c.nodes[0].life.Exited()
+	c.nodes[0].life.Wait()
 	if i := c.Crashed(); i != 0 {
 		t.Errorf("crashed: %d", i)
 	}

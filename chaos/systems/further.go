@@ -2,7 +2,6 @@ package systems
 
 import (
 	"fmt"
-	"net/http"
 	"path/filepath"
 	"slices"
 )
@@ -14,7 +13,7 @@ import (
 func (c *Cluster) Further() (*Cluster, error) {
 	n := len(c.places)
 	more := &Cluster{
-		System: c.System, URLs: slices.Clone(c.URLs), places: slices.Clone(c.places), net: c.net, web: http.Client{Timeout: readyAsk},
+		System: c.System, URLs: slices.Clone(c.URLs), places: slices.Clone(c.places), net: c.net, web: c.web,
 	}
 	for range n {
 		more.nodes = append(more.nodes, &process{})

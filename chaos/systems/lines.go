@@ -2,7 +2,6 @@ package systems
 
 import (
 	"fmt"
-	"os"
 )
 
 // openLines starts a proxy in front of each node that delays traffic in both
@@ -14,7 +13,7 @@ func (c *Cluster) openLines() error {
 		return fmt.Errorf("%s cannot be run with a delay: its file has no \"line\" command", s.Name)
 	}
 	for i, p := range c.places {
-		line, err := c.startChild(i, fill(s.Line, s.words(i, len(c.places), p)), nil)
+		line, err := c.startChild(i, fill(s.Line, s.words(i, len(c.places), p)), func() {})
 		if err != nil {
 			return fmt.Errorf("starting the delay proxy for node %d of %s: %w", i, s.Name, err)
 		}
@@ -27,7 +26,6 @@ func (c *Cluster) openLines() error {
 // stopped.
 func (c *Cluster) closeLines() {
 	for _, line := range c.lines {
-		line.Stop(os.Kill)
-		<-line.Exited()
+		line.WaitOrKill(0)
 	}
 }

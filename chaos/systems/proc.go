@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"kleeblatt/chaos/internal/procfs"
+	"kleeblatt/internal/testing/procfs"
 )
 
 // clockTick is the unit of CPU times in /proc. USER_HZ is 100 on all

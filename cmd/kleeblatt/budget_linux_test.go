@@ -2,25 +2,12 @@ package main
 
 import (
 	"fmt"
-	"os"
-	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/wamp"
 )
-
-// peakMemory returns the highest resident set size that the process has had, in MiB.
-func (p *proc) peakMemory() int {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
-	m := regexp.MustCompile(`VmHWM:\s*(\d+) kB`).FindSubmatch(status)
-	if m == nil {
-		p.t.Fatalf("%s has ended: %v", p.name, err)
-	}
-	kb, _ := strconv.Atoi(string(m[1]))
-	return kb >> 10
-}
 
 func joinRealm(t *testing.T, p *proc, realm string) *rawPeer {
 	c := dialRaw(t, p.client, speech{ser: wamp.JSON}, 0)
@@ -99,3 +86,6 @@ func TestProcessBudgets(t *testing.T) {
 		}
 	}
 }
+
+// peakMemory returns the highest resident memory in MiB.
+func (p *proc) peakMemory() int { return p.memory(procfs.PeakMemory) >> 20 }

@@ -131,7 +131,7 @@ func TestChatInBrowser(t *testing.T) {
 		}
 	}
 
-	c.cmd.Process.Signal(syscall.SIGINT)
+	c.Cmd.Process.Signal(syscall.SIGINT)
 	c.ends(exitOK)
 	if c.serving() || c.isReady(1) || c.isReady(2) || c.isReady(3) {
 		t.Error("the backend or a node has outlived Ctrl-C")

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/ports"
@@ -20,25 +19,21 @@ import (
 
 // demo is a process of "kleeblatt demo".
 type demo struct {
-	t     *testing.T
-	port  int // the first client port
-	env   []string
-	dir   string // the working directory, if it is not the test's
-	cmd   *exec.Cmd
-	said  *output
-	ended chan struct{}
+	t    *testing.T
+	port int // the first client port
+	env  []string
+	dir  string // the working directory, if it is not the test's
+	process
 }
 
 // newDemo reserves the consecutive ports of a demo: three for clients, three for admin, and three
 // pairs that are ten apart.
 func newDemo(t *testing.T) *demo {
 	t.Helper()
-	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
-		t.Skip("real processes: set KLEEBLATT_PROCESSES=1")
-	}
+	needProcesses(t)
 	t.Parallel()
 	const needed = 3 + 3 + 22
-	d := &demo{t: t, said: &output{}, ended: make(chan struct{})}
+	d := &demo{t: t}
 	row := map[int]int{} // length of the consecutive run that ends at each reserved port
 	for d.port == 0 {
 		port := ports.New(t)
@@ -52,30 +47,13 @@ func newDemo(t *testing.T) *demo {
 
 func (d *demo) start(more ...string) {
 	d.t.Helper()
-	binary, err := build()
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	d.cmd = exec.Command(binary, "demo", "--port", strconv.Itoa(d.port), "--admin-port", strconv.Itoa(d.port+3), "--gossip-port", strconv.Itoa(d.port+6))
-	d.cmd.Args = append(d.cmd.Args, more...)
-	d.cmd.Dir = d.dir
-	d.cmd.Env = append(os.Environ(), "TMPDIR="+d.t.TempDir(), "XDG_RUNTIME_DIR=")
-	d.cmd.Env = append(d.cmd.Env, d.env...)
-	d.cmd.Stdout, d.cmd.Stderr = d.said, d.said
-	if err := d.cmd.Start(); err != nil {
-		d.t.Fatal(err)
-	}
-	go func() {
-		d.cmd.Wait()
-		close(d.ended)
-	}()
-	d.t.Cleanup(func() {
-		d.cmd.Process.Signal(syscall.SIGTERM) // SIGTERM lets the demo stop its nodes
-		<-d.ended
-		if d.t.Failed() {
-			d.t.Logf("output of the demo:\n%s", d.said)
-		}
-	})
+	binary := built(d.t, build)
+	cmd := exec.Command(binary, "demo", "--port", strconv.Itoa(d.port), "--admin-port", strconv.Itoa(d.port+3), "--gossip-port", strconv.Itoa(d.port+6))
+	cmd.Args = append(cmd.Args, more...)
+	cmd.Dir = d.dir
+	cmd.Env = append(os.Environ(), "TMPDIR="+d.t.TempDir(), "XDG_RUNTIME_DIR=")
+	cmd.Env = append(cmd.Env, d.env...)
+	d.process = startProcess(d.t, "the demo", cmd, syscall.SIGTERM) // SIGTERM lets the demo stop its nodes
 }
 
 func (d *demo) address(node int) string { return fmt.Sprintf("127.0.0.1:%d", d.port+node-1) }
@@ -86,7 +64,7 @@ func (d *demo) pid(node, run int) int {
 	named := regexp.MustCompile(fmt.Sprintf(`(?m)^ *n%d [^|].*pid (\d+)`, node))
 	var all [][]string
 	eventually(d.t, fmt.Sprintf("the pid of run %d of n%d", run, node), func() bool {
-		all = named.FindAllStringSubmatch(d.said.String(), -1)
+		all = named.FindAllStringSubmatch(d.log.String(), -1)
 		return len(all) >= run
 	})
 	pid, _ := strconv.Atoi(all[run-1][1])
@@ -96,16 +74,14 @@ func (d *demo) pid(node, run int) int {
 // ends waits for the demo to exit, and checks its exit status and that its output contains words.
 func (d *demo) ends(status int, words ...string) {
 	d.t.Helper()
-	select {
-	case <-d.ended:
-	case <-time.After(patience):
+	if !d.ExitsWithin(patience) {
 		d.t.Fatal("the demo did not exit")
 	}
-	if got := d.cmd.ProcessState.ExitCode(); got != status {
+	if got := d.Cmd.ProcessState.ExitCode(); got != status {
 		d.t.Errorf("exit status %d, want %d", got, status)
 	}
 	for _, w := range words {
-		if !strings.Contains(d.said.String(), w) {
+		if !strings.Contains(d.log.String(), w) {
 			d.t.Errorf("the demo's output lacks %q", w)
 		}
 	}
@@ -137,7 +113,7 @@ func TestProcessDemoRestartsNodes(t *testing.T) {
 		publish(t, back, "com.demo", "hello")
 		return len(heard) > 0
 	})
-	d.cmd.Process.Signal(syscall.SIGINT)
+	d.Cmd.Process.Signal(syscall.SIGINT)
 	d.ends(exitOK, fmt.Sprintf("kill -9 %d", first))
 	for _, pid := range running {
 		if syscall.Kill(pid, 0) == nil {
@@ -170,9 +146,9 @@ func TestProcessDemoStopsQuietly(t *testing.T) {
 	d := newDemo(t)
 	d.start()
 	d.pid(3, 1)
-	d.cmd.Process.Signal(syscall.SIGINT)
+	d.Cmd.Process.Signal(syscall.SIGINT)
 	d.ends(0)
-	if _, after, _ := strings.Cut(d.said.String(), "shutting down"); strings.Contains(after, "alarm=") {
+	if _, after, _ := strings.Cut(d.log.String(), "shutting down"); strings.Contains(after, "alarm=") {
 		t.Error("stopping the demo raised an alarm")
 	}
 }

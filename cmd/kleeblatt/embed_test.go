@@ -20,9 +20,7 @@ import (
 // with only the documented steps. The program must serve its procedure, print nothing and exit
 // cleanly.
 func TestProcessEmbeddingExampleBuilds(t *testing.T) {
-	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
-		t.Skip("it builds a program: set KLEEBLATT_PROCESSES=1")
-	}
+	needProcesses(t)
 	t.Parallel()
 	_, program, shown := strings.Cut(page(t, "../../docs/clients/embedding.md"), "```go\n")
 	program, _, ended := strings.Cut(program, "```")
@@ -33,15 +31,7 @@ func TestProcessEmbeddingExampleBuilds(t *testing.T) {
 	program = strings.Replace(program, "127.0.0.1:8080", address, 1)
 	binary := buildAsTold(t, program, page(t, "../../docs/clients/embedding.md"))
 
-	said := &output{}
-	run := exec.Command(binary)
-	run.Stdout, run.Stderr = said, said
-	if err := run.Start(); err != nil {
-		t.Fatal(err)
-	}
-	over := make(chan error, 1)
-	go func() { over <- run.Wait() }()
-	t.Cleanup(func() { run.Process.Kill() })
+	run := startProcess(t, "the program", exec.Command(binary), os.Kill)
 	c := connect(t, client.Config{}, "ws://"+address+"/ws")
 	eventually(t, "the program's procedure responds", func() bool {
 		ctx, cancel := contextOf(t)
@@ -50,18 +40,16 @@ func TestProcessEmbeddingExampleBuilds(t *testing.T) {
 		return err == nil && sum.Payload.String() == "[5]"
 	})
 	c.Close()
-	run.Process.Signal(syscall.SIGTERM)
-	if err := <-over; err != nil || said.String() != "" {
-		t.Errorf("the program exited with %v and printed\n%s", err, said)
+	run.Stop(syscall.SIGTERM)
+	if err := run.Wait(); err != nil || run.log.String() != "" {
+		t.Errorf("the program exited with %v and printed\n%s", err, run.log)
 	}
 }
 
 // TestProcessClientExampleBuilds builds the program in the client's package documentation with only
 // the documented steps.
 func TestProcessClientExampleBuilds(t *testing.T) {
-	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
-		t.Skip("it builds a program: set KLEEBLATT_PROCESSES=1")
-	}
+	needProcesses(t)
 	t.Parallel()
 	text := page(t, "../../transport/client/doc.go")
 	_, program, shown := strings.Cut(text, "//\tpackage main\n")

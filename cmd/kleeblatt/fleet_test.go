@@ -62,10 +62,7 @@ func runFleet(t *testing.T, flags ...string) (string, error) {
 	if python == "" || os.Getenv("KLEEBLATT_PROCESSES") != "1" {
 		t.Skip("set KLEEBLATT_PROCESSES=1 and KLEEBLATT_PYTHON")
 	}
-	binary, err := build()
-	if err != nil {
-		t.Fatal(err)
-	}
+	binary := built(t, build)
 	client, err := filepath.Abs("../../transport/python/src")
 	if err != nil {
 		t.Fatal(err)

@@ -4,7 +4,6 @@ package main
 
 import (
 	"crypto/x509"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -111,9 +110,7 @@ func TestProcessGoGuide(t *testing.T) {
 
 // TestProcessGoSnippets compiles the snippets that follow the complete programs in the Go and embedding guides.
 func TestProcessGoSnippets(t *testing.T) {
-	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
-		t.Skip("it builds a program: set KLEEBLATT_PROCESSES=1")
-	}
+	needProcesses(t)
 	t.Parallel()
 	program := `package main
 

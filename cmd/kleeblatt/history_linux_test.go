@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -12,9 +11,7 @@ import (
 
 // TestHistoriesInDeployments checks which operations need "kleeblatt forget", and that none loses an acknowledged message.
 func TestHistoriesInDeployments(t *testing.T) {
-	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
-		t.Skip("real processes: set KLEEBLATT_PROCESSES=1")
-	}
+	needProcesses(t)
 	t.Parallel()
 	ephemeral := kubernetes(t, "kubernetes.yaml")
 	durable := kubernetes(t, "kubernetes-durable.yaml")
@@ -68,7 +65,7 @@ func (s *chatSite) replaceEachNode() {
 
 // roll stops each node and starts its successor. As a supervisor does, it waits only until that is ready.
 func (s *chatSite) roll(successor func(*proc) *proc) {
-	for _, p := range s.running() {
+	for _, p := range runningOf(s.nodes) {
 		s.stop(p)
 		s.publish()
 		s.start(successor(p))
@@ -152,7 +149,7 @@ func (s *chatSite) losePowerAndADisk() {
 func (s *chatSite) forget(lost *proc) {
 	s.t.Helper()
 	s.awaitMesh()
-	for _, p := range s.running() {
+	for _, p := range runningOf(s.nodes) {
 		eventually(s.t, p.name+" advises to forget "+lost.name, func() bool { return s.advisesToForget(p, lost.name) })
 		c := s.dial(p)
 		if complete := s.read(c); complete != 0 {
@@ -192,7 +189,7 @@ func (s *chatSite) dial(p *proc) *client.Client {
 // publish adds a message to each room.
 func (s *chatSite) publish() {
 	s.t.Helper()
-	nodes := s.running()
+	nodes := runningOf(s.nodes)
 	c := s.dial(nodes[s.published%len(nodes)])
 	defer c.Close()
 	ctx, cancel := contextOf(s.t)
@@ -209,7 +206,7 @@ func (s *chatSite) publish() {
 func (s *chatSite) chat() {
 	s.t.Helper()
 	s.publish()
-	for _, p := range s.running() {
+	for _, p := range runningOf(s.nodes) {
 		c := s.dial(p)
 		eventually(s.t, "complete reads on "+p.name, func() bool { return s.read(c) == siteRooms })
 		c.Close()
@@ -266,7 +263,7 @@ func (s *chatSite) awaitTwoCopies() {
 	s.awaitMesh()
 	eventually(s.t, "two copies of each room", func() bool {
 		copies := 0.0
-		for _, p := range s.running() {
+		for _, p := range runningOf(s.nodes) {
 			copies += p.metric("kleeblatt_history_topics", "")
 		}
 		return copies == 2*siteRooms
@@ -285,7 +282,7 @@ func (s *chatSite) advisesToForget(p *proc, name string) bool {
 
 func (s *chatSite) awaitNoAdviceToForget() {
 	s.t.Helper()
-	for _, p := range s.running() {
+	for _, p := range runningOf(s.nodes) {
 		eventually(s.t, "no advice to forget a node on "+p.name, func() bool { return !s.advisesToForget(p, "") })
 	}
 }

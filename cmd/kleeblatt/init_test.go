@@ -148,10 +148,7 @@ func initForDemo(d *demo) (dir, out string) {
 // token can work, and nothing else is allowed.
 func TestNginxAndNodesOfInit(t *testing.T) {
 	dir, out := initForDemo(newDemo(t))
-	binary, err := build()
-	if err != nil {
-		t.Fatal(err)
-	}
+	binary := built(t, build)
 	c := &cluster{t: t}
 	for _, args := range printedCommands(out, "serve") {
 		p := &proc{t: t, name: args[4], admin: args[len(args)-1], temp: t.TempDir()}
@@ -211,10 +208,7 @@ func TestNginxAndNodesOfInit(t *testing.T) {
 func TestProcessDemoOfInit(t *testing.T) {
 	d := newDemo(t)
 	dir, _ := initForDemo(d)
-	binary, err := build()
-	if err != nil {
-		t.Fatal(err)
-	}
+	binary := built(t, build)
 	d.dir = dir
 	d.start("--config", "kleeblatt.yaml", "--exec",
 		strconv.Quote(binary)+" pub --ack --url ws://"+d.address(3)+"/ws --authid backend --secret-file secrets/backend.password app.public.news")

@@ -29,7 +29,7 @@ func TestClientsJavaScript(t *testing.T) {
 		t.Run(filepath.Base(script), func(t *testing.T) {
 			t.Parallel()
 			cmd := exec.CommandContext(t.Context(), node, "--test-reporter=spec", script)
-			cmd.Env = append(os.Environ(), "KLEEBLATT_URL="+c.nodes[0].ws(), "KLEEBLATT_BINARY="+c.nodes[0].cmd.Path)
+			cmd.Env = append(os.Environ(), "KLEEBLATT_URL="+c.nodes[0].ws(), "KLEEBLATT_BINARY="+c.nodes[0].Cmd.Path)
 			out, err := cmd.CombinedOutput()
 			switch {
 			case err != nil:

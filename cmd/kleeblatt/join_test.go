@@ -11,7 +11,6 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/ports"
@@ -92,7 +91,7 @@ func TestProcessJoinBeforeClients(t *testing.T) {
 	old.start()
 	k := becomeKnown(t, "com.known", old.ws())
 	old.signal(syscall.SIGSTOP)
-	t.Cleanup(func() { old.cmd.Process.Signal(syscall.SIGCONT) })
+	t.Cleanup(func() { old.Cmd.Process.Signal(syscall.SIGCONT) })
 	joining.start()
 	unready := 0
 	eventually(t, "/readyz has reported not ready 100 times", func() bool {
@@ -151,14 +150,12 @@ func (c *cluster) another(name string, more ...string) *proc {
 // contains words.
 func (p *proc) fails(words ...string) {
 	p.t.Helper()
-	select {
-	case <-p.ended:
-	case <-time.After(patience):
+	if !p.ExitsWithin(patience) {
 		p.t.Fatalf("%s is still running", p.name)
 	}
 	lines := strings.Split(strings.TrimSpace(p.log.String()), "\n")
 	last := lines[len(lines)-1]
-	if code := p.cmd.ProcessState.ExitCode(); code != exitFailed || !strings.HasPrefix(last, "kleeblatt serve: ") {
+	if code := p.Cmd.ProcessState.ExitCode(); code != exitFailed || !strings.HasPrefix(last, "kleeblatt serve: ") {
 		p.t.Errorf("%s exited with %d and the last line %q", p.name, code, last)
 	}
 	for _, w := range words {
@@ -213,18 +210,12 @@ func TestProcessOtherClusterKey(t *testing.T) {
 		p.start()
 	}
 	eventually(t, "both nodes have exited", func() bool {
-		ended := 0
 		for _, p := range strangers {
 			if p.takesClients() {
 				t.Fatalf("%s accepts clients", p.name)
 			}
-			select {
-			case <-p.ended:
-				ended++
-			default:
-			}
 		}
-		return ended == len(strangers)
+		return len(runningOf(strangers)) == 0
 	})
 	for _, p := range strangers {
 		p.fails("--cluster-key-file")

@@ -131,8 +131,6 @@ func (s *site) add() *proc {
 	}
 	s.t.Cleanup(func() { os.RemoveAll(root) })
 	p := &proc{t: s.t, name: fmt.Sprint("kleeblatt-", len(s.nodes)), admin: "localhost", temp: root, data: filepath.Join(root, "data")}
-	p.ended = make(chan struct{})
-	close(p.ended)
 	socket := filepath.Join(root, "kleeblatt", "kleeblatt-"+p.name+".sock")
 	p.web = &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", socket)
@@ -148,28 +146,13 @@ func (s *site) assignAddress(p *proc) {
 	p.client = s.hosts[p] + s.ports[":8080"]
 }
 
-// running returns the nodes that have a process.
-func (s *site) running() []*proc {
-	return slices.DeleteFunc(slices.Clone(s.nodes), func(p *proc) bool {
-		select {
-		case <-p.ended:
-			return true
-		default:
-			return false
-		}
-	})
-}
-
 // start starts nodes at the same time, and waits until they are ready.
 func (s *site) start(nodes ...*proc) {
 	s.t.Helper()
-	binary, err := build()
-	if err != nil {
-		s.t.Fatal(err)
-	}
+	binary := built(s.t, build)
 	seeds := filepath.Join(s.secrets, "seeds") // stands for the headless Service
 	var addresses strings.Builder
-	for _, p := range slices.Concat(s.running(), nodes) {
+	for _, p := range slices.Concat(runningOf(s.nodes), nodes) {
 		fmt.Fprintln(&addresses, s.hosts[p]+s.ports[":7946"])
 	}
 	writeFile(s.t, seeds, addresses.String())
@@ -205,15 +188,13 @@ func (s *site) stop(nodes ...*proc) {
 	for _, p := range nodes {
 		p.signal(syscall.SIGTERM)
 	}
-	deadline := time.After(s.grace)
+	deadline := time.Now().Add(s.grace)
 	for _, p := range nodes {
-		select {
-		case <-p.ended:
-		case <-deadline:
+		if !p.ExitsWithin(time.Until(deadline)) {
 			s.t.Fatalf("%s is still running after %v", p.name, s.grace)
 		}
-		if p.status != nil {
-			s.t.Fatalf("%s has exited with %v", p.name, p.status)
+		if err := p.Wait(); err != nil {
+			s.t.Fatalf("%s has exited with %v", p.name, err)
 		}
 		if s.pods {
 			s.assignAddress(p)

@@ -18,6 +18,7 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // proxied is an HTTP client for a cluster behind a reverse proxy.
@@ -93,23 +94,7 @@ func startProxy(t *testing.T, address, name, conf string, args ...string) *proxi
 		}
 		t.Skip(name, "is not installed")
 	}
-	file := filepath.Join(t.TempDir(), name+".conf")
-	if err := os.WriteFile(file, []byte(conf), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	log := &output{}
-	cmd := exec.Command(program, append(args, file)...)
-	cmd.Stdout, cmd.Stderr = log, log
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		cmd.Process.Kill()
-		cmd.Wait()
-		if t.Failed() {
-			t.Logf("log of %s:\n%s", name, log)
-		}
-	})
+	startProcess(t, name, exec.Command(program, append(args, testutil.TempFile(t, name+".conf", conf))...), os.Kill)
 	eventually(t, name+" takes connections", func() bool {
 		c, err := net.Dial("tcp", address)
 		if err == nil {

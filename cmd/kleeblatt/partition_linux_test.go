@@ -8,36 +8,26 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/netns"
 	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/wamp"
 )
 
-// network connects nodes so that tests can partition them. Each node has its own network namespace,
-// and a bridge in a further namespace joins them, so the host's network is unaffected. Clients
-// connect over Unix sockets, whose paths work across namespaces.
-//
-//	n1: eth0 10.231.7.1 ──┐
-//	n2: eth0 10.231.7.2 ──┼── bridge
-//	n3: eth0 10.231.7.3 ──┘
+// network connects nodes so that tests can partition them. Its bridge has a namespace of its own, so the host's network is
+// unaffected. Clients connect over Unix sockets, whose paths work across namespaces.
 type network struct {
+	netns.Network
 	t      *testing.T
-	bridge string // namespace name, like those in nodes
-	nodes  []string
+	bridge string // the name of its namespace
 }
 
-const (
-	subnet     = "10.231.7."
-	gossipPort = 7946
-)
+const gossipPort = 7946
 
 // networks numbers the networks of parallel tests.
 var networks atomic.Int32
@@ -51,75 +41,33 @@ func buildNetwork(t *testing.T, n int) *network {
 	if _, err := exec.LookPath("ip"); err != nil {
 		t.Skip("network namespaces need iproute2: ", err)
 	}
-	prefix := fmt.Sprintf("kleeblatt-%d-%d", os.Getpid(), networks.Add(1))
-	w := &network{t: t, bridge: prefix + "-bridge"}
-	if out, err := exec.Command("ip", "netns", "add", w.bridge).CombinedOutput(); err != nil {
-		t.Skipf("no network namespaces here: %s", out)
+	prefix := fmt.Sprintf("kleeblatt-%d-%d-", os.Getpid(), networks.Add(1))
+	w := &network{Network: netns.Network(prefix), t: t, bridge: prefix + "bridge"}
+	if err := netns.IP("netns add " + w.bridge); err != nil {
+		t.Skip("no network namespaces here: ", err)
 	}
-	t.Cleanup(func() { w.remove(w.bridge) })
-	w.ip("-n", w.bridge, "link", "add", "bridge", "type", "bridge")
-	w.ip("-n", w.bridge, "link", "set", "bridge", "up")
-	for i := range n {
-		name := fmt.Sprintf("%s-n%d", prefix, i+1)
-		w.ip("netns", "add", name)
-		t.Cleanup(func() { w.remove(name) })
-		w.nodes = append(w.nodes, name)
-		w.ip("-n", w.bridge, "link", "add", port(i), "type", "veth", "peer", "name", "eth0", "netns", name)
-		w.ip("-n", w.bridge, "link", "set", port(i), "master", "bridge", "up")
-		w.ip("-n", name, "address", "add", fmt.Sprintf("%s%d/24", subnet, i+1), "dev", "eth0")
-		w.ip("-n", name, "link", "set", "eth0", "up")
-		w.ip("-n", name, "link", "set", "lo", "up")
-	}
+	t.Cleanup(func() {
+		names, _ := filepath.Glob(filepath.Join(netns.Dir, prefix+"*"))
+		for _, name := range names {
+			if err := netns.IP("netns delete " + filepath.Base(name)); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	w.atBridge(func() error { return w.Build(n, w.PlugVeth) })
 	return w
 }
 
-// port returns the name of the bridge port for node i.
-func port(i int) string { return fmt.Sprint("port", i+1) }
-
-func (w *network) ip(words ...string) {
+func (w *network) atBridge(f func() error) {
 	w.t.Helper()
-	if out, err := exec.Command("ip", words...).CombinedOutput(); err != nil {
-		w.t.Fatalf("ip %s: %v: %s", strings.Join(words, " "), err, out)
+	if err := netns.Within(w.bridge, f); err != nil {
+		w.t.Fatal(err)
 	}
 }
 
-func (w *network) remove(namespace string) {
-	if out, err := exec.Command("ip", "netns", "delete", namespace).CombinedOutput(); err != nil {
-		w.t.Errorf("%s is left over: %s", namespace, out)
-	}
-}
-
-// cut disconnects node i from the bridge, and heal reconnects it.
-func (w *network) cut(i int)  { w.t.Helper(); w.ip("-n", w.bridge, "link", "set", port(i), "down") }
-func (w *network) heal(i int) { w.t.Helper(); w.ip("-n", w.bridge, "link", "set", port(i), "up") }
-
-// dialIn returns a dial function that connects from inside a namespace.
-func dialIn(namespace string) func(ctx context.Context, network, address string) (net.Conn, error) {
-	type result struct {
-		conn net.Conn
-		err  error
-	}
-	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		done := make(chan result, 1)
-		go func() {
-			// The thread is never unlocked, because it has changed its namespace and must exit with
-			// the goroutine.
-			runtime.LockOSThread()
-			f, err := os.Open(filepath.Join("/run/netns", namespace))
-			if err == nil {
-				err = unix.Setns(int(f.Fd()), unix.CLONE_NEWNET)
-				f.Close()
-			}
-			if err != nil {
-				done <- result{err: err}
-				return
-			}
-			conn, err := (&net.Dialer{}).DialContext(ctx, network, address)
-			done <- result{conn, err}
-		}()
-		r := <-done
-		return r.conn, r.err
-	}
+// setPort disconnects node i from the bridge, with the state "down", or reconnects it with "up".
+func (w *network) setPort(i int, state string) {
+	w.atBridge(func() error { return netns.IP("link set " + netns.Port(i) + " " + state) })
 }
 
 // startCutCluster starts three nodes on a new network. programs optionally selects their binaries.
@@ -136,11 +84,17 @@ func startCutCluster(t *testing.T, programs ...func() (string, error)) (*cluster
 		t.Fatal(err)
 	}
 	for i, p := range c.nodes {
-		host := fmt.Sprint(subnet, i+1)
-		p.within = []string{"ip", "netns", "exec", w.nodes[i]}
+		host := netns.Host(i)
+		p.within = []string{"ip", "netns", "exec", w.Name(i)}
 		p.url = "unix://" + filepath.Join(dir, p.name)
 		p.admin = "127.0.0.1:9090"
-		p.web = &http.Client{Transport: &http.Transport{DialContext: dialIn(w.nodes[i])}}
+		p.web = &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, network, address string) (conn net.Conn, err error) {
+			err = netns.Within(w.Name(i), func() (err error) {
+				conn, err = new(net.Dialer).DialContext(ctx, network, address)
+				return err
+			})
+			return conn, err
+		}}}
 		t.Cleanup(p.web.CloseIdleConnections)
 		p.gossip = fmt.Sprintf("%s:%d", host, gossipPort)
 		p.more = []string{"--link", fmt.Sprintf("%s:%d", host, gossipPort+1), "--cluster-key-file", key}
@@ -200,7 +154,7 @@ func survivesCut(t *testing.T, programs ...func() (string, error)) {
 	heard[third].await(third.name, chat(alone), someTalk)
 	calls := []*client.PendingCall{hang.call(t, at[second]), hang.call(t, at[third])}
 
-	w.cut(0)
+	w.setPort(0, "down")
 	since, begun := time.Now(), int(talkers[second].last.Load())
 	canceled(t, since, calls...)
 	sides := map[*proc][]*proc{alone: {alone}, second: {second, third}, third: {second, third}}
@@ -234,7 +188,7 @@ func survivesCut(t *testing.T, programs ...func() (string, error)) {
 	}
 	heard[third].await(third.name, chat(second), begun+int(cutFor/talkEvery))
 
-	w.heal(0)
+	w.setPort(0, "up")
 	healed := time.Now()
 	c.awaitMesh()
 	t.Logf("the nodes had a full mesh and equal tables %v after the partition healed", time.Since(healed))
@@ -314,11 +268,11 @@ func TestProcessPartitionRaisesAlarm(t *testing.T) {
 		return time.Since(began)
 	}
 	for cut := 1; ; cut++ {
-		w.cut(2)
+		w.setPort(2, "down")
 		told := took("both sides report the partition", func(p, lost *proc) bool {
 			return p.tells("/alarms", "node "+lost.name+" is not responding") && p.tells("/", "unreachable from")
 		})
-		w.heal(2)
+		w.setPort(2, "up")
 		over := took("both sides report that the partition has healed", func(p, _ *proc) bool {
 			return p.tells("/alarms", `"alarms":[]`) && p.tells("/", "All 3 nodes are connected.")
 		})

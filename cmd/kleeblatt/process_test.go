@@ -20,7 +20,10 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/testing/child"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // This file is the harness for tests with real processes. It builds the binary once, and starts,
@@ -85,29 +88,51 @@ type proc struct {
 	program               func() (string, error) // nil: build
 	within                []string               // command prefix, such as env or ip netns exec
 	// temp is the process's TMPDIR, because a killed process leaves files behind.
-	temp   string
-	log    *output
-	cmd    *exec.Cmd
-	ended  chan struct{}
-	status error
+	temp    string
+	process // the latest one
 }
 
-// output collects a process's output. It is safe for concurrent use.
-type output struct {
-	mu sync.Mutex
-	b  bytes.Buffer
+// process is a program that a test has started.
+type process struct {
+	*child.Process
+	log *testutil.Log
 }
 
-func (o *output) Write(b []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.Write(b)
+// startProcess starts a program. When the test ends, it gets the signal stop, and its output is printed if the test failed.
+func startProcess(t *testing.T, name string, cmd *exec.Cmd, stop os.Signal) process {
+	t.Helper()
+	log := new(testutil.Log)
+	cmd.Stdout, cmd.Stderr = log, log
+	started, err := child.Start(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		started.Stop(stop)
+		started.Wait()
+		if t.Failed() {
+			t.Logf("output of %s:\n%s", name, log)
+		}
+	})
+	return process{started, log}
 }
 
-func (o *output) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.String()
+// needProcesses skips a test unless real processes are enabled.
+func needProcesses(t *testing.T) {
+	t.Helper()
+	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
+		t.Skip("real processes: set KLEEBLATT_PROCESSES=1")
+	}
+}
+
+// built returns the path of a program, after building it if necessary.
+func built(t *testing.T, program func() (string, error)) string {
+	t.Helper()
+	binary, err := program()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return binary
 }
 
 // startCluster starts the nodes n1, n2, … and waits for a full mesh. more holds additional flags
@@ -126,9 +151,7 @@ func startCluster(t *testing.T, n int, more ...string) *cluster {
 // seeds.
 func newCluster(t *testing.T, n int, more ...string) *cluster {
 	t.Helper()
-	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
-		t.Skip("real processes: set KLEEBLATT_PROCESSES=1")
-	}
+	needProcesses(t)
 	c := &cluster{t: t}
 	var seeds []string
 	for i := range n {
@@ -137,10 +160,8 @@ func newCluster(t *testing.T, n int, more ...string) *cluster {
 		seeds = append(seeds, p.gossip)
 		c.nodes = append(c.nodes, p)
 	}
-	notStarted := make(chan struct{})
-	close(notStarted)
 	for _, p := range c.nodes {
-		p.seeds, p.ended = seeds, notStarted
+		p.seeds = seeds
 	}
 	return c
 }
@@ -162,52 +183,27 @@ func (p *proc) start() {
 	if program == nil {
 		program = build
 	}
-	binary, err := program()
-	if err != nil {
-		p.t.Fatal(err)
-	}
 	words := []string{"serve", "--name", p.name, "--data", p.data, "--listen", p.ws(), "--gossip", p.gossip, "--admin", p.admin}
 	for _, s := range p.seeds {
 		words = append(words, "--join", s)
 	}
-	p.run(slices.Concat(p.within, []string{binary}, words, p.more))
+	p.run(slices.Concat(p.within, []string{built(p.t, program)}, words, p.more))
 }
 
 // run is like start, with a command line of the caller's choice.
 func (p *proc) run(args []string) {
 	p.t.Helper()
-	p.cmd = exec.Command(args[0], args[1:]...)
-	p.cmd.Env = append(os.Environ(), "TMPDIR="+p.temp, "XDG_RUNTIME_DIR=") // sockets then go to TMPDIR too
-	log := &output{}
-	p.log, p.cmd.Stderr, p.cmd.Stdout = log, log, log
-	if err := p.cmd.Start(); err != nil {
-		p.t.Fatal(err)
-	}
-	cmd, ended := p.cmd, make(chan struct{})
-	p.ended = ended
-	go func() {
-		p.status = cmd.Wait()
-		close(ended)
-	}()
-	p.t.Cleanup(func() {
-		cmd.Process.Kill()
-		<-ended
-		if p.t.Failed() {
-			p.t.Logf("log of %s:\n%s", p.name, log)
-		}
-	})
+	cmd := exec.Command(args[0], args[1:]...)
+	cmd.Env = append(os.Environ(), "TMPDIR="+p.temp, "XDG_RUNTIME_DIR=") // sockets then go to TMPDIR too
+	p.process = startProcess(p.t, p.name, cmd, os.Kill)
 }
 
 // kill sends SIGKILL and waits for the process to exit.
-func (p *proc) kill() {
-	p.t.Helper()
-	p.cmd.Process.Kill()
-	<-p.ended
-}
+func (p *proc) kill() { p.WaitOrKill(0) }
 
 func (p *proc) signal(s syscall.Signal) {
 	p.t.Helper()
-	if err := p.cmd.Process.Signal(s); err != nil {
+	if err := p.Cmd.Process.Signal(s); err != nil {
 		p.t.Fatal(err)
 	}
 }
@@ -222,13 +218,11 @@ func (p *proc) stop() {
 // ends waits for the process to exit, and checks that it exited with status 0.
 func (p *proc) ends() {
 	p.t.Helper()
-	select {
-	case <-p.ended:
-		if p.status != nil {
-			p.t.Errorf("%s exited with %v", p.name, p.status)
-		}
-	case <-time.After(patience):
+	if !p.ExitsWithin(patience) {
 		p.t.Fatalf("%s did not exit", p.name)
+	}
+	if err := p.Wait(); err != nil {
+		p.t.Errorf("%s exited with %v", p.name, err)
 	}
 }
 
@@ -280,34 +274,20 @@ func eventually(t *testing.T, what string, ok func() bool) {
 // awaitMesh waits until all running nodes are ready, reach each other and route by equal tables.
 func (c *cluster) awaitMesh() {
 	c.t.Helper()
-	var running []*proc
-	for _, p := range c.nodes {
-		select {
-		case <-p.ended:
-		default:
-			running = append(running, p)
-		}
-	}
+	running := runningOf(c.nodes)
 	eventually(c.t, "a mesh with equal tables", func() bool {
-		digests := map[string]bool{}
-		for _, p := range running {
-			s, err := p.cluster()
-			if err != nil || !s.Ready {
-				return false
-			}
-			reachable := 0
-			for _, m := range s.Members {
-				if m.State == "reachable" {
-					reachable++
-				}
-			}
-			if reachable != len(running)-1 {
-				return false
-			}
-			digests[s.Digest] = true
+		views := make([]scrape.View, len(running))
+		for i, p := range running {
+			_, body, _ := p.get("/cluster")
+			json.Unmarshal(body, &views[i]) // after an error, the node counts as not ready
 		}
-		return len(digests) == 1
+		return len(views) > 0 && scrape.Converged(views, nil) == nil
 	})
+}
+
+// runningOf returns the nodes that have a process.
+func runningOf(nodes []*proc) []*proc {
+	return slices.DeleteFunc(slices.Clone(nodes), func(p *proc) bool { return !p.Running() })
 }
 
 // connect connects a client to the URLs, and closes it when the test ends.
@@ -328,10 +308,7 @@ func connect(t *testing.T, cfg client.Config, urls ...string) *client.Client {
 // tell runs a command of the built binary, and returns its stdout and stderr.
 func tell(t *testing.T, words ...string) (out, complaints string) {
 	t.Helper()
-	binary, err := build()
-	if err != nil {
-		t.Fatal(err)
-	}
+	binary := built(t, build)
 	ctx, cancel := contextOf(t)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, binary, words...)

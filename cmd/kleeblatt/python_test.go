@@ -93,7 +93,7 @@ func TestClientsPythonFastAPI(t *testing.T) {
 	address := ports.Address(t)
 	_, port, _ := net.SplitHostPort(address)
 	service := startSubscriber(t, "uvicorn", dir, python, "-m", "uvicorn", "shop:app", "--no-access-log", "--port", port)
-	orders := startSubscriber(t, "sub", dir, c.nodes[2].cmd.Path, "sub", "--keep", "--url", c.nodes[2].ws(), ordersTopic)
+	orders := startSubscriber(t, "sub", dir, c.nodes[2].Cmd.Path, "sub", "--keep", "--url", c.nodes[2].ws(), ordersTopic)
 	eventually(t, "the service", func() bool { return strings.Contains(service.out.String(), "Uvicorn running") })
 	eventually(t, "the subscriber", func() bool { return strings.Contains(orders.out.String(), "subscribed") })
 
@@ -106,7 +106,7 @@ func TestClientsPythonFastAPI(t *testing.T) {
 					t.Errorf("order %d: %s", number, got)
 				}
 				if number == total/4 {
-					c.nodes[0].cmd.Process.Kill()
+					c.nodes[0].Cmd.Process.Kill()
 				}
 			}
 		})

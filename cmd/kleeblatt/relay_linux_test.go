@@ -1,29 +1,14 @@
 package main
 
 import (
-	"fmt"
 	"os/exec"
 	"strings"
 	"testing"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/netns"
 	"kleeblatt/internal/wamp"
 )
-
-// drop drops all packets in the given directions between nodes, and replaces the previous rules.
-// Without arguments, it restores the network.
-func (w *network) drop(ways ...[2]int) {
-	w.t.Helper()
-	rules := "table bridge cuts\ndelete table bridge cuts\ntable bridge cuts {\nchain forward { type filter hook forward priority 0; policy accept;\n"
-	for _, way := range ways {
-		rules += fmt.Sprintf("ip saddr %s%d ip daddr %s%d drop\n", subnet, way[0]+1, subnet, way[1]+1)
-	}
-	c := exec.Command("ip", "netns", "exec", w.bridge, "nft", "-f", "-")
-	c.Stdin = strings.NewReader(rules + "}\n}\n")
-	if out, err := c.CombinedOutput(); err != nil {
-		w.t.Fatalf("cannot install the nftables rules: %v: %s", err, out)
-	}
-}
 
 // linkedBy returns the kind of p's link to q, followed by the relay node if there is one.
 func (p *proc) linkedBy(q *proc) string {
@@ -47,7 +32,6 @@ func TestProcessRelay(t *testing.T) {
 		t.Skip("cuts of pairs need nftables: ", err)
 	}
 	c, w := startCutCluster(t)
-	w.drop()
 	a, b, relay := c.nodes[0], c.nodes[1], c.nodes[2]
 	join := func(p *proc) *client.Client {
 		return connect(t, client.Config{Serializer: wamp.MsgPack}, p.url)
@@ -66,8 +50,9 @@ func TestProcessRelay(t *testing.T) {
 		}
 	}
 	calls("before")
-	for what, ways := range map[string][][2]int{"a to b": {{0, 1}}, "b to a": {{1, 0}}, "both": {{0, 1}, {1, 0}}} {
-		w.drop(ways...)
+	there, back := netns.Rule{From: 0, To: 1}, netns.Rule{From: 1, To: 0}
+	for what, rules := range map[string][]netns.Rule{"a to b": {there}, "b to a": {back}, "both": {there, back}} {
+		w.atBridge(func() error { return netns.Drop(rules...) })
 		calls(what) // includes the time before the fault is detected
 		want := "relay " + relay.name
 		eventually(t, what+": the links are relayed", func() bool {
@@ -79,7 +64,7 @@ func TestProcessRelay(t *testing.T) {
 		if a.state(b) != "reachable" || b.state(a) != "reachable" {
 			t.Errorf("%s: the nodes see each other as %s and %s", what, a.state(b), b.state(a))
 		}
-		w.drop()
+		w.atBridge(netns.Restore)
 		eventually(t, what+": the links are direct again", func() bool {
 			calls(what)
 			return a.linkedBy(b) == "tcp" && b.linkedBy(a) == "tcp"

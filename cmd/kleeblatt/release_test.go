@@ -114,9 +114,7 @@ func buildCommit(commit string) (string, error) {
 func TestReleaseExamples(t *testing.T) { eachRelease(t, examplesWork) }
 
 func examplesWork(t *testing.T, r release) {
-	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
-		t.Skip("it builds programs from the history: set KLEEBLATT_PROCESSES=1")
-	}
+	needProcesses(t)
 	top, err := execute("", "git", "rev-parse", "--show-toplevel")
 	if err != nil {
 		t.Fatal(err)

@@ -19,13 +19,14 @@ import (
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/node/reload"
 	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // reloadable is a node with its own configuration file and log.
 type reloadable struct {
 	*node.Node
 	file   string
-	log    output
+	log    testutil.Log
 	hangup chan os.Signal
 }
 

@@ -126,9 +126,7 @@ func TestProcessSecondSignal(t *testing.T) {
 		return err == nil && status == http.StatusServiceUnavailable
 	})
 	n.signal(syscall.SIGTERM)
-	select {
-	case <-n.ended:
-	case <-time.After(patience):
+	if !n.ExitsWithin(patience) {
 		t.Error("the node did not exit")
 	}
 }

@@ -16,6 +16,7 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // These tests run subscribers as separate programs while nodes fail, and check only what the programs print.
@@ -28,14 +29,14 @@ var orderLine = regexp.MustCompile(`(?m)^order (\d+)\n|"args":\[(\d+)\]`)
 // subscriber is a program that prints "subscribed", then the events of ordersTopic, and "may be missing" for a gap.
 type subscriber struct {
 	name string
-	out  *output
+	out  *testutil.Log
 	from int // the output before this offset belongs to earlier checks
 }
 
 // startSubscriber runs a program until the test ends.
 func startSubscriber(t *testing.T, name, dir string, words ...string) *subscriber {
 	t.Helper()
-	s := &subscriber{name: name, out: &output{}}
+	s := &subscriber{name: name, out: new(testutil.Log)}
 	cmd := exec.CommandContext(t.Context(), words[0], words[1:]...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, s.out, s.out
 	if err := cmd.Start(); err != nil {

@@ -209,7 +209,7 @@ func TestProcessSurviveStall(t *testing.T) {
 
 	stalled.signal(syscall.SIGSTOP)
 	since := time.Now()
-	t.Cleanup(func() { stalled.cmd.Process.Signal(syscall.SIGCONT) })
+	t.Cleanup(func() { stalled.Cmd.Process.Signal(syscall.SIGCONT) })
 	talk := talk(t, small, "com.small", talkEvery)
 	published := publishBulk(t, bulk, "com.bulk")
 	canceled(t, since, calls...)

@@ -3,12 +3,11 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"context"
 	"fmt"
 	"net/http"
 	"os"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -17,6 +16,9 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/procfs"
+	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
 )
 
@@ -96,10 +98,7 @@ func (l *listener) note(topic string, n int) {
 	l.mu.Lock()
 	l.heard[topic] = append(l.heard[topic], n)
 	l.mu.Unlock()
-	select {
-	case l.news <- struct{}{}:
-	default:
-	}
+	task.Offer(l.news, struct{}{})
 }
 
 // numberOf returns the payload's first argument, or -1 if that is not a number.
@@ -249,9 +248,7 @@ func (p *proc) metric(name, label string) float64 {
 	if err != nil || status != http.StatusOK {
 		p.t.Fatalf("%s: /metrics: %d, %v", p.name, status, err)
 	}
-	lines := bufio.NewScanner(bytes.NewReader(body))
-	for lines.Scan() {
-		head, value, _ := strings.Cut(lines.Text(), " ")
+	for head, value := range scrape.Samples(string(body)) {
 		if head == name || label != "" && strings.HasPrefix(head, name+"{") && strings.Contains(head, `="`+label+`"`) {
 			v, err := strconv.ParseFloat(value, 64)
 			if err != nil {
@@ -281,25 +278,21 @@ func (p *proc) state(other *proc) string {
 // VmHWM for the peak since forgetPeak.
 func (p *proc) memory(field string) int {
 	p.t.Helper()
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid))
+	if runtime.GOOS != "linux" {
+		p.t.Skip("resident memory is read from /proc")
+	}
+	n, err := procfs.Memory(p.PID(), field)
 	if err != nil {
-		p.t.Skip("resident memory is read from /proc: ", err)
+		p.t.Fatal(err)
 	}
-	for line := range strings.Lines(string(status)) {
-		var kib int
-		if n, _ := fmt.Sscanf(line, field+": %d kB", &kib); n == 1 {
-			return kib << 10
-		}
-	}
-	p.t.Fatalf("/proc has no field %s", field)
-	return 0
+	return int(n)
 }
 
 // forgetPeak resets the peak resident memory, and returns the current value.
 func (p *proc) forgetPeak() int {
 	p.t.Helper()
 	const resetPeak = "5" // proc_pid_clear_refs(5)
-	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", p.cmd.Process.Pid), []byte(resetPeak), 0); err != nil {
+	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", p.PID()), []byte(resetPeak), 0); err != nil {
 		p.t.Skip("the peak of resident memory cannot be reset: ", err)
 	}
 	return p.memory("VmRSS")

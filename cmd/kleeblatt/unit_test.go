@@ -52,7 +52,7 @@ func TestProcessUnitReloads(t *testing.T) {
 				writeFile(t, path, text)
 				binary, _ := build()
 				cmd := exec.Command("/bin/sh", "-c", strings.NewReplacer("/run/kleeblatt", filepath.Join(run, "kleeblatt"), "/usr/bin/kleeblatt", binary,
-					"/etc/kleeblatt/node.yaml", path, "${MAINPID}", strconv.Itoa(n.cmd.Process.Pid)).Replace(string(lines[1])))
+					"/etc/kleeblatt/node.yaml", path, "${MAINPID}", strconv.Itoa(n.PID())).Replace(string(lines[1])))
 				cmd.Env = append(os.Environ(), "XDG_RUNTIME_DIR="+run, "TMPDIR="+run)
 				said, err := cmd.CombinedOutput()
 				return string(said), err
@@ -84,22 +84,21 @@ func TestProcessUnitRestarts(t *testing.T) {
 	}
 	final := strings.Fields(string(regexp.MustCompile(`(?m)^RestartPreventExitStatus=(.*)$`).FindSubmatch(unit)[1]))
 	restarts := func(p *proc) bool {
-		<-p.ended
-		return p.status != nil && !slices.Contains(final, strconv.Itoa(p.cmd.ProcessState.ExitCode()))
+		return p.Wait() != nil && !slices.Contains(final, strconv.Itoa(p.Cmd.ProcessState.ExitCode()))
 	}
 	// The Go runtime ends the process in the same way for these signals as for a panic.
 	for _, s := range []syscall.Signal{syscall.SIGABRT, syscall.SIGQUIT, syscall.SIGSEGV} {
 		p := startCluster(t, 1).nodes[0]
 		p.signal(s)
 		if !restarts(p) || !strings.Contains(p.log.String(), "goroutine ") {
-			t.Errorf("%v: the node ended with %v", s, p.status)
+			t.Errorf("%v: the node ended with %v", s, p.Wait())
 		}
 	}
 	for _, text := range []string{"lisen: x", "plugins: [{file: " + textFile(t, "p.wasm", "no module") + "}]"} {
 		p := newCluster(t, 1, "--config", textFile(t, "k.yaml", text)).nodes[0]
 		p.start()
 		if restarts(p) {
-			t.Errorf("%s: the node ended with %v", text, p.status)
+			t.Errorf("%s: the node ended with %v", text, p.Wait())
 		}
 	}
 }

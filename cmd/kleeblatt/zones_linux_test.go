@@ -54,7 +54,7 @@ func TestProcessLosesAZone(t *testing.T) {
 	}
 	loseZone()
 	for _, p := range lost {
-		<-p.ended
+		p.Wait()
 	}
 	roomsAtLoss, keptAtLoss := rooms.ackedBy(survivors), kept.ackedBy(survivors)
 	eventually(t, "the survivors acknowledge again", func() bool {

@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"kleeblatt/chaos/internal/jetstream/results"
-	"kleeblatt/chaos/internal/procfs"
+	"kleeblatt/internal/testing/procfs"
 )
 
 // readConditions describes the checkout in the current directory, the binaries and the machine.

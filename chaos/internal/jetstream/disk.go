@@ -8,7 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"kleeblatt/chaos/internal/child"
+	"kleeblatt/internal/testing/child"
 )
 
 // disk is an ext4 file system with default options, on a loop device. Its image holds only what the kernel has written

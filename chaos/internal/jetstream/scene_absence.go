@@ -103,7 +103,7 @@ func (a *absentee) leaveAndReturn(ctx context.Context, t *traffic, start time.Du
 	}
 	proxy := faultproxy.New(nil)
 	defer proxy.Close()
-	proxy.Add(listener, "node", clientAddresses(t.cluster.hosts, a.node)[0])
+	proxy.Add(listener, "node", t.cluster.addresses(a.node)[0])
 	record := t.receiver(a.subscriber)
 	receiving := make(chan struct{})
 	markReceiving := sync.OnceFunc(func() { close(receiving) })

@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"syscall"
 	"time"
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
 	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -66,26 +66,23 @@ func injectUnderLoad(ctx context.Context, t *traffic, target int) (err error) {
 			return err
 		}
 		t.stop(time.Duration(c.spec.Seconds) * time.Second) // the isolated node's publishers keep waiting
-		return c.destroy(ctx, target)
+		return c.destroy(target)
 	case results.LostZone:
-		err = c.destroy(ctx, target%zoneCount, target%zoneCount+zoneCount)
+		err = c.destroy(target%zoneCount, target%zoneCount+zoneCount)
 		t.stop(lateAcknowledgementTime)
 		return err
 	case results.KillAll:
-		err = c.end(ctx, syscall.SIGKILL, c.all...)
+		c.killAll()
 	case results.PowerLoss:
-		err = cutPower(ctx, c)
+		err = cutPower(c)
 	case results.LostDisk:
-		err = errors.Join(cutPower(ctx, c), c.disk(target).replace())
+		err = errors.Join(cutPower(c), c.disk(target).replace())
 	}
 	t.stop(lateAcknowledgementTime)
 	if err != nil {
 		return err
 	}
-	if err := forNodes(c.all, c.start); err != nil {
-		return err
-	}
-	return c.awaitReady(ctx, c.all...)
+	return testbed.Restart(ctx, c.Cluster, startTimeout, c.all...)
 }
 
 // runSplit partitions five nodes into two, two and one, and counts the acknowledgements on each side.

@@ -12,6 +12,7 @@ import (
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
 	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -116,32 +117,20 @@ func chooseTarget(ctx context.Context, c *cluster, random *rand.Rand) (*results.
 // inject carries out the scene's fault, and returns when it is over. The caller begins and ends a partition.
 func inject(ctx context.Context, c *cluster, target int) error {
 	end := time.Now().Add(time.Duration(c.spec.Seconds) * time.Second)
-	wait := func() error {
-		task.Pause(ctx, time.Until(end))
-		return ctx.Err()
-	}
-	kill := func(nodes ...int) func() error {
-		return func() error { return c.end(ctx, syscall.SIGKILL, nodes...) }
-	}
-	start := func(nodes ...int) func() error {
-		return func() error { return forNodes(nodes, c.start) }
-	}
-	signal := func(s syscall.Signal) func() error {
-		return func() error { return c.signal(s, target) }
-	}
-	destroy := func() error { return c.destroy(ctx, target) }
-	cutPower := func() error { return cutPower(ctx, c) }
-	restartAll := func() error { return rollingRestart(ctx, c, target) }
-
+	wait := func() error { return task.Pause(ctx, time.Until(end)) }
+	kill := func() error { c.end(target, syscall.SIGKILL); return nil }
+	killAll := func() error { c.killAll(); return nil }
+	destroy := func() error { return c.destroy(target) }
+	startAll := func() error { return forNodes(c.all, c.Restart) }
 	steps := map[results.Scene][]func() error{
-		results.Kill:           {kill(target), wait, start(target)},
+		results.Kill:           {kill, wait, func() error { return c.Restart(target) }},
 		results.MachineLoss:    {destroy, wait},
-		results.Pause:          {signal(syscall.SIGSTOP), wait, signal(syscall.SIGCONT)},
-		results.RollingRestart: {restartAll},
+		results.Pause:          {func() error { return c.Pause(target) }, wait, func() error { return c.Resume(target) }},
+		results.RollingRestart: {func() error { return rollingRestart(ctx, c, target) }},
 		results.Partition:      {wait},
 		results.Destroy:        {wait, destroy},
-		results.KillAll:        {kill(c.all...), wait, start(c.all...)},
-		results.PowerLoss:      {cutPower, wait, start(c.all...)},
+		results.KillAll:        {killAll, wait, startAll},
+		results.PowerLoss:      {func() error { return cutPower(c) }, wait, startAll},
 	}
 	for _, step := range steps[c.spec.Scene] {
 		if err := step(); err != nil {
@@ -154,19 +143,14 @@ func inject(ctx context.Context, c *cluster, target int) error {
 // rollingRestart shuts each node down gracefully, and waits until it is ready again before the next.
 func rollingRestart(ctx context.Context, c *cluster, first int) error {
 	return forNodes(append([]int{first}, otherNodes(first)...), func(node int) error {
-		if err := c.end(ctx, c.system.drainSignal(), node); err != nil {
-			return err
-		}
-		if err := c.start(node); err != nil {
-			return err
-		}
-		return c.awaitReady(ctx, node)
+		c.end(node, c.system.drainSignal())
+		return testbed.Restart(ctx, c.Cluster, startTimeout, node)
 	})
 }
 
 // cutPower stops all nodes, and drops what has not reached their disks.
-func cutPower(ctx context.Context, c *cluster) error {
-	if err := c.signal(syscall.SIGSTOP, c.all...); err != nil {
+func cutPower(c *cluster) error {
+	if err := forNodes(c.all, c.Pause); err != nil {
 		return err
 	}
 	var snapshots [nodeCount][]byte
@@ -177,9 +161,7 @@ func cutPower(ctx context.Context, c *cluster) error {
 	if err != nil {
 		return err
 	}
-	if err := c.end(ctx, syscall.SIGKILL, c.all...); err != nil {
-		return err
-	}
+	c.killAll()
 	return forNodes(c.all, func(node int) error { return c.disk(node).restore(snapshots[node]) })
 }
 
@@ -198,7 +180,7 @@ func readBack(ctx context.Context, t *traffic, result *results.FaultResult, node
 		reads := t.ledger.WithoutSubscribers()
 		result.ReadErrors = nil
 		for _, node := range nodes {
-			if t.cluster.nodes[node].Process == nil {
+			if t.cluster.running[node] == nil {
 				continue
 			}
 			// Only a read that succeeds enters the ledger.
@@ -230,7 +212,7 @@ func readBack(ctx context.Context, t *traffic, result *results.FaultResult, node
 func readNode(ctx context.Context, t *traffic, node int, read reader, to receiver) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	connection, err := t.cluster.system.connect(ctx, clientAddresses(t.cluster.hosts, node)[:1])
+	connection, err := t.cluster.system.connect(ctx, t.cluster.addresses(node)[:1])
 	if err != nil {
 		return err
 	}

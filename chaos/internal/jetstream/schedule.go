@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/internal/jetstream/results"
-	"kleeblatt/chaos/internal/procfs"
+	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/testing/task"
 )
 
@@ -145,6 +145,9 @@ func (s *scheduler) execute(ctx context.Context, spec results.Spec) (record resu
 			os.RemoveAll(dir)
 		}
 	}()
+	if dir, err = filepath.Abs(dir); err != nil { // each node has another working directory
+		return record, err
+	}
 	encoded, err := json.Marshal(order{Spec: spec, Binaries: s.binaries, Dir: dir})
 	if err != nil {
 		return record, err

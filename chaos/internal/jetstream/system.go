@@ -11,13 +11,12 @@ import (
 	"time"
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
-	nodeCount   = 3 // except in the scenes LostZone and Split
-	zoneCount   = 3
-	clientPort  = 8080
-	monitorPort = 9090
+	nodeCount = 3 // except in the scenes LostZone and Split
+	zoneCount = 3
 
 	// silenceTimeout is how long a client of either system stays with a node that does not respond.
 	silenceTimeout = 9 * time.Second
@@ -29,10 +28,8 @@ const (
 
 // system is one product, configured for one run.
 type system interface {
-	// command returns the command line of a node. It may write a configuration file into dir, which is not the data directory.
-	command(node int, dir, dataDir string) ([]string, error)
-	// ready returns nil if a supervisor may go on to restart the next node.
-	ready(ctx context.Context, node int) error
+	// config returns the command and the files of the nodes, and how to wait for a new cluster.
+	config(dataDir string) testbed.Config
 	// prepare makes a new cluster usable. It may be called again after an error.
 	prepare(ctx context.Context) error
 	// leaders returns the nodes that lead the stream and the cluster's metadata, or -1 if the system has no leaders.

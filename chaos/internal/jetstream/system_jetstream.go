@@ -3,12 +3,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
@@ -18,7 +18,9 @@ import (
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
+	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 )
 
 const (
@@ -41,44 +43,41 @@ const (
 
 // serverConfig has the defaults of nats-server, except that routes detect a silent peer in about 4 s, as kleeblatt's
 // links do. The default is more than a minute.
-const serverConfig = `server_name: %[1]s
-listen: "%[2]s:4222"
-http: "%[2]s:%[3]d"
-websocket { listen: "%[2]s:%[4]d", no_tls: true }
-cluster { name: lab, listen: "%[2]s:%[5]d", routes: [%[6]s], ping_interval: "1s", ping_max: 3 }
-jetstream { store_dir: %[7]q, sync_interval: %[8]q%[9]s }
-`
+const serverConfig = `server_name: n{i}
+listen: "{host}:4222"
+http: "{host}:{admin}"
+websocket { listen: "{host}:{port}", no_tls: true }
+cluster { name: lab, listen: "{host}:%d", routes: [%s], ping_interval: "1s", ping_max: 3 }
+jetstream { store_dir: %q, sync_interval: %q%s }
+%s`
 
 // jetStream publishes with Nats-Msg-Id to streams with three replicas, and subscribes with ordered consumers or RePublish.
 type jetStream struct {
+	*cluster
 	binary string
-	spec   results.Spec
-	hosts  []string
 }
 
-func (j *jetStream) command(node int, dir, dataDir string) ([]string, error) {
+// config has a file for each zone. A node is ready only when its streams are current.
+func (j *jetStream) config(dataDir string) testbed.Config {
 	var routes []string
-	for _, host := range j.hosts {
-		routes = append(routes, fmt.Sprintf(`"nats://%s:%d"`, host, routePort))
+	for _, node := range j.all {
+		routes = append(routes, fmt.Sprintf(`"nats://%s:%d"`, j.network.Host(node), routePort))
 	}
 	syncInterval := "2m" // the default
 	if j.spec.System == results.FileSync {
 		syncInterval = "always"
 	}
-	var zoneRule, zoneTag string
-	if j.spec.Scene == results.LostZone {
-		zoneRule = `, unique_tag: "zone:"`
-		zoneTag = fmt.Sprintf("server_tags: [%q]\n", "zone:"+zoneName(node))
+	files := map[string]string{}
+	for zone := range zoneCount {
+		var zoneRule, zoneTag string
+		if j.spec.Scene == results.LostZone {
+			zoneRule = `, unique_tag: "zone:"`
+			zoneTag = fmt.Sprintf("server_tags: [%q]\n", "zone:"+zoneName(zone))
+		}
+		files[zoneName(zone)+".conf"] = fmt.Sprintf(serverConfig, routePort, strings.Join(routes, ", "), dataDir, syncInterval, zoneRule, zoneTag)
 	}
-	config := fmt.Sprintf(serverConfig,
-		nodeName(node), j.hosts[node], monitorPort, clientPort, routePort, strings.Join(routes, ", "), dataDir, syncInterval, zoneRule) + zoneTag
-	path := filepath.Join(dir, nodeName(node)+".conf")
-	return []string{j.binary, "--config", path}, os.WriteFile(path, []byte(config), 0o600)
-}
-
-// ready also requires that the node's streams are current.
-func (j *jetStream) ready(ctx context.Context, node int) error {
-	return getMonitor(ctx, j.hosts[node], "/healthz", nil)
+	server := &systems.System{Name: "nats", Command: []string{"{program}", "--config", "{dir}/{zone}.conf"}, Ready: "http://{host}:{admin}/healthz"}
+	return testbed.Config{System: server, Binary: j.binary, Files: files, Await: testbed.AwaitReady}
 }
 
 // drainSignal enters lame duck mode.
@@ -117,7 +116,7 @@ func (j *jetStream) streamConfig(stream int) jetstream.StreamConfig {
 
 func (j *jetStream) prepare(ctx context.Context) error {
 	task.Pause(ctx, routeSettleTime)
-	c, err := j.dial(clientAddresses(j.hosts, 0))
+	c, err := j.dial(j.addresses(0))
 	if err != nil {
 		return err
 	}
@@ -159,7 +158,7 @@ func (c *natsConnection) moveLeader(ctx context.Context, stream jetstream.Stream
 }
 
 func (j *jetStream) replicas(ctx context.Context) ([]int, error) {
-	c, err := j.dial(clientAddresses(j.hosts, 0))
+	c, err := j.dial(j.addresses(0))
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +186,8 @@ func (j *jetStream) leaders(ctx context.Context) (stream, meta int, err error) {
 	var status struct {
 		Meta struct{ Leader string } `json:"meta_cluster"`
 	}
-	if err := getMonitor(ctx, j.hosts[0], "/jsz", &status); err != nil {
+	body, err := j.Get(ctx, 0, "http://{host}:{admin}/jsz")
+	if err := cmp.Or(err, json.Unmarshal(body, &status)); err != nil {
 		return 0, 0, err
 	}
 	return replicas[0], nodeNumber(status.Meta.Leader), nil

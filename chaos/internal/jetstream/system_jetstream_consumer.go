@@ -92,12 +92,7 @@ func (s *supervisor) consume(ctx context.Context, failed chan struct{}) (jetstre
 			action()
 		}
 	}
-	reportFailure := func() {
-		select {
-		case failed <- struct{}{}:
-		default:
-		}
-	}
+	reportFailure := func() { task.Offer(failed, struct{}{}) }
 
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()

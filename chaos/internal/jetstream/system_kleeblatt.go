@@ -14,13 +14,11 @@ import (
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
-	"kleeblatt/internal/testing/scrape"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
 const (
-	gossipPort = 7946
-	linkPort   = 7947
 
 	// historyEvents is the largest history per topic that kleeblatt allows. A publisher moves to a new topic before
 	// its history overflows, so that all events can be read back.
@@ -31,9 +29,8 @@ const (
 // kleeblatt publishes with once and subscribes with keep. In the scenes that read events back, it also has a history per
 // topic, and in those that stop all nodes, a durable realm. With disks=2 it always has both.
 type kleeblatt struct {
+	*cluster
 	binary string
-	spec   results.Spec
-	hosts  []string
 
 	mu     sync.Mutex
 	topics map[historyTopic]bool // those that were published to
@@ -52,60 +49,32 @@ func (k *kleeblatt) isReadBack() bool {
 	return k.spec.Scene != results.Steady && k.spec.Scene != results.Absence
 }
 
-func (k *kleeblatt) command(node int, _, dataDir string) ([]string, error) {
-	address := func(port int) string { return fmt.Sprintf("%s:%d", k.hosts[node], port) }
+func (k *kleeblatt) config(dataDir string) testbed.Config {
 	// Without a cluster key the links are not encrypted, like the routes of nats-server here.
-	command := []string{
-		k.binary, "serve", "--insecure", "--name", nodeName(node), "--data", dataDir, "--same-host", "tcp",
-		"--listen", "ws://" + address(clientPort) + "/ws", "--admin", address(monitorPort),
-		"--gossip", address(gossipPort), "--link", address(linkPort),
-	}
-	for _, host := range k.hosts {
-		command = append(command, "--join", fmt.Sprintf("%s:%d", host, gossipPort))
-	}
+	flags := []string{"--data", dataDir, "--same-host", "tcp"}
 	history := fmt.Sprint("realm1,events.,match=prefix,per_topic=", historyEvents)
 	if k.spec.System == results.Disks {
-		command = append(command, "--history", history+",max_age=7d,disks=2")
+		flags = append(flags, "--history", history+",max_age=7d,disks=2")
 	} else if k.isReadBack() {
-		command = append(command, "--history", history)
+		flags = append(flags, "--history", history)
 	}
 	if k.spec.System == results.Disks || k.spec.Scene == results.KillAll || k.spec.Scene == results.PowerLoss {
-		command = append(command, "--realm", "realm1,durable,retain-for=never")
+		flags = append(flags, "--realm", "realm1,durable,retain-for=never")
 	}
 	switch k.spec.Scene {
 	case results.Steady:
-		command = append(command, "--limit-kept-topic-bytes", fmt.Sprint(steadyBufferBytes/k.spec.Load.Topics))
+		flags = append(flags, "--limit-kept-topic-bytes", fmt.Sprint(steadyBufferBytes/k.spec.Load.Topics))
 	case results.LostZone:
-		command = append(command, "--zone", zoneName(node))
+		flags = append(flags, "--zone", "{zone}")
 	}
-	return command, nil
+	return testbed.Config{Binary: k.binary, Flags: flags, Await: testbed.AwaitMesh}
 }
 
-func (k *kleeblatt) ready(ctx context.Context, node int) error {
-	return getMonitor(ctx, k.hosts[node], "/readyz", nil)
-}
-
-func (k *kleeblatt) prepare(ctx context.Context) error {
-	for node, host := range k.hosts {
-		var cluster scrape.View
-		if err := getMonitor(ctx, host, "/cluster", &cluster); err != nil {
-			return err
-		}
-		if reachable := cluster.Reachable(); reachable < len(k.hosts)-1 {
-			return fmt.Errorf("%s reaches only %d peers", nodeName(node), reachable)
-		}
-	}
-	return nil
-}
+func (k *kleeblatt) prepare(context.Context) error { return nil }
 
 func (k *kleeblatt) leaders(context.Context) (stream, meta int, err error) { return -1, -1, nil }
 
-func (k *kleeblatt) replicas(context.Context) (nodes []int, err error) {
-	for node := range k.hosts {
-		nodes = append(nodes, node)
-	}
-	return nodes, nil
-}
+func (k *kleeblatt) replicas(context.Context) ([]int, error) { return k.all, nil }
 
 func (k *kleeblatt) drainSignal() syscall.Signal { return syscall.SIGTERM }
 

@@ -71,7 +71,7 @@ func (t *traffic) sleepUntil(ctx context.Context, at time.Duration) { task.Pause
 // connect opens a client on node. In a partition that heals, a client stays on its side. In the part DisksSafety it stays too,
 // so that no retry replaces a lost event. Otherwise it may fail over.
 func (t *traffic) connect(ctx context.Context, node int) (connection, error) {
-	addresses := clientAddresses(t.cluster.hosts, node)
+	addresses := t.cluster.addresses(node)
 	if spec := t.cluster.spec; spec.Scene == results.Partition || spec.Scene == results.OneKey || spec.Part == results.DisksSafety {
 		addresses = addresses[:1]
 	}

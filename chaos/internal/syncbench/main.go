@@ -83,10 +83,7 @@ func measure(ctx context.Context, cfg config, nodes *systems.Cluster) error {
 	restart := func(node int, signal syscall.Signal, downtime, observation time.Duration) error {
 		nodes.End(node, signal, shutdownTimeout)
 		task.Pause(ctx, downtime)
-		if err := nodes.Restart(node); err != nil {
-			return err
-		}
-		if err := nodes.Ready(ctx, node); err != nil {
+		if err := testbed.Restart(ctx, nodes, runTimeout, node); err != nil {
 			return err
 		}
 		return task.Pause(ctx, observation)

@@ -32,7 +32,7 @@ func Take() (int, error) {
 		}
 		port := reservedBlocks.spare[0]
 		reservedBlocks.spare = reservedBlocks.spare[1:]
-		if isFree(port) {
+		if IsFree(port) {
 			return port, nil
 		}
 	}
@@ -65,9 +65,9 @@ func reserveNextBlock() bool {
 	return false
 }
 
-// isFree reports whether the port is unused. The check is needed because other programs may use ports of a reserved
+// IsFree reports whether the port is unused for both TCP and UDP. Other programs may use even the ports of a reserved
 // block.
-func isFree(port int) bool {
+func IsFree(port int) bool {
 	stream, err := net.Listen("tcp", Address(port))
 	if err != nil {
 		return false

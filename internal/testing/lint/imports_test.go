@@ -69,17 +69,21 @@ var mayImport = map[string][]string{
 	"internal/store/revocation/replica": {"broker", "gossip", "internal/cluster/peer", "internal/base/machine", "internal/store/revocation", "internal/router/wire"},
 	"internal/store/roll":               {"broker", "internal/store/placement", "gossip", "internal/cluster/peer", "internal/store/eventstore", "internal/base/machine", "internal/router/wire"},
 	"internal/testing/certs":            nil,
+	"internal/testing/child":            nil,
 	"internal/testing/conformance":      nil,
 	"internal/testing/faultproxy":       {"internal/testing/task"},
 	"internal/testing/golden":           nil,
 	"internal/testing/lint":             nil,
+	"internal/testing/netns":            {"internal/testing/child"},
 	"internal/testing/ports":            {"internal/base/portblock"},
 	"internal/testing/platform":         nil,
+	"internal/testing/procfs":           nil,
 	"internal/testing/reference":        nil,
 	"internal/testing/scrape":           nil,
 	"internal/testing/stats":            nil,
 	"internal/testing/task":             nil,
 	"internal/testing/testbed":          {"chaos/systems", "internal/testing/scrape", "internal/testing/stats", "internal/testing/task"},
+	"internal/testing/testutil":         nil,
 	"internal/testing/routertest":       {"broker", "dealer", "internal/router/route", "internal/store/history", "internal/router/tables", "internal/router/worker", "internal/router/wire", "internal/wamp", "internal/wamp/codec", "internal/auth"},
 	"internal/wamp":                     nil,
 	"internal/wamp/codec":               {"internal/wamp"},
@@ -99,10 +103,10 @@ var mayImport = map[string][]string{
 		"chaos", "gossip", "gossip/swim", "internal/auth", "internal/base/machine", "internal/testing/certs", "internal/wamp", "internal/router/wire", "transport/client",
 		"transport/link", "internal/testing/scrape", "internal/testing/stats", "internal/testing/task", "internal/testing/testbed",
 	},
-	"cmd/kleeblatt-chaos/internal/clientsuite": {"chaos", "internal/testing/task", "internal/testing/testbed", "internal/wamp", "internal/wamp/codec"},
+	"cmd/kleeblatt-chaos/internal/clientsuite": {"chaos", "internal/testing/child", "internal/testing/task", "internal/testing/testbed", "internal/wamp", "internal/wamp/codec"},
 	"cmd/kleeblatt-chaos/internal/goadapter":   {"cmd/kleeblatt-chaos/internal/clientsuite", "internal/client", "transport/client"}, // internal/client: the timers
 	"cmd/kleeblatt-chaos/internal/streambench": {"chaos", "cmd/kleeblatt-chaos/internal/clientsuite", "internal/client", "internal/client/bench", "transport/client", "internal/testing/stats", "internal/testing/task", "internal/testing/testbed"},
-	"cmd/kleeblatt-chaos/internal/histories":   {"chaos", "transport/client", "internal/testing/stats", "internal/testing/task", "internal/testing/testbed"},
+	"cmd/kleeblatt-chaos/internal/histories":   {"chaos", "transport/client", "internal/testing/child", "internal/testing/stats", "internal/testing/task", "internal/testing/testbed"},
 }
 
 // separatePackages lie below another package's folder because they belong to its topic, but are not part of it.
@@ -154,7 +158,8 @@ var testsMayImport = map[string][]string{
 // testHelpers may be imported by the tests of any package.
 var testHelpers = []string{
 	"internal/testing/golden", "internal/testing/certs", "internal/testing/platform", "internal/testing/ports", "internal/testing/faultproxy",
-	"internal/testing/task", "chaos/simnode",
+	"internal/testing/child", "internal/testing/netns", "internal/testing/procfs", "internal/testing/scrape", "internal/testing/task",
+	"internal/testing/testutil", "chaos/simnode",
 }
 
 // thirdParties lists the packages that may import each third-party module. Unlisted modules are
@@ -178,7 +183,7 @@ var thirdParties = map[string][]string{
 	"github.com/tetratelabs/wazero":   {"internal/router/plugin"},
 	"golang.org/x/crypto":             {"internal/auth", "cmd/kleeblatt"},
 	"golang.org/x/net":                {"internal/ops/admin"},
-	"golang.org/x/sys":                {"transport", "internal/store/boltstore", "internal/wamp/codec", "internal/store/datadir", "chaos/netlab", "chaos/null"},
+	"golang.org/x/sys":                {"transport", "internal/store/boltstore", "internal/wamp/codec", "internal/store/datadir", "internal/testing/netns", "chaos/netlab", "chaos/null"},
 	"golang.org/x/term":               {"cmd/kleeblatt"},
 }
 

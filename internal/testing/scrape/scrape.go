@@ -64,6 +64,7 @@ func Values(text, name string) (values []float64) {
 
 // View is a node's response to GET /cluster.
 type View struct {
+	Node    string
 	Ready   bool
 	Digest  string
 	Members []struct{ State, Link string }
@@ -87,3 +88,26 @@ func (v View) Reachable() (n int) {
 	}
 	return n
 }
+
+// Meshed returns nil if the nodes with these views are ready and reach each other. It passes on the error of their request.
+func Meshed(views []View, err error) error {
+	for _, v := range views {
+		if err == nil && (!v.Ready || v.Reachable() != len(views)-1) {
+			err = fmt.Errorf("%s reaches %d of %d others (ready: %t)", v.Node, v.Reachable(), len(views)-1, v.Ready)
+		}
+	}
+	return err
+}
+
+// EqualTables is like [Meshed], but checks that the nodes have the same table digest.
+func EqualTables(views []View, err error) error {
+	for _, v := range views {
+		if err == nil && v.Digest != views[0].Digest {
+			err = fmt.Errorf("%s and %s have unequal tables", v.Node, views[0].Node)
+		}
+	}
+	return err
+}
+
+// Converged combines [Meshed] and [EqualTables].
+func Converged(views []View, err error) error { return EqualTables(views, Meshed(views, err)) }

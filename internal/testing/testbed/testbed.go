@@ -11,7 +11,9 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"slices"
+	"strings"
 	"time"
 
 	"kleeblatt/chaos/systems"
@@ -20,17 +22,18 @@ import (
 	"kleeblatt/internal/testing/task"
 )
 
-const pollInterval = 50 * time.Millisecond
+const pollInterval, metricInterval = 50 * time.Millisecond, 100 * time.Millisecond
 
 // SettingsFile is the name of the configuration file in each node's directory.
 const SettingsFile = "node.yaml"
 
 // ErrNodeExited means that a node has exited while the caller waited for the cluster.
-var ErrNodeExited = errors.New("a node has exited")
+var ErrNodeExited = errors.New("a node has exited unexpectedly")
 
 // Config describes a cluster. Settings, Files and Flags may contain the placeholders of [systems.System].
 type Config struct {
-	Binary    string // "": the kleeblatt beside this program, or on PATH
+	Binary    string          // "": the kleeblatt beside this program, or on PATH
+	System    *systems.System // nil: the built-in system kleeblatt
 	Nodes     int
 	Dir       string            // for the nodes' directories and logs
 	Net       systems.Net       // nil: loopback
@@ -54,10 +57,30 @@ func Find(name, binary string) (*systems.System, error) {
 	return s, s.Find()
 }
 
+// Editing returns a network that lets edit change the command of a node before each start.
+func Editing(network systems.Net, edit func(node int, cmd *exec.Cmd)) systems.Net {
+	return editing{network, edit}
+}
+
+type editing struct {
+	systems.Net
+	edit func(int, *exec.Cmd)
+}
+
+func (e editing) Start(node int, cmd *exec.Cmd) error {
+	e.edit(node, cmd)
+	return e.Net.Start(node, cmd)
+}
+
 // Start starts a cluster. The caller must stop it, unless there is an error.
 func Start(ctx context.Context, cfg Config) (*systems.Cluster, error) {
-	s, err := Find("kleeblatt", cfg.Binary)
+	s, err := systems.Load("kleeblatt")
 	if err != nil {
+		return nil, err
+	}
+	s = cmp.Or(cfg.System, s)
+	s.Program = cmp.Or(cfg.Binary, s.Program)
+	if err := s.Find(); err != nil {
 		return nil, err
 	}
 	s.FirstPort = cfg.FirstPort
@@ -91,18 +114,54 @@ func AwaitReady(ctx context.Context, c *systems.Cluster) error {
 
 // AwaitMesh waits until all nodes are ready and reach each other.
 func AwaitMesh(ctx context.Context, c *systems.Cluster) error {
-	for node := range c.URLs {
-		if !task.Until(ctx, pollInterval, func() bool {
-			view, err := scrape.ParseView(c.Get(ctx, node, "http://{host}:{admin}/cluster"))
-			return err == nil && view.Ready && view.Reachable() == len(c.URLs)-1 || c.Crashed() >= 0
-		}) {
-			return fmt.Errorf("node %d does not reach all its peers: %w", node, context.Cause(ctx))
+	return Await(ctx, c, pollInterval, func() error { return scrape.Meshed(Views(ctx, c)) })
+}
+
+// Await calls check, with a pause between the calls, until it returns nil. It fails if ctx ends or a node exits first.
+func Await(ctx context.Context, c *systems.Cluster, pause time.Duration, check func() error) error {
+	for {
+		err, exited := check(), CheckRunning(c)
+		if err == nil || exited != nil {
+			return exited
+		}
+		if ended := task.Pause(ctx, pause); ended != nil {
+			return fmt.Errorf("%w: %w", ended, err)
 		}
 	}
-	if c.Crashed() >= 0 {
-		return ErrNodeExited
+}
+
+// CheckRunning returns an error that wraps [ErrNodeExited] if a node has exited unexpectedly.
+func CheckRunning(c *systems.Cluster) error {
+	if node := c.Crashed(); node >= 0 {
+		return fmt.Errorf("%w: see %s", ErrNodeExited, c.Fill(node, "{dir}/log"))
 	}
 	return nil
+}
+
+// Restart starts stopped nodes at once, and waits for at most timeout until they are ready.
+func Restart(ctx context.Context, c *systems.Cluster, timeout time.Duration, nodes ...int) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return task.Each(len(nodes), func(i int) error {
+		if err := c.Restart(nodes[i]); err != nil {
+			return err
+		}
+		return c.Ready(ctx, nodes[i])
+	})
+}
+
+// AdminURL returns the address of a path on a node's admin port, with the placeholders of [systems.System].
+func AdminURL(c *systems.Cluster, path string) string {
+	return strings.TrimSuffix(c.System.Metrics, "/metrics") + path
+}
+
+// Views returns each node's view of the cluster.
+func Views(ctx context.Context, c *systems.Cluster) ([]scrape.View, error) {
+	views := make([]scrape.View, len(c.URLs))
+	return views, task.Each(len(views), func(node int) (err error) {
+		views[node], err = scrape.ParseView(c.Get(ctx, node, AdminURL(c, "/cluster")))
+		return err
+	})
 }
 
 // Series returns the values of a node's metric, as [scrape.Values] does. It is an error if there are none.
@@ -122,6 +181,29 @@ func Series(ctx context.Context, c *systems.Cluster, node int, name string) ([]f
 func Metric(ctx context.Context, c *systems.Cluster, node int, name string) (float64, error) {
 	values, err := Series(ctx, c, node, name)
 	return stats.Sum(values), err
+}
+
+// AwaitMetric waits until accept accepts a node's [Metric]. It retries failed scrapes, because a busy node may not respond
+// in time.
+func AwaitMetric(ctx context.Context, c *systems.Cluster, node int, name string, accept func(float64) bool) error {
+	return Await(ctx, c, metricInterval, func() error {
+		value, err := Metric(ctx, c, node, name)
+		if err == nil && !accept(value) {
+			err = fmt.Errorf("%s of node %d is still %v", name, node, value)
+		}
+		return err
+	})
+}
+
+// CopyLogs copies the first maxBytes of each node's log to the file that to names.
+func CopyLogs(c *systems.Cluster, maxBytes int, to func(node int) string) error {
+	return task.Each(len(c.URLs), func(node int) error {
+		log, err := os.ReadFile(c.Fill(node, "{dir}/log"))
+		if err != nil {
+			return err
+		}
+		return os.WriteFile(to(node), log[:min(len(log), maxBytes)], 0o644)
+	})
 }
 
 // CountInLogs counts a text in the logs of all nodes. A missing log counts as empty.

@@ -3,6 +3,8 @@ package ledger
 import (
 	"slices"
 	"time"
+
+	"kleeblatt/internal/testing/stats"
 )
 
 // TimelineStep is the width of an interval in [Timing.Timeline].
@@ -111,10 +113,5 @@ func (m *stallMeter) observe(at time.Duration) {
 func (m *stallMeter) result() time.Duration { return max(m.longest, m.period.End-m.previous) }
 
 func summarize(latencies []time.Duration) Latency {
-	n := len(latencies)
-	if n == 0 {
-		return Latency{}
-	}
-	slices.Sort(latencies)
-	return Latency{Median: latencies[n/2], P99: latencies[n*99/100], Max: latencies[n-1]}
+	return Latency{Median: stats.Quantile(latencies, 0.5), P99: stats.Quantile(latencies, 0.99), Max: stats.Quantile(latencies, 1)}
 }

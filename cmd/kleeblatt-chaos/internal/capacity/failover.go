@@ -14,6 +14,7 @@ import (
 	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
@@ -75,7 +76,7 @@ func BenchmarkFailover(ctx context.Context, cfg Config) error {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(cert))
 	for node := range failoverNodes {
-		if err := r.nodes.awaitMetric(ctx, node, reachablePeersMetric, func(n float64) bool { return n == failoverNodes-1 }); err != nil {
+		if err := testbed.AwaitMetric(ctx, r.nodes.Cluster, node, reachablePeersMetric, func(n float64) bool { return n == failoverNodes-1 }); err != nil {
 			return err
 		}
 		t, err := dialSharedConn(ctx, r.nodes.Fill(node, "{host}:{admin}"), &tls.Config{RootCAs: roots})

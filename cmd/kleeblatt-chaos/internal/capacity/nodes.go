@@ -1,7 +1,6 @@
 package capacity
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -10,7 +9,6 @@ import (
 
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/testing/scrape"
-	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testbed"
 )
 
@@ -74,22 +72,6 @@ func (n nodeProcesses) liveHeapBytes(ctx context.Context, node int) (float64, er
 		return 0, err
 	}
 	return n.readMetric(ctx, node, "go_memstats_alloc_bytes")
-}
-
-// awaitMetric polls a metric of a node until done accepts its value.
-func (n nodeProcesses) awaitMetric(ctx context.Context, node int, series string, done func(value float64) bool) error {
-	for {
-		value, err := n.readMetric(ctx, node, series)
-		if err == nil && done(value) {
-			return nil
-		}
-		if i := n.Crashed(); i >= 0 {
-			return fmt.Errorf("node %d has exited", i)
-		}
-		if stopped := task.Pause(ctx, pollInterval); stopped != nil {
-			return fmt.Errorf("waiting for %s, which is %.0f: %w", series, value, cmp.Or(err, stopped))
-		}
-	}
 }
 
 const reachablePeersMetric = `kleeblatt_nodes{state="reachable"}`

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
 
@@ -94,7 +95,7 @@ func (r *tablesRun) generatePeers(ctx context.Context) (err error) {
 // awaitClusterJoin waits until the node routes to all peers, and reports its memory.
 func (r *tablesRun) awaitClusterJoin(ctx context.Context) error {
 	began := time.Now()
-	if err := r.node.awaitMetric(ctx, 0, reachablePeersMetric, func(n float64) bool { return n == generatedPeerCount }); err != nil {
+	if err := testbed.AwaitMetric(ctx, r.node.Cluster, 0, reachablePeersMetric, func(n float64) bool { return n == generatedPeerCount }); err != nil {
 		return err
 	}
 	if err := r.node.Ready(ctx, 0); err != nil {
@@ -119,7 +120,7 @@ func (r *tablesRun) printMemoryUsage(ctx context.Context) error {
 func (r *tablesRun) runFaultScenarios(ctx context.Context) error {
 	failingPeer := r.peers[len(r.peers)-1]
 	awaitPeers := func(want float64) error {
-		return r.node.awaitMetric(ctx, 0, reachablePeersMetric, func(n float64) bool { return n == want })
+		return testbed.AwaitMetric(ctx, r.node.Cluster, 0, reachablePeersMetric, func(n float64) bool { return n == want })
 	}
 	err := r.measureScenario(ctx, "no fault", func() error { return task.Pause(ctx, r.scaleWait(steadyStateDuration)) })
 	if err != nil {
@@ -149,7 +150,7 @@ func (r *tablesRun) runFaultScenarios(ctx context.Context) error {
 		failingPeer.runTaskAndWait(failingPeer.disconnect)
 		failingPeer.swim.Shutdown()
 		maxKeptTopics := float64((generatedPeerCount-1)*r.peerSessionCount) + keptTopicExpiryWait.Seconds()*sessionChurnPerSecond
-		return cmp.Or(task.Pause(ctx, keptTopicExpiryWait), r.node.awaitMetric(ctx, 0, "kleeblatt_kept_topics", func(n float64) bool { return n <= maxKeptTopics }))
+		return cmp.Or(task.Pause(ctx, keptTopicExpiryWait), testbed.AwaitMetric(ctx, r.node.Cluster, 0, "kleeblatt_kept_topics", func(n float64) bool { return n <= maxKeptTopics }))
 	})
 }
 

@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"sync"
 	"time"
+
+	"kleeblatt/internal/testing/child"
 )
 
 // An Adapter is a program that wraps a client library.
@@ -24,12 +26,11 @@ const exitTimeout = 5 * time.Second
 // adapterProcess is a running adapter. It is safe for concurrent use.
 type adapterProcess struct {
 	features []string
-	cmd      *exec.Cmd
+	child    *child.Piped
 	// aliveCtx ends when the adapter's output does, with the reason as its cause.
 	aliveCtx context.Context
 
 	stdinMu sync.Mutex
-	stdin   io.WriteCloser
 
 	mu             sync.Mutex
 	lastCommandID  int
@@ -38,24 +39,19 @@ type adapterProcess struct {
 
 // startProcess starts an adapter and waits for its list of features.
 func startProcess(ctx context.Context, a Adapter, stderr io.Writer) (*adapterProcess, error) {
-	p := &adapterProcess{cmd: exec.Command(a.Command[0], a.Command[1:]...), outputHandlers: map[int]func(map[string]any){}}
-	p.cmd.Stderr = stderr
-	p.cmd.WaitDelay = exitTimeout
-	stdout, err := p.cmd.StdoutPipe()
-	if err == nil {
-		p.stdin, err = p.cmd.StdinPipe()
-	}
-	if err == nil {
-		err = p.cmd.Start()
-	}
+	cmd := exec.Command(a.Command[0], a.Command[1:]...)
+	cmd.Stderr = stderr
+	cmd.WaitDelay = exitTimeout
+	started, err := child.StartPiped(cmd)
 	if err != nil {
 		return nil, fmt.Errorf("cannot start the adapter %s: %w", a.Name, err)
 	}
+	p := &adapterProcess{child: started, outputHandlers: map[int]func(map[string]any){}}
 	alive, end := context.WithCancelCause(context.Background())
 	p.aliveCtx = alive
 	greeted := make(chan struct{})
 	go func() {
-		err := p.readOutput(bufio.NewReader(stdout), greeted)
+		err := p.readOutput(bufio.NewReader(started.Out), greeted)
 		end(fmt.Errorf("the adapter %s %w", a.Name, err))
 	}()
 	select {
@@ -117,19 +113,14 @@ func (p *adapterProcess) send(command map[string]any, receive func(output map[st
 	command["id"] = id
 	p.stdinMu.Lock()
 	defer p.stdinMu.Unlock()
-	json.NewEncoder(p.stdin).Encode(command) // fails only if the adapter has exited, which alive reports
+	json.NewEncoder(p.child.In).Encode(command) // fails only if the adapter has exited, which alive reports
 	return id
 }
 
-func (p *adapterProcess) kill() {
-	p.cmd.Process.Kill()
-	p.stop()
-}
+func (p *adapterProcess) kill() { p.child.WaitOrKill(0) }
 
 // stop closes the adapter's input and waits for it to exit.
 func (p *adapterProcess) stop() {
-	p.stdin.Close()
-	timer := time.AfterFunc(exitTimeout, func() { p.cmd.Process.Kill() })
-	defer timer.Stop()
-	p.cmd.Wait()
+	p.child.In.Close()
+	p.child.WaitOrKill(exitTimeout)
 }

@@ -56,12 +56,7 @@ func (c cluster) awaitIdle(ctx context.Context) {
 func (c cluster) restart(ctx context.Context, node int, stopped func()) error {
 	c.End(node, syscall.SIGTERM, nodeWaitTimeout)
 	stopped()
-	if err := c.Restart(node); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, nodeWaitTimeout)
-	defer cancel()
-	return c.Ready(ctx, node)
+	return testbed.Restart(ctx, c.Cluster, nodeWaitTimeout, node)
 }
 
 // dialClients connects n clients, distributed evenly over the URLs. The clients get the other URLs as fallbacks in varying

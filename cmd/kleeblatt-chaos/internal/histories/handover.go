@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"strings"
 	"syscall"
 	"time"
 
 	"kleeblatt/chaos/netlab"
+	"kleeblatt/internal/testing/child"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testbed"
 )
@@ -116,8 +116,8 @@ func changeLinkQdiscs(verb, discipline string) error {
 	for node := range HandoverNodes {
 		for _, end := range []string{"-n n%d qdisc %s dev eth0 root %s", "qdisc %[2]s dev port%[1]d root %[3]s"} {
 			args := fmt.Sprintf(end, node+1, verb, discipline)
-			if out, err := exec.Command("tc", strings.Fields(args)...).CombinedOutput(); err != nil {
-				return fmt.Errorf("tc %s: %w: %s", args, err, out)
+			if err := child.Tool("tc", strings.Fields(args)...); err != nil {
+				return err
 			}
 		}
 	}

@@ -2,11 +2,14 @@ package child
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"strings"
 	"sync/atomic"
+	"time"
 )
 
 // Process is a child process that has been started. Its methods are safe for concurrent use.
@@ -17,39 +20,71 @@ type Process struct {
 	expected atomic.Bool // it was asked to exit
 }
 
-// Command returns a command that writes all its output to log.
-func Command(words []string, log *os.File) *exec.Cmd {
-	cmd := exec.Command(words[0], words[1:]...)
-	cmd.Stdout, cmd.Stderr = log, log
-	return cmd
-}
-
-// Network starts commands in the network of a node.
-type Network interface {
-	Start(node int, cmd *exec.Cmd) error
-}
-
-// Start starts cmd in a node's network. onExit runs after the process has ended and before it counts as exited. It may be nil.
-func Start(network Network, node int, cmd *exec.Cmd, onExit func()) (*Process, error) {
-	if err := network.Start(node, cmd); err != nil {
+// Start starts cmd.
+func Start(cmd *exec.Cmd) (*Process, error) {
+	if err := cmd.Start(); err != nil {
 		return nil, err
 	}
+	return Watch(cmd, func() {}), nil
+}
+
+// Watch takes over a command that has been started. onExit runs after the process has ended and before it counts as exited.
+func Watch(cmd *exec.Cmd, onExit func()) *Process {
 	p := &Process{Cmd: cmd, exited: make(chan struct{})}
 	go func() {
 		defer close(p.exited)
 		p.status = cmd.Wait()
-		if onExit != nil {
-			onExit()
-		}
+		onExit()
 	}()
-	return p, nil
+	return p
+}
+
+// Piped is a process with pipes for its standard input and output.
+type Piped struct {
+	*Process
+	In  io.WriteCloser
+	Out io.Reader // remains readable after the process has exited
+}
+
+// StartPiped starts cmd with pipes.
+func StartPiped(cmd *exec.Cmd) (*Piped, error) {
+	in, inErr := cmd.StdinPipe()
+	out, childEnd, outErr := os.Pipe() // cmd.Wait would close a StdoutPipe before it has been read
+	if err := cmp.Or(inErr, outErr); err != nil {
+		return nil, err
+	}
+	defer childEnd.Close()
+	cmd.Stdout = childEnd
+	p, err := Start(cmd)
+	return &Piped{p, in, out}, err
 }
 
 // PID returns the process id.
 func (p *Process) PID() int { return p.Cmd.Process.Pid }
 
-// Exited returns a channel that is closed when the process has exited.
-func (p *Process) Exited() <-chan struct{} { return p.exited }
+// Wait waits until the process has exited, and returns the result of [exec.Cmd.Wait].
+func (p *Process) Wait() error {
+	<-p.exited
+	return p.status
+}
+
+// ExitsWithin waits for the exit, and reports whether it came in time.
+func (p *Process) ExitsWithin(timeout time.Duration) bool {
+	select {
+	case <-p.exited:
+		return true
+	case <-time.After(timeout):
+		return !p.Running()
+	}
+}
+
+// WaitOrKill waits for the exit. It kills the process if that takes longer than grace.
+func (p *Process) WaitOrKill(grace time.Duration) {
+	if !p.ExitsWithin(grace) {
+		p.Stop(os.Kill)
+		p.Wait()
+	}
+}
 
 // Running reports whether the process has not exited. It is false for nil.
 func (p *Process) Running() bool {
