@@ -29,13 +29,3 @@ func waitForRelease(started chan<- struct{}, release <-chan struct{}) {
 	started <- struct{}{}
 	<-release
 }
-
-func FuzzParseProto(f *testing.F) {
-	f.Add([]byte{0x08, 0x01, 0x0a, 0x02, 0x02, 0x03})
-	f.Add([]byte{0x0a, 0x7f, 0x80})
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if numbers := parseProto(b).repeated(1); len(numbers) > len(b) {
-			t.Errorf("%d numbers in %d bytes", len(numbers), len(b))
-		}
-	})
-}

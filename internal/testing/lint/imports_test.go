@@ -171,6 +171,7 @@ var thirdParties = map[string][]string{
 	"github.com/hashicorp/go-hclog":   {"chaos/baseline"}, // raft's logger
 	"go.etcd.io/raft/v3":              {"chaos/baseline"},
 	"google.golang.org/protobuf":      {"chaos/baseline"}, // encodes the messages of etcd's raft
+	"github.com/google/pprof":         {"chaos/scenario"},
 	"github.com/nats-io/nats.go":      {"chaos/internal/jetstream"},
 	"go.etcd.io/bbolt":                {"internal/store/boltstore", "internal/base/boltfile", "transport/client/outbox"},
 	"github.com/gobwas/ws":            {"transport", "cmd/kleeblatt-chaos/internal/clientsuite"},
