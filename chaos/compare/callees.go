@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"kleeblatt/chaos/internal/bare"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
@@ -39,7 +40,7 @@ func registerAll(callees []*client.BareSession) error {
 			}
 		}
 		for _, b := range group {
-			if err := expect(b, wamp.Registered, &m); err != nil {
+			if err := bare.Expect(b, wamp.Registered, &m); err != nil {
 				return err
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kleeblatt/chaos/internal/bare"
 	"kleeblatt/chaos/scenario"
 	"kleeblatt/chaos/systems"
 	"kleeblatt/internal/client"
@@ -197,23 +198,16 @@ func hold(b *client.BareSession, n int, topic func(i int) (string, wamp.Match)) 
 	for asked, answered := 0, 0; answered < n; {
 		if asked < n && asked-answered < subscribed {
 			uri, match := topic(asked)
-			if _, err := b.QueueRequest(func(dst []byte, request uint64) []byte {
-				return codec.AppendSubscribe(dst, b.Serializer(), request, uri, match)
-			}); err != nil {
+			if _, err := bare.Subscribe(b, uri, codec.SubscribeOptions{Match: match}); err != nil {
 				return err
 			}
 			asked++
 			continue
 		}
-		if err := b.FlushAndReceive(&m); err != nil {
+		if err := bare.Expect(b, wamp.Subscribed, &m); err != nil {
 			return err
 		}
-		switch m.Type {
-		case wamp.Subscribed:
-			answered++
-		case wamp.Error:
-			return fmt.Errorf("a subscription was refused: %s", m.URI)
-		}
+		answered++
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"kleeblatt/chaos/internal/bare"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/procfs"
 	"kleeblatt/internal/wamp"
@@ -57,7 +58,7 @@ func (p process) longestInterval(start func() error, subscriber *client.BareSess
 	}
 	var m codec.Message
 	for ; n > 0 && err == nil; n-- {
-		if err := expect(subscriber, wamp.Event, &m); err != nil {
+		if err := bare.Expect(subscriber, wamp.Event, &m); err != nil {
 			return 0, err
 		}
 		var now time.Duration

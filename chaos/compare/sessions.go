@@ -2,12 +2,10 @@ package compare
 
 import (
 	"context"
-	"fmt"
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/wamp/codec"
 )
 
 // joinConcurrency is how many sessions join at a time, except in a storm.
@@ -45,17 +43,6 @@ func (c clients) openMany(ctx context.Context, n int, prepare func(i int, b *cli
 		return prepare(i, sessions[i])
 	})
 	return sessions, err
-}
-
-// expect flushes a session and receives its next message, which must have the given type.
-func expect(b *client.BareSession, want wamp.MessageType, m *codec.Message) error {
-	if err := b.FlushAndReceive(m); err != nil {
-		return err
-	}
-	if m.Type != want {
-		return fmt.Errorf("expected %s, but received %s %s", want, m.Type, m.URI)
-	}
-	return nil
 }
 
 // subscribe subscribes a session to one topic.

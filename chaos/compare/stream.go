@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"kleeblatt/chaos/internal/bare"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/client/bench"
 	"kleeblatt/internal/wamp"
@@ -69,7 +70,7 @@ func (s *stream) publish(n int) error {
 func (s *stream) receive() error {
 	var m codec.Message
 	for ; s.received < s.sent; s.received++ {
-		if err := expect(s.subscriber, wamp.Event, &m); err != nil {
+		if err := bare.Expect(s.subscriber, wamp.Event, &m); err != nil {
 			return fmt.Errorf("event %d of %s: %w", s.received, s.topic, err)
 		}
 		if err := checkSequence(m.Payload.Raw, s.received); err != nil {

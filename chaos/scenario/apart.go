@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kleeblatt/chaos/internal/bare"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/scrape"
@@ -168,28 +170,21 @@ func (d *divided) swap(ctx context.Context, count int64, ends bool) error {
 			willing = slices.Concat(d.sessions...)
 		}
 		share := (left.Load() + int64(len(willing)) - 1) / int64(len(willing))
-		failed := make(chan error, len(willing))
-		var all sync.WaitGroup
-		for _, s := range willing {
-			own := min(share, left.Load())
-			left.Add(-own)
-			all.Go(func() {
-				defer context.AfterFunc(ctx, s.b.Close)()
-				if err := s.swap(int(own), ends); err != nil {
-					failed <- err
-				}
-				left.Add(int64(s.refused))
-				d.refused.Add(int64(s.refused))
-			})
+		shares := make([]int64, len(willing))
+		for i := range shares {
+			shares[i] = min(share, left.Load())
+			left.Add(-shares[i])
 		}
-		all.Wait()
-		select {
-		case err := <-failed:
-			if ctx.Err() != nil {
-				err = context.Cause(ctx)
-			}
+		err := task.Parallel(len(willing), len(willing), func(i int) error {
+			s := willing[i]
+			defer context.AfterFunc(ctx, s.b.Close)()
+			err := s.swap(int(shares[i]), ends)
+			left.Add(int64(s.refused))
+			d.refused.Add(int64(s.refused))
 			return err
-		default:
+		})
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), err)
 		}
 	}
 	return nil
@@ -224,9 +219,7 @@ func (s *divider) swap(count int, ends bool) error {
 			begun++
 			s.next++
 			topic := fmt.Sprint(s.name, ".", s.next)
-			id, err := s.b.QueueRequest(func(dst []byte, request uint64) []byte {
-				return codec.AppendSubscribe(dst, s.b.Serializer(), request, topic, wamp.Exact)
-			})
+			id, err := bare.Subscribe(s.b, topic, codec.SubscribeOptions{Match: wamp.Exact})
 			if err != nil {
 				return err
 			}
@@ -236,12 +229,7 @@ func (s *divider) swap(count int, ends bool) error {
 			s.refused += count - begun
 			return nil
 		}
-		if !s.b.More() {
-			if err := s.b.Flush(); err != nil {
-				return err
-			}
-		}
-		if err := s.b.Receive(&m); err != nil {
+		if err := s.b.FlushAndReceive(&m); err != nil {
 			return err
 		}
 		switch m.Type {
@@ -251,11 +239,8 @@ func (s *divider) swap(count int, ends bool) error {
 				inFlight--
 				continue
 			}
-			old := s.holds[0].id
+			bare.Unsubscribe(s.b, s.holds[0].id)
 			s.holds = s.holds[1:]
-			s.b.QueueRequest(func(dst []byte, request uint64) []byte {
-				return codec.AppendUnsubscribe(dst, s.b.Serializer(), request, old)
-			})
 		case wamp.Unsubscribed:
 			inFlight--
 		case wamp.Error:

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kleeblatt/chaos/internal/bare"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/wamp"
@@ -66,9 +67,7 @@ func cycle(ctx context.Context, o *client.BareSessionOpener, node int, end time.
 	topic := 0
 	subscribe := func() {
 		topic++
-		b.QueueRequest(func(dst []byte, request uint64) []byte {
-			return codec.AppendSubscribe(dst, b.Serializer(), request, fmt.Sprintf("scenario.churn.%d.%d", node, topic), wamp.Exact)
-		})
+		bare.Subscribe(b, fmt.Sprintf("scenario.churn.%d.%d", node, topic), codec.SubscribeOptions{Match: wamp.Exact})
 	}
 	for range churners {
 		subscribe()
@@ -80,10 +79,7 @@ func cycle(ctx context.Context, o *client.BareSessionOpener, node int, end time.
 		}
 		switch m.Type {
 		case wamp.Subscribed:
-			id := m.ID
-			b.QueueRequest(func(dst []byte, request uint64) []byte {
-				return codec.AppendUnsubscribe(dst, b.Serializer(), request, id)
-			})
+			bare.Unsubscribe(b, m.ID)
 		case wamp.Unsubscribed:
 			cycles.Add(1)
 			if time.Now().After(end) {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"kleeblatt/chaos/internal/bare"
 	"kleeblatt/chaos/raw"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/stats"
@@ -160,27 +161,10 @@ func churnOnce(ctx context.Context, o *client.BareSessionOpener, c, k int, barri
 	defer b.CloseWithTCPReset() // avoids TIME_WAIT, which would exhaust the local ports
 	defer context.AfterFunc(ctx, b.Close)()
 	p.opened, at = since(at), time.Now()
-	b.QueueRequest(func(dst []byte, request uint64) []byte {
-		opt := codec.SubscribeOptions{Match: wamp.Exact, BarrierTimeoutMillis: uint64(barrier.Milliseconds())}
-		return codec.AppendSubscribeWithOptions(dst, b.Serializer(), request, &opt, fmt.Sprintf("scenario.storm.%d.%d", c, k))
-	})
-	if p.err = b.Flush(); p.err != nil {
-		return p
-	}
-	var m codec.Message
-	for {
-		if p.err = b.Receive(&m); p.err != nil {
-			return p
-		}
-		switch m.Type {
-		case wamp.Subscribed:
-			p.subscribed = since(at)
-			return p
-		case wamp.Error:
-			p.err = fmt.Errorf("refused: %s", m.URI)
-			return p
-		}
-	}
+	bare.Subscribe(b, fmt.Sprintf("scenario.storm.%d.%d", c, k), codec.SubscribeOptions{Match: wamp.Exact, BarrierTimeoutMillis: uint64(barrier.Milliseconds())})
+	p.err = bare.Expect(b, wamp.Subscribed, new(codec.Message))
+	p.subscribed = since(at)
+	return p
 }
 
 func since(at time.Time) float64 { return float64(time.Since(at)) / 1e6 }

@@ -92,42 +92,29 @@ func runContinuityTest(ctx context.Context, args []string, out, stderr io.Writer
 	return err
 }
 
-// findNodeJS returns the Node.js command to use, or "" for none. If program is empty, findNodeJS tries $KLEEBLATT_NODE,
-// or else "node", and accepts that command only if it supports WebSocket.
+// findNodeJS returns the Node.js command to use, or "" for none. It must support WebSocket.
 func findNodeJS(program string, stderr io.Writer) string {
-	switch program {
-	case "none":
-		return ""
-	case "":
-	default:
-		return program
-	}
-	program = os.Getenv("KLEEBLATT_NODE")
-	if program == "" {
-		program = "node"
-	}
-	if err := exec.Command(program, "--eval", "WebSocket").Run(); err != nil {
-		fmt.Fprintf(stderr, "leaving out JavaScript clients because %s is not Node.js 22 or newer; set its path with --node-js\n", program)
-		return ""
-	}
-	return program
+	return findInterpreter(program, cmp.Or(os.Getenv("KLEEBLATT_NODE"), "node"), stderr,
+		"leaving out JavaScript clients because %s is not Node.js 22 or newer; set its path with --node-js\n", "--eval", "WebSocket")
 }
 
-// findPython returns the Python command to use, or "" for none. If program is empty, findPython tries $KLEEBLATT_PYTHON,
-// or else "python3", and accepts that command only if it can import the client and its dependencies.
+// findPython returns the Python command to use, or "" for none. It must be able to import the client and its dependencies.
 func findPython(program string, stderr io.Writer) string {
-	if program == "none" {
+	return findInterpreter(program, cmp.Or(os.Getenv("KLEEBLATT_PYTHON"), "python3"), stderr,
+		"leaving out Python clients because %s cannot import kleeblatt; install ./transport/python, or use --python\n", "-c", "import kleeblatt, msgpack, websockets")
+}
+
+// findInterpreter returns the chosen program, or "" for "none". Without a choice, it returns fallback if that runs the
+// arguments of probe, and otherwise prints a warning.
+func findInterpreter(chosen, fallback string, stderr io.Writer, warning string, probe ...string) string {
+	switch {
+	case chosen == "none":
+		return ""
+	case chosen == "" && exec.Command(fallback, probe...).Run() != nil:
+		fmt.Fprintf(stderr, warning, fallback)
 		return ""
 	}
-	if program != "" {
-		return program
-	}
-	program = cmp.Or(os.Getenv("KLEEBLATT_PYTHON"), "python3")
-	if err := exec.Command(program, "-c", "import kleeblatt, msgpack, websockets").Run(); err != nil {
-		fmt.Fprintf(stderr, "leaving out Python clients because %s cannot import kleeblatt; install ./transport/python, or use --python\n", program)
-		return ""
-	}
-	return program
+	return cmp.Or(chosen, fallback)
 }
 
 // runContinuityClients is the entry point of a child process that runs Go test clients for the continue command.

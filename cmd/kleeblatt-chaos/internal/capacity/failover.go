@@ -3,7 +3,6 @@ package capacity
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
@@ -64,7 +63,8 @@ func BenchmarkFailover(ctx context.Context, cfg Config) error {
 	defer cancel()
 	r := &failoverRun{Config: &cfg, subscribers: make([]subscriber, max(cfg.scaledSessionCount(failoverSessions), eventsPerSecond*sessionsPerRoom))}
 	r.publishedPerTopic = make([]int64, len(r.subscribers)/sessionsPerRoom)
-	cert, key := certs.Loopback().PEM()
+	authority := certs.Loopback()
+	cert, key := authority.PEM()
 	var err error
 	// Each node listens for QUIC on the UDP port with the same number as its TCP admin port.
 	r.nodes, err = cfg.startNodes(ctx, failoverNodes, failoverConfigYAML, map[string]string{"cert.pem": cert, "key.pem": key},
@@ -73,13 +73,11 @@ func BenchmarkFailover(ctx context.Context, cfg Config) error {
 		return err
 	}
 	defer r.nodes.Kill()
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(cert))
 	for node := range failoverNodes {
 		if err := testbed.AwaitMetric(ctx, r.nodes.Cluster, node, reachablePeersMetric, func(n float64) bool { return n == failoverNodes-1 }); err != nil {
 			return err
 		}
-		t, err := dialSharedConn(ctx, r.nodes.Fill(node, "{host}:{admin}"), &tls.Config{RootCAs: roots})
+		t, err := dialSharedConn(ctx, r.nodes.Fill(node, "{host}:{admin}"), &tls.Config{RootCAs: authority.Pool()})
 		if err != nil {
 			return err
 		}

@@ -1,0 +1,2 @@
+// Package bare has the requests that the benchmarks send through a [client.BareSession].
+package bare
