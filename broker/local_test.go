@@ -6,6 +6,8 @@ import (
 	"slices"
 	"testing"
 
+	"kleeblatt/internal/testing/testutil"
+
 	"pgregory.net/rapid"
 )
 
@@ -183,25 +185,18 @@ func TestP10ChurnStaysFlat(t *testing.T) {
 	}
 }
 
-func heap() uint64 {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return m.HeapAlloc
-}
-
 // BenchmarkLocalMemory reports the bytes per session with one subscription.
 func BenchmarkLocalMemory(b *testing.B) {
 	const sessions = 1_000_000
 	for name, topics := range map[string]uint64{"shared": 10, "own": sessions} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
-				before := heap()
+				before := testutil.LiveHeap()
 				l := new(Local)
 				for s := range Slot(sessions) {
 					l.Add(1+uint64(s)%topics, s)
 				}
-				b.ReportMetric(float64(heap()-before)/sessions, "B/session")
+				b.ReportMetric(float64(testutil.LiveHeap()-before)/sessions, "B/session")
 				runtime.KeepAlive(l)
 			}
 		})

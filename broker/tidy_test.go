@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // After most sessions have left, tidying releases their memory. The remaining subscriptions keep
@@ -11,13 +13,13 @@ import (
 func TestTidyPreservesRemainingSubscriptions(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	var l Local
-	before := heap()
+	before := testutil.LiveHeap()
 	const sessions, ids = 5000, 10_000
 	for range 100_000 {
 		id, s := 1+random.Uint64N(ids), Slot(random.Uint64N(sessions))
 		l.Add(id, s)
 	}
-	full := heap() - before
+	full := testutil.LiveHeap() - before
 	for s := range Slot(sessions) {
 		if s%50 != 0 {
 			l.RemoveAll(s, func(uint64, bool) {})
@@ -68,7 +70,7 @@ func TestTidyPreservesRemainingSubscriptions(t *testing.T) {
 	if l.Len() != 0 || l.Pairs() != 0 {
 		t.Errorf("%d subscriptions, %d pairs are left", l.Len(), l.Pairs())
 	}
-	if left := int64(heap() - before); left > int64(full)/4 {
+	if left := testutil.LiveHeap() - before; left > full/4 {
 		t.Errorf("%d of %d bytes are kept", left, full)
 	}
 }

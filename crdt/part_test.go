@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/testing/testutil"
+
 	"pgregory.net/rapid"
 )
 
@@ -284,9 +286,9 @@ func TestChurnFlat(t *testing.T) {
 		}
 	}
 	cycle(50_000)
-	before := heap()
+	before := testutil.LiveHeap()
 	cycle(atScale(300_000))
-	if grown := heap() - before; grown > 1<<20 {
+	if grown := testutil.LiveHeap() - before; grown > 1<<20 {
 		t.Errorf("the heap grew by %d bytes", grown)
 	}
 	check(t, p)
@@ -302,13 +304,13 @@ func atScale(n int) int {
 }
 
 func TestShrink(t *testing.T) {
-	before := heap()
+	before := testutil.LiveHeap()
 	p := NewPart(testIncarnation)
 	size := atScale(200_000)
 	for i := range size {
 		_, _ = p.Add(elementName(i))
 	}
-	perEntry := (heap() - before) / int64(size)
+	perEntry := (testutil.LiveHeap() - before) / int64(size)
 	if perEntry > 150 {
 		t.Errorf("%d bytes per entry", perEntry)
 	}
@@ -317,17 +319,10 @@ func TestShrink(t *testing.T) {
 		p.Remove(elementName(i))
 	}
 	check(t, p)
-	if kept := heap() - before; kept > 4<<20 {
+	if kept := testutil.LiveHeap() - before; kept > 4<<20 {
 		t.Errorf("%d bytes are kept for 10 entries", kept)
 	}
 	runtime.KeepAlive(p)
-}
-
-func heap() int64 {
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
 }
 
 // TestSnapshot checks that a snapshot does not change when the Part does, and that its chunks rebuild the Part.

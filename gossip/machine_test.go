@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"kleeblatt/crdt"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // solo is a single machine whose peers the test simulates.
@@ -557,10 +558,10 @@ func TestChurnFlat(t *testing.T) {
 		}
 	}
 	cycles(50_000)
-	before := heap()
+	before := testutil.LiveHeap()
 	n := atScale(1_000_000)
 	cycles(n)
-	if grown := heap() - before; grown > int64(2*n) {
+	if grown := testutil.LiveHeap() - before; grown > int64(2*n) {
 		t.Errorf("the heap grew by %d bytes", grown)
 	}
 	if v := copyOf.m.nodes["me"].set.Version(); v < uint64(2*n) {
@@ -576,13 +577,6 @@ func atScale(n int) int {
 		return n
 	}
 	return n / 10
-}
-
-func heap() int64 {
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
 }
 
 // Known nodes are bounded. A new name evicts the non-member unlinked for longest, never a member.

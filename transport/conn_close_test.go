@@ -7,6 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/testing/testutil"
+
 	"github.com/gobwas/ws"
 )
 
@@ -77,16 +79,7 @@ func TestLingerIsBounded(t *testing.T) {
 // waitFor polls until ok returns true, for counters that are published once per loop iteration.
 func waitFor(t testing.TB, ok func() bool) {
 	t.Helper()
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	end := time.After(patience)
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-end:
-			t.Fatal("timed out waiting for the condition")
-		}
-	}
+	testutil.Eventually(t, patience, time.Millisecond, "the condition", ok)
 }
 
 func TestReset(t *testing.T) {

@@ -9,32 +9,14 @@ import (
 	"net/netip"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 
 	"github.com/gobwas/ws"
 
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/testutil"
 )
-
-// journal is a log that a server writes while a test reads.
-type journal struct {
-	mu sync.Mutex
-	b  strings.Builder
-}
-
-func (j *journal) Write(p []byte) (int, error) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.b.Write(p)
-}
-
-func (j *journal) String() string {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	return j.b.String()
-}
 
 // ask sends a raw HTTP request, and returns the status, headers and body of the response.
 func (c *client) ask(request string) (status int, header http.Header, body string) {
@@ -89,7 +71,7 @@ func TestUpgradeAfterRequests(t *testing.T) {
 // A handshake whose upgrade headers a default proxy configuration has removed gets status 426 and
 // the remedy, whatever else the port serves.
 func TestStrippedUpgradeHeadersGet426(t *testing.T) {
-	var log journal
+	var log testutil.Log
 	for _, more := range []http.Handler{nil, http.NotFoundHandler()} {
 		s := serve(t, Config{HTTP: more, Ready: func() bool { return true }, Log: slog.New(slog.NewTextHandler(&log, nil))}, nil)
 		for _, request := range []string{
@@ -173,7 +155,7 @@ func TestLenientRequestParsing(t *testing.T) {
 
 // A refused origin gets an explanation in every response, but only one log line.
 func TestRefusedOriginIsExplainedAndLoggedOnce(t *testing.T) {
-	var log journal
+	var log testutil.Log
 	s := serve(t, Config{Log: slog.New(slog.NewTextHandler(&log, nil))}, nil)
 	for range 50 {
 		c := connect(t, s.Addrs()[0])
@@ -211,7 +193,7 @@ func TestForwardedHost(t *testing.T) {
 // TestPlaintextOnTLSPort checks that plain HTTP on a TLS port gets an explanation, and that
 // mismatches in both directions are logged.
 func TestPlaintextOnTLSPort(t *testing.T) {
-	var log journal
+	var log testutil.Log
 	conf := &tls.Config{Certificates: []tls.Certificate{certs.Loopback().TLS()}}
 	s := serve(t, Config{Log: slog.New(slog.NewTextHandler(&log, nil)), Listeners: []Listener{{URL: "wss://127.0.0.1:0/ws", TLS: conf}, {URL: "ws://127.0.0.1:0/ws"}}}, nil)
 	if status, _, body := connect(t, s.Addrs()[0]).ask("GET /ws HTTP/1.1\nHost: x" + handshakeLines); status != http.StatusBadRequest || !strings.Contains(body, "wss://") {

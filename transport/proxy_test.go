@@ -18,6 +18,7 @@ import (
 	"github.com/gobwas/ws"
 
 	"kleeblatt/internal/testing/platform"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // trusted reports whether a is a proxy in these tests. 127.0.0.2 is not, so it can act as a client.
@@ -27,8 +28,8 @@ func trusted(a netip.Addr) bool {
 
 // told starts a server with TrustedProxy, and returns the Info of each opened connection and the
 // log.
-func told(t *testing.T, cfg Config) (s *Server, opened chan Info, log *journal) {
-	opened, log = make(chan Info, 16), &journal{}
+func told(t *testing.T, cfg Config) (s *Server, opened chan Info, log *testutil.Log) {
+	opened, log = make(chan Info, 16), &testutil.Log{}
 	cfg.TrustedProxy = trusted
 	cfg.Log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	h := &hooks{}

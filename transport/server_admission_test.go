@@ -11,6 +11,7 @@ import (
 
 	"kleeblatt/internal/base/logsample"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // An address at its limit is logged once, with the option's name. After a few addresses, further
@@ -76,7 +77,7 @@ func TestRefusedClientsAreLogged(t *testing.T) {
 		"its handshake timed out":                           "GET /ws HTTP/1.1\r\n",
 		"received a plain HTTP request":                     "GET /ws HTTP/1.1\r\nHost: x\r\n\r\n",
 	} {
-		var log journal
+		var log testutil.Log
 		s := serve(t, Config{Log: slog.New(slog.NewTextHandler(&log, nil)), Limits: Limits{HandshakeTimeout: 300 * time.Millisecond}}, nil)
 		c := connect(t, s.Addrs()[0])
 		c.put([]byte(say)...)
@@ -89,7 +90,7 @@ func TestRefusedClientsAreLogged(t *testing.T) {
 
 // A client's rejection of the node's certificate is logged for the operator.
 func TestRefusedCertificateIsLogged(t *testing.T) {
-	var log journal
+	var log testutil.Log
 	conf := &tls.Config{Certificates: []tls.Certificate{certs.Loopback().TLS()}}
 	s := serve(t, Config{Log: slog.New(slog.NewTextHandler(&log, nil)), Listeners: []Listener{{URL: "wss://127.0.0.1:0/ws", TLS: conf}}}, nil)
 	if _, err := tls.Dial("tcp", s.Addrs()[0].String(), &tls.Config{RootCAs: x509.NewCertPool()}); err == nil {

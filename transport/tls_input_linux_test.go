@@ -9,14 +9,13 @@ import (
 	"net"
 	"runtime"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 func liveHeapBytes() int {
-	runtime.GC()
-	runtime.GC() // empties the pools
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int(m.HeapAlloc)
+	runtime.GC() // a second collection empties the pools
+	return int(testutil.LiveHeap())
 }
 
 func TestIdleTLSConnectionKeepsNoBuffer(t *testing.T) {

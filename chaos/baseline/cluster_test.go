@@ -17,6 +17,8 @@ import (
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -202,19 +204,13 @@ func (l *lab) expectEvent(sub, pub int, topic string) {
 func (l *lab) publishUntil(pub int, topic string, got <-chan struct{}) {
 	l.t.Helper()
 	p := l.client(pub)
-	retry := time.NewTicker(20 * time.Millisecond)
-	defer retry.Stop()
-	for end := time.After(testTimeout); ; {
-		if _, err := p.Publish(ctx(l.t), topic, client.Payload{}, nil); err != nil {
-			l.t.Fatal(err)
-		}
-		select {
-		case <-got:
-			return
-		case <-retry.C:
-		case <-end:
-			l.t.Fatalf("no event from n%d on topic %s", pub, topic)
-		}
+	ctx, cancel := context.WithTimeout(l.t.Context(), testTimeout)
+	defer cancel()
+	if err := task.Resend(ctx, 20*time.Millisecond, got, func() error {
+		_, err := p.Publish(ctx, topic, client.Payload{}, nil)
+		return err
+	}); err != nil {
+		l.t.Fatalf("no event from n%d on topic %s: %v", pub, topic, err)
 	}
 }
 
@@ -230,15 +226,7 @@ func (l *lab) calls(at int, procedure string) {
 
 func (l *lab) eventually(what string, holds func() bool) {
 	l.t.Helper()
-	retry := time.NewTicker(20 * time.Millisecond)
-	defer retry.Stop()
-	for end := time.After(testTimeout); !holds(); {
-		select {
-		case <-retry.C:
-		case <-end:
-			l.t.Fatal("timed out waiting for " + what)
-		}
-	}
+	testutil.Eventually(l.t, testTimeout, 20*time.Millisecond, what, holds)
 }
 
 // overBoth runs a test with hashicorp/raft and with etcd/raft.

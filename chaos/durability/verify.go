@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/transport/client"
@@ -211,5 +212,5 @@ func (c cluster) checkRevoked(ctx context.Context, b *bank) error {
 // login has a token without iat, which every revocation of its user covers.
 func login(user string) client.Login {
 	claims := fmt.Sprintf(`{"sub":%q,"exp":%d}`, user, time.Now().Add(time.Hour).Unix())
-	return client.Ticket(user, testbed.Token(tokenSecret, claims))
+	return client.Ticket(user, certs.Token(tokenSecret, claims))
 }

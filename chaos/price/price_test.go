@@ -1,10 +1,10 @@
 package price
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 func TestAgainst(t *testing.T) {
@@ -25,10 +25,7 @@ func TestAgainst(t *testing.T) {
 }
 
 func TestTotal(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "callgrind.out")
-	if err := os.WriteFile(file, []byte("events: Ir\nfn=(1) main\n1 7\n\ntotals: 12345\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := testutil.TempFile(t, "callgrind.out", "events: Ir\nfn=(1) main\n1 7\n\ntotals: 12345\n")
 	if n, err := total(file); n != 12345 || err != nil {
 		t.Errorf("%d, %v; want 12345", n, err)
 	}

@@ -17,6 +17,7 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // alarmPlaces lists the five places that show an alarm to an operator.
@@ -108,7 +109,7 @@ func TestProcessAlarms(t *testing.T) {
 			n.start()
 			eventually(t, "the admin port responds", func() bool { return n.tells("/livez", "true") })
 			shown(n, true)
-			writeFile(t, file, n.gossip+" # this node\n")
+			testutil.WriteFile(t, file, n.gossip+" # this node\n")
 			shown(n, false)
 		}},
 		{"address_unreachable", "check advertise", func(t *testing.T, shown func(*proc, bool)) {
@@ -152,7 +153,7 @@ func TestProcessAlarms(t *testing.T) {
 					NotBefore: time.Now().AddDate(0, 0, -77), NotAfter: time.Now().AddDate(0, 0, days),
 				}, nil).PEM()
 				for name, text := range map[string]string{"cert.pem": cert, "key.pem": key} {
-					writeFile(t, filepath.Join(dir, name), text)
+					testutil.WriteFile(t, filepath.Join(dir, name), text)
 				}
 			}
 			renew(13)
@@ -163,12 +164,12 @@ func TestProcessAlarms(t *testing.T) {
 			shown(n, false)
 		}},
 		{"reload_failed", "the new configuration is invalid", func(t *testing.T, shown func(*proc, bool)) {
-			path := textFile(t, "k.yaml", user("joe"))
+			path := testutil.TempFile(t, "k.yaml", user("joe"))
 			n := startCluster(t, 1, "--config", path).nodes[0]
-			writeFile(t, path, "users: [")
+			testutil.WriteFile(t, path, "users: [")
 			n.signal(syscall.SIGHUP)
 			shown(n, true)
-			writeFile(t, path, user("zoe"))
+			testutil.WriteFile(t, path, user("zoe"))
 			n.signal(syscall.SIGHUP)
 			shown(n, false)
 		}},
@@ -212,7 +213,7 @@ func TestProcessAlarms(t *testing.T) {
 			shown(n, false)
 		}},
 		{"settings_differ", "node n2 has different settings from this node: users", func(t *testing.T, shown func(*proc, bool)) {
-			path, other := textFile(t, "k.yaml", user("joe")), textFile(t, "k.yaml", user("zoe"))
+			path, other := testutil.TempFile(t, "k.yaml", user("joe")), testutil.TempFile(t, "k.yaml", user("zoe"))
 			c := newCluster(t, 2)
 			for i, path := range []string{path, other} {
 				c.nodes[i].more = append(c.nodes[i].more, "--config", path)
@@ -220,7 +221,7 @@ func TestProcessAlarms(t *testing.T) {
 			}
 			c.awaitMesh()
 			shown(c.nodes[0], true)
-			writeFile(t, other, user("joe"))
+			testutil.WriteFile(t, other, user("joe"))
 			c.nodes[1].signal(syscall.SIGHUP)
 			shown(c.nodes[0], false)
 		}},

@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // scraped is one Prometheus scrape of a cluster, as values by series.
@@ -106,7 +108,7 @@ func TestProcessAlertRules(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	played := textFile(t, "played.yaml", string(b))
+	played := testutil.TempFile(t, "played.yaml", string(b))
 	if out, err := exec.Command(promtool, "test", "rules", played).CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

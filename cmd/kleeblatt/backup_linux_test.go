@@ -11,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 func TestBackupAndRestoreRefuseATerminal(t *testing.T) {
@@ -56,7 +58,7 @@ func TestCommandsWriteThroughLinksAndPipes(t *testing.T) {
 
 	for command, verify := range map[string]func(path string){
 		"backup": func(path string) { does(t, "restore", path) },
-		"import crossbar " + textFile(t, "config.json", crossbarShop) + " --output": func(path string) {
+		"import crossbar " + testutil.TempFile(t, "config.json", crossbarShop) + " --output": func(path string) {
 			if content, _ := os.ReadFile(path); !strings.HasSuffix(string(content), "}\n") || !strings.Contains(string(content), "hunter2") {
 				t.Errorf("%s has %q", path, content)
 			}
@@ -89,7 +91,7 @@ func TestCommandsWriteThroughLinksAndPipes(t *testing.T) {
 		<-written
 		does(t, to(linkTo(os.DevNull))...)
 		declines(t, "no space left", to(linkTo("/dev/full"))...)
-		declines(t, "exists", to(linkTo(textFile(t, "notes.txt", "text")))...)
+		declines(t, "exists", to(linkTo(testutil.TempFile(t, "notes.txt", "text")))...)
 	}
 
 	existing := filepath.Join(t.TempDir(), "backup.db")

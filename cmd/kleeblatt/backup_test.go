@@ -16,6 +16,7 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/platform"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -57,10 +58,10 @@ func TestBackupAndRestore(t *testing.T) {
 
 	n = operated(t, "n2", "--data", t.TempDir(), "--realm", durableRealm)
 	content, _ := os.ReadFile(file)
-	damaged := textFile(t, "damaged.db", string(bytes.ReplaceAll(content, []byte("com.t77 "), []byte("com.t78 "))))
+	damaged := testutil.TempFile(t, "damaged.db", string(bytes.ReplaceAll(content, []byte("com.t77 "), []byte("com.t78 "))))
 	declines(t, "use --salvage", "restore", damaged)
-	declines(t, "neither a backup nor a store", "restore", textFile(t, "text.db", "text"))
-	truncated := textFile(t, "truncated.db", string(content[:len(bytes.TrimRight(content, "\x00"))/2]))
+	declines(t, "neither a backup nor a store", "restore", testutil.TempFile(t, "text.db", "text"))
+	truncated := testutil.TempFile(t, "truncated.db", string(content[:len(bytes.TrimRight(content, "\x00"))/2]))
 	declines(t, "may be old versions", "restore", truncated)
 	expect(0)
 	if _, out, warning := ask(t.Context(), "restore", "--salvage", truncated); !regexp.MustCompile(`^Merged \d{3} `).MatchString(out) || !strings.Contains(warning, "can bring back") {
@@ -117,7 +118,7 @@ func TestBackupThroughPipes(t *testing.T) {
 
 func TestBackupReplacesOnlyBackups(t *testing.T) {
 	sockets(t)
-	data, file := t.TempDir(), textFile(t, "backup.db", "")
+	data, file := t.TempDir(), testutil.TempFile(t, "backup.db", "")
 	n := operated(t, "n1", "--data", data, "--realm", durableRealm)
 	if status, _, warning := ask(t.Context(), "backup", file); status != exitOK || !strings.Contains(warning, "the backup is empty") {
 		t.Errorf("status %d, %q", status, warning)
@@ -131,8 +132,8 @@ func TestBackupReplacesOnlyBackups(t *testing.T) {
 	operated(t, "n2", "--data", t.TempDir(), "--realm", durableRealm)
 	store, _ := os.ReadFile(filepath.Join(data, "store.db"))
 	for path, why := range map[string]string{
-		file: "the node has no records", textFile(t, "node.yaml", "name: n1"): "not a backup", t.TempDir(): "not a backup",
-		textFile(t, "moved.db", string(store)): "the store of a node",
+		file: "the node has no records", testutil.TempFile(t, "node.yaml", "name: n1"): "not a backup", t.TempDir(): "not a backup",
+		testutil.TempFile(t, "moved.db", string(store)): "the store of a node",
 	} {
 		before, _ := os.ReadFile(path)
 		declines(t, why, "backup", path)
@@ -163,7 +164,7 @@ func TestLoweredLimitKeepsACopy(t *testing.T) {
 	n := operated(t, "n1", "--data", data, "--realm", durableRealm)
 	retainAll(t, n.URLs()[0], "com.a", "com.b", "com.c")
 	n.Close()
-	low := []string{"--data", data, "--realm", durableRealm, "--config", textFile(t, "low.yaml", "limits: {retained_events: 1}")}
+	low := []string{"--data", data, "--realm", durableRealm, "--config", testutil.TempFile(t, "low.yaml", "limits: {retained_events: 1}")}
 	operated(t, "n1", low...).Close()
 	n = operated(t, "n1", low...)
 	if out := does(t, "restore", aside); !strings.HasPrefix(out, "Merged 1 records.\nDropped 2 over a limit") {

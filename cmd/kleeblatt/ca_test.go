@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"net"
-	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/node/nodetest"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // TestCA checks that an unreadable or invalid CA file is reported before dialing.
@@ -20,10 +20,7 @@ func TestCA(t *testing.T) {
 	if _, err := (&dialFlags{caFile: filepath.Join(t.TempDir(), "none.pem")}).clientConfig(); err == nil {
 		t.Error("a missing file was accepted")
 	}
-	file := filepath.Join(t.TempDir(), "ca.pem")
-	if err := os.WriteFile(file, []byte("no certificate"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := testutil.TempFile(t, "ca.pem", "no certificate")
 	if _, err := (&dialFlags{caFile: file}).clientConfig(); err == nil {
 		t.Error("a file without a certificate was accepted")
 	}

@@ -1,26 +1,11 @@
 package main
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
-
-// textFile writes a temporary file and returns its path.
-func textFile(t *testing.T, name, text string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), name)
-	writeFile(t, path, text)
-	return path
-}
-
-func writeFile(t *testing.T, path, text string) {
-	t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-}
 
 // TestCheck checks that a valid configuration produces no output, and that each mistake is reported
 // with its line.
@@ -53,7 +38,7 @@ roles:
 		{"users: [{authid: " + strings.Repeat("a", 1000) + ", role: r, ticket: x}]", nil, []string{"FILE: auth: the authid"}},
 		{"name: n1\n", []string{"--nmae", "n2"}, []string{"--nmae: unknown flag"}},
 	} {
-		file := textFile(t, "node.yaml", c.text)
+		file := testutil.TempFile(t, "node.yaml", c.text)
 		status, out, said := ask(t.Context(), append([]string{"check", file}, c.words...)...)
 		lines := strings.Split(strings.TrimSuffix(said, "\n"), "\n")
 		if said == "" {
@@ -71,7 +56,7 @@ roles:
 
 // TestCheckWarns checks that a questionable setting causes a warning, but no failure.
 func TestCheckWarns(t *testing.T) {
-	file := textFile(t, "node.yaml", "users: [{authid: joe, role: r, ticket: “x”}]")
+	file := testutil.TempFile(t, "node.yaml", "users: [{authid: joe, role: r, ticket: “x”}]")
 	if status, _, said := ask(t.Context(), "check", file); status != exitOK || !strings.HasPrefix(said, "warning: "+file+":1: curly quotes") {
 		t.Errorf("%d, %q", status, said)
 	}
@@ -80,7 +65,7 @@ func TestCheckWarns(t *testing.T) {
 // TestCheckShows checks that --show prints a valid configuration, whether the flag precedes or
 // follows the file.
 func TestCheckShows(t *testing.T) {
-	file := textFile(t, "node.yaml", "users: [{authid: joe, role: r, cryptosign: 4d57d97a68f555696620a6d849c0ce582568518d729eb753dc7c732de2804510}]")
+	file := testutil.TempFile(t, "node.yaml", "users: [{authid: joe, role: r, cryptosign: 4d57d97a68f555696620a6d849c0ce582568518d729eb753dc7c732de2804510}]")
 	t.Setenv("KLEEBLATT_LOG_LEVEL", "warn")
 	status, before, said := ask(t.Context(), "check", "--show", file, "--limit-outbox", "1MiB")
 	if status != exitOK || said != "" || !strings.Contains(before, "\n  outbox: 1MiB\n") || !strings.Contains(before, "\nlog_level: warn\n") {
@@ -89,7 +74,7 @@ func TestCheckShows(t *testing.T) {
 	if _, behind, _ := ask(t.Context(), "check", file, "--limit-outbox", "1MiB", "--show"); behind != before {
 		t.Errorf("with --show after the file, the output is\n%s", behind)
 	}
-	if status, out, said := ask(t.Context(), "check", textFile(t, "again.yaml", before)); status != exitOK || out+said != "" {
+	if status, out, said := ask(t.Context(), "check", testutil.TempFile(t, "again.yaml", before)); status != exitOK || out+said != "" {
 		t.Errorf("%d, %q", status, said)
 	}
 }
@@ -98,10 +83,10 @@ func TestCheckShows(t *testing.T) {
 // reason.
 func TestCheckPlugins(t *testing.T) {
 	const plugin = "plugins:\n  - file: ../../internal/router/plugin/examples/rules/rules.wasm\n    settings: "
-	if status, _, said := ask(t.Context(), "check", textFile(t, "node.yaml", plugin+"{rules: [{uri: a, allow: true}]}")); status != exitOK || !strings.HasPrefix(said, "plugin rules: ABI 1, ") || !strings.Contains(said, "kb_message") {
+	if status, _, said := ask(t.Context(), "check", testutil.TempFile(t, "node.yaml", plugin+"{rules: [{uri: a, allow: true}]}")); status != exitOK || !strings.HasPrefix(said, "plugin rules: ABI 1, ") || !strings.Contains(said, "kb_message") {
 		t.Errorf("%d, %q", status, said)
 	}
-	file := textFile(t, "node.yaml", plugin+"{rule: []}")
+	file := testutil.TempFile(t, "node.yaml", plugin+"{rule: []}")
 	if status, _, said := ask(t.Context(), "check", file); status == exitOK || !strings.HasPrefix(said, file+":2: plugin rules: the plugin rejected its settings: ") {
 		t.Errorf("%d, %q", status, said)
 	}

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // These tests run real clients on different nodes of a cluster of processes. The scripts are in
@@ -118,9 +120,7 @@ func TestClientsAuthenticate(t *testing.T) {
   - {authid: late, role: guest, ticket: ticket2}
 anonymous: anonymous
 `
-	if err := os.WriteFile(file, []byte(users), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, users)
 	c := startCluster(t, 3, "--config", file)
 	runClient(t, dir, python, "autobahn_auth.py", c.nodes[0].ws())
 	runClient(t, dir, python, "autobahn_auth.py", c.nodes[1].rs())

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // startCompressing starts a node on which the realm "on" compresses without context, and the realm "context" with it.
@@ -21,9 +23,7 @@ realms:
   context: {roles: {anonymous: {compress: context, rules: [{uri: "", match: prefix, allow: [publish, subscribe]}]}}}
 roles: {anonymous: [{uri: "", match: prefix, allow: [publish, subscribe]}]}
 `
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, text)
 	return startCluster(t, 1, "--config", file).nodes[0]
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testutil"
 
 	"github.com/golang-jwt/jwt/v5"
 )
@@ -27,9 +28,9 @@ const (
 // debugFlags configure a node with both kinds of admin token, JSON Web Tokens and histories.
 func debugFlags(t *testing.T) []string {
 	return []string{
-		"--admin-token-file", textFile(t, "tokens", "anna full "+debugFull+"\nprometheus read-only "+debugReadOnly+"\n"),
+		"--admin-token-file", testutil.TempFile(t, "tokens", "anna full "+debugFull+"\nprometheus read-only "+debugReadOnly+"\n"),
 		"--history", "realm1,app.,match=prefix", "--history", "realm1,chat.,match=prefix,per_topic=2",
-		"--config", textFile(t, "node.yaml", fmt.Sprintf("jwt: {secret: %q, issuer: %q, audience: kleeblatt, roles: [app]}\n"+
+		"--config", testutil.TempFile(t, "node.yaml", fmt.Sprintf("jwt: {secret: %q, issuer: %q, audience: kleeblatt, roles: [app]}\n"+
 			"roles: {app: [{uri: \"\", match: prefix, allow: [call, register, publish, subscribe]}]}\n", debugSecret, debugIssuer)),
 	}
 }
@@ -62,7 +63,7 @@ func TestDebuggingWithAdminTokens(t *testing.T) {
 	sockets(t)
 	n := operated(t, "n1", debugFlags(t)...)
 	as := func(token string, words ...string) string {
-		return does(t, append(words, "--admin", n.AdminAddr(), "--token-file", textFile(t, "token", token))...)
+		return does(t, append(words, "--admin", n.AdminAddr(), "--token-file", testutil.TempFile(t, "token", token))...)
 	}
 	expires := time.Now().Add(10 * time.Minute)
 	ann := debugLogin(t, n.URLs()[0], "ann", expires)

@@ -15,6 +15,7 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // demo is a process of "kleeblatt demo".
@@ -163,7 +164,7 @@ func TestProcessDemoEndsWithItsCommand(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			d.start("--config", textFile(t, "node.yaml", "realms: [shop]\n"),
+			d.start("--config", testutil.TempFile(t, "node.yaml", "realms: [shop]\n"),
 				"--exec", fmt.Sprintf("%q call --url ws://%s/ws --realm %s wamp.session.count", binary, d.address(3), realm))
 			d.ends(status, "app | ")
 			for node := 1; node <= demoNodeCount; node++ {

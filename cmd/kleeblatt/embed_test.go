@@ -14,6 +14,7 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // TestProcessEmbeddingExampleBuilds builds the manual's program as a separate module, offline and
@@ -73,8 +74,8 @@ func buildAsTold(t *testing.T, program, text string) string {
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	writeFile(t, filepath.Join(dir, "main.go"), program)
-	writeFile(t, filepath.Join(dir, "go.mod"),
+	testutil.WriteFile(t, filepath.Join(dir, "main.go"), program)
+	testutil.WriteFile(t, filepath.Join(dir, "go.mod"),
 		fmt.Sprintf("module example.org/adder\n\ngo 1.26.0\n\nrequire kleeblatt v0.0.0\n\nreplace kleeblatt => %q\n", source))
 	goTool := func(words ...string) {
 		t.Helper()

@@ -2,12 +2,12 @@ package main
 
 import (
 	"encoding/json"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testing/testutil"
 )
 
 func TestExplainCommand(t *testing.T) {
@@ -53,9 +53,7 @@ realms:
   bank: {roles: {teller: [{template: "inbox.{authid}", allow: subscribe}, {uri: inbox., match: prefix, allow: publish}]}}
   shop: {roles: {seller: [{uri: inbox.ann, allow: call}]}}
 `
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, text)
 	url := nodetest.Start(t, "--config", file, "--admin", "off", "--gossip", "off", "--listen", "ws://127.0.0.1:0/ws").URLs()[0]
 	_, out, complaints := ask(t.Context(), "explain", "--url", url, "--realm", "bank", "inbox.ann")
 	const want = `

@@ -11,6 +11,7 @@ import (
 
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // guideBlocks returns the code blocks in a language that follow a heading of a guide. An empty heading selects all of them.
@@ -44,7 +45,7 @@ func guideConfig(t *testing.T, example string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	secret := func(name string) string { return textFile(t, "secret", strings.Repeat(name, 16)) }
+	secret := func(name string) string { return testutil.TempFile(t, "secret", strings.Repeat(name, 16)) }
 	example = strings.NewReplacer(
 		"/var/lib/kleeblatt", filepath.Join(dir, "data"),
 		"/etc/kleeblatt/site.pem", cert, "/etc/kleeblatt/site.key", key,
@@ -53,11 +54,11 @@ func guideConfig(t *testing.T, example string) string {
 		"/etc/kleeblatt/identity.key", secret("cluster"),
 		"/etc/kleeblatt/next.key", secret("next"),
 		"/etc/kleeblatt/admin.tokens", secret("token"),
-		"/etc/kleeblatt/issuer.json", textFile(t, "issuer.json", keys),
+		"/etc/kleeblatt/issuer.json", testutil.TempFile(t, "issuer.json", keys),
 		"/etc/kleeblatt/schema.wasm", filepath.Join(plugins, "schema/schema.wasm"),
 		"/etc/kleeblatt/rules.wasm", filepath.Join(plugins, "rules/rules.wasm"),
 	).Replace(example)
-	return textFile(t, "node.yaml", secretFile.ReplaceAllString(example, textFile(t, "password", "pencil")))
+	return testutil.TempFile(t, "node.yaml", secretFile.ReplaceAllString(example, testutil.TempFile(t, "password", "pencil")))
 }
 
 // TestGuideConfigurations checks that each YAML example of the guides is a valid configuration. An example

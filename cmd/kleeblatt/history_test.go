@@ -11,6 +11,7 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -113,7 +114,7 @@ func TestHistoryCommand(t *testing.T) {
 
 func TestHistoryCommandReportsEviction(t *testing.T) {
 	sockets(t)
-	n := operated(t, "n1", "--history", "realm1,com.room,per_topic=50,bytes=8MiB", "--config", textFile(t, "node.yaml", "limits: {history_bytes: 1MiB}"))
+	n := operated(t, "n1", "--history", "realm1,com.room,per_topic=50,bytes=8MiB", "--config", testutil.TempFile(t, "node.yaml", "limits: {history_bytes: 1MiB}"))
 	c := connect(t, client.Config{}, n.URLs()[0])
 	for range 6 {
 		publish(t, c, "com.room", strings.Repeat("x", 200<<10))
@@ -126,7 +127,7 @@ func TestHistoryCommandReportsEviction(t *testing.T) {
 // A cluster stops entirely, and one node returns alone.
 func TestProcessForgetsANodeThatIsNoMember(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 2, "--realm", durableRealm, "--history", "realm1,com.room,per_topic=5", "--admin-token-file", textFile(t, "token", archiveToken))
+	c := startCluster(t, 2, "--realm", durableRealm, "--history", "realm1,com.room,per_topic=5", "--admin-token-file", testutil.TempFile(t, "token", archiveToken))
 	n1, n2 := c.nodes[0], c.nodes[1]
 	publish(t, connect(t, client.Config{NoReconnect: true}, n1.ws()), "com.room", "hello")
 	n1.stop()
@@ -136,7 +137,7 @@ func TestProcessForgetsANodeThatIsNoMember(t *testing.T) {
 	c.awaitMesh()
 	command := func(words string, want int, texts ...string) {
 		t.Helper()
-		status, out, messages := ask(t.Context(), append(strings.Fields(words), "--admin", n1.admin, "--token-file", textFile(t, "token", archiveToken))...)
+		status, out, messages := ask(t.Context(), append(strings.Fields(words), "--admin", n1.admin, "--token-file", testutil.TempFile(t, "token", archiveToken))...)
 		if status != want || slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(out+messages, text) }) {
 			t.Errorf("%s: status %d, %q, %q", words, status, out, messages)
 		}

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 const crossbarShop = `{"version": 2, "workers": [{"type": "router",
@@ -39,14 +41,14 @@ func TestImportExitStatus(t *testing.T) {
 		if !hasResult {
 			continue
 		}
-		if status, _, messages := askWith(t, "", "check", textFile(t, "node.yaml", out)); status != exitOK || messages != "" {
+		if status, _, messages := askWith(t, "", "check", testutil.TempFile(t, "node.yaml", out)); status != exitOK || messages != "" {
 			t.Errorf("check: status %d\n%s\n%s", status, messages, out)
 		}
 	}
 }
 
 func TestImportWritesPrivateFiles(t *testing.T) {
-	original := textFile(t, "config.json", crossbarShop)
+	original := testutil.TempFile(t, "config.json", crossbarShop)
 	checkPrivate := func(name string) {
 		t.Helper()
 		info, err := os.Stat(name)

@@ -18,6 +18,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // runInitOK runs init and returns its output.
@@ -100,7 +101,7 @@ func TestInitWritesFreshPrivateSecrets(t *testing.T) {
 func TestInitOverwritesNothing(t *testing.T) {
 	dir := t.TempDir()
 	runInitOK(t, dir)
-	writeFile(t, dir+"/kleeblatt.yaml", "{}")
+	testutil.WriteFile(t, dir+"/kleeblatt.yaml", "{}")
 	before := readTree(t, dir)
 	if err := os.Remove(dir + "/secrets/token.secret"); err != nil {
 		t.Fatal(err)
@@ -184,7 +185,7 @@ func TestNginxAndNodesOfInit(t *testing.T) {
 		t.Errorf("the user has received %s", got)
 	}
 
-	asUser := []string{"--url", url, "--authmethod", "ticket", "--secret-file", textFile(t, "token", string(ann.Secret))}
+	asUser := []string{"--url", url, "--authmethod", "ticket", "--secret-file", testutil.TempFile(t, "token", string(ann.Secret))}
 	for request, want := range map[string]string{
 		"pub --ack app.room.red.live":    "",
 		"call app.api.absent":            "no_such_procedure",

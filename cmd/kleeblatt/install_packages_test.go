@@ -12,6 +12,7 @@ import (
 
 	packaging "kleeblatt/cmd/release"
 	"kleeblatt/internal/node"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // testPackagesWithoutGo installs the files of a release as the manual does, with pip and with npm. It then runs the
@@ -24,7 +25,7 @@ func testPackagesWithoutGo(t *testing.T, release string) {
 			t.Fatal(err)
 		}
 		for _, f := range standIns {
-			writeFile(t, filepath.Join(release, f.Name), string(f.Text))
+			testutil.WriteFile(t, filepath.Join(release, f.Name), string(f.Text))
 		}
 	}
 	tools := t.TempDir()
@@ -41,7 +42,7 @@ func testPackagesWithoutGo(t *testing.T, release string) {
 	run := func(t *testing.T, file, language, script string, want ...string) {
 		t.Parallel()
 		dir := t.TempDir()
-		writeFile(t, filepath.Join(dir, file), guideBlocks(t, "build/testing-applications.md", "", language)[0])
+		testutil.WriteFile(t, filepath.Join(dir, file), guideBlocks(t, "build/testing-applications.md", "", language)[0])
 		shell(t, dir, `cp -R "$RELEASE" release && echo {} >package.json`, "RELEASE="+release)
 		out := shell(t, dir, script, "PATH="+tools, "KLEEBLATT_BINARY=", "PYTHONPATH=", "PIP_NO_INDEX=1", "PIP_DISABLE_PIP_VERSION_CHECK=1",
 			"npm_config_cache="+t.TempDir(), "npm_config_offline=true", "npm_config_audit=false", "npm_config_fund=false",

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/node"
+	"kleeblatt/internal/testing/testutil"
 )
 
 const installationPage = "../../docs/start/installation.md"
@@ -96,7 +97,7 @@ func TestInstallation(t *testing.T) {
 	})
 	t.Run("Go library", func(t *testing.T) {
 		dir := t.TempDir()
-		writeFile(t, dir+"/main.go", goSubscriber)
+		testutil.WriteFile(t, dir+"/main.go", goSubscriber)
 		// A module cache of its own keeps this run's v0.5.0 out of the real one, which serves the dependencies.
 		proxies := shell(t, dir, `echo "file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)"`)
 		t.Log(shell(t, dir, "go mod init example.com/app\n"+pageCommands(t, "go mod edit")+"go build -o app\ngrep '^replace' go.mod",
@@ -107,8 +108,8 @@ func TestInstallation(t *testing.T) {
 	})
 	t.Run("npm package", func(t *testing.T) {
 		dir := t.TempDir() // allow_remote=none is the default of npm 12
-		writeFile(t, dir+"/package.json", "{}")
-		writeFile(t, dir+"/app.mjs", jsSubscriber)
+		testutil.WriteFile(t, dir+"/package.json", "{}")
+		testutil.WriteFile(t, dir+"/app.mjs", jsSubscriber)
 		t.Log(shell(t, dir, pageCommands(t, "curl -fO", "127.0.0.1:8080", n2.client)+"npm ci\nnpm ls --parseable --long kleeblatt | cut -d: -f2",
 			"npm_config_cache="+t.TempDir(), "npm_config_audit=false", "npm_config_fund=false", "npm_config_update_notifier=false",
 			"npm_config_loglevel=error", "no_proxy=127.0.0.1", "npm_config_allow_remote=none"))

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -14,6 +13,7 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -198,9 +198,7 @@ func TestProcessOtherClusterKey(t *testing.T) {
 	dir := t.TempDir()
 	key := func(name string) []string {
 		file := filepath.Join(dir, name)
-		if err := os.WriteFile(file, []byte("the cluster key of the test, "+name), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, file, "the cluster key of the test, "+name)
 		return []string{"--cluster-key-file", file}
 	}
 	c := startCluster(t, 2, key("ours")...)

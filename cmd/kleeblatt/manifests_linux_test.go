@@ -18,6 +18,7 @@ import (
 
 	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // This file runs nodes as the files of cmd/release do. It replaces only addresses, paths, names and timers, and adds a history.
@@ -114,7 +115,7 @@ func startSite(t *testing.T, d deployment) *site {
 		"admin.crt": cert, "admin.key": key, "admin.tokens": "prometheus read-only the-token-of-prometheus",
 		"cluster.key": "the key of the cluster in " + s.subnet, "app.password": sitePassword,
 	} {
-		writeFile(t, filepath.Join(s.secrets, name), text)
+		testutil.WriteFile(t, filepath.Join(s.secrets, name), text)
 	}
 	for range d.replicas {
 		s.add()
@@ -155,7 +156,7 @@ func (s *site) start(nodes ...*proc) {
 	for _, p := range slices.Concat(runningOf(s.nodes), nodes) {
 		fmt.Fprintln(&addresses, s.hosts[p]+s.ports[":7946"])
 	}
-	writeFile(s.t, seeds, addresses.String())
+	testutil.WriteFile(s.t, seeds, addresses.String())
 	for _, p := range nodes {
 		config := filepath.Join(p.temp, "node.yaml")
 		local := strings.NewReplacer(
@@ -167,7 +168,7 @@ func (s *site) start(nodes ...*proc) {
 			"/data", p.data, "/var/lib/kleeblatt", p.data,
 			"drain_delay: 5s", "drain_delay: 100ms",
 		)
-		writeFile(s.t, config, local.Replace(s.config)+"\nhistory: ['realm1,room.,match=prefix,per_topic=50']\n")
+		testutil.WriteFile(s.t, config, local.Replace(s.config)+"\nhistory: ['realm1,room.,match=prefix,per_topic=50']\n")
 		words := []string{"env", "XDG_RUNTIME_DIR=" + p.temp, binary}
 		for _, arg := range s.args {
 			words = append(words, local.Replace(arg))

@@ -25,6 +25,7 @@ import (
 	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // operated starts a node with an admin socket in the directory that sockets has set. That setting
@@ -140,15 +141,15 @@ func TestOperateAfterAKill(t *testing.T) {
 func TestOperateByToken(t *testing.T) {
 	sockets(t)
 	const second = "the second token of this node\n"
-	file, other := textFile(t, "token", "the first token of this node\n"), textFile(t, "token", second)
+	file, other := testutil.TempFile(t, "token", "the first token of this node\n"), testutil.TempFile(t, "token", second)
 	port := ports.Address(t)
 	operated(t, "n1", "--admin", port, "--admin-token-file", file)
 	does(t, "sessions", "--admin", port, "--token-file", file)
 	declines(t, "requires a token", "sessions", "--admin", port)
 	declines(t, "rejected the token", "drain", "--admin", port, "--token-file", other)
-	writeFile(t, file, second)
+	testutil.WriteFile(t, file, second)
 	does(t, "sessions", "--admin", port, "--token-file", other)
-	writeFile(t, file, "short\n")
+	testutil.WriteFile(t, file, "short\n")
 	declines(t, "rejected the token", "sessions", "--admin", port, "--token-file", other)
 	declines(t, "needs at least 16", "sessions", "--admin", port, "--token-file", file)
 	if err := (&adminClient{url: "http://192.0.2.1:9090"}).loadToken(other); err == nil || !strings.Contains(err.Error(), "use https://192.0.2.1:9090") {
@@ -169,7 +170,7 @@ func TestOperateOverTLS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	token := textFile(t, "token", "a token of thirty bytes or more")
+	token := testutil.TempFile(t, "token", "a token of thirty bytes or more")
 	_, number, _ := net.SplitHostPort(ports.Address(t))
 	health := ports.Address(t)
 	operated(t, "n1", "--admin", "0.0.0.0:"+number, "--admin-token-file", token, "--cert", cert, "--key", key, "--health", health)
@@ -243,11 +244,11 @@ func TestOperateDrain(t *testing.T) {
 // The reload command works like SIGHUP, but also reports the outcome.
 func TestProcessOperateReload(t *testing.T) {
 	const user = "users: [{authid: joe, role: r, ticket: t1}]\nanonymous: guest\n"
-	file, token := textFile(t, "k.yaml", user), textFile(t, "token", "the token of this test")
+	file, token := testutil.TempFile(t, "k.yaml", user), testutil.TempFile(t, "token", "the token of this test")
 	n := startCluster(t, 1, "--config", file, "--admin-token-file", token).nodes[0]
-	writeFile(t, file, user+"lisen: x\n")
+	testutil.WriteFile(t, file, user+"lisen: x\n")
 	declines(t, "lisen", "reload", "--admin", n.admin, "--token-file", token)
-	writeFile(t, file, user+"roles: {guest: [{uri: com.a, allow: call}]}\n")
+	testutil.WriteFile(t, file, user+"roles: {guest: [{uri: com.a, allow: call}]}\n")
 	does(t, "reload", "--admin", n.admin, "--token-file", token)
 	if _, err := call(t, connect(t, client.Config{}, n.ws()), "com.b"); err == nil || !strings.Contains(err.Error(), "not_authorized") {
 		t.Errorf("the new rules do not apply: %v", err)

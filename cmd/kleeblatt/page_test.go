@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -89,7 +90,7 @@ func busyCluster(t *testing.T, c *cluster) {
 // needs a confirmation. The page is behind a proxy that adds a path prefix and rewrites Host.
 func TestPageActsInBrowser(t *testing.T) {
 	const token, topic = "a token of sixteen", "com.<svg/onload=alert(1)>"
-	n := startCluster(t, 1, "--admin-token-file", textFile(t, "token", token+"\n")).nodes[0]
+	n := startCluster(t, 1, "--admin-token-file", testutil.TempFile(t, "token", token+"\n")).nodes[0]
 	b := startBrowser(t)
 	ended := make(chan struct{}, 1)
 	victim := connect(t, client.Config{NoReconnect: true, Notify: func(x client.Notice) {

@@ -14,6 +14,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -26,7 +27,7 @@ func TestPageTrafficInBrowser(t *testing.T) {
 	)
 	config := fmt.Sprintf("users: [{authid: %q, role: app, ticket: secret}]\n"+
 		"roles: {app: [{uri: com., match: prefix, allow: [call, register, publish, subscribe]}, {uri: %q, deny: subscribe}]}\n", user, secret)
-	c := startCluster(t, 2, "--admin-token-file", textFile(t, "token", token+"\n"), "--config", textFile(t, "node.yaml", config))
+	c := startCluster(t, 2, "--admin-token-file", testutil.TempFile(t, "token", token+"\n"), "--config", testutil.TempFile(t, "node.yaml", config))
 	b := startBrowser(t)
 	ctx, cancel := contextOf(t)
 	defer cancel()

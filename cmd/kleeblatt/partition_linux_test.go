@@ -16,6 +16,7 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/netns"
 	"kleeblatt/internal/testing/platform"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -80,9 +81,7 @@ func startCutCluster(t *testing.T, programs ...func() (string, error)) (*cluster
 	w := buildNetwork(t, len(c.nodes))
 	dir := platform.SocketDir(t)
 	key := filepath.Join(dir, "key")
-	if err := os.WriteFile(key, []byte("the cluster key of the test"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, key, "the cluster key of the test")
 	for i, p := range c.nodes {
 		host := netns.Host(i)
 		p.within = []string{"ip", "netns", "exec", w.Name(i)}

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 const rulesExample = "../../internal/router/plugin/examples/rules/"
@@ -15,7 +17,7 @@ func TestPluginRunsTestFiles(t *testing.T) {
 		t.Errorf("%d %s %s", status, out, complaints)
 	}
 	const rules = "settings: {rules: [{uri: a, allow: false}]}\r\nmessages:\r\n"
-	wrong := textFile(t, "wrong.yaml", "\ufeff"+rules+"  - {call: a, expect: refuse}\r\n  - {call: a, expect: pass}\r\n")
+	wrong := testutil.TempFile(t, "wrong.yaml", "\ufeff"+rules+"  - {call: a, expect: refuse}\r\n  - {call: a, expect: pass}\r\n")
 	status, out, complaints = ask(t.Context(), "plugin", "test", rulesExample+"rules.wasm", wrong)
 	want := wrong + ":4: call a\n  expected: pass\n  got:      refuse wamp.error.not_authorized not authorized with these arguments\n" + wrong + ": 2 messages, 1 failed;"
 	if status != exitFailed || complaints != "" || !strings.HasPrefix(out, want) {
@@ -27,7 +29,7 @@ func TestPluginRunsTestFiles(t *testing.T) {
 		rules + " - call: a: b":        "invalid YAML",
 		rules + "  - {call: a, no: 1}": "line 3: a message has the unknown key no",
 	} {
-		file := textFile(t, "story.yaml", story)
+		file := testutil.TempFile(t, "story.yaml", story)
 		if status, _, complaints := ask(t.Context(), "plugin", "test", rulesExample+"rules.wasm", file); status != exitFailed || !strings.Contains(complaints, file+": ") || !strings.Contains(complaints, want) {
 			t.Errorf("%s: %d %s", story, status, complaints)
 		}

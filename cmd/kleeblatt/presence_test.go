@@ -4,12 +4,12 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -29,9 +29,7 @@ roles:
   member:
     - {uri: room., match: prefix, allow: [subscribe, publish]}
 `
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, config)
 	c := startCluster(t, 2, "--config", file)
 	c.awaitMesh()
 	runClient(t, dir, node, "kleeblatt_presence.mjs", c.nodes[0].ws(), c.nodes[1].ws())

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -18,6 +17,7 @@ import (
 	packaging "kleeblatt/cmd/release"
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // These tests install the Python client outside the checkout, and run the programs of its guides. KLEEBLATT_PYTHON needs
@@ -44,8 +44,7 @@ func writeWheel(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	wheel := filepath.Join(t.TempDir(), name)
-	writeFile(t, wheel, string(packed))
+	wheel := testutil.TempFile(t, name, string(packed))
 	return wheel
 }
 
@@ -53,7 +52,7 @@ func writeWheel(t *testing.T) string {
 func writePythonExample(t *testing.T, guide, heading, path string, c *cluster) {
 	t.Helper()
 	addresses := strings.NewReplacer("127.0.0.1:8080", c.nodes[0].client, "127.0.0.1:8081", c.nodes[1].client)
-	writeFile(t, path, addresses.Replace(guideBlocks(t, guide, heading, "python")[0]))
+	testutil.WriteFile(t, path, addresses.Replace(guideBlocks(t, guide, heading, "python")[0]))
 }
 
 // TestClientsPythonPackage installs the wheel and a git URL. Each has to route an event and a call, and both must have the
@@ -140,10 +139,10 @@ func TestClientsPythonDevice(t *testing.T) {
 	t.Parallel()
 	wheel := writeWheel(t)
 	config := guideBlocks(t, "clients/python.md", "A device", "yaml")[0] + "anonymous: backend\n"
-	c := newCluster(t, 2, "--config", textFile(t, "node.yaml", config))
+	c := newCluster(t, 2, "--config", testutil.TempFile(t, "node.yaml", config))
 	dir, python := pipInstall(t, wheel)
 	writePythonExample(t, "clients/python.md", "A device", dir+"/meter.py", c)
-	writeFile(t, dir+"/meter.key", "4d57d97a68f555696620a6d849c0ce582568518d729eb753dc7c732de2804510\n")
+	testutil.WriteFile(t, dir+"/meter.key", "4d57d97a68f555696620a6d849c0ce582568518d729eb753dc7c732de2804510\n")
 	device := startSubscriber(t, "meter.py", dir, python, "meter.py")
 	eventually(t, "a stored reading", func() bool {
 		stored, _ := os.ReadFile(dir + "/outbox.db")
@@ -151,7 +150,7 @@ func TestClientsPythonDevice(t *testing.T) {
 	})
 	c.nodes[0].start()
 
-	writeFile(t, dir+"/backend.py", `import asyncio, sys, kleeblatt
+	testutil.WriteFile(t, dir+"/backend.py", `import asyncio, sys, kleeblatt
 
 async def main():
     readings = asyncio.Queue()

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/testutil"
 )
 
 func page(t *testing.T, path string) string {
@@ -36,7 +37,7 @@ func TestManualConfig(t *testing.T) {
 	password := filepath.Join(dir, "password")
 	example = strings.Replace(example, "/etc/kleeblatt/joe.password", password, 1)
 	for name, text := range map[string]string{key: strings.Repeat("k", 32), password: "pencil", file: example} {
-		writeFile(t, name, text)
+		testutil.WriteFile(t, name, text)
 	}
 	cfg, err := config.Parse([]string{"--config", file})
 	if err != nil {
@@ -66,7 +67,7 @@ func TestPageExamples(t *testing.T) {
 	t.Setenv("ANN_PASSWORD", "pencil")
 	dir := t.TempDir()
 	const keys = `{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`
-	secret, issuer := textFile(t, "secret", strings.Repeat("k", 32)), textFile(t, "issuer.json", keys)
+	secret, issuer := testutil.TempFile(t, "secret", strings.Repeat("k", 32)), testutil.TempFile(t, "issuer.json", keys)
 	for _, path := range []string{manual, "../../docs/operate/migrating-from-crossbar.md", "../../docs/operate/clustering.md"} {
 		parts := strings.Split(page(t, path), "```yaml\n")
 		if len(parts) < 2 {
@@ -77,7 +78,7 @@ func TestPageExamples(t *testing.T) {
 			text = secretFile.ReplaceAllString(text, secret)
 			text = strings.NewReplacer("/var/lib/kleeblatt", dir, "/etc/kleeblatt/issuer.json", issuer).Replace(text)
 			file := filepath.Join(dir, "part.yaml")
-			writeFile(t, file, text)
+			testutil.WriteFile(t, file, text)
 			cfg, err := config.Parse([]string{"--config", file})
 			if err != nil {
 				t.Errorf("%s: %v:\n%s", path, err, text)

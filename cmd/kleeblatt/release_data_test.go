@@ -18,6 +18,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -53,8 +54,8 @@ type archive struct {
 
 // newArchive returns a cluster of a release that has not been started yet.
 func newArchive(t *testing.T, r release, nodes int, realm string) (*cluster, *archive) {
-	c := newCluster(t, nodes, "--realm", realm, "--config", textFile(t, "node.yaml", archiveConfig),
-		"--admin-token-file", textFile(t, "token", archiveToken))
+	c := newCluster(t, nodes, "--realm", realm, "--config", testutil.TempFile(t, "node.yaml", archiveConfig),
+		"--admin-token-file", testutil.TempFile(t, "token", archiveToken))
 	for _, p := range c.nodes {
 		p.program = r.program
 	}
@@ -151,7 +152,7 @@ func (p *proc) operate(program func() (string, error), words ...string) string {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	node := []string{"--admin", p.admin, "--token-file", textFile(p.t, "token", archiveToken)}
+	node := []string{"--admin", p.admin, "--token-file", testutil.TempFile(p.t, "token", archiveToken)}
 	out, err := execute("", slices.Concat([]string{binary}, words, node)...)
 	if err != nil {
 		p.t.Fatal(err)

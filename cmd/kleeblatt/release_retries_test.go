@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -72,7 +73,7 @@ func (p *proc) expectHistory(when, topic string, reason any, want ...string) {
 func TestReleaseAcceptsReceipts(t *testing.T) { eachReleaseSince(t, "0.3", acceptsReceipts) }
 
 func acceptsReceipts(t *testing.T, r release) {
-	c := newCluster(t, 2, "--config", textFile(t, "node.yaml", retriesConfig))
+	c := newCluster(t, 2, "--config", testutil.TempFile(t, "node.yaml", retriesConfig))
 	c.nodes[1].program = r.program
 	for _, p := range c.nodes {
 		p.start()
@@ -92,7 +93,7 @@ func TestReleaseSharesStoredRetryMarks(t *testing.T) {
 }
 
 func sharesStoredRetryMarks(t *testing.T, r release) {
-	c := newCluster(t, 1, "--realm", durableRealm, "--config", textFile(t, "node.yaml", retriesConfig))
+	c := newCluster(t, 1, "--realm", durableRealm, "--config", testutil.TempFile(t, "node.yaml", retriesConfig))
 	p := c.nodes[0]
 	restart := func(program func() (string, error)) {
 		p.stop()

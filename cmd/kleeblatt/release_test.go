@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // firstRelease is the commit of version 0.1. Its nodes, clients, scripts and data directories must
@@ -138,9 +140,7 @@ func examplesWork(t *testing.T, r release) {
 			continue // make test runs it
 		}
 		old := filepath.Join(dir, fmt.Sprint(i, ".go"))
-		if err := os.WriteFile(old, []byte(text+"\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, old, text+"\n")
 		overlay.Replace[filepath.Join(top, file)] = old
 		words = append(words, "./"+filepath.Dir(file))
 	}

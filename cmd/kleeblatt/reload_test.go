@@ -33,9 +33,7 @@ type reloadable struct {
 const annAndRules = "users: [{authid: ann, role: r, ticket: hunter2}]\nroles: {r: [{uri: app., match: prefix, allow: subscribe}]}\n"
 
 func (n *reloadable) write(t *testing.T, text string) {
-	if err := os.WriteFile(n.file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, n.file, text)
 }
 
 // startReloadable starts a cluster and waits until all of its nodes reach each other.

@@ -8,7 +8,6 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -18,6 +17,7 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // On SIGHUP, a node reloads its users. Removed users are disconnected, other sessions continue, and
@@ -26,9 +26,7 @@ func TestProcessReadsItsConfigurationAgain(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "k.yaml")
 	write := func(text string) {
 		t.Helper()
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, file, text)
 	}
 	write("users: [{authid: joe, role: r, ticket: t1}, {authid: ann, role: r, ticket: t1}]")
 	n := startCluster(t, 1, "--config", file).nodes[0]
@@ -71,9 +69,7 @@ func TestProcessClusterChangesItsKey(t *testing.T) {
 	write := func(name, text string) string {
 		t.Helper()
 		file := filepath.Join(dir, name)
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, file, text)
 		return file
 	}
 	past, next := write("past.key", "the old secret of the cluster"), write("next.key", "the new secret of the cluster")
@@ -147,9 +143,7 @@ func TestProcessKeepsItsUsers(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "k.yaml")
 	write := func(text string) {
 		t.Helper()
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, file, text)
 	}
 	write(text)
 	n := startCluster(t, 1, "--config", file).nodes[0]

@@ -14,6 +14,7 @@ import (
 
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -71,7 +72,7 @@ func TestProcessSlim(t *testing.T) {
 	quic := " --listen quic://127.0.0.1:8443 --cert " + cert + " --key " + key
 	for words, want := range map[string]string{
 		"version": ", slim)", "bench": "unknown command", "serve --bridge realm1": "slim build", "serve" + quic: "slim build has no QUIC",
-		"check " + textFile(t, "node.yaml", "name: n1\n") + quic: "slim build has no QUIC",
+		"check " + testutil.TempFile(t, "node.yaml", "name: n1\n") + quic: "slim build has no QUIC",
 	} {
 		out, _ := exec.Command(program, strings.Fields(words)...).CombinedOutput()
 		if !strings.Contains(string(out), want) {

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 const streamDir = "../../docs/examples/stream"
@@ -70,8 +72,8 @@ func TestStreamExampleInBrowser(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
 	home := t.TempDir()
-	writeFile(t, home+"/backend.py", page(t, streamDir+"/backend.py"))
-	writeFile(t, home+"/model.py", countingModel)
+	testutil.WriteFile(t, home+"/backend.py", page(t, streamDir+"/backend.py"))
+	testutil.WriteFile(t, home+"/model.py", countingModel)
 	old := startStreamBackend(c, "the old replica", home)
 	p := openStreamPage(c)
 
@@ -114,7 +116,7 @@ func TestStreamExampleInBrowser(t *testing.T) {
 	old.node().kill()
 	p.reload()
 	catchUp("after a reload while the draining replica loses its node")
-	writeFile(t, home+"/finish", "")
+	testutil.WriteFile(t, home+"/finish", "")
 	p.awaitEnd("")
 	if got, want := p.answer(), page(t, home+"/tokens"); got != want {
 		t.Fatalf("the first answer is\n%q, want\n%q", got, want)

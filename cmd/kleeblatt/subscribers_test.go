@@ -129,9 +129,7 @@ func thirdPartySubscribers(t *testing.T, first, second string) []*subscriber {
 		if !ok {
 			t.Fatalf("the page has no example in %s", e.language)
 		}
-		if err := os.WriteFile(filepath.Join(dir, e.file), []byte(addresses.Replace(code)), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, filepath.Join(dir, e.file), addresses.Replace(code))
 		subscribers = append(subscribers, startSubscriber(t, e.file, dir, e.program, e.file))
 	}
 	return subscribers

@@ -8,7 +8,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -242,10 +242,7 @@ func newScene(t *testing.T, isDurable bool) *scene {
 	if isDurable {
 		config = durableTenants.Replace(config)
 	}
-	path := filepath.Join(t.TempDir(), "node.yaml")
-	if err := os.WriteFile(path, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	path := testutil.TempFile(t, "node.yaml", config)
 	c := newCluster(t, 2, "--config", path, "--workers", "1", "--log-level", "warn") // or each revocation is a line
 	s := &scene{cluster: c, node: c.nodes[0], peer: c.nodes[1]}
 	s.eve = &tenantUser{t: t, node: s.node, realm: "tenant.acme", name: "eve"}

@@ -15,6 +15,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // TestProcessUnitReloads checks that the unit's ExecReload fails when the node rejects a file that
@@ -34,7 +35,7 @@ func TestProcessUnitReloads(t *testing.T) {
 	for name, more := range map[string][]string{"with a socket": nil, "without": {"--admin", "off"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			path, run := textFile(t, "k.yaml", file("joe", ", realms: [realm1]")), t.TempDir()
+			path, run := testutil.TempFile(t, "k.yaml", file("joe", ", realms: [realm1]")), t.TempDir()
 			n := newCluster(t, 1, append([]string{"--config", path}, more...)...).nodes[0]
 			n.within = []string{"env", "XDG_RUNTIME_DIR=" + run}
 			n.start()
@@ -49,7 +50,7 @@ func TestProcessUnitReloads(t *testing.T) {
 				})
 			}
 			reload := func(text string) (string, error) {
-				writeFile(t, path, text)
+				testutil.WriteFile(t, path, text)
 				binary, _ := build()
 				cmd := exec.Command("/bin/sh", "-c", strings.NewReplacer("/run/kleeblatt", filepath.Join(run, "kleeblatt"), "/usr/bin/kleeblatt", binary,
 					"/etc/kleeblatt/node.yaml", path, "${MAINPID}", strconv.Itoa(n.PID())).Replace(string(lines[1])))
@@ -94,8 +95,8 @@ func TestProcessUnitRestarts(t *testing.T) {
 			t.Errorf("%v: the node ended with %v", s, p.Wait())
 		}
 	}
-	for _, text := range []string{"lisen: x", "plugins: [{file: " + textFile(t, "p.wasm", "no module") + "}]"} {
-		p := newCluster(t, 1, "--config", textFile(t, "k.yaml", text)).nodes[0]
+	for _, text := range []string{"lisen: x", "plugins: [{file: " + testutil.TempFile(t, "p.wasm", "no module") + "}]"} {
+		p := newCluster(t, 1, "--config", testutil.TempFile(t, "k.yaml", text)).nodes[0]
 		p.start()
 		if restarts(p) {
 			t.Errorf("%s: the node ended with %v", text, p.Wait())

@@ -9,6 +9,7 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // askWith is like ask, with input on stdin.
@@ -42,7 +43,7 @@ func TestUserLogsIn(t *testing.T) {
 			t.Errorf("%s: unexpected stderr %q", method, said)
 		}
 	}
-	n := nodetest.Start(t, "--config", textFile(t, "node.yaml", file), "--listen", "ws://127.0.0.1:0/ws", "--gossip", "off", "--admin", "off", "--workers", "1")
+	n := nodetest.Start(t, "--config", testutil.TempFile(t, "node.yaml", file), "--listen", "ws://127.0.0.1:0/ws", "--gossip", "off", "--admin", "off", "--workers", "1")
 	for method, secret := range secrets {
 		for _, right := range []bool{true, false} {
 			if !right {
@@ -68,7 +69,7 @@ func TestUserChoice(t *testing.T) {
 	if status != exitOK || strings.Count(out, "  - authid: joe\n") != len(config.NewUserMethods) {
 		t.Errorf("%d\n%s", status, out)
 	}
-	if status, _, said := ask(t.Context(), "check", textFile(t, "node.yaml", "users:\n"+out)); status != exitFailed || !strings.Contains(said, "the same authid joe") {
+	if status, _, said := ask(t.Context(), "check", testutil.TempFile(t, "node.yaml", "users:\n"+out)); status != exitFailed || !strings.Contains(said, "the same authid joe") {
 		t.Errorf("%d, %q", status, said)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -115,6 +116,6 @@ connect("ws://NODE/PATH").catch((e) => (window.said = e.message));
 	b := showPage(t, strings.NewReplacer("NODE", c.nodes[0].client, "PATH", "typo").Replace(refused))
 	says(b, "the node's log")
 	eventually(t, "the node logs the reason", func() bool { return strings.Contains(c.nodes[0].log.String(), "no WebSocket endpoint at this path") })
-	b.open("file://" + textFile(t, "index.html", strings.NewReplacer("NODE", c.nodes[0].client, "PATH", "ws").Replace(refused)))
+	b.open("file://" + testutil.TempFile(t, "index.html", strings.NewReplacer("NODE", c.nodes[0].client, "PATH", "ws").Replace(refused)))
 	says(b, "serve it")
 }

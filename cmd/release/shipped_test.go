@@ -11,6 +11,7 @@ import (
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // These tests check that the files shipped with a release are consistent with each other and with
@@ -39,9 +40,7 @@ func configured(t *testing.T, text string, words ...string) config.Config {
 	text = regexp.MustCompile(`(?m)^cert: .*\nkey: .*`).ReplaceAllString(text, "cert: "+cert+"\nkey: "+key)
 	text = regexp.MustCompile(`(?m)^data: .*`).ReplaceAllString(text, "data: "+dir)
 	for name, text := range map[string]string{file: text, secret: strings.Repeat("k", 32)} {
-		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, name, text)
 	}
 	for i, w := range words {
 		words[i] = strings.Replace(w, "/etc/kleeblatt/node.yaml", file, 1)

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 
 	"go.uber.org/goleak"
@@ -212,10 +212,7 @@ func TestReloadUsersFromYAML(t *testing.T) {
 // TestFieldsOverrideConfigFile checks that Config fields override the file, and that the
 // environment is ignored.
 func TestFieldsOverrideConfigFile(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "node.yaml")
-	if err := os.WriteFile(file, []byte("name: of-the-file\nrealm: [a, b]\nlisten: ws://127.0.0.1:1/ws\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := testutil.TempFile(t, "node.yaml", "name: of-the-file\nrealm: [a, b]\nlisten: ws://127.0.0.1:1/ws\n")
 	t.Setenv("KLEEBLATT_REALM", "of-the-environment")
 	n := start(t, Config{File: file})
 	for realm, there := range map[string]bool{"a": true, "b": true, "realm1": false, "of-the-environment": false} {

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // A seed file yields the same seeds in every encoding and line-ending style. A file that a crash
@@ -18,9 +20,7 @@ func TestSeedFileEncodings(t *testing.T) {
 	}
 	path := filepath.Join(t.TempDir(), "seeds")
 	read := func(saved string) ([]string, error) {
-		if err := os.WriteFile(path, []byte(saved), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, path, saved)
 		return readSeedFile(path)
 	}
 	want := []string{"10.0.0.2:7946", "node3.example:7946", "srv+_k._tcp.example"}
@@ -53,9 +53,7 @@ func TestSeedFileProblems(t *testing.T) {
 		{"file:" + path, "seeds:1 is not a seed", 0},
 		{strings.Repeat("10.0.0.2:7946\n", maxSeedFileLines+1), "the rest is ignored", maxSeedFileLines},
 	} {
-		if err := os.WriteFile(path, []byte(c.text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, path, c.text)
 		seeds, err := readSeedFile(path)
 		if len(seeds) != c.seeds || err == nil || !strings.Contains(err.Error(), c.problem) || strings.Contains(err.Error(), "hush") {
 			t.Errorf("%.40q: %d seeds, %v", c.text, len(seeds), err)

@@ -21,6 +21,7 @@ import (
 
 	"kleeblatt/internal/testing/faultproxy"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // Three nodes find each other over real sockets, and leak no goroutines after shutdown.
@@ -137,9 +138,7 @@ func (f *fakeDNS) LookupSRV(_ context.Context, _, _, name string) (string, []*ne
 func TestSeeds(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "seeds")
 	write := func(s string) {
-		if err := os.WriteFile(file, []byte(s), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, file, s)
 	}
 	write("# ours\n\n10.0.0.9:1\n  two.example:7946 \nfile:/etc/passwd\n")
 	two := []netip.Addr{netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("fd00::2")}

@@ -12,6 +12,7 @@ import (
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -185,12 +186,6 @@ func TestBudgetsCoverMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
-	heap := func() int64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return int64(m.HeapAlloc)
-	}
 	deep := strings.Repeat(".a", 70)
 	for name, request := range map[string]string{
 		"subscription":      `[32,1,{},"com.example.%d"]`,
@@ -211,11 +206,11 @@ func TestBudgetsCoverMemory(t *testing.T) {
 		const entries = 2000
 		w := simtest.NewTenantWorld(t, nil, "a")
 		c, realms := w.Join(0, "realm1"), w.Nodes[0].Realms()
-		before := heap()
+		before := testutil.LiveHeap()
 		for i := range entries {
 			c.Request(request, i)
 		}
-		grown, charged := heap()-before, realms.Tables.Used()+realms.Retained.Used()
+		grown, charged := testutil.LiveHeap()-before, realms.Tables.Used()+realms.Retained.Used()
 		t.Logf("%s: %d bytes each, charged %d", name, grown/entries, charged/entries)
 		if grown > charged+charged/10 || charged > 3*grown {
 			t.Errorf("%s: the heap grew by %d bytes for each, and %d were charged", name, grown/entries, charged/entries)

@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"net/url"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -18,6 +16,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -144,26 +143,12 @@ limits: {hello: 3s}
 	if err != nil {
 		t.Fatal(err)
 	}
-	at, err := url.Parse(n.URLs()[len(n.URLs())-1])
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, p := range []*auth.Credentials{{Method: auth.MethodCRA, AuthID: "ann", Secret: "secret1"}, {Method: auth.MethodScram, AuthID: "joe", Secret: "ink"}} {
 		if err := login(t, n, "realm1", wamp.JSON, p); err != nil {
 			t.Errorf("%s by %s: %v", p.AuthID, p.Method, err)
 		}
-		r, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+at.Host+"/publish", strings.NewReader(`{"topic":"a.b"}`))
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.SetBasicAuth(p.AuthID, string(p.Secret))
-		a, err := http.DefaultClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		a.Body.Close()
-		if a.StatusCode != http.StatusOK {
-			t.Errorf("%s by the bridge: %s", p.AuthID, a.Status)
+		if status, _ := postTo(t, n, "/publish", `{"topic":"a.b"}`, func(r *http.Request) { r.SetBasicAuth(p.AuthID, string(p.Secret)) }); status != http.StatusOK {
+			t.Errorf("%s by the bridge: %d", p.AuthID, status)
 		}
 	}
 }
@@ -190,9 +175,7 @@ func TestLoginByCertificate(t *testing.T) {
 	print := sha256.Sum256(client.Certificate[0])
 	file := filepath.Join(dir, "k.yaml")
 	text := fmt.Sprintf("users:\n  - {authid: box, role: meter, certificate: %x}\n  - {authid: joe, role: backend, cryptosign: %s}\n", print, publicKey)
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, text)
 	n, err := launch(slog.New(slog.DiscardHandler), embedderSettings{}, "--name", "n1", "--config", file, "--listen", "rss://127.0.0.1:0",
 		"--cert", filepath.Join(dir, "server.pem"), "--key", filepath.Join(dir, "server.key"), "--client-ca", filepath.Join(dir, "client.pem"))
 	if err != nil {

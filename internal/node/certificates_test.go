@@ -4,13 +4,13 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // Each CA in a file counts for the alarm and the metric, until a reload removes it.
@@ -61,7 +61,5 @@ func writeCAs(t *testing.T, dir string, cas ...*certs.Cert) {
 		cert, _ := c.PEM()
 		text += cert
 	}
-	if err := os.WriteFile(filepath.Join(dir, "ca.pem"), []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, filepath.Join(dir, "ca.pem"), text)
 }

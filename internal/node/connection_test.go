@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -51,21 +50,11 @@ func TestSessionDetailsIncludeConnection(t *testing.T) {
 			}
 		}
 		post := func(path, body, client string) string {
-			r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, web+path, strings.NewReader(body))
-			if err != nil {
-				t.Fatal(err)
+			response, text := sendPost(t, web, path, body, func(r *http.Request) { r.Header.Set("X-Forwarded-For", client) })
+			if response.StatusCode > 299 {
+				t.Fatal(response.Status, text)
 			}
-			r.Header.Set("X-Forwarded-For", client)
-			a, err := http.DefaultClient.Do(r)
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer a.Body.Close()
-			b, err := io.ReadAll(a.Body)
-			if err != nil || a.StatusCode > 299 {
-				t.Fatal(a.Status, err, string(b))
-			}
-			return string(b)
+			return text
 		}
 		want := map[uint64]string{
 			direct.id:  "tcp4:" + direct.conn.LocalAddr().String() + " tcp rawsocket msgpack false",

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"runtime/debug"
 	"sync"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 
 	"go.uber.org/goleak"
 )
@@ -215,11 +215,6 @@ func linkTo(n, other *Node) admin.LinkCounters {
 }
 
 // configFile writes a temporary configuration file and returns its path.
-func configFile(t *testing.T, text string) (name string) {
-	t.Helper()
-	name = filepath.Join(t.TempDir(), "k.yaml")
-	if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return name
+func configFile(t *testing.T, text string) string {
+	return testutil.TempFile(t, "k.yaml", text)
 }

@@ -5,13 +5,12 @@ package node
 import (
 	"crypto/ed25519"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -40,10 +39,7 @@ func runWithIssuers(t *testing.T) (n *Node, file, text string) {
 		`issuer: c, role: customer, realms: eu.c`,
 		`issuer: d, role: customer, realms: eu.d`,
 	} {
-		keys := filepath.Join(t.TempDir(), "keys.json")
-		if err := os.WriteFile(keys, []byte(keySetOf("same", byte(i+1))), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		keys := testutil.TempFile(t, "keys.json", keySetOf("same", byte(i+1)))
 		text += "  - {" + entry + ", keys: " + keys + "}\n"
 	}
 	file = configFile(t, text)

@@ -72,22 +72,13 @@ func dialWebSocket(t *testing.T, address string, headers ...string) *jsonPeer {
 // post sends a request to a path on the port of a ws:// URL.
 func post(t *testing.T, address, path, body string, headers ...string) (status int, text []byte) {
 	t.Helper()
-	u, _ := url.Parse(address)
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+u.Host+path, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, line := range headers {
-		name, value, _ := strings.Cut(line, ": ")
-		r.Header.Add(name, value)
-	}
-	response, err := http.DefaultClient.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	text, _ = io.ReadAll(response.Body)
-	return response.StatusCode, text
+	response, all := sendPost(t, address, path, body, func(r *http.Request) {
+		for _, line := range headers {
+			name, value, _ := strings.Cut(line, ": ")
+			r.Header.Add(name, value)
+		}
+	})
+	return response.StatusCode, []byte(all)
 }
 
 // dialLongPoll opens a long polling transport on the port of a ws:// URL, and also returns the transport's path.

@@ -5,8 +5,6 @@ package node
 import (
 	"context"
 	"crypto/ed25519"
-	"crypto/hmac"
-	"crypto/sha256"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -21,6 +19,8 @@ import (
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -46,9 +46,7 @@ func showKeys(t *testing.T, file string, numbers ...byte) {
 	for _, n := range numbers {
 		set = append(set, fmt.Sprintf(`{"kty":"OKP","crv":"Ed25519","kid":"k%d","x":%q}`, n, web64(signer(n).Public().(ed25519.PublicKey))))
 	}
-	if err := os.WriteFile(file, []byte(`{"keys":[`+strings.Join(set, ",")+`]}`), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, `{"keys":[`+strings.Join(set, ",")+`]}`)
 }
 
 // runWithTokens starts a node that accepts one issuer's tokens over WAMP and the HTTP bridge.
@@ -140,18 +138,9 @@ func TestTokens(t *testing.T) {
 func TestBadTokenOverHTTP(t *testing.T) {
 	t.Parallel()
 	n, log, _, _, _ := runWithTokens(t)
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.server.Addrs()[1].String()+"/publish", strings.NewReader(`{"topic":"shop.sold"}`))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.Header.Set("Authorization", "Bearer "+tokenOf(1, -time.Hour))
-	a, err := http.DefaultClient.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	a.Body.Close()
+	status, _ := postToBridge(t, n, "/publish", tokenOf(1, -time.Hour), `{"topic":"shop.sold"}`)
 	if log.line("login failed: authentication denied", "token is expired", "address=127.0.0.1") == "" || log.count("WARN") != 1 {
-		t.Errorf("got %s and the log\n%s", a.Status, log)
+		t.Errorf("got %d and the log\n%s", status, log)
 	}
 }
 
@@ -178,9 +167,7 @@ func TestTokenKeysRotate(t *testing.T) {
 	if !in(1) {
 		t.Error("adding the second key disabled the first")
 	}
-	if err := os.WriteFile(keys, []byte(`{"keys":[{"kty"`), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, keys, `{"keys":[{"kty"`)
 	eventually(t, "the log reports the incomplete file", func() bool { return log.says("keeps the previous ones") })
 	if !in(1) || !in(2) {
 		t.Error("an incomplete file removed keys")
@@ -211,9 +198,7 @@ func TestBadKeyFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	set := fmt.Sprintf(`{"keys":[{"kty":"AKP","kid":"odd"},{"kty":"OKP","crv":"Ed25519","x":%q}]}`, web64(signer(3).Public().(ed25519.PublicKey)))
-	if err := os.WriteFile(second, []byte(set), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, second, set)
 	eventually(t, "the alarm is raised, and the second file's new key is used", func() bool { return alarmed() && in(3) })
 	if !in(1) || in(2) {
 		t.Errorf("the missing file's key is accepted: %v; the replaced key: %v", in(1), in(2))
@@ -235,13 +220,11 @@ func TestSharedSecretAndDefaultRole(t *testing.T) {
 	if err := n.WaitReady(patience); err != nil {
 		t.Fatal(err)
 	}
-	token := web64([]byte(`{"alg":"HS256"}`)) + "." + web64(fmt.Appendf(nil, `{"sub":42,"exp":%d}`, time.Now().Add(time.Hour).Unix()))
-	mac := hmac.New(sha256.New, []byte(secret))
-	mac.Write([]byte(token))
+	token := certs.Token(secret, fmt.Sprintf(`{"sub":42,"exp":%d}`, time.Now().Add(time.Hour).Unix()))
 	c := dial(t, n)
 	c.send(codec.AppendHello(nil, ser, "realm1", &codec.HelloDetails{Roles: allRoles, AuthMethods: []string{auth.MethodTicket}}))
 	c.expect(wamp.Challenge)
-	c.send(codec.AppendAuthenticate(nil, ser, token+"."+web64(mac.Sum(nil)), nil))
+	c.send(codec.AppendAuthenticate(nil, ser, token, nil))
 	c.expect(wamp.Welcome)
 	if err := reload(t, n, file, text); err != nil {
 		t.Fatal(err)

@@ -166,9 +166,3 @@ func dials(n *Node) (count uint64) {
 }
 
 func (l *logbook) count(what string) int { return strings.Count(l.String(), what) }
-
-func (l *logbook) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.String()
-}

@@ -1,14 +1,10 @@
 package node
 
 import (
-	"bytes"
 	"context"
 	"log/slog"
 	"net"
-	"os"
-	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -16,28 +12,16 @@ import (
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/transport/link"
 )
 
-// logbook collects a node's log. It is safe for concurrent use.
-type logbook struct {
-	mu   sync.Mutex
-	text bytes.Buffer
-}
+// logbook collects a node's log.
+type logbook struct{ testutil.Log }
 
-func (l *logbook) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.text.Write(b)
-}
-
-func (l *logbook) says(what string) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return strings.Contains(l.text.String(), what)
-}
+func (l *logbook) says(what string) bool { return strings.Contains(l.String(), what) }
 
 // runLogged starts a node and collects its log.
 func runLogged(t *testing.T, h embedderSettings, words ...string) (*Node, *logbook) {
@@ -105,10 +89,7 @@ func TestMembershipDuplicateNameStopsNewcomer(t *testing.T) {
 func TestMembershipOtherClusterKeyJoinsNothing(t *testing.T) {
 	t.Parallel()
 	key := func(text string) string {
-		f := filepath.Join(t.TempDir(), "key")
-		if err := os.WriteFile(f, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		f := testutil.TempFile(t, "key", text)
 		return f
 	}
 	ours := key("a secret of more than 16 bytes")
@@ -139,10 +120,7 @@ func TestMembershipOtherClusterKeyJoinsNothing(t *testing.T) {
 // cluster. It must keep running and serve its own clients.
 func TestMembershipForeignAddressStopsNoNode(t *testing.T) {
 	t.Parallel()
-	key := filepath.Join(t.TempDir(), "key")
-	if err := os.WriteFile(key, []byte("a secret of more than 16 bytes"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	key := testutil.TempFile(t, "key", "a secret of more than 16 bytes")
 	foreign := run(t, embedderSettings{}, "--name", "n1", "--cluster-key-file", key)
 	mute, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"net/http"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -12,15 +11,14 @@ import (
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
 // reload writes text to file and reloads the node from it.
 func reload(t *testing.T, n *Node, file, text string) error {
 	t.Helper()
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, text)
 	cfg, err := config.Parse([]string{"--config", file})
 	if err != nil {
 		t.Fatal(err)
@@ -206,18 +204,8 @@ func TestRightsChangeForTheBridge(t *testing.T) {
 	}
 	status := func() int {
 		t.Helper()
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.server.Addrs()[1].String()+"/publish", strings.NewReader(`{"topic":"a.one"}`))
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.SetBasicAuth("joe", "t1")
-		r.Close = true
-		a, err := http.DefaultClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		a.Body.Close()
-		return a.StatusCode
+		status, _ := postTo(t, n, "/publish", `{"topic":"a.one"}`, func(r *http.Request) { r.SetBasicAuth("joe", "t1") })
+		return status
 	}
 	if s := status(); s != http.StatusOK {
 		t.Fatalf("joe: %d", s)
@@ -239,9 +227,7 @@ func TestCertificatesChangeWhileTheNodeRuns(t *testing.T) {
 		selfSigned(t, dir, name)
 		return "cert: " + filepath.Join(dir, name+".pem") + "\nkey: " + filepath.Join(dir, name+".key") + "\n"
 	}
-	if err := os.WriteFile(file, []byte(text("old")), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, text("old"))
 	n := run(t, embedderSettings{}, "--config", file, "--listen", "rss://127.0.0.1:0")
 	if err := n.WaitReady(patience); err != nil {
 		t.Fatal(err)

@@ -1,14 +1,11 @@
 package node
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,6 +15,7 @@ import (
 	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/router/hook"
 	"kleeblatt/internal/router/plugin"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -76,22 +74,13 @@ type actorCode struct{ actor }
 
 func (actorCode) Close() {}
 
-func pluginFile(t *testing.T, name, text string) string {
-	t.Helper()
-	file := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return file
-}
-
 // Plugins evaluate the messages of every transport, and their verdicts appear in the metrics, the
 // alarms and the log.
 func TestPluginsApplyToAllTransports(t *testing.T) {
 	t.Parallel()
 	var open atomic.Int64
-	var log lines
-	yaml := fmt.Sprintf("plugins: [{file: %q, settings: com.no}, {file: %[1]q, name: tried, settings: com.odd, report_only: true}]", pluginFile(t, "actor.wasm", "actor"))
+	var log testutil.Log
+	yaml := fmt.Sprintf("plugins: [{file: %q, settings: com.no}, {file: %[1]q, name: tried, settings: com.odd, report_only: true}]", testutil.TempFile(t, "actor.wasm", "actor"))
 	n, err := launch(slog.New(slog.NewTextHandler(&log, nil)), stage(t, &open), "--config", configFile(t, yaml), "--workers", "2",
 		"--listen", "ws://127.0.0.1:0/ws", "--bridge", "realm1", "--longpoll", "on")
 	if err != nil {
@@ -147,31 +136,13 @@ func TestPluginsApplyToAllTransports(t *testing.T) {
 	}
 }
 
-// lines is a log buffer that can be read while the node writes to it.
-type lines struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (l *lines) Write(b []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.Write(b)
-}
-
-func (l *lines) String() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.b.String()
-}
-
 // Repeated plugin reloads lose no events and leak no instances. An invalid plugin fails the reload,
 // and the previous one stays active.
 func TestPluginsChangeUnderLoad(t *testing.T) {
 	t.Parallel()
 	const events, reloads = 60_000, 200
 	var open atomic.Int64
-	module := pluginFile(t, "actor.wasm", "actor")
+	module := testutil.TempFile(t, "actor.wasm", "actor")
 	config := func(i int) string { return fmt.Sprintf("plugins: [{file: %q, settings: com.no%d}]", module, i) }
 	file := configFile(t, config(0))
 	first := run(t, stage(t, &open), "--name", "n1", "--workers", "2", "--config", file)
@@ -194,7 +165,7 @@ func TestPluginsChangeUnderLoad(t *testing.T) {
 	if left := open.Load(); left != 2 {
 		t.Errorf("%d instances are open, want one for each of 2 workers", left)
 	}
-	bad := fmt.Sprintf("\nplugins:\n  - {file: %q}\n  - {file: %q}", module, pluginFile(t, "bad.wasm", "x"))
+	bad := fmt.Sprintf("\nplugins:\n  - {file: %q}\n  - {file: %q}", module, testutil.TempFile(t, "bad.wasm", "x"))
 	if err := reload(t, first, file, bad); err == nil || !strings.Contains(err.Error(), "k.yaml:4: plugin bad: this is no module") {
 		t.Errorf("a bad plugin: %v", err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -31,7 +32,7 @@ func TestThousandReloadsLeaveMemoryFlat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	path := pluginFile(t, "passes.wasm", string(module))
+	path := testutil.TempFile(t, "passes.wasm", string(module))
 	config := func(i int) string { return fmt.Sprintf("plugins: [{file: %q, settings: {n: %d}}]", path, i) }
 	file := configFile(t, config(0))
 	n := run(t, embedderSettings{}, "--workers", "2", "--config", file)

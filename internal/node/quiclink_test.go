@@ -19,7 +19,7 @@ import (
 // open, but no data arrives. It supports one dialing node, and returns its address.
 func middlebox(t *testing.T, target string) string {
 	t.Helper()
-	tcp, near := twinPorts(t)
+	tcp, near := bothPorts(t) // the TCP listener never accepts
 	far, err := net.Dial("udp", target)
 	if err != nil {
 		t.Fatal(err)
@@ -57,24 +57,6 @@ func middlebox(t *testing.T, target string) string {
 		<-ended
 	})
 	return tcp.Addr().String()
-}
-
-// twinPorts binds the same port number for TCP and UDP. The TCP listener never accepts.
-func twinPorts(t *testing.T) (net.Listener, net.PacketConn) {
-	t.Helper()
-	for range 10 {
-		tcp, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		udp, err := net.ListenPacket("udp", tcp.Addr().String())
-		if err == nil {
-			return tcp, udp
-		}
-		tcp.Close()
-	}
-	t.Fatal("no port is free for both TCP and UDP")
-	return nil, nil
 }
 
 // TestLinkOverQUIC checks that two nodes fall back to QUIC when TCP is blackholed, report that in

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
@@ -42,18 +41,9 @@ func TestBridgeAppliesTheClaimsOfEachToken(t *testing.T) {
 	n := runWithTemplates(t)
 	red, blue := roomToken("red"), roomToken("blue")
 	for _, token := range []string{red, blue, red} {
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.server.Addrs()[1].String()+"/publish", strings.NewReader(`{"topic":"room.red"}`))
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.Header.Set("Authorization", "Bearer "+token)
-		a, err := http.DefaultClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		a.Body.Close()
-		if want := map[string]int{red: http.StatusOK, blue: http.StatusForbidden}[token]; a.StatusCode != want {
-			t.Errorf("got %s, want %d", a.Status, want)
+		status, _ := postToBridge(t, n, "/publish", token, `{"topic":"room.red"}`)
+		if want := map[string]int{red: http.StatusOK, blue: http.StatusForbidden}[token]; status != want {
+			t.Errorf("got %d, want %d", status, want)
 		}
 	}
 }

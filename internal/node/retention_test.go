@@ -26,6 +26,6 @@ func TestRetentionLimitIsLoggedOnce(t *testing.T) {
 		return refused == 2
 	}, n)
 	if !l.says("topic=t.two") || l.says("topic=t.three") {
-		t.Errorf("want only t.two in the log:\n%s", l.text.String())
+		t.Errorf("want only t.two in the log:\n%s", l)
 	}
 }

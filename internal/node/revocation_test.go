@@ -4,8 +4,6 @@ package node
 
 import (
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -19,6 +17,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
+	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/wamp"
 )
 
@@ -37,37 +36,40 @@ func issueToken(user, jti string) string { return issueTokenOf("", user, jti) }
 
 func issueTokenOf(issuer, user, jti string) string {
 	now := time.Now().Unix()
-	text := web64([]byte(`{"alg":"HS256"}`)) + "." + web64(fmt.Appendf(nil, `{"iss":%q,"sub":%q,"jti":%q,"iat":%d,"exp":%d}`, issuer, user, jti, now, now+3600))
-	mac := hmac.New(sha256.New, []byte(revocationSecret))
-	mac.Write([]byte(text))
-	return text + "." + web64(mac.Sum(nil))
+	return certs.Token(revocationSecret, fmt.Sprintf(`{"iss":%q,"sub":%q,"jti":%q,"iat":%d,"exp":%d}`, issuer, user, jti, now, now+3600))
 }
 
 // postTo sends a request to a node's WebSocket port. authorize may be nil.
-func postTo(t *testing.T, n *Node, path, body string, authorize func(*http.Request)) (status int, response string) {
+func postTo(t *testing.T, n *Node, path, body string, authorize func(*http.Request)) (status int, text string) {
 	t.Helper()
-	at, err := url.Parse(n.URLs()[len(n.URLs())-1])
-	if err != nil {
-		t.Fatal(err)
-	}
+	response, text := sendPost(t, n.URLs()[len(n.URLs())-1], path, body, func(r *http.Request) {
+		r.Close = true
+		if authorize != nil {
+			authorize(r)
+		}
+	})
+	return response.StatusCode, text
+}
+
+// sendPost sends a request to a path on the port of a ws:// URL, after edit has changed it.
+func sendPost(t *testing.T, address, path, body string, edit func(*http.Request)) (*http.Response, string) {
+	t.Helper()
+	at, _ := url.Parse(address)
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+at.Host+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Close = true
-	if authorize != nil {
-		authorize(r)
-	}
-	a, err := http.DefaultClient.Do(r)
+	edit(r)
+	response, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer a.Body.Close()
-	text, err := io.ReadAll(a.Body)
+	defer response.Body.Close()
+	text, err := io.ReadAll(response.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return a.StatusCode, string(text)
+	return response, string(text)
 }
 
 func asBackend(r *http.Request) { r.SetBasicAuth("backend", "sesame") }

@@ -4,8 +4,6 @@ package node
 
 import (
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
@@ -17,6 +15,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
+	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -124,10 +123,7 @@ func TestRemovedSecretEndsItsSessions(t *testing.T) {
 	file := configFile(t, text)
 	n := runCluster(t, 1, "--config", file)[0]
 	enter := func(secret string) *client {
-		signed := web64([]byte(`{"alg":"HS256"}`)) + "." + web64(fmt.Appendf(nil, `{"sub":"zoe","exp":%d}`, time.Now().Add(time.Hour).Unix()))
-		mac := hmac.New(sha256.New, []byte(secret))
-		mac.Write([]byte(signed))
-		return ticketSession(t, n, "realm1", "", signed+"."+web64(mac.Sum(nil)))
+		return ticketSession(t, n, "realm1", "", certs.Token(secret, fmt.Sprintf(`{"sub":"zoe","exp":%d}`, time.Now().Add(time.Hour).Unix())))
 	}
 	ends, stays := enter(old), enter(current)
 	if err := reload(t, n, file, strings.Replace(text, old+", ", "", 1)); err != nil {

@@ -2,7 +2,6 @@ package node
 
 import (
 	"fmt"
-	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -162,18 +161,8 @@ func TestLogNamesFailedLogins(t *testing.T) {
 
 	post := func(authID, secret string) int {
 		t.Helper()
-		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.server.Addrs()[1].String()+"/publish", strings.NewReader(`{"topic":"a.b"}`))
-		if err != nil {
-			t.Fatal(err)
-		}
-		r.SetBasicAuth(authID, secret)
-		a, err := http.DefaultClient.Do(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		io.Copy(io.Discard, a.Body)
-		a.Body.Close()
-		return a.StatusCode
+		status, _ := postTo(t, n, "/publish", `{"topic":"a.b"}`, func(r *http.Request) { r.SetBasicAuth(authID, secret) })
+		return status
 	}
 	if status := post("ann", "ink"); status != http.StatusOK || log.line("authid=ann") != "" {
 		t.Errorf("status %d: a successful bridge login should not log the methods that it tried\n%s", status, log)

@@ -2,22 +2,20 @@ package node
 
 import (
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/testing/platform"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // An unusable Unix socket path is reported before the node joins the cluster.
 func TestSocketThatCannotBeOpened(t *testing.T) {
 	dir := platform.SocketDir(t)
 	file, live, left := filepath.Join(dir, "file"), filepath.Join(dir, "live"), filepath.Join(dir, "left")
-	if err := os.WriteFile(file, []byte("precious"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, "precious")
 	for _, path := range []string{live, left} {
 		ln, err := net.ListenUnix("unix", &net.UnixAddr{Name: path})
 		if err != nil {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -12,6 +11,7 @@ import (
 
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -260,15 +260,9 @@ func TestP18_ManySubscribersOfSeveralKindsUnderLoad(t *testing.T) {
 func TestP32_AnnouncedLengthsCostNothing(t *testing.T) {
 	n := runCluster(t, 1)[0]
 	settle(t, n)
-	heap := func() uint64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return m.HeapAlloc
-	}
 	good := join(t, n)
 	good.subscribe("t.p32", wamp.Exact)
-	before := heap()
+	before := testutil.LiveHeap()
 	var all []*client
 	for range 50 {
 		c := join(t, n)
@@ -285,7 +279,7 @@ func TestP32_AnnouncedLengthsCostNothing(t *testing.T) {
 		good.event(i)
 	}
 	// 50 clients of this test with a buffer of 64 KiB each are part of the heap.
-	if grown := int64(heap()) - int64(before); grown > 50*(64<<10)+16<<20 {
+	if grown := testutil.LiveHeap() - before; grown > 50*(64<<10)+16<<20 {
 		t.Errorf("the heap grew by %d bytes", grown)
 	}
 	for _, c := range all {

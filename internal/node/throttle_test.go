@@ -4,7 +4,6 @@ package node
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"path/filepath"
 	"slices"
@@ -62,16 +61,10 @@ func rawSocketLogin(t *testing.T, n *Node, from, authID, secret string) string {
 
 func postFrom(t *testing.T, n *Node, from, path, body string, authorize func(*http.Request)) (*http.Response, string) {
 	t.Helper()
-	r, _ := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.server.Addrs()[1].String()+path, strings.NewReader(body))
-	r.Header.Set("X-Forwarded-For", from)
-	authorize(r)
-	a, err := http.DefaultClient.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer a.Body.Close()
-	text, _ := io.ReadAll(a.Body)
-	return a, string(text)
+	return sendPost(t, "ws://"+n.server.Addrs()[1].String(), path, body, func(r *http.Request) {
+		r.Header.Set("X-Forwarded-For", from)
+		authorize(r)
+	})
 }
 
 func bridgeLogin(t *testing.T, n *Node, from, authID, secret string) string {

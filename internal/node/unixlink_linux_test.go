@@ -7,12 +7,12 @@ import (
 	"io"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/transport/link"
 )
 
@@ -94,10 +94,7 @@ func TestLinkTLSOnOneHost(t *testing.T) {
 
 func clusterKey(t *testing.T) []string {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "cluster.key")
-	if err := os.WriteFile(file, []byte("0123456789abcdef"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := testutil.TempFile(t, "cluster.key", "0123456789abcdef")
 	return []string{"--cluster-key-file", file}
 }
 

@@ -4,7 +4,6 @@ package node
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,18 +16,8 @@ import (
 
 func postToBridge(t *testing.T, n *Node, path, token, body string) (status int, text string) {
 	t.Helper()
-	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+n.server.Addrs()[1].String()+path, strings.NewReader(body))
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.Header.Set("Authorization", "Bearer "+token)
-	response, err := http.DefaultClient.Do(r)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	all, _ := io.ReadAll(response.Body)
-	return response.StatusCode, string(all)
+	response, text := sendPost(t, "ws://"+n.server.Addrs()[1].String(), path, body, func(r *http.Request) { r.Header.Set("Authorization", "Bearer "+token) })
+	return response.StatusCode, text
 }
 
 // A call must not change the session that later requests with the same token share.

@@ -9,7 +9,6 @@ import (
 	"crypto/x509"
 	"encoding/hex"
 	"errors"
-	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"kleeblatt/internal/node/nodetest"
 	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/platform"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/transport/client"
 )
 
@@ -62,9 +62,7 @@ func TestLogins(t *testing.T) {
 	digest := sha256.Sum256(box.Raw)
 	text := strings.NewReplacer("PUBLIC", hex.EncodeToString(key.Public().(ed25519.PublicKey)), "DIGEST", hex.EncodeToString(digest[:])).Replace(users)
 	file := filepath.Join(dir, "k.yaml")
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, text)
 	n := nodetest.Start(t, "--config", file, "--admin", "off", "--gossip", "off", "--cert", cert, "--key", secret, "--client-ca", authority,
 		"--listen", "ws://127.0.0.1:0/ws", "--listen", "wss://127.0.0.1:0/ws", "--listen", "rs://127.0.0.1:0", "--listen", "rss://127.0.0.1:0",
 		"--listen", "quic://127.0.0.1:0", "--listen", "unix://"+filepath.Join(dir, "s"))

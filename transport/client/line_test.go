@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"net"
-	"os"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -13,16 +11,14 @@ import (
 	engine "kleeblatt/internal/client"
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/transport/client"
 )
 
 // startNode starts a node of the test's own with the given configuration.
 func startNode(t *testing.T, configuration string) *node.Node {
 	t.Helper()
-	file := filepath.Join(t.TempDir(), "k.yaml")
-	if err := os.WriteFile(file, []byte(configuration), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	file := testutil.TempFile(t, "k.yaml", configuration)
 	return nodetest.Start(t, "--config", file, "--admin", "off", "--gossip", "off", "--workers", "1", "--listen", "ws://127.0.0.1:0/ws")
 }
 

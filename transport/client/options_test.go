@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -10,6 +9,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/transport/client"
 )
 
@@ -17,9 +17,7 @@ import (
 func dialUsers(t *testing.T) (ann, bob, eve *client.Client) {
 	file := filepath.Join(t.TempDir(), "k.yaml")
 	text := `users: [{authid: ann, role: staff, ticket: secret}, {authid: bob, role: staff, ticket: secret}, {authid: eve, role: guest, ticket: secret}]`
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, text)
 	url := nodetest.Start(t, "--config", file, "--admin", "off", "--gossip", "off", "--listen", "ws://127.0.0.1:0/ws").URLs()[0]
 	as := func(name string, s client.Serializer) *client.Client {
 		return dial(t, url, &client.Options{Login: client.Ticket(name, "secret"), Serializer: s})

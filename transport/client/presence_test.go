@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/transport/client"
 )
 
@@ -24,9 +24,7 @@ roles:
   member:
     - {uri: room., match: prefix, allow: [subscribe, publish]}
 `
-	if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, config)
 	url := nodetest.Start(t, "--config", file, "--admin", "off", "--gossip", "off", "--listen", "rs://127.0.0.1:0").URLs()[0]
 	conns := make(chan net.Conn, 10)
 	ann := dial(t, url, &client.Options{Login: client.Ticket("ann", "pencil")})

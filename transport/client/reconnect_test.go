@@ -2,9 +2,6 @@ package client_test
 
 import (
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"runtime"
@@ -15,6 +12,7 @@ import (
 	"weak"
 
 	engine "kleeblatt/internal/client"
+	"kleeblatt/internal/testing/certs"
 	"kleeblatt/transport/client"
 )
 
@@ -24,12 +22,7 @@ const (
 )
 
 func tokenOf(user string) string {
-	encode := base64.RawURLEncoding.EncodeToString
-	claims := fmt.Appendf(nil, `{"iss":"shop","aud":"chat","sub":%q,"exp":%d}`, user, time.Now().Add(time.Hour).Unix())
-	text := encode([]byte(`{"alg":"HS256"}`)) + "." + encode(claims)
-	mac := hmac.New(sha256.New, []byte(tokenSecret))
-	mac.Write([]byte(text))
-	return text + "." + encode(mac.Sum(nil))
+	return certs.Token(tokenSecret, fmt.Sprintf(`{"iss":"shop","aud":"chat","sub":%q,"exp":%d}`, user, time.Now().Add(time.Hour).Unix()))
 }
 
 func loginAs(user string) client.Login {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 func TestAdminTokenFile(t *testing.T) {
@@ -21,7 +23,7 @@ func TestAdminTokenFile(t *testing.T) {
 		"an/na full " + a:                         "tokens:1: invalid name",
 		"anna full " + a + "\nbob read-only " + a: "tokens:2: an earlier line has the same token",
 	} {
-		tokens, err := ReadAdminTokens(write(t, "tokens", text))
+		tokens, err := ReadAdminTokens(testutil.TempFile(t, "tokens", text))
 		var entries []string
 		for _, x := range tokens {
 			entries = append(entries, fmt.Sprintf("{%s %s %v}", x.Name, x.Secret, x.ReadOnly))
@@ -30,7 +32,7 @@ func TestAdminTokenFile(t *testing.T) {
 			t.Errorf("%q: got %s, want %s", text, got, want)
 		}
 	}
-	if got, err := ReadPreferredAdminToken(write(t, "tokens", "prometheus read-only "+a+"\nanna full "+b)); string(got) != b {
+	if got, err := ReadPreferredAdminToken(testutil.TempFile(t, "tokens", "prometheus read-only "+a+"\nanna full "+b)); string(got) != b {
 		t.Errorf("a command sends %q, %v", got, err)
 	}
 }

@@ -4,13 +4,15 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // issuersFile returns a configuration with one issuer for each entry, starting on line 3.
 func issuersFile(t *testing.T, entries ...string) string {
 	text := `realms: {shop: {}, bank: {}, "tenant.*": {}, "*.eu": {}, "tenant.*.test": {}, tenant.admin: {}}` + "\njwt:\n"
 	for _, e := range entries {
-		text += fmt.Sprintf("  - {keys: %s, audience: a, role: x, %s}\n", write(t, "keys.json", issuerKey), e)
+		text += fmt.Sprintf("  - {keys: %s, audience: a, role: x, %s}\n", testutil.TempFile(t, "keys.json", issuerKey), e)
 	}
 	return text
 }
@@ -39,7 +41,7 @@ func TestIssuersInOneRealm(t *testing.T) {
 		{"issuer: a, realms: shop", "issuer: b, realms: other.*", "k.yaml:4: jwt: jwt is enabled for realm other.*, which is not configured"},
 		{"issuer: a, realms: shop", "issuer: b, realms: bank, authid_prefix: 'b '", "k.yaml:4: authid_prefix must have"},
 	} {
-		_, _, err := Check([]string{"--config", write(t, "k.yaml", issuersFile(t, c.a, c.b))})
+		_, _, err := Check([]string{"--config", testutil.TempFile(t, "k.yaml", issuersFile(t, c.a, c.b))})
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("{%s} and {%s}: %v, want: %s", c.a, c.b, err, c.want)
 		}
@@ -68,7 +70,7 @@ func TestIssuerListChecksums(t *testing.T) {
 }
 
 func TestIssuerListHidesSecrets(t *testing.T) {
-	_, settings, err := Check([]string{"--config", write(t, "k.yaml", "jwt:\n  - role: x\n    secret: "+sharedSecret+"\n")})
+	_, settings, err := Check([]string{"--config", testutil.TempFile(t, "k.yaml", "jwt:\n  - role: x\n    secret: "+sharedSecret+"\n")})
 	if err != nil || strings.Contains(settings, sharedSecret) {
 		t.Errorf("%v\n%s", err, settings)
 	}
@@ -102,7 +104,7 @@ func TestTenantPlaceholder(t *testing.T) {
 	const remedy = "one issuer per tenant"
 	for _, placeholder := range []string{"{tenantid}", "{tenantId}"} {
 		text := issuersFile(t, "issuer: a, realms: shop", "realms: bank, issuer: 'https://login.example/"+placeholder+"/v2.0'")
-		_, _, err := Check([]string{"--config", write(t, "k.yaml", text)})
+		_, _, err := Check([]string{"--config", testutil.TempFile(t, "k.yaml", text)})
 		if err == nil || !strings.Contains(err.Error(), "k.yaml:4:") || !strings.Contains(err.Error(), remedy) {
 			t.Errorf("check: %v", err)
 		}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // issuerKey is the public key of the specification's example for Ed25519 (RFC 8037).
@@ -16,7 +17,7 @@ const issuerKey = `{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"k1","x":"11qYAYK
 const sharedSecret = "a-shared-secret-of-at-least-32-bytes"
 
 func TestJWT(t *testing.T) {
-	keys := write(t, "keys.json", issuerKey)
+	keys := testutil.TempFile(t, "keys.json", issuerKey)
 	for text, want := range map[string]JWT{
 		"{keys: KEYS, issuer: i, audience: kleeblatt, role: device, leeway: 30s}": {Keys: []string{keys}, Rules: auth.TokenRules{
 			Issuer: "i", Audience: []string{"kleeblatt"}, Lifetime: 24 * time.Hour, AuthIDClaim: "sub", Roles: []string{"device"}, RealmsClaim: "realms",
@@ -44,7 +45,7 @@ func TestJWT(t *testing.T) {
 			t.Errorf("%s: the anonymous role is %q, warnings %q", text, c.Anonymous, c.Warnings)
 		}
 	}
-	odd := write(t, "odd.json", strings.Replace(issuerKey, "[", `[{"kty":"AKP","kid":"next"},`, 1))
+	odd := testutil.TempFile(t, "odd.json", strings.Replace(issuerKey, "[", `[{"kty":"AKP","kid":"next"},`, 1))
 	for text, want := range map[string]string{
 		keys + ", issuer: i":             "k.yaml:1: jwt has no audience",
 		keys + ", audience: a":           "k.yaml:1: jwt has no issuer",
@@ -59,7 +60,7 @@ func TestJWT(t *testing.T) {
 // A shared secret appears neither in the output of check nor in a checksum that is computed without a cluster key.
 func TestJWTSecretStaysHidden(t *testing.T) {
 	for _, value := range []string{" " + sharedSecret, " [" + sharedSecret + "]", "\n    - " + sharedSecret} {
-		_, settings, err := Check([]string{"--config", write(t, "k.yaml", "jwt:\n  role: x\n  secret:"+value+"\n")})
+		_, settings, err := Check([]string{"--config", testutil.TempFile(t, "k.yaml", "jwt:\n  role: x\n  secret:"+value+"\n")})
 		if err != nil || strings.Contains(settings, sharedSecret) {
 			t.Errorf("%v\n%s", err, settings)
 		}
@@ -72,8 +73,8 @@ func TestJWTSecretStaysHidden(t *testing.T) {
 
 // Each mistake in the jwt section is rejected and reported with its line.
 func TestJWTMistakes(t *testing.T) {
-	keys := write(t, "keys.json", issuerKey)
-	private := write(t, "key.pem", "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n")
+	keys := testutil.TempFile(t, "keys.json", issuerKey)
+	private := testutil.TempFile(t, "key.pem", "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n")
 	for text, want := range map[string]string{
 		"":               "jwt takes a mapping with these keys: keys, issuer",
 		" off":           "jwt takes a mapping with these keys: keys, issuer",
@@ -111,9 +112,9 @@ func TestJWTMistakes(t *testing.T) {
 // A reload cannot silently drop a restriction on tokens. Token settings take effect immediately,
 // and are compared between nodes.
 func TestJWTReload(t *testing.T) {
-	keys := write(t, "keys.json", issuerKey)
+	keys := testutil.TempFile(t, "keys.json", issuerKey)
 	read := func(text string) Config {
-		return mustParse(t, "--config", write(t, "k.yaml", strings.ReplaceAll(text, "KEYS", keys)))
+		return mustParse(t, "--config", testutil.TempFile(t, "k.yaml", strings.ReplaceAll(text, "KEYS", keys)))
 	}
 	const was = "jwt: {keys: KEYS, issuer: i, audience: a, realms: realm1, claims: {realms: r}, roles: [x]}\nroles: {x: [{uri: a.b, allow: call}]}\n"
 	before := read(was)
@@ -139,7 +140,7 @@ func TestJWTReload(t *testing.T) {
 	if before.Shared(nil)["jwt"] == other.Shared(nil)["jwt"] {
 		t.Error("nodes that want other tokens do not notice")
 	}
-	moved := read(strings.ReplaceAll(was, "KEYS", write(t, "moved.json", issuerKey)))
+	moved := read(strings.ReplaceAll(was, "KEYS", testutil.TempFile(t, "moved.json", issuerKey)))
 	if before.Shared(nil)["jwt"] != moved.Shared(nil)["jwt"] {
 		t.Error("nodes that have the same keys in other files seem to differ")
 	}

@@ -5,12 +5,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // Parsing fetches nothing, so these tests need no server.
 func TestKeyURLs(t *testing.T) {
 	const discovered = "https://a.example/x/.well-known/openid-configuration"
-	keys := write(t, "keys.json", issuerKey)
+	keys := testutil.TempFile(t, "keys.json", issuerKey)
 	for text, want := range map[string]KeyURLs{
 		"":                                     {Discovery: discovered, Refresh: 5 * time.Minute},
 		", refresh: 1h":                        {Discovery: discovered, Refresh: time.Hour},

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 func TestWarnsOfOpenAccess(t *testing.T) {
@@ -45,7 +47,7 @@ func TestWarnsOfOpenAccess(t *testing.T) {
 		{proxy + "unlisted_roles: refuse", nil},
 		{proxy + "roles: {anonymous: " + rules + "}", nil},
 	} {
-		got := mustParse(t, "--config", write(t, "k.yaml", c.text)).Warnings
+		got := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", c.text)).Warnings
 		if !slices.EqualFunc(got, c.want, strings.Contains) {
 			t.Errorf("%s\nwarnings: %q, want %q", c.text, got, c.want)
 		}

@@ -5,11 +5,12 @@ import (
 	"testing"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
 func withRule(t *testing.T, rule string) []string {
-	return []string{"--config", write(t, "k.yaml", "anonymous: user\nroles: {user: ["+rule+"]}\n")}
+	return []string{"--config", testutil.TempFile(t, "k.yaml", "anonymous: user\nroles: {user: ["+rule+"]}\n")}
 }
 
 func TestTemplateRule(t *testing.T) {

@@ -7,11 +7,12 @@ import (
 	"time"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
 func TestRoles(t *testing.T) {
-	file := write(t, "k.yaml", `
+	file := testutil.TempFile(t, "k.yaml", `
 anonymous: public
 users: [{authid: joe, role: backend, ticket: x}]
 roles:
@@ -62,14 +63,14 @@ roles: {known: {limits: {calls: 5}}}
 		"allow":  {known},
 		"refuse": {known, {Name: "public", Rules: nothing}, {Name: "backend", Rules: nothing}, {Name: "customer", Rules: nothing}},
 	} {
-		if c := mustParse(t, "--config", write(t, "k.yaml", text), "--unlisted-roles", rule); !reflect.DeepEqual(c.Roles, want) {
+		if c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", text), "--unlisted-roles", rule); !reflect.DeepEqual(c.Roles, want) {
 			t.Errorf("%s\ngot  %+v\nwant %+v", rule, c.Roles, want)
 		}
 	}
 }
 
 func TestAuthorizer(t *testing.T) {
-	file := write(t, "k.yaml", `
+	file := testutil.TempFile(t, "k.yaml", `
 anonymous: a
 realm: [realm1, realm2]
 roles:
@@ -101,7 +102,7 @@ func TestAuthenticators(t *testing.T) {
 			{Procedure: "com.one", Methods: []string{auth.MethodTicket}}, {Procedure: "com.two", Methods: []string{auth.MethodCertificate}},
 		},
 	} {
-		c := mustParse(t, "--config", write(t, "k.yaml", text))
+		c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", text))
 		if !reflect.DeepEqual(c.Authenticators, want) {
 			t.Errorf("%s\ngot  %+v\nwant %+v", text, c.Authenticators, want)
 		}
@@ -112,14 +113,14 @@ func TestAuthenticators(t *testing.T) {
 			t.Errorf("%s: %q", text, c.Warnings)
 		}
 	}
-	c := mustParse(t, "--config", write(t, "k.yaml", "authenticator: {procedure: com.who, timeout: 6s}"))
+	c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", "authenticator: {procedure: com.who, timeout: 6s}"))
 	if len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "com.who is 5s instead of 6s") {
 		t.Errorf("an authenticator has more time than the clients: %q", c.Warnings)
 	}
 }
 
 func TestSessionLimits(t *testing.T) {
-	c := mustParse(t, "--config", write(t, "k.yaml", `
+	c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", `
 realms:
   realm1: {strict_uri: true, no_passthru: true, disclose: never, limits: {sessions: 10, message: 64KiB, rate: 100, burst: 50}}
   "tenant.*": {disclose: always, limits: {subscriptions: 5}}

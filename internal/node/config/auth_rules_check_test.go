@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 func TestWarningsAboutIneffectiveRules(t *testing.T) {
@@ -36,7 +38,7 @@ func TestWarningsAboutIneffectiveRules(t *testing.T) {
 		{"template above a deny", "prefix_first", []string{`{uri: u., match: prefix, deny: call}`, `{template: "u.{authid}.", match: prefix, allow: call}`}, ""},
 	} {
 		t.Run(x.name, func(t *testing.T) {
-			file := write(t, "k.yaml", "anonymous: guest\nroles:\n  guest:\n    rules:\n      - "+strings.Join(x.rules, "\n      - ")+"\n    precedence: "+x.precedence+"\n")
+			file := testutil.TempFile(t, "k.yaml", "anonymous: guest\nroles:\n  guest:\n    rules:\n      - "+strings.Join(x.rules, "\n      - ")+"\n    precedence: "+x.precedence+"\n")
 			got := strings.TrimPrefix(strings.Join(mustParse(t, "--config", file).Warnings, "\n"), file+":")
 			if got != x.want {
 				t.Errorf("got  %s\nwant %s", got, x.want)

@@ -9,12 +9,13 @@ import (
 	"time"
 
 	"kleeblatt/internal/store/datadir"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // The effective settings, written as a file, parse to the same configuration.
 func TestSettingsRoundTrip(t *testing.T) {
-	key := write(t, "a key", "0123456789abcdef0123456789abcdef\n")
-	file := write(t, "k.yaml", `
+	key := testutil.TempFile(t, "a key", "0123456789abcdef0123456789abcdef\n")
+	file := testutil.TempFile(t, "k.yaml", `
 x-all: &all {uri: "", match: prefix, allow: [call, register, publish, subscribe]}
 listen: [ws://127.0.0.1:8080/ws, "rs://[::1]:8081"]
 trusted_proxies: [10.0.0.0/8, "::1"]
@@ -41,7 +42,7 @@ cluster: {retain: 1h}
 	if err != nil {
 		t.Fatal(err)
 	}
-	is, again, err := check([]string{"--config", write(t, "again.yaml", settings)}, testEnv())
+	is, again, err := check([]string{"--config", testutil.TempFile(t, "again.yaml", settings)}, testEnv())
 	if err != nil {
 		t.Fatalf("%v\n%s", err, settings)
 	}
@@ -66,18 +67,18 @@ func TestSettingsHideSecrets(t *testing.T) {
 `
 	for _, user := range strings.Split(strings.Trim(secrets, "\n"), "\n") {
 		user = strings.Replace(user, "*same", "hush3", 1)
-		_, settings, err := check([]string{"--config", write(t, "k.yaml", "users:\n"+user)}, testEnv())
+		_, settings, err := check([]string{"--config", testutil.TempFile(t, "k.yaml", "users:\n"+user)}, testEnv())
 		if err != nil {
 			t.Fatal(err)
 		}
 		if strings.Contains(settings, "hush") || strings.Contains(settings, key) || !strings.Contains(settings, redactedSecret) {
 			t.Errorf("%s\nis shown as\n%s", user, settings)
 		}
-		if _, err := parse([]string{"--config", write(t, "k.yaml", settings)}, testEnv()); err == nil {
+		if _, err := parse([]string{"--config", testutil.TempFile(t, "k.yaml", settings)}, testEnv()); err == nil {
 			t.Errorf("a node starts with the dots of\n%s", settings)
 		}
 	}
-	if _, settings, err := check([]string{"--config", write(t, "k.yaml", "users:"+secrets)}, testEnv()); err != nil || strings.Contains(settings, "hush") {
+	if _, settings, err := check([]string{"--config", testutil.TempFile(t, "k.yaml", "users:"+secrets)}, testEnv()); err != nil || strings.Contains(settings, "hush") {
 		t.Errorf("%v\n%s", err, settings)
 	}
 }
@@ -85,7 +86,7 @@ func TestSettingsHideSecrets(t *testing.T) {
 // Check reports problems with the data directory without creating or changing it.
 func TestCheckInspectsDataDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	file := write(t, "k.yaml", "x-a: 1\ndata: "+dir+"\n")
+	file := testutil.TempFile(t, "k.yaml", "x-a: 1\ndata: "+dir+"\n")
 	if _, settings, err := check([]string{"--config", file}, testEnv()); err != nil || strings.Contains(settings, "name:") {
 		t.Errorf("%v\n%s", err, settings)
 	}
@@ -112,11 +113,11 @@ func TestCheckInspectsDataDirectory(t *testing.T) {
 
 // The default name is the one stored in the data directory, or a generated one if the stored one is unreadable.
 func TestNameFromDataDirectory(t *testing.T) {
-	dir := filepath.Dir(write(t, "life", "kleeblatt life 1\nname n1\nepoch 1\n"))
+	dir := filepath.Dir(testutil.TempFile(t, "life", "kleeblatt life 1\nname n1\nepoch 1\n"))
 	if c := mustParse(t, "--data", dir); c.Name != "n1" {
 		t.Errorf("the stored name is not used: %q", c.Name)
 	}
-	if c := mustParse(t, "--data", filepath.Dir(write(t, "life", "x"))); c.Name == "" {
+	if c := mustParse(t, "--data", filepath.Dir(testutil.TempFile(t, "life", "x"))); c.Name == "" {
 		t.Error("no name with a damaged identity file")
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 func TestAdvertise(t *testing.T) {
@@ -30,7 +32,7 @@ func TestAdvertise(t *testing.T) {
 
 func TestSeedFileWarnings(t *testing.T) {
 	for file, warnings := range map[string]int{
-		write(t, "seeds", "10.0.0.2:7946 # rack 4\n"): 0, write(t, "seeds", "10.0.0.2\n"): 1, filepath.Join(t.TempDir(), "missing"): 1,
+		testutil.TempFile(t, "seeds", "10.0.0.2:7946 # rack 4\n"): 0, testutil.TempFile(t, "seeds", "10.0.0.2\n"): 1, filepath.Join(t.TempDir(), "missing"): 1,
 	} {
 		if c := mustParse(t, "--join", "file:"+file); len(c.Warnings) != warnings || warnings > 0 && !strings.Contains(c.Warnings[0], file) {
 			t.Errorf("%s: %q", file, c.Warnings)

@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 func TestCompress(t *testing.T) {
@@ -20,7 +22,7 @@ func TestCompress(t *testing.T) {
 		{"compress: gzip", "", `"gzip" is not`},
 		{"roles: {anonymous: {compress: contxt}}", "", `k.yaml:1: compress: "contxt" is not`},
 	} {
-		cfg, err := Parse([]string{"--config", write(t, "k.yaml", c.file+"\n")})
+		cfg, err := Parse([]string{"--config", testutil.TempFile(t, "k.yaml", c.file+"\n")})
 		if (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
 			t.Errorf("%s: got %v, want %q", c.file, err, c.problem)
 		} else if err == nil && cfg.HighestCompression() != c.highest {

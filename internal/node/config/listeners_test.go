@@ -4,6 +4,8 @@ import (
 	"maps"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 const namedListeners = "listen: [public=ws://0.0.0.0:8080/ws, local=unix:///run/a=b.sock]\n"
@@ -28,7 +30,7 @@ func TestListenerMistakesFailClosed(t *testing.T) {
 		"authenticator: a\nrealms: {r: {login_roles: }}":                                       "login_roles is empty",
 		"authenticator: [{procedure: a, listeners: local}, {procedure: b, listeners: public}]": "",
 	} {
-		_, err := parse([]string{"--config", write(t, "k.yaml", namedListeners+text)}, testEnv())
+		_, err := parse([]string{"--config", testutil.TempFile(t, "k.yaml", namedListeners+text)}, testEnv())
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", text, err, want)
 		}
@@ -36,7 +38,7 @@ func TestListenerMistakesFailClosed(t *testing.T) {
 }
 
 func TestFlagsAndNamedListeners(t *testing.T) {
-	file := write(t, "k.yaml", namedListeners+"anonymous: {local: backend}\nusers: [{authid: joe, role: r, ticket: t}]")
+	file := testutil.TempFile(t, "k.yaml", namedListeners+"anonymous: {local: backend}\nusers: [{authid: joe, role: r, ticket: t}]")
 	if c := mustParse(t, "--config", file, "--anonymous", "off"); c.AnonymousRoles() != nil {
 		t.Errorf("--anonymous off leaves the roles %v", c.AnonymousRoles())
 	}
@@ -61,11 +63,11 @@ users:
   - {authid: ann, role: r, ticket: t, listeners: [local]}
 authenticator: {procedure: who, listeners: [public]}
 `
-	before, printed, err := check([]string{"--config", write(t, "k.yaml", was)}, testEnv())
+	before, printed, err := check([]string{"--config", testutil.TempFile(t, "k.yaml", was)}, testEnv())
 	if err != nil {
 		t.Fatal(err)
 	}
-	again := mustParse(t, "--config", write(t, "k.yaml", strings.ReplaceAll(printed, redactedSecret, "t")))
+	again := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", strings.ReplaceAll(printed, redactedSecret, "t")))
 	if !maps.Equal(before.Shared(nil), again.Shared(nil)) || len(before.ChangedForLater(&again)) > 0 {
 		t.Errorf("check prints other settings:\n%s", printed)
 	}
@@ -78,7 +80,7 @@ authenticator: {procedure: who, listeners: [public]}
 		{", realms: [a]", "", "users", "user joe no longer has realms"},
 		{"who, listeners: [public]", "who", "authenticators", "authenticator who no longer has listeners"},
 	} {
-		next := mustParse(t, "--config", write(t, "k.yaml", strings.Replace(was, c.old, c.new, 1)))
+		next := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", strings.Replace(was, c.old, c.new, 1)))
 		if err := before.MayBecome(&next); (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
 			t.Errorf("%q in place of %q: %v, want %q", c.new, c.old, err, c.problem)
 		}
@@ -86,8 +88,8 @@ authenticator: {procedure: who, listeners: [public]}
 			t.Errorf("%q in place of %q: the reload changes %q, and a restart %q", c.new, c.old, got, before.ChangedForLater(&next))
 		}
 	}
-	onlyAnonymous := mustParse(t, "--config", write(t, "k.yaml", "listen: local=unix:///run/a.sock\nanonymous: {local: backend}"))
-	truncated := mustParse(t, "--config", write(t, "k.yaml", "listen: local=unix:///run/a.sock\n"))
+	onlyAnonymous := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", "listen: local=unix:///run/a.sock\nanonymous: {local: backend}"))
+	truncated := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", "listen: local=unix:///run/a.sock\n"))
 	if err := onlyAnonymous.MayBecome(&truncated); err == nil || !strings.Contains(err.Error(), "anonymous is missing") {
 		t.Errorf("without anonymous: %v", err)
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // withVariables returns an environment with only the given variables.
@@ -45,7 +47,7 @@ func TestIgnoredVariables(t *testing.T) {
 
 // Flags win over the environment, and the environment over the file, lists as a whole.
 func TestVariablesOverrideFileAndFlagsOverrideVariables(t *testing.T) {
-	file := write(t, "k.yaml", "name: file\nlog_level: debug\nrealm: [a, b]\nslow_consumer: drop\nlimits: {calls: 5}\n")
+	file := testutil.TempFile(t, "k.yaml", "name: file\nlog_level: debug\nrealm: [a, b]\nslow_consumer: drop\nlimits: {calls: 5}\n")
 	c, err := parse([]string{"--name", "flag"}, withVariables(map[string]string{
 		"KLEEBLATT_CONFIG": file, "KLEEBLATT_NAME": "variable", "KLEEBLATT_LOG_LEVEL": "warn", "KLEEBLATT_REALM": "c",
 		"KLEEBLATT_LIMIT_CALLS": "7", "KLEEBLATT_LEAVE_GRACE": "5s",
@@ -57,7 +59,7 @@ func TestVariablesOverrideFileAndFlagsOverrideVariables(t *testing.T) {
 		c.SlowConsumer != SlowConsumerDrop || c.Limits.CallsPerSession != 7 || c.Cluster.LeaveGrace.String() != "5s" {
 		t.Errorf("%+v", c)
 	}
-	other := write(t, "other.yaml", "name: other\n")
+	other := testutil.TempFile(t, "other.yaml", "name: other\n")
 	c, err = parse([]string{"--config", other}, withVariables(map[string]string{"KLEEBLATT_CONFIG": file}))
 	if err != nil || c.Name != "other" {
 		t.Errorf("--config does not win: %s, %v", c.Name, err)
@@ -99,7 +101,7 @@ func TestForeignVariablesAreIgnored(t *testing.T) {
 		t.Errorf("%+v, %v", c, err)
 	}
 	t.Setenv("KLEEBLATT_KEY", "hush")
-	file := write(t, "k.yaml", "users: [{authid: joe, role: r, ticket: {env: KLEEBLATT_KEY}}]")
+	file := testutil.TempFile(t, "k.yaml", "users: [{authid: joe, role: r, ticket: {env: KLEEBLATT_KEY}}]")
 	if c, err := parse([]string{"--config", file}, withVariables(map[string]string{"KLEEBLATT_KEY": "hush"})); err != nil || c.Key != "" {
 		t.Errorf("a user's secret was read as a key path: %v", err)
 	}
@@ -129,7 +131,7 @@ func TestVariablesWithMistakes(t *testing.T) {
 			t.Errorf("%v, not: %s", err, want)
 		}
 	}
-	file := write(t, "k.yaml", "anonymous: guest\nusers: [{authid: joe, role: r, ticket: x}]")
+	file := testutil.TempFile(t, "k.yaml", "anonymous: guest\nusers: [{authid: joe, role: r, ticket: x}]")
 	if c, err := parse([]string{"--config", file}, withVariables(map[string]string{"KLEEBLATT_ANONYMOUS": ""})); err != nil || c.Anonymous != "" {
 		t.Errorf("the anonymous role is %q, %v", c.Anonymous, err)
 	}
@@ -137,7 +139,7 @@ func TestVariablesWithMistakes(t *testing.T) {
 
 // If --config is given twice, the last file is used, with a warning.
 func TestLastConfigFlagWins(t *testing.T) {
-	a, b := write(t, "a.yaml", "name: a\nworkers: 1\n"), write(t, "b.yaml", "name: b\n")
+	a, b := testutil.TempFile(t, "a.yaml", "name: a\nworkers: 1\n"), testutil.TempFile(t, "b.yaml", "name: b\n")
 	c := mustParse(t, "--config", a, "--config", b)
 	if c.Name != "b" || c.Workers != 4 || len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "--config: specified twice, so the node reads "+b) {
 		t.Errorf("%s, %d workers, warnings %q", c.Name, c.Workers, c.Warnings)

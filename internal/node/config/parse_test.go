@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/testing/golden"
+	"kleeblatt/internal/testing/testutil"
 )
 
 func testEnv() environment {
@@ -24,15 +25,6 @@ func testEnv() environment {
 		cpuCount:         func() int { return 4 },
 		lookupVariable:   func(string) (string, bool) { return "", false },
 	}
-}
-
-func write(t *testing.T, name, text string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
 }
 
 func mustParse(t *testing.T, words ...string) Config {
@@ -75,7 +67,7 @@ func TestDefaults(t *testing.T) {
 
 // The same configuration, once as flags and once as a file: there is no difference but the file's name.
 func TestFlagsAndFileAreTheSame(t *testing.T) {
-	key := write(t, "key", "0123456789abcdef0123456789abcdef\n")
+	key := testutil.TempFile(t, "key", "0123456789abcdef0123456789abcdef\n")
 	words := strings.Fields(`--name n1 --workers 2 --listen ws://127.0.0.1:8080 --listen=rs://[::1]:8081 --listen unix:///tmp/k.sock
 		--realm realm1 --realm bank,strict,conflict=standby,like=crossbar --anonymous guest --allowed-origins https://app.example --slow-consumer drop --gossip 127.0.0.1:7946
 		--link 127.0.0.1:8000 --advertise node1.example --join node2.example:7946 --join srv+_k._tcp.example --cluster-key-file ` + key + `
@@ -83,7 +75,7 @@ func TestFlagsAndFileAreTheSame(t *testing.T) {
 		--limit-outbox 2MiB --limit-hello 3s --limit-ping 0s --limit-connections-per-address 0
 		--leave-grace 5s --retain 1h --retain-bytes 1MiB --directory query --trusted-proxies 10.1.2.3/8 --trusted-proxies ::1 --unlisted-roles refuse
 		--drain-timeout 0s --limit-input-total 1GiB`)
-	file := write(t, "kleeblatt.yaml", `# everything
+	file := testutil.TempFile(t, "kleeblatt.yaml", `# everything
 name: n1
 workers: 2
 listen:
@@ -143,7 +135,7 @@ limits:
 }
 
 func TestFlagsWinOverTheFile(t *testing.T) {
-	file := write(t, "k.yaml", "name: a\nrealm: [one, two]\nlimits: {outbox: 1MiB, calls: 5}\n")
+	file := testutil.TempFile(t, "k.yaml", "name: a\nrealm: [one, two]\nlimits: {outbox: 1MiB, calls: 5}\n")
 	c := mustParse(t, "--realm", "three", "--config", file, "--limit-outbox", "2MiB", "--name=b", "--name=c")
 	if c.Name != "c" || len(c.Realms) != 1 || c.Realms[0].Name != "three" || c.Limits.OutboxBytes != 2<<20 || c.Limits.CallsPerSession != 5 {
 		t.Errorf("%+v", c)
@@ -186,9 +178,7 @@ func TestProblems(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	for name, content := range map[string]string{"short.key": "abc\n", "good.key": "0123456789abcdef\n", "no.pem": "nothing\n"} {
-		if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, name, content)
 	}
 	var out bytes.Buffer
 	for i, story := range strings.Split(string(text), "\n\n") {
@@ -202,9 +192,7 @@ func TestProblems(t *testing.T) {
 			t.Fatalf("case %d begins with %q", i, head)
 		}
 		if file != "" {
-			if err := os.WriteFile("k.yaml", []byte(unbar(file)), 0o600); err != nil {
-				t.Fatal(err)
-			}
+			testutil.WriteFile(t, "k.yaml", unbar(file))
 			words = append(words, "--config", "k.yaml")
 		}
 		said := "ok"
@@ -334,7 +322,7 @@ func TestIsLoopback(t *testing.T) {
 }
 
 func TestWarnsOfAReadableKey(t *testing.T) {
-	key := write(t, "key", "0123456789abcdef")
+	key := testutil.TempFile(t, "key", "0123456789abcdef")
 	if err := os.Chmod(key, 0o644); err != nil {
 		t.Fatal(err)
 	}
@@ -391,7 +379,7 @@ func FuzzWords(f *testing.F) {
 }
 
 func TestWorldReadableSecretIsNamed(t *testing.T) {
-	key, identity := write(t, "key", strings.Repeat("k", 32)), write(t, "identity", strings.Repeat("i", 32))
+	key, identity := testutil.TempFile(t, "key", strings.Repeat("k", 32)), testutil.TempFile(t, "identity", strings.Repeat("i", 32))
 	for _, file := range []string{key, identity} {
 		if err := os.Chmod(file, 0o644); err != nil || !isWorldReadable(file) {
 			t.Skip("this system has no file modes")

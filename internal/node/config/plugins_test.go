@@ -1,22 +1,16 @@
 package config
 
 import (
-	"os"
-	"path/filepath"
 	"reflect"
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
 func moduleFile(t *testing.T, name string) string {
-	t.Helper()
-	file := filepath.Join(t.TempDir(), name)
-	if err := os.WriteFile(file, []byte("a module"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return file
+	return testutil.TempFile(t, name, "a module")
 }
 
 func TestPlugins(t *testing.T) {
@@ -63,10 +57,7 @@ plugins:
 func TestPluginsAreShown(t *testing.T) {
 	file := moduleFile(t, "a.wasm")
 	read := func(text string) (Config, string) {
-		path := filepath.Join(t.TempDir(), "k.yaml")
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		path := testutil.TempFile(t, "k.yaml", text)
 		c, shown, err := Check([]string{"--config", path})
 		if err != nil {
 			t.Fatal(err)

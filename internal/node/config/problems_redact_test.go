@@ -6,14 +6,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // checkOutput returns everything that kleeblatt check --show prints for a file.
 func checkOutput(t *testing.T, file, text string) string {
 	t.Helper()
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, text)
 	c, settings, err := Check([]string{"--config", file})
 	if err != nil && !strings.Contains(err.Error(), file+":") {
 		t.Errorf("the error names no line: %v", err)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -98,7 +99,7 @@ func TestListedRealmThatLosesLoginsIsWarnedAbout(t *testing.T) {
 	} {
 		for realms, want := range map[string]bool{`["tenant.*"]`: true, `["tenant.*", tenant.a]`: false} {
 			text := `realms: {"tenant.*": {}, tenant.a: {}, shop: {}}` + "\n" + strings.Replace(entry, "REALMS", realms, 1)
-			c := mustParse(t, "--config", write(t, "k.yaml", text))
+			c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", text))
 			if got := strings.Join(c.Warnings, "\n"); strings.Contains(got, "add tenant.a to their realms") != want || strings.Contains(got, "shop") {
 				t.Errorf("%s: got the warnings %q", text, got)
 			}

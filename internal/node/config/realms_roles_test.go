@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 const tellerFile = `users: [{authid: joe, role: teller, ticket: x}]
@@ -23,7 +25,7 @@ func TestCheckOfRealmRoles(t *testing.T) {
 		{old: "shop: {}", now: "shop: {roles: {clerk: []}}", warning: "role clerk has rules but is not assigned"},
 		{old: "shop: {}", now: "shop: {roles: {teller: {limits: {calls: 1}}}}", warning: "role teller may do everything in realm shop"},
 	} {
-		cfg, err := Parse([]string{"--config", write(t, "k.yaml", strings.Replace(tellerFile, c.old, c.now, 1))})
+		cfg, err := Parse([]string{"--config", testutil.TempFile(t, "k.yaml", strings.Replace(tellerFile, c.old, c.now, 1))})
 		if (err == nil) != (c.problem == "") || err != nil && !strings.Contains(err.Error(), c.problem) {
 			t.Errorf("%s: got %v, want %q", c.now, err, c.problem)
 		}
@@ -34,18 +36,18 @@ func TestCheckOfRealmRoles(t *testing.T) {
 }
 
 func TestRealmRoleStaysRestrictedWhenAFlagReplacesTheRealms(t *testing.T) {
-	if c := mustParse(t, "--config", write(t, "k.yaml", tellerFile), "--realm", "shop"); !c.restrictsRole("teller") {
+	if c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", tellerFile), "--realm", "shop"); !c.restrictsRole("teller") {
 		t.Error("teller may do everything in shop")
 	}
 }
 
 func TestRealmRolesAreShownAndCompared(t *testing.T) {
 	sum := func(text string) uint64 {
-		c := mustParse(t, "--config", write(t, "k.yaml", text))
+		c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", text))
 		return c.Shared(nil)["realms"]
 	}
 	_, realms, _ := strings.Cut(tellerFile, "\n") // check hides the ticket
-	_, shown, err := Check([]string{"--config", write(t, "k.yaml", realms)})
+	_, shown, err := Check([]string{"--config", testutil.TempFile(t, "k.yaml", realms)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,7 +81,7 @@ func TestReloadDoesNotOpenRealmRoles(t *testing.T) {
 		{"realms: [shop]", "realms: [realm1]", ""},
 		{"realms: [realm1]", "name: x", ""},
 	} {
-		was, now := mustParse(t, "--config", write(t, "k.yaml", c.was)), mustParse(t, "--config", write(t, "k.yaml", c.now))
+		was, now := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", c.was)), mustParse(t, "--config", testutil.TempFile(t, "k.yaml", c.now))
 		if err := was.MayBecome(&now); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("from\n%s\nto\n%s\ngot %v, want %q", c.was, c.now, err, c.want)
 		}

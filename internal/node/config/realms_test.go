@@ -3,11 +3,13 @@ package config
 import (
 	"reflect"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 func TestRealmsAreAListOrAMapping(t *testing.T) {
-	list := write(t, "k.yaml", "realm: [realm1, {name: bank, strict: true, conflict: standby}, {name: tenant.*, strict: true}]\n")
-	mapping := write(t, "k.yaml", "realms:\n  realm1:\n  bank: {conflict: standby, strict: yes}\n  tenant.*:\n    strict: true\n")
+	list := testutil.TempFile(t, "k.yaml", "realm: [realm1, {name: bank, strict: true, conflict: standby}, {name: tenant.*, strict: true}]\n")
+	mapping := testutil.TempFile(t, "k.yaml", "realms:\n  realm1:\n  bank: {conflict: standby, strict: yes}\n  tenant.*:\n    strict: true\n")
 	a, b := mustParse(t, "--config", list), mustParse(t, "--config", mapping)
 	if !reflect.DeepEqual(a.Realms, b.Realms) {
 		t.Errorf("list    %+v\nmapping %+v", a.Realms, b.Realms)
@@ -16,7 +18,7 @@ func TestRealmsAreAListOrAMapping(t *testing.T) {
 		"realms: [realm1, {name: bank, strict: true, conflict: standby}, {name: tenant.*, strict: true}]\n",
 		"realms:\n  - realm1\n  - bank,strict,conflict=standby\n  - tenant.*,strict\n",
 	} {
-		if c := mustParse(t, "--config", write(t, "k.yaml", text)); !reflect.DeepEqual(c.Realms, b.Realms) {
+		if c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", text)); !reflect.DeepEqual(c.Realms, b.Realms) {
 			t.Errorf("%s: %+v", text, c.Realms)
 		}
 	}

@@ -2,9 +2,9 @@ package config
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // Changed keys that require a restart are reported by name. Users, roles and certificates do not
@@ -12,10 +12,7 @@ import (
 func TestRestartRequiredKeys(t *testing.T) {
 	read := func(text string) *Config {
 		t.Helper()
-		file := filepath.Join(t.TempDir(), "k.yaml")
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		file := testutil.TempFile(t, "k.yaml", text)
 		c, err := Parse([]string{"--config", file})
 		if err != nil {
 			t.Fatal(err)

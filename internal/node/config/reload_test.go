@@ -3,6 +3,8 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // A reload never widens access because a section is missing. Intentional removals must be explicit.
@@ -65,7 +67,7 @@ roles:
 	} {
 		a, b := mustParse(t), mustParse(t)
 		if c.was != "" {
-			a, b = mustParse(t, "--config", write(t, "k.yaml", c.was)), mustParse(t, "--config", write(t, "k.yaml", c.now))
+			a, b = mustParse(t, "--config", testutil.TempFile(t, "k.yaml", c.was)), mustParse(t, "--config", testutil.TempFile(t, "k.yaml", c.now))
 		}
 		switch err := a.MayBecome(&b); {
 		case c.want == "" && err != nil:
@@ -93,10 +95,10 @@ users:
     realms: realm1
     role: meter
 `
-	was := mustParse(t, "--config", write(t, "k.yaml", text))
+	was := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", text))
 	taken := 0
 	for i := range len(text) {
-		now, err := parse([]string{"--config", write(t, "k.yaml", text[:i])}, testEnv())
+		now, err := parse([]string{"--config", testutil.TempFile(t, "k.yaml", text[:i])}, testEnv())
 		if err != nil || was.MayBecome(&now) != nil {
 			continue
 		}

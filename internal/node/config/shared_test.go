@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // Equivalent configurations have the same checksums regardless of formatting, and a difference
@@ -41,7 +43,7 @@ func TestShared(t *testing.T) {
 
 // The checksums of release 0.2 for the same file. If one changes, every node raises settings_differ during a rolling upgrade.
 func TestSharedMatchesRelease(t *testing.T) {
-	c := mustParse(t, "--history", "realm1,com.news", "--config", write(t, "k.yaml", `
+	c := mustParse(t, "--history", "realm1,com.news", "--config", testutil.TempFile(t, "k.yaml", `
 realms:
   realm1: {}
   bank: {strict: true, conflict: standby, limits: {sessions: 10}}
@@ -49,7 +51,7 @@ users:
   - {authid: joe, role: backend, realms: [realm1], ticket: t1, wampcra: {secret: s, salt: x, iterations: 10}, scram: pencil}
 anonymous: guest
 authenticator: {procedure: com.who, methods: [ticket], roles: [guest]}
-jwt: {keys: `+write(t, "keys.json", issuerKey)+`, issuer: i, audience: a, roles: [backend], realms: [bank], claims: {role: groups}}
+jwt: {keys: `+testutil.TempFile(t, "keys.json", issuerKey)+`, issuer: i, audience: a, roles: [backend], realms: [bank], claims: {role: groups}}
 roles:
   backend: [{uri: com., match: prefix, allow: [call, register], disclose: caller}]
   guest: {rules: [], authorizer: {procedure: com.may}, limits: {calls: 5}}

@@ -16,6 +16,7 @@ import (
 	"unicode/utf16"
 
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // Certificates and keys are accepted in every format that CAs, tools and Windows produce.
@@ -67,7 +68,7 @@ func TestCertificateForms(t *testing.T) {
 		"from an environment variable":  {strings.ReplaceAll(cert, "\n", `\n`), strings.ReplaceAll(key, "\n", `\n`), 1},
 		"no line end behind the last -": {strings.TrimSpace(cert), strings.TrimSpace(key), 1},
 	} {
-		pair, err := loadKeyPair(write(t, "cert", f.cert), write(t, "key", f.key))
+		pair, err := loadKeyPair(testutil.TempFile(t, "cert", f.cert), testutil.TempFile(t, "key", f.key))
 		if err != nil {
 			t.Errorf("%s: %v", form, err)
 			continue
@@ -95,7 +96,7 @@ func TestCertificateForms(t *testing.T) {
 		{cert, encode("ENCRYPTED PRIVATE KEY", []byte("x")), "is password-protected, which is not supported. Remove the password: openssl pkey -in"},
 		{encode("CERTIFICATE", []byte("x")), key, "cannot parse certificate 1"},
 	} {
-		if _, err := loadKeyPair(write(t, "cert", c.cert), write(t, "key", c.key)); err == nil || !strings.Contains(err.Error(), c.want) {
+		if _, err := loadKeyPair(testutil.TempFile(t, "cert", c.cert), testutil.TempFile(t, "key", c.key)); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%v, not: %s", err, c.want)
 		}
 	}
@@ -113,7 +114,7 @@ func TestPKCS1(t *testing.T) {
 		t.Fatal(err)
 	}
 	secret := pem.EncodeToMemory(&pem.Block{Type: "RSA PRIVATE KEY", Bytes: x509.MarshalPKCS1PrivateKey(key)})
-	if _, err := loadKeyPair(write(t, "cert", string(der)), write(t, "key", string(secret))); err != nil {
+	if _, err := loadKeyPair(testutil.TempFile(t, "cert", string(der)), testutil.TempFile(t, "key", string(secret))); err != nil {
 		t.Error(err)
 	}
 }
@@ -129,7 +130,7 @@ func TestCertificateDates(t *testing.T) {
 	} {
 		template.Subject = pkix.Name{CommonName: "node"}
 		cert, key := certs.New(template, nil).PEM()
-		path := write(t, "cert.pem", cert+key)
+		path := testutil.TempFile(t, "cert.pem", cert+key)
 		c := mustParse(t, "--cert", path, "--key", path)
 		got := strings.ReplaceAll(strings.Join(c.Warnings, "\n"), strings.TrimSuffix(path, "cert.pem"), "")
 		if (want == "") != (got == "") || !strings.Contains(got, want) {
@@ -146,8 +147,8 @@ func TestSecretForms(t *testing.T) {
 		wide += string([]byte{byte(r), 0})
 	}
 	for _, fileContent := range []string{secret, secret + "\n", secret + "\r\n", "\ufeff" + secret + "\r\n", secret + "\r", wide} {
-		file := write(t, "secret", fileContent)
-		c := mustParse(t, "--config", write(t, "k.yaml", "cluster_key_file: "+file+"\nusers: [{authid: joe, role: r, ticket: {file: "+file+"}}]"))
+		file := testutil.TempFile(t, "secret", fileContent)
+		c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", "cluster_key_file: "+file+"\nusers: [{authid: joe, role: r, ticket: {file: "+file+"}}]"))
 		if string(c.ClusterKey) != secret || c.Users[0].Ticket != secret {
 			t.Errorf("%q: the cluster's key is %q, joe's ticket %q", fileContent, c.ClusterKey, string(c.Users[0].Ticket))
 		}
@@ -158,7 +159,7 @@ func TestSecretForms(t *testing.T) {
 	}
 	// A binary key is used unchanged.
 	random := "\xff\xfe\x01\x00\x02\x80\x90\r\n\x00\x05\x06\x07\x08\x09\x0a\x0b\xff"
-	if c := mustParse(t, "--cluster-key-file", write(t, "key", random)); string(c.ClusterKey) != random {
+	if c := mustParse(t, "--cluster-key-file", testutil.TempFile(t, "key", random)); string(c.ClusterKey) != random {
 		t.Errorf("%q", c.ClusterKey)
 	}
 }

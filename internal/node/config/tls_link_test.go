@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // nodeCert writes a self-signed certificate and its key to one file.
 func nodeCert(t *testing.T, node string, until time.Time) (file string) {
 	t.Helper()
 	cert, key := certs.New(x509.Certificate{DNSNames: []string{node}, NotAfter: until, IsCA: true, BasicConstraintsValid: true}, nil).PEM()
-	return write(t, node+".pem", cert+key)
+	return testutil.TempFile(t, node+".pem", cert+key)
 }
 
 // A link certificate that peers would reject is rejected at startup.

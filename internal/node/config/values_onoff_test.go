@@ -3,12 +3,14 @@ package config
 import (
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // refused returns the error for a file and flags, or "" if they are valid.
 func refused(t *testing.T, text string, words ...string) string {
 	t.Helper()
-	_, err := parse(append([]string{"--config", write(t, "k.yaml", text)}, words...), testEnv())
+	_, err := parse(append([]string{"--config", testutil.TempFile(t, "k.yaml", text)}, words...), testEnv())
 	if err == nil {
 		return ""
 	}
@@ -45,7 +47,7 @@ func TestAnonymousNegativeWordIsNotARole(t *testing.T) {
 		if c := fromText(t, joe+"anonymous: \""+word+"\"\n"); c.Anonymous != "" {
 			t.Errorf("%q admits anonymous clients as %q", word, c.Anonymous)
 		}
-		if c := mustParse(t, "--config", write(t, "k.yaml", joe), "--anonymous", word); c.Anonymous != "" {
+		if c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", joe), "--anonymous", word); c.Anonymous != "" {
 			t.Errorf("--anonymous %q admits anonymous clients as %q", word, c.Anonymous)
 		}
 	}

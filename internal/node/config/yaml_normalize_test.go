@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf16"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // sample uses every construct of a configuration file. The tests below save it in other forms.
@@ -33,7 +35,7 @@ limits:
 // fromText parses text as a configuration file, and clears the fields that identify the file.
 func fromText(t *testing.T, text string) Config {
 	t.Helper()
-	c := mustParse(t, "--config", write(t, "k.yaml", text))
+	c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", text))
 	c.File, c.Text = "", nil
 	return c
 }
@@ -133,7 +135,7 @@ func TestBooleanWords(t *testing.T) {
 			t.Errorf("%s: %+v", word, r)
 		}
 		word = strings.Trim(word, `"'`)
-		file := write(t, "k.yaml", joe)
+		file := testutil.TempFile(t, "k.yaml", joe)
 		c = mustParse(t, "--config", file, "--anonymous", word, "--bridge="+word, "--longpoll", word, "--gossip", word, "--admin", word, "--insecure="+word, "--realm", "a,strict="+word)
 		if c.Anonymous != "" || c.Bridge != "" || c.LongPoll != LongPollOff || c.Gossip != "" || c.Admin != "" || c.Insecure || c.Realms[0].Strict {
 			t.Errorf("flags, %s: %+v", word, c)
@@ -151,7 +153,7 @@ func TestBooleanWords(t *testing.T) {
 			t.Errorf("%q: %+v", nothing, c)
 		}
 	}
-	if c := mustParse(t, "--config", write(t, "k.yaml", joe), "--anonymous", "", "--bridge="); c.Anonymous != "" || c.Bridge != "" {
+	if c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", joe), "--anonymous", "", "--bridge="); c.Anonymous != "" || c.Bridge != "" {
 		t.Errorf("%+v", c)
 	}
 	// The word names a role if the file has rules for that role.

@@ -8,7 +8,6 @@ import (
 	"crypto/x509/pkix"
 	"log/slog"
 	"net"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -17,6 +16,7 @@ import (
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/node/nodetest"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // renewing is a node whose certificate files a test replaces.
@@ -65,9 +65,7 @@ func (r *renewing) write(cert, key string) {
 
 func (r *renewing) save(path, text string) {
 	r.t.Helper()
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		r.t.Fatal(err)
-	}
+	testutil.WriteFile(r.t, path, text)
 }
 
 // shows checks the name in the certificate that the node presents.

@@ -12,6 +12,7 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 
@@ -335,13 +336,13 @@ func TestMemoryPerSessionInTheDirectory(t *testing.T) {
 	}
 	e := newEventListener(t, false)
 	subscribe(e.d.realms, broker.Key{Topic: topicJoin}) // excludes the cost of tracking users
-	before := heapBytes()
+	before := testutil.LiveHeap()
 	for _, el := range elements {
 		e.d.RemoteAdd(1, el)
 	}
 	e.listen()
 	e.there = nil
-	each := (heapBytes() - before) / n
+	each := (testutil.LiveHeap() - before) / n
 	t.Logf("%d bytes per session, and an element of %d", each, len(elements[n-1]))
 	if each > 120 {
 		t.Errorf("%d bytes per session, want 120 at most", each)
@@ -356,11 +357,4 @@ func (d *Directory) Respond(q *route.Query, complete bool) route.Response {
 	a := p.Return(q)
 	a.Incomplete = !complete
 	return a.Made()
-}
-
-func heapBytes() int64 {
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
 }

@@ -3,9 +3,6 @@
 package worker_test
 
 import (
-	"crypto/hmac"
-	"crypto/sha256"
-	"encoding/base64"
 	"fmt"
 	"regexp"
 	"slices"
@@ -16,6 +13,7 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
 )
@@ -24,11 +22,7 @@ const tokenSecret = "0123456789abcdef0123456789abcdef"
 
 // tokenWith returns a token of a customer that expires after a minute. The further claims override these.
 func tokenWith(user, claims string) string {
-	encode := base64.RawURLEncoding.EncodeToString
-	text := encode([]byte(`{"alg":"HS256"}`)) + "." + encode(fmt.Appendf(nil, `{"iss":"shop","sub":%q,"role":"customer","exp":60,%s}`, user, claims))
-	mac := hmac.New(sha256.New, []byte(tokenSecret))
-	mac.Write([]byte(text))
-	return text + "." + encode(mac.Sum(nil))
+	return certs.Token(tokenSecret, fmt.Sprintf(`{"iss":"shop","sub":%q,"role":"customer","exp":60,%s}`, user, claims))
 }
 
 func customerRole() *route.RoleConfig {

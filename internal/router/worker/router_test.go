@@ -13,6 +13,7 @@ import (
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/testing/routertest"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -346,7 +347,7 @@ func TestMemoryPerIdleSession(t *testing.T) {
 	const n = 50_000
 	b := routertest.NewBench(t, 1)
 	hello, sub := []byte(`[1,"r",{"roles":{"subscriber":{}}}]`), []byte(`[32,1,{},"a.b"]`)
-	before := heap()
+	before := testutil.LiveHeap()
 	for c := worker.Conn(1); c <= n; c++ {
 		b.Step(worker.Input{Kind: worker.InOpened, Conn: c, Serializer: wamp.MsgPack - 1})
 		b.FeedMessage(c, hello)
@@ -356,19 +357,12 @@ func TestMemoryPerIdleSession(t *testing.T) {
 		b.Worker.Step(&worker.Input{Kind: worker.InTick, Now: b.Worker.NextTimer()}, nil)
 	}
 	b.Worker.DropTimers()
-	each := (heap() - before) / n
+	each := (testutil.LiveHeap() - before) / n
 	t.Logf("%d bytes per session", each)
 	if each > 300 {
 		t.Errorf("%d bytes per session, want 300 at most", each)
 	}
 	runtime.KeepAlive(b)
-}
-
-func heap() int64 {
-	runtime.GC()
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc)
 }
 
 // A frame states its number of payload values, so trailing bytes after an empty payload are

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/testing/testutil"
 )
 
 func open(t *testing.T, dir, name string) *Dir {
@@ -102,9 +103,7 @@ func TestDamagedIdentityFile(t *testing.T) {
 		"kleeblatt life 1\nname a\nepoch -1\n", "kleeblatt life 1\nname a\nepoch 1", "kleeblatt life 1\nname a\nepoch 1\n\n", strings.Repeat("x", maxIdentityFileBytes+1)} {
 		dir := t.TempDir()
 		path := filepath.Join(dir, identityFile)
-		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, path, text)
 		if name := StoredNodeName(dir); name != "" || Check(dir, "a") != nil {
 			t.Errorf("%q: stored name %q, check: %v", text, name, Check(dir, "a"))
 		}

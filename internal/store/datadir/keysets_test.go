@@ -4,6 +4,8 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 var loginKeys = KeySetID{Issuer: "https://login.example", URL: "https://login.example/keys"}
@@ -44,9 +46,7 @@ func TestKeySetFile(t *testing.T) {
 		if got, err := d.KeySet(other); got != nil || err != nil {
 			t.Errorf("%v: %q, %v", other, got, err)
 		}
-		if err := os.WriteFile(filepath.Join(dir, other.fileName()), []byte(savedKeySet), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, filepath.Join(dir, other.fileName()), savedKeySet)
 		if got, err := d.KeySet(other); got != nil || err == nil {
 			t.Errorf("a copy of the file under the name of %v: %q, %v", other, got, err)
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // Peer addresses survive a restart. A damaged file is reported, and can be replaced.
@@ -30,9 +32,7 @@ func TestPeers(t *testing.T) {
 	}
 	for _, broken := range []string{"", "kleeblatt peers 1", "kleeblatt peers 2\n", "kleeblatt peers 1\n10.0.0.1:7946", "kleeblatt peers 1\nhost:1\n",
 		"kleeblatt peers 1\n\n", peersHeader + "\n" + strings.Repeat("1.1.1.1:1\n", maxPeers+1), strings.Repeat("x", maxPeersFileBytes+1)} {
-		if err := os.WriteFile(filepath.Join(dir, peersFile), []byte(broken), 0o600); err != nil {
-			t.Fatal(err)
-		}
+		testutil.WriteFile(t, filepath.Join(dir, peersFile), broken)
 		if got, err := d.Peers(); err == nil || got != nil || !strings.Contains(err.Error(), peersFile) {
 			t.Errorf("%.40q: %v, %v", broken, got, err)
 		}
@@ -75,9 +75,7 @@ func TestMemberDetails(t *testing.T) {
 	if got, err := d.MemberDetails(); string(got) != "[]" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
-	if err := os.WriteFile(filepath.Join(d.path, membersFile), []byte("kleeblatt members 2\n[]\n"), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, filepath.Join(d.path, membersFile), "kleeblatt members 2\n[]\n")
 	if got, err := d.MemberDetails(); got != nil || err == nil {
 		t.Errorf("a later format: %q, %v", got, err)
 	}

@@ -3,7 +3,6 @@ package pertopic
 import (
 	"fmt"
 	"math/rand/v2"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -15,6 +14,7 @@ import (
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/store/roll"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -236,19 +236,12 @@ func publication(dst []byte, topic string, id uint64, payload []byte) []byte {
 	return wire.AppendFrame(dst, &f)
 }
 
-func heapBytes() int {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.ReadMemStats(&m)
-	return int(m.HeapAlloc)
-}
-
 func TestHundredThousandRooms(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	const rooms, budget = 100_000, 56 << 20
-	before := heapBytes()
+	before := int(testutil.LiveHeap())
 	a, b := newPair(budget)
 	payload, frame := []byte(`["`+strings.Repeat("x", 80)+`"]`), []byte(nil)
 	for i := range rooms + 60_000 { // every room has an event, and 1,200 are full
@@ -259,7 +252,7 @@ func TestHundredThousandRooms(t *testing.T) {
 		frame = publication(frame[:0], fmt.Sprint("app.room.", room), uint64(i+1), payload)
 		a.Record(string(frame), 0, false)
 	}
-	s, heap := a.Stats(), heapBytes()-before
+	s, heap := a.Stats(), int(testutil.LiveHeap())-before
 	t.Logf("%+v take %d bytes of heap, %.2f of the accounted size", s, heap, float64(heap)/float64(s.Bytes))
 	if s.Topics != rooms || s.Evicted == 0 || s.Bytes > budget || heap > budget || heap < budget/2 {
 		t.Errorf("%+v take %d bytes of heap, with a budget of %d", s, heap, budget)

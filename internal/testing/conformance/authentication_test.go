@@ -10,13 +10,12 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // proofRealm is the realm of the authentication tests. It admits some configured users, and the
@@ -37,12 +36,7 @@ const (
 
 // configFile writes text to a temporary file and returns its path.
 func configFile(t *testing.T, text string) string {
-	t.Helper()
-	file := filepath.Join(t.TempDir(), "k.yaml")
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return file
+	return testutil.TempFile(t, "k.yaml", text)
 }
 
 func chance() uint64 {

@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // results is the output of "go test -json" for this package and those in alsoHere. If it is set,
@@ -224,9 +226,7 @@ func TestOutcomes(t *testing.T) {
 	for _, test := range []string{"TestOne/one_node", "TestOne", "TestBoth/three_nodes", "TestBoth", "TestWithin/killed/three_nodes", "TestWithin/killed", "TestWithin"} {
 		fmt.Fprintf(&text, `{"Action":"pass","Package":"x/a","Test":%q}`+"\n", test)
 	}
-	if err := os.WriteFile(file, []byte(text.String()), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	testutil.WriteFile(t, file, text.String())
 	want := map[string]outcome{"a.TestOne": {passed: true}, "a.TestBoth": {passed: true, three: true}, "a.TestWithin": {passed: true, three: true}}
 	if got := outcomes(t, file); !maps.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)

@@ -4,9 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"maps"
@@ -235,13 +232,4 @@ func WithLogDir(parent, pattern string, f func(dir string) error) error {
 func Rotate(addresses []string, first int) []string {
 	first %= max(1, len(addresses))
 	return slices.Concat(addresses[first:], addresses[:first])
-}
-
-// Token returns a JSON Web Token with these claims, signed with HS256.
-func Token(secret, claims string) string {
-	encode := base64.RawURLEncoding.EncodeToString
-	signed := encode([]byte(`{"alg":"HS256","typ":"JWT"}`)) + "." + encode([]byte(claims))
-	mac := hmac.New(sha256.New, []byte(secret))
-	mac.Write([]byte(signed))
-	return signed + "." + encode(mac.Sum(nil))
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/testbed"
 )
 
@@ -76,5 +77,5 @@ func (l *clusterLauncher) reservePorts(nodes int) int {
 // newToken returns a JSON Web Token that the nodes accept. No two tokens are equal.
 func newToken(user string, lifetime time.Duration) string {
 	claims := fmt.Sprintf(`{"iss":"suite","aud":"suite","sub":%q,"exp":%d,"jti":"%d"}`, user, time.Now().Add(lifetime).Unix(), rand.Uint64())
-	return testbed.Token(tokenSecret, claims)
+	return certs.Token(tokenSecret, claims)
 }
