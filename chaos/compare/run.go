@@ -264,27 +264,21 @@ func (r *run) start(ctx context.Context, s *systems.System, nodes, processors in
 
 // startIn starts a program and waits until await returns. The cluster is never nil.
 func (r *run) startIn(ctx context.Context, at systems.Net, s *systems.System, nodes int, await func(context.Context, *systems.Cluster) error) (*systems.Cluster, error) {
-	if s.FirstPort = r.Port; s.Program == "kleeblatt" && r.Program != "" {
-		s.Program = r.Program
+	if s.Program == "kleeblatt" {
+		s.Program = cmp.Or(r.Program, s.Program)
 	}
-	if err := s.Find(); err != nil {
-		return &systems.Cluster{}, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, startTime*time.Duration(1+nodes/startNodes))
-	defer cancel()
 	dir, err := os.MkdirTemp(r.home, "")
 	if err != nil {
 		return &systems.Cluster{}, err
 	}
-	c, err := systems.StartIn(at, s, nodes, dir)
-	if err == nil {
-		err = await(ctx, c)
-	}
+	c, err := testbed.Start(ctx, testbed.Config{
+		System: s, Nodes: nodes, Dir: dir, Net: at, FirstPort: r.Port, Await: await, Timeout: startTime * time.Duration(1+nodes/startNodes),
+	})
 	if err != nil {
 		log, _ := os.ReadFile(filepath.Join(dir, s.Name+"-0", "log"))
-		err = fmt.Errorf("%s failed to start: %w\n%s", s.Name, err, log[max(0, len(log)-logBytes):])
+		return &systems.Cluster{}, fmt.Errorf("%s failed to start: %w\n%s", s.Name, err, log[max(0, len(log)-logBytes):])
 	}
-	return c, err
+	return c, nil
 }
 
 // measure runs a row's load against a program and records the result. It returns an error only if ctx has ended: a failed

@@ -49,32 +49,15 @@ type Price struct {
 	Instructions int
 }
 
-// valgrindNet is a loopback network that runs its node under callgrind.
-type valgrindNet struct {
-	systems.Net
-	dir string
-}
-
-// Start runs cmd under valgrind, in the same process.
-func (u valgrindNet) Start(_ int, cmd *exec.Cmd) error {
-	if err := wrapInCallgrind(cmd, filepath.Join(u.dir, "node0")); err != nil {
-		return err
-	}
-	return cmd.Start()
-}
-
 // wrapInCallgrind rewrites cmd to run under callgrind. The program then runs 50
 // times slower, so time-driven work would dominate the count. It therefore
 // disables preemption signals and garbage collection.
-func wrapInCallgrind(cmd *exec.Cmd, profile string) error {
-	path, err := exec.LookPath("valgrind")
-	if err != nil {
-		return errors.New("counting instructions needs valgrind (apt install valgrind)")
-	}
-	cmd.Args = append([]string{path, "--tool=callgrind", "--callgrind-out-file=" + profile}, cmd.Args...)
-	cmd.Path, cmd.Err = path, nil
+func wrapInCallgrind(cmd *exec.Cmd, profile string) {
+	cmd.Args = append([]string{"valgrind", "--tool=callgrind", "--callgrind-out-file=" + profile}, cmd.Args...)
 	cmd.Env = append(os.Environ(), "GODEBUG=asyncpreemptoff=1", "GOMAXPROCS=1", "GOGC=off")
-	return nil
+	if cmd.Path, cmd.Err = exec.LookPath("valgrind"); cmd.Err != nil {
+		cmd.Err = errors.New("counting instructions needs valgrind (apt install valgrind)")
+	}
 }
 
 // Run measures the selected flows one at a time.
@@ -115,20 +98,16 @@ func Run(ctx context.Context, o Options) (prices []Price, err error) {
 // count runs the flow on a new node. It returns the instructions per message
 // and the path of the profile.
 func (f *flow) count(ctx context.Context, dir string) (n int, profile string, err error) {
-	s, err := testbed.Find("single", "")
+	s, err := systems.Load("single")
 	if err != nil {
 		return 0, "", err
 	}
-	c, err := systems.StartIn(valgrindNet{systems.Pinned(""), dir}, s, 1, dir)
+	network := testbed.Editing(systems.Pinned(""), func(_ int, cmd *exec.Cmd) { wrapInCallgrind(cmd, filepath.Join(dir, "node0")) })
+	c, err := testbed.Start(ctx, testbed.Config{System: s, Nodes: 1, Dir: dir, Net: network, Await: scenario.Complete, Timeout: startTime})
 	if err != nil {
 		return 0, "", err
 	}
 	defer c.Stop()
-	starting, started := context.WithTimeout(ctx, startTime)
-	defer started()
-	if err := scenario.Complete(starting, c); err != nil {
-		return 0, "", err
-	}
 	p, err := f.connect(ctx, c.URLs[0])
 	defer p.leave()
 	defer context.AfterFunc(ctx, p.leave)()
@@ -167,9 +146,7 @@ func (f *flow) countBenchmark(ctx context.Context, dir string) (n int, profile s
 	for i := range totals {
 		profile = filepath.Join(dir, fmt.Sprintf("benchmark%d", i))
 		cmd := exec.CommandContext(ctx, program, "-test.run", "^$", "-test.bench", f.benchmark, "-test.benchtime", fmt.Sprintf("%dx", (i+1)*counted))
-		if err := wrapInCallgrind(cmd, profile); err != nil {
-			return 0, "", err
-		}
+		wrapInCallgrind(cmd, profile)
 		if err := child.Run(cmd); err != nil {
 			return 0, "", err
 		}

@@ -81,7 +81,9 @@ func Start(ctx context.Context, cfg Config) (*systems.Cluster, error) {
 		return nil, err
 	}
 	s.FirstPort = cfg.FirstPort
-	s.Files = map[string]string{}
+	if s.Files == nil {
+		s.Files = map[string]string{}
+	}
 	maps.Copy(s.Files, cfg.Files)
 	if cfg.Settings != "" {
 		s.Files[SettingsFile] = cfg.Settings
