@@ -50,8 +50,9 @@ SLIM        := -tags slim,nethttpomithttp2
 
 # Build, test and vet share the build cache only if they use the same flags. Otherwise each recompiles the standard library.
 # GOGC=400 gives the compiler more memory, because by default it spends a quarter of its time on garbage collection.
+# Leaving out the debug information saves another third. To use a debugger, run go build without make.
 export CGO_ENABLED := 0
-export GOFLAGS     := $(GOFLAGS) -trimpath '-toolexec=env GOGC=400'
+export GOFLAGS     := $(GOFLAGS) -trimpath -gcflags=all=-dwarf=false '-toolexec=env GOGC=400'
 
 .PHONY: platforms sync-bench line-bench stream-bench build run example example-stream example-fleet example-board board-test-postgres test check lint race fuzz bench bench-python compare compare-results price docs conformance table processes partition-test continue-test crossbar-test fleet-test sim evaluate evaluate-full evaluate-jetstream jetstream-results results long slim image release ci clean help
 
