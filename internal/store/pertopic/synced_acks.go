@@ -32,6 +32,7 @@ type syncWait struct {
 	sentTo         []*replica // the peers for which the change was queued, and that have not declined it
 	declinedBy     []*replica // the peers that have declined it since the last try
 	sentToArray    [replicaCount]*replica
+	isOverdue      bool // nextTryAt has passed at least once
 	hasEnded       bool
 
 	workerTicket
@@ -227,7 +228,8 @@ func (h *Histories) mayConfirmSoon(k *replica) bool {
 func (h *Histories) mayConfirm(k *replica) bool { return h.isReachable(k) && !k.lacksOption() }
 
 // reviewWait sends a change to further peers until enough nodes can be expected to confirm it. Once w.nextTryAt has passed, it
-// expects nothing of the nodes that have the change already.
+// expects nothing of the nodes that have the change already. That also holds in the review after a refusal, or the same peer
+// would be chosen and refuse at every try.
 func (h *Histories) reviewWait(w *syncWait) {
 	t, now := w.topic, h.host.Now()
 	switch {
@@ -250,17 +252,17 @@ func (h *Histories) reviewWait(w *syncWait) {
 		first = cmp.Or(first, k)
 		return t.disks == 1 || !first.sharesZoneWith(k)
 	}
-	isOverdue := now >= w.nextTryAt
-	if isOverdue {
+	isExpected := func(k *replica) bool { return !w.isOverdue && h.mayConfirmSoon(k) && suffices(k) }
+	if now >= w.nextTryAt {
+		w.isOverdue = true
 		w.nextTryAt = now + fallbackReplicaDelay
 		w.declinedBy = nil
 		w.sentTo = slices.DeleteFunc(w.sentTo, func(k *replica) bool { return k.isGone })
-	} else if h.mayConfirmSoon(h.localReplica) && suffices(h.localReplica) ||
-		slices.ContainsFunc(w.sentTo, func(k *replica) bool { return h.mayConfirmSoon(k) && suffices(k) }) {
+	} else if isExpected(h.localReplica) || slices.ContainsFunc(w.sentTo, isExpected) {
 		return
 	}
 	for {
-		k := h.nextPeerFor(w, first, isOverdue)
+		k := h.nextPeerFor(w, first, w.isOverdue)
 		if k == nil {
 			return
 		}

@@ -273,6 +273,24 @@ func TestRetryNeedsTwoFreshConfirmations(t *testing.T) {
 }
 
 // A full disk commits deletions, so the retry must stay on it until the original fits.
+func TestOverdueEventGoesPastAPeerThatDeclinesIt(t *testing.T) {
+	for full := range 2 { // one of the two other nodes has the higher rank
+		w := newDiskWorld(t).with("a", "b", "c", "d")
+		replicas, others := w.placeRoom()
+		w.fill(others[full])
+		w.join(others[full], 0, tenant).begin(plainRoom, "finds the disk full", nil)
+		w.Advance(2 * time.Second)
+
+		w.fill(replicas[1])
+		p := w.begin(replicas[0], "event") // the replica accepts it, and never commits it
+		for range 10 {                     // its prompt refusals of later events make it look responsive
+			w.Advance(100 * time.Millisecond)
+			w.begin(replicas[0], "later")
+		}
+		w.expectPublished(p, 0)
+	}
+}
+
 func TestOriginalReplacesAnAcknowledgedRetryOnAFullDisk(t *testing.T) {
 	w := newDiskWorld(t)
 	isFull := false
