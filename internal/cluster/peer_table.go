@@ -146,12 +146,13 @@ func (c *Cluster) addressReused(m *Member) bool {
 // Forget stops counting an unreachable peer as partitioned, removes it from the roll, and gives up its address. It reports
 // whether it did any of these. If the peer returns, it joins as usual.
 func (c *Cluster) Forget(name string) bool {
-	released := c.roll().ForgetNode(name, topicHistoriesHost{c}.WallMillis())
-	released = c.forgetAddress(name) || released
-	m := c.Member(name)
-	if m == nil || !m.isPartitioned || m.isAlive {
-		return released
+	wasKnown := c.forgetAddress(name) || c.roll().AwaitsNode(name)
+	if m := c.Member(name); m != nil && m.isPartitioned && !m.isAlive {
+		m.setPartitioned(false)
+		wasKnown = true
 	}
-	m.setPartitioned(false)
-	return true
+	if wasKnown { // a refused command must not hide the events of an incarnation that this node has not heard of
+		c.roll().ForgetNode(name, topicHistoriesHost{c}.WallMillis())
+	}
+	return wasKnown
 }

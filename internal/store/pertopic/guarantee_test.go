@@ -244,6 +244,33 @@ func TestClusterThatReturnsWithFewerDisksNeedsForget(t *testing.T) {
 	w.expectWhole("0")
 }
 
+func TestForgetCoversAnIncarnationThatOnlyAnAbsentDiskKnows(t *testing.T) {
+	w := newDurableWorld(t, five, "a", "b", "c")
+	a, b := w.live[0], w.live[1]
+	w.say(a, "0")
+	w.cutOff(a)
+	c := w.live[2]
+	w.stop(c)
+	w.stop(b)
+	b = w.start("b") // so a learns of the handover of c from a disk, but never of its goodbye
+	w.SetMember(a, c, false)
+	w.heal(a)
+
+	w.cutOff(a)
+	w.live = []*simtest.Node{b}
+	c = w.start("c")
+	w.Advance(time.Minute)
+	w.kill(b)
+	w.kill(c)
+	w.live = []*simtest.Node{a}
+	w.heal(a)
+
+	w.forget(a, "c")
+	w.start("b")
+	w.Advance(time.Minute)
+	w.expectWhole("0")
+}
+
 func TestCrashedNodeWithAStoreIsMissedUntilItsNameReturns(t *testing.T) {
 	w := newDurableWorld(t, five, "a", "b", "c")
 	w.say(w.live[0], "0")

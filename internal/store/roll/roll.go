@@ -98,19 +98,32 @@ func (r *Roll) KnowsOtherNodes() bool {
 	return slices.ContainsFunc(r.entries, func(e entry) bool { return e.name != r.config.Name && !e.countsAsEmpty() })
 }
 
-// ForgetNode marks an absent node as having no events, so that reads no longer wait for it. It reports whether the node was
-// on the roll and absent.
-//
-// This node's entry may be outdated, for example if it comes from an old disk. Incarnations are numbered by their start
-// time, so an epoch of wallMillis also overrides the later entries that other absent nodes may bring back.
-func (r *Roll) ForgetNode(name string, wallMillis int64) bool {
+// AwaitsNode reports whether a node is absent and may have events.
+func (r *Roll) AwaitsNode(name string) bool {
 	e := r.entryByName(name)
-	if p, _ := r.host.Peer(name); e == nil || e.countsAsEmpty() || name == r.config.Name || p.Alive || p.Routed() {
-		return false
+	return e != nil && !e.countsAsEmpty() && r.isAbsent(name)
+}
+
+func (r *Roll) isAbsent(name string) bool {
+	p, _ := r.host.Peer(name)
+	return name != r.config.Name && !p.Alive && !p.Routed()
+}
+
+// ForgetNode marks an absent node as having no events, so that reads no longer wait for it.
+//
+// This node's entry may be outdated or missing, for example if it comes from an old disk. Incarnations are numbered by their
+// start time, so an epoch of wallMillis also overrides the later entries that other absent nodes may bring back.
+func (r *Roll) ForgetNode(name string, wallMillis int64) {
+	if r.IsEmpty() || !r.isAbsent(name) {
+		return
+	}
+	e := entry{name: name, status: status{state: holdsNoEvents, hasDisk: r.localNode.HasDisk}}
+	if known := r.entryByName(name); known != nil {
+		e = *known
 	}
 	e.epoch = max(e.epoch, uint64(max(wallMillis, 0)))
-	r.setState(e, holdsNoEvents)
-	return true
+	r.setState(&e, max(e.state, holdsNoEvents))
+	r.putEntry(e)
 }
 
 // MarkPeerDead marks a peer as dead. The caller uses it if it knows that the peer's process has ended, although the peer's

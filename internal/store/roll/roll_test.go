@@ -171,16 +171,18 @@ func holding(name string, epoch uint64) entry {
 }
 
 func TestForgetOverridesALaterEntryThatAnotherNodeBringsBack(t *testing.T) {
-	n := newNode("a")
-	n.MergeStored(encode(holding("gone", 1000)))
-	if !n.ForgetNode("gone", 3000) {
-		t.Fatal("the node is not forgotten")
-	}
-	if n.Merge(encode(holding("gone", 2000))); !n.entryByName("gone").countsAsEmpty() {
-		t.Error("an incarnation from before the forget is awaited")
-	}
-	if n.Merge(encode(holding("gone", 4000))); n.entryByName("gone").countsAsEmpty() {
-		t.Error("an incarnation from after the forget is not awaited")
+	left := holding("gone", 1000)
+	left.state = handedOver
+	for name, stored := range map[string]entry{"awaited": holding("gone", 1000), "handed over": left, "unlisted": holding("other", 1000)} {
+		n := newNode("a")
+		n.MergeStored(encode(stored))
+		n.ForgetNode("gone", 3000)
+		if n.Merge(encode(holding("gone", 2000))); n.AwaitsNode("gone") {
+			t.Errorf("%s: an incarnation from before the forget is awaited", name)
+		}
+		if n.Merge(encode(holding("gone", 4000))); !n.AwaitsNode("gone") {
+			t.Errorf("%s: an incarnation from after the forget is not awaited", name)
+		}
 	}
 }
 
