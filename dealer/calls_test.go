@@ -428,7 +428,7 @@ func BenchmarkIndexMatch(b *testing.B) {
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
 				if x.Match(procedures[i%len(procedures)]).Pick(0, nil) == nil {
-					b.Fatal("nobody")
+					b.Fatal("Pick returned no callee")
 				}
 			}
 		})

@@ -84,7 +84,7 @@ func TestPBR05OneRegistration(t *testing.T) {
 		x := register(nil, wamp.Exact, rapid.SliceOf(uri).Draw(t, "exact")...)
 		x = register(x, wamp.Prefix, rapid.SliceOf(uri).Draw(t, "prefix")...)
 		if r := x.Match([]byte("a.b.c")); r != nil && r.Pick(0, nil) == nil {
-			t.Fatal("matched, and nobody to call")
+			t.Fatal("a matching registration has no callee")
 		}
 	})
 }
@@ -222,7 +222,7 @@ func FuzzMatch(f *testing.F) {
 			}
 		}
 		if r != nil && r.Pick(0, nil) == nil {
-			t.Fatal("nobody to call")
+			t.Fatal("a matching registration has no callee")
 		}
 	})
 }

@@ -143,13 +143,13 @@ func TestPickAllocatesNothing(t *testing.T) {
 	if n := testing.AllocsPerRun(1000, func() {
 		r := x.Match(procedure)
 		if r.Pick(7, nil) == nil || r.Pick(7, func(c *Callee) bool { return c.Session != busy }) == nil {
-			t.Fatal("nobody")
+			t.Fatal("Pick returned no callee")
 		}
 	}); n != 0 {
 		t.Fatalf("%v allocations", n)
 	}
 	if (*Registration)(nil).Pick(0, nil) != nil || (*Registration)(nil).Callee(0, 1) != nil {
-		t.Fatal("no registration calls nobody")
+		t.Fatal("a nil registration returned a callee")
 	}
 }
 

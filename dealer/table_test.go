@@ -98,7 +98,7 @@ func TestIdsAreNeverUsedAgain(t *testing.T) {
 	}
 	for _, id := range []uint64{0, 1, 5 << 32, math.MaxUint64, 1<<32 | 1<<31} {
 		if s.byID(id) != nil {
-			t.Fatalf("%x is nobody's id", id)
+			t.Fatalf("found an entry for the unused id %x", id)
 		}
 	}
 }

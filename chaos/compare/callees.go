@@ -14,7 +14,7 @@ import (
 )
 
 // idleCallees starts a node with n sessions that have not registered yet.
-func (t *trial) idleCallees(ctx context.Context, n int) (contestant, []*client.BareSession, error) {
+func (t *trial) idleCallees(ctx context.Context, n int) (startedProgram, []*client.BareSession, error) {
 	c, err := t.launch(ctx, setup{})
 	if err != nil {
 		return c, nil, err
@@ -49,7 +49,7 @@ func registerAll(callees []*client.BareSession) error {
 }
 
 // awaitUnregistered waits until the first node has no registration.
-func (c contestant) awaitUnregistered(ctx context.Context) error {
+func (c startedProgram) awaitUnregistered(ctx context.Context) error {
 	return testbed.AwaitMetric(ctx, c.Cluster, 0, "kleeblatt_registrations", func(n float64) bool { return n == 0 })
 }
 

@@ -70,7 +70,7 @@ func TestRouter(t *testing.T) {
 	}
 }
 
-// TestReceivers: where a load is to cross nodes, nobody receives where it is sent.
+// In a cross-node row, no receiver connects to the sender's node, unless there is only one node.
 func TestReceivers(t *testing.T) {
 	three := []string{"a", "b", "c"}
 	for _, c := range []struct {
@@ -84,8 +84,7 @@ func TestReceivers(t *testing.T) {
 	}
 }
 
-// TestWays: where the generator goes by another way, the router has a port for it, over TLS with a
-// certificate.
+// The router must listen on every transport that a row uses, with a certificate for TLS.
 func TestWays(t *testing.T) {
 	for _, p := range againstMsgPack.programs {
 		s, err := systems.Load(p.system)
@@ -116,10 +115,10 @@ func TestWays(t *testing.T) {
 		t.Fatal(err)
 	}
 	usual := c.URLs[0]
-	if got := (contestant{c, &program{}}).url(); got != usual {
+	if got := (startedProgram{c, &program{}}).url(); got != usual {
 		t.Error(got)
 	}
-	if got := (contestant{c, &program{url: "rs://{host}:{port}"}}).url(); "ws"+strings.TrimPrefix(got, "rs")+"/ws" != usual {
+	if got := (startedProgram{c, &program{url: "rs://{host}:{port}"}}).url(); "ws"+strings.TrimPrefix(got, "rs")+"/ws" != usual {
 		t.Errorf("RawSocket at %s, WebSocket at %s", got, usual)
 	}
 }

@@ -104,7 +104,7 @@ func (t *trial) loadServer(ctx context.Context, s *systems.System, protocol stri
 	if err != nil {
 		return nil, err
 	}
-	server := contestant{Cluster: cluster}.process(0)
+	server := startedProgram{Cluster: cluster}.process(0)
 	emptyBytes, err := server.memory(procfs.ResidentMemory)
 	if err != nil {
 		return nil, err

@@ -45,7 +45,7 @@ func busiestLoop(variant string, l load, linkTLS bool) experiment {
 }
 
 // busyTimes returns the busy seconds of each loop of each node.
-func (c contestant) busyTimes(ctx context.Context) (nodes [][]float64, err error) {
+func (c startedProgram) busyTimes(ctx context.Context) (nodes [][]float64, err error) {
 	nodes = make([][]float64, len(c.URLs))
 	for i := range nodes {
 		if nodes[i], err = testbed.Series(ctx, c.Cluster, i, "kleeblatt_loop_busy_seconds_total"); err != nil {

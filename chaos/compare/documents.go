@@ -51,14 +51,14 @@ func documents(what string, rows int, to wamp.Serializer) experiment {
 	return experiment{figures: []figure{{what: what + ", relative to the null router"}}, measure: measure}
 }
 
-func (t *trial) launchNull(ctx context.Context) (contestant, error) {
+func (t *trial) launchNull(ctx context.Context) (startedProgram, error) {
 	s, err := systems.Load(nullSystem)
 	if err != nil {
-		return contestant{}, err
+		return startedProgram{}, err
 	}
 	c, err := t.start(ctx, s, 1, 1)
 	t.own(c)
-	return contestant{c, &program{system: nullSystem}}, err
+	return startedProgram{c, &program{system: nullSystem}}, err
 }
 
 // batches are the pairs of one router, and the cost of their events so far.
@@ -69,7 +69,7 @@ type batches struct {
 	cpu     time.Duration
 }
 
-func openBatches(ctx context.Context, c contestant, rows int, from, to wamp.Serializer) (*batches, error) {
+func openBatches(ctx context.Context, c startedProgram, rows int, from, to wamp.Serializer) (*batches, error) {
 	b := &batches{router: c.process(0)}
 	for i := range documentPairs {
 		s, err := c.openStream(ctx, fmt.Sprint("compare.rows.t", i), rows, from, to)

@@ -24,7 +24,7 @@ func runRounds(ctx context.Context, dir, commit string, e experiment) (string, e
 	return out.String(), err
 }
 
-// TestFailedRoundFailsTheRun: a round that fails, or yields no number, gives no value and is recorded as an error.
+// A round that fails or returns NaN has no value and is recorded as an error.
 func TestFailedRoundFailsTheRun(t *testing.T) {
 	e := experiment{figures: []figure{{"row", " ms"}}, measure: func(t *trial, _ context.Context) ([]float64, error) {
 		return []float64{[]float64{1, 2, math.NaN()}[t.round-1]}, []error{errors.New("an event was lost"), nil, nil}[t.round-1]

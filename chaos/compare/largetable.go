@@ -20,14 +20,14 @@ const (
 )
 
 // fillTable subscribes clients at a node to n distinct topics.
-func (c contestant) fillTable(ctx context.Context, node, n int) error {
+func (c startedProgram) fillTable(ctx context.Context, node, n int) error {
 	at, err := c.clientsAt(node, wamp.MsgPack, false)
 	if err != nil {
 		return err
 	}
 	_, err = at.openMany(ctx, (n+perHolder-1)/perHolder, func(i int, b *client.BareSession) error {
 		first := i * perHolder
-		return hold(b, min(perHolder, n-first), func(k int) (string, wamp.Match) { return fmt.Sprint("compare.topic.", first+k), wamp.Exact })
+		return subscribePipelined(b, min(perHolder, n-first), func(k int) (string, wamp.Match) { return fmt.Sprint("compare.topic.", first+k), wamp.Exact })
 	})
 	return err
 }

@@ -24,7 +24,7 @@ type load struct {
 	Duration                             time.Duration // 0: that of the run's options
 	Rooms                                *rooms.Config // if set, the other fields are unused
 
-	// Set by contestant.aim.
+	// Set by startedProgram.aim.
 	URLs, ReceiverURLs []string
 	Realm              string
 	CA                 string // the certificate file; "": no TLS
@@ -64,7 +64,7 @@ func (l load) ofJSON(rows int) load {
 }
 
 // aim returns a row's load, directed at this program. Addresses that the row has set are kept.
-func (c contestant) aim(w *row) load {
+func (c startedProgram) aim(w *row) load {
 	l := w.load
 	l.Realm, l.PIDs = c.System.Realm, c.PIDs()
 	if l.URLs == nil {

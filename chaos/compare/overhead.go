@@ -23,9 +23,9 @@ const (
 	idleSettle = 10 * time.Second
 	// visitors is the number of clients that connect, subscribe and leave concurrently.
 	visitors = 256
-	// subscribed is how many subscriptions of a client are in flight, and perHolder how many one client has in the end.
-	subscribed = 256
-	perHolder  = 50_000
+	// subscribeWindow is the number of SUBSCRIBE requests in flight per client, and perHolder its final subscription count.
+	subscribeWindow = 256
+	perHolder       = 50_000
 
 	tableTopics   = 200_000
 	tablePatterns = 150_000
@@ -60,7 +60,7 @@ func idleSessions(p program, n int) func(*trial, context.Context) ([]float64, er
 			return nil, err
 		}
 		w := row{what: t.what, load: load{Flow: bench.Idle, Sessions: t.scaled(n), Duration: idleSettle}}
-		result, err := t.measure(ctx, t.round, &w, contestant{c, &p})
+		result, err := t.measure(ctx, t.round, &w, startedProgram{c, &p})
 		if err != nil || result.Error != "" {
 			return nil, cmp.Or(err, errLoadFailed)
 		}
@@ -76,7 +76,7 @@ func (t *trial) sessionChurn(ctx context.Context) ([]float64, error) {
 		if err != nil {
 			return nil, err
 		}
-		rate, err := visit(ctx, c.Cluster, 2*t.Duration)
+		rate, err := churnRate(ctx, c.Cluster, 2*t.Duration)
 		if err != nil {
 			return nil, err
 		}
@@ -85,8 +85,8 @@ func (t *trial) sessionChurn(ctx context.Context) ([]float64, error) {
 	return []float64{rates[0] / rates[1]}, nil
 }
 
-// visit is how many sessions came, subscribed to a topic of their own and went, per second of processor time.
-func visit(ctx context.Context, c *systems.Cluster, d time.Duration) (perSecond float64, err error) {
+// churnRate measures how many sessions per CPU second can connect, subscribe to a new topic and disconnect.
+func churnRate(ctx context.Context, c *systems.Cluster, d time.Duration) (perSecond float64, err error) {
 	o, err := opener(c.URLs, c.System.Realm)
 	if err != nil {
 		return 0, err
@@ -110,7 +110,7 @@ func visit(ctx context.Context, c *systems.Cluster, d time.Duration) (perSecond 
 	if err != nil {
 		return 0, err
 	}
-	if err := task.Pause(ctx, time.Second/2); err != nil { // what the other nodes have still to do belongs to it
+	if err := task.Pause(ctx, time.Second/2); err != nil { // include the peers' pending table updates
 		return 0, err
 	}
 	return float64(all.Load()) / (c.CPUs() - cpu).Seconds(), nil
@@ -122,7 +122,7 @@ func (t *trial) joinTime(ctx context.Context) ([]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	holders, err := crowd(ctx, c.Cluster, t.scaled(tableTopics), func(i int) (string, wamp.Match) { return fmt.Sprintf("compare.topic.%d", i), wamp.Exact })
+	holders, err := subscribeMany(ctx, c.Cluster, t.scaled(tableTopics), func(i int) (string, wamp.Match) { return fmt.Sprintf("compare.topic.%d", i), wamp.Exact })
 	defer leave(holders)
 	if err != nil {
 		return nil, err
@@ -149,7 +149,7 @@ func (t *trial) manyPatterns(ctx context.Context) ([]float64, error) {
 	if err != nil {
 		return nil, err
 	}
-	holders, err := crowd(ctx, large.Cluster, t.scaled(tablePatterns), func(i int) (string, wamp.Match) {
+	holders, err := subscribeMany(ctx, large.Cluster, t.scaled(tablePatterns), func(i int) (string, wamp.Match) {
 		if i%2 == 0 {
 			return fmt.Sprintf("compare.pattern.%d.", i), wamp.Prefix
 		}
@@ -169,8 +169,9 @@ func opener(urls []string, realm string) (*client.BareSessionOpener, error) {
 	return client.NewBareSessionOpener(client.Config{URLs: urls, Realm: realm, Serializer: wamp.MsgPack})
 }
 
-// crowd subscribes to n topics, by clients at all nodes in turn, which stay until leave.
-func crowd(ctx context.Context, c *systems.Cluster, n int, topic func(i int) (string, wamp.Match)) (holders []*client.BareSession, err error) {
+// subscribeMany subscribes to n topics through clients that are spread over all nodes. The caller disconnects them with
+// leave.
+func subscribeMany(ctx context.Context, c *systems.Cluster, n int, topic func(i int) (string, wamp.Match)) (holders []*client.BareSession, err error) {
 	o, err := opener(c.URLs, c.System.Realm)
 	for i := 0; i < n && err == nil; i += perHolder {
 		var b *client.BareSession
@@ -178,7 +179,7 @@ func crowd(ctx context.Context, c *systems.Cluster, n int, topic func(i int) (st
 			break
 		}
 		holders = append(holders, b)
-		err = hold(b, min(perHolder, n-i), func(k int) (string, wamp.Match) { return topic(i + k) })
+		err = subscribePipelined(b, min(perHolder, n-i), func(k int) (string, wamp.Match) { return topic(i + k) })
 	}
 	if err == nil {
 		err = scenario.Complete(ctx, c)
@@ -192,22 +193,23 @@ func leave(holders []*client.BareSession) {
 	}
 }
 
-// hold subscribes a session to n topics, subscribed at a time, and waits until all are answered.
-func hold(b *client.BareSession, n int, topic func(i int) (string, wamp.Match)) error {
+// subscribePipelined subscribes a session to n topics, with at most subscribeWindow requests in flight, and waits for
+// all responses.
+func subscribePipelined(b *client.BareSession, n int, topic func(i int) (string, wamp.Match)) error {
 	var m codec.Message
-	for asked, answered := 0, 0; answered < n; {
-		if asked < n && asked-answered < subscribed {
-			uri, match := topic(asked)
+	for sent, confirmed := 0, 0; confirmed < n; {
+		if sent < n && sent-confirmed < subscribeWindow {
+			uri, match := topic(sent)
 			if _, err := bare.Subscribe(b, uri, codec.SubscribeOptions{Match: match}); err != nil {
 				return err
 			}
-			asked++
+			sent++
 			continue
 		}
 		if err := bare.Expect(b, wamp.Subscribed, &m); err != nil {
 			return err
 		}
-		answered++
+		confirmed++
 	}
 	return nil
 }

@@ -25,8 +25,8 @@ func WritePage(page, printed string) (string, error) {
 	return strings.TrimSpace(strings.Join(blocks, "\n\n")) + "\n", nil
 }
 
-// nameOf is what tells a block from others: of a table the names of its first three columns, of a paragraph
-// its first words.
+// nameOf returns the key that identifies a block: the first three column names of a table, or the first words of a
+// paragraph.
 func nameOf(block string) string {
 	first, _, _ := strings.Cut(strings.TrimSpace(block), "\n")
 	if cells := strings.SplitN(first, "|", 5); len(cells) == 5 {

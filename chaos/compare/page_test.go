@@ -13,7 +13,7 @@ import (
 	"kleeblatt/internal/testing/stats"
 )
 
-// TestPageTakesFigures: a run's tables and its summary replace those of the page, and nothing else.
+// WritePage replaces the tables and the summary, and leaves the rest of the page unchanged.
 func TestPageTakesFigures(t *testing.T) {
 	page := "# Title\n\nWords.\n\n| what | a | b | ratio |\n| --- | --- | --- | --- |\n| x | 1 | 2 | 0.50 |\n\nMessages per second of something.\nOld.\n\nMore words.\n"
 	got, err := WritePage(page, "| what | a | b | ratio | c |\n| --- |\n| x | 3 | 4 | 0.75 | 5 |\n\nMessages per second of something.\nNew.\n")

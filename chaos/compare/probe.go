@@ -18,7 +18,7 @@ const probePause = time.Millisecond
 // longestDelay sends events through the first node, one at a time, while f runs. It returns the most CPU time, in
 // milliseconds, that the node used while one event was in flight. With one worker, that is an upper bound of the longest
 // loop iteration, and other load on the machine hardly changes it.
-func (c contestant) longestDelay(ctx context.Context, f func() error) (float64, error) {
+func (c startedProgram) longestDelay(ctx context.Context, f func() error) (float64, error) {
 	probe, err := c.openProbe(ctx)
 	if err != nil {
 		return 0, err
@@ -26,11 +26,11 @@ func (c contestant) longestDelay(ctx context.Context, f func() error) (float64, 
 	return c.process(0).longestDelay(probe, f)
 }
 
-func (c contestant) openProbe(ctx context.Context) (*stream, error) {
+func (c startedProgram) openProbe(ctx context.Context) (*stream, error) {
 	return c.openStream(ctx, "compare.probe", 0, wamp.MsgPack, wamp.MsgPack)
 }
 
-// longestDelay is contestant.longestDelay with a probe that is already open.
+// longestDelay is startedProgram.longestDelay with a probe that is already open.
 func (p process) longestDelay(probe *stream, f func() error) (float64, error) {
 	done := make(chan error, 1)
 	go func() { done <- f() }()

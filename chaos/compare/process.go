@@ -19,7 +19,7 @@ const (
 type process int
 
 // process returns the process of a node. That node and those before it must be running.
-func (c contestant) process(node int) process {
+func (c startedProgram) process(node int) process {
 	if pids := c.PIDs(); node < len(pids) {
 		return process(pids[node])
 	}

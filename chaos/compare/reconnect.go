@@ -81,7 +81,7 @@ func (t *trial) reconnectStorm(ctx context.Context) ([]float64, error) {
 }
 
 // joinAtOnce opens n sessions over TLS at the first node, and returns the time until all have joined or failed.
-func (t *trial) joinAtOnce(ctx context.Context, c contestant, n int) time.Duration {
+func (t *trial) joinAtOnce(ctx context.Context, c startedProgram, n int) time.Duration {
 	dialer, address := tls.Dialer{Config: trust(c.System.Files["cert.pem"])}, c.Fill(0, "{host}:{status}")
 	join := func() error {
 		conn, err := dialer.DialContext(ctx, "tcp", address) // here, because the client's own dial gives up after 10 s

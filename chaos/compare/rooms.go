@@ -166,7 +166,7 @@ func isSustained(values []float64) bool {
 }
 
 // runRoomStep runs all generators at a total rate. Each percentile is the highest among the generators.
-func (t *trial) runRoomStep(ctx context.Context, c contestant, generators []*roomGenerator, rate int) ([]float64, error) {
+func (t *trial) runRoomStep(ctx context.Context, c startedProgram, generators []*roomGenerator, rate int) ([]float64, error) {
 	period := roomPeriods * t.Duration
 	step := rooms.Step{DeliveriesPerSecond: float64(rate) / roomProcesses, Start: time.Now()}
 	step.MeasureFrom = step.Start.Add(roomWarmup)

@@ -24,22 +24,22 @@ import (
 )
 
 const (
-	// warmup is before each measured part.
+	// warmup precedes each measurement.
 	warmup = 400 * time.Millisecond
-	// startTime bounds the start of a program, until it takes clients and a cluster is complete.
+	// startTime is the time limit for a program to accept clients and for its cluster to form.
 	startTime = 30 * time.Second
-	// startNodes is how many nodes may take that long; more have more. Between more of them events are not tried: all pairs of 40 nodes at
-	// once would keep these from coming to rest on one processor.
+	// startNodes is the cluster size up to which startTime applies. Larger clusters get more time and no test events,
+	// because events between all pairs of 40 nodes would keep a single CPU busy.
 	startNodes = 8
-	// logBytes is what is told of the log of a program that does not start.
+	// logBytes is how much of a program's log an error quotes when the program does not start.
 	logBytes = 1000
 )
 
-// Options select what is measured. Rounds, Duration, Rows and Progress are required.
+// Options select the measurements. Rounds, Duration, Rows and Progress are required.
 type Options struct {
 	Rounds   int
 	Duration time.Duration     // measured in each run
-	Rows     *regexp.Regexp    // the rows that are wanted
+	Rows     *regexp.Regexp    // selects the rows
 	Parts    []string          // the names of the parts, or "all" for those of docs/internals/performance.md; nil: node
 	Results  string            // the directory for raw results, from which a later run resumes; "": none
 	Cluster  bool              // adds the part cluster
@@ -52,12 +52,12 @@ type Options struct {
 	Program  string            // path of the kleeblatt to measure; "": the one beside this program, or on PATH
 	Port     int               // the first port to use; 0: derived from the process id
 	Also     []*systems.System // routers beside the null router; nil: none
-	Commit   string            // what was built
+	Commit   string            // the commit of the measured binary
 	Each     func(Result)      // is called after each run; may be nil
 	Progress io.Writer         // receives progress messages
 }
 
-// Result is one run: what a program did with a row's load in one round.
+// Result is the measurement of one program under a row's load in one round.
 type Result struct {
 	Round   int           `json:"round"`
 	What    string        `json:"what"`
@@ -67,7 +67,7 @@ type Result struct {
 	Report  *bench.Report `json:"report,omitempty"`
 	Values  *[]float64    `json:"values,omitempty"` // of an experiment, one for each row; a pointer keeps Result comparable
 	Output  string        `json:"output,omitempty"` // of a benchmark that is a program of its own
-	Error   string        `json:"error,omitempty"`  // why there is no report, or what is wrong with it
+	Error   string        `json:"error,omitempty"`  // why the report is missing or invalid
 }
 
 // run measures one part.
@@ -151,7 +151,7 @@ func (r *run) saveResults() error {
 
 // measure runs the table's rounds that are not recorded yet.
 func (t *table) measure(r *run, ctx context.Context) error {
-	started := map[bool][]contestant{} // by whether clients use TLS
+	started := map[bool][]startedProgram{} // by whether clients use TLS
 	defer func() {
 		for _, c := range slices.Concat(started[false], started[true]) {
 			c.Stop()
@@ -183,7 +183,7 @@ func (t *table) measure(r *run, ctx context.Context) error {
 }
 
 // measureRound runs a row's load against each program, and saves the results.
-func (r *run) measureRound(ctx context.Context, round int, w *row, programs []contestant) error {
+func (r *run) measureRound(ctx context.Context, round int, w *row, programs []startedProgram) error {
 	for _, c := range programs {
 		if c.system == natsSystem && w.load.Flow == bench.Connect { // NATS has no sessions
 			continue
@@ -197,10 +197,10 @@ func (r *run) measureRound(ctx context.Context, round int, w *row, programs []co
 
 // startAll starts the programs of a table. With withTLS, those that support TLS serve their clients over it. The caller
 // stops the returned programs, also after an error.
-func (r *run) startAll(ctx context.Context, t *table, withTLS bool) (running []contestant, err error) {
+func (r *run) startAll(ctx context.Context, t *table, withTLS bool) (running []startedProgram, err error) {
 	start := func(s *systems.System, p program) error {
 		c, err := r.start(ctx, s, p.nodes, p.processors)
-		running = append(running, contestant{c, &p})
+		running = append(running, startedProgram{c, &p})
 		return err
 	}
 	for _, p := range t.programs {
@@ -239,8 +239,8 @@ func (r *run) startAll(ctx context.Context, t *table, withTLS bool) (running []c
 	return running, nil
 }
 
-// contestant is a program that runs.
-type contestant struct {
+// startedProgram is a running program that the table compares.
+type startedProgram struct {
 	*systems.Cluster
 	*program
 }
@@ -253,13 +253,13 @@ func firstCPUs(cpus, threads int) systems.Net {
 	})
 }
 
-// start starts a program on the first processors, and waits until it can be measured.
-func (r *run) start(ctx context.Context, s *systems.System, nodes, processors int) (*systems.Cluster, error) {
+// start starts a program on the first cpus CPUs, and waits until it is ready.
+func (r *run) start(ctx context.Context, s *systems.System, nodes, cpus int) (*systems.Cluster, error) {
 	await := scenario.Complete
 	if strings.HasPrefix(s.URL, "nats:") {
 		await = scenario.Settled
 	}
-	return r.startIn(ctx, firstCPUs(processors, processors), s, nodes, await)
+	return r.startIn(ctx, firstCPUs(cpus, cpus), s, nodes, await)
 }
 
 // startIn starts a program and waits until await returns. The cluster is never nil.
@@ -283,7 +283,7 @@ func (r *run) startIn(ctx context.Context, at systems.Net, s *systems.System, no
 
 // measure runs a row's load against a program and records the result. It returns an error only if ctx has ended: a failed
 // run is a result.
-func (r *run) measure(ctx context.Context, round int, w *row, c contestant) (Result, error) {
+func (r *run) measure(ctx context.Context, round int, w *row, c startedProgram) (Result, error) {
 	report, err := r.generate(ctx, c.aim(w))
 	if ctx.Err() != nil {
 		return Result{}, context.Cause(ctx)

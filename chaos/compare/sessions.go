@@ -15,7 +15,7 @@ const joinConcurrency = 32
 type clients struct{ opener *client.BareSessionOpener }
 
 // clientsAt returns the clients of a node. They use its TLS listener if withTLS is set.
-func (c contestant) clientsAt(node int, s wamp.Serializer, withTLS bool) (clients, error) {
+func (c startedProgram) clientsAt(node int, s wamp.Serializer, withTLS bool) (clients, error) {
 	cfg := client.Config{URLs: []string{c.URLs[node]}, Realm: c.System.Realm, Serializer: s}
 	if withTLS {
 		cfg.URLs[0], cfg.TLS = c.Fill(node, secure), trust(c.System.Files["cert.pem"])
@@ -47,5 +47,5 @@ func (c clients) openMany(ctx context.Context, n int, prepare func(i int, b *cli
 
 // subscribe subscribes a session to one topic.
 func subscribe(b *client.BareSession, topic string) error {
-	return hold(b, 1, func(int) (string, wamp.Match) { return topic, wamp.Exact })
+	return subscribePipelined(b, 1, func(int) (string, wamp.Match) { return topic, wamp.Exact })
 }

@@ -37,7 +37,7 @@ func newStream(publisher, subscriber *client.BareSession, topic string, rows int
 }
 
 // openStream opens a publisher and a subscriber at the first node, with the serializers from and to.
-func (c contestant) openStream(ctx context.Context, topic string, rows int, from, to wamp.Serializer) (*stream, error) {
+func (c startedProgram) openStream(ctx context.Context, topic string, rows int, from, to wamp.Serializer) (*stream, error) {
 	var ends [2]*client.BareSession
 	for i, s := range []wamp.Serializer{from, to} {
 		at, err := c.clientsAt(0, s, false)

@@ -147,7 +147,7 @@ func addCertificate(s *systems.System, certFlag, cert, keyFlag, key string) {
 }
 
 // url is where the generator's senders go.
-func (c contestant) url() string {
+func (c startedProgram) url() string {
 	if c.program.url != "" {
 		return c.Fill(0, c.program.url)
 	}

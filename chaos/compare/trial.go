@@ -52,14 +52,14 @@ type setup struct {
 
 // launch starts nodes without a rate limit or pings, and waits until they are ready. Their links use TCP. They share all CPUs but
 // the generator's, and each has one thread for each worker.
-func (t *trial) launch(ctx context.Context, u setup) (contestant, error) {
+func (t *trial) launch(ctx context.Context, u setup) (startedProgram, error) {
 	nodes, workers, system := cmp.Or(u.nodes, 1), cmp.Or(u.workers, 1), "single"
 	if nodes > 1 {
 		system = "kleeblatt"
 	}
 	s, err := systems.Load(system)
 	if err != nil {
-		return contestant{}, err
+		return startedProgram{}, err
 	}
 	s.Name, s.Files = cmp.Or(u.name, "kleeblatt"), map[string]string{}
 	s.Command = slices.Concat(s.Command, []string{"--limit-rate", "0", "--limit-ping", "0", "--same-host", "tcp", "--workers", fmt.Sprint(workers)}, u.flags)
@@ -81,7 +81,7 @@ func (t *trial) launch(ctx context.Context, u setup) (contestant, error) {
 	}
 	c, err := t.startIn(ctx, firstCPUs(min(workers, runtime.NumCPU()-1), workers), s, nodes, await)
 	t.own(c)
-	return contestant{c, &program{}}, err
+	return startedProgram{c, &program{}}, err
 }
 
 // addLinkCertificates makes the links of a system use mutual TLS.
@@ -97,7 +97,7 @@ func addLinkCertificates(s *systems.System, nodes int) {
 
 // throughput runs a load and returns its messages per CPU second of the router. It fails unless every message arrived
 // exactly once and in order.
-func (t *trial) throughput(ctx context.Context, c contestant, l load) (float64, error) {
+func (t *trial) throughput(ctx context.Context, c startedProgram, l load) (float64, error) {
 	result, err := t.measure(ctx, t.round, &row{what: t.what, load: l, across: true}, c)
 	switch {
 	case err != nil:
@@ -109,7 +109,7 @@ func (t *trial) throughput(ctx context.Context, c contestant, l load) (float64, 
 }
 
 // relative runs a load against two programs, and returns the throughput of the first relative to the second.
-func (t *trial) relative(ctx context.Context, a, b contestant, l load) ([]float64, error) {
+func (t *trial) relative(ctx context.Context, a, b startedProgram, l load) ([]float64, error) {
 	first, err := t.throughput(ctx, a, l)
 	if err != nil {
 		return nil, err

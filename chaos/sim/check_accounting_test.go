@@ -12,7 +12,8 @@ import (
 	"kleeblatt/transport/link"
 )
 
-// TestFramesFindEachFlaw: what a worker must not do with a publication from elsewhere is found out.
+// The frame checker reports a worker that delivers a peer's publication twice, forwards it, or produces the wrong
+// number of events.
 func TestFramesFindEachFlaw(t *testing.T) {
 	good := simnode.Frame{Node: 1, Publication: 7, Owed: 3, Events: 2, Withheld: 1}
 	for _, c := range []struct {
@@ -39,7 +40,7 @@ func TestFramesFindEachFlaw(t *testing.T) {
 	}
 }
 
-// TestLanesFindEachFlaw: a frame that is neither there nor counted, or that is there and counted as lost, is found out.
+// Every frame that a lane has sent must be received, still queued or counted as lost, and only one of these.
 func TestLanesFindEachFlaw(t *testing.T) {
 	for _, c := range []struct {
 		from, to link.LaneStatus
@@ -63,7 +64,7 @@ func frames(events, calls, others uint64) [link.LostKinds]uint64 {
 	return [link.LostKinds]uint64{events, calls, others}
 }
 
-// TestHoldsTooMuch: frames wait half a second for the tables, and a megabyte of them at most.
+// A lane may hold back frames for the tables only within its time and size limits.
 func TestHoldsTooMuch(t *testing.T) {
 	now := int64(time.Minute)
 	for _, c := range []struct {
@@ -83,8 +84,8 @@ func TestHoldsTooMuch(t *testing.T) {
 	}
 }
 
-// TestClientAndNodeStateAreCompared: of a world that went well, a client that believes in more than its node has, and a node that remembers more
-// than its clients wait for, are found out.
+// After a clean run, the checker reports a subscription or registration that only the client has, and pending calls
+// that only the node has.
 func TestClientAndNodeStateAreCompared(t *testing.T) {
 	w := NewWorld(Options{Seed: 3, Nodes: 3, Calm: true, Duration: 30 * time.Second})
 	w.Run()
@@ -109,14 +110,15 @@ func TestClientAndNodeStateAreCompared(t *testing.T) {
 	}
 }
 
-// TestSetsAndSnapshotsAreCompared: a callee that a part has and the snapshot has not is found out, and one that the snapshot alone has.
+// The checker reports a callee that is only in an OR-Set, and one that is only in the routing snapshot.
 func TestSetsAndSnapshotsAreCompared(t *testing.T) {
 	w := NewWorld(Options{Seed: 3, Nodes: 3, Calm: true, Duration: 30 * time.Second})
 	w.Run()
 	p := w.sites[0].process
 	v := p.simNode.View()
 	s := p.simNode.Realm(simRealms[0])
-	if w.tablesChecker.checkRoutesMatchSets(p, newSlotTable(p, &v)); len(w.violations) > 0 || !v.Settled {
+	w.tablesChecker.checkRoutesMatchSets(p, newSlotTable(p, &v))
+	if len(w.violations) > 0 || !v.Settled {
 		t.Fatalf("settled %v, %q", v.Settled, w.violations)
 	}
 	callee := func(remote bool) (*dealer.Registration, *dealer.Callee) {
@@ -127,7 +129,7 @@ func TestSetsAndSnapshotsAreCompared(t *testing.T) {
 				}
 			}
 		}
-		t.Fatalf("nobody has registered anything, remote %v", remote)
+		t.Fatalf("no callee is registered, remote %v", remote)
 		return nil, nil
 	}
 	all := s.Dealer
@@ -148,6 +150,6 @@ func TestSetsAndSnapshotsAreCompared(t *testing.T) {
 	s.Dealer = all.WithCallee(x.Key, x.ID, x.Invoke, stranger)
 	w.tablesChecker.checkRoutesMatchSets(p, newSlotTable(p, &v))
 	if got := strings.Join(w.violations, "\n"); len(w.violations) != 1 || !strings.Contains(got, "that no part has") {
-		t.Errorf("a stranger: found %q", got)
+		t.Errorf("unknown callee: found %q", got)
 	}
 }

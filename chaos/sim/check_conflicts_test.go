@@ -7,34 +7,33 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestConflictingRegistrationsCoexistOnlyBriefly: who stays longer, in calm times and with nothing to excuse it,
-// was not told that it has lost.
+// Without a fault, one of two conflicting registrations must be revoked within a time limit.
 func TestConflictingRegistrationsCoexistOnlyBriefly(t *testing.T) {
 	const end = int64(60 * time.Second)
 	second := func(n int64) int64 { return n * int64(time.Second) }
 	for _, c := range []struct {
-		name                  string
-		invoke, other         wamp.Invoke
-		revoked               int64 // the loser is told
-		shaken, unsettled     bool
-		standby, bothAreTheir bool // realm's choice; both are of one session
-		want                  bool
+		name                 string
+		invoke, other        wamp.Invoke
+		revoked              int64 // when the loser is revoked
+		faulty, unsettled    bool
+		standby, sameSession bool // the realm's policy; one session holds both
+		want                 bool
 	}{
 		{"two owners of a single", wamp.Single, wamp.Single, 0, false, false, false, false, true},
 		{"two policies", wamp.RoundRobin, wamp.Last, 0, false, false, false, false, true},
-		{"they share", wamp.RoundRobin, wamp.RoundRobin, 0, false, false, false, false, false},
-		{"told in time", wamp.Single, wamp.Single, second(25), false, false, false, false, false},
-		{"told too late", wamp.Single, wamp.Single, second(35), false, false, false, false, true},
+		{"a shared policy", wamp.RoundRobin, wamp.RoundRobin, 0, false, false, false, false, false},
+		{"revoked in time", wamp.Single, wamp.Single, second(25), false, false, false, false, false},
+		{"revoked too late", wamp.Single, wamp.Single, second(35), false, false, false, false, true},
 		{"a fault between them", wamp.Single, wamp.Single, 0, true, false, false, false, false},
-		{"one does not know all", wamp.Single, wamp.Single, 0, false, true, false, false, false},
-		{"the loser stands by", wamp.Single, wamp.Single, 0, false, false, true, false, false},
+		{"one node is not up to date", wamp.Single, wamp.Single, 0, false, true, false, false, false},
+		{"the standby policy", wamp.Single, wamp.Single, 0, false, false, true, false, false},
 		{"one session", wamp.Single, wamp.Single, 0, false, false, false, true, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := newLedger(func() int64 { return end })
 			l.usesStandbyPolicy = c.standby
 			l.faultLevel = func(a, b int, from, until int64) faultLevel {
-				if c.shaken {
+				if c.faulty {
 					return faultLevelDegraded
 				}
 				return faultLevelHealthy
@@ -43,7 +42,7 @@ func TestConflictingRegistrationsCoexistOnlyBriefly(t *testing.T) {
 			p := testProcedures[0].pattern
 			r := &registration{pattern: p, session: &session{node: 0}, invoke: c.invoke, grantedAt: second(10)}
 			o := &registration{pattern: p, session: &session{node: 1}, invoke: c.other, grantedAt: second(20), endedAt: c.revoked}
-			if c.bothAreTheir {
+			if c.sameSession {
 				o.session = r.session
 			}
 			l.registrations[p] = []*registration{r, o}
@@ -55,20 +54,20 @@ func TestConflictingRegistrationsCoexistOnlyBriefly(t *testing.T) {
 	}
 }
 
-// TestEarlierSharedRegistrationExcusesConflict: who shares the procedure with an earlier one stays, also beside a rival that
-// does not know of that one yet.
+// A callee that shares a procedure with an earlier callee keeps its registration. A conflicting callee may coexist with
+// it until its node learns of the earlier one.
 func TestEarlierSharedRegistrationExcusesConflict(t *testing.T) {
 	second := func(n int64) int64 { return n * int64(time.Second) }
 	for _, c := range []struct {
 		name  string
 		third wamp.Invoke
-		cut   int // from whom it is cut off
+		cut   int // the node that the third callee is partitioned from
 		want  bool
 	}{
-		{"unknown to whom it excludes", wamp.First, 1, false},
-		{"unknown to whom it shares with", wamp.First, 0, true},
+		{"unknown to the conflicting callee", wamp.First, 1, false},
+		{"unknown to the sharing callee", wamp.First, 0, true},
 		{"known to both", wamp.First, 9, true},
-		{"it excludes both", wamp.Single, 1, true},
+		{"conflicts with both", wamp.Single, 1, true},
 	} {
 		l := newLedger(func() int64 { return second(60) })
 		l.faultLevel = func(a, b int, from, until int64) faultLevel {
@@ -89,7 +88,7 @@ func TestEarlierSharedRegistrationExcusesConflict(t *testing.T) {
 	}
 }
 
-// TestStandbyIsNotRevoked: who loses a conflict where losers stand by keeps what it has.
+// With the standby policy, revoking the loser of a conflict is a violation.
 func TestStandbyIsNotRevoked(t *testing.T) {
 	l := play(1, "revoked")
 	l.usesStandbyPolicy, l.violations = true, nil
@@ -105,18 +104,17 @@ func TestStandbyIsNotRevoked(t *testing.T) {
 			}
 		}
 	}
-	t.Error("nobody holds a registration")
+	t.Error("no session holds a registration")
 }
 
-// TestDeliveryDeadlineAfterOutage: what was sent in an outage has to come soon after its end, at the latest when the links'
-// patience is over.
+// A frame that is sent during an outage is due shortly after the outage ends, or at the latest when the link times out.
 func TestDeliveryDeadlineAfterOutage(t *testing.T) {
 	second := func(n int64) int64 { return n * int64(time.Second) }
 	for _, c := range []struct{ from, until, want int64 }{
-		{second(90), second(95), second(103)},    // over before
-		{second(98), second(110), second(113)},   // it ends
-		{second(98), second(1000), second(140)},  // it does not
-		{second(104), second(1000), second(103)}, // it begins when all has come
+		{second(90), second(95), second(103)},    // ends before the frame is sent
+		{second(98), second(110), second(113)},   // ends after the frame is sent
+		{second(98), second(1000), second(140)},  // outlasts the link timeout
+		{second(104), second(1000), second(103)}, // starts after the frame is due
 	} {
 		l := newLedger(func() int64 { return second(1000) })
 		l.faultLevel = func(a, b int, from, until int64) faultLevel {

@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// TestSubscriptionHiddenByPartitionIsExcused: an event has to come over a path that was late only where the publisher's node
-// could know of the subscription.
+// An event is due over a delayed link only if the publisher's node had time to learn of the subscription.
 func TestSubscriptionHiddenByPartitionIsExcused(t *testing.T) {
 	const cut, publishes = int64(40 * time.Second), int64(49 * time.Second)
 	for _, c := range []struct {
@@ -14,10 +13,10 @@ func TestSubscriptionHiddenByPartitionIsExcused(t *testing.T) {
 		since time.Duration
 		want  faultLevel
 	}{
-		{"subscribed long before the cut", 20 * time.Second, faultLevelHealthy},
-		{"subscribed as the cut began", 39 * time.Second, faultLevelDegraded},
-		{"subscribed in the cut", 43 * time.Second, faultLevelDegraded},
-		{"subscribed in the cut, a while before the event", 46 * time.Second, faultLevelDegraded},
+		{"subscribed long before the partition", 20 * time.Second, faultLevelHealthy},
+		{"subscribed as the partition began", 39 * time.Second, faultLevelDegraded},
+		{"subscribed during the partition", 43 * time.Second, faultLevelDegraded},
+		{"subscribed during the partition, a while before the event", 46 * time.Second, faultLevelDegraded},
 		{"subscribed just before the event", 47 * time.Second, faultLevelLossy},
 	} {
 		l := newLedger(func() int64 { return int64(200 * time.Second) })
@@ -35,7 +34,7 @@ func TestSubscriptionHiddenByPartitionIsExcused(t *testing.T) {
 	}
 }
 
-// TestSubscriptionKnownBeforePartitionIsDue: also of a subscription that another cut hid at first.
+// An event is due if its subscription was replicated between two partitions.
 func TestSubscriptionKnownBeforePartitionIsDue(t *testing.T) {
 	l := newLedger(func() int64 { return int64(200 * time.Second) })
 	l.faultLevel = func(a, b int, from, until int64) faultLevel {
@@ -51,8 +50,7 @@ func TestSubscriptionKnownBeforePartitionIsDue(t *testing.T) {
 	}
 }
 
-// TestSentToAStoppedProcess: what a client sends is lost where the client breaks off before a process that is
-// stopped could read it.
+// A publication may be lost if the client disconnects before its paused node can read it.
 func TestSentToAStoppedProcess(t *testing.T) {
 	for _, c := range []struct {
 		over time.Duration

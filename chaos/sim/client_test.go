@@ -13,11 +13,11 @@ var clientRoles = wamp.Roles{
 	Publisher: true, Subscriber: true, Caller: true, Callee: true,
 }
 
-// script is a client that joins, sends what it is given and keeps what comes.
+// script is a client that joins a realm, sends one message and records the types of the messages that it receives.
 type script struct {
 	w       *World
 	c       *clientConn
-	say     func(ser wamp.Serializer) []byte
+	request func(ser wamp.Serializer) []byte
 	got     []wamp.MessageType
 	hangups int
 }
@@ -30,22 +30,22 @@ func (s *script) onMessage(msg []byte) {
 	var p codec.Parser
 	var m codec.Message
 	if err := p.Parse(s.c.serializer, slices.Clone(msg), &m); err != nil {
-		s.w.reportViolation("a client cannot read what it gets: %v", err)
+		s.w.reportViolation("a client cannot parse a message: %v", err)
 		return
 	}
 	s.got = append(s.got, m.Type)
 	if m.Type == wamp.Welcome {
-		s.c.send(s.say(s.c.serializer))
+		s.c.send(s.request(s.c.serializer))
 	}
 }
 
 func (s *script) closed() { s.hangups++ }
 
-// TestClientsReachEachOther: a publication at one node comes to a subscriber at another.
+// A publication on one node reaches a subscriber on another, and a connection to a node that has not started is closed.
 func TestClientsReachEachOther(t *testing.T) {
 	w := NewWorld(Options{Deserted: true, Calm: true, Seed: 7, Nodes: 3, Duration: 30 * time.Second})
-	sub := &script{w: w, say: func(ser wamp.Serializer) []byte { return codec.AppendSubscribe(nil, ser, 1, "t.x", wamp.Exact) }}
-	pub := &script{w: w, say: func(ser wamp.Serializer) []byte { return codec.AppendPublish(nil, ser, 1, nil, "t.x", codec.Payload{}) }}
+	sub := &script{w: w, request: func(ser wamp.Serializer) []byte { return codec.AppendSubscribe(nil, ser, 1, "t.x", wamp.Exact) }}
+	pub := &script{w: w, request: func(ser wamp.Serializer) []byte { return codec.AppendPublish(nil, ser, 1, nil, "t.x", codec.Payload{}) }}
 	lost := &script{w: w}
 	w.scheduleAfter(time.Microsecond, func() { lost.c = w.openClient(0, lost) })
 	w.scheduleAfter(20*time.Second, func() { sub.c = w.openClient(0, sub) })
@@ -57,6 +57,6 @@ func TestClientsReachEachOther(t *testing.T) {
 		t.Errorf("the subscriber got %v, want %v", sub.got, want)
 	}
 	if lost.hangups != 1 {
-		t.Errorf("a client of a node that is not there was told so %d times", lost.hangups)
+		t.Errorf("the connection to a node that has not started was closed %d times, want 1", lost.hangups)
 	}
 }

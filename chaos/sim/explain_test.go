@@ -7,15 +7,14 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestExplainedCalleeUnregisters: a call goes to another callee than was explained only where that one has
-// unregistered.
+// A call may go to a callee that explain did not name only if the named callee unregistered at about that time.
 func TestExplainedCalleeUnregisters(t *testing.T) {
 	at := func(s int64) int64 { return s * int64(time.Second) }
 	for _, c := range []struct {
 		name string
 		left int64
 		want int
-	}{{"it stays", 0, 1}, {"it left long before", at(20), 1}, {"it leaves as it is named", at(100) - 1, 0}, {"it leaves long after", at(150), 1}} {
+	}{{"still registered", 0, 1}, {"unregistered long before", at(20), 1}, {"unregisters during explain", at(100) - 1, 0}, {"unregisters long after", at(150), 1}} {
 		l := newLedger(func() int64 { return at(200) })
 		l.faultLevel = func(int, int, int64, int64) faultLevel { return faultLevelHealthy }
 		best, next := &session{id: 1, node: 1, state: sessionOpen}, &session{id: 2, node: 2, state: sessionOpen}
@@ -26,7 +25,8 @@ func TestExplainedCalleeUnregisters(t *testing.T) {
 		x := &call{session: &session{id: 3}, procedure: "q.x.b", sentAt: at(100), priorExplainResult: &explainResult{requestedAt: at(100), sessions: map[uint64]bool{1: true}}}
 		x.invocation = &invocation{call: x, session: next, registration: other, receivedAt: at(100) + 1}
 		l.calls = append(l.calls, x)
-		if l.checkExplainResults(); len(l.violations) != c.want {
+		l.checkExplainResults()
+		if len(l.violations) != c.want {
 			t.Errorf("%s: %v, want %d", c.name, l.violations, c.want)
 		}
 	}

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestEventsInOrder: events come by their times, those of one time in the order in which they were planned,
-// also those that are planned while others have come already.
+// The heap returns events by due time, and events with equal times in insertion order, with pushes and pops
+// interleaved.
 func TestEventsInOrder(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	type planned struct {
@@ -15,30 +15,30 @@ func TestEventsInOrder(t *testing.T) {
 		number int
 	}
 	var h eventHeap
-	var twin []planned // sorted
-	var came planned
+	var sorted []planned
+	var popped planned
 	number, now := 0, int64(0)
 	for range 20000 {
-		if len(twin) == 0 || rnd.IntN(100) < 52 {
+		if len(sorted) == 0 || rnd.IntN(100) < 52 {
 			p := planned{now + rnd.Int64N(20), number}
 			number++
-			h.push(scheduledEvent{dueAt: p.at, callback: func() { came = p }})
-			at, _ := slices.BinarySearchFunc(twin, p.at+1, func(x planned, at int64) int { return int(x.at - at) })
-			twin = slices.Insert(twin, at, p)
+			h.push(scheduledEvent{dueAt: p.at, callback: func() { popped = p }})
+			at, _ := slices.BinarySearchFunc(sorted, p.at+1, func(x planned, at int64) int { return int(x.at - at) })
+			sorted = slices.Insert(sorted, at, p)
 			continue
 		}
 		at, ok := h.nextEventTime()
 		e := h.pop()
 		e.callback()
-		if !ok || at != e.dueAt || came != twin[0] {
-			t.Fatalf("%v (at %d) comes, want %v", came, at, twin[0])
+		if !ok || at != e.dueAt || popped != sorted[0] {
+			t.Fatalf("popped %v (due at %d), want %v", popped, at, sorted[0])
 		}
-		now, twin = at, twin[1:]
+		now, sorted = at, sorted[1:]
 	}
-	for range twin {
+	for range sorted {
 		h.pop()
 	}
 	if _, ok := h.nextEventTime(); ok {
-		t.Error("something is left")
+		t.Error("the heap is not empty")
 	}
 }

@@ -7,8 +7,8 @@ import (
 	"kleeblatt/gossip"
 )
 
-// TestTwinAddressIsLossyUntilCorrected: who holds a second process for a node looks for the node there, also when that
-// process has given way, until membership tells of the first one again.
+// A node that knows a peer by the address of its duplicate dials that address, so the path is lossy until membership
+// reports the original again.
 func TestTwinAddressIsLossyUntilCorrected(t *testing.T) {
 	w := NewWorld(Options{Seed: 1, Nodes: 3, Calm: true, Deserted: true})
 	a, b := w.sites[0], w.sites[1]
@@ -26,20 +26,19 @@ func TestTwinAddressIsLossyUntilCorrected(t *testing.T) {
 			t.Errorf("%s: %v, want %v", when, got, want)
 		}
 	}
-	a.process = &process{id: 1, site: a, hasExited: true} // whom nobody need tell
+	a.process = &process{id: 1, site: a, hasExited: true} // receives no membership events
 	w.faultJournal.recordSiteUp(a)
 	w.faultJournal.recordSiteUp(b)
 	w.faultJournal.recordProcessStart(b)
 	know(b)
 	want("known", faultLevelHealthy)
 	know(twin)
-	want("another taken for it", faultLevelLossy)
+	want("known by the duplicate's address", faultLevelLossy)
 	know(b)
 	want("known again", faultLevelHealthy)
 }
 
-// TestFailureReportOutlastsPause: two nodes of which one was stopped, and is held dead since, do not look for each
-// other until membership knows better.
+// If a paused node is declared dead, the path to it stays lossy after the pause, until membership reports it alive.
 func TestFailureReportOutlastsPause(t *testing.T) {
 	w := NewWorld(Options{Seed: 1, Nodes: 3, Calm: true, Deserted: true})
 	a, b := w.sites[0], w.sites[1]
@@ -60,12 +59,13 @@ func TestFailureReportOutlastsPause(t *testing.T) {
 	w.now += int64(w.params.linkDownAfter)
 	w.faultJournal.recordMembershipBelief(b, a, false)
 	w.faultJournal.recordPause(a, false)
-	want("held dead", faultLevelLossy)
+	want("declared dead", faultLevelLossy)
 	w.faultJournal.recordMembershipBelief(b, a, true)
-	want("held alive", faultLevelHealthy)
+	want("reported alive", faultLevelHealthy)
 }
 
-// TestPartitionAndPauseAreOneOutage: each is shorter than a link keeps its frames, and together they are longer.
+// A partition and a pause that follows it directly count as one outage. Each is shorter than the link timeout, but
+// their sum is longer.
 func TestPartitionAndPauseAreOneOutage(t *testing.T) {
 	for pause, want := range map[time.Duration]faultLevel{0: faultLevelLossy, 20 * time.Second: faultLevelDegraded} {
 		w := NewWorld(Options{Seed: 1, Nodes: 3, Calm: true, Deserted: true})

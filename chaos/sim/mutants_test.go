@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// TestMutantsCanBePlanted: the source goes on, and so must the list.
+// Every mutant must still apply to exactly one place in the current source.
 func TestMutantsCanBePlanted(t *testing.T) {
 	if len(mutants) < 40 {
 		t.Errorf("only %d planted bugs", len(mutants))
@@ -26,13 +26,13 @@ func TestMutantsCanBePlanted(t *testing.T) {
 			t.Errorf("%s has %q %d times", m.file, m.originalText, n)
 		}
 		if m.replacementText == m.originalText || m.bugDescription == "" || named[m.bugDescription] {
-			t.Errorf("%s: %q is no mutant, or one of two that are called %q", m.file, m.originalText, m.bugDescription)
+			t.Errorf("%s: %q changes nothing, or its description %q is empty or not unique", m.file, m.originalText, m.bugDescription)
 		}
 		named[m.bugDescription] = true
 	}
 	for breaks := range killingRunsByMutant {
 		if !named[breaks] {
-			t.Errorf("seeds are known for %q, which nobody plants", breaks)
+			t.Errorf("seeds are known for %q, which is not a mutant", breaks)
 		}
 	}
 }
@@ -69,8 +69,7 @@ func TestCopyHasThePackagesOfTheSimulator(t *testing.T) {
 	}
 }
 
-// TestKillersFileIsCurrent: what sim --mutants --refresh writes is what stands there, where nothing new was
-// found.
+// Without new results, sim --mutants --refresh must reproduce the committed killers.go.
 func TestKillersFileIsCurrent(t *testing.T) {
 	root := t.TempDir()
 	if err := os.MkdirAll(filepath.Join(root, simPackageFolder), 0o755); err != nil {
@@ -82,6 +81,6 @@ func TestKillersFileIsCurrent(t *testing.T) {
 	got, err := os.ReadFile(filepath.Join(root, simPackageFolder, "killers.go"))
 	want, _ := os.ReadFile("killers.go")
 	if err != nil || string(got) != string(want) {
-		t.Errorf("%v; refreshed it is\n%s", err, got)
+		t.Errorf("%v; after a refresh, killers.go is\n%s", err, got)
 	}
 }

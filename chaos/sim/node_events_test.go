@@ -9,7 +9,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// hear lets a watcher on node 0 be told of something.
+// hear delivers a node event to the watcher s.
 func (l *ledger) hear(s *session, topic string, args ...any) {
 	m := &codec.Message{}
 	m.Options.Topic = []byte(topic)
@@ -17,33 +17,33 @@ func (l *ledger) hear(s *session, topic string, args ...any) {
 	l.onNodeEvent(s, m)
 }
 
-// TestNodeEvents: what a watcher is told of nodes comes in brackets, and what is cut off went before.
+// For each node, up and down events must alternate, and a partition event may name only nodes that are down.
 func TestNodeEvents(t *testing.T) {
-	type word struct {
+	type event struct {
 		topic string
 		args  []any
 	}
-	up, down := func(n string) word { return word{tables.TopicNodeUp, []any{n}} }, func(n string) word { return word{tables.TopicNodeDown, []any{n}} }
-	cut := func(n ...any) word { return word{tables.TopicPartition, []any{n}} }
-	heal := word{tables.TopicHeal, nil}
+	up, down := func(n string) event { return event{tables.TopicNodeUp, []any{n}} }, func(n string) event { return event{tables.TopicNodeDown, []any{n}} }
+	cut := func(n ...any) event { return event{tables.TopicPartition, []any{n}} }
+	heal := event{tables.TopicHeal, nil}
 	for _, c := range []struct {
-		name  string
-		words []word
-		want  int // violations
+		name   string
+		events []event
+		want   int // violations
 	}{
-		{"away and back", []word{up("n01"), down("n01"), cut("n01"), up("n01"), heal, down("n01"), cut("n01")}, 0},
-		{"told from the middle on", []word{heal, up("n02"), down("n01")}, 0},
-		{"two after each other", []word{down("n01"), cut("n01"), down("n02"), cut("n01", "n02"), up("n01"), cut("n02")}, 0},
-		{"up twice", []word{up("n01"), up("n01")}, 1},
-		{"down twice", []word{down("n01"), down("n01")}, 1},
-		{"cut off and there", []word{up("n01"), cut("n01")}, 1},
-		{"the same twice", []word{cut("n01"), cut("n01")}, 1},
-		{"healed twice", []word{heal, heal}, 1},
-		{"nobody is cut off", []word{cut()}, 1},
-		{"of no node", []word{{tables.TopicNodeUp, nil}}, 1},
-		{"of something else", []word{{"kleeblatt.other", nil}}, 1},
-		{"a loss without a fault", []word{{tables.TopicLinkGap, []any{"n01", uint64(3)}}}, 1},
-		{"a loss behind a fault", []word{{tables.TopicLinkGap, []any{"n02", uint64(3)}}}, 0},
+		{"down and up again", []event{up("n01"), down("n01"), cut("n01"), up("n01"), heal, down("n01"), cut("n01")}, 0},
+		{"subscribed during a partition", []event{heal, up("n02"), down("n01")}, 0},
+		{"two nodes in sequence", []event{down("n01"), cut("n01"), down("n02"), cut("n01", "n02"), up("n01"), cut("n02")}, 0},
+		{"up twice", []event{up("n01"), up("n01")}, 1},
+		{"down twice", []event{down("n01"), down("n01")}, 1},
+		{"partitioned while up", []event{up("n01"), cut("n01")}, 1},
+		{"the same twice", []event{cut("n01"), cut("n01")}, 1},
+		{"healed twice", []event{heal, heal}, 1},
+		{"an empty partition", []event{cut()}, 1},
+		{"no node name", []event{{tables.TopicNodeUp, nil}}, 1},
+		{"an unknown topic", []event{{"kleeblatt.other", nil}}, 1},
+		{"a loss without a fault", []event{{tables.TopicLinkGap, []any{"n01", uint64(3)}}}, 1},
+		{"a loss after a fault", []event{{tables.TopicLinkGap, []any{"n02", uint64(3)}}}, 0},
 	} {
 		l := newLedger(func() int64 { return int64(time.Minute) })
 		l.faultLevel = func(a, b int, _, _ int64) faultLevel {
@@ -53,7 +53,7 @@ func TestNodeEvents(t *testing.T) {
 			return faultLevelHealthy
 		}
 		s := &session{serializer: wamp.JSON}
-		for _, w := range c.words {
+		for _, w := range c.events {
 			l.hear(s, w.topic, w.args...)
 		}
 		if len(l.violations) != c.want {
@@ -62,20 +62,20 @@ func TestNodeEvents(t *testing.T) {
 	}
 }
 
-// TestConflictLosersAreReported: a watcher hears of who has lost a procedure on its node, and of nobody else.
+// A watcher must receive a conflict event for each registration that its node revokes, and for no other.
 func TestConflictLosersAreReported(t *testing.T) {
 	at := func(s int64) int64 { return s * int64(time.Second) }
 	for _, c := range []struct {
-		name    string
-		revoked int64
-		told    bool
-		since   int64 // of the watcher
-		want    int
+		name     string
+		revoked  int64
+		reported bool
+		since    int64 // when the watcher subscribed
+		want     int
 	}{
-		{"revoked and told", at(50), true, at(10), 0},
-		{"revoked in silence", at(50), false, at(10), 1},
-		{"revoked before anybody listened", at(50), false, at(49), 0},
-		{"told of who has it still", 0, true, at(10), 1},
+		{"revoked and reported", at(50), true, at(10), 0},
+		{"revoked without an event", at(50), false, at(10), 1},
+		{"revoked just after the watcher subscribed", at(50), false, at(49), 0},
+		{"reported but not revoked", 0, true, at(10), 1},
 	} {
 		l := newLedger(func() int64 { return at(100) })
 		l.faultLevel = func(int, int, int64, int64) faultLevel { return faultLevelHealthy }
@@ -89,26 +89,27 @@ func TestConflictLosersAreReported(t *testing.T) {
 		if c.revoked == 0 {
 			s.registrations = l.registrations[p]
 		}
-		if c.told {
+		if c.reported {
 			now := l.clock
 			l.clock = func() int64 { return at(50) }
 			l.hear(w, tables.TopicConflict, codec.Dict{{Key: "session", Value: s.id}, {Key: "procedure", Value: p.uri}, {Key: "outcome", Value: "revoked"}})
 			l.clock = now
 		}
-		if l.checkNodeEvents(); len(l.violations) != c.want {
+		l.checkNodeEvents()
+		if len(l.violations) != c.want {
 			t.Errorf("%s: %v, want %d", c.name, l.violations, c.want)
 		}
 	}
 }
 
-// TestHealedNodesSeeEachOther: who is healed calls no other healed node cut off in the end.
+// At the end of a run, a healed node must not report another healed node as unreachable.
 func TestHealedNodesSeeEachOther(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		back bool
 		cut  string
 		want int
-	}{{"all is well", true, "n01", 0}, {"one is away still", false, "n01", 1}, {"away is who is broken", false, "n02", 0}} {
+	}{{"all nodes are up", true, "n01", 0}, {"a healed node is down", false, "n01", 1}, {"only a broken node is down", false, "n02", 0}} {
 		l := newLedger(func() int64 { return int64(100 * time.Second) })
 		l.faultLevel = func(int, int, int64, int64) faultLevel { return faultLevelHealthy }
 		w := &session{serializer: wamp.MsgPack, state: sessionOpen, metaEventsBySession: map[uint64]*sessionMetaEvents{}}
@@ -120,7 +121,8 @@ func TestHealedNodesSeeEachOther(t *testing.T) {
 			l.hear(w, tables.TopicNodeUp, c.cut)
 			l.hear(w, tables.TopicHeal)
 		}
-		if (&randomClients{ledger: l, healedNodes: []int{0, 1}}).checkHealedNodesSeenUp(); len(l.violations) != c.want {
+		(&randomClients{ledger: l, healedNodes: []int{0, 1}}).checkHealedNodesSeenUp()
+		if len(l.violations) != c.want {
 			t.Errorf("%s: %v, want %d", c.name, l.violations, c.want)
 		}
 	}

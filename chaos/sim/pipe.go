@@ -158,7 +158,6 @@ func (p *pipe) push(x packet) {
 	}
 }
 
-// scheduleNextDelivery schedules the delivery of the first packet.
 func (p *pipe) scheduleNextDelivery() {
 	if len(p.queue) == 0 {
 		p.nextDeliveryAt = 0

@@ -7,8 +7,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestProbesReachTheSameCallee: where one callee at a time is called, all nodes agree which, and that goes by how
-// the callees registered.
+// With the invocation policies first and last, all nodes must route to the same callee.
 func TestProbesReachTheSameCallee(t *testing.T) {
 	for _, c := range []struct {
 		invoke wamp.Invoke
@@ -35,7 +34,8 @@ func TestProbesReachTheSameCallee(t *testing.T) {
 			}
 			l.calls = append(l.calls, &call{session: s, procedure: p.matchingURI(), invocation: &invocation{session: callee}})
 		}
-		if x.checkProbes(); len(l.violations) != c.want {
+		x.checkProbes()
+		if len(l.violations) != c.want {
 			t.Errorf("%+v: %v", c, l.violations)
 		}
 	}

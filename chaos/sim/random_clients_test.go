@@ -10,7 +10,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// play lets a crowd loose on a toy for a while, and then judges.
+// play runs random clients against a toy router with the given flaw, and returns the ledger after its final checks.
 func play(seed uint64, flaw string) *ledger {
 	t := newToy(seed, flaw)
 	l := newLedger(t.clock)
@@ -37,8 +37,7 @@ func play(seed uint64, flaw string) *ledger {
 	return l
 }
 
-// TestLedgerAcceptsCorrectRouter: the ledger accuses nobody who is innocent, and the crowd is no quiet
-// one.
+// The ledger reports no violation for a correct router, under traffic that covers every kind of operation.
 func TestLedgerAcceptsCorrectRouter(t *testing.T) {
 	for seed := range uint64(5) {
 		l := play(seed, "")
@@ -49,12 +48,12 @@ func TestLedgerAcceptsCorrectRouter(t *testing.T) {
 		if c.Operations < 500 || c.Joined < 20 || c.EventsDue < 200 || c.Results < 100 || c.EventsRemote < 100 || c.ResultsRemote < 50 ||
 			c.EventsByPattern < 50 || c.Interrupts == 0 || c.Timeouts == 0 || c.Progress == 0 || c.Conflicts == 0 || c.Stalls == 0 || c.Cancels == 0 ||
 			c.SnoopsRefused == 0 {
-			t.Errorf("seed %d: it was quiet: %+v", seed, *c)
+			t.Errorf("seed %d: too little traffic: %+v", seed, *c)
 		}
 	}
 }
 
-// TestLedgerDetectsEachFlaw: a router that breaks one promise is found out by the rule that says so.
+// Each flaw of the toy router must violate the matching rule.
 func TestLedgerDetectsEachFlaw(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -93,8 +92,7 @@ func TestLedgerDetectsEachFlaw(t *testing.T) {
 	}
 }
 
-// TestBrokenNodeContestsProcedure: what a broken node's client held until lately may still decide at some of the
-// healed.
+// A recent registration on a node that has not healed may still affect routing on the healed nodes.
 func TestBrokenNodeContestsProcedure(t *testing.T) {
 	const now = int64(150 * time.Second)
 	p := testProcedures[slices.IndexFunc(testProcedures, func(p procedure) bool { return p.invoke == wamp.Single })]
@@ -105,10 +103,10 @@ func TestBrokenNodeContestsProcedure(t *testing.T) {
 		want        bool
 	}{
 		{"on a broken node", 2, 100, 0, true},
-		{"on a broken node until lately", 2, 100, 142, true},
+		{"on a broken node until recently", 2, 100, 142, true},
 		{"on a broken node long ago", 2, 20, 60, false},
 		{"refused on a broken node", 2, 0, 142, false},
-		{"on a healed node until lately", 1, 100, 142, false},
+		{"on a healed node until recently", 1, 100, 142, false},
 	} {
 		l := newLedger(func() int64 { return now })
 		c := &randomClients{ledger: l, healedNodes: []int{0, 1}}
@@ -121,21 +119,20 @@ func TestBrokenNodeContestsProcedure(t *testing.T) {
 	}
 	c := &randomClients{ledger: newLedger(func() int64 { return now }), healedNodes: []int{0}, probedAt: now - int64(5*time.Second)}
 	if !c.isRoutingUncertain(p, []*registration{{pattern: p.pattern, session: &session{stalledSince: now - int64(7*time.Second)}, invoke: p.invoke, grantedAt: 1}}) {
-		t.Error("an owner that does not read cannot be reached")
+		t.Error("routing to a stalled owner must count as uncertain")
 	}
 }
 
-// TestNothingIsLostWithoutAFault: on real nodes and a good network every event comes, and no call fails that
-// had a callee.
+// With the shipped router and no faults, every event arrives, and no call to a registered procedure fails.
 func TestNothingIsLostWithoutAFault(t *testing.T) {
 	r := run(t, Options{Seed: 4, Nodes: 3, Calm: true, Duration: 60 * time.Second})
 	if c := &r.Count; c.Operations < 200 || c.EventsRemote < 100 || c.ResultsRemote < 30 || c.Joined < 12 {
-		t.Errorf("it was quiet: %+v", *c)
+		t.Errorf("too little traffic: %+v", *c)
 	}
 }
 
-// TestCalleeThatDoesNotRead: a call does not fail while its callee is there. One that does not read may have
-// been cut off, or may have lost what it registered, and hears of it only behind what it has not read.
+// A call must not fail while its callee is registered. A stalled callee is exempt, because it may have been
+// disconnected or revoked without having read the message yet.
 func TestCalleeThatDoesNotRead(t *testing.T) {
 	const now = int64(150 * time.Second)
 	at := func(s int64) int64 { return s * int64(time.Second) }
@@ -170,8 +167,8 @@ func TestCalleeThatDoesNotRead(t *testing.T) {
 	}
 }
 
-// TestOwnerThatDoesNotRead: nobody gets what another holds alone, but for one that does not read: it may have
-// been cut off long ago.
+// A single registration must not be granted while another session holds it. A stalled holder is exempt, because the
+// router may have disconnected it.
 func TestOwnerThatDoesNotRead(t *testing.T) {
 	const now = int64(150 * time.Second)
 	p := pattern{wamp.Exact, "p.single.a"}
@@ -191,14 +188,14 @@ func TestOwnerThatDoesNotRead(t *testing.T) {
 		owner.node, owner.state = 1, sessionOpen
 		r := &registration{pattern: p, session: &session{state: sessionOpen}, invoke: wamp.Single, requestedAt: now - 1, grantedAt: now}
 		l.registrations[p] = []*registration{{pattern: p, session: &owner, invoke: wamp.Single, requestedAt: 1, grantedAt: 2}, r}
-		if l.checkGrantHasNoConflict(r); len(l.violations) != x.broken {
+		l.checkGrantHasNoConflict(r)
+		if len(l.violations) != x.broken {
 			t.Errorf("an owner that %s: %v", x.name, l.violations)
 		}
 	}
 }
 
-// TestExplainedCalleeMayBecomeUnreachable: a call goes where it was explained to go, unless who was named is out of
-// reach by then, and another stands in.
+// A call must go to the callee that explain named, unless that callee has become unreachable.
 func TestExplainedCalleeMayBecomeUnreachable(t *testing.T) {
 	for _, x := range []struct {
 		name   string
@@ -206,8 +203,8 @@ func TestExplainedCalleeMayBecomeUnreachable(t *testing.T) {
 		named  session
 		broken int
 	}{
-		{"is there", faultLevelHealthy, session{state: sessionOpen}, 1},
-		{"is cut off", faultLevelHealthy + 1, session{state: sessionOpen}, 0},
+		{"is reachable", faultLevelHealthy, session{state: sessionOpen}, 1},
+		{"is partitioned", faultLevelHealthy + 1, session{state: sessionOpen}, 0},
 		// its registration was there until then, see TestExplainedCalleeUnregisters
 		{"has left since", faultLevelHealthy, session{state: sessionEnded}, 1},
 	} {
@@ -226,13 +223,14 @@ func TestExplainedCalleeMayBecomeUnreachable(t *testing.T) {
 		c := &call{session: caller, priorExplainResult: &explainResult{requestedAt: int64(50 * time.Second), sessions: map[uint64]bool{7: true}}}
 		c.invocation = &invocation{call: c, session: reg.session, registration: reg, receivedAt: int64(51 * time.Second)}
 		l.calls = append(l.calls, c)
-		if l.checkExplainResults(); len(l.violations) != x.broken {
-			t.Errorf("who was named %s: %v", x.name, l.violations)
+		l.checkExplainResults()
+		if len(l.violations) != x.broken {
+			t.Errorf("the named callee %s: %v", x.name, l.violations)
 		}
 	}
 }
 
-// TestReroutedCallsMayBeOvertaken: who comes back from another callee may be overtaken.
+// A later call may overtake one that a callee could have rejected, because the rejected call is routed again.
 func TestReroutedCallsMayBeOvertaken(t *testing.T) {
 	at := func(s int64) int64 { return s * int64(time.Second) }
 	for _, x := range []struct {
@@ -240,10 +238,10 @@ func TestReroutedCallsMayBeOvertaken(t *testing.T) {
 		r    registration
 		may  bool
 	}{
-		{"takes it", registration{grantedAt: at(1)}, false},
-		{"takes a few", registration{grantedAt: at(1), concurrencyLimit: 2}, true},
-		{"is not told yet that it is registered", registration{}, true},
-		{"was told when the call was on its way", registration{grantedAt: at(31)}, true},
+		{"has no limit", registration{grantedAt: at(1)}, false},
+		{"has a concurrency limit", registration{grantedAt: at(1), concurrencyLimit: 2}, true},
+		{"has not received REGISTERED", registration{}, true},
+		{"received REGISTERED while the call was in flight", registration{grantedAt: at(31)}, true},
 	} {
 		l := newLedger(func() int64 { return at(32) })
 		l.faultLevel = func(int, int, int64, int64) faultLevel { return faultLevelHealthy }
@@ -256,20 +254,21 @@ func TestReroutedCallsMayBeOvertaken(t *testing.T) {
 	}
 }
 
-// TestBarrierOfPausedNode: its time and that of the call that asks for it are over in one turn.
+// A barrier call may time out on a paused node, where the barrier's timeout and the call's expire in one loop
+// iteration.
 func TestBarrierOfPausedNode(t *testing.T) {
 	for node, broken := range map[faultLevel]int{faultLevelHealthy: 1, faultLevelHealthy + 1: 0} {
 		l := newLedger(func() int64 { return int64(time.Minute) })
 		l.faultLevel = func(int, int, int64, int64) faultLevel { return node }
 		l.checkBarrier(&session{}, builtinResponse{err: wamp.ErrTimeout}, int64(50*time.Second), 5)
 		if len(l.violations) != broken {
-			t.Errorf("trouble %v: %v", node, l.violations)
+			t.Errorf("fault level %v: %v", node, l.violations)
 		}
 	}
 }
 
-// TestInterruptedWithoutReason: a callee is interrupted when nobody waits for its answer. A caller that has
-// not read may have been cut off, and hears of it only behind what it has not read.
+// An INTERRUPT is valid only if the caller no longer waits for the result. A stalled caller is exempt, because it may
+// have been disconnected without having noticed yet.
 func TestInterruptedWithoutReason(t *testing.T) {
 	const now = int64(150 * time.Second)
 	at := func(s int64) int64 { return s * int64(time.Second) }
@@ -281,7 +280,7 @@ func TestInterruptedWithoutReason(t *testing.T) {
 	}{
 		{"waits", session{}, call{}, true},
 		{"has cancelled", session{}, call{cancelledAt: now - 1}, false},
-		{"was told an error", session{}, call{respondedAt: now - 1}, false},
+		{"has received an error", session{}, call{respondedAt: now - 1}, false},
 		{"is gone", session{state: sessionEnded}, call{}, false},
 		{"did not read just before", session{stallPeriods: []timePeriod{{at(140), at(144)}}}, call{}, false},
 		{"does not read", session{stalledSince: at(148)}, call{}, false},
@@ -300,8 +299,8 @@ func TestInterruptedWithoutReason(t *testing.T) {
 	}
 }
 
-// TestInvocationAfterCallError: what a caller was told had failed may begin where it was on its way, and a fault
-// made that way slow.
+// An invocation may arrive after the caller has received an error only if it was in flight. A fault that delays the
+// path extends the time limit.
 func TestInvocationAfterCallError(t *testing.T) {
 	at := func(s int64) int64 { return s * int64(time.Second) }
 	for _, c := range []struct {
@@ -312,8 +311,8 @@ func TestInvocationAfterCallError(t *testing.T) {
 	}{
 		{"at once", false, at(11), 0},
 		{"long after", false, at(13), 1},
-		{"long after, by a slow way", true, at(13), 0},
-		{"for ever after, by a slow way", true, at(30), 1},
+		{"long after, on a slow path", true, at(13), 0},
+		{"much later, on a slow path", true, at(30), 1},
 	} {
 		l := newLedger(func() int64 { return c.begins })
 		l.faultLevel = func(int, int, int64, int64) faultLevel { return faultLevelHealthy }
@@ -326,8 +325,7 @@ func TestInvocationAfterCallError(t *testing.T) {
 	}
 }
 
-// TestRevokedWithoutAFault: of two rivals a claim refuses one before it is told REGISTERED; that an owner is
-// revoked needs a fault.
+// Without a fault, a claim rejects one of two competing callees before REGISTERED, so a revocation is a violation.
 func TestRevokedWithoutAFault(t *testing.T) {
 	now := int64(150 * time.Second)
 	p := pattern{wamp.Exact, "p.single.a"}
@@ -338,10 +336,10 @@ func TestRevokedWithoutAFault(t *testing.T) {
 		rivals int
 		broken int
 	}{
-		{"nobody else holds it", faultLevelHealthy, false, 0, 1},
-		{"a rival all the time in reach", faultLevelHealthy, false, 1, 1},
-		{"a rival behind a fault", faultLevelLossy, false, 1, 0},
-		{"a rival whose claim came late", faultLevelHealthy, true, 1, 0},
+		{"no competing callee", faultLevelHealthy, false, 0, 1},
+		{"a reachable competitor", faultLevelHealthy, false, 1, 1},
+		{"a partitioned competitor", faultLevelLossy, false, 1, 0},
+		{"a competitor with a delayed claim", faultLevelHealthy, true, 1, 0},
 	} {
 		l := newLedger(func() int64 { return now })
 		l.faultLevel = func(a, b int, _, _ int64) faultLevel {
@@ -367,9 +365,8 @@ func TestRevokedWithoutAFault(t *testing.T) {
 	}
 }
 
-// TestTestamentOfANodeThatIsGone: a node that says goodbye publishes the testaments of its sessions itself,
-// as it does when a session ends a moment before the node crashes, and to who is cut off then they may not
-// come. Of sessions that end with their node the others publish them.
+// Surviving nodes must publish the testaments of a crashed node's sessions. A node publishes them itself when it shuts
+// down, or when the session ends just before the crash, and then partitioned subscribers may miss them.
 func TestTestamentOfANodeThatIsGone(t *testing.T) {
 	at := func(s int64) int64 { return s * int64(time.Second) }
 	for _, c := range []struct {
@@ -379,7 +376,7 @@ func TestTestamentOfANodeThatIsGone(t *testing.T) {
 		broken int
 	}{
 		{"it crashed", false, at(100), 1},
-		{"it said goodbye", true, at(100), 0},
+		{"it shut down", true, at(100), 0},
 		{"it crashed after the session's end", false, at(100) + exitTimeTolerance/4, 0},
 	} {
 		l := newLedger(func() int64 { return at(600) })
@@ -397,7 +394,8 @@ func TestTestamentOfANodeThatIsGone(t *testing.T) {
 		p := &publication{session: &session{state: sessionEnded, joinedAt: at(1), endedAt: at(100), endStartedAt: at(100)}, ackedAt: at(20), isTestament: true}
 		p.sentAt = at(100)
 		sub := &subscription{session: &session{node: 1, state: sessionOpen}, grantedAt: at(2), receivedTags: map[messageTag]bool{}}
-		if l.checkTestamentArrived(p, sub); len(l.violations) != c.broken {
+		l.checkTestamentArrived(p, sub)
+		if len(l.violations) != c.broken {
 			t.Errorf("%s: %v", c.name, l.violations)
 		}
 	}

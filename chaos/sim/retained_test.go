@@ -7,14 +7,14 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestOwnRetainedEvents: who has retained the latest event of a topic itself is given none. Of two that did
-// not know of each other either may be the latest.
+// A subscriber receives no retained event if it published the latest one itself. Of two concurrent events, either may
+// be the latest.
 func TestOwnRetainedEvents(t *testing.T) {
 	at := func(s int64) int64 { return s * int64(time.Second) }
 	for _, c := range []struct {
 		name     string
-		own      int64 // when the subscriber has retained one itself
-		received bool  // it gets its own events
+		own      int64 // when the subscriber published its own retained event
+		received bool  // it sets exclude_me to false
 		want     int
 	}{
 		{"none of its own", 0, false, 1},
@@ -38,14 +38,14 @@ func TestOwnRetainedEvents(t *testing.T) {
 			l.retainedByTopic["t.a"] = []*publication{other, own}
 		}
 		sub := &subscription{pattern: pattern{wamp.Exact, "t.a"}, session: s, requestedAt: at(100), grantedAt: at(100), wantsRetained: true}
-		if l.checkLatestRetained(sub, "t.a"); len(l.violations) != c.want {
+		l.checkLatestRetained(sub, "t.a")
+		if len(l.violations) != c.want {
 			t.Errorf("%s: %v, want %d", c.name, l.violations, c.want)
 		}
 	}
 }
 
-// TestRetainedEventOwnedByBrokenNode: a node that is still broken may carry what a node retained that has died since;
-// who does not reach it need not know.
+// A node that has not healed may own the retained event of a dead node, so the healed nodes may lack that event.
 func TestRetainedEventOwnedByBrokenNode(t *testing.T) {
 	for _, c := range []struct {
 		healed []int
@@ -63,8 +63,8 @@ func TestRetainedEventOwnedByBrokenNode(t *testing.T) {
 	}
 }
 
-// TestRetainedLimitUsedByBrokenNode: of healed nodes those that reach one that is still broken may have less room
-// for other events than the rest.
+// The retained events of a node that has not healed count towards the limit of the nodes that reach it, so healed nodes
+// may differ.
 func TestRetainedLimitUsedByBrokenNode(t *testing.T) {
 	for _, c := range []struct {
 		healed []int
@@ -80,7 +80,8 @@ func TestRetainedLimitUsedByBrokenNode(t *testing.T) {
 		for _, got := range []map[string]*publication{one, nil} {
 			x.probeSessions = append(x.probeSessions, &session{state: sessionOpen, allSubscriptions: []*subscription{{grantedAt: 1, retainedByTopic: got}}})
 		}
-		if x.checkSameRetained(); len(l.violations) != c.want {
+		x.checkSameRetained()
+		if len(l.violations) != c.want {
 			t.Errorf("%+v: %v", c, l.violations)
 		}
 	}
@@ -126,7 +127,7 @@ func TestRetainedLimitExcusesOnlyReportedDrops(t *testing.T) {
 	}
 }
 
-// threeNodes is a stage of which only the number of nodes is asked.
+// threeNodes is a clientEnvironment that implements only nodeCount.
 type threeNodes struct{ clientEnvironment }
 
 func (threeNodes) nodeCount() int { return 3 }

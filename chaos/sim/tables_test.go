@@ -9,8 +9,8 @@ import (
 	"kleeblatt/gossip"
 )
 
-// watchedWorld is a world of which only the tables' checkers are used, with one process and a life of another
-// node with two versions.
+// watchedWorld returns a world for testing the tables checker, with one process and the status of its replica of a
+// peer's OR-Set at version 2.
 func watchedWorld() (w *World, p *process, x gossip.PartStatus) {
 	w = NewWorld(Options{Seed: 1, Nodes: 3, Calm: true, Deserted: true})
 	p = &process{id: 1, site: w.sites[0]}
@@ -20,91 +20,91 @@ func watchedWorld() (w *World, p *process, x gossip.PartStatus) {
 	return w, p, gossip.PartStatus{Owner: "n01", Life: incarnation, Version: 2, Hash: crdt.Hash{2}, State: gossip.Reachable}
 }
 
-// TestTablesFindEachFlaw: what a node must not do with another's part is found out.
+// The tables checker reports each invalid transition of a replica.
 func TestTablesFindEachFlaw(t *testing.T) {
 	grace := func(w *World) time.Duration { return w.params.leaveGrace }
 	for _, c := range []struct {
 		name, text string
-		then       func(w *World, x *gossip.PartStatus, look func())
+		then       func(w *World, x *gossip.PartStatus, check func())
 	}{
-		{"nothing", "", func(w *World, x *gossip.PartStatus, look func()) {
-			look()
+		{"nothing", "", func(w *World, x *gossip.PartStatus, check func()) {
+			check()
 			x.State = gossip.Hidden
-			look()
+			check()
 			w.now += int64(grace(w))
 			x.State = gossip.Gone
-			look()
+			check()
 			x.State, x.Version, x.Hash = gossip.Forgotten, 0, crdt.Hash{}
-			look()
+			check()
 		}},
-		{"given up too early", "gives n01 up", func(w *World, x *gossip.PartStatus, look func()) {
+		{"declared gone too early", "gives n01 up", func(w *World, x *gossip.PartStatus, check func()) {
 			x.State = gossip.Hidden
-			look()
+			check()
 			w.now += int64(grace(w)) - 1
 			x.State = gossip.Gone
-			look()
+			check()
 		}},
-		{"hidden too early", "hides n01", func(w *World, x *gossip.PartStatus, look func()) {
+		{"hidden too early", "hides n01", func(w *World, x *gossip.PartStatus, check func()) {
 			*w.membership.beliefOf(w.sites[0], "n01") = memberBelief{isKnown: true, isAlive: true, changedAt: w.now - int64(time.Minute)}
-			look()
+			check()
 			x.State = gossip.Suspect
-			look()
+			check()
 			w.now += int64(w.params.hidePeerAfter) - 1
 			x.State = gossip.Hidden
-			look()
+			check()
 		}},
-		{"hidden when a dial was refused", "", func(w *World, x *gossip.PartStatus, look func()) {
+		{"hidden when a dial was refused", "", func(w *World, x *gossip.PartStatus, check func()) {
 			*w.membership.beliefOf(w.sites[0], "n01") = memberBelief{isKnown: true, isAlive: true, changedAt: w.now - int64(time.Minute)}
-			look()
+			check()
 			x.State = gossip.Suspect
-			look()
+			check()
 			w.tablesChecker.recordRefusedDial(w.sites[0].process, "n01")
 			x.State = gossip.Hidden
-			look()
+			check()
 		}},
-		{"back to an earlier version", "goes back from version 2", func(w *World, x *gossip.PartStatus, look func()) {
-			look()
+		{"back to an earlier version", "goes back from version 2", func(w *World, x *gossip.PartStatus, check func()) {
+			check()
 			x.Version, x.Hash = 1, crdt.Hash{1}
-			look()
+			check()
 		}},
-		{"forgotten for want of room, and back", "", func(w *World, x *gossip.PartStatus, look func()) {
-			look()
+		{"evicted and recreated", "", func(w *World, x *gossip.PartStatus, check func()) {
+			check()
 			x.State = gossip.Hidden
-			look()
+			check()
 			w.now += int64(w.params.leaveGrace)
 			x.State = gossip.Gone
-			look()
+			check()
 			x.State, x.Version, x.Hash, x.Entries = gossip.Hidden, 0, crdt.Hash{}, 0
-			look()
+			check()
 		}},
-		{"empty before it is gone", "goes back from version 2", func(w *World, x *gossip.PartStatus, look func()) {
-			look()
+		{"empty before it is gone", "goes back from version 2", func(w *World, x *gossip.PartStatus, check func()) {
+			check()
 			x.State = gossip.Hidden
-			look()
+			check()
 			x.Version, x.Hash = 0, crdt.Hash{}
-			look()
+			check()
 		}},
-		{"another part at the same version", "has another part", func(w *World, x *gossip.PartStatus, look func()) {
+		{"another set at the same version", "has another part", func(w *World, x *gossip.PartStatus, check func()) {
 			x.Hash = crdt.Hash{3}
-			look()
+			check()
 		}},
-		{"a version that never was", "which has made", func(w *World, x *gossip.PartStatus, look func()) {
+		{"an unknown version", "which has made", func(w *World, x *gossip.PartStatus, check func()) {
 			x.Version = 3
-			look()
+			check()
 		}},
-		{"a life that never was", "never was", func(w *World, x *gossip.PartStatus, look func()) {
+		{"an unknown incarnation", "never was", func(w *World, x *gossip.PartStatus, check func()) {
 			x.Life.Nonce++
-			look()
+			check()
 		}},
-		{"routed to after the burial", "routes by a buried life", func(w *World, x *gossip.PartStatus, look func()) {
+		{"routed to after the tombstone", "routes by a buried life", func(w *World, x *gossip.PartStatus, check func()) {
 			x.State, x.Version, x.Hash = gossip.Buried, 0, crdt.Hash{}
-			look()
+			check()
 			x.State, x.Version, x.Hash = gossip.Reachable, 2, crdt.Hash{2}
-			look()
+			check()
 		}},
-		{"kept after the burial", "entries of a buried life", func(w *World, x *gossip.PartStatus, look func()) {
+		{"kept after the tombstone", "entries of a buried life", func(w *World, x *gossip.PartStatus, check func()) {
 			x.State, x.Entries = gossip.Buried, 2
-			look()
+			check()
 		}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -118,48 +118,47 @@ func TestTablesFindEachFlaw(t *testing.T) {
 	}
 }
 
-// TestGivenUpIsNoted: watchers' excuses come from what their node made of another.
+// The checker records when a node declares a peer gone, because that excuses missing meta events.
 func TestGivenUpIsNoted(t *testing.T) {
 	w, p, x := watchedWorld()
 	tr := newWorkload(w)
-	look := func() { y := x; w.tablesChecker.checkReplica(p, &y) }
-	look()
+	check := func() { y := x; w.tablesChecker.checkReplica(p, &y) }
+	check()
 	x.State = gossip.Hidden
-	look()
+	check()
 	if tr.declaredGone(0, 1, 0, w.now) {
-		t.Error("hidden is not given up")
+		t.Error("a hidden peer counts as declared gone")
 	}
 	w.now += int64(w.params.leaveGrace)
 	x.State = gossip.Gone
-	look()
+	check()
 	if !tr.declaredGone(0, 1, w.now, w.now) || tr.declaredGone(0, 2, 0, w.now) || tr.declaredGone(0, 1, w.now+1, w.now+2) {
-		t.Error("n01, and nobody else, is given up now, and not later")
+		t.Error("only n01 must count as declared gone, and only at this time")
 	}
 }
 
-// TestForgottenForAMoment: what was published while a node knew nothing of another need not come, however
-// soon it found that other one again.
+// The checker records even a brief loss of a peer's OR-Set, because events published in that time may be lost.
 func TestForgottenForAMoment(t *testing.T) {
 	w, p, x := watchedWorld()
-	look := func() { y := x; w.tablesChecker.checkReplica(p, &y) }
+	check := func() { y := x; w.tablesChecker.checkReplica(p, &y) }
 	forgot := func(site int) bool {
 		w.healthHistory.growToSiteCount(len(w.sites))
 		return w.healthHistory.lastLinkStates[0][site].droppedPeerSet
 	}
-	look()
+	check()
 	x.State = gossip.Hidden
-	look()
+	check()
 	w.now += int64(w.params.leaveGrace)
 	x.State = gossip.Gone
-	look()
+	check()
 	if forgot(1) {
-		t.Error("who is gone is still known")
+		t.Error("the set of a gone peer counts as dropped")
 	}
 	x.State, x.Version, x.Hash, x.Entries = gossip.Forgotten, 0, crdt.Hash{}, 0
-	look()
+	check()
 	x.State = gossip.Hidden
-	look()
+	check()
 	if !forgot(1) || forgot(2) {
-		t.Error("n01, and nobody else, was forgotten")
+		t.Error("only the set of n01 must count as dropped")
 	}
 }

@@ -5,9 +5,8 @@ import (
 	"time"
 )
 
-// TestATestamentThatComesAgain: it may where it came first because the publisher's node had been given up,
-// also if the subscriber's node has met that one since. Where it came because its session was over, it may
-// not.
+// A testament may arrive twice if it was first published because its node was declared gone, even if the subscriber's
+// node has since reached that node. It must not repeat if its session had ended.
 func TestATestamentThatComesAgain(t *testing.T) {
 	now, met := int64(0), int64(50*time.Second)
 	for _, c := range []struct {
@@ -15,8 +14,8 @@ func TestATestamentThatComesAgain(t *testing.T) {
 		first time.Duration
 		want  bool
 	}{
-		{"others had given the node up", 46 * time.Second, true},
-		{"the session was over", 60 * time.Second, false},
+		{"the node was declared gone", 46 * time.Second, true},
+		{"the session had ended", 60 * time.Second, false},
 	} {
 		l := newLedger(func() int64 { return now })
 		l.declaredGone = func(int, int, int64, int64) bool { return false }
@@ -27,7 +26,7 @@ func TestATestamentThatComesAgain(t *testing.T) {
 		l.onTestament(sub.session, sub, p)
 		now = int64(100 * time.Second)
 		if got := l.mayRepeatTestament(p, sub); got != c.want {
-			t.Errorf("%s: may come again: %v", c.name, got)
+			t.Errorf("%s: may repeat: %v", c.name, got)
 		}
 	}
 }

@@ -43,7 +43,7 @@ type onceReceipt struct {
 	orderedAfter int64 // historyEvent.orderedAfter of that publication
 }
 
-// historyAttempt is what a publisher needs in order to send an event.
+// historyAttempt holds the parameters for sending an event.
 type historyAttempt struct {
 	event   *historyEvent
 	receipt onceReceipt

@@ -8,21 +8,21 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// What the toy remembers and says itself: retained events, testaments, and the answers of its own procedures.
+// The toy router's retained events, testaments and meta procedures.
 
 type toyRetained struct {
 	messageTag
 	id        uint64
-	from      *toyEnd
+	from      *toyConn
 	includeMe bool
 }
 
-type toyWill struct {
+type toyTestament struct {
 	messageTag
 	topic string
 }
 
-func (t *toy) retain(e *toyEnd, m *codec.Message, id uint64) {
+func (t *toy) retain(e *toyConn, m *codec.Message, id uint64) {
 	g, _ := decodeTag(e.s.serializer, m.Payload)
 	if string(m.URI) == patternWithHistory.uri && len(m.Options.Exclude) == 0 {
 		t.kept = append(t.kept, toyRetained{messageTag: g, id: id})
@@ -36,42 +36,42 @@ func (t *toy) retain(e *toyEnd, m *codec.Message, id uint64) {
 	}
 }
 
-func (e *toyEnd) replay(id uint64, p pattern) {
+func (e *toyConn) replay(id uint64, p pattern) {
 	for _, topic := range testTopics {
 		x := e.t.retained[topic]
 		if x == nil || !p.matches(topic) || x.from == e && !x.includeMe || e.t.flaw == "no retained event" && e.t.rnd.IntN(10) == 0 {
 			continue
 		}
-		e.tellOne(id, x.id, p, topic, x.messageTag, true)
+		e.sendEvent(id, x.id, p, topic, x.messageTag, true)
 	}
 }
 
-func (e *toyEnd) tellOne(sub, id uint64, p pattern, topic string, g messageTag, retained bool) {
+func (e *toyConn) sendEvent(sub, id uint64, p pattern, topic string, g messageTag, retained bool) {
 	d := &codec.EventDetails{Retained: retained}
 	if p.match != wamp.Exact {
 		d.Topic = []byte(topic)
 	}
-	e.tell(codec.AppendEvent(nil, e.s.serializer, sub, id, d, encodeTagPayload(e.s.serializer, g, 0)))
+	e.reply(codec.AppendEvent(nil, e.s.serializer, sub, id, d, encodeTagPayload(e.s.serializer, g, 0)))
 }
 
-func (e *toyEnd) publishWills() {
+func (e *toyConn) publishTestaments() {
 	t := e.t
-	for _, x := range e.wills {
-		t.publics++
-		id := t.publics
+	for _, x := range e.testaments {
+		t.lastPublication++
+		id := t.lastPublication
 		for _, o := range t.ends {
 			for _, sub := range o.order {
 				if p := o.subs[sub]; o != e && o.open && !o.gone && p.matches(x.topic) {
-					o.tellOne(sub, id, p, x.topic, x.messageTag, false)
+					o.sendEvent(sub, id, p, x.topic, x.messageTag, false)
 				}
 			}
 		}
 	}
-	e.wills = nil
+	e.testaments = nil
 }
 
-// inquired answers a call of one of the toy's own procedures, and is false for others.
-func (e *toyEnd) inquired(m *codec.Message) bool {
+// callMetaProcedure responds to the call of a meta procedure. It returns false for any other procedure.
+func (e *toyConn) callMetaProcedure(m *codec.Message) bool {
 	t, s := e.t, e.s.serializer
 	var answer []any
 	args, kwargs := codec.ReadPayload(s, m.Payload)
@@ -85,9 +85,9 @@ func (e *toyEnd) inquired(m *codec.Message) bool {
 		answer = []any{t.explain(e.node, args[0].(string))}
 	case "wamp.session.add_testament":
 		g := args[1].([]any)
-		e.wills = append(e.wills, toyWill{messageTag{uint32(g[0].(uint64)), uint32(g[1].(uint64))}, args[0].(string)})
+		e.testaments = append(e.testaments, toyTestament{messageTag{uint32(g[0].(uint64)), uint32(g[1].(uint64))}, args[0].(string)})
 		if t.flaw == "testament of the living" {
-			e.publishWills()
+			e.publishTestaments()
 		}
 	case "wamp.session.list":
 		all := []any{}
@@ -114,7 +114,7 @@ func (e *toyEnd) inquired(m *codec.Message) bool {
 		return false
 	}
 	_, p := codec.AppendPayload(nil, s, answer, nil)
-	e.tell(codec.AppendResultWithCompleteFlag(nil, s, m.Request, true, p))
+	e.reply(codec.AppendResultWithCompleteFlag(nil, s, m.Request, true, p))
 	return true
 }
 
@@ -144,8 +144,7 @@ func (t *toy) explain(node int, uri string) codec.Dict {
 	return codec.Dict{{Key: "uri", Value: uri}, {Key: "publication", Value: subs}, {Key: "call", Value: codec.Dict{{Key: "callees", Value: callees}}}}
 }
 
-// TestLedgerDetectsWrongBuiltinResults: a router that keeps events wrongly, or says of itself what is not so,
-// is found out.
+// The ledger reports wrong retained events, histories and testaments, and wrong results of meta procedures.
 func TestLedgerDetectsWrongBuiltinResults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")

@@ -9,10 +9,10 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// The toy's buffers for subscriptions with x_keep, and their flaws.
+// The toy router's replay buffers for subscriptions with x_keep.
 
-// toyTrail is what is kept of one subscription.
-type toyTrail struct {
+// toyBuffer is the replay buffer of one subscription.
+type toyBuffer struct {
 	pattern
 	events []toyKept
 }
@@ -22,32 +22,32 @@ type toyKept struct {
 	at int64
 }
 
-// keepFor begins to keep events if the subscriber wants that.
+// keepFor creates a replay buffer if the SUBSCRIBE message has x_keep.
 func (t *toy) keepFor(id uint64, p pattern, s wamp.Serializer, m *codec.Message) {
 	wanted := t.flaw == "kept for nobody"
 	codec.EachDictEntry(s, m.Dict, func(key string, value []byte) {
 		wanted = wanted || key == "x_keep" && codec.ReadValue(s, value) == true
 	})
-	if wanted && t.trails[id] == nil {
-		t.trails[id] = &toyTrail{pattern: p}
+	if wanted && t.buffers[id] == nil {
+		t.buffers[id] = &toyBuffer{pattern: p}
 	}
 }
 
 func (t *toy) keep(x toyRetained, topic string) {
-	for _, trail := range t.trails {
-		if trail.matches(topic) {
-			trail.events = append(trail.events, toyKept{x, t.now})
+	for _, buffer := range t.buffers {
+		if buffer.matches(topic) {
+			buffer.events = append(buffer.events, toyKept{x, t.now})
 		}
 	}
 }
 
-// byAge returns the events of the last milliseconds of a subscription.
-func (e *toyEnd) byAge(id, ago uint64) (events []any) {
+// byAge returns the events that a subscription has buffered in the last ago milliseconds.
+func (e *toyConn) byAge(id, ago uint64) (events []any) {
 	t := e.t
-	if _, subscribed := e.subs[id]; t.trails[id] == nil || !subscribed && t.flaw != "kept for strangers" {
+	if _, subscribed := e.subs[id]; t.buffers[id] == nil || !subscribed && t.flaw != "kept for strangers" {
 		return nil
 	}
-	for _, x := range t.trails[id].events {
+	for _, x := range t.buffers[id].events {
 		if x.at < t.now-int64(ago)*int64(time.Millisecond) {
 			continue
 		}

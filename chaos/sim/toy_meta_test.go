@@ -8,45 +8,45 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// The toy's meta events, and what may be wrong with them.
+// The toy router's session meta events.
 
-func (t *toy) joined(e *toyEnd) {
+func (t *toy) joined(e *toyConn) {
 	switch {
 	case t.flaw == "no on_join" && t.rnd.IntN(10) == 0:
 		return
 	case t.flaw == "on_join twice" && t.rnd.IntN(10) == 0:
-		t.tellOf(topicJoin, e.id, e)
+		t.publishMeta(topicJoin, e.id, e)
 	case t.flaw == "on_join of nobody":
-		t.tellOf(topicJoin, e.id+1<<40, e)
+		t.publishMeta(topicJoin, e.id+1<<40, e)
 	case t.flaw == "on_join of oneself":
 		e = nil
-		t.tellOf(topicJoin, t.ends[0].id, e)
+		t.publishMeta(topicJoin, t.ends[0].id, e)
 		return
 	case t.flaw == "on_join after the end" && t.rnd.IntN(10) == 0:
 		id := e.id
-		t.scheduleAfter(30*time.Second, func() { t.tellOf(topicJoin, id, nil) })
+		t.scheduleAfter(30*time.Second, func() { t.publishMeta(topicJoin, id, nil) })
 		return
 	}
-	t.tellOf(topicJoin, e.id, e)
+	t.publishMeta(topicJoin, e.id, e)
 	if t.flaw == "on_leave of the living" && t.rnd.IntN(10) == 0 {
-		t.tellOf(topicLeave, e.id, e)
+		t.publishMeta(topicLeave, e.id, e)
 	}
 }
 
-func (t *toy) left(e *toyEnd) {
+func (t *toy) left(e *toyConn) {
 	switch {
 	case t.flaw == "no on_leave" && t.rnd.IntN(10) == 0:
 		return
 	case t.flaw == "on_leave twice" && t.rnd.IntN(10) == 0:
-		t.tellOf(topicLeave, e.id, e)
+		t.publishMeta(topicLeave, e.id, e)
 	}
-	t.tellOf(topicLeave, e.id, e)
+	t.publishMeta(topicLeave, e.id, e)
 }
 
-// tellOf publishes to all but the session that it is about.
-func (t *toy) tellOf(topic string, session uint64, about *toyEnd) {
-	t.publics++
-	id := t.publics
+// publishMeta publishes a session meta event to all subscribers except about.
+func (t *toy) publishMeta(topic string, session uint64, about *toyConn) {
+	t.lastPublication++
+	id := t.lastPublication
 	for _, o := range t.ends {
 		if !o.open || o.gone || o == about {
 			continue
@@ -56,20 +56,20 @@ func (t *toy) tellOf(topic string, session uint64, about *toyEnd) {
 				continue
 			}
 			if t.flaw == "ids of meta events differ" {
-				t.publics++
-				id = t.publics
+				t.lastPublication++
+				id = t.lastPublication
 			}
 			args := []any{session, "who", "role"}
 			if topic == topicJoin {
 				args = []any{codec.Dict{{Key: "authid", Value: "who"}, {Key: "session", Value: session}}}
 			}
 			_, p := codec.AppendPayload(nil, o.s.serializer, args, nil)
-			o.tell(codec.AppendEvent(nil, o.s.serializer, sub, id, &codec.EventDetails{}, p))
+			o.reply(codec.AppendEvent(nil, o.s.serializer, sub, id, &codec.EventDetails{}, p))
 		}
 	}
 }
 
-// TestWatchersFindEachFlaw: what is wrong with meta events is found out, by what says so.
+// Each flaw in the toy router's meta events must violate the matching rule.
 func TestWatchersFindEachFlaw(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")

@@ -10,24 +10,23 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// toy is the dumbest router that keeps the promises: one table, one thread, messages that arrive a moment
-// later. Each of its flaws breaks one of them. It holds the crowd and the ledger against something that is
-// known to be right, or wrong.
+// toy is a minimal router with one table and a short message delay. It is correct unless flaw names a bug, so the tests
+// can run the random clients and the ledger against known behaviour.
 type toy struct {
-	now     int64
-	rnd     *rand.Rand
-	agenda  []toyEvent // in order
-	flaw    string
-	ends    []*toyEnd
-	ids     map[pattern]uint64
-	calls   []*toyCall
-	publics uint64
-	takers  map[uint64][]*toyEnd // of calls, by registration
-	turn    map[[2]uint64]int
+	now             int64
+	rnd             *rand.Rand
+	agenda          []toyEvent // sorted by time
+	flaw            string
+	ends            []*toyConn
+	ids             map[pattern]uint64
+	calls           []*toyCall
+	lastPublication uint64
+	callees         map[uint64][]*toyConn // by registration
+	turn            map[[2]uint64]int
 
 	retained map[string]*toyRetained // by topic
 	kept     []toyRetained           // all of patternWithHistory
-	trails   map[uint64]*toyTrail    // by subscription
+	buffers  map[uint64]*toyBuffer   // by subscription
 }
 
 type toyEvent struct {
@@ -35,23 +34,23 @@ type toyEvent struct {
 	do func()
 }
 
-type toyEnd struct {
-	t      *toy
-	s      *session
-	node   int
-	id     uint64
-	open   bool
-	gone   bool
-	subs   map[uint64]pattern
-	since  map[uint64]int64 // of subs
-	wills  []toyWill
-	order  []uint64 // of subs
-	regs   map[uint64]*toyReg
-	next   uint64 // invocation
-	toEnd  int64  // arrival of the last message, either way
-	toBack int64
-	late   []func()
-	parser codec.Parser
+type toyConn struct {
+	t          *toy
+	s          *session
+	node       int
+	id         uint64
+	open       bool
+	gone       bool
+	subs       map[uint64]pattern
+	since      map[uint64]int64 // when each subscription began
+	testaments []toyTestament
+	order      []uint64 // the keys of subs, oldest first
+	regs       map[uint64]*toyReg
+	next       uint64 // the last invocation ID
+	toClient   int64  // when the last message to the client arrives
+	toRouter   int64  // when the last message to the router arrives
+	late       []func()
+	parser     codec.Parser
 }
 
 type toyReg struct {
@@ -61,15 +60,15 @@ type toyReg struct {
 }
 
 type toyCall struct {
-	from, to         *toyEnd
+	from, to         *toyConn
 	request, running uint64
 	reg              uint64
 	over             bool
 }
 
 func newToy(seed uint64, flaw string) *toy {
-	return &toy{now: int64(time.Second), rnd: rand.New(rand.NewPCG(seed, 1)), flaw: flaw, ids: map[pattern]uint64{}, takers: map[uint64][]*toyEnd{}, turn: map[[2]uint64]int{},
-		retained: map[string]*toyRetained{}, trails: map[uint64]*toyTrail{}}
+	return &toy{now: int64(time.Second), rnd: rand.New(rand.NewPCG(seed, 1)), flaw: flaw, ids: map[pattern]uint64{}, callees: map[uint64][]*toyConn{}, turn: map[[2]uint64]int{},
+		retained: map[string]*toyRetained{}, buffers: map[uint64]*toyBuffer{}}
 }
 
 func (t *toy) clock() int64            { return t.now }
@@ -93,38 +92,38 @@ func (t *toy) run(until int64) {
 }
 
 func (t *toy) connect(node int, end sessionConnHandler) sessionConn {
-	e := &toyEnd{t: t, s: end.(*session), node: node, subs: map[uint64]pattern{}, since: map[uint64]int64{}, regs: map[uint64]*toyReg{}}
+	e := &toyConn{t: t, s: end.(*session), node: node, subs: map[uint64]pattern{}, since: map[uint64]int64{}, regs: map[uint64]*toyReg{}}
 	t.ends = append(t.ends, e)
 	t.scheduleAfter(time.Millisecond, end.onOpened)
 	return e
 }
 
 // send, close and stall implement sessionConn.
-func (e *toyEnd) send(msg []byte) {
+func (e *toyConn) send(msg []byte) {
 	msg = append([]byte(nil), msg...)
-	e.toBack = max(e.toBack, e.t.now) + int64(e.t.rnd.IntN(int(time.Millisecond)))
-	e.t.scheduleAfter(time.Duration(e.toBack-e.t.now), func() {
+	e.toRouter = max(e.toRouter, e.t.now) + int64(e.t.rnd.IntN(int(time.Millisecond)))
+	e.t.scheduleAfter(time.Duration(e.toRouter-e.t.now), func() {
 		if !e.gone {
 			e.take(msg)
 		}
 	})
 }
 
-func (e *toyEnd) close() {
+func (e *toyConn) close() {
 	if !e.gone {
 		e.leave()
 	}
 }
 
-func (e *toyEnd) setStalled(bool) {}
+func (e *toyConn) setStalled(bool) {}
 
-// tell sends a message to the client. While that does not read, messages wait.
-func (e *toyEnd) tell(msg []byte) {
-	e.toEnd = max(e.toEnd, e.t.now) + int64(e.t.rnd.IntN(int(time.Millisecond)))
-	e.t.scheduleAfter(time.Duration(e.toEnd-e.t.now), func() { e.arrive(msg) })
+// reply sends a message to the client. Messages are queued while the client is stalled.
+func (e *toyConn) reply(msg []byte) {
+	e.toClient = max(e.toClient, e.t.now) + int64(e.t.rnd.IntN(int(time.Millisecond)))
+	e.t.scheduleAfter(time.Duration(e.toClient-e.t.now), func() { e.arrive(msg) })
 }
 
-func (e *toyEnd) arrive(msg []byte) {
+func (e *toyConn) arrive(msg []byte) {
 	if e.s.stalledSince == 0 && len(e.late) == 0 {
 		e.s.onMessage(msg)
 		return
@@ -135,7 +134,7 @@ func (e *toyEnd) arrive(msg []byte) {
 	}
 }
 
-func (e *toyEnd) drain() {
+func (e *toyConn) drain() {
 	for len(e.late) > 0 {
 		if e.s.stalledSince != 0 {
 			e.t.scheduleAfter(10*time.Millisecond, e.drain)
@@ -147,7 +146,7 @@ func (e *toyEnd) drain() {
 	}
 }
 
-func (e *toyEnd) take(b []byte) {
+func (e *toyConn) take(b []byte) {
 	var m codec.Message
 	s := e.s.serializer
 	if err := e.parser.Parse(s, b, &m); err != nil {
@@ -162,11 +161,11 @@ func (e *toyEnd) take(b []byte) {
 				e.id = uint64(i) + 1000
 			}
 		}
-		e.tell(codec.AppendWelcome(nil, s, e.id, &codec.WelcomeDetails{}))
+		e.reply(codec.AppendWelcome(nil, s, e.id, &codec.WelcomeDetails{}))
 		t.joined(e)
 	case wamp.Goodbye:
 		e.leave()
-		e.tell(codec.AppendGoodbye(nil, s, wamp.CloseGoodbyeAndOut, ""))
+		e.reply(codec.AppendGoodbye(nil, s, wamp.CloseGoodbyeAndOut, ""))
 	case wamp.Subscribe:
 		match, _ := wamp.ParseMatch(m.Options.Match)
 		p := pattern{match, string(m.URI)}
@@ -177,7 +176,7 @@ func (e *toyEnd) take(b []byte) {
 		e.subs[id], e.since[id] = p, t.now
 		e.order = append(removeFromList(e.order, id), id)
 		t.keepFor(id, p, s, &m)
-		e.tell(codec.AppendSubscribed(nil, s, m.Request, id))
+		e.reply(codec.AppendSubscribed(nil, s, m.Request, id))
 		if m.Options.GetRetained || t.flaw == "retained for all" {
 			e.replay(id, p)
 		}
@@ -186,23 +185,23 @@ func (e *toyEnd) take(b []byte) {
 			delete(e.subs, m.ID)
 			e.order = removeFromList(e.order, m.ID)
 		}
-		e.tell(codec.AppendUnsubscribed(nil, s, m.Request))
+		e.reply(codec.AppendUnsubscribed(nil, s, m.Request))
 	case wamp.Publish:
 		e.publish(&m)
 	case wamp.Register:
 		e.register(&m)
 	case wamp.Unregister:
 		e.drop(m.ID)
-		e.tell(codec.AppendUnregistered(nil, s, m.Request))
+		e.reply(codec.AppendUnregistered(nil, s, m.Request))
 	case wamp.Call:
-		if !e.inquired(&m) {
+		if !e.callMetaProcedure(&m) {
 			e.call(&m)
 		}
 	case wamp.Cancel:
 		for _, c := range t.calls {
 			if c.from == e && c.request == m.Request && !c.over {
 				c.over = true
-				e.tell(codec.AppendErrorText(nil, s, wamp.Call, c.request, wamp.ErrCanceled, ""))
+				e.reply(codec.AppendErrorText(nil, s, wamp.Call, c.request, wamp.ErrCanceled, ""))
 				c.interrupt()
 			}
 		}
@@ -218,10 +217,10 @@ func (t *toy) id(p pattern) uint64 {
 	return t.ids[p]
 }
 
-func (e *toyEnd) publish(m *codec.Message) {
+func (e *toyConn) publish(m *codec.Message) {
 	t := e.t
-	t.publics++
-	id := t.publics
+	t.lastPublication++
+	id := t.lastPublication
 	if t.flaw == "event lost" && t.rnd.IntN(50) == 0 {
 		return
 	}
@@ -246,30 +245,30 @@ func (e *toyEnd) publish(m *codec.Message) {
 				d.Topic = m.URI
 			}
 			if t.flaw == "publication ids differ" {
-				t.publics++
-				id = t.publics
+				t.lastPublication++
+				id = t.lastPublication
 			}
-			msg := codec.AppendEvent(nil, o.s.serializer, sub, id, d, t.carry(e, o, m.Payload))
+			msg := codec.AppendEvent(nil, o.s.serializer, sub, id, d, t.transcode(e, o, m.Payload))
 			if t.flaw == "overtaken" && t.rnd.IntN(20) == 0 {
 				t.scheduleAfter(300*time.Millisecond, func() {
 					if !o.gone {
-						o.tell(msg)
+						o.reply(msg)
 					}
 				})
 				continue
 			}
-			o.tell(msg)
+			o.reply(msg)
 			if t.flaw == "event twice" && t.rnd.IntN(50) == 0 {
-				o.tell(msg)
+				o.reply(msg)
 			}
 		}
 	}
 	if m.Options.Acknowledge && t.flaw != "no PUBLISHED" {
-		e.tell(codec.AppendPublished(nil, e.s.serializer, m.Request, t.publics))
+		e.reply(codec.AppendPublished(nil, e.s.serializer, m.Request, t.lastPublication))
 	}
 }
 
-func (t *toy) carry(from, to *toyEnd, p codec.Payload) codec.Payload {
+func (t *toy) transcode(from, to *toyConn, p codec.Payload) codec.Payload {
 	g, ok := decodeTag(from.s.serializer, p)
 	if !ok {
 		panic("toy: no tag")
@@ -277,7 +276,7 @@ func (t *toy) carry(from, to *toyEnd, p codec.Payload) codec.Payload {
 	return encodeTagPayload(to.s.serializer, g, 0)
 }
 
-func (e *toyEnd) register(m *codec.Message) {
+func (e *toyConn) register(m *codec.Message) {
 	t := e.t
 	match, _ := wamp.ParseMatch(m.Options.Match)
 	invoke := wamp.Single
@@ -288,29 +287,29 @@ func (e *toyEnd) register(m *codec.Message) {
 	id := t.id(p) + 500
 	for _, o := range t.ends {
 		if r := o.regs[id]; r != nil && (r.invoke == wamp.Single || r.invoke != invoke) && t.flaw != "two owners" {
-			e.tell(codec.AppendErrorText(nil, e.s.serializer, wamp.Register, m.Request, wamp.ErrProcedureAlreadyExists, ""))
+			e.reply(codec.AppendErrorText(nil, e.s.serializer, wamp.Register, m.Request, wamp.ErrProcedureAlreadyExists, ""))
 			return
 		}
 	}
-	t.takers[id] = append(t.takers[id], e)
+	t.callees[id] = append(t.callees[id], e)
 	e.regs[id] = &toyReg{p, invoke, m.Options.Concurrency}
-	e.tell(codec.AppendRegistered(nil, e.s.serializer, m.Request, id))
+	e.reply(codec.AppendRegistered(nil, e.s.serializer, m.Request, id))
 	if t.flaw == "revoked" && t.rnd.IntN(10) == 0 {
 		e.drop(id)
-		e.tell(codec.AppendUnregisteredRevoked(nil, e.s.serializer, id, "for fun"))
+		e.reply(codec.AppendUnregisteredRevoked(nil, e.s.serializer, id, "for fun"))
 	}
 }
 
-func (e *toyEnd) drop(id uint64) {
+func (e *toyConn) drop(id uint64) {
 	delete(e.regs, id)
-	e.t.takers[id] = removeFromList(e.t.takers[id], e)
+	e.t.callees[id] = removeFromList(e.t.callees[id], e)
 }
 
-func (e *toyEnd) call(m *codec.Message) {
+func (e *toyConn) call(m *codec.Message) {
 	t := e.t
 	to, id, busy := t.pick(uint64(e.node), string(m.URI))
 	if t.flaw == "call fails" && t.rnd.IntN(50) == 0 {
-		e.tell(codec.AppendErrorText(nil, e.s.serializer, wamp.Call, m.Request, wamp.ErrCanceled, ""))
+		e.reply(codec.AppendErrorText(nil, e.s.serializer, wamp.Call, m.Request, wamp.ErrCanceled, ""))
 		return
 	}
 	if to == nil || t.flaw == "procedure unknown" && t.rnd.IntN(50) == 0 {
@@ -318,7 +317,7 @@ func (e *toyEnd) call(m *codec.Message) {
 		if busy {
 			uri = wamp.ErrUnavailable
 		}
-		e.tell(codec.AppendErrorText(nil, e.s.serializer, wamp.Call, m.Request, uri, ""))
+		e.reply(codec.AppendErrorText(nil, e.s.serializer, wamp.Call, m.Request, uri, ""))
 		return
 	}
 	to.next++
@@ -328,33 +327,33 @@ func (e *toyEnd) call(m *codec.Message) {
 	if to.regs[id].match != wamp.Exact {
 		d.Procedure = m.URI
 	}
-	to.tell(codec.AppendInvocation(nil, to.s.serializer, c.running, id, d, t.carry(e, to, m.Payload)))
+	to.reply(codec.AppendInvocation(nil, to.s.serializer, c.running, id, d, t.transcode(e, to, m.Payload)))
 	if t.flaw == "invoked twice" && t.rnd.IntN(20) == 0 {
 		to.next++
 		t.calls = append(t.calls, &toyCall{from: e, to: to, request: 0, running: to.next, reg: id, over: true})
-		to.tell(codec.AppendInvocation(nil, to.s.serializer, to.next, id, d, t.carry(e, to, m.Payload)))
+		to.reply(codec.AppendInvocation(nil, to.s.serializer, to.next, id, d, t.transcode(e, to, m.Payload)))
 	}
 	if m.Options.Timeout > 0 {
 		t.scheduleAfter(time.Duration(m.Options.Timeout)*time.Millisecond, func() {
 			if !c.over {
 				c.over = true
-				e.tell(codec.AppendErrorText(nil, e.s.serializer, wamp.Call, c.request, wamp.ErrTimeout, ""))
+				e.reply(codec.AppendErrorText(nil, e.s.serializer, wamp.Call, c.request, wamp.ErrTimeout, ""))
 				c.interrupt()
 			}
 		})
 	}
 }
 
-// pick is whose turn it is: of the best pattern that anybody has registered, by its policy.
-func (t *toy) pick(node uint64, uri string) (to *toyEnd, id uint64, busy bool) {
+// pick selects a callee of the best matching registration, according to its invocation policy.
+func (t *toy) pick(node uint64, uri string) (to *toyConn, id uint64, busy bool) {
 	for match := wamp.Exact; match <= wamp.Wildcard; match++ {
-		var able []*toyEnd
+		var able []*toyConn
 		for _, p := range testProcedures {
 			if p.match != match || !p.matches(uri) {
 				continue
 			}
 			id = t.id(p.pattern) + 500
-			for _, o := range t.takers[id] {
+			for _, o := range t.callees[id] {
 				if r := o.regs[id]; r.limit > 0 && o.busy(id) {
 					busy = true
 				} else {
@@ -380,7 +379,7 @@ func (t *toy) pick(node uint64, uri string) (to *toyEnd, id uint64, busy bool) {
 	return nil, 0, busy
 }
 
-func (e *toyEnd) busy(reg uint64) bool {
+func (e *toyConn) busy(reg uint64) bool {
 	for _, c := range e.t.calls {
 		if c.to == e && c.reg == reg && !c.over {
 			return true
@@ -391,11 +390,11 @@ func (e *toyEnd) busy(reg uint64) bool {
 
 func (c *toyCall) interrupt() {
 	if c.to.s.calleeFeatures&wamp.FeatureCallCanceling != 0 && !c.to.gone && c.to.t.flaw != "no INTERRUPT" {
-		c.to.tell(codec.AppendInterrupt(nil, c.to.s.serializer, c.running, wamp.CancelKillNoWait))
+		c.to.reply(codec.AppendInterrupt(nil, c.to.s.serializer, c.running, wamp.CancelKillNoWait))
 	}
 }
 
-func (e *toyEnd) answer(m *codec.Message) {
+func (e *toyConn) answer(m *codec.Message) {
 	t := e.t
 	for _, c := range t.calls {
 		if c.to != e || c.running != m.Request || c.over || c.from.gone {
@@ -404,28 +403,28 @@ func (e *toyEnd) answer(m *codec.Message) {
 		s := c.from.s.serializer
 		if m.Type == wamp.Error {
 			c.over = true
-			c.from.tell(codec.AppendError(nil, s, wamp.Call, c.request, m.URI, codec.Payload{}))
+			c.from.reply(codec.AppendError(nil, s, wamp.Call, c.request, m.URI, codec.Payload{}))
 			return
 		}
 		c.over = !m.Options.Progress
 		if t.flaw == "no RESULT" && t.rnd.IntN(50) == 0 {
 			return
 		}
-		c.from.tell(codec.AppendResult(nil, s, c.request, m.Options.Progress, t.carry(e, c.from, m.Payload)))
+		c.from.reply(codec.AppendResult(nil, s, c.request, m.Options.Progress, t.transcode(e, c.from, m.Payload)))
 		if t.flaw == "two RESULTs" && c.over && t.rnd.IntN(50) == 0 {
-			c.from.tell(codec.AppendResult(nil, s, c.request, false, t.carry(e, c.from, m.Payload)))
+			c.from.reply(codec.AppendResult(nil, s, c.request, false, t.transcode(e, c.from, m.Payload)))
 		}
 	}
 }
 
-func (e *toyEnd) leave() {
+func (e *toyConn) leave() {
 	t := e.t
 	for _, p := range testProcedures {
 		e.drop(t.id(p.pattern) + 500)
 	}
 	e.gone, e.subs, e.order = true, nil, nil
 	if t.flaw != "no testament" {
-		e.publishWills()
+		e.publishTestaments()
 	}
 	if e.open {
 		t.left(e)
@@ -436,7 +435,7 @@ func (e *toyEnd) leave() {
 		case c.to == e:
 			c.over = true
 			if !c.from.gone && t.flaw != "callee gone in silence" {
-				c.from.tell(codec.AppendErrorText(nil, c.from.s.serializer, wamp.Call, c.request, wamp.ErrCanceled, ""))
+				c.from.reply(codec.AppendErrorText(nil, c.from.s.serializer, wamp.Call, c.request, wamp.ErrCanceled, ""))
 			}
 		case c.from == e:
 			c.over = true

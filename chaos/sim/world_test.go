@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// run plays a world and reports what went wrong.
+// run simulates a world and fails the test for each violation.
 func run(t *testing.T, o Options) Result {
 	t.Helper()
 	r := NewWorld(o).Run()
@@ -16,7 +16,7 @@ func run(t *testing.T, o Options) Result {
 	return r
 }
 
-// TestSameSeedSameRun: the digest over all events is a function of the seed.
+// The digest of a run depends only on the seed.
 func TestSameSeedSameRun(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -42,7 +42,8 @@ func TestIncompleteHandoverOnASlowLink(t *testing.T) {
 func TestDurableRun(t *testing.T) {
 	o := Options{Seed: 1, Nodes: 3, Durable: true, Duration: 5 * time.Minute}
 	a, b := run(t, o), run(t, o)
-	if a.checkSameAsRerun(b); len(a.Violations) > 0 {
+	a.checkSameAsRerun(b)
+	if len(a.Violations) > 0 {
 		t.Error(a.Violations)
 	}
 	if c := a.Count; c.StoredEventsChecked == 0 || c.StoredDeletionsChecked == 0 || c.StoredRevocationsChecked == 0 || c.StoredHistoryChecked == 0 {
@@ -53,18 +54,20 @@ func TestDurableRun(t *testing.T) {
 func TestHistoriesRun(t *testing.T) {
 	o := Options{Seed: 1, Duration: time.Minute, checkHistories: true}
 	a, b := run(t, o), run(t, o)
-	if a.checkSameAsRerun(b); len(a.Violations) > 0 {
+	a.checkSameAsRerun(b)
+	if len(a.Violations) > 0 {
 		t.Error(a.Violations)
 	}
 	if c := a.Count.historyCounters; c.AcksChecked == 0 || c.EventsChecked == 0 || c.NoticesChecked == 0 || c.AgreementsChecked == 0 {
-		t.Errorf("the run has not checked every sentence: %+v", c)
+		t.Errorf("the run has not checked every guarantee: %+v", c)
 	}
 }
 
 func TestDisksRun(t *testing.T) {
 	o := Options{Seed: 1, Duration: 15 * time.Second, checkDisks: true}
 	a, b := run(t, o), run(t, o)
-	if a.checkSameAsRerun(b); len(a.Violations) > 0 {
+	a.checkSameAsRerun(b)
+	if len(a.Violations) > 0 {
 		t.Error(a.Violations)
 	}
 	if c := a.Count.diskCounters; c.AcksChecked == 0 || c.EventsChecked == 0 {
@@ -83,13 +86,13 @@ func TestReplayThatDiffersIsAViolation(t *testing.T) {
 		"counters": {Result{Digest: 1, Count: Counters{Crashes: 1}}, 1},
 	} {
 		r := Result{Digest: 1}
-		if r.checkSameAsRerun(c.again); len(r.Violations) != c.violations {
+		r.checkSameAsRerun(c.again)
+		if len(r.Violations) != c.violations {
 			t.Errorf("%s: violations %q, want %d", name, r.Violations, c.violations)
 		}
 	}
 }
 
-// TestCalmWorlds: where nothing is broken, nothing goes wrong.
 func TestCalmWorlds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -99,7 +102,7 @@ func TestCalmWorlds(t *testing.T) {
 	}
 }
 
-// TestSim: what the command prints and returns.
+// TestSim checks the output and exit status of the sim command.
 func TestSim(t *testing.T) {
 	for _, c := range []struct {
 		words  []string
@@ -122,10 +125,10 @@ func TestSim(t *testing.T) {
 	}
 }
 
-// TestEnough: every counter that has to be reached is one.
+// Without any run, --enough reports the run count and every required counter as missing.
 func TestEnough(t *testing.T) {
 	var c Counters
 	if got := len(c.missingCoverage(0)); got != len(requiredCounters)+1 {
-		t.Errorf("of runs that never were, %d things are lacking", got)
+		t.Errorf("without any run, %d requirements are missing", got)
 	}
 }

@@ -56,7 +56,7 @@ func TestDialEndsWithContext(t *testing.T) {
 
 func TestDialWithoutRouter(t *testing.T) {
 	if _, err := Dial(patient(t), Config{URLs: []string{"unix:///nonexistent/socket", "unix:///nonexistent/other"}}); err == nil {
-		t.Error("connected to nobody")
+		t.Error("Dial succeeded without a router")
 	}
 	if _, err := Dial(patient(t), Config{}); err == nil {
 		t.Error("connected to nothing")

@@ -114,7 +114,7 @@ func (l *line) expect(begin string) string {
 	l.t.Helper()
 	got := l.receive()
 	if !strings.HasPrefix(got, begin) {
-		l.t.Fatalf("the client said %s, want %s…", got, begin)
+		l.t.Fatalf("the client sent %s, want %s…", got, begin)
 	}
 	return got
 }
@@ -139,7 +139,7 @@ func (l *line) quiet() {
 	l.Write(appendRawSocketFrame(nil, rawPingFrame, []byte("?")))
 	pong := make([]byte, 5)
 	if _, err := io.ReadFull(l.in, pong); err != nil || !bytes.Equal(pong, []byte("\x02\x00\x00\x01?")) {
-		l.t.Fatalf("the client said % x, %v", pong, err)
+		l.t.Fatalf("the client sent % x, %v", pong, err)
 	}
 }
 

@@ -134,6 +134,6 @@ func TestDrainAnonymous(t *testing.T) {
 	select {
 	case <-left:
 	case <-patient(t).Done():
-		t.Error("the old session has not said goodbye")
+		t.Error("the old session has not sent GOODBYE")
 	}
 }

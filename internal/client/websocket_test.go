@@ -250,17 +250,17 @@ func TestWebSocketViolations(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w, p := upgraded(t, wamp.JSON)
-			told := make(chan uint16)
+			closeCode := make(chan uint16)
 			go func() {
 				p.Write(c.frames)
 				_, body := p.next()
-				told <- binary.BigEndian.Uint16(body)
+				closeCode <- binary.BigEndian.Uint16(body)
 			}()
 			if _, err := w.read(); err == nil {
-				t.Error("it was taken")
+				t.Error("the frame was accepted")
 			}
-			if got := <-told; got != c.code {
-				t.Errorf("told %d, want %d", got, c.code)
+			if got := <-closeCode; got != c.code {
+				t.Errorf("close code %d, want %d", got, c.code)
 			}
 		})
 	}

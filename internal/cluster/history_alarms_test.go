@@ -13,7 +13,8 @@ import (
 	"kleeblatt/internal/store/pertopic"
 )
 
-// watch checks the alarms of all nodes once a second, and returns the subjects of those with a name that began.
+// watch advances the clock by d and evaluates the alarms of all nodes every second. It returns the subject of each
+// newly raised alarm whose name is alarm.
 func (w *durableWorld) watch(d time.Duration, alarm string) (began []string) {
 	for range d / time.Second {
 		w.Advance(time.Second)

@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// linkCost is what all nodes have spent on their links.
+// linkCost sums the bytes, dials and table changes on the links of all nodes.
 type linkCost struct{ bytes, dials, changes float64 }
 
 func measureLinks(w *simtest.World) (c linkCost) {

@@ -17,7 +17,7 @@ func TestQuoted(t *testing.T) {
 		"a" + long:      `"a` + long[:126] + `"…`,
 	} {
 		if got := Quoted(given); got != want {
-			t.Errorf("%q is told as %s, want %s", given, got, want)
+			t.Errorf("Quoted(%q) = %s, want %s", given, got, want)
 		}
 	}
 }

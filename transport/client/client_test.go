@@ -192,7 +192,7 @@ func TestCancel(t *testing.T) {
 	select {
 	case <-ended:
 	case <-patient(t).Done():
-		t.Error("the callee was not told")
+		t.Error("the callee's context was not canceled")
 	}
 }
 
@@ -268,7 +268,7 @@ func TestNewest(t *testing.T) {
 		t.Fatal(err)
 	}
 	if events := publish(20); len(events) != 20 {
-		t.Errorf("somebody wants all, and got %v", events)
+		t.Errorf("want all events for a subscriber without the option, got %v", events)
 	}
 }
 

@@ -185,7 +185,7 @@ func TestUnreachable(t *testing.T) {
 		cfg := short(flow, "unix:///nonexistent/socket")
 		cfg.Receivers = 2
 		if _, err := Run(t.Context(), cfg); err == nil {
-			t.Errorf("%s ran against nobody", flow)
+			t.Errorf("%s succeeded without a router", flow)
 		}
 	}
 }

@@ -37,6 +37,6 @@ func TestRouters(t *testing.T) {
 	cfg := short(PubSub, url)
 	cfg.PIDs = []int{1 << 30} // above the highest process id of any kernel
 	if rep, err := Run(t.Context(), cfg); err == nil {
-		t.Errorf("nobody's process used %+v", rep.Routers)
+		t.Errorf("got the usage of a process that does not exist: %+v", rep.Routers)
 	}
 }

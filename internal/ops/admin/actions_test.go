@@ -160,7 +160,7 @@ func TestRequestsWithoutTokenAreReported(t *testing.T) {
 	tell(h, http.MethodPost, "/reload", right)
 	const from = "192.0.2.1:1234 " // httptest's
 	if want := []string{from + "<nil>", from + "<nil>", from + "gone", from + "<nil>"}; !slices.Equal(got, want) {
-		t.Errorf("told %q, want %q", got, want)
+		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

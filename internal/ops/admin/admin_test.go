@@ -215,7 +215,7 @@ func TestEveryMetric(t *testing.T) {
 			return
 		}
 		if values[want] != 1 && !elsewhere[path] {
-			t.Errorf("%s is told %d times", path, values[want])
+			t.Errorf("%s is exported %d times", path, values[want])
 		}
 	}
 	check(reflect.ValueOf(c), "")

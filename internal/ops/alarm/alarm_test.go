@@ -100,7 +100,7 @@ func TestEachAlarm(t *testing.T) {
 		began, _ := look(sick)
 		if after := ruleByName(c.name).raiseAfter; after > 0 {
 			if len(began)+len(l.Alarms()) > 0 {
-				t.Errorf("%s: told at once: %+v", c.name, began)
+				t.Errorf("%s: raised without a delay: %+v", c.name, began)
 			}
 			at = at.Add(after)
 			began, _ = look(sick)
@@ -110,7 +110,7 @@ func TestEachAlarm(t *testing.T) {
 			continue
 		}
 		if again, ended := look(sick); len(again)+len(ended) > 0 {
-			t.Errorf("%s: told twice: %+v %+v", c.name, again, ended)
+			t.Errorf("%s: reported twice: %+v %+v", c.name, again, ended)
 		}
 		if got := l.Alarms(); len(got) != 1 {
 			t.Errorf("%s: %d alarms", c.name, len(got))

@@ -94,7 +94,7 @@ func TestResultsStayIncompleteDuringLongPartition(t *testing.T) {
 	w.Advance(time.Second)
 	w.SetPartitioned(b, true)
 	if !complete() {
-		t.Error("b has said goodbye, and results are not complete")
+		t.Error("results are incomplete although b left gracefully")
 	}
 }
 

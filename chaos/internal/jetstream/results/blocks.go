@@ -116,7 +116,7 @@ func loadName(s Spec) string {
 	return name
 }
 
-// targetName tells which kind of node a fault hit. It is empty if the system or the scene makes no such difference.
+// targetName returns the role of the node that a fault hit. It is empty if the system or the scene makes no such difference.
 func targetName(s Spec) string {
 	switch {
 	case s.System.IsKleeblatt(), s.Scene == KillAll, s.Scene == PowerLoss, s.Scene == RollingRestart:

@@ -41,7 +41,7 @@ const (
 	DisksSpeed  Part = "disks-speed"
 )
 
-// Scene is what happens in a run.
+// Scene is the scenario of a run.
 type Scene string
 
 // The scenes.
@@ -146,7 +146,7 @@ func (r Record) CheckGuarantee() error {
 	return nil
 }
 
-// Usage is what the processes of one node have used.
+// Usage is the resource usage of one node's processes.
 type Usage struct {
 	CPU       time.Duration `json:"cpu_ns"`
 	PeakBytes int64         `json:"peak_resident_bytes"`

@@ -22,8 +22,7 @@ const (
 
 // Config configures a benchmark.
 type Config struct {
-	// Binary is the path of the kleeblatt binary.
-	Binary string
+	Binary string  // the kleeblatt to measure
 	Scale  float64 // the factor by which the number of sessions is multiplied
 	Dir    string  // the directory for the nodes' logs
 	Out    io.Writer
