@@ -119,9 +119,9 @@ func (a *resumingClientApp) onEvent(x *resumingConnection, k *keptSubscription, 
 	t, ok := decodeTag(x.serializer, m.Payload)
 	switch p := l.publicationsByTag[t]; {
 	case !ok || p == nil:
-		l.reportViolation("no answer before its cause", "%v gets an event that nobody has published: %v", a, t)
+		l.reportViolation("no message without a cause", "%v receives an event that was never published: %v", a, t)
 	case !k.matches(p.topic) || k.match != wamp.Exact && string(m.Options.Topic) != p.topic:
-		l.reportViolation("EVENT only to who is subscribed", "%v gets %v (%s) for %v, with the topic %q", a, t, p.topic, k.pattern, m.Options.Topic)
+		l.reportViolation("EVENT only to subscribers", "%v gets %v (%s) for %v, with the topic %q", a, t, p.topic, k.pattern, m.Options.Topic)
 	default:
 		l.checkPublicationID(p, m.ID)
 		a.recordAndCheckEvent(k, receivedEvent{p, l.clock(), x})

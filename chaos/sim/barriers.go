@@ -13,7 +13,7 @@ const (
 	// barrierTimeout is the timeout that clients request. The response comes earlier if all nodes have acknowledged.
 	barrierTimeout = 3 * time.Second
 
-	ruleBarrier = "barriers tell the truth"
+	ruleBarrier = "barrier results are correct"
 )
 
 // barrierSpan is the period between the request and the response of a barrier that waited for a subscription or
@@ -67,7 +67,7 @@ func (l *ledger) checkBarrier(s *session, r builtinResponse, requestedAt int64, 
 		return false // the node itself was paused until the call timed out
 	}
 	if r.err != "" || acked > total || total < reachablePeers || total >= uint64(nodes) {
-		l.reportViolation(ruleBarrier, "session %v is told that %d of %d nodes have answered (%s), and %d of %d others were in reach", s, acked, total, r.err, reachablePeers, nodes-1)
+		l.reportViolation(ruleBarrier, "the barrier of session %v reports %d of %d nodes (%s), but %d of %d peers were reachable", s, acked, total, r.err, reachablePeers, nodes-1)
 	}
 	return r.err == "" && acked == total
 }

@@ -39,18 +39,18 @@ func (s *frameChecker) onFrame(f simnode.Frame) {
 	}
 	w.counters.FramesIn++
 	if made := int(f.Events + f.Withheld); made < f.Owed || made > f.Owed+f.Optional {
-		w.reportViolation("worker %d of %v makes %d EVENTs of publication %d and withholds %d, and %d are owed, and %d more may be",
+		w.reportViolation("worker %d of %v sends %d EVENTs for publication %d and withholds %d, but %d are due and %d more are allowed",
 			f.Worker, s.process, f.Events, f.Publication, f.Withheld, f.Owed, f.Optional)
 	}
 	if f.PassedOn > 0 {
-		w.reportViolation("worker %d of %v passes publication %d on, which came from elsewhere", f.Worker, s.process, f.Publication)
+		w.reportViolation("worker %d of %v forwards publication %d, which it did not originate", f.Worker, s.process, f.Publication)
 	}
 	if f.Node == 0 {
 		return
 	}
 	k := frameKey{f.Worker, f.Publication, f.Repeater}
 	if s.seenFrames[k] {
-		w.reportViolation("publication %d comes to worker %d of %v twice", f.Publication, f.Worker, s.process)
+		w.reportViolation("publication %d reaches worker %d of %v twice", f.Publication, f.Worker, s.process)
 	}
 	s.seenFrames[k] = true
 }
@@ -116,7 +116,7 @@ func laneCounterMismatches(from, to []link.LaneStatus) (lanesCompared uint64, li
 		}
 		for kind, name := range link.LostNames {
 			if out.Out[kind] != in.In[kind]+out.Lost[kind] {
-				list = append(list, fmt.Sprintf("of %d frames (%s) that were accepted on lane %d, %d came, and %d are counted as lost",
+				list = append(list, fmt.Sprintf("of %d frames (%s) that were accepted on lane %d, %d arrived, and %d are counted as lost",
 					out.Out[kind], name, lane, in.In[kind], out.Lost[kind]))
 			}
 		}
@@ -192,10 +192,10 @@ func (t *workload) checkPendingCallLeaks() {
 // excessPendingCalls returns violation texts if a node has more pending calls or invocations than its clients have.
 func excessPendingCalls(r worker.Stats, calls, invocations int) (list []string) {
 	if r.CallsPending > calls {
-		list = append(list, fmt.Sprintf("remembers %d calls of its clients, who wait for %d", r.CallsPending, calls))
+		list = append(list, fmt.Sprintf("has %d pending calls, but its clients have %d", r.CallsPending, calls))
 	}
 	if r.InvocationsPending > invocations {
-		list = append(list, fmt.Sprintf("remembers %d invocations of its clients, who work on %d", r.InvocationsPending, invocations))
+		list = append(list, fmt.Sprintf("has %d pending invocations, but its clients have %d", r.InvocationsPending, invocations))
 	}
 	return list
 }
@@ -234,12 +234,12 @@ func (t *workload) checkGrantsInOwnSet() {
 		}
 		for _, x := range s.subscriptions {
 			if x.grantedAt != 0 && x.unsubscribedAt == 0 && x.pattern != positionTopicPattern && !elementsByNode[s.node][elementKey(wire.Interest, x.pattern, 0)] {
-				w.reportViolation("session %v holds a subscription to %v that is not in its node's part", s, x.pattern)
+				w.reportViolation("session %v holds a subscription to %v that is not in its node's OR-Set", s, x.pattern)
 			}
 		}
 		for _, x := range s.registrations {
 			if x.grantedAt != 0 && x.unregisteredAt == 0 && !elementsByNode[s.node][elementKey(wire.Registration, x.pattern, s.id)] {
-				w.reportViolation("session %v holds a registration of %v that is not in its node's part", s, x.pattern)
+				w.reportViolation("session %v holds a registration of %v that is not in its node's OR-Set", s, x.pattern)
 			}
 		}
 	}

@@ -23,10 +23,10 @@ func TestFramesFindEachFlaw(t *testing.T) {
 		{"", func(f *simnode.Frame) { f.Publication = 8 }},
 		{"", func(f *simnode.Frame) { f.Worker = 1 }},
 		{"", func(f *simnode.Frame) { f.Node = 0 }},
-		{"4 are owed", func(f *simnode.Frame) { f.Publication, f.Owed = 8, 4 }},
-		{"makes 3 EVENTs", func(f *simnode.Frame) { f.Publication, f.Events = 8, 3 }},
+		{"4 are due", func(f *simnode.Frame) { f.Publication, f.Owed = 8, 4 }},
+		{"sends 3 EVENTs", func(f *simnode.Frame) { f.Publication, f.Events = 8, 3 }},
 		{"twice", func(f *simnode.Frame) {}},
-		{"passes publication 8 on", func(f *simnode.Frame) { f.Publication, f.PassedOn = 8, 1 }},
+		{"forwards publication 8", func(f *simnode.Frame) { f.Publication, f.PassedOn = 8, 1 }},
 	} {
 		w := NewWorld(Options{Seed: 1, Nodes: 3, Calm: true, Deserted: true})
 		s := &frameChecker{world: w, process: &process{id: 1, site: w.sites[0]}, seenFrames: map[frameKey]bool{}}
@@ -50,7 +50,7 @@ func TestLanesFindEachFlaw(t *testing.T) {
 		{link.LaneStatus{Out: frames(5, 0, 0), Waiting: 9}, link.LaneStatus{In: frames(4, 0, 0)}, ""},
 		{link.LaneStatus{Out: frames(5, 0, 0)}, link.LaneStatus{In: frames(4, 0, 0)}, "of 5 frames (event)"},
 		{link.LaneStatus{Out: frames(0, 5, 0), Lost: frames(0, 1, 0)}, link.LaneStatus{In: frames(0, 5, 0)}, "1 are counted as lost"},
-		{link.LaneStatus{Out: frames(0, 0, 5)}, link.LaneStatus{In: frames(0, 0, 6)}, "6 came"},
+		{link.LaneStatus{Out: frames(0, 0, 5)}, link.LaneStatus{In: frames(0, 0, 6)}, "6 arrived"},
 	} {
 		_, list := laneCounterMismatches([]link.LaneStatus{{}, c.from}, []link.LaneStatus{{}, c.to})
 		got := strings.Join(list, "\n")
@@ -149,7 +149,7 @@ func TestSetsAndSnapshotsAreCompared(t *testing.T) {
 	stranger.Session++
 	s.Dealer = all.WithCallee(x.Key, x.ID, x.Invoke, stranger)
 	w.tablesChecker.checkRoutesMatchSets(p, newSlotTable(p, &v))
-	if got := strings.Join(w.violations, "\n"); len(w.violations) != 1 || !strings.Contains(got, "that no part has") {
+	if got := strings.Join(w.violations, "\n"); len(w.violations) != 1 || !strings.Contains(got, "that no OR-Set has") {
 		t.Errorf("unknown callee: found %q", got)
 	}
 }

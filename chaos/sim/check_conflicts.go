@@ -40,7 +40,7 @@ func (l *ledger) checkConflicts() {
 					continue
 				}
 				if at := l.overlongConflictAt(r, o); at != 0 {
-					l.reportViolation(ruleOneOwner, "%v (%v) and %v (%v) have both been registered for %v at %v, and none was told that it had lost",
+					l.reportViolation(ruleOneOwner, "%v (%v) and %v (%v) have both been registered for %v at %v, and neither was revoked",
 						o, o.invoke, r, r.invoke, time.Duration(maxConflictDuration), time.Duration(at))
 				}
 			}

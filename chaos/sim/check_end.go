@@ -24,7 +24,7 @@ func (l *ledger) checkAtEndOfRun() {
 	for _, c := range l.calls {
 		l.checkCalleeInterrupted(c)
 		if c.respondedAt == 0 && c.session.state == sessionOpen && l.isOverdue(c) {
-			l.reportViolation("one final answer per CALL", "call %v of session %d on node %d (%s), %v old, has none (it runs: %v)",
+			l.reportViolation("one final response per CALL", "call %v of session %d on node %d (%s) has no response after %v (invoked: %v)",
 				c.messageTag, c.session.serialNumber, c.session.node, c.procedure, time.Duration(l.clock()-c.sentAt), c.invocation != nil && c.invocation.respondedAt == 0)
 		}
 	}
@@ -78,7 +78,7 @@ func (l *ledger) checkCalleeInterrupted(c *call) {
 	case v.respondedAt != 0 && v.respondedAt <= until, !isActiveAt(v.session.endedAt, until), until > now, v.session.stalledWithin(since, until):
 	case l.faultLevel(c.session.node, v.session.node, c.sentAt-l.tolerances.faultRecovery, until) != faultLevelHealthy && !l.outlivedDeadCaller(c, since+callerDeathDetectionTime):
 	default:
-		l.reportViolation("INTERRUPT when nobody waits", "session %v works on %v of session %v, which ended at %v (%s), and is not interrupted",
+		l.reportViolation("INTERRUPT for abandoned calls", "session %v works on %v of session %v, which ended at %v (%s), and is not interrupted",
 			v.session, c.messageTag, c.session, time.Duration(since), c.errURI)
 	}
 }
@@ -103,7 +103,7 @@ func (l *ledger) checkRequestsResponded(s *session) {
 		return now-at > l.tolerances.messageDelivery && l.faultLevel(s.node, s.node, at-l.tolerances.faultRecovery, now) == faultLevelHealthy
 	}
 	if s.state == sessionOpening && isOverdueSince(s.dialedAt) {
-		l.reportViolation("every request is served", "session %v has never been welcomed", s)
+		l.reportViolation("every request is served", "session %v never received WELCOME", s)
 	}
 	if s.state != sessionOpen || s.stalledSince != 0 || now-s.stallEndedAt < l.tolerances.messageDelivery {
 		return
@@ -113,7 +113,7 @@ func (l *ledger) checkRequestsResponded(s *session) {
 			if q.messageType == wamp.Publish && l.linksUnstableSince != nil && l.linksUnstableSince(s.node, q.sentAt) {
 				continue // The PUBLISHED is delayed until a replica has the event, as docs/build/recovery.md allows.
 			}
-			l.reportViolation("one answer per request", "session %v waits for the answer to %v since %v", s, q.messageType, timeSinceRunStart(q.sentAt))
+			l.reportViolation("one response per request", "session %v has had no response to %v since %v", s, q.messageType, timeSinceRunStart(q.sentAt))
 		}
 	}
 }
@@ -148,7 +148,7 @@ func (l *ledger) checkEventArrived(p *publication, sub *subscription) {
 	}
 	switch l.classifyMissingEvent(p, sub) {
 	case faultLevelHealthy:
-		l.reportViolation("no loss without a fault", "publication %v (%s) of session %d on node %d at %v has not come to session %d on node %d, subscribed to %v since %v",
+		l.reportViolation("no loss without a fault", "publication %v (%s) of session %d on node %d at %v never reached session %d on node %d, subscribed to %v since %v",
 			p.messageTag, p.topic, p.session.serialNumber, p.session.node, time.Duration(p.sentAt), sub.session.serialNumber, sub.session.node, sub.pattern, time.Duration(sub.grantedAt))
 	case faultLevelDegraded:
 		l.counters.EventsExcused++

@@ -10,7 +10,7 @@ import (
 // for three times resume_grace after that.
 
 const (
-	ruleKeptOnlyIfRequested = "nothing is kept that nobody wants"
+	ruleKeptOnlyIfRequested = "events are kept only on request"
 
 	defaultResumeGrace              = 30 * time.Second
 	maxKeptSubscriptionGracePeriods = 3

@@ -80,7 +80,7 @@ func (d *deliveryChecker) allDeliveriesResolved() bool {
 func (d *deliveryChecker) checkLosses() {
 	for _, p := range d.ledger.oncePublications {
 		if p.ackedAt == 0 {
-			d.ledger.reportViolation("one answer per request", "%v is never acknowledged", p.describe())
+			d.ledger.reportViolation("one response per request", "%v is never acknowledged", p.describe())
 		}
 	}
 	for x := range d.expectedDeliveries {

@@ -60,20 +60,20 @@ func (l *ledger) onEvent(s *session, m *codec.Message) {
 	t, ok := decodeTag(s.serializer, m.Payload)
 	p := l.publicationsByTag[t]
 	if !ok || p == nil {
-		l.reportViolation("no answer before its cause", "session %d gets an event that nobody has published: %v", s.serialNumber, t)
+		l.reportViolation("no message without a cause", "session %d receives an event that was never published: %v", s.serialNumber, t)
 		return
 	}
 	sub := s.subscriptionByID(m.Request)
 	if sub == nil {
-		l.reportViolation("EVENT only to who is subscribed", "session %d on node %d gets publication %v (%s) for subscription %d, which it does not hold",
+		l.reportViolation("EVENT only to subscribers", "session %d on node %d gets publication %v (%s) for subscription %d, which it does not hold",
 			s.serialNumber, s.node, t, p.topic, m.Request)
 		return
 	}
 	switch {
 	case !sub.matches(p.topic):
-		l.reportViolation("EVENT only to who is subscribed", "session %d gets %v (%s) for %v", s.serialNumber, t, p.topic, sub.pattern)
+		l.reportViolation("EVENT only to subscribers", "session %d gets %v (%s) for %v", s.serialNumber, t, p.topic, sub.pattern)
 	case sub.match != wamp.Exact && string(m.Options.Topic) != p.topic:
-		l.reportViolation("events name their topic", "session %d gets %v of %s, which says %q", s.serialNumber, t, p.topic, m.Options.Topic)
+		l.reportViolation("events name their topic", "session %d receives %v of %s with the topic detail %q", s.serialNumber, t, p.topic, m.Options.Topic)
 	case sub.receivedTags[t] && !l.mayRepeatTestament(p, sub):
 		l.reportViolation("EVENT never twice", "session %d on node %d gets %v (%s) of node %d twice for %v", s.serialNumber, s.node, t, p.topic, p.session.node, sub.pattern)
 	case p.session == s && !p.includeMe:
@@ -125,7 +125,7 @@ func (s *session) registrationByID(id uint64) *registration {
 // publication has it.
 func (l *ledger) checkPublicationID(p *publication, id uint64) {
 	if other := l.publicationsByID[id]; other != nil && other != p || p.id != 0 && p.id != id {
-		l.reportViolation("ids are unique", "publication %v is %d, and %d", p.messageTag, p.id, id)
+		l.reportViolation("ids are unique", "publication %v has the ids %d and %d", p.messageTag, p.id, id)
 		return
 	}
 	p.id, l.publicationsByID[id], p.confirmedAt = id, p, earliestNonZero(p.confirmedAt, l.clock())
@@ -135,7 +135,7 @@ func (l *ledger) checkPublicationID(p *publication, id uint64) {
 // collide.
 func (l *ledger) checkSameIDOnAllNodes(ids map[pattern]uint64, p pattern, id uint64) {
 	if was, known := ids[p]; known && was != id && !l.usesShortIDs {
-		l.reportViolation("ids without agreement", "%v has the ids %d and %d", p, was, id)
+		l.reportViolation("ids are equal on all nodes", "%v has the ids %d and %d", p, was, id)
 	}
 	ids[p] = id
 }
@@ -145,7 +145,7 @@ func (l *ledger) onInvocation(s *session, m *codec.Message) *invocation {
 	t, ok := decodeTag(s.serializer, m.Payload)
 	c := l.callsByTag[t]
 	if !ok || c == nil {
-		l.reportViolation("no answer before its cause", "session %d is invoked by a call that nobody made: %v", s.serialNumber, t)
+		l.reportViolation("no message without a cause", "session %d is invoked by a call that was never made: %v", s.serialNumber, t)
 		return nil
 	}
 	now := l.clock()
@@ -153,11 +153,11 @@ func (l *ledger) onInvocation(s *session, m *codec.Message) *invocation {
 	v := &invocation{call: c, session: s, registration: reg, requestID: m.Request, receivedAt: now}
 	switch {
 	case reg == nil:
-		l.reportViolation("INVOCATION only to who is registered", "session %d on node %d is invoked by %v (%s) for registration %d, which it does not hold",
+		l.reportViolation("INVOCATION only to registered callees", "session %d on node %d is invoked by %v (%s) for registration %d, which it does not hold",
 			s.serialNumber, s.node, t, c.procedure, m.ID)
 		return nil
 	case !reg.matches(c.procedure) || reg.match != wamp.Exact && string(m.Options.Procedure) != c.procedure:
-		l.reportViolation("INVOCATION only to who is registered", "session %d gets a call of %s for %v, which says %q", s.serialNumber, c.procedure, reg.pattern, m.Options.Procedure)
+		l.reportViolation("INVOCATION only to registered callees", "session %d receives a call of %s for %v with the procedure detail %q", s.serialNumber, c.procedure, reg.pattern, m.Options.Procedure)
 	case c.invocation != nil:
 		l.reportViolation("one INVOCATION per CALL", "call %v (%s) of node %d runs in session %d on node %d and in session %d on node %d",
 			t, c.procedure, c.session.node, c.invocation.session.serialNumber, c.invocation.session.node, s.serialNumber, s.node)
@@ -205,7 +205,7 @@ func (l *ledger) checkLateInvocation(v *invocation) {
 	// lost with the connection. Only calls that had already reached the callee's node may therefore still run.
 	failedByLink := worst == faultLevelDegraded && c.errURI == wamp.ErrCanceled && c.cancelledAt == 0 && c.session.node != v.session.node && l.faultLevel(v.session.node, v.session.node, c.sentAt, v.receivedAt) == faultLevelHealthy
 	if (worst == faultLevelHealthy || failedByLink) && delayAfterError > l.tolerances.invocationAfterError || worst == faultLevelDegraded && delayAfterError > l.tolerances.invocationAfterErrorLinkDown {
-		l.reportViolation("nothing runs after its ERROR", "call %v (%s) of node %d begins on node %d %v after its caller was told %q",
+		l.reportViolation("nothing runs after its ERROR", "call %v (%s) of node %d begins on node %d %v after its caller received %q",
 			c.messageTag, c.procedure, c.session.node, v.session.node, time.Duration(delayAfterError), c.errURI)
 	}
 }
@@ -218,7 +218,7 @@ func (l *ledger) checkInterruptHasCause(v *invocation) {
 	case c.session.stalledWithin(c.sentAt-l.tolerances.messageDelivery, l.clock()): // The node may have disconnected the stalled caller, which has not noticed that yet.
 	case l.faultLevel(c.session.node, v.session.node, c.sentAt-l.tolerances.faultRecovery, l.clock()) != faultLevelHealthy:
 	default:
-		l.reportViolation("no answer before its cause", "session %v is interrupted in %v (%s) of session %v, called at %v and invoked at %v, whose caller waits",
+		l.reportViolation("no message without a cause", "session %v is interrupted in %v (%s) of session %v, called at %v and invoked at %v, whose caller waits",
 			v.session, c.messageTag, c.procedure, c.session, time.Duration(c.sentAt), time.Duration(v.receivedAt))
 	}
 }
@@ -230,7 +230,7 @@ func (s *session) pendingCall(m *codec.Message) *call {
 			return c
 		}
 	}
-	s.randomClients.ledger.reportViolation("one final answer per CALL", "session %d gets %v %s for call %d, which waits for none", s.serialNumber, m.Type, m.URI, m.Request)
+	s.randomClients.ledger.reportViolation("one final response per CALL", "session %d receives %v %s for call %d, which is not pending", s.serialNumber, m.Type, m.URI, m.Request)
 	return nil
 }
 
@@ -249,9 +249,9 @@ func (l *ledger) onResult(s *session, m *codec.Message) {
 	v, progress := c.invocation, m.Options.Progress
 	switch {
 	case !ok || t != c.messageTag:
-		l.reportViolation("answers belong to their calls", "call %v gets the result of %v", c.messageTag, t)
+		l.reportViolation("responses match their calls", "call %v gets the result of %v", c.messageTag, t)
 	case v == nil, progress && v.firstProgressAt == 0, !progress && (v.respondedAt == 0 || v.errURI != ""):
-		l.reportViolation("no answer before its cause", "call %v (%s) gets a RESULT that nobody has yielded", c.messageTag, c.procedure)
+		l.reportViolation("no message without a cause", "call %v (%s) receives a RESULT without a YIELD", c.messageTag, c.procedure)
 	}
 	if progress {
 		l.counters.Progress++
@@ -283,24 +283,24 @@ func (l *ledger) unexplainedFailure(c *call, uri string) string {
 	switch uri {
 	case deliberateErrorURI:
 		if c.invocation == nil || c.invocation.errURI != deliberateErrorURI {
-			return "its callee did not say so"
+			return "its callee did not send that error"
 		}
 	case wamp.ErrTimeout:
 		l.counters.Timeouts++
 		if c.timeout == 0 || now-c.sentAt < int64(c.timeout) {
-			return "it was given more time"
+			return "its timeout has not expired"
 		}
 	case wamp.ErrUnavailable:
 		l.counters.Busy++
 		if !l.anyCandidateRegistration(c, func(r *registration) bool { return r.concurrencyLimit > 0 }) && !l.callMayHaveFailed(c) {
-			return "nobody is busy"
+			return "no callee has a concurrency limit"
 		}
 	case wamp.ErrCanceled:
 		if c.cancelledAt != 0 {
 			return ""
 		}
 		if !l.callMayHaveFailed(c) {
-			return "its callee is there, and no fault is near: " + fmt.Sprint(l.candidateRegistrations(c))
+			return "its callee is registered, and there was no recent fault: " + fmt.Sprint(l.candidateRegistrations(c))
 		}
 		if c.invocation == nil && now-c.sentAt > l.tolerances.invocationAfterErrorLinkDown && l.faultLevel(c.session.node, c.session.node, c.sentAt, now) == faultLevelHealthy {
 			return fmt.Sprint("only after ", time.Duration(now-c.sentAt))
@@ -308,13 +308,13 @@ func (l *ledger) unexplainedFailure(c *call, uri string) string {
 		l.counters.CallsFailedByFault++
 	case wamp.ErrNoSuchProcedure:
 		if c.invocation != nil && !l.callMayHaveFailed(c) {
-			return "it runs"
+			return "it was invoked"
 		}
 		if r := l.stableReachableRegistration(c); r != nil {
 			return fmt.Sprint(r, " has registered it")
 		}
 	default:
-		return "there is no such reason"
+		return "this error is never expected"
 	}
 	return ""
 }
@@ -413,9 +413,9 @@ func (l *ledger) onRegistrationRevoked(s *session, m *codec.Message) *registrati
 		if l.usesStandbyPolicy {
 			l.reportViolation(ruleStandby, "%v loses %v", s, r.pattern)
 		} else if l.conflictingRegistration(r, nil) == nil {
-			l.reportViolation("revocations have a reason", "session %d loses %v, which nobody else holds", s.serialNumber, r.pattern)
+			l.reportViolation("revocations have a reason", "session %d loses %v, which no other session holds", s.serialNumber, r.pattern)
 		} else if !l.faultMayHideConflict(r) {
-			l.reportViolation("claims decide before REGISTERED", "%v loses %v, asked for at %v, though no fault kept its rivals from hearing of it",
+			l.reportViolation("claims decide before REGISTERED", "%v loses %v, requested at %v, although no fault hid its claim from the competing callees",
 				s, r.pattern, time.Duration(r.requestedAt))
 		}
 		r.revokedAt, r.endedAt = l.clock(), l.clock()
@@ -468,7 +468,7 @@ func (l *ledger) checkGrantHasNoConflict(r *registration) {
 			continue
 		}
 		if l.mustKnowGrant(o.session, o.grantedAt, r.session.node, r.requestedAt, l.clock()) && l.conflictingRegistration(o, r) == nil { // a third conflicting registration may have caused o to be revoked
-			l.reportViolation(ruleOneOwner, "%v (%v) and %v (%v), asked for at %v", o, o.invoke, r, r.invoke, time.Duration(r.requestedAt))
+			l.reportViolation(ruleOneOwner, "%v (%v) conflicts with %v (%v), requested at %v", o, o.invoke, r, r.invoke, time.Duration(r.requestedAt))
 		}
 	}
 }
@@ -495,7 +495,7 @@ func (l *ledger) checkRegisterRefused(r *registration, uri string) {
 			return
 		}
 	}
-	l.reportViolation("every request is served", "session %d on node %d cannot register %v, which nobody holds", r.session.serialNumber, r.session.node, r.pattern)
+	l.reportViolation("every request is served", "session %d on node %d cannot register %v, which no session holds", r.session.serialNumber, r.session.node, r.pattern)
 }
 
 // checkCloseHasReason checks that the router had a reason to close a session.

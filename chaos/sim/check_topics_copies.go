@@ -163,7 +163,7 @@ func (r *historyScenario) checkClear(t *topicLog, h *historyHost, call func() []
 	cutOff = slices.DeleteFunc(cutOff, func(p *process) bool { return !slices.Contains(stillCutOff, p) })
 	switch {
 	case len(cutOff) > 0 && c.wasConfirmed:
-		w.reportViolation("%s has cleared %s, although %v is cut off", h.name, t.name, cutOff[0])
+		w.reportViolation("%s has cleared %s, although %v is partitioned", h.name, t.name, cutOff[0])
 	case len(cutOff) > 0:
 		r.counters.ClearsCheckedDuringPartition++
 	// With a memory budget, clearing a history may fail, because the records of cleared histories may use only an

@@ -12,7 +12,7 @@ import (
 
 const (
 	ruleSessionList = "all nodes know all sessions"
-	ruleHistory     = "what was published is kept"
+	ruleHistory     = "history is complete"
 )
 
 // queryTimeout is how long a node waits for its peers' partial results before it responds without them.
@@ -33,7 +33,7 @@ func (c *randomClients) listSessions(s *session) {
 			})
 		}
 		if len(listed) == 0 {
-			l.reportViolation(ruleSessionList, "session %v asks for all sessions and is told %v %s", s, r.args, r.err)
+			l.reportViolation(ruleSessionList, "wamp.session.list of session %v returns %v %s", s, r.args, r.err)
 			return
 		}
 		for _, x := range l.sessions {
@@ -55,7 +55,7 @@ func (l *ledger) checkSessionListed(s, x *session, requestedAt int64, listed boo
 	}
 	l.counters.Listed++
 	if listed != mustBeListed {
-		l.reportViolation(ruleSessionList, "session %v is told at %v that session %v is there: %v", s, time.Duration(now), x, listed)
+		l.reportViolation(ruleSessionList, "wamp.session.list of session %v at %v is wrong about session %v (listed: %v)", s, time.Duration(now), x, listed)
 	}
 }
 
@@ -76,7 +76,7 @@ func (c *randomClients) readHistory(s *session) {
 func (c *randomClients) checkHistory(s *session, r builtinResponse, requestedAt int64) {
 	l, kept := c.ledger, map[messageTag]bool{}
 	if r.err != "" {
-		l.reportViolation(ruleHistory, "session %v asks for it and is told %s", s, r.err)
+		l.reportViolation(ruleHistory, "the history request of session %v fails with %s", s, r.err)
 		return
 	}
 	for _, e := range r.args {
@@ -84,7 +84,7 @@ func (c *randomClients) checkHistory(s *session, r builtinResponse, requestedAt 
 		p := l.publicationsByTag[t]
 		id, _ := dictValue(e, "publication").(uint64)
 		if p == nil || kept[t] || p.topic != patternWithHistory.uri || p.excludedSession != nil || p.id != 0 && p.id != id {
-			l.reportViolation(ruleHistory, "session %v is given %v as publication %d, which is %v (twice: %v)", s, t, id, p, kept[t])
+			l.reportViolation(ruleHistory, "session %v receives %v as publication %d, which is %v (twice: %v)", s, t, id, p, kept[t])
 			return
 		}
 		kept[t] = true
@@ -92,7 +92,7 @@ func (c *randomClients) checkHistory(s *session, r builtinResponse, requestedAt 
 	all := l.clock()-requestedAt < queryTimeout
 	for _, p := range l.publications {
 		if all && p.topic == patternWithHistory.uri && p.excludedSession == nil && !kept[p.messageTag] && c.mustBeInHistory(p, requestedAt) {
-			l.reportViolation(ruleHistory, "session %v is not given publication %v, and %d others", s, p, len(kept))
+			l.reportViolation(ruleHistory, "the history of session %v lacks publication %v, and has %d events", s, p, len(kept))
 		}
 		countIf(&l.counters.ReadBack, kept[p.messageTag])
 	}

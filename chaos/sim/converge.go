@@ -35,7 +35,7 @@ func (t *tablesChecker) setConvergenceGoals(healed []int) {
 		}
 		a := w.sites[i]
 		t.addGoal(fmt.Sprintf("%s serves clients", a.name), func() bool { return a.process.isServing })
-		t.addGoal(fmt.Sprintf("%s waits for no part", a.name), func() bool { return a.process.simNode.View().Backlog.Fetches == 0 })
+		t.addGoal(fmt.Sprintf("%s fetches no OR-Set", a.name), func() bool { return a.process.simNode.View().Backlog.Fetches == 0 })
 	}
 	w.scheduleAt(w.endsAt-int64(goalSamplingDuration), t.sampleGoals)
 }
@@ -78,7 +78,7 @@ func (t *tablesChecker) sampleGoals() {
 func (t *tablesChecker) checkConverged() {
 	for _, x := range t.livenessGoals {
 		if !x.wasReached {
-			t.world.reportViolation("%v after the healing it does not hold that %s", t.world.params.convergenceTimeout, x.description)
+			t.world.reportViolation("not converged %v after healing: want that %s", t.world.params.convergenceTimeout, x.description)
 		}
 	}
 	t.livenessGoals = nil

@@ -87,7 +87,7 @@ func (o *durableScenario) writeNext() {
 		c := w.connectJSON(h.site, tokenRealm)
 		c.request(func(reply []any) { onResponse(reply); c.conn.close() }, wamp.Call, `{},%q,[%q]`, wamp.ProcedureRevokeUser, x.target.name)
 	}
-	w.logf("%v gets %v (clear %v, life %v)", h.process, x, x.isClear, x.ttl)
+	w.logf("%v gets %v (clear %v, TTL %v)", h.process, x, x.isClear, x.ttl)
 }
 
 // onWriteAcked records that a write was acknowledged. The write then counts as received by the acknowledging node, and by each

@@ -40,9 +40,9 @@ func (x *randomClient) getEventsByAge() {
 		case len(r.args) == 0:
 			countIf(&l.counters.SnoopsRefused, !isSubscribed)
 		case !isSubscribed && s.subscriptionByID(id) == nil:
-			l.reportViolation(ruleKeptForSubscribers, "session %v, which has not subscribed to %v, is given %d events of it", s, p, len(r.args))
+			l.reportViolation(ruleKeptForSubscribers, "session %v, which has not subscribed to %v, receives %d events of it", s, p, len(r.args))
 		case !l.mayKeepSubscription(p, now):
-			l.reportViolation(ruleKeptOnlyIfRequested, "session %v is given %d events of %v, which nobody wanted to be kept", s, len(r.args), p)
+			l.reportViolation(ruleKeptOnlyIfRequested, "session %v receives %d events of %v, although no subscriber set x_keep", s, len(r.args), p)
 		default:
 			l.checkEventsReadByAge(s, p, r.args)
 		}

@@ -12,7 +12,7 @@ import (
 // the explain result listed.
 
 // ruleExplain names the rule that messages go to the receivers that kleeblatt.cluster.explain has listed.
-const ruleExplain = "what is explained is done"
+const ruleExplain = "explain matches routing"
 
 // explainResult is a result of kleeblatt.cluster.explain.
 type explainResult struct {
@@ -35,7 +35,7 @@ func (x *randomClient) explainThenSend() {
 			return
 		}
 		if r.err != "" || len(r.args) == 0 || dictValue(r.args[0], "uri") != uri {
-			x.randomClients.ledger.reportViolation(ruleExplain, "session %v asks about %s and is told %v %s", s, uri, r.args, r.err)
+			x.randomClients.ledger.reportViolation(ruleExplain, "session %v calls explain for %s and receives %v %s", s, uri, r.args, r.err)
 			return
 		}
 		e := parseExplainResult(r.args[0])
@@ -81,7 +81,7 @@ func (l *ledger) checkExplainResults() {
 	for _, c := range l.calls {
 		if v := c.invocation; c.priorExplainResult != nil && v != nil && v.registration != nil && l.mustAlreadyKnowGrant(v.registration.session, v.registration.grantedAt, c.session.node, c.priorExplainResult.requestedAt) {
 			if !c.priorExplainResult.sessions[v.session.id] && l.explainedCalleesAvailable(c) {
-				l.reportViolation(ruleExplain, "call %v (%s) of session %v runs in session %v, of which nothing was said at %v", c.messageTag, c.procedure, c.session, v.session, time.Duration(c.priorExplainResult.requestedAt))
+				l.reportViolation(ruleExplain, "call %v (%s) of session %v runs in session %v, which explain did not list at %v", c.messageTag, c.procedure, c.session, v.session, time.Duration(c.priorExplainResult.requestedAt))
 			}
 			l.counters.Explained++
 		}
@@ -130,13 +130,13 @@ func (l *ledger) checkExplainedEvent(p *publication) {
 		}
 		l.counters.Explained++
 		if s.node == p.session.node && !e.sessions[s.id] || s.node != p.session.node && !e.nodes[nodeName(s.node)] {
-			l.reportViolation(ruleExplain, "publication %v comes to session %v, subscribed to %v, of which nothing was said to session %v at %v",
+			l.reportViolation(ruleExplain, "publication %v reaches session %v, subscribed to %v, which explain did not list for session %v at %v",
 				p, s, sub.pattern, p.session, time.Duration(e.requestedAt))
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(e.nodes)) { // The result also lists nodes that only have a kept subscription for the topic.
 		if node := hostIndexOf(name); !subscribedNodes[name] && !l.wasTopicEverKept(p.topic) && l.faultLevel(p.session.node, node, e.requestedAt-l.tolerances.faultRecovery, p.sentAt) == faultLevelHealthy {
-			l.reportViolation(ruleExplain, "session %v was told at %v that somebody on %s has subscribed to %s, and nobody has", p.session, time.Duration(e.requestedAt), name, p.topic)
+			l.reportViolation(ruleExplain, "explain for session %v at %v lists a subscriber on %s to %s, but there is none", p.session, time.Duration(e.requestedAt), name, p.topic)
 		}
 	}
 }

@@ -147,7 +147,7 @@ type registration struct {
 }
 
 func (r *registration) String() string {
-	return fmt.Sprintf("session %v (%v, since %v, over %v)", r.session, r.pattern, time.Duration(r.grantedAt), time.Duration(r.endedAt))
+	return fmt.Sprintf("session %v (%v, granted %v, ended %v)", r.session, r.pattern, time.Duration(r.grantedAt), time.Duration(r.endedAt))
 }
 
 // publication is one PUBLISH.

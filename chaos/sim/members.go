@@ -180,7 +180,7 @@ func (m *membership) deliverEvent(p *process, e swim.Event) {
 	}
 	w := m.world
 	w.hashEvent(traceSwim, uint64(p.id)<<32|uint64(e.Kind), []byte(e.Name))
-	w.logf("swim tells %v: kind %d %s %v alive %v", p, e.Kind, e.Name, e.Life, e.Alive)
+	w.logf("swim notifies %v: kind %d %s %v alive %v", p, e.Kind, e.Name, e.Life, e.Alive)
 	p.simNode.OnMembership(e)
 }
 

@@ -17,8 +17,8 @@ import (
 // that a link has discarded.
 
 const (
-	ruleNodeEvents       = "brackets of node events"
-	ruleConflictReported = "losers of conflicts are told of"
+	ruleNodeEvents       = "node events alternate"
+	ruleConflictReported = "conflicts are reported"
 )
 
 // patternNodeEvents matches the cluster events. It is the last pattern to which a watching session subscribes.
@@ -77,7 +77,7 @@ func (l *ledger) onNodeEvent(s *session, m *codec.Message) {
 		ok = false
 	}
 	if !ok {
-		l.reportViolation(ruleNodeEvents, "session %v is told %s %v, after %v and %v", s, topic, args, n.isUpByNodeName, n.partitionedNodes)
+		l.reportViolation(ruleNodeEvents, "session %v receives %s %v, after %v and %v", s, topic, args, n.isUpByNodeName, n.partitionedNodes)
 	}
 }
 
@@ -107,7 +107,7 @@ func (l *ledger) onLinkGapEvent(s *session, name string, args []any) {
 	}
 	now := l.clock()
 	if frames == 0 || l.faultLevel(s.node, hostIndexOf(name), now-l.tolerances.faultRecovery, now) == faultLevelHealthy && !l.hasDuplicateName(name) {
-		l.reportViolation("no loss without a fault", "session %v is told that the link to %s has given up %d frames", s, name, frames)
+		l.reportViolation("no loss without a fault", "session %v is notified that the link to %s has dropped %d frames", s, name, frames)
 	}
 }
 
@@ -139,7 +139,7 @@ func (l *ledger) checkNodeEvents() {
 		for _, k := range slices.SortedFunc(maps.Keys(w.nodeEvents.conflictReportedAt), conflictLoser.compare) {
 			at := w.nodeEvents.conflictReportedAt[k]
 			if x := l.sessionsByID[k.session]; x != nil && !l.usesStandbyPolicy && l.clock()-at > l.tolerances.messageDelivery && l.stillHoldsProcedure(x, k.procedure, at) {
-				l.reportViolation(ruleConflictReported, "session %v was told at %v that session %v has lost %s, which it holds", w, time.Duration(at), x, k.procedure)
+				l.reportViolation(ruleConflictReported, "session %v was notified at %v that session %v has lost %s, which it still holds", w, time.Duration(at), x, k.procedure)
 			}
 		}
 		for _, p := range testProcedures {
@@ -173,7 +173,7 @@ func (l *ledger) checkConflictReported(w *session, r *registration) {
 	}
 	l.counters.ConflictsToldOf++
 	if w.nodeEvents.conflictReportedAt[conflictLoser{r.session.id, r.uri}] == 0 {
-		l.reportViolation(ruleConflictReported, "session %v, a watcher, was not told that %v was revoked at %v", w, r, time.Duration(r.revokedAt))
+		l.reportViolation(ruleConflictReported, "watcher %v was not notified that %v was revoked at %v", w, r, time.Duration(r.revokedAt))
 	}
 }
 
@@ -193,7 +193,7 @@ func (c *randomClients) checkHealedNodesSeenUp() {
 			}
 			l.counters.HealedJudged++
 			if reported && !up || slices.Contains(w.nodeEvents.partitionedNodes, name) {
-				l.reportViolation(ruleNodeEvents, "session %v still believes that %s is away, and of those who are cut off: %s", w, name, strings.Join(w.nodeEvents.partitionedNodes, " "))
+				l.reportViolation(ruleNodeEvents, "session %v still sees %s as down or partitioned (partitioned: %s)", w, name, strings.Join(w.nodeEvents.partitionedNodes, " "))
 			}
 		}
 	}

@@ -19,15 +19,15 @@ type namedTest struct {
 // killingTestsByMutant holds the mutants that need a rarer situation than a few random runs produce, keyed by
 // mutant.bugDescription. A mutation test runs the named test for them, instead of the simulator.
 var killingTestsByMutant = map[string]namedTest{
-	"calls of a node that is lost go on":                           {"internal/router/worker", "TestOneSidedLossEndsCallsOnBothSidesLEV04"},
-	"nobody looks for a way around a cut":                          {"transport/link", "TestCallsSurviveIfARelayIsFoundInTime"},
-	"a snapshot takes a part back to when it was frozen":           {"gossip", "TestSnapshotIsOvertaken"},
-	"retained events of nodes that are gone are carried by nobody": {"internal/router/tables", "TestRetainedEventsConverge"},
-	"a retained event comes again as a live one":                   {"internal/router/worker", "TestP15_LiveCopyOfReplayedEventIsDropped"},
-	"a node is ready before it has the revocations":                {"internal/store/revocation/replica", "TestJoiningNodeHasRevocationsBeforeItIsReady"},
-	"a publisher's previous node is not awaited":                   {"internal/store/eventstore", "TestPublisherMovesTwice"},
-	"the debt of a crashed node is ignored":                        {"internal/store/eventstore", "TestNodeDiesBeforeNewReplicasCatchUp"},
-	"an orderly shutdown is reported as a gap":                     {"internal/store/eventstore", "TestPositionFollowsALateConfirmation"},
+	"calls from a lost node keep running":             {"internal/router/worker", "TestOneSidedLossEndsCallsOnBothSidesLEV04"},
+	"links never look for a relay":                    {"transport/link", "TestCallsSurviveIfARelayIsFoundInTime"},
+	"a snapshot rolls a set back to an older version": {"gossip", "TestSnapshotIsOvertaken"},
+	"retained events of gone nodes get no new owner":  {"internal/router/tables", "TestRetainedEventsConverge"},
+	"a retained event comes again as a live one":      {"internal/router/worker", "TestP15_LiveCopyOfReplayedEventIsDropped"},
+	"a node is ready before it has the revocations":   {"internal/store/revocation/replica", "TestJoiningNodeHasRevocationsBeforeItIsReady"},
+	"a publisher's previous node is not awaited":      {"internal/store/eventstore", "TestPublisherMovesTwice"},
+	"the debt of a crashed node is ignored":           {"internal/store/eventstore", "TestNodeDiesBeforeNewReplicasCatchUp"},
+	"an orderly shutdown is reported as a gap":        {"internal/store/eventstore", "TestPositionFollowsALateConfirmation"},
 }
 
 // needsSimulator reports whether no named test detects the mutant.

@@ -230,7 +230,7 @@ func (s *presenceConnection) onMessage(msg []byte) {
 		s.membership, s.awaitsResponse = nil, false
 	case wamp.Event:
 		if s.membership == nil || m.Request != s.subscriptionID {
-			w.reportViolation("presence: %v sent an update to %s, who is not a member", s.conn.process, userName(v.userIndex))
+			w.reportViolation("presence: %v sent an update to %s, which is not a member", s.conn.process, userName(v.userIndex))
 		}
 		if order, ok := resume.ParseStateSequenceNumber(v.serializer, m.Payload); ok {
 			v.stateSequenceNumber = order
@@ -319,7 +319,7 @@ func (r *presenceWorkload) checkMemberAbsent(p *process, user int) {
 			continue
 		}
 		if s.connectionLostAt == 0 && w.now-s.subscribedAt > wait.tablePropagation && r.connectedWithoutFault(p, s, w.now-wait.tablePropagation, w.now) {
-			w.reportViolation("presence: %v does not list %s, who is a member on %v", p, userName(user), s.process)
+			w.reportViolation("presence: %v does not list %s, which is a member on %v", p, userName(user), s.process)
 		}
 		// The client notices its node's crash slightly late, so the check assumes an earlier time for the loss. If the
 		// user has explicitly left in any session, the node need not list the user for the rest of resume_grace.
@@ -350,7 +350,7 @@ func (r *presenceWorkload) checkMemberListed(p *process, user int, state string)
 		}
 	}
 	if len(possible) == 0 {
-		w.reportViolation("presence: %v lists %s, who has no session in the room", p, userName(user))
+		w.reportViolation("presence: %v lists %s, which has no session in the room", p, userName(user))
 		return
 	}
 	s := possible[0]

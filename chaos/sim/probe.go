@@ -28,7 +28,7 @@ func (c *randomClients) openProbeSessions(nodes []int) {
 
 func (c *randomClients) runProbe(s *session) {
 	if s.state != sessionOpen {
-		c.ledger.reportViolation("every request is served", "the probe on node %d is not welcome", s.node)
+		c.ledger.reportViolation("every request is served", "the probe on node %d received no WELCOME", s.node)
 		return
 	}
 	s.subscribe(subscription{pattern: pattern{wamp.Prefix, "t"}, wantsRetained: true})

@@ -193,7 +193,7 @@ func (s *site) start() {
 	for i, l := range p.loops {
 		l.handler = p.simNode.Handler(i)
 	}
-	w.logf("%v starts with life %v", p, incarnation)
+	w.logf("%v starts with incarnation %v", p, incarnation)
 	w.revocationWorkload.processes = append(w.revocationWorkload.processes, p)
 	w.tablesChecker.onNewIncarnation(p, incarnation)
 	w.membership.onProcessStart(p)

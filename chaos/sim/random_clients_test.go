@@ -59,25 +59,25 @@ func TestLedgerDetectsEachFlaw(t *testing.T) {
 		t.Skip("slow")
 	}
 	for _, c := range []struct{ flaw, rule string }{
-		{"ids differ", "ids without agreement"},
-		{"unsubscribed in vain", "EVENT only to who is subscribed"},
-		{"prefix for all", "EVENT only to who is subscribed"},
+		{"ids differ", "ids are equal on all nodes"},
+		{"unsubscribed in vain", "EVENT only to subscribers"},
+		{"prefix for all", "EVENT only to subscribers"},
 		{"event lost", "no loss without a fault"},
 		{"own events", "exclusion"},
 		{"exclusion ignored", "exclusion"},
 		{"publication ids differ", "ids are unique"},
 		{"overtaken", "order per pair"},
 		{"event twice", "EVENT never twice"},
-		{"no PUBLISHED", "one answer per request"},
+		{"no PUBLISHED", "one response per request"},
 		{"two owners", "single: one owner"},
 		{"revoked", "revocations have a reason"},
 		{"call fails", "no failed call without a fault"},
 		{"procedure unknown", "no failed call without a fault"},
 		{"invoked twice", "one INVOCATION per CALL"},
-		{"no INTERRUPT", "INTERRUPT when nobody waits"},
-		{"no RESULT", "one final answer per CALL"},
-		{"two RESULTs", "one final answer per CALL"},
-		{"callee gone in silence", "one final answer per CALL"},
+		{"no INTERRUPT", "INTERRUPT for abandoned calls"},
+		{"no RESULT", "one final response per CALL"},
+		{"two RESULTs", "one final response per CALL"},
+		{"callee gone in silence", "one final response per CALL"},
 	} {
 		t.Run(c.flaw, func(t *testing.T) {
 			for seed := range uint64(5) {

@@ -16,7 +16,7 @@ func (s *session) onMessage(msg []byte) {
 		l.reportViolation("world", "session %d gets a message although it does not read", s.serialNumber)
 	}
 	if err := s.parser.Parse(s.serializer, msg, m); err != nil {
-		l.reportViolation("well-formed messages", "session %d (%v) cannot read what it gets: %v", s.serialNumber, s.serializer, err)
+		l.reportViolation("well-formed messages", "session %d (%v) cannot parse a message: %v", s.serialNumber, s.serializer, err)
 		return
 	}
 	switch m.Type {
@@ -29,7 +29,7 @@ func (s *session) onMessage(msg []byte) {
 		s.disconnect()
 	default:
 		if s.state == sessionOpening {
-			l.reportViolation("no answer before its cause", "session %d gets %v before WELCOME", s.serialNumber, m.Type)
+			l.reportViolation("no message without a cause", "session %d gets %v before WELCOME", s.serialNumber, m.Type)
 			return
 		}
 		s.dispatchMessage(m)
@@ -82,7 +82,7 @@ func (s *session) dispatchMessage(m *codec.Message) {
 	case wamp.Error:
 		s.onError(m)
 	default:
-		l.reportViolation("no answer before its cause", "session %d gets %v", s.serialNumber, m.Type)
+		l.reportViolation("no message without a cause", "session %d gets %v", s.serialNumber, m.Type)
 	}
 }
 
@@ -91,7 +91,7 @@ func (s *session) dispatchMessage(m *codec.Message) {
 func (s *session) takePendingRequest(m *codec.Message, kind wamp.MessageType) *request {
 	q := s.pendingRequests[m.Request]
 	if q == nil || q.messageType != kind {
-		s.randomClients.ledger.reportViolation("one answer per request", "session %d gets %v for request %d, which waits for none", s.serialNumber, m.Type, m.Request)
+		s.randomClients.ledger.reportViolation("one response per request", "session %d receives %v for request %d, which is not pending", s.serialNumber, m.Type, m.Request)
 		return nil
 	}
 	delete(s.pendingRequests, m.Request)
@@ -101,11 +101,11 @@ func (s *session) takePendingRequest(m *codec.Message, kind wamp.MessageType) *r
 func (s *session) onWelcome(m *codec.Message) {
 	l := s.randomClients.ledger
 	if s.state != sessionOpening {
-		l.reportViolation("no answer before its cause", "session %d gets a second WELCOME", s.serialNumber)
+		l.reportViolation("no message without a cause", "session %d gets a second WELCOME", s.serialNumber)
 		return
 	}
 	if other := l.sessionsByID[m.Request]; other != nil {
-		l.reportViolation("ids are unique", "sessions %d and %d are both %d", other.serialNumber, s.serialNumber, m.Request)
+		l.reportViolation("ids are unique", "sessions %d and %d both have the id %d", other.serialNumber, s.serialNumber, m.Request)
 	}
 	s.state, s.id, s.joinedAt = sessionOpen, m.Request, s.now()
 	l.sessionsByID[s.id] = s
@@ -131,7 +131,7 @@ func (s *session) onGoodbye(m *codec.Message) {
 
 func (s *session) onUnsubscribed(m *codec.Message) {
 	if m.Request == 0 {
-		s.randomClients.ledger.reportViolation("no answer before its cause", "session %d: subscription %d is revoked", s.serialNumber, m.Options.Subscription)
+		s.randomClients.ledger.reportViolation("no message without a cause", "session %d: subscription %d is revoked", s.serialNumber, m.Options.Subscription)
 		return
 	}
 	if q := s.takePendingRequest(m, wamp.Unsubscribe); q != nil {
@@ -157,9 +157,9 @@ func (s *session) onInterrupt(m *codec.Message) {
 	l, v := s.randomClients.ledger, s.invocations[m.Request]
 	switch {
 	case v == nil:
-		l.reportViolation("no answer before its cause", "session %d is interrupted in invocation %d, which it never got", s.serialNumber, m.Request)
+		l.reportViolation("no message without a cause", "session %d is interrupted in invocation %d, which it never got", s.serialNumber, m.Request)
 	case s.calleeFeatures&wamp.FeatureCallCanceling == 0:
-		l.reportViolation("only what was announced", "session %d is interrupted, which it did not announce to understand", s.serialNumber)
+		l.reportViolation("only announced features", "session %d is interrupted, although it did not announce call_canceling", s.serialNumber)
 	case v.interruptedAt != 0:
 		l.reportViolation("no frame twice", "session %d is interrupted twice in invocation %d", s.serialNumber, m.Request)
 	default:

@@ -23,7 +23,7 @@ const (
 	// the event can take one grace period per node.
 	maxNodesForSingleRetainedCheck = 8
 
-	ruleRetained = "the latest retained event for all"
+	ruleRetained = "the latest retained event is delivered"
 )
 
 // publishSingleRetainedEvent publishes one retained event to topicWithOneRetainedEvent after singleRetainedEventDelay. If no client has a usable session
@@ -45,7 +45,7 @@ func retainableTopics() []string { return append(slices.Clone(testTopics), topic
 // to all events.
 func (l *ledger) onRetainedEvent(s *session, sub *subscription, p *publication) {
 	if !sub.wantsRetained || !p.isRetained || sub.retainedByTopic[p.topic] != nil {
-		l.reportViolation(ruleRetained, "session %v gets %v (%s, to be retained: %v) for %v as a retained event (asked for: %v), after %v",
+		l.reportViolation(ruleRetained, "session %v gets %v (%s, to be retained: %v) for %v as a retained event (requested: %v), after %v",
 			s, p.messageTag, p.topic, p.isRetained, sub.pattern, sub.wantsRetained, sub.retainedByTopic[p.topic])
 		return
 	}
@@ -101,7 +101,7 @@ func (l *ledger) checkLatestRetained(sub *subscription, topic string) {
 		case sub.requestedAt-p.sentAt < l.tolerances.faultRecovery && l.mayBeDelayed(p.session.node, sub.session.node, p.sentAt, sub.requestedAt):
 			return // retransmissions may have delayed p without the link noticing
 		case got == nil || l.hasLearnedRetained(got, p.session.node, p.sentAt):
-			l.reportViolation(ruleRetained, "session %v, subscribed to %v at %v, is given %v of %s, and %v of node %d was retained at %v",
+			l.reportViolation(ruleRetained, "session %v, subscribed to %v at %v, receives %v of %s, but %v of node %d was retained at %v",
 				sub.session, sub.pattern, time.Duration(sub.grantedAt), got, topic, p.messageTag, p.session.node, time.Duration(p.sentAt))
 		}
 		l.counters.RetainedJudged++
@@ -181,7 +181,7 @@ func (c *randomClients) checkSameRetained() {
 			case first == nil:
 				first, one = s, got
 			case got != one && !c.mayLackRetained(got) && !c.mayLackRetained(one):
-				l.reportViolation(ruleRetained, "of %s session %v is given %v, and session %v %v", topic, first, one, s, got)
+				l.reportViolation(ruleRetained, "for %s, session %v receives %v, but session %v receives %v", topic, first, one, s, got)
 			default:
 				countIf(&l.counters.RetainedSame, one != nil && got == one)
 			}

@@ -163,7 +163,7 @@ func (t *tablesChecker) checkRoutesMatchSets(p *process, at *nodeSlotTable) {
 				interestsInSets++
 				x := s.Broker.Get(broker.Key{Match: e.Match, Topic: e.URI})
 				if x == nil || slot != 0 && !x.Nodes.Has(slot) || slot == 0 && x.Workers == 0 {
-					t.world.reportViolation("%v does not route %s to %s, whose part has it", p, e.URI, owner)
+					t.world.reportViolation("%v does not route %s to %s, whose OR-Set has it", p, e.URI, owner)
 				}
 			}
 		}
@@ -186,17 +186,17 @@ func (t *tablesChecker) checkRoutesMatchSets(p *process, at *nodeSlotTable) {
 				c := &x.Callees[i]
 				k := calleeKey{realm, x.Key, c.NodeName, c.Session}
 				if !t.unroutedCallees[k] {
-					t.world.reportViolation("%v routes %s to a session of %s that no part has", p, x.Procedure, c.NodeName)
+					t.world.reportViolation("%v routes %s to a session of %s that no OR-Set has", p, x.Procedure, c.NodeName)
 				}
 				delete(t.unroutedCallees, k)
 			}
 		}
 	}
 	if routedInterests > interestsInSets {
-		t.world.reportViolation("%v routes %d interests, the parts have %d", p, routedInterests, interestsInSets)
+		t.world.reportViolation("%v routes %d interests, the OR-Sets have %d", p, routedInterests, interestsInSets)
 	}
 	if len(t.unroutedCallees) > 0 {
-		t.world.reportViolation("%v does not route to %d callees, whose nodes' parts have them", p, len(t.unroutedCallees))
+		t.world.reportViolation("%v does not route to %d callees, whose nodes' OR-Sets have them", p, len(t.unroutedCallees))
 	}
 }
 

@@ -337,7 +337,7 @@ func (w *World) checkNoRecoveryWithoutFault() {
 		// arrive before the table changes that they depend on, and a few claims time out because a node does not
 		// acknowledge the claims of an unknown peer. The limits below allow for both.
 		{"frames were delivered before the tables were there that they were sent by", w.counters.HeldTooLong, 100},
-		{"frames were given up by a link", w.counters.LossyResets, 0},
+		{"frames were dropped by a link", w.counters.LossyResets, 0},
 		{"claims were confirmed before all nodes had answered", w.counters.ClaimsTimedOut, 10},
 	} {
 		if x.n > x.most {

@@ -82,7 +82,7 @@ func (t *tablesChecker) init(w *World) {
 // onNewIncarnation checks that an incarnation is unique, and starts recording the versions of its set.
 func (t *tablesChecker) onNewIncarnation(p *process, incarnation gossip.Life) {
 	if other, ok := t.processByIncarnation[incarnation]; ok {
-		t.world.reportViolation("%v begins the life %v, which %s has had", p, incarnation, other)
+		t.world.reportViolation("%v starts with incarnation %v, which %s has already used", p, incarnation, other)
 	}
 	t.processByIncarnation[incarnation] = p.String()
 	p.ownSetHistory = &setHistory{rebuiltSet: crdt.NewPart(incarnation), hashByVersion: []crdt.Hash{{}}}
@@ -138,7 +138,7 @@ func (t *tablesChecker) checkOwnSet(p *process) {
 	own := p.simNode.Self()
 	log := p.ownSetHistory
 	if log == nil || log.rebuiltSet.Life() != own.Life {
-		t.world.reportViolation("%v lives a life %v that it never began", p, own.Life)
+		t.world.reportViolation("%v has incarnation %v, which it never started", p, own.Life)
 		return
 	}
 	recordedVersion := log.rebuiltSet.Version()
@@ -162,7 +162,7 @@ func (t *tablesChecker) checkOwnSet(p *process) {
 		}
 	}
 	if own.Version > recordedVersion && own.Hash != log.rebuiltSet.Hash() {
-		t.world.reportViolation("the part of %v is not what its changes make of it", p)
+		t.world.reportViolation("the OR-Set of %v differs from the result of its changes", p)
 	}
 }
 
@@ -171,11 +171,11 @@ func (t *tablesChecker) checkOwnSet(p *process) {
 func (l *setHistory) copyCurrentSet(p *process, own gossip.PartStatus) {
 	b := crdt.NewBuilder(own.Life, own.Version, own.Hash, own.Entries)
 	if err := b.Insert(p.simNode.Elements(p.site.name)); err != nil {
-		p.site.world.reportViolation("the part of %v is none: %v", p, err)
+		p.site.world.reportViolation("the OR-Set of %v is invalid: %v", p, err)
 	}
 	part, ok := b.Part()
 	if !ok {
-		p.site.world.reportViolation("the part of %v has not the hash that it says", p)
+		p.site.world.reportViolation("the OR-Set of %v does not match its hash", p)
 		return
 	}
 	for uint64(len(l.hashByVersion)) < own.Version {
@@ -212,21 +212,21 @@ func (t *tablesChecker) checkTransition(p *process, x *gossip.PartStatus, before
 	}
 	switch {
 	case log == nil:
-		w.reportViolation("%v holds a life of %s that never was: %v", p, x.Owner, x.Life)
+		w.reportViolation("%v holds an unknown incarnation of %s: %v", p, x.Owner, x.Life)
 	case x.Version >= uint64(len(log.hashByVersion)):
-		w.reportViolation("%v holds version %d of %s, which has made %d", p, x.Version, x.Owner, len(log.hashByVersion)-1)
+		w.reportViolation("%v holds version %d of %s, whose latest is %d", p, x.Version, x.Owner, len(log.hashByVersion)-1)
 	case x.Hash != log.hashByVersion[x.Version] && log.hashByVersion[x.Version] != (crdt.Hash{}):
-		w.reportViolation("%v has another part of %s at version %d than the owner had", p, x.Owner, x.Version)
+		w.reportViolation("the replica at %v of %s at version %d differs from the owner's set", p, x.Owner, x.Version)
 	case x.Life.Less(before.incarnation):
-		w.reportViolation("%v goes back from life %v of %s to %v", p, before.incarnation, x.Owner, x.Life)
+		w.reportViolation("%v goes back from incarnation %v of %s to %v", p, before.incarnation, x.Owner, x.Life)
 	case x.Life == before.incarnation && x.Version < before.version && !forgotten:
 		w.reportViolation("%v goes back from version %d of %s to %d", p, before.version, x.Owner, x.Version)
 	case routed && x.Version < h.highestVersion:
 		w.reportViolation("%v routes by version %d of %s and has had %d", p, x.Version, x.Owner, h.highestVersion)
 	case routed && h.isTombstoned:
-		w.reportViolation("%v routes by a buried life of %s", p, x.Owner)
+		w.reportViolation("%v routes to a tombstoned incarnation of %s", p, x.Owner)
 	case h.isTombstoned && x.Entries > 0:
-		w.reportViolation("%v keeps %d entries of a buried life of %s", p, x.Entries, x.Owner)
+		w.reportViolation("%v keeps %d entries of a tombstoned incarnation of %s", p, x.Entries, x.Owner)
 	}
 	t.checkPeerTimeouts(p, x, before, h)
 	if x.Life == before.incarnation && x.Version < before.version {
@@ -259,11 +259,11 @@ func (t *tablesChecker) checkPeerTimeouts(p *process, x *gossip.PartStatus, befo
 		routed := before.peerState == gossip.Reachable || before.peerState == gossip.Suspect
 		suspectTimedOut := h.suspectSince != 0 && w.now-h.suspectSince >= int64(w.params.hidePeerAfter)
 		if routed && before.incarnation == x.Life && !suspectTimedOut && h.dialRefusedSince == 0 && p.pauseChangedAt != w.now && t.isReportedAlive(p, x.Owner) {
-			w.reportViolation("%v hides %s, which membership calls alive, before %v are over", p, x.Owner, w.params.hidePeerAfter)
+			w.reportViolation("%v hides %s, which membership reports alive, in less than %v", p, x.Owner, w.params.hidePeerAfter)
 		}
 	case gossip.Gone, gossip.Forgotten:
 		if before.peerState == gossip.Hidden && before.incarnation == x.Life && h.unroutedSince != 0 && w.now-h.unroutedSince < int64(w.params.leaveGrace) && p.pauseChangedAt != w.now {
-			w.reportViolation("%v gives %s up %v after it was hidden, not after %v", p, x.Owner, time.Duration(w.now-h.unroutedSince), w.params.leaveGrace)
+			w.reportViolation("%v declares %s gone %v after it was hidden, not after %v", p, x.Owner, time.Duration(w.now-h.unroutedSince), w.params.leaveGrace)
 		}
 	}
 	if x.State == gossip.Reachable && before.peerState != gossip.Reachable {
@@ -381,7 +381,7 @@ func (t *tablesChecker) checkMemory(p *process, v *simnode.View) {
 	w := t.world
 	if v.Alarms > p.seenAlarmCount {
 		p.seenAlarmCount = v.Alarms
-		w.reportViolation("%v says that tables disagree", p)
+		w.reportViolation("%v reports that tables disagree", p)
 	}
 	if limit := len(v.Peers)*w.params.maxBufferedDeltaBytes + v.Backlog.SnapshotBytes; v.Backlog.HeldBytes > limit {
 		w.reportViolation("%v holds back %d bytes of deltas, of %d", p, v.Backlog.HeldBytes, limit)

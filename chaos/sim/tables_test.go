@@ -37,7 +37,7 @@ func TestTablesFindEachFlaw(t *testing.T) {
 			x.State, x.Version, x.Hash = gossip.Forgotten, 0, crdt.Hash{}
 			check()
 		}},
-		{"declared gone too early", "gives n01 up", func(w *World, x *gossip.PartStatus, check func()) {
+		{"declared gone too early", "declares n01 gone", func(w *World, x *gossip.PartStatus, check func()) {
 			x.State = gossip.Hidden
 			check()
 			w.now += int64(grace(w)) - 1
@@ -84,25 +84,25 @@ func TestTablesFindEachFlaw(t *testing.T) {
 			x.Version, x.Hash = 0, crdt.Hash{}
 			check()
 		}},
-		{"another set at the same version", "has another part", func(w *World, x *gossip.PartStatus, check func()) {
+		{"another set at the same version", "differs from the owner's set", func(w *World, x *gossip.PartStatus, check func()) {
 			x.Hash = crdt.Hash{3}
 			check()
 		}},
-		{"an unknown version", "which has made", func(w *World, x *gossip.PartStatus, check func()) {
+		{"an unknown version", "whose latest is", func(w *World, x *gossip.PartStatus, check func()) {
 			x.Version = 3
 			check()
 		}},
-		{"an unknown incarnation", "never was", func(w *World, x *gossip.PartStatus, check func()) {
+		{"an unknown incarnation", "unknown incarnation", func(w *World, x *gossip.PartStatus, check func()) {
 			x.Life.Nonce++
 			check()
 		}},
-		{"routed to after the tombstone", "routes by a buried life", func(w *World, x *gossip.PartStatus, check func()) {
+		{"routed to after the tombstone", "routes to a tombstoned incarnation", func(w *World, x *gossip.PartStatus, check func()) {
 			x.State, x.Version, x.Hash = gossip.Buried, 0, crdt.Hash{}
 			check()
 			x.State, x.Version, x.Hash = gossip.Reachable, 2, crdt.Hash{2}
 			check()
 		}},
-		{"kept after the tombstone", "entries of a buried life", func(w *World, x *gossip.PartStatus, check func()) {
+		{"kept after the tombstone", "entries of a tombstoned incarnation", func(w *World, x *gossip.PartStatus, check func()) {
 			x.State, x.Entries = gossip.Buried, 2
 			check()
 		}},

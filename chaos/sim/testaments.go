@@ -14,7 +14,7 @@ const (
 	// of any other publication, so the two cannot collide.
 	testamentNumberBase = 1 << 31
 
-	ruleTestament = "testaments when it is over"
+	ruleTestament = "testaments only at session end"
 )
 
 // testamentDelivery is a testament that a subscription received.
@@ -44,7 +44,7 @@ func (s *session) addTestament(topic string) {
 	args := []any{topic, []any{uint64(p.sender), uint64(p.number)}}
 	s.callBuiltin("wamp.session.add_testament", args, nil, func(r builtinResponse) {
 		if r.err != "" {
-			l.reportViolation("every request is served", "session %v cannot leave a testament: %s", s, r.err)
+			l.reportViolation("every request is served", "session %v cannot add a testament: %s", s, r.err)
 			return
 		}
 		p.ackedAt = s.now()
@@ -88,7 +88,7 @@ func (l *ledger) checkTestaments() {
 		p, to := x.publication.session, x.subscription.session
 		if until := x.deliveredAt + l.tolerances.messageDelivery; isActiveAt(p.endedAt, until) && until <= l.clock() && !p.stalledWithin(x.deliveredAt, until) &&
 			(to.node == p.node || !l.hasDeclaredNodeGone(to.node, p, to.dialedAt, x.deliveredAt)) {
-			l.reportViolation(ruleTestament, "session %v gets that of session %v at %v, which lives, and whose node was not given up", to, p, time.Duration(x.deliveredAt))
+			l.reportViolation(ruleTestament, "session %v receives the testament of session %v at %v, which is open, and whose node was not declared gone", to, p, time.Duration(x.deliveredAt))
 		}
 	}
 	for _, p := range l.testaments {
@@ -123,7 +123,7 @@ func (l *ledger) checkTestamentArrived(p *publication, sub *subscription) {
 	case dead && !l.mustReceiveTestament(p, sub), !dead && l.classifyMissingEvent(p, sub) != faultLevelHealthy:
 		return
 	}
-	l.reportViolation(ruleTestament, "that of session %v, added at %v and due at %v (its node died: %v), has not come to session %v, subscribed to %v since %v",
+	l.reportViolation(ruleTestament, "the testament of session %v, added at %v and due at %v (its node died: %v), never reached session %v, subscribed to %v since %v",
 		p.session, time.Duration(p.ackedAt), time.Duration(p.sentAt), dead, sub.session, sub.pattern, time.Duration(sub.grantedAt))
 }
 

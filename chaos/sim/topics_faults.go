@@ -107,7 +107,7 @@ func (r *historyScenario) blockPathsFor(side, others []*historyHost, duration ti
 	set := func(on bool) {
 		for _, a := range side {
 			for _, b := range others {
-				r.world.logf("%s is cut off from %s: %v", a.name, b.name, on)
+				r.world.logf("%s is partitioned from %s: %v", a.name, b.name, on)
 				r.world.network.setPairBlocked(a.site, b.site, on)
 				a.peerLinkedSince[b.index], b.peerLinkedSince[a.index] = 0, 0
 			}

@@ -24,7 +24,7 @@ type toyKept struct {
 
 // keepFor creates a replay buffer if the SUBSCRIBE message has x_keep.
 func (t *toy) keepFor(id uint64, p pattern, s wamp.Serializer, m *codec.Message) {
-	wanted := t.flaw == "kept for nobody"
+	wanted := t.flaw == "kept without x_keep"
 	codec.EachDictEntry(s, m.Dict, func(key string, value []byte) {
 		wanted = wanted || key == "x_keep" && codec.ReadValue(s, value) == true
 	})
@@ -70,7 +70,7 @@ func TestLedgerDetectsFlawsInEventsByAge(t *testing.T) {
 		{"kept under another id", "ids are unique"},
 		{"kept in reverse", "order per pair"},
 		{"kept for strangers", ruleKeptForSubscribers},
-		{"kept for nobody", ruleKeptOnlyIfRequested},
+		{"kept without x_keep", ruleKeptOnlyIfRequested},
 	} {
 		t.Run(c.flaw, func(t *testing.T) {
 			for seed := range uint64(5) {

@@ -16,7 +16,7 @@ func (t *toy) joined(e *toyConn) {
 		return
 	case t.flaw == "on_join twice" && t.rnd.IntN(10) == 0:
 		t.publishMeta(topicJoin, e.id, e)
-	case t.flaw == "on_join of nobody":
+	case t.flaw == "on_join of an unknown session":
 		t.publishMeta(topicJoin, e.id+1<<40, e)
 	case t.flaw == "on_join of oneself":
 		e = nil
@@ -75,16 +75,16 @@ func TestWatchersFindEachFlaw(t *testing.T) {
 		t.Skip("slow")
 	}
 	for _, c := range []struct{ flaw, rule, text string }{
-		{"no on_join", ruleJoinsAndLeaves, "was never told that"},
-		{"no on_join", ruleJoinsAndLeaves, "and never that it had joined"},
-		{"no on_leave", ruleJoinsAndLeaves, "still believes in"},
-		{"on_join twice", ruleJoinsAndLeaves, "told twice that session"},
-		{"on_leave twice", ruleJoinsAndLeaves, "told twice that session"},
-		{"on_join of nobody", ruleJoinsAndLeaves, "sessions that are nobody's"},
-		{"on_join of oneself", "exclusion", "told of itself"},
-		{"on_join after the end", ruleJoinsAndLeaves, "which was over at"},
-		{"on_leave of the living", ruleJoinsAndLeaves, "whose node was not given up"},
-		{"on_leave of the living", ruleJoinsAndLeaves, "which is there"},
+		{"no on_join", ruleJoinsAndLeaves, "never received on_join"},
+		{"no on_join", ruleJoinsAndLeaves, "without an on_join"},
+		{"no on_leave", ruleJoinsAndLeaves, "never received on_leave"},
+		{"on_join twice", ruleJoinsAndLeaves, "twice for session"},
+		{"on_leave twice", ruleJoinsAndLeaves, "twice for session"},
+		{"on_join of an unknown session", ruleJoinsAndLeaves, "unknown sessions"},
+		{"on_join of oneself", "exclusion", "about itself"},
+		{"on_join after the end", ruleJoinsAndLeaves, "on_join at"},
+		{"on_leave of the living", ruleJoinsAndLeaves, "whose node was not declared gone"},
+		{"on_leave of the living", ruleJoinsAndLeaves, "is still open"},
 		{"ids of meta events differ", "ids are unique", "of session"},
 	} {
 		t.Run(c.flaw+", "+c.text, func(t *testing.T) {

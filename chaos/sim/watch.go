@@ -23,7 +23,7 @@ const (
 	// has ended.
 	watcherReconnectInterval = 700 * time.Millisecond
 
-	ruleJoinsAndLeaves = "brackets of meta events"
+	ruleJoinsAndLeaves = "on_join and on_leave match sessions"
 )
 
 // sessionMetaEvents holds the on_join and on_leave events that one subscriber has received about one session.
@@ -82,10 +82,10 @@ func (l *ledger) onMetaEvent(s *session, sub *subscription, m *codec.Message) {
 	id, ok := sessionIDOfMetaEvent(s.serializer, m.Payload)
 	switch {
 	case !ok || id == 0 || id > wamp.MaxID:
-		l.reportViolation("well-formed messages", "session %v is told of no session in %s", s, sub.uri)
+		l.reportViolation("well-formed messages", "session %v receives %s without a session id", s, sub.uri)
 		return
 	case id == s.id:
-		l.reportViolation("exclusion", "session %v is told of itself: %s", s, sub.uri)
+		l.reportViolation("exclusion", "session %v receives a meta event about itself: %s", s, sub.uri)
 		return
 	}
 	x := s.metaEventsBySession[id]
@@ -96,11 +96,11 @@ func (l *ledger) onMetaEvent(s *session, sub *subscription, m *codec.Message) {
 	}
 	l.checkMetaEventPublicationID(sub.uri, id, m.ID)
 	if o := l.sessionsByID[id]; l.usesQueryDirectory && o != nil && o.node != s.node {
-		l.reportViolation(ruleJoinsAndLeaves, "session %v is told of session %v, which is another node's matter", s, o)
+		l.reportViolation(ruleJoinsAndLeaves, "session %v receives a meta event about session %v, which is on another node", s, o)
 	}
 	if sub.uri == topicJoin {
 		if x.lastEventWasJoin {
-			l.reportViolation(ruleJoinsAndLeaves, "session %v is told twice that session %d has joined", s, id)
+			l.reportViolation(ruleJoinsAndLeaves, "session %v receives on_join twice for session %d", s, id)
 		}
 		x.lastEventWasJoin, x.joinTimes = true, append(x.joinTimes, l.clock())
 		l.counters.JoinsHeard++
@@ -108,7 +108,7 @@ func (l *ledger) onMetaEvent(s *session, sub *subscription, m *codec.Message) {
 		return
 	}
 	if len(x.leaveTimes) > 0 && !x.lastEventWasJoin {
-		l.reportViolation(ruleJoinsAndLeaves, "session %v is told twice that session %d has left", s, id)
+		l.reportViolation(ruleJoinsAndLeaves, "session %v receives on_leave twice for session %d", s, id)
 	}
 	if len(x.joinTimes) == 0 && x.leaveWithoutJoinAt == 0 {
 		x.leaveWithoutJoinAt = l.clock()
@@ -122,7 +122,7 @@ func (l *ledger) onMetaEvent(s *session, sub *subscription, m *codec.Message) {
 func (l *ledger) checkMetaEventPublicationID(topic string, session, id uint64) {
 	k := metaEventKey{topic, session}
 	if was, known := l.metaEventPublicationIDs[k]; known && was != id || l.publicationsByID[id] != nil {
-		l.reportViolation("ids are unique", "%s of session %d is publication %d, and %d", topic, session, id, was)
+		l.reportViolation("ids are unique", "%s of session %d has the publication ids %d and %d", topic, session, id, was)
 	}
 	l.metaEventPublicationIDs[k] = id
 }
@@ -178,7 +178,7 @@ func (l *ledger) checkMetaEventWatchers() {
 		}
 	}
 	if len(unknownSessionIDs) > neverWelcomed {
-		l.reportViolation(ruleJoinsAndLeaves, "watchers were told of %d sessions that are nobody's, and %d were not welcomed", len(unknownSessionIDs), neverWelcomed)
+		l.reportViolation(ruleJoinsAndLeaves, "watchers received events about %d unknown sessions, but only %d clients missed their WELCOME", len(unknownSessionIDs), neverWelcomed)
 	}
 }
 
@@ -190,18 +190,18 @@ func (l *ledger) checkSessionEvents(w, x *session, since int64) {
 		seen = &sessionMetaEvents{sessionID: x.id}
 	}
 	if seen.leaveWithoutJoinAt != 0 && x.dialedAt > since {
-		l.reportViolation(ruleJoinsAndLeaves, "session %v was told at %v that session %v has left, and never that it had joined", w, time.Duration(seen.leaveWithoutJoinAt), x)
+		l.reportViolation(ruleJoinsAndLeaves, "session %v received on_leave at %v for session %v without an on_join", w, time.Duration(seen.leaveWithoutJoinAt), x)
 	}
 	for _, at := range seen.leaveTimes {
 		l.checkLeaveEventHasCause(w, x, since, at)
 	}
 	for _, at := range seen.joinTimes {
 		if x.endedAt != 0 && at-x.endedAt > l.tolerances.messageDelivery && l.faultLevel(w.node, x.node, x.endedAt-l.tolerances.faultRecovery, at) == faultLevelHealthy {
-			l.reportViolation(ruleJoinsAndLeaves, "session %v was told at %v that session %v has joined, which was over at %v", w, time.Duration(at), x, time.Duration(x.endedAt))
+			l.reportViolation(ruleJoinsAndLeaves, "session %v received on_join at %v for session %v, which ended at %v", w, time.Duration(at), x, time.Duration(x.endedAt))
 		}
 	}
 	if len(seen.joinTimes) == 0 && l.mustReceiveMetaEvent(w, x, max(since, x.joinedAt), since) && x.joinedAt > since+l.tolerances.tablePropagation && isActiveAt(x.endedAt, x.joinedAt+l.tolerances.messageDelivery) {
-		l.reportViolation(ruleJoinsAndLeaves, "session %v, a watcher since %v, was never told that session %v has joined at %v", w, time.Duration(since), x, time.Duration(x.joinedAt))
+		l.reportViolation(ruleJoinsAndLeaves, "session %v, a watcher since %v, never received on_join for session %v, which joined at %v", w, time.Duration(since), x, time.Duration(x.joinedAt))
 	}
 	l.checkLastSessionMetaEvent(w, x, seen)
 }
@@ -226,7 +226,7 @@ func (l *ledger) checkLeaveEventHasCause(w, x *session, since, at int64) {
 	}
 	l.counters.LeavesWhileAlive++
 	if w.node == x.node || !l.declaredGone(w.node, x.node, w.dialedAt, at) {
-		l.reportViolation(ruleJoinsAndLeaves, "session %v was told at %v that session %v has left, which lives, and whose node was not given up", w, time.Duration(at), x)
+		l.reportViolation(ruleJoinsAndLeaves, "session %v received on_leave at %v for session %v, which is open, and whose node was not declared gone", w, time.Duration(at), x)
 	}
 }
 
@@ -241,9 +241,9 @@ func (l *ledger) checkLastSessionMetaEvent(w, x *session, seen *sessionMetaEvent
 	faultFree := l.faultLevel(w.node, x.node, now-settleTime, now) == faultLevelHealthy
 	switch {
 	case seen.lastEventWasJoin && x.endedAt != 0 && now-x.endedAt > l.tolerances.messageDelivery && (faultFree || l.mustBeDeclaredGone(w, x)):
-		l.reportViolation(ruleJoinsAndLeaves, "session %v still believes in session %v, which was over at %v", w, x, time.Duration(x.endedAt))
+		l.reportViolation(ruleJoinsAndLeaves, "session %v never received on_leave for session %v, which ended at %v", w, x, time.Duration(x.endedAt))
 	case !seen.lastEventWasJoin && len(seen.leaveTimes) > 0 && x.state == sessionOpen && !l.stalledRecently(x) && faultFree && now-x.joinedAt > settleTime:
-		l.reportViolation(ruleJoinsAndLeaves, "session %v still believes that session %v has left at %v, which is there", w, x, time.Duration(seen.leaveTimes[len(seen.leaveTimes)-1]))
+		l.reportViolation(ruleJoinsAndLeaves, "the last event of session %v about session %v is on_leave at %v, but that session is still open", w, x, time.Duration(seen.leaveTimes[len(seen.leaveTimes)-1]))
 	}
 }
 

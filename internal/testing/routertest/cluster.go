@@ -535,7 +535,7 @@ func (conn *Client) FormatReceived(kind string, msg []byte) string {
 	}
 	j, err := codec.ToJSON(nil, conn.Serializer, msg)
 	if err != nil {
-		conn.Node.Cluster.T.Errorf("%s got what cannot be read: %x: %v", conn.Name, msg, err)
+		conn.Node.Cluster.T.Errorf("%s cannot parse the message %x: %v", conn.Name, msg, err)
 	}
 	return string(j)
 }
