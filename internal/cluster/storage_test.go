@@ -538,6 +538,9 @@ func TestRestoreReachesAllNodes(t *testing.T) {
 }
 
 // Half of the topics are overwritten every hour, and the others are new and expire after a day.
+//
+// The file grows in steps of a quarter. bbolt picks free pages in random order, so fragmentation varies by about 5 %
+// between runs. The value sizes keep that range between two steps.
 func TestAWeekOfOverwritesLeavesTheFileBounded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
@@ -550,7 +553,7 @@ func TestAWeekOfOverwritesLeavesTheFileBounded(t *testing.T) {
 	w.start("a")
 	var afterTwoDays int64
 	for hour := range 7 * 24 {
-		value := strings.Repeat("x", 1000+hour%7*300)
+		value := strings.Repeat("x", 1200+hour%7*300)
 		for i := range 4 {
 			w.retain("a", fmt.Sprint("t.", i), value)
 			w.retain("a", fmt.Sprintf("t.%d.%d", hour, i), value)
