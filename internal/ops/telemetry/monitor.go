@@ -52,8 +52,12 @@ func NewMonitor(log *slog.Logger, certificates []alarm.Certificate) *Monitor {
 	return &Monitor{log: log, peersChangedSignal: make(chan struct{}, 1), stop: make(chan struct{}), certificates: certificates, configLoadedAt: time.Now()}
 }
 
-// Start starts the goroutine that samples the node and evaluates the alarms.
-func (m *Monitor) Start(n Node) { m.runWaitGroup.Go(func() { m.run(n) }) }
+// Start starts the goroutine that samples the node and evaluates the alarms. It takes the first sample itself, because
+// that is the baseline of the counters: a failure after Start must not be part of it.
+func (m *Monitor) Start(n Node) {
+	first := n.Sample()
+	m.runWaitGroup.Go(func() { m.run(n, first) })
+}
 
 // Stop stops the goroutine. It must be called once, before the node's loops stop.
 func (m *Monitor) Stop() {
@@ -61,11 +65,10 @@ func (m *Monitor) Stop() {
 	m.runWaitGroup.Wait()
 }
 
-func (m *Monitor) run(n Node) {
+func (m *Monitor) run(n Node, s *Sample) {
 	ticker := time.NewTicker(alarmCheckInterval)
 	defer ticker.Stop()
 	for ticks, ticked := 0, true; ; {
-		s := n.Sample()
 		if ticked && ticks%int(timeline.SampleInterval/alarmCheckInterval) == 0 {
 			m.sampleTimeline(s)
 		}
@@ -82,6 +85,7 @@ func (m *Monitor) run(n Node) {
 		case <-m.stop:
 			return
 		}
+		s = n.Sample()
 	}
 }
 
