@@ -537,6 +537,9 @@ func TestIterationSendsOneDelta(t *testing.T) {
 // TestChurnFlat checks that a million adds and removes do not grow the heap of the owner or a
 // replica. A quick run has a tenth of them, and still detects a leak of three bytes each.
 func TestChurnFlat(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	owner, copyOf := newSolo(t), newSolo(t)
 	copyOf.m = New(Config{Name: "copy", Life: incarnation(1), Rand: owner.m.cfg.Rand})
 	owner.up("copy", incarnation(1), 0)

@@ -9,6 +9,9 @@ import (
 // F2: no live node is declared dead on a poor WAN with a round trip of 300 ms ± 100 ms and 2 %
 // packet loss.
 func TestF2SlowAndLossyNetwork(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	sizes, watch := []int{5}, 4*time.Minute
 	if long() {
 		sizes, watch = []int{5, 16}, 10*time.Minute
@@ -47,6 +50,9 @@ const busyBudget = 1_000_000 / 8 / 5
 // F3: each node's gossip stays within its budget at rest, while all nodes announce heads as fast as
 // they can, and during a partition.
 func TestF3BytesPerNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	sizes := []int{5}
 	if long() {
 		sizes = []int{20, 64}

@@ -94,6 +94,9 @@ func TestF1_ShortBreaksAreRefuted(t *testing.T) {
 // A node that can only send, or only receive, is declared dead at most while the fault lasts. The
 // views across the fault are unspecified during it, because only half of each exchange arrives.
 func TestOneWayPartition(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for nodes, cuts := range map[int][]time.Duration{
 		5: {4 * time.Second, 20 * time.Second, 2 * time.Minute}, 16: {20 * time.Second}, // long enough to be declared dead
 	} {
@@ -127,6 +130,9 @@ func TestOneWayPartition(t *testing.T) {
 
 // The cluster recovers from partitions that change faster than it can agree on them.
 func TestFlapping(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, func(t *testing.T) {
 		f := launch(t, newMemNet(), 1, 7)
 		for i := range 40 {

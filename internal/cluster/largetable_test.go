@@ -59,6 +59,9 @@ func heapPer(n int, f func()) (bytes, objects float64) {
 
 // The figures depend a little on how full the index's last level is: 302 bytes at this size, and 295 at a million.
 func TestMemoryPerSubscription(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const n, maxBytes, maxObjects = 20_000, 320, 3.2
 	w := newLargeWorld(t)
 	subscribeDistinct(w, w.Nodes[0], 10_000) // so that the change log and the buffers have their final size

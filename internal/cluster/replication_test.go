@@ -139,6 +139,9 @@ func TestP5_I2_PartitionHealsDespiteClockSkew(t *testing.T) {
 // cycles, and selects large tables. The default uses small tables and a short log, so that few cycles fill them, and detects
 // a leak of 50 bytes per cycle.
 func TestP10_SessionCyclesKeepTheHeapFlat(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	cycles, rows, log := 4_000, 2_000, 2_000
 	if text := os.Getenv("KLEEBLATT_CYCLES"); text != "" {
 		var err error

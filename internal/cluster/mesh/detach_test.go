@@ -155,6 +155,9 @@ func TestDetachedLanesBypassTheClusterLoops(t *testing.T) {
 
 // Connections are reset and fall silent at random, at either end, while sessions change the tables.
 func TestEventsSurviveFaultsOfLaneConnections(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	for seed := range uint64(12) {
 		r := rand.New(rand.NewPCG(seed, 0))

@@ -153,6 +153,9 @@ func TestPublishersWaitForABusyPeer(t *testing.T) {
 // A sender is paused only after its message has been accepted. Many senders with one message each therefore exceed the
 // window of a link that works.
 func TestBurstOfManySendersExceedsTheWindowWithoutLoss(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	const senders, rounds = 150, 2
 	payload := strings.Repeat("x", 25_000)

@@ -56,6 +56,9 @@ func TestRepeatedKeepCountsOnce(t *testing.T) {
 
 // The topics of clients that are away are in no routing table. They take more than a link frame here.
 func TestStartingNodeLearnsAllAbandonedTopics(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const abandoned = 20_000
 	old, starting := newBareRoster(1), newBareRoster(2)
 	old.SetServing()

@@ -18,6 +18,9 @@ var joinSeeds = flag.Uint64("join.seeds", 8, "how many seeds TestJoinHasNoGapOrD
 // Publishers on all workers of four nodes run while subscribers join. Links stall at random, and loops run in random order.
 // With odd seeds one node is killed on the way, and its subscribers resume on other nodes.
 func TestJoinHasNoGapOrDuplicate(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	check := func(seed uint64) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { checkJoins(t, rand.New(rand.NewPCG(seed, 1)), seed%2 == 1) })
 	}

@@ -90,6 +90,9 @@ func (o *outcomes) check(t *testing.T, attempts []wire.HistoryRecord, limits rou
 // TestNoPlacementOfRetriesLosesAnEventSilently places every sequence of up to five attempts of two streams on three
 // replicas in every way.
 func TestNoPlacementOfRetriesLosesAnEventSilently(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	var o outcomes
 	var extend func(attempts []wire.HistoryRecord, latest [2]uint64, placements int)
 	extend = func(attempts []wire.HistoryRecord, latest [2]uint64, placements int) {
