@@ -16,7 +16,7 @@ type panickingNode struct{ panics atomic.Uint64 }
 func (n *panickingNode) CompareSettings() {}
 
 func (n *panickingNode) Sample() *Sample {
-	time.Sleep(time.Millisecond) // a real node waits for its loops; the time is virtual
+	<-time.After(time.Millisecond) // a real node waits for its loops; the time is virtual
 	return &Sample{Name: "n1", At: time.Now(), ProgramPanics: []alarm.Count{{Label: "the hook", Value: n.panics.Load()}}}
 }
 
@@ -27,7 +27,7 @@ func TestFailureRightAfterStartRaisesAnAlarm(t *testing.T) {
 		m.Start(&node)
 		defer m.Stop()
 		node.panics.Add(1)
-		time.Sleep(2 * alarmCheckInterval)
+		<-time.After(2 * alarmCheckInterval)
 		if _, alarms := m.Alarms(); len(alarms) != 1 || alarms[0].Name != "program_panics" {
 			t.Errorf("got the alarms %+v, want program_panics", alarms)
 		}
