@@ -228,8 +228,8 @@ func (h *Histories) mayConfirmSoon(k *replica) bool {
 func (h *Histories) mayConfirm(k *replica) bool { return h.isReachable(k) && !k.lacksOption() }
 
 // reviewWait sends a change to further peers until enough nodes can be expected to confirm it. Once w.nextTryAt has passed, it
-// expects nothing of the nodes that have the change already. That also holds in the review after a refusal, or the same peer
-// would be chosen and refuse at every try.
+// expects nothing of the nodes that have the change already. The wait then stays overdue, because otherwise every try
+// would choose the same peer, even one that keeps declining the change.
 func (h *Histories) reviewWait(w *syncWait) {
 	t, now := w.topic, h.host.Now()
 	switch {
