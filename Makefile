@@ -29,7 +29,7 @@ TESTFLAGS   :=
 # make test leaves out the slow tests. make check and .ci/run include them.
 SHORT       := -short
 # It also leaves out the tests of the measuring tools and of the repository's rules, which do not test the product.
-TOOLING     := /chaos/(baseline|compare|degrade|internal|nats|netlab|null|price|raw|report|scenario|systems)|/cmd/kleeblatt-chaos|/testing/(lint|reference)
+TOOLING     := /chaos/(baseline|compare|continuity|degrade|durability|internal|nats|netlab|null|price|raw|report|scenario|systems)|/cmd/kleeblatt-chaos|/testing/(lint|ports|procfs|reference|stats)
 # The packages that take longest start first, so that no CPU is idle at the end.
 LONGEST     := ./internal/node ./transport ./internal/testing/conformance ./internal/cluster
 TESTED       = $(if $(SHORT),$$(go list $(LONGEST) ./... | grep -vE '$(TOOLING)'),$(LONGEST) ./...)

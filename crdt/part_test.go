@@ -277,6 +277,9 @@ func TestLogTrims(t *testing.T) {
 
 // TestChurnFlat: subscribing and unsubscribing leaves nothing behind.
 func TestChurnFlat(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	p := NewPart(testIncarnation)
 	cycle := func(n int) {
 		for i := range n {
@@ -304,6 +307,9 @@ func atScale(n int) int {
 }
 
 func TestShrink(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	before := testutil.LiveHeap()
 	p := NewPart(testIncarnation)
 	size := atScale(200_000)

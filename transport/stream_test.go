@@ -39,6 +39,9 @@ func TestGoroutinePath(t *testing.T) {
 // TestTLSOnLoopPath repeats the client-facing tests over TLS, where the loop serves established
 // connections.
 func TestTLSOnLoopPath(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	onTLS = true
 	defer func() { onTLS = false }()
 	for name, f := range map[string]func(*testing.T){

@@ -39,6 +39,9 @@ func play(seed uint64, flaw string) *ledger {
 
 // The ledger reports no violation for a correct router, under traffic that covers every kind of operation.
 func TestLedgerAcceptsCorrectRouter(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for seed := range uint64(5) {
 		l := play(seed, "")
 		for _, v := range l.violations {

@@ -66,6 +66,9 @@ func (t *toy) writeTrace(string, ...any) {}
 
 // TestLedgerDetectsFlawsInEventsByAge checks the rules for get_events with ago.
 func TestLedgerDetectsFlawsInEventsByAge(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, c := range []struct{ flaw, rule string }{
 		{"kept under another id", "ids are unique"},
 		{"kept in reverse", "order per pair"},

@@ -36,6 +36,9 @@ func TestSameSeedSameRun(t *testing.T) {
 
 // A handover times out on a link of 10 KB/s, when some events are on only one peer. The node logs that and exits without an error.
 func TestIncompleteHandoverOnASlowLink(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	run(t, Options{Seed: 39300342, Duration: 130 * time.Second, checkHistories: true})
 }
 

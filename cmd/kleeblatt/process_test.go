@@ -259,16 +259,7 @@ func (p *proc) cluster() (admin.Status, error) {
 // otherwise wait for an event.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	began, deadline := time.Now(), time.After(patience)
-	for !ok() {
-		// Each poll costs the nodes CPU time, so long waits poll less often.
-		pause := min(10*time.Millisecond+time.Since(began)/20, 50*time.Millisecond)
-		select {
-		case <-time.After(pause):
-		case <-deadline:
-			t.Fatalf("timed out waiting for: %s", what)
-		}
-	}
+	testutil.Eventually(t, patience, 10*time.Millisecond, what, ok)
 }
 
 // awaitMesh waits until all running nodes are ready, reach each other and route by equal tables.

@@ -8,6 +8,9 @@ import (
 // A node that misses the gossip about a new member learns of it within seconds, without waiting for
 // the periodic full state sync.
 func TestMissedGossipIsRepaired(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, func(t *testing.T) {
 		f := launch(t, newMemNet(), 1, 33)
 		pass(5 * time.Second) // lets the initial gossip die down

@@ -76,6 +76,9 @@ func TestClustersWithDifferentKeysDoNotMerge(t *testing.T) {
 
 // Two clusters with the same key merge as soon as one learns an address of the other.
 func TestClustersWithSameKeyMerge(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, func(t *testing.T) {
 		net := newMemNet()
 		a, b := newFleet(t, net, 3), newFleet(t, net, 3)

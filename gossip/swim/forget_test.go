@@ -56,6 +56,9 @@ func (f *forgetting) join(name, addr string) *probe {
 
 // A node without seeds at the address of a crashed member is found, unless that member was forgotten or replaced.
 func TestAddressOfALostMember(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for name, c := range map[string]struct {
 		then        func(f *forgetting)
 		isContacted bool

@@ -72,6 +72,9 @@ func TestF5RestartWithoutSeeds(t *testing.T) {
 // TestRunsAloneWhenKnownMembersAreGone checks that a node runs alone after AloneAfter if no saved
 // address responds, and keeps retrying. It drops the address of a member that leaves gracefully.
 func TestRunsAloneWhenKnownMembersAreGone(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	bubble(t, func(t *testing.T) {
 		m, d := newMemNet(), &disk{known: []string{addrB, addrA, "nonsense", addrC}}
 		begin := time.Now()

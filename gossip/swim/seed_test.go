@@ -79,6 +79,9 @@ func TestF5_AllSeedsRestartAtOnce(t *testing.T) {
 
 // After a power failure, all nodes restart at new addresses and find each other through DNS alone.
 func TestAllRestartElsewhere(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, nodes := range []int{3, 5, 20} {
 		bubble(t, func(t *testing.T) {
 			f := launch(t, newMemNet(), 1, nodes)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -239,7 +240,7 @@ func TestUnknownUsersGetDecoyChallenges(t *testing.T) {
 // except for the few that start to imitate a new kind of user. A new user keeps the salt that its
 // name had as a decoy.
 func TestDecoysAreStableAcrossReloads(t *testing.T) {
-	const names = 2000
+	names := testutil.Workload(2000, 500)
 	challenge := func(r *Realm, name, method string) (x Extra) {
 		a := attempt(name, method)
 		a.Extra.Nonce = "abc"

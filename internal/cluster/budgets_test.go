@@ -39,6 +39,9 @@ func checkUsable(c *simtest.Tenant, name string) {
 }
 
 func TestBudgetsRefuseLargeSessionsOnEveryNode(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	for name, request := range map[string]string{
 		"subscribe": `[32,1,{},"` + longURI + `.%d"]`,
@@ -85,6 +88,9 @@ func TestTestamentsCountAgainstTheTables(t *testing.T) {
 
 // A kept subscription outlasts its subscriber, so one that is dropped at once still takes memory.
 func TestLapsingKeepsCountAgainstTheTables(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	w := simtest.NewTenantWorld(t, smallBudgets, "a", "b")
 	c := w.Join(0, "realm1")
@@ -221,6 +227,9 @@ func TestBudgetsCoverMemory(t *testing.T) {
 
 // Entries take less memory on the other nodes, but that must not let their clients use up the reserve of the first.
 func TestBudgetOfTheFullestNodeApplies(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	w := simtest.NewTenantWorld(t, smallBudgets, "a", "b", "c", "d")
 	for node := range w.Nodes {

@@ -62,6 +62,9 @@ func TestAbsentNodeRaisesAnAlarmUntilItIsForgotten(t *testing.T) {
 }
 
 func TestLimitsOfHistoriesRaiseTheirAlarms(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	for label, exceed := range map[string]func(*durableWorld){
 		"limits.history_bytes": func(w *durableWorld) {

@@ -68,6 +68,9 @@ func TestOneUserCannotDelayTheListsOfOthers(t *testing.T) {
 }
 
 func TestOneUserCannotTakeAllBarriers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	w := newTenants(t, nil, "a", "b")
 	bob := w.login(0, "tenant.globex", "bob")

@@ -109,6 +109,9 @@ func TestLargeTableSurvivesOutage(t *testing.T) {
 }
 
 func TestLargeTableIsShownAndHiddenInBatches(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	const topics = 4 * cluster.MaxSweep
 	w := simtest.NewWorld(t, 1, "a", "b")

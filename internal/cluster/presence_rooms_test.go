@@ -522,6 +522,9 @@ func TestRoomRefusesBadRequests(t *testing.T) {
 }
 
 func TestRoomLimits(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Run("tables_total", func(t *testing.T) {
 		t.Parallel()
 		w := simtest.NewTenantWorld(t, func(_ string, l *config.Limits) { l.TablesTotalBytes = 4 << 20 }, "a")

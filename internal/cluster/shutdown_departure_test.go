@@ -77,6 +77,9 @@ func (w *handoverWorld) retire(name string) error {
 }
 
 func TestStartingNodeWaitsForItsHistories(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	for kind := range slowHistories {
 		for _, protocol := range []uint8{3, link.ProtocolMax} {
@@ -91,6 +94,9 @@ func TestStartingNodeWaitsForItsHistories(t *testing.T) {
 }
 
 func TestLeavingNodeWaitsWhileTheHandoverProgresses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	for kind := range slowHistories {
 		w := newHandoverWorld(t, kind, false, link.ProtocolMax)
@@ -123,6 +129,9 @@ func TestLeavingNodeWaitsForEventsPublishedAfterTheHandover(t *testing.T) {
 }
 
 func TestUnfinishedHandoverIsAnErrorOnlyIfEventsAreLost(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	for kind := range slowHistories {
 		for _, c := range []struct{ peer, durable, lost bool }{{true, false, true}, {true, true, false}, {false, false, false}} {
@@ -141,6 +150,9 @@ func TestUnfinishedHandoverIsAnErrorOnlyIfEventsAreLost(t *testing.T) {
 
 // a announces its shutdown and exits before b has fetched its routing table. That must not exclude its next incarnation.
 func TestNodeThatLeftBeforeItWasRoutedToBecomesAReplicaAgain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	w := newHandoverWorld(t, "per topic", true, link.ProtocolMax)
 	a := w.node("a")

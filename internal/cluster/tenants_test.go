@@ -93,6 +93,9 @@ var lastingRequests = map[string]string{
 // fillByReconnecting sends four requests in each session, until a session gets nothing.
 func fillByReconnecting(t *testing.T, request string, login func(round int) *simtest.Tenant) {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const perSession = 4
 	for round := range 5000 {
 		c, granted := login(round), 0

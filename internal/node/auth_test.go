@@ -47,7 +47,7 @@ func runWithUsers(t *testing.T, words ...string) *Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(n.Close)
+	closeAtEnd(t, n)
 	if err := n.WaitReady(patience); err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +181,7 @@ func TestLoginByCertificate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(n.Close)
+	closeAtEnd(t, n)
 	if err := n.WaitReady(patience); err != nil {
 		t.Fatal(err)
 	}

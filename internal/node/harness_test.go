@@ -25,6 +25,9 @@ const patience = time.Minute
 // soonAlone shortens the join timeout, for tests in which the seed never responds.
 var soonAlone = embedderSettings{joinTimeout: 2 * time.Second}
 
+// reduced reports whether the tests use smaller workloads.
+func reduced() bool { return raced || testing.Short() }
+
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
@@ -116,13 +119,22 @@ func run(t *testing.T, h embedderSettings, words ...string) *Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(n.Close)
+	closeAtEnd(t, n)
 	if len(n.cfg.Join) == 0 && n.cfg.Data == "" { // it has no peers to wait for, and its URLs are empty until it is ready
 		if err := n.WaitReady(patience); err != nil {
 			t.Fatal(err)
 		}
 	}
 	return n
+}
+
+// closeAtEnd closes a node when the test ends, and releases its memory. The testing package keeps
+// the cleanup functions of parallel tests until all have ended.
+func closeAtEnd(t testing.TB, n *Node) {
+	t.Cleanup(func() {
+		n.Close()
+		n = nil
+	})
 }
 
 // runCluster starts n1, n2, … and waits until they agree.
@@ -145,22 +157,18 @@ func runNext(t *testing.T, nodes []*Node, words ...string) *Node {
 	return run(t, embedderSettings{}, words...)
 }
 
-// lookAgain is the polling interval.
-const lookAgain = 2 * time.Millisecond
-
 // eventually polls until holds returns true, for state that other goroutines change asynchronously.
 func eventually(t *testing.T, what string, holds func() bool, nodes ...*Node) {
 	t.Helper()
-	look := time.NewTicker(lookAgain)
-	defer look.Stop()
-	for deadline := time.Now().Add(patience); !holds(); <-look.C {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out after %v waiting until %s", patience, what)
+	testutil.Eventually(t, patience, 2*time.Millisecond, what, func() bool {
+		if holds() {
+			return true
 		}
 		for _, n := range nodes {
 			n.WaitTurn()
 		}
-	}
+		return false
+	})
 }
 
 // settle waits until the nodes are ready, reach each other and route by equal tables.

@@ -27,7 +27,7 @@ func TestLinkResetsNeitherLoseNorDuplicate(t *testing.T) {
 		nodes, net := runBehindProxies(t, kind, 2)
 		const cuts = 4
 		part := uint64(4_000)
-		if raced {
+		if reduced() {
 			part = 800
 		}
 		last := part * (cuts + 1)

@@ -9,6 +9,7 @@ import (
 
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/testing/platform"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/transport/link"
 )
@@ -107,6 +108,7 @@ func (x *linkTraffic) reload(n *Node, cfg *config.Config) {
 	go func() { done <- n.Reload(cfg) }()
 	for x.exchange(); len(done) == 0; {
 		x.exchange()
+		testutil.Pace()
 	}
 	if err := <-done; err != nil {
 		x.t.Fatal(err)

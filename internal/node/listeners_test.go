@@ -32,7 +32,7 @@ func runFile(t *testing.T, text string) (n *Node, file string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(n.Close)
+	closeAtEnd(t, n)
 	if err := n.WaitReady(patience); err != nil {
 		t.Fatal(err)
 	}

@@ -31,7 +31,7 @@ func runLogged(t *testing.T, h embedderSettings, words ...string) (*Node, *logbo
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(n.Close)
+	closeAtEnd(t, n)
 	return n, l
 }
 

@@ -86,7 +86,7 @@ func TestPluginsApplyToAllTransports(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(n.Close)
+	closeAtEnd(t, n)
 	c := join(t, n)
 	for uri, want := range map[string]string{"com.no": "com.example.error.refused", "com.odd": wamp.ErrNoSuchProcedure, "com.trap": wamp.ErrUnavailable} {
 		if m := c.call(uri, 1); string(m.URI) != want {

@@ -2,5 +2,5 @@
 
 package node
 
-// raced reports whether the race detector is enabled. Tests then use smaller workloads.
+// raced reports whether the race detector is enabled.
 const raced = true

@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/testing/faultproxy"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -68,6 +69,7 @@ func TestRelayDuringPartialPartition(t *testing.T) {
 			admit := net.Refuse(func(p faultproxy.Path) bool { return slices.Contains(cut.refused, p) })
 			for !relayed(a, b) || !relayed(b, a) {
 				round()
+				testutil.Pace()
 			}
 			for range 300 {
 				round()
@@ -82,6 +84,7 @@ func TestRelayDuringPartialPartition(t *testing.T) {
 			admit()
 			for relayed(a, b) || relayed(b, a) {
 				round()
+				testutil.Pace()
 			}
 			for range 50 {
 				round()
@@ -102,7 +105,7 @@ func TestRelayFlood(t *testing.T) {
 	t.Parallel()
 	nodes, net := runOverPairNet(t, 4, 0)
 	last := uint64(10_000)
-	if raced {
+	if reduced() {
 		last = 2_000
 	}
 	sub, pub := join(t, nodes[1]), join(t, nodes[0])

@@ -55,7 +55,7 @@ func (k *replicas) replace(i int, name string) {
 		k.t.Error(err)
 		return
 	}
-	k.t.Cleanup(n.Close)
+	closeAtEnd(k.t, n)
 	if err := n.WaitReady(patience); err != nil {
 		k.t.Error(err)
 	}

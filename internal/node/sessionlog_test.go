@@ -78,7 +78,7 @@ func TestCleanSessionEndsAreLoggedAtDebug(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(n.Close)
+		closeAtEnd(t, n)
 		polite, brief, loyal := join(t, n), join(t, n), join(t, n)
 		polite.send(codec.AppendGoodbye(nil, ser, wamp.CloseRealm, ""))
 		polite.expect(wamp.Goodbye)

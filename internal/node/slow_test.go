@@ -80,7 +80,7 @@ func TestW2_P13_P31_StuckSubscriber(t *testing.T) {
 				settle(t, nodes...)
 				const count, size = 8, 16 << 10
 				next, all := uint64(1), kernelBytes
-				if policy == "drop" && at.node == 0 && !raced {
+				if policy == "drop" && at.node == 0 && !reduced() {
 					all = 100 << 20
 				}
 				for sent := 0; sent < all; sent += count * size {

@@ -166,7 +166,7 @@ func TestP19_P27_RandomOperationsLeaveNoState(t *testing.T) {
 		t.Run(fmt.Sprint("workers ", workers), func(t *testing.T) {
 			nodes := sharedCluster(t, workers)
 			count := 2000
-			if raced {
+			if reduced() {
 				count = 300
 			}
 			seed := rand.Uint64()

@@ -68,7 +68,7 @@ func await(t *testing.T, what string, done <-chan error) {
 
 func TestP8_100000EventsReachTwoNodesInOrderByOneFrameEach(t *testing.T) {
 	last := uint64(100_000)
-	if raced {
+	if reduced() {
 		last = 10_000
 	}
 	for _, workers := range []int{1, 2} {

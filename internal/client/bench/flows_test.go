@@ -12,6 +12,7 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -34,8 +35,9 @@ func startNode(t *testing.T, join ...string) *node.Node {
 // short returns the configuration of a short run.
 func short(flow string, urls ...string) Config {
 	return Config{
-		Flow: flow, Client: client.Config{URLs: urls, Serializer: wamp.MsgPack}, Duration: 200 * time.Millisecond, Warmup: 50 * time.Millisecond,
-		Senders: 2, Receivers: 3, Topics: 1, Sessions: 20, Concurrency: 4, PayloadBytes: 64, InFlight: 8,
+		Flow: flow, Client: client.Config{URLs: urls, Serializer: wamp.MsgPack}, Warmup: 50 * time.Millisecond,
+		Duration: testutil.Workload[time.Duration](200, 50) * time.Millisecond,
+		Senders:  2, Receivers: 3, Topics: 1, Sessions: 20, Concurrency: 4, PayloadBytes: 64, InFlight: 8,
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -25,7 +26,7 @@ var (
 // No event that is published between a complete recheck and the member's return may reach a removed member before that return.
 // Members that are never removed get every event once.
 func TestMembersAreRemovedAndAdded(t *testing.T) {
-	for seed := *firstBoardSeed; seed < *firstBoardSeed+*boardSeeds; seed++ {
+	for seed := *firstBoardSeed; seed < *firstBoardSeed+testutil.Workload(*boardSeeds, 1); seed++ {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()
 			newBoardRun(t, seed).run()

@@ -22,7 +22,7 @@ func broken() map[string]string {
 		"\x7fELF\x02\x01\x01\x00\x00\x00\x00\x00":                                                "not a WebAssembly module",
 		"\x00asm\x0d\x00\x01\x00":                                                                "a WebAssembly component",
 		"\x00asm\x01\x00\x00\x00":                                                                "does not export kb_abi, kb_buffer, kb_init, kb_message, memory",
-		"\x00asm" + strings.Repeat("\x00", 100<<20):                                              "has 104857604 bytes, but the limit is 4194304",
+		"\x00asm" + strings.Repeat("\x00", 5<<20):                                                "has 5242884 bytes, but the limit is 4194304",
 		"\x00asm\x01\x00\x00\x00\x01\x06\xff\xff\xff\xff\x0f\x60":                                "element count 4294967295 exceeds",
 		"\x00asm\x01\x00\x00\x00\x01\xff\xff\xff\xff\xff\x01":                                    "integer encoding is too long",
 		"\x00asm\x01\x00\x00\x00\x01\x05\x01":                                                    "unexpected end of file",

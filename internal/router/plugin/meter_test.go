@@ -139,6 +139,9 @@ func (a *author) module() *asm {
 
 // TestMeteringPreservesBehavior checks that a module behaves the same with and without step counting.
 func TestMeteringPreservesBehavior(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	ctx := context.Background()
 	r := wazero.NewRuntimeWithConfig(ctx, wazero.NewRuntimeConfig().WithMemoryLimitPages(maxWasmPages))
 	defer r.Close(ctx)

@@ -163,6 +163,9 @@ func TestAbandonedTakeoverLeavesOldSessionRegistered(t *testing.T) {
 }
 
 func TestEarlyCallsAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	_, _, _, caller := startTakeover(t)
 	payload := strings.Repeat("x", 1<<20)

@@ -96,6 +96,9 @@ func TestRateLimitThrottlesSession(t *testing.T) {
 // Without a grace period, a session that floods for an hour is limited to its rate, but never
 // closed.
 func TestRateLimitWithoutGraceNeverCloses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	c := newRateLimitedClient(t, "rated")
 	said := 0
 	for end := c.now + int64(time.Hour); c.now < end; c.advance(50 * time.Millisecond) {

@@ -20,6 +20,9 @@ func prefixSubscriptions() (requests []string) {
 }
 
 func TestLargeEventReachesEachOfManyPatterns(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	topic := strings.Repeat("t", matchingPatterns)
 	// The larger payload is converted outside the loop for the other serializers.
 	for _, size := range []int{100 << 10, 300 << 10} {

@@ -13,6 +13,7 @@ import (
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/testing/golden"
 	"kleeblatt/internal/testing/routertest"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -92,7 +93,7 @@ func stages(scene string) []stage {
 	}
 	_, only, ok := strings.Cut(scene, "\nonly ")
 	if !ok {
-		return all
+		return testutil.Workload(all, []stage{all[0], all[3]})
 	}
 	only, _, _ = strings.Cut(only, "\n")
 	var some []stage

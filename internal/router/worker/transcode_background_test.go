@@ -230,6 +230,9 @@ func TestHeldOutputPausesItsSenders(t *testing.T) {
 }
 
 func TestHeldOutputIsBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	testHeldOutputLimit(t, worker.Limits{}, worker.MaxHeldOutputBytes)
 	testHeldOutputLimit(t, worker.Limits{HeldBytes: 4 << 20}, 4<<20)
 }

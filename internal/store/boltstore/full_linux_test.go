@@ -135,6 +135,9 @@ func (v *volume) expectStored() {
 }
 
 func TestFullVolume(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	if !inMountNamespace(t) {
 		return
 	}

@@ -14,6 +14,7 @@ import (
 	"kleeblatt/internal/base/boltfile"
 	"kleeblatt/internal/store/durable"
 	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/testing/testutil"
 )
 
 func check(t testing.TB, err error) {
@@ -77,7 +78,7 @@ func TestStoreMatchesModel(t *testing.T) {
 	t.Parallel()
 	dir, r, model := t.TempDir(), rand.New(rand.NewPCG(2, 2)), new(eventstore.MemoryStorage)
 	s := unsynced(t, New(dir, "c1"))
-	for i := range 90 {
+	for i := range testutil.Workload(90, 30) {
 		changes := randomChanges(r, 4000, []int{1, 30, 300, 4000}[r.IntN(4)], []float64{0, 0.5, 0.98, 1}[r.IntN(4)])
 		if i%30 == 29 {
 			changes = slices.DeleteFunc(changes, func(c durable.Record) bool { return c.Value == "" })

@@ -121,6 +121,9 @@ func TestNoPlacementOfRetriesLosesAnEventSilently(t *testing.T) {
 
 // TestRetriedBurstsLoseNoEventSilently has two replicas, two forwarding nodes, byte limits and an old disk.
 func TestRetriedBurstsLoseNoEventSilently(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, pushesAreDelayed := range []bool{false, true} {
 		var o outcomes
 		for seed := range uint64(5000) {

@@ -119,6 +119,9 @@ func TestInventedTopicsDoNotDisplaceAnotherEntry(t *testing.T) {
 }
 
 func TestOneUserCannotTakeTheQueueOfReads(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	a, _ := newPair(1 << 20)
 	accepted := 0
 	for i := range 2 * maxQueuedReads {
@@ -275,6 +278,9 @@ func TestLargeTopicIsHandedOverInPieces(t *testing.T) {
 }
 
 func TestManyReadsOfLargeTopicsHaveFewBytesInFlight(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	const eventBytes, events = 20_000, 50
 	a, b := newPair(256 << 20)
 	a.FinishStartup()

@@ -26,6 +26,9 @@ func (w *diskWorld) fillRooms(c *client) (last publication, n int) {
 }
 
 func TestFullBudgetRefusesOneRealmBeforeDelivery(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	w := newDiskWorld(t)
 	w.budget = smallBudget
 	w.with("a", "b")
@@ -121,6 +124,9 @@ func TestUnacknowledgedPublicationsStayWithinTheBudget(t *testing.T) {
 }
 
 func TestWithheldAcknowledgementsAreBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	for _, c := range []struct {
 		name             string
 		text             string

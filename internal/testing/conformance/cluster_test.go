@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -18,6 +19,8 @@ import (
 
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -129,19 +132,11 @@ func startNode(words ...string) (*node.Node, error) {
 
 // settled waits until all nodes reach each other and have equal routing tables.
 func settled(nodes []*node.Node) error {
-	deadline := time.Now().Add(patience)
-	for {
-		equal := true
-		for _, n := range nodes {
-			equal = equal && n.Digest() == nodes[0].Digest() && n.Reachable() == len(nodes)-1
-		}
-		if equal {
-			return nil
-		}
-		if time.Now().After(deadline) {
-			return fmt.Errorf("the tables of %d nodes are not equal after %v", len(nodes), patience)
-		}
+	differs := func(n *node.Node) bool { return n.Digest() != nodes[0].Digest() || n.Reachable() != len(nodes)-1 }
+	if !task.Within(context.Background(), patience, 100*time.Microsecond, func() bool { return !slices.ContainsFunc(nodes, differs) }) {
+		return fmt.Errorf("the tables of %d nodes are not equal after %v", len(nodes), patience)
 	}
+	return nil
 }
 
 // place is a test's environment. It chooses the node, serializer and transport of each session.
@@ -160,11 +155,13 @@ func at(t *testing.T, nodes []*node.Node) *place {
 }
 
 // both runs the one-node and three-node subtests concurrently and waits for them. They use separate
-// nodes, so they cannot interfere.
+// nodes, so they cannot interfere. With -short, only the three-node subtest runs.
 func both(t *testing.T, one, three func(t *testing.T)) {
 	t.Helper()
 	var parts sync.WaitGroup
-	parts.Go(func() { t.Run("one node", one) })
+	if !testing.Short() {
+		parts.Go(func() { t.Run("one node", one) })
+	}
 	parts.Go(func() { t.Run("three nodes", three) })
 	parts.Wait()
 }
@@ -375,14 +372,7 @@ func (p *place) settle() {
 // asynchronously.
 func (p *place) eventually(what string, holds func() bool) {
 	p.Helper()
-	for deadline := time.Now().Add(patience); !holds(); {
-		if time.Now().After(deadline) {
-			p.Fatalf("timed out after %v waiting until %s", patience, what)
-		}
-		for _, n := range p.nodes {
-			n.WaitTurn()
-		}
-	}
+	testutil.Eventually(p.T, patience, 100*time.Microsecond, what, holds)
 }
 
 // fence checks that the earlier messages of from delivered nothing to others. It publishes a marker
@@ -458,6 +448,7 @@ func (p *place) undisturbed(f func()) {
 				failed <- err
 				return
 			}
+			testutil.Pace()
 		}
 	}()
 	defer func() {

@@ -28,6 +28,9 @@ func spread(t *testing.T, what string, ids []uint64) {
 }
 
 func TestIDS_01_IDS_02_SessionIDsAreRandom(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	everywhere(t, func(p *place) {
 		ids := make([]uint64, 1000)
 		for i := range ids {

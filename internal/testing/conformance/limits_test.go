@@ -102,6 +102,9 @@ func TestLimitsOfARoleAndARealm(t *testing.T) {
 // TestRateSlowedThenClosed checks that a session that keeps exceeding its rate is throttled and
 // then closed, without affecting other sessions.
 func TestRateSlowedThenClosed(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	alone(t, func(p *place) {
 		a := p.joinAs("A", "rated.realm", allRoles)
 		msg := a.encode(`[16,1,{},"a.b"]`)

@@ -52,12 +52,30 @@ func LiveHeap() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// Eventually polls at an interval until holds returns true. Use it only for state that signals no event.
+// Eventually polls until holds returns true. Use it only for state that signals no event. Each poll takes CPU time from the code
+// under test, so the interval grows with the wait, by at most 50 ms.
 func Eventually(t testing.TB, timeout, interval time.Duration, what string, holds func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(timeout); !holds(); <-time.After(interval) {
-		if time.Now().After(deadline) {
+	for began := time.Now(); !holds(); {
+		waited := time.Since(began)
+		if waited > timeout {
 			t.Fatalf("timed out after %v waiting for: %s", timeout, what)
 		}
+		<-time.After(interval + min(waited/20, 50*time.Millisecond))
+	}
+}
+
+// Workload returns full, or short if the tests run with -short.
+func Workload[T any](full, short T) T {
+	if testing.Short() {
+		return short
+	}
+	return full
+}
+
+// Pace slows down a loop that generates load until a timer of the node expires, if the tests run with -short.
+func Pace() {
+	if testing.Short() {
+		<-time.After(2 * time.Millisecond)
 	}
 }
