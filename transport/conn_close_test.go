@@ -56,13 +56,16 @@ func TestP21LastMessageBeforeClose(t *testing.T) {
 	}
 }
 
+// beyondSocketBuffers is more than the kernel buffers for a client that does not read.
+const beyondSocketBuffers = 16 << 20
+
 // TestLingerIsBounded checks that Close waits for a client that does not read only until the linger
 // time ends.
 func TestLingerIsBounded(t *testing.T) {
 	h := &hooks{}
 	closed := make(chan error, 1)
 	h.received = func(c ConnID, msg []byte) {
-		h.l.Send(c, make([]byte, 64<<20), false)
+		h.l.Send(c, make([]byte, beyondSocketBuffers), false)
 		h.l.Close(c, 50*time.Millisecond)
 	}
 	h.closed = func(_ ConnID, err error) { closed <- err }
@@ -170,7 +173,7 @@ func TestStopAtOnce(t *testing.T) {
 	h := &hooks{}
 	closed := make(chan error, 1)
 	h.closed = func(_ ConnID, err error) { closed <- err }
-	h.received = func(c ConnID, _ []byte) { h.l.Send(c, make([]byte, 64<<20), false) }
+	h.received = func(c ConnID, _ []byte) { h.l.Send(c, make([]byte, beyondSocketBuffers), false) }
 	s := serve(t, Config{Limits: Limits{Linger: patience}}, h)
 	c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
 	c.frame(ws.OpText, true, nil)

@@ -9,6 +9,9 @@ import (
 // TestManyProceduresAtOnce checks that 10,000 pipelined registrations, as Promise.all sends them,
 // all succeed in a cluster.
 func TestManyProceduresAtOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	var procedures []string
 	for i := range 10_000 {
 		procedures = append(procedures, fmt.Sprint("t.burst.", i))

@@ -11,6 +11,9 @@ import (
 // While one session's 12 MiB message crosses a link, later events of other sessions overtake it.
 // The lanes are interleaved, so only sessions on the same lane wait.
 func TestAHugeMessageHoldsUpNoOtherSession(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	const huge, others = 12 << 20, 32
 	nodes, net := runBehindProxies(t, "tcp", 2)
