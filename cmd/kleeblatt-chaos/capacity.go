@@ -10,16 +10,19 @@ import (
 	"kleeblatt/internal/testing/testbed"
 )
 
-const capacityUsage = `usage: kleeblatt-chaos capacity tables|failover [--FLAG VALUE]…
+const capacityUsage = `usage: kleeblatt-chaos capacity mesh|tables|failover [--FLAG VALUE]…
 
-Measures real nodes with large numbers of sessions (Linux).
+Measures real nodes with large numbers of peers and sessions (Linux).
 
-  tables    one node joins 15 generated peers with 625,000 sessions each (20 GB of memory, 25 minutes)
+  mesh      128 nodes start at once (at most 3 minutes)
+  tables    one node joins 15 generated peers with 625,000 sessions each (20 GB of memory, 15 minutes)
   failover  100,000 QUIC sessions on 4 nodes, one of which is killed
 
 `
 
-var capacityBenchmarks = map[string]func(context.Context, capacity.Config) error{"tables": capacity.BenchmarkTables, "failover": capacity.BenchmarkFailover}
+var capacityBenchmarks = map[string]func(context.Context, capacity.Config) error{
+	"mesh": capacity.BenchmarkMesh, "tables": capacity.BenchmarkTables, "failover": capacity.BenchmarkFailover,
+}
 
 func runCapacityCommand(ctx context.Context, args []string, out, stderr io.Writer) error {
 	var benchmark func(context.Context, capacity.Config) error
@@ -30,7 +33,7 @@ func runCapacityCommand(ctx context.Context, args []string, out, stderr io.Write
 	cfg := capacity.Config{Out: out}
 	flags := flag.NewFlagSet("capacity", flag.ContinueOnError)
 	flags.StringVar(&cfg.Binary, "binary", pathBesideExecutable("kleeblatt"), "`PATH` of the kleeblatt binary")
-	flags.Float64Var(&cfg.Scale, "scale", 1, "factor for the number of sessions, above 0 and at most 1")
+	flags.Float64Var(&cfg.Scale, "scale", 1, "factor for the number of sessions or nodes, above 0 and at most 1")
 	if err := parseFlags(flags, args, capacityUsage, out, stderr); err != nil {
 		return err
 	}

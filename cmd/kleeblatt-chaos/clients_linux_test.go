@@ -19,14 +19,21 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestClientSuite(t *testing.T) {
+// buildRouter builds the router for a test with real processes, or skips the test.
+func buildRouter(t *testing.T) (binary string) {
+	t.Helper()
 	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
 		t.Skip("real processes: set KLEEBLATT_PROCESSES=1")
 	}
-	binary := filepath.Join(t.TempDir(), "kleeblatt")
+	binary = filepath.Join(t.TempDir(), "kleeblatt")
 	if out, err := exec.Command("go", "build", "-ldflags=-s -w", "-o", binary, "../kleeblatt").CombinedOutput(); err != nil {
 		t.Fatalf("go build: %v\n%s", err, out)
 	}
+	return binary
+}
+
+func TestClientSuite(t *testing.T) {
+	binary := buildRouter(t)
 	t.Run("clients", func(t *testing.T) { testClients(t, binary) })
 	t.Run("failures", func(t *testing.T) { testSuiteFailures(t, binary) })
 }

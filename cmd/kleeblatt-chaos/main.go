@@ -32,7 +32,7 @@ Benchmarks:
   compare    benchmark kleeblatt against the null router, and a cluster against one node (Linux)
   history    benchmark histories per topic, and compare builds of the node (Linux)
   streams    benchmark resumable calls and outboxes, also on slow lines (Linux)
-  capacity   benchmark nodes with millions of sessions, and a mass failover (Linux)
+  capacity   benchmark large clusters, millions of sessions and a mass failover (Linux)
   null       run a minimal router as a performance baseline (Linux)
   price      count the CPU instructions per message (Linux, valgrind)
 

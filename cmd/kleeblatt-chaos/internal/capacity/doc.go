@@ -1,5 +1,6 @@
-// Package capacity measures the cost of large numbers of sessions on real node processes.
+// Package capacity measures the cost of large numbers of nodes and sessions on real node processes.
 //
+//	Mesh      many nodes start at once, and link to each other
 //	Tables    one node joins generated peers with millions of sessions, and one of them is partitioned, returns and dies
 //	Failover  sessions with kept subscriptions are spread over four nodes, and one node is killed
 //

@@ -23,12 +23,17 @@ const (
 // Config configures a benchmark.
 type Config struct {
 	Binary string  // the kleeblatt to measure
-	Scale  float64 // the factor by which the number of sessions is multiplied
+	Scale  float64 // the factor by which the number of sessions or nodes is multiplied
 	Dir    string  // the directory for the nodes' logs
 	Out    io.Writer
 }
 
 func (c *Config) scaledSessionCount(n int) int { return max(sessionsPerRoom, int(float64(n)*c.Scale)) }
+
+// scaleWait shortens the waiting time d in proportion if Scale is below 0.1.
+func (c *Config) scaleWait(d time.Duration) time.Duration {
+	return time.Duration(float64(d) * min(1, 10*c.Scale))
+}
 
 func (c *Config) printf(format string, args ...any) { fmt.Fprintf(c.Out, format+"\n", args...) }
 

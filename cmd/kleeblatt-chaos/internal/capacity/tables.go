@@ -154,11 +154,6 @@ func (r *tablesRun) runFaultScenarios(ctx context.Context) error {
 	})
 }
 
-// scaleWait shortens the waiting time d in proportion if Config.Scale is below 0.1.
-func (r *tablesRun) scaleWait(d time.Duration) time.Duration {
-	return time.Duration(float64(d) * min(1, 10*r.Scale))
-}
-
 // measureScenario calls the scene function and meanwhile publishes acknowledged events, one at a time. It prints the
 // highest latency of these publications.
 //
