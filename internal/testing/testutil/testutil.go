@@ -73,7 +73,7 @@ func Workload[T any](full, short T) T {
 	return full
 }
 
-// Pace slows down a loop that generates load until a timer of the node expires, if the tests run with -short.
+// Pace pauses briefly if the tests run with -short. Call it in a loop that generates load while it waits for a node, to save CPU time.
 func Pace() {
 	if testing.Short() {
 		<-time.After(2 * time.Millisecond)
