@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -82,7 +83,7 @@ func TestResponseOvertakesOtherConnectionsButNotItsOwnEvents(t *testing.T) {
 
 // Random events, responses, closes and flushes must leave each connection with exactly its messages, in order.
 func TestFlushQueuePreservesEachConnectionsOutput(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range testutil.Workload[uint64](4, 1) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		l := saturatedLoop(t, &hooks{})
 		conns, want := make([]*conn, 100), make([][]byte, 100)

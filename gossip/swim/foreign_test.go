@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/serf/serf"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // threesome starts the cluster n1, n2 and n3 at 10.SUBNET.0.1 to 10.SUBNET.0.3, with all three as
@@ -79,7 +81,7 @@ func TestForeignClusterOfTheSameNames(t *testing.T) {
 // A node that restarts with a foreign seed next to its own rejoins its cluster, regardless of which
 // seed it contacts first.
 func TestRestartWithAForeignSeed(t *testing.T) {
-	for round := range 6 {
+	for round := range testutil.Workload(6, 2) {
 		bubble(t, func(t *testing.T) {
 			m := newMemNet()
 			ours, theirs := threesome(t, m, 1), threesome(t, m, 2)

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // disk holds the state that a node persists across restarts.
@@ -61,7 +63,7 @@ func TestF5RestartWithoutSeeds(t *testing.T) {
 				t.Errorf("the dead member's address was dropped: %v", known)
 			}
 			writes := d.writes
-			pass(10 * time.Minute)
+			pass(testutil.Workload(10*time.Minute, 2*time.Minute))
 			if d.writes != writes {
 				t.Errorf("saved %d times although nothing changed", d.writes-writes)
 			}

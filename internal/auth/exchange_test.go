@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"testing"
 
 	"kleeblatt/internal/testing/testutil"
@@ -19,6 +20,11 @@ var (
 	seed   = sha256.Sum256([]byte("joe's key"))
 	joeKey = ed25519.NewKeyFromSeed(seed[:])
 )
+
+// joeScramKey is derived once, because nearly every test needs it and the derivation is slow.
+var joeScramKey = sync.OnceValues(func() (*ScramKey, error) {
+	return NewScramKey(KDFPBKDF2, "pencil", []byte("0123456789abcdef"), 4096, 0)
+})
 
 // realm returns a realm with a user of each kind. joe has credentials for every method.
 func realm(t *testing.T, change ...func(*RealmConfig)) *Realm {
@@ -37,7 +43,7 @@ func realm(t *testing.T, change ...func(*RealmConfig)) *Realm {
 	c := RealmConfig{Name: "realm1", DecoyAndSaltSecret: []byte("cluster"), Users: []User{
 		{
 			AuthID: "joe", Role: "backend", Ticket: "ticket1", CRA: plain, Keys: []PublicKey{PublicKey(joeKey.Public().(ed25519.PublicKey))},
-			Scram:        must(NewScramKey(KDFPBKDF2, "pencil", []byte("0123456789abcdef"), 4096, 0)),
+			Scram:        must(joeScramKey()),
 			Certificates: []string{strings.Repeat("ab", 32)},
 		},
 		{AuthID: "ann", Role: "backend", CRA: saltedSecret, Scram: must(NewScramKey(KDFArgon2, "ink", []byte("fedcba9876543210"), 1, 64))},

@@ -14,6 +14,7 @@ import (
 	"kleeblatt/crdt"
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/transport/link"
@@ -111,7 +112,7 @@ func TestP5_I2_PartitionHealsDespiteClockSkew(t *testing.T) {
 		}
 		churn()
 		w.Advance(time.Second)
-		isolate(w, w.Nodes[1], 10*time.Minute, churn)
+		isolate(w, w.Nodes[1], testutil.Workload(10*time.Minute, 2*time.Minute), churn)
 		w.Advance(time.Second)
 		for _, n := range w.Nodes {
 			for _, o := range w.Nodes {

@@ -22,6 +22,7 @@ import (
 	"kleeblatt/internal/store/eventstore"
 	"kleeblatt/internal/store/revocation"
 	"kleeblatt/internal/store/revocation/replica"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/transport"
 )
@@ -238,6 +239,7 @@ func TestWholeClusterRestart(t *testing.T) {
 	} {
 		for _, order := range []string{"a b c", "c a b", "b c a", "together"} {
 			t.Run(how+"/"+order, func(t *testing.T) {
+				testutil.ShortSample(t, "power cut/a b c", "power cut/together", "stop together/c a b", "stop in turn/b c a")
 				w := newDurableWorld(t, "a", "b", "c")
 				w.fill("a")
 				for range 2 {

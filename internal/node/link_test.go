@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/testing/faultproxy"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -75,6 +76,7 @@ func TestCallsFailOverWhenLinkIsLost(t *testing.T) {
 	inAllKinds(t, func(t *testing.T, kind string) {
 		for name, outage := range outages {
 			t.Run(name, func(t *testing.T) {
+				testutil.ShortSample(t, "tcp/stall", "tls/cut", "unix/cut")
 				t.Parallel()
 				nodes, net := runBehindProxies(t, kind, 2)
 				// The first callee gets all calls while it is reachable.

@@ -147,6 +147,7 @@ func TestWithdrawnLinkCredentials(t *testing.T) {
 				continue
 			}
 			t.Run(name+"/"+credential, func(t *testing.T) {
+				testutil.ShortSample(t, "tcp/key", "quic/CA", "detached lanes/key")
 				t.Parallel()
 				cas := []*authority{newAuthority(t), newAuthority(t), newAuthority(t)}
 				change := changeClusterKeys

@@ -182,6 +182,7 @@ func TestMembershipRestart(t *testing.T) {
 	t.Parallel()
 	for name, words := range map[string][]string{"with data": {"--data", ""}, "without data": nil} {
 		t.Run(name, func(t *testing.T) {
+			testutil.ShortSample(t, "with data")
 			t.Parallel()
 			if len(words) > 0 {
 				words[1] = t.TempDir()

@@ -140,7 +140,7 @@ func TestPluginsApplyToAllTransports(t *testing.T) {
 // and the previous one stays active.
 func TestPluginsChangeUnderLoad(t *testing.T) {
 	t.Parallel()
-	const events, reloads = 60_000, 200
+	events, reloads := testutil.Workload[uint64](60_000, 12_000), testutil.Workload(200, 40)
 	var open atomic.Int64
 	module := testutil.TempFile(t, "actor.wasm", "actor")
 	config := func(i int) string { return fmt.Sprintf("plugins: [{file: %q, settings: com.no%d}]", module, i) }

@@ -40,6 +40,7 @@ func TestRelayDuringPartialPartition(t *testing.T) {
 	}
 	for name, cut := range cuts {
 		t.Run(name, func(t *testing.T) {
+			testutil.ShortSample(t, "refused", "one way")
 			t.Parallel()
 			nodes, net := runOverPairNet(t, 3, patience) // a busy machine may be slow to switch paths
 			a, b, c := nodes[0], nodes[1], nodes[2]

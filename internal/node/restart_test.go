@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -133,6 +134,7 @@ func TestRollingRestart(t *testing.T) {
 	for _, count := range []int{2, 3} {
 		for _, names := range []string{"their names stay", "with new names"} {
 			t.Run(fmt.Sprintf("%d nodes, %s", count, names), func(t *testing.T) {
+				testutil.ShortSample(t, "3 nodes, with new names")
 				t.Parallel()
 				k := newReplicas(t, count, patience)
 				k.fill()
@@ -150,6 +152,9 @@ func TestRollingRestart(t *testing.T) {
 }
 
 func TestRestartsOfTwoAtATime(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
 	t.Parallel()
 	k := newReplicas(t, 3, patience)
 	k.fill()

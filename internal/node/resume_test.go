@@ -111,7 +111,7 @@ func TestClientsResumeOnAnotherNode(t *testing.T) {
 	for _, how := range []string{"killed", "drained"} {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
-			nodes := runCluster(t, 4)
+			nodes := runCluster(t, 4, "--drain-timeout", "1s") // the readers do not answer GOODBYE
 			var all []*reader
 			for i, n := range nodes[:3] {
 				all = append(all, newReader(t, n, fmt.Sprintf("news.%d", i)))

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/testing/platform"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -65,6 +66,7 @@ func TestW2_P13_P31_StuckSubscriber(t *testing.T) {
 	for _, policy := range []string{"disconnect", "drop"} {
 		for _, at := range placements {
 			t.Run(policy+", "+at.name, func(t *testing.T) {
+				testutil.ShortSample(t, "disconnect, same node", "drop, another node")
 				t.Parallel()
 				nodes := runCluster(t, 2, "--slow-consumer", policy, "--limit-outbox", "1MiB")
 				cluster := nodes[at.node]
@@ -145,6 +147,7 @@ func TestP13_HealthySlowerSubscriberLosesNothing(t *testing.T) {
 	t.Parallel()
 	for _, at := range placements {
 		t.Run(at.name, func(t *testing.T) {
+			testutil.ShortSample(t, "another node")
 			t.Parallel()
 			// Only the pause exceeds its default, because a busy machine may not schedule the
 			// subscriber within 50 ms.

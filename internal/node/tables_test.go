@@ -94,7 +94,7 @@ func TestP17_DigestsAreEqualWhateverTheOrder(t *testing.T) {
 		r := rand.New(rand.NewPCG(17, uint64(i)))
 		work.Go(func() {
 			held := map[string]uint64{}
-			for range 400 {
+			for range testutil.Workload(400, 80) {
 				topic := fmt.Sprint("t.order.", r.IntN(60))
 				if id, ok := held[topic]; ok {
 					c.unsubscribe(id)

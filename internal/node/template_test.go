@@ -7,6 +7,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -50,7 +51,7 @@ func TestAuthenticationForRealmsOnDemand(t *testing.T) {
 	}
 }
 
-// Events cross nodes in a hundred on-demand realms without any additional link connection.
+// Events cross nodes in many on-demand realms without any additional link connection.
 func TestRealmsOnDemandNeedNoConnection(t *testing.T) {
 	t.Parallel()
 	nodes := runCluster(t, 2, "--realm", "*.tenant")
@@ -65,8 +66,9 @@ func TestRealmsOnDemandNeedNoConnection(t *testing.T) {
 		t.Cleanup(func() { c.Close() })
 		return c
 	}
-	events := make(chan string, 100)
-	for i := range 100 {
+	realms := testutil.Workload(100, 20)
+	events := make(chan string, realms)
+	for i := range realms {
 		realm := fmt.Sprint("r", i, ".tenant")
 		s := join(nodes[i%2], realm)
 		_, err := s.Subscribe(ctx, "topic", wamp.Exact, func(e wampclient.Event) {
@@ -78,7 +80,7 @@ func TestRealmsOnDemandNeedNoConnection(t *testing.T) {
 		}
 	}
 	settle(t, nodes...)
-	for i := range 100 {
+	for i := range realms {
 		realm := fmt.Sprint("r", i, ".tenant")
 		p := join(nodes[(i+1)%2], realm)
 		if _, err := p.Publish(ctx, "topic", wampclient.JSONPayload([]byte(fmt.Sprintf("[%d]", i)), nil), nil); err != nil {

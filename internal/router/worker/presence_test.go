@@ -12,6 +12,7 @@ import (
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/testing/routertest"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -73,7 +74,7 @@ func (m *roomMember) receive(kind string, msg []byte) {
 // Whatever order the queues between workers and nodes take, every member ends up with the true list, and nothing is left
 // after the last one.
 func TestPresenceConvergesInAnyOrder(t *testing.T) {
-	for seed := uint64(1); seed <= 40; seed++ {
+	for seed := uint64(1); seed <= testutil.Workload[uint64](40, 10); seed++ {
 		c, random := routertest.New(t, 2, 2, seed, worker.Limits{}), rand.New(rand.NewPCG(seed, 0))
 		pass := func(d time.Duration) {
 			c.Now += int64(d)

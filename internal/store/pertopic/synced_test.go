@@ -10,6 +10,7 @@ import (
 	"kleeblatt/chaos/simnode"
 	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/store/durable"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -126,7 +127,7 @@ func TestRemovingTheOptionReleasesAcknowledgements(t *testing.T) {
 func TestAnyTwoHealthyDisksAcknowledge(t *testing.T) {
 	for name, fail := range map[string]func(*diskWorld, ...*simtest.Node){"full": (*diskWorld).fill, "slow": (*diskWorld).stall} {
 		t.Run(name, func(t *testing.T) {
-			for healthy := range 4 {
+			for healthy := range testutil.Workload(4, 1) {
 				for publisher := range 4 {
 					w := newDiskWorld(t).with("a", "b", "c", "d")
 					fail(w, w.live[(healthy+2)%4], w.live[(healthy+3)%4])

@@ -11,6 +11,7 @@ import (
 	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -247,7 +248,7 @@ func TestOwnZoneConfirmsWhileNoOtherIsReachable(t *testing.T) {
 
 // Nodes restart and crash. Then the links out of one zone stall at random times under load, and the zone is lost.
 func TestAcknowledgedEventsSurviveTheLossOfAZone(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range testutil.Workload[uint64](6, 2) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		w := newZonedWorld(t, sixNodes[:4+seed%3]...)
 		w.publishToAllRooms()

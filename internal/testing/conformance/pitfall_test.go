@@ -59,6 +59,9 @@ func TestP29_InputsThatCrashedOtherRouters(t *testing.T) {
 				p.join("afterwards").quiet()
 			})
 		}
+		if testing.Short() {
+			return
+		}
 		p.undisturbed(func() {
 			for range 2 {
 				for _, crash := range crashers(p) {

@@ -3,6 +3,8 @@ package conformance
 import (
 	"fmt"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // calleeWith returns roles in which the callee announces the given features.
@@ -90,7 +92,7 @@ func TestPCR_03_PCR_04_PCR_05_PCR_07_Progress(t *testing.T) {
 
 func TestPCR_06_TenThousandResultsInOrder(t *testing.T) {
 	everywhere(t, func(p *place) {
-		const n = 10_000
+		n := testutil.Workload(10_000, 1000)
 		a, b := p.join("A"), p.join("B")
 		b.register(p.uri("procedure"), `{}`)
 		p.settle()

@@ -3,6 +3,8 @@ package conformance
 import (
 	"fmt"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 const notSupported = "wamp.error.feature_not_supported"
@@ -58,7 +60,7 @@ func TestPCI_01_PCI_11_OneCallInParts(t *testing.T) {
 // to a callee.
 func TestPCI_01_TenThousandPartsInOrder(t *testing.T) {
 	everywhere(t, func(p *place) {
-		const n = 10_000
+		n := testutil.Workload(10_000, 1000)
 		a, b := p.joinAs("A", realm, inParts), p.joinAs("B", realm, inParts)
 		procedure := p.uri("procedure")
 		b.register(procedure, `{}`)

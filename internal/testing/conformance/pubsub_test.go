@@ -3,6 +3,8 @@ package conformance
 import (
 	"fmt"
 	"testing"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 func TestSUB_01_PUB_02_PUB_05_PUB_07_PUB_08_EventsReachAllSubscribersButThePublisher(t *testing.T) {
@@ -136,7 +138,7 @@ func TestSUB_08_PUB_01_PUB_02_PublishWithoutSubscribers(t *testing.T) {
 // Every subscriber receives one publisher's events in order, across two topics.
 func TestPUB_10_P8_TenThousandEventsInOrder(t *testing.T) {
 	everywhere(t, func(p *place) {
-		const n = 10_000
+		n := testutil.Workload(10_000, 1000)
 		a := p.join("A")
 		base := p.uri("topic")
 		var receivers []*peer

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -130,7 +131,7 @@ func TestCAL_05_CAL_08_ResponsesInAnyOrder(t *testing.T) {
 
 func TestCAL_06_TenThousandCallsInOrder(t *testing.T) {
 	everywhere(t, func(p *place) {
-		const n = 10_000
+		n := testutil.Workload(10_000, 1000)
 		a, b := p.join("A"), p.join("B")
 		base := p.uri("procedure")
 		b.register(base+".p1", `{}`)

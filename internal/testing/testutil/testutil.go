@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -71,6 +72,16 @@ func Workload[T any](full, short T) T {
 		return short
 	}
 	return full
+}
+
+// ShortSample skips a subtest under -short, unless it is one of the named ones. The names are relative to the top-level test.
+func ShortSample(t testing.TB, names ...string) {
+	t.Helper()
+	_, subtest, _ := strings.Cut(t.Name(), "/")
+	isSelected := func(name string) bool { return strings.ReplaceAll(name, " ", "_") == subtest }
+	if testing.Short() && !slices.ContainsFunc(names, isSelected) {
+		t.Skip("not in the sample for -short")
+	}
 }
 
 // Pace pauses briefly if the tests run with -short. Call it in a loop that generates load while it waits for a node, to save CPU time.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 
 	"pgregory.net/rapid"
@@ -280,7 +281,7 @@ func FuzzMap(f *testing.F) {
 // An edit copies only its path, so the number of allocations hardly grows with the number of patterns.
 func TestEditsCopyLittle(t *testing.T) {
 	for match := wamp.Exact; match <= wamp.Wildcard; match++ {
-		m := build(match, topics(30_000))
+		m := build(match, topics(testutil.Workload(30_000, 5000)))
 		v := &val{match, "com.example.sensor.new.value"}
 		n := testing.AllocsPerRun(10, func() { x := m.With(match, v.uri, v); _ = x.Without(match, v.uri) })
 		// about 6 levels with 2 or 3 allocations each, to add and to remove; a wildcard also needs a node per component
