@@ -215,7 +215,7 @@ func (n *Node) clusterConfig() cluster.Config {
 		Name: n.name, Zone: n.cfg.Zone, Realms: n.realms, Loop: n.clusterExecutor.loop, Log: n.log, NewRandom: n.env.NewRandom, WallMillis: n.env.WallMillis,
 		Mesh: mesh.Config{
 			NewLinkConfig: n.linkConfig, TLS: n.cfg.LinkTLS != nil, QUIC: n.linkListeners.acceptsQUIC, Unix: n.usesUnixLinks(),
-			OutboxBytes: l.OutboxBytes, WindowBytes: n.memoryBudgets.linkBytes,
+			OutboxBytes: l.OutboxBytes, WindowBytes: n.memoryBudgets.linkBytes, StuckLinkWait: worker.FullLinkPause(l.PauseTime),
 		},
 		Gossip:    gossip.Config{Name: n.name, Life: *n.incarnation.Load(), LeaveGrace: k.LeaveGrace, Retain: k.Retain, RetainBytes: k.RetainBytes, Told: true},
 		Tables:    tables.Config{NodeName: n.name, Key: n.deriveSecret("ids"), Realms: n.realms, Decided: n.embedderSettings.newReplicator != nil},

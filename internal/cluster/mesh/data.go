@@ -16,9 +16,8 @@ const (
 	// maxCreditWait is how long a peer that withholds flow-control credit counts as making progress. Such a peer is working
 	// through its backlog, unless one of its workers hangs.
 	maxCreditWait = int64(10 * time.Second)
-	// stuckLinkThreshold is how long a full link may make no progress before it counts as stuck. By default, workers
-	// resume its senders after the same time.
-	stuckLinkThreshold = int64(time.Second)
+	// minStuckLinkWait is the lower bound of Config.StuckLinkWait. Progress is reported too rarely for a much shorter one.
+	minStuckLinkWait = time.Second
 	// budgetCheckInterval is how often the total size of all link windows is checked against the budget. In between,
 	// the windows grow by one loop iteration's input at most.
 	budgetCheckInterval = int64(10 * time.Millisecond)
@@ -85,7 +84,7 @@ func (p *Peer) send(lane uint64, frame []byte, call bool) {
 // because its senders then stop waiting.
 func (p *Peer) mayExtendWindow(now int64) bool {
 	l := &p.laneFlowControl
-	return !l.overBudget && (l.fullLaneBits == 0 || now-l.reportedAt < stuckLinkThreshold)
+	return !l.overBudget && (l.fullLaneBits == 0 || now-l.reportedAt < int64(max(p.mesh.config.StuckLinkWait, minStuckLinkWait)))
 }
 
 // SendStore is Send for a message between event stores, which Stats does not count as data.

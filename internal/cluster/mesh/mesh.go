@@ -3,6 +3,7 @@ package mesh
 import (
 	"crypto/x509"
 	"log/slog"
+	"time"
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/base/machine"
@@ -26,6 +27,8 @@ type Config struct {
 
 	OutboxBytes int   // the size limit of one connection's outbox
 	WindowBytes int64 // the size limit of the windows of all links together
+	// StuckLinkWait is how long senders wait for a full link that makes no progress. Until then, it accepts frames beyond its window.
+	StuckLinkWait time.Duration
 
 	Detach DetachConfig
 }

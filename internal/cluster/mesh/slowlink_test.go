@@ -206,3 +206,46 @@ func TestBurstOfManySendersExceedsTheWindowWithoutLoss(t *testing.T) {
 		}
 	}
 }
+
+// A raised limits.pause makes senders wait longer for a link without progress. Those that begin to send during that wait lose nothing.
+func TestLateSendersLoseNothingWhileOthersWaitForALink(t *testing.T) {
+	t.Parallel()
+	const senders = 40
+	w := simtest.NewWorld(t, 2)
+	w.Configure = func(n *simnode.Config) {
+		n.Config = func(n *config.Config) {
+			n.LaneConnections = config.LanesOff
+			n.Limits.PauseTime = time.Second
+		}
+		n.Link = func(l *link.Config) { l.Window = 2 << 20 }
+	}
+	w.StartCluster(2, "a", "b")
+	first, subscriber := w.Join(w.Nodes[0], 0), w.Join(w.Nodes[1], 1)
+	var published, received uint64
+	subscriber.OnEvent(func(*codec.Message) { received++ })
+	subscriber.Send(codec.AppendSubscribeWithOptions(nil, simtest.Serializer, 1, &codec.SubscribeOptions{}, "t.x"))
+	w.Advance(time.Second)
+	publish := func(from *simtest.Client, request uint64) {
+		published++
+		from.Send(codec.AppendPublish(nil, simtest.Serializer, request, nil, "t.x", simtest.Number(published, 100_000)))
+	}
+
+	w.Loops = slices.DeleteFunc(w.Loops, func(l *simtest.Loop) bool { return l == subscriber.Loop })
+	for range 13 * time.Second / (10 * time.Millisecond) { // a peer that withholds credit counts as making progress for 10 s
+		if !first.Loop.Paused[first.Conn] {
+			publish(first, published+1)
+		}
+		w.Advance(10 * time.Millisecond)
+	}
+	if !first.Loop.Paused[first.Conn] {
+		t.Fatal("the first publisher does not wait for the link")
+	}
+	for range senders {
+		publish(w.Join(w.Nodes[0], 0), 1)
+	}
+	w.Loops = append(w.Loops, subscriber.Loop)
+	w.Advance(5 * time.Second)
+	if received != published {
+		t.Errorf("%d of %d events arrived, and %d were dropped", received, published, w.Nodes[0].Member("b").Link().Stats().Dropped)
+	}
+}

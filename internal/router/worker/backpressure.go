@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"time"
+
 	"kleeblatt/broker"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
@@ -195,9 +197,11 @@ func (w *Worker) pauseForFullLink(slot uint32, node uint8) {
 	w.pauseSession(slot)
 }
 
-// fullLinkPauseNanos is how long senders wait for a full link that acknowledges nothing. That happens if the peer is stopped, or
-// the network passes only heartbeats. It is about the time needed to detect a silent link.
-func (w *Worker) fullLinkPauseNanos() int64 { return 2 * w.slowReaderPauseNanos() }
+func (w *Worker) fullLinkPauseNanos() int64 { return int64(FullLinkPause(w.limits.PauseMax)) }
+
+// FullLinkPause is how long senders wait for a full link that acknowledges nothing, given Limits.PauseMax. That happens if the
+// peer is stopped, or the network passes only heartbeats. By default, it is about the time needed to detect a silent link.
+func FullLinkPause(pauseMax time.Duration) time.Duration { return 20 * pauseMax }
 
 // setLinkPauseTimer sets the timer that ends the pause for a node's full link. It does nothing if that timer is already set,
 // because a link may fill and drain a thousand times before the timer fires.
