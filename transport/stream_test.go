@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,6 +21,7 @@ import (
 func TestGoroutinePath(t *testing.T) {
 	onStreams = true
 	defer func() { onStreams = false }()
+	slow := []string{"RAW09", "ping", "handshake timeout", "slow reader", "budget"}
 	for name, f := range map[string]func(*testing.T){
 		"TRP01": TestTRP01SubprotocolNegotiated, "TRP02": TestTRP02NoCommonSubprotocol, "TRP03to05": TestTRP03to05Opcodes,
 		"TRP06": TestTRP06Fragments, "TRP07": TestTRP07Offer, "TRP11": TestTRP11PingClose, "violations": TestWebSocketViolations,
@@ -32,7 +34,9 @@ func TestGoroutinePath(t *testing.T) {
 		"shared copy": TestLargeMessageIsQueuedOnce, "backlogs": TestBacklogsKeepTheirContents, "total": TestLargestHolderPaysForOutboxTotal,
 		"turn": TestIterationTimeIsBounded, "http": TestHTTP, "links": TestLinks, "dial failures": TestDialFailures,
 	} {
-		t.Run(name, f)
+		if !testing.Short() || !slices.Contains(slow, name) {
+			t.Run(name, f)
+		}
 	}
 }
 

@@ -45,7 +45,7 @@ func TestUserLogsIn(t *testing.T) {
 	}
 	n := nodetest.Start(t, "--config", testutil.TempFile(t, "node.yaml", file), "--listen", "ws://127.0.0.1:0/ws", "--gossip", "off", "--admin", "off", "--workers", "1")
 	for method, secret := range secrets {
-		for _, right := range []bool{true, false} {
+		for _, right := range testutil.Workload([]bool{true, false}, []bool{true}) {
 			if !right {
 				secret = auth.Secret(strings.Repeat("0", len(secret)))
 			}

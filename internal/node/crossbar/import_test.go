@@ -131,17 +131,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 func TestErrorsGivePositionAndCause(t *testing.T) {
 	plain := router(clerkRole, joeTicket)
 	change := func(old, new string) string { return strings.Replace(plain, old, new, 1) }
-	var manyRoles, manyUsers, manyRealms strings.Builder
-	for i := range maxRealmsRolesAndServices {
-		fmt.Fprintf(&manyRoles, `{"name": "r%d"},`, i)
-	}
-	for i := range 600 {
-		fmt.Fprintf(&manyUsers, `"u%d": {"ticket": "t", "role": "clerk"},`, i)
-		fmt.Fprintf(&manyRealms, `{"name": "r%d", "roles": [{"name": "clerk"}]},`, i)
-	}
 	for _, c := range []struct{ text, want string }{
-		{router(manyRoles.String(), joeTicket), "roles[4095]: there are more than 4096 realms, roles and transports"},
-		{strings.Replace(change(`"joe"`, manyUsers.String()+`"joe"`), `"realms": [`, `"realms": [`+manyRealms.String(), 1), "there are more than 262144 combinations"},
 		{change(`"router"`, `"Router"`), `the workers have the types ["Router"]`},
 		{"", "config.json is empty"},
 		{"[1]", "config.json:1:1: this is not a Crossbar configuration"},
@@ -164,6 +154,29 @@ func TestErrorsGivePositionAndCause(t *testing.T) {
 		{strings.Replace(shopYAML, `"hunter2//#,]"`, "12345", 1), "joe.ticket: expected a string: put the value in quotes"},
 		{strings.Replace(shopYAML, `"hunter2//#,]"`, "!hunter2 x", 1), "config.json:18: a value that starts with ! is a YAML tag"},
 		{strings.Repeat(" ", MaxFileBytes+1), "config.json is larger than 4 MiB"},
+	} {
+		_, err := Import([]byte(c.text), testOptions())
+		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hunter2") {
+			t.Errorf("got the error %v, want %q without a secret", err, c.want)
+		}
+	}
+}
+
+func TestOversizedConfigurationsAreRejected(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	var manyRoles, manyUsers, manyRealms strings.Builder
+	for i := range maxRealmsRolesAndServices {
+		fmt.Fprintf(&manyRoles, `{"name": "r%d"},`, i)
+	}
+	for i := range 600 {
+		fmt.Fprintf(&manyUsers, `"u%d": {"ticket": "t", "role": "clerk"},`, i)
+		fmt.Fprintf(&manyRealms, `{"name": "r%d", "roles": [{"name": "clerk"}]},`, i)
+	}
+	for _, c := range []struct{ text, want string }{
+		{router(manyRoles.String(), joeTicket), "roles[4095]: there are more than 4096 realms, roles and transports"},
+		{strings.Replace(router(clerkRole, strings.Replace(joeTicket, `"joe"`, manyUsers.String()+`"joe"`, 1)), `"realms": [`, `"realms": [`+manyRealms.String(), 1), "there are more than 262144 combinations"},
 	} {
 		_, err := Import([]byte(c.text), testOptions())
 		if err == nil || !strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "hunter2") {

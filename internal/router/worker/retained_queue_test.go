@@ -10,6 +10,7 @@ import (
 
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/testing/routertest"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -75,7 +76,7 @@ func (d *dashboard) readPage() bool {
 const subscribeFleet = `[32,1,{"get_retained":true,"match":"prefix"},"status."]`
 
 func TestReplaySendsAllEventsAsTheClientReads(t *testing.T) {
-	for devices, value := range map[int]string{5000: "online", 150: strings.Repeat("x", 20<<10)} {
+	for devices, value := range map[int]string{testutil.Workload(5000, 1500): "online", 150: strings.Repeat("x", 20<<10)} {
 		c, _, d := newFleet(t, devices, value)
 		d.Send(subscribeFleet)
 		for before := 0; d.readPage(); before = d.bytes {
