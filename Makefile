@@ -28,13 +28,13 @@ DATE         = $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ 
 TESTFLAGS   :=
 # make test leaves out the slow tests. make check and .ci/run include them.
 SHORT       := -short
-# It also leaves out the tests of the measuring tools and of the repository's rules, which do not test the product.
-TOOLING     := /chaos/(baseline|compare|continuity|degrade|durability|internal|nats|netlab|null|price|raw|report|scenario|systems)|/cmd/kleeblatt-chaos|/testing/(lint|ports|procfs|reference|stats)
+# It also leaves out the tests of the tools for fault tests, benchmarks and releases, and of the repository's rules.
+TOOLING     := /chaos|/client/bench|/cmd/(kleeblatt-chaos|release)|/testing/(lint|ports|procfs|reference|stats)
 # The packages that take longest start first, so that no CPU is idle at the end.
 LONGEST     := ./internal/node ./transport ./internal/testing/conformance ./internal/cluster
 TESTED       = $(if $(SHORT),$$(go list $(LONGEST) ./... | grep -vE '$(TOOLING)'),$(LONGEST) ./...)
-# Tests of some packages wait for sockets, so twice as many packages as there are CPUs run in parallel.
-AT_ONCE     := $(shell echo $$((2 * $$(getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2))))
+# Tests of some packages wait for sockets, so three times as many packages as there are CPUs run in parallel.
+AT_ONCE     := $(shell echo $$((3 * $$(getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2))))
 ROWS        := ./internal/testing/conformance ./transport ./internal/router/wire ./internal/router/worker ./internal/router/tables ./internal/auth
 TOLD        := bin/conformance.json
 TABLE        = go test -vet=off -count=1 ./internal/testing/conformance -run '^TestTable$$' -args -results '$(abspath $(TOLD))'
