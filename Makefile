@@ -28,7 +28,9 @@ DATE         = $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ 
 TESTFLAGS   :=
 # make test leaves out the slow tests. make check and .ci/run include them.
 SHORT       := -short
-# It also leaves out the tests of the tools for fault tests, benchmarks and releases, and of the repository's rules.
+# Less frequent garbage collection saves these tests a tenth of their CPU time. Some slow tests measure memory, so they keep the default.
+LESS_GC     := GOGC=400
+# make test also leaves out the tests of the tools for fault tests, benchmarks and releases, and of the repository's rules.
 TOOLING     := /chaos|/client/bench|/cmd/(kleeblatt-chaos|release)|/testing/(lint|ports|procfs|reference|stats)
 # The packages that take longest start first, so that no CPU is idle at the end.
 LONGEST     := ./internal/node ./transport ./internal/testing/conformance ./internal/cluster
@@ -65,7 +67,7 @@ run: build ## run a cluster of three nodes on 127.0.0.1:8080, 8081 and 8082, unt
 	@exec bin/kleeblatt demo
 
 test: ## run the product's tests that need only Go, except the slow ones
-	go test -vet=off -p $(AT_ONCE) $(SHORT) $(TESTFLAGS) $(TESTED)
+	$(if $(SHORT),$(LESS_GC)) go test -vet=off -p $(AT_ONCE) $(SHORT) $(TESTFLAGS) $(TESTED)
 
 check: lint ## run lint, then all tests that need only Go, including the rules of internal/testing/lint
 	@$(MAKE) --no-print-directory test SHORT=
