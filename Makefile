@@ -35,8 +35,8 @@ TOOLING     := /chaos|/client/bench|/cmd/(kleeblatt-chaos|release)|/testing/(lin
 # The packages that take longest start first, so that no CPU is idle at the end.
 LONGEST     := ./internal/node ./transport ./internal/testing/conformance ./internal/cluster
 TESTED       = $(if $(SHORT),$$(go list $(LONGEST) ./... | grep -vE '$(TOOLING)'),$(LONGEST) ./...)
-# Tests of some packages wait for sockets, so three times as many packages as there are CPUs run in parallel.
-AT_ONCE     := $(shell echo $$((3 * $$(getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2))))
+# Tests of some packages wait for sockets, so each CPU runs several packages at once. The slow tests wait less.
+AT_ONCE     := $(shell echo $$(($(if $(SHORT),3,2) * $$(getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2))))
 ROWS        := ./internal/testing/conformance ./transport ./internal/router/wire ./internal/router/worker ./internal/router/tables ./internal/auth
 TOLD        := bin/conformance.json
 TABLE        = go test -vet=off -count=1 ./internal/testing/conformance -run '^TestTable$$' -args -results '$(abspath $(TOLD))'
