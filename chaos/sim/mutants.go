@@ -108,7 +108,7 @@ var mutants = []mutant{
 	{"internal/router/tables/retention_tombstones.go", "return t.storeLocalEvent(r, &x, e, t.now, out),", "return t.removeClearedEvents(r, e, out),", "a clear leaves no tombstone"},
 	{"internal/router/tables/retention_orphans.go", "names)) >= gracePeriodsElapsed {", "names)) >= 0*gracePeriodsElapsed {", "retained events of gone nodes get no new owner"},
 	{"internal/router/worker/retained_replay.go", "		w.retainedReplays.sentEvents.add(replayKey{to.sessionID, to.subscriptionID, e.ID})\n", "", "a retained event comes again as a live one"},
-	{"internal/router/worker/testament_host.go", "	w.forwardPublication(f, to, noSlot)\n", "", "testaments reach only subscribers on the same worker"},
+	{"internal/router/worker/testament_messages.go", "	w.forwardPublication(f, to, noSlot)\n", "", "testaments reach only subscribers on the same worker"},
 	{"internal/router/tables/directory.go", "	d.publishTestaments(node)\n", "", "testaments of sessions that died with their node are not published"},
 
 	// Revoked users and tokens.

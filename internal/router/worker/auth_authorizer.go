@@ -138,7 +138,7 @@ func (z *authorizationState) authorizerDecision(slot uint32, a auth.Action, matc
 		z.keyOptions = z.transcoder.AppendStandardOptions(z.keyOptions[:0], r.serializer, m, match, false)
 		key.options = wamp.UnsafeString(z.keyOptions)
 	}
-	if d := z.cache.decision(z.host.now(), &key); d != nil {
+	if d := z.cache.decision(z.worker.now, &key); d != nil {
 		return d
 	}
 	key.authID = strings.Clone(key.authID)
@@ -188,18 +188,18 @@ func (z *authorizationState) awaitAuthorizer(slot uint32, key crossbarAuthorizer
 				x.authorizerDecisions = nil
 			} else {
 				if cache {
-					z.cache.store(z.host.now(), key, authorizer, d)
+					z.cache.store(z.worker.now, key, authorizer, d)
 				}
 				x.authorizerDecisions = append(x.authorizerDecisions, d)
 			}
 			z.currentDecisions = x.authorizerDecisions
-			z.host.redispatch(slot, x.pendingMessage, x.receivedAt)
+			z.worker.redispatchMessage(slot, x.pendingMessage, x.receivedAt)
 			z.currentDecisions = nil
 			z.callouts.processBacklog(slot, x)
 		}
 	})
 	x.authorizerDecisions = append(x.authorizerDecisions, z.currentDecisions...)
-	x.pendingMessage = append([]byte(nil), z.host.currentMessage()...)
+	x.pendingMessage = append([]byte(nil), z.worker.currentInput.encodedMessage...)
 	z.callouts.chargeBytes(x, len(x.pendingMessage))
 }
 

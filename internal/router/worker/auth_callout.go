@@ -67,30 +67,9 @@ type suspendedSession struct {
 	chargedTo            reserve.Owner
 }
 
-// calloutHost is the part of a worker that a calloutState uses.
-type calloutHost interface {
-	// currentMessage returns the client message that is being handled, if any, and when it arrived.
-	currentMessage() (encoded []byte, receivedAt int64)
-	onMessage(slot uint32, msg []byte)
-	reloadGeneration() uint32
-	applyReload(slot uint32)
-
-	openInternalSession(realm *route.Realm) (slot uint32)
-	// routeCallout starts the timeout of the call c, and sends it to a callee.
-	routeCallout(c *dealer.Call, call callout)
-	// cancelCall closes the call's record, and interrupts its callee.
-	cancelCall(c *dealer.Call)
-
-	pauseSession(slot uint32)
-	unpauseSession(slot uint32)
-	abortSession(slot uint32, reason, message string)
-	// disconnect closes the session's connection without a final message.
-	disconnect(slot uint32, reason End)
-}
-
 // calloutState holds the callouts and suspended sessions of a worker.
 type calloutState struct {
-	host      calloutHost
+	worker    *Worker
 	sessions  *sessionTable
 	calls     *dealer.Calls
 	httpCalls *httpCalls
@@ -111,8 +90,8 @@ type finishedCallout struct {
 	calloutResult
 }
 
-func (q *calloutState) init(host calloutHost, sessions *sessionTable, calls *dealer.Calls, stats *Stats, l *Limits) {
-	q.host = host
+func (q *calloutState) init(w *Worker, sessions *sessionTable, calls *dealer.Calls, stats *Stats, l *Limits) {
+	q.worker = w
 	q.sessions = sessions
 	q.calls = calls
 	q.stats = stats
@@ -136,12 +115,12 @@ func (q *calloutState) chargeBytes(x *suspendedSession, bytes int) { q.pools.cha
 // at the end of this step or of a later one. To retry the current message afterwards, the caller stores it in the
 // returned suspension.
 func (q *calloutState) start(slot uint32, call callout, callback func(*calloutResult)) *suspendedSession {
-	msg, receivedAt := q.host.currentMessage()
-	x := &suspendedSession{conn: q.sessions.receivers[slot].conn, isLogin: q.sessions.sessions[slot].state == stateOpening, receivedAt: receivedAt, reloadGeneration: q.host.reloadGeneration()}
+	msg, receivedAt := q.currentMessage()
+	x := &suspendedSession{conn: q.sessions.receivers[slot].conn, isLogin: q.sessions.sessions[slot].state == stateOpening, receivedAt: receivedAt, reloadGeneration: q.worker.authorization.reloadRecheck.reloadGeneration}
 	x.chargedTo = q.sessions.sessions[slot].poolOwner()
 	q.addSuspension(slot, x)
 	q.sessions.sessions[slot].isSuspended = true
-	q.host.pauseSession(slot)
+	q.worker.pauseSession(slot)
 	if !q.admit(x, len(msg)) {
 		q.stats.Inquiries++
 		q.finishedCallouts = append(q.finishedCallouts, finishedCallout{callback, calloutResult{failureReason: calloutsFullText, tooManyCallouts: true}})
@@ -171,7 +150,7 @@ func (q *calloutState) send(call callout, x *suspendedSession, callback func(*ca
 	}
 	q.callbacksByCallID[c.ID] = callback
 	c.Timeout = int64(call.timeout)
-	q.host.routeCallout(c, call)
+	q.routeCallout(c, call)
 }
 
 // internalSession returns the slot of the session that makes the router's calls in a realm, and creates it if
@@ -179,7 +158,7 @@ func (q *calloutState) send(call callout, x *suspendedSession, callback func(*ca
 func (q *calloutState) internalSession(realm *route.Realm) uint32 {
 	slot, ok := q.internalSessionSlots[realm]
 	if !ok {
-		slot = q.host.openInternalSession(realm)
+		slot = q.openInternalSession(realm)
 		q.internalSessionSlots[realm] = slot
 	}
 	return slot
@@ -246,14 +225,14 @@ func (q *calloutState) runCallbacks() {
 // the session has ended.
 func (q *calloutState) endSuspension(slot uint32, x *suspendedSession) bool {
 	if q.suspendedBySlot[slot] == x {
-		q.host.applyReload(slot)
+		q.worker.applyReload(slot)
 	}
 	if q.suspendedBySlot[slot] != x {
 		return false
 	}
 	q.removeSuspension(slot, x)
 	q.sessions.sessions[slot].isSuspended = false
-	q.host.unpauseSession(slot)
+	q.worker.unpauseSession(slot, 1)
 	return true
 }
 
@@ -269,7 +248,7 @@ func (q *calloutState) processBacklog(slot uint32, x *suspendedSession) {
 		if q.sessions.receivers[slot].conn != x.conn {
 			return
 		}
-		q.host.onMessage(slot, b)
+		q.worker.onMessage(slot, b)
 	}
 }
 
@@ -279,10 +258,10 @@ func (q *calloutState) onSuspendedMessage(slot uint32, msg []byte) {
 	x := q.suspendedBySlot[slot]
 	switch {
 	case x.chargedBytes-len(x.pendingMessage)+len(msg) > maxSuspendedBacklogBytes:
-		q.host.disconnect(slot, End{Cause: EndByRouter, Reason: wamp.ErrPayloadSizeExceeded, Text: "the client sent too much data while its session was paused"})
+		q.disconnect(slot, End{Cause: EndByRouter, Reason: wamp.ErrPayloadSizeExceeded, Text: "the client sent too much data while its session was paused"})
 	case !q.pools.fits(x, 0, len(msg)):
 		q.stats.Limited[route.LimitCallouts]++
-		q.host.abortSession(slot, wamp.ErrUnavailable, calloutsFullText)
+		q.worker.abortSession(slot, wamp.ErrUnavailable, calloutsFullText)
 	default:
 		q.appendBacklog(x, append([]byte(nil), msg...))
 	}
@@ -301,11 +280,56 @@ func (q *calloutState) cancelSuspension(slot uint32) {
 	}
 	q.removeSuspension(slot, x)
 	q.sessions.sessions[slot].isSuspended = false
-	q.host.unpauseSession(slot)
+	q.worker.unpauseSession(slot, 1)
 	q.httpCalls.cancel(x.httpCallToken)
 	x.httpCallToken = 0
 	if c := q.calls.FindByID(x.calloutCallID); c != nil && q.callbacksByCallID[x.calloutCallID] != nil {
 		delete(q.callbacksByCallID, x.calloutCallID)
-		q.host.cancelCall(c)
+		q.cancelCall(c)
 	}
+}
+
+// isCallout reports whether the router itself made the call.
+func (w *Worker) isCallout(c *dealer.Call) bool {
+	return w.sessions.sessions[c.Caller].state == stateInternal
+}
+
+// currentMessage returns the client message that is being handled, if any, and when it arrived.
+func (q *calloutState) currentMessage() (encoded []byte, receivedAt int64) {
+	return q.worker.currentInput.encodedMessage, q.worker.currentInput.receivedAt
+}
+
+func (q *calloutState) openInternalSession(realm *route.Realm) uint32 {
+	w := q.worker
+	slot := w.sessions.allocateSlot()
+	w.sessions.sessions[slot] = session{id: w.newSessionID(), realm: realm, role: w.authorization.quotaOf(realm, realm.DefaultRole()), state: stateInternal}
+	w.sessions.receivers[slot] = receiver{serializer: wamp.MsgPack, maxMessageBytes: route.MaxQueryBytes}
+	return slot
+}
+
+// routeCallout starts the timeout of the call c, and sends it to a callee.
+func (q *calloutState) routeCallout(c *dealer.Call, call callout) {
+	w := q.worker
+	w.outgoingCalls.Touch(c, w.now)
+	f := &w.scratch.requestFrame
+	*f = wire.Frame{Tried: f.Tried[:0], Filter: f.Filter}
+	f.Kind, f.Call, f.Worker = wire.Invoke, c.ID, uint8(w.config.Index)
+	f.Realm, f.URI = wamp.UnsafeBytes(call.realm.Name), wamp.UnsafeBytes(call.procedure)
+	f.From.Session = w.sessions.sessions[c.Caller].id
+	f.Serializer = wamp.MsgPack
+	_, f.Payload = codec.AppendPayload(nil, wamp.MsgPack, call.args, nil)
+	w.routeCall(c, f, nil, wire.RefusedCalleeGone)
+}
+
+// cancelCall closes the call's record, and interrupts its callee.
+func (q *calloutState) cancelCall(c *dealer.Call) {
+	closedCall := *c
+	q.worker.outgoingCalls.Close(c)
+	q.worker.sendCancelToCallee(&closedCall, wamp.CancelKillNoWait)
+}
+
+// disconnect closes the session's connection without a final message.
+func (q *calloutState) disconnect(slot uint32, reason End) {
+	q.worker.setEndReason(reason)
+	q.worker.closeConnection(slot)
 }

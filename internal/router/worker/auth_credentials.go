@@ -16,14 +16,9 @@ type credential struct {
 	renewBucketFullAt int64 // the time at which the rate limit on token renewals allows a full burst again
 }
 
-// credentialHost is the part of a worker that a credentialTable uses.
-type credentialHost interface {
-	setExpiryTimer(slot uint32, at int64)
-}
-
 // credentialTable holds the credentials of a worker's sessions.
 type credentialTable struct {
-	host     credentialHost
+	worker   *Worker
 	sessions *sessionTable
 	bySlot   []credential // grows only for sessions that have a credential
 }
@@ -55,7 +50,7 @@ func (t *credentialTable) set(now int64, slot uint32, p *auth.Principal) {
 	}
 	if p.ValidFor > 0 {
 		c.expiresAt = now + int64(p.ValidFor)
-		t.host.setExpiryTimer(slot, c.expiresAt)
+		t.setExpiryTimer(slot, c.expiresAt)
 	}
 }
 
@@ -96,11 +91,8 @@ func (t *credentialTable) tryConsumeRenewalQuota(now int64, slot uint32) bool {
 	return true
 }
 
-// workerCredentialHost implements credentialHost.
-type workerCredentialHost struct{ worker *Worker }
-
-func (h workerCredentialHost) setExpiryTimer(slot uint32, at int64) {
-	w := h.worker
+func (t *credentialTable) setExpiryTimer(slot uint32, at int64) {
+	w := t.worker
 	w.timers.removeObsolete(w.isTimerObsolete)
 	w.timers.add(timer{dueAt: at, kind: tokenExpiryTimer, slot: slot, key: uint64(w.sessions.receivers[slot].conn)})
 }

@@ -52,14 +52,6 @@ type heldGrant struct {
 	byAuthorizer bool
 }
 
-// grantLister lists the holdings of a session, in a deterministic order.
-type grantLister interface {
-	// heldGrants returns all holdings except pending requests.
-	heldGrants(slot uint32) []heldGrant
-	// requestedGrants returns the pending requests. If the session has some, it visits those of all sessions.
-	requestedGrants(slot uint32) []heldGrant
-}
-
 // minGrantsToPrune is the number of a session's records below which grantRecords removes none.
 const minGrantsToPrune = 16
 
@@ -70,7 +62,7 @@ const minGrantsToPrune = 16
 // pruned whenever a session's records have doubled.
 type grantRecords struct {
 	bySlot map[uint32]*sessionGrants
-	host   grantLister
+	worker *Worker
 }
 
 type sessionGrants struct {
@@ -163,14 +155,14 @@ func (r *grantRecords) maybePrune(slot uint32) {
 		return
 	}
 	isHeld := map[holding]bool{}
-	for _, g := range r.host.heldGrants(slot) {
+	for _, g := range r.worker.authorization.rechecks.heldGrants(slot) {
 		isHeld[g.holding] = true
 	}
 	maps.DeleteFunc(s.optionsByHolding, func(h holding, _ string) bool { return !isHeld[h] })
 	maps.DeleteFunc(s.readsByCallID, func(id uint64, _ permission) bool { return !isHeld[holding{pendingRead, id}] })
 	if len(s.deniedRequests) > 0 {
 		isRequested := map[grant]bool{}
-		for _, g := range r.host.requestedGrants(slot) {
+		for _, g := range r.worker.authorization.rechecks.requestedGrants(slot) {
 			isRequested[g.grant] = true
 		}
 		maps.DeleteFunc(s.deniedRequests, func(g grant, _ struct{}) bool { return !isRequested[g] })

@@ -1,9 +1,13 @@
 package worker
 
 import (
+	"slices"
 	"time"
 
+	"kleeblatt/dealer"
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/wire"
 )
 
 // A node that its peers had forgotten may have missed revocations and rechecks that were reported as complete. Its
@@ -27,18 +31,9 @@ const maxQuarantineDelay = int64(5 * time.Second)
 
 const quarantineText = "this node has rejoined the cluster and is authorizing its sessions again; try again shortly"
 
-// quarantineHost is the part of a worker that a quarantine uses.
-type quarantineHost interface {
-	now() int64
-	// permissionOf returns the permission that a subscription or a presence membership needs.
-	permissionOf(subscriptionID uint64) permission
-	// onPermissionConfirmed reports that a permission of a session is no longer quarantined.
-	onPermissionConfirmed(slot uint32, p permission)
-}
-
 // quarantine tracks which of a worker's sessions and grants must not get data from other nodes.
 type quarantine struct {
-	host     quarantineHost
+	worker   *Worker
 	sessions *sessionTable
 	realms   *route.Realms
 
@@ -52,10 +47,10 @@ type quarantine struct {
 // quarantinedGrants holds the grant.options with which each permission of a session awaits a decision.
 type quarantinedGrants map[permission]map[string]struct{}
 
-// begin starts the first stage.
-func (q *quarantine) begin(number uint64) {
+// beginFirstStage starts the first stage.
+func (q *quarantine) beginFirstStage(number uint64) {
 	q.number = number
-	q.delayEndsAt = q.host.now() + maxQuarantineDelay
+	q.delayEndsAt = q.worker.now + maxQuarantineDelay
 	if q.coversNewSessions {
 		return
 	}
@@ -105,7 +100,7 @@ func (q *quarantine) onDecided(slot uint32, g grant) {
 	if len(all) == 0 {
 		q.removeGrants(slot)
 	}
-	q.host.onPermissionConfirmed(slot, g.permission)
+	q.onPermissionConfirmed(slot, g.permission)
 }
 
 // removeGrants ends the second stage for a session.
@@ -132,7 +127,7 @@ func (q *quarantine) covers(slot uint32, p permission) bool {
 }
 
 func (q *quarantine) coversSubscription(slot uint32, id uint64) bool {
-	return q.affects(slot) && q.covers(slot, q.host.permissionOf(id))
+	return q.affects(slot) && q.covers(slot, q.permissionOf(id))
 }
 
 // isImminent reports whether an InQuarantine is on its way. Retained events are shared memory, so those of the peers can
@@ -140,9 +135,126 @@ func (q *quarantine) coversSubscription(slot uint32, id uint64) bool {
 func (q *quarantine) isImminent() bool { return q.realms.QuarantineNumber() != q.number }
 
 // isDelaying reports whether the events of the affected sessions' kept subscriptions still wait in the replay buffers.
-func (q *quarantine) isDelaying() bool { return q.host.now() < q.delayEndsAt }
+func (q *quarantine) isDelaying() bool { return q.worker.now < q.delayEndsAt }
 
 // delaysRepairs reports whether retained events must not be published again yet, because subscribers would miss them.
 func (q *quarantine) delaysRepairs() bool {
 	return q.isImminent() || (q.isNarrowing || len(q.grantsBySlot) > 0) && q.isDelaying()
+}
+
+const expiredRevocationsText = "this node was separated from the cluster for so long that it may have missed a revocation; log in again"
+
+// permissionOf returns the permission that a subscription or a presence membership needs.
+func (q *quarantine) permissionOf(subscriptionID uint64) permission {
+	t, _ := q.worker.topicOf(subscriptionID)
+	return permission{auth.Subscribe, t.match, t.topic}
+}
+
+// onPermissionConfirmed sends a session the member list that it missed while the permission was quarantined.
+func (q *quarantine) onPermissionConfirmed(slot uint32, p permission) {
+	w := q.worker
+	if m := w.presence.findMembership(slot, roomName{w.sessions.sessions[slot].realm.Name, p.uri}); m != nil {
+		w.presence.requestMissedMemberList(m)
+	}
+}
+
+// begin handles InQuarantine. The calls to and from the peer fail, because they were authorized by outdated decisions.
+func (q *quarantine) begin(number uint64, peer route.NodeSlot) {
+	w := q.worker
+	q.beginFirstStage(number)
+	w.authorization.rechecks.discardDecisions(selectAllUsers)
+	if peer != 0 {
+		w.outgoingCalls.DropNode(uint8(peer), w.callbacks.callLost)
+		w.openInvocations.DropNode(uint8(peer), w.callbacks.invocationLost)
+	}
+}
+
+func selectAllUsers(sessionUser) bool { return true }
+
+// NewQuarantineSweep returns a sweep that authorizes all sessions again, and so ends the quarantine with the given number.
+// forgottenFor is how long ago the peers forgot this node.
+func NewQuarantineSweep(number uint64, forgottenFor time.Duration) *RevocationSweep {
+	return &RevocationSweep{quarantineNumber: number, forgottenFor: forgottenFor}
+}
+
+// continueSweep moves the next sessions to the second stage, unless a later quarantine has begun.
+func (q *quarantine) continueSweep(x *RevocationSweep) {
+	w := q.worker
+	if x.quarantineNumber != q.number {
+		x.isDone = true
+		return
+	}
+	if !x.hasStarted {
+		x.hasStarted = true
+		q.coversNewSessions = false
+		w.authorization.rechecks.discardDecisions(selectAllUsers) // rechecks may have skipped this node during the first stage
+	}
+	for budget := sessionsPerSweepStep; budget > 0 && x.nextSessionSlot < len(w.sessions.sessions); x.nextSessionSlot++ {
+		budget--
+		if slot := uint32(x.nextSessionSlot); q.coversSession(slot) {
+			budget -= sweepSessionEndCost * (1 + q.authorizeAgain(slot, x.forgottenFor))
+		}
+	}
+	x.isDone = x.nextSessionSlot >= len(w.sessions.sessions)
+	q.isNarrowing = !x.isDone
+}
+
+// authorizeAgain starts the second stage for a session, and returns the number of the session's holdings.
+func (q *quarantine) authorizeAgain(slot uint32, forgottenFor time.Duration) int {
+	w := q.worker
+	w.applyReload(slot)
+	s := &w.sessions.sessions[slot]
+	if s.state != stateOpen {
+		return 0
+	}
+	grants := w.authorization.rechecks.grantsOf(slot)
+	count := len(grants)
+	if q.mayHaveOutlivedRevocation(s, forgottenFor) {
+		w.endRevokedSession(slot, expiredRevocationsText)
+		return count
+	}
+	grants = slices.DeleteFunc(grants, func(g heldGrant) bool { return w.authorization.rechecks.decide(slot, g.grant) == recheckAllowedByRules })
+	q.narrowTo(slot, grants)
+	w.presence.requestMissedMemberLists(slot)
+	if len(grants) > 0 {
+		w.authorization.rechecks.recheckQuarantined(slot)
+	}
+	return count
+}
+
+// mayHaveOutlivedRevocation reports whether the peers may have revoked a session's user so long ago that they no longer store the
+// revocation. That cannot happen to a session with a token, which expires first.
+func (q *quarantine) mayHaveOutlivedRevocation(s *session, forgottenFor time.Duration) bool {
+	if s.authSource != route.AuthStatic && s.authSource != route.AuthDynamic {
+		return false
+	}
+	age := time.Duration(q.worker.now) - time.Duration(s.openedAtSeconds)*time.Second
+	return min(age, forgottenFor) >= s.realm.CurrentAuth().TokenRetention()
+}
+
+// coversResult reports whether the caller of a meta procedure must not get its result.
+func (q *quarantine) coversResult(c *dealer.Call) bool {
+	w, slot := q.worker, uint32(c.Caller)
+	if !q.affects(slot) {
+		return false
+	}
+	if call := w.eventRecovery.historyReads.lastEvents.calls[c.ID]; call != nil {
+		return q.coversSubscription(slot, call.query.ID)
+	}
+	return q.covers(slot, w.authorization.grants.readsOf(slot)[c.ID])
+}
+
+// isFromLocalClient reports whether a client of this node has made a live publication, which arrived from node. The
+// router's own events and testaments do not count, because they can carry the data of other nodes.
+func isFromLocalClient(f *wire.Frame, node route.NodeSlot) bool {
+	return node == 0 && f.Kind == wire.Publish && f.From.Session != 0
+}
+
+// isFromLocalSource is isFromLocalClient for an event of a kept subscription, which may be replayed.
+func (q *quarantine) isFromLocalSource(f *wire.Frame) bool {
+	return f.Flags&wire.FlagInReplayBuffer != 0 && f.Source().Node == q.worker.eventRecovery.store.Source().Node
+}
+
+func (q *quarantine) coversKeptEvent(slot uint32, f *wire.Frame, subscriptionID uint64) bool {
+	return !q.isFromLocalSource(f) && q.coversSubscription(slot, subscriptionID)
 }

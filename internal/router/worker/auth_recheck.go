@@ -45,26 +45,9 @@ const (
 	recheckFailed  // the authorizer gave no usable response
 )
 
-// recheckHost is the interface through which grantRechecks uses its worker.
-type recheckHost interface {
-	grantLister
-	now() int64
-	randomBits() uint64
-	addTimer(t timer)
-	// decide evaluates the rules and the cached decisions. It may end the session, if a reload has revoked it.
-	decide(slot uint32, g grant) recheckOutcome
-	// callAuthorizer calls done exactly once, and never before it returns. isOutdated reports, when the response arrives,
-	// whether it must not be cached.
-	callAuthorizer(slot uint32, g grant, isOutdated func() bool, done func(recheckOutcome))
-	// revoke ends the holdings that depend on a denied grant. It may end the session.
-	revoke(slot uint32, g grant, holdings []holding, outcome recheckOutcome)
-	// reportRecheck notifies the cluster loop that this worker has finished its part of kleeblatt.user.recheck.
-	reportRecheck(id uint64, isComplete bool)
-}
-
 // grantRechecks runs the rechecks of a worker's sessions.
 type grantRechecks struct {
-	host       recheckHost
+	worker     *Worker
 	sessions   *sessionTable // the worker's sessions, which grantRechecks only reads
 	records    *grantRecords
 	quarantine *quarantine
@@ -135,8 +118,8 @@ type recheckQueue struct {
 	isDeferred            bool
 }
 
-func (r *grantRechecks) init(host recheckHost, sessions *sessionTable, records *grantRecords, q *quarantine) {
-	r.host = host
+func (r *grantRechecks) init(w *Worker, sessions *sessionTable, records *grantRecords, q *quarantine) {
+	r.worker = w
 	r.sessions = sessions
 	r.records = records
 	r.quarantine = q
@@ -148,9 +131,9 @@ func (r *grantRechecks) init(host recheckHost, sessions *sessionTable, records *
 // beginRequest starts this worker's part of kleeblatt.user.recheck. The caller passes each of the user's sessions to
 // recheckSession, and then calls finishWork.
 func (r *grantRechecks) beginRequest(id uint64) *recheckRequest {
-	request := &recheckRequest{id: id, deadline: r.host.now() + int64(RecheckTimeout), pendingWork: 1}
+	request := &recheckRequest{id: id, deadline: r.worker.now + int64(RecheckTimeout), pendingWork: 1}
 	if len(r.requests) == 0 {
-		r.host.addTimer(timer{dueAt: request.deadline, kind: recheckDeadlineTimer})
+		r.worker.timers.add(timer{dueAt: request.deadline, kind: recheckDeadlineTimer})
 	}
 	r.requests = append(r.requests, request)
 	return request
@@ -167,7 +150,7 @@ func (r *grantRechecks) finishWork(request *recheckRequest) {
 func (r *grantRechecks) report(request *recheckRequest) {
 	if !request.isReported {
 		request.isReported = true
-		r.host.reportRecheck(request.id, request.pendingWork == 0 && !request.hasFailed)
+		r.reportRecheck(request.id, request.pendingWork == 0 && !request.hasFailed)
 	}
 }
 
@@ -175,8 +158,8 @@ func (r *grantRechecks) report(request *recheckRequest) {
 func (r *grantRechecks) onDeadlineTimer() {
 	for len(r.requests) > 0 {
 		request := r.requests[0]
-		if !request.isReported && request.deadline > r.host.now() {
-			r.host.addTimer(timer{dueAt: request.deadline, kind: recheckDeadlineTimer})
+		if !request.isReported && request.deadline > r.worker.now {
+			r.worker.timers.add(timer{dueAt: request.deadline, kind: recheckDeadlineTimer})
 			return
 		}
 		r.report(request)
@@ -286,7 +269,7 @@ func (r *grantRechecks) rechecksOf(slot uint32) *sessionRechecks {
 }
 
 func (r *grantRechecks) grantsOf(slot uint32) []heldGrant {
-	return append(r.host.heldGrants(slot), r.host.requestedGrants(slot)...)
+	return append(r.heldGrants(slot), r.requestedGrants(slot)...)
 }
 
 // passes returns a new list of the session's running passes.
@@ -386,9 +369,9 @@ func (r *grantRechecks) scheduleNextPass(s *sessionRechecks) {
 		r.startBackgroundPass(s)
 	case len(s.failedGrants) > 0:
 		s.retryDelay = min(max(2*s.retryDelay, minRecheckRetryDelay), maxRecheckRetryDelay)
-		jitter := int64(r.host.randomBits() % uint64(s.retryDelay/2))
-		s.retryAt = r.host.now() + s.retryDelay - jitter
-		r.host.addTimer(timer{dueAt: s.retryAt, kind: recheckRetryTimer, slot: s.slot, key: uint64(r.sessions.receivers[s.slot].conn)})
+		jitter := int64(r.worker.config.Rand() % uint64(s.retryDelay/2))
+		s.retryAt = r.worker.now + s.retryDelay - jitter
+		r.worker.timers.add(timer{dueAt: s.retryAt, kind: recheckRetryTimer, slot: s.slot, key: uint64(r.sessions.receivers[s.slot].conn)})
 	case len(s.requested) == 0:
 		delete(r.bySlot, s.slot)
 		r.quarantine.removeGrants(s.slot) // the session has given up any that are left
@@ -430,7 +413,7 @@ func (r *grantRechecks) run(q *recheckQueue) {
 
 func (r *grantRechecks) deferQueue(q *recheckQueue) {
 	if len(r.deferredQueues) == 0 {
-		r.host.addTimer(timer{dueAt: r.host.now() + 1, kind: recheckStepTimer})
+		r.worker.timers.add(timer{dueAt: r.worker.now + 1, kind: recheckStepTimer})
 	}
 	q.isDeferred = true
 	r.deferredQueues = append(r.deferredQueues, q)
@@ -451,14 +434,14 @@ func (r *grantRechecks) onStepTimer() {
 func (r *grantRechecks) startItem(item *recheckItem) {
 	p := item.pass
 	item.isOutdated = false
-	outcome := r.host.decide(p.session.slot, item.grant)
+	outcome := r.decide(p.session.slot, item.grant)
 	if outcome != recheckUndecided || p.hasEnded {
 		r.applyOutcome(item, outcome)
 		return
 	}
 	r.inFlight[item] = struct{}{}
 	p.queue.calloutsInFlight++
-	r.host.callAuthorizer(p.session.slot, item.grant, func() bool { return item.isOutdated }, func(outcome recheckOutcome) {
+	r.callAuthorizer(p.session.slot, item.grant, func() bool { return item.isOutdated }, func(outcome recheckOutcome) {
 		delete(r.inFlight, item)
 		p.queue.calloutsInFlight--
 		if outcome == recheckDenied && item.isOutdated && !item.wasRepeated {
@@ -498,10 +481,10 @@ func (r *grantRechecks) applyOutcome(item *recheckItem, outcome recheckOutcome) 
 	case recheckDeniedByRules:
 		// After a renewal, the rules are left to the reload, which obeys reload_keeps_grants.
 		if p.request != nil || r.quarantine.awaitsDecision(s.slot, item.permission) {
-			r.host.revoke(s.slot, item.grant, item.holdings, outcome)
+			r.revoke(s.slot, item.grant, item.holdings, outcome)
 		}
 	case recheckDenied:
-		r.host.revoke(s.slot, item.grant, item.holdings, outcome)
+		r.revoke(s.slot, item.grant, item.holdings, outcome)
 	case recheckFailed:
 		if s.failedGrants == nil {
 			s.failedGrants = map[grant]struct{}{}

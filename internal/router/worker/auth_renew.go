@@ -125,7 +125,7 @@ func (w *Worker) undecidedGrants(r *tokenRenewal, claims auth.Claims) (undecided
 	s := &w.sessions.sessions[r.slot]
 	subject := auth.Subject{AuthID: s.authID, Realm: s.realm.Name, Values: &auth.ClaimIndex{Claims: claims}}
 	isListed := map[grant]bool{}
-	for _, g := range (workerGrantHost{w}).heldGrants(r.slot) {
+	for _, g := range w.authorization.rechecks.heldGrants(r.slot) {
 		switch {
 		case g.kind == pendingRead, r.decided[g.grant], isListed[g.grant]:
 		case w.isAlwaysPermitted(g.action, g.match, wamp.UnsafeBytes(g.uri)):
@@ -170,7 +170,7 @@ func (w *Worker) reauthorizeGrants(r *tokenRenewal, claims auth.Claims) {
 // recheckAllGrants checks all grants of a session against its current rules and claims, and revokes those that are no
 // longer allowed. Unlike the check after a configuration reload, it finishes within this step.
 func (w *Worker) recheckAllGrants(q waitingRequest) {
-	for _, g := range (workerGrantHost{w}).heldGrants(q.slot) {
+	for _, g := range w.authorization.rechecks.heldGrants(q.slot) {
 		if !g.byAuthorizer && q.tokenRenewal.authorizerAllows[g.permission] { // a rule allowed it under the old claims
 			w.authorization.grants.setOrigin(q.slot, g.holding, grantOrigin{byAuthorizer: true})
 		}

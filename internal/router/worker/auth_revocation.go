@@ -115,12 +115,12 @@ func (s *RevocationSweep) revokesToken(realm *route.Realm, kind revocation.Kind,
 // spent.
 func (w *Worker) continueRevocationSweep(x *RevocationSweep) {
 	if x.quarantineNumber != 0 {
-		workerQuarantineHost{w}.continueSweep(x)
+		w.authorization.quarantine.continueSweep(x)
 		return
 	}
 	if !x.hasStarted {
 		x.hasStarted = true
-		workerGrantHost{w}.discardDecisions(x.selectsUser)
+		w.authorization.rechecks.discardDecisions(x.selectsUser)
 		if x.recheckID != 0 {
 			x.recheck = w.authorization.rechecks.beginRequest(x.recheckID)
 		} else if x.revocationsByID == nil {

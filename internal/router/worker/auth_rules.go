@@ -179,7 +179,7 @@ func (z *authorizationState) isGrantStillAllowed(q *waitingRequest, a auth.Actio
 	switch v := z.verdictOf(q.slot, a, match, uri); {
 	case !v.Silent:
 		return v.Allowed
-	case z.host.isAlwaysPermitted(a, match, wamp.UnsafeBytes(uri)):
+	case z.worker.isAlwaysPermitted(a, match, wamp.UnsafeBytes(uri)):
 		return true
 	case role.Authorizer == nil || q.role.Authorizer == nil:
 		return false

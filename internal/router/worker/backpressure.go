@@ -57,8 +57,8 @@ type pauseTracker struct {
 	readStateUnknownAt map[uint32]int64
 }
 
-func (p *pauseTracker) init(host publisherLimitHost) {
-	p.publisherLimit = publisherLimit{host: host, bySession: map[uint64]limitedPublisher{}}
+func (p *pauseTracker) init(w *Worker) {
+	p.publisherLimit = publisherLimit{worker: w, bySession: map[uint64]limitedPublisher{}}
 	p.recordsByReceiver = map[receiverKey]*pauseRecord{}
 	p.pausedSenders = map[pauseKey]struct{}{}
 	p.readStateUnknownAt = map[uint32]int64{}

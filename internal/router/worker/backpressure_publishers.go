@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"math"
+
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
 )
@@ -15,7 +17,7 @@ const eventOverheadBytes = 32
 // they arrive (InPublisherLimit). A publisher is paused once its events for this worker's subscribers exceed the
 // allowance, so the heaviest are paused first, and light ones not at all.
 type publisherLimit struct {
-	host           publisherLimitHost
+	worker         *Worker
 	allowanceBytes int64                       // 0 while there is no limit
 	bySession      map[uint64]limitedPublisher // at most maxPausedSenders entries
 }
@@ -26,20 +28,12 @@ type limitedPublisher struct {
 	pausedUntil int64 // when the pause expires, or 0 if the publisher was not paused
 }
 
-// publisherLimitHost is the interface through which a publisherLimit uses its worker.
-type publisherLimitHost interface {
-	Now() int64
-	// PausePublisher stops reading from a session on any worker or node, and returns when that pause expires.
-	PausePublisher(session uint64, node route.NodeSlot) (until int64)
-	ResumePublishers()
-}
-
 // setAllowance starts or tightens the limit, or lifts it if bytes is 0.
 func (p *publisherLimit) setAllowance(bytes int64) {
 	p.allowanceBytes = bytes
 	if bytes == 0 {
 		clear(p.bySession)
-		p.host.ResumePublishers()
+		p.worker.resumeSenders(overloadReceiverKey)
 	}
 }
 
@@ -59,8 +53,30 @@ func (p *publisherLimit) charge(f *wire.Frame, node route.NodeSlot, receivers []
 	for i := range receivers {
 		x.outputBytes += int64(len(receivers[i].conns)) * int64(eventOverheadBytes+len(f.Payload.Raw))
 	}
-	if x.outputBytes > p.allowanceBytes && p.host.Now() >= x.pausedUntil {
-		x.pausedUntil = p.host.PausePublisher(session, node)
+	if x.outputBytes > p.allowanceBytes && p.worker.now >= x.pausedUntil {
+		x.pausedUntil = p.pausePublisher(session, node)
 	}
 	p.bySession[session] = x
+}
+
+// pausePublisher stops reading from a session on any worker or node, and returns when that pause expires.
+func (p *publisherLimit) pausePublisher(session uint64, node route.NodeSlot) (until int64) {
+	w := p.worker
+	slot, isLocal := w.sessionByID(session)
+	isLocal = isLocal && node == 0
+	if isLocal && w.sessions.sessions[slot].state != stateOpen {
+		return math.MaxInt64
+	}
+	sender := pausedSender{session: session, node: node, isLocal: isLocal}
+	_, added := w.pauses.addPausedSender(overloadReceiverKey, sender)
+	w.stats.OverloadPauses++
+	if isLocal {
+		if added {
+			w.pauseSession(slot)
+		}
+		return math.MaxInt64
+	}
+	w.sendBackpressureFrame(&sender, pressureOn)
+	w.sendBackpressureFrame(&sender, pressureExtend)
+	return w.now + w.slowReaderPauseNanos()
 }

@@ -135,7 +135,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	var r *dealer.Registration
 	if hit {
 		r = cached.registration
-	} else if route.HasHTTPProcedures(s.realm) && (httpCallRouter{w}).tryRoute(c, f) {
+	} else if route.HasHTTPProcedures(s.realm) && w.callData.httpCalls.tryRoute(c, f) {
 		return
 	}
 	w.routeCall(c, f, r, wire.RefusedCalleeGone)

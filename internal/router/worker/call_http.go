@@ -23,14 +23,9 @@ const (
 	routerOnlyText     = "this procedure is an authenticator or authorizer, which only the router may call"
 )
 
-// httpCallHost is the part of a worker that httpCalls uses.
-type httpCallHost interface {
-	emitEffect(e Effect)
-}
-
 // httpCalls holds a worker's calls to HTTP backends that have no response yet. The backends' queues limit their number.
 type httpCalls struct {
-	host           httpCallHost
+	worker         *Worker
 	pendingByToken map[uint64]pendingHTTPCall
 	tokensByCallID map[uint64]uint64 // has only the calls of clients
 	lastToken      uint64
@@ -42,8 +37,8 @@ type pendingHTTPCall struct {
 	onResponse func(*route.HTTPResponse)
 }
 
-func newHTTPCalls(host httpCallHost) httpCalls {
-	return httpCalls{host: host, pendingByToken: map[uint64]pendingHTTPCall{}, tokensByCallID: map[uint64]uint64{}}
+func newHTTPCalls(w *Worker) httpCalls {
+	return httpCalls{worker: w, pendingByToken: map[uint64]pendingHTTPCall{}, tokensByCallID: map[uint64]uint64{}}
 }
 
 // HTTPCallOf returns the call that an FxStartHTTPCall or FxCancelHTTPCall of the worker refers to.
@@ -57,14 +52,14 @@ func (h *httpCalls) start(p pendingHTTPCall) (token uint64) {
 	if p.callID != 0 {
 		h.tokensByCallID[p.callID] = h.lastToken
 	}
-	h.host.emitEffect(Effect{Kind: FxStartHTTPCall, Token: h.lastToken})
+	h.worker.emitEffect(Effect{Kind: FxStartHTTPCall, Token: h.lastToken})
 	return h.lastToken
 }
 
 // cancel aborts a call, unless it has ended. Its onResponse function still runs.
 func (h *httpCalls) cancel(token uint64) {
 	if _, isPending := h.pendingByToken[token]; isPending {
-		h.host.emitEffect(Effect{Kind: FxCancelHTTPCall, Token: token})
+		h.worker.emitEffect(Effect{Kind: FxCancelHTTPCall, Token: token})
 	}
 }
 
@@ -98,12 +93,9 @@ func loginOwner(c *auth.Channel) reserve.Owner {
 	return reserve.Owner{Realm: " logins", User: address}
 }
 
-// httpCallRouter connects the calls of clients to httpCalls.
-type httpCallRouter struct{ worker *Worker }
-
 // tryRoute takes over a client's call if a URL serves its procedure, and reports whether it did.
-func (r httpCallRouter) tryRoute(c *dealer.Call, f *wire.Frame) bool {
-	w := r.worker
+func (h *httpCalls) tryRoute(c *dealer.Call, f *wire.Frame) bool {
+	w := h.worker
 	s := &w.sessions.sessions[c.Caller]
 	entry := route.FindHTTPProcedure(s.realm, wamp.Exact, wamp.UnsafeString(f.URI))
 	if entry == nil {
@@ -113,10 +105,10 @@ func (r httpCallRouter) tryRoute(c *dealer.Call, f *wire.Frame) bool {
 	switch {
 	case w.config.Realms.Policy().Guards(s.realm.Name, wamp.Exact, procedure):
 		w.countDenial(uint32(c.Caller), auth.Call, wamp.Exact, procedure, deniedByRouter, routerOnlyText)
-		r.fail(c, procedure, wamp.ErrNotAuthorized, routerOnlyText)
+		h.fail(c, procedure, wamp.ErrNotAuthorized, routerOnlyText)
 		return true
 	case f.Flags&(wire.FlagMoreChunks|wire.FlagPassthru) != 0:
-		r.fail(c, procedure, wamp.ErrFeatureNotSupported, "an HTTP backend serves it, which supports neither progressive calls nor payload passthru")
+		h.fail(c, procedure, wamp.ErrFeatureNotSupported, "an HTTP backend serves it, which supports neither progressive calls nor payload passthru")
 		return true
 	}
 	call := &route.HTTPCall{
@@ -128,12 +120,12 @@ func (r httpCallRouter) tryRoute(c *dealer.Call, f *wire.Frame) bool {
 		call.Caller = &route.HTTPCaller{Session: s.id, AuthID: strings.Clone(s.authID), AuthRole: s.authRole}
 	}
 	id := c.ID
-	w.callData.httpCalls.start(pendingHTTPCall{call, id, func(response *route.HTTPResponse) { r.respond(id, procedure, response) }})
+	h.start(pendingHTTPCall{call, id, func(response *route.HTTPResponse) { h.respond(id, procedure, response) }})
 	return true
 }
 
-func (r httpCallRouter) respond(callID uint64, procedure string, response *route.HTTPResponse) {
-	w := r.worker
+func (h *httpCalls) respond(callID uint64, procedure string, response *route.HTTPResponse) {
+	w := h.worker
 	c := w.outgoingCalls.FindByID(callID)
 	if c == nil {
 		return
@@ -142,7 +134,7 @@ func (r httpCallRouter) respond(callID uint64, procedure string, response *route
 		if response.ErrorURI == wamp.ErrTimeout {
 			w.stats.Failed[FailedTimeout]++
 		}
-		r.fail(c, procedure, response.ErrorURI, response.FailureText)
+		h.fail(c, procedure, response.ErrorURI, response.FailureText)
 		return
 	}
 	f := frameOfHTTPResponse(response)
@@ -158,8 +150,8 @@ func (r httpCallRouter) respond(callID uint64, procedure string, response *route
 	}
 }
 
-func (r httpCallRouter) fail(c *dealer.Call, procedure, errorURI, reason string) {
-	r.worker.endCallWithError(c, errorURI, r.worker.textWithQuotedName("the call to ", wamp.UnsafeBytes(procedure), " failed: ", reason))
+func (h *httpCalls) fail(c *dealer.Call, procedure, errorURI, reason string) {
+	h.worker.endCallWithError(c, errorURI, h.worker.textWithQuotedName("the call to ", wamp.UnsafeBytes(procedure), " failed: ", reason))
 }
 
 // frameOfHTTPResponse returns a backend's result or error in the form in which a callee's arrives.

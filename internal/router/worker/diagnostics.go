@@ -2,8 +2,10 @@ package worker
 
 import (
 	"strings"
+	"time"
 
 	"kleeblatt/broker"
+	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/wamp"
@@ -12,28 +14,6 @@ import (
 // maxRecordedEndedSessions is the capacity of each of a worker's two lists of recently ended sessions: one for slow consumers,
 // and one for all others.
 const maxRecordedEndedSessions = 128
-
-// diagnosticsHost is the interface through which diagnostics reads the state of its worker. No method changes a session or
-// emits an effect.
-type diagnosticsHost interface {
-	// claimsOf returns the claims of a session's token.
-	claimsOf(slot uint32) auth.Claims
-	// subjectOf returns the session's values, such as its authid, that replace the placeholders in authorization rules.
-	subjectOf(slot uint32) auth.Subject
-	// evaluateRules evaluates the rules of a session's role for an exact URI.
-	evaluateRules(slot uint32, a auth.Action, uri string) auth.Verdict
-	// allowedByDefault reports whether every session may make a request that no rule matches.
-	allowedByDefault(a auth.Action, uri string) bool
-	// describeSession returns the report on a session, without its denied requests, or nil if the session is not open.
-	// limit caps the number of listed subscriptions, and that of listed registrations.
-	describeSession(slot uint32, limit int) *SessionReport
-	// isSubscribed reports whether a session holds the subscription with that id.
-	isSubscribed(slot uint32, id uint64) bool
-	// isResuming reports whether a session's events are held back until it resumes.
-	isResuming(slot uint32) bool
-	// calledRecently reports whether any session of the worker has recently called the procedure.
-	calledRecently(realm, procedure string) bool
-}
 
 // diagnostics records denied requests, missed events and ended sessions, and builds the reports from which operators learn
 // why a client has not received a message. All records are bounded, and routing never reads them.
@@ -45,8 +25,8 @@ type diagnostics struct {
 	// overwrite their records.
 	endedSessions, endedSlowConsumers endedSessionRing
 
-	host  diagnosticsHost
-	slots *sessionTable // the worker's sessions, which diagnostics only reads
+	worker *Worker
+	slots  *sessionTable // the worker's sessions, which diagnostics only reads
 }
 
 // MissCause is the reason that a subscriber was not sent an event.
@@ -161,4 +141,60 @@ func (x *diagnostics) recordSessionEnd(now int64, slot uint32, end *End) {
 	} else {
 		x.endedSessions.add(e)
 	}
+}
+
+// countDenial counts, records and logs a request that the session is not authorized to make.
+func (w *Worker) countDenial(slot uint32, a auth.Action, match wamp.Match, uri string, kind denialKind, detail string) {
+	w.stats.NotAuthorized[a]++
+	w.trafficMeter.CountDenial()
+	d := w.diagnostics.recordDenial(w.now, slot, a, match, uri, kind, detail)
+	w.emitEffect(Effect{Kind: FxLogDenial, Conn: w.sessions.receivers[slot].conn, Token: d.Session, Level: int8(a), Bytes: wamp.UnsafeBytes(d.URI), Text: d.Rule})
+}
+
+// isResuming reports whether a session's events are held back until it resumes.
+func (x *diagnostics) isResuming(slot uint32) bool {
+	s := x.worker.resumableSessionOf(slot)
+	return s != nil && s.storeReader == nil && !s.usesKeepOption
+}
+
+// describeSession returns the report on a session, without its denied requests, or nil if the session is not open.
+// limit caps the number of listed subscriptions, and that of listed registrations.
+func (x *diagnostics) describeSession(slot uint32, limit int) (r *SessionReport) {
+	w := x.worker
+	w.EachSession(int(slot), 1, func(s *OpenSession) { r = &SessionReport{OpenSession: *s} })
+	if r == nil {
+		return nil
+	}
+	s, rooms := &w.sessions.sessions[slot], w.presence.sortedMemberships(slot)
+	if c := w.authorization.credentials.get(slot); c.expiresAt != 0 {
+		issuer, leeway := s.realm.CurrentAuth().TokenIssuer(c.origin)
+		r.TokenIssuer = truncateRecordedText(issuer)
+		r.TokenExpires = c.expiresAt - int64(leeway)
+	}
+	r.SubscriptionsTotal, r.RegistrationsTotal = w.subscribers.Held(broker.Slot(slot))+len(rooms), int(s.registrationCount)
+	for _, m := range rooms[:min(len(rooms), limit)] {
+		r.Subscriptions = append(r.Subscriptions, SubscriptionOrRegistration{URI: m.room.topic, Match: wamp.Exact, Presence: true})
+	}
+	w.subscribers.EachHeld(broker.Slot(slot), func(id uint64) bool {
+		if len(r.Subscriptions) == limit {
+			return false
+		}
+		t := w.subscriptionsByID.get(id)
+		held := SubscriptionOrRegistration{URI: t.topic, Match: t.match}
+		if c := w.newestSubscriptions.bySlot[slot]; c != nil {
+			held.Newest = time.Duration(c.intervalsBySubscription[id])
+		}
+		r.Subscriptions = append(r.Subscriptions, held)
+		return true
+	})
+	procedures := s.realm.Cell.Load().Dealer
+	for at := s.firstRegistrationIndex; at != 0 && len(r.Registrations) < limit; at = w.registrations.byIndex[at].nextIndexInSession {
+		own := &w.registrations.byIndex[at]
+		held := SubscriptionOrRegistration{URI: own.uri, Match: own.match}
+		if shared := procedures.Get(dealer.Key{Match: own.match, Procedure: own.uri}); shared != nil {
+			held.Invoke = shared.Invoke
+		}
+		r.Registrations = append(r.Registrations, held)
+	}
+	return r
 }

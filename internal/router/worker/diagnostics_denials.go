@@ -100,7 +100,7 @@ func (x *diagnostics) recordDenial(now int64, slot uint32, a auth.Action, match 
 	if kind != droppedByHook { // a hook that drops a message only filters it, which is not a denial
 		r.totalCount++
 	}
-	origin, short := denialCause{kind, detail, s.role, x.host.claimsOf(slot)}, truncateRecordedText(uri)
+	origin, short := denialCause{kind, detail, s.role, x.worker.authorization.credentials.claimsOf(slot)}, truncateRecordedText(uri)
 	var d *Denial
 	if i := slices.IndexFunc(r.recentDenials, func(d *Denial) bool {
 		return d.URI == short && d.Action == a && d.Match == match && d.cause == origin
@@ -154,7 +154,7 @@ func (x *diagnostics) describeDenial(slot uint32, a auth.Action, match wamp.Matc
 	if rules == nil {
 		return text
 	}
-	subject := x.host.subjectOf(slot)
+	subject := x.worker.authorization.credentials.subjectOf(slot)
 	if r := rules.DenyRule(&subject, a, match, uri); r != nil {
 		text = "the rule {uri: " + wamp.Quoted(r.URI) + ", match: " + r.Match.String() + ", deny: " + auth.ActionNames[a] + "} of " + role + " denies it"
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"kleeblatt/broker"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/wamp"
 )
@@ -40,7 +41,7 @@ func (x *diagnostics) Report(session uint64, limit int) (r *SessionReport) {
 	if !ok {
 		return nil
 	}
-	r = x.host.describeSession(slot, limit)
+	r = x.describeSession(slot, limit)
 	if r == nil {
 		return nil
 	}
@@ -77,7 +78,7 @@ func (x *diagnostics) Delivery(session uint64, topic string) (d TopicDeliverySta
 	for _, e := range s.realm.Cell.Load().Broker.Match(wamp.UnsafeBytes(topic), nil) {
 		d.HasSubscribers = true
 		d.HasExactSubscribers = d.HasExactSubscribers || e.Match == wamp.Exact
-		if x.host.isSubscribed(slot, e.ID) {
+		if x.worker.subscribers.Has(e.ID, broker.Slot(slot)) {
 			d.Subscribed, keys = true, append(keys, missedEventKey(e.ID, e.Match, wamp.UnsafeBytes(topic)))
 		}
 	}
@@ -89,7 +90,7 @@ func (x *diagnostics) Delivery(session uint64, topic string) (d TopicDeliverySta
 		}
 	}
 	d.Slow = x.slots.receivers[slot].flags&slowReceiverFlag != 0
-	d.Resuming = x.host.isResuming(slot)
+	d.Resuming = x.isResuming(slot)
 	d.Permission = x.permissionOf(slot, auth.Subscribe, topic)
 	return d
 }
@@ -103,12 +104,12 @@ type Permission struct {
 // permissionOf predicts the authorization of a request without calling an authorizer.
 func (x *diagnostics) permissionOf(slot uint32, a auth.Action, uri string) (p Permission) {
 	role := x.slots.sessions[slot].role
-	switch v := x.host.evaluateRules(slot, a, uri); {
+	switch v := x.worker.authorization.verdictOf(slot, a, wamp.Exact, uri); {
 	case auth.NeedsExactRule(a, uri) && (role.Rules == nil || !role.Rules.AllowsExactly(a, uri)):
 		p.Forbidden = "only an exact rule can allow it, and the role has none"
 	case !role.Restricted() && a == auth.Call && auth.IsPrivileged(uri):
 		p.Forbidden = "only a rule can allow it, and the role has none"
-	case !role.Restricted(), v.Allowed, v.Silent && x.host.allowedByDefault(a, uri):
+	case !role.Restricted(), v.Allowed, v.Silent && x.worker.isAlwaysPermitted(a, wamp.Exact, wamp.UnsafeBytes(uri)):
 	case v.Silent && role.Authorizer != nil:
 		p.Authorizer = role.Authorizer.Procedure
 	default:
@@ -137,7 +138,7 @@ func (x *diagnostics) CallRoute(session uint64, procedure string) (c CallRoute) 
 	}
 	realm := x.slots.sessions[slot].realm
 	public := wamp.PublicProcedure(procedure)
-	c = CallRoute{Permission: x.permissionOf(slot, auth.Call, public), Builtin: IsBuiltin(procedure), CalledRecently: x.host.calledRecently(realm.Name, public)}
+	c = CallRoute{Permission: x.permissionOf(slot, auth.Call, public), Builtin: IsBuiltin(procedure), CalledRecently: x.worker.trafficMeter.TracksProcedure(realm.Name, public)}
 	if r := realm.Cell.Load().Dealer.Match(wamp.UnsafeBytes(procedure)); r != nil && !wamp.IsReservedURI(wamp.UnsafeBytes(public)) {
 		c.Procedure = r.Procedure
 		c.Match = r.Match

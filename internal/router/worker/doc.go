@@ -25,8 +25,7 @@
 //
 // Worker groups its state into types such as sessionTable, logins, peerStates, fanout and transcoding, each of which
 // states its invariants. New state belongs in one of them, because a lint test limits Worker to 40 fields. A feature
-// type, such as presenceRooms or calloutState, also has the methods for its state, and calls the worker through a host
-// interface.
+// type, such as presenceRooms or calloutState, also has the methods for its state, and a pointer to its worker.
 //
 // # Files
 //

@@ -29,27 +29,9 @@ const (
 	diskStallCheckInterval = int64(250 * time.Millisecond)
 )
 
-// withheldAckHost is the part of the Worker that withheldAcks needs.
-type withheldAckHost interface {
-	poolOwner(slot uint32) reserve.Owner
-	// scratch returns an empty slice whose capacity may be overwritten.
-	scratch() []byte
-	counters() *Stats
-	// refuse responds to a PUBLISH with an error if it has requested a response.
-	refuse(slot uint32, m *codec.Message, uri, reason string)
-	// sendElsewhere ends a session whose client can move to another node, and reports whether it did.
-	sendElsewhere(slot uint32) bool
-	// firstQueuedAcks yields the slot and the oldest queued acknowledgement of each session that has one.
-	firstQueuedAcks(yield func(uint32, *pendingAck) bool)
-	// sendSyncedAcks sends the acknowledgements that are ready. clock is the clock that orders the histories' events.
-	sendSyncedAcks(clock int64)
-	notifyTables(route.Op)
-	addTimer(timer)
-}
-
 // withheldAcks holds the publications of a worker's open sessions whose acknowledgement waits for disks.
 type withheldAcks struct {
-	host          withheldAckHost
+	worker        *Worker
 	historyBudget *route.RealmBudget
 
 	byTicket            map[uint64]withheldAck
@@ -69,8 +51,8 @@ type withheldAck struct {
 	since     int64
 }
 
-func (x *withheldAcks) init(host withheldAckHost, historyBudget *route.RealmBudget) {
-	x.host = host
+func (x *withheldAcks) init(w *Worker, historyBudget *route.RealmBudget) {
+	x.worker = w
 	x.historyBudget = historyBudget
 	x.countPool = reserve.NewSlotPool(maxWithheldAcks)
 	x.bytePool = reserve.NewSlotPool(maxWithheldBytes)
@@ -95,26 +77,22 @@ func (x *withheldAcks) canMove(slot uint32) bool {
 // admit reports whether the publication f, to a history with these limits, may be delivered. Otherwise it refuses the PUBLISH m.
 func (x *withheldAcks) admit(slot uint32, m *codec.Message, f *wire.Frame, limits route.TopicLimits, now int64) bool {
 	const refused = "the topic's history has the option disks, and the event was neither delivered nor stored: "
-	owner, bytes := x.host.poolOwner(slot), history.MaxRecordBytes(f, x.host.scratch())
+	owner, bytes := x.worker.sessions.sessions[slot].poolOwner(), history.MaxRecordBytes(f, x.worker.arena[len(x.worker.arena):])
 	switch {
 	case history.FiltersBySessionID(&f.Filter):
-		x.host.refuse(slot, m, wamp.ErrInvalidArgument,
-			refused+"a history cannot store options.eligible or options.exclude; filter by authid or authrole")
+		x.worker.failPublish(slot, m, wantsAck(m), wamp.ErrInvalidArgument, refused+"a history cannot store options.eligible or options.exclude; filter by authid or authrole")
 	case !limits.Fits(bytes):
-		x.host.counters().HistoryTooLarge++
-		x.host.refuse(slot, m, wamp.ErrPayloadSizeExceeded,
-			refused+"it exceeds the history's option bytes, or 256 KiB; publish a smaller event")
+		x.worker.stats.HistoryTooLarge++
+		x.worker.failPublish(slot, m, wantsAck(m), wamp.ErrPayloadSizeExceeded, refused+"it exceeds the history's option bytes, or 256 KiB; publish a smaller event")
 	case !x.historyBudget.Fits(owner, x.unchargedBytes(owner, bytes)):
-		x.host.counters().SyncedHistoryFull++
-		x.host.refuse(slot, m, wamp.ErrUnavailable,
-			refused+"the realm has used up its share of limits.synced_history_bytes; clear histories, or ask the operator to raise the limit")
+		x.worker.stats.SyncedHistoryFull++
+		x.worker.failPublish(slot, m, wantsAck(m), wamp.ErrUnavailable, refused+"the realm has used up its share of limits.synced_history_bytes; clear histories, or ask the operator to raise the limit")
 	case !wantsAck(m) || x.countPool.Fits(owner, 1) && x.bytePool.Fits(owner, int64(bytes)):
 		return true
-	case now-x.lastProgressAt >= diskStallTime && x.host.sendElsewhere(slot):
+	case now-x.lastProgressAt >= diskStallTime && x.sendElsewhere(slot):
 	default:
-		x.host.counters().WithheldAcksFull++
-		x.host.refuse(slot, m, wamp.ErrUnavailable,
-			refused+"too many publications are waiting for disks; retry later, or on another node")
+		x.worker.stats.WithheldAcksFull++
+		x.worker.failPublish(slot, m, wantsAck(m), wamp.ErrUnavailable, refused+"too many publications are waiting for disks; retry later, or on another node")
 	}
 	return false
 }
@@ -152,7 +130,7 @@ func (x *withheldAcks) withholdIssued(publicationNumber uint64, slot uint32, now
 	if x.byTicket == nil {
 		x.byTicket = map[uint64]withheldAck{}
 	}
-	a := withheldAck{chargedTo: x.host.poolOwner(slot), bytes: x.lastPublicationBytes, since: now}
+	a := withheldAck{chargedTo: x.worker.sessions.sessions[slot].poolOwner(), bytes: x.lastPublicationBytes, since: now}
 	x.lastPublicationBytes = 0
 	x.byTicket[x.lastTicket] = a
 	x.countPool.Charge(a.chargedTo, 1)
@@ -183,7 +161,7 @@ func (x *withheldAcks) onSynced(tickets string, clock, now int64) {
 		x.release(ticket)
 	}
 	x.lastProgressAt = now
-	x.host.sendSyncedAcks(clock)
+	x.worker.onHistoryConfirmed(0, clock)
 }
 
 // abandon releases the tickets of a session that has ended. Its events stay in their histories.
@@ -198,14 +176,14 @@ func (x *withheldAcks) abandon(acks []pendingAck) {
 		}
 	}
 	if tickets != nil {
-		x.host.notifyTables(route.Op{Kind: route.OpAbandonTickets, Element: string(tickets)})
+		x.worker.notifyTables(route.Op{Kind: route.OpAbandonTickets, Element: string(tickets)})
 	}
 }
 
 func (x *withheldAcks) scheduleCheck(now int64) {
 	if !x.hasTimer && len(x.byTicket) > 0 {
 		x.hasTimer = true
-		x.host.addTimer(timer{dueAt: now + diskStallCheckInterval, kind: withheldAckTimer})
+		x.worker.timers.add(timer{dueAt: now + diskStallCheckInterval, kind: withheldAckTimer})
 	}
 }
 
@@ -213,13 +191,34 @@ func (x *withheldAcks) scheduleCheck(now int64) {
 func (x *withheldAcks) onTimer(now int64) {
 	x.hasTimer = false
 	var stalled []uint32
-	for slot, first := range x.host.firstQueuedAcks {
+	for slot, first := range x.firstQueuedAcks {
 		if a, found := x.byTicket[first.diskTicket]; found && now-a.since >= diskStallTime {
 			stalled = append(stalled, slot)
 		}
 	}
 	for _, slot := range stalled {
-		x.host.sendElsewhere(slot)
+		x.sendElsewhere(slot)
 	}
 	x.scheduleCheck(now)
+}
+
+// sendElsewhere ends a session whose client can move to another node, and reports whether it did.
+func (x *withheldAcks) sendElsewhere(slot uint32) bool {
+	w := x.worker
+	if w.sessions.sessions[slot].state != stateOpen || !x.canMove(slot) {
+		return false
+	}
+	w.sendGoodbyeWithText(slot, wamp.CloseDisksUnavailable,
+		"this node cannot get publications onto enough disks, and the outcome of the unacknowledged ones is unknown; use another node", stateAwaitingGoodbye)
+	w.awaitGoodbye(slot)
+	return true
+}
+
+// firstQueuedAcks yields the slot and the oldest queued acknowledgement of each session that has one.
+func (x *withheldAcks) firstQueuedAcks(yield func(uint32, *pendingAck) bool) {
+	for _, q := range x.worker.eventRecovery.ackQueues.queuesInCreationOrder {
+		if len(q.list) > 0 && !yield(q.slot, &q.list[0]) {
+			return
+		}
+	}
 }

@@ -102,9 +102,9 @@ func readLastEventsArguments(q *route.Query, args []any, _ codec.Dict) (err, tex
 }
 
 func (h *historyReads) beginLastEventsCall(now int64, c *dealer.Call, q *route.Query) {
-	limits, err, text := h.host.validateLastEventsCall(uint32(c.Caller), q.ID)
+	limits, err, text := h.worker.validateLastEventsCall(uint32(c.Caller), q.ID)
 	if err != "" {
-		h.host.endCallWithError(c, err, text)
+		h.worker.endCallWithError(c, err, text)
 		return
 	}
 	if !h.begin(c, q) {
@@ -123,7 +123,7 @@ func (h *historyReads) beginLastEventsCall(now int64, c *dealer.Call, q *route.Q
 	call := &lastEventsCall{callID: c.ID, query: q, firstLiveEventIndex: t.NextIndex(), deadline: now + sourceConfirmTimeout}
 	call.confirmationTicket = h.store.RequestConfirmations(now, call.deadline)
 	x.calls[c.ID], x.awaitingSources = call, append(x.awaitingSources, call)
-	h.host.scheduleStoreTick(now)
+	h.worker.scheduleStoreTick(now)
 }
 
 // recordLiveEvent adds a live publication to the liveEventsDuringRead of its topic, if a call of kleeblatt.session.last
@@ -144,16 +144,16 @@ func (h *historyReads) advanceLastEventsCalls(now int64) {
 		call := x.awaitingSources[0]
 		call.sourcesConfirmed = h.store.SourcesConfirmed(call.confirmationTicket)
 		if !call.sourcesConfirmed && now < call.deadline {
-			h.host.scheduleStoreTick(call.deadline)
+			h.worker.scheduleStoreTick(call.deadline)
 			break
 		}
 		x.awaitingSources[0], x.awaitingSources = nil, x.awaitingSources[1:]
-		h.host.sendQuery(call.callID, call.query)
+		h.worker.emitEffect(Effect{Kind: FxQuery, Query: call.query, Token: call.callID})
 	}
 	for len(x.returnedInExpiryOrder) > 0 {
 		g := x.returnedInExpiryOrder[0]
 		if now < g.expiresAt && x.returnedKeyCount <= maxDedupeKeys {
-			h.host.scheduleStoreTick(g.expiresAt)
+			h.worker.scheduleStoreTick(g.expiresAt)
 			break
 		}
 		if x.returnedBySubscriber[g.subscriber] == g {
@@ -183,10 +183,10 @@ func (h *historyReads) finishLastEventsCall(now int64, callID uint64, c *dealer.
 		return fetched
 	}
 	slot := uint32(c.Caller)
-	if _, err, text := h.host.validateLastEventsCall(slot, q.ID); err != "" {
+	if _, err, text := h.worker.validateLastEventsCall(slot, q.ID); err != "" {
 		return &route.Response{Err: err, Text: text}
 	}
-	r := h.host.storeReaderOf(slot)
+	r := h.worker.storeReaderOf(slot)
 	if r != nil && !r.HasSubscription(q.ID) {
 		r = nil
 	}
@@ -207,7 +207,7 @@ func (h *historyReads) finishLastEventsCall(now int64, callID uint64, c *dealer.
 		x.returnedBySubscriber[g.subscriber] = g
 		x.returnedInExpiryOrder = append(x.returnedInExpiryOrder, g)
 		x.returnedKeyCount += len(g.keys)
-		h.host.scheduleStoreTick(now)
+		h.worker.scheduleStoreTick(now)
 	}
 	return &a
 }

@@ -11,19 +11,16 @@ import (
 // oversizedEventLogInterval is the minimum time between log messages about events that are too large for a history.
 const oversizedEventLogInterval = int64(time.Minute)
 
-// oversizedEventHost is the part of the Worker that an oversizedEventReporter needs.
-type oversizedEventHost interface{ emitEffect(Effect) }
-
 // oversizedEventReporter reports the events that are too large for a history to the operator.
 type oversizedEventReporter struct{ limiter logLimiter }
 
 // report counts an event, and logs it at a limited rate.
-func (r *oversizedEventReporter) report(host oversizedEventHost, count *uint64, now int64, f *wire.Frame, size history.Oversize) {
+func (r *oversizedEventReporter) report(w *Worker, count *uint64, now int64, f *wire.Frame, size history.Oversize) {
 	*count++
 	if !r.limiter.allow(now, oversizedEventLogInterval) {
 		return
 	}
-	host.emitEffect(Effect{Kind: FxLog, Level: 4, Text: fmt.Sprintf(
+	w.emitEffect(Effect{Kind: FxLog, Level: 4, Text: fmt.Sprintf(
 		"an event on topic %.200q (realm %s) was delivered but not recorded, because it has %d bytes and its history accepts %d; "+
 			"publish smaller events, or raise the history's option bytes if that is the limit; such events on this worker so far: %d",
 		f.URI, f.Realm, size.Bytes, size.Limit, *count)})

@@ -17,26 +17,14 @@ const (
 	minHistoryReadPoolBytes = 9 << 20
 )
 
-// historyReadsHost is the part of a worker that historyReads uses.
-type historyReadsHost interface {
-	validateLastEventsCall(slot uint32, subscriptionID uint64) (limits route.TopicLimits, err, text string)
-	// storeReaderOf returns the reader of a session's kept subscriptions, or nil.
-	storeReaderOf(slot uint32) *eventstore.SessionReader
-	// scheduleStoreTick requests a call of advanceLastEventsCalls.
-	scheduleStoreTick(at int64)
-	// sendQuery passes a call's query to the cluster loop.
-	sendQuery(callID uint64, q *route.Query)
-	endCallWithError(c *dealer.Call, uri, text string)
-}
-
 // historyReads runs the calls that wait for past events: kleeblatt.session.last (history_last.go), and
 // wamp.subscription.get_events with the keyword "ago" (recovery_byage.go). It also limits their number and their memory.
 // A read continues after its call is canceled or its session has ended, so the per-session limits are not sufficient.
 type historyReads struct {
-	host  historyReadsHost
-	store *eventstore.Store
-	stats *Stats
-	epoch int64 // WorkerConfig.Epoch
+	worker *Worker
+	store  *eventstore.Store
+	stats  *Stats
+	epoch  int64 // WorkerConfig.Epoch
 
 	lastEvents lastEventsCalls
 	ageQueries map[*eventstore.SessionReader]ageQuery
@@ -45,8 +33,8 @@ type historyReads struct {
 	chargeByCallID        map[uint64]callMemoryCharge
 }
 
-func (h *historyReads) init(host historyReadsHost, store *eventstore.Store, stats *Stats, c *WorkerConfig) {
-	*h = historyReads{host: host, store: store, stats: stats, epoch: c.Epoch}
+func (h *historyReads) init(w *Worker, store *eventstore.Store, stats *Stats, c *WorkerConfig) {
+	*h = historyReads{worker: w, store: store, stats: stats, epoch: c.Epoch}
 	h.countPool = reserve.NewSlotPool(maxHistoryReads)
 	if c.DelayedBytes > 0 {
 		h.memoryPool = reserve.NewSlotPool(max(c.DelayedBytes/int64(c.Count), minHistoryReadPoolBytes))
@@ -79,7 +67,7 @@ func (h *historyReads) releaseCharges(call uint64) {
 func (h *historyReads) begin(c *dealer.Call, q *route.Query) bool {
 	if !h.countPool.Take(q.Owner, 1) {
 		h.stats.ReadsRefused++
-		h.host.endCallWithError(c, wamp.ErrUnavailable, "the node has reached its limit of waiting history reads; send fewer at a time, and retry")
+		h.worker.endCallWithError(c, wamp.ErrUnavailable, "the node has reached its limit of waiting history reads; send fewer at a time, and retry")
 		return false
 	}
 	h.chargeByCallID[c.ID] = callMemoryCharge{chargedTo: q.Owner}

@@ -43,20 +43,6 @@ const (
 	waitingReadCheckInterval = int64(20 * time.Millisecond)
 )
 
-// readHost is the part of a worker that a readScheduler uses.
-type readHost interface {
-	now() int64
-	sessionByID(id uint64) (slot uint32, ok bool)
-	// startRead starts an attempt. It ends the call and returns false if the read is no longer possible.
-	startRead(c *dealer.Call, q *route.Query) bool
-	// hasUnreadResults reports whether large results congest the session's output.
-	hasUnreadResults(slot uint32) bool
-	isThrottled(slot uint32) bool
-	isAtCallLimit(slot uint32) bool
-	setPaused(slot uint32, paused bool)
-	setReadTimer(at int64)
-}
-
 // scheduledRead is a call of kleeblatt.session.last or wamp.subscription.get_events.
 type scheduledRead struct {
 	callID        uint64
@@ -88,7 +74,7 @@ type sessionReads struct {
 
 // readScheduler decides when a worker's history reads start.
 type readScheduler struct {
-	host      readHost
+	worker    *Worker
 	calls     *dealer.Calls
 	bySession map[uint64]*sessionReads
 	// runningByCallID holds each read until the response to its attempt arrives, even if its call has ended.
@@ -100,8 +86,8 @@ type readScheduler struct {
 	timerSet        bool
 }
 
-func (x *readScheduler) init(host readHost, calls *dealer.Calls, c *WorkerConfig) {
-	x.host = host
+func (x *readScheduler) init(w *Worker, calls *dealer.Calls, c *WorkerConfig) {
+	x.worker = w
 	x.calls = calls
 	x.bySession = map[uint64]*sessionReads{}
 	x.runningByCallID = map[uint64]*scheduledRead{}
@@ -117,7 +103,7 @@ func (x *readScheduler) add(r *scheduledRead) {
 		x.bySession[s.id] = s
 	}
 	r.session = s
-	r.calledAt = x.host.now()
+	r.calledAt = x.worker.now
 	x.enqueue(r, len(s.waiting))
 	x.advance(s)
 }
@@ -145,7 +131,7 @@ func (x *readScheduler) hasEnded(r *scheduledRead) bool { return x.calls.FindByI
 // advance starts as many of a session's waiting reads as fit, and pauses or resumes the session.
 func (x *readScheduler) advance(s *sessionReads) {
 	s.running = slices.DeleteFunc(s.running, x.hasEnded)
-	slot, isOpen := x.host.sessionByID(s.id)
+	slot, isOpen := x.worker.sessionByID(s.id)
 	for len(s.waiting) > 0 {
 		r := s.waiting[0]
 		c := x.calls.FindByID(r.callID)
@@ -162,7 +148,7 @@ func (x *readScheduler) advance(s *sessionReads) {
 	if paused := isOpen && x.needsPause(slot, s); paused != s.isPaused {
 		s.isPaused = paused
 		if isOpen {
-			x.host.setPaused(slot, paused)
+			x.setPaused(slot, paused)
 		}
 	}
 	if len(s.running)+len(s.waiting) == 0 && x.bySession[s.id] == s {
@@ -185,7 +171,7 @@ func (r *scheduledRead) estimatedBytes() int {
 }
 
 func (x *readScheduler) mayStart(slot uint32, r *scheduledRead) bool {
-	if x.host.hasUnreadResults(slot) || x.host.isThrottled(slot) {
+	if x.hasUnreadResults(slot) || x.worker.sessions.sessions[slot].isThrottled {
 		return false
 	}
 	if len(r.session.running) < minConcurrentReads {
@@ -202,16 +188,16 @@ func (x *readScheduler) needsPause(slot uint32, s *sessionReads) bool {
 	if s.waitingBytes >= maxSessionWaitingReadBytes || len(s.waiting) > 0 && x.waitingBytes >= maxWorkerWaitingReadBytes {
 		return true
 	}
-	return len(s.running)+len(s.waiting) >= minConcurrentReads && x.host.isAtCallLimit(slot)
+	return len(s.running)+len(s.waiting) >= minConcurrentReads && x.isAtCallLimit(slot)
 }
 
 func (x *readScheduler) start(c *dealer.Call, r *scheduledRead) {
 	q := *r.query // the cluster loop owns the query of an attempt
 	if q.Ago > 0 {
-		q.Ago += (x.host.now() - r.calledAt + int64(time.Millisecond) - 1) / int64(time.Millisecond)
+		q.Ago += (x.worker.now - r.calledAt + int64(time.Millisecond) - 1) / int64(time.Millisecond)
 	}
 	x.restartTimeout(c, r)
-	if !x.host.startRead(c, &q) {
+	if !x.startRead(c, &q) {
 		return
 	}
 	s := r.session
@@ -233,7 +219,7 @@ func (x *readScheduler) restartTimeout(c *dealer.Call, r *scheduledRead) {
 	if r.query.Kind == route.QueryLastEvents {
 		c.Timeout += sourceConfirmTimeout // the query starts after that wait
 	}
-	deadline := x.host.now() + c.Timeout
+	deadline := x.worker.now + c.Timeout
 	if r.callerTimeout > 0 && r.calledAt+r.callerTimeout <= deadline {
 		c.Timeout = r.callerTimeout
 		deadline = r.calledAt + r.callerTimeout
@@ -267,7 +253,7 @@ func (x *readScheduler) endAttempt(callID uint64, a *route.Response) (s *session
 		return s, false
 	case a.Incomplete && r.suffersFromContention && r.wasConcurrent:
 		r.expectedBytes = readWindowBytes
-	case bytes >= responseBytesCountedAsMessage && x.host.hasUnreadResults(uint32(c.Caller)):
+	case bytes >= responseBytesCountedAsMessage && x.hasUnreadResults(uint32(c.Caller)):
 		r.expectedBytes = max(bytes, minResultBytes)
 	default:
 		return s, false
@@ -296,7 +282,7 @@ func (x *readScheduler) advanceSession(id uint64) {
 func (x *readScheduler) scheduleCheck() {
 	if !x.timerSet && len(x.polled) > 0 {
 		x.timerSet = true
-		x.host.setReadTimer(x.host.now() + waitingReadCheckInterval)
+		x.worker.timers.add(timer{dueAt: x.worker.now + waitingReadCheckInterval, kind: waitingReadTimer})
 	}
 }
 

@@ -84,24 +84,6 @@ type hookFailures struct {
 	count           int
 }
 
-// hookHost is the interface through which a hookRunner uses its worker.
-type hookHost interface {
-	// now returns the time of the current step on the worker's clock, and as Unix milliseconds.
-	now() (clock, unixMillis int64)
-	// arena returns the worker's buffer for the current step. Appended bytes are valid until the next step.
-	arena() *[]byte
-	// transcoder returns the worker's transcoder.
-	transcoder() *codec.Transcoder
-	// rulesMatchURI reports whether a hook's URI rules match uri. The host caches the result.
-	rulesMatchURI(rules *auth.Rules, uri []byte) bool
-	// recordDenial records that the named hook has refused or dropped a message.
-	recordDenial(slot uint32, kind hook.Kind, uri []byte, by denialKind, name string)
-	// logVerdict emits the effect that logs hookRunner.reports[index].
-	logVerdict(slot uint32, index int)
-	// abortSession sends ABORT to a session. The session has ended when it returns.
-	abortSession(slot uint32, reason, text string)
-}
-
 // hookRunner calls a worker's hooks, and validates and counts their verdicts.
 type hookRunner struct {
 	// installedHooks holds the installed hooks. It is nil if there are none, so that callers need only one comparison to skip
@@ -110,7 +92,7 @@ type hookRunner struct {
 	failuresBySlot map[uint32]hookFailures // the recent hook failures that each open session has caused, by slot
 	reports        []HookReport            // the verdicts that the current step logs
 
-	host     hookHost
+	worker   *Worker
 	sessions *sessionTable // the worker's sessions, which the runner only reads
 
 	message                                    hook.Message              // the current message as hooks see it
@@ -165,10 +147,10 @@ func (h *hookRunner) runHooks(slot uint32, kind hook.Kind, target, options []byt
 		}
 		switch v.Action {
 		case hook.Refuse:
-			h.host.recordDenial(slot, kind, target, deniedByHook, installed.Name)
+			h.recordDenial(slot, kind, target, deniedByHook, installed.Name)
 			return hookRefused, v.Error, v.Text
 		case hook.Drop:
-			h.host.recordDenial(slot, kind, target, droppedByHook, installed.Name)
+			h.recordDenial(slot, kind, target, droppedByHook, installed.Name)
 			return hookDropped, "", ""
 		case hook.Replace:
 			*payload = replacement
@@ -179,7 +161,7 @@ func (h *hookRunner) runHooks(slot uint32, kind hook.Kind, target, options []byt
 
 // hookApplies reports whether a hook is configured for that realm and URI.
 func (h *hookRunner) hookApplies(installed *InstalledHook, realm *route.Realm, uri []byte) bool {
-	if installed.URIs != nil && !h.host.rulesMatchURI(installed.URIs, uri) {
+	if installed.URIs != nil && !h.rulesMatchURI(installed.URIs, uri) {
 		return false
 	}
 	if installed.Realms == nil {
@@ -197,7 +179,7 @@ func (h *hookRunner) hookApplies(installed *InstalledHook, realm *route.Realm, u
 // represent one of its values, so MessagePack receivers would not get it either, or the payload has a duplicate key.
 func (h *hookRunner) prepareMessage(slot uint32, kind hook.Kind, target, options []byte, p codec.Payload) (err error) {
 	s := &h.sessions.sessions[slot]
-	_, unixMillis := h.host.now()
+	_, unixMillis := h.now()
 	h.message = hook.Message{
 		Kind: kind, Session: s.id, Realm: s.realm.Name, AuthID: s.authID, Role: s.authRole, URI: target,
 		Options: options, Payload: p.Raw, Now: unixMillis,
@@ -207,7 +189,7 @@ func (h *hookRunner) prepareMessage(slot uint32, kind hook.Kind, target, options
 		h.msgpackPayloadBuffer = nil
 	}
 	if from := h.sessions.receivers[slot].serializer; from != wamp.MsgPack {
-		transcoder := h.host.transcoder()
+		transcoder := &h.worker.transcoding.transcoder
 		if len(options) > len("{}") || from == wamp.CBOR && len(options) > 1 {
 			h.msgpackOptionsBuffer, err = transcoder.TranscodeValue(h.msgpackOptionsBuffer[:0], from, wamp.MsgPack, options)
 			if err != nil {
@@ -294,7 +276,7 @@ func (h *hookRunner) copyReplacementPayload(slot uint32, b []byte, reportOnly bo
 	if longest := h.sessions.sessions[slot].role.maxRoleMessageBytes; len(b) > longest {
 		return p, errors.New("its size of " + strconv.Itoa(len(b)) + " bytes exceeds this session's message size limit of " + strconv.Itoa(longest))
 	}
-	arena := h.host.arena()
+	arena := &h.worker.arena
 	at := len(*arena)
 	*arena = append(*arena, b...)
 	p, err = codec.ParsePayload(wamp.MsgPack, (*arena)[at:len(*arena):len(*arena)])
@@ -304,7 +286,7 @@ func (h *hookRunner) copyReplacementPayload(slot uint32, b []byte, reportOnly bo
 	msgpack := p.Raw
 	if to := h.sessions.receivers[slot].serializer; to != wamp.MsgPack && p.N > 0 {
 		at = len(*arena)
-		*arena, err = h.host.transcoder().TranscodePayload(*arena, wamp.MsgPack, to, p)
+		*arena, err = h.worker.transcoding.transcoder.TranscodePayload(*arena, wamp.MsgPack, to, p)
 		if err != nil {
 			return p, err
 		}
@@ -330,7 +312,7 @@ func (h *hookRunner) normalizeRefusal(v *hook.Verdict) {
 		if h.message.Kind == hook.Call {
 			prefix = errorPrefixByMessageType[wamp.Call]
 		}
-		arena := h.host.arena()
+		arena := &h.worker.arena
 		at := len(*arena)
 		*arena = wamp.AppendQuoted(append(*arena, prefix...), h.message.URI)
 		*arena = append(*arena, ": rejected by a plugin hook"...)
@@ -348,11 +330,11 @@ func (h *hookRunner) normalizeRefusal(v *hook.Verdict) {
 // endSessionAtFailureLimit counts a message that made a hook fail. If the session has reached the limit, it ends the session
 // and returns true.
 func (h *hookRunner) endSessionAtFailureLimit(slot uint32) bool {
-	now, _ := h.host.now()
+	now, _ := h.now()
 	if !h.countFailure(slot, now) {
 		return false
 	}
-	h.host.abortSession(slot, wamp.ErrUnavailable, "a plugin hook failed on "+strconv.Itoa(maxHookFailures)+" messages from this session within "+
+	h.worker.abortSession(slot, wamp.ErrUnavailable, "a plugin hook failed on "+strconv.Itoa(maxHookFailures)+" messages from this session within "+
 		strconv.Itoa(int(hookFailureWindow/int64(time.Second)))+" s; see the router's log for the cause")
 	return true
 }
@@ -377,7 +359,7 @@ func (h *hookRunner) countFailure(slot uint32, now int64) bool {
 // logVerdict logs a hook's verdict.
 func (h *hookRunner) logVerdict(slot uint32, installed *InstalledHook, v *hook.Verdict) {
 	s := &h.sessions.sessions[slot]
-	arena := h.host.arena()
+	arena := &h.worker.arena
 	clone := func(text string) string { // copies a text that aliases the hook's memory or the message
 		at := len(*arena)
 		*arena = append(*arena, text...)
@@ -387,5 +369,5 @@ func (h *hookRunner) logVerdict(slot uint32, installed *InstalledHook, v *hook.V
 		Judge: installed.Name, ReportOnly: installed.ReportOnly, Failed: v.Failed, Action: v.Action, Kind: h.message.Kind, Error: clone(v.Error), Text: clone(v.Text),
 		URI: clone(wamp.UnsafeString(h.message.URI)), Session: s.id, Realm: s.realm.Name, AuthID: s.authID,
 	})
-	h.host.logVerdict(slot, len(h.reports)-1)
+	h.worker.emitEffect(Effect{Kind: FxHookReport, Conn: h.sessions.receivers[slot].conn, N: int64(len(h.reports) - 1)})
 }

@@ -346,13 +346,13 @@ func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Me
 	}
 	w.outgoingCalls.Touch(c, w.now)
 	if q.Kind == route.QueryHistoryEvents {
-		workerGrantHost{w}.acceptRead(c, q.ID)
+		w.authorization.rechecks.acceptRead(c, q.ID)
 	}
 	if b.hasLargeResult {
 		w.trackLargeQuery(slot, c)
 	}
 	if q.Kind == route.QueryHistoryEvents || q.Kind == route.QueryLastEvents {
-		workerReadHost{w}.schedule(c, q, len(m.Payload.Raw), callerTimeout)
+		w.eventRecovery.readScheduler.schedule(c, q, len(m.Payload.Raw), callerTimeout)
 		return
 	}
 	w.emitEffect(Effect{Kind: FxQuery, Query: q, Token: c.ID})
@@ -373,7 +373,7 @@ func (w *Worker) onQueryResponse(in *Input) {
 	if isRepeated {
 		c = nil
 	}
-	if c != nil && (workerQuarantineHost{w}).coversResult(c) {
+	if c != nil && w.authorization.quarantine.coversResult(c) {
 		response = &route.Response{Err: wamp.ErrUnavailable, Text: quarantineText}
 	}
 	response = w.eventRecovery.historyReads.finishLastEventsCall(w.now, in.Token, c, response)

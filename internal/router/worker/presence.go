@@ -14,7 +14,7 @@ import (
 
 // A SUBSCRIBE with x_presence makes a session a member of a room, which is the presence list of a topic (see package
 // tables). A membership is a subscription with its own id, which is not in the routing table. No publication can reach
-// a membership, and presence updates reach no other subscription. presence_host.go handles the clients'
+// a membership, and presence updates reach no other subscription. presence_messages.go handles the clients'
 // requests, and presence_updates.go delivers the updates.
 
 const (
@@ -36,28 +36,10 @@ const (
 	notMemberText = "this session is not a member of the topic; subscribe with x_presence first"
 )
 
-// presenceHost is the part of a worker that presenceRooms uses.
-type presenceHost interface {
-	// unusedSubscriptionID draws an id that no ordinary subscription of this worker has.
-	unusedSubscriptionID() uint64
-	isSessionOpen(q *waitingRequest) bool
-
-	mayAddTableEntry(slot uint32, bytes int) bool
-	// chargeTableMemory adds to a session's use of the tables' budget. A negative number releases memory.
-	chargeTableMemory(slot uint32, bytes int)
-	notifyTables(op route.Op)
-
-	// encodeEvent returns an EVENT for fanOut, which is valid until the end of the step.
-	encodeEvent(s wamp.Serializer, subscriptionID uint64, p codec.Payload) []byte
-	fanOut(conns []Conn, msg []byte)
-	sendEvent(slot uint32, subscriptionID uint64, p codec.Payload)
-	sendSubscriptionRevoked(slot uint32, id uint64, reason string)
-}
-
 // presenceRooms holds the presence memberships of a worker's sessions, grouped by topic. Its maps are nil while there are no
 // memberships.
 type presenceRooms struct {
-	host        presenceHost
+	worker      *Worker
 	sessions    *sessionTable
 	quarantine  *quarantine
 	transcoding *transcodingState
@@ -149,7 +131,7 @@ func (r *presenceRooms) checkMembershipFits(slot uint32, m *presenceMember, name
 	switch {
 	case len(element) > maxMemberElementBytes:
 		return wamp.ErrPayloadSizeExceeded, "the topic, the authid and the state are too long for presence; use shorter names"
-	case additionalBytes > 0 && !r.host.mayAddTableEntry(slot, additionalBytes):
+	case additionalBytes > 0 && !r.worker.mayAddTableEntry(slot, additionalBytes):
 		return wamp.ErrUnavailable, tablesFullText
 	}
 	return "", ""
@@ -162,7 +144,7 @@ func membershipTableBytes(name roomName, element string) int {
 // setMembershipCharge sets how many bytes of routing table memory a membership uses, and adjusts its session's total by the
 // difference.
 func (r *presenceRooms) setMembershipCharge(m *presenceMember, bytes int) {
-	r.host.chargeTableMemory(m.slot, bytes-m.chargedTableBytes)
+	r.worker.resourceUsage.tableMemory.add(m.slot, bytes-m.chargedTableBytes)
 	m.chargedTableBytes = bytes
 }
 
@@ -176,7 +158,7 @@ func (r *presenceRooms) addMember(slot uint32, name roomName, joinProposalID uin
 	if room == nil {
 		room = &presenceRoom{roomName: name}
 		for room.subscriptionID == 0 || r.byID[room.subscriptionID] != nil {
-			room.subscriptionID = r.host.unusedSubscriptionID()
+			room.subscriptionID = r.unusedSubscriptionID()
 		}
 		r.byName[name], r.byID[room.subscriptionID] = room, room
 	}
@@ -235,13 +217,13 @@ func (r *presenceRooms) removeMember(m *presenceMember, op route.OpKind) {
 }
 
 func (r *presenceRooms) sendRoomOpToTables(kind route.OpKind, m *presenceMember) {
-	r.host.notifyTables(route.Op{Kind: kind, Realm: m.room.realm, URI: m.room.topic, Session: r.sessions.sessions[m.slot].id})
+	r.worker.notifyTables(route.Op{Kind: kind, Realm: m.room.realm, URI: m.room.topic, Session: r.sessions.sessions[m.slot].id})
 }
 
 // memberOf returns the presence membership for which a proposal was made, or nil if the membership has ended.
 func (r *presenceRooms) memberOf(p *proposal) *presenceMember {
 	q := &p.waitingRequests[0]
-	if m := r.findMembership(q.slot, roomName{p.op.Realm, p.op.URI}); m != nil && m.joinProposalID <= p.proposalID && r.host.isSessionOpen(q) {
+	if m := r.findMembership(q.slot, roomName{p.op.Realm, p.op.URI}); m != nil && m.joinProposalID <= p.proposalID && r.worker.isSessionOpen(q) {
 		return m
 	}
 	return nil

@@ -88,7 +88,7 @@ func (r *presenceRooms) selectPresenceForm(m *presenceMember, u *route.PresenceU
 func (r *presenceRooms) sendPresence(room *presenceRoom, members []*presenceMember, s wamp.Serializer, value any) {
 	_, p := codec.AppendPayload(nil, wamp.MsgPack, []any{value}, nil)
 	p, err := r.transcoding.transcodePayload(wamp.MsgPack, s, p, codec.LossUseNearestOrNull)
-	msg := r.host.encodeEvent(s, room.subscriptionID, p)
+	msg := r.encodeEvent(s, room.subscriptionID, p)
 	conns := make([]Conn, 0, len(members))
 	for _, m := range members {
 		if to := &r.sessions.receivers[m.slot]; err == nil && uint64(len(msg)) <= uint64(to.maxMessageBytes) {
@@ -97,10 +97,10 @@ func (r *presenceRooms) sendPresence(room *presenceRoom, members []*presenceMemb
 		}
 		r.stats.EventsTooLarge++
 		r.removeMember(m, route.OpLeaveRoom)
-		r.host.sendSubscriptionRevoked(m.slot, room.subscriptionID, wamp.ErrPayloadSizeExceeded)
+		r.worker.sendSubscriptionRevoked(m.slot, room.subscriptionID, wamp.ErrPayloadSizeExceeded)
 	}
 	if len(conns) > 0 {
-		r.host.fanOut(conns, msg)
+		r.fanOut(conns, msg)
 	}
 }
 
@@ -112,7 +112,7 @@ func (r *presenceRooms) sendPresenceSequenceNumber(m *presenceMember, order uint
 	}
 	s := r.sessions.receivers[m.slot].serializer
 	_, p := codec.AppendPayload(nil, s, []any{codec.Dict{{Key: "order", Value: order}}}, nil)
-	r.host.sendEvent(m.slot, m.room.subscriptionID, p)
+	r.sendEvent(m.slot, m.room.subscriptionID, p)
 }
 
 // markMemberListsStale marks a session's member lists as out of date. It is called when the session's outbox has dropped an

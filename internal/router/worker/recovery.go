@@ -39,8 +39,8 @@ type storeHost struct {
 
 func (w *Worker) initEventStore() {
 	c := &w.config
-	w.eventRecovery.withheldAcks.init(workerWithheldAckHost{w}, &w.config.Realms.SyncedHistories)
-	w.eventRecovery.readScheduler.init(workerReadHost{w}, w.outgoingCalls, c)
+	w.eventRecovery.withheldAcks.init(w, &w.config.Realms.SyncedHistories)
+	w.eventRecovery.readScheduler.init(w, w.outgoingCalls, c)
 	w.eventRecovery.host.worker = w
 	bytes := c.KeptBytes
 	if bytes == 0 {
@@ -54,7 +54,7 @@ func (w *Worker) initEventStore() {
 		WorkerIndex: c.Index, MaxBytes: bytes / c.Count, ReplayBytes: replayPageBytes, PageBytes: c.PageBytes, SigningKey: c.Key,
 		BufferBytes: c.KeptTopicBytes, ReadersPerBatch: c.ReaderBatch, ResumeGrace: c.resumeGrace(),
 	}, &w.eventRecovery.host)
-	w.eventRecovery.historyReads.init(workerReadHost{w}, w.eventRecovery.store, &w.stats, c)
+	w.eventRecovery.historyReads.init(w, w.eventRecovery.store, &w.stats, c)
 }
 
 // maxResumeReplayPageBytes limits the bytes that one page of replayed events adds to a session's outbox when the session's

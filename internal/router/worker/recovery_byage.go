@@ -63,5 +63,5 @@ func (h *historyReads) onReplayRead(r *eventstore.SessionReader, result eventsto
 // cluster loop. The cluster loop arranges for large responses to be encoded outside the event loops.
 func (h *historyReads) finishAgeQuery(x ageQuery, result eventstore.Result) {
 	x.request.Prepared = history.RespondFromReplay(x.request, x.match, h.epoch, result)
-	h.host.sendQuery(x.callID, x.request)
+	h.worker.emitEffect(Effect{Kind: FxQuery, Query: x.request, Token: x.callID})
 }

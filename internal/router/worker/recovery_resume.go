@@ -120,7 +120,7 @@ func (w *Worker) admitResumableEvent(slot uint32, f *wire.Frame, id uint64) (adm
 	if w.limits.SlowConsumer == DropEvents && w.sessions.receivers[slot].flags&(slowReceiverFlag|nearlyFullFlag) != 0 {
 		r.SuspendLiveDelivery()
 	}
-	if q := &w.authorization.quarantine; q.affects(slot) && q.isDelaying() && !(workerQuarantineHost{w}).isFromLocalSource(f) {
+	if q := &w.authorization.quarantine; q.affects(slot) && q.isDelaying() && !q.isFromLocalSource(f) {
 		r.SuspendLiveDelivery()
 	}
 	return w.admitKeptEvent(r, f, id), true
@@ -141,7 +141,7 @@ func (w *Worker) admitKeptEvent(r *eventstore.SessionReader, f *wire.Frame, id u
 	case !r.AdmitEvent(f, id):
 	case f.Flags&(wire.FlagRetain|wire.FlagRecordedInHistory) != 0 && w.alreadyReceivedKeptEvent(r.SessionSlot, id, f):
 		r.RecordSkippedEvent()
-	case w.authorization.quarantine.affects(r.SessionSlot) && workerQuarantineHost{w}.coversKeptEvent(r.SessionSlot, f, id):
+	case w.authorization.quarantine.affects(r.SessionSlot) && w.authorization.quarantine.coversKeptEvent(r.SessionSlot, f, id):
 		w.diagnostics.recordMissByKey(w.now, r.SessionSlot, missedEventKey(id, w.subscriptionsByID.get(id).match, f.URI), MissQuarantined)
 		w.stats.EventsQuarantined++
 		r.RecordDroppedEvent(w.now, id)

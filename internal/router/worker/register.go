@@ -221,7 +221,7 @@ func (w *Worker) onRegister(slot uint32, m *codec.Message) {
 	if o.Has&codec.OptConcurrency != 0 {
 		op.Concurrency = uint32(min(o.Concurrency, 1<<32-1))
 	}
-	origin := workerGrantHost{w}.acceptGrant(slot, auth.Register, match, request)
+	origin := w.authorization.rechecks.acceptGrant(slot, auth.Register, match, request)
 	p := w.openProposal(s.realm, proposalKey{}, op)
 	p.waitingRequests = append(p.waitingRequests, waitingRequest{slot: slot, sessionID: s.id, requestID: m.Request, role: s.role.Role, claims: w.authorization.credentials.claimsOf(slot), origin: origin})
 	if op.Owner != "" || op.ForceReregister || op.Shard != 0 {

@@ -33,19 +33,6 @@ const (
 	liveEventTimesPruneSlack = 4096
 )
 
-// replayHost is the part of Worker that retainedReplaySet uses.
-type replayHost interface {
-	// sendRetained sends a retained event to the session of a replay, and returns the size of the EVENT.
-	sendRetained(r *retainedReplay, e *broker.RetainedEvent) int
-	// confirmRepeatedSubscribe sends SUBSCRIBED for a repeated SUBSCRIBE that has waited for the replay r to end.
-	confirmRepeatedSubscribe(r *retainedReplay, request uint64)
-	isCongested(slot uint32) bool
-	isHeldOutputOverLimit(slot uint32) bool
-	// scheduleReplayTick requests a call of retainedReplaySet.tick in a later loop iteration, with a delay of the given number of
-	// nanoseconds.
-	scheduleReplayTick(after int64)
-}
-
 // retainedReplay tracks the progress of sending the retained events of one subscription to one session.
 type retainedReplay struct {
 	subscription
@@ -94,7 +81,7 @@ type retainedReplaySet struct {
 	sentEvents            replayedEvents
 	wakeScheduled         bool
 
-	host            replayHost
+	worker          *Worker
 	quarantine      *quarantine
 	pageByteLimit   int
 	pageStartedAt   int64 // the time of the loop iteration to which bytesInPage and workUnitsInPage apply
@@ -102,10 +89,10 @@ type retainedReplaySet struct {
 	workUnitsInPage int
 }
 
-func (x *retainedReplaySet) init(host replayHost, q *quarantine, outboxBytes int) {
+func (x *retainedReplaySet) init(w *Worker, q *quarantine, outboxBytes int) {
 	*x = retainedReplaySet{
 		bySlotAndSubscription: map[slotSubscription]*retainedReplay{}, bySubscription: map[uint64][]*retainedReplay{}, bySlot: map[uint32]*replayQueue{},
-		liveEventTimesByRealm: map[*route.Realm]*liveEventTimes{}, host: host, quarantine: q, pageByteLimit: maxReplayPageBytes,
+		liveEventTimesByRealm: map[*route.Realm]*liveEventTimes{}, worker: w, quarantine: q, pageByteLimit: maxReplayPageBytes,
 	}
 	if outboxBytes > 0 {
 		x.pageByteLimit = min(x.pageByteLimit, outboxBytes/8)
@@ -128,7 +115,7 @@ func (x *retainedReplaySet) start(r *retainedReplay, now int64) {
 	}
 	r.liveEventClockAtStart = x.liveEventClock
 	q := x.bySlot[r.slot]
-	mayStart := (q == nil || r.match == wamp.Exact) && !x.host.isCongested(r.slot) && !x.host.isHeldOutputOverLimit(r.slot)
+	mayStart := (q == nil || r.match == wamp.Exact) && !x.worker.isCongested(r.slot) && !x.worker.isHeldOutputOverLimit(r.slot)
 	if mayStart && x.sendUntilPageFull(r) {
 		return
 	}
@@ -175,7 +162,7 @@ func (x *retainedReplaySet) sendUntilPageFull(r *retainedReplay) bool {
 		x.workUnitsInPage += max(len(events), 1) + len(topic)/256
 		e := broker.LatestFor(events, r.sessionID, r.authID, r.authRole)
 		if e != nil && (marks == nil || marks.clockByTopicHash[broker.Hash(topic)] <= r.liveEventClockAtStart) {
-			x.bytesInPage += x.host.sendRetained(r, e)
+			x.bytesInPage += x.worker.sendRetained(r, e)
 			x.workUnitsInPage += workUnitsPerReplaySend
 		}
 	}
@@ -198,7 +185,7 @@ func (x *retainedReplaySet) scheduleSession(slot uint32) {
 func (x *retainedReplaySet) requestTick(after int64) {
 	if !x.wakeScheduled {
 		x.wakeScheduled = true
-		x.host.scheduleReplayTick(after)
+		x.worker.scheduleReplayTick(after)
 	}
 }
 
@@ -226,9 +213,9 @@ func (x *retainedReplaySet) tick(now int64) {
 // advanceSessionReplays advances the replays of one session. If they are unfinished, it queues the session again, unless the session
 // has to wait for its outbox to drain.
 func (x *retainedReplaySet) advanceSessionReplays(q *replayQueue) {
-	for len(q.list) > 0 && !x.host.isCongested(q.list[0].slot) {
+	for len(q.list) > 0 && !x.worker.isCongested(q.list[0].slot) {
 		r := q.list[0]
-		if x.pageFull() || x.host.isHeldOutputOverLimit(r.slot) || !x.sendUntilPageFull(r) {
+		if x.pageFull() || x.worker.isHeldOutputOverLimit(r.slot) || !x.sendUntilPageFull(r) {
 			x.readyQueues = append(x.readyQueues, q)
 			return
 		}
@@ -247,7 +234,7 @@ func (x *retainedReplaySet) confirmRepeatsAndRestart(r *retainedReplay) bool {
 		next := r.repeatedSubscribes[0]
 		r.repeatedSubscribes = r.repeatedSubscribes[1:]
 		if next.requestID != 0 {
-			x.host.confirmRepeatedSubscribe(r, next.requestID)
+			x.worker.confirmRepeatedSubscribe(r, next.requestID)
 		}
 		if next.wantsRetained {
 			r.lastVisitedTopic = ""
@@ -331,7 +318,7 @@ func (x *retainedReplaySet) beforeLiveEvent(f *wire.Frame, realm *route.Realm, e
 				continue
 			}
 			if e := broker.LatestFor(events, r.sessionID, r.authID, r.authRole); e != nil {
-				x.host.sendRetained(r, e)
+				x.worker.sendRetained(r, e)
 			}
 		}
 	}

@@ -33,13 +33,6 @@ const (
 	maxRepublishedEvents = 16
 )
 
-// repairHost is the part of Worker that retainedRepairSet uses.
-type repairHost interface {
-	// republishRetained delivers the retained event e again, as a new publication with the given publication id.
-	republishRetained(k repairKey, e *broker.RetainedEvent, id uint64)
-	setRepairTimer(at int64, timer uint64)
-}
-
 type repairKey struct {
 	realm   *route.Realm
 	topic   string
@@ -59,7 +52,7 @@ type retainedRepair struct {
 
 // retainedRepairSet holds a worker's pending checks that subscribers have the current retained event of a topic.
 type retainedRepairSet struct {
-	host         repairHost
+	worker       *Worker
 	quarantine   *quarantine
 	byKey        map[repairKey]*retainedRepair
 	byTimer      map[uint64]*retainedRepair
@@ -68,8 +61,8 @@ type retainedRepairSet struct {
 	totalBytes   int
 }
 
-func (x *retainedRepairSet) init(host repairHost, q *quarantine) {
-	*x = retainedRepairSet{host: host, quarantine: q, byKey: map[repairKey]*retainedRepair{}, byTimer: map[uint64]*retainedRepair{}, bytesByRealm: map[*route.Realm]int{}}
+func (x *retainedRepairSet) init(w *Worker, q *quarantine) {
+	*x = retainedRepairSet{worker: w, quarantine: q, byKey: map[repairKey]*retainedRepair{}, byTimer: map[uint64]*retainedRepair{}, bytesByRealm: map[*route.Realm]int{}}
 }
 
 // scheduleCheck schedules a check that the subscribers of a topic have its retained event. It returns false if the memory for
@@ -86,7 +79,7 @@ func (x *retainedRepairSet) scheduleCheck(k repairKey, now int64) bool {
 		x.lastTimerKey++
 		x.byKey[k] = r
 		x.byTimer[x.lastTimerKey] = r
-		x.host.setRepairTimer(now+repairDelay, x.lastTimerKey)
+		x.worker.setRepairTimer(now+repairDelay, x.lastTimerKey)
 	}
 	r.earliestCheckAt = now + repairDelay
 	r.expiresAt = now + maxRepairDuration
@@ -118,10 +111,10 @@ func (x *retainedRepairSet) onCheckTimer(timer uint64, now int64) {
 	switch {
 	case now >= r.expiresAt:
 	case now < r.earliestCheckAt:
-		x.host.setRepairTimer(r.earliestCheckAt, timer)
+		x.worker.setRepairTimer(r.earliestCheckAt, timer)
 		return
 	case !x.republishIfStale(r):
-		x.host.setRepairTimer(now+4*repairDelay, timer)
+		x.worker.setRepairTimer(now+4*repairDelay, timer)
 		return
 	}
 	delete(x.byTimer, timer)
@@ -153,7 +146,7 @@ func (x *retainedRepairSet) republishIfStale(r *retainedRepair) bool {
 	for _, e := range slices.Backward(events) {
 		// Clients discard a publication id that they have already seen. So the event gets a new id, which is the same
 		// on all nodes that republish this event after the same outdated one.
-		x.host.republishRetained(r.repairKey, e, broker.Prefers(r.lastDeliveredPublicationID+e.Clock+broker.Hash(e.Node), e.ID)>>11+1)
+		x.worker.republishRetained(r.repairKey, e, broker.Prefers(r.lastDeliveredPublicationID+e.Clock+broker.Hash(e.Node), e.ID)>>11+1)
 	}
 	r.lastDeliveredPublicationID = events[0].ID
 	r.lastWasTestament = testament

@@ -44,19 +44,9 @@ type drainingSession struct {
 	pendingCallIDs []uint64
 }
 
-// drainHost is the part of a worker that a drainState uses.
-type drainHost interface {
-	addTimer(t timer)
-	openSessions() int
-	hasWorkInFlight(slot uint32) bool
-	overrideQuota(slot uint32, change func(*roleQuota))
-	queueGoodbye(slot uint32)
-	closeForShutdown(slot uint32)
-}
-
 // drainState is the progress of a node's shutdown.
 type drainState struct {
-	host        drainHost
+	worker      *Worker
 	sessions    *sessionTable
 	calls       *dealer.Calls
 	invocations *dealer.Invocations
@@ -72,10 +62,10 @@ func (d *drainState) start(now, within int64) {
 	d.isDraining = true
 	for slot := range d.sessions.sessions {
 		if d.sessions.sessions[slot].state == stateOpening {
-			d.host.closeForShutdown(uint32(slot))
+			d.worker.closeForShutdown(uint32(slot))
 		}
 	}
-	d.schedule = drainSchedule{startedAt: now, durationNanos: max(within, 1), totalSessions: int64(d.host.openSessions())}
+	d.schedule = drainSchedule{startedAt: now, durationNanos: max(within, 1), totalSessions: int64(d.worker.Sessions())}
 	d.advance(now)
 }
 
@@ -91,10 +81,10 @@ func (d *drainState) drainDueSessions(now int64) {
 			continue
 		}
 		t.closesStarted++
-		if d.host.hasWorkInFlight(slot) {
+		if d.hasWorkInFlight(slot) {
 			d.drainAfterCalls(slot)
 		} else {
-			d.host.queueGoodbye(slot)
+			d.worker.queueGoodbye(slot)
 		}
 	}
 }
@@ -107,7 +97,7 @@ func (d *drainState) drainAfterCalls(slot uint32) {
 		x.pendingCallIDs = append(x.pendingCallIDs, c.ID)
 		return true
 	})
-	d.host.overrideQuota(slot, func(q *roleQuota) { q.Invocations = 0 })
+	d.worker.overrideQuota(slot, func(q *roleQuota) { q.Invocations = 0 })
 	d.sessionsAwaitingCalls = append(d.sessionsAwaitingCalls, x)
 }
 
@@ -122,12 +112,12 @@ func (d *drainState) advance(now int64) {
 	for _, x := range d.sessionsAwaitingCalls {
 		x.pendingCallIDs = slices.DeleteFunc(x.pendingCallIDs, func(id uint64) bool { return d.calls.FindByID(id) == nil })
 		switch {
-		case !d.host.hasWorkInFlight(x.slot):
-			d.host.queueGoodbye(x.slot)
+		case !d.hasWorkInFlight(x.slot):
+			d.worker.queueGoodbye(x.slot)
 			continue
 		case len(x.pendingCallIDs) == 0 && d.invocations.Pending(dealer.Slot(x.slot)) == 0:
 			if d.sessions.sessions[x.slot].role.Calls > 0 { // forbid new calls, or a client that calls continuously would never become idle
-				d.host.overrideQuota(x.slot, func(q *roleQuota) { q.Calls = 0 })
+				d.worker.overrideQuota(x.slot, func(q *roleQuota) { q.Calls = 0 })
 			}
 		}
 		remaining = append(remaining, x)
@@ -135,7 +125,7 @@ func (d *drainState) advance(now int64) {
 	clear(d.sessionsAwaitingCalls[len(remaining):])
 	d.sessionsAwaitingCalls = remaining
 	if len(remaining) > 0 || d.schedule.nextSlot < len(d.sessions.sessions) {
-		d.host.addTimer(timer{dueAt: now + drainPollInterval, kind: drainTimer})
+		d.worker.timers.add(timer{dueAt: now + drainPollInterval, kind: drainTimer})
 	}
 }
 
@@ -210,7 +200,7 @@ func (d *drainState) postponeClose(slot uint32) bool {
 	if !d.postponedCloses.isEnabled || !r.drainWithoutGoodbye {
 		return false
 	}
-	d.host.overrideQuota(slot, func(q *roleQuota) { q.Calls = 0 })
+	d.worker.overrideQuota(slot, func(q *roleQuota) { q.Calls = 0 })
 	d.postponedCloses.sessions = append(d.postponedCloses.sessions, drainingSession{slot: slot, conn: r.conn})
 	return true
 }
@@ -220,7 +210,43 @@ func (d *drainState) setPostponeCloses(enabled bool) {
 	d.postponedCloses = postponedCloses{isEnabled: enabled}
 	for _, x := range waiting {
 		if d.sessions.sessions[x.slot].state == stateOpen && d.sessions.receivers[x.slot].conn == x.conn {
-			d.host.queueGoodbye(x.slot)
+			d.worker.queueGoodbye(x.slot)
 		}
 	}
+}
+
+// Postponed returns the number of sessions whose close a drain has postponed until the node's other clients have left.
+// The number includes sessions that have ended since.
+func (w *Worker) Postponed() int { return len(w.drainState.postponedCloses.sessions) }
+
+// hasWorkInFlight reports whether the session has a call in flight, or output that waits for a payload conversion.
+func (w *Worker) hasWorkInFlight(slot uint32) bool {
+	return w.outgoingCalls.Pending(dealer.Slot(slot))+w.openInvocations.Pending(dealer.Slot(slot)) > 0 || w.transcoding.heldOutput.hasOutputFor(w.sessions.receivers[slot].conn)
+}
+
+// overrideQuota gives one session a modified copy of its role's quota.
+func (w *Worker) overrideQuota(slot uint32, change func(*roleQuota)) {
+	q := *w.sessions.sessions[slot].role
+	change(&q)
+	w.sessions.sessions[slot].role = &q
+}
+
+// closeForShutdown ends a session or a login, because the node is shutting down.
+func (w *Worker) closeForShutdown(slot uint32) {
+	switch r := &w.sessions.receivers[slot]; {
+	case r.drainWithoutGoodbye:
+		w.setEndReason(End{Cause: EndByRouter, Reason: wamp.CloseSystemShutdown})
+		w.terminateSession(slot, stateClosing)
+		w.emitEffect(Effect{Kind: FxClose, Conn: r.conn, GoingAway: true})
+	case w.sessions.sessions[slot].state == stateOpening:
+		w.abortSession(slot, wamp.CloseSystemShutdown, "this router is shutting down")
+	default:
+		w.sendGoodbye(slot, wamp.CloseSystemShutdown, stateAwaitingGoodbye)
+		w.awaitGoodbye(slot)
+	}
+}
+
+func (d *drainState) hasWorkInFlight(slot uint32) bool {
+	w := d.worker
+	return w.hasWorkInFlight(slot) || w.callouts.awaitsBackend(slot, w.drainState.schedule.startedAt)
 }

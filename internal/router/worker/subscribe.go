@@ -42,7 +42,7 @@ func (w *Worker) onSubscribe(slot uint32, m *codec.Message) {
 	if _, permitted := w.authorize(slot, auth.Subscribe, match, m); !permitted {
 		return
 	}
-	origin := workerGrantHost{w}.acceptGrant(slot, auth.Subscribe, match, m)
+	origin := w.authorization.rechecks.acceptGrant(slot, auth.Subscribe, match, m)
 	if m.Options.Has&codec.OptPresence != 0 && w.subscribePresence(slot, match, m, origin) {
 		return
 	}

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -35,18 +36,9 @@ const (
 // usesNewestFlag is a receiver flag: the session has a subscription with x_newest.
 const usesNewestFlag = nearlyFullFlag << 1
 
-// newestHost is the part of a worker that a newestState uses.
-type newestHost interface {
-	addTimer(t timer)
-	chargeDelayedEvent(o reserve.Owner, bytes int) bool
-	releaseDelayedEvent(o reserve.Owner, bytes int)
-	// sendStoredEvent sends a publication to the topics' sessions, which have the same subscription and serializer.
-	sendStoredEvent(frame []byte, to []*newestTopicState)
-}
-
 // newestState holds a worker's subscriptions with x_newest and their waiting events.
 type newestState struct {
-	host        newestHost
+	worker      *Worker
 	sessions    *sessionTable
 	diagnostics *diagnostics
 	stats       *Stats
@@ -165,7 +157,7 @@ func (x *newestState) takeWaitingEvent(c *newestSessionState, l *newestTopicStat
 	}
 	e.waiterCount--
 	if e.waiterCount == 0 {
-		x.host.releaseDelayedEvent(e.realm.PoolOwner(), len(e.frame))
+		x.worker.resourceUsage.delayedEventPool.Release(e.realm.PoolOwner(), int64(len(e.frame)))
 	}
 	return e
 }
@@ -199,7 +191,7 @@ func (x *newestState) delay(now int64, slot uint32, e *broker.Entry, f *wire.Fra
 	if c.waitingEventBytes+len(x.lastWaitingEvent.frame) > maxNewestWaitingBytes {
 		return false
 	}
-	if x.lastWaitingEvent.waiterCount == 0 && !x.host.chargeDelayedEvent(x.lastWaitingEvent.realm.PoolOwner(), len(x.lastWaitingEvent.frame)) {
+	if x.lastWaitingEvent.waiterCount == 0 && !x.worker.chargeDelayedEvent(x.lastWaitingEvent.realm.PoolOwner(), len(x.lastWaitingEvent.frame)) {
 		return false
 	}
 	x.lastWaitingEvent.waiterCount++
@@ -233,7 +225,7 @@ func (x *newestState) topicStateOf(now int64, slot uint32, c *newestSessionState
 func (x *newestState) setTimer(l *newestTopicState, at int64) {
 	x.lastSequenceNumber++
 	x.byTimer[x.lastSequenceNumber] = l
-	x.host.addTimer(timer{dueAt: at, kind: newestIntervalTimer, key: x.lastSequenceNumber})
+	x.worker.timers.add(timer{dueAt: at, kind: newestIntervalTimer, key: x.lastSequenceNumber})
 }
 
 // onTimer is called when a topic's x_newest interval may have ended.
@@ -291,7 +283,7 @@ func (x *newestState) sendWaitingEvent(to []*newestTopicState) {
 			x.takeWaitingEvent(c, l)
 		}
 	}
-	x.host.sendStoredEvent(frame, to)
+	x.sendStoredEvent(frame, to)
 }
 
 // startInterval starts a topic's x_newest interval when the session gets a retained event.
@@ -305,5 +297,29 @@ func (x *newestState) startInterval(now int64, slot uint32, id uint64, match wam
 		if l.event != nil && l.event.publicationID == f.ID {
 			x.takeWaitingEvent(c, l)
 		}
+	}
+}
+
+// sendStoredEvent sends a publication to the topics' sessions, which have the same subscription and serializer.
+func (x *newestState) sendStoredEvent(frame []byte, to []*newestTopicState) {
+	w := x.worker
+	f := &w.scratch.reparsedFrame
+	if f.Parse(frame) != nil {
+		panic("worker: cannot parse a pending event")
+	}
+	sub, s := w.subscriptionsByID.get(to[0].subscriptionID), w.sessions.receivers[to[0].slot].serializer
+	a, from := receiverGroup{entry: &broker.Entry{Key: broker.Key{Match: sub.match}, ID: to[0].subscriptionID}, maxMessageBytes: math.MaxUint32, serializer: s}, len(w.fanout.receiverConnsBuffer)
+	for _, l := range to {
+		if w.sessions.sessions[l.slot].state != stateOpen { // the session has just ended
+			continue
+		}
+		r := &w.sessions.receivers[l.slot]
+		w.fanout.receiverConnsBuffer = append(w.fanout.receiverConnsBuffer, r.conn)
+		a.maxMessageBytes = min(a.maxMessageBytes, r.maxMessageBytes)
+	}
+	w.transcoding.clearEventCache()
+	a.conns = w.fanout.receiverConnsBuffer[from:]
+	if len(a.conns) > 0 {
+		w.sendEvents(f, sub.realm, &a)
 	}
 }

@@ -19,32 +19,11 @@ import (
 // maxEncodedTestamentBytes limits one testament, because it must fit in a table element of 32 KiB.
 const maxEncodedTestamentBytes = 24 << 10
 
-// testamentHost is the interface through which testaments uses its worker.
-type testamentHost interface {
-	// authorize reports whether the session may publish to the topic of an add_testament call, and whether its role
-	// discloses the publisher.
-	authorize(slot uint32, call *codec.Message) (disclose, ok bool)
-	// mayAddTableEntry reports whether the session may add an entry of the given size to the tables. If not, it counts the
-	// refusal in the statistics.
-	mayAddTableEntry(slot uint32, bytes int) bool
-	// countLimitRefusal counts a request that a limit has refused.
-	countLimitRefusal(limit route.Limit)
-	// randomID returns a new publication id.
-	randomID() uint64
-	// proposeDirectoryChange sends a change of the directory to the cluster loop.
-	proposeDirectoryChange(op route.Op)
-	// proposeTestamentDue sends an OpTestamentDue to the cluster loop. Once that operation is applied, the host calls
-	// publishUnlessSuperseded.
-	proposeTestamentDue(realm *route.Realm, op route.Op)
-	// publish delivers a testament to the subscribers on all workers and nodes.
-	publish(realm *route.Realm, f *wire.Frame)
-}
-
 // testaments stores the testaments of a worker's sessions, mirrors them in the directory, and publishes them.
 type testaments struct {
 	bySlot map[uint32]*sessionTestaments // each session's testaments, by slot; only sessions that added one have an entry
 
-	host         testamentHost
+	worker       *Worker
 	slots        *sessionTable // the worker's sessions, which testaments only reads
 	limits       *Limits
 	scratchFrame *wire.Frame // scratch memory, shared with the worker
@@ -123,7 +102,7 @@ func (t *testaments) parseAddTestamentCall(f *wire.Frame, slot uint32, m *codec.
 	if !validURI(wamp.UnsafeBytes(topic), wamp.Exact, s.realm.StrictURI) || wamp.IsReservedURI(wamp.UnsafeBytes(topic)) {
 		return 0, wamp.ErrInvalidURI, ""
 	}
-	roleDiscloses, _ := t.host.authorize(slot, m) // onCall has already checked the permission
+	roleDiscloses, _ := t.authorize(slot, m) // onCall has already checked the permission
 	var o codec.Options
 	var pass codec.Passthrough
 	if b := codec.EncodedKeywordArgument(serializer, m.Payload, "publish_options"); b != nil {
@@ -142,7 +121,7 @@ func (t *testaments) parseAddTestamentCall(f *wire.Frame, slot uint32, m *codec.
 		return 0, wamp.ErrDiscloseMeDisallowed, ""
 	}
 	*f = wire.Frame{
-		Kind: wire.PublishTestament, Flags: publishFlags(&o, disclose || roleDiscloses), Realm: wamp.UnsafeBytes(s.realm.Name), URI: wamp.UnsafeBytes(topic), ID: t.host.randomID(),
+		Kind: wire.PublishTestament, Flags: publishFlags(&o, disclose || roleDiscloses), Realm: wamp.UnsafeBytes(s.realm.Name), URI: wamp.UnsafeBytes(topic), ID: t.worker.randomID(),
 		Serializer: serializer, Pass: pass,
 	}
 	f.From = s.publisherIdentity(f.Flags)
@@ -167,7 +146,7 @@ func (t *testaments) add(slot uint32, scope wire.Scope, f *wire.Frame) (err, tex
 		list = &sessionTestaments{}
 	}
 	if list.count() >= t.limits.Testaments {
-		t.host.countLimitRefusal(route.LimitTestaments)
+		t.worker.stats.Limited[route.LimitTestaments]++
 		return wamp.ErrUnavailable, "this session has too many testaments (limits.testaments); remove them with wamp.session.flush_testaments"
 	}
 	b := wire.AppendFrame(nil, f)
@@ -176,17 +155,17 @@ func (t *testaments) add(slot uint32, scope wire.Scope, f *wire.Frame) (err, tex
 	}
 	e := string(wire.AppendTestament(nil, &wire.Element{Realm: s.realm.Name, Session: s.id, Scope: scope, TestamentSortKey: list.totalAdded, Frame: string(b)}))
 	if list.bytes+len(e) > t.limits.TestamentBytes {
-		t.host.countLimitRefusal(route.LimitTestamentBytes)
+		t.worker.stats.Limited[route.LimitTestamentBytes]++
 		return wamp.ErrUnavailable, "this session's testaments exceed their total size limit (limits.testament_bytes); add fewer or smaller ones"
 	}
-	if !t.host.mayAddTableEntry(slot, route.DirectoryCost(1, len(e))) {
+	if !t.worker.mayAddTableEntry(slot, route.DirectoryCost(1, len(e))) {
 		return wamp.ErrUnavailable, tablesFullText
 	}
 	list.totalAdded++
 	list.bytes += len(e)
 	list.elementsByScope[scope] = append(list.elementsByScope[scope], e)
 	t.bySlot[slot] = list
-	t.host.proposeDirectoryChange(route.Op{Kind: route.OpTestamentAdd, Realm: s.realm.Name, Session: s.id, Element: e})
+	t.worker.notifyTables(route.Op{Kind: route.OpTestamentAdd, Realm: s.realm.Name, Session: s.id, Element: e})
 	return "", ""
 }
 
@@ -204,7 +183,7 @@ func (t *testaments) discardScope(slot uint32, scope wire.Scope) {
 func (t *testaments) removeScope(slot uint32, list *sessionTestaments, scope wire.Scope) {
 	s := &t.slots.sessions[slot]
 	for _, e := range list.elementsByScope[scope] {
-		t.host.proposeDirectoryChange(route.Op{Kind: route.OpTestamentRemove, Realm: s.realm.Name, Session: s.id, Element: e})
+		t.worker.notifyTables(route.Op{Kind: route.OpTestamentRemove, Realm: s.realm.Name, Session: s.id, Element: e})
 		list.bytes -= len(e)
 	}
 	list.elementsByScope[scope] = nil
@@ -230,28 +209,28 @@ func (t *testaments) publishAll(slot uint32, unresponsive bool) {
 			waitsForClusterLoop = true
 		}
 		if !waitsForClusterLoop {
-			t.host.publish(realm, f)
+			t.publish(realm, f)
 		}
 		if f.Flags&wire.FlagRetain != 0 {
-			t.host.proposeDirectoryChange(route.Op{Kind: route.OpRetain, Realm: realm.Name, Session: f.From.Session, Element: frame, Unresponsive: unresponsive})
+			t.worker.notifyTables(route.Op{Kind: route.OpRetain, Realm: realm.Name, Session: f.From.Session, Element: frame, Unresponsive: unresponsive})
 		}
 		op := route.Op{Kind: route.OpTestamentRemove, Realm: realm.Name, Session: f.From.Session, Element: element}
 		if !waitsForClusterLoop {
-			t.host.proposeDirectoryChange(op)
+			t.worker.notifyTables(op)
 			continue
 		}
 		op.Kind = route.OpTestamentDue
-		t.host.proposeTestamentDue(realm, op)
+		t.proposeTestamentDue(realm, op)
 	}
 }
 
 // publishUnlessSuperseded publishes a testament that has waited for the cluster loop, unless a newer retained event has superseded it.
 func (t *testaments) publishUnlessSuperseded(realm *route.Realm, op route.Op) {
 	if f, _ := t.parse(op.Element); route.RetainedEventCompetingWith(realm, f) == nil {
-		t.host.publish(realm, f)
+		t.publish(realm, f)
 	}
 	op.Kind = route.OpTestamentRemove
-	t.host.proposeDirectoryChange(op)
+	t.worker.notifyTables(op)
 }
 
 // renewPublicationID gives a testament a new publication id, after another node has published the testament although its session
@@ -269,13 +248,13 @@ func (t *testaments) renewPublicationID(session, publication uint64) {
 			if f.ID != publication {
 				continue
 			}
-			f.ID = t.host.randomID()
+			f.ID = t.worker.randomID()
 			e, _ := wire.ParseElement(element)
 			e.Frame = string(wire.AppendFrame(nil, f))
 			elements[i] = string(wire.AppendTestament(nil, &e))
 			list.bytes += len(elements[i]) - len(element)
-			t.host.proposeDirectoryChange(route.Op{Kind: route.OpTestamentAdd, Realm: e.Realm, Session: e.Session, Element: elements[i]})
-			t.host.proposeDirectoryChange(route.Op{Kind: route.OpTestamentRemove, Realm: e.Realm, Session: e.Session, Element: element})
+			t.worker.notifyTables(route.Op{Kind: route.OpTestamentAdd, Realm: e.Realm, Session: e.Session, Element: elements[i]})
+			t.worker.notifyTables(route.Op{Kind: route.OpTestamentRemove, Realm: e.Realm, Session: e.Session, Element: element})
 		}
 	}
 }
@@ -326,7 +305,7 @@ func (t *testaments) discardIf(slot uint32, discard func(element string) bool) {
 				continue
 			}
 			list.bytes -= len(element)
-			t.host.proposeDirectoryChange(route.Op{Kind: route.OpTestamentRemove, Realm: s.realm.Name, Session: s.id, Element: element})
+			t.worker.notifyTables(route.Op{Kind: route.OpTestamentRemove, Realm: s.realm.Name, Session: s.id, Element: element})
 		}
 	}
 }

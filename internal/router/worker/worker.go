@@ -231,16 +231,16 @@ func NewWorker(c WorkerConfig) *Worker {
 	}
 	w.transcoding.inspectArenaThreshold = minAnnouncedMessageBytes
 	w.trafficMeter = traffic.NewMeter(traffic.Config{Now: c.Started, RandomSeed: uint64(c.Epoch)<<8 + uint64(c.Index), MetricURIPrefixes: c.MetricsPrefixes, IgnoredErrors: c.IgnoredErrors})
-	w.hooks = hookRunner{host: workerHookHost{w}, sessions: &w.sessions}
+	w.hooks = hookRunner{worker: w, sessions: &w.sessions}
 	w.testaments = testaments{
-		bySlot: map[uint32]*sessionTestaments{}, host: workerTestamentHost{w}, slots: &w.sessions, limits: &w.limits, scratchFrame: &w.scratch.reparsedFrame,
+		bySlot: map[uint32]*sessionTestaments{}, worker: w, slots: &w.sessions, limits: &w.limits, scratchFrame: &w.scratch.reparsedFrame,
 	}
-	w.diagnostics = diagnostics{host: workerDiagnosticsHost{w}, slots: &w.sessions}
+	w.diagnostics = diagnostics{worker: w, slots: &w.sessions}
 	w.presence = presenceRooms{
-		host: workerPresenceHost{w}, sessions: &w.sessions, quarantine: &w.authorization.quarantine, transcoding: &w.transcoding, stats: &w.stats, workerCount: c.Count,
+		worker: w, sessions: &w.sessions, quarantine: &w.authorization.quarantine, transcoding: &w.transcoding, stats: &w.stats, workerCount: c.Count,
 	}
-	w.newestSubscriptions = newestState{host: workerNewestHost{w}, sessions: &w.sessions, diagnostics: &w.diagnostics, stats: &w.stats}
-	w.drainState = drainState{host: workerDrainHost{w}, sessions: &w.sessions, calls: w.outgoingCalls, invocations: w.openInvocations}
+	w.newestSubscriptions = newestState{worker: w, sessions: &w.sessions, diagnostics: &w.diagnostics, stats: &w.stats}
+	w.drainState = drainState{worker: w, sessions: &w.sessions, calls: w.outgoingCalls, invocations: w.openInvocations}
 	w.sessions.init()
 	w.logins.init()
 	w.authorization.init(w)
@@ -249,8 +249,8 @@ func NewWorker(c WorkerConfig) *Worker {
 	w.proposals.init()
 	w.initEventStore()
 	w.topicMatchCache.setPolicy(c.Realms.Policy())
-	w.callouts.init(workerCalloutHost{w}, &w.sessions, w.outgoingCalls, &w.stats, &w.limits)
-	w.pauses.init(workerPublisherLimitHost{w})
+	w.callouts.init(w, &w.sessions, w.outgoingCalls, &w.stats, &w.limits)
+	w.pauses.init(w)
 	w.retainedRepairs.init(w, &w.authorization.quarantine)
 	w.retainedReplays.init(w, &w.authorization.quarantine, c.OutboxBytes)
 	w.pauses.resultBackpressure = newResultBackpressure(w)
@@ -392,7 +392,7 @@ func (w *Worker) onControlInput(in *Input) {
 	case InRevocationSweep:
 		w.continueRevocationSweep(in.Sweep)
 	case InQuarantine:
-		workerQuarantineHost{w}.begin(in.ID, in.Node)
+		w.authorization.quarantine.begin(in.ID, in.Node)
 	case InUnsubscribe:
 		w.onRemoveSubscriber(in)
 	case InReloaded:

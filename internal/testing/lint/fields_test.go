@@ -32,23 +32,40 @@ func TestFieldCount(t *testing.T) {
 	}
 }
 
-// workerMethods is the number of methods that Worker declares outside tests. It may only fall: a new feature is a type
-// with a small host interface, like hookRunner or eventstore.Store.
+// workerMethods is the number of methods that Worker and its adapters declare outside tests. It may only fall: a new feature is a
+// type with state of its own, like hookRunner.
 const workerMethods = 440
 
+// isWorkerAdapter reports whether a type has no state other than a Worker.
+func isWorkerAdapter(definition ast.Expr) bool {
+	if s, ok := definition.(*ast.StructType); ok && s.Fields.NumFields() == 1 {
+		definition = s.Fields.List[0].Type
+	}
+	return baseTypeName(definition) == "Worker"
+}
+
+func baseTypeName(e ast.Expr) string { return strings.TrimPrefix(types.ExprString(e), "*") }
+
 func TestWorkerMethodCount(t *testing.T) {
-	methods := 0
+	methodsByType := map[string]int{}
+	counted := []string{"Worker"}
 	for _, s := range sources(t, func(p string) bool { return folderOf(p) == "internal/router/worker" && !isTest(p) }, 0) {
-		for _, decl := range s.file.Decls {
-			if f, ok := decl.(*ast.FuncDecl); ok && f.Recv != nil && strings.TrimPrefix(types.ExprString(f.Recv.List[0].Type), "*") == "Worker" {
-				methods++
+		for n := range ast.Preorder(s.file) {
+			if f, ok := n.(*ast.FuncDecl); ok && f.Recv != nil {
+				methodsByType[baseTypeName(f.Recv.List[0].Type)]++
+			} else if spec, ok := n.(*ast.TypeSpec); ok && isWorkerAdapter(spec.Type) {
+				counted = append(counted, spec.Name.Name)
 			}
 		}
 	}
+	methods := 0
+	for _, name := range counted {
+		methods += methodsByType[name]
+	}
 	switch {
 	case methods > workerMethods:
-		t.Errorf("Worker has %d methods, more than %d; give the new code a type of its own", methods, workerMethods)
+		t.Errorf("Worker and its adapters have %d methods, more than %d; give the new code a type of its own", methods, workerMethods)
 	case methods < workerMethods:
-		t.Errorf("Worker has only %d methods; lower workerMethods from %d to that number", methods, workerMethods)
+		t.Errorf("Worker and its adapters have only %d methods; lower workerMethods from %d to that number", methods, workerMethods)
 	}
 }

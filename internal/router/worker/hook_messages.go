@@ -65,35 +65,22 @@ func (w *Worker) runProgressiveCallHooks(c *dealer.Call, m *codec.Message) bool 
 	return outcome == hookPassed
 }
 
-// workerHookHost implements hookHost.
-type workerHookHost struct{ worker *Worker }
-
-func (h workerHookHost) now() (clock, unixMillis int64) {
+// now returns the time of the current step on the worker's clock, and as Unix milliseconds.
+func (h *hookRunner) now() (clock, unixMillis int64) {
 	return h.worker.now, h.worker.config.Epoch + h.worker.now/int64(time.Millisecond)
 }
 
-func (h workerHookHost) arena() *[]byte { return &h.worker.arena }
-
-func (h workerHookHost) transcoder() *codec.Transcoder { return &h.worker.transcoding.transcoder }
-
-func (h workerHookHost) rulesMatchURI(rules *auth.Rules, uri []byte) bool {
+// rulesMatchURI reports whether a hook's URI rules match uri. It caches the result.
+func (h *hookRunner) rulesMatchURI(rules *auth.Rules, uri []byte) bool {
 	return h.worker.authorization.cache.ruleVerdicts.get(verdictKey{rules, auth.Publish, wamp.Exact, wamp.UnsafeString(uri)}).Allowed
 }
 
 // recordDenial adds a hook's denial to the diagnostic records. It neither counts nor logs the denial, because hooks
 // have their own counters and log lines.
-func (h workerHookHost) recordDenial(slot uint32, kind hook.Kind, uri []byte, by denialKind, name string) {
+func (h *hookRunner) recordDenial(slot uint32, kind hook.Kind, uri []byte, by denialKind, name string) {
 	a := auth.Publish
 	if kind == hook.Call {
 		a = auth.Call
 	}
 	h.worker.diagnostics.recordDenial(h.worker.now, slot, a, wamp.Exact, wamp.UnsafeString(uri), by, name)
-}
-
-func (h workerHookHost) logVerdict(slot uint32, index int) {
-	h.worker.emitEffect(Effect{Kind: FxHookReport, Conn: h.worker.sessions.receivers[slot].conn, N: int64(index)})
-}
-
-func (h workerHookHost) abortSession(slot uint32, reason, text string) {
-	h.worker.abortSession(slot, reason, text)
 }

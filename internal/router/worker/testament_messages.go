@@ -12,7 +12,7 @@ import (
 
 // mayAddTestament reports whether the session may publish to the topic of an add_testament call.
 func (w *Worker) mayAddTestament(slot uint32, m *codec.Message) bool {
-	_, ok := workerTestamentHost{w}.authorize(slot, m)
+	_, ok := w.testaments.authorize(slot, m)
 	return ok
 }
 
@@ -42,8 +42,8 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 		w.endCallWithError(c, err, text)
 		return
 	}
-	publication, _ := workerTestamentHost{w}.publicationOf(slot, m)
-	origin := workerGrantHost{w}.acceptGrant(slot, auth.Publish, wamp.Exact, &publication)
+	publication, _ := w.testaments.publicationOf(slot, m)
+	origin := w.authorization.rechecks.acceptGrant(slot, auth.Publish, wamp.Exact, &publication)
 	w.authorization.grants.setOrigin(slot, holding{heldTestament, w.testaments.lastSortKey(slot)}, origin)
 	w.sendEmptyResult(c)
 	w.pauseForFullLinks(slot)
@@ -61,22 +61,19 @@ func (w *Worker) flushTestaments(c *dealer.Call, m *codec.Message) {
 	w.sendEmptyResult(c)
 }
 
-// workerTestamentHost implements testamentHost.
-type workerTestamentHost struct{ worker *Worker }
-
 // authorize checks the right to publish to the testament's topic. It permits a call that has no valid topic, because
 // testaments.parseAddTestamentCall then rejects that call with a more specific error.
-func (h workerTestamentHost) authorize(slot uint32, m *codec.Message) (disclose, ok bool) {
-	q, hasTopic := h.publicationOf(slot, m)
+func (t *testaments) authorize(slot uint32, m *codec.Message) (disclose, ok bool) {
+	q, hasTopic := t.publicationOf(slot, m)
 	if !hasTopic {
 		return false, true
 	}
-	return h.worker.authorize(slot, auth.Publish, wamp.Exact, &q)
+	return t.worker.authorize(slot, auth.Publish, wamp.Exact, &q)
 }
 
 // publicationOf returns the request that an add_testament call is authorized as, or false if the call has no valid topic.
-func (h workerTestamentHost) publicationOf(slot uint32, m *codec.Message) (q codec.Message, ok bool) {
-	w := h.worker
+func (t *testaments) publicationOf(slot uint32, m *codec.Message) (q codec.Message, ok bool) {
+	w := t.worker
 	serializer := w.sessions.receivers[slot].serializer
 	values := codec.EncodedArguments(serializer, m.Payload)
 	if len(values) == 0 {
@@ -95,22 +92,15 @@ func (h workerTestamentHost) publicationOf(slot uint32, m *codec.Message) (q cod
 	return q, true
 }
 
-func (h workerTestamentHost) mayAddTableEntry(slot uint32, bytes int) bool {
-	return h.worker.mayAddTableEntry(slot, bytes)
+// proposeTestamentDue sends an OpTestamentDue to the cluster loop. Once that operation is applied, the worker calls
+// publishUnlessSuperseded.
+func (t *testaments) proposeTestamentDue(realm *route.Realm, op route.Op) {
+	t.worker.proposeTableChange(op, t.worker.openProposal(realm, proposalKey{}, op).proposalID)
 }
 
-func (h workerTestamentHost) countLimitRefusal(limit route.Limit) { h.worker.stats.Limited[limit]++ }
-
-func (h workerTestamentHost) randomID() uint64 { return h.worker.randomID() }
-
-func (h workerTestamentHost) proposeDirectoryChange(op route.Op) { h.worker.notifyTables(op) }
-
-func (h workerTestamentHost) proposeTestamentDue(realm *route.Realm, op route.Op) {
-	h.worker.proposeTableChange(op, h.worker.openProposal(realm, proposalKey{}, op).proposalID)
-}
-
-func (h workerTestamentHost) publish(realm *route.Realm, f *wire.Frame) {
-	w := h.worker
+// publish delivers a testament to the subscribers on all workers and nodes.
+func (t *testaments) publish(realm *route.Realm, f *wire.Frame) {
+	w := t.worker
 	to := w.matchesOf(realm, f.URI)
 	w.assignSequenceNumber(f, to, false)
 	w.deliverPublication(f, realm, to, noSlot, 0)

@@ -210,38 +210,25 @@ func (w *Worker) refuseSubscriptionLimit(slot uint32, m *codec.Message) {
 	w.denyRequest(slot, m, wamp.ErrUnavailable, w.textWithCount("this session has ", limit, " subscriptions, which is the limit (limits.subscriptions)"))
 }
 
-// workerPresenceHost implements presenceHost.
-type workerPresenceHost struct{ worker *Worker }
-
-func (h workerPresenceHost) unusedSubscriptionID() uint64 {
+// unusedSubscriptionID draws an id that no ordinary subscription of this worker has.
+func (r *presenceRooms) unusedSubscriptionID() uint64 {
 	for {
-		if id := h.worker.randomID(); h.worker.subscriptionsByID.get(id).realm == nil {
+		if id := r.worker.randomID(); r.worker.subscriptionsByID.get(id).realm == nil {
 			return id
 		}
 	}
 }
 
-func (h workerPresenceHost) isSessionOpen(q *waitingRequest) bool { return h.worker.isSessionOpen(q) }
-
-func (h workerPresenceHost) mayAddTableEntry(slot uint32, bytes int) bool {
-	return h.worker.mayAddTableEntry(slot, bytes)
-}
-
-func (h workerPresenceHost) chargeTableMemory(slot uint32, bytes int) {
-	h.worker.resourceUsage.tableMemory.add(slot, bytes)
-}
-
-func (h workerPresenceHost) notifyTables(op route.Op) { h.worker.notifyTables(op) }
-
-func (h workerPresenceHost) encodeEvent(s wamp.Serializer, subscriptionID uint64, p codec.Payload) []byte {
-	w := h.worker
+// encodeEvent returns an EVENT for fanOut, which is valid until the end of the step.
+func (r *presenceRooms) encodeEvent(s wamp.Serializer, subscriptionID uint64, p codec.Payload) []byte {
+	w := r.worker
 	at := len(w.arena)
 	w.arena = codec.AppendEvent(w.arena, s, subscriptionID, w.randomID(), &codec.EventDetails{}, p)
 	return w.arena[at:len(w.arena):len(w.arena)]
 }
 
-func (h workerPresenceHost) fanOut(conns []Conn, msg []byte) {
-	w := h.worker
+func (r *presenceRooms) fanOut(conns []Conn, msg []byte) {
+	w := r.worker
 	w.stats.Sent += uint64(len(conns))
 	w.emitEffect(Effect{Kind: FxFanout, Conns: conns, Bytes: msg})
 	if !w.trafficMeter.SkipsEvent() {
@@ -249,13 +236,9 @@ func (h workerPresenceHost) fanOut(conns []Conn, msg []byte) {
 	}
 }
 
-func (h workerPresenceHost) sendEvent(slot uint32, subscriptionID uint64, p codec.Payload) {
-	w := h.worker
+func (r *presenceRooms) sendEvent(slot uint32, subscriptionID uint64, p codec.Payload) {
+	w := r.worker
 	at := len(w.arena)
-	h.encodeEvent(w.sessions.receivers[slot].serializer, subscriptionID, p)
+	r.encodeEvent(w.sessions.receivers[slot].serializer, subscriptionID, p)
 	w.send(slot, at, true)
-}
-
-func (h workerPresenceHost) sendSubscriptionRevoked(slot uint32, id uint64, reason string) {
-	h.worker.sendSubscriptionRevoked(slot, id, reason)
 }

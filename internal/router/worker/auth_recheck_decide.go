@@ -15,28 +15,19 @@ import (
 
 const readDeniedText = "the right to subscribe to this topic was withdrawn while the call was in flight"
 
-// workerGrantHost connects the grants to the sessions' subscriptions, registrations and testaments. It implements
-// recheckHost.
-type workerGrantHost struct{ worker *Worker }
-
-func (h workerGrantHost) now() int64 { return h.worker.now }
-
-func (h workerGrantHost) randomBits() uint64 { return h.worker.config.Rand() }
-
-func (h workerGrantHost) addTimer(t timer) { h.worker.timers.add(t) }
-
-func (h workerGrantHost) reportRecheck(id uint64, isComplete bool) {
+// reportRecheck notifies the cluster loop that this worker has finished its part of kleeblatt.user.recheck.
+func (r *grantRechecks) reportRecheck(id uint64, isComplete bool) {
 	op := route.Op{Kind: route.OpRecheckFailed, Session: id}
 	if isComplete {
 		op.Kind = route.OpRecheckDone
 	}
-	h.worker.notifyTables(op)
+	r.worker.notifyTables(op)
 }
 
 // acceptGrant returns the origin of the grant for a request that has just been authorized, and reports the grant to the
 // session's rechecks.
-func (h workerGrantHost) acceptGrant(slot uint32, a auth.Action, match wamp.Match, m *codec.Message) (origin grantOrigin) {
-	w := h.worker
+func (r *grantRechecks) acceptGrant(slot uint32, a auth.Action, match wamp.Match, m *codec.Message) (origin grantOrigin) {
+	w := r.worker
 	s := &w.sessions.sessions[slot]
 	p := permission{a, match, wamp.UnsafeString(m.URI)}
 	if s.role.Authorizer != nil && w.authorization.verdictOf(slot, a, match, p.uri).Silent && !w.isAlwaysPermitted(a, match, m.URI) {
@@ -44,23 +35,23 @@ func (h workerGrantHost) acceptGrant(slot uint32, a auth.Action, match wamp.Matc
 	}
 	if origin.byAuthorizer && s.realm.LikeCrossbar {
 		origin.options = string(w.transcoding.transcoder.AppendStandardOptions(nil, w.sessions.receivers[slot].serializer, m, match, false))
-		if origin.options == h.encodedMatchOption(match) {
+		if origin.options == r.encodedMatchOption(match) {
 			origin.options = ""
 		}
 	}
-	w.authorization.rechecks.onGranted(slot, grant{p, origin.options})
+	r.onGranted(slot, grant{p, origin.options})
 	return origin
 }
 
 // encodedMatchOption returns the options of a request that has none apart from its match policy, as a realm that imitates
 // Crossbar encodes them.
-func (h workerGrantHost) encodedMatchOption(match wamp.Match) string {
-	return string(h.worker.transcoding.transcoder.AppendStandardOptions(nil, wamp.MsgPack, &codec.Message{}, match, false))
+func (r *grantRechecks) encodedMatchOption(match wamp.Match) string {
+	return string(r.worker.transcoding.transcoder.AppendStandardOptions(nil, wamp.MsgPack, &codec.Message{}, match, false))
 }
 
 // acceptRead records a call of wamp.subscription.get_events, which depends on the right to subscribe until it ends.
-func (h workerGrantHost) acceptRead(c *dealer.Call, subscriptionID uint64) {
-	w := h.worker
+func (r *grantRechecks) acceptRead(c *dealer.Call, subscriptionID uint64) {
+	w := r.worker
 	slot := uint32(c.Caller)
 	s := &w.sessions.sessions[slot]
 	if !s.role.Restricted() {
@@ -74,8 +65,9 @@ func (h workerGrantHost) acceptRead(c *dealer.Call, subscriptionID uint64) {
 	}
 }
 
-func (h workerGrantHost) heldGrants(slot uint32) (all []heldGrant) {
-	w := h.worker
+// heldGrants returns all holdings except pending requests.
+func (r *grantRechecks) heldGrants(slot uint32) (all []heldGrant) {
+	w := r.worker
 	add := func(x holding, p permission) {
 		origin := w.authorization.grants.originOf(slot, x)
 		all = append(all, heldGrant{x, grant{p, origin.options}, origin.byAuthorizer})
@@ -104,8 +96,9 @@ func (x *registration) permission() permission {
 	return permission{auth.Register, x.match, wamp.PublicProcedure(x.uri)}
 }
 
-func (h workerGrantHost) requestedGrants(slot uint32) (all []heldGrant) {
-	w := h.worker
+// requestedGrants returns the pending requests. If the session has some, it visits those of all sessions.
+func (r *grantRechecks) requestedGrants(slot uint32) (all []heldGrant) {
+	w := r.worker
 	if pending := w.proposals.bySlot[slot]; pending.subscriptions+pending.registrations == 0 {
 		return nil
 	}
@@ -143,8 +136,9 @@ func (h workerGrantHost) requestedGrants(slot uint32) (all []heldGrant) {
 	return all
 }
 
-func (h workerGrantHost) decide(slot uint32, g grant) recheckOutcome {
-	w := h.worker
+// decide evaluates the rules and the cached decisions. It may end the session, if a reload has revoked it.
+func (r *grantRechecks) decide(slot uint32, g grant) recheckOutcome {
+	w := r.worker
 	w.applyReload(slot)
 	s := &w.sessions.sessions[slot]
 	if s.state != stateOpen || !s.role.Restricted() {
@@ -156,7 +150,7 @@ func (h workerGrantHost) decide(slot uint32, g grant) recheckOutcome {
 	case !v.Silent || s.role.Authorizer == nil:
 		return recheckDeniedByRules
 	}
-	key := h.cacheKey(slot, g)
+	key := r.cacheKey(slot, g)
 	if d := w.authorization.cache.decision(w.now, &key); d != nil {
 		return d.recheckOutcome()
 	}
@@ -174,24 +168,26 @@ func (d *authorizerResult) recheckOutcome() recheckOutcome {
 }
 
 // cacheKey returns the key under which the request that led to a grant looks up its decision.
-func (h workerGrantHost) cacheKey(slot uint32, g grant) crossbarAuthorizerCacheKey {
-	key := h.worker.authorization.authorizerKeyOf(slot, g.permission)
+func (r *grantRechecks) cacheKey(slot uint32, g grant) crossbarAuthorizerCacheKey {
+	key := r.worker.authorization.authorizerKeyOf(slot, g.permission)
 	key.options = g.options
 	if key.realm.LikeCrossbar && g.options == "" {
-		key.options = h.encodedMatchOption(g.match)
+		key.options = r.encodedMatchOption(g.match)
 	}
 	return key
 }
 
-func (h workerGrantHost) callAuthorizer(slot uint32, g grant, isOutdated func() bool, done func(recheckOutcome)) {
-	w := h.worker
+// callAuthorizer calls done exactly once, and never before it returns. isOutdated reports, when the response arrives,
+// whether it must not be cached.
+func (r *grantRechecks) callAuthorizer(slot uint32, g grant, isOutdated func() bool, done func(recheckOutcome)) {
+	w := r.worker
 	session := waitingRequest{slot: slot, sessionID: w.sessions.sessions[slot].id}
 	authorizer := w.sessions.sessions[slot].role.Authorizer
-	key := h.cacheKey(slot, g)
+	key := r.cacheKey(slot, g)
 	call, readResult := w.authorization.authorizerCall(slot, key.claims, g.permission, g.authorizerOptions())
 	call.purpose = route.ForRecheck
-	w.callouts.send(call, nil, func(r *calloutResult) {
-		d, isCacheable := readResult(r)
+	w.callouts.send(call, nil, func(result *calloutResult) {
+		d, isCacheable := readResult(result)
 		if w.isSessionOpen(&session) {
 			w.applyReload(slot)
 		}
@@ -204,15 +200,15 @@ func (h workerGrantHost) callAuthorizer(slot uint32, g grant, isOutdated func() 
 		}
 		outcome := d.recheckOutcome()
 		if outcome == recheckFailed {
-			h.reportFailure(key.realm.Name, authorizer, &d)
+			r.reportFailure(key.realm.Name, authorizer, &d)
 		}
 		done(outcome)
 	})
 }
 
 // reportFailure counts a recheck about which the authorizer has failed to decide, and logs it at a limited rate.
-func (h workerGrantHost) reportFailure(realm string, authorizer *route.Authorizer, d *authorizerResult) {
-	w := h.worker
+func (r *grantRechecks) reportFailure(realm string, authorizer *route.Authorizer, d *authorizerResult) {
+	w := r.worker
 	w.stats.RechecksFailed++
 	if w.authorization.recheckLogLimiter.allow(w.now, badAuthResponseLogInterval) {
 		w.emitEffect(Effect{Kind: FxLog, Level: 4, Text: fmt.Sprintf("cannot recheck the grants of sessions in realm %.100q, so they stay "+
@@ -220,8 +216,9 @@ func (h workerGrantHost) reportFailure(realm string, authorizer *route.Authorize
 	}
 }
 
-func (h workerGrantHost) revoke(slot uint32, g grant, holdings []holding, outcome recheckOutcome) {
-	w := h.worker
+// revoke ends the holdings that depend on a denied grant. It may end the session.
+func (r *grantRechecks) revoke(slot uint32, g grant, holdings []holding, outcome recheckOutcome) {
+	w := r.worker
 	denier := deniedByAuthorizer
 	if outcome == recheckDeniedByRules {
 		denier = deniedByRules
@@ -231,7 +228,7 @@ func (h workerGrantHost) revoke(slot uint32, g grant, holdings []holding, outcom
 		w.authorization.grants.denyRequests(slot, g)
 	}
 	q := waitingRequest{slot: slot, sessionID: w.sessions.sessions[slot].id, isDenied: true}
-	for _, x := range slices.Concat(holdings, h.newHoldings(slot, g, holdings)) {
+	for _, x := range slices.Concat(holdings, r.newHoldings(slot, g, holdings)) {
 		hasOtherOptions := x.kind != pendingRead && w.authorization.grants.originOf(slot, x).options != g.options
 		if hasOtherOptions || !w.isSessionOpen(&q) {
 			continue
@@ -253,8 +250,8 @@ func (h workerGrantHost) revoke(slot uint32, g grant, holdings []holding, outcom
 
 // newHoldings returns the holdings that have come to depend on a grant since the given ones were listed, without a new
 // decision: a pending request may have completed, and a subscriber may have begun to read past events.
-func (h workerGrantHost) newHoldings(slot uint32, g grant, listed []holding) (found []holding) {
-	w := h.worker
+func (r *grantRechecks) newHoldings(slot uint32, g grant, listed []holding) (found []holding) {
+	w := r.worker
 	if g.action == auth.Subscribe {
 		if e := w.sessions.sessions[slot].realm.Cell.Load().Broker.Get(broker.Key{Match: g.match, Topic: g.uri}); e != nil {
 			found = append(found, holding{heldSubscription, e.ID})
@@ -278,10 +275,10 @@ func (h workerGrantHost) newHoldings(slot uint32, g grant, listed []holding) (fo
 
 // discardDecisions drops the cached decisions about the selected users, and makes the worker repeat the calls to
 // authorizers that are in flight for them.
-func (h workerGrantHost) discardDecisions(selects func(sessionUser) bool) {
-	w := h.worker
+func (r *grantRechecks) discardDecisions(selects func(sessionUser) bool) {
+	w := r.worker
 	w.authorization.cache.discard(selects)
-	w.authorization.rechecks.markOutdated(selects)
+	r.markOutdated(selects)
 	for slot, x := range w.callouts.suspendedBySlot {
 		if !x.isLogin && selects(w.sessions.sessions[slot].user()) {
 			x.decisionsAreOutdated = true

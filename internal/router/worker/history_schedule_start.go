@@ -1,0 +1,65 @@
+package worker
+
+import (
+	"kleeblatt/broker"
+	"kleeblatt/dealer"
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/wamp"
+)
+
+// ageQueryResultBytes is what a read with the keyword "ago" reserves to start. Its events are charged as they arrive.
+const ageQueryResultBytes = 1 << 20
+
+const ageQueryNeedsSubscriptionText = "only subscribers can request missed events; subscribe first"
+
+// schedule passes a call that reads past events to the readScheduler.
+func (x *readScheduler) schedule(c *dealer.Call, q *route.Query, requestBytes int, callerTimeout int64) {
+	w, slot := x.worker, uint32(c.Caller)
+	r := &scheduledRead{callID: c.ID, query: q, requestBytes: requestBytes, callerTimeout: callerTimeout}
+	realm := w.sessions.sessions[slot].realm
+	if q.Ago > 0 {
+		r.largestResultBytes = ageQueryResultBytes
+		r.suffersFromContention = true
+	} else if plain := realm.History(q.ID); plain != nil && q.Kind == route.QueryHistoryEvents {
+		r.largestResultBytes = int64(plain.WithDefaults().Bytes)
+		r.suffersFromContention = true
+	} else if limits, ok := w.config.Realms.Policy().TopicHistories(realm.Name).Limits(w.subscribedTopic(slot, q.ID)); ok {
+		r.largestResultBytes = int64(min(limits.Bytes, limits.Events*route.MaxHistoryEventBytes))
+	}
+	x.add(r)
+}
+
+// startRead checks the subscription for each attempt, because the session may have lost it while the read waited.
+func (x *readScheduler) startRead(c *dealer.Call, q *route.Query) bool {
+	w, slot, id := x.worker, uint32(c.Caller), c.ID
+	switch {
+	case q.Ago > 0 && !w.subscribers.Has(q.ID, broker.Slot(slot)):
+		w.endCallWithError(c, wamp.ErrNoSuchSubscription, ageQueryNeedsSubscriptionText)
+	case q.Ago > 0:
+		w.eventRecovery.historyReads.queryEventsByAge(w.now, c, q, w.subscriptionsByID.get(q.ID))
+	case q.Kind == route.QueryLastEvents:
+		q.URI = w.subscribedTopic(slot, q.ID)
+		w.eventRecovery.historyReads.beginLastEventsCall(w.now, c, q)
+	default:
+		q.URI = w.subscribedTopic(slot, q.ID)
+		w.emitEffect(Effect{Kind: FxQuery, Query: q, Token: id})
+	}
+	return w.outgoingCalls.FindByID(id) != nil
+}
+
+// hasUnreadResults reports whether large results congest the session's output.
+func (x *readScheduler) hasUnreadResults(slot uint32) bool {
+	return x.worker.sessions.sessions[slot].hasUnreadLargeResult && x.worker.pauses.resultBackpressure.slowCallers.isCallerLagging(slot)
+}
+
+func (x *readScheduler) isAtCallLimit(slot uint32) bool {
+	return x.worker.outgoingCalls.Pending(dealer.Slot(slot)) >= x.worker.sessions.sessions[slot].role.Calls
+}
+
+func (x *readScheduler) setPaused(slot uint32, paused bool) {
+	if paused {
+		x.worker.pauseSession(slot)
+	} else {
+		x.worker.unpauseSession(slot, 1)
+	}
+}
