@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -312,4 +313,54 @@ func TestReloadKeepsRequestsAndLimits(t *testing.T) {
 	f.expectOutcome(third, wamp.ErrUnavailable, "removed")
 	r.respond("{}")
 	f.expectOutcome(second, "", "")
+}
+
+func TestHangingBackendIsReportedDespiteShorterCallerTimeouts(t *testing.T) {
+	f := newFixture(t, 1)
+	f.entry.Timeout = 2 * time.Second
+	f.reload()
+	call := f.start(route.HTTPCall{Procedure: "hangs", Timeout: time.Second})
+	f.expectRequest("hangs")
+	f.expectOutcome(call, wamp.ErrTimeout, "caller's timeout")
+	f.client.Cancel(call.HTTPCall)
+	f.client.endpoints[f.entry.Key].requests.Wait()
+	if got := f.client.Failures(); len(got) != 1 || !strings.Contains(got[0].Cause, "no response within the timeout of 2s") {
+		t.Errorf("failures: %v", got)
+	}
+}
+
+func TestImpatientCallerDoesNotReportAHealthyBackend(t *testing.T) {
+	f := newFixture(t, 4)
+	timeOut := func() *request {
+		call := f.start(route.HTTPCall{Procedure: "slow", Timeout: time.Second})
+		f.expectOutcome(call, wamp.ErrTimeout, "caller's timeout")
+		return f.expectRequest("slow")
+	}
+	probe := timeOut()
+	receive(t, timeOut().Context().Done()) // only one request outlasts its call
+	probe.respond("{}")
+	f.client.endpoints[f.entry.Key].requests.Wait()
+	if got := f.client.Failures(); got != nil {
+		t.Errorf("failures: %v", got)
+	}
+}
+
+func TestCallThatTimesOutWhileConnectingIsNeverSent(t *testing.T) {
+	f := newFixture(t, 1)
+	server := httptest.NewUnstartedServer(f.server.Config.Handler)
+	mayConnect := make(chan struct{})
+	server.Config.ConnState = func(net.Conn, http.ConnState) { <-mayConnect }
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	f.entry.URL = server.URL
+	f.entry.CACerts = []*x509.Certificate{server.Certificate()}
+	f.reload()
+	late := f.start(route.HTTPCall{Procedure: "late", Timeout: 50 * time.Millisecond})
+	receive(t, late.done)
+	close(mayConnect)
+	f.call("next")
+	f.expectRequest("next").respond("{}")
+	if got := f.client.Failures(); got != nil {
+		t.Errorf("failures: %v", got)
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"kleeblatt/internal/router/route"
@@ -19,23 +20,34 @@ const (
 	minTimeLeftDivisor = 5
 )
 
-// job is a call that has not ended.
+// job is a call that waits, or whose request has not ended.
 type job struct {
 	call             *route.HTTPCall
 	done             func()
 	timeout          time.Duration
 	deadline         time.Time
-	hasCallerTimeout bool // a client has chosen the timeout, so its expiry is not the backend's failure
+	hasCallerTimeout bool        // a client has chosen the timeout, so its expiry is not the backend's failure
+	expiryTimer      *time.Timer // set if the job has waited or has a caller's timeout
+	hasResponded     atomic.Bool // done was called, although the request may still run
 
 	// While the job waits:
-	userJobs    *list.List
-	element     *list.Element
-	expiryTimer *time.Timer
+	userJobs *list.List
+	element  *list.Element
 
 	abort context.CancelFunc // set once the job runs
 }
 
 func (j *job) isWaiting() bool { return j.element != nil }
+
+func (j *job) isNearDeadline() bool { return time.Until(j.deadline) < j.timeout/minTimeLeftDivisor }
+
+// respond ends the call, unless it has ended.
+func (j *job) respond(response route.HTTPResponse) {
+	if !j.hasResponded.Swap(true) {
+		j.call.Response = response
+		j.done()
+	}
+}
 
 // endpoint schedules the calls of one entry.
 type endpoint struct {
@@ -47,6 +59,7 @@ type endpoint struct {
 	jobs               map[*route.HTTPCall]*job
 	ordinary, rechecks fairQueue
 	health             health
+	probe              *job // the one request that continues after its caller's timeout, or nil
 }
 
 func newEndpoint(log *slog.Logger) *endpoint {
@@ -119,7 +132,7 @@ func (e *endpoint) start(call *route.HTTPCall, done func()) {
 	}
 	e.jobs[call] = j
 	e.dispatch()
-	if j.isWaiting() {
+	if j.isWaiting() || j.hasCallerTimeout {
 		j.expiryTimer = time.AfterFunc(j.timeout, func() { e.onExpiryTimer(j) })
 	}
 }
@@ -128,9 +141,11 @@ func (e *endpoint) cancel(call *route.HTTPCall) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	switch j := e.jobs[call]; {
-	case j == nil:
+	case j == nil, j.hasResponded.Load():
 	case j.isWaiting():
 		e.fail(j, canceled)
+	case j.hasCallerTimeout && j.isNearDeadline(): // the client's own timer has fired before the node's
+		e.abandon(j, canceled)
 	default:
 		j.abort()
 	}
@@ -139,8 +154,11 @@ func (e *endpoint) cancel(call *route.HTTPCall) {
 func (e *endpoint) onExpiryTimer(j *job) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if j.isWaiting() {
+	switch {
+	case j.isWaiting():
 		e.expire(j)
+	case j.hasCallerTimeout && !j.hasResponded.Load():
+		e.abandon(j, callerTimedOut)
 	}
 }
 
@@ -187,14 +205,29 @@ func (e *endpoint) dispatch() {
 		if j == nil {
 			return
 		}
-		if time.Until(j.deadline) < j.timeout/minTimeLeftDivisor {
+		if j.isNearDeadline() {
 			e.expire(j)
 			continue
 		}
-		ctx, abort := context.WithDeadline(context.Background(), j.deadline)
+		deadline := j.deadline
+		if j.hasCallerTimeout { // the expiry timer enforces it
+			deadline = time.Now().Add(e.sender.Timeout)
+		}
+		ctx, abort := context.WithDeadline(context.Background(), deadline)
 		j.abort = abort
 		s := e.sender
 		e.requests.Go(func() { e.run(ctx, s, j) })
+	}
+}
+
+// abandon ends a running call whose caller has stopped waiting. Only the entry's timeout can distinguish a hanging backend from
+// an impatient caller, so one such request at a time continues, in its user's slot.
+func (e *endpoint) abandon(j *job, f *failure) {
+	j.respond(f.response(e.sender.displayURL))
+	if e.probe == nil {
+		e.probe = j
+	} else {
+		j.abort()
 	}
 }
 
@@ -217,8 +250,10 @@ func (e *endpoint) finish(j *job, response route.HTTPResponse) {
 	}
 	e.queueOf(j).remove(j)
 	delete(e.jobs, j.call)
-	j.call.Response = response
-	j.done()
+	if e.probe == j {
+		e.probe = nil
+	}
+	j.respond(response)
 }
 
 // report records a failure for the alarm, and logs it at a limited rate.

@@ -76,15 +76,22 @@ func (s *sender) send(ctx context.Context, j *job) (none route.HTTPResponse, _ *
 		return none, invalidArguments(err)
 	}
 	var mayHaveSent atomic.Bool
-	body, err = s.post(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { mayHaveSent.Store(true) }}), body)
+	onConnected := func(info httptrace.GotConnInfo) {
+		mayHaveSent.Store(true)
+		if j.hasResponded.Load() { // the caller's timeout has expired meanwhile
+			j.abort()
+			info.Conn.Close() // aborting alone would race with the write
+		}
+	}
+	body, err = s.post(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: onConnected}), body)
 	switch {
 	case err == nil:
 	case errors.Is(ctx.Err(), context.Canceled):
 		return none, canceled
-	case ctx.Err() != nil && j.hasCallerTimeout:
-		return none, callerTimedOut
 	case !mayHaveSent.Load():
 		return none, unreachable(describeConnectError(err))
+	case ctx.Err() != nil && j.hasCallerTimeout:
+		return none, timedOut(s.Timeout)
 	case ctx.Err() != nil:
 		return none, timedOut(j.timeout)
 	default:
