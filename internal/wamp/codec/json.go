@@ -197,3 +197,13 @@ func skipJSONColon(b []byte, i int) (int, string) {
 	}
 	return i + 1, ""
 }
+
+// JSONValueLen returns the length of the value with which text starts, or 0 if a Parser would not accept that value as
+// Arguments: it is malformed, is not UTF-8, or is nested deeper than MaxDepth.
+func JSONValueLen(text []byte) int {
+	end, reason := validateJSONPayloadValue(text, 0)
+	if reason != "" {
+		return 0
+	}
+	return end
+}

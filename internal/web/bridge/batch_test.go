@@ -13,24 +13,23 @@ func FuzzBatch(f *testing.F) {
 	for _, body := range []string{
 		`[]`, `[`, `[,]`, `[{}] x`, "\ufeff [null, 1, [], {}]", `[{"topic":"a.b","args":[NaN]}]`, "[{\"topic\":\"\xff\"}]",
 		`[{"topic":"a.b","args":[1],"kwargs":{"a":2},"options":{"x_own":1}},{"topic":"a.b","options":{"exclude":[0]}}]`,
+		`[{"topic":"a","args":` + strings.Repeat("[", 600) + strings.Repeat("]", 600) + "},{\"\xff\":1}," + `{"topic":"b"}]`,
 	} {
 		f.Add([]byte(body))
 	}
 	f.Fuzz(func(t *testing.T, body []byte) {
-		if !isBatch(body) {
-			return
-		}
-		items, err := parseBatch(body, "")
+		o, err := parseOperation(body, publishPath, "")
 		var elements []json.RawMessage
-		if json.Unmarshal(body, &elements) != nil || len(elements) > maxBatchPublications {
+		if json.Unmarshal(body, &elements) != nil || elements == nil || len(elements) > maxBatchPublications {
 			return
 		}
-		if err != nil || len(items) != len(elements) {
-			t.Fatalf("%d items of %d elements: %v", len(items), len(elements), err)
+		if err != nil || len(o.messages) != len(elements) {
+			t.Fatalf("%d elements: got %+v, %v", len(elements), o, err)
 		}
 		for i, element := range elements {
-			if q, err := parseBatchItem(element); !reflect.DeepEqual(items[i], batchItem{q, err}) {
-				t.Errorf("element %d: got %+v, want %+v, %v", i, items[i], q, err)
+			alone, err := parseOperation([]byte("["+string(element)+"]"), publishPath, "")
+			if err != nil || !reflect.DeepEqual(o.messages[i], alone.messages[0]) {
+				t.Errorf("element %d: got %+v, want %+v, %v", i, o.messages[i], alone, err)
 			}
 		}
 	})
@@ -50,11 +49,11 @@ func TestArrayItemsRefuseUnknownKeys(t *testing.T) {
 		if _, err := parseOperation([]byte(body), publishPath, ""); err != nil {
 			t.Errorf("%s alone: %v", body, err)
 		}
-		items, err := parseBatch([]byte("["+body+"]"), "")
+		o, err := parseOperation([]byte("["+body+"]"), publishPath, "")
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := items[0].err; (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := o.messages[0].err; (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s in an array: got %v, want %q", body, err, want)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"strconv"
 	"sync"
@@ -41,7 +40,7 @@ type caller struct {
 	lastRequestID uint64        // the id of the latest request; guarded by sendLock
 
 	mu             sync.Mutex
-	pendingReplies map[uint64]chan reply // the channels that wait for replies, by request id; nil after the session has ended
+	pendingReplies map[uint64]*pendingRequest // the requests that wait for replies, by request id; nil after the session has ended
 }
 
 // reply is the router's response to a request.
@@ -67,7 +66,7 @@ func routerErrorOf(m *codec.Message) error {
 }
 
 func newCaller(j *sessionConn, memory *pool.Pool) *caller {
-	c := &caller{sessionConn: j, memoryPool: memory, done: make(chan struct{}), sendLock: make(chan struct{}, 1), pendingReplies: map[uint64]chan reply{}}
+	c := &caller{sessionConn: j, memoryPool: memory, done: make(chan struct{}), sendLock: make(chan struct{}, 1), pendingReplies: map[uint64]*pendingRequest{}}
 	go c.run()
 	return c
 }
@@ -89,72 +88,109 @@ func (c *caller) close() {
 	<-c.done
 }
 
-// pendingRequest identifies a request that awaits its reply.
+// exchange collects the replies to the messages of one HTTP request. caller.mu guards it until awaitReplies returns.
+type exchange struct {
+	requests       []pendingRequest
+	missingReplies int
+	complete       chan struct{} // closed when no reply is missing
+}
+
+// pendingRequest is the state of one message of an exchange.
 type pendingRequest struct {
-	requestID uint64
-	reply     chan reply
+	exchange  *exchange
+	requestID uint64 // 0 if the message was not sent
+	reply     reply
 }
 
-// send sends a message to the router. If send succeeds, the caller must pass the returned pendingRequest to awaitReply.
-func (c *caller) send(ctx context.Context, m *message) (pendingRequest, error) {
-	select {
-	case c.sendLock <- struct{}{}:
-		defer func() { <-c.sendLock }()
-	case <-ctx.Done():
-		return pendingRequest{}, errNotSent
+// resolve stores the only reply to q. caller.mu is held.
+func (q *pendingRequest) resolve(r reply) {
+	q.reply = r
+	q.exchange.missingReplies--
+	if q.exchange.missingReplies == 0 {
+		close(q.exchange.complete)
 	}
-	t := pendingRequest{c.lastRequestID + 1, make(chan reply, 1)}
-	head := fmt.Appendf(nil, "[%d,%d,", m.msgType, t.requestID)
-	switch {
-	case ctx.Err() != nil:
-		return pendingRequest{}, errNotSent
-	case len(head)+len(m.bytesAfterRequestID) > c.maxMessageBytes:
-		return pendingRequest{}, client.ErrTooLarge
-	case !c.addPending(t):
-		return pendingRequest{}, errSessionEnded
-	}
-	c.lastRequestID = t.requestID
-	c.Write(head, m.bytesAfterRequestID) // a failure ends the session, which fails the pending call
-	return t, nil
 }
 
-func (c *caller) addPending(t pendingRequest) bool {
+// send sends the valid messages to the router in order, until ctx ends. Other requests can use the session between two
+// writes. The caller must pass the result to awaitReplies.
+func (c *caller) send(ctx context.Context, t wamp.MessageType, messages []message) *exchange {
+	x := &exchange{requests: make([]pendingRequest, len(messages)), missingReplies: len(messages), complete: make(chan struct{})}
+	for i, m := range messages {
+		x.requests[i] = pendingRequest{exchange: x, reply: reply{err: m.err}}
+	}
+	if len(messages) == 0 {
+		close(x.complete)
+	}
+	for next := 0; next < len(messages) && ctx.Err() == nil; {
+		select {
+		case c.sendLock <- struct{}{}:
+			next += c.writeSome(t, messages[next:], x.requests[next:])
+			<-c.sendLock
+		case <-ctx.Done():
+		}
+	}
+	return x
+}
+
+// writeSome sends or refuses as many messages as fit in one write, and returns their number. c.sendLock is held.
+func (c *caller) writeSome(t wamp.MessageType, messages []message, requests []pendingRequest) (n int) {
+	batch := pipe.NewBatch()
+	head := make([]byte, 0, 32)
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.pendingReplies == nil {
-		return false
+	for ; n < len(messages) && !batch.IsFull(); n++ {
+		m, q := &messages[n], &requests[n]
+		head = appendMessageHead(head[:0], t, c.lastRequestID+1)
+		switch {
+		case m.err != nil:
+			q.resolve(reply{err: m.err})
+		case len(head)+len(m.bytesAfterRequestID) > c.maxMessageBytes:
+			q.resolve(reply{err: client.ErrTooLarge})
+		case c.pendingReplies == nil:
+			q.resolve(reply{err: errSessionEnded})
+		default:
+			c.lastRequestID++
+			q.requestID = c.lastRequestID
+			c.pendingReplies[q.requestID] = q
+			batch.Add(head, m.bytesAfterRequestID)
+		}
 	}
-	c.pendingReplies[t.requestID] = t.reply
-	return true
+	c.mu.Unlock()
+	c.WriteBatch(batch) // a failure ends the session, which fails the pending requests
+	return n
 }
 
-// awaitReply returns the reply, or the error of ctx if that ends first.
-func (c *caller) awaitReply(ctx context.Context, t pendingRequest) reply {
+// awaitReplies waits until each request of x has its reply. If ctx ends first, the missing replies become errors.
+func (c *caller) awaitReplies(ctx context.Context, x *exchange) {
 	select {
-	case r := <-t.reply:
-		return r
+	case <-x.complete:
+		return
 	case <-ctx.Done():
-		c.deliverReply(t.requestID, reply{err: ctx.Err()})
-		return <-t.reply
+	}
+	for i := range x.requests {
+		if q := &x.requests[i]; q.requestID != 0 {
+			c.deliverReply(q.requestID, reply{err: ctx.Err()})
+		} else if q.reply.err == nil {
+			q.reply.err = errNotSent
+		}
 	}
 }
 
 // cancel cancels a call whose result is no longer wanted.
-func (c *caller) cancel(t pendingRequest) {
-	c.Write(nil, codec.AppendCancel(nil, wamp.JSON, t.requestID, 0))
+func (c *caller) cancel(request uint64) {
+	c.Write(nil, codec.AppendCancel(nil, wamp.JSON, request, 0))
 }
 
 // deliverReply passes the first reply for a request id to the request that awaits it, and discards later replies.
 func (c *caller) deliverReply(request uint64, r reply) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	to, ok := c.pendingReplies[request]
+	q, ok := c.pendingReplies[request]
 	if !ok {
 		r.memoryCharge.Release()
 		return
 	}
 	delete(c.pendingReplies, request)
-	to <- r
+	q.resolve(r)
 }
 
 func (c *caller) isPending(request uint64) bool {
@@ -176,8 +212,8 @@ func (c *caller) run() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	close(c.done)
-	for _, to := range c.pendingReplies {
-		to <- reply{err: err}
+	for _, q := range c.pendingReplies {
+		q.resolve(reply{err: err})
 	}
 	c.pendingReplies = nil
 }

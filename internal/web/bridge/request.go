@@ -2,110 +2,179 @@ package bridge
 
 import (
 	"bytes"
-	"context"
+	"cmp"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 	"unicode/utf8"
 
-	"kleeblatt/internal/client"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
-	"kleeblatt/internal/web/pool"
 )
 
-// request is the parsed body of a publication or call.
-type request struct {
-	URI     string
-	Options map[string]json.RawMessage
-	Payload client.Payload
-}
+// maxReportedKeys is how many of a request's ignored keys are reported.
+const maxReportedKeys = 5
 
-// httpError is an error with an HTTP status. Its text is sent to the client.
-type httpError struct {
-	status int
-	text   string
-}
-
-func (p httpError) Error() string { return p.text }
-
-func badRequest(text string) error { return httpError{http.StatusBadRequest, text} }
+var errNotUTF8 = badRequest("the request body is not valid UTF-8; encode the JSON as UTF-8")
 
 // byteOrderMark is the UTF-8 byte order mark, which many Windows programs write at the start of a file.
 var byteOrderMark = []byte("\ufeff")
 
-// parseRequest parses {"topic" or "procedure", "args", "kwargs", "options"}. It ignores other keys, and treats null as
-// absent.
-func parseRequest(body []byte, path string) (*request, error) {
-	var text struct {
-		Topic     *string         `json:"topic"`
-		Procedure *string         `json:"procedure"`
-		Args      json.RawMessage `json:"args"`
-		Kwargs    json.RawMessage `json:"kwargs"`
-		Options   json.RawMessage `json:"options"`
-	}
+// requestParser converts the body of a POST request to WAMP messages.
+type requestParser struct {
+	reader      jsonReader
+	msgType     wamp.MessageType
+	uriKey      string // "topic" or "procedure"
+	isBatch     bool
+	traceparent jsonField // the option for the traceparent header, if there is one
+
+	// The elements of an array reuse these fields.
+	options      optionList // those of the current request
+	scratch      []byte
+	routerParser *codec.Parser
+}
+
+// request is one publication or call. Its values are encoded, and reference the body.
+type request struct {
+	uri, args, kwargs, options []byte
+	unknownKeys                []string // the first maxReportedKeys
+}
+
+// parseOperation parses the body of a POST request. traceparent may be empty.
+func parseOperation(body []byte, path, traceparent string) (*operation, error) {
 	body = bytes.TrimPrefix(body, byteOrderMark)
-	if !utf8.Valid(body) {
-		return nil, badRequest("the request body is not valid UTF-8; encode the JSON as UTF-8")
+	p := requestParser{reader: jsonReader{unread: body}, msgType: wamp.Call, uriKey: "procedure", traceparent: traceparentOption(traceparent)}
+	if path == publishPath {
+		p.msgType, p.uriKey, p.isBatch = wamp.Publish, "topic", p.reader.peek() == '['
 	}
-	if err := json.Unmarshal(body, &text); err != nil {
-		if json.Unmarshal(codec.ReplaceNaNWithNull(body), &text) != nil {
-			return nil, invalidBodyError(err)
+	if o, err := p.readBody(); !p.reader.hasFailed {
+		return o, err
+	}
+	// Like the router, replace NaN only after a failure. encoding/json describes any remaining syntax error.
+	body = codec.ReplaceNaNWithNull(body)
+	switch err := json.Unmarshal(body, new(json.RawMessage)); {
+	case !p.isBatch && !utf8.Valid(body):
+		return nil, errNotUTF8
+	case err != nil && p.isBatch:
+		return nil, badRequest("the request body is not valid JSON: " + err.Error())
+	case err != nil:
+		return nil, badRequest("the request body must be a JSON object: " + err.Error())
+	}
+	p.reader = jsonReader{unread: body, isWellFormed: true}
+	return p.readBody()
+}
+
+// readBody reads the whole body. Its results have no meaning if the reader has failed.
+func (p *requestParser) readBody() (*operation, error) {
+	defer p.reader.expectEnd()
+	o := &operation{msgType: p.msgType, isBatch: p.isBatch, timeout: defaultCallTimeout}
+	if p.isBatch {
+		return o, p.readBatch(o)
+	}
+	text, err := p.readMessage(o)
+	o.messages = []message{{bytesAfterRequestID: text}}
+	return o, err
+}
+
+// readMessage reads one request, and returns the bytes of its message after the request id. It sets the timeout and the
+// ignored keys of o.
+func (p *requestParser) readMessage(o *operation) ([]byte, error) {
+	var q request
+	if err := p.readRequest(&q); err != nil || p.reader.hasFailed {
+		return nil, err
+	}
+	if err := p.checkShape(&q); err != nil {
+		return nil, err
+	}
+	if err := p.checkSupported(&q); err != nil {
+		return nil, err
+	}
+	if !p.isBatch {
+		o.ignoredKeys = p.ignoredKeys(&q)
+	} else if err := p.checkAllKeysKnown(&q); err != nil {
+		return nil, err
+	}
+	p.addTraceparent(&q)
+	if p.msgType == wamp.Publish {
+		p.options.set(acknowledgeOption)
+	} else {
+		timeout, err := p.options.limitCallTimeout()
+		if err != nil {
+			return nil, err
 		}
+		o.timeout = timeout + time.Second // so that the client gets the router's more specific timeout error
 	}
-	q := &request{}
-	if err := json.Unmarshal(defaultIfEmpty(trimmedOrNil(text.Options), "[]", "{}"), &q.Options); err != nil {
-		return nil, badRequest("options must be an object, not " + excerptForError(text.Options))
-	}
-	uri, name := text.Topic, "topic"
-	if path == callPath {
-		uri, name = text.Procedure, "procedure"
-	}
-	if uri == nil {
-		return nil, badRequest("the request body has no " + name + `; send {"` + name + `": "com.example.name", "args": [1]}`)
-	}
-	q.URI = *uri
-	args, kwargs := defaultIfEmpty(trimmedOrNil(text.Args), "{}", "[]"), defaultIfEmpty(trimmedOrNil(text.Kwargs), "[]", "{}")
-	switch {
-	case args[0] != '[':
-		return nil, badRequest("args must be a list, not " + excerptForError(args))
-	case kwargs[0] != '{':
-		return nil, badRequest("kwargs must be an object, not " + excerptForError(kwargs))
-	case string(kwargs) == "{}":
-		kwargs = nil
-	}
-	if string(args) == "[]" && kwargs == nil {
-		args = nil
-	}
-	q.Payload = client.JSONPayload(args, kwargs)
-	return q, q.checkSupported(path)
+	p.scratch = p.options.appendJSON(slices.Grow(p.scratch[:0], 64))
+	text := make([]byte, 0, len(p.scratch)+len(q.uri)+len(q.args)+len(q.kwargs)+len(",,[],]"))
+	return q.appendURIAndPayload(append(text, p.scratch...)), nil
 }
 
-// maxExcerptBytes is how much of a value an error message shows.
-const maxExcerptBytes = 40
-
-// excerptForError returns a value from the body, truncated for an error message.
-func excerptForError(v []byte) string {
-	v = bytes.TrimSpace(v)
-	if len(v) > maxExcerptBytes {
-		return strings.ToValidUTF8(string(v[:maxExcerptBytes]), "") + "…"
+// readRequest reads {"topic" or "procedure", "args", "kwargs", "options"} into q and p.options.
+func (p *requestParser) readRequest(q *request) (err error) {
+	r := &p.reader
+	r.sawRefusedValue = false
+	start := r.unread
+	if r.peek() == '{' {
+		r.readObject(func(f jsonField) { err = cmp.Or(err, p.setField(q, f)) })
+	} else if v := r.readValue(); !isAbsent(v) {
+		err = badRequest("the request body must be a JSON object, not " + jsonTypeName(v[0]))
 	}
-	return string(v)
+	if r.sawRefusedValue && !utf8.Valid(start[:len(start)-len(r.unread)]) {
+		return errNotUTF8
+	}
+	p.options = p.options[:0]
+	if err != nil || isEmpty(q.options) {
+		return err
+	}
+	if q.options[0] != '{' {
+		return badRequest("options must be an object, not " + excerptForError(q.options))
+	}
+	options := jsonReader{unread: q.options, isWellFormed: true}
+	options.readObject(p.options.set)
+	return nil
 }
 
-// invalidBodyError converts an error of encoding/json to one that does not mention Go types.
-func invalidBodyError(err error) error {
-	var kind *json.UnmarshalTypeError
-	switch {
-	case !errors.As(err, &kind):
-		return badRequest("the request body must be a JSON object: " + err.Error())
-	case kind.Field != "":
-		return badRequest(kind.Field + " must be a string")
+var requestKeys = []string{"topic", "args", "kwargs", "options", "procedure"}
+
+// setField stores a field in q. The last of several equal keys wins. Case matters only in an array.
+func (p *requestParser) setField(q *request, f jsonField) error {
+	key, isKnown := f.key, true
+	if i := slices.IndexFunc(requestKeys, func(k string) bool { return strings.EqualFold(k, key) }); i >= 0 {
+		key = requestKeys[i]
 	}
-	return badRequest("the request body must be a JSON object, not " + kind.Value)
+	switch key {
+	case p.uriKey:
+		q.uri = f.value
+	case "args":
+		q.args = f.value
+	case "kwargs":
+		q.kwargs = f.value
+	case "options":
+		q.options = f.value
+	default:
+		isKnown = false
+	}
+	if (!isKnown || p.isBatch && key != f.key) && len(q.unknownKeys) < maxReportedKeys {
+		q.unknownKeys = append(q.unknownKeys, excerptForError([]byte(f.key)))
+	}
+	if (key == "topic" || key == "procedure") && f.value[0] != '"' && !isAbsent(f.value) {
+		return badRequest(key + " must be a string")
+	}
+	return nil
+}
+
+func (p *requestParser) checkShape(q *request) error {
+	switch {
+	case isAbsent(q.uri):
+		return badRequest("the request body has no " + p.uriKey + `; send {"` + p.uriKey + `": "com.example.name", "args": [1]}`)
+	case !isEmpty(q.args) && q.args[0] != '[':
+		return badRequest("args must be a list, not " + excerptForError(q.args))
+	case !isEmpty(q.kwargs) && q.kwargs[0] != '{':
+		return badRequest("kwargs must be an object, not " + excerptForError(q.kwargs))
+	}
+	return nil
 }
 
 // sessionChangingProcedures are the meta procedures that change the caller's session. The bridge rejects them, because
@@ -115,34 +184,36 @@ var sessionChangingProcedures = []string{wamp.ProcedureRenew, wamp.ProcedureResu
 
 // checkSupported rejects requests that would end or change the shared session: a message that the router cannot parse, a feature
 // that the session has not announced, and the sessionChangingProcedures.
-func (q *request) checkSupported(path string) error {
-	for k := range q.Options {
-		if strings.HasPrefix(k, "ppt_") {
-			return httpError{http.StatusNotImplemented, "options." + k + ": the HTTP bridge does not support payload passthru mode"}
-		}
+func (p *requestParser) checkSupported(q *request) error {
+	if err := p.options.checkFeatures(); err != nil {
+		return err
 	}
-	for _, k := range []string{"receive_progress", "progress"} {
-		if v := q.Options[k]; v != nil && string(v) != "false" {
-			return httpError{http.StatusNotImplemented, "options." + k + ": the HTTP bridge does not support progressive calls or results"}
-		}
-	}
-	msgType := wamp.Publish
-	if path == callPath {
-		msgType = wamp.Call
-	}
-	if msgType == wamp.Call && slices.Contains(sessionChangingProcedures, q.URI) {
+	if uri := unquote(q.uri); p.msgType == wamp.Call && slices.Contains(sessionChangingProcedures, uri) {
 		remedy := "use a WebSocket connection"
-		if q.URI == wamp.ProcedureRenew {
+		if uri == wamp.ProcedureRenew {
 			remedy = "send the new token in the Authorization header"
 		}
-		return httpError{http.StatusNotImplemented, "the HTTP bridge does not support " + q.URI + ", because requests share their session; " + remedy}
+		return httpError{http.StatusNotImplemented, "the HTTP bridge does not support " + uri + ", because requests share their session; " + remedy}
 	}
-	text := q.appendURIAndPayload(fmt.Appendf(nil, "[%d,1,%s", msgType, q.encodeOptions("", "")))
-	var p codec.Parser
+	switch {
+	case p.reader.sawRefusedValue:
+		return p.checkWithRouterParser(q)
+	case len(p.options) > 0: // the codec has already accepted the payload
+		return p.checkWithRouterParser(&request{uri: q.uri})
+	}
+	return nil
+}
+
+// checkWithRouterParser returns an error unless even a strict realm can parse the message of q and p.options.
+func (p *requestParser) checkWithRouterParser(q *request) error {
+	if p.routerParser == nil {
+		p.routerParser = new(codec.Parser)
+	}
+	p.scratch = q.appendURIAndPayload(p.options.appendJSON(appendMessageHead(p.scratch[:0], p.msgType, 1)))
 	var m codec.Message
-	err := p.Parse(wamp.JSON, text, &m)
+	err := p.routerParser.Parse(wamp.JSON, p.scratch, &m)
 	if err == nil {
-		err = p.CheckStrict(msgType)
+		err = p.routerParser.CheckStrict(p.msgType)
 	}
 	if err != nil {
 		return badRequest("the request cannot be converted to a WAMP message: " + err.Error())
@@ -150,108 +221,28 @@ func (q *request) checkSupported(path string) error {
 	return nil
 }
 
-// defaultIfEmpty returns the parameter otherwise if v is nil or equals the parameter empty, and v in all other cases.
-// Callers use it to accept {} for [] and the reverse, because PHP and Lua do not distinguish empty lists from empty
-// objects.
-func defaultIfEmpty(v []byte, empty, otherwise string) []byte {
-	if v == nil || string(v) == empty {
-		return []byte(otherwise)
+// ignoredKeys returns the first keys and options of a request that have no effect.
+func (p *requestParser) ignoredKeys(q *request) []string {
+	keys := q.unknownKeys
+	for _, f := range p.options {
+		if len(keys) < maxReportedKeys && !codec.IsOption(p.msgType, f.key) {
+			keys = append(keys, "options."+excerptForError([]byte(f.key)))
+		}
 	}
-	return v
+	slices.Sort(keys)
+	return keys
 }
 
-// trimmedOrNil returns the trimmed value, or nil if it is missing or null.
-func trimmedOrNil(v json.RawMessage) []byte {
-	v = bytes.TrimSpace(v)
-	if string(v) == "null" || len(v) == 0 {
-		return nil
+// appendURIAndPayload appends the part of the message that follows the options.
+func (q *request) appendURIAndPayload(dst []byte) []byte {
+	dst = append(append(dst, ','), q.uri...)
+	if !isEmpty(q.args) {
+		dst = append(append(dst, ','), q.args...)
+	} else if !isEmpty(q.kwargs) {
+		dst = append(dst, ",[]"...)
 	}
-	return v
-}
-
-// encodeOptions returns the request's options as JSON. Unless key is "", it adds that option with the given JSON value.
-func (q *request) encodeOptions(key string, value string) json.RawMessage {
-	o := make(map[string]json.RawMessage, len(q.Options)+1)
-	for k, v := range q.Options {
-		o[k] = v
+	if !isEmpty(q.kwargs) {
+		dst = append(append(dst, ','), q.kwargs...)
 	}
-	if key != "" {
-		o[key] = json.RawMessage(value)
-	}
-	b, err := json.Marshal(o)
-	if err != nil {
-		panic("bridge: cannot encode valid JSON fragments: " + err.Error())
-	}
-	return b
-}
-
-// statusOfErrorURI returns the HTTP status for a WAMP error URI. An unknown URI is a callee's own error, and gives 500.
-func statusOfErrorURI(uri string) int {
-	if s, ok := statusByErrorURI[uri]; ok {
-		return s
-	}
-	return http.StatusInternalServerError
-}
-
-var statusByErrorURI = map[string]int{
-	wamp.ErrInvalidURI:             http.StatusBadRequest,
-	wamp.ErrInvalidArgument:        http.StatusBadRequest,
-	wamp.ErrProtocolViolation:      http.StatusBadRequest,
-	wamp.ErrDiscloseMeDisallowed:   http.StatusBadRequest,
-	wamp.ErrAuthenticationRequired: http.StatusUnauthorized,
-	wamp.ErrAuthenticationDenied:   http.StatusUnauthorized,
-	wamp.ErrRevoked:                http.StatusUnauthorized,
-	wamp.ErrNoMatchingAuthMethod:   http.StatusUnauthorized,
-	wamp.ErrNotAuthorized:          http.StatusForbidden,
-	wamp.ErrNoSuchRole:             http.StatusForbidden,
-	wamp.ErrNoSuchProcedure:        http.StatusNotFound,
-	wamp.ErrNoSuchRealm:            http.StatusNotFound,
-	wamp.ErrNoSuchSession:          http.StatusNotFound,
-	wamp.ErrNoSuchRegistration:     http.StatusNotFound,
-	wamp.ErrNoSuchSubscription:     http.StatusNotFound,
-	wamp.ErrNoHistory:              http.StatusNotFound,
-	wamp.ErrPayloadSizeExceeded:    http.StatusRequestEntityTooLarge,
-	wamp.ErrFeatureNotSupported:    http.StatusNotImplemented,
-	wamp.ErrCanceled:               http.StatusBadGateway, // the callee is gone
-	wamp.ErrNetworkFailure:         http.StatusBadGateway,
-	wamp.ErrUnavailable:            http.StatusServiceUnavailable,
-	wamp.CloseSystemShutdown:       http.StatusServiceUnavailable,
-	wamp.ErrNoAvailableCallee:      http.StatusServiceUnavailable,
-	wamp.ErrAuthenticationFailed:   http.StatusServiceUnavailable, // the authenticator or authorizer is unavailable
-	wamp.ErrAuthorizationFailed:    http.StatusServiceUnavailable,
-	wamp.ErrTimeout:                http.StatusGatewayTimeout,
-}
-
-// classifyError returns the HTTP status, error URI and text for an error that is not a WAMP ERROR.
-func classifyError(err error) (status int, uri, text string) {
-	var a *client.AbortError
-	var p httpError
-	switch {
-	case errors.As(err, &p) && p.status == http.StatusServiceUnavailable:
-		return p.status, wamp.ErrUnavailable, p.text
-	case errors.As(err, &p) && p.status == http.StatusRequestEntityTooLarge:
-		return p.status, wamp.ErrPayloadSizeExceeded, p.text
-	case errors.As(err, &p) && p.status == http.StatusBadGateway:
-		return p.status, wamp.ErrNetworkFailure, p.text
-	case errors.As(err, new(*pool.FullError)):
-		return http.StatusServiceUnavailable, wamp.ErrUnavailable, err.Error()
-	case errors.As(err, &p):
-		return p.status, wamp.ErrInvalidArgument, p.text
-	case errors.Is(err, errThrottled):
-		return http.StatusTooManyRequests, errThrottled.Reason, errThrottled.Message
-	case errors.As(err, &a):
-		return statusOfErrorURI(a.Reason), a.Reason, a.Message
-	case errors.Is(err, client.ErrTooLarge):
-		return http.StatusRequestEntityTooLarge, wamp.ErrPayloadSizeExceeded,
-			"the request exceeds the maximum message size"
-	case errors.Is(err, context.DeadlineExceeded):
-		return http.StatusGatewayTimeout, wamp.ErrTimeout, "timed out waiting for a response"
-	case errors.Is(err, errDisksUnavailable):
-		return http.StatusGatewayTimeout, wamp.ErrMayHaveRun, err.Error()
-	case errors.Is(err, client.ErrLost): // the status is not 503, because 503 invites the client to repeat the request
-		return http.StatusBadGateway, wamp.ErrNetworkFailure,
-			"the session ended before the response arrived; the request may have been processed"
-	}
-	return http.StatusServiceUnavailable, wamp.ErrUnavailable,
-		"cannot open a session, because the node is shutting down or has reached limits.connections; use another node or try again later"
+	return append(dst, ']')
 }

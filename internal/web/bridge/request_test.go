@@ -1,7 +1,10 @@
 package bridge
 
 import (
+	"bytes"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -9,7 +12,7 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// FuzzRequest checks that the router can decode every request that parseRequest accepts. Otherwise one client could end
+// FuzzRequest checks that the router can decode every request that parseOperation accepts. Otherwise one client could end
 // a session that others share.
 func FuzzRequest(f *testing.F) {
 	for _, body := range []string{
@@ -27,32 +30,58 @@ func FuzzRequest(f *testing.F) {
 	f.Add([]byte(`{"topic":"a.b","args":{},"kwargs":[],"options":[]}`), false)
 	f.Add([]byte(`{"topic":"a.b","args":null,"kwargs":{"a":1},"options":{"exclude":{}}}`), false)
 	f.Fuzz(func(t *testing.T, body []byte, call bool) {
-		path, msgType, key, value := "/publish", wamp.Publish, "acknowledge", "true"
+		path := publishPath
 		if call {
-			path, msgType, key, value = "/call", wamp.Call, "timeout", "30000"
+			path = callPath
 		}
-		q, err := parseRequest(body, path)
+		o, err := parseOperation(body, path, "")
 		if err != nil {
 			return
 		}
-		uri, _ := json.Marshal(q.URI)
-		text, err := json.Marshal([]any{msgType, 1, q.encodeOptions(key, value), json.RawMessage(uri)})
-		if err != nil {
-			t.Fatal(err)
+		if !json.Valid(codec.ReplaceNaNWithNull(bytes.TrimPrefix(body, byteOrderMark))) {
+			t.Error("malformed JSON was accepted")
 		}
-		if q.Payload.N > 0 {
-			text = append(append(text[:len(text)-1], ','), q.Payload.Raw...)
-			text = append(text, ']')
-		}
-		var p codec.Parser
-		var m codec.Message
-		if err := p.Parse(wamp.JSON, text, &m); err != nil {
-			t.Errorf("%s: %v", text, err)
-		}
-		if err := p.CheckStrict(m.Type); err != nil {
-			t.Errorf("%s: %v", text, err)
+		for _, m := range o.messages {
+			if m.err == nil {
+				parseAsRouter(t, o.msgType, m)
+			}
 		}
 	})
+}
+
+func parseAsRouter(t *testing.T, msgType wamp.MessageType, m message) (parsed codec.Message) {
+	t.Helper()
+	text := append(appendMessageHead(nil, msgType, 1), m.bytesAfterRequestID...)
+	var p codec.Parser
+	if err := errors.Join(p.Parse(wamp.JSON, text, &parsed), p.CheckStrict(msgType)); err != nil {
+		t.Errorf("%s: %v", text, err)
+	}
+	return parsed
+}
+
+func TestRepeatedAndDifferentlySpelledKeys(t *testing.T) {
+	for body, want := range map[string]string{
+		`{"topic":"a","args":7,"TOPIC":"b","\u0061rgs":[1]}`:                          `{"acknowledge":true},"b",[1]]`,
+		`{"topic":"a","args":[1],"args":null,"options":{"retain":true},"Options":{}}`: `{"acknowledge":true},"a"]`,
+		`{"topic":"a","options":{"x_a":1,"acknowledge":false,"x_a": [ 2, " " ] }}`:    `{"acknowledge":true,"x_a":[2," "]},"a"]`,
+	} {
+		if o, err := parseOperation([]byte(body), publishPath, ""); err != nil {
+			t.Errorf("%s: %v", body, err)
+		} else if got := string(o.messages[0].bytesAfterRequestID); got != want {
+			t.Errorf("%s: got %s, want %s", body, got, want)
+		}
+	}
+}
+
+func TestTooManyOptionsAreRefused(t *testing.T) {
+	body := []byte(`{"topic":"a","options":{`)
+	for i := range 2 * maxOptions {
+		body = fmt.Appendf(body, `"k%d":1,`, i)
+	}
+	_, err := parseOperation(append(body, `"eligible":[1]}}`...), publishPath, "")
+	if err == nil || !strings.Contains(err.Error(), "too many keys") {
+		t.Errorf("got %v", err)
+	}
 }
 
 // null, and the empty values that PHP and Lua write, count as absent.
@@ -66,7 +95,7 @@ func TestEmptyValues(t *testing.T) {
 		`{"topic":"a.b","args":[1],"kwargs":[]}`:                       `[1]`,
 		`{"topic":"a.b","args":["half a smiley: \ud83d"],"kwargs":[]}`: `["half a smiley: \ud83d"]`,
 	} {
-		if q, err := parseRequest([]byte(body), "/publish"); err != nil || string(q.Payload.Raw) != want {
+		if q, err := parseOperation([]byte(body), publishPath, ""); err != nil || string(parseAsRouter(t, q.msgType, q.messages[0]).Payload.Raw) != want {
 			t.Errorf("%s: %v, %+v", body, err, q)
 		}
 	}
@@ -79,13 +108,32 @@ func TestLenientBodyParsing(t *testing.T) {
 		`{"topic":"a.b","args":[NaN,-Infinity,"NaN"],"kwargs":{"a":Infinity}}`: `[null,null,"NaN"],{"a":null}`,
 		"\ufeff" + `{"topic":"a.b","args":[1]}`:                                `[1]`,
 	} {
-		if q, err := parseRequest([]byte(body), "/publish"); err != nil || string(q.Payload.Raw) != want {
+		if q, err := parseOperation([]byte(body), publishPath, ""); err != nil || string(parseAsRouter(t, q.msgType, q.messages[0]).Payload.Raw) != want {
 			t.Errorf("%s: %v, %+v", body, err, q)
 		}
 	}
 	for _, body := range []string{"{\"topic\":\"a.gr\xfc\xdfe\"}", "{\"topic\":\"a.b\",\"args\":[\"gr\xfc\xdfe\"]}", "\xff\xfe{\x00}\x00"} {
-		if q, err := parseRequest([]byte(body), "/publish"); err == nil || !strings.Contains(err.Error(), "not valid UTF-8") {
+		if q, err := parseOperation([]byte(body), publishPath, ""); err == nil || !strings.Contains(err.Error(), "not valid UTF-8") {
 			t.Errorf("%q: %v, %+v", body, err, q)
+		}
+	}
+}
+
+func TestIgnoredKeys(t *testing.T) {
+	for _, c := range []struct{ path, body, want string }{
+		{publishPath, `{"topic":"a","args":[{"data":1},"\":{","\\"],"kwargs":{"b":{"c":NaN}},"options":{"retain":true,"x_mine":1}}`, ""},
+		{publishPath, `{"Topic":"a","\u0061rgs":[]}`, ""},
+		{publishPath, `{"topic":"a","args":["\\"], "data" : {"b":1},"realm":"r"}`, "data realm"},
+		{publishPath, `{"topic":"a","options":{"eligibleAuthid":["joe"]}}`, "options.eligibleAuthid"},
+		{publishPath, `{"topic":"a","a":1,"b":1,"c":1,"d":1,"e":1,"f":1}`, "a b c d e"},
+		{callPath, `{"procedure":"a","topic":"b","options":{"timeout":5}}`, "topic"},
+	} {
+		op, err := parseOperation([]byte(c.body), c.path, "")
+		if err != nil {
+			t.Fatalf("%s: %v", c.body, err)
+		}
+		if got := strings.Join(op.ignoredKeys, " "); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.body, got, c.want)
 		}
 	}
 }

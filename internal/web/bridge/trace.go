@@ -1,9 +1,9 @@
 package bridge
 
 import (
-	"encoding/json"
 	"net/http"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"kleeblatt/internal/wamp"
@@ -31,14 +31,22 @@ func traceparentOf(h http.Header) string {
 	return values[0]
 }
 
-// setTraceparent sets the option x_traceparent to the given traceparent header. It does nothing if the request body has set the
-// option, or if adding it would make the options invalid, for example too large.
-func (q *request) setTraceparent(parent, path string) {
-	if parent == "" || trimmedOrNil(q.Options[wamp.OptionTraceparent]) != nil {
+// traceparentOption returns the option x_traceparent for a header, or the zero value for "".
+func traceparentOption(header string) jsonField {
+	if header == "" {
+		return jsonField{}
+	}
+	return newOption(wamp.OptionTraceparent, strconv.Quote(header)) // Go and JSON quote printable ASCII alike
+}
+
+// addTraceparent adds the option for the traceparent header. It does nothing if the request body has set the option, or
+// if adding it would make the options invalid, for example too large.
+func (p *requestParser) addTraceparent(q *request) {
+	if p.traceparent.value == nil || !isAbsent(p.options.get(wamp.OptionTraceparent)) {
 		return
 	}
-	q.Options[wamp.OptionTraceparent], _ = json.Marshal(parent)
-	if len(q.Options) > 1 && q.checkSupported(path) != nil {
-		delete(q.Options, wamp.OptionTraceparent)
+	p.options.set(p.traceparent)
+	if len(p.options) > 1 && p.checkSupported(q) != nil {
+		p.options.remove(wamp.OptionTraceparent)
 	}
 }

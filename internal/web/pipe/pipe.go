@@ -20,8 +20,6 @@ const (
 	writeTimeout = 30 * time.Second
 	// readBufferBytes is the size of the read buffer, which every idle session holds.
 	readBufferBytes = 1 << 10
-	// maxSingleWriteBytes is the size up to which a message is appended to its header, so that it takes one write.
-	maxSingleWriteBytes = 4 << 10
 
 	// The constants of RawSocket framing (advanced/transport_rawsocket.md).
 	handshakeMagic    = 0x7F
@@ -125,22 +123,23 @@ func (c *Conn) HasBuffered() bool { return c.reader.Buffered() > c.unreadMessage
 func (c *Conn) Write(head, tail []byte) error { return c.writeFrame(frameTypeMessage, head, tail) }
 
 func (c *Conn) writeFrame(kind byte, head, tail []byte) error {
-	size := len(head) + len(tail)
-	header := uint32(kind)<<24 | uint32(size)
-	if size == MaxMessageBytes {
-		header = uint32(kind|maxLengthBit) << 24
-	}
-	first := append(binary.BigEndian.AppendUint32(nil, header), head...)
-	if size <= maxSingleWriteBytes {
-		first = append(first, tail...)
-		tail = nil
+	b := NewBatch()
+	b.addFrame(kind, head, tail)
+	return c.WriteBatch(b)
+}
+
+// WriteBatch sends the messages of b, which must not be used afterwards. A failure closes the connection.
+func (c *Conn) WriteBatch(b *Batch) error {
+	defer b.recycle()
+	if len(b.frames) == 0 {
+		return nil
 	}
 	c.writeMu.Lock()
 	defer c.writeMu.Unlock()
 	c.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-	_, err := c.conn.Write(first)
-	if err == nil && len(tail) > 0 {
-		_, err = c.conn.Write(tail)
+	_, err := c.conn.Write(b.frames)
+	if err == nil && b.uncopiedTail != nil {
+		_, err = c.conn.Write(b.uncopiedTail)
 	}
 	if err != nil {
 		c.Close()
