@@ -1,11 +1,14 @@
 # Most targets need only Go. `make help` lists them: it prints the ##@ headings and the ## comments of this file.
 STATICCHECK := honnef.co/go/tools/cmd/staticcheck@v0.8.2
+GOTESTSUM   := gotest.tools/gotestsum@v1.13.0
 BENCHSTAT   := golang.org/x/perf/cmd/benchstat@v0.0.0-20260908200009-22c9c6c9d4da
 BENCHED     := ./broker ./dealer ./transport ./transport/link ./internal/router/wire ./internal/router/worker ./internal/router/tables ./internal/wamp/... ./internal/client/bench
 BENCHTIME   := 100ms
 BENCHCOUNT  := 6
 BASELINE    := internal/client/bench/testdata/baseline.txt
 FUZZTIME    := 10s
+FUZZSHARE   :=
+SIMFLAGS    := --for 3m --stats --enough
 ROUNDS      := 5
 CUTS        := 5
 SEED        := 1
@@ -30,16 +33,19 @@ TESTFLAGS   :=
 SHORT       := -short
 # Less frequent garbage collection saves these tests a tenth of their CPU time. Some slow tests measure memory, so they keep the default.
 LESS_GC     := GOGC=400
-# make test also leaves out the tests of the tools for fault tests, benchmarks and releases, and of the repository's rules.
-TOOLING     := /chaos|/client/bench|/cmd/(kleeblatt-chaos|release)|/testing/(lint|ports|procfs|reference|stats)
+# make test also leaves out the process tests, and those of the tools for fault tests, benchmarks and releases, and of the repository's rules.
+TOOLING     := /chaos|/client/bench|/cmd/(kleeblatt-chaos|release)|/testing/(e2e|lint|ports|procfs|reference|stats)
 # The packages that take longest start first, so that no CPU is idle at the end.
 LONGEST     := ./internal/node ./transport ./internal/testing/conformance ./internal/cluster
-TESTED       = $(if $(SHORT),$$(go list $(LONGEST) ./... | grep -vE '$(TOOLING)'),$(LONGEST) ./...)
+WITH_TESTS   = go list -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' $(LONGEST) ./...
+TESTED       = $$($(WITH_TESTS)$(if $(SHORT), | grep -vE '$(TOOLING)'))
+CPUS        := $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2)
 # Tests of some packages wait for sockets, so each CPU runs several packages at once. The slow tests wait less.
-AT_ONCE     := $(shell echo $$(($(if $(SHORT),3,2) * $$(getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2))))
+AT_ONCE     := $(shell echo $$(($(if $(SHORT),3,2) * $(CPUS))))
 ROWS        := ./internal/testing/conformance ./transport ./internal/router/wire ./internal/router/worker ./internal/router/tables ./internal/auth
-TOLD        := bin/conformance.json
-TABLE        = go test -vet=off -count=1 ./internal/testing/conformance -run '^TestTable$$' -args -results '$(abspath $(TOLD))'
+# The output of go test -json from which make table reads. TOLD is the deprecated name of this variable.
+TEST_JSON   := $(or $(TOLD),bin/conformance.json)
+TABLE        = go test -vet=off -count=1 ./internal/testing/conformance -run '^TestTable$$' -args -results '$(abspath $(TEST_JSON))'
 PRICES      := chaos/price/prices.txt
 PROCESSORS  := amd64 arm64
 # Linux also has 32-bit ARM (ARMv7).
@@ -50,6 +56,19 @@ JETRESULTS  := chaos/report/testdata/jetstream
 COMPARED    := chaos/compare/testdata/results
 SLIM        := -tags slim,nethttpomithttp2
 
+# A suite of process tests is a package below internal/testing/e2e. The suite "chaos" has those of kleeblatt-chaos.
+E2E            := ./internal/testing/e2e
+CHAOS_SUITE    := ./chaos/systems ./cmd/kleeblatt-chaos
+EXCEPT         :=
+SUITES         := $(filter-out $(EXCEPT),$(patsubst $(E2E)/%/doc.go,%,$(wildcard $(E2E)/*/doc.go)) chaos)
+SUITES_AT_ONCE := 1
+# The tests of these packages have no deadlines in real time, so they can run at a low priority.
+VIRTUAL_TIME   := broker|dealer|crdt|gossip|chaos/sim|transport/link|internal/(cluster|wamp)(/.*)?|internal/router/(metaapi|tables|worker)
+VIRTUAL_TIME   := ^kleeblatt/($(VIRTUAL_TIME)|internal/store/(eventstore|history|pertopic|revocation|roll))$$
+
+# $(call need,PROGRAM…) stops a recipe if a program is missing.
+need = for p in $(1); do command -v $$p >/dev/null || { echo "$$p is missing: install it, or run make ci-tools as root on Debian" >&2; exit 1; }; done
+
 # Build, test and vet share the build cache only if they use the same flags. Otherwise each recompiles the standard library.
 # GOGC=400 gives the compiler more memory, because by default it spends a quarter of its time on garbage collection.
 # Leaving out the debug information saves another third. To use a debugger, run go build without make.
@@ -57,26 +76,36 @@ export CGO_ENABLED := 0
 export GOFLAGS     := $(GOFLAGS) -trimpath -gcflags=all=-dwarf=false '-toolexec=env GOGC=400'
 
 .PHONY: test-js test-python platforms backend-bench sync-bench line-bench stream-bench build run example example-stream example-fleet example-board board-test-postgres backend-guides-test test check lint race fuzz bench bench-python compare compare-results price docs conformance table processes partition-test continue-test crossbar-test fleet-test sim evaluate evaluate-full evaluate-jetstream jetstream-results results long slim image release ci clean help
+.PHONY: format-python router ci-tools compile-tests test-virtual-time test-real-time race-virtual-time race-real-time conformance-check churn-test api-check client-api-check cross-check price-check lint-js test-js-bundles next-test board-test recovery-test durable-test
 
 ##@ Everyday
 
 build: ## build bin/kleeblatt and bin/kleeblatt-chaos
 	$(RELEASE) -o bin/ ./cmd/...
 
+router: ## build only bin/kleeblatt
+	$(RELEASE) -o bin/ ./cmd/kleeblatt
+
 run: build ## run a cluster of three nodes on 127.0.0.1:8080, 8081 and 8082, until Ctrl-C
 	@exec bin/kleeblatt demo
 
-test: ## run the product's tests that need only Go, except the slow ones
-	$(if $(SHORT),$(LESS_GC)) go test -vet=off -p $(AT_ONCE) $(SHORT) $(TESTFLAGS) $(TESTED)
+test: ## run the product's tests that need only Go, except the slow ones; TESTED and TESTFLAGS select packages and tests
+	@$(if $(SHORT),$(LESS_GC)) go test -vet=off -p $(AT_ONCE) $(SHORT) $(TESTFLAGS) $(TESTED)
+	@{ printf '\nNot run:\n'; printf '  %-46s %s\n' $(if $(filter file,$(origin TESTED)),,'the other packages' 'make test') \
+		$(if $(SHORT),'the slow tests and those of the tooling; lint' 'make check') \
+		'the tests with real processes' 'make processes' 'the JavaScript and React clients' 'make test-js' \
+		'the Python client' 'make test-python' 'the race detector, fuzzing and fault tests' '.ci/run (runs everything)'; } >&2
 
-test-js: ## rebuild, test and lint the JavaScript and React clients (needs npm, and installs the other tools)
+test-js: ## rebuild, test and lint the JavaScript and React clients; FILE and RUN select tests (needs npm, and installs the other tools)
 	go generate ./transport/js
 	$(RELEASE) -o bin/ ./cmd/kleeblatt
-	@.ci/javascript
+	@.ci/javascript $(if $(FILE)$(RUN),only "$$FILE" "$$RUN")
 
-test-python: ## lint and test the Python client (needs Python 3.11, and installs the other tools)
-	$(RELEASE) -o bin/ ./cmd/kleeblatt
-	@PYTHON=$(PYTHON) .ci/python
+test-python: router ## lint and test the Python client; FILE and RUN select tests (needs Python 3.11, and installs the other tools)
+	@PYTHON=$(PYTHON) .ci/python $(if $(FILE)$(RUN),only "$$FILE" "$$RUN")
+
+format-python: ## format the Python client and its tests
+	@PYTHON=$(PYTHON) .ci/python format
 
 check: lint ## run lint, then all tests that need only Go, including the rules of internal/testing/lint
 	@$(MAKE) --no-print-directory test SHORT=
@@ -111,19 +140,16 @@ example: ## the chat of docs/examples/chat
 	@export CHAT_SECRET=$$(od -An -N32 -tx1 /dev/urandom | tr -d ' \n'); \
 	exec bin/kleeblatt demo --config docs/examples/chat/node.yaml --exec bin/chat
 
-example-stream: bin/venv/installed ## the streamed response of docs/examples/stream
-	$(RELEASE) -o bin/ ./cmd/kleeblatt
+example-stream: router bin/venv/installed ## the streamed response of docs/examples/stream
 	@mkdir -p bin/stream && cd bin/stream && export PATH="$(CURDIR)/bin/venv/bin:$$PATH" && \
 	exec ../kleeblatt demo --exec ../../docs/examples/stream/start.sh
 
-example-fleet: bin/venv/installed ## the devices of docs/examples/fleet
-	$(RELEASE) -o bin/ ./cmd/kleeblatt
+example-fleet: router bin/venv/installed ## the devices of docs/examples/fleet
 	@mkdir -p bin/fleet && cd bin/fleet && export PATH="$(CURDIR)/bin/venv/bin:$$PATH" && \
 	python ../../docs/examples/fleet/provision.py $(METERS) && \
 	exec ../kleeblatt demo --config node.yaml --exec '../../docs/examples/fleet/start.sh $(METERS)'
 
-example-board: bin/venv/installed ## the React and FastAPI board of docs/examples/board (needs Node.js 22)
-	$(RELEASE) -o bin/ ./cmd/kleeblatt
+example-board: router bin/venv/installed ## the React and FastAPI board of docs/examples/board (needs Node.js 22)
 	@mkdir -p bin/board && cp -R docs/examples/board/. bin/board && cd bin/board && export PATH="$(CURDIR)/bin/venv/bin:$$PATH" && \
 	../kleeblatt init . >/dev/null && exec ../kleeblatt demo --config kleeblatt.yaml --exec ./start.sh
 
@@ -136,31 +162,30 @@ race: ## run all tests with the race detector (needs a C compiler)
 	CGO_ENABLED=1 go test -race ./...
 
 fuzz: ## run every fuzz target for FUZZTIME
-	@bash .ci/fuzz $(FUZZTIME)
+	@bash .ci/fuzz $(FUZZTIME) $(FUZZSHARE)
 
-processes: ## run the tests that start, stop and kill real nodes
-	KLEEBLATT_PROCESSES=1 go test -count=1 ./cmd/kleeblatt ./chaos/systems
+processes: router ## run the tests that start, stop and kill real nodes, and list the skipped ones; SUITES="cluster browser" selects packages of internal/testing/e2e
+	@KLEEBLATT_PROCESSES=1 KLEEBLATT_PREBUILT='$(CURDIR)/bin/kleeblatt' $(if $(filter browser chaos clients install,$(SUITES)),.ci/with-clients) \
+		go run $(GOTESTSUM) -- -vet=off -count=1 -p $(SUITES_AT_ONCE) $(TESTFLAGS) $(patsubst $(E2E)/chaos,$(CHAOS_SUITE),$(SUITES:%=$(E2E)/%))
 
 long: ## simulate hours of membership in large clusters, in virtual time (several CPU-minutes)
 	KLEEBLATT_LONG=1 go test -count=1 -timeout 30m ./gossip/swim
 
 conformance: ## run the conformance tests and write their results to docs/internals/conformance.md
 	@mkdir -p bin; status=0; \
-	go test -vet=off -json -count=1 $(ROWS) -skip '^TestTable$$' >bin/conformance.json || status=1; \
+	go test -vet=off -json -count=1 $(ROWS) -skip '^TestTable$$' >$(TEST_JSON) || status=1; \
 	$(TABLE) && exit $$status
 
-table: ## write docs/internals/conformance.md from TOLD, a file with the output of go test -json
+table: ## write docs/internals/conformance.md from TEST_JSON, a file with the output of go test -json
 	@$(TABLE)
 
 platforms: build ## test the clients in other browsers, runtimes, bundlers, package managers and Python versions and against other CPUs, and test the portable code; PLATFORMS="bun 386" selects parts
 	@.ci/platforms $(PLATFORMS)
 
-board-test-postgres: ## test the board example on a new PostgreSQL server (1 min; needs PostgreSQL, Chromium, Node.js 22 and an idle machine)
-	$(RELEASE) -o bin/ ./cmd/kleeblatt
+board-test-postgres: router ## test the board example on a new PostgreSQL server (1 min; needs PostgreSQL, Chromium, Node.js 22 and an idle machine)
 	@.ci/board postgres
 
-backend-guides-test: ## run the code of the guides for Next.js, PHP and Ruby; GUIDES=http or next selects one (needs PostgreSQL, Chromium, PHP, Ruby and an idle machine)
-	$(RELEASE) -o bin/ ./cmd/kleeblatt
+backend-guides-test: router ## run the code of the guides for Next.js, PHP and Ruby; GUIDES=http or next selects one (needs PostgreSQL, Chromium, PHP, Ruby and an idle machine)
 	@.ci/backend-guides $(GUIDES)
 
 crossbar-test: build ## compare Crossbar from PyPI with kleeblatt on 200 imported configurations (SEED); needs Linux and Python
@@ -168,10 +193,85 @@ crossbar-test: build ## compare Crossbar from PyPI with kleeblatt on 200 importe
 	$(CROSSBARENV)/bin/pip install --quiet $(CROSSBAR)
 	$(CROSSBARENV)/bin/python internal/node/crossbar/differential/compare.py bin/kleeblatt --seed $(SEED)
 
+##@ Parts of .ci/run
+
+ci-tools: ## install the clients' tools and, as root on Debian, the missing system packages
+	@.ci/install
+
+compile-tests: ## fill the build cache for the tests, the race detector and the slim binary
+	go list -export -deps -test ./... >/dev/null
+	.ci/race compile
+	go list $(SLIM) -export -deps ./cmd/kleeblatt >/dev/null
+
+# Runs tests as on a machine that has only Go, and keeps their results for conformance-check.
+RECORDED_TEST = mkdir -p bin && env -u KLEEBLATT_NODE -u KLEEBLATT_NODE_MODULES -u KLEEBLATT_PYTHON \
+	go run $(GOTESTSUM) --hide-summary skipped --jsonfile bin/$@.json -- -vet=off -timeout 30m $(TESTFLAGS)
+
+test-virtual-time: ## run all tests of the packages that have no deadlines in real time
+	@$(RECORDED_TEST) -p $(CPUS) $$($(WITH_TESTS) | grep -E '$(VIRTUAL_TIME)')
+
+test-real-time: ## run all tests of the other packages, except the packages of make processes
+	@$(RECORDED_TEST) -p $$(($(CPUS) + 1)) $$($(WITH_TESTS) | grep -vE -e '$(VIRTUAL_TIME)' -e /e2e/ $(CHAOS_SUITE:.%=-e '%$$'))
+
+conformance-check: test-virtual-time test-real-time ## fail if the results of those tests change docs/internals/conformance.md
+	cat $(^:%=bin/%.json) >$(TEST_JSON)
+	cp docs/internals/conformance.md bin/conformance.md
+	$(TABLE)
+	@diff bin/conformance.md docs/internals/conformance.md || { echo "run make conformance, and commit the result"; exit 1; }
+
+race-virtual-time: ## run the race detector on the membership tests
+	@.ci/race virtual-time
+
+race-real-time: ## run the race detector on the other tests that start goroutines, except the slow ones
+	@.ci/race real-time
+
+churn-test: ## change the tables a million times, and let a node join 200,000 entries
+	CI=true KLEEBLATT_CYCLES=1000000 go test -count=1 -timeout 20m -run 'P10|P12|ChurnFlat|JoinLarge' ./internal/node ./internal/cluster ./gossip
+
+api-check: ## compare the exported Go API, and the internal types that it reaches, with the releases
+	@bash .ci/apidiff
+
+client-api-check: ## compare the Python API and the TypeScript declarations with the releases
+	@bash .ci/clientapi/run
+
+cross-check: ## type-check the code for macOS, Windows and 32-bit ARM
+	go run .ci/othersystems/*.go darwin windows linux/arm
+
+price-check: build ## compare the instructions per message with the baseline of make price (needs valgrind)
+	@$(call need,valgrind)
+	bin/kleeblatt-chaos price --against $(PRICES)
+
+lint-js: ## type-check and lint the JavaScript client, the status page and the pages of the examples
+	@.ci/javascript lint
+
+test-js-bundles: router ## test the JavaScript and React clients without rebuilding the bundles
+	@.ci/javascript test
+
+next-test: router ## test the npm package in a Next.js application (needs Chromium)
+	@$(call need,chromium)
+	@.ci/javascript project next turbopack
+
+board-test: router ## lint and test the board example on SQLite (needs Chromium)
+	@$(call need,chromium)
+	@.ci/board
+
+RECOVERY        = PYTHONPATH='$(CURDIR)/transport/python/src' .ci/with-clients bin/kleeblatt-chaos continue --clients 16 --topics 16 --rate 200
+RECOVERY_FAULTS = $(if $(CI)$(filter 0,$(shell id -u)),--kills 0 --faults 3 --only $(SHORT_SCENES) --longest 11s,--kills 2)
+SHORT_SCENES   := kill,partition,overlap
+
+# Without keep, events must be missing. That shows that the checker sees losses.
+recovery-test: build ## run a short continue-test, which has partitions only as root
+	$(RECOVERY) --restarts 1 $(RECOVERY_FAULTS)
+	$(RECOVERY) --restarts 0 --kills 1 --longest 2s --without-keep
+
+durable-test: build ## kill all nodes of a durable realm, damage their files and, as root, fill their disk
+	bin/kleeblatt-chaos durable kill --rounds 3
+	bin/kleeblatt-chaos durable damage --rounds 7
+
 ##@ Fault tests
 
-sim: build ## simulate clusters with faults for three minutes; fails on any violation
-	bin/kleeblatt-chaos sim --for 3m --stats --enough
+sim: build ## simulate clusters with faults for three minutes, or with SIMFLAGS; fails on any violation
+	bin/kleeblatt-chaos sim $(SIMFLAGS)
 
 partition-test: build ## inject CUTS faults (SEED) between real nodes in network namespaces (needs root, iproute2, nftables)
 	bin/kleeblatt-chaos partition --cuts $(CUTS) --seed $(SEED)
@@ -179,8 +279,7 @@ partition-test: build ## inject CUTS faults (SEED) between real nodes in network
 continue-test: build bin/venv/installed ## check the delivery guarantee in a rolling restart, KILLS kills and FAULTS mixed faults (SEED), then fail over CROWD clients (needs root, iproute2, nftables)
 	bin/kleeblatt-chaos continue --python $(CURDIR)/bin/venv/bin/python --clients 32 --topics 16 --rate 300 --kills $(KILLS) --faults $(FAULTS) --seed $(SEED) --crowd $(CROWD)
 
-fleet-test: bin/venv/installed ## check that DEVICES devices on slow links store each reading exactly once through outages, power losses and kills of nodes and backends (SEED; 11 min)
-	$(RELEASE) -o bin/ ./cmd/kleeblatt
+fleet-test: router bin/venv/installed ## check that DEVICES devices on slow links store each reading exactly once through outages, power losses and kills of nodes and backends (SEED; 11 min)
 	bin/venv/bin/python chaos/fleet/run.py --devices $(DEVICES) --seed $(SEED)
 
 ##@ Benchmarks

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"testing"
 
+	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/testutil"
 )
 
@@ -29,7 +30,7 @@ func TestBackupAndRestoreRefuseATerminal(t *testing.T) {
 func TestCommandsWriteThroughLinksAndPipes(t *testing.T) {
 	sockets(t)
 	data := t.TempDir()
-	retainAll(t, operated(t, "n1", "--data", data, "--realm", durableRealm).URLs()[0], "com.a")
+	retainAll(t, operated(t, "n1", "--data", data, "--realm", e2e.DurableRealm).URLs()[0], "com.a")
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

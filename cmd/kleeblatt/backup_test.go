@@ -15,25 +15,24 @@ import (
 	"testing"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
-const durableRealm = "realm1,durable,retain-for=never"
-
 func TestBackupAndRestore(t *testing.T) {
 	sockets(t)
 	data, file := t.TempDir(), filepath.Join(t.TempDir(), "backup.db")
-	n := operated(t, "n1", "--data", data, "--realm", durableRealm)
-	c := connect(t, client.Config{NoReconnect: true}, n.URLs()[0])
+	n := operated(t, "n1", "--data", data, "--realm", e2e.DurableRealm)
+	c := e2e.Connect(t, client.Config{NoReconnect: true}, n.URLs()[0])
 	const many = restoreBatchRecords + 10
 	for i := range many {
 		if _, err := c.Publish(t.Context(), fmt.Sprint("com.t", i), client.Args("tea"), &client.PublishOptions{Retain: true}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := call(t, c, wamp.ProcedureRetainedList); err != nil { // waits until the publications are processed
+	if _, err := e2e.Call(t, c, wamp.ProcedureRetainedList); err != nil { // waits until the publications are processed
 		t.Fatal(err)
 	}
 	expect := func(want int) {
@@ -49,14 +48,14 @@ func TestBackupAndRestore(t *testing.T) {
 	does(t, "retained", "clear", "com.t0")
 	n.Close()
 
-	n = operated(t, "n1", "--data", data, "--realm", durableRealm)
+	n = operated(t, "n1", "--data", data, "--realm", e2e.DurableRealm)
 	if out := does(t, "restore", file); !strings.Contains(out, "Dropped 1 that were replaced or cleared") {
 		t.Errorf("restore prints %q", out)
 	}
 	expect(many - 1)
 	n.Close()
 
-	n = operated(t, "n2", "--data", t.TempDir(), "--realm", durableRealm)
+	n = operated(t, "n2", "--data", t.TempDir(), "--realm", e2e.DurableRealm)
 	content, _ := os.ReadFile(file)
 	damaged := testutil.TempFile(t, "damaged.db", string(bytes.ReplaceAll(content, []byte("com.t77 "), []byte("com.t78 "))))
 	declines(t, "use --salvage", "restore", damaged)
@@ -81,7 +80,7 @@ func TestBackupAndRestore(t *testing.T) {
 
 func TestBackupThroughPipes(t *testing.T) {
 	sockets(t)
-	n := operated(t, "n1", "--data", t.TempDir(), "--realm", durableRealm)
+	n := operated(t, "n1", "--data", t.TempDir(), "--realm", e2e.DurableRealm)
 	retainAll(t, n.URLs()[0], "com.a", "com.b")
 	if platform.HasLinuxCode { // like a container with a read-only file system
 		t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
@@ -97,7 +96,7 @@ func TestBackupThroughPipes(t *testing.T) {
 	}
 	n.Close()
 
-	operated(t, "n2", "--data", t.TempDir(), "--realm", durableRealm)
+	operated(t, "n2", "--data", t.TempDir(), "--realm", e2e.DurableRealm)
 	for _, c := range []struct {
 		input, want    string
 		status, events int
@@ -119,7 +118,7 @@ func TestBackupThroughPipes(t *testing.T) {
 func TestBackupReplacesOnlyBackups(t *testing.T) {
 	sockets(t)
 	data, file := t.TempDir(), testutil.TempFile(t, "backup.db", "")
-	n := operated(t, "n1", "--data", data, "--realm", durableRealm)
+	n := operated(t, "n1", "--data", data, "--realm", e2e.DurableRealm)
 	if status, _, warning := ask(t.Context(), "backup", file); status != exitOK || !strings.Contains(warning, "the backup is empty") {
 		t.Errorf("status %d, %q", status, warning)
 	}
@@ -129,7 +128,7 @@ func TestBackupReplacesOnlyBackups(t *testing.T) {
 	declines(t, "reserved for the store", "backup", filepath.Join(data, "store.db"))
 	n.Close()
 
-	operated(t, "n2", "--data", t.TempDir(), "--realm", durableRealm)
+	operated(t, "n2", "--data", t.TempDir(), "--realm", e2e.DurableRealm)
 	store, _ := os.ReadFile(filepath.Join(data, "store.db"))
 	for path, why := range map[string]string{
 		file: "the node has no records", testutil.TempFile(t, "node.yaml", "name: n1"): "not a backup", t.TempDir(): "not a backup",
@@ -145,13 +144,13 @@ func TestBackupReplacesOnlyBackups(t *testing.T) {
 
 func retainAll(t *testing.T, url string, topics ...string) {
 	t.Helper()
-	c := connect(t, client.Config{NoReconnect: true}, url)
+	c := e2e.Connect(t, client.Config{NoReconnect: true}, url)
 	for _, topic := range topics {
 		if _, err := c.Publish(t.Context(), topic, client.Args("tea"), &client.PublishOptions{Retain: true}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := call(t, c, wamp.ProcedureRetainedList); err != nil { // waits until the publications are processed
+	if _, err := e2e.Call(t, c, wamp.ProcedureRetainedList); err != nil { // waits until the publications are processed
 		t.Fatal(err)
 	}
 	c.Close()
@@ -161,17 +160,17 @@ func TestLoweredLimitKeepsACopy(t *testing.T) {
 	sockets(t)
 	data := t.TempDir()
 	aside := filepath.Join(data, "store.db.aside-1")
-	n := operated(t, "n1", "--data", data, "--realm", durableRealm)
+	n := operated(t, "n1", "--data", data, "--realm", e2e.DurableRealm)
 	retainAll(t, n.URLs()[0], "com.a", "com.b", "com.c")
 	n.Close()
-	low := []string{"--data", data, "--realm", durableRealm, "--config", testutil.TempFile(t, "low.yaml", "limits: {retained_events: 1}")}
+	low := []string{"--data", data, "--realm", e2e.DurableRealm, "--config", testutil.TempFile(t, "low.yaml", "limits: {retained_events: 1}")}
 	operated(t, "n1", low...).Close()
 	n = operated(t, "n1", low...)
 	if out := does(t, "restore", aside); !strings.HasPrefix(out, "Merged 1 records.\nDropped 2 over a limit") {
 		t.Errorf("restore prints %q", out)
 	}
 	n.Close()
-	operated(t, "n1", "--data", data, "--realm", durableRealm)
+	operated(t, "n1", "--data", data, "--realm", e2e.DurableRealm)
 	if out := does(t, "restore", aside); out != "Merged 3 records.\n" {
 		t.Errorf("restore prints %q", out)
 	}
@@ -185,7 +184,7 @@ func TestFailedLastCommitIsAnError(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := operated(t, "n1", "--data", data, "--realm", durableRealm).Serve(ctx); err == nil || !strings.Contains(err.Error(), "were not stored") {
+	if err := operated(t, "n1", "--data", data, "--realm", e2e.DurableRealm).Serve(ctx); err == nil || !strings.Contains(err.Error(), "were not stored") {
 		t.Errorf("Serve returns %v", err)
 	}
 }
@@ -198,16 +197,16 @@ func TestStoreOfFormat1(t *testing.T) {
 	if err != nil || os.WriteFile(filepath.Join(data, "store.db"), content, 0o600) != nil {
 		t.Fatal(err)
 	}
-	n := operated(t, "n1", "--data", data, "--realm", durableRealm, "--history", "realm1,com.log", "--history", "realm1,com.room.,match=prefix,per_topic=5")
+	n := operated(t, "n1", "--data", data, "--realm", e2e.DurableRealm, "--history", "realm1,com.log", "--history", "realm1,com.room.,match=prefix,per_topic=5")
 	if out := does(t, "retained", "get", "com.kept"); !strings.Contains(out, `"args":["tea"]`) {
 		t.Errorf("the retained event is %s", out)
 	}
-	c := connect(t, client.Config{NoReconnect: true}, n.URLs()[0])
+	c := e2e.Connect(t, client.Config{NoReconnect: true}, n.URLs()[0])
 	for _, topic := range []string{"com.log", "com.room.1"} {
-		subscribe(t, c, topic)
-		found, _ := call(t, c, "wamp.subscription.lookup", topic)
+		e2e.Subscribe(t, c, topic)
+		found, _ := e2e.Call(t, c, "wamp.subscription.lookup", topic)
 		id, _ := strconv.ParseUint(strings.Trim(found, "[]"), 10, 64)
-		got, err := call(t, c, wamp.ProcedureGetEvents, id)
+		got, err := e2e.Call(t, c, wamp.ProcedureGetEvents, id)
 		if _, rest, _ := strings.Cut(got, `["first"]`); err != nil || !strings.Contains(rest, `["second"]`) {
 			t.Errorf("the history of %s is %s, %v", topic, got, err)
 		}
@@ -215,55 +214,4 @@ func TestStoreOfFormat1(t *testing.T) {
 	if k := n.Counters(); k.RetainedTombstones != 1 || k.Revocations != 1 {
 		t.Errorf("%d tombstones and %d revocations", k.RetainedTombstones, k.Revocations)
 	}
-}
-
-func TestReleaseLeavesTheStoreAlone(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, 1)
-	p := c.nodes[0]
-	common := p.more
-	run := func(program func() (string, error), realm string) *client.Client {
-		p.program, p.more = program, append(common[:len(common):len(common)], "--realm", realm)
-		p.start()
-		c.awaitMesh()
-		return connect(t, client.Config{NoReconnect: true}, p.ws())
-	}
-	retainFor(t, run(build, durableRealm), "com.stored", 0)
-	p.stop()
-	retainFor(t, run(secondReleaseBinary, "realm1"), "com.volatile", 0)
-	p.stop()
-	warns := func(text string) {
-		t.Helper()
-		if !strings.Contains(p.log.String(), text) {
-			t.Errorf("the log lacks %q", text)
-		}
-	}
-	run(build, durableRealm)
-	p.stop()
-	warns("the store may have missed changes")
-	run(build, durableRealm)
-	if p.stop(); strings.Contains(p.log.String(), "missed changes") {
-		t.Error("an ordinary restart warns")
-	}
-	run(secondReleaseBinary, "realm1")
-	p.stop()
-	run(build, "realm1") // the upgrade, with the old configuration
-	p.stop()
-	warns("the store is neither loaded nor updated")
-	list, err := call(t, run(build, durableRealm), wamp.ProcedureRetainedList)
-	if err != nil || !strings.Contains(list, "com.stored") || strings.Contains(list, "com.volatile") || p.metric("kleeblatt_store_set_aside_total", "") != 0 {
-		t.Errorf("the retained events are %s, %v", list, err)
-	}
-
-	old := newCluster(t, 1).nodes[0]
-	old.name, old.program, old.seeds = "old", secondReleaseBinary, p.seeds
-	old.start()
-	topics := make(chan string, 1)
-	_, err = connect(t, client.Config{}, old.ws()).SubscribeWith(t.Context(), "com.", &client.SubscribeOptions{Match: wamp.Prefix, GetRetained: true},
-		func(e client.Event) { topics <- e.Topic })
-	if err != nil || next(t, topics) != "com.stored" {
-		t.Errorf("a node of 0.2 does not get the stored event: %v", err)
-	}
-	p.stop()
-	warns("the store may have missed changes")
 }

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/e2e"
 )
 
 // TestBoardTutorial checks that each snippet of the tutorial is in the example, which .ci/board tests.
@@ -17,9 +19,9 @@ func TestBoardTutorial(t *testing.T) {
 		}
 		var sources strings.Builder
 		for _, name := range names {
-			sources.WriteString(page(t, name))
+			sources.WriteString(e2e.ReadFile(t, name))
 		}
-		for _, snippet := range guideBlocks(t, "start/board-tutorial.md", "", language) {
+		for _, snippet := range e2e.GuideBlocks(t, "start/board-tutorial.md", "", language) {
 			if !strings.Contains(sources.String(), snippet) {
 				t.Errorf("the tutorial has a snippet that is not in %s:\n%s", pattern, snippet)
 			}

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/testutil"
 )
 
@@ -78,9 +79,9 @@ func TestImportWritesPrivateFiles(t *testing.T) {
 // TestImportExampleInGuide checks that the guide shows the real result for its example.
 func TestImportExampleInGuide(t *testing.T) {
 	const guide = "operate/migrating-from-crossbar.md"
-	status, out, messages := askWith(t, guideBlocks(t, guide, "Example", "json")[0], "import", "crossbar", "-")
+	status, out, messages := askWith(t, e2e.GuideBlocks(t, guide, "Example", "json")[0], "import", "crossbar", "-")
 	got := regexp.MustCompile(`(?m)^(#.*)?\n|  #.*`).ReplaceAllString(out, "")
-	if want := guideBlocks(t, guide, "Example", "yaml")[0]; status != exitOK || got != want {
+	if want := e2e.GuideBlocks(t, guide, "Example", "yaml")[0]; status != exitOK || got != want {
 		t.Errorf("status %d\n%s\ngot\n%s\nwant\n%s", status, messages, got, want)
 	}
 }

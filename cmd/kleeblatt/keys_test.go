@@ -16,6 +16,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/e2e"
 )
 
 func TestReloadReportsFailedKeyFetch(t *testing.T) {
@@ -46,7 +47,7 @@ func TestReloadReportsFailedKeyFetch(t *testing.T) {
 			!strings.Contains(complaint, "old keys are still valid") || !strings.Contains(out+complaint, "status 429") {
 			t.Errorf("%v: status %d\n%s%s", flags, status, out, complaint)
 		}
-		connect(t, client.Config{NoReconnect: true, Credentials: &auth.Credentials{Method: auth.MethodTicket, AuthID: user, Secret: "hunter2"}}, nodes[1].URLs()[0])
+		e2e.Connect(t, client.Config{NoReconnect: true, Credentials: &auth.Credentials{Method: auth.MethodTicket, AuthID: user, Secret: "hunter2"}}, nodes[1].URLs()[0])
 	}
 	busy.Store(false)
 	does(t, "reload", "--admin", "n1", "--all") // it ignores Retry-After

@@ -23,6 +23,7 @@ import (
 	"kleeblatt/internal/node/reload"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/testing/ports"
 	"kleeblatt/internal/testing/testutil"
@@ -77,7 +78,7 @@ func TestOperateBySocket(t *testing.T) {
 	if info, err := os.Stat(socket); err != nil || info.Mode().Perm() != 0o600 {
 		t.Fatalf("the socket is %v, %v", info, err)
 	}
-	c := connect(t, client.Config{NoReconnect: true}, n.URLs()[0])
+	c := e2e.Connect(t, client.Config{NoReconnect: true}, n.URLs()[0])
 	id := strconv.FormatUint(c.SessionID(), 10)
 	for _, words := range [][]string{{"sessions"}, {"sessions", "n1", "websocket"}, {"sessions", "--admin", "n1", id, "n1"}, {"sessions", "--admin", socket}} {
 		if out := does(t, words...); !strings.Contains(out, id+"  ") || strings.Count(out, "\n") != 2 {
@@ -88,7 +89,7 @@ func TestOperateBySocket(t *testing.T) {
 		t.Errorf("an empty result is printed as %s", out)
 	}
 	does(t, "end", "--reason", "too loud", id)
-	eventually(t, "the session ends", func() bool { return c.SessionID() == 0 })
+	e2e.Eventually(t, "the session ends", func() bool { return c.SessionID() == 0 })
 	declines(t, "session "+id+" does not exist", "end", id)
 
 	n.OnReload(func() (admin.Reloaded, error) { return admin.Reloaded{}, errors.New("k.yaml:3: unknown key lisen") })
@@ -203,12 +204,12 @@ func statusOf(t *testing.T, web *http.Client, url string) int {
 // A drain lets calls finish and disconnects the clients, and then the node exits.
 func TestOperateDrain(t *testing.T) {
 	sockets(t)
-	n := operated(t, "n1", "--drain-timeout", patience.String())
+	n := operated(t, "n1", "--drain-timeout", e2e.Patience.String())
 	ended := make(chan error, 1)
 	go func() { ended <- n.Serve(t.Context()) }()
-	callee, caller := connect(t, client.Config{NoReconnect: true}, n.URLs()[0]), connect(t, client.Config{NoReconnect: true}, n.URLs()[0])
+	callee, caller := e2e.Connect(t, client.Config{NoReconnect: true}, n.URLs()[0]), e2e.Connect(t, client.Config{NoReconnect: true}, n.URLs()[0])
 	began, finish := make(chan struct{}), make(chan struct{})
-	ctx, cancel := contextOf(t)
+	ctx, cancel := e2e.Context(t)
 	defer cancel()
 	_, err := callee.Register(ctx, "com.slow", nil, func(context.Context, *client.Invocation) (client.Payload, error) {
 		close(began)
@@ -220,7 +221,7 @@ func TestOperateDrain(t *testing.T) {
 	}
 	result := make(chan string, 1)
 	go func() {
-		got, err := call(t, caller, "com.slow")
+		got, err := e2e.Call(t, caller, "com.slow")
 		if err != nil {
 			got = err.Error()
 		}
@@ -230,7 +231,7 @@ func TestOperateDrain(t *testing.T) {
 	if out := does(t, "drain"); !strings.Contains(out, "draining") {
 		t.Errorf("drain prints %q", out)
 	}
-	eventually(t, "the node is not ready", func() bool { return !n.Status().Ready })
+	e2e.Eventually(t, "the node is not ready", func() bool { return !n.Status().Ready })
 	close(finish)
 	if got := <-result; !strings.Contains(got, "done") {
 		t.Errorf("the call in flight ended with %s", got)
@@ -238,23 +239,7 @@ func TestOperateDrain(t *testing.T) {
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
-	eventually(t, "both clients are disconnected", func() bool { return caller.SessionID() == 0 && callee.SessionID() == 0 })
-}
-
-// The reload command works like SIGHUP, but also reports the outcome.
-func TestProcessOperateReload(t *testing.T) {
-	const user = "users: [{authid: joe, role: r, ticket: t1}]\nanonymous: guest\n"
-	file, token := testutil.TempFile(t, "k.yaml", user), testutil.TempFile(t, "token", "the token of this test")
-	n := startCluster(t, 1, "--config", file, "--admin-token-file", token).nodes[0]
-	testutil.WriteFile(t, file, user+"lisen: x\n")
-	declines(t, "lisen", "reload", "--admin", n.admin, "--token-file", token)
-	testutil.WriteFile(t, file, user+"roles: {guest: [{uri: com.a, allow: call}]}\n")
-	does(t, "reload", "--admin", n.admin, "--token-file", token)
-	if _, err := call(t, connect(t, client.Config{}, n.ws()), "com.b"); err == nil || !strings.Contains(err.Error(), "not_authorized") {
-		t.Errorf("the new rules do not apply: %v", err)
-	}
-	does(t, "drain", "--admin", n.admin, "--token-file", token)
-	n.ends()
+	e2e.Eventually(t, "both clients are disconnected", func() bool { return caller.SessionID() == 0 && callee.SessionID() == 0 })
 }
 
 func TestOperateUsageErrors(t *testing.T) {

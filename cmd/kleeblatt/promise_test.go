@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/ports"
 	"kleeblatt/internal/wamp"
 )
@@ -54,17 +55,17 @@ func TestPromises(t *testing.T) {
 		}
 		return answer, body
 	}
-	eventually(t, "two nodes in one cluster", func() bool {
+	e2e.Eventually(t, "two nodes in one cluster", func() bool {
 		_, body := web("/cluster")
 		return strings.Contains(string(body), `"reachable"`)
 	})
 
-	c := &askingPeer{rawPeer: dialRaw(t, at(0), speech{ser: wamp.JSON}, 0)}
+	c := &askingPeer{RawPeer: e2e.DialRaw(t, at(0), e2e.Protocol{Serializer: wamp.JSON}, 0)}
 	hello := c.ask(1, `[1,"realm1",{"roles":{"publisher":{},"subscriber":{},"caller":{},"callee":{}}}]`)
 	compare(t, "WELCOME.Details", fromFile(t, "welcome.json"), hello[2], true)
 	session := fmt.Sprint(hello[1])
-	joinRaw(t, at(4), speech{ser: wamp.CBOR}, 0)
-	eventually(t, "the other node's session is known", func() bool {
+	e2e.JoinRaw(t, at(4), e2e.Protocol{Serializer: wamp.CBOR}, 0)
+	e2e.Eventually(t, "the other node's session is known", func() bool {
 		return fmt.Sprint(c.ask(2, `[48,%d,{},"wamp.session.count"]`, c.next())[3]) == "[2]"
 	})
 	checkIDs(t, c)
@@ -97,25 +98,25 @@ func TestPromises(t *testing.T) {
 
 // askingPeer sends handwritten JSON messages.
 type askingPeer struct {
-	*rawPeer
+	*e2e.RawPeer
 	request int
 }
 
 // ask sends a message and returns the response, with numbers as json.Number.
 func (c *askingPeer) ask(from int, format string, args ...any) (answer []any) {
-	c.t.Helper()
-	c.send(fmt.Appendf(nil, format, args...))
-	_, size, err := c.header()
+	c.T.Helper()
+	c.Send(fmt.Appendf(nil, format, args...))
+	_, size, err := c.Header()
 	if err != nil {
-		c.t.Fatal(err)
+		c.T.Fatal(err)
 	}
 	body := make([]byte, size)
-	if _, err := io.ReadFull(c.in, body); err != nil {
-		c.t.Fatal(err)
+	if _, err := io.ReadFull(c.In, body); err != nil {
+		c.T.Fatal(err)
 	}
-	unpack(c.t, body, &answer)
+	unpack(c.T, body, &answer)
 	if len(answer) < from+2 {
-		c.t.Fatalf("%s got the response %s", fmt.Sprintf(format, args...), body)
+		c.T.Fatalf("%s got the response %s", fmt.Sprintf(format, args...), body)
 	}
 	return answer
 }

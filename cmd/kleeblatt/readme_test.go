@@ -1,31 +1,21 @@
 package main
 
 import (
-	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/testutil"
 )
-
-func page(t *testing.T, path string) string {
-	t.Helper()
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(b)
-}
 
 // manual is the configuration guide.
 const manual = "../../docs/operate/configuration.md"
 
 // TestManualConfig checks that the manual's first example is a complete configuration file.
 func TestManualConfig(t *testing.T) {
-	_, rest, ok := strings.Cut(page(t, manual), "```yaml\n")
+	_, rest, ok := strings.Cut(e2e.ReadFile(t, manual), "```yaml\n")
 	example, _, ok2 := strings.Cut(rest, "```")
 	if !ok || !ok2 {
 		t.Fatal("the manual has no example of a configuration")
@@ -50,16 +40,13 @@ func TestManualConfig(t *testing.T) {
 
 // TestManualCommands checks that the overview of commands is complete.
 func TestManualCommands(t *testing.T) {
-	text := strings.ReplaceAll(page(t, "../../docs/operate/command-line.md"), `\|`, "|")
+	text := strings.ReplaceAll(e2e.ReadFile(t, "../../docs/operate/command-line.md"), `\|`, "|")
 	for _, c := range commands() {
 		if !strings.Contains(text, "| `"+c.name+" ") && !strings.Contains(text, "| `"+c.name+"` |") {
 			t.Errorf("the manual does not name %s", c.name)
 		}
 	}
 }
-
-// secretFile matches the paths of key and password files in the manual.
-var secretFile = regexp.MustCompile(`/etc/kleeblatt/[\w-]+\.(key|password)`)
 
 // TestPageExamples checks that each YAML example of these pages is a valid configuration. An
 // example may show only roles or only users, so warnings about that are allowed.
@@ -69,13 +56,13 @@ func TestPageExamples(t *testing.T) {
 	const keys = `{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`
 	secret, issuer := testutil.TempFile(t, "secret", strings.Repeat("k", 32)), testutil.TempFile(t, "issuer.json", keys)
 	for _, path := range []string{manual, "../../docs/operate/migrating-from-crossbar.md", "../../docs/operate/clustering.md"} {
-		parts := strings.Split(page(t, path), "```yaml\n")
+		parts := strings.Split(e2e.ReadFile(t, path), "```yaml\n")
 		if len(parts) < 2 {
 			t.Errorf("%s shows no configuration", path)
 		}
 		for _, part := range parts[1:] {
 			text, _, _ := strings.Cut(part, "```")
-			text = secretFile.ReplaceAllString(text, secret)
+			text = e2e.SecretFile.ReplaceAllString(text, secret)
 			text = strings.NewReplacer("/var/lib/kleeblatt", dir, "/etc/kleeblatt/issuer.json", issuer).Replace(text)
 			file := filepath.Join(dir, "part.yaml")
 			testutil.WriteFile(t, file, text)

@@ -19,6 +19,7 @@ import (
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/node/reload"
 	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/testutil"
 )
 
@@ -60,14 +61,14 @@ func startReloadable(t *testing.T, names ...string) (nodes []*reloadable) {
 			t.Fatal(err)
 		}
 		t.Cleanup(n.Close)
-		if err := n.WaitReady(patience); err != nil {
+		if err := n.WaitReady(e2e.Patience); err != nil {
 			t.Fatal(err)
 		}
 		go reload.New(reload.Config{Node: n.Node, StartupConfig: &cfg, ReadConfig: read, Log: log}).WatchSignalsAndCertificates(t.Context(), n.hangup)
 		nodes = append(nodes, n)
 	}
 	for _, n := range nodes {
-		eventually(t, "the nodes reach each other", func() bool {
+		e2e.Eventually(t, "the nodes reach each other", func() bool {
 			peers := n.Status().Members
 			return len(peers) == len(nodes)-1 && !slices.ContainsFunc(peers, func(m admin.Member) bool { return m.State != "reachable" })
 		})
@@ -101,7 +102,7 @@ func TestReloadAll(t *testing.T) {
 		t.Errorf("equal nodes differ:\n%s", again)
 	}
 	nodes[1].hangup <- syscall.SIGHUP
-	eventually(t, "the signal is logged", func() bool { return strings.Contains(nodes[1].log.String(), "request=reload from=signal changed=none") })
+	e2e.Eventually(t, "the signal is logged", func() bool { return strings.Contains(nodes[1].log.String(), "request=reload from=signal changed=none") })
 	expectPatterns(t, nodes[0].log.String(), `action failed" request="/reload\?all=true" from=socket user=.+ nodes=2 err="not reloaded: n2"`)
 	expectPatterns(t, nodes[1].log.String(), `action failed" request=reload from="node n1" user=.+ err=`, `completed" request=reload from="node n1" user=.+ changed=users`)
 	if all := out + complaints + again + nodes[0].log.String() + nodes[1].log.String(); strings.Contains(all, "hunter") {
@@ -111,10 +112,10 @@ func TestReloadAll(t *testing.T) {
 
 func TestExplainUserAndSessionDetail(t *testing.T) {
 	nodes := startReloadable(t, "n1")
-	c := connect(t, client.Config{NoReconnect: true, Credentials: &auth.Credentials{Method: auth.MethodTicket, AuthID: "ann", Secret: "hunter2"}}, nodes[0].URLs()[0])
+	c := e2e.Connect(t, client.Config{NoReconnect: true, Credentials: &auth.Credentials{Method: auth.MethodTicket, AuthID: "ann", Secret: "hunter2"}}, nodes[0].URLs()[0])
 	id := strconv.FormatUint(c.SessionID(), 10)
-	subscribe(t, c, "app.news")
-	if _, err := call(t, c, "app.\x1b[2J"); err == nil {
+	e2e.Subscribe(t, c, "app.news")
+	if _, err := e2e.Call(t, c, "app.\x1b[2J"); err == nil {
 		t.Fatal("the call is allowed")
 	}
 	expectPatterns(t, does(t, "explain", "--user", "ann", "app.news"), `^would receive: session `+id+`, user ann, realm realm1, node n1\n`)

@@ -10,27 +10,21 @@ import (
 	"time"
 
 	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/wamp"
 )
-
-func retainFor(t *testing.T, c *client.Client, topic string, d time.Duration, args ...any) {
-	t.Helper()
-	if _, err := c.Publish(t.Context(), topic, client.Args(args...), &client.PublishOptions{Acknowledge: true, Retain: true, RetainFor: d}); err != nil {
-		t.Fatal(err)
-	}
-}
 
 func TestRetainedCommand(t *testing.T) {
 	sockets(t)
 	n := operated(t, "n1", "--realm", "realm1,retain-for=30d")
-	c := connect(t, client.Config{Serializer: wamp.MsgPack}, n.URLs()[0])
+	c := e2e.Connect(t, client.Config{Serializer: wamp.MsgPack}, n.URLs()[0])
 	const many = 600 // more than one page, and more than one batch
 	for i := range many {
-		retainFor(t, c, fmt.Sprint("com.many.", i), 0)
+		e2e.RetainFor(t, c, fmt.Sprint("com.many.", i), 0)
 	}
-	retainFor(t, c, "com.one", 0, "tea", 2)
-	retainFor(t, c, "com.two", 0)
-	if _, err := call(t, c, wamp.ProcedureRetainedList); err != nil { // waits until the publications are processed
+	e2e.RetainFor(t, c, "com.one", 0, "tea", 2)
+	e2e.RetainFor(t, c, "com.two", 0)
+	if _, err := e2e.Call(t, c, wamp.ProcedureRetainedList); err != nil { // waits until the publications are processed
 		t.Fatal(err)
 	}
 	if out := does(t, "retained", "list"); strings.Count(out, "\n") != many+3 || !strings.HasPrefix(out, "TOPIC") {
@@ -60,66 +54,4 @@ func TestRetainedCommand(t *testing.T) {
 		}
 	}
 	declines(t, "has no retained event", "retained", "get", "com.one")
-}
-
-// TestReleaseExpiry checks what docs/build/retained-events.md states about 0.2 nodes.
-func TestReleaseExpiry(t *testing.T) {
-	t.Parallel()
-	w := found(t, secondReleaseBinary, build)
-	old, current := w.nodes[0], w.nodes[1]
-	old.more = append(old.more, "--realm", client.DefaultRealm, "--realm", "brief")
-	current.more = append(current.more, "--realm", client.DefaultRealm, "--realm", "brief,retain-for=1s")
-	for _, p := range w.nodes {
-		p.start()
-	}
-	w.awaitMesh()
-	join := func(p *proc, realm string) *client.Client { return connect(t, client.Config{Realm: realm}, p.ws()) }
-	// expect waits until a subscriber gets these topics. A live event marks the end of the retained ones.
-	expect := func(p *proc, realm, want string) {
-		t.Helper()
-		c := join(p, realm)
-		eventually(t, fmt.Sprintf("%s serves %q", p.name, want), func() bool {
-			topics := make(chan string, 16)
-			sub, err := c.SubscribeWith(t.Context(), "com.", &client.SubscribeOptions{Match: wamp.Prefix, GetRetained: true}, func(e client.Event) { topics <- e.Topic })
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer sub.Unsubscribe(t.Context())
-			if _, err := c.Publish(t.Context(), "com.end", client.Args(), &client.PublishOptions{IncludeMe: true}); err != nil {
-				t.Fatal(err)
-			}
-			var got []string
-			for topic := next(t, topics); topic != "com.end"; topic = next(t, topics) {
-				got = append(got, strings.TrimPrefix(topic, "com."))
-			}
-			return strings.Join(got, " ") == want
-		})
-	}
-	atOld, atCurrent := join(old, client.DefaultRealm), join(current, client.DefaultRealm)
-	retainFor(t, join(old, "brief"), "com.aged", 0)
-	retainFor(t, atOld, "com.cleared", 0)
-	retainFor(t, atOld, "com.expired", 0)
-	retainFor(t, atOld, "com.ignored", time.Millisecond)
-	expect(current, client.DefaultRealm, "cleared expired ignored")
-	retainFor(t, atCurrent, "com.expired", time.Millisecond)
-	retainFor(t, atCurrent, "com.lasting", time.Hour)
-	if _, err := call(t, atCurrent, wamp.ProcedureRetainedClear, "com.cleared"); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := call(t, atOld, wamp.ProcedureRetainedClear, "com.lasting"); err == nil {
-		t.Error("0.2 has kleeblatt.retained.clear")
-	}
-	expect(old, client.DefaultRealm, "ignored lasting")
-	expect(current, "brief", "")
-	expect(old, "brief", "aged")
-
-	// The old node hands the lifetime and the tombstones back unchanged.
-	current.stop()
-	current.start()
-	w.awaitMesh()
-	expect(current, client.DefaultRealm, "ignored lasting")
-	if list, err := call(t, join(current, client.DefaultRealm), wamp.ProcedureRetainedList, "com.lasting"); err != nil || !strings.Contains(list, `"expires":"`) {
-		t.Errorf("got %s, %v", list, err)
-	}
-	eventually(t, "both tombstones are back", func() bool { return current.metric("kleeblatt_retained_tombstones", "") == 2 })
 }

@@ -10,14 +10,11 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-	"time"
 
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testing/e2e"
 )
-
-// patience is the timeout for events that must happen. Only a failing test reaches it.
-const patience = 20 * time.Second
 
 // startNode runs a single node in this process.
 func startNode(t *testing.T, listen string) *node.Node {
@@ -36,7 +33,7 @@ type tool struct {
 
 func startTool(t *testing.T, words ...string) *tool {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), e2e.Patience)
 	outR, outW := io.Pipe()
 	errR, errW := io.Pipe()
 	tl := &tool{t, bufio.NewScanner(outR), bufio.NewScanner(errR), cancel, make(chan int, 1)}

@@ -6,16 +6,16 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-)
 
-const chatDir = "../../docs/examples/chat"
+	"kleeblatt/internal/testing/e2e"
+)
 
 // TestChatTutorial checks that each snippet of the tutorial is in the example, and that the snippets add up to the
 // files that the tutorial claims to show in full.
 func TestChatTutorial(t *testing.T) {
 	for language, name := range map[string]string{"yaml": "node.yaml", "go": "main.go", "js": "chat.js", "html": "index.html"} {
-		rest := page(t, filepath.Join(chatDir, name))
-		for _, snippet := range guideBlocks(t, "start/chat-tutorial.md", "", language) {
+		rest := e2e.ReadFile(t, filepath.Join(e2e.ChatDir, name))
+		for _, snippet := range e2e.GuideBlocks(t, "start/chat-tutorial.md", "", language) {
 			before, after, found := strings.Cut(rest, snippet)
 			if !found {
 				t.Errorf("the tutorial has a snippet that is not in %s:\n%s", name, snippet)
@@ -29,7 +29,7 @@ func TestChatTutorial(t *testing.T) {
 	}
 	const command = "bin/kleeblatt demo --config docs/examples/chat/node.yaml --exec bin/chat\n"
 	for _, name := range []string{"../../Makefile", "../../docs/start/chat-tutorial.md"} {
-		if !strings.Contains(page(t, name), command) {
+		if !strings.Contains(e2e.ReadFile(t, name), command) {
 			t.Errorf("%s does not start the chat with %s", name, command)
 		}
 	}
@@ -37,10 +37,10 @@ func TestChatTutorial(t *testing.T) {
 
 // TestChatBackendIsSmall counts all lines of the backend, including imports, comments and blank lines.
 func TestChatBackendIsSmall(t *testing.T) {
-	names, _ := filepath.Glob(filepath.Join(chatDir, "*.go"))
+	names, _ := filepath.Glob(filepath.Join(e2e.ChatDir, "*.go"))
 	lines := 0
 	for _, name := range names {
-		lines += strings.Count(page(t, name), "\n")
+		lines += strings.Count(e2e.ReadFile(t, name), "\n")
 	}
 	if lines == 0 || lines > 120 {
 		t.Errorf("the backend has %d lines, want at most 120", lines)
@@ -49,8 +49,8 @@ func TestChatBackendIsSmall(t *testing.T) {
 
 // TestChatConfiguration checks that the example's configuration causes no warning.
 func TestChatConfiguration(t *testing.T) {
-	t.Setenv("CHAT_SECRET", chatSecret)
-	status, out, complaints := ask(t.Context(), "check", filepath.Join(chatDir, "node.yaml"))
+	t.Setenv("CHAT_SECRET", e2e.ChatSecret)
+	status, out, complaints := ask(t.Context(), "check", filepath.Join(e2e.ChatDir, "node.yaml"))
 	if status != exitOK || strings.Contains(out+complaints, "warning") {
 		t.Errorf("status %d:\n%s%s", status, out, complaints)
 	}

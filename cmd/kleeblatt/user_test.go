@@ -9,6 +9,7 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/testutil"
 )
 
@@ -49,7 +50,7 @@ func TestUserLogsIn(t *testing.T) {
 			if !right {
 				secret = auth.Secret(strings.Repeat("0", len(secret)))
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), e2e.Patience)
 			c, err := client.Dial(ctx, client.Config{URLs: n.URLs(), NoReconnect: true, Credentials: &auth.Credentials{Method: method, AuthID: "joe: " + method, Secret: secret}})
 			cancel()
 			if (err == nil) != right {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// TestServerPackages checks the packages of each platform with a stand-in binary. TestInstallation in cmd/kleeblatt installs real ones.
+// TestServerPackages checks the packages of each platform with a stand-in binary. TestInstallation in internal/testing/e2e/install installs real ones.
 func TestServerPackages(t *testing.T) {
 	for _, c := range []struct{ platform, program, tag, os, cpu string }{
 		{"linux-amd64", "kleeblatt", "manylinux2014_x86_64.musllinux_1_1_x86_64", "linux", "x64"},

@@ -4,5 +4,5 @@
 //	Options ─▶ New ─▶ Setup{Nodes, Files} ─▶ File.Create
 //
 // The files kleeblatt.yaml and nginx.conf in this directory are the templates. The latter is also the example of
-// docs/operate/reverse-proxies.md, which the tests in cmd/kleeblatt run in front of real nodes.
+// docs/operate/reverse-proxies.md, which the tests in internal/testing/e2e/proxies run in front of real nodes.
 package scaffold

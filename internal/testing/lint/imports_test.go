@@ -71,6 +71,7 @@ var mayImport = map[string][]string{
 	"internal/testing/certs":            nil,
 	"internal/testing/child":            nil,
 	"internal/testing/conformance":      nil,
+	"internal/testing/e2e":              {"internal/auth", "internal/client", "internal/ops/admin", "internal/wamp", "internal/wamp/codec", "transport/client", "internal/testing/certs", "internal/testing/child", "internal/testing/netns", "internal/testing/platform", "internal/testing/ports", "internal/testing/procfs", "internal/testing/scrape", "internal/testing/task", "internal/testing/testutil"},
 	"internal/testing/faultproxy":       {"internal/testing/task"},
 	"internal/testing/golden":           nil,
 	"internal/testing/lint":             nil,
@@ -144,7 +145,8 @@ var testsMayImport = map[string][]string{
 	"internal/testing/conformance": {"internal/node", "internal/node/config", "internal/client", "internal/wamp/codec", "internal/wamp", "internal/auth", "internal/ops/admin"},
 	"internal/testing/reference":   {"internal/node/config"},
 	"internal/client/bench":        {"internal/node", "internal/node/config"}, // real routers in process
-	"cmd/kleeblatt":                {"chaos/degrade", "cmd/release", "internal/wamp/codec", "transport/client", "golang.org/x/sys", "github.com/golang-jwt/jwt/v5", "github.com/goccy/go-yaml"},
+	"cmd/kleeblatt":                {"internal/testing/e2e", "golang.org/x/sys"},
+	"internal/testing/e2e":         {"chaos/degrade", "cmd/release", "internal/node", "github.com/goccy/go-yaml"},
 	"cmd/release":                  {"internal/node/config", "internal/ops/alarm", "github.com/goccy/go-yaml"}, // yaml: the alert rules
 	// These tests run whole nodes with chaos/simnode/simtest.
 	"internal/cluster":                  {"internal/ops/alarm", "internal/auth", "internal/store/boltstore", "internal/wamp/codec", "internal/node/config", "internal/client/resume"},
@@ -180,7 +182,7 @@ var thirdParties = map[string][]string{
 	"github.com/klauspost/compress":   {"internal/base/deflate"},
 	"github.com/quic-go/quic-go":      {"transport", "internal/client", "cmd/kleeblatt-chaos/internal/capacity"},
 	"github.com/goccy/go-yaml":        {"internal/node/config", "internal/node/crossbar", "internal/router/plugin", "chaos/systems"},
-	"github.com/golang-jwt/jwt/v5":    {"internal/auth", "docs/examples/chat"},
+	"github.com/golang-jwt/jwt/v5":    {"internal/auth", "internal/testing/e2e", "docs/examples/chat"},
 	"github.com/tinylib/msgp":         {"crdt", "gossip", "transport/link", "internal/router/wire", "internal/store/revocation", "internal/router/route", "internal/store/history", "internal/store/pertopic", "internal/store/roll", "internal/router/tables", "internal/cluster", "internal/router/metaapi", "chaos/simnode/simtest"},
 	"github.com/tetratelabs/wazero":   {"internal/router/plugin"},
 	"golang.org/x/crypto":             {"internal/auth", "cmd/kleeblatt"},

@@ -73,7 +73,8 @@ func TestFileLength(t *testing.T) {
 // TestNoSleep bans time.Sleep in tests, because it wastes time on a fast machine and is flaky on a
 // slow one. Wait for an event or use testing/synctest.
 func TestNoSleep(t *testing.T) {
-	for _, s := range sources(t, isTest, 0) {
+	isTestCode := func(path string) bool { return isTest(path) || under(path, "internal/testing/e2e") }
+	for _, s := range sources(t, isTestCode, 0) {
 		ast.Inspect(s.file, func(n ast.Node) bool {
 			sel, ok := n.(*ast.SelectorExpr)
 			if !ok || sel.Sel.Name != "Sleep" {

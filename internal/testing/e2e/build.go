@@ -1,0 +1,78 @@
+package e2e
+
+import (
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// Build and BuildSlim compile the full and the slim binary, once per test run.
+var (
+	Build = sync.OnceValues(func() (string, error) {
+		if prebuilt := os.Getenv("KLEEBLATT_PREBUILT"); prebuilt != "" {
+			return prebuilt, nil
+		}
+		return compile("kleeblatt")
+	})
+	BuildSlim = sync.OnceValues(func() (string, error) {
+		return compile("kleeblatt-slim", append(strings.Fields(SlimFlags), "-trimpath", "-ldflags=-s -w -funcalign=16")...)
+	})
+)
+
+// binaryDir holds the compiled binaries while Main runs.
+var binaryDir string
+
+// Main runs the tests of a package, and removes the binaries that they have built. Call it from TestMain.
+// parallel is the default of -parallel. Most of these tests wait, so the best value does not depend on the number of CPUs.
+func Main(m *testing.M, parallel int) {
+	flag.Set("test.parallel", fmt.Sprint(parallel))
+	var err error
+	binaryDir, err = os.MkdirTemp("", "kleeblatt")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(binaryDir)
+	m.Run()
+}
+
+func compile(name string, flags ...string) (string, error) {
+	binary := filepath.Join(binaryDir, name)
+	cmd := exec.Command("go", slices.Concat([]string{"build", "-o", binary}, flags, []string{"kleeblatt/cmd/kleeblatt"})...)
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("go build: %w\n%s", err, out)
+	}
+	return binary, nil
+}
+
+// NeedProcesses skips a test unless real processes are enabled.
+func NeedProcesses(t *testing.T) {
+	t.Helper()
+	if binaryDir == "" {
+		t.Fatal("make processes would miss this test: move it to a package below internal/testing/e2e whose TestMain calls e2e.Main")
+	}
+	if os.Getenv("KLEEBLATT_PROCESSES") != "1" {
+		t.Skip("real processes: set KLEEBLATT_PROCESSES=1")
+	}
+}
+
+// Built returns the path of a program, after building it if necessary.
+func Built(t *testing.T, program func() (string, error)) string {
+	t.Helper()
+	binary, err := program()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return binary
+}
+
+// SlimFlags are the build flags of "make slim". The second tag omits HTTP/2 from the standard
+// library.
+const SlimFlags = "-tags slim,nethttpomithttp2"

@@ -1,0 +1,109 @@
+//go:build unix
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"testing"
+)
+
+// firstRelease is the commit of version 0.1. Its nodes, clients, scripts and data directories must
+// keep working with this version.
+const firstRelease = "f47e725e47d0c8bc2ea9fe7d597050349a9c4893"
+
+// SecondRelease is the commit of version 0.2.
+const SecondRelease = "19fa379288f1215e363ce5b9ff8733ebeb71fb6c"
+
+// thirdRelease is the commit of version 0.3.
+const thirdRelease = "1bb8d74b200b985d56ecfe503fa8769593a285c8"
+
+// fourthRelease is the commit of version 0.4.
+const fourthRelease = "0a2be3c301995d448efcc7d4aee57dd45dfd95ca"
+
+// fifthRelease is the commit of version 0.5.
+const fifthRelease = "3827751044e71aece2083bf5e8628829455f8433"
+
+// These functions return the paths of the programs of the releases.
+var (
+	FirstReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(firstRelease) })
+	SecondReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(SecondRelease) })
+	ThirdReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(thirdRelease) })
+	FourthReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(fourthRelease) })
+	FifthReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(fifthRelease) })
+)
+
+// Release is a released version that has to work beside this one.
+type Release struct {
+	Version, Commit string
+	Program         func() (string, error)
+}
+
+// releases lists the released versions, oldest first.
+var releases = []Release{
+	{"0.1", firstRelease, FirstReleaseBinary},
+	{"0.2", SecondRelease, SecondReleaseBinary},
+	{"0.3", thirdRelease, ThirdReleaseBinary},
+	{"0.4", fourthRelease, FourthReleaseBinary},
+	{"0.5", fifthRelease, FifthReleaseBinary},
+}
+
+func releaseIndex(version string) int {
+	return slices.IndexFunc(releases, func(r Release) bool { return r.Version == version })
+}
+
+// Before reports whether r is older than the release with the given version.
+func (r Release) Before(version string) bool { return releaseIndex(r.Version) < releaseIndex(version) }
+
+// EachReleaseSince runs a test for a released version and every later one, in parallel.
+func EachReleaseSince(t *testing.T, version string, test func(*testing.T, Release)) {
+	t.Parallel()
+	for _, r := range releases[releaseIndex(version):] {
+		t.Run(r.Version, func(t *testing.T) {
+			t.Parallel()
+			test(t, r)
+		})
+	}
+}
+
+// buildCommit builds the program from the repository's history, and keeps it in the user's cache folder for the next run.
+func buildCommit(commit string) (string, error) {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	binary := filepath.Join(cache, "kleeblatt", commit, "kleeblatt")
+	if _, err := os.Stat(binary); err == nil {
+		return binary, nil
+	}
+	if err := os.MkdirAll(filepath.Dir(binary), 0o755); err != nil {
+		return "", err
+	}
+	source, err := os.MkdirTemp("", "kleeblatt-release")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(source)
+	top, err := Execute("", "git", "rev-parse", "--show-toplevel")
+	if err != nil {
+		return "", err
+	}
+	if _, err := Execute(top, "git", "cat-file", "-e", commit+"^{commit}"); err != nil {
+		return "", fmt.Errorf("this release is built from commit %.7s, which this clone does not have: fetch the whole history (git fetch --unshallow)", commit)
+	}
+	archive := filepath.Join(source, "source.tar")
+	if _, err := Execute(top, "git", "archive", "--output", archive, commit); err != nil {
+		return "", err
+	}
+	if _, err := Execute(source, "tar", "-xf", archive); err != nil {
+		return "", err
+	}
+	fresh := fmt.Sprintf("%s.%d", binary, os.Getpid()) // another test run may be building it too
+	if _, err := Execute(source, "go", "build", "-trimpath", "-buildvcs=false", "-o", fresh, "./cmd/kleeblatt"); err != nil {
+		return "", err
+	}
+	return binary, os.Rename(fresh, binary)
+}

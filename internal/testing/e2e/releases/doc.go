@@ -1,0 +1,2 @@
+// Package releases tests this version beside the released ones, which it builds from the git history.
+package releases

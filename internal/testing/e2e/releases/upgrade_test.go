@@ -1,0 +1,300 @@
+//go:build unix
+
+package releases
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/e2e"
+	"kleeblatt/internal/wamp"
+)
+
+// These tests run released versions and this one in the same cluster.
+
+// town is a cluster with one client per node, each of which is a subscriber and a callee.
+type town struct {
+	*e2e.Cluster
+	at    map[*e2e.Node]*client.Client
+	heard map[*e2e.Node]chan string
+	said  int
+	news  bool // the tables have elements unknown to version 0.1
+}
+
+// found returns a cluster that has not been started yet, a node for each program.
+func found(t *testing.T, programs ...func() (string, error)) *town {
+	t.Helper()
+	w := &town{Cluster: e2e.NewCluster(t, len(programs)), at: map[*e2e.Node]*client.Client{}, heard: map[*e2e.Node]chan string{}}
+	for i, p := range w.Nodes {
+		p.Program = programs[i]
+	}
+	return w
+}
+
+// settle starts the nodes and their clients.
+func (w *town) settle() {
+	t := w.T
+	t.Helper()
+	for _, p := range w.Nodes {
+		p.Start()
+	}
+	w.AwaitMesh()
+	for i, p := range w.Nodes {
+		c := e2e.Connect(t, client.Config{Serializer: []wamp.Serializer{wamp.JSON, wamp.MsgPack, wamp.CBOR}[i%3]}, p.WS())
+		w.at[p], w.heard[p] = c, e2e.Subscribe(t, c, "com.news")
+		e2e.Register(t, c, "com.at."+p.Name, wamp.Single, p.Name)
+		e2e.Register(t, c, "com.any", wamp.RoundRobin, p.Name)
+	}
+	w.awaitRoutes()
+	ctx, cancel := e2e.Context(t)
+	defer cancel()
+	keep := &client.PublishOptions{Acknowledge: true, RawOptions: json.RawMessage(`{"acknowledge":true,"retain":true}`)}
+	if _, err := w.at[w.Nodes[0]].Publish(ctx, "com.kept", client.Args("kept"), keep); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// awaitRoutes waits until the clients have reconnected and all nodes route to them.
+func (w *town) awaitRoutes() {
+	w.T.Helper()
+	for _, p := range w.Nodes {
+		e2e.Eventually(w.T, "all clients are known at "+p.Name, func() bool {
+			for _, q := range w.Nodes {
+				if got, err := e2e.Call(w.T, w.at[p], "com.at."+q.Name); err != nil || got != `["`+q.Name+`"]` {
+					return false
+				}
+			}
+			return w.meta(p, "wamp.registration.count_callees", w.id(p, "registration", "com.any")) == fmt.Sprint("[", len(w.Nodes), "]") &&
+				w.meta(p, "wamp.subscription.count_subscribers", w.id(p, "subscription", "com.news")) == fmt.Sprint("[", len(w.Nodes), "]")
+		})
+	}
+	w.AwaitMesh()
+}
+
+// meta calls a meta procedure through p, and returns the result, or "" on an error.
+func (w *town) meta(p *e2e.Node, procedure string, args ...any) string {
+	got, err := e2e.Call(w.T, w.at[p], procedure, args...)
+	if err != nil {
+		return ""
+	}
+	return got
+}
+
+// id returns the id that p has for a subscription or registration.
+func (w *town) id(p *e2e.Node, kind, uri string) (id uint64) {
+	fmt.Sscanf(w.meta(p, "wamp."+kind+".lookup", uri), "[%d]", &id)
+	return id
+}
+
+// works checks every feature that crosses nodes, for each pair of nodes.
+func (w *town) works(when string) {
+	w.T.Helper()
+	ctx, cancel := e2e.Context(w.T)
+	defer cancel()
+	for _, p := range w.Nodes {
+		w.said++
+		news := fmt.Sprintf("%d from %s", w.said, p.Name)
+		if _, err := w.at[p].Publish(ctx, "com.news", client.Args(news), &client.PublishOptions{Acknowledge: true, IncludeMe: true}); err != nil {
+			w.T.Errorf("%s: %s cannot publish: %v", when, p.Name, err)
+		}
+		for _, q := range w.Nodes {
+			if got := e2e.NextEvent(w.T, w.heard[q]); got != `["`+news+`"]` {
+				w.T.Errorf("%s: %s received %s, want %q", when, q.Name, got, news)
+			}
+		}
+		if seen := e2e.ResultsByCallee(w.T, w.at[p], "com.any", 2*len(w.Nodes)); len(seen) != len(w.Nodes) {
+			w.T.Errorf("%s: only the callees %v responded to %s", when, seen, p.Name)
+		}
+		for _, q := range w.Others(p) {
+			if _, err := w.at[p].Register(ctx, "com.at."+q.Name, nil, nil); !client.HasURI(err, wamp.ErrProcedureAlreadyExists) {
+				w.T.Errorf("%s: registering the procedure of %s again at %s: %v", when, q.Name, p.Name, err)
+			}
+		}
+		w.hasKept(p)
+		for _, uri := range [][2]string{{"registration", "com.any"}, {"subscription", "com.news"}} {
+			if a, b := w.id(p, uri[0], uri[1]), w.id(w.Nodes[0], uri[0], uri[1]); a != b || a == 0 {
+				w.T.Errorf("%s: on %s the %s has id %d, but on %s %d", when, p.Name, uri[0], a, w.Nodes[0].Name, b)
+			}
+		}
+		if got := w.meta(p, "kleeblatt.barrier", w.id(p, "subscription", "com.news")); !strings.Contains(got, fmt.Sprintf(`"acked":%d,"of":%[1]d`, len(w.Nodes)-1)) {
+			w.T.Errorf("%s: a barrier at %s: %s", when, p.Name, got)
+		}
+	}
+	w.testaments(when)
+	w.complained(when)
+}
+
+// hasKept waits until a subscriber on p receives the retained event.
+func (w *town) hasKept(p *e2e.Node) {
+	w.T.Helper()
+	e2e.Eventually(w.T, "the retained event is at "+p.Name, func() bool {
+		c := e2e.JoinRaw(w.T, p.Client, e2e.Protocol{WebSocket: true, Serializer: wamp.JSON}, 0)
+		defer c.Conn.Close()
+		c.Send([]byte(`[32,1,{"get_retained":true},"com.kept"]`))
+		c.Expect(wamp.Subscribed)
+		c.Conn.SetReadDeadline(time.Now().Add(100 * time.Millisecond))
+		m, err := c.Next()
+		return err == nil && m.Type == wamp.Event
+	})
+}
+
+// testaments checks that a testament on any node reaches the subscribers on all nodes.
+func (w *town) testaments(when string) {
+	w.T.Helper()
+	for _, p := range w.Nodes {
+		heir := e2e.Connect(w.T, client.Config{NoReconnect: true}, p.WS())
+		w.said++
+		last := fmt.Sprintf("%d, the last of %s", w.said, p.Name)
+		if _, err := e2e.Call(w.T, heir, "wamp.session.add_testament", "com.news", []any{last}, map[string]any{}); err != nil {
+			w.T.Errorf("%s: a testament at %s: %v", when, p.Name, err)
+			continue
+		}
+		heir.Close()
+		for _, q := range w.Nodes {
+			if got := e2e.NextEvent(w.T, w.heard[q]); got != `["`+last+`"]` {
+				w.T.Errorf("%s: %s received %s, want %q", when, q.Name, got, last)
+			}
+		}
+	}
+}
+
+// complained fails the test if a node has counted unreadable data or a problem with a peer.
+func (w *town) complained(when string) {
+	w.T.Helper()
+	for _, p := range w.Nodes {
+		for _, m := range [][2]string{
+			{"kleeblatt_dropped_total", "frame_unreadable"}, {"kleeblatt_dropped_total", "node_too_old"},
+			{"kleeblatt_gossip_alarms_total", ""}, {"kleeblatt_link_refused_total", ""}, {"kleeblatt_name_conflicts_total", ""},
+		} {
+			if n := p.Metric(m[0], m[1]); n != 0 {
+				w.T.Errorf("%s: %s counts %v of %s %s", when, p.Name, n, m[0], m[1])
+			}
+		}
+		if n := p.Metric("kleeblatt_dropped_total", "table_entry_unknown"); n != 0 && !w.news {
+			w.T.Errorf("%s: %s has skipped %v elements of the tables", when, p.Name, n)
+		}
+		e2e.Eventually(w.T, p.Name+" understands the answers to its probes", func() bool { return p.Metric("kleeblatt_swim_probes_answered_total", "") > 0 })
+	}
+}
+
+// becomes stops or kills the node, and restarts it with another binary and the same data directory.
+func (w *town) becomes(p *e2e.Node, program func() (string, error), crash bool) {
+	w.T.Helper()
+	if crash {
+		p.Kill()
+	} else {
+		p.Stop()
+	}
+	p.Program = program
+	p.Start()
+	w.AwaitMesh()
+	w.awaitRoutes()
+}
+
+// metricTypes returns the TYPE lines of a node's metrics.
+func metricTypes(p *e2e.Node) []string {
+	p.T.Helper()
+	_, body, err := p.Get("/metrics")
+	types := regexp.MustCompile(`(?m)^# TYPE kleeblatt_.*$`).FindAllString(string(body), -1)
+	if len(types) == 0 {
+		p.T.Fatalf("%s has no metrics: %v", p.Name, err)
+	}
+	return types
+}
+
+// TestReleaseUpgrade upgrades a cluster of each release node by node, and downgrades it again. Clients miss nothing,
+// and the metrics keep their names and types.
+func TestReleaseUpgrade(t *testing.T) { eachRelease(t, upgrades) }
+
+func upgrades(t *testing.T, r e2e.Release) {
+	w := found(t, r.Program, r.Program, r.Program)
+	w.settle()
+	epochs := map[*e2e.Node]uint64{}
+	grows := func(when string) {
+		for _, p := range w.Nodes {
+			s, err := p.Status()
+			if err != nil || s.Node != p.Name || s.Epoch < epochs[p] {
+				t.Errorf("%s: %s is %s, of epoch %d after %d: %v", when, p.Name, s.Node, s.Epoch, epochs[p], err)
+			}
+			epochs[p] = s.Epoch
+		}
+	}
+	w.works("before the upgrade")
+	before := metricTypes(w.Nodes[0])
+	for i, p := range w.Nodes {
+		w.becomes(p, e2e.Build, i == 1)
+		when := fmt.Sprint(i+1, " upgraded")
+		w.works(when)
+		grows(when)
+	}
+	after := metricTypes(w.Nodes[0])
+	if lost := slices.DeleteFunc(before, func(line string) bool { return slices.Contains(after, line) }); len(lost) > 0 {
+		t.Errorf("metrics of release %s are missing: %q", r.Version, lost)
+	}
+	back := slices.Clone(w.Nodes)
+	slices.Reverse(back)
+	for i, p := range back {
+		w.becomes(p, r.Program, i == 1)
+		when := fmt.Sprint(i+1, " on the way back")
+		w.works(when)
+		grows(when)
+	}
+}
+
+// TestReleaseLink checks that an interrupted link between two versions resumes without loss,
+// regardless of which node was unavailable.
+func TestReleaseLink(t *testing.T) { eachRelease(t, linkResumes) }
+
+func linkResumes(t *testing.T, r e2e.Release) {
+	w := found(t, r.Program, e2e.Build)
+	w.settle()
+	for _, p := range w.Nodes {
+		other := w.Others(p)[0]
+		p.Signal(syscall.SIGSTOP)
+		const n = 20
+		for i := range n {
+			e2e.Publish(t, w.at[other], "com.news", i)
+		}
+		e2e.Eventually(t, p.Name+" is away", func() bool { return other.State(p) == "suspect" })
+		p.Signal(syscall.SIGCONT)
+		for i := range n {
+			if got := e2e.NextEvent(t, w.heard[p]); got != fmt.Sprint("[", i, "]") {
+				t.Fatalf("%s received %s, want [%d]", p.Name, got, i)
+			}
+		}
+		w.AwaitMesh()
+		w.works("after " + p.Name + " was away")
+	}
+}
+
+// TestReleaseAllVersions runs all releases and this version in one cluster.
+func TestReleaseAllVersions(t *testing.T) {
+	t.Parallel()
+	w := found(t, e2e.FirstReleaseBinary, e2e.SecondReleaseBinary, e2e.ThirdReleaseBinary, e2e.FourthReleaseBinary, e2e.FifthReleaseBinary, e2e.Build)
+	w.settle()
+	w.works("with all versions")
+}
+
+// TestReleaseSkipsUnknownElements checks that 0.1 nodes count unknown table elements, forward them
+// unchanged and keep working. A like=crossbar realm supplies such elements, because it replicates
+// additional session details.
+func TestReleaseSkipsUnknownElements(t *testing.T) {
+	t.Parallel()
+	w := found(t, e2e.FirstReleaseBinary, e2e.Build, e2e.FirstReleaseBinary)
+	w.news = true
+	w.Nodes[1].Flags = append(w.Nodes[1].Flags, "--realm", client.DefaultRealm+",like=crossbar")
+	w.settle()
+	w.works("with news in the tables")
+	for _, p := range w.Nodes {
+		if n := p.Metric("kleeblatt_dropped_total", "table_entry_unknown"); (n > 0) != (p != w.Nodes[1]) {
+			t.Errorf("%s has skipped %v elements", p.Name, n)
+		}
+	}
+}
