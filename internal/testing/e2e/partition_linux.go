@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	// cutFor is the duration of a partition. It is longer than failure detection takes, and shorter
-	// than the time for which links keep unsent frames.
-	cutFor = 8 * time.Second
+	// partitionProbes is the length of a partition, in membership probes that succeed on the larger side. They take longer than
+	// failure detection, and less than the time for which links keep unsent frames.
+	partitionProbes = 6
+	probesMetric    = "kleeblatt_swim_probes_answered_total"
 	// healsIn is the deadline for all routes to work again after a partition.
 	healsIn = 10 * time.Second
 )
@@ -35,22 +36,22 @@ func CheckPartition(t *testing.T, programs ...func() (string, error)) {
 	for _, p := range c.Nodes {
 		topics = append(topics, TopicOf(p))
 	}
-	at, heard, talkers := map[*Node]*client.Client{}, map[*Node]*Recorder{}, map[*Node]*Publisher{}
+	at, received, publishers := map[*Node]*client.Client{}, map[*Node]*Recorder{}, map[*Node]*Publisher{}
 	for _, p := range c.Nodes {
 		at[p] = join(p)
-		heard[p] = Record(t, join(p), topics...)
+		received[p] = Record(t, join(p), topics...)
 		Register(t, at[p], "com.shared", wamp.RoundRobin, p.Name)
 	}
 	hang := Hang(t, at[alone], "com.hang")
 	c.AwaitMesh()
 	for _, p := range c.Nodes {
-		talkers[p] = StartPublisher(t, at[p], TopicOf(p), PublishInterval)
+		publishers[p] = StartPublisher(t, at[p], TopicOf(p), PublishInterval)
 	}
-	heard[third].Await(third.Name, TopicOf(alone), SomeEvents)
+	received[third].Await(third.Name, TopicOf(alone), SomeEvents)
 	calls := []*client.PendingCall{hang.Call(t, at[second]), hang.Call(t, at[third])}
 
 	w.SetPort(0, "down")
-	since, begun := time.Now(), int(talkers[second].Last.Load())
+	since, probes := time.Now(), second.Metric(probesMetric, "")
 	ExpectCanceled(t, since, calls...)
 	sides := map[*Node][]*Node{alone: {alone}, second: {second, third}, third: {second, third}}
 	for p, side := range sides {
@@ -81,9 +82,14 @@ func CheckPartition(t *testing.T, programs ...func() (string, error)) {
 			}
 		}
 	}
-	for n := begun; n == begun || time.Since(since) < cutFor; n += SomeEvents { // a publisher on a busy machine skips ticks
-		heard[third].Await(third.Name, TopicOf(second), n+SomeEvents)
+	for p, side := range sides { // these events are buffered for the hidden nodes
+		last := int(publishers[p].Last.Load())
+		for _, q := range side {
+			received[q].Await(q.Name, TopicOf(p), last+SomeEvents)
+		}
 	}
+	Eventually(t, "the larger side keeps probing", func() bool { return second.Metric(probesMetric, "") >= probes+partitionProbes })
+	t.Logf("the partition lasted %v", time.Since(since))
 
 	w.SetPort(0, "up")
 	healed := time.Now()
@@ -115,12 +121,12 @@ func CheckPartition(t *testing.T, programs ...func() (string, error)) {
 		t.Errorf("all routes worked again %v after the partition healed, want at most %v", took, healsIn)
 	}
 	for _, p := range c.Nodes {
-		last, err := talkers[p].Stop()
+		last, err := publishers[p].Stop()
 		if err != nil {
 			t.Error(err)
 		}
 		for _, q := range c.Nodes {
-			heard[q].ExpectComplete(q.Name, TopicOf(p), 1, last)
+			received[q].ExpectComplete(q.Name, TopicOf(p), 1, last)
 		}
 	}
 	if n := lost.Load(); n > 0 {
