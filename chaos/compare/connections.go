@@ -110,7 +110,7 @@ func (t *trial) loadServer(ctx context.Context, s *systems.System, protocol stri
 		return nil, err
 	}
 	cfg := rooms.Config{URLs: cluster.URLs, Protocol: protocol, Realm: s.Realm, Name: "g", Rooms: t.scaled(connectionRooms), Seed: roomsSeed, Broadcasts: true}
-	g, err := t.startRoomGenerator(ctx, cfg)
+	g, err := startStepGenerator[rooms.Report](ctx, t.run, load{Rooms: &cfg})
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +138,7 @@ func (t *trial) loadServer(ctx context.Context, s *systems.System, protocol stri
 }
 
 // measureStep runs a step, and returns its report and the server's CPU time in its measured period.
-func (t *trial) measureStep(ctx context.Context, server process, g *roomGenerator, step rooms.Step) (rooms.Report, time.Duration, error) {
+func (t *trial) measureStep(ctx context.Context, server process, g *stepGenerator[rooms.Report], step rooms.Step) (rooms.Report, time.Duration, error) {
 	step.Start = time.Now()
 	step.MeasureFrom = step.Start.Add(roomWarmup)
 	step.End = step.MeasureFrom.Add(connectionPeriods * t.Duration)
@@ -155,9 +155,9 @@ func (t *trial) measureStep(ctx context.Context, server process, g *roomGenerato
 }
 
 // measuredServers returns the names of the servers that have values, in the order in which they ran.
-func measuredServers(results []Result) (names []string) {
+func measuredServers(results []Result, what string) (names []string) {
 	for _, r := range results {
-		if r.What == connectionsName && r.Values != nil && !slices.Contains(names, r.Program) {
+		if r.What == what && r.Values != nil && !slices.Contains(names, r.Program) {
 			names = append(names, r.Program)
 		}
 	}
@@ -166,7 +166,7 @@ func measuredServers(results []Result) (names []string) {
 
 // connectionsTable has a column for each server.
 func connectionsTable(results []Result) string {
-	servers := measuredServers(results)
+	servers := measuredServers(results, connectionsName)
 	var rows [][]string
 	for i, f := range connectionFigures {
 		cells := []string{f.what}

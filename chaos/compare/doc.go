@@ -10,7 +10,7 @@
 // throughput. The programs run each workload back to back, and ratios are computed within a round. The generator is a
 // process of kleeblatt-chaos that runs internal/client/bench ([Generate]).
 //
-// The measurements are divided into parts, which parts.go lists. A part has one table, and one file of raw results from which
+// The measurements are divided into parts, which parts.go lists. A part has its tables, and one file of raw results from which
 // it resumes. Some parts consist of experiments, which experiments.go lists. Each round of an experiment is a trial with
 // its own nodes. A trial uses the generator for throughput, and a stream where it needs single events or fixed batches.
 // Both check that every message arrives once and in order.
@@ -23,5 +23,5 @@
 //
 // Imports: chaos/systems starts the programs, chaos/scenario detects a complete cluster and describes the machine,
 // internal/client/bench generates the load, and chaos/nats is its client for nats-server. The parts rooms and connections have
-// their own generator, chaos/compare/internal/rooms.
+// their own generator, chaos/compare/internal/rooms, and the part app has chaos/compare/internal/app.
 package compare

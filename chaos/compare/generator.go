@@ -15,6 +15,8 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/chaos/compare/internal/app"
+	"kleeblatt/chaos/compare/internal/rooms"
 	"kleeblatt/chaos/nats"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/client/bench"
@@ -35,7 +37,17 @@ func Generate(ctx context.Context, in io.Reader, out io.Writer) error {
 		return fmt.Errorf("reading the load: %w", err)
 	}
 	if l.Rooms != nil {
-		return generateRooms(ctx, *l.Rooms, input, json.NewEncoder(out))
+		g, err := rooms.Open(ctx, *l.Rooms)
+		if err != nil {
+			return err
+		}
+		defer g.Close()
+		return serveSteps(ctx, input, out, g.Run)
+	}
+	if l.App != nil {
+		g := app.New(*l.App)
+		defer g.Close()
+		return serveSteps(ctx, input, out, g.Run)
 	}
 	cfg := bench.Config{
 		Flow: l.Flow, Client: client.Config{URLs: l.URLs, Realm: l.Realm, Serializer: l.Serializer},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"kleeblatt/chaos/compare/internal/app"
 	"kleeblatt/chaos/compare/internal/rooms"
 	"kleeblatt/internal/client/bench"
 	"kleeblatt/internal/wamp"
@@ -12,7 +13,7 @@ import (
 // The number of table rows in a [bench.OrdersPayload] of 1 KB and of 10 KB.
 const rows1KB, rows10KB = 5, 48
 
-// load is the input of the generator process. Except for CA and Rooms, its fields are those of [bench.Config].
+// load is the input of the generator process. Except for CA, Rooms and App, its fields are those of [bench.Config].
 type load struct {
 	Flow                                 string
 	Senders, Receivers, Topics, InFlight int
@@ -23,6 +24,7 @@ type load struct {
 	Serializer, ReceiverSerializer       wamp.Serializer
 	Duration                             time.Duration // 0: that of the run's options
 	Rooms                                *rooms.Config // if set, the other fields are unused
+	App                                  *app.Config   // likewise
 
 	// Set by startedProgram.aim.
 	URLs, ReceiverURLs []string

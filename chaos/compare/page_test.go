@@ -77,7 +77,7 @@ func publishedBlocks(t *testing.T) map[string]string {
 
 // headline returns the medians of kleeblatt, Bun and NATS for the main workloads. Bun runs only the first.
 func headline(connections, results []Result) string {
-	programs := measuredServers(connections)
+	programs := measuredServers(connections, connectionsName)
 	first := []string{"18,000 clients in rooms of six, 25,000 deliveries a second"}
 	for _, program := range programs {
 		first = append(first, short(stats.Median(column(valuesOf(connections, connectionsName, program), 0))))

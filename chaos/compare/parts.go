@@ -16,6 +16,7 @@ type part struct {
 
 // pageParts are the parts of docs/internals/performance.md, in order.
 var pageParts = []part{
+	{appName, (*run).measureApp, appTables},
 	{connectionsName, (*run).measureConnections, connectionsTable},
 	againstNull.part("node"),
 	againstOneNode.part("cluster"),

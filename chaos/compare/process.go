@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/testing/procfs"
+	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/task"
 )
 
@@ -47,15 +48,21 @@ func cpuTimeDuring(pids []int, f func() error) (time.Duration, error) {
 	return after - before, err
 }
 
-func totalCPUTime(pids []int) (total time.Duration, err error) {
+func totalCPUTime(pids []int) (time.Duration, error) {
+	used, err := readEach(pids, procfs.CPUTime)
+	return stats.Sum(used), err
+}
+
+// readEach returns a figure of each process.
+func readEach[T any](pids []int, read func(pid int) (T, error)) (values []T, err error) {
 	for _, pid := range pids {
-		used, err := procfs.CPUTime(pid)
+		v, err := read(pid)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
-		total += used
+		values = append(values, v)
 	}
-	return total, nil
+	return values, nil
 }
 
 // awaitIdle waits until the process has finished its background work.

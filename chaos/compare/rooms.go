@@ -2,15 +2,11 @@ package compare
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"os"
-	"strings"
 	"time"
 
 	"kleeblatt/chaos/compare/internal/rooms"
 	"kleeblatt/chaos/internal/blocks"
-	"kleeblatt/internal/testing/child"
 	"kleeblatt/internal/testing/stats"
 	"kleeblatt/internal/testing/task"
 )
@@ -48,66 +44,6 @@ const (
 	roomValueCount
 )
 
-// generateRooms connects the clients, and writes an empty report. It then runs each step from in and writes its report.
-func generateRooms(ctx context.Context, cfg rooms.Config, in *json.Decoder, out *json.Encoder) error {
-	g, err := rooms.Open(ctx, cfg)
-	if err != nil {
-		return err
-	}
-	defer g.Close()
-	var report rooms.Report
-	for {
-		if err := out.Encode(report); err != nil {
-			return err
-		}
-		var step rooms.Step
-		if err := in.Decode(&step); err != nil {
-			return err
-		}
-		report, err = g.Run(ctx, step)
-		if err != nil {
-			return err
-		}
-	}
-}
-
-// roomGenerator is a process that runs generateRooms.
-type roomGenerator struct {
-	*child.Piped
-	steps   *json.Encoder
-	reports *json.Decoder
-	stderr  strings.Builder
-}
-
-func (t *trial) startRoomGenerator(ctx context.Context, cfg rooms.Config) (*roomGenerator, error) {
-	g, cmd := new(roomGenerator), t.generatorCommand(ctx)
-	cmd.Stderr = &g.stderr
-	started, err := child.StartPiped(cmd)
-	if err != nil {
-		return nil, err
-	}
-	g.Piped = started
-	g.steps = json.NewEncoder(g.In)
-	g.reports = json.NewDecoder(g.Out)
-	g.steps.Encode(load{Rooms: &cfg}) // a failure shows in the next report
-	return g, nil
-}
-
-func (g *roomGenerator) nextReport() (report rooms.Report, err error) {
-	if err := g.reports.Decode(&report); err != nil {
-		g.stop()
-		return report, fmt.Errorf("the load generator failed: %s (%w)", strings.TrimSpace(g.stderr.String()), err)
-	}
-	return report, nil
-}
-
-// stop lets the generator reset its connections, so that the next round finds their ports free.
-func (g *roomGenerator) stop() {
-	g.In.Close()
-	g.Stop(os.Interrupt)
-	g.Wait()
-}
-
 // measureRooms runs the rounds of the rooms workload.
 func (r *run) measureRooms(ctx context.Context) error {
 	return r.runRoomTrials(ctx, roomsName, (*trial).raiseRoomRate)
@@ -127,10 +63,10 @@ func (t *trial) raiseRoomRate(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	var generators []*roomGenerator
+	var generators []*stepGenerator[rooms.Report]
 	for i := range roomProcesses {
 		cfg := rooms.Config{URLs: c.URLs, Protocol: rooms.WAMP, Realm: c.System.Realm, Name: fmt.Sprint("g", i), Rooms: t.scaled(roomsPerGenerator), Seed: roomsSeed}
-		g, err := t.startRoomGenerator(ctx, cfg)
+		g, err := startStepGenerator[rooms.Report](ctx, t.run, load{Rooms: &cfg})
 		if err != nil {
 			return err
 		}
@@ -166,7 +102,7 @@ func isSustained(values []float64) bool {
 }
 
 // runRoomStep runs all generators at a total rate. Each percentile is the highest among the generators.
-func (t *trial) runRoomStep(ctx context.Context, c startedProgram, generators []*roomGenerator, rate int) ([]float64, error) {
+func (t *trial) runRoomStep(ctx context.Context, c startedProgram, generators []*stepGenerator[rooms.Report], rate int) ([]float64, error) {
 	period := roomPeriods * t.Duration
 	step := rooms.Step{DeliveriesPerSecond: float64(rate) / roomProcesses, Start: time.Now()}
 	step.MeasureFrom = step.Start.Add(roomWarmup)

@@ -20,9 +20,9 @@ const compareUsage = `usage: kleeblatt-chaos compare [--FLAG VALUE]…
 Benchmarks kleeblatt against the null router, a baseline that only forwards messages. Both get the same
 workloads as from "kleeblatt bench", and the result is messages per CPU second of the router. The routers run
 on the first CPU and the load generator on the last, so keep the machine otherwise idle. The exit status
-is 1 if any message was lost, duplicated or reordered. If nats-server or bun is installed, it is measured too.
+is 1 if any message was lost, duplicated or reordered. If nats-server, centrifugo or bun is installed, it is measured too.
 
-The parts of docs/internals/performance.md are connections, node, cluster, workers, transports, recovery, latency, rooms,
+The parts of docs/internals/performance.md are app, connections, node, cluster, workers, transports, recovery, latency, rooms,
 overhead, stress, streams and python. The part diagnostics has further experiments for work on the router.
 
   kleeblatt-chaos compare --parts all --results bin/compare

@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"time"
 
+	"kleeblatt/chaos/compare/internal/websocket"
 	"kleeblatt/internal/testing/task"
 )
 
@@ -43,7 +44,7 @@ const (
 
 // member is a client in a room, or a bystander.
 type member struct {
-	conn     *conn
+	conn     *websocket.Conn
 	seat     int // its index in the room
 	topics   [2]string
 	sent     [2]uint32           // by topic
@@ -94,11 +95,12 @@ func Open(ctx context.Context, cfg Config) (*Generator, error) {
 func (g *Generator) caller() *member { return &g.clients[len(g.order)] }
 
 func (g *Generator) join(ctx context.Context, cfg *Config, i int) error {
-	c, err := dial(ctx, cfg.URLs[i%len(cfg.URLs)], g.protocol, i)
+	subprotocol, opcode := g.protocol.handshake()
+	c, err := websocket.Dial(ctx, cfg.URLs[i%len(cfg.URLs)], subprotocol, opcode, i)
 	if err != nil {
 		return err
 	}
-	context.AfterFunc(ctx, func() { c.socket.Close() })
+	context.AfterFunc(ctx, func() { c.Socket.Close() })
 	m := &g.clients[i]
 	m.conn = c
 	if err := g.protocol.login(c, cfg.Realm); err != nil {
@@ -115,8 +117,8 @@ func (g *Generator) join(ctx context.Context, cfg *Config, i int) error {
 	if err != nil {
 		return err
 	}
-	c.socket.SetDeadline(time.Time{})
-	socket, err := c.socket.SyscallConn()
+	c.Socket.SetDeadline(time.Time{})
+	socket, err := c.Socket.SyscallConn()
 	if err == nil && i >= len(g.order) {
 		err = g.bystanderPoller.add(socket, i)
 	}
@@ -146,7 +148,7 @@ func (g *Generator) takeSeat(m *member, cfg *Config, i int) error {
 func (g *Generator) Close() {
 	for i := range g.clients {
 		if c := g.clients[i].conn; c != nil {
-			c.socket.Close()
+			c.Socket.Close()
 		}
 	}
 	g.poller.close()

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/chaos/compare/internal/websocket"
 	"kleeblatt/internal/client/bench/histogram"
 )
 
@@ -181,10 +182,10 @@ func (r *stepRun) publish(due time.Duration) error {
 }
 
 // send sends r.message, which causes the given number of deliveries.
-func (r *stepRun) send(c *conn, deliveries int) error {
+func (r *stepRun) send(c *websocket.Conn, deliveries int) error {
 	r.inFlight += deliveries
 	r.lastProgress = r.now()
-	return c.send(r.message)
+	return c.Send(r.message)
 }
 
 // stamp returns the payload with a new stamp. It is valid until the next call.
@@ -199,7 +200,7 @@ func (r *stepRun) stamp(source int, number uint32, due time.Duration) []byte {
 // receive reads the messages that have arrived for client i.
 func (r *stepRun) receive(i int) error {
 	m := &r.clients[i]
-	if err := m.conn.receive(r.input, func(message []byte) error { return r.handle(m, message) }); err != nil {
+	if err := m.conn.Receive(r.input, func(message []byte) error { return r.handle(m, message) }); err != nil {
 		return fmt.Errorf("client %d: %w", i, err)
 	}
 	return nil

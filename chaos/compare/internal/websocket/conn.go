@@ -1,4 +1,4 @@
-package rooms
+package websocket
 
 import (
 	"bytes"
@@ -12,23 +12,23 @@ import (
 )
 
 // The WebSocket opcodes.
-const opText, opBinary, opClose, opPing, opPong = 1, 2, 8, 9, 10
+const Text, Binary, opClose, opPing, opPong = 1, 2, 8, 9, 10
 
 // joinTimeout bounds the handshake, login and subscriptions of one client.
 const joinTimeout = time.Minute
 
-// conn is a WebSocket client that has no buffer while it is idle.
-type conn struct {
-	socket        *net.TCPConn
+// Conn is a WebSocket client that has no buffer while it is idle.
+type Conn struct {
+	Socket        *net.TCPConn // has a deadline, which the caller clears after its login
 	opcode        byte
 	lastRequestID int64
 	unparsed      []byte
 	frame         []byte // the last frame that was sent
 }
 
-// dial opens a WebSocket. The client's number selects one of many source addresses if the server is on loopback, because
+// Dial opens a WebSocket. The client's number selects one of many source addresses if the server is on loopback, because
 // finding a free port on one address becomes slow.
-func dial(ctx context.Context, address string, p protocol, number int) (*conn, error) {
+func Dial(ctx context.Context, address, subprotocol string, opcode byte, number int) (*Conn, error) {
 	u, err := url.Parse(address)
 	if err != nil {
 		return nil, err
@@ -41,22 +41,21 @@ func dial(ctx context.Context, address string, p protocol, number int) (*conn, e
 	if err != nil {
 		return nil, err
 	}
-	subprotocol, opcode := p.handshake()
-	c := &conn{socket: socket.(*net.TCPConn), opcode: opcode}
-	c.socket.SetLinger(0) // closing resets the connection, so that the next round finds its port free
-	c.socket.SetDeadline(time.Now().Add(joinTimeout))
+	c := &Conn{Socket: socket.(*net.TCPConn), opcode: opcode}
+	c.Socket.SetLinger(0) // closing resets the connection, so that the next round finds its port free
+	c.Socket.SetDeadline(time.Now().Add(joinTimeout))
 	if err := c.upgrade(u, subprotocol); err != nil {
-		c.socket.Close()
+		c.Socket.Close()
 		return nil, err
 	}
 	return c, nil
 }
 
-func (c *conn) upgrade(u *url.URL, subprotocol string) error {
+func (c *Conn) upgrade(u *url.URL, subprotocol string) error {
 	if subprotocol != "" {
 		subprotocol = "Sec-WebSocket-Protocol: " + subprotocol + "\r\n"
 	}
-	_, err := fmt.Fprintf(c.socket, "GET %s HTTP/1.1\r\nHost: %s\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"+
+	_, err := fmt.Fprintf(c.Socket, "GET %s HTTP/1.1\r\nHost: %s\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"+
 		"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Version: 13\r\n%s\r\n", u.RequestURI(), u.Host, subprotocol)
 	for err == nil {
 		if head, rest, found := bytes.Cut(c.unparsed, []byte("\r\n\r\n")); found {
@@ -70,27 +69,29 @@ func (c *conn) upgrade(u *url.URL, subprotocol string) error {
 	return err
 }
 
-func (c *conn) nextRequestID() int64 {
+// NextRequestID counts from 1.
+func (c *Conn) NextRequestID() int64 {
 	c.lastRequestID++
 	return c.lastRequestID
 }
 
-func (c *conn) send(message []byte) error { return c.sendFrame(c.opcode, message) }
+// Send sends a message.
+func (c *Conn) Send(message []byte) error { return c.sendFrame(c.opcode, message) }
 
 // sendFrame sends a frame of less than 64 KiB. Its mask is zero.
-func (c *conn) sendFrame(opcode byte, body []byte) error {
+func (c *Conn) sendFrame(opcode byte, body []byte) error {
 	c.frame = append(c.frame[:0], 0x80|opcode, 0x80|byte(min(len(body), 126)))
 	if len(body) >= 126 {
 		c.frame = binary.BigEndian.AppendUint16(c.frame, uint16(len(body)))
 	}
 	c.frame = append(append(c.frame, 0, 0, 0, 0), body...)
-	_, err := c.socket.Write(c.frame)
+	_, err := c.Socket.Write(c.frame)
 	return err
 }
 
-// request sends a message, and waits for one that contains the text want. It skips others.
-func (c *conn) request(message, want string) error {
-	err := c.send([]byte(message))
+// Request sends a message, and waits for one that contains the text want. It skips others.
+func (c *Conn) Request(message, want string) error {
+	err := c.Send([]byte(message))
 	for last := []byte(nil); err == nil; {
 		_, body, rest, ok := cutFrame(c.unparsed)
 		if c.unparsed = rest; bytes.Contains(body, []byte(want)) {
@@ -104,17 +105,20 @@ func (c *conn) request(message, want string) error {
 	return err
 }
 
-func (c *conn) readMore() error {
+func (c *Conn) readMore() error {
 	var buffer [1024]byte
-	n, err := c.socket.Read(buffer[:])
+	n, err := c.Socket.Read(buffer[:])
 	c.unparsed = append(c.unparsed, buffer[:n]...)
 	return err
 }
 
-// receive reads once into the shared buffer, and calls handle with each complete message. The socket must be readable.
-func (c *conn) receive(buffer []byte, handle func(message []byte) error) error {
+// Receive reads once into a buffer that connections may share, and calls handle with each complete message.
+func (c *Conn) Receive(buffer []byte, handle func(message []byte) error) error {
 	saved := copy(buffer, c.unparsed)
-	n, err := c.socket.Read(buffer[saved:])
+	if saved == len(buffer) {
+		return fmt.Errorf("a message exceeds the buffer of %d bytes", saved)
+	}
+	n, err := c.Socket.Read(buffer[saved:])
 	for p := buffer[:saved+n]; err == nil; {
 		opcode, body, rest, ok := cutFrame(p)
 		switch p = rest; {

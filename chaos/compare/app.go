@@ -1,0 +1,244 @@
+package compare
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"debug/buildinfo"
+	"fmt"
+	"strings"
+	"time"
+
+	"kleeblatt/chaos/compare/internal/app"
+	"kleeblatt/chaos/scenario"
+	"kleeblatt/chaos/systems"
+	"kleeblatt/internal/testing/procfs"
+	"kleeblatt/internal/testing/stats"
+	"kleeblatt/internal/testing/task"
+	"kleeblatt/internal/testing/testbed"
+)
+
+// The part app runs an application's workload against kleeblatt and Centrifugo.
+const (
+	appName  = "app"
+	appPings = "pings of idle pages"
+	appPages = 2000
+	// appIdleTime is Centrifugo's ping interval, so that each of its clients gets one ping.
+	appIdleTime = 25 * time.Second
+	// appTail is the time after a step whose CPU use still counts, because servers defer some work.
+	appTail = 100 * time.Millisecond
+)
+
+// appSizes are the numbers of kleeblatt nodes. Centrifugo runs only alone.
+var appSizes = []int{1, 3, 6}
+
+// appOperations are the measured steps, each with the step that prepares it.
+var appOperations = [...]struct {
+	what          string
+	prepare, step app.Step
+}{
+	{"page load", "", app.LoadPages},
+	{"HTTP publication", app.CheckPages, app.PostEvents},
+	{"HTTP publication, 1,000 per request", "", app.PostArrays},
+	{"room join", app.FillHistories, app.JoinRooms},
+	{"room message", "", app.SendMessages},
+}
+
+// The values of a load begin with each operation's rate per CPU second of the busiest node. These follow, in bytes per page
+// of the whole cluster.
+const (
+	appResident = len(appOperations) + iota // the growth of resident memory, as the mean of the nodes
+	appCharged                              // the use of limits.tables_total; 0 for Centrifugo
+	appValueCount
+)
+
+// appLoad names the results of one cluster size.
+func appLoad(nodes int) string { return fmt.Sprintf("app on %d", nodes) }
+
+// appServer is a server of the part. Its cluster and generator are set while it runs.
+type appServer struct {
+	system    *systems.System
+	nodes     int
+	config    app.Config
+	cluster   *systems.Cluster
+	generator *stepGenerator[app.Report]
+}
+
+// appServers returns the installed servers that run with a number of nodes.
+func (r *run) appServers(nodes int) ([]*appServer, error) {
+	cfg := app.Config{Secret: rand.Text() + rand.Text(), Pages: r.scaled(appPages), IdleTime: appIdleTime}
+	system := "single"
+	if nodes > 1 {
+		system = "kleeblatt"
+	}
+	ours, err := systems.Load(system)
+	if err != nil {
+		return nil, err
+	}
+	ours.Name = oneNode.name
+	ours.Command = append(ours.Command, "--same-host", "tcp", "--config", "{dir}/app.yaml")
+	ours.Files = map[string]string{"app.yaml": cfg.ServerSettings()}
+	servers := []*appServer{{system: ours, nodes: nodes, config: cfg}}
+
+	cfg.Centrifugo = true
+	rival := &systems.System{
+		Program: "centrifugo",
+		Command: []string{"{program}", "--config", "{dir}/app.yaml"}, Files: map[string]string{"app.yaml": cfg.ServerSettings()},
+		URL: "ws://{host}:{port}/connection/websocket", Ready: "http://{host}:{port}/health",
+	}
+	if nodes == 1 && rival.Find() == nil {
+		rival.Name = "Centrifugo " + moduleVersion(rival.Path())
+		servers = append(servers, &appServer{system: rival, nodes: 1, config: cfg})
+	}
+	return servers, nil
+}
+
+// moduleVersion returns the version of a Go program. After "go install", Centrifugo itself reports 0.0.0.
+func moduleVersion(path string) string {
+	info, err := buildinfo.ReadFile(path)
+	if err != nil {
+		return "(unknown version)"
+	}
+	return strings.TrimPrefix(info.Main.Version, "v")
+}
+
+// measureApp runs the rounds of the workload, and measures the pings once.
+func (r *run) measureApp(ctx context.Context) error {
+	return r.runExperiments(ctx, []experiment{
+		{figures: []figure{{what: appName}}, measure: (*trial).compareApp},
+		{figures: []figure{{what: appPings}}, measure: (*trial).comparePings, rounds: 1},
+	})
+}
+
+// compareApp runs the servers in turn, and records their values.
+func (t *trial) compareApp(ctx context.Context) ([]float64, error) {
+	for _, nodes := range appSizes {
+		servers, err := t.appServers(nodes)
+		if err != nil {
+			return nil, err
+		}
+		for _, s := range servers {
+			values, err := s.run(ctx, t.run, s.measureOperations)
+			if err != nil {
+				return nil, fmt.Errorf("%s, %s: %w", s.system.Name, appLoad(nodes), err)
+			}
+			t.record(Result{Round: t.round, What: appLoad(nodes), Program: s.system.Name, Values: &values})
+			fmt.Fprintf(t.Progress, "  %s, %s: %.0f\n", s.system.Name, appLoad(nodes), values)
+		}
+	}
+	return nil, nil
+}
+
+// comparePings runs the servers at the same time, because they are nearly idle, and records their values.
+func (t *trial) comparePings(ctx context.Context) ([]float64, error) {
+	servers, err := t.appServers(1)
+	if err != nil {
+		return nil, err
+	}
+	values := make([][]float64, len(servers))
+	err = task.Each(len(servers), func(i int) (err error) {
+		values[i], err = servers[i].run(ctx, t.run, servers[i].measurePings)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	for i, s := range servers {
+		t.record(Result{Round: t.round, What: appPings, Program: s.system.Name, Values: &values[i]})
+	}
+	return nil, nil
+}
+
+// run starts the server and its generator, and stops them after measure.
+func (s *appServer) run(ctx context.Context, r *run, measure func(context.Context) ([]float64, error)) (_ []float64, err error) {
+	await := scenario.Settled
+	if s.nodes > 1 {
+		await = testbed.AwaitMesh
+	}
+	s.cluster, err = r.startIn(ctx, firstCPUs(1, 1), s.system, s.nodes, await)
+	if err != nil {
+		return nil, err
+	}
+	defer s.cluster.Stop()
+	s.config.URLs = s.cluster.URLs
+	s.generator, err = startStepGenerator[app.Report](ctx, r, load{App: &s.config})
+	if err != nil {
+		return nil, err
+	}
+	defer s.generator.stop()
+	defer s.cluster.Kill() // before the clients leave, which would take longer
+	if _, err := s.generator.nextReport(); err != nil {
+		return nil, err
+	}
+	return measure(ctx)
+}
+
+// measureOperations returns the values of a load.
+func (s *appServer) measureOperations(ctx context.Context) ([]float64, error) {
+	values := make([]float64, appValueCount)
+	emptyResident, emptyCharged, err := s.memory(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for i, o := range appOperations {
+		if o.prepare != "" {
+			if _, _, err := s.runStep(ctx, o.prepare); err != nil {
+				return nil, err
+			}
+		}
+		report, cpu, err := s.runStep(ctx, o.step)
+		if err != nil {
+			return nil, err
+		}
+		n := float64(report.Operations)
+		values[i] = n / cpu.Seconds()
+		if o.step == app.LoadPages {
+			resident, charged, err := s.memory(ctx)
+			if err != nil {
+				return nil, err
+			}
+			values[appResident] = (resident - emptyResident) / n
+			values[appCharged] = (charged - emptyCharged) / n
+		}
+	}
+	return values, nil
+}
+
+// measurePings returns the bytes and the microseconds of CPU time per page and minute.
+func (s *appServer) measurePings(ctx context.Context) ([]float64, error) {
+	pages, _, err := s.runStep(ctx, app.OpenIdlePages)
+	if err != nil {
+		return nil, err
+	}
+	report, cpu, err := s.runStep(ctx, app.StayIdle)
+	minutes := float64(pages.Operations) * appIdleTime.Minutes()
+	return []float64{float64(report.Bytes) / minutes, float64(cpu.Microseconds()) / minutes}, err
+}
+
+// runStep returns a step's report, and the CPU time of the busiest node.
+func (s *appServer) runStep(ctx context.Context, step app.Step) (report app.Report, busiest time.Duration, err error) {
+	pids := s.cluster.PIDs()
+	before, err := readEach(pids, procfs.CPUTime)
+	if err != nil {
+		return report, 0, err
+	}
+	s.generator.steps.Encode(step) // a failure shows in the next report
+	report, err = s.generator.nextReport()
+	if err := cmp.Or(err, task.Pause(ctx, appTail), testbed.CheckRunning(s.cluster)); err != nil {
+		return report, 0, err
+	}
+	after, err := readEach(pids, procfs.CPUTime)
+	for i := range after {
+		busiest = max(busiest, after[i]-before[i])
+	}
+	return report, busiest, err
+}
+
+// memory returns the mean resident memory of the nodes without their code, and the use of limits.tables_total.
+func (s *appServer) memory(ctx context.Context) (resident, charged float64, err error) {
+	sizes, err := readEach(s.cluster.PIDs(), func(pid int) (float64, error) { return process(pid).memory("RssAnon") })
+	if err == nil && !s.config.Centrifugo {
+		charged, err = testbed.Metric(ctx, s.cluster, 0, `kleeblatt_budget_used_bytes{limit="limits.tables_total"}`)
+	}
+	return stats.Sum(sizes) / float64(s.nodes), charged, err
+}

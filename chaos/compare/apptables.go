@@ -1,0 +1,104 @@
+package compare
+
+import (
+	"fmt"
+	"strings"
+
+	"kleeblatt/chaos/internal/blocks"
+	"kleeblatt/internal/testing/stats"
+)
+
+// usableTableBytes is the default of limits.tables_total on a machine with 8 GiB, without its reserve.
+const usableTableBytes = 0.75 * (8 << 30) / 6
+
+func appTables(results []Result) string {
+	return strings.Join([]string{appTable(results), appNodesTable(results), appMemoryTable(results), appPingsTable(results)}, "\n")
+}
+
+// appValues returns value i of a server's loads, by round.
+func appValues(results []Result, server string, nodes, i int) map[int]float64 {
+	values := map[int]float64{}
+	for _, r := range results {
+		if r.What == appLoad(nodes) && r.Program == server && r.Values != nil {
+			values[r.Round] = (*r.Values)[i]
+		}
+	}
+	return values
+}
+
+func kilobytes(bytes float64) string { return fmt.Sprintf("%.1f", bytes/1e3) }
+
+// appTable compares one node with Centrifugo.
+func appTable(results []Result) string {
+	rival := "Centrifugo"
+	if servers := measuredServers(results, appLoad(1)); len(servers) > 1 {
+		rival = servers[1]
+	}
+	row := func(what string, i int, format func(float64) string) []string {
+		own, other := appValues(results, oneNode.name, 1, i), appValues(results, rival, 1, i)
+		return []string{what, withRange(sorted(own), format), withRange(sorted(other), format), withRange(ratios(own, other), twoDecimals)}
+	}
+	var rows [][]string
+	for i, o := range appOperations {
+		rows = append(rows, row(o.what, i, short))
+	}
+	rows = append(rows, row("memory per page (KB)", appResident, kilobytes))
+	return blocks.Table([]string{"operations per CPU second", oneNode.name, rival, "ratio"}, rows)
+}
+
+// bySize returns a row with a cell for each cluster size.
+func bySize(what string, sizes []int, cell func(nodes int) string) []string {
+	cells := []string{what}
+	for _, nodes := range sizes {
+		cells = append(cells, cell(nodes))
+	}
+	return cells
+}
+
+func nodeCount(nodes int) string {
+	if nodes == 1 {
+		return "1 node"
+	}
+	return fmt.Sprint(nodes, " nodes")
+}
+
+// appNodesTable has the rates of the clusters relative to one node.
+func appNodesTable(results []Result) string {
+	var rows [][]string
+	for i, o := range appOperations {
+		rows = append(rows, bySize(o.what, appSizes[1:], func(nodes int) string {
+			return withRange(ratios(appValues(results, oneNode.name, nodes, i), appValues(results, oneNode.name, 1, i)), twoDecimals)
+		}))
+	}
+	return blocks.Table(bySize("capacity relative to one node", appSizes[1:], nodeCount), rows)
+}
+
+// appMemoryTable has the memory that a page takes on each node, and the number of pages that the routing tables can hold.
+func appMemoryTable(results []Result) string {
+	row := func(what string, i int, format func(float64) string) []string {
+		return bySize(what, appSizes, func(nodes int) string {
+			values := sorted(appValues(results, oneNode.name, nodes, i))
+			if len(values) == 0 {
+				return absent
+			}
+			return format(stats.Median(values))
+		})
+	}
+	return blocks.Table(bySize("cluster", appSizes, nodeCount), [][]string{
+		row("resident memory per page, on each node (KB)", appResident, kilobytes),
+		row("charge per page (KB)", appCharged, kilobytes),
+		row("pages with 8 GiB per node, calculated", appCharged, func(charge float64) string { return short(usableTableBytes / charge) }),
+	})
+}
+
+// appPingsTable has the cost of an idle page.
+func appPingsTable(results []Result) string {
+	servers := measuredServers(results, appPings)
+	rows := [][]string{{"bytes, without TCP headers"}, {"server CPU time (µs)"}}
+	for i := range rows {
+		for _, server := range servers {
+			rows[i] = append(rows[i], fmt.Sprintf("%.0f", stats.Median(column(valuesOf(results, appPings, server), i))))
+		}
+	}
+	return blocks.Table(append([]string{"per idle page and minute"}, servers...), rows)
+}

@@ -1,0 +1,200 @@
+package app
+
+import (
+	"bytes"
+	"context"
+	_ "embed"
+	"encoding/json"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"kleeblatt/chaos/compare/internal/websocket"
+)
+
+//go:embed centrifugo.yaml
+var centrifugoSettings string
+
+// centrifugo speaks Centrifugo's JSON protocol, with client-side subscriptions.
+type centrifugo struct {
+	backend
+	ledger *ledger
+}
+
+func (t topic) channel() string {
+	if t.kind == userKind {
+		return t.kind + ":#" + t.name // only the user after the # may subscribe
+	}
+	return t.kind + ":" + t.name
+}
+
+// open sends the login and the subscriptions in one message.
+func (s centrifugo) open(ctx context.Context, address string, u user, claims object) (*centrifugoClient, error) {
+	conn, err := websocket.Dial(ctx, address, "", websocket.Text, 0)
+	if err != nil {
+		return nil, err
+	}
+	conn.Socket.SetDeadline(time.Time{})
+	c := &centrifugoClient{
+		user: u, ledger: s.ledger, conn: conn, replies: make(chan struct{}, 1+len(u.topics)), ended: make(chan struct{}),
+		channels: map[string]topic{}, members: map[string]bool{},
+	}
+	commands := []object{{"connect": object{"token": s.token(u.name, claims)}}}
+	for _, t := range u.topics {
+		c.channels[t.channel()] = t
+		subscribe := object{"channel": t.channel()}
+		if t.isPrivate() {
+			subscribe["token"] = s.token(u.name, object{"channel": t.channel()})
+		}
+		commands = append(commands, object{"subscribe": subscribe})
+	}
+	go c.read()
+	return c, c.call(ctx, commands...)
+}
+
+func (s centrifugo) loadPage(ctx context.Context, address string, u user) (io.Closer, error) {
+	return s.open(ctx, address, u, object{})
+}
+
+func (s centrifugo) openIdlePage(ctx context.Context, address string, u user) (idlePage, error) {
+	return s.open(ctx, address, u, object{})
+}
+
+func (s centrifugo) joinRoom(ctx context.Context, address string, u user) (member, error) {
+	c, err := s.open(ctx, address, u, object{"info": u.profile()})
+	if err != nil {
+		return nil, err
+	}
+	room := u.topics[0].channel()
+	return c, c.call(ctx, object{"presence": object{"channel": room}}, object{"history": object{"channel": room, "limit": historySize}})
+}
+
+func (s centrifugo) post(ctx context.Context, address string, topics []topic, e event) error {
+	if len(topics) == 1 {
+		return s.request(ctx, address, "/api/publish", "apikey "+s.secret, object{"channel": topics[0].channel(), "data": e})
+	}
+	channels := make([]string, len(topics))
+	for i, t := range topics {
+		channels[i] = t.channel()
+	}
+	return s.request(ctx, address, "/api/broadcast", "apikey "+s.secret, object{"channels": channels, "data": e})
+}
+
+// centrifugoClient is a connection, which makes one call at a time.
+type centrifugoClient struct {
+	user     user
+	channels map[string]topic
+	ledger   *ledger
+	conn     *websocket.Conn
+	writing  sync.Mutex
+	replies  chan struct{}
+	ended    chan struct{}
+
+	// Owned by read until ended is closed.
+	members map[string]bool
+	err     error
+}
+
+// centrifugoReply has the fields of a reply or push that the workload checks.
+type centrifugoReply struct {
+	ID        int
+	Error     *struct{}
+	Subscribe *struct{ Recoverable bool }
+	History   struct{ Publications []struct{ Data event } }
+	Presence  struct {
+		Presence map[string]struct{ User string }
+	}
+	Push struct {
+		Channel string
+		Pub     *struct{ Data event }
+		Join    *struct{ Info struct{ User string } }
+	}
+}
+
+// call sends commands in one message, and waits for their replies. It closes the connection if that fails.
+func (c *centrifugoClient) call(ctx context.Context, commands ...object) error {
+	defer context.AfterFunc(ctx, func() { c.Close() })()
+	var lines bytes.Buffer
+	for _, command := range commands {
+		command["id"] = c.conn.NextRequestID()
+		json.NewEncoder(&lines).Encode(command) // strings and numbers cannot fail
+	}
+	if err := c.write(bytes.TrimSpace(lines.Bytes())); err != nil {
+		c.Close()
+		return err
+	}
+	for range commands {
+		select {
+		case <-c.replies:
+		case <-c.ended:
+			return c.err
+		}
+	}
+	return nil
+}
+
+func (c *centrifugoClient) write(message []byte) error {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	return c.conn.Send(message)
+}
+
+func (c *centrifugoClient) read() {
+	defer close(c.ended)
+	defer c.Close()
+	buffer := make([]byte, 32<<10)
+	for c.err == nil {
+		c.err = c.conn.Receive(buffer, func(message []byte) error {
+			for line := range bytes.Lines(message) {
+				if err := c.handle(bytes.TrimSpace(line)); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	c.ledger.fail(fmt.Errorf("%s: %w", c.user.name, c.err))
+}
+
+func (c *centrifugoClient) handle(line []byte) error {
+	var r centrifugoReply
+	switch err := json.Unmarshal(line, &r); {
+	case err != nil:
+		return err
+	case string(line) == "{}": // a ping
+		return c.write(line)
+	case r.Push.Pub != nil:
+		c.ledger.receiveEvent(c.user.name, c.channels[r.Push.Channel], r.Push.Pub.Data)
+	case r.Push.Join != nil:
+		c.addMember(r.Push.Join.Info.User)
+	case r.ID == 0, r.Error != nil, r.Subscribe != nil && !r.Subscribe.Recoverable:
+		return fmt.Errorf("an unexpected reply: %.300s", line)
+	default:
+		for _, p := range r.History.Publications {
+			c.ledger.receiveEvent(c.user.name, c.user.topics[0], p.Data)
+		}
+		for _, m := range r.Presence.Presence {
+			c.addMember(m.User)
+		}
+		c.replies <- struct{}{}
+	}
+	return nil
+}
+
+// addMember merges the presence list with the join messages, which may overlap.
+func (c *centrifugoClient) addMember(name string) {
+	if !c.members[name] {
+		c.members[name] = true
+		c.ledger.receive(delivery{user: c.user.name, topic: c.user.topics[0], member: name})
+	}
+}
+
+func (c *centrifugoClient) send(ctx context.Context, e event) error {
+	return c.call(ctx, object{"publish": object{"channel": c.user.topics[0].channel(), "data": e}})
+}
+
+// tick does nothing, because the server pings.
+func (c *centrifugoClient) tick(context.Context) error { return nil }
+
+func (c *centrifugoClient) Close() error { return c.conn.Socket.Close() }
