@@ -57,11 +57,11 @@ func TestMergedHistoriesKeepTheOrder(t *testing.T) {
 		for i := range rapid.IntRange(0, 30).Draw(t, "n") {
 			e := &HistoryEvent{ID: uint64(i + 1)}
 			all = append(all, e)
-			who := rapid.IntRange(0, 7).Draw(t, "who") // both, most of the time
-			if who != 1 {
+			targets := rapid.IntRange(0, 7).Draw(t, "who") // both, most of the time
+			if targets != 1 {
 				a = append(a, e)
 			}
-			if who != 2 {
+			if targets != 2 {
 				b = append(b, e)
 			}
 		}

@@ -16,9 +16,9 @@ import (
 //	interest NODE POLICY TOPIC         lost NODE
 //	publish TOPIC                      prints the matching subscriptions, and their workers and nodes
 func TestScenarios(t *testing.T) {
-	golden.RunFiles(t, "testdata/*.txt", func(_ *testing.T, told string) string {
+	golden.RunFiles(t, "testdata/*.txt", func(_ *testing.T, script string) string {
 		var x *Index
-		return golden.RunScript(told, func(words []string) (answers []string) {
+		return golden.RunScript(script, func(words []string) (answers []string) {
 			x, answers = act(x, words)
 			return answers
 		})

@@ -2,10 +2,11 @@
 // them. None of them is linked into the product. See docs/internals/testing.md for usage.
 //
 //	sim        deterministic simulation of whole clusters, with faults and checkers for the guarantees
+//	simnode    runs the production event loops in virtual time, for sim and for deterministic tests
 //	netlab     real nodes in network namespaces, with partitions between them
 //	continuity the delivery guarantee, with real nodes and clients under faults
 //	durability durable realms, with real nodes that are killed or get damaged files; also their benchmarks
-//	fleet      the outbox, with devices that lose line and power; it is written in Python, and "make fleet-test" runs it
+//	fleet      the outbox, with devices that lose network and power; it is written in Python, and "make fleet-test" runs it
 //	degrade    a user-space proxy that emulates a bad network link
 //	systems    starts, kills and measures the processes of a system that a YAML file describes
 //	baseline   a variant of the router that replicates its routing table with Raft
@@ -17,6 +18,9 @@
 //	raw        the file format of scenario results
 //	report     tables, plots and verdicts from those results
 //
-// They share the packages child, procfs, receipt and jsonl in chaos/internal, and testbed, scrape, task and stats in
-// internal/testing. The second group is outside chaos because cmd/kleeblatt-chaos cannot import chaos/internal.
+// They share the packages bare, blocks, jsonl and receipt in chaos/internal, and child, procfs, scrape, stats, task and
+// testbed in internal/testing. The second group is outside chaos because cmd/kleeblatt-chaos cannot import chaos/internal.
+//
+// chaos/internal also has benchmarks that are separate programs, such as backendbench, jetstream and syncbench. The package
+// comment of each names its make target.
 package chaos

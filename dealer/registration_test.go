@@ -45,10 +45,10 @@ func TestSHR05RoundRobin(t *testing.T) {
 
 func TestSHR06Random(t *testing.T) {
 	r := withCallees(wamp.Random, 3).Get(shared)
-	chance := rand.New(rand.NewPCG(1, 2))
+	random := rand.New(rand.NewPCG(1, 2))
 	var n [4]float64
 	for range 3000 {
-		n[r.Pick(chance.Uint64(), nil).Session]++
+		n[r.Pick(random.Uint64(), nil).Session]++
 	}
 	chi := 0.0
 	for _, seen := range n[1:] {

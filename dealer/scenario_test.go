@@ -9,10 +9,10 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// runStories runs data-driven tests. Each is a text file of commands, followed by their output indented by two spaces.
+// runScenarios runs data-driven tests. Each is a text file of commands, followed by their output indented by two spaces.
 // '#' begins a comment. The function that actor returns defines and runs the commands.
-func runStories(t *testing.T, pattern string, actor func() func(words []string) []string) {
-	golden.RunFiles(t, pattern, func(_ *testing.T, told string) string { return golden.RunScript(told, actor()) })
+func runScenarios(t *testing.T, pattern string, actor func() func(words []string) []string) {
+	golden.RunFiles(t, pattern, func(_ *testing.T, script string) string { return golden.RunScript(script, actor()) })
 }
 
 func number(s string) (n uint64) {
@@ -29,18 +29,18 @@ func number(s string) (n uint64) {
 //	lost NODE
 //	call PROCEDURE [without CALLEES] [times N] [random N]
 func TestIndexScenarios(t *testing.T) {
-	runStories(t, "testdata/index/*.txt", func() func([]string) []string {
-		s := indexStory{}
+	runScenarios(t, "testdata/index/*.txt", func() func([]string) []string {
+		s := indexScenario{}
 		return s.act
 	})
 }
 
-type indexStory struct {
+type indexScenario struct {
 	x     *Index
 	clock uint64
 }
 
-func (s *indexStory) act(cmd []string) []string {
+func (s *indexScenario) act(cmd []string) []string {
 	opt := func(name string, deflt string) string {
 		for i := 0; i+1 < len(cmd); i++ {
 			if cmd[i] == name {
@@ -103,7 +103,7 @@ func (s *indexStory) act(cmd []string) []string {
 //	hold, flow                  frames wait from now on; they go on
 //	records
 func TestCallScenarios(t *testing.T) {
-	runStories(t, "testdata/calls/*.txt", func() func([]string) []string {
+	runScenarios(t, "testdata/calls/*.txt", func() func([]string) []string {
 		w := newWorld()
 		return w.act
 	})

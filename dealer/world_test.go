@@ -63,7 +63,7 @@ func (w *world) start(n int) {
 	w.nodes[n] = &worldNode{calls: NewCalls(uint64(n) << 50), invs: NewInvocations(uint64(n)), slots: map[Slot]*worldSession{}, up: true}
 }
 
-func (w *world) tell(s *worldSession, format string, args ...any) {
+func (w *world) logReceived(s *worldSession, format string, args ...any) {
 	if !s.gone {
 		w.log = append(w.log, s.name+" < "+fmt.Sprintf(format, args...))
 	}
@@ -126,7 +126,7 @@ func (w *world) call(s *worldSession, request uint64, callee *worldSession) {
 
 func (w *world) final(s *worldSession, request uint64, what string) {
 	w.finals[fmt.Sprint(s.name, " ", request)]++
-	w.tell(s, "%s %d", what, request)
+	w.logReceived(s, "%s %d", what, request)
 }
 
 func (w *world) receive(from, to uint8, f worldFrame) {
@@ -139,7 +139,7 @@ func (w *world) receive(from, to uint8, f worldFrame) {
 		}
 		switch v, how := n.invs.Open(f.callee.slot, Origin{numberOf(from), 0, f.call, f.caller}, f.registration, f.callee.limit); how {
 		case Opened:
-			w.tell(f.callee, "INVOCATION %d", v.ID)
+			w.logReceived(f.callee, "INVOCATION %d", v.ID)
 		case AtLimit:
 			w.send(to, from, worldFrame{kind: "answer", call: f.call, what: "ERROR unavailable"})
 		}
@@ -151,7 +151,7 @@ func (w *world) receive(from, to uint8, f worldFrame) {
 		}
 		s := n.slots[c.Caller]
 		if f.what == "PROGRESS" {
-			w.tell(s, "PROGRESS %d", c.Request)
+			w.logReceived(s, "PROGRESS %d", c.Request)
 			return
 		}
 		request := c.Request
@@ -165,7 +165,7 @@ func (w *world) receive(from, to uint8, f worldFrame) {
 		s := n.slots[v.Callee]
 		switch was, what := n.invs.Cancel(v, f.mode, s.interruptible); what {
 		case Interrupt:
-			w.tell(s, "INTERRUPT %d %v", was.ID, f.mode)
+			w.logReceived(s, "INTERRUPT %d %v", was.ID, f.mode)
 		case AnswerCanceled:
 			w.send(to, nodeOf(was.Node), worldFrame{kind: "answer", call: was.Call, what: "ERROR canceled"})
 		}
@@ -230,7 +230,7 @@ func (w *world) lose(lost int) {
 		})
 		w.nodes[n].invs.DropNode(numberOf(uint8(lost)), func(v Invocation) {
 			if s := w.nodes[n].slots[v.Callee]; s.interruptible {
-				w.tell(s, "INTERRUPT %d killnowait", v.ID)
+				w.logReceived(s, "INTERRUPT %d killnowait", v.ID)
 			}
 		})
 	}

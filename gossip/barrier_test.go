@@ -44,7 +44,7 @@ func (w *network) checkBarrier(h *host, e *Effect) {
 		if o == h {
 			continue
 		}
-		if p := o.m.servableSet(h.name, h.m.localSet.Life()); o.born > b.since || p != nil && (p.Version() >= b.version || h.reborn > 0) {
+		if p := o.m.servableSet(h.name, h.m.localSet.Life()); o.born > b.since || p != nil && (p.Version() >= b.version || h.restarted > 0) {
 			have++
 		}
 	}

@@ -172,10 +172,10 @@ func TestJoinLarge(t *testing.T) {
 	for !w.host("b").m.shows("a") || w.host("b").m.nodes["a"].set.Len() != size {
 		w.run(20 * time.Millisecond)
 	}
-	for _, way := range []string{"from its owner", "by a third party"} {
+	for _, source := range []string{"from its owner", "by a third party"} {
 		w.restart("c")
 		w.healAll()
-		if way != "from its owner" {
+		if source != "from its owner" {
 			w.cut("a", "c")
 		}
 		c, begin := w.host("c"), w.now
@@ -186,10 +186,10 @@ func TestJoinLarge(t *testing.T) {
 				break
 			}
 			if w.now-begin > int64(20*time.Second) {
-				t.Fatal(way, "not after 20 s", w.dump())
+				t.Fatal(source, "not after 20 s", w.dump())
 			}
 		}
-		t.Log(way, "after", time.Duration(w.now-begin))
+		t.Log(source, "after", time.Duration(w.now-begin))
 	}
 	w.healAll()
 	w.run(3 * time.Second)
@@ -223,12 +223,12 @@ func TestReplicaBehindLogReceivesSnapshot(t *testing.T) {
 	w.propose("a", true, "comes")
 	w.run(50 * time.Millisecond)
 	w.loss = 0
-	var told []string
-	w.trace = func(format string, args ...any) { told = append(told, fmt.Sprintf(format, args...)) }
+	var reported []string
+	w.trace = func(format string, args ...any) { reported = append(reported, fmt.Sprintf(format, args...)) }
 	w.within(2 * time.Second)
-	told = slices.DeleteFunc(told, func(s string) bool { return !strings.HasPrefix(s, "b: ") })
+	reported = slices.DeleteFunc(reported, func(s string) bool { return !strings.HasPrefix(s, "b: ") })
 	want := "b: remove a goes, b: add a comes, b: reached a:"
-	if got := strings.Join(told, ", "); !strings.HasPrefix(got, want) || len(told) != 3 {
+	if got := strings.Join(reported, ", "); !strings.HasPrefix(got, want) || len(reported) != 3 {
 		t.Errorf("got %.200s, want %s", got, want)
 	}
 }

@@ -229,18 +229,18 @@ func TestHashMismatchRefetchesFromOwner(t *testing.T) {
 	s.up("b", incarnation(5), 0)
 	s.up("a", incarnation(1), 0)
 	s.control("a", deltaOf("a", wrong, 0))
-	tell := func(p *crdt.Part) []byte {
+	encodeState := func(p *crdt.Part) []byte {
 		return appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 2, Hash: p.Hash()}}})
 	}
 	alarm := "alarm: two replicas of the table of a (incarnation 1.1) differ at version 2: fetching the table from its owner"
-	s.want("a third party differs", s.control("b", tell(right)), alarm, "→a ask a@1.1 have 2 full")
-	s.want("again", s.control("b", tell(right)))
+	s.want("a third party differs", s.control("b", encodeState(right)), alarm, "→a ask a@1.1 have 2 full")
+	s.want("again", s.control("b", encodeState(right)))
 	snap := right.Snapshot()
 	chunk := appendSnapshotChunk(nil, "a", snap, 0, snap.Chunk(0, math.MaxInt))
 	s.want("an unrequested chunk", s.control("b", chunk))
 	s.want("the owner's", s.control("a", chunk), "remove a wrong", "add a right", "reached a:2")
 	s.now += int64(time.Minute)
-	s.want("now the third party is known to be wrong", s.control("b", tell(wrong)))
+	s.want("now the third party is known to be wrong", s.control("b", encodeState(wrong)))
 
 	// A wrong hash at the end of a delta is detected immediately.
 	_, _ = right.Add("more")
@@ -613,7 +613,7 @@ func TestDigest(t *testing.T) {
 	for i := range 64 {
 		s.step(Input{Kind: InMember, Name: fmt.Sprint("node-", i, ".example.com"), Life: Life{Epoch: 1 << 41, Nonce: math.MaxUint64}, Alive: true})
 	}
-	told := map[string]bool{}
+	reported := map[string]bool{}
 	for range 20 {
 		b := s.m.AppendDigest([]byte("before"))
 		if !bytes.HasPrefix(b, []byte("before")) || len(b) > 6+DigestBytesMax {
@@ -624,11 +624,11 @@ func TestDigest(t *testing.T) {
 			t.Fatal(err, heads)
 		}
 		for _, h := range heads {
-			told[h.Owner] = true
+			reported[h.Owner] = true
 		}
 	}
-	if len(told) != 65 {
-		t.Errorf("the digests contained %d of 65 heads", len(told))
+	if len(reported) != 65 {
+		t.Errorf("the digests contained %d of 65 heads", len(reported))
 	}
 	s.up("node-1.example.com", Life{Epoch: 1 << 41, Nonce: math.MaxUint64}, 0)
 	s.now += int64(time.Second)

@@ -51,22 +51,22 @@ type moment struct {
 
 // host is one node: its machine, and simple reference models of the machine's state.
 type host struct {
-	name   string
-	m      *Machine
-	alive  bool
-	wakeAt int64
-	own    map[string]bool            // applied local changes
-	routed map[string]map[string]bool // elements by shown node, according to the effects
-	left   map[string]map[string]bool // elements still to be unrouted, by hidden node
-	told   map[string]Life            // shown incarnations whose sessions have not been reported gone
-	buried map[string]Life            // incarnations that have shut down
-	seen   map[string]version         // last versions seen, which must not decrease
-	member map[string]Life            // incarnations that membership reports as alive
-	alarms int
-	reborn int
-	token  uint64
-	ops    map[uint64]Op
-	fx     []Effect
+	name       string
+	m          *Machine
+	alive      bool
+	wakeAt     int64
+	own        map[string]bool            // applied local changes
+	routed     map[string]map[string]bool // elements by shown node, according to the effects
+	left       map[string]map[string]bool // elements still to be unrouted, by hidden node
+	reported   map[string]Life            // shown incarnations whose sessions have not been reported gone
+	tombstoned map[string]Life            // incarnations that have shut down
+	seen       map[string]version         // last versions seen, which must not decrease
+	member     map[string]Life            // incarnations that membership reports as alive
+	alarms     int
+	restarted  int
+	token      uint64
+	ops        map[uint64]Op
+	fx         []Effect
 
 	settled  []Effect          // versions to settle at the end of the loop iteration
 	barriers map[uint64]wanted // pending barriers
@@ -127,7 +127,7 @@ func (w *network) host(name string) *host {
 func (w *network) start(h *host, epoch uint64) {
 	*h = host{
 		name: h.name, alive: true, own: map[string]bool{}, routed: map[string]map[string]bool{}, left: map[string]map[string]bool{},
-		told: map[string]Life{}, buried: map[string]Life{}, seen: map[string]version{},
+		reported: map[string]Life{}, tombstoned: map[string]Life{}, seen: map[string]version{},
 		member: map[string]Life{}, ops: map[uint64]Op{}, barriers: map[uint64]wanted{}, born: w.now,
 	}
 	c := w.cfg
@@ -177,7 +177,7 @@ func (w *network) propose(name string, add bool, element string) {
 // perform applies effects to the reference models, and checks that each is valid in the current
 // state.
 func (w *network) perform(h *host, fx []Effect) {
-	shakeAnew := false
+	repeatHandshake := false
 	for _, e := range fx {
 		elements, shown := h.routed[e.Name]
 		ok := true
@@ -199,17 +199,17 @@ func (w *network) perform(h *host, fx []Effect) {
 			ok = shown && elements[e.Element]
 			delete(elements, e.Element)
 		case FxShow:
-			ok = !shown && len(h.left[e.Name]) == 0 && h.buried[e.Name].Less(h.m.nodes[e.Name].incarnation)
+			ok = !shown && len(h.left[e.Name]) == 0 && h.tombstoned[e.Name].Less(h.m.nodes[e.Name].incarnation)
 			h.routed[e.Name] = map[string]bool{}
-			h.told[e.Name] = h.m.nodes[e.Name].incarnation
+			h.reported[e.Name] = h.m.nodes[e.Name].incarnation
 		case FxGone:
-			ok = !shown && h.told[e.Name] == e.Life && !e.Life.IsZero()
-			delete(h.told, e.Name)
+			ok = !shown && h.reported[e.Name] == e.Life && !e.Life.IsZero()
+			delete(h.reported, e.Name)
 		case FxState:
 			if e.State == Buried {
-				h.buried[e.Name] = h.m.nodes[e.Name].incarnation
+				h.tombstoned[e.Name] = h.m.nodes[e.Name].incarnation
 			}
-			ok = h.told[e.Name].IsZero() || e.State < Gone
+			ok = h.reported[e.Name].IsZero() || e.State < Gone
 		case FxHide:
 			ok = shown
 			h.left[e.Name] = elements
@@ -229,8 +229,8 @@ func (w *network) perform(h *host, fx []Effect) {
 		case FxAlarm:
 			h.alarms++
 		case FxReborn:
-			h.reborn++
-			shakeAnew = true
+			h.restarted++
+			repeatHandshake = true
 			w.remember(h)
 		case FxWakeAt:
 			if h.wakeAt == 0 || e.At < h.wakeAt {
@@ -243,7 +243,7 @@ func (w *network) perform(h *host, fx []Effect) {
 			w.t.Fatalf("%s: %s is invalid in this state", h.name, describe(&e))
 		}
 	}
-	if shakeAnew {
+	if repeatHandshake {
 		for _, o := range w.hosts {
 			w.breakLink(h.name, o.name)
 			w.links[[2]string{h.name, o.name}].dead = 0

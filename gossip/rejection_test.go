@@ -15,16 +15,16 @@ func init() { flag.Set("rapid.seed", "20261124") }
 // have been lost.
 func TestRejectionOfTombstonedIncarnationIsRepeated(t *testing.T) {
 	m := New(Config{Name: "b", Life: Life{Epoch: 1, Nonce: 8}, Rand: func() uint64 { return 7 }})
-	step := func(in Input) (told bool) {
+	step := func(in Input) (reported bool) {
 		in.Now = 1
 		for _, e := range m.Step(&in, nil) {
 			if e.Kind != FxControl || e.Name != "a" {
 				continue
 			}
 			f, err := parseFrame(e.Bytes)
-			told = told || err == nil && f.kind == kindSetSummaries && f.setSummaries[0].Owner == "a" && f.setSummaries[0].Life == Life{Epoch: 2, Nonce: 900}
+			reported = reported || err == nil && f.kind == kindSetSummaries && f.setSummaries[0].Owner == "a" && f.setSummaries[0].Life == Life{Epoch: 2, Nonce: 900}
 		}
-		return told
+		return reported
 	}
 	step(Input{Kind: InMember, Name: "a", Life: Life{Epoch: 2, Nonce: 900}, Alive: true})
 	if !step(Input{Kind: InLink, Name: "a", Life: Life{Epoch: 2, Nonce: 3}, Up: true}) {

@@ -36,7 +36,7 @@ func TestScenarios(t *testing.T) {
 	golden.RunFiles(t, "testdata/*.txt", play)
 }
 
-type story struct {
+type scenarioRun struct {
 	t           *testing.T
 	w           *network
 	out         strings.Builder
@@ -45,7 +45,7 @@ type story struct {
 }
 
 func play(t *testing.T, text string) string {
-	s := &story{t: t}
+	s := &scenarioRun{t: t}
 	var result strings.Builder
 	for _, paragraph := range strings.Split(strings.TrimRight(text, "\n"), "\n\n") {
 		commands, _, _ := strings.Cut(paragraph, "\n----")
@@ -66,9 +66,9 @@ func play(t *testing.T, text string) string {
 	return strings.TrimRight(result.String(), "\n") + "\n"
 }
 
-func (s *story) say(format string, args ...any) { fmt.Fprintf(&s.out, format+"\n", args...) }
+func (s *scenarioRun) logf(format string, args ...any) { fmt.Fprintf(&s.out, format+"\n", args...) }
 
-func (s *story) command(words []string) {
+func (s *scenarioRun) command(words []string) {
 	s.t.Helper()
 	if len(words) == 0 {
 		s.t.Fatal("an empty command")
@@ -88,7 +88,7 @@ func (s *story) command(words []string) {
 			if strings.HasSuffix(line, ": digest") || strings.HasSuffix(line, ": applied") {
 				return
 			}
-			s.say("%7.3f %s", time.Duration(s.w.now-begin).Seconds(), line)
+			s.logf("%7.3f %s", time.Duration(s.w.now-begin).Seconds(), line)
 		}
 	case "hush":
 		s.hushed = true
@@ -149,15 +149,15 @@ func (s *story) command(words []string) {
 }
 
 // fix gives a restarted node a readable incarnation and a constant random source.
-func (s *story) fix(name string, epoch uint64) {
+func (s *scenarioRun) fix(name string, epoch uint64) {
 	s.w.host(name).m = New(s.config(name, Life{Epoch: epoch, Nonce: 1}))
 }
 
-func (s *story) config(name string, incarnation Life) Config {
+func (s *scenarioRun) config(name string, incarnation Life) Config {
 	return Config{Name: name, Life: incarnation, Rand: func() uint64 { return 1 }, RetainBytes: s.retainBytes}
 }
 
-func (s *story) tables() {
+func (s *scenarioRun) tables() {
 	for _, h := range s.w.hosts {
 		if !h.alive {
 			continue
@@ -165,9 +165,9 @@ func (s *story) tables() {
 		own := slices.Sorted(maps.Keys(h.own))
 		own = slices.DeleteFunc(own, func(e string) bool { return !h.own[e] })
 		self := h.m.Self()
-		s.say("%s@%v:%d %v", h.name, self.Life, self.Version, own)
+		s.logf("%s@%v:%d %v", h.name, self.Life, self.Version, own)
 		for _, p := range h.m.Parts() {
-			s.say("  %s@%v:%d %v %v", p.Owner, p.Life, p.Version, p.State, slices.Sorted(maps.Keys(h.routed[p.Owner])))
+			s.logf("  %s@%v:%d %v %v", p.Owner, p.Life, p.Version, p.State, slices.Sorted(maps.Keys(h.routed[p.Owner])))
 		}
 	}
 }

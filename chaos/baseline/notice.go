@@ -50,12 +50,12 @@ func (l *raftLog) notifyCommit(x *raft.Log) {
 	if f.Error() != nil {
 		return
 	}
-	l.told.mu.Lock()
-	defer l.told.mu.Unlock()
-	l.told.last = notice{x.Index, x.Term}
+	l.notices.mu.Lock()
+	defer l.notices.mu.Unlock()
+	l.notices.last = notice{x.Index, x.Term}
 	for _, s := range f.Configuration().Servers {
-		if string(s.Address) != l.self.addr && !l.told.busy[s.ID] && !l.told.over {
-			l.told.busy[s.ID] = true
+		if string(s.Address) != l.self.addr && !l.notices.busy[s.ID] && !l.notices.over {
+			l.notices.busy[s.ID] = true
 			l.group.Go(func() { l.notify(s) })
 		}
 	}
@@ -63,18 +63,18 @@ func (l *raftLog) notifyCommit(x *raft.Log) {
 
 // notify sends notices to a follower until it has been sent the latest one.
 func (l *raftLog) notify(s raft.Server) {
-	var told notice
+	var sent notice
 	for {
-		l.told.mu.Lock()
-		next := l.told.last
-		if next == told || l.told.over {
-			delete(l.told.busy, s.ID)
-			l.told.mu.Unlock()
+		l.notices.mu.Lock()
+		next := l.notices.last
+		if next == sent || l.notices.over {
+			delete(l.notices.busy, s.ID)
+			l.notices.mu.Unlock()
 			return
 		}
-		l.told.mu.Unlock()
+		l.notices.mu.Unlock()
 		l.send(s, next)
-		told = next
+		sent = next
 	}
 }
 

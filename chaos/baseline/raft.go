@@ -37,12 +37,12 @@ type raftLog struct {
 	lines   hclog.Logger           // forwards the library's messages to the node's log
 	gateway atomic.Pointer[string] // the address of node 0, for raft-paper
 
-	ctx    context.Context
-	cancel context.CancelFunc
-	group  sync.WaitGroup
-	out    *outbox
-	losing atomic.Bool // a call of hooks.retry is already scheduled
-	told   notices
+	ctx     context.Context
+	cancel  context.CancelFunc
+	group   sync.WaitGroup
+	out     *outbox
+	losing  atomic.Bool // a call of hooks.retry is already scheduled
+	notices notices
 }
 
 var errClosed = errors.New("the log is closed")
@@ -50,7 +50,7 @@ var errClosed = errors.New("the log is closed")
 // openLog opens a hashicorp/raft endpoint without starting it. See listen for
 // at and advertised.
 func openLog(at, advertised, name string, epoch uint64, bootstraps bool, st style, out *slog.Logger) (l *raftLog, err error) {
-	l = &raftLog{name: name, style: st, out: newOutbox(), told: notices{busy: map[raft.ServerID]bool{}}}
+	l = &raftLog{name: name, style: st, out: newOutbox(), notices: notices{busy: map[raft.ServerID]bool{}}}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	if l.stream, err = listen(at, advertised, l.proposed, func(c net.Conn) { l.asked(l.ctx, c) }); err != nil {
 		return nil, err
@@ -176,9 +176,9 @@ func (l *raftLog) close() {
 	if l.raft != nil && l.leads() {
 		l.raft.LeadershipTransfer().Error() // fails if there is no other voter
 	}
-	l.told.mu.Lock()
-	l.told.over = true
-	l.told.mu.Unlock()
+	l.notices.mu.Lock()
+	l.notices.over = true
+	l.notices.mu.Unlock()
 	l.cancel()
 	l.wire.Close() // also closes the port
 	l.group.Wait()

@@ -16,10 +16,10 @@ import (
 // calls, and queues cluster loop tasks until runTasks.
 type harness struct {
 	*replicator
-	tasks        []func()
-	bootstrapped bool
-	told         []string
-	sent         []*entry
+	tasks         []func()
+	bootstrapped  bool
+	notifications []string
+	sent          []*entry
 }
 
 func newHarness(st style) *harness {
@@ -52,13 +52,15 @@ func (s *harness) commit(e *entry) {
 
 func (s *harness) expect(t *testing.T, want ...string) {
 	t.Helper()
-	if !slices.Equal(s.told, want) {
-		t.Errorf("got %q\nwant %q", s.told, want)
+	if !slices.Equal(s.notifications, want) {
+		t.Errorf("got %q\nwant %q", s.notifications, want)
 	}
-	s.told = nil
+	s.notifications = nil
 }
 
-func (s *harness) notify(format string, a ...any) { s.told = append(s.told, fmt.Sprintf(format, a...)) }
+func (s *harness) notify(format string, a ...any) {
+	s.notifications = append(s.notifications, fmt.Sprintf(format, a...))
+}
 
 // The following methods implement cluster.ReplicatorHost.
 func (s *harness) Do(f func())                      { s.tasks = append(s.tasks, f) }
@@ -159,7 +161,7 @@ func TestBarrier(t *testing.T) {
 	s.Propose(true, interest("x"), 2)
 	s.runTasks()
 	s.commit(nil)
-	s.told = nil
+	s.notifications = nil
 	s.Barrier(3, time.Minute)
 	s.Barrier(4, 2*time.Minute)
 	s.witnesses["a"].has = 1
@@ -194,15 +196,15 @@ func TestFlood(t *testing.T) {
 	s.Shown("b")
 	for i, node := range []string{"a", "c"} {
 		s.commit(&entry{kind: change, node: node, epoch: 1, seq: 1, ops: []op{{true, interest("x")}}})
-		if want := []string{"add a", "add b"}; i == 0 && !slices.Equal(s.told, want) {
-			t.Errorf("got %q, want %q", s.told, want)
+		if want := []string{"add a", "add b"}; i == 0 && !slices.Equal(s.notifications, want) {
+			t.Errorf("got %q, want %q", s.notifications, want)
 		}
 	}
 	s.commit(&entry{kind: purge, node: "a", epoch: 1})
-	if strings.Contains(strings.Join(s.told, " "), "remove") {
+	if strings.Contains(strings.Join(s.notifications, " "), "remove") {
 		t.Error("the interest was removed while node c still has it")
 	}
-	s.told = nil
+	s.notifications = nil
 	s.commit(&entry{kind: purge, node: "c", epoch: 1})
 	s.expect(t, "remove a", "remove b")
 }

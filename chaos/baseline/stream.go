@@ -36,16 +36,16 @@ const (
 // implements raft.StreamLayer.
 type stream struct {
 	net.Listener
-	told    address // the advertised address
-	logs    chan net.Conn
-	propose func(b []byte) error
-	asked   func(c net.Conn)
-	closed  chan struct{}
-	once    sync.Once
-	group   sync.WaitGroup
-	mu      sync.Mutex
-	open    map[net.Conn]struct{} // all connections except the library's
-	sent    atomic.Uint64         // bytes written, on both accepted and dialed connections
+	advertisedAddr address // the advertised address
+	logs           chan net.Conn
+	propose        func(b []byte) error
+	asked          func(c net.Conn)
+	closed         chan struct{}
+	once           sync.Once
+	group          sync.WaitGroup
+	mu             sync.Mutex
+	open           map[net.Conn]struct{} // all connections except the library's
+	sent           atomic.Uint64         // bytes written, on both accepted and dialed connections
 }
 
 // counted is a connection that adds the bytes it writes to stream.sent.
@@ -81,7 +81,7 @@ func listen(at, advertised string, propose func([]byte) error, asked func(net.Co
 		advertised = ln.Addr().String()
 	}
 	s := &stream{
-		Listener: ln, told: address(advertised), logs: make(chan net.Conn, maxAccepted), propose: propose, asked: asked,
+		Listener: ln, advertisedAddr: address(advertised), logs: make(chan net.Conn, maxAccepted), propose: propose, asked: asked,
 		closed: make(chan struct{}), open: map[net.Conn]struct{}{},
 	}
 	return s, nil
@@ -204,7 +204,7 @@ func (s *stream) Accept() (net.Conn, error) {
 }
 
 // Addr implements net.Listener. The library advertises the result to its peers.
-func (s *stream) Addr() net.Addr { return s.told }
+func (s *stream) Addr() net.Addr { return s.advertisedAddr }
 
 // Dial implements raft.StreamLayer.
 func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {

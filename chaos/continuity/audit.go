@@ -98,7 +98,7 @@ func (f *findings) add(v violation) {
 
 // auditInversions checks that a drain keeps the order of a publisher's sessions for subscribers that stay connected.
 func (l *ledger) auditInversions(s *scene, f *findings) {
-	if s.promise != promiseNoNotice {
+	if s.guarantee != guaranteeNoNotice {
 		return
 	}
 	for _, x := range l.inversions {
@@ -122,7 +122,7 @@ func auditNotices(s *scene, a *account, f *findings) {
 		if e.Type == recordGap {
 			f.notices[e.Reason]++
 		}
-		if s.promise != promiseAnnounced && !e.Complete || s.promise == promiseNoNotice && e.Type == recordGap {
+		if s.guarantee != guaranteeAnnounced && !e.Complete || s.guarantee == guaranteeNoNotice && e.Type == recordGap {
 			f.add(violation{ruleNotice, e.at, a.Client, noClient, e.String()})
 		}
 	}
@@ -170,7 +170,7 @@ func (f *findings) countLoss(s *scene, p *publication, notice *entry) rule {
 		return ruleUnannounced
 	}
 	f.Announced++
-	if p.acked && s.promise != promiseAnnounced {
+	if p.acked && s.guarantee != guaranteeAnnounced {
 		return ruleLoss
 	}
 	return ""

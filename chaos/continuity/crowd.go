@@ -52,7 +52,7 @@ func (r *run) measureCrowd(ctx context.Context, keep bool, report *Report) (err 
 	if err != nil {
 		return err
 	}
-	s := &scene{kind: "crowd", promise: promiseComplete}
+	s := &scene{kind: "crowd", guarantee: guaranteeComplete}
 	r.begin(s)
 	task.Pause(ctx, idleTime)
 	before := r.survivorsCPU()

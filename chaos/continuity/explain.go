@@ -28,7 +28,7 @@ func (l *ledger) sceneAt(at time.Duration) *scene {
 func (l *ledger) explain(v violation) string {
 	s := l.sceneAt(v.at)
 	involved := []*account{l.clients[v.client]}
-	text := fmt.Sprintf("%s at %v in scene %d (%s: %s): %v", v.rule, netlab.Short(v.at), s.number, s.kind, s.promise, involved[0])
+	text := fmt.Sprintf("%s at %v in scene %d (%s: %s): %v", v.rule, netlab.Short(v.at), s.number, s.kind, s.guarantee, involved[0])
 	if v.publisher != noClient && v.publisher != v.client {
 		involved = append(involved, l.clients[v.publisher])
 		text += fmt.Sprint(", from ", involved[1])
@@ -73,7 +73,7 @@ func writeTimeline(file string, l *ledger) error {
 		fmt.Fprintln(&b, a, a.Patterns)
 	}
 	for _, s := range l.scenes {
-		fmt.Fprintf(&b, "\nscene %d (%s: %s)\n%s\n", s.number, s.kind, s.promise, strings.Join(timeline(s, l.clients), "\n"))
+		fmt.Fprintf(&b, "\nscene %d (%s: %s)\n%s\n", s.number, s.kind, s.guarantee, strings.Join(timeline(s, l.clients), "\n"))
 		for _, v := range l.audit(s).violations {
 			fmt.Fprintf(&b, "VIOLATION %s at %v: client %d, publisher %d: %s\n", v.rule, netlab.Short(v.at), v.client, v.publisher, v.text)
 		}

@@ -7,7 +7,7 @@ import (
 
 func TestLedgerChecksCalls(t *testing.T) {
 	const caller, callee = oncePublisher, subscriber
-	s := newFixture(promiseComplete)
+	s := newFixture(guaranteeComplete)
 	s.clients[caller].Callees = []int{callee}
 	s.record(callee, record{Type: recordInvoked, Publisher: caller, N: 0})
 	s.record(caller, record{Type: recordResult, Callee: callee, N: 0, Result: 0})

@@ -30,7 +30,7 @@ type fixture struct {
 	session uint64
 }
 
-func newFixture(p promise) *fixture {
+func newFixture(p guarantee) *fixture {
 	s := &fixture{ledger: &ledger{epoch: time.Unix(1e9, 0)}, now: time.Second, session: 7}
 	topics := []string{"t.a", "t.b"}
 	s.add(Go, spec{Topics: topics, Once: true})
@@ -39,7 +39,7 @@ func newFixture(p promise) *fixture {
 	s.add(Go, spec{Patterns: []pattern{{"t.", "prefix"}}})
 	s.connect(oncePublisher, "n1")
 	s.connect(plainPublisher, "n2")
-	s.scenes = []*scene{{number: 1, kind: sceneKill, promise: p, began: 10 * time.Second, healed: 50 * time.Second,
+	s.scenes = []*scene{{number: 1, kind: sceneKill, guarantee: p, began: 10 * time.Second, healed: 50 * time.Second,
 		timeline: []step{{11 * time.Second, "kill -9, node 1"}}}}
 	s.now = 20 * time.Second
 	return s
@@ -123,42 +123,42 @@ func TestLedgerFindsPlantedFaults(t *testing.T) {
 		s.deliver(oncePublisher, 3, 4)
 	}
 	for name, c := range map[string]struct {
-		promise promise
-		play    func(*fixture)
-		want    []rule
+		guarantee guarantee
+		play      func(*fixture)
+		want      []rule
 	}{
-		"nothing wrong": {promiseNoNotice, func(s *fixture) { s.publish(oncePublisher, 0, 1, 2); s.deliver(oncePublisher, 0, 1, 2) }, nil},
-		"duplicate": {promiseAnnounced, func(s *fixture) {
+		"nothing wrong": {guaranteeNoNotice, func(s *fixture) { s.publish(oncePublisher, 0, 1, 2); s.deliver(oncePublisher, 0, 1, 2) }, nil},
+		"duplicate": {guaranteeAnnounced, func(s *fixture) {
 			s.publish(oncePublisher, 0)
 			s.deliver(oncePublisher, 0)
 			s.session++
 			s.receive(subscriber, topicA, oncePublisher, 0)
 		}, []rule{ruleDuplicate}},
-		"event of another topic": {promiseAnnounced, func(s *fixture) {
+		"event of another topic": {guaranteeAnnounced, func(s *fixture) {
 			s.publish(oncePublisher, 0)
 			s.deliver(oncePublisher, 0)
 			s.receive(subscriber, topicB, oncePublisher, 0)
 		}, []rule{ruleStray}},
-		"reordering across subscriptions": {promiseAnnounced, func(s *fixture) {
+		"reordering across subscriptions": {guaranteeAnnounced, func(s *fixture) {
 			s.publish(plainPublisher, 0, 1)
 			s.receive(subscriber, prefix, plainPublisher, 0)
 			s.deliver(plainPublisher, 1)
 			s.receive(subscriber, topicA, plainPublisher, 0)
 		}, []rule{ruleOrder}},
-		"sessions with once are ordered":        {promiseAnnounced, overtake(oncePublisher), []rule{ruleOrder, ruleOrder}},
-		"sessions without once are not ordered": {promiseComplete, overtake(plainPublisher), nil},
-		"but a drain orders them":               {promiseNoNotice, overtake(plainPublisher), []rule{ruleOrder, ruleOrder}},
-		"unless the subscriber resumed": {promiseNoNotice,
+		"sessions with once are ordered":        {guaranteeAnnounced, overtake(oncePublisher), []rule{ruleOrder, ruleOrder}},
+		"sessions without once are not ordered": {guaranteeComplete, overtake(plainPublisher), nil},
+		"but a drain orders them":               {guaranteeNoNotice, overtake(plainPublisher), []rule{ruleOrder, ruleOrder}},
+		"unless the subscriber resumed": {guaranteeNoNotice,
 			then(overtake(plainPublisher), wait(1), func(s *fixture) { s.connect(subscriber, "n0") }), nil},
 
-		"loss without a notice":           {promiseAnnounced, lose, []rule{ruleUnannounced}},
-		"loss with a notice":              {promiseAnnounced, then(lose, wait(9), gap(topicA, "evicted", "n1")), nil},
-		"notice without a node":           {promiseAnnounced, then(lose, gap(topicA, "not_resumed", "")), nil},
-		"notice for another subscription": {promiseAnnounced, then(lose, gap(prefix, "evicted", "n1")), []rule{ruleUnannounced}},
-		"notice for another node":         {promiseAnnounced, then(lose, gap(topicA, "evicted", "n2")), []rule{ruleUnannounced}},
-		"notice for a node that the publisher left long ago": {promiseAnnounced,
+		"loss without a notice":           {guaranteeAnnounced, lose, []rule{ruleUnannounced}},
+		"loss with a notice":              {guaranteeAnnounced, then(lose, wait(9), gap(topicA, "evicted", "n1")), nil},
+		"notice without a node":           {guaranteeAnnounced, then(lose, gap(topicA, "not_resumed", "")), nil},
+		"notice for another subscription": {guaranteeAnnounced, then(lose, gap(prefix, "evicted", "n1")), []rule{ruleUnannounced}},
+		"notice for another node":         {guaranteeAnnounced, then(lose, gap(topicA, "evicted", "n2")), []rule{ruleUnannounced}},
+		"notice for a node that the publisher left long ago": {guaranteeAnnounced,
 			then(func(s *fixture) { s.connect(oncePublisher, "n3") }, wait(9), lose, gap(topicA, "evicted", "n1")), []rule{ruleUnannounced}},
-		"notice for the node of a retry": {promiseAnnounced, then(func(s *fixture) {
+		"notice for the node of a retry": {guaranteeAnnounced, then(func(s *fixture) {
 			s.send(oncePublisher, 0)
 			s.wait(12)
 			s.connect(oncePublisher, "n3")
@@ -166,30 +166,30 @@ func TestLedgerFindsPlantedFaults(t *testing.T) {
 			s.receive(witness, 0, oncePublisher, 0)
 			s.receive(subscriber, prefix, oncePublisher, 0)
 		}, gap(topicA, "evicted", "n3")), nil},
-		"notice before the publication":    {promiseAnnounced, then(gap(topicA, "evicted", "n1"), wait(1), lose), []rule{ruleUnannounced}},
-		"unreachable earlier in an outage": {promiseAnnounced, then(gap(topicA, "unreachable", "n1"), wait(9), lose), nil},
-		"unreachable, and a loss after the outage": {promiseAnnounced, then(gap(topicA, "unreachable", "n1"), wait(31), lose,
+		"notice before the publication":    {guaranteeAnnounced, then(gap(topicA, "evicted", "n1"), wait(1), lose), []rule{ruleUnannounced}},
+		"unreachable earlier in an outage": {guaranteeAnnounced, then(gap(topicA, "unreachable", "n1"), wait(9), lose), nil},
+		"unreachable, and a loss after the outage": {guaranteeAnnounced, then(gap(topicA, "unreachable", "n1"), wait(31), lose,
 			func(s *fixture) { s.scenes[0].ended = time.Minute }), []rule{ruleUnannounced}},
-		"notice in the next scene": {promiseAnnounced, then(lose, wait(60), gap(topicA, "evicted", "n1"),
+		"notice in the next scene": {guaranteeAnnounced, then(lose, wait(60), gap(topicA, "evicted", "n1"),
 			func(s *fixture) { s.scenes[0].ended = time.Minute }), []rule{ruleUnannounced}},
-		"notice with the next event":       {promiseAnnounced, then(skip, gap(topicA, "evicted", "n1")), nil},
-		"notice long after the next event": {promiseAnnounced, then(skip, wait(9), gap(topicA, "evicted", "n1")), []rule{ruleUnannounced}},
+		"notice with the next event":       {guaranteeAnnounced, then(skip, gap(topicA, "evicted", "n1")), nil},
+		"notice long after the next event": {guaranteeAnnounced, then(skip, wait(9), gap(topicA, "evicted", "n1")), []rule{ruleUnannounced}},
 
-		"crashed does not cover an acknowledged event": {promiseComplete, then(lose, gap(topicA, "crashed", "n1")), []rule{ruleUnannounced}},
-		"crashed covers an unacknowledged event":       {promiseComplete, then(loseUnacknowledged, gap(topicA, "crashed", "n2")), nil},
-		"an unacknowledged event needs a notice, too":  {promiseComplete, loseUnacknowledged, []rule{ruleUnannounced}},
-		"a publication that no node accepted":          {promiseNoNotice, func(s *fixture) { s.send(plainPublisher, 0) }, nil},
+		"crashed does not cover an acknowledged event": {guaranteeComplete, then(lose, gap(topicA, "crashed", "n1")), []rule{ruleUnannounced}},
+		"crashed covers an unacknowledged event":       {guaranteeComplete, then(loseUnacknowledged, gap(topicA, "crashed", "n2")), nil},
+		"an unacknowledged event needs a notice, too":  {guaranteeComplete, loseUnacknowledged, []rule{ruleUnannounced}},
+		"a publication that no node accepted":          {guaranteeNoNotice, func(s *fixture) { s.send(plainPublisher, 0) }, nil},
 
-		"announced loss in a strict scene": {promiseComplete, then(lose, wait(1), gap(topicA, "evicted", "n1")), []rule{ruleLoss, ruleNotice}},
-		"false alarm in a strict scene":    {promiseComplete, gap(topicA, "unreachable", "n1"), []rule{ruleNotice}},
-		"incomplete resume in a strict scene": {promiseComplete,
+		"announced loss in a strict scene": {guaranteeComplete, then(lose, wait(1), gap(topicA, "evicted", "n1")), []rule{ruleLoss, ruleNotice}},
+		"false alarm in a strict scene":    {guaranteeComplete, gap(topicA, "unreachable", "n1"), []rule{ruleNotice}},
+		"incomplete resume in a strict scene": {guaranteeComplete,
 			func(s *fixture) { s.record(subscriber, record{Type: recordConnected}) }, []rule{ruleNotice}},
-		"crashed in a rolling restart": {promiseNoNotice, gap(topicA, "crashed", "n1"), []rule{ruleNotice}},
-		"once publication fails": {promiseAnnounced,
+		"crashed in a rolling restart": {guaranteeNoNotice, gap(topicA, "crashed", "n1"), []rule{ruleNotice}},
+		"once publication fails": {guaranteeAnnounced,
 			func(s *fixture) { s.record(oncePublisher, record{Type: recordFailed}) }, []rule{ruleOnceFailed}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newFixture(c.promise)
+			s := newFixture(c.guarantee)
 			c.play(s)
 			var got []rule
 			for _, v := range s.audit(s.scenes...).violations {
@@ -207,7 +207,7 @@ func TestLedgerFindsPlantedFaults(t *testing.T) {
 }
 
 func TestLedgerWaitsForEverySubscriber(t *testing.T) {
-	s := newFixture(promiseComplete)
+	s := newFixture(guaranteeComplete)
 	since := s.now
 	for _, publisher := range []int{oncePublisher, plainPublisher} {
 		s.publish(publisher, 0)
@@ -229,7 +229,7 @@ func TestLedgerWaitsForEverySubscriber(t *testing.T) {
 }
 
 func TestReportExplainsAViolation(t *testing.T) {
-	s := newFixture(promiseAnnounced)
+	s := newFixture(guaranteeAnnounced)
 	s.lose(oncePublisher)
 	s.gap(prefix, "evicted", "n1")
 	report := newReport(&Config{Seed: 4711, Keep: true})
@@ -248,7 +248,7 @@ func TestReportExplainsAViolation(t *testing.T) {
 }
 
 func TestReportWithoutKeepNeedsLosses(t *testing.T) {
-	s := newFixture(promiseComplete)
+	s := newFixture(guaranteeComplete)
 	report := newReport(&Config{})
 	if report.take(s.ledger); report.Good() {
 		t.Error("a run without keep and without losses passes")

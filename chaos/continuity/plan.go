@@ -42,25 +42,25 @@ var deck = []SceneKind{
 // SceneKinds lists all kinds.
 func SceneKinds() []SceneKind { return slices.Compact(slices.Clone(deck)) }
 
-// promise is a scene's guarantee in addition to no duplicates, no reordering
+// guarantee is a scene's guarantee in addition to no duplicates, no reordering
 // and no unannounced loss.
-type promise string
+type guarantee string
 
 const (
-	promiseAnnounced promise = "losses are announced"
-	promiseComplete  promise = "nothing acknowledged is lost" // and no client reports complete: false
-	promiseNoNotice  promise = "no gap notice"
+	guaranteeAnnounced guarantee = "losses are announced"
+	guaranteeComplete  guarantee = "nothing acknowledged is lost" // and no client reports complete: false
+	guaranteeNoNotice  guarantee = "no gap notice"
 )
 
-// maxStrictOutage is the longest outage in a scene with promiseComplete. Nodes report a peer as unreachable after 30 s, and
+// maxStrictOutage is the longest outage in a scene with guaranteeComplete. Nodes report a peer as unreachable after 30 s, and
 // replay buffers hold 60 s.
 const maxStrictOutage = 24 * time.Second
 
 // scene is a group of faults, followed by the time that the clients need to catch up.
 type scene struct {
-	kind    SceneKind
-	promise promise
-	faults  []fault
+	kind      SceneKind
+	guarantee guarantee
+	faults    []fault
 
 	// Set as the scene runs. It ends when the next one begins.
 	number               int // in the plan, from 1
@@ -151,10 +151,10 @@ func plan(cfg *Config, c *cast) (scenes []*scene) {
 		for i := range nodes {
 			nodes[i] = i % cfg.Nodes
 		}
-		scenes = append(scenes, &scene{kind: sceneRestart, promise: promiseNoNotice, faults: []fault{{action: actRestart, nodes: nodes}, p.offline()}})
+		scenes = append(scenes, &scene{kind: sceneRestart, guarantee: guaranteeNoNotice, faults: []fault{{action: actRestart, nodes: nodes}, p.offline()}})
 	}
 	for range cfg.Kills {
-		scenes = append(scenes, &scene{kind: sceneKill, promise: promiseComplete, faults: []fault{p.kill(p.nodes(1)), p.offline()}})
+		scenes = append(scenes, &scene{kind: sceneKill, guarantee: guaranteeComplete, faults: []fault{p.kill(p.nodes(1)), p.offline()}})
 	}
 	var kinds []SceneKind
 	for len(kinds) < cfg.Faults {
@@ -179,11 +179,11 @@ func plan(cfg *Config, c *cast) (scenes []*scene) {
 }
 
 func (p *planner) scene(kind SceneKind) *scene {
-	s := &scene{kind: kind, promise: promiseComplete}
+	s := &scene{kind: kind, guarantee: guaranteeComplete}
 	add := func(faults ...fault) { s.faults = append(s.faults, faults...) }
 	switch kind {
 	case sceneRestart:
-		s.promise = promiseNoNotice
+		s.guarantee = guaranteeNoNotice
 		if add(fault{action: actRestart, nodes: p.nodes(3)}); p.coin() {
 			add(p.offline())
 		}
@@ -194,7 +194,7 @@ func (p *planner) scene(kind SceneKind) *scene {
 	case scenePartition:
 		add(fault{action: actPartition, nodes: p.minority(), duration: p.lasting(5*time.Second, maxStrictOutage)})
 	case sceneLongPartition:
-		s.promise = promiseAnnounced
+		s.guarantee = guaranteeAnnounced
 		add(fault{action: actPartition, nodes: p.minority(), duration: p.lasting(25*time.Second, 60*time.Second)})
 	case sceneOneWay:
 		add(fault{action: p.oneWay(), nodes: p.minority(), duration: p.lasting(5*time.Second, maxStrictOutage)})
@@ -204,7 +204,7 @@ func (p *planner) scene(kind SceneKind) *scene {
 		add(fault{action: actBlackHole, clients: clients[:len(clients)/2], duration: d},
 			fault{action: actBlackHole, clients: clients[len(clients)/2:], duration: d, everyNode: true})
 	case sceneSuspendNode: // its publishers leave while their latest events are out of reach
-		s.promise = promiseAnnounced
+		s.guarantee = guaranteeAnnounced
 		add(fault{action: actSuspendNode, nodes: p.nodes(1), duration: p.lasting(3*time.Second, 40*time.Second)})
 	case sceneSuspendClients:
 		add(p.suspendClients(p.lasting(5*time.Second, maxStrictOutage)))
@@ -219,10 +219,10 @@ func (p *planner) scene(kind SceneKind) *scene {
 		add(fault{action: actDelay, nodes: p.nodes(2), delay: p.between(50*time.Millisecond, 150*time.Millisecond), duration: d},
 			fault{action: actDisconnect, clients: p.some(p.cast.all(), 2), at: d / 2, duration: d / 2})
 	case sceneAbsence: // longer than the replay buffers last
-		s.promise = promiseAnnounced
+		s.guarantee = guaranteeAnnounced
 		add(fault{action: actDisconnect, clients: p.some(p.cast.subscribers, 3), everyNode: true, duration: p.lasting(65*time.Second, 75*time.Second)})
 	case sceneOverlap:
-		s.promise = promiseAnnounced
+		s.guarantee = guaranteeAnnounced
 		add(p.overlap()...)
 	}
 	return s

@@ -35,7 +35,7 @@ func TestPlanRespectsTheLimits(t *testing.T) {
 		for _, s := range testPlan(Config{Nodes: 3 + int(seed%3), Faults: 50, Seed: seed}) {
 			cuts, signaled := 0, map[int]bool{}
 			for _, f := range s.faults {
-				if s.promise != promiseAnnounced && f.duration >= 25*time.Second {
+				if s.guarantee != guaranteeAnnounced && f.duration >= 25*time.Second {
 					t.Errorf("seed %d: strict scene %s has %v", seed, s.kind, &f)
 				}
 				switch f.action {
@@ -50,7 +50,7 @@ func TestPlanRespectsTheLimits(t *testing.T) {
 					}
 				}
 			}
-			if cuts > 1 || cuts > 0 && s.promise != promiseAnnounced && slices.ContainsFunc(s.faults[1:], func(f fault) bool { return f.action != actDelay }) {
+			if cuts > 1 || cuts > 0 && s.guarantee != guaranteeAnnounced && slices.ContainsFunc(s.faults[1:], func(f fault) bool { return f.action != actDelay }) {
 				t.Errorf("seed %d: scene %s combines a partition with other faults: %v", seed, s.kind, s.faults)
 			}
 		}

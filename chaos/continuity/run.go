@@ -167,7 +167,7 @@ func (r *run) playAll(ctx context.Context) error {
 	for i, s := range plan(r.cfg, r.cast) {
 		s.number = i + 1
 		if r.hitsIdleNode(s) {
-			rebalance := &scene{number: s.number, kind: sceneRebalance, promise: promiseComplete, faults: []fault{{action: actRebalance}}}
+			rebalance := &scene{number: s.number, kind: sceneRebalance, guarantee: guaranteeComplete, faults: []fault{{action: actRebalance}}}
 			if err := r.play(ctx, rebalance); err != nil {
 				return err
 			}

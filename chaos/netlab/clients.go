@@ -46,7 +46,7 @@ func (l *lab) talker(_ context.Context, s *session) error {
 		for seq := uint64(1); !l.quiet.Load(); seq++ {
 			_, err := s.Publish(s.ctx, talkTopic(s.node), client.Args(s.name, s.node, seq), &client.PublishOptions{Acknowledge: true})
 			if err != nil {
-				// Only an ERROR from the router is a violation here. The seat checks
+				// Only an ERROR from the router is a violation here. The client checks
 				// why a session ended.
 				var refusal *client.Error
 				if s.ctx.Err() == nil && errors.As(err, &refusal) {
@@ -188,7 +188,7 @@ func (l *lab) settle(s *session, call *client.PendingCall, seq uint64, target in
 	}
 }
 
-// idle is the setup function of a seat that generates no traffic of its own.
+// idle is the setup function of a client that generates no traffic of its own.
 func (l *lab) idle(context.Context, *session) error { return nil }
 
 // probed handles a probe event.

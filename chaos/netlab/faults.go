@@ -202,7 +202,7 @@ func (l *lab) hangOne(ctx context.Context, i, j int) (*hung, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, callTimeout, errors.New("the call neither reached the callee nor failed"))
 	defer cancel()
 	for {
-		s := l.seats["prober"][i].now.Load()
+		s := l.roleClients["prober"][i].now.Load()
 		if s == nil {
 			return nil, errors.New("no client")
 		}
@@ -308,7 +308,7 @@ type freshRoute struct {
 // removes old ones. A new route must work immediately from its own node.
 func (l *lab) churn(ctx context.Context, f *Fault) {
 	for i, p := range l.processes {
-		s, prober := l.seats["fresh"][i].now.Load(), l.seats["prober"][i].now.Load()
+		s, prober := l.roleClients["fresh"][i].now.Load(), l.roleClients["prober"][i].now.Load()
 		if s == nil || prober == nil || f.has(i) && (f.Kind == KillOne || f.Kind == StopOne) {
 			continue
 		}

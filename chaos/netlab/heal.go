@@ -143,7 +143,7 @@ func (l *lab) awaitRoute(ctx context.Context, i int, r route) error {
 	came := l.probes.expect(token).came
 	defer l.probes.forget(token)
 	for {
-		s := l.seats["prober"][i].now.Load()
+		s := l.roleClients["prober"][i].now.Load()
 		switch {
 		case !l.owned(r):
 			return nil
@@ -182,7 +182,7 @@ func (l *lab) verify(ctx context.Context) {
 	var wg sync.WaitGroup
 	for i := range l.processes {
 		wg.Go(func() {
-			s := l.seats["prober"][i].now.Load()
+			s := l.roleClients["prober"][i].now.Load()
 			if s == nil {
 				l.violation("no client is connected to %s after the heal", nodeName(i))
 				return
@@ -207,7 +207,7 @@ func (l *lab) verify(ctx context.Context) {
 func (l *lab) measureVisible(ctx context.Context, fault int) error {
 	for k := range visibleSamples {
 		owner := (fault + k) % len(l.processes)
-		s := l.seats["fresh"][owner].now.Load()
+		s := l.roleClients["fresh"][owner].now.Load()
 		if s == nil {
 			return fmt.Errorf("no client at %s", nodeName(owner))
 		}
@@ -219,7 +219,7 @@ func (l *lab) measureVisible(ctx context.Context, fault int) error {
 		granted := time.Now()
 		var wg sync.WaitGroup
 		for i := range l.processes {
-			if p := l.seats["prober"][i].now.Load(); i != owner && p != nil {
+			if p := l.roleClients["prober"][i].now.Load(); i != owner && p != nil {
 				wg.Go(func() { l.awaitVisible(ctx, p, r) })
 			}
 		}
@@ -290,8 +290,8 @@ func (l *lab) finish(ctx context.Context) error {
 	defer done()
 	l.scrape(scraping)
 	strays := uint64(0)
-	for _, seats := range l.seats {
-		for _, t := range seats {
+	for _, roleClients := range l.roleClients {
+		for _, t := range roleClients {
 			if s := t.now.Load(); s != nil {
 				strays += s.UnmatchedResponseCount()
 			}

@@ -34,17 +34,17 @@ func TestLossCounters(t *testing.T) {
 	if b.between("n1", "n2") != 10 || b.within("n1") != 3 || b.total() != 13 {
 		t.Errorf("between %d, within %d, total %d", b.between("n1", "n2"), b.within("n1"), b.total())
 	}
-	way := func(from, to string, n uint64) map[[2]string]uint64 { return map[[2]string]uint64{{from, to}: n} }
+	direction := func(from, to string, n uint64) map[[2]string]uint64 { return map[[2]string]uint64{{from, to}: n} }
 	for _, c := range []struct {
 		missing map[[2]string]uint64
 		want    uint64
 	}{
 		{nil, 0},
-		{way("n1", "n2", 10), 0},
-		{way("n1", "n2", 13), 0}, // includes three local drops on n1
-		{way("n1", "n2", 14), 1},
-		{way("n2", "n1", 4), 1},
-		{way("n1", "n3", 5), 2},
+		{direction("n1", "n2", 10), 0},
+		{direction("n1", "n2", 13), 0}, // includes three local drops on n1
+		{direction("n1", "n2", 14), 1},
+		{direction("n2", "n1", 4), 1},
+		{direction("n1", "n3", 5), 2},
 	} {
 		if got, ways := b.uncounted(c.missing); got != c.want || (got > 0) != (ways != "") {
 			t.Errorf("%v: %d uncounted, want %d: %q", c.missing, got, c.want, ways)

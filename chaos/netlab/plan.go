@@ -32,18 +32,18 @@ const (
 	// The range of a fault's duration. Membership declares a node dead after 5 to
 	// 7 s, so some faults end before that and some after.
 	shortest, longest = time.Second, 9 * time.Second
-	// longMin and longMax exceed a link's 30 s resend window.
-	longMin, longMax = 33 * time.Second, 38 * time.Second
+	// minLongFault and maxLongFault exceed a link's 30 s resend window.
+	minLongFault, maxLongFault = 33 * time.Second, 38 * time.Second
 	// longEvery is the number of other faults per long one, which takes as much
 	// time as ten of them.
 	longEvery = 24
-	// flapMin and flapMax bound each phase of a Flap. minFlaps and maxFlaps bound
+	// minFlap and maxFlap bound each phase of a Flap. minFlaps and maxFlaps bound
 	// its number of partitions.
-	flapMin, flapMax = 200 * time.Millisecond, 2500 * time.Millisecond
+	minFlap, maxFlap = 200 * time.Millisecond, 2500 * time.Millisecond
 	minFlaps         = 3
 	maxFlaps         = 6
-	// downMin and downMax bound the time until a killed node is restarted.
-	downMin, downMax = 200 * time.Millisecond, 4 * time.Second
+	// minDowntime and maxDowntime bound the time until a killed node is restarted.
+	minDowntime, maxDowntime = 200 * time.Millisecond, 4 * time.Second
 )
 
 // Fault is one step of a plan. Nodes are numbered from 0.
@@ -94,15 +94,15 @@ func (f *Fault) draw(r *rand.Rand, nodes int) {
 		f.Side = order[:1+r.IntN(nodes-1)]
 	case Long:
 		f.Side = order[:1+r.IntN(nodes-1)]
-		f.Phases = []time.Duration{between(r, longMin, longMax)}
+		f.Phases = []time.Duration{between(r, minLongFault, maxLongFault)}
 	case Pair:
 		f.Other = order[1]
 	case KillOne:
-		f.Phases = []time.Duration{between(r, downMin, downMax)}
+		f.Phases = []time.Duration{between(r, minDowntime, maxDowntime)}
 	case Flap:
 		f.Phases = f.Phases[:0]
 		for range 2*(minFlaps+r.IntN(maxFlaps-minFlaps+1)) - 1 {
-			f.Phases = append(f.Phases, between(r, flapMin, flapMax))
+			f.Phases = append(f.Phases, between(r, minFlap, maxFlap))
 		}
 	}
 	slices.Sort(f.Side)
@@ -121,11 +121,11 @@ func (f *Fault) Lasts() (sum time.Duration) {
 }
 
 func (f *Fault) String() string {
-	var who []string
+	var nodeNames []string
 	for _, n := range f.Side {
-		who = append(who, nodeName(n))
+		nodeNames = append(nodeNames, nodeName(n))
 	}
-	s := fmt.Sprintf("%-7s %s", f.Kind, strings.Join(who, "+"))
+	s := fmt.Sprintf("%-7s %s", f.Kind, strings.Join(nodeNames, "+"))
 	if f.Kind == Pair {
 		s += "/" + nodeName(f.Other)
 	}

@@ -43,7 +43,7 @@ func TestPlanStaysInBounds(t *testing.T) {
 			if len(f.Side) == 0 || len(f.Side) >= nodes || len(f.Phases)%2 == 0 || f.Kind == Pair && f.Other == f.Side[0] {
 				t.Errorf("seed %d: %+v", seed, f)
 			}
-			if most := time.Duration(2*maxFlaps-1) * flapMax; f.Lasts() <= 0 || f.Lasts() > longMax && f.Lasts() > most {
+			if most := time.Duration(2*maxFlaps-1) * maxFlap; f.Lasts() <= 0 || f.Lasts() > maxLongFault && f.Lasts() > most {
 				t.Errorf("seed %d: %v lasts %v", seed, &f, f.Lasts())
 			}
 		}

@@ -25,7 +25,7 @@ const (
 	// healTime is how long a run waits for the cluster to heal.
 	healTime = 60 * time.Second
 	// faultTime bounds one fault, including its measurements.
-	faultTime = longMax + healTime + 60*time.Second
+	faultTime = maxLongFault + healTime + 60*time.Second
 	// shutdownGrace is how long an interrupted run may take to exit before it is
 	// killed.
 	shutdownGrace = 20 * time.Second
@@ -41,12 +41,12 @@ type lab struct {
 	began        time.Time
 	cluster      *systems.Cluster
 	processes    []*process
-	seats        map[string][]*seat // by role, then by node
-	lossCounters *lossCounters      // owned by the run's goroutine, as are the next four fields
-	alarms       uint64             // table inconsistencies already reported
-	uncounted    uint64             // unaccounted losses already reported
-	slow         []string           // held calls of the current fault that failed later than the goal
-	report       *Report            // except Violations, which mu guards
+	roleClients  map[string][]*roleClient // by role, then by node
+	lossCounters *lossCounters            // owned by the run's goroutine, as are the next four fields
+	alarms       uint64                   // table inconsistencies already reported
+	uncounted    uint64                   // unaccounted losses already reported
+	slow         []string                 // held calls of the current fault that failed later than the goal
+	report       *Report                  // except Violations, which mu guards
 	probes       arrivals
 	hangs        arrivals
 	quiet        atomic.Bool // stops the talkers and callers
@@ -121,22 +121,22 @@ func (l *lab) run(ctx context.Context, dir string) error {
 func (l *lab) startClients(ctx, living context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, startTime)
 	defer cancel()
-	l.seats = map[string][]*seat{}
+	l.roleClients = map[string][]*roleClient{}
 	for role, begin := range map[string]func(context.Context, *session) error{
 		"listener": l.listener, "callee": l.callee, "prober": l.idle, "fresh": l.idle, "talker": l.talker, "caller": l.caller,
 	} {
 		for _, p := range l.processes {
-			l.seats[role] = append(l.seats[role], &seat{lab: l, role: role, at: p, begin: begin})
+			l.roleClients[role] = append(l.roleClients[role], &roleClient{lab: l, role: role, at: p, begin: begin})
 		}
 	}
 	// Subscribers and callees must be ready before publishers and callers start.
 	for _, roles := range [][]string{{"listener", "callee", "prober", "fresh"}, {"talker", "caller"}} {
 		for _, role := range roles {
-			for _, t := range l.seats[role] {
+			for _, t := range l.roleClients[role] {
 				l.spawn(func() { t.keep(living) })
 			}
 		}
-		if err := l.awaitSeats(ctx, roles); err != nil {
+		if err := l.awaitClients(ctx, roles); err != nil {
 			return err
 		}
 		if err := l.awaitTables(ctx); err != nil {
@@ -146,9 +146,9 @@ func (l *lab) startClients(ctx, living context.Context) error {
 	return nil
 }
 
-func (l *lab) awaitSeats(ctx context.Context, roles []string) error {
+func (l *lab) awaitClients(ctx context.Context, roles []string) error {
 	for _, role := range roles {
-		for _, t := range l.seats[role] {
+		for _, t := range l.roleClients[role] {
 			for t.now.Load() == nil {
 				if err := errors.Join(testbed.CheckRunning(l.cluster), Pause(ctx, redialPause)); err != nil {
 					return fmt.Errorf("no %s at %s: %w", role, t.at.name, err)

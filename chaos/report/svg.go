@@ -125,8 +125,8 @@ func (p *Plot) bars() string {
 				high = l.Ranges[j][1]
 				fmt.Fprintf(b, `<line class="range" x1="%.1f" x2="%.1f" y1="%.1f" y2="%.1f"/>`, x+bar/2, x+bar/2, y(l.Ranges[j][0]), y(high))
 			}
-			if said := short(v[1]); float64(len(said))*letterWidth < bar+1 {
-				text(b, "said", x+bar/2, y(high)-4, "middle", said)
+			if valueLabel := short(v[1]); float64(len(valueLabel))*letterWidth < bar+1 {
+				text(b, "said", x+bar/2, y(high)-4, "middle", valueLabel)
 			}
 		}
 	}

@@ -37,12 +37,12 @@ type split struct {
 	worst map[string]float64 // the lowest success rate of any part, by request type
 	calls bool               // the clients support registrations
 
-	mu      sync.Mutex
-	revoked int              // the number of revoked registrations
-	asked   map[asked][2]int // successes and attempts
-	granted []string         // by node, the last topic that it subscribed to successfully
-	stands  [][]subscription // by node, subscriptions from before the fault; each round removes one
-	cold    int              // pairs of nodes whose events did not resume after a fault
+	mu           sync.Mutex
+	revoked      int              // the number of revoked registrations
+	asked        map[asked][2]int // successes and attempts
+	granted      []string         // by node, the last topic that it subscribed to successfully
+	existingSubs [][]subscription // by node, subscriptions from before the fault; each round removes one
+	cold         int              // pairs of nodes whose events did not resume after a fault
 }
 
 // writes returns the request types that the system supports.
@@ -177,11 +177,11 @@ func (s *split) runFault(ctx context.Context, k int, b *faultCase) error {
 // fault. It creates one more for heal to probe, in case the node accepts no
 // subscription during the fault.
 func (s *split) stand(ctx context.Context, k int) {
-	s.granted, s.stands = make([]string, s.cell.Nodes), make([][]subscription, s.cell.Nodes)
+	s.granted, s.existingSubs = make([]string, s.cell.Nodes), make([][]subscription, s.cell.Nodes)
 	rounds := int(s.broken()/writeEvery) + 1
 	var all sync.WaitGroup
 	for i, c := range s.asks {
-		s.stands[i] = make([]subscription, rounds)
+		s.existingSubs[i] = make([]subscription, rounds)
 		for r := range rounds + 1 {
 			all.Go(func() {
 				topic := fmt.Sprintf("scenario.stand.%d.%d.%d", k, i, r)
@@ -193,7 +193,7 @@ func (s *split) stand(ctx context.Context, k int) {
 				case r == rounds:
 					s.granted[i] = topic
 				default:
-					s.stands[i][r] = u
+					s.existingSubs[i][r] = u
 				}
 			})
 		}
@@ -261,10 +261,10 @@ func (s *split) round(ctx context.Context, k, round int, b *faultCase, inFlight 
 			})
 			inFlight.Go(func() {
 				s.write(ctx, "unsubscribes", b.names[p], i, func(ctx context.Context) error {
-					if round >= len(s.stands[i]) || s.stands[i][round] == nil {
+					if round >= len(s.existingSubs[i]) || s.existingSubs[i][round] == nil {
 						return errNotSubscribed
 					}
-					return s.stands[i][round].Unsubscribe(ctx)
+					return s.existingSubs[i][round].Unsubscribe(ctx)
 				})
 			})
 			if w, calls := s.asks[i].(wampClient); calls {

@@ -35,15 +35,15 @@ func (l *lab) perPublication(ctx context.Context, lasts time.Duration) error {
 			return err
 		}
 	}
-	for _, way := range []struct {
+	for _, variant := range []struct {
 		name        string
 		acknowledge bool
 	}{{"milliseconds per publication, sent", false}, {"milliseconds per publication, acknowledged", true}} {
-		ms, err := publications(ctx, clients, way.acknowledge, lasts)
+		ms, err := publications(ctx, clients, variant.acknowledge, lasts)
 		if err != nil {
 			return err
 		}
-		l.figure(way.name, stats.Quantile(ms, 0.5), "ms", len(ms))
+		l.figure(variant.name, stats.Quantile(ms, 0.5), "ms", len(ms))
 	}
 	return nil
 }

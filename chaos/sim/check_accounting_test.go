@@ -145,9 +145,9 @@ func TestSetsAndSnapshotsAreCompared(t *testing.T) {
 	}
 	w.violations = nil
 	x, c := callee(true)
-	stranger := *c
-	stranger.Session++
-	s.Dealer = all.WithCallee(x.Key, x.ID, x.Invoke, stranger)
+	unknown := *c
+	unknown.Session++
+	s.Dealer = all.WithCallee(x.Key, x.ID, x.Invoke, unknown)
 	w.tablesChecker.checkRoutesMatchSets(p, newSlotTable(p, &v))
 	if got := strings.Join(w.violations, "\n"); len(w.violations) != 1 || !strings.Contains(got, "that no OR-Set has") {
 		t.Errorf("unknown callee: found %q", got)

@@ -90,7 +90,7 @@ type process struct {
 	shutdownComplete  bool // the process has completed its graceful shutdown
 	hasReachedPeer    bool // the process has reached another node
 	startedAt         int64
-	isReborn          bool   // the process has taken a new incarnation while running
+	hasNewIncarnation bool   // the process has taken a new incarnation while running
 	readyAt           int64  // when the process began to accept clients, or 0
 	versionToAnnounce uint64 // the version of the node's own set that the next membership broadcast will announce, or 0
 
@@ -255,7 +255,7 @@ func (p *process) clientCount() (n int) {
 func (w *World) onNewIncarnation(p *process, l gossip.Life) {
 	w.logf("%v is reborn as %v", p, l)
 	w.counters.Rebirths++
-	p.isReborn = true
+	p.hasNewIncarnation = true
 	w.faultJournal.recordNewIncarnation(p.site)
 	w.tablesChecker.onNewIncarnation(p, l)
 }

@@ -17,29 +17,29 @@ const simUsage = `usage: kleeblatt-chaos sim [--seed N] [--seeds K] [--nodes N] 
        kleeblatt-chaos sim --histories|--disks|--single-faults [--seed N] [--seeds K] [--duration D] [--workers W] [--for D] [--first] [--twice] [--stats] [--enough] [-v]
        kleeblatt-chaos sim --mutants [--refresh] [--seed N] [--workers W] [--for D] [PART]
 
-Plays whole clusters in virtual time, one per seed, and prints a line for each seed whose run broke a promise. Ctrl-C begins no
-further run; a second one ends at once.
+Simulates one cluster per seed in virtual time, and prints each seed that violates a guarantee. Ctrl-C lets the current runs
+finish, and a second Ctrl-C exits immediately.
   --seed N      the first seed (default 1)
-  --seeds K     how many (default 1, or no limit with --for)
-  --nodes N     nodes per run, 3 to 20 (default: drawn)
+  --seeds K     number of seeds (default 1, or no limit with --for)
+  --nodes N     nodes per run, 3 to 20 (default random)
   --duration D  simulated time of a run (default 2m30s)
-  --mode M      safety, liveness or both: drawn (default both)
+  --mode M      safety, liveness or both, which picks one at random for each run (default both)
   --calm        no faults
   --durable     restart the whole cluster with stale, empty and failing disks, and check durable realms (default duration 15m)
   --histories   check the guarantee of histories with per_topic, on up to 6 nodes (default duration 10m)
   --disks       check the guarantee of histories with disks=2, with zones, power losses and failing disks (default duration 1m)
   --single-faults
                 check that a cluster with forget_after repairs one fault after the other, and loses nothing (default duration 3m)
-  --workers W   runs at a time (default 2)
-  --for D       begin no run after this time
-  --first       end with the first broken promise
-  --twice       play each seed twice, and report a violation if the two runs differ
+  --workers W   number of parallel runs (default 2)
+  --for D       start no new runs after this duration
+  --first       stop at the first violation
+  --twice       run each seed twice, and report a violation if the two runs differ
   --stats       print all counters
-  --enough      fail where the runs were too few or too quiet to prove anything
-  --mutants     plant known bugs in copies of the source, one at a time (those whose file or description has PART, if given), and
-                print for each whether it was found, and at the end how many of how many
-  --refresh     with --mutants: write down which run found each (chaos/sim/killers.go); the next time it is played first
-  -v            print what happens (one seed)
+  --enough      fail if the runs had too few faults or too little traffic to exercise the checks
+  --mutants     inject known bugs into copies of the source, one at a time, and report which ones the simulator detects;
+                PART selects the mutants whose file or description contains it
+  --refresh     with --mutants: record the run that detects each mutant in chaos/sim/killers.go, to try it first next time
+  -v            print a trace of the run (one seed)
 `
 
 // seedBatch is the state of one execution of the sim command, which runs one simulation per seed.

@@ -52,11 +52,11 @@ type Cluster struct {
 
 // process is the state of one node across restarts.
 type process struct {
-	log    *os.File
-	life   *child.Process // the current or last incarnation; nil if never started
-	cpu    time.Duration  // CPU time of that incarnation; final once it has exited
-	starts int            // successful starts since the cluster was created or reset
-	past   time.Duration  // CPU time of earlier incarnations
+	log         *os.File
+	incarnation *child.Process // the current or last incarnation; nil if never started
+	cpu         time.Duration  // CPU time of that incarnation; final once it has exited
+	starts      int            // successful starts since the cluster was created or reset
+	past        time.Duration  // CPU time of earlier incarnations
 }
 
 // Net is the network in which nodes run.
@@ -78,16 +78,16 @@ const Each = "each"
 
 // Pinned returns a loopback Net that pins nodes to CPUs. processors is a CPU
 // list for taskset, or [Each], or "" for no pinning.
-func Pinned(processors string) Net {
-	if processors == "" {
+func Pinned(cpuList string) Net {
+	if cpuList == "" {
 		return loopback{}
 	}
-	return pinned{processors: processors}
+	return pinned{cpuList: cpuList}
 }
 
 type pinned struct {
 	loopback
-	processors string
+	cpuList string
 }
 
 // Start runs cmd through taskset, which execs the program and so keeps its PID.
@@ -96,7 +96,7 @@ func (p pinned) Start(i int, cmd *exec.Cmd) error {
 	if err != nil {
 		return err
 	}
-	own := p.processors
+	own := p.cpuList
 	if own == Each {
 		own = strconv.Itoa(i)
 	}
@@ -192,14 +192,14 @@ func (c *Cluster) Restart(i int) error {
 	switch {
 	case c.stopped:
 		return fmt.Errorf("%s has been stopped", c.System.Name)
-	case p.life.Running():
+	case p.incarnation.Running():
 		return fmt.Errorf("node %d of %s is already running", i, c.System.Name)
 	}
-	life, err := c.startChild(i, c.System.command(i, c.places, p.starts > 0), func() { c.reap(p) })
+	incarnation, err := c.startChild(i, c.System.command(i, c.places, p.starts > 0), func() { c.reap(p) })
 	if err != nil {
 		return err
 	}
-	p.life = life
+	p.incarnation = incarnation
 	p.past += p.cpu
 	p.cpu = 0
 	p.starts++
@@ -222,11 +222,11 @@ func (c *Cluster) startChild(i int, words []string, onExit func()) (*child.Proce
 func (c *Cluster) reap(p *process) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	state := p.life.Cmd.ProcessState
+	state := p.incarnation.Cmd.ProcessState
 	used := state.UserTime() + state.SystemTime() // includes reaped children
-	if left := readGroups()[p.life.PID()]; len(left) > 0 {
+	if left := readGroups()[p.incarnation.PID()]; len(left) > 0 {
 		used += times(left)
-		child.KillGroup(p.life.PID()) // safe, because a group ID is not reused while the group has members
+		child.KillGroup(p.incarnation.PID()) // safe, because a group ID is not reused while the group has members
 	}
 	p.cpu = max(p.cpu, used)
 }
@@ -237,7 +237,7 @@ func (c *Cluster) reap(p *process) {
 func (c *Cluster) End(i int, sig syscall.Signal, grace time.Duration) {
 	c.mu.Lock()
 	p := c.nodes[i]
-	l := p.life
+	l := p.incarnation
 	if !l.Running() {
 		c.mu.Unlock()
 		return
@@ -253,9 +253,9 @@ func (c *Cluster) Kill() {
 	var killed []*child.Process
 	c.mu.Lock()
 	for _, p := range c.nodes {
-		if p.life.Running() {
-			p.life.Stop(os.Kill)
-			killed = append(killed, p.life)
+		if p.incarnation.Running() {
+			p.incarnation.Stop(os.Kill)
+			killed = append(killed, p.incarnation)
 		}
 	}
 	c.mu.Unlock()
@@ -295,7 +295,7 @@ func (c *Cluster) Crashed() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, p := range c.nodes {
-		if p.life.Crash() != nil {
+		if p.incarnation.Crash() != nil {
 			return i
 		}
 	}
@@ -325,7 +325,7 @@ func (c *Cluster) Resume(i int) error { return c.signal(i, child.Resume) }
 func (c *Cluster) signal(i int, send func(*exec.Cmd) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if l := c.nodes[i].life; l.Running() {
+	if l := c.nodes[i].incarnation; l.Running() {
 		return send(l.Cmd)
 	}
 	return fmt.Errorf("node %d of %s is not running", i, c.System.Name)

@@ -18,7 +18,7 @@ import (
 // survivors after a restart.
 func TestRestartJoinsTheOthers(t *testing.T) {
 	s := helperSystem(t, "{join}")
-	s.First = []string{nobody, others}
+	s.First = []string{joinNone, joinOthers}
 	c := startReady(t, s, 3)
 	gossip := func(nodes ...int) (words []string) {
 		for _, i := range nodes {
@@ -53,7 +53,7 @@ func TestCrashedNode(t *testing.T) {
 	}
 	ask(t, c, 0, "/use")
 	ask(t, c, 0, "/crash")
-	c.nodes[0].life.Wait()
+	c.nodes[0].incarnation.Wait()
 	if i := c.Crashed(); i != 0 {
 		t.Errorf("crashed: %d", i)
 	}
@@ -154,7 +154,7 @@ func TestConcurrent(t *testing.T) {
 func TestEndStubborn(t *testing.T) {
 	c := startReady(t, helperSystem(t, "stubborn"), 1)
 	c.End(0, syscall.SIGTERM, 10*time.Millisecond)
-	if status := c.nodes[0].life.Cmd.ProcessState.String(); status != "signal: killed" {
+	if status := c.nodes[0].incarnation.Cmd.ProcessState.String(); status != "signal: killed" {
 		t.Errorf("exit status: %s", status)
 	}
 }

@@ -71,7 +71,7 @@ func (c *Cluster) PIDs() (all []int) {
 func (c *Cluster) running(yield func(first int, group []member) bool) {
 	groups := readGroups()
 	for _, p := range c.nodes {
-		if p.life.Running() && !yield(p.life.PID(), groups[p.life.PID()]) {
+		if p.incarnation.Running() && !yield(p.incarnation.PID(), groups[p.incarnation.PID()]) {
 			return
 		}
 	}
@@ -98,8 +98,8 @@ func (c *Cluster) CPUs() (sum time.Duration) {
 
 // used samples and returns the CPU time of all incarnations.
 func (p *process) used(groups map[int][]member) time.Duration {
-	if p.life.Running() {
-		p.cpu = max(p.cpu, times(groups[p.life.PID()]))
+	if p.incarnation.Running() {
+		p.cpu = max(p.cpu, times(groups[p.incarnation.PID()]))
 	}
 	return p.past + p.cpu
 }

@@ -33,10 +33,10 @@ func (c *Cluster) Links() (n int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i, p := range c.nodes {
-		if !p.life.Running() {
+		if !p.incarnation.Running() {
 			continue
 		}
-		n += accepted(string(tcp), string(unix), c.places[i].link, inodes(p.life.PID()))
+		n += accepted(string(tcp), string(unix), c.places[i].link, inodes(p.incarnation.PID()))
 	}
 	return n, nil
 }

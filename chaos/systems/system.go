@@ -26,9 +26,9 @@ var known embed.FS
 // machine.
 const NodesMax = 40
 
-// whatTime is the timeout of the version command. An interpreted program needs
+// describeTimeout is the timeout of the version command. An interpreted program needs
 // seconds to load.
-const whatTime = 30 * time.Second
+const describeTimeout = 30 * time.Second
 
 // System describes how to start a router. Its commands, addresses and files may
 // contain these placeholders, which are expanded for node i of n, counted from
@@ -137,9 +137,9 @@ func Parse(text []byte) (*System, error) {
 			return nil, fmt.Errorf("a system needs a %s", what)
 		}
 	}
-	for _, whom := range append(append([]string(nil), s.First...), s.Again...) {
-		if whom != others && whom != nobody {
-			return nil, fmt.Errorf("invalid value %q in first or again: must be %s or %s", whom, others, nobody)
+	for _, joinTarget := range append(append([]string(nil), s.First...), s.Again...) {
+		if joinTarget != joinOthers && joinTarget != joinNone {
+			return nil, fmt.Errorf("invalid value %q in first or again: must be %s or %s", joinTarget, joinOthers, joinNone)
 		}
 	}
 	var err error
@@ -189,7 +189,7 @@ func (s *System) What() string {
 	if len(s.Version) == 0 {
 		return "unknown"
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), whatTime)
+	ctx, cancel := context.WithTimeout(context.Background(), describeTimeout)
 	defer cancel()
 	words := fill(s.Version, strings.NewReplacer("{program}", s.path))
 	out, err := exec.CommandContext(ctx, words[0], words[1:]...).CombinedOutput()
@@ -231,7 +231,7 @@ func (s *System) words(i, n int, p place) *strings.Replacer {
 }
 
 // The values of First and Again.
-const others, nobody = "others", "nobody"
+const joinOthers, joinNone = "others", "nobody"
 
 // joins reports whether node i joins the others.
 func (s *System) joins(i int, again bool) bool {
@@ -239,17 +239,17 @@ func (s *System) joins(i int, again bool) bool {
 	if again {
 		list = s.Again
 	}
-	return len(list) == 0 || list[min(i, len(list)-1)] == others
+	return len(list) == 0 || list[min(i, len(list)-1)] == joinOthers
 }
 
 // command returns the command line of node i, for a restart if again is true.
 func (s *System) command(i int, places []place, again bool) (words []string) {
 	own := s.words(i, len(places), places[i])
-	said := s.Command
+	printed := s.Command
 	if s.Apart > 0 {
-		said = slices.Concat(said, s.Behind)
+		printed = slices.Concat(printed, s.Behind)
 	}
-	for _, w := range said {
+	for _, w := range printed {
 		switch w {
 		case "{join}":
 			words = append(words, s.joined(i, places, again)...)

@@ -17,7 +17,7 @@ import (
 
 const clientsUsage = `usage: kleeblatt-chaos clients --adapter NAME=COMMAND [--FLAG VALUE]…
 
-Checks client libraries against the client specification. It starts nodes on the loopback interface, and plays
+Checks client libraries against the client specification. It starts nodes on the loopback interface, and runs
 scenarios with each adapter through a proxy that injects faults. With several adapters it also tests them with
 each other. The exit status is 0 only if no scenario fails. See docs/internals/client-suite.md.
 
@@ -34,12 +34,12 @@ func runClientSuite(ctx context.Context, args []string, out, stderr io.Writer) e
 	var dir string
 	var verbose bool
 	flags := flag.NewFlagSet("clients", flag.ContinueOnError)
-	flags.Func("adapter", "`NAME=COMMAND` of an adapter, whose words are split at spaces, or go for the Go client; may be repeated", func(v string) error {
+	flags.Func("adapter", "`NAME=COMMAND` of an adapter, split into arguments at spaces, or go for the Go client; may be repeated", func(v string) error {
 		adapter, err := parseAdapter(v)
 		cfg.Adapters = append(cfg.Adapters, adapter)
 		return err
 	})
-	flags.Func("run", "play only the scenarios whose names match `REGEXP`", func(v string) (err error) {
+	flags.Func("run", "run only the scenarios whose names match `REGEXP`", func(v string) (err error) {
 		selected, err = regexp.Compile(v)
 		return err
 	})
@@ -48,7 +48,7 @@ func runClientSuite(ctx context.Context, args []string, out, stderr io.Writer) e
 		return err
 	})
 	flags.StringVar(&cfg.Binary, "kleeblatt", "kleeblatt", "`PATH` of the router; a bare name is looked up beside this program, and then in $PATH")
-	flags.StringVar(&dir, "scenarios", "", "play the files *.txt in `DIR` instead of the built-in scenarios")
+	flags.StringVar(&dir, "scenarios", "", "run the files *.txt in `DIR` instead of the built-in scenarios")
 	flags.IntVar(&cfg.Parallel, "parallel", clientsuite.DefaultParallel, "number of scenarios that run at the same time")
 	flags.DurationVar(&cfg.Timeout, "timeout", clientsuite.DefaultTimeout, "how long a step may wait")
 	flags.BoolVar(&verbose, "v", false, "also list the scenarios that pass or are skipped")

@@ -16,7 +16,7 @@ import (
 const historyUsage = `usage: kleeblatt-chaos history open|publish|handover [--FLAG VALUE]…
 
 Measures histories with per_topic on real nodes. With several --binary flags, it runs them in alternation, and prints the ratio of
-the last to the first. It fails if the last one loses messages or gives needless notices.
+the last to the first. It fails if the last one loses messages or sends unnecessary gap notices.
 
   open      10,000 pages open one of 100,000 rooms on 8 nodes: all up, in a rolling restart, and with one node frozen
   publish   publish with once on 3 nodes, to 1,000 rooms and to topics without a history

@@ -31,7 +31,7 @@ Fault tests:
 Benchmarks:
   compare    benchmark kleeblatt against the null router, and a cluster against one node (Linux)
   history    benchmark histories per topic, and compare builds of the node (Linux)
-  streams    benchmark resumable calls and outboxes, also on slow lines (Linux)
+  streams    benchmark resumable calls and outboxes, also on slow links (Linux)
   capacity   benchmark large clusters, millions of sessions and a mass failover (Linux)
   null       run a minimal router as a performance baseline (Linux)
   price      count the CPU instructions per message (Linux, valgrind)

@@ -20,7 +20,7 @@ Measures resumable calls and outboxes on real nodes, by default of the Go client
   throughput  one stream moves at least half as many bytes per second as plain progressive results
   many        one callee serves 10,000 streams of 20 items a second
   backlog     10,000 devices that return with a backlog delay another realm's calls by at most 100 ms at p99
-  line        each --adapter moves downloads and backlogs at 70 % of a slow line, with at most 1.1 times the bytes
+  line        each --adapter moves downloads and backlogs at 70 % of a slow link, with at most 1.1 times the bytes
 
 `
 

@@ -55,8 +55,8 @@ func readDashboard(t *testing.T) (d dashboard) {
 	return d
 }
 
-// told returns the metrics that a node exports, with their labels.
-func told(t *testing.T) map[string][]string {
+// exportedMetrics returns the metrics that a node exports, with their labels.
+func exportedMetrics(t *testing.T) map[string][]string {
 	t.Helper()
 	b, err := os.ReadFile("../../internal/ops/admin/testdata/metrics.txt")
 	if err != nil {
@@ -136,7 +136,7 @@ func TestQueryCheckerFindsUnknownMetricsAndLabels(t *testing.T) {
 }
 
 func TestAlertRules(t *testing.T) {
-	metrics, seen := told(t), map[string]bool{}
+	metrics, seen := exportedMetrics(t), map[string]bool{}
 	for _, g := range readRules(t).Groups {
 		for _, r := range g.Rules {
 			if seen[r.Alert] || !strings.HasPrefix(r.Alert, "Kleeblatt") {
@@ -155,7 +155,7 @@ func TestAlertRules(t *testing.T) {
 
 func TestDashboard(t *testing.T) {
 	const width = 24
-	metrics, ids, taken := told(t), map[int]bool{}, map[[2]int]string{}
+	metrics, ids, taken := exportedMetrics(t), map[int]bool{}, map[[2]int]string{}
 	for _, p := range readDashboard(t).Panels {
 		if ids[p.ID] || p.Datasource.UID != "${datasource}" || len(p.Targets) == 0 {
 			t.Errorf("%s: duplicate id, no query, or a data source other than the selected one", p.Title)

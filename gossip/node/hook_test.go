@@ -59,12 +59,12 @@ func TestEmbeddedHookReplacesPayload(t *testing.T) {
 // Messages and verdicts convert between the public and internal types without loss or allocation.
 func TestHookAllocatesNothing(t *testing.T) {
 	var got Message
-	says := Verdict{Action: Refuse, Error: "e", Text: "t", Payload: []byte("p")}
+	hookVerdict := Verdict{Action: Refuse, Error: "e", Text: "t", Payload: []byte("p")}
 	guard := newPanicGuard(nil)
 	defer guard.close()
 	j := (&Config{Hook: func(m *Message) Verdict {
 		got = *m
-		return says
+		return hookVerdict
 	}}).hookFactory(guard)()
 	m := hook.Message{Kind: hook.Testament, Session: 1, Realm: "r", AuthID: "a", Role: "o", URI: []byte("u"), Options: []byte("\x80"), Payload: []byte("\x91\x01"), Now: 2}
 	v := j.Judge(&m)

@@ -136,8 +136,8 @@ func TestConfigErrorsNameKeys(t *testing.T) {
 	}
 	defer taken.Close()
 	for _, c := range []struct {
-		cfg  Config
-		says []string
+		cfg      Config
+		wantText []string
 	}{
 		{Config{Listen: []string{"http://127.0.0.1:80"}}, []string{"listen: ", "must be ws, "}},
 		{Config{Listen: []string{"ws://0.0.0.0:0/ws"}}, []string{"anyone who can reach", "insecure: true"}},
@@ -155,7 +155,7 @@ func TestConfigErrorsNameKeys(t *testing.T) {
 			t.Errorf("%+v was accepted", c.cfg)
 			continue
 		}
-		for _, want := range c.says {
+		for _, want := range c.wantText {
 			if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "--") {
 				t.Errorf("got the error %q, want %q and no flag", err, want)
 			}

@@ -14,11 +14,11 @@ func TestMissedGossipIsRepaired(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := launch(t, newMemNet(), 1, 33)
 		pass(5 * time.Second) // lets the initial gossip die down
-		who := f.seats[20]
+		who := f.fleetNodes[20]
 		f.net.dropNewsTo(who.addr)
 		f.add(2, 1)
-		newest := f.seats[33]
-		others := append(append([]*seat{newest}, f.seats[:20]...), f.seats[21:33]...)
+		newest := f.fleetNodes[33]
+		others := append(append([]*fleetNode{newest}, f.fleetNodes[:20]...), f.fleetNodes[21:33]...)
 		f.await(5*time.Second, "the others see the newcomer", func() bool { a, _ := unseen(others); return a == nil })
 		pass(time.Second) // gossip about the newcomer has ended
 		f.net.dropNewsTo("")

@@ -13,7 +13,7 @@ func meet(a, b *fleet) {
 	for _, f := range [][2]*fleet{{a, b}, {b, a}} {
 		var ips []netip.Addr
 		for _, of := range f {
-			ips = append(ips, netip.MustParseAddrPort(of.seats[0].addr).Addr())
+			ips = append(ips, netip.MustParseAddrPort(of.fleetNodes[0].addr).Addr())
 		}
 		f[0].dns.set("seed0.example", ips...)
 	}
@@ -42,7 +42,7 @@ func TestClustersWithDifferentKeysDoNotMerge(t *testing.T) {
 				pass(90 * time.Second)
 				// A node takes over the address of a dead node of the other cluster, as can happen
 				// in a container network.
-				gone, moved := a.seats[4], b.seats[4]
+				gone, moved := a.fleetNodes[4], b.fleetNodes[4]
 				a.kill(gone)
 				b.kill(moved)
 				pass(time.Minute)
@@ -53,14 +53,14 @@ func TestClustersWithDifferentKeysDoNotMerge(t *testing.T) {
 				for _, f := range []*fleet{a, b} {
 					f.ledgers()
 					f.allSee(0)
-					told := 0
+					reported := 0
 					for _, s := range f.up() {
-						if want := len(f.seats) - 1; len(s.entries) != want {
+						if want := len(f.fleetNodes) - 1; len(s.entries) != want {
 							t.Errorf("%s knows %d members, want %d", s.name, len(s.entries), want)
 						}
-						told += s.heard(EvRefused)
+						reported += s.heard(EvRefused)
 					}
-					if told == 0 {
+					if reported == 0 {
 						t.Error("no node reported the key mismatch")
 					}
 				}
@@ -90,7 +90,7 @@ func TestClustersWithSameKeyMerge(t *testing.T) {
 		b.allSee(joinBound)
 		pass(5 * time.Minute)
 		meet(a, b)
-		both := &fleet{t: t, net: net, seats: slices.Concat(a.seats, b.seats)}
+		both := &fleet{t: t, net: net, fleetNodes: slices.Concat(a.fleetNodes, b.fleetNodes)}
 		t.Logf("merged after %v", both.allSee(2*idleRetryInterval))
 		if d := both.died(); len(d) > 0 {
 			t.Errorf("members reported dead during the merge: %v", d)

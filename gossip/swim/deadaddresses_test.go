@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/serf/serf"
 )
 
-// graves returns count addresses for dead nodes.
-func graves(count int) (list []string) {
+// deadAddrs returns count addresses for dead nodes.
+func deadAddrs(count int) (list []string) {
 	for i := range count {
 		list = append(list, fmt.Sprintf("10.66.%d.%d:7946", i/250, 1+i%250))
 	}
@@ -19,14 +19,14 @@ func graves(count int) (list []string) {
 }
 
 // silence drops all traffic to and from graves, and partitions side from the other addresses.
-func silence(m *memNet, graves []string, side ...string) {
-	dead, in := set(graves), set(side)
+func silence(m *memNet, deadAddrs []string, side ...string) {
+	dead, in := set(deadAddrs), set(side)
 	m.setCut(func(from, to string) bool { return dead[from] || dead[to] || in[from] != in[to] })
 }
 
-// bury records a member at each of the addresses, and then its failure.
-func bury(n *Swim, graves []string) {
-	for _, g := range graves {
+// addDeadAddresses records a member at each of the addresses, and then its failure.
+func addDeadAddresses(n *Swim, deadAddrs []string) {
+	for _, g := range deadAddrs {
 		at := netip.MustParseAddrPort(g)
 		sm := serf.Member{
 			Name: "dead-" + at.Addr().String(), Addr: at.Addr().AsSlice(), Port: at.Port(), Tags: tags{Tags: Tags{Life: Life{1, 1}}, initialIncarnation: Life{1, 1}}.encode(),
@@ -43,13 +43,13 @@ func TestRestartWithManyDeadAddresses(t *testing.T) {
 	for what, within := range map[string]time.Duration{"alive at the end": time.Second, "alive long ago": 20 * time.Second} {
 		t.Run(what, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				m, d, dead := newMemNet(), &disk{}, graves(KnownMax-3)
+				m, d, dead := newMemNet(), &disk{}, deadAddrs(KnownMax-3)
 				silence(m, dead)
 				a := start(t, m, "a", addrA, nil, nil)
 				b := start(t, m, "b", addrB, []string{addrA}, nil)
 				c := start(t, m, "c", addrC, []string{addrA}, d.in)
 				allSee(t, 5*time.Second, a, b, c)
-				bury(c.Swim, dead)
+				addDeadAddresses(c.Swim, dead)
 				eventually(t, 3*time.Second, "kept", func() bool { return len(d.read()) == len(dead)+2 })
 				c.Shutdown()
 				eventually(t, time.Minute, "the other nodes detect the crash", func() bool { return !a.sees("c", c.incarnation()) && !b.sees("c", c.incarnation()) })
@@ -68,10 +68,10 @@ func TestRestartWithManyDeadAddresses(t *testing.T) {
 // recent ones are saved, newest first.
 func TestMostRecentlyLostMembersAreSaved(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		m, d, dead := newMemNet(), &disk{}, graves(maxFailedMembers+KnownMax)
+		m, d, dead := newMemNet(), &disk{}, deadAddrs(maxFailedMembers+KnownMax)
 		a := start(t, m, "a", addrA, nil, d.in)
 		for i := range dead {
-			bury(a.Swim, dead[i:i+1])
+			addDeadAddresses(a.Swim, dead[i:i+1])
 			pass(time.Millisecond)
 		}
 		pass(2 * minAddrSaveInterval)
@@ -87,7 +87,7 @@ func TestMostRecentlyLostMembersAreSaved(t *testing.T) {
 // its saved addresses are silent.
 func TestDeadAddressesDoNotDelayRunningAlone(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		m, d := newMemNet(), &disk{known: graves(KnownMax)}
+		m, d := newMemNet(), &disk{known: deadAddrs(KnownMax)}
 		silence(m, d.known)
 		a := start(t, m, "a", addrA, nil, d.in)
 		eventually(t, AloneAfter+time.Second, "alone", func() bool { return len(a.events(EvJoined)) > 0 })
@@ -109,18 +109,18 @@ func TestF5_PartitionsHealWithManyDeadAddresses(t *testing.T) {
 			f.add(2+i, 12)
 			f.allSee(joinBound)
 			// Three crash at a time. If most members crashed at once, a survivor could have to probe them one after the other.
-			for survivors := len(f.seats) - 3; survivors >= 5; survivors -= 3 {
-				doomed := f.seats[survivors:]
+			for survivors := len(f.fleetNodes) - 3; survivors >= 5; survivors -= 3 {
+				doomed := f.fleetNodes[survivors:]
 				dead = append(dead, addrs(doomed)...)
 				silence(f.net, dead)
 				for _, s := range doomed {
 					f.kill(s)
 				}
-				f.seats = f.seats[:survivors]
-				f.await(deathBound, "all see the crash", func() bool { return lost(f.seats, doomed) })
+				f.fleetNodes = f.fleetNodes[:survivors]
+				f.await(deathBound, "all see the crash", func() bool { return lost(f.fleetNodes, doomed) })
 			}
 		}
-		near, far := f.seats[:3], f.seats[3:] // all seeds are on the near side
+		near, far := f.fleetNodes[:3], f.fleetNodes[3:] // all seeds are on the near side
 		for range 6 {
 			silence(f.net, dead, addrs(near)...)
 			f.await(deathBound, "each side declares the other dead", func() bool { return lost(near, far) && lost(far, near) })

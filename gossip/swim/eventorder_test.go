@@ -36,8 +36,8 @@ func TestMemberEventIsQueuedBeforeMemberIsVisible(t *testing.T) {
 	}
 	n.mailbox.mu.Unlock()
 	<-ended
-	if told := n.mailbox.takeQueuedEvents(nil); len(told) != 1 || told[0].Name != "b" || !told[0].Alive {
-		t.Errorf("unexpected events: %+v", told)
+	if reported := n.mailbox.takeQueuedEvents(nil); len(reported) != 1 || reported[0].Name != "b" || !reported[0].Alive {
+		t.Errorf("unexpected events: %+v", reported)
 	}
 }
 
@@ -51,7 +51,7 @@ func TestJoinedFollowsAllMemberEvents(t *testing.T) {
 		c := start(t, m, "c", addrC, []string{addrA}, nil)
 		allSee(t, 2*time.Second, a, b, c)
 		eventually(t, time.Second, "joined", c.joined)
-		told := len(c.events(EvJoined))
+		reported := len(c.events(EvJoined))
 
 		// Repeat the join with the event for b delayed.
 		c.mu.Lock()
@@ -61,12 +61,12 @@ func TestJoinedFollowsAllMemberEvents(t *testing.T) {
 		c.mu.Unlock()
 		c.maybeReportJoined(nil, true, false)
 		pass(time.Millisecond)
-		if len(c.events(EvJoined)) != told {
+		if len(c.events(EvJoined)) != reported {
 			t.Error("EvJoined was reported before member b")
 		}
 		c.mu.Lock()
 		c.members = all
 		c.mu.Unlock()
-		eventually(t, 2*time.Second, "joined with both", func() bool { return len(c.events(EvJoined)) == told+1 })
+		eventually(t, 2*time.Second, "joined with both", func() bool { return len(c.events(EvJoined)) == reported+1 })
 	})
 }

@@ -116,8 +116,8 @@ func (l *ledger) heard(k EventKind) int {
 	return l.count[k]
 }
 
-// seat is one named node of a fleet. Its process and its address can change.
-type seat struct {
+// fleetNode is one named node of a fleet. Its process and its address can change.
+type fleetNode struct {
 	*Swim
 	*ledger
 	name, addr string
@@ -127,13 +127,13 @@ type seat struct {
 
 // fleet is a cluster on an in-memory network.
 type fleet struct {
-	t     *testing.T
-	net   *memNet
-	dns   *fakeDNS
-	seeds []string
-	seats []*seat
-	key   []byte
-	calm  time.Duration // Config.intervalScale
+	t          *testing.T
+	net        *memNet
+	dns        *fakeDNS
+	seeds      []string
+	fleetNodes []*fleetNode
+	key        []byte
+	calm       time.Duration // Config.intervalScale
 }
 
 // newFleet returns an empty cluster. Its first nodes will be the seeds of all nodes, each with its
@@ -158,24 +158,24 @@ func launch(t *testing.T, net *memNet, subnet, count int) *fleet {
 // add starts count nodes at once in 10.SUBNET.0.0/16.
 func (f *fleet) add(subnet, count int) {
 	for i := range count {
-		s := &seat{name: fmt.Sprintf("n%d-%d", subnet, i), addr: fmt.Sprintf("10.%d.%d.%d:7946", subnet, i/250, 1+i%250)}
-		f.seats = append(f.seats, s)
+		s := &fleetNode{name: fmt.Sprintf("n%d-%d", subnet, i), addr: fmt.Sprintf("10.%d.%d.%d:7946", subnet, i/250, 1+i%250)}
+		f.fleetNodes = append(f.fleetNodes, s)
 		f.name(s)
 	}
-	for _, s := range f.seats[len(f.seats)-count:] {
+	for _, s := range f.fleetNodes[len(f.fleetNodes)-count:] {
 		f.boot(s)
 	}
 }
 
 // name updates the DNS record of s, if it is a seed.
-func (f *fleet) name(s *seat) {
-	if i := slices.Index(f.seats, s); i < len(f.seeds) {
+func (f *fleet) name(s *fleetNode) {
+	if i := slices.Index(f.fleetNodes, s); i < len(f.seeds) {
 		f.dns.set(fmt.Sprintf("seed%d.example", i), netip.MustParseAddrPort(s.addr).Addr())
 	}
 }
 
 // boot starts the node with a new, higher incarnation.
-func (f *fleet) boot(s *seat) {
+func (f *fleet) boot(s *fleetNode) {
 	f.t.Helper()
 	s.ledger = &ledger{entries: map[string]*entry{}, count: map[EventKind]int{}}
 	s.begun = Life{Epoch: max(uint64(time.Now().UnixMilli()), s.begun.Epoch+1), Nonce: 7}
@@ -191,27 +191,27 @@ func (f *fleet) boot(s *seat) {
 }
 
 // kill stops the node without a graceful leave.
-func (f *fleet) kill(s *seat) {
+func (f *fleet) kill(s *fleetNode) {
 	f.ledgers()
 	s.Shutdown()
 	s.down = true
 }
 
 // move changes the address of a stopped node, and its DNS record if it is a seed.
-func (f *fleet) move(s *seat, addr string) {
+func (f *fleet) move(s *fleetNode, addr string) {
 	s.addr = addr
 	f.name(s)
 }
 
-func (f *fleet) up() []*seat {
-	return slices.DeleteFunc(slices.Clone(f.seats), func(s *seat) bool { return s.down })
+func (f *fleet) up() []*fleetNode {
+	return slices.DeleteFunc(slices.Clone(f.fleetNodes), func(s *fleetNode) bool { return s.down })
 }
 
 // unseen returns a pair in which a lacks the current incarnation and address of b, or nil, nil if
 // all views are correct.
-func unseen(seats []*seat) (a, b *seat) {
-	for _, a := range seats {
-		for _, b := range seats {
+func unseen(fleetNodes []*fleetNode) (a, b *fleetNode) {
+	for _, a := range fleetNodes {
+		for _, b := range fleetNodes {
 			if a != b && !a.sees(b.name, b.begun, b.addr) {
 				return a, b
 			}
@@ -224,9 +224,9 @@ func unseen(seats []*seat) (a, b *seat) {
 // taken.
 func (f *fleet) allSee(within time.Duration) time.Duration {
 	f.t.Helper()
-	began, seats := time.Now(), f.up()
+	began, fleetNodes := time.Now(), f.up()
 	for {
-		a, b := unseen(seats)
+		a, b := unseen(fleetNodes)
 		if a == nil {
 			return time.Since(began)
 		}
@@ -248,7 +248,7 @@ func (f *fleet) await(within time.Duration, what string, ok func() bool) time.Du
 // ledgers fails the test if any node has received inconsistent events.
 func (f *fleet) ledgers() {
 	f.t.Helper()
-	for _, s := range f.seats {
+	for _, s := range f.fleetNodes {
 		if s.ledger == nil {
 			continue
 		}
@@ -263,7 +263,7 @@ func (f *fleet) ledgers() {
 
 // died returns a sorted "A lost B" for each death reported since the last call.
 func (f *fleet) died() (list []string) {
-	for _, s := range f.seats {
+	for _, s := range f.fleetNodes {
 		for _, d := range s.died() {
 			list = append(list, s.name+" lost "+d)
 		}
@@ -272,8 +272,8 @@ func (f *fleet) died() (list []string) {
 	return list
 }
 
-func addrs(seats []*seat) (list []string) {
-	for _, s := range seats {
+func addrs(fleetNodes []*fleetNode) (list []string) {
+	for _, s := range fleetNodes {
 		list = append(list, s.addr)
 	}
 	return list
@@ -281,7 +281,7 @@ func addrs(seats []*seat) (list []string) {
 
 // bytes returns the number of bytes that each node has sent.
 func (f *fleet) bytes() (list []int64) {
-	for _, s := range f.seats {
+	for _, s := range f.fleetNodes {
 		list = append(list, f.net.bytes(s.addr))
 	}
 	return list

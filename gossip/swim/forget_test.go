@@ -121,9 +121,9 @@ func TestAddressOfALostMember(t *testing.T) {
 				f := newForgetting(t)
 				c.then(f)
 				pass(100 * time.Millisecond)
-				stranger := start(t, f.net, "stranger", addrC, nil, nil)
+				outsider := start(t, f.net, "stranger", addrC, nil, nil)
 				pass(40 * time.Second)
-				if found := len(stranger.events(EvMember)) > 0; found != c.isContacted {
+				if found := len(outsider.events(EvMember)) > 0; found != c.isContacted {
 					t.Errorf("the node at the address was contacted: %v", found)
 				}
 				for name, d := range f.disks {

@@ -78,7 +78,7 @@ func TestF3BytesPerNode(t *testing.T) {
 				measure("at rest", quietBudget(nodes), time.Minute, func() { pass(time.Minute) })
 				measure("with heads", busyBudget, time.Minute, func() {
 					for v := range uint64(600) {
-						for _, s := range f.seats {
+						for _, s := range f.fleetNodes {
 							s.Announce(v + 1)
 						}
 						pass(100 * time.Millisecond)
@@ -86,7 +86,7 @@ func TestF3BytesPerNode(t *testing.T) {
 				})
 				measure("at rest again", againBudget(nodes), time.Minute, func() { pass(time.Minute) })
 				measure("cut and healed", busyBudget, time.Minute, func() {
-					f.net.split(addrs(f.seats[:nodes/2])...)
+					f.net.split(addrs(f.fleetNodes[:nodes/2])...)
 					pass(40 * time.Second)
 					f.net.heal()
 					pass(20 * time.Second)

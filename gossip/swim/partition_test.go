@@ -45,12 +45,12 @@ func TestF5_PartitionsHeal(t *testing.T) {
 				f.calm = r.calm
 				f.add(1, r.nodes)
 				f.allSee(joinBound * r.calm)
-				near, far := f.seats[:(r.nodes+1)/2], f.seats[(r.nodes+1)/2:] // all seeds are on the near side
+				near, far := f.fleetNodes[:(r.nodes+1)/2], f.fleetNodes[(r.nodes+1)/2:] // all seeds are on the near side
 				f.net.split(addrs(near)...)
 				cut := time.Now()
 				f.await(deathBound*r.calm, "each side holds the other for dead", func() bool { return lost(near, far) && lost(far, near) })
 				pass(r.cut - time.Since(cut))
-				for _, side := range [][]*seat{near, far} {
+				for _, side := range [][]*fleetNode{near, far} {
 					if a, b := unseen(side); a != nil {
 						t.Errorf("during the partition, %s lost %s on its own side", a.name, b.name)
 					}
@@ -64,7 +64,7 @@ func TestF5_PartitionsHeal(t *testing.T) {
 }
 
 // lost reports whether every node in these has declared every node in those dead.
-func lost(these, those []*seat) bool {
+func lost(these, those []*fleetNode) bool {
 	for _, a := range these {
 		for _, b := range those {
 			if !a.isDead(b.name) {
@@ -81,7 +81,7 @@ func TestF1_ShortBreaksAreRefuted(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := launch(t, newMemNet(), 1, 9)
 		for i := range 10 {
-			f.net.split(f.seats[i%9].addr)
+			f.net.split(f.fleetNodes[i%9].addr)
 			pass(time.Duration(500+i*137%1500) * time.Millisecond)
 			f.net.heal()
 			pass(2 * suspicionMult * suspicionMaxTimeoutMult * probeInterval) // all suspicions from the partition have expired
@@ -108,7 +108,7 @@ func TestOneWayPartition(t *testing.T) {
 				t.Run(fmt.Sprintf("%d nodes, deaf %v, %v", nodes, deaf, cut), func(t *testing.T) {
 					bubble(t, func(t *testing.T) {
 						f := launch(t, newMemNet(), 1, nodes)
-						one, rest := f.seats[nodes-1:], f.seats[:nodes-1]
+						one, rest := f.fleetNodes[nodes-1:], f.fleetNodes[:nodes-1]
 						if deaf {
 							f.net.deafen(addrs(one)...)
 						} else {
@@ -136,7 +136,7 @@ func TestFlapping(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := launch(t, newMemNet(), 1, 7)
 		for i := range 40 {
-			side := f.seats[i%7 : min(7, i%7+1+i%3)]
+			side := f.fleetNodes[i%7 : min(7, i%7+1+i%3)]
 			if i%5 == 0 {
 				f.net.deafen(addrs(side)...)
 			} else {
@@ -162,10 +162,10 @@ func TestF1_CrashIsSeenByAll(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			f := launch(t, newMemNet(), 1, nodes)
 			f.died()
-			dead := f.seats[nodes-1]
+			dead := f.fleetNodes[nodes-1]
 			f.net.split(dead.addr) // like a power failure: packets are dropped, not refused
 			f.kill(dead)
-			t.Logf("%d nodes: seen by all after %v", nodes, f.await(crashBound, "all see the crash", func() bool { return lost(f.up(), f.seats[nodes-1:]) }))
+			t.Logf("%d nodes: seen by all after %v", nodes, f.await(crashBound, "all see the crash", func() bool { return lost(f.up(), f.fleetNodes[nodes-1:]) }))
 			if d := f.died(); len(d) != nodes-1 || slices.ContainsFunc(d, func(s string) bool { return s[len(s)-len(dead.name):] != dead.name }) {
 				t.Errorf("%d deaths reported: %v", len(d), d)
 			}

@@ -26,7 +26,7 @@ func TestF5_SeedReturns(t *testing.T) {
 			t.Run(fmt.Sprintf("%v, moves %v", down, moves), func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					f := launch(t, newMemNet(), 1, 5)
-					s := f.seats[i%3]
+					s := f.fleetNodes[i%3]
 					f.kill(s)
 					pass(down)
 					if moves {
@@ -54,11 +54,11 @@ func TestF5_AllSeedsRestartAtOnce(t *testing.T) {
 				t.Run(fmt.Sprintf("%d nodes, moves %v, %v", nodes, moves, down), func(t *testing.T) {
 					bubble(t, func(t *testing.T) {
 						f := launch(t, newMemNet(), 1, nodes)
-						for _, s := range f.seats[:3] {
+						for _, s := range f.fleetNodes[:3] {
 							f.kill(s)
 						}
 						pass(down)
-						for i, s := range f.seats[:3] {
+						for i, s := range f.fleetNodes[:3] {
 							if moves {
 								f.move(s, fmt.Sprintf("10.9.0.%d:7946", i+1))
 							}
@@ -85,14 +85,14 @@ func TestAllRestartElsewhere(t *testing.T) {
 	for _, nodes := range []int{3, 5, 20} {
 		bubble(t, func(t *testing.T) {
 			f := launch(t, newMemNet(), 1, nodes)
-			for _, s := range f.seats {
+			for _, s := range f.fleetNodes {
 				f.kill(s)
 			}
 			pass(10 * time.Second)
-			for i, s := range f.seats {
+			for i, s := range f.fleetNodes {
 				f.move(s, fmt.Sprintf("10.9.0.%d:7946", i+1))
 			}
-			for _, s := range f.seats {
+			for _, s := range f.fleetNodes {
 				f.boot(s)
 			}
 			t.Logf("%d nodes are one cluster after %v", nodes, f.allSee(rejoinBound))
@@ -105,7 +105,7 @@ func TestAllRestartElsewhere(t *testing.T) {
 func TestSeedMovesBeforeDNS(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := launch(t, newMemNet(), 1, 5)
-		s := f.seats[0]
+		s := f.fleetNodes[0]
 		old := s.addr
 		f.kill(s)
 		pass(5 * time.Second)
@@ -135,10 +135,10 @@ func TestRestartDuringPartition(t *testing.T) {
 			t.Run(fmt.Sprintf("%v, %s", cut, where), func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					f := launch(t, newMemNet(), 1, 7)
-					near := addrs(f.seats[:4])
+					near := addrs(f.fleetNodes[:4])
 					f.net.split(near...)
 					pass(cut / 3)
-					s := f.seats[2]
+					s := f.fleetNodes[2]
 					f.kill(s)
 					pass(cut / 3)
 					switch where {

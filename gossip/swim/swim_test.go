@@ -476,8 +476,8 @@ func TestSetTags(t *testing.T) {
 		allSee(t, 2*time.Second, a, b)
 		pass(2 * time.Second)
 		a.forget()
-		old, reborn := b.incarnation(), Life{b.incarnation().Epoch + 1000, 99}
-		b.SetTags(Tags{Life: reborn, LinkAddr: "10.9.9.9:1", Proto: 2})
+		old, restarted := b.incarnation(), Life{b.incarnation().Epoch + 1000, 99}
+		b.SetTags(Tags{Life: restarted, LinkAddr: "10.9.9.9:1", Proto: 2})
 		allSee(t, 2*time.Second, a, b)
 		es := a.events(EvMember)
 		if len(es) != 2 || es[0].Alive || es[0].Life != old || es[1].LinkAddr != "10.9.9.9:1" || es[1].Proto != 2 {

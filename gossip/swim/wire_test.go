@@ -37,14 +37,14 @@ func TestLoopback(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	told := make(chan string, 1024)
+	reported := make(chan string, 1024)
 	node := func(name string, seeds ...string) *Swim {
 		n, err := New(Config{
 			Name: name, BindAddr: "127.0.0.1:0", Seeds: seeds, Key: DeriveKey([]byte("secret")),
 			Tags: Tags{Life: Life{1, uint64(name[0])}, LinkAddr: ":7947", Proto: 1},
 			OnEvent: func(e Event) {
 				if e.Kind == EvMember && e.Alive {
-					told <- name + " sees " + e.Name
+					reported <- name + " sees " + e.Name
 				}
 			},
 		})
@@ -58,7 +58,7 @@ func TestLoopback(t *testing.T) {
 	c := node("c", "127.0.0.1:1", b.Addr())
 	want := map[string]bool{"a sees b": true, "a sees c": true, "b sees a": true, "b sees c": true, "c sees a": true, "c sees b": true}
 	for len(want) > 0 {
-		delete(want, <-told)
+		delete(want, <-reported)
 	}
 	c.Leave()
 	for _, n := range []*Swim{a, b, c} {

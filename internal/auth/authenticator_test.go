@@ -20,14 +20,14 @@ func realmWithAuthenticator(t *testing.T) *Realm {
 
 // try logs in with a wrong proof, and returns the steps taken and the outcome. says responds to
 // each auth callout.
-func try(t *testing.T, r *Realm, a *Attempt, says func(q *Callout) Outcome) (steps string, last Outcome) {
+func try(t *testing.T, r *Realm, a *Attempt, respond func(q *Callout) Outcome) (steps string, last Outcome) {
 	t.Helper()
 	o := r.Begin(a, seededRand())
 	for range 4 {
 		switch {
 		case o.Inquiry != nil:
 			steps += "asked about by " + o.Inquiry.Method + ", "
-			o = says(o.Inquiry)
+			o = respond(o.Inquiry)
 		case o.Exchange != nil:
 			steps += "challenged, "
 			o = o.Exchange.Answer("wrong", &Extra{})
@@ -44,7 +44,7 @@ func try(t *testing.T, r *Realm, a *Attempt, says func(q *Callout) Outcome) (ste
 func TestCalloutsDoNotRevealUsers(t *testing.T) {
 	r := realmWithAuthenticator(t)
 	for _, method := range []string{MethodTicket, MethodCRA, MethodScram, MethodScramShort, MethodCryptosign} {
-		for what, says := range map[string]func(q *Callout) Outcome{
+		for what, respond := range map[string]func(q *Callout) Outcome{
 			"knows nobody": func(q *Callout) Outcome { return q.Answered(nil) }, "is away": (*Callout).Failed,
 		} {
 			var known string
@@ -54,7 +54,7 @@ func TestCalloutsDoNotRevealUsers(t *testing.T) {
 				if name == "joe" {
 					a.Extra.PubKey = fmt.Sprintf("%x", joeKey.Public())
 				}
-				steps, o := try(t, r, a, says)
+				steps, o := try(t, r, a, respond)
 				steps += fmt.Sprintf("%+v", *o.Refusal)
 				if known == "" {
 					known = steps
@@ -69,15 +69,15 @@ func TestCalloutsDoNotRevealUsers(t *testing.T) {
 // A configured user can log in regardless of the authenticator's response or availability.
 func TestConfiguredUsersOverrideAuthenticator(t *testing.T) {
 	r := realmWithAuthenticator(t)
-	for _, says := range []func(q *Callout) Outcome{
+	for _, respond := range []func(q *Callout) Outcome{
 		(*Callout).Failed, func(q *Callout) Outcome { return q.Answered(nil) }, func(q *Callout) Outcome { return q.Answered(&UserInfo{Role: "operator", Secret: "other"}) },
 	} {
-		x := challenged(t, says(r.Begin(attempt("joe", MethodCRA), seededRand()).Inquiry), MethodCRA)
+		x := challenged(t, respond(r.Begin(attempt("joe", MethodCRA), seededRand()).Inquiry), MethodCRA)
 		admitted(t, x.Answer(sign("secret2", x.Challenge.Challenge), &Extra{}), "joe", "backend", MethodCRA)
 		x = challenged(t, r.Begin(attempt("joe", MethodTicket), seededRand()), MethodTicket)
 		admitted(t, x.Answer("ticket1", &Extra{}), "joe", "backend", MethodTicket)
 		x = challenged(t, r.Begin(attempt("joe", MethodTicket), seededRand()), MethodTicket)
-		if o := says(x.Answer("ticket2", &Extra{}).Inquiry); o.Refusal == nil {
+		if o := respond(x.Answer("ticket2", &Extra{}).Inquiry); o.Refusal == nil {
 			t.Errorf("an authenticator lets joe in: %+v", o)
 		}
 	}
@@ -92,8 +92,8 @@ func TestConfiguredUsersOverrideAuthenticator(t *testing.T) {
 // authenticator's users.
 func TestDecoysResembleAuthenticatorUsers(t *testing.T) {
 	r := realmWithAuthenticator(t)
-	type look struct{ Provider, Role, Salted string }
-	of := func(name string, v *UserInfo) look {
+	type appearance struct{ Provider, Role, Salted string }
+	of := func(name string, v *UserInfo) appearance {
 		o := r.Begin(attempt(name, MethodCRA), seededRand()).Inquiry.Answered(v)
 		x := challenged(t, o, MethodCRA)
 		var c struct{ AuthProvider, AuthRole string }
@@ -101,10 +101,10 @@ func TestDecoysResembleAuthenticatorUsers(t *testing.T) {
 			t.Fatal(err)
 		}
 		refused(t, x.Answer(sign("", x.Challenge.Challenge), &Extra{}), wamp.ErrAuthenticationDenied)
-		return look{c.AuthProvider, c.AuthRole, fmt.Sprint(x.Challenge.Salt != "", x.Challenge.Iterations)}
+		return appearance{c.AuthProvider, c.AuthRole, fmt.Sprint(x.Challenge.Salt != "", x.Challenge.Iterations)}
 	}
 	for _, parameters := range []*UserInfo{nil, {Salt: "abc", Iterations: 77}} {
-		seen := map[look]bool{}
+		seen := map[appearance]bool{}
 		for i := range 200 {
 			name := fmt.Sprint("nobody", i)
 			first := of(name, parameters)
@@ -117,7 +117,7 @@ func TestDecoysResembleAuthenticatorUsers(t *testing.T) {
 		if parameters != nil {
 			vouched.Salt, vouched.Iterations = parameters.Salt, parameters.Iterations
 		}
-		for subject, l := range map[string]look{"joe": of("joe", nil), "ann": of("ann", nil), "a guest": of("zoe", &vouched)} {
+		for subject, l := range map[string]appearance{"joe": of("joe", nil), "ann": of("ann", nil), "a guest": of("zoe", &vouched)} {
 			if !seen[l] {
 				t.Errorf("%s gets the challenge %+v, which no decoy resembles: %v", subject, l, seen)
 			}
@@ -206,15 +206,15 @@ func TestInvalidAuthenticatorResponseRevealsNothing(t *testing.T) {
 	r := realmWithAuthenticator(t)
 	for _, method := range []string{MethodCRA, MethodScram} {
 		for what, v := range map[string]*UserInfo{"only a role": {Role: "guest"}, "only a salt": {Salt: "?"}, "another name": {AuthID: "other", Role: "guest", Secret: "x"}} {
-			said := map[string]string{}
+			responses := map[string]string{}
 			for _, name := range []string{"joe", "nobody"} {
 				a := attempt(name, method)
 				a.Extra.Nonce = "abc"
 				steps, o := try(t, r, a, func(q *Callout) Outcome { return q.Answered(v) })
-				said[name] = fmt.Sprintf("%s%+v", steps, *o.Refusal)
+				responses[name] = fmt.Sprintf("%s%+v", steps, *o.Refusal)
 			}
-			if said["joe"] != said["nobody"] {
-				t.Errorf("%s, authenticator returns %s: the outcomes differ: %q", method, what, said)
+			if responses["joe"] != responses["nobody"] {
+				t.Errorf("%s, authenticator returns %s: the outcomes differ: %q", method, what, responses)
 			}
 		}
 	}

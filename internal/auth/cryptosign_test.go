@@ -55,10 +55,10 @@ func TestCSG_01_CSG_02_CSG_06_Cryptosign(t *testing.T) {
 	x := challenged(t, r.Begin(a, seededRand()), MethodCryptosign)
 	refused(t, x.Answer(signedBy(joeKey, x.Challenge.Challenge, nil), &Extra{}), wamp.ErrAuthenticationDenied)
 
-	stranger := ed25519.NewKeyFromSeed(make([]byte, 32))
-	a.Extra.PubKey = hex.EncodeToString(stranger.Public().(ed25519.PublicKey))
+	unknownKey := ed25519.NewKeyFromSeed(make([]byte, 32))
+	a.Extra.PubKey = hex.EncodeToString(unknownKey.Public().(ed25519.PublicKey))
 	x = challenged(t, r.Begin(a, seededRand()), MethodCryptosign)
-	refused(t, x.Answer(signedBy(stranger, x.Challenge.Challenge, nil), &Extra{}), wamp.ErrAuthenticationDenied)
+	refused(t, x.Answer(signedBy(unknownKey, x.Challenge.Challenge, nil), &Extra{}), wamp.ErrAuthenticationDenied)
 	a.Extra.PubKey = "00"
 	refused(t, r.Begin(a, seededRand()), wamp.ErrAuthenticationFailed)
 }

@@ -255,7 +255,7 @@ func TestClaims(t *testing.T) {
 // Every invalid token gets the same refusal, and only the operator learns the cause.
 func TestInvalidTokensAreRejected(t *testing.T) {
 	key, public := signers()["RS256"], pemOf(t, signers()["RS256"].Public())
-	_, stranger, err := ed25519.GenerateKey(rand.Reader)
+	_, unknownKey, err := ed25519.GenerateKey(rand.Reader)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -282,8 +282,8 @@ func TestInvalidTokensAreRejected(t *testing.T) {
 		{"for no program", with("aud", nil), nil, "aud claim is required"},
 		{"signed by nobody", tokenOf(t, "none", "", nil, claimsOfZoe(nil)), nil, "none"},
 		{"signed with the public key as a secret", tokenOf(t, "HS256", "", []byte(public), claimsOfZoe(nil)), nil, "HS256"},
-		{"signed by a stranger", tokenOf(t, "EdDSA", "", stranger, claimsOfZoe(nil)), nil, "no key matches the token's alg EdDSA"},
-		{"of one algorithm, signed by another", tokenOf(t, "RS256", "", stranger, claimsOfZoe(nil)), nil, "signature is invalid"},
+		{"signed by a stranger", tokenOf(t, "EdDSA", "", unknownKey, claimsOfZoe(nil)), nil, "no key matches the token's alg EdDSA"},
+		{"of one algorithm, signed by another", tokenOf(t, "RS256", "", unknownKey, claimsOfZoe(nil)), nil, "signature is invalid"},
 		{"without its signature", head + "." + body + ".", nil, "signature is invalid"},
 		{"with other claims", head + "." + base64URL(claims) + "." + signature, nil, "signature is invalid"},
 		{"encrypted", good + ".a.b", nil, "segments"},

@@ -159,8 +159,8 @@ func TestOnce(t *testing.T) {
 // old session, and notifies the application only if the refusal persists. It reports any other refusal at once.
 func TestRefusedRegistrationIsRetried(t *testing.T) {
 	for name, story := range map[string]struct {
-		uri            string
-		refusals, told int
+		uri                string
+		refusals, notified int
 	}{
 		"for a moment":   {wamp.ErrProcedureAlreadyExists, 2, 0},
 		"for long":       {wamp.ErrProcedureAlreadyExists, maxUnreportedRefusals + 1, 1},
@@ -188,20 +188,20 @@ func TestRefusedRegistrationIsRetried(t *testing.T) {
 				t.Fatal(err)
 			}
 			until(t, notices, Lost)
-			told := 0
+			notified := 0
 			for ctx, granted := patient(t), false; !granted; {
 				select {
 				case n := <-notices:
 					granted = n.Kind == Registered
 					if n.Kind == Refused && HasURI(n.Err, story.uri) {
-						told++
+						notified++
 					}
 				case <-ctx.Done():
 					t.Fatal("the procedure is not registered again")
 				}
 			}
-			if told != story.told {
-				t.Errorf("%d notices of %d refusals, want %d", told, story.refusals, story.told)
+			if notified != story.notified {
+				t.Errorf("%d notices of %d refusals, want %d", notified, story.refusals, story.notified)
 			}
 		})
 	}

@@ -88,6 +88,6 @@ func lastWords(s *quic.Stream) string {
 	io.ReadFull(in, make([]byte, 4))
 	s.Write([]byte{rawMagic, 0xF0 | byte(wamp.JSON), 0, 0})
 	s.Write(appendRawSocketFrame(nil, rawMessageFrame, []byte(`[2,7,{"roles":{"broker":{},"dealer":{}}}]`)))
-	said, _ := io.ReadAll(in)
-	return string(said)
+	received, _ := io.ReadAll(in)
+	return string(received)
 }

@@ -84,7 +84,7 @@ func TestLogin(t *testing.T) {
 			if err := login(t, n, "realm1", s, p); err != nil {
 				t.Errorf("%v %+v: %v", s, c, err)
 			}
-			said := ""
+			output := ""
 			for _, wrong := range []*auth.Credentials{
 				{Method: c.method, AuthID: c.authID, Secret: auth.Secret("00" + c.secret[2:])},
 				{Method: c.method, AuthID: "nobody", Secret: auth.Secret(c.secret)},
@@ -97,10 +97,10 @@ func TestLogin(t *testing.T) {
 				var a *wampclient.AbortError
 				if !errors.As(err, &a) || a.Reason != wamp.ErrAuthenticationDenied {
 					t.Errorf("%v %s as %q: %v", s, c.method, wrong.AuthID, err)
-				} else if said != "" && said != a.Error() {
-					t.Errorf("the refusals differ, which reveals whether a user exists: %q, %q", said, a.Error())
+				} else if output != "" && output != a.Error() {
+					t.Errorf("the refusals differ, which reveals whether a user exists: %q, %q", output, a.Error())
 				} else {
-					said = a.Error()
+					output = a.Error()
 				}
 			}
 		}
@@ -171,7 +171,7 @@ func TestLoginAndAnonymous(t *testing.T) {
 func TestLoginByCertificate(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	server, client, stranger := selfSigned(t, dir, "server"), selfSigned(t, dir, "client"), selfSigned(t, dir, "stranger")
+	server, client, outsider := selfSigned(t, dir, "server"), selfSigned(t, dir, "client"), selfSigned(t, dir, "stranger")
 	print := sha256.Sum256(client.Certificate[0])
 	file := filepath.Join(dir, "k.yaml")
 	text := fmt.Sprintf("users:\n  - {authid: box, role: meter, certificate: %x}\n  - {authid: joe, role: backend, cryptosign: %s}\n", print, publicKey)
@@ -226,7 +226,7 @@ func TestLoginByCertificate(t *testing.T) {
 	}
 	// An untrusted client certificate fails in the TLS handshake.
 	c, err := tls.Dial("tcp", address, &tls.Config{
-		RootCAs: roots, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &stranger, nil },
+		RootCAs: roots, GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &outsider, nil },
 	})
 	if err == nil {
 		defer c.Close()

@@ -90,7 +90,7 @@ func TestHTTPProcedureRoutingAndDisclosure(t *testing.T) {
 			t.Errorf("%s in %s: got %s, want %s", c.body, c.realm, got, c.want)
 		}
 	}
-	if !log.says(`keys="caller, router"`) {
+	if !log.contains(`keys="caller, router"`) {
 		t.Errorf("the bridge has not logged the ignored keys:\n%s", log)
 	}
 }

@@ -168,7 +168,7 @@ func TestTokenKeysRotate(t *testing.T) {
 		t.Error("adding the second key disabled the first")
 	}
 	testutil.WriteFile(t, keys, `{"keys":[{"kty"`)
-	eventually(t, "the log reports the incomplete file", func() bool { return log.says("keeps the previous ones") })
+	eventually(t, "the log reports the incomplete file", func() bool { return log.contains("keeps the previous ones") })
 	if !in(1) || !in(2) {
 		t.Error("an incomplete file removed keys")
 	}

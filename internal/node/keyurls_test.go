@@ -92,7 +92,7 @@ func TestUnknownKidFetchesRotatedKeys(t *testing.T) {
 	i := startIssuer(t)
 	n, logged := runLogged(t, embedderSettings{}, "--config", configFile(t, i.config))
 	settle(t, n)
-	eventually(t, "the node has keys", func() bool { return logged.says("fetched new JSON Web Token keys") })
+	eventually(t, "the node has keys", func() bool { return logged.contains("fetched new JSON Web Token keys") })
 	eventually(t, "the first key is accepted", func() bool { return i.admitted(t, n, i.token(1)) })
 	old := ticketSession(t, n, "realm1", "", i.token(1))
 	i.key.Store(2)

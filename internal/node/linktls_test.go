@@ -113,7 +113,7 @@ func TestLinkTLSRefusals(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			first, says := runLogged(t, embedderSettings{}, c.first...)
+			first, firstLog := runLogged(t, embedderSettings{}, c.first...)
 			words := append(c.second, "--join", first.GossipAddr(), "--listen", "rs://127.0.0.1:0", "--admin", "off", "--gossip", "127.0.0.1:0", "--link", "127.0.0.1:0")
 			cfg := mustConfig(t, words)
 			if c.shown != nil {
@@ -125,11 +125,11 @@ func TestLinkTLSRefusals(t *testing.T) {
 				t.Fatal(err)
 			}
 			t.Cleanup(second.Close)
-			eventually(t, "both nodes log the reason", func() bool { return says.says(c.atFirst) && too.says(c.atSecond) }, first, second)
+			eventually(t, "both nodes log the reason", func() bool { return firstLog.contains(c.atFirst) && too.contains(c.atSecond) }, first, second)
 			if c.dials {
 				eventually(t, "both nodes have retried", func() bool { return dials(first) > 1 && dials(second) > 1 }, first, second)
 			}
-			for _, l := range []*logbook{says, too} {
+			for _, l := range []*logbook{firstLog, too} {
 				if n := l.count("level=ERROR"); n != 1 {
 					t.Errorf("%d errors were logged, want 1:\n%s", n, l)
 				}

@@ -21,7 +21,7 @@ import (
 // logbook collects a node's log.
 type logbook struct{ testutil.Log }
 
-func (l *logbook) says(what string) bool { return strings.Contains(l.String(), what) }
+func (l *logbook) contains(what string) bool { return strings.Contains(l.String(), what) }
 
 // runLogged starts a node and collects its log.
 func runLogged(t *testing.T, h embedderSettings, words ...string) (*Node, *logbook) {
@@ -97,21 +97,21 @@ func TestMembershipOtherClusterKeyJoinsNothing(t *testing.T) {
 	n2, log2 := runLogged(t, embedderSettings{}, "--name", "n2", "--cluster-key-file", ours, "--join", n1.GossipAddr())
 	settle(t, n1, n2)
 	works(t, n1, n2)
-	if log2.says("cluster key") {
+	if log2.contains("cluster key") {
 		t.Error("a node with the right key logged a key problem")
 	}
-	stranger, log3 := runLogged(t, soonAlone, "--name", "n3", "--cluster-key-file", key("another secret of that size"), "--join", n1.GossipAddr())
-	err := <-stranger.Failed()
+	outsider, log3 := runLogged(t, soonAlone, "--name", "n3", "--cluster-key-file", key("another secret of that size"), "--join", n1.GossipAddr())
+	err := <-outsider.Failed()
 	if !strings.Contains(err.Error(), "--cluster-key-file") {
 		t.Errorf("the newcomer exited with: %v", err)
 	}
-	if !log3.says("different cluster key") {
+	if !log3.contains("different cluster key") {
 		t.Error("the newcomer did not log the reason")
 	}
-	if !log1.says("key") {
+	if !log1.contains("key") {
 		t.Errorf("the seed did not log the reason")
 	}
-	if stranger.isReady() || stateOf(n1, "n3") != 0 {
+	if outsider.isReady() || stateOf(n1, "n3") != 0 {
 		t.Error("the newcomer has joined")
 	}
 }
@@ -141,7 +141,7 @@ func TestMembershipForeignAddressStopsNoNode(t *testing.T) {
 	if err := n.WaitReady(patience); err != nil {
 		t.Fatal(err)
 	}
-	if !log.says("different cluster key") {
+	if !log.contains("different cluster key") {
 		t.Error("the node did not log the key mismatch")
 	}
 	select {
@@ -161,7 +161,7 @@ func TestMembershipOtherLinkVersionIsRefused(t *testing.T) {
 	later.Link = func(c *link.Config) { c.VersionMin, c.VersionMax = link.ProtocolMax+1, link.ProtocolMax+1 }
 	n2, log2 := runLogged(t, later, "--name", "n2", "--join", n1.GossipAddr())
 	for _, l := range []*logbook{log1, log2} {
-		eventually(t, "both nodes log the reason", func() bool { return l.says("no common link version") && l.says("upgrade node") }, n1, n2)
+		eventually(t, "both nodes log the reason", func() bool { return l.contains("no common link version") && l.contains("upgrade node") }, n1, n2)
 	}
 	if err := n2.WaitReady(patience); err != nil {
 		t.Fatal(err)

@@ -158,7 +158,7 @@ func TestExplain(t *testing.T) {
 func TestW9_IdentityIsTheSameOverALink(t *testing.T) {
 	nodes := sharedCluster(t, 2)
 	from := join(t, nodes[0])
-	var told []string
+	var reported []string
 	for _, n := range nodes[:2] {
 		c := join(t, n)
 		c.subscribe("t.w9", wamp.Exact)
@@ -167,20 +167,20 @@ func TestW9_IdentityIsTheSameOverALink(t *testing.T) {
 		from.send(codec.AppendPublish(nil, ser, from.next(), &codec.PublishOptions{Acknowledge: true, DiscloseMe: true}, "t.w9", number(1, 0)))
 		from.expect(wamp.Published)
 		e := c.expect(wamp.Event).Options
-		told = append(told, fmt.Sprintf("%d %s %s", e.Publisher, e.PublisherAuthID, e.PublisherAuthRole))
+		reported = append(reported, fmt.Sprintf("%d %s %s", e.Publisher, e.PublisherAuthID, e.PublisherAuthRole))
 		from.send(codec.AppendCall(nil, ser, from.next(), nil, "t.w9."+n.name, number(1, 0)))
 		v := c.expect(wamp.Invocation)
 		o := v.Options
-		told = append(told, fmt.Sprintf("%d %s %s", o.Caller, o.CallerAuthID, o.CallerAuthRole))
+		reported = append(reported, fmt.Sprintf("%d %s %s", o.Caller, o.CallerAuthID, o.CallerAuthRole))
 		c.send(codec.AppendYield(nil, ser, v.Request, false, number(1, 0)))
 		from.expect(wamp.Result)
 		args, _ := c.ask("wamp.session.get", from.id)
 		d := args[0].(codec.Dict)
-		told = append(told, fmt.Sprintf("%v %v %v", d[0].Value, d[1].Value, d[2].Value))
+		reported = append(reported, fmt.Sprintf("%v %v %v", d[0].Value, d[1].Value, d[2].Value))
 	}
-	for _, who := range told {
-		if who != told[0] || !strings.HasPrefix(who, fmt.Sprint(from.id, " ")) || len(who) < 30 {
-			t.Errorf("%q", told)
+	for _, who := range reported {
+		if who != reported[0] || !strings.HasPrefix(who, fmt.Sprint(from.id, " ")) || len(who) < 30 {
+			t.Errorf("%q", reported)
 			break
 		}
 	}

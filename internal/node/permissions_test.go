@@ -174,16 +174,16 @@ func TestAnonymousCalleeIsNotUsedAsAuthenticatorAfterReload(t *testing.T) {
 	n := runCluster(t, 1, "--config", file)[0]
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
-	stranger, err := wampclient.Dial(ctx, wampclient.Config{URLs: n.URLs(), Serializer: wamp.JSON, NoReconnect: true})
+	outsider, err := wampclient.Dial(ctx, wampclient.Config{URLs: n.URLs(), Serializer: wamp.JSON, NoReconnect: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer stranger.Close()
+	defer outsider.Close()
 	who := func(_ context.Context, i *wampclient.Invocation) (wampclient.Payload, error) {
 		t.Errorf("the anonymous callee was invoked: %v", i.Payload)
 		return wampclient.Args("admin"), nil
 	}
-	if _, err := stranger.Register(ctx, "com.app.who", nil, who); err != nil {
+	if _, err := outsider.Register(ctx, "com.app.who", nil, who); err != nil {
 		t.Fatal(err)
 	}
 	if err := reload(t, n, file, text+"authenticator: com.app.who\n"); err != nil {

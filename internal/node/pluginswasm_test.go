@@ -51,11 +51,11 @@ func TestThousandReloadsLeaveMemoryFlat(t *testing.T) {
 	if c := join(t, n); c.call("com.nobody", 1) == nil || n.Counters().Plugins[0].Calls != 1 {
 		t.Error("the last plugin was not called")
 	}
-	const heapMax, mappedMax = 1 << 20, 16 << 20 // 1 KiB of heap per reload, and less than the smallest mapping per reload
-	if grown := int64(heap[1] - heap[0]); grown > heapMax {
+	const maxHeap, maxMapped = 1 << 20, 16 << 20 // 1 KiB of heap per reload, and less than the smallest mapping per reload
+	if grown := int64(heap[1] - heap[0]); grown > maxHeap {
 		t.Errorf("%d reloads have left %d bytes in the heap", 900, grown)
 	}
-	if grown := int64(mapped[1] - mapped[0]); grown > mappedMax {
+	if grown := int64(mapped[1] - mapped[0]); grown > maxMapped {
 		t.Errorf("%d reloads have left %d bytes mapped", 900, grown)
 	}
 }
@@ -146,8 +146,8 @@ func TestPluginsInACluster(t *testing.T) {
 		}
 		amount := func(n any) wampclient.Payload { return payload(nil, map[string]any{"amount": n}) }
 		for what, x := range map[string]struct {
-			err  error
-			says string
+			err      error
+			wantText string
 		}{
 			"an order without a price":      {order(map[string]any{"item": "tea"}), "kwargs is missing the required key price"},
 			"a price below 0":               {order(map[string]any{"item": "tea", "price": -1}), "kwargs.price"},
@@ -160,7 +160,7 @@ func TestPluginsInACluster(t *testing.T) {
 			"what no rule allows":           {call(bert, "com.bank.close", payload(nil, nil)), "ask a manager"},
 			"what no plugin is asked about": {call(bert, "com.none", payload(nil, nil)), "the procedure is not registered"},
 		} {
-			if (x.err == nil) != (x.says == "") || x.err != nil && !strings.Contains(x.err.Error(), x.says) {
+			if (x.err == nil) != (x.wantText == "") || x.err != nil && !strings.Contains(x.err.Error(), x.wantText) {
 				t.Errorf("%v at node %d: %s: %v", s, i+1, what, x.err)
 			}
 		}

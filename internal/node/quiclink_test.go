@@ -88,24 +88,24 @@ func TestLinkOverQUIC(t *testing.T) {
 // once.
 func TestQUICPortIsTaken(t *testing.T) {
 	t.Parallel()
-	const told = "links use TLS over TCP only"
-	n, says := runLogged(t, embedderSettings{}, newAuthority(t).node("n1")...)
+	const reported = "links use TLS over TCP only"
+	n, nodeLog := runLogged(t, embedderSettings{}, newAuthority(t).node("n1")...)
 	settle(t, n)
-	before := says.count(told) // another program may have had the port
+	before := nodeLog.count(reported) // another program may have had the port
 	address := strings.TrimPrefix(n.linkListeners.advertisedAddr, mesh.TLSScheme)
 	bound, err := net.ResolveTCPAddr("tcp", address)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n.listenQUIC(bound) || says.count(told) != before+1 { // the node itself holds the port by now
-		t.Errorf("a port in use was bound, or was not logged once:\n%s", says)
+	if n.listenQUIC(bound) || nodeLog.count(reported) != before+1 { // the node itself holds the port by now
+		t.Errorf("a port in use was bound, or was not logged once:\n%s", nodeLog)
 	}
 	for _, cfg := range []config.Config{
 		{Gossip: "127.0.0.2:7000"}, {Listen: []config.Listener{{Scheme: "quic", Addr: "127.0.0.2:7000"}}},
 	} {
 		l := &logbook{}
 		n := &Node{cfg: cfg, log: slog.New(slog.NewTextHandler(l, nil))}
-		if n.listenQUIC(&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7000}) || l.count(told) != 1 {
+		if n.listenQUIC(&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 7000}) || l.count(reported) != 1 {
 			t.Errorf("a port configured for another purpose was bound, or was not logged once:\n%s", l)
 		}
 	}

@@ -199,18 +199,18 @@ func restartedBesideADeadNode(t *testing.T, grace time.Duration) (soon bool) {
 	for i := range k.nodes {
 		k.restart(i, "")
 	}
-	var heirs []*client
+	var successors []*client
 	for _, n := range k.nodes {
-		heir := join(t, n)
-		heir.subscribe("will", wamp.Exact)
-		heirs = append(heirs, heir)
+		successor := join(t, n)
+		successor.subscribe("will", wamp.Exact)
+		successors = append(successors, successor)
 	}
 	if time.Since(died) >= grace {
 		return false
 	}
 	k.check("the others have been restarted")
-	for _, heir := range heirs {
-		heir.event(7)
+	for _, successor := range successors {
+		successor.event(7)
 	}
 	return true
 }

@@ -48,8 +48,8 @@ func (r *reader) reads(count int) {
 	r.heard = time.Now()
 }
 
-// goesOn resumes on node n, and reports whether the replay was complete.
-func (r *reader) goesOn(n *Node) (complete bool) {
+// resumeOn resumes on node n, and reports whether the replay was complete.
+func (r *reader) resumeOn(n *Node) (complete bool) {
 	r.t.Helper()
 	was, heard := r.c.id, r.heard
 	r.join(n)
@@ -133,7 +133,7 @@ func TestClientsResumeOnAnotherNode(t *testing.T) {
 				nodes[i].Close()
 				from := uint64(6 + 5*i)
 				say(from, from+4)
-				if !r.goesOn(nodes[3]) {
+				if !r.resumeOn(nodes[3]) {
 					t.Errorf("the replay of %s is incomplete", r.topic)
 				}
 				for _, o := range all[:i] {
@@ -163,7 +163,7 @@ func TestReplicasAreReplaced(t *testing.T) {
 	for i := range k.nodes {
 		k.restart(i, "")
 	}
-	if !r.goesOn(k.nodes[1]) {
+	if !r.resumeOn(k.nodes[1]) {
 		t.Error("the replay is incomplete")
 	}
 	r.hasAll(5)

@@ -25,7 +25,7 @@ func TestRetentionLimitIsLoggedOnce(t *testing.T) {
 		}
 		return refused == 2
 	}, n)
-	if !l.says("topic=t.two") || l.says("topic=t.three") {
+	if !l.contains("topic=t.two") || l.contains("topic=t.three") {
 		t.Errorf("want only t.two in the log:\n%s", l)
 	}
 }

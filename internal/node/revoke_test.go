@@ -82,7 +82,7 @@ func TestWithdrawnKeyEndsSessionsWithoutReload(t *testing.T) {
 	n, log, keys, _, _ := runWithTokens(t)
 	leaked := ticketSession(t, n, "realm1", "", tokenOf(1, time.Hour))
 	showKeys(t, keys)
-	eventually(t, "the node has read the file without keys", func() bool { return log.says("keeps the previous ones") })
+	eventually(t, "the node has read the file without keys", func() bool { return log.contains("keeps the previous ones") })
 	leaked.publish("shop.sold", 1)
 	showKeys(t, keys, 2)
 	if m := leaked.expect(wamp.Goodbye); !strings.Contains(string(m.Options.Msg), "no longer accepts this session's token") {
@@ -146,7 +146,7 @@ func TestMisplacedTokenIsNotLogged(t *testing.T) {
 	_, bare := codec.AppendPayload(nil, ser, []any{token}, nil)
 	c.send(bare.Raw)
 	c.expect(wamp.Abort)
-	if !log.says("(a token)") || !log.says("protocol violation") || log.says(token[:16]) {
+	if !log.contains("(a token)") || !log.contains("protocol violation") || log.contains(token[:16]) {
 		t.Errorf("the log has:\n%s", log)
 	}
 }

@@ -95,8 +95,8 @@ func TestCleanSessionEndsAreLoggedAtDebug(t *testing.T) {
 			{"the client closed its connection", ofSession(brief.id)},
 			{"this node is shutting down", ofSession(loyal.id)},
 		} {
-			if told := log.line(want...) != ""; told != (level == slog.LevelDebug) {
-				t.Errorf("level %v: %q logged: %v\n%s", level, want, told, log)
+			if reported := log.line(want...) != ""; reported != (level == slog.LevelDebug) {
+				t.Errorf("level %v: %q logged: %v\n%s", level, want, reported, log)
 			}
 		}
 	}

@@ -124,13 +124,13 @@ func TestLinkTLSOlderNode(t *testing.T) {
 	if err != nil || len(answer) < 4 {
 		t.Fatalf("%q, %v", answer, err)
 	}
-	told := ""
+	reported := ""
 	for _, e := range older.Step(&link.Input{Kind: link.InBytes, Conn: 1, Bytes: answer[4:]}, nil) {
 		if e.Kind == link.FxRefused {
-			told = e.Text
+			reported = e.Text
 		}
 	}
-	if told != kindsDiffer {
-		t.Errorf("the rejection reason is %q", told)
+	if reported != kindsDiffer {
+		t.Errorf("the rejection reason is %q", reported)
 	}
 }

@@ -246,14 +246,14 @@ func TestLaneConnectionNeedsItsTicket(t *testing.T) {
 	p := newPair(t, 3, config.LanesAlways)
 	p.load(10, time.Second)
 	home := p.b.Loops[0]
-	stranger := home.Open()
-	home.Handler.Opened(stranger.ID, &transport.Info{Framing: transport.Link})
+	unrelated := home.Open()
+	home.Handler.Opened(unrelated.ID, &transport.Info{Framing: transport.Link})
 	const kindLaneHello, lane = 7, 5
-	home.Handler.Received(stranger.ID, append(append([]byte{0, kindLaneHello, lane}, make([]byte, 16)...), 'a'))
+	home.Handler.Received(unrelated.ID, append(append([]byte{0, kindLaneHello, lane}, make([]byte, 16)...), 'a'))
 	home.Due = true
 	p.load(10, 6*time.Second)
-	if s := p.b.Member("a").Link().Stats(); !stranger.Closed || s.Detachments != 2 || s.Detached != 2 {
-		t.Errorf("closed: %v, link: %+v", stranger.Closed, s)
+	if s := p.b.Member("a").Link().Stats(); !unrelated.Closed || s.Detachments != 2 || s.Detached != 2 {
+		t.Errorf("closed: %v, link: %+v", unrelated.Closed, s)
 	}
 	p.expectAllEvents()
 }

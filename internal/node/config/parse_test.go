@@ -181,9 +181,9 @@ func TestProblems(t *testing.T) {
 		testutil.WriteFile(t, name, content)
 	}
 	var out bytes.Buffer
-	for i, story := range strings.Split(string(text), "\n\n") {
-		story = strings.Trim(story, "\n")
-		asked, _, _ := strings.Cut(story, "\n---")
+	for i, scenario := range strings.Split(string(text), "\n\n") {
+		scenario = strings.Trim(scenario, "\n")
+		asked, _, _ := strings.Cut(scenario, "\n---")
 		head, file, _ := strings.Cut(asked, "\n")
 		var words []string
 		if rest, ok := strings.CutPrefix(head, "$ serve"); ok {
@@ -195,18 +195,18 @@ func TestProblems(t *testing.T) {
 			testutil.WriteFile(t, "k.yaml", unbar(file))
 			words = append(words, "--config", "k.yaml")
 		}
-		said := "ok"
+		outcome := "ok"
 		if _, err := parse(words, testEnv()); err != nil {
 			var ps Problems
 			if !errors.As(err, &ps) || len(ps) == 0 {
 				t.Fatalf("%s: %T", head, err)
 			}
-			said = ps.Error()
+			outcome = ps.Error()
 		}
 		if i > 0 {
 			out.WriteString("\n\n")
 		}
-		fmt.Fprintf(&out, "%s\n---\n%s", asked, said)
+		fmt.Fprintf(&out, "%s\n---\n%s", asked, outcome)
 	}
 	out.WriteString("\n")
 	golden.ExpectFileContent(t, filepath.Join(origin, path), out.String())

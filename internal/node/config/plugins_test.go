@@ -76,7 +76,7 @@ func TestPluginsAreShown(t *testing.T) {
 // ignored.
 func TestInvalidPlugins(t *testing.T) {
 	file := moduleFile(t, "a.wasm")
-	for text, says := range map[string]string{
+	for text, wantText := range map[string]string{
 		"plugins: x":                                    "takes a list",
 		"plugins:":                                      "takes a list",
 		"plugins: [{}]":                                 "requires a file",
@@ -95,7 +95,7 @@ func TestInvalidPlugins(t *testing.T) {
 		"plugins: [{file: F, settings: {a: 1, a: 2}}]":  "a is specified twice",
 	} {
 		_, err := ParseEmbedded([]byte("# one\n"+strings.ReplaceAll(text, "F", file)), "node.yaml", nil)
-		if err == nil || !strings.Contains(err.Error(), says) || !strings.HasPrefix(err.Error(), "node.yaml:2: ") {
+		if err == nil || !strings.Contains(err.Error(), wantText) || !strings.HasPrefix(err.Error(), "node.yaml:2: ") {
 			t.Errorf("%s: %v", text, err)
 		}
 	}

@@ -86,10 +86,10 @@ func TestCertificateForms(t *testing.T) {
 		}
 	}
 
-	strangers, _ := root.PEM()
+	otherCert, _ := root.PEM()
 	for _, c := range []struct{ cert, key, want string }{
 		{key, cert, "swap them"},
-		{strangers, key, "does not match any certificate"},
+		{otherCert, key, "does not match any certificate"},
 		{cert, cert, "contains no private key"},
 		{"", key, "is empty"},
 		{"hello", key, "no certificate or key in PEM or DER"},

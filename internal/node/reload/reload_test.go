@@ -99,13 +99,13 @@ func TestRenewedCertificates(t *testing.T) {
 
 	r.write(certificate("third"))
 	ctx, cancel := context.WithCancel(t.Context())
-	looks, ended := make(chan time.Time), make(chan struct{})
+	polls, ended := make(chan time.Time), make(chan struct{})
 	go func() {
-		r.runWatchLoop(ctx, nil, looks)
+		r.runWatchLoop(ctx, nil, polls)
 		close(ended)
 	}()
 	for range 3 { // the third send returns only after two polls have finished
-		looks <- time.Time{}
+		polls <- time.Time{}
 	}
 	r.shows("third", "when it was time for two looks")
 	cancel()
@@ -119,7 +119,7 @@ func TestRenewedCertificates(t *testing.T) {
 // changes.
 func TestRenewalErrorIsLoggedOnce(t *testing.T) {
 	r := startRenewing(t)
-	says := func(when, what string, times int) {
+	expectLogged := func(when, what string, times int) {
 		t.Helper()
 		for range 6 {
 			r.renewCertificates()
@@ -130,15 +130,15 @@ func TestRenewalErrorIsLoggedOnce(t *testing.T) {
 	}
 	cert, key := certificate("second")
 	r.write(cert, "")
-	says("with half of a pair", "keeps the previous certificates", 1)
+	expectLogged("with half of a pair", "keeps the previous certificates", 1)
 	r.write("nothing", "")
-	says("without a certificate", "keeps the previous certificates", 2)
+	expectLogged("without a certificate", "keeps the previous certificates", 2)
 	r.write(cert, key)
 	for i, file := range []string{"one", "another"} { // the token keys make the whole reload fail
 		cfg := *r.activeConfig
 		cfg.JWT = []config.JWT{{Keys: []string{filepath.Join(r.dir, file)}}}
 		r.activeConfig = &cfg
-		says("without "+file, "cannot use the renewed certificates", i+1)
+		expectLogged("without "+file, "cannot use the renewed certificates", i+1)
 	}
 }
 

@@ -39,8 +39,8 @@ func (a *asked) SearchSessions(q SessionQuery) ([]Session, error) {
 	return q.Cut(slices.Clone(a.sessions)), a.err
 }
 
-// tell sends a request with these headers, "Name: value" each.
-func tell(h http.Handler, method, path string, headers ...string) (status int, body string) {
+// sendRequest sends a request with these headers, "Name: value" each.
+func sendRequest(h http.Handler, method, path string, headers ...string) (status int, body string) {
 	r := httptest.NewRequest(method, path, nil)
 	r.Host = "localhost:9090"
 	for _, line := range headers {
@@ -71,20 +71,20 @@ func TestActions(t *testing.T) {
 		"/reload": "reload", "/drain": "drain", "/forget?node=n3": "forget n3", "/end?session=7&reason=too+old": "end 7 too old",
 	} {
 		node.did, node.err = nil, nil
-		if status, body := tell(h, http.MethodPost, path, right); status != 200 || !strings.HasSuffix(body, ".\n") || !slices.Equal(node.did, []string{did}) {
+		if status, body := sendRequest(h, http.MethodPost, path, right); status != 200 || !strings.HasSuffix(body, ".\n") || !slices.Equal(node.did, []string{did}) {
 			t.Errorf("%s: %d %q, and the node did %q", path, status, body, node.did)
 		}
 		node.err = errors.New("no: line 3")
 		if path == "/drain" {
 			continue
 		}
-		if status, body := tell(h, http.MethodPost, path, right); status != http.StatusConflict || body != "no: line 3\n" {
+		if status, body := sendRequest(h, http.MethodPost, path, right); status != http.StatusConflict || body != "no: line 3\n" {
 			t.Errorf("%s, declined: %d %q", path, status, body)
 		}
 	}
 	node.did, node.err = nil, nil
 	for _, path := range []string{"/forget", "/forget?node=", "/end", "/end?session=joe", "/end?session=-1"} {
-		if status, body := tell(h, http.MethodPost, path, right); status != http.StatusConflict || body == "" || len(node.did) > 0 {
+		if status, body := sendRequest(h, http.MethodPost, path, right); status != http.StatusConflict || body == "" || len(node.did) > 0 {
 			t.Errorf("%s: %d %q, and the node did %q", path, status, body, node.did)
 		}
 	}
@@ -104,31 +104,31 @@ func TestToken(t *testing.T) {
 			nil, {"Authorization: Bearer"}, {"Authorization: Bearer "}, {"Authorization: Bearer " + token[1:]}, {"Authorization: Bearer " + token + "x"},
 			{"Authorization: " + token}, {"Authorization: Basic " + token}, {"Cookie: token=" + token}, {"Authorization: Bearer wrong", right},
 		} {
-			if status, body := tell(open, method, path+"&token="+strings.ReplaceAll(token, " ", "+"), headers...); status != http.StatusUnauthorized || body != "Unauthorized\n" {
+			if status, body := sendRequest(open, method, path+"&token="+strings.ReplaceAll(token, " ", "+"), headers...); status != http.StatusUnauthorized || body != "Unauthorized\n" {
 				t.Errorf("%s with %q: %d %q", path, headers, status, body)
 			}
 		}
-		if status, _ := tell(closed, method, path, right); status != http.StatusNotFound {
+		if status, _ := sendRequest(closed, method, path, right); status != http.StatusNotFound {
 			t.Errorf("%s at a port without a token: %d", path, status)
 		}
-		if status, _ := tell(tokenReadErr, method, path, right); status != http.StatusUnauthorized {
+		if status, _ := sendRequest(tokenReadErr, method, path, right); status != http.StatusUnauthorized {
 			t.Errorf("%s while the token cannot be read: %d", path, status)
 		}
 		for _, header := range []string{"Origin: https://evil.example", "Origin: null", "Sec-Fetch-Site: cross-site"} {
-			if status, _ := tell(open, http.MethodPost, path, right, header); method == http.MethodPost && status != http.StatusForbidden {
+			if status, _ := sendRequest(open, http.MethodPost, path, right, header); method == http.MethodPost && status != http.StatusForbidden {
 				t.Errorf("%s, %s: %d", path, header, status)
 			}
 		}
 	}
 	for _, path := range []string{"/reload", "/drain", "/forget?node=n3", "/end?session=7"} {
-		if status, _ := tell(open, http.MethodGet, path, right); status != http.StatusMethodNotAllowed {
+		if status, _ := sendRequest(open, http.MethodGet, path, right); status != http.StatusMethodNotAllowed {
 			t.Errorf("GET %s: %d", path, status)
 		}
 	}
 	if len(node.did) > 0 {
 		t.Errorf("the node did %q", node.did)
 	}
-	if status, _ := tell(open, http.MethodPost, "/reload", right, "Origin: http://localhost:9090"); status != 200 {
+	if status, _ := sendRequest(open, http.MethodPost, "/reload", right, "Origin: http://localhost:9090"); status != 200 {
 		t.Errorf("the node's own page: %d", status)
 	}
 }
@@ -137,10 +137,10 @@ func TestToken(t *testing.T) {
 func TestGuardedPort(t *testing.T) {
 	h := port(&asked{}, func(c *Config) { c.RequireToken = true })
 	for path, status := range map[string]int{"/livez": 200, "/readyz": 200, "/metrics": 401, "/cluster": 401, "/alarms": 401, "/nothing": 401} {
-		if got, _ := tell(h, http.MethodGet, path); got != status {
+		if got, _ := sendRequest(h, http.MethodGet, path); got != status {
 			t.Errorf("%s: %d", path, got)
 		}
-		if got, _ := tell(h, http.MethodGet, path, right); got == 401 {
+		if got, _ := sendRequest(h, http.MethodGet, path, right); got == 401 {
 			t.Errorf("%s with the token: %d", path, got)
 		}
 	}
@@ -151,13 +151,13 @@ func TestRequestsWithoutTokenAreReported(t *testing.T) {
 	var got []string
 	note := func(from string, tokenReadErr error) { got = append(got, fmt.Sprint(from, " ", tokenReadErr)) }
 	h := port(&asked{}, func(c *Config) { c.OnTokenRefused = note })
-	tell(h, http.MethodPost, "/reload", "Authorization: Bearer guess")
-	tell(h, http.MethodPost, "/reload")
-	tell(h, http.MethodPost, "/reload", right)
+	sendRequest(h, http.MethodPost, "/reload", "Authorization: Bearer guess")
+	sendRequest(h, http.MethodPost, "/reload")
+	sendRequest(h, http.MethodPost, "/reload", right)
 	h = port(&asked{}, func(c *Config) {
 		c.OnTokenRefused, c.LoadTokens = note, func() ([]Token, error) { return nil, errors.New("gone") }
 	})
-	tell(h, http.MethodPost, "/reload", right)
+	sendRequest(h, http.MethodPost, "/reload", right)
 	const from = "192.0.2.1:1234 " // httptest's
 	if want := []string{from + "<nil>", from + "<nil>", from + "gone", from + "<nil>"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -175,7 +175,7 @@ func TestSessions(t *testing.T) {
 	var got Sessions
 	ask := func() {
 		t.Helper()
-		status, body := tell(h, http.MethodGet, "/sessions?q=joe+tcp", right)
+		status, body := sendRequest(h, http.MethodGet, "/sessions?q=joe+tcp", right)
 		got = Sessions{}
 		if err := json.Unmarshal([]byte(body), &got); err != nil || status != 200 {
 			t.Fatalf("%d %s: %v", status, body, err)
@@ -209,27 +209,27 @@ func TestReadOnlyToken(t *testing.T) {
 	h := port(node, func(c *Config) { c.RequireToken, c.Log = true, slog.New(slog.NewTextHandler(log, nil)) })
 	const header = "Authorization: Bearer " + readOnlyToken
 	for _, path := range []string{"/reload", "/drain", "/forget?node=n3", "/end?session=7"} {
-		if status, body := tell(h, http.MethodPost, path, header); status != http.StatusForbidden || !strings.Contains(body, "read-only") || node.did != nil {
+		if status, body := sendRequest(h, http.MethodPost, path, header); status != http.StatusForbidden || !strings.Contains(body, "read-only") || node.did != nil {
 			t.Errorf("%s: %d %q, and the node did %q", path, status, body, node.did)
 		}
 	}
 	for _, path := range []string{"/metrics", "/cluster", "/alarms", "/sessions", "/explain?realm=r&uri=com.x"} {
-		if status, body := tell(h, http.MethodGet, path, header); status != http.StatusOK {
+		if status, body := sendRequest(h, http.MethodGet, path, header); status != http.StatusOK {
 			t.Errorf("%s: %d %q", path, status, body)
 		}
 	}
-	tell(h, http.MethodPost, "/drain", right)
+	sendRequest(h, http.MethodPost, "/drain", right)
 	if got := log.String(); !strings.Contains(got, "token=prometheus") || !strings.Contains(got, "token=anna") || strings.Contains(got, token) {
 		t.Errorf("the log has:\n%s", got)
 	}
 }
 
 func TestReloadListsKeysThatNeedRestart(t *testing.T) {
-	if _, body := tell(port(&asked{}, nil), http.MethodPost, "/reload", right); strings.Contains(body, "restart") {
+	if _, body := sendRequest(port(&asked{}, nil), http.MethodPost, "/reload", right); strings.Contains(body, "restart") {
 		t.Errorf("without such keys: %s", body)
 	}
 	node := &asked{needRestart: []string{"realms", "limits.outbox"}}
-	if _, body := tell(port(node, nil), http.MethodPost, "/reload", right); !strings.Contains(body, "require a restart: realms, limits.outbox") {
+	if _, body := sendRequest(port(node, nil), http.MethodPost, "/reload", right); !strings.Contains(body, "require a restart: realms, limits.outbox") {
 		t.Error(body)
 	}
 }

@@ -36,7 +36,7 @@ func TestAuditLog(t *testing.T) {
 			h := port(&asked{needRestart: []string{"workers"}}, func(c *Config) {
 				c.RequireToken, c.Backups, c.Log = guarded, someBackups{}, slog.New(slog.NewTextHandler(&log, nil))
 			})
-			tell(h, c.method, c.path, c.header)
+			sendRequest(h, c.method, c.path, c.header)
 			if _, got, _ := strings.Cut(strings.TrimSuffix(log.String(), "\n"), `msg="admin action `); got != c.want {
 				t.Errorf("%s %s logs\n%s\nwant\n%s", c.method, c.path, got, c.want)
 			}
@@ -50,8 +50,8 @@ func TestAuditLogSamplesOnlyRequestsWithoutToken(t *testing.T) {
 	sampler := logsample.New(logger)
 	h := port(&asked{}, func(c *Config) { c.Log, c.LogSampler = logger, sampler })
 	for range 30 {
-		tell(h, http.MethodPost, "/drain")
-		tell(h, http.MethodPost, "/drain", right)
+		sendRequest(h, http.MethodPost, "/drain")
+		sendRequest(h, http.MethodPost, "/drain", right)
 	}
 	sampler.Close()
 	if got := log.String(); strings.Count(got, "token=anna") != 30 || strings.Count(got, "Unauthorized") != 1 || !strings.Contains(got, "times=29") {

@@ -269,24 +269,24 @@ func TestPageAndToken(t *testing.T) {
 		{open, "/explain?realm=r", []string{right}, 400, "that is no URI"},
 		{open, "/", nil, 200, src.summary},
 	} {
-		status, body := tell(c.h, http.MethodGet, c.path, c.headers...)
+		status, body := sendRequest(c.h, http.MethodGet, c.path, c.headers...)
 		if status != c.status || !strings.Contains(body, c.body) {
 			t.Errorf("%s with %q: %d %s", c.path, c.headers, status, body)
 		}
 	}
 	guarded := port(nil, func(c *Config) { c.Source, c.RequireToken = src, true })
-	status, body := tell(guarded, http.MethodGet, "/")
+	status, body := sendRequest(guarded, http.MethodGet, "/")
 	if status != 200 || strings.Contains(body, src.summary) || strings.Contains(body, "n1") {
 		t.Errorf("a stranger gets %d %s", status, body)
 	}
-	status, body = tell(guarded, http.MethodGet, "/", right)
+	status, body = sendRequest(guarded, http.MethodGet, "/", right)
 	if status != 200 || !strings.Contains(body, src.summary) {
 		t.Errorf("an operator gets %d %s", status, body)
 	}
-	if status, _ := tell(guarded, http.MethodGet, "/page/page.js"); status != 200 {
+	if status, _ := sendRequest(guarded, http.MethodGet, "/page/page.js"); status != 200 {
 		t.Errorf("the script: %d", status)
 	}
-	if status, _ := tell(guarded, http.MethodGet, "/live"); status != 401 {
+	if status, _ := sendRequest(guarded, http.MethodGet, "/live"); status != 401 {
 		t.Errorf("the stream: %d", status)
 	}
 }
@@ -306,13 +306,13 @@ func TestPageBehindProxy(t *testing.T) {
 		t.Errorf("nginx would buffer the stream: %v", w.Header())
 	}
 	action := []string{"Origin: http://ops.example", "Authorization: Basic YW5uYTpwdw==", tokenHeader + ": " + token}
-	if status, body := tell(h, http.MethodPost, "/reload", action...); status != http.StatusOK {
+	if status, body := sendRequest(h, http.MethodPost, "/reload", action...); status != http.StatusOK {
 		t.Errorf("the page's action: %d %s", status, body)
 	}
-	if status, _ := tell(h, http.MethodPost, "/reload", append(action, "Sec-Fetch-Site: cross-site")...); status != http.StatusForbidden {
+	if status, _ := sendRequest(h, http.MethodPost, "/reload", append(action, "Sec-Fetch-Site: cross-site")...); status != http.StatusForbidden {
 		t.Errorf("an action from another site: %d", status)
 	}
-	if status, _ := tell(h, http.MethodPost, "/reload", action[0], tokenHeader+": wrong"); status != http.StatusUnauthorized {
+	if status, _ := sendRequest(h, http.MethodPost, "/reload", action[0], tokenHeader+": wrong"); status != http.StatusUnauthorized {
 		t.Errorf("an action with a wrong token: %d", status)
 	}
 }

@@ -22,16 +22,16 @@ func TestProfilesNeedFullAccess(t *testing.T) {
 			for header, want := range map[string]int{
 				"Accept: */*": 401, basic("wrong"): 401, "Authorization: Bearer " + readOnlyToken: 403, basic(readOnlyToken): 403,
 			} {
-				if status, _ := tell(h, http.MethodGet, profilePath+path, header); status != want {
+				if status, _ := sendRequest(h, http.MethodGet, profilePath+path, header); status != want {
 					t.Errorf("%s with %q: %d, want %d", path, header, status, want)
 				}
 			}
 		}
-		if status, _ := tell(h, http.MethodGet, "/sessions", basic(token)); status != http.StatusUnauthorized {
+		if status, _ := sendRequest(h, http.MethodGet, "/sessions", basic(token)); status != http.StatusUnauthorized {
 			t.Errorf("a password opens another route: %d", status)
 		}
 	}
-	if status, _ := tell(port(nil, func(c *Config) { c.LoadTokens = nil }), http.MethodGet, profilePath+"heap", right); status != http.StatusNotFound {
+	if status, _ := sendRequest(port(nil, func(c *Config) { c.LoadTokens = nil }), http.MethodGet, profilePath+"heap", right); status != http.StatusNotFound {
 		t.Errorf("without tokens: %d", status)
 	}
 }
@@ -51,7 +51,7 @@ func TestProfiles(t *testing.T) {
 		"profile?seconds=301": {400, "from 1 to 300"},
 	} {
 		for _, header := range []string{right, basic(token)} {
-			if status, body := tell(h, http.MethodGet, profilePath+path, header); status != want.status || !strings.Contains(body, want.text) {
+			if status, body := sendRequest(h, http.MethodGet, profilePath+path, header); status != want.status || !strings.Contains(body, want.text) {
 				t.Errorf("%s: %d %.100q", path, status, body)
 			}
 		}

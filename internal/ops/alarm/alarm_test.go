@@ -29,8 +29,8 @@ func well() Facts {
 // Each alarm is raised by its cause, names a remedy, and ends after the cause does, at the latest after its hold time.
 func TestEachAlarm(t *testing.T) {
 	causes := []struct {
-		name, about, says string
-		cause             func(f *Facts)
+		name, about, wantText string
+		cause                 func(f *Facts)
 	}{
 		{"partition", "n3", "node n3 is not responding", func(f *Facts) { f.Nodes[1].State = Unreachable }},
 		{"partition", "n3", "no link to node n3: port closed", func(f *Facts) { f.Nodes[1].State, f.Nodes[1].Why = Unreachable, "port closed" }},
@@ -90,30 +90,30 @@ func TestEachAlarm(t *testing.T) {
 		tested[c.name] = true
 		var l Tracker
 		at := noon
-		look := func(f Facts) (began, ended []Alarm) {
+		evaluate := func(f Facts) (began, ended []Alarm) {
 			f.Now = at
 			began, ended = l.Update(f)
 			at = at.Add(time.Second)
 			return began, ended
 		}
-		if began, _ := look(well()); len(began) > 0 {
+		if began, _ := evaluate(well()); len(began) > 0 {
 			t.Fatalf("a healthy cluster has an alarm: %+v", began)
 		}
 		sick := well()
 		c.cause(&sick)
-		began, _ := look(sick)
+		began, _ := evaluate(sick)
 		if after := ruleByName(c.name).raiseAfter; after > 0 {
 			if len(began)+len(l.Alarms()) > 0 {
 				t.Errorf("%s: raised without a delay: %+v", c.name, began)
 			}
 			at = at.Add(after)
-			began, _ = look(sick)
+			began, _ = evaluate(sick)
 		}
-		if len(began) != 1 || began[0].Name != c.name || began[0].About != c.about || !strings.Contains(began[0].Text, c.says) || began[0].Remedy == "" {
+		if len(began) != 1 || began[0].Name != c.name || began[0].About != c.about || !strings.Contains(began[0].Text, c.wantText) || began[0].Remedy == "" {
 			t.Errorf("%s: began %+v", c.name, began)
 			continue
 		}
-		if again, ended := look(sick); len(again)+len(ended) > 0 {
+		if again, ended := evaluate(sick); len(again)+len(ended) > 0 {
 			t.Errorf("%s: reported twice: %+v %+v", c.name, again, ended)
 		}
 		if got := l.Alarms(); len(got) != 1 {
@@ -122,7 +122,7 @@ func TestEachAlarm(t *testing.T) {
 		healed := well() // counts only grow
 		healed.Slow, healed.Refused = sick.Slow, sick.Refused
 		at = at.Add(ruleByName(c.name).clearAfter)
-		if _, ended := look(healed); len(ended) != 1 || ended[0].Name != c.name || len(l.Alarms()) != 0 {
+		if _, ended := evaluate(healed); len(ended) != 1 || ended[0].Name != c.name || len(l.Alarms()) != 0 {
 			t.Errorf("%s: ended %+v, left %+v", c.name, ended, l.Alarms())
 		}
 	}

@@ -116,9 +116,9 @@ func (a *asm) bytes() []byte {
 // bufferAt is the address of the buffer in the plugins that judge builds. The test's data is below it.
 const bufferAt = 4096
 
-// judge returns a plugin whose function kb_message has this code. Its only argument is the length of the message. The
+// hookModule returns a plugin whose function kb_message has this code. Its only argument is the length of the message. The
 // router's functions have the numbers 0 (log), 1 (now) and 2 (count), and those in more begin at 7.
-func judge(message []byte, more ...asmFunction) *asm {
+func hookModule(message []byte, more ...asmFunction) *asm {
 	a := &asm{
 		imports: []string{"log", "now", "count"},
 		functions: []asmFunction{
@@ -137,8 +137,8 @@ func judge(message []byte, more ...asmFunction) *asm {
 // answer returns code that pushes a verdict, whose text of the given length is in the buffer.
 func answer(verdict, length int) []byte { return num64(int64(verdict)<<32 | int64(length)) }
 
-// say returns code that writes a text of up to 8 bytes into the buffer.
-func say(at int, text string) []byte {
+// storeText returns code that writes a text of up to 8 bytes into the buffer.
+func storeText(at int, text string) []byte {
 	var b [8]byte
 	copy(b[:], text)
 	return code(num(int32(bufferAt+at)), num64(int64(binary.LittleEndian.Uint64(b[:]))), 0x37, 0, 0)

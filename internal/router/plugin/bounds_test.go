@@ -28,26 +28,26 @@ func hostile() map[string]*asm {
 	}
 	random := code(opLocalGet, 3, num64(6364136223846793005), 0x7e, num64(1442695040888963407), 0x7c, opLocalSet, 3) // the next number in variable 3
 	all := map[string]*asm{
-		"nothing":          judge(forever()),
-		"adds":             judge(forever(many(100, opLocalGet, 1, num(1), opI32Add, opLocalSet, 1))),
-		"divides":          judge(forever(many(100, num64(1<<62+12345), opLocalGet, 3, num64(3), 0x84, 0x80, opLocalSet, 3))), // i64.or, i64.div_u
-		"square roots":     judge(forever(many(100, opLocalGet, 3, 0xbf, 0x9f, 0xbd, opLocalSet, 3))),
-		"random":           judge(forever(random, opLocalGet, 3, num64(40), 0x88, 0xa7, num(0xfffff8), opI32And, load64, 0, 0, opLocalGet, 3, 0x7c, opLocalSet, 3)),
+		"nothing":          hookModule(forever()),
+		"adds":             hookModule(forever(many(100, opLocalGet, 1, num(1), opI32Add, opLocalSet, 1))),
+		"divides":          hookModule(forever(many(100, num64(1<<62+12345), opLocalGet, 3, num64(3), 0x84, 0x80, opLocalSet, 3))), // i64.or, i64.div_u
+		"square roots":     hookModule(forever(many(100, opLocalGet, 3, 0xbf, 0x9f, 0xbd, opLocalSet, 3))),
+		"random":           hookModule(forever(random, opLocalGet, 3, num64(40), 0x88, 0xa7, num(0xfffff8), opI32And, load64, 0, 0, opLocalGet, 3, 0x7c, opLocalSet, 3)),
 		"chases":           chase(forever(many(100, opLocalGet, 1, load32, 2, 0, opLocalSet, 1))),
-		"touches":          judge(forever(opLocalGet, 1, num(4096), opI32Add, num(0xffffff), opI32And, opLocalTee, 1, num(1), store32, 2, 0)),
-		"fills":            judge(forever(num(0), num(7), num(1<<24), opMisc, miscMemoryFill, 0)),
-		"small fills":      judge(forever(num(0), num(7), num(15), opMisc, miscMemoryFill, 0)),
-		"copies":           judge(forever(num(0), num(1<<23), num(1<<23), opMisc, miscMemoryCopy, 0, 0)),
-		"small copies":     judge(forever(num(0), num(8), num(15), opMisc, miscMemoryCopy, 0, 0)),
-		"grows":            judge(forever(num(1), opMemoryGrow, 0, opDrop)),
-		"grows by nothing": judge(forever(num(0), opMemoryGrow, 0, opDrop)),
-		"grows too much":   judge(forever(num(1<<30), opMemoryGrow, 0, opDrop)),
-		"recursion":        judge(code(num(0), opCall, 7, opDrop, num64(0)), asmFunction{functionSignature{valueTypeI32, valueTypeI32}, "", code(opLocalGet, 0, opCall, 7)}),
-		"wide recursion":   judge(code(num(0), opCall, 7, opDrop, num64(0)), asmFunction{functionSignature{valueTypeI32, valueTypeI32}, "", code(many(1000, opLocalGet, 0, load32, 2, 0), opLocalGet, 0, opCall, 7, many(1000, opI32Add))}),
-		"calls":            judge(forever(num(0), opCall, 7, opDrop), asmFunction{functionSignature{valueTypeI32, valueTypeI32}, "", code(opLocalGet, 0)}),
-		"now":              judge(forever(opCall, 1, opDrop)),
-		"count":            judge(forever(num(bufferAt), num(3), num64(1), opCall, 2)),
-		"log":              judge(forever(num(bufferAt), num(3), opCall, 0)),
+		"touches":          hookModule(forever(opLocalGet, 1, num(4096), opI32Add, num(0xffffff), opI32And, opLocalTee, 1, num(1), store32, 2, 0)),
+		"fills":            hookModule(forever(num(0), num(7), num(1<<24), opMisc, miscMemoryFill, 0)),
+		"small fills":      hookModule(forever(num(0), num(7), num(15), opMisc, miscMemoryFill, 0)),
+		"copies":           hookModule(forever(num(0), num(1<<23), num(1<<23), opMisc, miscMemoryCopy, 0, 0)),
+		"small copies":     hookModule(forever(num(0), num(8), num(15), opMisc, miscMemoryCopy, 0, 0)),
+		"grows":            hookModule(forever(num(1), opMemoryGrow, 0, opDrop)),
+		"grows by nothing": hookModule(forever(num(0), opMemoryGrow, 0, opDrop)),
+		"grows too much":   hookModule(forever(num(1<<30), opMemoryGrow, 0, opDrop)),
+		"recursion":        hookModule(code(num(0), opCall, 7, opDrop, num64(0)), asmFunction{functionSignature{valueTypeI32, valueTypeI32}, "", code(opLocalGet, 0, opCall, 7)}),
+		"wide recursion":   hookModule(code(num(0), opCall, 7, opDrop, num64(0)), asmFunction{functionSignature{valueTypeI32, valueTypeI32}, "", code(many(1000, opLocalGet, 0, load32, 2, 0), opLocalGet, 0, opCall, 7, many(1000, opI32Add))}),
+		"calls":            hookModule(forever(num(0), opCall, 7, opDrop), asmFunction{functionSignature{valueTypeI32, valueTypeI32}, "", code(opLocalGet, 0)}),
+		"now":              hookModule(forever(opCall, 1, opDrop)),
+		"count":            hookModule(forever(num(bufferAt), num(3), num64(1), opCall, 2)),
+		"log":              hookModule(forever(num(bufferAt), num(3), opCall, 0)),
 	}
 	for _, name := range []string{"random", "touches", "fills", "copies"} {
 		all[name].pages = maxWasmPages
@@ -58,7 +58,7 @@ func hostile() map[string]*asm {
 // chase prepares a pointer chase through all memory, which defeats the CPU's prefetcher: each 64 bytes hold the next
 // address to read.
 func chase(message []byte) *asm {
-	a := judge(message)
+	a := hookModule(message)
 	a.pages = maxWasmPages
 	a.functions[1].code = num(8 << 20) // the buffer comes after the chase
 	a.functions[2].locals = valueTypeI32 + valueTypeI32
@@ -115,7 +115,7 @@ func TestRunawayPluginsHitTheSameLimitInBothEngines(t *testing.T) {
 
 // countDown is a plugin that passes a message after n iterations of a loop.
 func countDown(n int32) *asm {
-	return judge(code(num(n), opLocalSet, 1, opLoop, emptyBlockType, opLocalGet, 1, num(1), opI32Sub, opLocalTee, 1, opBrIf, 0, opEnd, num64(0)))
+	return hookModule(code(num(n), opLocalSet, 1, opLoop, emptyBlockType, opLocalGet, 1, num(1), opI32Sub, opLocalTee, 1, opBrIf, 0, opEnd, num64(0)))
 }
 
 // A message just below the step limit passes and one just above fails, however slow the engine is.
@@ -139,7 +139,7 @@ func TestEnginesAgreeOnDepth(t *testing.T) {
 	recurse := asmFunction{functionSignature{valueTypeI32, ""}, "", code(opLocalGet, 0, opIf, emptyBlockType, opLocalGet, 0, num(1), opI32Sub, opCall, 7, opEnd)}
 	bothEngines(t, func(t *testing.T) {
 		for depth, fails := range map[int32]bool{7000: false, maxStackWords / frameOverheadWords: true} {
-			i, lines := load(t, judge(code(num(depth), opCall, 7, num64(0)), recurse).bytes(), "")
+			i, lines := load(t, hookModule(code(num(depth), opCall, 7, num64(0)), recurse).bytes(), "")
 			if v := i.Judge(message); v.Failed != fails || fails && !strings.Contains((*lines)[0], errStackLimit.Error()) {
 				t.Errorf("depth %d: %+v, the log has %q", depth, v, *lines)
 			}

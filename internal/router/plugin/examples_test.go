@@ -12,15 +12,15 @@ import (
 
 // TestExamples runs the examples' test files against the committed modules, compiled and interpreted.
 func TestExamples(t *testing.T) {
-	stories, _ := filepath.Glob("examples/*/story.yaml")
-	if len(stories) < 2 {
-		t.Fatalf("only %q", stories)
+	scenarios, _ := filepath.Glob("examples/*/story.yaml")
+	if len(scenarios) < 2 {
+		t.Fatalf("only %q", scenarios)
 	}
 	bothEngines(t, func(t *testing.T) {
-		for _, path := range stories {
+		for _, path := range scenarios {
 			folder := filepath.Dir(path)
 			name := filepath.Base(folder)
-			story, err := os.ReadFile(path)
+			scenario, err := os.ReadFile(path)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -28,7 +28,7 @@ func TestExamples(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			report, err := RunTestFile(name, module, story, func(line int, text string) { t.Errorf("%s:%d: %s", path, line, text) })
+			report, err := RunTestFile(name, module, scenario, func(line int, text string) { t.Errorf("%s:%d: %s", path, line, text) })
 			if err != nil {
 				t.Fatalf("%s: %v", path, err)
 			}

@@ -12,11 +12,11 @@ import (
 // broken returns invalid modules and modules that are not plugins, with their expected errors.
 func broken() map[string]string {
 	with := func(change func(a *asm)) string {
-		a := judge(num64(0))
+		a := hookModule(num64(0))
 		change(a)
 		return string(a.bytes())
 	}
-	function := func(code []byte) string { return string(judge(code).bytes()) }
+	function := func(code []byte) string { return string(hookModule(code).bytes()) }
 	all := map[string]string{
 		"": "not a WebAssembly module",
 		"\x7fELF\x02\x01\x01\x00\x00\x00\x00\x00":                                                "not a WebAssembly module",
@@ -36,7 +36,7 @@ func broken() map[string]string {
 		with(func(a *asm) { a.functions[1].code = num(-8) }):                                     "kb_buffer did not provide a valid buffer of 4096 bytes",
 		with(func(a *asm) { a.functions[1].code = num(4097) }):                                   "kb_buffer did not provide a valid buffer of 4096 bytes",
 		with(func(a *asm) { a.functions[2].code = forever() }):                                   "failed with these settings: step limit exceeded",
-		with(func(a *asm) { a.functions[2].code = code(say(0, "no good"), answer(1, 7)) }):       "rejected its settings: no good",
+		with(func(a *asm) { a.functions[2].code = code(storeText(0, "no good"), answer(1, 7)) }): "rejected its settings: no good",
 		with(func(a *asm) { a.functions[2].code = answer(1, -1) }):                               "rejected its settings",
 		with(func(a *asm) { a.functions[3].locals = strings.Repeat(valueTypeI64, maxLocals+1) }): "more than 2000 local variables",
 		with(func(a *asm) { a.data = strings.Repeat("x", 2*wasmPageBytes+1) }):                   "out of bounds memory access",
@@ -80,7 +80,7 @@ func TestBrokenModules(t *testing.T) {
 func TestInvalidResultFailsOnlyThatMessage(t *testing.T) {
 	for _, c := range [][]byte{answer(4, 0), answer(1, -1), answer(3, 1<<30), num64(-1), code(opUnreachable), code(num(-1), load64, 0, 0)} {
 		// every second message gets an invalid result: variable 1 is 1 for it
-		i, lines := load(t, judge(code(num(bufferAt), load32, 2, messageSessionOffset, num(1), opI32And, opIf, emptyBlockType, c, opReturn, opEnd, num64(0))).bytes(), "")
+		i, lines := load(t, hookModule(code(num(bufferAt), load32, 2, messageSessionOffset, num(1), opI32And, opIf, emptyBlockType, c, opReturn, opEnd, num64(0))).bytes(), "")
 		for n := range uint64(6) {
 			m := *message
 			m.Session = n

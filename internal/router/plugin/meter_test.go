@@ -123,7 +123,7 @@ func (a *author) statement(depth int) []byte {
 }
 
 func (a *author) module() *asm {
-	m := judge(code(num(7), opCall, authorFirst, 0xac))
+	m := hookModule(code(num(7), opCall, authorFirst, 0xac))
 	m.nGlobals, m.globals = 1, code(typeI32, 1, num(200), opEnd)
 	m.data = "some data to begin with"
 	for a.me = range authorFunctions {

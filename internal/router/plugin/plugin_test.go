@@ -37,11 +37,11 @@ func TestVerdicts(t *testing.T) {
 		want hook.Verdict
 	}{
 		"pass":    {num64(0), hook.Verdict{}},
-		"refuse":  {code(say(0, "a.b no s"), say(8, "uch"), answer(1, 11)), hook.Verdict{Action: hook.Refuse, Error: "a.b", Text: "no such"}},
+		"refuse":  {code(storeText(0, "a.b no s"), storeText(8, "uch"), answer(1, 11)), hook.Verdict{Action: hook.Refuse, Error: "a.b", Text: "no such"}},
 		"drop":    {answer(2, 0), hook.Verdict{Action: hook.Drop}},
-		"replace": {code(say(0, "\x91\x06"), answer(3, 2)), hook.Verdict{Action: hook.Replace, Payload: []byte("\x91\x06")}},
+		"replace": {code(storeText(0, "\x91\x06"), answer(3, 2)), hook.Verdict{Action: hook.Replace, Payload: []byte("\x91\x06")}},
 	} {
-		i, _ := load(t, judge(c.code).bytes(), "")
+		i, _ := load(t, hookModule(c.code).bytes(), "")
 		if got := i.Judge(message); got.Action != c.want.Action || got.Error != c.want.Error || got.Text != c.want.Text || string(got.Payload) != string(c.want.Payload) || got.Failed {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}
@@ -49,7 +49,7 @@ func TestVerdicts(t *testing.T) {
 }
 
 func TestEndlessLoop(t *testing.T) {
-	i, lines := load(t, judge(code(opLoop, emptyBlockType, opBr, 0, opEnd, num64(0))).bytes(), "")
+	i, lines := load(t, hookModule(code(opLoop, emptyBlockType, opBr, 0, opEnd, num64(0))).bytes(), "")
 	for range 3 {
 		if v := i.Judge(message); !v.Failed || v.Action != hook.Refuse {
 			t.Fatalf("%+v", v)

@@ -27,7 +27,7 @@ var bytes128 = &hook.Message{
 }
 
 func TestNoAllocation(t *testing.T) {
-	i, _ := load(t, judge(sumPayload).bytes(), "")
+	i, _ := load(t, hookModule(sumPayload).bytes(), "")
 	if n := testing.AllocsPerRun(100, func() {
 		if v := i.Judge(bytes128); v.Action != hook.Pass || v.Failed {
 			t.Errorf("%+v", v)
@@ -38,7 +38,7 @@ func TestNoAllocation(t *testing.T) {
 }
 
 func BenchmarkRead128Bytes(b *testing.B) {
-	i, _ := load(b, judge(sumPayload).bytes(), "")
+	i, _ := load(b, hookModule(sumPayload).bytes(), "")
 	b.ReportAllocs()
 	for b.Loop() {
 		i.Judge(bytes128)
@@ -46,7 +46,7 @@ func BenchmarkRead128Bytes(b *testing.B) {
 }
 
 func BenchmarkPass(b *testing.B) {
-	i, _ := load(b, judge(num64(0)).bytes(), "")
+	i, _ := load(b, hookModule(num64(0)).bytes(), "")
 	b.ReportAllocs()
 	for b.Loop() {
 		i.Judge(bytes128)

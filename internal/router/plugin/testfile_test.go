@@ -10,13 +10,13 @@ import (
 
 // atLeast128 returns a plugin that refuses payloads of less than 128 bytes.
 func atLeast128() []byte {
-	return judge(code(num(bufferAt), load32, 2, messageHeaderBytes-4, num(128), 0x49, opIf, emptyBlockType,
+	return hookModule(code(num(bufferAt), load32, 2, messageHeaderBytes-4, num(128), 0x49, opIf, emptyBlockType,
 		num(bufferAt+200), num(3), opCall, 0,
-		say(0, "a.b shor"), say(8, "t"), answer(1, 9), opReturn, opEnd, num64(0))).bytes()
+		storeText(0, "a.b shor"), storeText(8, "t"), answer(1, 9), opReturn, opEnd, num64(0))).bytes()
 }
 
 func TestRunTestFile(t *testing.T) {
-	for story, want := range map[string]string{
+	for scenario, want := range map[string]string{
 		`
 messages:
   - {publish: a.b, expect: refuse}
@@ -47,7 +47,7 @@ messages:
 		"\n\na: b: c": "line 3: invalid YAML",
 		"":            "no messages",
 	} {
-		report, err := RunTestFile("test", atLeast128(), []byte(story), func(int, string) {})
+		report, err := RunTestFile("test", atLeast128(), []byte(scenario), func(int, string) {})
 		got := fmt.Sprint(err)
 		if err == nil {
 			got = fmt.Sprintf("%d messages", report.MessageCount)
@@ -56,7 +56,7 @@ messages:
 			}
 		}
 		if !strings.HasPrefix(got, want) && (err == nil || !strings.Contains(got, want)) {
-			t.Errorf("%s\n%s\nwant %s", story, got, want)
+			t.Errorf("%s\n%s\nwant %s", scenario, got, want)
 		}
 	}
 }

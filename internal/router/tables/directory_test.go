@@ -121,7 +121,7 @@ func TestSessionJoinsAndLeavesAlternate(t *testing.T) {
 		}
 		var open []uint64 // own sessions that have not left
 		node := rapid.IntRange(1, 2)
-		tellAll := func(n int) {
+		notifyAll := func(n int) {
 			for _, s := range slices.Sorted(maps.Keys(parts[n])) {
 				if err := e.d.RemoteAdd(route.NodeSlot(n), testSession(s)); err != nil {
 					t.Fatal(err)
@@ -130,7 +130,7 @@ func TestSessionJoinsAndLeavesAlternate(t *testing.T) {
 			e.d.Reached(route.NodeSlot(n))
 			known[n] = maps.Clone(parts[n])
 		}
-		underWay := func(s uint64) bool {
+		inFlight := func(s uint64) bool {
 			return slices.ContainsFunc(flying, func(f Effect) bool { return f.Op.Element == testSession(s) })
 		}
 		check := func() {
@@ -214,7 +214,7 @@ func TestSessionJoinsAndLeavesAlternate(t *testing.T) {
 				n := node.Draw(t, "node")
 				e.listen()
 				e.d.Show(route.NodeSlot(n)) // also replaces the OR-Set of a node that is already shown
-				tellAll(n)
+				notifyAll(n)
 				shown[n] = true
 				joined := false
 				for _, h := range e.listen() {
@@ -238,7 +238,7 @@ func TestSessionJoinsAndLeavesAlternate(t *testing.T) {
 			},
 			"listen": func(*rapid.T) {
 				// A refused session has no element to remove, so it ends as soon as it leaves.
-				maps.DeleteFunc(own, func(s uint64, _ bool) bool { return !slices.Contains(open, s) && !underWay(s) })
+				maps.DeleteFunc(own, func(s uint64, _ bool) bool { return !slices.Contains(open, s) && !inFlight(s) })
 				check()
 			},
 		})

@@ -87,8 +87,8 @@ func TestClaimIsWithdrawn(t *testing.T) {
 				}
 				fx = a.Applied(token, nil)
 			}
-			took, told := only(fx, TxPropose), only(fx, TxProposalResult)
-			if len(took) != 1 || took[0].Op.Add || took[0].Op.Element != element || len(told) != 1 || told[0].Err == "" || a.Stats().Claiming != 0 {
+			took, reported := only(fx, TxPropose), only(fx, TxProposalResult)
+			if len(took) != 1 || took[0].Op.Add || took[0].Op.Element != element || len(reported) != 1 || reported[0].Err == "" || a.Stats().Claiming != 0 {
 				t.Errorf("%s: %+v", name, fx)
 			}
 		}
@@ -206,7 +206,7 @@ func TestJoiningConflictedRegistrationNeedsClaim(t *testing.T) {
 	fx := a.Propose(join, 1, 3, nil)
 	element := fx[0].Op.Element
 	fx = a.RefusedBy(element, a.Applied(fx[0].Token, nil))
-	if told := only(fx, TxProposalResult); len(told) != 1 || told[0].Err != wamp.ErrProcedureAlreadyExists {
+	if reported := only(fx, TxProposalResult); len(reported) != 1 || reported[0].Err != wamp.ErrProcedureAlreadyExists {
 		t.Errorf("the callee joined a superseded registration: %+v", fx)
 	}
 

@@ -201,7 +201,7 @@ func (w *Worker) fullLinkPauseNanos() int64 { return int64(FullLinkPause(w.limit
 
 // FullLinkPause is how long senders wait for a full link that acknowledges nothing, given Limits.PauseMax. That happens if the
 // peer is stopped, or the network passes only heartbeats. By default, it is about the time needed to detect a silent link.
-func FullLinkPause(pauseMax time.Duration) time.Duration { return 20 * pauseMax }
+func FullLinkPause(maxPause time.Duration) time.Duration { return 20 * maxPause }
 
 // setLinkPauseTimer sets the timer that ends the pause for a node's full link. It does nothing if that timer is already set,
 // because a link may fill and drain a thousand times before the timer fires.

@@ -133,7 +133,7 @@ const (
 	numFailureReasons
 )
 
-// CallFailureReasonNames holds the name of each Failure in metrics.
+// CallFailureReasonNames holds the name of each CallFailureReason in metrics.
 var CallFailureReasonNames = [numFailureReasons]string{"no_such_procedure", "busy", "timeout", "node_lost", "callee_left"}
 
 // Worker routes the messages of one event loop's sessions. It is a state machine that its owner drives with Step.
@@ -403,7 +403,7 @@ func (w *Worker) onControlInput(in *Input) {
 
 func (w *Worker) emitEffect(e Effect) { w.effects = append(w.effects, e) }
 
-// newEffect appends an effect whose fields the caller sets in place. It is cheaper than emit, for the most frequent
+// newEffect appends an effect whose fields the caller sets in place. It is cheaper than emitEffect, for the most frequent
 // effects.
 func (w *Worker) newEffect(kind EffectKind) *Effect {
 	n := len(w.effects)

@@ -17,13 +17,13 @@ func greet(a, b *testNode, slot uint8) {
 	a.roster.LinkUp(a.now, slot, b.roster.localNodeRecord().Name, b.roster.localNodeRecord().ID, minEventStoreProtocol, false)
 	b.roster.LinkUp(b.now, slot, a.roster.localNodeRecord().Name, a.roster.localNodeRecord().ID, minEventStoreProtocol, false)
 	for range 3 {
-		for _, way := range [][2]*testNode{{a, b}, {b, a}} {
-			for _, m := range way[0].roster.Messages() {
+		for _, direction := range [][2]*testNode{{a, b}, {b, a}} {
+			for _, m := range direction[0].roster.Messages() {
 				if m.Slot == slot {
-					_ = way[1].roster.Receive(way[1].now, slot, m.Bytes, 0)
+					_ = direction[1].roster.Receive(direction[1].now, slot, m.Bytes, 0)
 				}
 			}
-			way[1].run(0)
+			direction[1].run(0)
 		}
 	}
 }

@@ -202,8 +202,8 @@ func linked() (a *testNode, messages [][]byte) {
 	a.roster.LinkUp(a.now, 1, "2", 2, minEventStoreProtocol, false)
 	b.roster.LinkUp(b.now, 1, "1", 1, minEventStoreProtocol, false)
 	for range 6 {
-		for _, way := range [][2]*testNode{{a, b}, {b, a}} {
-			from, to := way[0], way[1]
+		for _, direction := range [][2]*testNode{{a, b}, {b, a}} {
+			from, to := direction[0], direction[1]
 			from.publish(topic.key(), 10)
 			from.store.RequestSync(from.now)
 			from.run(second)

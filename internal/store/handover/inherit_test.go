@@ -42,12 +42,12 @@ func TestTestamentOfKnownNodeIsNotInherited(t *testing.T) {
 // testament, even if it has taken a higher epoch since.
 func TestOwnTestamentIsNotInherited(t *testing.T) {
 	t.Parallel()
-	for _, reborn := range []bool{false, true} {
+	for _, restarted := range []bool{false, true} {
 		w, a, handOver := stillJoining(t)
 		published, client := countTestaments(w, a), w.Join(a, 0)
 		testament := addTestament(client, w.Nodes[1])
 		client.Loop.Reset(client.Conn)
-		if w.Run(); reborn {
+		if w.Run(); restarted {
 			a.OnMembership(swim.Event{Kind: swim.EvGhost, Life: swim.Life{Epoch: 7}})
 			w.Advance(2 * time.Second)
 		}
@@ -55,7 +55,7 @@ func TestOwnTestamentIsNotInherited(t *testing.T) {
 		w.Kill(w.Nodes[1])
 		w.SetMember(a, w.Nodes[1], false)
 		w.Advance(10 * time.Minute)
-		if *published != 1 || reborn == (a.Life().Epoch == 1) {
+		if *published != 1 || restarted == (a.Life().Epoch == 1) {
 			t.Errorf("the testament was published %d times, at epoch %d", *published, a.Life().Epoch)
 		}
 	}

@@ -65,11 +65,11 @@ func whole(feature string, all map[string]string, tested map[string][]string) bo
 // test checks only that the rows have tests, not that those tests pass.
 func TestANN_01_P26_AnnouncedFeaturesMatchImplemented(t *testing.T) {
 	all, tested := rows(t), testedRows(t)
-	said := map[string][]string{"broker": wamp.BrokerFeatures(), "dealer": wamp.DealerFeatures()}
+	announcedFeatures := map[string][]string{"broker": wamp.BrokerFeatures(), "dealer": wamp.DealerFeatures()}
 	known := map[string]bool{"broker.x_resume": true, "broker.x_presence": true, "dealer.x_run": true} // extensions, which have no rows
 	for _, a := range announcements {
 		known[a.role+"."+a.key] = true
-		is, should := slices.Contains(said[a.role], a.key), whole(a.rows, all, tested) && !slices.Contains(tolerated, a.rows)
+		is, should := slices.Contains(announcedFeatures[a.role], a.key), whole(a.rows, all, tested) && !slices.Contains(tolerated, a.rows)
 		switch {
 		case is && !should:
 			t.Errorf("%s.%s is announced, but not all of its rows (%s) are covered", a.role, a.key, a.rows)
@@ -77,7 +77,7 @@ func TestANN_01_P26_AnnouncedFeaturesMatchImplemented(t *testing.T) {
 			t.Errorf("all rows of %s are covered, but %s.%s is not announced", a.rows, a.role, a.key)
 		}
 	}
-	for role, keys := range said {
+	for role, keys := range announcedFeatures {
 		for _, k := range keys {
 			if !known[role+"."+k] {
 				t.Errorf("%s.%s is announced, but has no rows in the checklist", role, k)
@@ -89,26 +89,26 @@ func TestANN_01_P26_AnnouncedFeaturesMatchImplemented(t *testing.T) {
 func TestANN_01_ANN_02_ANN_03_ANN_04_ANN_05_Announcement(t *testing.T) {
 	everywhere(t, func(p *place) {
 		roles := p.join("A").details["roles"].(map[string]any)
-		told := map[string][]string{}
+		reported := map[string][]string{}
 		for role, r := range roles {
 			for k, v := range r.(map[string]any)["features"].(map[string]any) { // ANN-02: features are listed here, and are true or absent
 				if v != true {
 					t.Errorf("%s.%s is %v", role, k, v)
 				}
-				told[role] = append(told[role], k)
+				reported[role] = append(reported[role], k)
 			}
-			sort.Strings(told[role])
+			sort.Strings(reported[role])
 		}
 		for role, keys := range map[string][]string{"broker": wamp.BrokerFeatures(), "dealer": wamp.DealerFeatures()} {
 			sort.Strings(keys)
-			if !slices.Equal(told[role], keys) {
-				t.Errorf("%s: announced %v, want %v", role, told[role], keys)
+			if !slices.Equal(reported[role], keys) {
+				t.Errorf("%s: announced %v, want %v", role, reported[role], keys)
 			}
 		}
-		if len(told) != 2 { // ANN-05 and A-14: a router does not announce the callee role
+		if len(reported) != 2 { // ANN-05 and A-14: a router does not announce the callee role
 			t.Errorf("announced roles %v, want broker and dealer", roles)
 		}
-		has := func(role, key string) bool { return slices.Contains(told[role], key) }
+		has := func(role, key string) bool { return slices.Contains(reported[role], key) }
 		if has("broker", "session_meta_api") != has("dealer", "session_meta_api") {
 			t.Error("the session meta API is announced for only one role")
 		}

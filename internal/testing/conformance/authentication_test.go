@@ -39,7 +39,7 @@ func configFile(t *testing.T, text string) string {
 	return testutil.TempFile(t, "k.yaml", text)
 }
 
-func chance() uint64 {
+func randomBits() uint64 {
 	var b [8]byte
 	rand.Read(b[:])
 	return binary.NativeEndian.Uint64(b[:])
@@ -54,7 +54,7 @@ func (p *peer) offer(details string) {
 // prove sends the HELLO for the given credentials and returns its authextra.
 func (p *peer) prove(proof *auth.Credentials) (hello auth.Extra) {
 	p.t.Helper()
-	hello, err := proof.HelloExtra(chance)
+	hello, err := proof.HelloExtra(randomBits)
 	if err != nil {
 		p.t.Fatal(err)
 	}
@@ -110,7 +110,7 @@ func (p *peer) welcomed(authID, role, method, provider string) map[string]any {
 // secret.
 func TestAUT_02_AUT_08_TIK_01_CRA_02_CRA_03_SCR_01_SCR_04_CSG_01_ValidCredentialsAreAdmitted(t *testing.T) {
 	here(t, func(p *place) {
-		p.nobodyElse()
+		p.rejectUnconfiguredUsers()
 		for _, c := range []auth.Credentials{
 			{Method: auth.MethodTicket, AuthID: "peter"}, {Method: auth.MethodCRA, AuthID: "peter"}, {Method: auth.MethodCRA, AuthID: "salty"},
 			{Method: auth.MethodScram, AuthID: "peter"}, {Method: auth.MethodScramShort, AuthID: "peter"},
@@ -129,9 +129,9 @@ func TestAUT_02_AUT_08_TIK_01_CRA_02_CRA_03_SCR_01_SCR_04_CSG_01_ValidCredential
 			}
 			wrong := c
 			wrong.Secret = "00" + c.Secret[2:]
-			for _, stranger := range []auth.Credentials{wrong, {Method: c.Method, AuthID: "nobody", Secret: wrong.Secret}} {
-				q := p.connect(stranger.AuthID + " by " + c.Method + " with a wrong secret")
-				q.answer(&stranger, q.prove(&stranger), q.challenge(c.Method))
+			for _, unknown := range []auth.Credentials{wrong, {Method: c.Method, AuthID: "nobody", Secret: wrong.Secret}} {
+				q := p.connect(unknown.AuthID + " by " + c.Method + " with a wrong secret")
+				q.answer(&unknown, q.prove(&unknown), q.challenge(c.Method))
 				q.aborted(denied)
 			}
 		}
@@ -162,7 +162,7 @@ func TestAUT_01_AUT_03_AUT_07_TIK_02_MethodSelection(t *testing.T) {
 
 func TestAUT_04_EachFailureHasItsReason(t *testing.T) {
 	here(t, func(p *place) {
-		p.nobodyElse()
+		p.rejectUnconfiguredUsers()
 		for details, reason := range map[string]string{
 			`"authmethods":["ticket"],"authid":"peter","authrole":"nobody.has.it"`:                               "wamp.error.no_such_role",
 			`"authmethods":["cryptosign"],"authid":"peter","authextra":{"pubkey":"00"}`:                          failed,
@@ -242,7 +242,7 @@ func TestCRA_04_LateResponse(t *testing.T) {
 // user's key.
 func TestCSG_02_P30_SignatureOfOtherData(t *testing.T) {
 	here(t, func(p *place) {
-		p.nobodyElse()
+		p.rejectUnconfiguredUsers()
 		proof := &auth.Credentials{Method: auth.MethodCryptosign, AuthID: "peter", Secret: privateKey}
 		first := p.connect("first")
 		hello := first.prove(proof)
@@ -313,8 +313,8 @@ func (p *place) joinAuthenticator() *peer {
 	return z
 }
 
-// nobodyElse starts an authenticator that rejects every user, so only configured users can join.
-func (p *place) nobodyElse() {
+// rejectUnconfiguredUsers starts an authenticator that rejects every user, so only configured users can join.
+func (p *place) rejectUnconfiguredUsers() {
 	p.Helper()
 	z := p.joinAuthenticator()
 	done := make(chan struct{})
@@ -340,9 +340,9 @@ func (p *peer) vouches(answer, authID, details string) {
 	p.send(`[70,%d,{},[%s]]`, num(i[1]), answer)
 }
 
-// knowsNobody reports an unknown user in reply to the next invocation. It returns an error or, if
+// replyUnknownUser reports an unknown user in reply to the next invocation. It returns an error or, if
 // parameters is set, a dict without a role that specifies how known users are challenged.
-func (p *peer) knowsNobody(parameters string) {
+func (p *peer) replyUnknownUser(parameters string) {
 	p.t.Helper()
 	i := p.expect(`[68,"*","*",{},["*","*",{}]]`)
 	if parameters == "" {
@@ -429,7 +429,7 @@ func TestAUT_04_CRA_05_SCR_06_UnknownUserLooksLikeKnownUser(t *testing.T) {
 				secret = auth.Secret(strings.Repeat("09", 32))
 			}
 			home := p.count // nodes without a shared key derive different decoy challenges
-			look := func(name string) auth.Extra {
+			challengeFor := func(name string) auth.Extra {
 				proof := &auth.Credentials{Method: c.method, AuthID: name, Secret: secret}
 				q := p.connectOn(name+" by "+c.method, home)
 				hello := q.prove(proof)
@@ -442,7 +442,7 @@ func TestAUT_04_CRA_05_SCR_06_UnknownUserLooksLikeKnownUser(t *testing.T) {
 				}
 				q.answer(proof, hello, x)
 				if c.method == auth.MethodTicket {
-					z.knowsNobody("")
+					z.replyUnknownUser("")
 				}
 				m := q.expect(`[3,{"message":"invalid credentials"},%q]`, denied)
 				q.ended()
@@ -452,11 +452,11 @@ func TestAUT_04_CRA_05_SCR_06_UnknownUserLooksLikeKnownUser(t *testing.T) {
 				x.Nonce, x.Challenge = "", ""
 				return x
 			}
-			eve, alike := look("eve"), false
+			eve, alike := challengeFor("eve"), false
 			for i := 0; !alike && i < 64; i++ { // half of the decoys imitate a configured user instead
 				name := fmt.Sprint("nobody", i)
-				n := look(name)
-				if again := look(name); n != again {
+				n := challengeFor(name)
+				if again := challengeFor(name); n != again {
 					t.Errorf("%s: the same unknown user got the challenge %+v, and then %+v", c.method, n, again)
 				}
 				alike = len(n.Salt) == len(eve.Salt)
@@ -476,7 +476,7 @@ func (p *place) asked(z *peer, name, answer, nobody string) {
 	if name == "eve" {
 		z.vouches(answer, name, "{}")
 	} else {
-		z.knowsNobody(nobody)
+		z.replyUnknownUser(nobody)
 	}
 }
 

@@ -15,9 +15,9 @@ func (p *place) joinAsked(name string) (asked, authorizer *peer) {
 	return a, z
 }
 
-// says expects the authorizer's next invocation to be for the given session, URI and action, and
+// replyAsAuthorizer expects the authorizer's next invocation to be for the given session, URI and action, and
 // yields answer.
-func (p *peer) says(answer string, by *peer, uri, action string) {
+func (p *peer) replyAsAuthorizer(answer string, by *peer, uri, action string) {
 	p.t.Helper()
 	i := p.expect(`[68,"*","*",{},[{"session":%d,"realm":%q,"authid":"amy","authrole":"asked"},%q,%q,{}]]`, by.id, ruledRealm, uri, action)
 	p.send(`[70,%d,{},[%s]]`, num(i[1]), answer)
@@ -32,25 +32,25 @@ func TestSUB_07_REG_06_CAL_10_PUB_03_AZN_01_DynamicAuthorizer(t *testing.T) {
 		p.settle()
 
 		a.send(`[32,%d,{},%q]`, a.nextRequest(), mine)
-		z.says("true", a, mine, "subscribe")
+		z.replyAsAuthorizer("true", a, mine, "subscribe")
 		own := num(a.expect(`[33,%d,"*"]`, a.request)[2])
 		a.send(`[32,%d,{},%q]`, a.nextRequest(), mine)
-		z.says("false", a, mine, "subscribe")
+		z.replyAsAuthorizer("false", a, mine, "subscribe")
 		a.refused(32, a.request, notAuthorized)
 
 		a.send(`[16,%d,{"acknowledge":true,"exclude_me":false},%q,[1]]`, a.nextRequest(), mine)
-		z.says(`{"allow":true,"disclose":true}`, a, mine, "publish")
+		z.replyAsAuthorizer(`{"allow":true,"disclose":true}`, a, mine, "publish")
 		a.expectAny(`[17,`+itoa(a.request)+`,"*"]`, `[36,`+itoa(own)+`,"*",{},[1]]`)
 		b.expect(`[36,%d,"*",{"publisher":%d,"publisher_authid":"amy"},[1]]`, events, a.id)
 		a.send(`[16,%d,{"acknowledge":true},%q]`, a.nextRequest(), mine)
-		z.says(`{"allow":false}`, a, mine, "publish")
+		z.replyAsAuthorizer(`{"allow":false}`, a, mine, "publish")
 		a.refused(16, a.request, notAuthorized)
 
 		a.send(`[64,%d,{},%q]`, a.nextRequest(), mine)
-		z.says(`"of course"`, a, mine, "register")
+		z.replyAsAuthorizer(`"of course"`, a, mine, "register")
 		a.refused(64, a.request, "wamp.error.authorization_failed")
 		r := a.call(mine, "{}", "")
-		z.says(`true`, a, mine, "call")
+		z.replyAsAuthorizer(`true`, a, mine, "call")
 		a.refused(48, r, "wamp.error.no_such_procedure")
 	})
 }
@@ -65,8 +65,8 @@ func TestPUB_10_CAL_06_OrderHoldsDuringAuthorizerCall(t *testing.T) {
 		first, second := b.subscribe(one, "{}"), b.subscribe(two, "{}")
 		p.settle()
 		a.sendAll(`[16,1,{},"`+one+`",[1]]`, `[16,2,{},"`+two+`",[2]]`, `[16,3,{},"`+one+`",[3]]`)
-		z.says(`{"allow":true,"cache":true}`, a, one, "publish")
-		z.says(`{"allow":true,"cache":true}`, a, two, "publish")
+		z.replyAsAuthorizer(`{"allow":true,"cache":true}`, a, one, "publish")
+		z.replyAsAuthorizer(`{"allow":true,"cache":true}`, a, two, "publish")
 		b.expect(`[36,%d,"*",{},[1]]`, first)
 		b.expect(`[36,%d,"*",{},[2]]`, second)
 		b.expect(`[36,%d,"*",{},[3]]`, first)

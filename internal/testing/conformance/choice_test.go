@@ -205,7 +205,7 @@ func TestPPT_12_EncryptedFromEndToEnd(t *testing.T) {
 // first AUTHENTICATE decides, and a second one is a protocol violation.
 func TestAUT_05_OneRoundDecides(t *testing.T) {
 	here(t, func(p *place) {
-		p.nobodyElse()
+		p.rejectUnconfiguredUsers()
 		for _, proof := range []auth.Credentials{
 			{Method: auth.MethodTicket, AuthID: "peter", Secret: "s3cret"}, {Method: auth.MethodCRA, AuthID: "peter", Secret: "s3cret"},
 			{Method: auth.MethodScram, AuthID: "peter", Secret: "s3cret"}, {Method: auth.MethodCryptosign, AuthID: "peter", Secret: privateKey},

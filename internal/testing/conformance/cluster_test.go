@@ -238,8 +238,8 @@ func single(t *testing.T, f func(p *place), words ...string) {
 	f(at(t, []*node.Node{n}))
 }
 
-// anew is like everywhere, but starts new nodes with the given flags.
-func anew(t *testing.T, f func(p *place), words ...string) {
+// withNewCluster is like everywhere, but starts new nodes with the given flags.
+func withNewCluster(t *testing.T, f func(p *place), words ...string) {
 	t.Helper()
 	t.Parallel()
 	both(t, func(t *testing.T) { single(t, f, words...) }, func(t *testing.T) {

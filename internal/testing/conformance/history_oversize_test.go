@@ -45,7 +45,7 @@ func (p *place) openHistory(topic string) (reader *peer, subscription uint64) {
 }
 
 func TestOversizedEventIsReportedAndDisplacesNothing(t *testing.T) {
-	anew(t, func(p *place) {
+	withNewCluster(t, func(p *place) {
 		for _, topic := range []string{"plain.a", "room.a"} {
 			var recorded []uint64
 			for home := range p.nodes {
@@ -85,7 +85,7 @@ func TestOversizedEventIsReportedAndDisplacesNothing(t *testing.T) {
 
 // The largest event without a report is recorded, and a retry on any node gets the same report as the original.
 func TestOversizeReportIsExact(t *testing.T) {
-	anew(t, func(p *place) {
+	withNewCluster(t, func(p *place) {
 		for _, topic := range []string{"plain.a", "room.a"} {
 			var publishers []*peer
 			for home := range p.nodes {

@@ -35,7 +35,7 @@ func TestURI_03_StrictURIs(t *testing.T) {
 }
 
 func TestPID_03_CID_03_DisclosureNever(t *testing.T) {
-	anew(t, func(p *place) {
+	withNewCluster(t, func(p *place) {
 		a, b := p.joinAs("A", "unnamed.realm", allRoles), p.joinAs("B", "unnamed.realm", allRoles)
 		s, r := b.subscribe("a.b", "{}"), b.register("a.b", "{}")
 		p.settle()
@@ -58,7 +58,7 @@ func TestPID_03_CID_03_DisclosureNever(t *testing.T) {
 }
 
 func TestPID_05_CID_06_DisclosureAlways(t *testing.T) {
-	anew(t, func(p *place) {
+	withNewCluster(t, func(p *place) {
 		a, b := p.joinAs("A", "named.realm", allRoles), p.joinAs("B", "named.realm", allRoles)
 		s, r := b.subscribe("a.b", "{}"), b.register("a.b", "{}")
 		p.settle()

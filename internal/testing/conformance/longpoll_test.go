@@ -180,7 +180,7 @@ func TestLPL_01_LPL_02_LPL_03_LPL_04_LPL_05_SessionsOverHTTP(t *testing.T) {
 				for j := range 3 {
 					a.expect(`[36,%d,"*",{},[%d]]`, mine, j)
 				}
-				a.farewell()
+				a.sendGoodbye()
 				gone = append(gone, a)
 				b.refused(48, b.call(uri, `{}`, ""), noSuchProcedure)
 				p.settle() // the next session may join a node that still has the registration
@@ -316,12 +316,12 @@ func TestLPL_06_LaterReceiveReplacesEarlier(t *testing.T) {
 // Send requests that never send their body do not block other clients.
 func TestLPL_03_MissingBodiesBlockNoOtherClient(t *testing.T) {
 	alone(t, func(p *place) {
-		stranger, err := url.Parse(p.openPoll(0, wamp.JSON, false).base)
+		unknown, err := url.Parse(p.openPoll(0, wamp.JSON, false).base)
 		if err != nil {
 			p.Fatal(err)
 		}
 		for range 300 {
-			p.announce(stranger.Path+"send", 1000)
+			p.announce(unknown.Path+"send", 1000)
 		}
 		p.pollPeer("A", wamp.JSON, false).hello(realm, allRoles)
 	}, "--longpoll", "accepted")

@@ -280,12 +280,12 @@ func (p *peer) call(procedure, options, rest string) uint64 {
 // would otherwise wait a second for it.
 func (p *peer) goodbye() {
 	p.t.Helper()
-	p.farewell()
+	p.sendGoodbye()
 	p.hangUp()
 }
 
-// farewell exchanges GOODBYE messages and leaves the connection open.
-func (p *peer) farewell() {
+// sendGoodbye exchanges GOODBYE messages and leaves the connection open.
+func (p *peer) sendGoodbye() {
 	p.t.Helper()
 	p.send(`[6,{},"wamp.close.close_realm"]`)
 	p.expect(`[6,{},"wamp.close.goodbye_and_out"]`)

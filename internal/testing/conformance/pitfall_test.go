@@ -82,14 +82,14 @@ func TestP25_CallerIsDisclosedOnlyOnRequest(t *testing.T) {
 		p.settle()
 		for _, c := range []struct {
 			procedure, options string
-			told               bool
+			reported           bool
 		}{
 			{"procedure", `{}`, false}, {"procedure", `{"disclose_me":false}`, false}, {"procedure", `{"disclose_me":true}`, true},
 			{"curious", `{}`, true}, {"curious", `{"disclose_me":true}`, true},
 		} {
 			call := a.call(p.uri(c.procedure), c.options, "")
 			m := b.expect(`[68,"*","*",{}]`)
-			if c.told {
+			if c.reported {
 				if err := matches(m, `[68,"*","*",{"caller":%d,"caller_authid":%q,"caller_authrole":"anonymous"}]`, a.id, a.details["authid"]); err != nil {
 					t.Error(err)
 				}

@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	unavailable = "wamp.error.unavailable"
-	nobodyThere = "wamp.error.no_available_callee"
+	unavailable       = "wamp.error.unavailable"
+	noAvailableCallee = "wamp.error.no_available_callee"
 
 	// away is a set of roles in which the callee announces call_reroute.
 	away = `{"publisher":{},"subscriber":{},"caller":{},"callee":{"features":{"call_reroute":true,"shared_registration":true,"progressive_call_results":true,"call_canceling":true}}}`
@@ -71,7 +71,7 @@ func TestRER_02_TheOnlyCallee(t *testing.T) {
 		call := a.call(p.uri("procedure"), `{}`, "")
 		b.expect(`[68,1,"*",{}]`)
 		b.isAway(1)
-		a.refused(48, call, nobodyThere)
+		a.refused(48, call, noAvailableCallee)
 		b.quiet()
 	})
 }
@@ -99,7 +99,7 @@ func TestRER_03_RER_04_ByPolicyUntilNoCalleeIsLeft(t *testing.T) {
 				} else {
 					p.everyoneAway(callees)
 				}
-				a.refused(48, call, nobodyThere)
+				a.refused(48, call, noAvailableCallee)
 				for _, callee := range callees {
 					callee.quiet()
 				}

@@ -161,7 +161,7 @@ func TestRET_08_RET_09_OneForEachTopicOfAPattern(t *testing.T) {
 // An event without a payload is retained like any other, and does not delete the topic's event
 // (RET-12, A-21).
 func TestRET_10_RET_12_RetentionEdgeCases(t *testing.T) {
-	anew(t, func(p *place) {
+	withNewCluster(t, func(p *place) {
 		a, b := p.join("A"), p.join("B")
 		for i := range 3 {
 			a.publish(p.uri(fmt.Sprint("t", i)), `"retain":true`, fmt.Sprintf(`,[%d]`, i))

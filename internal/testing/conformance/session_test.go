@@ -141,7 +141,7 @@ func TestCLS_01_Goodbye(t *testing.T) {
 		waiting := []*peer{s}
 		for range 6 {
 			s := p.join("S")
-			s.farewell()
+			s.sendGoodbye()
 			waiting = append(waiting, s)
 		}
 		for _, s := range waiting {

@@ -97,7 +97,7 @@ func TestSMA_03_NoEventsAboutOwnSession(t *testing.T) {
 			t.Errorf("got an event about its own session: %s", show(m))
 		}
 		w.joined(last)
-		s.farewell()
+		s.sendGoodbye()
 		w.left(s.peer)
 		s.hangUp() // no EVENT follows GOODBYE
 	})

@@ -133,22 +133,22 @@ func mainSources(all []rule, headingOf map[string]string) map[string]string {
 }
 
 // row formats one line of a table, and names the row's source if it is not that of the table.
-func row(r rule, tableSource string, tests []string, told map[string]outcome) string {
+func row(r rule, tableSource string, tests []string, byTest map[string]outcome) string {
 	text := r.text
 	if source := sourceOf(r); source != tableSource {
 		text += " (" + source + ")"
 	}
-	return fmt.Sprintf("| %s | %s | %s | %s |\n", r.id, r.level, text, resultOf(r.id, tests, told))
+	return fmt.Sprintf("| %s | %s | %s | %s |\n", r.id, r.level, text, resultOf(r.id, tests, byTest))
 }
 
 // resultOf returns the last cell of a row.
-func resultOf(id string, tests []string, told map[string]outcome) string {
+func resultOf(id string, tests []string, byTest map[string]outcome) string {
 	if len(tests) == 0 {
 		return "No test. " + reasonOf(id)
 	}
 	result := "node"
 	for _, name := range tests {
-		o := told[name]
+		o := byTest[name]
 		if o.failed || !o.passed {
 			return "**fails**: " + name
 		}
@@ -191,9 +191,9 @@ func TestTable(t *testing.T) {
 	headingOf := headings(t, "rows.txt")
 	sources := mainSources(all, headingOf)
 	if *results != "" {
-		told := outcomes(t, *results)
+		byTest := outcomes(t, *results)
 		head := func(heading string) string { return fmt.Sprintf(rowsHead, heading, sources[heading]) }
-		checklist := tables(t, "rows.txt", head, func(i int, id, _ string) string { return row(all[i], sources[headingOf[id]], tested[id], told) })
+		checklist := tables(t, "rows.txt", head, func(i int, id, _ string) string { return row(all[i], sources[headingOf[id]], tested[id], byTest) })
 		if err := os.WriteFile(tableFile, []byte(pageHead+checklist+otherRules(t)), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -235,7 +235,7 @@ func TestOutcomes(t *testing.T) {
 
 // TestRowLines checks that a row does not pass if one of its tests failed or did not run.
 func TestRowLines(t *testing.T) {
-	told := map[string]outcome{
+	byTest := map[string]outcome{
 		"a.TestOne": {passed: true}, "a.TestBoth": {passed: true, three: true}, "a.TestBad": {failed: true}, "a.TestSub": {passed: true, failed: true},
 	}
 	x := rule{"X-01", "M", "basic/sessions", "It works."}
@@ -246,7 +246,7 @@ func TestRowLines(t *testing.T) {
 		"a.TestSub":            "| X-01 | M | It works. | **fails**: a.TestSub |",
 		"a.TestMissing":        "| X-01 | M | It works. | **fails**: a.TestMissing |",
 	} {
-		if got := strings.TrimSpace(row(x, "basic/sessions", strings.Fields(tests), told)); got != want {
+		if got := strings.TrimSpace(row(x, "basic/sessions", strings.Fields(tests), byTest)); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}

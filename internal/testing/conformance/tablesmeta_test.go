@@ -34,9 +34,9 @@ func (p *place) listen(name, kind string, of ...string) *listener {
 	return l
 }
 
-// tell returns the kind, the session and the second argument of the next event about the listener's
+// nextMetaEvent returns the kind, the session and the second argument of the next event about the listener's
 // URIs.
-func (l *listener) tell() (occasion string, session uint64, what any) {
+func (l *listener) nextMetaEvent() (occasion string, session uint64, what any) {
 	l.t.Helper()
 	for {
 		m := l.expect(`[36,"*","*",{},["*","*"]]`)
@@ -54,10 +54,10 @@ func (l *listener) tell() (occasion string, session uint64, what any) {
 	}
 }
 
-// told expects a meta event other than on_create.
-func (l *listener) told(occasion string, session, id uint64) {
+// expectMetaEvent expects a meta event other than on_create.
+func (l *listener) expectMetaEvent(occasion string, session, id uint64) {
 	l.t.Helper()
-	if o, s, what := l.tell(); o != occasion || s != session || fmt.Sprint(what) != fmt.Sprint(id) {
+	if o, s, what := l.nextMetaEvent(); o != occasion || s != session || fmt.Sprint(what) != fmt.Sprint(id) {
 		l.t.Fatalf("%s got %s for session %d: %v; want %s for session %d: %d", l.name, o, s, what, occasion, session, id)
 	}
 }
@@ -67,7 +67,7 @@ var isoTime = regexp.MustCompile(`^20\d\d-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$`)
 // created expects an on_create event. details lists its JSON fields other than id and created.
 func (l *listener) created(session, id uint64, details string) {
 	l.t.Helper()
-	o, s, what := l.tell()
+	o, s, what := l.nextMetaEvent()
 	d, _ := what.(map[string]any)
 	if o != "on_create" || s != session {
 		l.t.Fatalf("%s got %s for session %d: %v; want on_create", l.name, o, s, what)
@@ -90,23 +90,29 @@ func TestRMA_01_RMA_02_RMA_03_RMA_04_RegistrationsComeAndGo(t *testing.T) {
 		id := a.register(x, `{"invoke":"roundrobin"}`)
 		both(func(l *listener) {
 			l.created(a.id, id, fmt.Sprintf(`"uri":%q,"match":"exact","invoke":"roundrobin"`, x))
-			l.told("on_register", a.id, id)
+			l.expectMetaEvent("on_register", a.id, id)
 		})
 		p.settle()
 		b.register(x, `{"invoke":"roundrobin"}`)
-		both(func(l *listener) { l.told("on_register", b.id, id) })
+		both(func(l *listener) { l.expectMetaEvent("on_register", b.id, id) })
 		a.unregister(id)
-		both(func(l *listener) { l.told("on_unregister", a.id, id) })
+		both(func(l *listener) { l.expectMetaEvent("on_unregister", a.id, id) })
 		b.goodbye()
-		both(func(l *listener) { l.told("on_unregister", b.id, id); l.told("on_delete", b.id, id) })
+		both(func(l *listener) {
+			l.expectMetaEvent("on_unregister", b.id, id)
+			l.expectMetaEvent("on_delete", b.id, id)
+		})
 
 		id = a.register(y, `{"match":"prefix"}`)
 		both(func(l *listener) {
 			l.created(a.id, id, fmt.Sprintf(`"uri":%q,"match":"prefix","invoke":"single"`, y))
-			l.told("on_register", a.id, id)
+			l.expectMetaEvent("on_register", a.id, id)
 		})
 		a.conn.Close()
-		both(func(l *listener) { l.told("on_unregister", a.id, id); l.told("on_delete", a.id, id) })
+		both(func(l *listener) {
+			l.expectMetaEvent("on_unregister", a.id, id)
+			l.expectMetaEvent("on_delete", a.id, id)
+		})
 	})
 }
 
@@ -122,24 +128,30 @@ func TestUMA_01_UMA_02_UMA_06_UMA_07_SubscriptionsComeAndGo(t *testing.T) {
 		id := a.subscribe(x, `{}`)
 		both(func(l *listener) {
 			l.created(a.id, id, fmt.Sprintf(`"uri":%q,"match":"exact"`, x))
-			l.told("on_subscribe", a.id, id)
+			l.expectMetaEvent("on_subscribe", a.id, id)
 		})
 		p.settle()
 		a.subscribe(x, `{}`) // UMA-07: subscribing again causes no event
 		b.subscribe(x, `{}`)
-		both(func(l *listener) { l.told("on_subscribe", b.id, id) })
+		both(func(l *listener) { l.expectMetaEvent("on_subscribe", b.id, id) })
 		a.unsubscribe(id)
-		both(func(l *listener) { l.told("on_unsubscribe", a.id, id) })
+		both(func(l *listener) { l.expectMetaEvent("on_unsubscribe", a.id, id) })
 		b.goodbye()
-		both(func(l *listener) { l.told("on_unsubscribe", b.id, id); l.told("on_delete", b.id, id) })
+		both(func(l *listener) {
+			l.expectMetaEvent("on_unsubscribe", b.id, id)
+			l.expectMetaEvent("on_delete", b.id, id)
+		})
 
 		id = a.subscribe(y, `{"match":"wildcard"}`)
 		both(func(l *listener) {
 			l.created(a.id, id, fmt.Sprintf(`"uri":%q,"match":"wildcard"`, y))
-			l.told("on_subscribe", a.id, id)
+			l.expectMetaEvent("on_subscribe", a.id, id)
 		})
 		a.conn.Close()
-		both(func(l *listener) { l.told("on_unsubscribe", a.id, id); l.told("on_delete", a.id, id) })
+		both(func(l *listener) {
+			l.expectMetaEvent("on_unsubscribe", a.id, id)
+			l.expectMetaEvent("on_delete", a.id, id)
+		})
 	})
 }
 
@@ -153,8 +165,8 @@ func TestUMA_02_EarlierSubscribers(t *testing.T) {
 		l := p.listen("L", "subscription", x)
 		l.ids[id] = true
 		a.conn.Close()
-		l.told("on_unsubscribe", a.id, id)
-		l.told("on_delete", a.id, id)
+		l.expectMetaEvent("on_unsubscribe", a.id, id)
+		l.expectMetaEvent("on_delete", a.id, id)
 	})
 }
 
@@ -312,9 +324,9 @@ func TestRRV_01_RRV_02_RRV_03_RRV_04_RMA_11_RegistrationsAreRevoked(t *testing.T
 		a, b := p.joinAs("A", metaRealm, revocable), p.joinAs("B", metaRealm, plainRoles)
 		onX, onY := a.register(x, `{}`), b.register(y, `{}`)
 		l.created(a.id, onX, fmt.Sprintf(`"uri":%q`, x))
-		l.told("on_register", a.id, onX)
+		l.expectMetaEvent("on_register", a.id, onX)
 		l.created(b.id, onY, fmt.Sprintf(`"uri":%q`, y))
-		l.told("on_register", b.id, onY)
+		l.expectMetaEvent("on_register", b.id, onY)
 		p.settle()
 		k := p.joinKiller("K", metaRealm)
 		k.refused(48, k.call("wamp.registration.remove_callee", `{}`, `,[77,1]`), "wamp.error.no_such_registration")
@@ -323,11 +335,11 @@ func TestRRV_01_RRV_02_RRV_03_RRV_04_RMA_11_RegistrationsAreRevoked(t *testing.T
 
 		k.expect(`[50,%d,{}]`, k.call("wamp.registration.remove_callee", `{}`, fmt.Sprintf(`,[%d,%d],{"reason":"com.example.moved"}`, onX, a.id)))
 		a.expect(`[67,0,{"registration":%d,"reason":"com.example.moved"}]`, onX)
-		l.told("on_unregister", a.id, onX)
-		l.told("on_delete", a.id, onX)
+		l.expectMetaEvent("on_unregister", a.id, onX)
+		l.expectMetaEvent("on_delete", a.id, onX)
 		k.expect(`[50,%d,{}]`, k.call("wamp.registration.remove_callee", `{}`, fmt.Sprintf(`,[%d,%d]`, onY, b.id)))
-		l.told("on_unregister", b.id, onY)
-		l.told("on_delete", b.id, onY)
+		l.expectMetaEvent("on_unregister", b.id, onY)
+		l.expectMetaEvent("on_delete", b.id, onY)
 		b.quiet()
 		p.settle()
 		for _, procedure := range []string{x, y} {
@@ -346,10 +358,10 @@ func TestSRV_01_SRV_02_SRV_03_SRV_04_UMA_08_SubscriptionsAreRevoked(t *testing.T
 		a, b := p.joinAs("A", metaRealm, revocable), p.joinAs("B", metaRealm, plainRoles)
 		id := a.subscribe(x, `{}`)
 		l.created(a.id, id, fmt.Sprintf(`"uri":%q`, x))
-		l.told("on_subscribe", a.id, id)
+		l.expectMetaEvent("on_subscribe", a.id, id)
 		p.settle()
 		b.subscribe(x, `{}`)
-		l.told("on_subscribe", b.id, id)
+		l.expectMetaEvent("on_subscribe", b.id, id)
 		p.settle()
 		k := p.joinKiller("K", metaRealm)
 		remove := func(s *peer, rest string) {
@@ -363,13 +375,13 @@ func TestSRV_01_SRV_02_SRV_03_SRV_04_UMA_08_SubscriptionsAreRevoked(t *testing.T
 		if len(m) != 3 {
 			t.Errorf("%s", show(m))
 		}
-		l.told("on_unsubscribe", a.id, id)
+		l.expectMetaEvent("on_unsubscribe", a.id, id)
 		k.publish(x, "", `,[1]`)
 		b.expect(`[36,%d,"*",{},[1]]`, id)
 		a.quiet()
 		remove(b, "")
-		l.told("on_unsubscribe", b.id, id)
-		l.told("on_delete", b.id, id)
+		l.expectMetaEvent("on_unsubscribe", b.id, id)
+		l.expectMetaEvent("on_delete", b.id, id)
 		k.publish(x, "", `,[2]`)
 		b.quiet()
 		b.send(`[34,%d,%d]`, b.nextRequest(), id)

@@ -49,7 +49,7 @@ func TestTMO_05_TMO_06_CalleeEnforcesTimeout(t *testing.T) {
 		a := p.join("A")
 		for i, c := range []struct {
 			roles, options string
-			told           bool
+			reported       bool
 		}{
 			{timeouts, `{"forward_timeout":true}`, true},
 			{timeouts, `{"forward_timeout":false}`, false},
@@ -62,10 +62,10 @@ func TestTMO_05_TMO_06_CalleeEnforcesTimeout(t *testing.T) {
 			p.settle()
 			call := a.call(procedure, `{"timeout":1}`, "")
 			m := b.expect(`[68,1,"*",{}]`)
-			if got := m[3].(map[string]any)["timeout"]; (got != nil) != c.told || c.told && num(got) != 1 {
+			if got := m[3].(map[string]any)["timeout"]; (got != nil) != c.reported || c.reported && num(got) != 1 {
 				t.Errorf("%s: timeout is %v", c.options, got)
 			}
-			if !c.told {
+			if !c.reported {
 				a.refused(48, call, timedOut)
 				b.expect(`[69,1,{"mode":"killnowait"}]`)
 				continue

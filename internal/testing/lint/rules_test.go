@@ -131,8 +131,8 @@ func TestEveryIDIsDefined(t *testing.T) {
 		}
 	}
 	isPage := func(path string) bool { return strings.HasSuffix(path, ".md") && !strings.Contains(path, "testdata/") }
-	isStory := func(path string) bool { return strings.HasSuffix(path, ".txt") && strings.Contains(path, "testdata/") }
-	for _, path := range files(t, func(p string) bool { return isPage(p) || isStory(p) }) {
+	isScenario := func(path string) bool { return strings.HasSuffix(path, ".txt") && strings.Contains(path, "testdata/") }
+	for _, path := range files(t, func(p string) bool { return isPage(p) || isScenario(p) }) {
 		for i, line := range strings.Split(read(t, path), "\n") {
 			if isPage(path) || strings.HasPrefix(line, "#") || strings.HasPrefix(line, "==") {
 				check(fmt.Sprintf("%s:%d", path, i+1), idsInText(line))

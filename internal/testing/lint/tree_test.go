@@ -88,9 +88,9 @@ func TestNoSleep(t *testing.T) {
 	}
 }
 
-// strangers matches banned text: markers of unfinished work, package registry hosts and local
+// bannedText matches markers of unfinished work, package registry hosts and local
 // paths. Each pattern contains a one-letter character class, so that this file does not match.
-var strangers = regexp.MustCompile(`\bTOD[O]\b|\bFIXM[E]\b|\bXX[X]\b|(?i:not implemente[d]|unimplemente[d])|` +
+var bannedText = regexp.MustCompile(`\bTOD[O]\b|\bFIXM[E]\b|\bXX[X]\b|(?i:not implemente[d]|unimplemente[d])|` +
 	`proxy\.golang\.or[g]|sum\.golang\.or[g]|registry\.npmjs\.or[g]|pypi\.or[g]|pythonhosted\.or[g]|crates\.i[o]|` +
 	`/wor[k]/|/far[m]/|/roo[t]/|/home/[a-z]`)
 
@@ -108,7 +108,7 @@ func TestNoBannedWords(t *testing.T) {
 			continue
 		}
 		for i, line := range strings.Split(text, "\n") {
-			if word := strangers.FindString(line); word != "" {
+			if word := bannedText.FindString(line); word != "" {
 				t.Errorf("%s:%d: %q is banned", path, i+1, word)
 			}
 		}

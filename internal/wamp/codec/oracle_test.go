@@ -73,16 +73,16 @@ func meaning(s wamp.Serializer, b []byte) (text string, ok bool) {
 		}
 	}
 	out := new(strings.Builder)
-	ok = teller{s}.say(out, v)
+	ok = renderer{s}.render(out, v)
 	return out.String(), ok
 }
 
-// teller writes the canonical text of a decoded value.
-type teller struct {
+// renderer writes the canonical text of a decoded value.
+type renderer struct {
 	s wamp.Serializer
 }
 
-func (t teller) say(out *strings.Builder, v any) bool {
+func (t renderer) render(out *strings.Builder, v any) bool {
 	switch v := v.(type) {
 	case nil:
 		out.WriteString("nil")
@@ -91,11 +91,11 @@ func (t teller) say(out *strings.Builder, v any) bool {
 	case big.Int:
 		fmt.Fprint(out, v.String())
 	case float32:
-		return t.say(out, float64(v))
+		return t.render(out, float64(v))
 	case float64:
 		fmt.Fprintf(out, "float %x", math.Float64bits(v))
 	case json.Number:
-		return t.sayNumber(out, v)
+		return t.renderNumber(out, v)
 	case string:
 		if b, err := base64.StdEncoding.Strict().DecodeString(strings.TrimPrefix(v, "\x00")); t.s == wamp.JSON && strings.HasPrefix(v, "\x00") {
 			fmt.Fprintf(out, "bytes %x", b)
@@ -107,7 +107,7 @@ func (t teller) say(out *strings.Builder, v any) bool {
 	case []any:
 		out.WriteByte('[')
 		for _, e := range v {
-			if !t.say(out, e) {
+			if !t.render(out, e) {
 				return false
 			}
 			out.WriteByte(' ')
@@ -118,33 +118,33 @@ func (t teller) say(out *strings.Builder, v any) bool {
 		for k, e := range v {
 			pairs[k] = e
 		}
-		return t.sayDict(out, pairs)
+		return t.renderDict(out, pairs)
 	case map[any]any:
-		return t.sayDict(out, v)
+		return t.renderDict(out, v)
 	default:
 		return false
 	}
 	return true
 }
 
-func (t teller) sayNumber(out *strings.Builder, v json.Number) bool {
+func (t renderer) renderNumber(out *strings.Builder, v json.Number) bool {
 	if n, whole := new(big.Int).SetString(string(v), 10); whole && string(v) != "-0" {
 		fmt.Fprint(out, n)
 		return true
 	}
 	f, err := v.Float64()
-	return err == nil && t.say(out, f)
+	return err == nil && t.render(out, f)
 }
 
-func (t teller) sayDict(out *strings.Builder, v map[any]any) bool {
+func (t renderer) renderDict(out *strings.Builder, v map[any]any) bool {
 	var pairs []string
 	for k, e := range v {
 		pair := new(strings.Builder)
-		if !t.sayKey(pair, k) {
+		if !t.renderKey(pair, k) {
 			return false
 		}
 		pair.WriteByte(':')
-		if !t.say(pair, e) {
+		if !t.render(pair, e) {
 			return false
 		}
 		pairs = append(pairs, pair.String())
@@ -154,8 +154,8 @@ func (t teller) sayDict(out *strings.Builder, v map[any]any) bool {
 	return true
 }
 
-// sayKey writes a dict key. JSON cannot represent binary keys.
-func (t teller) sayKey(out *strings.Builder, k any) bool {
+// renderKey writes a dict key. JSON cannot represent binary keys.
+func (t renderer) renderKey(out *strings.Builder, k any) bool {
 	t.s = wamp.CBOR
-	return t.say(out, k)
+	return t.render(out, k)
 }

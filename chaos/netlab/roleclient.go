@@ -21,10 +21,10 @@ const (
 	redialPause = 20 * time.Millisecond
 )
 
-// seat is a client role on one node, which reconnects whenever its session
+// roleClient is a client role on one node, which reconnects whenever its session
 // ends. Each session is a separate party in the ledger, because the guarantees
 // apply per session.
-type seat struct {
+type roleClient struct {
 	lab    *lab
 	role   string
 	at     *process
@@ -33,7 +33,7 @@ type seat struct {
 	now    atomic.Pointer[session] // the current session, or nil
 }
 
-// session is one WAMP session of a seat.
+// session is one WAMP session of a client.
 type session struct {
 	party
 	*client.Client
@@ -43,7 +43,7 @@ type session struct {
 }
 
 // keep maintains a session on the node until ctx ends.
-func (t *seat) keep(ctx context.Context) {
+func (t *roleClient) keep(ctx context.Context) {
 	for ctx.Err() == nil {
 		deaths := t.at.deaths.Load()
 		s, cancel, err := t.connect(ctx)
@@ -68,9 +68,9 @@ func (t *seat) keep(ctx context.Context) {
 	}
 }
 
-// connect opens a session and runs the seat's setup function. If only the setup
+// connect opens a session and runs the client's setup function. If only the setup
 // fails, it returns the closed session with the error.
-func (t *seat) connect(ctx context.Context) (*session, context.CancelFunc, error) {
+func (t *roleClient) connect(ctx context.Context) (*session, context.CancelFunc, error) {
 	setup, done := context.WithTimeout(ctx, setupTime)
 	defer done()
 	t.number++
