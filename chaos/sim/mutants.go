@@ -151,7 +151,7 @@ var mutants = []mutant{
 	{"internal/store/eventstore/keeps.go", "			k.remove(l.subscription)\n", "", "topics are kept for ever"},
 	{"internal/router/worker/subscribe.go", "	keep := m.Options.Keep\n", "	keep := true\n", "topics are kept without x_keep"},
 	{"internal/router/worker/meta.go", "	if q.Ago > 0 && !w.subscribers", "	if q.Ago < 0 && !w.subscribers", "kept events are returned without a subscription"},
-	{"internal/store/history/query.go", "{Key: \"publication\", Value: e.ID}", "{Key: \"publication\", Value: e.ID ^ 1}", "kept events have other ids than live ones"},
+	{"internal/store/history/result.go", "Publication: e.ID,", "Publication: e.ID ^ 1,", "kept events have other ids than live ones"},
 	{"internal/store/eventstore/query.go", "cmp.Compare(a.PublishedAt, b.PublishedAt)", "cmp.Compare(b.PublishedAt, a.PublishedAt)", "kept events are given the latest first"},
 
 	// Histories with per_topic. Runs with --histories look for these.

@@ -37,6 +37,7 @@ type lastEventsCalls struct {
 	calls                    map[uint64]*lastEventsCall       // the calls that wait for the cluster loop's response, by call id
 	awaitingSources          []*lastEventsCall                // the calls that wait for the sources' confirmations, oldest first
 	liveEventsBySubscription map[uint64]*liveEventsDuringRead // the live publications that have arrived since the calls began, by subscription id
+	fetched                  *history.FetchedHistory          // the history of the call that has finished last
 
 	returnedBySubscriber  map[subscriber]*returnedEvents
 	returnedInExpiryOrder []*returnedEvents // the entries of returnedBySubscriber, in the order in which they expire
@@ -112,6 +113,7 @@ func (h *historyReads) beginLastEventsCall(now int64, c *dealer.Call, q *route.Q
 	}
 	x := &h.lastEvents
 	if x.calls == nil {
+		x.fetched = new(history.FetchedHistory)
 		x.calls, x.liveEventsBySubscription, x.returnedBySubscriber = map[uint64]*lastEventsCall{}, map[uint64]*liveEventsDuringRead{}, map[subscriber]*returnedEvents{}
 	}
 	t := x.liveEventsBySubscription[q.ID]
@@ -166,7 +168,7 @@ func (h *historyReads) advanceLastEventsCalls(now int64) {
 }
 
 // finishLastEventsCall turns the fetched history into the result of a call of kleeblatt.session.last. For any other call
-// it returns fetched. c is nil if the history is not needed.
+// it returns fetched. c is nil if the history is not needed. The result's payload is valid until the next call.
 func (h *historyReads) finishLastEventsCall(now int64, callID uint64, c *dealer.Call, fetched *route.Response) *route.Response {
 	call := h.lastEvents.calls[callID]
 	if call == nil {
@@ -175,6 +177,9 @@ func (h *historyReads) finishLastEventsCall(now int64, callID uint64, c *dealer.
 	x, q := &h.lastEvents, call.query
 	t := x.liveEventsBySubscription[q.ID]
 	delete(x.calls, call.callID)
+	if len(x.calls) == 0 {
+		defer x.fetched.Release()
+	}
 	t.callCount--
 	if t.callCount == 0 {
 		delete(x.liveEventsBySubscription, q.ID)
@@ -190,8 +195,9 @@ func (h *historyReads) finishLastEventsCall(now int64, callID uint64, c *dealer.
 	if r != nil && !r.HasSubscription(q.ID) {
 		r = nil
 	}
-	joined := t.MergeWithStored(call.firstLiveEventIndex, fetched.Records, fetched.Truncation, &q.History, historySubscriber{h.store, r, q.ID, call.confirmationTicket})
-	a := joined.Respond(q)
+	x.fetched.Load(fetched.Records)
+	joined := t.MergeWithStored(call.firstLiveEventIndex, x.fetched, fetched.Truncation, &q.History, historySubscriber{h.store, r, q.ID, call.confirmationTicket})
+	a := x.fetched.Respond(q, &joined)
 	a.Incomplete = a.Incomplete || fetched.Incomplete || !call.sourcesConfirmed
 	if a.Err != "" {
 		return &a

@@ -29,17 +29,34 @@ type parsedRecord struct {
 	orderTimestamp int64 // the event's wire.HistoryRecord.Stamp; 0 for a publication from a LiveEventBuffer
 }
 
-func parseRecords(records []wire.HistoryRecord) []parsedRecord {
-	entries := make([]parsedRecord, 0, len(records))
-	for _, r := range records {
+// recordParser parses records into memory that it reuses.
+type recordParser struct {
+	parsed []parsedRecord
+	events []broker.HistoryEvent
+}
+
+// parse returns the valid records. The result is valid until the next call.
+func (p *recordParser) parse(records []wire.HistoryRecord) []parsedRecord {
+	clear(p.events)
+	p.parsed, p.events = slices.Grow(p.parsed[:0], len(records)), slices.Grow(p.events[:0], len(records))[:len(records)]
+	for i, r := range records {
 		var f wire.Frame
-		if f.Parse(wamp.UnsafeBytes(r.Frame)) == nil {
-			f.Filter.Sort()
-			e := &broker.HistoryEvent{ID: f.ID, At: r.At, Topic: wamp.UnsafeString(f.URI), Filter: f.Filter, Body: r.Frame}
-			entries = append(entries, parsedRecord{e, publishAttempt{f.Key(), f.Source(), f.Number}, r.Stamp})
+		if f.Parse(wamp.UnsafeBytes(r.Frame)) != nil {
+			continue
 		}
+		e := &p.events[i]
+		e.ID, e.At, e.Topic, e.Body = f.ID, r.At, wamp.UnsafeString(f.URI), r.Frame
+		if f.Filter.Has != 0 {
+			f.Filter.Sort()
+			e.Filter = f.Filter
+		}
+		p.parsed = append(p.parsed, parsedRecord{e, publishAttempt{f.Key(), f.Source(), f.Number}, r.Stamp})
 	}
-	return entries
+	return p.parsed
+}
+
+func parseRecords(records []wire.HistoryRecord) []parsedRecord {
+	return new(recordParser).parse(records)
 }
 
 // Subscriber is the state of a subscription's live delivery.
@@ -58,8 +75,8 @@ type Subscriber interface {
 // The parameter stored is the topic's history, fetched after every source had confirmed the subscription. startIndex is
 // the result of LiveEventBuffer.NextIndex from before that fetch. Each publication is therefore in the stored history,
 // in t, or still in transit to the subscriber. Subscriber.ProgressOf distinguishes these cases.
-func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored []wire.HistoryRecord, truncation wire.HistoryTruncation, q *broker.HistoryQuery, s Subscriber) (p PastEvents) {
-	m := newPastMerger(t, stored, truncation, s)
+func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored *FetchedHistory, truncation wire.HistoryTruncation, q *broker.HistoryQuery, s Subscriber) (p PastEvents) {
+	m := newPastMerger(t, stored.parser.parsed, truncation, s)
 	live := slices.DeleteFunc(parseRecords(t.records), func(e parsedRecord) bool { return m.willBeReplayed(e.publishAttempt) && !s.HasSeen(e.event.ID) })
 	afterGap := m.findGap(startIndex)
 	m.addStored(live, afterGap)
@@ -67,12 +84,13 @@ func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored []wire.HistoryR
 
 	hasGap := afterGap != nil
 	// Retries or delayed events have pushed a new event out of the buffer, and the events after it do not replace the history.
-	isTooShort := m.omitsStored && m.omitsLive && len(m.past) < min(q.Limit, len(stored))
+	isTooShort := m.omitsStored && m.omitsLive && len(m.past) < min(q.Limit, len(stored.records))
 	past := slices.DeleteFunc(m.past, func(e parsedRecord) bool { return !e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) })
 	p.HasOlder = len(past) > q.Limit || truncation.Truncated || hasGap
 	past = past[max(len(past)-q.Limit, 0):]
 	reachesEvicted := len(past) < q.Limit || past[0].orderTimestamp != 0 && past[0].orderTimestamp <= truncation.EvictedUpToStamp
 	p.MayLackEvictedEvents = isTooShort || truncation.EvictedUpToStamp != 0 && (!hasGap || m.omitsLive) && reachesEvicted
+	p.Events = make([]*broker.HistoryEvent, 0, len(past))
 	for _, e := range past {
 		p.add(e, s.ProgressOf(e.source))
 	}
@@ -95,17 +113,10 @@ func (p *PastEvents) add(e parsedRecord, x eventstore.DeliveryProgress) {
 	p.UnreachableSourceLastNumbers[i].Number = max(p.UnreachableSourceLastNumbers[i].Number, e.publicationNumber)
 }
 
-// Respond returns the response whose arguments are the events.
-func (p *PastEvents) Respond(q *route.Query) route.Response {
-	a := encodeEventsResponse(q, wamp.Exact, p.Events)
-	a.HasOlder, a.Evicted = p.HasOlder, p.MayLackEvictedEvents
-	return a
-}
-
 // RespondWithRecords is like Respond, for the records of a per-topic history.
 func RespondWithRecords(q *route.Query, records []wire.HistoryRecord, truncation wire.HistoryTruncation) route.Response {
 	return route.Response{Make: func() route.Response {
-		var events []*broker.HistoryEvent
+		events := make([]*broker.HistoryEvent, 0, len(records))
 		beforeEviction := 0
 		for _, e := range parseRecords(records) {
 			events = append(events, e.event)
@@ -113,7 +124,7 @@ func RespondWithRecords(q *route.Query, records []wire.HistoryRecord, truncation
 				beforeEviction++
 			}
 		}
-		a := encodeEventsResponse(q, wamp.Exact, events)
+		a := encodeSelectedEvents(q, wamp.Exact, events)
 		a.Evicted = startsAtUnknownPublication(&q.History, events) || truncation.EvictedUpToStamp != 0 && reachesEvictedEvents(&q.History, events, beforeEviction)
 		return a
 	}}

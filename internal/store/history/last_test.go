@@ -61,7 +61,7 @@ func TestJoinDistinguishesBacklogFromNewEvents(t *testing.T) {
 				tail.Add(0, numberedFrame(id), callTicket+1, limits)
 			}
 
-			past := tail.MergeWithStored(0, stored, wire.HistoryTruncation{Truncated: true}, &broker.HistoryQuery{Limit: 100}, caughtUp{})
+			past := tail.MergeWithStored(0, fetchedHistoryOf(stored), wire.HistoryTruncation{Truncated: true}, &broker.HistoryQuery{Limit: 100}, caughtUp{})
 			var got []uint64
 			for _, e := range past.Events {
 				got = append(got, e.ID)
@@ -96,7 +96,7 @@ func TestRetriesDuringReadDoNotDisplaceHistory(t *testing.T) {
 				tail.Add(0, f, callTicket+1, limits)
 			}
 
-			past := tail.MergeWithStored(0, stored, wire.HistoryTruncation{}, &broker.HistoryQuery{Limit: 100}, caughtUp{})
+			past := tail.MergeWithStored(0, fetchedHistoryOf(stored), wire.HistoryTruncation{}, &broker.HistoryQuery{Limit: 100}, caughtUp{})
 			var got []uint64
 			for _, e := range past.Events {
 				got = append(got, e.ID)
@@ -171,7 +171,7 @@ func TestMergeLosesNothingSilently(t *testing.T) {
 				tail.Add(0, onceFrame(id), callTicket+1, limits)
 			}
 
-			past := tail.MergeWithStored(0, stored, truncation, &broker.HistoryQuery{Limit: 100}, cmp.Or[Subscriber](c.subscriber, caughtUp{}))
+			past := tail.MergeWithStored(0, fetchedHistoryOf(stored), truncation, &broker.HistoryQuery{Limit: 100}, cmp.Or[Subscriber](c.subscriber, caughtUp{}))
 			var got []uint64
 			for _, e := range past.Events {
 				got = append(got, e.ID)

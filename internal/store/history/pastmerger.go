@@ -15,14 +15,14 @@ type pastMerger struct {
 	arrivals   map[publishAttempt]liveArrival // all that the buffer remembers
 
 	past        []parsedRecord
-	isHandled   map[wire.PublicationKey]bool // the publications that need no live copy in past
+	isHandled   map[wire.PublicationKey]bool // the publications that need no live copy in past; empty without live events
 	omitsStored bool                         // a stored event precedes the gap
 	omitsLive   bool                         // a live event is older than past
 }
 
-func newPastMerger(t *LiveEventBuffer, stored []wire.HistoryRecord, truncation wire.HistoryTruncation, s Subscriber) *pastMerger {
+func newPastMerger(t *LiveEventBuffer, stored []parsedRecord, truncation wire.HistoryTruncation, s Subscriber) *pastMerger {
 	m := &pastMerger{
-		buffer: t, subscriber: s, stored: parseRecords(stored), truncation: truncation,
+		buffer: t, subscriber: s, stored: stored, truncation: truncation, past: make([]parsedRecord, 0, len(stored)+len(t.records)),
 		arrivals: map[publishAttempt]liveArrival{}, isHandled: map[wire.PublicationKey]bool{},
 	}
 	for _, a := range slices.Concat(t.droppedArrivals, t.arrivals) {
@@ -97,13 +97,18 @@ func (m *pastMerger) addStored(live []parsedRecord, afterGap map[publishAttempt]
 		default:
 			m.past = append(m.past, e)
 		}
-		m.isHandled[e.publicationKey] = true
+		if len(live) > 0 {
+			m.isHandled[e.publicationKey] = true
+		}
 	}
 }
 
 // addLive adds the live events that the history does not have, unless they are older than its events. Such an event can also
 // precede stored ones, because a fetch may find only some of the events that are published while it runs.
 func (m *pastMerger) addLive(live []parsedRecord) {
+	if len(live) == 0 {
+		return
+	}
 	storedUpTo, storedUpToByStream := highestNumbers(m.past)
 	// A publication that the history has dropped is usually a late retry. But if the stored events are all in transit, it
 	// may be an original that they have just displaced, and omitting it would leave a gap after the preceding live events.

@@ -9,7 +9,6 @@ import (
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/store/eventstore"
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/wamp/codec"
 )
 
 // SetQueryOption parses a keyword argument of wamp.subscription.get_events into h. It ignores unknown keys, and returns false
@@ -69,7 +68,7 @@ func ConfigForQuery(realms *route.Realms, q *route.Query) *route.HistoryConfig {
 // a subscription without a history.
 func Respond(q *route.Query, h *route.HistoryConfig, events []*broker.HistoryEvent) route.Response {
 	return route.Response{Make: func() route.Response {
-		a := encodeEventsResponse(q, h.Match, events)
+		a := encodeSelectedEvents(q, h.Match, events)
 		a.Evicted = *h != route.HistoryConfig{} && startsAtUnknownPublication(&q.History, events)
 		return a
 	}}
@@ -96,7 +95,7 @@ func RespondFromReplay(q *route.Query, match wamp.Match, epoch int64, result eve
 				events = append(events, h)
 			}
 		}
-		return encodeEventsResponse(q, match, events)
+		return encodeSelectedEvents(q, match, events)
 	}}
 }
 
@@ -106,86 +105,4 @@ func isExcludedFromReplay(q *route.Query, e *broker.HistoryEvent) bool {
 	var f wire.Frame
 	return f.Parse(wamp.UnsafeBytes(e.Body)) != nil || wamp.UnsafeString(f.Realm) != q.Realm ||
 		f.Flags&wire.FlagExcludeMe != 0 && slices.Contains(q.Was, f.From.Session)
-}
-
-func encodeEventsResponse(q *route.Query, match wamp.Match, events []*broker.HistoryEvent) route.Response {
-	t := new(codec.Transcoder)
-	list := []any{}
-	omitted := false
-	for _, e := range q.History.Select(events) {
-		if d := eventDict(q, match, e, t); d != nil {
-			list = append(list, d)
-		} else {
-			omitted = true
-		}
-	}
-	if q.CrossbarEvents {
-		list = []any{list}
-	}
-	_, p := codec.AppendPayload(nil, q.Serializer, list, nil)
-	if uint64(len(p.Raw)) > uint64(q.MaxBytes) {
-		return route.Response{Err: wamp.ErrPayloadSizeExceeded, Text: "the events do not fit in one message; use limit to request fewer"}
-	}
-	return route.Response{Payload: p, Incomplete: omitted}
-}
-
-// eventDict returns an event as the caller receives it, or nil if the caller's serializer cannot represent it.
-func eventDict(q *route.Query, match wamp.Match, e *broker.HistoryEvent, t *codec.Transcoder) codec.Dict {
-	var f wire.Frame
-	if f.Parse(wamp.UnsafeBytes(e.Body)) != nil {
-		return nil
-	}
-	p := f.Payload
-	if f.Serializer != q.Serializer && p.N > 0 {
-		fidelity := codec.LossUseNearest
-		if f.Pass.Sealed(f.Serializer) {
-			fidelity = codec.LossForbidden
-		}
-		b, err := t.Transcode(nil, f.Serializer, q.Serializer, p, fidelity)
-		if err != nil {
-			return nil
-		}
-		p = codec.Payload{N: p.N, Raw: b}
-	}
-	if q.CrossbarEvents {
-		return crossbarEventDict(q, e, &f, p)
-	}
-	details := detailsOf(&f, q.Serializer, match, t)
-	if details == nil {
-		return nil
-	}
-	d := codec.Dict{
-		{Key: "timestamp", Value: codec.FormatUnixMillis(e.At)}, {Key: "subscription", Value: q.ID}, {Key: "publication", Value: e.ID}, {Key: "details", Value: details},
-	}
-	args, kwargs := codec.SplitPayload(q.Serializer, p)
-	if args != nil {
-		d = append(d, codec.DictEntry{Key: "args", Value: args})
-	}
-	if kwargs != nil {
-		d = append(d, codec.DictEntry{Key: "kwargs", Value: kwargs})
-	}
-	return d
-}
-
-// detailsOf returns the details that the live EVENT has, or nil if the serializer cannot represent them.
-func detailsOf(f *wire.Frame, s wamp.Serializer, match wamp.Match, t *codec.Transcoder) codec.EncodedValue {
-	d := codec.EventDetails{TrustLevelPlusOne: uint64(f.From.Trust), Passthrough: f.Pass}
-	if f.Pass.N > 0 && f.Serializer != s {
-		var err error
-		d.Passthrough.Raw, err = t.TranscodePassthrough(nil, f.Serializer, s, f.Pass)
-		if err != nil {
-			return nil
-		}
-	}
-	if match != wamp.Exact {
-		d.Topic = f.URI
-	}
-	if f.Flags&wire.FlagDisclose != 0 {
-		d.Publisher, d.PublisherAuthID, d.PublisherAuthRole = f.From.Session, wamp.UnsafeString(f.From.AuthID), wamp.UnsafeString(f.From.AuthRole)
-	}
-	event := codec.EncodedArguments(s, codec.Payload{N: 1, Raw: codec.AppendEvent(nil, s, 1, 1, &d, codec.Payload{})})
-	if len(event) < 4 {
-		return nil
-	}
-	return event[3]
 }

@@ -137,9 +137,13 @@ func appendRevocationMessage(dst []byte, s wamp.Serializer, t wamp.MessageType, 
 // AppendEvent appends [EVENT, Subscription|id, Publication|id, Details|dict, Arguments|list,
 // ArgumentsKw|dict].
 func AppendEvent(dst []byte, s wamp.Serializer, sub, pub uint64, d *EventDetails, p Payload) []byte {
-	n := countTrue(len(d.Topic) > 0, d.Publisher != 0, d.PublisherAuthID != "", d.PublisherAuthRole != "", d.Retained, d.TrustLevelPlusOne != 0) + int(d.Passthrough.N)
 	dst = openMessage(dst, s, 4+int(p.N), wamp.Event)
 	dst = appendUint(appendUint(dst, s, sub), s, pub)
+	return closeList(appendPayload(appendEventDetails(dst, s, d), s, p), s)
+}
+
+func appendEventDetails(dst []byte, s wamp.Serializer, d *EventDetails) []byte {
+	n := countTrue(len(d.Topic) > 0, d.Publisher != 0, d.PublisherAuthID != "", d.PublisherAuthRole != "", d.Retained, d.TrustLevelPlusOne != 0) + int(d.Passthrough.N)
 	dst = openDict(dst, s, n)
 	if n > 0 {
 		dst = appendTextEntryIfSet(dst, s, "topic", d.Topic)
@@ -150,7 +154,7 @@ func AppendEvent(dst []byte, s wamp.Serializer, sub, pub uint64, d *EventDetails
 		dst = appendTrustLevel(dst, s, d.TrustLevelPlusOne)
 		dst = appendPassthrough(dst, s, d.Passthrough)
 	}
-	return closeList(appendPayload(closeDict(dst, s), s, p), s)
+	return closeDict(dst, s)
 }
 
 // AppendEventHead appends the part of an EVENT that precedes its payload. The parameter elements is the number of

@@ -77,30 +77,37 @@ func AppendTime(dst []byte, seconds int64, nanoseconds uint32, digits int) []byt
 	if shiftedByOneEra {
 		year -= 400
 	}
-	dst = appendZeroPadded(dst, year, 4)
-	dst = appendZeroPadded(append(dst, '-'), month, 2)
-	dst = appendZeroPadded(append(dst, '-'), day+1, 2)
-	dst = appendZeroPadded(append(dst, 'T'), secondOfDay/3600, 2)
-	dst = appendZeroPadded(append(dst, ':'), secondOfDay/60%60, 2)
-	dst = appendZeroPadded(append(dst, ':'), secondOfDay%60, 2)
+	if year > 9999 {
+		dst = appendDecimalUint(dst, uint64(year/10_000))
+	}
+	dst = appendTwoDigits(appendTwoDigits(dst, year/100%100), year%100)
+	dst = appendTwoDigits(append(dst, '-'), month)
+	dst = appendTwoDigits(append(dst, '-'), day+1)
+	dst = appendTwoDigits(append(dst, 'T'), secondOfDay/3600)
+	dst = appendTwoDigits(append(dst, ':'), secondOfDay/60%60)
+	dst = appendTwoDigits(append(dst, ':'), secondOfDay%60)
 	if digits > 0 {
-		at := len(dst) + 1 + digits
-		dst = appendZeroPadded(append(dst, '.'), int64(nanoseconds), 9)[:at]
+		dst = append(dst, '.')
+	}
+	for range digits {
+		dst = append(dst, '0'+byte(nanoseconds/1e8))
+		nanoseconds = nanoseconds % 1e8 * 10
 	}
 	return append(dst, 'Z')
 }
 
-// appendZeroPadded appends n in decimal, padded with leading zeros to the given number of digits.
-func appendZeroPadded(dst []byte, n int64, digits int) []byte {
-	if n >= 10 || digits > 1 {
-		dst = appendZeroPadded(dst, n/10, digits-1)
-	}
-	return append(dst, byte('0'+n%10))
+// appendTwoDigits appends a number from 0 to 99.
+func appendTwoDigits(dst []byte, n int64) []byte {
+	return append(dst, '0'+byte(n)/10, '0'+byte(n)%10)
 }
 
 // FormatUnixMillis formats Unix milliseconds as the meta API does: ISO 8601 in UTC, with milliseconds. Times before 1970 are
 // clamped to 1970.
 func FormatUnixMillis(millis int64) string {
+	return string(appendUnixMillis(make([]byte, 0, 24), millis))
+}
+
+func appendUnixMillis(dst []byte, millis int64) []byte {
 	millis = max(millis, 0)
-	return string(AppendTime(make([]byte, 0, 24), millis/1000, uint32(millis%1000)*1_000_000, 3))
+	return AppendTime(dst, millis/1000, uint32(millis%1000)*1_000_000, 3)
 }

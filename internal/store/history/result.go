@@ -1,0 +1,84 @@
+package history
+
+import (
+	"kleeblatt/broker"
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
+)
+
+// resultOverheadBytes estimates by how much an event in a result is longer than its frame.
+const resultOverheadBytes = 80
+
+// resultEncoder encodes the results of history queries. It holds only scratch memory, and the zero value is ready to use.
+type resultEncoder struct {
+	list                 codec.HistoryList
+	transcoder           codec.Transcoder
+	payload, passthrough []byte // the transcoded parts of one event
+}
+
+// encodeSelectedEvents returns the response whose arguments are the events that q selects.
+func encodeSelectedEvents(q *route.Query, match wamp.Match, events []*broker.HistoryEvent) route.Response {
+	return new(resultEncoder).encode(q, match, q.History.Select(events))
+}
+
+// encode returns the response whose arguments are the events. Its payload is valid until the next call.
+func (x *resultEncoder) encode(q *route.Query, match wamp.Match, events []*broker.HistoryEvent) (a route.Response) {
+	expectedBytes, maxBytes := uint64(0), uint64(q.MaxBytes)
+	for _, e := range events {
+		expectedBytes += uint64(len(e.Body)) + resultOverheadBytes
+	}
+	x.list.Reset(q.Serializer, int(min(expectedBytes, maxBytes)))
+	for i := 0; i < len(events) && uint64(x.list.Size()) <= maxBytes; i++ {
+		if !x.add(q, match, events[i]) {
+			a.Incomplete = true
+		}
+	}
+	a.Payload = x.list.Finish(q.CrossbarEvents)
+	if uint64(len(a.Payload.Raw)) > maxBytes {
+		return route.Response{Err: wamp.ErrPayloadSizeExceeded, Text: "the events do not fit in one message; use limit to request fewer"}
+	}
+	return a
+}
+
+// add appends an event with the details of its live EVENT. It returns false if the caller's serializer cannot represent it.
+func (x *resultEncoder) add(q *route.Query, match wamp.Match, e *broker.HistoryEvent) bool {
+	var f wire.Frame
+	if f.Parse(wamp.UnsafeBytes(e.Body)) != nil || f.Serializer != q.Serializer && x.transcode(q, &f) != nil {
+		return false
+	}
+	event := codec.HistoryEvent{UnixMillis: e.At, Subscription: q.ID, Publication: e.ID, Payload: f.Payload}
+	d := &event.Details
+	d.TrustLevelPlusOne, d.Passthrough = uint64(f.From.Trust), f.Pass
+	if match != wamp.Exact || q.CrossbarEvents {
+		d.Topic = f.URI
+	}
+	disclosesPublisher := f.Flags&wire.FlagDisclose != 0
+	if disclosesPublisher {
+		d.Publisher, d.PublisherAuthID, d.PublisherAuthRole = f.From.Session, wamp.UnsafeString(f.From.AuthID), wamp.UnsafeString(f.From.AuthRole)
+	}
+	if q.CrossbarEvents {
+		x.list.AddLikeCrossbar(&event, q.Realm, disclosesPublisher) // Crossbar itself names every publisher
+	} else {
+		x.list.Add(&event)
+	}
+	return true
+}
+
+// transcode converts the parts of f that the result includes to the caller's serializer.
+func (x *resultEncoder) transcode(q *route.Query, f *wire.Frame) (err error) {
+	if f.Payload.N > 0 {
+		policy := codec.LossUseNearest
+		if f.Pass.Sealed(f.Serializer) {
+			policy = codec.LossForbidden
+		}
+		x.payload, err = x.transcoder.Transcode(x.payload[:0], f.Serializer, q.Serializer, f.Payload, policy)
+		f.Payload.Raw = x.payload
+	}
+	if err == nil && f.Pass.N > 0 && !q.CrossbarEvents {
+		x.passthrough, err = x.transcoder.TranscodePassthrough(x.passthrough[:0], f.Serializer, q.Serializer, f.Pass)
+		f.Pass.Raw = x.passthrough
+	}
+	return err
+}
