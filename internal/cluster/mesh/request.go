@@ -19,7 +19,7 @@ const (
 )
 
 // RequestHandler serves a peer's request, whose body is valid during the call. It calls respond once, now or later, on
-// the cluster loop, and must not use the response afterwards. ok is false if there is no response.
+// the cluster loop. respond copies the response. ok is false if there is no response.
 type RequestHandler func(from string, body []byte, respond func(response []byte, ok bool))
 
 // requestTable are the handlers for peers' requests, and this node's requests in flight.

@@ -16,6 +16,7 @@ type logEditor struct {
 	isPartial bool
 	// defersDeletions is set while events are merged into a topic with the option disks; see ChangeListener.EventSuperseded.
 	defersDeletions bool
+	hasNoRetries    bool // the stored and the added records all have different keys
 	wallMillis      int64
 	clockLead       int64 // how many microseconds the ordering clock is ahead of wallMillis
 	key             Key
@@ -28,6 +29,16 @@ type logEditor struct {
 func (e logEditor) merge(other *dropSummary, records []wire.HistoryRecord) {
 	e.unite(other, records)
 	e.trimToLimits()
+}
+
+// mergeCopy is merge for records that come from one log, and therefore include no retries of each other.
+func (e logEditor) mergeCopy(other *dropSummary, records []wire.HistoryRecord) {
+	if len(e.records) == 0 {
+		e.records, e.hasNoRetries = slices.Grow(e.records, len(records)), true
+	} else if slices.Equal(e.records, records) { // a read merges this node's copy in both rounds
+		records = nil
+	}
+	e.merge(other, records)
 }
 
 // unite is merge without the limits.
@@ -87,7 +98,11 @@ func (e logEditor) add(r wire.HistoryRecord) {
 		e.reportRejection(r)
 		return
 	}
-	switch same := e.indexOf(r.Key); {
+	same := -1
+	if !e.hasNoRetries {
+		same = e.indexOf(r.Key)
+	}
+	switch {
 	case same >= i:
 		if e.onRetryReplaced != nil {
 			e.onRetryReplaced(e.key, e.records[same].Stamp, r.Stamp)

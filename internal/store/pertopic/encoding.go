@@ -105,22 +105,25 @@ func parseDropSummary(b []byte) (m *dropSummary, ok bool) {
 	return m, !r.HasFailed && len(r.Unread) == 0
 }
 
-// parseMessage decodes a message. Each record is a recorded publication to the topic of its section.
+// parseMessage decodes a message. Each record is a recorded publication to the topic of its section, and aliases b.
 func parseMessage(b []byte) (clock int64, sections []topicSection, ok bool) {
 	r := wire.Reader{Unread: b}
 	clock = int64(r.ReadUint(maxTimestamp))
 	var f wire.Frame
-	sections = make([]topicSection, 0, min(len(r.Unread)/typicalSectionBytes, maxIdleBacklogTopics))
 	for len(r.Unread) > 0 {
 		s := topicSection{Key: Key{wamp.UnsafeString(r.ReadText()), wamp.UnsafeString(r.ReadText())}}
 		s.limits.Events, s.limits.Bytes = int(r.ReadUint(route.MaxTopicHistoryEvents)), int(r.ReadUint(route.MaxHistoryBytes))
 		s.limits.MaxAge = time.Duration(r.ReadUint(maxTimestamp/uint64(time.Millisecond))) * time.Millisecond
-		for range r.ReadArrayLength(route.MaxTopicHistoryEvents) {
+		count := r.ReadArrayLength(route.MaxTopicHistoryEvents)
+		if count > 0 {
+			s.records = make([]wire.HistoryRecord, 0, count)
+		}
+		for range count {
 			stamp, at, frame := r.ReadUint(maxTimestamp), r.ReadUint(maxTimestamp), r.ReadText()
 			if f.Parse(frame) != nil || !f.Kind.Publishes() || f.Flags&wire.FlagRecordedInHistory == 0 || (Key{wamp.UnsafeString(f.Realm), wamp.UnsafeString(f.URI)}) != s.Key {
 				return 0, nil, false
 			}
-			s.records = append(s.records, wire.HistoryRecord{Stamp: int64(stamp), At: int64(at), ID: f.ID, Key: f.Key(), Frame: string(frame)})
+			s.records = append(s.records, wire.HistoryRecord{Stamp: int64(stamp), At: int64(at), ID: f.ID, Key: f.Key(), Frame: wamp.UnsafeString(frame)})
 		}
 		if msgp.NextType(r.Unread) == msgp.BinType {
 			encoded, rest, err := msgp.ReadBytesZC(r.Unread)
@@ -129,6 +132,9 @@ func parseMessage(b []byte) (clock int64, sections []topicSection, ok bool) {
 				return 0, nil, false
 			}
 			s.dropSummary, r.Unread = m, rest
+		}
+		if sections == nil {
+			sections = make([]topicSection, 0, min(1+len(r.Unread)/typicalSectionBytes, maxIdleBacklogTopics))
 		}
 		sections = append(sections, s)
 	}

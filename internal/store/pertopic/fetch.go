@@ -1,6 +1,7 @@
 package pertopic
 
 import (
+	"bytes"
 	"math"
 	"slices"
 	"time"
@@ -96,8 +97,9 @@ func (f *peerFetch) endPosition() logPosition {
 // peer sends no events.
 func (f *peerFetch) encodeRequest(digest uint64) []byte {
 	r, end := f.read, f.endPosition()
-	body := appendNumbers(nil, r.nodeSummary.Hash, hashReplicas(r.replicas), digest, uint64(end.timestamp), end.id)
-	return appendSection(appendClock(body, f.histories.hybridClockMicros()), topicSection{Key: r.key})
+	s := topicSection{Key: r.key}
+	body := appendNumbers(make([]byte, 0, s.estimatedBytes()), r.nodeSummary.Hash, hashReplicas(r.replicas), digest, uint64(end.timestamp), end.id)
+	return appendSection(appendClock(body, f.histories.hybridClockMicros()), s)
 }
 
 // sendRequest requests a batch. A node that is not a replica rarely has events, so its first batch needs no window.
@@ -181,14 +183,36 @@ func (f *peerFetch) fetchFromLegacyPeer() {
 	})
 }
 
-// mergeEvents adds the events of a message, if there is one, to the read.
+// fetchedBatch is a batch of events that a read has merged.
+type fetchedBatch struct {
+	encodedSection []byte
+	records        []wire.HistoryRecord
+}
+
+// mergeEvents adds the events of a message, if there is one, to the read. The first events of a read share one copy of their
+// message. The other replica usually sends the same bytes, which need no parsing.
 func (f *peerFetch) mergeEvents(message []byte, ok bool) ([]wire.HistoryRecord, bool) {
-	sections, ok := f.histories.decodePeerMessage(message, ok)
-	if len(sections) != 1 || sections[0].Key != f.read.key {
+	h, r := f.histories, f.read
+	_, section, _ := msgp.ReadUint64Bytes(message)
+	clockBytes := len(message) - len(section)
+	if len(section) > 0 && bytes.Equal(section, r.firstBatch.encodedSection) {
+		_, ok = h.decodePeerMessage(message[:clockBytes], ok)
+		return r.firstBatch.records, ok
+	}
+	decode, isFirst := h.decodePeerMessage, len(section) > 0 && len(r.mergedEvents.records) == 0
+	if isFirst {
+		decode, message = h.decodeWithoutCopy, bytes.Clone(message)
+	}
+	sections, ok := decode(message, ok)
+	if len(sections) != 1 || sections[0].Key != r.key {
 		return nil, ok
 	}
-	f.histories.logEditorOf(f.read).merge(sections[0].dropSummary, sections[0].records)
-	return sections[0].records, true
+	s := sections[0]
+	if isFirst {
+		r.firstBatch = fetchedBatch{message[clockBytes:], s.records}
+	}
+	h.logEditorOf(r).mergeCopy(s.dropSummary, s.records)
+	return s.records, true
 }
 
 func (f *peerFetch) finish(ok bool) {
@@ -202,7 +226,7 @@ func (f *peerFetch) finish(ok bool) {
 }
 
 // ServeFetch responds to a peer with one batch of this node's events of a topic. It includes the events that have
-// expired by this node's clock.
+// expired by this node's clock. The response is valid until the next call.
 func (h *Histories) ServeFetch(body []byte) (response []byte, ok bool) {
 	r := wire.Reader{Unread: body}
 	rollHash, replicas, digest := r.ReadUint(math.MaxUint64), r.ReadUint(math.MaxUint64), r.ReadUint(math.MaxUint64)
@@ -228,11 +252,14 @@ func (h *Histories) ServeFetch(body []byte) (response []byte, ok bool) {
 		ownRoll = h.roll.AppendEncoded(nil)
 	}
 	status := h.fetchStatusFor(s.Key, replicas)
-	response = appendNumbers(make([]byte, 0, s.estimatedBytes()), uint64(status.nanosSinceTopicMoved), boolToUint(status.noCapacityToClear), boolToUint(more))
+	response = appendNumbers(slices.Grow(h.fetchResponse[:0], s.estimatedBytes()), uint64(status.nanosSinceTopicMoved), boolToUint(status.noCapacityToClear), boolToUint(more))
 	response = msgp.AppendStringFromBytes(response, ownRoll)
 	response = appendClock(response, h.hybridClockMicros())
 	if s.dropSummary != nil || len(s.records) > 0 {
 		response = appendSection(response, s)
+	}
+	if cap(response) <= 2*firstFetchBatchBytes {
+		h.fetchResponse = response
 	}
 	return response, true
 }

@@ -83,12 +83,13 @@ type Stats struct {
 
 // Histories is one node's part of the per-topic histories.
 type Histories struct {
-	host         Host
-	policy       *route.Policy
-	store        Store
-	roll         *roll.Roll
-	clock        hybridClock
-	scratchFrame wire.Frame
+	host          Host
+	policy        *route.Policy
+	store         Store
+	roll          *roll.Roll
+	clock         hybridClock
+	scratchFrame  wire.Frame
+	fetchResponse []byte // the buffer that ServeFetch reuses
 
 	evictedTopics  evictionTable
 	evictionSerial uint64 // the number of changes that this node has made to evictedTopics

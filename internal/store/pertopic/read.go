@@ -61,6 +61,7 @@ type readAttempt struct {
 	startedAt            int64
 	nodeSummary          *roll.NodeSummary
 	replicas             [replicaCount]*replica
+	firstBatch           fetchedBatch
 	needsMultipleBatches bool // the read counts against maxMultiBatchReads
 	hasFailed            bool // a node has not responded
 	eventsMayHaveMoved   bool // events may have moved to a node that had already responded, or was not queried
@@ -102,7 +103,7 @@ func (h *Histories) startReads(now int64) {
 // collectEvents merges the events of the replicas, or of all other nodes, into the read.
 func (h *Histories) collectEvents(r *historyRead, fromReplicas bool, done func()) {
 	if t := h.store.Get(r.key); t != nil {
-		h.logEditorOf(r).merge(h.dropSummaryOf(r.key, t), t.records)
+		h.logEditorOf(r).mergeCopy(h.dropSummaryOf(r.key, t), t.records)
 	} else if m := h.dropSummaryOf(r.key, nil); m != nil {
 		h.logEditorOf(r).merge(m, nil)
 	}

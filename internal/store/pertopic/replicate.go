@@ -3,6 +3,7 @@ package pertopic
 import (
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"kleeblatt/broker"
@@ -306,6 +307,17 @@ func (h *Histories) finishPush(k *replica, b *topicBacklog, p *pushRequest, ok b
 // decodePeerMessage decodes a peer's message, and advances this node's clock to the peer's. It does nothing if ok is
 // false.
 func (h *Histories) decodePeerMessage(message []byte, ok bool) ([]topicSection, bool) {
+	sections, ok := h.decodeWithoutCopy(message, ok)
+	for _, s := range sections {
+		for i := range s.records {
+			s.records[i].Frame = strings.Clone(s.records[i].Frame)
+		}
+	}
+	return sections, ok
+}
+
+// decodeWithoutCopy is like decodePeerMessage, but the frames of the records alias the message.
+func (h *Histories) decodeWithoutCopy(message []byte, ok bool) ([]topicSection, bool) {
 	if !ok {
 		return nil, false
 	}
