@@ -38,7 +38,7 @@ A test's name contains the IDs that it checks, so this command finds the tests o
 
     git grep -E 'func Test.*PUB_?04'
 
-The last three tables list further rules that code comments and test names cite.
+[rules.txt](../../internal/testing/conformance/testdata/rules.txt) defines the other IDs that code comments and test names cite.
 `
 
 const rowsHead = `
@@ -177,11 +177,13 @@ func tables(t *testing.T, file string, head func(heading string) string, line fu
 	return text.String()
 }
 
-// otherRules returns the tables at the end of the page.
-func otherRules(t *testing.T) string {
+// decisions returns the last table of the page. It is the first section of rules.txt, whose other rules concern only the tests.
+func decisions(t *testing.T) string {
 	t.Helper()
 	head := func(heading string) string { return fmt.Sprintf(rulesHead, heading) }
-	return tables(t, "rules.txt", head, func(_ int, id, text string) string { return fmt.Sprintf("| %s | %s |\n", id, text) })
+	all := tables(t, "rules.txt", head, func(_ int, id, text string) string { return fmt.Sprintf("| %s | %s |\n", id, text) })
+	const headingStart = "\n## "
+	return headingStart + strings.Split(all, headingStart)[1]
 }
 
 // TestTable writes the page if it is given results. It always checks that the page lists the current rules and no failure.
@@ -194,7 +196,7 @@ func TestTable(t *testing.T) {
 		byTest := outcomes(t, *results)
 		head := func(heading string) string { return fmt.Sprintf(rowsHead, heading, sources[heading]) }
 		checklist := tables(t, "rows.txt", head, func(i int, id, _ string) string { return row(all[i], sources[headingOf[id]], tested[id], byTest) })
-		if err := os.WriteFile(tableFile, []byte(pageHead+checklist+otherRules(t)), 0o644); err != nil {
+		if err := os.WriteFile(tableFile, []byte(pageHead+checklist+decisions(t)), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -214,7 +216,7 @@ func TestTable(t *testing.T) {
 	if len(listed) != len(all) {
 		t.Errorf("%s lists %d rows of %d: run make conformance", tableFile, len(listed), len(all))
 	}
-	if !strings.HasSuffix(string(text), otherRules(t)) {
+	if !strings.HasSuffix(string(text), decisions(t)) {
 		t.Errorf("%s does not match testdata/rules.txt: run make conformance", tableFile)
 	}
 }

@@ -31,7 +31,7 @@ func TestReference(t *testing.T) {
 	pages, err := template.New("").Funcs(template.FuncMap{
 		"count": g.limit(formatCount), "size": g.limit(formatSize), "time": g.limit(formatTime),
 		"millis":  g.limit(func(n int64) string { return formatTime(n * int64(time.Millisecond)) }),
-		"options": g.options, "configurableLimits": g.configurableLimits, "keyTable": g.keyTable, "key": g.key,
+		"options": g.options, "keyTable": g.keyTable, "key": g.key,
 		"reloads": func(key string) string { return yesNo(config.IsReloadable(key)) },
 		"metrics": g.metrics, "constants": g.constants, "commands": g.commands,
 	}).ParseGlob("templates/*.tmpl")

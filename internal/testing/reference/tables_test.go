@@ -94,19 +94,6 @@ func (g *generator) ranges() map[string]string {
 	return ranges
 }
 
-// configurableLimits formats a summary of the options below limits.
-func (g *generator) configurableLimits() string {
-	table, ranges := header("Key", "Default", "Range"), g.ranges()
-	for _, o := range config.Options() {
-		if strings.HasPrefix(o.Key, "limits.") {
-			table += row(fmt.Sprintf("[`%s`](configuration.md#%s)", o.Key, anchor(o.Key)), defaultOf(o), ranges[o.Key])
-		}
-	}
-	return strings.TrimSpace(table)
-}
-
-func anchor(heading string) string { return strings.ReplaceAll(heading, ".", "") }
-
 // nestedKeys returns the keys that only the file has, as "LIST KEY". The parser declares the keys of each mapping in
 // a list named …Keys. The top-level ones are the arguments of append in knownKeyNames.
 func (g *generator) nestedKeys() (all []string) {
@@ -272,25 +259,24 @@ var (
 	flagEntry   = regexp.MustCompile(`(?m)^  (-\S.*)\n((?: {8}.*\n)+)`)
 )
 
-// commands formats an index of the commands, followed by the flags that several share and the help of each.
+// commands formats the flags that several commands share, followed by the help of each.
 func (g *generator) commands() string {
 	groups := []flagGroup{
 		g.flagGroup("client", "pub", "", "--url", "--realm", "--authid", "--authmethod", "--secret-file", "--ca"),
 		g.flagGroup("admin", "drain", "Without `--admin`", "--admin", "--token-file", "--ca"),
 	}
-	index, sections := header("Command", "Purpose"), ""
+	sections := ""
 	for _, group := range groups {
 		sections += fmt.Sprintf("\n## %s flags\n%s\n%s%s", capital(group.name), group.note, flagHeader, strings.Join(group.rows, ""))
 	}
 	for _, m := range commandLine.FindAllStringSubmatch(g.run("help"), -1) {
-		index += row(fmt.Sprintf("[`%s`](#%[1]s)", m[1]), sentence(m[2]))
 		text := command(m[1], m[2], g.run(m[1], "--help"))
 		for _, group := range groups {
 			text = group.replaceWithLink(text)
 		}
 		sections += fmt.Sprintf("\n## %s\n\n%s", m[1], text)
 	}
-	return strings.TrimSpace(index + sections)
+	return strings.TrimSpace(sections)
 }
 
 var flagHeader = header("Flag", "Description")
