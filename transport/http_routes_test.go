@@ -173,14 +173,14 @@ func TestRefusedOriginIsExplainedAndLoggedOnce(t *testing.T) {
 // TestForwardedHost checks that X-Forwarded-Host in a plain request is used only from a trusted
 // proxy. A page can set that header there, although not in a WebSocket handshake.
 func TestForwardedHost(t *testing.T) {
-	judge := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if JudgePage(r) != nil {
 			w.WriteHeader(http.StatusForbidden)
 		}
 	})
 	const page = "\nHost: 127.0.0.1:8080\nOrigin: https://app.example\nX-Forwarded-Host: app.example"
 	for _, trusted := range []bool{false, true} {
-		s := serve(t, Config{HTTP: judge, TrustedProxy: func(a netip.Addr) bool { return trusted && a.IsLoopback() }}, nil)
+		s := serve(t, Config{HTTP: handler, TrustedProxy: func(a netip.Addr) bool { return trusted && a.IsLoopback() }}, nil)
 		if status, _, _ := connect(t, s.Addrs()[0]).ask("POST /publish HTTP/1.1\nContent-Length: 0" + page); (status == http.StatusOK) != trusted {
 			t.Errorf("trusted %v: %d", trusted, status)
 		}

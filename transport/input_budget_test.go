@@ -12,12 +12,12 @@ func TestInputBudgetEvictsLargestHolder(t *testing.T) {
 	const message, budget = 1 << 20, 8 << 20
 	for _, protocol := range []string{"raw", "wamp.2.msgpack"} {
 		h := &hooks{}
-		told := make(chan ConnID, 100)
+		notified := make(chan ConnID, 100)
 		h.pressure = func(c ConnID, l Level) {
 			if l == Gorged {
 				h.l.Send(c, []byte("too much"), true)
 				h.l.Close(c, DefaultLinger)
-				told <- c
+				notified <- c
 			}
 		}
 		h.opened = func(c ConnID, _ *Info) { h.l.SetLimit(c, message) }
@@ -43,7 +43,7 @@ func TestInputBudgetEvictsLargestHolder(t *testing.T) {
 		begin(small, 100)
 		clients := []*client{join()}
 		begin(clients[0], message-1)
-		for len(told) == 0 && len(clients) < 100 {
+		for len(notified) == 0 && len(clients) < 100 {
 			c := join()
 			begin(c, message/4*3)
 			clients = append(clients, c)
@@ -51,7 +51,7 @@ func TestInputBudgetEvictsLargestHolder(t *testing.T) {
 				t.Fatalf("%s: %d bytes are kept", protocol, in)
 			}
 		}
-		recv(t, told)
+		recv(t, notified)
 		whole := join()
 		if protocol == "raw" {
 			whole.put(rawFrame(0, make([]byte, message))...)

@@ -26,9 +26,9 @@ func trusted(a netip.Addr) bool {
 	return a == netip.MustParseAddr("127.0.0.1") || netip.MustParsePrefix("10.0.0.0/8").Contains(a) || a == netip.MustParseAddr("2001:db8::aa")
 }
 
-// told starts a server with TrustedProxy, and returns the Info of each opened connection and the
+// startRecordingServer starts a server with TrustedProxy, and returns the Info of each opened connection and the
 // log.
-func told(t *testing.T, cfg Config) (s *Server, opened chan Info, log *testutil.Log) {
+func startRecordingServer(t *testing.T, cfg Config) (s *Server, opened chan Info, log *testutil.Log) {
 	opened, log = make(chan Info, 16), &testutil.Log{}
 	cfg.TrustedProxy = trusted
 	cfg.Log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))
@@ -47,7 +47,7 @@ func told(t *testing.T, cfg Config) (s *Server, opened chan Info, log *testutil.
 // and plain requests.
 func TestForwardedClients(t *testing.T) {
 	peers := make(chan string, 1)
-	s, opened, _ := told(t, Config{HTTP: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	s, opened, _ := startRecordingServer(t, Config{HTTP: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		client, key := ClientOf(r)
 		peers <- fmt.Sprint(client.Address, " ", key != 0)
 	})})
@@ -116,8 +116,8 @@ func TestProxyOnUnixSocket(t *testing.T) {
 	}
 }
 
-// stranger connects from an address that is not a trusted proxy.
-func stranger(t *testing.T, a net.Addr) *client {
+// dialUntrusted connects from an address that is not a trusted proxy.
+func dialUntrusted(t *testing.T, a net.Addr) *client {
 	t.Helper()
 	nc, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 2)}}).Dial("tcp", a.String())
 	if err != nil {
@@ -127,14 +127,14 @@ func stranger(t *testing.T, a net.Addr) *client {
 }
 
 func TestUntrustedProxyIsIgnored(t *testing.T) {
-	s, opened, log := told(t, Config{})
-	c := stranger(t, s.Addrs()[0])
+	s, opened, log := startRecordingServer(t, Config{})
+	c := dialUntrusted(t, s.Addrs()[0])
 	c.request("/ws", "wamp.2.json", "X-Forwarded-For: 203.0.113.7", "Forwarded: for=203.0.113.7")
 	if info := recv(t, opened); !strings.HasPrefix(info.Peer, "127.0.0.2:") || !info.Local {
 		t.Errorf("%+v", info)
 	}
 	for _, header := range []string{"PROXY TCP4 203.0.113.7 127.0.0.1 4711 8080\r\n", string(binaryHeader(0x21, 0x11, "203.0.113.7:4711", 0))} {
-		c = stranger(t, s.Addrs()[0])
+		c = dialUntrusted(t, s.Addrs()[0])
 		c.put([]byte(header + handshake)...)
 		if got := c.wantEnd(); len(got) > 0 {
 			t.Errorf("%q got the response %q", header, got)
@@ -168,7 +168,7 @@ func TestProxyProtocol(t *testing.T) {
 	for _, streams := range []bool{false, true} {
 		onStreams = streams
 		defer func() { onStreams = false }()
-		s, opened, log := told(t, Config{
+		s, opened, log := startRecordingServer(t, Config{
 			Listeners: []Listener{{URL: "ws://127.0.0.1:0/ws"}, {URL: "wss://127.0.0.1:0/ws", TLS: secure}, {URL: "rs://127.0.0.1:0"}},
 			HTTP: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				client, _ := ClientOf(r)
@@ -258,7 +258,7 @@ func TestBrokenProxyHeaders(t *testing.T) {
 			{"PROXY TCP4 203.0.1", "did not arrive completely"},
 			{string(binaryHeader(0x21, 0x11, "203.0.113.7:1", 0))[:20], "did not arrive completely"},
 		} {
-			s, _, log := told(t, Config{Listeners: []Listener{{URL: url, TLS: port.TLS}}, Limits: Limits{HandshakeTimeout: 300 * time.Millisecond}})
+			s, _, log := startRecordingServer(t, Config{Listeners: []Listener{{URL: url, TLS: port.TLS}}, Limits: Limits{HandshakeTimeout: 300 * time.Millisecond}})
 			c := connect(t, s.Addrs()[0])
 			c.put([]byte(x.header)...)
 			io.Copy(io.Discard, c)
@@ -271,7 +271,7 @@ func TestBrokenProxyHeaders(t *testing.T) {
 		}
 	}
 	// A header inside TLS is not trusted, because the client controls it.
-	s, _, log := told(t, Config{Listeners: []Listener{{URL: "wss://127.0.0.1:0/ws", TLS: port.TLS}}})
+	s, _, log := startRecordingServer(t, Config{Listeners: []Listener{{URL: "wss://127.0.0.1:0/ws", TLS: port.TLS}}})
 	user = user.Clone()
 	user.NextProtos, user.ServerName = nil, "127.0.0.1"
 	c := connectTLS(t, s.Addrs()[0], user)
@@ -279,7 +279,7 @@ func TestBrokenProxyHeaders(t *testing.T) {
 	if got, _ := io.ReadAll(c); len(got) > 0 || !strings.Contains(log.String(), "inside TLS") {
 		t.Errorf("%q %s", got, log)
 	}
-	stranger(t, s.Addrs()[0]).put([]byte("PROXY TCP4 203.0.113.7 192.0.2.1 4711 443\r\n")...)
+	dialUntrusted(t, s.Addrs()[0]).put([]byte("PROXY TCP4 203.0.113.7 192.0.2.1 4711 443\r\n")...)
 	waitFor(t, func() bool { return strings.Contains(log.String(), "127.0.0.2 was refused") })
 }
 
@@ -287,7 +287,7 @@ func TestBrokenProxyHeaders(t *testing.T) {
 // and that excess clients get an error response.
 func TestLimitBehindProxies(t *testing.T) {
 	hold, held := make(chan bool), make(chan bool)
-	s, opened, log := told(t, Config{
+	s, opened, log := startRecordingServer(t, Config{
 		Limits: Limits{ConnectionsPerAddressMax: 2},
 		HTTP:   http.HandlerFunc(func(http.ResponseWriter, *http.Request) { held <- true; <-hold }),
 	})
@@ -364,7 +364,7 @@ func TestLimitBehindProxies(t *testing.T) {
 
 // TestPipeFor checks that a pipe reports the client for which it was opened.
 func TestPipeFor(t *testing.T) {
-	s, opened, _ := told(t, Config{})
+	s, opened, _ := startRecordingServer(t, Config{})
 	for _, client := range []Client{{}, {Address: "203.0.113.7"}, {Address: "2001:db8::7", Secure: true}} {
 		nc, err := s.PipeFor(client)
 		if err != nil {

@@ -251,8 +251,8 @@ func (e *linkEnd) send(c ConnID, msg string) { e.q.do(func() { e.q.l.Send(c, []b
 
 func (e *linkEnd) dial(to string) { e.q.do(func() { e.q.l.Dial("quic", to, 7, patience) }) }
 
-// errStranger is the error for an untrusted certificate in the link tests.
-var errStranger = errors.New("a stranger")
+// errUnknownPeer is the error for an untrusted certificate in the link tests.
+var errUnknownPeer = errors.New("a stranger")
 
 // mutual returns a mutual TLS configuration, as nodes use for links.
 func mutual(cert tls.Certificate, verify func(tls.ConnectionState) error) *tls.Config {
@@ -297,10 +297,10 @@ func TestLinksOverQUIC(t *testing.T) {
 // A rejected certificate is reported on both ends with the same errors as over TLS.
 func TestLinksOverQUICRejectUntrustedCertificate(t *testing.T) {
 	cert := certs.Loopback().TLS()
-	distrusts := func(tls.ConnectionState) error { return fmt.Errorf("%w%.0w", errStranger, tls.AlertError(42)) }
+	distrusts := func(tls.ConnectionState) error { return fmt.Errorf("%w%.0w", errUnknownPeer, tls.AlertError(42)) }
 	trusting, strict := newLinkEnd(t, mutual(cert, nil)), newLinkEnd(t, mutual(cert, distrusts))
 	strict.dial(trusting.port)
-	if err := recv(t, strict.failed); err.Error() != errStranger.Error() || !errors.Is(err, errStranger) {
+	if err := recv(t, strict.failed); err.Error() != errUnknownPeer.Error() || !errors.Is(err, errUnknownPeer) {
 		t.Errorf("the dialer got %v", err)
 	}
 	trusting.dial(strict.port)

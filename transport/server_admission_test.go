@@ -70,7 +70,7 @@ func TestDescriptorsAreReserved(t *testing.T) {
 
 // Every client that is refused before it can join is logged with its address and the reason.
 func TestRefusedClientsAreLogged(t *testing.T) {
-	for reason, say := range map[string]string{
+	for reason, request := range map[string]string{
 		"used a protocol that this port does not support":   "\x01\x02\x03\x04",
 		"its RawSocket handshake requests an unsupported":   "\x7f\xff\x00\x00",
 		"WebSocket handshake failed: no WebSocket endpoint": strings.Replace(handshake, "GET /", "GET /nowhere", 1),
@@ -80,7 +80,7 @@ func TestRefusedClientsAreLogged(t *testing.T) {
 		var log testutil.Log
 		s := serve(t, Config{Log: slog.New(slog.NewTextHandler(&log, nil)), Limits: Limits{HandshakeTimeout: 300 * time.Millisecond}}, nil)
 		c := connect(t, s.Addrs()[0])
-		c.put([]byte(say)...)
+		c.put([]byte(request)...)
 		waitFor(t, func() bool { return strings.Contains(log.String(), reason) })
 		if address := "address=" + c.LocalAddr().String(); !strings.Contains(log.String(), address) || !strings.Contains(log.String(), "level=WARN") {
 			t.Errorf("%s: no warning with %s: %s", reason, address, &log)

@@ -209,10 +209,10 @@ func TestDialFailures(t *testing.T) {
 	h.woken = q.run
 	serve(t, Config{}, h)
 	q.l = h.l
-	nobody := ports.Address(t)
+	unusedAddr := ports.Address(t)
 	for i, x := range [][2]string{
-		{"tcp", nobody}, {"unix", platform.SocketDir(t) + "/none"}, {"tcp", "not an address"}, {"tcp", "127.0.0.1:99999999"},
-		{"carrier pigeon", "x"}, {"tls", nobody},
+		{"tcp", unusedAddr}, {"unix", platform.SocketDir(t) + "/none"}, {"tcp", "not an address"}, {"tcp", "127.0.0.1:99999999"},
+		{"carrier pigeon", "x"}, {"tls", unusedAddr},
 	} {
 		q.do(func() { h.l.Dial(x[0], x[1], uint64(i), patience) })
 		if tag := recv(t, failed); tag != uint64(i) {

@@ -35,7 +35,7 @@ func TestLogBehindProxy(t *testing.T) {
 }
 
 func TestLogAddress(t *testing.T) {
-	for _, c := range []struct{ log, told, gossip, want string }{
+	for _, c := range []struct{ log, advertised, gossip, want string }{
 		{"", "", "127.0.0.1:7946", "127.0.0.1:0"},
 		{"", "", ":7946", ""},
 		{":700", "", "127.0.0.1:7946", ""},
@@ -44,7 +44,7 @@ func TestLogAddress(t *testing.T) {
 		{"127.0.0.1:700", "", ":7946", "127.0.0.1:700"},
 		{"", "10.0.0.1:7", "127.0.0.1:7946", "127.0.0.1:0"},
 	} {
-		got, err := (&Config{Log: c.log, Told: c.told}).logAddress(c.gossip)
+		got, err := (&Config{Log: c.log, Told: c.advertised}).logAddress(c.gossip)
 		if got != c.want || (err != nil) != (c.want == "") {
 			t.Errorf("%+v: got %q, %v", c, got, err)
 		}

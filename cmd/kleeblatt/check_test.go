@@ -39,9 +39,9 @@ roles:
 		{"name: n1\n", []string{"--nmae", "n2"}, []string{"--nmae: unknown flag"}},
 	} {
 		file := testutil.TempFile(t, "node.yaml", c.text)
-		status, out, said := ask(t.Context(), append([]string{"check", file}, c.words...)...)
-		lines := strings.Split(strings.TrimSuffix(said, "\n"), "\n")
-		if said == "" {
+		status, out, stderr := ask(t.Context(), append([]string{"check", file}, c.words...)...)
+		lines := strings.Split(strings.TrimSuffix(stderr, "\n"), "\n")
+		if stderr == "" {
 			lines = nil
 		}
 		right := out == "" && len(lines) == len(c.want) && (status == exitOK) == (len(c.want) == 0)
@@ -49,7 +49,7 @@ roles:
 			right = right && strings.HasPrefix(lines[i], strings.Replace(want, "FILE", file, 1))
 		}
 		if !right {
-			t.Errorf("%q %q: status %d, stdout %q, stderr\n%s\nwant\n%s", c.text, c.words, status, out, said, strings.Join(c.want, "\n"))
+			t.Errorf("%q %q: status %d, stdout %q, stderr\n%s\nwant\n%s", c.text, c.words, status, out, stderr, strings.Join(c.want, "\n"))
 		}
 	}
 }
@@ -57,8 +57,8 @@ roles:
 // TestCheckWarns checks that a questionable setting causes a warning, but no failure.
 func TestCheckWarns(t *testing.T) {
 	file := testutil.TempFile(t, "node.yaml", "users: [{authid: joe, role: r, ticket: “x”}]")
-	if status, _, said := ask(t.Context(), "check", file); status != exitOK || !strings.HasPrefix(said, "warning: "+file+":1: curly quotes") {
-		t.Errorf("%d, %q", status, said)
+	if status, _, stderr := ask(t.Context(), "check", file); status != exitOK || !strings.HasPrefix(stderr, "warning: "+file+":1: curly quotes") {
+		t.Errorf("%d, %q", status, stderr)
 	}
 }
 
@@ -67,15 +67,15 @@ func TestCheckWarns(t *testing.T) {
 func TestCheckShows(t *testing.T) {
 	file := testutil.TempFile(t, "node.yaml", "users: [{authid: joe, role: r, cryptosign: 4d57d97a68f555696620a6d849c0ce582568518d729eb753dc7c732de2804510}]")
 	t.Setenv("KLEEBLATT_LOG_LEVEL", "warn")
-	status, before, said := ask(t.Context(), "check", "--show", file, "--limit-outbox", "1MiB")
-	if status != exitOK || said != "" || !strings.Contains(before, "\n  outbox: 1MiB\n") || !strings.Contains(before, "\nlog_level: warn\n") {
-		t.Fatalf("%d, %q\n%s", status, said, before)
+	status, before, stderr := ask(t.Context(), "check", "--show", file, "--limit-outbox", "1MiB")
+	if status != exitOK || stderr != "" || !strings.Contains(before, "\n  outbox: 1MiB\n") || !strings.Contains(before, "\nlog_level: warn\n") {
+		t.Fatalf("%d, %q\n%s", status, stderr, before)
 	}
 	if _, behind, _ := ask(t.Context(), "check", file, "--limit-outbox", "1MiB", "--show"); behind != before {
 		t.Errorf("with --show after the file, the output is\n%s", behind)
 	}
-	if status, out, said := ask(t.Context(), "check", testutil.TempFile(t, "again.yaml", before)); status != exitOK || out+said != "" {
-		t.Errorf("%d, %q", status, said)
+	if status, out, stderr := ask(t.Context(), "check", testutil.TempFile(t, "again.yaml", before)); status != exitOK || out+stderr != "" {
+		t.Errorf("%d, %q", status, stderr)
 	}
 }
 
@@ -83,11 +83,11 @@ func TestCheckShows(t *testing.T) {
 // reason.
 func TestCheckPlugins(t *testing.T) {
 	const plugin = "plugins:\n  - file: ../../internal/router/plugin/examples/rules/rules.wasm\n    settings: "
-	if status, _, said := ask(t.Context(), "check", testutil.TempFile(t, "node.yaml", plugin+"{rules: [{uri: a, allow: true}]}")); status != exitOK || !strings.HasPrefix(said, "plugin rules: ABI 1, ") || !strings.Contains(said, "kb_message") {
-		t.Errorf("%d, %q", status, said)
+	if status, _, stderr := ask(t.Context(), "check", testutil.TempFile(t, "node.yaml", plugin+"{rules: [{uri: a, allow: true}]}")); status != exitOK || !strings.HasPrefix(stderr, "plugin rules: ABI 1, ") || !strings.Contains(stderr, "kb_message") {
+		t.Errorf("%d, %q", status, stderr)
 	}
 	file := testutil.TempFile(t, "node.yaml", plugin+"{rule: []}")
-	if status, _, said := ask(t.Context(), "check", file); status == exitOK || !strings.HasPrefix(said, file+":2: plugin rules: the plugin rejected its settings: ") {
-		t.Errorf("%d, %q", status, said)
+	if status, _, stderr := ask(t.Context(), "check", file); status == exitOK || !strings.HasPrefix(stderr, file+":2: plugin rules: the plugin rejected its settings: ") {
+		t.Errorf("%d, %q", status, stderr)
 	}
 }

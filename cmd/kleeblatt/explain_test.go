@@ -14,9 +14,9 @@ func TestExplainCommand(t *testing.T) {
 	n := startNode(t, "rs://127.0.0.1:0")
 	url := strings.TrimSuffix(n.URLs()[0], "/")
 	sub := startTool(t, "sub", "--url", url, "--match", "prefix", "com.explain.")
-	sub.says("subscribed")
+	sub.expectDiagnostic("subscribed")
 	reg := startTool(t, "register", "--url", url, "--exec", "cat", "com.explain.this")
-	reg.says("registered")
+	reg.expectDiagnostic("registered")
 	status, out, complaints := ask(t.Context(), "explain", "--url", url, "com.explain.this")
 	if status != exitOK || complaints != "" {
 		t.Fatalf("%d: %s", status, complaints)

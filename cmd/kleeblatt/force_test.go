@@ -40,17 +40,17 @@ func TestForcedRegistrationComesBackAtOnce(t *testing.T) {
 	})
 	u.Host = l.Addr().String()
 	callee := startTool(t, "register", "--url", u.String(), "--force", "p.echo", "--echo")
-	callee.says("registered p.echo")
+	callee.expectDiagnostic("registered p.echo")
 	(<-clients).Close()
-	callee.says("lost ")
-	callee.says("registered p.echo")
+	callee.expectDiagnostic("lost ")
+	callee.expectDiagnostic("registered p.echo")
 	if status, _, complaints := ask(t.Context(), "call", "--url", direct, "p.echo", "1"); status != exitOK {
 		t.Error(complaints)
 	}
 
 	another := startTool(t, "register", "--url", direct, "--force", "p.echo", "--echo")
-	another.says("registered p.echo")
-	callee.says("kleeblatt register: revoked by the router")
+	another.expectDiagnostic("registered p.echo")
+	callee.expectDiagnostic("kleeblatt register: revoked by the router")
 	if status := <-callee.status; status != exitFailed {
 		t.Errorf("the displaced command exited with %d", status)
 	}

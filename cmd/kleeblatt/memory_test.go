@@ -15,8 +15,8 @@ import (
 func TestMemoryIsReleasedWhenQuiet(t *testing.T) {
 	var s memoryReleasePolicy
 	var allocated uint64
-	given := func(looks int, bytes uint64) (n int) {
-		for range looks {
+	given := func(polls int, bytes uint64) (n int) {
+		for range polls {
 			allocated += bytes
 			if s.shouldRelease(allocated, 16<<20) {
 				n++

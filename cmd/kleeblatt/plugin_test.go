@@ -23,15 +23,15 @@ func TestPluginRunsTestFiles(t *testing.T) {
 	if status != exitFailed || complaints != "" || !strings.HasPrefix(out, want) {
 		t.Errorf("%d %s %s, want %s", status, out, complaints, want)
 	}
-	for story, want := range map[string]string{
+	for testFile, want := range map[string]string{
 		rules + "  - {call: a}":        "line 3: a message needs publish, call or testament with a URI, and expect",
 		"messages: [{}]":               "plugin rules: the plugin rejected its settings: no rules are configured",
 		rules + " - call: a: b":        "invalid YAML",
 		rules + "  - {call: a, no: 1}": "line 3: a message has the unknown key no",
 	} {
-		file := testutil.TempFile(t, "story.yaml", story)
+		file := testutil.TempFile(t, "story.yaml", testFile)
 		if status, _, complaints := ask(t.Context(), "plugin", "test", rulesExample+"rules.wasm", file); status != exitFailed || !strings.Contains(complaints, file+": ") || !strings.Contains(complaints, want) {
-			t.Errorf("%s: %d %s", story, status, complaints)
+			t.Errorf("%s: %d %s", testFile, status, complaints)
 		}
 	}
 }

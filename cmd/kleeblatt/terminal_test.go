@@ -48,7 +48,7 @@ func TestCommandsEscapeTextFromClients(t *testing.T) {
 	}
 
 	sub := startTool(t, "sub", "--url", url, "a.topic")
-	sub.says("subscribed")
+	sub.expectDiagnostic("subscribed")
 	if _, err := c.Publish(t.Context(), "a.topic", client.Args(controlText), nil); err != nil {
 		t.Fatal(err)
 	}

@@ -50,8 +50,8 @@ func startTool(t *testing.T, words ...string) *tool {
 	return tl
 }
 
-// says reads the next line of stderr and checks its prefix.
-func (tl *tool) says(begin string) {
+// expectDiagnostic reads the next line of stderr and checks its prefix.
+func (tl *tool) expectDiagnostic(begin string) {
 	tl.t.Helper()
 	if !tl.err.Scan() || !strings.HasPrefix(tl.err.Text(), begin) {
 		tl.t.Fatalf("stderr has %q, want %q", tl.err.Text(), begin)
@@ -83,7 +83,7 @@ func TestTools(t *testing.T) {
 	rs := strings.TrimSuffix(strings.Replace(ws, "ws://", "rs://", 1), "/ws")
 
 	sub := startTool(t, "sub", "--url", ws, "--match", "prefix", "com.")
-	sub.says("subscribed com. at " + ws)
+	sub.expectDiagnostic("subscribed com. at " + ws)
 	status, out, complaints := ask(t.Context(), "pub", "--url", rs, "--ack", "com.x", "1", "two", `k=[null]`)
 	var published struct{ Publication uint64 }
 	if err := json.Unmarshal([]byte(out), &published); status != exitOK || err != nil || complaints != "" {
@@ -106,9 +106,9 @@ func TestTools(t *testing.T) {
 
 func TestCallTools(t *testing.T) {
 	url := startNode(t, "ws://127.0.0.1:0/ws").URLs()[0]
-	startTool(t, "register", "--url", url, "p.echo", "--echo").says("registered p.echo at " + url)
+	startTool(t, "register", "--url", url, "p.echo", "--echo").expectDiagnostic("registered p.echo at " + url)
 	startTool(t, "register", "--url", url, "--exec", `read line; case "$1" in fail) echo broken >&2; exit 3;; wait) exec sleep 60;; *) echo "$line";; esac`, "p.exec").
-		says("registered p.exec")
+		expectDiagnostic("registered p.exec")
 	for _, c := range []struct {
 		line   string
 		status int
@@ -128,13 +128,13 @@ func TestCallTools(t *testing.T) {
 		}
 	}
 	second := startTool(t, "register", "--url", url, "p.echo", "--echo")
-	second.says("kleeblatt register: wamp.error.procedure_already_exists")
+	second.expectDiagnostic("kleeblatt register: wamp.error.procedure_already_exists")
 	if status := <-second.status; status != exitFailed {
 		t.Errorf("a second owner ended with %d", status)
 	}
 	shared := []string{"register", "--url", url, "--invoke", "roundrobin", "p.shared", "--echo"}
-	startTool(t, shared...).says("registered p.shared")
-	startTool(t, shared...).says("registered p.shared")
+	startTool(t, shared...).expectDiagnostic("registered p.shared")
+	startTool(t, shared...).expectDiagnostic("registered p.shared")
 }
 
 // TestToolsFailOver checks that sub fails over to the next URL when its node stops, and reports
@@ -143,11 +143,11 @@ func TestToolsFailOver(t *testing.T) {
 	first, second := startNode(t, "ws://127.0.0.1:0/ws"), startNode(t, "ws://127.0.0.1:0/ws")
 	a, b := first.URLs()[0], second.URLs()[0]
 	sub := startTool(t, "sub", "--url", a, "--url", b, "com.x")
-	sub.says("subscribed com.x at " + a)
+	sub.expectDiagnostic("subscribed com.x at " + a)
 	first.Drain()
 	first.Close()
-	sub.says("lost connection to " + a)
-	sub.says("subscribed com.x at " + b)
+	sub.expectDiagnostic("lost connection to " + a)
+	sub.expectDiagnostic("subscribed com.x at " + b)
 	if status, _, complaints := ask(t.Context(), "pub", "--url", b, "com.x", "1"); status != exitOK {
 		t.Fatal(complaints)
 	}
@@ -161,7 +161,7 @@ func TestToolsKeep(t *testing.T) {
 	first, second := startNode(t, "ws://127.0.0.1:0/ws"), startNode(t, "ws://127.0.0.1:0/ws")
 	a, b := first.URLs()[0], second.URLs()[0]
 	sub := startTool(t, "sub", "--keep", "--url", a, "--url", b, "com.x")
-	sub.says("subscribed com.x at " + a)
+	sub.expectDiagnostic("subscribed com.x at " + a)
 	first.Close()
 	for !strings.HasPrefix(sub.err.Text(), "reconnected from "+a+" to "+b+": ") {
 		if !sub.err.Scan() {

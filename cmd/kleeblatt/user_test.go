@@ -28,20 +28,20 @@ func TestUserLogsIn(t *testing.T) {
 	file := "users:\n"
 	secrets := map[string]auth.Secret{}
 	for _, method := range config.NewUserMethods {
-		status, entry, said := askWith(t, password+"\r\n", "user", "joe: "+method, "--authmethod", method, "--role", "backend")
+		status, entry, stderr := askWith(t, password+"\r\n", "user", "joe: "+method, "--authmethod", method, "--role", "backend")
 		if status != exitOK || strings.Contains(entry, "#1") != (method == auth.MethodTicket) {
-			t.Fatalf("%s: %d, %q\n%s", method, status, said, entry)
+			t.Fatalf("%s: %d, %q\n%s", method, status, stderr, entry)
 		}
 		file += entry
 		secrets[method] = password
 		if method == auth.MethodCryptosign {
-			_, key, _ := strings.Cut(strings.TrimSpace(said), "client): ")
+			_, key, _ := strings.Cut(strings.TrimSpace(stderr), "client): ")
 			secrets[method] = auth.Secret(key)
 			if key == "" || strings.Contains(entry, key) {
-				t.Fatalf("the private key is missing from stderr, or is in the entry: %q\n%s", said, entry)
+				t.Fatalf("the private key is missing from stderr, or is in the entry: %q\n%s", stderr, entry)
 			}
-		} else if said != "" {
-			t.Errorf("%s: unexpected stderr %q", method, said)
+		} else if stderr != "" {
+			t.Errorf("%s: unexpected stderr %q", method, stderr)
 		}
 	}
 	n := nodetest.Start(t, "--config", testutil.TempFile(t, "node.yaml", file), "--listen", "ws://127.0.0.1:0/ws", "--gossip", "off", "--admin", "off", "--workers", "1")
@@ -70,15 +70,15 @@ func TestUserChoice(t *testing.T) {
 	if status != exitOK || strings.Count(out, "  - authid: joe\n") != len(config.NewUserMethods) {
 		t.Errorf("%d\n%s", status, out)
 	}
-	if status, _, said := ask(t.Context(), "check", testutil.TempFile(t, "node.yaml", "users:\n"+out)); status != exitFailed || !strings.Contains(said, "the same authid joe") {
-		t.Errorf("%d, %q", status, said)
+	if status, _, stderr := ask(t.Context(), "check", testutil.TempFile(t, "node.yaml", "users:\n"+out)); status != exitFailed || !strings.Contains(stderr, "the same authid joe") {
+		t.Errorf("%d, %q", status, stderr)
 	}
 }
 
 func TestUserWithoutAPassword(t *testing.T) {
 	for input, want := range map[string]string{"": "the password is empty", "\n": "the password is empty", "a\nb\n": "one line", strings.Repeat("x", maxPasswordBytes+1): "at most"} {
-		if status, out, said := askWith(t, input, "user", "joe"); status != exitFailed || out != "" || !strings.Contains(said, want) {
-			t.Errorf("%.9q: %d, %q, %q", input, status, out, said)
+		if status, out, stderr := askWith(t, input, "user", "joe"); status != exitFailed || out != "" || !strings.Contains(stderr, want) {
+			t.Errorf("%.9q: %d, %q, %q", input, status, out, stderr)
 		}
 	}
 }

@@ -250,11 +250,11 @@ func TestMustYield(t *testing.T) {
 	old, young := tags{initialIncarnation: Life{1, 5}}, tags{initialIncarnation: Life{2, 1}}
 	oldJoined, youngJoined := old, young
 	oldJoined.hasJoined, youngJoined.hasJoined = true, true
-	for _, c := range []struct{ stays, goes tags }{
+	for _, c := range []struct{ staying, leaving tags }{
 		{old, young}, {oldJoined, youngJoined}, {oldJoined, young}, {youngJoined, old},
 	} {
-		if losesNameConflict(c.stays, c.goes) || !losesNameConflict(c.goes, c.stays) {
-			t.Errorf("%+v and %+v disagree", c.stays, c.goes)
+		if losesNameConflict(c.staying, c.leaving) || !losesNameConflict(c.leaving, c.staying) {
+			t.Errorf("%+v and %+v disagree", c.staying, c.leaving)
 		}
 	}
 }

@@ -36,8 +36,8 @@ func TestBare(t *testing.T) {
 		l.expect(`[16,1,{},"com.t"]`)
 		l.expect(`[70,9,{}]`)
 		l.expect(`[16,2,{},"com.t"]`)
-		l.say(`[17,1,5]`)
-		l.say(`[17,2,6]`)
+		l.sendf(`[17,1,5]`)
+		l.sendf(`[17,2,6]`)
 	})
 	b := openBare(t, f, Config{URLs: []string{"unix:///nonexistent/socket"}}, BareOptions{ReadBufferBytes: 512})
 	if b.ID() != 7 || b.URL() != f.url || b.Serializer() != wamp.JSON {
@@ -104,7 +104,7 @@ func TestBareRefused(t *testing.T) {
 	tale(t, func() {
 		l := f.accept()
 		l.receive()
-		l.say(`[3,{},"wamp.error.no_such_realm"]`)
+		l.sendf(`[3,{},"wamp.error.no_such_realm"]`)
 	})
 	o, err := NewBareSessionOpener(Config{URLs: []string{f.url}})
 	if err != nil {

@@ -83,7 +83,7 @@ func TestConcurrentRequestsLeaveInOneWrite(t *testing.T) {
 	b.router.expect(`[16,1,{},"first"`)
 	for id := 2; id < 2+n; id++ {
 		b.router.expect(fmt.Sprintf(`[16,%d,{"acknowledge":true},"later"`, id))
-		b.router.say(`[17,%d,5]`, id)
+		b.router.sendf(`[17,%d,5]`, id)
 		if err := <-b.results; err != nil {
 			t.Fatal(err)
 		}

@@ -13,7 +13,7 @@ func TestDialAbort(t *testing.T) {
 	tale(t, func() {
 		l := f.accept()
 		l.expect(`[1,"nowhere",`)
-		l.say(`[3,{"message":"no"},"wamp.error.no_such_realm"]`)
+		l.sendf(`[3,{"message":"no"},"wamp.error.no_such_realm"]`)
 	})
 	// Wait does not make the client wait for a realm that does not exist.
 	_, err := Dial(patient(t), Config{URLs: []string{f.url}, Realm: "nowhere", WaitForRouter: true})
@@ -27,7 +27,7 @@ func TestDialChallenge(t *testing.T) {
 	tale(t, func() {
 		l := f.accept()
 		l.receive()
-		l.say(`[4,"ticket",{}]`)
+		l.sendf(`[4,"ticket",{}]`)
 		l.expect(`[3,`)
 	})
 	if _, err := Dial(patient(t), Config{URLs: []string{f.url}}); !HasURI(err, wamp.ErrNoMatchingAuthMethod) {
@@ -77,7 +77,7 @@ func TestClose(t *testing.T) {
 	tale(t, func() {
 		l := f.welcome()
 		l.expect(`[6,{},"wamp.close.close_realm"]`)
-		l.say(`[6,{},"wamp.close.goodbye_and_out"]`)
+		l.sendf(`[6,{},"wamp.close.goodbye_and_out"]`)
 	})
 	c, notices := dial(t, Config{}, f)
 	c.Close()
@@ -95,9 +95,9 @@ func (f *fake) wished(subscription int) *line {
 	f.t.Helper()
 	l := f.welcome()
 	l.expect(`[32,1,{"match":"prefix"},"a"]`)
-	l.say(`[33,1,%d]`, subscription)
+	l.sendf(`[33,1,%d]`, subscription)
 	l.expect(`[64,2,{"invoke":"roundrobin"},"p"]`)
-	l.say(`[65,2,12]`)
+	l.sendf(`[65,2,12]`)
 	return l
 }
 
@@ -120,11 +120,11 @@ func TestReconnect(t *testing.T) {
 	for i, end := range []func(){
 		func() { l.Close() },
 		func() {
-			l.say(`[6,{},"wamp.close.system_shutdown"]`)
+			l.sendf(`[6,{},"wamp.close.system_shutdown"]`)
 			l.expect(`[6,{},"wamp.close.goodbye_and_out"]`)
 		},
-		func() { l.say(`[3,{},"wamp.error.protocol_violation"]`) },
-		func() { l.say(`{]`); l.expect(`[3,`) },
+		func() { l.sendf(`[3,{},"wamp.error.protocol_violation"]`) },
+		func() { l.sendf(`{]`); l.expect(`[3,`) },
 	} {
 		next := fakes[(i+1)%2]
 		go func() { lines <- next.wished(20 + i) }()
@@ -134,7 +134,7 @@ func TestReconnect(t *testing.T) {
 		if n := until(t, notices, Registered); n.URL != next.url || n.Name != "p" {
 			t.Errorf("%+v", n)
 		}
-		l.say(`[36,%d,5,{"topic":"a.x"},[1]]`, 20+i)
+		l.sendf(`[36,%d,5,{"topic":"a.x"},[1]]`, 20+i)
 		if e := <-events; e.Topic != "a.x" || e.Publication != 5 || jsonOf(t, e.Payload) != "[1]{}" {
 			t.Errorf("%+v", e)
 		}
@@ -158,7 +158,7 @@ func TestOnce(t *testing.T) {
 // TestRefusedRegistrationIsRetried checks that the client retries a registration that the cluster still holds for the
 // old session, and notifies the application only if the refusal persists. It reports any other refusal at once.
 func TestRefusedRegistrationIsRetried(t *testing.T) {
-	for name, story := range map[string]struct {
+	for name, scenario := range map[string]struct {
 		uri                string
 		refusals, notified int
 	}{
@@ -172,15 +172,15 @@ func TestRefusedRegistrationIsRetried(t *testing.T) {
 			tale(t, func() {
 				l := f.welcome()
 				l.expect(`[64,1,`)
-				l.say(`[65,1,3]`)
+				l.sendf(`[65,1,3]`)
 				l.Close()
 				l = f.welcome()
-				for i := range story.refusals {
+				for i := range scenario.refusals {
 					l.expect(`[64,`)
-					l.say(`[8,64,%d,{},%q]`, i+1, story.uri)
+					l.sendf(`[8,64,%d,{},%q]`, i+1, scenario.uri)
 				}
 				l.expect(`[64,`)
-				l.say(`[65,%d,3]`, story.refusals+1)
+				l.sendf(`[65,%d,3]`, scenario.refusals+1)
 				l.bye()
 			})
 			c, notices := dial(t, Config{}, f)
@@ -193,15 +193,15 @@ func TestRefusedRegistrationIsRetried(t *testing.T) {
 				select {
 				case n := <-notices:
 					granted = n.Kind == Registered
-					if n.Kind == Refused && HasURI(n.Err, story.uri) {
+					if n.Kind == Refused && HasURI(n.Err, scenario.uri) {
 						notified++
 					}
 				case <-ctx.Done():
 					t.Fatal("the procedure is not registered again")
 				}
 			}
-			if notified != story.notified {
-				t.Errorf("%d notices of %d refusals, want %d", notified, story.refusals, story.notified)
+			if notified != scenario.notified {
+				t.Errorf("%d notices of %d refusals, want %d", notified, scenario.refusals, scenario.notified)
 			}
 		})
 	}
@@ -214,11 +214,11 @@ func TestRevoked(t *testing.T) {
 	tale(t, func() {
 		l := f.welcome()
 		l.expect(`[64,1,`)
-		l.say(`[65,1,3]`)
+		l.sendf(`[65,1,3]`)
 		l.expect(`[32,2,`)
-		l.say(`[33,2,4]`)
-		l.say(`[67,0,{"registration":3,"reason":"wamp.error.conflict"}]`)
-		l.say(`[35,0,{"subscription":4,"reason":"x.y"}]`)
+		l.sendf(`[33,2,4]`)
+		l.sendf(`[67,0,{"registration":3,"reason":"wamp.error.conflict"}]`)
+		l.sendf(`[35,0,{"subscription":4,"reason":"x.y"}]`)
 		l.Close()
 		l = f.welcome()
 		l.quiet()

@@ -86,7 +86,7 @@ func (f *fake) welcomeAs(session int) *line {
 	f.t.Helper()
 	l := f.accept()
 	l.expect(`[1,"realm1",`)
-	l.say(`[2,%d,{"roles":{"broker":{},"dealer":{}}}]`, session)
+	l.sendf(`[2,%d,{"roles":{"broker":{},"dealer":{}}}]`, session)
 	return l
 }
 
@@ -119,7 +119,7 @@ func (l *line) expect(begin string) string {
 	return got
 }
 
-func (l *line) say(format string, a ...any) {
+func (l *line) sendf(format string, a ...any) {
 	l.t.Helper()
 	if _, err := l.Write(appendRawSocketFrame(nil, rawMessageFrame, fmt.Appendf(nil, format, a...))); err != nil {
 		l.t.Fatal(err)
@@ -130,7 +130,7 @@ func (l *line) say(format string, a ...any) {
 func (l *line) bye() {
 	l.t.Helper()
 	l.expect(`[6,`)
-	l.say(`[6,{},"wamp.close.goodbye_and_out"]`)
+	l.sendf(`[6,{},"wamp.close.goodbye_and_out"]`)
 }
 
 // quiet sends a ping, and checks that the client sends nothing before the pong.

@@ -99,7 +99,7 @@ func TestClientPingsDuringALongDownload(t *testing.T) {
 		u := moveToSlowUplink(s, p)
 		for range 30 {
 			<-time.After(time.Second)
-			u.say(`[36,1,1,{}]`)
+			u.sendf(`[36,1,1,{}]`)
 		}
 		if synctest.Wait(); u.pings.Load() != 1 {
 			s.Errorf("%d pings within the node's ping interval", u.pings.Load())

@@ -26,7 +26,7 @@ func wants(t *testing.T, got chan uint64, publications ...uint64) {
 func (l *line) drains() {
 	l.t.Helper()
 	l.expect(`[32,1,{},"kleeblatt.node.on_drain"]`)
-	l.say(`[33,1,99]`)
+	l.sendf(`[33,1,99]`)
 }
 
 // TestDrainWithoutResume checks that, on routers without x_resume, a kept topic is handed over like an ordinary one and
@@ -67,22 +67,22 @@ func TestDrainOrdersOrdinaryEvents(t *testing.T) {
 		l := a.welcome()
 		l.drains()
 		l.expect(`[32,2,{},"t"]`)
-		l.say(`[33,2,10]`)
-		l.say(`[36,99,77,{},["n1",0]]`)
+		l.sendf(`[33,2,10]`)
+		l.sendf(`[36,99,77,{},["n1",0]]`)
 		next := b.welcome()
 		next.drains()
 		pings := 0
 		l.pinged = func() {
 			pings++
 			if pings == 2 {
-				l.say(`[36,10,1,{}]`)
+				l.sendf(`[36,10,1,{}]`)
 			}
 		}
 		left := make(chan struct{})
 		go func() { defer close(left); l.bye() }()
 		next.expect(`[32,2,{"x_barrier":2000},"t"]`)
-		next.say(`[33,2,10]`)
-		next.say(`[36,10,2,{}]`)
+		next.sendf(`[33,2,10]`)
+		next.sendf(`[36,10,2,{}]`)
 		<-left
 		next.bye()
 	})
@@ -103,23 +103,23 @@ func TestDrainAnonymous(t *testing.T) {
 		l := f.welcome()
 		l.drains()
 		l.expect(`[64,2,{"x_owner":`)
-		l.say(`[65,2,12]`)
-		l.say(`[36,99,77,{},["n1",0]]`)
+		l.sendf(`[65,2,12]`)
+		l.sendf(`[36,99,77,{},["n1",0]]`)
 		next := f.welcome()
 		next.drains()
 		given := make(chan struct{})
 		go func() {
 			defer close(given)
 			l.expect(`[66,3,12]`)
-			l.say(`[67,3]`)
+			l.sendf(`[67,3]`)
 		}()
 		next.expect(`[64,2,{"force_reregister":true,`)
-		next.say(`[8,64,2,{},"wamp.error.procedure_already_exists"]`)
+		next.sendf(`[8,64,2,{},"wamp.error.procedure_already_exists"]`)
 		<-given
 		next.expect(`[64,3,{"force_reregister":true,`)
-		next.say(`[65,3,12]`)
+		next.sendf(`[65,3,12]`)
 		l.expect(`[66,4,12]`)
-		l.say(`[8,66,4,{},"wamp.error.no_such_registration"]`)
+		l.sendf(`[8,66,4,{},"wamp.error.no_such_registration"]`)
 		l.bye()
 		close(left)
 		next.bye()

@@ -125,7 +125,7 @@ func (w *town) serve(conn net.Conn) {
 	}
 }
 
-func (r *resident) say(format string, a ...any) {
+func (r *resident) sendf(format string, a ...any) {
 	r.conn.Write(appendRawSocketFrame(nil, rawMessageFrame, fmt.Appendf(nil, format, a...)))
 }
 
@@ -135,10 +135,10 @@ func (r *resident) answer(m *codec.Message) {
 	case wamp.Hello:
 		w.joined++
 		w.sessions = append(w.sessions, r)
-		r.say(`[2,%d,%s]`, w.joined, newRouter)
+		r.sendf(`[2,%d,%s]`, w.joined, newRouter)
 	case wamp.Subscribe:
 		id := topicIDs[string(m.URI)]
-		r.say(`[33,%d,%d]`, m.Request, id)
+		r.sendf(`[33,%d,%d]`, m.Request, id)
 		switch topic := string(m.URI); {
 		case topic == drainTopic:
 			r.heeds = true
@@ -164,9 +164,9 @@ func (r *resident) answer(m *codec.Message) {
 			}
 			w.act(4)
 		}
-		r.say(`[50,%d,{},[{"replayed":0,"complete":true,"pending":false}]]`, m.Request)
+		r.sendf(`[50,%d,{},[{"replayed":0,"complete":true,"pending":false}]]`, m.Request)
 	case wamp.Goodbye:
-		r.say(`[6,{},"wamp.close.goodbye_and_out"]`)
+		r.sendf(`[6,{},"wamp.close.goodbye_and_out"]`)
 	}
 }
 
@@ -198,7 +198,7 @@ func (w *town) act(n int) (moves bool) {
 			moves = moves || latest
 		case stepDrain:
 			if r.heeds {
-				r.say(`[36,99,1,{},["n",0]]`)
+				r.sendf(`[36,99,1,{},["n",0]]`)
 				r.heeds = false
 				moves = moves || latest
 			}
@@ -223,7 +223,7 @@ func (r *resident) deliver(p int) (any bool) {
 		if id == topicIDs["kept"] && r.seen[uint64(at+1)] {
 			delete(r.seen, uint64(at+1))
 		} else {
-			r.say(`[36,%d,%d,{},[%d,%d]]`, id, at+1, p, sent[p])
+			r.sendf(`[36,%d,%d,{},[%d,%d]]`, id, at+1, p, sent[p])
 		}
 		sent[p]++
 		r.sent[id] = sent
@@ -236,7 +236,7 @@ func (r *resident) deliver(p int) (any bool) {
 func (r *resident) position() {
 	if at, ok := r.sent[topicIDs["kept"]]; ok && len(r.seen) == 0 {
 		text, _ := json.Marshal(at)
-		r.say(`[36,%d,1,{},["%s",[]]]`, topicIDs[resume.PositionTopic], text)
+		r.sendf(`[36,%d,1,{},["%s",[]]]`, topicIDs[resume.PositionTopic], text)
 	}
 }
 

@@ -79,7 +79,7 @@ func (s *scene) join(details string) *line {
 	conn.Write([]byte{rawMagic, 0xF1, 0, 0})
 	l.expect(`[1,`)
 	s.joins++
-	l.say(`[2,%d,%s]`, s.joins, details)
+	l.sendf(`[2,%d,%s]`, s.joins, details)
 	return l
 }
 

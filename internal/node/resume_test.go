@@ -117,14 +117,14 @@ func TestClientsResumeOnAnotherNode(t *testing.T) {
 				all = append(all, newReader(t, n, fmt.Sprintf("news.%d", i)))
 			}
 			p := join(t, nodes[3])
-			say := func(from, to uint64) {
+			publishRange := func(from, to uint64) {
 				for e := from; e <= to; e++ {
 					for _, r := range all {
 						p.publish(r.topic, e)
 					}
 				}
 			}
-			say(1, 5)
+			publishRange(1, 5)
 			for i, r := range all {
 				r.reads(3) // two more are in flight when its node stops
 				if how == "drained" {
@@ -132,7 +132,7 @@ func TestClientsResumeOnAnotherNode(t *testing.T) {
 				}
 				nodes[i].Close()
 				from := uint64(6 + 5*i)
-				say(from, from+4)
+				publishRange(from, from+4)
 				if !r.resumeOn(nodes[3]) {
 					t.Errorf("the replay of %s is incomplete", r.topic)
 				}

@@ -16,7 +16,7 @@ type mesh struct {
 	gone  map[string]bool    // killed: dials are refused
 	delay map[[2]string]int64
 	last  uint64
-	say   func(n *meshNode, peer string, format string, args ...any)
+	logf  func(n *meshNode, peer string, format string, args ...any)
 }
 
 type meshNode struct {
@@ -47,7 +47,7 @@ type meshConn struct {
 
 func newMesh(cfg func(self, peer string, c *Config), names ...string) *mesh {
 	w := &mesh{sim: newSim(), conns: map[uint64]*meshConn{}, cuts: map[[2]string]bool{}, gone: map[string]bool{}, delay: map[[2]string]int64{}}
-	w.say = func(*meshNode, string, string, ...any) {}
+	w.logf = func(*meshNode, string, string, ...any) {}
 	for _, name := range names {
 		n := &meshNode{w: w, name: name, m: map[string]*Machine{}, d: NewRelayPaths(name, uint64(name[0])<<20), full: map[string]bool{},
 			busy: map[string]bool{}, wait: map[string][]Input{}, wakes: map[string]int64{}, sent: map[string]*[maxLanesWithControl]uint64{}, got: map[string]*[maxLanesWithControl]uint64{}}

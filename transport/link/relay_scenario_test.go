@@ -15,7 +15,7 @@ import (
 // one-way partitions.
 func TestRelayScenarios(t *testing.T) {
 	golden.RunFiles(t, "testdata/relay/*.txt", func(t *testing.T, peerLane string) string {
-		st := &meshStory{t: t}
+		st := &meshScenario{t: t}
 		for line := range strings.Lines(peerLane) {
 			line = strings.TrimRight(line, "\n")
 			if strings.HasPrefix(line, "  ") {
@@ -30,14 +30,14 @@ func TestRelayScenarios(t *testing.T) {
 	})
 }
 
-type meshStory struct {
+type meshScenario struct {
 	t     *testing.T
 	w     *mesh
 	start int64
 	out   bytes.Buffer
 }
 
-func (st *meshStory) command(words []string) {
+func (st *meshScenario) command(words []string) {
 	args := words[1:]
 	switch words[0] {
 	case "nodes": // a b c; old=c marks a node without relay support
@@ -71,18 +71,18 @@ func (st *meshStory) command(words []string) {
 		}
 		st.w.run(0)
 	case "links":
-		st.say("%s", strings.TrimSpace(st.w.links()))
+		st.logf("%s", strings.TrimSpace(st.w.links()))
 	case "carried":
 		s := st.w.node(args[0]).d.Stats()
-		st.say("%s passed on some: %v, refused some: %v", args[0], s.Frames > 0, s.Refused+s.Crowded > 0)
+		st.logf("%s passed on some: %v, refused some: %v", args[0], s.Frames > 0, s.Refused+s.Crowded > 0)
 	case "arrived":
-		st.say("%s has %d from %s", args[1], st.w.node(args[1]).got[args[0]][1], args[0])
+		st.logf("%s has %d from %s", args[1], st.w.node(args[1]).got[args[0]][1], args[0])
 	default:
 		st.t.Fatalf("unknown command %q", words[0])
 	}
 }
 
-func (st *meshStory) nodes(args []string) {
+func (st *meshScenario) nodes(args []string) {
 	var names, old []string
 	for _, a := range args {
 		if o, ok := strings.CutPrefix(a, "old="); ok {
@@ -100,11 +100,11 @@ func (st *meshStory) nodes(args []string) {
 	st.w.meet()
 }
 
-func (st *meshStory) say(format string, a ...any) {
+func (st *meshScenario) logf(format string, a ...any) {
 	fmt.Fprintf(&st.out, "  %8.1f ms  %s\n", float64(st.w.now-st.start)/1e6, fmt.Sprintf(format, a...))
 }
 
-func (st *meshStory) effect(n *meshNode, peer string, e *Effect) {
+func (st *meshScenario) effect(n *meshNode, peer string, e *Effect) {
 	who := n.name + ">" + peer
 	switch e.Kind {
 	case FxUp:
@@ -112,20 +112,20 @@ func (st *meshStory) effect(n *meshNode, peer string, e *Effect) {
 		if via := n.d.Via(e.Conn); via != "" {
 			by = "over " + via
 		}
-		st.say("%s UP %s, resumed %v", who, by, e.Resumed)
+		st.logf("%s UP %s, resumed %v", who, by, e.Resumed)
 	case FxRelayPath:
-		st.say("%s looks for a neighbour", who)
+		st.logf("%s looks for a neighbour", who)
 	case FxSuspect:
-		st.say("%s SUSPECT%s", who, map[bool]string{true: ", it does not hear us"}[n.m[peer].failureDetector.awaitingEcho])
+		st.logf("%s SUSPECT%s", who, map[bool]string{true: ", it does not hear us"}[n.m[peer].failureDetector.awaitingEcho])
 	case FxCallsFail:
-		st.say("%s CALLS FAIL", who)
+		st.logf("%s CALLS FAIL", who)
 	case FxLost:
-		st.say("%s LOST %d", who, e.Lost)
+		st.logf("%s LOST %d", who, e.Lost)
 	case FxDown:
-		st.say("%s DOWN: %s", who, e.Text)
+		st.logf("%s DOWN: %s", who, e.Text)
 	case FxClose:
 		if e.Conn&VirtualConn != 0 {
-			st.say("%s closes the virtual connection: %s", who, e.Text)
+			st.logf("%s closes the virtual connection: %s", who, e.Text)
 		}
 	}
 }

@@ -14,10 +14,10 @@ import (
 // TestScenarios runs the data-driven tests in testdata/*.txt. Lines with > are commands, and the
 // indented lines below them are the effects at both ends.
 func TestScenarios(t *testing.T) {
-	golden.RunFiles(t, "testdata/*.txt", func(t *testing.T, peerLane string) string { return string(playStory(t, peerLane)) })
+	golden.RunFiles(t, "testdata/*.txt", func(t *testing.T, peerLane string) string { return string(runScenario(t, peerLane)) })
 }
 
-type story struct {
+type scenario struct {
 	t     *testing.T
 	s     *sim
 	a, b  *simNode
@@ -25,8 +25,8 @@ type story struct {
 	out   bytes.Buffer
 }
 
-func playStory(t *testing.T, text string) []byte {
-	st := &story{t: t}
+func runScenario(t *testing.T, text string) []byte {
+	st := &scenario{t: t}
 	for line := range strings.Lines(text) {
 		line = strings.TrimRight(line, "\n")
 		switch {
@@ -54,7 +54,7 @@ func args(words []string) (plain []string, set map[string]string) {
 	return plain, set
 }
 
-func (st *story) number(s string, def int) int {
+func (st *scenario) number(s string, def int) int {
 	if s == "" {
 		return def
 	}
@@ -65,7 +65,7 @@ func (st *story) number(s string, def int) int {
 	return n
 }
 
-func (st *story) node(name string) *simNode {
+func (st *scenario) node(name string) *simNode {
 	n := st.s.nodes[name]
 	if n == nil {
 		st.t.Fatalf("no node %q", name)
@@ -74,9 +74,9 @@ func (st *story) node(name string) *simNode {
 }
 
 // nodes handles "nodes a.key=… b.name=…", which creates the two nodes.
-func (st *story) nodes(set map[string]string) {
+func (st *scenario) nodes(set map[string]string) {
 	st.s = newSim()
-	st.s.say = st.say
+	st.s.logf = st.logf
 	st.s.fail = st.t.Fatalf
 	st.start = st.s.now
 	cfg := map[string]*Config{}
@@ -117,7 +117,7 @@ func (st *story) nodes(set map[string]string) {
 	st.b.onEffect = func(e *Effect) { st.effect(st.b, e) }
 }
 
-func (st *story) command(words []string) {
+func (st *scenario) command(words []string) {
 	plain, set := args(words[1:])
 	arg := func(i int) string {
 		if i < len(plain) {
@@ -141,7 +141,7 @@ func (st *story) command(words []string) {
 		st.s.run(0)
 	case "state":
 		for _, n := range []*simNode{st.a, st.b} {
-			st.say("%s is %v", n.name, n.m.State())
+			st.logf("%s is %v", n.name, n.m.State())
 		}
 	case "stats":
 		st.stats(st.node(arg(0)), plain[1:])
@@ -151,7 +151,7 @@ func (st *story) command(words []string) {
 	}
 }
 
-func (st *story) nodeCommand(what string, n *simNode, plain []string, set map[string]string) {
+func (st *scenario) nodeCommand(what string, n *simNode, plain []string, set map[string]string) {
 	word := strings.Join(plain, " ")
 	switch what {
 	case "member":
@@ -198,11 +198,11 @@ func (st *story) nodeCommand(what string, n *simNode, plain []string, set map[st
 	}
 }
 
-func (st *story) say(format string, a ...any) {
+func (st *scenario) logf(format string, a ...any) {
 	fmt.Fprintf(&st.out, "  %8.1f ms  %s\n", float64(st.s.now-st.start)/1e6, fmt.Sprintf(format, a...))
 }
 
-func (st *story) stats(n *simNode, names []string) {
+func (st *scenario) stats(n *simNode, names []string) {
 	s := n.m.Stats()
 	all := map[string]uint64{
 		"lost": s.Lost, "peerlost": s.PeerLost, "dropped": s.Dropped, "cancelled": s.Cancelled, "voided": s.Voided,
@@ -214,13 +214,13 @@ func (st *story) stats(n *simNode, names []string) {
 		if !ok {
 			st.t.Fatalf("no counter %q", name)
 		}
-		st.say("%s counts %s: %d", n.name, name, v)
+		st.logf("%s counts %s: %d", n.name, name, v)
 	}
 }
 
 var handshakeNames = map[byte]string{kindHello: "hello", kindHelloResponse: "answer", kindProof: "proof", kindHandshakeState: "state", kindRefuse: "refuse"}
 
-func (st *story) effect(n *simNode, e *Effect) {
+func (st *scenario) effect(n *simNode, e *Effect) {
 	text := string(bytes.TrimRight(e.Bytes, "\x00"))
 	if len(text) != len(e.Bytes) {
 		text = fmt.Sprintf("%s and zeros, %d bytes", text, len(e.Bytes))
@@ -228,25 +228,25 @@ func (st *story) effect(n *simNode, e *Effect) {
 	switch e.Kind {
 	case FxWrite:
 		if k := handshakeNames[e.Bytes[1]]; k != "" {
-			st.say("%s: %s on %d", n.name, k, e.Conn)
+			st.logf("%s: %s on %d", n.name, k, e.Conn)
 		}
 	case FxData:
-		st.say("%s: data on lane %d: %s", n.name, e.Lane, text)
+		st.logf("%s: data on lane %d: %s", n.name, e.Lane, text)
 	case FxControl:
-		st.say("%s: control: %s", n.name, text)
+		st.logf("%s: control: %s", n.name, text)
 	case FxUp:
-		st.say("%s: UP by %d, peer's life %d, version %d, resumed %v", n.name, e.Conn, e.Life.Epoch, e.Version, e.Resumed)
+		st.logf("%s: UP by %d, peer's life %d, version %d, resumed %v", n.name, e.Conn, e.Life.Epoch, e.Version, e.Resumed)
 	case FxSuspect:
-		st.say("%s: SUSPECT", n.name)
+		st.logf("%s: SUSPECT", n.name)
 	case FxCallsFail:
-		st.say("%s: CALLS FAIL", n.name)
+		st.logf("%s: CALLS FAIL", n.name)
 	case FxLost:
-		st.say("%s: LOST %d", n.name, e.Lost)
+		st.logf("%s: LOST %d", n.name, e.Lost)
 	case FxDown:
-		st.say("%s: DOWN: %s", n.name, e.Text)
+		st.logf("%s: DOWN: %s", n.name, e.Text)
 	case FxPaused:
-		st.say("%s: lane %d %s", n.name, e.Lane, map[bool]string{true: "PAUSED", false: "goes on"}[e.On])
+		st.logf("%s: lane %d %s", n.name, e.Lane, map[bool]string{true: "PAUSED", false: "goes on"}[e.On])
 	case FxRefused:
-		st.say("%s: REFUSED: %s", n.name, e.Text)
+		st.logf("%s: REFUSED: %s", n.name, e.Text)
 	}
 }

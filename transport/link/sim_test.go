@@ -22,7 +22,7 @@ type sim struct {
 	bytesPerSecond int64
 	refuse         bool // dials are refused
 	hole           bool // dials and frames vanish
-	say            func(format string, args ...any)
+	logf           func(format string, args ...any)
 	fail           func(format string, args ...any)
 }
 
@@ -87,7 +87,7 @@ type sentFrame struct {
 func newSim() *sim {
 	s := &sim{nodes: map[string]*simNode{}, conns: map[uint64]*simConn{}, now: int64(1e9)}
 	s.latency = func() int64 { return 1e6 }
-	s.say = func(string, ...any) {}
+	s.logf = func(string, ...any) {}
 	s.fail = func(f string, a ...any) { panic(fmt.Sprintf(f, a...)) }
 	return s
 }
@@ -175,13 +175,13 @@ func (n *simNode) do(out []Effect) {
 		case FxWrite:
 			n.s.write(n, e.Conn, bytes.Clone(e.Bytes))
 		case FxClose:
-			n.s.say("%s: close %d: %s", n.name, e.Conn, e.Text)
+			n.s.logf("%s: close %d: %s", n.name, e.Conn, e.Text)
 			if c := n.s.conns[e.Conn]; e.On && !c.shut {
 				n.s.cut(c, [2]bool{true, true})
 			}
 			n.s.closeConn(n, e.Conn)
 		case FxDial:
-			n.s.say("%s: dial", n.name)
+			n.s.logf("%s: dial", n.name)
 			n.s.dial(n)
 		case FxWakeAt:
 			n.wakeAt(e.At)
@@ -295,15 +295,15 @@ func (s *sim) arrive(c *simConn, to int, do func()) {
 func (s *sim) closeConn(n *simNode, id uint64) {
 	c := s.conns[id]
 	side := c.side(n)
-	s.at(s.now, func() { s.tellDown(c, side) })
+	s.at(s.now, func() { s.notifyDown(c, side) })
 	if c.shut {
 		return
 	}
 	c.shut = true
-	s.arrive(c, 1-side, func() { s.tellDown(c, 1-side) })
+	s.arrive(c, 1-side, func() { s.notifyDown(c, 1-side) })
 }
 
-func (s *sim) tellDown(c *simConn, side int) {
+func (s *sim) notifyDown(c *simConn, side int) {
 	n := c.end[side]
 	if !c.up[side] || n.incarnation != c.incarnations[side] {
 		return
@@ -318,7 +318,7 @@ func (s *sim) cut(c *simConn, hear [2]bool) {
 	c.dead, c.shut = true, true
 	for side := range c.end {
 		if hear[side] {
-			s.at(s.now, func() { s.tellDown(c, side) })
+			s.at(s.now, func() { s.notifyDown(c, side) })
 		}
 	}
 }

@@ -142,8 +142,8 @@ func TestRefusedCallAllocs(t *testing.T) {
 		callee, _ := b.Join(wamp.MsgPack, `[64,1,{},"p.q"]`)
 		b.HelloDetails = routertest.EveryFeature
 		caller, _ := b.Join(s)
-		nobody := routertest.EncodeFromJSON(t, s, `[48,7,{},"p.nobody"]`)
-		b.ExpectNoAllocs("call without a callee", func() { b.ExpectEffectKinds(b.FeedMessage(caller, nobody), worker.FxSend) })
+		unroutableCall := routertest.EncodeFromJSON(t, s, `[48,7,{},"p.nobody"]`)
+		b.ExpectNoAllocs("call without a callee", func() { b.ExpectEffectKinds(b.FeedMessage(caller, unroutableCall), worker.FxSend) })
 		call, cancel := routertest.EncodeFromJSON(t, s, `[48,8,{},"p.q"]`), routertest.EncodeFromJSON(t, s, `[49,8,{"mode":"kill"}]`)
 		i := uint64(0)
 		yield := newNumbered(t, `[70,`+anyNumber+`,{},[1]]`)

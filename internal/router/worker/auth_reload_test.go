@@ -53,7 +53,7 @@ func TestReloadRevokesNewAuthProcedure(t *testing.T) {
 			c.SendAndSettle(a, `[1,"r",{"roles":{"callee":{"features":{"registration_revocation":true}}}}]`, `[64,1,`+x.options+`,"`+x.uri+`"]`)
 			a.Received = nil
 			c.Nodes[0].Reload(realmWithAuthProcedures(t, x.roles))
-			if told := len(a.Received) == 1 && strings.HasPrefix(a.Received[0], `[67,0,{`) && strings.Contains(a.Received[0], wamp.ErrNotAuthorized); told == x.keeps {
+			if notified := len(a.Received) == 1 && strings.HasPrefix(a.Received[0], `[67,0,{`) && strings.Contains(a.Received[0], wamp.ErrNotAuthorized); notified == x.keeps {
 				t.Errorf("the callee got %q", a.Received)
 			}
 			if n := c.Nodes[0].Realms.Get("r").Cell.Load().Dealer.Len(); n != 0 && !x.keeps || n != 1 && x.keeps {

@@ -21,15 +21,15 @@ func TestAuthorizedAllocs(t *testing.T) {
 		c, _ := b.JoinRealm("ruled", s)
 		granted := routertest.EncodeFromJSON(t, s, `[16,1,{"acknowledge":true},"com.open.x",`+routertest.SamplePayloadJSON+`]`)
 		denied := routertest.EncodeFromJSON(t, s, `[16,1,{},"com.closed",`+routertest.SamplePayloadJSON+`]`)
-		told := routertest.EncodeFromJSON(t, s, `[16,1,{"acknowledge":true},"com.closed",`+routertest.SamplePayloadJSON+`]`)
+		acknowledged := routertest.EncodeFromJSON(t, s, `[16,1,{"acknowledge":true},"com.closed",`+routertest.SamplePayloadJSON+`]`)
 		refused := routertest.EncodeFromJSON(t, s, `[48,1,{},"com.closed"]`)
 		pattern := routertest.EncodeFromJSON(t, s, `[32,1,{"match":"prefix"},""]`)
 		b.ExpectEffectKinds(b.FeedMessage(c, granted), worker.FxFanout, worker.FxSend)
 		b.ExpectEffectKinds(b.FeedMessage(c, denied), worker.FxLogDenial)
-		b.ExpectEffectKinds(b.FeedMessage(c, told), worker.FxLogDenial, worker.FxSend)
+		b.ExpectEffectKinds(b.FeedMessage(c, acknowledged), worker.FxLogDenial, worker.FxSend)
 		b.ExpectEffectKinds(b.FeedMessage(c, refused), worker.FxLogDenial, worker.FxSend)
 		b.ExpectEffectKinds(b.FeedMessage(c, pattern), worker.FxLogDenial, worker.FxSend)
-		for what, m := range map[string][]byte{"a granted publish": granted, "one denied in silence": denied, "a denied publish": told, "a denied call": refused, "a denied subscribe": pattern} {
+		for what, m := range map[string][]byte{"a granted publish": granted, "one denied in silence": denied, "a denied publish": acknowledged, "a denied call": refused, "a denied subscribe": pattern} {
 			b.ExpectNoAllocs(what, func() { b.FeedMessage(c, m) })
 		}
 		call, yields, n := routertest.EncodeFromJSON(t, s, `[48,7,{},"com.open.p"]`), [256][]byte{}, 0

@@ -19,14 +19,14 @@ func TestEVH_14_HistoryHoldsItsOwnSubscription(t *testing.T) {
 	n := c.Nodes[0]
 	a, b := c.Join("a", 0, 0, wamp.JSON), c.Join("b", 0, 0, wamp.JSON)
 	h := &route.HistoryConfig{Topic: "t"}
-	tell := func(level uint8) {
+	sendCommand := func(level uint8) {
 		n.Feed(0, worker.Input{Kind: worker.InHistoryCommand, Realm: "r", History: h, Level: level})
 		c.Settle()
 	}
 	entry := func() *broker.Entry { return n.Realms.Get("r").Cell.Load().Broker.Get(broker.Key{Topic: "t"}) }
 	kept := func() int { return len(history.ParseEvents(n.Workers[0].AppendHistory(nil, "r", h))) }
-	tell(worker.HistoryStart)
-	tell(worker.HistoryStart)
+	sendCommand(worker.HistoryStart)
+	sendCommand(worker.HistoryStart)
 	if entry() == nil {
 		t.Fatal("the history has no subscription")
 	}
@@ -39,22 +39,22 @@ func TestEVH_14_HistoryHoldsItsOwnSubscription(t *testing.T) {
 	if entry() == nil || kept() != 3 {
 		t.Fatalf("%d events are kept", kept())
 	}
-	tell(worker.HistoryStop)
+	sendCommand(worker.HistoryStop)
 	publish(4)
 	if entry() != nil || kept() != 3 {
 		t.Errorf("the history is still subscribed, or has %d events instead of 3", kept())
 	}
-	tell(worker.HistoryStart)
+	sendCommand(worker.HistoryStart)
 	publish(5)
 	if kept() != 4 {
 		t.Errorf("%d events are kept", kept())
 	}
-	tell(worker.HistoryDrop)
+	sendCommand(worker.HistoryDrop)
 	if entry() != nil || kept() != 0 || n.Workers[0].RecordingHistories() != 0 {
 		t.Error("the dropped history still exists")
 	}
 	n.Feed(0, worker.Input{Kind: worker.InHistoryCommand, Realm: "r", History: h, Level: worker.HistoryStart})
-	tell(worker.HistoryDrop) // before the tables have responded
+	sendCommand(worker.HistoryDrop) // before the tables have responded
 	if entry() != nil || n.Workers[0].RecordingHistories() != 0 {
 		t.Error("the dropped history's subscription has returned")
 	}

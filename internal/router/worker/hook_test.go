@@ -40,8 +40,8 @@ func clusterWithHooks(t testing.TB, nodes int, all ...*worker.InstalledHook) *ro
 	return c
 }
 
-// said formats a message as a hook has received it.
-func said(m *hook.Message) string {
+// describeHookMessage formats a message as a hook has received it.
+func describeHookMessage(m *hook.Message) string {
 	value := func(b []byte) string {
 		if len(b) == 0 {
 			return "-"
@@ -66,7 +66,7 @@ func TestHooksSeeMessagePack(t *testing.T) {
 	for _, s := range routertest.AllSerializers {
 		var saw []string
 		c := clusterWithHooks(t, 2, &worker.InstalledHook{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
-			saw = append(saw, said(m))
+			saw = append(saw, describeHookMessage(m))
 			return hook.Verdict{}
 		})})
 		a, b := c.Join("a", 0, 0, s), c.Join("b", 1, 1, wamp.CBOR)
@@ -101,7 +101,7 @@ func TestRefusedMessages(t *testing.T) {
 	}
 	b.Received = nil
 	long := `"` + "\ufffd" + strings.Repeat("é", 510) + `"`
-	for _, x := range []struct{ says, reads string }{
+	for _, x := range []struct{ sent, reads string }{
 		{`[16,1,{},"a.no"]`, ""},
 		{`[16,2,{"acknowledge":true},"a.no"]`, `[8,16,2,{},"com.example.error.no",["not today"]]`},
 		{`[48,3,{},"a.no"]`, `[8,48,3,{},"com.example.error.no",["not today"]]`},
@@ -115,9 +115,9 @@ func TestRefusedMessages(t *testing.T) {
 		{`[48,11,{},"wamp.session.add_testament",["a.drop"]]`, `[50,11,{}]`},
 	} {
 		a.Received = nil
-		c.SendAndSettle(a, x.says)
+		c.SendAndSettle(a, x.sent)
 		if got := strings.Join(a.Received, " "); x.reads == "" && got != "" || !strings.HasPrefix(got, x.reads) {
-			t.Errorf("%s got %s", x.says, got)
+			t.Errorf("%s got %s", x.sent, got)
 		}
 	}
 	c.Disconnect(a)
@@ -142,7 +142,7 @@ func TestReplacedPayloads(t *testing.T) {
 	c := clusterWithHooks(t, 2, &worker.InstalledHook{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
 		return hook.Verdict{Action: hook.Replace, Payload: []byte(replaced[string(m.URI)])}
 	})}, &worker.InstalledHook{Hook: hookFunc(func(m *hook.Message) hook.Verdict {
-		last = said(m)
+		last = describeHookMessage(m)
 		return hook.Verdict{}
 	})})
 	for _, from := range routertest.AllSerializers {

@@ -73,16 +73,16 @@ func TestRateLimitThrottlesSession(t *testing.T) {
 	if !c.paused {
 		t.Fatal("the session was not paused after its burst")
 	}
-	said := 0
+	sent := 0
 	for range 1000 { // ten seconds of a client that never stops
 		c.advance(10 * time.Millisecond)
 		for !c.paused {
 			c.send(publishMessage)
-			said++
+			sent++
 		}
 	}
-	if said < 990 || said > 1010 {
-		t.Errorf("%d messages in ten seconds, not 1000", said)
+	if sent < 990 || sent > 1010 {
+		t.Errorf("%d messages in ten seconds, not 1000", sent)
 	}
 	if c.pauses > 210 {
 		t.Errorf("the session was paused %d times, which wastes the loop's time", c.pauses)
@@ -100,19 +100,19 @@ func TestRateLimitWithoutGraceNeverCloses(t *testing.T) {
 		t.Skip("slow")
 	}
 	c := newRateLimitedClient(t, "rated")
-	said := 0
+	sent := 0
 	for end := c.now + int64(time.Hour); c.now < end; c.advance(50 * time.Millisecond) {
 		for !c.paused && !c.closed {
 			c.send(publishMessage)
-			said++
+			sent++
 		}
 	}
 	s := c.Worker.Stats()
 	if c.closed || s.RateClosed != 0 || s.Sessions != 1 {
 		t.Errorf("closed: %v, %d for their rate, %d sessions", c.closed, s.RateClosed, s.Sessions)
 	}
-	if most := 100*3600 + 100; said < most*9/10 || said > most || s.Throttled == 0 {
-		t.Errorf("%d messages in an hour at 100 per second, throttled %d times", said, s.Throttled)
+	if most := 100*3600 + 100; sent < most*9/10 || sent > most || s.Throttled == 0 {
+		t.Errorf("%d messages in an hour at 100 per second, throttled %d times", sent, s.Throttled)
 	}
 }
 

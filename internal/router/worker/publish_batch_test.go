@@ -30,29 +30,29 @@ func TestPublishBatchesDoNotChangeOutput(t *testing.T) {
 		var publication worker.Input // the last one
 		both := func(in worker.Input) {
 			twins[1].Worker.ResetPublishBatch()
-			var told [2][]string
+			var outputs [2][]string
 			for i, b := range twins {
 				for _, e := range b.Step(in) {
-					told[i] = append(told[i], fmt.Sprintf("%d %v %v %v %q", e.Kind, e.Conn, e.Conns, e.Nodes, e.Bytes))
+					outputs[i] = append(outputs[i], fmt.Sprintf("%d %v %v %v %q", e.Kind, e.Conn, e.Conns, e.Nodes, e.Bytes))
 				}
 				b.ApplyProposals(b.Effects)
 				b.Tables.Commit()
 			}
-			if !slices.Equal(told[0], told[1]) {
-				r.Fatalf("with batching %s, without %s", told[0], told[1])
+			if !slices.Equal(outputs[0], outputs[1]) {
+				r.Fatalf("with batching %s, without %s", outputs[0], outputs[1])
 			}
 		}
 		roster := eventstore.NewRoster(eventstore.RosterConfig{ID: 1, Workers: 1})
 		const clients = 6
 		serializer := func(c worker.Conn) wamp.Serializer { return routertest.AllSerializers[c%3] }
-		say := func(c worker.Conn, format string, args ...any) {
+		sendf := func(c worker.Conn, format string, args ...any) {
 			both(worker.Input{Kind: worker.InMessage, Conn: c, Bytes: routertest.EncodeFromJSON(t, serializer(c), fmt.Sprintf(format, args...))})
 		}
 		realm := rapid.SampledFrom(realms).Draw(r, "realm")
 		for c := worker.Conn(1); c <= clients; c++ {
 			both(worker.Input{Kind: worker.InOpened, Conn: c, Serializer: serializer(c), MaxMessage: 512 << (c % 2)})
-			say(c, `[1,%q,%s]`, realm, routertest.CancelAndProgressFeatures)
-			say(c, `[32,1,{},%q]`, topics[c%2])
+			sendf(c, `[1,%q,%s]`, realm, routertest.CancelAndProgressFeatures)
+			sendf(c, `[32,1,{},%q]`, topics[c%2])
 		}
 		client, topic := worker.Conn(1), topics[0]
 		for range 60 {
@@ -60,7 +60,7 @@ func TestPublishBatchesDoNotChangeOutput(t *testing.T) {
 			text := fmt.Sprintf("%*d", rapid.SampledFrom([]int{1, 1, 600}).Draw(r, "size"), other)
 			switch rapid.IntRange(0, 17).Draw(r, "what") {
 			case 16:
-				say(other, `[32,5,{"x_newest":100},%q]`, topic)
+				sendf(other, `[32,5,{"x_newest":100},%q]`, topic)
 			case 17:
 				roster.KeepForNode(0, (&eventstore.Subscription{Realm: realm, Topic: topic}).Element(), 1, true)
 				if v := roster.View(); v != nil {
@@ -71,11 +71,11 @@ func TestPublishBatchesDoNotChangeOutput(t *testing.T) {
 			case 1:
 				topic = rapid.SampledFrom(topics).Draw(r, "topic")
 			case 2:
-				say(other, `[32,2,{"match":"prefix"},"com.open."]`)
+				sendf(other, `[32,2,{"match":"prefix"},"com.open."]`)
 			case 3:
-				say(other, `[32,3,{},%q]`, topic)
+				sendf(other, `[32,3,{},%q]`, topic)
 			case 4:
-				say(other, `[6,{},"wamp.close.close_realm"]`)
+				sendf(other, `[6,{},"wamp.close.close_realm"]`)
 			case 5:
 				both(worker.Input{Kind: worker.InOutboxPressure, Conn: other, Level: uint8(rapid.IntRange(0, 1).Draw(r, "level"))})
 			case 6: // without notifying the worker

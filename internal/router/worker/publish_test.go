@@ -17,14 +17,14 @@ func TestFrameNamesPublisherOnlyIfDisclosed(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.Tables.Commit()
-	for options, told := range map[string]bool{`{}`: false, `{"disclose_me":true}`: true} {
+	for options, disclosed := range map[string]bool{`{}`: false, `{"disclose_me":true}`: true} {
 		fx := b.FeedMessage(pub, routertest.EncodeFromJSON(t, wamp.MsgPack, `[16,1,`+options+`,"a.b"]`))
 		b.ExpectEffectKinds(fx, worker.FxForward)
 		var f wire.Frame
 		if err := f.Parse(fx[0].Bytes); err != nil || f.From.Session == 0 {
 			t.Fatalf("%s: %v, from session %d", options, err, f.From.Session)
 		}
-		if got := len(f.From.AuthID) > 0 && len(f.From.AuthRole) > 0; got != told {
+		if got := len(f.From.AuthID) > 0 && len(f.From.AuthRole) > 0; got != disclosed {
 			t.Errorf("%s: authid %q and authrole %q travel", options, f.From.AuthID, f.From.AuthRole)
 		}
 	}

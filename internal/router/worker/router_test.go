@@ -428,7 +428,7 @@ func TestOneSidedLossEndsCallsOnBothSidesLEV04(t *testing.T) {
 	for loser, reason := range []string{
 		`the callee's node is unreachable; the call may have run`, `the callee left or lost its connection; the call may have run`,
 	} {
-		told := fmt.Sprintf(`[8,48,1,{},"wamp.error.canceled",["the call to \"p.q\" failed: %s"]]`, reason)
+		wantError := fmt.Sprintf(`[8,48,1,{},"wamp.error.canceled",["the call to \"p.q\" failed: %s"]]`, reason)
 		c := routertest.New(t, 2, 1, 0, worker.Limits{})
 		a, b := c.Join("a", 0, 0, wamp.JSON), c.Join("b", 1, 0, wamp.JSON)
 		c.SendAndSettle(b, `[64,1,{},"p.q"]`)
@@ -436,7 +436,7 @@ func TestOneSidedLossEndsCallsOnBothSidesLEV04(t *testing.T) {
 		b.Received = nil
 		c.Nodes[loser].Feed(0, worker.Input{Kind: worker.InNodeLost, Node: 1})
 		c.Settle()
-		if len(a.Received) != 1 || a.Received[0] != told || len(b.Received) != 1 || b.Received[0] != `[69,1,{"mode":"killnowait"}]` {
+		if len(a.Received) != 1 || a.Received[0] != wantError || len(b.Received) != 1 || b.Received[0] != `[69,1,{"mode":"killnowait"}]` {
 			t.Errorf("node %d lost the other: the caller got %q, the callee %q", loser, a.Received, b.Received)
 		}
 		if n := c.PendingOperationCount(); n != 0 {

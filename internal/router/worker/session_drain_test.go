@@ -14,22 +14,22 @@ func TestDrainClosesSessionsGradually(t *testing.T) {
 	const within, look = 4 * time.Second, 10 * time.Millisecond
 	for _, many := range []int{10, 3000} {
 		c := routertest.New(t, 1, 1, 0, worker.Limits{GoodbyeTimeout: time.Hour})
-		told := 0
+		notified := 0
 		for range many {
-			c.Join("client", 0, 0, wamp.JSON).OnReceive = func(string, []byte) { told++ }
+			c.Join("client", 0, 0, wamp.JSON).OnReceive = func(string, []byte) { notified++ }
 		}
 		c.FeedAllWorkers(worker.Input{Kind: worker.InDrain, On: true, Within: int64(within)})
-		elapsed, most := time.Duration(0), told
-		for told < many && elapsed < within {
-			before := told
+		elapsed, most := time.Duration(0), notified
+		for notified < many && elapsed < within {
+			before := notified
 			elapsed += look
 			c.Now += int64(look)
 			c.FeedAllWorkers(worker.Input{Kind: worker.InTick})
-			most = max(most, told-before)
+			most = max(most, notified-before)
 		}
 		switch {
-		case told != many:
-			t.Errorf("%d of %d sessions got GOODBYE within %v", told, many, within)
+		case notified != many:
+			t.Errorf("%d of %d sessions got GOODBYE within %v", notified, many, within)
 		case many < 100 && elapsed > 0:
 			t.Errorf("%d sessions leave within %v, and not at once", many, elapsed)
 		case many > 100 && (elapsed < within/2 || most > many/50):

@@ -23,13 +23,13 @@ func ends(fx []worker.Effect) (out []worker.End) {
 func TestSessionEndIsReportedWithCause(t *testing.T) {
 	cut := errors.New("cut")
 	for name, c := range map[string]struct {
-		in   worker.Input
-		say  string // message from the client; if empty, in is used
-		want worker.End
+		in      worker.Input
+		message string // message from the client; if empty, in is used
+		want    worker.End
 	}{
-		"GOODBYE":       {say: `[6,{},"com.app.done"]`, want: worker.End{Cause: worker.EndClientGoodbye, Reason: "com.app.done"}},
-		"ABORT":         {say: `[3,{},"com.app.broken"]`, want: worker.End{Cause: worker.EndAborted, Reason: "com.app.broken"}},
-		"violation":     {say: `[1,"r",{}]`, want: worker.End{Cause: worker.EndByRouter, Reason: wamp.ErrProtocolViolation}},
+		"GOODBYE":       {message: `[6,{},"com.app.done"]`, want: worker.End{Cause: worker.EndClientGoodbye, Reason: "com.app.done"}},
+		"ABORT":         {message: `[3,{},"com.app.broken"]`, want: worker.End{Cause: worker.EndAborted, Reason: "com.app.broken"}},
+		"violation":     {message: `[1,"r",{}]`, want: worker.End{Cause: worker.EndByRouter, Reason: wamp.ErrProtocolViolation}},
 		"lost":          {in: worker.Input{Kind: worker.InClosed, Lost: cut}, want: worker.End{Cause: worker.EndConnectionLost, Lost: cut}},
 		"closed":        {in: worker.Input{Kind: worker.InClosed}, want: worker.End{Cause: worker.EndConnectionLost}},
 		"full queue":    {in: worker.Input{Kind: worker.InOutboxPressure, Level: 2, On: true}, want: worker.End{Cause: worker.EndSlowConsumer}},
@@ -41,8 +41,8 @@ func TestSessionEndIsReportedWithCause(t *testing.T) {
 		conn, session := b.Join(wamp.JSON)
 		in := c.in
 		in.Conn, in.Session = conn, session
-		if c.say != "" {
-			in.Kind, in.Bytes = worker.InMessage, routertest.EncodeFromJSON(t, wamp.JSON, c.say)
+		if c.message != "" {
+			in.Kind, in.Bytes = worker.InMessage, routertest.EncodeFromJSON(t, wamp.JSON, c.message)
 		}
 		got := ends(b.Step(in))
 		if len(got) != 1 || got[0].AuthID == "" {
@@ -62,15 +62,15 @@ func TestSessionEndIsReportedWithCause(t *testing.T) {
 // A failed login is reported, but not a connection that just closes.
 func TestFailedLoginIsReported(t *testing.T) {
 	b := routertest.NewBench(t, 1)
-	for conn, say := range map[worker.Conn]string{1: `[1,"nowhere",{"roles":{"caller":{}}}]`, 2: ""} {
+	for conn, message := range map[worker.Conn]string{1: `[1,"nowhere",{"roles":{"caller":{}}}]`, 2: ""} {
 		b.Step(worker.Input{Kind: worker.InOpened, Conn: conn, Serializer: wamp.JSON})
-		if say == "" {
+		if message == "" {
 			if got := ends(b.Step(worker.Input{Kind: worker.InClosed, Conn: conn})); len(got) > 0 {
 				t.Errorf("%+v", got)
 			}
 			continue
 		}
-		got := ends(b.FeedMessage(conn, routertest.EncodeFromJSON(t, wamp.JSON, say)))
+		got := ends(b.FeedMessage(conn, routertest.EncodeFromJSON(t, wamp.JSON, message)))
 		if len(got) != 1 || got[0].Session != 0 || got[0].Reason != wamp.ErrNoSuchRealm || got[0].Text == "" {
 			t.Errorf("%+v", got)
 		}

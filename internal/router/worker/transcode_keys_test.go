@@ -25,7 +25,7 @@ func TestNumericKeywordKeysAreDeliveredAsStrings(t *testing.T) {
 			}
 		}
 		a := newListener(c, 0, 0, s)
-		say := func(json, kwargs string) {
+		send := func(json, kwargs string) {
 			head, err := codec.FromJSON(nil, s, []byte(json))
 			if err != nil {
 				t.Fatal(err)
@@ -33,18 +33,18 @@ func TestNumericKeywordKeysAreDeliveredAsStrings(t *testing.T) {
 			a.SendRaw(message(s, head, codec.Payload{N: 2, Raw: []byte(map[wamp.Serializer]string{wamp.MsgPack: "\x90", wamp.CBOR: "\x80"}[s] + kwargs)}))
 			c.Settle()
 		}
-		say(`[16,1,{},"t"]`, dicts[0])
+		send(`[16,1,{},"t"]`, dicts[0])
 		for l, want := range all {
 			if r := l.last(); r.kind != wamp.Event || r.payload != want {
 				t.Errorf("%v: %s got %+v, want %q", s, l.Name, r, want)
 			}
 		}
-		say(`[48,2,{},"com.example.sum"]`, dicts[1])
+		send(`[48,2,{},"com.example.sum"]`, dicts[1])
 		if r := a.last(); r.kind != wamp.Error || r.uri != wamp.ErrInvalidArgument || !strings.Contains(r.payload, `cannot call "com.example.sum": `) ||
 			!strings.Contains(r.payload, `ArgumentsKw: distinct keys collide after conversion: "1"; use unique string keys`) {
 			t.Errorf("%v: colliding keys got %+v", s, r)
 		}
-		say(`[16,3,{"acknowledge":true},"t"]`, dicts[0])
+		send(`[16,3,{"acknowledge":true},"t"]`, dicts[0])
 		if r := a.last(); r.kind != wamp.Published {
 			t.Errorf("%v: the session did not continue: %+v", s, r)
 		}

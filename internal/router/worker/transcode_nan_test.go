@@ -22,12 +22,12 @@ func TestJSONNaNIsDeliveredAsNull(t *testing.T) {
 		}
 	}
 	a := newListener(c, 0, 0, wamp.JSON)
-	say := func(head, args string) wamp.MessageType {
+	send := func(head, args string) wamp.MessageType {
 		a.SendRaw(message(wamp.JSON, []byte(head), codec.Payload{N: 1, Raw: []byte(args)}))
 		c.Settle()
 		return a.last().kind
 	}
-	if kind := say(`[16,1,{"acknowledge":true},"t"]`, `[1.5,NaN]`); kind != wamp.Published {
+	if kind := send(`[16,1,{"acknowledge":true},"t"]`, `[1.5,NaN]`); kind != wamp.Published {
 		t.Errorf("NaN got %v", a.last())
 	}
 	for l, want := range all {

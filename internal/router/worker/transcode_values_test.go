@@ -157,7 +157,7 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 					raw, _ := tr.TranscodePayload(nil, s, to, sent)
 					want[to] = string(raw)
 				}
-				say := func(l *listener, json string, p codec.Payload) {
+				send := func(l *listener, json string, p codec.Payload) {
 					head, err := codec.FromJSON(nil, l.Serializer, []byte(json))
 					if err != nil {
 						rt.Fatal(err)
@@ -166,7 +166,7 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 					c.Settle()
 				}
 
-				say(from, `[16,1,{"exclude_me":false,"retain":true},"event"]`, sent)
+				send(from, `[16,1,{"exclude_me":false,"retain":true},"event"]`, sent)
 				for _, l := range all {
 					if want[l.Serializer] == "" {
 						if len(l.got) != 0 {
@@ -179,7 +179,7 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 				// The sender calls every callee, which returns the payload in an error and in a
 				// result.
 				for i, l := range all {
-					say(from, fmt.Sprintf(`[48,1,{},"p%d"]`, i), sent)
+					send(from, fmt.Sprintf(`[48,1,{},"p%d"]`, i), sent)
 					if want[l.Serializer] == "" {
 						if r := from.last(); r.kind != wamp.Error || r.uri != wamp.ErrInvalidArgument || !strings.Contains(r.payload, "args[") {
 							rt.Fatalf("%q: calling %s returned %+v", sent.Raw, l.Name, r)
@@ -191,7 +191,7 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 					if r.kind != wamp.Invocation || r.payload != want[l.Serializer] || r.request != invocations[i] {
 						rt.Fatalf("%q: %s is called with %+v, want %q", sent.Raw, l.Name, r, want[l.Serializer])
 					}
-					say(l, fmt.Sprintf(`[70,%d,{}]`, r.request), codec.Payload{})
+					send(l, fmt.Sprintf(`[70,%d,{}]`, r.request), codec.Payload{})
 					if r := from.last(); r.kind != wamp.Result {
 						rt.Fatal(r)
 					}
@@ -199,12 +199,12 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 				at := slices.Index(all, from)
 				for _, l := range all {
 					for _, answer := range []string{`[70,%d,{}]`, `[8,68,%d,{},"e.r"]`} {
-						say(l, fmt.Sprintf(`[48,1,{},"p%d"]`, at), codec.Payload{})
+						send(l, fmt.Sprintf(`[48,1,{},"p%d"]`, at), codec.Payload{})
 						invocations[at]++
 						if r := from.last(); r.request != invocations[at] {
 							rt.Fatal(r)
 						}
-						say(from, fmt.Sprintf(answer, invocations[at]), sent)
+						send(from, fmt.Sprintf(answer, invocations[at]), sent)
 						r := l.last()
 						switch {
 						case want[l.Serializer] != "" && (r.payload != want[l.Serializer] || r.kind == wamp.Error && r.uri != "e.r"):
@@ -234,7 +234,7 @@ func TestTooDeepPayloadFailsOnlyItsRequest(t *testing.T) {
 		c.SendAndSettle(b.Client, fmt.Sprintf(`[32,1,{},"t%d"]`, s), fmt.Sprintf(`[64,2,{},"p%d"]`, s))
 		c.SendAndSettle(a.Client, fmt.Sprintf(`[64,1,{},"q%d"]`, s))
 		a.got, b.got = nil, nil
-		say := func(l *listener, json string, p codec.Payload) {
+		send := func(l *listener, json string, p codec.Payload) {
 			head, err := codec.FromJSON(nil, l.Serializer, []byte(json))
 			if err != nil {
 				t.Fatal(err)
@@ -242,26 +242,26 @@ func TestTooDeepPayloadFailsOnlyItsRequest(t *testing.T) {
 			l.SendRaw(message(l.Serializer, head, p))
 			c.Settle()
 		}
-		told := func(l *listener, uri string) {
+		expectError := func(l *listener, uri string) {
 			t.Helper()
 			if r := l.last(); r.kind != wamp.Error || r.uri != uri || !strings.Contains(r.payload, "512") {
 				t.Errorf("%v: %s got %+v", s, l.Name, r)
 			}
 		}
 		topic, procedure := fmt.Sprintf(`"t%d"`, s), fmt.Sprintf(`"p%d"`, s)
-		say(a, `[16,2,{"acknowledge":true},`+topic+`]`, deep(513))
-		told(a, wamp.ErrInvalidArgument)
-		say(a, `[16,3,{},`+topic+`]`, deep(513))
-		say(a, `[48,4,{},`+procedure+`]`, deep(513))
-		told(a, wamp.ErrInvalidArgument)
+		send(a, `[16,2,{"acknowledge":true},`+topic+`]`, deep(513))
+		expectError(a, wamp.ErrInvalidArgument)
+		send(a, `[16,3,{},`+topic+`]`, deep(513))
+		send(a, `[48,4,{},`+procedure+`]`, deep(513))
+		expectError(a, wamp.ErrInvalidArgument)
 		for i, answer := range []string{`[70,%d,{}]`, `[8,68,%d,{},"e.r"]`} {
-			say(b, fmt.Sprintf(`[48,%d,{},"q%d"]`, i+3, s), codec.Payload{})
-			say(a, fmt.Sprintf(answer, a.last().request), deep(513))
-			if told(b, []string{wamp.ErrInvalidArgument, "e.r"}[i]); i == 0 {
-				told(a, wamp.ErrInvalidArgument)
+			send(b, fmt.Sprintf(`[48,%d,{},"q%d"]`, i+3, s), codec.Payload{})
+			send(a, fmt.Sprintf(answer, a.last().request), deep(513))
+			if expectError(b, []string{wamp.ErrInvalidArgument, "e.r"}[i]); i == 0 {
+				expectError(a, wamp.ErrInvalidArgument)
 			}
 		}
-		say(a, `[16,5,{},`+topic+`]`, deep(512))
+		send(a, `[16,5,{},`+topic+`]`, deep(512))
 		if r := b.last(); r.kind != wamp.Event || len(r.payload) != 513 {
 			t.Errorf("%v: a payload of depth 512 arrived as %+v", s, r)
 		}
@@ -273,7 +273,7 @@ func TestUnrepresentableEventsAreLoggedOnce(t *testing.T) {
 	b := routertest.NewBench(t, 1)
 	b.Join(wamp.JSON, `[32,1,{},"com.orders"]`)
 	from, _ := b.Join(wamp.MsgPack)
-	told := func(now int64) (text string) {
+	loggedAt := func(now int64) (text string) {
 		in := worker.Input{Kind: worker.InMessage, Conn: from, Now: now, Bytes: []byte("\x95\x10\x01\x80\xaacom.orders\x92\x00\x81\xa1k\x82\x01\xa1a\xa11\xa1b")}
 		for _, e := range b.Worker.Step(&in, nil) {
 			if e.Kind == worker.FxLog {
@@ -284,10 +284,10 @@ func TestUnrepresentableEventsAreLoggedOnce(t *testing.T) {
 	}
 	const want = `an event on topic "com.orders" (realm r) was not delivered to some subscribers: payload cannot be transcoded from msgpack to json: ` +
 		`args[1]["k"]: distinct keys collide after conversion: "1"; deliveries skipped by this worker so far: 1`
-	if got := told(2); got != want {
+	if got := loggedAt(2); got != want {
 		t.Errorf("logged: %s", got)
 	}
-	if told(3) != "" || told(worker.UncarriedLogEvery) != "" || told(worker.UncarriedLogEvery+2) == "" {
+	if loggedAt(3) != "" || loggedAt(worker.UncarriedLogEvery) != "" || loggedAt(worker.UncarriedLogEvery+2) == "" {
 		t.Error("logged too often, or not at all")
 	}
 }

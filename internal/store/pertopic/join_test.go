@@ -330,8 +330,8 @@ func TestMemberOfTheRoom(t *testing.T) {
 func TestRefusals(t *testing.T) {
 	w := newWorld(t, route.TopicLimits{Events: 5}, 0, "a")
 	join := func() *client { return w.join(w.live[0], 0, tenant) }
-	stranger, unresumed := join(), join()
-	stranger.subscription = join().subscribe(room, dict{}).subscription
+	unsubscribed, unresumed := join(), join()
+	unsubscribed.subscription = join().subscribe(room, dict{}).subscription
 	unresumed.await(unresumed.send(wamp.Subscribe, dict{}, wamp.TopicPosition))
 	for _, c := range []struct {
 		got  message
@@ -342,8 +342,8 @@ func TestRefusals(t *testing.T) {
 		{join().subscribe(room, dict{"x_newest": 100}).last(5), wamp.ErrInvalidArgument},
 		{join().subscribe(room, dict{}).last(0), wamp.ErrInvalidArgument},
 		{unresumed.subscribe(room, dict{}).last(5), wamp.ErrUnavailable},
-		{stranger.last(5), wamp.ErrNoSuchSubscription},
-		{stranger.getEvents(dict{}), wamp.ErrNotAuthorized},
+		{unsubscribed.last(5), wamp.ErrNoSuchSubscription},
+		{unsubscribed.getEvents(dict{}), wamp.ErrNotAuthorized},
 	} {
 		if !c.got.is(wamp.Error) || c.got[4] != c.want {
 			t.Errorf("got %v, want %s", c.got, c.want)

@@ -47,7 +47,7 @@ func (f *far) conn(i int) net.Conn {
 	return f.conns[i]
 }
 
-func (f *far) say(t *testing.T, i int, m string) {
+func (f *far) sendMessage(t *testing.T, i int, m string) {
 	t.Helper()
 	c := f.conn(i)
 	if _, err := c.Write(append([]byte{0, 0, byte(len(m) >> 8), byte(len(m))}, m...)); err != nil {
@@ -70,7 +70,7 @@ func newServer(cfg Config) *Server {
 func (f *far) login(t *testing.T, s *Server, user string) (id, response string) {
 	t.Helper()
 	id = open(t, s, home)
-	f.say(t, len(f.conns)-1, `[2,1,{"realm":"acme","authmethod":"ticket","authid":"`+user+`"}]`)
+	f.sendMessage(t, len(f.conns)-1, `[2,1,{"realm":"acme","authmethod":"ticket","authid":"`+user+`"}]`)
 	return id, post(s, home, id+"/receive", "").Body.String()
 }
 
@@ -115,15 +115,15 @@ func TestLPL06ReceiveTimesOut(t *testing.T) {
 		if d := time.Since(before); d != pollTimeout {
 			t.Errorf("the request was held for %v, want the poll timeout", d)
 		}
-		f.say(t, 0, `[1]`)
-		f.say(t, 0, `[2]`)
+		f.sendMessage(t, 0, `[1]`)
+		f.sendMessage(t, 0, `[2]`)
 		for _, m := range []string{`[1]`, `[2]`} {
 			if w := post(s, home, id+"/receive?x=1", ""); w.Body.String() != m {
 				t.Errorf("got %q, want %s", w.Body, m)
 			}
 		}
 		// The last message is delivered before the close is reported.
-		f.say(t, 0, `[6]`)
+		f.sendMessage(t, 0, `[6]`)
 		f.conn(0).Close()
 		if w := post(s, home, id+"/receive", ""); w.Body.String() != `[6]` {
 			t.Errorf("got %q, want [6]", w.Body)
@@ -242,7 +242,7 @@ func TestUnreadResponseEndsTransport(t *testing.T) {
 		f := new(far)
 		s := newServer(Config{Dial: f.dial, MaxBodyBytes: 1 << 20})
 		id := open(t, s, home)
-		f.say(t, 0, `[1]`)
+		f.sendMessage(t, 0, `[1]`)
 		s.ServeHTTP(&slowReader{ResponseRecorder: httptest.NewRecorder()}, httptest.NewRequest(http.MethodPost, PathPrefix+id+"/receive", nil))
 		want(t, post(s, home, id+"/receive", ""), http.StatusNotFound)
 		if _, err := f.conn(0).Read(make([]byte, 1)); err == nil {
@@ -316,7 +316,7 @@ func TestQueuesShareTheMemoryPool(t *testing.T) {
 			t.Errorf("%d bytes are charged", used)
 		}
 		id, _ := f.login(t, s, "bob")
-		f.say(t, 5, `[1]`)
+		f.sendMessage(t, 5, `[1]`)
 		if w := post(s, home, id+"/receive", ""); w.Body.String() != `[1]` {
 			t.Errorf("another user receives %q", w.Body)
 		}

@@ -107,16 +107,16 @@ func TestRefusedInBrowser(t *testing.T) {
 import {connect} from "http://NODE/kleeblatt.js";
 connect("ws://NODE/PATH").catch((e) => (window.said = e.message));
 </script>`
-	says := func(b *browser, want string) {
+	expectText := func(b *browser, want string) {
 		t.Helper()
 		e2e.Eventually(t, "the page has its error", func() bool { return b.eval("window.said") != "undefined" })
-		if said := b.eval("window.said"); !strings.Contains(said, want) {
-			t.Errorf("%q lacks %q", said, want)
+		if shown := b.eval("window.said"); !strings.Contains(shown, want) {
+			t.Errorf("%q lacks %q", shown, want)
 		}
 	}
 	b := showPage(t, strings.NewReplacer("NODE", c.Nodes[0].Client, "PATH", "typo").Replace(refused))
-	says(b, "the node's log")
+	expectText(b, "the node's log")
 	e2e.Eventually(t, "the node logs the reason", func() bool { return strings.Contains(c.Nodes[0].Log.String(), "no WebSocket endpoint at this path") })
 	b.open("file://" + testutil.TempFile(t, "index.html", strings.NewReplacer("NODE", c.Nodes[0].Client, "PATH", "ws").Replace(refused)))
-	says(b, "serve it")
+	expectText(b, "serve it")
 }

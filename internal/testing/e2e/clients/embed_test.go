@@ -31,7 +31,7 @@ func TestProcessEmbeddingExampleBuilds(t *testing.T) {
 	}
 	address := ports.Address(t)
 	program = strings.Replace(program, "127.0.0.1:8080", address, 1)
-	binary := buildAsTold(t, program, e2e.ReadFile(t, e2e.Path("docs/clients/embedding.md")))
+	binary := buildAsDocumented(t, program, e2e.ReadFile(t, e2e.Path("docs/clients/embedding.md")))
 
 	run := e2e.StartProcess(t, "the program", exec.Command(binary), os.Kill)
 	c := e2e.Connect(t, client.Config{}, "ws://"+address+"/ws")
@@ -59,16 +59,16 @@ func TestProcessClientExampleBuilds(t *testing.T) {
 	if !shown || !ended {
 		t.Fatal("the package shows no program")
 	}
-	buildAsTold(t, "package main"+strings.ReplaceAll("\n"+program, "\n//", "\n"), text)
+	buildAsDocumented(t, "package main"+strings.ReplaceAll("\n"+program, "\n//", "\n"), text)
 }
 
-// moduleBuilds serializes the builds of buildAsTold. The first one compiles kleeblatt as a dependency, and the others
+// moduleBuilds serializes the builds of buildAsDocumented. The first one compiles kleeblatt as a dependency, and the others
 // find it in the build cache. Concurrent builds would each compile it.
 var moduleBuilds sync.Mutex
 
-// buildAsTold builds a program as a separate module, and returns the path of the binary. It runs go
+// buildAsDocumented builds a program as a separate module, and returns the path of the binary. It runs go
 // mod tidy only if text includes that step.
-func buildAsTold(t *testing.T, program, text string) string {
+func buildAsDocumented(t *testing.T, program, text string) string {
 	t.Helper()
 	source := e2e.Path(".")
 	dir := t.TempDir()

@@ -29,7 +29,7 @@ func TestProcessGoGuide(t *testing.T) {
 	t.Parallel()
 	c := e2e.StartCluster(t, 1)
 	program := strings.NewReplacer("127.0.0.1:8080", c.Nodes[0].Client, "127.0.0.1:8081", c.Nodes[0].Client).Replace(e2e.GuideBlocks(t, "clients/go.md", "", "go")[0])
-	out, err := exec.CommandContext(t.Context(), buildAsTold(t, program, e2e.ReadFile(t, e2e.Path("docs/clients/go.md")))).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), buildAsDocumented(t, program, e2e.ReadFile(t, e2e.Path("docs/clients/go.md")))).CombinedOutput()
 	if want := e2e.GuideBlocks(t, "clients/go.md", "", "text")[0]; err != nil || string(out) != want {
 		t.Errorf("the program ended with %v and printed\n%s\nwant\n%s", err, out, want)
 	}
@@ -50,5 +50,5 @@ func main() {}
 			program += "func _(ctx context.Context, c *client.Client, n *node.Node) (err error) {\n{\n" + snippet + "}\nreturn err\n}\n"
 		}
 	}
-	buildAsTold(t, program, e2e.ReadFile(t, e2e.Path("docs/clients/go.md")))
+	buildAsDocumented(t, program, e2e.ReadFile(t, e2e.Path("docs/clients/go.md")))
 }

@@ -58,7 +58,7 @@ func TestProcessContinue(t *testing.T) {
 		}
 		return n
 	}
-	goesOn := func(from, to string) {
+	expectFailover := func(from, to string) {
 		t.Helper()
 		if n := await(continued); n.From != from || n.URL != to || !n.Complete() {
 			t.Errorf("%v", n)
@@ -67,7 +67,7 @@ func TestProcessContinue(t *testing.T) {
 	}
 	await(registered)
 	first.Kill()
-	goesOn(first.WS(), second.RS())
+	expectFailover(first.WS(), second.RS())
 	await(registered)
 	first.Start()
 	c.AwaitMesh()
@@ -84,7 +84,7 @@ func TestProcessContinue(t *testing.T) {
 		calls <- nil
 	}()
 	second.Stop()
-	goesOn(second.RS(), third.WS())
+	expectFailover(second.RS(), third.WS())
 	stop()
 	if err := <-calls; err != nil {
 		t.Errorf("a call failed during the drain: %v", err)

@@ -167,19 +167,19 @@ func TestProcessOtherClusterKey(t *testing.T) {
 	}
 	c := e2e.StartCluster(t, 2, key("ours")...)
 	k := becomeKnown(t, "com.known", c.Nodes[1].WS())
-	strangers := []*e2e.Node{c.ExtraNode("other-key", key("theirs")...), c.ExtraNode("no-key")}
-	for _, p := range strangers {
+	outsiders := []*e2e.Node{c.ExtraNode("other-key", key("theirs")...), c.ExtraNode("no-key")}
+	for _, p := range outsiders {
 		p.Start()
 	}
 	e2e.Eventually(t, "both nodes have exited", func() bool {
-		for _, p := range strangers {
+		for _, p := range outsiders {
 			if p.AcceptsClients() {
 				t.Fatalf("%s accepts clients", p.Name)
 			}
 		}
-		return len(e2e.Running(strangers)) == 0
+		return len(e2e.Running(outsiders)) == 0
 	})
-	for _, p := range strangers {
+	for _, p := range outsiders {
 		p.AwaitFailure("--cluster-key-file")
 	}
 	c.AwaitMesh()

@@ -50,7 +50,7 @@ func TestProcessShutdown(t *testing.T) {
 	c.AwaitMesh()
 	pending := hang.Call(t, away)
 
-	told := make(chan struct{}) // closed after SIGTERM
+	signaled := make(chan struct{}) // closed after SIGTERM
 	goodbyes := make(chan *e2e.RawPeer, len(peers))
 	answer := make(chan struct{}) // closed when the peers may reply to GOODBYE
 	var readers sync.WaitGroup
@@ -59,7 +59,7 @@ func TestProcessShutdown(t *testing.T) {
 			events := lastEvents["com.last"]
 			if i%5 == 0 {
 				events = lastEvents["com.late"]
-				<-told
+				<-signaled
 			}
 			if err := readToTheEnd(p, events, goodbyes, answer); err != nil {
 				t.Errorf("%s, session %d: %v", p.Name, i, err)
@@ -83,7 +83,7 @@ func TestProcessShutdown(t *testing.T) {
 
 	leaving.Signal(syscall.SIGTERM)
 	over := time.Now().Add(drain)
-	close(told)
+	close(signaled)
 	for range peers {
 		select {
 		case <-goodbyes:

@@ -98,7 +98,7 @@ func TestInstallation(t *testing.T) {
 	t.Run("Go library", func(t *testing.T) {
 		dir := t.TempDir()
 		testutil.WriteFile(t, dir+"/main.go", goSubscriber)
-		// A module cache of its own keeps this run's v0.6.0 out of the real one, which serves the dependencies.
+		// A module cache of its own keeps this run's commit out of the real one, which serves the dependencies.
 		proxies := e2e.Shell(t, dir, `echo "file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)"`)
 		t.Log(e2e.Shell(t, dir, "go mod init example.com/app\n"+pageCommands(t, "go mod edit")+"go build -o app\ngrep '^replace' go.mod",
 			"GOMODCACHE="+t.TempDir(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -modcacherw", "GOPROXY="+proxies, "GOSUMDB=off",
@@ -124,15 +124,14 @@ func TestInstallation(t *testing.T) {
 	})
 }
 
-// publishSource commits the working tree to a new bare repository, tags it, and returns the repository's path.
+// publishSource commits the working tree to a new bare repository, and returns the repository's path.
 func publishSource(t *testing.T) string {
 	t.Helper()
 	repository := filepath.Join(t.TempDir(), "kleeblatt.git")
 	e2e.Shell(t, e2e.Path("."), `git init -q --bare "$GIT_DIR"
 export GIT_WORK_TREE=.
 git -c core.compression=0 add -A
-git -c user.name=test -c user.email=test@example.com -c commit.gpgSign=false commit -q -m source
-git -c tag.gpgSign=false tag v`+node.Version+".0", "GIT_DIR="+repository)
+git -c user.name=test -c user.email=test@example.com -c commit.gpgSign=false commit -q -m source`, "GIT_DIR="+repository)
 	return repository
 }
 

@@ -25,7 +25,7 @@ func TestProcessSystemd(t *testing.T) {
 	}
 	defer heard.Close()
 	heard.SetReadDeadline(time.Now().Add(e2e.Patience))
-	says := func(want string) {
+	expectNotification := func(want string) {
 		t.Helper()
 		for b := make([]byte, 4096); ; {
 			n, err := heard.Read(b)
@@ -41,16 +41,16 @@ func TestProcessSystemd(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "100000")
 	p := c.Nodes[0]
 	p.Start()
-	says("READY=1")
+	expectNotification("READY=1")
 	if status, _, err := p.Get("/readyz"); status != 200 {
 		t.Errorf("READY=1 was sent, but /readyz returns %d, %v", status, err)
 	}
-	says("WATCHDOG=1")
-	says("STATUS=This node is running alone.")
+	expectNotification("WATCHDOG=1")
+	expectNotification("STATUS=This node is running alone.")
 	p.Signal(syscall.SIGHUP)
-	says("RELOADING=1")
-	says("READY=1")
+	expectNotification("RELOADING=1")
+	expectNotification("READY=1")
 	p.Signal(syscall.SIGTERM)
-	says("STOPPING=1")
+	expectNotification("STOPPING=1")
 	p.AwaitExit()
 }

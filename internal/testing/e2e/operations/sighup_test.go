@@ -94,9 +94,9 @@ func TestProcessClusterChangesItsKey(t *testing.T) {
 	}
 	third := c.ExtraNode("third", "--config", file)
 	third.Start()
-	stranger := c.ExtraNode("stranger", "--cluster-key-file", past)
-	stranger.Start()
-	stranger.AwaitFailure("--cluster-key-file")
+	outsider := c.ExtraNode("stranger", "--cluster-key-file", past)
+	outsider.Start()
+	outsider.AwaitFailure("--cluster-key-file")
 	c.Nodes = append(c.Nodes, third)
 	c.AwaitMesh()
 	if is := id(third); is != was {

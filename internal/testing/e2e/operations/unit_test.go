@@ -56,22 +56,22 @@ func TestProcessUnitReloads(t *testing.T) {
 				cmd := exec.Command("/bin/sh", "-c", strings.NewReplacer("/run/kleeblatt", filepath.Join(run, "kleeblatt"), "/usr/bin/kleeblatt", binary,
 					"/etc/kleeblatt/node.yaml", path, "${MAINPID}", strconv.Itoa(n.PID())).Replace(string(lines[1])))
 				cmd.Env = append(os.Environ(), "XDG_RUNTIME_DIR="+run, "TMPDIR="+run)
-				said, err := cmd.CombinedOutput()
-				return string(said), err
+				output, err := cmd.CombinedOutput()
+				return string(output), err
 			}
 			joins("joe")
-			if said, err := reload(file("zoe", "")); err != nil {
-				t.Errorf("%v: %s", err, said)
+			if output, err := reload(file("zoe", "")); err != nil {
+				t.Errorf("%v: %s", err, output)
 			}
 			joins("zoe")
-			if said, err := reload("users: ["); err == nil || !strings.Contains(said, path) {
-				t.Errorf("an invalid file: %v: %s", err, said)
+			if output, err := reload("users: ["); err == nil || !strings.Contains(output, path) {
+				t.Errorf("an invalid file: %v: %s", err, output)
 			}
 			if more != nil {
 				return // without a socket, only the log reports the next failure
 			}
-			if said, err := reload("name: n1\n"); err == nil || !strings.Contains(said, "users is missing") {
-				t.Errorf("a file that the node rejects: %v: %s", err, said)
+			if output, err := reload("name: n1\n"); err == nil || !strings.Contains(output, "users is missing") {
+				t.Errorf("a file that the node rejects: %v: %s", err, output)
 			}
 		})
 	}

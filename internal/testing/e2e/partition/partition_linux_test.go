@@ -13,10 +13,10 @@ import (
 func TestProcessNetworkPartition(t *testing.T) { e2e.CheckPartition(t) }
 
 const (
-	// toldIn is the deadline for both sides to report a partition.
-	toldIn = 2 * time.Second
-	// cutsForTold is the number of attempts to meet that deadline, because the machine may be busy.
-	cutsForTold = 3
+	// reportGoal is the deadline for both sides to report a partition.
+	reportGoal = 2 * time.Second
+	// partitionsForReportGoal is the number of attempts to meet that deadline, because the machine may be busy.
+	partitionsForReportGoal = 3
 )
 
 // TestProcessPartitionRaisesAlarm checks that the status page and /alarms promptly report a
@@ -32,19 +32,19 @@ func TestProcessPartitionRaisesAlarm(t *testing.T) {
 	}
 	for cut := 1; ; cut++ {
 		w.SetPort(2, "down")
-		told := took("both sides report the partition", func(p, lost *e2e.Node) bool {
+		reported := took("both sides report the partition", func(p, lost *e2e.Node) bool {
 			return p.Shows("/alarms", "node "+lost.Name+" is not responding") && p.Shows("/", "unreachable from")
 		})
 		w.SetPort(2, "up")
 		over := took("both sides report that the partition has healed", func(p, _ *e2e.Node) bool {
 			return p.Shows("/alarms", `"alarms":[]`) && p.Shows("/", "All 3 nodes are connected.")
 		})
-		t.Logf("alarm raised after %v, cleared after %v", told, over)
-		if told <= toldIn {
+		t.Logf("alarm raised after %v, cleared after %v", reported, over)
+		if reported <= reportGoal {
 			return
 		}
-		if cut == cutsForTold {
-			t.Fatalf("in %d attempts, the partition was never reported within %v", cut, toldIn)
+		if cut == partitionsForReportGoal {
+			t.Fatalf("in %d attempts, the partition was never reported within %v", cut, reportGoal)
 		}
 	}
 }

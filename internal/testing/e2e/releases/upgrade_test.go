@@ -24,7 +24,7 @@ type town struct {
 	*e2e.Cluster
 	at    map[*e2e.Node]*client.Client
 	heard map[*e2e.Node]chan string
-	said  int
+	sent  int
 	news  bool // the tables have elements unknown to version 0.1
 }
 
@@ -99,8 +99,8 @@ func (w *town) works(when string) {
 	ctx, cancel := e2e.Context(w.T)
 	defer cancel()
 	for _, p := range w.Nodes {
-		w.said++
-		news := fmt.Sprintf("%d from %s", w.said, p.Name)
+		w.sent++
+		news := fmt.Sprintf("%d from %s", w.sent, p.Name)
 		if _, err := w.at[p].Publish(ctx, "com.news", client.Args(news), &client.PublishOptions{Acknowledge: true, IncludeMe: true}); err != nil {
 			w.T.Errorf("%s: %s cannot publish: %v", when, p.Name, err)
 		}
@@ -149,14 +149,14 @@ func (w *town) hasKept(p *e2e.Node) {
 func (w *town) testaments(when string) {
 	w.T.Helper()
 	for _, p := range w.Nodes {
-		heir := e2e.Connect(w.T, client.Config{NoReconnect: true}, p.WS())
-		w.said++
-		last := fmt.Sprintf("%d, the last of %s", w.said, p.Name)
-		if _, err := e2e.Call(w.T, heir, "wamp.session.add_testament", "com.news", []any{last}, map[string]any{}); err != nil {
+		successor := e2e.Connect(w.T, client.Config{NoReconnect: true}, p.WS())
+		w.sent++
+		last := fmt.Sprintf("%d, the last of %s", w.sent, p.Name)
+		if _, err := e2e.Call(w.T, successor, "wamp.session.add_testament", "com.news", []any{last}, map[string]any{}); err != nil {
 			w.T.Errorf("%s: a testament at %s: %v", when, p.Name, err)
 			continue
 		}
-		heir.Close()
+		successor.Close()
 		for _, q := range w.Nodes {
 			if got := e2e.NextEvent(w.T, w.heard[q]); got != `["`+last+`"]` {
 				w.T.Errorf("%s: %s received %s, want %q", when, q.Name, got, last)
