@@ -23,6 +23,8 @@ const (
 	appName  = "app"
 	appPings = "pings of idle pages"
 	appPages = 2000
+	// appClusterRounds limits the rounds with several nodes, which take most of the time.
+	appClusterRounds = 3
 	// appIdleTime is Centrifugo's ping interval, so that each of its clients gets one ping.
 	appIdleTime = 25 * time.Second
 	// appTail is the time after a step whose CPU use still counts, because servers defer some work.
@@ -113,12 +115,15 @@ func (r *run) measureApp(ctx context.Context) error {
 // compareApp runs the servers in turn, and records their values.
 func (t *trial) compareApp(ctx context.Context) ([]float64, error) {
 	for _, nodes := range appSizes {
+		if nodes > 1 && t.round > appClusterRounds {
+			break
+		}
 		servers, err := t.appServers(nodes)
 		if err != nil {
 			return nil, err
 		}
 		for _, s := range servers {
-			values, err := s.run(ctx, t.run, s.measureOperations)
+			values, err := s.measureOperations(ctx, t.run)
 			if err != nil {
 				return nil, fmt.Errorf("%s, %s: %w", s.system.Name, appLoad(nodes), err)
 			}
@@ -135,9 +140,15 @@ func (t *trial) comparePings(ctx context.Context) ([]float64, error) {
 	if err != nil {
 		return nil, err
 	}
+	for _, s := range servers { // concurrent starts could choose the same ports
+		defer s.stop()
+		if err := s.start(ctx, t.run); err != nil {
+			return nil, err
+		}
+	}
 	values := make([][]float64, len(servers))
 	err = task.Each(len(servers), func(i int) (err error) {
-		values[i], err = servers[i].run(ctx, t.run, servers[i].measurePings)
+		values[i], err = servers[i].measurePings(ctx)
 		return err
 	})
 	if err != nil {
@@ -149,32 +160,38 @@ func (t *trial) comparePings(ctx context.Context) ([]float64, error) {
 	return nil, nil
 }
 
-// run starts the server and its generator, and stops them after measure.
-func (s *appServer) run(ctx context.Context, r *run, measure func(context.Context) ([]float64, error)) (_ []float64, err error) {
+// start starts the server and its generator. The caller stops them, also after an error.
+func (s *appServer) start(ctx context.Context, r *run) (err error) {
 	await := scenario.Settled
 	if s.nodes > 1 {
 		await = testbed.AwaitMesh
 	}
 	s.cluster, err = r.startIn(ctx, firstCPUs(1, 1), s.system, s.nodes, await)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	defer s.cluster.Stop()
 	s.config.URLs = s.cluster.URLs
 	s.generator, err = startStepGenerator[app.Report](ctx, r, load{App: &s.config})
-	if err != nil {
-		return nil, err
+	if err == nil {
+		_, err = s.generator.nextReport()
 	}
-	defer s.generator.stop()
-	defer s.cluster.Kill() // before the clients leave, which would take longer
-	if _, err := s.generator.nextReport(); err != nil {
-		return nil, err
-	}
-	return measure(ctx)
+	return err
 }
 
-// measureOperations returns the values of a load.
-func (s *appServer) measureOperations(ctx context.Context) ([]float64, error) {
+func (s *appServer) stop() {
+	s.cluster.Kill()
+	s.cluster.Stop()
+	if s.generator != nil {
+		s.generator.stop()
+	}
+}
+
+// measureOperations starts the server, and returns the values of a load.
+func (s *appServer) measureOperations(ctx context.Context, r *run) ([]float64, error) {
+	defer s.stop()
+	if err := s.start(ctx, r); err != nil {
+		return nil, err
+	}
 	values := make([]float64, appValueCount)
 	emptyResident, emptyCharged, err := s.memory(ctx)
 	if err != nil {

@@ -72,3 +72,6 @@ func (c countingConn) Write(p []byte) (int, error) {
 	c.bytes.Add(int64(len(p)))
 	return c.Conn.Write(p)
 }
+
+// CloseWrite lets the proxy forward the end of a connection.
+func (c countingConn) CloseWrite() error { return c.Conn.(*net.TCPConn).CloseWrite() }
