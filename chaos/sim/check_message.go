@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"fmt"
 	"iter"
 	"time"
@@ -271,10 +272,17 @@ func (l *ledger) onCallError(s *session, m *codec.Message) {
 	}
 	uri := string(m.URI)
 	l.counters.CallErrors++
-	if reason := l.unexplainedFailure(c, uri); reason != "" {
+	if reason := l.unexplainedFailure(c, uri); reason != "" && !l.isCanceledAsSlowCaller(c, m) {
 		l.reportViolation("no failed call without a fault", "call %v of session %d on node %d (%s) fails with %s: %s", c.messageTag, s.serialNumber, s.node, c.procedure, uri, reason)
 	}
 	l.completeCall(c, uri)
+}
+
+// isCanceledAsSlowCaller reports whether an ERROR names unread progressive results as its cause, and the caller really did not read them.
+func (l *ledger) isCanceledAsSlowCaller(c *call, m *codec.Message) bool {
+	v := c.invocation
+	return string(m.URI) == wamp.ErrCanceled && bytes.Contains(m.Payload.Raw, []byte("its progressive results")) &&
+		v != nil && v.firstProgressAt != 0 && c.session.stalledWithin(v.firstProgressAt, l.clock()) && l.stalledRecently(c.session)
 }
 
 // unexplainedFailure returns "" if the call's error has a cause, and otherwise a text for the violation.
@@ -298,9 +306,6 @@ func (l *ledger) unexplainedFailure(c *call, uri string) string {
 	case wamp.ErrCanceled:
 		if c.cancelledAt != 0 {
 			return ""
-		}
-		if v := c.invocation; v != nil && v.firstProgressAt != 0 && c.session.stalledWithin(v.firstProgressAt, now) && l.stalledRecently(c.session) {
-			return "" // the router cancels the call of a caller that does not read its progressive results
 		}
 		if !l.callMayHaveFailed(c) {
 			return "its callee is registered, and there was no recent fault: " + fmt.Sprint(l.candidateRegistrations(c))

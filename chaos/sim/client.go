@@ -33,6 +33,8 @@ type clientConn struct {
 	serializer wamp.Serializer
 	isStalled  bool
 	isClosed   bool // either end has closed the connection
+
+	largestSentBytes int
 }
 
 // openClient connects to a node, on one of its workers.
@@ -68,6 +70,7 @@ func (c *clientConn) connect() {
 // send sends a copy of a message to the node.
 func (c *clientConn) send(msg []byte) {
 	if c.nodeEnd != nil && !c.isClosed {
+		c.largestSentBytes = max(c.largestSentBytes, len(msg))
 		c.outgoingPipe.send(msg)
 	}
 }

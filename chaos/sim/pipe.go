@@ -37,12 +37,13 @@ type connEnd struct {
 	bufferedInput    []loopInput // the input that arrived while reading was paused
 	halfFullReported bool        // the handler was notified of transport.HalfFull, and not yet of transport.Drained
 	drainedBytes     int         // the bytes sent since HalfFull or Draining was last reported
+	hasDoubledLimit  bool        // as in transport, from a client's first Draining until Drained
 }
 
 // send queues a message on the connection. If the outbox is full, it notifies the handler and returns false.
 func (e *connEnd) send(body []byte, urgent bool) bool {
 	bound := e.outboxLimit()
-	if e.client != nil && !e.client.isStalled { // transport doubles the limit of a client that is reading
+	if e.hasDoubledLimit {
 		bound *= 2
 	}
 	if urgent {
@@ -84,6 +85,7 @@ func (e *connEnd) onOutboxDrained(n int) {
 		return
 	}
 	e.drainedBytes = 0
+	e.hasDoubledLimit = e.client != nil && level == transport.Draining
 	e.loop.inbox = append(e.loop.inbox, loopInput{kind: inputOutboxPressure, connEnd: e, pressureLevel: level})
 	e.loop.scheduleIteration(e.loop.world.now)
 }

@@ -240,15 +240,25 @@ func (w *World) adjustLinkConfig(c *link.Config) {
 
 func (p *process) String() string { return fmt.Sprintf("%s#%d", p.site.name, p.id) }
 
-func (p *process) clientCount() (n int) {
+// oneMessagePerClient returns the sum of the sizes of the largest message that each connected client has sent.
+func (p *process) oneMessagePerClient() (n int) {
 	for _, l := range p.loops {
 		for _, e := range l.connEnds {
 			if e != nil && e.client != nil {
-				n++
+				n += e.client.largestSentBytes
 			}
 		}
 	}
 	return n
+}
+
+// mayBeQuarantined reports whether the process may still be catching up after a new incarnation. That must end once it has had a
+// healthy path to a peer for the time that recovery may take.
+func (p *process) mayBeQuarantined() bool {
+	w := p.site.world
+	return p.hasNewIncarnation && !slices.ContainsFunc(w.sites, func(peer *site) bool {
+		return peer.name != p.site.name && w.faultJournal.faultLevel(p.site.index, peer.index, w.now-defaultTolerances.faultRecovery, w.now) == faultLevelHealthy
+	})
 }
 
 // onNewIncarnation is called when a process has switched to a higher epoch.

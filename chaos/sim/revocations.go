@@ -308,7 +308,7 @@ func (c *tokenClient) onRefusal(t wamp.MessageType, reason string) {
 	w := c.workload.world
 	switch {
 	case reason == wamp.CloseSystemShutdown || reason == wamp.ErrTimeout: // the node was shutting down, or paused
-	case t == wamp.Error && reason == wamp.ErrUnavailable && c.conn.process.hasNewIncarnation: // the node authorizes its sessions again
+	case t == wamp.Error && reason == wamp.ErrUnavailable && c.conn.process.mayBeQuarantined():
 	case reason != wamp.ErrRevoked || c.revocation == nil || !c.revocation.wasRequested || c.token != c.revocation.revokedToken:
 		w.reportViolation("revocation: %v has sent %v %s to a client that is not revoked", c.conn.process, t, reason)
 	case t == wamp.Abort:

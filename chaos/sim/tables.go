@@ -399,7 +399,7 @@ func (t *tablesChecker) checkMemory(p *process, v *simnode.View) {
 	for i := range v.Peers {
 		// A sender is paused only after its message was accepted, so a full link gets one more from each.
 		x, maxMessage := &v.Peers[i], w.params.linkWindowBytes/2
-		if excess := x.WindowBytes() - maxLanes*(w.params.linkWindowBytes+maxMessage); excess > 0 && excess > p.clientCount()*maxMessage {
+		if excess := x.WindowBytes() - maxLanes*(w.params.linkWindowBytes+maxMessage); excess > 0 && excess > p.oneMessagePerClient() {
 			w.reportViolation("%v keeps %d bytes for %s in its window", p, x.WindowBytes(), x.Name)
 		}
 	}
