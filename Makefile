@@ -21,6 +21,7 @@ DEVICES     := 200
 PYTHON      := python3
 METERS      := meter-1 meter-2 meter-3 meter-4 meter-5 meter-6
 NATSSERVER  := github.com/nats-io/nats-server/v2@v2.15.2
+CENTRIFUGO  := github.com/centrifugal/centrifugo/v6@v6.9.1
 PARTS       := steady faults isolation disks-safety disks-stall disks-speed
 NFPM        := github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.46.0
 RELEASE      = CGO_ENABLED=0 go build -trimpath -ldflags '-s -w -funcalign=16 $(STAMP)'
@@ -75,7 +76,7 @@ need = for p in $(1); do command -v $$p >/dev/null || { echo "$$p is missing: in
 export CGO_ENABLED := 0
 export GOFLAGS     := $(GOFLAGS) -trimpath -gcflags=all=-dwarf=false '-toolexec=env GOGC=400'
 
-.PHONY: test-js test-python platforms backend-bench sync-bench line-bench stream-bench build run example example-stream example-fleet example-board board-test-postgres backend-guides-test test check lint race fuzz bench bench-python compare compare-results price docs conformance table processes partition-test continue-test crossbar-test fleet-test sim evaluate evaluate-full evaluate-jetstream jetstream-results results long slim image release ci clean help
+.PHONY: test-js test-python platforms backend-bench sync-bench line-bench stream-bench build run example example-stream example-fleet example-board board-test-postgres backend-guides-test test check lint race fuzz bench bench-python compare compare-app compare-results price docs conformance table processes partition-test continue-test crossbar-test fleet-test sim evaluate evaluate-full evaluate-jetstream jetstream-results results long slim image release ci clean help
 .PHONY: format-python router ci-tools compile-tests test-virtual-time test-real-time race-virtual-time race-real-time conformance-check churn-test api-check client-api-check cross-check price-check lint-js test-js-bundles next-test board-test recovery-test durable-test
 
 ##@ Everyday
@@ -313,13 +314,22 @@ price: build ## count the instructions per message, and store them as the baseli
 bin/nats-server:
 	GOBIN=$(CURDIR)/bin go install $(NATSSERVER)
 
-compare: build bin/nats-server ## measure all figures of docs/internals/performance.md into bin/compare, and update its tables (18 min; resumes; needs an idle machine)
+bin/centrifugo:
+	GOBIN=$(CURDIR)/bin go install $(CENTRIFUGO)
+
+compare: build bin/nats-server bin/centrifugo ## measure all figures of docs/internals/performance.md into bin/compare, and update its tables (20 min; resumes; needs an idle machine)
 	@status=0; bin/kleeblatt-chaos compare --parts all --rounds $(ROUNDS) --duration 1s --results bin/compare || status=1; \
 	if [ -f bin/compare/python.jsonl ]; then $(MAKE) --no-print-directory compare-results || status=1; fi; exit $$status
 
-compare-results: ## store the raw results of bin/compare, and regenerate the tables of docs/internals/performance.md and README.md from them
+compare-app: build bin/centrifugo ## the same for only the application workload beside Centrifugo; the other stored results stay (3 min)
+	rm -rf bin/compare-app
+	bin/kleeblatt-chaos compare --parts app --rounds $(ROUNDS) --results bin/compare-app
+	@$(MAKE) --no-print-directory compare-results MEASURED=bin/compare-app
+
+compare-results: MEASURED = bin/compare
+compare-results: ## store the raw results of bin/compare, and regenerate the tables of the manual and README.md from them
 	mkdir -p $(COMPARED)
-	for f in bin/compare/*.jsonl; do gzip -9nc $$f >$(COMPARED)/$$(basename $$f).gz || exit 1; done
+	for f in $(MEASURED)/*.jsonl; do gzip -9nc $$f >$(COMPARED)/$$(basename $$f).gz || exit 1; done
 	go test -vet=off -count=1 ./chaos/compare -run '^TestPagesMatchResults$$' -rewrite
 
 ##@ Evaluation

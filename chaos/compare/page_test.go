@@ -1,10 +1,10 @@
 package compare
 
 import (
-	"errors"
-	"io/fs"
+	"fmt"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,7 +29,7 @@ func TestPageTakesFigures(t *testing.T) {
 // TestPagesMatchResults checks the generated tables of the manual against the raw results. -rewrite updates them.
 func TestPagesMatchResults(t *testing.T) {
 	contents := publishedBlocks(t)
-	for _, file := range []string{"../../docs/internals/performance.md", "../../README.md"} {
+	for _, file := range []string{"../../docs/internals/performance.md", "../../docs/internals/capacity.md", "../../README.md"} {
 		page, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -42,48 +42,69 @@ func TestPagesMatchResults(t *testing.T) {
 	}
 }
 
-// publishedBlocks returns the table of each part that has results, the README's table, and their common conditions.
+// publishedBlocks returns the generated blocks of the manual. The part app may be from another commit than the other parts.
 func publishedBlocks(t *testing.T) map[string]string {
-	contents := map[string]string{}
-	var all journal
-	var connections []Result
+	contents, journals := map[string]string{}, map[string]*journal{}
+	var others journal
 	for _, p := range pageParts {
 		j, err := readJournal("testdata/results/" + p.name + ".jsonl.gz")
-		if errors.Is(err, fs.ErrNotExist) {
-			continue // a page that has its block fails to update
-		}
 		if err != nil {
 			t.Fatal(err)
 		}
 		if !regexp.MustCompile(`^[0-9a-f]+$`).MatchString(j.Commit) || j.Scale != 1 || j.Program != "" {
 			t.Fatalf("part %s is not a full-size run of a commit without changes: %+v", p.name, j.conditions)
 		}
+		journals[p.name] = j
+		if p.name == appName {
+			continue
+		}
 		contents[p.name] = p.table(j.results)
-		if p.name == connectionsName {
-			connections = j.results
+		if others.results != nil && j.conditions != others.conditions {
+			t.Fatalf("part %s was measured under other conditions:\n%+v\n%+v", p.name, j.conditions, others.conditions)
 		}
-		if all.results != nil && j.conditions != all.conditions {
-			t.Fatalf("part %s was measured under other conditions:\n%+v\n%+v", p.name, j.conditions, all.conditions)
-		}
-		all.conditions = j.conditions
-		all.results = append(all.results, j.results...)
-		contents["conditions"] = all.summary()
-		if p.name == "node" {
-			contents["headline"] = headline(connections, j.results)
-		}
+		others.conditions = j.conditions
+		others.results = append(others.results, j.results...)
 	}
+	j := journals[appName]
+	if strings.Contains(appTables(j.results), "| "+absent) || slices.ContainsFunc(j.results, func(r Result) bool { return r.Error != "" }) {
+		t.Fatalf("part %s is incomplete:\n%s\n%s", appName, appTables(j.results), j.summary())
+	}
+	contents[appName] = appTable(j.results)
+	contents["app-nodes"] = appNodesTable(j.results)
+	contents["app-memory"] = appMemoryTable(j.results)
+	contents["app-pings"] = appPingsTable(j.results)
+	contents["conditions"] = others.summary() + fmt.Sprintf("The [application workload](#an-application) is from commit %s, with %d rounds", j.Commit, j.Rounds)
+	if m := j.Machine; m.Processors != others.Machine.Processors || m.Model != others.Machine.Model {
+		contents["conditions"] += fmt.Sprintf(" on %d CPUs (%s)", m.Processors, m.Model)
+	}
+	contents["conditions"] += "."
+	contents["headline"] = appHeadline(j) + "\n" + headline(others.Commit, journals[connectionsName].results, journals["node"].results)
 	return contents
 }
 
+// appHeadline returns the medians of kleeblatt and Centrifugo.
+func appHeadline(j *journal) string {
+	servers := measuredServers(j.results, appLoad(1))
+	var rows [][]string
+	for i, o := range appOperations {
+		cells := []string{o.what}
+		for _, server := range servers {
+			cells = append(cells, short(stats.Median(column(valuesOf(j.results, appLoad(1), server), i))))
+		}
+		rows = append(rows, cells)
+	}
+	return blocks.Table(append([]string{fmt.Sprintf("operations per CPU-second (`%.8s`)", j.Commit)}, servers...), rows)
+}
+
 // headline returns the medians of kleeblatt, Bun and NATS for the main workloads. Bun runs only the first.
-func headline(connections, results []Result) string {
+func headline(commit string, connections, results []Result) string {
 	programs := measuredServers(connections, connectionsName)
 	first := []string{"18,000 clients in rooms of six, 25,000 deliveries a second"}
 	for _, program := range programs {
 		first = append(first, short(stats.Median(column(valuesOf(connections, connectionsName, program), 0))))
 	}
 	rows := [][]string{first}
-	for _, w := range []row{fanOutRow, pairsRow, documentsRow, callsRow, singleCallRow} {
+	for _, w := range []row{fanOutRow, pairsRow, callsRow} {
 		cells := []string{w.what}
 		for _, program := range programs {
 			if values := sorted(rounds(results, w.what, program, perSecond)); len(values) > 0 {
@@ -94,7 +115,7 @@ func headline(connections, results []Result) string {
 		}
 		rows = append(rows, cells)
 	}
-	return blocks.Table(append([]string{"deliveries or calls per CPU-second, on one node with one worker"}, programs...), rows)
+	return blocks.Table(append([]string{fmt.Sprintf("deliveries or calls per CPU-second (`%.8s`)", commit)}, programs...), rows)
 }
 
 // TestSectionKeepsOtherSummaries: rewriting one table leaves the commit of the others as it is.
