@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math/bits"
 	"slices"
+	"unsafe"
 )
 
 // entryTable holds the entries of a set in a dense list, and finds them by element. No operation takes time in proportion to
@@ -40,15 +41,17 @@ func multiplyAndMix(a, b uint64) uint64 {
 }
 
 func (t *entryTable) hash(e string) uint32 {
-	var block [16]byte
+	const blockBytes = 16
 	h := t.hashKey[0] ^ uint64(len(e))
-	for len(e) > 0 {
-		if len(e) >= len(block) {
-			block, e = [16]byte([]byte(e[:16])), e[16:]
-		} else {
-			e = e[copy(block[:], e):]
-		}
-		h = multiplyAndMix(binary.LittleEndian.Uint64(block[:])^t.hashKey[1], binary.LittleEndian.Uint64(block[8:])^h)
+	b := unsafe.Slice(unsafe.StringData(e), len(e))
+	if len(b) < blockBytes {
+		var padded [blockBytes]byte
+		copy(padded[:], e)
+		b = padded[:]
+	}
+	for at := 0; at < len(b); at += blockBytes {
+		block := b[min(at, len(b)-blockBytes):] // the last block may overlap the one before
+		h = multiplyAndMix(binary.LittleEndian.Uint64(block)^t.hashKey[1], binary.LittleEndian.Uint64(block[8:])^h)
 	}
 	return uint32(multiplyAndMix(h, t.hashKey[0]|1))
 }
@@ -119,13 +122,15 @@ func (t *entryTable) add(e Entry) {
 // remove deletes entry i. The last entry takes its place.
 func (t *entryTable) remove(i uint32) {
 	last := t.length - 1
-	if t.unlinkFromBucket(i); i != last {
-		t.unlinkFromBucket(last)
-		t.writableSlot(i).setEntry(t.slotAt(last).entry())
-		t.linkIntoBucket(i)
+	t.replaceLinkTo(i, t.slotAt(i).nextInBucket())
+	if i != last {
+		t.replaceLinkTo(last, i+1)
+		s := t.writableSlot(i)
+		s.setEntry(t.slotAt(last).entry())
+		s.setNextInBucket(t.slotAt(last).nextInBucket())
 	}
 	t.length--
-	t.rehashBucket(last)
+	t.mergeIntoParentBucket(last)
 	*t.writableSlot(last) = slot{}
 	// Release the unused pages but keep a spare one, so that alternating additions and removals do not allocate.
 	if used := int(t.length/slotsPerPage) + 2; used < len(t.pages) {
@@ -150,6 +155,17 @@ func (t *entryTable) rehashBucket(b uint32) {
 	}
 }
 
+// mergeIntoParentBucket undoes the split that created bucket b. It reads no elements, which are rarely in the CPU's cache.
+func (t *entryTable) mergeIntoParentBucket(b uint32) {
+	for link := t.slotAt(b).bucketHead(); link != 0; {
+		s, parent := t.writableSlot(link-1), t.writableSlot(parentBucket(b))
+		next := s.nextInBucket()
+		s.setNextInBucket(parent.bucketHead())
+		parent.setBucketHead(link)
+		link = next
+	}
+}
+
 func (t *entryTable) linkIntoBucket(i uint32) {
 	s := t.writableSlot(i)
 	b := t.writableSlot(t.bucketOf(s.elementString()))
@@ -157,8 +173,9 @@ func (t *entryTable) linkIntoBucket(i uint32) {
 	b.setBucketHead(i + 1)
 }
 
-func (t *entryTable) unlinkFromBucket(i uint32) {
-	b, next := t.bucketOf(t.slotAt(i).elementString()), t.slotAt(i).nextInBucket()
+// replaceLinkTo finds the link that leads to entry i in its bucket, and sets it to next.
+func (t *entryTable) replaceLinkTo(i, next uint32) {
+	b := t.bucketOf(t.slotAt(i).elementString())
 	link := t.slotAt(b).bucketHead()
 	if link == i+1 {
 		t.writableSlot(b).setBucketHead(next)
