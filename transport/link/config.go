@@ -138,6 +138,13 @@ type Config struct {
 	// ShedEvents makes a lane drop events while a path is up, if its backlog is four times as large as the backlog at
 	// which it pauses its senders. It is for callers whose publishers do not pause.
 	ShedEvents bool
+
+	// SmallAckDelay replaces AckDelay, which is its default, while at most 1 KiB is unacknowledged and includes no event
+	// or call. Those are excepted because the sender counts them as lost if this node fails before it acknowledges them.
+	SmallAckDelay time.Duration
+
+	// TableDigest, if set, returns the digest for each heartbeat, and replaces [Machine.SetDigest]. Flush calls it.
+	TableDigest func() [16]byte
 }
 
 func orDefault[T comparable](v, def T) T {
@@ -160,6 +167,7 @@ func (c Config) withDefaults() Config {
 	c.AckBytes = orDefault(c.AckBytes, DefaultAckBytes)
 	c.HoldTime = orDefault(c.HoldTime, DefaultHoldTime)
 	c.AckDelay = orDefault(c.AckDelay, DefaultAckDelay)
+	c.SmallAckDelay = orDefault(c.SmallAckDelay, c.AckDelay)
 	c.CallGrace = orDefault(c.CallGrace, DefaultCallGrace)
 	c.DownAfter = orDefault(c.DownAfter, DefaultDownAfter)
 	if c.Health == nil {

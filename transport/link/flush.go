@@ -234,7 +234,7 @@ func (m *Machine) flush(now int64, c *conn, out []Effect) (_ []Effect, moreToWri
 	hasDataToSend := m.hasSendableRecords(inflightBudget)
 	heartbeatDue := now >= m.heartbeat.nextDueAt || m.heartbeat.replyDue || hasDataToSend && m.needsWakeupHeartbeat(now)
 	ackDue := m.inbound.pendingAcks.unackedBytes > 0 && (hasDataToSend || heartbeatDue || creditChanged ||
-		m.inbound.pendingAcks.unackedBytes >= m.cfg.AckBytes || now-m.inbound.pendingAcks.oldestUnackedAt >= int64(m.cfg.AckDelay))
+		m.inbound.pendingAcks.unackedBytes >= m.cfg.AckBytes || now >= m.inbound.pendingAcks.deadline(&m.cfg))
 	if !heartbeatDue && !creditChanged && !hasDataToSend && !ackDue {
 		return out, false
 	}
@@ -367,6 +367,9 @@ func (m *Machine) appendLocalHeartbeat(now int64, w []byte) []byte {
 	m.chunkPool.releaseUnused()
 	w = m.appendReceiving(w)
 	m.heartbeat.sentAt, m.heartbeat.sentWithoutBacklog = now, m.windowBytes() < chunkBytes
+	if m.cfg.TableDigest != nil {
+		m.tableDigest = m.cfg.TableDigest()
+	}
 	v := heartbeatMsg{timestamp: now, tableVersion: m.tableVersion, tableDigest: m.tableDigest, wantsReply: !m.heartbeat.replyDue, stallTolerance: m.cfg.Health.stallTolerance}
 	if since := m.failureDetector.silentSince(m.supportsIdle()); since != 0 {
 		v.silenceNanos = max(now-since, 0)
@@ -387,11 +390,23 @@ func (m *Machine) appendLocalHeartbeat(now int64, w []byte) []byte {
 type pendingAcks struct {
 	unackedBytes    int
 	oldestUnackedAt int64 // when the oldest unacknowledged byte arrived; valid only if unackedBytes > 0
+	recordFlags     byte  // the union of the unacknowledged records' flags; valid only if unackedBytes > 0
+}
+
+// maxSmallAckBytes is the most data to which Config.SmallAckDelay applies.
+const maxSmallAckBytes = 1 << 10
+
+// deadline returns when the acknowledgment is due on the link's own connection.
+func (a *pendingAcks) deadline(cfg *Config) int64 {
+	if a.recordFlags&(flagEvent|flagCall) == 0 && a.unackedBytes <= maxSmallAckBytes {
+		return a.oldestUnackedAt + int64(cfg.SmallAckDelay)
+	}
+	return a.oldestUnackedAt + int64(cfg.AckDelay)
 }
 
 func (a *pendingAcks) add(now int64, n int) {
 	if a.unackedBytes == 0 {
-		a.oldestUnackedAt = now
+		a.oldestUnackedAt, a.recordFlags = now, 0
 	}
 	a.unackedBytes += n
 }

@@ -156,6 +156,7 @@ func (in *inboundState) onDataItem(now int64, item byte, number uint64, b []byte
 			return out, "record longer than its item"
 		}
 		b = b[size:]
+		in.pendingAcks.recordFlags |= flags
 		if number < l.nextRecordNumber {
 			number++
 			in.stats.Duplicates++

@@ -68,7 +68,7 @@ func (m *Machine) nextTimerDeadline(now int64) (at int64) {
 	} else if c != nil {
 		at = earlierTime(at, m.heartbeat.nextDueAt)
 		if m.inbound.pendingAcks.unackedBytes > 0 {
-			at = earlierTime(at, m.inbound.pendingAcks.oldestUnackedAt+int64(m.cfg.AckDelay))
+			at = earlierTime(at, m.inbound.pendingAcks.deadline(&m.cfg))
 		}
 		if m.shuttingDown {
 			at = earlierTime(at, m.shutdownDeadline)
