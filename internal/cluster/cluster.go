@@ -36,7 +36,7 @@ type Config struct {
 	NewRandom  func() func() uint64
 	WallMillis func() int64
 
-	Mesh      mesh.Config   // New sets Name, Loop, Log and NewRelaySeed
+	Mesh      mesh.Config   // New sets Name, Loop, Log, NewRelaySeed and TableDigest
 	Gossip    gossip.Config // New sets Rand
 	Tables    tables.Config
 	Retention tables.RetentionConfig
@@ -171,6 +171,7 @@ func New(config Config, host Host, workers Workers) *Cluster {
 
 	m := config.Mesh
 	m.Name, m.Loop, m.Log, m.NewRelaySeed = config.Name, c.loop, c.log, func() uint64 { return config.NewRandom()() }
+	m.TableDigest = func() [16]byte { return c.Gossip().DigestRoot() }
 	c.mesh = mesh.New(m)
 
 	c.tables = tables.New(config.Tables)
@@ -283,9 +284,11 @@ func (c *Cluster) tick(now int64) {
 func (c *Cluster) flush(now int64) {
 	c.publishMetaEvents()
 	c.flushRooms(now)
-	c.flushGossip(now)
+	c.flushTableChanges(now)
 	c.chargeTableBudgetMargin()
-	c.announceTables()
+	if machine.IsDue(c.tableReplication.hints.updateAt, now) {
+		c.updateTableHints(now)
+	}
 	if c.mesh.NeighboursDue(now) {
 		c.evictDepartedPeers(now)
 		c.mesh.AnnounceNeighbours(now)
@@ -314,7 +317,7 @@ func (c *Cluster) nextDeadline(now int64) (next int64, again bool) {
 		c.tableReplication.wakeAt, c.readiness.deadline, c.tables.WakeAt(), c.retentionWakeAt(), c.histories.replicas.WakeAt(),
 		c.directory.WakeAt(), c.handover.WakeAt(now), c.roster.WakeAt(), c.finalReplication.deadline, c.idleRealmCleanup.nextSweepAt,
 		c.storageWakeAt(), c.revocations.WakeAt(), c.presence.bans.nextApplyAt, c.roomsWakeAt(), c.topicHistories.WakeAt(), c.expiryWakeAt(now),
-		c.histories.fetcher.wakeAt(), c.shutdownHandover.deadline, c.roll().WakeAt(),
+		c.histories.fetcher.wakeAt(), c.shutdownHandover.deadline, c.roll().WakeAt(), c.tableReplication.hints.updateAt,
 	} {
 		if at != 0 { // most are unset
 			next = machine.EarlierDeadline(next, at)

@@ -58,8 +58,7 @@ func (m *Member) sendStoreMessage(lane uint64, msg []byte) {
 	if eventstore.IsFetch(msg) && c.tableReplication.hasUnannouncedChanges() {
 		// The fetch request carries this node's table version. Announce pending changes first, so that this version
 		// includes the subscriptions that the request refers to.
-		c.flushGossip(c.Now())
-		c.announceTables()
+		c.sendTableChanges()
 	}
 	if c.roster.Sending(uint8(m.slot), msg) {
 		c.flushRoster()

@@ -32,9 +32,7 @@ func (c *Cluster) SetAdvertiser(a Advertiser) {
 	c.membership.advertiser = a
 	c.membership.addressBook, _ = a.(addressBook)
 	a.SetTags(c.host.Tags())
-	if v := c.tableReplication.announcedTableVersion; v > 0 {
-		a.Announce(v)
-	}
+	c.tableReplication.hints.scheduleUpdate(c.Now())
 }
 
 // OnMembership handles an event of SWIM.
@@ -172,5 +170,5 @@ func (c *Cluster) restartIncarnation(incarnation gossip.Life) {
 			c.tableReplication.deliveredVersions = append(c.tableReplication.deliveredVersions, peerTableVersion{m, set.Life, set.Version})
 		}
 	}
-	c.announceTables()
+	c.announceTableVersion()
 }

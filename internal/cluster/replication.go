@@ -7,6 +7,7 @@ import (
 	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/router/tables"
+	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/wamp"
 )
 
@@ -26,10 +27,9 @@ type tableReplication struct {
 	// once the changes are visible to the workers.
 	deliveredVersions []peerTableVersion
 
-	// The last announced state of this node's tables.
-	digestAnnounced       bool
-	announcedDigest       [16]byte
-	announcedTableVersion uint64
+	announcedTableVersion uint64 // the version of this node's tables that the links put on frames
+	hints                 tableHints
+	loginBatching         loginBatching
 
 	barrierCallbacks  map[uint64]func(acked, expected int)
 	lastBarrierNumber uint64
@@ -43,6 +43,7 @@ type peerTableVersion struct {
 
 func (r *tableReplication) init(g *gossip.Machine, exec func(*gossip.Effect)) {
 	r.gossip, r.barrierCallbacks = g, map[uint64]func(acked, expected int){}
+	r.hints.scheduleUpdate(0)
 	r.driver = machine.Driver[gossip.Input, gossip.Effect]{Step: g.Step, Exec: exec}
 }
 
@@ -57,6 +58,7 @@ func (r *tableReplication) hasPendingWork() bool {
 
 func (c *Cluster) feedGossip(in gossip.Input) {
 	in.Now = c.Now()
+	c.tableReplication.hints.scheduleUpdate(in.Now)
 	c.tableReplication.driver.Feed(in)
 	c.chargeBufferedDeltas()
 	c.execEffectsAfterGossip()
@@ -72,10 +74,13 @@ func (c *Cluster) chargeBufferedDeltas() {
 	}
 }
 
-func (c *Cluster) flushGossip(now int64) {
-	r := &c.tableReplication
-	r.driver.Flush(func(out []gossip.Effect) []gossip.Effect { return r.gossip.Flush(now, out) })
+// sendTableChanges queues gossip's deltas and acknowledgments on the links, and announces the version that they lead to.
+func (c *Cluster) sendTableChanges() {
+	if r := &c.tableReplication; r.gossip.Unsent() {
+		r.driver.Flush(func(out []gossip.Effect) []gossip.Effect { return r.gossip.Flush(c.Now(), out) })
+	}
 	c.execEffectsAfterGossip()
+	c.announceTableVersion()
 }
 
 func (c *Cluster) execEffectsAfterGossip() {
@@ -90,6 +95,11 @@ func (c *Cluster) replicateChange(op *tables.SetChange, token uint64) {
 		c.chargeElement(c.config.Name, op.Element, op.Add)
 	}
 	c.workers.RecordTableChange()
+	if b := &c.tableReplication.loginBatching; op.Add && wire.IsSession(op.Element) {
+		b.recordLogin(c.Now())
+	} else {
+		b.recordUrgentChange(c.Now())
+	}
 	if r := c.tableReplication.replicator; r == nil || !r.Propose(op.Add, op.Element, token) {
 		c.feedGossip(gossip.Input{Kind: gossip.InPropose, Add: op.Add, Element: op.Element, Token: token})
 	}
@@ -149,22 +159,11 @@ func (c *Cluster) commitDeliveredChanges() {
 	r.deliveredVersions = r.deliveredVersions[:0]
 }
 
-// announceTables passes the digest and version of the tables to the links and to membership, if they have changed.
-func (c *Cluster) announceTables() {
-	r := &c.tableReplication
-	if root := r.gossip.DigestRoot(); root != r.announcedDigest || !r.digestAnnounced {
-		r.announcedDigest, r.digestAnnounced = root, true
-		c.host.SetDigest(r.gossip.AppendDigest(nil))
-		c.mesh.SetDigest(root)
-	}
-	v := r.gossip.Self().Version
-	if v == r.announcedTableVersion {
-		return
-	}
-	r.announcedTableVersion = v
-	c.mesh.SetVersion(v)
-	if a := c.membership.advertiser; a != nil {
-		a.Announce(v)
+// announceTableVersion passes the version of this node's tables to the links, if it has changed.
+func (c *Cluster) announceTableVersion() {
+	if r := &c.tableReplication; r.hasUnannouncedChanges() {
+		r.announcedTableVersion = r.gossip.Self().Version
+		c.mesh.SetVersion(r.announcedTableVersion)
 	}
 }
 
@@ -179,6 +178,7 @@ func (c *Cluster) Barrier(timeout time.Duration, done func(acked, expected int))
 }
 
 func (c *Cluster) startBarrier(token uint64, timeout time.Duration) {
+	c.tableReplication.loginBatching.recordUrgentChange(c.Now())
 	if r := c.tableReplication.replicator; r != nil {
 		r.Barrier(token, timeout)
 		return

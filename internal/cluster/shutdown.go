@@ -97,7 +97,7 @@ func (c *Cluster) endReplicaWaitAndShutDownLinks() {
 func (c *Cluster) Retire() {
 	c.roll().SetRetired()
 	c.feedGossip(gossip.Input{Kind: gossip.InRetire})
-	c.flushGossip(c.Now())
+	c.sendTableChanges()
 	c.mesh.Retire()
 }
 

@@ -20,9 +20,6 @@ type tableBudget struct {
 func (c *Cluster) chargeElement(nodeName, element string, add bool) {
 	b := &c.tableBudget
 	b.extraBytesByNode[nodeName] += c.realms.ChargeElement(element, add, nodeName == c.config.Name)
-	if b.extraBytesByNode[nodeName] == 0 {
-		delete(b.extraBytesByNode, nodeName)
-	}
 	b.hasChanged = true
 }
 
@@ -36,7 +33,10 @@ func (c *Cluster) chargeTableBudgetMargin() {
 	b.hasChanged = false
 	own := b.extraBytesByNode[c.config.Name]
 	largest, sum := 0, 0
-	for _, bytes := range b.extraBytesByNode {
+	for name, bytes := range b.extraBytesByNode {
+		if bytes == 0 {
+			delete(b.extraBytesByNode, name)
+		}
 		largest = max(largest, bytes)
 		sum += bytes
 	}

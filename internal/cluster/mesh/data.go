@@ -21,6 +21,9 @@ const (
 	// budgetCheckInterval is how often the total size of all link windows is checked against the budget. In between,
 	// the windows grow by one loop iteration's input at most.
 	budgetCheckInterval = int64(10 * time.Millisecond)
+	// smallAckDelay is link.Config.SmallAckDelay. A response usually ends an exchange, so an earlier acknowledgment would
+	// take a packet of its own and wake both nodes.
+	smallAckDelay = 50 * time.Millisecond
 	// slowLinkThreshold defines when a link counts as slow: the time that it has spent under backpressure must exceed
 	// the time that it has spent without by this much.
 	slowLinkThreshold = int64(3 * time.Second)

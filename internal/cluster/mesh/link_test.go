@@ -221,6 +221,11 @@ func TestOnlyFailuresLogDiscardedFrames(t *testing.T) {
 		}
 		for i := range uint64(100) {
 			publisher.Send(codec.AppendPublish(nil, simtest.Serializer, 1+i, nil, "t.x", simtest.Number(1, 0)))
+			if b := w.Nodes[0].Member("b").Link(); b.State() == link.Up { // events stop when b announces its exit, but other frames do not
+				const unknownKind = 0x7f
+				w.Nodes[0].Later(0, func() { b.SendControl([]byte{1, unknownKind}) })
+				w.Run()
+			}
 			w.Advance(5 * time.Millisecond)
 		}
 		w.Advance(40 * time.Second)

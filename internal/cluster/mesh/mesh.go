@@ -20,6 +20,8 @@ type Config struct {
 	NewLinkConfig func(peer string) link.Config
 	// NewRelaySeed returns a random number for the choice of relays.
 	NewRelaySeed func() uint64
+	// TableDigest returns the digest of the routing tables that is sent in heartbeats.
+	TableDigest func() [16]byte
 
 	TLS  bool // makes links use TLS
 	QUIC bool // makes TLS links fall back to QUIC
@@ -58,14 +60,14 @@ type Mesh struct {
 	neighbourAnnouncement neighbourAnnouncement
 
 	// These fields hold the state of this node that is passed to every link.
-	tableDigest   [16]byte
 	tableVersion  uint64
 	receivePaused bool // set while peers get no flow-control credit for more data
 
 	detachState detachState
 
-	budgetCheckAt int64 // when EnforceBudget next checks the total size of the windows
-	stats         Stats
+	writesDelayedUntil int64 // the deadline of DelayWrites; 0 if no frame waits
+	budgetCheckAt      int64 // when EnforceBudget next checks the total size of the windows
+	stats              Stats
 }
 
 // New returns a mesh without peers.
@@ -136,14 +138,6 @@ func (m *Mesh) ResetConnections() {
 	m.resetRelay()
 }
 
-// SetDigest sets the digest of the routing tables that is sent in heartbeats.
-func (m *Mesh) SetDigest(root [16]byte) {
-	m.tableDigest = root
-	for p := range m.peers {
-		p.link.SetDigest(root)
-	}
-}
-
 // SetVersion sets the version of this node's tables that later frames are stamped with.
 func (m *Mesh) SetVersion(v uint64) {
 	m.tableVersion = v
@@ -177,6 +171,9 @@ func (m *Mesh) Flush(now int64) {
 	m.expireHandshakes(now)
 	m.acceptLanes(now)
 	m.startAttempts(now)
+	if machine.IsDue(m.writesDelayedUntil, now) {
+		m.EndWriteDelay()
+	}
 	for p := range m.peers {
 		p.flush(now)
 	}
@@ -186,6 +183,7 @@ func (m *Mesh) Flush(now int64) {
 func (m *Mesh) Next(now int64) (deadline int64, again bool) {
 	deadline = machine.EarlierDeadline(m.conns.handshakeDeadline(), m.requests.earliestDeadline)
 	deadline = machine.EarlierDeadline(deadline, machine.EarlierDeadline(m.attemptsWakeAt(now), m.neighbourAnnouncement.announceChangeAt))
+	deadline = machine.EarlierDeadline(deadline, m.writesDelayedUntil)
 	for p := range m.peers {
 		deadline = machine.EarlierDeadline(deadline, p.wakeAt)
 		if p.isBlocked() {

@@ -168,11 +168,12 @@ func (p *Peer) Restart() {
 	p.neighbours.cacheValid = false
 	config := m.config.NewLinkConfig(p.name)
 	config.Health = &m.linkHealth
+	config.SmallAckDelay = smallAckDelay
+	config.TableDigest = m.config.TableDigest
 	p.link = link.New(config)
 	p.driver = machine.Driver[link.Input, link.Effect]{Step: p.link.Step, Exec: p.execLinkEffect}
 	p.path.conn, p.path.relayPeer, p.protocolVersion = 0, nil, 1
 	m.relayPaths.Add(p.name, p.link, p.canRelay)
-	p.link.SetDigest(m.tableDigest)
 	p.link.SetNeighbours(m.neighbourAnnouncement.encodedList, false)
 	p.feedLink(link.Input{Kind: link.InVersion, Version: m.tableVersion})
 	if m.receivePaused {
