@@ -67,6 +67,9 @@ SUITES_AT_ONCE := 1
 VIRTUAL_TIME   := broker|dealer|crdt|gossip|chaos/sim|transport/link|internal/(cluster|wamp)(/.*)?|internal/router/(metaapi|tables|worker)
 VIRTUAL_TIME   := ^kleeblatt/($(VIRTUAL_TIME)|internal/store/(eventstore|history|pertopic|revocation|roll))$$
 
+# Runs go test with a summary of the failed and skipped tests. They also find the promtool that make ci-tools has installed.
+RUN_TESTS = env PATH="$$PATH:$${XDG_CACHE_HOME:-$$HOME/.cache}/kleeblatt-ci/usr/bin" go run $(GOTESTSUM)
+
 # $(call need,PROGRAM…) stops a recipe if a program is missing.
 need = for p in $(1); do command -v $$p >/dev/null || { echo "$$p is missing: install it, or run make ci-tools as root on Debian" >&2; exit 1; }; done
 
@@ -167,7 +170,7 @@ fuzz: ## run every fuzz target for FUZZTIME
 
 processes: router ## run the tests that start, stop and kill real nodes, and list the skipped ones; SUITES="cluster browser" selects packages of internal/testing/e2e
 	@KLEEBLATT_PROCESSES=1 KLEEBLATT_PREBUILT='$(CURDIR)/bin/kleeblatt' $(if $(filter browser chaos clients install,$(SUITES)),.ci/with-clients) \
-		go run $(GOTESTSUM) -- -vet=off -count=1 -p $(SUITES_AT_ONCE) $(TESTFLAGS) $(patsubst $(E2E)/chaos,$(CHAOS_SUITE),$(SUITES:%=$(E2E)/%))
+		$(RUN_TESTS) -- -vet=off -count=1 -p $(SUITES_AT_ONCE) $(TESTFLAGS) $(patsubst $(E2E)/chaos,$(CHAOS_SUITE),$(SUITES:%=$(E2E)/%))
 
 long: ## simulate hours of membership in large clusters, in virtual time (several CPU-minutes)
 	KLEEBLATT_LONG=1 go test -count=1 -timeout 30m ./gossip/swim
@@ -206,7 +209,7 @@ compile-tests: ## fill the build cache for the tests, the race detector and the 
 
 # Runs tests as on a machine that has only Go, and keeps their results for conformance-check.
 RECORDED_TEST = mkdir -p bin && env -u KLEEBLATT_NODE -u KLEEBLATT_NODE_MODULES -u KLEEBLATT_PYTHON \
-	go run $(GOTESTSUM) --hide-summary skipped --jsonfile bin/$@.json -- -vet=off -timeout 30m $(TESTFLAGS)
+	$(RUN_TESTS) --hide-summary skipped --jsonfile bin/$@.json -- -vet=off -timeout 30m $(TESTFLAGS)
 
 test-virtual-time: ## run all tests of the packages that have no deadlines in real time
 	@$(RECORDED_TEST) -p $(CPUS) $$($(WITH_TESTS) | grep -E '$(VIRTUAL_TIME)')

@@ -82,10 +82,13 @@ func CheckPartition(t *testing.T, programs ...func() (string, error)) {
 			}
 		}
 	}
+	published := map[*Node]int{}
+	for p, publisher := range publishers {
+		published[p] = int(publisher.Last.Load())
+	}
 	for p, side := range sides { // these events are buffered for the hidden nodes
-		last := int(publishers[p].Last.Load())
 		for _, q := range side {
-			received[q].Await(q.Name, TopicOf(p), last+SomeEvents)
+			received[q].Await(q.Name, TopicOf(p), published[p]+SomeEvents)
 		}
 	}
 	Eventually(t, "the larger side keeps probing", func() bool { return second.Metric(probesMetric, "") >= probes+partitionProbes })

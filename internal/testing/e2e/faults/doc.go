@@ -1,2 +1,2 @@
-// Package faults tests nodes that are killed, suspended or fed hostile input, and the alarms that they raise.
+// Package faults tests nodes that are killed, suspended or fed hostile input.
 package faults

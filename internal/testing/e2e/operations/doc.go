@@ -1,2 +1,2 @@
-// Package operations tests reloads, the systemd unit, the demo, the slim binary and, with promtool, the alert rules.
+// Package operations tests reloads, the systemd unit, the demo and the slim binary.
 package operations

@@ -1,6 +1,6 @@
 //go:build unix
 
-package operations
+package alarms
 
 import (
 	"encoding/json"
