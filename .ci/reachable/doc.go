@@ -4,6 +4,7 @@
 //
 //	go run .ci/reachable/*.go OLD_FOLDER NEW_FOLDER
 //
-// It prints one line for each incompatible change. Like apidiff, it exits with an error only if it cannot compare the
-// versions. The script .ci/apidiff runs both.
+// It prints a line with "-" for each incompatible change, and one with "+" for each member that makes a further internal
+// type reachable. Like apidiff, it exits with an error only if it cannot compare the versions.
+// The script .ci/apidiff runs both.
 package main

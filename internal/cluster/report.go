@@ -38,7 +38,7 @@ type Report struct {
 	Parts  []gossip.PartStatus // the status of each node's set, starting with this node's
 	Digest [16]byte            // the hash of the sets, which is equal on nodes that have converged
 
-	AbsentNodes []AbsentNode // sorted by name
+	absentNodes []AbsentNode // sorted by name
 	// ReleasedNodes are the nodes that were recently forgotten after Config.ForgetAfter.
 	ReleasedNodes []string
 
@@ -64,6 +64,9 @@ type AbsentNode struct {
 	roll.Absence
 	Age time.Duration // how long the node has been absent
 }
+
+// AbsentNodesOf returns the absent nodes of a report. It is not a method, because the exported API reaches Report.
+func AbsentNodesOf(r *Report) []AbsentNode { return r.absentNodes }
 
 // PeerReport is the snapshot of one peer.
 type PeerReport struct {
@@ -109,7 +112,7 @@ func (c *Cluster) Report() Report {
 	}
 	r.ReleasedNodes = c.roll().ReleasedNodes()
 	for _, a := range c.roll().Absences() {
-		r.AbsentNodes = append(r.AbsentNodes, AbsentNode{a, time.Duration(c.Now() - a.Since)})
+		r.absentNodes = append(r.absentNodes, AbsentNode{a, time.Duration(c.Now() - a.Since)})
 	}
 	var reachable broker.NodeSet
 	for m := range c.Members {

@@ -6,7 +6,6 @@ import (
 	"log/slog"
 
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/web/backend"
@@ -65,11 +64,15 @@ func (b *httpBackends) execEffect(h *executor, e *worker.Effect) {
 	b.client.Start(call, func() { h.postInput(worker.Input{Kind: worker.InHTTPResponse, Token: token}) })
 }
 
-func (b *httpBackends) failures() (all []alarm.FailingBackend) {
+func (b *httpBackends) failures() map[string]string {
+	causeByURL := map[string]string{}
 	for _, f := range b.client.Failures() {
-		all = append(all, alarm.FailingBackend(f))
+		causeByURL[f.URL] = f.Cause
 	}
-	return all
+	return causeByURL
 }
+
+// checkBackendSupport returns an error if this build cannot serve the entries of a configuration.
+func checkBackendSupport(*config.Config) error { return nil }
 
 func (b *httpBackends) close() { b.client.Close() }

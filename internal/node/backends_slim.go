@@ -3,10 +3,10 @@
 package node
 
 import (
+	"errors"
 	"log/slog"
 
 	"kleeblatt/internal/node/config"
-	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/worker"
 )
@@ -19,6 +19,13 @@ func (*httpBackends) configure(*config.Config, *slog.Logger, []route.RealmConfig
 
 func (*httpBackends) execEffect(*executor, *worker.Effect) {}
 
-func (*httpBackends) failures() []alarm.FailingBackend { return nil }
+func (*httpBackends) failures() map[string]string { return nil }
+
+func checkBackendSupport(c *config.Config) error {
+	if config.HasHTTPProcedures(c) {
+		return errors.New("the slim build cannot call HTTP backends: remove http_procedures, or use the full build")
+	}
+	return nil
+}
 
 func (*httpBackends) close() {}

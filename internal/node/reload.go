@@ -46,7 +46,7 @@ func (n *Node) Reload(cfg *config.Config) error {
 	if err := cfg.CheckRunningListeners(n.cfg.Listen); err != nil {
 		return err
 	}
-	if err := n.webHandlers.checkBuildSupport(&config.Config{HTTPProcedures: cfg.HTTPProcedures}); err != nil {
+	if err := checkBackendSupport(cfg); err != nil {
 		return err
 	}
 	updated := *cfg

@@ -17,8 +17,8 @@ func (*webHandlers) checkBuildSupport(c *config.Config) error {
 	if c.Bridge != "" || c.LongPoll == config.LongPollOn || c.LongPoll == config.LongPollAccepted {
 		return errors.New("the slim build has no HTTP transports: remove --bridge and --longpoll, or use the full build")
 	}
-	if len(c.HTTPProcedures) > 0 {
-		return errors.New("the slim build cannot call HTTP backends: remove http_procedures, or use the full build")
+	if err := checkBackendSupport(c); err != nil {
+		return err
 	}
 	for _, l := range c.Listen {
 		if l.Scheme == "quic" {

@@ -57,7 +57,7 @@ type Config struct {
 	// removes the permission for them.
 	ReloadKeepsGrants bool
 	Plugins           []Plugin        // the plugins that evaluate clients' messages, in order
-	HTTPProcedures    []HTTPProcedure // the procedures that URLs serve
+	httpProcedures    []HTTPProcedure // the procedures that URLs serve
 	// Judged is true if the configuration file has the YAML key "plugins", even with an empty value.
 	Judged       bool
 	SlowConsumer SlowConsumer

@@ -74,7 +74,7 @@ func (r *yamlReader) readHTTPProcedures(at location, n ast.Node) {
 		earlierProblemCount := len(r.parser.problems)
 		x := r.readHTTPProcedure(v)
 		if len(r.parser.problems) == earlierProblemCount {
-			r.parser.config.HTTPProcedures = append(r.parser.config.HTTPProcedures, x)
+			r.parser.config.httpProcedures = append(r.parser.config.httpProcedures, x)
 			r.parser.httpProcedureLocations = append(r.parser.httpProcedureLocations, r.locationOf(v))
 		}
 	}
@@ -205,7 +205,7 @@ func (r *yamlReader) readHeaders(at location, n ast.Node) map[string]auth.Secret
 }
 
 func (p *parser) validateHTTPProcedures() {
-	entries := p.config.HTTPProcedures
+	entries := p.config.httpProcedures
 	for i, x := range entries {
 		fail := func(format string, a ...any) {
 			p.addProblem(p.httpProcedureLocations[i], "http_procedures: "+format, a...)
@@ -252,9 +252,12 @@ func comparableHTTPProcedures(entries []HTTPProcedure) (out [][]string) {
 	return out
 }
 
+// HasHTTPProcedures reports whether any realm has an entry.
+func HasHTTPProcedures(c *Config) bool { return len(c.httpProcedures) > 0 }
+
 // HTTPProceduresOf returns the entries of a configured realm. For a template, it includes those that name one of its realms.
 func HTTPProceduresOf(c *Config, realm string) (entries []HTTPProcedure) {
-	for _, x := range c.HTTPProcedures {
+	for _, x := range c.httpProcedures {
 		if r := c.realmFor(x.Realm); r != nil && r.Name == realm {
 			entries = append(entries, x)
 		}

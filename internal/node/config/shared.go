@@ -10,7 +10,7 @@ import (
 
 // clusterWideFields names the fields of Config that should be equal on all nodes of a cluster. If they differ, a client's
 // permissions depend on the node that it connects to.
-var clusterWideFields = []string{"Realms", "Histories", "Users", "Authenticators", "JWT", "Roles", "UnlistedRoles", "Anonymous", "Plugins", "HTTPProcedures", "SlowConsumer", "Cluster"}
+var clusterWideFields = []string{"Realms", "Histories", "Users", "Authenticators", "JWT", "Roles", "UnlistedRoles", "Anonymous", "Plugins", "httpProcedures", "SlowConsumer", "Cluster"}
 
 // Shared returns a checksum of each option that should be equal on all nodes, indexed by the option's key. The
 // checksums are HMACs, so they reveal nothing without the secret. If the secret is empty, they omit credentials, so
@@ -19,7 +19,12 @@ func (c *Config) Shared(secret []byte) map[string]uint64 {
 	checksums := map[string]uint64{}
 	v := reflect.ValueOf(*c)
 	for _, name := range clusterWideFields {
-		field := v.FieldByName(name).Interface()
+		var field any
+		if name == "httpProcedures" { // reflection cannot read an unexported field
+			field = comparableHTTPProcedures(c.httpProcedures)
+		} else {
+			field = v.FieldByName(name).Interface()
+		}
 		switch f := field.(type) {
 		case []User:
 			if len(secret) == 0 {
@@ -31,8 +36,6 @@ func (c *Config) Shared(secret []byte) map[string]uint64 {
 			}
 		case []Plugin:
 			field = comparablePluginSettings(f)
-		case []HTTPProcedure:
-			field = comparableHTTPProcedures(f)
 		case []JWT:
 			field = comparableIssuerSettings(f, len(secret) > 0)
 		}

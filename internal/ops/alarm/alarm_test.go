@@ -64,7 +64,7 @@ func TestEachAlarm(t *testing.T) {
 			f.LoginsThrottled, f.ThrottledAddress = 1, netip.MustParsePrefix("192.0.2.7/32")
 		}},
 		{"program_panics", "the hook", "the hook has panicked", func(f *Facts) { f.ProgramPanics = []Count{{"the hook", 1}} }},
-		{"backend_failing", "https://a/live", "status 503", func(f *Facts) { f.FailingBackends = []FailingBackend{{"https://a/live", "status 503"}} }},
+		{"backend_failing", "https://a/live", "status 503", func(f *Facts) { f.FailingBackends = map[string]string{"https://a/live": "status 503"} }},
 		{"recheck_failing", "", "users may keep access", func(f *Facts) { f.RechecksFailed = 1 }},
 		{"plugin_fails", "schema", "plugin schema is failing to evaluate messages", func(f *Facts) { f.Plugins = []Count{{"schema", 1}} }},
 		{"certificate_ends", "cert", "the certificate in cert expires on 2026-05-14", func(f *Facts) { f.Certificates[0].Ends = noon.AddDate(0, 0, 13) }},

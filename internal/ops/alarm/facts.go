@@ -78,11 +78,8 @@ type Facts struct {
 
 	KeylessIssuers []string // token issuers for which the node has no key at all
 
-	FailingBackends []FailingBackend
+	FailingBackends map[string]string // the cause for each URL in http_procedures for which a call has just failed
 }
-
-// FailingBackend is a URL in the setting http_procedures for which a call has just failed.
-type FailingBackend struct{ URL, Cause string }
 
 // UnusableFile is a file that the node cannot use.
 type UnusableFile struct{ Path, Reason string }

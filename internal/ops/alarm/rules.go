@@ -224,8 +224,8 @@ var rules = []rule{
 		name: "backend_failing", severity: Warning, clearAfter: flapHoldTime,
 		remedyText: "Check the backend's log, the network path to it, and its entry in http_procedures. Existing grants stay meanwhile",
 		detectConditions: func(f, _ *Facts, found func(condition)) {
-			for _, b := range f.FailingBackends {
-				found(condition{subject: b.URL, text: "calls to the HTTP backend " + b.URL + " fail: " + b.Cause})
+			for _, url := range slices.Sorted(maps.Keys(f.FailingBackends)) {
+				found(condition{subject: url, text: "calls to the HTTP backend " + url + " fail: " + f.FailingBackends[url]})
 			}
 		},
 	}, {

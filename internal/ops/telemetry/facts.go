@@ -33,8 +33,8 @@ func (s *Sample) Facts() alarm.Facts {
 	f.WithheldAckCause = s.Cluster.Histories.WithheldCause
 	f.NodesWithOtherDisks = s.Cluster.Histories.NodesWithOtherDisks
 	f.UnderReplicatedTopics = s.Cluster.Histories.UnderReplicatedTopics
-	f.CostliestPeer = s.Cluster.Histories.Shortfall.Peer
-	f.NeededSyncedBytes = s.Cluster.Histories.Shortfall.NeededLimitBytes
+	f.CostliestPeer = s.Cluster.Histories.CostliestPeer
+	f.NeededSyncedBytes = s.Cluster.Histories.NeededSyncedBytes
 	f.ProgramPanics = s.ProgramPanics
 	storageStats := &s.Cluster.Storage
 	f.DiskDelays, f.StoreSetAside = storageStats.Delays, storageStats.SetAsideCause
@@ -82,7 +82,7 @@ func (s *Sample) Facts() alarm.Facts {
 		})
 	}
 	f.ReleasedNodes = s.Cluster.ReleasedNodes
-	for _, a := range s.Cluster.AbsentNodes {
+	for _, a := range cluster.AbsentNodesOf(&s.Cluster) {
 		if a.IsCutOff && !slices.ContainsFunc(f.Nodes, func(n alarm.Node) bool { return n.Name == a.Name }) { // this node has never met it
 			n := alarm.Node{Name: a.Name, State: alarm.Unreachable, Since: s.At.Add(-a.Age)}
 			if a.HasCrashed {

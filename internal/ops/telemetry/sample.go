@@ -32,11 +32,11 @@ type Sample struct {
 	Budgets             []alarm.Budget
 	HTTPRefusalsByLimit []alarm.Count // requests refused by the limits of the HTTP bridge and of long polling
 
-	OversizedMessages, OversizedBodies uint64               // messages and HTTP bodies refused because of limits.message and limits.body
-	LoginsThrottled                    uint64               // logins refused since the start because too many had failed
-	ThrottledAddress                   netip.Prefix         // the client address of the last login that LoginsThrottled counts
-	BadKeyFiles                        []alarm.UnusableFile // the key files of token issuers that cannot be used
-	FailingBackends                    []alarm.FailingBackend
+	OversizedMessages, OversizedBodies uint64                // messages and HTTP bodies refused because of limits.message and limits.body
+	LoginsThrottled                    uint64                // logins refused since the start because too many had failed
+	ThrottledAddress                   netip.Prefix          // the client address of the last login that LoginsThrottled counts
+	BadKeyFiles                        []alarm.UnusableFile  // the key files of token issuers that cannot be used
+	FailingBackends                    map[string]string     // the causes, by URL
 	BadKeyURLs                         []alarm.FailingKeyURL // the key and discovery URLs of token issuers whose last fetch failed
 	KeylessIssuers                     []string              // token issuers for which the node has no key at all
 	ProgramPanics                      []alarm.Count         // the panics in each part of the program that embeds the node

@@ -78,7 +78,9 @@ type Stats struct {
 	WithheldCause string // why this node cannot acknowledge changes, or ""
 	// NodesWithOtherDisks are the peers that run an older release, or have the option on other histories than this node.
 	NodesWithOtherDisks []string
-	Shortfall           Shortfall
+	// CostliestPeer is the peer after whose loss the synced topics would exceed their budget, or "".
+	CostliestPeer     string
+	NeededSyncedBytes int64 // the budget that would then suffice
 }
 
 // Histories is one node's part of the per-topic histories.
@@ -148,7 +150,9 @@ func (h *Histories) Stats() Stats {
 	if h.policy.HistoryDisks() > 0 {
 		s.WithheldCause = h.withheldCause()
 		s.NodesWithOtherDisks = h.nodesWithOtherOption()
-		s.Shortfall = h.syncedShortfall()
+		shortfall := h.syncedShortfall()
+		s.CostliestPeer = shortfall.Peer
+		s.NeededSyncedBytes = shortfall.NeededLimitBytes
 	}
 	if h.policy.HasTopicHistories() {
 		s.AbsentNodes = h.roll.NodeSummary().AbsentNodes
