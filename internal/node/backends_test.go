@@ -20,6 +20,7 @@ import (
 	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/router/metaapi"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
 )
 
 // backendCall is a request as a backend sees it.
@@ -265,4 +266,24 @@ func TestHTTPCallIsAbortedByItsCallerButNotByADrain(t *testing.T) {
 		t.Errorf("the call during the drain: %v", err)
 	}
 	<-drained
+}
+
+func TestAnonymousSessionsOfOneAddressLeaveBackendSlots(t *testing.T) {
+	t.Parallel()
+	const concurrency = 8
+	url := serveBackend(t, func(ctx context.Context, c backendCall) string {
+		if c.Procedure == "app.hang" {
+			<-ctx.Done()
+		}
+		return "{}"
+	})
+	n, _ := runWithBackend(t, backendUsers+"anonymous: guest\nhttp_procedures:\n"+httpEntry(url, fmt.Sprint(appPrefixEntry, ", timeout: 5m, concurrency: ", concurrency)))
+	for range concurrency {
+		c := join(t, n)
+		c.send(codec.AppendCall(nil, ser, c.next(), nil, "app.hang", codec.Payload{}))
+		c.subscribe("barrier", wamp.Exact) // the node has then read the call
+	}
+	if status, got := postTo(t, n, "/call", `{"procedure":"app.quick","options":{"timeout":20000}}`, asBackend); status != http.StatusOK {
+		t.Errorf("a user's call: %s", got)
+	}
 }

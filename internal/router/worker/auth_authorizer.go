@@ -229,7 +229,7 @@ func (z *authorizationState) authorizerCall(slot uint32, claims auth.Claims, p p
 		details = append(details, crossbarSessionDetails(z.sessions.receivers[slot].authMethod, s.authSource, z.credentials.originOf(slot))...)
 	}
 	args := []any{details, p.uri, auth.ActionNames[p.action], options}
-	call := callout{realm, authorizer.Procedure, cmp.Or(authorizer.Timeout, DefaultCalloutTimeout), args, route.ForAuthorization, s.backendOwner()}
+	call := callout{realm, authorizer.Procedure, cmp.Or(authorizer.Timeout, DefaultCalloutTimeout), args, route.ForAuthorization, z.sessions.backendOwner(slot)}
 	return call, func(r *calloutResult) (authorizerResult, bool) {
 		d := authorizerResult{failureReason: r.failureReason, tooManyCallouts: r.tooManyCallouts, errorURI: r.errorURI, action: p.action, match: p.match, uri: p.uri}
 		cacheable := d.parse(r)

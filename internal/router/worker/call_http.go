@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"encoding/binary"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -73,24 +75,40 @@ func (h *httpCalls) onResponse(token uint64) {
 	}
 }
 
-// backendOwner returns the user as whom an open session shares a backend. The anonymous sessions of a realm take turns within
-// one share, so that they can crowd out neither each other nor the users.
-func (s *session) backendOwner() reserve.Owner {
-	o := s.poolOwner()
+// backendOwner returns the user as whom an open session shares a backend. The anonymous sessions of a realm have one share, so
+// that they cannot crowd out the users. Within it, each network counts as one user, because a client can open many sessions.
+func (t *sessionTable) backendOwner(slot uint32) reserve.Owner {
+	o := t.sessions[slot].poolOwner()
 	if o.User == "" {
 		o.Realm += " anonymous" // no realm has a space in its name
-		o.User = strconv.FormatUint(s.id, 10)
+		o.User = strconv.FormatUint(uint64(t.clientNetworks[slot]), 16)
 	}
 	return o
 }
 
 // loginOwner returns the user as whom a login shares a backend. It ignores the realm and authid, which the client chooses.
 func loginOwner(c *auth.Channel) reserve.Owner {
-	address := c.From.String()
-	if !c.From.IsValid() { // a client on this host
-		address = c.Peer[:max(strings.LastIndexByte(c.Peer, ':'), 0)]
+	return reserve.Owner{Realm: " logins", User: strconv.FormatUint(uint64(clientNetworkOf(c)), 16)}
+}
+
+// clientNetworkOf returns a client's IPv4 address, a hash of its IPv6 /64, or 0 if it has neither. Channel.From does not suffice,
+// because loopback and the bridge leave it empty.
+func clientNetworkOf(c *auth.Channel) uint32 {
+	if c == nil {
+		return 0
 	}
-	return reserve.Owner{Realm: " logins", User: address}
+	_, address, _ := strings.Cut(c.Peer, ":")
+	withPort, err := netip.ParseAddrPort(address)
+	ip := withPort.Addr()
+	if err != nil { // a proxy reports no port
+		ip, _ = netip.ParseAddr(address)
+	}
+	const largestUint32Prime = 1<<32 - 5
+	b := ip.As16()
+	if ip.Unmap().Is4() {
+		return binary.BigEndian.Uint32(b[12:])
+	}
+	return uint32(binary.BigEndian.Uint64(b[:8]) % largestUint32Prime)
 }
 
 // tryRoute takes over a client's call if a URL serves its procedure, and reports whether it did.
@@ -112,7 +130,7 @@ func (h *httpCalls) tryRoute(c *dealer.Call, f *wire.Frame) bool {
 		return true
 	}
 	call := &route.HTTPCall{
-		Entry: entry.HTTPProcedureKey, Realm: s.realm.Name, Procedure: procedure, Owner: s.backendOwner(),
+		Entry: entry.HTTPProcedureKey, Realm: s.realm.Name, Procedure: procedure, Owner: w.sessions.backendOwner(uint32(c.Caller)),
 		Timeout:    time.Duration(f.Timeout) * time.Millisecond,
 		Serializer: f.Serializer, Payload: codec.Payload{N: f.Payload.N, Raw: slices.Clone(f.Payload.Raw)},
 	}

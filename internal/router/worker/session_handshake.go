@@ -22,6 +22,7 @@ func (w *Worker) onConnectionOpened(in *Input) {
 	}
 	slot := w.allocateSessionSlot(in.Conn, in.Serializer, in.MaxMessage)
 	w.logins.channels.add(slot, in.Channel)
+	w.sessions.clientNetworks[slot] = clientNetworkOf(in.Channel)
 	if w.drainState.isDraining {
 		w.closeForShutdown(slot)
 		return

@@ -6,6 +6,7 @@ package worker
 type sessionTable struct {
 	sessions       []session
 	receivers      []receiver
+	clientNetworks []uint32 // by slot; see clientNetworkOf
 	freeSlots      []uint32
 	byConn         slotIndex
 	byID           slotIndex
@@ -29,6 +30,7 @@ func (t *sessionTable) allocateSlot() uint32 {
 	}
 	t.sessions = append(t.sessions, session{})
 	t.receivers = append(t.receivers, receiver{})
+	t.clientNetworks = append(t.clientNetworks, 0)
 	return uint32(len(t.sessions) - 1)
 }
 
