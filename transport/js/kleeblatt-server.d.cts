@@ -6,8 +6,8 @@ export function createBackend(options: BackendOptions): Backend;
 
 /** The defaults match the configuration that `kleeblatt init` writes. */
 export interface BackendOptions {
-  /** The HTTP URL of a node or of the proxy, without `/publish`. */
-  url?: string | undefined;
+  /** The HTTP URL of a node or of the proxy, without `/publish`. With a list, each repetition of a request goes to the next URL. */
+  url?: string | readonly string[] | undefined;
   /** The backend's user at the bridge. The default is "backend". */
   authid?: string | undefined;
   /** That user's password, from secrets/backend.password. */

@@ -5,7 +5,7 @@ import {connect, Result, WampError} from "../kleeblatt.js";
 import {createBackend} from "../kleeblatt-server.js";
 import {startCluster} from "../kleeblatt-testing.js";
 import {binary} from "./environment.mjs";
-import {bridgeUrl, serveHandler} from "./http.mjs";
+import {bridgeUrl, freeUrl, serveHandler} from "./http.mjs";
 
 const config = new URL("server.yaml", import.meta.url);
 const cluster = await startCluster({binary, config});
@@ -104,4 +104,17 @@ test("a recheck rejects while a node is missing, and completes when it is back",
   await pair.nodes[1].kill();
   await assert.rejects(backend.recheck("ann", {timeout: 500}), {uri: "wamp.error.timeout", message: /recheck of "ann" is incomplete/});
   await Promise.all([backend.recheck("ann", {timeout: 60_000}), pair.nodes[1].restart()]);
+});
+
+test("a request goes to the next URL if a node refuses the connection, but not if it may have had an effect", async (t) => {
+  const down = await freeUrl();
+  const backend = createBackend({...settings, url: [down, settings.url]});
+  assert((await backend.publish("app.a")).id);
+  await backend.call("kleeblatt.user.revoke", ["mallory"]);
+  await backend.recheck("ann");
+  await assert.rejects(createBackend({...settings, url: down}).publish("app.a", [], {timeout: 1400}), {uri: "wamp.error.unavailable", message: /was not sent/});
+  const broken = await serveHandler(t, async () => new Response("<html>", {status: 502}));
+  await assert.rejects(createBackend({...settings, url: [broken, settings.url]}).publish("app.a"), {status: 502});
+  await assert.rejects(createBackend({...settings, url: []}).publish("app.a"), /lacks url/);
+  await assert.rejects(createBackend({...settings, url: [settings.url, cluster.url]}).publish("app.a"), /HTTP URL/);
 });

@@ -9,6 +9,7 @@ import {authidOf, checkKeys, required} from "./settings.ts";
 
 const timedOut = "wamp.error.timeout";
 const networkFailure = "wamp.error.network_failure";
+const unavailable = "wamp.error.unavailable";
 const defaultTimeout = 5000;
 const maxTimeout = 300_000;
 const firstRetryDelay = 100;
@@ -33,6 +34,7 @@ export class BridgeError extends Error {
 }
 
 type Route = "publish" | "call";
+type Attempt = {signal: AbortSignal; index: number};
 
 function urlOf(settings: BackendOptions, route: Route): URL {
   const base = required(settings, "url");
@@ -40,6 +42,17 @@ function urlOf(settings: BackendOptions, route: Route): URL {
   const url = new URL(`${base.replace(/\/$/, "")}/${route}`);
   if (settings.realm) url.searchParams.set("realm", settings.realm);
   return url;
+}
+
+/** Successive attempts take turns among the URLs. All are checked, so that a mistake shows before an outage. */
+function urlOfAttempt(settings: BackendOptions, route: Route, attempt: number): URL {
+  const urls = (settings.url?.length ? [settings.url].flat() : [""]).map((url) => urlOf({...settings, url}, route));
+  return urls[attempt % urls.length]!;
+}
+
+/** The Fetch standard hides the cause of a network error, but Node.js reports it. */
+function wasRefused(error: any): boolean {
+  return error?.cause?.code === "ECONNREFUSED";
 }
 
 function decodeIfJson(text: string): Dict | undefined {
@@ -50,8 +63,8 @@ function decodeIfJson(text: string): Dict | undefined {
   }
 }
 
-async function post(settings: BackendOptions, route: Route, message: Dict, signal: AbortSignal): Promise<Dict> {
-  const url = urlOf(settings, route);
+async function post(settings: BackendOptions, route: Route, message: Dict, {signal, index}: Attempt): Promise<Dict> {
+  const url = urlOfAttempt(settings, route, index);
   const login = toBase64(utf8(`${settings.authid ?? "backend"}:${required(settings, "password")}`));
   const headers = {"Content-Type": "application/json", Authorization: `Basic ${login}`};
   const body = json.encode(message) as string;
@@ -62,6 +75,7 @@ async function post(settings: BackendOptions, route: Route, message: Dict, signa
     status = response.status;
     reply = decodeIfJson(await response.text());
   } catch (cause) {
+    if (wasRefused(cause)) throw new BridgeError(unavailable, `${subject} was not sent, because the connection was refused: check that the node runs`, {cause});
     throw new BridgeError(signal.aborted ? timedOut : networkFailure, `${subject} got no response, so its outcome is unknown`, {cause});
   }
   if (typeof reply?.error === "string" && Array.isArray(reply.args)) {
@@ -74,13 +88,14 @@ async function post(settings: BackendOptions, route: Route, message: Dict, signa
 }
 
 /** Repeats an attempt with backoff, and throws its latest error when the time does not suffice for another. */
-async function retry<T>(timeout: number, isRetryable: (error: BridgeError) => boolean, attempt: (signal: AbortSignal) => Promise<T>): Promise<T> {
+async function retry<T>(timeout: number, isRetryable: (error: BridgeError) => boolean, run: (attempt: Attempt) => Promise<T>): Promise<T> {
   if (!Number.isInteger(timeout) || timeout < 1 || timeout > maxTimeout) throw new TypeError(`timeout must be 1 to ${maxTimeout} milliseconds`);
   const deadline = Date.now() + timeout;
   const signal = AbortSignal.timeout(timeout);
-  for (let delay = firstRetryDelay; ; delay = Math.min(2 * delay, maxRetryDelay)) {
+  for (let index = 0; ; index++) {
+    const delay = Math.min(firstRetryDelay * 2 ** index, maxRetryDelay);
     try {
-      return await attempt(signal);
+      return await run({signal, index});
     } catch (e) {
       if (!(e instanceof BridgeError) || !isRetryable(e) || Date.now() + delay >= deadline) throw e;
     }
@@ -90,7 +105,8 @@ async function retry<T>(timeout: number, isRetryable: (error: BridgeError) => bo
 
 /** A 503 can also come from a proxy, or from a procedure that has run. The router never passes on a procedure's `unavailable`. */
 function hadNoEffect(route: Route, {status, uri}: BridgeError): boolean {
-  return status === 503 && (route === "call" ? uri === "wamp.error.unavailable" : uri !== networkFailure);
+  if (status === undefined) return uri === unavailable;
+  return status === 503 && (route === "call" ? uri === unavailable : uri !== networkFailure);
 }
 
 function isTransient({status}: BridgeError): boolean {
@@ -103,7 +119,7 @@ function send(settings: BackendOptions, route: Route, target: Dict, args: unknow
   const {kwargs, timeout = defaultTimeout} = request;
   const options = route === "call" ? {timeout, ...request.options} : request.options;
   const isRetryable = (error: BridgeError) => hadNoEffect(route, error);
-  return retry(timeout, isRetryable, (signal) => post(settings, route, {...target, args, kwargs, options}, signal));
+  return retry(timeout, isRetryable, (attempt) => post(settings, route, {...target, args, kwargs, options}, attempt));
 }
 
 export async function publish(settings: BackendOptions, topic: string, args: unknown[], request: RequestOptions): Promise<{id: number}> {
@@ -121,8 +137,8 @@ export async function recheck(settings: BackendOptions, user: UserId, request: R
   const authid = authidOf(user);
   let unconfirmed: string[] | undefined;
   try {
-    await retry(request.timeout ?? defaultTimeout, isTransient, async (signal) => {
-      const {args} = await post(settings, "call", {procedure: "kleeblatt.user.recheck", args: [authid]}, signal);
+    await retry(request.timeout ?? defaultTimeout, isTransient, async (attempt) => {
+      const {args} = await post(settings, "call", {procedure: "kleeblatt.user.recheck", args: [authid]}, attempt);
       unconfirmed = args[0].unconfirmed as string[];
       if (unconfirmed.length) throw new BridgeError(timedOut, `no confirmation from ${unconfirmed.join(", ")}`, {});
     });

@@ -18,7 +18,7 @@ const bob = "bob@example.com";
 const project = await createProject("next-guide");
 const site = await freeUrl();
 
-/** Follows the guide, with the page and the backend on different nodes. @param {import("node:test").TestContext} t */
+/** Follows the guide. @param {import("node:test").TestContext} t */
 async function startApplication(t) {
   for (const code of codeBlocks(guide, "tsx?")) {
     const path = join(project.directory, code.slice("// ".length, code.indexOf("\n")));
@@ -29,12 +29,12 @@ async function startApplication(t) {
   await project.run("bash", "-ec", setUpScript(guide, site));
   const cluster = await startNodes(t, project.directory);
   const path = join(project.directory, ".env.local");
-  const variables = readFileSync(path, "utf8").replace("ws://127.0.0.1:8080/ws", cluster.urls[1]).replace("127.0.0.1:8080", new URL(cluster.url).host);
+  const variables = readFileSync(path, "utf8").replace(/127\.0\.0\.1:808(\d)/g, (_, node) => new URL(cluster.urls[node]).host);
   writeFileSync(path, variables);
   assert.doesNotMatch(await project.run("next", "build"), /node_modules\/kleeblatt/, "a warning about the client");
   await project.serve(t, "next", "start", "--hostname", "127.0.0.1", "--port", new URL(site).port);
   await until(() => responds(`${site}/api/edge`));
-  return {url: cluster.urls[2], secret: `${parseEnv(variables).LIVE_HTTP_SECRET}`};
+  return {firstNode: cluster.nodes[0], url: cluster.urls[2], secret: `${parseEnv(variables).LIVE_HTTP_SECRET}`};
 }
 
 /** @param {import("node:test").TestContext} t @param {string} user */
@@ -53,7 +53,7 @@ async function request(user, method, path, body) {
 }
 
 test("the Next.js guide", {timeout: 900_000}, async (t) => {
-  const {url, secret} = await startApplication(t);
+  const {firstNode, url, secret} = await startApplication(t);
 
   await t.test("kleeblatt/server works in the Edge runtime", async () => {
     const response = await fetch(signedRequest(`${site}/api/edge`, secret, {realm: "realm1", procedure: "app.api.edge", args: [], kwargs: {}, caller: null}));
@@ -104,5 +104,14 @@ test("the Next.js guide", {timeout: 900_000}, async (t) => {
     await request("ann", "POST", "/api/rooms/blue", "still here");
     await waitFor(shows("blue", "still here"));
     assert(Math.max(...additions, ...removals) < 1000, "a change took a second or more");
+  });
+
+  await t.test("the page and the backend continue without the first node", async () => {
+    const page = await newPage(t, bob);
+    await page.goto(site);
+    await page.locator(".live").waitFor();
+    await firstNode.kill();
+    await request("ann", "POST", "/api/rooms/blue", "after the crash");
+    await page.getByText("after the crash").waitFor();
   });
 });
