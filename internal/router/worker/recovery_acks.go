@@ -175,7 +175,7 @@ func (w *Worker) sendOrQueueAck(slot uint32, a *pendingAck) {
 	q := w.eventRecovery.ackQueues.bySlot[slot]
 	if q == nil {
 		if w.isAckReady(a) {
-			w.sendAck(slot, a)
+			w.sendAck(slot, a, w.signReceipt(a))
 			return
 		}
 		q = w.eventRecovery.ackQueues.open(slot)
@@ -196,7 +196,41 @@ func (w *Worker) pauseForAcks(q *ackQueue) {
 	}
 }
 
-func (w *Worker) sendAck(slot uint32, a *pendingAck) {
+// signReceipt returns the receipt of an x_once publication, and nil for other acknowledgements. It is valid until the
+// next call of a method of the event store.
+func (w *Worker) signReceipt(a *pendingAck) []byte {
+	if a.stream == nil {
+		return nil
+	}
+	return w.eventRecovery.store.SignReceipt(a.stream, a.streamSeq, a.sequenceNumber, w.eventRecovery.ackQueues.historyClock)
+}
+
+// countSharingReceipt returns how many acknowledgements at the start of list, whose first one is ready, can all carry
+// the receipt of the last of them. A receipt covers the earlier publications of its stream, so the order holds whichever
+// PUBLISHED is the last to reach the client.
+func (w *Worker) countSharingReceipt(list []pendingAck) int {
+	n := 1
+	for ; n < len(list); n++ {
+		previous, a := &list[n-1], &list[n]
+		if a.stream == nil || a.stream != previous.stream || a.streamSeq <= previous.streamSeq || a.sequenceNumber < previous.sequenceNumber || !w.isAckReady(a) {
+			break
+		}
+	}
+	return n
+}
+
+// sendAckBatch sends the first acknowledgement of q, which is ready, and those that share its receipt.
+func (w *Worker) sendAckBatch(q *ackQueue) {
+	n := w.countSharingReceipt(q.list)
+	receipt := w.signReceipt(&q.list[n-1])
+	for range n {
+		a := q.list[0]
+		q.list = q.list[1:]
+		w.sendAck(q.slot, &a, receipt)
+	}
+}
+
+func (w *Worker) sendAck(slot uint32, a *pendingAck, receipt []byte) {
 	s, at := w.sessions.receivers[slot].serializer, len(w.arena)
 	switch {
 	case a.kind == ackGoodbye:
@@ -206,10 +240,6 @@ func (w *Worker) sendAck(slot uint32, a *pendingAck) {
 			w.sendEmptyResult(c)
 		}
 	case a.stream != nil || a.reportsTooLarge:
-		var receipt []byte
-		if a.stream != nil {
-			receipt = w.eventRecovery.store.SignReceipt(a.stream, a.streamSeq, a.sequenceNumber, w.eventRecovery.ackQueues.historyClock)
-		}
 		w.arena = codec.AppendPublishedWithDetails(w.arena, s, a.requestOrCallID, a.publicationID, receipt, a.reportsTooLarge)
 		w.send(slot, at, true)
 	default:
@@ -222,16 +252,16 @@ func (w *Worker) sendAck(slot uint32, a *pendingAck) {
 func (w *Worker) sendReadyAcks() {
 	for _, q := range w.eventRecovery.ackQueues.queuesInCreationOrder {
 		for !q.hasEnded && len(q.list) > 0 && w.isAckReady(&q.list[0]) {
-			a := q.list[0]
-			q.list = q.list[1:]
-			if a.kind == ackGoodbye && len(q.list) > 0 {
+			if q.list[0].kind == ackGoodbye && len(q.list) > 1 {
 				// The session has published more since its GOODBYE was queued. Move the GOODBYE to the end of the queue
 				// and stop reading from the session, so that every accepted publication is acknowledged first.
+				a := q.list[0]
+				q.list = q.list[1:]
 				q.push(&a)
 				w.pauseForAcks(q)
 				continue
 			}
-			w.sendAck(q.slot, &a)
+			w.sendAckBatch(q)
 		}
 		switch {
 		case q.hasEnded:

@@ -273,6 +273,8 @@ func (s *session) publish(topic string, values ...int) {
 	}
 }
 
+const onceStreamName = "5f3c1a9e7b2d4c6e8a0f1b3d5e7c9a2b"
+
 // oncePublisher publishes with x_once. A value is its own number in the stream.
 type oncePublisher struct {
 	*session
@@ -288,7 +290,7 @@ func (p *oncePublisher) connect(node string) {
 }
 
 func (p *oncePublisher) emit(topic string, n, padding int) uint64 {
-	options := []codec.DictEntry{{Key: "x_once", Value: []any{"5f3c1a9e7b2d4c6e8a0f1b3d5e7c9a2b", n}}}
+	options := []codec.DictEntry{{Key: "x_once", Value: []any{onceStreamName, n}}}
 	if p.after != nil {
 		options, p.after = append(options, codec.DictEntry{Key: "x_after", Value: p.after}), nil
 	}

@@ -117,8 +117,11 @@ func (r *SessionReader) computeDeliveryVerdict(f *wire.Frame) deliveryVerdict {
 		}
 		return alreadyDelivered
 	}
-	skippedUpTo := o.Older
+	// A batch of publications shares one receipt, so a dependency can cover f itself and later publications. The
+	// publisher repeats those, and only the earlier ones can be missing.
+	skippedUpTo := min(o.Older, o.N-1)
 	for _, d := range o.After {
+		d.N = min(d.N, o.N-1)
 		if d.N <= x.highestDeliveredSeq || d.Source == f.Source() {
 			continue
 		}
