@@ -94,6 +94,13 @@ const (
 	traceHeaders = "Traceparent, Tracestate"
 )
 
+// All responses share these header values.
+var (
+	headerNoStore = []string{"no-store"}
+	headerNoSniff = []string{"nosniff"}
+	headerJSON    = []string{"application/json; charset=utf-8"}
+)
+
 // Bridge is an http.Handler for POST /publish, POST /call and GET /subscribe.
 type Bridge struct {
 	cfg           Config
@@ -140,7 +147,7 @@ func pathOf(r *http.Request) string { return strings.TrimSuffix(r.URL.Path, "/")
 
 // ServeHTTP implements http.Handler.
 func (b *Bridge) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Cache-Control", "no-store")
+	w.Header()["Cache-Control"] = headerNoStore
 	switch pathOf(r) {
 	case publishPath, callPath:
 		b.servePost(w, r)
@@ -174,7 +181,7 @@ func (b *Bridge) servePost(w http.ResponseWriter, r *http.Request) {
 
 // isJSON reports whether the content type is JSON in UTF-8. A missing type counts as JSON, as in Crossbar.
 func isJSON(contentType string) bool {
-	if contentType == "" {
+	if contentType == "" || contentType == "application/json" {
 		return true
 	}
 	t, params, err := mime.ParseMediaType(contentType)
@@ -185,14 +192,12 @@ func isJSON(contentType string) bool {
 // servePublishOrCall authenticates a publish or call request, reads its body and executes it. The request counts toward maxConcurrentRequests
 // only once its body is complete, so that clients that never send a body cannot exhaust that limit.
 func (b *Bridge) servePublishOrCall(w http.ResponseWriter, r *http.Request) {
-	// returns the WAMP session for the request's credentials, and logs in again if that session has ended
-	var join func() (*session, error)
-	var owner reserve.Owner
-	err := b.logInRequest(r, func(creds credentials, realm string) error {
-		join = func() (*session, error) { return b.sessions.getOrLogIn(r.Context(), creds, realm) }
-		s, err := join()
+	var s *session
+	var creds credentials
+	err := b.logInRequest(r, func(c credentials, realm string) (err error) {
+		creds = c
+		s, err = b.sessions.getOrLogIn(r.Context(), creds, realm)
 		if err == nil {
-			owner = s.caller.chargedTo
 			b.sessions.release(s)
 		}
 		return err
@@ -201,6 +206,7 @@ func (b *Bridge) servePublishOrCall(w http.ResponseWriter, r *http.Request) {
 		b.respondWithError(w, r, err)
 		return
 	}
+	owner := s.caller.chargedTo
 	op, memory, err := b.readOperation(w, r, owner)
 	if err != nil {
 		b.respondWithError(w, r, err)
@@ -213,7 +219,7 @@ func (b *Bridge) servePublishOrCall(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer slot.Release()
-	s, err := join()
+	s, err = b.sessions.getOrLogInByKey(r.Context(), s.key, creds) // the session may have ended while the body arrived
 	if err != nil {
 		b.respondWithError(w, r, err)
 		return
@@ -241,8 +247,7 @@ func (b *Bridge) logInRequest(r *http.Request, join func(creds credentials, real
 	creds.requestBytes = pool.EstimateRequestBytes(r)
 	realm := b.realmOf(r)
 	err = b.authenticate(creds, func() error { return join(creds, realm) })
-	var a *client.AbortError
-	if errors.As(err, &a) && b.cfg.OnLoginRefused != nil {
+	if a, ok := errors.AsType[*client.AbortError](err); ok && b.cfg.OnLoginRefused != nil {
 		b.cfg.OnLoginRefused(creds.client, creds.authID, realm, a.Reason, a.Message)
 	}
 	return err
@@ -344,9 +349,10 @@ func writeJSON(w http.ResponseWriter, status int, parts ...[]byte) {
 	for _, p := range parts {
 		length += len(p)
 	}
-	w.Header().Set("Content-Type", "application/json; charset=utf-8")
-	w.Header().Set("Content-Length", strconv.Itoa(length))
-	w.Header().Set("X-Content-Type-Options", "nosniff")
+	h := w.Header()
+	h["Content-Type"] = headerJSON
+	h["Content-Length"] = []string{strconv.Itoa(length)}
+	h["X-Content-Type-Options"] = headerNoSniff
 	to := http.NewResponseController(w)
 	to.SetWriteDeadline(time.Now().Add(responseWriteTimeout)) // fails only for writers without deadlines, as in tests
 	w.WriteHeader(status)

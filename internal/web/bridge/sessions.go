@@ -113,7 +113,8 @@ type session struct {
 
 	// The fields below are guarded by sessionCache.mu.
 	activeRequests int
-	idleTimer      *time.Timer // set while the session is in sessionCache.idleSessions
+	isIdle         bool        // the session is in sessionCache.idleSessions
+	idleTimer      *time.Timer // restarts whenever the session becomes idle; nil before the first time
 }
 
 func (x *session) isReady() bool {
@@ -136,6 +137,11 @@ func newSessionCache(l *sessionOpener, memory *pool.Pool) *sessionCache {
 // session to release.
 func (s *sessionCache) getOrLogIn(ctx context.Context, creds credentials, realm string) (*session, error) {
 	key := sessionKey{realm: realm, authID: creds.authID, secretHash: sha256.Sum256([]byte(creds.secret)), client: creds.client}
+	return s.getOrLogInByKey(ctx, key, creds)
+}
+
+// getOrLogInByKey is getOrLogIn for a caller that knows the session's key.
+func (s *sessionCache) getOrLogInByKey(ctx context.Context, key sessionKey, creds credentials) (*session, error) {
 	for {
 		x, mustOpen, waitingCharge, err := s.findOrCreate(key, creds)
 		if err != nil {
@@ -144,11 +150,13 @@ func (s *sessionCache) getOrLogIn(ctx context.Context, creds credentials, realm 
 		if mustOpen {
 			s.login(ctx, x, creds)
 		}
-		select {
-		case <-x.loginDone:
-		case <-ctx.Done():
+		if waitingCharge != nil {
+			select {
+			case <-x.loginDone:
+			case <-ctx.Done():
+			}
+			waitingCharge.Release()
 		}
-		waitingCharge.Release()
 		switch {
 		case !x.isReady():
 			s.release(x)
@@ -184,10 +192,11 @@ func (s *sessionCache) findOrCreate(key sessionKey, creds credentials) (x *sessi
 	if s.isClosed {
 		return nil, false, nil, httpError{http.StatusServiceUnavailable, "this router is shutting down"}
 	}
-	if s.openSessions[key] == nil && s.sessionsPerCredentials[key.withoutAddress()] >= maxAddressesPerCredentials {
-		key.client = Client{Address: SharedAddress, Listener: key.client.Listener}
-	}
 	x = s.openSessions[key]
+	if x == nil && s.sessionsPerCredentials[key.withoutAddress()] >= maxAddressesPerCredentials {
+		key.client = Client{Address: SharedAddress, Listener: key.client.Listener}
+		x = s.openSessions[key]
+	}
 	if x == nil || !x.isReady() {
 		waitingCharge, err = s.sessionOpener.chargeWaitingRequest(creds, key.realm)
 		if err != nil {
@@ -233,7 +242,12 @@ func (s *sessionCache) enterIdle(x *session) {
 		s.closeSession(s.sessionToEvict(x.caller.chargedTo))
 	}
 	s.idleSessions = append(s.idleSessions, x)
-	x.idleTimer = time.AfterFunc(idleTimeout, func() { s.expireSession(x) })
+	x.isIdle = true
+	if x.idleTimer == nil {
+		x.idleTimer = time.AfterFunc(idleTimeout, func() { s.expireSession(x) })
+	} else {
+		x.idleTimer.Reset(idleTimeout)
+	}
 }
 
 // sessionToEvict returns the session that has been idle the longest. It prefers the sessions of the user o, and then
@@ -248,11 +262,11 @@ func (s *sessionCache) sessionToEvict(o reserve.Owner) *session {
 
 // leaveIdle removes x from the idle sessions, if it is among them. s.mu is held.
 func (s *sessionCache) leaveIdle(x *session) {
-	if x.idleTimer == nil {
+	if !x.isIdle {
 		return
 	}
+	x.isIdle = false
 	x.idleTimer.Stop()
-	x.idleTimer = nil
 	i := slices.Index(s.idleSessions, x)
 	s.idleSessions = slices.Delete(s.idleSessions, i, i+1)
 	s.idleSlots.Release(x.caller.chargedTo, 1)
@@ -287,7 +301,7 @@ func (s *sessionCache) closeSession(x *session) {
 func (s *sessionCache) expireSession(x *session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if x.idleTimer != nil {
+	if x.isIdle {
 		s.closeSession(x)
 	}
 }

@@ -35,6 +35,7 @@ func (b *Bridge) authenticate(creds credentials, join func() error) error {
 
 func (b *Bridge) classifyLoginFailure(creds credentials, err error) auth.LoginFailureKind {
 	switch {
+	case err == nil:
 	case client.HasURI(err, wamp.ErrAuthenticationFailed):
 		return auth.AuthenticatorDown
 	case client.HasURI(err, wamp.ErrAuthenticationDenied) && !b.cfg.HasValidSignature(creds.secret):
