@@ -229,8 +229,10 @@ func (l *loop) flushConn(c *conn) {
 		c.firstRangeIndex, c.lastRangeIndex, c.lastRangeEndOffset = 0, 0, 0
 		if s := c.tlsAdapter(); s != nil {
 			l.writeRangesTLS(c, s, head)
-		} else if c.hasFlag(flagHasBacklog) || c.fd < 0 {
+		} else if c.hasFlag(flagHasBacklog) {
 			l.appendRangesToBacklog(c, head, 0)
+		} else if c.fd < 0 {
+			l.writeRangesToStream(c, head)
 		} else {
 			l.writeRanges(c, head)
 		}

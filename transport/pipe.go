@@ -3,6 +3,8 @@ package transport
 import (
 	"net"
 	"time"
+
+	"kleeblatt/internal/base/mempipe"
 )
 
 // Client describes the client on whose behalf an in-process connection (a pipe) is opened.
@@ -30,15 +32,15 @@ func (s *Server) PipeFor(client Client) (net.Conn, error) {
 	if closed {
 		return nil, ErrStopped
 	}
-	clientEnd, serverEnd := net.Pipe()
+	clientEnd, serverEnd := mempipe.New()
 	s.assignStreamToLoop(&listener{name: client.Listener, fd: -1, rawSocketOnly: true, inProcess: true, addr: serverEnd.LocalAddr()}, &pipe{serverEnd, client})
 	return clientEnd, nil
 }
 
-// pipe is the server's end of an in-process connection. Its writes time out, because a net.Pipe has no buffer and would
-// block forever if the other end stopped reading.
+// pipe is the server's end of an in-process connection. Its writes time out, because they would block forever if the
+// other end stopped reading.
 type pipe struct {
-	net.Conn
+	*mempipe.Conn
 	client Client
 }
 
@@ -56,8 +58,30 @@ func (p *pipe) Write(b []byte) (int, error) {
 	return p.Conn.Write(b)
 }
 
-// CloseWrite closes both directions, because a net.Pipe cannot be half-closed. All written data has been read by then.
+// CloseWrite closes both directions, because a pipe cannot be half-closed. The other end can still read what was written.
 func (p *pipe) CloseWrite() error { return p.Close() }
 
 // pipeWriteTimeout is how long the other end of a pipe, which is in the same process, may leave a message unread.
 const pipeWriteTimeout = 10 * time.Second
+
+// writeRangesToStream passes the list of arena ranges that starts at index head to a connection that goroutines serve.
+// What a pipe accepts at once bypasses the backlog, which saves waking the writer and a loop iteration for its report.
+func (l *loop) writeRangesToStream(c *conn, head uint32) {
+	if s := c.stream(); s != nil && c.outputBacklog == nil {
+		p, isPipe := s.netConn.(*pipe)
+		for isPipe && head != 0 {
+			r := l.arena.ranges[head]
+			output := l.arena.buf[r.start:r.endOffset]
+			if !p.TryWrite(output) {
+				break
+			}
+			c.accountSentBytes(len(output))
+			l.counters.writeCount++
+			l.counters.bytesOut += uint64(len(output))
+			head = r.nextIndex
+		}
+	}
+	if head != 0 {
+		l.appendRangesToBacklog(c, head, 0)
+	}
+}

@@ -16,7 +16,7 @@ var mayImport = map[string][]string{
 	"gossip":                            {"crdt"},
 	"gossip/swim":                       {"internal/base/textfile"},                                                                                                                                                          // reads the seed file
 	"gossip/node":                       {"internal/node", "internal/node/config", "internal/base/contain", "internal/base/logsample", "internal/ops/alarm", "internal/router/hook", "internal/wamp/codec", "internal/wamp"}, // codec: hooks decode payloads
-	"transport":                         {"internal/wamp", "internal/base/deflate", "internal/base/logsample", "internal/base/reserve", "internal/web/cors"},
+	"transport":                         {"internal/wamp", "internal/base/deflate", "internal/base/logsample", "internal/base/mempipe", "internal/base/reserve", "internal/web/cors"},
 	"transport/js":                      nil,
 	"transport/link":                    nil,
 	"transport/client":                  {"internal/client", "internal/base/contain", "internal/auth", "internal/wamp"},
@@ -30,6 +30,7 @@ var mayImport = map[string][]string{
 	"internal/base/errno":               nil,
 	"internal/base/logsample":           nil,
 	"internal/base/machine":             nil,
+	"internal/base/mempipe":             nil,
 	"internal/base/pagedarray":          nil,
 	"internal/base/portblock":           nil,
 	"internal/base/reserve":             nil,
