@@ -175,7 +175,7 @@ func (w *Worker) sendOrQueueAck(slot uint32, a *pendingAck) {
 	q := w.eventRecovery.ackQueues.bySlot[slot]
 	if q == nil {
 		if w.isAckReady(a) {
-			w.sendAck(slot, a, w.signReceipt(a))
+			w.sendAck(slot, a, w.eventRecovery.ackQueues.signReceipt(w.eventRecovery.store, a))
 			return
 		}
 		q = w.eventRecovery.ackQueues.open(slot)
@@ -198,36 +198,26 @@ func (w *Worker) pauseForAcks(q *ackQueue) {
 
 // signReceipt returns the receipt of an x_once publication, and nil for other acknowledgements. It is valid until the
 // next call of a method of the event store.
-func (w *Worker) signReceipt(a *pendingAck) []byte {
+func (s *ackQueues) signReceipt(store *eventstore.Store, a *pendingAck) []byte {
 	if a.stream == nil {
 		return nil
 	}
-	return w.eventRecovery.store.SignReceipt(a.stream, a.streamSeq, a.sequenceNumber, w.eventRecovery.ackQueues.historyClock)
+	return store.SignReceipt(a.stream, a.streamSeq, a.sequenceNumber, s.historyClock)
 }
 
-// countSharingReceipt returns how many acknowledgements at the start of list, whose first one is ready, can all carry
-// the receipt of the last of them. A receipt covers the earlier publications of its stream, so the order holds whichever
-// PUBLISHED is the last to reach the client.
-func (w *Worker) countSharingReceipt(list []pendingAck) int {
-	n := 1
+// popBatch removes and returns the first acknowledgement, which must be ready, and the following ones that can share a
+// receipt with it. All carry the receipt of the last one, which covers the earlier publications of its stream, so the
+// order holds even if the connection breaks within the batch. The result is valid until the next push.
+func (q *ackQueue) popBatch(isReady func(*pendingAck) bool) []pendingAck {
+	list, n := q.list, 1
 	for ; n < len(list); n++ {
 		previous, a := &list[n-1], &list[n]
-		if a.stream == nil || a.stream != previous.stream || a.streamSeq <= previous.streamSeq || a.sequenceNumber < previous.sequenceNumber || !w.isAckReady(a) {
+		if a.stream == nil || a.stream != previous.stream || a.streamSeq <= previous.streamSeq || a.sequenceNumber < previous.sequenceNumber || !isReady(a) {
 			break
 		}
 	}
-	return n
-}
-
-// sendAckBatch sends the first acknowledgement of q, which is ready, and those that share its receipt.
-func (w *Worker) sendAckBatch(q *ackQueue) {
-	n := w.countSharingReceipt(q.list)
-	receipt := w.signReceipt(&q.list[n-1])
-	for range n {
-		a := q.list[0]
-		q.list = q.list[1:]
-		w.sendAck(q.slot, &a, receipt)
-	}
+	q.list = list[n:]
+	return list[:n]
 }
 
 func (w *Worker) sendAck(slot uint32, a *pendingAck, receipt []byte) {
@@ -261,7 +251,11 @@ func (w *Worker) sendReadyAcks() {
 				w.pauseForAcks(q)
 				continue
 			}
-			w.sendAckBatch(q)
+			batch := q.popBatch(w.isAckReady)
+			receipt := w.eventRecovery.ackQueues.signReceipt(w.eventRecovery.store, &batch[len(batch)-1])
+			for i := range batch {
+				w.sendAck(q.slot, &batch[i], receipt)
+			}
 		}
 		switch {
 		case q.hasEnded:
