@@ -1,23 +1,58 @@
 package mempipe
 
 import (
+	"bytes"
 	"io"
-	"net"
+	"math/rand/v2"
+	"os"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
-
-	"golang.org/x/net/nettest"
+	"time"
 )
 
-func TestConformsToNetConn(t *testing.T) {
-	nettest.TestConn(t, func() (net.Conn, net.Conn, func(), error) {
-		a, b := New()
-		return a, b, func() {
-			a.Close()
-			b.Close()
-		}, nil
-	})
+func TestWritesOfAllSizesArriveInOrder(t *testing.T) {
+	want := make([]byte, 1<<20)
+	rand.NewChaCha8([32]byte{}).Read(want)
+	a, b := New()
+	go func() {
+		defer a.Close()
+		for rest, size := bytes.NewBuffer(want), 0; rest.Len() > 0; size += 997 {
+			a.Write(rest.Next(size % (2 * bufferBytes)))
+		}
+	}()
+	if got, err := io.ReadAll(b); !bytes.Equal(got, want) || err != nil {
+		t.Errorf("read %d other bytes: %v", len(got), err)
+	}
+}
+
+func TestBlockedCallsEnd(t *testing.T) {
+	for name, c := range map[string]struct {
+		interrupt         func(own, other *Conn)
+		readErr, writeErr error
+	}{
+		"deadline":         {func(own, _ *Conn) { own.SetDeadline(time.Now().Add(time.Second)) }, os.ErrDeadlineExceeded, os.ErrDeadlineExceeded},
+		"own end closes":   {func(own, _ *Conn) { own.Close() }, io.ErrClosedPipe, io.ErrClosedPipe},
+		"other end closes": {func(_, other *Conn) { other.Close() }, io.EOF, io.ErrClosedPipe},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b := New()
+			var calls sync.WaitGroup
+			expect := func(call func([]byte) (int, error), want error) {
+				if n, err := call(make([]byte, bufferBytes+1)); n != 0 || err != want {
+					t.Errorf("%s: got %d, %v, want %v", name, n, err, want)
+				}
+			}
+			for range 2 {
+				calls.Go(func() { expect(a.Read, c.readErr) })
+				calls.Go(func() { expect(a.Write, c.writeErr) })
+			}
+			synctest.Wait()
+			c.interrupt(a, b)
+			calls.Wait()
+		})
+	}
 }
 
 func TestBufferIsLimitedAndOutlivesTheWriter(t *testing.T) {
