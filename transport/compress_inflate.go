@@ -55,9 +55,7 @@ func (l *loop) deliverCompressedMessage(c *conn, payload []byte) bool {
 	if err != nil {
 		l.counters.messagesIn++
 		l.optionalHandlers.inflation.ReceivedPrefix(c.id(), msg)
-		if c.acceptsInput() && Nanotime() > l.iterationDeadline {
-			l.deferInput(c)
-		}
+		l.deferInputIfLate(c)
 		return c.acceptsInput()
 	}
 	if x.clientContextTakeover { // record msg before calling the handler, which may modify it

@@ -29,7 +29,7 @@ const (
 	flagHasBacklog                            // conn.outputBacklog holds unsent bytes; the loop polls for EPOLLOUT, or the writer goroutine is busy
 	flagPaused                                // Pause was called
 	flagReadDisarmed                          // EPOLLIN is disabled, because input arrived while the connection was paused or had to wait for its turn
-	flagInputDeferred                         // conn.pendingInput has messages for the next iteration; see loop.deferredSlots
+	flagInputDeferred                         // conn.pendingInput has messages for the next iteration; see loop.deferredSlots and fairQueue
 	flagHalfFull                              // HalfFull was reported and Drained was not
 	flagUnbatched                             // the queued output is not part of a WebSocket batch
 	flagPingOutstanding                       // a ping was sent, and no input has arrived since
@@ -71,15 +71,14 @@ type conn struct {
 	nextInTimerBucket, prevInTimerBucket uint32 // the neighboring connections in the timer wheel's bucket, as slot + 1, or 0
 	hasTimer                             bool
 	isExpedited                          bool // the next flush must write the output; the slot is then listed in flushQueue.expeditedSlots
-	isInPublisherQueue                   bool // the connection is listed in publisherQueue.conns
-	hadFirstRead                         bool // the connection has been read while the publisher queue was active
+	isInFairQueue                        bool // the connection is listed in fairQueue.entries
 	framing                              Framing
 	serializer                           wamp.Serializer
 	opcode                               ws.OpCode      // the WebSocket opcode of this connection's data frames
 	polledEvents                         uint8          // the epoll events that the socket is polled for: pollReadable and pollWritable
-	maxReceiveBytes                      int            // the size of the largest message that is accepted from the remote end
 	chargedInputBytes                    uint32         // memory of the buffered input, as last counted by accountInput
-	publishedInRound                     uint32         // the publisher queue's round at the latest publication, or 0 if a later read had only other messages
+	maxReceiveBytes                      int            // the size of the largest message that is accepted from the remote end
+	virtualTime                          int64          // the time that the client has used; see fairQueue
 	addressKey                           uint64         // the key under which the client's address is counted for its connection limit, or 0
 	pendingInput                         []byte         // a partial frame, or messages held while paused or deferred; nil when idle
 	outputBacklog                        *outputBacklog // output that the socket has not accepted; nil when idle

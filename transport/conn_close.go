@@ -217,7 +217,7 @@ func (l *loop) pingOrExpireConn(c *conn) {
 func (l *loop) pingOrTimeOut(c *conn) {
 	idleTime := int64(tickOf(l.now)-c.lastReadTick) << tickNanosLog2
 	switch {
-	case c.hasFlag(flagPaused|flagInputDeferred) || c.isInPublisherQueue: // the loop is not reading, so it cannot expect a response
+	case c.hasFlag(flagPaused|flagInputDeferred) || c.isInFairQueue: // the loop is not reading, so it cannot expect a response
 		c.flags &^= flagPingOutstanding
 		l.schedulePing(c)
 	case c.hasFlag(flagPingOutstanding) && l.poller.hasUnhandledEvents(): // the client's response may be among the events that this iteration has not handled

@@ -43,8 +43,8 @@
 //
 // An iteration that cannot handle all ready sockets serves the links first (link_input.go). A flush that cannot reach all
 // connections leaves their events in the arena for the next one (outbox_flush.go). If those events accumulate, the loop
-// asks its handler to pause the heaviest publishers (outbox_overload.go). If input accumulates, publishers wait in a queue,
-// and the other clients are read first (input_publishers.go).
+// asks its handler to pause the heaviest publishers (outbox_overload.go). An overloaded loop measures the time that each
+// client uses (input_turn.go), and reads the light ones first (input_fair.go).
 //
 // # Connection types
 //

@@ -43,8 +43,8 @@ func (l *loop) readLimit(c *conn) int {
 	switch {
 	case c.framing == Link:
 		return l.limits.ReadBytesPerTurn
-	case l.publishers.isActive:
-		return min(l.publishers.readLimit(c), l.maxClientReadBytes)
+	case l.fair.turn.conn == c:
+		return l.fair.turn.maxReadBytes
 	}
 	return l.maxClientReadBytes
 }
@@ -195,9 +195,12 @@ func (l *loop) deliverMessage(c *conn, msg []byte) bool {
 	return c.acceptsInput()
 }
 
-// deferInputIfLate defers the remaining input of c if the iteration's time is used up.
+// deferInputIfLate defers the remaining input of c if the time of the iteration or of its turn is used up.
 func (l *loop) deferInputIfLate(c *conn) {
-	if Nanotime() > l.iterationDeadline && c.acceptsInput() {
+	l.nextClockCheck = l.counters.messagesIn + messagesPerClockCheck
+	if now := Nanotime(); l.fair.turn.conn == c {
+		l.endTurnIfLate(now)
+	} else if now > l.iterationDeadline && c.acceptsInput() {
 		l.deferInput(c)
 	}
 }
@@ -215,10 +218,11 @@ func (l *loop) deferInput(c *conn) {
 func (l *loop) resumeDeferredInput() {
 	n := len(l.deferredSlots)
 	for i := 0; i < n; {
-		if c := l.connTable.connAt(l.deferredSlots[i]); l.publishers.isActive {
-			l.resumeOrQueue(c)
-		} else {
+		if c := l.connTable.connAt(l.deferredSlots[i]); !l.fair.schedules(c) {
 			l.resumeInput(c)
+		} else if c.hasFlag(flagInputDeferred) {
+			l.readOrQueue(c)
+			l.deliverNotifications()
 		}
 		i++
 		if i%eventsPerClockCheck == 0 && Nanotime() > l.iterationDeadline {
@@ -230,9 +234,13 @@ func (l *loop) resumeDeferredInput() {
 
 // resumeInput delivers the buffered input of c if it has been deferred.
 func (l *loop) resumeInput(c *conn) {
-	if !c.hasFlag(flagInputDeferred) {
-		return
+	if c.hasFlag(flagInputDeferred) {
+		l.deliverDeferredInput(c)
+		l.deliverNotifications()
 	}
+}
+
+func (l *loop) deliverDeferredInput(c *conn) {
 	c.flags &^= flagInputDeferred
 	if c.acceptsInput() && len(c.pendingInput) > 0 {
 		l.consumeBufferedInput(c)
@@ -242,7 +250,6 @@ func (l *loop) resumeInput(c *conn) {
 	}
 	l.finishTLSInput(c)
 	l.accountInput(c)
-	l.deliverNotifications()
 }
 
 // Pause implements Loop.

@@ -18,7 +18,7 @@ const maxLinkReadsPerIteration = 5
 // ready sockets. Otherwise a link would wait behind thousands of clients, and its peer would take this node for dead.
 func (l *loop) readLinks() {
 	t := &l.connTable
-	l.publishers.linksAreBehind = false
+	l.fair.linksAreBehind = false
 	if len(t.links) == 0 {
 		return
 	}
@@ -30,7 +30,7 @@ func (l *loop) readLinks() {
 	}
 	for _, id := range t.links {
 		if c := t.findOpen(id); c != nil && c.fd >= 0 && l.serveLink(c) {
-			l.publishers.linksAreBehind = true
+			l.fair.linksAreBehind = true
 		}
 	}
 	l.iterationDeadline = Nanotime() + int64(l.limits.TurnTime) // busy links must not use up the clients' time

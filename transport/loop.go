@@ -37,7 +37,7 @@ type loopTiming struct {
 	pollBatchStartedAt int64 // when the loop began to handle the current poll batch
 	pollBatchNanos     int64 // the time spent on the latest poll batch, as of the end of the previous iteration
 	lastYieldAt        int64 // when the loop last called runtime.Gosched
-	lastWokeAt         int64 // when the last blocking wait ended
+	lastWokeAt         int64 // when the last long wait ended
 	saturation         saturationMeter
 }
 
@@ -101,8 +101,9 @@ type loop struct {
 
 // inputSchedule determines which connections a loop reads next, and how much.
 type inputSchedule struct {
-	maxClientReadBytes int // the most that one read takes from a client; see updateReadLimit
-	publishers         publisherQueue
+	maxClientReadBytes int    // the most that one read takes from a client; see updateReadLimit
+	nextClockCheck     uint64 // the value of counters.messagesIn at which the deadline is checked next
+	fair               fairScheduler
 	deferredSlots      []uint32 // the slots of connections with messages left over from an earlier iteration
 }
 
@@ -112,7 +113,7 @@ type optionalHandlers struct {
 	inflation    Inflation
 	linkActivity LinkActivity
 	overload     Overload
-	admission    Admission
+	workload     Workload // never nil
 }
 
 func newLoop(s *Server, index int) *loop {
@@ -125,6 +126,7 @@ func newLoop(s *Server, index int) *loop {
 		done:             make(chan struct{}),
 	}
 	l.timerWheel.lastExpiredTick = tickOf(l.now)
+	l.fair.times, l.optionalHandlers.workload = newFairTimes(int64(l.limits.TurnTime)), basicWorkload{}
 	l.initUpgrader()
 	return l
 }
@@ -140,7 +142,10 @@ func (l *loop) run() {
 		l.runIteration()
 		end := Nanotime()
 		l.busyNanos.Add(end - l.now)
-		l.timing.saturation.set(end, l.arena.flushQueue.isBehind || l.poller.isSaturated() || l.publishers.isActive)
+		if end-l.now > l.fair.times.pass {
+			l.noteLongIteration(end)
+		}
+		l.timing.saturation.set(end, l.arena.flushQueue.isBehind || l.poller.isSaturated() || l.fair.isCrowded())
 		l.timing.pollBatchNanos = end - l.timing.pollBatchStartedAt
 		if !l.poller.hasUnhandledEvents() {
 			l.timing.pollBatchStartedAt = end
@@ -157,7 +162,7 @@ func (l *loop) waitForEvents() {
 		return
 	}
 	if l.skipNextWait || l.inbox.wasNotified.Load() || len(l.deferredSlots) > 0 || !l.arena.flushQueue.isEmpty() || len(l.notifications) > 0 ||
-		l.publishers.isReady() {
+		l.fair.isReady() {
 		l.poller.poll()
 		if l.now-l.timing.lastYieldAt > yieldInterval {
 			l.timing.lastYieldAt = l.now
@@ -180,11 +185,13 @@ func (l *loop) waitForEvents() {
 	l.inbox.loopIsSleeping.Store(true)
 	if !l.inbox.wasNotified.Load() && l.tryWaitHoldingCPU(timeout) == 0 && !l.inbox.wasNotified.Load() {
 		from := Nanotime()
-		l.timing.saturation.set(from, l.publishers.isResting)
+		l.timing.saturation.set(from, l.fair.isCrowded())
 		l.poller.waitBlocking(l.now, timeout)
 		l.timing.pollBatchStartedAt = Nanotime()
-		l.timing.lastWokeAt = l.timing.pollBatchStartedAt
 		l.lastWaitWasLong = l.timing.pollBatchStartedAt-from > maxWaitHoldingCPU
+		if l.lastWaitWasLong {
+			l.timing.lastWokeAt = l.timing.pollBatchStartedAt
+		}
 	}
 	l.inbox.loopIsSleeping.Store(false)
 }
@@ -207,7 +214,7 @@ func (l *loop) tryWaitHoldingCPU(timeout int64) int {
 // nextDeadline returns the earliest deadline of the loop, or 0 if there is none.
 func (l *loop) nextDeadline() int64 {
 	next := l.timerWheel.nextExpiry(l.now)
-	for _, at := range [...]int64{l.handlerDeadline, l.resumeAcceptAt, l.halfFullConns.pollAt, l.publishers.recheckAt(l.now)} {
+	for _, at := range [...]int64{l.handlerDeadline, l.resumeAcceptAt, l.halfFullConns.pollAt, l.fair.recheckAt(l.now)} {
 		if at != 0 && (next == 0 || at < next) {
 			next = at
 		}
@@ -228,16 +235,14 @@ func (l *loop) runIteration() {
 	if l.resumeAcceptAt != 0 && l.now >= l.resumeAcceptAt {
 		l.resumeAccepting()
 	}
-	if l.isInputBehind() || l.publishers.isActive {
+	if l.isInputBehind() || l.fair.queue.len() > 1 {
+		l.fair.noteOverload(l.now)
 		l.readLinks()
 	}
-	messagesBefore, eventsBefore := l.counters.messagesIn, l.poller.handledEventCount()
 	l.resumeDeferredInput()
 	l.readEvents()
-	if l.isInputBehind() || l.publishers.isActive {
-		l.schedulePublishers(l.counters.messagesIn-messagesBefore, l.poller.handledEventCount()-eventsBefore)
-	} else {
-		l.publishers.caughtUpAt = l.now
+	if l.fair.isActive {
+		l.serveFairQueue()
 	}
 	l.expireTimers(l.now)
 	if l.halfFullConns.pollAt != 0 && l.now >= l.halfFullConns.pollAt {
@@ -276,7 +281,7 @@ func (l *loop) readEvents() {
 // countMessage counts a received message of this size, and reports whether it is time to check the iteration's deadline.
 func (l *loop) countMessage(size int) bool {
 	l.counters.messagesIn++
-	return l.counters.messagesIn%messagesPerClockCheck == 0 || size > slowMessageBytes
+	return l.counters.messagesIn >= l.nextClockCheck || size > slowMessageBytes
 }
 
 // notificationKind is the type of a queued call to the handler. Calls are queued so that the handler is never

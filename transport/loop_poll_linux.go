@@ -107,9 +107,6 @@ func (p *poller) wake() {
 // hasUnhandledEvents reports whether events of the last wait are still to be handled.
 func (p *poller) hasUnhandledEvents() bool { return p.nextEventIndex < p.eventCount }
 
-// handledEventCount returns how many events of the last wait have been handled.
-func (p *poller) handledEventCount() int { return p.nextEventIndex }
-
 // isSaturated reports whether sockets may be ready that are not among the unhandled events: the last wait returned as many
 // as it could, or the loop has needed more than one iteration for them.
 func (p *poller) isSaturated() bool {
@@ -219,15 +216,12 @@ func (l *loop) handleEvent(e pollEvent) {
 	}
 	switch {
 	case e.eventMask&^unix.EPOLLOUT == 0:
-	case l.publishers.isActive && c.polledEvents&pollReadable != 0 && e.eventMask&(unix.EPOLLERR|unix.EPOLLHUP) == 0:
+	case l.fair.schedules(c) && c.isInFairQueue && e.eventMask&(unix.EPOLLERR|unix.EPOLLHUP) != 0:
+		l.runShortTurn(c) // the client's input still counts, and epoll reports the hang-up until all of it is read
+	case l.fair.schedules(c) && c.polledEvents&pollReadable != 0:
 		l.readOrQueue(c)
-	case c.polledEvents&pollReadable != 0 && !c.isInPublisherQueue:
+	case c.polledEvents&pollReadable != 0:
 		l.onReadable(c)
-	case c.isInPublisherQueue && !c.hasFlag(flagPaused): // the client has hung up, but its input still counts
-		l.resumeInput(c)
-		if c.state != stateDead {
-			l.onReadable(c)
-		}
 	case e.eventMask&(unix.EPOLLERR|unix.EPOLLHUP) != 0:
 		// The loop is not reading from this socket, so no read will detect the error, and epoll would report it
 		// forever.

@@ -104,7 +104,7 @@ func New(cfg Config) (*Server, error) {
 		l.optionalHandlers.owners, _ = l.handler.(Owners)
 		l.optionalHandlers.inflation, _ = l.handler.(Inflation)
 		l.optionalHandlers.linkActivity, _ = l.handler.(LinkActivity)
-		l.optionalHandlers.admission, _ = l.handler.(Admission)
+		l.optionalHandlers.workload = workloadOf(l.handler)
 		l.optionalHandlers.overload, _ = l.handler.(Overload)
 	}
 	return s, nil

@@ -56,7 +56,6 @@ func (p *poller) open() error {
 
 func (p *poller) close()                        {}
 func (p *poller) hasUnhandledEvents() bool      { return false }
-func (p *poller) handledEventCount() int        { return 0 }
 func (p *poller) isSaturated() bool             { return false }
 func (p *poller) poll() int                     { return 0 }
 func (p *poller) waitHoldingCPU(_, _ int64) int { return 0 }

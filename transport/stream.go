@@ -186,6 +186,11 @@ func (l *loop) onStreamRead(m *loopCommand) {
 	}
 	l.recordRead(c, len(m.streamData))
 	s.unconsumedInput, s.pendingReadErr, s.inputPending = m.streamData, m.err, true
+	if l.fair.schedules(c) {
+		c.flags |= flagInputDeferred
+		l.readOrQueue(c)
+		return
+	}
 	l.deliverStreamInput(c, s)
 	l.accountInput(c)
 }

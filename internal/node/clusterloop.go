@@ -112,6 +112,11 @@ func (n clusterHost) Tags() swim.Tags         { return n.swimTags() }
 func (n clusterHost) SetDigest(digest []byte) { n.tableDigest.Store(&digest) }
 
 func (n clusterHost) PeersChanged() {
+	var peers int64
+	for range n.cluster.Members {
+		peers++
+	}
+	n.clusterWorkload.peerCount.Store(peers)
 	n.dedicateFirstLoopToCluster()
 	n.env.PeersChanged()
 }

@@ -14,6 +14,7 @@ import (
 	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/ops/telemetry"
+	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/transport"
 )
@@ -57,6 +58,7 @@ type executor struct {
 	loopDelay      telemetry.LoopDelayTracker
 	clientsBySlot  []telemetry.Client // describes the client of each connection for the log, indexed by the connection's slot
 	installedHooks []installedHook
+	meter          workMeter
 }
 
 // newHandler creates the executor for an event loop. Package transport calls it once for each loop.
@@ -65,6 +67,10 @@ func (n *Node) newHandler(index int, loop transport.Loop) transport.Handler {
 	h.workerBatches, h.pauseReasons = make([]*frameBatch, n.cfg.Workers), map[transport.ConnID]uint8{}
 	h.messageInput.Kind, h.frameInput.Kind = worker.InMessage, worker.InFrame
 	h.driver.Step, h.driver.Exec = h.worker.Step, h.execEffect
+	h.meter.init(loop, h.worker, &n.clusterWorkload)
+	if h.meter.charger != nil {
+		h.driver.Step = h.meter.step
+	}
 	if n.embedderSettings.Step != nil {
 		h.driver.Step = n.embedderSettings.Step(index, h.worker)
 	}
@@ -140,6 +146,8 @@ func (h *executor) execEffect(e *worker.Effect) {
 		h.sendToCluster(mailboxEntry{kind: entrySessionChange, routeOp: *e.Op})
 	case worker.FxQuery:
 		h.sendToCluster(mailboxEntry{kind: entryQuery, query: e.Query, correlationID: e.Token})
+	case worker.FxReadAccepted:
+		h.chargeForRead(route.QueryKind(e.N))
 	case worker.FxPause:
 		h.pauseReading(c, pausedByWorker)
 	case worker.FxResume:
@@ -306,12 +314,6 @@ func (h *executor) LimitPublishers(allowanceBytes int64) {
 	h.Step(worker.Input{Kind: worker.InPublisherLimit, ID: uint64(allowanceBytes)})
 }
 
-// Publications implements transport.Admission.
-func (h *executor) Publications() uint64 { return h.worker.Stats().Published }
-
-// HasBacklog implements transport.Admission. Its threshold is below that at which the links resume, so they go first.
-func (h *executor) HasBacklog() bool { return h.node.anyMailboxExceeds(maxMailboxBytes / 4) }
-
 // Turn implements transport.Handler. It runs the timers that are due, and hands over the output for other loops.
 func (h *executor) Turn(now int64) (next int64, again bool) {
 	h.loopDelay.RecordIterationStart(now)
@@ -326,6 +328,9 @@ func (h *executor) Turn(now int64) (next int64, again bool) {
 		// the cluster loop may feed inputs to the worker, so the worker's timer is read only afterwards
 		next, again = h.cluster.Turn(now)
 		again = again || h.forwardBatch != nil
+		if h.meter.watchesPeers {
+			h.measurePeerBacklog()
+		}
 	}
 	next = machine.EarlierDeadline(next, h.handOverOutput(now))
 	h.loopDelay.NextIterationDueAt = machine.EarlierDeadline(next, machine.EarlierDeadline(h.workerTickAt, h.recheckMailboxesAt))

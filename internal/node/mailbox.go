@@ -17,9 +17,9 @@ const (
 	maxMailboxBytes = 1 << 20
 	// mailboxRecheckInterval is how soon an executor with paused sessions checks the mailboxes again.
 	mailboxRecheckInterval = int64(time.Millisecond)
-	// entriesPerIteration is the maximum number of mailbox entries that an event loop handles before it serves its
-	// connections and timers again. A large entry counts as several, so that an iteration also handles at most about
-	// maxMailboxBytes. The limit is on work rather than time, which keeps the simulator deterministic.
+	// entriesPerIteration is the number of mailbox entries after which an event loop serves its connections and timers
+	// again, unless it has time left. A large entry counts as several, and such entries end the iteration at about
+	// maxMailboxBytes. The simulator never has time left, which keeps it deterministic.
 	entriesPerIteration = 128
 	// fanoutsPerEntry is the number of deliveries to subscribers that count as one more mailbox entry.
 	fanoutsPerEntry = 4096
@@ -79,7 +79,7 @@ func (h *executor) runAndWaitUntil(timeout <-chan time.Time, f func()) bool {
 	return false
 }
 
-// Woken implements transport.Handler. It handles up to entriesPerIteration mailbox entries, and leaves the rest for the
+// Woken implements transport.Handler. It handles mailbox entries up to the limits of entriesPerIteration, and leaves the rest for the
 // next iteration, ahead of newer entries.
 func (h *executor) Woken() {
 	h.feedLaneFrames()
@@ -88,9 +88,13 @@ func (h *executor) Woken() {
 		h.takenEntries = h.mailbox.takeAll(h.takenEntries[:0])
 		h.unhandledEntries = h.takenEntries
 	}
-	for work := int64(0); work < entriesPerIteration && len(h.unhandledEntries) > 0; h.unhandledEntries = h.unhandledEntries[1:] {
+	for count, work := int64(0), int64(0); work < entriesPerIteration && len(h.unhandledEntries) > 0; h.unhandledEntries = h.unhandledEntries[1:] {
+		if count+work >= entriesPerIteration && !h.hasTimeForMailbox() {
+			break
+		}
 		entry := &h.unhandledEntries[0]
-		work += 1 + entry.backlogBytes()/(maxMailboxBytes/entriesPerIteration)
+		count++
+		work += entry.backlogBytes() / (maxMailboxBytes / entriesPerIteration)
 		h.fanoutCount = 0
 		h.handleEntry(entry)
 		work += int64(h.fanoutCount / fanoutsPerEntry)
@@ -120,7 +124,7 @@ func (h *executor) handleEntry(entry *mailboxEntry) {
 	case entryInput:
 		h.Step(entry.input)
 	case entryPropose, entrySessionChange, entryQuery:
-		h.node.handleClusterLoopEntry(entry)
+		h.handleAndMeasure(entry)
 		h.mailbox.queuedBytes.Add(-entry.backlogBytes())
 		if entry.editsTables() {
 			h.unannouncedChanges.tableChangeCount++
@@ -151,8 +155,9 @@ func (h *executor) RunOnClusterLoopAfterProposals(f func()) {
 // sendToCluster handles an entry immediately if h runs the cluster loop, and otherwise queues it for the cluster loop.
 func (h *executor) sendToCluster(entry mailboxEntry) {
 	entry.senderIndex = h.index
+	h.chargeForEntry(&entry)
 	if h.cluster != nil {
-		h.node.handleClusterLoopEntry(&entry)
+		h.handleAndMeasure(&entry)
 		return
 	}
 	h.clusterOutput.add(entry)
@@ -252,6 +257,7 @@ type mailboxEntry struct {
 	routeOp       route.Op
 	query         *route.Query
 	correlationID uint64
+	chargedNanos  int64 // what a client was charged for the entry; see workload.go
 	callback      func()
 }
 

@@ -5,6 +5,7 @@ import (
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
+	"kleeblatt/transport"
 )
 
 const (
@@ -45,6 +46,7 @@ type metaCaller struct {
 	executor          *executor
 	callCorrelationID uint64
 	chargedTo         reserve.Owner
+	queryKind         route.QueryKind
 }
 
 func (c metaCaller) responseInput(a route.Response) worker.Input {
@@ -52,7 +54,7 @@ func (c metaCaller) responseInput(a route.Response) worker.Input {
 }
 
 func (m *metaCalls) call(from *executor, token uint64, q *route.Query) {
-	caller := metaCaller{executor: from, callCorrelationID: token, chargedTo: q.Owner}
+	caller := metaCaller{executor: from, callCorrelationID: token, chargedTo: q.Owner, queryKind: q.Kind}
 	switch {
 	case q.Kind == route.QueryBarrier, q.Kind == route.QueryRetainedClear:
 		m.callWithinPool(&m.barrierCallPool, route.LimitBarriers, caller, q)
@@ -70,7 +72,13 @@ func (m *metaCalls) callWithinPool(pool *reserve.Pool, limit route.Limit, caller
 		m.refuseCall(caller, limit)
 		return
 	}
+	var peerQueries int64
+	if pool == &m.peerCallPool && !isHistoryRead(q) {
+		peerQueries = 1
+	}
+	caller.executor.meter.peerQueries.Add(peerQueries)
 	m.node.metaAPI.Call(q, func(a route.Response) {
+		caller.executor.meter.peerQueries.Add(-peerQueries)
 		pool.Release(caller.chargedTo, 1)
 		m.respond(caller, a)
 	})
@@ -115,7 +123,9 @@ func (m *metaCalls) encodeNextList() {
 	if n.isClosing.Load() {
 		return
 	}
+	start := transport.Nanotime()
 	caller, encoded := job.caller, n.listEncoder.Encode(job.response)
+	n.clusterWorkload.encodingByQuery[caller.queryKind].record(transport.Nanotime() - start)
 	n.clusterExecutor.RunLater(func() { m.pendingListPool.Release(caller.chargedTo, 1) })
 	caller.executor.postInput(caller.responseInput(encoded))
 }

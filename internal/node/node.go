@@ -52,6 +52,7 @@ type Node struct {
 	cluster            *cluster.Cluster
 	metaAPI            *metaapi.Service
 	metaCalls          *metaCalls
+	clusterWorkload    clusterWorkload
 	listEncoder        metaapi.ListResponseEncoder // encodes the meta API's long lists; only jobs of env.SubmitBackgroundJob may use it
 
 	dataDir          *datadir.Dir

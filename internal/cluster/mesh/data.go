@@ -260,3 +260,13 @@ func (m *Mesh) EnforceBudget(now int64) {
 		p.setLaneFull(0, backlog > pauseAt)
 	}
 }
+
+// ControlBacklog returns the most bytes of table changes and requests that a connected peer has not acknowledged.
+func (m *Mesh) ControlBacklog() (bytes int) {
+	for p := range m.peers {
+		if p.State() == link.Up {
+			bytes = max(bytes, p.link.ControlBytes())
+		}
+	}
+	return bytes
+}

@@ -141,6 +141,7 @@ const (
 	FxConvertPayload   // run Worker.Conversion, a payload conversion, outside the event loop; InPayloadConverted follows
 	FxStartHTTPCall    // send a call to an HTTP backend: Token (see HTTPCallOf); InHTTPResponse follows
 	FxCancelHTTPCall   // abort the call of an FxStartHTTPCall: Token
+	FxReadAccepted     // charge the current client for a history read, whose work follows in later steps: N (a route.QueryKind)
 )
 
 // Effect is an action that the caller of Step has to perform, in order. Bytes, Conns, Op and End alias the worker's

@@ -352,6 +352,7 @@ func (w *Worker) callMetaProcedure(c *dealer.Call, b *metaProcedure, m *codec.Me
 		w.trackLargeQuery(slot, c)
 	}
 	if q.Kind == route.QueryHistoryEvents || q.Kind == route.QueryLastEvents {
+		w.newEffect(FxReadAccepted).N = int64(q.Kind)
 		w.eventRecovery.readScheduler.schedule(c, q, len(m.Payload.Raw), callerTimeout)
 		return
 	}
