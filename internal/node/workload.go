@@ -26,14 +26,14 @@ const (
 	// peerNanosPerByte converts unacknowledged table changes to a peer's time. It is low, because peers delay their
 	// acknowledgements: about 128 KiB make a backlog.
 	peerNanosPerByte = 16
-	// minCostNanos is the lowest estimate, which also applies to a kind of work that has not run yet.
-	minCostNanos = int64(2 * time.Microsecond)
+	// baseCostNanos is the assumed time of the cheapest step, and of a kind of work that has not run yet.
+	baseCostNanos = int64(2 * time.Microsecond)
 )
 
 // costEstimate is the moving average of the time that one kind of work takes. It has one writer.
 type costEstimate struct{ average atomic.Int64 }
 
-func (e *costEstimate) nanos() int64 { return max(e.average.Load(), minCostNanos) }
+func (e *costEstimate) nanos() int64 { return max(e.average.Load(), baseCostNanos) }
 
 // record adds a sample. It limits an outlier, because the thread may have been preempted.
 func (e *costEstimate) record(nanos int64) {
@@ -127,7 +127,7 @@ func (h *executor) chargeForEntry(entry *mailboxEntry) {
 		unfinished = m.unfinishedEdits
 	}
 	if h.cluster != nil {
-		h.chargeClient(minCostNanos*(1+m.cluster.peerCount.Load()), unfinished)
+		h.chargeClient(baseCostNanos*(1+m.cluster.peerCount.Load()), unfinished)
 		return
 	}
 	nanos := max(m.cluster.estimateFor(entry).nanos(), entry.backlogBytes()*mailboxNanosPerByte)
