@@ -94,7 +94,7 @@ run: build ## run a cluster of three nodes on 127.0.0.1:8080, 8081 and 8082, unt
 	@exec bin/kleeblatt demo
 
 test: ## run the product's tests that need only Go, except the slow ones; TESTED and TESTFLAGS select packages and tests
-	@$(if $(SHORT),$(LESS_GC)) go test -vet=off -p $(AT_ONCE) $(SHORT) $(TESTFLAGS) $(TESTED)
+	@$(if $(SHORT),$(LESS_GC)) go test -vet=off -p $(AT_ONCE) $(SHORT) $(TESTED) $(TESTFLAGS)
 	@{ printf '\nNot run:\n'; printf '  %-46s %s\n' $(if $(filter file,$(origin TESTED)),,'the other packages' 'make test') \
 		$(if $(SHORT),'the slow tests and those of the tooling; lint' 'make check') \
 		'the tests with real processes' 'make processes' 'the JavaScript and React clients' 'make test-js' \
