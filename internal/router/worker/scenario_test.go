@@ -21,7 +21,8 @@ import (
 // two nodes, and on two nodes of two workers with shuffled queues. Clients must see the same
 // messages in all of them.
 //
-//	== ROW ROW: title      starts a scenario in a new cluster, and names the subtest
+//	== ROW ROW: title      starts a scenario in a new cluster, and names the subtest; the optional
+//	                       rows, such as TST-01, are those of docs/internals/conformance.md
 //	only 2x1               runs it only on two nodes of one worker
 //	join A [SERIALIZER] [max=BYTES] [realm=R] [plain] [+FEATURE]
 //	                       connects and sends HELLO with all roles and the usual features;
@@ -65,7 +66,8 @@ func TestScenarios(t *testing.T) {
 						return
 					}
 					if !*golden.Rewrite {
-						t.Errorf("%s has different output (-rewrite to accept):\n%s", file, got)
+						above := strings.Join(scenes[:i+1], "\n== ") + "\n== " // makes the line number that of the file
+						t.Errorf("%s differs from the output (-rewrite to accept): %s\n\n%s", file, golden.FirstDifference(above+scene, above+got), got)
 					} else if got != retold[i+1] {
 						t.Errorf("%s: this cluster shape has different output than the first:\n%s", file, got)
 					}

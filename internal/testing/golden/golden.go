@@ -45,12 +45,12 @@ func ExpectFileContent(t *testing.T, file, got string) {
 		t.Fatal(err)
 	}
 	if got != string(want) {
-		t.Errorf("%s differs from the output (-rewrite to accept): %s\n\n%s", file, describeFirstDifference(string(want), got), got)
+		t.Errorf("%s differs from the output (-rewrite to accept): %s\n\n%s", file, FirstDifference(string(want), got), got)
 	}
 }
 
-// describeFirstDifference describes the first line that differs.
-func describeFirstDifference(expected, got string) string {
+// FirstDifference describes the first line that differs.
+func FirstDifference(expected, got string) string {
 	want, have := strings.Split(expected, "\n"), strings.Split(got, "\n")
 	for i := range min(len(want), len(have)) {
 		if want[i] != have[i] {
