@@ -138,6 +138,16 @@ func (m *Mesh) ResetConnections() {
 	m.resetRelay()
 }
 
+// SetDigest replaces Config.TableDigest by a fixed digest.
+func (m *Mesh) SetDigest(root [16]byte) { m.config.TableDigest = func() [16]byte { return root } }
+
+func (m *Mesh) tableDigest() (root [16]byte) {
+	if m.config.TableDigest != nil {
+		root = m.config.TableDigest()
+	}
+	return root
+}
+
 // SetVersion sets the version of this node's tables that later frames are stamped with.
 func (m *Mesh) SetVersion(v uint64) {
 	m.tableVersion = v

@@ -169,7 +169,7 @@ func (p *Peer) Restart() {
 	config := m.config.NewLinkConfig(p.name)
 	config.Health = &m.linkHealth
 	config.SmallAckDelay = smallAckDelay
-	config.TableDigest = m.config.TableDigest
+	config.TableDigest = m.tableDigest
 	p.link = link.New(config)
 	p.driver = machine.Driver[link.Input, link.Effect]{Step: p.link.Step, Exec: p.execLinkEffect}
 	p.path.conn, p.path.relayPeer, p.protocolVersion = 0, nil, 1
