@@ -185,7 +185,7 @@ func (s *site) start() {
 		Announce: func(v uint64) {
 			w.membership.broadcastSetVersion(p, v)
 		},
-		Histories: []route.HistoryConfig{{Match: patternWithHistory.match, Topic: patternWithHistory.uri, Bytes: 8 << 20}},
+		Histories: []route.HistoryConfig{{Match: patternWithHistory.match, Topic: patternWithHistory.uri, Events: 10_000, Bytes: 8 << 20}},
 		Config:    w.adjustNodeConfig, Worker: w.configureWorker, Tables: w.adjustTablesConfig, Gossip: w.adjustGossipConfig, Link: w.adjustLinkConfig,
 	}
 	if w.options.Trace != nil {
