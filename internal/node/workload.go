@@ -28,7 +28,24 @@ const (
 	peerNanosPerByte = 16
 	// baseCostNanos is the assumed time of the cheapest step, and of a kind of work that has not run yet.
 	baseCostNanos = int64(2 * time.Microsecond)
+	// stallNanos is the time without progress after which work is assumed to wait for a stalled peer.
+	stallNanos = int64(200 * time.Millisecond)
 )
+
+// stallFilter hides a backlog that has stopped shrinking. Work that waits for a stalled peer uses no CPU time, so slowing its
+// clients down would only delay their other requests. The pools limit such work.
+type stallFilter struct{ lastSize, sampledAt, shrankAt int64 }
+
+func (f *stallFilter) unlessStalled(now, size int64) int64 {
+	if size < f.lastSize || f.lastSize == 0 || now-f.sampledAt > stallNanos {
+		f.shrankAt = now
+	}
+	f.lastSize, f.sampledAt = size, now
+	if now-f.shrankAt > stallNanos {
+		return 0
+	}
+	return size
+}
 
 // costEstimate is the moving average of the time that one kind of work takes. It has one writer.
 type costEstimate struct{ average atomic.Int64 }
@@ -75,9 +92,13 @@ type workMeter struct {
 func (m *workMeter) init(loop transport.Loop, w *worker.Worker, cluster *clusterWorkload) {
 	m.charger, _ = loop.(transport.Charger)
 	m.worker, m.cluster, m.unfinishedEntries = w, cluster, cluster.queuedNanos.Load
-	m.unfinishedEdits = func() int64 { return max(cluster.queuedNanos.Load(), cluster.peerBacklogNanos.Load()) }
+	var edits, reads, queries stallFilter
+	m.unfinishedEdits = func() int64 {
+		return max(cluster.queuedNanos.Load(), edits.unlessStalled(loop.Now(), cluster.peerBacklogNanos.Load()))
+	}
 	m.unfinishedQueries = func() int64 {
-		return int64(worker.RunningReads(w))*m.wholeRead.nanos() + m.peerQueries.Load()*m.peerNanos()
+		now := loop.Now()
+		return reads.unlessStalled(now, int64(worker.RunningReads(w)))*m.wholeRead.nanos() + queries.unlessStalled(now, m.peerQueries.Load())*m.peerNanos()
 	}
 }
 
