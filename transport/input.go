@@ -236,6 +236,7 @@ func (l *loop) resumeDeferredInput() {
 func (l *loop) resumeInput(c *conn) {
 	if c.hasFlag(flagInputDeferred) {
 		l.deliverDeferredInput(c)
+		l.rearmIfReading(c)
 		l.deliverNotifications()
 	}
 }
@@ -267,12 +268,18 @@ func (l *loop) Resume(id ConnID) {
 	}
 	c.flags &^= flagPaused
 	c.lastReadTick = tickOf(l.now) // the pause does not count as idle time
-	if c.hasFlag(flagReadDisarmed) {
-		c.flags &^= flagReadDisarmed
-		l.updatePolledEvents(c)
-	}
 	if s := c.tlsAdapter(); len(c.pendingInput) > 0 || c.fd < 0 || s != nil && s.inputErr != nil {
 		l.deferInput(c)
+	}
+	l.rearmIfReading(c)
+}
+
+// rearmIfReading returns c to the poller, unless it is paused or still has buffered messages. Those often pause a publisher
+// again, and thousands of such sockets in the poller would delay the other clients.
+func (l *loop) rearmIfReading(c *conn) {
+	if c.state == stateOpen && c.flags&(flagReadDisarmed|flagPaused|flagInputDeferred) == flagReadDisarmed {
+		c.flags &^= flagReadDisarmed
+		l.updatePolledEvents(c)
 	}
 }
 

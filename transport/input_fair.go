@@ -195,8 +195,5 @@ func (l *loop) serveQueuedClient(c *conn, turnNanos int64, readBytes int) {
 	if c.hasFlag(flagInputDeferred) { // it was paused or closed while it waited
 		l.deferredSlots = append(l.deferredSlots, c.slot)
 	}
-	if c.state == stateOpen && !c.hasFlag(flagPaused) { // a paused connection returns to the poller in Resume
-		c.flags &^= flagReadDisarmed
-		l.updatePolledEvents(c)
-	}
+	l.rearmIfReading(c)
 }

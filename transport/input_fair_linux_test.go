@@ -346,3 +346,36 @@ func TestPausedPublishersDoNotExhaustTheInputBudget(t *testing.T) {
 	}
 	w.awaitAllMessages()
 }
+
+// A slow subscriber pauses and resumes all of its publishers together, and their buffered messages pause most of them again.
+func TestResumedPublishersDoNotDelayALightClient(t *testing.T) {
+	w := newCrowd(t)
+	light := w.connect(1, cheapMessage, 0)[0]
+	w.onMessage = func(c *crowdClient) {
+		if c != light {
+			w.Pause(c.id)
+		}
+	}
+	publishers := w.connect(2*maxEvents, 0, 20)
+	w.awaitMessages(publishers, 1)
+	for _, c := range publishers {
+		w.send(c, 20)
+	}
+	resumeAll := func() {
+		for _, c := range publishers {
+			w.Resume(c.id)
+		}
+	}
+	for range 5 {
+		w.iterateUntil("the loop is idle", func() bool { return w.fair.queue.len() == 0 && w.poller.poll() == 0 })
+		resumeAll()
+		w.expectReadAtOnce(light, 1)
+	}
+	w.onMessage = nil
+	resumeAll()
+	for _, c := range publishers[:10] { // their input counts although they hang up
+		unix.Close(c.remote)
+		c.remote = -1
+	}
+	w.awaitAllMessages()
+}

@@ -83,6 +83,7 @@ func (l *loop) runTurn(c *conn, maxNanos int64, readBytes int, maxWait int64) (h
 	}
 	l.nextClockCheck = l.counters.messagesIn + 2 // most turns have one message, which needs no check
 	if c.hasFlag(flagInputDeferred) {
+		hasMore = c.fd >= 0 && c.hasFlag(flagReadDisarmed) // the socket had input when it left the poller
 		l.deliverDeferredInput(c)
 	} else if c.fd >= 0 {
 		l.onReadable(c)
@@ -94,7 +95,7 @@ func (l *loop) runTurn(c *conn, maxNanos int64, readBytes int, maxWait int64) (h
 	if l.connTable.findOpen(id) == nil {
 		return false
 	}
-	hasMore = c.hasFlag(flagInputDeferred) || l.counters.bytesIn-bytesIn >= uint64(f.turn.maxReadBytes)
+	hasMore = hasMore || c.hasFlag(flagInputDeferred) || l.counters.bytesIn-bytesIn >= uint64(f.turn.maxReadBytes)
 	nanos := l.turnCharge(Nanotime())
 	if !hasMore && f.turn.deferredNanos == 0 {
 		nanos -= f.times.freeRead

@@ -222,6 +222,7 @@ func (l *loop) handleEvent(e pollEvent) {
 		l.readOrQueue(c)
 	case c.polledEvents&pollReadable != 0:
 		l.onReadable(c)
+	case c.state == stateOpen && c.hasFlag(flagInputDeferred) && !c.hasFlag(flagPaused): // reading continues after its buffered messages
 	case e.eventMask&(unix.EPOLLERR|unix.EPOLLHUP) != 0:
 		// The loop is not reading from this socket, so no read will detect the error, and epoll would report it
 		// forever.
