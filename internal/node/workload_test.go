@@ -64,3 +64,25 @@ func TestDeferredWorkIsChargedAndReleased(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyABacklogThatShrinksSlowsClientsDown(t *testing.T) {
+	const step = stallNanos * 3 / 5
+	var filter stallFilter
+	var now int64
+	for _, sample := range []struct {
+		what                string
+		elapsed, size, want int64
+	}{
+		{"a new backlog", step, 10, 10},
+		{"it grows", step, 20, 20},
+		{"it has never shrunk", step, 30, 0},
+		{"the peer is still stalled", step, 30, 0},
+		{"the peer responds", step, 29, 29},
+		{"it may have shrunk between two distant samples", 10 * step, 40, 40},
+	} {
+		now += sample.elapsed
+		if got := filter.unlessStalled(now, sample.size); got != sample.want {
+			t.Errorf("%s: got %d, want %d", sample.what, got, sample.want)
+		}
+	}
+}
