@@ -42,10 +42,11 @@ async function installDependencies(source) {
  * Copies an application below its dependencies, and unpacks the package that the node serves into it.
  * @param {string} name of the application's directory
  * @param {string[]} borrowed the development dependencies of the client that it also gets
+ * @param {string} dependenciesOf the application whose package.json lists its other dependencies
  */
-export async function createProject(name, borrowed = []) {
+export async function createProject(name, borrowed = [], dependenciesOf = name) {
   const source = join(import.meta.dirname, name);
-  const parent = await installDependencies(source);
+  const parent = await installDependencies(join(import.meta.dirname, dependenciesOf));
   const directory = mkdtempSync(join(parent, "app-"));
   after(() => rmSync(directory, {recursive: true, maxRetries: 5}));
   cpSync(source, directory, {recursive: true, filter: (path) => !path.endsWith("package-lock.json")});

@@ -15,7 +15,7 @@ assert.equal(process.env.PGUSER, "guide", "this test needs its own database: run
 
 const guide = "nextjs.md";
 const bob = "bob@example.com";
-const project = await createProject("next-guide");
+const project = await createProject("next-guide", ["typescript", "@types/node", "@types/react"], "next");
 const site = await freeUrl();
 
 /** Follows the guide. @param {import("node:test").TestContext} t */
