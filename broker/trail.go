@@ -49,10 +49,10 @@ func (t *Trail) Add(e *HistoryEvent) {
 }
 
 // Shrink evicts the oldest events until the remaining ones all have a timestamp at or after the oldest argument, and
-// take at most bytesMax bytes.
-func (t *Trail) Shrink(oldest int64, bytesMax int) {
+// take at most maxBytes bytes.
+func (t *Trail) Shrink(oldest int64, maxBytes int) {
 	n := 0
-	for ; n < len(t.events) && (t.events[n].At < oldest || t.totalBytes > bytesMax); n++ {
+	for ; n < len(t.events) && (t.events[n].At < oldest || t.totalBytes > maxBytes); n++ {
 		t.totalBytes -= t.events[n].size()
 		t.Missed(t.events[n].At)
 		t.events[n] = nil

@@ -203,9 +203,9 @@ func (p *Part) Covers(from uint64) bool {
 // maxInitialDeltaCapacity limits the initial capacity of a delta.
 const maxInitialDeltaCapacity = 1024
 
-// Delta returns the changes that follow the version given in from: as many as fit in bytesMax when encoded, but at
+// Delta returns the changes that follow the version given in from: as many as fit in maxBytes when encoded, but at
 // least one. It returns false if the change log no longer holds those changes, or if there are none.
-func (p *Part) Delta(from uint64, bytesMax int) (Delta, bool) {
+func (p *Part) Delta(from uint64, maxBytes int) (Delta, bool) {
 	if !p.Covers(from) || from == p.version {
 		return Delta{}, false
 	}
@@ -214,7 +214,7 @@ func (p *Part) Delta(from uint64, bytesMax int) (Delta, bool) {
 	for i := p.log.len() - int(p.version-from); i < p.log.len() && len(d.Ops) < DeltaOpsMax; i++ {
 		op := p.log.opAt(i)
 		size += maxEncodedOpBytes(op)
-		if size > bytesMax && len(d.Ops) > 0 {
+		if size > maxBytes && len(d.Ops) > 0 {
 			break
 		}
 		d.Ops = append(d.Ops, op)

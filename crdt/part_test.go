@@ -96,16 +96,16 @@ func TestPartIsORSet(t *testing.T) {
 }
 
 // pull updates to with encoded deltas of from, and checks that the reported changes turn the old set into the new one.
-func pull(t *rapid.T, to, from *Part, bytesMax int) {
+func pull(t *rapid.T, to, from *Part, maxBytes int) {
 	set := map[string]bool{}
 	for _, e := range to.Entries() {
 		set[e.Element] = true
 	}
 	for {
 		back := min(to.Version(), uint64(rapid.IntRange(0, 3).Draw(t, "overlap")))
-		d, ok := from.Delta(to.Version()-back, bytesMax)
+		d, ok := from.Delta(to.Version()-back, maxBytes)
 		if !ok || d.To() <= to.Version() {
-			d, ok = from.Delta(to.Version(), bytesMax)
+			d, ok = from.Delta(to.Version(), maxBytes)
 		}
 		if !ok {
 			break

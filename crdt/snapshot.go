@@ -36,16 +36,16 @@ func (s *Snapshot) Contains(e string) bool {
 	return found
 }
 
-// Chunk returns the entries starting at offset: as many as fit in bytesMax when encoded, but at
+// Chunk returns the entries starting at offset: as many as fit in maxBytes when encoded, but at
 // least one if any remain.
-func (s *Snapshot) Chunk(offset, bytesMax int) []Entry {
+func (s *Snapshot) Chunk(offset, maxBytes int) []Entry {
 	if offset < 0 || offset >= s.entries.len() {
 		return nil
 	}
 	size, end := 0, offset
 	for end < s.entries.len() && end-offset < DeltaOpsMax {
 		size += maxEncodedEntryBytes(s.At(end))
-		if size > bytesMax && end > offset {
+		if size > maxBytes && end > offset {
 			break
 		}
 		end++

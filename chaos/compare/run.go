@@ -199,7 +199,7 @@ func (r *run) measureRound(ctx context.Context, round int, w *row, programs []st
 // stops the returned programs, also after an error.
 func (r *run) startAll(ctx context.Context, t *table, withTLS bool) (running []startedProgram, err error) {
 	start := func(s *systems.System, p program) error {
-		c, err := r.start(ctx, s, p.nodes, p.processors)
+		c, err := r.start(ctx, s, p.nodes, p.cpus)
 		running = append(running, startedProgram{c, &p})
 		return err
 	}
@@ -224,7 +224,7 @@ func (r *run) startAll(ctx context.Context, t *table, withTLS bool) (running []s
 		return running, nil
 	}
 	if s := installedNATS(withTLS); s != nil {
-		if err := start(s, program{system: natsSystem, nodes: 1, processors: 1}); err != nil {
+		if err := start(s, program{system: natsSystem, nodes: 1, cpus: 1}); err != nil {
 			return running, err
 		}
 	}
@@ -232,7 +232,7 @@ func (r *run) startAll(ctx context.Context, t *table, withTLS bool) (running []s
 		return running, nil
 	}
 	for _, s := range r.Also {
-		if err := start(s, program{nodes: 1, processors: 1}); err != nil {
+		if err := start(s, program{nodes: 1, cpus: 1}); err != nil {
 			return running, err
 		}
 	}

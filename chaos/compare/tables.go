@@ -28,7 +28,7 @@ type program struct {
 	name       string // in the table
 	system     string // of package systems
 	nodes      int
-	processors int             // all nodes share them; a node has a worker for each
+	cpus       int             // all nodes share them; a node has a worker for each
 	serializer wamp.Serializer // of the clients, if the workload names none; 0: MessagePack
 	listen     string          // an additional listener; this and url may contain the placeholders of a [systems.System]
 	url        string          // where the generator connects; "": to the usual port
@@ -58,13 +58,13 @@ var (
 )
 
 var (
-	oneNode = program{name: "kleeblatt", system: "single", nodes: 1, processors: 1}
-	overTLS = program{name: "TLS", system: "single", nodes: 1, processors: 1, listen: secure, url: secure}
+	oneNode = program{name: "kleeblatt", system: "single", nodes: 1, cpus: 1}
+	overTLS = program{name: "TLS", system: "single", nodes: 1, cpus: 1, listen: secure, url: secure}
 )
 
 var againstNull = table{
 	hasRivals: true,
-	programs:  []program{oneNode, {name: "null router", system: nullSystem, nodes: 1, processors: 1}},
+	programs:  []program{oneNode, {name: "null router", system: nullSystem, nodes: 1, cpus: 1}},
 	rows: []row{
 		fanOutRow,
 		{what: "1 publisher, 1000 subscribers, 16 in flight", load: subscribers(1000, 16)},
@@ -79,22 +79,22 @@ var againstNull = table{
 }
 
 var againstOneNode = table{
-	programs: []program{oneNode, {name: "three nodes", system: "kleeblatt", nodes: 3, processors: 1}},
+	programs: []program{oneNode, {name: "three nodes", system: "kleeblatt", nodes: 3, cpus: 1}},
 	rows:     []row{fanOutRow, pairsRow, callsRow, singleCallRow},
 }
 
 var againstOneWorker = table{
-	programs: []program{oneNode, {name: "two workers", system: "single", nodes: 1, processors: 2}},
+	programs: []program{oneNode, {name: "two workers", system: "single", nodes: 1, cpus: 2}},
 	rows:     []row{fanOutRow, callsRow},
 }
 
 var againstMsgPack = table{
 	programs: []program{
 		oneNode,
-		{name: "JSON", system: "single", nodes: 1, processors: 1, serializer: wamp.JSON},
-		{name: "CBOR", system: "single", nodes: 1, processors: 1, serializer: wamp.CBOR},
-		{name: "RawSocket", system: "single", nodes: 1, processors: 1, url: "rs://{host}:{port}"},
-		{name: "Unix", system: "single", nodes: 1, processors: 1, listen: "unix://{dir}/socket", url: "unix://{dir}/socket"},
+		{name: "JSON", system: "single", nodes: 1, cpus: 1, serializer: wamp.JSON},
+		{name: "CBOR", system: "single", nodes: 1, cpus: 1, serializer: wamp.CBOR},
+		{name: "RawSocket", system: "single", nodes: 1, cpus: 1, url: "rs://{host}:{port}"},
+		{name: "Unix", system: "single", nodes: 1, cpus: 1, listen: "unix://{dir}/socket", url: "unix://{dir}/socket"},
 		overTLS,
 	},
 	rows: []row{fanOutRow, callsRow},
@@ -102,10 +102,10 @@ var againstMsgPack = table{
 
 // recoveryModes each have a cluster of their own, because replay buffers outlast a run.
 var recoveryModes = []program{
-	{name: "plain", system: "kleeblatt", nodes: 3, processors: 1},
-	{name: "keep", system: "kleeblatt", nodes: 3, processors: 1, keep: true},
-	{name: "once", system: "kleeblatt", nodes: 3, processors: 1, once: true},
-	{name: "keep and once", system: "kleeblatt", nodes: 3, processors: 1, keep: true, once: true},
+	{name: "plain", system: "kleeblatt", nodes: 3, cpus: 1},
+	{name: "keep", system: "kleeblatt", nodes: 3, cpus: 1, keep: true},
+	{name: "once", system: "kleeblatt", nodes: 3, cpus: 1, once: true},
+	{name: "keep and once", system: "kleeblatt", nodes: 3, cpus: 1, keep: true, once: true},
 }
 
 var againstPlain = table{

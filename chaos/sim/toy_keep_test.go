@@ -44,7 +44,7 @@ func (t *toy) keep(x toyRetained, topic string) {
 // byAge returns the events that a subscription has buffered in the last ago milliseconds.
 func (e *toyConn) byAge(id, ago uint64) (events []any) {
 	t := e.t
-	if _, subscribed := e.subs[id]; t.buffers[id] == nil || !subscribed && t.flaw != "kept for strangers" {
+	if _, subscribed := e.subs[id]; t.buffers[id] == nil || !subscribed && t.flaw != "kept without a subscription" {
 		return nil
 	}
 	for _, x := range t.buffers[id].events {
@@ -72,7 +72,7 @@ func TestLedgerDetectsFlawsInEventsByAge(t *testing.T) {
 	for _, c := range []struct{ flaw, rule string }{
 		{"kept under another id", "ids are unique"},
 		{"kept in reverse", "order per pair"},
-		{"kept for strangers", ruleKeptForSubscribers},
+		{"kept without a subscription", ruleKeptForSubscribers},
 		{"kept without x_keep", ruleKeptOnlyIfRequested},
 	} {
 		t.Run(c.flaw, func(t *testing.T) {

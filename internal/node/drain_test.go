@@ -27,9 +27,9 @@ func TestDrainWaitsForCalls(t *testing.T) {
 
 	idle, near, far := join(t, leaving), join(t, leaving), join(t, stays)
 	progress := codec.Dict{{Key: "receive_progress", Value: true}}
-	near.say(wamp.Call, near.next(), progress, "t.slow", []any{1})
+	near.sendMessage(wamp.Call, near.next(), progress, "t.slow", []any{1})
 	one := callee.expect(wamp.Invocation).Request
-	far.say(wamp.Call, far.next(), progress, "t.slow", []any{2})
+	far.sendMessage(wamp.Call, far.next(), progress, "t.slow", []any{2})
 	two := callee.expect(wamp.Invocation).Request
 
 	began, done := time.Now(), make(chan struct{})
@@ -114,7 +114,7 @@ func TestDrainTimeoutEndsStuckCalls(t *testing.T) {
 	settle(t, n)
 	callee, caller := join(t, n), join(t, n)
 	callee.register("t.hangs", nil)
-	caller.say(wamp.Call, caller.next(), codec.Dict{}, "t.hangs", []any{1})
+	caller.sendMessage(wamp.Call, caller.next(), codec.Dict{}, "t.hangs", []any{1})
 	callee.expect(wamp.Invocation)
 	began := time.Now()
 	n.Drain()

@@ -67,7 +67,7 @@ func TestDrainClose(t *testing.T) {
 				if p.hello == nil {
 					continue
 				}
-				clients[name].say(wamp.Hello, p.realm, p.hello)
+				clients[name].sendMessage(wamp.Hello, p.realm, p.hello)
 				if m, err := clients[name].read(); err != nil || m.Type == wamp.Abort {
 					t.Fatalf("%s: %+v, %v", name, m, err)
 				}
@@ -101,11 +101,11 @@ func TestSingleNodeClosesLast(t *testing.T) {
 	n := run(t, embedderSettings{}, "--workers", "1", "--drain-timeout", patience.String())
 	settle(t, n)
 	last := dial(t, n)
-	last.say(wamp.Hello, "realm1", rolesWith("call_canceling", ""))
+	last.sendMessage(wamp.Hello, "realm1", rolesWith("call_canceling", ""))
 	last.expect(wamp.Welcome)
 	idle, busy := join(t, n), join(t, n)
 	busy.register("t.slow", nil)
-	busy.say(wamp.Call, busy.next(), codec.Dict{}, "t.slow")
+	busy.sendMessage(wamp.Call, busy.next(), codec.Dict{}, "t.slow")
 	busy.expect(wamp.Invocation)
 
 	done := make(chan struct{})

@@ -26,13 +26,13 @@ type actor struct {
 	t        *testing.T
 	open     *atomic.Int64 // instances
 	settings string
-	say      func(string)
+	log      func(string)
 	closed   bool
 }
 
-func (a actor) Instance(say func(string)) (pluginInstance, error) {
+func (a actor) Instance(log func(string)) (pluginInstance, error) {
 	a.open.Add(1)
-	a.say = say
+	a.log = log
 	return &a, nil
 }
 
@@ -42,7 +42,7 @@ func (a *actor) Judge(m *hook.Message) hook.Verdict {
 	}
 	switch string(m.URI) {
 	case a.settings:
-		a.say("there it is")
+		a.log("there it is")
 		return hook.Verdict{Action: hook.Refuse, Error: "com.example.error.refused", Text: "refused by " + a.settings}
 	case "com.trap":
 		return hook.Verdict{Action: hook.Refuse, Failed: true, Text: "unreachable"}

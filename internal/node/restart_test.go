@@ -78,7 +78,7 @@ func (k *replicas) fill() {
 	for i, n := range k.nodes {
 		c := join(k.t, n)
 		for e := i; e < keptEvents; e += len(k.nodes) {
-			c.say(wamp.Publish, c.next(), codec.Dict{{Key: "retain", Value: true}, {Key: "acknowledge", Value: true}}, fmt.Sprintf("r.%d", e), []any{e})
+			c.sendMessage(wamp.Publish, c.next(), codec.Dict{{Key: "retain", Value: true}, {Key: "acknowledge", Value: true}}, fmt.Sprintf("r.%d", e), []any{e})
 			c.expect(wamp.Published)
 		}
 		if i == 0 {
@@ -97,9 +97,9 @@ func (k *replicas) check(when string) {
 	for _, n := range k.nodes {
 		c := join(k.t, n)
 		for e := range keptEvents {
-			c.say(wamp.Subscribe, c.next(), codec.Dict{{Key: "get_retained", Value: true}}, fmt.Sprintf("r.%d", e))
+			c.sendMessage(wamp.Subscribe, c.next(), codec.Dict{{Key: "get_retained", Value: true}}, fmt.Sprintf("r.%d", e))
 		}
-		c.say(wamp.Subscribe, c.next(), codec.Dict{}, "h.log")
+		c.sendMessage(wamp.Subscribe, c.next(), codec.Dict{}, "h.log")
 		retained, answers, log := 0, 0, uint64(0)
 		for answers <= keptEvents {
 			switch m, err := c.read(); {
@@ -112,7 +112,7 @@ func (k *replicas) check(when string) {
 				retained++
 			}
 		}
-		c.say(wamp.Call, c.next(), codec.Dict{}, "wamp.subscription.get_events", []any{log})
+		c.sendMessage(wamp.Call, c.next(), codec.Dict{}, "wamp.subscription.get_events", []any{log})
 		m := c.expect(wamp.Result)
 		past, _ := codec.ReadPayload(ser, m.Payload)
 		if retained != keptEvents || len(past) != keptPast {
@@ -122,8 +122,8 @@ func (k *replicas) check(when string) {
 	}
 }
 
-// say sends a message with the given type and elements.
-func (c *client) say(what wamp.MessageType, rest ...any) {
+// sendMessage sends a message with the given type and elements.
+func (c *client) sendMessage(what wamp.MessageType, rest ...any) {
 	c.t.Helper()
 	_, p := codec.AppendPayload(nil, ser, append([]any{uint64(what)}, rest...), nil)
 	c.send(p.Raw)
@@ -190,7 +190,7 @@ func restartedBesideADeadNode(t *testing.T, grace time.Duration) (soon bool) {
 	k := newReplicas(t, 3, grace)
 	k.fill()
 	c := join(t, k.nodes[2])
-	c.say(wamp.Call, c.next(), codec.Dict{}, "wamp.session.add_testament", []any{"will", []any{7}, codec.Dict{}})
+	c.sendMessage(wamp.Call, c.next(), codec.Dict{}, "wamp.session.add_testament", []any{"will", []any{7}, codec.Dict{}})
 	c.expect(wamp.Result)
 	settle(t, k.nodes...)
 	died := time.Now()

@@ -31,7 +31,7 @@ func newReader(t *testing.T, n *Node, topic string) *reader {
 func (r *reader) join(n *Node) {
 	r.t.Helper()
 	r.c = join(r.t, n)
-	r.c.say(wamp.Subscribe, r.c.next(), codec.Dict{{Key: "x_keep", Value: true}, {Key: "x_barrier", Value: uint64(2000)}}, r.topic)
+	r.c.sendMessage(wamp.Subscribe, r.c.next(), codec.Dict{{Key: "x_keep", Value: true}, {Key: "x_barrier", Value: uint64(2000)}}, r.topic)
 	r.id = r.c.expect(wamp.Subscribed).ID
 	r.heard = time.Now()
 	if r.since.IsZero() {
@@ -75,7 +75,7 @@ func (c *client) missed(id uint64, ago time.Duration, was uint64, had ...uint64)
 	for _, id := range had {
 		ids = append(ids, id)
 	}
-	c.say(wamp.Call, c.next(), codec.Dict{}, "wamp.subscription.get_events", []any{id},
+	c.sendMessage(wamp.Call, c.next(), codec.Dict{}, "wamp.subscription.get_events", []any{id},
 		codec.Dict{{Key: "had", Value: ids}, {Key: "ago", Value: uint64(ago / time.Millisecond)}, {Key: "was", Value: was}})
 	m := c.expect(wamp.Result)
 	list, _ := codec.ReadPayload(ser, m.Payload)
@@ -185,7 +185,7 @@ func TestResumeWithoutKeptEventsReportsGap(t *testing.T) {
 	if _, complete := r.c.missed(r.id, 50*time.Second, 1); complete {
 		t.Error("the period before the first subscriber is reported as complete")
 	}
-	r.c.say(wamp.Publish, r.c.next(), codec.Dict{{Key: "acknowledge", Value: true}}, "news", []any{uint64(7)})
+	r.c.sendMessage(wamp.Publish, r.c.next(), codec.Dict{{Key: "acknowledge", Value: true}}, "news", []any{uint64(7)})
 	r.c.expect(wamp.Published)
 	if events, _ := r.c.missed(r.id, time.Second, r.c.id); len(events) > 0 {
 		t.Errorf("the replay includes the client's own events: %v", events)
@@ -193,7 +193,7 @@ func TestResumeWithoutKeptEventsReportsGap(t *testing.T) {
 	if events, _ := r.c.missed(r.id, time.Second, 1); len(events) != 1 {
 		t.Errorf("got %v, want one event", events)
 	}
-	c.say(wamp.Call, c.next(), codec.Dict{}, "wamp.subscription.get_events", []any{r.id}, codec.Dict{{Key: "ago", Value: uint64(1000)}})
+	c.sendMessage(wamp.Call, c.next(), codec.Dict{}, "wamp.subscription.get_events", []any{r.id}, codec.Dict{{Key: "ago", Value: uint64(1000)}})
 	if m := c.expect(wamp.Error); string(m.URI) != wamp.ErrNoSuchSubscription {
 		t.Errorf("a session without the subscription got %s", m.URI)
 	}

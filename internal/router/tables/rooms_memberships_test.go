@@ -36,7 +36,7 @@ func TestMembershipStoreAgreesWithAList(t *testing.T) {
 		slices.Sort(got)
 		slices.Sort(expected)
 		if !slices.Equal(got, expected) {
-			t.Fatalf("by %s among %d seats: got %v, want %v", detail, len(list), got, expected)
+			t.Fatalf("by %s among %d members: got %v, want %v", detail, len(list), got, expected)
 		}
 	}
 	step := func(grow bool) {

@@ -47,12 +47,12 @@ func TestScenarios(t *testing.T) {
 		t.Fatal("no scenarios found:", err)
 	}
 	for _, file := range files {
-		told, err := os.ReadFile(file)
+		content, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		scenes := strings.Split(string(told), "\n== ")
-		retold := append([]string(nil), scenes...)
+		scenes := strings.Split(string(content), "\n== ")
+		rewritten := append([]string(nil), scenes...)
 		for i, scene := range scenes[1:] {
 			title, _, _ := strings.Cut(scene, "\n")
 			for _, p := range stages(scene) {
@@ -62,19 +62,19 @@ func TestScenarios(t *testing.T) {
 						return
 					}
 					if *golden.Rewrite && p.first {
-						retold[i+1] = got
+						rewritten[i+1] = got
 						return
 					}
 					if !*golden.Rewrite {
 						above := strings.Join(scenes[:i+1], "\n== ") + "\n== " // makes the line number that of the file
 						t.Errorf("%s differs from the output (-rewrite to accept): %s\n\n%s", file, golden.FirstDifference(above+scene, above+got), got)
-					} else if got != retold[i+1] {
+					} else if got != rewritten[i+1] {
 						t.Errorf("%s: this cluster shape has different output than the first:\n%s", file, got)
 					}
 				})
 			}
 		}
-		if all := strings.Join(retold, "\n== "); *golden.Rewrite && all != string(told) {
+		if all := strings.Join(rewritten, "\n== "); *golden.Rewrite && all != string(content) {
 			if err := os.WriteFile(file, []byte(all), 0o644); err != nil {
 				t.Fatal(err)
 			}
@@ -110,14 +110,14 @@ func stages(scene string) []stage {
 
 type player struct {
 	*routertest.Cluster
-	t       testing.TB
-	p       stage
-	clients map[string]*routertest.Client
-	names   []string
-	ids     map[string]string // actual id → name in the output
-	actual  map[string]string // the reverse
-	literal map[string]bool   // numbers that appear literally in the scenario
-	told    int
+	t        testing.TB
+	p        stage
+	clients  map[string]*routertest.Client
+	names    []string
+	ids      map[string]string // actual id → name in the output
+	actual   map[string]string // the reverse
+	literal  map[string]bool   // numbers that appear literally in the scenario
+	namedIDs int
 }
 
 var (
@@ -158,7 +158,7 @@ func play(t testing.TB, scene string, p stage) string {
 		for _, name := range x.names {
 			conn := x.clients[name]
 			for _, line := range conn.Received {
-				b.WriteString("  " + name + " " + x.tell(line) + "\n")
+				b.WriteString("  " + name + " " + x.normalize(line) + "\n")
 			}
 			conn.Received = nil
 		}
@@ -298,8 +298,8 @@ func (x *player) name(id, as string) {
 	x.actual[as] = id
 }
 
-// tell formats a line for the scenario's output, with names in place of ids.
-func (x *player) tell(line string) string {
+// normalize formats a line for the scenario's output, with names in place of ids.
+func (x *player) normalize(line string) string {
 	if !strings.HasPrefix(line, "[") {
 		return line
 	}
@@ -309,8 +309,8 @@ func (x *player) tell(line string) string {
 		}
 	}
 	// Omit WELCOME's roles, which TestAnnouncedFeaturesHaveScenariosP26 checks.
-	if said, _, is := strings.Cut(line, `,"roles":{"broker":`); is {
-		line = said + `,"roles":{…}}]`
+	if before, _, is := strings.Cut(line, `,"roles":{"broker":`); is {
+		line = before + `,"roles":{…}}]`
 	}
 	for id, as := range x.ids {
 		if as[0] == '@' {
@@ -328,8 +328,8 @@ func (x *player) tell(line string) string {
 			return id
 		}
 		if x.ids[id] == "" {
-			x.told++
-			x.name(id, fmt.Sprint("#", x.told))
+			x.namedIDs++
+			x.name(id, fmt.Sprint("#", x.namedIDs))
 		}
 		return x.ids[id]
 	})

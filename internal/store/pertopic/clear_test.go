@@ -14,7 +14,7 @@ import (
 func TestClearDeletesOnAllNodesAndDisks(t *testing.T) {
 	for clearer := range 3 {
 		w := newDurableWorld(t, route.TopicLimits{Events: 2}, "a", "b", "c")
-		w.say(w.live[0], "secret 1", "secret 2", "secret 3")
+		w.publishVia(w.live[0], "secret 1", "secret 2", "secret 3")
 		replica := w.holders()[0]
 		w.stop(replica) // its disk keeps the events
 		w.start("d")
@@ -34,7 +34,7 @@ func TestClearDeletesOnAllNodesAndDisks(t *testing.T) {
 				t.Errorf("the disk of %s has %q", name, records)
 			}
 		}
-		w.say(w.live[1], "new")
+		w.publishVia(w.live[1], "new")
 		w.expectWhole("new")
 		expectDetails(t, w.join(w.live[0], 0, tenant).subscribe(room, dict{}).last(5), `{}`)
 	}
@@ -43,12 +43,12 @@ func TestClearDeletesOnAllNodesAndDisks(t *testing.T) {
 func TestClearFailsInAPartition(t *testing.T) {
 	w := newWorld(t, five, 0, "a", "b", "c")
 	a, c := w.live[0], w.live[2]
-	w.say(a, "1")
+	w.publishVia(a, "1")
 	w.cutOff(c)
 	if err := w.clear(a, tenant, room); err == nil || !strings.Contains(err.Error(), `"c"`) {
 		t.Fatalf("clear returns %v", err)
 	}
-	w.say(c, "2")
+	w.publishVia(c, "2")
 	w.heal(c)
 	w.expectWhole("1", "2")
 }
@@ -60,11 +60,11 @@ func TestClearSeparatesEventsWhateverTheClocks(t *testing.T) {
 	w.start("b")
 	w.start("c")
 	for i := range 9 {
-		w.say(w.live[i%3], "before")
+		w.publishVia(w.live[i%3], "before")
 		if err := w.clear(w.live[i/3], tenant, room); err != nil {
 			t.Fatal(err)
 		}
-		w.say(w.live[(i+1)%3], "after")
+		w.publishVia(w.live[(i+1)%3], "after")
 		w.expectWhole("after")
 	}
 }
@@ -89,7 +89,7 @@ func TestClearedLogsAreAPool(t *testing.T) {
 	if err := w.clear(a, tenant, "app.other"); !errors.Is(err, pertopic.ErrNoHistory) {
 		t.Errorf("clearing a topic without a history returns %v", err)
 	}
-	w.say(a, "0")
+	w.publishVia(a, "0")
 	cleared := 0
 	for i := range 1000 {
 		if w.clear(a, "tenant.eve", fmt.Sprint("app.room.", i)) == nil {
@@ -113,7 +113,7 @@ func TestFullBudgetDoesNotEvictAClearedLog(t *testing.T) {
 	w := newDurableWorld(t, five)
 	w.budget = 64 << 10
 	w.start("a")
-	w.say(w.start("b"), "secret")
+	w.publishVia(w.start("b"), "secret")
 	w.stop(w.live[1])
 	if err := w.clear(w.live[0], tenant, room); err != nil {
 		t.Fatal(err)

@@ -41,7 +41,7 @@ func TestStoppedNodeOfAZoneIsForgottenOnceItHasASuccessor(t *testing.T) {
 		c.Log = slog.New(slog.NewTextHandler(&log, nil))
 	}
 	w.with("a1", "a2", "b1")
-	w.say(w.node("a1"), "hello")
+	w.publishVia(w.node("a1"), "hello")
 	w.Advance(time.Second)
 
 	stopped := w.node("b1")

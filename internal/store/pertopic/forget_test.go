@@ -153,7 +153,7 @@ func TestForgottenNodeReturnsWithItsEvents(t *testing.T) {
 		if w.Advance(15 * time.Second); len(page.gaps) > 0 || len(subscriber.gaps) == 0 {
 			t.Errorf("a new subscriber has the notices %v, and an earlier one %v", page.gaps, subscriber.gaps)
 		}
-		w.say(isolated, text)
+		w.publishVia(isolated, text)
 		w.heal(isolated)
 		w.live = append(w.live, isolated)
 		if w.Advance(15 * time.Second); len(page.gaps) == 0 && !slices.Contains(page.got, text) {

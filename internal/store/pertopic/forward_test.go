@@ -19,7 +19,7 @@ func TestRetryIsRecognizedAfterAForwardedHandover(t *testing.T) {
 	w := newWorld(t, two, 0, others[0].Name())
 	old := w.live[0]
 	w.burst(old, 1)
-	w.say(old, "x", "y")
+	w.publishVia(old, "x", "y")
 
 	w.live = nil
 	forwarder := w.start(others[1].Name())
@@ -107,7 +107,7 @@ func TestLeavingNodeWaitsForTheLinkToItsOnlyPeer(t *testing.T) {
 		leaving := w.live[0]
 		w.Isolated["a"] = true
 		w.Advance(simtest.IdleDetection + time.Minute)
-		w.say(leaving, "1")
+		w.publishVia(leaving, "1")
 
 		hasFinished := false
 		leaving.SetLeaving()

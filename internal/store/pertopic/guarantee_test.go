@@ -18,7 +18,7 @@ func TestSecondCopyIsMadeAfterThePublishersNodeCrashes(t *testing.T) {
 	w := newWorld(t, five, 0, "a", "b", "c")
 	replicas, others := w.roles()
 	w.Hold(others[0].Name(), replicas[1].Name())
-	w.say(others[0], "1")
+	w.publishVia(others[0], "1")
 	w.kill(others[0])
 	w.declareDead(others[0])
 	w.Advance(time.Minute)
@@ -31,7 +31,7 @@ func TestSilentNodeIsMissedEvenByNodesThatNeverMetIt(t *testing.T) {
 	w := newWorld(t, five, 0, "a", "b", "c")
 	a, b, c := w.live[0], w.live[1], w.live[2]
 	w.cutOff(c)
-	w.say(c, "1")
+	w.publishVia(c, "1")
 	w.live = w.live[:2]
 	w.stop(a)
 	a = w.start("a")
@@ -74,7 +74,7 @@ func TestRollingRestartGivesNoNotice(t *testing.T) {
 			w = newDurableWorld(t, five, "a", "b", "c", "reader")
 		}
 		w.Latency = 3 * time.Millisecond
-		w.say(w.live[0], "0")
+		w.publishVia(w.live[0], "0")
 		c := w.join(w.live[3], 0, tenant).subscribe(room, dict{})
 		var requests []int
 		readDuring := func(d time.Duration) {
@@ -104,9 +104,9 @@ func TestRollingRestartGivesNoNotice(t *testing.T) {
 
 func TestOldDiskDoesNotRestoreEventsBeforeAHole(t *testing.T) {
 	w := newDurableWorld(t, route.TopicLimits{Events: 10, Bytes: 1 << 10}, "a", "b")
-	w.say(w.live[0], "old")
+	w.publishVia(w.live[0], "old")
 	w.stop(w.live[1])
-	w.say(w.live[0], strings.Repeat("x", 600), strings.Repeat("y", 600))
+	w.publishVia(w.live[0], strings.Repeat("x", 600), strings.Repeat("y", 600))
 	w.start("b")
 	w.expectWhole(strings.Repeat("y", 600))
 }
@@ -116,7 +116,7 @@ func TestEvictionOnOneNodeLeavesTheOtherCopy(t *testing.T) {
 	w.budget = 16 << 10
 	small := w.start("b")
 	for i := range 40 {
-		w.say(small, fmt.Sprint(i, strings.Repeat("x", 1<<10)))
+		w.publishVia(small, fmt.Sprint(i, strings.Repeat("x", 1<<10)))
 	}
 	if stats(small).Evicted == 0 {
 		t.Fatal("nothing was evicted")
@@ -140,7 +140,7 @@ func TestIsolatedNodeWithWrongClockErasesNothingAfterPartition(t *testing.T) {
 	w.live = nil
 	w.Skew[replicas[0].Name()] += 48 * time.Hour
 	lone := w.start(replicas[0].Name())
-	w.say(lone, "1")
+	w.publishVia(lone, "1")
 	w.Advance(2 * time.Minute)
 	expect(t, w.readRoom(lone).texts(), "1")
 
@@ -157,12 +157,12 @@ func TestRetryOfAnEvictedOrExpiredEventIsNotRecorded(t *testing.T) {
 	for name, drop := range map[string]func(w *world){
 		"evicted": func(w *world) {
 			for range 12 {
-				w.say(w.live[0], strings.Repeat("x", 1<<10))
+				w.publishVia(w.live[0], strings.Repeat("x", 1<<10))
 			}
 		},
 		"expired": func(w *world) {
 			w.Advance(90 * time.Second)
-			w.say(w.live[0], "later")
+			w.publishVia(w.live[0], "later")
 			w.Advance(100 * time.Second)
 		},
 	} {
@@ -178,7 +178,7 @@ func TestRetryOfAnEvictedOrExpiredEventIsNotRecorded(t *testing.T) {
 
 func TestCrashesWithoutAStoreNeverNeedForget(t *testing.T) {
 	w := newWorld(t, five, 0, "a", "b", "c", "d")
-	w.say(w.live[0], "0")
+	w.publishVia(w.live[0], "0")
 	for range 2 {
 		n := w.live[0]
 		w.kill(n)
@@ -215,7 +215,7 @@ func TestForgottenNodeThatReturnsIsOnTheRollAgain(t *testing.T) {
 	w := newWorld(t, five, 0, "a", "b", "c")
 	a, c := w.live[0], w.live[2]
 	w.cutOff(c)
-	w.say(c, "1")
+	w.publishVia(c, "1")
 	w.forget(a, "c")
 	expectDetails(t, w.readRoom(w.live[1]), `{}`)
 	w.heal(c)
@@ -226,7 +226,7 @@ func TestForgottenNodeThatReturnsIsOnTheRollAgain(t *testing.T) {
 
 func TestClusterThatReturnsWithFewerDisksNeedsForget(t *testing.T) {
 	w := newDurableWorld(t, five, "a", "b", "c", "d")
-	w.say(w.live[0], "0")
+	w.publishVia(w.live[0], "0")
 	w.stop(w.live[3]) // a scale-down
 	w.Advance(time.Second)
 	for _, n := range slices.Clone(w.live) {
@@ -247,7 +247,7 @@ func TestClusterThatReturnsWithFewerDisksNeedsForget(t *testing.T) {
 func TestForgetCoversAnIncarnationThatOnlyAnAbsentDiskKnows(t *testing.T) {
 	w := newDurableWorld(t, five, "a", "b", "c")
 	a, b := w.live[0], w.live[1]
-	w.say(a, "0")
+	w.publishVia(a, "0")
 	w.cutOff(a)
 	c := w.live[2]
 	w.stop(c)
@@ -273,7 +273,7 @@ func TestForgetCoversAnIncarnationThatOnlyAnAbsentDiskKnows(t *testing.T) {
 
 func TestCrashedNodeWithAStoreIsMissedUntilItsNameReturns(t *testing.T) {
 	w := newDurableWorld(t, five, "a", "b", "c")
-	w.say(w.live[0], "0")
+	w.publishVia(w.live[0], "0")
 	c := w.live[2]
 	w.kill(c)
 	w.declareDead(c)
@@ -299,7 +299,7 @@ func TestRetryThatArrivesAfterItsSuccessorIsReadInOrder(t *testing.T) {
 
 func TestStoreThatReturnsUnderAnotherNameReportsNoAbsentNode(t *testing.T) {
 	w := newDurableWorld(t, five, "a")
-	w.say(w.live[0], "0")
+	w.publishVia(w.live[0], "0")
 	w.stop(w.live[0])
 	w.disks["b"] = w.disks["a"]
 	w.start("b")
@@ -314,7 +314,7 @@ func TestLargeLogIsReadInPieces(t *testing.T) {
 	for i := range 20 {
 		want = append(want, fmt.Sprint(i, strings.Repeat("x", 100<<10)))
 	}
-	w.say(others[0], want[1:]...)
+	w.publishVia(others[0], want[1:]...)
 	w.Latency = 300 * time.Millisecond // seven pieces take longer than an ordinary request may
 	m := w.readRoom(others[0])
 	if !m.complete() || !slices.Equal(m.texts(), want) {
@@ -329,7 +329,7 @@ func TestNodeThatReturnsWithItsDiskGetsOnlyWhatHasChanged(t *testing.T) {
 		p.publish(fmt.Sprint("app.room.", i), strings.Repeat("x", 10<<10), nil)
 	}
 	w.stop(w.live[1])
-	w.say(w.live[0], "new")
+	w.publishVia(w.live[0], "new")
 	before := w.live[0].Member("b").Link().Stats().BytesOut
 	w.start("b")
 	if sent := w.live[0].Member("b").Link().Stats().BytesOut - before; sent > 50<<10 {

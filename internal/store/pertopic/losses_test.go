@@ -65,7 +65,7 @@ func TestForwardingNodeDropsTheConfirmedEventsOfABusyTopic(t *testing.T) {
 
 func TestRetryIsRecognizedAfterAllNodesHaveRestarted(t *testing.T) {
 	for name, drop := range map[string]func(*world){
-		"limit":   func(w *world) { w.say(w.live[0], "a", "b") },
+		"limit":   func(w *world) { w.publishVia(w.live[0], "a", "b") },
 		"max_age": func(w *world) { w.Advance(3 * time.Minute) },
 		"restart": func(w *world) { w.Advance(31 * time.Second) }, // the event has expired, but no scan has dropped it yet
 		"clear": func(w *world) {
@@ -101,7 +101,7 @@ func TestReceiptOrdersAnEventOnANodeWithASlowClock(t *testing.T) {
 	}
 	p.publish(room, "1", once(1))
 	receipt := p.await(p.sendAcknowledged("2", once(2)))[3].(map[string]any)["x_receipt"]
-	w.say(w.live[0], "other")
+	w.publishVia(w.live[0], "other")
 
 	cluster := w.live
 	w.live = nil
@@ -119,7 +119,7 @@ func TestReceiptOrdersAnEventOnANodeWithASlowClock(t *testing.T) {
 
 // evictRoom fills the budget with other topics until the nodes have evicted the room as a whole.
 func (w *world) evictRoom() {
-	w.say(w.live[0], "1")
+	w.publishVia(w.live[0], "1")
 	p := w.join(w.live[0], 0, tenant)
 	defer p.Disconnect()
 	for i := range 60 {
@@ -158,9 +158,9 @@ func TestEvictedRoomDoesNotPassForANewOne(t *testing.T) {
 	w.budget = 1 << 20
 	w.start("e")
 	w.stop(w.live[0])
-	w.say(w.live[0], "2")
+	w.publishVia(w.live[0], "2")
 	expectDetails(t, w.readRoom(w.live[0]), evictedNotice)
-	w.say(w.live[0], "3", "4", "5", "6", "7")
+	w.publishVia(w.live[0], "3", "4", "5", "6", "7")
 	w.expectWhole("3", "4", "5", "6", "7")
 }
 
@@ -203,7 +203,7 @@ func TestEventThatAReplicaEvictsOnArrivalStillGetsTwoCopies(t *testing.T) {
 		w.start(map[bool]string{true: others[0].Name(), false: replicas[0].Name()}[publisher == replicas[0].Name()])
 		w.budget = 4 << 10
 		w.start(replicas[1].Name())
-		w.say(w.live[0], strings.Repeat("x", 8<<10))
+		w.publishVia(w.live[0], strings.Repeat("x", 8<<10))
 		w.Advance(time.Second)
 		if n := len(w.holders()); n != 2 {
 			t.Errorf("through %s, the event is on %d nodes", publisher, n)
@@ -219,7 +219,7 @@ func TestClearReachesAStandIn(t *testing.T) {
 	w.start(replicas[0].Name())
 	w.budget = 4 << 10
 	w.start(replicas[1].Name())
-	w.say(w.live[0], strings.Repeat("x", 8<<10))
+	w.publishVia(w.live[0], strings.Repeat("x", 8<<10))
 	if err := w.clear(w.live[1], tenant, room); err != nil {
 		t.Fatal(err)
 	}
@@ -298,7 +298,7 @@ func TestLastOmitsALateCopyWhoseStreamHasLeftTheHistory(t *testing.T) {
 	for _, want := range [][]string{{"x", "y"}, nil} {
 		w := newWorld(t, route.TopicLimits{Events: 2}, 0, "a", "b")
 		w.burst(w.live[0], 2)
-		w.say(w.live[0], want...)
+		w.publishVia(w.live[0], want...)
 		if want == nil {
 			if err := w.clear(w.live[0], tenant, room); err != nil {
 				t.Fatal(err)
@@ -340,12 +340,12 @@ func TestSecondCopyIsMadeAfterANodeLeavesWithAnOutdatedView(t *testing.T) {
 	replicas, others := probe.roles()
 	w := newWorld(t, five, 0, others[0].Name(), replicas[0].Name())
 	leaving, old := w.live[0], w.live[1]
-	w.say(leaving, "1")
+	w.publishVia(leaving, "1")
 	w.live = []*simtest.Node{old}
 	w.Hold(leaving.Name(), replicas[1].Name())
 	w.Hold(replicas[1].Name(), leaving.Name())
 	w.start(replicas[1].Name())
-	w.say(leaving, "2")
+	w.publishVia(leaving, "2")
 	w.stop(leaving)
 	w.Advance(5 * time.Second)
 	w.kill(old)

@@ -126,9 +126,9 @@ func TestEarlierWrongClockDoesNotVoteWithTheNextOne(t *testing.T) {
 			third := w.live[2]
 			third.Later(0, func() { third.Cluster().CompareSettings(true) })
 			w.Advance(3 * time.Second)
-			w.say(w.live[1], "1")
+			w.publishVia(w.live[1], "1")
 			w.Advance(time.Second)
-			w.say(third, "2")
+			w.publishVia(third, "2")
 			expect(t, w.read(w.live[0], tenant, room), "1", "2")
 		})
 	}

@@ -31,7 +31,7 @@ func TestBothReplicasGetALogFromNodesThatKnewDifferentPeers(t *testing.T) {
 		w.introduce(first, second)
 		w.introduce(receiver, second)
 		w.introduce(receiver, sender)
-		w.say(sender, "1")
+		w.publishVia(sender, "1")
 		w.introduce(first, sender)
 		w.introduce(first, receiver)
 		if stats(first).Topics != 1 || stats(second).Topics != 1 {
@@ -43,7 +43,7 @@ func TestBothReplicasGetALogFromNodesThatKnewDifferentPeers(t *testing.T) {
 func TestNodesThatLeaveTogetherHandOverToANewOne(t *testing.T) {
 	w := newWorld(t, route.TopicLimits{Events: 5}, 0, "a", "b")
 	a, b := w.live[0], w.live[1]
-	w.say(a, "1")
+	w.publishVia(a, "1")
 	w.Latency = time.Millisecond
 	a.Leave(0)
 	b.Leave(0)
@@ -57,7 +57,7 @@ func TestNodesThatLeaveTogetherHandOverToANewOne(t *testing.T) {
 func TestPeerThatAppearsAfterTheHandoverDoesNotMissTheNode(t *testing.T) {
 	w := newDurableWorld(t, route.TopicLimits{Events: 5}, "a", "b")
 	a := w.live[0]
-	w.say(a, "1")
+	w.publishVia(a, "1")
 	a.Leave(0)
 	a.Drain()
 	w.Advance(100 * time.Millisecond)
@@ -101,7 +101,7 @@ func TestNodeWithWrongClockPreservesItsCopyWhileAPeerConnects(t *testing.T) {
 	w := newDurableWorld(t, route.TopicLimits{Events: 5, MaxAge: 24 * time.Hour})
 	w.Skew = map[string]time.Duration{"a": today, "b": today}
 	a, b := w.start("a"), w.start("b")
-	w.say(a, "1")
+	w.publishVia(a, "1")
 	w.stop(a)
 	w.live = nil
 	w.Skew["a"] += 48 * time.Hour

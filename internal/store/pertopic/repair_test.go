@@ -161,7 +161,7 @@ func TestSkippingDoesNotLowerTheRequiredZones(t *testing.T) {
 
 func TestSingleCopyIsCountedOnlyWhileANodeIsAbsent(t *testing.T) {
 	w := newDurableWorld(t, five, "a")
-	w.say(w.live[0], "event")
+	w.publishVia(w.live[0], "event")
 	counts := []int{w.underReplicated()}
 	b := w.start("b")
 	w.kill(b)
@@ -227,7 +227,7 @@ func TestClusterWithFullDisksRestarts(t *testing.T) {
 	for _, name := range []string{"a", "b"} { // each disk gets an event that the other lacks
 		w.option[name] = 1
 		n := w.with(name).node(name)
-		w.say(n, name)
+		w.publishVia(n, name)
 		w.fill(n)
 		w.kill(n)
 	}

@@ -113,7 +113,7 @@ func (w *diskWorld) reload(n *simtest.Node, disks int) {
 
 // placeRoom publishes the event "first", and returns the room's two replicas and the other nodes.
 func (w *diskWorld) placeRoom() (replicas, others []*simtest.Node) {
-	w.say(w.live[0], "first")
+	w.publishVia(w.live[0], "first")
 	w.Advance(time.Second)
 	replicas = w.holders()
 	if len(replicas) != 2 {

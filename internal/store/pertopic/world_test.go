@@ -335,8 +335,8 @@ func (w *world) readRoom(n *simtest.Node) message {
 	return m
 }
 
-// say publishes to the room through a node.
-func (w *world) say(n *simtest.Node, texts ...string) {
+// publishVia publishes to the room through a node.
+func (w *world) publishVia(n *simtest.Node, texts ...string) {
 	w.T.Helper()
 	c := w.join(n, 0, tenant)
 	defer c.Disconnect()

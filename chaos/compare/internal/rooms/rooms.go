@@ -33,7 +33,7 @@ type Config struct {
 // The indexes of a member's two topics.
 const ownTopic, roomTopic = 0, 1
 
-// A message comes from one of these sources, or from a seat in the receiver's room.
+// A message comes from one of these sources, or from a member of the receiver's room.
 const (
 	ownSource = Size + iota
 	broadcastSource
@@ -44,11 +44,11 @@ const (
 
 // member is a client in a room, or a bystander.
 type member struct {
-	conn     *websocket.Conn
-	seat     int // its index in the room
-	topics   [2]string
-	sent     [2]uint32           // by topic
-	received [sourceCount]uint32 // by source
+	conn        *websocket.Conn
+	indexInRoom int
+	topics      [2]string
+	sent        [2]uint32           // by topic
+	received    [sourceCount]uint32 // by source
 }
 
 // Generator is a set of connected clients. One goroutine uses it.
@@ -108,7 +108,7 @@ func (g *Generator) join(ctx context.Context, cfg *Config, i int) error {
 	}
 	switch {
 	case i < len(g.order):
-		err = g.takeSeat(m, cfg, i)
+		err = g.joinRoom(m, cfg, i)
 	case m == g.caller():
 		err = g.protocol.prepareCalls(c, g.procedure)
 	default:
@@ -128,8 +128,8 @@ func (g *Generator) join(ctx context.Context, cfg *Config, i int) error {
 	return g.poller.add(socket, i)
 }
 
-func (g *Generator) takeSeat(m *member, cfg *Config, i int) error {
-	m.seat = i % Size
+func (g *Generator) joinRoom(m *member, cfg *Config, i int) error {
+	m.indexInRoom = i % Size
 	m.topics[ownTopic] = fmt.Sprintf("rooms.%s.own%d", cfg.Name, i)
 	m.topics[roomTopic] = fmt.Sprintf("rooms.%s.room%d", cfg.Name, i/Size)
 	topics := m.topics[:]

@@ -170,7 +170,7 @@ func (r *stepRun) sendDue() (isBehind bool, err error) {
 func (r *stepRun) publish(due time.Duration) error {
 	position, cycle := r.next%len(r.order), r.next/len(r.order)
 	m, topic := &r.clients[r.order[position]], (position+cycle)%2
-	source, deliveries := m.seat, Size
+	source, deliveries := m.indexInRoom, Size
 	if topic == ownTopic {
 		source = ownSource
 		deliveries = 1

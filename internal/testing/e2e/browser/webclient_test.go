@@ -105,12 +105,12 @@ func TestRefusedInBrowser(t *testing.T) {
 	c := e2e.StartCluster(t, 1)
 	const refused = `<!doctype html><title>refused</title><script type="module">
 import {connect} from "http://NODE/kleeblatt.js";
-connect("ws://NODE/PATH").catch((e) => (window.said = e.message));
+connect("ws://NODE/PATH").catch((e) => (window.failure = e.message));
 </script>`
 	expectText := func(b *browser, want string) {
 		t.Helper()
-		e2e.Eventually(t, "the page has its error", func() bool { return b.eval("window.said") != "undefined" })
-		if shown := b.eval("window.said"); !strings.Contains(shown, want) {
+		e2e.Eventually(t, "the page has its error", func() bool { return b.eval("window.failure") != "undefined" })
+		if shown := b.eval("window.failure"); !strings.Contains(shown, want) {
 			t.Errorf("%q lacks %q", shown, want)
 		}
 	}

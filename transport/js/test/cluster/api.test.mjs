@@ -51,18 +51,18 @@ const tests = {
   },
 
   async "a call is cancelled, and the callee is told"(a, b) {
-    const told = [];
+    const reasons = [];
     await b.register("js.hang", ({signal, progress}) => {
       progress("begun");
-      return new Promise(() => signal.addEventListener("abort", () => told.push(signal.reason.uri)));
+      return new Promise(() => signal.addEventListener("abort", () => reasons.push(signal.reason.uri)));
     });
     const stop = new AbortController();
     const onprogress = () => stop.abort(new Error("enough"));
     await assert.rejects(settled(a, "js.hang", [], {signal: stop.signal, onprogress}), /enough/);
     await assert.rejects(a.call("js.hang", [], {timeout: 50}), {uri: "wamp.error.timeout"});
     await assert.rejects(a.call("js.hang", [], {signal: AbortSignal.abort()}), {name: "AbortError"});
-    await until(() => told.length === 2, "the callee hears of it");
-    assert.deepEqual(told, ["wamp.error.canceled", "wamp.error.canceled"]);
+    await until(() => reasons.length === 2, "the callee hears of it");
+    assert.deepEqual(reasons, ["wamp.error.canceled", "wamp.error.canceled"]);
   },
 
   async "errors say what is wrong"(a, b) {

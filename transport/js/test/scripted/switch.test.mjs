@@ -9,7 +9,7 @@ const [seed, runs] = [Number(process.env.SEED ?? 1), Number(process.env.RUNS ?? 
 
 /** Opens a session that collects the numbers on com.count, which are published until stop is called. */
 async function counting(c, options = {keep: true}) {
-  const {session, statuses: told} = await open(c);
+  const {session, statuses} = await open(c);
   const got = [];
   await session.subscribe("com.count", ({args}) => got.push(args[0]), options);
   let n = 0;
@@ -20,19 +20,19 @@ async function counting(c, options = {keep: true}) {
     return n;
   };
   await until(() => got.length > 20, "events");
-  return {session, told, got, stop};
+  return {session, statuses, got, stop};
 }
 
 const tests = {
   async "each event comes once, in order, although the line breaks"(c) {
-    const {session, told, got, stop} = await counting(c);
+    const {session, statuses, got, stop} = await counting(c);
     c.cut(c.nodes[0]);
     await until(() => session.url === c.urls[1], "the next node");
     assert.deepEqual(got, upTo(await stop()));
-    assert.deepEqual(told.map((s) => s.state), ["connected", "lost", "connected"]);
-    assert.equal(told[2].complete, true);
-    assert(told[2].events > 0);
-    assert.equal(told[2].from, c.urls[0]);
+    assert.deepEqual(statuses.map((s) => s.state), ["connected", "lost", "connected"]);
+    assert.equal(statuses[2].complete, true);
+    assert(statuses[2].events > 0);
+    assert.equal(statuses[2].from, c.urls[0]);
   },
 
   async "what the client publishes itself does not come back"(c) {
@@ -73,9 +73,9 @@ const tests = {
   async "what is asked for without a node waits for one"(c) {
     for (const n of c.nodes) n.up = false;
     await assert.rejects(connect(c.urls, {serializer: "json"}), {uri: "wamp.error.network_failure"});
-    const told = [];
-    const coming = connect(c.urls, {serializer: "json", wait: true, onstatus: (s) => told.push(s.state)});
-    await until(() => told.includes("lost"), "a first try");
+    const statuses = [];
+    const coming = connect(c.urls, {serializer: "json", wait: true, onstatus: (s) => statuses.push(s.state)});
+    await until(() => statuses.includes("lost"), "a first try");
     c.nodes[2].up = true;
     const session = await coming;
     assert.equal(session.url, c.urls[2]);
