@@ -112,7 +112,7 @@ type Loop interface {
 	Resume(c ConnID)
 	// SetLimit sets the maximum size of further messages from c.
 	SetLimit(c ConnID, bytes int)
-	// Close flushes the outbox for at most linger, closes the connection cleanly as its framing
+	// Close flushes the outbox for at most linger (but see [Server.ExtendLinger]), closes the connection cleanly as its framing
 	// requires, and calls Handler.Closed.
 	Close(c ConnID, linger time.Duration)
 	// Refuse closes c because the remote end has sent the invalid message msg. reason is a human-readable text for the

@@ -96,6 +96,29 @@ func (l *loop) beginClosing(c *conn, linger time.Duration) {
 	l.arena.flushQueue.expedite(c)
 }
 
+// ExtendLinger lets closing client connections outlast their linger time during the given period, as long as they keep
+// receiving their queued output. It is for a graceful shutdown, and safe for concurrent use.
+func (s *Server) ExtendLinger(period time.Duration) {
+	s.lingerExtendedUntil.Store(Nanotime() + int64(period))
+}
+
+// extendOrEndLinger handles a closing connection whose linger time has ended.
+func (l *loop) extendOrEndLinger(c *conn) {
+	if until := l.server.lingerExtendedUntil.Load(); l.now < until && c.framing != Link && l.isReceiving(c) {
+		l.setConnTimer(c, min(l.now+int64(l.limits.Linger), until))
+		return
+	}
+	l.closeNow(c, ErrTimeout)
+}
+
+// isReceiving reports whether the output of c has advanced within Limits.Linger. On a slow line the socket accepts data less
+// often than that, so TCP acknowledgements count too.
+func (l *loop) isReceiving(c *conn) bool {
+	status, _ := l.queryTCPStatus(c)
+	isSending := (status.hasUnackedData || status.unsentDespiteOpenWindow) && status.retransmitTimeouts <= 1
+	return l.sinceLastWrite(c) < l.limits.Linger || isSending && status.sinceLastAck < l.limits.Linger
+}
+
 // shutdownWrite shuts down the write side of a closing connection that has written everything.
 func (l *loop) shutdownWrite(c *conn) {
 	l.reportClosed(c, nil)
@@ -207,6 +230,8 @@ func (l *loop) pingOrExpireConn(c *conn) {
 			l.server.warnSampled("a client was refused: its handshake timed out (limits.handshake)", l.clientAddrOf(c), "", nil)
 		}
 		l.closeNow(c, ErrTimeout)
+	case stateClosing, stateLingering:
+		l.extendOrEndLinger(c)
 	default:
 		l.closeNow(c, ErrTimeout)
 	}

@@ -44,7 +44,8 @@ type Server struct {
 	handshakeQueue        *handshakeQueue
 	logSampler            *logsample.Sampler // aggregates the warnings about clients
 
-	firstLoopReserved atomic.Bool // set while new clients avoid loop 0; see ReserveFirstLoop
+	firstLoopReserved   atomic.Bool  // set while new clients avoid loop 0; see ReserveFirstLoop
+	lingerExtendedUntil atomic.Int64 // a value of Nanotime; see ExtendLinger
 
 	reportsHeaders atomic.Bool // see ReportHeaders
 

@@ -63,10 +63,12 @@ func (n *Node) Drain() {
 		n.cluster.Leave(cmp.Or(n.embedderSettings.drainStepTimeout, cluster.HandoverTimeout), func() { close(handedOver) })
 	})
 	n.announceDrain(callsDeadline)
+	closingPeriod := time.Until(callsDeadline) * 3 / 4 // leave time for the last calls, and for the handover of the last events
+	n.server.ExtendLinger(closingPeriod)
 	in := worker.Input{Kind: worker.InDrain, On: true}
 	hasNoPeers := !n.hasLivePeer()
 	if !hasNoPeers { // spread the GOODBYEs, or all clients would reconnect to the peers at once
-		in.Within = int64(time.Until(callsDeadline) * 3 / 4) // leave time for the last clients to finish their calls
+		in.Within = int64(closingPeriod)
 	}
 	// If this node has no peers, its clients can reconnect only after it has restarted. The clients that are
 	// disconnected without GOODBYE retry by themselves, so they are disconnected last, which makes their first retry

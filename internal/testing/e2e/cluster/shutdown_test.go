@@ -29,11 +29,10 @@ const lastBytes = 1 << 10
 
 // TestProcessShutdown checks a graceful shutdown (CLS-02, P21, P33). The node stops being ready.
 // Each of 30 sessions gets its queued events and then GOODBYE before its connection closes, even if
-// it was not reading. A call to an unresponsive callee fails at the drain timeout. The other nodes
-// remove the node immediately.
+// it was not reading, and although another session's call is still running. The other nodes remove
+// the node immediately.
 func TestProcessShutdown(t *testing.T) {
-	const drain = 3 * time.Second
-	c := e2e.StartCluster(t, 3, "--drain-timeout", drain.String())
+	c := e2e.StartCluster(t, 3, "--drain-timeout", "1m") // the readers must not race against the timeout
 	leaving, other := c.Nodes[0], c.Nodes[1]
 	var peers []*e2e.RawPeer
 	for i := range 30 {
@@ -46,7 +45,8 @@ func TestProcessShutdown(t *testing.T) {
 		peers = append(peers, p)
 	}
 	away := e2e.Connect(t, client.Config{}, other.WS())
-	hang := e2e.Hang(t, e2e.Connect(t, client.Config{NoReconnect: true}, leaving.WS()), "com.hang")
+	callee := e2e.Connect(t, client.Config{NoReconnect: true}, leaving.WS())
+	hang := e2e.Hang(t, callee, "com.hang")
 	c.AwaitMesh()
 	pending := hang.Call(t, away)
 
@@ -82,7 +82,6 @@ func TestProcessShutdown(t *testing.T) {
 	}
 
 	leaving.Signal(syscall.SIGTERM)
-	over := time.Now().Add(drain)
 	close(signaled)
 	for range peers {
 		select {
@@ -99,20 +98,42 @@ func TestProcessShutdown(t *testing.T) {
 		conn.Close()
 	}
 	close(answer)
+	callee.Close()
+	e2e.ExpectCanceled(t, time.Now(), pending)
+	leaving.AwaitExit()
+	expectGone(t, c, leaving)
+	readers.Wait()
+	c.AwaitMesh()
+	leaving.Start()
+	c.AwaitMesh()
+}
+
+// TestProcessDrainTimeout checks that a call to an unresponsive callee fails at the drain timeout, and
+// that the node then exits.
+func TestProcessDrainTimeout(t *testing.T) {
+	const drain = 3 * time.Second
+	c := e2e.StartCluster(t, 3, "--drain-timeout", drain.String())
+	leaving := c.Nodes[0]
+	hang := e2e.Hang(t, e2e.Connect(t, client.Config{NoReconnect: true}, leaving.WS()), "com.hang")
+	c.AwaitMesh()
+	pending := hang.Call(t, e2e.Connect(t, client.Config{}, c.Nodes[1].WS()))
+	leaving.Signal(syscall.SIGTERM)
+	over := time.Now().Add(drain)
 	e2e.ExpectCanceled(t, over, pending)
 	leaving.AwaitExit()
 	if took := time.Since(over); took > time.Second+e2e.LoadAllowance {
 		t.Errorf("the node exited %v after the drain timeout", took)
 	}
-	for _, p := range c.Others(leaving) {
-		if state := p.State(leaving); state != "gone" {
+	expectGone(t, c, leaving)
+}
+
+func expectGone(t *testing.T, c *e2e.Cluster, exited *e2e.Node) {
+	t.Helper()
+	for _, p := range c.Others(exited) {
+		if state := p.State(exited); state != "gone" {
 			t.Errorf("the node has exited, but %s sees it as %s", p.Name, state)
 		}
 	}
-	readers.Wait()
-	c.AwaitMesh()
-	leaving.Start()
-	c.AwaitMesh()
 }
 
 // TestProcessSecondSignal checks that a second SIGTERM stops the node without waiting for calls in

@@ -1,0 +1,52 @@
+//go:build !portable
+
+package transport
+
+import (
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestExtendedLingerServesOnlyClientsThatRead(t *testing.T) {
+	const queuedBytes = 3 << 20
+	for name, test := range map[string]struct {
+		extension, readInterval time.Duration
+		wantAll                 bool
+	}{
+		"a slow reader":             {time.Hour, DefaultLinger / 2, true},
+		"a client that has stopped": {time.Hour, 3 * DefaultLinger, false},
+		"the extension ends":        {2 * DefaultLinger, DefaultLinger / 2, false},
+		"no extension":              {0, DefaultLinger / 2, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newCrowd(t)
+			client := w.connect(1, 0, 0)[0]
+			c := w.connTable.findOpen(client.id)
+			w.server.ExtendLinger(test.extension)
+			w.Send(client.id, make([]byte, queuedBytes), false)
+			w.Close(client.id, DefaultLinger)
+			w.flush()
+			buf, received := make([]byte, 256<<10), 0
+			for {
+				w.now += int64(test.readInterval)
+				w.expireTimers(w.now)
+				n, err := unix.Read(client.remote, buf)
+				if err != nil {
+					t.Fatal(err)
+				}
+				if n == 0 {
+					break
+				}
+				received += n
+				if c.state == stateClosing {
+					w.onWritable(c)
+				}
+			}
+			if gotAll := received > queuedBytes; gotAll != test.wantAll {
+				t.Errorf("the client has received %d of %d bytes", received, queuedBytes)
+			}
+		})
+	}
+}
