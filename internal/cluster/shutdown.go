@@ -19,14 +19,14 @@ type finalReplicationWait struct {
 	deadline       int64 // when the node stops waiting for its replicas; 0 if it is not waiting
 	pendingWorkers int   // the number of workers that have not yet reported route.OpEventStoreSealed
 
-	announcementTimeout int64 // how much longer the node waits for its peers to confirm a failed handover
-	isAnnouncingFailure bool
+	announcementTimeout int64 // how much longer the node waits for its peers to confirm the outcome of an incomplete handover
+	isAnnouncingOutcome bool
 }
 
 // finalEventsReplicated reports whether a node that is shutting down can stop waiting for its replicas, because they have its last
-// events, or know that its handover has failed.
+// events, or know the outcome of its incomplete handover.
 func (c *Cluster) finalEventsReplicated() bool {
-	if c.finalReplication.isAnnouncingFailure {
+	if c.finalReplication.isAnnouncingOutcome {
 		return c.topicHistories.IsAnnouncedOnRoll()
 	}
 	return c.finalReplication.deadline != 0 && c.finalReplication.pendingWorkers == 0 && c.topicHistories.ShutdownFinished() && !c.shutdownHandover.awaitsHistories()
@@ -78,17 +78,16 @@ func (c *Cluster) Seal(timeout time.Duration) {
 
 func (c *Cluster) endReplicaWaitAndShutDownLinks() {
 	w := &c.finalReplication
-	if !w.isAnnouncingFailure && c.shutdownHandover.conclude() {
-		w.isAnnouncingFailure = true
+	if !w.isAnnouncingOutcome && c.shutdownHandover.conclude() {
+		w.isAnnouncingOutcome = true
 		w.deadline = c.Now() + w.announcementTimeout
-		c.topicHistories.AnnounceFailedHandover()
 		return
 	}
 	if w.pendingWorkers > 0 && c.roster.Topics() > 0 {
 		c.log.Warn("a replica has not confirmed the last kept events in time; subscribers may get a gap notice")
 	}
 	w.deadline = 0
-	w.isAnnouncingFailure = false
+	w.isAnnouncingOutcome = false
 	c.Retire()
 }
 

@@ -218,8 +218,8 @@ func (d *shutdownHandover) hasSilentPeer() bool {
 }
 
 // conclude decides whether the handover has failed, and logs the histories that were not handed over. It returns true if
-// readers need a notice, because the remaining peers may lack events of per-topic histories.
-func (d *shutdownHandover) conclude() (needsNotice bool) {
+// it has recorded the outcome for per-topic histories on the roll, which the peers then have to receive.
+func (d *shutdownHandover) conclude() (needsAnnouncement bool) {
 	if !d.hasBegun {
 		return false
 	}
@@ -230,12 +230,13 @@ func (d *shutdownHandover) conclude() (needsNotice bool) {
 	}
 	hasUnreachableSuccessor, hasRemainingPeer := d.awaitsUnreachableSuccessor(), d.hasRemainingPeer()
 	hasSilentPeer := d.hasSilentPeer()
-	lacksCopies := false
+	var lacksCopies, needsNotice, hasUnconfirmedTopics, hasUnreplicatedEvents bool
 	for t := range c.topicHistories.UnconfirmedTopics {
 		hasSuccessor := t.HasSuccessor && hasRemainingPeer || hasUnreachableSuccessor || hasSilentPeer && !c.storage.persistsRealm(t.Realm)
 		l.add(t.Realm, t.Topic, hasSuccessor, c.storage.persistsRealm(t.Realm), t.UnreplicatedEventCount)
 		lacksCopies = lacksCopies || hasSuccessor && t.LacksRequiredCopies
 		needsNotice = needsNotice || hasSuccessor && t.UnreplicatedEventCount > 0
+		hasUnconfirmedTopics, hasUnreplicatedEvents = true, hasUnreplicatedEvents || t.UnreplicatedEventCount > 0
 	}
 	if l.historiesWithoutSuccessor > 0 {
 		c.log.Info("no peer can take over the histories of realms that are not durable, so this node's copies end with it", "histories", l.historiesWithoutSuccessor)
@@ -257,7 +258,15 @@ func (d *shutdownHandover) conclude() (needsNotice bool) {
 	case lacksCopies:
 		d.err = fmt.Errorf("%w: some events lack their second copy or zone, so run kleeblatt wait before you stop another node: %s", ErrHandoverFailed, remedy)
 	}
-	return needsNotice
+	switch {
+	case needsNotice:
+		c.topicHistories.AnnounceFailedHandover()
+	case hasUnconfirmedTopics && !hasUnreplicatedEvents && d.err == nil:
+		c.roll().MarkNoEventsStranded()
+	default:
+		return false
+	}
+	return true
 }
 
 // HandoverError returns an error if the node has shut down while a peer that is not draining remained, and events lacked their

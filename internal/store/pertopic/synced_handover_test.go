@@ -97,3 +97,29 @@ func TestRollChangesAreCommittedAtOnce(t *testing.T) {
 		t.Fatal("the new node is not on the stored roll")
 	}
 }
+
+// The leaving node stays on the roll, because its disk is the second copy. That is no failed handover, even if the disk is lost later.
+func TestHandoverToTheOnlyPeerLeavesNoNoticeAfterAZoneIsReplaced(t *testing.T) {
+	for _, outage := range []time.Duration{time.Second, 30 * time.Minute} {
+		w := newDiskWorld(t).with("a1", "b1", "b2")
+		w.placeRoom()
+		crashed, leaver := w.node("b1"), w.node("b2")
+		w.Isolated[crashed.Name()] = true
+		w.SetMember(leaver, crashed, false) // the survivor notices it later, so that the two losses overlap
+		w.Advance(simtest.IdleDetection)
+		w.stop(leaver)
+		w.kill(crashed)
+		w.Restore(crashed)
+		w.declareDead(crashed)
+		if err := leaver.Cluster().HandoverError(); err != nil {
+			t.Fatal(err)
+		}
+		w.Advance(outage)
+		for _, name := range []string{"b1", "b2"} {
+			delete(w.disks, name)
+			w.boot(name)
+		}
+		w.Advance(time.Minute)
+		w.expectWhole("first")
+	}
+}

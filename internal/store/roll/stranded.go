@@ -10,7 +10,7 @@ import (
 // release with a roll treats the entry as an unreachable node.
 //
 // The entry ends when an operator forgets the node, or when the disk with the events is loaded. Only on that disk, it is stored as
-// handedOver.
+// handedOver. A node that stays on the roll without stranding events adds the entry as handedOver, so that no peer infers a failure.
 
 const strandedSeparator = "@"
 
@@ -28,7 +28,14 @@ func (e *entry) nodeName() string {
 
 // markStranded records that a process has failed to hand over its events. isOnDisk is true if its disk has all of them.
 func (r *Roll) markStranded(p Process, isOnDisk bool) {
-	e := entry{name: strandedName(p), status: status{incarnation: p.Incarnation, hasDisk: isOnDisk}, changedAt: r.host.Now()}
+	r.addHandoverEntry(p, mayHoldEvents, isOnDisk)
+}
+
+// MarkNoEventsStranded records that a peer has each event of this node, which is about to exit without leaving the roll.
+func (r *Roll) MarkNoEventsStranded() { r.addHandoverEntry(r.ownProcess.Process, handedOver, false) }
+
+func (r *Roll) addHandoverEntry(p Process, state nodeState, isOnDisk bool) {
+	e := entry{name: strandedName(p), status: status{incarnation: p.Incarnation, state: state, hasDisk: isOnDisk}, changedAt: r.host.Now()}
 	if r.entryByName(e.name) == nil {
 		r.putEntry(e)
 		r.localChangeCount++
@@ -51,9 +58,12 @@ func (r *Roll) MarkPeerLeaving(p Process) {
 // inferFailedHandover marks the events of a draining process as stranded if it was lost together with another. A link that is too
 // slow for the handover may also be too slow for the report of its failure.
 func (r *Roll) inferFailedHandover(l *loss) {
+	l.hadHandoverEntry = l.hadHandoverEntry || r.entryByName(strandedName(l.Process)) != nil
+	if l.hadHandoverEntry {
+		return
+	}
 	if p := r.processes.get(l.Name); l.isReported && l.isLeaving && l.endedOnRoll && !r.isLeaving && p != nil && p.state < released {
 		r.markStranded(l.Process, false)
-		l.isLeaving = false // an operator may forget the entry
 	}
 }
 
