@@ -156,7 +156,7 @@ func (p *Peer) Reached(incarnation link.Life, version uint64) {
 	p.feedLink(link.Input{Kind: link.InReached, Life: incarnation, Version: version})
 }
 
-// Restart replaces the link with a new one.
+// Restart replaces the link with a new one, and fails the requests that were sent on the old one.
 func (p *Peer) Restart() {
 	m := p.mesh
 	p.abandonLink()
@@ -179,6 +179,7 @@ func (p *Peer) Restart() {
 	if m.receivePaused {
 		p.feedLink(link.Input{Kind: link.InCredit})
 	}
+	m.requests.failRequestsTo(p)
 }
 
 // abandonLink discards the frames of a link that is about to be dropped, and adds its losses to the mesh's counters.

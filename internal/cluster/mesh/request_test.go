@@ -86,6 +86,21 @@ func TestRequestFailsWhenThePathIsLost(t *testing.T) {
 	a.expect(t, 0, 1, false)
 }
 
+// A new incarnation replaces its links, so the responses to its earlier requests cannot arrive.
+func TestRequestFailsWhenTheLinkIsReplaced(t *testing.T) {
+	t.Parallel()
+	w := simtest.NewWorld(t, 1, "a", "b")
+	w.Isolated["b"] = true
+	n := w.Nodes[0]
+	a := requestAll(w, n, wire.RequestPing, time.Hour)
+	n.Later(0, func() {
+		n.Cluster().Mesh().ResetConnections()
+		n.Member("b").Link().Restart()
+	})
+	w.Run()
+	a.expect(t, 0, 1, false)
+}
+
 func TestUnknownRequestKindFailsAtOnce(t *testing.T) {
 	t.Parallel()
 	w := simtest.NewWorld(t, 1, "a", "b")
