@@ -53,6 +53,7 @@ type executor struct {
 	backpressure
 	takenEntries     []mailboxEntry // the entries that the latest read of the mailbox returned
 	unhandledEntries []mailboxEntry // the suffix of takenEntries that has not been handled yet
+	hasCaughtUp      bool           // see catchUpBeforeFirstClient
 	fanoutCount      int            // the deliveries to subscribers since the handling of the latest mailbox entry began
 	// loopDelay measures how long after their deadlines the loop's iterations start.
 	loopDelay      telemetry.LoopDelayTracker
@@ -226,6 +227,7 @@ func (h *executor) Opened(c transport.ConnID, info *transport.Info) {
 		h.laneHost.Opened(c, info)
 		return
 	}
+	h.catchUpBeforeFirstClient()
 	if more := int(c.Slot()) + 1 - len(h.clientsBySlot); more > 0 {
 		h.clientsBySlot = append(h.clientsBySlot, make([]telemetry.Client, more)...)
 	}

@@ -79,6 +79,18 @@ func (h *executor) runAndWaitUntil(timeout <-chan time.Time, f func()) bool {
 	return false
 }
 
+// catchUpBeforeFirstClient handles all entries from before the node became ready. They include the peers' kept subscriptions, whose
+// events the worker must buffer from its first publication on.
+func (h *executor) catchUpBeforeFirstClient() {
+	if h.hasCaughtUp || h.cluster != nil || !h.node.readiness.Load().Ready {
+		return
+	}
+	h.RunLater(func() { h.hasCaughtUp = true })
+	for !h.hasCaughtUp {
+		h.Woken()
+	}
+}
+
 // Woken implements transport.Handler. It handles mailbox entries up to the limits of entriesPerIteration, and leaves the rest for the
 // next iteration, ahead of newer entries.
 func (h *executor) Woken() {

@@ -391,3 +391,20 @@ func TestLastWaitsForASlowNode(t *testing.T) {
 		t.Fatal(m)
 	}
 }
+
+func TestFirstPublicationOnANewNodeReachesAKeptSubscription(t *testing.T) {
+	w := newWorld(t, route.TopicLimits{Events: 10}, 0, "a")
+	subscriber := w.join(w.live[0], 0, tenant).keep()
+	subscriber.last(10)
+	n := w.boot("b")
+	allLoops := w.Loops
+	w.Loops = allLoops[:len(allLoops)-1] // the last worker falls behind with its mailbox
+	w.until("the node is ready", func() bool { return n.Readiness().Ready })
+	w.join(n, 1, tenant).send(wamp.Publish, dict{}, room, []any{"first"})
+	w.Loops = allLoops
+	w.Advance(time.Second)
+	if len(subscriber.gaps) > 0 {
+		t.Errorf("the subscriber has the gaps %v", subscriber.gaps)
+	}
+	expect(t, subscriber.got, "first")
+}
