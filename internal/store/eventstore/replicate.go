@@ -58,7 +58,8 @@ func (s *Store) updateAllReplicaSenders() {
 	for _, c := range s.replicaLogs {
 		o := s.nodesByID[c.source.Node]
 		if o == nil || o.Up {
-			c.replicaSenders, c.replicasContainedInCopy = nil, nil
+			s.stopSendersExcept(c, nil)
+			c.replicasContainedInCopy = nil
 			continue
 		}
 		if o.Ended && o.Witnessed && slices.Contains(o.Replicas, self) {
@@ -69,15 +70,35 @@ func (s *Store) updateAllReplicaSenders() {
 			s.updateReplicaSenders(c)
 			s.requestTickAt(s.now)
 		} else {
-			c.replicaSenders = nil
+			s.stopSendersExcept(c, nil)
 		}
 	}
 	s.scheduleReplication()
 }
 
+// stopSendersExcept removes the senders to other nodes than the given ones. A new sender waits for the last batch of its
+// predecessor. Otherwise a flapping node would fill the links between the others with copies of the same batch.
+func (s *Store) stopSendersExcept(l *publicationLog, replicas []uint64) {
+	l.replicaSenders = slices.DeleteFunc(l.replicaSenders, func(f *replicaSender) bool {
+		if slices.Contains(replicas, f.replicaNodeID) {
+			return false
+		}
+		l.stoppedSenders = append(l.stoppedSenders, f)
+		return true
+	})
+	l.stoppedSenders = slices.DeleteFunc(l.stoppedSenders, func(f *replicaSender) bool {
+		o := s.nodesByID[f.replicaNodeID]
+		return f.isIdle() || o == nil || !o.Up || o.Resets != f.linkResetCount
+	})
+}
+
+func (l *publicationLog) hasBatchInFlight(f *replicaSender) bool {
+	return !f.isIdle() || slices.ContainsFunc(l.stoppedSenders, func(x *replicaSender) bool { return x.replicaNodeID == f.replicaNodeID })
+}
+
 func (s *Store) updateReplicaSenders(l *publicationLog) {
 	replicas := s.rosterView.Nodes.Replicas
-	l.replicaSenders = slices.DeleteFunc(l.replicaSenders, func(f *replicaSender) bool { return !slices.Contains(replicas, f.replicaNodeID) })
+	s.stopSendersExcept(l, replicas)
 	for _, id := range replicas {
 		i := slices.IndexFunc(l.replicaSenders, func(f *replicaSender) bool { return f.replicaNodeID == id })
 		if i < 0 {
@@ -130,7 +151,7 @@ func (s *Store) replicateNewRecords() {
 
 func (s *Store) sendReplicationBatches(l *publicationLog) {
 	for _, f := range l.replicaSenders {
-		if o := s.nodesByID[f.replicaNodeID]; f.isIdle() && o.Up && (f.mustSendBatch || len(f.buffersWithUnsentLoss) > 0 || l.hasRecordAfter(f.sentUpTo)) {
+		if o := s.nodesByID[f.replicaNodeID]; !l.hasBatchInFlight(f) && o.Up && (f.mustSendBatch || len(f.buffersWithUnsentLoss) > 0 || l.hasRecordAfter(f.sentUpTo)) {
 			s.sendReplicationBatch(l, f, o)
 		}
 	}
@@ -288,8 +309,13 @@ func (s *Store) onReplicateAck(replica uint64, d *messageDecoder) {
 	if l == nil || d.hasFailed {
 		return
 	}
+	hasSentBatch := func(f *replicaSender) bool { return f.replicaNodeID == replica && f.inFlightBatchSerial == serial }
+	if i := slices.IndexFunc(l.stoppedSenders, hasSentBatch); i >= 0 {
+		l.stoppedSenders = slices.Delete(l.stoppedSenders, i, i+1)
+		s.requestTickAt(s.now)
+	}
 	for _, f := range l.replicaSenders {
-		if f.replicaNodeID != replica || f.inFlightBatchSerial != serial {
+		if !hasSentBatch(f) {
 			continue
 		}
 		f.inFlightBatchSerial = 0
