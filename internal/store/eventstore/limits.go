@@ -41,8 +41,9 @@ const (
 
 // Timeouts.
 const (
-	// SubscriptionStartTimeout is how long SUBSCRIBED waits for the sources to confirm a new subscription.
-	SubscriptionStartTimeout = second
+	// SubscriptionStartTimeout is how long SUBSCRIBED waits for the sources to confirm a new subscription. A confirmation
+	// follows the source's queued events on the link. If a node fails, the loss of its link ends the wait earlier.
+	SubscriptionStartTimeout = 3 * second
 	// SyncTimeout is how long a worker waits for a node to confirm that it has received the worker's publications.
 	SyncTimeout = 3 * second
 	// resumeTimeout is how long the result of a resume call waits for the replay of the missed events.

@@ -386,6 +386,21 @@ func TestSubscribeWhileANodeIsUnreachable(t *testing.T) {
 	sub.has("2 3", "no_start a u")
 }
 
+func TestSubscribeWaitsForABusySource(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 2, "a", "b")
+	sub, pub := w.subscriber("a", "t"), w.session("b", 1)
+	pub.publish("u", 1)
+	allLoops := w.Loops
+	w.Loops = allLoops[:len(allLoops)-1] // the publisher's worker is busy, but its node's link works
+	request := sub.ask(wamp.Subscribe, codec.Dict{{Key: "x_keep", Value: true}}, "u")
+	w.Advance(2 * time.Second)
+	w.Loops = allLoops
+	sub.await(request)
+	w.Advance(time.Second)
+	sub.has("")
+}
+
 func TestManySubscribesSendFewPositions(t *testing.T) {
 	t.Parallel()
 	w := newResumeWorld(t, 1, "a", "b")
