@@ -361,11 +361,17 @@ func TestRoomHealsAfterPartition(t *testing.T) {
 	w.SetPartitioned(w.Nodes[1], false)
 	ann.sees(5*time.Second, `+bob{"n":1}`)
 
-	// A leave that another node has missed takes effect there after the grace.
+	// A leave that another node has missed takes effect there when the partition heals.
 	w.SetPartitioned(w.Nodes[1], true)
 	bob.leave()
 	w.SetPartitioned(w.Nodes[1], false)
-	ann.sees(roomGrace, "-bob")
+	ann.sees(5*time.Second, "-bob")
+
+	// That does not shorten the grace period of a later membership.
+	bob.join("true")
+	ann.sees(promptly, "+bob")
+	bob.Disconnect()
+	ann.sees(roomGrace/2, "")
 }
 
 // A node tracks the members who are away in rooms without clients of its own too.

@@ -316,7 +316,7 @@ func (t *Rooms) storeMembership(r *room, m *membership, now int64, out []Effect)
 
 // beginGracePeriod starts the grace period of a membership whose element has been removed.
 func (t *Rooms) beginGracePeriod(r *room, m *membership, since, now int64) {
-	if r.hasLaterSession(&m.Member) {
+	if r.hasLaterSession(&m.Member) || t.leaveMarkerStore.recordsLeaveOf(&m.Member) {
 		t.dropMembership(r, m, now)
 		return
 	}

@@ -13,6 +13,8 @@ import (
 // membership would make the client a member again. To prevent this, the node on which the client's last membership ends
 // adds a leave marker to its set (wire.Member.IsLeaveMarker). A marker ends the client's earlier memberships on every node.
 // It is removed when all peers have been reachable for a while.
+//
+// A node that has missed the leave also learns from the marker that the last membership gets no grace period.
 
 const (
 	leaveMarkerCheckInterval = int64(10 * time.Second)
@@ -23,6 +25,9 @@ const (
 	// writes. Above this limit, the oldest are removed early.
 	maxLeaveMarkerMemory     = 4 << 20
 	leaveMarkerOverheadBytes = 256 // the memory of one leave marker, not counting its encoded element
+	// maxMemoryForFirstJoins is the memory above which a client's first membership gets no marker. Such a marker only shortens
+	// a grace period, so it must not displace the others.
+	maxMemoryForFirstJoins = maxLeaveMarkerMemory / 8
 	// maxLeaveMarkersPerClient bounds the leave markers (records that a client has left) of one client in one room.
 	// Further markers are not written.
 	maxLeaveMarkersPerClient = 16
@@ -57,6 +62,11 @@ func (x *leaveMarkers) endsMembership(m *wire.Member) bool {
 	return slices.ContainsFunc(x.byClient[markerKeyOf(m)], func(o wire.Member) bool { return o.JoinCount > m.JoinCount })
 }
 
+// recordsLeaveOf reports whether a leave marker was written for m itself.
+func (x *leaveMarkers) recordsLeaveOf(m *wire.Member) bool {
+	return slices.ContainsFunc(x.byClient[markerKeyOf(m)], func(o wire.Member) bool { return o.Session == m.Session && o.JoinCount == m.JoinCount })
+}
+
 func (x *leaveMarkers) remove(m *wire.Member) {
 	k := markerKeyOf(m)
 	x.byClient[k] = slices.DeleteFunc(x.byClient[k], func(o wire.Member) bool { return o == *m })
@@ -78,11 +88,10 @@ func (x *leaveMarkers) wakeAt() int64 {
 	return 0
 }
 
-// dropWithLeaveMarker drops a membership whose client has left for good. If the session is local and its client has
-// joined before, it also queues a leave marker (a record that the client has left), which ends the client's earlier
-// memberships on all nodes.
+// dropWithLeaveMarker drops a membership whose client has left for good. For a local session, it also queues a leave
+// marker if the client has joined before, or a peer may miss the leave.
 func (t *Rooms) dropWithLeaveMarker(r *room, m *membership, now int64) {
-	if m.isLocal && m.ClientTokenHash != "" && m.JoinCount > 1 {
+	if m.isLocal && m.ClientTokenHash != "" && (m.JoinCount > 1 || t.host.AnyPeerUnreachable()) {
 		marker := wire.Member{Realm: m.Realm, Topic: m.Topic, Session: m.Session, State: route.EmptyPresenceState, ClientTokenHash: m.ClientTokenHash, JoinCount: m.JoinCount, HasLeft: true}
 		t.leaveMarkerStore.awaitingReplication = append(t.leaveMarkerStore.awaitingReplication, marker.Encode())
 	}
@@ -104,7 +113,7 @@ func (t *Rooms) addLeaveMarker(marker *wire.Member, now int64, out []Effect) []E
 		return out
 	}
 	for _, m := range r.memberships.findByClient(k.client) {
-		if m.JoinCount >= marker.JoinCount {
+		if m.JoinCount >= marker.JoinCount && !(m.isInGracePeriod() && x.recordsLeaveOf(&m.Member)) {
 			continue
 		}
 		if m.isLocal && !m.isInGracePeriod() {
@@ -121,6 +130,9 @@ func (t *Rooms) flushLeaveMarkers(now int64, out []Effect) []Effect {
 	x := &t.leaveMarkerStore
 	for _, element := range x.awaitingReplication {
 		m, _ := wire.ParseMember(element)
+		if m.JoinCount <= 1 && x.localMemoryBytes > maxMemoryForFirstJoins {
+			continue
+		}
 		if others := x.byClient[markerKeyOf(&m)]; len(others) >= maxLeaveMarkersPerClient || slices.Contains(others, m) {
 			continue
 		}
