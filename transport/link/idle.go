@@ -63,7 +63,8 @@ func (m *Machine) queryCallsInFlight(now int64, out []Effect) []Effect {
 
 // silenceDeadline returns when a silent peer becomes suspect, or 0 if no data is expected from it.
 func (m *Machine) silenceDeadline() int64 {
-	if since := m.failureDetector.silentSince(m.supportsIdle()); since != 0 {
+	mayBeIdle := m.supportsIdle() && m.conns.isOpen() // otherwise the peer owes the last frame of a handshake
+	if since := m.failureDetector.silentSince(mayBeIdle); since != 0 {
 		return since + m.rttEstimator.silenceTimeout() + m.stallTolerance()
 	}
 	return 0

@@ -208,6 +208,24 @@ func TestLocalStallIsNotThePeersSilence(t *testing.T) {
 	}
 }
 
+// A new connection carries no heartbeats until its handshake is complete.
+func TestPeerThatFailsWhileItsConnectionIsReplacedIsSuspected(t *testing.T) {
+	p := newPairUp(t)
+	p.b.Step(&Input{Kind: InUp, Now: p.now, Conn: 2}, nil)
+	hello := p.a.Step(&Input{Kind: InUp, Now: p.now, Conn: 2, Dialed: true}, nil)
+	response := p.b.Step(&Input{Kind: InBytes, Now: p.now, Conn: 2, Bytes: hello[0].Bytes}, nil)
+	p.a.Step(&Input{Kind: InBytes, Now: p.now, Conn: 2, Bytes: response[0].Bytes}, nil)
+	failedAt := p.now
+	for p.a.State() == Up {
+		p.a.Flush(p.now, nil)
+		p.now = p.a.wakeAt
+		p.a.Step(&Input{Kind: InTick, Now: p.now}, nil)
+	}
+	if wait := p.now - failedAt; wait < int64(minSilenceTimeout) || wait > 2*int64(minSilenceTimeout) {
+		t.Errorf("the peer is suspect after %d ms", wait/1e6)
+	}
+}
+
 // Until the peer accepts a new connection, it still reads the superseded one, so a failed call must
 // be discarded from that too.
 func TestFailedCallsAreDiscardedFromTheSupersededConnection(t *testing.T) {

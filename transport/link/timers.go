@@ -25,7 +25,7 @@ func (m *Machine) runTimers(now int64, out []Effect) []Effect {
 		m.onRelayPathFailed(now)
 	}
 	if at := m.silenceDeadline(); m.state == Up && at != 0 && now >= at {
-		m.failureDetector.awaitingEcho = m.supportsIdle() // require an echo, because bytes alone may arrive on a one-way path
+		m.failureDetector.awaitingEcho = m.supportsIdle() && m.conns.isOpen() // require an echo, because bytes alone may arrive on a one-way path
 		out = m.becomeSuspect(now, out)
 	}
 	if at := m.echoDeadline(); m.state == Up && at != 0 && now >= at {
