@@ -151,7 +151,7 @@ func (r *SessionReader) newCursor(f *sourceFeed, at uint64) *sourceCursor {
 // source knows whether it has kept the subscriptions since its first publication.
 func (r *SessionReader) newCursorAtStart(f *sourceFeed) *sourceCursor {
 	c := r.newCursor(f, 0)
-	c.startIsUnconfirmed = true
+	c.startIsUnconfirmed, r.positionLacksSource = true, true
 	return c
 }
 
@@ -330,6 +330,13 @@ func (r *SessionReader) applyFetchResponse(c *sourceCursor, p *fetchResponsePage
 			if r.sendPosition(); r.isClosed {
 				return
 			}
+		}
+	}
+	// The position must list a source before its first event. Otherwise a node that does not know the source would let a later
+	// subscription read it from the beginning, behind the events that the client has.
+	if r.positionLacksSource {
+		if r.sendPosition(); r.isClosed {
+			return
 		}
 	}
 	remainingBytes := s.config.ReplayBytes

@@ -400,3 +400,26 @@ func TestLossOfAnEstablishedSubscriptionIsAnEvictionWhileAnotherOneStarts(t *tes
 		t.Errorf("events %q, gaps %q", sub.events, sub.gaps)
 	}
 }
+
+// The client reads a part of a new node's events, and then subscribes to another topic on a node that has not heard of that one.
+func TestLaterSubscriptionGetsNoOlderEventsOfANewNode(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub := w.subscriber("a", "t")
+	w.subscriber("b", "u")
+	w.SetPartitioned(w.node("a"), true)
+	w.add("c")
+	pub := w.session("c", 0)
+	pub.publish("u", 1)
+	pub.publish("t", 2)
+	sub.after = func() { sub.deaf = true }
+	sub.beginResume("c")
+	sub.after = nil
+	sub.connect("a")
+	sub.subscribe("u", true)
+	sub.connect("c")
+	pub.publish("u", 3)
+	if !slices.Equal(sub.events, []string{"2", "3"}) {
+		t.Errorf("the client has the events %q", sub.events)
+	}
+}

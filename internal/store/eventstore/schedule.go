@@ -24,6 +24,7 @@ type positionSchedule struct {
 	// the number of positions sent immediately for new subscriptions; decreases by one per second
 	recentPositionCount int
 	subscriptionAdded   bool // a subscription was added since the last position
+	positionLacksSource bool // a source has been added since the last position
 	hasProgressed       bool // since the last position, a cursor has moved or an event was withheld
 	hasPeriodOffset     bool // the periodic positions have been moved to the reader's own second of the period
 	resumeCheckQueued   bool
@@ -112,7 +113,7 @@ func (r *SessionReader) sendPosition() {
 		s.stats.Gaps[g.Reason]++
 	}
 	r.pendingGapNotices, r.eventsSinceLastPosition, r.bytesSinceLastPosition, r.subscriptionAdded, r.hasProgressed = nil, 0, 0, false, false
-	r.lastPositionBytes, r.lastPositionSentAt, r.nextPositionAt = len(position), s.now, 0
+	r.lastPositionBytes, r.lastPositionSentAt, r.nextPositionAt, r.positionLacksSource = len(position), s.now, 0, false
 	s.host.SendPosition(r, position, gaps)
 }
 
