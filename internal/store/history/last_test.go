@@ -147,6 +147,7 @@ func TestMergeLosesNothingSilently(t *testing.T) {
 		{name: "new events displace the history", stored: ids{21, 22}, live: ids{31, 32, 33, 34, 35}, want: ids{32, 33, 34, 35}},
 		{name: "retries of dropped events", stored: ids{21, 22}, live: ids{111, 112, 113, 114, 115}, want: ids{21, 22}},
 		{name: "a retry of a stored event comes first", stored: ids{21, 22}, live: ids{122, 112, 113, 114, 115}, want: ids{21, 22}},
+		{name: "a retry overtakes earlier events of its stream", stored: ids{21, 22}, live: ids{133, 31, 32, 33}, want: ids{21, 22, 31, 32, 133}},
 		{name: "retries follow a new event", stored: ids{21, 22}, live: ids{31, 113, 114, 115}, want: ids{21, 22, 31}},
 		{name: "retries displace a new event", stored: ids{21, 22}, live: ids{31, 112, 113, 114, 115}, hasNotice: true},
 		{name: "retries of stored events displace one", stored: ids{21, 22, 23, 24}, live: ids{31, 121, 122, 123, 124}, hasNotice: true},

@@ -113,6 +113,7 @@ func (m *pastMerger) addLive(live []parsedRecord) {
 	// A publication that the history has dropped is usually a late retry. But if the stored events are all in transit, it
 	// may be an original that they have just displaced, and omitting it would leave a gap after the preceding live events.
 	storedAreInTransit := len(m.stored) > 0 && len(m.isHandled) == 0
+	liveUpToByStream := map[uint64]uint64{} // a retry through another node can overtake the earlier events of its stream
 	for _, e := range live {
 		k := e.publicationKey
 		precedesStored := e.publicationNumber < storedUpTo[e.source] || k.N < storedUpToByStream[k.Stream]
@@ -122,12 +123,15 @@ func (m *pastMerger) addLive(live []parsedRecord) {
 		case m.truncation.HasDropped(k) && !(storedAreInTransit && len(m.past) > 0) || precedesStored && m.mayBeDisplaced(e):
 			m.omitsLive = true
 			continue
-		case precedesStored:
+		case precedesStored || k.N < liveUpToByStream[k.Stream]:
 			m.past = slices.Insert(m.past, m.indexFor(e), e)
 		default:
 			m.past = append(m.past, e)
 		}
 		m.isHandled[k] = true
+		if k.Stream != 0 {
+			liveUpToByStream[k.Stream] = max(liveUpToByStream[k.Stream], k.N)
+		}
 	}
 }
 
