@@ -133,3 +133,28 @@ func FuzzPeerMessages(f *testing.F) {
 		}
 	})
 }
+
+// Two nodes are partitioned while one of them drains.
+func TestRestartOfAForgottenNodeStrandsNoEvents(t *testing.T) {
+	a := newNode("a")
+	for _, name := range []string{"b", "c"} {
+		a.peers = append(a.peers, peer.Info{Name: name, Life: gossip.Life{Epoch: 1}, State: gossip.Reachable, ListsProcesses: true})
+		a.ServeExchange(newNode(name).appendWhole(nil))
+	}
+	a.Tick()
+	a.MarkPeerLeaving(Process{"b", 1})
+	a.peers = nil
+	a.Tick()
+	a.ForgetNode("b")
+	a.ForgetNode("c")
+	a.Tick()
+
+	restarted := newNode("b")
+	restarted.SetIncarnation(2)
+	restarted.SetLocalNode(LocalNode{Incarnation: 2, MayHoldEvents: true})
+	response, _ := restarted.ServeExchange(a.appendWhole(nil))
+	a.ServeExchange(response)
+	if names := a.NodeSummary().StrandedNodes; len(names) > 0 {
+		t.Errorf("reads wait for the handover of %q again", names)
+	}
+}

@@ -30,8 +30,9 @@ type loss struct {
 	// endedOnRoll is true if the process is known to have ended without a complete handover. Once its node has restarted, the
 	// roll no longer shows that.
 	endedOnRoll bool
-	// hadHandoverEntry is true if the roll has shown the outcome of the handover (stranded.go). That entry may expire.
-	hadHandoverEntry bool
+	// isHandoverSettled is true if the roll has shown the outcome of the handover (stranded.go), or that the process was
+	// forgotten. The former expires, and a restart replaces the latter.
+	isHandoverSettled bool
 }
 
 // mayShareTopicsWith reports whether two lost processes may have had the only copies of a topic.

@@ -58,11 +58,13 @@ func (r *Roll) MarkPeerLeaving(p Process) {
 // inferFailedHandover marks the events of a draining process as stranded if it was lost together with another. A link that is too
 // slow for the handover may also be too slow for the report of its failure.
 func (r *Roll) inferFailedHandover(l *loss) {
-	l.hadHandoverEntry = l.hadHandoverEntry || r.entryByName(strandedName(l.Process)) != nil
-	if l.hadHandoverEntry {
+	p := r.processes.get(l.Name)
+	isForgotten := p != nil && p.Process == l.Process && p.state >= released
+	l.isHandoverSettled = l.isHandoverSettled || isForgotten || r.entryByName(strandedName(l.Process)) != nil
+	if l.isHandoverSettled {
 		return
 	}
-	if p := r.processes.get(l.Name); l.isReported && l.isLeaving && l.endedOnRoll && !r.isLeaving && p != nil && p.state < released {
+	if l.isReported && l.isLeaving && l.endedOnRoll && !r.isLeaving && p != nil && p.state < released {
 		r.markStranded(l.Process, false)
 	}
 }
