@@ -16,6 +16,8 @@ const (
 	// request. Such peers take over the retained events of this node's previous incarnation 2 s after its shutdown, or
 	// after 4 s if the joining node is the preferred owner.
 	legacyPeerWaitTime = int64(4500 * time.Millisecond)
+	// retryInterval is the shortest time from the start of a failed exchange to the next one.
+	retryInterval = int64(100 * time.Millisecond)
 	// absentNodeQueryInterval is the interval between queries whether an absent node may still return.
 	absentNodeQueryInterval = int64(3 * time.Second)
 )
@@ -54,6 +56,7 @@ type Handover struct {
 	// requestInFlight is true while a request is in flight. Peers are queried one at a time, because most would send the
 	// same items.
 	requestInFlight    bool
+	nextRequestAt      int64 // no exchange starts earlier; 0 after one that has succeeded
 	digests            tables.HandoffDigests
 	receivedElements   map[string]struct{}             // the elements of the items received so far, which digests covers
 	syncedIncarnations map[tables.Incarnation]struct{} // incarnations whose own state has arrived
@@ -105,7 +108,7 @@ func (h *Handover) QueryOverdueAbsentNodes(now int64) {
 // RequestFromNextPeer requests the handoff state from the next peer that has not responded, unless a request is in
 // flight.
 func (h *Handover) RequestFromNextPeer() {
-	if !h.requestInFlight && !h.isComplete {
+	if !h.requestInFlight && !h.isComplete && h.host.Now() >= h.nextRequestAt {
 		h.requestNext()
 	}
 }
@@ -122,6 +125,9 @@ func (h *Handover) requestNext() {
 // WakeAt returns the next deadline, or 0.
 func (h *Handover) WakeAt(now int64) int64 {
 	at := h.config.Directory.InheritedDue()
+	if !h.requestInFlight && h.nextRequestAt > now {
+		at = machine.EarlierDeadline(at, h.nextRequestAt)
+	}
 	for _, due := range h.respondedAt {
 		if due > now {
 			at = machine.EarlierDeadline(at, due)
@@ -130,14 +136,19 @@ func (h *Handover) WakeAt(now int64) int64 {
 	return at
 }
 
+// mayRunLegacyRelease reports whether nothing shows that a peer runs a release after 0.1. An early failure of a request does not
+// identify that release, because a lost link causes one too.
+func mayRunLegacyRelease(p peer.Info) bool { return p.Directory == "" && p.LinkProtocol <= 1 }
+
 func (h *Handover) requestDigests(p peer.Info) {
 	began := h.host.Now()
 	h.respondedAt[p.Name], h.requestInFlight = 0, true
+	h.nextRequestAt = began + retryInterval
 	h.host.Request(p.Name, wire.RequestHandoffState, nil, peer.RequestTimeout, func(response []byte, ok bool) {
 		switch now := h.host.Now(); {
 		case ok:
 			h.fetchDifferingBuckets(p, tables.ParseHandoffDigests(response))
-		case now-began < int64(peer.RequestTimeout): // an early failure means that the peer does not support the request
+		case mayRunLegacyRelease(p) && now-began < int64(peer.RequestTimeout): // it has refused the request
 			h.finishPeerExchange(p.Name, max(now, 1)+legacyPeerWaitTime)
 		default:
 			h.finishPeerExchange(p.Name, 0)
@@ -177,7 +188,7 @@ func (h *Handover) finishPeerExchange(name string, respondedAt int64) {
 	if p, known := h.host.Peer(name); respondedAt == 0 || !known || !p.Routed() {
 		delete(h.respondedAt, name)
 	} else if _, requested := h.respondedAt[name]; requested {
-		h.respondedAt[name] = respondedAt
+		h.respondedAt[name], h.nextRequestAt = respondedAt, 0
 	}
 }
 

@@ -135,6 +135,22 @@ func TestHandoverRetriesAfterTimeout(t *testing.T) {
 	}
 }
 
+// A request also fails early when its link does. A link reports protocol 1 for a moment after a failure, and a peer may link
+// before SWIM has reported its tags, so either sign of a later release must be enough.
+func TestHandoverRetriesAfterLinkFailure(t *testing.T) {
+	for _, p := range []peer.Info{{LinkProtocol: 2}, {LinkProtocol: 1, Directory: peer.DirectoryReplicated}} {
+		n := newFakeNode(t)
+		n.connect("a", newFakeNode(t, 1))
+		n.peers[0].LinkProtocol, n.peers[0].Directory = p.LinkProtocol, p.Directory
+		n.fail = func(string) (time.Duration, bool) { return 0, true }
+		n.step(t, "a", false)
+		n.step(t, "", false)
+		n.fail, n.now = nil, n.WakeAt(n.now)
+		n.step(t, "a a[1]", true)
+		n.expectTestaments(t, 1)
+	}
+}
+
 // A peer of release 0.1 rejects the request at once. The joining node waits for it instead of retrying.
 func TestHandoverWaitsForLegacyPeer(t *testing.T) {
 	n := newFakeNode(t)
