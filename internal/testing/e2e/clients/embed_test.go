@@ -18,9 +18,8 @@ import (
 	"kleeblatt/internal/testing/testutil"
 )
 
-// TestProcessEmbeddingExampleBuilds builds the manual's program as a separate module, offline and
-// with only the documented steps. The program must serve its procedure, print nothing and exit
-// cleanly.
+// TestProcessEmbeddingExampleBuilds builds the manual's program as a separate module, with only the documented steps.
+// The program must serve its procedure, print nothing and exit cleanly.
 func TestProcessEmbeddingExampleBuilds(t *testing.T) {
 	e2e.NeedProcesses(t)
 	t.Parallel()
@@ -79,7 +78,7 @@ func buildAsDocumented(t *testing.T, program, text string) string {
 		t.Helper()
 		cmd := exec.Command("go", words...)
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOPROXY=off", "GOSUMDB=off", "GOWORK=off")
+		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOSUMDB=off", "GOWORK=off")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("go %s: %v\n%s", strings.Join(words, " "), err, out)
 		}
@@ -87,7 +86,7 @@ func buildAsDocumented(t *testing.T, program, text string) string {
 	moduleBuilds.Lock()
 	defer moduleBuilds.Unlock()
 	if strings.Contains(text, "go mod tidy") {
-		goTool("mod", "tidy", "-e") // offline, the test dependencies of libraries may be missing
+		goTool("mod", "tidy") // this downloads the test dependencies of libraries, unless they are in the module cache
 	}
 	goTool("build", "-o", "adder")
 	return filepath.Join(dir, "adder")
