@@ -349,6 +349,8 @@ func (r *SessionReader) applyFetchResponse(c *sourceCursor, p *fetchResponsePage
 			r.query.collectEvent(c, rec)
 			continue
 		}
+		// No earlier publication is left for this reader. Another source may wait for one of them while this one waits for it.
+		c.advanceTo(rec.number-1, fromSource)
 		if remainingBytes <= 0 || s.host.IsCongested(r) {
 			s.enqueueCursor(c)
 			return

@@ -75,3 +75,47 @@ func TestReceiptOfARetryDoesNotReplaceALaterOne(t *testing.T) {
 	w.Advance(time.Second)
 	sub.has("1 2 3")
 }
+
+// The replay from each node has to wait for the other, and the receipts name publications that the subscriber does not get.
+func TestReplayFollowsAPublisherBackAndForth(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	w.subscriber("a", "other")
+	sub, pub := w.subscriber("c", "t"), &oncePublisher{w: w}
+	sub.close()
+	for i, node := range []string{"a", "b", "a", "b", "a"} {
+		pub.connect(node)
+		pub.publish("t", 2*i+1)
+		pub.publish("other", 2*i+2)
+	}
+	sub.beginResume("c")
+	w.Advance(time.Second)
+	sub.has("1 3 5 7 9")
+}
+
+// The replay from a waits for b, and that from b for the long backlog of c.
+func TestReplayWaitsForASourceThatIsItselfWaiting(t *testing.T) {
+	t.Parallel()
+	const backlog = 7 // pages
+	w := newResumeWorld(t, 1, "a", "b", "c", "d")
+	sub, pub := w.subscriber("d", "t"), &oncePublisher{w: w}
+	sub.close()
+	pub.connect("c")
+	for n := 1; n <= backlog; n++ {
+		pub.receipt = lookup(pub.await(pub.emit("t", n, 130<<10))[3], "x_receipt")
+	}
+	pub.connect("b")
+	pub.publish("t", backlog+1)
+	second := &oncePublisher{w: w, stream: "0123456789abcdef0123456789abcdef"}
+	for i, node := range []string{"b", "a"} {
+		second.connect(node)
+		second.publish("t", backlog+2+i)
+	}
+	sub.after = func() { w.Hold("c", "d") }
+	sub.beginResume("d")
+	for range 2 * backlog {
+		w.Advance(500 * time.Millisecond)
+		w.Release("c", "d")
+	}
+	sub.has(count(1, backlog+3))
+}

@@ -1,6 +1,7 @@
 package eventstore_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -279,6 +280,7 @@ const onceStreamName = "5f3c1a9e7b2d4c6e8a0f1b3d5e7c9a2b"
 type oncePublisher struct {
 	*session
 	w              *resumeWorld
+	stream         string // onceStreamName by default
 	receipt, after any
 }
 
@@ -290,7 +292,7 @@ func (p *oncePublisher) connect(node string) {
 }
 
 func (p *oncePublisher) emit(topic string, n, padding int) uint64 {
-	options := []codec.DictEntry{{Key: "x_once", Value: []any{onceStreamName, n}}}
+	options := []codec.DictEntry{{Key: "x_once", Value: []any{cmp.Or(p.stream, onceStreamName), n}}}
 	if p.after != nil {
 		options, p.after = append(options, codec.DictEntry{Key: "x_after", Value: p.after}), nil
 	}

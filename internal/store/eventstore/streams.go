@@ -186,6 +186,10 @@ func (r *SessionReader) checkDependency(d wire.OnceStreamDependency) (reached, w
 		r.onceStreams.blockingSources[d.Source] = w
 	}
 	w.lastCheckedAt = s.now
+	// The current source may itself block a third one, for which the progress of d's source then counts too.
+	if own := r.onceStreams.blockingSources[s.currentDelivery.sourceFeed.Source]; own != nil {
+		own.waitingSince = max(own.waitingSince, w.waitingSince)
+	}
 	return false, s.now-w.waitingSince < onceDependencyTimeout
 }
 
