@@ -370,12 +370,14 @@ func (m *Machine) appendLocalHeartbeat(now int64, w []byte) []byte {
 	if m.cfg.TableDigest != nil {
 		m.tableDigest = m.cfg.TableDigest()
 	}
-	v := heartbeatMsg{timestamp: now, tableVersion: m.tableVersion, tableDigest: m.tableDigest, wantsReply: !m.heartbeat.replyDue, stallTolerance: m.cfg.Health.stallTolerance}
+	// The peer may have sent its last heartbeat at the full rate before the previous one arrived, so that echo needs a request.
+	wantsReply := !m.heartbeat.replyDue || m.activity.isIdle && m.failureDetector.awaitsUnrequestedEcho()
+	v := heartbeatMsg{timestamp: now, tableVersion: m.tableVersion, tableDigest: m.tableDigest, wantsReply: wantsReply, stallTolerance: m.cfg.Health.stallTolerance}
 	if since := m.failureDetector.silentSince(m.supportsIdle()); since != 0 {
 		v.silenceNanos = max(now-since, 0)
 	}
 	if v.wantsReply || !m.activity.isIdle { // the peer echoes this heartbeat immediately, or in its next one
-		m.failureDetector.expectEcho(now)
+		m.failureDetector.expectEcho(now, wantsReply)
 	}
 	m.heartbeat.replyDue = false
 	if m.heartbeat.peerTimestamp != 0 {

@@ -3,7 +3,7 @@ package link
 // heartbeatState schedules heartbeats, and holds the timestamps that the two ends echo to each other.
 type heartbeatState struct {
 	nextDueAt          int64 // when the next heartbeat is due
-	replyDue           bool  // makes the next Flush send a heartbeat that does not request a response
+	replyDue           bool  // makes the next Flush send a heartbeat, which usually requests no response
 	sentAt             int64 // when the last heartbeat was sent
 	sentWithoutBacklog bool  // set if no data was queued ahead of the last heartbeat
 
@@ -35,6 +35,7 @@ type failureDetector struct {
 	// The send times of the oldest and the newest heartbeat whose timestamp the peer has not echoed back yet.
 	// firstUnechoedAt is 0 if there is no such heartbeat.
 	firstUnechoedAt, lastUnechoedAt int64
+	lastEchoWasRequested            bool // the newest of those heartbeats requested a response
 
 	inputLag inputLag
 }
@@ -46,11 +47,15 @@ func (l *failureDetector) resetForNewConn(now int64) {
 }
 
 // expectEcho records that a heartbeat was sent now, and that the peer must send its timestamp back.
-func (l *failureDetector) expectEcho(now int64) {
+func (l *failureDetector) expectEcho(now int64, requested bool) {
 	if l.firstUnechoedAt == 0 {
 		l.firstUnechoedAt = now
 	}
-	l.lastUnechoedAt = now
+	l.lastUnechoedAt, l.lastEchoWasRequested = now, requested
+}
+
+func (l *failureDetector) awaitsUnrequestedEcho() bool {
+	return l.firstUnechoedAt != 0 && !l.lastEchoWasRequested
 }
 
 // recordEcho records the send time of the newest heartbeat that the peer has received.

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"math/rand/v2"
 	"testing"
 	"time"
 )
@@ -57,6 +58,31 @@ func TestIdleLinkSendsFewHeartbeats(t *testing.T) {
 	s, a, b, _ = atRest(t, func(a, _ *Config) { a.VersionMax = 1 })
 	if n := written(s, a, b, 10*time.Second); n < 78 {
 		t.Errorf("%d frames in 10 s with a node of version 0.1", n)
+	}
+}
+
+// On a long path, the last heartbeats before an idle period can cross each other.
+func TestLongPathStaysUpWhenItBecomesIdle(t *testing.T) {
+	for latency := 20 * time.Millisecond; latency <= 300*time.Millisecond; latency += 10 * time.Millisecond {
+		s, random := newSim(), rand.New(rand.NewPCG(1, uint64(latency)))
+		s.fail = t.Fatalf
+		s.latency = func() int64 { return int64(latency) + random.Int64N(int64(latency)/2) }
+		a, b := s.addPair(testConfig("a", "b"), testConfig("b", "a"))
+		a.input(Input{Kind: InMember, Alive: true})
+		b.input(Input{Kind: InMember, Alive: true})
+		s.run(int64(10 * time.Second))
+		ups := a.m.Stats().Ups + b.m.Stats().Ups
+		for i := range 100 {
+			[]*simNode{a, b}[i%2].input(Input{Kind: InData, Lane: 1, Event: true, Bytes: []byte("event")})
+			s.run(int64(idleTimeout) + random.Int64N(int64(5*time.Second)))
+		}
+		if n := a.m.Stats().Ups + b.m.Stats().Ups - ups; n > 0 {
+			t.Errorf("with a latency of %v, the link had to recover %d times", latency, n)
+		}
+		s.run(int64(5 * time.Second))
+		if n := written(s, a, b, 20*time.Second); n > 22 {
+			t.Errorf("with a latency of %v, the idle link writes %d frames in 20 s", latency, n)
+		}
 	}
 }
 
