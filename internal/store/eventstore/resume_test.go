@@ -419,6 +419,17 @@ func TestManySubscribesSendFewPositions(t *testing.T) {
 	sub.has("1")
 }
 
+func TestLargePositionPrecedesASingleSubscribed(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub := w.subscriber("a", strings.Fields(count(1, 1000))...)
+	sub.subscribe("t", true)
+	sub.close()
+	w.session("b", 0).publish("t", 1)
+	sub.connect("b")
+	sub.has("1")
+}
+
 func TestLargeMessagesAreAnnounced(t *testing.T) {
 	t.Parallel()
 	w := newResumeWorld(t, 1, "a")

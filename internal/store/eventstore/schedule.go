@@ -21,7 +21,7 @@ type positionSchedule struct {
 	lastPositionBytes                               int   // the length of the last position in bytes
 	lastPositionSentAt                              int64 // when the last position was sent
 	nextPositionAt                                  int64 // when the next position is due; 0 if none is scheduled
-	// the number of positions sent immediately for new subscriptions; decreases by one per second
+	// the number of positions sent immediately for new subscriptions, with large ones counted several times; decreases by one per second
 	recentPositionCount int
 	subscriptionAdded   bool // a subscription was added since the last position
 	positionLacksSource bool // a source has been added since the last position
@@ -80,14 +80,13 @@ func (r *SessionReader) removeExpired() {
 }
 
 // AnnounceNewSubscriptions sends the client a position that includes its newly added subscriptions. If many positions
-// were sent recently, or the last one was large, it schedules the position for later. The host calls this method before
-// it sends SUBSCRIBED.
+// were sent recently, it schedules the position for later. The host calls this method before it sends SUBSCRIBED.
 func (r *SessionReader) AnnounceNewSubscriptions() {
 	switch {
 	case !r.subscriptionAdded:
-	case r.recentPositionCount < maxUndelayedPositions && r.lastPositionBytes < bytesBetweenPositions/16:
-		r.recentPositionCount++
+	case r.recentPositionCount < maxUndelayedPositions:
 		r.sendPosition()
+		r.recentPositionCount += 1 + r.lastPositionBytes/(bytesBetweenPositions/maxUndelayedPositions)
 	default:
 		r.schedulePosition(positionCoalesceDelay + int64(r.lastPositionBytes)*millisecond/256)
 	}
