@@ -370,7 +370,7 @@ func (m *Machine) appendLocalHeartbeat(now int64, w []byte) []byte {
 	if m.cfg.TableDigest != nil {
 		m.tableDigest = m.cfg.TableDigest()
 	}
-	// The peer may have sent its last heartbeat at the full rate before the previous one arrived, so that echo needs a request.
+	// Request an outstanding echo when the link is idle, because the peer's next regular heartbeat would come too late.
 	wantsReply := !m.heartbeat.replyDue || m.activity.isIdle && m.failureDetector.awaitsUnrequestedEcho()
 	v := heartbeatMsg{timestamp: now, tableVersion: m.tableVersion, tableDigest: m.tableDigest, wantsReply: wantsReply, stallTolerance: m.cfg.Health.stallTolerance}
 	if since := m.failureDetector.silentSince(m.supportsIdle()); since != 0 {

@@ -349,7 +349,7 @@ func (r *SessionReader) applyFetchResponse(c *sourceCursor, p *fetchResponsePage
 			r.query.collectEvent(c, rec)
 			continue
 		}
-		// No earlier publication is left for this reader. Another source may wait for one of them while this one waits for it.
+		// Skip the publications on other topics now, because the replay of another source may depend on one of them.
 		c.advanceTo(rec.number-1, fromSource)
 		if remainingBytes <= 0 || s.host.IsCongested(r) {
 			s.enqueueCursor(c)

@@ -186,7 +186,7 @@ func (r *SessionReader) checkDependency(d wire.OnceStreamDependency) (reached, w
 		r.onceStreams.blockingSources[d.Source] = w
 	}
 	w.lastCheckedAt = s.now
-	// The current source may itself block a third one, for which the progress of d's source then counts too.
+	// A third source may wait for the current one. That wait must not time out while d's source makes progress.
 	if own := r.onceStreams.blockingSources[s.currentDelivery.sourceFeed.Source]; own != nil {
 		own.waitingSince = max(own.waitingSince, w.waitingSince)
 	}

@@ -106,7 +106,7 @@ func (h *Handover) QueryOverdueAbsentNodes(now int64) {
 }
 
 // RequestFromNextPeer requests the handoff state from the next peer that has not responded, unless a request is in
-// flight.
+// flight or a retry is not due yet.
 func (h *Handover) RequestFromNextPeer() {
 	if !h.requestInFlight && !h.isComplete && h.host.Now() >= h.nextRequestAt {
 		h.requestNext()
@@ -136,7 +136,7 @@ func (h *Handover) WakeAt(now int64) int64 {
 	return at
 }
 
-// mayRunLegacyRelease reports whether nothing shows that a peer runs a release after 0.1. An early failure of a request does not
+// mayRunLegacyRelease reports whether a peer's tags and link protocol match release 0.1. An early failure of a request does not
 // identify that release, because a lost link causes one too.
 func mayRunLegacyRelease(p peer.Info) bool { return p.Directory == "" && p.LinkProtocol <= 1 }
 
