@@ -14,7 +14,7 @@ import (
 )
 
 // version is set by the linker for releases.
-var version = "0.6"
+var version = "0.7"
 
 const usage = `usage: kleeblatt-chaos COMMAND
 

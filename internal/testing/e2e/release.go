@@ -27,6 +27,9 @@ const fourthRelease = "0a2be3c301995d448efcc7d4aee57dd45dfd95ca"
 // fifthRelease is the commit of version 0.5.
 const fifthRelease = "3827751044e71aece2083bf5e8628829455f8433"
 
+// sixthRelease is the commit of version 0.6.
+const sixthRelease = "ffd37c08cdc60ca5d600e36a3ac6d6e7b954763a"
+
 // These functions return the paths of the programs of the releases.
 var (
 	FirstReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(firstRelease) })
@@ -34,6 +37,7 @@ var (
 	ThirdReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(thirdRelease) })
 	FourthReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(fourthRelease) })
 	FifthReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(fifthRelease) })
+	SixthReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(sixthRelease) })
 )
 
 // Release is a released version that has to work beside this one.
@@ -49,6 +53,7 @@ var releases = []Release{
 	{"0.3", thirdRelease, ThirdReleaseBinary},
 	{"0.4", fourthRelease, FourthReleaseBinary},
 	{"0.5", fifthRelease, FifthReleaseBinary},
+	{"0.6", sixthRelease, SixthReleaseBinary},
 }
 
 func releaseIndex(version string) int {
