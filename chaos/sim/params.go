@@ -42,7 +42,8 @@ type runParams struct {
 	maxRetainedEvents int
 
 	faultRegime          faultRegime
-	maxReplayBufferBytes int // the setting limits.kept_bytes; 0 selects the default
+	restartsWithoutPause bool // with regimeRestarts, a restart may begin as soon as all nodes are ready
+	maxReplayBufferBytes int  // the setting limits.kept_bytes; 0 selects the default
 	// the size limit of the event store's messages, which must fit the small link windows of a run
 	eventStorePageBytes     int
 	subscribersPerBatch     int  // the number of readers that the event store serves in one batch; 0 selects the default

@@ -20,7 +20,7 @@ func play(seed uint64, flaw string) *ledger {
 	l.declaredGone = func(a, b int, from, until int64) bool { return false }
 	l.processEnded = func(node int, from, until int64) bool { return false }
 	l.dialsRefusedSince = func(a, b int, at int64) bool { return false }
-	c := &randomClients{env: t, random: rand.New(rand.NewPCG(seed, 2)), ledger: l, realm: "realm1", maxPaddingBytes: largePaddingBytes}
+	c := &randomClients{env: t, behavior: presetClientBehavior(), random: rand.New(rand.NewPCG(seed, 2)), ledger: l, realm: "realm1", maxPaddingBytes: largePaddingBytes}
 	for range 12 {
 		c.addClient()
 	}

@@ -1,0 +1,124 @@
+package sim
+
+import "time"
+
+// transition is a change in the state of a node or a client.
+type transition int
+
+const (
+	processStarted transition = iota
+	processReady
+	processReborn
+	processLeaving
+	processEnded
+	peerStateChanged
+	networkRepaired
+	connectionOpened
+	clientResuming
+	clientRecovered
+	clientSubscribed
+	clientGotGap
+	transitionCount
+)
+
+// faultAimer starts faults and actions of clients at transitions, which are too brief for a random time to hit. Only a swarm run
+// has one. The methods of a nil faultAimer do nothing.
+type faultAimer struct {
+	world                                   *World
+	faultProbability, disruptionProbability [transitionCount]float64
+	remainingFaults, remainingDisruptions   int
+	actionsPerTransition                    int // the extra actions of resuming clients at a node's transition
+	lastActionsAt                           int64
+	isOperationDue                          bool // a scenario should start its next operation now
+}
+
+func newFaultAimer(w *World) *faultAimer {
+	random := w.randomFor("aim")
+	a := &faultAimer{world: w, remainingFaults: 1 << random.IntN(4), remainingDisruptions: 30, actionsPerTransition: pickRandom(random, []int{0, 2, 6})}
+	for t := range transitionCount {
+		a.faultProbability[t] = pickRandom(random, []float64{0, 0, 0, 0.1, 0.5})
+		a.disruptionProbability[t] = pickRandom(random, []float64{0, 0, 0.1, 0.5})
+	}
+	if w.plan.has(withLargeEvents) { // the links must keep up
+		a.remainingDisruptions, a.actionsPerTransition = 4, 0
+	}
+	return a
+}
+
+// soon runs f within a few round trips, unless the clients have stopped by then.
+func (a *faultAimer) soon(f func()) {
+	w := a.world
+	w.scheduleAfter(w.randomDuration(0, w.params.maxPacketDelay*pickRandom(w.random, []time.Duration{0, 1, 4, 16})), func() {
+		if t, ok := w.trafficDriver.(*workload); !ok || !t.clients.isStopped {
+			f()
+		}
+	})
+}
+
+// onTransition reports a transition at a site, which is nil if no running node is concerned.
+func (a *faultAimer) onTransition(t transition, at *site) {
+	if a == nil {
+		return
+	}
+	w := a.world
+	if t < connectionOpened { // the others are frequent
+		a.addClientActions()
+	}
+	if !w.options.Calm && w.now-w.startedAt >= int64(faultFreeStartupTime) && a.remainingFaults > 0 && w.withProbability(a.faultProbability[t]) {
+		a.soon(func() { a.injectFault(at) })
+	}
+}
+
+func (a *faultAimer) addClientActions() {
+	w := a.world
+	t, ok := w.trafficDriver.(*workload)
+	if !ok || len(t.clients.resumingClients) == 0 || w.now-a.lastActionsAt < int64(100*time.Millisecond) {
+		return
+	}
+	a.lastActionsAt = w.now
+	for range a.actionsPerTransition {
+		a.soon(pickRandom(w.random, t.clients.resumingClients).runRandomAction)
+	}
+}
+
+func (a *faultAimer) injectFault(target *site) {
+	w := a.world
+	if w.withProbability(0.4) {
+		target = nil
+	}
+	if w.scenario != nil {
+		a.isOperationDue = true
+	} else if !w.faultsStopped && a.remainingFaults > 0 && w.faultInjector.injectFault(target) {
+		a.remainingFaults--
+	}
+}
+
+// onClientTransition is onTransition for a resuming client, whose connection it may also disrupt.
+func (a *faultAimer) onClientTransition(t transition, x *resumingConnection) {
+	if a == nil {
+		return
+	}
+	w := a.world
+	a.onTransition(t, w.sites[x.node])
+	if a.remainingDisruptions > 0 && w.withProbability(a.disruptionProbability[t]) {
+		a.remainingDisruptions--
+		a.soon(pickRandom(w.random, []func(){x.client.disruptConnection, x.client.disruptConnection, x.client.addSubscription}))
+	}
+}
+
+// pauseBetweenOperations advances a scenario by a random time. In a swarm run, a transition may end the pause.
+func (w *World) pauseBetweenOperations(limit time.Duration) {
+	if w.aimer == nil {
+		w.advanceRandomTime(0, limit)
+		return
+	}
+	w.aimer.isOperationDue = false
+	for end := w.now + int64(w.randomDuration(0, limit)); !w.aimer.isOperationDue && !w.isAborted(); {
+		next, ok := w.eventQueue.nextEventTime()
+		if !ok || next > end {
+			w.now = end
+			return
+		}
+		w.runUntil(next)
+	}
+}

@@ -1,0 +1,126 @@
+package sim
+
+import (
+	"fmt"
+
+	"kleeblatt/chaos/simnode"
+)
+
+// feature names something that a run may have or lack, such as a group of clients or a setting of the nodes. --with takes
+// these names.
+type feature string
+
+const (
+	withRandomClients feature = "clients"
+	withResumers      feature = "resumers"
+	withWatchers      feature = "watchers"
+	withRevocations   feature = "revocations"
+	withPresence      feature = "presence"
+	withRenewals      feature = "renewals"
+	withExpiry        feature = "expiry"
+	withLargeEvents   feature = "large-events"
+	withZones         feature = "zones"
+	withSlowStarts    feature = "slow-starts" // the workers of a starting node lag behind its cluster loop
+)
+
+// featureSpec describes how runs get a feature.
+type featureSpec struct {
+	name        feature
+	probability float64                   // the share of swarm runs that draw the feature
+	needs       []feature                 // the features that it brings along
+	isWorkload  bool                      // it has clients with checks of their own; each swarm run has such a feature
+	inLargeRuns bool                      // a run without --swarm or a scenario has it too
+	hooks       func(*World) featureHooks // is called before the world has parameters or sites; may be nil
+}
+
+// featureSpecs returns all features. Their hooks run in this order.
+func featureSpecs() []featureSpec {
+	return []featureSpec{
+		{name: withRandomClients, probability: 0.2, isWorkload: true, inLargeRuns: true},
+		{name: withResumers, probability: 0.5, isWorkload: true, inLargeRuns: true},
+		{name: withWatchers, probability: 0.15, inLargeRuns: true},
+		{name: withRevocations, probability: 0.15, isWorkload: true, inLargeRuns: true},
+		{name: withPresence, probability: 0.2, isWorkload: true, inLargeRuns: true},
+		{name: withRenewals, probability: 0.05, isWorkload: true, inLargeRuns: true},
+		{name: withExpiry, probability: 0.08, needs: []feature{withRandomClients}, inLargeRuns: true},
+		{name: withLargeEvents, probability: 0.03},
+		{name: withZones, probability: 0.3, hooks: zoneHooks},
+		{name: withSlowStarts, probability: 0.3},
+	}
+}
+
+// featureHooks connect a feature to its run. Each may be nil.
+type featureHooks struct {
+	adjustParams   func(*runParams)
+	configure      func(*process, *simnode.Config) // is called for each process before it starts
+	start          func(*workload)                 // schedules the feature's clients
+	afterIteration func(*process)                  // follows each iteration of a process's first loop
+	onProcessExit  func(*process)
+	stopActions    func()      // is called idleTimeBeforeRunEnd before the run ends
+	runFinalChecks func()      // follows all other checks, and may repair the faults and advance the time
+	faults         []faultKind // are added to the faults of regimeAnyFaults
+}
+
+// hookList holds the hooks of a run's features. Each method calls the hooks of its name.
+type hookList []featureHooks
+
+func (l hookList) adjustParams(d *runParams) {
+	for _, h := range l {
+		if h.adjustParams != nil {
+			h.adjustParams(d)
+		}
+	}
+}
+
+func (l hookList) configure(p *process, c *simnode.Config) {
+	for _, h := range l {
+		if h.configure != nil {
+			h.configure(p, c)
+		}
+	}
+}
+
+func (l hookList) start(t *workload) {
+	for _, h := range l {
+		if h.start != nil {
+			h.start(t)
+		}
+	}
+}
+
+func (l hookList) afterIteration(p *process) {
+	for _, h := range l {
+		if h.afterIteration != nil {
+			h.afterIteration(p)
+		}
+	}
+}
+
+func (l hookList) onProcessExit(p *process) {
+	for _, h := range l {
+		if h.onProcessExit != nil {
+			h.onProcessExit(p)
+		}
+	}
+}
+
+func (l hookList) stopActions() {
+	for _, h := range l {
+		if h.stopActions != nil {
+			h.stopActions()
+		}
+	}
+}
+
+func (l hookList) runFinalChecks() {
+	for _, h := range l {
+		if h.runFinalChecks != nil {
+			h.runFinalChecks()
+		}
+	}
+}
+
+// zoneHooks spreads the nodes over two zones.
+func zoneHooks(*World) featureHooks {
+	return featureHooks{configure: func(p *process, c *simnode.Config) { c.Zone = fmt.Sprint("zone", p.site.index%2) }}
+}
