@@ -19,6 +19,7 @@ const (
 	withRenewals      feature = "renewals"
 	withExpiry        feature = "expiry"
 	withLargeEvents   feature = "large-events"
+	withSmallLimits   feature = "small-limits"
 	withZones         feature = "zones"
 	withSlowStarts    feature = "slow-starts" // the workers of a starting node lag behind its cluster loop
 )
@@ -30,6 +31,7 @@ type featureSpec struct {
 	needs       []feature                 // the features that it brings along
 	isWorkload  bool                      // it has clients with checks of their own; each swarm run has such a feature
 	inLargeRuns bool                      // a run without --swarm or a scenario has it too
+	inScenarios bool                      // a swarm run with a scenario may draw it too
 	hooks       func(*World) featureHooks // is called before the world has parameters or sites; may be nil
 }
 
@@ -44,6 +46,7 @@ func featureSpecs() []featureSpec {
 		{name: withRenewals, probability: 0.05, isWorkload: true, inLargeRuns: true},
 		{name: withExpiry, probability: 0.08, needs: []feature{withRandomClients}, inLargeRuns: true},
 		{name: withLargeEvents, probability: 0.03},
+		{name: withSmallLimits, probability: 0.6, inScenarios: true, hooks: limitHooks},
 		{name: withZones, probability: 0.3, hooks: zoneHooks},
 		{name: withSlowStarts, probability: 0.3},
 	}

@@ -9,6 +9,7 @@ import (
 // a program or plugin would install, because the guarantees must also hold with hooks.
 func (w *World) configureWorker(c *worker.WorkerConfig) {
 	c.OutboxBytes, c.PageBytes = w.params.outboxBytes, w.params.eventStorePageBytes
+	c.StepLimit, c.BytesBetweenPositions = w.params.limits.workerStep, w.params.limits.bytesBetweenPositions
 	c.ReaderBatch = w.params.subscribersPerBatch
 	c.Limits.InlineConversionBytes = largePaddingBytes / 2 // a low limit, so that some payloads are transcoded outside the event loop
 	if c.Node[len(c.Node)-1]%2 == 1 {

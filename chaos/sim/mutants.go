@@ -66,7 +66,7 @@ var mutants = []mutant{
 	{"internal/router/worker/session.go", "		if id%count != uint64(w.config.Index) {\n", "		if count == 0 {\n", "ids do not name the session's worker"},
 	{"internal/router/tables/tables.go", "		if remainingWorkers == 0 {\n", "		if remainingWorkers >= 0 {\n", "the first worker without subscribers takes the node's interest back"},
 	{"internal/router/route/realms.go", "		return 1 << (session % uint64(count)), nil\n", "		return 1 << (session % 1), nil\n", "remote events go only to the first worker"},
-	{"internal/cluster/peer_hiding.go", "i < maxStaleRemovalsPerIteration && m.hasRemovableEntries();", "i < maxStaleRemovalsPerIteration && m.hasRemovableEntries() && m.slot == 0;", "the interest of nodes that are gone stays"},
+	{"internal/cluster/peer_hiding.go", " && m.hasRemovableEntries(); i++", " && m.hasRemovableEntries() && m.slot == 0; i++", "the interest of nodes that are gone stays"},
 	{"internal/router/tables/directory.go", "	d.metaEvents.reportRemovalsAfterSync(node)\n	d.endOutdatedSessions(node)\n", "	d.metaEvents.reportRemovalsAfterSync(node)\n", "sessions that end during an outage get no on_leave"},
 	{"internal/router/tables/directory.go", "	d.metaEvents.nodeGone(node)\n	d.endOutdatedSessions(node)\n", "	d.metaEvents.nodeGone(node)\n", "the sessions of a dead node get no on_leave"},
 	{"internal/router/tables/metaevents_queue.go", "		f.ID = derivePublicationID(item.topic, e.Session)\n", "", "each node gives the event of a session's end another id"},

@@ -40,6 +40,7 @@ type runParams struct {
 	usesQueryDirectory                          bool // the nodes run with directory: query
 	// the limit on retained events per realm; 0 selects the default, which exceeds the number of topics
 	maxRetainedEvents int
+	limits            shrunkenLimits
 
 	faultRegime          faultRegime
 	restartsWithoutPause bool // with regimeRestarts, a restart may begin as soon as all nodes are ready

@@ -77,6 +77,10 @@ type Config struct {
 	Tables func(*tables.Config)
 	Gossip func(*gossip.Config)
 	Link   func(*link.Config)
+
+	// Unless they are 0, these lower the mailbox entries and the cluster loop's work per iteration, and the size of the batches of
+	// per-topic histories.
+	MailboxStepLimit, ClusterStepLimit, HistoryBatchBytes int
 }
 
 // Node is a node on simulated loops. Its owner calls the handlers as transport would, and may inspect it between those
@@ -123,6 +127,7 @@ func New(c Config) *Node {
 			},
 		},
 	}
+	p.MailboxStepLimit, p.ClusterStepLimit, p.HistoryBatchBytes = c.MailboxStepLimit, c.ClusterStepLimit, c.HistoryBatchBytes
 	p.StorageConfig = cluster.StorageConfig{Storage: c.Storage, Commit: c.Commit, ExpectedPeers: func() int { return c.ExpectedPeers }}
 	if p.Commit == nil {
 		p.Commit = func(job func()) { job() }

@@ -31,7 +31,7 @@ type Environment struct {
 	cluster.StorageConfig
 }
 
-// Overrides modify the configurations that a node derives for its components. Each may be nil.
+// Overrides modify the configurations that a node derives for its components. Each is optional.
 type Overrides struct {
 	Worker func(*worker.WorkerConfig)
 	Tables func(*tables.Config)
@@ -40,6 +40,8 @@ type Overrides struct {
 	// Step returns the function that replaces a worker's Step method. Client messages and frames on the fast path
 	// (executor.feedWithoutCopy) bypass the replacement.
 	Step func(index int, w *worker.Worker) func(*worker.Input, []worker.Effect) []worker.Effect
+	// Unless they are 0, these replace entriesPerIteration, and set StepLimit and HistoryBatchBytes of cluster.Config.
+	MailboxStepLimit, ClusterStepLimit, HistoryBatchBytes int
 }
 
 // Components holds the arguments of Assemble.
@@ -65,6 +67,9 @@ func Assemble(p Components) Core {
 	n.incarnation.Store(&p.Incarnation)
 	for i, l := range p.Loops {
 		n.newHandler(i, l)
+		if p.MailboxStepLimit > 0 {
+			n.executors[i].mailbox.headStart = int64(max(entriesPerIteration-p.MailboxStepLimit, 0))
+		}
 	}
 	n.startClusterLoop()
 	return Core{n}

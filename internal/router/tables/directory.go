@@ -29,6 +29,7 @@ type Directory struct {
 	lastProposalID      uint64
 	sessionIDCollisions uint64
 	sessionSweep        sessionSweep
+	stepLimit           int // see DirectoryConfig
 
 	unusableElementCount  uint64
 	metaEventQueue        metaEventQueue
@@ -45,6 +46,7 @@ type DirectoryConfig struct {
 	DisableReplication bool // if true, this node does not replicate its sessions (the setting "directory: query")
 	// ResumeGrace is how long a user without a session still counts as online.
 	ResumeGrace time.Duration
+	StepLimit   int // unless 0, replaces maxSweepBatch
 }
 
 // realmSessions holds the directory's sessions of one realm.
@@ -121,6 +123,7 @@ func IsDirectoryProposal(token uint64) bool { return token&directoryProposalBit 
 // NewDirectory returns an empty directory.
 func NewDirectory(c DirectoryConfig) *Directory {
 	d := &Directory{realms: c.Realms, localOnly: c.DisableReplication, resumeGraceNanos: int64(c.ResumeGrace), sessionByProposalID: map[uint64]sessionKey{}, retainTestamentCounts: map[sessionTopic]int{}}
+	d.stepLimit = c.StepLimit
 	d.addNewRealms()
 	return d
 }

@@ -40,6 +40,8 @@ type RoomsHost interface {
 
 // Rooms holds the members of all topics. It belongs to the cluster loop.
 type Rooms struct {
+	StepLimit int // unless 0, replaces the bounds on the work of one Flush
+
 	host                    RoomsHost
 	leaveMarkerStore        leaveMarkers
 	realms                  *route.Realms

@@ -1,0 +1,145 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/cluster/mesh"
+	"kleeblatt/internal/router/wire"
+	"kleeblatt/transport/link"
+)
+
+const (
+	internalCheckInterval = 250 * time.Millisecond
+	// maxHealthyRequestTime is how long a request may stay unanswered on a working link.
+	maxHealthyRequestTime = int64(5 * time.Second)
+	// maxTimeToSuspect is how long a link on a local network may stay up after its peer has fallen silent.
+	maxTimeToSuspect = int64(4 * time.Second)
+)
+
+// internalsChecker compares the nodes' links, requests and timeouts with the injected faults. It reports a defect at once, whereas
+// a client notices one only if it acts at the right moment. It excuses nothing that another checker reports.
+type internalsChecker struct {
+	world    *World
+	links    map[[2]*process]*linkRecord
+	timeouts map[*process]fallbackCounts // the counts at the last check
+}
+
+// linkRecord describes one process's link to another.
+type linkRecord struct {
+	suspicionCount uint64
+	workingSince   int64 // since when the link has been up, direct and not congested
+	lastAudibleAt  int64 // the last check at which the process could have heard from its peer
+}
+
+// fallbackTimers names the timeouts after which a node continues without the response that it was waiting for.
+var fallbackTimers = [...]string{"the confirmation of a kept subscription", "a fetch from a replay buffer", "a publisher's earlier events"}
+
+type fallbackCounts [len(fallbackTimers)]uint64
+
+func (w *World) startInternalChecks() {
+	c := &internalsChecker{world: w, links: map[[2]*process]*linkRecord{}, timeouts: map[*process]fallbackCounts{}}
+	w.scheduleAfter(internalCheckInterval, c.checkAll)
+}
+
+func (c *internalsChecker) checkAll() {
+	w := c.world
+	w.scheduleAfter(internalCheckInterval, c.checkAll)
+	for _, a := range w.sites {
+		if a.process == nil {
+			continue
+		}
+		c.checkFallbackTimers(a.process)
+		for _, b := range w.sites {
+			if a.name != b.name && b.process != nil {
+				c.checkLink(a.process, b.process)
+			}
+		}
+	}
+}
+
+// checkFallbackTimers checks that no such timer fires while nodes at most restart gracefully.
+func (c *internalsChecker) checkFallbackTimers(p *process) {
+	w := c.world
+	t, ok := w.trafficDriver.(*workload)
+	if !ok || t.hasLargeEvents { // those can delay a response for any time
+		return
+	}
+	var counts fallbackCounts
+	for i := range p.loops {
+		s := p.simNode.Worker(i).Stats()
+		for timer, n := range (fallbackCounts{s.ConfirmationTimeouts, s.Store.FetchTimeouts, s.Store.DependencyTimeouts}) {
+			counts[timer] += n
+		}
+	}
+	for timer, before := range c.timeouts[p] {
+		if counts[timer] > before && t.deliveryChecker.worstFault(w.now-maxGapNoticeDelay, w.now) <= gracefulRestart {
+			w.reportViolation("no timeout without a fault: %v has given up waiting for %s", p, fallbackTimers[timer])
+		}
+	}
+	c.timeouts[p] = counts
+}
+
+func (c *internalsChecker) checkLink(p, peer *process) {
+	w, key := c.world, [2]*process{p, peer}
+	x, found := p.simNode.Peer(peer.site.name)
+	if !found || x.Life != peer.simNode.Life() || x.Machine == nil {
+		delete(c.links, key)
+		return
+	}
+	r := c.links[key]
+	if r == nil {
+		r = &linkRecord{workingSince: w.now, lastAudibleAt: w.now}
+		c.links[key] = r
+	}
+	if c.isCongested(p.site, peer.site) {
+		r.workingSince, r.lastAudibleAt = w.now, w.now
+	}
+	if since := w.now - maxHealthyRequestTime; r.workingSince < since && w.faultJournal.faultLevel(p.site.index, peer.site.index, since, w.now) == faultLevelHealthy {
+		if x.Suspected > r.suspicionCount && w.counters.Twins == 0 {
+			w.reportViolation("no suspicion without a fault: %v has suspected %v", p, peer)
+		}
+		c.checkRequests(p, peer)
+	}
+	c.checkSilenceIsNoticed(p, peer, &x, r)
+	if x.Path != link.Up || x.Kind == "relay" || x.Suspected != r.suspicionCount {
+		r.workingSince = w.now
+	}
+	r.suspicionCount = x.Suspected
+}
+
+func (c *internalsChecker) isCongested(a, b *site) bool {
+	w := c.world
+	return w.plan.has(withLargeEvents) || max(w.network.path(a, b).busyUntil, w.network.path(b, a).busyUntil) > w.now-int64(time.Second)
+}
+
+// checkSilenceIsNoticed checks that a link does not stay up while its peer is paused or can send to no node. It applies only on
+// a steady local network, because links adapt their timeouts to delays and stalls.
+func (c *internalsChecker) checkSilenceIsNoticed(p, peer *process, x *simnode.PeerView, r *linkRecord) {
+	w := c.world
+	canSend := slices.ContainsFunc(w.sites, func(s *site) bool { return s != peer.site && w.network.path(peer.site, s).tcpBlockCount == 0 })
+	switch {
+	case p.isPaused || canSend && !peer.isPaused || x.Path != link.Up:
+		r.lastAudibleAt = w.now
+	case w.scenario != nil || w.params.maxPacketDelay > time.Millisecond || w.params.packetLossRate > 0 || w.counters.Flaps+w.counters.Clogs > 0:
+	case w.now-r.lastAudibleAt > maxTimeToSuspect:
+		w.reportViolation("a silent peer is suspected: the link from %v to %v is still up", p, peer)
+	}
+}
+
+// checkRequests checks that a working link leaves no request unanswered.
+func (c *internalsChecker) checkRequests(p, peer *process) {
+	w := c.world
+	mesh.EachRequest(p.simNode.Cluster().Mesh(), func(name string, kind wire.RequestKind, sentAt int64) {
+		if name == peer.site.name && w.now-sentAt > maxHealthyRequestTime && !slices.Contains(slowRequestKinds, kind) {
+			w.reportViolation("no lost request: %v has waited for %v since %v, with a request of kind %d", p, peer, timeSinceRunStart(sentAt), kind)
+		}
+	})
+}
+
+// slowRequestKinds are the requests whose response waits for a disk, an authorizer or a third node.
+var slowRequestKinds = []wire.RequestKind{
+	wire.RequestLeaving, wire.RequestAwaitTopicHandover, wire.RequestSafeToStop, wire.RequestRecheckUser, wire.RequestSyncedPush,
+	wire.RequestSyncedHandover, wire.RequestSyncedOffer, wire.RequestFetchHistories,
+}
