@@ -72,9 +72,15 @@
 // (disks.go, check_disks.go). With --single-faults, it checks that a cluster with forget_after repairs one fault after the
 // other without an operator (single.go, check_single.go).
 //
+// # Swarm runs
+//
+// A run's plan (plan.go) lists its features (features.go), and the weights of its clients' actions and its faults. With --swarm,
+// the seed draws the plan (swarm.go), and the other flags select presets. A swarm run also shrinks the nodes' limits (limits.go),
+// aims faults at changes of state (aim.go), and checks the nodes' links, requests and timeouts (check_internals.go).
+//
 // # Testing the simulator
 //
-// The mutants are stored as data (mutants.go). [Plant] builds the simulator with one mutant at a time and checks that a
+// The mutants are stored as data (mutants.go). [Plant] runs the simulator with one mutant at a time and checks that a
 // run detects it. The tests check the ledger itself against a toy router with selectable flaws.
 //
 // Each World belongs to one goroutine, and several may run at a time. The package may import every package but the

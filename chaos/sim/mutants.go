@@ -1,20 +1,12 @@
 package sim
 
-import "strings"
-
-// mutant is a known bug: one small change of the source, which a run of the simulator or a named test must detect.
+// mutant is a known bug: one small change within a function, which a run of the simulator or a named test must detect.
 type mutant struct {
 	file            string // relative to the module's root
 	originalText    string // the original text, which must occur exactly once
 	replacementText string // its replacement
-	bugDescription  string
+	bugDescription  string // its prefix selects the runs, see searchPlan
 }
-
-// needsHistories reports whether only a run with --histories can find the bug.
-func (m *mutant) needsHistories() bool { return strings.HasPrefix(m.bugDescription, "histories: ") }
-
-// needsDisks reports whether only a run with --disks can find the bug.
-func (m *mutant) needsDisks() bool { return strings.HasPrefix(m.bugDescription, "disks: ") }
 
 // mutants lists the known bugs. A test checks that each can still be planted.
 var mutants = []mutant{
@@ -139,6 +131,16 @@ var mutants = []mutant{
 	{"internal/store/eventstore/recover.go", "	case v.longestReplicaIsFinal:\n		c.sourceFullyRead = true\n		r.queueResumeCheck()\n", "", "an orderly shutdown is reported as a gap"},
 	{"internal/store/eventstore/feed.go", "		f.failingTooLong = true\n", "", "an unreachable node is never reported"},
 	{"internal/router/worker/recovery_resume.go", " && r.OwnsSession(f.From.Session):\n", " && r.OwnsSession(0):\n", "kept events are replayed to their own publisher"},
+
+	// Bugs that the router has had.
+	{"transport/link/flush.go", " || m.activity.isIdle && m.failureDetector.awaitsUnrequestedEcho()\n", "\n", "swarm: a link that becomes idle does not request its outstanding echo"},
+	{"transport/link/idle.go", "mayBeIdle := m.supportsIdle() && m.conns.isOpen()", "mayBeIdle := m.supportsIdle()", "swarm: a peer that fails while its connection is replaced is not suspected"},
+	{"internal/cluster/mesh/peer.go", "InCredit})\n	}\n	m.requests.failRequestsTo(p)\n", "InCredit})\n	}\n", "swarm: the requests of a replaced link wait for their timeouts"},
+	{"internal/node/mailbox.go", "	if h.hasCaughtUp || h.cluster != nil ||", "	if true || h.cluster != nil ||", "swarm: a worker serves clients before it has read its mailbox"},
+	{"internal/router/tables/rooms_markers.go", "(m.JoinCount > 1 || t.host.AnyPeerUnreachable())", "m.JoinCount > 1", "swarm: a leave during a partition is not applied when it heals"},
+	{"internal/router/worker/recovery_keep.go", "w.now + eventstore.SubscriptionStartTimeout\n", "w.now + eventstore.SubscriptionStartTimeout/3\n", "swarm: a subscription does not wait for a busy source"},
+	{"internal/store/eventstore/reader.go", "	if r.positionLacksSource {\n", "	if false {\n", "swarm: a new source's first event precedes its position"},
+	{"internal/store/eventstore/replicate.go", "		l.stoppedSenders = append(l.stoppedSenders, f)\n", "", "swarm: a flapping source repeats the batch in flight"},
 
 	// Template rules and token renewal.
 	{"internal/router/worker/auth_renew.go", "	if claimsChanged && s.role.Restricted() {\n", "	if claimsChanged && !s.role.Restricted() {\n", "a renewal revokes nothing"},

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"errors"
-	"go/build"
 	"os"
 	"path/filepath"
 	"slices"
@@ -16,15 +15,10 @@ func TestMutantsCanBePlanted(t *testing.T) {
 		t.Errorf("only %d planted bugs", len(mutants))
 	}
 	named := map[string]bool{}
+	if _, err := mutatedSources(filepath.Join("..", ".."), mutants); err != nil {
+		t.Error(err)
+	}
 	for _, m := range mutants {
-		b, err := os.ReadFile(filepath.Join("..", "..", m.file))
-		if err != nil {
-			t.Error(err)
-			continue
-		}
-		if n := strings.Count(string(b), m.originalText); n != 1 {
-			t.Errorf("%s has %q %d times", m.file, m.originalText, n)
-		}
 		if m.replacementText == m.originalText || m.bugDescription == "" || named[m.bugDescription] {
 			t.Errorf("%s: %q changes nothing, or its description %q is empty or not unique", m.file, m.originalText, m.bugDescription)
 		}
@@ -53,18 +47,35 @@ func TestKillingTestsExist(t *testing.T) {
 	}
 }
 
-// The mutants are built in a copy of the module, which has only some of the folders in chaos.
-func TestCopyHasThePackagesOfTheSimulator(t *testing.T) {
-	own, err := build.ImportDir(".", 0)
-	tree := t.TempDir()
-	if err = errors.Join(err, copyModule(filepath.Join("..", ".."), tree)); err != nil {
+// A program with several mutants behaves as if only the selected one had been applied.
+func TestOneMutantIsActiveAtATime(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	root := t.TempDir()
+	const program = `package main
+func sum(_ bool, terms ...int) (n int) { for _, x := range terms { n += x }; return }
+func main() { print(sum(true, 2, 3)) }
+`
+	for name, text := range map[string]string{"go.mod": "module example\n", "main.go": program} {
+		if err := os.WriteFile(filepath.Join(root, name), []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := mutatedSources(root, []mutant{{"main.go", "(n int)", "(n uint)", "signature"}}); err == nil {
+		t.Error("a change outside a function's body is accepted")
+	}
+	sources, err := mutatedSources(root, []mutant{{"main.go", "+=", "-=", "minus"}, {"main.go", "+=", "=", "last"}, {"main.go", "2, 3", "7", "other"}})
+	overlay, writeErr := writeOverlay(t.TempDir(), sources)
+	if err := errors.Join(err, writeErr); err != nil {
 		t.Fatal(err)
 	}
-	for _, path := range own.Imports {
-		if folder, ours := strings.CutPrefix(path, "kleeblatt/"); ours {
-			if _, err := os.Stat(filepath.Join(tree, folder, "doc.go")); err != nil {
-				t.Error(err)
-			}
+	p := &mutationTest{moduleRoot: root, overlayPath: overlay}
+	for description, want := range map[string]string{"": "5", "minus": "-5", "last": "3", "other": "7"} {
+		c := p.goCommand(t.Context(), "run", ".")
+		c.Env = append(c.Env, mutantVariable+"="+description)
+		if out, err := c.CombinedOutput(); err != nil || string(out) != want {
+			t.Errorf("with the mutant %q, the program prints %q (%v), want %q", description, out, err, want)
 		}
 	}
 }

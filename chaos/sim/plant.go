@@ -1,38 +1,24 @@
 package sim
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 )
 
-// Plant runs a mutation test: it applies each mutant (a deliberate bug) to a copy of the module and runs the simulator
-// on that copy. A mutant is killed if a run reports a violation, panics or does not end, while the unchanged source
+// Plant runs a mutation test: it runs the simulator with one mutant (a deliberate bug) at a time
+// (plant_source.go). A mutant is killed if a run reports a violation, panics or does not end, while the unchanged source
 // passes the same run. Otherwise the mutant survives. For some mutants, a named test replaces the simulator
 // (plant_named.go).
 
 const (
-	// faultRunsPerMutant is the number of simulator runs with injected faults for each mutant, and
-	// faultFreeRunsPerMutant is the number of runs without faults. The checkers tolerate some misbehavior during a
-	// fault, so some bugs show only in a run without faults.
-	faultRunsPerMutant     = 12
-	faultFreeRunsPerMutant = 3
-	// historyRunsPerMutant is the number of simulator runs for a mutant in the code of the per-topic histories. It is high
-	// because those runs are short, and each injects only some kinds of fault.
-	historyRunsPerMutant = 100
-	// faultRunsBeforeFaultFree is how many runs with faults a mutant gets before its runs without faults (--calm). The runs
-	// with faults start first because they detect most bugs.
-	faultRunsBeforeFaultFree = 2
 	// mutantRunTimeout is the timeout of one run. It is many times the normal duration, so only an endless run exceeds it.
 	mutantRunTimeout = time.Minute
 	// defaultMutationTestTimeout is the default time limit of Plant.
@@ -41,20 +27,35 @@ const (
 
 // mutantRun holds the seed and options of one simulator run that may detect a mutant.
 type mutantRun struct {
-	seed      uint64
-	faultFree bool // the run injects no faults
-	// checksHistories selects a run with --histories.
-	checksHistories bool
-	checksDisks     bool // selects a run with --disks
+	seed  uint64
+	flags string
+}
+
+// runSeries is a number of runs with the same flags and consecutive seeds.
+type runSeries struct {
+	flags string
+	count int
+}
+
+// searchPlan returns the runs that look for a mutant, which depend on the prefix of its description. Some have no faults, because
+// the checkers tolerate some misbehavior during a fault.
+func (m *mutant) searchPlan() []runSeries {
+	switch prefix, _, _ := strings.Cut(m.bugDescription, ": "); prefix {
+	case "histories", "disks", "single-faults":
+		return []runSeries{{"--" + prefix, 200}}
+	case "swarm":
+		return []runSeries{{"--swarm", 3000}}
+	}
+	return []runSeries{{"--swarm", 50}, {"", 2}, {"--calm", 3}, {"", 10}, {"--swarm", 500}, {"", 40}}
 }
 
 // mutationTest is the state of one call of Plant.
 type mutationTest struct {
-	moduleRoot       string // the root directory of the module
-	dir              string // the temporary directory for the copies of the module
-	firstSeed        uint64
-	output           io.Writer
-	unmutatedSimPath string // path of the simulator built from the unchanged source
+	moduleRoot  string // the root directory of the module
+	overlayPath string
+	firstSeed   uint64
+	output      io.Writer
+	simPath     string // the simulator with all chosen mutants
 
 	mu                        sync.Mutex
 	nextMutantIndex           int
@@ -80,26 +81,20 @@ func Plant(root string, firstSeed uint64, workers int, only string, refresh bool
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	p := &mutationTest{moduleRoot: root, dir: dir, firstSeed: firstSeed, output: out, passesWithoutMutantCache: map[mutantRun]bool{}, killingRunByMutant: map[string]mutantRun{}}
-	var chosen []*mutant
+	p := &mutationTest{moduleRoot: root, firstSeed: firstSeed, output: out, passesWithoutMutantCache: map[mutantRun]bool{}, killingRunByMutant: map[string]mutantRun{}}
+	var chosen []mutant
 	for _, m := range mutants {
 		if strings.Contains(m.file+": "+m.bugDescription+": "+killingTestsByMutant[m.bugDescription].name, only) {
-			chosen = append(chosen, &m)
+			chosen = append(chosen, m)
 		}
 	}
-	if slices.ContainsFunc(chosen, (*mutant).needsSimulator) {
-		tree := filepath.Join(dir, "as-it-is")
-		if err = copyModule(root, tree); err == nil {
-			p.unmutatedSimPath, err = buildSim(ctx, tree)
-		}
-		if err != nil {
-			fmt.Fprintln(out, err)
-			return 2
-		}
+	if err := p.prepare(ctx, dir, chosen); err != nil {
+		fmt.Fprintln(out, err)
+		return 2
 	}
 	var all sync.WaitGroup
-	for i := range workers {
-		all.Go(func() { p.testMutants(ctx, i, chosen) })
+	for range workers {
+		all.Go(func() { p.testMutants(ctx, chosen) })
 	}
 	all.Wait()
 	if missing := len(chosen) - p.appliedCount; missing > 0 {
@@ -130,12 +125,7 @@ func runMutantsCommand(seed uint64, workers int, parts []string, refresh bool, l
 	return Plant(root, seed, workers, strings.Join(parts, ""), refresh, limit, out)
 }
 
-func (p *mutationTest) testMutants(ctx context.Context, worker int, chosen []*mutant) {
-	tree := filepath.Join(p.dir, fmt.Sprint("tree", worker))
-	if err := copyModule(p.moduleRoot, tree); err != nil {
-		p.printf("%v", err)
-		return
-	}
+func (p *mutationTest) testMutants(ctx context.Context, chosen []mutant) {
 	for {
 		p.mu.Lock()
 		n := p.nextMutantIndex
@@ -144,9 +134,9 @@ func (p *mutationTest) testMutants(ctx context.Context, worker int, chosen []*mu
 		if n >= len(chosen) || ctx.Err() != nil {
 			return
 		}
-		m := chosen[n]
+		m := &chosen[n]
 		began := time.Now()
-		by, reason, err := p.applyAndTestMutant(ctx, tree, m)
+		by, reason, err := p.testMutant(ctx, m)
 		took := time.Since(began).Round(time.Second)
 		switch {
 		case ctx.Err() != nil && reason == "":
@@ -181,57 +171,32 @@ func (p *mutationTest) printf(format string, args ...any) {
 	fmt.Fprintf(p.output, format+"\n", args...)
 }
 
-// applyAndTestMutant applies the mutant m to a copy of the module and runs the simulator on it. It returns the run that
-// detected the mutant, and the violation that this run reported. The violation is "" if no run detected the mutant.
-// For a mutant with a named test, it runs that test and returns its failure.
-func (p *mutationTest) applyAndTestMutant(ctx context.Context, tree string, m *mutant) (detectingRun mutantRun, reason string, err error) {
-	name := filepath.Join(tree, filepath.FromSlash(m.file))
-	was, err := os.ReadFile(name)
-	if err != nil {
-		return detectingRun, "", err
-	}
-	if n := bytes.Count(was, []byte(m.originalText)); n != 1 {
-		return detectingRun, "", fmt.Errorf("its place is there %d times", n)
-	}
-	if err := os.WriteFile(name, bytes.Replace(was, []byte(m.originalText), []byte(m.replacementText), 1), 0o644); err != nil {
-		return detectingRun, "", err
-	}
-	defer os.WriteFile(name, was, 0o644)
+// testMutant returns the run that detects a mutant, and the violation that it reports, which is "" if the mutant survives. For a
+// mutant with a named test, it returns that test's failure.
+func (p *mutationTest) testMutant(ctx context.Context, m *mutant) (detectingRun mutantRun, reason string, err error) {
 	if !m.needsSimulator() {
-		reason, err = p.runNamedTest(ctx, killingTestsByMutant[m.bugDescription], m, name)
+		reason, err = p.tryNamedTest(ctx, m)
 		return detectingRun, reason, err
 	}
-	program, err := buildSim(ctx, tree)
-	if err != nil {
-		return detectingRun, "", err
-	}
 	for _, g := range p.runsToTry(m) {
-		if reason := runSimulator(ctx, program, g); reason != "" && p.passesWithoutMutant(ctx, g) {
+		if reason := p.runSimulator(ctx, g, m.bugDescription); reason != "" && p.passesWithoutMutant(ctx, g) {
 			return g, reason, nil
 		}
 	}
 	return detectingRun, "", nil
 }
 
-// runsToTry returns the simulator runs to try for a mutant. If killers.go records a run that detected the mutant
-// earlier, that run comes first.
+// runsToTry returns the simulator runs to try for a mutant. The run in killers.go comes first, unless the test is to use later seeds.
 func (p *mutationTest) runsToTry(m *mutant) (list []mutantRun) {
-	if g, known := killingRunsByMutant[m.bugDescription]; known {
+	if g, known := killingRunsByMutant[m.bugDescription]; known && g.seed >= p.firstSeed {
 		list = append(list, g)
 	}
-	if m.needsHistories() || m.needsDisks() {
-		for i := range uint64(historyRunsPerMutant) {
-			list = append(list, mutantRun{seed: p.firstSeed + i, checksHistories: m.needsHistories(), checksDisks: m.needsDisks()})
+	usedSeeds := map[string]uint64{}
+	for _, series := range m.searchPlan() {
+		for range series.count {
+			list = append(list, mutantRun{p.firstSeed + usedSeeds[series.flags], series.flags})
+			usedSeeds[series.flags]++
 		}
-		return list
-	}
-	for i := range uint64(faultRunsPerMutant) {
-		if i == faultRunsBeforeFaultFree {
-			for calm := range uint64(faultFreeRunsPerMutant) {
-				list = append(list, mutantRun{seed: p.firstSeed + calm, faultFree: true})
-			}
-		}
-		list = append(list, mutantRun{seed: p.firstSeed + i})
 	}
 	return list
 }
@@ -244,7 +209,7 @@ func (p *mutationTest) passesWithoutMutant(ctx context.Context, g mutantRun) boo
 	if known {
 		return passed
 	}
-	reason := runSimulator(ctx, p.unmutatedSimPath, g)
+	reason := p.runSimulator(ctx, g, "")
 	if reason != "" {
 		p.printf("a run of no use: the source as it is fails: %s", reason)
 	}
@@ -254,12 +219,13 @@ func (p *mutationTest) passesWithoutMutant(ctx context.Context, g mutantRun) boo
 	return reason == ""
 }
 
-// runSimulator executes one run up to its first violation, and returns that violation or "".
-func runSimulator(ctx context.Context, program string, g mutantRun) string {
+// runSimulator executes one run with the mutant of that description, or with none. It returns the first violation or "".
+func (p *mutationTest) runSimulator(ctx context.Context, g mutantRun, description string) string {
 	limited, cancel := context.WithTimeout(ctx, mutantRunTimeout)
 	defer cancel()
-	args := []string{"--workers=1", "--first", fmt.Sprint("--calm=", g.faultFree), fmt.Sprint("--histories=", g.checksHistories), fmt.Sprint("--disks=", g.checksDisks), fmt.Sprint("--seed=", g.seed)}
-	out, err := exec.CommandContext(limited, program, args...).CombinedOutput()
+	c := exec.CommandContext(limited, p.simPath, append(strings.Fields(g.flags), "--workers=1", "--first", fmt.Sprint("--seed=", g.seed))...)
+	c.Env = append(c.Environ(), mutantVariable+"="+description, "GOGC=400")
+	out, err := c.CombinedOutput()
 	switch {
 	case err == nil, ctx.Err() != nil:
 		return ""

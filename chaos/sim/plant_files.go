@@ -6,17 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"go/format"
-	"io/fs"
 	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 )
 
-// This file has the file operations of the mutation test (Plant): copying the module, building the simulator in a copy,
-// and writing killers.go.
+// This file has the file operations of the mutation test (Plant): building the simulator, and writing killers.go.
 
 // simMainSource is the source of a main package that contains only the simulator. It links much faster than
 // kleeblatt-chaos.
@@ -32,57 +29,35 @@ func main() { os.Exit(sim.Command(os.Args[1:], os.Stdout, os.Stderr)) }
 `
 
 const (
-	simMainFolder        = "sim"           // the folder of simMainSource in a copy of the module
-	simPackageFolder     = "chaos/sim"     // the folder of this package
-	simnodePackageFolder = "chaos/simnode" // the folder of the package with the simulated nodes
+	simMainFolder    = "chaos/sim/mutated" // the folder of simMainSource, which exists only in the overlay
+	simPackageFolder = "chaos/sim"         // the folder of this package
 )
 
-// buildSim builds the simulator in a copy of the module. It passes -trimpath so that all copies share Go's build cache.
-// For each mutant, Go then only recompiles the changed package and its importers, and links again.
-func buildSim(ctx context.Context, tree string) (program string, err error) {
-	program = filepath.Join(tree, simMainFolder, "sim.test")
-	c := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-gcflags=all=-dwarf=false", "-ldflags=-s -w", "-o", program, "./"+simMainFolder)
-	c.Dir = tree
-	c.Env = append(os.Environ(), "CGO_ENABLED=0", "GOGC=400") // the compiler collects its garbage less often
-	if out, err := c.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("%w: %s", err, out)
-	}
-	return program, nil
-}
-
-// copyModule copies the sources that the simulator needs to another directory, and adds simMainSource as a main
-// package.
-func copyModule(from, to string) error {
-	err := filepath.WalkDir(from, func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		rel, err := filepath.Rel(from, path)
-		if err != nil {
-			return err
-		}
-		if d.IsDir() {
-			if rel != "." && strings.HasPrefix(d.Name(), ".") || d.Name() == "node_modules" || rel == "bin" || rel == "cmd" || filepath.Dir(rel) == "chaos" && rel != simPackageFolder && rel != simnodePackageFolder {
-				return filepath.SkipDir
-			}
-			return os.MkdirAll(filepath.Join(to, rel), 0o755)
-		}
-		if !d.Type().IsRegular() || strings.HasSuffix(path, "_test.go") || strings.Contains(rel, "testdata") {
-			return nil
-		}
-		b, err := os.ReadFile(path)
-		if err != nil {
-			return err
-		}
-		return os.WriteFile(filepath.Join(to, rel), b, 0o644)
-	})
+// prepare writes the overlay to dir, and builds the simulator there if a chosen mutant needs it.
+func (p *mutationTest) prepare(ctx context.Context, dir string, chosen []mutant) error {
+	sources, err := mutatedSources(p.moduleRoot, chosen)
 	if err != nil {
 		return err
 	}
-	if err := os.MkdirAll(filepath.Join(to, simMainFolder), 0o755); err != nil {
+	sources[simMainFolder+"/main.go"] = simMainSource
+	p.overlayPath, err = writeOverlay(dir, sources)
+	if err != nil || !slices.ContainsFunc(chosen, func(m mutant) bool { return m.needsSimulator() }) {
 		return err
 	}
-	return os.WriteFile(filepath.Join(to, simMainFolder, "main.go"), []byte(simMainSource), 0o644)
+	p.simPath = filepath.Join(dir, "sim")
+	if out, err := p.goCommand(ctx, "build", "-o", p.simPath, "./"+simMainFolder).CombinedOutput(); err != nil {
+		return fmt.Errorf("cannot build the simulator with the mutants: %w: %s", err, out)
+	}
+	return nil
+}
+
+// goCommand returns go build or go test for the module with the mutants. It has the flags of make, to share its build cache.
+func (p *mutationTest) goCommand(ctx context.Context, verb string, args ...string) *exec.Cmd {
+	flags := []string{verb, "-overlay", p.overlayPath, "-trimpath", "-buildvcs=false", "-gcflags=all=-dwarf=false", "-ldflags=-s -w"}
+	c := exec.CommandContext(ctx, "go", append(flags, args...)...)
+	c.Dir = p.moduleRoot
+	c.Env = append(c.Environ(), "CGO_ENABLED=0", "GOGC=400") // the compiler collects its garbage less often
+	return c
 }
 
 // moduleRoot returns the nearest folder with a go.mod, starting at the working directory.
@@ -103,7 +78,7 @@ func moduleRoot() (string, error) {
 
 // writeKillingRunsFile rewrites killers.go, which records the simulator run that detected each mutant. It updates the entries
 // of the mutants that were just tested, and preserves the others.
-func writeKillingRunsFile(root string, planted []*mutant, found map[string]mutantRun) error {
+func writeKillingRunsFile(root string, planted []mutant, found map[string]mutantRun) error {
 	all := maps.Clone(killingRunsByMutant)
 	for _, m := range planted {
 		delete(all, m.bugDescription)
@@ -113,7 +88,7 @@ func writeKillingRunsFile(root string, planted []*mutant, found map[string]mutan
 	b.WriteString(killersFileHeader)
 	for _, breaks := range slices.Sorted(maps.Keys(all)) {
 		g := all[breaks]
-		fmt.Fprintf(&b, "%q: {%d, %v, %v, %v},\n", breaks, g.seed, g.faultFree, g.checksHistories, g.checksDisks)
+		fmt.Fprintf(&b, "%q: {%d, %q},\n", breaks, g.seed, g.flags)
 	}
 	b.WriteString("}\n")
 	source, err := format.Source(b.Bytes())

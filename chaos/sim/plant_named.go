@@ -2,11 +2,7 @@ package sim
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 )
 
@@ -36,14 +32,11 @@ func (m *mutant) needsSimulator() bool {
 	return !hasTest
 }
 
-// run runs the test in the module at root. It returns "" if the test passes, and its first message if it fails. It
-// returns an error if the test has not run, for example because it does not compile.
-func (t namedTest) run(ctx context.Context, root string, flags ...string) (failure string, err error) {
-	pattern := "^" + t.name + "$"
-	args := append([]string{"test", "-trimpath", "-vet=off", "-count=1", "-v", "-timeout", mutantRunTimeout.String(), "-run", pattern}, flags...)
-	c := exec.CommandContext(ctx, "go", append(args, "./"+t.folder)...)
-	c.Dir = root
-	c.Env = append(os.Environ(), "CGO_ENABLED=0")
+// runNamedTest runs a test with the mutant of that description, or with none. It returns "" if the test passes, and its first
+// message if it fails. It returns an error if the test has not run, for example because it does not compile.
+func (p *mutationTest) runNamedTest(ctx context.Context, t namedTest, description string) (failure string, err error) {
+	c := p.goCommand(ctx, "test", "-vet=off", "-count=1", "-v", "-timeout", mutantRunTimeout.String(), "-run", "^"+t.name+"$", "./"+t.folder)
+	c.Env = append(c.Env, mutantVariable+"="+description)
 	b, err := c.CombinedOutput()
 	out := string(b)
 	switch {
@@ -60,26 +53,14 @@ func (t namedTest) run(ctx context.Context, root string, flags ...string) (failu
 	return t.name + " fails", nil
 }
 
-// runNamedTest runs a test with a mutant, whose changed file is at mutatedPath. It returns the test's failure, or "" if
-// the mutant survives. The test has to pass without the mutant.
-func (p *mutationTest) runNamedTest(ctx context.Context, t namedTest, m *mutant, mutatedPath string) (reason string, err error) {
-	original, err := filepath.Abs(filepath.Join(p.moduleRoot, filepath.FromSlash(m.file)))
-	if err != nil {
-		return "", err
-	}
-	overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{original: mutatedPath}})
-	if err != nil {
-		return "", err
-	}
-	overlayPath := mutatedPath + ".overlay.json"
-	if err := os.WriteFile(overlayPath, overlay, 0o644); err != nil {
-		return "", err
-	}
-	reason, err = t.run(ctx, p.moduleRoot, "-overlay", overlayPath)
+// tryNamedTest returns the failure of a mutant's test, or "" if the mutant survives. The test has to pass without the mutant.
+func (p *mutationTest) tryNamedTest(ctx context.Context, m *mutant) (reason string, err error) {
+	t := killingTestsByMutant[m.bugDescription]
+	reason, err = p.runNamedTest(ctx, t, m.bugDescription)
 	if reason == "" {
 		return "", err
 	}
-	unmutatedFailure, err := t.run(ctx, p.moduleRoot)
+	unmutatedFailure, err := p.runNamedTest(ctx, t, "")
 	if unmutatedFailure != "" {
 		return "", fmt.Errorf("the test also fails without the mutant: %s", unmutatedFailure)
 	}

@@ -127,6 +127,9 @@ func TestSim(t *testing.T) {
 		{[]string{"--calm", "--seeds", "2", "--nodes", "3", "--duration", "20s"}, 0, "2 runs, 0 violations, 0.0 simulated hours, 0 partitions, 0 crashes, "},
 		{[]string{"--calm", "--nodes", "3", "--duration", "20s", "--enough"}, 1, "not enough: 1 runs"},
 		{[]string{"--twice", "--nodes", "3", "--duration", "20s"}, 0, "1 runs, 0 violations, "},
+		{[]string{"--swarm", "--with", "presence,zones", "--workers", "0"}, 0, "1 runs, 0 violations, "},
+		{[]string{"--swarm", "--with", "luck"}, 2, ""},
+		{[]string{"--with", "presence"}, 2, ""},
 		{[]string{"--nodes", "2"}, 2, ""},
 		{[]string{"--histories", "--durable"}, 2, ""},
 		{[]string{"--disks", "--histories"}, 2, ""},
@@ -146,5 +149,18 @@ func TestEnough(t *testing.T) {
 	var c Counters
 	if got := len(c.missingCoverage(0)); got != len(requiredCounters)+1 {
 		t.Errorf("without any run, %d requirements are missing", got)
+	}
+}
+
+// Each feature works in a small run, and the seed determines that run.
+func TestSwarmRuns(t *testing.T) {
+	for i, spec := range featureSpecs() {
+		if testing.Short() && i%4 != 1 {
+			continue
+		}
+		o := Options{Seed: uint64(i), swarm: true, forcedFeatures: string(spec.name)}
+		if a, b := run(t, o), run(t, o); a.Digest != b.Digest || a.Count != b.Count {
+			t.Errorf("seed %d with %s gives two runs: %x and %x", o.Seed, spec.name, a.Digest, b.Digest)
+		}
 	}
 }
