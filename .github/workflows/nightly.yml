@@ -1,0 +1,47 @@
+name: Nightly
+
+# Looks for new failures. The workflow CI runs only fixed seeds, so that its result is repeatable.
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  search:
+    name: ${{ matrix.name }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - name: small runs
+            command: make swarm SWARMTIME=60m
+          - name: large runs
+            command: |
+              status=0
+              for preset in "" --calm --durable --histories --disks --single-faults; do
+                make sim SIMFLAGS="$preset --workers 0 --for 3m --seed $(date +%s)000000" || status=1
+              done
+              exit $status
+          - name: mutants
+            command: make sim SIMFLAGS="--mutants --workers 0"
+          - name: fuzzing
+            command: make fuzz FUZZTIME=1m
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - run: ${{ matrix.command }}
+      - name: Save the inputs that the fuzzer has found
+        if: failure() && matrix.name == 'fuzzing'
+        uses: actions/upload-artifact@v4
+        with:
+          name: fuzz-inputs
+          path: "**/testdata/fuzz"
