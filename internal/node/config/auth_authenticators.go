@@ -57,6 +57,7 @@ func (r *yamlReader) readAuthenticators(at location, n ast.Node) {
 
 func (r *yamlReader) readAuthenticator(at location, n ast.Node) Authenticator {
 	a := Authenticator{Methods: slices.Clone(authenticatorMethods[:numDefaultAuthMethods])}
+	hasMethods := false
 	r.readAuthProcedure(authenticatorKey, at, n, authenticatorKeys, &a.Procedure, &a.Realm, &a.Timeout, func(k string, at location, v ast.Node) {
 		switch k {
 		case "realms":
@@ -65,6 +66,7 @@ func (r *yamlReader) readAuthenticator(at location, n ast.Node) Authenticator {
 			a.Listeners = r.readStrings(k, at, v)
 		case "methods":
 			a.Methods = r.readAuthMethods(at, v)
+			hasMethods = true
 		case "roles":
 			a.Roles = r.readStrings(k, at, v)
 			for i, name := range a.Roles {
@@ -72,6 +74,7 @@ func (r *yamlReader) readAuthenticator(at location, n ast.Node) Authenticator {
 			}
 		}
 	})
+	r.parser.authenticatorHasMethods = append(r.parser.authenticatorHasMethods, hasMethods)
 	return a
 }
 
@@ -93,7 +96,7 @@ func (r *yamlReader) readAuthMethods(at location, n ast.Node) (out []string) {
 }
 
 // validateAuthenticators checks that at most one authenticator handles each realm, listener and method. It warns if limits.hello
-// shortens an authenticator's timeout.
+// shortens an authenticator's timeout, or if a URL would get logins by methods that it may not expect.
 func (p *parser) validateAuthenticators() {
 	type realmMethod struct{ realm, method string }
 	earlier := map[realmMethod][]Authenticator{}
@@ -102,6 +105,10 @@ func (p *parser) validateAuthenticators() {
 		if limit := p.config.Limits.HelloTimeout / 2; a.Timeout > limit {
 			p.config.Warnings = append(p.config.Warnings, fmt.Sprintf("%v: the timeout of authenticator %s is %v "+
 				"instead of %v, because it cannot exceed half of limits.hello", at, a.Procedure, limit, a.Timeout))
+		}
+		if !p.authenticatorHasMethods[i] && p.config.isServedByURL(&a) {
+			p.addWarning(at, "%s has no methods, so its URL also gets wampcra, wamp-scram and cryptosign logins, which have no ticket: "+
+				"list those that the backend verifies, as in {procedure: %[1]s, methods: [ticket]}", escapeForError(a.Procedure))
 		}
 		for _, name := range append(slices.Clone(a.Realms), a.Realm) {
 			if name != "" && !p.servesRealm(name) {
@@ -122,6 +129,20 @@ func (p *parser) validateAuthenticators() {
 			}
 		}
 	}
+}
+
+// isServedByURL reports whether an entry of http_procedures gets calls of the authenticator.
+func (c *Config) isServedByURL(a *Authenticator) bool {
+	return slices.ContainsFunc(c.httpProcedures, func(x HTTPProcedure) bool {
+		realm := c.realmFor(x.Realm)
+		if realm == nil || !auth.Matches(x.Match, x.Procedure, a.Procedure) {
+			return false
+		}
+		if a.Realm != "" {
+			return c.realmFor(a.Realm) == realm
+		}
+		return a.For(realm.Name)
+	})
 }
 
 // For reports whether the authenticator handles logins to the realm.

@@ -89,17 +89,18 @@ type parser struct {
 	roleLocations        map[string]location   // for each role, the location of its entry in the file
 	problems             Problems
 
-	authenticatorLocations []location
-	httpProcedureLocations []location
-	roleAssignments        []roleAssignment
-	pluginLocations        []location // the location of each plugin
-	usersKeyLocation       location   // the location of the key users
-	userLocations          []location // the location of each user
-	hasInvalidUsers        bool       // true if an entry under users was rejected
-	realmLimits            map[string]SessionLimits
-	realmRoles             []*realmRoles
-	realmLoginRoles        map[string][]string
-	anonymousMapping       *anonymousMapping // nil unless the key anonymous has a mapping
+	authenticatorLocations  []location
+	authenticatorHasMethods []bool // by index, whether the authenticator sets methods
+	httpProcedureLocations  []location
+	roleAssignments         []roleAssignment
+	pluginLocations         []location // the location of each plugin
+	usersKeyLocation        location   // the location of the key users
+	userLocations           []location // the location of each user
+	hasInvalidUsers         bool       // true if an entry under users was rejected
+	realmLimits             map[string]SessionLimits
+	realmRoles              []*realmRoles
+	realmLoginRoles         map[string][]string
+	anonymousMapping        *anonymousMapping // nil unless the key anonymous has a mapping
 
 	includedAssignments []optionAssignment  // the option values of the included file
 	structuredKeys      map[string]location // the keys that only one file may set, with their locations
