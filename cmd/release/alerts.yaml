@@ -102,6 +102,12 @@ groups:
         annotations:
           summary: "A link of {{ $labels.instance }} cannot keep up"
           description: Messages for a peer are delayed or dropped. kleeblatt status names the link.
+      - alert: KleeblattLoginsFailing
+        expr: kleeblatt_alarm{name="logins_failing"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Nearly all logins at {{ $labels.instance }} fail"
+          description: Clients at many addresses are refused. kleeblatt status names the most frequent cause.
       - alert: KleeblattLoginsThrottled
         expr: max_over_time(kleeblatt_alarm{name="logins_throttled"}[5m]) > 0
         labels: {severity: warning}

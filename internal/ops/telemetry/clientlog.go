@@ -31,6 +31,8 @@ const (
 type ClientLog struct {
 	Log     *slog.Logger
 	Sampler *logsample.Sampler // limits the number of similar lines; if nil, every line is written
+
+	LoginFailures *LoginFailures // also gets the failed logins, unless it is nil
 }
 
 // LogSessionEnd logs why a session has ended or a login has failed. The now parameter is the current time on the clock of the
@@ -38,11 +40,15 @@ type ClientLog struct {
 func (l ClientLog) LogSessionEnd(e *worker.End, c *Client, now int64) {
 	describe := describeSessionEnd
 	if e.Session == 0 {
+		if c.suppressLoginFailures && !e.Untold {
+			return
+		}
 		describe = describeLoginFailure
+		l.LoginFailures.record(c.IP(), e)
 	}
 	level, message, reason := describe(e)
 	ctx, authID := context.Background(), auth.LoggedAuthID(e.AuthID)
-	if e.Session == 0 && c.suppressLoginFailures && !e.Untold || !l.Log.Enabled(ctx, slog.LevelDebug) && !l.Sampler.Allow(level, message, c.addressKey(), authID) {
+	if !l.Log.Enabled(ctx, slog.LevelDebug) && !l.Sampler.Allow(level, message, c.addressKey(), authID) {
 		return
 	}
 	logAttrs := make([]slog.Attr, 0, 8)

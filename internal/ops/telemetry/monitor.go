@@ -33,6 +33,8 @@ type Node interface {
 // Monitor evaluates the alarms, once a second and whenever a peer's state changes. It also records the timeline of
 // metrics and events for the status page.
 type Monitor struct {
+	LoginFailures LoginFailures
+
 	log                *slog.Logger
 	peersChangedSignal chan struct{}
 	stop               chan struct{}
@@ -111,6 +113,7 @@ func (m *Monitor) sampleTimeline(s *Sample) {
 // checkAlarms evaluates the alarms, and logs those that begin or end.
 func (m *Monitor) checkAlarms(s *Sample) {
 	f := s.Facts()
+	f.Logins = m.LoginFailures.Summarize(s.At, s.successfulLogins())
 	if limit := MemoryLimit(); limit > 0 {
 		f.Memory, f.MemoryMax = memoryInUse(), uint64(limit)
 	}
