@@ -362,6 +362,7 @@ func (m *Machine) appendStoppedLanes(w []byte) []byte {
 // appendLocalHeartbeat appends a heartbeat and schedules the next one. It also releases unused memory.
 func (m *Machine) appendLocalHeartbeat(now int64, w []byte) []byte {
 	m.observeActivity(now)
+	m.measureBacklog(now)
 	m.expireStallTolerance(now)
 	m.scheduleHeartbeat(now)
 	m.chunkPool.releaseUnused()

@@ -59,3 +59,31 @@ func TestFailureOfSlowPathIsDetectedInTime(t *testing.T) {
 		}
 	}
 }
+
+func TestLagIsReportedBeforeTheWindowIsFull(t *testing.T) {
+	s, a, _, _ := slowPair(t, 75e3)
+	offer := func(bytesPerSecond int) Backlog {
+		for range 150 {
+			a.feed(0, bytesPerSecond/10, false)
+			s.run(int64(100 * time.Millisecond))
+		}
+		return a.m.Backlog()
+	}
+	if b := offer(50e3); b.IsLagging {
+		t.Errorf("a path that keeps up: %+v", b)
+	}
+	if b := offer(100e3); !b.IsLagging || b.BytesPerSecond < 60e3 || b.BytesPerSecond > 90e3 || a.m.Paused(a.m.LaneOf(0)) {
+		t.Errorf("a path that is too slow: %+v", b)
+	}
+	if b := offer(1e3); b.IsLagging {
+		t.Errorf("a path that has caught up: %+v", b)
+	}
+	s.hole = true
+	a.feed(0, 100, false)
+	for range 100 {
+		s.run(int64(100 * time.Millisecond))
+		if a.m.Backlog().IsLagging {
+			t.Fatal("an outage counts as lag")
+		}
+	}
+}

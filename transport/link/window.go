@@ -81,6 +81,8 @@ type sendLane struct {
 	acceptedFrames frameCounts // the frames for the peer's current incarnation, including those rejected while down
 	lostFrames     frameCounts // counts the accepted frames that were discarded
 
+	ackProbe ackProbe
+
 	isPaused      bool // the last FxPaused had On set
 	stoppedByPeer bool // the peer accepts no more data on this lane (flow control)
 }

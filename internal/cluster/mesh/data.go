@@ -193,8 +193,10 @@ func (p *Peer) congestionNanos() int64 {
 	return min(max(l.congestionNanos+elapsed, 0), 2*slowLinkThreshold)
 }
 
-// Slow reports whether the link is up, but has been under backpressure for most of the last few seconds.
-func (p *Peer) Slow() bool { return p.State() == link.Up && p.congestionNanos() >= slowLinkThreshold }
+// Slow reports whether the link is up, but has been under backpressure or has lagged for most of the last few seconds.
+func (p *Peer) Slow() bool {
+	return p.State() == link.Up && p.congestionNanos() >= slowLinkThreshold || p.link.Backlog().IsLagging
+}
 
 // reportProgress notifies the handler that a full link is not stuck.
 func (p *Peer) reportProgress(now int64) {

@@ -58,6 +58,9 @@ func TestEachAlarm(t *testing.T) {
 			f.Workers, f.SaturatedWorkers, f.Nodes[1].SlowLink = 4, 1, true
 		}},
 		{"node_saturated", "", "the heaviest publishers are slowed down", func(f *Facts) { f.Workers, f.SaturatedWorkers, f.OverloadPauses = 1, 1, 1 }},
+		{"slow_link", "n3", "75 KB/s with a round trip of 250.0 ms", func(f *Facts) {
+			f.Nodes[1] = Node{Name: "n3", SlowLink: true, LinkBytesPerSecond: 75_000, RoundTrip: 250 * time.Millisecond}
+		}},
 		{"slow_link", "n3", "the link from n1 to n3 cannot keep up, so messages for that node are delayed", func(f *Facts) { f.Nodes[1].SlowLink = true }},
 		{"slow_link", "n3", "events for that node are being dropped", func(f *Facts) { f.Nodes[1].Dropped = 1 }},
 		{"logins_failing", "", "token is expired", func(f *Facts) { f.Logins = Logins{20, 1, "token is expired"} }},
