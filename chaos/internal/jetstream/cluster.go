@@ -39,7 +39,7 @@ func nodeNumber(name string) (node int) {
 	return node
 }
 
-// zoneName returns the zone of a node in the scene LostZone. Other scenes have no zones.
+// zoneName returns the zone of a node in the scene LostZone and the system Zones. Other runs have no zones.
 func zoneName(node int) string { return fmt.Sprint("z", node%zoneCount) }
 
 // otherNodes returns the other nodes of a cluster of three.
@@ -79,6 +79,11 @@ func startCluster(ctx context.Context, spec results.Spec, binaries binaries, dir
 		c.all = append(c.all, node)
 		if spec.DelayMillis > 0 {
 			network.Delay(node, time.Duration(spec.DelayMillis)*time.Millisecond/2)
+		}
+		if spec.Scene == results.Distance {
+			if err := netns.Network("").Bypass(node); err != nil {
+				return nil, err
+			}
 		}
 		if err := os.Mkdir(c.dataDir(node), 0o700); err != nil {
 			return nil, err

@@ -33,7 +33,7 @@ var (
 // plan returns the runs that an argument of the command line selects: a part, followed by any number of /SCENE and /SYSTEM.
 func plan(argument string) ([]results.Spec, error) {
 	words := strings.Split(argument, "/")
-	specs := slices.Concat(steadyRuns(), absenceRuns(), faultRuns(), isolationRuns(), safetyRuns(), stallRuns(), speedRuns())
+	specs := slices.Concat(steadyRuns(), absenceRuns(), faultRuns(), isolationRuns(), safetyRuns(), stallRuns(), speedRuns(), regionRuns())
 	specs = slices.DeleteFunc(specs, func(spec results.Spec) bool {
 		excludes := func(word string) bool { return word != string(spec.Scene) && word != string(spec.System) }
 		return !isInPart(spec, words[0]) || slices.ContainsFunc(words[1:], excludes)
@@ -215,4 +215,9 @@ func speedRuns() []results.Spec {
 		}
 	}
 	return specs
+}
+
+func regionRuns() []results.Spec {
+	spec := results.Spec{Part: results.Regions, Scene: results.Distance, Load: results.Load{Topics: 2 * roomCount, Bytes: 128}, DelayMillis: 100}
+	return slices.Concat(seeded(spec, results.Kleeblatt, steadyRounds), seeded(spec, results.Zones, steadyRounds), seeded(spec, results.File, steadyRounds))
 }

@@ -60,7 +60,7 @@ func (s *scheduler) run(ctx context.Context, part string, specs []results.Spec) 
 	var steady, absences, faults []results.Spec
 	for _, spec := range specs {
 		switch spec.Scene {
-		case results.Steady:
+		case results.Steady, results.Distance:
 			steady = append(steady, spec)
 		case results.Absence:
 			absences = append(absences, spec)

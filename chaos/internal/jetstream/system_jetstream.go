@@ -302,6 +302,25 @@ func (c *natsConnection) subscribe(ctx context.Context, topic int, to receiver) 
 	return s.start(ctx)
 }
 
+func (c *natsConnection) keep(ctx context.Context, topic int) error {
+	return c.consumeOnce(ctx, topic, jetstream.DeliverNewPolicy, func(jetstream.Msg) {})
+}
+
+func (c *natsConnection) openRoom(ctx context.Context, topic int, to receiver) error {
+	return c.consumeOnce(ctx, topic, jetstream.DeliverAllPolicy, func(m jetstream.Msg) { to.event(decodePayload(m.Data())) })
+}
+
+// consumeOnce starts a consumer with the settings of an ordered one, in a single request.
+func (c *natsConnection) consumeOnce(ctx context.Context, topic int, policy jetstream.DeliverPolicy, handler jetstream.MessageHandler) error {
+	consumer, err := c.api.CreateConsumer(ctx, c.system.streamName(topic), jetstream.ConsumerConfig{
+		FilterSubject: subject(topic), DeliverPolicy: policy, AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true,
+	})
+	if err == nil {
+		_, err = consumer.Consume(handler)
+	}
+	return err
+}
+
 // consume starts an ordered consumer with the client's defaults.
 func (c *natsConnection) consume(ctx context.Context, topic int, config jetstream.OrderedConsumerConfig, handler jetstream.MessageHandler) error {
 	consumer, err := c.api.OrderedConsumer(ctx, c.system.streamName(topic), config)

@@ -5,6 +5,8 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
+	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"maps"
@@ -14,6 +16,7 @@ import (
 
 	"kleeblatt/chaos/internal/jetstream/ledger"
 	"kleeblatt/chaos/internal/jetstream/results"
+	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/testbed"
 	"kleeblatt/transport/client"
 )
@@ -46,7 +49,7 @@ func (t historyTopic) compare(other historyTopic) int {
 }
 
 func (k *kleeblatt) isReadBack() bool {
-	return k.spec.Scene != results.Steady && k.spec.Scene != results.Absence
+	return k.spec.Scene != results.Steady && k.spec.Scene != results.Absence && k.spec.Scene != results.Distance
 }
 
 func (k *kleeblatt) config(dataDir string) testbed.Config {
@@ -66,8 +69,26 @@ func (k *kleeblatt) config(dataDir string) testbed.Config {
 		flags = append(flags, "--limit-kept-topic-bytes", fmt.Sprint(steadyBufferBytes/k.spec.Load.Topics))
 	case results.LostZone:
 		flags = append(flags, "--zone", "{zone}")
+	case results.Distance:
+		flags = append(flags, "--history", "realm1,room.,match=prefix,per_topic=50", "--limit-connections-per-address", "0")
 	}
-	return testbed.Config{Binary: k.binary, Flags: flags, Await: testbed.AwaitMesh}
+	var files map[string]string
+	if k.spec.System == results.Zones {
+		flags = append(flags, "--zone", "{zone}", "--link-ca", "{dir}/ca.pem", "--link-cert", "{dir}/n{i}.pem", "--link-key", "{dir}/n{i}.key")
+		files = k.linkCertificates()
+	}
+	return testbed.Config{Binary: k.binary, Flags: flags, Files: files, Await: testbed.AwaitMesh}
+}
+
+func (k *kleeblatt) linkCertificates() map[string]string {
+	ca := certs.New(x509.Certificate{Subject: pkix.Name{CommonName: "ca"}, IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign}, nil)
+	files := map[string]string{}
+	files["ca.pem"], _ = ca.PEM()
+	for _, node := range k.all {
+		name := nodeName(node)
+		files[name+".pem"], files[name+".key"] = certs.New(x509.Certificate{DNSNames: []string{name}}, ca).PEM()
+	}
+	return files
 }
 
 func (k *kleeblatt) prepare(context.Context) error { return nil }
@@ -100,6 +121,9 @@ func (k *kleeblatt) connect(ctx context.Context, addresses []string) (connection
 
 // topicName returns the topic for a publication, and remembers it for readStored.
 func (k *kleeblatt) topicName(topic int, id ledger.ID) string {
+	if k.spec.Scene == results.Distance && topic < roomCount {
+		return fmt.Sprint("room.", topic)
+	}
 	if !k.isReadBack() {
 		return subject(topic)
 	}
@@ -145,6 +169,15 @@ func (c *kleeblattConnection) subscribe(ctx context.Context, topic int, to recei
 		options.Match = client.Prefix
 	}
 	return c.subscribeWith(ctx, name, options, to)
+}
+
+func (c *kleeblattConnection) keep(ctx context.Context, topic int) error {
+	_, err := c.client.Subscribe(ctx, subject(topic), &client.SubscribeOptions{Keep: true}, func(*client.Event) {})
+	return err
+}
+
+func (c *kleeblattConnection) openRoom(ctx context.Context, topic int, to receiver) error {
+	return c.subscribeWith(ctx, c.system.topicName(topic, ledger.ID{}), client.SubscribeOptions{Keep: true, Last: roomEvents}, to)
 }
 
 func (c *kleeblattConnection) subscribeWith(ctx context.Context, name string, options client.SubscribeOptions, to receiver) error {

@@ -57,6 +57,13 @@ func (n Network) PlugVeth(node int) error {
 	return IP("link add " + Port(node) + " type veth peer name eth0 netns " + n.Name(node))
 }
 
+// Bypass connects the caller's namespace directly to a node, so that only the traffic between nodes passes its Port.
+func (n Network) Bypass(node int) error {
+	device, in := fmt.Sprint("bypass", node+1), "-n "+n.Name(node)
+	return IP("link add "+device+" type veth peer name eth1 netns "+n.Name(node), "link set "+device+" up", in+" link set eth1 up",
+		"route add "+Host(node)+" dev "+device+" src "+subnet+"254", in+" route add "+subnet+"254 dev eth1")
+}
+
 // IP runs ip(8) once for each line of arguments, and stops at the first error.
 func IP(lines ...string) error {
 	for _, line := range lines {

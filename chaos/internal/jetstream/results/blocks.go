@@ -35,17 +35,20 @@ func Blocks(dir string) (map[string]string, error) {
 		"disks-split":             splitTable(part(DisksSafety)),
 		"disks-stall":             disksStallTable(part(DisksStall)),
 		"disks-speed":             speedTable(part(DisksSpeed)),
+		"regions-waits":           regionWaitsTable(part(Regions)),
+		"regions-bulk":            regionBulkTable(part(Regions)),
 		"evaluation-timeline.svg": timelineChart(completed),
 	}, nil
 }
 
 var (
-	partOrder   = []Part{Recovery, Isolation, DisksSafety, DisksStall, DisksSpeed}
-	sceneOrder  = []Scene{Steady, Kill, MachineLoss, Pause, RollingRestart, Partition, Destroy, KillAll, PowerLoss, LostDisk, LostZone, Split, OneKey, Absence}
-	systemOrder = []System{Kleeblatt, Disks, Memory, MemoryPerNode, RePublish, File, FileSync}
+	partOrder   = []Part{Recovery, Isolation, DisksSafety, DisksStall, DisksSpeed, Regions}
+	sceneOrder  = []Scene{Steady, Kill, MachineLoss, Pause, RollingRestart, Partition, Destroy, KillAll, PowerLoss, LostDisk, LostZone, Split, OneKey, Absence, Distance}
+	systemOrder = []System{Kleeblatt, Disks, Zones, Memory, MemoryPerNode, RePublish, File, FileSync}
 	systemNames = map[System]string{
 		Kleeblatt:     "kleeblatt",
 		Disks:         "kleeblatt, `disks=2`",
+		Zones:         "kleeblatt, zones and TLS",
 		Memory:        "JetStream, memory",
 		MemoryPerNode: "JetStream, memory, stream per node",
 		RePublish:     "JetStream, memory, RePublish",

@@ -19,6 +19,7 @@ type System string
 const (
 	Kleeblatt     System = "kleeblatt"
 	Disks         System = "kleeblatt-disks" // a history per topic with disks=2
+	Zones         System = "kleeblatt-zones" // a zone for each node, and TLS links
 	Memory        System = "jetstream-memory"
 	MemoryPerNode System = "jetstream-memory-per-node" // three streams, with one leader on each node
 	RePublish     System = "jetstream-republish"       // a memory stream, with plain subscribers instead of consumers
@@ -27,7 +28,7 @@ const (
 )
 
 // IsKleeblatt reports whether s is kleeblatt, in any configuration.
-func (s System) IsKleeblatt() bool { return s == Kleeblatt || s == Disks }
+func (s System) IsKleeblatt() bool { return s == Kleeblatt || s == Disks || s == Zones }
 
 // Part is a group of runs with a results file, a commit and tables of its own.
 type Part string
@@ -39,6 +40,7 @@ const (
 	DisksSafety Part = "disks-safety"
 	DisksStall  Part = "disks-stall"
 	DisksSpeed  Part = "disks-speed"
+	Regions     Part = "regions"
 )
 
 // Scene is the scenario of a run.
@@ -60,6 +62,7 @@ const (
 	Split          Scene = "split" // five nodes into two, two and one
 	OneKey         Scene = "one-key"
 	Absence        Scene = "absence"
+	Distance       Scene = "distance" // each node is in a region of its own, with its clients
 )
 
 // Load is the traffic of a run.
@@ -80,7 +83,7 @@ type Spec struct {
 	Load   Load   `json:"load"`
 	// Seconds is the duration of the fault, the longest absence, or the window of a steady load.
 	Seconds int `json:"seconds"`
-	// DelayMillis is the one-way delay between nodes. Clients have half of it.
+	// DelayMillis is the one-way delay between nodes. Clients have half of it, or none in the scene Distance.
 	DelayMillis int `json:"delay_ms,omitempty"`
 }
 
@@ -104,7 +107,7 @@ type Conditions struct {
 	Machine    string `json:"machine"`
 }
 
-// Record is the result of one run, and one line of a results file. Exactly one of Failure, Steady, Fault and Absences is set.
+// Record is the result of one run, and one line of a results file. Exactly one of Failure, Steady, Fault, Absences and Regions is set.
 type Record struct {
 	Spec       Spec       `json:"spec"`
 	Conditions Conditions `json:"conditions"`
@@ -121,6 +124,7 @@ type Record struct {
 	Steady   *SteadyResult    `json:"steady,omitempty"`
 	Fault    *FaultResult     `json:"fault,omitempty"`
 	Absences []*AbsenceResult `json:"absences,omitempty"`
+	Regions  *RegionsResult   `json:"regions,omitempty"`
 }
 
 // MinInFlight is the number of publications that must be in flight when a fault of the part DisksSafety begins.
