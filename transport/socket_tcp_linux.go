@@ -44,6 +44,40 @@ func listenerControl(l *Limits, link bool) func(network, _ string, port syscall.
 	}
 }
 
+// selectCongestionControl requests BBR for a distant link, because CUBIC takes every lost packet for congestion and then
+// recovers slowly. The kernel has measured the round trip during the handshake. It refuses if it lacks BBR or does not
+// allow it to this user, and the connection then works as before.
+func (l *loop) selectCongestionControl(c *conn) {
+	from := l.server.cfg.LinkBBRFrom
+	if from == 0 {
+		return
+	}
+	request := func(fd uintptr) {
+		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
+		if err == nil && time.Duration(min(info.Rtt, info.Min_rtt))*time.Microsecond >= from {
+			unix.SetsockoptString(int(fd), unix.IPPROTO_TCP, unix.TCP_CONGESTION, "bbr")
+		}
+	}
+	if c.fd >= 0 {
+		request(uintptr(c.fd))
+	} else {
+		c.controlStream(request)
+	}
+}
+
+// controlStream calls f with the descriptor of a connection that goroutines serve, if it has one.
+func (c *conn) controlStream(f func(fd uintptr)) {
+	s := c.stream()
+	if s == nil {
+		return
+	}
+	if socket, ok := s.rawConn.(syscall.Conn); ok {
+		if raw, err := socket.SyscallConn(); err == nil {
+			raw.Control(f)
+		}
+	}
+}
+
 const hasTCPStatus = true
 
 // queryTCPStatus returns the kernel's TCP statistics for c, or false if c is not a TCP connection.
@@ -51,22 +85,10 @@ func (l *loop) queryTCPStatus(c *conn) (tcpStatus, bool) {
 	if c.fd >= 0 {
 		return l.tcpStatusOfFD(uintptr(c.fd))
 	}
-	s := c.stream()
-	if s == nil {
-		return tcpStatus{}, false
-	}
-	t, ok := s.rawConn.(syscall.Conn)
-	if !ok {
-		return tcpStatus{}, false
-	}
-	raw, err := t.SyscallConn()
-	if err != nil {
-		return tcpStatus{}, false
-	}
 	var status tcpStatus
-	ok = false
-	err = raw.Control(func(fd uintptr) { status, ok = l.tcpStatusOfFD(fd) })
-	return status, ok && err == nil
+	var ok bool
+	c.controlStream(func(fd uintptr) { status, ok = l.tcpStatusOfFD(fd) })
+	return status, ok
 }
 
 func (l *loop) tcpStatusOfFD(fd uintptr) (tcpStatus, bool) {

@@ -29,3 +29,5 @@ func (l *loop) queryTCPStatus(*conn) (tcpStatus, bool) { return tcpStatus{}, fal
 func descriptorLimit() int { return 0 }
 
 func descriptorOf(net.Conn) int { return -1 }
+
+func (l *loop) selectCongestionControl(*conn) {}

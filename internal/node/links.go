@@ -187,3 +187,6 @@ func (n *Node) dedicateFirstLoopToCluster() {
 		n.server.ReserveFirstLoop(peer.AnyMatches(n.cluster, peer.Info.Routed))
 	}
 }
+
+// distantLinkRoundTrip is the round-trip time from which a link counts as one between regions.
+const distantLinkRoundTrip = 20 * time.Millisecond
