@@ -20,6 +20,8 @@ const (
 	withExpiry        feature = "expiry"
 	withLargeEvents   feature = "large-events"
 	withSmallLimits   feature = "small-limits"
+	withRegions       feature = "regions" // unequal round trips between the nodes
+	withChurn         feature = "churn"   // of kept subscriptions
 	withZones         feature = "zones"
 	withSlowStarts    feature = "slow-starts" // the workers of a starting node lag behind its cluster loop
 )
@@ -47,6 +49,8 @@ func featureSpecs() []featureSpec {
 		{name: withExpiry, probability: 0.08, needs: []feature{withRandomClients}, inLargeRuns: true},
 		{name: withLargeEvents, probability: 0.03},
 		{name: withSmallLimits, probability: 0.6, inScenarios: true, hooks: limitHooks},
+		{name: withRegions, probability: 0.2, hooks: regionHooks},
+		{name: withChurn, probability: 0.15, needs: []feature{withResumers}, hooks: churnHooks},
 		{name: withZones, probability: 0.3, hooks: zoneHooks},
 		{name: withSlowStarts, probability: 0.3},
 	}
