@@ -4,11 +4,14 @@ KLEEBLATT names the node's program. The default is bin/kleeblatt in the reposito
 """
 
 import asyncio
+import contextlib
+import http.server
 import inspect
 import itertools
 import os
 import socket
 import subprocess
+import threading
 import time
 from pathlib import Path
 
@@ -87,3 +90,29 @@ def unreachable():
     with socket.socket() as bound:
         bound.bind(("127.0.0.1", 0))
         yield f"ws://127.0.0.1:{bound.getsockname()[1]}/ws"
+
+
+@pytest.fixture
+def serve():
+    """Serves a handler like that of kleeblatt.server, and returns its URL. The result None closes the connection."""
+
+    class RequestHandler(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            if response := self.server.handler(self.headers, self.rfile.read(int(self.headers["Content-Length"]))):
+                body, content_type, status = response
+                self.send_response(status)
+                self.send_header("Content-Type", content_type)
+                self.end_headers()
+                self.wfile.write(body)
+
+    def start(handler):
+        server = stack.enter_context(http.server.HTTPServer(("127.0.0.1", 0), RequestHandler))
+        server.handler = handler
+        thread = threading.Thread(target=server.serve_forever, args=[0.01])
+        thread.start()
+        stack.callback(thread.join)
+        stack.callback(server.shutdown)
+        return f"http://127.0.0.1:{server.server_port}"
+
+    with contextlib.ExitStack() as stack:
+        yield start
