@@ -6,7 +6,7 @@ export function createBackend(options: BackendOptions): Backend;
 
 /** The defaults match the configuration that `kleeblatt init` writes. */
 export interface BackendOptions {
-  /** The HTTP URL of a node or of the proxy, without `/publish`. With a list, each repetition of a request goes to the next URL. */
+  /** The HTTP URL of a node or of the proxy, without `/publish`. With a list, a request that had no effect goes to the next URL. */
   url?: string | readonly string[] | undefined;
   /** The backend's user at the bridge. The default is "backend". */
   authid?: string | undefined;
@@ -27,15 +27,15 @@ export interface BackendOptions {
 export interface Backend {
   /** Signs a token with which the user logs in. A numeric id becomes a string. */
   token(user: UserId, options?: TokenOptions): Promise<string>;
-  /** Resolves when a node has accepted the event. It rejects with a BridgeError. */
-  publish(topic: string, args?: unknown[], options?: RequestOptions): Promise<{id: number; not_recorded?: string}>;
+  /** Resolves when a node has accepted the event. `ignored` lists the options that it does not know. It rejects with a BridgeError. */
+  publish(topic: string, args?: unknown[], options?: RequestOptions): Promise<{id: number; not_recorded?: string; ignored?: string[]}>;
   /** Resolves with a single result as it is, and with anything more as a `Result`. It rejects with a BridgeError. */
   call<T = any>(procedure: string, args?: unknown[], options?: RequestOptions): Promise<T>;
   /**
-   * Makes all nodes authorize the user's subscriptions and registrations again. Call it after the commit. It retries until every
-   * node has confirmed, and rejects with a BridgeError after `timeout`. It cannot withdraw a right that is in the user's token.
+   * Makes all nodes authorize the user's subscriptions and registrations again. Call it after the commit. It rejects with a
+   * BridgeError if a node stays unconfirmed. It cannot withdraw a right that is in the user's token.
    */
-  recheck(user: UserId, options?: Pick<RequestOptions, "timeout">): Promise<void>;
+  recheck(user: UserId, options?: RecheckOptions): Promise<void>;
   /** Returns the function that serves the URL of `http_procedures`. */
   handler<Patterns>(options: HandlerOptions<Patterns>): (request: Request) => Promise<Response>;
 }
@@ -55,6 +55,14 @@ export interface RequestOptions {
   options?: Record<string, unknown>;
   /** Milliseconds for all attempts together. The default is 5,000. */
   timeout?: number;
+}
+
+export interface RecheckOptions extends Pick<RequestOptions, "timeout"> {
+  /**
+   * By default, `recheck` resolves when every node has applied the decisions, for which the nodes call your backend. It retries
+   * until `timeout`. With false, the cluster finishes it later, and the user gets events until then.
+   */
+  wait?: boolean;
 }
 
 /** A request to the bridge has failed. This is not a WampError, so a procedure does not pass it on to its caller. */
@@ -80,6 +88,8 @@ export interface HandlerOptions<Patterns = Record<string, unknown>> {
   procedures?: Record<string, (call: Call) => unknown>;
   /** The authenticator. Return null to reject the client. */
   authenticate?: (login: Login) => Identity | null | PromiseLike<Identity | null>;
+  /** Passes a login with an empty ticket to `authenticate`, where `details.ticket` is then undefined. By default, it is denied. */
+  allowEmptyTicket?: boolean;
   /** Gets the cause of each response with status 500. The default is `console.error`. */
   onerror?: (error: unknown) => void;
 }
@@ -120,6 +130,8 @@ export interface Call {
   kwargs: Record<string, any>;
   /** It is null unless the caller is disclosed. */
   caller: {session: number; authid: string; authrole: string} | null;
+  /** The call's `x_` options, such as `x_key`, the key of an outbox's record. The caller chooses them. */
+  details?: Record<string, any>;
   /** The signal of the HTTP request. The router aborts the request when the call is canceled. */
   signal: AbortSignal;
 }
@@ -128,7 +140,7 @@ export interface Login {
   realm: string;
   /** The name that the client claims. */
   authid: string;
-  /** Has `authmethod`, and for example `ticket`. */
+  /** Has `authmethod`. Check it, because only the method "ticket" has a `ticket`. */
   details: Record<string, any>;
 }
 

@@ -132,6 +132,11 @@ export class Run implements api.Run {
     this.handle.catch((e) => this.fail(e));
   }
 
+  /** With a tag, Vue does not wrap the object in a proxy, which would lack the private fields. */
+  get [Symbol.toStringTag](): string {
+    return "Run";
+  }
+
   get result(): Promise<any> {
     this.#wantsResult = true;
     this.#onDemandChanged();

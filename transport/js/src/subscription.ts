@@ -67,6 +67,11 @@ export class Subscription implements api.Subscription {
     };
   }
 
+  /** With a tag, Vue does not wrap the object in a proxy, which would lack the private fields. */
+  get [Symbol.toStringTag](): string {
+    return "Subscription";
+  }
+
   end(error?: WampError): void {
     this.outcome ??= {error};
     this.#handler = undefined;

@@ -66,34 +66,29 @@ test("mistakes name their cause", async () => {
   await assert.rejects(live.publish("other.a"), {uri: "wamp.error.not_authorized", message: /"other.a" at http/});
 });
 
-test("a publication is repeated only if it had no effect, and a recheck after any outage", async (t) => {
-  /** @type {(Response | Promise<Response>)[]} */
-  const faults = [];
-  const url = await serveHandler(t, async (request) => {
-    const headers = {"content-type": "application/json", authorization: `${request.headers.get("authorization")}`};
-    return faults.shift() ?? fetch(settings.url + new URL(request.url).pathname, {method: "POST", headers, body: await request.text()});
+test("a URL that does not respond gets no publication if there is another, and is then tried last", async (t) => {
+  /** @type {string[]} */
+  const bodies = [];
+  const silent = await serveHandler(t, async (request) => {
+    bodies.push(await request.text());
+    return new Promise(() => {});
   });
-  const proxied = createBackend({...settings, url});
-  faults.push(Response.json({error: "wamp.error.unavailable", args: ["draining"]}, {status: 503}));
-  assert((await proxied.publish("app.a")).id);
-  for (const status of [200, 307, 502, 503]) {
-    faults.push(new Response("<html>", {status, headers: {location: "/publish"}}));
-    await assert.rejects(proxied.publish("app.a"), {uri: "wamp.error.network_failure", status});
-  }
-  faults.push(new Response("<html>", {status: 502}));
-  await proxied.recheck("ann");
-  faults.push(new Promise(() => {}));
-  await assert.rejects(proxied.publish("app.a", [], {timeout: 50}), {uri: "wamp.error.timeout"});
+  const backend = createBackend({...settings, url: [silent, settings.url]});
+  for (let i = 0; i < 2; i++) assert((await backend.publish("app.a")).id);
+  assert.deepEqual(bodies, [""]);
+  await assert.rejects(createBackend({...settings, url: silent}).publish("app.a", [], {timeout: 50}), {uri: "wamp.error.timeout"});
 });
 
-test("a call is not repeated after an error that its procedure may have returned", async (t) => {
-  /** @type {string[]} */
-  const errors = [];
-  const url = await serveHandler(t, async () => Response.json({error: errors.shift(), args: []}, {status: 503}));
-  for (const uri of ["wamp.error.no_available_callee", "wamp.error.authorization_failed"]) {
-    errors.push("wamp.error.unavailable", uri);
-    await assert.rejects(createBackend({...settings, url}).call("app.charge"), {uri});
+test("a request is repeated after a failed lookup or connection, but not after a failed read", async (t) => {
+  const {mock} = t.mock.method(globalThis, "fetch");
+  const failOnce = (/** @type {object} */ cause) => mock.mockImplementationOnce(() => Promise.reject(new TypeError("fetch failed", {cause})));
+  const noRoute = {syscall: "connect", code: "EHOSTUNREACH"};
+  for (const cause of [{syscall: "getaddrinfo", code: "ENOTFOUND"}, noRoute, new AggregateError([noRoute, noRoute])]) {
+    failOnce(cause);
+    assert((await live.publish("app.a")).id);
   }
+  failOnce({...noRoute, syscall: "read"});
+  await assert.rejects(live.publish("app.a"), {uri: "wamp.error.network_failure", message: /EHOSTUNREACH/});
 });
 
 test("a recheck rejects while a node is missing, and completes when it is back", async (t) => {

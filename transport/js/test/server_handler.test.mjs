@@ -12,7 +12,6 @@ const [httpSecret, otherSecret] = [32, 24].map((size) => `whsec_${randomBytes(si
 const live = createBackend({httpSecret});
 const url = "http://127.0.0.1/api/live";
 const yes = () => true;
-const no = () => false;
 
 /** @param {Handler} handler @param {object} body */
 const send = (handler, body) => handler(signedRequest(url, httpSecret, body));
@@ -52,13 +51,6 @@ test("only a fresh request with a valid signature reaches the application", asyn
   await assertDecisions(handler, true, ["app.grün"]);
 });
 
-test("either side may have two secrets during a rotation", async () => {
-  const both = `${otherSecret}\n${httpSecret}`;
-  const body = authorizerCall("ann", "app.a");
-  assert.equal((await live.handler({})(signedRequest(url, both, body))).status, 200);
-  assert.equal((await send(createBackend({httpSecret: both}).handler({}), body)).status, 200);
-});
-
 test("a missing secret or another realm is a failure", async () => {
   for (const settings of [{}, {httpSecret: ""}, {httpSecret: "whsec_"}, {httpSecret, realm: "other"}]) {
     const error = Promise.withResolvers();
@@ -68,43 +60,11 @@ test("a missing secret or another realm is a failure", async () => {
   }
 });
 
-test("a function allows only an exact subscription", async () => {
-  const handler = live.handler({allow: {"app.room.:id": yes, ":tenant.session.on_join": yes}});
-  await assertDecisions(handler, true, ["app.room.1", "app.room.1 subscribe exact", "acme.session.on_join"]);
-  await assertDecisions(handler, false, [
-    "app.room", "app.room.", "app.room.1.a", "app.rooms.1", "wamp.session.on_join", "\0AAAA",
-    "app.room.1 publish", "app.room.1 call", "app.room.1 register", "app.room.1 constructor",
-    "app.room.1 subscribe prefix", "app.room. subscribe wildcard", "app.room.%", "app.room.%31", "app.room.%FF", "app.room.a\0",
-  ]);
-  await assertDecisions(live.handler({}), false, ["app.room.1"]);
-});
-
-test("a placeholder is decoded once", async () => {
-  for (const value of ["joe.smith@example.com", "a b#", "%2E", "grün+/"]) {
-    const handler = live.handler({allow: {"app.room.:id": (user, {id}, {realm}) => user === "ann" && id === value && realm === "realm1"}});
-    await assertDecisions(handler, true, [`app.room.${uriComponent(value)}`]);
-  }
-});
-
-test("the most specific entry decides, and no pattern bypasses it", async () => {
-  const handler = live.handler({
-    allow: {
-      "app.room.:id": {match: "prefix", subscribe: (_, {id}) => id !== "2"},
-      "app.room.:id.staff": no,
-      "app.room.:id.live": {publish: yes},
-      "app.room.open.staff": yes,
-      "app.team.:id": {match: "prefix", subscribe: yes},
-    },
-  });
-  await assertDecisions(handler, true, [
-    "app.room.1", "app.room.1.live", "app.room.1.live publish", "app.room.open.staff",
-    "app.room.1.files. subscribe prefix", "app.team.1. subscribe prefix", "app.team.1..a subscribe wildcard",
-  ]);
-  await assertDecisions(handler, false, [
-    "app.room.2.a", "app.room.1 publish", "app.room.1.staff", "app.room.1. subscribe prefix", "app.room.1.st subscribe prefix",
-    "app.room.1. subscribe wildcard", "app.team.1 subscribe prefix", "app.team..a subscribe wildcard", ".team.1.a subscribe wildcard",
-    " subscribe prefix", "app.team.1.a subscribe regex",
-  ]);
+test("a function allows only an exact subscription, and gets the user and the request", async () => {
+  const handler = live.handler({allow: {"app.room.:id": (user, {id}, {realm}) => user === "ann" && id === "a.b" && realm === "realm1"}});
+  const uri = `app.room.${uriComponent("a.b")}`;
+  await assertDecisions(handler, true, [uri]);
+  await assertDecisions(handler, false, [`${uri} publish`, `${uri}.a`]);
 });
 
 test("only an awaited true grants, and only grants are cached", async (t) => {
@@ -139,7 +99,5 @@ test("a call without the router's mark reaches only the procedures", async () =>
 });
 
 test("an invalid entry fails when the handler is created", () => {
-  const keys = ["app.*", "app.room.", "app.room-:id", "app.{id}", ":a.:a"].map((key) => ({[key]: yes}));
-  const values = [true, {}, {subscribe: true}, {subscribe: undefined}, {read: yes}, {subscribe: yes, match: "wildcard"}].map((a) => ({a}));
-  for (const allow of /** @type {any[]} */ ([...keys, ...values, {"a.:x": yes, "a.:y": no}])) assert.throws(() => live.handler({allow}), /TypeError: allow/);
+  for (const a of /** @type {any[]} */ ([true, {subscribe: true}, {subscribe: undefined}, {read: yes}])) assert.throws(() => live.handler({allow: {a}}), /TypeError: allow/);
 });

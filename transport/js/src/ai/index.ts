@@ -58,6 +58,11 @@ export class KleeblattChatTransport<Message extends UIMessage> implements api.Kl
     this.#options = options;
   }
 
+  /** With a tag, Vue does not wrap the object in a proxy, which would lack the private fields. */
+  get [Symbol.toStringTag](): string {
+    return "KleeblattChatTransport";
+  }
+
   async sendMessages({chatId, messages, trigger, messageId, body}: Parameters<ChatTransport<Message>["sendMessages"]>[0]) {
     // The SDK adds the answer to an existing message after tool results and approvals.
     const previous = messages.find(({id}) => id === messageId) ?? messages.at(-1);

@@ -57,6 +57,11 @@ export class Outbox implements api.Outbox {
     this.#followConnections();
   }
 
+  /** With a tag, Vue does not wrap the object in a proxy, which would lack the private fields. */
+  get [Symbol.toStringTag](): string {
+    return "Outbox";
+  }
+
   async send(value: unknown): Promise<string> {
     const record = {key: randomToken(), time: Date.now(), data: this.#host.library.msgpack.encode(value, refuseLoss) as Bytes};
     await this.#useStore(() => this.#store.add(record, this.#settings.maxBytes ?? defaultMaxBytes));

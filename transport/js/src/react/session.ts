@@ -20,6 +20,11 @@ export class SessionHandle implements Session {
     this.#owner = owner;
   }
 
+  /** With a tag, Vue does not wrap the object in a proxy, which would lack the private fields. */
+  get [Symbol.toStringTag](): string {
+    return "Session";
+  }
+
   get id() {
     return this.#owner.existingSession?.id ?? 0;
   }

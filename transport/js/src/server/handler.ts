@@ -8,6 +8,8 @@ import {decide, parseRules} from "./rules.ts";
 import {checkKeys} from "./settings.ts";
 import {verifiedBody} from "./signatures.ts";
 
+const loginDenied = {error: "wamp.error.authentication_denied"};
+
 async function invoke(procedures: NonNullable<HandlerOptions["procedures"]>, call: Call): Promise<Dict> {
   if (!Object.hasOwn(procedures, call.procedure)) return {error: "wamp.error.no_such_procedure", args: ["the backend has no such procedure"]};
   try {
@@ -21,7 +23,7 @@ async function invoke(procedures: NonNullable<HandlerOptions["procedures"]>, cal
 }
 
 export function createHandler(settings: BackendOptions, options: HandlerOptions): (request: Request) => Promise<Response> {
-  checkKeys("handler", options, ["allow", "procedures", "authenticate", "onerror"]);
+  checkKeys("handler", options, ["allow", "procedures", "authenticate", "allowEmptyTicket", "onerror"]);
   const {allow = {}, procedures = {}, onerror = (error) => console.error("kleeblatt/server: the handler failed:", error)} = options;
   const rules = parseRules(allow);
 
@@ -37,19 +39,21 @@ export function createHandler(settings: BackendOptions, options: HandlerOptions)
 
   async function authenticate([realm, authid, details]: any[]): Promise<Dict> {
     checkRealm(realm);
+    // The router omits an empty ticket, and many query builders ignore a condition whose value is undefined.
+    if (details.authmethod === "ticket" && !details.ticket?.length && options.allowEmptyTicket !== true) return loginDenied;
     const identity = await options.authenticate?.({realm, authid, details});
-    if (!identity) return {error: "wamp.error.authentication_denied"};
+    if (!identity) return loginDenied;
     if (typeof identity.role !== "string") throw new TypeError("authenticate returned no role: return {role} or null");
     return {args: [identity]};
   }
 
   /** The router's mark selects the function, because a client can choose the procedure's name and arguments. */
-  function dispatch({router, realm, procedure, args, kwargs, caller}: Dict, signal: AbortSignal): Promise<Dict> {
+  function dispatch({router, realm, procedure, args, kwargs, caller, details = {}}: Dict, signal: AbortSignal): Promise<Dict> {
     if (router === "authorizer") return authorize(args);
     if (router === "authenticator") return authenticate(args);
     if (router !== undefined) throw new Error(`the router's request ${JSON.stringify(router)} is unknown: update the package kleeblatt`);
     checkRealm(realm);
-    return invoke(procedures, {realm, procedure, args, kwargs, caller, signal});
+    return invoke(procedures, {realm, procedure, args, kwargs, caller, details, signal});
   }
 
   return async (request) => {

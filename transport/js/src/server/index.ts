@@ -1,7 +1,7 @@
-// The entry point kleeblatt/server. It keeps no state between requests, because a serverless process can end after each one.
+// The entry point kleeblatt/server.
 
 import type * as api from "../../kleeblatt-server.js";
-import {call, publish, recheck} from "./bridge.ts";
+import {Bridge} from "./bridge.ts";
 import {createHandler} from "./handler.ts";
 import {checkKeys} from "./settings.ts";
 import {signToken} from "./signatures.ts";
@@ -10,11 +10,12 @@ export {BridgeError} from "./bridge.ts";
 
 export const createBackend: typeof api.createBackend = (settings) => {
   checkKeys("createBackend", settings, ["url", "authid", "password", "tokenSecret", "issuer", "audience", "httpSecret", "realm"]);
+  const bridge = new Bridge(settings);
   return {
     token: (user, options = {}) => signToken(settings, user, options),
-    publish: (topic, args = [], options = {}) => publish(settings, topic, args, options),
-    call: (procedure, args = [], options = {}) => call(settings, procedure, args, options),
-    recheck: (user, options = {}) => recheck(settings, user, options),
+    publish: (topic, args = [], options = {}) => bridge.publish(topic, args, options),
+    call: (procedure, args = [], options = {}) => bridge.call(procedure, args, options),
+    recheck: (user, options = {}) => bridge.recheck(user, options),
     handler: (options) => createHandler(settings, options as api.HandlerOptions),
   };
 };

@@ -9,11 +9,11 @@ const sources = {
   httpSecret: "the content of secrets/http.secret",
 };
 
-/** Returns a setting without the line break that ends a file. */
+/** Returns a setting as the node reads it from a file: without byte order marks and the final line breaks. */
 export function required(settings: BackendOptions, name: keyof typeof sources): string {
   const value = settings[name];
   if (typeof value !== "string" || !value.trim()) throw new TypeError(`createBackend lacks ${name}: pass ${sources[name]} as a string`);
-  return value.replace(/[\r\n]+$/, "");
+  return value.replaceAll("\uFEFF", "").replace(/\r\n?/g, "\n").replace(/\n+$/, "");
 }
 
 export function checkKeys(owner: string, options: unknown, known: readonly string[]): void {

@@ -35,7 +35,7 @@ export async function signToken(settings: BackendOptions, user: UserId, options:
 }
 
 function parseSecret(text: string): Bytes {
-  const base64 = /^whsec_([A-Za-z0-9+/]{32,}={0,2})$/.exec(text)?.[1];
+  const base64 = /^whsec_([A-Za-z0-9+/]{32,})=*$/.exec(text)?.[1];
   if (!base64) throw new TypeError("httpSecret must be whsec_ and at least 24 bytes in base64: pass the content of secrets/http.secret");
   return fromBase64(base64);
 }

@@ -42,6 +42,11 @@ export class Synced<State> implements api.Synced<State> {
     if (!config.signal?.aborted) this.#start();
   }
 
+  /** With a tag, Vue does not wrap the object in a proxy, which would lack the private fields. */
+  get [Symbol.toStringTag](): string {
+    return "Synced";
+  }
+
   readonly subscribe = (listener: (view: api.SyncView<State>) => unknown): (() => void) => {
     // The same function may be added twice, and each is removed by itself.
     const entry = (view: api.SyncView<State>) => listener(view);
