@@ -89,7 +89,9 @@ func (x *diskPublisher) reconnect() {
 	}
 	x.client = r.world.connectJSON(x.host.site, durableRealm)
 	x.client.onEvent = func(event []any) {
-		if len(event) > 4 {
+		if x.canMove { // its only subscription is wamp.TopicDrain
+			x.reconnect()
+		} else {
 			r.observeEffect(r.eventOf(event[4]), "delivered")
 		}
 	}

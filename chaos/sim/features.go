@@ -22,6 +22,7 @@ const (
 	withSmallLimits   feature = "small-limits"
 	withRegions       feature = "regions" // unequal round trips between the nodes
 	withChurn         feature = "churn"   // of kept subscriptions
+	withReloads       feature = "reloads"
 	withZones         feature = "zones"
 	withSlowStarts    feature = "slow-starts" // the workers of a starting node lag behind its cluster loop
 )
@@ -51,6 +52,7 @@ func featureSpecs() []featureSpec {
 		{name: withSmallLimits, probability: 0.6, inScenarios: true, hooks: limitHooks},
 		{name: withRegions, probability: 0.2, hooks: regionHooks},
 		{name: withChurn, probability: 0.15, needs: []feature{withResumers}, hooks: churnHooks},
+		{name: withReloads, probability: 0.15, hooks: reloadHooks},
 		{name: withZones, probability: 0.3, hooks: zoneHooks},
 		{name: withSlowStarts, probability: 0.3},
 	}

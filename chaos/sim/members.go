@@ -105,7 +105,7 @@ func (m *membership) joinCluster(p *process, aloneDeadline int64) {
 // bestContacts returns the sites through which a real node would join. It contacts all its seeds, so it finds those that have
 // already joined the cluster. It does not report a join until it knows a live member, so exiting nodes do not count.
 func bestContacts(reachable []*site) []*site {
-	contacts := slices.DeleteFunc(reachable, func(s *site) bool { return s.process.isShuttingDown })
+	contacts := slices.DeleteFunc(reachable, func(s *site) bool { return s.process.isExiting })
 	if slices.ContainsFunc(contacts, (*site).hasJoined) {
 		return slices.DeleteFunc(contacts, func(s *site) bool { return !s.hasJoined() })
 	}
@@ -240,7 +240,7 @@ func (m *membership) reachableProcessNamed(a *site, name string, o *memberBelief
 		return o.site.process
 	}
 	for _, b := range m.world.sites {
-		if b.name == name && m.canReach(a, b) && b.process.hasReachedPeer && !b.process.isShuttingDown {
+		if b.name == name && m.canReach(a, b) && b.process.hasReachedPeer && !b.process.isExiting {
 			return b.process
 		}
 	}

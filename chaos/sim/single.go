@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"kleeblatt/chaos/simnode"
-	"kleeblatt/internal/auth"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/router/route"
@@ -173,22 +172,6 @@ func (r *singleFaultScenario) configure(p *process, c *simnode.Config) {
 	}
 }
 
-// reloadHistories reloads a node's configuration with other histories, and waits until they apply.
-func (r *singleFaultScenario) reloadHistories(h *singleFaultHost, histories route.TopicHistories) {
-	n, isApplied := h.process.simNode, false
-	realm := route.RealmConfig{
-		Name: durableRealm, Durable: r.isDurable, RetainFor: time.Hour, TopicHistories: histories,
-		Roles: map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: singleFaultAuthRules}},
-	}
-	r.world.logf("%s reloads with %d histories", h.name, len(histories))
-	n.Later(0, func() {
-		n.Cluster().ReloadRealms([]route.RealmConfig{realm}, nil, nil)
-		n.Cluster().CompareSettings(true)
-		isApplied = true
-	})
-	r.world.waitFor(callTimeout, func() bool { return isApplied })
-}
-
 func (r *singleFaultScenario) afterIteration(*process) {}
 
 func (r *singleFaultScenario) onProcessExit(p *process) {
@@ -200,4 +183,11 @@ func (r *singleFaultScenario) onProcessExit(p *process) {
 	if err := p.simNode.Cluster().HandoverError(); err != nil {
 		r.world.reportViolation("%v exits with an error, although it was safe to stop: %v", p, err)
 	}
+}
+
+// reloadHistories reloads a node's configuration with other histories, and waits until they apply.
+func (r *singleFaultScenario) reloadHistories(h *singleFaultHost, histories route.TopicHistories) {
+	isApplied := false
+	h.process.reload(func(c *simnode.Config) { c.TopicHistories = histories }, func() { isApplied = true })
+	r.world.waitFor(callTimeout, func() bool { return isApplied })
 }

@@ -160,9 +160,7 @@ func (r *singleFaultScenario) fillDisk(h *singleFaultHost) {
 // drain stops a node gracefully, and then restarts or replaces it.
 func (r *singleFaultScenario) drain(h *singleFaultHost) {
 	w := r.world
-	w.faultJournal.recordSiteDown(h.site)
-	h.process.isServing = false
-	h.process.drainWithin(drainTimeout, func() {})
+	h.process.drain(drainTimeout)
 	if r.isNeededAsSecondZone(h) {
 		r.currentFault().allowsNotices = true
 	}

@@ -312,6 +312,7 @@ type Result struct {
 func (w *World) result() Result {
 	for _, s := range w.sites {
 		if s.process != nil {
+			s.process.system.stopCoroutines()
 			v := s.process.simNode.View()
 			w.counters.addNodeStats(&v)
 		}

@@ -44,6 +44,9 @@ type Config struct {
 	TokenLifetimes map[string]time.Duration
 	TokenRules     map[string]*auth.Rules // the rules for sessions with a token, by realm; a realm without an entry allows everything
 
+	// ExtraRealms are further realms, to which the other settings do not apply.
+	ExtraRealms []route.RealmConfig
+
 	// TopicHistories configures the per-topic histories of all realms, including those from templates.
 	TopicHistories route.TopicHistories
 
@@ -55,6 +58,9 @@ type Config struct {
 	Commit func(job func())
 	// ExpectedPeers is how many peers a node with an empty or damaged Storage waits for, up to the join timeout.
 	ExpectedPeers int
+	// SaveRoll stores the list of the cluster's nodes, as a data directory does. SavedRoll is its last argument in an earlier run.
+	SaveRoll  func(encoded []byte)
+	SavedRoll []byte
 
 	// Rand seeds each state machine's random numbers, in the order in which they are created.
 	Rand func() uint64
@@ -129,6 +135,7 @@ func New(c Config) *Node {
 	}
 	p.MailboxStepLimit, p.ClusterStepLimit, p.HistoryBatchBytes = c.MailboxStepLimit, c.ClusterStepLimit, c.HistoryBatchBytes
 	p.StorageConfig = cluster.StorageConfig{Storage: c.Storage, Commit: c.Commit, ExpectedPeers: func() int { return c.ExpectedPeers }}
+	p.SaveRoll, p.SavedRoll = c.SaveRoll, c.SavedRoll
 	if p.Commit == nil {
 		p.Commit = func(job func()) { job() }
 	}
@@ -160,22 +167,32 @@ func orNoop(f func()) func() {
 }
 
 func realms(c *Config) (*route.Realms, error) {
+	configs, templates, err := c.RealmConfigs()
+	if err != nil {
+		return nil, err
+	}
+	onDemand := 0
+	if len(templates) > 0 {
+		onDemand = maxTemplateRealms
+	}
+	return route.NewRealmsWithTemplates(configs, templates, onDemand)
+}
+
+// RealmConfigs returns the realms and realm templates that c describes.
+func (c *Config) RealmConfigs() (configs []route.RealmConfig, templates []route.RealmTemplate, err error) {
 	names := c.Realms
 	if names == nil {
 		names = []string{"realm1"}
 	}
-	var configs []route.RealmConfig
-	var templates []route.RealmTemplate
-	onDemand := 0
 	for _, name := range names {
 		r := route.RealmConfig{Name: name, Durable: c.Durable, TopicHistories: c.TopicHistories}
 		if lifetime := c.TokenLifetimes[name]; lifetime > 0 {
 			if err := acceptTokens(&r, lifetime, c.TokenRules[name], c.Wall); err != nil {
-				return nil, err
+				return nil, nil, err
 			}
 		}
 		if wamp.IsRealmTemplate(name) {
-			templates, onDemand = append(templates, route.RealmTemplate{Pattern: name, RealmConfig: r}), maxTemplateRealms
+			templates = append(templates, route.RealmTemplate{Pattern: name, RealmConfig: r})
 			continue
 		}
 		r.Conflict, r.Histories, r.RetainFor = c.Conflict, c.Histories, c.RetainFor
@@ -184,7 +201,7 @@ func realms(c *Config) (*route.Realms, error) {
 		}
 		configs = append(configs, r)
 	}
-	return route.NewRealmsWithTemplates(configs, templates, onDemand)
+	return append(configs, c.ExtraRealms...), templates, nil
 }
 
 // Random returns a small and fast generator (splitmix64). A simulation creates thousands of them.
@@ -238,7 +255,7 @@ func (n *Node) Failure() error {
 	return n.failure
 }
 
-// Leave begins a graceful shutdown, as node.Node.Drain does: the peers take over the stored events, and the clients are
+// Leave begins a graceful shutdown, for a test that controls each step: the peers take over the stored events, and the clients are
 // asked to move within a time. Drain follows.
 func (n *Node) Leave(within time.Duration) {
 	n.SetLeaving()

@@ -76,6 +76,9 @@ func (c *Cluster) Seal(timeout time.Duration) {
 	c.flushRoster()
 }
 
+// IsSealed reports whether Seal has been called.
+func IsSealed(c *Cluster) bool { return c.finalReplication.announcementTimeout != 0 }
+
 func (c *Cluster) endReplicaWaitAndShutDownLinks() {
 	w := &c.finalReplication
 	if !w.isAnnouncingOutcome && c.shutdownHandover.conclude() {

@@ -2,6 +2,7 @@ package node
 
 import (
 	"log/slog"
+	"time"
 
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
@@ -113,3 +114,15 @@ func (c Core) SetLeaving() { c.node.setLeaving() }
 
 // Failed returns a channel that receives the error if the node fails.
 func (c Core) Failed() <-chan error { return c.node.fatalError }
+
+// SetSystem sets the System that DrainCore and ReloadCore need. These are functions, because the methods of Core are released API.
+func SetSystem(c Core, s System) { c.node.system = s }
+
+// DrainCore runs Node.Drain with the given drain_timeout and drain_delay.
+func DrainCore(c Core, timeout, delay time.Duration) { c.node.drain(timeout, delay) }
+
+// ReloadCore runs the steps of Node.Reload that apply to a Core, which has no listeners, plugins or key files.
+func ReloadCore(c Core, configs []route.RealmConfig, templates []route.RealmTemplate, principals *route.Principals) {
+	c.node.replaceRealms(configs, templates, principals)
+	c.node.finishReload()
+}

@@ -7,7 +7,6 @@ import (
 	"os"
 	"runtime"
 	"sync/atomic"
-	"time"
 
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/cluster/mesh"
@@ -58,7 +57,7 @@ func (n *Node) awaitLinkAuthentication() {
 		if !pending.Load() {
 			return
 		}
-		time.Sleep(recheckPollInterval)
+		n.system.Sleep(recheckPollInterval)
 	}
 }
 
