@@ -303,21 +303,22 @@ func (c *natsConnection) subscribe(ctx context.Context, topic int, to receiver) 
 }
 
 func (c *natsConnection) keep(ctx context.Context, topic int) error {
-	return c.consumeOnce(ctx, topic, jetstream.DeliverNewPolicy, func(jetstream.Msg) {})
+	return c.startPushConsumer(ctx, topic, jetstream.DeliverNewPolicy, func(*nats.Msg) {})
 }
 
 func (c *natsConnection) openRoom(ctx context.Context, topic int, to receiver) error {
-	return c.consumeOnce(ctx, topic, jetstream.DeliverAllPolicy, func(m jetstream.Msg) { to.event(decodePayload(m.Data())) })
+	return c.startPushConsumer(ctx, topic, jetstream.DeliverAllPolicy, func(m *nats.Msg) { to.event(decodePayload(m.Data)) })
 }
 
-// consumeOnce starts a consumer with the settings of an ordered one, in a single request.
-func (c *natsConnection) consumeOnce(ctx context.Context, topic int, policy jetstream.DeliverPolicy, handler jetstream.MessageHandler) error {
-	consumer, err := c.api.CreateConsumer(ctx, c.system.streamName(topic), jetstream.ConsumerConfig{
-		FilterSubject: subject(topic), DeliverPolicy: policy, AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true,
-	})
-	if err == nil {
-		_, err = consumer.Consume(handler)
+// startPushConsumer needs a single request. A pull consumer would need another round trip for its first messages.
+func (c *natsConnection) startPushConsumer(ctx context.Context, topic int, policy jetstream.DeliverPolicy, handler nats.MsgHandler) error {
+	inbox := nats.NewInbox()
+	if _, err := c.conn.Subscribe(inbox, handler); err != nil {
+		return err
 	}
+	_, err := c.api.CreatePushConsumer(ctx, c.system.streamName(topic), jetstream.ConsumerConfig{
+		DeliverSubject: inbox, FilterSubject: subject(topic), DeliverPolicy: policy, AckPolicy: jetstream.AckNonePolicy, Replicas: 1, MemoryStorage: true,
+	})
 	return err
 }
 
