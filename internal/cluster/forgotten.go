@@ -34,7 +34,7 @@ func (c *Cluster) shareForgottenNodes(to string) {
 	}
 	book.MarkReachable(to)
 	if list := book.Forgotten(); list != nil {
-		c.Request(to, wire.RequestForgetAddresses, list, peer.RequestTimeout, func([]byte, bool) {})
+		c.Call(to, wire.RequestForgetAddresses, list, peer.RequestTimeout, func([]byte, error) {})
 	}
 }
 

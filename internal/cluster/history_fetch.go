@@ -6,13 +6,10 @@ import (
 
 	"kleeblatt/broker"
 	"kleeblatt/internal/base/machine"
+	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/store/history"
 )
-
-// minHandoverProtocol is the first link protocol version in which nodes transfer histories in chunks, and confirm a
-// finished transfer.
-const minHandoverProtocol = 4
 
 const (
 	// maxConcurrentFetches is the number of histories that may be fetched concurrently. Each fetch has one request in flight.
@@ -20,9 +17,8 @@ const (
 	// fetchTimeout is the timeout of one fetch request. It rarely expires, because a request fails as soon as its link
 	// does.
 	fetchTimeout = time.Minute
-	// A failed fetch request is repeated after fetchRetryDelay, at most maxFetchFailures times in a row, and only while
+	// A failed fetch request is repeated after peer.RetryDelay, at most maxFetchFailures times in a row, and only while
 	// the peer is still routable.
-	fetchRetryDelay  = int64(250 * time.Millisecond)
 	maxFetchFailures = 20
 )
 
@@ -40,7 +36,7 @@ type historyFetch struct {
 	historyIndex  int
 	peerName      string
 	confirmToPeer bool              // set if the peer expects wire.RequestHistoryReceived at the end
-	transfer      *history.Transfer // nil until the event ids have arrived, and always nil for peers older than minHandoverProtocol
+	transfer      *history.Transfer // nil until the event ids have arrived, and always nil for peers before release 0.4
 	onDone        func()
 
 	consecutiveFailures int
@@ -80,7 +76,7 @@ func (x *historyFetcher) localEvents(h *realmHistory) []*broker.HistoryEvent {
 
 // fetchHistory requests the events of one history from a peer, merges them into the local history, and then calls f.onDone.
 func (x *historyFetcher) fetchHistory(f *historyFetch) {
-	if x.cluster.Member(f.peerName).link.Protocol() < minHandoverProtocol {
+	if x.cluster.Member(f.peerName).release().IsBefore(peer.Release04) {
 		x.waitingFetches = append(x.waitingFetches, f)
 		x.startFetches()
 		return
@@ -168,14 +164,14 @@ func (x *historyFetcher) finishFetch(f *historyFetch) {
 // If the peer is lost or the retries are used up, it finishes the fetch with the events that have arrived.
 func (x *historyFetcher) sendFetchRequest(f *historyFetch, kind wire.RequestKind, body []byte, then func(response []byte)) {
 	c := x.cluster
-	c.Request(f.peerName, kind, body, fetchTimeout, func(response []byte, ok bool) {
+	c.Call(f.peerName, kind, body, fetchTimeout, func(response []byte, err error) {
 		switch m := c.Member(f.peerName); {
-		case ok:
+		case err == nil:
 			f.consecutiveFailures = 0
 			then(response)
 		case m != nil && m.isRoutable() && f.consecutiveFailures < maxFetchFailures:
 			f.consecutiveFailures++
-			f.retryAt = c.Now() + fetchRetryDelay
+			f.retryAt = c.Now() + peer.RetryDelay
 			f.onRetry = func() { x.sendFetchRequest(f, kind, body, then) }
 			x.failedFetches = append(x.failedFetches, f)
 		default:

@@ -163,7 +163,7 @@ func (c *Cluster) serveClockAndSettings(_ string, body []byte, respond func([]by
 func (c *Cluster) GatherSettings(done func(checksums map[string]map[string]uint64)) {
 	all := map[string]map[string]uint64{c.config.Name: c.host.SettingChecksums()}
 	c.CompareSettings(true)
-	peer.Request{Kind: wire.RequestSettingsChecksums, Body: []byte{1}, To: peer.SelectAll}.GatherByName(c, func(name string, response []byte, _ bool) {
+	peer.Request{Kind: wire.RequestSettingsChecksums, Body: []byte{1}, To: peer.SelectAll}.GatherByName(c, func(name string, response []byte, _ error) {
 		if _, checksums := parseChecksums(response); checksums != nil {
 			all[name] = checksums
 		}

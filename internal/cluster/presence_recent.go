@@ -27,10 +27,10 @@ func (c *Cluster) fetchRecentUsers(name string) {
 
 func (c *Cluster) requestRecentUsers() {
 	x := &c.presence.recentUsers
-	c.Request(x.peersToQuery[0], wire.RequestRecentUsers, nil, peer.RequestTimeout, func(response []byte, ok bool) {
+	c.Call(x.peersToQuery[0], wire.RequestRecentUsers, nil, peer.RequestTimeout, func(response []byte, err error) {
 		x.peersToQuery = x.peersToQuery[1:]
 		// A peer that has itself just started may send an empty response. In that case, query the next peer.
-		if ok && len(response) > 0 && c.directory.MergeRecentUsers(response, c.Now()) {
+		if err == nil && len(response) > 0 && c.directory.MergeRecentUsers(response, c.Now()) {
 			*x = recentUsersFetch{}
 		}
 		if len(x.peersToQuery) > 0 {

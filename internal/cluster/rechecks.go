@@ -73,7 +73,7 @@ func (c *Cluster) RecheckUser(realm, authID string, done func(replica.Result)) {
 		join.Done()
 	})
 	request := peer.Request{Kind: wire.RequestRecheckUser, Body: wire.AppendUser(nil, user), To: peer.SelectAll, Timeout: worker.RecheckTimeout + peer.RequestTimeout}
-	request.GatherByName(c, func(name string, _ []byte, ok bool) { count(name, ok) }, join.Done)
+	request.GatherByName(c, func(name string, _ []byte, err error) { count(name, err == nil) }, join.Done)
 }
 
 func (c *Cluster) recheckLocally(u wire.User, done func(isComplete bool)) {
@@ -108,7 +108,7 @@ func (c *Cluster) DiscardDecisions(realm, authID string, done func()) {
 	c.DiscardLocalDecisions(realm, authID, "", join.Done)
 	body := wire.AppendUser(nil, wire.User{Realm: realm, AuthID: authID})
 	request := peer.Request{Kind: wire.RequestDiscardDecisions, Body: body, To: peer.SelectAll, Timeout: discardTimeout}
-	request.GatherByName(c, func(string, []byte, bool) {}, join.Done)
+	request.GatherByName(c, func(string, []byte, error) {}, join.Done)
 }
 
 // DiscardLocalDecisions discards this node's cached decisions about the users of a realm that have the given authid and

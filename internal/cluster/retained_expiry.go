@@ -135,9 +135,9 @@ func (c *Cluster) applyPeerClocks() {
 func (m *Member) requestClockAndSettings(then func(response []byte)) {
 	c := m.cluster
 	sentAtMillis := toMillis(c.Now())
-	m.link.Request(wire.RequestSettingsChecksums, nil, peer.RequestTimeout, func(response []byte, ok bool) {
-		wall, _, err := msgp.ReadInt64Bytes(response)
-		if !ok || err != nil {
+	m.link.Call(wire.RequestSettingsChecksums, nil, peer.RequestTimeout, func(response []byte, err error) {
+		wall, _, parseErr := msgp.ReadInt64Bytes(response)
+		if err != nil || parseErr != nil {
 			return
 		}
 		m.clockReportedBy = m.incarnation()

@@ -42,8 +42,8 @@ func (c *Cluster) CheckSafeToStop(done func(reason string)) {
 		join.Done()
 	})
 	request := peer.Request{Kind: wire.RequestSafeToStop, Body: binary.BigEndian.AppendUint64(nil, view), To: peer.SelectAll, Timeout: safeToStopTimeout}
-	request.GatherByName(c, func(name string, response []byte, ok bool) {
-		if ok {
+	request.GatherByName(c, func(name string, response []byte, err error) {
+		if err == nil {
 			add(name, string(response))
 		} else {
 			reasons = append(reasons, "node "+name+" does not respond")
@@ -105,7 +105,7 @@ func (c *Cluster) membershipProblem(view uint64) string {
 		return "a node is joining or leaving"
 	}
 	for p := range c.Peers {
-		if p.Routed() && !p.ListsProcesses {
+		if p.Routed() && peer.ReleaseOf(p).IsBefore(peer.Release06) {
 			return "node " + p.Name + " runs a release before 0.6, which cannot verify its copies: during this upgrade, wait for /readyz instead"
 		}
 	}

@@ -8,6 +8,7 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
+	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/router/wire"
 )
 
@@ -74,14 +75,14 @@ func (d *shutdownHandover) wait(done func()) {
 func (d *shutdownHandover) requestTakeOver(m *Member) {
 	d.requestsInFlight++
 	d.takeOverStates[m.name] = takeOverRunning
-	m.link.Request(wire.RequestLeaving, nil, leavingRequestTimeout, func(response []byte, ok bool) {
+	m.link.Call(wire.RequestLeaving, nil, leavingRequestTimeout, func(response []byte, err error) {
 		d.requestsInFlight--
 		switch {
-		case m.link.Protocol() < minHandoverProtocol:
+		case m.release().IsBefore(peer.Release04) && (err == nil || peer.IsRejection(err)):
 			d.takeOverStates[m.name] = takeOverAssumed
 		case string(response) == responseAlsoLeaving:
 			d.takeOverStates[m.name] = takeOverDeclined
-		case ok:
+		case err == nil:
 			d.takeOverStates[m.name] = takeOverFinished
 		}
 	})

@@ -115,8 +115,8 @@ func TestRequestsInFlightAreBounded(t *testing.T) {
 	refused := 0
 	n.Later(0, func() {
 		for range mesh.MaxRequests + 5 {
-			n.Member("b").Link().Request(wire.RequestPing, nil, time.Second, func(_ []byte, ok bool) {
-				if !ok {
+			n.Member("b").Link().Call(wire.RequestPing, nil, time.Second, func(_ []byte, err error) {
+				if err != nil {
 					refused++
 				}
 			})

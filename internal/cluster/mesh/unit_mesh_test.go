@@ -242,17 +242,18 @@ func TestSecondHandlerForOneKindPanics(t *testing.T) {
 }
 
 func TestMeshRequestCompletesExactlyOnce(t *testing.T) {
-	const echo, slow, unknown wire.RequestKind = 200, 201, 202
+	const echo, slow, unknown, refused wire.RequestKind = 200, 201, 202, 203
 	for _, c := range []struct {
 		name          string
 		kind          wire.RequestKind
 		disconnect    bool
 		before, after string // the results before and after the timeout
 	}{
-		{"response", echo, false, "a:hi true;", "a:hi true;"},
-		{"unknown kind", unknown, false, " false;", " false;"},
-		{"timeout", slow, false, "", " false;"},
-		{"peer removed", slow, true, " false;", " false;"},
+		{"response", echo, false, "a:hi <nil>;", "a:hi <nil>;"},
+		{"unknown kind", unknown, false, " it does not know the request;", " it does not know the request;"},
+		{"refusal", refused, false, " it has refused the request;", " it has refused the request;"},
+		{"timeout", slow, false, "", " it has not responded in time;"},
+		{"peer removed", slow, true, " its link has failed;", " its link has failed;"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := newFakePair(t)
@@ -261,8 +262,9 @@ func TestMeshRequestCompletesExactlyOnce(t *testing.T) {
 				respond([]byte(from+":"+string(body)), true)
 			})
 			p.b.Handle(slow, func(_ string, _ []byte, respond func([]byte, bool)) { respondLate = respond })
+			p.b.Handle(refused, func(_ string, _ []byte, respond func([]byte, bool)) { respond(nil, false) })
 			results := ""
-			p.atA.peer.Request(c.kind, []byte("hi"), time.Second, func(b []byte, ok bool) { results += fmt.Sprintf("%s %v;", b, ok) })
+			p.atA.peer.Call(c.kind, []byte("hi"), time.Second, func(b []byte, err error) { results += fmt.Sprintf("%s %v;", b, err) })
 			if p.run(900 * time.Millisecond); c.disconnect {
 				p.atA.peer.Disconnect()
 				p.atA.peer.Remove()

@@ -45,6 +45,8 @@ type Info struct {
 	// ListsProcesses is set if the peer runs release 0.6 or later, whose roll also lists the nodes that may serve sessions.
 	ListsProcesses   bool
 	HasGeneratedName bool // set if the peer cannot restart under its name
+
+	release Release
 }
 
 // Routed reports whether messages and requests are sent to the peer.
@@ -70,9 +72,9 @@ type Set interface {
 	// MissingNodes returns the sorted names of the nodes that may have sessions, but cannot be queried. That includes nodes which
 	// this one has never met. The caller must not modify the result.
 	MissingNodes() []string
-	// Request calls done exactly once, possibly before it returns. The response is valid during that call. ok is false
-	// if the peer is not routed to, does not know the kind, or has not responded in time. The caller may reuse body afterwards.
-	Request(to string, kind wire.RequestKind, body []byte, timeout time.Duration, done func(response []byte, ok bool))
+	// Call sends a request, and calls done exactly once, possibly before it returns. The response is valid during that call.
+	// err is nil or one of the errors of package wire, such as wire.ErrNotRouted. The caller may reuse body afterwards.
+	Call(to string, kind wire.RequestKind, body []byte, timeout time.Duration, done func(response []byte, err error))
 }
 
 // SelectAll selects every peer.
@@ -101,17 +103,17 @@ type Request struct {
 // done. complete is false if a selected node is missing or has not responded.
 func (r Request) Gather(s Set, each func(response []byte), done func(complete bool)) {
 	complete := true
-	r.GatherByName(s, func(_ string, response []byte, ok bool) {
-		if ok {
+	r.GatherByName(s, func(_ string, response []byte, err error) {
+		if err == nil {
 			each(response)
 		}
-		complete = complete && ok
+		complete = complete && err == nil
 	}, func() { done(complete) })
 }
 
-// GatherByName is like Gather, but also passes the peer's name to the function each, and calls it with ok false for a
+// GatherByName is like Gather, but also passes the peer's name to the function each, and calls it with the error of a
 // peer that has failed.
-func (r Request) GatherByName(s Set, each func(name string, response []byte, ok bool), done func()) {
+func (r Request) GatherByName(s Set, each func(name string, response []byte, err error), done func()) {
 	r.Timeout = cmp.Or(r.Timeout, RequestTimeout)
 	join := machine.NewCompletionGroup(done)
 	for _, name := range s.MissingNodes() {
@@ -120,14 +122,14 @@ func (r Request) GatherByName(s Set, each func(name string, response []byte, ok 
 			p = Info{Name: name, State: gossip.Hidden, Link: "none"}
 		}
 		if r.To(p) {
-			each(name, nil, false)
+			each(name, nil, wire.ErrNotRouted)
 		}
 	}
 	for p := range s.Peers {
 		if p.Routed() && r.To(p) {
 			join.Add()
-			s.Request(p.Name, r.Kind, r.Body, r.Timeout, func(response []byte, ok bool) {
-				each(p.Name, response, ok)
+			s.Call(p.Name, r.Kind, r.Body, r.Timeout, func(response []byte, err error) {
+				each(p.Name, response, err)
 				join.Done()
 			})
 		}

@@ -38,15 +38,15 @@ func (s *fakeSet) MissingNodes() (names []string) {
 	return names
 }
 
-func (s *fakeSet) Request(to string, _ wire.RequestKind, _ []byte, timeout time.Duration, done func([]byte, bool)) {
+func (s *fakeSet) Call(to string, _ wire.RequestKind, _ []byte, timeout time.Duration, done func([]byte, error)) {
 	s.timeout = timeout
 	switch to {
 	case "failing":
-		done(nil, false)
+		done(nil, wire.ErrLinkLost)
 	case "silent":
-		s.expire = func() { done(nil, false) }
+		s.expire = func() { done(nil, wire.ErrRequestTimeout) }
 	default:
-		done([]byte(to), true)
+		done([]byte(to), nil)
 	}
 }
 
@@ -94,12 +94,12 @@ func TestGatherByNameIdentifiesFailedPeers(t *testing.T) {
 		{Name: "a", State: gossip.Reachable}, {Name: "failing", State: gossip.Reachable}, {Name: "missing", State: gossip.Hidden, Alive: true},
 	}}
 	var failed []string
-	peer.Request{To: peer.SelectAll, Timeout: time.Minute}.GatherByName(s, func(name string, _ []byte, ok bool) {
-		if !ok {
-			failed = append(failed, name)
+	peer.Request{To: peer.SelectAll, Timeout: time.Minute}.GatherByName(s, func(name string, _ []byte, err error) {
+		if err != nil {
+			failed = append(failed, name+": "+err.Error())
 		}
 	}, func() {})
-	if want := []string{"missing", "failing"}; !slices.Equal(failed, want) || s.timeout != time.Minute {
+	if want := []string{"missing: it is unreachable", "failing: its link has failed"}; !slices.Equal(failed, want) || s.timeout != time.Minute {
 		t.Errorf("failed = %v, timeout = %v; want %v, 1m", failed, s.timeout, want)
 	}
 }

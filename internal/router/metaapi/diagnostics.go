@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"time"
 
-	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/ops/admin"
@@ -83,36 +82,34 @@ func requestFromAllNodes[R any](s *Service, kind wire.RequestKind, request any, 
 	if err != nil {
 		panic("metaapi: cannot encode a request: " + err.Error())
 	}
-	missing, deadline := []admin.MissingPeer{}, s.cluster.Now()+int64(timeout)
-	collect := func(node string, b []byte, ok bool) {
+	missing := []admin.MissingPeer{}
+	collect := func(node string, b []byte, err error) {
 		var response R
-		if ok && json.Unmarshal(b, &response) == nil {
+		if err == nil && json.Unmarshal(b, &response) == nil {
 			each(node, response)
 		} else {
-			missing = append(missing, admin.MissingPeer{Node: node, Reason: s.missingPeerReason(node, deadline)})
+			missing = append(missing, admin.MissingPeer{Node: node, Reason: s.missingPeerReason(node, err)})
 		}
 	}
 	join := machine.NewCompletionGroup(func() { done(missing) })
 	join.Add()
 	s.Handlers()[kind](s.config.NodeName, body, func(b []byte, ok bool) {
-		collect(s.config.NodeName, b, ok)
+		collect(s.config.NodeName, b, wire.HandlerError(ok))
 		join.Done()
 	})
 	peer.Request{Kind: kind, Body: body, To: peer.SelectAll, Timeout: timeout}.GatherByName(s.cluster, collect, join.Done)
 }
 
-func (s *Service) missingPeerReason(node string, deadline int64) string {
+// missingPeerReason explains a failed request to an operator.
+func (s *Service) missingPeerReason(node string, err error) string {
 	switch p, known := s.cluster.Peer(node); {
 	case known && !p.Routed(), !known && node != s.config.NodeName:
 		return reasonUnreachable
-	case known && s.isTooOld(p, deadline):
+	case isTooOld(p, err):
 		return reasonOlderVersion
 	}
 	return reasonNoResponse
 }
 
-// isTooOld reports whether a peer's version explains why a request with the given deadline has just failed. A node refuses an
-// unknown request at once, so a timeout or a failing link has another cause.
-func (s *Service) isTooOld(p peer.Info, deadline int64) bool {
-	return p.Outdated && p.State == gossip.Reachable && s.cluster.Now() < deadline
-}
+// isTooOld reports whether a peer's version explains why a request has failed.
+func isTooOld(p peer.Info, err error) bool { return p.Outdated && peer.IsRejection(err) }

@@ -23,14 +23,13 @@ const (
 // decoding those of a large cluster would stall the cluster loop.
 func (s *Service) GatherTraffic(q traffic.Query, each func(node string, report []byte, missing string), done func()) {
 	body, _ := json.Marshal(q) // cannot fail
-	startedAt := s.cluster.Now()
-	handleNodeResponse := func(node string, response []byte, ok bool) {
+	handleNodeResponse := func(node string, response []byte, err error) {
 		switch p, known := s.cluster.Peer(node); {
-		case ok:
+		case err == nil:
 			each(node, slices.Clone(response), "")
 		case !known || !p.Routed():
 			each(node, nil, "not reachable")
-		case s.isTooOld(p, startedAt+int64(peerTrafficReportTimeout)):
+		case isTooOld(p, err):
 			each(node, nil, "its version does not report traffic")
 		default:
 			each(node, nil, "not responding")
@@ -39,7 +38,7 @@ func (s *Service) GatherTraffic(q traffic.Query, each func(node string, report [
 	join := machine.NewCompletionGroup(done)
 	join.Add()
 	s.serveTraffic(s.config.NodeName, body, func(response []byte, ok bool) {
-		handleNodeResponse(s.config.NodeName, response, ok)
+		handleNodeResponse(s.config.NodeName, response, wire.HandlerError(ok))
 		join.Done()
 	})
 	peer.Request{Kind: wire.RequestTraffic, Body: body, To: peer.SelectAll, Timeout: peerTrafficReportTimeout}.GatherByName(s.cluster, handleNodeResponse, join.Done)

@@ -108,11 +108,11 @@ func (c *fakeCluster) Forget(name string) bool {
 	return true
 }
 
-func (c *fakeCluster) Request(to string, kind wire.RequestKind, body []byte, _ time.Duration, done func([]byte, bool)) {
+func (c *fakeCluster) Call(to string, kind wire.RequestKind, body []byte, _ time.Duration, done func([]byte, error)) {
 	if other := c.remote[to]; other != nil {
-		other.service.Handlers()[kind]("a", body, done)
+		other.service.Handlers()[kind]("a", body, func(b []byte, ok bool) { done(b, wire.HandlerError(ok)) })
 	} else {
-		done(nil, false)
+		done(nil, wire.ErrNotRouted)
 	}
 }
 

@@ -136,19 +136,15 @@ func (h *Handover) WakeAt(now int64) int64 {
 	return at
 }
 
-// mayRunLegacyRelease reports whether a peer's tags and link protocol match release 0.1. An early failure of a request does not
-// identify that release, because a lost link causes one too.
-func mayRunLegacyRelease(p peer.Info) bool { return p.Directory == "" && p.LinkProtocol <= 1 }
-
 func (h *Handover) requestDigests(p peer.Info) {
 	began := h.host.Now()
 	h.respondedAt[p.Name], h.requestInFlight = 0, true
 	h.nextRequestAt = began + retryInterval
-	h.host.Request(p.Name, wire.RequestHandoffState, nil, peer.RequestTimeout, func(response []byte, ok bool) {
+	h.host.Call(p.Name, wire.RequestHandoffState, nil, peer.RequestTimeout, func(response []byte, err error) {
 		switch now := h.host.Now(); {
-		case ok:
+		case err == nil:
 			h.fetchDifferingBuckets(p, tables.ParseHandoffDigests(response))
-		case mayRunLegacyRelease(p) && now-began < int64(peer.RequestTimeout): // it has refused the request
+		case peer.ReleaseOf(p) == peer.Release01 && peer.IsRejection(err):
 			h.finishPeerExchange(p.Name, max(now, 1)+legacyPeerWaitTime)
 		default:
 			h.finishPeerExchange(p.Name, 0)
@@ -171,9 +167,9 @@ func (h *Handover) fetchDifferingBuckets(p peer.Info, digests tables.HandoffDige
 			continue
 		}
 		join.Add()
-		h.host.Request(p.Name, wire.RequestHandoffState, []byte{byte(bucket)}, peer.RequestTimeout, func(response []byte, ok bool) {
-			h.host.OnBucketFetched(p.Name, !ok || tables.ParseHandoffItems(response, func(b *tables.HandoffItem) { h.applyHandoffItem(p, b) }))
-			failed = failed || !ok
+		h.host.Call(p.Name, wire.RequestHandoffState, []byte{byte(bucket)}, peer.RequestTimeout, func(response []byte, err error) {
+			h.host.OnBucketFetched(p.Name, err != nil || tables.ParseHandoffItems(response, func(b *tables.HandoffItem) { h.applyHandoffItem(p, b) }))
+			failed = failed || err != nil
 			join.Done()
 		})
 	}

@@ -26,7 +26,8 @@ type fakeNode struct {
 	remote    map[string]*fakeNode
 	requests  []string // "b" for the checksums of b, "b[1]" for its share 1
 	// fail reports whether a request fails, and after which time. It may be nil.
-	fail func(request string) (after time.Duration, fails bool)
+	fail    func(request string) (after time.Duration, fails bool)
+	failure error
 }
 
 // newFakeNode returns a node that has inherited testaments of the absent node "x". Their ids select their shares.
@@ -35,7 +36,7 @@ func newFakeNode(t *testing.T, ids ...uint64) *fakeNode {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &fakeNode{now: 1, remote: map[string]*fakeNode{}, directory: tables.NewDirectory(tables.DirectoryConfig{Realms: realms})}
+	n := &fakeNode{now: 1, failure: wire.ErrLinkLost, remote: map[string]*fakeNode{}, directory: tables.NewDirectory(tables.DirectoryConfig{Realms: realms})}
 	retention := tables.NewRetention(tables.RetentionConfig{NodeName: "self", Realms: realms})
 	n.Handover = handover.New(handover.Config{Directory: n.directory, Retention: retention, LeaveGrace: time.Minute}, n)
 	for _, id := range ids {
@@ -67,9 +68,10 @@ func (n *fakeNode) Peer(name string) (peer.Info, bool) {
 	return peer.Info{}, false
 }
 
-func (n *fakeNode) Request(to string, kind wire.RequestKind, body []byte, _ time.Duration, done func([]byte, bool)) {
+func (n *fakeNode) Call(to string, kind wire.RequestKind, body []byte, _ time.Duration, done func([]byte, error)) {
+	respond := func(b []byte, ok bool) { done(b, wire.HandlerError(ok)) }
 	if kind == wire.RequestNodeMayReturn {
-		n.remote[to].ServeAbsentNodeQuery("self", body, done)
+		n.remote[to].ServeAbsentNodeQuery("self", body, respond)
 		return
 	}
 	request := to
@@ -80,11 +82,11 @@ func (n *fakeNode) Request(to string, kind wire.RequestKind, body []byte, _ time
 	if n.fail != nil {
 		if after, fails := n.fail(request); fails {
 			n.now += int64(after)
-			done(nil, false)
+			done(nil, n.failure)
 			return
 		}
 	}
-	n.remote[to].ServeBuckets("self", body, done)
+	n.remote[to].ServeBuckets("self", body, respond)
 }
 
 // step lets the node query its next peer, and checks the requests and whether the handover is complete.
@@ -135,13 +137,11 @@ func TestHandoverRetriesAfterTimeout(t *testing.T) {
 	}
 }
 
-// A request also fails early when its link does. A link reports protocol 1 for a moment after a failure, and a peer may link
-// before SWIM has reported its tags, so either sign of a later release must be enough.
 func TestHandoverRetriesAfterLinkFailure(t *testing.T) {
-	for _, p := range []peer.Info{{LinkProtocol: 2}, {LinkProtocol: 1, Directory: peer.DirectoryReplicated}} {
+	for _, release := range []peer.Release{peer.ReleaseUnknown, peer.Release01, peer.Release07} {
 		n := newFakeNode(t)
 		n.connect("a", newFakeNode(t, 1))
-		n.peers[0].LinkProtocol, n.peers[0].Directory = p.LinkProtocol, p.Directory
+		n.peers[0] = peer.WithRelease(n.peers[0], release)
 		n.fail = func(string) (time.Duration, bool) { return 0, true }
 		n.step(t, "a", false)
 		n.step(t, "", false)
@@ -155,6 +155,7 @@ func TestHandoverRetriesAfterLinkFailure(t *testing.T) {
 func TestHandoverWaitsForLegacyPeer(t *testing.T) {
 	n := newFakeNode(t)
 	n.connect("old", nil)
+	n.peers[0], n.failure = peer.WithRelease(n.peers[0], peer.Release01), wire.ErrRequestRefused
 	n.fail = func(string) (time.Duration, bool) { return time.Millisecond, true }
 	n.step(t, "old", false)
 	deadline := n.WakeAt(n.now)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/base/machine"
+	"kleeblatt/internal/cluster/peer"
 )
 
 // newReplicatedPair returns two nodes that both have some topics, with events of the given size.
@@ -13,7 +14,7 @@ func newReplicatedPair(topics, eventsPerTopic, eventBytes int) (a, b *pair) {
 	a, b = newPair(256 << 20)
 	for _, p := range []*pair{a, b} {
 		p.FinishStartup()
-		p.SetPeers([]Peer{{Name: p.other.name, ComparesDigests: true}})
+		p.SetPeers([]Peer{{Name: p.other.name, Release: peer.Release07}})
 	}
 	for i := range topics * eventsPerTopic {
 		a.Record(string(publication(nil, fmt.Sprint("app.room.", i%topics), uint64(i+1), make([]byte, eventBytes))), 0, false)
@@ -113,7 +114,7 @@ func TestRepeatedVerificationOfALargeStoreFinishesOnASlowNode(t *testing.T) {
 
 func TestVerificationNamesASilentReplica(t *testing.T) {
 	a, _ := newReplicatedPair(1, 1, 10)
-	a.SetPeers([]Peer{{Name: "b", ComparesDigests: true, Suspect: true}})
+	a.SetPeers([]Peer{{Name: "b", Release: peer.Release07, Suspect: true}})
 	var result string
 	a.VerifyCopies(func(reason string) { result = reason })
 	a.advance(5 * time.Second)

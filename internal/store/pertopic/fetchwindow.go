@@ -71,14 +71,14 @@ func (w *fetchWindow) send(f *peerFetch, request []byte) {
 	h := f.histories
 	bytes, sentAt := f.maxBatchBytes(), h.host.Now()
 	w.inFlightBytes += bytes
-	f.request(request, func(response []byte, ok bool) {
+	f.request(request, func(response []byte, err error) {
 		w.inFlightBytes -= bytes
-		if !ok {
+		if err != nil {
 			w.failWaiting()
 		} else if len(w.waiting) > 0 {
 			w.grow(len(response), f.read.mergedEvents.payloadBytes, h.host.Now()-sentAt)
 		}
-		f.handleResponse(response, ok)
+		f.handleResponse(response, err)
 		w.sendWaiting()
 		if w.inFlightBytes == 0 && h.readQueue.windowByPeer[f.peerName] == w {
 			delete(h.readQueue.windowByPeer, f.peerName)

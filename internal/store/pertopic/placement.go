@@ -222,7 +222,7 @@ func (h *Histories) updateReplicas(t *Topic, handOver bool) {
 	t.repairGeneration = h.repairGeneration
 	noLongerReplica := wasReplica && t.role != roleReplica
 	for _, k := range t.replicas {
-		if handOver && h.isPeer(k) && (noLongerReplica && !k.Legacy || !slices.Contains(before[:], k)) {
+		if handOver && h.isPeer(k) && (noLongerReplica && !k.isLegacy() || !slices.Contains(before[:], k)) {
 			k.queueOffer(t)
 		}
 	}

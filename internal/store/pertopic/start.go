@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/base/machine"
+	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/router/wire"
 )
 
@@ -33,10 +34,10 @@ type startupState struct {
 
 // incomingHandover is the state of one peer's handover to this node.
 type incomingHandover struct {
-	awaitRequestAt  int64 // when the peer appeared, or when the wire.RequestAwaitTopicHandover is to be repeated
-	requestInFlight bool
-	isRetrying      bool // this node could not store everything that the peer has handed over
-	isFinished      bool
+	appearedAt   int64
+	awaitRequest peer.Retrier
+	isRetrying   bool // this node could not store everything that the peer has handed over
+	isFinished   bool
 }
 
 // handoverWaiter is a starting peer's pending wire.RequestAwaitTopicHandover.
@@ -67,7 +68,7 @@ func (h *Histories) HandoverBytesReceived() int {
 func (h *Histories) isStarting() bool { return !h.startup.isFinished && h.policy.HasTopicHistories() }
 
 func (h *Histories) recordPush(kind wire.RequestKind, bytes int) {
-	awaitsLegacy := func(k *replica) bool { return k.Legacy && !k.isFinished }
+	awaitsLegacy := func(k *replica) bool { return k.isLegacy() && !k.isFinished }
 	switch {
 	case !h.isStarting():
 	case kind == wire.RequestTopicHandover || kind == wire.RequestTopicOffer:
@@ -81,34 +82,32 @@ func (h *Histories) recordPush(kind wire.RequestKind, bytes int) {
 // nextAwaitRequestAt returns when sendAwaitHandoverRequest is due for a peer, or 0.
 func (h *Histories) nextAwaitRequestAt(k *replica) int64 {
 	switch {
-	case k.isFinished || k.requestInFlight || !h.isStarting():
+	case k.isFinished || !h.isStarting():
 		return 0
-	case k.Legacy:
-		return max(k.awaitRequestAt, h.startup.lastLegacyPushAt) + legacyPeerIdleTime
+	case k.isLegacy():
+		return max(k.appearedAt, h.startup.lastLegacyPushAt) + legacyPeerIdleTime
 	}
-	return max(k.awaitRequestAt, 1)
+	return k.awaitRequest.DueAt()
 }
 
 // sendAwaitHandoverRequest sends a peer a request to which it responds once it has handed over its topics to this node.
 func (h *Histories) sendAwaitHandoverRequest(k *replica) {
-	if k.Legacy {
+	if k.isLegacy() {
 		k.isFinished = true
 		h.host.OnCaughtUp()
 		return
 	}
-	k.requestInFlight = true
 	sentAt := h.host.Now()
-	h.host.Request(k.Name, wire.RequestAwaitTopicHandover, appendClock(nil, h.hybridClockMicros()), awaitHandoverTimeout, func(response []byte, ok bool) {
-		sections, ok := h.decodePeerMessage(response, ok)
+	k.awaitRequest.Call(h.host, k.Name, wire.RequestAwaitTopicHandover, appendClock(nil, h.hybridClockMicros()), awaitHandoverTimeout, func(response []byte, err error) bool {
+		sections, ok := h.decodePeerMessage(response, err == nil)
 		k.isFinished = ok
-		k.requestInFlight = false
-		k.awaitRequestAt = h.host.Now() + retryDelay
 		if peerIsReady := len(sections) == 0; ok && peerIsReady && h.awaitsShare() && h.startup.share.lacksEventsOf(k, sentAt) {
 			k.isFinished = false
 			k.isRetrying = true
-			k.awaitRequestAt = h.host.Now() + shareRetryDelay
+			k.awaitRequest.Postpone(h.host.Now() + shareRetryDelay)
 		}
 		h.host.OnCaughtUp()
+		return ok
 	})
 }
 

@@ -39,7 +39,7 @@ func (x *shareTracker) of(peer string) *peerShare {
 
 // lacksEventsOf reports whether this node has not stored all events that k has offered since a time.
 func (x *shareTracker) lacksEventsOf(k *replica, since int64) bool {
-	if !k.ComparesDigests {
+	if !k.comparesDigests() {
 		since -= olderReleaseOfferInterval
 	}
 	s := x.byPeer[k.Name]

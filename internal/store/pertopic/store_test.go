@@ -187,7 +187,7 @@ func (p *pair) Peer(name string) (peer.Info, bool) {
 	return peer.Info{Name: name, State: gossip.Reachable, LinkProtocol: wire.LatestProtocolVersion}, true
 }
 
-func (p *pair) Request(_ string, kind wire.RequestKind, body []byte, _ time.Duration, done func([]byte, bool)) {
+func (p *pair) Call(_ string, kind wire.RequestKind, body []byte, _ time.Duration, done func([]byte, error)) {
 	p.inFlight, p.largest = p.inFlight+len(body), max(p.largest, len(body))
 	switch kind {
 	case wire.RequestTopicCompare, wire.RequestTopicOffer, wire.RequestTopicPush, wire.RequestTopicHandover:
@@ -197,7 +197,7 @@ func (p *pair) Request(_ string, kind wire.RequestKind, body []byte, _ time.Dura
 	p.requests = append(p.requests, func() {
 		response, ok := p.other.serve(kind, body)
 		p.responded += len(response)
-		done(response, ok && !(p.failsFetches && kind == wire.RequestTopicFetchChunk))
+		done(response, wire.HandlerError(ok && !(p.failsFetches && kind == wire.RequestTopicFetchChunk)))
 	})
 }
 
@@ -367,7 +367,7 @@ func FuzzRequests(f *testing.F) {
 		}
 		asResponse := peerFetch{histories: a.Histories, read: &historyRead{key: Key{"tenant", "t"}}, completion: machine.NewCompletionGroup(func() {})}
 		asResponse.read.nodeSummary = a.roll.NodeSummary()
-		asResponse.handleResponse(body, true)
+		asResponse.handleResponse(body, nil)
 		if a.Stats().Bytes > 2<<10 {
 			t.Errorf("%+v", a.Stats())
 		}

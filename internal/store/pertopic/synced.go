@@ -54,15 +54,15 @@ func (h *Histories) sendSyncedBacklogs(k *replica, now int64) {
 // reads, but its response confirms nothing.
 func (h *Histories) pushSynced(k *replica, b *topicBacklog, kind, plainKind wire.RequestKind) {
 	isOlder := k.runsOlderRelease()
-	if k.Legacy {
+	if k.isLegacy() {
 		kind = wire.RequestTopicPush
 	} else if isOlder {
 		kind = plainKind
 	}
 	body, p := h.nextPush(k, b)
 	lastSerial := h.syncWaits.lastSerial
-	h.host.Request(k.Name, kind, body, pushTimeout, func(response []byte, ok bool) {
-		sections, ok := h.decodePeerMessage(response, ok)
+	h.host.Call(k.Name, kind, body, pushTimeout, func(response []byte, err error) {
+		sections, ok := h.decodePeerMessage(response, err == nil)
 		if ok {
 			h.applySyncedResponse(k, p, lastSerial, sections, isOlder)
 		}

@@ -6,6 +6,7 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/router/wire"
 )
 
 // Membership may introduce a node later than a peer's roll or the own disk does.
@@ -18,7 +19,7 @@ func TestNodeOnTheRollIsAwaitedFromWhenThisNodeCanReachIt(t *testing.T) {
 			if step == "merge" {
 				n.Merge(old)
 			} else {
-				n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, LinkProtocol: MinLinkProtocol}}
+				n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, LinkProtocol: wire.LatestProtocolVersion}}
 				n.PeersChanged()
 			}
 			n.Tick()
@@ -37,7 +38,7 @@ func TestNodeOnTheRollIsAwaitedFromWhenThisNodeCanReachIt(t *testing.T) {
 func TestRollIsExchangedWhenANodeBecomesAbsent(t *testing.T) {
 	n := newNode("a")
 	n.now = int64(time.Second)
-	n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, LinkProtocol: MinLinkProtocol}}
+	n.peers = []peer.Info{{Name: "b", State: gossip.Reachable, LinkProtocol: wire.LatestProtocolVersion}}
 	n.Merge(encode(entry{name: "c", epoch: 1, status: status{incarnation: 1, hasDisk: true}}))
 	n.Tick()
 	n.peerContacts["b"].confirmedLocalChangeCount = n.localChangeCount
@@ -51,7 +52,7 @@ func TestRollIsExchangedWhenANodeBecomesAbsent(t *testing.T) {
 // Otherwise a new node that has never met the peer would wait for it, and then report it as unreachable.
 func TestRollIsExchangedWhenAPeerLeavesAfterItsHandover(t *testing.T) {
 	n := newNode("a")
-	n.peers = []peer.Info{{Name: "new", State: gossip.Reachable, LinkProtocol: MinLinkProtocol}, {Name: "leaving", State: gossip.Reachable, LinkProtocol: MinLinkProtocol}}
+	n.peers = []peer.Info{{Name: "new", State: gossip.Reachable, LinkProtocol: wire.LatestProtocolVersion}, {Name: "leaving", State: gossip.Reachable, LinkProtocol: wire.LatestProtocolVersion}}
 	n.Merge(encode(entry{name: "leaving", epoch: 2, status: status{state: handedOver}}))
 	n.Tick()
 	n.peerContacts["new"].confirmedLocalChangeCount = n.localChangeCount

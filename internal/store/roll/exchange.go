@@ -7,17 +7,12 @@ import (
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
+	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/router/wire"
 )
 
-const (
-	// MinLinkProtocol is the first link protocol with a roll.
-	MinLinkProtocol = 4
-
-	// exchangeTimeout rarely takes effect, because a request fails as soon as its link does.
-	exchangeTimeout = time.Minute
-	retryDelay      = int64(250 * time.Millisecond)
-)
+// exchangeTimeout rarely takes effect, because a request fails as soon as its link does.
+const exchangeTimeout = time.Minute
 
 // peerContact is the roll's state for one peer.
 type peerContact struct {
@@ -34,8 +29,7 @@ type peerContact struct {
 	wasReportedDead bool // SWIM has declared this incarnation dead
 
 	confirmedLocalChangeCount uint64 // the Roll.localChangeCount that the peer has confirmed
-	exchangeInFlight          bool
-	retryAt                   int64
+	exchange                  peer.Retrier
 }
 
 // PeersAreUpToDate reports whether every reachable peer has the changes that this node has made.
@@ -83,27 +77,25 @@ func (r *Roll) peerLacksChanges(c *peerContact) bool {
 func (r *Roll) sendChangesToPeers() {
 	for p := range r.host.Peers {
 		c := r.peerContacts[p.Name]
-		if c != nil && r.peerLacksChanges(c) && !c.exchangeInFlight && r.host.Now() >= c.retryAt {
+		if c != nil && r.peerLacksChanges(c) && c.exchange.IsDue(r.host.Now()) {
 			r.exchangeWithPeer(p.Name, c)
 		}
 	}
 }
 
 func (r *Roll) exchangeWithPeer(name string, c *peerContact) {
-	sentVersion, isWhole := r.localChangeCount, c.listsProcesses
+	sentVersion := r.localChangeCount
 	kind, encode, merge := wire.RequestHistoryNodeList, r.AppendEncoded, r.Merge
-	if isWhole {
+	if c.listsProcesses {
 		kind, encode, merge = wire.RequestRoll, r.appendWhole, r.mergeWhole
 	}
-	c.exchangeInFlight = true
-	r.host.Request(name, kind, encode(nil), exchangeTimeout, func(response []byte, ok bool) {
-		c.exchangeInFlight = false
+	c.exchange.Call(r.host, name, kind, encode(nil), exchangeTimeout, func(response []byte, err error) bool {
 		r.needsRefresh = true
-		if ok && merge(response) && isWhole == c.listsProcesses {
-			c.confirmedLocalChangeCount = sentVersion
-		} else {
-			c.retryAt = r.host.Now() + retryDelay
+		if err != nil || !merge(response) {
+			return false
 		}
+		c.confirmedLocalChangeCount = sentVersion
+		return true
 	})
 }
 
@@ -113,8 +105,8 @@ func (r *Roll) nextExchangeAt() (at int64) {
 		return 0
 	}
 	for _, c := range r.peerContacts {
-		if r.peerLacksChanges(c) && !c.exchangeInFlight {
-			at = machine.EarlierDeadline(at, max(c.retryAt, r.host.Now(), 1))
+		if r.peerLacksChanges(c) && !c.exchange.IsInFlight() {
+			at = machine.EarlierDeadline(at, max(c.exchange.DueAt(), r.host.Now()))
 		}
 	}
 	return at

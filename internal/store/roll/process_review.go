@@ -134,7 +134,7 @@ func isRecordOutdated(p *processRecord, info peer.Info) bool {
 	switch {
 	case p == nil:
 		return true
-	case !info.ListsProcesses && info.State == gossip.Reachable && p.state != running: // the peer cannot correct its record
+	case lacksProcessRecords(info) && info.State == gossip.Reachable && p.state != running: // the peer cannot correct its record
 		return p.state != stopped || p.Incarnation != info.Life.Epoch
 	}
 	return p.Incarnation < info.Life.Epoch && p.state < released

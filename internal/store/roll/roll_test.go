@@ -32,7 +32,7 @@ func (n *node) Now() int64                       { return n.now }
 func (n *node) OnCaughtUp()                      {}
 func (n *node) Peers(yield func(peer.Info) bool) { slices.Values(n.peers)(yield) }
 
-func (n *node) Request(string, wire.RequestKind, []byte, time.Duration, func([]byte, bool)) {}
+func (n *node) Call(string, wire.RequestKind, []byte, time.Duration, func([]byte, error)) {}
 
 func (n *node) Peer(name string) (peer.Info, bool) {
 	if i := slices.IndexFunc(n.peers, func(p peer.Info) bool { return p.Name == name }); i >= 0 {
@@ -90,11 +90,11 @@ func TestCensusOfOnePeer(t *testing.T) {
 		{"exited", holds, peer.Info{State: gossip.Buried, LinkProtocol: 4}, 0, "complete"},
 		{"exited with a store", stores, peer.Info{State: gossip.Buried, LinkProtocol: 4}, 0, "absent excused"},
 		{"handed over, goodbye lost", left, peer.Info{State: gossip.Hidden, Unrouted: true, LinkProtocol: 4}, waited, "complete"},
-		{"downgraded", stores, peer.Info{State: gossip.Reachable, LinkProtocol: 3, Life: gossip.Life{Epoch: 2}}, 0, "asked outdated complete"},
+		{"downgraded", stores, peer.WithRelease(peer.Info{State: gossip.Reachable, LinkProtocol: 3, Life: gossip.Life{Epoch: 2}}, peer.Release03), 0, "asked outdated complete"},
 		{"in a handshake", stores, peer.Info{State: gossip.Reachable, LinkProtocol: 1}, 0, "asked complete"},
-		{"0.3, cut off", nil, peer.Info{State: gossip.Gone, Unrouted: true, LinkProtocol: 3}, time.Hour, "absent"},
-		{"0.3, shut down", nil, peer.Info{State: gossip.Buried, LinkProtocol: 3}, 0, "complete"},
-		{"0.2", nil, peer.Info{State: gossip.Reachable, LinkProtocol: 2}, 0, "outdated"},
+		{"0.3, cut off", nil, peer.WithRelease(peer.Info{State: gossip.Gone, Unrouted: true, LinkProtocol: 3}, peer.Release03), time.Hour, "absent"},
+		{"0.3, shut down", nil, peer.WithRelease(peer.Info{State: gossip.Buried, LinkProtocol: 3}, peer.Release03), 0, "complete"},
+		{"0.2", nil, peer.WithRelease(peer.Info{State: gossip.Reachable, LinkProtocol: 2}, peer.Release02), 0, "outdated"},
 	} {
 		n := newNode("a")
 		c.peer.Name = "b"
@@ -196,7 +196,7 @@ func TestOldForgetDoesNotHideALaterProcessFromItsPeer(t *testing.T) {
 	a.ForgetNode("c")
 	b.Merge(encode(holding("c", 2000)))
 	for _, state := range []gossip.PeerState{gossip.Reachable, gossip.Hidden} {
-		b.peers = []peer.Info{{Name: "c", State: state, Life: gossip.Life{Epoch: 2000}, LinkProtocol: MinLinkProtocol}}
+		b.peers = []peer.Info{{Name: "c", State: state, Life: gossip.Life{Epoch: 2000}, LinkProtocol: wire.LatestProtocolVersion}}
 		b.PeersChanged()
 		b.Tick()
 	}

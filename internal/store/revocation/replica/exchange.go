@@ -21,9 +21,9 @@ const (
 func (r *Replica) compareDigests(p peer.Info) {
 	r.removeExpired()
 	body := binary.BigEndian.AppendUint64(nil, r.set.Digest())
-	r.host.Request(p.Name, wire.RequestRevocationCompare, body, peer.RequestTimeout, func(response []byte, ok bool) {
-		if !ok || len(response) != revocation.NumShards*encodedShardSummaryBytes {
-			r.finishExchange(p, ok && len(response) == 0)
+	r.host.Call(p.Name, wire.RequestRevocationCompare, body, peer.RequestTimeout, func(response []byte, err error) {
+		if err != nil || len(response) != revocation.NumShards*encodedShardSummaryBytes {
+			r.finishExchange(p, err == nil && len(response) == 0)
 			return
 		}
 		theirs := new([revocation.NumShards]revocation.Summary)
@@ -67,7 +67,8 @@ func (r *Replica) exchangeShards(p peer.Info, theirs *[revocation.NumShards]revo
 		return
 	}
 	body := append(binary.BigEndian.AppendUint16(nil, uint16(len(shards))), shards...)
-	r.host.Request(p.Name, wire.RequestRevocationExchange, r.appendShards(body, shards, nil), peer.RequestTimeout, func(response []byte, ok bool) {
+	r.host.Call(p.Name, wire.RequestRevocationExchange, r.appendShards(body, shards, nil), peer.RequestTimeout, func(response []byte, err error) {
+		ok := err == nil
 		if ok {
 			_, ok = r.decodeAndMerge(p.Name, response)
 		}

@@ -1,6 +1,7 @@
 package replica_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -116,9 +117,9 @@ func TestHandoverResponseHasNoRevocations(t *testing.T) {
 	w.SetPartitioned(w.running["b"], true)
 	items, responses := 0, 0
 	for share := range len(tables.HandoffDigests{}) {
-		w.running["old"].Cluster().Request("a", wire.RequestHandoffState, []byte{byte(share)}, time.Second, func(response []byte, ok bool) {
+		w.running["old"].Cluster().Call("a", wire.RequestHandoffState, []byte{byte(share)}, time.Second, func(response []byte, err error) {
 			responses++
-			if !ok || !tables.ParseHandoffItems(response, func(*tables.HandoffItem) { items++ }) || strings.Contains(string(response), "the revoked user") {
+			if err != nil || !tables.ParseHandoffItems(response, func(*tables.HandoffItem) { items++ }) || strings.Contains(string(response), "the revoked user") {
 				t.Errorf("share %d: %q", share, response)
 			}
 		})
@@ -134,8 +135,8 @@ func TestMalformedRequestsAreRefused(t *testing.T) {
 	refusals := 0
 	for kind := wire.RequestKind(80); kind <= 82; kind++ {
 		for _, body := range []string{"", "\x00", "\x00\x05ab", "\x00\x01a\x95\x01", "\xff\xff" + strings.Repeat("x", 1<<16)} {
-			w.running["a"].Cluster().Request("b", kind, []byte(body), time.Second, func(_ []byte, ok bool) {
-				if !ok {
+			w.running["a"].Cluster().Call("b", kind, []byte(body), time.Second, func(_ []byte, err error) {
+				if errors.Is(err, wire.ErrRequestRefused) {
 					refusals++
 				}
 			})

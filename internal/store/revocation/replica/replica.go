@@ -28,8 +28,6 @@ type Host interface {
 	// ExpiryWall returns the wall-clock time in milliseconds that decides which entries have expired. It lags behind
 	// WallMillis while the wall clock is implausible.
 	ExpiryWall() int64
-	// SupportsRevocations reports whether the named peer runs a release that supports revocations.
-	SupportsRevocations(name string) bool
 	// MaxTokenLifetimeMillis returns for how many milliseconds a token that a realm accepts can be valid after it was issued.
 	MaxTokenLifetimeMillis(realm string) int64
 	// IsTemplatedRealm reports whether a realm is created from a template.
@@ -138,7 +136,7 @@ func (r *Replica) Tick(now int64) {
 }
 
 func (r *Replica) canExchange(p peer.Info) bool {
-	return p.State == gossip.Reachable && r.host.SupportsRevocations(p.Name)
+	return p.State == gossip.Reachable && !peer.ReleaseOf(p).IsBefore(peer.Release03)
 }
 
 // scheduleExchange schedules an exchange with the peer in slot. It does nothing if this node already serves clients and has no

@@ -71,8 +71,8 @@ func (r *Replica) pushToPeers(e revocation.Entry, done func(result Result, lates
 		join.Done()
 	})
 	request := peer.Request{Kind: wire.RequestRevocationPush, Body: revocation.AppendEntry(nil, e), To: peer.SelectAll}
-	request.GatherByName(r.host, func(name string, response []byte, ok bool) {
-		ok = ok && len(response) >= pushResponseBytes
+	request.GatherByName(r.host, func(name string, response []byte, err error) {
+		ok := err == nil && len(response) >= pushResponseBytes
 		if ok {
 			latestIssuedAt = max(latestIssuedAt, int64(binary.BigEndian.Uint64(response[1:])))
 		}
