@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"sync/atomic"
+	"time"
 
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/cluster/mesh"
