@@ -123,9 +123,18 @@ func (c *internalsChecker) checkSilenceIsNoticed(p, peer *process, x *simnode.Pe
 	case p.isPaused || canSend && !peer.isPaused || x.Path != link.Up:
 		r.lastAudibleAt = w.now
 	case w.scenario != nil || w.params.maxPacketDelay > time.Millisecond || w.params.packetLossRate > 0 || w.counters.Flaps+w.counters.Clogs > 0:
-	case w.now-r.lastAudibleAt > maxTimeToSuspect:
+	case w.now-r.lastAudibleAt > maxTimeToSuspect+c.stallToleranceOf(p, r.lastAudibleAt)+c.stallToleranceOf(peer, r.lastAudibleAt):
 		w.reportViolation("a silent peer is suspected: the link from %v to %v is still up", p, peer)
 	}
+}
+
+// stallToleranceOf returns how much longer links may wait because a process had recently been paused at the given time.
+func (c *internalsChecker) stallToleranceOf(p *process, at int64) int64 {
+	pauses := c.world.faultJournal.faultRecordOfSite(p.site).degradedPeriods.finishedPeriods
+	if len(pauses) > 0 && at-pauses[len(pauses)-1].until < int64(10*time.Second)+maxTimeToSuspect {
+		return int64(4 * time.Second)
+	}
+	return 0
 }
 
 // checkRequests checks that a working link leaves no request unanswered.

@@ -23,6 +23,7 @@ const (
 	withRegions       feature = "regions" // unequal round trips between the nodes
 	withChurn         feature = "churn"   // of kept subscriptions
 	withReloads       feature = "reloads"
+	withFalseSigns    feature = "false-signs" // rejecting firewalls, and crashes while the peers are stalled
 	withZones         feature = "zones"
 	withSlowStarts    feature = "slow-starts" // the workers of a starting node lag behind its cluster loop
 )
@@ -53,6 +54,7 @@ func featureSpecs() []featureSpec {
 		{name: withRegions, probability: 0.2, hooks: regionHooks},
 		{name: withChurn, probability: 0.15, needs: []feature{withResumers}, hooks: churnHooks},
 		{name: withReloads, probability: 0.15, hooks: reloadHooks},
+		{name: withFalseSigns, probability: 0.25, hooks: misleadingFaultHooks},
 		{name: withZones, probability: 0.3, hooks: zoneHooks},
 		{name: withSlowStarts, probability: 0.3},
 	}

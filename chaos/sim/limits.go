@@ -22,7 +22,7 @@ func limitHooks(w *World) featureHooks {
 	}
 	l := shrunkenLimits{
 		mailboxEntries: draw(1, 2, 4), workerStep: draw(1, 2, 4), clusterStep: draw(1, 2, 4), gossipStep: draw(1, 2, 4),
-		historyBatchBytes: draw(256, 1<<10, 4<<10), bytesBetweenPositions: draw(2<<10, 4<<10),
+		historyBatchBytes: draw(256, 1<<10, 4<<10), bytesBetweenPositions: draw(64, 256, 2<<10, 4<<10),
 	}
 	return featureHooks{
 		adjustParams: func(d *runParams) { d.limits = l },

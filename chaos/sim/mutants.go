@@ -77,7 +77,7 @@ var mutants = []mutant{
 	{"dealer/calls.go", "	if mode == wamp.CancelKill {\n		c.State = Killing\n", "	if mode != wamp.CancelKill {\n		c.State = Killing\n", "the cancel modes kill and killnowait are swapped"},
 
 	// internal/cluster and internal/node
-	{"internal/cluster/peer.go", "	h.stillForwarding = m.link.State() != link.Left && !m.isConfirmedDead()\n", "	h.stillForwarding = m.link.State() == link.Left\n", "events are lost in an outage that fits the window"},
+	{"internal/cluster/peer.go", "	h.stillForwarding = m.link.State() != link.Left\n", "	h.stillForwarding = m.link.State() == link.Left\n", "events are lost in an outage that fits the window"},
 	{"internal/cluster/peer.go", "	m.link.Reached(link.Life(v.incarnation), v.version)\n", "", "visible versions are never reported"},
 	{"internal/node/clusterloop.go", "		if to>>i&1 != 0 {\n", "		if to>>i&1 != 0 && i < 2 {\n", "the third worker gets nothing from elsewhere"},
 
@@ -126,7 +126,7 @@ var mutants = []mutant{
 	{"internal/store/eventstore/page.go", "		lost := l.lostUpTo(key)\n", "		var lost timedPublicationNumber\n", "evictions are not reported"},
 	{"internal/store/eventstore/page.go", "		if maybeNotKept {\n", "		if maybeNotKept && topics == nil {\n", "the time in which a subscription was not kept is not reported"},
 	{"internal/router/worker/recovery_acks.go", "(!a.needsReplica || w.eventRecovery.store.IsReplicated(a.sequenceNumber)) && ", "", "PUBLISHED does not wait for a replica"},
-	{"internal/store/eventstore/streams.go", "		case worthWaiting:\n			return waitForEarlierPublications\n", "		case worthWaiting && d.N == 0:\n", "a publisher's previous node is not awaited"},
+	{"internal/store/eventstore/streams.go", "		case worthWaiting:\n", "		case worthWaiting && d.N == 0:\n", "a publisher's previous node is not awaited"},
 	{"internal/store/eventstore/recover.go", " && v.longestReplicaLatestNumber >= source.Debt &&", " &&", "the debt of a crashed node is ignored"},
 	{"internal/store/eventstore/recover.go", "	case v.longestReplicaIsFinal:\n		c.sourceFullyRead = true\n		r.queueResumeCheck()\n", "", "an orderly shutdown is reported as a gap"},
 	{"internal/store/eventstore/feed.go", "		f.failingTooLong = true\n", "", "an unreachable node is never reported"},
@@ -138,18 +138,24 @@ var mutants = []mutant{
 	{"internal/cluster/mesh/peer.go", "InCredit})\n	}\n	m.requests.failRequestsTo(p)\n", "InCredit})\n	}\n", "swarm: the requests of a replaced link wait for their timeouts"},
 	{"internal/node/mailbox.go", "	if h.hasCaughtUp || h.cluster != nil ||", "	if true || h.cluster != nil ||", "swarm: a worker serves clients before it has read its mailbox"},
 	{"internal/router/tables/rooms_markers.go", "(m.JoinCount > 1 || t.host.AnyPeerUnreachable())", "m.JoinCount > 1", "swarm: a leave during a partition is not applied when it heals"},
-	{"internal/router/worker/recovery_keep.go", "w.now + eventstore.SubscriptionStartTimeout\n", "w.now + eventstore.SubscriptionStartTimeout/3\n", "swarm: a subscription does not wait for a busy source"},
-	{"internal/store/eventstore/reader.go", "	if r.positionLacksSource {\n", "	if false {\n", "swarm: a new source's first event precedes its position"},
+	{"internal/router/worker/recovery_start.go", "w.now + eventstore.SubscriptionStartTimeout\n", "w.now + eventstore.SubscriptionStartTimeout/3\n", "swarm: a subscription does not wait for a busy source"},
 	{"internal/store/eventstore/replicate.go", "		l.stoppedSenders = append(l.stoppedSenders, f)\n", "", "swarm: a flapping source repeats the batch in flight"},
 
 	// Template rules and token renewal.
 	{"internal/router/worker/auth_renew.go", "	if claimsChanged && s.role.Restricted() {\n", "	if claimsChanged && !s.role.Restricted() {\n", "a renewal revokes nothing"},
 	{"internal/router/worker/auth_credentials.go", "c.claimValues = auth.ClaimIndex{Claims: p.Claims}", "c.claimValues.Claims = p.Claims", "templates keep the values of the first token"},
-	{"internal/router/worker/recovery_keep.go", "			w.refuseRevokedSubscribe(&s.waitingRequest, t.match, t.topic, s.barrierMillis)\n", "			_ = t\n", "a kept subscription starts although a renewal has forbidden it meanwhile"},
+	{"internal/router/worker/recovery_start.go", "		w.refuseRevokedSubscribe(&s.waitingRequest, t.match, t.topic, s.barrierMillis)\n", "", "a kept subscription starts although a renewal has forbidden it meanwhile"},
 	{"internal/router/worker/recovery_keep.go", "		r.RemoveSubscription(w.now, id)\n", "", "a reader keeps replaying a revoked subscription"},
 	{"internal/router/worker/timers_tick.go", "			w.onTokenExpiry(t)\n", "", "sessions outlive their tokens"},
 
 	// Kept subscriptions, and get_events with ago.
+	{"internal/router/worker/recovery_start.go", "	if r != nil {\n		r.AnnounceNewSubscriptions()\n	}\n", "", "swarm: SUBSCRIBED precedes its position"},
+	{"internal/store/eventstore/reader.go", "	if r.coverWithPosition(); r.isClosed {", "	if r.isClosed {", "swarm: a new source's first event precedes its position"},
+	{"internal/store/eventstore/witness.go", " && now < m.leaseEndsAt\n", "\n", "a stalled node vouches for a crashed one"},
+	{"internal/store/eventstore/witness.go", "	case m.isLegacy() || m.hasClosedDuringLease(now, closedAfter):", "	case !m.Up:", "a refused connection proves a crash"},
+	{"internal/cluster/peer_link.go", "	m.reportRefusal()\n", "	m.reportRefusal()\n	m.stopQueueingEvents()\n", "events for a node behind a firewall vanish"},
+	{"internal/store/eventstore/streams.go", " && r.awaitsOtherReplays(o) {", " && o.N == 0 {", "unnamed predecessors are not awaited"},
+	{"internal/store/eventstore/predecessors.go", "c.sourceFullyRead, c.isReplaying(s.now)", "c.sourceFullyRead, false", "the wait for a running replay times out"},
 	{"internal/store/eventstore/keeps.go", "			k.remove(l.subscription)\n", "", "topics are kept for ever"},
 	{"internal/router/worker/subscribe.go", "	keep := m.Options.Keep\n", "	keep := true\n", "topics are kept without x_keep"},
 	{"internal/router/worker/meta.go", "	if q.Ago > 0 && !w.subscribers", "	if q.Ago < 0 && !w.subscribers", "kept events are returned without a subscription"},

@@ -23,6 +23,11 @@ var killingTestsByMutant = map[string]namedTest{
 	"a node is ready before it has the revocations":   {"internal/store/revocation/replica", "TestJoiningNodeHasRevocationsBeforeItIsReady"},
 	"a publisher's previous node is not awaited":      {"internal/store/eventstore", "TestPublisherMovesTwice"},
 	"the debt of a crashed node is ignored":           {"internal/store/eventstore", "TestNodeDiesBeforeNewReplicasCatchUp"},
+	"a stalled node vouches for a crashed one":        {"internal/store/eventstore", "TestStalledNodeIsNoWitness"},
+	"a refused connection proves a crash":             {"internal/store/eventstore", "TestRejectingFirewallIsAPartition"},
+	"events for a node behind a firewall vanish":      {"internal/cluster", "TestOutageBehindRejectingFirewall"},
+	"unnamed predecessors are not awaited":            {"internal/store/eventstore", "TestReplayWaitsForUnnamedPredecessors"},
+	"the wait for a running replay times out":         {"internal/store/eventstore", "TestReplayOfAPredecessorHasNoTimeout"},
 	"an orderly shutdown is reported as a gap":        {"internal/store/eventstore", "TestPositionFollowsALateConfirmation"},
 }
 

@@ -1,12 +1,9 @@
 package cluster_test
 
 import (
-	"log/slog"
-	"strings"
 	"testing"
 	"time"
 
-	"kleeblatt/chaos/simnode"
 	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/gossip"
 	"kleeblatt/gossip/swim"
@@ -107,47 +104,26 @@ func TestNoEventsForForgottenPeer(t *testing.T) {
 	}
 }
 
-// A refused dial shows that the process will not return.
-func TestNoEventsAreQueuedForCrashedPeer(t *testing.T) {
-	t.Parallel()
-	w, a, _, pub, _ := outage(t)
-	w.Refusing["b"] = true
-	w.Advance(2 * time.Second)
-	p := a.Member("b")
-	before := p.Machine().Stats()
-	pub.PublishOne()
-	w.Run()
-	if s := p.Machine().Stats(); s.DataOut != before.DataOut || s.WindowBytes != before.WindowBytes || p.Lingers() {
-		t.Errorf("an event for a process that is gone: %+v", s)
-	}
-}
-
-// The firewall looks like the host of a crashed process. While membership still reaches the peer, no event that fits the
-// window is lost. Otherwise nothing is queued, and the loss is logged when the peer returns.
+// The firewall looks like the host of a crashed process, but each event is delivered or counted as lost.
 func TestOutageBehindRejectingFirewall(t *testing.T) {
 	t.Parallel()
 	for _, alive := range []bool{true, false} {
-		var log strings.Builder
-		w, a, b, pub, sub := simtest.NewLinkedPair(t, func(c *simnode.Config) {
-			if c.Name == "a" {
-				c.Log = slog.New(slog.NewTextHandler(&log, nil))
+		for interval, want := range map[time.Duration]int{2 * time.Second: 5, 20 * time.Second: 0} {
+			w, a, b, pub, sub := simtest.NewLinkedPair(t, nil)
+			before := sub.Sent
+			w.Reject(b)
+			w.SetMember(a, b, alive)
+			for range 5 {
+				pub.PublishOne()
+				w.Advance(interval)
 			}
-		})
-		before := sub.Sent
-		w.Reject(b)
-		w.SetMember(a, b, alive)
-		for range 5 {
-			pub.PublishOne()
-			w.Advance(2 * time.Second)
-		}
-		w.Restore(b)
-		w.SetMember(a, b, true)
-		w.Advance(5 * time.Second)
-		if got := sub.Sent - before; alive && got != 5 {
-			t.Errorf("%d events of 5", got)
-		}
-		if logged := strings.Contains(log.String(), "was still running"); logged == alive {
-			t.Errorf("alive according to membership: %v, loss logged: %v", alive, logged)
+			w.Restore(b)
+			w.SetMember(a, b, true)
+			w.Advance(10 * time.Second)
+			got, lost := sub.Sent-before, int(a.Member("b").Machine().Stats().LostKinds[link.LostEvent])
+			if got != want || got+lost != 5 {
+				t.Errorf("member is alive: %v; of 5 events every %v, %d arrive and %d are counted as lost", alive, interval, got, lost)
+			}
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/gossip"
+	"kleeblatt/gossip/swim"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -155,6 +156,11 @@ func TestLargeTableIsShownAndHiddenInBatches(t *testing.T) {
 	w.Advance(simtest.IdleDetection)
 	w.SetMember(a, b, false)
 	w.Run()
-	w.Refusing["b"] = true
+	w.Kill(b)
+	w.Restore(b)
+	b = w.Start("b", 1)
+	w.SetMember(a, b, true)
+	w.SetMember(b, a, true)
+	b.OnMembership(swim.Event{Kind: swim.EvJoined})
 	turns("hiding", 0)
 }

@@ -203,8 +203,8 @@ func TestP10_SessionCyclesKeepTheHeapFlat(t *testing.T) {
 	}
 }
 
-// A node that pauses for less than the detection time loses nothing. The routes to a crashed one are removed as soon as
-// membership reports it.
+// A node that pauses for less than the detection time loses nothing. The routes to a crashed one are removed when it is
+// forgotten.
 func TestF1_RoutesSurviveAPauseButNotACrash(t *testing.T) {
 	t.Parallel()
 	const rows = 50
@@ -230,7 +230,7 @@ func TestF1_RoutesSurviveAPauseButNotACrash(t *testing.T) {
 	w.Advance(4 * time.Second)
 	for _, n := range []*simtest.Node{w.Nodes[0], w.Nodes[2]} {
 		w.SetMember(n, w.Nodes[1], false)
-		w.Run()
+		w.Advance(11 * time.Minute)
 		if left := routes(n); left != 0 {
 			t.Errorf("%s routes %d topics to a dead node", n.Name(), left)
 		}

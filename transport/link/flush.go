@@ -182,6 +182,7 @@ func (m *Machine) onHeartbeat(now int64, b []byte, out []Effect) ([]Effect, stri
 	m.peer.tableVersion, m.peer.tableDigest = v.tableVersion, v.tableDigest
 	m.stallHistory.peer = Health{stallTolerance: min(max(v.stallTolerance, 0), int64(maxStallTolerance)), expiresAt: now + int64(stallTolerancePeriod)}
 	m.failureDetector.recordEcho(v.echoedTimestamp)
+	m.failureDetector.contact.recordEcho(now, &v)
 	if v.echoedTimestamp >= m.stallHistory.longStallEndedAt {
 		m.stallHistory.longStallEndedAt = 0
 	}

@@ -38,6 +38,7 @@ type failureDetector struct {
 	lastEchoWasRequested            bool // the newest of those heartbeats requested a response
 
 	inputLag inputLag
+	contact  provenContact
 }
 
 // resetForNewConn restarts detection for a connection that has just authenticated.

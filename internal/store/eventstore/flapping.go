@@ -43,9 +43,9 @@ type linkStability struct {
 	isFlapping  bool  // the link has failed soon after it had reconnected, and has not been stable since
 	isSuspended bool
 
-	// A suspended peer may never confirm a status. But peerSuspicionDelay after a failure of its link, it no longer relies
+	// A suspended peer may never confirm a status. But when its lease ends after a failure of its link, it no longer relies
 	// on an older one than this node had at the failure: it has either received a newer hello, or is no witness.
-	failedAt                         int64
+	impliedAt                        int64
 	versionAtFailure, impliedVersion uint64
 }
 
@@ -64,7 +64,7 @@ func (x *linkStability) onFailure(now int64) {
 
 func (x *linkStability) expire(now int64) {
 	if now-x.changedAt >= stableLinkTime {
-		x.isFlapping, x.isSuspended, x.failedAt = false, false, 0
+		x.isFlapping, x.isSuspended, x.impliedAt = false, false, 0
 	}
 }
 
@@ -90,14 +90,14 @@ func (r *Roster) endSuspensions() {
 // oldestStatusInUse returns the oldest version of this node's status on which a peer may still rely.
 func (r *Roster) oldestStatusInUse(m *nodeRecord) uint64 {
 	x, latest := &m.stability, r.localNodeRecord().Version
-	if x.failedAt != 0 && r.now >= x.failedAt+peerSuspicionDelay {
-		x.impliedVersion, x.failedAt = x.versionAtFailure, 0
+	if x.impliedAt != 0 && r.now >= x.impliedAt {
+		x.impliedVersion, x.impliedAt = x.versionAtFailure, 0
 	}
-	if x.isSuspended && !m.Up && x.failedAt == 0 && x.impliedVersion < latest {
-		x.versionAtFailure, x.failedAt = latest, m.DownSince
+	if x.isSuspended && !m.Up && x.impliedAt == 0 && x.impliedVersion < latest {
+		x.versionAtFailure, x.impliedAt = latest, m.peerLeaseEndsAt
 	}
-	if x.failedAt != 0 {
-		r.wakeAt = machine.EarlierDeadline(r.wakeAt, x.failedAt+peerSuspicionDelay)
+	if x.impliedAt != 0 {
+		r.wakeAt = machine.EarlierDeadline(r.wakeAt, x.impliedAt)
 	}
 	return max(m.confirmedStatusVersion, x.impliedVersion)
 }

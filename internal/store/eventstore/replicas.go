@@ -13,10 +13,6 @@ const (
 	replicaCount = 2
 	// replicaReplacementDelay is how long a replica may be down before it is replaced: a redial on a LAN takes less.
 	replicaReplacementDelay = 250 * millisecond
-	// peerSuspicionDelay is how long after a link goes down this node assumes that the peer suspects it of having
-	// failed. The peer received its last frame about a second before the link went down, so by then more than
-	// maxSilenceBeforeNodeEnd has passed, and the peer no longer relies on this node's last status.
-	peerSuspicionDelay = 2500 * millisecond
 )
 
 // announcedReplicaSet is a replica set and the status version that announced it.
@@ -143,14 +139,14 @@ func (r *Roster) announceStatus() {
 }
 
 // dropOutdatedReplicaSets discards this node's outdated replica sets once every peer has confirmed a newer one. It does not
-// wait for a peer that has been disconnected for peerSuspicionDelay.
+// wait for a disconnected peer whose lease has ended (witness.go).
 func (r *Roster) dropOutdatedReplicaSets() {
 	if len(r.replicaSets) == 1 {
 		return
 	}
 	version := r.localNodeRecord().Version
 	for _, m := range r.nodeRecords[1:] {
-		due := m.DownSince + peerSuspicionDelay
+		due := m.peerLeaseEndsAt
 		if m.isLegacy() || m.Ended || !m.wasLinked || !m.Up && r.now >= due {
 			continue
 		}

@@ -9,17 +9,20 @@ import (
 // current status may call itself a witness: the earlier status names replicas that lack those events.
 func TestWitnessNeedsTheCurrentStatus(t *testing.T) {
 	for _, c := range []struct {
-		name            string
-		outage          int64
-		status, witness bool
+		name                       string
+		outage                     int64
+		isNoticed, status, witness bool
 	}{
-		{"partition", 10 * second, false, false},
-		{"partition, then its status", 10 * second, true, true},
-		{"redial", 100 * millisecond, false, true},
+		{"partition", 10 * second, true, false, false},
+		{"partition, then its status", 10 * second, true, true, true},
+		{"redial", 100 * millisecond, true, false, true},
+		{"long stall", 10 * second, false, false, false},
+		{"short stall", second, false, false, true},
 	} {
 		a, b := newTestNode(1, DefaultMaxBytes), newTestNode(2, DefaultMaxBytes)
 		link := func(resumed, status bool) {
 			a.roster.LinkUp(a.now, 1, "2", 2, minEventStoreProtocol, resumed)
+			a.roster.Contact(a.now, 1, a.now)
 			b.roster.LinkUp(b.now, 1, "1", 1, minEventStoreProtocol, resumed)
 			for _, m := range b.roster.Messages() {
 				if status {
@@ -30,10 +33,18 @@ func TestWitnessNeedsTheCurrentStatus(t *testing.T) {
 			}
 		}
 		link(false, true)
-		a.run(minute)
-		a.roster.LinkDown(a.now, 1)
-		a.run(c.outage)
-		link(true, c.status)
+		for range 60 {
+			a.run(second)
+			a.roster.Contact(a.now, 1, a.now)
+		}
+		if c.isNoticed {
+			a.roster.LinkDown(a.now, 1)
+			a.run(c.outage)
+			link(true, c.status)
+		} else {
+			a.run(c.outage)
+			a.roster.Contact(a.now, 1, a.now)
+		}
 		a.roster.Ended(a.now+millisecond, 1, false, a.now)
 		if got := a.roster.View().Nodes.All[1].Witnessed; got != c.witness {
 			t.Errorf("%s: witnessed is %v", c.name, got)
