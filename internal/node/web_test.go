@@ -55,3 +55,18 @@ func TestBridgeRefusalsReachTheAlarm(t *testing.T) {
 		t.Errorf("the refusals are %v", counts)
 	}
 }
+
+func TestBridgeNamesIgnoredKeysAndRefusesIgnoredFilters(t *testing.T) {
+	t.Parallel()
+	n, _ := runWithBackend(t, backendUsers)
+	for _, c := range []struct{ path, body, want string }{
+		{"/publish", `{"topic":"a","da\"ta":1,"options":{"ttl":1}}`, `,"ignored":["da\"ta","options.ttl"]}`},
+		{"/call", `{"procedure":"wamp.session.count","data":1}`, `"kwargs":{},"ignored":["data"]}`},
+		{"/publish", `{"topic":"a","options":{"eligibleAuthid":["ann"]}}`, "nothing was published"},
+		{"/publish?eligible_authid=ann", `{"topic":"a"}`, "nothing was published"},
+	} {
+		if _, got := postTo(t, n, c.path, c.body, asBackend); !strings.Contains(got, c.want) {
+			t.Errorf("%s %s: got %s, want %s", c.path, c.body, got, c.want)
+		}
+	}
+}

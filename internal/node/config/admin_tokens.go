@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/base/spelling"
 	"kleeblatt/internal/base/textfile"
 )
 
@@ -68,7 +69,7 @@ func ReadAdminTokens(file string) ([]AdminToken, error) {
 // read as one unnamed token with full access.
 func looksLikeNamedToken(line string) bool {
 	words := strings.Fields(strings.ToLower(line))
-	return len(words) > 1 && slices.ContainsFunc(words[:min(len(words), 3)], func(w string) bool { return w == fullAccess || editDistance(w, readOnlyAccess) <= 2 })
+	return len(words) > 1 && slices.ContainsFunc(words[:min(len(words), 3)], func(w string) bool { return w == fullAccess || spelling.Distance(w, readOnlyAccess) <= 2 })
 }
 
 func parseAdminToken(words []string, earlierTokens []AdminToken) (AdminToken, error) {

@@ -9,6 +9,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/base/spelling"
 	"kleeblatt/internal/wamp"
 )
 
@@ -431,6 +432,6 @@ func (p *parser) validateRoles() {
 // by at most half of their length.
 func isMisspelling(a, b string) bool {
 	const maxEdits, minLength = 2, 3
-	d, long := editDistance(strings.ToLower(a), strings.ToLower(b)), max(len(a), len(b))
+	d, long := spelling.Distance(strings.ToLower(a), strings.ToLower(b)), max(len(a), len(b))
 	return d <= maxEdits && 2*d <= long && long >= minLength
 }

@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"kleeblatt/internal/base/spelling"
 )
 
 // serviceVariablePattern matches the NAME=VALUE pairs that Kubernetes sets for a service, and Docker for a linked container.
@@ -51,12 +53,12 @@ func unknownVariableAdvice(name string) string {
 			return key + " can be set only in the configuration file"
 		}
 	}
-	nearest := slices.MinFunc(names, func(a, b string) int { return editDistance(name, a) - editDistance(name, b) })
+	nearest := slices.MinFunc(names, func(a, b string) int { return spelling.Distance(name, a) - spelling.Distance(name, b) })
 	maxEdits := 2
 	if len(name) <= 4 { // allow only one edit, because most short words are within two edits of some option
 		maxEdits = 1
 	}
-	if editDistance(name, nearest) <= maxEdits {
+	if spelling.Distance(name, nearest) <= maxEdits {
 		return "did you mean " + envVarPrefix + nearest + "?"
 	}
 	if slices.ContainsFunc(names, func(n string) bool { return firstWord(n) == firstWord(name) }) {

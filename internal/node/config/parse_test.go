@@ -331,17 +331,6 @@ func TestWarnsOfAReadableKey(t *testing.T) {
 	}
 }
 
-func TestEditDistance(t *testing.T) {
-	for _, c := range []struct {
-		a, b string
-		d    int
-	}{{"", "", 0}, {"a", "", 1}, {"listen", "lisen", 1}, {"realm", "relam", 2}, {"kitten", "sitting", 3}} {
-		if got := editDistance(c.a, c.b); got != c.d {
-			t.Errorf("%q %q: %d", c.a, c.b, got)
-		}
-	}
-}
-
 func FuzzFile(f *testing.F) {
 	f.Add([]byte("name: a\nlisten: [ws://127.0.0.1:1/x]\nlimits:\n  outbox: 1MiB\n"))
 	f.Add([]byte("realm: [{name: a, strict: yes}]\n? [a]\n: b\n"))

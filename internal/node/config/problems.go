@@ -8,6 +8,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/goccy/go-yaml/ast"
+
+	"kleeblatt/internal/base/spelling"
 )
 
 // Problem is one error in a configuration.
@@ -161,7 +163,7 @@ func (p *parser) locationOf(key string, i int) location {
 func didYouMean(word string, names []string) string {
 	bestDistance, bestIndex := 3, -1 // more than two edits is not a typo
 	for i, n := range names {
-		if d := editDistance(word, n); d < bestDistance {
+		if d := spelling.Distance(word, n); d < bestDistance {
 			bestDistance, bestIndex = d, i
 		}
 	}
@@ -182,29 +184,4 @@ func unknownNameAdvice(word string, names []string) string {
 		return "; expected one of " + strings.Join(names, ", ")
 	}
 	return "; see kleeblatt serve --help"
-}
-
-// editDistance returns the Levenshtein distance. For words that are longer than any option, it returns a large
-// constant.
-func editDistance(a, b string) int {
-	const maxWordBytes = 64
-	if len(a) > maxWordBytes || len(b) > maxWordBytes {
-		return maxWordBytes
-	}
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0] = i + 1
-		for j := range len(b) {
-			cost := 1
-			if a[i] == b[j] {
-				cost = 0
-			}
-			diagonal, row[j+1] = row[j+1], min(row[j+1]+1, row[j]+1, diagonal+cost)
-		}
-	}
-	return row[len(b)]
 }

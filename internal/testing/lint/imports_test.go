@@ -34,6 +34,7 @@ var mayImport = map[string][]string{
 	"internal/base/pagedarray":          nil,
 	"internal/base/portblock":           nil,
 	"internal/base/reserve":             nil,
+	"internal/base/spelling":            nil,
 	"internal/base/textfile":            nil,
 	"internal/client":                   {"internal/base/errno", "internal/wamp", "internal/wamp/codec", "internal/auth", "internal/base/deflate", "internal/client/resume"}, // auth: also holds the client side of each method
 	"internal/client/bench":             {"internal/client", "internal/wamp/codec", "internal/wamp"},
@@ -44,7 +45,7 @@ var mayImport = map[string][]string{
 	"internal/node":                     {"broker", "gossip", "transport", "internal"},
 	"internal/node/scaffold":            nil,
 	"internal/node/crossbar":            {"internal/wamp", "internal/auth", "internal/base/textfile", "internal/node/config"},
-	"internal/node/config":              {"internal/wamp", "internal/auth", "internal/web/cors", "internal/base/textfile", "internal/store/datadir", "internal/auth/jwks", "gossip/swim"}, // swim: validates node names and seeds
+	"internal/node/config":              {"internal/wamp", "internal/auth", "internal/web/cors", "internal/base/spelling", "internal/base/textfile", "internal/store/datadir", "internal/auth/jwks", "gossip/swim"}, // swim: validates node names and seeds
 	"internal/ops/admin":                {"internal/ops/alarm", "internal/base/logsample", "internal/ops/timeline"},
 	"internal/ops/alarm":                nil,
 	"internal/ops/telemetry":            {"gossip", "transport", "internal/ops/admin", "internal/ops/alarm", "internal/auth", "internal/cluster", "internal/store/eventstore", "internal/router/hook", "internal/base/logsample", "internal/router/route", "internal/ops/timeline", "internal/router/traffic", "internal/wamp", "internal/router/worker"},
@@ -89,8 +90,9 @@ var mayImport = map[string][]string{
 	"internal/testing/routertest":       {"broker", "dealer", "internal/router/route", "internal/store/history", "internal/router/tables", "internal/router/worker", "internal/router/wire", "internal/wamp", "internal/wamp/codec", "internal/auth"},
 	"internal/wamp":                     nil,
 	"internal/wamp/codec":               {"internal/wamp"},
-	"internal/web/backend":              {"internal/wamp", "internal/wamp/codec", "internal/base/reserve", "internal/router/route"},
-	"internal/web/bridge":               {"internal/wamp", "internal/wamp/codec", "internal/auth", "internal/client", "internal/base/reserve", "internal/web/cors", "internal/web/intake", "internal/web/pipe", "internal/web/pool"},
+	"internal/web/backend":              {"internal/wamp", "internal/wamp/codec", "internal/base/reserve", "internal/router/route", "internal/web/traceparent"},
+	"internal/web/bridge":               {"internal/wamp", "internal/wamp/codec", "internal/auth", "internal/client", "internal/base/reserve", "internal/web/cors", "internal/web/intake", "internal/web/pipe", "internal/web/pool", "internal/web/traceparent", "internal/base/spelling"},
+	"internal/web/traceparent":          nil,
 	"internal/web/cors":                 nil,
 	"internal/web/intake":               {"internal/base/reserve", "internal/web/pool"},
 	"internal/web/longpoll":             {"internal/wamp", "internal/wamp/codec", "internal/base/reserve", "internal/web/cors", "internal/web/intake", "internal/web/pipe", "internal/web/pool"},

@@ -65,7 +65,7 @@ func batchResponse(requests []pendingRequest) response {
 		}
 		r := &requests[i].reply
 		if r.err == nil {
-			text = appendPublishedJSON(text, r)
+			text = append(appendOpenPublishedJSON(text, r), '}')
 		} else {
 			_, f := errorStatusAndBody(r.err)
 			text = append(text, slices.Concat(f.jsonParts()...)...)

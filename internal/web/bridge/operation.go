@@ -2,6 +2,7 @@ package bridge
 
 import (
 	"context"
+	"encoding/json"
 	"strconv"
 	"time"
 
@@ -68,20 +69,30 @@ func (o *operation) execute(ctx context.Context, c *caller, onSent func()) (resp
 		c.cancel(x.requests[0].requestID)
 	case r.err != nil:
 	case isCall:
-		out.bodyParts = [][]byte{[]byte(`{"args":`), r.args, []byte(`,"kwargs":`), r.kwargs, []byte("}\n")}
+		out.bodyParts = [][]byte{[]byte(`{"args":`), r.args, []byte(`,"kwargs":`), r.kwargs, o.appendResultEnd(nil)}
 	default:
-		out.bodyParts = [][]byte{append(appendPublishedJSON(make([]byte, 0, publishedJSONBytes), r), '\n')}
+		out.bodyParts = [][]byte{o.appendResultEnd(appendOpenPublishedJSON(make([]byte, 0, publishedJSONBytes), r))}
 	}
 	return out, r.err
+}
+
+// appendResultEnd appends the ignored keys to the result of a single request, and closes it.
+func (o *operation) appendResultEnd(dst []byte) []byte {
+	if len(o.ignoredKeys) > 0 {
+		keys, _ := json.Marshal(o.ignoredKeys)
+		dst = append(append(dst, `,"ignored":`...), keys...)
+	}
+	return append(dst, "}\n"...)
 }
 
 // publishedJSONBytes is the usual size of a publication's result, with the delimiter after it.
 const publishedJSONBytes = len(`{"id":9007199254740992},`)
 
-func appendPublishedJSON(dst []byte, r *reply) []byte {
+// appendOpenPublishedJSON appends a publication's result without its closing brace.
+func appendOpenPublishedJSON(dst []byte, r *reply) []byte {
 	dst = strconv.AppendUint(append(dst, `{"id":`...), r.publicationID, 10)
 	if r.notRecorded != "" {
 		dst = strconv.AppendQuote(append(dst, `,"not_recorded":`...), r.notRecorded)
 	}
-	return append(dst, '}')
+	return dst
 }

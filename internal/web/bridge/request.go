@@ -15,7 +15,7 @@ import (
 )
 
 // maxReportedKeys is how many of a request's ignored keys are reported.
-const maxReportedKeys = 5
+const maxReportedKeys = 16
 
 var errNotUTF8 = badRequest("the request body is not valid UTF-8; encode the JSON as UTF-8")
 
@@ -91,9 +91,7 @@ func (p *requestParser) readMessage(o *operation) ([]byte, error) {
 	if err := p.checkSupported(&q); err != nil {
 		return nil, err
 	}
-	if !p.isBatch {
-		o.ignoredKeys = p.ignoredKeys(&q)
-	} else if err := p.checkAllKeysKnown(&q); err != nil {
+	if err := p.checkUnknownKeys(&q, o); err != nil {
 		return nil, err
 	}
 	p.addTraceparent(&q)
@@ -162,6 +160,9 @@ func (p *requestParser) setField(q *request, f jsonField) error {
 	if (key == "topic" || key == "procedure") && f.value[0] != '"' && !isAbsent(f.value) {
 		return badRequest(key + " must be a string")
 	}
+	if !isKnown {
+		return p.checkIgnoredField("", f)
+	}
 	return nil
 }
 
@@ -221,16 +222,26 @@ func (p *requestParser) checkWithRouterParser(q *request) error {
 	return nil
 }
 
-// ignoredKeys returns the first keys and options of a request that have no effect.
-func (p *requestParser) ignoredKeys(q *request) []string {
-	keys := q.unknownKeys
+// checkUnknownKeys returns an error if a key or option that has no effect must not be ignored. Otherwise it lists the first
+// ones in o.
+func (p *requestParser) checkUnknownKeys(q *request, o *operation) error {
+	if p.isBatch {
+		return p.checkAllKeysKnown(q)
+	}
+	o.ignoredKeys = q.unknownKeys
 	for _, f := range p.options {
-		if len(keys) < maxReportedKeys && !codec.IsOption(p.msgType, f.key) {
-			keys = append(keys, "options."+excerptForError([]byte(f.key)))
+		if codec.IsOption(p.msgType, f.key) {
+			continue
+		}
+		if err := p.checkIgnoredField("options.", f); err != nil {
+			return err
+		}
+		if len(o.ignoredKeys) < maxReportedKeys {
+			o.ignoredKeys = append(o.ignoredKeys, "options."+excerptForError([]byte(f.key)))
 		}
 	}
-	slices.Sort(keys)
-	return keys
+	slices.Sort(o.ignoredKeys)
+	return nil
 }
 
 // appendURIAndPayload appends the part of the message that follows the options.

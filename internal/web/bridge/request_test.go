@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -124,8 +125,10 @@ func TestIgnoredKeys(t *testing.T) {
 		{publishPath, `{"topic":"a","args":[{"data":1},"\":{","\\"],"kwargs":{"b":{"c":NaN}},"options":{"retain":true,"x_mine":1}}`, ""},
 		{publishPath, `{"Topic":"a","\u0061rgs":[]}`, ""},
 		{publishPath, `{"topic":"a","args":["\\"], "data" : {"b":1},"realm":"r"}`, "data realm"},
-		{publishPath, `{"topic":"a","options":{"eligibleAuthid":["joe"]}}`, "options.eligibleAuthid"},
-		{publishPath, `{"topic":"a","a":1,"b":1,"c":1,"d":1,"e":1,"f":1}`, "a b c d e"},
+		{publishPath, `{"topic":"a","options":{"excludeMe":true,"exclusive":1,"x_eligible":1}}`, "options.excludeMe options.exclusive"},
+		{publishPath, `{"topic":"a","eligible":null,"include":1,"kwargs":{"exclude":[1]}}`, "eligible include"},
+		{callPath, `{"procedure":"a","exclude":[1]}`, "exclude"},
+		{publishPath, `{"topic":"a"` + strings.Repeat(`,"k":1`, 2*maxReportedKeys) + `}`, strings.Repeat(" k", maxReportedKeys)[1:]},
 		{callPath, `{"procedure":"a","topic":"b","options":{"timeout":5}}`, "topic"},
 	} {
 		op, err := parseOperation([]byte(c.body), c.path, "")
@@ -134,6 +137,26 @@ func TestIgnoredKeys(t *testing.T) {
 		}
 		if got := strings.Join(op.ignoredKeys, " "); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.body, got, c.want)
+		}
+	}
+}
+
+func TestIneffectiveRecipientFiltersAreRefused(t *testing.T) {
+	for keys, want := range map[string]string{
+		`"options":{"eligibleAuthid":["ann"]}`:   "options.eligibleAuthid",
+		`"options":{"Exclude-AuthRoles":["a"]}`:  "options.Exclude-AuthRoles",
+		`"options":{"elligable_authids":[]}`:     "options.elligable_authids",
+		`"options":{"exlcude":[1]}`:              "options.exlcude",
+		`"options":{"excluded_users":["ann"]}`:   "options.excluded_users",
+		`"options":{"options":{"eligible":[1]}}`: "options.options.eligible",
+		`"opts":{"eligible_authid":["ann"]}`:     "opts.eligible_authid",
+		`"eligible_authid":["ann"]`:              "eligible_authid",
+	} {
+		for _, others := range []string{"", strings.Repeat(`"k":1,`, maxReportedKeys)} {
+			_, err := parseOperation([]byte(`{"topic":"a",`+others+keys+`}`), publishPath, "")
+			if err == nil || !strings.Contains(err.Error(), strconv.Quote(want)) {
+				t.Errorf("%s: got %v", keys, err)
+			}
 		}
 	}
 }

@@ -2,30 +2,17 @@ package bridge
 
 import (
 	"net/http"
-	"regexp"
 	"strconv"
-	"strings"
 
 	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/web/traceparent"
 )
-
-// traceparentSyntax matches the version, trace ID, parent ID and flags of W3C Trace Context, and the fields that a later
-// version may append.
-var traceparentSyntax = regexp.MustCompile(`^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-[0-9a-f]{2}(-[!-~]{0,200})?$`)
 
 // traceparentOf returns the traceparent header, or "" if it is missing, repeated or invalid. The specification requires
 // ignoring such a header rather than failing the request.
 func traceparentOf(h http.Header) string {
 	values := h.Values("Traceparent")
-	if len(values) != 1 {
-		return ""
-	}
-	m := traceparentSyntax.FindStringSubmatch(values[0])
-	if m == nil {
-		return ""
-	}
-	version, trace, parent, rest := m[1], m[2], m[3], m[4]
-	if version == "ff" || version == "00" && rest != "" || strings.Trim(trace, "0") == "" || strings.Trim(parent, "0") == "" {
+	if len(values) != 1 || !traceparent.IsValid(values[0]) {
 		return ""
 	}
 	return values[0]

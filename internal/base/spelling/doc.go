@@ -1,0 +1,2 @@
+// Package spelling compares words, to recognize misspelled keys and names.
+package spelling
