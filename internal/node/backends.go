@@ -42,7 +42,7 @@ func backendEntryOf(cfg *config.Config, x *config.HTTPProcedure) backend.Entry {
 		Key: route.HTTPProcedureKey{Realm: x.Realm, Procedure: x.Procedure, Match: x.Match},
 		URL: x.URL, Headers: map[string]string{}, CACerts: x.CACerts, AllowHTTP: x.AllowHTTP,
 		Timeout: x.Timeout, Concurrency: x.Concurrency, QueueLength: x.QueueLength, MaxResponseBytes: x.MaxResponseBytes,
-		ServesAuthorizer: config.ServesAuthorizer(cfg, x),
+		ServesAuthorizer: config.ServesAuthorizer(cfg, x), IsPaced: x.IsPaced,
 	}
 	for _, key := range x.SigningKeys {
 		entry.SigningKeys = append(entry.SigningKeys, []byte(key))

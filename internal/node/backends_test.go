@@ -28,6 +28,7 @@ type backendCall struct {
 	Realm, Procedure, Router string
 	Args                     []any
 	Caller                   *struct{ AuthID string }
+	Details                  map[string]string
 	path                     string
 }
 
@@ -69,7 +70,7 @@ func TestHTTPProcedureRoutingAndDisclosure(t *testing.T) {
 		if c.Procedure == "app.busy" {
 			return `{"error":"wamp.error.unavailable"}`
 		}
-		return fmt.Sprintf(`{"args":["%s %s %v%s"]}`, c.path, c.Realm, c.Caller, c.Router)
+		return fmt.Sprintf(`{"args":["%s %s %v%s%s"]}`, c.path, c.Realm, c.Caller, c.Router, c.Details["x_key"])
 	})
 	n, log := runWithBackend(t, backendUsers+`realms: {realm1: {}, "t.*": {disclose: rules}}`+"\nhttp_procedures:\n"+
 		httpEntry(url+"/prefix", appPrefixEntry)+
@@ -82,6 +83,7 @@ func TestHTTPProcedureRoutingAndDisclosure(t *testing.T) {
 		{"realm1", `"app.x.y"`, "/longer"},
 		{"realm1", `"app.x"`, "/exact realm1 <nil>"},
 		{"realm1", `"app.x","options":{"disclose_me":true}`, "/exact realm1 &{backend}"},
+		{"realm1", `"app.x","options":{"x_key":"key"}`, "/exact realm1 <nil>key"},
 		{"realm1", `"app.busy"`, wamp.ErrNoAvailableCallee},
 		{"t.a", `"app.x","options":{"disclose_me":true}`, "/template t.a <nil>"},
 		{"t.b", `"app.x"`, "/named t.b"},

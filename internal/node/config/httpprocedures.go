@@ -33,6 +33,7 @@ type HTTPProcedure struct {
 
 	Timeout          time.Duration
 	Concurrency      int
+	IsPaced          bool // the entry does not set concurrency
 	QueueLength      int
 	MaxResponseBytes int
 }
@@ -83,7 +84,7 @@ func (r *yamlReader) readHTTPProcedures(at location, n ast.Node) {
 func (r *yamlReader) readHTTPProcedure(n ast.Node) HTTPProcedure {
 	x := HTTPProcedure{
 		DiscloseCaller: true, Timeout: defaultHTTPTimeout, Concurrency: defaultHTTPConcurrency, QueueLength: defaultHTTPQueueLength,
-		MaxResponseBytes: defaultHTTPResponseBytes,
+		MaxResponseBytes: defaultHTTPResponseBytes, IsPaced: true,
 	}
 	r.forEachKey(n, "an entry of http_procedures", httpProcedureKeys, func(k string, at location, v ast.Node) {
 		switch k {
@@ -125,6 +126,7 @@ func (x *HTTPProcedure) set(key, value string) (err error) {
 	case "timeout":
 		err = durationOption(func(*Config) *duration { return &x.Timeout }, 10*ms, 5*minute)(nil, value)
 	case "concurrency":
+		x.IsPaced = false
 		err = intOption(func(*Config) *int { return &x.Concurrency }, 1, 4096)(nil, value)
 	case "queue":
 		err = intOption(func(*Config) *int { return &x.QueueLength }, 1, 1_000_000)(nil, value)

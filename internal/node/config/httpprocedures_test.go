@@ -63,6 +63,7 @@ func TestHTTPProcedureChangesReload(t *testing.T) {
 		httpEntryWith("https://app.example", "http://[::1]:3000"),
 		httpEntryWith(`url: "https`, `allow_http: yes, url: "http`),
 		httpEntryWith("/live", "/live?key="+head),
+		httpEntryWith("}", ", concurrency: 64}"), // the default value, but it turns pacing off
 		httpEntryWith("}", ", headers: {Authorization: "+head+"}}"),
 		httpEntryWith(signingSecret, "["+signingSecret+", "+signingSecret+"AA==]"),
 	} {

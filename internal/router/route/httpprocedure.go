@@ -90,6 +90,7 @@ type HTTPCall struct {
 	Timeout          time.Duration // shortens the entry's timeout; 0 for none
 	Serializer       wamp.Serializer
 	Payload          codec.Payload
+	Options          codec.Passthrough // the caller's custom options
 	// Validate returns why the router cannot use a well-formed response, or "". It may be nil, and runs on any goroutine.
 	Validate func(*HTTPResponse) string
 

@@ -133,6 +133,7 @@ func (h *httpCalls) tryRoute(c *dealer.Call, f *wire.Frame) bool {
 		Entry: entry.HTTPProcedureKey, Realm: s.realm.Name, Procedure: procedure, Owner: w.sessions.backendOwner(uint32(c.Caller)),
 		Timeout:    time.Duration(f.Timeout) * time.Millisecond,
 		Serializer: f.Serializer, Payload: codec.Payload{N: f.Payload.N, Raw: slices.Clone(f.Payload.Raw)},
+		Options: codec.Passthrough{N: f.Pass.N, Raw: slices.Clone(f.Pass.Raw)},
 	}
 	if f.Flags&wire.FlagDisclose != 0 || entry.DiscloseCaller && s.realm.Disclosure == route.DiscloseOnRequest {
 		call.Caller = &route.HTTPCaller{Session: s.id, AuthID: strings.Clone(s.authID), AuthRole: s.authRole}

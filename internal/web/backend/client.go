@@ -25,6 +25,7 @@ type Entry struct {
 	QueueLength      int
 	MaxResponseBytes int
 	ServesAuthorizer bool // a part of Concurrency is reserved for rechecks
+	IsPaced          bool // recent responses also limit the router's own calls
 }
 
 // Client sends the calls of one node. The zero Client has no entries. Any goroutine may use it, and no method waits for a backend.

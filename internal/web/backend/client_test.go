@@ -364,3 +364,23 @@ func TestCallThatTimesOutWhileConnectingIsNeverSent(t *testing.T) {
 		t.Errorf("failures: %v", got)
 	}
 }
+
+func TestCustomOptionsAreDetails(t *testing.T) {
+	const trace = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01"
+	f := newFixture(t, 1)
+	for _, s := range []wamp.Serializer{wamp.JSON, wamp.MsgPack, wamp.CBOR} {
+		for _, c := range []struct{ key, value, details, header string }{
+			{"x_key", `"},"router":"`, `,"details":{"x_key":"\"},\"router\":\""}`, ""},
+			{"x_traceparent", trace, `,"details":{"x_traceparent":"` + trace + `"}`, trace},
+			{"x_traceparent", trace + "\nA: b", `,"details":{"x_traceparent":"` + trace + `\nA: b"}`, ""},
+			{"enc_key", "a", "", ""},
+		} {
+			f.start(route.HTTPCall{Procedure: "p", Serializer: s, Options: codec.TextPassthrough(s, c.key, c.value)})
+			r := f.expectRequest("p")
+			if !strings.HasSuffix(string(r.body), `"caller":null`+c.details+"}") || r.Header.Get("Traceparent") != c.header {
+				t.Errorf("%v: got %s with %v", s, r.body, r.Header)
+			}
+			r.respond("{}")
+		}
+	}
+}

@@ -12,18 +12,15 @@ import (
 	"kleeblatt/internal/router/route"
 )
 
-const (
-	// recheckReserveDivisor is the part of an authorizer's slots that only rechecks may use.
-	recheckReserveDivisor = 8
-	// minTimeLeftDivisor is the part of its timeout that a call needs to be sent. Without it, an overloaded endpoint would send
-	// each call just before its deadline, and none would succeed.
-	minTimeLeftDivisor = 5
-)
+// minTimeLeftDivisor is the part of its timeout that a call needs to be sent. Without it, an overloaded endpoint would send
+// each call just before its deadline, and none would succeed.
+const minTimeLeftDivisor = 5
 
 // job is a call that waits, or whose request has not ended.
 type job struct {
 	call             *route.HTTPCall
 	done             func()
+	queue            *fairQueue
 	timeout          time.Duration
 	deadline         time.Time
 	hasCallerTimeout bool        // a client has chosen the timeout, so its expiry is not the backend's failure
@@ -34,7 +31,9 @@ type job struct {
 	userJobs *list.List
 	element  *list.Element
 
-	abort context.CancelFunc // set once the job runs
+	// Once the job runs:
+	abort      context.CancelFunc
+	isUnloaded bool // it has not waited, and few others were running
 }
 
 func (j *job) isWaiting() bool { return j.element != nil }
@@ -49,17 +48,17 @@ func (j *job) respond(response route.HTTPResponse) {
 	}
 }
 
-// endpoint schedules the calls of one entry.
+// endpoint runs the calls of one entry.
 type endpoint struct {
 	log      *slog.Logger
 	requests sync.WaitGroup
 
-	mu                 sync.Mutex
-	sender             *sender
-	jobs               map[*route.HTTPCall]*job
-	ordinary, rechecks fairQueue
-	health             health
-	probe              *job // the one request that continues after its caller's timeout, or nil
+	mu        sync.Mutex
+	sender    *sender
+	jobs      map[*route.HTTPCall]*job
+	scheduler scheduler
+	health    health
+	probe     *job // the one request that continues after its caller's timeout, or nil
 }
 
 func newEndpoint(log *slog.Logger) *endpoint {
@@ -77,12 +76,7 @@ func (e *endpoint) configure(entry Entry) {
 	}
 	e.sender = newSender(entry)
 	e.health = health{url: e.sender.displayURL}
-	reserved := 0
-	if entry.ServesAuthorizer && entry.Concurrency > 1 {
-		reserved = max(entry.Concurrency/recheckReserveDivisor, 1)
-	}
-	e.ordinary.setLimits(entry.QueueLength, entry.Concurrency-reserved)
-	e.rechecks.setLimits(entry.QueueLength, entry.Concurrency)
+	e.scheduler.configure(entry)
 	e.dispatch()
 }
 
@@ -124,7 +118,8 @@ func (e *endpoint) start(call *route.HTTPCall, done func()) {
 		j.hasCallerTimeout = call.Purpose == route.ForClient
 	}
 	j.deadline = time.Now().Add(j.timeout)
-	if !e.queueOf(j).add(j) {
+	j.queue = e.scheduler.queueFor(j)
+	if !j.queue.add(j) {
 		e.report(queueFull)
 		call.Response = queueFull.response(e.sender.displayURL)
 		done()
@@ -146,6 +141,9 @@ func (e *endpoint) cancel(call *route.HTTPCall) {
 		e.fail(j, canceled)
 	case j.hasCallerTimeout && j.isNearDeadline(): // the client's own timer has fired before the node's
 		e.abandon(j, canceled)
+	case e.scheduler.paces(j): // the backend still works on the request, so freeing its slot at once would bypass the pace
+		j.respond(canceled.response(e.sender.displayURL))
+		time.AfterFunc(e.scheduler.pace.window(), j.abort)
 	default:
 		j.abort()
 	}
@@ -164,10 +162,12 @@ func (e *endpoint) onExpiryTimer(j *job) {
 
 // run sends a job's request, and then passes its slot on.
 func (e *endpoint) run(ctx context.Context, s *sender, j *job) {
+	sentAt := time.Now()
 	response, f := s.send(ctx, j)
 	j.abort()
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	e.scheduler.recordOutcome(j, f, sentAt, time.Now())
 	if f != nil {
 		response = f.response(s.displayURL)
 	}
@@ -184,28 +184,11 @@ func (e *endpoint) run(ctx context.Context, s *sender, j *job) {
 
 // The remaining methods require e.mu.
 
-func (e *endpoint) queueOf(j *job) *fairQueue {
-	if j.call.Purpose == route.ForRecheck {
-		return &e.rechecks
-	}
-	return &e.ordinary
-}
-
-// dispatch starts waiting jobs while there are free slots. The queue with fewer running jobs goes first.
+// dispatch starts waiting jobs while there are free slots.
 func (e *endpoint) dispatch() {
-	for e.ordinary.running.Used()+e.rechecks.running.Used() < int64(e.sender.Concurrency) {
-		first, second := &e.rechecks, &e.ordinary
-		if first.running.Used() > second.running.Used() {
-			first, second = second, first
-		}
-		j := first.next()
-		if j == nil {
-			j = second.next()
-		}
-		if j == nil {
-			return
-		}
-		if j.isNearDeadline() {
+	now := time.Now()
+	for j := e.scheduler.next(now); j != nil; j = e.scheduler.next(now) {
+		if j.isNearDeadline() || e.scheduler.wouldTimeOut(j, now) {
 			e.expire(j)
 			continue
 		}
@@ -215,7 +198,8 @@ func (e *endpoint) dispatch() {
 		}
 		ctx, abort := context.WithDeadline(context.Background(), deadline)
 		j.abort = abort
-		s := e.sender
+		s := e.sender.renewed()
+		e.sender = s
 		e.requests.Go(func() { e.run(ctx, s, j) })
 	}
 }
@@ -248,7 +232,7 @@ func (e *endpoint) finish(j *job, response route.HTTPResponse) {
 	if j.expiryTimer != nil {
 		j.expiryTimer.Stop()
 	}
-	e.queueOf(j).remove(j)
+	j.queue.remove(j)
 	delete(e.jobs, j.call)
 	if e.probe == j {
 		e.probe = nil

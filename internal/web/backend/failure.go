@@ -25,11 +25,15 @@ type failure struct {
 	cause    string // for operators
 }
 
-const busyText = "its backend is busy, and the call was not sent; try again later"
+const (
+	busyText = "its backend is busy, and the call was not sent; try again later"
+	// More concurrent requests would make an overloaded backend even slower.
+	busyAdvice = "; speed up the backend, give it more workers, or cache its decisions"
+)
 
 var (
-	queueFull      = &failure{byOverload, wamp.ErrUnavailable, busyText, "the queue, or a user's share of it, is full; raise concurrency or queue"}
-	expiredInQueue = &failure{byOverload, wamp.ErrUnavailable, busyText, "calls expire in the queue; raise concurrency, or speed up the backend"}
+	queueFull      = &failure{byOverload, wamp.ErrUnavailable, busyText, "the queue, or a user's share of it, is full" + busyAdvice}
+	expiredInQueue = &failure{byOverload, wamp.ErrUnavailable, busyText, "calls expire in the queue" + busyAdvice}
 	entryRemoved   = &failure{byRequest, wamp.ErrUnavailable, "its backend was removed, and the call was not sent", "a reload has removed the entry"}
 	canceled       = &failure{byRequest, wamp.ErrCanceled, "it was canceled, and may have run", "the call was canceled"}
 	callerTimedOut = &failure{byRequest, wamp.ErrTimeout, "options.timeout has expired; the call may have run", "the caller's timeout has expired"}
@@ -52,6 +56,11 @@ func invalidResponse(cause string) *failure {
 func invalidArguments(err error) *failure {
 	text := "its arguments cannot be sent as JSON: " + err.Error()
 	return &failure{byRequest, wamp.ErrInvalidArgument, text, text}
+}
+
+// isInvalidResponse reports whether the backend has taken the request and ended it.
+func (f *failure) isInvalidResponse() bool {
+	return f.source == byBackend && f.errorURI == wamp.ErrCanceled
 }
 
 // response returns the failure as the outcome of a call to the named backend.

@@ -16,6 +16,7 @@ import (
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
+	"kleeblatt/internal/web/traceparent"
 )
 
 // requestBody is the body of a POST.
@@ -25,6 +26,7 @@ type requestBody struct {
 	Args      json.RawMessage `json:"args"`
 	Kwargs    json.RawMessage `json:"kwargs"`
 	Caller    *caller         `json:"caller"`
+	Details   details         `json:"details,omitempty"`
 	Router    string          `json:"router,omitempty"` // marks the router's own calls
 }
 
@@ -36,8 +38,34 @@ type caller struct {
 
 var routerMarks = [...]string{route.ForClient: "", route.ForLogin: "authenticator", route.ForAuthorization: "authorizer", route.ForRecheck: "authorizer"}
 
+// details holds the x_ options of a call, which include the key of an outbox's record. The caller chooses them.
+type details map[string]json.RawMessage
+
+func detailsOf(call *route.HTTPCall) (details, error) {
+	if call.Options.N == 0 {
+		return nil, nil
+	}
+	entries, err := new(codec.Transcoder).TranscodePassthrough(nil, call.Serializer, wamp.JSON, call.Options)
+	if err != nil {
+		return nil, err
+	}
+	var d details
+	err = json.Unmarshal(standardJSON(fmt.Appendf(nil, "{%s}", entries), "{}"), &d)
+	maps.DeleteFunc(d, func(key string, _ json.RawMessage) bool { return !strings.HasPrefix(key, "x_") })
+	return d, err
+}
+
+// traceHeader returns the caller's trace context, or "" unless it is valid.
+func (d details) traceHeader() string {
+	var value string
+	if option := d[wamp.OptionTraceparent]; option == nil || json.Unmarshal(option, &value) != nil || !traceparent.IsValid(value) {
+		return ""
+	}
+	return value
+}
+
 // encodeCall returns the body for a call. The encoder validates the arguments, so they cannot add keys to the body.
-func encodeCall(call *route.HTTPCall) ([]byte, error) {
+func encodeCall(call *route.HTTPCall, d details) ([]byte, error) {
 	payload := call.Payload
 	if call.Serializer != wamp.JSON && payload.N > 0 {
 		var err error
@@ -55,7 +83,7 @@ func encodeCall(call *route.HTTPCall) ([]byte, error) {
 	encoder.SetEscapeHTML(false)
 	err := encoder.Encode(requestBody{
 		Realm: call.Realm, Procedure: call.Procedure, Args: standardJSON(args, "[]"), Kwargs: standardJSON(kwargs, "{}"),
-		Caller: (*caller)(call.Caller), Router: routerMarks[call.Purpose],
+		Caller: (*caller)(call.Caller), Details: d, Router: routerMarks[call.Purpose],
 	})
 	return bytes.TrimSpace(body.Bytes()), err
 }

@@ -18,9 +18,8 @@ type fairQueue struct {
 	waiting, running, payloadBytes reserve.Pool
 }
 
-func (q *fairQueue) setLimits(length, slots int) {
+func (q *fairQueue) setLength(length int) {
 	q.waiting.Rule = reserve.Rule{Limit: int64(length), UserWeight: reserve.SlotPoolUserWeight}
-	q.running.Limit = int64(slots)
 	q.payloadBytes.Rule = reserve.NewSlotPool(maxPayloadBytes).Rule
 }
 

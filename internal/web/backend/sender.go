@@ -23,9 +23,11 @@ import (
 )
 
 const (
-	// idleTimeout is below the 5 s after which Node.js and Apache close an idle connection. A request that crosses such a close
+	// idleTimeout is well below the 2 s after which gunicorn closes an idle connection. A request that crosses such a close
 	// fails, and cannot be repeated.
-	idleTimeout = 4 * time.Second
+	idleTimeout = time.Second
+	// maxConnectionAge is how long a connection gets new requests. Only a new connection notices a change in DNS.
+	maxConnectionAge = 30 * time.Second
 	// maxResponseHeaderBytes limits the headers of a response.
 	maxResponseHeaderBytes = 64 << 10
 )
@@ -36,6 +38,7 @@ type sender struct {
 	displayURL string // the URL without its query
 	// transport follows no redirects. It uses HTTP/1.1, with which it repeats a POST only if it has written none of it.
 	transport *http.Transport
+	createdAt time.Time
 }
 
 func newSender(entry Entry) *sender {
@@ -51,11 +54,20 @@ func newSender(entry Entry) *sender {
 		}
 	}
 	displayURL, _, _ := strings.Cut(entry.URL, "?")
-	return &sender{Entry: entry, displayURL: displayURL, transport: &http.Transport{
+	return &sender{Entry: entry, displayURL: displayURL, createdAt: time.Now(), transport: &http.Transport{
 		DialContext: dialer.DialContext, TLSClientConfig: tlsConfig, TLSHandshakeTimeout: entry.Timeout,
 		MaxConnsPerHost: entry.Concurrency, MaxIdleConnsPerHost: entry.Concurrency, IdleConnTimeout: idleTimeout,
 		MaxResponseHeaderBytes: maxResponseHeaderBytes, DisableCompression: true,
 	}}
+}
+
+// renewed returns s, or a successor without connections if those of s may be too old. Requests in flight continue.
+func (s *sender) renewed() *sender {
+	if time.Since(s.createdAt) < maxConnectionAge {
+		return s
+	}
+	s.closeIdleConnections()
+	return &sender{Entry: s.Entry, displayURL: s.displayURL, createdAt: time.Now(), transport: s.transport.Clone()}
 }
 
 // requireLoopback keeps plain HTTP on this host, even if a name server resolves localhost to another address.
@@ -71,7 +83,11 @@ func (s *sender) closeIdleConnections() { go s.transport.CloseIdleConnections() 
 
 // send makes the request for a job, and returns either the backend's response or a failure.
 func (s *sender) send(ctx context.Context, j *job) (none route.HTTPResponse, _ *failure) {
-	body, err := encodeCall(j.call)
+	d, err := detailsOf(j.call)
+	if err != nil {
+		return none, invalidArguments(err)
+	}
+	body, err := encodeCall(j.call, d)
 	if err != nil {
 		return none, invalidArguments(err)
 	}
@@ -83,7 +99,7 @@ func (s *sender) send(ctx context.Context, j *job) (none route.HTTPResponse, _ *
 			info.Conn.Close() // aborting alone would race with the write
 		}
 	}
-	body, err = s.post(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: onConnected}), body)
+	body, err = s.post(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: onConnected}), body, d.traceHeader())
 	switch {
 	case err == nil:
 	case errors.Is(ctx.Err(), context.Canceled):
@@ -110,7 +126,7 @@ func (s *sender) send(ctx context.Context, j *job) (none route.HTTPResponse, _ *
 }
 
 // post signs and sends a body, and returns the body of a response with status 200.
-func (s *sender) post(ctx context.Context, body []byte) ([]byte, error) {
+func (s *sender) post(ctx context.Context, body []byte, traceHeader string) ([]byte, error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, s.URL, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
@@ -120,6 +136,9 @@ func (s *sender) post(ctx context.Context, body []byte) ([]byte, error) {
 	request.Header = http.Header{
 		"Content-Type": {"application/json"}, "Accept": {"application/json"}, "User-Agent": {"kleeblatt"},
 		"Webhook-Id": {id}, "Webhook-Timestamp": {timestamp}, "Webhook-Signature": {sign(s.SigningKeys, id, timestamp, body)},
+	}
+	if traceHeader != "" {
+		request.Header.Set("Traceparent", traceHeader)
 	}
 	for name, value := range s.Headers {
 		request.Header.Set(name, value)

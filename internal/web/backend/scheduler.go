@@ -1,0 +1,106 @@
+package backend
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"kleeblatt/internal/router/route"
+)
+
+// recheckReserveDivisor is the part of an authorizer's slots that only rechecks may use.
+const recheckReserveDivisor = 8
+
+// scheduler decides which of an entry's waiting jobs starts next.
+type scheduler struct {
+	ordinary  fairQueue // the calls that are neither paced nor rechecks
+	decisions fairQueue // paced logins and authorizations
+	rechecks  fairQueue
+
+	slots       int64
+	sharedSlots int64 // those that are not reserved for rechecks
+	isPaced     bool
+	pace        pace
+}
+
+func (s *scheduler) configure(entry Entry) {
+	s.isPaced = entry.IsPaced
+	s.slots = int64(entry.Concurrency)
+	s.sharedSlots = s.slots
+	if entry.ServesAuthorizer && s.slots > 1 {
+		s.sharedSlots -= max(s.slots/recheckReserveDivisor, 1)
+	}
+	for _, q := range s.queues() {
+		q.setLength(entry.QueueLength)
+	}
+}
+
+func (s *scheduler) queues() [3]*fairQueue {
+	return [...]*fairQueue{&s.rechecks, &s.decisions, &s.ordinary}
+}
+
+// queueFor returns the queue for a new job. Without pacing, a user's calls and decisions have one share of the slots.
+func (s *scheduler) queueFor(j *job) *fairQueue {
+	switch {
+	case j.call.Purpose == route.ForRecheck:
+		return &s.rechecks
+	case s.paces(j):
+		return &s.decisions
+	}
+	return &s.ordinary
+}
+
+func (s *scheduler) paces(j *job) bool { return s.isPaced && j.call.Purpose != route.ForClient }
+
+func (s *scheduler) pacedInFlight() int64 {
+	return s.decisions.running.Used() + s.rechecks.running.Used()
+}
+
+// next returns the job to start and counts it as running, or returns nil. The queue with the fewest running jobs goes first.
+func (s *scheduler) next(now time.Time) *job {
+	if s.ordinary.running.Used()+s.pacedInFlight() >= s.slots {
+		return nil
+	}
+	s.updateLimits(now)
+	queues := s.queues()
+	slices.SortStableFunc(queues[:], func(a, b *fairQueue) int { return cmp.Compare(a.running.Used(), b.running.Used()) })
+	for _, q := range queues {
+		if j := q.next(); j != nil {
+			j.isUnloaded = j.expiryTimer == nil && s.pacedInFlight() <= minPacedRequests
+			return j
+		}
+	}
+	return nil
+}
+
+// updateLimits gives each queue the slots that the others leave. Decisions and rechecks each get at least half of the pace, so
+// that hanging requests of one kind do not stop the other.
+func (s *scheduler) updateLimits(now time.Time) {
+	ordinary, decisions, rechecks := &s.ordinary.running, &s.decisions.running, &s.rechecks.running
+	ordinary.Limit = s.sharedSlots - decisions.Used()
+	decisions.Limit = s.sharedSlots - ordinary.Used()
+	rechecks.Limit = s.slots
+	if s.isPaced {
+		paced := s.pace.limit(now)
+		decisions.Limit = min(decisions.Limit, max(paced-rechecks.Used(), paced/2))
+		rechecks.Limit = min(rechecks.Limit, max(paced-decisions.Used(), paced/2))
+	}
+}
+
+// wouldTimeOut reports whether a job that next has returned has less time left than the backend needs at present. A sole request
+// is sent anyway, because only a response can show that the backend is fast again.
+func (s *scheduler) wouldTimeOut(j *job, now time.Time) bool {
+	return s.paces(j) && s.pacedInFlight() > 1 && j.deadline.Sub(now) < min(s.pace.responseTime.withMargin(), j.timeout/2)
+}
+
+// recordOutcome adjusts the pace when a job's request has ended. f is nil after a valid response.
+func (s *scheduler) recordOutcome(j *job, f *failure, sentAt, now time.Time) {
+	switch {
+	case !s.paces(j):
+	case f == nil:
+		s.pace.countResponse(now)
+		s.pace.recordResponseTime(now.Sub(sentAt), j.isUnloaded)
+	case f.isInvalidResponse(): // it has freed a worker too, but does not show how long a decision takes
+		s.pace.countResponse(now)
+	}
+}
