@@ -1,0 +1,27 @@
+package eventstore_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+)
+
+// A subscription that starts during a replay skips the events of the sources that have not confirmed it. Only those that had
+// events cause a notice.
+func TestSkippingAQuietSourceCausesNoGap(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	sub := w.subscriber("b", "t")
+	w.subscriber("b", "u")
+	w.SetPartitioned(w.node("a"), true)
+	pub := w.session("b", 0)
+	pub.publish("u", 1)
+	pub.publish("t", 2)
+	sub.connect("a")
+	sub.subscribe("u", true)
+	w.SetPartitioned(w.node("a"), false)
+	w.Advance(5 * time.Second)
+	if want := []string{"no_start b u"}; !slices.Equal(sub.gaps, want) {
+		t.Errorf("the client has the gaps %q, want %q", sub.gaps, want)
+	}
+}
