@@ -14,8 +14,10 @@ const (
 	internalCheckInterval = 250 * time.Millisecond
 	// maxHealthyRequestTime is how long a request may stay unanswered on a working link.
 	maxHealthyRequestTime = int64(5 * time.Second)
+	// Links wait longer for a peer after round trips or stalls above maxLocalDelay.
+	maxLocalDelay = 50 * time.Millisecond
 	// maxTimeToSuspect is how long a link on a local network may stay up after its peer has fallen silent.
-	maxTimeToSuspect = int64(4 * time.Second)
+	maxTimeToSuspect = int64(4*time.Second + internalCheckInterval)
 )
 
 // internalsChecker compares the nodes' links, requests and timeouts with the injected faults. It reports a defect at once, whereas
@@ -120,9 +122,9 @@ func (c *internalsChecker) checkSilenceIsNoticed(p, peer *process, x *simnode.Pe
 	w := c.world
 	canSend := slices.ContainsFunc(w.sites, func(s *site) bool { return s != peer.site && w.network.path(peer.site, s).tcpBlockCount == 0 })
 	switch {
-	case p.isPaused || canSend && !peer.isPaused || x.Path != link.Up:
+	case p.isPaused || canSend && !peer.isPaused || x.Path != link.Up || x.RTT() > int64(maxLocalDelay):
 		r.lastAudibleAt = w.now
-	case w.scenario != nil || w.params.maxPacketDelay > time.Millisecond || w.params.packetLossRate > 0 || w.counters.Flaps+w.counters.Clogs > 0:
+	case w.scenario != nil || max(w.params.maxPacketDelay, w.params.maxClusterLoopDelay) > maxLocalDelay || w.params.packetLossRate > 0 || w.counters.Flaps+w.counters.Clogs > 0:
 	case w.now-r.lastAudibleAt > maxTimeToSuspect+c.stallToleranceOf(p, r.lastAudibleAt)+c.stallToleranceOf(peer, r.lastAudibleAt):
 		w.reportViolation("a silent peer is suspected: the link from %v to %v is still up", p, peer)
 	}

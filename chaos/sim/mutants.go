@@ -133,6 +133,8 @@ var mutants = []mutant{
 	{"internal/router/worker/recovery_resume.go", " && r.OwnsSession(f.From.Session):\n", " && r.OwnsSession(0):\n", "kept events are replayed to their own publisher"},
 
 	// Bugs that the router has had.
+	{"internal/cluster/metaevents.go", "m != nil && m.hiddenState.isReportedUp", "m != nil && false", "on_partition lists a returning node after its on_up"},
+	{"internal/store/eventstore/reader.go", "if sourceWasQuiet {", "if sourceWasQuiet && false {", "skipping a source without events is reported as a gap"},
 	{"transport/link/flush.go", " || m.activity.isIdle && m.failureDetector.awaitsUnrequestedEcho()\n", "\n", "swarm: a link that becomes idle does not request its outstanding echo"},
 	{"transport/link/idle.go", "mayBeIdle := m.supportsIdle() && m.conns.isOpen()", "mayBeIdle := m.supportsIdle()", "swarm: a peer that fails while its connection is replaced is not suspected"},
 	{"internal/cluster/mesh/peer.go", "InCredit})\n	}\n	m.requests.failRequestsTo(p)\n", "InCredit})\n	}\n", "swarm: the requests of a replaced link wait for their timeouts"},

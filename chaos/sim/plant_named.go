@@ -15,20 +15,22 @@ type namedTest struct {
 // killingTestsByMutant holds the mutants that need a rarer situation than a few random runs produce, keyed by
 // mutant.bugDescription. A mutation test runs the named test for them, instead of the simulator.
 var killingTestsByMutant = map[string]namedTest{
-	"calls from a lost node keep running":             {"internal/router/worker", "TestOneSidedLossEndsCallsOnBothSidesLEV04"},
-	"links never look for a relay":                    {"transport/link", "TestCallsSurviveIfARelayIsFoundInTime"},
-	"a snapshot rolls a set back to an older version": {"gossip", "TestSnapshotIsOvertaken"},
-	"retained events of gone nodes get no new owner":  {"internal/router/tables", "TestRetainedEventsConverge"},
-	"a retained event comes again as a live one":      {"internal/router/worker", "TestP15_LiveCopyOfReplayedEventIsDropped"},
-	"a node is ready before it has the revocations":   {"internal/store/revocation/replica", "TestJoiningNodeHasRevocationsBeforeItIsReady"},
-	"a publisher's previous node is not awaited":      {"internal/store/eventstore", "TestPublisherMovesTwice"},
-	"the debt of a crashed node is ignored":           {"internal/store/eventstore", "TestNodeDiesBeforeNewReplicasCatchUp"},
-	"a stalled node vouches for a crashed one":        {"internal/store/eventstore", "TestStalledNodeIsNoWitness"},
-	"a refused connection proves a crash":             {"internal/store/eventstore", "TestRejectingFirewallIsAPartition"},
-	"events for a node behind a firewall vanish":      {"internal/cluster", "TestOutageBehindRejectingFirewall"},
-	"unnamed predecessors are not awaited":            {"internal/store/eventstore", "TestReplayWaitsForUnnamedPredecessors"},
-	"the wait for a running replay times out":         {"internal/store/eventstore", "TestReplayOfAPredecessorHasNoTimeout"},
-	"an orderly shutdown is reported as a gap":        {"internal/store/eventstore", "TestPositionFollowsALateConfirmation"},
+	"calls from a lost node keep running":                   {"internal/router/worker", "TestOneSidedLossEndsCallsOnBothSidesLEV04"},
+	"links never look for a relay":                          {"transport/link", "TestCallsSurviveIfARelayIsFoundInTime"},
+	"a snapshot rolls a set back to an older version":       {"gossip", "TestSnapshotIsOvertaken"},
+	"retained events of gone nodes get no new owner":        {"internal/router/tables", "TestRetainedEventsConverge"},
+	"a retained event comes again as a live one":            {"internal/router/worker", "TestP15_LiveCopyOfReplayedEventIsDropped"},
+	"a node is ready before it has the revocations":         {"internal/store/revocation/replica", "TestJoiningNodeHasRevocationsBeforeItIsReady"},
+	"a publisher's previous node is not awaited":            {"internal/store/eventstore", "TestPublisherMovesTwice"},
+	"the debt of a crashed node is ignored":                 {"internal/store/eventstore", "TestNodeDiesBeforeNewReplicasCatchUp"},
+	"a stalled node vouches for a crashed one":              {"internal/store/eventstore", "TestStalledNodeIsNoWitness"},
+	"a refused connection proves a crash":                   {"internal/store/eventstore", "TestRejectingFirewallIsAPartition"},
+	"events for a node behind a firewall vanish":            {"internal/cluster", "TestOutageBehindRejectingFirewall"},
+	"unnamed predecessors are not awaited":                  {"internal/store/eventstore", "TestReplayWaitsForUnnamedPredecessors"},
+	"the wait for a running replay times out":               {"internal/store/eventstore", "TestReplayOfAPredecessorHasNoTimeout"},
+	"an orderly shutdown is reported as a gap":              {"internal/store/eventstore", "TestPositionFollowsALateConfirmation"},
+	"on_partition lists a returning node after its on_up":   {"internal/cluster", "TestPartitionListsNoNodeThatIsUp"},
+	"skipping a source without events is reported as a gap": {"internal/store/eventstore", "TestSkippingAQuietSourceCausesNoGap"},
 }
 
 // needsSimulator reports whether no named test detects the mutant.
