@@ -9,6 +9,7 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
+	"net/url"
 	"time"
 
 	"kleeblatt/internal/ops/admin"
@@ -26,6 +27,7 @@ var statusCommand = &command{
 	summary:      "show the status of a node and its cluster",
 	help: `
 status queries /cluster on a node's admin port. Two nodes have the same routing table if their digests are equal.
+It also lists the obstacles to stopping a node that any node knows of. Only kleeblatt wait proves that there are none.
 The exit status is 1 if the node is not ready, so you can use the command as a health check.
 `,
 }
@@ -51,7 +53,7 @@ func runStatus(ctx context.Context, args []string, io stdio) error {
 	if err != nil {
 		return err
 	}
-	var s admin.Status
+	var s admin.StatusWithObstacles
 	if err := json.Unmarshal(response, &s); err != nil {
 		return fmt.Errorf("the response from %s is not from a kleeblatt node: %w", node.address, err)
 	}
@@ -59,11 +61,21 @@ func runStatus(ctx context.Context, args []string, io stdio) error {
 		_, err = fmt.Fprintf(io.stdout, "%s\n", bytes.TrimSpace(response))
 	} else {
 		err = s.Print(io.stdout)
+		printObstacles(&s, io)
 	}
 	if err == nil && !s.Ready {
 		return errAlreadyReported
 	}
 	return err
+}
+
+func printObstacles(s *admin.StatusWithObstacles, io stdio) {
+	if len(s.Obstacles) > 0 {
+		fmt.Fprintln(io.stdout, "\nDo not stop a node now:")
+	}
+	for _, f := range s.Obstacles {
+		fmt.Fprintf(io.stdout, "- %s\n  Next: %s\n", escapeNonGraphic(f.Problem()), escapeNonGraphic(f.Remedy))
+	}
 }
 
 // fetchStatus requests the cluster status from a node's admin address. If the user gave no --admin flag and the default
@@ -75,13 +87,14 @@ func fetchStatus(ctx context.Context, node adminAPIFlags, adminFlagSet bool) ([]
 	if err != nil {
 		return nil, err
 	}
-	response, err := n.request(ctx, http.MethodGet, "/cluster", nil)
+	query := url.Values{admin.ObstaclesParameter: {"true"}}
+	response, err := n.request(ctx, http.MethodGet, "/cluster", query)
 	if err == nil || adminFlagSet {
 		return response, err
 	}
 	node.address = ""
 	if n, localErr := node.newClient(); localErr == nil {
-		return n.request(ctx, http.MethodGet, "/cluster", nil)
+		return n.request(ctx, http.MethodGet, "/cluster", query)
 	}
 	return nil, err
 }

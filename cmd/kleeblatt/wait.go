@@ -7,7 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
+	"strconv"
 	"time"
+
+	"kleeblatt/internal/ops/admin"
 )
 
 const (
@@ -17,12 +21,12 @@ const (
 
 var waitCommand = &command{
 	name:         "wait",
-	argsSynopsis: "[--admin NODE] [--timeout TIME]",
+	argsSynopsis: "[--admin NODE] [--timeout TIME] [--accept-lack-of-capacity]",
 	summary:      "wait until it is safe to stop the next node",
 	help: `
-It is safe when no node is absent, starting or draining, and all earlier events have the copies that the nodes, zones
-and disks of the cluster allow. Run the command before each step of a rollout or scale-in. It also waits for NODE itself
-to start. If the time runs out, it prints the reason, and the exit status is 1.
+It is safe when stopping any one node loses no retained event, clear, testament, revocation or history event, and
+makes no other node evict or refuse events. Run the command before each step of a rollout or scale-in. It also waits
+for NODE itself to start. It prints each obstacle and its remedy. If the time runs out, the exit status is 1.
 ` + nodeSelectionHelp,
 }
 
@@ -33,6 +37,7 @@ func runWait(ctx context.Context, args []string, io stdio) error {
 	var node adminAPIFlags
 	node.addFlags(fs, "")
 	timeout := fs.Duration("timeout", defaultWaitTimeout, "maximum `TIME` to wait")
+	acceptsLack := fs.Bool("accept-lack-of-capacity", false, "succeed although the other nodes would evict or refuse history events")
 	args, err := parseFlags(fs, args)
 	switch {
 	case err != nil:
@@ -46,7 +51,7 @@ func runWait(ctx context.Context, args []string, io stdio) error {
 	defer cancel()
 	reason := "not all nodes have responded in time"
 	for ctx.Err() == nil {
-		response, err := node.checkSafeToStop(ctx)
+		response, err := node.checkSafeToStop(ctx, *acceptsLack)
 		switch {
 		case err == nil:
 			_, err = io.stdout.Write(response)
@@ -65,10 +70,10 @@ func runWait(ctx context.Context, args []string, io stdio) error {
 	return fmt.Errorf("it is not safe to stop a node: %s", escapeNonGraphic(reason))
 }
 
-func (f *adminAPIFlags) checkSafeToStop(ctx context.Context) ([]byte, error) {
+func (f *adminAPIFlags) checkSafeToStop(ctx context.Context, acceptsLackOfCapacity bool) ([]byte, error) {
 	n, err := f.newClient() // a local node has no socket until it has started
 	if err != nil {
 		return nil, err
 	}
-	return n.request(ctx, http.MethodGet, "/safe-to-stop", nil)
+	return n.request(ctx, http.MethodGet, "/safe-to-stop", url.Values{admin.AcceptLackOfCapacityParameter: {strconv.FormatBool(acceptsLackOfCapacity)}})
 }

@@ -21,6 +21,7 @@
 //	revocations.go     revoked users and tokens
 //	storage*.go        the durable realms on disk, and backups
 //	readiness.go       the conditions under which the node serves clients
+//	safetostop*.go     the check whether a node can be stopped
 //	shutdown*.go       graceful shutdown and its handover
 //	report.go          the snapshot for internal/ops/telemetry
 //

@@ -29,6 +29,7 @@ type historyFetcher struct {
 	runningFetches []*historyFetch
 	failedFetches  []*historyFetch // the fetches that wait for a retry, ordered by retryAt
 	receivedBytes  int             // the bytes of events received so far
+	abandonedCount uint64          // the number of fetches that have ended without all events
 }
 
 // historyFetch fetches one history from one peer.
@@ -175,6 +176,7 @@ func (x *historyFetcher) sendFetchRequest(f *historyFetch, kind wire.RequestKind
 			f.onRetry = func() { x.sendFetchRequest(f, kind, body, then) }
 			x.failedFetches = append(x.failedFetches, f)
 		default:
+			x.abandonedCount++
 			if f.transfer != nil {
 				x.mergeFetchedEvents(f, f.transfer.Events())
 			}

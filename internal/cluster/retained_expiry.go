@@ -153,12 +153,16 @@ func (m *Member) requestClockAndSettings(then func(response []byte)) {
 }
 
 func (h topicHistoriesHost) KnowsPeerClocks() bool {
-	for m := range h.Members {
+	return h.readiness.expiresHistories && h.hasClocksOfLinkedPeers()
+}
+
+func (c *Cluster) hasClocksOfLinkedPeers() bool {
+	for m := range c.Members {
 		if m.link.State() == link.Up && m.clockReportedBy != m.incarnation() {
 			return false
 		}
 	}
-	return h.readiness.isServing
+	return true
 }
 
 // updateExpiryClock returns the wall-clock time by which retained events expire, and passes it to tables.Retention. It does not

@@ -1,113 +1,202 @@
 package cluster
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
-	"strings"
 	"time"
 
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/store/safety"
 )
 
-// safeToStopTimeout is how long a peer may take to verify its copies.
-const safeToStopTimeout = 8 * time.Second
+// This file runs the steps of package safety on all nodes. Its entry points are not methods, because the exported API reaches Cluster.
 
-// CheckSafeToStop calls done with the reason why no node should be stopped now. The reason is "" if no node is absent, and all
-// earlier events have the copies that the topology allows.
-func (c *Cluster) CheckSafeToStop(done func(reason string)) {
+// checkStep is a step of a check. Its values are part of wire.RequestStopCheck.
+type checkStep uint8
+
+const (
+	stepInspect checkStep = iota
+	stepVerify
+	stepCommit
+)
+
+const (
+	// stepTimeout is how long a peer may take for a step that has to wait for other nodes or its disk.
+	stepTimeout = safety.TaskTimeout + peer.RequestTimeout
+	// listObstaclesTimeout is short, because kleeblatt status serves as a health check.
+	listObstaclesTimeout = time.Second
+)
+
+// CheckStop verifies that any one node can be stopped now, and calls done once.
+func CheckStop(c *Cluster, o safety.Options, done func(safety.Verdict)) {
 	view := c.roll().ViewHash()
-	if reason := c.membershipProblem(view); reason != "" {
-		done(reason)
-		return
-	}
-	var reasons []string
-	add := func(node, reason string) {
-		if reason != "" {
-			reasons = append(reasons, "on node "+node+": "+reason)
-		}
-	}
-	join := machine.NewCompletionGroup(func() {
-		if len(reasons) == 0 {
-			done(c.membershipProblem(view))
+	c.gatherReports(stepInspect, view, peer.RequestTimeout, func(reports []safety.Report) {
+		needsOperator := func(r safety.Report) bool { return slices.ContainsFunc(r.Findings, safety.Finding.IsPermanent) }
+		if safety.IsUnsettled(reports) || slices.ContainsFunc(reports, needsOperator) {
+			done(safety.Evaluate(reports, o))
 			return
 		}
-		slices.Sort(reasons)
-		done(strings.Join(reasons, "; "))
+		c.gatherReports(stepVerify, view, stepTimeout, func(reports []safety.Report) {
+			if v := safety.Evaluate(reports, o); !v.IsSafe() {
+				done(v)
+				return
+			}
+			c.gatherReports(stepCommit, view, stepTimeout, func(reports []safety.Report) {
+				if len(reports) == 1 {
+					reports[0].Findings = append(reports[0].Findings, c.describeStopOfLoneNode())
+				}
+				done(safety.Evaluate(reports, o))
+			})
+		})
 	})
-	join.Add()
-	c.checkLocalCopies(view, func(reason string) {
-		add(c.config.Name, reason)
-		join.Done()
-	})
-	request := peer.Request{Kind: wire.RequestSafeToStop, Body: binary.BigEndian.AppendUint64(nil, view), To: peer.SelectAll, Timeout: safeToStopTimeout}
-	request.GatherByName(c, func(name string, response []byte, err error) {
-		if err == nil {
-			add(name, string(response))
-		} else {
-			reasons = append(reasons, "node "+name+" does not respond")
-		}
-	}, join.Done)
 }
 
+// CheckSafeToStop is CheckStop with the default options. The reason is "" if there is no obstacle.
+func (c *Cluster) CheckSafeToStop(done func(reason string)) {
+	CheckStop(c, safety.Options{}, func(v safety.Verdict) { done(v.String()) })
+}
+
+// ListObstacles calls done with the obstacles that the nodes know without a commit or transfer. Each has a remedy.
+func ListObstacles(c *Cluster, done func([]safety.Finding)) {
+	c.gatherReports(stepInspect, c.roll().ViewHash(), listObstaclesTimeout, func(reports []safety.Report) {
+		obstacles := safety.Evaluate(reports, safety.Options{}).Obstacles
+		for i := range obstacles {
+			obstacles[i].Remedy = cmp.Or(obstacles[i].Remedy, "run kleeblatt wait")
+		}
+		done(obstacles)
+	})
+}
+
+// gatherReports runs a step on all routed nodes. view is the hash of the view in which the check began. This node's report is the first.
+func (c *Cluster) gatherReports(step checkStep, view uint64, timeout time.Duration, done func([]safety.Report)) {
+	reports := make([]safety.Report, 1)
+	join := machine.NewCompletionGroup(func() {
+		c.inspectMembership(view, &reports[0]) // it may have changed since the local step
+		done(reports)
+	})
+	join.Add()
+	c.runStep(step, view, func(r safety.Report) {
+		reports[0] = r
+		join.Done()
+	})
+	for m := range c.Members {
+		if m.isRoutable() {
+			join.Add()
+			m.requestReport(step, view, timeout, func(r safety.Report) {
+				reports = append(reports, r)
+				join.Done()
+			})
+		}
+	}
+	join.Done()
+}
+
+// runStep is this node's part of a step.
+func (c *Cluster) runStep(step checkStep, view uint64, done func(safety.Report)) {
+	report := func(obstacles []safety.Finding) {
+		r := safety.Report{Node: c.config.Name}
+		r.Add(obstacles...)
+		c.inspectMembership(view, &r)
+		c.inspectStores(&r)
+		if step != stepInspect && c.roll().IsSettling() {
+			r.Findings = append(r.Findings, pending("not all nodes have confirmed their copies since the last change of the cluster"))
+		}
+		done(r)
+	}
+	switch step {
+	case stepInspect:
+		report(nil)
+	case stepVerify:
+		c.awaitTask(&c.storeChecks.copies, report)
+	case stepCommit:
+		c.awaitTask(&c.storeChecks.commit, report)
+	}
+}
+
+func pending(text string) safety.Finding { return safety.Finding{Kind: safety.Pending, Text: text} }
+
+func (c *Cluster) serveStopCheck(_ string, body []byte, respond func([]byte, bool)) {
+	if len(body) < 9 || checkStep(body[8]) > stepCommit {
+		respond(nil, false)
+		return
+	}
+	c.runStep(checkStep(body[8]), binary.BigEndian.Uint64(body), func(r safety.Report) { respond(r.Encode(), true) })
+}
+
+// requestReport runs a step on a peer. It makes up the report of a peer that cannot send one.
+func (m *Member) requestReport(step checkStep, view uint64, timeout time.Duration, done func(safety.Report)) {
+	body := binary.BigEndian.AppendUint64(nil, view)
+	switch release := m.release(); {
+	case m.silenceState.isSilent():
+		done(m.missingReport("does not respond", ""))
+	case release == peer.ReleaseUnknown:
+		done(m.missingReport("is joining", ""))
+	case release.IsBefore(peer.Release06):
+		done(m.missingReport("runs a release before 0.6, which cannot verify its copies", "during this upgrade, wait for /readyz instead"))
+	case release.IsBefore(peer.Release07):
+		m.requestLegacyReport(step, body, done)
+	default:
+		m.cluster.Call(m.name, wire.RequestStopCheck, append(body, byte(step)), timeout, func(response []byte, err error) {
+			r, ok := safety.ParseReport(m.name, response)
+			if err != nil || !ok {
+				r = m.missingReport("does not respond", "")
+			}
+			done(r)
+		})
+	}
+}
+
+// missingReport returns a report whose obstacle is a predicate about the peer. Waiting helps unless there is a remedy.
+func (m *Member) missingReport(predicate, remedy string) safety.Report {
+	f := safety.Finding{Kind: safety.Pending, Text: "node " + m.name + " " + predicate, Remedy: remedy}
+	if remedy != "" {
+		f.Kind = safety.NeedsOperator
+	}
+	return safety.Report{Node: m.name, IsUnsettled: true, Findings: []safety.Finding{f}}
+}
+
+// requestLegacyReport is requestReport for release 0.6, which has a single step.
+func (m *Member) requestLegacyReport(step checkStep, body []byte, done func(safety.Report)) {
+	r := safety.Report{Node: m.name, Findings: []safety.Finding{{Kind: safety.Note, Text: "node " + m.name + " runs 0.6, so only its " +
+		"histories per topic were verified. Not verified: its retained events, testaments, revocations, other histories, disk and capacity"}}}
+	if step != stepVerify {
+		done(r)
+		return
+	}
+	m.cluster.Call(m.name, wire.RequestSafeToStop, body, stepTimeout, func(reason []byte, err error) {
+		if err != nil {
+			r = m.missingReport("does not respond", "")
+		} else if len(reason) > 0 {
+			r.Add(pending(string(reason)))
+		}
+		done(r)
+	})
+}
+
+// serveSafeToStop responds to a check that a node of 0.6 runs. It ignores the capacity, whose lack that release cannot accept.
 func (c *Cluster) serveSafeToStop(_ string, body []byte, respond func([]byte, bool)) {
 	if len(body) < 8 {
 		respond(nil, false)
 		return
 	}
-	c.checkLocalCopies(binary.BigEndian.Uint64(body), func(reason string) { respond([]byte(reason), true) })
-}
-
-// checkLocalCopies is this node's part of CheckSafeToStop. view is the hash of the view of the node that runs the check.
-func (c *Cluster) checkLocalCopies(view uint64, done func(reason string)) {
-	if reason := c.membershipProblem(view); reason != "" {
-		done(reason)
-		return
+	view := binary.BigEndian.Uint64(body)
+	var run func(checkStep)
+	run = func(step checkStep) {
+		c.runStep(step, view, func(r safety.Report) {
+			if step == stepInspect && !r.IsUnsettled || step == stepVerify && len(r.Findings) == 0 {
+				run(step + 1)
+				return
+			}
+			for i := range r.Findings {
+				if r.Findings[i].Node == r.Node { // the peer adds the name
+					r.Findings[i].Node = ""
+				}
+			}
+			respond([]byte(safety.Describe(slices.Concat(r.Absences, r.Findings))), true)
+		})
 	}
-	c.topicHistories.SetPolicy(c.realms.Policy())
-	c.updateTopicReplicas()
-	c.topicHistories.VerifyCopies(func(reason string) {
-		switch {
-		case reason != "":
-			done(reason)
-		case c.histories.replicas.IsCatchingUp():
-			done("histories are still being fetched")
-		case c.roll().IsSettling():
-			done("not all nodes have confirmed their copies since the last change of the cluster")
-		default:
-			done(c.membershipProblem(view))
-		}
-	})
-}
-
-// membershipProblem returns why the cluster does not consist of exactly the serving nodes of a view, or "".
-func (c *Cluster) membershipProblem(view uint64) string {
-	if names := c.roll().NodeSummary().StrandedNodes; len(names) > 0 {
-		return "node " + names[0] + " has failed to hand over its events: start it with its data directory, or run kleeblatt forget " + names[0]
-	}
-	var absent []string
-	for _, a := range c.roll().Absences() {
-		absent = append(absent, a.Name)
-	}
-	switch {
-	case len(absent) == 1:
-		return "node " + absent[0] + " is absent: start it, or if it is lost, wait for cluster.forget_after or run kleeblatt forget " + absent[0]
-	case len(absent) > 1:
-		return "nodes " + strings.Join(absent, ", ") + " are absent: start them, or run kleeblatt forget for those that are lost"
-	case c.host.IsShuttingDown():
-		return "the node is draining"
-	case !c.readiness.isServing:
-		return "the node is not ready"
-	case c.membership.isRunningAlone:
-		return "the node has reached none of its seeds"
-	case c.roll().ViewHash() != view:
-		return "a node is joining or leaving"
-	}
-	for p := range c.Peers {
-		if p.Routed() && peer.ReleaseOf(p).IsBefore(peer.Release06) {
-			return "node " + p.Name + " runs a release before 0.6, which cannot verify its copies: during this upgrade, wait for /readyz instead"
-		}
-	}
-	return ""
+	run(stepInspect)
 }

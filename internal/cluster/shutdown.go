@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"kleeblatt/gossip"
+	"kleeblatt/internal/base/machine"
+	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/store/roll"
 )
 
@@ -39,6 +41,7 @@ func (c *Cluster) Leave(timeout time.Duration, done func()) {
 	c.roster.Leave(c.Now())
 	c.flushRoster()
 	c.topicHistories.StartHandover()
+	c.handover.StartLeaving()
 	c.shutdownHandover.begin(c, timeout, done)
 }
 
@@ -64,7 +67,12 @@ func (c *Cluster) serveLeavingRequest(from string, _ []byte, respond func([]byte
 	c.retention.Left(m.slot, c.Now())
 	c.histories.peerListStale = true
 	c.histories.tick(c.Now())
-	c.histories.replicas.TakeOverFromPeer(from, func() { respond(nil, true) })
+	join := machine.NewCompletionGroup(func() { respond(nil, true) })
+	if m.release().IsBefore(peer.Release07) { // it sends no wire.RequestFetchHandoff
+		join.Add()
+		c.handover.Fetch(m.Info(), func(error) { join.Done() })
+	}
+	c.histories.replicas.TakeOverFromPeer(from, join.Done)
 }
 
 // Seal stops publishing, and calls Retire once the replicas have confirmed this node's last events or the timeout has passed.

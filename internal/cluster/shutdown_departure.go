@@ -38,6 +38,7 @@ type shutdownHandover struct {
 
 	timeout             int64
 	deadline            int64
+	wakeAt              int64  // when tick is due; 0 while the node is not waiting
 	fetchesServed       uint64 // the number of fetch requests that this node has served
 	transfersAtLastTick uint64 // the number of served fetches and confirmations at the last tick
 
@@ -153,16 +154,18 @@ func (d *shutdownHandover) tick(now int64) {
 		}
 	}
 	topics := d.cluster.topicHistories
-	if progress := d.fetchesServed + topics.ConfirmedPushCount(); progress != d.transfersAtLastTick {
+	if progress := d.fetchesServed + topics.ConfirmedPushCount() + d.cluster.handover.ServedPageCount(); progress != d.transfersAtLastTick {
 		d.transfersAtLastTick = progress
 		d.deadline = now + d.timeout
 	}
+	peersHaveRetained, retryAt := d.cluster.handover.ContinueLeaving()
+	d.wakeAt = machine.EarlierDeadline(d.deadline, retryAt)
 	isFinished := d.requestsInFlight == 0 && topics.AllEventsReplicated() && !topics.AwaitsJoiningNode() && !d.awaitsHistories() &&
-		!d.awaitsUnreachableSuccessor()
+		!d.awaitsUnreachableSuccessor() && peersHaveRetained
 	if isFinished || machine.IsDue(d.deadline, now) {
 		done := d.onDone
 		d.onDone = nil
-		d.deadline = 0
+		d.wakeAt = 0
 		d.hasSucceeded = isFinished
 		done()
 	}
@@ -238,6 +241,10 @@ func (d *shutdownHandover) conclude() (needsAnnouncement bool) {
 		lacksCopies = lacksCopies || hasSuccessor && t.LacksRequiredCopies
 		needsNotice = needsNotice || hasSuccessor && t.UnreplicatedEventCount > 0
 		hasUnconfirmedTopics, hasUnreplicatedEvents = true, hasUnreplicatedEvents || t.UnreplicatedEventCount > 0
+	}
+	if n := c.handover.CountStrandedEvents(); n > 0 && hasRemainingPeer {
+		c.log.Warn("no peer has confirmed that it has all retained events", "events_possibly_lost", n,
+			"remedy", "if their realm is durable, start the node again with its data directory, and run kleeblatt wait")
 	}
 	if l.historiesWithoutSuccessor > 0 {
 		c.log.Info("no peer can take over the histories of realms that are not durable, so this node's copies end with it", "histories", l.historiesWithoutSuccessor)

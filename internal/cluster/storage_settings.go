@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math"
@@ -28,7 +29,7 @@ import (
 //	template: name, retain_for, number of per-topic histories, and for each of those: match, pattern, max_age
 //
 // The hash of the histories with the option disks follows as the retain_for of a realm without a name, which releases before 0.6
-// ignore.
+// ignore. Since 0.7, another such realm precedes it, with storedSettings.readyBudget. Release 0.6 uses only the last one.
 
 // storedSettings are the parts of the configuration that decide how long records stay on disk. The value is zero for a
 // store without a settings record.
@@ -37,6 +38,35 @@ type storedSettings struct {
 	limitsHash string // a hash of the limits of all histories
 	disksHash  uint64 // a hash of the histories with the option disks; 0 before release 0.6
 	realms     []route.RealmConfig
+	// readyBudget is the limits.synced_history_bytes with which the node was last ready on this disk, or neverReady. It is 0 before
+	// release 0.7.
+	readyBudget int64
+}
+
+// neverReady is a storedSettings.readyBudget that exceeds every limit.
+const neverReady = math.MaxInt64
+
+// recognizeOwnDisk decides whether the loaded store is this node's own, as opposed to a replacement. stored are its settings.
+func (c *Cluster) recognizeOwnDisk(stored *storedSettings, isIntact bool) {
+	s, budget := &c.storage, c.realms.SyncedHistories.Limit()
+	s.readyBudget = neverReady
+	if isBackup := stored.limitsHash != "" && stored.epoch == 0; isIntact && !isBackup {
+		s.readyBudget = cmp.Or(stored.readyBudget, budget)
+	}
+	c.topicHistories.SetOnOwnDisk(s.readyBudget <= budget)
+}
+
+// recordReadinessOnDisk makes the store this node's own.
+func (c *Cluster) recordReadinessOnDisk() {
+	s := &c.storage
+	s.readyBudget = c.realms.SyncedHistories.Limit()
+	if s.writer == nil || s.lastStoredSettings.readyBudget == s.readyBudget {
+		return
+	}
+	c.storeSettings()
+	if s.policy.HistoryDisks() > 0 {
+		s.writer.CommitSoon()
+	}
 }
 
 func (c *Cluster) currentSettings() (s storedSettings) {
@@ -50,6 +80,7 @@ func (c *Cluster) currentSettings() (s storedSettings) {
 	}
 	s.epoch, s.limitsHash = c.incarnation.Epoch, durable.EncodeUint64(broker.Hash(string(limits)))
 	s.disksHash = policy.SyncedHistoriesDigest()>>1 | 1
+	s.readyBudget = cmp.Or(c.storage.readyBudget, neverReady)
 	return s
 }
 
@@ -77,7 +108,9 @@ func (s *storedSettings) record() durable.Record {
 			b = msgp.AppendUint64(msgp.AppendString(msgp.AppendUint64(b, uint64(h.Match)), h.Pattern), uint64(h.MaxAge))
 		}
 	}
-	b = msgp.AppendUint64(msgp.AppendUint64(msgp.AppendString(b, ""), s.disksHash), 0)
+	for _, n := range [...]uint64{uint64(s.readyBudget), s.disksHash} {
+		b = msgp.AppendUint64(msgp.AppendUint64(msgp.AppendString(b, ""), n), 0)
+	}
 	return durable.Record{Key: durable.SettingsKey, Value: string(b)}
 }
 
@@ -92,6 +125,7 @@ func parseSettings(value string) storedSettings {
 			realm.TopicHistories = append(realm.TopicHistories, h)
 		}
 		if realm.Name == "" {
+			s.readyBudget = int64(s.disksHash)
 			s.disksHash = uint64(realm.RetainFor)
 		} else {
 			s.realms = append(s.realms, realm)

@@ -4,10 +4,12 @@ import (
 	"errors"
 	"fmt"
 
+	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/router/metaapi"
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/store/safety"
 	"kleeblatt/internal/wamp"
 )
 
@@ -33,7 +35,7 @@ func (n *Node) startAdmin() error {
 	a.Retained = metaapi.RetainedAdmin{Realms: n.realms, RunOnClusterLoop: n.runMetaOnClusterLoop}
 	a.Backups, a.Cluster, a.LogSampler = backupAdapter{n}, metaapi.ClusterAdmin{RunOnClusterLoop: n.runMetaOnClusterLoop}, n.clientLog.Sampler
 	a.Histories = metaapi.HistoryAdmin{Realms: n.realms, ClusterLoop: metaapi.ClusterAdmin{RunOnClusterLoop: n.runMetaOnClusterLoop}}
-	a.CheckSafeToStop = n.checkSafeToStop
+	a.StopChecker = adminOperator{n}
 	a.Traffic = n.trafficSource()
 	if a.RequireToken {
 		a.TLS = n.clientTLSConfig()
@@ -62,7 +64,7 @@ func readAdminTokens(file string) (tokens []admin.Token, err error) {
 // OnReload sets the function that reloads the configuration at an operator's request. It may be called concurrently.
 func (n *Node) OnReload(reload func() (admin.Reloaded, error)) { n.reloadFunc.Store(&reload) }
 
-// adminOperator adapts a Node to admin.Operator.
+// adminOperator adapts a Node to admin.Operator and admin.StopChecker.
 type adminOperator struct{ node *Node }
 
 var errClosed = errors.New("the node has shut down")
@@ -96,17 +98,21 @@ func (o adminOperator) ForgetNode(node string) error {
 	return err
 }
 
-func (n *Node) checkSafeToStop() error {
-	if !n.isReady() {
-		return errNotReady
-	}
-	reason, err := queryClusterLoop(n, func(done func(string, error)) {
-		n.cluster.CheckSafeToStop(func(reason string) { done(reason, nil) })
+func (o adminOperator) CheckStop(options safety.Options) (safety.Verdict, error) {
+	v, err := queryClusterLoop(o.node, func(done func(safety.Verdict, error)) {
+		cluster.CheckStop(o.node.cluster, options, func(v safety.Verdict) { done(v, nil) })
 	})
-	if reason != "" {
-		return errors.New(reason)
+	if err == nil && v.IsSafe() && !o.node.isReady() { // the client ports open after the cluster loop is ready
+		err = errNotReady
 	}
-	return err
+	return v, err
+}
+
+func (o adminOperator) ListObstacles() []safety.Finding {
+	obstacles, _ := queryClusterLoop(o.node, func(done func([]safety.Finding, error)) { // it fails only during the node's exit
+		cluster.ListObstacles(o.node.cluster, func(obstacles []safety.Finding) { done(obstacles, nil) })
+	})
+	return obstacles
 }
 
 func (o adminOperator) SearchSessions(q admin.SessionQuery) ([]admin.Session, error) {

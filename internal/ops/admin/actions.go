@@ -122,10 +122,6 @@ func (h *handler) drainNode(url.Values) (string, error) {
 	return "The node is draining. It lets calls in flight finish, disconnects its clients gradually and then exits.", nil
 }
 
-func (h *handler) reportSafeToStop(url.Values) (string, error) {
-	return "It is safe to stop one node: none is absent, and all earlier events have the copies that the cluster can hold.", h.checkSafeToStop()
-}
-
 func (h *handler) forgetNode(params url.Values) (string, error) {
 	node := params.Get("node")
 	if node == "" {

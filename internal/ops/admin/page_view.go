@@ -15,17 +15,18 @@ import (
 // statusPageData is this node's current view of the cluster, as the status page shows it. Durations are formatted on the
 // node, so that they do not depend on the browser's clock.
 type statusPageData struct {
-	Node          string       `json:"node"`
-	Version       string       `json:"version"`
-	AcceptsTokens bool         `json:"token"`   // the port accepts admin tokens
-	Guarded       bool         `json:"-"`       // the page must ask for a token before it can show anything
-	HasZones      bool         `json:"-"`       // some node has a zone
-	Grade         string       `json:"grade"`   // the node's overall health: critical, warning or healthGradeNoAlarms
-	Summary       string       `json:"summary"` // a few sentences on the cluster's health
-	About         string       `json:"about"`   // a sentence on this node's readiness
-	Alarms        []pageAlarm  `json:"alarms"`
-	Nodes         []pageNode   `json:"nodes"` // all nodes including this one, sorted by name
-	Plugins       []pagePlugin `json:"plugins"`
+	Node          string         `json:"node"`
+	Version       string         `json:"version"`
+	AcceptsTokens bool           `json:"token"`   // the port accepts admin tokens
+	Guarded       bool           `json:"-"`       // the page must ask for a token before it can show anything
+	HasZones      bool           `json:"-"`       // some node has a zone
+	Grade         string         `json:"grade"`   // the node's overall health: critical, warning or healthGradeNoAlarms
+	Summary       string         `json:"summary"` // a few sentences on the cluster's health
+	About         string         `json:"about"`   // a sentence on this node's readiness
+	Alarms        []pageAlarm    `json:"alarms"`
+	Obstacles     []pageObstacle `json:"obstacles,omitempty"`
+	Nodes         []pageNode     `json:"nodes"` // all nodes including this one, sorted by name
+	Plugins       []pagePlugin   `json:"plugins"`
 }
 
 // healthGradeNoAlarms is the value of statusPageData.Grade for a ready node without alarms. The page shows it in a neutral colour, and
@@ -36,6 +37,15 @@ type pageAlarm struct {
 	alarm.Alarm
 	Lasts string `json:"lasts"` // how long the alarm's condition has lasted, formatted for display
 }
+
+// pageObstacle is a reason not to stop any node of the cluster.
+type pageObstacle struct {
+	Text   string `json:"text"`
+	Remedy string `json:"remedy"`
+}
+
+// pageObstaclesTimeout is how long a silent peer may delay an update of the page.
+const pageObstaclesTimeout = 200 * time.Millisecond
 
 // pageNode describes a node, and this node's link to it, for the status page.
 type pageNode struct {
@@ -110,6 +120,9 @@ func newStatusPageData(h *handler, check *ClusterCheck, meter *linkRateMeter) st
 	}
 	for _, a := range alarms {
 		p.Alarms = append(p.Alarms, pageAlarm{a, alarm.FormatDuration(check.At.Sub(a.Since))})
+	}
+	for _, f := range h.knownObstacles(pageObstaclesTimeout) {
+		p.Obstacles = append(p.Obstacles, pageObstacle{f.Problem(), f.Remedy})
 	}
 	rates := meter.updateRates(check.At, c.Links)
 	for _, n := range check.Nodes {

@@ -31,8 +31,7 @@ type Config struct {
 	Traffic          TrafficSource  // provides traffic statistics; if nil, their routes do not exist
 	Backups          Backups        // creates and restores backups; if nil, those routes do not exist
 	Cluster          Cluster        // handles the requests that go to all nodes; if nil, they are unavailable
-	// CheckSafeToStop returns why no node should be stopped now, or nil. If it is nil, its route does not exist.
-	CheckSafeToStop func() error
+	StopChecker      StopChecker    // checks whether a node can be stopped; if nil, that route does not exist
 	// LoadTokens returns the valid admin tokens. If LoadTokens is nil, the port rejects all requests that need a token.
 	LoadTokens func() ([]Token, error)
 	// OnTokenRefused, if not nil, is called with the client's address for each request without a valid token. Its error
@@ -124,28 +123,29 @@ func (s *Server) Close() error {
 }
 
 type handler struct {
-	source          Source
-	allowedHosts    allowedHosts
-	operator        Operator
-	clusterAdmin    Cluster
-	logSampler      *logsample.Sampler
-	backups         Backups
-	traffic         TrafficSource
-	retainedEvents  RetainedEvents
-	histories       Histories
-	checkSafeToStop func() error
-	loadTokens      func() ([]Token, error)
-	onTokenRefused  func(from string, tokenReadErr error)
-	requiresToken   bool
-	isLocalSocket   bool // the handler serves the Unix socket of the node's OS user
-	log             *slog.Logger
+	source         Source
+	allowedHosts   allowedHosts
+	operator       Operator
+	clusterAdmin   Cluster
+	logSampler     *logsample.Sampler
+	backups        Backups
+	traffic        TrafficSource
+	retainedEvents RetainedEvents
+	histories      Histories
+	stopChecker    StopChecker
+	obstacleCache  obstacleCache
+	loadTokens     func() ([]Token, error)
+	onTokenRefused func(from string, tokenReadErr error)
+	requiresToken  bool
+	isLocalSocket  bool // the handler serves the Unix socket of the node's OS user
+	log            *slog.Logger
 }
 
 func newHandler(cfg *Config) *handler {
 	h := &handler{
 		source: cfg.Source, allowedHosts: newAllowedHosts(*cfg), operator: cfg.Operator, backups: cfg.Backups, retainedEvents: cfg.Retained,
 		loadTokens: cfg.LoadTokens, onTokenRefused: cfg.OnTokenRefused, requiresToken: cfg.RequireToken, log: cfg.Log, logSampler: cfg.LogSampler, clusterAdmin: cfg.Cluster,
-		traffic: cfg.Traffic, histories: cfg.Histories, checkSafeToStop: cfg.CheckSafeToStop,
+		traffic: cfg.Traffic, histories: cfg.Histories, stopChecker: cfg.StopChecker,
 	}
 	if h.log == nil {
 		h.log = slog.New(slog.DiscardHandler)
@@ -172,7 +172,7 @@ func (h *handler) newMux() *http.ServeMux {
 	mux.HandleFunc("GET /cluster", h.serveClusterStatus)
 	mux.HandleFunc("GET /alarms", h.serveAlarms)
 	mux.HandleFunc("GET /explain", h.requireToken(h.serveExplain))
-	if h.checkSafeToStop != nil {
+	if h.stopChecker != nil {
 		mux.HandleFunc("GET /safe-to-stop", func(w http.ResponseWriter, r *http.Request) { h.runAction(w, r, h.reportSafeToStop) })
 	}
 	h.addPage(mux)
@@ -248,8 +248,12 @@ func (h *handler) serveReadiness(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, status, response)
 }
 
-func (h *handler) serveClusterStatus(w http.ResponseWriter, _ *http.Request) {
-	s := h.source.Status()
+func (h *handler) serveClusterStatus(w http.ResponseWriter, r *http.Request) {
+	var s StatusWithObstacles
+	if r.URL.Query().Has(ObstaclesParameter) {
+		s.Obstacles = h.knownObstacles(statusObstaclesTimeout)
+	}
+	s.Status = h.source.Status()
 	s.Summary, s.Alarms = h.source.Alarms()
 	s.Members, s.Parts, s.Alarms = emptyIfNil(s.Members), emptyIfNil(s.Parts), emptyIfNil(s.Alarms)
 	writeJSON(w, http.StatusOK, s)

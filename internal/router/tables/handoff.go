@@ -13,15 +13,8 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// The handoff state consists of the retained events that no reachable node owns, and the testaments of absent nodes
-// whose sessions have not ended yet. Only the nodes that were running when the absent node left have this state, so a
-// joining node must fetch it. Otherwise it would be lost in a rolling restart. The joining node requests a digest per
-// bucket from each peer, and then the buckets that it has not already received from another peer.
-//
-//	joining node ── digests? ────────▶ peers
-//	             ◀─ 3: 71…, 40: 9c… ──          pairs of bucket and digest
-//	             ── bucket 3? ───────▶
-//	             ◀─ items ────────────          passed to Retention.Inherit or Directory.Inherit
+// The handoff state consists of the retained events, and the testaments of absent nodes whose sessions have not ended yet.
+// Package handover compares it between nodes.
 
 // HandoffBuckets is the number of buckets into which the handoff state is divided, by publication id, so that one
 // bucket fits in a link frame.
@@ -120,6 +113,34 @@ func (t *Retention) EachUncarried(owners broker.NodeSet, f func(*HandoffItem)) {
 	}
 }
 
+// EachWithHash calls f for all retained events and tombstones, with the hash that HandoffDigests.Add computes. The item is valid
+// during the call.
+func (t *Retention) EachWithHash(f func(b *HandoffItem, hash uint64)) {
+	var b HandoffItem
+	for _, k := range t.entryList {
+		if k.elementHash == 0 {
+			k.elementHash = broker.Hash(k.element)
+		}
+		b.Element, b.ID = k.element, k.publicationID
+		f(&b, k.elementHash)
+	}
+}
+
+// HasUnowned reports whether some retained event may be in no node's set.
+func (t *Retention) HasUnowned() bool { return len(t.unownedEntries)+len(t.urgentUnownedEntries) > 0 }
+
+// MergeFetched merges a retained event that a peer has, but need not own, and returns its hybrid clock timestamp. Unless an owner's
+// set arrives with the event, this node later takes it over.
+func (t *Retention) MergeFetched(d *Directory, from route.NodeSlot, element string, now int64, out []Effect) (_ []Effect, clock uint64) {
+	if t.Holds(element) {
+		return out, 0
+	}
+	t.now = now
+	out, clock, _ = t.mergeWithRepairs(d, from, element, true, out)
+	t.RemoteRemove(from, element, now)
+	return out, clock
+}
+
 // Inherit adds a retained event that no node owns, and returns its hybrid clock timestamp. This node may later take
 // ownership of the event; see Tick. Events and tombstones may be of any age and come in any order, because they are
 // merged like those from peers. The caller must advance the hybrid clock past the returned timestamp.
@@ -176,6 +197,11 @@ func (d *Directory) Inherit(b *HandoffItem, now int64) {
 	if h.absentNode == b.Owner {
 		h.testaments[b.ID] = storedTestament{element: b.Element}
 	}
+}
+
+// HasInherited reports whether this node holds unpublished testaments of an incarnation that it has received as handoff state.
+func (d *Directory) HasInherited(owner Incarnation) bool {
+	return slices.ContainsFunc(d.handoffTestaments, func(h *inheritedTestaments) bool { return h.absentNode == owner })
 }
 
 // Is sets the incarnation of the node in a slot. It is called before that node's sessions are synced.

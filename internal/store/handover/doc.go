@@ -1,9 +1,9 @@
-// Package handover transfers the handoff state to a joining node: the retained events of absent nodes, and the
-// testaments of their sessions. The joining node requests it from its peers, one after the other, and serves clients
-// once all have responded. Restarts in quick succession therefore lose nothing.
+// Package handover compares the handoff state between nodes: the retained events, and the testaments of absent nodes. Gossip
+// replicates those only while they have a running owner.
 //
-// The items are split into buckets. A peer first sends a digest of each bucket, and the joining node then fetches only
-// the buckets whose digests differ from its own.
+// A joining node fetches that state from its peers, one after the other, and serves clients once all have responded (handover.go).
+// A leaving node makes its peers fetch it (leave.go), and for kleeblatt wait every node fetches it from all others. Each fetch reads
+// the buckets whose digests differ once, so it ends although clients keep publishing (exchange.go).
 //
 // Owner: the cluster loop. The package is a state machine without clocks or goroutines.
 package handover

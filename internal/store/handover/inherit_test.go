@@ -100,8 +100,8 @@ func stillJoining(t *testing.T) (w *simtest.World, a *simtest.Node, handOver fun
 	var item *tables.HandoffItem
 	fetched := false
 	links := w.Start("c", 1).Cluster().Mesh()
-	links.RemoveHandler(wire.RequestHandoffState)
-	links.Handle(wire.RequestHandoffState, func(from string, body []byte, respond func([]byte, bool)) {
+	links.RemoveHandler(wire.RequestCompareHandoff)
+	links.Handle(wire.RequestCompareHandoff, func(from string, body []byte, respond func([]byte, bool)) {
 		switch {
 		case item == nil || from != "a":
 		case len(body) == 0:
@@ -110,7 +110,7 @@ func stillJoining(t *testing.T) (w *simtest.World, a *simtest.Node, handOver fun
 			respond(tables.AppendHandoffDigests(nil, &digests), true)
 		default:
 			fetched = true
-			respond(tables.AppendHandoffItem(nil, item), true)
+			respond(tables.AppendHandoffItem(make([]byte, 8), item), true)
 		}
 	})
 	w.StartCluster(1)

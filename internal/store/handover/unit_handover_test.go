@@ -53,13 +53,13 @@ func (n *fakeNode) connect(name string, other *fakeNode) {
 	n.remote[name] = other
 }
 
-func (n *fakeNode) Now() int64                        { return n.now }
-func (n *fakeNode) Incarnation() tables.Incarnation   { return tables.Incarnation{Name: "self"} }
-func (n *fakeNode) InheritRetained(peer.Info, string) {}
-func (n *fakeNode) OnBucketFetched(string, bool)      {}
-func (n *fakeNode) OnProgress()                       {}
-func (n *fakeNode) MissingNodes() []string            { return nil }
-func (n *fakeNode) Peers(yield func(peer.Info) bool)  { slices.Values(n.peers)(yield) }
+func (n *fakeNode) Now() int64                             { return n.now }
+func (n *fakeNode) Incarnation() tables.Incarnation        { return tables.Incarnation{Name: "self"} }
+func (n *fakeNode) MergeFetchedRetained(peer.Info, string) {}
+func (n *fakeNode) OnBucketFetched(string, bool)           {}
+func (n *fakeNode) OnProgress()                            {}
+func (n *fakeNode) MissingNodes() []string                 { return nil }
+func (n *fakeNode) Peers(yield func(peer.Info) bool)       { slices.Values(n.peers)(yield) }
 
 func (n *fakeNode) Peer(name string) (peer.Info, bool) {
 	if i := slices.IndexFunc(n.peers, func(p peer.Info) bool { return p.Name == name }); i >= 0 {
@@ -76,7 +76,7 @@ func (n *fakeNode) Call(to string, kind wire.RequestKind, body []byte, _ time.Du
 	}
 	request := to
 	if len(body) > 0 {
-		request += fmt.Sprint(body)
+		request += fmt.Sprint(body[:1])
 	}
 	n.requests = append(n.requests, request)
 	if n.fail != nil {
@@ -86,7 +86,11 @@ func (n *fakeNode) Call(to string, kind wire.RequestKind, body []byte, _ time.Du
 			return
 		}
 	}
-	n.remote[to].ServeBuckets("self", body, respond)
+	if kind == wire.RequestHandoffState {
+		n.remote[to].ServeBuckets("self", body, respond)
+	} else {
+		n.remote[to].ServeComparison("self", body, respond)
+	}
 }
 
 // step lets the node query its next peer, and checks the requests and whether the handover is complete.
@@ -196,4 +200,34 @@ func TestOverdueTestamentsWaitWhileOwnerMayReturn(t *testing.T) {
 			n.expectTestaments(t, c.left...)
 		})
 	}
+}
+
+func TestPublishedTestamentsAreNotFetchedAgain(t *testing.T) {
+	n := newFakeNode(t)
+	n.step(t, "", true)
+	n.connect("a", newFakeNode(t, 1, 2))
+	n.Fetch(n.peers[0], func(error) {})
+	n.expectTestaments(t, 1, 2)
+	n.directory.Over("x")
+	n.Fetch(n.peers[0], func(error) {})
+	n.expectTestaments(t)
+}
+
+func TestHandoverFetchesFromRelease06(t *testing.T) {
+	n := newFakeNode(t)
+	n.connect("a", newFakeNode(t, 1))
+	n.peers[0] = peer.WithRelease(n.peers[0], peer.Release06)
+	n.step(t, "a a[1]", true)
+	n.expectTestaments(t, 1)
+}
+
+func FuzzComparisonRequest(f *testing.F) {
+	f.Add(append([]byte{1}, make([]byte, 16)...))
+	f.Fuzz(func(t *testing.T, body []byte) {
+		newFakeNode(t, 1, 2).ServeComparison("a", body, func(page []byte, ok bool) {
+			if ok && len(body) > 0 && !tables.ParseHandoffItems(page[8:], func(*tables.HandoffItem) {}) {
+				t.Errorf("the page %x is invalid", page)
+			}
+		})
+	})
 }

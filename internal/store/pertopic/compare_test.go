@@ -7,6 +7,7 @@ import (
 
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/store/safety"
 )
 
 // newReplicatedPair returns two nodes that both have some topics, with events of the given size.
@@ -71,7 +72,7 @@ func TestVerificationRestoresCopiesThatWereBelievedToExist(t *testing.T) {
 	a, b := newReplicatedPair(topics, 1, 10)
 	b.store.Remove(b.store.TopicAt(7))
 	result := "no result"
-	a.VerifyCopies(func(reason string) { result = fmt.Sprint(reason, b.Stats().Topics) })
+	a.Verify(func(obstacles []safety.Finding) { result = fmt.Sprint(safety.Describe(obstacles), b.Stats().Topics) })
 	a.advance(time.Second)
 	if result != fmt.Sprint(topics) {
 		t.Error(result)
@@ -81,7 +82,7 @@ func TestVerificationRestoresCopiesThatWereBelievedToExist(t *testing.T) {
 func TestVerificationSucceedsWhileEventsAreAlwaysInFlight(t *testing.T) {
 	a, _ := newReplicatedPair(1, 50, 10)
 	result := "no result"
-	a.VerifyCopies(func(reason string) { result = reason })
+	a.Verify(func(obstacles []safety.Finding) { result = safety.Describe(obstacles) })
 	for id := range uint64(20) {
 		a.elapsed += int64(10 * time.Millisecond)
 		a.deliver()
@@ -100,7 +101,7 @@ func TestRepeatedVerificationOfALargeStoreFinishesOnASlowNode(t *testing.T) {
 	a, _ := newReplicatedPair(100_000, 1, 10)
 	var results []string
 	for attempt := range 2 {
-		a.VerifyCopies(func(reason string) { results = append(results, reason) })
+		a.Verify(func(obstacles []safety.Finding) { results = append(results, safety.Describe(obstacles)) })
 		for len(results) == attempt {
 			a.elapsed += int64(60 * time.Millisecond)
 			a.Tick()
@@ -116,7 +117,7 @@ func TestVerificationNamesASilentReplica(t *testing.T) {
 	a, _ := newReplicatedPair(1, 1, 10)
 	a.SetPeers([]Peer{{Name: "b", Release: peer.Release07, Suspect: true}})
 	var result string
-	a.VerifyCopies(func(reason string) { result = reason })
+	a.Verify(func(obstacles []safety.Finding) { result = safety.Describe(obstacles) })
 	a.advance(5 * time.Second)
 	if result != "copies are not yet confirmed by b" {
 		t.Errorf("the result is %q", result)

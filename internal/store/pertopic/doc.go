@@ -19,7 +19,8 @@
 // confirmations from different zones (synced_acks.go), and it is never evicted (synced_budget.go).
 //
 // A node that cannot take or confirm a copy is skipped, and the next one stands in (placement.go). Replicas compare their
-// digests periodically (compare.go), and copies.go reports the topics that lack a copy.
+// digests periodically (compare.go), and copies.go reports the topics that lack a copy. For kleeblatt wait, verify.go
+// repairs them at once, and stopcost.go computes what a stop would add to the budgets of the peers.
 //
 // A topic is offered to a node that has become its replica, and sent if their digests differ (offer.go). It is offered
 // to both replicas after a node has left, and by a node that ceases to be its replica. A

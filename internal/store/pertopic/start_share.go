@@ -3,11 +3,14 @@ package pertopic
 import (
 	"slices"
 	"time"
+
+	"kleeblatt/internal/store/safety"
 )
 
 // The share of a node consists of the synced topics of which it is a home node. A starting node stays unready while a ready peer
 // has events of that share which it cannot store, so that a rollout stops at the first such node. Peers that are not ready do not
-// count, or the nodes of a restarting cluster could wait for each other.
+// count, or the nodes of a restarting cluster could wait for each other. Neither does a full budget if the node returns on its own disk,
+// because the restart has then made nothing worse.
 
 const (
 	// shareRetryDelay is how long a node that lacks a part of its share waits before it has a peer offer that part again.
@@ -18,8 +21,9 @@ const (
 
 // shareTracker records from which peers a starting node has not stored events of its share.
 type shareTracker struct {
-	isOptional bool
-	byPeer     map[string]*peerShare
+	isOptional  bool
+	isOnOwnDisk bool
+	byPeer      map[string]*peerShare
 }
 
 type peerShare struct {
@@ -49,6 +53,9 @@ func (x *shareTracker) lacksEventsOf(k *replica, since int64) bool {
 // SetShareOptional specifies whether a starting node may become ready although it cannot store its share.
 func (h *Histories) SetShareOptional(isOptional bool) { h.startup.share.isOptional = isOptional }
 
+// SetOnOwnDisk specifies whether the node has been ready on its disk before, with a budget that was no larger.
+func (h *Histories) SetOnOwnDisk(isOwn bool) { h.startup.share.isOnOwnDisk = isOwn }
+
 func (h *Histories) awaitsShare() bool {
 	return h.isStarting() && !h.startup.share.isOptional && !h.host.IsServing()
 }
@@ -64,7 +71,7 @@ func (h *Histories) awaitShareCommit(peer string) {
 
 // recordRefusal records that this node has declined a peer's copy of a topic.
 func (h *Histories) recordRefusal(peer string, k Key, lacksEvents bool) {
-	if !lacksEvents || !h.awaitsShare() || !h.syncsTopic(k) {
+	if !lacksEvents || !h.awaitsShare() || !h.syncsTopic(k) || h.startup.share.isOnOwnDisk && !h.host.DiskIsFailing() {
 		return
 	}
 	if home := h.homeNodesOf(k); slices.Contains(home[:], h.localReplica) {
@@ -72,11 +79,11 @@ func (h *Histories) recordRefusal(peer string, k Key, lacksEvents bool) {
 	}
 }
 
-// LacksShare reports whether this starting node must stay unready, however long that takes. cause is "" until a peer has
+// LacksShare reports whether this starting node must stay unready, however long that takes. cause is zero until a peer has
 // finished its first attempt to hand the share over.
-func (h *Histories) LacksShare() (cause string, lacks bool) {
+func (h *Histories) LacksShare() (cause safety.Finding, lacks bool) {
 	if !h.awaitsShare() {
-		return "", false
+		return cause, false
 	}
 	for _, k := range h.peerReplicas {
 		switch {
@@ -84,12 +91,13 @@ func (h *Histories) LacksShare() (cause string, lacks bool) {
 		case !k.isRetrying:
 			lacks = true
 		case h.host.DiskIsFailing():
-			return "its disk is full or cannot be written", true
+			return safety.Finding{Kind: safety.NeedsOperator, Text: "its disk is full or cannot be written", Remedy: safety.DiskRemedy}, true
 		case h.startup.share.of(k.Name).uncommittedCount > 0:
-			return "its disk has not committed them", true
+			return safety.Finding{Kind: safety.Pending, Text: "its disk has not committed them", Remedy: "check the disk"}, true
 		default:
-			return "they exceed limits.synced_history_bytes, or its disk has failed recently", true
+			text := "they exceed " + syncedBudgetKey + ", or its disk has failed recently"
+			return safety.Finding{Kind: safety.NeedsOperator, Text: text, Remedy: safety.RaiseRemedy(syncedBudgetKey), Limit: syncedBudgetKey}, true
 		}
 	}
-	return "", lacks
+	return cause, lacks
 }

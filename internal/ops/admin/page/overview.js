@@ -71,6 +71,19 @@ export function attentionItems() {
 }
 
 /**
+ * Returns the known reasons not to stop a node, grouped by their remedy.
+ * @param {Status} status
+ * @returns {Item[]}
+ */
+function obstacleItems({obstacles = []}) {
+  return [...new Set(obstacles.map((o) => o.remedy))].map((remedy) => {
+    const lines = obstacles.filter((o) => o.remedy === remedy).map((o) => o.text.charAt(0).toUpperCase() + withNodeNames(o.text).slice(1) + ".");
+    if (lines.length > maxAlarmLines) lines.splice(1, Infinity, `kleeblatt status lists ${lines.length - 1} more.`);
+    return {key: "obstacle " + remedy, tone: "warning", title: "Do not stop a node", text: lines.join("\n"), advice: "Next: " + remedy, view: "", href: ""};
+  });
+}
+
+/**
  * Returns what the banner states, the most severe first. It is green only if the traffic is known and has no problems.
  * @param {Status} status
  */
@@ -104,7 +117,7 @@ export function renderOverview(status) {
   byId("state").className = "card " + list[0].tone;
   setText(byId("headline"), keepUnits(headline));
   setText(byId("about"), keepUnits(rest.join(" ")));
-  renderItems(byId("attention"), attentionItems().filter((item) => !item.ordinary));
+  renderItems(byId("attention"), [...attentionItems().filter((item) => !item.ordinary), ...obstacleItems(status)]);
   byId("charts").hidden = false;
   renderTiles(status);
   renderPlots();

@@ -18,12 +18,12 @@ const (
 )
 
 // compareDigests starts an exchange with a peer by sending it the digest of this node's revocations.
-func (r *Replica) compareDigests(p peer.Info) {
+func (r *Replica) compareDigests(p peer.Info, done func(ok bool)) {
 	r.removeExpired()
 	body := binary.BigEndian.AppendUint64(nil, r.set.Digest())
 	r.host.Call(p.Name, wire.RequestRevocationCompare, body, peer.RequestTimeout, func(response []byte, err error) {
 		if err != nil || len(response) != revocation.NumShards*encodedShardSummaryBytes {
-			r.finishExchange(p, err == nil && len(response) == 0)
+			done(err == nil && len(response) == 0)
 			return
 		}
 		theirs := new([revocation.NumShards]revocation.Summary)
@@ -31,7 +31,7 @@ func (r *Replica) compareDigests(p peer.Info) {
 			b := response[i*encodedShardSummaryBytes:]
 			theirs[i] = revocation.Summary{Digest: binary.BigEndian.Uint64(b), Bytes: int(binary.BigEndian.Uint32(b[8:]) & math.MaxInt32)}
 		}
-		r.exchangeShards(p, theirs, 0)
+		r.exchangeShards(p, theirs, 0, done)
 	})
 }
 
@@ -52,7 +52,7 @@ func (r *Replica) serveDigestComparison(_ string, body []byte, respond func([]by
 // exchangeShards exchanges the entries of the next differing shards with a peer. handledShards is the number of shards that
 // were already handled. The first shard is different for each peer, so a joining node fetches different shards from its
 // peers at first, and then finds most of the others equal.
-func (r *Replica) exchangeShards(p peer.Info, theirs *[revocation.NumShards]revocation.Summary, handledShards int) {
+func (r *Replica) exchangeShards(p peer.Info, theirs *[revocation.NumShards]revocation.Summary, handledShards int, done func(ok bool)) {
 	const stride = 157 // about 256 divided by the golden ratio, which spreads the peers' first shards evenly
 	var shards []uint8
 	for size := 0; handledShards < revocation.NumShards && size < maxShardExchangeBytes; handledShards++ {
@@ -63,7 +63,7 @@ func (r *Replica) exchangeShards(p peer.Info, theirs *[revocation.NumShards]revo
 		}
 	}
 	if len(shards) == 0 {
-		r.finishExchange(p, true)
+		done(true)
 		return
 	}
 	body := append(binary.BigEndian.AppendUint16(nil, uint16(len(shards))), shards...)
@@ -73,9 +73,9 @@ func (r *Replica) exchangeShards(p peer.Info, theirs *[revocation.NumShards]revo
 			_, ok = r.decodeAndMerge(p.Name, response)
 		}
 		if ok {
-			r.exchangeShards(p, theirs, handledShards)
+			r.exchangeShards(p, theirs, handledShards, done)
 		} else {
-			r.finishExchange(p, false)
+			done(false)
 		}
 	})
 }

@@ -51,6 +51,7 @@ type Replica struct {
 	isServing     bool
 	isRefreshing  bool // see BeginRefresh
 	refusalCounts RefusalCounts
+	droppedCount  uint64 // the number of entries of peers that a limit has dropped
 
 	nextExchangeAt    int64 // the earliest peerState.nextExchangeAt of any peer
 	nextMaintenanceAt int64 // when entries next expire and all peers are compared; 0 while the set is empty
@@ -128,7 +129,7 @@ func (r *Replica) Tick(now int64) {
 			r.nextExchangeAt = machine.EarlierDeadline(r.nextExchangeAt, s.nextExchangeAt)
 		case r.canExchange(p):
 			s.nextExchangeAt, s.exchangeInFlight, s.isExchangeOutdated = 0, true, false
-			r.compareDigests(p)
+			r.compareDigests(p, func(ok bool) { r.finishExchange(p, ok) })
 		default: // MarkPeerReachable schedules an exchange when the peer returns
 			s.nextExchangeAt = 0
 		}
@@ -207,6 +208,7 @@ func (r *Replica) merge(from string, entries []revocation.Entry) {
 		old, known := r.set.Get(e.Key)
 		merged, err := r.set.Merge(e, wall)
 		if err != nil {
+			r.droppedCount++
 			r.host.ReportDroppedEntries(from, err)
 		}
 		changed = changed || merged

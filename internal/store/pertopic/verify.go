@@ -1,0 +1,149 @@
+package pertopic
+
+import (
+	"slices"
+	"time"
+
+	"kleeblatt/internal/base/machine"
+	"kleeblatt/internal/store/safety"
+)
+
+// This file implements safety.Store.
+
+const (
+	// verificationTimeout is how long Verify waits for the replicas.
+	verificationTimeout       = int64(4 * time.Second)
+	verificationCheckInterval = int64(25 * time.Millisecond)
+	// A store with more than quickRoundTopics may need longer than that for a round of comparisons. Repeated calls therefore share
+	// one round, for sharedRoundTimePerTopic for each further topic.
+	quickRoundTopics        = 50_000
+	sharedRoundTimePerTopic = int64(200 * time.Microsecond)
+)
+
+// verification is a call of Verify.
+type verification struct {
+	upTo     int64 // the timestamp of the latest change that it covers
+	deadline int64
+	done     func(obstacles []safety.Finding)
+}
+
+// verifier holds the verifications that wait, oldest first.
+type verifier struct {
+	waiting          []verification
+	nextCheckAt      int64 // 0 if none is waiting
+	sharesRoundUntil int64
+}
+
+func (x *verifier) isWaiting() bool { return len(x.waiting) > 0 }
+
+// tick ends the verifications that have no obstacles, and those that have timed out.
+func (x *verifier) tick(now int64, obstaclesUpTo func(timestamp int64) []safety.Finding) {
+	if !machine.IsDue(x.nextCheckAt, now) {
+		return
+	}
+	x.nextCheckAt = now + verificationCheckInterval
+	for x.isWaiting() {
+		v := x.waiting[0]
+		obstacles := obstaclesUpTo(v.upTo)
+		if len(obstacles) > 0 && now < v.deadline {
+			return
+		}
+		x.waiting = slices.Delete(x.waiting, 0, 1)
+		v.done(obstacles)
+	}
+	x.nextCheckAt = 0
+}
+
+// Verify compares all topics with their replicas, and repairs those that differ. It calls done within about verificationTimeout.
+func (h *Histories) Verify(done func(obstacles []safety.Finding)) {
+	if h.store.Len() == 0 {
+		done(nil)
+		return
+	}
+	x, now := &h.verifier, h.host.Now()
+	x.waiting = append(x.waiting, verification{upTo: h.latestTimestamp(), deadline: now + verificationTimeout, done: done})
+	x.nextCheckAt = machine.EarlierDeadline(x.nextCheckAt, now+verificationCheckInterval)
+	if now >= x.sharesRoundUntil {
+		x.sharesRoundUntil = now + int64(h.store.Len()-quickRoundTopics)*sharedRoundTimePerTopic
+		h.comparisons.startRound(&h.store)
+	}
+}
+
+// obstaclesUpTo returns why the changes up to a timestamp are not known to have their copies.
+func (h *Histories) obstaclesUpTo(timestamp int64) []safety.Finding {
+	switch {
+	case h.isLeaving:
+		return []safety.Finding{{Kind: safety.Pending, Text: "the node is draining"}}
+	case h.comparisons.remainingCount > 0 || !h.hasQueuedChanges(timestamp):
+		return []safety.Finding{{Kind: safety.Pending, Text: "topics are still moving to their replicas"}}
+	case h.store.deficits[lacksStandIn] > 0:
+		return h.describeDeclinedTopics(safety.NeedsOperator)
+	}
+	return h.describeUnconfirmed(timestamp, (*replica).allBacklogs)
+}
+
+func (h *Histories) describeUnconfirmed(upTo int64, backlogsOf func(*replica) []*topicBacklog) []safety.Finding {
+	var names []string
+	for _, k := range h.peerReplicas {
+		if !k.hasConfirmed(upTo, backlogsOf(k)) {
+			names = append(names, k.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return []safety.Finding{{Kind: safety.Pending, Text: "copies are not yet confirmed by " + sortedList(names)}}
+}
+
+// describeDeclinedTopics returns an obstacle for each skipped node of the first topic that lacks a stand-in. There must be such a
+// topic. kind is safety.Pending unless the peers have just declined it again.
+func (h *Histories) describeDeclinedTopics(kind safety.Kind) (obstacles []safety.Finding) {
+	const text = "it cannot store some topics, which therefore lack a copy"
+	t := h.store.TopicAt(slices.IndexFunc(h.store.topicList, func(t *Topic) bool { return t.deficit == lacksStandIn }))
+	for _, k := range t.skippedPeers() {
+		f := safety.Finding{Kind: kind, Node: k.Name, Text: text}
+		switch {
+		case k.option.isKnown && k.option.digest != h.policy.SyncedHistoriesDigest():
+			f = safety.Finding{Kind: safety.NeedsOperator, Text: "topics lack a copy, because other nodes differ in the option disks", Remedy: safety.ReloadRemedy}
+		case !t.isSynced():
+			f.Limit = budgetKey
+			f.Remedy = safety.RaiseRemedy(budgetKey) + ", or if its histories differ, " + safety.ReloadRemedy
+		case k.synced.isStalled():
+			f.Kind = safety.Pending
+			f.Remedy = "check its disk, which does not respond"
+		default:
+			f.Limit = syncedBudgetKey
+			f.Remedy = "unless its disk has failed, " + safety.RaiseRemedy(syncedBudgetKey)
+		}
+		if f.Kind == safety.Pending {
+			f.Limit = ""
+		}
+		obstacles = append(obstacles, f)
+	}
+	if len(obstacles) == 0 { // this node skips itself
+		return []safety.Finding{{Kind: kind, Text: text, Remedy: safety.DiskRemedy}}
+	}
+	return obstacles
+}
+
+// Inspect reports the budgets, and the topics that are known to lack a copy.
+func (h *Histories) Inspect(r *safety.Report) {
+	r.Budgets = append(r.Budgets, h.budgets()...)
+	switch {
+	case h.isLeaving:
+	case h.store.deficits[lacksStandIn] > 0:
+		r.Add(h.describeDeclinedTopics(safety.Pending)...)
+	default:
+		r.Add(h.describeUnconfirmed(h.overdueTimestamp(), (*replica).transferBacklogs)...)
+	}
+}
+
+// CountVolatile counts the events.
+func (h *Histories) CountVolatile(isDurable func(realm string) bool) (n int, name string) {
+	for _, t := range h.store.topicList {
+		if !isDurable(t.realm.name) {
+			n += len(t.records)
+		}
+	}
+	return n, "events of histories per topic"
+}
