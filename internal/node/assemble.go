@@ -30,6 +30,8 @@ type Environment struct {
 	RunTranscodeJob func(job func())
 	PeersChanged    func()
 	cluster.StorageConfig
+
+	startHTTPCall func(call *route.HTTPCall, done func()) // see SetHTTPBackend; nil in a real node
 }
 
 // Overrides modify the configurations that a node derives for its components. Each is optional.
@@ -125,4 +127,10 @@ func DrainCore(c Core, timeout, delay time.Duration) { c.node.drain(timeout, del
 func ReloadCore(c Core, configs []route.RealmConfig, templates []route.RealmTemplate, principals *route.Principals) {
 	c.node.replaceRealms(configs, templates, principals)
 	c.node.finishReload()
+}
+
+// SetHTTPBackend sets the function that serves the calls to URLs. It must set each call's Response and then call done, also if
+// the worker has canceled the call.
+func SetHTTPBackend(c Core, start func(call *route.HTTPCall, done func())) {
+	c.node.env.startHTTPCall = start
 }

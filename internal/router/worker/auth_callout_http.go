@@ -15,8 +15,8 @@ func (c *callout) httpProcedure() *route.HTTPProcedure {
 	return route.FindHTTPProcedure(c.realm, wamp.Exact, c.procedure)
 }
 
-// sendOverHTTP sends a callout to the backend of an entry. x is the suspension that waits for it, or nil.
-func (q *calloutState) sendOverHTTP(entry *route.HTTPProcedure, c callout, x *suspendedSession, callback func(*calloutResult)) {
+// sendOverHTTP sends a callout to the backend of an entry. It fills in x, which may be nil.
+func (q *calloutState) sendOverHTTP(entry *route.HTTPProcedure, c callout, x *calloutHandle, callback func(*calloutResult)) {
 	purpose := c.purpose
 	call := &route.HTTPCall{
 		Entry: entry.HTTPProcedureKey, Realm: c.realm.Name, Procedure: c.procedure, Purpose: purpose, Owner: c.owner, Timeout: c.timeout,
