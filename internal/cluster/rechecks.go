@@ -9,11 +9,12 @@ import (
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/store/revocation"
 	"kleeblatt/internal/store/revocation/replica"
 )
 
-// This file withdraws the decisions of authorizers on all nodes. Unlike a revocation, that leaves no replicated state: a
-// node that misses the request is reported to the caller, who repeats it.
+// This file withdraws the decisions of authorizers on all nodes. If the caller waits, that leaves no replicated state: a
+// node that misses the request is reported to the caller, who repeats it. Otherwise the request is stored with the revocations.
 
 // discardTimeout is how long a node waits for a peer to discard cached decisions. That happens while the node serves
 // another request, so it is well below peer.RequestTimeout.
@@ -74,6 +75,38 @@ func (c *Cluster) RecheckUser(realm, authID string, done func(replica.Result)) {
 	})
 	request := peer.Request{Kind: wire.RequestRecheckUser, Body: wire.AppendUser(nil, user), To: peer.SelectAll, Timeout: worker.RecheckTimeout + peer.RequestTimeout}
 	request.GatherByName(c, func(name string, _ []byte, err error) { count(name, err == nil) }, join.Done)
+}
+
+// StartRecheck makes all nodes recheck a user, without waiting for their authorizers. Unless it returns an error, it calls done
+// with how many of the nodes have stored the request, and with the nodes that may never act on it.
+func (c *Cluster) StartRecheck(realm, authID string, done func(stored, of int, unconfirmed []string)) error {
+	var olderNodes []string
+	mayBeOlder := func(p peer.Info) bool { return !peer.ReleaseOf(p).IsAtLeast(peer.Release07) }
+	for p := range c.Peers {
+		if p.Routed() && mayBeOlder(p) {
+			olderNodes = append(olderNodes, p.Name)
+		}
+	}
+	c.rechecks.lastID++
+	key := revocation.NewRecheckKey(realm, authID, c.incarnation.Nonce, c.rechecks.lastID)
+	err := c.revocations.Recheck(key, func(r replica.Result) {
+		unconfirmed := slices.Clone(olderNodes)
+		for _, name := range r.Unconfirmed { // a request that only this node has would end with it
+			if p, isKnown := c.Peer(name); r.Confirmed == 1 || !isKnown || mayBeOlder(p) {
+				unconfirmed = append(unconfirmed, name)
+			}
+		}
+		slices.Sort(unconfirmed)
+		done(r.Confirmed, r.Confirmed+len(r.Unconfirmed), slices.Compact(unconfirmed))
+	})
+	if err != nil {
+		return err
+	}
+	body := wire.AppendUser(nil, wire.User{Realm: realm, AuthID: authID})
+	for _, name := range olderNodes { // they store the request without acting on it
+		c.Call(name, wire.RequestRecheckUser, body, peer.RequestTimeout, func([]byte, error) {})
+	}
+	return nil
 }
 
 func (c *Cluster) recheckLocally(u wire.User, done func(isComplete bool)) {

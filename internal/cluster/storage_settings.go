@@ -210,7 +210,7 @@ func (c *Cluster) countDiscardedRecords(l discardCountsByCause, old *storedSetti
 		}
 	}
 	for e := range c.Revocations().Snapshot().All {
-		if previous.Durable(e.Realm) && !policy.Durable(e.Realm) {
+		if !e.Kind.IsRecheck() && previous.Durable(e.Realm) && !policy.Durable(e.Realm) {
 			l.add(1, causeNotDurable, e.Realm)
 		}
 	}

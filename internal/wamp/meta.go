@@ -94,7 +94,8 @@ const (
 	// Result: `{confirmed, of, unconfirmed}`. `confirmed` of the `of` nodes have stored the revocation and ended its
 	// sessions. `unconfirmed` lists the names of the others.
 	//
-	// Errors: `wamp.error.unavailable` if the limit of revocations is reached.
+	// Errors: `wamp.error.unavailable` if the limit of revocations is reached. `wamp.error.invalid_argument` for further positional
+	// arguments, after the call has been applied to the first.
 	ProcedureRevokeUser = "kleeblatt.user.revoke"
 
 	// ProcedureRevokeToken ends the sessions that use one token in the realm on all nodes, and refuses that token. It
@@ -104,16 +105,20 @@ const (
 	//
 	// Result: As for `kleeblatt.user.revoke`.
 	//
-	// Errors: `wamp.error.unavailable` if the limit of revocations is reached.
+	// Errors: As for `kleeblatt.user.revoke`.
 	ProcedureRevokeToken = "kleeblatt.token.revoke"
 
 	// ProcedureRecheckUser authorizes again what a user's sessions in the realm hold or have pending, on all nodes and without
 	// cached decisions, and ends whatever is denied. It needs an authorization rule with exactly this URI.
 	//
-	// Arguments: `authid`, including its issuer's `authid_prefix`.
+	// Arguments: `authid`, including its issuer's `authid_prefix`. With the keyword `wait: false`, the cluster finishes the
+	// recheck in the background.
 	//
 	// Result: `{confirmed, of, unconfirmed}`. `confirmed` of the `of` nodes have a decision about every grant. `unconfirmed`
 	// lists the nodes that are absent or too old, or whose authorizer has failed. Repeat the call until that list is empty.
+	// With `wait: false`: `{stored, of, unconfirmed}`, where `unconfirmed` lists the nodes that may never act on the request.
+	//
+	// Errors: As for `kleeblatt.user.revoke`, with the limit of stored rechecks.
 	ProcedureRecheckUser = "kleeblatt.user.recheck"
 )
 

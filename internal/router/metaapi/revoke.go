@@ -28,25 +28,42 @@ func (s *Service) revokeUserOrToken(q *route.Query, respond func(route.Response)
 	}
 }
 
-// recheckUser authorizes a user's grants again, and responds as revokeUserOrToken does.
+// recheckUser authorizes a user's grants again.
 func (s *Service) recheckUser(q *route.Query, respond func(route.Response)) {
 	if prefixes := s.missingIssuerPrefixes(q); prefixes != nil {
 		respond(route.Response{Err: wamp.ErrInvalidArgument, Text: fmt.Sprintf("nothing was rechecked because the authid does not "+
 			"name its issuer: put the issuer's authid_prefix, one of %q, in front of it", prefixes)})
 		return
 	}
-	s.cluster.RecheckUser(q.Realm, q.Name, func(r replica.Result) { respond(confirmationResponse(q, r)) })
+	if !q.InBackground {
+		s.cluster.RecheckUser(q.Realm, q.Name, func(r replica.Result) { respond(confirmationResponse(q, r)) })
+		return
+	}
+	err := s.cluster.StartRecheck(q.Realm, q.Name, func(stored, of int, unconfirmed []string) {
+		respond(nodeCountResponse(q, "stored", stored, of, unconfirmed))
+	})
+	if err != nil {
+		respond(route.Response{Err: wamp.ErrUnavailable, Text: "nothing was rechecked because " + err.Error() +
+			": retry when some have expired, or call without wait: false, which stores nothing"})
+	}
 }
 
 func confirmationResponse(q *route.Query, r replica.Result) route.Response {
-	unconfirmed := make([]any, len(r.Unconfirmed))
-	for i, name := range r.Unconfirmed {
-		unconfirmed[i] = name
+	return nodeCountResponse(q, "confirmed", r.Confirmed, r.Confirmed+len(r.Unconfirmed), r.Unconfirmed)
+}
+
+// nodeCountResponse returns the response to a revocation or recheck that has been applied to its first argument.
+func nodeCountResponse(q *route.Query, countKey string, count, of int, unconfirmed []string) route.Response {
+	if q.IgnoredArguments != "" {
+		return route.Response{Err: wamp.ErrInvalidArgument, Text: fmt.Sprintf("the call was applied only to %s (%s by %d of %d nodes), and "+
+			"ignored %s: make one call for each, and pass options as keyword arguments", wamp.Quoted(q.Name), countKey, count, of, q.IgnoredArguments)}
 	}
-	a := q.Return([]any{codec.Dict{
-		{Key: "confirmed", Value: r.Confirmed}, {Key: "of", Value: r.Confirmed + len(unconfirmed)}, {Key: "unconfirmed", Value: unconfirmed},
-	}}, nil)
-	a.Incomplete = len(unconfirmed) > 0
+	names := make([]any, len(unconfirmed))
+	for i, name := range unconfirmed {
+		names[i] = name
+	}
+	a := q.Return([]any{codec.Dict{{Key: countKey, Value: count}, {Key: "of", Value: of}, {Key: "unconfirmed", Value: names}}}, nil)
+	a.Incomplete = len(names) > 0
 	return a
 }
 

@@ -35,6 +35,7 @@ type Cluster interface {
 	ClearRetained(realm, topic string) route.Limit
 	Revoke(k revocation.Key, done func(replica.Result)) error
 	RecheckUser(realm, authID string, done func(replica.Result))
+	StartRecheck(realm, authID string, done func(stored, of int, unconfirmed []string)) error
 	DiscardDecisions(realm, authID string, done func())
 	DiscardLocalDecisions(realm, authID, role string, done func())
 }

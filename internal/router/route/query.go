@@ -101,6 +101,10 @@ type Query struct {
 	// Prepared is a response that the worker has already built, and that only needs to be encoded. It may be nil.
 	Prepared *Response
 	Wait     time.Duration // how long the response may wait for other nodes
+
+	InBackground bool // QueryRecheckUser does not wait for the authorizers
+	// IgnoredArguments describes the surplus positional arguments of a revocation or recheck, for its error.
+	IgnoredArguments string
 }
 
 // RetainedQuery selects a page of a realm's retained events.

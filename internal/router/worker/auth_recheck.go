@@ -11,7 +11,8 @@ import (
 //   - kleeblatt.user.recheck starts a requested pass over all grants of each of the user's sessions. The worker has
 //     discarded the user's cached decisions just before, so every decision of the pass is newer than the call, and so is
 //     every decision that allows a later request.
-//   - A token renewal starts a background pass over the grants that the authorizer has made.
+//   - A token renewal starts a background pass over the grants that the authorizer has made. So does the node's return from
+//     an absence in which stored rechecks may have expired.
 //   - A quarantine starts a background pass over the grants that it covers (auth_quarantine.go).
 //
 // Only an explicit denial revokes a grant. If the authorizer fails, the grant stays, and a background pass retries it.
@@ -68,6 +69,7 @@ type recheckRequest struct {
 	pendingWork int // the passes that have not ended, plus 1 until all sessions of the user have been found
 	hasFailed   bool
 	isReported  bool
+	isUnawaited bool // the call has wait: false, so there is nothing to report
 }
 
 // sessionRechecks holds the passes of one session.
@@ -96,6 +98,7 @@ type recheckPass struct {
 	openTestaments int
 	isQueued       bool
 	hasEnded       bool
+	startsAgain    bool // see recheckUnawaited
 }
 
 // recheckItem is one grant in a pass.
@@ -189,9 +192,21 @@ func (r *grantRechecks) recheckSession(slot uint32, request *recheckRequest) int
 	return len(all)
 }
 
-// onRenewal starts a background pass over the grants of a session's authorizer. If one is running, the new pass follows it, so
+// recheckUnawaited is recheckSession for a call with wait: false. If such a pass is running, the new one follows it, so that
+// frequent calls cannot prevent a pass from ending.
+func (r *grantRechecks) recheckUnawaited(slot uint32) int {
+	for _, p := range r.rechecksOf(slot).requested {
+		if p.request.isUnawaited {
+			p.startsAgain = true
+			return 0
+		}
+	}
+	return r.recheckSession(slot, &recheckRequest{isReported: true, isUnawaited: true})
+}
+
+// recheckInBackground starts a background pass over the grants of a session's authorizer. If one is running, the new pass follows it, so
 // that frequent renewals cannot prevent a pass from ending.
-func (r *grantRechecks) onRenewal(slot uint32) {
+func (r *grantRechecks) recheckInBackground(slot uint32) {
 	s := r.rechecksOf(slot)
 	s.wasRenewed = true
 	if s.background == nil {
@@ -330,6 +345,10 @@ func (r *grantRechecks) startPass(s *sessionRechecks, request *recheckRequest, g
 func (r *grantRechecks) advance(p *recheckPass) {
 	switch {
 	case p.hasEnded:
+	case len(p.itemsByGrant) == 0 && p.startsAgain:
+		r.endPass(p)
+		p.request.pendingWork++
+		r.startPass(p.session, p.request, r.grantsOf(p.session.slot))
 	case len(p.itemsByGrant) == 0:
 		r.endPass(p)
 		r.scheduleNextPass(p.session)

@@ -5,6 +5,8 @@
 // ever undone, and an entry is dropped only after it has expired, so there are no tombstones. Realms are keyed by name,
 // so an entry does not depend on its realm being open on a node.
 //
+// The set also carries the rechecks that no caller waits for (recheck.go). They have limits of their own.
+//
 // The owner of a Set publishes immutable [Snapshot]s, which workers read without locks. [Set.All], [AppendEntry],
 // [ParseEntries] and [Set.Merge] are enough to transfer or store a set. Package replica keeps the sets of a cluster
 // equal.

@@ -7,13 +7,15 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// Kind specifies whether the id of a Key names a user or a token. The values are encoded, so they must not change.
+// Kind specifies what the id of a Key names. The values are encoded, so they must not change.
 // Entries of an unknown kind are stored and passed on, but cover nothing.
 type Kind uint8
 
 const (
-	User  Kind = iota + 1 // the id is an authid
-	Token                 // the id is a token's jti claim, prefixed with its issuer's authid prefix
+	User        Kind = iota + 1 // the id is an authid
+	Token                       // the id is a token's jti claim, prefixed with its issuer's authid prefix
+	Recheck                     // revokes nothing, but makes each node recheck a user once; see NewRecheckKey
+	RecheckNode                 // has no realm, and makes the node that the id names recheck all of its sessions
 )
 
 const (

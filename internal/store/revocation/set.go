@@ -26,7 +26,14 @@ const (
 	NumShards = 256
 )
 
-var memoryAdmissionRule = reserve.Rule{Limit: reserve.CapacityWithReserve(MaxBytes)}
+// limits are the limits of either the revocations or the rechecks.
+type limits struct {
+	perRealm                  int
+	memory                    reserve.Rule
+	errRealmFull, errNodeFull error
+}
+
+var revocationLimits = limits{MaxPerRealm, reserve.Rule{Limit: reserve.CapacityWithReserve(MaxBytes)}, ErrRealmFull, ErrNodeFull}
 
 // The errors of Add and Merge.
 var (
@@ -94,36 +101,51 @@ type shard struct {
 	ownsMap        bool  // no Snapshot shares the shard's map, so it may be modified
 }
 
-// realmUsage counts the revocations of one realm.
-type realmUsage struct{ entries, bytes int }
+type usage struct{ entries, bytes int }
+
+// budget counts either the revocations or the rechecks of a set.
+type budget struct {
+	limits
+	usage
+	byRealm map[string]usage
+}
 
 // Set holds the revocations that one node knows. It is not safe for concurrent use.
 type Set struct {
 	// Changed, if set, is called with each entry that is added or removed. An update is a removal and an addition.
 	Changed func(e Entry, present bool)
 
-	currentSnapshot Snapshot
-	shards          [NumShards]shard
-	perRealm        map[string]realmUsage
-	len             int
-	bytes           int
+	currentSnapshot       Snapshot
+	shards                [NumShards]shard
+	revocations, rechecks budget
 }
 
 // NewSet returns an empty set. The salt prevents clients from choosing ids that all fall into one shard. Only sets with
 // the same salt have comparable digests.
 func NewSet(salt []byte) *Set {
-	return &Set{currentSnapshot: Snapshot{hashSalt: string(salt)}, perRealm: map[string]realmUsage{}}
+	return &Set{
+		currentSnapshot: Snapshot{hashSalt: string(salt)},
+		revocations:     budget{limits: revocationLimits, byRealm: map[string]usage{}},
+		rechecks:        budget{limits: recheckLimits, byRealm: map[string]usage{}},
+	}
+}
+
+func (s *Set) budgetOf(k Kind) *budget {
+	if k.IsRecheck() {
+		return &s.rechecks
+	}
+	return &s.revocations
 }
 
 // Len returns the number of entries.
-func (s *Set) Len() int { return s.len }
+func (s *Set) Len() int { return s.revocations.entries + s.rechecks.entries }
 
 // Get returns the entry with that key.
 func (s *Set) Get(k Key) (e Entry, found bool) { return s.currentSnapshot.Get(k) }
 
 // Snapshot returns the current entries. A later change copies only its own shard.
 func (s *Set) Snapshot() *Snapshot {
-	if s.len == 0 {
+	if s.Len() == 0 {
 		return nil
 	}
 	for i := range s.shards {
@@ -135,14 +157,15 @@ func (s *Set) Snapshot() *Snapshot {
 // Add is like Merge for a revocation that a client has requested, and applies the stricter limits for clients.
 // templated is true if the realm was created from a template.
 func (s *Set) Add(e Entry, now int64, templated bool) (changed bool, err error) {
-	realmUsed := s.perRealm[e.Realm]
+	b := s.budgetOf(e.Kind)
+	realmUsed := b.byRealm[e.Realm]
 	request := reserve.Request{Amount: int64(entryMemoryBytes(e)), Realm: int64(realmUsed.bytes), RealmOnly: true, Templated: templated}
 	switch _, found := s.Get(e.Key); {
 	case found:
-	case realmUsed.entries >= MaxPerRealm:
-		return false, ErrRealmFull
-	case !memoryAdmissionRule.Admits(int64(s.bytes), request):
-		return false, ErrNodeFull
+	case realmUsed.entries >= b.perRealm:
+		return false, b.errRealmFull
+	case !b.memory.Admits(int64(b.bytes), request):
+		return false, b.errNodeFull
 	}
 	return s.Merge(e, now)
 }
@@ -151,23 +174,23 @@ func (s *Set) Add(e Entry, now int64, templated bool) (changed bool, err error) 
 // that has expired. An error means that there is no capacity for another key.
 func (s *Set) Merge(e Entry, now int64) (changed bool, err error) {
 	old, found := s.Get(e.Key)
-	switch {
+	switch b := s.budgetOf(e.Kind); {
 	case e.Until <= now || found && old.Includes(e):
 		return false, nil
 	case found:
 		s.remove(old)
 		e.At, e.Until = max(e.At, old.At), max(e.Until, old.Until)
-	case s.perRealm[e.Realm].entries >= mergeLimitFactor*MaxPerRealm:
-		return false, ErrRealmFull
-	case int64(s.bytes+entryMemoryBytes(e)) > mergeLimitFactor*memoryAdmissionRule.Limit:
-		return false, ErrNodeFull
+	case b.byRealm[e.Realm].entries >= mergeLimitFactor*b.perRealm:
+		return false, b.errRealmFull
+	case int64(b.bytes+entryMemoryBytes(e)) > mergeLimitFactor*b.memory.Limit:
+		return false, b.errNodeFull
 	}
 	s.insert(e)
 	return true, nil
 }
 
 // Expire drops the entries that have expired, and reports whether the set has changed. The function retention returns
-// how long a realm's revocations must last under the current configuration. An entry that was created with a shorter
+// how long a realm's revocations must last under the current configuration. A revocation that was created with a shorter
 // duration is extended instead of dropped.
 func (s *Set) Expire(now int64, retention func(realm string) int64) (changed bool) {
 	for i := range s.shards {
@@ -187,7 +210,7 @@ func (s *Set) Expire(now int64, retention func(realm string) int64) (changed boo
 		for _, e := range due {
 			s.remove(e)
 			e.Until = e.At + retention(e.Realm)
-			if e.Until > now {
+			if e.Until > now && !e.Kind.IsRecheck() {
 				s.insert(e)
 			}
 			changed = true
@@ -217,17 +240,18 @@ func (s *Set) updateAccounting(e Entry, sign int) uint8 {
 	x.ownsMap = true
 	x.Digest ^= s.currentSnapshot.hash(e)
 	x.Bytes += sign * entryMemoryBytes(e)
-	s.bytes += sign * entryMemoryBytes(e)
-	s.len += sign
+	b := s.budgetOf(e.Kind)
+	b.bytes += sign * entryMemoryBytes(e)
+	b.entries += sign
 	if s.Changed != nil {
 		s.Changed(e, sign > 0)
 	}
-	realmUsed := s.perRealm[e.Realm]
+	realmUsed := b.byRealm[e.Realm]
 	realmUsed.entries += sign
 	realmUsed.bytes += sign * entryMemoryBytes(e)
-	s.perRealm[e.Realm] = realmUsed
+	b.byRealm[e.Realm] = realmUsed
 	if realmUsed.entries == 0 {
-		delete(s.perRealm, e.Realm)
+		delete(b.byRealm, e.Realm)
 	}
 	return i
 }

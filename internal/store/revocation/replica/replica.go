@@ -34,8 +34,8 @@ type Host interface {
 	IsTemplatedRealm(realm string) bool
 	// PublishSnapshot makes the workers check logins against a snapshot.
 	PublishSnapshot(*revocation.Snapshot)
-	// EndSessions ends the local sessions whose tokens the entries revoke. It then calls done with the latest token
-	// issue time among all sessions that match the key of an entry, including the sessions that were not ended.
+	// EndSessions ends the local sessions whose tokens the entries revoke, and starts their rechecks. It then calls done with the
+	// latest token issue time among all sessions that match the key of an entry, including the sessions that were not ended.
 	EndSessions(entries []revocation.Entry, done func(latestIssuedAt int64))
 	// ReportDroppedEntries reports that entries from a peer could not be decoded or stored.
 	ReportDroppedEntries(from string, err error)
@@ -52,6 +52,7 @@ type Replica struct {
 	isRefreshing  bool // see BeginRefresh
 	refusalCounts RefusalCounts
 	droppedCount  uint64 // the number of entries of peers that a limit has dropped
+	rechecks      recheckState
 
 	nextExchangeAt    int64 // the earliest peerState.nextExchangeAt of any peer
 	nextMaintenanceAt int64 // when entries next expire and all peers are compared; 0 while the set is empty
@@ -115,6 +116,7 @@ func (r *Replica) WakeAt() int64 {
 func (r *Replica) Tick(now int64) {
 	if machine.IsDue(r.nextMaintenanceAt, now) {
 		r.nextMaintenanceAt = 0
+		r.maintainRechecks(now)
 		r.removeExpired()
 		r.scheduleAllExchanges()
 	}
@@ -212,7 +214,7 @@ func (r *Replica) merge(from string, entries []revocation.Entry) {
 			r.host.ReportDroppedEntries(from, err)
 		}
 		changed = changed || merged
-		if merged && (!known || e.At > old.At) {
+		if merged && (!known || e.At > old.At) || !merged && !known && r.rechecks.addUnstored(e, r.host.Now()) {
 			added = append(added, e)
 		}
 	}

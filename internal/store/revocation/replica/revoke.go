@@ -98,6 +98,8 @@ func (r *Replica) servePush(from string, body []byte, respond func([]byte, bool)
 	}
 	if held, found := r.set.Get(e.Key); found && held.Includes(e) {
 		response[0] = 1
+	} else {
+		r.rechecks.addUnstored(e, r.host.Now())
 	}
 	r.host.EndSessions(entries, func(latestIssuedAt int64) {
 		respond(binary.BigEndian.AppendUint64(response, uint64(latestIssuedAt)), true)
