@@ -17,6 +17,7 @@ const (
 	withRevocations   feature = "revocations"
 	withPresence      feature = "presence"
 	withRenewals      feature = "renewals"
+	withAuthorizer    feature = "authorizer"
 	withExpiry        feature = "expiry"
 	withLargeEvents   feature = "large-events"
 	withSmallLimits   feature = "small-limits"
@@ -48,6 +49,7 @@ func featureSpecs() []featureSpec {
 		{name: withRevocations, probability: 0.15, isWorkload: true, inLargeRuns: true},
 		{name: withPresence, probability: 0.2, isWorkload: true, inLargeRuns: true},
 		{name: withRenewals, probability: 0.05, isWorkload: true, inLargeRuns: true},
+		{name: withAuthorizer, probability: 0.2, isWorkload: true, hooks: authorizerHooks},
 		{name: withExpiry, probability: 0.08, needs: []feature{withRandomClients}, inLargeRuns: true},
 		{name: withLargeEvents, probability: 0.03},
 		{name: withSmallLimits, probability: 0.6, inScenarios: true, hooks: limitHooks},
