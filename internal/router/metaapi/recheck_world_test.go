@@ -33,6 +33,8 @@ type boardWorld struct {
 	clients map[*simtest.Loop]map[transport.ConnID]*simtest.Tenant
 	backend *simtest.Tenant // on the first node
 
+	httpProcedures []*route.HTTPProcedure // take effect on reload
+
 	isAllowed   map[string]bool // the database, by "authid uri"
 	authorizers []*simtest.Tenant
 	delay       func() time.Duration // the time between a lookup and its response; nil responds at once
@@ -94,6 +96,7 @@ func (w *boardWorld) reload(principals *route.Principals, userRules ...auth.Rule
 		var realms []route.RealmConfig
 		for _, name := range []string{"boards", "other"} {
 			realms = append(realms, route.RealmConfig{Name: name, Auth: n.Realms().Get(name).CurrentAuth(), Roles: roles, TopicHistories: boardHistories})
+			route.SetHTTPProcedures(&realms[len(realms)-1], w.httpProcedures)
 		}
 		n.Realms().Reload(realms, nil, principals)
 		for i := range n.Loops {
