@@ -63,7 +63,7 @@
 // One workload revokes users and tokens while token clients continue to log in with them (revocations.go). Presence
 // clients join and leave a room, and every node's list of members is compared with the true one (presence.go). Chat
 // clients renew their tokens with other claims, and must never receive an event that their latest token forbids
-// (renewals.go).
+// (renewals.go). In swarm runs, an application with a slow authorizer removes and rechecks its users (authorizer.go).
 //
 // With Options.Durable, a run has none of these clients. It restarts the whole cluster with stale, empty and failing
 // disks instead (durable.go), and checks the guarantee of durable realms (check_durable.go). With --histories, it

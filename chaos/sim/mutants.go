@@ -178,6 +178,11 @@ var mutants = []mutant{
 	{"internal/store/roll/roll.go", "e != nil && e.status == want {", "e != nil && (e.status == want || e.state == holdsNoEvents && e.incarnation == want.incarnation) {", "histories: a forgotten node is released for good"},
 	{"internal/store/pertopic/clear.go", "\tcase !r.Complete:\n", "\tcase !r.Complete && len(r.AbsentNodes) == 0:\n", "histories: clear succeeds in a partition"},
 
+	// Authorizers and rechecks.
+	{"internal/router/worker/auth_recheck_decide.go", "\tw.callouts.readAhead.discardEarlyDecisions(selects)\n", "", "swarm: a recheck keeps early decisions"},
+	{"internal/router/worker/auth_readahead.go", "if !isNeeded {", "if !isNeeded || x.isReadingAhead {", "swarm: a close discards the messages that were read ahead"},
+	{"internal/router/worker/auth_recheck.go", "p.startsAgain = true", "p.startsAgain = false", "swarm: a running recheck absorbs a later one"},
+
 	// Histories with disks=2. Runs with --disks look for these. The simulator replaces the bbolt file, so the first changes its disk.
 	{"chaos/sim/disks_storage.go", "\t\td.sync()\n", "", "disks: a commit skips the fsync"},
 	{"internal/store/pertopic/synced_faults.go", "\tif !needsCommit || h.host.DiskIsFailing() {\n", "\tif needsCommit = false; true {\n", "disks: a peer confirms from memory"},
