@@ -87,7 +87,7 @@ func (c *boardClient) onMessage(msg []byte) {
 			w.reportViolation("authorizer: %v is ended with %s", c, msg)
 		}
 		c.conn.close()
-	case m.Request == 0 || m.Type == wamp.Invocation || m.Type == wamp.Interrupt:
+	case m.Request == 0 || m.Type == wamp.Event || m.Type == wamp.Invocation || m.Type == wamp.Interrupt:
 		c.onPush(&m)
 	case i < 0:
 		w.reportViolation("authorizer: %v gets %s without a request", c, msg)

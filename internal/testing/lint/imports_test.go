@@ -155,7 +155,7 @@ var testsMayImport = map[string][]string{
 	// These tests run whole nodes with chaos/simnode/simtest.
 	"internal/cluster":                  {"internal/ops/alarm", "internal/auth", "internal/store/boltstore", "internal/wamp/codec", "internal/node/config", "internal/client/resume"},
 	"internal/cluster/mesh":             {"gossip", "internal/ops/alarm", "internal/cluster/peer", "internal/wamp/codec", "internal/node/config", "internal/wamp"},
-	"internal/router/metaapi":           {"internal/node/config", "internal/router/hook", "transport"},
+	"internal/router/metaapi":           {"internal/node", "internal/node/config", "internal/router/hook", "transport"},
 	"internal/store/eventstore":         {"gossip/swim", "internal/auth", "internal/wamp/codec", "internal/node/config", "internal/router/route", "internal/router/worker", "transport"},
 	"internal/store/revocation/replica": {"internal/router/tables", "internal/wamp", "transport"},
 	"internal/store/pertopic":           {"internal/cluster", "gossip/swim", "internal/wamp/codec", "internal/node/config", "internal/store/durable", "internal/store/eventstore", "internal/router/worker", "transport"},
