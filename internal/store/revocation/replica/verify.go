@@ -39,7 +39,7 @@ func (r *Replica) Verify(done func(obstacles []safety.Finding)) {
 // CountVolatile counts the revocations.
 func (r *Replica) CountVolatile(isDurable func(realm string) bool) (n int, name string) {
 	for e := range r.set.Snapshot().All {
-		if !isDurable(e.Realm) {
+		if !e.Kind.IsRecheck() && !isDurable(e.Realm) {
 			n++
 		}
 	}
