@@ -29,7 +29,8 @@ type faultAimer struct {
 	remainingFaults, remainingDisruptions   int
 	actionsPerTransition                    int // the extra actions of resuming clients at a node's transition
 	lastActionsAt                           int64
-	isOperationDue                          bool // a scenario should start its next operation now
+	onNextConnection                        func(*site) // is called once, with the site that accepts the next link; may be nil
+	isOperationDue                          bool        // a scenario should start its next operation now
 }
 
 func newFaultAimer(w *World) *faultAimer {
@@ -61,11 +62,34 @@ func (a *faultAimer) onTransition(t transition, at *site) {
 		return
 	}
 	w := a.world
+	if f := a.onNextConnection; f != nil && t == connectionOpened {
+		a.onNextConnection = nil
+		f(at)
+	}
+	if t == processReady {
+		a.publishFirst(at)
+	}
 	if t < connectionOpened { // the others are frequent
 		a.addClientActions()
 	}
 	if !w.options.Calm && w.now-w.startedAt >= int64(faultFreeStartupTime) && a.remainingFaults > 0 && w.withProbability(a.faultProbability[t]) {
 		a.soon(func() { a.injectFault(at) })
+	}
+}
+
+// publishFirst publishes through a node as soon as it accepts clients.
+func (a *faultAimer) publishFirst(at *site) {
+	w := a.world
+	t, ok := w.trafficDriver.(*workload)
+	if !ok || len(t.clients.resumingClients) == 0 || t.clients.isStopped || at.index >= t.nodeCount() {
+		return
+	}
+	for range a.actionsPerTransition / 2 {
+		s := t.clients.newSession(at.index)
+		s.afterWelcome = func() {
+			s.publish(pickRandom(w.random, resumingClientTopics), 0, publication{})
+			s.sendGoodbye()
+		}
 	}
 }
 
@@ -104,6 +128,28 @@ func (a *faultAimer) onClientTransition(t transition, x *resumingConnection) {
 		a.remainingDisruptions--
 		a.soon(pickRandom(w.random, []func(){x.client.disruptConnection, x.client.disruptConnection, x.client.addSubscription}))
 	}
+}
+
+func handshakeHooks(*World) featureHooks {
+	return featureHooks{faults: []faultKind{{12, (*faultInjector).isolateDuringHandshake}}}
+}
+
+// isolateDuringHandshake restarts a node, and isolates one end of its first connection within a few round trips.
+func (f *faultInjector) isolateDuringHandshake() string {
+	w, description := f.world, f.restartRandomNode()
+	if description == "" {
+		return ""
+	}
+	w.aimer.onNextConnection = func(s *site) {
+		w.scheduleAfter(w.randomDuration(0, 6*w.params.maxPacketDelay), func() {
+			if !w.faultsStopped {
+				f.target = s
+				w.logf("fault: %s", f.isolateNode())
+				w.healthHistory.recordFaultLevels()
+			}
+		})
+	}
+	return description + ", and its handshake is to be interrupted"
 }
 
 // pauseBetweenOperations advances a scenario by a random time. In a swarm run, a transition may end the pause.

@@ -25,6 +25,7 @@ const (
 	withChurn         feature = "churn"   // of kept subscriptions
 	withReloads       feature = "reloads"
 	withFalseSigns    feature = "false-signs" // rejecting firewalls, and crashes while the peers are stalled
+	withHandshakes    feature = "handshakes"
 	withZones         feature = "zones"
 	withSlowStarts    feature = "slow-starts" // the workers of a starting node lag behind its cluster loop
 )
@@ -57,6 +58,7 @@ func featureSpecs() []featureSpec {
 		{name: withChurn, probability: 0.15, needs: []feature{withResumers}, hooks: churnHooks},
 		{name: withReloads, probability: 0.15, hooks: reloadHooks},
 		{name: withFalseSigns, probability: 0.25, hooks: misleadingFaultHooks},
+		{name: withHandshakes, probability: 0.2, hooks: handshakeHooks},
 		{name: withZones, probability: 0.3, hooks: zoneHooks},
 		{name: withSlowStarts, probability: 0.3},
 	}

@@ -133,13 +133,14 @@ var mutants = []mutant{
 	{"internal/router/worker/recovery_resume.go", " && r.OwnsSession(f.From.Session):\n", " && r.OwnsSession(0):\n", "kept events are replayed to their own publisher"},
 
 	// Bugs that the router has had.
+	{"internal/store/eventstore/reader.go", "		c.advanceTo(rec.number-1, fromSource)\n", "", "swarm: two replays wait for each other"},
 	{"internal/cluster/metaevents.go", "m != nil && m.hiddenState.isReportedUp", "m != nil && false", "on_partition lists a returning node after its on_up"},
 	{"internal/store/eventstore/reader.go", "if sourceWasQuiet {", "if sourceWasQuiet && false {", "skipping a source without events is reported as a gap"},
 	{"transport/link/flush.go", " || m.activity.isIdle && m.failureDetector.awaitsUnrequestedEcho()\n", "\n", "swarm: a link that becomes idle does not request its outstanding echo"},
 	{"transport/link/idle.go", "mayBeIdle := m.supportsIdle() && m.conns.isOpen()", "mayBeIdle := m.supportsIdle()", "swarm: a peer that fails while its connection is replaced is not suspected"},
 	{"internal/cluster/mesh/peer.go", "InCredit})\n	}\n	m.requests.failRequestsTo(p)\n", "InCredit})\n	}\n", "swarm: the requests of a replaced link wait for their timeouts"},
 	{"internal/node/mailbox.go", "	if h.hasCaughtUp || h.cluster != nil ||", "	if true || h.cluster != nil ||", "swarm: a worker serves clients before it has read its mailbox"},
-	{"internal/router/tables/rooms_markers.go", "(m.JoinCount > 1 || t.host.AnyPeerUnreachable())", "m.JoinCount > 1", "swarm: a leave during a partition is not applied when it heals"},
+	{"internal/router/tables/rooms_markers.go", "o.Session == m.Session && o.JoinCount == m.JoinCount", "false", "swarm: a leave during a partition is not applied when it heals"},
 	{"internal/router/worker/recovery_start.go", "w.now + eventstore.SubscriptionStartTimeout\n", "w.now + eventstore.SubscriptionStartTimeout/3\n", "swarm: a subscription does not wait for a busy source"},
 	{"internal/store/eventstore/replicate.go", "		l.stoppedSenders = append(l.stoppedSenders, f)\n", "", "swarm: a flapping source repeats the batch in flight"},
 
