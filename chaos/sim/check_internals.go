@@ -14,10 +14,8 @@ const (
 	internalCheckInterval = 250 * time.Millisecond
 	// maxHealthyRequestTime is how long a request may stay unanswered on a working link.
 	maxHealthyRequestTime = int64(5 * time.Second)
-	// Links wait longer for a peer after round trips or stalls above maxLocalDelay.
-	maxLocalDelay = 50 * time.Millisecond
-	// maxTimeToSuspect is how long a link on a local network may stay up after its peer has fallen silent.
-	maxTimeToSuspect = int64(4*time.Second + internalCheckInterval)
+	// maxTimeToSuspect is how long an idle link on a local network may stay up after its peer has fallen silent. Others take half as long.
+	maxTimeToSuspect = int64(4 * time.Second)
 )
 
 // internalsChecker compares the nodes' links, requests and timeouts with the injected faults. It reports a defect at once, whereas
@@ -32,6 +30,7 @@ type internalsChecker struct {
 type linkRecord struct {
 	suspicionCount uint64
 	workingSince   int64 // since when the link has been up, direct and not congested
+	lastDownAt     int64 // the last check at which the link was not up
 	lastAudibleAt  int64 // the last check at which the process could have heard from its peer
 }
 
@@ -92,7 +91,7 @@ func (c *internalsChecker) checkLink(p, peer *process) {
 	}
 	r := c.links[key]
 	if r == nil {
-		r = &linkRecord{workingSince: w.now, lastAudibleAt: w.now}
+		r = &linkRecord{workingSince: w.now, lastDownAt: w.now - int64(internalCheckInterval), lastAudibleAt: w.now}
 		c.links[key] = r
 	}
 	if c.isCongested(p.site, peer.site) {
@@ -116,16 +115,23 @@ func (c *internalsChecker) isCongested(a, b *site) bool {
 	return w.plan.has(withLargeEvents) || max(w.network.path(a, b).busyUntil, w.network.path(b, a).busyUntil) > w.now-int64(time.Second)
 }
 
-// checkSilenceIsNoticed checks that a link does not stay up while its peer is paused or can send to no node. It applies only on
-// a steady local network, because links adapt their timeouts to delays and stalls.
+// checkSilenceIsNoticed checks that a link does not stay up while its peer is paused or can send to no node.
 func (c *internalsChecker) checkSilenceIsNoticed(p, peer *process, x *simnode.PeerView, r *linkRecord) {
 	w := c.world
 	canSend := slices.ContainsFunc(w.sites, func(s *site) bool { return s != peer.site && w.network.path(peer.site, s).tcpBlockCount == 0 })
+	if x.Path != link.Up {
+		r.lastDownAt = w.now
+	}
+	limit := maxTimeToSuspect
+	if r.lastAudibleAt-r.lastDownAt <= int64(internalCheckInterval) { // the link cannot be idle yet
+		limit /= 2
+	}
+	limit += 5*x.RTT() + int64(4*w.params.maxClusterLoopDelay+internalCheckInterval) // links adapt to round trips and stalls
 	switch {
-	case p.isPaused || canSend && !peer.isPaused || x.Path != link.Up || x.RTT() > int64(maxLocalDelay):
+	case p.isPaused || canSend && !peer.isPaused || x.Path != link.Up:
 		r.lastAudibleAt = w.now
-	case w.scenario != nil || max(w.params.maxPacketDelay, w.params.maxClusterLoopDelay) > maxLocalDelay || w.params.packetLossRate > 0 || w.counters.Flaps+w.counters.Clogs > 0:
-	case w.now-r.lastAudibleAt > maxTimeToSuspect+c.stallToleranceOf(p, r.lastAudibleAt)+c.stallToleranceOf(peer, r.lastAudibleAt):
+	case w.scenario != nil || w.params.packetLossRate > 0 || w.counters.Flaps+w.counters.Clogs > 0: // earlier packets may still arrive
+	case w.now-r.lastAudibleAt > limit+c.stallToleranceOf(p, r.lastAudibleAt)+c.stallToleranceOf(peer, r.lastAudibleAt):
 		w.reportViolation("a silent peer is suspected: the link from %v to %v is still up", p, peer)
 	}
 }

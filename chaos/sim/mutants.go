@@ -141,8 +141,8 @@ var mutants = []mutant{
 	{"internal/cluster/mesh/peer.go", "InCredit})\n	}\n	m.requests.failRequestsTo(p)\n", "InCredit})\n	}\n", "swarm: the requests of a replaced link wait for their timeouts"},
 	{"internal/node/mailbox.go", "	if h.hasCaughtUp || h.cluster != nil ||", "	if true || h.cluster != nil ||", "swarm: a worker serves clients before it has read its mailbox"},
 	{"internal/router/tables/rooms_markers.go", "o.Session == m.Session && o.JoinCount == m.JoinCount", "false", "swarm: a leave during a partition is not applied when it heals"},
-	{"internal/router/worker/recovery_start.go", "w.now + eventstore.SubscriptionStartTimeout\n", "w.now + eventstore.SubscriptionStartTimeout/3\n", "swarm: a subscription does not wait for a busy source"},
-	{"internal/store/eventstore/replicate.go", "		l.stoppedSenders = append(l.stoppedSenders, f)\n", "", "swarm: a flapping source repeats the batch in flight"},
+	{"internal/router/worker/recovery_start.go", "w.now + eventstore.SubscriptionStartTimeout\n", "w.now + eventstore.SubscriptionStartTimeout/3\n", "a subscription does not wait for a busy source"},
+	{"internal/store/eventstore/replicate.go", "		l.stoppedSenders = append(l.stoppedSenders, f)\n", "", "a flapping source repeats the batch in flight"},
 
 	// Template rules and token renewal.
 	{"internal/router/worker/auth_renew.go", "	if claimsChanged && s.role.Restricted() {\n", "	if claimsChanged && !s.role.Restricted() {\n", "a renewal revokes nothing"},

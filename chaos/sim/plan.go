@@ -18,11 +18,12 @@ type runPlan struct {
 	faultDurations weights // by the cases of randomFaultDuration
 }
 
-// clientBehavior describes the random and resuming clients of a run.
+// clientBehavior describes the clients of a run.
 type clientBehavior struct {
 	randomClientCount, resumerCount       int           // 0 selects a number that suits the cluster
 	randomClientInterval, resumerInterval time.Duration // the mean times between two actions of a client
 	randomClientActions                   weights       // by the index in randomClientActions
+	stayAwayProbability                   float64       // how often a client that has left its room passes up a chance to rejoin
 
 	// The other fields apply to the resuming clients.
 	resumerActions   weights       // by resumerAction; nil lets each client choose

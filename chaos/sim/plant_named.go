@@ -15,6 +15,8 @@ type namedTest struct {
 // killingTestsByMutant holds the mutants that need a rarer situation than a few random runs produce, keyed by
 // mutant.bugDescription. A mutation test runs the named test for them, instead of the simulator.
 var killingTestsByMutant = map[string]namedTest{
+	"a flapping source repeats the batch in flight":         {"internal/store/eventstore", "TestFlappingSourceCausesOneBatchAtATime"},
+	"a subscription does not wait for a busy source":        {"internal/store/eventstore", "TestSubscribeWaitsForABusySource"},
 	"calls from a lost node keep running":                   {"internal/router/worker", "TestOneSidedLossEndsCallsOnBothSidesLEV04"},
 	"links never look for a relay":                          {"transport/link", "TestCallsSurviveIfARelayIsFoundInTime"},
 	"a snapshot rolls a set back to an older version":       {"gossip", "TestSnapshotIsOvertaken"},
