@@ -103,7 +103,7 @@ func (x expectedDelivery) checkArrivedOrAnnounced() {
 	if first := earliestNonZero(arrived, announced); first != 0 {
 		first = earliestNonZero(first, x.gapNoticeTimeAsOf(x.publication.sentAt))
 		countIf(&l.counters.KeptLossesAnnounced, arrived == 0)
-		if deadline != 0 && deadline < first && !x.sourceHadDuplicateName() {
+		if deadline != 0 && deadline < first && !x.sourceHadDuplicateName() && !x.recipientWasForgottenBy(deadline) {
 			l.reportViolation(ruleDeliveryDeadline, "%v has neither %v nor a notice for %v from %v until %v",
 				x.application, x.publication.describe(), x.subscription.pattern, timeSinceRunStart(deadline), timeSinceRunStart(first))
 		}
@@ -113,6 +113,7 @@ func (x expectedDelivery) checkArrivedOrAnnounced() {
 	case deadline == 0 && x.subscription.endedAt != 0 && !x.laterEventArrived(): // the application unsubscribed before the event's deadline
 	case deadline == 0 && x.sourceUnknownToSurvivors():
 		l.counters.KeptLossesUnknownNode++
+	case x.recipientWasForgottenBy(deadline):
 	case x.sourceHadDuplicateName():
 		l.counters.KeptLossesDuplicateName++
 	default:
@@ -208,6 +209,17 @@ func (x expectedDelivery) sourceUnknownToSurvivors() bool {
 	return !slices.ContainsFunc(x.publication.allAttempts(), func(t *publishAttempt) bool {
 		return (t.ackedAt != 0 || x.publication.ackedAt == 0) && !d.faultJournal.unknownToSurvivors(d.receivingIncarnation(t))
 	})
+}
+
+// recipientWasForgottenBy reports whether the event is addressed to a session that the client's position no longer had to record at
+// the deadline, which may be 0.
+func (x expectedDelivery) recipientWasForgottenBy(deadline int64) bool {
+	recipient := x.application.connectionOf(x.publication.eligibleSession)
+	if recipient == nil {
+		return false
+	}
+	later := x.application.connections[recipient.connectionIndex+1:]
+	return len(later) > maxRecognizedPastSessions && isActiveAt(deadline, later[maxRecognizedPastSessions].joinedAt)
 }
 
 // sourceHadDuplicateName reports whether a second process had taken the name of the event's node.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -189,12 +190,16 @@ func (d *deliveryChecker) replayBufferMayOverflow(n *receivedGapNotice, from int
 	})
 }
 
-// subscribedDuringFault reports whether one of the application's subscriptions started while a node was unreachable.
+// subscribedDuringFault reports whether a node was unreachable between the first SUBSCRIBE of one of the application's
+// subscriptions and its start.
 func (a *resumingClientApp) subscribedDuringFault(from, until int64) bool {
 	d := a.checker
 	return slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
-		return k.startedAt >= from && k.startedAt <= until+d.ledger.tolerances.messageDelivery &&
-			(d.wasPartitionedAt(k.startedAt) || d.worstFault(k.startedAt-exitTimeTolerance, k.startedAt) == crashWithClosedSockets)
+		first, last := earliestNonZero(k.requestedAt, k.startedAt), cmp.Or(k.startedAt, k.endedAt, until)
+		return first != 0 && first <= until && last >= from && slices.ContainsFunc(d.faultJournal.faultIncidents(), func(x *faultIncident) bool {
+			return x.faultSeverity == shortPartition && x.overlaps(first-maxRedialDelay, last+exitTimeTolerance) ||
+				x.faultSeverity == crashWithClosedSockets && x.overlaps(first-exitTimeTolerance, last)
+		})
 	})
 }
 

@@ -44,8 +44,8 @@ func (t *tablesChecker) addGoal(description string, holds func() bool) {
 	t.livenessGoals = append(t.livenessGoals, &convergenceGoal{description: description, condition: holds})
 }
 
-// setPairGoals adds two goals: node a has the current version of b's set, and a has a working link to b with no
-// unacknowledged frames.
+// setPairGoals adds two goals: node a has the current version of b's set, and a has a link to b on which no frame
+// is stuck.
 func (t *tablesChecker) setPairGoals(a, b *site) {
 	t.addGoal(fmt.Sprintf("%s routes by all that %s has", a.name, b.name), func() bool {
 		own := b.process.simNode.Self()
@@ -57,10 +57,35 @@ func (t *tablesChecker) setPairGoals(a, b *site) {
 		})
 		return x.State == gossip.Reachable && x.Life == own.Life && x.Version == own.Version && x.Hash == own.Hash
 	})
-	t.addGoal(fmt.Sprintf("%s has a link to %s with nothing in its window", a.name, b.name), func() bool {
+	var firstSample []link.LaneStatus
+	previousBytes := 0
+	t.addGoal(fmt.Sprintf("%s has a link to %s whose window drains", a.name, b.name), func() bool {
 		x, found := a.process.simNode.Peer(b.name)
-		return found && x.Path == link.Up && x.WindowBytes() == 0 && !x.Full
+		y, isMutual := b.process.simNode.Peer(a.name)
+		if !found || !isMutual || x.Path != link.Up || x.Full {
+			return false
+		}
+		sender := lanesOf(a.process, x.Slot, nil)
+		if firstSample == nil {
+			firstSample = sender
+		}
+		// On a distant link, the traffic for an unreachable third node can keep some frames in flight at all times.
+		hasShrunk := x.WindowBytes() < previousBytes
+		previousBytes = x.WindowBytes()
+		return x.WindowBytes() == 0 || hasShrunk && haveArrived(firstSample, sender, lanesOf(b.process, y.Slot, nil))
 	})
+}
+
+// haveArrived reports whether all frames that a sender had accepted earlier have arrived, or are counted as lost.
+func haveArrived(earlier, sender, receiver []link.LaneStatus) bool {
+	for lane := range min(len(earlier), len(sender), len(receiver)) {
+		for kind, accepted := range earlier[lane].Out {
+			if receiver[lane].In[kind]+sender[lane].Lost[kind] < accepted {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // sampleGoals marks the convergence goals that currently hold as reached, and schedules the next sample.
