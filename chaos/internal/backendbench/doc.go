@@ -5,7 +5,10 @@
 // node is killed again. The command fails if the clients need more than 60 s to subscribe, if the backend gets more concurrent
 // requests than the nodes' limits allow, or if a subscription is lost.
 //
-//	main.go     the flags, the nodes and the sequence of faults
-//	backend.go  the authorizer
-//	members.go  the clients and their rooms
+// make gunicorn-bench runs only the reconnect, against gunicorn with three workers, and also measures ordinary requests to it.
+//
+//	main.go      the flags, the nodes and the sequence of faults
+//	backend.go   the authorizer with unlimited workers
+//	gunicorn.go  the small backend and its measurement
+//	members.go   the clients and their rooms
 package main

@@ -13,8 +13,7 @@ import (
 )
 
 const (
-	roomsPerMember = 5
-	roomCount      = 1000
+	roomCount = 1000
 	// joinGoroutines is how many clients make their first connection at a time.
 	joinGoroutines = 256
 	pollInterval   = 50 * time.Millisecond
@@ -22,7 +21,7 @@ const (
 
 // members counts what the clients observe.
 type members struct {
-	count int
+	count, roomsEach int
 	// subscribed is the number of subscriptions that the clients' current sessions hold.
 	subscribed, revoked, events atomic.Int64
 }
@@ -49,15 +48,15 @@ func (m *members) join(ctx context.Context, urls []string, i int) error {
 			}
 		},
 	})
-	for room := 0; room < roomsPerMember && err == nil; room++ {
-		_, err = c.Subscribe(ctx, roomTopic(i*roomsPerMember+room), nil, func(*client.Event) { m.events.Add(1) })
+	for room := 0; room < m.roomsEach && err == nil; room++ {
+		_, err = c.Subscribe(ctx, roomTopic(i*m.roomsEach+room), nil, func(*client.Event) { m.events.Add(1) })
 	}
 	return err
 }
 
 // awaitAll waits until a counter has reached one for each subscription.
 func (m *members) awaitAll(ctx context.Context, counter *atomic.Int64, name string) error {
-	want := int64(m.count * roomsPerMember)
+	want := int64(m.count * m.roomsEach)
 	if !task.Within(ctx, 2*subscribeGoal, pollInterval, func() bool { return counter.Load() == want }) {
 		return fmt.Errorf("the clients have %d of %d %s, and %d subscriptions were revoked", counter.Load(), want, name, m.revoked.Load())
 	}

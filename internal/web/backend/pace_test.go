@@ -95,14 +95,15 @@ func succeeds(c *Client, call *route.HTTPCall) bool {
 func TestWaveOfReconnects(t *testing.T) {
 	const ms, pages, rooms = time.Millisecond, 600, 2
 	for name, c := range map[string]struct {
-		nodes, workers              int
-		serviceTime, recovery, wait time.Duration
+		nodes, workers                       int
+		serviceTime, stagger, recovery, wait time.Duration
 	}{
-		"a small backend":       {3, 3, 60 * ms, 30 * time.Second, 1000 * ms},
-		"a small, slow backend": {3, 3, 200 * ms, 100 * time.Second, 3000 * ms},
-		"many nodes":            {9, 3, 60 * ms, 35 * time.Second, 4000 * ms},
-		"a large backend":       {3, 200, 50 * ms, time.Second, 0},
-		"a large, slow backend": {3, 200, 1000 * ms, 20 * time.Second, 0},
+		"a small backend":          {3, 3, 60 * ms, 0, 30 * time.Second, 1000 * ms},
+		"a small, slow backend":    {3, 3, 200 * ms, 0, 100 * time.Second, 3000 * ms},
+		"nodes that start in turn": {3, 3, 60 * ms, time.Second, 30 * time.Second, 1440 * ms},
+		"many nodes":               {9, 3, 60 * ms, 0, 35 * time.Second, 4000 * ms},
+		"a large backend":          {3, 200, 50 * ms, 0, time.Second, 0},
+		"a large, slow backend":    {3, 200, 1000 * ms, 0, 20 * time.Second, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -120,6 +121,7 @@ func TestWaveOfReconnects(t *testing.T) {
 							}
 						})
 					}
+					<-time.After(c.stagger)
 				}
 				all.Wait()
 				t.Logf("%d requests in %v, which waited up to %v at the backend", pool.requests, time.Since(began), pool.longestWait)
