@@ -98,6 +98,11 @@ test("a call without the router's mark reaches only the procedures", async () =>
   assert.deepEqual(await reply(handler, {...unmarked, procedure: "app.echo", args: [1]}), {args: [1], kwargs: unmarked.kwargs});
 });
 
+test("a procedure gets the call's details", async () => {
+  const handler = live.handler({procedures: {"app.ingest": ({details}) => details}});
+  for (const details of [undefined, {x_key: "key"}]) assert.deepEqual(await reply(handler, {procedure: "app.ingest", details}), {args: [{...details}]});
+});
+
 test("an invalid entry fails when the handler is created", () => {
   for (const a of /** @type {any[]} */ ([true, {subscribe: true}, {subscribe: undefined}, {read: yes}])) assert.throws(() => live.handler({allow: {a}}), /TypeError: allow/);
 });

@@ -16,7 +16,7 @@ test("a node logs in, authorizes and calls through the handler", {timeout: 120_0
   const httpSecret = `whsec_${randomBytes(32).toString("base64")}`;
   const rooms = new Set(["red", "blue"]);
   const isMember = t.mock.fn((/** @type {string} */ room, /** @type {string} */ user) => user === "ann" && rooms.has(room));
-  const variables = {live: createBackend({httpSecret}), WampError, isMember, findUserByKey: (/** @type {string} */ key) => key === "key" && "ann"};
+  const variables = {live: createBackend({httpSecret}), WampError, isMember, findUserByKey: (/** @type {string} */ key) => (key ?? "key") === "key" && "ann"};
   const handler = await manualExample("../clients/javascript-server.md", 0, variables, "handler");
   const url = await serveHandler(t, async (request) => {
     new Webhook(httpSecret).verify(await request.clone().text(), Object.fromEntries(request.headers));
@@ -43,6 +43,7 @@ roles:
   const live = createBackend({url: bridgeUrl(cluster), password: "password"});
 
   await assert.rejects(open(t, {url: cluster.url, auth: {authid: "ann", ticket: "wrong"}}), {uri: "wamp.error.authentication_denied"});
+  await assert.rejects(open(t, {url: cluster.url, auth: {authid: "ann", ticket: ""}}), {uri: "wamp.error.authentication_denied"});
   const ann = await open(t, {url: cluster.url, auth: {authid: "ann", ticket: "key"}});
   assert.equal(await ann.call("app.api.greet", ["grüß dich"]), "grüß dich, ann");
   await assert.rejects(ann.call("app.api.greet"), {uri: "app.error.invalid"});

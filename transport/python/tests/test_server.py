@@ -124,3 +124,46 @@ assert threading.active_count() == 1
 assert not child or os.waitpid(child, 0)[1] == 0
 """
     subprocess.run([sys.executable, "-S", "-c", program], cwd=Path(kleeblatt.__file__).parents[1], check=True)
+
+
+async def test_node_logs_in_authorizes_and_calls_through_the_handler_of_the_manual(serve, tmp_path, caplog):
+    secret = "whsec_" + "abcd" * 8
+    example = {
+        "live": Backend(http_secret=secret, realm="realm1"),
+        "is_member": lambda user, room: {"red": "ann", "blue": "bob"}[room] == user,
+        "find_user_by_key": {"key": "ann"}.get,
+    }
+    page = (Path(__file__).parents[3] / "docs" / "clients" / "python-server.md").read_text("utf-8")
+    exec(page.split("```python")[1].split("```")[0], example)
+    url = serve(example["handle"])
+    details_url = serve(example["live"].handler(procedures={"app.api.details": lambda call: call.details}))
+    config = tmp_path / "kleeblatt.yaml"
+    config.write_text(f"""
+bridge: realm1
+authenticator: {{procedure: app.authenticate, methods: [ticket], roles: [user]}}
+roles: {{user: {{rules: [{{uri: app.api., match: prefix, allow: call}}], authorizer: app.authorize}}}}
+http_procedures:
+  - {{realm: realm1, procedure: app., match: prefix, url: "{url}", secret: {secret}}}
+  - {{realm: realm1, procedure: app.api.details, url: "{details_url}", secret: {secret}}}
+""")
+    with Cluster(config=config) as cluster:
+        ann = Backend(http_url(cluster.url), authid="ann", password="key")
+        assert ann.call("app.api.greet", "grüß dich") == "grüß dich, ann"
+        assert ann.call("app.api.details", options={"x_key": "1"}) == {"x_key": "1"}
+        assert ann.publish("app.room.red.live", options={"ttl": 1})["ignored"] == ["options.ttl"]
+        for uri, request in {
+            "authentication_denied": lambda: Backend(http_url(cluster.url), authid="ann", password="no").call("a"),
+            "app.error.invalid": lambda: ann.call("app.api.greet"),
+            "no_such_procedure": lambda: ann.call("app.api.missing"),
+            "not_authorized": lambda: ann.publish("app.room.red"),
+        }.items():
+            with pytest.raises(BridgeError, match=uri):
+                request()
+        async with kleeblatt.connect(cluster.url, auth=kleeblatt.Ticket("ann", "key")) as session:
+            await session.subscribe("app.room.red")
+            for topic in ["app.room.blue", "app.staff"]:
+                with pytest.raises(kleeblatt.WampError, match="not_authorized"):
+                    await session.subscribe(topic)
+            with pytest.raises(kleeblatt.WampError, match="authorization_failed"):
+                await session.publish("app.room.missing.live", acknowledge=True)
+            assert "KeyError: 'missing'" in caplog.text

@@ -11,7 +11,7 @@ export function codeBlocks(page, language) {
 
 /** Returns a guide's set-up commands for the server under test and the backend at a URL. @param {string} page @param {string} site */
 export function setUpScript(page, site) {
-  return codeBlocks(page, "sh")[0].replace(/^(npm install .*\n)*(npx )?kleeblatt/, '"$KLEEBLATT_BINARY"').replace("http://127.0.0.1:3000", site);
+  return codeBlocks(page, "sh")[0].replace(/^(npm install .*\n)*(npx )?kleeblatt/, '"$KLEEBLATT_BINARY"').replace(/http:\/\/127\.0\.0\.1:[38]000/, site);
 }
 
 /** Starts three nodes with the configuration that the set-up has written. @param {import("node:test").TestContext} t @param {string} directory */

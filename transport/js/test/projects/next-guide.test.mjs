@@ -70,6 +70,15 @@ test("the Next.js guide", {timeout: 900_000}, async (t) => {
     assert.equal((await ended)?.uri, "wamp.error.not_authorized");
   });
 
+  await t.test("a logout empties another tab", async () => {
+    await request("ann", "PUT", "/api/rooms/red", "eve");
+    const page = await newPage(t, "eve");
+    await page.goto(site);
+    await page.locator(".live").waitFor();
+    await request("eve", "DELETE", "/api/live");
+    await page.getByText("welcome").waitFor({state: "detached"});
+  });
+
   await t.test("a page gains and loses a room within a second, and its other room is not disturbed", async () => {
     const page = await newPage(t, bob);
     const room = (/** @type {string} */ id) => `document.querySelector('[aria-label="${id}"]')`;

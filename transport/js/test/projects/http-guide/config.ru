@@ -5,10 +5,16 @@ module Membership
   def self.exists?(room:, user:) = JSON.parse(File.read("members.json", encoding: "UTF-8")).include?([room, user])
 end
 
+use Rack::Session::Pool
 run(lambda do |env|
   user = Rack::Request.new(env).GET["user"]
-  return Live.call(env) if env["PATH_INFO"] == "/api/live"
-  return [200, {}, [Live.token(user)]] if env["PATH_INFO"] == "/token"
-  eval(File.read("removed.rb")) if env["PATH_INFO"] == "/removed"
+  session = env["rack.session"]
+  case env["PATH_INFO"]
+  when "/api/live" then return Live.call(env)
+  when "/login" then session.update(user:, jti: SecureRandom.hex)
+  when "/api/token" then return session[:user] ? [200, {}, [Live.token(session[:user], session[:jti])]] : [401, {}, []]
+  when "/api/logout" then eval(File.read("logout.rb"))
+  when "/removed" then eval(File.read("removed.rb"))
+  end
   [200, {}, []]
 end)
