@@ -218,13 +218,13 @@ func (a *resumingClientApp) missedNodeJoin(n *receivedGapNotice, from int64) boo
 }
 
 // resentAcrossSubscribe reports whether a publication was first sent before one of the gap notice's subscriptions had
-// started, and was sent again afterwards. The subscription need not receive that publication, but a node that replays
+// started, and again after its SUBSCRIBE. The subscription need not receive that publication, but a node that replays
 // events cannot detect this and may report a gap.
 func (d *deliveryChecker) resentAcrossSubscribe(n *receivedGapNotice, from int64) bool {
 	return slices.ContainsFunc(d.ledger.oncePublications, func(p *publication) bool {
 		return len(p.attempts) > 1 && p.ackedAt >= from &&
 			slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
-				return k.matches(p.topic) && p.sentAt <= k.startedAt && k.startedAt <= p.ackedAt
+				return k.matches(p.topic) && isActiveAt(k.startedAt, p.sentAt) && earliestNonZero(k.requestedAt, k.startedAt) <= p.ackedAt
 			})
 	})
 }
