@@ -63,7 +63,7 @@ func TestEachAlarm(t *testing.T) {
 		}},
 		{"slow_link", "n3", "the link from n1 to n3 cannot keep up, so messages for that node are delayed", func(f *Facts) { f.Nodes[1].SlowLink = true }},
 		{"slow_link", "n3", "events for that node are being dropped", func(f *Facts) { f.Nodes[1].Dropped = 1 }},
-		{"logins_failing", "", "token is expired", func(f *Facts) { f.Logins = Logins{20, 1, "token is expired"} }},
+		{"logins_failing", "", "token is expired", func(f *Facts) { f.logins = Logins{20, 1, "token is expired"} }},
 		{"logins_throttled", "", "logins from 192.0.2.7 after", func(f *Facts) {
 			f.LoginsThrottled, f.ThrottledAddress = 1, netip.MustParsePrefix("192.0.2.7/32")
 		}},

@@ -21,8 +21,14 @@ func (l Logins) AreFailing() bool {
 	return l.FailedAddresses >= failingLoginAddresses && uint64(l.FailedAddresses) >= failuresPerSuccess*l.Succeeded
 }
 
+// AddTo returns the facts with these logins. The field is unexported, because the exported API reaches Facts.
+func (l Logins) AddTo(f Facts) Facts {
+	f.logins = l
+	return f
+}
+
 func detectFailingLogins(f, _ *Facts, found func(condition)) {
-	if l := f.Logins; l.AreFailing() {
+	if l := f.logins; l.AreFailing() {
 		found(condition{text: fmt.Sprintf("logins from %d addresses have failed, and %d have succeeded. The most frequent cause is %.200q",
 			l.FailedAddresses, l.Succeeded, l.Cause)})
 	}

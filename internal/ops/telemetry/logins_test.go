@@ -36,7 +36,7 @@ func TestFailingLoginsRaiseAnAlarm(t *testing.T) {
 		run := func(seconds, failures int) string {
 			for range seconds {
 				now = now.Add(time.Second)
-				alarms.Update(alarm.Facts{Name: "n1", Now: now, Logins: log.LoginFailures.Summarize(now, uint64(succeeded))})
+				alarms.Update(log.LoginFailures.Summarize(now, uint64(succeeded)).AddTo(alarm.Facts{Name: "n1", Now: now}))
 				succeeded += c.successes
 				for range failures {
 					address := failed % c.addresses

@@ -112,8 +112,7 @@ func (m *Monitor) sampleTimeline(s *Sample) {
 
 // checkAlarms evaluates the alarms, and logs those that begin or end.
 func (m *Monitor) checkAlarms(s *Sample) {
-	f := s.Facts()
-	f.Logins = m.LoginFailures.Summarize(s.At, s.successfulLogins())
+	f := m.LoginFailures.Summarize(s.At, s.successfulLogins()).AddTo(s.Facts())
 	if limit := MemoryLimit(); limit > 0 {
 		f.Memory, f.MemoryMax = memoryInUse(), uint64(limit)
 	}
