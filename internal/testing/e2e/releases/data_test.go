@@ -14,9 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/golang-jwt/jwt/v5"
-
-	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/testutil"
@@ -77,23 +74,13 @@ func (a *archive) fill(p *e2e.Node, name string) {
 	for n := range 3 {
 		e2e.Publish(t, c, "com.short", fmt.Sprint(name, "/", n))
 	}
-	claims := jwt.MapClaims{"sub": name, "iat": time.Now().Unix() - 1, "exp": time.Now().Unix() + 600}
-	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(e2e.ArchiveSecret))
-	if err == nil {
-		_, err = e2e.Call(t, c, wamp.ProcedureRevokeUser, name)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	a.revoked = append(a.revoked, token)
+	a.revoked = append(a.revoked, p.BanUser(name))
 }
 
 // expect checks that a node serves everything.
 func (a *archive) expect(p *e2e.Node, when string) {
 	t := a.t
 	t.Helper()
-	ctx, cancel := e2e.Context(t)
-	defer cancel()
 	c := e2e.Connect(t, client.Config{NoReconnect: true}, p.WS())
 	defer c.Close()
 	byPublisher := func(a, b string) int { return strings.Compare(filepath.Dir(a), filepath.Dir(b)) }
@@ -119,12 +106,7 @@ func (a *archive) expect(p *e2e.Node, when string) {
 		}
 	}
 	e2e.Eventually(t, when+": "+p.Name+" has all retained events", func() bool { return int(p.Metric("kleeblatt_retained_events", "")) == len(a.states) })
-	for _, token := range a.revoked {
-		proof := &auth.Credentials{Method: auth.MethodTicket, Secret: auth.Secret(token)}
-		if _, err := client.Dial(ctx, client.Config{URLs: []string{p.WS()}, Credentials: proof, NoReconnect: true}); !client.HasURI(err, wamp.ErrRevoked) {
-			t.Errorf("%s: a login at %s with a revoked token: %v", when, p.Name, err)
-		}
-	}
+	p.ExpectBanned(a.revoked)
 }
 
 func TestReleaseStoreAndBackupOpen(t *testing.T) { e2e.EachReleaseSince(t, "0.3", storeAndBackupOpen) }
@@ -217,18 +199,42 @@ func rollingUpgrade(t *testing.T, r e2e.Release) {
 					}
 				})
 			}
-			for _, p := range c.Nodes {
-				p.Stop()
-				p.Program = e2e.Build
-				p.Start()
-				c.AwaitMesh()
+			if r.Before("0.6") {
+				for _, p := range c.Nodes {
+					restartWith(p, e2e.Build)
+					c.AwaitMesh()
+				}
+				c.Nodes[0].AwaitSafeToStop(time.Minute)
+			} else {
+				upgradeAndRollBackWithWait(t, c, a, r)
 			}
-			c.Nodes[0].AwaitSafeToStop(time.Minute)
 			stop()
 			publishers.Wait()
 			for _, p := range c.Nodes {
-				a.expect(p, "after the upgrade")
+				a.expect(p, "after the rollout")
 			}
 		})
+	}
+}
+
+func restartWith(p *e2e.Node, program func() (string, error)) {
+	p.Stop()
+	p.Program = program
+	p.Start()
+}
+
+// upgradeAndRollBackWithWait follows the manual: after each restart, it runs only the kleeblatt wait that is installed on that node.
+func upgradeAndRollBackWithWait(t *testing.T, c *e2e.Cluster, a *archive, r e2e.Release) {
+	for i, p := range c.Nodes {
+		restartWith(p, e2e.Build)
+		out := p.Operate(e2e.Build, "wait", "--timeout", "1m")
+		if older := len(c.Nodes) - 1 - i; r.Version == "0.6" && strings.Count(out, "Not verified") != older {
+			t.Errorf("with %d older nodes, wait prints %q", older, out)
+		}
+	}
+	a.revoked = append(a.revoked, c.Nodes[0].BanUser("after the upgrade"))
+	for _, p := range c.Nodes {
+		restartWith(p, r.Program)
+		p.Operate(r.Program, "wait", "--timeout", "1m")
 	}
 }

@@ -29,7 +29,7 @@ const (
 )
 
 // TestEveryMachineIsReplaced loses five machines in three zones under load, one after the other, and replaces each under a new
-// name. The operator only runs kleeblatt wait.
+// name. The operator only runs kleeblatt wait. The rooms, retained events and bans must survive.
 func TestEveryMachineIsReplaced(t *testing.T) {
 	t.Parallel()
 	history := fmt.Sprint("realm1,room.,match=prefix,per_topic=", eventsPerRoom)
@@ -46,7 +46,7 @@ func TestEveryMachineIsReplaced(t *testing.T) {
 
 func replaceEveryMachine(t *testing.T, flags []string) {
 	flags = append(flags, "--workers", "1", "--forget-after", replacementForgetAfter.String(),
-		"--admin-token-file", testutil.TempFile(t, "token", e2e.ArchiveToken))
+		"--config", testutil.TempFile(t, "node.yaml", sharedStateConfig), "--admin-token-file", testutil.TempFile(t, "token", e2e.ArchiveToken))
 	c := e2e.NewCluster(t, 2*replacedMachines, flags...)
 	for i, p := range c.Nodes {
 		p.Flags = append(p.Flags, "--zone", fmt.Sprint("zone", i%replacedMachines%3))
@@ -63,9 +63,11 @@ func replaceEveryMachine(t *testing.T, flags []string) {
 	for _, p := range first {
 		load.start(p)
 	}
-	first[0].AwaitSafeToStop(time.Minute)
+	state := &sharedState{t: t, retained: map[string]string{}}
 
 	for i, lost := range first {
+		state.change(lost, load.dial(lost))
+		lost.AwaitSafeToStop(time.Minute)
 		load.stops[lost]()
 		lost.Signal([]syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP}[i%2]) // a stopped process never refuses a connection
 		lostAt := time.Now()
@@ -74,6 +76,7 @@ func replaceEveryMachine(t *testing.T, flags []string) {
 		t.Logf("it is safe %v after the loss of %s", time.Since(lostAt).Round(time.Millisecond), lost.Name)
 		for _, p := range c.Nodes[i+1:][:replacedMachines] {
 			load.expectComplete(p, 1)
+			state.expect(p, load.dial(p))
 		}
 		load.start(successors[i])
 	}

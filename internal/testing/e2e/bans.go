@@ -1,0 +1,42 @@
+//go:build unix
+
+package e2e
+
+import (
+	"time"
+
+	"github.com/golang-jwt/jwt/v5"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/wamp"
+)
+
+// BanUser revokes a user on a node with ArchiveSecret, and returns one of the user's tokens.
+func (p *Node) BanUser(name string) (token string) {
+	p.T.Helper()
+	c := Connect(p.T, client.Config{NoReconnect: true}, p.WS())
+	defer c.Close()
+	claims := jwt.MapClaims{"sub": name, "iat": time.Now().Unix() - 1, "exp": time.Now().Unix() + 600}
+	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(ArchiveSecret))
+	if err == nil {
+		_, err = Call(p.T, c, wamp.ProcedureRevokeUser, name)
+	}
+	if err != nil {
+		p.T.Fatal(err)
+	}
+	return token
+}
+
+// ExpectBanned checks that the node rejects tokens from BanUser.
+func (p *Node) ExpectBanned(tokens []string) {
+	p.T.Helper()
+	ctx, cancel := Context(p.T)
+	defer cancel()
+	for _, token := range tokens {
+		proof := &auth.Credentials{Method: auth.MethodTicket, Secret: auth.Secret(token)}
+		if _, err := client.Dial(ctx, client.Config{URLs: []string{p.WS()}, Credentials: proof, NoReconnect: true}); !client.HasURI(err, wamp.ErrRevoked) {
+			p.T.Errorf("a login at %s with a revoked token: %v", p.Name, err)
+		}
+	}
+}
