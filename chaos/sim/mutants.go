@@ -184,6 +184,10 @@ var mutants = []mutant{
 	{"internal/router/worker/auth_readahead.go", "if !isNeeded {", "if !isNeeded || x.isReadingAhead {", "swarm: a close discards the messages that were read ahead"},
 	{"internal/router/worker/auth_recheck.go", "p.startsAgain = true", "p.startsAgain = false", "swarm: a running recheck absorbs a later one"},
 
+	// Stopping a node.
+	{"internal/cluster/shutdown.go", "\tc.handover.StartLeaving()\n", "", "a drain leaves retained events without an owner behind"},
+	{"internal/cluster/safetostop_stores.go", "if c.storage.writer == nil {", "if c.storage.writer == nil || c.realms.Policy().HistoryDisks() == 0 {", "wait proves a commit only with disks"},
+
 	// Histories with disks=2. Runs with --disks look for these. The simulator replaces the bbolt file, so the first changes its disk.
 	{"chaos/sim/disks_storage.go", "\t\td.sync()\n", "", "disks: a commit skips the fsync"},
 	{"internal/store/pertopic/synced_faults.go", "\tif !needsCommit || h.host.DiskIsFailing() {\n", "\tif needsCommit = false; true {\n", "disks: a peer confirms from memory"},

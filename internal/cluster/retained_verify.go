@@ -19,10 +19,10 @@ type droppedFetches struct {
 	lastLimit route.Limit
 }
 
-// record ignores tombstones, because each node drops those of expired events on its own.
-func (d *droppedFetches) record(effects []tables.Effect) {
+// record ignores the tombstones of expired and refused events, which each node drops on its own.
+func (d *droppedFetches) record(effects []tables.Effect, hasEvictedClear bool) {
 	for i := range effects {
-		if e := &effects[i]; e.Kind == tables.TxLogNotRetained && e.Limit != route.LimitRetainedTombstones {
+		if e := &effects[i]; e.Kind == tables.TxLogNotRetained && (e.Limit != route.LimitRetainedTombstones || hasEvictedClear) {
 			d.count++
 			d.lastLimit = e.Limit
 		}
@@ -54,7 +54,7 @@ func (s retainedStore) fetchFromAllPeers(done func([]safety.Finding)) {
 	join := machine.NewCompletionGroup(func() {
 		if key := s.droppedFetches.lastLimit.String(); s.droppedFetches.count != droppedBefore {
 			obstacles = append(obstacles, safety.Finding{
-				Kind: safety.NeedsOperator, Text: "it cannot store all retained events of its peers", Remedy: safety.RaiseRemedy(key), Limit: key,
+				Kind: safety.NeedsOperator, Text: "it cannot store all retained events and clears of its peers", Remedy: safety.RaiseRemedy(key), Limit: key,
 			})
 		}
 		done(obstacles)

@@ -48,6 +48,12 @@ func (w *durableWorld) listObstacles(name string) (text string) {
 	return text
 }
 
+func (w *durableWorld) clearRetained(name, topic string) {
+	n := w.node(name)
+	n.Later(0, func() { n.Cluster().ClearRetained("realm1", topic) })
+	w.Run()
+}
+
 const deviceCount = 20
 
 func (w *durableWorld) retainOnDevices(node, value string) {
@@ -87,8 +93,7 @@ func TestRetainedEventsWithoutAnOwnerOutliveTheirNode(t *testing.T) {
 			w.retain("a", "t.cleared", "old")
 			w.strand(t, "c", func(source *durableWorld) {
 				source.retainOnDevices("x", "new")
-				source.node("x").Later(0, func() { source.node("x").Cluster().ClearRetained("realm1", "t.cleared") })
-				source.Run()
+				source.clearRetained("x", "t.cleared")
 			})
 			end(w)
 			w.expectOnDevices("new")
@@ -212,12 +217,17 @@ func TestCheckNamesASettingThatPreventsACopy(t *testing.T) {
 	for want, change := range map[string]func(*simnode.Config){
 		`does not record the history "log"`: func(c *simnode.Config) { c.Histories = nil },
 		`realm "realm1" lack a copy`:        func(c *simnode.Config) { c.Realms = []string{"other", "tenant.*"} },
+		"raise limits.retained_tombstones": func(c *simnode.Config) {
+			c.Config = func(cfg *config.Config) { cfg.Limits.RetainedTombstones = 1 }
+		},
 		"raise limits.retained_events": func(c *simnode.Config) {
 			c.Config = func(cfg *config.Config) { cfg.Limits.RetainedEvents = deviceCount / 2 }
 		},
 	} {
 		w := newDurableWorld(t, "a")
 		w.retainOnDevices("a", "on")
+		w.clearRetained("a", "t.1")
+		w.clearRetained("a", "t.2")
 		w.publish("a", "realm1", "", "log", "1")
 		w.change = change
 		w.start("b")

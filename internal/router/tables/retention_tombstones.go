@@ -38,9 +38,10 @@ const (
 
 // tombstoneUsage tracks the number and memory of the tombstones of retained events on this node.
 type tombstoneUsage struct {
-	realms         map[string]*realmTombstones // the tombstones of each realm that has any, by the realm's name
-	inClosedRealms entryHeap                   // the tombstones of expired and refused events in closed realms
-	budget         route.Budget
+	realms            map[string]*realmTombstones // the tombstones of each realm that has any, by the realm's name
+	inClosedRealms    entryHeap                   // the tombstones of expired and refused events in closed realms
+	budget            route.Budget
+	evictedClearCount uint64
 }
 
 type realmTombstones struct {
@@ -149,9 +150,15 @@ func (t *Retention) evictTombstone(k *retainedEntry, out []Effect) []Effect {
 			out = t.removeEntry(t.entries[e], out)
 		}
 	}
+	if isClearTombstone(k.event) {
+		t.tombstoneUsage.evictedClearCount++
+	}
 	t.stats.Limited[route.LimitRetainedTombstones]++
 	return append(t.removeEntry(k, out), Effect{Kind: TxLogNotRetained, Realm: k.realm.Name, Topic: k.event.Topic, Limit: route.LimitRetainedTombstones})
 }
+
+// EvictedClearCount returns how many tombstones of Clear were dropped early.
+func (t *Retention) EvictedClearCount() uint64 { return t.tombstoneUsage.evictedClearCount }
 
 func (t *Retention) addTombstone(k *retainedEntry) {
 	x, bytes := t.tombstoneUsage.realms[k.realm.Name], estimateEventMemory(k.event)

@@ -9,6 +9,7 @@ import (
 
 	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/store/durable"
 	"kleeblatt/internal/store/safety"
 	"kleeblatt/internal/wamp"
 )
@@ -153,7 +154,11 @@ func TestChangeOfDisksNeedsAReload(t *testing.T) {
 func TestOnlyAHealthyOwnDiskExcusesAMissingShare(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*diskWorld){
-		"own disk":      func(*diskWorld) {},
+		"own disk": func(*diskWorld) {},
+		"own disk of 0.6": func(w *diskWorld) {
+			w.disks["b"].Commit([]durable.Record{{Key: durable.SettingsKey, Value: "\x02\xa812345678\xa0\x01\x00"}})
+			w.syncedBudget["b"]-- // that release has not recorded its limit
+		},
 		"new disk":      func(w *diskWorld) { delete(w.disks, "b") },
 		"lowered limit": func(w *diskWorld) { w.syncedBudget["b"]-- },
 		"unwritable":    func(w *diskWorld) { w.fill(w.Nodes[1]) },
@@ -167,7 +172,7 @@ func TestOnlyAHealthyOwnDiskExcusesAMissingShare(t *testing.T) {
 			change(w)
 			for range 2 { // a start without readiness does not make a disk the node's own
 				w.with("b").Advance(repairTime)
-				w.expectReady("b", name == "own disk")
+				w.expectReady("b", strings.HasPrefix(name, "own disk"))
 				v := w.wait(acceptingLack)
 				if !slices.ContainsFunc(v.Obstacles, func(f safety.Finding) bool {
 					return f.Node == "b" && f.IsPermanent() && (name == "unwritable") == (f.Limit == "")
