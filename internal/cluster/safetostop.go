@@ -14,15 +14,6 @@ import (
 
 // This file runs the steps of package safety on all nodes. Its entry points are not methods, because the exported API reaches Cluster.
 
-// checkStep is a step of a check. Its values are part of wire.RequestStopCheck.
-type checkStep uint8
-
-const (
-	stepInspect checkStep = iota
-	stepVerify
-	stepCommit
-)
-
 const (
 	// stepTimeout is how long a peer may take for a step that has to wait for other nodes or its disk.
 	stepTimeout = safety.TaskTimeout + peer.RequestTimeout
@@ -32,19 +23,22 @@ const (
 
 // CheckStop verifies that any one node can be stopped now, and calls done once.
 func CheckStop(c *Cluster, o safety.Options, done func(safety.Verdict)) {
-	view := c.roll().ViewHash()
-	c.gatherReports(stepInspect, view, peer.RequestTimeout, func(reports []safety.Report) {
+	q := safety.Request{Step: safety.StepInspect, View: c.roll().ViewHash()}
+	c.gatherReports(q, peer.RequestTimeout, func(reports []safety.Report) {
 		needsOperator := func(r safety.Report) bool { return slices.ContainsFunc(r.Findings, safety.Finding.IsPermanent) }
 		if safety.IsUnsettled(reports) || slices.ContainsFunc(reports, needsOperator) {
 			done(safety.Evaluate(reports, o))
 			return
 		}
-		c.gatherReports(stepVerify, view, stepTimeout, func(reports []safety.Report) {
+		q.Step = safety.StepVerify
+		q.Exemption = safety.LongestExemption(reports)
+		c.gatherReports(q, stepTimeout, func(reports []safety.Report) {
 			if v := safety.Evaluate(reports, o); !v.IsSafe() {
 				done(v)
 				return
 			}
-			c.gatherReports(stepCommit, view, stepTimeout, func(reports []safety.Report) {
+			q.Step = safety.StepCommit
+			c.gatherReports(q, stepTimeout, func(reports []safety.Report) {
 				if len(reports) == 1 {
 					reports[0].Findings = append(reports[0].Findings, c.describeStopOfLoneNode())
 				}
@@ -61,7 +55,7 @@ func (c *Cluster) CheckSafeToStop(done func(reason string)) {
 
 // ListObstacles calls done with the obstacles that the nodes know without a commit or transfer. Each has a remedy.
 func ListObstacles(c *Cluster, done func([]safety.Finding)) {
-	c.gatherReports(stepInspect, c.roll().ViewHash(), listObstaclesTimeout, func(reports []safety.Report) {
+	c.gatherReports(safety.Request{Step: safety.StepInspect, View: c.roll().ViewHash()}, listObstaclesTimeout, func(reports []safety.Report) {
 		obstacles := safety.Evaluate(reports, safety.Options{}).Obstacles
 		for i := range obstacles {
 			obstacles[i].Remedy = cmp.Or(obstacles[i].Remedy, "run kleeblatt wait")
@@ -70,22 +64,22 @@ func ListObstacles(c *Cluster, done func([]safety.Finding)) {
 	})
 }
 
-// gatherReports runs a step on all routed nodes. view is the hash of the view in which the check began. This node's report is the first.
-func (c *Cluster) gatherReports(step checkStep, view uint64, timeout time.Duration, done func([]safety.Report)) {
+// gatherReports runs a step on all routed nodes. This node's report is the first.
+func (c *Cluster) gatherReports(q safety.Request, timeout time.Duration, done func([]safety.Report)) {
 	reports := make([]safety.Report, 1)
 	join := machine.NewCompletionGroup(func() {
-		c.inspectMembership(view, &reports[0]) // it may have changed since the local step
+		c.inspectMembership(q.View, &reports[0]) // it may have changed since the local step
 		done(reports)
 	})
 	join.Add()
-	c.runStep(step, view, func(r safety.Report) {
+	c.runStep(q, func(r safety.Report) {
 		reports[0] = r
 		join.Done()
 	})
 	for m := range c.Members {
 		if m.isRoutable() {
 			join.Add()
-			m.requestReport(step, view, timeout, func(r safety.Report) {
+			m.requestReport(q, timeout, func(r safety.Report) {
 				reports = append(reports, r)
 				join.Done()
 			})
@@ -95,23 +89,24 @@ func (c *Cluster) gatherReports(step checkStep, view uint64, timeout time.Durati
 }
 
 // runStep is this node's part of a step.
-func (c *Cluster) runStep(step checkStep, view uint64, done func(safety.Report)) {
+func (c *Cluster) runStep(q safety.Request, done func(safety.Report)) {
 	report := func(obstacles []safety.Finding) {
 		r := safety.Report{Node: c.config.Name}
 		r.Add(obstacles...)
-		c.inspectMembership(view, &r)
+		c.inspectMembership(q.View, &r)
 		c.inspectStores(&r)
-		if step != stepInspect && c.roll().IsSettling() {
+		if q.Step != safety.StepInspect && c.roll().IsSettling() {
 			r.Findings = append(r.Findings, pending("not all nodes have confirmed their copies since the last change of the cluster"))
 		}
 		done(r)
 	}
-	switch step {
-	case stepInspect:
+	c.topicHistories.InheritExemption(q.Exemption)
+	switch q.Step {
+	case safety.StepInspect:
 		report(nil)
-	case stepVerify:
+	case safety.StepVerify:
 		c.awaitTask(&c.storeChecks.copies, report)
-	case stepCommit:
+	case safety.StepCommit:
 		c.awaitTask(&c.storeChecks.commit, report)
 	}
 }
@@ -119,16 +114,16 @@ func (c *Cluster) runStep(step checkStep, view uint64, done func(safety.Report))
 func pending(text string) safety.Finding { return safety.Finding{Kind: safety.Pending, Text: text} }
 
 func (c *Cluster) serveStopCheck(_ string, body []byte, respond func([]byte, bool)) {
-	if len(body) < 9 || checkStep(body[8]) > stepCommit {
+	q, ok := safety.ParseRequest(body)
+	if !ok {
 		respond(nil, false)
 		return
 	}
-	c.runStep(checkStep(body[8]), binary.BigEndian.Uint64(body), func(r safety.Report) { respond(r.Encode(), true) })
+	c.runStep(q, func(r safety.Report) { respond(r.Encode(), true) })
 }
 
 // requestReport runs a step on a peer. It makes up the report of a peer that cannot send one.
-func (m *Member) requestReport(step checkStep, view uint64, timeout time.Duration, done func(safety.Report)) {
-	body := binary.BigEndian.AppendUint64(nil, view)
+func (m *Member) requestReport(q safety.Request, timeout time.Duration, done func(safety.Report)) {
 	switch release := m.release(); {
 	case m.silenceState.isSilent():
 		done(m.missingReport("does not respond", ""))
@@ -137,9 +132,9 @@ func (m *Member) requestReport(step checkStep, view uint64, timeout time.Duratio
 	case release.IsBefore(peer.Release06):
 		done(m.missingReport("runs a release before 0.6, which cannot verify its copies", "during this upgrade, wait for /readyz instead"))
 	case release.IsBefore(peer.Release07):
-		m.requestLegacyReport(step, body, done)
+		m.requestLegacyReport(q, done)
 	default:
-		m.cluster.Call(m.name, wire.RequestStopCheck, append(body, byte(step)), timeout, func(response []byte, err error) {
+		m.cluster.Call(m.name, wire.RequestStopCheck, q.Encode(), timeout, func(response []byte, err error) {
 			r, ok := safety.ParseReport(m.name, response)
 			if err != nil || !ok {
 				r = m.missingReport("does not respond", "")
@@ -159,14 +154,14 @@ func (m *Member) missingReport(predicate, remedy string) safety.Report {
 }
 
 // requestLegacyReport is requestReport for release 0.6, which has a single step.
-func (m *Member) requestLegacyReport(step checkStep, body []byte, done func(safety.Report)) {
+func (m *Member) requestLegacyReport(q safety.Request, done func(safety.Report)) {
 	r := safety.Report{Node: m.name, Findings: []safety.Finding{{Kind: safety.Note, Text: "node " + m.name + " runs 0.6, so only its " +
 		"histories per topic were verified. Not verified: its retained events, testaments, revocations, other histories, disk and capacity"}}}
-	if step != stepVerify {
+	if q.Step != safety.StepVerify {
 		done(r)
 		return
 	}
-	m.cluster.Call(m.name, wire.RequestSafeToStop, body, stepTimeout, func(reason []byte, err error) {
+	m.cluster.Call(m.name, wire.RequestSafeToStop, binary.BigEndian.AppendUint64(nil, q.View), stepTimeout, func(reason []byte, err error) {
 		if err != nil {
 			r = m.missingReport("does not respond", "")
 		} else if len(reason) > 0 {
@@ -183,10 +178,10 @@ func (c *Cluster) serveSafeToStop(_ string, body []byte, respond func([]byte, bo
 		return
 	}
 	view := binary.BigEndian.Uint64(body)
-	var run func(checkStep)
-	run = func(step checkStep) {
-		c.runStep(step, view, func(r safety.Report) {
-			if step == stepInspect && !r.IsUnsettled || step == stepVerify && len(r.Findings) == 0 {
+	var run func(safety.Step)
+	run = func(step safety.Step) {
+		c.runStep(safety.Request{Step: step, View: view}, func(r safety.Report) {
+			if step == safety.StepInspect && !r.IsUnsettled || step == safety.StepVerify && len(r.Findings) == 0 {
 				run(step + 1)
 				return
 			}
@@ -198,5 +193,5 @@ func (c *Cluster) serveSafeToStop(_ string, body []byte, respond func([]byte, bo
 			respond([]byte(safety.Describe(slices.Concat(r.Absences, r.Findings))), true)
 		})
 	}
-	run(stepInspect)
+	run(safety.StepInspect)
 }

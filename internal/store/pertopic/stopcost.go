@@ -1,6 +1,7 @@
 package pertopic
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -27,6 +28,7 @@ const (
 func (h *Histories) budgets() []safety.Budget {
 	s := &h.store
 	plain := safety.Budget{Key: budgetKey, LimitBytes: int64(s.BudgetBytes), UsedBytes: int64(s.Bytes()), EvictsRoutinely: h.evictsRoutinely()}
+	plain.ExemptFor = time.Duration(max(h.lastRoutineEviction.rememberedUntil-h.host.Now(), 0))
 	plain.AddedBytes = h.bytesAddedByStop(false, plain.UsedBytes)
 	for _, k := range h.peerReplicas {
 		if k.lackedCapacityInRound != 0 && k.lackedCapacityInRound == h.comparisons.round {
@@ -112,5 +114,13 @@ func (h *Histories) isStillFull() bool { return h.store.Bytes() >= h.lastRoutine
 func (h *Histories) rememberRoutineEviction() {
 	if len(h.peerReplicas) >= h.lastRoutineEviction.peerCount && h.evictsRoutinely() {
 		h.lastRoutineEviction.rememberedUntil = h.host.Now() + routineEvictionMemory
+	}
+}
+
+// InheritExemption makes the budget count as evicting routinely for as long as that of a peer does.
+func (h *Histories) InheritExemption(e safety.Exemption) {
+	if now := h.host.Now(); e.Duration > 0 && int64(h.store.BudgetBytes) <= e.LimitBytes && !h.evictsRoutinely() {
+		until := now + min(int64(e.Duration), routineEvictionMemory)
+		h.lastRoutineEviction = routineEviction{at: now, usedBytes: math.MaxInt, peerCount: len(h.peerReplicas), rememberedUntil: until}
 	}
 }

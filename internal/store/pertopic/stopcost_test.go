@@ -96,11 +96,16 @@ func TestBudgetThatEvictsWithAllNodesIsExemptDuringARollout(t *testing.T) {
 	t.Parallel()
 	w := newBudgetWorld(t, "a", "b", "c")
 	w.offer("app.plain.", 200)
-	w.Advance(15 * time.Minute)
+	w.Advance(11 * time.Minute)
 	for _, name := range []string{"a", "b", "c"} {
+		w.stop(w.node(name))
+		w.offer("app.plain.late"+name, 5)
+		delete(w.disks, name)
+		w.with(name).expectReady(name, true)
 		w.expectObstacle(safety.Options{}, "")
-		w.restart(name)
 	}
+	w.Advance(11 * time.Minute) // the stops have freed a third of each budget, so nothing is evicted any more
+	w.expectObstacle(safety.Options{}, "it would evict events")
 }
 
 func TestEvictionsDuringARestartExemptNothingAndAreRepaired(t *testing.T) {

@@ -3,6 +3,7 @@ package safety
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"kleeblatt/internal/base/reserve"
 )
@@ -16,10 +17,30 @@ type Budget struct {
 	Refuses bool `json:"refuses,omitempty"`
 	// EvictsRoutinely is set if the budget evicts although all nodes are present.
 	EvictsRoutinely bool `json:"evicts_routinely,omitempty"`
+	// ExemptFor is how much longer that applies at least, because a peer has stopped recently.
+	ExemptFor time.Duration `json:"exempt_for,omitempty"`
 	// AddedBytes is what a stop of this node would add to the same budget of each peer.
 	AddedBytes map[string]int64 `json:"added,omitempty"`
 	// EvictedBy lists the peers that have evicted their copies of this node's events, and have no capacity to take them again.
 	EvictedBy []string `json:"evicted_by,omitempty"`
+}
+
+// Exemption passes Budget.EvictsRoutinely on to the nodes that have restarted, so that it outlasts the last step of a rollout.
+type Exemption struct {
+	LimitBytes int64 // it applies to budgets up to this size
+	Duration   time.Duration
+}
+
+// LongestExemption returns the exemption that ends last, or the zero value.
+func LongestExemption(reports []Report) (e Exemption) {
+	for _, r := range reports {
+		for _, b := range r.Budgets {
+			if b.EvictsRoutinely && b.ExemptFor > e.Duration {
+				e = Exemption{b.LimitBytes, b.ExemptFor}
+			}
+		}
+	}
+	return e
 }
 
 // demand summarizes what the other nodes report about one node's budget.

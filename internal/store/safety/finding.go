@@ -45,10 +45,13 @@ func (f Finding) String() string {
 	return f.Problem() + ": " + f.Remedy
 }
 
-// Describe returns several findings in one line.
+// Describe returns several findings in one line. Consecutive findings share an equal remedy.
 func Describe(findings []Finding) string {
 	texts := make([]string, len(findings))
 	for i, f := range findings {
+		if i+1 < len(findings) && findings[i+1].Remedy == f.Remedy && findings[i+1].Kind == f.Kind {
+			f.Remedy = ""
+		}
 		texts[i] = f.String()
 	}
 	return strings.Join(texts, "; ")

@@ -1,6 +1,7 @@
 package safety
 
 import (
+	"bytes"
 	"slices"
 	"testing"
 )
@@ -42,6 +43,15 @@ func FuzzReport(f *testing.F) {
 		v := Evaluate([]Report{r}, Options{})
 		if ok && v.IsSafe() && slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.Kind != Note }) {
 			t.Errorf("an obstacle of %+v is ignored", r)
+		}
+	})
+}
+
+func FuzzRequest(f *testing.F) {
+	f.Add(Request{StepCommit, 1, Exemption{2, 3}}.Encode())
+	f.Fuzz(func(t *testing.T, b []byte) {
+		if q, ok := ParseRequest(b); ok && !bytes.HasPrefix(b, q.Encode()) {
+			t.Errorf("%x is decoded as %+v", b, q)
 		}
 	})
 }
