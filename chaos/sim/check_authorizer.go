@@ -80,7 +80,8 @@ func (p *boardPage) checkPong(requestID uint64) {
 	overtakes := func(t wamp.MessageType) bool {
 		return slices.ContainsFunc(p.pending[:i], func(r boardRequest) bool { return r.messageType == t })
 	}
-	if overtakes(wamp.Publish) && w.now-p.pending[0].sentAt < documentedWait {
+	isLeaving := p.conn.process.isShuttingDown // such a node sends PUBLISHED only when its peers have the event
+	if overtakes(wamp.Publish) && !isLeaving && w.now-p.pending[0].sentAt < documentedWait {
 		w.reportViolation("authorizer: a ping of %v has overtaken a publication after %v", p, time.Duration(w.now-p.pending[0].sentAt))
 	}
 	if !overtakes(wamp.Register) { // its response may wait for other nodes, long after its decision

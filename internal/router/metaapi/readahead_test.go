@@ -72,8 +72,10 @@ func (w *pageWorld) renewal(claims ...string) string {
 }
 
 func (w *pageWorld) wait(d time.Duration) {
-	w.Advance(d)
-	w.send()
+	for ; d > 0; d -= boardStep {
+		w.Advance(min(d, boardStep))
+		w.send()
+	}
 }
 
 // respond responds to the oldest call about a URI. A nil result is a failure.
@@ -156,8 +158,8 @@ func TestPingsAndRenewalsPassAHangingDecision(t *testing.T) {
 	w.send(`[16,2,{},"notes"]`, pingMessage, w.renewal())
 	w.wait(1900 * time.Millisecond)
 	w.received(w.page)
-	w.wait(100 * time.Millisecond)
-	w.received(w.page, pong, tokenRenewed)
+	w.wait(200 * time.Millisecond)
+	w.received(w.page, tokenRenewed, pong)
 	w.received(w.reader)
 
 	w.respond("a", true)
@@ -167,12 +169,12 @@ func TestPingsAndRenewalsPassAHangingDecision(t *testing.T) {
 
 	w.subscribe("b")
 	w.send(w.renewal(`,"team":2`), w.renewal(), pingMessage)
-	w.wait(2 * time.Second)
+	w.wait(2100 * time.Millisecond)
 	w.received(w.page, pong)
 	w.respond("b", false)
 	w.expectCalls("a") // for the new claims
 	w.send(pingMessage)
-	w.wait(2 * time.Second)
+	w.wait(2100 * time.Millisecond)
 	w.received(w.page, wamp.ErrNotAuthorized, pong)
 	w.respond("a", true)
 	w.respond("a", true)
@@ -197,11 +199,14 @@ func TestPublicationsOutlastTheirConnection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newPageWorld(t)
 			w.subscribe("a")
+			w.send(pingMessage)
 			w.send(slices.Repeat([]string{fmt.Sprintf(`[16,1,{},"notes",[%q]]`, strings.Repeat("x", c.bytes))}, c.count)...)
 			w.send(endOfStream)
 			w.wait(3 * time.Second)
 			if isLimited := len(w.unread) > 0; isLimited != (name != "few") {
 				t.Errorf("%d messages are unread", len(w.unread))
+			} else if isLimited {
+				w.received(w.page) // a response would make the client reset the connection
 			}
 			w.respond("a", nil)
 			w.wait(time.Second)
