@@ -30,6 +30,7 @@ type History struct {
 	publicationIDs map[uint64]struct{}
 	totalBytes     int
 	checkedBytes   int // the value of BytesMax that every single event is known to fit in
+	replacedIndex  int // where Replace has last found an event
 }
 
 // MaxBodyBytes returns the length of the longest Body that the history accepts for an event of this topic.
@@ -53,6 +54,23 @@ func (h *History) Add(e *HistoryEvent) {
 	h.publicationIDs[e.ID] = struct{}{}
 	h.events = append(h.events, e)
 	h.totalBytes += e.size()
+	h.evictOverLimit()
+}
+
+// Replace puts the result of change in the place of the event with this publication ID, if there is one. The result must have the
+// same ID. Replacing consecutive events takes constant time for each.
+func (h *History) Replace(id uint64, change func(*HistoryEvent) *HistoryEvent) {
+	if _, known := h.publicationIDs[id]; !known {
+		return
+	}
+	i := h.replacedIndex % len(h.events)
+	for h.events[i].ID != id {
+		i = (i + 1) % len(h.events)
+	}
+	h.replacedIndex = i
+	e := change(h.events[i])
+	h.totalBytes += e.size() - h.events[i].size()
+	h.events[i] = e
 	h.evictOverLimit()
 }
 
@@ -100,7 +118,7 @@ func (h *History) evictOverLimit() {
 // MergeHistories returns the union of two replicas of a history, without duplicates. Events in both
 // replicas preserve their order in a. An event that is only in b is placed before the next event that
 // both have, which preserves both orders. The nodes' clocks differ, so timestamps decide only where
-// neither replica orders two events.
+// neither replica orders two events. Of two versions of an event, the one that excludes fewer authids remains.
 func MergeHistories(a, b []*HistoryEvent) []*HistoryEvent { return mergeHistories(a, b, true) }
 
 // mergeHistories implements MergeHistories. If byTime is false, it ignores timestamps: where neither replica orders two
@@ -111,8 +129,12 @@ func mergeHistories(a, b []*HistoryEvent, byTime bool) []*HistoryEvent {
 		indexInA[e.ID] = i
 	}
 	inB := make(map[uint64]bool, len(b))
+	a = slices.Clone(a)
 	for _, e := range b {
 		inB[e.ID] = true
+		if i, both := indexInA[e.ID]; both && len(e.Filter.ExcludeAuthID) < len(a[i].Filter.ExcludeAuthID) {
+			a[i] = e
+		}
 	}
 	out := make([]*HistoryEvent, 0, max(len(a), len(b)))
 	nextInA, seen := 0, map[uint64]struct{}{} // the events in a[:nextInA] have already been appended to out

@@ -18,7 +18,7 @@ import (
 
 var initCommand = &command{
 	name:         "init",
-	argsSynopsis: "DIR [--nodes IP,IP,IP] [--domain NAME] [--proxy IP] [--backend URL]",
+	argsSynopsis: "DIR [--nodes IP,IP,IP] [--domain NAME] [--proxy IP] [--backend URL] [--postgres]",
 	summary:      "write a secured cluster's configuration, secrets and proxy set-up",
 	help: `
 init writes kleeblatt.yaml with a backend user, token logins and rules that deny by default. It also writes a file
@@ -38,6 +38,7 @@ func runInit(_ context.Context, args []string, io stdio) error {
 	proxies := fs.String("proxy", "", "IP `ADDRESSES` of the machines that run nginx, if these are not the nodes' machines")
 	fs.StringVar(&o.Domain, "domain", "localhost", "host `NAME` of the site")
 	fs.StringVar(&o.Backend, "backend", "", "`URL` at which your backend authorizes users, instead of listing their rooms in tokens")
+	fs.BoolVar(&o.Postgres, "postgres", false, "relay events and rechecks from the PostgreSQL database in $DATABASE_URL")
 	fs.IntVar(&o.Port, "port", 8080, "first client port")
 	fs.IntVar(&o.GossipPort, "gossip-port", 7946, "first gossip port")
 	fs.IntVar(&o.AdminPort, "admin-port", 9090, "first admin port")
@@ -76,6 +77,10 @@ func runInit(_ context.Context, args []string, io stdio) error {
 			fmt.Fprintf(io.stdout, "%-7s %s\n", map[bool]string{true: "created", false: "kept"}[created], filepath.Join(dir, f.Path))
 		}
 	}
+	if o.Postgres {
+		fmt.Fprint(io.stdout, "\nSet DATABASE_URL for the nodes. Add the schema to your migrations, or install it now:\n"+
+			"  kleeblatt postgres-schema | psql -1 -v ON_ERROR_STOP=1 \"$DATABASE_URL\"\n")
+	}
 	fmt.Fprintf(io.stdout, "\nCheck the configuration:\n  cd %s\n  kleeblatt check %s\n", quotePath(dir), scaffold.ConfigFile)
 	fmt.Fprintf(io.stdout, "\nFor development, run three nodes in one terminal:\n  kleeblatt demo --config %s\n", scaffold.ConfigFile)
 	if !o.HasConfig {
@@ -84,6 +89,9 @@ func runInit(_ context.Context, args []string, io stdio) error {
 		return nil
 	}
 	fmt.Fprintf(io.stdout, "\n%s was kept, so it still has its own addresses, logins and rules.\n", scaffold.ConfigFile)
+	if o.Postgres {
+		fmt.Fprintf(io.stdout, "--postgres has no effect on it: add the line %s\n", scaffold.PostgresSetting)
+	}
 	if o.Backend != "" {
 		fmt.Fprint(io.stdout, "--backend has no effect on it: run init in a new directory, and copy the role user and http_procedures from there.\n")
 	}

@@ -118,7 +118,7 @@ func (c *command) reportError(err error, io stdio) int {
 func printUsage(w io.Writer) {
 	fmt.Fprint(w, "Kleeblatt is a clustered WAMP router in which all nodes are equal.\n\nusage: kleeblatt COMMAND …\n\n")
 	for _, c := range commands() {
-		fmt.Fprintf(w, "  %-11s %s\n", c.name, c.summary)
+		fmt.Fprintf(w, "  %-15s %s\n", c.name, c.summary)
 	}
 	fmt.Fprint(w, "\nRun kleeblatt COMMAND --help for details on a command.\n")
 }

@@ -114,6 +114,30 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is throttling an address after too many failed logins"
           description: An attacker is guessing passwords, or a client has outdated credentials. The node's log names the address.
+      - alert: KleeblattPostgresFailing
+        expr: kleeblatt_alarm{name="postgres_failing"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot relay from PostgreSQL"
+          description: kleeblatt status names the cause and the remedy.
+      - alert: KleeblattPostgresHeld
+        expr: kleeblatt_alarm{name="postgres_held"} > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A pending recheck will soon stop all events from PostgreSQL"
+          description: kleeblatt status names the cause and the remedy.
+      - alert: KleeblattPostgresBehind
+        expr: kleeblatt_alarm{name="postgres_behind"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Rows in PostgreSQL have waited for a minute"
+          description: kleeblatt status names the cause and the remedy.
+      - alert: KleeblattPostgresRefused
+        expr: kleeblatt_alarm{name="postgres_refused"} > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Rows from PostgreSQL were refused"
+          description: kleeblatt status names the cause and the remedy.
       - alert: KleeblattBackendFailing
         expr: max_over_time(kleeblatt_alarm{name="backend_failing"}[5m]) > 0
         labels: {severity: warning}

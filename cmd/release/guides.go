@@ -11,14 +11,14 @@ import (
 // guidePages lists the pages of the manual that the clients' packages include, in the order of their index. Both packages
 // have all of them, because an application often uses both clients.
 var guidePages = []string{
-	"start/wamp.md", "start/installation.md", "start/production.md", "start/board-tutorial.md",
+	"start/wamp.md", "start/installation.md", "start/production.md", "start/postgres.md", "start/board-tutorial.md",
 	"start/nextjs.md", "start/django.md", "start/http-backend.md", "clients/javascript-server.md", "clients/python-server.md",
 	"clients/javascript.md", "clients/react.md", "clients/python.md", "clients/python-web.md", "clients/http-bridge.md",
 	"build/sync.md", "build/pubsub.md", "build/calls.md", "build/http-procedures.md", "build/recovery.md", "build/presence.md", "build/history.md",
 	"build/retained-events.md", "build/streams.md", "build/ai-sdk.md", "build/outbox.md", "build/serialization.md",
 	"build/tracing.md", "build/testing-applications.md",
 	"security/authentication.md", "security/tokens.md", "security/authorization.md",
-	"reference/clients.md", "reference/errors.md",
+	"reference/clients.md", "reference/errors.md", "reference/postgres.md",
 }
 
 const guideIndexHeader = `# Application guides

@@ -11,6 +11,9 @@ func Check(cfg *config.Config) (plugins []string, err error) {
 	if err := validateRealmsAndWeb(cfg); err != nil {
 		return nil, err
 	}
+	if err := checkPostgres(cfg); err != nil {
+		return nil, err
+	}
 	return checkPlugins(cfg.Plugins)
 }
 

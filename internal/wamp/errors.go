@@ -171,6 +171,11 @@ const (
 	// Remedy: Add an entry with `per_topic` that matches the realm and the topic to the setting `history`.
 	ErrNoHistory = "kleeblatt.error.no_history"
 
+	// ErrRelaySkipped means that a publication of the PostgreSQL relay follows a refused one.
+	//
+	// Remedy: None. The relay sends it again.
+	ErrRelaySkipped = "kleeblatt.error.skipped"
+
 	// ErrUnregistered means that another session took over the registration with `x_owner` or `force_reregister`. It
 	// appears as the reason in UNREGISTERED, as it does in Crossbar.
 	//

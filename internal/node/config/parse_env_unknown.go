@@ -48,7 +48,7 @@ func unknownVariableAdvice(name string) string {
 		}
 		names = append(names, strings.TrimPrefix(o.envVarName(), envVarPrefix))
 	}
-	for _, key := range []string{usersKey, rolesKey, authenticatorKey, jwtKey, pluginsKey, httpProceduresKey} {
+	for _, key := range []string{usersKey, rolesKey, authenticatorKey, jwtKey, pluginsKey, httpProceduresKey, postgresKey} {
 		if strings.EqualFold(firstWord(name), firstWord(key)) {
 			return key + " can be set only in the configuration file"
 		}

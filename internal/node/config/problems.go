@@ -94,6 +94,7 @@ type parser struct {
 	authenticatorLocations  []location
 	authenticatorHasMethods []bool // by index, whether the authenticator sets methods
 	httpProcedureLocations  []location
+	postgresLocation        location
 	roleAssignments         []roleAssignment
 	pluginLocations         []location // the location of each plugin
 	usersKeyLocation        location   // the location of the key users

@@ -10,7 +10,7 @@ import (
 // reloadableFields names the fields of Config whose change does not by itself require a restart. They are the fields
 // that a reload applies, those that ChangedForLater compares separately, and those that only describe where the
 // configuration came from.
-var reloadableFields = []string{"Realms", "RealmsSaid", "Histories", "Users", "Authenticators", "JWT", "Roles", "UnlistedRoles", "ReloadKeepsGrants", "Anonymous", "AnonymousByListener", "AnonymousSaid", "Cert", "Key", "ClientCA", "ClientCACerts", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkCACerts", "LinkTLS", "ClusterKeyFile", "ClusterKey", "AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "NameSaid", "File", "Text", "IncludedFile", "IncludedText", "Overrides", "Guarded", "Plugins", "Judged", "httpProcedures"}
+var reloadableFields = []string{"Realms", "RealmsSaid", "Histories", "Users", "Authenticators", "JWT", "Roles", "UnlistedRoles", "ReloadKeepsGrants", "Anonymous", "AnonymousByListener", "AnonymousSaid", "Cert", "Key", "ClientCA", "ClientCACerts", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkCACerts", "LinkTLS", "ClusterKeyFile", "ClusterKey", "AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "NameSaid", "File", "Text", "IncludedFile", "IncludedText", "Overrides", "Guarded", "Plugins", "Judged", "httpProcedures", "postgres"}
 
 // ChangedForLater returns the keys of the options that differ between the two configurations and take effect only after
 // a restart.
@@ -65,6 +65,7 @@ func (c *Config) ChangedByReload(other *Config) (keys []string) {
 		"cert":                c.TLS != nil && other.TLS != nil && !sameTLS(c.TLS, other.TLS),
 		"link_cert":           c.LinkTLS != nil && other.LinkTLS != nil && !sameTLS(c.LinkTLS, other.LinkTLS),
 		httpProceduresKey:     !reflect.DeepEqual(c.httpProcedures, other.httpProcedures),
+		postgresKey:           c.postgres != other.postgres,
 		"reload_keeps_grants": c.ReloadKeepsGrants != other.ReloadKeepsGrants,
 		"cluster_key_file": c.ClusterKey != nil && other.ClusterKey != nil &&
 			(!bytes.Equal(c.ClusterKey, other.ClusterKey) || !slices.EqualFunc(c.AcceptedKeys, other.AcceptedKeys, bytes.Equal)),

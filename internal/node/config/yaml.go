@@ -168,6 +168,10 @@ func (r *yamlReader) readEntry(key string, at location, n ast.Node) {
 		r.readIssuers(at, n)
 		return
 	}
+	if key == postgresKey {
+		r.readPostgres(at, n)
+		return
+	}
 	if key == httpProceduresKey {
 		r.readHTTPProcedures(at, n)
 		return
@@ -246,7 +250,7 @@ func scalarText(n ast.Node) (string, bool) {
 }
 
 func knownKeyNames() []string {
-	names := append(slices.Clone(topLevelSections), includeKey, realmsKey, usersKey, rolesKey, authenticatorKey, jwtKey, pluginsKey, httpProceduresKey)
+	names := append(slices.Clone(topLevelSections), includeKey, realmsKey, usersKey, rolesKey, authenticatorKey, jwtKey, pluginsKey, httpProceduresKey, postgresKey)
 	for i := range options {
 		names = append(names, options[i].key)
 	}

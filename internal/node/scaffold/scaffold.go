@@ -56,12 +56,20 @@ http_procedures:
   # - {realm: realm1, procedure: app.api., match: prefix, url: %[1]q, secret: {file: secrets/http.secret}}`
 )
 
+// PostgresSetting makes the nodes relay from PostgreSQL.
+const PostgresSetting = "postgres: {url: {env: DATABASE_URL}, realm: realm1, role: backend}"
+
+const postgresSection = `
+# SQL transactions call kleeblatt.publish and kleeblatt.recheck, under the rules of the role backend.
+` + PostgresSetting + "\n"
+
 // Options describes a deployment.
 type Options struct {
-	Hosts   []netip.Addr // the address of each node; nodes on the same machine get different ports
-	Proxies []netip.Addr // the addresses from which nginx connects; the default is Hosts
-	Domain  string       // the site's host name
-	Backend string       // the URL that serves the authorizer; "" if tokens list the users' rooms
+	Hosts    []netip.Addr // the address of each node; nodes on the same machine get different ports
+	Proxies  []netip.Addr // the addresses from which nginx connects; the default is Hosts
+	Domain   string       // the site's host name
+	Backend  string       // the URL that serves the authorizer; "" if tokens list the users' rooms
+	Postgres bool         // the nodes relay from a database
 	// HasConfig is true if the directory has a configuration already. The set-up then has no files for the nodes, because
 	// their addresses and data paths might contradict it.
 	HasConfig bool
@@ -223,7 +231,12 @@ func renderConfig(nodes []Node, o Options) string {
 	if o.Backend != "" {
 		roomAccess = fmt.Sprintf(roomsFromBackend, o.Backend)
 	}
+	postgres := ""
+	if o.Postgres {
+		postgres = postgresSection
+	}
 	return strings.NewReplacer(
+		"$POSTGRES", postgres,
 		"$ROOM_ACCESS", roomAccess,
 		"$COMMANDS", strings.Join(commands, "\n"),
 		"$SEEDS", strings.Join(seeds, ", "),

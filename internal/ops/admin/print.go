@@ -25,6 +25,9 @@ func (s *Status) Print(out io.Writer) error {
 	if s.Summary != "" { // nodes of version 0.1 send no summary
 		fmt.Fprintf(out, "%s\n\n", s.Summary)
 	}
+	if s.Postgres != nil {
+		fmt.Fprintf(out, "postgres: %s\n\n", s.describePostgres())
+	}
 	for i, a := range s.Alarms {
 		fmt.Fprintf(out, "%s since %s: %s\n", a.Severity, a.Since.Local().Format(time.DateTime), a.Text)
 		if i+1 == len(s.Alarms) || s.Alarms[i+1].Remedy != a.Remedy { // a remedy is printed once for consecutive alarms that share it
@@ -65,6 +68,24 @@ func (s *Status) Print(out io.Writer) error {
 		}
 	}
 	return w.Flush()
+}
+
+func (s *Status) describePostgres() string {
+	p, relay, rows := s.Postgres, "no node relays", "no row is waiting"
+	if p.Node != "" {
+		relay = "node " + p.Node + " relays"
+	}
+	if p.OldestRowSeconds > 0 {
+		rows = fmt.Sprintf("the oldest row is %.1f s old", p.OldestRowSeconds)
+	}
+	state := fmt.Sprintf("%s, %s, %d held, %d refused", relay, rows, p.Held, p.Refused)
+	switch {
+	case p.Problem == "":
+		return state
+	case p.MaxHeld == 0: // no poll has succeeded
+		return p.Problem
+	}
+	return p.Problem + "\n  at the last successful poll: " + state
 }
 
 // hasZones reports whether this node or a peer has a zone.

@@ -69,6 +69,12 @@ func TestEachAlarm(t *testing.T) {
 		}},
 		{"program_panics", "the hook", "the hook has panicked", func(f *Facts) { f.ProgramPanics = []Count{{"the hook", 1}} }},
 		{"backend_failing", "https://a/live", "status 503", func(f *Facts) { f.FailingBackends = map[string]string{"https://a/live": "status 503"} }},
+		{"postgres_failing", "", "no schema", func(f *Facts) { f.Postgres = &Postgres{Problem: "no schema"} }},
+		{"postgres_held", "", `user "b\nob" is pending: node n2`, func(f *Facts) {
+			f.Postgres = &Postgres{Held: 5, MaxHeld: 10, PendingUser: "b\nob", PendingProblem: "node n2"}
+		}},
+		{"postgres_behind", "", "waited for 61 s", func(f *Facts) { f.Postgres = &Postgres{OldestRowSeconds: 61} }},
+		{"postgres_refused", "", "has 2 rows, and has dropped 3", func(f *Facts) { f.Postgres = &Postgres{Refused: 2, Dropped: 3} }},
 		{"recheck_failing", "", "users may keep access", func(f *Facts) { f.RechecksFailed = 1 }},
 		{"plugin_fails", "schema", "plugin schema is failing to evaluate messages", func(f *Facts) { f.Plugins = []Count{{"schema", 1}} }},
 		{"certificate_ends", "cert", "the certificate in cert expires on 2026-05-14", func(f *Facts) { f.Certificates[0].Ends = noon.AddDate(0, 0, 13) }},

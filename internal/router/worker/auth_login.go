@@ -110,7 +110,11 @@ func (w *Worker) applyAuthOutcome(slot uint32, x pendingLogin, o auth.Outcome) {
 			w.sessions.receivers[slot].drainWithoutGoodbye = x.strictDrainWithoutGoodbye
 		}
 	}
-	needsNoProof := o.Principal != nil && authSourceOf(o.Principal) == route.AuthAnonymous
+	isRelay := w.logins.channels.listenerOf(slot) == auth.RelayListener
+	if o.Principal != nil && o.Principal.AuthID == auth.RelayAuthID && !isRelay {
+		o = auth.Outcome{Refusal: auth.ReservedAuthIDRefusal}
+	}
+	needsNoProof := isRelay || o.Principal != nil && authSourceOf(o.Principal) == route.AuthAnonymous
 	switch {
 	case !needsNoProof && !w.config.Throttle.Admit(x.login, o.Failure()):
 		w.abortSession(slot, auth.ThrottledRefusal.URI, auth.ThrottledRefusal.Text)

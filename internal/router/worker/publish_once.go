@@ -26,6 +26,7 @@ type publisherStreams struct {
 	lastStreamName   string
 	lastStream       *eventstore.OnceStream
 	continuedStreams map[string]*eventstore.OnceStream
+	nextRelayRequest uint64 // the request id that follows the PostgreSQL relay's last accepted publication
 }
 
 // onceStreamOf returns the stream that the options of a PUBLISH name, or the reason why they are invalid.

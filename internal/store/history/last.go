@@ -85,7 +85,9 @@ func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored *FetchedHistory
 	hasGap := afterGap != nil
 	// Retries or delayed events have pushed a new event out of the buffer, and the events after it do not replace the history.
 	isTooShort := m.omitsStored && m.omitsLive && len(m.past) < min(q.Limit, len(stored.records))
-	past := slices.DeleteFunc(m.past, func(e parsedRecord) bool { return !e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) })
+	past := slices.DeleteFunc(m.past, func(e parsedRecord) bool {
+		return !e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) && !t.released.Covers(e.publicationKey, q.AuthID)
+	})
 	p.HasOlder = len(past) > q.Limit || truncation.Truncated || hasGap
 	past = past[max(len(past)-q.Limit, 0):]
 	reachesEvicted := len(past) < q.Limit || past[0].orderTimestamp != 0 && past[0].orderTimestamp <= truncation.EvictedUpToStamp

@@ -56,7 +56,11 @@ func TooLargeForAny(histories []route.HistoryConfig, f *wire.Frame, scratch []by
 func AppendRecordFrame(dst []byte, f *wire.Frame) []byte {
 	once := f.Once
 	f.Once.After, f.Once.Older = nil, 0
-	dst = wire.AppendFrame(dst, f)
+	if wire.IsHeldCopy(f) {
+		dst = wire.AppendFrame(dst, new(wire.ReleaseFrame(f)))
+	} else {
+		dst = wire.AppendFrame(dst, f)
+	}
 	f.Once = once
 	return dst
 }
@@ -74,6 +78,9 @@ func CheckRecordSize(f *wire.Frame, frameBytes int, limits route.TopicLimits) Ov
 // MaxRecordBytes returns the largest size that AppendRecordFrame can produce for a publication that has no sequence number yet.
 // It may overwrite the capacity of scratch.
 func MaxRecordBytes(f *wire.Frame, scratch []byte) int {
+	if wire.IsHeldCopy(f) {
+		f = new(wire.ReleaseFrame(f))
+	}
 	largest := *f
 	largest.Flags |= wire.FlagRecordedInHistory
 	largest.Node, largest.Worker, largest.Number = math.MaxUint64, math.MaxUint8, math.MaxUint64

@@ -118,6 +118,10 @@ func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) bool {
 		if l == nil {
 			continue
 		}
+		if wire.IsHeldCopy(f) {
+			s.release(l, f)
+			continue
+		}
 		if body == nil {
 			body = wire.AppendWithoutSequenceFields(nil, f)
 		}
@@ -133,6 +137,15 @@ func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) bool {
 		s.countDurableChange(l)
 	}
 	return fitsAll
+}
+
+// release lets the recipients of a held copy read its original, if the history still has that.
+func (s *Store) release(l *Log, heldCopy *wire.Frame) {
+	isRecipient := func(authID []byte) bool { return heldCopy.Filter.Admits(0, wamp.UnsafeString(authID), "") }
+	l.events.Replace(heldCopy.ID, func(e *broker.HistoryEvent) *broker.HistoryEvent {
+		s.countDurableChange(l)
+		return parseEvent(e.At, wire.LiftExclusion(e.Body, isRecipient))
+	})
 }
 
 // LastSkipped returns the size of the last publication that Record has skipped, and the limit that it exceeded.

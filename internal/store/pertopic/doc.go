@@ -37,6 +37,7 @@
 // full, and a node that only forwards the topic does not trim (forward.go). A copy's dropSummary records which events it
 // has dropped, so that a late retry cannot bring them back (marks.go), and so that a read can report events that it may
 // lack (window.go). The evictionTable does the latter for topics that were evicted as a whole (evicted.go).
+// The held copies of the PostgreSQL relay displace no events (releases.go).
 //
 // These timestamps only order events. An event's age counts from wire.HistoryRecord.At, by the median of the nodes'
 // wall clocks. Reads leave out expired events, and each node deletes them only from its own copy.

@@ -120,6 +120,10 @@ func (e logEditor) add(r wire.HistoryRecord) {
 	if e.changeListener != nil {
 		e.changeListener.EventAdded(e.key, r)
 	}
+	if isRelease(&r) {
+		e.releases.account(&r, 1)
+		e.dropReplacedReleases(r)
+	}
 }
 
 // dropLateRetries drops the stored retries of the publications that s covers. There rarely are any, so it rewrites the
@@ -154,7 +158,7 @@ func (e logEditor) trimToLimits() {
 	}
 	for e.exceeds(limits) {
 		i := e.firstInReadOrder()
-		if len(e.records) <= limits.Events && e.payloadBytes-len(e.records[i].Frame) <= limits.Bytes {
+		if e.eventCount() <= limits.Events && e.eventBytes()-len(e.records[i].Frame) <= limits.Bytes && !isRelease(&e.records[i]) {
 			return
 		}
 		e.trimAt(i)
@@ -270,6 +274,7 @@ func (e logEditor) removeHandedOver(n int) {
 // the ChangeListener.
 func (e logEditor) accountRemoval(r wire.HistoryRecord, handedOver bool) {
 	e.payloadBytes -= len(r.Frame)
+	e.releases.account(&r, -1)
 	e.checksum -= positionOf(r).hash()
 	e.reportRemoval(r, handedOver)
 }

@@ -19,11 +19,14 @@ func (e logEditor) mayLackTrimmedEvents(trimmed logPosition) bool {
 	if trimmed == (logPosition{}) {
 		return false
 	}
-	later, bytes := e.recordsSince(trimmed.timestamp), 0
+	later, count, bytes := e.recordsSince(trimmed.timestamp), 0, 0
 	for i := range later {
-		bytes += len(later[i].Frame)
+		if e.releases.count == 0 || !isRelease(&later[i]) {
+			count++
+			bytes += len(later[i].Frame)
+		}
 	}
-	if len(later) >= e.limits.Events || bytes > e.limits.Bytes {
+	if count >= e.limits.Events || bytes > e.limits.Bytes {
 		return false
 	}
 	earlier := e.records[:len(e.records)-len(later)]
@@ -47,5 +50,6 @@ func (e logEditor) reduceToWindow() {
 		e.trimAt(e.firstInReadOrder())
 	}
 	e.removeExpired()
+	e.applyReleases()
 	sortOnceStreamEvents(e.records)
 }

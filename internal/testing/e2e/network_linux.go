@@ -71,10 +71,21 @@ func (w *Network) SetPort(i int, state string) {
 // StartNetworkCluster starts three nodes on a new network. programs optionally selects their binaries.
 func StartNetworkCluster(t *testing.T, programs ...func() (string, error)) (*Cluster, *Network) {
 	t.Helper()
-	c := NewCluster(t, 3)
+	c, w := NewNetworkCluster(t)
 	for i, program := range programs {
 		c.Nodes[i].Program = program
 	}
+	for _, p := range c.Nodes {
+		p.Start()
+	}
+	c.AwaitMesh()
+	return c, w
+}
+
+// NewNetworkCluster is like StartNetworkCluster, but does not start the nodes.
+func NewNetworkCluster(t *testing.T) (*Cluster, *Network) {
+	t.Helper()
+	c := NewCluster(t, 3)
 	w := BuildNetwork(t, len(c.Nodes))
 	dir := platform.SocketDir(t)
 	key := filepath.Join(dir, "key")
@@ -97,8 +108,6 @@ func StartNetworkCluster(t *testing.T, programs ...func() (string, error)) (*Clu
 	}
 	for _, p := range c.Nodes {
 		p.Seeds = []string{c.Nodes[0].Gossip, c.Nodes[1].Gossip, c.Nodes[2].Gossip}
-		p.Start()
 	}
-	c.AwaitMesh()
 	return c, w
 }

@@ -43,6 +43,7 @@ var mayImport = map[string][]string{
 	"internal/cluster/mesh":             {"internal/base/errno", "broker", "transport", "internal/auth", "internal/base/machine", "internal/router/wire"},
 	"internal/cluster/peer":             {"gossip", "internal/base/machine", "internal/router/route", "internal/router/wire"},
 	"internal/node":                     {"broker", "gossip", "transport", "internal"},
+	"internal/node/pgrelay":             {"internal/ops/alarm", "internal/wamp", "internal/wamp/codec", "internal/web/pipe"},
 	"internal/node/scaffold":            nil,
 	"internal/node/crossbar":            {"internal/wamp", "internal/auth", "internal/base/textfile", "internal/node/config"},
 	"internal/node/config":              {"internal/wamp", "internal/auth", "internal/web/cors", "internal/base/spelling", "internal/base/textfile", "internal/store/datadir", "internal/auth/jwks", "gossip/swim"}, // swim: validates node names and seeds
@@ -79,6 +80,7 @@ var mayImport = map[string][]string{
 	"internal/testing/golden":           nil,
 	"internal/testing/lint":             nil,
 	"internal/testing/netns":            {"internal/testing/child"},
+	"internal/testing/pgserver":         {"internal/testing/child"},
 	"internal/testing/ports":            {"internal/base/portblock"},
 	"internal/testing/platform":         nil,
 	"internal/testing/procfs":           nil,
@@ -150,7 +152,7 @@ var testsMayImport = map[string][]string{
 	"internal/testing/reference":   {"internal/node/config"},
 	"internal/client/bench":        {"internal/node", "internal/node/config"}, // real routers in process
 	"cmd/kleeblatt":                {"internal/testing/e2e", "golang.org/x/sys"},
-	"internal/testing/e2e":         {"chaos/degrade", "cmd/release", "internal/node", "github.com/goccy/go-yaml"},
+	"internal/testing/e2e":         {"chaos/degrade", "cmd/release", "internal/testing/pgserver", "internal/ops/alarm", "internal/node", "github.com/goccy/go-yaml"},
 	"cmd/release":                  {"internal/node/config", "internal/ops/alarm", "github.com/goccy/go-yaml"}, // yaml: the alert rules
 	// These tests run whole nodes with chaos/simnode/simtest.
 	"internal/cluster":                  {"internal/ops/alarm", "internal/auth", "internal/store/boltstore", "internal/wamp/codec", "internal/node/config", "internal/client/resume"},
@@ -188,6 +190,7 @@ var thirdParties = map[string][]string{
 	"github.com/goccy/go-yaml":        {"internal/node/config", "internal/node/crossbar", "internal/router/plugin", "chaos/systems"},
 	"github.com/golang-jwt/jwt/v5":    {"internal/auth", "internal/testing/e2e", "docs/examples/chat"},
 	"github.com/tinylib/msgp":         {"crdt", "gossip", "transport/link", "internal/router/wire", "internal/store/revocation", "internal/router/route", "internal/store/history", "internal/store/pertopic", "internal/store/roll", "internal/router/tables", "internal/cluster", "internal/router/metaapi", "chaos/simnode/simtest"},
+	"github.com/jackc/pgx/v5":         {"internal/node/pgrelay", "internal/testing/pgserver"},
 	"github.com/tetratelabs/wazero":   {"internal/router/plugin"},
 	"golang.org/x/crypto":             {"internal/auth", "cmd/kleeblatt"},
 	"golang.org/x/net":                {"internal/ops/admin"},

@@ -255,7 +255,7 @@ func (g *generator) run(args ...string) string {
 }
 
 var (
-	commandLine = regexp.MustCompile(`(?m)^  ([a-z]+) +(\S.*)$`)
+	commandLine = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*) +(\S.*)$`)
 	flagEntry   = regexp.MustCompile(`(?m)^  (-\S.*)\n((?: {8}.*\n)+)`)
 )
 

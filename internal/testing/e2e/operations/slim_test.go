@@ -67,7 +67,8 @@ func TestProcessSlim(t *testing.T) {
 	quic := " --listen quic://127.0.0.1:8443 --cert " + cert + " --key " + key
 	for words, want := range map[string]string{
 		"version": ", slim)", "bench": "unknown command", "serve --bridge realm1": "slim build", "serve" + quic: "slim build has no QUIC",
-		"check " + testutil.TempFile(t, "node.yaml", "name: n1\n") + quic: "slim build has no QUIC",
+		"check " + testutil.TempFile(t, "node.yaml", "name: n1\n") + quic:   "slim build has no QUIC",
+		"check " + testutil.TempFile(t, "sql.yaml", "postgres: {url: x}\n"): "slim build cannot relay",
 	} {
 		out, _ := exec.Command(program, strings.Fields(words)...).CombinedOutput()
 		if !strings.Contains(string(out), want) {

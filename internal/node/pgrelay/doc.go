@@ -1,0 +1,25 @@
+// Package pgrelay publishes the events, and makes the rechecks, that an application has committed to its PostgreSQL database (the
+// setting postgres). docs/reference/postgres.md has the guarantee.
+//
+//	kleeblatt.publish ──▶ events ──▶ batch ──▶ publisher ──▶ PUBLISH with x_once
+//	                                 ▲   │
+//	                                 held ◀┘ a copy for the users with a pending recheck
+//	kleeblatt.recheck ──▶ rechecks ──────────▶ rechecker ──▶ CALL kleeblatt.user.recheck
+//
+// All state is in the database, and schema.sql has the rules that change it. Every node polls (poller.go), and the holder of a lease
+// does the work. The lease only avoids double work: a batch is stored with its x_once numbers, so a successor or a second holder
+// repeats the same publications, which the router recognizes. Each statement is a transaction of its own (database.go), so a frozen
+// node holds no lock, and a connection pooler may be in between.
+//
+// The holder has two in-process sessions (session.go), so that backpressure on events (publisher.go) delays no recheck (rechecker.go).
+// They are subject to their role's rules and limits. The router has two options only for them, which
+// internal/router/worker/publish_relay.go implements.
+//
+// The relay does not use NOTIFY, which would serialize the application's commits. It does not parse payloads, so that a bad one
+// cannot block the queue.
+//
+// # Versions
+//
+// The schema is a stored format, and its comment has its version. Applications run it in their migrations, and nodes never change it.
+// A later version must convert the tables in place, and keep advance_v1 and work_v1 for the nodes of this release.
+package pgrelay

@@ -1,0 +1,61 @@
+package pgrelay
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestURLsOfHostingProviders(t *testing.T) {
+	for url, want := range map[string]string{
+		"postgresql://app:pw@db.example/shop?sslmode=require&channel_binding=require":              "app pw",
+		"postgres://app.id:pw@db.example:6543/shop?sslmode=require&pgbouncer=true&supa=pooler.x":   "app.id pw",
+		"postgresql://app:pw@db.example/shop?sslmode=verify-full&sslrootcert=system&schema=public": "app pw",
+		"postgres://app@server:p@w#?@db.example/shop?ssl=true":                                     "app@server p@w#?",
+		"postgresql+psycopg://app:p%2Fw@db.example/shop?sslmode=no-verify\n":                       "app p/w",
+		"jdbc:postgresql://db.example/shop?user=app&password=pw&sslmode=require":                   "app pw",
+		"host=db.example dbname=shop user=app password=pw sslmode=require":                         "app pw",
+	} {
+		c, err := parseURL(url)
+		if err != nil {
+			t.Errorf("%s: %v", url, err)
+			continue
+		}
+		if c.User+" "+c.Password != want || c.Host != "db.example" || c.Database != "shop" || c.TLSConfig == nil || len(c.Fallbacks) > 0 || len(c.RuntimeParams) != 2 {
+			t.Errorf("%s: got %+v", url, c)
+		}
+	}
+}
+
+// FuzzPasswordStaysSecret checks the error, and the fields that errors of a connection name.
+func FuzzPasswordStaysSecret(f *testing.F) {
+	for _, special := range []string{"", "@", "/", "1/", "?", "#", "%", "@a/", "1/a?", "1/a?b=", " ", "@[", "\x00"} {
+		f.Add(special, "")
+		f.Add("", special)
+	}
+	f.Fuzz(func(t *testing.T, before, after string) {
+		c, err := parseURL("postgres://app:" + before + "hunter2" + after + "@db.example/shop?sslmode=disable")
+		shown := fmt.Sprint(err)
+		if err == nil {
+			shown = fmt.Sprint(c.User, c.Host, c.Database, c.RuntimeParams)
+		}
+		if strings.Contains(shown, "hunter2") {
+			t.Error(shown)
+		}
+	})
+}
+
+func FuzzParseBatch(f *testing.F) {
+	f.Add(`{"sequence":"s","receipt":"","base_n":5,"excluded":["bob"]}`, "1\t3\t[\"cat\"]\t[\"a\", [], {}]\n2\t\t\t[\"a\", [1], {}]")
+	f.Fuzz(func(t *testing.T, header, lines string) {
+		b, err := parseBatch([]byte(header), []byte(lines))
+		if err != nil {
+			return
+		}
+		for i := range b.items {
+			if body := string(b.appendPublication(nil, &b.items[i], "")); string(b.Excluded) != "[]" && !strings.Contains(body, "_authid") {
+				t.Errorf("%s has no filter", body)
+			}
+		}
+	})
+}

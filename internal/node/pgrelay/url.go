@@ -1,0 +1,75 @@
+package pgrelay
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"regexp"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+// connectTimeout applies to each host of the URL, unless that sets connect_timeout.
+const connectTimeout = 5 * time.Second
+
+var (
+	// schemePattern also matches the schemes of JDBC, SQLAlchemy and GeoDjango.
+	schemePattern = regexp.MustCompile(`^(jdbc:)?(postgres|postgresql|postgis)(\+\w+)?://`)
+	// userPattern matches the user and password after the scheme, even if they contain an @.
+	userPattern = regexp.MustCompile(`^[^/]*@`)
+	// otherDriversParameters occur in the URLs of hosting providers, and the server would reject them.
+	otherDriversParameters = []string{
+		"pgbouncer", "schema", "connection_limit", "pool_timeout", "pool", "statement_cache_size", "supa", "workaround", "uselibpqcompat",
+		"encoding", "keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count",
+	}
+
+	errInvalidURL = errors.New("postgres.url is not valid: use postgresql://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=MODE, " +
+		"and percent-encode special characters in the password and the parameters")
+)
+
+// CheckURL returns an error if no connection could be made with a URL. The error quotes no part of it except a certificate's path.
+func CheckURL(url string) error {
+	_, err := parseURL(url)
+	return err
+}
+
+func parseURL(url string) (*pgconn.Config, error) {
+	url, ok := normalizeURL(strings.TrimSpace(url))
+	if !ok {
+		return nil, errInvalidURL
+	}
+	c, err := pgconn.ParseConfig(url)
+	if fileErr, ok := errors.AsType[*fs.PathError](err); ok {
+		return nil, fmt.Errorf("postgres.url names a file that cannot be read: %w", fileErr)
+	} else if err != nil { // pgx cannot hide the password in every malformed URL
+		return nil, errInvalidURL
+	}
+	for _, name := range otherDriversParameters {
+		delete(c.RuntimeParams, name)
+	}
+	c.RuntimeParams["client_encoding"] = "UTF8"
+	c.RuntimeParams["application_name"] = cmp.Or(c.RuntimeParams["application_name"], "kleeblatt")
+	c.ConnectTimeout = cmp.Or(c.ConnectTimeout, connectTimeout)
+	if c.ValidateConnect == nil {
+		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
+	}
+	return c, nil
+}
+
+// normalizeURL converts a URL to the form of libpq. It returns false if a part of the password might be taken for a host, database
+// or parameter, because errors name those.
+func normalizeURL(url string) (string, bool) {
+	scheme := schemePattern.FindString(url)
+	if scheme == "" { // the form "host=… user=…"
+		return url, url != "" && !strings.Contains(url, ":/")
+	}
+	user := userPattern.FindString(url[len(scheme):])
+	rest := url[len(scheme)+len(user):]
+	user = strings.Replace(user, "@", "%40", strings.Count(user, "@")-1)
+	rest = strings.Replace(rest, "sslmode=no-verify", "sslmode=require", 1)
+	name, _, _ := strings.Cut(user, ":")
+	return "postgresql://" + user + rest, !strings.Contains(rest, "@") && !strings.Contains(name, "?")
+}
