@@ -35,6 +35,12 @@ var killingTestsByMutant = map[string]namedTest{
 	"an orderly shutdown is reported as a gap":               {"internal/store/eventstore", "TestPositionFollowsALateConfirmation"},
 	"on_partition lists a returning node after its on_up":    {"internal/cluster", "TestPartitionListsNoNodeThatIsUp"},
 	"skipping a source without events is reported as a gap":  {"internal/store/eventstore", "TestSkippingAQuietSourceCausesNoGap"},
+	"a late confirmation undoes a reset":                     {"internal/store/eventstore", "TestLateConfirmationDoesNotUndoAReset"},
+	"the first reader starts at a stale number":              {"internal/store/eventstore", "TestFirstReaderNeedsANewConfirmation"},
+	"a returning client starts behind its events":            {"internal/store/eventstore", "TestReturningClientMayBeAheadOfItsNewNode"},
+	"events between two slices are lost":                     {"internal/store/eventstore", "TestManyReadersCatchUpTogetherInShortSteps"},
+	"a batch follows an unconfirmed loss report":             {"internal/store/eventstore", "TestReplicaLearnsOfLossesDespiteALostReport"},
+	"an early read is not repeated":                          {"internal/store/pertopic", "TestEarlyReadIsRepeatedIfItLacksAnEvent"},
 }
 
 // needsSimulator reports whether no named test detects the mutant.

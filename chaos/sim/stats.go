@@ -195,6 +195,10 @@ type Counters struct {
 	KeptStarted, KeptRemoved    uint64 // count the kept subscriptions that started, and that were removed
 	OncePublished, OnceRepeated uint64 // count the publications with x_once, and their retries
 	Resumes                     uint64 // counts resume calls with a position
+	LocalAnswers                uint64 // counts kept subscriptions that started without a new confirmation
+	EarlyReads                  uint64 // counts history reads that began before their confirmations
+	RepeatedReads               uint64 // counts early reads that had to be repeated
+	RejectedBatches             uint64 // counts batches that a replica ignored because it lacked an earlier one
 	ResumesPending              uint64 // counts resume results with pending: true
 	// These count reconnects, classified by the worst fault that preceded them. None of these faults on its own
 	// justifies a gap notice with complete: false.
@@ -267,6 +271,17 @@ func (c *Counters) addNodeStats(v *simnode.View) {
 		c.HeldTooLong += l.HeldTooLong
 		c.HeldExpired += l.HeldExpired
 		c.VoidedCalls += l.Voided
+	}
+}
+
+// addWorkerStats adds the counters of a process's workers.
+func (c *Counters) addWorkerStats(p *process) {
+	for i := range p.loops {
+		s := p.simNode.Worker(i).Stats()
+		c.LocalAnswers += s.LocalStarts
+		c.EarlyReads += s.EarlyReads
+		c.RepeatedReads += s.RepeatedReads
+		c.RejectedBatches += s.Store.RejectedBatches
 	}
 }
 

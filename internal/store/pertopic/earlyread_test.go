@@ -1,0 +1,79 @@
+package pertopic_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/wamp"
+)
+
+// newKeptRoom returns a subscriber on the first worker of a, in a room with one event.
+func newKeptRoom(t *testing.T) (*world, *client) {
+	w := newWorld(t, route.TopicLimits{Events: 50, Bytes: 1 << 20}, 0, "a", "b", "c")
+	w.join(w.Nodes[1], 0, tenant).publish(room, "old", nil)
+	return w, w.join(w.Nodes[0], 0, tenant).keep()
+}
+
+// stall stops a loop until the result is called.
+func (w *world) stall(l *simtest.Loop) (resume func()) {
+	w.Loops = slices.DeleteFunc(w.Loops, func(x *simtest.Loop) bool { return x == l })
+	return func() { w.Loops = append(w.Loops, l) }
+}
+
+func (c *client) expectPast(earlyReads, repeatedReads uint64, texts ...string) {
+	c.w.T.Helper()
+	m, s := c.await(c.lastCall), c.Loop.Worker().Stats()
+	if !m.complete() || !slices.Equal(m.texts(), texts) || s.EarlyReads != earlyReads || s.RepeatedReads != repeatedReads {
+		c.w.T.Errorf("%q with the details %v, after %d early and %d repeated reads", m.texts(), m[2], s.EarlyReads, s.RepeatedReads)
+	}
+}
+
+func TestKeptRoomIsReadInTwoRoundTrips(t *testing.T) {
+	t.Parallel()
+	w, c := newKeptRoom(t)
+	w.Latency = 100 * time.Millisecond
+	start := w.Now
+	c.sendLast(10)
+	if c.expectPast(1, 0, "old"); time.Duration(w.Now-start) > 5*w.Latency {
+		t.Errorf("the read takes %v", time.Duration(w.Now-start))
+	}
+}
+
+func TestEarlyReadIsRepeatedIfItLacksAnEvent(t *testing.T) {
+	t.Parallel()
+	w, c := newKeptRoom(t)
+	pub := w.join(w.Nodes[1], 1, tenant)
+	resume := w.stall(pub.Loop)
+	c.sendLast(10)
+	if w.Advance(100 * time.Millisecond); c.past != nil {
+		t.Fatal("the result precedes a confirmation")
+	}
+	pub.send(wamp.Publish, dict{}, room, []string{"new"})
+	resume()
+	c.expectPast(1, 1, "old", "new")
+}
+
+// A new node makes the reader fetch, and fetched events bypass the call.
+func TestEarlyReadIsRepeatedAfterAnInterruption(t *testing.T) {
+	t.Parallel()
+	w, c := newKeptRoom(t)
+	resume := w.stall(w.Nodes[1].Loops[1])
+	c.sendLast(10)
+	w.Advance(100 * time.Millisecond)
+	w.start("d")
+	resume()
+	c.expectPast(1, 1, "old")
+}
+
+func TestEarlyReadWaitsForTheWorkersOfItsNode(t *testing.T) {
+	t.Parallel()
+	w, c := newKeptRoom(t)
+	resume := w.stall(w.Nodes[0].Loops[1])
+	c.sendLast(10)
+	w.Advance(100 * time.Millisecond)
+	resume()
+	c.expectPast(0, 0, "old")
+}
