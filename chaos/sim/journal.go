@@ -8,7 +8,7 @@ import (
 // so it includes every fault. A checker accepts an error between two clients only if the journal has a fault that could
 // cause the error, and healthHistory shows the fault's effects.
 type faultRecorder struct {
-	lastFlapAt int64 // when partitionRepeatedly last started a partition
+	lastFlapAt int64 // when partitionRepeatedly last started a partition, or packets were held back once more
 
 	world        *World
 	faultsByPair [][]faultRecord // faultsByPair[a][b], with b <= a, holds the faults between sites a and b

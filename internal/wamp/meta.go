@@ -462,7 +462,7 @@ const (
 	//
 	// Arguments: None.
 	//
-	// Result: None.
+	// Result: None. After the timeout, the details have `complete: false`.
 	ProcedureFlush = "kleeblatt.session.flush"
 
 	// ProcedureRenew replaces the JSON Web Token of the session with a new one of the same issuer, user and role. It

@@ -56,6 +56,16 @@ func (r *SessionReader) addGapToAll(reason GapReason, node string) {
 	}
 }
 
+// addGapToUnconfirmed queues a gap notice for only those subscriptions that the cursor's source has not confirmed.
+func (r *SessionReader) addGapToUnconfirmed(c *sourceCursor) {
+	c.startIsUnconfirmed = false
+	for _, sub := range r.subscriptions {
+		if sub.addedAtVersion > c.confirmedVersion {
+			r.addGap(GapStartUnconfirmed, c.nodeName(), sub.id)
+		}
+	}
+}
+
 // reportOutage sends the reader one gap notice that a source has ended or is unreachable. The reader's cursor for the
 // source is preserved, in case the source returns. If several workers of one node fail together, the reader gets only
 // one notice.

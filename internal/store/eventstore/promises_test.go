@@ -184,3 +184,29 @@ func TestReplayOfAPredecessorHasNoTimeout(t *testing.T) {
 	w.Advance(time.Second)
 	sub.has("1 2")
 }
+
+func TestCrashDuringASubscribeSparesTheEarlierSubscriptions(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub := w.subscriber("a", "t")
+	other := w.session("a", 0)
+	sub.names[other.await(other.ask(wamp.Subscribe, codec.Dict{}, "u"))[2].(uint64)] = "u"
+	w.Hold("a", "b")
+	sub.ask(wamp.Subscribe, keepOption, "u")
+	w.Kill(w.node("b"))
+	w.Advance(2 * time.Second)
+	sub.has("", "no_start b u", "crashed b t,u")
+}
+
+func TestFlushReportsItsTimeout(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	pub := w.session("a", 0)
+	for _, want := range []any{nil, false} {
+		pub.publish("t", 1)
+		if m := pub.await(pub.ask(wamp.Call, codec.Dict{}, wamp.ProcedureFlush)); lookup(m[2], "complete") != want {
+			t.Errorf("the result is %v, want complete: %v", m, want)
+		}
+		w.Hold("a", "b")
+	}
+}
