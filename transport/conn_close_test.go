@@ -132,6 +132,27 @@ func TestIDsAreNotReused(t *testing.T) {
 	}
 }
 
+func TestLinkPortOutlastsTheClientPorts(t *testing.T) {
+	s := serve(t, Config{}, &hooks{})
+	clients := s.Addrs()[0]
+	links, err := s.ListenLink("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.StopAcceptingClients()
+	if c, err := dialTimeout(clients); err == nil {
+		c.Close()
+		t.Error("the client port is open")
+	}
+	connect(t, links)
+	waitFor(t, func() bool { return s.Stats().Connections == 1 })
+	s.StopAccepting()
+	if c, err := dialTimeout(links); err == nil {
+		c.Close()
+		t.Error("the link port is open")
+	}
+}
+
 // TestStop checks that the listeners close first, that clients get a going-away close, and that the
 // handler sees Closed for every connection.
 func TestStop(t *testing.T) {

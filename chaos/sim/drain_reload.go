@@ -162,6 +162,9 @@ func (s *virtualSystem) RunAndWait(loop int, f func()) {
 	s.block()
 }
 
+// StopAcceptingClients does nothing, because simulated clients connect only to a node that is serving.
+func (s *virtualSystem) StopAcceptingClients() {}
+
 func (s *virtualSystem) StopAccepting() { s.process.refusesLinks = true }
 
 // ExtendLinger does nothing, because a simulated connection delivers all its queued output.

@@ -11,7 +11,8 @@ type System interface {
 	// RunAndWait runs f on an event loop, and blocks until f has run or the node has closed.
 	RunAndWait(loop int, f func())
 
-	// StopAccepting closes the listeners.
+	// StopAcceptingClients closes the listeners for clients, and StopAccepting all of them.
+	StopAcceptingClients()
 	StopAccepting()
 	// ExtendLinger is described at transport.Server.
 	ExtendLinger(period time.Duration)
@@ -34,6 +35,7 @@ func (s operatingSystem) Sleep(d time.Duration) {
 func (s operatingSystem) RunAndWait(loop int, f func()) {
 	s.node.executors[loop].runAndWaitUntil(nil, f)
 }
+func (s operatingSystem) StopAcceptingClients()             { s.node.server.StopAcceptingClients() }
 func (s operatingSystem) StopAccepting()                    { s.node.server.StopAccepting() }
 func (s operatingSystem) ExtendLinger(period time.Duration) { s.node.server.ExtendLinger(period) }
 func (s operatingSystem) Connections() int64                { return s.node.server.Stats().Connections }
