@@ -125,7 +125,7 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 	case gapReasonCrashed:
 		return worst >= crashWithClosedSockets && d.faultJournal.mayHaveEnded(n.Node, n.receivedAt)
 	case gapReasonUnreachable:
-		return worst == severeFault || a.addressedToUnverifiedSession(n, from)
+		return worst == severeFault || a.addressedToUnverifiedSession(n, from) || a.subscribedWhileSourceIsUnknown(n, from)
 	case gapReasonEvicted:
 		return worst == severeFault || graceExpired || d.replayBufferMayOverflow(n, from) || a.subscribedDuringFault(from, n.receivedAt)
 	case gapReasonNoStart:
@@ -136,6 +136,18 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 	// No other reason is acceptable, because simulated clients always subscribe again before they resume, and never
 	// drop events.
 	return false
+}
+
+// subscribedWhileSourceIsUnknown reports whether the notice repeats, for a subscription that has just been confirmed, an earlier one
+// about a node that the cluster no longer knows. That node remains unreachable.
+func (a *resumingClientApp) subscribedWhileSourceIsUnknown(n *receivedGapNotice, from int64) bool {
+	wasReported := slices.ContainsFunc(a.gapNotices, func(o *receivedGapNotice) bool {
+		return o.Reason == gapReasonUnreachable && o.Node == "" && o.receivedAt < from
+	})
+	return n.Node == "" && wasReported && slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
+		at := earliestNonZero(k.startedAt, k.endedAt)
+		return max(at-n.receivedAt, n.receivedAt-at) < a.checker.ledger.tolerances.messageDelivery
+	})
 }
 
 // addressedToUnverifiedSession reports whether a publication to one of the notice's subscriptions was addressed to a session

@@ -210,3 +210,23 @@ func TestFlushReportsItsTimeout(t *testing.T) {
 		w.Hold("a", "b")
 	}
 }
+
+// No dial is refused, and the new process needs several round trips to report itself.
+func TestQuickRestartOfAnIdleDistantNodeIsWitnessed(t *testing.T) {
+	t.Parallel()
+	for idle := 20 * time.Second; idle < 22*time.Second; idle += 330 * time.Millisecond {
+		w := newResumeWorld(t, 1, "a", "b")
+		w.Latency = 150 * time.Millisecond
+		sub := w.subscriber("a", "t")
+		w.Advance(idle)
+		w.stall("b")
+		w.Isolated["b"] = true
+		for l, i := w.node("b").Loops[0], 0; i < len(l.Conns); i++ {
+			l.Reset(l.Conns[i].ID)
+		}
+		w.Run()
+		w.add("b")
+		w.Advance(5 * time.Second)
+		sub.has("", "crashed b t")
+	}
+}
