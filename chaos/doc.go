@@ -1,5 +1,5 @@
-// Package chaos contains no code. Its subpackages test and benchmark the router, and the kleeblatt-chaos command runs
-// them. None of them is linked into the product. See docs/internals/testing.md for usage.
+// Package chaos tests the router under faults, benchmarks it, and compares it with Raft. The kleeblatt-chaos command runs
+// its subpackages. None of them is linked into the product. See docs/internals/testing.md for usage.
 //
 //	sim        deterministic simulation of whole clusters, with faults and checkers for the guarantees
 //	simnode    runs the production event loops in virtual time, for sim and for deterministic tests
