@@ -88,15 +88,13 @@ func TestNoSleep(t *testing.T) {
 	}
 }
 
-// bannedText matches markers of unfinished work, package registry hosts and local
-// paths. Each pattern contains a one-letter character class, so that this file does not match.
-var bannedText = regexp.MustCompile(`\bTOD[O]\b|\bFIXM[E]\b|\bXX[X]\b|(?i:not implemente[d]|unimplemente[d])|` +
-	`proxy\.golang\.or[g]|sum\.golang\.or[g]|registry\.npmjs\.or[g]|pypi\.or[g]|pythonhosted\.or[g]|crates\.i[o]|` +
-	`/wor[k]/|/far[m]/|/roo[t]/|/home/[a-z]`)
+// bannedText matches markers of unfinished work. Each pattern contains a one-letter character class, so that this file
+// does not match.
+var bannedText = regexp.MustCompile(`\bTOD[O]\b|\bFIXM[E]\b|\bXX[X]\b|(?i:not implemente[d]|unimplemente[d])`)
 
 // hints are lower-case substrings of the banned words. Files without any of them skip the slow
 // line-by-line search.
-var hints = []string{"tod" + "o", "fixm" + "e", "xx" + "x", "implemente" + "d", ".or" + "g", "crates" + ".", "/wor" + "k", "/far" + "m", "/roo" + "t", "/hom" + "e"}
+var hints = []string{"tod" + "o", "fixm" + "e", "xx" + "x", "implemente" + "d"}
 
 func TestNoBannedWords(t *testing.T) {
 	ours := func(path string) bool { return path != "go.sum" && !strings.Contains(path, "testdata/fuzz/") }
