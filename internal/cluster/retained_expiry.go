@@ -15,7 +15,7 @@ import (
 
 // Retained events expire by the median of the members' wall clocks, so that one wrong clock neither deletes events nor stamps them
 // with a wrong time. With an even number of clocks the earlier median applies, because a late expiry does less harm. Clocks before
-// tables.MinValidWallMillis do not count.
+// tables.MinValidWallMillis do not count. clock_majority.go has the exception for stamps.
 //
 // Times in this file are in milliseconds, and an offset is a wall clock minus the loop's monotonic clock.
 
@@ -45,6 +45,7 @@ type expiryClock struct {
 	peerMedianRange   clockOffsetRange // the range of the peers' median, for a local clock that has not been set
 
 	appliedOffset int64 // the clock offset that was last passed to tables.Retention
+	vote          clockVote
 }
 
 func toMillis(now int64) int64 { return now / int64(time.Millisecond) }
@@ -128,6 +129,7 @@ func (c *Cluster) applyPeerClocks() {
 		}
 	}
 	c.expiryClock.setPeerOffsets(lows, highs)
+	c.reviewClocks()
 }
 
 // requestClockAndSettings requests the peer's clock and settings, updates the peer's clock offset, and passes the response to the
@@ -181,6 +183,7 @@ func (c *Cluster) updateExpiryClock() int64 {
 func (c *Cluster) startExpiry() {
 	c.updateExpiryClock()
 	c.expiryClock.appliedOffset = c.expiryClock.clusterOffset()
+	c.reviewClocks()
 	for c.expireRetained() {
 	}
 }

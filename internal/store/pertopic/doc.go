@@ -40,7 +40,7 @@
 // The held copies of the PostgreSQL relay displace no events (releases.go).
 //
 // These timestamps only order events. An event's age counts from wire.HistoryRecord.At, by the median of the nodes'
-// wall clocks. Reads leave out expired events, and each node deletes them only from its own copy.
+// wall clocks (provisional.go). Reads leave out expired events, and each node deletes them only from its own copy.
 //
 // Store (store.go) owns the events and the memory budget. In a durable realm, a ChangeListener writes its changes to
 // disk (stored.go).

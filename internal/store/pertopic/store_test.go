@@ -174,6 +174,8 @@ func (p *pair) NoSeedHasResponded() bool                { return false }
 func (p *pair) AcknowledgePublications(int, int, int64) {}
 func (*pair) AcknowledgeSynced(int, string, int64)      {}
 func (*pair) AfterCommit(func())                        {}
+func (*pair) StampLead() (int64, bool)                  { return 0, false }
+func (*pair) ClocksAgree() bool                         { return true }
 func (*pair) KnowsPeerClocks() bool                     { return true }
 func (*pair) DiskIsFailing() bool                       { return false }
 func (*pair) IsServing() bool                           { return true }

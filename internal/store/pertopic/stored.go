@@ -13,6 +13,8 @@ import (
 // ChangeListener is notified of each event that enters or leaves a Store. It must not call the Store.
 type ChangeListener interface {
 	EventAdded(Key, wire.HistoryRecord)
+	// EventRedated reports that the wall-clock time of an event has changed.
+	EventRedated(Key, wire.HistoryRecord)
 	// EventDropped reports that an event has left the store. handedOver is true if the event continues to exist on its
 	// replicas.
 	EventDropped(k Key, r wire.HistoryRecord, handedOver bool)

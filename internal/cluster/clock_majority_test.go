@@ -1,0 +1,27 @@
+package cluster_test
+
+import (
+	"testing"
+	"time"
+
+	"kleeblatt/chaos/simnode"
+)
+
+func TestRetainedEventsSurviveOneWrongClockWhileANodeIsAbsent(t *testing.T) {
+	t.Parallel()
+	var savedRoll []byte
+	newExpiryWorld(t, time.Minute, func(c *simnode.Config) { c.SaveRoll = func(b []byte) { savedRoll = b } }, "a", "b", "c")
+	for name, clock := range map[string]time.Duration{"behind": today - 48*time.Hour, "ahead": yearsAhead} {
+		t.Run(name, func(t *testing.T) {
+			w := newExpiryWorld(t, time.Minute, func(c *simnode.Config) { c.SavedRoll = savedRoll }, "a")
+			w.add("b", clock)
+			w.retain(0, "t.1", "a", "")
+			w.retain(1, "t.2", "b", "")
+			w.add("c", today)
+			w.Advance(55 * time.Second)
+			w.expect("a b", 0, 1, 2)
+			w.Advance(10 * time.Second)
+			w.expect("", 0, 1, 2)
+		})
+	}
+}
