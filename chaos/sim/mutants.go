@@ -171,6 +171,16 @@ var mutants = []mutant{
 	{"internal/store/history/result.go", "Publication: e.ID,", "Publication: e.ID ^ 1,", "kept events have other ids than live ones"},
 	{"internal/store/eventstore/query.go", "cmp.Compare(a.PublishedAt, b.PublishedAt)", "cmp.Compare(b.PublishedAt, a.PublishedAt)", "kept events are given the latest first"},
 
+	// Failed requests, absent nodes and clocks.
+	{"internal/store/roll/view.go", "cannotReport := peer.IsRejection(err) &&", "cannotReport := err != nil ||", "a failed poll counts as a repair"},
+	{"internal/store/pertopic/synced_peers.go", "!h.learnOption(k, response) {\n", "!h.learnOption(k, response) {\n\t\t\to.isKnown = true\n", "a failed query counts as an older release"},
+	{"internal/store/pertopic/evicted_sync.go", "\t\t\ts.resendAll()\n\t\t\treturn false\n", "\t\t\treturn false\n", "evictions count as sent after a failure"},
+	{"internal/cluster/shutdown_departure.go", " && (err == nil || peer.IsRejection(err)):", ":", "a lost link counts as a handover"},
+	{"internal/store/roll/census.go", "if r.mayBeBehindFirewall(p) {", "if false {", "a refused connection completes a read"},
+	{"internal/store/roll/replaced.go", "return r.peerBefore(peer.Release07) == \"\"", "return false", "a restart cancels forget_after"},
+	{"internal/store/roll/process_review.go", "\t\tr.withdrawProof(p)\n", "", "a proof outlasts the return of its node"},
+	{"internal/cluster/clock_majority.go", "offsets[len(offsets)/2]", "offsets[0]", "events are stamped by the slow clock"},
+
 	// Histories with per_topic. Runs with --histories look for these.
 	{"internal/store/pertopic/acks.go", "if a.isConfirmed || len(h.peerReplicas) == 0 ||", "if a.topic != nil || len(h.peerReplicas) == 0 ||", "histories: PUBLISHED does not wait for a peer"},
 	{"internal/store/pertopic/placement.go", "\t\tclear(before[:])\n", "", "histories: a log is copied to new replicas only"},

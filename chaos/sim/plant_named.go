@@ -41,6 +41,14 @@ var killingTestsByMutant = map[string]namedTest{
 	"events between two slices are lost":                     {"internal/store/eventstore", "TestManyReadersCatchUpTogetherInShortSteps"},
 	"a batch follows an unconfirmed loss report":             {"internal/store/eventstore", "TestReplicaLearnsOfLossesDespiteALostReport"},
 	"an early read is not repeated":                          {"internal/store/pertopic", "TestEarlyReadIsRepeatedIfItLacksAnEvent"},
+	"a failed poll counts as a repair":                       {"internal/store/roll", "TestFailedPollDoesNotCountAsRepair"},
+	"a failed query counts as an older release":              {"internal/store/pertopic", "TestFailedQueriesDoNotMakeAPeerAnOlderRelease"},
+	"evictions count as sent after a failure":                {"internal/store/pertopic", "TestFailedRequestsDoNotHandOverEvictions"},
+	"a lost link counts as a handover":                       {"internal/cluster", "TestLostLinkToAnOlderPeerIsNoHandover"},
+	"a refused connection completes a read":                  {"internal/store/pertopic", "TestReadBehindARejectingFirewallHasANotice"},
+	"a restart cancels forget_after":                         {"internal/store/pertopic", "TestLaterFaultsDoNotCancelForgetting"},
+	"a proof outlasts the return of its node":                {"internal/store/roll", "TestAnyReturnSupersedesAProof"},
+	"events are stamped by the slow clock":                   {"internal/store/pertopic", "TestOneWrongClockWhileANodeIsAbsent"},
 }
 
 // needsSimulator reports whether no named test detects the mutant.

@@ -227,7 +227,9 @@ func (x *routeTarget) describeReachability() string {
 	switch {
 	case x.State == "self":
 		return "this node"
-	case x.State == "hidden", x.State == "gone", x.State == "forgotten", x.State == "buried":
+	case x.State == "forgotten": // the released name of that state
+		return "purged: not routed to"
+	case x.State == "hidden", x.State == "gone", x.State == "buried":
 		return x.State + ": not routed to"
 	case x.Link == "", x.Link == "none":
 		return x.State

@@ -11,7 +11,7 @@ import (
 	"kleeblatt/transport/link"
 )
 
-// Rechecks and revocations complete without a node that was forgotten. Each peer that has forgotten a node therefore notifies it on
+// Rechecks and revocations bypass a node that was forgotten or is presumed dead. Each peer that has stopped waiting notifies it on
 // their link, ahead of any further data. The node then quarantines its sessions, which get no data from its peers, and goes
 // through the following stages. Another notice starts them again.
 type quarantineStage uint8
@@ -82,7 +82,7 @@ func (c *Cluster) beginQuarantine(from route.NodeSlot) {
 		return
 	}
 	if c.quarantine.stage == notQuarantined {
-		c.log.Warn("the cluster had forgotten this node, so its sessions get no data from other nodes until they are authorized again")
+		c.log.Warn("the cluster had stopped waiting for this node, so its sessions get no data from other nodes until they are authorized again")
 	}
 	c.quarantine.stage = awaitingRoll
 	c.roll().ExchangeWithAllPeers()

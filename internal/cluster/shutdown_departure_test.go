@@ -185,3 +185,16 @@ func TestNodeThatLeftBeforeItWasRoutedToBecomesAReplicaAgain(t *testing.T) {
 		t.Errorf("b has %d events, and a still has %d", w.events("b"), before)
 	}
 }
+
+func TestLostLinkToAnOlderPeerIsNoHandover(t *testing.T) {
+	t.Parallel()
+	w := newHandoverWorld(t, "plain", false, 3)
+	w.link()
+	a, left := w.node("a"), false
+	w.Isolated["b"] = true
+	a.Later(0, func() { a.Cluster().Leave(10*time.Second, func() { left = true }) })
+	w.until("a has left", func() bool { return left })
+	if err := w.retire("a"); !errors.Is(err, cluster.ErrHandoverFailed) {
+		t.Errorf("b has %d events, and the handover returns %v", w.events("b"), err)
+	}
+}

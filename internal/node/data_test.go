@@ -2,6 +2,8 @@ package node
 
 import (
 	"log/slog"
+	"os"
+	"path/filepath"
 	"testing"
 
 	"kleeblatt/internal/cluster"
@@ -35,4 +37,25 @@ func TestF5RestartFromData(t *testing.T) {
 		t.Errorf("epoch %d after %d", now, epoch)
 	}
 	works(t, append(nodes, third)...)
+}
+
+// The last node of a cluster has no addresses, and still has to know which nodes have left.
+func TestOnlyADeletedPeersFileDiscardsTheRoll(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	loadsRoll := func() bool {
+		n := run(t, embedderSettings{}, "--name", "n1", "--data", dir)
+		defer n.Close()
+		settle(t, n)
+		if err := n.dataDir.SavePeers(nil); err != nil {
+			t.Fatal(err)
+		}
+		return len(n.env.SavedRoll) > 0
+	}
+	if loadsRoll(); !loadsRoll() {
+		t.Error("an empty peers file has discarded the roll")
+	}
+	if err := os.Remove(filepath.Join(dir, "peers")); err != nil || loadsRoll() {
+		t.Errorf("the roll outlives the peers file: %v", err)
+	}
 }

@@ -16,8 +16,10 @@ func (n *Node) openRollFile() {
 	if n.cfg.Gossip == "" {
 		return
 	}
-	// Deleting the saved addresses detaches a data directory from its cluster.
-	if peers, err := n.dataDir.Peers(); len(peers) > 0 || err != nil {
+	// Deleting the saved addresses detaches a data directory from its cluster. The last node of a cluster has an empty list,
+	// and has to remember that the others have left.
+	if n.dataDir.HasPeersFile() {
+		var err error
 		n.env.SavedRoll, err = n.dataDir.Roll()
 		if err != nil {
 			n.log.Warn("cannot read the saved list of nodes, so the node learns of absent nodes only from its peers", "err", err)

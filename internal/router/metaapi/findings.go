@@ -30,7 +30,7 @@ var diagnosisByMissCause = map[worker.MissCause]diagnosis{
 		"Check the options exclude, eligible and their _authid and _authrole forms in the publisher."},
 	worker.MissTooLarge: {admin.VerdictFiltered, "It is subscribed, but %s an event of this topic was larger than the client's maximum message size. " +
 		"Raise that limit in the client, or publish smaller events."},
-	worker.MissQuarantined: {admin.VerdictFiltered, "It is subscribed, but %s an event of this topic was withheld, because the node had been forgotten " +
+	worker.MissQuarantined: {admin.VerdictFiltered, "It is subscribed, but %s an event of this topic was withheld, because the node has returned after an absence " +
 		"and has to authorize its sessions again. If this continues, check the role's authorizer."},
 	worker.MissUnrepresentable: {admin.VerdictFiltered, "It is subscribed, but %s an event of this topic could not be converted to the client's serializer. " +
 		"The node's log names the value. Change the payload, or use the publisher's serializer."},

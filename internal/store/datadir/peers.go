@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"net/netip"
+	"os"
 	"path/filepath"
 	"strings"
 )
@@ -34,6 +35,15 @@ func (d *Dir) Peers() ([]string, error) {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return peers, nil
+}
+
+// HasPeersFile reports whether the file of SavePeers exists, even if it is empty or unreadable.
+func (d *Dir) HasPeersFile() bool {
+	if d.path == "" {
+		return false
+	}
+	_, err := os.Stat(filepath.Join(d.path, peersFile))
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // SavePeers replaces the stored gossip addresses. It may run concurrently with NextEpoch.

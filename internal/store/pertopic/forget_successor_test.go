@@ -47,7 +47,7 @@ func TestStoppedNodeOfAZoneIsForgottenOnceItHasASuccessor(t *testing.T) {
 	stopped := w.node("b1")
 	w.stop(stopped)
 	w.declareDead(stopped)
-	if strings.Contains(log.String(), "had forgotten this node") {
+	if strings.Contains(log.String(), "had stopped waiting for this node") {
 		t.Error("a graceful shutdown logs that the node was forgotten")
 	}
 	w.with("b2").Advance(2 * forgetAfter)

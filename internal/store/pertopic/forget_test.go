@@ -27,8 +27,11 @@ func newForgettingWorld(t *testing.T, isDurable bool, names ...string) *world {
 	if isDurable {
 		w.disks = map[string]*eventstore.MemoryStorage{}
 	}
-	configure := w.Configure
+	configure, savedRolls := w.Configure, map[string][]byte{}
 	w.Configure = func(c *simnode.Config) {
+		if name := c.Name; isDurable {
+			c.SavedRoll, c.SaveRoll = savedRolls[name], func(b []byte) { savedRolls[name] = b }
+		}
 		if configure(c); c.Name != "unset" {
 			c.Config = func(cfg *config.Config) { cfg.Cluster.ForgetAfter = forgetAfter }
 		}
@@ -135,6 +138,11 @@ func TestNodeThatMayHaveTheLastCopyIsNotForgotten(t *testing.T) {
 			c.secondFault(w)
 			w.Advance(3 * forgetAfter)
 			w.expectGreetings(true)
+			for _, n := range w.live {
+				if name != "a survivor drains" { // the outcome is open until it exits
+					w.expectReason(n, "kleeblatt forget a")
+				}
+			}
 		})
 	}
 }

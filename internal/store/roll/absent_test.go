@@ -2,6 +2,7 @@ package roll
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -12,7 +13,7 @@ import (
 // witness returns a node that has been connected to the node "b", and now sees it in the given state.
 func witness(b peer.Info) *node {
 	n := newNode("a")
-	b.Name, b.Life.Epoch, b.Unrouted, b.ListsProcesses = "b", 1, true, true
+	b.Name, b.Life.Epoch, b.Unrouted = "b", 1, true
 	n.peers = []peer.Info{b}
 	n.Tick()
 	return n
@@ -138,7 +139,7 @@ func FuzzPeerMessages(f *testing.F) {
 func TestRestartOfAForgottenNodeStrandsNoEvents(t *testing.T) {
 	a := newNode("a")
 	for _, name := range []string{"b", "c"} {
-		a.peers = append(a.peers, peer.Info{Name: name, Life: gossip.Life{Epoch: 1}, State: gossip.Reachable, ListsProcesses: true})
+		a.peers = append(a.peers, peer.Info{Name: name, Life: gossip.Life{Epoch: 1}, State: gossip.Reachable})
 		a.ServeExchange(newNode(name).appendWhole(nil))
 	}
 	a.Tick()
@@ -156,5 +157,56 @@ func TestRestartOfAForgottenNodeStrandsNoEvents(t *testing.T) {
 	a.ServeExchange(response)
 	if names := a.NodeSummary().StrandedNodes; len(names) > 0 {
 		t.Errorf("reads wait for the handover of %q again", names)
+	}
+}
+
+func TestOldDiskDoesNotBringBackTheEventsOfARemovedNode(t *testing.T) {
+	for name, remove := range map[string]func(*node){
+		"handed over": func(n *node) {
+			left := holding("b", 1)
+			left.state = handedOver
+			n.Merge(encode(left))
+		},
+		"forgotten without an entry": func(n *node) {
+			n.entries = nil
+			n.ForgetNode("b")
+		},
+	} {
+		n := witness(peer.Info{State: gossip.Buried})
+		n.peers = nil
+		remove(n)
+		n.now += int64(2 * diskNodeEntryRetention)
+		n.Tick()
+		if n.Merge(encode(holding("b", 1))); n.AwaitsNode("b") {
+			t.Errorf("%s: reads wait for the node again", name)
+		}
+	}
+}
+
+// replacedRecord is a running process b whose copies are replaced. Release 0.6 reads it as one that has discarded many copies.
+const replacedRecord = "\xa1b\x01\x01\x00\x00\xcf\x20\x00\x00\x00\x00\x00\x00\x00\x05"
+
+func TestAnyReturnSupersedesAProof(t *testing.T) {
+	for name, meet := range map[string]func(*node){
+		"a link without an exchange": func(a *node) {
+			a.peers = []peer.Info{{Name: "b", Life: gossip.Life{Epoch: 1}, State: gossip.Reachable}}
+			a.Tick()
+		},
+		"the process has received the proof": func(a *node) {
+			response, _ := newNode("b").ServeExchange(a.appendWhole(nil))
+			a.ServeExchange(response)
+		},
+	} {
+		a, oldDisk := newNode("a"), newNode("c")
+		for _, n := range []*node{a, oldDisk} {
+			if n.LoadProcesses([]byte(replacedRecord)); !n.isReplaced("b") || !strings.Contains(string(n.EncodeProcesses()), replacedRecord) {
+				t.Fatalf("the proof does not survive a restart: %+v", n.processes.records)
+			}
+		}
+		meet(a)
+		response, _ := a.ServeExchange(oldDisk.appendWhole(nil))
+		if oldDisk.ServeExchange(response); a.isReplaced("b") || oldDisk.isReplaced("b") {
+			t.Errorf("%s: the proof still holds", name)
+		}
 	}
 }

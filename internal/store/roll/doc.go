@@ -32,7 +32,8 @@
 // # Losses
 //
 // When the set of connected processes changes, a node polls its peers until they have copied their topics again (view.go). That
-// shows whether two nodes were lost together (losses.go), and when a single absent node may be forgotten (forget.go).
+// shows whether two nodes were lost together (losses.go), and when the copies of an absent node are replaced, so that it may be
+// forgotten (replaced.go).
 //
 // Owner: the cluster loop.
 package roll

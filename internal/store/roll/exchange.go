@@ -58,7 +58,7 @@ func (r *Roll) appendWhole(dst []byte) []byte {
 func (r *Roll) mergeWhole(encoded []byte) bool {
 	reader := wire.Reader{Unread: encoded}
 	entries, processes := reader.ReadText(), reader.ReadText()
-	return !reader.HasFailed && r.Merge(entries) && r.mergeProcesses(processes, false)
+	return !reader.HasFailed && r.mergeProcesses(processes, false) && r.Merge(entries)
 }
 
 // ServeLegacyExchange is ServeExchange for a peer of release 0.4 or 0.5, which has only the entries.

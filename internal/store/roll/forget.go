@@ -1,7 +1,6 @@
 package roll
 
 import (
-	"slices"
 	"time"
 )
 
@@ -73,62 +72,11 @@ func (r *Roll) ReleasedNodes() (names []string) {
 	return names
 }
 
-// The nodes release an absent node, that is, forget it by themselves, if all of these conditions hold:
-//
-//   - It was in the last settled view, and at least two nodes of that view remain.
-//   - It is the only absent node, and no node has lost or discarded copies since.
-//   - All other nodes have the same view, are not draining, and have copied their topics again.
-//   - All of them have Config.ForgetAfter, and the longest of these times has passed.
-//
-// Every event with two copies in the settled view then had one on a survivor, and has two again. The sides of a partition cannot
-// release each other, because all nodes but one have to agree. The time only delays the release.
-
-// soleLoss returns the absent node if there is exactly one, and this node knows of no other loss since its view was last settled.
-func (r *Roll) soleLoss() (a Absence, ok bool) {
-	if len(r.absences.all) != 1 || len(r.nodeSummary.StrandedNodes) > 0 {
-		return Absence{}, false
-	}
-	a = r.absences.all[0]
-	p := r.processes.get(a.Name)
-	if p == nil || !r.isAbsent(a.Name) || r.view.hasFurtherLoss {
-		return Absence{}, false
-	}
-	if e := r.entryByName(a.Name); e != nil && e.incarnation > p.Incarnation {
-		return Absence{}, false
-	}
-	if slices.ContainsFunc(r.view.lostSinceSettled, func(m member) bool { return m.Process != p.Process }) {
-		return Absence{}, false
-	}
-	return a, true
-}
-
-// releaseCandidate returns the node that this one would release, if its peers agreed.
-func (r *Roll) releaseCandidate() (a Absence, ok bool) {
-	a, ok = r.soleLoss()
-	if !ok || r.config.ForgetAfter == 0 || !containsProcess(r.view.settled, r.processes.get(a.Name).Process) {
-		return a, false
-	}
-	survivors := 0
-	for _, m := range r.view.members {
-		if containsProcess(r.view.settled, m.Process) {
-			survivors++
-		}
-	}
-	return a, survivors >= 2 && r.deadlineHasPassed(a.Since+int64(r.config.ForgetAfter))
-}
-
-// maybeRelease releases the absent node if the reports of all nodes allow it. They agree on the view, and have repaired their topics.
-func (r *Roll) maybeRelease(reports []viewReport) {
-	a, ok := r.releaseCandidate()
-	objects := func(x viewReport) bool {
-		return x.soleLoss != a.Name || x.forgetAfter == 0 || r.host.Now() < a.Since+x.forgetAfter
-	}
-	if !ok || slices.ContainsFunc(reports, objects) {
-		return
-	}
-	r.advanceProcess(r.processes.get(a.Name), released)
-	if e := r.entryByName(a.Name); e != nil && !e.countsAsEmpty() {
+// applyForgetting gives up the events of an entry that is new to this node, if its process was forgotten. The nodes may not have had
+// the entry at that time.
+func (r *Roll) applyForgetting(e *entry) {
+	p := r.processes.get(e.name)
+	if p != nil && p.state >= released && p.Incarnation >= e.incarnation && !e.countsAsEmpty() && r.isAbsent(e.name) {
 		r.setState(e, holdsNoEvents)
 	}
-	r.view.settle()
 }

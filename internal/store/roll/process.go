@@ -14,6 +14,10 @@ import (
 // The process records are encoded as a sequence of MessagePack values, for peers and for the data directory:
 //
 //	for each record: name, epoch, incarnation, state, hasGeneratedName, discardCount, age in milliseconds
+//
+// processRecord.isReplaced is this bit of discardCount. Release 0.6 therefore reads and stores it, and a returning process of that
+// release supersedes it too, because the count exceeds its own.
+const replacedBit = 1 << 61
 
 // maxProcessRecords bounds the records. Beyond it, the oldest one of a node that is not expected back is dropped. Such records
 // do not expire, because they override the outdated ones that an old data directory brings back.
@@ -44,6 +48,9 @@ type processRecord struct {
 	hasGeneratedName bool
 	discardCount     uint64 // how often the process has discarded copies of topics
 	changedAt        int64  // when the epoch or state changed, by this node's monotonic clock
+	// isReplaced is true if the other nodes have replaced the copies of the process during its current absence (replaced.go).
+	// changedAt is then the start of that absence.
+	isReplaced bool
 
 	isFromDisk bool // this node has loaded the record, and has not heard of a change since
 }
@@ -56,6 +63,14 @@ func (p *processRecord) hasCrashed() bool { return p.state == crashed || p.state
 func (p *processRecord) supersedes(other *processRecord) bool {
 	return cmp.Or(cmp.Compare(p.epoch, other.epoch), cmp.Compare(p.Incarnation, other.Incarnation), cmp.Compare(p.state, other.state),
 		cmp.Compare(p.discardCount, other.discardCount)) > 0
+}
+
+// showsReturnOf reports whether p, which supersedes an earlier record, shows that the node is back after its presumed end.
+func (p *processRecord) showsReturnOf(earlier *processRecord) bool {
+	if earlier.isReplaced {
+		return p.epoch > earlier.epoch && p.state < released
+	}
+	return earlier.Process == p.Process && earlier.state != running && p.state == running
 }
 
 // processTable holds the process records.
@@ -116,6 +131,9 @@ func (t *processTable) appendEncoded(dst []byte, now int64) []byte {
 		for _, n := range [...]uint64{p.epoch, p.Incarnation, uint64(p.state)} {
 			dst = msgp.AppendUint64(dst, n)
 		}
+		if p.isReplaced {
+			p.discardCount |= replacedBit
+		}
 		dst = msgp.AppendUint64(appendFlag(dst, p.hasGeneratedName), p.discardCount)
 		dst = appendAge(dst, time.Duration(now-p.changedAt))
 	}
@@ -131,7 +149,9 @@ func parseProcessRecords(b []byte, now int64) (records []processRecord, ok bool)
 		p.Incarnation = r.ReadUint(maxEpoch)
 		p.state = processState(r.ReadUint(uint64(forgotten)))
 		p.hasGeneratedName = r.ReadUint(1) == 1
-		p.discardCount = r.ReadUint(maxEpoch)
+		count := r.ReadUint(maxEpoch)
+		p.discardCount = count &^ replacedBit
+		p.isReplaced = count&replacedBit != 0 && p.state < released
 		p.changedAt = now - readAge(&r)
 		records = append(records, p)
 	}

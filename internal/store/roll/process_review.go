@@ -55,7 +55,7 @@ func (r *Roll) MarkCrashedNodesBypassed() {
 func (r *Roll) correctOwnProcess() {
 	own := r.ownProcess
 	switch p := r.processes.get(own.Name); {
-	case p == nil || p.Process != own.Process || p.state != running || p.discardCount > own.discardCount:
+	case p == nil || p.Process != own.Process || p.state != running || p.isReplaced || p.discardCount > own.discardCount:
 		if r.HasForgotten(own.Name, own.Incarnation) {
 			r.forgottenCount++
 			r.forgottenFor = time.Duration(r.host.Now() - p.changedAt)
@@ -86,6 +86,9 @@ func (r *Roll) mergeProcesses(encoded []byte, isFromDisk bool) bool {
 	}
 	for _, p := range records {
 		known := r.processes.get(p.Name)
+		if known != nil {
+			r.mergeProofs(known, &p)
+		}
 		if known != nil && !p.supersedes(known) {
 			continue
 		}
@@ -95,7 +98,7 @@ func (r *Roll) mergeProcesses(encoded []byte, isFromDisk bool) bool {
 		if info, isPeer := r.host.Peer(p.Name); isPeer && info.Routed() && p.state != running {
 			r.localChangeCount++ // the process may be running, and only it can correct its record
 		}
-		if known != nil && known.Process == p.Process && known.state != running && p.state == running {
+		if known != nil && p.showsReturnOf(known) {
 			r.localChangeCount++ // the nodes that the process has not reached yet must wait for it again too
 		}
 		p.isFromDisk = isFromDisk
@@ -119,11 +122,12 @@ func (r *Roll) observeProcess(info peer.Info, c *peerContact) {
 	case p == nil || p.Incarnation > info.Life.Epoch:
 	case info.Routed():
 		p.isFromDisk = false
+		r.withdrawProof(p)
 	case info.State == gossip.Buried:
 		r.advanceProcess(p, stopped)
 	case info.Refusing && !c.crashRecorded:
 		c.crashRecorded = true
-		if r.advanceProcess(p, crashed) && info.Unrouted {
+		if r.advanceProcess(p, crashed) && info.Unrouted && !p.isReplaced {
 			p.changedAt = info.HiddenAt // Config.LeaveGrace counts from then
 		}
 	}
@@ -146,11 +150,18 @@ func (r *Roll) advanceProcess(p *processRecord, s processState) bool {
 		return false
 	}
 	p.state = s
-	p.changedAt = r.host.Now()
+	p.isReplaced = p.isReplaced && s < released
+	if !p.isReplaced {
+		p.changedAt = r.host.Now()
+	}
+	r.announceProcessChange()
+	return true
+}
+
+func (r *Roll) announceProcessChange() {
 	r.processes.revision++
 	r.localChangeCount++
 	r.needsRefresh = true
-	return true
 }
 
 // MarkSavedPeerEnded reports that the address which this node has saved for a peer in an earlier run refuses connections or, if
@@ -160,7 +171,7 @@ func (r *Roll) MarkSavedPeerEnded(name string, isReplaced bool) {
 	case p == nil || !p.isFromDisk || !r.isAbsent(name):
 	case isReplaced || p.hasGeneratedName:
 		r.advanceProcess(p, stopped)
-	case r.advanceProcess(p, crashed):
+	case r.advanceProcess(p, crashed) && !p.isReplaced:
 		p.changedAt -= int64(r.config.LeaveGrace) // this node knows none of its sessions
 	}
 }

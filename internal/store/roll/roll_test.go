@@ -23,6 +23,7 @@ type node struct {
 func newNode(name string) *node {
 	n := new(node)
 	n.Roll = New(Config{Name: name, LeaveGrace: 30 * time.Second, EntryRetention: 10 * time.Minute, HasRepaired: func([]Process) bool { return true }}, n)
+	n.config.HasSeenClose = func(string) bool { return true }
 	n.SetIncarnation(1)
 	n.SetLocalNode(LocalNode{Incarnation: 1, MayHoldEvents: true})
 	return n

@@ -59,10 +59,9 @@ type Replica struct {
 }
 
 type peerState struct {
-	nextExchangeAt     int64 // when the next exchange with the peer starts; 0 if none is needed
-	exchangeInFlight   bool  // an exchange with the peer is in flight
-	isSynced           bool  // an exchange has completed since the peer became reachable
-	isExchangeOutdated bool  // the exchange in flight began before BeginRefresh
+	nextExchangeAt int64 // when the next exchange with the peer starts; 0 if none is needed
+	exchange       peer.Retrier
+	isSynced       bool // an exchange has completed since the peer became reachable
 }
 
 // New returns the replica of a node that is about to join. All nodes should use the same salt.
@@ -91,7 +90,7 @@ func (r *Replica) IsSynced() bool { return r.isServing || r.IsRefreshed() }
 func (r *Replica) BeginRefresh() {
 	r.isRefreshing = true
 	for p := range r.host.Peers {
-		r.peers[p.Slot].isExchangeOutdated = r.peers[p.Slot].exchangeInFlight
+		r.peers[p.Slot].exchange.Reset()
 		r.MarkPeerReachable(uint8(p.Slot))
 	}
 }
@@ -126,12 +125,13 @@ func (r *Replica) Tick(now int64) {
 	r.nextExchangeAt = 0
 	for p := range r.host.Peers {
 		switch s := &r.peers[p.Slot]; {
-		case s.exchangeInFlight: // finishExchange schedules the next exchange
+		case s.exchange.IsInFlight(): // finishExchange schedules the next exchange
 		case !machine.IsDue(s.nextExchangeAt, now):
 			r.nextExchangeAt = machine.EarlierDeadline(r.nextExchangeAt, s.nextExchangeAt)
 		case r.canExchange(p):
-			s.nextExchangeAt, s.exchangeInFlight, s.isExchangeOutdated = 0, true, false
-			r.compareDigests(p, func(ok bool) { r.finishExchange(p, ok) })
+			s.nextExchangeAt = 0
+			attempt := s.exchange.Begin()
+			r.compareDigests(p, func(ok bool) { r.finishExchange(p, attempt, ok) })
 		default: // MarkPeerReachable schedules an exchange when the peer returns
 			s.nextExchangeAt = 0
 		}
@@ -153,12 +153,14 @@ func (r *Replica) scheduleExchange(slot uint8, at int64) {
 }
 
 // finishExchange ends the exchange with a peer.
-func (r *Replica) finishExchange(p peer.Info, ok bool) {
+func (r *Replica) finishExchange(p peer.Info, attempt uint64, ok bool) {
 	s := &r.peers[p.Slot]
-	s.exchangeInFlight = false
+	if !s.exchange.End(attempt, r.host.Now(), nil) {
+		return
+	}
 	r.nextExchangeAt = machine.EarlierDeadline(r.nextExchangeAt, s.nextExchangeAt)
 	if ok {
-		s.isSynced = !s.isExchangeOutdated
+		s.isSynced = true
 		r.host.OnProgress()
 	} else {
 		r.scheduleExchange(uint8(p.Slot), r.host.Now()+exchangeDelay)
