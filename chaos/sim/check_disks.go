@@ -1,13 +1,9 @@
 package sim
 
 import (
-	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
-	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/store/durable"
 	"kleeblatt/internal/wamp"
 )
@@ -15,8 +11,6 @@ import (
 // The checks of a run with --disks use what the clients saw, the injected faults, and the records that the disks have synced.
 
 const (
-	// eventIndexPrefix precedes an event's index in its payload, and a semicolon follows it.
-	eventIndexPrefix = "event#"
 	// maxAckWait bounds the wait for an acknowledgement while the faults allow one.
 	maxAckWait = 3 * time.Second
 	// maxOrdinaryAckWait bounds that wait for a session without disks topics, while the only faults are those of disks.
@@ -25,50 +19,29 @@ const (
 	maxWaitBeforeGoodbye = 6 * time.Second
 )
 
-// diskTopic is a topic with a history.
-type diskTopic struct {
-	name     string
-	limits   route.TopicLimits
-	isSynced bool // the history has the option disks=2
-	events   []*diskEvent
-}
-
-// diskEvent is a publication with all its attempts.
-type diskEvent struct {
-	index         int
-	topic         *diskTopic
-	stream        *eventStream // the publisher's sequence, or without x_once its session
-	number        int          // the event's position in stream
-	requiredError string       // the error with which every attempt has to fail, or ""
-
-	attemptCount                     int
-	firstSentAt, lastSentAt, ackedAt int64
-	publicationID                    float64
-	isRefused                        bool   // the only attempt has failed with an ERROR
-	effect                           string // the latest proof that a node has accepted the event, or ""
-	isGuaranteed                     bool   // the event is acknowledged, and the faults since then were within its guarantee
+// eventRecords is what a run with --disks knows about an event.
+type eventRecords struct {
+	isRefused    bool   // the only attempt has failed with an ERROR
+	effect       string // the latest proof that a node has accepted the event, or ""
+	isGuaranteed bool   // the event is acknowledged, and the faults since then were within its guarantee
 
 	recordCounts [maxHistoryHosts]int8 // by host; retries have records of their own
 	hasLostCopy  bool                  // a disk with the event was destroyed since the last repair
 }
 
-func (e *diskEvent) String() string {
-	return fmt.Sprintf("%s%d (%s, %s/%d)", eventIndexPrefix, e.index, e.topic.name, e.stream.name, e.number)
-}
-
 // precedes reports whether every history must order e before other.
-func (e *diskEvent) precedes(other *diskEvent) bool {
+func (e *historyEvent) precedes(other *historyEvent) bool {
 	return e.ackedAt != 0 && e.ackedAt < other.firstSentAt || e.stream == other.stream && e.number < other.number
 }
 
 // mayArriveAfter reports whether a node may have recorded an attempt of e after the other event.
-func (e *diskEvent) mayArriveAfter(other *diskEvent) bool {
+func (e *historyEvent) mayArriveAfter(other *historyEvent) bool {
 	wasResentLater := e.attemptCount > 1 && e.lastSentAt >= other.firstSentAt
 	return e != other && !e.isRefused && (!e.precedes(other) || wasResentLater)
 }
 
 // mayBeDisplaced reports whether per_topic publications may have arrived after e.
-func (e *diskEvent) mayBeDisplaced() bool {
+func (e *historyEvent) mayBeDisplaced() bool {
 	laterCount := 0
 	for _, other := range slices.Backward(e.topic.events) {
 		if !other.mayArriveAfter(e) {
@@ -82,33 +55,8 @@ func (e *diskEvent) mayBeDisplaced() bool {
 	return false
 }
 
-// diskRead is a call of wamp.subscription.get_events.
-type diskRead struct {
-	host           *diskHost
-	topic          *diskTopic
-	sentAt         int64
-	isDuringFaults bool
-	notice         historyNotice
-	events         []*diskEvent
-}
-
-func (x *diskRead) String() string {
-	return fmt.Sprintf("a read of %s on %s", x.topic.name, x.host.name)
-}
-
-// eventIn returns the event whose payload is part of text.
-func (r *diskScenario) eventIn(text string) *diskEvent {
-	_, text, _ = strings.Cut(text, eventIndexPrefix)
-	digits, _, _ := strings.Cut(text, ";")
-	index, err := strconv.Atoi(digits)
-	if err != nil {
-		panic(err)
-	}
-	return r.events[index]
-}
-
 // observeEffect records that e was delivered, stored or returned.
-func (r *diskScenario) observeEffect(e *diskEvent, effect string) {
+func (r *diskScenario) observeEffect(e *historyEvent, effect string) {
 	e.effect = effect
 	if e.isRefused || e.requiredError != "" {
 		r.world.reportViolation("%v was %s, although it is refused", e, effect)
@@ -117,7 +65,7 @@ func (r *diskScenario) observeEffect(e *diskEvent, effect string) {
 
 // observeSync tracks the events on the disk of h, and checks that those which it has deleted are still in two zones.
 func (r *diskScenario) observeSync(h *diskHost, changes []durable.Record) {
-	var deleted []*diskEvent
+	var deleted []*historyEvent
 	for _, c := range changes {
 		kind, _, _ := durable.ParseKey(c.Key)
 		switch e := h.eventsByKey[c.Key]; {
@@ -152,13 +100,13 @@ func (r *diskScenario) discardDisk(h *diskHost, isFault bool) {
 	}
 }
 
-func (r *diskScenario) zoneCountOf(e *diskEvent) int {
+func (r *diskScenario) zoneCountOf(e *historyEvent) int {
 	return r.zonesWhere(func(h *diskHost) bool { return e.recordCounts[h.index] > 0 }).count()
 }
 
 // checkZones checks that an acknowledged event of a synced topic is on disks in two zones, or in one after a fault has destroyed
 // a copy. It reports whether the event has passed because of its copies.
-func (r *diskScenario) checkZones(e *diskEvent, when string) bool {
+func (r *diskScenario) checkZones(e *historyEvent, when string) bool {
 	if !e.topic.isSynced || !e.isGuaranteed {
 		return false
 	}
@@ -180,7 +128,7 @@ func (r *diskScenario) checkRepair(hasCapacity bool) {
 	}
 	lacking := slices.Clone(r.events)
 	isRepaired := r.world.waitFor(limit, func() bool {
-		lacking = slices.DeleteFunc(lacking, func(e *diskEvent) bool {
+		lacking = slices.DeleteFunc(lacking, func(e *historyEvent) bool {
 			return !e.isGuaranteed || e.topic.isSynced && !hasCapacity || r.zoneCountOf(e) >= 2 || e.mayBeDisplaced()
 		})
 		return len(lacking) == 0
@@ -202,22 +150,13 @@ func (r *diskScenario) checkRepair(hasCapacity bool) {
 	r.destroyedZone = 0
 }
 
-func (r *diskScenario) checkPublicationID(e *diskEvent, id float64) {
-	if e.publicationID != 0 && e.publicationID != id {
-		r.world.reportViolation("%v has the publication ids %.0f and %.0f", e, e.publicationID, id)
-	}
-	e.publicationID = id
-}
-
-func (r *diskScenario) checkAcknowledgement(e *diskEvent, x *diskPublisher, publicationID float64) {
-	w := r.world
-	e.ackedAt = w.now
+func (r *diskScenario) onPublished(a *historyAttempt, _ map[string]any) {
+	w, e, x := r.world, a.event, r.diskPublishers[a.publisher.index]
 	e.isGuaranteed = e.topic.isSynced || r.outageCount <= 1
 	r.observeEffect(e, "acknowledged")
-	r.checkPublicationID(e, publicationID)
 	countIf(&r.counters.AcksChecked, r.checkZones(e, "at its PUBLISHED"))
 	countIf(&r.counters.WaitsInFaultsChecked, e.topic.isSynced && x.lastUnableAt < e.lastSentAt && (r.outageCount > 0 || r.hadDiskFault))
-	if x.usesDisks || r.outageCount > 0 || !r.isLoaded {
+	if x.usesDisks() || r.outageCount > 0 || !r.isLoaded {
 		return
 	}
 	countIf(&r.counters.OrdinaryWaitsChecked, r.hadDiskFault)
@@ -226,8 +165,9 @@ func (r *diskScenario) checkAcknowledgement(e *diskEvent, x *diskPublisher, publ
 	}
 }
 
-// checkRefusal checks that an ERROR has a cause, and that its publication has had no effect.
-func (r *diskScenario) checkRefusal(e *diskEvent, h *diskHost, uri any) {
+// onRefused checks that an ERROR has a cause, and that its publication has had no effect.
+func (r *diskScenario) onRefused(a *historyAttempt, uri any) {
+	e, h := a.event, r.hostAt(a.site)
 	isOverBudget := uri == wamp.ErrUnavailable && e.topic.isSynced && h.hasSmallBudget()
 	if uri != e.requiredError && !isOverBudget {
 		r.world.reportViolation("%s refuses %v with %v", h.name, e, uri)
@@ -246,11 +186,11 @@ func (r *diskScenario) checkRefusal(e *diskEvent, h *diskHost, uri any) {
 // mustAcknowledge reports whether the node of a publisher serves clients and, if the publisher needs them, is connected to
 // healthy disks in two zones.
 func (r *diskScenario) mustAcknowledge(x *diskPublisher) bool {
-	if !x.isConnected() || !x.host.acceptsClients() {
+	if !x.isConnected() || !r.hostAt(x.site).acceptsClients() {
 		return false
 	}
-	return !x.usesDisks || r.zonesWhere(func(h *diskHost) bool {
-		return h.acceptsClients() && !h.hasSmallBudget() && r.world.now >= h.diskHealthyAt && r.areConnected(x.host, h)
+	return !x.usesDisks() || r.zonesWhere(func(h *diskHost) bool {
+		return h.acceptsClients() && !h.hasSmallBudget() && r.world.now >= h.diskHealthyAt && r.areConnected(r.hostAt(x.site), h)
 	}).count() >= 2
 }
 
@@ -258,7 +198,7 @@ func (r *diskScenario) mustAcknowledge(x *diskPublisher) bool {
 func (r *diskScenario) checkWaitsRepeatedly() {
 	w := r.world
 	w.scheduleAfter(clusterPollInterval, r.checkWaitsRepeatedly)
-	for _, x := range r.publishers {
+	for _, x := range r.diskPublishers {
 		if len(x.unackedEvents) == 0 {
 			continue
 		}
@@ -267,20 +207,20 @@ func (r *diskScenario) checkWaitsRepeatedly() {
 		}
 		switch e := x.unackedEvents[0]; {
 		case w.now-max(e.lastSentAt, x.lastUnableAt, r.lastChangeAt) > int64(maxAckWait):
-			w.reportViolation("%s has not acknowledged %v within %v, although it reaches enough healthy nodes", x.host.name, e, maxAckWait)
+			w.reportViolation("%s has not acknowledged %v within %v, although it reaches enough healthy nodes", x.site.name, e, maxAckWait)
 			x.reconnect()
-		case x.canMove && x.isConnected() && x.host.acceptsClients() && e.topic.isSynced && w.now-e.lastSentAt > int64(maxWaitBeforeGoodbye):
-			w.reportViolation("%s has sent neither PUBLISHED nor GOODBYE within %v for %v", x.host.name, maxWaitBeforeGoodbye, e)
+		case x.canMove && x.isConnected() && r.hostAt(x.site).acceptsClients() && e.topic.isSynced && w.now-e.lastSentAt > int64(maxWaitBeforeGoodbye):
+			w.reportViolation("%s has sent neither PUBLISHED nor GOODBYE within %v for %v", x.site.name, maxWaitBeforeGoodbye, e)
 			x.reconnect()
 		}
 	}
 }
 
-func (r *diskScenario) checkRead(x *diskRead) {
+func (r *diskScenario) onReadResult(x *historyRead) {
 	w, t := r.world, x.topic
-	w.logf("%v returns %d events, with the notice %q", x, len(x.events), x.notice)
-	isReturned, latest := make(map[*diskEvent]bool, len(x.events)), map[*eventStream]*diskEvent{}
-	for _, e := range x.events {
+	isReturned, latest := make(map[*historyEvent]bool, len(x.returned)), map[*eventStream]*historyEvent{}
+	for _, returned := range x.returned {
+		e := returned.historyEvent
 		r.observeEffect(e, "returned")
 		if previous := latest[e.stream]; isReturned[e] || e.topic != t {
 			w.reportViolation("%v has %v twice, or in the wrong topic", x, e)
@@ -290,21 +230,21 @@ func (r *diskScenario) checkRead(x *diskRead) {
 		isReturned[e] = true
 		latest[e.stream] = e
 	}
-	if len(x.events) > t.limits.Events || x.notice == noticeEvicted && len(t.events) <= t.limits.Events {
-		w.reportViolation("%v has %d of %d events and the notice %q, with per_topic=%d", x, len(x.events), len(t.events), x.notice, t.limits.Events)
+	if len(x.returned) > t.limits.Events || x.notice == noticeEvicted && len(t.events) <= t.limits.Events {
+		w.reportViolation("%v has %d of %d events and the notice %q, with per_topic=%d", x, len(x.returned), len(t.events), x.notice, t.limits.Events)
 	}
 	if x.notice == noticeUnreachable {
 		return
 	}
 	r.counters.ReadsChecked++
-	countIf(&r.counters.ReadsInFaultsChecked, x.isDuringFaults)
+	countIf(&r.counters.ReadsInFaultsChecked, x.mayBeIncomplete)
 	for _, e := range t.events {
 		switch {
 		case !e.isGuaranteed || e.ackedAt >= x.sentAt:
 		case isReturned[e]:
 			countIf(&r.counters.EventsChecked, t.isSynced)
 			countIf(&r.counters.OrdinaryEventsChecked, !t.isSynced)
-		case len(x.events) == t.limits.Events && !slices.ContainsFunc(x.events, func(other *diskEvent) bool { return other.precedes(e) }):
+		case len(x.returned) == t.limits.Events && !slices.ContainsFunc(x.returned, func(other returnedEvent) bool { return other.precedes(e) }):
 			// the returned events have displaced e
 		case x.notice == noticeEvicted && e.mayBeDisplaced():
 			r.counters.ExcusedDisplacements++
@@ -313,7 +253,7 @@ func (r *diskScenario) checkRead(x *diskRead) {
 			r.counters.ExcusedUnknownNodes++
 			return
 		default:
-			w.reportViolation("%v lacks %v, with %d events and the notice %q (records by node: %v)", x, e, len(x.events), x.notice, e.recordCounts[:len(r.hosts)])
+			w.reportViolation("%v lacks %v, with %d events and the notice %q (records by node: %v)", x, e, len(x.returned), x.notice, e.recordCounts[:len(r.hosts)])
 			return
 		}
 	}
@@ -321,19 +261,19 @@ func (r *diskScenario) checkRead(x *diskRead) {
 
 // mayNotKnowHolders reports whether the node of a read during faults may not have met any node whose disk has e. If e was
 // displaced from all disks, that must hold for one of the later events, which the read also lacks.
-func (r *diskScenario) mayNotKnowHolders(x *diskRead, e *diskEvent) bool {
-	isOnlyOnUnknownNodes := func(e *diskEvent) bool {
+func (r *diskScenario) mayNotKnowHolders(x *historyRead, e *historyEvent) bool {
+	isOnlyOnUnknownNodes := func(e *historyEvent) bool {
 		return r.zoneCountOf(e) > 0 && !slices.ContainsFunc(r.hosts, func(h *diskHost) bool {
-			return e.recordCounts[h.index] > 0 && (h == x.host || !x.host.hasBlankDisk && !h.hasRejoined)
+			return e.recordCounts[h.index] > 0 && (h == r.hostAt(x.site) || !r.hostAt(x.site).hasBlankDisk && !h.hasRejoined)
 		})
 	}
 	switch {
-	case !x.isDuringFaults:
+	case !x.mayBeIncomplete:
 		return false
 	case r.zoneCountOf(e) > 0:
 		return isOnlyOnUnknownNodes(e)
 	}
-	return e.mayBeDisplaced() && slices.ContainsFunc(e.topic.events, func(later *diskEvent) bool {
-		return later.mayArriveAfter(e) && !slices.Contains(x.events, later) && isOnlyOnUnknownNodes(later)
+	return e.mayBeDisplaced() && slices.ContainsFunc(e.topic.events, func(later *historyEvent) bool {
+		return later.mayArriveAfter(e) && !x.contains(later) && isOnlyOnUnknownNodes(later)
 	})
 }

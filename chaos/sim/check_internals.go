@@ -158,5 +158,5 @@ func (c *internalsChecker) checkRequests(p, peer *process) {
 // slowRequestKinds are the requests whose response waits for a disk, an authorizer or a third node.
 var slowRequestKinds = []wire.RequestKind{
 	wire.RequestLeaving, wire.RequestAwaitTopicHandover, wire.RequestSafeToStop, wire.RequestRecheckUser, wire.RequestSyncedPush,
-	wire.RequestSyncedHandover, wire.RequestSyncedOffer, wire.RequestFetchHistories,
+	wire.RequestSyncedHandover, wire.RequestSyncedOffer, wire.RequestFetchHistories, wire.RequestStopCheck,
 }

@@ -40,7 +40,7 @@ func (t *workload) checkKeptTopics() {
 			continue
 		}
 		s.process.simNode.EachKept(func(match wamp.Match, topic string) {
-			if isChatTopic(topic) { // chat topics belong to a realm that the ledger does not record
+			if isChatTopic(topic) || isHistoryTopic(topic) { // these belong to realms that the ledger does not record
 				return
 			}
 			t.world.counters.KeptTopicsSeen++

@@ -29,18 +29,18 @@ func TestSingleFaultsExcuseOnlyEventsOfAForgottenNode(t *testing.T) {
 		r := w.newSingleFaultScenario()
 		r.forgetAfter = 20 * time.Second
 		fault := &singleFault{beganAt: int64(10 * time.Second), safeAt: never, allowsNotices: true, isolatedHost: r.addHost("")}
-		r.faults = append(r.faults, fault)
+		r.faults = []*singleFault{fault}
 		r.addHost("")
 
 		w.now = int64(15 * time.Second)
 		topic := r.topics[c.topic]
-		e := &historyEvent{topic: topic, stream: &eventStream{}, number: 1, firstSentAt: w.now, orderedAfter: w.now}
+		e := &historyEvent{topic: topic, stream: &eventStream{}, number: 1, firstSentAt: w.now, orderedAfter: w.now, ackedAt: w.now}
 		topic.events = append(topic.events, e)
-		r.recordAcknowledgement(e, r.hosts[c.ackedBy])
+		r.onPublished(&historyAttempt{event: e, site: w.sites[c.ackedBy]}, nil)
 
 		w.now = int64(c.readAt * time.Second)
 		fault.safeAt = int64(40 * time.Second)
-		r.checkRead(&historyRead{topic: topic, sentAt: w.now, receivedAt: w.now, notice: c.notice}, r.hosts[c.readOn])
+		r.onReadResult(&historyRead{site: w.sites[c.readOn], topic: topic, sentAt: w.now, receivedAt: w.now, notice: c.notice})
 		if isAllowed := len(w.violations) == 0; isAllowed != c.isAllowed {
 			t.Errorf("%s: allowed is %v, want %v: %q", name, isAllowed, c.isAllowed, w.violations)
 		}

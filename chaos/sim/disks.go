@@ -41,12 +41,11 @@ func (s zoneSet) count() int { return bits.OnesCount16(uint16(s)) }
 // diskScenario is the scenario of a run with --disks.
 type diskScenario struct {
 	hostPool[diskHost]
-	counters   *diskCounters
-	histories  route.TopicHistories
-	topics     []*diskTopic
-	events     []*diskEvent // all published events, by index
-	publishers []*diskPublisher
-	isLoaded   bool // the clients publish and read
+	historyLoad
+	counters       *diskCounters
+	histories      route.TopicHistories
+	diskPublishers []*diskPublisher // by historyPublisher.index
+	isLoaded       bool             // the clients publish and read
 
 	blockedPairs [][2]*diskHost
 	// destroyedZone is the zone in which disks were destroyed since the last repair, if any. The guarantee allows only one.
@@ -65,7 +64,7 @@ type diskHost struct {
 	budgetBytes int     // limits.synced_history_bytes; 0 selects the default, which a run never reaches
 
 	disk               *cachedDisk
-	eventsByKey        map[string]*diskEvent // the events that are synced to the disk
+	eventsByKey        map[string]*historyEvent // the events that are synced to the disk
 	usualCommitLatency time.Duration
 	maxCommitLatency   time.Duration
 	isDiskStuck        bool
@@ -100,10 +99,11 @@ func (w *World) runDiskScenario() Result {
 	r := &diskScenario{hostPool: hostPool[diskHost]{world: w}, counters: &w.counters.diskCounters}
 	w.scenario = r
 	w.healthHistory.world = w
+	r.historyLoad = historyLoad{realm: durableRealm, observer: r}
 	r.createHosts()
 	r.createTopics()
 	r.startPublishers()
-	r.readRepeatedly()
+	w.repeat(2*time.Second, r.readRandomTopic)
 	r.heal()
 	for w.now < w.endsAt && !w.isAborted() {
 		r.injectFaults()
@@ -159,8 +159,8 @@ func (r *diskScenario) createTopics() {
 	add := func(prefix string, topicCount, disks, events, bytes int) {
 		limits := route.TopicLimits{Events: events, Bytes: bytes, MaxAge: time.Hour}
 		r.histories = append(r.histories, route.TopicHistory{Match: wamp.Prefix, Pattern: prefix, TopicLimits: limits, Disks: disks})
-		for i := range topicCount {
-			r.topics = append(r.topics, &diskTopic{name: fmt.Sprint(prefix, i), limits: limits, isSynced: disks > 0})
+		for range topicCount {
+			r.addTopic(r.histories[len(r.histories)-1])
 		}
 	}
 	add(syncedTopicPrefix+"long.", 8, 2, route.MaxTopicHistoryEvents, 1<<20)
@@ -170,7 +170,7 @@ func (r *diskScenario) createTopics() {
 
 func (r *diskScenario) installBlankDisk(h *diskHost) {
 	h.disk = &cachedDisk{random: r.world.random, onSync: func(changes []durable.Record) { r.observeSync(h, changes) }}
-	h.eventsByKey = map[string]*diskEvent{}
+	h.eventsByKey = map[string]*historyEvent{}
 	h.hasBlankDisk = true
 }
 
@@ -341,7 +341,7 @@ func (r *diskScenario) readsAreComplete() bool {
 		}
 		for _, h := range r.hosts {
 			if h.needsForget() {
-				countIf(&r.counters.ForgottenNodes, callSucceeded(r.world.callInNewSession(via.site, wamp.ProcedureForget, h.name)))
+				countIf(&r.counters.ForgottenNodes, callSucceeded(r.callInNewSession(via.site, wamp.ProcedureForget, h.name)))
 			}
 		}
 		r.world.advanceRandomTime(time.Second, time.Second)

@@ -26,9 +26,21 @@ type cachedDisk struct {
 
 	synced   eventstore.MemoryStorage
 	unsynced []durable.Record // the changes since the last sync, in order
+	roll     []byte           // the saved list of nodes
 	space    diskSpace
 	// diesBeforeSync is set while the process ends in the middle of a commit.
 	diesBeforeSync bool
+}
+
+// clone returns a copy of the synced content, on a disk with enough space.
+func (d *cachedDisk) clone() *cachedDisk {
+	return &cachedDisk{random: d.random, onSync: d.onSync, synced: *d.synced.Clone(), roll: d.roll}
+}
+
+func (d *cachedDisk) saveRoll(encoded []byte) {
+	if d.space == spaceAvailable {
+		d.roll = encoded
+	}
 }
 
 // content returns the records that a process would read.

@@ -70,7 +70,8 @@
 // checks the guarantee of the histories with per_topic under operations and faults of its own (topics.go,
 // check_topics.go). With --disks, it checks the histories with disks=2 under lost zones, power losses and failing disks
 // (disks.go, check_disks.go). With --single-faults, it checks that a cluster with forget_after repairs one fault after the
-// other without an operator (single.go, check_single.go).
+// other (single.go), which a swarm run can also do among its other clients (storage.go). All of these histories have one workload
+// (history_load.go). Nodes drain and reload with their production code (drain_reload.go).
 //
 // # Swarm runs
 //

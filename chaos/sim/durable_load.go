@@ -123,10 +123,11 @@ func (p *process) canReach(other *process) bool {
 	return known && peer.Life == other.simNode.Life() && peer.State == gossip.Reachable && peer.Path == link.Up
 }
 
-// jsonClient is an anonymous session that uses JSON.
+// jsonClient is a session that uses JSON.
 type jsonClient struct {
 	conn              *clientConn
 	realm             string
+	token             string // the ticket to log in with; "" for an anonymous session
 	hasJoined         bool
 	unsentMessages    [][]byte            // the messages that wait to be sent after WELCOME
 	responseCallbacks []func(reply []any) // the response callback of each request, indexed by request id - 1
@@ -154,7 +155,11 @@ func (c *jsonClient) request(done func(reply []any), t wamp.MessageType, fields 
 }
 
 func (c *jsonClient) onOpened() {
-	c.conn.send(fmt.Appendf(nil, `[1,%q,{"roles":{"publisher":{},"subscriber":{},"caller":{}}}]`, c.realm))
+	methods := ""
+	if c.token != "" {
+		methods = `"authmethods":["ticket"],`
+	}
+	c.conn.send(fmt.Appendf(nil, `[1,%q,{%s"roles":{"publisher":{},"subscriber":{},"caller":{}}}]`, c.realm, methods))
 }
 
 func (c *jsonClient) closed() { c.hasJoined = false }
@@ -166,6 +171,8 @@ func (c *jsonClient) onMessage(msg []byte) {
 		return
 	}
 	switch wamp.MessageType(m[0].(float64)) {
+	case wamp.Challenge:
+		c.conn.send(fmt.Appendf(nil, `[5,%q,{}]`, c.token))
 	case wamp.Welcome:
 		for _, msg := range c.unsentMessages {
 			c.conn.send(msg)

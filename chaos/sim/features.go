@@ -28,6 +28,14 @@ const (
 	withHandshakes    feature = "handshakes"
 	withZones         feature = "zones"
 	withSlowStarts    feature = "slow-starts" // the workers of a starting node lag behind its cluster loop
+
+	withStorage      feature = "storage" // retained events and revocations that kleeblatt wait secures; the following are its options
+	withDurability   feature = "durable"
+	withHistories    feature = "histories"
+	withDisks        feature = "disks"
+	withForgetAfter  feature = "forget-after"
+	withOperator     feature = "operator" // single faults in place of the ordinary ones
+	withTightBudgets feature = "tight-budgets"
 )
 
 // featureSpec describes how runs get a feature.
@@ -35,6 +43,7 @@ type featureSpec struct {
 	name        feature
 	probability float64                   // the share of swarm runs that draw the feature
 	needs       []feature                 // the features that it brings along
+	isOption    bool                      // only the runs that have drawn all of needs draw it
 	isWorkload  bool                      // it has clients with checks of their own; each swarm run has such a feature
 	inLargeRuns bool                      // a run without --swarm or a scenario has it too
 	inScenarios bool                      // a swarm run with a scenario may draw it too
@@ -61,6 +70,14 @@ func featureSpecs() []featureSpec {
 		{name: withHandshakes, probability: 0.2, hooks: handshakeHooks},
 		{name: withZones, probability: 0.3, hooks: zoneHooks},
 		{name: withSlowStarts, probability: 0.3},
+
+		{name: withStorage, probability: 0.25, hooks: storageHooks},
+		{name: withDurability, probability: 0.65, isOption: true, needs: []feature{withStorage}},
+		{name: withHistories, probability: 0.75, isOption: true, needs: []feature{withStorage}},
+		{name: withDisks, probability: 0.6, isOption: true, needs: []feature{withDurability, withHistories}},
+		{name: withForgetAfter, probability: 0.6, isOption: true, needs: []feature{withStorage}},
+		{name: withOperator, probability: 0.4, isOption: true, needs: []feature{withStorage}},
+		{name: withTightBudgets, probability: 0.25, isOption: true, needs: []feature{withOperator, withHistories}},
 	}
 }
 
@@ -69,6 +86,7 @@ type featureHooks struct {
 	adjustParams   func(*runParams)
 	configure      func(*process, *simnode.Config) // is called for each process before it starts
 	start          func(*workload)                 // schedules the feature's clients
+	drive          func()                          // follows start, and advances the time to inject faults of its own
 	afterIteration func(*process)                  // follows each iteration of a process's first loop
 	onProcessExit  func(*process)
 	stopActions    func()      // is called idleTimeBeforeRunEnd before the run ends
@@ -99,6 +117,14 @@ func (l hookList) start(t *workload) {
 	for _, h := range l {
 		if h.start != nil {
 			h.start(t)
+		}
+	}
+}
+
+func (l hookList) drive() {
+	for _, h := range l {
+		if h.drive != nil {
+			h.drive()
 		}
 	}
 }

@@ -47,10 +47,11 @@ type runParams struct {
 	maxReplayBufferBytes int  // the setting limits.kept_bytes; 0 selects the default
 	// the size limit of the event store's messages, which must fit the small link windows of a run
 	eventStorePageBytes     int
-	subscribersPerBatch     int  // the number of readers that the event store serves in one batch; 0 selects the default
-	detachLanes             bool // the nodes run with lane_connections: always
-	dropsSlowLinkEvents     bool // the nodes run with slow_link: drop
-	dropsSlowConsumerEvents bool // the nodes run with slow_consumer: drop
+	subscribersPerBatch     int           // the number of readers that the event store serves in one batch; 0 selects the default
+	detachLanes             bool          // the nodes run with lane_connections: always
+	dropsSlowLinkEvents     bool          // the nodes run with slow_link: drop
+	dropsSlowConsumerEvents bool          // the nodes run with slow_consumer: drop
+	forgetAfter             time.Duration // the setting cluster.forget_after, or 0
 	resumeGrace             time.Duration
 	faultInterval           time.Duration
 	healAt                  time.Duration // when a liveness run repairs all faults among a subset of the nodes

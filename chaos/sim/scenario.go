@@ -42,6 +42,16 @@ func (p *hostPool[H]) randomHostWhere(matches func(*H) bool) *H {
 	return nil
 }
 
+// randomSiteWhere returns the site of a matching host, or nil.
+func (p *hostPool[H]) randomSiteWhere(matches func(*H) bool) *site {
+	if h := p.randomHostWhere(matches); h != nil {
+		return p.world.sites[slices.Index(p.hosts, h)]
+	}
+	return nil
+}
+
+func (p *hostPool[H]) hostAt(s *site) *H { return p.hosts[s.index] }
+
 func (p *hostPool[H]) countHosts(matches func(*H) bool) (n int) {
 	for _, h := range p.hosts {
 		if matches(h) {

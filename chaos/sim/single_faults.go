@@ -1,105 +1,131 @@
 package sim
 
 import (
+	"cmp"
 	"slices"
 	"time"
+
+	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/router/route"
 )
 
-// singleFault is a fault in a run with --single-faults.
+// singleFault is a fault of a storageRun.
 type singleFault struct {
 	name          string
 	beganAt       int64
 	safeAt        int64 // when a node reported that it is safe to stop the next one; never until then
 	allowsNotices bool  // a node is absent, so reads may have the notice unreachable until safeAt
+	isUnapproved  bool  // nodes stop without the approval of kleeblatt wait, so handovers may fail
+	// losses is set if this entry stands for all ordinary faults of a swarm run.
+	losses *lossCount
 
-	isolatedHost *singleFaultHost
+	isolatedHost *storageHost
 	// ackedAlone are the events without the option disks that isolatedHost has acknowledged before safeAt.
 	ackedAlone []*historyEvent
+	// stalledEvents are the publications that wait in a connection to a stalled node.
+	stalledEvents []*historyEvent
 }
 
-func (r *singleFaultScenario) currentFault() *singleFault { return r.faults[len(r.faults)-1] }
+func (r *storageRun) currentFault() *singleFault { return r.faults[len(r.faults)-1] }
+
+func (r *storageRun) beginFault(f *singleFault) {
+	f.beganAt, f.safeAt = r.world.now, never
+	r.faults = append(r.faults, f)
+	r.world.logf("fault: %s", f.name)
+}
 
 // singleFaultKind is one kind of fault. Its inject function returns when the cluster has only itself to repair.
 type singleFaultKind struct {
 	name          string
-	inject        func(*singleFaultHost)
+	inject        func(*storageHost)
 	counter       *uint64
 	weight        int
-	needsDisk     bool
+	isImpossible  bool
 	allowsNotices bool
 }
 
-func (r *singleFaultScenario) injectFault() {
+func (r *storageRun) injectFault() {
 	w, c := r.world, r.counters
+	canStopAll := r.isDurable && !r.hasTightBudgets // the last node has to take all histories
+	// A node without the option disks charges those topics to limits.history_bytes, and may evict them.
+	canDiscard := len(r.histories) == 1 || len(r.histories) > 1 && !r.hasTightBudgets
 	var choices []singleFaultKind
 	for _, k := range []singleFaultKind{
 		{name: "crash", inject: r.crash, counter: &c.Crashes, weight: 2, allowsNotices: true},
 		{name: "stall", inject: r.stall, counter: &c.Stalls, weight: 2, allowsNotices: true},
 		{name: "isolation", inject: r.isolate, counter: &c.Isolations, weight: 2, allowsNotices: true},
 		{name: "loss of the machine", inject: r.loseMachine, counter: &c.LostMachines, weight: 3, allowsNotices: true},
-		{name: "loss of the disk", inject: r.loseDisk, counter: &c.LostDisks, weight: 3, needsDisk: true, allowsNotices: true},
-		{name: "full disk", inject: r.fillDisk, counter: &c.FullDisks, weight: 2, needsDisk: true},
+		{name: "loss of the disk", inject: r.loseDisk, counter: &c.LostDisks, weight: 3, isImpossible: !r.isDurable, allowsNotices: true},
+		{name: "full disk", inject: r.fillDisk, counter: &c.FullDisks, weight: 2, isImpossible: !r.isDurable},
 		{name: "drain", inject: r.drain, counter: &c.Drains, weight: 3},
 		{name: "wrong clock", inject: r.skewClock, counter: &c.WrongClocks, weight: 1},
-		{name: "reload", inject: r.discardCopies, counter: &c.Reloads, weight: 2},
+		{name: "reload", inject: r.discardCopies, counter: &c.Reloads, weight: 2, isImpossible: !canDiscard},
+		{name: "unwritable disk", inject: r.moveToUnwritableDisk, counter: &c.UnwritableDisks, weight: 2, isImpossible: !r.isDurable},
+		{name: "restart of the cluster", inject: r.restartCluster, counter: &c.ClusterRestarts, weight: 2, isImpossible: !canStopAll, allowsNotices: true},
+		{name: "power cut in the cluster", inject: r.cutPower, counter: &c.PowerCuts, weight: 1, isImpossible: !canStopAll, allowsNotices: true},
 	} {
-		if r.isDurable || !k.needsDisk {
+		if !k.isImpossible {
 			choices = append(choices, slices.Repeat([]singleFaultKind{k}, k.weight)...)
 		}
 	}
-	kind, h := pickRandom(w.random, choices), r.randomHostWhere((*singleFaultHost).isRunning)
+	kind, h := pickRandom(w.random, choices), r.randomHostWhere((*storageHost).isRunning)
 	if w.withProbability(0.4) {
 		r.publishBurst()
 	}
 	*kind.counter++
-	r.faults = append(r.faults, &singleFault{name: kind.name + " of " + h.name, beganAt: w.now, safeAt: never, allowsNotices: kind.allowsNotices})
-	w.logf("fault: %s", r.currentFault().name)
+	r.beginFault(&singleFault{name: kind.name + " of " + h.name, allowsNotices: kind.allowsNotices})
 	kind.inject(h)
 }
 
 // randomFaultDuration returns a time that is far below forget_after, close to it, or above it.
-func (r *singleFaultScenario) randomFaultDuration() time.Duration {
-	w := r.world
+func (r *storageRun) randomFaultDuration() time.Duration {
+	w, forgetAfter := r.world, cmp.Or(r.forgetAfter, r.world.params.leaveGrace)
 	if w.withProbability(0.6) {
-		return w.randomDuration(0, pickRandom(w.random, []time.Duration{time.Second, r.forgetAfter}))
+		return w.randomDuration(0, pickRandom(w.random, []time.Duration{time.Second, forgetAfter}))
 	}
-	return r.forgetAfter + w.randomDuration(0, 12*time.Second)
+	return forgetAfter + w.randomDuration(0, 12*time.Second)
 }
 
-func (r *singleFaultScenario) letFaultLast() {
+func (r *storageRun) letFaultLast() {
 	d := r.randomFaultDuration()
 	r.world.advanceRandomTime(d, d)
 }
 
-func (r *singleFaultScenario) kill(h *singleFaultHost, losesPower bool) {
+func (r *storageRun) kill(h *storageHost, losesPower bool) {
 	r.world.logf("%s crashes, and loses power: %v", h.name, losesPower)
 	r.world.counters.Crashes++
 	h.isPoweredOff = losesPower
 	h.process.kill()
 }
 
-func (r *singleFaultScenario) crash(h *singleFaultHost) {
+func (r *storageRun) crash(h *storageHost) {
 	r.kill(h, r.world.withProbability(0.5))
 	r.letFaultLast()
 	r.startHost(h)
 }
 
-func (r *singleFaultScenario) loseDisk(h *singleFaultHost) {
+func (r *storageRun) loseDisk(h *storageHost) {
 	h.installBlankDisk() // the running process keeps the old one
+	h.diskEpoch = 0
 	r.crash(h)
 }
 
-func (r *singleFaultScenario) stall(h *singleFaultHost) {
-	h.process.setPaused(true)
-	r.checkUnsafeFor(r.randomFaultDuration())
-	h.process.setPaused(false)
+func (r *storageRun) stall(h *storageHost) {
 	for _, x := range r.publishers {
-		x.onStallEnd()
+		if x.site == h.site {
+			r.currentFault().stalledEvents = append(r.currentFault().stalledEvents, x.unackedEvents...)
+		}
 	}
-	r.awaitReturn(h)
+	h.process.setPaused(true)
+	r.checkUnsafeFor(r.randomFaultDuration(), true)
+	h.process.setPaused(false)
+	for _, e := range r.currentFault().stalledEvents {
+		e.lastSentAt = r.world.now // the node receives it only now
+	}
+	r.awaitLinks(h, 1)
 }
 
-func (r *singleFaultScenario) isolate(h *singleFaultHost) {
+func (r *storageRun) isolate(h *storageHost) {
 	setBlocked := func(on bool) {
 		r.world.logf("%s is isolated: %v", h.name, on)
 		for _, other := range r.hosts {
@@ -110,33 +136,31 @@ func (r *singleFaultScenario) isolate(h *singleFaultHost) {
 	}
 	r.world.counters.Partitions++
 	r.currentFault().isolatedHost = h
+	incident := r.world.faultJournal.beginIncident(severeFault)
 	setBlocked(true)
-	r.checkUnsafeFor(r.randomFaultDuration())
+	r.checkUnsafeFor(r.randomFaultDuration(), true)
 	setBlocked(false)
-	r.awaitReturn(h)
-}
-
-// awaitReturn waits until a node that may have been forgotten is linked to a peer again. Until then, the others are right to
-// report a safe cluster without it.
-func (r *singleFaultScenario) awaitReturn(h *singleFaultHost) {
-	isLinked := func(peer *singleFaultHost) bool {
-		return peer.isRunning() && peer.process.canReach(h.process) && h.process.canReach(peer.process)
-	}
-	if !r.world.waitFor(replicaRepairTime, func() bool { return r.countHosts(isLinked) > 0 }) {
-		r.reportUnrepaired("%s does not rejoin the cluster", h.name)
-	}
+	incident.until = r.world.now
+	r.awaitLinks(h, 1)
 }
 
 // loseMachine ends a node for good. Its address usually stays silent, and otherwise refuses connections.
-func (r *singleFaultScenario) loseMachine(h *singleFaultHost) {
+func (r *storageRun) loseMachine(h *storageHost) {
 	r.kill(h, r.world.withProbability(0.8))
 	r.replace(h)
 }
 
 // replace starts a host with a new name in the zone of a stopped one. At times it shrinks or grows the cluster instead.
-func (r *singleFaultScenario) replace(h *singleFaultHost) {
-	w, running := r.world, r.countHosts((*singleFaultHost).isRunning)
-	zoneSurvives := r.countHosts(func(other *singleFaultHost) bool { return other.isRunning() && other.zoneName == h.zoneName }) > 0
+func (r *storageRun) replace(h *storageHost) {
+	if r.keepsHosts {
+		h.installBlankDisk()
+		h.diskEpoch = 0
+		r.letFaultLast()
+		r.startHost(h)
+		return
+	}
+	w, running := r.world, r.countHosts((*storageHost).isRunning)
+	zoneSurvives := r.countHosts(func(other *storageHost) bool { return other.isRunning() && other.zoneName == h.zoneName }) > 0
 	if running >= minSingleFaultNodes && zoneSurvives && w.withProbability(0.3) {
 		return
 	}
@@ -147,9 +171,68 @@ func (r *singleFaultScenario) replace(h *singleFaultHost) {
 	}
 }
 
-func (r *singleFaultScenario) fillDisk(h *singleFaultHost) {
+func (r *storageRun) fillDisk(h *storageHost) {
 	h.disk.space = pickRandom(r.world.random, []diskSpace{spaceScarce, spaceExhausted})
 	r.letFaultLast()
+	r.repairDisk(h)
+}
+
+// moveToUnwritableDisk restarts a node on a disk that takes no commit, which is its own or an empty one.
+func (r *storageRun) moveToUnwritableDisk(h *storageHost) {
+	r.stop(h)
+	if r.world.withProbability(0.5) {
+		h.installBlankDisk()
+	}
+	h.disk.space = spaceExhausted
+	h.start()
+	r.awaitLinks(h, 1)
+	r.checkUnsafeFor(r.world.randomDuration(time.Second, 8*time.Second), false)
+	r.repairDisk(h)
+	r.awaitReady(h)
+}
+
+// restartCluster stops one node after the other, so that only the last one has the newest writes, and then starts them together.
+func (r *storageRun) restartCluster(last *storageHost) {
+	r.currentFault().isUnapproved = true
+	others := r.shuffledHostsWhere(func(h *storageHost) bool { return h.isRunning() && h != last })
+	for _, h := range others {
+		r.stop(h)
+	}
+	for range 4 {
+		r.state.write(last.site)
+	}
+	r.world.advanceRandomTime(100*time.Millisecond, time.Second)
+	r.stop(last)
+	r.startTogether(append(others, last))
+}
+
+// cutPower ends all nodes at once. Without the option disks, that may lose the events that kleeblatt wait has not covered.
+func (r *storageRun) cutPower(*storageHost) {
+	w, hosts := r.world, r.shuffledHostsWhere((*storageHost).isRunning)
+	for _, h := range hosts {
+		r.kill(h, true)
+	}
+	for _, e := range r.events {
+		if !e.topic.isSynced && !e.wasAckedBefore(r.lastWaitBeganAt) {
+			e.isLost, e.topic.doubleLossAt = true, w.now
+		}
+	}
+	r.startTogether(hosts)
+}
+
+func (r *storageRun) startTogether(hosts []*storageHost) {
+	for _, h := range hosts {
+		r.world.advanceRandomTime(0, 500*time.Millisecond)
+		h.powerOn()
+		h.start()
+	}
+	for _, h := range hosts {
+		r.awaitReady(h)
+		r.awaitLinks(h, len(hosts)-1)
+	}
+}
+
+func (r *storageRun) repairDisk(h *storageHost) {
 	r.world.logf("the disk of %s has space again", h.name)
 	h.disk.space = spaceAvailable
 	if !r.world.waitFor(diskRecoveryTime, func() bool { return h.process.simNode.Cluster().Report().Storage.Err == nil }) {
@@ -158,13 +241,9 @@ func (r *singleFaultScenario) fillDisk(h *singleFaultHost) {
 }
 
 // drain stops a node gracefully, and then restarts or replaces it.
-func (r *singleFaultScenario) drain(h *singleFaultHost) {
+func (r *storageRun) drain(h *storageHost) {
 	w := r.world
-	h.process.drain(drainTimeout)
-	if r.isNeededAsSecondZone(h) {
-		r.currentFault().allowsNotices = true
-	}
-	w.waitFor(2*drainTimeout, func() bool { return !h.isRunning() })
+	r.stop(h)
 	if w.withProbability(0.4) {
 		r.replace(h)
 		return
@@ -175,7 +254,7 @@ func (r *singleFaultScenario) drain(h *singleFaultHost) {
 
 // isNeededAsSecondZone reports whether the run uses disks=2, and all other nodes are in one zone. They cannot take over the
 // copies of h, so reads wait for its disk.
-func (r *singleFaultScenario) isNeededAsSecondZone(h *singleFaultHost) bool {
+func (r *storageRun) isNeededAsSecondZone(h *storageHost) bool {
 	otherZones := map[string]bool{}
 	for _, other := range r.hosts {
 		if other != h && other.isRunning() {
@@ -186,9 +265,13 @@ func (r *singleFaultScenario) isNeededAsSecondZone(h *singleFaultHost) bool {
 }
 
 // skewClock sets a clock wrong for a while. The node may be restarted or replaced meanwhile.
-func (r *singleFaultScenario) skewClock(h *singleFaultHost) {
+func (r *storageRun) skewClock(h *storageHost) {
 	w := r.world
 	h.clockSkew = pickRandom(w.random, []time.Duration{-48 * time.Hour, 5 * time.Minute, 48 * time.Hour})
+	if !w.options.singleFaults { // the tokens of the other clients must stay valid
+		h.clockSkew /= 4
+	}
+	w.counters.Skews++
 	w.logf("the clock of %s is off by %v", h.name, h.clockSkew)
 	r.letFaultLast()
 	if w.withProbability(0.5) {
@@ -200,16 +283,24 @@ func (r *singleFaultScenario) skewClock(h *singleFaultHost) {
 
 // discardCopies removes the histories from one node's configuration, and adds them again. Clients avoid the node meanwhile,
 // because it would not record their events.
-func (r *singleFaultScenario) discardCopies(h *singleFaultHost) {
+func (r *storageRun) discardCopies(h *storageHost) {
 	h.lacksHistories = true
+	r.reader.disconnect()
 	for _, x := range r.publishers {
-		if x.host == h {
+		if x.site == h.site {
 			x.reconnect()
 		}
 	}
-	r.world.advanceRandomTime(500*time.Millisecond, 500*time.Millisecond) // for the reads in flight
+	r.world.advanceRandomTime(500*time.Millisecond, 500*time.Millisecond) // for the publications in flight
 	r.reloadHistories(h, nil)
 	r.world.advanceRandomTime(0, 5*time.Second)
 	r.reloadHistories(h, r.histories)
 	h.lacksHistories = false
+}
+
+// reloadHistories reloads a node's configuration with other histories, and waits until they apply.
+func (r *storageRun) reloadHistories(h *storageHost, histories route.TopicHistories) {
+	isApplied := false
+	h.process.reload(func(c *simnode.Config) { r.setRealm(c, histories) }, func() { isApplied = true })
+	r.world.waitFor(callTimeout, func() bool { return isApplied })
 }

@@ -100,7 +100,7 @@ func (r *historyScenario) forgetFailedHandovers() {
 		}
 		h.handover = failedHandover{mayHaveFailed: true}
 		if h.isRunning() {
-			r.world.callInNewSession(via.site, wamp.ProcedureForget, h.name)
+			r.callInNewSession(via.site, wamp.ProcedureForget, h.name)
 		} else {
 			r.declareNodeLost(h, via)
 		}

@@ -66,18 +66,18 @@ func (r *historyScenario) crashTwoInSequence() {
 // crashPublisher crashes a publisher's node at a moment when its latest events have reached at most one of its peers.
 func (r *historyScenario) crashPublisher() {
 	w := r.world
-	writer := pickRandom(w.random, r.workload.writers)
-	h := writer.host
-	if h == nil || h.isDown() {
+	writer := pickRandom(w.random, r.publishers)
+	if writer.site == nil || writer.site.process == nil {
 		return
 	}
+	h := r.hostAt(writer.site)
 	peers := r.shuffledHostsWhere(func(peer *historyHost) bool { return peer != h && peer.isRunning() })
 	r.runFaultFor(&r.activeSlowLinks, time.Second, func() {})
 	for _, peer := range peers[min(len(peers), 1):] {
 		w.network.holdPacketsUntil(h.site, peer.site, w.now+int64(time.Second))
 	}
 	for range 3 {
-		writer.publish(pickRandom(w.random, r.topics[:]))
+		writer.publish(pickRandom(w.random, r.topics))
 	}
 	w.advanceRandomTime(0, 200*time.Millisecond)
 	r.crashHost(h)

@@ -5,9 +5,11 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"kleeblatt/internal/router/route"
 )
 
-// This file holds the operation log of a run with --histories: what the clients published, had acknowledged, cleared
+// This file holds the operation log of a historyLoad: what the clients published, had acknowledged, cleared
 // and read, and which faults affected those operations. It also derives the partial order of events from that log.
 
 const (
@@ -23,10 +25,12 @@ const (
 
 // topicLog is the operation log of one topic.
 type topicLog struct {
-	index  int
-	name   string
-	events []*historyEvent // in the order of their first attempts
-	clears []*historyClearCall
+	index    int
+	name     string
+	limits   route.TopicLimits
+	isSynced bool            // the history has the option disks=2
+	events   []*historyEvent // in the order of their first attempts
+	clears   []*historyClearCall
 
 	lastRetryAt int64 // when a publisher last sent one of the events again
 	// doubleLossAt is when a fault last destroyed a copy of the history before the previous loss could be repaired.
@@ -54,6 +58,7 @@ type historyEvent struct {
 	payloadIndex  int // identifies the event in payloads
 	paddingBytes  int
 	isOversized   bool    // the event exceeds the history's bytes
+	requiredError string  // the error with which every attempt has to fail, or ""
 	publicationID float64 // 0 until a client has learned it
 
 	attemptCount                     int
@@ -67,9 +72,17 @@ type historyEvent struct {
 	// clockError is the error of the wrong clock if an attempt went to a node that may have trusted it, and otherwise 0.
 	clockError time.Duration
 
-	deliveredAt [maxHistoryHosts]int64 // when a reader on each host last received the event live
+	deliveredAt map[*site]int64 // when a reader on each site last received the event live
 
-	eventCopies
+	eventCopies  // only with --histories
+	eventRecords // only with --disks
+}
+
+func (e *historyEvent) recordDelivery(s *site) {
+	if e.deliveredAt == nil {
+		e.deliveredAt = map[*site]int64{}
+	}
+	e.deliveredAt[s] = s.world.now
 }
 
 func (e *historyEvent) String() string {
@@ -124,6 +137,7 @@ const (
 // historyRead is a call of kleeblatt.session.last or wamp.subscription.get_events, and its result.
 type historyRead struct {
 	topic    *topicLog
+	site     *site
 	hostName string
 	limit    int           // the count passed to kleeblatt.session.last; 0 for get_events
 	cursor   *historyEvent // the event passed as after_publication, or nil
@@ -131,6 +145,7 @@ type historyRead struct {
 	sentAt, receivedAt int64
 	returned           []returnedEvent
 	notice             historyNotice
+	errorURI           string
 	hasMore            bool
 
 	readFaults

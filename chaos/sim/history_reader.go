@@ -1,0 +1,218 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"kleeblatt/internal/wamp"
+)
+
+// callTimeout is how long a client waits for a result.
+const callTimeout = 15 * time.Second
+
+// historyReader is a client that reads the histories of random topics, one at a time.
+type historyReader struct {
+	world   *World
+	load    *historyLoad
+	cursors map[*topicLog]*historyEvent // the last event of an earlier read, to pass as after_publication
+	readerSession
+}
+
+// readerSession is the state of a historyReader that ends with its session.
+type readerSession struct {
+	client          *jsonClient
+	usesKeep        bool // the subscriptions are kept
+	hasResumed      bool
+	subscriptionIDs map[*topicLog]float64
+	topicsWithLast  []*topicLog // those for which the session has called kleeblatt.session.last
+	pendingRead     *historyRead
+}
+
+func (l *historyLoad) newReader(w *World) *historyReader {
+	return &historyReader{world: w, load: l, cursors: map[*topicLog]*historyEvent{}}
+}
+
+func (x *historyReader) isConnected() bool { return x.client != nil && !x.client.conn.isClosed }
+
+// isOverdue reports whether the pending read has exceeded callTimeout.
+func (x *historyReader) isOverdue() bool {
+	return x.pendingRead != nil && x.isConnected() && x.world.now-x.pendingRead.sentAt >= int64(callTimeout)
+}
+
+// readRandomTopic starts a read of a random kind, unless one is pending and not overdue. It first moves to another session with the
+// given probability.
+func (x *historyReader) readRandomTopic(moveProbability float64) {
+	w := x.world
+	if x.isOverdue() {
+		x.disconnect()
+	}
+	if x.pendingRead != nil && x.isConnected() {
+		return
+	}
+	read := &historyRead{topic: pickRandom(w.random, x.load.topics)}
+	switch w.random.IntN(6) {
+	case 0, 1:
+		read.limit = pickRandom(w.random, []int{3, 100, 100})
+	case 2:
+		read.cursor = x.cursors[read.topic]
+	}
+	// Like a real client, the reader calls kleeblatt.session.last only once for each subscription.
+	repeatsLast := read.limit > 0 && slices.Contains(x.topicsWithLast, read.topic)
+	if !x.isConnected() || repeatsLast || w.withProbability(moveProbability) {
+		x.connect(x.load.observer.siteForClient(nil), w.withProbability(0.5))
+	}
+	if x.isConnected() {
+		x.read(read, func() {})
+	}
+}
+
+func (x *historyReader) disconnect() {
+	if x.client != nil {
+		x.client.conn.close()
+	}
+}
+
+// connect ends the current session, and starts another unless s is nil.
+func (x *historyReader) connect(s *site, usesKeep bool) {
+	x.disconnect()
+	if s == nil {
+		return
+	}
+	x.readerSession = readerSession{client: x.world.connectJSON(s, x.load.realm), usesKeep: usesKeep, subscriptionIDs: map[*topicLog]float64{}}
+	x.client.onEvent = func(event []any) {
+		if _, isHistoryEvent := event[4].([]any)[0].(float64); isHistoryEvent { // otherwise it is a position
+			x.load.eventOf(event[4]).recordDelivery(s)
+		}
+	}
+}
+
+// read subscribes if necessary, and makes the call. It never calls done if the session ends first.
+func (x *historyReader) read(read *historyRead, done func()) {
+	c, t := x.client, read.topic
+	x.pendingRead = read
+	read.site, read.hostName, read.sentAt = c.conn.site, c.conn.site.name, x.world.now
+	switch {
+	case x.usesKeep && !x.hasResumed:
+		x.hasResumed = true
+		x.subscribe(wamp.TopicPosition, func(float64) {
+			c.request(func([]any) { x.read(read, done) }, wamp.Call, `{},%q,[null,[],[]]`, wamp.ProcedureResume)
+		})
+	case x.subscriptionIDs[t] == 0:
+		x.subscribe(t.name, func(id float64) {
+			x.subscriptionIDs[t] = id
+			x.read(read, done)
+		})
+	default:
+		x.call(read, done)
+	}
+}
+
+func (x *historyReader) subscribe(topic string, done func(id float64)) {
+	c := x.client
+	c.request(func(reply []any) {
+		if reply[0] == float64(wamp.Error) {
+			x.world.reportViolation("%v refuses a subscription: %v", c.conn.process, reply)
+			return
+		}
+		done(reply[2].(float64))
+	}, wamp.Subscribe, `{"x_keep":%t},%q`, x.usesKeep, topic)
+}
+
+func (x *historyReader) call(read *historyRead, done func()) {
+	w, c, subscription := x.world, x.client, x.subscriptionIDs[read.topic]
+	w.logf("%v begins, with keep: %v", read, x.usesKeep)
+	x.load.observer.onReadStart(read)
+	finish := func(reply []any) {
+		x.pendingRead = nil
+		x.parseResponse(read, reply)
+		if w.tracer.output != nil {
+			w.logf("%v returns %v %v", read, read.payloadIndexes(), reply[2])
+		}
+		x.load.observer.onReadResult(read)
+		if n := len(read.returned); n > 0 && w.withProbability(0.5) {
+			x.cursors[read.topic] = read.returned[n-1].historyEvent
+		}
+		done()
+	}
+	switch {
+	case read.limit > 0:
+		x.topicsWithLast = append(x.topicsWithLast, read.topic)
+		c.request(finish, wamp.Call, `{},%q,[%.0f,%d]`, wamp.ProcedureLast, subscription, read.limit)
+	case read.cursor != nil:
+		c.request(finish, wamp.Call, `{},%q,[%.0f],{"after_publication":%.0f}`, wamp.ProcedureGetEvents, subscription, read.cursor.publicationID)
+	default:
+		c.request(finish, wamp.Call, `{},%q,[%.0f]`, wamp.ProcedureGetEvents, subscription)
+	}
+}
+
+// parseResponse sets the result of a read. An ERROR counts as the notice unreachable.
+func (x *historyReader) parseResponse(read *historyRead, reply []any) {
+	read.receivedAt = x.world.now
+	if !callSucceeded(reply) {
+		read.notice, read.errorURI = noticeUnreachable, reply[4].(string)
+		return
+	}
+	details := reply[2].(map[string]any)
+	read.hasMore = details["more"] == true
+	if details["reason"] == string(noticeEvicted) {
+		read.notice = noticeEvicted
+	} else if details["complete"] == false {
+		read.notice = noticeUnreachable
+	}
+	if len(reply) <= 3 {
+		return
+	}
+	for _, item := range reply[3].([]any) {
+		fields := item.(map[string]any)
+		e := x.load.eventOf(fields["args"])
+		x.world.checkPublicationID(e, fields["publication"].(float64))
+		at, _ := time.Parse(time.RFC3339, fields["timestamp"].(string))
+		read.returned = append(read.returned, returnedEvent{historyEvent: e, timestamp: (at.UnixMilli() - startUnixMillis) * 1e6})
+	}
+}
+
+// markLiveEvents sets returnedEvent.isLive. It needs mayBeIncomplete.
+func (x *historyRead) markLiveEvents() {
+	// Concurrent calls on one node share the live events, and a fault can prolong an earlier call.
+	since := x.sentAt - maxRequestFlightTime
+	if x.mayBeIncomplete {
+		since = x.sentAt - int64(callTimeout)
+	}
+	for i, e := range x.returned {
+		x.returned[i].isLive = x.limit > 0 && e.deliveredAt[x.site] >= since
+	}
+}
+
+// readOnce starts to read a whole topic in a session of its own.
+func (l *historyLoad) readOnce(s *site, t *topicLog) *historyRead {
+	x, read := l.newReader(s.world), &historyRead{topic: t}
+	x.connect(s, false)
+	x.read(read, x.disconnect)
+	return read
+}
+
+// awaitReads reports whether all reads get their responses within callTimeout.
+func (w *World) awaitReads(reads ...*historyRead) bool {
+	return w.waitFor(callTimeout, func() bool {
+		return !slices.ContainsFunc(reads, func(x *historyRead) bool { return x.receivedAt == 0 })
+	})
+}
+
+// compareNodes reads each history on all serving nodes at once, and checks that they agree.
+func (l *historyLoad) compareNodes(w *World, checker *historyChecker) {
+	readsByTopic := make([][]*historyRead, len(l.topics))
+	for _, s := range w.sites {
+		for i, t := range l.topics {
+			if s.process != nil && s.process.isServing {
+				readsByTopic[i] = append(readsByTopic[i], l.readOnce(s, t))
+			}
+		}
+	}
+	for i, reads := range readsByTopic {
+		if w.awaitReads(reads...) {
+			checker.checkReadsAgree(reads, w.now)
+		} else if !w.isAborted() {
+			w.reportViolation("a read of %s has no result", l.topics[i].name)
+		}
+	}
+}

@@ -1,0 +1,130 @@
+package sim
+
+import (
+	"slices"
+	"time"
+
+	"kleeblatt/internal/wamp"
+)
+
+const (
+	historyBudgetKey, syncedBudgetKey = "limits.history_bytes", "limits.synced_history_bytes"
+
+	// With tight budgets, each is tightBudgetBytes at first, and events have tightPaddingBytes.
+	tightBudgetBytes, tightPaddingBytes = 48 << 10, 2 << 10
+)
+
+// startHistoryClients starts two publishers for each history, one of them with x_once, and a reader. Every topic gets a first event.
+func (r *storageRun) startHistoryClients(interval time.Duration) {
+	w := r.world
+	for i := range 4 {
+		topics := slices.DeleteFunc(slices.Clone(r.topics), func(t *topicLog) bool { return (t.index+i)%len(r.histories) != 0 })
+		x := r.addPublisher(w, topics, i < 2)
+		w.repeat(interval, func() {
+			if r.isLoaded || len(x.unackedEvents) > 0 {
+				x.reconnectIfDue()
+			}
+			if r.isLoaded && !r.hasTightBudgets {
+				x.publish(x.randomTopic())
+			}
+		})
+		if i < len(r.histories) && !r.hasTightBudgets {
+			for _, t := range topics {
+				x.publish(t)
+			}
+		}
+	}
+	r.reader = r.newReader(w)
+	w.repeat(interval/2, func() {
+		if r.isLoaded {
+			r.reader.readRandomTopic(0.5)
+		}
+	})
+}
+
+// publishBurst returns while several publications are in flight.
+func (r *storageRun) publishBurst() {
+	w := r.world
+	if r.hasTightBudgets || len(r.publishers) == 0 {
+		return
+	}
+	for range 12 {
+		x := pickRandom(w.random, r.publishers)
+		x.publish(x.randomTopic())
+	}
+	w.advanceRandomTime(0, w.params.maxClientDelay+3*w.params.maxPacketDelay)
+}
+
+// budgetUsage returns the share of a budget that a running node uses, according to its metrics.
+func (h *storageHost) budgetUsage(isSynced bool) float64 {
+	stats := h.process.simNode.Cluster().Report().Histories
+	if isSynced {
+		return float64(stats.SyncedBytes) / float64(h.budgets[syncedBudgetKey])
+	}
+	return float64(stats.Bytes) / float64(h.budgets[historyBudgetKey])
+}
+
+// fillBudgets publishes until some node has used a random share of each budget. It never causes an eviction, but may fill the
+// budget of the histories with disks.
+func (r *storageRun) fillBudgets() {
+	w := r.world
+	for _, x := range r.publishers[:len(r.histories)] {
+		isSynced, share := x.topics[0].isSynced, 0.4+0.4*w.random.Float64()
+		if isSynced && w.withProbability(0.3) {
+			share = 1
+		}
+		for range 2 * tightBudgetBytes / tightPaddingBytes {
+			if r.countHosts(func(h *storageHost) bool { return h.budgetUsage(isSynced) >= share }) > 0 {
+				break
+			}
+			x.reconnectIfDue()
+			x.publish(pickRandom(w.random, x.topics))
+			if !w.waitFor(publishRetryDelay, r.publishersAreIdle) {
+				break
+			}
+		}
+	}
+}
+
+// clearRandomHistory clears a topic while the cluster is safe.
+func (r *storageRun) clearRandomHistory() {
+	w := r.world
+	s, t := r.siteForClient(nil), pickRandom(w.random, r.topics)
+	c := &historyClearCall{sentAt: w.now, endedAt: never}
+	t.clears = append(t.clears, c)
+	reply := r.callInNewSession(s, wamp.ProcedureHistoryClear, t.name)
+	c.endedAt, c.wasConfirmed = w.now, callSucceeded(reply)
+	if !c.wasConfirmed {
+		r.reportUnrepaired("%s cannot clear %s: %v", s.name, t.name, reply)
+	}
+}
+
+func (r *storageRun) onAttempt(a *historyAttempt) {
+	e := a.event
+	if p := a.site.process; p != nil && p.isPaused {
+		r.currentFault().stalledEvents = append(r.currentFault().stalledEvents, e)
+	}
+	if r.hasTightBudgets {
+		e.paddingBytes = tightPaddingBytes
+	}
+	if !r.world.options.singleFaults { // the delays and clocks of a swarm run leave only the order of each publisher
+		e.hasUncertainOrder, e.orderedAfter, e.clockError = true, 0, durationAboveMaxClockSkew
+	}
+}
+
+func (r *storageRun) onPublished(a *historyAttempt, _ map[string]any) {
+	if f := r.currentFault(); r.hostAt(a.site) == f.isolatedHost && f.safeAt == never && !a.event.topic.isSynced {
+		f.ackedAlone = append(f.ackedAlone, a.event)
+	}
+}
+
+// onRefused accepts a refusal only in the reserve of limits.synced_history_bytes, which is at most its last third.
+func (r *storageRun) onRefused(a *historyAttempt, uri any) {
+	const minUsage = 2.0/3 - 2.0*tightPaddingBytes/tightBudgetBytes
+	h := r.hostAt(a.site)
+	if uri != wamp.ErrUnavailable || !r.hasTightBudgets || !a.event.topic.isSynced || h.isRunning() && h.budgetUsage(true) < minUsage {
+		r.world.reportViolation("%s refuses %v with %v", h.name, a.event, uri)
+	}
+}
+
+func (r *storageRun) onReadStart(*historyRead) {}
