@@ -33,7 +33,9 @@ func (s *Store) ProgressOf(r *SessionReader, id uint64, source wire.Source, tick
 		return DeliveryProgress{ProcessedUpTo: f.receivedUpTo, WillDeliverLaterEvents: !f.hasEnded() && (r != nil || f.hasConfirmed(ticket))}
 	}
 	c := r.cursors[source]
-	known := !c.sourceFullyRead && !c.outageReported && (!c.startIsUnconfirmed || f.hasConfirmed(ticket))
+	// A replica lacks the publications from before a subscription was kept, so only the source can promise them.
+	mayMissEvents := c.startIsUnconfirmed || c.unbufferedGapReported || f.hasEnded()
+	known := !c.sourceFullyRead && !c.outageReported && (!mayMissEvents || f.hasConfirmed(ticket))
 	return DeliveryProgress{ProcessedUpTo: max(c.publicationNumber, c.skipUpTo[id]), WillDeliverLaterEvents: known, CatchingUp: known}
 }
 

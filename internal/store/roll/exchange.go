@@ -26,6 +26,7 @@ type peerContact struct {
 	isJoining    bool // the peer is a cluster member that has not been reached yet
 	joiningSince int64
 
+	hasRestarted    bool // this incarnation has replaced another, and has not been routed to yet
 	wasReportedDead bool // SWIM has declared this incarnation dead
 
 	confirmedLocalChangeCount uint64 // the Roll.localChangeCount that the peer has confirmed
