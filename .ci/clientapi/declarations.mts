@@ -80,7 +80,7 @@ function valueFits(old: ts.Node, updated: ts.Node, flow: Flow): boolean {
 
 function memberFits(old: ts.Node, updated: ts.Node, flow: Flow): boolean {
   if (old.kind !== updated.kind || has(old, ts.ModifierFlags.Static) !== has(updated, ts.ModifierFlags.Static)) return false;
-  if (has(updated, ts.ModifierFlags.NonPublicAccessibilityModifier)) return false;
+  if (has(updated, ts.ModifierFlags.NonPublicAccessibilityModifier)) return text(old) === text(updated);
   if (!ts.isFunctionLike(old) || !ts.isFunctionLike(updated)) return valueFits(old, updated, flow);
   return isOptional(old) === isOptional(updated) && signatureFits(old, updated, flow);
 }

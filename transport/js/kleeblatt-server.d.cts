@@ -27,15 +27,15 @@ export interface BackendOptions {
 export interface Backend {
   /** Signs a token with which the user logs in. A numeric id becomes a string. */
   token(user: UserId, options?: TokenOptions): Promise<string>;
-  /** Resolves when a node has accepted the event. `ignored` lists the options that it does not know. It rejects with a BridgeError. */
-  publish(topic: string, args?: unknown[], options?: RequestOptions): Promise<{id: number; not_recorded?: string; ignored?: string[]}>;
+  /** Resolves when a node has accepted the event. It rejects with a BridgeError. */
+  publish(topic: string, args?: unknown[], options?: RequestOptions): Promise<{id: number; not_recorded?: string}>;
   /** Resolves with a single result as it is, and with anything more as a `Result`. It rejects with a BridgeError. */
   call<T = any>(procedure: string, args?: unknown[], options?: RequestOptions): Promise<T>;
   /**
    * Makes all nodes authorize the user's subscriptions and registrations again. Call it after the commit. It rejects with a
    * BridgeError if a node stays unconfirmed. It cannot withdraw a right that is in the user's token.
    */
-  recheck(user: UserId, options?: RecheckOptions): Promise<void>;
+  recheck(user: UserId, options?: Pick<RequestOptions, "timeout"> | RecheckOptions): Promise<void>;
   /** Returns the function that serves the URL of `http_procedures`. */
   handler<Patterns>(options: HandlerOptions<Patterns>): (request: Request) => Promise<Response>;
 }
