@@ -166,6 +166,7 @@ var mutants = []mutant{
 	{"internal/store/eventstore/reader.go", " && f.receivedUpTo <= p.latestNumber:", ":", "events between two slices are lost"},
 	{"internal/store/eventstore/window.go", "last.reportsLosses || ", "", "a batch follows an unconfirmed loss report"},
 	{"internal/router/worker/history_early.go", "	if stayedLive && live.", "	if stayedLive || live.", "an early read is not repeated"},
+	{"internal/store/eventstore/listing.go", "needsNewList = true", "needsNewList = false", "a joining node misses a subscriber that leaves"},
 	{"internal/store/eventstore/keeps.go", "			k.remove(l.subscription)\n", "", "topics are kept for ever"},
 	{"internal/router/worker/subscribe.go", "	keep := m.Options.Keep\n", "	keep := true\n", "topics are kept without x_keep"},
 	{"internal/router/worker/meta.go", "	if q.Ago > 0 && !w.subscribers", "	if q.Ago < 0 && !w.subscribers", "kept events are returned without a subscription"},

@@ -50,6 +50,7 @@ var killingTestsByMutant = map[string]namedTest{
 	"a proof outlasts the return of its node":                           {"internal/store/roll", "TestAnyReturnSupersedesAProof"},
 	"events are stamped by the slow clock":                              {"internal/store/pertopic", "TestOneWrongClockWhileANodeIsAbsent"},
 	"a restarted node does not learn of its earlier kept subscriptions": {"internal/store/eventstore", "TestRestartedNodeKeepsItsEarlierSubscriptions"},
+	"a joining node misses a subscriber that leaves":                    {"internal/store/eventstore", "TestSubscriberDisconnectsBetweenTheListAndTheTables"},
 }
 
 // needsSimulator reports whether no named test detects the mutant.

@@ -75,3 +75,24 @@ func TestNewSubscriptionGetsGapForEveryUnreachableNode(t *testing.T) {
 		}
 	}
 }
+
+func TestSubscriberDisconnectsBetweenTheListAndTheTables(t *testing.T) {
+	a, starting := newTestNode(1, DefaultMaxBytes).roster, NewRoster(RosterConfig{ID: 2, Name: "2", Workers: 1, Now: second})
+	deliver := func(from, to *Roster) {
+		for _, m := range from.Messages() {
+			if err := to.Receive(second, 1, m.Bytes, 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	a.LinkUp(second, 1, "2", 2, minEventStoreProtocol, false)
+	starting.LinkUp(second, 1, "1", 1, minEventStoreProtocol, false)
+	deliver(starting, a)
+	a.KeepForWorker(second, topic, 0, false)
+	for starting.TablesReceived(second, 1); starting.Greeting(); deliver(starting, a) {
+		deliver(a, starting)
+	}
+	if starting.Topics() != 1 {
+		t.Error("the node would serve without keeping the topic")
+	}
+}
