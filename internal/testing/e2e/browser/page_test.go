@@ -52,6 +52,7 @@ func TestPageInBrowser(t *testing.T) {
 	shows("healed", "All 3 nodes are connected.", "self,reached,reached", 0)
 	n3.Kill()
 	shows("killed", "n3 probably crashed", "self,reached,crashed", 1)
+	b.awaitText("#attention", "Node n3 is absent")
 	n3.Start()
 	shows("restarted", "All 3 nodes are connected.", "self,reached,reached", 0)
 
