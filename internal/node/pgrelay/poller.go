@@ -2,6 +2,7 @@ package pgrelay
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -14,6 +15,8 @@ const (
 	statusInterval = time.Second
 	// While an old snapshot prevents vacuum, idle polls get slower. The relay then pauses slowPollFactor times as long as they take.
 	slowPollFactor = 20
+	// slowPollCount is how many polls in a row must be slow, because a busy machine delays single ones.
+	slowPollCount = 8
 )
 
 // poller competes for the lease, and passes the work to a term while it holds it. One goroutine owns it.
@@ -32,8 +35,9 @@ type poller struct {
 	// last batch, whose numbers the subscribers may have forgotten.
 	abstainUntil time.Time
 	// knownN is the highest base of a batch so far. It keeps the numbers rising if a promoted replica's clock is behind.
-	knownN       int64
-	lastIdleCost time.Duration
+	knownN int64
+	// idleCosts holds the database's time for the latest polls, or 0 for those that found work.
+	idleCosts [slowPollCount]time.Duration
 }
 
 // run polls until stop ends. The queries use ctx, which lasts a little longer.
@@ -123,14 +127,15 @@ func (p *poller) advance(ctx context.Context, reach int) (advanceResponse, error
 	return r, nil
 }
 
-// holderInterval returns the time between two polls of the holder. It takes two slow polls in a row to extend it.
+// holderInterval returns the time between two polls of the holder.
 func (p *poller) holderInterval(r *advanceResponse) time.Duration {
 	var cost time.Duration
 	if !r.HasBatch && !r.HasRechecks {
 		cost = time.Duration(r.BusySeconds * float64(time.Second))
 	}
-	pause := min(slowPollFactor*min(cost, p.lastIdleCost), minStandbyInterval)
-	p.lastIdleCost = cost
+	copy(p.idleCosts[1:], p.idleCosts[:])
+	p.idleCosts[0] = cost
+	pause := min(slowPollFactor*slices.Min(p.idleCosts[:]), minStandbyInterval)
 	return max(p.config.PollInterval, pause)
 }
 
