@@ -195,3 +195,19 @@ func TestOversizedEventDisplacesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestReplacedEventKeepsItsPlaceAndSurvivesAMerge(t *testing.T) {
+	h := History{EventsMax: 3, BytesMax: 1 << 20}
+	for id := range uint64(4) {
+		h.Add(&HistoryEvent{ID: id + 1, Filter: Filter{Has: HasExcludeAuthID, ExcludeAuthID: [][]byte{[]byte("bob")}}})
+	}
+	outdated := append([]*HistoryEvent(nil), h.Events()...)
+	for _, id := range []uint64{4, 1, 2} {
+		h.Replace(id, func(e *HistoryEvent) *HistoryEvent { return &HistoryEvent{ID: e.ID} })
+	}
+	for _, merged := range [][]*HistoryEvent{MergeHistories(outdated, h.Events()), MergeHistories(h.Events(), outdated)} {
+		if got := (&HistoryQuery{AuthID: "bob"}).Select(merged); len(merged) != 3 || len(got) != 2 || got[0].ID != 2 || got[1].ID != 4 {
+			t.Errorf("bob reads %v of %v", got, merged)
+		}
+	}
+}
