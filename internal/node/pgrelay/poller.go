@@ -64,12 +64,17 @@ func (p *poller) standbyInterval() time.Duration {
 // poll makes one round trip, starts the work that it finds, and returns when the next one is due.
 func (p *poller) poll(ctx context.Context) time.Time {
 	began := time.Now()
-	reach, isReady := p.config.Reach()
+	cluster := p.config.Reach()
+	reach := cluster.Nodes
 	if reach < p.reach {
 		p.withholdUntil = began.Add(2 * p.standbyInterval())
 	}
 	p.reach = reach
-	if !isReady {
+	if cluster.Obstacle != nil {
+		p.resign(ctx)
+		return p.fail(cluster.Obstacle)
+	}
+	if !cluster.IsReady {
 		p.resign(ctx)
 		return began.Add(maxRecordDelay)
 	}

@@ -21,10 +21,16 @@ type Config struct {
 	Node            string
 	MaxMessageBytes int
 	// Dial opens an in-process RawSocket connection that needs no credentials.
-	Dial func() (net.Conn, error)
-	// Reach returns the number of nodes that this one reaches, including itself, and whether it serves clients.
-	Reach func() (nodes int, isReady bool)
+	Dial  func() (net.Conn, error)
+	Reach func() Reach
 	Log   *slog.Logger
+}
+
+// Reach is the node's current view of its cluster.
+type Reach struct {
+	Nodes    int   // those that it reaches, including itself
+	IsReady  bool  // it serves clients
+	Obstacle error // why the events must stay in the database, or nil
 }
 
 // Relay is a running relay. It is safe for concurrent use.
