@@ -290,10 +290,12 @@ func (c *historyChecker) checkReadsAgree(reads []*historyRead, now int64) {
 	unexpired := func(x *historyRead) []returnedEvent {
 		return slices.DeleteFunc(slices.Clone(x.returned), func(e returnedEvent) bool { return c.mayHaveExpired(e.historyEvent, now) })
 	}
+	// Each copy corrects the time of a wrong clock by itself.
+	agree := func(a, b returnedEvent) bool { return a == b || a.historyEvent == b.historyEvent && a.clockError != 0 }
 	reads = slices.DeleteFunc(reads, func(x *historyRead) bool { return x.notice != noticeNone || c.limits.MaxAge != 0 && x.clockError != 0 })
 	for i := 1; i < len(reads); i++ {
 		c.counters.AgreementsChecked++
-		if !slices.Equal(unexpired(reads[0]), unexpired(reads[i])) {
+		if !slices.EqualFunc(unexpired(reads[0]), unexpired(reads[i]), agree) {
 			c.reportViolation("%v returns %v, but %v returns %v", reads[0], reads[0].payloadIndexes(), reads[i], reads[i].payloadIndexes())
 		}
 	}
