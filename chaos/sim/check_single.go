@@ -21,7 +21,7 @@ const selfRepairTime = time.Minute
 // singleFaultCounters counts the faults, checks and exceptions of a storageRun.
 type singleFaultCounters struct {
 	Crashes, Stalls, Isolations, LostMachines, LostDisks, FullDisks, Drains, WrongClocks, Reloads uint64
-	UnwritableDisks, ClusterRestarts, PowerCuts, RaisedLimits                                     uint64
+	UnwritableDisks, ClusterRestarts, PowerCuts, RaisedLimits, RestartsBeforeForgetting           uint64
 
 	RepairsChecked       uint64 // counts the faults after which the cluster became safe in time
 	AbsencesChecked      uint64 // counts the queries that had to report an unsafe cluster

@@ -204,7 +204,12 @@ var mutants = []mutant{
 
 	// Stopping a node.
 	{"internal/cluster/shutdown.go", "\tc.handover.StartLeaving()\n", "", "a drain leaves retained events without an owner behind"},
-	{"internal/cluster/safetostop_stores.go", "if c.storage.writer == nil {", "if c.storage.writer == nil || c.realms.Policy().HistoryDisks() == 0 {", "wait proves a commit only with disks"},
+	{"internal/cluster/safetostop_stores.go", "if c.storage.writer == nil {", "if c.storage.writer == nil || c.realms.Policy().HistoryDisks() == 0 {", "single-faults: wait proves a commit only with disks"},
+	{"internal/cluster/safetostop_stores.go", "{retainedStore{c}, c.revocations,", "{c.revocations,", "single-faults: wait ignores retained events"},
+	{"internal/cluster/safetostop_stores.go", "c.revocations, &c.histories,", "&c.histories,", "single-faults: wait ignores revocations"},
+	{"internal/store/safety/budget.go", "needed <= b.LimitBytes", "needed <= b.LimitBytes || !b.Refuses", "single-faults: wait ignores limits.history_bytes"},
+	{"internal/store/pertopic/start_share.go", " || h.startup.share.isOnOwnDisk && !h.host.DiskIsFailing()", "", "single-faults: a full budget keeps a node on its own disk unready"},
+	{"internal/store/roll/review.go", "hasReturned := c.hasRestarted || ", "hasReturned := ", "swarm: a read does not wait for a restarted node"},
 
 	// Histories with disks=2. Runs with --disks look for these. The simulator replaces the bbolt file, so the first changes its disk.
 	{"chaos/sim/disks_storage.go", "\t\td.sync()\n", "", "disks: a commit skips the fsync"},

@@ -69,15 +69,20 @@ func (r *storageRun) pollWait(o safety.Options, done func(*waitResult)) {
 	})
 }
 
+// awaitPoll returns the result of one poll the moment that it arrives, or nil.
+func (r *storageRun) awaitPoll(o safety.Options) (x *waitResult) {
+	r.pollWait(o, func(result *waitResult) { x = result })
+	r.world.stepUntil(waitTimeout, func() bool { return x != nil })
+	return x
+}
+
 // runWait polls until the command succeeds or names a limit, and returns that result. It returns nil after a violation.
 func (r *storageRun) runWait(o safety.Options) *waitResult {
 	w := r.world
 	deadline := w.now + int64(r.forgetAfter+selfRepairTime)
 	for len(w.violations) == 0 {
-		var x *waitResult
-		r.pollWait(o, func(result *waitResult) { x = result })
-		switch {
-		case !w.stepUntil(waitTimeout, func() bool { return x != nil }):
+		switch x := r.awaitPoll(o); {
+		case x == nil:
 			r.reportUnrepaired("wait has no result")
 		case x.IsSafe() || r.hasTightBudgets && x.limitToRaise() != nil:
 			return x
@@ -92,13 +97,12 @@ func (r *storageRun) runWait(o safety.Options) *waitResult {
 }
 
 // stepUntil is like waitFor, but returns directly after the event that has made ok true.
-func (w *World) stepUntil(limit time.Duration, ok func() bool) bool {
+func (w *World) stepUntil(limit time.Duration, ok func() bool) {
 	for deadline := w.now + int64(limit); !ok(); {
 		if next, exists := w.eventQueue.nextEventTime(); !exists || next > deadline || !w.runUntil(next) {
-			return false
+			return
 		}
 	}
-	return true
 }
 
 func (x *waitResult) limitToRaise() *safety.Finding {

@@ -19,7 +19,6 @@ var killingTestsByMutant = map[string]namedTest{
 	"a subscription does not wait for a busy source":                    {"internal/store/eventstore", "TestSubscribeWaitsForABusySource"},
 	"calls from a lost node keep running":                               {"internal/router/worker", "TestOneSidedLossEndsCallsOnBothSidesLEV04"},
 	"a drain leaves retained events without an owner behind":            {"internal/cluster", "TestRetainedEventsWithoutAnOwnerOutliveTheirNode"},
-	"wait proves a commit only with disks":                              {"internal/cluster", "TestCheckFindsBadDisksAndListingDoesNotTouchThem"},
 	"links never look for a relay":                                      {"transport/link", "TestCallsSurviveIfARelayIsFoundInTime"},
 	"a snapshot rolls a set back to an older version":                   {"gossip", "TestSnapshotIsOvertaken"},
 	"retained events of gone nodes get no new owner":                    {"internal/router/tables", "TestRetainedEventsConverge"},

@@ -3,10 +3,12 @@ package sim
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/store/safety"
 )
 
 // singleFault is a fault of a storageRun.
@@ -148,6 +150,23 @@ func (r *storageRun) isolate(h *storageHost) {
 func (r *storageRun) loseMachine(h *storageHost) {
 	r.kill(h, r.world.withProbability(0.8))
 	r.replace(h)
+	if !r.keepsHosts && r.world.withProbability(0.6) {
+		r.restartBeforeForgetting()
+	}
+}
+
+// restartBeforeForgetting restarts a node if kleeblatt wait reports that only the time of forget_after has yet to pass. That must
+// not cancel the forgetting.
+func (r *storageRun) restartBeforeForgetting() {
+	r.world.advanceRandomTime(0, r.forgetAfter/2)
+	x := r.awaitPoll(safety.Options{})
+	if x == nil || len(x.Obstacles) != 1 {
+		return
+	}
+	if text := x.Obstacles[0].Text; strings.Contains(text, "will be forgotten") && !strings.Contains(text, " once ") {
+		r.counters.RestartsBeforeForgetting++
+		r.restart(r.randomHostWhere((*storageHost).isRunning))
+	}
 }
 
 // replace starts a host with a new name in the zone of a stopped one. At times it shrinks or grows the cluster instead.

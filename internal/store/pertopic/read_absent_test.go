@@ -16,31 +16,16 @@ func TestLastOfAKeptSubscriptionHasTheEventsOfALostNode(t *testing.T) {
 	w.join(lost, 0, tenant).publish("other", "kept", nil)
 	w.publishVia(lost, "1", "2")
 	w.SetPartitioned(lost, true)
-	for range 50 {
-		c := w.join(reader, 0, tenant).keep()
-		expect(t, c.last(10).texts(), "1", "2")
-		c.Disconnect()
-		w.Advance(time.Second)
-	}
-}
-
-// The link to a restarted node is up a round trip before its tables arrive.
-func TestReadWaitsForANodeThatRejoinsAfterAGracefulStop(t *testing.T) {
-	w := newDurableWorld(t, route.TopicLimits{Events: 10, Bytes: 1 << 20}, "a", "b", "c")
-	c := w.join(w.live[0], 0, tenant).subscribe(room, dict{})
-	w.join(w.live[2], 0, tenant).subscribe(room, dict{})
-	w.stop(w.live[2])
-	w.Advance(time.Second)
 	w.Latency = 20 * time.Millisecond
-	w.boot("c")
-	var calls []int
-	for range 40 {
-		calls = append(calls, c.send(wamp.Call, dict{}, wamp.ProcedureGetEvents, []any{c.subscription}))
-		w.Advance(10 * time.Millisecond)
-	}
-	for i, call := range calls {
-		if m := c.await(call); !m.complete() {
-			t.Fatalf("read %d returns %v", i, m)
-		}
+	c := w.join(reader, 0, tenant).keep()
+	w.Advance(40 * time.Second)
+	c.subscribe("third", dict{"x_keep": true})
+	for delay := range 8 { // the result has to arrive between two responses of the replica
+		c.subscribe(room, dict{"x_keep": true})
+		c.await(c.send(wamp.Unsubscribe, c.subscription))
+		w.Advance(10 * time.Second)
+		c.subscribe(room, dict{"x_keep": true})
+		w.Advance(time.Duration(delay) * 10 * time.Millisecond)
+		expect(t, c.last(10).texts(), "1", "2")
 	}
 }
