@@ -56,13 +56,13 @@ func (r *storageRun) reportUnrepaired(format string, args ...any) {
 
 // checkUnsafeFor lets a fault last for the duration d, in which kleeblatt wait must not succeed. If the node is silent, that holds for
 // the others only until forget_after has passed.
-func (r *storageRun) checkUnsafeFor(d time.Duration, isSilent bool) {
+func (r *storageRun) checkUnsafeFor(d time.Duration) {
 	w, f := r.world, r.currentFault()
 	endsAt := w.now + int64(d)
 	for _, delay := range []time.Duration{0, w.randomDuration(0, d)} {
 		w.scheduleAfter(delay, func() {
 			r.pollWait(safety.Options{}, func(x *waitResult) {
-				if w.now >= endsAt || isSilent && x.host != f.isolatedHost && r.mayHaveForgotten(f) {
+				if w.now >= endsAt || f.silentHost != nil && x.host != f.isolatedHost && r.mayHaveForgotten(f) {
 					return
 				}
 				r.counters.AbsencesChecked++

@@ -21,6 +21,7 @@ type singleFault struct {
 	// losses is set if this entry stands for all ordinary faults of a swarm run.
 	losses *lossCount
 
+	silentHost   *storageHost // the one that is stalled or isolated
 	isolatedHost *storageHost
 	// ackedAlone are the events without the option disks that isolatedHost has acknowledged before safeAt.
 	ackedAlone []*historyEvent
@@ -118,8 +119,9 @@ func (r *storageRun) stall(h *storageHost) {
 			r.currentFault().stalledEvents = append(r.currentFault().stalledEvents, x.unackedEvents...)
 		}
 	}
+	r.currentFault().silentHost = h
 	h.process.setPaused(true)
-	r.checkUnsafeFor(r.randomFaultDuration(), true)
+	r.checkUnsafeFor(r.randomFaultDuration())
 	h.process.setPaused(false)
 	for _, e := range r.currentFault().stalledEvents {
 		e.lastSentAt = r.world.now // the node receives it only now
@@ -137,10 +139,10 @@ func (r *storageRun) isolate(h *storageHost) {
 		}
 	}
 	r.world.counters.Partitions++
-	r.currentFault().isolatedHost = h
+	r.currentFault().isolatedHost, r.currentFault().silentHost = h, h
 	incident := r.world.faultJournal.beginIncident(severeFault)
 	setBlocked(true)
-	r.checkUnsafeFor(r.randomFaultDuration(), true)
+	r.checkUnsafeFor(r.randomFaultDuration())
 	setBlocked(false)
 	incident.until = r.world.now
 	r.awaitLinks(h, 1)
@@ -205,7 +207,7 @@ func (r *storageRun) moveToUnwritableDisk(h *storageHost) {
 	h.disk.space = spaceExhausted
 	h.start()
 	r.awaitLinks(h, 1)
-	r.checkUnsafeFor(r.world.randomDuration(time.Second, 8*time.Second), false)
+	r.checkUnsafeFor(r.world.randomDuration(time.Second, 8*time.Second))
 	r.repairDisk(h)
 	r.awaitReady(h)
 }

@@ -82,6 +82,9 @@ func (l *stateLoad) writableTopic(p *process) int {
 // secure records a success of kleeblatt wait.
 func (l *stateLoad) secure(result *waitResult) {
 	hasSingleFaults := l.run.faults[0].losses == nil
+	if hasSingleFaults && len(result.processes) < l.run.countHosts((*storageHost).isRunning) {
+		return // the verdict does not cover a node that the others have forgotten
+	}
 	l.unsettled = slices.DeleteFunc(l.unsettled, func(x *stateWrite) bool {
 		if x.ackedAt < result.beganAt && (slices.Contains(result.processes, x.process) || hasSingleFaults && x.process.shutdownComplete) {
 			x.securedAt = l.run.world.now
@@ -96,7 +99,9 @@ func (l *stateLoad) checkServingNode(s *site) {
 	if s == nil || l.run.faults[0].losses != nil {
 		return
 	}
-	l.checkRetained(s)
+	if f := l.run.currentFault(); f.silentHost != l.run.hostAt(s) || f.safeAt != never || !l.run.mayHaveForgotten(f) {
+		l.checkRetained(s) // a forgotten node withholds them while it returns
+	}
 	if n := len(l.revocations); n > 0 {
 		l.checkRevoked(s, s.world.random.IntN(n))
 	}
