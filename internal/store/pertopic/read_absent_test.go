@@ -17,15 +17,29 @@ func TestLastOfAKeptSubscriptionHasTheEventsOfALostNode(t *testing.T) {
 	w.publishVia(lost, "1", "2")
 	w.SetPartitioned(lost, true)
 	w.Latency = 20 * time.Millisecond
-	c := w.join(reader, 0, tenant).keep()
-	w.Advance(40 * time.Second)
-	c.subscribe("third", dict{"x_keep": true})
-	for delay := range 8 { // the result has to arrive between two responses of the replica
-		c.subscribe(room, dict{"x_keep": true})
-		c.await(c.send(wamp.Unsubscribe, c.subscription))
+	for range 12 { // the result has to arrive after the replica's events, and before the notice of the outage
 		w.Advance(10 * time.Second)
+		c := w.join(reader, 0, tenant)
+		c.await(c.send(wamp.Subscribe, dict{"x_keep": true}, wamp.TopicPosition))
+		c.await(c.send(wamp.Call, dict{}, wamp.ProcedureResume, []any{nil, []any{}, []any{}}))
 		c.subscribe(room, dict{"x_keep": true})
-		w.Advance(time.Duration(delay) * 10 * time.Millisecond)
 		expect(t, c.last(10).texts(), "1", "2")
+		c.Disconnect()
+	}
+}
+
+func TestReadIsIncompleteIfTheOnlyPeerFellSilentBeforeTheFirstLink(t *testing.T) {
+	w := newWorld(t, route.TopicLimits{Events: 10, Bytes: 1 << 20}, 0, "a")
+	w.publishVia(w.live[0], "1")
+	w.Isolated["a"] = true
+	b := w.start("b")
+	w.SetMember(b, w.live[0], false)
+	w.Advance(15 * time.Second)
+	if m := w.readRoom(b); m.complete() {
+		t.Errorf("the read returns %v without a notice", m)
+	}
+	w.forget(b, "a")
+	if m := w.readRoom(b); !m.complete() {
+		t.Errorf("after forget, the read returns %v", m)
 	}
 }
