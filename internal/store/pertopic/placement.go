@@ -87,13 +87,18 @@ func (p *replicaPlacement) stopSkipping(selects func(*replica) bool) {
 	}
 }
 
-// skip replaces k, if it is a replica of t, because it has not taken or confirmed a copy.
-func (h *Histories) skip(t *Topic, k *replica) {
+// isStillReplica reports whether k is a replica of t, whose placement may have changed since t was queued for k.
+func (h *Histories) isStillReplica(t *Topic, k *replica) bool {
 	if t.IsRemoved() {
-		return
+		return false
 	}
 	h.updateReplicas(t, true)
-	if !slices.Contains(t.replicas[:], k) {
+	return slices.Contains(t.replicas[:], k)
+}
+
+// skip replaces k, if it is a replica of t, because it has not taken or confirmed a copy.
+func (h *Histories) skip(t *Topic, k *replica) {
+	if !h.isStillReplica(t, k) {
 		return
 	}
 	k.wasSkipped = true

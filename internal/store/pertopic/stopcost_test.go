@@ -214,3 +214,24 @@ func TestExpiredEventsDoNotKeepANodeUnready(t *testing.T) {
 		w.expectObstacle(safety.Options{}, "")
 	}
 }
+
+func TestReturningNodeDoesNotSendItsWholeShareToTheFirstPeer(t *testing.T) {
+	t.Parallel()
+	w := newBudgetWorld(t, "a", "b", "c", "d")
+	w.offer("app.plain.", 100)
+	w.expectObstacle(safety.Options{}, "")
+	w.stop(w.node("d"))
+	w.Hold("b", "d")
+	w.Hold("c", "d")
+	w.boot("d")
+	w.Advance(300 * time.Millisecond)
+	w.Release("b", "d")
+	w.Release("c", "d")
+	w.Advance(3 * time.Second)
+	w.expectReady("d", true)
+	for _, n := range w.live {
+		if evicted := stats(n).Evicted; evicted > 0 {
+			t.Errorf("%s has evicted %d events", n.Name(), evicted)
+		}
+	}
+}
