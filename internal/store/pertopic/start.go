@@ -53,14 +53,6 @@ func (h *Histories) AwaitsHandover() bool {
 	return h.isStarting() && (!h.IsAnnouncedOnRoll() || slices.ContainsFunc(h.peerReplicas, func(k *replica) bool { return !k.isFinished }))
 }
 
-// SetAwaitsPeers specifies whether this starting node knows of running nodes that SetPeers has not included yet. It moves no topics
-// meanwhile, because the first peer would get all of them, which can exceed its budget.
-func (h *Histories) SetAwaitsPeers(awaits bool) {
-	for _, k := range h.peerReplicas {
-		k.getsOnlyNewEvents = awaits && !h.isLeaving
-	}
-}
-
 // FinishStartup records that the node has received all topics that it waits for at its start.
 func (h *Histories) FinishStartup() {
 	h.startup.isFinished = true

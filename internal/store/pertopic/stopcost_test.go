@@ -229,9 +229,39 @@ func TestReturningNodeDoesNotSendItsWholeShareToTheFirstPeer(t *testing.T) {
 	w.Release("c", "d")
 	w.Advance(3 * time.Second)
 	w.expectReady("d", true)
+	w.expectNoEvictions()
+}
+
+func (w *world) expectNoEvictions() {
+	w.T.Helper()
 	for _, n := range w.live {
 		if evicted := stats(n).Evicted; evicted > 0 {
-			t.Errorf("%s has evicted %d events", n.Name(), evicted)
+			w.T.Errorf("%s has evicted %d events", n.Name(), evicted)
 		}
 	}
+}
+
+func TestIsolatedNodeDoesNotSendItsWholeShareToTheFirstPeer(t *testing.T) {
+	t.Parallel()
+	w := newBudgetWorld(t, "a", "b", "c", "d")
+	w.offer("app.plain.", 100)
+	d := w.node("d")
+	w.cutOff(d)
+	for _, n := range w.live[:3] {
+		w.SetMember(d, n, false)
+	}
+	w.Advance(time.Second)
+	w.Hold("b", "d")
+	w.Hold("c", "d")
+	w.Restore(d)
+	for _, n := range w.live[:3] {
+		w.SetMember(d, n, true)
+		w.SetMember(n, d, true)
+	}
+	w.until("d reaches a", func() bool { return d.Member("a").Info().Routed() })
+	w.Advance(300 * time.Millisecond)
+	w.Release("b", "d")
+	w.Release("c", "d")
+	w.Advance(repairTime)
+	w.expectNoEvictions()
 }
