@@ -133,6 +133,7 @@ var mutants = []mutant{
 	{"internal/router/worker/recovery_resume.go", " && r.OwnsSession(f.From.Session):\n", " && r.OwnsSession(0):\n", "kept events are replayed to their own publisher"},
 
 	// Bugs that the router has had.
+	{"internal/store/eventstore/witness.go", "m.confirmedStatusVersion >= l.versionToConfirm && ", "", "a retransmitted status makes a witness"},
 	{"internal/store/eventstore/listing.go", " && m.Slot != startingSlot", "", "a restarted node does not learn of its earlier kept subscriptions"},
 	{"internal/store/eventstore/reader.go", "		c.advanceTo(rec.number-1, fromSource)\n", "", "swarm: two replays wait for each other"},
 	{"internal/cluster/metaevents.go", "m != nil && m.hiddenState.isReportedUp", "m != nil && false", "on_partition lists a returning node after its on_up"},

@@ -15,6 +15,7 @@ type namedTest struct {
 // killingTestsByMutant holds the mutants that need a rarer situation than a few random runs produce, keyed by
 // mutant.bugDescription. A mutation test runs the named test for them, instead of the simulator.
 var killingTestsByMutant = map[string]namedTest{
+	"a retransmitted status makes a witness":                            {"internal/store/eventstore", "TestOldStatusMakesNoWitness"},
 	"a flapping source repeats the batch in flight":                     {"internal/store/eventstore", "TestFlappingSourceCausesOneBatchAtATime"},
 	"a subscription does not wait for a busy source":                    {"internal/store/eventstore", "TestSubscribeWaitsForABusySource"},
 	"calls from a lost node keep running":                               {"internal/router/worker", "TestOneSidedLossEndsCallsOnBothSidesLEV04"},

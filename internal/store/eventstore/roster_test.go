@@ -24,6 +24,11 @@ func TestWitnessNeedsTheCurrentStatus(t *testing.T) {
 			a.roster.LinkUp(a.now, 1, "2", 2, minEventStoreProtocol, resumed)
 			a.roster.Contact(a.now, 1, a.now)
 			b.roster.LinkUp(b.now, 1, "1", 1, minEventStoreProtocol, resumed)
+			for _, m := range a.roster.Messages() {
+				if err := b.roster.Receive(b.now, 1, m.Bytes, 0); err != nil {
+					t.Fatal(err)
+				}
+			}
 			for _, m := range b.roster.Messages() {
 				if status {
 					if err := a.roster.Receive(a.now, 1, m.Bytes, 0); err != nil {

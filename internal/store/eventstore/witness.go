@@ -17,7 +17,7 @@ const (
 // witnessState is the Roster's evidence about whether an incarnation is running.
 type witnessState struct {
 	leaseEndsAt int64
-	// awaitsStatus is set from a failure of the link, or the expiry of the lease, until a hello or reply arrives.
+	// awaitsStatus is set from a failure of the link, or the expiry of the lease, until a fresh status arrives.
 	awaitsStatus bool
 	// peerLeaseEndsAt is when the peer stops relying on this node's status, if the link stays down.
 	peerLeaseEndsAt    int64
@@ -35,8 +35,22 @@ func (r *Roster) Contact(now int64, slot uint8, at int64) {
 		m.leaseEndsAt = at + statusLease
 	default:
 		m.awaitsStatus = true
+		r.requireFreshStatus(l)
 		r.sendStatus(slot, statusHello, false, nil)
 	}
+}
+
+// requireFreshStatus keeps the messages that the peer has already sent from renewing the lease, because a link can deliver them
+// after a long outage, and without those that followed. Only a later message can confirm the new version. A hello must follow.
+func (r *Roster) requireFreshStatus(l *peerLinkState) {
+	self := r.localNodeRecord()
+	self.Version++
+	l.versionToConfirm = self.Version
+}
+
+// isStatusFresh reports whether the status that has just arrived from m may renew the lease.
+func (l *peerLinkState) isStatusFresh(m *nodeRecord, kind statusKind) bool {
+	return m.confirmedStatusVersion >= l.versionToConfirm && (kind != statusUpdate || m.awaitsStatus && l.versionToConfirm != 0)
 }
 
 // LinkSilent is like LinkDown for a link whose connection is still open.
