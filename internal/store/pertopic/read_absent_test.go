@@ -1,6 +1,7 @@
 package pertopic_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -17,7 +18,7 @@ func TestLastOfAKeptSubscriptionHasTheEventsOfALostNode(t *testing.T) {
 	w.publishVia(lost, "1", "2")
 	w.SetPartitioned(lost, true)
 	w.Latency = 20 * time.Millisecond
-	for range 12 { // the result has to arrive after the replica's events, and before the notice of the outage
+	for range 12 {
 		w.Advance(10 * time.Second)
 		c := w.join(reader, 0, tenant)
 		c.await(c.send(wamp.Subscribe, dict{"x_keep": true}, wamp.TopicPosition))
@@ -41,5 +42,25 @@ func TestReadIsIncompleteIfTheOnlyPeerFellSilentBeforeTheFirstLink(t *testing.T)
 	w.forget(b, "a")
 	if m := w.readRoom(b); !m.complete() {
 		t.Errorf("after forget, the read returns %v", m)
+	}
+}
+
+// The periodic comparisons of the other nodes must not count as progress of the start.
+func TestNodeBecomesReadyDespiteAMemberThatItCannotReach(t *testing.T) {
+	w := newWorld(t, route.TopicLimits{Events: 10, Bytes: 1 << 20}, 0, "a", "b")
+	w.Advance(4 * time.Second)
+	c := w.join(w.start("c"), 0, tenant)
+	for i := range 20 {
+		c.publish(fmt.Sprint("app.room.", i), "1", nil)
+	}
+	w.Isolated["a"] = true
+	w.Latency = 100 * time.Millisecond
+	d := w.start("d")
+	for range 45 { // each comparison arrives just within the join timeout
+		w.Latency -= 2 * time.Millisecond
+		w.Advance(time.Second)
+	}
+	if r := d.Readiness(); !r.Ready {
+		t.Errorf("the node is not ready: %s", r.Reason)
 	}
 }

@@ -70,7 +70,7 @@ func (h *Histories) isStarting() bool { return !h.startup.isFinished && h.policy
 func (h *Histories) recordPush(kind wire.RequestKind, bytes int) {
 	awaitsLegacy := func(k *replica) bool { return k.isLegacy() && !k.isFinished }
 	switch {
-	case !h.isStarting():
+	case !h.AwaitsHandover(): // the periodic comparisons and their repairs are no progress
 	case kind == wire.RequestTopicHandover || kind == wire.RequestTopicOffer:
 		h.startup.receivedBytes += bytes
 	case bytes >= minLegacyHandoverPushBytes && slices.ContainsFunc(h.peerReplicas, awaitsLegacy):
