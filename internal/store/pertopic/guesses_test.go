@@ -13,6 +13,9 @@ func TestFailedQueriesDoNotMakeAPeerAnOlderRelease(t *testing.T) {
 		w.boot(name).Cluster().Mesh().RemoveHandler(wire.RequestSyncedHistories)
 	}
 	w.Advance(5 * time.Second)
+	if s := stats(w.node("a")); s.WithheldCause != "" || len(s.NodesWithOtherDisks) > 0 {
+		t.Errorf("the node reports %q, and other disks on %v", s.WithheldCause, s.NodesWithOtherDisks)
+	}
 	w.expectPublished(w.begin(w.node("a"), "hello"), time.Second)
 }
 
