@@ -139,10 +139,10 @@ var mutants = []mutant{
 	{"internal/cluster/metaevents.go", "m != nil && m.hiddenState.isReportedUp", "m != nil && false", "on_partition lists a returning node after its on_up"},
 	{"internal/store/eventstore/reader.go", "if sourceWasQuiet {", "if sourceWasQuiet && false {", "skipping a source without events is reported as a gap"},
 	{"transport/link/flush.go", " || m.activity.isIdle && m.failureDetector.awaitsUnrequestedEcho()\n", "\n", "swarm: a link that becomes idle does not request its outstanding echo"},
-	{"transport/link/idle.go", "mayBeIdle := m.supportsIdle() && m.conns.isOpen()", "mayBeIdle := m.supportsIdle()", "swarm: a peer that fails while its connection is replaced is not suspected"},
+	{"transport/link/idle.go", "mayBeIdle := m.supportsIdle() && m.conns.isOpen()", "mayBeIdle := m.supportsIdle()", "a peer that fails while its connection is replaced is not suspected"},
 	{"internal/cluster/mesh/peer.go", "InCredit})\n	}\n	m.requests.failRequestsTo(p)\n", "InCredit})\n	}\n", "swarm: the requests of a replaced link wait for their timeouts"},
 	{"internal/node/mailbox.go", "	if h.hasCaughtUp || h.cluster != nil ||", "	if true || h.cluster != nil ||", "swarm: a worker serves clients before it has read its mailbox"},
-	{"internal/router/tables/rooms_markers.go", "o.Session == m.Session && o.JoinCount == m.JoinCount", "false", "swarm: a leave during a partition is not applied when it heals"},
+	{"internal/router/tables/rooms_markers.go", "o.Session == m.Session && o.JoinCount == m.JoinCount", "false", "a leave during a partition is not applied when it heals"},
 	{"internal/router/worker/recovery_start.go", "w.now + eventstore.SubscriptionStartTimeout\n", "w.now + eventstore.SubscriptionStartTimeout/3\n", "a subscription does not wait for a busy source"},
 	{"internal/store/eventstore/replicate.go", "		l.stoppedSenders = append(l.stoppedSenders, f)\n", "", "a flapping source repeats the batch in flight"},
 
