@@ -3,7 +3,6 @@ package cluster
 import (
 	"fmt"
 
-	"kleeblatt/broker"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/store/safety"
 )
@@ -31,7 +30,7 @@ func (x *histories) findIdleReplica(h *realmHistory) string {
 	if len(x.fetcher.localEvents(h)) == 0 {
 		return ""
 	}
-	subscribed := x.cluster.realms.Get(h.realm).Cell.Load().Broker.Get(broker.Key{Match: h.Match, Topic: h.Topic}).Nodes
+	subscribed := x.subscribedNodes(h.realm, &h.HistoryConfig)
 	for _, name := range x.replicas.ReplicasOf(string(h.encodedName())) {
 		if m := x.cluster.Member(name); m != nil && !subscribed.Has(uint8(m.slot)) {
 			return name

@@ -250,3 +250,19 @@ func TestLoneNodeReportsWhatAStopWouldLose(t *testing.T) {
 		}
 	}
 }
+
+// A starting node has the events of its disk before any node is subscribed to their history.
+func TestCheckOnAStartingNode(t *testing.T) {
+	t.Parallel()
+	w := newDurableWorld(t, "a", "b")
+	w.fill("a")
+	w.expectVerdict("a", "")
+	w.crash()
+	n := w.Start("a", 2)
+	w.Restore(n)
+	var obstacles []safety.Finding
+	cluster.CheckStop(n.Cluster(), safety.Options{}, func(v safety.Verdict) { obstacles = v.Obstacles })
+	if len(obstacles) == 0 {
+		t.Error("the check has found no obstacle")
+	}
+}
