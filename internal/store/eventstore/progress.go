@@ -16,6 +16,9 @@ type DeliveryProgress struct {
 	// CatchingUp is true if the subscriber is still fetching buffered events, so it has not received all frames that its
 	// worker has.
 	CatchingUp bool
+	// IsDelayed is true if the events still to come may be older than the ticket, because the source has not confirmed it or
+	// the replay is behind.
+	IsDelayed bool
 }
 
 // ProgressOf returns how far the subscription with this id has received a source's publications. r is the session's
@@ -29,14 +32,27 @@ func (s *Store) ProgressOf(r *SessionReader, id uint64, source wire.Source, tick
 	if r != nil {
 		r.applyPendingUpdates()
 	}
+	confirmed := f.hasConfirmed(ticket)
 	if r == nil || r.cursors[source] == nil {
-		return DeliveryProgress{ProcessedUpTo: f.receivedUpTo, WillDeliverLaterEvents: !f.hasEnded() && (r != nil || f.hasConfirmed(ticket))}
+		return DeliveryProgress{ProcessedUpTo: f.receivedUpTo, WillDeliverLaterEvents: !f.hasEnded() && (r != nil || confirmed), IsDelayed: !confirmed}
 	}
 	c := r.cursors[source]
 	// A replica lacks the publications from before a subscription was kept, so only the source can promise them.
 	mayMissEvents := c.startIsUnconfirmed || c.unbufferedGapReported || f.hasEnded()
-	known := !c.sourceFullyRead && !c.outageReported && (!mayMissEvents || f.hasConfirmed(ticket))
-	return DeliveryProgress{ProcessedUpTo: max(c.publicationNumber, c.skipUpTo[id]), WillDeliverLaterEvents: known, CatchingUp: known}
+	known := !c.sourceFullyRead && !c.outageReported && (!mayMissEvents || confirmed)
+	processed := max(c.publicationNumber, c.skipUpTo[id])
+	return DeliveryProgress{ProcessedUpTo: processed, WillDeliverLaterEvents: known, CatchingUp: known, IsDelayed: !confirmed || processed < f.receivedUpTo}
+}
+
+// IsReplayBehind reports whether the subscription with this id has yet to catch up with a source that has confirmed ticket.
+func (r *SessionReader) IsReplayBehind(id uint64, ticket ConfirmationSerial) bool {
+	r.applyPendingUpdates()
+	for source := range r.cursors {
+		if p := r.store.ProgressOf(r, id, source, ticket); p.CatchingUp && p.IsDelayed && r.store.feedOf(source).hasConfirmed(ticket) {
+			return true
+		}
+	}
+	return false
 }
 
 // SkipReplayUpTo excludes a source's publications up to the given number from the replay of the subscription with this

@@ -65,5 +65,6 @@ func (h *FetchedHistory) Respond(q *route.Query, p *PastEvents) route.Response {
 	}
 	a := h.result
 	a.HasOlder, a.Evicted = p.HasOlder, p.MayLackEvictedEvents
+	a.Incomplete = a.Incomplete || p.AwaitsDelayedSource
 	return a
 }

@@ -20,6 +20,9 @@ type PastEvents struct {
 	// HasOlder is true if the topic has had events older than those in Events. MayLackEvictedEvents is true if Events may be
 	// incomplete because of the memory budget or of retries.
 	HasOlder, MayLackEvictedEvents bool
+	// AwaitsDelayedSource is true if Events omits a stored event that may precede the call, because a kept subscription
+	// still expects it from a source whose delivery is delayed.
+	AwaitsDelayedSource bool
 }
 
 // parsedRecord is a wire.HistoryRecord whose frame has been parsed.
@@ -92,6 +95,7 @@ func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored *FetchedHistory
 	past = past[max(len(past)-q.Limit, 0):]
 	reachesEvicted := len(past) < q.Limit || past[0].orderTimestamp != 0 && past[0].orderTimestamp <= truncation.EvictedUpToStamp
 	p.MayLackEvictedEvents = isTooShort || truncation.EvictedUpToStamp != 0 && (!hasGap || m.omitsLive) && reachesEvicted
+	p.AwaitsDelayedSource = m.omitsDelayed
 	p.Events = make([]*broker.HistoryEvent, 0, len(past))
 	for _, e := range past {
 		p.add(e, s.ProgressOf(e.source))

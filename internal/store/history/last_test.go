@@ -183,3 +183,31 @@ func TestMergeLosesNothingSilently(t *testing.T) {
 		})
 	}
 }
+
+// lagging is a subscriber that will still get the events after number 11.
+type lagging struct {
+	caughtUp
+	isDelayed bool
+}
+
+func (s lagging) ProgressOf(wire.Source) eventstore.DeliveryProgress {
+	return eventstore.DeliveryProgress{ProcessedUpTo: 11, WillDeliverLaterEvents: true, IsDelayed: s.isDelayed}
+}
+
+func TestOmittedEventOfDelayedSourceCausesNotice(t *testing.T) {
+	for _, c := range []struct {
+		storedID              uint64
+		isDelayed, wantNotice bool
+	}{
+		{storedID: 12, isDelayed: true, wantNotice: true},
+		{storedID: 11, isDelayed: true},
+		{storedID: 12},
+	} {
+		stored := fetchedHistoryOf([]wire.HistoryRecord{{Stamp: 1, ID: c.storedID, Frame: string(wire.AppendFrame(nil, numberedFrame(c.storedID)))}})
+		q := &route.Query{Serializer: wamp.JSON, MaxBytes: 1 << 20, History: broker.HistoryQuery{Limit: 100}}
+		past := new(LiveEventBuffer).MergeWithStored(0, stored, wire.HistoryTruncation{}, &q.History, lagging{isDelayed: c.isDelayed})
+		if got := stored.Respond(q, &past).Incomplete; got != c.wantNotice {
+			t.Errorf("%+v: the result has a notice: %v", c, got)
+		}
+	}
+}

@@ -18,6 +18,8 @@ type pastMerger struct {
 	isHandled   map[wire.PublicationKey]bool // the publications that need no live copy in past; empty without live events
 	omitsStored bool                         // a stored event precedes the gap
 	omitsLive   bool                         // a live event is older than past
+
+	omitsDelayed bool // see PastEvents.AwaitsDelayedSource
 }
 
 func newPastMerger(t *LiveEventBuffer, stored []parsedRecord, truncation wire.HistoryTruncation, s Subscriber) *pastMerger {
@@ -90,6 +92,7 @@ func (m *pastMerger) addStored(live []parsedRecord, afterGap map[publishAttempt]
 		isInTransit := m.isInTransit(e)
 		switch {
 		case isInTransit && !hasArrived[e.publicationKey]:
+			m.omitsDelayed = m.omitsDelayed || m.subscriber.ProgressOf(e.source).IsDelayed
 			continue
 		case !isInTransit && afterGap != nil && !afterGap[e.publishAttempt]:
 			m.omitsStored = true

@@ -77,3 +77,19 @@ func TestEarlyReadWaitsForTheWorkersOfItsNode(t *testing.T) {
 	resume()
 	c.expectPast(0, 0, "old")
 }
+
+// The second event overtakes the first, so the subscriber has to fetch it later.
+func TestPastIncludesEventsOfAPausedReplay(t *testing.T) {
+	t.Parallel()
+	w, c := newKeptRoom(t)
+	pub := w.join(w.Nodes[1], 0, tenant)
+	w.Hold("b", "a")
+	published := pub.await(pub.send(wamp.Publish, dict{"acknowledge": true, "x_once": []any{"stream", 1}}, room, []string{"1"}))
+	pub.connect(w.Nodes[2], 0, tenant)
+	pub.publish(room, "2", dict{"x_once": []any{"stream", 2}, "x_after": published[3].(dict)["x_receipt"]})
+	w.Release("b", "a")
+	c.sendLast(10)
+	c.expectPast(0, 0, "old", "1", "2")
+	w.Advance(time.Second)
+	expect(t, c.got, "old", "1", "2")
+}
