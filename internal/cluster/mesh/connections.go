@@ -145,8 +145,8 @@ func (m *Mesh) Closed(id transport.ConnID, err error) {
 	if p.path.blockedConn == id {
 		p.path.blockedConn = 0
 	}
-	if p.path.conn == id && p.State() == link.Up {
-		p.contact.lastHeardBeforeClose = p.contact.heardAt
+	if p.path.conn == id && p.State() == link.Up && p.contact.lastHeardBeforeClose != p.contact.heardAt {
+		p.contact.lastHeardBeforeClose, p.contact.closedIncarnation = p.contact.heardAt, p.incarnation
 	}
 	p.feedLink(link.Input{Kind: link.InDown, Conn: uint64(id)})
 }

@@ -39,7 +39,7 @@ func (n *fakeNetwork) add(name, key string) *fakeLoop {
 	l := &fakeLoop{network: n, name: name, conns: map[transport.ConnID]*fakeLoop{}}
 	n.loops = append(n.loops, l)
 	random := rand.New(rand.NewPCG(uint64(len(n.loops)), 0)).Uint64
-	incarnation := link.Life{Epoch: 1, Nonce: random()}
+	incarnation := link.Life{Epoch: uint64(len(n.loops)), Nonce: random()}
 	l.Mesh = mesh.New(mesh.Config{
 		Name: name, Loop: l, Log: slog.New(slog.NewTextHandler(&l.log, nil)), NewRelaySeed: random, OutboxBytes: 1 << 20, WindowBytes: 1 << 30,
 		NewLinkConfig: func(peer string) link.Config {
