@@ -16,7 +16,8 @@ for (const [name, wrap] of Object.entries(wrappers)) {
     const session = wrap(await open(t, {auth: wrap({ticket: tokenFor("ann")})}));
     const uri = uniqueUri();
 
-    const subscription = wrap(await session.subscribe(uri));
+    const subscription = wrap(session.subscribe(uri));
+    await subscription.ready;
     await session.publish(uri, wrap([{a: [1]}]), wrap({excludeMe: false}));
     assert.deepEqual((await subscription[Symbol.asyncIterator]().next()).value.args, [{a: [1]}]);
     await subscription.unsubscribe();
