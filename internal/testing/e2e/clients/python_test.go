@@ -71,7 +71,7 @@ git -c user.name=test -c user.email=test@example.com -c commit.gpgSign=false com
 	var contents []string
 	for _, requirement := range []string{wheel, "git+file://" + repository + "#subdirectory=transport/python"} {
 		dir, python := pipInstall(t, requirement)
-		contents = append(contents, e2e.Shell(t, dir, "sha256sum kleeblatt/*; grep . kleeblatt-*.dist-info/METADATA | grep -v -e ^Metadata-Version -e ^Import-Name | sort"))
+		contents = append(contents, e2e.Shell(t, dir, "find kleeblatt -type f | sort | xargs sha256sum; grep . kleeblatt-*.dist-info/METADATA | grep -v -e ^Metadata-Version -e ^Import-Name | sort"))
 		writePythonExample(t, "clients/python.md", "", dir+"/example.py", c)
 		if got, want := e2e.Shell(t, dir, python+" -W error example.py")+"\n", e2e.GuideBlocks(t, "clients/python.md", "", "text")[0]; got != want {
 			t.Errorf("installed from %s, the example printed %q, want %q", requirement, got, want)
