@@ -11,7 +11,7 @@ func TestReloadsAgreesWithRestartRequiredKeys(t *testing.T) {
 		{"1", "2"}, {"1s", "2s"}, {"1MiB", "2MiB"}, {"no", "yes"}, {"a", "b"}, {"a:1", "a:2"}, {"ws://a:1/", "ws://a:2/"},
 		{"r,a", "r,b"}, {"https://a", "https://b"}, {"10.0.0.1", "10.0.0.2"}, {"allow", "refuse"}, {"on", "accepted"},
 		{"drop", "disconnect"}, {"unix", "tcp"}, {"query", "replicate"}, {"auto", "close"}, {"info", "warn"}, {"text", "json"},
-		{"auto", "off"}, {"wait", "drop"},
+		{"auto", "off"}, {"wait", "drop"}, {"auto", "system"},
 	}
 	for _, o := range options {
 		tried := false
