@@ -33,13 +33,13 @@ func rows(n *Node, name string) (count int) {
 }
 
 // When a killed node returns under another name, no entries of the old name remain in any table,
-// and calls go to the live callees.
+// and calls go to the live callees. The subscriptions stay for cluster.retain, because the node might be behind a firewall.
 func TestP3F1KilledAndBackUnderAnotherName(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
 	t.Parallel()
-	nodes := runCluster(t, 3)
+	nodes := runCluster(t, 3, "--leave-grace", "2s", "--retain", "5s")
 	a, b, c := nodes[0], nodes[1], nodes[2]
 	for _, n := range []*Node{b, c} {
 		callee := join(t, n)
