@@ -79,6 +79,11 @@ func (h *Histories) recordRefusal(peer string, k Key, lacksEvents bool) {
 	}
 }
 
+// hasRecoveredOwnDisk reports whether this node's own disk works, and has committed all that it accepted from k.
+func (h *Histories) hasRecoveredOwnDisk(k *replica) bool {
+	return h.startup.share.isOnOwnDisk && !h.host.DiskIsFailing() && h.startup.share.of(k.Name).uncommittedCount == 0
+}
+
 // LacksShare reports whether this starting node must stay unready, however long that takes. cause is zero until a peer has
 // finished its first attempt to hand the share over.
 func (h *Histories) LacksShare() (cause safety.Finding, lacks bool) {
@@ -88,6 +93,7 @@ func (h *Histories) LacksShare() (cause safety.Finding, lacks bool) {
 	for _, k := range h.peerReplicas {
 		switch {
 		case k.isFinished || !h.startup.share.lacksEventsOf(k, 0):
+		case k.Suspect && h.hasRecoveredOwnDisk(k): // k cannot offer the refused events again
 		case !k.isRetrying:
 			lacks = true
 		case h.host.DiskIsFailing():
