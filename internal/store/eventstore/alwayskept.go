@@ -34,8 +34,8 @@ func (l *publicationLog) appendAlwaysKept(dst, keys []uint64) []uint64 {
 
 // wasAlwaysKept reports whether a replica's page confirms every subscription for which c still has to read events.
 func (c *sourceCursor) wasAlwaysKept(p *fetchResponsePage) bool {
-	return len(p.alwaysKeptKeys) > 0 && !slices.ContainsFunc(c.reader.subscriptions, func(sub subscription) bool {
-		_, found := slices.BinarySearch(p.alwaysKeptKeys, sub.key)
+	return len(p.keptKeys) > 0 && !slices.ContainsFunc(c.reader.subscriptions, func(sub subscription) bool {
+		_, found := slices.BinarySearch(p.keptKeys, sub.key)
 		skipped := c.skipUpTo[sub.id]
 		return skipped == skipUntilSourceResponds || !found && skipped < p.latestNumber
 	})

@@ -197,3 +197,20 @@ func TestDistantReplicaGetsManyPagesPerRoundTrip(t *testing.T) {
 		t.Errorf("%d round trips", n)
 	}
 }
+
+// SUBSCRIBED does not wait for a very late confirmation. The source knows the topic, so its buffer is the cause of the gap.
+func TestEvictionAfterALateConfirmationIsReportedAsEvicted(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub, pub := w.subscriber("a", "u"), w.session("b", 0)
+	pub.publish("u", 0)
+	w.subscriber("b", "t")
+	w.Latency = 1600 * time.Millisecond
+	sub.subscribe("t", true)
+	for n := range 7 {
+		pub.emit("t", n+1, 200<<10)
+	}
+	w.Latency = 0
+	w.Advance(10 * time.Second)
+	sub.has("0 3 4 5 6 7", "evicted b t")
+}
