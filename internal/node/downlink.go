@@ -89,7 +89,7 @@ func (h *executor) feedLaneFrames() {
 			}
 		})
 		d.mailbox.queuedBytes.Add(-entry.backlogBytes())
-		h.mailbox.releaseBatch(&h.node.frameBatchPool, entry.batch)
+		h.mailbox.releaseBatch(h.node.frameBatchPool, entry.batch)
 	}
 	clear(d.takenEntries)
 	d.feedingLaneFrames = false
