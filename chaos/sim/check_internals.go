@@ -149,10 +149,18 @@ func (c *internalsChecker) stallToleranceOf(p *process, at int64) int64 {
 func (c *internalsChecker) checkRequests(p, peer *process) {
 	w := c.world
 	mesh.EachRequest(p.simNode.Cluster().Mesh(), func(name string, kind wire.RequestKind, sentAt int64) {
-		if name == peer.site.name && w.now-sentAt > maxHealthyRequestTime && !slices.Contains(slowRequestKinds, kind) {
+		if name == peer.site.name && w.now-sentAt > maxHealthyRequestTime && !c.mayBeSlow(kind, sentAt) {
 			w.reportViolation("no lost request: %v has waited for %v since %v, with a request of kind %d", p, peer, timeSinceRunStart(sentAt), kind)
 		}
 	})
+}
+
+// mayBeSlow reports whether a response may wait for something other than its link.
+func (c *internalsChecker) mayBeSlow(kind wire.RequestKind, sentAt int64) bool {
+	if t, ok := c.world.trafficDriver.(*workload); ok && kind == wire.RequestStopCheck {
+		return t.ledger.anyFaultActive(sentAt-t.ledger.tolerances.faultRecovery, c.world.now)
+	}
+	return slices.Contains(slowRequestKinds, kind)
 }
 
 // slowRequestKinds are the requests whose response waits for a disk, an authorizer or a third node.

@@ -40,7 +40,7 @@ func (t *workload) checkKeptTopics() {
 			continue
 		}
 		s.process.simNode.EachKept(func(match wamp.Match, topic string) {
-			if isChatTopic(topic) || isHistoryTopic(topic) { // these belong to realms that the ledger does not record
+			if isChatTopic(topic) { // it belongs to a realm that the ledger does not record
 				return
 			}
 			t.world.counters.KeptTopicsSeen++
@@ -51,6 +51,21 @@ func (t *workload) checkKeptTopics() {
 		})
 	}
 	t.world.scheduleAfter(time.Second, t.checkKeptTopics)
+}
+
+// recordKeptSubscription records a subscription with x_keep of a client that the ledger does not follow. It ends with its connection.
+func (t *workload) recordKeptSubscription(conn *clientConn, topic string) {
+	sub := &subscription{pattern: pattern{wamp.Exact, topic}}
+	t.ledger.keptSubscriptions[sub.pattern] = append(t.ledger.keptSubscriptions[sub.pattern], sub)
+	var poll func()
+	poll = func() {
+		if conn.isClosed {
+			sub.endedAt = t.world.now
+		} else {
+			t.world.scheduleAfter(time.Second, poll)
+		}
+	}
+	poll()
 }
 
 // mayKeepSubscription reports whether a node may still have a kept subscription for pattern p at the given time.

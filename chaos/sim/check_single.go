@@ -97,6 +97,7 @@ func (r *storageRun) onReadResult(x *historyRead) {
 	}
 	x.mayBeLost = func(e *historyEvent) bool { return slices.Contains(excused, e) || e.isLost || r.mayBeLostAmidFaults(e) }
 	x.markLiveEvents()
+	r.markWrongClocks(x)
 	r.checker.checkRead(x)
 	r.counters.ReadsExcused = r.checker.counters.ExcusedLoss
 	switch x.notice {

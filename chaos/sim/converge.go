@@ -35,6 +35,7 @@ func (t *tablesChecker) setConvergenceGoals(healed []int) {
 		}
 		a := w.sites[i]
 		t.addGoal(fmt.Sprintf("%s serves clients", a.name), func() bool { return a.process.isServing })
+		t.addGoal(fmt.Sprintf("%s has applied all changes to its routes", a.name), func() bool { return a.process.simNode.View().Settled })
 		t.addGoal(fmt.Sprintf("%s fetches no OR-Set", a.name), func() bool { return a.process.simNode.View().Backlog.Fetches == 0 })
 	}
 	w.scheduleAt(w.endsAt-int64(goalSamplingDuration), t.sampleGoals)
@@ -57,32 +58,45 @@ func (t *tablesChecker) setPairGoals(a, b *site) {
 		})
 		return x.State == gossip.Reachable && x.Life == own.Life && x.Version == own.Version && x.Hash == own.Hash
 	})
-	var firstSample []link.LaneStatus
-	previousBytes := 0
+	var progress windowProgress
 	t.addGoal(fmt.Sprintf("%s has a link to %s whose window drains", a.name, b.name), func() bool {
 		x, found := a.process.simNode.Peer(b.name)
 		y, isMutual := b.process.simNode.Peer(a.name)
 		if !found || !isMutual || x.Path != link.Up || x.Full {
 			return false
 		}
-		sender := lanesOf(a.process, x.Slot, nil)
-		if firstSample == nil {
-			firstSample = sender
-		}
 		// On a distant link, the traffic for an unreachable third node can keep some frames in flight at all times.
-		hasShrunk := x.WindowBytes() < previousBytes
-		previousBytes = x.WindowBytes()
-		return x.WindowBytes() == 0 || hasShrunk && haveArrived(firstSample, sender, lanesOf(b.process, y.Slot, nil))
+		isDistant := t.world.network.path(a, b).baseDelay+t.world.network.path(b, a).baseDelay > goalSamplingInterval
+		return x.WindowBytes() == 0 || isDistant && progress.observe(lanesOf(a.process, x.Slot, nil), lanesOf(b.process, y.Slot, nil))
 	})
 }
 
+// windowProgress follows the lanes of a link whose window is never empty.
+type windowProgress struct {
+	first, previous []link.LaneStatus // samples of the sender
+	drainedLanes    uint64
+}
+
+// observe reports whether each lane has been empty, or has been acknowledged after the frames of the first sample had arrived.
+func (p *windowProgress) observe(sender, receiver []link.LaneStatus) bool {
+	if len(p.first) != len(sender) {
+		*p = windowProgress{first: sender, previous: sender}
+	}
+	for lane, x := range sender {
+		hasShrunk := x.Waiting < p.previous[lane].Waiting
+		if x.Waiting == 0 || hasShrunk && lane < len(receiver) && haveArrived(p.first[lane], x, receiver[lane]) {
+			p.drainedLanes |= 1 << lane
+		}
+	}
+	p.previous = sender
+	return p.drainedLanes == 1<<len(sender)-1
+}
+
 // haveArrived reports whether all frames that a sender had accepted earlier have arrived, or are counted as lost.
-func haveArrived(earlier, sender, receiver []link.LaneStatus) bool {
-	for lane := range min(len(earlier), len(sender), len(receiver)) {
-		for kind, accepted := range earlier[lane].Out {
-			if receiver[lane].In[kind]+sender[lane].Lost[kind] < accepted {
-				return false
-			}
+func haveArrived(earlier, sender, receiver link.LaneStatus) bool {
+	for kind, accepted := range earlier.Out {
+		if receiver.In[kind]+sender.Lost[kind] < accepted {
+			return false
 		}
 	}
 	return true

@@ -47,9 +47,7 @@ func (t *workload) startExpiry() {
 		return
 	}
 	w := t.world
-	t.clients.expiryWorkload = &expiryWorkload{randomClients: t.clients, random: rand.New(rand.NewPCG(w.options.Seed, 0x657870697279)), clocksAreCorrect: func() bool {
-		return w.counters.Skews == 0 && !slices.ContainsFunc(w.sites, func(s *site) bool { return s.clockSkew != 0 })
-	}}
+	t.clients.expiryWorkload = &expiryWorkload{randomClients: t.clients, random: rand.New(rand.NewPCG(w.options.Seed, 0x657870697279)), clocksAreCorrect: w.clocksWereCorrect}
 	t.clients.expiryWorkload.runRandomAction()
 }
 

@@ -109,6 +109,9 @@ func (x *historyReader) read(read *historyRead, done func()) {
 
 func (x *historyReader) subscribe(topic string, done func(id float64)) {
 	c := x.client
+	if t, ok := x.world.trafficDriver.(*workload); ok && x.usesKeep && isHistoryTopic(topic) {
+		t.recordKeptSubscription(c.conn, topic)
+	}
 	c.request(func(reply []any) {
 		if reply[0] == float64(wamp.Error) {
 			x.world.reportViolation("%v refuses a subscription: %v", c.conn.process, reply)

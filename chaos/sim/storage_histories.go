@@ -108,7 +108,29 @@ func (r *storageRun) onAttempt(a *historyAttempt) {
 		e.paddingBytes = tightPaddingBytes
 	}
 	if !r.world.options.singleFaults { // the delays and clocks of a swarm run leave only the order of each publisher
-		e.hasUncertainOrder, e.orderedAfter, e.clockError = true, 0, durationAboveMaxClockSkew
+		e.hasUncertainOrder, e.orderedAfter = true, 0
+		r.followStall(e, a.site.process)
+	}
+}
+
+// followStall dates an unacknowledged attempt by the end of its node's pause, because the node receives it only then.
+func (r *storageRun) followStall(e *historyEvent, p *process) {
+	r.world.scheduleAfter(time.Second, func() {
+		if p != nil && p.isPaused && !p.hasExited && e.ackedAt == 0 {
+			e.lastSentAt = r.world.now
+			r.followStall(e, p)
+		}
+	})
+}
+
+// markWrongClocks exempts a read's events from the checks of their timestamps if a node may have trusted a wrong clock. That
+// takes overlapping faults, because the other clocks outvote a single one.
+func (r *storageRun) markWrongClocks(x *historyRead) {
+	if r.faults[0].losses == nil || r.world.clocksWereCorrect() {
+		return
+	}
+	for _, e := range x.returned {
+		e.clockError = durationAboveMaxClockSkew
 	}
 }
 
