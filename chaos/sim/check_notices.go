@@ -226,7 +226,16 @@ func (a *resumingClientApp) missedNodeJoin(n *receivedGapNotice, from int64) boo
 	served := slices.ContainsFunc(a.connectedPeriods(), func(s timePeriod) bool {
 		return s.from < x.exitedAt && s.until > max(s.from, x.startedAt+minFaultSeparation)
 	})
-	return x.exitedAt != 0 && x.exitedAt >= from && !served
+	return x.exitedAt != 0 && x.exitedAt >= from && (!served || a.crashedWhileJoining(x))
+}
+
+// crashedWhileJoining reports whether a process crashed so soon after it had become reachable from the application's node that it
+// could not confirm the subscriptions.
+func (a *resumingClientApp) crashedWhileJoining(x incarnation) bool {
+	l, at := a.checker.ledger, x.exitedAt-membershipExchangeTime
+	return !l.leftGracefully(x.node, x.exitedAt, x.exitedAt) && slices.ContainsFunc(a.connections, func(c *resumingConnection) bool {
+		return c.joinedAt < x.exitedAt && isActiveAt(c.endStartedAt, at) && l.faultLevel(c.node, x.node, at, max(at, x.startedAt)) == faultLevelLossy
+	})
 }
 
 // resentAcrossSubscribe reports whether a publication was first sent before one of the gap notice's subscriptions had
