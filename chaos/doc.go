@@ -21,6 +21,6 @@
 // They share the packages bare, blocks, jsonl and receipt in chaos/internal, and child, procfs, scrape, stats, task and
 // testbed in internal/testing. The second group is outside chaos because cmd/kleeblatt-chaos cannot import chaos/internal.
 //
-// chaos/internal also has benchmarks that are separate programs, such as backendbench, jetstream and syncbench. The package
+// chaos/internal also has separate programs, such as partitiondemo, backendbench, jetstream and syncbench. The package
 // comment of each names its make target.
 package chaos
