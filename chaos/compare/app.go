@@ -6,6 +6,8 @@ import (
 	"crypto/rand"
 	"debug/buildinfo"
 	"fmt"
+	"net"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,10 +31,14 @@ const (
 	appIdleTime = 25 * time.Second
 	// appTail is the time after a step whose CPU use still counts, because servers defer some work.
 	appTail = 100 * time.Millisecond
+	// appCloseTail replaces appTail when pages close, because Centrifugo unsubscribes from its broker a second later.
+	appCloseTail = 2 * time.Second
+	// appRivalNodes is the size of the clusters that are compared.
+	appRivalNodes = 3
 )
 
-// appSizes are the numbers of kleeblatt nodes. Centrifugo runs only alone.
-var appSizes = []int{1, 3, 6}
+// appSizes are the numbers of kleeblatt nodes.
+var appSizes = []int{1, appRivalNodes, 6}
 
 // appOperations are the measured steps, each with the step that prepares it.
 var appOperations = [...]struct {
@@ -51,15 +57,20 @@ var appOperations = [...]struct {
 const (
 	appResident = len(appOperations) + iota // the growth of resident memory, as the mean of the nodes
 	appCharged                              // the use of limits.tables_total; 0 for Centrifugo
-	appValueCount
+	// appTotals begins each operation's rate per CPU second of all processes, which older results lack.
+	appTotals
+	appClosing    = appTotals + len(appOperations) // the same for closing a page
+	appValueCount = appClosing + 1
 )
 
 // appLoad names the results of one cluster size.
 func appLoad(nodes int) string { return fmt.Sprintf("app on %d", nodes) }
 
-// appServer is a server of the part. Its cluster and generator are set while it runs.
+// appServer is a server of the part. Its broker, cluster and generator are set while it runs.
 type appServer struct {
 	system    *systems.System
+	redis     *systems.System // nil: the server needs no broker
+	broker    *systems.Cluster
 	nodes     int
 	config    app.Config
 	cluster   *systems.Cluster
@@ -79,18 +90,27 @@ func (r *run) appServers(nodes int) ([]*appServer, error) {
 	}
 	ours.Name = oneNode.name
 	ours.Command = append(ours.Command, "--same-host", "tcp", "--config", "{dir}/app.yaml")
-	ours.Files = map[string]string{"app.yaml": cfg.ServerSettings()}
 	servers := []*appServer{{system: ours, nodes: nodes, config: cfg}}
 
 	cfg.Centrifugo = true
 	rival := &systems.System{
 		Program: "centrifugo",
-		Command: []string{"{program}", "--config", "{dir}/app.yaml"}, Files: map[string]string{"app.yaml": cfg.ServerSettings()},
-		URL: "ws://{host}:{port}/connection/websocket", Ready: "http://{host}:{port}/health",
+		Command: []string{"{program}", "--config", "{dir}/app.yaml"},
+		URL:     "ws://{host}:{port}/connection/websocket", Ready: "http://{host}:{port}/health",
 	}
-	if nodes == 1 && rival.Find() == nil {
-		rival.Name = "Centrifugo " + moduleVersion(rival.Path())
-		servers = append(servers, &appServer{system: rival, nodes: 1, config: cfg})
+	if rival.Find() != nil {
+		return servers, nil
+	}
+	rival.Name = "Centrifugo " + moduleVersion(rival.Path())
+	redis := &systems.System{
+		Name: "Redis", Program: "redis-server", URL: "{host}:{port}",
+		Command: []string{"{program}", "--bind", "{host}", "--port", "{port}", "--dir", "{dir}", "--save", ""},
+	}
+	switch {
+	case nodes == 1:
+		servers = append(servers, &appServer{system: rival, nodes: nodes, config: cfg})
+	case nodes == appRivalNodes && redis.Find() == nil:
+		servers = append(servers, &appServer{system: rival, redis: redis, nodes: nodes, config: cfg})
 	}
 	return servers, nil
 }
@@ -163,9 +183,16 @@ func (t *trial) comparePings(ctx context.Context) ([]float64, error) {
 // start starts the server and its generator. The caller stops them, also after an error.
 func (s *appServer) start(ctx context.Context, r *run) (err error) {
 	await := scenario.Settled
-	if s.nodes > 1 {
+	if s.redis != nil {
+		s.broker, err = r.startIn(ctx, firstCPUs(1, 1), s.redis, 1, awaitListener)
+		if err != nil {
+			return err
+		}
+		s.config.Redis = s.broker.URLs[0]
+	} else if s.nodes > 1 {
 		await = testbed.AwaitMesh
 	}
+	s.system.Files = map[string]string{"app.yaml": s.config.ServerSettings()}
 	s.cluster, err = r.startIn(ctx, firstCPUs(1, 1), s.system, s.nodes, await)
 	if err != nil {
 		return err
@@ -178,9 +205,24 @@ func (s *appServer) start(ctx context.Context, r *run) (err error) {
 	return err
 }
 
+// awaitListener waits until the first node accepts TCP connections.
+func awaitListener(ctx context.Context, c *systems.Cluster) error {
+	return testbed.Await(ctx, c, 20*time.Millisecond, func() error {
+		conn, err := net.Dial("tcp", c.URLs[0])
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+}
+
 func (s *appServer) stop() {
-	s.cluster.Kill()
-	s.cluster.Stop()
+	for _, c := range []*systems.Cluster{s.cluster, s.broker} {
+		if c != nil {
+			c.Kill()
+			c.Stop()
+		}
+	}
 	if s.generator != nil {
 		s.generator.stop()
 	}
@@ -208,7 +250,8 @@ func (s *appServer) measureOperations(ctx context.Context, r *run) ([]float64, e
 			return nil, err
 		}
 		n := float64(report.Operations)
-		values[i] = n / cpu.Seconds()
+		values[i] = n / slices.Max(cpu)
+		values[appTotals+i] = n / stats.Sum(cpu)
 		if o.step == app.LoadPages {
 			resident, charged, err := s.memory(ctx)
 			if err != nil {
@@ -218,7 +261,9 @@ func (s *appServer) measureOperations(ctx context.Context, r *run) ([]float64, e
 			values[appCharged] = (charged - emptyCharged) / n
 		}
 	}
-	return values, nil
+	report, cpu, err := s.runStep(ctx, app.ClosePages)
+	values[appClosing] = float64(report.Operations) / stats.Sum(cpu)
+	return values, err
 }
 
 // measurePings returns the bytes and the microseconds of CPU time per page and minute.
@@ -229,26 +274,33 @@ func (s *appServer) measurePings(ctx context.Context) ([]float64, error) {
 	}
 	report, cpu, err := s.runStep(ctx, app.StayIdle)
 	minutes := float64(pages.Operations) * appIdleTime.Minutes()
-	return []float64{float64(report.Bytes) / minutes, float64(cpu.Microseconds()) / minutes}, err
+	return []float64{float64(report.Bytes) / minutes, 1e6 * stats.Sum(cpu) / minutes}, err
 }
 
-// runStep returns a step's report, and the CPU time of the busiest node.
-func (s *appServer) runStep(ctx context.Context, step app.Step) (report app.Report, busiest time.Duration, err error) {
+// runStep returns a step's report, and the CPU seconds of each node and of the broker.
+func (s *appServer) runStep(ctx context.Context, step app.Step) (report app.Report, cpu []float64, err error) {
 	pids := s.cluster.PIDs()
+	if s.broker != nil {
+		pids = append(pids, s.broker.PIDs()...)
+	}
+	tail := appTail
+	if step == app.ClosePages {
+		tail = appCloseTail
+	}
 	before, err := readEach(pids, procfs.CPUTime)
 	if err != nil {
-		return report, 0, err
+		return report, nil, err
 	}
 	s.generator.steps.Encode(step) // a failure shows in the next report
 	report, err = s.generator.nextReport()
-	if err := cmp.Or(err, task.Pause(ctx, appTail), testbed.CheckRunning(s.cluster)); err != nil {
-		return report, 0, err
+	if err := cmp.Or(err, task.Pause(ctx, tail), testbed.CheckRunning(s.cluster)); err != nil {
+		return report, nil, err
 	}
 	after, err := readEach(pids, procfs.CPUTime)
 	for i := range after {
-		busiest = max(busiest, after[i]-before[i])
+		cpu = append(cpu, (after[i] - before[i]).Seconds())
 	}
-	return report, busiest, err
+	return report, cpu, err
 }
 
 // memory returns the mean resident memory of the nodes without their code, and the use of limits.tables_total.

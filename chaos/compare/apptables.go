@@ -17,9 +17,13 @@ func appTables(results []Result) string {
 
 // appValues returns value i of a server's loads, by round.
 func appValues(results []Result, server string, nodes, i int) map[int]float64 {
+	return valuesByRound(results, appLoad(nodes), server, i)
+}
+
+func valuesByRound(results []Result, what, server string, i int) map[int]float64 {
 	values := map[int]float64{}
 	for _, r := range results {
-		if r.What == appLoad(nodes) && r.Program == server && r.Values != nil {
+		if r.What == what && r.Program == server && r.Values != nil && i < len(*r.Values) {
 			values[r.Round] = (*r.Values)[i]
 		}
 	}
@@ -28,22 +32,57 @@ func appValues(results []Result, server string, nodes, i int) map[int]float64 {
 
 func kilobytes(bytes float64) string { return fmt.Sprintf("%.1f", bytes/1e3) }
 
-// appTable compares one node with Centrifugo.
-func appTable(results []Result) string {
-	rival := "Centrifugo"
-	if servers := measuredServers(results, appLoad(1)); len(servers) > 1 {
-		rival = servers[1]
+// appRow is an operation that is compared with Centrifugo, with the indexes of its rates on one node and in a cluster.
+type appRow struct {
+	what           string
+	alone, cluster int
+}
+
+// appRows returns the operations that the results have.
+func appRows(results []Result) (rows []appRow) {
+	for i, o := range appOperations {
+		rows = append(rows, appRow{o.what, i, appTotals + i})
 	}
-	row := func(what string, i int, format func(float64) string) []string {
-		own, other := appValues(results, oneNode.name, 1, i), appValues(results, rival, 1, i)
-		return []string{what, withRange(sorted(own), format), withRange(sorted(other), format), withRange(ratios(own, other), twoDecimals)}
+	if len(appValues(results, oneNode.name, 1, appClosing)) > 0 {
+		rows = append(rows, appRow{"page close", appClosing, appClosing})
+	}
+	return rows
+}
+
+// appRival returns Centrifugo's name in the results, which includes its version.
+func appRival(results []Result) string {
+	if servers := measuredServers(results, appLoad(1)); len(servers) > 1 {
+		return servers[1]
+	}
+	return "Centrifugo"
+}
+
+// appRatios returns kleeblatt's value i divided by Centrifugo's, for each round.
+func appRatios(results []Result, nodes, i int) []float64 {
+	return ratios(appValues(results, oneNode.name, nodes, i), appValues(results, appRival(results), nodes, i))
+}
+
+// appTable compares kleeblatt with Centrifugo, on one node and, if Redis was installed, in a cluster.
+func appTable(results []Result) string {
+	rival := appRival(results)
+	head := []string{"operations per CPU second", oneNode.name, rival, "ratio"}
+	if len(appRatios(results, appRivalNodes, appTotals)) > 0 {
+		head = append(head, "ratio, "+nodeCount(appRivalNodes))
+	}
+	row := func(r appRow, format func(float64) string) []string {
+		return []string{
+			r.what,
+			withRange(sorted(appValues(results, oneNode.name, 1, r.alone)), format),
+			withRange(sorted(appValues(results, rival, 1, r.alone)), format),
+			withRange(appRatios(results, 1, r.alone), twoDecimals),
+			withRange(appRatios(results, appRivalNodes, r.cluster), twoDecimals),
+		}[:len(head)]
 	}
 	var rows [][]string
-	for i, o := range appOperations {
-		rows = append(rows, row(o.what, i, short))
+	for _, r := range appRows(results) {
+		rows = append(rows, row(r, short))
 	}
-	rows = append(rows, row("memory per page (KB)", appResident, kilobytes))
-	return blocks.Table([]string{"operations per CPU second", oneNode.name, rival, "ratio"}, rows)
+	return blocks.Table(head, append(rows, row(appRow{"memory per page (KB)", appResident, appResident}, kilobytes)))
 }
 
 // bySize returns a row with a cell for each cluster size.

@@ -21,6 +21,7 @@ Benchmarks kleeblatt against the null router, a baseline that only forwards mess
 workloads as from "kleeblatt bench", and the result is messages per CPU second of the router. The routers run
 on the first CPU and the load generator on the last, so keep the machine otherwise idle. The exit status
 is 1 if any message was lost, duplicated or reordered. If nats-server, centrifugo or bun is installed, it is measured too.
+A cluster of Centrifugo also needs redis-server.
 
 The parts of docs/internals/performance.md are app, connections, node, cluster, workers, transports, recovery, latency, rooms,
 overhead, stress, streams and python. The part diagnostics has further experiments for work on the router.

@@ -5,8 +5,10 @@ import (
 	"context"
 	_ "embed"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
+	"net"
 	"sync"
 	"time"
 
@@ -154,7 +156,9 @@ func (c *centrifugoClient) read() {
 			return nil
 		})
 	}
-	c.ledger.fail(fmt.Errorf("%s: %w", c.user.name, c.err))
+	if !errors.Is(c.err, net.ErrClosed) { // otherwise the generator has closed the connection
+		c.ledger.fail(fmt.Errorf("%s: %w", c.user.name, c.err))
+	}
 }
 
 func (c *centrifugoClient) handle(line []byte) error {

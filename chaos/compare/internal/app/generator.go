@@ -19,6 +19,7 @@ const stepTimeout = time.Minute
 // Config describes the servers and the size of the load.
 type Config struct {
 	Centrifugo bool     // false: kleeblatt
+	Redis      string   // the address of the broker of several Centrifugo nodes
 	URLs       []string // the WebSocket address of each node
 	Secret     string   // signs the tokens
 	Pages      int      // all other counts are proportional to it
@@ -30,6 +31,9 @@ func (c Config) ServerSettings() string {
 	settings := kleeblattSettings
 	if c.Centrifugo {
 		settings = centrifugoSettings
+	}
+	if c.Redis != "" {
+		settings += fmt.Sprintf("engine: {type: redis, redis: {address: %q}}\n", c.Redis)
 	}
 	return strings.ReplaceAll(settings, "{secret}", c.Secret)
 }
@@ -43,6 +47,7 @@ const (
 	CheckPages Step = "check pages"
 	PostEvents Step = "post events"
 	PostArrays Step = "post arrays"
+	ClosePages Step = "close pages"
 
 	FillHistories Step = "fill histories"
 	JoinRooms     Step = "join rooms"
@@ -57,6 +62,7 @@ var steps = map[Step]func(*Generator, context.Context) (operations int, err erro
 	CheckPages:    (*Generator).checkPages,
 	PostEvents:    (*Generator).postEvents,
 	PostArrays:    (*Generator).postArrays,
+	ClosePages:    (*Generator).closePages,
 	FillHistories: (*Generator).fillHistories,
 	JoinRooms:     (*Generator).joinRooms,
 	SendMessages:  (*Generator).sendMessages,

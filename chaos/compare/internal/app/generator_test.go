@@ -26,7 +26,7 @@ func startNode(t *testing.T, replacements ...string) *Generator {
 
 func TestAllStepsRunAgainstANode(t *testing.T) {
 	g := startNode(t)
-	for _, step := range []Step{LoadPages, CheckPages, PostEvents, PostArrays, FillHistories, JoinRooms, SendMessages, OpenIdlePages, StayIdle} {
+	for _, step := range []Step{LoadPages, CheckPages, PostEvents, PostArrays, FillHistories, JoinRooms, SendMessages, ClosePages, OpenIdlePages, StayIdle} {
 		report, err := g.Run(t.Context(), step)
 		if err != nil || report.Operations == 0 || step == StayIdle && report.Bytes == 0 {
 			t.Fatalf("%s: %+v, %v", step, report, err)

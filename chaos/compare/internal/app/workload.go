@@ -109,6 +109,10 @@ func (g *Generator) postInArrays(ctx context.Context, topics []topic, times int)
 	return times * len(topics), nil
 }
 
+func (g *Generator) closePages(context.Context) (int, error) {
+	return len(g.pages), task.Parallel(len(g.pages), concurrency, func(i int) error { return g.pages[i].Close() })
+}
+
 func (g *Generator) fillHistories(ctx context.Context) (int, error) {
 	var rooms []topic
 	for i := 0; i < len(g.members); i += roomSize {
