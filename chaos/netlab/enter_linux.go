@@ -72,6 +72,9 @@ func Enter(ctx context.Context, out, stderr io.Writer) (int, error) {
 	if errors.As(err, &exit) {
 		return exit.ExitCode(), nil
 	}
+	if errors.Is(err, syscall.EPERM) {
+		return 0, fmt.Errorf("%w: namespaces need CAP_SYS_ADMIN, which root may lack in a container: %w", ErrUnable, err)
+	}
 	return 0, err
 }
 

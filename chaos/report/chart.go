@@ -25,10 +25,14 @@ const chartStyle = `text{font:12px system-ui,sans-serif;fill:#1d2522}.title{font
 	`.grid{stroke:#e2e0d8}.range{stroke:#1d2522}.mark{stroke:#1d2522;stroke-dasharray:3 3}` +
 	`.series0{fill:#14804a}.series1{fill:#2b62d0}.series2{fill:#d9822b}.series3{fill:#a13fb5}.series4{fill:#8b9590}.failed{fill:#d5d3ca}`
 
-// Chart returns the owners of a procedure through a partition as an SVG file. Without that scenario, it returns the first plot.
+// Chart returns the owners of a procedure through a partition as an SVG file. If that scenario was not selected, it returns
+// the first plot.
 func (b *Book) Chart() string {
 	if chart := b.ownersChart(); chart != "" {
 		return chart
+	}
+	if b.lacksOwners() {
+		return chartFile("No chart, because the partition was not measured", nil, 0, "")
 	}
 	for _, c := range b.Chapters {
 		plots := c.sweeps()

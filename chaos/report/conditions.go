@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"kleeblatt/chaos/raw"
+	"kleeblatt/chaos/scenario"
 )
 
 // conditions returns the tables that describe the runs.
@@ -54,7 +55,7 @@ func (b *Book) environment() *Sheet {
 			return fmt.Sprintf("%s (%s), Linux %s, %s", plural(cpus, "CPU"), h.Machine.Model, h.Machine.Kernel, h.Machine.Go)
 		}),
 		fmt.Sprint(len(runs)),
-		fmt.Sprint(len(b.Void)),
+		fmt.Sprint(len(b.invalidRuns().Rows)),
 	}}}
 }
 
@@ -69,11 +70,16 @@ func (b *Book) systems() *Sheet {
 	return s
 }
 
-// invalidRuns lists the runs whose figures are not used.
+// oneCell makes a text fit into a table cell or list item.
+var oneCell = strings.NewReplacer("\n", " ", "|", "/")
+
+// invalidRuns lists the runs that have failed.
 func (b *Book) invalidRuns() *Sheet {
 	s := &Sheet{Head: []string{"scenario", "system", "nodes", "seed", "reason"}}
-	oneCell := strings.NewReplacer("\n", " ", "|", "/")
 	for _, r := range b.Void {
+		if strings.HasPrefix(r.Void, scenario.Skipped) {
+			continue
+		}
 		h := &r.Header
 		s.Rows = append(s.Rows, []string{h.Scenario, "`" + h.System + "`", fmt.Sprint(h.Nodes), fmt.Sprint(h.Seed), oneCell.Replace(cmp.Or(r.Void, "interrupted"))})
 	}

@@ -27,7 +27,7 @@ func words(s string) template.HTML {
 // HTML writes the report as a self-contained page.
 func (b *Book) HTML(w io.Writer) error {
 	return pageTemplate.Execute(w, map[string]any{
-		"Legend": legend, "Sections": b.sections(), "Chapters": b.Chapters,
+		"Omissions": b.omissions(), "Legend": legend, "Sections": b.sections(), "Chapters": b.Chapters,
 		"Chart": template.URL("data:image/svg+xml;base64," + base64.StdEncoding.EncodeToString([]byte(b.Chart()))),
 	})
 }

@@ -12,6 +12,7 @@ var paperRows = []struct {
 	published [len(paperRouters)]string
 }{
 	{item{label: "L1: successful connections while nodes are killed", id: "L1", figure: "connect ok"}, [...]string{"1.22", "100", "88.4"}},
+	{item: item{label: "L2: the shipped binary", id: "L2", figure: "binary"}},
 	{item{label: "L2: uncompressed image of the slim build", id: "L2", figure: "slim image, uncompressed"}, [...]string{"9.04", "35.3", "483"}},
 	{item{label: "L3: memory of all nodes, here the sum of their RSS", id: "L3", figure: "resident, all nodes, median"}, [...]string{"3.27", "37.7", "110"}},
 	{item: item{label: "L3: the sum of their PSS, which counts shared pages once", id: "L3", figure: "proportional, all nodes, median"}},

@@ -15,6 +15,7 @@ import (
 	"kleeblatt/chaos/internal/blocks"
 	jetstream "kleeblatt/chaos/internal/jetstream/results"
 	"kleeblatt/chaos/raw"
+	"kleeblatt/chaos/scenario"
 	"kleeblatt/internal/testing/golden"
 )
 
@@ -244,5 +245,29 @@ func TestDisplayNamesAreUnique(t *testing.T) {
 			}
 			recorded[shown] = row.Name
 		}
+	}
+}
+
+func TestReportBeginsWithOmissions(t *testing.T) {
+	skipped := newRun(ownerScenario, "gossip", 5)
+	skipped.Void = scenario.Skipped + "network namespaces need root"
+	b := Bind([]*raw.Run{skipped, run("gossip", "short", 5, "retried", 0), run("gossip", "short", 5, "", 100), run("raft", "short", 5, "no leader", 0)})
+	var page bytes.Buffer
+	if err := b.HTML(&page); err != nil {
+		t.Fatal(err)
+	}
+	for _, report := range []string{page.String(), string(b.Markdown())} {
+		top, rest, _ := strings.Cut(report, "Chart of the results")
+		for _, want := range []string{"partition was not measured", "with gossip: skipped, network namespaces need root", "with raft: no leader", "L5: not selected"} {
+			if !strings.Contains(top, want) {
+				t.Errorf("the top lacks %q:\n%s", want, top)
+			}
+		}
+		if strings.Contains(top, "retried") || strings.Contains(rest, "need root") {
+			t.Errorf("a retried run counts as missing, or a skipped one as invalid:\n%s", report)
+		}
+	}
+	if !strings.Contains(b.Chart(), "not measured") {
+		t.Error("another chart has replaced that of the partition")
 	}
 }

@@ -5,6 +5,7 @@ const (
 	ownerScenario      = "A4"
 	noMajorityScenario = "A5"
 	leaderScenario     = "A6"
+	frozenScenario     = "A7"
 	latencyScenario    = "C3"
 	capacityScenario   = "C4"
 )
@@ -44,6 +45,8 @@ var otherFaultItems = []item{
 	{label: "leader isolated: slowest SUBSCRIBE", id: leaderScenario, figure: "other side: SUBSCRIBE accepted max"},
 	{label: "leader isolated: slowest REGISTER", id: leaderScenario, figure: "other side: REGISTER accepted max"},
 	{label: "leader isolated: calls fail for", id: leaderScenario, figure: "other side: call outage"},
+	{label: "leader frozen: slowest SUBSCRIBE", id: frozenScenario, figure: "SUBSCRIBE accepted max"},
+	{label: "leader frozen: slowest SUBSCRIBE with `keep`", id: frozenScenario, figure: "SUBSCRIBE with keep accepted max"},
 }
 
 var latencyItems = []item{

@@ -29,7 +29,11 @@ func (b *Book) sections() []section {
 
 // Markdown returns the main tables and the conditions of the runs.
 func (b *Book) Markdown() []byte {
-	page := fmt.Appendf(nil, "# Evaluation results\n\n%s The [figures page](%s) has all tables.\n\n![Chart of the results](%s)\n", legend, FiguresFile, ChartFile)
+	page := []byte("# Evaluation results\n\n")
+	if omissions := b.omissions(); len(omissions) > 0 {
+		page = fmt.Appendf(page, "**Missing from this report:**\n\n- %s\n\n", strings.Join(omissions, "\n- "))
+	}
+	page = fmt.Appendf(page, "%s The [figures page](%s) has all tables.\n\n![Chart of the results](%s)\n", legend, FiguresFile, ChartFile)
 	for _, s := range b.sections() {
 		page = fmt.Appendf(page, "\n## %s\n\n%s", s.Title, s.Sheet.markdown())
 	}

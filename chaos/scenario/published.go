@@ -39,6 +39,7 @@ var published = []selection{
 	{part: "owner", id: "A4", overhead: 11 * time.Second, concurrent: true},
 	{part: "faults", id: "A5", overhead: 11 * time.Second, concurrent: true},
 	{part: "faults", id: "A6", overhead: 11 * time.Second, concurrent: true},
+	{part: "faults", id: "A7", concurrent: true},
 	{part: "latency", id: "C3", overhead: 3 * time.Second},
 	{part: "capacity", id: "C4", controlNodes: []int{1, 16}, perNode: 625 * time.Millisecond, overhead: 2500 * time.Millisecond},
 	{part: "paper", id: "L1", systems: []string{"gossip", "raft-etcd"}, duration: 30 * time.Second, concurrent: true},

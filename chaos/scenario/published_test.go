@@ -33,7 +33,7 @@ func TestPublished(t *testing.T) {
 		if set := settings(s, c.Spec); set["directory"] != "replicate" || c.Nodes > 1 && !strings.Contains(set["command"], "--same-host tcp") {
 			t.Errorf("%s has the settings %v", c.File(), set)
 		}
-		hasFaults := c.Spec.Network || c.Spec.ID == "L1"
+		hasFaults := c.Spec.Network || c.Spec.ID == "L1" || c.Spec.ID == "A7"
 		isFifthSeed := func(o Cell) bool {
 			return o.Spec == c.Spec && o.System == c.System && o.Nodes == c.Nodes && o.Seed == 5
 		}

@@ -48,7 +48,7 @@ const Idle = "processors idle before the run"
 const IdleDuring = "processors idle during the run"
 
 // Skipped is the prefix of the void reason of a run whose system is not
-// installed.
+// installed, or whose network the machine cannot create.
 const Skipped = "skipped, "
 
 // Complete reports whether dir holds a valid result for the cell, with the same

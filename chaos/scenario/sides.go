@@ -304,8 +304,8 @@ func (s *sidesRun) request(ctx context.Context, side int, kind, name string) {
 	p := probe{side: side, kind: kind, at: s.lab.now()}
 	if err == nil {
 		defer c.Close()
-		if kind == subscribeRequest {
-			_, err = c.Subscribe(ctx, name, wamp.Exact, func(client.Event) {})
+		if kind == subscribeRequest || kind == keepRequest {
+			_, err = c.SubscribeWith(ctx, name, &client.SubscribeOptions{Match: wamp.Exact, Keep: kind == keepRequest}, func(client.Event) {})
 		} else {
 			_, err = c.Register(ctx, name, nil, nothing)
 		}

@@ -14,6 +14,7 @@ import (
 const (
 	callRequest      = "call"
 	subscribeRequest = "SUBSCRIBE"
+	keepRequest      = "SUBSCRIBE with keep"
 	registerRequest  = "REGISTER"
 	contestedRequest = "contested REGISTER" // both sides register the same new procedure
 	sameSideEvent    = "events same side"

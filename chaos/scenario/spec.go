@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Spec describes a scenario. A scenario without a Short duration runs only in a
-// full evaluation.
+// Spec describes a scenario. Without a Short duration, its short runs last as
+// long as full ones, and [Plan] leaves them out.
 type Spec struct {
 	ID      string
 	Title   string
@@ -172,6 +172,12 @@ var All = withDistances([]*Spec{
 		Asks:    "What does the loss of the leader cost the clients of the other nodes, with and without a lease?",
 		Offered: "the leader (with gossip, the first node) is isolated. The two sides are pairs of the other nodes, and stay connected. " + sidesOffered,
 		Systems: []string{"gossip", "raft-etcd", "raft-lease"}, Nodes: []int{5}, Full: 11 * time.Second, Repeats: 5, Network: true, run: twoSides(leaderLost),
+	},
+	{
+		ID: "A7", Title: "The leader is frozen",
+		Asks:    "How long does SUBSCRIBE take beside a node that does not respond, with and without keep?",
+		Offered: "the leader (with gossip, the first node) is suspended. Another node gets 4 plain and 4 kept subscriptions to new topics per second, with a 6 s timeout",
+		Systems: []string{"gossip", "raft-etcd"}, Nodes: []int{5}, Full: 5 * time.Second, Repeats: 5, run: frozenLeader,
 	},
 	{
 		ID: "C3", Title: "SUBSCRIBE latency, 80 ms RTT between nodes",

@@ -22,14 +22,14 @@ import (
 
 const evaluateUsage = `usage: kleeblatt-chaos evaluate --out DIR [--FLAG VALUE]…
 
-Runs each scenario with each system and generates the report. It skips runs that already have a complete
+Runs the published scenarios and generates the report. It skips runs that already have a complete
 result file from this commit, so an interrupted evaluation resumes where it stopped. Runs are sequential,
 except in scenarios whose clients are mostly idle.
 
-With --full it runs the published matrix, in the parts owner, faults, latency, capacity and paper. The other
-scenarios and systems run with --all, or when --only or --systems names one of them.
+The parts are owner, faults, latency, capacity and paper. Each scenario runs briefly and once, or as published
+with --full. The other scenarios and systems run with --all, or when --only or --systems names one of them.
 
-Systems that are not installed are skipped. The output and the report list them with their install commands.
+Partitions need root, iproute2 and nftables. The report begins with the runs that were skipped, and the reasons.
 
 `
 
@@ -58,8 +58,8 @@ func runEvaluateCommand(ctx context.Context, args []string, out, stderr io.Write
 	flags := flag.NewFlagSet("evaluate", flag.ContinueOnError)
 	flags.StringVar(&e.resultDir, "out", "", "`DIR` for the raw results and the report")
 	flags.BoolVar(&full, "full", false, "use full-length, repeated runs instead of short ones")
-	flags.BoolVar(&all, "all", false, "with --full, run all scenarios and systems instead of the published matrix")
-	flags.StringVar(&parts, "part", "", "comma-separated `PARTS` of the published matrix (default all); requires --full")
+	flags.BoolVar(&all, "all", false, "run all scenarios and systems instead of the published matrix")
+	flags.StringVar(&parts, "part", "", "comma-separated `PARTS` of the published matrix (default all)")
 	flags.BoolVar(&plan, "plan", false, "print the planned runs and their duration, and exit")
 	flags.StringVar(&only, "only", "", "comma-separated scenario `IDS` (default all)")
 	flags.StringVar(&systems, "systems", "", "comma-separated system `NAMES` (default all)")
@@ -72,11 +72,7 @@ func runEvaluateCommand(ctx context.Context, args []string, out, stderr io.Write
 	if full {
 		runLength = raw.Full
 	}
-	revision := buildRevision()
-	cells, err := scenario.Plan(runLength, revision, repeats)
-	if published := scenario.Published(revision, repeats); full && !all && cellsIncludeAll(published, splitList(only), splitList(systems)) {
-		cells = published
-	}
+	cells, err := planCells(runLength, repeats, all, splitList(only), splitList(systems))
 	if err == nil && (flags.NArg() > 0 || e.resultDir == "" || repeats < 0) {
 		err = errors.New("evaluate requires --out, and accepts no positional arguments or negative --repeats")
 	}
@@ -92,7 +88,7 @@ func runEvaluateCommand(ctx context.Context, args []string, out, stderr io.Write
 	}
 	for _, part := range splitList(parts) {
 		if !slices.ContainsFunc(cells, func(c scenario.Cell) bool { return c.Part == part }) {
-			err = errors.Join(err, fmt.Errorf("--part %s: no such part; use --full with one of %s", part, strings.Join(scenario.Parts(), ", ")))
+			err = errors.Join(err, fmt.Errorf("--part %s: no such part; the published scenarios have %s", part, strings.Join(scenario.Parts(), ", ")))
 		}
 	}
 	if err != nil {
@@ -112,7 +108,46 @@ func runEvaluateCommand(ctx context.Context, args []string, out, stderr io.Write
 	for _, reason := range e.skipReasons { // repeat why runs were skipped, because the first messages have scrolled off the screen
 		e.printf("%s", reason)
 	}
+	if err == nil && len(e.skipReasons) > 0 && len(incompleteCells(cells, e.resultDir)) == len(cells) {
+		err = errors.New("nothing was measured")
+	}
 	return errors.Join(err, writeReport(e.resultDir, "", "", out))
+}
+
+// planCells returns the published runs, or those of every scenario if all is set or the published ones lack one of the
+// given scenarios or systems.
+func planCells(length string, repeats int, all bool, ids, systems []string) ([]scenario.Cell, error) {
+	revision := buildRevision()
+	if length == raw.Short {
+		repeats = max(repeats, 1)
+	}
+	published := withLength(scenario.Published(revision, repeats), length)
+	if !all && cellsIncludeAll(published, ids, systems) {
+		return published, nil
+	}
+	cells, err := scenario.Plan(length, revision, repeats)
+	if err != nil || length == raw.Full {
+		return cells, err
+	}
+	// A short plan lacks the scenarios that cannot be shortened. Add those that are published or named.
+	long, err := scenario.Plan(raw.Full, revision, repeats)
+	for _, c := range withLength(long, length) {
+		if c.Spec.Short == 0 && (slices.Contains(ids, c.Spec.ID) || cellsIncludeAll(published, []string{c.Spec.ID}, nil)) {
+			cells = append(cells, c)
+		}
+	}
+	return cells, err
+}
+
+// withLength changes full runs to the given length.
+func withLength(cells []scenario.Cell, length string) []scenario.Cell {
+	for i, c := range cells {
+		cells[i].Length = length
+		if length == raw.Short && c.Spec.Short > 0 {
+			cells[i].For = min(c.For, c.Spec.Short)
+		}
+	}
+	return cells
 }
 
 // cellsIncludeAll reports whether the cells include all of the given scenarios, and all of the given systems within them.

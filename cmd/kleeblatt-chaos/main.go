@@ -37,7 +37,7 @@ Benchmarks:
   price      count the CPU instructions per message (Linux, valgrind)
 
 Evaluation against Raft:
-  evaluate   run all scenarios and generate the report
+  evaluate   run the published scenarios and generate the report
   run        run one scenario with one system and write its raw results
   report     generate the report from raw results
   node       run a node that replicates its routing table with Raft

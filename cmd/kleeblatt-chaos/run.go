@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -117,7 +118,7 @@ func runOneScenario(ctx context.Context, args []string, out, stderr io.Writer) e
 	if c.cell.Spec.Network && !netlab.Inside() {
 		status, err := netlab.Enter(ctx, out, stderr)
 		if err != nil {
-			return exitError{exitStatusUnavailable, err}
+			return exitError{exitStatusUnavailable, errors.Join(err, c.recordSkipped(err))}
 		}
 		return exitError{status: status}
 	}
@@ -125,6 +126,21 @@ func runOneScenario(ctx context.Context, args []string, out, stderr io.Writer) e
 		return err
 	}
 	return c.run(ctx, out)
+}
+
+// recordSkipped writes a result file with only the reason why the run is impossible, so that the report can state it.
+func (c *scenarioRunFlags) recordSkipped(reason error) error {
+	cell := &c.cell
+	if cell.Complete(c.outputPath) {
+		return nil
+	}
+	w, err := raw.Create(filepath.Join(c.outputPath, cell.File()), raw.Header{
+		Scenario: cell.Spec.ID, System: cell.System, Commit: cell.Commit, Nodes: cell.Nodes, Seed: cell.Seed, Repeat: cell.Repeat, Length: cell.Length,
+	})
+	if err != nil {
+		return err
+	}
+	return w.End(scenario.Skipped + reason.Error())
 }
 
 func (c *scenarioRunFlags) run(ctx context.Context, out io.Writer) error {

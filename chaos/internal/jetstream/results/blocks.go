@@ -23,7 +23,6 @@ func Blocks(dir string) (map[string]string, error) {
 	completed := part(Recovery)
 	return map[string]string{
 		"jetstream-conditions":    conditionsTable(records),
-		"jetstream-summary":       summaryTable(completed),
 		"jetstream-steady":        steadyTable(completed),
 		"jetstream-stalls":        stallTable(completed),
 		"jetstream-partitions":    partitionTable(completed),

@@ -69,8 +69,8 @@ func TestBlocks(t *testing.T) {
 	}
 	blocks := blocksOf(t, records)
 	for _, want := range []struct{ what, block, text string }{
-		{"leaders and followers apart", "jetstream-summary", "| leader 6, follower 0.1 |"},
-		{"a loss in one run, and an unreadable node", "jetstream-summary", "| 0 (0–1,200) | 0; a node was unreadable in 1 of 3 runs |"},
+		{"leaders and followers apart", "jetstream-stalls", "|  | JetStream, file, follower | 1 | 0.1 |"},
+		{"a loss in one run, and an unreadable node", "jetstream-losses", "| 0 (0–1,200) | 0 | 0; a node was unreadable in 1 of 3 runs |"},
 		{"the median with its range", "jetstream-stalls", "| JetStream, file, leader | 3 | 6 (5–9) |"},
 		{"the stalls before and after the heal", "jetstream-partitions", "| JetStream, file, follower | 1 | 0.5 | 1.5 |"},
 		{"no time to catch up where events were lost", "jetstream-absences", "| 7 | 0 | 0 | events lost |"},
@@ -111,8 +111,8 @@ func TestSafetyTableShowsALossInOneRun(t *testing.T) {
 	if want := "| 3 | 300 | 3,000 | 7 in 1 of 3 runs | 0 |"; !strings.Contains(blocks["disks-safety"], want) {
 		t.Errorf("the table lacks %q:\n%s", want, blocks["disks-safety"])
 	}
-	if strings.Contains(blocks["jetstream-summary"], "disks=2") {
-		t.Errorf("the summary has runs of another part:\n%s", blocks["jetstream-summary"])
+	if strings.Contains(blocks["jetstream-losses"], "disks=2") {
+		t.Errorf("the losses have runs of another part:\n%s", blocks["jetstream-losses"])
 	}
 }
 

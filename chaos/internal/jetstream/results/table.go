@@ -12,7 +12,10 @@ import (
 )
 
 // table builds a Markdown table.
-type table struct{ strings.Builder }
+type table struct {
+	strings.Builder
+	lastScene string
+}
 
 func newTable(headings ...string) *table {
 	t := new(table)
@@ -25,6 +28,16 @@ var cellEscaper = strings.NewReplacer("|", `\|`, "\n", " ", "<", "&lt;")
 
 func (t *table) row(cells ...string) {
 	fmt.Fprintf(t, "| %s |\n", strings.Join(collect(cells, cellEscaper.Replace), " | "))
+}
+
+// sceneRow adds a row that begins with the name of a scene, or with an empty cell if the previous row has the same scene.
+func (t *table) sceneRow(s Spec, cells ...string) {
+	label := sceneName(s)
+	if label == t.lastScene {
+		label = ""
+	}
+	t.lastScene = sceneName(s)
+	t.row(append([]string{label}, cells...)...)
 }
 
 func collect[T, V any](items []T, value func(T) V) []V {

@@ -37,7 +37,7 @@ func steadyTable(records []Record) string {
 		figure := func(value func(*SteadyResult) float64) string {
 			return spread(runs, func(r Record) float64 { return value(r.Steady) })
 		}
-		t.row(sceneName(runs[0].Spec), systemNames[runs[0].Spec.System],
+		t.sceneRow(runs[0].Spec, systemNames[runs[0].Spec.System],
 			figure(deliveriesPerSecond),
 			figure(deliveriesPerCPUSecond),
 			figure(generatorPercent), figure(medianLatency), figure(p99Latency),
@@ -85,25 +85,6 @@ func otherSide(value func(ledger.Timing) float64) func(Record) float64 {
 	return func(r Record) float64 { return value(r.Fault.OtherSide) }
 }
 
-func summaryTable(records []Record) string {
-	t := newTable("fault", "system", "longest wait for an acknowledgement, clients of the node that was hit, s", "other clients, s",
-		"acknowledged events that a subscriber missed", "acknowledged events missing from storage at the end")
-	for _, runs := range group(faultRecords(records), bySceneAndSystem) {
-		// A median over leaders and followers together would describe neither.
-		targets := group(runs, bySceneAndTarget)
-		byTarget := func(value func(Record) float64) string {
-			return strings.Join(collect(targets, func(runs []Record) string {
-				return strings.TrimSpace(targetName(runs[0].Spec) + " " + median(runs, value))
-			}), ", ")
-		}
-		t.row(sceneName(runs[0].Spec), systemNames[runs[0].Spec.System],
-			byTarget(targetSide(acknowledgementStall)), byTarget(otherSide(acknowledgementStall)),
-			spread(runs, func(r Record) float64 { return float64(r.Fault.Live.Lost) }),
-			storedLosses(runs))
-	}
-	return t.String()
-}
-
 // storedLosses formats the events that were missing when they were read back. Runs in which no node could be read have
 // no such figure.
 func storedLosses(runs []Record) string {
@@ -129,7 +110,7 @@ func stallTable(records []Record) string {
 		"no delivery, clients of the node that was hit, s", "other clients, s",
 		"acknowledgements to the clients of the node that was hit, during the fault")
 	for _, runs := range group(faultRecords(records), bySceneAndTarget) {
-		t.row(sceneName(runs[0].Spec), systemAndTarget(runs[0].Spec), fmt.Sprint(len(runs)),
+		t.sceneRow(runs[0].Spec, systemAndTarget(runs[0].Spec), fmt.Sprint(len(runs)),
 			spread(runs, targetSide(acknowledgementStall)), spread(runs, otherSide(acknowledgementStall)),
 			spread(runs, targetSide(deliveryStall)), spread(runs, otherSide(deliveryStall)),
 			spread(runs, func(r Record) float64 { return float64(r.Fault.TargetAcknowledgements) }))
@@ -142,7 +123,7 @@ func partitionTable(records []Record) string {
 	t := newTable("fault", "system", "runs", "no delivery to any subscriber of the majority during the partition, s", "after it has ended, s")
 	for _, runs := range group(filter(records, func(r Record) bool { return r.Spec.Scene == Partition }), bySceneAndTarget) {
 		healStep := func(f *FaultResult) int { return int((f.End - f.TimelineStart) / ledger.TimelineStep) }
-		t.row(sceneName(runs[0].Spec), systemAndTarget(runs[0].Spec), fmt.Sprint(len(runs)),
+		t.sceneRow(runs[0].Spec, systemAndTarget(runs[0].Spec), fmt.Sprint(len(runs)),
 			spread(runs, func(r Record) float64 { return longestSilence(r.Fault.OtherSide.Timeline[:healStep(r.Fault)]) }),
 			spread(runs, func(r Record) float64 {
 				timeline := r.Fault.OtherSide.Timeline
@@ -175,7 +156,7 @@ func lossTable(records []Record) string {
 			return spread(runs, func(r Record) float64 { return float64(value(r.Fault)) })
 		}
 		lostEarlier := filter(runs, func(r Record) bool { return r.Fault.Stored.Lost > 0 && r.Fault.Stored.FirstLost < r.Fault.Start })
-		t.row(sceneName(runs[0].Spec), systemNames[runs[0].Spec.System],
+		t.sceneRow(runs[0].Spec, systemNames[runs[0].Spec.System],
 			median(runs, func(r Record) float64 { return float64(r.Fault.Live.Acknowledged) }),
 			figure(func(f *FaultResult) int { return f.Live.Lost }),
 			figure(func(f *FaultResult) int { return f.Live.LostSilently }),

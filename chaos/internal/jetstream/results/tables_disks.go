@@ -13,7 +13,7 @@ func safetyTable(records []Record) string {
 	t := newTable("fault", "system", "runs", "fewest publications in flight", "acknowledged, total", "missing from storage, total",
 		"duplicated or out of order, total")
 	for _, runs := range group(filter(records, func(r Record) bool { return r.Spec.Scene != Split }), bySceneAndSystem) {
-		t.row(sceneName(runs[0].Spec), systemNames[runs[0].Spec.System], fmt.Sprint(len(runs)),
+		t.sceneRow(runs[0].Spec, systemNames[runs[0].Spec.System], fmt.Sprint(len(runs)),
 			fmt.Sprint(slices.Min(collect(runs, func(r Record) int { return r.Fault.InFlight }))),
 			total(runs, func(r Record) int { return r.Fault.Stored.Acknowledged }),
 			totalStoredLosses(runs),
