@@ -55,12 +55,20 @@ func runDemo(ctx context.Context, args []string, io stdio) error {
 	adminPort := fs.Int("admin-port", 9090, "first admin port")
 	config := fs.String("config", "", "configuration `FILE` for all three nodes")
 	app := fs.String("exec", "", "shell `COMMAND` to run while the cluster is up")
+	commandLine := append([]string{os.Args[0], demoCommand.name}, args...)
 	args, err := parseFlags(fs, args)
 	if err != nil {
 		return err
 	}
 	if len(args) > 0 {
 		return usageErrorf("unexpected argument %s: demo takes only flags", args[0])
+	}
+	err = checkDemoPorts(commandLine, *app != "",
+		portGroup{flag: "--gossip-port", first: *gossipPort, isCluster: true},
+		portGroup{flag: "--admin-port", first: *adminPort},
+		portGroup{flag: "--port", first: *port})
+	if err != nil {
+		return err
 	}
 	var options []string
 	if *config != "" {
@@ -83,7 +91,7 @@ func runDemo(ctx context.Context, args []string, io stdio) error {
 			name:       fmt.Sprintf("n%d", i+1),
 			url:        fmt.Sprintf("ws://127.0.0.1:%d/ws", *port+i),
 			adminAddr:  fmt.Sprintf("127.0.0.1:%d", *adminPort+i),
-			gossipAddr: fmt.Sprintf("127.0.0.1:%d", *gossipPort+10*i),
+			gossipAddr: fmt.Sprintf("127.0.0.1:%d", *gossipPort+demoPortStep*i),
 		}
 		n.args = append(slices.Clone(options), "--listen", n.url)
 		if cfg.Data != "" {

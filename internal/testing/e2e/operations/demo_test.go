@@ -5,6 +5,7 @@ package operations
 import (
 	"fmt"
 	"net"
+	"os/exec"
 	"strings"
 	"syscall"
 	"testing"
@@ -52,9 +53,21 @@ func TestProcessDemoRestartsNodes(t *testing.T) {
 // TestProcessDemoCannotStart checks that the demo exits with the reason when a node fails to start.
 func TestProcessDemoCannotStart(t *testing.T) {
 	d := e2e.NewDemo(t)
+	d.Start("--config", testutil.TempFile(t, "node.yaml", "no_such_key: 1\n"))
+	d.AwaitExit(e2e.ExitFailed, "exited: exit status 2", "no_such_key")
+}
+
+// TestProcessDemoWithTakenPort runs the command that the demo suggests when one of its ports is taken.
+func TestProcessDemoWithTakenPort(t *testing.T) {
+	d := e2e.NewDemo(t)
 	occupy(d, 2)
-	d.Start()
-	d.AwaitExit(e2e.ExitFailed, "kleeblatt demo: n2 exited", d.Address(2))
+	d.Start("--config", testutil.TempFile(t, "ann's node.yaml", "{}\n"))
+	d.AwaitExit(e2e.ExitFailed, d.Address(2))
+	_, suggested, _ := strings.Cut(d.Log.String(), "\n")
+	cmd := exec.Command("sh", "-c", "exec "+strings.TrimSpace(suggested)+" --exec true")
+	cmd.Env = d.Cmd.Env
+	d.Process = e2e.StartProcess(t, "the suggested command", cmd, syscall.SIGTERM)
+	d.AwaitExit(e2e.ExitOK, "three-node cluster is running")
 }
 
 // TestProcessDemoCannotStartAgain checks that the demo exits when a node fails to restart, instead
