@@ -56,13 +56,16 @@ func (g *generator) options() string {
 		}
 		fmt.Fprintf(&b, "### `%s`\n\n%s\n\n- Flag: %s", o.Key, sentence(o.Help), code(strings.TrimSpace(o.Flag+" "+o.ValuePlaceholder)))
 		if o.IsRepeatable {
-			b.WriteString(" (repeatable; a list in the file)")
+			b.WriteString(" (repeatable)")
 		}
 		fmt.Fprintf(&b, "\n- Variable: `%s`\n- Default: %s\n", o.EnvVar, defaultOf(o))
 		if r := ranges[o.Key]; r != "" {
 			fmt.Fprintf(&b, "- Range: %s\n", r)
 		}
-		fmt.Fprintf(&b, "- Reloads: %s\n\n", yesNo(config.IsReloadable(o.Key)))
+		if config.IsReloadable(o.Key) {
+			b.WriteString("- Reloads: yes\n")
+		}
+		b.WriteString("\n")
 	}
 	return strings.TrimSpace(b.String())
 }
