@@ -54,6 +54,28 @@ func TestQuarantineSparesOpenRealms(t *testing.T) {
 	}
 }
 
+func TestQuarantineEndsOnlyCallsOfRestrictedSessions(t *testing.T) {
+	for _, isRestricted := range []bool{false, true} {
+		for index := range 2 { // the node of the caller, and that of the callee
+			c := routertest.New(t, 2, 1, 0, worker.Limits{})
+			n := c.Nodes[index]
+			if isRestricted {
+				n.Reload(realmWith(allowing("hr.")))
+			}
+			callee := c.Connect("b", 1, 0, wamp.JSON, 0)
+			c.SendAndSettle(callee, revocable, `[64,1,{},"hr.pay"]`)
+			caller := joined(c, revocable, `[48,1,{},"hr.pay"]`)
+			n.Feed(0, worker.Input{Kind: worker.InQuarantine, ID: n.Realms.BeginQuarantine(), Node: routertest.SlotOf(index, 1-index)})
+			c.SendAndSettle(callee, `[70,1,{},["paid"]]`)
+			if isRestricted {
+				wantOnly(t, caller, "[8,48,1", wamp.ErrCanceled)
+			} else {
+				wantOnly(t, caller, "[50,1", "paid")
+			}
+		}
+	}
+}
+
 func TestOutdatedDecisionEndsNoQuarantine(t *testing.T) {
 	c := routertest.New(t, 2, 1, 0, worker.Limits{})
 	n, role := c.Nodes[0], allowing("auth.")
