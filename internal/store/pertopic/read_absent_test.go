@@ -45,20 +45,21 @@ func TestReadIsIncompleteIfTheOnlyPeerFellSilentBeforeTheFirstLink(t *testing.T)
 	}
 }
 
-// The periodic comparisons of the other nodes must not count as progress of the start.
+// A periodic comparison repairs the events that are still in flight. That must not count as progress of the start.
 func TestNodeBecomesReadyDespiteAMemberThatItCannotReach(t *testing.T) {
-	w := newWorld(t, route.TopicLimits{Events: 10, Bytes: 1 << 20}, 0, "a", "b")
-	w.Advance(4 * time.Second)
-	c := w.join(w.start("c"), 0, tenant)
-	for i := range 20 {
-		c.publish(fmt.Sprint("app.room.", i), "1", nil)
-	}
-	w.Isolated["a"] = true
-	w.Latency = 100 * time.Millisecond
+	w := newWorld(t, route.TopicLimits{Events: 10, Bytes: 1 << 20}, 0, "a", "b", "c")
+	publisher := w.join(w.live[2], 0, tenant)
+	w.cutOff(w.live[0])
+	publisher.publish(room, "1", nil)
+	w.Advance(5 * time.Second) // the first comparison falls within the join timeout
 	d := w.start("d")
-	for range 45 { // each comparison arrives just within the join timeout
-		w.Latency -= 2 * time.Millisecond
-		w.Advance(time.Second)
+	for range 90 {
+		w.Hold("c", "d") // b gets the events first
+		for i := range 20 {
+			publisher.send(wamp.Publish, dict{}, fmt.Sprint("app.room.", i), []string{"1"})
+		}
+		w.Advance(450 * time.Millisecond)
+		w.Release("c", "d")
 	}
 	if r := d.Readiness(); !r.Ready {
 		t.Errorf("the node is not ready: %s", r.Reason)
