@@ -74,6 +74,7 @@ func TestCensusOfOnePeer(t *testing.T) {
 	holds := &entry{name: "b", epoch: 1, status: status{incarnation: 1}}
 	stores := &entry{name: "b", epoch: 1, status: status{incarnation: 1, hasDisk: true}}
 	left := &entry{name: "b", epoch: 2, status: status{incarnation: 1, hasDisk: true, state: handedOver}}
+	presumedDead := &entry{name: "b", epoch: 1, status: status{incarnation: 1, state: holdsNoEvents}}
 	for _, c := range []struct {
 		name  string
 		entry *entry
@@ -88,6 +89,8 @@ func TestCensusOfOnePeer(t *testing.T) {
 		{"crashed", holds, peer.Info{State: gossip.Hidden, Refusing: true, Unrouted: true, LinkProtocol: 4}, waited, "excused"},
 		{"crashed long ago", holds, peer.Info{State: gossip.Gone, Refusing: true, Unrouted: true, LinkProtocol: 4}, time.Hour, "complete"},
 		{"crashed with a store", stores, peer.Info{State: gossip.Gone, Refusing: true, Unrouted: true, LinkProtocol: 4}, time.Hour, "absent excused"},
+		{"reachable, but given up by a node behind a firewall", presumedDead, peer.Info{State: gossip.Reachable, LinkProtocol: 4}, 0, "asked complete"},
+		{"suspect, and given up by that node", presumedDead, peer.Info{State: gossip.Suspect, LinkProtocol: 4}, 0, "absent"},
 		{"exited", holds, peer.Info{State: gossip.Buried, LinkProtocol: 4}, 0, "complete"},
 		{"exited with a store", stores, peer.Info{State: gossip.Buried, LinkProtocol: 4}, 0, "absent excused"},
 		{"handed over, goodbye lost", left, peer.Info{State: gossip.Hidden, Unrouted: true, LinkProtocol: 4}, waited, "complete"},
