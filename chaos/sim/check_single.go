@@ -95,7 +95,9 @@ func (r *storageRun) onReadResult(x *historyRead) {
 			excused = append(excused, f.ackedAlone...)
 		}
 	}
-	x.mayBeLost = func(e *historyEvent) bool { return slices.Contains(excused, e) || e.isLost || r.mayBeLostAmidFaults(e) }
+	x.mayBeLost = func(e *historyEvent) bool {
+		return slices.Contains(excused, e) || e.isLost || r.mayBeLostAmidFaults(e, x)
+	}
 	x.markLiveEvents()
 	r.markWrongClocks(x)
 	r.checker.checkRead(x)

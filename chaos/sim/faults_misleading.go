@@ -32,6 +32,19 @@ func (f *faultInjector) rejectPackets() string {
 	return "a firewall rejects " + joinSiteNames(a) + " | " + joinSiteNames(b)
 }
 
+// recordFirewalledDial records that a firewall has refused a dial to p.
+func (p *process) recordFirewalledDial(from *site) {
+	w := p.site.world
+	p.wasFirewalled = true
+	w.scheduleAfter(w.params.leaveGrace, func() { p.mayCountAsCrashed = p.mayCountAsCrashed || p.wasCutOffFrom(from, w.now) })
+}
+
+// wasCutOffFrom reports whether the link between p and a site has been unhealthy at some point since the given time.
+func (p *process) wasCutOffFrom(s *site, since int64) bool {
+	w := s.world
+	return s != p.site && w.healthHistory.worstFaultLevel(s.index, p.site.index, since, w.now) != faultLevelHealthy
+}
+
 // crashDuringPause pauses all nodes but one, which then acknowledges publications alone. It crashes just before the others
 // continue and read its old frames.
 func (f *faultInjector) crashDuringPause() string {

@@ -121,16 +121,25 @@ func (r *storageRun) exceedsOneLoss(isOnDisks bool) bool {
 	}
 }
 
+// presumedCrashes returns the number of running nodes that a read need not wait for, because a firewall has refused the connections
+// to them for leave_grace. Reads do wait for a crashed node with a store.
+func (r *storageRun) presumedCrashes(x *historyRead) int {
+	return r.countHosts(func(h *storageHost) bool {
+		return !r.isDurable && h.isRunning() && h.process.mayCountAsCrashed && h.process.wasCutOffFrom(x.site, x.sentAt)
+	})
+}
+
 // mayBeLostAmidFaults reports whether the ordinary faults allow a complete read to lack an event.
-func (r *storageRun) mayBeLostAmidFaults(e *historyEvent) bool {
+func (r *storageRun) mayBeLostAmidFaults(e *historyEvent, x *historyRead) bool {
 	losses := r.faults[0].losses
 	if losses == nil || e.topic.isSynced {
 		return r.exceedsOneLoss(true)
 	}
-	mayHaveOneCopy := slices.ContainsFunc(r.world.faultJournal.incidents, func(x *faultIncident) bool {
-		return x.overlaps(e.firstSentAt-int64(replicaRepairTime), e.ackedAt)
+	mayHaveOneCopy := slices.ContainsFunc(r.world.faultJournal.incidents, func(f *faultIncident) bool {
+		return f.overlaps(e.firstSentAt-int64(replicaRepairTime), e.ackedAt)
 	})
-	return r.exceedsOneLoss(false) || mayHaveOneCopy && (losses.processes > 0 || r.forgetAfter > 0 && r.faults[0].safeAt == never)
+	crashes := losses.processes + r.presumedCrashes(x)
+	return r.exceedsOneLoss(false) || crashes > 1 || mayHaveOneCopy && (crashes > 0 || r.forgetAfter > 0 && r.faults[0].safeAt == never)
 }
 
 func (r *storageFeature) fillRandomDisk(f *faultInjector) string {
