@@ -1,8 +1,8 @@
 package sim
 
 // killingRunsByMutant holds the run that last detected each mutant, keyed by mutant.bugDescription. A mutation test tries
-// that run first, and then others, because a change of the source can change what a run detects. This file is written
-// by kleeblatt-chaos sim --mutants --refresh.
+// that run first, and then other seeds with its flags, because a change of the source can change what a run detects.
+// This file is written by kleeblatt-chaos sim --mutants --refresh.
 var killingRunsByMutant = map[string]mutantRun{
 	"CANCEL gets no response":                                                  {1, ""},
 	"INTERRUPT is never sent":                                                  {1, ""},

@@ -221,3 +221,8 @@ var mutants = []mutant{
 	{"internal/store/pertopic/synced_acks.go", "if !h.mayConfirm(k) || first != nil", "if !slices.Contains(w.topic.replicas[:], k) || !h.mayConfirm(k) || first != nil", "disks: only the replicas are tried"},
 	{"internal/store/pertopic/synced.go", "\t\t\th.skip(s.topic, k)\n", "", "disks: a copy is dropped although a replica has declined it"},
 }
+
+// furtherChanges belong to the mutants with the same descriptions. Each disables a second mechanism that would hide the bug.
+var furtherChanges = []mutant{
+	{"internal/router/worker/history_schedule_start.go", "!w.subscribers.Has(q.ID, broker.Slot(slot)):", "!w.subscribers.Has(q.ID, broker.Slot(slot)) && w.subscriptionsByID.get(q.ID).realm == nil:", "kept events are returned without a subscription"},
+}

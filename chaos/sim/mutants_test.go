@@ -15,7 +15,7 @@ func TestMutantsCanBePlanted(t *testing.T) {
 		t.Errorf("only %d planted bugs", len(mutants))
 	}
 	named := map[string]bool{}
-	if _, err := mutatedSources(filepath.Join("..", ".."), mutants); err != nil {
+	if _, err := mutatedSources(filepath.Join("..", ".."), slices.Concat(mutants, furtherChanges)); err != nil {
 		t.Error(err)
 	}
 	for _, m := range mutants {
@@ -23,6 +23,11 @@ func TestMutantsCanBePlanted(t *testing.T) {
 			t.Errorf("%s: %q changes nothing, or its description %q is empty or not unique", m.file, m.originalText, m.bugDescription)
 		}
 		named[m.bugDescription] = true
+	}
+	for _, m := range furtherChanges {
+		if !named[m.bugDescription] {
+			t.Errorf("%s has a further change for %q, which is not a mutant", m.file, m.bugDescription)
+		}
 	}
 	for breaks := range killingRunsByMutant {
 		if !named[breaks] {
@@ -86,7 +91,7 @@ func TestKillersFileIsCurrent(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(root, simPackageFolder), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := writeKillingRunsFile(root, nil, nil); err != nil {
+	if err := writeKillingRunsFile(root, nil); err != nil {
 		t.Fatal(err)
 	}
 	got, err := os.ReadFile(filepath.Join(root, simPackageFolder, "killers.go"))

@@ -37,12 +37,25 @@ type runSeries struct {
 	count int
 }
 
-// searchPlan returns the runs that look for a mutant, which depend on the prefix of its description. Some have no faults, because
-// the checkers tolerate some misbehavior during a fault.
+// searchPlan returns the runs that look for a mutant. It begins with the flags that have last detected it.
 func (m *mutant) searchPlan() []runSeries {
+	g, known := killingRunsByMutant[m.bugDescription]
+	if !known {
+		return m.generalSearchPlan()
+	}
+	first := runSeries{g.flags, 10}
+	if strings.Contains(g.flags, "--swarm") {
+		first.count = 600
+	}
+	return append([]runSeries{first}, m.generalSearchPlan()...)
+}
+
+// generalSearchPlan depends on the prefix of the mutant's description. Some runs have no faults, because the checkers tolerate some
+// misbehavior during a fault.
+func (m *mutant) generalSearchPlan() []runSeries {
 	switch prefix, _, _ := strings.Cut(m.bugDescription, ": "); prefix {
 	case "histories", "disks", "single-faults":
-		return []runSeries{{"--" + prefix, 200}}
+		return []runSeries{{"--swarm --" + prefix, 200}, {"--" + prefix, 200}}
 	case "swarm":
 		return []runSeries{{"--swarm", 3000}}
 	}
@@ -56,6 +69,8 @@ type mutationTest struct {
 	firstSeed   uint64
 	output      io.Writer
 	simPath     string // the simulator with all chosen mutants
+	// testBinaries holds, by package folder, a function that compiles the package's tests once and returns the program's path.
+	testBinaries map[string]func() (string, error)
 
 	mu                        sync.Mutex
 	nextMutantIndex           int
@@ -101,7 +116,7 @@ func Plant(root string, firstSeed uint64, workers int, only string, refresh bool
 		fmt.Fprintf(out, "%d were not planted\n", missing)
 	}
 	if refresh {
-		if err := writeKillingRunsFile(root, chosen, p.killingRunByMutant); err != nil {
+		if err := writeKillingRunsFile(root, p.killingRunByMutant); err != nil {
 			fmt.Fprintln(out, err)
 		}
 	}

@@ -35,11 +35,12 @@ const (
 
 // prepare writes the overlay to dir, and builds the simulator there if a chosen mutant needs it.
 func (p *mutationTest) prepare(ctx context.Context, dir string, chosen []mutant) error {
-	sources, err := mutatedSources(p.moduleRoot, chosen)
+	sources, err := mutatedSources(p.moduleRoot, slices.Concat(chosen, furtherChanges))
 	if err != nil {
 		return err
 	}
 	sources[simMainFolder+"/main.go"] = simMainSource
+	p.prepareNamedTests(ctx, dir)
 	p.overlayPath, err = writeOverlay(dir, sources)
 	if err != nil || !slices.ContainsFunc(chosen, func(m mutant) bool { return m.needsSimulator() }) {
 		return err
@@ -77,12 +78,9 @@ func moduleRoot() (string, error) {
 }
 
 // writeKillingRunsFile rewrites killers.go, which records the simulator run that detected each mutant. It updates the entries
-// of the mutants that were just tested, and preserves the others.
-func writeKillingRunsFile(root string, planted []mutant, found map[string]mutantRun) error {
+// of the mutants that were just detected, and preserves the others, whose flags guide the next search.
+func writeKillingRunsFile(root string, found map[string]mutantRun) error {
 	all := maps.Clone(killingRunsByMutant)
-	for _, m := range planted {
-		delete(all, m.bugDescription)
-	}
 	maps.Copy(all, found)
 	var b bytes.Buffer
 	b.WriteString(killersFileHeader)
@@ -101,7 +99,7 @@ func writeKillingRunsFile(root string, planted []mutant, found map[string]mutant
 const killersFileHeader = `package sim
 
 // killingRunsByMutant holds the run that last detected each mutant, keyed by mutant.bugDescription. A mutation test tries
-// that run first, and then others, because a change of the source can change what a run detects. This file is written
-// by kleeblatt-chaos sim --mutants --refresh.
+// that run first, and then other seeds with its flags, because a change of the source can change what a run detects.
+// This file is written by kleeblatt-chaos sim --mutants --refresh.
 var killingRunsByMutant = map[string]mutantRun{
 `

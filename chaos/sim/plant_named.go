@@ -3,7 +3,10 @@ package sim
 import (
 	"context"
 	"fmt"
+	"os/exec"
+	"path/filepath"
 	"strings"
+	"sync"
 )
 
 // namedTest is a Go test that detects a mutant.
@@ -53,6 +56,12 @@ var killingTestsByMutant = map[string]namedTest{
 	"events are stamped by the slow clock":                                {"internal/store/pertopic", "TestOneWrongClockWhileANodeIsAbsent"},
 	"a restarted node does not learn of its earlier kept subscriptions":   {"internal/store/eventstore", "TestRestartedNodeKeepsItsEarlierSubscriptions"},
 	"a joining node misses a subscriber that leaves":                      {"internal/store/eventstore", "TestSubscriberDisconnectsBetweenTheListAndTheTables"},
+	"histories: a read trusts every trim":                                 {"internal/store/pertopic", "TestEventThatADiscardedRetryHasDisplacedIsReported"},
+	"single-faults: wait proves a commit only with disks":                 {"internal/cluster", "TestCheckFindsBadDisksAndListingDoesNotTouchThem"},
+	"single-faults: wait ignores retained events":                         {"internal/cluster", "TestCheckFailsIfAStoreCannotCompare"},
+	"single-faults: wait ignores revocations":                             {"internal/cluster", "TestCheckFailsIfAStoreCannotCompare"},
+	"single-faults: wait ignores limits.history_bytes":                    {"internal/store/pertopic", "TestVerdictPredictsWhetherAStopExceedsABudget"},
+	"single-faults: a full budget keeps a node on its own disk unready":   {"internal/store/pertopic", "TestOnlyAHealthyOwnDiskExcusesAMissingShare"},
 }
 
 // needsSimulator reports whether no named test detects the mutant.
@@ -61,11 +70,30 @@ func (m *mutant) needsSimulator() bool {
 	return !hasTest
 }
 
+// prepareNamedTests sets p.testBinaries. The programs go to dir.
+func (p *mutationTest) prepareNamedTests(ctx context.Context, dir string) {
+	p.testBinaries = map[string]func() (string, error){}
+	for _, t := range killingTestsByMutant {
+		p.testBinaries[t.folder] = sync.OnceValues(func() (string, error) {
+			binary := filepath.Join(dir, strings.ReplaceAll(t.folder, "/", "-")+".test")
+			if out, err := p.goCommand(ctx, "test", "-vet=off", "-c", "-o", binary, "./"+t.folder).CombinedOutput(); err != nil {
+				return "", fmt.Errorf("cannot build the tests of %s with the mutants: %w: %s", t.folder, err, out)
+			}
+			return binary, nil
+		})
+	}
+}
+
 // runNamedTest runs a test with the mutant of that description, or with none. It returns "" if the test passes, and its first
 // message if it fails. It returns an error if the test has not run, for example because it does not compile.
 func (p *mutationTest) runNamedTest(ctx context.Context, t namedTest, description string) (failure string, err error) {
-	c := p.goCommand(ctx, "test", "-vet=off", "-count=1", "-v", "-timeout", mutantRunTimeout.String(), "-run", "^"+t.name+"$", "./"+t.folder)
-	c.Env = append(c.Env, mutantVariable+"="+description)
+	binary, err := p.testBinaries[t.folder]()
+	if err != nil {
+		return "", err
+	}
+	c := exec.CommandContext(ctx, binary, "-test.v", "-test.timeout", mutantRunTimeout.String(), "-test.run", "^"+t.name+"$")
+	c.Dir = filepath.Join(p.moduleRoot, t.folder)
+	c.Env = append(c.Environ(), mutantVariable+"="+description)
 	b, err := c.CombinedOutput()
 	out := string(b)
 	switch {
