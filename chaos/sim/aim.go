@@ -1,6 +1,10 @@
 package sim
 
-import "time"
+import (
+	"time"
+
+	"kleeblatt/transport/link"
+)
 
 // transition is a change in the state of a node or a client.
 type transition int
@@ -42,6 +46,9 @@ func newFaultAimer(w *World) *faultAimer {
 	}
 	if w.plan.has(withLargeEvents) { // the links must keep up
 		a.remainingDisruptions, a.actionsPerTransition = 4, 0
+	}
+	if w.plan.has(withSteadyResumers) {
+		a.remainingDisruptions = 0
 	}
 	return a
 }
@@ -131,7 +138,8 @@ func (a *faultAimer) onClientTransition(t transition, x *resumingConnection) {
 }
 
 func handshakeHooks(*World) featureHooks {
-	return featureHooks{faults: []faultKind{{12, (*faultInjector).isolateDuringHandshake}}}
+	r := &relayInterrupter{}
+	return featureHooks{faults: []faultKind{{12, (*faultInjector).isolateDuringHandshake}, {24, r.forceRelay}}, afterIteration: r.afterIteration}
 }
 
 // isolateDuringHandshake restarts a node, and isolates one end of its first connection within a few round trips.
@@ -150,6 +158,39 @@ func (f *faultInjector) isolateDuringHandshake() string {
 		})
 	}
 	return description + ", and its handshake is to be interrupted"
+}
+
+// relayInterrupter isolates a node at the moment at which a peer replaces their relayed connection with a direct one.
+type relayInterrupter struct {
+	observer, victim *site // nil until the fault has begun
+	wasRelayed       bool
+}
+
+func (r *relayInterrupter) forceRelay(f *faultInjector) string {
+	w := f.world
+	if len(f.pendingRepairs) > 0 {
+		return ""
+	}
+	a, b := f.splitSitesRandomly()
+	*r = relayInterrupter{observer: a[0], victim: b[0]}
+	w.counters.PairCuts++
+	f.partitionGroups(a[:1], b[:1], w.randomDuration(3*time.Second, 6*time.Second))
+	return "cut: " + a[0].name + " - " + b[0].name + ", and the return from the relay is to be interrupted"
+}
+
+func (r *relayInterrupter) afterIteration(p *process) {
+	w := p.site.world
+	if p.site != r.observer || w.faultsStopped {
+		return
+	}
+	x, found := p.simNode.Peer(r.victim.name)
+	isUp := found && x.Path == link.Up
+	if isUp && r.wasRelayed && !x.Relayed() {
+		r.observer, w.faultInjector.target = nil, r.victim
+		w.logf("fault: %s", w.faultInjector.isolateNode())
+		w.healthHistory.recordFaultLevels()
+	}
+	r.wasRelayed = isUp && x.Relayed()
 }
 
 // pauseBetweenOperations advances a scenario by a random time. In a swarm run, a transition may end the pause.

@@ -233,12 +233,25 @@ func (a *boardApp) changeMembership() {
 	w := a.world
 	key := boardKey{pickRandom(w.random, boardUsers), a.randomBoard()}
 	access := a.access[key]
-	w.logf("%v becomes a member: %t", key, access.removal != nil)
 	if access.removal != nil {
+		w.logf("%v becomes a member", key)
 		access.removal = nil
 		return
 	}
-	r := &boardRemoval{boardKey: key, waits: w.withProbability(0.5), exitsBefore: a.exitCount, skewsBefore: w.counters.Skews}
+	waits := w.withProbability(0.5)
+	a.removeMember(key, waits)
+	if w.withProbability(0.5) { // the second recheck arrives while the first is running
+		w.scheduleAfter(w.randomDuration(0, a.maxDelay), func() { a.removeMember(boardKey{key.user, a.randomBoard()}, waits) })
+	}
+}
+
+func (a *boardApp) removeMember(key boardKey, waits bool) {
+	w, access := a.world, a.access[key]
+	if access.removal != nil || a.isStopped {
+		return
+	}
+	w.logf("%v is no longer a member", key)
+	r := &boardRemoval{boardKey: key, waits: waits, exitsBefore: a.exitCount, skewsBefore: w.counters.Skews}
 	access.removal = r
 	c := a.connect(pickRandom(w.random, w.sites), "")
 	a.callers = append(slices.DeleteFunc(a.callers, func(c *boardClient) bool { return c.conn.isClosed }), c)

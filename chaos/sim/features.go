@@ -29,6 +29,12 @@ const (
 	withZones         feature = "zones"
 	withSlowStarts    feature = "slow-starts" // the workers of a starting node lag behind its cluster loop
 
+	withSteadyResumers feature = "steady"       // the resuming clients keep their connections
+	withIdleLinks      feature = "idle-links"   // little traffic between distant nodes
+	withShortTimers    feature = "short-timers" // partitions outlast the links' buffers and the routes
+	withLostNode       feature = "lost-node"    // a crashed node does not return
+	withLastEvents     feature = "last-events"  // nodes crash with events in flight
+
 	withStorage      feature = "storage" // retained events and revocations that kleeblatt wait secures; the following are its options
 	withDurability   feature = "durable"
 	withHistories    feature = "histories"
@@ -70,6 +76,11 @@ func featureSpecs() []featureSpec {
 		{name: withHandshakes, probability: 0.2, hooks: handshakeHooks},
 		{name: withZones, probability: 0.3, hooks: zoneHooks},
 		{name: withSlowStarts, probability: 0.3},
+		{name: withSteadyResumers, probability: 0.15, isOption: true, needs: []feature{withResumers}},
+		{name: withIdleLinks, probability: 0.06, hooks: idleLinkHooks},
+		{name: withShortTimers, probability: 0.2, hooks: shortTimerHooks},
+		{name: withLostNode, probability: 0.04, needs: []feature{withShortTimers, withWatchers}, hooks: lostNodeHooks},
+		{name: withLastEvents, probability: 0.15, isOption: true, needs: []feature{withResumers}, hooks: lastEventHooks},
 
 		{name: withStorage, probability: 0.25, hooks: storageHooks},
 		{name: withDurability, probability: 0.65, isOption: true, needs: []feature{withStorage}},

@@ -19,6 +19,15 @@ func regionHooks(w *World) featureHooks {
 	}}
 }
 
+// idleLinkHooks lets the links become idle while heartbeats are in flight. drawFeatures slows the clients down.
+func idleLinkHooks(*World) featureHooks {
+	return featureHooks{adjustParams: func(d *runParams) {
+		d.minPacketDelay, d.maxPacketDelay, d.packetJitter = maxRegionRoundTrip/3, maxRegionRoundTrip/2, 40*time.Millisecond
+		d.eventStorePageBytes = max(d.eventStorePageBytes, minDistantPageBytes)
+		d.detachLanes = false // a link with a detached lane is never idle
+	}}
+}
+
 // churnHooks makes the resuming clients replace their subscriptions all the time, so that they often subscribe to a topic
 // that their worker keeps, or has just stopped keeping.
 func churnHooks(w *World) featureHooks {

@@ -131,6 +131,9 @@ func (r *historyScenario) partitionRandomHosts() {
 	}
 	side := hosts[:min(len(hosts)-1, 1+w.random.IntN(2))]
 	duration := w.randomDuration(time.Second, pickRandom(w.random, []time.Duration{5 * time.Second, 30 * time.Second, 90 * time.Second}))
+	if w.options.swarm && w.withProbability(0.5) {
+		duration = 2 * replicaRepairTime
+	}
 	r.isolateHosts(side, duration)
 	if duration < 2*replicaRepairTime {
 		return

@@ -37,7 +37,8 @@ type historyWorkload struct {
 	scenario              *historyScenario
 	busyUntil             int64 // the clients act more often until this time, shortly after a node or fault has changed
 	isStopped             bool
-	pendingLateDuplicates int // the number of acknowledged publications that are scheduled to be sent again
+	pendingLateDuplicates int             // the number of acknowledged publications that are scheduled to be sent again
+	lastRepeatable        *historyAttempt // the latest acknowledged attempt of a publisher that retries; may be nil
 }
 
 func (l *historyWorkload) start(r *historyScenario) {
@@ -123,6 +124,9 @@ func (r *historyScenario) onPublished(a *historyAttempt, details map[string]any)
 		return
 	}
 	r.checkAcknowledgement(a.event, r.hostAt(a.site), a.sentAt)
+	if a.publisher.retriesUnacked {
+		r.workload.lastRepeatable = a
+	}
 	if a.publisher.retriesUnacked && r.world.withProbability(0.1) {
 		r.scheduleLateCopy(a)
 	}
@@ -199,11 +203,23 @@ func (r *historyScenario) onReadResult(x *historyRead) {
 	r.checker.checkRead(x)
 }
 
+// clearAndRetry clears the topic of the latest event, and then sends that event again.
+func (l *historyWorkload) clearAndRetry() {
+	r, a := l.scenario, l.lastRepeatable
+	if h := r.randomHostWhere((*historyHost).acceptsClients); h != nil && a != nil {
+		r.clearHistory(a.event.topic, h)
+		r.scheduleLateCopy(a)
+	}
+}
+
+func (r *historyScenario) clearHistory(t *topicLog, h *historyHost) {
+	r.checkClear(t, h, func() []any { return r.callInNewSession(h.site, wamp.ProcedureHistoryClear, t.name) })
+}
+
 func (l *historyWorkload) clearRandomHistory() {
 	r := l.scenario
 	if h := r.randomHostWhere((*historyHost).acceptsClients); h != nil {
-		t := pickRandom(r.world.random, r.topics)
-		r.checkClear(t, h, func() []any { return r.callInNewSession(h.site, wamp.ProcedureHistoryClear, t.name) })
+		r.clearHistory(pickRandom(r.world.random, r.topics), h)
 	}
 }
 
