@@ -6,27 +6,19 @@ import (
 	"time"
 
 	"kleeblatt/internal/router/route"
-	"kleeblatt/internal/wamp"
 )
 
 // The replica of a lost node has no events from before the topic was kept, so last must not leave them to a replay.
 func TestLastOfAKeptSubscriptionHasTheEventsOfALostNode(t *testing.T) {
 	w := newWorld(t, route.TopicLimits{Events: 10, Bytes: 1 << 20}, 0, "a", "b", "c")
-	lost, reader := w.live[0], w.live[1]
-	w.join(w.live[2], 0, tenant).subscribe("other", dict{"x_keep": true})
-	w.join(lost, 0, tenant).publish("other", "kept", nil)
+	replicas, others := w.roles()
+	lost, reader, silent := replicas[0], replicas[1], others[0]
+	c := w.join(reader, 0, tenant).keepTopic("other")
 	w.publishVia(lost, "1", "2")
-	w.SetPartitioned(lost, true)
-	w.Latency = 20 * time.Millisecond
-	for range 12 {
-		w.Advance(10 * time.Second)
-		c := w.join(reader, 0, tenant)
-		c.await(c.send(wamp.Subscribe, dict{"x_keep": true}, wamp.TopicPosition))
-		c.await(c.send(wamp.Call, dict{}, wamp.ProcedureResume, []any{nil, []any{}, []any{}}))
-		c.subscribe(room, dict{"x_keep": true})
-		expect(t, c.last(10).texts(), "1", "2")
-		c.Disconnect()
-	}
+	w.Isolated[silent.Name()] = true // the session waits for this node's replica of the replay buffer
+	w.kill(lost)
+	w.declareDead(lost)
+	expect(t, c.subscribe(room, dict{"x_keep": true}).last(10).texts(), "0", "1", "2")
 }
 
 func TestReadIsIncompleteIfTheOnlyPeerFellSilentBeforeTheFirstLink(t *testing.T) {

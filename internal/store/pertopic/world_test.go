@@ -273,10 +273,12 @@ func (c *client) subscribe(topic string, options dict) *client {
 }
 
 // keep subscribes to the room with x_keep, and resumes from the client's position if it has one.
-func (c *client) keep() *client {
+func (c *client) keep() *client { return c.keepTopic(room) }
+
+func (c *client) keepTopic(topic string) *client {
 	c.w.T.Helper()
 	c.await(c.send(wamp.Subscribe, dict{"x_keep": true}, wamp.TopicPosition))
-	c.subscribe(room, dict{"x_keep": true})
+	c.subscribe(topic, dict{"x_keep": true})
 	if m := c.await(c.send(wamp.Call, dict{}, wamp.ProcedureResume, []any{c.position, c.seen, []uint64{c.subscription}})); !m.is(wamp.Result) {
 		c.w.T.Fatal(m)
 	}
