@@ -16,6 +16,7 @@ type earlyRead struct {
 }
 
 func (h *historyReads) requestHistory(call *lastEventsCall) {
+	call.replayedKeys = nil
 	h.worker.emitEffect(Effect{Kind: FxQuery, Query: call.query, Token: call.callID})
 }
 

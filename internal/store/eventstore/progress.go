@@ -44,6 +44,19 @@ func (s *Store) ProgressOf(r *SessionReader, id uint64, source wire.Source, tick
 	return DeliveryProgress{ProcessedUpTo: processed, WillDeliverLaterEvents: known, CatchingUp: known, IsDelayed: !confirmed || processed < f.receivedUpTo}
 }
 
+// HasPassed reports whether a subscriber would discard an x_once publication, because its stream has already reached it. r is
+// nil unless the subscription is kept.
+func (s *Store) HasPassed(r *SessionReader, k wire.PublicationKey) bool {
+	if r == nil {
+		return s.IsRepeat(&wire.OnceStreamPosition{Stream: k.Stream, N: k.N})
+	}
+	x := r.onceStreams.byID[k.Stream]
+	if x == nil { // the stream may have been restored from a position
+		x = r.onceStreams.byID[s.idGeneratorOf(k.Stream).streamPseudonym()]
+	}
+	return x != nil && k.N <= x.highestDeliveredSeq
+}
+
 // IsReplayBehind reports whether the subscription with this id has yet to catch up with a source that has confirmed ticket.
 func (r *SessionReader) IsReplayBehind(id uint64, ticket ConfirmationSerial) bool {
 	r.applyPendingUpdates()

@@ -70,6 +70,8 @@ type Subscriber interface {
 	ProgressOf(wire.Source) eventstore.DeliveryProgress
 	// HasSeen reports whether a replay will skip a publication, because an earlier session of the client has received it.
 	HasSeen(publication uint64) bool
+	// HasPassed reports whether the subscriber would discard an x_once publication as repeated or overtaken.
+	HasPassed(wire.PublicationKey) bool
 }
 
 // MergeWithStored merges the stored history with the collected live publications. It returns the last q.Limit events that precede

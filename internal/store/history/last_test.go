@@ -18,6 +18,7 @@ const callTicket eventstore.ConfirmationSerial = 7
 type caughtUp struct{}
 
 func (caughtUp) ConfirmationSerial() eventstore.ConfirmationSerial { return callTicket }
+func (caughtUp) HasPassed(wire.PublicationKey) bool                { return false }
 func (caughtUp) HasSeen(uint64) bool                               { return false }
 
 func (caughtUp) ProgressOf(wire.Source) eventstore.DeliveryProgress {
@@ -209,5 +210,20 @@ func TestOmittedEventOfDelayedSourceCausesNotice(t *testing.T) {
 		if got := stored.Respond(q, &past).Incomplete; got != c.wantNotice {
 			t.Errorf("%+v: the result has a notice: %v", c, got)
 		}
+	}
+}
+
+// A slow clock has stamped the retry 12, so the history stores it in place of the original, which preceded the subscription.
+func TestPastIncludesARetryInTransitBeforeItsSuccessor(t *testing.T) {
+	var stored []wire.HistoryRecord
+	for i, id := range []uint64{12, 11, 13} {
+		f := numberedFrame(id)
+		f.Flags |= wire.FlagOnceStream
+		f.Once = wire.OnceStreamPosition{Stream: 1, N: uint64(i + 1)}
+		stored = append(stored, wire.HistoryRecord{Stamp: int64(i + 1), ID: id, Frame: string(wire.AppendFrame(nil, f))})
+	}
+	past := new(LiveEventBuffer).MergeWithStored(0, fetchedHistoryOf(stored), wire.HistoryTruncation{}, &broker.HistoryQuery{Limit: 100}, lagging{})
+	if want := []wire.PublicationKey{{Stream: 1, N: 1}, {Stream: 1, N: 2}}; len(past.Events) != 2 || !slices.Equal(past.PossibleDuplicates, want) {
+		t.Errorf("the past has %d events, and suppresses the live copies of %v", len(past.Events), past.PossibleDuplicates)
 	}
 }

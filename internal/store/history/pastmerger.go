@@ -19,6 +19,8 @@ type pastMerger struct {
 	omitsStored bool                         // a stored event precedes the gap
 	omitsLive   bool                         // a live event is older than past
 
+	pastUpToByStream map[uint64]uint64 // the highest stored number of each stream that is not in transit; nil until needed
+
 	omitsDelayed bool // see PastEvents.AwaitsDelayedSource
 }
 
@@ -53,6 +55,23 @@ func (m *pastMerger) isInTransit(e parsedRecord) bool {
 		deliveredUpTo = max(deliveredUpTo, m.buffer.arrivedUpTo[e.source])
 	}
 	return x.WillDeliverLaterEvents && e.publicationNumber > deliveredUpTo && !m.subscriber.HasSeen(e.event.ID)
+}
+
+// isOvertaken reports whether an x_once event in transit belongs in the past, because it could not follow the past in its stream's
+// order. Its successor has come through a faster node, or the history stores a retry that a slow clock has stamped.
+func (m *pastMerger) isOvertaken(e parsedRecord) bool {
+	k := e.publicationKey
+	switch {
+	case k.Stream == 0:
+		return false
+	case m.subscriber.HasPassed(k):
+		return true
+	case m.subscriber.ProgressOf(e.source).IsDelayed: // the replay may deliver it to a later session
+		return false
+	case m.pastUpToByStream == nil:
+		_, m.pastUpToByStream = highestNumbers(slices.DeleteFunc(slices.Clone(m.stored), m.isInTransit))
+	}
+	return k.N < m.pastUpToByStream[k.Stream]
 }
 
 // findGap returns the result of LiveEventBuffer.attemptsAfterGap. A gap is a publication that is missing between the stored and
@@ -91,7 +110,7 @@ func (m *pastMerger) addStored(live []parsedRecord, afterGap map[publishAttempt]
 	for _, e := range m.stored {
 		isInTransit := m.isInTransit(e)
 		switch {
-		case isInTransit && !hasArrived[e.publicationKey]:
+		case isInTransit && !hasArrived[e.publicationKey] && !m.isOvertaken(e):
 			m.omitsDelayed = m.omitsDelayed || m.subscriber.ProgressOf(e.source).IsDelayed
 			continue
 		case !isInTransit && afterGap != nil && !afterGap[e.publishAttempt]:

@@ -1,0 +1,95 @@
+package pertopic_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/chaos/simnode"
+	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/transport/link"
+)
+
+// newConfiguredWorld returns a cluster of three nodes with further settings.
+func newConfiguredWorld(t *testing.T, configure func(*simnode.Config)) *world {
+	w := newWorld(t, route.TopicLimits{Events: 50, Bytes: 1 << 20}, 0)
+	common := w.Configure
+	w.Configure = func(c *simnode.Config) {
+		common(c)
+		configure(c)
+	}
+	for _, name := range []string{"a", "b", "c"} {
+		w.start(name)
+	}
+	return w
+}
+
+// sendLastUntilConfirmed returns when the other nodes have confirmed the call. Its read starts after startRead.
+func (c *client) sendLastUntilConfirmed(n *simtest.Node) (startRead func()) {
+	startRead = c.w.stall(n.Loops[1])
+	c.sendLast(10)
+	c.w.Advance(10 * time.Millisecond)
+	return startRead
+}
+
+// The event is too late for the read, the link drops its frame, and its replay precedes the result.
+func TestLastHasAnEventThatIsReplayedDuringTheRead(t *testing.T) {
+	t.Parallel()
+	w := newConfiguredWorld(t, func(c *simnode.Config) {
+		c.Link = func(l *link.Config) { l.Inflight, l.Window, l.MaxMessage = 64<<10, 448<<10, 128<<10 }
+		c.Config = func(cfg *config.Config) { cfg.SlowLink = config.DropEvents }
+	})
+	replicas, others := w.roles()
+	reader, source, slow := others[0], replicas[0], replicas[1]
+	w.join(reader, 0, tenant).subscribe("bulk", dict{})
+	pub, c := w.join(source, 0, tenant), w.join(reader, 0, tenant).keep()
+
+	startRead := c.sendLastUntilConfirmed(reader)
+	w.Hold(slow.Name(), reader.Name())
+	startRead()
+	w.Advance(10 * time.Millisecond)
+
+	w.Hold(source.Name(), reader.Name())
+	for range 40 {
+		pub.publish("bulk", strings.Repeat("x", 16<<10), nil)
+	}
+	pub.send(wamp.Publish, dict{}, room, []string{"1", strings.Repeat("x", 16<<10)})
+	w.Run()
+	w.Release(source.Name(), reader.Name())
+	w.until("the event is replayed", func() bool { return len(c.seen) > 0 })
+
+	w.Release(slow.Name(), reader.Name())
+	if m := c.await(c.lastCall); !m.complete() || !slices.Equal(m.texts(), []string{"0", "1"}) {
+		t.Errorf("%q with the details %v", m.texts(), m[2])
+	}
+}
+
+// A subscription that is not kept discards an event that arrives after a later one of its stream.
+func TestLastHasAnEventThatItsSuccessorHasOvertaken(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, route.TopicLimits{Events: 50, Bytes: 1 << 20}, 0, "a", "b", "c")
+	replicas, others := w.roles()
+	reader, replica, source := replicas[0], replicas[1], others[0]
+	pub, c := w.join(source, 0, tenant), w.join(reader, 0, tenant).subscribe(room, dict{})
+
+	startRead := c.sendLastUntilConfirmed(reader)
+	w.Hold(reader.Name(), replica.Name())
+	startRead()
+	w.Advance(10 * time.Millisecond)
+
+	w.Hold(source.Name(), reader.Name())
+	pub.publish(room, "1", dict{"x_once": []any{"stream", 1}})
+	pub.connect(replica, 0, tenant)
+	pub.send(wamp.Publish, dict{"x_once": []any{"stream", 2}}, room, []string{"2"})
+	w.Run()
+
+	w.Release(reader.Name(), replica.Name())
+	c.await(c.lastCall)
+	w.Release(source.Name(), reader.Name())
+	w.Advance(time.Second)
+	expect(t, c.got, "0", "1", "2")
+}
