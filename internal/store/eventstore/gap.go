@@ -90,6 +90,12 @@ func (r *SessionReader) reportOutage(c *sourceCursor, reason GapReason) {
 	r.schedulePosition(0)
 }
 
+// endOutage records that a source has returned, so that its next outage gets a notice of its own.
+func (r *SessionReader) endOutage(c *sourceCursor) {
+	c.outageReported, c.unbufferedGapReported = false, false
+	r.outageReports = slices.DeleteFunc(r.outageReports, func(x outageReport) bool { return x.nodeID == c.Node })
+}
+
 // outageReport records a recent gap notice about a node.
 type outageReport struct {
 	nodeID               uint64
