@@ -8,8 +8,8 @@ import (
 // A kept subscription must receive every event that was first sent after the subscription had started. Each such pair
 // of a subscription and an event is an expectedDelivery. Before its deadline, the event must arrive or be covered by a
 // gap notice. The only exceptions are those that docs/build/recovery.md lists: testaments, which the router may publish
-// itself, the events of an incarnation that no surviving node has learned of, and those of a node whose name a second
-// process has taken.
+// itself, the events of an incarnation that no surviving node has learned of, those of a node whose name a second
+// process has taken, and those of a node that was given up before the subscription started, until it returns.
 
 const (
 	ruleNoUnannouncedLoss = "no unannounced losses"
@@ -113,6 +113,7 @@ func (x expectedDelivery) checkArrivedOrAnnounced() {
 	case deadline == 0 && x.subscription.endedAt != 0 && !x.laterEventArrived(): // the application unsubscribed before the event's deadline
 	case deadline == 0 && x.sourceUnknownToSurvivors():
 		l.counters.KeptLossesUnknownNode++
+	case x.sourceGivenUpUntil() == never:
 	case x.recipientWasForgottenBy(deadline):
 	case x.sourceHadDuplicateName():
 		l.counters.KeptLossesDuplicateName++
@@ -211,6 +212,19 @@ func (x expectedDelivery) sourceUnknownToSurvivors() bool {
 	})
 }
 
+// sourceGivenUpUntil returns 0 unless every node that accepted the event may have been forgotten, or rejected by a firewall for too
+// long, when the subscription started. Otherwise it returns when the first of them returned, or never.
+func (x expectedDelivery) sourceGivenUpUntil() int64 {
+	d, k := x.application.checker, x.subscription
+	var until int64 = never
+	for _, t := range x.publication.allAttempts() {
+		if t.ackedAt != 0 || x.publication.ackedAt == 0 {
+			until = min(until, d.faultJournal.givenUpUntil(k.startNode, d.receivingIncarnation(t), k.startedAt))
+		}
+	}
+	return until
+}
+
 // recipientWasForgottenBy reports whether the event is addressed to a session that the client's position no longer had to record at
 // the deadline, which may be 0.
 func (x expectedDelivery) recipientWasForgottenBy(deadline int64) bool {
@@ -235,7 +249,7 @@ func (x expectedDelivery) sourceHadDuplicateName() bool {
 // reading, on a running node that knows of the publisher's node.
 func (x expectedDelivery) deadline(accepted int64) int64 {
 	d, l, tries := x.application.checker, x.application.checker.ledger, x.publication.allAttempts()
-	accepted = max(accepted, x.publication.ackedAt, tries[len(tries)-1].sentAt)
+	accepted = max(accepted, x.publication.ackedAt, tries[len(tries)-1].sentAt, min(x.sourceGivenUpUntil(), l.clock()))
 	for _, c := range x.application.connections {
 		until := earliestNonZero(earliestNonZero(c.endStartedAt, c.supersededAt), earliestNonZero(x.subscription.endedAt, l.clock()))
 		for from := max(c.resumeCompletedAt, accepted); c.resumeCompletedAt != 0 && from+maxHealthyGapNoticeDelay <= until; from += int64(time.Second) {

@@ -13,9 +13,10 @@ func seconds(s int64) int64 { return s * int64(time.Second) }
 
 // fakeJournal has one incarnation on each node, and all nodes know each other unless unknown is set.
 type fakeJournal struct {
-	list    []*faultIncident
-	died    int64 // of node 1
-	unknown bool
+	list      []*faultIncident
+	died      int64 // of node 1
+	unknown   bool
+	returnsAt int64 // of node 1, if it was given up
 }
 
 func (j *fakeJournal) faultIncidents() []*faultIncident { return j.list }
@@ -28,6 +29,7 @@ func (j *fakeJournal) mayHaveEnded(name string, at int64) bool {
 func (j *fakeJournal) hadDuplicateName(incarnation, int64) bool      { return false }
 func (j *fakeJournal) knowsIncarnation(int, incarnation, int64) bool { return !j.unknown }
 func (j *fakeJournal) unknownToSurvivors(incarnation) bool           { return j.unknown }
+func (j *fakeJournal) givenUpUntil(int, incarnation, int64) int64    { return j.returnsAt }
 
 // scene is an application that is connected to node 0 with two subscriptions, and a publisher on node 1.
 type scene struct {
@@ -149,6 +151,8 @@ func TestDeliveryChecker(t *testing.T) {
 			s.gap(gapReasonCrashed, "n01", s.exact)
 		}, ruleNoUnannouncedLoss},
 		{"lost with a node that no survivor knows", func(s *scene) { s.publish("t.a", true); s.journal.unknown = true }, ""},
+		{"lost with a forgotten node", func(s *scene) { s.publish("t.a", true); s.journal.returnsAt = never }, ""},
+		{"lost although the forgotten node has returned", func(s *scene) { s.publish("t.a", true); s.journal.returnsAt = s.now }, ruleNoUnannouncedLoss},
 		{"in flight at the unsubscribe", func(s *scene) { s.publish("t.a", true); s.exact.endedAt = s.now + 1 }, ""},
 		{"skipped before the unsubscribe", func(s *scene) {
 			s.publish("t.a", true)

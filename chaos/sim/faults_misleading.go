@@ -36,6 +36,7 @@ func (f *faultInjector) rejectPackets() string {
 func (p *process) recordFirewalledDial(from *site) {
 	w := p.site.world
 	p.wasFirewalled = true
+	p.site.firewalledDialTimes = append(p.site.firewalledDialTimes, w.now)
 	w.scheduleAfter(w.params.leaveGrace, func() { p.mayCountAsCrashed = p.mayCountAsCrashed || p.wasCutOffFrom(from, w.now) })
 }
 
