@@ -37,6 +37,7 @@ func (n *Node) startAdmin() error {
 	a.Histories = metaapi.HistoryAdmin{Realms: n.realms, ClusterLoop: metaapi.ClusterAdmin{RunOnClusterLoop: n.runMetaOnClusterLoop}}
 	a.StopChecker = adminOperator{n}
 	a.Traffic = n.trafficSource()
+	a.Tail = n.watchTail
 	if a.RequireToken {
 		a.TLS = n.clientTLSConfig()
 	}

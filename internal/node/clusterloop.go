@@ -9,6 +9,7 @@ import (
 	"kleeblatt/internal/ops/telemetry"
 	"kleeblatt/internal/router/metaapi"
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/router/worker"
 )
 
@@ -31,6 +32,7 @@ func (n *Node) startClusterLoop() {
 	for kind, handler := range n.metaAPI.Handlers() {
 		n.clusterExecutor.mesh.Handle(kind, handler)
 	}
+	n.clusterExecutor.mesh.Handle(wire.RequestTail, n.serveTail)
 	n.cluster.LoadStorage()
 }
 

@@ -3,6 +3,7 @@
 package node
 
 import (
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/alarm"
 	"kleeblatt/internal/ops/telemetry"
+	"kleeblatt/internal/router/tail"
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/web/bridge"
@@ -146,7 +148,7 @@ func (n *Node) newBridge(bodies *intake.BodyReader, budgets webBudgets) *bridge.
 		},
 		BodyReader: bodies, StreamBudgetBytes: budgets.streamBytes, LoginBudgetBytes: budgets.loginBytes, IsTemplatedRealm: n.isTemplatedRealm,
 		DefaultRealm: n.cfg.Bridge, MaxBodyBytes: n.cfg.Limits.BodyBytes, OnBodyTooLarge: n.countOversizedBody, HelloTimeout: n.cfg.Limits.HelloTimeout,
-		CheckOrigin: transport.JudgePage, UsesStatus200ForErrors: n.isCrossbarCompatible, OnKeysIgnored: n.logIgnoredKeys,
+		CheckOrigin: transport.JudgePage, UsesStatus200ForErrors: n.isCrossbarCompatible, OnKeysIgnored: n.logIgnoredKeys, OnProblem: n.tail.recordBridgeProblem,
 		LoginThrottle: n.loginThrottle, HasValidSignature: n.authKeys.issuerManager.hasValidSignature,
 		OnLoginRefused: func(from bridge.Client, authID, realm, reason, text string) {
 			if text == auth.InvalidTokenRefusal.Text { // the worker has already logged the cause
@@ -158,6 +160,24 @@ func (n *Node) newBridge(bodies *intake.BodyReader, budgets webBudgets) *bridge.
 	})
 }
 
+const ignoredKeysRemedy = "send the payload in args or kwargs, WAMP options in options, and the realm as ?realm=NAME"
+
+func (t *tailState) recordBridgeProblem(p bridge.Problem) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.bridgeTaps.IsActive() {
+		return
+	}
+	r := tail.Record{
+		Kind: tail.Refused, At: transport.Nanotime(), Realm: p.Realm, User: auth.LoggedAuthID(p.AuthID), Action: p.Request, URI: p.URI,
+		Error: p.ErrorURI, Text: fmt.Sprintf("%s (status %d)", p.Text, p.Status),
+	}
+	if len(p.IgnoredKeys) > 0 {
+		r.Kind, r.Text = tail.Ignored, fmt.Sprintf("unknown keys %q; %s", p.IgnoredKeys, ignoredKeysRemedy)
+	}
+	t.bridgeTaps.Add(&r)
+}
+
 // logIgnoredKeys warns, at a limited rate, about a request to the bridge with keys that have no effect.
 func (n *Node) logIgnoredKeys(r *http.Request, authID string, keys []string) {
 	const message = "the HTTP bridge ignored unknown keys in a request"
@@ -165,7 +185,7 @@ func (n *Node) logIgnoredKeys(r *http.Request, authID string, keys []string) {
 	names := strings.Join(keys, ", ")
 	if n.clientLog.Sampler.Allow(slog.LevelWarn, message, addressKey, names) {
 		n.log.Warn(message, "keys", names, "authid", authID, "address", client.Address,
-			"remedy", "send the payload in args or kwargs, WAMP options in options, and the realm as ?realm=NAME")
+			"remedy", ignoredKeysRemedy)
 	}
 }
 

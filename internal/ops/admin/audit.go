@@ -17,7 +17,7 @@ const maxLoggedTextBytes = 1000
 
 // loggedParameters are the query parameters that the audit log shows. Others are omitted, because they may contain
 // anything, such as a misplaced token.
-var loggedParameters = []string{"all", "node", "prefix", "realm", "reason", "session", "topic"}
+var loggedParameters = []string{"all", "node", "payloads", "prefix", "realm", "reason", "session", "topic", "user"}
 
 // Actor identifies the operator that has requested an admin action. Both fields are empty if the operator is unknown.
 type Actor struct {
@@ -81,6 +81,18 @@ func (a *AuditEntry) Log(log *slog.Logger) {
 
 type actionContextKey struct{}
 
+func (h *handler) newAuditEntry(r *http.Request) *AuditEntry {
+	a := &AuditEntry{Request: formatRequestForLog(r.URL), Origin: r.RemoteAddr}
+	if h.isLocalSocket {
+		a.Origin, a.User = "socket", socketUser(r.RemoteAddr)
+	}
+	return a
+}
+
+func withAuditEntry(r *http.Request, a *AuditEntry) *http.Request {
+	return r.WithContext(context.WithValue(r.Context(), actionContextKey{}, a))
+}
+
 // auditEntryOf returns the audit log entry of a request. For a read-only request it returns a dummy entry that is never
 // logged.
 func auditEntryOf(r *http.Request) *AuditEntry {
@@ -98,12 +110,9 @@ func (h *handler) withAuditLog(routes *http.ServeMux, next http.Handler) http.Ha
 			next.ServeHTTP(w, r)
 			return
 		}
-		a := &AuditEntry{Request: formatRequestForLog(r.URL), Origin: r.RemoteAddr}
-		if h.isLocalSocket {
-			a.Origin, a.User = "socket", socketUser(r.RemoteAddr)
-		}
+		a := h.newAuditEntry(r)
 		response := &auditedResponse{ResponseWriter: w}
-		next.ServeHTTP(response, r.WithContext(context.WithValue(r.Context(), actionContextKey{}, a)))
+		next.ServeHTTP(response, withAuditEntry(r, a))
 		if response.status >= http.StatusMultipleChoices {
 			a.err = cmp.Or(a.err, strings.TrimSpace(response.errorText), http.StatusText(response.status))
 			a.wasRefused = response.status != http.StatusConflict

@@ -29,6 +29,7 @@ type Config struct {
 	Retained         RetainedEvents // gives access to retained events; if nil, their routes do not exist
 	Histories        Histories      // gives access to event histories; if nil, their routes do not exist
 	Traffic          TrafficSource  // provides traffic statistics; if nil, their routes do not exist
+	Tail             TailSource     // watches the messages; if nil, that route does not exist
 	Backups          Backups        // creates and restores backups; if nil, those routes do not exist
 	Cluster          Cluster        // handles the requests that go to all nodes; if nil, they are unavailable
 	StopChecker      StopChecker    // checks whether a node can be stopped; if nil, that route does not exist
@@ -130,6 +131,7 @@ type handler struct {
 	logSampler     *logsample.Sampler
 	backups        Backups
 	traffic        TrafficSource
+	tail           TailSource
 	retainedEvents RetainedEvents
 	histories      Histories
 	stopChecker    StopChecker
@@ -145,7 +147,7 @@ func newHandler(cfg *Config) *handler {
 	h := &handler{
 		source: cfg.Source, allowedHosts: newAllowedHosts(*cfg), operator: cfg.Operator, backups: cfg.Backups, retainedEvents: cfg.Retained,
 		loadTokens: cfg.LoadTokens, onTokenRefused: cfg.OnTokenRefused, requiresToken: cfg.RequireToken, log: cfg.Log, logSampler: cfg.LogSampler, clusterAdmin: cfg.Cluster,
-		traffic: cfg.Traffic, histories: cfg.Histories, stopChecker: cfg.StopChecker,
+		traffic: cfg.Traffic, tail: cfg.Tail, histories: cfg.Histories, stopChecker: cfg.StopChecker,
 	}
 	if h.log == nil {
 		h.log = slog.New(slog.DiscardHandler)
@@ -182,6 +184,9 @@ func (h *handler) newMux() *http.ServeMux {
 	}
 	if h.traffic != nil {
 		h.addTrafficRoutes(mux)
+	}
+	if h.tail != nil {
+		mux.HandleFunc("GET /tail", h.requireToken(h.serveTail))
 	}
 	if h.backups != nil {
 		h.addBackupRoutes(mux)

@@ -93,7 +93,7 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 	if hit && cached.trafficCounters.IsValid() {
 		c.Tag = cached.trafficCounters.BeginCall()
 	} else {
-		w.countCall(c, s.realm, m.URI, cached)
+		w.countCall(c, s.realm, m, cached)
 	}
 	if meta != nil {
 		w.callMetaProcedure(c, meta, m)
@@ -279,6 +279,7 @@ func (w *Worker) endCallWithError(c *dealer.Call, uri, text string) {
 }
 
 func (w *Worker) closeCall(c *dealer.Call) {
+	w.tail.onCallEnd(c, "", "ok")
 	w.recordFinalResponse(c)
 	w.outgoingCalls.Close(c)
 }
@@ -331,7 +332,11 @@ func (w *Worker) onReplyFrame(f *wire.Frame, node route.NodeSlot) {
 		w.pauses.resultBackpressure.slowCallers.sendProgressiveResult(c, at)
 		return
 	}
-	w.closeCall(c)
+	if w.tail.IsActive() {
+		w.tail.onResult(c, f)
+	}
+	w.recordFinalResponse(c)
+	w.outgoingCalls.Close(c)
 	w.send(slot, at, true)
 }
 
@@ -371,7 +376,9 @@ func (w *Worker) onErrorFrame(f *wire.Frame, node route.NodeSlot) {
 		return
 	}
 	slot, request := uint32(c.Caller), c.Request
-	if uri, text, isFailure := w.describeCalleeError(c, f); isFailure {
+	uri, text, isFailure := w.describeCalleeError(c, f)
+	w.tail.onCalleeError(c, uri, text)
+	if isFailure {
 		w.countFailedCall(c, FromCallee, uri, text)
 	}
 	w.closeCall(c)
@@ -438,6 +445,7 @@ func (w *Worker) onCancel(slot uint32, m *codec.Message) {
 	saved, action := w.outgoingCalls.Cancel(dealer.Slot(slot), m.Request, mode)
 	switch action {
 	case dealer.CancelNow:
+		w.tail.onCallEnd(&saved, wamp.ErrCanceled, "canceled by the caller")
 		w.recordFinalResponse(&saved)
 		w.failRequest(slot, wamp.Call, saved.Request, wamp.ErrCanceled, w.callErrorText(&saved, "", "was canceled by the caller"))
 		w.sendCancelToCallee(&saved, mode)
@@ -470,6 +478,7 @@ func (w *Worker) dropCalls(slot uint32) {
 }
 
 func (w *Worker) abandonCall(c dealer.Call) {
+	w.tail.onCallEnd(&c, wamp.ErrCanceled, "the caller has left")
 	w.trafficMeter.AbandonCall(c.Tag)
 	if c.Kept != 0 {
 		w.reduceCallDataCharge(&c, 0)

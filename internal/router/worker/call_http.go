@@ -153,6 +153,7 @@ func (h *httpCalls) respond(callID uint64, procedure string, response *route.HTT
 		if response.ErrorURI == wamp.ErrTimeout {
 			w.stats.Failed[FailedTimeout]++
 		}
+		w.tail.onCallEnd(c, response.ErrorURI, response.FailureCause)
 		h.fail(c, procedure, response.ErrorURI, response.FailureText)
 		return
 	}

@@ -114,6 +114,7 @@ func (x *diagnostics) recordDenial(now int64, slot uint32, a auth.Action, match 
 	}
 	d.At = now
 	d.Count++
+	x.worker.tail.onDenial(slot, d)
 	r.recentDenials = moveToEnd(r.recentDenials, d, maxDenialsPerSession)
 	if a == auth.Publish {
 		x.deniedPublications = moveToEnd(x.deniedPublications, d, maxDeniedPublications)

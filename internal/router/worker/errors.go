@@ -31,6 +31,7 @@ func (w *Worker) denyRequestByID(slot uint32, t wamp.MessageType, request uint64
 	if reason == "" {
 		reason = defaultErrors[uri].text
 	}
+	w.tail.onRefusal(slot, t, name, uri, reason)
 	w.failRequest(slot, t, request, uri, w.textWithQuotedName(errorPrefixByMessageType[t], name, ": ", reason))
 }
 

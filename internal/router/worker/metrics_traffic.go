@@ -34,6 +34,7 @@ var ErrorSourceNames = [numErrorSources]string{"callee", "router"}
 
 // operatorMetrics holds the counters and records that a worker maintains for operators.
 type operatorMetrics struct {
+	tail               tailRecorder
 	trafficMeter       traffic.Meter
 	stats              Stats
 	errorTextExtractor *errorTextExtractor // nil until a callee returns an error
@@ -51,25 +52,26 @@ type errorTextExtractor struct {
 func trafficRealmOf(r *route.Realm) traffic.Realm { return traffic.Realm{Index: r.Index, Name: r.Name} }
 
 // countCall counts a call in the traffic meter when no valid reference to its procedure's counters is cached. It stores
-// the new reference in p, the procedure's cache entry, unless p is nil. A call of a private procedure counts under the
-// public one, and is not timed, because a read waits for items by design.
-func (w *Worker) countCall(c *dealer.Call, realm *route.Realm, uri []byte, p *cachedProcedure) {
-	public := wamp.PublicProcedure(wamp.UnsafeString(uri))
+// the new reference in p, the procedure's cache entry, unless p is nil or a tap watches it. A call of a private procedure
+// counts under the public one, and is not timed, because a read waits for items by design.
+func (w *Worker) countCall(c *dealer.Call, realm *route.Realm, m *codec.Message, p *cachedProcedure) {
+	public := wamp.PublicProcedure(wamp.UnsafeString(m.URI))
+	isWatched := w.tail.IsActive() && w.tail.onCall(c, realm, public, m.Payload)
 	ref := w.trafficMeter.FindProcedure(trafficRealmOf(realm), wamp.UnsafeBytes(public))
-	if len(public) != len(uri) {
+	if len(public) != len(m.URI) {
 		c.Since = 0
 		c.Tag = ref.BeginUntimedCall()
 		return
 	}
-	if p != nil {
+	if p != nil && !isWatched {
 		p.trafficCounters = ref
 	}
 	c.Tag = ref.BeginCall()
 }
 
 // countEventTraffic counts an event in the traffic meter when no valid reference to its topic's counters is cached. It returns
-// a new reference.
-func (w *Worker) countEventTraffic(f *wire.Frame, realm *route.Realm, published bool, deliveries uint64) traffic.TopicRef {
+// a new reference, unless a tap watches the topic. to is nil for the delayed events of a publication that was counted before.
+func (w *Worker) countEventTraffic(f *wire.Frame, realm *route.Realm, to *topicMatches, published bool, deliveries uint64) traffic.TopicRef {
 	event := traffic.TopicCounts{Deliveries: deliveries}
 	if published {
 		event.Published(len(f.Payload.Raw))
@@ -78,11 +80,17 @@ func (w *Worker) countEventTraffic(f *wire.Frame, realm *route.Realm, published 
 	if published && ref.IsValid() {
 		ref.SetLastPublisher(f.From.Session)
 	}
+	if w.tail.IsActive() && to != nil && w.tail.onPublication(f, realm, to, published, deliveries) {
+		return traffic.TopicRef{}
+	}
 	return ref
 }
 
 // countFailedCall counts a call that is about to end in an error. A cancellation by the caller is not a failure.
 func (w *Worker) countFailedCall(c *dealer.Call, source ErrorSource, uri, text string) {
+	if source == FromRouter {
+		w.tail.onCallEnd(c, uri, text)
+	}
 	if c.Tag == 0 || c.State == dealer.Killing {
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/tail"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -122,6 +123,7 @@ func (w *Worker) onJoinApplied(p *proposal, order uint64, err string) {
 		return
 	}
 	w.presence.confirmJoin(m, p.op.Element)
+	w.tail.onGranted(tail.Subscribe, q.slot, m.room.topic, "presence")
 	w.sendSubscribed(q.slot, q.requestID, m.room.subscriptionID)
 	w.presence.sendPresenceSequenceNumber(m, order)
 }

@@ -142,7 +142,7 @@ func (w *Worker) sendToReceiverGroups(f *wire.Frame, realm *route.Realm, to *top
 			to.trafficCounters.SetLastPublisher(f.From.Session)
 		}
 	} else {
-		to.trafficCounters = w.countEventTraffic(f, realm, published, deliveries)
+		to.trafficCounters = w.countEventTraffic(f, realm, to, published, deliveries)
 	}
 	if w.histories.Recording() > 0 && !w.fanout.isDuplicatePublication && to.workers&w.selfWorkerSet != 0 {
 		if !w.histories.Record(w.config.Epoch+w.now/1e6, f, to.entries) {

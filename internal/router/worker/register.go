@@ -7,6 +7,7 @@ import (
 
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/tail"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -298,6 +299,7 @@ func (w *Worker) onRegisterApplied(p *proposal, in *Input) {
 		w.resourceUsage.tableMemory.add(q.slot, p.reservedTableBytes)
 		w.disableCompressionIfAuthCallee(q.slot, in.ID)
 	}
+	w.tail.onGranted(tail.Register, q.slot, p.op.URI, p.op.Match.String())
 	at := len(w.arena)
 	w.arena = codec.AppendRegistered(w.arena, w.sessions.receivers[q.slot].serializer, q.requestID, in.ID)
 	w.send(q.slot, at, true)

@@ -58,9 +58,10 @@ func (w *Worker) onRetainApplied(p *proposal, reached route.Limit) {
 		if respond && w.isSessionOpen(&q) {
 			w.acknowledgePublication(slot, q.requestID, f, r.stream, tooLarge)
 		}
-	} else if respond {
-		uri, reason := retainError(reached)
+	} else if uri, reason := retainError(reached); respond {
 		w.denyRequestByID(slot, wamp.Publish, q.requestID, f.URI, uri, reason)
+	} else if slot != noSlot {
+		w.tail.onRefusal(slot, wamp.Publish, f.URI, uri, reason)
 	}
 	if slot != noSlot {
 		w.pauseForFullLinks(slot)

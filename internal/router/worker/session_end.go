@@ -54,6 +54,7 @@ func (w *Worker) reportSessionEnd(slot uint32) {
 		e.Realm = s.realm.Name
 	}
 	w.diagnostics.recordSessionEnd(w.now, slot, &e)
+	w.tail.onSessionEnd(slot, &e)
 	reported := e // a copy, so that e itself does not escape to the heap
 	w.emitEffect(Effect{Kind: FxLogSessionEnd, Conn: w.sessions.receivers[slot].conn, End: &reported})
 }

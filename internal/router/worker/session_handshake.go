@@ -158,6 +158,7 @@ func (w *Worker) openSessionAndWelcome(slot uint32, x *pendingLogin, p *auth.Pri
 	w.authorization.quarantine.addSession(slot)
 	w.sessions.byID.add(slot)
 	w.stats.Sessions++
+	w.tail.onLogin(slot, p)
 	w.stats.JoinTimes.add(w.now - x.helloAt)
 	r.authMethod = p.MethodCode()
 	w.emitEffect(Effect{Kind: FxSetMessageLimit, Conn: r.conn, N: int64(s.role.MessageBytes)})

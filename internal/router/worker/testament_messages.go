@@ -103,7 +103,9 @@ func (t *testaments) publish(realm *route.Realm, f *wire.Frame) {
 	w := t.worker
 	to := w.matchesOf(realm, f.URI)
 	w.assignSequenceNumber(f, to, false)
+	w.tail.isPublishingTestament = true
 	w.deliverPublication(f, realm, to, noSlot, 0)
+	w.tail.isPublishingTestament = false
 	w.forwardPublication(f, to, noSlot)
 	w.stats.Testaments++
 }

@@ -99,7 +99,7 @@ func (w *Worker) sendEventsAfterConversion(f *wire.Frame, realm *route.Realm, a 
 		deferred.entry, deferred.conns, t.backgroundResult = &entry, conns, x
 		before := w.stats.Events
 		w.sendEvents(c.frame, realm, &deferred)
-		w.countEventTraffic(c.frame, realm, false, w.stats.Events-before)
+		w.countEventTraffic(c.frame, realm, nil, false, w.stats.Events-before)
 		t.backgroundResult = nil
 		t.heldOutput.recordDroppedEvent(kept, entry.ID)
 		return nil
@@ -144,6 +144,7 @@ func (w *Worker) sendResultAfterConversion(c *dealer.Call, f *wire.Frame, progre
 		return func() {
 			if c := w.outgoingCalls.FindByID(saved.ID); c != nil {
 				saved = *c
+				w.tail.onCallEnd(c, uri, "a progressive result cannot be sent to the caller")
 				w.closeCall(c)
 				w.sendCancelToCallee(&saved, wamp.CancelKillNoWait)
 			}
@@ -155,6 +156,7 @@ func (w *Worker) sendResultAfterConversion(c *dealer.Call, f *wire.Frame, progre
 			w.pauses.resultBackpressure.slowCallers.pauseCallee(c)
 		}
 	} else {
+		w.tail.onResult(c, f)
 		w.closeCall(c)
 	}
 }

@@ -21,6 +21,7 @@ type operation struct {
 	isBatch     bool
 	timeout     time.Duration
 	ignoredKeys []string // the keys of the body that have no effect
+	uri         string   // the topic or procedure, if there are such keys
 }
 
 // message is a PUBLISH or CALL, or the reason why an element of an array is invalid.

@@ -85,7 +85,7 @@ func (l *optionList) limitCallTimeout() (time.Duration, error) {
 	if t := l.get("timeout"); t != nil {
 		ms, err := strconv.ParseUint(string(t), 10, 32)
 		if err != nil {
-			return 0, badRequest("options.timeout must be an integer number of milliseconds, not " + excerptForError(t))
+			return 0, badRequestQuoting("options.timeout must be an integer number of milliseconds", ", not "+excerptForError(t))
 		}
 		if ms > 0 {
 			timeout = min(time.Duration(ms)*time.Millisecond, maxCallTimeout)

@@ -58,9 +58,9 @@ func parseOperation(body []byte, path, traceparent string) (*operation, error) {
 	case !p.isBatch && !utf8.Valid(body):
 		return nil, errNotUTF8
 	case err != nil && p.isBatch:
-		return nil, badRequest("the request body is not valid JSON: " + err.Error())
+		return nil, badRequestQuoting("the request body is not valid JSON", ": "+err.Error())
 	case err != nil:
-		return nil, badRequest("the request body must be a JSON object: " + err.Error())
+		return nil, badRequestQuoting("the request body must be a JSON object", ": "+err.Error())
 	}
 	p.reader = jsonReader{unread: body, isWellFormed: true}
 	return p.readBody()
@@ -127,7 +127,7 @@ func (p *requestParser) readRequest(q *request) (err error) {
 		return err
 	}
 	if q.options[0] != '{' {
-		return badRequest("options must be an object, not " + excerptForError(q.options))
+		return badRequestQuoting("options must be an object", ", not "+excerptForError(q.options))
 	}
 	options := jsonReader{unread: q.options, isWellFormed: true}
 	options.readObject(p.options.set)
@@ -171,9 +171,9 @@ func (p *requestParser) checkShape(q *request) error {
 	case isAbsent(q.uri):
 		return badRequest("the request body has no " + p.uriKey + `; send {"` + p.uriKey + `": "com.example.name", "args": [1]}`)
 	case !isEmpty(q.args) && q.args[0] != '[':
-		return badRequest("args must be a list, not " + excerptForError(q.args))
+		return badRequestQuoting("args must be a list", ", not "+excerptForError(q.args))
 	case !isEmpty(q.kwargs) && q.kwargs[0] != '{':
-		return badRequest("kwargs must be an object, not " + excerptForError(q.kwargs))
+		return badRequestQuoting("kwargs must be an object", ", not "+excerptForError(q.kwargs))
 	}
 	return nil
 }
@@ -217,7 +217,7 @@ func (p *requestParser) checkWithRouterParser(q *request) error {
 		err = p.routerParser.CheckStrict(p.msgType)
 	}
 	if err != nil {
-		return badRequest("the request cannot be converted to a WAMP message: " + err.Error())
+		return badRequestQuoting("the request cannot be converted to a WAMP message", ": "+err.Error())
 	}
 	return nil
 }
@@ -241,6 +241,9 @@ func (p *requestParser) checkUnknownKeys(q *request, o *operation) error {
 		}
 	}
 	slices.Sort(o.ignoredKeys)
+	if len(o.ignoredKeys) > 0 {
+		o.uri = strings.Clone(unquote(q.uri))
+	}
 	return nil
 }
 

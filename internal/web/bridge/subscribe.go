@@ -114,15 +114,15 @@ func parseSubscription(query url.Values, i int) (subscription, error) {
 func (b *Bridge) serveSubscribe(w http.ResponseWriter, r *http.Request) {
 	switch refused := cors.CheckGet(w, r, b.cfg.CheckOrigin); {
 	case refused != nil:
-		writeError(w, http.StatusForbidden, wamp.ErrNotAuthorized, refused.Error())
+		b.refuse(w, r, http.StatusForbidden, wamp.ErrNotAuthorized, refused.Error())
 	case r.Method == http.MethodOptions:
 		cors.RespondToPreflight(w, "GET, OPTIONS", "Authorization, Cache-Control, Last-Event-ID, "+traceHeaders)
 	case r.Method != http.MethodGet:
 		w.Header().Set("Allow", "GET, OPTIONS")
-		writeError(w, http.StatusMethodNotAllowed, wamp.ErrInvalidArgument, "method not allowed; use GET")
+		b.refuse(w, r, http.StatusMethodNotAllowed, wamp.ErrInvalidArgument, "method not allowed; use GET")
 	default:
 		if err := b.subscribeAndForward(w, r); err != nil {
-			b.respondWithError(w, r, err)
+			b.respondWithError(w, r, claimedAuthID(r), err)
 		}
 	}
 }

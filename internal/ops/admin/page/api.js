@@ -59,15 +59,16 @@ export function reason(err) {
 
 /**
  * Receives server-sent events, and reconnects for as long as the page is open. It uses fetch because an EventSource
- * cannot send the token. A hidden page disconnects, because browsers allow few connections per host.
+ * cannot send the token.
  * @param {string} path
- * @param {() => boolean} allowed false while a required token is missing
+ * @param {() => boolean} allowed false while the page must stay disconnected
  * @param {(name: string, data: any) => void} onEvent
  * @param {(reason: string) => void} onClose
+ * @param {AbortSignal} [signal] ends the subscription
  */
-export async function subscribe(path, allowed, onEvent, onClose) {
-  for (;;) {
-    while (document.hidden || !allowed()) await new Promise((done) => setTimeout(done, 100));
+export async function subscribe(path, allowed, onEvent, onClose, signal = new AbortController().signal) {
+  while (!signal.aborted) {
+    while (!allowed()) await new Promise((done) => setTimeout(done, 100));
     const stop = new AbortController();
     let timer = 0;
     const resetTimer = () => {
@@ -77,17 +78,17 @@ export async function subscribe(path, allowed, onEvent, onClose) {
     resetTimer();
     let why = "the connection was closed";
     try {
-      const {body} = await request(path, {signal: stop.signal});
+      const {body} = await request(path, {signal: AbortSignal.any([stop.signal, signal])});
       if (body) await readEvents(body, (name, data) => {
         resetTimer();
-        if (document.hidden || !allowed()) stop.abort();
+        if (!allowed()) stop.abort();
         else onEvent(name, data);
       });
     } catch (err) {
       why = reason(err);
     }
     clearTimeout(timer);
-    if (stop.signal.aborted || !allowed()) continue;
+    if (stop.signal.aborted || signal.aborted || !allowed()) continue;
     onClose(why);
     await new Promise((done) => setTimeout(done, retryDelay));
   }

@@ -10,6 +10,7 @@ import {maxSpan} from "./plots.js";
 import {linkWith, params, view} from "./route.js";
 import {refreshSessions, renderSessions} from "./sessions.js";
 import {missingNodes, state} from "./state.js";
+import {renderTail, syncTail} from "./tail.js";
 import {forgetTopic, refreshTopic} from "./topic.js";
 import {renderProcedures, renderRealms, renderTopics} from "./traffic.js";
 
@@ -28,6 +29,7 @@ const views = new Map(Object.entries({
   topics: {purpose: "see topics", renderNames: renderTopics},
   sessions: {purpose: "see sessions", renderNames: renderSessions},
   realms: {purpose: "see realms", renderNames: renderRealms},
+  tail: {purpose: "watch logins, publications and calls", renderNames: renderTail},
   events: {purpose: "", render: renderEvents},
   explain: {purpose: "explain routing", renderNames: renderExplain},
 }));
@@ -57,7 +59,7 @@ function render() {
   for (const other of views.keys()) byId(other + "-view").hidden = other !== name || !visible;
   renderNavigation(name);
   renderLogin(current, visible);
-  setNote(byId("missing"), visible && name !== "events" ? missingNote() : "");
+  setNote(byId("missing"), visible && name !== "events" && name !== "tail" ? missingNote() : "");
   renderItems(findings, visible && current.renderNames ? attentionItems().filter((item) => item.view === name) : []);
   const traffic = params().realm && name !== "explain" ? state.realmTraffic : state.traffic;
   if (visible && status) current.render?.(status);
@@ -116,7 +118,7 @@ function renderConnection() {
 }
 
 async function fetchTraffic() {
-  const {realm = ""} = view() === "explain" ? {} : params();
+  const {realm = ""} = ["explain", "tail"].includes(view()) ? {} : params();
   const named = hasToken();
   try {
     const [sample, realmSample] = await Promise.all([
@@ -165,6 +167,7 @@ function navigate() {
   if (!hasToken()) state.traffic = undefined;
   shown = {view: view(), realm: params().realm};
   if (view() === "explain" && hasToken()) openExplain();
+  syncTail();
   render();
   pollSoon();
 }
@@ -200,7 +203,8 @@ byId("logout").addEventListener("click", () => setToken(""));
 byId("views").hidden = false;
 setInterval(() => document.hidden || renderConnection(), 500);
 
-subscribe("/live", () => !locked(), (name, data) => {
+// A hidden page disconnects, because browsers allow few connections per host.
+subscribe("/live", () => !document.hidden && !locked(), (name, data) => {
   if (name === "past") {
     state.timeline = data;
   } else {

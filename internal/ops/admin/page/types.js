@@ -9,6 +9,8 @@
  *   nodes: Member[], plugins: Plugin[], obstacles?: {text: string, remedy: string}[]}} Status
  * @typedef {{at: number, events: number, calls: number, failed: number, p99_ms: number, dropped: number, sessions: number, memory: number}} Point
  * @typedef {{at: number, kind: string, text: string}} TimelineEvent
+ * @typedef {{time: string, node: string, kind: string, text: string, realm?: string, authid?: string, uri?: string, error?: string,
+ *   receivers?: {sent: number, withheld: number, exact: boolean}, payload?: string, result?: string}} TailLine
  * @typedef {{points: Point[], events: TimelineEvent[]}} Timeline
  *
  * @typedef {{sessions: number, publications_per_s: number, deliveries_per_s: number, calls_per_s: number, errors_per_s: number,

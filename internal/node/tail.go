@@ -1,0 +1,118 @@
+package node
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"kleeblatt/internal/base/machine"
+	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/router/tail"
+	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/router/worker"
+)
+
+// tailState is the node-wide state of kleeblatt tail.
+type tailState struct {
+	viewers    atomic.Int32 // those that are connected to this node
+	mu         sync.Mutex   // guards bridgeTaps
+	bridgeTaps tail.Taps
+}
+
+// serveTail handles wire.RequestTail.
+func (n *Node) serveTail(_ string, body []byte, respond func([]byte, bool)) {
+	q, err := tail.ParseRequest(body)
+	if err != nil {
+		respond(nil, false)
+		return
+	}
+	workers := len(n.executors)
+	report := tail.Report{Sections: make([]tail.Section, workers+1)}
+	n.tail.mu.Lock()
+	report.Sections[workers], _ = n.tail.bridgeTaps.Poll(n.clusterExecutor.Now(), q, workers)
+	n.tail.mu.Unlock()
+	join := machine.NewCompletionGroup(func() {
+		report.Now = n.clusterExecutor.Now()
+		for p := range n.cluster.Peers {
+			for len(report.PeerNames) <= int(p.Slot) {
+				report.PeerNames = append(report.PeerNames, "")
+			}
+			report.PeerNames[p.Slot] = p.Name
+		}
+		respond(report.Encode(), true)
+	})
+	for i, e := range n.executors {
+		join.Add()
+		e.RunLater(func() {
+			report.Sections[i] = worker.PollTail(e.worker, e.Now(), q)
+			e.RunOnClusterLoopAfterProposals(join.Done)
+		})
+	}
+	join.Done()
+}
+
+// TailPoller polls the taps of one viewer on all nodes. Its methods may be called on any goroutine, and do not block.
+type TailPoller struct {
+	node       *Node
+	request    tail.Request
+	onResponse func(tail.Response)
+	isAwaited  map[string]bool // by node name; belongs to the cluster loop
+}
+
+// NewTailPoller returns a poller that calls onResponse on the cluster loop.
+func NewTailPoller(c Core, q tail.Request, onResponse func(tail.Response)) *TailPoller {
+	return &TailPoller{c.node, q, onResponse, map[string]bool{}}
+}
+
+// Poll sends a request to each node that has none in flight, so that a slow node does not delay the others.
+func (t *TailPoller) Poll() { t.node.clusterExecutor.RunLater(t.poll) }
+
+func (t *TailPoller) poll() {
+	n, q := t.node, t.request
+	names := append([]string{n.name}, n.cluster.MissingNodes()...)
+	for p := range n.cluster.Peers {
+		if p.Routed() {
+			names = append(names, p.Name)
+		}
+	}
+	q.Nodes = max(q.Nodes, uint64(len(names)))
+	body := q.Encode()
+	for _, name := range names {
+		if !t.isAwaited[name] {
+			t.isAwaited[name] = true
+			t.send(name, body, func(report []byte, err error) {
+				delete(t.isAwaited, name)
+				r := tail.Response{Node: name, Report: slices.Clone(report)}
+				if err != nil {
+					r.Failure = err.Error()
+				}
+				t.onResponse(r)
+			})
+		}
+	}
+}
+
+func (t *TailPoller) send(to string, body []byte, done func([]byte, error)) {
+	n := t.node
+	switch p, _ := n.cluster.Peer(to); {
+	case to == n.name:
+		n.serveTail(to, body, func(report []byte, ok bool) { done(report, wire.HandlerError(ok)) })
+	case p.Routed() && peer.ReleaseOf(p).IsBefore(peer.Release07):
+		done(nil, errors.New("it runs release "+peer.ReleaseOf(p).String()+", and tail needs 0.7 or later"))
+	default:
+		n.cluster.Call(to, wire.RequestTail, body, peer.RequestTimeout, done)
+	}
+}
+
+// Stop removes the taps without waiting for their leases to end.
+func (t *TailPoller) Stop() {
+	n, q := t.node, tail.Request{Viewer: t.request.Viewer, Stop: true}
+	n.clusterExecutor.RunLater(func() {
+		body, ignore := q.Encode(), func([]byte, error) {}
+		t.send(n.name, body, ignore)
+		for p := range n.cluster.Peers {
+			t.send(p.Name, body, ignore)
+		}
+	})
+}

@@ -1,0 +1,60 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/internal/ops/admin"
+	"kleeblatt/internal/router/tail"
+	"kleeblatt/transport"
+)
+
+// tailOutputInterval is how often a viewer gets the lines that are due.
+const tailOutputInterval = 100 * time.Millisecond
+
+// watchTail implements admin.TailSource. It decodes and formats on the caller's goroutine. While send blocks, nothing is polled, so
+// the taps fill up and expire.
+func (n *Node) watchTail(ctx context.Context, f tail.Filter, send func([]admin.TailLine) error) error {
+	defer n.tail.viewers.Add(-1)
+	if n.tail.viewers.Add(1) > tail.MaxViewers {
+		return fmt.Errorf("this node already has %d viewers, which is the limit: stop another kleeblatt tail, or close a status page", tail.MaxViewers)
+	}
+	type arrival struct {
+		at int64
+		tail.Response
+	}
+	arrivals := make(chan arrival, 2*broker.MaxNodes)
+	poller := NewTailPoller(Core{n}, tail.Request{Viewer: rand.Uint64(), Filter: f}, func(r tail.Response) {
+		select {
+		case arrivals <- arrival{transport.Nanotime(), r}:
+		default: // the merger notices the gap
+		}
+	})
+	defer poller.Stop()
+	poller.Poll()
+	merger := tail.NewMerger()
+	polls, outputs := time.Tick(tail.PollInterval), time.Tick(tailOutputInterval)
+	for {
+		select {
+		case a := <-arrivals:
+			merger.OnResponse(a.at, a.Response)
+		case <-polls:
+			merger.OnPoll(transport.Nanotime())
+			poller.Poll()
+		case <-outputs:
+			now, wall := transport.Nanotime(), time.Now()
+			var lines []admin.TailLine
+			for _, l := range merger.TakeLines(now) {
+				lines = append(lines, admin.TailLine{Time: wall.Add(time.Duration(l.At - now)).Round(time.Microsecond), Line: l})
+			}
+			if err := send(lines); err != nil {
+				return err
+			}
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}

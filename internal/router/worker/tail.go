@@ -1,0 +1,265 @@
+package worker
+
+import (
+	"cmp"
+
+	"kleeblatt/broker"
+	"kleeblatt/dealer"
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/tail"
+	"kleeblatt/internal/router/traffic"
+	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
+)
+
+// tailRecorder describes the worker's activity to the taps of kleeblatt tail.
+//
+// The fast paths of PUBLISH and CALL do not check for taps. They require a cached reference to the URI's traffic counters, and a
+// URI that a tap needs to see gets none.
+type tailRecorder struct {
+	tail.Taps
+	worker                *Worker
+	lastDenial            *Denial // the denial whose ERROR may follow, which needs no second record
+	isPublishingTestament bool
+	nodeSlots             []byte
+}
+
+// PollTail passes a viewer's request to the taps of a worker.
+func PollTail(w *Worker, now int64, q tail.Request) tail.Section {
+	section, wantsMore := w.tail.Poll(now, q, w.config.Count)
+	if wantsMore {
+		w.fanout.batch.end()
+		for i := range w.topicMatchCache.realms {
+			for _, m := range w.topicMatchCache.realms[i].topics {
+				m.trafficCounters = traffic.TopicRef{}
+			}
+		}
+		for i := range w.procedureCache {
+			w.procedureCache[i].trafficCounters = traffic.ProcedureRef{}
+		}
+	}
+	return section
+}
+
+// recordOf returns a record about a session or a login.
+func (t *tailRecorder) recordOf(kind tail.Kind, slot uint32, uri string) tail.Record {
+	s := &t.worker.sessions.sessions[slot]
+	r := tail.Record{Kind: kind, At: t.worker.now, User: auth.LoggedAuthID(s.authID), Session: s.id, URI: wamp.PublicProcedure(uri)}
+	if s.realm != nil {
+		r.Realm = s.realm.Name
+	}
+	return r
+}
+
+func (t *tailRecorder) onLogin(slot uint32, p *auth.Principal) {
+	if t.IsActive() {
+		r := t.recordOf(tail.Login, slot, "")
+		r.Text = "role " + p.AuthRole + ", method " + p.AuthMethod
+		t.Add(&r)
+	}
+}
+
+var tailTextByEndCause = [EndReloaded + 1]string{
+	EndConnectionLost: "the connection was closed", EndClientGoodbye: "the client sent GOODBYE", EndAborted: "the client sent ABORT",
+	EndSlowConsumer: "the client reads too slowly (limits.outbox)", EndKilled: "the session was killed",
+}
+
+func (t *tailRecorder) onSessionEnd(slot uint32, e *End) {
+	if !t.IsActive() || t.isAttemptOfBridge(slot, e) {
+		return
+	}
+	r := t.recordOf(tail.Leave, slot, "")
+	r.Text = cmp.Or(tailTextByEndCause[e.Cause], e.Text)
+	if e.Cause != EndClientGoodbye {
+		r.Error = e.Reason
+	}
+	if e.Reason == wamp.ErrProtocolViolation { // the text may quote any part of a message
+		r.Text = "the node's log has the details"
+	}
+	if e.Session == 0 {
+		r.Kind, r.Action = tail.Refused, "login"
+	}
+	t.Add(&r)
+}
+
+// isAttemptOfBridge reports whether e refuses one of the methods that the bridge tries in turn. The bridge reports the outcome.
+func (t *tailRecorder) isAttemptOfBridge(slot uint32, e *End) bool {
+	w := t.worker
+	return e.Session == 0 && !e.Untold && (e.Reason == wamp.ErrAuthenticationDenied || e.Reason == wamp.ErrNoMatchingAuthMethod) &&
+		w.eventRecovery.withheldAcks.canMove(slot) && !w.logins.channels.get(slot).From.IsValid()
+}
+
+func (t *tailRecorder) onDenial(slot uint32, d *Denial) {
+	if t.IsActive() {
+		t.lastDenial = d
+		r := t.recordOf(tail.Refused, slot, d.URI)
+		r.Action, r.Text = auth.ActionNames[d.Action], d.Rule
+		t.Add(&r)
+	}
+}
+
+var tailActionByMessageType = [wamp.MessageTypeBound]string{
+	wamp.Call: "call", wamp.Publish: "publish", wamp.Subscribe: "subscribe", wamp.Register: "register",
+}
+
+func (t *tailRecorder) onRefusal(slot uint32, request wamp.MessageType, uri []byte, errorURI, reason string) {
+	if !t.IsActive() {
+		return
+	}
+	r := t.recordOf(tail.Refused, slot, wamp.UnsafeString(uri))
+	r.Action, r.Error, r.Text = tailActionByMessageType[request], errorURI, cmp.Or(reason, defaultErrors[errorURI].text)
+	if d := t.lastDenial; d == nil || d.At != r.At || d.Session != r.Session || d.URI != r.URI || auth.ActionNames[d.Action] != r.Action {
+		t.Add(&r)
+	}
+	t.lastDenial = nil
+}
+
+// onDecision records an authorizer's decision about a session, unless that has ended. calledAt is 0 for a cached decision.
+func (t *tailRecorder) onDecision(slot uint32, session uint64, d *authorizerResult, calledAt int64) {
+	if !t.IsActive() || t.worker.sessions.sessions[slot].id != session {
+		return
+	}
+	r := t.recordOf(tail.Authorize, slot, d.uri)
+	r.Action = auth.ActionNames[d.action]
+	switch {
+	case d.hasFailed || d.errorURI != "":
+		r.Text = "the authorizer " + d.failureCause()
+	case d.Allowed && calledAt == 0:
+		r.Text = "allowed (cached)"
+	case d.Allowed:
+		r.Text = "allowed"
+	case calledAt == 0:
+		r.Text = "denied (cached)"
+	default:
+		r.Text = "denied"
+	}
+	r.Duration = r.At - cmp.Or(calledAt, r.At)
+	t.Add(&r)
+}
+
+// onGranted records a subscription or registration. policy is its match policy, or "presence".
+func (t *tailRecorder) onGranted(kind tail.Kind, slot uint32, uri, policy string) {
+	if t.IsActive() {
+		r := t.recordOf(kind, slot, uri)
+		r.Text = policy
+		t.Add(&r)
+	}
+}
+
+// onCall reports whether the taps need to see the next call of the procedure too.
+func (t *tailRecorder) onCall(c *dealer.Call, realm *route.Realm, procedure string, payload codec.Payload) bool {
+	w := t.worker
+	if !t.Inspect(w.now, tail.Call, realm.Name, procedure) {
+		return false
+	}
+	r := t.recordOf(tail.Call, uint32(c.Caller), procedure)
+	r.Payload = tail.PayloadOf(w.sessions.receivers[c.Caller].serializer, payload)
+	t.BeginCall(c.ID, &r, wamp.IsReservedURI(wamp.UnsafeBytes(procedure)) || w.config.Realms.Policy().Guards(realm.Name, wamp.Exact, procedure))
+	return true
+}
+
+func (t *tailRecorder) onResult(c *dealer.Call, f *wire.Frame) {
+	t.EndCall(t.worker.now, c.ID, "", "ok", tail.PayloadOf(f.Serializer, f.Payload))
+}
+
+// onCalleeError records a callee's ERROR, whose text is a part of its payload.
+func (t *tailRecorder) onCalleeError(c *dealer.Call, errorURI, text string) {
+	t.EndCall(t.worker.now, c.ID, errorURI, "returned by the callee", tail.PayloadOf(0, codec.Payload{Raw: wamp.UnsafeBytes(text)}))
+}
+
+// onCallEnd records an outcome that the router has produced.
+func (t *tailRecorder) onCallEnd(c *dealer.Call, errorURI, text string) {
+	if t.IsActive() {
+		t.EndCall(t.worker.now, c.ID, errorURI, text, tail.Payload{})
+	}
+}
+
+// onPublication records a publication that the worker has just delivered. It reports whether the taps need to see the next one to
+// the topic too.
+func (t *tailRecorder) onPublication(f *wire.Frame, realm *route.Realm, to *topicMatches, isOrigin bool, sent uint64) bool {
+	w, topic := t.worker, wamp.UnsafeString(f.URI)
+	if wamp.IsReservedURI(f.URI) || !t.Inspect(w.now, tail.Publish, realm.Name, topic) {
+		return false
+	}
+	r := tail.Record{Kind: tail.Delivery, At: w.now, Realm: realm.Name, Session: f.From.Session, URI: topic, Publication: f.ID}
+	publisher := noSlot
+	if isOrigin || t.isPublishingTestament {
+		r.Kind, r.Text, r.Payload = tail.Publish, describePublication(f), tail.PayloadOf(f.Serializer, f.Payload)
+		if slot, ok := w.sessions.byID.get(f.From.Session); ok {
+			publisher, r.User = slot, auth.LoggedAuthID(w.sessions.sessions[slot].authID)
+		}
+		t.nodeSlots = t.nodeSlots[:0]
+		for n := range to.nodes.Each {
+			t.nodeSlots = append(t.nodeSlots, n)
+		}
+		r.NodeSlots = t.nodeSlots
+	}
+	all, excluded := t.countSubscribers(f, to, publisher)
+	unsent := all - min(sent, all)
+	r.Workers, r.Sent, r.Excluded = uint64(to.workers), sent, min(excluded, unsent)
+	r.Withheld = unsent - r.Excluded
+	t.Add(&r)
+	if t.InspectReceivers(realm.Name, topic, int(all)) {
+		t.recordReceivers(f, sent)
+	}
+	return true
+}
+
+func describePublication(f *wire.Frame) string {
+	switch {
+	case f.Kind == wire.PublishTestament:
+		return "a testament"
+	case f.Flags&wire.FlagRecordedInHistory != 0:
+		return "the topic has a history"
+	case f.Flags&wire.FlagRetain != 0:
+		return "with retain"
+	case f.Flags&wire.FlagInReplayBuffer != 0:
+		return "kept for clients that resume"
+	}
+	return ""
+}
+
+// countSubscribers counts this worker's subscribers of a publication, and those among them that the publisher has excluded.
+func (t *tailRecorder) countSubscribers(f *wire.Frame, to *topicMatches, publisher uint32) (all, excluded uint64) {
+	w := t.worker
+	if f.Flags&wire.FlagExcludeMe == 0 {
+		publisher = noSlot
+	}
+	for _, e := range to.entries {
+		all += uint64(w.subscribers.Count(e.ID))
+		if publisher != noSlot && w.subscribers.Has(e.ID, broker.Slot(publisher)) {
+			excluded++
+		}
+		if f.Filter.Has == 0 {
+			continue
+		}
+		for _, slot := range w.subscribers.Subscribers(e.ID) {
+			if uint(slot) < uint(len(w.sessions.sessions)) && uint32(slot) != publisher && !w.passesFilter(f, uint32(slot)) {
+				excluded++
+			}
+		}
+	}
+	return all, excluded
+}
+
+func (t *tailRecorder) recordReceivers(f *wire.Frame, sent uint64) {
+	w, text := t.worker, "sent to this user"
+	var addressed uint64
+	for _, group := range w.fanout.receiverGroups {
+		addressed += uint64(len(group.conns))
+	}
+	if sent < addressed {
+		text = "addressed to this user, but its size or serializer may delay or prevent that"
+	}
+	for _, group := range w.fanout.receiverGroups {
+		for _, c := range group.conns {
+			if slot, ok := w.sessions.byConn.get(uint64(c)); ok {
+				r := t.recordOf(tail.Event, slot, wamp.UnsafeString(f.URI))
+				r.Text, r.Publication, r.Payload = text, f.ID, tail.PayloadOf(f.Serializer, f.Payload)
+				t.Add(&r)
+			}
+		}
+	}
+}

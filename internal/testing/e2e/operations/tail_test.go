@@ -1,0 +1,239 @@
+//go:build unix
+
+package operations
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/e2e"
+	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
+	"kleeblatt/internal/wamp"
+)
+
+const tailConfig = `
+realms: {realm1: {}, other: {}}
+bridge: realm1
+jwt: {secret: "` + e2e.ArchiveSecret + `", role: user}
+users:
+  - {authid: backend, role: backend, wampcra: backend-password}
+  - {authid: guest, role: guest, wampcra: guest-password}
+http_procedures:
+  - {realm: realm1, procedure: app.orders, url: "http://%s/?key=url-password", secret: "whsec_YSBzZWNyZXQgZm9yIHRoZSB0ZXN0IG9mIHRhaWwu"}
+roles:
+  backend: [{uri: app., match: prefix, allow: [call, register, publish, subscribe]}]
+  user: [{uri: app., match: prefix, allow: [call, publish, subscribe]}]
+  guest: {authorizer: app.authorize}
+`
+
+func startTailCluster(t *testing.T, nodes int, flags ...string) *e2e.Cluster {
+	t.Parallel()
+	config := testutil.TempFile(t, "node.yaml", fmt.Sprintf(tailConfig, ports.Address(t)))
+	return e2e.StartCluster(t, nodes, append(flags, "--workers", "2", "--config", config)...)
+}
+
+func tokenFor(secret, jsonName string) string {
+	return certs.Token(secret, fmt.Sprintf(`{"sub":"%s","exp":%d}`, jsonName, time.Now().Add(time.Hour).Unix()))
+}
+
+func connectUser(p *e2e.Node, realm, jsonName string) *client.Client {
+	login := &auth.Credentials{Method: auth.MethodTicket, Secret: auth.Secret(tokenFor(e2e.ArchiveSecret, jsonName))}
+	return e2e.Connect(p.T, client.Config{Realm: realm, Credentials: login}, p.WS())
+}
+
+func connectWithPassword(p *e2e.Node, name string) *client.Client {
+	login := &auth.Credentials{Method: auth.MethodCRA, AuthID: name, Secret: auth.Secret(name + "-password")}
+	return e2e.Connect(p.T, client.Config{Credentials: login}, p.WS())
+}
+
+func failLogin(p *e2e.Node, authID, ticket string) {
+	login := &auth.Credentials{Method: auth.MethodTicket, AuthID: authID, Secret: auth.Secret(ticket)}
+	if _, err := client.Dial(p.T.Context(), client.Config{URLs: []string{p.WS()}, Credentials: login, NoReconnect: true}); err == nil {
+		p.T.Fatal("the login has succeeded")
+	}
+}
+
+func postPublication(p *e2e.Node, password, body string) {
+	response, err := http.Post("http://backend:"+password+"@"+p.Client+"/publish", "application/json", strings.NewReader(body))
+	if err != nil {
+		p.T.Fatal(err)
+	}
+	response.Body.Close()
+}
+
+func TestTailShowsTheCausesOfMistakes(t *testing.T) {
+	c := startTailCluster(t, 2)
+	n1, n2 := c.Nodes[0], c.Nodes[1]
+	tail := n1.Tail()
+	tail.Await("n2", "watching")
+	ann := connectUser(n1, "realm1", "ann")
+	for _, subscriber := range []*client.Client{ann, connectUser(n1, "realm1", "bob"), connectUser(n2, "realm1", "cat")} {
+		e2e.Subscribe(t, subscriber, "app.room.1")
+	}
+	tail.Await("n2", "login", "cat", "role user")
+	tail.Await("n2", "subscribe", "cat", "app.room.1")
+	c.AwaitMesh()
+
+	postPublication(n2, "backend-password", `{"topic": "app.rooms.1", "args": ["private"]}`)
+	failLogin(n2, "", tokenFor("not the secret that the router has", "ann"))
+	postPublication(n2, "backend-password", `{"topic": "app.room.1", "data": ["private"]}`)
+	ann.Publish(t.Context(), "admin.news", client.Args("private"), nil)
+	e2e.Call(t, ann, "app.orders", "private")
+	e2e.Call(t, ann, "app.absent")
+	e2e.Publish(t, ann, "app.room.1")
+
+	tail.Await("n2", "publish", "backend", "app.rooms.1", "0 receivers: no session subscribes")
+	tail.Await("n2", "refused", "login", "signature")
+	tail.Await("n2", "ignored", "app.room.1", `"data"`, "args")
+	tail.Await("n2", "publish", "app.room.1", "3 receivers; no payload")
+	tail.Await("n1", "refused", "ann", "admin.news", `no rule of role "user"`)
+	tail.Await("n1", "call", "app.orders", "connection refused")
+	tail.Await("n1", "call", "app.absent", "not registered")
+	tail.Await("n1", "publish", "ann", "2 receivers, 1 excluded")
+	tail.ExpectNone("private", "password", "eyJ")
+	if tail.Shows("refused  ", "backend", "login") {
+		t.Error("a method that the bridge has only tried counts as a refusal")
+	}
+
+	n2.Signal(syscall.SIGSTOP)
+	e2e.Publish(t, ann, "app.room.1")
+	tail.Await("at least 1 receiver")
+	tail.Await("n2", "missing")
+	n1.Kill()
+	tail.Await("cannot see any node")
+}
+
+func TestTailShowsDecisionsAndCalls(t *testing.T) {
+	n := startTailCluster(t, 1).Nodes[0]
+	backend, guest := connectWithPassword(n, "backend"), connectWithPassword(n, "guest")
+	e2e.Register(t, backend, "app.busy", wamp.Single, "result")
+	useCaches := func() {
+		for range 3 {
+			e2e.Call(t, backend, "app.busy")
+			e2e.Publish(t, backend, "app.busy")
+		}
+	}
+	useCaches()
+	tail := n.Tail()
+	useCaches()
+	e2e.Call(t, guest, "app.early")
+	backend.Register(t.Context(), "app.authorize", nil, func(context.Context, *client.Invocation) (client.Payload, error) {
+		return client.Args(map[string]bool{"allow": true, "cache": true}), nil
+	})
+	backend.Register(t.Context(), "app.hangs", nil, func(ctx context.Context, _ *client.Invocation) (client.Payload, error) {
+		<-ctx.Done()
+		return client.Payload{}, ctx.Err()
+	})
+	e2e.Publish(t, guest, "app.news")
+	e2e.Publish(t, guest, "app.news")
+	ctx, cancel := e2e.Context(t)
+	go guest.Call(ctx, "app.hangs", client.Payload{}, nil)
+	tail.Await("call", "app.hangs", "no result yet")
+	cancel()
+	tail.Await("call", "app.hangs", wamp.ErrCanceled)
+	tail.Await("authorize", "guest", "app.early", "is not registered")
+	tail.Await("authorize", "guest", "app.news", "publish: allowed (cached)")
+	if lines := strings.Count(tail.Log.String(), "app.busy"); lines != 6 {
+		t.Errorf("%d lines for 3 calls and 3 publications", lines)
+	}
+}
+
+func TestTailProtectsPayloadsAndCredentials(t *testing.T) {
+	tokens := testutil.TempFile(t, "tokens", "anna full "+e2e.DebugFull+"\nviewer read-only "+e2e.DebugReadOnly+"\n")
+	n := startTailCluster(t, 1, "--admin-token-file", tokens).Nodes[0]
+	readOnly := testutil.TempFile(t, "token", e2e.DebugReadOnly)
+	for want, flags := range map[string][]string{"requires a token": nil, "full access": {"--token-file", readOnly, "--payloads"}} {
+		if status, _, stderr := e2e.Command(t, append([]string{"tail", "--admin", n.Admin}, flags...)...); status != e2e.ExitFailed || !strings.Contains(stderr, want) {
+			t.Errorf("with %v: status %d, %s", flags, status, stderr)
+		}
+	}
+	plain := n.Tail("--admin", n.Admin, "--token-file", readOnly, "-o", "json")
+	full := n.Tail("--admin", n.Admin, "--token-file", tokens, "--payloads")
+	if log := (e2e.Tail{Process: n.Process}); !log.Shows("admin action completed", "/tail?payloads=true", "anna") {
+		t.Error("the audit log lacks the request for payloads")
+	}
+
+	ann, backend, token := connectUser(n, "realm1", "ann"), connectWithPassword(n, "backend"), tokenFor(e2e.ArchiveSecret, "ann")
+	e2e.Register(t, backend, "app.authorize", wamp.Single, "result-password")
+	e2e.Register(t, backend, "app.works", wamp.Single, "private result")
+	backend.Register(t.Context(), "app.fails", nil, func(context.Context, *client.Invocation) (client.Payload, error) {
+		return client.Payload{}, &client.Error{URI: "app.error", Payload: client.Args("private\n\x1b[2Jerror")}
+	})
+	e2e.Call(t, ann, wamp.ProcedureRenew, token)
+	e2e.Call(t, ann, "app.authorize", "argument-password")
+	e2e.Call(t, ann, "app.works", "private argument")
+	e2e.Call(t, ann, "app.fails")
+	failLogin(n, token, "wrong-password")
+	failLogin(n, "Bearer "+token, "wrong-password")
+	failLogin(n, "eve\n\x1b[2J\u202e", "wrong-password")
+	postPublication(n, "wrong-password", `{}`)
+	postPublication(n, "backend-password", `{"topic": "app.news", "args": "private"}`)
+	postPublication(n, "backend-password", `[{"topic": "app.news", "data": "private"}]`)
+	e2e.Publish(t, ann, "app.last", "private event")
+
+	full.Await("app.works", `["private argument"] -> ["private result"]`)
+	full.Await("app.fails", "app.error", `private\n\x1b[2Jerror`)
+	full.Await(`"eve\n\x1b[2J\u202e"`)
+	full.Await("app.last", `["private event"]`)
+	plain.Await(`"uri":"app.last"`, `"receivers":{"sent":0,`, `"exact":true`)
+	plain.ExpectNone("private")
+	for _, tail := range []e2e.Tail{plain, full} {
+		tail.Await(wamp.ProcedureRenew)
+		tail.Await("backend", "POST /publish", "status 401")
+		tail.Await("backend", "args must be a list", "status 400")
+		tail.Await("backend", "unknown key", "data")
+		tail.ExpectNone("-password", "eyJ", "\x1b", "\u202e")
+	}
+
+	testutil.WriteFile(t, tokens, "anna read-only "+e2e.DebugFull+"\n")
+	plain.Await("rejected the token")
+	full.Await("full access")
+}
+
+func TestTailFilters(t *testing.T) {
+	n := startTailCluster(t, 1).Nodes[0]
+	byRealm, byUser, byPrefix := n.Tail("--realm", "other"), n.Tail("--user", "ann"), n.Tail("app.b")
+	e2e.Subscribe(t, connectUser(n, "realm1", "ann"), "app.a")
+	e2e.Publish(t, connectUser(n, "realm1", "bob"), "app.a")
+	cat := connectUser(n, "other", "cat")
+	e2e.Publish(t, cat, "app.a")
+	e2e.Publish(t, cat, "app.b")
+	byRealm.Await("other", "app.a", "0 receivers")
+	byRealm.ExpectNone("realm1")
+	byUser.Await("event", "ann", "app.a")
+	byUser.ExpectNone("bob")
+	byPrefix.Await("app.b")
+	byPrefix.ExpectNone("app.a", "login")
+}
+
+func TestTailSkipsLinesInsteadOfSlowingTraffic(t *testing.T) {
+	n := startTailCluster(t, 1).Nodes[0]
+	tail, stalled := n.Tail(), n.Tail("--payloads")
+	stalled.Cmd.Process.Signal(syscall.SIGSTOP)
+	ann := connectUser(n, "realm1", "ann")
+	payload := client.JSONPayload([]byte(`["`+strings.Repeat("<", 1000)+`"]`), nil) // the stream has six bytes for each <
+	e2e.Eventually(t, "the stalled reader's socket is full", func() bool {
+		for range 500 {
+			ann.Publish(t.Context(), "app.flood", payload, nil)
+		}
+		e2e.Publish(t, ann, "app.flood")
+		return strings.Count(tail.Log.String(), "lines were skipped (publish)") >= 2
+	})
+	e2e.Call(t, ann, "admin.during")
+	tail.Await("refused", "admin.during")
+	stalled.Cmd.Process.Signal(syscall.SIGCONT)
+	stalled.Await("skipped")
+	e2e.Eventually(t, "the topic is shown again", func() bool {
+		e2e.Publish(t, ann, "app.flood", 1)
+		return stalled.Shows("[1]")
+	})
+}

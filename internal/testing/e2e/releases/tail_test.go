@@ -1,0 +1,29 @@
+//go:build unix
+
+package releases
+
+import (
+	"testing"
+
+	"kleeblatt/internal/client"
+	"kleeblatt/internal/testing/e2e"
+)
+
+func TestReleaseTailNamesOlderNode(t *testing.T) {
+	e2e.EachReleaseSince(t, "0.2", func(t *testing.T, r e2e.Release) {
+		c := e2e.NewCluster(t, 2)
+		current, old := c.Nodes[0], c.Nodes[1]
+		old.Program = r.Program
+		current.Start()
+		old.Start()
+		c.AwaitMesh()
+		events := e2e.Subscribe(t, e2e.Connect(t, client.Config{}, old.WS()), "com.news")
+		e2e.Subscribe(t, e2e.Connect(t, client.Config{}, current.WS()), "com.news")
+		tail := current.Tail()
+		tail.Await("n2", "missing", "it runs release "+r.Version)
+		c.AwaitMesh()
+		e2e.Publish(t, e2e.Connect(t, client.Config{}, current.WS()), "com.news")
+		e2e.NextEvent(t, events)
+		tail.Await("com.news", "at least 1 receiver")
+	})
+}
