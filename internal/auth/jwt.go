@@ -87,7 +87,7 @@ func HasValidSignature(err error) bool { return !errors.As(err, new(unverifiedSi
 
 // LoggedAuthID returns an authid in a form that is safe to log. Clients sometimes send their token as the authid.
 func LoggedAuthID(authID string) string {
-	if len(authID) >= minTokenBytes && isToken(authID) {
+	if len(authID) >= minTokenBytes && containsToken(authID) {
 		return "(a token)"
 	}
 	return authID
