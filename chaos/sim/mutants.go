@@ -41,7 +41,7 @@ var mutants = []mutant{
 	{"internal/router/worker/publish.go", "	if w.deliverPublication(f, realm, to, noSlot, node) &&", "	if w.deliverPublication(f, realm, to, noSlot, node); w.deliverPublication(f, realm, to, noSlot, node) &&", "forwarded events are delivered twice"},
 	{"internal/router/worker/publish_deliver.go", "	case f.Filter.Has != 0 && !w.passesFilter(f, at):\n", "	case f.Filter.Has != 0 && w.passesFilter(f, at):\n", "receiver lists are inverted"},
 	{"internal/router/worker/publish_deliver.go", "	if match != wamp.Exact { // subscribers of a pattern get the topic (PBS-06)\n", "	if match == wamp.Prefix { // subscribers of a pattern get the topic (PBS-06)\n", "events for wildcards do not name their topic"},
-	{"internal/router/worker/call.go", "		w.pauses.resultBackpressure.slowCallers.sendProgressiveResult(c, at)\n		return\n	}\n	w.closeCall(c)\n", "		w.pauses.resultBackpressure.slowCallers.sendProgressiveResult(c, at)\n		return\n	}\n", "records outlive their calls"},
+	{"internal/router/worker/call.go", "	}\n	w.recordFinalResponse(c)\n	w.outgoingCalls.Close(c)\n", "	}\n", "records outlive their calls"},
 	{"internal/router/worker/call.go", "		w.failRequest(slot, wamp.Call, saved.Request, wamp.ErrCanceled, w.callErrorText(&saved, \"\", \"was canceled by the caller\"))\n", "", "CANCEL gets no response"},
 	{"internal/router/worker/call.go", "		w.reduceCallDataCharge(&c, 0)\n	}\n	w.sendCancelToCallee(&c, wamp.CancelKillNoWait)\n", "		w.reduceCallDataCharge(&c, 0)\n	}\n", "callees are not interrupted when the caller leaves"},
 	{"internal/router/worker/call.go", "	w.abortCall(c, true, wamp.ErrTimeout, ", "	w.abortCall(c, false, wamp.ErrTimeout, ", "callees are not interrupted after a timeout"},
