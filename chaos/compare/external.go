@@ -89,6 +89,8 @@ func (r *run) measurePython(ctx context.Context) error {
 		if !strings.Contains(t.output, "import kleeblatt: ") {
 			return nil, fmt.Errorf(".ci/python bench did not print its figures (%v): %s", err, t.output)
 		}
+		// Warnings of the other libraries precede the table. They name local paths, so the raw results leave them out.
+		t.output = t.output[max(0, strings.Index(t.output, "| µs")):]
 		return nil, nil
 	})
 }
