@@ -90,6 +90,7 @@ type subscriberSet struct {
 	nodes             broker.NodeSet     // other nodes with subscribers
 	workers           broker.WorkerSet   // workers of this node with subscribers
 	resumeGracePeriod *resumeGracePeriod // the remaining time for which the subscription is kept; nil while it has subscribers
+	wasLocal          bool               // this node has had subscribers, or still has them
 }
 
 // resumeGracePeriod is the period for which a subscription is still kept after its last subscriber has left.
@@ -182,7 +183,7 @@ func (k *keptSubscriptions) setSubscribed(x *keptSubscription, nodes broker.Node
 		k.resumeGracePeriods.Remove(l.listElement) // does nothing if the period has already moved to k.awaitingRemoval
 		k.chargeRealmMemory(x.subscription().Realm, -resumeGracePeriodOverheadBytes)
 	}
-	k.setSubscribers(x, k.internSubscribers(subscriberSet{nodes: nodes, workers: workers}))
+	k.setSubscribers(x, k.internSubscribers(subscriberSet{nodes: nodes, workers: workers, wasLocal: x.subscribers.wasLocal || !workers.Empty()}))
 }
 
 // startResumeGracePeriod starts the period for which x is still kept without subscribers. It does nothing if that period has
@@ -194,7 +195,7 @@ func (k *keptSubscriptions) startResumeGracePeriod(x *keptSubscription, next tim
 	l := &resumeGracePeriod{subscription: x, startedAtPublication: next, endsAt: next.timeNanos + SubscriptionKeepDuration(k.resumeGrace)}
 	l.listElement = k.resumeGracePeriods.PushBack(l)
 	k.chargeRealmMemory(x.subscription().Realm, resumeGracePeriodOverheadBytes)
-	k.setSubscribers(x, &subscriberSet{resumeGracePeriod: l})
+	k.setSubscribers(x, &subscriberSet{resumeGracePeriod: l, wasLocal: x.subscribers.wasLocal})
 }
 
 func (k *keptSubscriptions) setSubscribers(x *keptSubscription, h *subscriberSet) {

@@ -83,13 +83,7 @@ func TestNewSubscriptionGetsGapForEveryUnreachableNode(t *testing.T) {
 
 func TestSubscriberDisconnectsBetweenTheListAndTheTables(t *testing.T) {
 	a, starting := newTestNode(1, DefaultMaxBytes).roster, NewRoster(RosterConfig{ID: 2, Name: "2", Workers: 1, Now: second})
-	deliver := func(from, to *Roster) {
-		for _, m := range from.Messages() {
-			if err := to.Receive(second, 1, m.Bytes, 0); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
+	deliver := func(from, to *Roster) { deliverStatuses(t, from, 1, to, 1) }
 	a.LinkUp(second, 1, "2", 2, minEventStoreProtocol, false)
 	starting.LinkUp(second, 1, "1", 1, minEventStoreProtocol, false)
 	deliver(starting, a)
@@ -99,5 +93,41 @@ func TestSubscriberDisconnectsBetweenTheListAndTheTables(t *testing.T) {
 	}
 	if starting.Topics() != 1 {
 		t.Error("the node would serve without keeping the topic")
+	}
+}
+
+// The starting node may have fetched the tables and the list of b before the subscriber arrived there.
+func TestSubscriberMovesWhileANodeStarts(t *testing.T) {
+	for _, overlaps := range []bool{false, true} {
+		a := newTestNode(1, DefaultMaxBytes).roster
+		greet := func(slot uint8, name string) *Roster {
+			peer := NewRoster(RosterConfig{ID: uint64(slot), Name: name, Workers: 1, Now: second})
+			a.LinkUp(second, slot, name, uint64(slot), minEventStoreProtocol, false)
+			for peer.LinkUp(second, 1, "1", 1, minEventStoreProtocol, false); peer.Greeting(); {
+				deliverStatuses(t, peer, 1, a, slot)
+				deliverStatuses(t, a, slot, peer, 1)
+			}
+			return peer
+		}
+		greet(2, "b")
+		a.KeepForNode(second, topic.Element(), 2, overlaps)
+		a.KeepForWorker(second, topic, 0, false)
+		a.KeepForNode(second, topic.Element(), 2, true)
+		if greet(3, "starting").Topics() != 1 {
+			t.Errorf("the sessions overlap: %v; the node would serve without keeping the topic", overlaps)
+		}
+	}
+}
+
+// deliverStatuses passes a roster's messages for one peer to that peer, and discards the others.
+func deliverStatuses(t *testing.T, from *Roster, receiverSlot uint8, to *Roster, senderSlot uint8) {
+	t.Helper()
+	for _, m := range from.Messages() {
+		if m.Slot != receiverSlot {
+			continue
+		}
+		if err := to.Receive(second, senderSlot, m.Bytes, 0); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
