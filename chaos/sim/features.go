@@ -26,6 +26,7 @@ const (
 	withReloads       feature = "reloads"
 	withFalseSigns    feature = "false-signs" // rejecting firewalls, and crashes while the peers are stalled
 	withHandshakes    feature = "handshakes"
+	withTail          feature = "tail"
 	withZones         feature = "zones"
 	withSlowStarts    feature = "slow-starts" // the workers of a starting node lag behind its cluster loop
 
@@ -75,6 +76,7 @@ func featureSpecs() []featureSpec {
 		{name: withFalseSigns, probability: 0.25, hooks: misleadingFaultHooks},
 		{name: withHandshakes, probability: 0.2, hooks: handshakeHooks},
 		{name: withZones, probability: 0.3, hooks: zoneHooks},
+		{name: withTail, probability: 0.47, isOption: true, needs: []feature{withRandomClients}, hooks: tailHooks},
 		{name: withSlowStarts, probability: 0.3},
 		{name: withSteadyResumers, probability: 0.15, isOption: true, needs: []feature{withResumers}},
 		{name: withIdleLinks, probability: 0.06, hooks: idleLinkHooks},
