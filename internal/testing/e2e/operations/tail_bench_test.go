@@ -41,7 +41,7 @@ func BenchmarkTail(b *testing.B) {
 		return stop
 	}
 	url, admin, token := "ws://"+ports.Address(b)+"/ws", ports.Address(b), testutil.TempFile(b, "token", e2e.ArchiveToken)
-	start(b, "ready", "serve", "--listen", url, "--gossip", ports.Address(b), "--link", ports.Address(b), "--data", b.TempDir(),
+	start(b, "listening for clients", "serve", "--listen", url, "--gossip", ports.Address(b), "--link", ports.Address(b), "--data", b.TempDir(),
 		"--admin", admin, "--admin-token-file", token)
 	measure := func(b *testing.B, flow string, isWatched bool) float64 {
 		if isWatched {
