@@ -15,8 +15,8 @@ type namedTest struct {
 	name   string // the test function
 }
 
-// killingTestsByMutant holds the mutants that need a rarer situation than a few random runs produce, keyed by
-// mutant.bugDescription. A mutation test runs the named test for them, instead of the simulator.
+// killingTestsByMutant holds the mutants that need a rarer situation than a few random runs produce, or that make a run hang,
+// keyed by mutant.bugDescription. A mutation test runs the named test for them, instead of the simulator.
 var killingTestsByMutant = map[string]namedTest{
 	"a leave during a partition is not applied when it heals":             {"internal/cluster", "TestRoomHealsAfterPartition"},
 	"a peer that fails while its connection is replaced is not suspected": {"transport/link", "TestPeerThatFailsWhileItsConnectionIsReplacedIsSuspected"},
@@ -56,6 +56,8 @@ var killingTestsByMutant = map[string]namedTest{
 	"events are stamped by the slow clock":                                {"internal/store/pertopic", "TestOneWrongClockWhileANodeIsAbsent"},
 	"a restarted node does not learn of its earlier kept subscriptions":   {"internal/store/eventstore", "TestRestartedNodeKeepsItsEarlierSubscriptions"},
 	"a joining node misses a subscriber that leaves":                      {"internal/store/eventstore", "TestSubscriberDisconnectsBetweenTheListAndTheTables"},
+	"a delta of one change is ignored as old":                             {"crdt", "TestPartIsORSet"},
+	"histories: a log is copied to new replicas only":                     {"internal/store/pertopic", "TestSecondCopyIsMadeAfterANodeLeavesWithAnOutdatedView"},
 	"histories: a read trusts every trim":                                 {"internal/store/pertopic", "TestEventThatADiscardedRetryHasDisplacedIsReported"},
 	"single-faults: wait proves a commit only with disks":                 {"internal/cluster", "TestCheckFindsBadDisksAndListingDoesNotTouchThem"},
 	"single-faults: wait ignores retained events":                         {"internal/cluster", "TestCheckFailsIfAStoreCannotCompare"},
