@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/wamp"
 )
 
 // The replica of a lost node has no events from before the topic was kept, so last must not leave them to a replay.
