@@ -220,6 +220,16 @@ func TestApplyRefuses(t *testing.T) {
 	check(t, p)
 }
 
+func TestApplySkipsOnlyKnownChanges(t *testing.T) {
+	p, ops := NewPart(testIncarnation), []Op{{"a", true}, {"a", false}, {"b", true}}
+	for i := range ops {
+		changes, err := p.Apply(&Delta{Life: testIncarnation, Ops: ops[:i+1]}, nil)
+		if err != nil || !slices.Equal(changes, ops[i:i+1]) {
+			t.Errorf("the delta %v makes the changes %v (%v), want only its last", ops[:i+1], changes, err)
+		}
+	}
+}
+
 func TestBuilderRefuses(t *testing.T) {
 	for name, entries := range map[string][]Entry{
 		"twice":            {{"a", 1}, {"a", 2}},

@@ -54,7 +54,7 @@ var killingRunsByMutant = map[string]mutantRun{
 	"frames that a link refuses are not counted":                               {94000010, "--swarm --with clients,large-events"},
 	"frames wait for the tables for ever":                                      {30, "--swarm"},
 	"histories: PUBLISHED does not wait for a peer":                            {94000000, "--swarm --histories"},
-	"histories: a forgotten node is released for good":                         {94000055, "--swarm --histories"},
+	"histories: a forgotten node is released for good":                         {94000079, "--swarm --histories"},
 	"histories: a read fails when views differ":                                {94000000, "--swarm --histories"},
 	"histories: a read trusts the reader's view":                               {91, "--swarm --histories"},
 	"histories: an eviction is not reported":                                   {94000013, "--swarm --histories"},

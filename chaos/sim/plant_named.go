@@ -56,7 +56,7 @@ var killingTestsByMutant = map[string]namedTest{
 	"events are stamped by the slow clock":                                {"internal/store/pertopic", "TestOneWrongClockWhileANodeIsAbsent"},
 	"a restarted node does not learn of its earlier kept subscriptions":   {"internal/store/eventstore", "TestRestartedNodeKeepsItsEarlierSubscriptions"},
 	"a joining node misses a subscriber that leaves":                      {"internal/store/eventstore", "TestSubscriberDisconnectsBetweenTheListAndTheTables"},
-	"a delta of one change is ignored as old":                             {"crdt", "TestPartIsORSet"},
+	"a delta of one change is ignored as old":                             {"crdt", "TestApplySkipsOnlyKnownChanges"},
 	"histories: a log is copied to new replicas only":                     {"internal/store/pertopic", "TestSecondCopyIsMadeAfterANodeLeavesWithAnOutdatedView"},
 	"histories: a read trusts every trim":                                 {"internal/store/pertopic", "TestEventThatADiscardedRetryHasDisplacedIsReported"},
 	"single-faults: wait proves a commit only with disks":                 {"internal/cluster", "TestCheckFindsBadDisksAndListingDoesNotTouchThem"},
@@ -95,7 +95,7 @@ func (p *mutationTest) runNamedTest(ctx context.Context, t namedTest, descriptio
 	}
 	c := exec.CommandContext(ctx, binary, "-test.v", "-test.timeout", mutantRunTimeout.String(), "-test.run", "^"+t.name+"$")
 	c.Dir = filepath.Join(p.moduleRoot, t.folder)
-	c.Env = append(c.Environ(), mutantVariable+"="+description)
+	c.Env = append(c.Environ(), mutantVariable+"="+description, "RAPID_NOFAILFILE=true") // property tests must not save these failures
 	b, err := c.CombinedOutput()
 	out := string(b)
 	switch {
