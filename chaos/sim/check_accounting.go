@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"kleeblatt/chaos/simnode"
@@ -183,10 +184,27 @@ func (t *workload) checkPendingCallLeaks() {
 			continue
 		}
 		w.counters.RecordsChecked++
-		for _, text := range excessPendingCalls(s.process.pendingCallStats(), calls[i], invocations[i]) {
+		for _, text := range excessPendingCalls(s.process.pendingCallStats(), calls[i]+len(s.pendingUnrecordedCalls()), invocations[i]) {
 			w.reportViolation("%v %s", s.process, text)
 		}
 	}
+}
+
+// trackCall counts a call that the ledger does not record as pending, until the returned callback passes its response to done.
+func (c *clientConn) trackCall(done func(reply []any)) func(reply []any) {
+	s := c.site
+	s.unrecordedCalls = append(s.pendingUnrecordedCalls(), c)
+	return func(reply []any) {
+		if i := slices.Index(s.unrecordedCalls, c); i >= 0 {
+			s.unrecordedCalls = slices.Delete(s.unrecordedCalls, i, i+1)
+		}
+		done(reply)
+	}
+}
+
+func (s *site) pendingUnrecordedCalls() []*clientConn {
+	s.unrecordedCalls = slices.DeleteFunc(s.unrecordedCalls, func(c *clientConn) bool { return c.isClosed })
+	return s.unrecordedCalls
 }
 
 // excessPendingCalls returns violation texts if a node has more pending calls or invocations than its clients have.

@@ -146,6 +146,9 @@ func (w *World) connectJSON(s *site, realm string) *jsonClient {
 // request sends a message of type t with the next request id, and passes the response to the done callback. The
 // remaining message elements are formatted as by fmt.Sprintf.
 func (c *jsonClient) request(done func(reply []any), t wamp.MessageType, fields string, args ...any) {
+	if t == wamp.Call {
+		done = c.conn.trackCall(done)
+	}
 	c.responseCallbacks = append(c.responseCallbacks, done)
 	if msg := fmt.Appendf(nil, "[%d,%d,%s]", t, len(c.responseCallbacks), fmt.Sprintf(fields, args...)); c.hasJoined {
 		c.conn.send(msg)
