@@ -7,11 +7,11 @@ type topicTree struct {
 	subtreeHeight int
 }
 
-func (n *topicTree) height() int {
-	if n == nil {
+func (t *topicTree) height() int {
+	if t == nil {
 		return 0
 	}
-	return n.subtreeHeight
+	return t.subtreeHeight
 }
 
 func newTopicTree(left *topicTree, value *retainedTopic, right *topicTree) *topicTree {
@@ -37,45 +37,45 @@ func newBalancedTree(left *topicTree, value *retainedTopic, right *topicTree) *t
 }
 
 // withTopic returns a tree that contains value, which replaces any topic of the same name.
-func (n *topicTree) withTopic(value *retainedTopic) *topicTree {
+func (t *topicTree) withTopic(value *retainedTopic) *topicTree {
 	switch {
-	case n == nil:
+	case t == nil:
 		return newTopicTree(nil, value, nil)
-	case value.topic() < n.value.topic():
-		return newBalancedTree(n.left.withTopic(value), n.value, n.right)
-	case value.topic() > n.value.topic():
-		return newBalancedTree(n.left, n.value, n.right.withTopic(value))
+	case value.topic() < t.value.topic():
+		return newBalancedTree(t.left.withTopic(value), t.value, t.right)
+	case value.topic() > t.value.topic():
+		return newBalancedTree(t.left, t.value, t.right.withTopic(value))
 	}
-	return newTopicTree(n.left, value, n.right)
+	return newTopicTree(t.left, value, t.right)
 }
 
 // withoutTopic returns a tree that lacks the given topic.
-func (n *topicTree) withoutTopic(topic string) *topicTree {
+func (t *topicTree) withoutTopic(topic string) *topicTree {
 	switch {
-	case n == nil:
+	case t == nil:
 		return nil
-	case topic < n.value.topic():
-		return newBalancedTree(n.left.withoutTopic(topic), n.value, n.right)
-	case topic > n.value.topic():
-		return newBalancedTree(n.left, n.value, n.right.withoutTopic(topic))
-	case n.right == nil:
-		return n.left
+	case topic < t.value.topic():
+		return newBalancedTree(t.left.withoutTopic(topic), t.value, t.right)
+	case topic > t.value.topic():
+		return newBalancedTree(t.left, t.value, t.right.withoutTopic(topic))
+	case t.right == nil:
+		return t.left
 	}
-	next := n.right
+	next := t.right
 	for next.left != nil {
 		next = next.left
 	}
-	return newBalancedTree(n.left, next.value, n.right.withoutTopic(next.value.topic()))
+	return newBalancedTree(t.left, next.value, t.right.withoutTopic(next.value.topic()))
 }
 
 // ascendFrom yields, in order, the topics whose name is greater than or equal to first. It returns false if yield has
 // returned false.
-func (n *topicTree) ascendFrom(first string, yield func(*retainedTopic) bool) bool {
-	if n == nil {
+func (t *topicTree) ascendFrom(first string, yield func(*retainedTopic) bool) bool {
+	if t == nil {
 		return true
 	}
-	if n.value.topic() >= first && !(n.left.ascendFrom(first, yield) && yield(n.value)) {
+	if t.value.topic() >= first && !(t.left.ascendFrom(first, yield) && yield(t.value)) {
 		return false
 	}
-	return n.right.ascendFrom(first, yield)
+	return t.right.ascendFrom(first, yield)
 }

@@ -22,28 +22,28 @@ type tag struct {
 
 func newTombstones() *tombstones { return &tombstones{map[tag]bool{}, map[tag]bool{}} }
 
-func (s *tombstones) remove(e string) {
-	for t := range s.added {
+func (ts *tombstones) remove(e string) {
+	for t := range ts.added {
 		if t.element == e {
-			s.removed[t] = true
+			ts.removed[t] = true
 		}
 	}
 }
 
-func (s *tombstones) add(e string, d Dot) {
-	s.remove(e)
-	s.added[tag{e, d}] = true
+func (ts *tombstones) add(e string, d Dot) {
+	ts.remove(e)
+	ts.added[tag{e, d}] = true
 }
 
-func (s *tombstones) merge(o *tombstones) {
-	maps.Copy(s.added, o.added)
-	maps.Copy(s.removed, o.removed)
+func (ts *tombstones) merge(o *tombstones) {
+	maps.Copy(ts.added, o.added)
+	maps.Copy(ts.removed, o.removed)
 }
 
-func (s *tombstones) elements() []string {
+func (ts *tombstones) elements() []string {
 	live := map[string]bool{}
-	for t := range s.added {
-		if !s.removed[t] {
+	for t := range ts.added {
+		if !ts.removed[t] {
 			live[t.element] = true
 		}
 	}

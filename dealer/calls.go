@@ -75,59 +75,59 @@ func NewCalls(seed uint64) *Calls {
 
 // Open creates the record of a call. If the session already has a call with this request ID, Open
 // returns that call unchanged and sets dup.
-func (b *Calls) Open(caller Slot, request uint64) (c *Call, dup bool) {
-	slot := b.byRequestID.slotFor(uint64(caller), request)
-	if *slot != nil || b.byRequestID.hasOverflow() {
-		if c := b.Find(caller, request); c != nil {
+func (cs *Calls) Open(caller Slot, request uint64) (c *Call, dup bool) {
+	slot := cs.byRequestID.slotFor(uint64(caller), request)
+	if *slot != nil || cs.byRequestID.hasOverflow() {
+		if c := cs.Find(caller, request); c != nil {
 			return c, true
 		}
 	}
-	cell, index := b.calls.allocCell()
+	cell, index := cs.calls.allocCell()
 	c = &cell.value
 	*c = Call{}
 	c.ID, c.Caller, c.Request, c.slabIndex = cell.id(index), caller, request, index
 	if *slot == nil {
 		*slot = c
 	} else {
-		b.byRequestID.overflowTable.add(index, hashOf(b.hashSeed, uint64(caller), request))
+		cs.byRequestID.overflowTable.add(index, hashOf(cs.hashSeed, uint64(caller), request))
 	}
-	b.callsBySession.AtOrAllocate(uint32(caller)).pushBack(sessionList, cell)
+	cs.callsBySession.AtOrAllocate(uint32(caller)).pushBack(sessionList, cell)
 	return c, false
 }
 
 // Bind assigns the call to a callee. It may be called again to reroute a call that is known not to
 // have been delivered.
-func (b *Calls) Bind(c *Call, node uint8, callee, registration uint64) {
+func (cs *Calls) Bind(c *Call, node uint8, callee, registration uint64) {
 	c.Callee, c.Registration = callee, registration
 	c.Tries = max(c.Tries+1, 1) // on overflow, skip 0, which is reserved for a call that was never assigned to a callee
 	if c.Node != 0 || node != 0 {
-		b.moveToNode(c, node)
+		cs.moveToNode(c, node)
 	}
 }
 
 // moveToNode sets the node of c's callee, and moves c to the end of that node's list. Calls to local callees are in no
 // such list, because the local node cannot be lost.
-func (b *Calls) moveToNode(c *Call, node uint8) {
-	cell := b.calls.cells.At(c.slabIndex)
+func (cs *Calls) moveToNode(c *Call, node uint8) {
+	cell := cs.calls.cells.At(c.slabIndex)
 	if c.Node != 0 {
-		b.callsByNode[c.Node].remove(nodeList, cell)
+		cs.callsByNode[c.Node].remove(nodeList, cell)
 	}
 	if node != 0 {
-		b.callsByNode[node].pushBack(nodeList, cell)
+		cs.callsByNode[node].pushBack(nodeList, cell)
 	}
 	c.Node = node
 }
 
 // Find returns the session's call with the given request ID, or nil if no such call is in flight.
-func (b *Calls) Find(caller Slot, request uint64) *Call {
-	if c := b.byRequestID.recordAt(uint64(caller), request); c != nil && c.Caller == caller && c.Request == request {
+func (cs *Calls) Find(caller Slot, request uint64) *Call {
+	if c := cs.byRequestID.recordAt(uint64(caller), request); c != nil && c.Caller == caller && c.Request == request {
 		return c
 	}
-	if !b.byRequestID.hasOverflow() {
+	if !cs.byRequestID.hasOverflow() {
 		return nil
 	}
-	for i := b.byRequestID.overflowTable.firstWithHash(hashOf(b.hashSeed, uint64(caller), request)); i != 0; i = b.byRequestID.overflowTable.nextWithSameHash(i) {
-		if c := b.calls.recordAt(i); c.Caller == caller && c.Request == request {
+	for i := cs.byRequestID.overflowTable.firstWithHash(hashOf(cs.hashSeed, uint64(caller), request)); i != 0; i = cs.byRequestID.overflowTable.nextWithSameHash(i) {
+		if c := cs.calls.recordAt(i); c.Caller == caller && c.Request == request {
 			return c
 		}
 	}
@@ -136,111 +136,111 @@ func (b *Calls) Find(caller Slot, request uint64) *Call {
 
 // FindByID returns the call with the given ID, or nil if no such call is in flight. It is safe to
 // pass any value.
-func (b *Calls) FindByID(id uint64) *Call { return b.calls.byID(id) }
+func (cs *Calls) FindByID(id uint64) *Call { return cs.calls.byID(id) }
 
 // Close removes the record of c, which must be open. c is invalid afterwards.
-func (b *Calls) Close(c *Call) {
+func (cs *Calls) Close(c *Call) {
 	index := c.slabIndex
 	if index == 0 {
 		panic("dealer: the call is closed")
 	}
-	if !b.byRequestID.tryRemove(uint64(c.Caller), c.Request, c) {
-		b.byRequestID.overflowTable.remove(index)
+	if !cs.byRequestID.tryRemove(uint64(c.Caller), c.Request, c) {
+		cs.byRequestID.overflowTable.remove(index)
 	}
-	if len(b.deadlines.heap) > 0 {
-		b.deadlines.clearDeadline(index)
+	if len(cs.deadlines.heap) > 0 {
+		cs.deadlines.clearDeadline(index)
 	}
-	if b.attachedBuffers.bufferCount > 0 {
-		b.attachedBuffers.freeBuffer(index)
+	if cs.attachedBuffers.bufferCount > 0 {
+		cs.attachedBuffers.freeBuffer(index)
 	}
-	cell := b.calls.cells.At(index)
-	b.callsBySession.At(uint32(c.Caller)).remove(sessionList, cell)
+	cell := cs.calls.cells.At(index)
+	cs.callsBySession.At(uint32(c.Caller)).remove(sessionList, cell)
 	if c.Node != 0 {
-		b.callsByNode[c.Node].remove(nodeList, cell)
+		cs.callsByNode[c.Node].remove(nodeList, cell)
 	}
 	c.slabIndex = 0
-	b.calls.freeCell(cell, index)
+	cs.calls.freeCell(cell, index)
 }
 
 // SetDeadline sets the call's deadline, in nanoseconds on the worker's clock. Zero clears it.
-func (b *Calls) SetDeadline(c *Call, at int64) {
+func (cs *Calls) SetDeadline(c *Call, at int64) {
 	c.Deadline = at
 	if at == 0 {
-		b.deadlines.clearDeadline(c.slabIndex)
+		cs.deadlines.clearDeadline(c.slabIndex)
 	} else {
-		b.deadlines.setDeadline(c.slabIndex, at)
+		cs.deadlines.setDeadline(c.slabIndex, at)
 	}
 }
 
 // Touch restarts the call's timeout. The WAMP specification requires a restart after each progressive result
 // (advanced/rpc_progressive_call_results.md).
-func (b *Calls) Touch(c *Call, now int64) {
+func (cs *Calls) Touch(c *Call, now int64) {
 	if c.Timeout > 0 {
-		b.SetDeadline(c, now+c.Timeout)
+		cs.SetDeadline(c, now+c.Timeout)
 	}
 }
 
 // NextDeadline returns the earliest deadline. ok is false if there is none.
-func (b *Calls) NextDeadline() (at int64, ok bool) {
-	if len(b.deadlines.heap) == 0 {
+func (cs *Calls) NextDeadline() (at int64, ok bool) {
+	if len(cs.deadlines.heap) == 0 {
 		return 0, false
 	}
-	return b.deadlines.heap[0].deadline, true
+	return cs.deadlines.heap[0].deadline, true
 }
 
 // Due returns the call with the earliest deadline if that deadline is at or before now, and nil
 // otherwise. It clears the deadline, but the record remains until the router closes it.
-func (b *Calls) Due(now int64) *Call {
-	if at, ok := b.NextDeadline(); !ok || at > now {
+func (cs *Calls) Due(now int64) *Call {
+	if at, ok := cs.NextDeadline(); !ok || at > now {
 		return nil
 	}
-	c := b.calls.recordAt(b.deadlines.heap[0].callIndex)
-	b.SetDeadline(c, 0)
+	c := cs.calls.recordAt(cs.deadlines.heap[0].callIndex)
+	cs.SetDeadline(c, 0)
 	return c
 }
 
 // EachOfSession iterates over the session's calls in the order in which they were opened. yield may
 // close the current call, but no other.
-func (b *Calls) EachOfSession(caller Slot, yield func(*Call) bool) {
-	if r := b.callsBySession.AtOrNil(uint32(caller)); r != nil {
+func (cs *Calls) EachOfSession(caller Slot, yield func(*Call) bool) {
+	if r := cs.callsBySession.AtOrNil(uint32(caller)); r != nil {
 		r.forEach(sessionList, yield)
 	}
 }
 
 // DropSession closes all calls of a session that has ended, in the order in which they were opened. It passes a copy of
 // every closed call to the callback, so that the router can interrupt the callee.
-func (b *Calls) DropSession(caller Slot, each func(Call)) {
-	if r := b.callsBySession.AtOrNil(uint32(caller)); r != nil {
-		b.closeAllInList(r, each)
+func (cs *Calls) DropSession(caller Slot, each func(Call)) {
+	if r := cs.callsBySession.AtOrNil(uint32(caller)); r != nil {
+		cs.closeAllInList(r, each)
 	}
 }
 
 // DropNode closes all calls whose callee is on a lost peer, in the order in which Bind assigned them. It passes a copy
 // of every closed call to the callback, so that the router can send the caller an error.
-func (b *Calls) DropNode(node uint8, each func(Call)) {
-	b.closeAllInList(&b.callsByNode[node], each)
+func (cs *Calls) DropNode(node uint8, each func(Call)) {
+	cs.closeAllInList(&cs.callsByNode[node], each)
 }
 
 // OfNode returns the number of calls in flight to a peer.
-func (b *Calls) OfNode(node uint8) int { return b.callsByNode[node].length }
+func (cs *Calls) OfNode(node uint8) int { return cs.callsByNode[node].length }
 
 // closeAllInList closes all calls in the list r, and passes a copy of every closed call to the callback. The loop rereads the
 // head of the list on each pass, so the callback may safely open or close other calls.
-func (b *Calls) closeAllInList(r *recordList[Call], each func(Call)) {
+func (cs *Calls) closeAllInList(r *recordList[Call], each func(Call)) {
 	for n := r.length; n > 0 && r.length > 0; n-- {
 		c := &r.first.value
 		was := *c
-		b.Close(c)
+		cs.Close(c)
 		each(was)
 	}
 }
 
 // Len returns the number of calls in flight.
-func (b *Calls) Len() int { return b.calls.recordCount }
+func (cs *Calls) Len() int { return cs.calls.recordCount }
 
 // Pending returns the number of calls in flight from one session.
-func (b *Calls) Pending(caller Slot) int {
-	if r := b.callsBySession.AtOrNil(uint32(caller)); r != nil {
+func (cs *Calls) Pending(caller Slot) int {
+	if r := cs.callsBySession.AtOrNil(uint32(caller)); r != nil {
 		return r.length
 	}
 	return 0
@@ -265,8 +265,8 @@ const (
 // whether the callee can be interrupted, and it responds immediately if not (see
 // [Invocations.Cancel]). After mode kill, the caller can still end the call with skip or
 // killnowait.
-func (b *Calls) Cancel(caller Slot, request uint64, mode wamp.CancelMode) (was Call, action Cancelled) {
-	c := b.Find(caller, request)
+func (cs *Calls) Cancel(caller Slot, request uint64, mode wamp.CancelMode) (was Call, action Cancelled) {
+	c := cs.Find(caller, request)
 	if c == nil || mode == wamp.CancelKill && c.State == Killing {
 		return Call{}, NotCancelled
 	}
@@ -275,6 +275,6 @@ func (b *Calls) Cancel(caller Slot, request uint64, mode wamp.CancelMode) (was C
 		c.State = Killing
 		return was, CancelWait
 	}
-	b.Close(c)
+	cs.Close(c)
 	return was, CancelNow
 }

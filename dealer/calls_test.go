@@ -137,12 +137,12 @@ func crowded(from, to uint64) *rapid.Generator[uint64] {
 }
 
 // count returns the number of records in the table.
-func (q *directMappedTable[T]) count() int {
-	n := int(q.overflowTable.entryCount)
-	if q.records == nil {
+func (d *directMappedTable[T]) count() int {
+	n := int(d.overflowTable.entryCount)
+	if d.records == nil {
 		return n
 	}
-	for _, record := range q.records {
+	for _, record := range d.records {
 		if record != nil {
 			n++
 		}

@@ -20,25 +20,25 @@ func directTableIndex(owner, id uint64) uint32 {
 
 // recordAt returns the record in the slot for owner and id, or nil. Several keys map to one slot, so the calling code
 // must compare the record's key, and search the overflow table if it differs.
-func (q *directMappedTable[T]) recordAt(owner, id uint64) *T {
-	if q.records == nil {
+func (d *directMappedTable[T]) recordAt(owner, id uint64) *T {
+	if d.records == nil {
 		return nil
 	}
-	return q.records[directTableIndex(owner, id)]
+	return d.records[directTableIndex(owner, id)]
 }
 
 // slotFor returns the slot for owner and id, in which the calling code may store a record if it is empty.
-func (q *directMappedTable[T]) slotFor(owner, id uint64) **T {
-	if q.records == nil {
-		q.records = new([directTableSize]*T)
+func (d *directMappedTable[T]) slotFor(owner, id uint64) **T {
+	if d.records == nil {
+		d.records = new([directTableSize]*T)
 	}
-	return &q.records[directTableIndex(owner, id)]
+	return &d.records[directTableIndex(owner, id)]
 }
 
 // tryRemove empties the slot for owner and id if it holds the record. Otherwise it returns false, and the record is in
 // the overflow table.
-func (q *directMappedTable[T]) tryRemove(owner, id uint64, record *T) bool {
-	slot := &q.records[directTableIndex(owner, id)]
+func (d *directMappedTable[T]) tryRemove(owner, id uint64, record *T) bool {
+	slot := &d.records[directTableIndex(owner, id)]
 	if *slot != record {
 		return false
 	}
@@ -46,4 +46,4 @@ func (q *directMappedTable[T]) tryRemove(owner, id uint64, record *T) bool {
 	return true
 }
 
-func (q *directMappedTable[T]) hasOverflow() bool { return q.overflowTable.entryCount != 0 }
+func (d *directMappedTable[T]) hasOverflow() bool { return d.overflowTable.entryCount != 0 }

@@ -14,8 +14,8 @@ type heapEntry struct {
 	callIndex uint32
 }
 
-func (d heapEntry) isBefore(e heapEntry) bool {
-	return d.deadline < e.deadline || d.deadline == e.deadline && d.callIndex < e.callIndex
+func (h heapEntry) isBefore(e heapEntry) bool {
+	return h.deadline < e.deadline || h.deadline == e.deadline && h.callIndex < e.callIndex
 }
 
 // setDeadline sets the deadline of the call with index i.

@@ -20,11 +20,11 @@ type Index struct {
 // wins, then the longest prefix in bytes, then the wildcard with the highest precedence
 // (advanced/rpc_pattern_based_registration.md). A prefix always wins over a wildcard. The private
 // procedures of resumable calls, under "kleeblatt.run.", match only exactly. Match does not allocate.
-func (x *Index) Match(procedure []byte) *Registration {
-	if x == nil {
+func (idx *Index) Match(procedure []byte) *Registration {
+	if idx == nil {
 		return nil
 	}
-	r := x.registrations.BestMatch(procedure)
+	r := idx.registrations.BestMatch(procedure)
 	if r != nil && r.Match != wamp.Exact && strings.HasPrefix(wamp.UnsafeString(procedure), wamp.RunPrefix) {
 		return nil
 	}
@@ -32,25 +32,25 @@ func (x *Index) Match(procedure []byte) *Registration {
 }
 
 // Get returns the registration with exactly the key k, or nil if there is none.
-func (x *Index) Get(k Key) *Registration {
-	if x == nil {
+func (idx *Index) Get(k Key) *Registration {
+	if idx == nil {
 		return nil
 	}
-	return x.registrations.Get(k.Match, k.Procedure)
+	return idx.registrations.Get(k.Match, k.Procedure)
 }
 
 // Len returns the number of registrations.
-func (x *Index) Len() int {
-	if x == nil {
+func (idx *Index) Len() int {
+	if idx == nil {
 		return 0
 	}
-	return x.registrations.Len()
+	return idx.registrations.Len()
 }
 
 // All iterates over the registrations, in an order that is determined only by the set of keys.
-func (x *Index) All(yield func(*Registration) bool) {
-	if x != nil {
-		x.registrations.All(yield)
+func (idx *Index) All(yield func(*Registration) bool) {
+	if idx != nil {
+		idx.registrations.All(yield)
 	}
 }
 
@@ -61,53 +61,53 @@ func (x *Index) All(yield func(*Registration) bool) {
 // The router must check that the invocation policies are compatible; the Index applies the policy of the first callee.
 // The Index retains k.Procedure. The cost grows with the number of callees: their list is searched, and it is copied
 // unless c joins the end of a shared registration.
-func (x *Index) WithCallee(k Key, id uint64, invoke wamp.Invoke, c Callee) *Index {
+func (idx *Index) WithCallee(k Key, id uint64, invoke wamp.Invoke, c Callee) *Index {
 	c.Invoke = invoke
-	old := x.Get(k)
+	old := idx.Get(k)
 	if old == nil {
-		return x.withRegistration(k, newRegistration(k, id, c))
+		return idx.withRegistration(k, newRegistration(k, id, c))
 	}
 	if r := old.withCallee(c); r != old {
-		return x.withRegistration(k, r)
+		return idx.withRegistration(k, r)
 	}
-	return x
+	return idx
 }
 
 // WithoutCallee returns an Index in which the session is not a callee of k.
-func (x *Index) WithoutCallee(k Key, node uint8, session uint64) *Index {
-	old := x.Get(k)
+func (idx *Index) WithoutCallee(k Key, node uint8, session uint64) *Index {
+	old := idx.Get(k)
 	if r := old.withoutSession(node, session); r != old {
-		return x.withRegistration(k, r)
+		return idx.withRegistration(k, r)
 	}
-	return x
+	return idx
 }
 
 // WithoutNode returns an Index without the callees of node. It scans all registrations.
-func (x *Index) WithoutNode(node uint8) *Index {
-	y := x
-	for r := range x.All {
+func (idx *Index) WithoutNode(node uint8) *Index {
+	y := idx
+	for r := range idx.All {
 		y = y.withoutMatchingCallees(r.Key, func(c *Callee) bool { return c.Node == node })
 	}
 	return y
 }
 
-func (x *Index) withoutMatchingCallees(k Key, shouldRemove func(*Callee) bool) *Index {
-	old := x.Get(k)
+func (idx *Index) withoutMatchingCallees(k Key, shouldRemove func(*Callee) bool) *Index {
+	old := idx.Get(k)
 	if old == nil {
-		return x
+		return idx
 	}
 	if r := old.withoutMatchingCallees(shouldRemove); r != old {
-		return x.withRegistration(k, r)
+		return idx.withRegistration(k, r)
 	}
-	return x
+	return idx
 }
 
 // withRegistration returns a copy of the Index in which r is the registration for key k. If r is nil, the copy has no registration
 // for k.
-func (x *Index) withRegistration(k Key, r *Registration) *Index {
+func (idx *Index) withRegistration(k Key, r *Registration) *Index {
 	var y Index
-	if x != nil {
-		y = *x
+	if idx != nil {
+		y = *idx
 	}
 	if r == nil {
 		y.registrations = y.registrations.Without(k.Match, k.Procedure)

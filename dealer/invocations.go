@@ -37,8 +37,8 @@ type Invocation struct {
 }
 
 // Plain reports whether INVOCATION.Details is empty for this invocation.
-func (v *Invocation) Plain() bool {
-	return !(v.Named || v.Disclosed || v.ReceiveProgress || v.Timed || v.Progressive)
+func (inv *Invocation) Plain() bool {
+	return !(inv.Named || inv.Disclosed || inv.ReceiveProgress || inv.Timed || inv.Progressive)
 }
 
 // Invocations is the table of invocations in flight to one worker's sessions. It is owned by that
@@ -88,58 +88,58 @@ const (
 // Open creates the record of an invocation and assigns it the session's next ID. limit is the
 // registration's concurrency limit, or 0 for none. Only invocations that were opened with a limit
 // count toward it.
-func (b *Invocations) Open(callee Slot, from Origin, registration uint64, limit uint32) (*Invocation, Opening) {
-	originSlot := b.byOrigin.slotFor(from.workerKey(), from.Call)
-	if *originSlot != nil || b.byOrigin.hasOverflow() {
-		if v := b.FindByOrigin(from.Node, from.Worker, from.Call); v != nil {
+func (invs *Invocations) Open(callee Slot, from Origin, registration uint64, limit uint32) (*Invocation, Opening) {
+	originSlot := invs.byOrigin.slotFor(from.workerKey(), from.Call)
+	if *originSlot != nil || invs.byOrigin.hasOverflow() {
+		if v := invs.FindByOrigin(from.Node, from.Worker, from.Call); v != nil {
 			return v, Duplicate
 		}
 	}
 	var counted uint32
 	if limit > 0 {
 		var ok bool
-		counted, ok = b.acquireConcurrency(callee, registration, limit)
+		counted, ok = invs.acquireConcurrency(callee, registration, limit)
 		if !ok {
 			return nil, AtLimit
 		}
 	}
-	cell, index := b.invocations.allocCell()
+	cell, index := invs.invocations.allocCell()
 	v := &cell.value
 	*v = Invocation{}
 	v.Callee, v.Origin, v.Registration = callee, from, registration
 	v.slabIndex, v.concurrencyCounterIndex = index, counted
-	s := b.sessions.AtOrAllocate(uint32(callee))
+	s := invs.sessions.AtOrAllocate(uint32(callee))
 	s.lastInvocationID++
 	v.ID = s.lastInvocationID
 	s.invocations.pushBack(sessionList, cell)
 	if v.Node != 0 {
-		b.invocationsByNode[v.Node].pushBack(nodeList, cell)
+		invs.invocationsByNode[v.Node].pushBack(nodeList, cell)
 	}
-	if slot := b.byInvocationID.slotFor(uint64(callee), v.ID); *slot == nil {
+	if slot := invs.byInvocationID.slotFor(uint64(callee), v.ID); *slot == nil {
 		*slot = v
 	} else {
-		b.byInvocationID.overflowTable.add(index, hashOf(b.hashSeed, uint64(callee), v.ID))
+		invs.byInvocationID.overflowTable.add(index, hashOf(invs.hashSeed, uint64(callee), v.ID))
 	}
 	if *originSlot == nil {
 		*originSlot = v
 	} else {
-		b.byOrigin.overflowTable.add(index, hashOf(b.hashSeed, v.workerKey(), v.Call))
+		invs.byOrigin.overflowTable.add(index, hashOf(invs.hashSeed, v.workerKey(), v.Call))
 	}
 	return v, Opened
 }
 
 // Find returns the session's invocation with the given ID, or nil if no such invocation is in
 // flight.
-func (b *Invocations) Find(callee Slot, id uint64) *Invocation {
-	if v := b.byInvocationID.recordAt(uint64(callee), id); v != nil && v.Callee == callee && v.ID == id {
+func (invs *Invocations) Find(callee Slot, id uint64) *Invocation {
+	if v := invs.byInvocationID.recordAt(uint64(callee), id); v != nil && v.Callee == callee && v.ID == id {
 		return v
 	}
-	return b.findInOverflow(callee, id)
+	return invs.findInOverflow(callee, id)
 }
 
-func (b *Invocations) findInOverflow(callee Slot, id uint64) *Invocation {
-	for i := b.byInvocationID.overflowTable.firstWithHash(hashOf(b.hashSeed, uint64(callee), id)); i != 0; i = b.byInvocationID.overflowTable.nextWithSameHash(i) {
-		if v := b.invocations.recordAt(i); v.Callee == callee && v.ID == id {
+func (invs *Invocations) findInOverflow(callee Slot, id uint64) *Invocation {
+	for i := invs.byInvocationID.overflowTable.firstWithHash(hashOf(invs.hashSeed, uint64(callee), id)); i != 0; i = invs.byInvocationID.overflowTable.nextWithSameHash(i) {
+		if v := invs.invocations.recordAt(i); v.Callee == callee && v.ID == id {
 			return v
 		}
 	}
@@ -158,19 +158,19 @@ const (
 // Judge looks up the invocation that a callee is responding to and classifies its ID. An ID that
 // was issued but is no longer in flight is [Late]: the invocation completed, was canceled, timed
 // out or lost its caller. Because IDs are sequential, this requires no record of past invocations.
-func (b *Invocations) Judge(callee Slot, id uint64) (*Invocation, Verdict) {
-	if v := b.Find(callee, id); v != nil {
+func (invs *Invocations) Judge(callee Slot, id uint64) (*Invocation, Verdict) {
+	if v := invs.Find(callee, id); v != nil {
 		return v, Running
 	}
-	if id >= 1 && id <= b.Issued(callee) {
+	if id >= 1 && id <= invs.Issued(callee) {
 		return nil, Late
 	}
 	return nil, NotIssued
 }
 
 // Issued returns the session's latest invocation ID, or 0 if it has had no invocation.
-func (b *Invocations) Issued(callee Slot) uint64 {
-	if s := b.sessions.AtOrNil(uint32(callee)); s != nil {
+func (invs *Invocations) Issued(callee Slot) uint64 {
+	if s := invs.sessions.AtOrNil(uint32(callee)); s != nil {
 		return s.lastInvocationID
 	}
 	return 0
@@ -178,17 +178,17 @@ func (b *Invocations) Issued(callee Slot) uint64 {
 
 // FindByOrigin returns the invocation of the given call, or nil if none is in flight. It is safe to
 // pass any values.
-func (b *Invocations) FindByOrigin(node, worker uint8, call uint64) *Invocation {
+func (invs *Invocations) FindByOrigin(node, worker uint8, call uint64) *Invocation {
 	from := Origin{Node: node, Worker: worker, Call: call}
 	key := from.workerKey()
-	if v := b.byOrigin.recordAt(key, call); v != nil && v.sameCall(from) {
+	if v := invs.byOrigin.recordAt(key, call); v != nil && v.sameCall(from) {
 		return v
 	}
-	if !b.byOrigin.hasOverflow() {
+	if !invs.byOrigin.hasOverflow() {
 		return nil
 	}
-	for i := b.byOrigin.overflowTable.firstWithHash(hashOf(b.hashSeed, key, call)); i != 0; i = b.byOrigin.overflowTable.nextWithSameHash(i) {
-		if v := b.invocations.recordAt(i); v.sameCall(from) {
+	for i := invs.byOrigin.overflowTable.firstWithHash(hashOf(invs.hashSeed, key, call)); i != 0; i = invs.byOrigin.overflowTable.nextWithSameHash(i) {
+		if v := invs.invocations.recordAt(i); v.sameCall(from) {
 			return v
 		}
 	}
@@ -204,88 +204,88 @@ func (o Origin) sameCall(x Origin) bool {
 }
 
 // Close removes the record of v, which must be open. v is invalid afterwards.
-func (b *Invocations) Close(v *Invocation) {
+func (invs *Invocations) Close(v *Invocation) {
 	index := v.slabIndex
 	if index == 0 {
 		panic("dealer: the invocation is closed")
 	}
-	if !b.byInvocationID.tryRemove(uint64(v.Callee), v.ID, v) {
-		b.byInvocationID.overflowTable.remove(index)
+	if !invs.byInvocationID.tryRemove(uint64(v.Callee), v.ID, v) {
+		invs.byInvocationID.overflowTable.remove(index)
 	}
-	if !b.byOrigin.tryRemove(v.workerKey(), v.Call, v) {
-		b.byOrigin.overflowTable.remove(index)
+	if !invs.byOrigin.tryRemove(v.workerKey(), v.Call, v) {
+		invs.byOrigin.overflowTable.remove(index)
 	}
 	if v.concurrencyCounterIndex != 0 {
-		b.releaseConcurrency(v.concurrencyCounterIndex)
+		invs.releaseConcurrency(v.concurrencyCounterIndex)
 	}
-	if b.attachedBuffers.bufferCount > 0 {
-		b.attachedBuffers.freeBuffer(index)
+	if invs.attachedBuffers.bufferCount > 0 {
+		invs.attachedBuffers.freeBuffer(index)
 	}
-	cell := b.invocations.cells.At(index)
-	b.sessions.At(uint32(v.Callee)).invocations.remove(sessionList, cell)
+	cell := invs.invocations.cells.At(index)
+	invs.sessions.At(uint32(v.Callee)).invocations.remove(sessionList, cell)
 	if v.Node != 0 {
-		b.invocationsByNode[v.Node].remove(nodeList, cell)
+		invs.invocationsByNode[v.Node].remove(nodeList, cell)
 	}
 	v.slabIndex = 0
-	b.invocations.freeCell(cell, index)
+	invs.invocations.freeCell(cell, index)
 }
 
 // EachOfSession iterates over the session's invocations in ID order. yield may close the current
 // invocation, but no other.
-func (b *Invocations) EachOfSession(callee Slot, yield func(*Invocation) bool) {
-	if s := b.sessions.AtOrNil(uint32(callee)); s != nil {
+func (invs *Invocations) EachOfSession(callee Slot, yield func(*Invocation) bool) {
+	if s := invs.sessions.AtOrNil(uint32(callee)); s != nil {
 		s.invocations.forEach(sessionList, yield)
 	}
 }
 
 // EachOfNode iterates over the invocations from a peer in order of arrival. Invocations from the
 // local node (node 0) are not indexed. yield may close the current invocation, but no other.
-func (b *Invocations) EachOfNode(node uint8, yield func(*Invocation) bool) {
-	b.invocationsByNode[node].forEach(nodeList, yield)
+func (invs *Invocations) EachOfNode(node uint8, yield func(*Invocation) bool) {
+	invs.invocationsByNode[node].forEach(nodeList, yield)
 }
 
 // EachOfOrigin iterates over the invocations from one caller on a peer. It scans all invocations
 // from that peer.
-func (b *Invocations) EachOfOrigin(node uint8, caller uint64, yield func(*Invocation) bool) {
-	b.EachOfNode(node, func(v *Invocation) bool { return v.Caller != caller || yield(v) })
+func (invs *Invocations) EachOfOrigin(node uint8, caller uint64, yield func(*Invocation) bool) {
+	invs.EachOfNode(node, func(v *Invocation) bool { return v.Caller != caller || yield(v) })
 }
 
 // DropSession closes all invocations of a session that has ended. It passes a copy of every closed invocation to the
 // callback, so that the router can send the caller an error. Invocation IDs restart at 1 for the next session that
 // reuses the slot.
-func (b *Invocations) DropSession(callee Slot, each func(Invocation)) {
-	if s := b.sessions.AtOrNil(uint32(callee)); s != nil {
-		b.closeAllInList(&s.invocations, each)
+func (invs *Invocations) DropSession(callee Slot, each func(Invocation)) {
+	if s := invs.sessions.AtOrNil(uint32(callee)); s != nil {
+		invs.closeAllInList(&s.invocations, each)
 		s.lastInvocationID = 0
 	}
 }
 
 // DropNode closes all invocations whose caller is on a lost peer. It passes a copy of every closed invocation to the
 // callback, so that the router can interrupt the callee.
-func (b *Invocations) DropNode(node uint8, each func(Invocation)) {
-	b.closeAllInList(&b.invocationsByNode[node], each)
+func (invs *Invocations) DropNode(node uint8, each func(Invocation)) {
+	invs.closeAllInList(&invs.invocationsByNode[node], each)
 }
 
 // OfNode returns the number of invocations in flight from a peer.
-func (b *Invocations) OfNode(node uint8) int { return b.invocationsByNode[node].length }
+func (invs *Invocations) OfNode(node uint8) int { return invs.invocationsByNode[node].length }
 
 // closeAllInList closes all invocations in the list r, and passes a copy of every closed invocation to the callback. The loop
 // rereads the head of the list on each pass, so the callback may safely open or close other invocations.
-func (b *Invocations) closeAllInList(r *recordList[Invocation], each func(Invocation)) {
+func (invs *Invocations) closeAllInList(r *recordList[Invocation], each func(Invocation)) {
 	for n := r.length; n > 0 && r.length > 0; n-- {
 		v := &r.first.value
 		was := *v
-		b.Close(v)
+		invs.Close(v)
 		each(was)
 	}
 }
 
 // Len returns the number of invocations in flight.
-func (b *Invocations) Len() int { return b.invocations.recordCount }
+func (invs *Invocations) Len() int { return invs.invocations.recordCount }
 
 // Pending returns the number of invocations in flight to one session.
-func (b *Invocations) Pending(callee Slot) int {
-	if s := b.sessions.AtOrNil(uint32(callee)); s != nil {
+func (invs *Invocations) Pending(callee Slot) int {
+	if s := invs.sessions.AtOrNil(uint32(callee)); s != nil {
 		return s.invocations.length
 	}
 	return 0
@@ -308,12 +308,12 @@ const (
 // interruptible specifies whether the callee announced call_canceling. If it did not, every mode
 // behaves like skip. The record stays open only if an interruptible callee is canceled with mode
 // kill, because it may still respond. Otherwise v is invalid afterwards.
-func (b *Invocations) Cancel(v *Invocation, mode wamp.CancelMode, interruptible bool) (was Invocation, action Interruption) {
+func (invs *Invocations) Cancel(v *Invocation, mode wamp.CancelMode, interruptible bool) (was Invocation, action Interruption) {
 	was = *v
 	if mode == wamp.CancelKill && interruptible {
 		v.Interrupted = true
 	} else {
-		b.Close(v)
+		invs.Close(v)
 	}
 	switch {
 	case interruptible && mode != wamp.CancelSkip && !was.Interrupted:
@@ -326,10 +326,10 @@ func (b *Invocations) Cancel(v *Invocation, mode wamp.CancelMode, interruptible 
 
 // acquireConcurrency increments the number of a callee's invocations in flight for one registration, and returns the index of that
 // counter. ok is false if the number has already reached limit.
-func (b *Invocations) acquireConcurrency(callee Slot, registration uint64, limit uint32) (index uint32, ok bool) {
-	hash := hashOf(b.hashSeed, uint64(callee), registration)
-	for i := b.concurrencyCounterLookup.firstWithHash(hash); i != 0; i = b.concurrencyCounterLookup.nextWithSameHash(i) {
-		if t := b.concurrencyCounters.recordAt(i); t.callee == callee && t.registration == registration {
+func (invs *Invocations) acquireConcurrency(callee Slot, registration uint64, limit uint32) (index uint32, ok bool) {
+	hash := hashOf(invs.hashSeed, uint64(callee), registration)
+	for i := invs.concurrencyCounterLookup.firstWithHash(hash); i != 0; i = invs.concurrencyCounterLookup.nextWithSameHash(i) {
+		if t := invs.concurrencyCounters.recordAt(i); t.callee == callee && t.registration == registration {
 			if t.count >= limit {
 				return 0, false
 			}
@@ -337,17 +337,17 @@ func (b *Invocations) acquireConcurrency(callee Slot, registration uint64, limit
 			return i, true
 		}
 	}
-	cell, i := b.concurrencyCounters.allocCell()
+	cell, i := invs.concurrencyCounters.allocCell()
 	cell.value = inFlightCounter{callee, registration, 1}
-	b.concurrencyCounterLookup.add(i, hash)
+	invs.concurrencyCounterLookup.add(i, hash)
 	return i, true
 }
 
-func (b *Invocations) releaseConcurrency(index uint32) {
-	cell := b.concurrencyCounters.cells.At(index)
+func (invs *Invocations) releaseConcurrency(index uint32) {
+	cell := invs.concurrencyCounters.cells.At(index)
 	cell.value.count--
 	if cell.value.count == 0 {
-		b.concurrencyCounterLookup.remove(index)
-		b.concurrencyCounters.freeCell(cell, index)
+		invs.concurrencyCounterLookup.remove(index)
+		invs.concurrencyCounters.freeCell(cell, index)
 	}
 }

@@ -25,92 +25,92 @@ type recordBuffers struct {
 }
 
 // write appends b to the buffer of record i. It returns false if that would exceed maxTotalBufferBytes.
-func (n *recordBuffers) write(i uint32, b []byte) bool {
-	if n.totalBytes+len(b) > maxTotalBufferBytes {
+func (r *recordBuffers) write(i uint32, b []byte) bool {
+	if r.totalBytes+len(b) > maxTotalBufferBytes {
 		return false
 	}
-	buffer := n.byRecord.AtOrAllocate(i)
+	buffer := r.byRecord.AtOrAllocate(i)
 	isNew := *buffer == nil
-	if isNew && len(n.spareBuffers) > 0 {
-		last := len(n.spareBuffers) - 1
-		*buffer, n.spareBuffers = n.spareBuffers[last], n.spareBuffers[:last]
+	if isNew && len(r.spareBuffers) > 0 {
+		last := len(r.spareBuffers) - 1
+		*buffer, r.spareBuffers = r.spareBuffers[last], r.spareBuffers[:last]
 	}
 	*buffer = append(*buffer, b...)
 	if isNew && *buffer != nil {
-		n.bufferCount++
+		r.bufferCount++
 	}
-	n.totalBytes += len(b)
+	r.totalBytes += len(b)
 	return true
 }
 
 // truncate shortens the buffer of record i to length bytes.
-func (n *recordBuffers) truncate(i uint32, length int) {
-	if buffer := n.byRecord.AtOrNil(i); buffer != nil && length < len(*buffer) {
-		n.totalBytes -= len(*buffer) - length
+func (r *recordBuffers) truncate(i uint32, length int) {
+	if buffer := r.byRecord.AtOrNil(i); buffer != nil && length < len(*buffer) {
+		r.totalBytes -= len(*buffer) - length
 		*buffer = (*buffer)[:length]
-		if n.onDiscard != nil {
-			n.onDiscard(i)
+		if r.onDiscard != nil {
+			r.onDiscard(i)
 		}
 	}
 }
 
-func (n *recordBuffers) read(i uint32) []byte {
-	if buffer := n.byRecord.AtOrNil(i); buffer != nil {
+func (r *recordBuffers) read(i uint32) []byte {
+	if buffer := r.byRecord.AtOrNil(i); buffer != nil {
 		return *buffer
 	}
 	return nil
 }
 
 // freeBuffer frees the buffer of record i.
-func (n *recordBuffers) freeBuffer(i uint32) {
-	buffer := n.byRecord.AtOrNil(i)
+func (r *recordBuffers) freeBuffer(i uint32) {
+	buffer := r.byRecord.AtOrNil(i)
 	if buffer == nil || *buffer == nil {
 		return
 	}
-	n.bufferCount--
-	n.totalBytes -= len(*buffer)
-	if len(n.spareBuffers) < maxSpareBuffers && cap(*buffer) <= maxSpareBufferBytes {
-		n.spareBuffers = append(n.spareBuffers, (*buffer)[:0])
+	r.bufferCount--
+	r.totalBytes -= len(*buffer)
+	if len(r.spareBuffers) < maxSpareBuffers && cap(*buffer) <= maxSpareBufferBytes {
+		r.spareBuffers = append(r.spareBuffers, (*buffer)[:0])
 	}
 	*buffer = nil
-	if n.onDiscard != nil {
-		n.onDiscard(i)
+	if r.onDiscard != nil {
+		r.onDiscard(i)
 	}
 }
 
 // Note appends the given bytes to a buffer that is attached to the call. The router stores there the data that it needs
 // to continue a progressive call. Note returns false if the table's buffers would exceed their total size limit.
-func (b *Calls) Note(c *Call, more []byte) bool { return b.attachedBuffers.write(c.slabIndex, more) }
+func (cs *Calls) Note(c *Call, more []byte) bool { return cs.attachedBuffers.write(c.slabIndex, more) }
 
 // Noted returns the data that [Calls.Note] has stored for the call, or nil if there is none. The slice is valid until
 // the next call of Note or until the call is closed.
-func (b *Calls) Noted(c *Call) []byte { return b.attachedBuffers.read(c.slabIndex) }
+func (cs *Calls) Noted(c *Call) []byte { return cs.attachedBuffers.read(c.slabIndex) }
 
 // Forget truncates the data that [Calls.Note] has stored for the call to the given length.
-func (b *Calls) Forget(c *Call, length int) { b.attachedBuffers.truncate(c.slabIndex, length) }
+func (cs *Calls) Forget(c *Call, length int) { cs.attachedBuffers.truncate(c.slabIndex, length) }
 
 // Note appends the given bytes to a buffer that is attached to the invocation. The router stores the call there so that
 // it can reroute the call to another callee. Note returns false if the table's buffers would exceed their total size
 // limit.
-func (b *Invocations) Note(v *Invocation, more []byte) bool {
-	return b.attachedBuffers.write(v.slabIndex, more)
+func (invs *Invocations) Note(v *Invocation, more []byte) bool {
+	return invs.attachedBuffers.write(v.slabIndex, more)
 }
 
 // Noted returns the data that [Invocations.Note] has stored for the invocation, or nil if there is none. The slice is
 // valid until the next call of Note or until the invocation is closed.
-func (b *Invocations) Noted(v *Invocation) []byte { return b.attachedBuffers.read(v.slabIndex) }
+func (invs *Invocations) Noted(v *Invocation) []byte { return invs.attachedBuffers.read(v.slabIndex) }
 
 // Forget discards the data that [Invocations.Note] has stored for the invocation.
-func (b *Invocations) Forget(v *Invocation) { b.attachedBuffers.truncate(v.slabIndex, 0) }
+func (invs *Invocations) Forget(v *Invocation) { invs.attachedBuffers.truncate(v.slabIndex, 0) }
 
 // NoteBytes returns the total size of the data that [Invocations.Note] has stored for the open invocations.
-func (b *Invocations) NoteBytes() int { return b.attachedBuffers.totalBytes }
+func (invs *Invocations) NoteBytes() int { return invs.attachedBuffers.totalBytes }
 
 // WatchNotes sets a function that is called when Forget or Close discards the data that [Invocations.Note] has stored.
 // That function must not call any method of the table except WatchNotes. Passing nil removes the function.
-func (b *Invocations) WatchNotes(discarded func(*Invocation)) {
-	b.attachedBuffers.onDiscard = nil
+func (invs *Invocations) WatchNotes(discarded func(*Invocation)) {
+	invs.attachedBuffers.onDiscard = nil
 	if discarded != nil {
-		b.attachedBuffers.onDiscard = func(i uint32) { discarded(b.invocations.recordAt(i)) }
+		invs.attachedBuffers.onDiscard = func(i uint32) { discarded(invs.invocations.recordAt(i)) }
 	}
 }

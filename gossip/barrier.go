@@ -194,9 +194,9 @@ func (m *Machine) endBarrier(c *barrierGroup, b *barrier) {
 
 // minAckedVersion returns the lowest version of the local set that one of the group's awaited peers has acknowledged.
 // It ignores the peers for which barriers no longer wait.
-func (c *barrierGroup) minAckedVersion() uint64 {
+func (g *barrierGroup) minAckedVersion() uint64 {
 	low := uint64(math.MaxUint64)
-	for _, n := range c.awaitedPeers {
+	for _, n := range g.awaitedPeers {
 		if isAwaitedByBarriers(n) {
 			low = min(low, n.acks.ackedLocalVersion)
 		}

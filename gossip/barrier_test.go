@@ -17,30 +17,30 @@ type wanted struct {
 }
 
 // settle notifies a host that its workers have applied all received changes.
-func (w *network) settle(h *host) {
+func (nw *network) settle(h *host) {
 	for _, e := range h.settled {
-		w.feed(h, Input{Kind: InSettled, Name: e.Name, Life: e.Life, Version: e.Version})
+		nw.feed(h, Input{Kind: InSettled, Name: e.Name, Life: e.Life, Version: e.Version})
 	}
 	h.settled = h.settled[:0]
 }
 
-func (w *network) barrier(name string, d time.Duration) {
-	h := w.host(name)
+func (nw *network) barrier(name string, d time.Duration) {
+	h := nw.host(name)
 	h.token++
-	h.barriers[h.token] = wanted{h.m.localSet.Version(), w.now}
-	w.feed(h, Input{Kind: InBarrier, Token: h.token, Until: w.now + int64(d)})
+	h.barriers[h.token] = wanted{h.m.localSet.Version(), nw.now}
+	nw.feed(h, Input{Kind: InBarrier, Token: h.token, Until: nw.now + int64(d)})
 }
 
 // checkBarrier checks that a barrier counts only nodes that have its version, or that have
 // restarted since it began.
-func (w *network) checkBarrier(h *host, e *Effect) {
+func (nw *network) checkBarrier(h *host, e *Effect) {
 	b, open := h.barriers[e.Token]
 	if !open {
-		w.t.Fatalf("%s: %s, but no such barrier is pending", h.name, describe(e))
+		nw.t.Fatalf("%s: %s, but no such barrier is pending", h.name, describe(e))
 	}
 	delete(h.barriers, e.Token)
 	have := 0
-	for _, o := range w.hosts {
+	for _, o := range nw.hosts {
 		if o == h {
 			continue
 		}
@@ -48,8 +48,8 @@ func (w *network) checkBarrier(h *host, e *Effect) {
 			have++
 		}
 	}
-	if e.Acked > have && !w.forged || e.Acked > e.Of {
-		w.t.Fatalf("%s: %s, but only %d nodes have the change", h.name, describe(e), have)
+	if e.Acked > have && !nw.forged || e.Acked > e.Of {
+		nw.t.Fatalf("%s: %s, but only %d nodes have the change", h.name, describe(e), have)
 	}
 }
 

@@ -113,39 +113,39 @@ func newNetwork(t failer, seed uint64, names ...string) *network {
 	return w
 }
 
-func (w *network) host(name string) *host {
-	for _, h := range w.hosts {
+func (nw *network) host(name string) *host {
+	for _, h := range nw.hosts {
 		if h.name == name {
 			return h
 		}
 	}
-	w.t.Fatalf("no host %q", name)
+	nw.t.Fatalf("no host %q", name)
 	return nil
 }
 
 // start begins a new incarnation of a host. Only its epoch survives, as it would on disk.
-func (w *network) start(h *host, epoch uint64) {
+func (nw *network) start(h *host, epoch uint64) {
 	*h = host{
 		name: h.name, alive: true, own: map[string]bool{}, routed: map[string]map[string]bool{}, left: map[string]map[string]bool{},
 		reported: map[string]Life{}, tombstoned: map[string]Life{}, seen: map[string]version{},
-		member: map[string]Life{}, ops: map[uint64]Op{}, barriers: map[uint64]wanted{}, born: w.now,
+		member: map[string]Life{}, ops: map[uint64]Op{}, barriers: map[uint64]wanted{}, born: nw.now,
 	}
-	c := w.cfg
-	c.Name, c.Life, c.Rand = h.name, Life{Epoch: epoch, Nonce: w.rng.Uint64() % 1000}, w.rng.Uint64
+	c := nw.cfg
+	c.Name, c.Life, c.Rand = h.name, Life{Epoch: epoch, Nonce: nw.rng.Uint64() % 1000}, nw.rng.Uint64
 	h.m = New(c)
 }
 
-func (w *network) restart(name string) {
-	w.stop(name)
-	w.epoch++
-	w.start(w.host(name), w.epoch)
+func (nw *network) restart(name string) {
+	nw.stop(name)
+	nw.epoch++
+	nw.start(nw.host(name), nw.epoch)
 }
 
-func (w *network) stop(name string) {
-	h := w.host(name)
+func (nw *network) stop(name string) {
+	h := nw.host(name)
 	h.alive = false
-	for _, o := range w.hosts {
-		w.breakLink(h.name, o.name)
+	for _, o := range nw.hosts {
+		nw.breakLink(h.name, o.name)
 	}
 }
 
@@ -156,27 +156,27 @@ func pair(a, b string) [2]string {
 	return [2]string{a, b}
 }
 
-func (w *network) cut(a, b string)  { w.cuts[pair(a, b)] = true }
-func (w *network) heal(a, b string) { delete(w.cuts, pair(a, b)) }
-func (w *network) healAll()         { clear(w.cuts) }
+func (nw *network) cut(a, b string)  { nw.cuts[pair(a, b)] = true }
+func (nw *network) heal(a, b string) { delete(nw.cuts, pair(a, b)) }
+func (nw *network) healAll()         { clear(nw.cuts) }
 
 // feed passes one input to a host and performs the effects.
-func (w *network) feed(h *host, in Input) {
-	in.Now = w.now
+func (nw *network) feed(h *host, in Input) {
+	in.Now = nw.now
 	h.fx = h.m.Step(&in, h.fx[:0])
-	w.perform(h, h.fx)
+	nw.perform(h, h.fx)
 }
 
-func (w *network) propose(name string, add bool, element string) {
-	h := w.host(name)
+func (nw *network) propose(name string, add bool, element string) {
+	h := nw.host(name)
 	h.token++
 	h.ops[h.token] = Op{Element: element, Add: add}
-	w.feed(h, Input{Kind: InPropose, Add: add, Element: element, Token: h.token})
+	nw.feed(h, Input{Kind: InPropose, Add: add, Element: element, Token: h.token})
 }
 
 // perform applies effects to the reference models, and checks that each is valid in the current
 // state.
-func (w *network) perform(h *host, fx []Effect) {
+func (nw *network) perform(h *host, fx []Effect) {
 	repeatHandshake := false
 	for _, e := range fx {
 		elements, shown := h.routed[e.Name]
@@ -186,9 +186,9 @@ func (w *network) perform(h *host, fx []Effect) {
 			op := h.ops[e.Token]
 			delete(h.ops, e.Token)
 			h.own[op.Element] = op.Add
-			w.remember(h)
+			nw.remember(h)
 		case FxControl:
-			w.post(h.name, e.Name, e.Bytes)
+			nw.post(h.name, e.Name, e.Bytes)
 			continue
 		case FxAdd:
 			ok = shown && !elements[e.Element]
@@ -219,11 +219,11 @@ func (w *network) perform(h *host, fx []Effect) {
 			delete(h.left[e.Name], e.Element)
 		case FxReached:
 			ok = shown && !e.Life.IsZero()
-			if w.acks {
+			if nw.acks {
 				h.settled = append(h.settled, e)
 			}
 		case FxBarrier:
-			w.checkBarrier(h, &e)
+			nw.checkBarrier(h, &e)
 		case FxRefusal:
 			ok = h.own[e.Element]
 		case FxAlarm:
@@ -231,35 +231,35 @@ func (w *network) perform(h *host, fx []Effect) {
 		case FxReborn:
 			h.restarted++
 			repeatHandshake = true
-			w.remember(h)
+			nw.remember(h)
 		case FxWakeAt:
 			if h.wakeAt == 0 || e.At < h.wakeAt {
 				h.wakeAt = e.At
 			}
 			continue
 		}
-		w.trace("%s: %s", h.name, describe(&e))
+		nw.trace("%s: %s", h.name, describe(&e))
 		if !ok {
-			w.t.Fatalf("%s: %s is invalid in this state", h.name, describe(&e))
+			nw.t.Fatalf("%s: %s is invalid in this state", h.name, describe(&e))
 		}
 	}
 	if repeatHandshake {
-		for _, o := range w.hosts {
-			w.breakLink(h.name, o.name)
-			w.links[[2]string{h.name, o.name}].dead = 0
+		for _, o := range nw.hosts {
+			nw.breakLink(h.name, o.name)
+			nw.links[[2]string{h.name, o.name}].dead = 0
 		}
 	}
 }
 
-func (w *network) post(from, to string, b []byte) {
+func (nw *network) post(from, to string, b []byte) {
 	if len(b) > defaultMaxFrameBytes {
-		w.t.Fatalf("%s sends a frame of %d bytes", from, len(b))
+		nw.t.Fatalf("%s sends a frame of %d bytes", from, len(b))
 	}
-	l := w.links[[2]string{from, to}]
-	if l == nil || !l.up || w.rng.Float64() < w.loss {
+	l := nw.links[[2]string{from, to}]
+	if l == nil || !l.up || nw.rng.Float64() < nw.loss {
 		return
 	}
-	at := w.now + step + w.rng.Int64N(w.delay)
+	at := nw.now + step + nw.rng.Int64N(nw.delay)
 	if n := len(l.queue); n > 0 {
 		at = max(at, l.queue[n-1].at) // each link preserves order
 	}
@@ -268,53 +268,53 @@ func (w *network) post(from, to string, b []byte) {
 
 // breakLink drops the frames in flight in both directions. Both ends suspect the link immediately,
 // and report it down 30 s later.
-func (w *network) breakLink(a, b string) {
+func (nw *network) breakLink(a, b string) {
 	for _, p := range [][2]string{{a, b}, {b, a}} {
-		l := w.links[p]
+		l := nw.links[p]
 		if !l.up {
 			continue
 		}
-		*l = wire{dead: w.now + int64(defaultHideAfter)}
-		if h := w.host(p[0]); h.alive && a != b {
-			w.feed(h, Input{Kind: InLinkSuspect, Name: p[1]})
+		*l = wire{dead: nw.now + int64(defaultHideAfter)}
+		if h := nw.host(p[0]); h.alive && a != b {
+			nw.feed(h, Input{Kind: InLinkSuspect, Name: p[1]})
 		}
 	}
 }
 
-func (w *network) connect(a, b *host) {
-	w.links[[2]string{a.name, b.name}].up = true
-	w.links[[2]string{b.name, a.name}].up = true
+func (nw *network) connect(a, b *host) {
+	nw.links[[2]string{a.name, b.name}].up = true
+	nw.links[[2]string{b.name, a.name}].up = true
 	as, bs := a.m.Self(), b.m.Self()
-	w.feed(a, Input{Kind: InLink, Name: b.name, Life: bs.Life, Version: bs.Version, Up: true})
-	w.feed(b, Input{Kind: InLink, Name: a.name, Life: as.Life, Version: as.Version, Up: true})
+	nw.feed(a, Input{Kind: InLink, Name: b.name, Life: bs.Life, Version: bs.Version, Up: true})
+	nw.feed(b, Input{Kind: InLink, Name: a.name, Life: as.Life, Version: as.Version, Up: true})
 }
 
 // run advances simulated time by d.
-func (w *network) run(d time.Duration) {
-	for end := w.now + int64(d); w.now < end; {
-		next := w.next()
-		w.now = min(max(next, w.now+step), max(end, w.now+step))
-		w.tick()
+func (nw *network) run(d time.Duration) {
+	for end := nw.now + int64(d); nw.now < end; {
+		next := nw.next()
+		nw.now = min(max(next, nw.now+step), max(end, nw.now+step))
+		nw.tick()
 	}
 }
 
 // next returns the time of the next event.
-func (w *network) next() int64 {
-	next := w.swim
+func (nw *network) next() int64 {
+	next := nw.swim
 	due := func(at int64) {
 		if at != 0 {
 			next = min(next, at)
 		}
 	}
-	for _, h := range w.hosts {
+	for _, h := range nw.hosts {
 		if h.alive {
 			due(h.wakeAt)
 			if h.m.Unsent() {
-				return w.now
+				return nw.now
 			}
 		}
 	}
-	for _, l := range w.links {
+	for _, l := range nw.links {
 		due(l.dead)
 		if len(l.queue) > 0 {
 			due(l.queue[0].at)
@@ -323,66 +323,66 @@ func (w *network) next() int64 {
 	return next
 }
 
-func (w *network) tick() {
-	for _, a := range w.hosts {
-		for _, b := range w.hosts {
-			w.tickLink(a, b)
+func (nw *network) tick() {
+	for _, a := range nw.hosts {
+		for _, b := range nw.hosts {
+			nw.tickLink(a, b)
 		}
 	}
-	if w.now >= w.swim {
-		w.swim = w.now + 500*ms
-		w.gossipMembers()
+	if nw.now >= nw.swim {
+		nw.swim = nw.now + 500*ms
+		nw.gossipMembers()
 	}
-	for _, h := range w.hosts {
+	for _, h := range nw.hosts {
 		if !h.alive {
 			continue
 		}
-		if h.wakeAt != 0 && w.now >= h.wakeAt {
+		if h.wakeAt != 0 && nw.now >= h.wakeAt {
 			h.wakeAt = 0
-			w.feed(h, Input{Kind: InTick})
+			nw.feed(h, Input{Kind: InTick})
 		}
-		w.settle(h)
-		h.fx = h.m.Flush(w.now, h.fx[:0])
-		w.perform(h, h.fx)
-		w.checkVersions(h)
+		nw.settle(h)
+		h.fx = h.m.Flush(nw.now, h.fx[:0])
+		nw.perform(h, h.fx)
+		nw.checkVersions(h)
 	}
 }
 
-func (w *network) tickLink(a, b *host) {
-	l := w.links[[2]string{a.name, b.name}]
+func (nw *network) tickLink(a, b *host) {
+	l := nw.links[[2]string{a.name, b.name}]
 	switch {
 	case a == b || !b.alive:
-	case l.up && w.cuts[pair(a.name, b.name)]:
-		w.breakLink(a.name, b.name)
+	case l.up && nw.cuts[pair(a.name, b.name)]:
+		nw.breakLink(a.name, b.name)
 	case l.up:
-		for len(l.queue) > 0 && l.queue[0].at <= w.now && l.up {
+		for len(l.queue) > 0 && l.queue[0].at <= nw.now && l.up {
 			f := l.queue[0].b
 			l.queue = l.queue[1:]
-			w.trace("%s→%s: %s", a.name, b.name, Describe(f))
-			w.feed(b, Input{Kind: InControl, Name: a.name, Bytes: f})
+			nw.trace("%s→%s: %s", a.name, b.name, Describe(f))
+			nw.feed(b, Input{Kind: InControl, Name: a.name, Bytes: f})
 		}
-	case a.alive && !w.cuts[pair(a.name, b.name)] && a.name < b.name:
-		w.connect(a, b)
+	case a.alive && !nw.cuts[pair(a.name, b.name)] && a.name < b.name:
+		nw.connect(a, b)
 	}
-	l = w.links[[2]string{b.name, a.name}]
-	if !l.up && l.dead != 0 && w.now >= l.dead && b.alive {
+	l = nw.links[[2]string{b.name, a.name}]
+	if !l.up && l.dead != 0 && nw.now >= l.dead && b.alive {
 		// This direction also holds b's view of its link to a.
 		l.dead = 0
 		if n := b.m.nodes[a.name]; n != nil {
-			w.feed(b, Input{Kind: InLink, Name: a.name, Life: n.incarnation})
+			nw.feed(b, Input{Kind: InLink, Name: a.name, Life: n.incarnation})
 		}
 	}
 }
 
 // reachable reports whether membership traffic from a can reach b, directly or through other nodes.
-func (w *network) reachable(a, b *host) bool {
+func (nw *network) reachable(a, b *host) bool {
 	seen := map[string]bool{a.name: true}
 	for todo := []*host{a}; len(todo) > 0; todo = todo[1:] {
 		if todo[0] == b {
 			return true
 		}
-		for _, o := range w.hosts {
-			if o.alive && !seen[o.name] && !w.cuts[pair(todo[0].name, o.name)] {
+		for _, o := range nw.hosts {
+			if o.alive && !seen[o.name] && !nw.cuts[pair(todo[0].name, o.name)] {
 				seen[o.name] = true
 				todo = append(todo, o)
 			}
@@ -392,14 +392,14 @@ func (w *network) reachable(a, b *host) bool {
 }
 
 // gossipMembers simulates SWIM, which detects changes in reachability within half a second.
-func (w *network) gossipMembers() {
-	for _, h := range w.hosts {
-		for _, o := range w.hosts {
+func (nw *network) gossipMembers() {
+	for _, h := range nw.hosts {
+		for _, o := range nw.hosts {
 			if h == o || !h.alive {
 				continue
 			}
 			was, now := h.member[o.name], Life{}
-			if o.alive && w.reachable(h, o) {
+			if o.alive && nw.reachable(h, o) {
 				now = o.m.Self().Life
 			}
 			if was == now {
@@ -407,28 +407,28 @@ func (w *network) gossipMembers() {
 			}
 			h.member[o.name] = now
 			if !was.IsZero() {
-				w.feed(h, Input{Kind: InMember, Name: o.name, Life: was})
+				nw.feed(h, Input{Kind: InMember, Name: o.name, Life: was})
 			}
 			if !now.IsZero() {
-				w.feed(h, Input{Kind: InMember, Name: o.name, Life: now, Alive: true})
+				nw.feed(h, Input{Kind: InMember, Name: o.name, Life: now, Alive: true})
 			}
 		}
 	}
 }
 
 // probe delivers o's digest to h, as a probe ack does.
-func (w *network) probe(h, o *host) {
+func (nw *network) probe(h, o *host) {
 	d := o.m.AppendDigest(nil)
 	if len(d) > DigestBytesMax {
-		w.t.Fatalf("digest of %d bytes", len(d))
+		nw.t.Fatalf("digest of %d bytes", len(d))
 	}
-	w.feed(h, Input{Kind: InDigest, Name: o.name, Bytes: d})
+	nw.feed(h, Input{Kind: InDigest, Name: o.name, Bytes: d})
 }
 
 // remember records the current content of a host's own OR-Set.
-func (w *network) remember(h *host) {
-	if w.past != nil {
-		w.past[moment{h.name, version{h.m.localSet.Life(), h.m.localSet.Version()}}] = elementsOf(h.m.localSet)
+func (nw *network) remember(h *host) {
+	if nw.past != nil {
+		nw.past[moment{h.name, version{h.m.localSet.Life(), h.m.localSet.Version()}}] = elementsOf(h.m.localSet)
 	}
 }
 
@@ -443,17 +443,17 @@ func elementsOf(p *crdt.Part) string {
 
 // checkVersions checks that versions never decrease, except after an OR-Set was forgotten, and that
 // each replica equals its owner's OR-Set at that version.
-func (w *network) checkVersions(h *host) {
+func (nw *network) checkVersions(h *host) {
 	for _, n := range h.m.sortedNodes {
 		if n.set == nil {
 			continue
 		}
 		now := moment{n.name, version{n.incarnation, n.set.Version()}}
-		if then, known := w.past[now]; known && then != elementsOf(n.set) {
-			w.t.Fatalf("%s: the replica of %s at %v is %q, but the owner had %q", h.name, n.name, now, elementsOf(n.set), then)
+		if then, known := nw.past[now]; known && then != elementsOf(n.set) {
+			nw.t.Fatalf("%s: the replica of %s at %v is %q, but the owner had %q", h.name, n.name, now, elementsOf(n.set), then)
 		}
 		if n.isRoutedTo() && now.n < n.minRoutableVersion {
-			w.t.Fatalf("%s: %s is routed at version %d, below the minimum of %d", h.name, n.name, now.n, n.minRoutableVersion)
+			nw.t.Fatalf("%s: %s is routed at version %d, below the minimum of %d", h.name, n.name, now.n, n.minRoutableVersion)
 		}
 	}
 	self := h.m.Self()
@@ -463,7 +463,7 @@ func (w *network) checkVersions(h *host) {
 			continue // the replica was restarted and has not caught up
 		}
 		if is.incarnation.Less(was.incarnation) || is.incarnation == was.incarnation && is.n < was.n && !h.m.isRetired(p.Owner) {
-			w.t.Fatalf("%s: the replica of %s regressed from %v to %v", h.name, p.Owner, was, is)
+			nw.t.Fatalf("%s: the replica of %s regressed from %v to %v", h.name, p.Owner, was, is)
 		}
 		h.seen[p.Owner] = is
 	}
@@ -493,13 +493,13 @@ func tableOf(p *crdt.Part) string {
 
 // check checks that each machine's state matches its effects, and that digests are equal if and
 // only if the tables are.
-func (w *network) check() {
-	w.t.Helper()
-	live := slices.DeleteFunc(slices.Clone(w.hosts), func(h *host) bool { return !h.alive })
+func (nw *network) check() {
+	nw.t.Helper()
+	live := slices.DeleteFunc(slices.Clone(nw.hosts), func(h *host) bool { return !h.alive })
 	for _, h := range live {
 		for _, e := range h.m.localSet.Entries() {
 			if !h.own[e.Element] {
-				w.t.Fatalf("%s: %q is in the OR-Set, but was not applied", h.name, e.Element)
+				nw.t.Fatalf("%s: %q is in the OR-Set, but was not applied", h.name, e.Element)
 			}
 		}
 		for _, n := range h.m.sortedNodes {
@@ -507,33 +507,33 @@ func (w *network) check() {
 				continue
 			}
 			if _, shown := h.routed[n.name]; shown != n.isRoutedTo() || len(h.left[n.name]) > 0 {
-				w.t.Fatalf("%s: effects and state of %s disagree: %v", h.name, n.name, n.state)
+				nw.t.Fatalf("%s: effects and state of %s disagree: %v", h.name, n.name, n.state)
 			}
 			if n.isFullyRouted() && n.set.Len() != len(h.routed[n.name]) {
-				w.t.Fatalf("%s: %s has %d elements, but %d are routed", h.name, n.name, n.set.Len(), len(h.routed[n.name]))
+				nw.t.Fatalf("%s: %s has %d elements, but %d are routed", h.name, n.name, n.set.Len(), len(h.routed[n.name]))
 			}
 			for e := range h.routed[n.name] {
 				if !n.set.Contains(e) {
-					w.t.Fatalf("%s: %q of %s is routed, but is not in the replica", h.name, e, n.name)
+					nw.t.Fatalf("%s: %q of %s is routed, but is not in the replica", h.name, e, n.name)
 				}
 			}
 			if n.bufferedDeltaBytes > max(h.m.cfg.BufferedBytes, n.estimatedSnapshotBytes) || len(h.m.servedSnapshots) > maxServedSnapshots {
-				w.t.Fatalf("%s: too many buffered deltas or served snapshots", h.name)
+				nw.t.Fatalf("%s: too many buffered deltas or served snapshots", h.name)
 			}
 		}
 		for _, o := range live {
 			same := maps.Equal(h.tables(), o.tables())
 			if same != (h.m.DigestRoot() == o.m.DigestRoot()) {
-				w.t.Fatalf("%s and %s: tables equal %v, roots %x %x", h.name, o.name, same, h.m.DigestRoot(), o.m.DigestRoot())
+				nw.t.Fatalf("%s and %s: tables equal %v, roots %x %x", h.name, o.name, same, h.m.DigestRoot(), o.m.DigestRoot())
 			}
 		}
 	}
 }
 
 // converged reports whether all live hosts route by the same tables, and those match their owners.
-func (w *network) converged() bool {
-	for _, h := range w.hosts {
-		for _, o := range w.hosts {
+func (nw *network) converged() bool {
+	for _, h := range nw.hosts {
+		for _, o := range nw.hosts {
 			if !h.alive || !o.alive || h == o {
 				continue
 			}
@@ -552,22 +552,22 @@ func (w *network) converged() bool {
 }
 
 // within fails unless the network converges within d.
-func (w *network) within(d time.Duration) time.Duration {
-	w.t.Helper()
-	begin := w.now
-	for !w.converged() {
-		if w.now-begin > int64(d) {
-			w.t.Fatalf("not converged after %v\n%s", d, w.dump())
+func (nw *network) within(d time.Duration) time.Duration {
+	nw.t.Helper()
+	begin := nw.now
+	for !nw.converged() {
+		if nw.now-begin > int64(d) {
+			nw.t.Fatalf("not converged after %v\n%s", d, nw.dump())
 		}
-		w.run(time.Duration(step))
+		nw.run(time.Duration(step))
 	}
-	w.check()
-	return time.Duration(w.now - begin)
+	nw.check()
+	return time.Duration(nw.now - begin)
 }
 
-func (w *network) dump() string {
+func (nw *network) dump() string {
 	var b strings.Builder
-	for _, h := range w.hosts {
+	for _, h := range nw.hosts {
 		if !h.alive {
 			continue
 		}

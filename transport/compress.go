@@ -298,12 +298,12 @@ func (l *loop) appendWebSocketMessage(c *conn, msg []byte, z *deflate.Compressor
 // acceptCompressionBit clears the compression bit RSV1 in h if the bit is allowed there, that is, in the first frame of a
 // message (RFC 7692 section 6). It also returns the size limit for the message's payload, which is higher than limit if
 // the message is compressed.
-func (x *deflateState) acceptCompressionBit(h ws.Header, fragmented bool, limit int) (ws.Header, int) {
+func (s *deflateState) acceptCompressionBit(h ws.Header, fragmented bool, limit int) (ws.Header, int) {
 	first := h.Rsv == rsvCompressed && !h.OpCode.IsControl() && h.OpCode != ws.OpContinuation
 	if first {
 		h.Rsv = 0
 	}
-	if first || fragmented && x.fragmentsCompressed {
+	if first || fragmented && s.fragmentsCompressed {
 		limit = deflate.MaxCompressedSize(limit)
 	}
 	return h, limit
@@ -318,10 +318,10 @@ type CompressionStats struct {
 	CompressorsRefused                       uint64 // the number of connections that were refused a compressor of their own
 }
 
-func (z *loopCompression) addTo(s *CompressionStats) {
-	s.SentUncompressed += z.sentPlainBytes.Load()
-	s.SentCompressed += z.sentDeflatedBytes.Load()
-	s.ReceivedUncompressed += z.receivedPlainBytes.Load()
-	s.ReceivedCompressed += z.receivedDeflatedBytes.Load()
-	s.Compressions += z.compressionCount.Load()
+func (c *loopCompression) addTo(s *CompressionStats) {
+	s.SentUncompressed += c.sentPlainBytes.Load()
+	s.SentCompressed += c.sentDeflatedBytes.Load()
+	s.ReceivedUncompressed += c.receivedPlainBytes.Load()
+	s.ReceivedCompressed += c.receivedDeflatedBytes.Load()
+	s.Compressions += c.compressionCount.Load()
 }

@@ -92,13 +92,13 @@ func (l *loop) checkRawLiveness(c *conn) {
 // checkLiveness evaluates the TCP status, and returns the time until the next check. suspect is true if the client's
 // acknowledgement is overdue. lost is true if it was already overdue at the previous check (wasSuspect), and the client
 // has acknowledged nothing for ping plus pong.
-func (n *tcpStatus) checkLiveness(ping, pong time.Duration, wasSuspect bool) (recheckIn time.Duration, suspect, lost bool) {
+func (s *tcpStatus) checkLiveness(ping, pong time.Duration, wasSuspect bool) (recheckIn time.Duration, suspect, lost bool) {
 	switch {
-	case n.sinceLastAck < ping:
-		return ping - n.sinceLastAck, false, false
-	case n.zeroWindow:
+	case s.sinceLastAck < ping:
+		return ping - s.sinceLastAck, false, false
+	case s.zeroWindow:
 		return ping, false, false
-	case !wasSuspect || n.sinceLastAck < ping+pong:
+	case !wasSuspect || s.sinceLastAck < ping+pong:
 		return pong, true, false
 	}
 	return 0, true, true

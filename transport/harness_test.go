@@ -89,18 +89,18 @@ type commands struct {
 	l    Loop
 }
 
-func (q *commands) do(f func()) {
-	q.mu.Lock()
-	q.todo = append(q.todo, f)
-	q.mu.Unlock()
-	q.l.Wake()
+func (c *commands) do(f func()) {
+	c.mu.Lock()
+	c.todo = append(c.todo, f)
+	c.mu.Unlock()
+	c.l.Wake()
 }
 
-func (q *commands) run() {
-	q.mu.Lock()
-	todo := q.todo
-	q.todo = nil
-	q.mu.Unlock()
+func (c *commands) run() {
+	c.mu.Lock()
+	todo := c.todo
+	c.todo = nil
+	c.mu.Unlock()
 	for _, f := range todo {
 		f()
 	}

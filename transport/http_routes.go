@@ -110,17 +110,17 @@ func (s *Server) serveHealthCheck(w http.ResponseWriter) {
 // isStrippedUpgrade reports whether r is a WebSocket handshake from which a proxy has removed Upgrade and Connection,
 // as proxies do by default (RFC 9110 section 7.6.1). It also returns true for a plain request to the WebSocket
 // endpoint, which gets the same response.
-func (n *listener) isStrippedUpgrade(r *http.Request) bool {
+func (l *listener) isStrippedUpgrade(r *http.Request) bool {
 	h := r.Header
-	plain := trimSlashes(r.URL.Path) != "" && n.webSocketPath != "" && n.isEndpoint(r.URL.Path)
+	plain := trimSlashes(r.URL.Path) != "" && l.webSocketPath != "" && l.isEndpoint(r.URL.Path)
 	return plain || h.Get("Sec-WebSocket-Key") != "" || h.Get("Sec-WebSocket-Version") != ""
 }
 
 // isEndpoint reports whether WebSockets are served at path, which is true for the port's configured path and for "/".
 // It ignores leading and trailing slashes, because proxies add them.
-func (n *listener) isEndpoint(path string) bool {
+func (l *listener) isEndpoint(path string) bool {
 	path = trimSlashes(path)
-	return n.webSocketPath == "" || path == "" || path == trimSlashes(n.webSocketPath)
+	return l.webSocketPath == "" || path == "" || path == trimSlashes(l.webSocketPath)
 }
 
 func trimSlashes(path string) string { return strings.Trim(path, "/") }
@@ -252,8 +252,8 @@ func JudgePage(r *http.Request) error {
 	return err
 }
 
-func (n *listener) corsPage(origin, host string) cors.Page {
-	return cors.Page{Origin: origin, Host: host, AllowedOrigins: n.allowedOrigins, LoopbackPort: n.loopbackPort}
+func (l *listener) corsPage(origin, host string) cors.Page {
+	return cors.Page{Origin: origin, Host: host, AllowedOrigins: l.allowedOrigins, LoopbackPort: l.loopbackPort}
 }
 
 // logRefusedOrigin warns that a web page's origin is not allowed.

@@ -82,33 +82,33 @@ func (b *deadlineBody) Read(p []byte) (int, error) {
 }
 
 // Accept implements net.Listener.
-func (b *httpServer) Accept() (net.Conn, error) {
+func (s *httpServer) Accept() (net.Conn, error) {
 	select {
-	case c := <-b.conns:
+	case c := <-s.conns:
 		return c, nil
-	case <-b.closedSignal:
+	case <-s.closedSignal:
 		return nil, net.ErrClosed
 	}
 }
 
 // Close implements net.Listener.
-func (b *httpServer) Close() error {
-	b.closeOnce.Do(func() { close(b.closedSignal) })
+func (s *httpServer) Close() error {
+	s.closeOnce.Do(func() { close(s.closedSignal) })
 	return nil
 }
 
 // Addr implements net.Listener. It returns an empty address, because the connections come from several ports.
-func (b *httpServer) Addr() net.Addr { return &net.TCPAddr{} }
+func (s *httpServer) Addr() net.Addr { return &net.TCPAddr{} }
 
 // tryEnqueueConn queues c for Accept without blocking. It returns false if the queue is full or the server has stopped.
-func (b *httpServer) tryEnqueueConn(c net.Conn) bool {
+func (s *httpServer) tryEnqueueConn(c net.Conn) bool {
 	select {
-	case <-b.closedSignal:
+	case <-s.closedSignal:
 		return false
 	default:
 	}
 	select {
-	case b.conns <- c:
+	case s.conns <- c:
 		return true
 	default:
 		return false
@@ -116,14 +116,14 @@ func (b *httpServer) tryEnqueueConn(c net.Conn) bool {
 }
 
 // stop waits for the requests in flight until ctx is done, and then closes their connections.
-func (b *httpServer) stop(ctx context.Context) {
-	if b.server.Shutdown(ctx) != nil {
-		b.server.Close()
+func (s *httpServer) stop(ctx context.Context) {
+	if s.server.Shutdown(ctx) != nil {
+		s.server.Close()
 	}
-	b.Close()
+	s.Close()
 	for {
 		select {
-		case c := <-b.conns:
+		case c := <-s.conns:
 			c.Close()
 		default:
 			return

@@ -41,8 +41,8 @@ type crowdClient struct {
 	sent, received uint32
 }
 
-func (w *crowd) HasBacklog() bool      { return w.hasBacklog }
-func (w *crowd) AwaitedResponses() int { return w.awaitedResponses }
+func (cr *crowd) HasBacklog() bool      { return cr.hasBacklog }
+func (cr *crowd) AwaitedResponses() int { return cr.awaitedResponses }
 
 func newCrowd(t *testing.T) *crowd {
 	w := &crowd{t: t, clients: map[ConnID]*crowdClient{}}
@@ -64,20 +64,20 @@ func newCrowd(t *testing.T) *crowd {
 }
 
 // connect adds clients, each of which has already sent the given number of messages.
-func (w *crowd) connect(count int, messageNanos int64, messages int) (clients []*crowdClient) {
+func (cr *crowd) connect(count int, messageNanos int64, messages int) (clients []*crowdClient) {
 	for range count {
 		fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
-			w.t.Fatal(err)
+			cr.t.Fatal(err)
 		}
-		conn := w.sink(fds[0], RawSocket, wamp.MsgPack)
-		if err := w.addToEpoll(conn); err != nil {
-			w.t.Fatal(err)
+		conn := cr.sink(fds[0], RawSocket, wamp.MsgPack)
+		if err := cr.addToEpoll(conn); err != nil {
+			cr.t.Fatal(err)
 		}
 		c := &crowdClient{id: conn.id(), remote: fds[1], messageNanos: messageNanos}
-		w.t.Cleanup(func() { w.Reset(c.id); unix.Close(c.remote) })
-		w.clients[c.id], clients = c, append(clients, c)
-		w.send(c, messages)
+		cr.t.Cleanup(func() { cr.Reset(c.id); unix.Close(c.remote) })
+		cr.clients[c.id], clients = c, append(clients, c)
+		cr.send(c, messages)
 	}
 	return clients
 }
@@ -90,60 +90,60 @@ func (c *crowdClient) nextMessages(messages int) (out []byte) {
 	return out
 }
 
-func (w *crowd) send(c *crowdClient, messages int) {
+func (cr *crowd) send(c *crowdClient, messages int) {
 	out := c.nextMessages(messages)
 	if n, err := unix.Write(c.remote, out); n != len(out) {
-		w.t.Fatalf("wrote %d of %d bytes: %v", n, len(out), err)
+		cr.t.Fatalf("wrote %d of %d bytes: %v", n, len(out), err)
 	}
 }
 
-func (w *crowd) iterate() {
-	if !w.poller.hasUnhandledEvents() {
-		w.poller.poll()
+func (cr *crowd) iterate() {
+	if !cr.poller.hasUnhandledEvents() {
+		cr.poller.poll()
 	}
-	w.runIteration()
+	cr.runIteration()
 }
 
-func (w *crowd) iterateUntil(what string, done func() bool) {
-	w.t.Helper()
+func (cr *crowd) iterateUntil(what string, done func() bool) {
+	cr.t.Helper()
 	for i := 0; !done(); i++ {
 		if i == 100_000 {
-			w.t.Fatalf("timed out waiting until %s", what)
+			cr.t.Fatalf("timed out waiting until %s", what)
 		}
-		w.iterate()
+		cr.iterate()
 	}
 }
 
 // overload adds heavy clients, and runs until they have used up their credit.
-func (w *crowd) overload(count int) []*crowdClient {
-	heavy := w.connect(count, costlyMessage, 600)
-	w.awaitMessages(heavy, 30)
+func (cr *crowd) overload(count int) []*crowdClient {
+	heavy := cr.connect(count, costlyMessage, 600)
+	cr.awaitMessages(heavy, 30)
 	return heavy
 }
 
-func (w *crowd) awaitMessages(clients []*crowdClient, messages uint32) {
-	w.t.Helper()
+func (cr *crowd) awaitMessages(clients []*crowdClient, messages uint32) {
+	cr.t.Helper()
 	for _, c := range clients {
-		w.iterateUntil("each client has had its turns", func() bool { return c.received >= messages })
+		cr.iterateUntil("each client has had its turns", func() bool { return c.received >= messages })
 	}
 }
 
-func (w *crowd) expectReadAtOnce(c *crowdClient, messages int) {
-	w.t.Helper()
-	w.send(c, messages)
-	w.iterate()
+func (cr *crowd) expectReadAtOnce(c *crowdClient, messages int) {
+	cr.t.Helper()
+	cr.send(c, messages)
+	cr.iterate()
 	if c.received != c.sent {
-		w.t.Fatalf("the iteration has read only %d of %d messages of a light client", c.received, c.sent)
+		cr.t.Fatalf("the iteration has read only %d of %d messages of a light client", c.received, c.sent)
 	}
 }
 
-func (w *crowd) awaitAllMessages() {
-	w.t.Helper()
-	for _, c := range w.clients {
-		w.iterateUntil("all messages have arrived", func() bool { return c.received == c.sent })
+func (cr *crowd) awaitAllMessages() {
+	cr.t.Helper()
+	for _, c := range cr.clients {
+		cr.iterateUntil("all messages have arrived", func() bool { return c.received == c.sent })
 	}
-	w.fair.times.stopAfter = 0
-	w.iterateUntil("the scheduler has stopped", func() bool { return !w.fair.isActive })
+	cr.fair.times.stopAfter = 0
+	cr.iterateUntil("the scheduler has stopped", func() bool { return !cr.fair.isActive })
 }
 
 func TestLightClientsOvertakeHeavyOnes(t *testing.T) {

@@ -59,30 +59,30 @@ type mailbox struct {
 }
 
 // put appends m, and returns false if the mailbox is closed.
-func (b *mailbox) put(m loopCommand) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if !b.isClosed {
-		b.commands = append(b.commands, m)
+func (mb *mailbox) put(m loopCommand) bool {
+	mb.mu.Lock()
+	defer mb.mu.Unlock()
+	if !mb.isClosed {
+		mb.commands = append(mb.commands, m)
 	}
-	return !b.isClosed
+	return !mb.isClosed
 }
 
 // takeAll removes and returns all queued commands. The loop must store the returned slice in spareCommands before it calls
 // take again.
-func (b *mailbox) takeAll() []loopCommand {
-	b.mu.Lock()
-	items := b.commands
-	b.commands = b.spareCommands[:0]
-	b.mu.Unlock()
+func (mb *mailbox) takeAll() []loopCommand {
+	mb.mu.Lock()
+	items := mb.commands
+	mb.commands = mb.spareCommands[:0]
+	mb.mu.Unlock()
 	return items
 }
 
 // close rejects further commands. Those that are already queued can still be taken.
-func (b *mailbox) close() {
-	b.mu.Lock()
-	b.isClosed = true
-	b.mu.Unlock()
+func (mb *mailbox) close() {
+	mb.mu.Lock()
+	mb.isClosed = true
+	mb.mu.Unlock()
 }
 
 // postCommand sends m to the loop, and returns false if the loop has stopped. It may be called from any goroutine.

@@ -55,30 +55,30 @@ type ledgerNode struct {
 	conn ConnID
 }
 
-// realm returns the realm's node for a connection's node h, or nil if h is nil.
-func (h *ledgerNode) realm() *ledgerNode {
-	if h == nil {
+// realm returns the realm's node for a connection's node n, or nil if n is nil.
+func (n *ledgerNode) realm() *ledgerNode {
+	if n == nil {
 		return nil
 	}
-	return h.parent.parent
+	return n.parent.parent
 }
 
 // addConn adds a connection to the memoryLedger, with nothing charged yet, and returns its ledgerNode.
-func (g *memoryLedger) addConn(l *loop, c *conn) *ledgerNode {
+func (m *memoryLedger) addConn(l *loop, c *conn) *ledgerNode {
 	owner := l.ownerOf(c)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	h := g.addChild(g.getOrAddChild(g.getOrAddChild(&g.root, owner.Realm), owner.User))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	h := m.addChild(m.getOrAddChild(m.getOrAddChild(&m.root, owner.Realm), owner.User))
 	h.loop = l
 	h.conn = c.id()
 	return h
 }
 
 // getOrAddChild returns the named child of parent, and adds it if there is none.
-func (g *memoryLedger) getOrAddChild(parent *ledgerNode, name string) *ledgerNode {
+func (m *memoryLedger) getOrAddChild(parent *ledgerNode, name string) *ledgerNode {
 	h := parent.childrenByName[name]
 	if h == nil {
-		h = g.addChild(parent)
+		h = m.addChild(parent)
 		h.name = name
 		if parent.childrenByName == nil {
 			parent.childrenByName = map[string]*ledgerNode{}
@@ -88,24 +88,24 @@ func (g *memoryLedger) getOrAddChild(parent *ledgerNode, name string) *ledgerNod
 	return h
 }
 
-func (g *memoryLedger) addChild(parent *ledgerNode) *ledgerNode {
-	h := takeSpare(&g.spareNodes)
+func (m *memoryLedger) addChild(parent *ledgerNode) *ledgerNode {
+	h := takeSpare(&m.spareNodes)
 	h.parent = parent
 	heap.Push(&parent.children, h)
 	return h
 }
 
 // removeConn removes a connection whose charges have all been returned.
-func (g *memoryLedger) removeConn(h *ledgerNode) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for h != &g.root && len(h.children) == 0 {
+func (m *memoryLedger) removeConn(h *ledgerNode) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for h != &m.root && len(h.children) == 0 {
 		parent := h.parent
 		heap.Remove(&parent.children, h.indexInParent)
 		delete(parent.childrenByName, h.name)
-		if len(g.spareNodes) < maxSpareLedgerNodes && cap(h.children) <= 8 {
+		if len(m.spareNodes) < maxSpareLedgerNodes && cap(h.children) <= 8 {
 			*h = ledgerNode{children: h.children, childrenByName: h.childrenByName}
-			g.spareNodes = append(g.spareNodes, h)
+			m.spareNodes = append(m.spareNodes, h)
 		}
 		h = parent
 	}
@@ -114,18 +114,18 @@ func (g *memoryLedger) removeConn(h *ledgerNode) {
 // charge adds weight to the connection h and its user, and adds the parameter memory to its realm and the total. Both
 // are in bytes. They differ when connections share a buffer, which counts for each of the connections but only once for
 // their realm.
-func (g *memoryLedger) charge(h *ledgerNode, weight, memory int64) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (m *memoryLedger) charge(h *ledgerNode, weight, memory int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	h.addWeight(weight)
 	h.parent.addWeight(weight)
 	h.realm().addWeight(memory)
-	g.totalBytes.Add(memory)
+	m.totalBytes.Add(memory)
 }
 
-func (h *ledgerNode) addWeight(bytes int64) {
-	h.bytes += bytes
-	heap.Fix(&h.parent.children, h.indexInParent)
+func (n *ledgerNode) addWeight(bytes int64) {
+	n.bytes += bytes
+	heap.Fix(&n.parent.children, n.indexInParent)
 }
 
 // connToEvict returns the connection to close when the budget is exceeded: the largest one of the largest user of the
@@ -133,10 +133,10 @@ func (h *ledgerNode) addWeight(bytes int64) {
 //
 // The parameter growing is a connection of the calling loop, or nil. It is chosen instead of a connection on another
 // loop if it has the same user and is at least half as large, because the caller can close it without waiting.
-func (g *memoryLedger) connToEvict(growing *ledgerNode) (*loop, ConnID) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	h := &g.root
+func (m *memoryLedger) connToEvict(growing *ledgerNode) (*loop, ConnID) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	h := &m.root
 	for len(h.children) > 0 {
 		h = h.children[0]
 	}
@@ -149,43 +149,43 @@ func (g *memoryLedger) connToEvict(growing *ledgerNode) (*loop, ConnID) {
 // exceedsFairShare reports whether the connection's realm or user holds too much to use the reserve, which is the last
 // part of the budget (see internal/base/reserve). The parameters give the budget's used bytes and its size. The result
 // is false for a realm that holds less than half as much as the largest realm, because the largest is evicted first.
-func (g *memoryLedger) exceedsFairShare(h *ledgerNode, used, limit int64) bool {
+func (m *memoryLedger) exceedsFairShare(h *ledgerNode, used, limit int64) bool {
 	rule := reserve.Rule{Limit: limit, UserWeight: reserve.SlotPoolUserWeight}
 	if h == nil || !rule.NeedsReserve(used, 0) {
 		return false
 	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	q := reserve.Request{Realm: h.realm().bytes, HeldByUser: h.parent.bytes}
 	if h.parent.name == "" {
 		q.HeldByUser = h.bytes
 	}
-	return 2*q.Realm >= g.root.children[0].bytes && !rule.Admits(used, q)
+	return 2*q.Realm >= m.root.children[0].bytes && !rule.Admits(used, q)
 }
 
 // ledgerNodeMaxHeap implements heap.Interface.
 type ledgerNodeMaxHeap []*ledgerNode
 
-func (s ledgerNodeMaxHeap) Len() int           { return len(s) }
-func (s ledgerNodeMaxHeap) Less(i, j int) bool { return s[i].bytes > s[j].bytes }
+func (l ledgerNodeMaxHeap) Len() int           { return len(l) }
+func (l ledgerNodeMaxHeap) Less(i, j int) bool { return l[i].bytes > l[j].bytes }
 
-func (s ledgerNodeMaxHeap) Swap(i, j int) {
-	s[i], s[j] = s[j], s[i]
-	s[i].indexInParent = i
-	s[j].indexInParent = j
+func (l ledgerNodeMaxHeap) Swap(i, j int) {
+	l[i], l[j] = l[j], l[i]
+	l[i].indexInParent = i
+	l[j].indexInParent = j
 }
 
-func (s *ledgerNodeMaxHeap) Push(x any) {
+func (l *ledgerNodeMaxHeap) Push(x any) {
 	h := x.(*ledgerNode)
-	h.indexInParent = len(*s)
-	*s = append(*s, h)
+	h.indexInParent = len(*l)
+	*l = append(*l, h)
 }
 
-func (s *ledgerNodeMaxHeap) Pop() any {
-	last := len(*s) - 1
-	h := (*s)[last]
-	(*s)[last] = nil
-	*s = (*s)[:last]
+func (l *ledgerNodeMaxHeap) Pop() any {
+	last := len(*l) - 1
+	h := (*l)[last]
+	(*l)[last] = nil
+	*l = (*l)[:last]
 	return h
 }
 

@@ -239,4 +239,4 @@ func TestLinkIsReadInEverySaturatedIteration(t *testing.T) {
 
 type linkReadCount int
 
-func (n *linkReadCount) LinkReceiving(ConnID) { *n++ }
+func (c *linkReadCount) LinkReceiving(ConnID) { *c++ }

@@ -62,27 +62,27 @@ type halfFullConnList struct {
 	pollAt int64 // when the next connection is due to be polled; 0 if there is none
 }
 
-func (r *halfFullConnList) add(c *conn, at int64) {
+func (l *halfFullConnList) add(c *conn, at int64) {
 	m := &c.outputBacklog.readMeter
 	m.pollAt = at
 	if m.halfFullListPosition == 0 {
-		r.conns = append(r.conns, c)
-		m.halfFullListPosition = len(r.conns)
+		l.conns = append(l.conns, c)
+		m.halfFullListPosition = len(l.conns)
 	}
-	if r.pollAt == 0 || at < r.pollAt {
-		r.pollAt = at
+	if l.pollAt == 0 || at < l.pollAt {
+		l.pollAt = at
 	}
 }
 
-func (r *halfFullConnList) remove(c *conn) {
+func (l *halfFullConnList) remove(c *conn) {
 	m := &c.outputBacklog.readMeter
 	if m.halfFullListPosition == 0 {
 		return
 	}
-	last := r.conns[len(r.conns)-1]
+	last := l.conns[len(l.conns)-1]
 	last.outputBacklog.readMeter.halfFullListPosition = m.halfFullListPosition
-	r.conns[m.halfFullListPosition-1] = last
-	r.conns = r.conns[:len(r.conns)-1]
+	l.conns[m.halfFullListPosition-1] = last
+	l.conns = l.conns[:len(l.conns)-1]
 	m.halfFullListPosition = 0
 }
 

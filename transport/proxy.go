@@ -25,21 +25,21 @@ type clientAddr struct {
 }
 
 // String formats the address, and omits an unknown port.
-func (p clientAddr) String() string {
+func (a clientAddr) String() string {
 	switch {
-	case !p.IsValid():
+	case !a.IsValid():
 		return unixPeerName
-	case p.Port() == 0:
-		return p.Addr().String()
+	case a.Port() == 0:
+		return a.Addr().String()
 	}
-	return p.AddrPort.String()
+	return a.AddrPort.String()
 }
 
 const unixPeerName = "unix"
 
 // host returns the address without its port.
-func (p clientAddr) host() string {
-	return clientAddr{AddrPort: netip.AddrPortFrom(p.Addr(), 0)}.String()
+func (a clientAddr) host() string {
+	return clientAddr{AddrPort: netip.AddrPortFrom(a.Addr(), 0)}.String()
 }
 
 // socketClientAddr converts the remote address of a socket.

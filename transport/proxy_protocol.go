@@ -174,20 +174,20 @@ type proxyHeaderConn struct {
 	readAheadBytes []byte // bytes that readProxyHeader has read ahead
 }
 
-func (b *proxyHeaderConn) Read(p []byte) (int, error) {
-	if len(b.readAheadBytes) == 0 {
-		return b.Conn.Read(p)
+func (phc *proxyHeaderConn) Read(p []byte) (int, error) {
+	if len(phc.readAheadBytes) == 0 {
+		return phc.Conn.Read(p)
 	}
-	n := copy(p, b.readAheadBytes)
-	b.readAheadBytes = b.readAheadBytes[n:]
-	if len(b.readAheadBytes) == 0 {
-		b.readAheadBytes = nil
+	n := copy(p, phc.readAheadBytes)
+	phc.readAheadBytes = phc.readAheadBytes[n:]
+	if len(phc.readAheadBytes) == 0 {
+		phc.readAheadBytes = nil
 	}
 	return n, nil
 }
 
-func (b *proxyHeaderConn) CloseWrite() error {
-	if c, ok := b.Conn.(interface{ CloseWrite() error }); ok {
+func (phc *proxyHeaderConn) CloseWrite() error {
+	if c, ok := phc.Conn.(interface{ CloseWrite() error }); ok {
 		return c.CloseWrite()
 	}
 	return nil
@@ -195,22 +195,22 @@ func (b *proxyHeaderConn) CloseWrite() error {
 
 // readProxyHeader reads the PROXY header, if there is one, before TLS begins. It returns an error if the header is
 // invalid or incomplete.
-func (b *proxyHeaderConn) readProxyHeader() (client clientAddr, err error) {
+func (phc *proxyHeaderConn) readProxyHeader() (client clientAddr, err error) {
 	for {
 		p := make([]byte, maxProxyV1Bytes)
-		n, err := b.Conn.Read(p)
-		b.readAheadBytes = append(b.readAheadBytes, p[:n]...)
+		n, err := phc.Conn.Read(p)
+		phc.readAheadBytes = append(phc.readAheadBytes, p[:n]...)
 		switch {
-		case len(b.readAheadBytes) == 0 && err == nil:
+		case len(phc.readAheadBytes) == 0 && err == nil:
 			continue
-		case len(b.readAheadBytes) == 0 || !beginsProxyHeader(b.readAheadBytes): // there is no PROXY header, so the TLS handshake handles the data or the error
+		case len(phc.readAheadBytes) == 0 || !beginsProxyHeader(phc.readAheadBytes): // there is no PROXY header, so the TLS handshake handles the data or the error
 			return client, nil
 		case err != nil:
 			return client, errProxyHeaderTimeout
 		}
-		client, n, err := parseProxyHeader(b.readAheadBytes)
+		client, n, err := parseProxyHeader(phc.readAheadBytes)
 		if err != nil || n > 0 {
-			b.readAheadBytes = b.readAheadBytes[n:]
+			phc.readAheadBytes = phc.readAheadBytes[n:]
 			return client, err
 		}
 	}

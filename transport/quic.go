@@ -126,34 +126,34 @@ func statelessResetKey(conf *tls.Config) *quic.StatelessResetKey {
 }
 
 // acceptConns accepts QUIC connections, and starts a goroutine for the streams of each.
-func (p *quicEndpoint) acceptConns() {
+func (e *quicEndpoint) acceptConns() {
 	for {
-		c, err := p.listener.Accept(p.ctx)
+		c, err := e.listener.Accept(e.ctx)
 		if err != nil {
 			return
 		}
-		p.goroutines.Go(func() { p.acceptStreams(c) })
+		e.goroutines.Go(func() { e.acceptStreams(c) })
 	}
 }
 
-func (p *quicEndpoint) acceptStreams(c *quic.Conn) {
+func (e *quicEndpoint) acceptStreams(c *quic.Conn) {
 	defer c.CloseWithError(0, "")
-	release, ok := p.admitConn(c.RemoteAddr())
+	release, ok := e.admitConn(c.RemoteAddr())
 	if !ok {
 		return
 	}
 	defer release()
-	u := p.newStreamCounter(c)
+	u := e.newStreamCounter(c)
 	defer u.noStreamTimer.Stop()
 	for {
-		s, err := c.AcceptStream(p.ctx)
+		s, err := c.AcceptStream(e.ctx)
 		if err != nil {
 			return
 		}
 		u.add(1)
 		select {
-		case p.acceptedStreams <- &quicStream{Stream: s, conn: c, streamCounter: u}:
-		case <-p.closed: // a closed port refuses new streams
+		case e.acceptedStreams <- &quicStream{Stream: s, conn: c, streamCounter: u}:
+		case <-e.closed: // a closed port refuses new streams
 			s.CancelRead(0)
 			s.CancelWrite(0)
 			u.add(-1)
@@ -163,9 +163,9 @@ func (p *quicEndpoint) acceptStreams(c *quic.Conn) {
 
 // dial implements linkDialer. It opens a QUIC connection with one stream, using the port's own socket. The connection
 // is closed at the latest when the port shuts down.
-func (p *quicEndpoint) dial(ctx context.Context, address string, conf *tls.Config) (net.Conn, error) {
+func (e *quicEndpoint) dial(ctx context.Context, address string, conf *tls.Config) (net.Conn, error) {
 	network := "udp"
-	if a, ok := p.Addr().(*net.UDPAddr); ok && a.IP.To4() != nil {
+	if a, ok := e.Addr().(*net.UDPAddr); ok && a.IP.To4() != nil {
 		network = "udp4"
 	}
 	// Dialing UDP sends nothing. It only resolves the name to an address that has a route.
@@ -175,14 +175,14 @@ func (p *quicEndpoint) dial(ctx context.Context, address string, conf *tls.Confi
 	}
 	to := probe.RemoteAddr()
 	probe.Close()
-	c, err := p.transport.Dial(ctx, to, quicTLSConfig(conf, p.alpnProtocol), p.quicConfig)
+	c, err := e.transport.Dial(ctx, to, quicTLSConfig(conf, e.alpnProtocol), e.quicConfig)
 	if err != nil {
 		return nil, asTLSError(err)
 	}
-	p.goroutines.Go(func() {
+	e.goroutines.Go(func() {
 		select {
 		case <-c.Context().Done():
-		case <-p.ctx.Done():
+		case <-e.ctx.Done():
 		}
 		c.CloseWithError(0, "")
 	})
@@ -191,7 +191,7 @@ func (p *quicEndpoint) dial(ctx context.Context, address string, conf *tls.Confi
 		c.CloseWithError(0, "")
 		return nil, asTLSError(err)
 	}
-	u := p.newStreamCounter(c)
+	u := e.newStreamCounter(c)
 	u.add(1)
 	return &quicStream{Stream: s, conn: c, streamCounter: u}, nil
 }
@@ -216,8 +216,8 @@ func asTLSError(err error) error {
 	return err
 }
 
-func (p *quicEndpoint) newStreamCounter(c *quic.Conn) *quicStreamCounter {
-	return &quicStreamCounter{noStreamTimer: time.AfterFunc(p.noStreamTimeout, func() { c.CloseWithError(0, "no session") }), timeout: p.noStreamTimeout}
+func (e *quicEndpoint) newStreamCounter(c *quic.Conn) *quicStreamCounter {
+	return &quicStreamCounter{noStreamTimer: time.AfterFunc(e.noStreamTimeout, func() { c.CloseWithError(0, "no session") }), timeout: e.noStreamTimeout}
 }
 
 // quicStreamCounter counts the streams of a QUIC connection. It closes the connection after a period without streams,
@@ -229,40 +229,40 @@ type quicStreamCounter struct {
 	timeout         time.Duration
 }
 
-func (u *quicStreamCounter) add(by int) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.openStreamCount += by
-	if u.openStreamCount == 0 {
-		u.noStreamTimer.Reset(u.timeout)
+func (c *quicStreamCounter) add(by int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.openStreamCount += by
+	if c.openStreamCount == 0 {
+		c.noStreamTimer.Reset(c.timeout)
 	} else {
-		u.noStreamTimer.Stop()
+		c.noStreamTimer.Stop()
 	}
 }
 
-func (p *quicEndpoint) Accept() (net.Conn, error) {
+func (e *quicEndpoint) Accept() (net.Conn, error) {
 	select {
-	case c := <-p.acceptedStreams:
+	case c := <-e.acceptedStreams:
 		return c, nil
-	case <-p.closed:
-		return nil, fmt.Errorf("accept quic %s: %w", p.Addr(), net.ErrClosed)
+	case <-e.closed:
+		return nil, fmt.Errorf("accept quic %s: %w", e.Addr(), net.ErrClosed)
 	}
 }
 
 // Close refuses further connections and streams. Existing ones stay open.
-func (p *quicEndpoint) Close() error {
-	p.closeOnce.Do(func() { close(p.closed) })
-	return p.listener.Close()
+func (e *quicEndpoint) Close() error {
+	e.closeOnce.Do(func() { close(e.closed) })
+	return e.listener.Close()
 }
 
-func (p *quicEndpoint) Addr() net.Addr { return p.socket.LocalAddr() }
+func (e *quicEndpoint) Addr() net.Addr { return e.socket.LocalAddr() }
 
-func (p *quicEndpoint) shutDown() {
-	p.Close()
-	p.cancel()
-	p.goroutines.Wait()
-	p.transport.Close()
-	p.socket.Close()
+func (e *quicEndpoint) shutDown() {
+	e.Close()
+	e.cancel()
+	e.goroutines.Wait()
+	e.transport.Close()
+	e.socket.Close()
 }
 
 // quicStream is a stream as a net.Conn. Close sends the written data, followed by the end of the stream.
@@ -335,11 +335,11 @@ func (s *quicStream) NetConn() net.Conn                    { return quicStreamCl
 type quicStreamCloser struct{ *quicStream }
 
 // Close wakes both goroutines. QUIC forbids closing a stream during a write, so the writer closes it when it exits.
-func (h quicStreamCloser) Close() error {
-	h.CancelRead(0)
-	h.isAborted.Store(true)
-	return h.SetWriteDeadline(time.Unix(1, 0))
+func (c quicStreamCloser) Close() error {
+	c.CancelRead(0)
+	c.isAborted.Store(true)
+	return c.SetWriteDeadline(time.Unix(1, 0))
 }
 
 // CloseWrite closes the sending direction of the stream.
-func (h quicStreamCloser) CloseWrite() error { return h.Stream.Close() }
+func (c quicStreamCloser) CloseWrite() error { return c.Stream.Close() }

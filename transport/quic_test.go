@@ -40,13 +40,13 @@ func dialQUIC(t testing.TB, s *Server, user *tls.Config) *trunk {
 	return &trunk{t, c}
 }
 
-func (k *trunk) open() *client {
-	k.t.Helper()
-	s, err := k.conn.OpenStream()
+func (tr *trunk) open() *client {
+	tr.t.Helper()
+	s, err := tr.conn.OpenStream()
 	if err != nil {
-		k.t.Fatal(err)
+		tr.t.Fatal(err)
 	}
-	return newClient(k.t, &quicStream{Stream: s, conn: k.conn, streamCounter: &quicStreamCounter{noStreamTimer: time.NewTimer(patience)}})
+	return newClient(tr.t, &quicStream{Stream: s, conn: tr.conn, streamCounter: &quicStreamCounter{noStreamTimer: time.NewTimer(patience)}})
 }
 
 func quicListener(t testing.TB) (Listener, *tls.Config) {

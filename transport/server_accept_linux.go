@@ -17,9 +17,9 @@ const maxAcceptsPerIteration = 64
 
 // dupDescriptor duplicates the descriptor of the net.Listener, so that a loop can poll it. Accepted connections inherit
 // its socket options.
-func (n *listener) dupDescriptor() error {
+func (l *listener) dupDescriptor() error {
 	type filer interface{ File() (*os.File, error) }
-	f, err := n.netListener.(filer).File()
+	f, err := l.netListener.(filer).File()
 	if err != nil {
 		return err
 	}
@@ -32,17 +32,17 @@ func (n *listener) dupDescriptor() error {
 		unix.Close(fd)
 		return err
 	}
-	n.fd = fd
+	l.fd = fd
 	return nil
 }
 
 // close closes the listener, and removes the file of a Unix socket.
-func (n *listener) close() {
-	if n.fd >= 0 {
-		unix.Close(n.fd)
-		n.fd = -1
+func (l *listener) close() {
+	if l.fd >= 0 {
+		unix.Close(l.fd)
+		l.fd = -1
 	}
-	n.netListener.Close()
+	l.netListener.Close()
 }
 
 // listen adds a port to the loop's epoll set.

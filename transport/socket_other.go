@@ -38,8 +38,8 @@ func (l *loop) handleEvent(pollEvent)    {}
 func (l *loop) listen(*listener)         {}
 func (l *loop) resumeAccepting()         {}
 func (l *loop) stopAccepting()           {}
-func (n *listener) dupDescriptor() error { return nil }
-func (n *listener) close()               { n.netListener.Close() }
+func (l *listener) dupDescriptor() error { return nil }
+func (l *listener) close()               { l.netListener.Close() }
 
 type pollEvent struct{}
 

@@ -41,32 +41,32 @@ func (wouldBlockError) Error() string   { return "transport: read would block" }
 func (wouldBlockError) Timeout() bool   { return true }
 func (wouldBlockError) Temporary() bool { return true }
 
-func (s *tlsAdapter) Read(p []byte) (int, error) {
+func (a *tlsAdapter) Read(p []byte) (int, error) {
 	switch {
-	case s.loop == nil:
-		return s.Conn.Read(p)
-	case len(s.unreadCiphertext) > 0:
-		n := copy(p, s.unreadCiphertext)
-		s.unreadCiphertext = s.unreadCiphertext[n:]
+	case a.loop == nil:
+		return a.Conn.Read(p)
+	case len(a.unreadCiphertext) > 0:
+		n := copy(p, a.unreadCiphertext)
+		a.unreadCiphertext = a.unreadCiphertext[n:]
 		return n, nil
-	case s.reachedEOF:
+	case a.reachedEOF:
 		return 0, io.EOF
 	}
 	return 0, errWouldBlock
 }
 
-func (s *tlsAdapter) Write(p []byte) (int, error) {
-	if s.loop == nil {
-		return s.Conn.Write(p)
+func (a *tlsAdapter) Write(p []byte) (int, error) {
+	if a.loop == nil {
+		return a.Conn.Write(p)
 	}
-	s.loop.tlsBuffers.outgoingCiphertext = append(s.loop.tlsBuffers.outgoingCiphertext, p...)
+	a.loop.tlsBuffers.outgoingCiphertext = append(a.loop.tlsBuffers.outgoingCiphertext, p...)
 	return len(p), nil
 }
 
 // SetWriteDeadline does nothing after takeOverTLS. crypto/tls calls it before it sends close_notify.
-func (s *tlsAdapter) SetWriteDeadline(t time.Time) error {
-	if s.loop == nil {
-		return s.Conn.SetWriteDeadline(t)
+func (a *tlsAdapter) SetWriteDeadline(t time.Time) error {
+	if a.loop == nil {
+		return a.Conn.SetWriteDeadline(t)
 	}
 	return nil
 }

@@ -32,18 +32,18 @@ func newQueueTest(t *testing.T, limits Limits) *queueTest {
 }
 
 // occupy takes the slot, as a long handshake would.
-func (x *queueTest) occupy() { x.handshakeQueue.acquireCPUSlot(true, nil) }
+func (q *queueTest) occupy() { q.handshakeQueue.acquireCPUSlot(true, nil) }
 
-func (x *queueTest) dial() net.Conn {
-	nc, err := dialTimeout(x.Addrs()[0])
+func (q *queueTest) dial() net.Conn {
+	nc, err := dialTimeout(q.Addrs()[0])
 	if err != nil {
-		x.Fatal(err)
+		q.Fatal(err)
 	}
-	return newClient(x.T, nc).Conn
+	return newClient(q.T, nc).Conn
 }
 
 // join starts a TLS and RawSocket handshake on nc, and returns its result.
-func (x *queueTest) join(nc net.Conn) <-chan error {
+func (q *queueTest) join(nc net.Conn) <-chan error {
 	done := make(chan error, 1)
 	go func() {
 		c := tls.Client(nc, &tls.Config{RootCAs: ofClient.RootCAs, ServerName: "127.0.0.1"})
@@ -57,10 +57,10 @@ func (x *queueTest) join(nc net.Conn) <-chan error {
 }
 
 // enqueue is like join, and returns when the handshake waits for the slot.
-func (x *queueTest) enqueue(nc net.Conn) <-chan error {
-	n := x.Stats().HandshakesWaiting
-	done := x.join(nc)
-	waitFor(x.T, func() bool { return x.Stats().HandshakesWaiting > n })
+func (q *queueTest) enqueue(nc net.Conn) <-chan error {
+	n := q.Stats().HandshakesWaiting
+	done := q.join(nc)
+	waitFor(q.T, func() bool { return q.Stats().HandshakesWaiting > n })
 	return done
 }
 
@@ -71,8 +71,8 @@ type stallingConn struct {
 	stalled, resume chan struct{}
 }
 
-func (x *queueTest) dialStalling(budget int) *stallingConn {
-	return &stallingConn{Conn: x.dial(), budget: budget, stalled: make(chan struct{}, 1), resume: make(chan struct{})}
+func (q *queueTest) dialStalling(budget int) *stallingConn {
+	return &stallingConn{Conn: q.dial(), budget: budget, stalled: make(chan struct{}, 1), resume: make(chan struct{})}
 }
 
 func (c *stallingConn) Write(p []byte) (int, error) {

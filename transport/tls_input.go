@@ -72,8 +72,8 @@ func (l *loop) reclaimRecordBuffer(s *tlsAdapter) {
 	}
 }
 
-// hasNoInput reports whether s is known to have nothing left to decrypt or deliver, not even an EOF.
-func (s *tlsAdapter) hasNoInput() bool {
-	return tlsFieldsFound && len(s.unreadCiphertext) == 0 && !s.reachedEOF &&
-		tlsRawInputField.pointerIn(s.tls).Len() == 0 && tlsPlaintextField.pointerIn(s.tls).Len() == 0
+// hasNoInput reports whether a is known to have nothing left to decrypt or deliver, not even an EOF.
+func (a *tlsAdapter) hasNoInput() bool {
+	return tlsFieldsFound && len(a.unreadCiphertext) == 0 && !a.reachedEOF &&
+		tlsRawInputField.pointerIn(a.tls).Len() == 0 && tlsPlaintextField.pointerIn(a.tls).Len() == 0
 }

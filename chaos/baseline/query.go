@@ -122,15 +122,15 @@ type querier struct {
 	conn net.Conn
 }
 
-func (a *querier) ask(ctx context.Context, e *entry) (byte, error) {
-	if a.conn == nil {
-		c, err := dial(a.addr, dialTimeout, forQueries)
+func (q *querier) ask(ctx context.Context, e *entry) (byte, error) {
+	if q.conn == nil {
+		c, err := dial(q.addr, dialTimeout, forQueries)
 		if err != nil {
 			return 0, err
 		}
-		a.conn = c
+		q.conn = c
 	}
-	c := a.conn
+	c := q.conn
 	defer context.AfterFunc(ctx, func() { c.Close() })()
 	c.SetDeadline(time.Now().Add(queryTimeout))
 	var answer [1]byte
@@ -139,14 +139,14 @@ func (a *querier) ask(ctx context.Context, e *entry) (byte, error) {
 		_, err = io.ReadFull(c, answer[:])
 	}
 	if err != nil {
-		a.disconnect()
+		q.disconnect()
 	}
 	return answer[0], err
 }
 
-func (a *querier) disconnect() {
-	if a.conn != nil {
-		a.conn.Close()
-		a.conn = nil
+func (q *querier) disconnect() {
+	if q.conn != nil {
+		q.conn.Close()
+		q.conn = nil
 	}
 }

@@ -32,58 +32,58 @@ func newHarness(st style) *harness {
 	return s
 }
 
-func (s *harness) runTasks() {
-	for len(s.tasks) > 0 {
-		f := s.tasks[0]
-		s.tasks = s.tasks[1:]
+func (h *harness) runTasks() {
+	for len(h.tasks) > 0 {
+		f := h.tasks[0]
+		h.tasks = h.tasks[1:]
 		f()
 	}
 }
 
 // commit applies e as the next committed entry. If e is nil, it applies the
 // last proposal.
-func (s *harness) commit(e *entry) {
+func (h *harness) commit(e *entry) {
 	if e == nil {
-		e = s.sent[len(s.sent)-1]
+		e = h.sent[len(h.sent)-1]
 	}
-	s.committed(e)
-	s.runTasks()
+	h.committed(e)
+	h.runTasks()
 }
 
-func (s *harness) expect(t *testing.T, want ...string) {
+func (h *harness) expect(t *testing.T, want ...string) {
 	t.Helper()
-	if !slices.Equal(s.notifications, want) {
-		t.Errorf("got %q\nwant %q", s.notifications, want)
+	if !slices.Equal(h.notifications, want) {
+		t.Errorf("got %q\nwant %q", h.notifications, want)
 	}
-	s.notifications = nil
+	h.notifications = nil
 }
 
-func (s *harness) notify(format string, a ...any) {
-	s.notifications = append(s.notifications, fmt.Sprintf(format, a...))
+func (h *harness) notify(format string, a ...any) {
+	h.notifications = append(h.notifications, fmt.Sprintf(format, a...))
 }
 
 // The following methods implement cluster.ReplicatorHost.
-func (s *harness) Do(f func())                      { s.tasks = append(s.tasks, f) }
-func (s *harness) Applied(token uint64)             { s.notify("applied %d", token) }
-func (s *harness) Refused(token uint64, uri string) { s.notify("refused %d %s", token, uri) }
-func (s *harness) Revoke(element, uri string)       { s.notify("revoke %s", uri) }
-func (s *harness) Add(node, element string)         { s.notify("add %s", node) }
-func (s *harness) Remove(node, element string)      { s.notify("remove %s", node) }
-func (s *harness) Reached(token uint64, acked, of int) {
-	s.notify("reached %d by %d of %d", token, acked, of)
+func (h *harness) Do(f func())                      { h.tasks = append(h.tasks, f) }
+func (h *harness) Applied(token uint64)             { h.notify("applied %d", token) }
+func (h *harness) Refused(token uint64, uri string) { h.notify("refused %d %s", token, uri) }
+func (h *harness) Revoke(element, uri string)       { h.notify("revoke %s", uri) }
+func (h *harness) Add(node, element string)         { h.notify("add %s", node) }
+func (h *harness) Remove(node, element string)      { h.notify("remove %s", node) }
+func (h *harness) Reached(token uint64, acked, of int) {
+	h.notify("reached %d by %d of %d", token, acked, of)
 }
-func (s *harness) Changed() { s.notify("ready") }
+func (h *harness) Changed() { h.notify("ready") }
 
 // The following methods implement journal.
-func (s *harness) propose(e *entry)           { s.sent = append(s.sent, e) }
-func (s *harness) bootstrap()                 { s.bootstrapped = true }
-func (s *harness) meet(string, place, bool)   {}
-func (s *harness) leads() bool                { return false }
-func (s *harness) led() bool                  { return false }
-func (s *harness) servers() []server          { return nil }
-func (s *harness) do(job, func(bool))         {}
-func (s *harness) keep(func(context.Context)) {}
-func (s *harness) close()                     {}
+func (h *harness) propose(e *entry)           { h.sent = append(h.sent, e) }
+func (h *harness) bootstrap()                 { h.bootstrapped = true }
+func (h *harness) meet(string, place, bool)   {}
+func (h *harness) leads() bool                { return false }
+func (h *harness) led() bool                  { return false }
+func (h *harness) servers() []server          { return nil }
+func (h *harness) do(job, func(bool))         {}
+func (h *harness) keep(func(context.Context)) {}
+func (h *harness) close()                     {}
 
 // A node that was wrongly declared dead restores its rows. It revokes a
 // registration that another node has acquired in the meantime.

@@ -49,8 +49,8 @@ func registerAll(callees []*client.BareSession) error {
 }
 
 // awaitUnregistered waits until the first node has no registration.
-func (c startedProgram) awaitUnregistered(ctx context.Context) error {
-	return testbed.AwaitMetric(ctx, c.Cluster, 0, "kleeblatt_registrations", func(n float64) bool { return n == 0 })
+func (p startedProgram) awaitUnregistered(ctx context.Context) error {
+	return testbed.AwaitMetric(ctx, p.Cluster, 0, "kleeblatt_registrations", func(n float64) bool { return n == 0 })
 }
 
 // calleeGrowth measures the CPU time for a callee to register and leave among 8,000, relative to that among 2,000.

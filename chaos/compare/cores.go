@@ -45,10 +45,10 @@ func busiestLoop(variant string, l load, linkTLS bool) experiment {
 }
 
 // busyTimes returns the busy seconds of each loop of each node.
-func (c startedProgram) busyTimes(ctx context.Context) (nodes [][]float64, err error) {
-	nodes = make([][]float64, len(c.URLs))
+func (p startedProgram) busyTimes(ctx context.Context) (nodes [][]float64, err error) {
+	nodes = make([][]float64, len(p.URLs))
 	for i := range nodes {
-		if nodes[i], err = testbed.Series(ctx, c.Cluster, i, "kleeblatt_loop_busy_seconds_total"); err != nil {
+		if nodes[i], err = testbed.Series(ctx, p.Cluster, i, "kleeblatt_loop_busy_seconds_total"); err != nil {
 			return nil, err
 		}
 	}

@@ -91,8 +91,8 @@ type scriptSubscriber struct {
 }
 
 // startScript starts the script and waits until it has subscribed or failed.
-func (c startedProgram) startScript(ctx context.Context, cmd *exec.Cmd, topic string) (*scriptSubscriber, error) {
-	at, err := c.clientsAt(0, wamp.JSON, false)
+func (p startedProgram) startScript(ctx context.Context, cmd *exec.Cmd, topic string) (*scriptSubscriber, error) {
+	at, err := p.clientsAt(0, wamp.JSON, false)
 	if err != nil {
 		return nil, err
 	}

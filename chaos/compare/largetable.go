@@ -20,8 +20,8 @@ const (
 )
 
 // fillTable subscribes clients at a node to n distinct topics.
-func (c startedProgram) fillTable(ctx context.Context, node, n int) error {
-	at, err := c.clientsAt(node, wamp.MsgPack, false)
+func (p startedProgram) fillTable(ctx context.Context, node, n int) error {
+	at, err := p.clientsAt(node, wamp.MsgPack, false)
 	if err != nil {
 		return err
 	}

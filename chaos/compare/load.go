@@ -66,22 +66,22 @@ func (l load) ofJSON(rows int) load {
 }
 
 // aim returns a row's load, directed at this program. Addresses that the row has set are kept.
-func (c startedProgram) aim(w *row) load {
+func (p startedProgram) aim(w *row) load {
 	l := w.load
-	l.Realm, l.PIDs = c.System.Realm, c.PIDs()
+	l.Realm, l.PIDs = p.System.Realm, p.PIDs()
 	if l.URLs == nil {
-		l.URLs = []string{c.url()}
-		if len(c.URLs) > 1 {
-			l.ReceiverURLs = w.receivers(c.URLs)
+		l.URLs = []string{p.url()}
+		if len(p.URLs) > 1 {
+			l.ReceiverURLs = w.receivers(p.URLs)
 		}
 	}
-	if c.System.Files["cert.pem"] != "" {
-		l.CA = c.Fill(0, certFile)
+	if p.System.Files["cert.pem"] != "" {
+		l.CA = p.Fill(0, certFile)
 	}
-	l.Keep = l.Keep || c.keep
-	l.Once = c.once
-	l.Serializer = cmp.Or(l.Serializer, c.serializer, wamp.MsgPack)
-	if c.system == nullSystem { // it supports only MessagePack, and does not read the payload
+	l.Keep = l.Keep || p.keep
+	l.Once = p.once
+	l.Serializer = cmp.Or(l.Serializer, p.serializer, wamp.MsgPack)
+	if p.system == nullSystem { // it supports only MessagePack, and does not read the payload
 		l.Serializer, l.ReceiverSerializer = wamp.MsgPack, 0
 	}
 	return l

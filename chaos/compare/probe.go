@@ -18,16 +18,16 @@ const probePause = time.Millisecond
 // longestDelay sends events through the first node, one at a time, while f runs. It returns the most CPU time, in
 // milliseconds, that the node used while one event was in flight. With one worker, that is an upper bound of the longest
 // loop iteration, and other load on the machine hardly changes it.
-func (c startedProgram) longestDelay(ctx context.Context, f func() error) (float64, error) {
-	probe, err := c.openProbe(ctx)
+func (p startedProgram) longestDelay(ctx context.Context, f func() error) (float64, error) {
+	probe, err := p.openProbe(ctx)
 	if err != nil {
 		return 0, err
 	}
-	return c.process(0).longestDelay(probe, f)
+	return p.process(0).longestDelay(probe, f)
 }
 
-func (c startedProgram) openProbe(ctx context.Context) (*stream, error) {
-	return c.openStream(ctx, "compare.probe", 0, wamp.MsgPack, wamp.MsgPack)
+func (p startedProgram) openProbe(ctx context.Context) (*stream, error) {
+	return p.openStream(ctx, "compare.probe", 0, wamp.MsgPack, wamp.MsgPack)
 }
 
 // longestDelay is startedProgram.longestDelay with a probe that is already open.

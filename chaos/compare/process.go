@@ -20,8 +20,8 @@ const (
 type process int
 
 // process returns the process of a node. That node and those before it must be running.
-func (c startedProgram) process(node int) process {
-	if pids := c.PIDs(); node < len(pids) {
+func (p startedProgram) process(node int) process {
+	if pids := p.PIDs(); node < len(pids) {
 		return process(pids[node])
 	}
 	return -1 // reading its usage fails

@@ -15,10 +15,10 @@ const joinConcurrency = 32
 type clients struct{ opener *client.BareSessionOpener }
 
 // clientsAt returns the clients of a node. They use its TLS listener if withTLS is set.
-func (c startedProgram) clientsAt(node int, s wamp.Serializer, withTLS bool) (clients, error) {
-	cfg := client.Config{URLs: []string{c.URLs[node]}, Realm: c.System.Realm, Serializer: s}
+func (p startedProgram) clientsAt(node int, s wamp.Serializer, withTLS bool) (clients, error) {
+	cfg := client.Config{URLs: []string{p.URLs[node]}, Realm: p.System.Realm, Serializer: s}
 	if withTLS {
-		cfg.URLs[0], cfg.TLS = c.Fill(node, secure), trust(c.System.Files["cert.pem"])
+		cfg.URLs[0], cfg.TLS = p.Fill(node, secure), trust(p.System.Files["cert.pem"])
 	}
 	o, err := client.NewBareSessionOpener(cfg)
 	return clients{o}, err

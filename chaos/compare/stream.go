@@ -37,10 +37,10 @@ func newStream(publisher, subscriber *client.BareSession, topic string, rows int
 }
 
 // openStream opens a publisher and a subscriber at the first node, with the serializers from and to.
-func (c startedProgram) openStream(ctx context.Context, topic string, rows int, from, to wamp.Serializer) (*stream, error) {
+func (p startedProgram) openStream(ctx context.Context, topic string, rows int, from, to wamp.Serializer) (*stream, error) {
 	var ends [2]*client.BareSession
 	for i, s := range []wamp.Serializer{from, to} {
-		at, err := c.clientsAt(0, s, false)
+		at, err := p.clientsAt(0, s, false)
 		if err == nil {
 			ends[i], err = at.open(ctx, 0)
 		}

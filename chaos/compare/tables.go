@@ -147,11 +147,11 @@ func addCertificate(s *systems.System, certFlag, cert, keyFlag, key string) {
 }
 
 // url is where the generator's senders go.
-func (c startedProgram) url() string {
-	if c.program.url != "" {
-		return c.Fill(0, c.program.url)
+func (p startedProgram) url() string {
+	if p.program.url != "" {
+		return p.Fill(0, p.program.url)
 	}
-	return c.URLs[0]
+	return p.URLs[0]
 }
 
 // receivers are the nodes where subscribers and callees are.

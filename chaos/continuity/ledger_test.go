@@ -45,49 +45,49 @@ func newFixture(p guarantee) *fixture {
 	return s
 }
 
-func (s *fixture) record(client int, r record) {
-	r.Client, r.Millis = client, s.epoch.Add(s.now).UnixMilli()
-	s.take(r)
+func (f *fixture) record(client int, r record) {
+	r.Client, r.Millis = client, f.epoch.Add(f.now).UnixMilli()
+	f.take(r)
 }
 
-func (s *fixture) connect(client int, node string) {
-	s.record(client, record{Type: recordConnected, URL: "ws://gate/ws?client=0&node=" + node, Complete: true})
+func (f *fixture) connect(client int, node string) {
+	f.record(client, record{Type: recordConnected, URL: "ws://gate/ws?client=0&node=" + node, Complete: true})
 }
 
-func (s *fixture) send(publisher, n int) { s.record(publisher, record{Type: recordSent, N: n}) }
+func (f *fixture) send(publisher, n int) { f.record(publisher, record{Type: recordSent, N: n}) }
 
 // publish sends events, has them acknowledged, and delivers them to the witness.
-func (s *fixture) publish(publisher int, events ...int) {
+func (f *fixture) publish(publisher int, events ...int) {
 	for _, n := range events {
-		s.send(publisher, n)
-		s.record(publisher, record{Type: recordAcked, N: n})
-		s.receive(witness, 0, publisher, n)
+		f.send(publisher, n)
+		f.record(publisher, record{Type: recordAcked, N: n})
+		f.receive(witness, 0, publisher, n)
 	}
 }
 
-func (s *fixture) receive(client, subscription, publisher, n int) {
-	s.record(client, record{Type: recordEvent, Subscription: subscription, Publisher: publisher, N: n, Session: s.session})
+func (f *fixture) receive(client, subscription, publisher, n int) {
+	f.record(client, record{Type: recordEvent, Subscription: subscription, Publisher: publisher, N: n, Session: f.session})
 }
 
 // deliver gives events to both matching subscriptions of subscriber.
-func (s *fixture) deliver(publisher int, events ...int) {
+func (f *fixture) deliver(publisher int, events ...int) {
 	for _, n := range events {
-		s.receive(subscriber, n%2, publisher, n)
-		s.receive(subscriber, prefix, publisher, n)
+		f.receive(subscriber, n%2, publisher, n)
+		f.receive(subscriber, prefix, publisher, n)
 	}
 }
 
 // lose publishes event 0, which reaches every subscription but topicA.
-func (s *fixture) lose(publisher int) {
-	s.publish(publisher, 0)
-	s.receive(subscriber, prefix, publisher, 0)
+func (f *fixture) lose(publisher int) {
+	f.publish(publisher, 0)
+	f.receive(subscriber, prefix, publisher, 0)
 }
 
-func (s *fixture) gap(subscription int, reason, node string) {
-	s.record(subscriber, record{Type: recordGap, Subscription: subscription, Reason: reason, Node: node, Complete: reason == "crashed"})
+func (f *fixture) gap(subscription int, reason, node string) {
+	f.record(subscriber, record{Type: recordGap, Subscription: subscription, Reason: reason, Node: node, Complete: reason == "crashed"})
 }
 
-func (s *fixture) wait(seconds int) { s.now += time.Duration(seconds) * time.Second }
+func (f *fixture) wait(seconds int) { f.now += time.Duration(seconds) * time.Second }
 
 func TestLedgerFindsPlantedFaults(t *testing.T) {
 	loseUnacknowledged := func(s *fixture) {

@@ -40,71 +40,71 @@ func newReport(c *Config) *Report {
 }
 
 // take audits all scenes.
-func (p *Report) take(l *ledger) {
+func (r *Report) take(l *ledger) {
 	f := l.audit(l.scenes...)
-	p.Tally, p.Notices, p.Changes = f.Tally, f.notices, l.changes()
-	p.Calls = l.calls
-	for _, x := range p.Changes {
+	r.Tally, r.Notices, r.Changes = f.Tally, f.notices, l.changes()
+	r.Calls = l.calls
+	for _, x := range r.Changes {
 		if x.Complete < x.Count {
-			p.Unsure = append(p.Unsure, fmt.Sprintf("%s, %s: %d of %d", x.Kind, x.Cause, x.Count-x.Complete, x.Count))
+			r.Unsure = append(r.Unsure, fmt.Sprintf("%s, %s: %d of %d", x.Kind, x.Cause, x.Count-x.Complete, x.Count))
 		}
 	}
-	if p.Keep {
-		p.addViolations(l, f)
+	if r.Keep {
+		r.addViolations(l, f)
 	}
 }
 
-func (p *Report) addViolations(l *ledger, f *findings) {
+func (r *Report) addViolations(l *ledger, f *findings) {
 	type class struct {
 		rule  rule
 		scene *scene
 	}
 	explained := map[class]bool{}
 	for _, v := range f.violations {
-		p.Violations[string(v.rule)]++
-		if s := l.sceneAt(v.at); !explained[class{v.rule, s}] && len(p.Wrong) < maxExamples {
+		r.Violations[string(v.rule)]++
+		if s := l.sceneAt(v.at); !explained[class{v.rule, s}] && len(r.Wrong) < maxExamples {
 			explained[class{v.rule, s}] = true
-			p.Wrong = append(p.Wrong, l.explain(v))
+			r.Wrong = append(r.Wrong, l.explain(v))
 		}
 	}
 }
 
 // Good reports whether the guarantee held. Without keep it reports whether the ledger saw the losses that must occur then.
-func (p *Report) Good() bool {
-	if !p.Keep {
-		return p.Tally.Unannounced > 0
+func (r *Report) Good() bool {
+	if !r.Keep {
+		return r.Tally.Unannounced > 0
 	}
-	return len(p.Violations) == 0
+	return len(r.Violations) == 0
 }
 
 // Text writes a human-readable summary.
-func (p *Report) Text(w io.Writer) {
-	for _, example := range p.Wrong {
+func (r *Report) Text(w io.Writer) {
+	for _, example := range r.Wrong {
 		fmt.Fprintln(w, example)
 	}
-	fmt.Fprintf(w, "%d nodes, seed %d, %.0f s\n", p.Nodes, p.Seed, p.Seconds)
-	if p.Tally.Received > 0 {
-		fmt.Fprintf(w, "faults   %d restarts, %d kills, %d mixed scenes\n", p.Restarts, p.Kills, p.Faults)
-		fmt.Fprintf(w, "events   %v\n", &p.Tally)
-		if p.Calls != (CallTally{}) {
-			fmt.Fprintf(w, "calls    %d results from Python callees, %d errors, %d ran twice\n", p.Calls.Succeeded, p.Calls.Failed, p.Calls.Repeated)
+	fmt.Fprintf(w, "%d nodes, seed %d, %.0f s\n", r.Nodes, r.Seed, r.Seconds)
+	if r.Tally.Received > 0 {
+		fmt.Fprintf(w, "faults   %d restarts, %d kills, %d mixed scenes\n", r.Restarts, r.Kills, r.Faults)
+		fmt.Fprintf(w, "events   %v\n", &r.Tally)
+		if r.Calls != (CallTally{}) {
+			fmt.Fprintf(w, "calls    %d results from Python callees, %d errors, %d ran twice\n", r.Calls.Succeeded, r.Calls.Failed, r.Calls.Repeated)
 		}
-		fmt.Fprintf(w, "notices  %s\n", counts(p.Notices))
-		p.table(w)
+		fmt.Fprintf(w, "notices  %s\n", counts(r.Notices))
+		r.table(w)
 	}
-	for _, c := range p.Crowds {
+	for _, c := range r.Crowds {
 		c.text(w)
 	}
-	if len(p.Crowds) == 2 {
-		fmt.Fprintf(w, "         keep costs the nodes %.2f times as much (goal: <= %d)\n", p.Crowds[1].Cost/p.Crowds[0].Cost, costGoal)
+	if len(r.Crowds) == 2 {
+		fmt.Fprintf(w, "         keep costs the nodes %.2f times as much (goal: <= %d)\n", r.Crowds[1].Cost/r.Crowds[0].Cost, costGoal)
 	}
-	if p.Logs != "" {
-		fmt.Fprintf(w, "logs     %s\n", p.Logs)
+	if r.Logs != "" {
+		fmt.Fprintf(w, "logs     %s\n", r.Logs)
 	}
 	switch {
-	case !p.Good() && p.Keep:
-		fmt.Fprintf(w, "FAILED with seed %d: %s\n", p.Seed, counts(p.Violations))
-	case !p.Good():
+	case !r.Good() && r.Keep:
+		fmt.Fprintf(w, "FAILED with seed %d: %s\n", r.Seed, counts(r.Violations))
+	case !r.Good():
 		fmt.Fprintln(w, "FAILED: no event is missing although no subscriber used keep, so the ledger does not see losses")
 	}
 }
@@ -140,10 +140,10 @@ func (t *Tally) String() string {
 }
 
 // table writes a row for each kind of subscriber and cause of a session change.
-func (p *Report) table(out io.Writer) {
+func (r *Report) table(out io.Writer) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "client\tcause\tresumes\tcomplete\treplayed events\tresumed after: p50\tp99\tmax")
-	for _, x := range p.Changes {
+	for _, x := range r.Changes {
 		fmt.Fprintf(w, "%s\t%s\t%d\t%d\t%d\t%v\t%v\t%v\n", x.Kind, x.Cause, x.Count, x.Complete, x.Late,
 			netlab.Short(x.All.Of(0.5)), netlab.Short(x.All.Of(0.99)), netlab.Short(x.All.Of(1)))
 	}
@@ -164,4 +164,4 @@ func (c *Crowd) text(w io.Writer) {
 }
 
 // JSON writes the summary as one line of JSON.
-func (p *Report) JSON(w io.Writer) error { return json.NewEncoder(w).Encode(p) }
+func (r *Report) JSON(w io.Writer) error { return json.NewEncoder(w).Encode(r) }

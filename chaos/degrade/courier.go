@@ -107,17 +107,17 @@ func (c *courier) deliver() {
 // datagrams is a min-heap ordered by release time.
 type datagrams []datagram
 
-func (h datagrams) Len() int { return len(h) }
-func (h datagrams) Less(i, j int) bool {
-	return h[i].at.Before(h[j].at) || h[i].at.Equal(h[j].at) && h[i].number < h[j].number
+func (d datagrams) Len() int { return len(d) }
+func (d datagrams) Less(i, j int) bool {
+	return d[i].at.Before(d[j].at) || d[i].at.Equal(d[j].at) && d[i].number < d[j].number
 }
-func (h datagrams) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h *datagrams) Push(x any)   { *h = append(*h, x.(datagram)) }
-func (h *datagrams) Pop() any {
-	last := len(*h) - 1
-	x := (*h)[last]
-	(*h)[last] = datagram{}
-	*h = (*h)[:last]
+func (d datagrams) Swap(i, j int) { d[i], d[j] = d[j], d[i] }
+func (d *datagrams) Push(x any)   { *d = append(*d, x.(datagram)) }
+func (d *datagrams) Pop() any {
+	last := len(*d) - 1
+	x := (*d)[last]
+	(*d)[last] = datagram{}
+	*d = (*d)[:last]
 	return x
 }
 

@@ -81,10 +81,10 @@ func newRand(seed uint64, names ...string) *rand.Rand {
 }
 
 // more draws the next window.
-func (w *schedule) more() {
-	from := w.end + between(w.rng, w.spell.FairMin, w.spell.FairMax)
-	w.end = from + between(w.rng, w.spell.BadMin, w.spell.BadMax)
-	w.windows = append(w.windows, Window{from, w.end, w.kind, w.d})
+func (s *schedule) more() {
+	from := s.end + between(s.rng, s.spell.FairMin, s.spell.FairMax)
+	s.end = from + between(s.rng, s.spell.BadMin, s.spell.BadMax)
+	s.windows = append(s.windows, Window{from, s.end, s.kind, s.d})
 }
 
 func between(r *rand.Rand, least, most time.Duration) time.Duration {
@@ -93,17 +93,17 @@ func between(r *rand.Rand, least, most time.Duration) time.Duration {
 
 // clearAt returns t, or the end of the window that contains t. It discards
 // windows that ended before now.
-func (w *schedule) clearAt(now, t time.Duration) time.Duration {
-	if w.spell == (Spell{}) {
+func (s *schedule) clearAt(now, t time.Duration) time.Duration {
+	if s.spell == (Spell{}) {
 		return t
 	}
-	for w.end <= t {
-		w.more()
+	for s.end <= t {
+		s.more()
 	}
-	for w.windows[0].To <= now {
-		w.windows = slices.Delete(w.windows, 0, 1)
+	for s.windows[0].To <= now {
+		s.windows = slices.Delete(s.windows, 0, 1)
 	}
-	for _, x := range w.windows {
+	for _, x := range s.windows {
 		if t >= x.From && t < x.To {
 			return x.To
 		}

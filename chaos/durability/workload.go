@@ -95,27 +95,27 @@ type workload struct {
 }
 
 // start connects a writer to each node. They write until stop is called, which returns the first error of each.
-func (l *workload) start(ctx context.Context, b *bank) (stop func() error, err error) {
+func (wl *workload) start(ctx context.Context, b *bank) (stop func() error, err error) {
 	ctx, cancel := context.WithCancel(ctx)
-	clients := make([]*client.Client, len(l.URLs))
+	clients := make([]*client.Client, len(wl.URLs))
 	closeAll := func() {
 		cancel()
 		task.CloseAll(clients)
 	}
-	if err := l.each(func(node int) (err error) {
-		clients[node], err = l.dial(ctx, node, durableRealm, login("writer"))
+	if err := wl.each(func(node int) (err error) {
+		clients[node], err = wl.dial(ctx, node, durableRealm, login("writer"))
 		return err
 	}); err != nil {
 		closeAll()
 		return nil, err
 	}
-	order, seed, result := l.rnd.Perm(len(clients)), l.rnd.Uint64(), make(chan error)
+	order, seed, result := wl.rnd.Perm(len(clients)), wl.rnd.Uint64(), make(chan error)
 	go func() {
-		result <- l.each(func(node int) error {
+		result <- wl.each(func(node int) error {
 			rnd, ticker := rand.New(rand.NewPCG(seed, uint64(node))), time.NewTicker(writeInterval)
 			defer ticker.Stop()
 			for ; ctx.Err() == nil; <-ticker.C {
-				if err := l.write(ctx, clients[node], b.writers[order[node]], rnd); err != nil && ctx.Err() == nil {
+				if err := wl.write(ctx, clients[node], b.writers[order[node]], rnd); err != nil && ctx.Err() == nil {
 					return fmt.Errorf("writing to node %d: %w", node, err)
 				}
 			}
@@ -130,8 +130,8 @@ func (l *workload) start(ctx context.Context, b *bank) (stop func() error, err e
 }
 
 // write makes one random write and waits for its acknowledgment.
-func (l *workload) write(ctx context.Context, c *client.Client, w *writer, rnd *rand.Rand) (err error) {
-	value := int(l.value.Add(1))
+func (wl *workload) write(ctx context.Context, c *client.Client, w *writer, rnd *rand.Rand) (err error) {
+	value := int(wl.value.Add(1))
 	publish := func(r *record, retain bool) *record {
 		_, err = c.PublishAcknowledged(ctx, r.name, &client.PublishOptions{Retain: retain}, value, padding(value))
 		return r

@@ -62,33 +62,33 @@ func newLossCounters(nodes []string) *lossCounters {
 }
 
 // scraped stores a node's latest metrics.
-func (b *lossCounters) scraped(node string, c Counts) { b.open[node] = c }
+func (l *lossCounters) scraped(node string, c Counts) { l.open[node] = c }
 
 // ended adds the last scrape of an exiting process to the node's totals.
-func (b *lossCounters) ended(node string) {
-	for _, other := range b.nodes {
-		b.closed[node][other] += b.open[node].lostTo(other)
+func (l *lossCounters) ended(node string) {
+	for _, other := range l.nodes {
+		l.closed[node][other] += l.open[node].lostTo(other)
 	}
-	b.closed[node][""] += b.open[node].lostHere()
-	delete(b.open, node)
+	l.closed[node][""] += l.open[node].lostHere()
+	delete(l.open, node)
 }
 
 // between returns the losses on the link from one node to another.
-func (b *lossCounters) between(from, to string) uint64 {
-	return b.closed[from][to] + b.open[from].lostTo(to)
+func (l *lossCounters) between(from, to string) uint64 {
+	return l.closed[from][to] + l.open[from].lostTo(to)
 }
 
 // within returns the events that a node dropped locally.
-func (b *lossCounters) within(node string) uint64 {
-	return b.closed[node][""] + b.open[node].lostHere()
+func (l *lossCounters) within(node string) uint64 {
+	return l.closed[node][""] + l.open[node].lostHere()
 }
 
 // total returns the sum of all losses.
-func (b *lossCounters) total() (sum uint64) {
-	for _, a := range b.nodes {
-		sum += b.within(a)
-		for _, o := range b.nodes {
-			sum += b.between(a, o)
+func (l *lossCounters) total() (sum uint64) {
+	for _, a := range l.nodes {
+		sum += l.within(a)
+		for _, o := range l.nodes {
+			sum += l.between(a, o)
 		}
 	}
 	return sum
@@ -98,12 +98,12 @@ func (b *lossCounters) total() (sum uint64) {
 // and a description of the affected node pairs. Losses on a link account only
 // for events between its two nodes. Local drops on any node account for the
 // rest.
-func (b *lossCounters) uncounted(missing map[[2]string]uint64) (rest uint64, ways string) {
+func (l *lossCounters) uncounted(missing map[[2]string]uint64) (rest uint64, ways string) {
 	var within uint64
-	for _, from := range b.nodes {
-		within += b.within(from)
-		for _, to := range b.nodes {
-			n, known := missing[[2]string{from, to}], b.between(from, to)
+	for _, from := range l.nodes {
+		within += l.within(from)
+		for _, to := range l.nodes {
+			n, known := missing[[2]string{from, to}], l.between(from, to)
 			if n > known {
 				rest += n - known
 				ways += fmt.Sprintf(", %s to %s %d of %d", from, to, n-known, n)

@@ -43,13 +43,13 @@ type session struct {
 }
 
 // keep maintains a session on the node until ctx ends.
-func (t *roleClient) keep(ctx context.Context) {
+func (c *roleClient) keep(ctx context.Context) {
 	for ctx.Err() == nil {
-		deaths := t.at.deaths.Load()
-		s, cancel, err := t.connect(ctx)
+		deaths := c.at.deaths.Load()
+		s, cancel, err := c.connect(ctx)
 		if err != nil {
-			if ctx.Err() == nil && s != nil && t.at.deaths.Load() == deaths {
-				t.lab.violation("%s could not set up its session: %v", s.name, err)
+			if ctx.Err() == nil && s != nil && c.at.deaths.Load() == deaths {
+				c.lab.violation("%s could not set up its session: %v", s.name, err)
 			}
 			Pause(ctx, redialPause)
 			continue
@@ -58,26 +58,26 @@ func (t *roleClient) keep(ctx context.Context) {
 		case <-s.Done():
 		case <-ctx.Done():
 		}
-		t.now.Store(nil)
+		c.now.Store(nil)
 		cancel()
-		if ctx.Err() == nil && t.at.deaths.Load() == deaths {
-			t.lab.violation("the session of %s ended although its node was not killed: %v", s.name, s.lost.Load())
+		if ctx.Err() == nil && c.at.deaths.Load() == deaths {
+			c.lab.violation("the session of %s ended although its node was not killed: %v", s.name, s.lost.Load())
 		}
-		t.lab.ends(s)
+		c.lab.ends(s)
 		s.Close()
 	}
 }
 
 // connect opens a session and runs the client's setup function. If only the setup
 // fails, it returns the closed session with the error.
-func (t *roleClient) connect(ctx context.Context) (*session, context.CancelFunc, error) {
+func (c *roleClient) connect(ctx context.Context) (*session, context.CancelFunc, error) {
 	setup, done := context.WithTimeout(ctx, setupTime)
 	defer done()
-	t.number++
-	s := &session{party: party{name: fmt.Sprintf("%s.%s.%d", t.role, t.at.name, t.number), node: t.at.name}, at: t.at}
+	c.number++
+	s := &session{party: party{name: fmt.Sprintf("%s.%s.%d", c.role, c.at.name, c.number), node: c.at.name}, at: c.at}
 	var err error
 	s.Client, err = client.Dial(setup, client.Config{
-		URLs: []string{t.lab.url(t.at.node)}, Serializer: t.at.serializer(), NoReconnect: true, Agent: s.name,
+		URLs: []string{c.lab.url(c.at.node)}, Serializer: c.at.serializer(), NoReconnect: true, Agent: s.name,
 		Notify: func(n client.Notice) {
 			if n.Err != nil {
 				s.lost.Store(n.Err.Error())
@@ -93,11 +93,11 @@ func (t *roleClient) connect(ctx context.Context) (*session, context.CancelFunc,
 		<-s.Done()
 		cancel()
 	}()
-	if err := t.begin(setup, s); err != nil {
+	if err := c.begin(setup, s); err != nil {
 		cancel()
 		s.Close()
 		return s, nil, err
 	}
-	t.now.Store(s)
+	c.now.Store(s)
 	return s, cancel, nil
 }

@@ -207,54 +207,54 @@ type held struct {
 }
 
 // swap adds count subscriptions and, if ends is true, removes the oldest one
-// for each. It stops at the first rejection, and sets s.refused to the number
+// for each. It stops at the first rejection, and sets d.refused to the number
 // that it did not get.
-func (s *divider) swap(count int, ends bool) error {
+func (d *divider) swap(count int, ends bool) error {
 	asked := map[uint64]string{}
 	begun, inFlight := 0, 0
-	s.refused = 0
+	d.refused = 0
 	var m codec.Message
 	for {
-		for ; inFlight < apartInFlight && begun < count && s.refused == 0; inFlight++ {
+		for ; inFlight < apartInFlight && begun < count && d.refused == 0; inFlight++ {
 			begun++
-			s.next++
-			topic := fmt.Sprint(s.name, ".", s.next)
-			id, err := bare.Subscribe(s.b, topic, codec.SubscribeOptions{Match: wamp.Exact})
+			d.next++
+			topic := fmt.Sprint(d.name, ".", d.next)
+			id, err := bare.Subscribe(d.b, topic, codec.SubscribeOptions{Match: wamp.Exact})
 			if err != nil {
 				return err
 			}
 			asked[id] = topic
 		}
 		if inFlight == 0 {
-			s.refused += count - begun
+			d.refused += count - begun
 			return nil
 		}
-		if err := s.b.FlushAndReceive(&m); err != nil {
+		if err := d.b.FlushAndReceive(&m); err != nil {
 			return err
 		}
 		switch m.Type {
 		case wamp.Subscribed:
-			s.holds = append(s.holds, held{m.ID, asked[m.Request]})
+			d.holds = append(d.holds, held{m.ID, asked[m.Request]})
 			if !ends {
 				inFlight--
 				continue
 			}
-			bare.Unsubscribe(s.b, s.holds[0].id)
-			s.holds = s.holds[1:]
+			bare.Unsubscribe(d.b, d.holds[0].id)
+			d.holds = d.holds[1:]
 		case wamp.Unsubscribed:
 			inFlight--
 		case wamp.Error:
-			s.refused++
+			d.refused++
 			inFlight--
 		}
 	}
 }
 
 // readEvents signals the events of probed subscriptions until the session ends.
-func (s *divider) readEvents() {
+func (d *divider) readEvents() {
 	var m codec.Message
-	for s.b.Receive(&m) == nil {
-		if came := s.came[m.Request]; m.Type == wamp.Event && came != nil {
+	for d.b.Receive(&m) == nil {
+		if came := d.came[m.Request]; m.Type == wamp.Event && came != nil {
 			task.Offer(came, struct{}{})
 		}
 	}

@@ -58,8 +58,8 @@ func (l *lab) openClient(ctx context.Context, cfg client.Config) (pubsubClient, 
 
 type wampClient struct{ *client.Client }
 
-func (g wampClient) subscribe(ctx context.Context, topic string, onEvent func(string)) (subscription, error) {
-	return g.Subscribe(ctx, topic, wamp.Exact, func(e client.Event) {
+func (c wampClient) subscribe(ctx context.Context, topic string, onEvent func(string)) (subscription, error) {
+	return c.Subscribe(ctx, topic, wamp.Exact, func(e client.Event) {
 		var mark string
 		if e.Payload.Decode(&mark) == nil {
 			onEvent(mark)
@@ -67,17 +67,17 @@ func (g wampClient) subscribe(ctx context.Context, topic string, onEvent func(st
 	})
 }
 
-func (g wampClient) publish(ctx context.Context, topic, mark string) error {
-	_, err := g.Publish(ctx, topic, client.Args(mark), nil)
+func (c wampClient) publish(ctx context.Context, topic, mark string) error {
+	_, err := c.Publish(ctx, topic, client.Args(mark), nil)
 	return err
 }
 
 type natsClient struct{ *nats.Client }
 
-func (g natsClient) subscribe(ctx context.Context, topic string, onEvent func(string)) (subscription, error) {
-	return g.Subscribe(ctx, topic, func(payload []byte) { onEvent(string(payload)) })
+func (c natsClient) subscribe(ctx context.Context, topic string, onEvent func(string)) (subscription, error) {
+	return c.Subscribe(ctx, topic, func(payload []byte) { onEvent(string(payload)) })
 }
 
-func (g natsClient) publish(ctx context.Context, topic, mark string) error {
-	return g.Publish(ctx, topic, []byte(mark))
+func (c natsClient) publish(ctx context.Context, topic, mark string) error {
+	return c.Publish(ctx, topic, []byte(mark))
 }

@@ -47,31 +47,31 @@ type sidesLog struct {
 }
 
 // published records an event as missing on both sides, until it is received.
-func (g *sidesLog) published(from, tick int, at float64) {
-	if g.events == nil {
-		g.events = map[eventKey]int{}
+func (l *sidesLog) published(from, tick int, at float64) {
+	if l.events == nil {
+		l.events = map[eventKey]int{}
 	}
 	for to := range sideNames {
 		kind := crossingEvent
 		if to == from {
 			kind = sameSideEvent
 		}
-		g.events[eventKey{from, to, tick}] = len(g.probes)
-		g.probes = append(g.probes, probe{side: to, kind: kind, at: at})
+		l.events[eventKey{from, to, tick}] = len(l.probes)
+		l.probes = append(l.probes, probe{side: to, kind: kind, at: at})
 	}
 }
 
-func (g *sidesLog) received(from, to, tick int, at float64) {
-	if i, ok := g.events[eventKey{from, to, tick}]; ok && !g.probes[i].ok {
-		g.probes[i].ok = true
-		g.probes[i].ms = (at - g.probes[i].at) * 1e3
+func (l *sidesLog) received(from, to, tick int, at float64) {
+	if i, ok := l.events[eventKey{from, to, tick}]; ok && !l.probes[i].ok {
+		l.probes[i].ok = true
+		l.probes[i].ms = (at - l.probes[i].at) * 1e3
 	}
 }
 
 // check returns an error if the cluster did not work before the fault, because the figures would then not be about the fault.
-func (g *sidesLog) check() error {
-	for _, p := range g.probes {
-		if !p.ok && p.at < g.cutAt-attemptTimeout.Seconds() {
+func (l *sidesLog) check() error {
+	for _, p := range l.probes {
+		if !p.ok && p.at < l.cutAt-attemptTimeout.Seconds() {
 			return fmt.Errorf("%s: %s failed before the fault: %s", sideNames[p.side], p.kind, cmp.Or(p.outcome, "not delivered"))
 		}
 	}
@@ -79,9 +79,9 @@ func (g *sidesLog) check() error {
 }
 
 // sinceCut returns the probes of one kind on one side that began at the cut or later.
-func (g *sidesLog) sinceCut(side int, kind string) (found []probe) {
-	for _, p := range g.probes {
-		if p.side == side && p.kind == kind && p.at >= g.cutAt {
+func (l *sidesLog) sinceCut(side int, kind string) (found []probe) {
+	for _, p := range l.probes {
+		if p.side == side && p.kind == kind && p.at >= l.cutAt {
 			found = append(found, p)
 		}
 	}
@@ -89,8 +89,8 @@ func (g *sidesLog) sinceCut(side int, kind string) (found []probe) {
 }
 
 // duringFault is sinceCut without the probes that the heal could have helped to succeed within 1 s.
-func (g *sidesLog) duringFault(side int, kind string) []probe {
-	return slices.DeleteFunc(g.sinceCut(side, kind), func(p probe) bool { return p.at >= g.healedAt-attemptTimeout.Seconds() })
+func (l *sidesLog) duringFault(side int, kind string) []probe {
+	return slices.DeleteFunc(l.sinceCut(side, kind), func(p probe) bool { return p.at >= l.healedAt-attemptTimeout.Seconds() })
 }
 
 func count(probes []probe, matches func(probe) bool) (n int) {
@@ -115,53 +115,53 @@ func (f *figureRows) share(name string, probes []probe, matches func(probe) bool
 }
 
 // rows returns the figures, followed by every probe.
-func (g *sidesLog) rows() []raw.Row {
+func (l *sidesLog) rows() []raw.Row {
 	var f figureRows
-	g.ownerFigures(&f)
+	l.ownerFigures(&f)
 	for side, name := range sideNames {
-		calls := g.sinceCut(side, callRequest)
-		f.share(name+": calls answered", g.duringFault(side, callRequest), succeeded)
+		calls := l.sinceCut(side, callRequest)
+		f.share(name+": calls answered", l.duringFault(side, callRequest), succeeded)
 		f.add(name+": call outage", float64(len(calls)-count(calls, succeeded))*probeEvery.Seconds(), "s", len(calls))
 		for _, kind := range []string{subscribeRequest, registerRequest} {
-			requestFigures(&f, name+": "+kind, g.sinceCut(side, kind))
+			requestFigures(&f, name+": "+kind, l.sinceCut(side, kind))
 		}
 		for _, kind := range []string{sameSideEvent, crossingEvent} {
-			events := g.duringFault(side, kind)
+			events := l.duringFault(side, kind)
 			f.share(name+": "+kind+", within 1 s", events, func(p probe) bool { return p.ok && p.ms <= float64(attemptTimeout.Milliseconds()) })
 			f.share(name+": "+kind+", by the end", events, succeeded)
 		}
 	}
-	f.add("fault lasted", g.healedAt-g.cutAt, "s", 1)
-	for _, p := range slices.SortedStableFunc(slices.Values(g.probes), func(a, b probe) int { return cmp.Compare(a.at, b.at) }) {
+	f.add("fault lasted", l.healedAt-l.cutAt, "s", 1)
+	for _, p := range slices.SortedStableFunc(slices.Values(l.probes), func(a, b probe) int { return cmp.Compare(a.at, b.at) }) {
 		f = append(f, raw.Row{Kind: raw.Attempt, T: p.at, What: sideNames[p.side] + ": " + p.kind, OK: p.ok, Ms: p.ms, Name: p.outcome})
 	}
 	return f
 }
 
 // ownerFigures adds the figures about the ownership of procedures.
-func (g *sidesLog) ownerFigures(f *figureRows) {
-	grants := slices.DeleteFunc(g.sinceCut(1, grantNotice), func(p probe) bool { return p.at >= g.healedAt })
+func (l *sidesLog) ownerFigures(f *figureRows) {
+	grants := slices.DeleteFunc(l.sinceCut(1, grantNotice), func(p probe) bool { return p.at >= l.healedAt })
 	f.add("procedure granted again", float64(min(len(grants), 1)), "", 1)
 	if len(grants) > 0 {
-		f.add("procedure granted again after", grants[0].at-g.cutAt, "s", 1)
-		late := count(g.sinceCut(0, callRequest), func(p probe) bool {
-			return p.outcome == calleeNames[0] && p.at >= grants[0].at && p.at < g.healedAt
+		f.add("procedure granted again after", grants[0].at-l.cutAt, "s", 1)
+		late := count(l.sinceCut(0, callRequest), func(p probe) bool {
+			return p.outcome == calleeNames[0] && p.at >= grants[0].at && p.at < l.healedAt
 		})
 		f.add("calls that the first owner answered after that", float64(late), "", 1)
 	}
 	answeredBy := map[int]string{}
-	for _, p := range g.sinceCut(0, callRequest) {
+	for _, p := range l.sinceCut(0, callRequest) {
 		if p.ok {
 			answeredBy[p.tick] = p.outcome
 		}
 	}
-	calls := g.sinceCut(1, callRequest)
+	calls := l.sinceCut(1, callRequest)
 	twoOwners := func(p probe) bool { return p.ok && answeredBy[p.tick] != "" && answeredBy[p.tick] != p.outcome }
-	afterHeal := count(calls, func(p probe) bool { return twoOwners(p) && p.at >= g.healedAt })
+	afterHeal := count(calls, func(p probe) bool { return twoOwners(p) && p.at >= l.healedAt })
 	f.add("both owners answer", float64(count(calls, twoOwners))*probeEvery.Seconds(), "s", len(calls))
 	f.add("both owners answer after the heal", float64(afterHeal)*probeEvery.Seconds(), "s", len(calls))
-	f.add("registrations revoked", float64(len(g.sinceCut(0, revocationNotice))+len(g.sinceCut(1, revocationNotice))), "", 1)
-	contested := append(g.sinceCut(0, contestedRequest), g.sinceCut(1, contestedRequest)...)
+	f.add("registrations revoked", float64(len(l.sinceCut(0, revocationNotice))+len(l.sinceCut(1, revocationNotice))), "", 1)
+	contested := append(l.sinceCut(0, contestedRequest), l.sinceCut(1, contestedRequest)...)
 	f.add("new procedure granted on both sides", float64(count(contested, succeeded)/len(sideNames)), "", 1)
 }
 

@@ -224,45 +224,45 @@ type observations struct {
 }
 
 // one records an event that was published taus[i] after SUBSCRIBED.
-func (s *observations) one(i int, ok bool, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.all++
+func (o *observations) one(i int, ok bool, err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.all++
 	if err != nil {
-		s.refused++
+		o.refused++
 		return
 	}
-	s.tried[i]++
+	o.tried[i]++
 	if !ok {
-		s.missed[i]++
+		o.missed[i]++
 	}
 }
 
 // first records the result of a visibility measurement.
-func (s *observations) first(ms float64, ok bool, err error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.all++
+func (o *observations) first(ms float64, ok bool, err error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.all++
 	switch {
 	case err != nil:
-		s.refused++
+		o.refused++
 	case ok:
-		s.seen = append(s.seen, ms)
+		o.seen = append(o.seen, ms)
 	default:
-		s.unseen++
+		o.unseen++
 	}
 }
 
 // figures records the results, with name as the prefix of each figure.
-func (s *observations) figures(l *lab, name string) error {
-	if s.tried[0] == 0 {
+func (o *observations) figures(l *lab, name string) error {
+	if o.tried[0] == 0 {
 		return errors.New("nothing was published right after SUBSCRIBED")
 	}
 	for i, tau := range taus {
-		if s.tried[i] > 0 {
+		if o.tried[i] > 0 {
 			l.raw.Add(raw.Row{
 				Kind: raw.Point, Name: name + "an event is missed, by the time since SUBSCRIBED on another node", What: "% missed", Unit: "ms (0.1: at once)",
-				X: float64(max(tau, least)) / 1e6, Value: s.share(i), Count: s.tried[i],
+				X: float64(max(tau, least)) / 1e6, Value: o.share(i), Count: o.tried[i],
 			})
 		}
 	}
@@ -270,17 +270,17 @@ func (s *observations) figures(l *lab, name string) error {
 		i    int
 		when string
 	}{{0, "right"}, {3, "1 ms"}, {6, "10 ms"}, {9, "100 ms"}} {
-		if s.tried[at.i] > 0 {
-			l.figure(name+"missed "+at.when+" after SUBSCRIBED", s.share(at.i), "%", s.tried[at.i])
+		if o.tried[at.i] > 0 {
+			l.figure(name+"missed "+at.when+" after SUBSCRIBED", o.share(at.i), "%", o.tried[at.i])
 		}
 	}
-	l.figure(name+"tries for each of these", float64(s.tried[0]), "", s.all)
-	l.figure(name+"seen from the other node p50", stats.Quantile(s.seen, 0.5), "ms", len(s.seen))
-	l.figure(name+"seen from the other node p99", stats.Quantile(s.seen, 0.99), "ms", len(s.seen))
-	l.figure(name+"never seen", float64(s.unseen), "", len(s.seen)+s.unseen)
-	l.figure(name+"not tried: SUBSCRIBE or PUBLISH failed", 100*float64(s.refused)/float64(s.all), "%", s.all)
+	l.figure(name+"tries for each of these", float64(o.tried[0]), "", o.all)
+	l.figure(name+"seen from the other node p50", stats.Quantile(o.seen, 0.5), "ms", len(o.seen))
+	l.figure(name+"seen from the other node p99", stats.Quantile(o.seen, 0.99), "ms", len(o.seen))
+	l.figure(name+"never seen", float64(o.unseen), "", len(o.seen)+o.unseen)
+	l.figure(name+"not tried: SUBSCRIBE or PUBLISH failed", 100*float64(o.refused)/float64(o.all), "%", o.all)
 	return nil
 }
 
 // share returns the percentage of events missed at taus[i].
-func (s *observations) share(i int) float64 { return 100 * float64(s.missed[i]) / float64(s.tried[i]) }
+func (o *observations) share(i int) float64 { return 100 * float64(o.missed[i]) / float64(o.tried[i]) }

@@ -65,7 +65,7 @@ type convergence struct {
 
 // sample checks connectivity after the kill at time killed, and waits at most
 // until the next kill is due.
-func (u *convergence) sample(ctx context.Context, l *lab, killed float64, next time.Duration) {
+func (c *convergence) sample(ctx context.Context, l *lab, killed float64, next time.Duration) {
 	pairs := l.cell.Nodes * (l.cell.Nodes - 1)
 	if pairs == 0 {
 		return
@@ -73,18 +73,18 @@ func (u *convergence) sample(ctx context.Context, l *lab, killed float64, next t
 	ctx, cancel := context.WithTimeout(ctx, max(time.Until(l.began.Add(next)), minConvergenceWait))
 	defer cancel()
 	n := l.apart(ctx)
-	u.pairs, u.apart = u.pairs+pairs, u.apart+n
+	c.pairs, c.apart = c.pairs+pairs, c.apart+n
 	if n == 0 {
-		u.took = append(u.took, l.now()-killed)
+		c.took = append(c.took, l.now()-killed)
 	}
 }
 
-func (u *convergence) figures(l *lab) {
-	if u.pairs == 0 {
+func (c *convergence) figures(l *lab) {
+	if c.pairs == 0 {
 		return
 	}
-	l.figure("one cluster after a kill: pairs of nodes that exchange events", 100*float64(u.pairs-u.apart)/float64(u.pairs), "%", u.pairs)
-	if len(u.took) > 0 {
-		l.figure("one cluster again after a kill, longest", stats.Quantile(u.took, 1), "s", len(u.took))
+	l.figure("one cluster after a kill: pairs of nodes that exchange events", 100*float64(c.pairs-c.apart)/float64(c.pairs), "%", c.pairs)
+	if len(c.took) > 0 {
+		l.figure("one cluster again after a kill, longest", stats.Quantile(c.took, 1), "s", len(c.took))
 	}
 }

@@ -134,8 +134,8 @@ func (b barrierSpan) wasNeededForDelivery(l *ledger, s *session, since int64, no
 }
 
 // randomBarrierTimeout returns the x_barrier of a client's next request, which is usually 0.
-func (x *randomClient) randomBarrierTimeout() time.Duration {
-	if x.randomClients.random.IntN(12) == 0 {
+func (rc *randomClient) randomBarrierTimeout() time.Duration {
+	if rc.randomClients.random.IntN(12) == 0 {
 		return barrierTimeout
 	}
 	return 0

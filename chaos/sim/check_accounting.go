@@ -33,27 +33,27 @@ type frameKey struct {
 
 // onFrame checks a forward frame that a worker of the process has handled: the worker must create the expected number
 // of EVENTs, must not forward the frame again, and must not get the same frame twice.
-func (s *frameChecker) onFrame(f simnode.Frame) {
-	w := s.world
+func (c *frameChecker) onFrame(f simnode.Frame) {
+	w := c.world
 	if f.Publication == 0 {
 		return
 	}
 	w.counters.FramesIn++
 	if made := int(f.Events + f.Withheld); made < f.Owed || made > f.Owed+f.Optional {
 		w.reportViolation("worker %d of %v sends %d EVENTs for publication %d and withholds %d, but %d are due and %d more are allowed",
-			f.Worker, s.process, f.Events, f.Publication, f.Withheld, f.Owed, f.Optional)
+			f.Worker, c.process, f.Events, f.Publication, f.Withheld, f.Owed, f.Optional)
 	}
 	if f.PassedOn > 0 {
-		w.reportViolation("worker %d of %v forwards publication %d, which it did not originate", f.Worker, s.process, f.Publication)
+		w.reportViolation("worker %d of %v forwards publication %d, which it did not originate", f.Worker, c.process, f.Publication)
 	}
 	if f.Node == 0 {
 		return
 	}
 	k := frameKey{f.Worker, f.Publication, f.Repeater}
-	if s.seenFrames[k] {
-		w.reportViolation("publication %d reaches worker %d of %v twice", f.Publication, f.Worker, s.process)
+	if c.seenFrames[k] {
+		w.reportViolation("publication %d reaches worker %d of %v twice", f.Publication, f.Worker, c.process)
 	}
-	s.seenFrames[k] = true
+	c.seenFrames[k] = true
 }
 
 // checkLaneCounters compares the frame counters at the two ends of each link, if both nodes know each other's current
@@ -161,8 +161,8 @@ func holdLimitViolation(l *link.LaneStatus, now, resumedAt int64, windowBytes in
 
 // checkPendingCallLeaks checks, after the clients have been idle for a while, that no node has leaked a pending call or
 // invocation.
-func (t *workload) checkPendingCallLeaks() {
-	w, l := t.world, t.ledger
+func (wl *workload) checkPendingCallLeaks() {
+	w, l := wl.world, wl.ledger
 	calls, invocations := map[int]int{}, map[int]int{}
 	for _, c := range l.calls {
 		if c.session.endedAt == 0 && (c.respondedAt == 0 || w.now-c.respondedAt < l.tolerances.messageDelivery) {
@@ -180,7 +180,7 @@ func (t *workload) checkPendingCallLeaks() {
 		}
 	}
 	for i, s := range w.sites {
-		if s.process == nil || s.isDuplicateNode || t.faultLevel(i, i, w.now-l.tolerances.faultRecovery, w.now) != faultLevelHealthy || l.hasStalledClient(i) {
+		if s.process == nil || s.isDuplicateNode || wl.faultLevel(i, i, w.now-l.tolerances.faultRecovery, w.now) != faultLevelHealthy || l.hasStalledClient(i) {
 			continue
 		}
 		w.counters.RecordsChecked++
@@ -239,12 +239,12 @@ func (l *ledger) hasStalledClient(node int) bool {
 }
 
 // checkGrantsInOwnSet checks that each granted subscription and registration is a confirmed element of its node's set.
-func (t *workload) checkGrantsInOwnSet() {
-	w, l := t.world, t.ledger
+func (wl *workload) checkGrantsInOwnSet() {
+	w, l := wl.world, wl.ledger
 	elementsByNode := map[int]map[string]bool{}
 	for _, s := range l.sessions {
 		p := w.sites[s.node].process
-		if s.state != sessionOpen || p == nil || s.stalledSince != 0 || t.faultLevel(s.node, s.node, w.now-l.tolerances.faultRecovery, w.now) != faultLevelHealthy {
+		if s.state != sessionOpen || p == nil || s.stalledSince != 0 || wl.faultLevel(s.node, s.node, w.now-l.tolerances.faultRecovery, w.now) != faultLevelHealthy {
 			continue
 		}
 		if elementsByNode[s.node] == nil {

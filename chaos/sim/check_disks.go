@@ -56,172 +56,172 @@ func (e *historyEvent) mayBeDisplaced() bool {
 }
 
 // observeEffect records that e was delivered, stored or returned.
-func (r *diskScenario) observeEffect(e *historyEvent, effect string) {
+func (d *diskScenario) observeEffect(e *historyEvent, effect string) {
 	e.effect = effect
 	if e.isRefused || e.requiredError != "" {
-		r.world.reportViolation("%v was %s, although it is refused", e, effect)
+		d.world.reportViolation("%v was %s, although it is refused", e, effect)
 	}
 }
 
 // observeSync tracks the events on the disk of h, and checks that those which it has deleted are still in two zones.
-func (r *diskScenario) observeSync(h *diskHost, changes []durable.Record) {
+func (d *diskScenario) observeSync(h *diskHost, changes []durable.Record) {
 	var deleted []*historyEvent
 	for _, c := range changes {
 		kind, _, _ := durable.ParseKey(c.Key)
 		switch e := h.eventsByKey[c.Key]; {
 		case kind != durable.KindTopicEvent:
 		case e == nil && c.Value != "":
-			e = r.eventIn(c.Value)
-			r.world.logf("%s syncs %v", h.name, e)
-			r.observeEffect(e, "stored")
+			e = d.eventIn(c.Value)
+			d.world.logf("%s syncs %v", h.name, e)
+			d.observeEffect(e, "stored")
 			h.eventsByKey[c.Key] = e
 			e.recordCounts[h.index]++
 		case e != nil && c.Value == "":
-			r.world.logf("%s deletes %v", h.name, e)
+			d.world.logf("%s deletes %v", h.name, e)
 			delete(h.eventsByKey, c.Key)
 			e.recordCounts[h.index]--
 			deleted = append(deleted, e)
 		}
 	}
 	for _, e := range deleted {
-		countIf(&r.counters.DeletionsChecked, r.checkZones(e, "after a deletion on "+h.name))
+		countIf(&d.counters.DeletionsChecked, d.checkZones(e, "after a deletion on "+h.name))
 	}
 }
 
 // discardDisk gives a stopped host a blank disk. Unless that is a fault, the other disks must still have each event in two zones.
-func (r *diskScenario) discardDisk(h *diskHost, isFault bool) {
-	r.installBlankDisk(h)
-	for _, e := range r.events {
+func (d *diskScenario) discardDisk(h *diskHost, isFault bool) {
+	d.installBlankDisk(h)
+	for _, e := range d.events {
 		if e.recordCounts[h.index] > 0 {
 			e.recordCounts[h.index] = 0
 			e.hasLostCopy = e.hasLostCopy || isFault
-			countIf(&r.counters.LostCopiesChecked, r.checkZones(e, "without the disk of "+h.name))
+			countIf(&d.counters.LostCopiesChecked, d.checkZones(e, "without the disk of "+h.name))
 		}
 	}
 }
 
-func (r *diskScenario) zoneCountOf(e *historyEvent) int {
-	return r.zonesWhere(func(h *diskHost) bool { return e.recordCounts[h.index] > 0 }).count()
+func (d *diskScenario) zoneCountOf(e *historyEvent) int {
+	return d.zonesWhere(func(h *diskHost) bool { return e.recordCounts[h.index] > 0 }).count()
 }
 
 // checkZones checks that an acknowledged event of a synced topic is on disks in two zones, or in one after a fault has destroyed
 // a copy. It reports whether the event has passed because of its copies.
-func (r *diskScenario) checkZones(e *historyEvent, when string) bool {
+func (d *diskScenario) checkZones(e *historyEvent, when string) bool {
 	if !e.topic.isSynced || !e.isGuaranteed {
 		return false
 	}
-	zoneCount := r.zoneCountOf(e)
+	zoneCount := d.zoneCountOf(e)
 	if zoneCount >= 2 || zoneCount == 1 && e.hasLostCopy {
 		return true
 	}
 	if !e.mayBeDisplaced() {
-		r.world.reportViolation("%v is synced in %d zones %s (records by node: %v)", e, zoneCount, when, e.recordCounts[:len(r.hosts)])
+		d.world.reportViolation("%v is synced in %d zones %s (records by node: %v)", e, zoneCount, when, e.recordCounts[:len(d.hosts)])
 	}
 	return false
 }
 
 // checkRepair checks that each event returns to two zones, after which disks in any zone may be destroyed again.
-func (r *diskScenario) checkRepair(hasCapacity bool) {
+func (d *diskScenario) checkRepair(hasCapacity bool) {
 	limit := replicaRepairTime
-	if r.hadDiskFault {
+	if d.hadDiskFault {
 		limit = spareCopyRepairTime
 	}
-	lacking := slices.Clone(r.events)
-	isRepaired := r.world.waitFor(limit, func() bool {
+	lacking := slices.Clone(d.events)
+	isRepaired := d.world.waitFor(limit, func() bool {
 		lacking = slices.DeleteFunc(lacking, func(e *historyEvent) bool {
-			return !e.isGuaranteed || e.topic.isSynced && !hasCapacity || r.zoneCountOf(e) >= 2 || e.mayBeDisplaced()
+			return !e.isGuaranteed || e.topic.isSynced && !hasCapacity || d.zoneCountOf(e) >= 2 || e.mayBeDisplaced()
 		})
 		return len(lacking) == 0
 	})
-	if !isRepaired && !r.world.isAborted() {
+	if !isRepaired && !d.world.isAborted() {
 		e := lacking[0]
-		r.world.reportViolation("%v is not in two zones %v after all faults were repaired (records by node: %v)", e, limit, e.recordCounts[:len(r.hosts)])
+		d.world.reportViolation("%v is not in two zones %v after all faults were repaired (records by node: %v)", e, limit, e.recordCounts[:len(d.hosts)])
 	}
 	if !isRepaired || !hasCapacity {
 		return
 	}
-	for _, e := range r.events {
-		if e.hasLostCopy && e.isGuaranteed && r.zoneCountOf(e) >= 2 {
-			countIf(&r.counters.RepairsChecked, e.topic.isSynced)
-			countIf(&r.counters.OrdinaryRepairsChecked, !e.topic.isSynced)
+	for _, e := range d.events {
+		if e.hasLostCopy && e.isGuaranteed && d.zoneCountOf(e) >= 2 {
+			countIf(&d.counters.RepairsChecked, e.topic.isSynced)
+			countIf(&d.counters.OrdinaryRepairsChecked, !e.topic.isSynced)
 		}
 		e.hasLostCopy = false
 	}
-	r.destroyedZone = 0
+	d.destroyedZone = 0
 }
 
-func (r *diskScenario) onPublished(a *historyAttempt, _ map[string]any) {
-	w, e, x := r.world, a.event, r.diskPublishers[a.publisher.index]
-	e.isGuaranteed = e.topic.isSynced || r.outageCount <= 1
-	r.observeEffect(e, "acknowledged")
-	countIf(&r.counters.AcksChecked, r.checkZones(e, "at its PUBLISHED"))
-	countIf(&r.counters.WaitsInFaultsChecked, e.topic.isSynced && x.lastUnableAt < e.lastSentAt && (r.outageCount > 0 || r.hadDiskFault))
-	if x.usesDisks() || r.outageCount > 0 || !r.isLoaded {
+func (d *diskScenario) onPublished(a *historyAttempt, _ map[string]any) {
+	w, e, x := d.world, a.event, d.diskPublishers[a.publisher.index]
+	e.isGuaranteed = e.topic.isSynced || d.outageCount <= 1
+	d.observeEffect(e, "acknowledged")
+	countIf(&d.counters.AcksChecked, d.checkZones(e, "at its PUBLISHED"))
+	countIf(&d.counters.WaitsInFaultsChecked, e.topic.isSynced && x.lastUnableAt < e.lastSentAt && (d.outageCount > 0 || d.hadDiskFault))
+	if x.usesDisks() || d.outageCount > 0 || !d.isLoaded {
 		return
 	}
-	countIf(&r.counters.OrdinaryWaitsChecked, r.hadDiskFault)
+	countIf(&d.counters.OrdinaryWaitsChecked, d.hadDiskFault)
 	if wait := time.Duration(w.now - e.lastSentAt); wait > maxOrdinaryAckWait {
 		w.reportViolation("%v has waited %v, although its session does not use disks and no node is unreachable", e, wait)
 	}
 }
 
 // onRefused checks that an ERROR has a cause, and that its publication has had no effect.
-func (r *diskScenario) onRefused(a *historyAttempt, uri any) {
-	e, h := a.event, r.hostAt(a.site)
+func (d *diskScenario) onRefused(a *historyAttempt, uri any) {
+	e, h := a.event, d.hostAt(a.site)
 	isOverBudget := uri == wamp.ErrUnavailable && e.topic.isSynced && h.hasSmallBudget()
 	if uri != e.requiredError && !isOverBudget {
-		r.world.reportViolation("%s refuses %v with %v", h.name, e, uri)
+		d.world.reportViolation("%s refuses %v with %v", h.name, e, uri)
 	}
-	countIf(&r.counters.BudgetRefusals, isOverBudget)
+	countIf(&d.counters.BudgetRefusals, isOverBudget)
 	if e.attemptCount > 1 { // an earlier attempt may have been accepted
 		return
 	}
-	r.counters.RefusalsChecked++
+	d.counters.RefusalsChecked++
 	e.isRefused = true
 	if e.effect != "" {
-		r.observeEffect(e, e.effect)
+		d.observeEffect(e, e.effect)
 	}
 }
 
 // mustAcknowledge reports whether the node of a publisher serves clients and, if the publisher needs them, is connected to
 // healthy disks in two zones.
-func (r *diskScenario) mustAcknowledge(x *diskPublisher) bool {
-	if !x.isConnected() || !r.hostAt(x.site).acceptsClients() {
+func (d *diskScenario) mustAcknowledge(x *diskPublisher) bool {
+	if !x.isConnected() || !d.hostAt(x.site).acceptsClients() {
 		return false
 	}
-	return !x.usesDisks() || r.zonesWhere(func(h *diskHost) bool {
-		return h.acceptsClients() && !h.hasSmallBudget() && r.world.now >= h.diskHealthyAt && r.areConnected(r.hostAt(x.site), h)
+	return !x.usesDisks() || d.zonesWhere(func(h *diskHost) bool {
+		return h.acceptsClients() && !h.hasSmallBudget() && d.world.now >= h.diskHealthyAt && d.areConnected(d.hostAt(x.site), h)
 	}).count() >= 2
 }
 
 // checkWaitsRepeatedly checks how long each publisher's oldest publication has waited.
-func (r *diskScenario) checkWaitsRepeatedly() {
-	w := r.world
-	w.scheduleAfter(clusterPollInterval, r.checkWaitsRepeatedly)
-	for _, x := range r.diskPublishers {
+func (d *diskScenario) checkWaitsRepeatedly() {
+	w := d.world
+	w.scheduleAfter(clusterPollInterval, d.checkWaitsRepeatedly)
+	for _, x := range d.diskPublishers {
 		if len(x.unackedEvents) == 0 {
 			continue
 		}
-		if !r.mustAcknowledge(x) {
+		if !d.mustAcknowledge(x) {
 			x.lastUnableAt = w.now
 		}
 		switch e := x.unackedEvents[0]; {
-		case w.now-max(e.lastSentAt, x.lastUnableAt, r.lastChangeAt) > int64(maxAckWait):
+		case w.now-max(e.lastSentAt, x.lastUnableAt, d.lastChangeAt) > int64(maxAckWait):
 			w.reportViolation("%s has not acknowledged %v within %v, although it reaches enough healthy nodes", x.site.name, e, maxAckWait)
 			x.reconnect()
-		case x.canMove && x.isConnected() && r.hostAt(x.site).acceptsClients() && e.topic.isSynced && w.now-e.lastSentAt > int64(maxWaitBeforeGoodbye):
+		case x.canMove && x.isConnected() && d.hostAt(x.site).acceptsClients() && e.topic.isSynced && w.now-e.lastSentAt > int64(maxWaitBeforeGoodbye):
 			w.reportViolation("%s has sent neither PUBLISHED nor GOODBYE within %v for %v", x.site.name, maxWaitBeforeGoodbye, e)
 			x.reconnect()
 		}
 	}
 }
 
-func (r *diskScenario) onReadResult(x *historyRead) {
-	w, t := r.world, x.topic
+func (d *diskScenario) onReadResult(x *historyRead) {
+	w, t := d.world, x.topic
 	isReturned, latest := make(map[*historyEvent]bool, len(x.returned)), map[*eventStream]*historyEvent{}
 	for _, returned := range x.returned {
 		e := returned.historyEvent
-		r.observeEffect(e, "returned")
+		d.observeEffect(e, "returned")
 		if previous := latest[e.stream]; isReturned[e] || e.topic != t {
 			w.reportViolation("%v has %v twice, or in the wrong topic", x, e)
 		} else if previous != nil && previous.number > e.number {
@@ -236,24 +236,24 @@ func (r *diskScenario) onReadResult(x *historyRead) {
 	if x.notice == noticeUnreachable {
 		return
 	}
-	r.counters.ReadsChecked++
-	countIf(&r.counters.ReadsInFaultsChecked, x.mayBeIncomplete)
+	d.counters.ReadsChecked++
+	countIf(&d.counters.ReadsInFaultsChecked, x.mayBeIncomplete)
 	for _, e := range t.events {
 		switch {
 		case !e.isGuaranteed || e.ackedAt >= x.sentAt:
 		case isReturned[e]:
-			countIf(&r.counters.EventsChecked, t.isSynced)
-			countIf(&r.counters.OrdinaryEventsChecked, !t.isSynced)
+			countIf(&d.counters.EventsChecked, t.isSynced)
+			countIf(&d.counters.OrdinaryEventsChecked, !t.isSynced)
 		case len(x.returned) == t.limits.Events && !slices.ContainsFunc(x.returned, func(other returnedEvent) bool { return other.precedes(e) }):
 			// the returned events have displaced e
 		case x.notice == noticeEvicted && e.mayBeDisplaced():
-			r.counters.ExcusedDisplacements++
+			d.counters.ExcusedDisplacements++
 			return
-		case r.mayNotKnowHolders(x, e):
-			r.counters.ExcusedUnknownNodes++
+		case d.mayNotKnowHolders(x, e):
+			d.counters.ExcusedUnknownNodes++
 			return
 		default:
-			w.reportViolation("%v lacks %v, with %d events and the notice %q (records by node: %v)", x, e, len(x.returned), x.notice, e.recordCounts[:len(r.hosts)])
+			w.reportViolation("%v lacks %v, with %d events and the notice %q (records by node: %v)", x, e, len(x.returned), x.notice, e.recordCounts[:len(d.hosts)])
 			return
 		}
 	}
@@ -261,16 +261,16 @@ func (r *diskScenario) onReadResult(x *historyRead) {
 
 // mayNotKnowHolders reports whether the node of a read during faults may not have met any node whose disk has e. If e was
 // displaced from all disks, that must hold for one of the later events, which the read also lacks.
-func (r *diskScenario) mayNotKnowHolders(x *historyRead, e *historyEvent) bool {
+func (d *diskScenario) mayNotKnowHolders(x *historyRead, e *historyEvent) bool {
 	isOnlyOnUnknownNodes := func(e *historyEvent) bool {
-		return r.zoneCountOf(e) > 0 && !slices.ContainsFunc(r.hosts, func(h *diskHost) bool {
-			return e.recordCounts[h.index] > 0 && (h == r.hostAt(x.site) || !r.hostAt(x.site).hasBlankDisk && !h.hasRejoined)
+		return d.zoneCountOf(e) > 0 && !slices.ContainsFunc(d.hosts, func(h *diskHost) bool {
+			return e.recordCounts[h.index] > 0 && (h == d.hostAt(x.site) || !d.hostAt(x.site).hasBlankDisk && !h.hasRejoined)
 		})
 	}
 	switch {
 	case !x.mayBeIncomplete:
 		return false
-	case r.zoneCountOf(e) > 0:
+	case d.zoneCountOf(e) > 0:
 		return isOnlyOnUnknownNodes(e)
 	}
 	return e.mayBeDisplaced() && slices.ContainsFunc(e.topic.events, func(later *historyEvent) bool {

@@ -47,9 +47,9 @@ type durableWrite struct {
 	membershipWasStable bool
 }
 
-func (x *durableWrite) String() string { return fmt.Sprintf("write %d to %s", x.value, x.target.name) }
+func (w *durableWrite) String() string { return fmt.Sprintf("write %d to %s", w.value, w.target.name) }
 
-func (x *durableWrite) expiredAt(at int64) bool { return x.ttl != 0 && x.writtenAt+int64(x.ttl) <= at }
+func (w *durableWrite) expiredAt(at int64) bool { return w.ttl != 0 && w.writtenAt+int64(w.ttl) <= at }
 
 // writeReceipt records when a process received a write.
 type writeReceipt struct {
@@ -70,13 +70,13 @@ func (h *durableHost) markCommitted(since int64) {
 
 // markOverdueCommitted records that the disk of a running node must contain the writes older than maxCommitDelay, unless the node has
 // raised the disk alarm.
-func (o *durableScenario) markOverdueCommitted(h *durableHost) {
+func (s *durableScenario) markOverdueCommitted(h *durableHost) {
 	switch {
 	case h.process == nil:
 	case h.process.simNode.Cluster().Report().Storage.Behind:
-		h.lastDiskFaultAt = o.world.now
+		h.lastDiskFaultAt = s.world.now
 	default:
-		h.markCommitted(o.world.now - int64(maxCommitDelay))
+		h.markCommitted(s.world.now - int64(maxCommitDelay))
 	}
 }
 

@@ -34,8 +34,8 @@ func (c *randomClients) startOnlyKeptSubscriber() {
 
 // checkKeptTopics checks once a second that each node has only kept subscriptions that a client has requested with
 // x_keep and that have not expired.
-func (t *workload) checkKeptTopics() {
-	for _, s := range t.world.sites {
+func (wl *workload) checkKeptTopics() {
+	for _, s := range wl.world.sites {
 		if s.process == nil || s.process.isPaused || s.isDuplicateNode {
 			continue
 		}
@@ -43,26 +43,26 @@ func (t *workload) checkKeptTopics() {
 			if isChatTopic(topic) { // it belongs to a realm that the ledger does not record
 				return
 			}
-			t.world.counters.KeptTopicsSeen++
+			wl.world.counters.KeptTopicsSeen++
 			p := pattern{match, topic}
-			if !t.ledger.mayKeepSubscription(p, t.world.now) && !t.ledger.mayKeepSinceJoin(p, s.process, t.world.now) {
-				t.ledger.reportViolation(ruleKeptOnlyIfRequested, "%v keeps events of %v", s.process, p)
+			if !wl.ledger.mayKeepSubscription(p, wl.world.now) && !wl.ledger.mayKeepSinceJoin(p, s.process, wl.world.now) {
+				wl.ledger.reportViolation(ruleKeptOnlyIfRequested, "%v keeps events of %v", s.process, p)
 			}
 		})
 	}
-	t.world.scheduleAfter(time.Second, t.checkKeptTopics)
+	wl.world.scheduleAfter(time.Second, wl.checkKeptTopics)
 }
 
 // recordKeptSubscription records a subscription with x_keep of a client that the ledger does not follow. It ends with its connection.
-func (t *workload) recordKeptSubscription(conn *clientConn, topic string) {
+func (wl *workload) recordKeptSubscription(conn *clientConn, topic string) {
 	sub := &subscription{pattern: pattern{wamp.Exact, topic}}
-	t.ledger.keptSubscriptions[sub.pattern] = append(t.ledger.keptSubscriptions[sub.pattern], sub)
+	wl.ledger.keptSubscriptions[sub.pattern] = append(wl.ledger.keptSubscriptions[sub.pattern], sub)
 	var poll func()
 	poll = func() {
 		if conn.isClosed {
-			sub.endedAt = t.world.now
+			sub.endedAt = wl.world.now
 		} else {
-			t.world.scheduleAfter(time.Second, poll)
+			wl.world.scheduleAfter(time.Second, poll)
 		}
 	}
 	poll()

@@ -88,39 +88,39 @@ func (d *deliveryChecker) checkLosses() {
 	}
 }
 
-func (x expectedDelivery) checkArrivedOrAnnounced() {
-	d, l := x.application.checker, x.application.checker.ledger
-	arrived := x.subscription.arrivalTimes[x.publication.messageTag]
+func (ed expectedDelivery) checkArrivedOrAnnounced() {
+	d, l := ed.application.checker, ed.application.checker.ledger
+	arrived := ed.subscription.arrivalTimes[ed.publication.messageTag]
 	countIf(&l.counters.KeptOwedArrived, arrived != 0)
-	if arrived != 0 && arrived-x.publication.sentAt < maxHealthyGapNoticeDelay {
+	if arrived != 0 && arrived-ed.publication.sentAt < maxHealthyGapNoticeDelay {
 		return
 	}
-	accepted := d.acceptanceProvenAt(x.publication)
+	accepted := d.acceptanceProvenAt(ed.publication)
 	if accepted == 0 {
 		return // the publication may have been lost with its publisher's connection
 	}
-	announced, deadline := x.gapNoticeAt(), x.deadline(accepted)
+	announced, deadline := ed.gapNoticeAt(), ed.deadline(accepted)
 	if first := earliestNonZero(arrived, announced); first != 0 {
-		first = earliestNonZero(first, x.gapNoticeTimeAsOf(x.publication.sentAt))
+		first = earliestNonZero(first, ed.gapNoticeTimeAsOf(ed.publication.sentAt))
 		countIf(&l.counters.KeptLossesAnnounced, arrived == 0)
-		if deadline != 0 && deadline < first && !x.sourceHadDuplicateName() && !x.recipientWasForgottenBy(deadline) {
+		if deadline != 0 && deadline < first && !ed.sourceHadDuplicateName() && !ed.recipientWasForgottenBy(deadline) {
 			l.reportViolation(ruleDeliveryDeadline, "%v has neither %v nor a notice for %v from %v until %v",
-				x.application, x.publication.describe(), x.subscription.pattern, timeSinceRunStart(deadline), timeSinceRunStart(first))
+				ed.application, ed.publication.describe(), ed.subscription.pattern, timeSinceRunStart(deadline), timeSinceRunStart(first))
 		}
 		return
 	}
 	switch {
-	case deadline == 0 && x.subscription.endedAt != 0 && !x.laterEventArrived(): // the application unsubscribed before the event's deadline
-	case deadline == 0 && x.sourceUnknownToSurvivors():
+	case deadline == 0 && ed.subscription.endedAt != 0 && !ed.laterEventArrived(): // the application unsubscribed before the event's deadline
+	case deadline == 0 && ed.sourceUnknownToSurvivors():
 		l.counters.KeptLossesUnknownNode++
-	case x.sourceGivenUpUntil() == never:
-	case x.recipientWasForgottenBy(deadline):
-	case x.sourceHadDuplicateName():
+	case ed.sourceGivenUpUntil() == never:
+	case ed.recipientWasForgottenBy(deadline):
+	case ed.sourceHadDuplicateName():
 		l.counters.KeptLossesDuplicateName++
 	default:
 		l.counters.KeptLossesUnannounced++
 		l.reportViolation(ruleNoUnannouncedLoss, "%v never gets %v for %v, which started at %v; its notices are %v",
-			x.application, x.publication.describe(), x.subscription.pattern, timeSinceRunStart(x.subscription.startedAt), x.application.gapNotices)
+			ed.application, ed.publication.describe(), ed.subscription.pattern, timeSinceRunStart(ed.subscription.startedAt), ed.application.gapNotices)
 	}
 }
 
@@ -147,19 +147,19 @@ func (d *deliveryChecker) acceptanceProvenAt(p *publication) (at int64) {
 // gapNoticeAt returns when the subscription got a gap notice that covers the event, or 0 if it got none. A notice with
 // complete: false may refer to any PUBLISH of the event. A notice with complete: true counts only if the event was
 // never acknowledged, and one PUBLISH of it was lost in a crash.
-func (x expectedDelivery) gapNoticeAt() (at int64) {
-	return x.gapNoticeTimeAsOf(x.application.checker.ledger.clock())
+func (ed expectedDelivery) gapNoticeAt() (at int64) {
+	return ed.gapNoticeTimeAsOf(ed.application.checker.ledger.clock())
 }
 
 // gapNoticeTimeAsOf is like gapNoticeAt, with one difference. A gap notice about an unreachable node normally stops
 // covering events once an event from that node arrives again. gapNoticeTimeAsOf ignores such an arrival if it happened
 // after the given time.
-func (x expectedDelivery) gapNoticeTimeAsOf(until int64) (at int64) {
-	for _, n := range x.application.gapNotices {
-		if n.Complete && x.publication.ackedAt != 0 || !slices.Contains(n.Subscriptions, x.subscription) {
+func (ed expectedDelivery) gapNoticeTimeAsOf(until int64) (at int64) {
+	for _, n := range ed.application.gapNotices {
+		if n.Complete && ed.publication.ackedAt != 0 || !slices.Contains(n.Subscriptions, ed.subscription) {
 			continue
 		}
-		if slices.ContainsFunc(x.publication.allAttempts(), func(t *publishAttempt) bool { return x.isCoveredByNotice(n, t, until) }) {
+		if slices.ContainsFunc(ed.publication.allAttempts(), func(t *publishAttempt) bool { return ed.isCoveredByNotice(n, t, until) }) {
 			return n.receivedAt
 		}
 	}
@@ -167,58 +167,58 @@ func (x expectedDelivery) gapNoticeTimeAsOf(until int64) (at int64) {
 }
 
 // isCoveredByNotice reports whether gap notice n can refer to t, which is one attempt to publish the expected event.
-func (x expectedDelivery) isCoveredByNotice(n *receivedGapNotice, t *publishAttempt, until int64) bool {
+func (ed expectedDelivery) isCoveredByNotice(n *receivedGapNotice, t *publishAttempt, until int64) bool {
 	if n.Node != "" && n.Node != nodeName(t.session.node) {
 		return false
 	}
-	source := x.application.checker.receivingIncarnation(t)
+	source := ed.application.checker.receivingIncarnation(t)
 	switch {
 	case n.Complete && isActiveAt(source.exitedAt, n.receivedAt), n.receivedAt < source.startedAt:
 		return false
 	case n.receivedAt >= t.sentAt:
 		// A notice covers the event only if it arrived before all later events from the same publisher session. The
 		// exception is an out_of_order notice, which by definition follows a later event.
-		return n.Reason == gapReasonOutOfOrder || !slices.ContainsFunc(x.subscription.events, func(e receivedEvent) bool {
-			return e.receivedAt < n.receivedAt && x.isFollowedInSessionBy(e.publication, t)
+		return n.Reason == gapReasonOutOfOrder || !slices.ContainsFunc(ed.subscription.events, func(e receivedEvent) bool {
+			return e.receivedAt < n.receivedAt && ed.isFollowedInSessionBy(e.publication, t)
 		})
 	case n.Reason != gapReasonUnreachable && n.Reason != gapReasonNoStart:
 		return false
 	}
 	// The notice for an unreachable node also covers that node's later events, until one of its events arrives again.
-	return !slices.ContainsFunc(x.subscription.events, func(e receivedEvent) bool {
+	return !slices.ContainsFunc(ed.subscription.events, func(e receivedEvent) bool {
 		return e.publication.sentAt > n.receivedAt+maxEventLagAfterGapNotice && e.receivedAt <= until &&
-			!slices.ContainsFunc(e.publication.allAttempts(), func(o *publishAttempt) bool { return x.application.checker.receivingIncarnation(o) != source })
+			!slices.ContainsFunc(e.publication.allAttempts(), func(o *publishAttempt) bool { return ed.application.checker.receivingIncarnation(o) != source })
 	})
 }
 
 // isFollowedInSessionBy reports whether other is a later publication by the expected event's publisher, and was sent
 // only in the session of attempt t.
-func (x expectedDelivery) isFollowedInSessionBy(other *publication, t *publishAttempt) bool {
-	return other.sender == x.publication.sender && other.number > x.publication.number && len(other.attempts) <= 1 && other.session == t.session
+func (ed expectedDelivery) isFollowedInSessionBy(other *publication, t *publishAttempt) bool {
+	return other.sender == ed.publication.sender && other.number > ed.publication.number && len(other.attempts) <= 1 && other.session == t.session
 }
 
 // laterEventArrived reports whether the expected event was sent only once, and the subscription has received a later
 // event from the same session.
-func (x expectedDelivery) laterEventArrived() bool {
-	tries := x.publication.allAttempts()
-	return len(tries) == 1 && slices.ContainsFunc(x.subscription.events, func(e receivedEvent) bool { return x.isFollowedInSessionBy(e.publication, tries[0]) })
+func (ed expectedDelivery) laterEventArrived() bool {
+	tries := ed.publication.allAttempts()
+	return len(tries) == 1 && slices.ContainsFunc(ed.subscription.events, func(e receivedEvent) bool { return ed.isFollowedInSessionBy(e.publication, tries[0]) })
 }
 
 // sourceUnknownToSurvivors reports whether every node that accepted the event has died without a survivor learning of it.
-func (x expectedDelivery) sourceUnknownToSurvivors() bool {
-	d := x.application.checker
-	return !slices.ContainsFunc(x.publication.allAttempts(), func(t *publishAttempt) bool {
-		return (t.ackedAt != 0 || x.publication.ackedAt == 0) && !d.faultJournal.unknownToSurvivors(d.receivingIncarnation(t))
+func (ed expectedDelivery) sourceUnknownToSurvivors() bool {
+	d := ed.application.checker
+	return !slices.ContainsFunc(ed.publication.allAttempts(), func(t *publishAttempt) bool {
+		return (t.ackedAt != 0 || ed.publication.ackedAt == 0) && !d.faultJournal.unknownToSurvivors(d.receivingIncarnation(t))
 	})
 }
 
 // sourceGivenUpUntil returns 0 unless every node that accepted the event may have been forgotten, or rejected by a firewall for too
 // long, when the subscription started. Otherwise it returns when the first of them returned, or never.
-func (x expectedDelivery) sourceGivenUpUntil() int64 {
-	d, k := x.application.checker, x.subscription
+func (ed expectedDelivery) sourceGivenUpUntil() int64 {
+	d, k := ed.application.checker, ed.subscription
 	var until int64 = never
-	for _, t := range x.publication.allAttempts() {
-		if t.ackedAt != 0 || x.publication.ackedAt == 0 {
+	for _, t := range ed.publication.allAttempts() {
+		if t.ackedAt != 0 || ed.publication.ackedAt == 0 {
 			until = min(until, d.faultJournal.givenUpUntil(k.startNode, d.receivingIncarnation(t), k.startedAt))
 		}
 	}
@@ -227,19 +227,19 @@ func (x expectedDelivery) sourceGivenUpUntil() int64 {
 
 // recipientWasForgottenBy reports whether the event is addressed to a session that the client's position no longer had to record at
 // the deadline, which may be 0.
-func (x expectedDelivery) recipientWasForgottenBy(deadline int64) bool {
-	recipient := x.application.connectionOf(x.publication.eligibleSession)
+func (ed expectedDelivery) recipientWasForgottenBy(deadline int64) bool {
+	recipient := ed.application.connectionOf(ed.publication.eligibleSession)
 	if recipient == nil {
 		return false
 	}
-	later := x.application.connections[recipient.connectionIndex+1:]
+	later := ed.application.connections[recipient.connectionIndex+1:]
 	return len(later) > maxRecognizedPastSessions && isActiveAt(deadline, later[maxRecognizedPastSessions].joinedAt)
 }
 
 // sourceHadDuplicateName reports whether a second process had taken the name of the event's node.
-func (x expectedDelivery) sourceHadDuplicateName() bool {
-	d := x.application.checker
-	return slices.ContainsFunc(x.publication.allAttempts(), func(t *publishAttempt) bool {
+func (ed expectedDelivery) sourceHadDuplicateName() bool {
+	d := ed.application.checker
+	return slices.ContainsFunc(ed.publication.allAttempts(), func(t *publishAttempt) bool {
 		return d.faultJournal.hadDuplicateName(d.receivingIncarnation(t), t.sentAt+exitTimeTolerance)
 	})
 }
@@ -247,11 +247,11 @@ func (x expectedDelivery) sourceHadDuplicateName() bool {
 // deadline returns the time by which the subscriber should have received the event or a gap notice, or 0 if the
 // subscriber never waited long enough. Waiting time counts only while the subscriber stays in one session and keeps
 // reading, on a running node that knows of the publisher's node.
-func (x expectedDelivery) deadline(accepted int64) int64 {
-	d, l, tries := x.application.checker, x.application.checker.ledger, x.publication.allAttempts()
-	accepted = max(accepted, x.publication.ackedAt, tries[len(tries)-1].sentAt, min(x.sourceGivenUpUntil(), l.clock()))
-	for _, c := range x.application.connections {
-		until := earliestNonZero(earliestNonZero(c.endStartedAt, c.supersededAt), earliestNonZero(x.subscription.endedAt, l.clock()))
+func (ed expectedDelivery) deadline(accepted int64) int64 {
+	d, l, tries := ed.application.checker, ed.application.checker.ledger, ed.publication.allAttempts()
+	accepted = max(accepted, ed.publication.ackedAt, tries[len(tries)-1].sentAt, min(ed.sourceGivenUpUntil(), l.clock()))
+	for _, c := range ed.application.connections {
+		until := earliestNonZero(earliestNonZero(c.endStartedAt, c.supersededAt), earliestNonZero(ed.subscription.endedAt, l.clock()))
 		for from := max(c.resumeCompletedAt, accepted); c.resumeCompletedAt != 0 && from+maxHealthyGapNoticeDelay <= until; from += int64(time.Second) {
 			end := from + maxGapNoticeDelay
 			if d.worstFault(from-l.tolerances.faultRecovery, from+maxHealthyGapNoticeDelay) == noFault {

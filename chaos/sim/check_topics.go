@@ -21,8 +21,8 @@ type historyChecker struct {
 	reportViolation func(format string, args ...any)
 }
 
-func (x *historyRead) order() eventOrder {
-	return eventOrder{clockWasSkewed: x.clockWasSkewed, missesHolder: x.missesHolder}
+func (h *historyRead) order() eventOrder {
+	return eventOrder{clockWasSkewed: h.clockWasSkewed, missesHolder: h.missesHolder}
 }
 
 // checkRead checks the result of a read.
@@ -96,12 +96,12 @@ func (c *historyChecker) checkNoneRemoved(x *historyRead) {
 }
 
 // mayMissClear reports whether the nodes that responded to a read may have a cleared event, and no record of its removal.
-func (x *historyRead) mayMissClear(clear *historyClearCall, e *historyEvent) bool {
+func (h *historyRead) mayMissClear(clear *historyClearCall, e *historyEvent) bool {
 	wasRetried := e.attemptCount > 1 && e.lastSentAt+maxRecordDelay > clear.sentAt
-	if x.order().mayBeForgotten(e) || wasRetried && x.topic.emptiedAt >= e.firstSentAt {
+	if h.order().mayBeForgotten(e) || wasRetried && h.topic.emptiedAt >= e.firstSentAt {
 		return true
 	}
-	return x.notice == noticeUnreachable && (wasRetried || x.lastDiskLoadAt > clear.sentAt || clear.wasInterrupted)
+	return h.notice == noticeUnreachable && (wasRetried || h.lastDiskLoadAt > clear.sentAt || clear.wasInterrupted)
 }
 
 // checkTimestamps checks that each event is dated between its first attempt and its acknowledgement. A later timestamp
@@ -213,9 +213,9 @@ func (c *historyChecker) findMissing(x *historyRead, mayBeLost func(*historyEven
 }
 
 // firstAfter returns the first of the events that must be ordered after e.
-func (x *historyRead) firstAfter(e *historyEvent, events []*historyEvent) *historyEvent {
+func (h *historyRead) firstAfter(e *historyEvent, events []*historyEvent) *historyEvent {
 	return events[slices.IndexFunc(events, func(later *historyEvent) bool {
-		frontier := x.order().frontierOf(later)
+		frontier := h.order().frontierOf(later)
 		return frontier.follows(e)
 	})]
 }

@@ -14,9 +14,9 @@ import (
 // all nodes.
 
 // mayBeRemoved reports whether a limit, max_age, a clear or the memory budget may have removed an event from a node.
-func (r *historyScenario) mayBeRemoved(e *historyEvent) bool {
-	return e.isOversized || e.wasEvicted || e.isRetryBeforeEvictedEvent() || r.checker.mayHaveExpired(e, r.world.now) || e.mayBeCleared() ||
-		r.checker.mayBeDisplaced(e, eventOrder{clockWasSkewed: r.clockWasSkewed}, true)
+func (hs *historyScenario) mayBeRemoved(e *historyEvent) bool {
+	return e.isOversized || e.wasEvicted || e.isRetryBeforeEvictedEvent() || hs.checker.mayHaveExpired(e, hs.world.now) || e.mayBeCleared() ||
+		hs.checker.mayBeDisplaced(e, eventOrder{clockWasSkewed: hs.clockWasSkewed}, true)
 }
 
 // isRetryBeforeEvictedEvent reports whether an event was retried, and the budget has evicted a later one of its stream and
@@ -28,15 +28,15 @@ func (e *historyEvent) isRetryBeforeEvictedEvent() bool {
 }
 
 // hasPeerFor reports whether host h has a peer that can store an event that was sent at the given time.
-func (r *historyScenario) hasPeerFor(h *historyHost, sentAt int64) bool {
-	return r.countHosts(func(peer *historyHost) bool {
-		return peer.acceptsClients() && r.linkedSince(h, peer, sentAt-int64(time.Second))
+func (hs *historyScenario) hasPeerFor(h *historyHost, sentAt int64) bool {
+	return hs.countHosts(func(peer *historyHost) bool {
+		return peer.acceptsClients() && hs.linkedSince(h, peer, sentAt-int64(time.Second))
 	}) > 0
 }
 
 // checkAcknowledgement checks that an event that host h has just acknowledged is on two nodes, unless no peer could
 // store it. sentAt is when the acknowledged attempt was sent.
-func (r *historyScenario) checkAcknowledgement(e *historyEvent, h *historyHost, sentAt int64) {
+func (hs *historyScenario) checkAcknowledgement(e *historyEvent, h *historyHost, sentAt int64) {
 	holders := e.holders
 	for i, at := range e.droppedAt {
 		if at >= sentAt { // the host may have confirmed the event before it dropped its copy
@@ -45,33 +45,33 @@ func (r *historyScenario) checkAcknowledgement(e *historyEvent, h *historyHost, 
 	}
 	switch {
 	case holders.count() > 1:
-		r.counters.AcksChecked++
+		hs.counters.AcksChecked++
 		if e.holders.count() > 1 && e.topic.doubleLossAt < sentAt {
-			r.copies.recordReplicated(e)
+			hs.copies.recordReplicated(e)
 		}
-	case !r.hasPeerFor(h, sentAt):
-		r.counters.AcksAlone++
-		r.copies.recordDegraded(e.topic)
+	case !hs.hasPeerFor(h, sentAt):
+		hs.counters.AcksAlone++
+		hs.copies.recordDegraded(e.topic)
 		if e.holders == 0 && e.lostAloneAt >= sentAt { // the node has crashed while its acknowledgement was in flight
 			e.isExposed = true
 			e.isLost = true
 		}
-	case !r.mayBeRemoved(e):
-		r.world.reportViolation("%s has acknowledged %v while it is on %d nodes", h.name, e, holders.count())
+	case !hs.mayBeRemoved(e):
+		hs.world.reportViolation("%s has acknowledged %v while it is on %d nodes", h.name, e, holders.count())
 	}
 }
 
 // checkHandover checks that a node that has shut down gracefully, with no recent fault, has handed its history events
 // over to its peers.
-func (r *historyScenario) checkHandover(h *historyHost) {
-	w := r.world
-	successors := r.countHosts(func(peer *historyHost) bool {
+func (hs *historyScenario) checkHandover(h *historyHost) {
+	w := hs.world
+	successors := hs.countHosts(func(peer *historyHost) bool {
 		return peer.acceptsClients() && peer.process.startedAt < w.now-int64(drainTimeout)
 	})
-	if r.lastFaultAt > w.now-int64(replicaRepairTime+drainTimeout) || successors == 0 {
+	if hs.lastFaultAt > w.now-int64(replicaRepairTime+drainTimeout) || successors == 0 {
 		return
 	}
-	mayTimeOut := r.lastSlowLinkAt > h.drainBeganAt && w.now-h.drainBeganAt >= int64(cluster.HandoverTimeout)
+	mayTimeOut := hs.lastSlowLinkAt > h.drainBeganAt && w.now-h.drainBeganAt >= int64(cluster.HandoverTimeout)
 	if err := h.process.simNode.Cluster().HandoverError(); err != nil {
 		if mayTimeOut {
 			return // the handover has timed out on a slow link, and the node has reported its loss
@@ -82,14 +82,14 @@ func (r *historyScenario) checkHandover(h *historyHost) {
 	if mayTimeOut && strings.Contains(h.warnings.String(), "the handover of the histories is incomplete") {
 		requiredCopies = 1 // without an error, the node claims that it has lost nothing
 	}
-	others := r.hostsWhere((*historyHost).isRunning) &^ h.asSet()
+	others := hs.hostsWhere((*historyHost).isRunning) &^ h.asSet()
 	for _, held := range h.historyCopies {
 		for _, e := range held.events {
 			switch n := (e.holders & others).count(); {
 			case e.ackedAt == 0 || e.isLost:
 			case n >= requiredCopies:
-				r.counters.HandoversChecked++
-			case !r.mayBeRemoved(e):
+				hs.counters.HandoversChecked++
+			case !hs.mayBeRemoved(e):
 				w.reportViolation("%v exits while %v is on %d other nodes", h.process, e, n)
 			}
 		}
@@ -98,25 +98,25 @@ func (r *historyScenario) checkHandover(h *historyHost) {
 
 // checkCopiesRepaired checks that each stored event is on two running nodes. Call it once the nodes have had time to
 // repair the last loss.
-func (r *historyScenario) checkCopiesRepaired() {
-	w, running := r.world, r.hostsWhere((*historyHost).isRunning)
-	for _, t := range r.topics {
+func (hs *historyScenario) checkCopiesRepaired() {
+	w, running := hs.world, hs.hostsWhere((*historyHost).isRunning)
+	for _, t := range hs.topics {
 		if running.count() < 2 {
-			r.copies.recordDegraded(t)
+			hs.copies.recordDegraded(t)
 			continue
 		}
 		if w.now-t.degradedAt > int64(replicaRepairTime) {
 			t.topicRedundancy = topicRedundancy{}
 		}
-		for _, h := range r.hosts {
+		for _, h := range hs.hosts {
 			for _, e := range h.historyCopies[t.index].events {
 				switch {
 				case h.isDown() || !e.wasAckedBefore(w.now-int64(time.Second)):
 				case (e.holders & running).count() > 1:
-					countIf(&r.counters.RepairsChecked, e.needsRepair)
-					r.copies.recordReplicated(e)
+					countIf(&hs.counters.RepairsChecked, e.needsRepair)
+					hs.copies.recordReplicated(e)
 				case e.lastSentAt > w.now-int64(time.Second): // a late copy of a lost event may still be on its way to the second node
-				case e.expiredEarlyAt > max(r.lastFaultAt, r.lastStartOrExitAt) || r.mayBeRemoved(e):
+				case e.expiredEarlyAt > max(hs.lastFaultAt, hs.lastStartOrExitAt) || hs.mayBeRemoved(e):
 				default:
 					w.reportViolation("%v is still on one node, %v after the last change", e, replicaRepairTime)
 				}
@@ -127,10 +127,10 @@ func (r *historyScenario) checkCopiesRepaired() {
 
 // unreachablePeersOf returns the processes whose response host h needs in order to clear a history, but which h cannot
 // reach directly or through a relay.
-func (r *historyScenario) unreachablePeersOf(h *historyHost) (cutOff []*process) {
-	for _, peer := range r.hosts {
-		direct := func(a, b *historyHost) bool { return a == b || !r.world.network.isTCPBlocked(a.site, b.site) }
-		if peer.isRunningAndNotDraining() && !h.isUnknownPeer(peer) && r.countHosts(func(via *historyHost) bool { return direct(h, via) && direct(via, peer) }) == 0 {
+func (hs *historyScenario) unreachablePeersOf(h *historyHost) (cutOff []*process) {
+	for _, peer := range hs.hosts {
+		direct := func(a, b *historyHost) bool { return a == b || !hs.world.network.isTCPBlocked(a.site, b.site) }
+		if peer.isRunningAndNotDraining() && !h.isUnknownPeer(peer) && hs.countHosts(func(via *historyHost) bool { return direct(h, via) && direct(via, peer) }) == 0 {
 			cutOff = append(cutOff, peer.process)
 		}
 	}
@@ -139,11 +139,11 @@ func (r *historyScenario) unreachablePeersOf(h *historyHost) (cutOff []*process)
 
 // checkClear logs a clear of a topic on host h, and checks that it fails if and only if a fault prevents it. call
 // makes the call and returns its response, or nil.
-func (r *historyScenario) checkClear(t *topicLog, h *historyHost, call func() []any) {
-	w := r.world
+func (hs *historyScenario) checkClear(t *topicLog, h *historyHost, call func() []any) {
+	w := hs.world
 	c := &historyClearCall{sentAt: w.now, endedAt: math.MaxInt64}
 	t.clears = append(t.clears, c)
-	cutOff := r.unreachablePeersOf(h)
+	cutOff := hs.unreachablePeersOf(h)
 	reply := call()
 
 	c.endedAt = w.now
@@ -153,21 +153,21 @@ func (r *historyScenario) checkClear(t *topicLog, h *historyHost, call func() []
 		c.endedAt += int64(replicaRepairTime)
 	}
 	c.wasInterrupted = true
-	w.scheduleAfter(time.Second, func() { c.wasInterrupted = r.hadFault(c.sentAt) })
-	if c.wasConfirmed && r.countHosts(func(peer *historyHost) bool { return peer.acceptsClients() && r.linkedSince(h, peer, c.sentAt) }) == 0 {
-		r.copies.recordDegraded(t) // only one node has recorded the clear
+	w.scheduleAfter(time.Second, func() { c.wasInterrupted = hs.hadFault(c.sentAt) })
+	if c.wasConfirmed && hs.countHosts(func(peer *historyHost) bool { return peer.acceptsClients() && hs.linkedSince(h, peer, c.sentAt) }) == 0 {
+		hs.copies.recordDegraded(t) // only one node has recorded the clear
 	}
 
-	stillCutOff := r.unreachablePeersOf(h)
+	stillCutOff := hs.unreachablePeersOf(h)
 	cutOff = slices.DeleteFunc(cutOff, func(p *process) bool { return !slices.Contains(stillCutOff, p) })
 	switch {
 	case len(cutOff) > 0 && c.wasConfirmed:
 		w.reportViolation("%s has cleared %s, although %v is partitioned", h.name, t.name, cutOff[0])
 	case len(cutOff) > 0:
-		r.counters.ClearsCheckedDuringPartition++
+		hs.counters.ClearsCheckedDuringPartition++
 	// With a memory budget, clearing a history may fail, because the records of cleared histories may use only an
 	// eighth of the budget.
-	case c.hasFailed && !r.mayReportUnreachable(h, c.sentAt) && h.acceptsClients() && r.historyBudgetBytes == 0:
+	case c.hasFailed && !hs.mayReportUnreachable(h, c.sentAt) && h.acceptsClients() && hs.historyBudgetBytes == 0:
 		w.reportViolation("%s cannot clear %s, although there is no fault: %v", h.name, t.name, reply)
 	}
 }

@@ -112,8 +112,8 @@ func (w *World) runDiskScenario() Result {
 	return w.result()
 }
 
-func (r *diskScenario) createHosts() {
-	w := r.world
+func (d *diskScenario) createHosts() {
+	w := d.world
 	hasBudgets := w.withProbability(0.2)
 	for _, s := range w.sites {
 		s.clockSkew = 0
@@ -122,26 +122,26 @@ func (r *diskScenario) createHosts() {
 		if hasBudgets && w.withProbability(0.6) {
 			h.budgetBytes = 8<<10 + w.random.IntN(120<<10)
 		}
-		r.installBlankDisk(h)
-		r.hosts = append(r.hosts, h)
+		d.installBlankDisk(h)
+		d.hosts = append(d.hosts, h)
 	}
-	for r.zonesWhere((*diskHost).isMember).count() < 2 {
-		r.assignZones()
+	for d.zonesWhere((*diskHost).isMember).count() < 2 {
+		d.assignZones()
 	}
-	for _, h := range r.hosts {
+	for _, h := range d.hosts {
 		w.logf("%s is in zone %q, with the budget %d", h.name, h.zoneName, h.budgetBytes)
 	}
-	labelledCount := len(r.shuffledHostsWhere(func(h *diskHost) bool { return h.zoneName != "" }))
-	countIf(&r.counters.RunsWithoutZones, labelledCount == 0)
-	countIf(&r.counters.RunsWithSomeZones, labelledCount > 0 && labelledCount < len(r.hosts))
-	countIf(&r.counters.RunsWithZones, labelledCount == len(r.hosts))
+	labelledCount := len(d.shuffledHostsWhere(func(h *diskHost) bool { return h.zoneName != "" }))
+	countIf(&d.counters.RunsWithoutZones, labelledCount == 0)
+	countIf(&d.counters.RunsWithSomeZones, labelledCount > 0 && labelledCount < len(d.hosts))
+	countIf(&d.counters.RunsWithZones, labelledCount == len(d.hosts))
 }
 
 // assignZones gives the hosts no zones, equal zones, unequal zones, or zones on only some hosts.
-func (r *diskScenario) assignZones() {
-	w := r.world
+func (d *diskScenario) assignZones() {
+	w := d.world
 	layout, zoneCount := w.random.IntN(5), 2+w.random.IntN(2)
-	for i, h := range r.hosts {
+	for i, h := range d.hosts {
 		zone := w.random.IntN(zoneCount)
 		if layout <= 2 {
 			zone = i % zoneCount
@@ -155,27 +155,27 @@ func (r *diskScenario) assignZones() {
 	}
 }
 
-func (r *diskScenario) createTopics() {
+func (d *diskScenario) createTopics() {
 	add := func(prefix string, topicCount, disks, events, bytes int) {
 		limits := route.TopicLimits{Events: events, Bytes: bytes, MaxAge: time.Hour}
-		r.histories = append(r.histories, route.TopicHistory{Match: wamp.Prefix, Pattern: prefix, TopicLimits: limits, Disks: disks})
+		d.histories = append(d.histories, route.TopicHistory{Match: wamp.Prefix, Pattern: prefix, TopicLimits: limits, Disks: disks})
 		for range topicCount {
-			r.addTopic(r.histories[len(r.histories)-1])
+			d.addTopic(d.histories[len(d.histories)-1])
 		}
 	}
 	add(syncedTopicPrefix+"long.", 8, 2, route.MaxTopicHistoryEvents, 1<<20)
-	add(syncedTopicPrefix+"short.", 4, 2, 1+r.world.random.IntN(15), maxDiskEventBytes)
+	add(syncedTopicPrefix+"short.", 4, 2, 1+d.world.random.IntN(15), maxDiskEventBytes)
 	add(roomTopicPrefix, 6, 0, route.MaxTopicHistoryEvents, 1<<20)
 }
 
-func (r *diskScenario) installBlankDisk(h *diskHost) {
-	h.disk = &cachedDisk{random: r.world.random, onSync: func(changes []durable.Record) { r.observeSync(h, changes) }}
+func (d *diskScenario) installBlankDisk(h *diskHost) {
+	h.disk = &cachedDisk{random: d.world.random, onSync: func(changes []durable.Record) { d.observeSync(h, changes) }}
 	h.eventsByKey = map[string]*historyEvent{}
 	h.hasBlankDisk = true
 }
 
-func (r *diskScenario) zonesWhere(is func(*diskHost) bool) (zones zoneSet) {
-	for _, h := range r.hosts {
+func (d *diskScenario) zonesWhere(is func(*diskHost) bool) (zones zoneSet) {
+	for _, h := range d.hosts {
 		if is(h) {
 			zones |= h.zone
 		}
@@ -183,14 +183,14 @@ func (r *diskScenario) zonesWhere(is func(*diskHost) bool) (zones zoneSet) {
 	return zones
 }
 
-func (r *diskScenario) configure(p *process, c *simnode.Config) {
-	w, h := r.world, r.hosts[p.site.index]
+func (d *diskScenario) configure(p *process, c *simnode.Config) {
+	w, h := d.world, d.hosts[p.site.index]
 	c.Realms = []string{durableRealm}
 	c.TokenLifetimes = nil
 	c.Histories = nil
 	c.Frame = nil
 	c.Rules = historyAuthRules
-	c.TopicHistories = r.histories
+	c.TopicHistories = d.histories
 	c.Zone = h.zoneName
 	c.Durable = true
 	c.Storage = h.disk
@@ -207,16 +207,16 @@ func (r *diskScenario) configure(p *process, c *simnode.Config) {
 	}
 	c.Commit = func(job func()) {
 		h.runningCommit = job
-		r.finishCommitLater(h, p)
+		d.finishCommitLater(h, p)
 	}
 }
 
-func (r *diskScenario) finishCommitLater(h *diskHost, p *process) {
-	r.world.scheduleAfter(r.world.randomDuration(h.maxCommitLatency/4, h.maxCommitLatency), func() {
+func (d *diskScenario) finishCommitLater(h *diskHost, p *process) {
+	d.world.scheduleAfter(d.world.randomDuration(h.maxCommitLatency/4, h.maxCommitLatency), func() {
 		switch job := h.runningCommit; {
 		case p.hasExited:
 		case h.isDiskStuck:
-			r.world.scheduleAfter(clusterPollInterval, func() { r.finishCommitLater(h, p) })
+			d.world.scheduleAfter(clusterPollInterval, func() { d.finishCommitLater(h, p) })
 		default:
 			h.runningCommit = nil
 			job()
@@ -224,17 +224,17 @@ func (r *diskScenario) finishCommitLater(h *diskHost, p *process) {
 	})
 }
 
-func (r *diskScenario) afterIteration(*process) {}
+func (d *diskScenario) afterIteration(*process) {}
 
-func (r *diskScenario) onProcessExit(p *process) {
-	w, h := r.world, r.hosts[p.site.index]
+func (d *diskScenario) onProcessExit(p *process) {
+	w, h := d.world, d.hosts[p.site.index]
 	p.checkNoFailure()
 	switch {
 	case h.isDiskStuck:
 	case p.shutdownComplete:
 		p.flushStorage(h.disk.space == spaceAvailable)
 	case h.runningCommit != nil:
-		r.interruptCommit(h)
+		d.interruptCommit(h)
 	}
 	if h.isDraining && p.simNode.Cluster().HandoverError() != nil {
 		h.hasFailedHandover = true
@@ -243,20 +243,20 @@ func (r *diskScenario) onProcessExit(p *process) {
 	h.runningCommit = nil
 	h.hasLeft = h.isDraining
 	h.isDraining = false
-	r.lastChangeAt = w.now
+	d.lastChangeAt = w.now
 }
 
 // interruptCommit ends a commit before its write, between its write and its sync, or after its sync.
-func (r *diskScenario) interruptCommit(h *diskHost) {
-	r.counters.InterruptedCommits++
-	if progress := r.world.random.IntN(3); progress > 0 {
+func (d *diskScenario) interruptCommit(h *diskHost) {
+	d.counters.InterruptedCommits++
+	if progress := d.world.random.IntN(3); progress > 0 {
 		h.disk.diesBeforeSync = progress == 1
 		h.runningCommit()
 		h.disk.diesBeforeSync = false
 	}
 }
 
-func (r *diskScenario) startHost(h *diskHost) {
+func (d *diskScenario) startHost(h *diskHost) {
 	if h.isRunning() {
 		return
 	}
@@ -267,24 +267,24 @@ func (r *diskScenario) startHost(h *diskHost) {
 }
 
 // startStoppedMembers starts the nodes in random order, with pauses in which the first ones may serve clients alone.
-func (r *diskScenario) startStoppedMembers() {
-	w := r.world
+func (d *diskScenario) startStoppedMembers() {
+	w := d.world
 	maxPause := pickRandom(w.random, []time.Duration{0, 300 * time.Millisecond, 3 * time.Second})
-	for _, h := range r.shuffledHostsWhere(func(h *diskHost) bool { return h.isMember() && !h.isRunning() }) {
-		r.startHost(h)
+	for _, h := range d.shuffledHostsWhere(func(h *diskHost) bool { return h.isMember() && !h.isRunning() }) {
+		d.startHost(h)
 		w.advanceRandomTime(0, maxPause)
 	}
 }
 
-func (r *diskScenario) areConnected(a, b *diskHost) bool {
+func (d *diskScenario) areConnected(a, b *diskHost) bool {
 	return a.isRunning() && b.isRunning() &&
-		(a == b || !r.world.network.isTCPBlocked(a.site, b.site) && a.process.canReach(b.process) && b.process.canReach(a.process))
+		(a == b || !d.world.network.isTCPBlocked(a.site, b.site) && a.process.canReach(b.process) && b.process.canReach(a.process))
 }
 
-func (r *diskScenario) allMembersAreConnected() bool {
-	for _, a := range r.hosts {
-		for _, b := range r.hosts {
-			if a.isMember() && b.isMember() && !(a.acceptsClients() && r.areConnected(a, b)) {
+func (d *diskScenario) allMembersAreConnected() bool {
+	for _, a := range d.hosts {
+		for _, b := range d.hosts {
+			if a.isMember() && b.isMember() && !(a.acceptsClients() && d.areConnected(a, b)) {
 				return false
 			}
 		}
@@ -293,58 +293,58 @@ func (r *diskScenario) allMembersAreConnected() bool {
 }
 
 // heal ends a round. It repairs all faults, waits until the nodes have recovered, and reads every topic.
-func (r *diskScenario) heal() {
-	w := r.world
-	r.repairNetwork()
-	r.repairDisks()
-	w.waitFor(2*drainTimeout, func() bool { return !slices.ContainsFunc(r.hosts, func(h *diskHost) bool { return h.isDraining }) })
-	r.startStoppedMembers()
-	r.isLoaded = false
-	if !r.require(replicaRepairTime, "the nodes are not ready and connected", r.allMembersAreConnected) {
+func (d *diskScenario) heal() {
+	w := d.world
+	d.repairNetwork()
+	d.repairDisks()
+	w.waitFor(2*drainTimeout, func() bool { return !slices.ContainsFunc(d.hosts, func(h *diskHost) bool { return h.isDraining }) })
+	d.startStoppedMembers()
+	d.isLoaded = false
+	if !d.require(replicaRepairTime, "the nodes are not ready and connected", d.allMembersAreConnected) {
 		return
 	}
 	// A node at its budget confirms nothing, so publications may wait and copies may be missing for good.
-	hasCapacity := !slices.ContainsFunc(r.hosts, (*diskHost).hasSmallBudget)
+	hasCapacity := !slices.ContainsFunc(d.hosts, (*diskHost).hasSmallBudget)
 	if hasCapacity {
-		r.require(replicaRepairTime, "publications are not acknowledged", r.publishersAreIdle)
+		d.require(replicaRepairTime, "publications are not acknowledged", d.publishersAreIdle)
 	}
 	w.advanceRandomTime(time.Second, time.Second)
-	r.require(replicaRepairTime, "reads have the notice unreachable", r.readsAreComplete)
-	r.checkRepair(hasCapacity)
-	r.readAllTopics()
-	for _, h := range r.hosts {
+	d.require(replicaRepairTime, "reads have the notice unreachable", d.readsAreComplete)
+	d.checkRepair(hasCapacity)
+	d.readAllTopics()
+	for _, h := range d.hosts {
 		w.waitFor(diskRecoveryTime, func() bool { return w.now >= h.diskHealthyAt })
 		h.hasBlankDisk = h.isRemoved
 		h.hasRejoined = false
 		h.hasFailedHandover, h.hasFailedLastCommit = false, false
 	}
-	r.outageCount = 0
-	r.hadDiskFault = false
+	d.outageCount = 0
+	d.hadDiskFault = false
 }
 
 // require waits for a condition that must hold after all faults were repaired.
-func (r *diskScenario) require(limit time.Duration, failure string, holds func() bool) bool {
-	if r.world.waitFor(limit, holds) {
+func (d *diskScenario) require(limit time.Duration, failure string, holds func() bool) bool {
+	if d.world.waitFor(limit, holds) {
 		return true
 	}
-	if !r.world.isAborted() {
-		r.world.reportViolation("%v after all faults were repaired, %s", limit, failure)
+	if !d.world.isAborted() {
+		d.world.reportViolation("%v after all faults were repaired, %s", limit, failure)
 	}
 	return false
 }
 
 // readsAreComplete reports whether a read on each node reaches all nodes. If not, it forgets the lost ones, as an operator would.
-func (r *diskScenario) readsAreComplete() bool {
-	for _, via := range r.shuffledHostsWhere((*diskHost).acceptsClients) {
-		if r.readIsComplete(via) {
+func (d *diskScenario) readsAreComplete() bool {
+	for _, via := range d.shuffledHostsWhere((*diskHost).acceptsClients) {
+		if d.readIsComplete(via) {
 			continue
 		}
-		for _, h := range r.hosts {
+		for _, h := range d.hosts {
 			if h.needsForget() {
-				countIf(&r.counters.ForgottenNodes, callSucceeded(r.callInNewSession(via.site, wamp.ProcedureForget, h.name)))
+				countIf(&d.counters.ForgottenNodes, callSucceeded(d.callInNewSession(via.site, wamp.ProcedureForget, h.name)))
 			}
 		}
-		r.world.advanceRandomTime(time.Second, time.Second)
+		d.world.advanceRandomTime(time.Second, time.Second)
 		return false
 	}
 	return true

@@ -25,45 +25,45 @@ type diskPublisher struct {
 }
 
 // usesDisks reports whether some of the publisher's topics have the option disks.
-func (x *diskPublisher) usesDisks() bool { return x.topics[0].isSynced }
+func (p *diskPublisher) usesDisks() bool { return p.topics[0].isSynced }
 
-func (r *diskScenario) startPublishers() {
-	w := r.world
-	synced := slices.DeleteFunc(slices.Clone(r.topics), func(t *topicLog) bool { return !t.isSynced })
-	r.diskPublishers = []*diskPublisher{
-		{historyPublisher: r.addPublisher(w, synced, true), canMove: true},
-		{historyPublisher: r.addPublisher(w, r.topics, true), canMove: true},
-		{historyPublisher: r.addPublisher(w, synced, false), canMove: true},
-		{historyPublisher: r.addPublisher(w, synced, false)},
-		{historyPublisher: r.addPublisher(w, r.topics[len(synced):], w.withProbability(0.5)), canMove: true},
+func (d *diskScenario) startPublishers() {
+	w := d.world
+	synced := slices.DeleteFunc(slices.Clone(d.topics), func(t *topicLog) bool { return !t.isSynced })
+	d.diskPublishers = []*diskPublisher{
+		{historyPublisher: d.addPublisher(w, synced, true), canMove: true},
+		{historyPublisher: d.addPublisher(w, d.topics, true), canMove: true},
+		{historyPublisher: d.addPublisher(w, synced, false), canMove: true},
+		{historyPublisher: d.addPublisher(w, synced, false)},
+		{historyPublisher: d.addPublisher(w, d.topics[len(synced):], w.withProbability(0.5)), canMove: true},
 	}
-	for _, x := range r.diskPublishers {
+	for _, x := range d.diskPublishers {
 		x.maxUnacked = burstEvents / 2
 		x.onSession = func(previous *jsonClient) {
-			countIf(&r.counters.MovesAfterGoodbye, previous != nil && previous.closeReason == wamp.CloseDisksUnavailable)
-			r.subscribe(x)
+			countIf(&d.counters.MovesAfterGoodbye, previous != nil && previous.closeReason == wamp.CloseDisksUnavailable)
+			d.subscribe(x)
 		}
-		w.repeat(maxDiskPublishInterval, func() { r.runNextAction(x) })
+		w.repeat(maxDiskPublishInterval, func() { d.runNextAction(x) })
 	}
-	r.checkWaitsRepeatedly()
+	d.checkWaitsRepeatedly()
 }
 
-func (r *diskScenario) subscribe(x *diskPublisher) {
+func (d *diskScenario) subscribe(x *diskPublisher) {
 	if x.canMove {
 		x.client.onEvent = func([]any) { x.reconnect() }
 		x.client.request(func([]any) {}, wamp.Subscribe, `{},%q`, wamp.TopicDrain)
 		return
 	}
-	x.client.onEvent = func(event []any) { r.observeEffect(r.eventOf(event[4]), "delivered") }
+	x.client.onEvent = func(event []any) { d.observeEffect(d.eventOf(event[4]), "delivered") }
 	x.client.request(func([]any) {}, wamp.Subscribe, `{"match":"prefix"},%q`, syncedTopicPrefix)
 }
 
-func (r *diskScenario) runNextAction(x *diskPublisher) {
-	w := r.world
+func (d *diskScenario) runNextAction(x *diskPublisher) {
+	w := d.world
 	if !x.isConnected() {
 		x.reconnect()
 	}
-	if !r.isLoaded {
+	if !d.isLoaded {
 		return
 	}
 	x.publish(pickRandom(w.random, x.topics))
@@ -73,11 +73,11 @@ func (r *diskScenario) runNextAction(x *diskPublisher) {
 }
 
 // publishBurst sends many publications within a few commits, and returns while most are still in flight.
-func (r *diskScenario) publishBurst() {
-	w := r.world
+func (d *diskScenario) publishBurst() {
+	w := d.world
 	pause := pickRandom(w.random, []time.Duration{0, time.Millisecond, 5 * time.Millisecond})
 	for i := range burstEvents {
-		x := pickRandom(w.random, r.publishers)
+		x := pickRandom(w.random, d.publishers)
 		x.publish(pickRandom(w.random, x.topics))
 		if i%30 == 0 {
 			w.advanceRandomTime(0, pause)
@@ -86,15 +86,15 @@ func (r *diskScenario) publishBurst() {
 	w.advanceRandomTime(0, pickRandom(w.random, []time.Duration{5 * time.Millisecond, 2 * healthyCommitLatency}))
 }
 
-func (r *diskScenario) siteForClient(previous *site) *site {
-	return r.randomSiteWhere(func(h *diskHost) bool { return h.site != previous && h.acceptsClients() })
+func (d *diskScenario) siteForClient(previous *site) *site {
+	return d.randomSiteWhere(func(h *diskHost) bool { return h.site != previous && h.acceptsClients() })
 }
 
-func (r *diskScenario) onAttempt(a *historyAttempt) {
+func (d *diskScenario) onAttempt(a *historyAttempt) {
 	switch e := a.event; {
 	case e.attemptCount > 1:
-		r.counters.Resends++
-	case !e.topic.isSynced || !r.world.withProbability(0.02):
+		d.counters.Resends++
+	case !e.topic.isSynced || !d.world.withProbability(0.02):
 	case e.topic.limits.Bytes == maxDiskEventBytes:
 		e.requiredError, e.paddingBytes = wamp.ErrPayloadSizeExceeded, maxDiskEventBytes
 	case !e.stream.usesOnce:
@@ -102,36 +102,36 @@ func (r *diskScenario) onAttempt(a *historyAttempt) {
 	}
 }
 
-func (r *diskScenario) onReadStart(x *historyRead) {
-	x.mayBeIncomplete = r.isLoaded && r.outageCount > 0
+func (d *diskScenario) onReadStart(x *historyRead) {
+	x.mayBeIncomplete = d.isLoaded && d.outageCount > 0
 }
 
-func (r *diskScenario) readRandomTopic() {
-	if s := r.siteForClient(nil); s != nil && r.isLoaded {
-		r.readOnce(s, pickRandom(r.world.random, r.topics))
+func (d *diskScenario) readRandomTopic() {
+	if s := d.siteForClient(nil); s != nil && d.isLoaded {
+		d.readOnce(s, pickRandom(d.world.random, d.topics))
 	}
 }
 
 // readIsComplete reports whether a read on h has a result without the notice unreachable.
-func (r *diskScenario) readIsComplete(h *diskHost) bool {
-	shortTopic := r.topics[slices.IndexFunc(r.topics, func(t *topicLog) bool { return t.limits.Bytes == maxDiskEventBytes })]
-	x := r.readOnce(h.site, shortTopic)
-	return r.world.awaitReads(x) && x.notice != noticeUnreachable
+func (d *diskScenario) readIsComplete(h *diskHost) bool {
+	shortTopic := d.topics[slices.IndexFunc(d.topics, func(t *topicLog) bool { return t.limits.Bytes == maxDiskEventBytes })]
+	x := d.readOnce(h.site, shortTopic)
+	return d.world.awaitReads(x) && x.notice != noticeUnreachable
 }
 
 // readAllTopics reads each topic on some node. All nodes must be connected.
-func (r *diskScenario) readAllTopics() {
+func (d *diskScenario) readAllTopics() {
 	var reads []*historyRead
-	for _, t := range r.topics {
-		reads = append(reads, r.readOnce(r.siteForClient(nil), t))
+	for _, t := range d.topics {
+		reads = append(reads, d.readOnce(d.siteForClient(nil), t))
 	}
 	for _, x := range reads {
-		r.require(callTimeout, "a read has no result", func() bool { return x.receivedAt != 0 })
+		d.require(callTimeout, "a read has no result", func() bool { return x.receivedAt != 0 })
 		if x.notice == noticeUnreachable {
-			r.world.reportViolation("%v has the notice unreachable, although all faults were repaired", x)
+			d.world.reportViolation("%v has the notice unreachable, although all faults were repaired", x)
 		}
 		for _, e := range x.returned { // an ordinary event that has survived several outages has to survive the next one
-			e.isGuaranteed = e.isGuaranteed || e.ackedAt != 0 && r.zoneCountOf(e.historyEvent) >= 2
+			e.isGuaranteed = e.isGuaranteed || e.ackedAt != 0 && d.zoneCountOf(e.historyEvent) >= 2
 		}
 	}
 }

@@ -109,11 +109,11 @@ func (w *World) runDurable() Result {
 	return w.result()
 }
 
-func (o *durableScenario) configure(p *process, c *simnode.Config) {
-	w, h := o.world, o.hosts[p.site.index]
-	o.lastTopologyChangeAt = w.now
-	c.RetainFor, c.Rules = o.retainFor, durableAuthRules
-	c.Durable, c.Storage, c.ExpectedPeers = true, h.disk.MemoryStorage, len(o.hosts)-1
+func (s *durableScenario) configure(p *process, c *simnode.Config) {
+	w, h := s.world, s.hosts[p.site.index]
+	s.lastTopologyChangeAt = w.now
+	c.RetainFor, c.Rules = s.retainFor, durableAuthRules
+	c.Durable, c.Storage, c.ExpectedPeers = true, h.disk.MemoryStorage, len(s.hosts)-1
 	c.Histories = []route.HistoryConfig{{Topic: logHistoryTopic, Events: logHistoryCapacity}}
 	c.TopicHistories = route.TopicHistories{{Match: wamp.Prefix, Pattern: roomTopicPrefix, TopicLimits: route.TopicLimits{Events: roomHistoryCapacity}}}
 	c.Frame = nil
@@ -128,41 +128,41 @@ func (o *durableScenario) configure(p *process, c *simnode.Config) {
 	c.Ready = func() {
 		ready()
 		w.scheduleAfter(0, func() {
-			o.ledger.checkStartedNode(h)
+			s.ledger.checkStartedNode(h)
 			h.client = w.connectJSON(h.site, durableRealm)
 		})
 	}
 }
 
-func (o *durableScenario) afterIteration(*process) {}
+func (s *durableScenario) afterIteration(*process) {}
 
-func (o *durableScenario) onProcessExit(p *process) {
-	h := o.hosts[p.site.index]
+func (s *durableScenario) onProcessExit(p *process) {
+	h := s.hosts[p.site.index]
 	p.checkNoFailure()
-	o.markOverdueCommitted(h)
+	s.markOverdueCommitted(h)
 	if p.simNode.Cluster().HandoverError() != nil {
 		h.hasFailedHandover = true
 		h.needsForget = h.needsForget || !p.shutdownComplete || h.disk.Err != nil
 	}
 	if p.shutdownComplete {
 		if p.flushStorage(h.disk.Err == nil) {
-			h.markCommitted(o.world.now)
+			h.markCommitted(s.world.now)
 		} else {
-			h.lastDiskFaultAt = o.world.now
+			h.lastDiskFaultAt = s.world.now
 		}
 	}
-	h.uncommittedWrites, h.client, o.lastTopologyChangeAt = nil, nil, o.world.now
+	h.uncommittedWrites, h.client, s.lastTopologyChangeAt = nil, nil, s.world.now
 }
 
 // startAll starts the nodes in a random order, with random pauses between them. A pause may be longer than the time for
 // which a starting node waits for its peers.
-func (o *durableScenario) startAll() {
-	w := o.world
-	o.writesEnabled = w.withProbability(0.7)
+func (s *durableScenario) startAll() {
+	w := s.world
+	s.writesEnabled = w.withProbability(0.7)
 	maxPause := pickRandom(w.random, []time.Duration{0, 300 * time.Millisecond, 3 * time.Second, 15 * time.Second, 15 * time.Second, 80 * time.Second})
-	for _, h := range o.shuffledHosts() {
+	for _, h := range s.shuffledHosts() {
 		if w.withProbability(0.15) {
-			o.breakDisk(h)
+			s.breakDisk(h)
 		}
 		h.powerOn()
 		h.start()
@@ -172,11 +172,11 @@ func (o *durableScenario) startAll() {
 
 // awaitMergeAndCheck waits until all nodes serve clients and have had time to merge their stored state and commit it to disk. It
 // then checks the contents of all nodes.
-func (o *durableScenario) awaitMergeAndCheck() {
-	w := o.world
-	o.writesEnabled = false
+func (s *durableScenario) awaitMergeAndCheck() {
+	w := s.world
+	s.writesEnabled = false
 	if !w.waitFor(nodesReadyTimeout, func() bool {
-		return !slices.ContainsFunc(o.hosts, func(h *durableHost) bool {
+		return !slices.ContainsFunc(s.hosts, func(h *durableHost) bool {
 			return h.process == nil || !h.process.isServing || h.disk.Err != nil || h.stalledUntil > w.now || h.maxCommitLatency > healthyCommitLatency
 		})
 	}) {
@@ -184,67 +184,67 @@ func (o *durableScenario) awaitMergeAndCheck() {
 		return
 	}
 	w.advanceRandomTime(stateMergeTime, stateMergeTime)
-	o.forgetLostHandovers()
-	for _, h := range o.hosts {
-		if o.markOverdueCommitted(h); h.lastDiskFaultAt == w.now {
+	s.forgetLostHandovers()
+	for _, h := range s.hosts {
+		if s.markOverdueCommitted(h); h.lastDiskFaultAt == w.now {
 			w.reportViolation("%v still has the disk alarm, %v after its disk has recovered", h.process, stateMergeTime)
 		}
 	}
-	o.ledger.checkAllNodes()
+	s.ledger.checkAllNodes()
 }
 
 // forgetLostHandovers gives up the events of the failed handovers whose disks have not returned, as an operator would.
-func (o *durableScenario) forgetLostHandovers() {
-	for _, h := range o.hosts {
+func (s *durableScenario) forgetLostHandovers() {
+	for _, h := range s.hosts {
 		if n := h.process.simNode; h.needsForget {
-			o.world.logf("the failed handover of %s is forgotten", h.name)
+			s.world.logf("the failed handover of %s is forgotten", h.name)
 			n.Later(0, func() { n.Cluster().Forget(h.name) })
-			o.world.advanceRandomTime(time.Second, time.Second)
+			s.world.advanceRandomTime(time.Second, time.Second)
 		}
 	}
 }
 
 // writeWithFaults lets the clients write for a random time, during which disks may fail, nodes may exit and the network
 // may be partitioned.
-func (o *durableScenario) writeWithFaults() {
-	w := o.world
-	o.writesEnabled = true
+func (s *durableScenario) writeWithFaults() {
+	w := s.world
+	s.writesEnabled = true
 	for range 1 + w.random.IntN(4) {
 		w.advanceRandomTime(0, pickRandom(w.random, []time.Duration{3 * time.Second, 10 * time.Second, 40 * time.Second}))
-		switch h, n := pickRandom(w.random, o.hosts), w.random.IntN(10); {
+		switch h, n := pickRandom(w.random, s.hosts), w.random.IntN(10); {
 		case h.process == nil || h.process.isShuttingDown:
 		case n < 3:
-			h.backUpDisk(o)
+			h.backUpDisk(s)
 		case n < 6:
-			o.breakDisk(h)
+			s.breakDisk(h)
 		case n == 6:
-			o.cutPower(h)
+			s.cutPower(h)
 		case n == 7:
 			h.process.shutDownGracefully()
-		case n == 8 && o.partitionedSites == nil && len(o.hosts) > 1:
-			o.partitionedSites, _ = (&faultInjector{world: w}).splitSitesRandomly()
+		case n == 8 && s.partitionedSites == nil && len(s.hosts) > 1:
+			s.partitionedSites, _ = (&faultInjector{world: w}).splitSitesRandomly()
 			w.counters.Partitions++
-			o.setPartition(true)
+			s.setPartition(true)
 		}
 	}
 	w.advanceRandomTime(0, 6*time.Second)
 }
 
-func (o *durableScenario) setPartition(on bool) {
-	o.lastTopologyChangeAt = o.world.now
-	o.world.logf("partition of %d nodes, including %s: %v", len(o.partitionedSites), o.partitionedSites[0].name, on)
-	for _, a := range o.partitionedSites {
-		for _, b := range o.world.sites {
-			if !slices.Contains(o.partitionedSites, b) {
-				o.world.network.setPairBlocked(a, b, on)
+func (s *durableScenario) setPartition(on bool) {
+	s.lastTopologyChangeAt = s.world.now
+	s.world.logf("partition of %d nodes, including %s: %v", len(s.partitionedSites), s.partitionedSites[0].name, on)
+	for _, a := range s.partitionedSites {
+		for _, b := range s.world.sites {
+			if !slices.Contains(s.partitionedSites, b) {
+				s.world.network.setPairBlocked(a, b, on)
 			}
 		}
 	}
 }
 
 // breakDisk makes a disk fail, stall or slow down for a while.
-func (o *durableScenario) breakDisk(h *durableHost) {
-	w, store, duration := o.world, h.disk.MemoryStorage, o.world.randomDuration(500*time.Millisecond, 45*time.Second)
+func (s *durableScenario) breakDisk(h *durableHost) {
+	w, store, duration := s.world, h.disk.MemoryStorage, s.world.randomDuration(500*time.Millisecond, 45*time.Second)
 	w.counters.DiskFaults++
 	switch w.random.IntN(3) {
 	case 0:
@@ -261,46 +261,46 @@ func (o *durableScenario) breakDisk(h *durableHost) {
 	}
 }
 
-func (o *durableScenario) cutPower(h *durableHost) {
+func (s *durableScenario) cutPower(h *durableHost) {
 	if h.process != nil {
-		o.world.counters.Crashes++
-		h.isPoweredOff = o.world.withProbability(0.7) // otherwise only the process is killed
+		s.world.counters.Crashes++
+		h.isPoweredOff = s.world.withProbability(0.7) // otherwise only the process is killed
 		h.process.kill()
 	}
 }
 
 // stopAll ends all processes: by a power cut, or gracefully, together or one by one.
-func (o *durableScenario) stopAll() {
-	w := o.world
+func (s *durableScenario) stopAll() {
+	w := s.world
 	if w.withProbability(0.6) {
 		w.logf("power cut")
 		w.counters.PowerCuts++
-		for _, h := range o.hosts {
-			o.cutPower(h)
+		for _, h := range s.hosts {
+			s.cutPower(h)
 		}
 	} else {
 		w.counters.OrderlyStops++
 		pause := pickRandom(w.random, []time.Duration{0, time.Second, 10 * time.Second})
-		for _, h := range o.shuffledHosts() {
+		for _, h := range s.shuffledHosts() {
 			if h.process != nil {
 				h.process.shutDownGracefully()
 			}
 			w.advanceRandomTime(0, pause)
 		}
 		w.waitFor(maxGracefulShutdownTime, func() bool {
-			return !slices.ContainsFunc(o.hosts, func(h *durableHost) bool { return h.process != nil })
+			return !slices.ContainsFunc(s.hosts, func(h *durableHost) bool { return h.process != nil })
 		})
 	}
-	if o.partitionedSites != nil {
-		o.setPartition(false)
-		o.partitionedSites = nil
+	if s.partitionedSites != nil {
+		s.setPartition(false)
+		s.partitionedSites = nil
 	}
 }
 
 // replaceDisks gives some nodes a stale, empty or damaged disk. It picks no node, one node, or all nodes but one.
-func (o *durableScenario) replaceDisks() {
-	w := o.world
-	for _, h := range o.shuffledHosts()[:pickRandom(w.random, []int{0, 0, 1, 1, 1, len(o.hosts) - 1})] {
+func (s *durableScenario) replaceDisks() {
+	w := s.world
+	for _, h := range s.shuffledHosts()[:pickRandom(w.random, []int{0, 0, 1, 1, 1, len(s.hosts) - 1})] {
 		h.lastDiskFaultAt = w.now
 		h.needsForget = h.needsForget || h.hasFailedHandover
 		switch n := w.random.IntN(4); {
@@ -320,7 +320,7 @@ func (o *durableScenario) replaceDisks() {
 			h.disk = newDisk()
 		}
 	}
-	if h := pickRandom(w.random, o.hosts); w.withProbability(0.5) {
-		h.backUpDisk(o)
+	if h := pickRandom(w.random, s.hosts); w.withProbability(0.5) {
+		h.backUpDisk(s)
 	}
 }

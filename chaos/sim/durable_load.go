@@ -37,14 +37,14 @@ var durableAuthRules = func() *auth.Rules {
 
 // writeNext sends a random write (a publication, a clear of a retained event, or a revocation) to a random node, and
 // schedules the next write.
-func (o *durableScenario) writeNext() {
-	w, l := o.world, &o.ledger
-	w.scheduleAfter(w.randomDuration(0, 2*meanWriteInterval), o.writeNext)
-	for _, h := range o.hosts {
-		o.markOverdueCommitted(h)
+func (s *durableScenario) writeNext() {
+	w, l := s.world, &s.ledger
+	w.scheduleAfter(w.randomDuration(0, 2*meanWriteInterval), s.writeNext)
+	for _, h := range s.hosts {
+		s.markOverdueCommitted(h)
 	}
-	h := pickRandom(w.random, o.hosts)
-	if !o.writesEnabled || h.client == nil || !h.client.hasJoined || !h.process.isServing {
+	h := pickRandom(w.random, s.hosts)
+	if !s.writesEnabled || h.client == nil || !h.client.hasJoined || !h.process.isServing {
 		return
 	}
 	n, x := w.random.IntN(100), &durableWrite{value: l.writeCount + 1, writtenAt: w.now}
@@ -65,7 +65,7 @@ func (o *durableScenario) writeNext() {
 	l.writeCount, x.target.writes = l.writeCount+1, append(x.target.writes, x)
 	onResponse := func(reply []any) {
 		if reply[0] != float64(wamp.Error) {
-			o.onWriteAcked(h, x)
+			s.onWriteAcked(h, x)
 		}
 	}
 	publish := func(options string) {
@@ -79,7 +79,7 @@ func (o *durableScenario) writeNext() {
 		x.ttl = w.randomDuration(time.Second, 100*time.Second).Truncate(time.Millisecond)
 		publish(fmt.Sprintf(`,"x_retain_for":%d`, x.ttl.Milliseconds()))
 	case n < 55:
-		x.ttl = o.retainFor
+		x.ttl = s.retainFor
 		publish(`,"retain":true`)
 	case n < 97:
 		publish("")
@@ -92,18 +92,18 @@ func (o *durableScenario) writeNext() {
 
 // onWriteAcked records that a write was acknowledged. The write then counts as received by the acknowledging node, and by each
 // node that stays connected to that node for writePropagationTime.
-func (o *durableScenario) onWriteAcked(from *durableHost, x *durableWrite) {
-	w, origin, at := o.world, from.process, o.world.now
+func (s *durableScenario) onWriteAcked(from *durableHost, x *durableWrite) {
+	w, origin, at := s.world, from.process, s.world.now
 	if origin == nil { // the process ended while its response was in flight
 		return
 	}
 	w.counters.DurableWrites++
-	x.membershipWasStable = at-o.lastTopologyChangeAt > int64(w.params.maxFailureReportDelay+w.params.hidePeerAfter)
+	x.membershipWasStable = at-s.lastTopologyChangeAt > int64(w.params.maxFailureReportDelay+w.params.hidePeerAfter)
 	from.uncommittedWrites, x.reachedHosts = append(from.uncommittedWrites, writeReceipt{x, at}), append(x.reachedHosts, from)
-	for _, h := range o.hosts {
-		if p := h.process; h != from && at-x.writtenAt < int64(writePropagationTime) && o.areConnected(origin, p) {
+	for _, h := range s.hosts {
+		if p := h.process; h != from && at-x.writtenAt < int64(writePropagationTime) && s.areConnected(origin, p) {
 			w.scheduleAfter(writePropagationTime, func() {
-				if o.areConnected(origin, p) && !(p.isShuttingDown && x.target.historyCapacity > 0) { // a leaving node accepts no history events
+				if s.areConnected(origin, p) && !(p.isShuttingDown && x.target.historyCapacity > 0) { // a leaving node accepts no history events
 					h.uncommittedWrites, x.reachedHosts = append(h.uncommittedWrites, writeReceipt{x, at}), append(x.reachedHosts, h)
 				} else {
 					x.membershipWasStable = false
@@ -113,8 +113,8 @@ func (o *durableScenario) onWriteAcked(from *durableHost, x *durableWrite) {
 	}
 }
 
-func (o *durableScenario) areConnected(a, b *process) bool {
-	return b != nil && !a.hasExited && !b.hasExited && slices.Contains(o.partitionedSites, a.site) == slices.Contains(o.partitionedSites, b.site) && a.canReach(b) && b.canReach(a)
+func (s *durableScenario) areConnected(a, b *process) bool {
+	return b != nil && !a.hasExited && !b.hasExited && slices.Contains(s.partitionedSites, a.site) == slices.Contains(s.partitionedSites, b.site) && a.canReach(b) && b.canReach(a)
 }
 
 // canReach reports whether p routes to another process over a link that is up.

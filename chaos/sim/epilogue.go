@@ -10,8 +10,8 @@ import "time"
 // longest time that a client stays disconnected or the slowest membership update, followed by maxGapNoticeDelay.
 const maxRunTimeAfterFinalRepair = 140 * time.Second
 
-func (t *workload) repairAndCheckDeliveries() {
-	w, d := t.world, t.deliveryChecker
+func (wl *workload) repairAndCheckDeliveries() {
+	w, d := wl.world, wl.deliveryChecker
 	if !d.allDeliveriesResolved() {
 		w.logf("the epilogue begins")
 		w.faultInjector.repairAll()

@@ -19,9 +19,9 @@ var patternForReadsByAge = pattern{wamp.Exact, "t.a.b"}
 
 // getEventsByAge requests the last minute of a subscription's kept events, as clients of version 0.2 do. It checks that
 // only a subscriber receives events, and only if some client has subscribed with x_keep.
-func (x *randomClient) getEventsByAge() {
-	s, l, p := x.session, x.randomClients.ledger, pickRandom(x.randomClients.random, subscriptionPatterns)
-	if x.randomClients.random.IntN(2) == 0 {
+func (rc *randomClient) getEventsByAge() {
+	s, l, p := rc.session, rc.randomClients.ledger, pickRandom(rc.randomClients.random, subscriptionPatterns)
+	if rc.randomClients.random.IntN(2) == 0 {
 		p = patternForReadsByAge
 	}
 	id, now := l.subscriptionIDByPattern[p], l.clock()

@@ -42,45 +42,45 @@ type listedRetainedEvent struct {
 
 // startExpiry starts the workload that expires and clears retained events. It does nothing if the run has a small limit
 // on retained events, because this workload's events would then evict those of other workloads.
-func (t *workload) startExpiry() {
-	if t.ledger.retainedLimit != 0 {
+func (wl *workload) startExpiry() {
+	if wl.ledger.retainedLimit != 0 {
 		return
 	}
-	w := t.world
-	t.clients.expiryWorkload = &expiryWorkload{randomClients: t.clients, random: rand.New(rand.NewPCG(w.options.Seed, 0x657870697279)), clocksAreCorrect: w.clocksWereCorrect}
-	t.clients.expiryWorkload.runRandomAction()
+	w := wl.world
+	wl.clients.expiryWorkload = &expiryWorkload{randomClients: wl.clients, random: rand.New(rand.NewPCG(w.options.Seed, 0x657870697279)), clocksAreCorrect: w.clocksWereCorrect}
+	wl.clients.expiryWorkload.runRandomAction()
 }
 
-func (x *expiryWorkload) runRandomAction() {
-	if x.randomClients.isStopped {
+func (ew *expiryWorkload) runRandomAction() {
+	if ew.randomClients.isStopped {
 		return
 	}
-	x.randomClients.env.scheduleAfter(time.Duration(x.random.Int64N(int64(2*meanExpiryActionInterval))), x.runRandomAction)
-	s, topic := pickRandom(x.random, x.randomClients.clients).session, pickRandom(x.random, expiryTopics)
+	ew.randomClients.env.scheduleAfter(time.Duration(ew.random.Int64N(int64(2*meanExpiryActionInterval))), ew.runRandomAction)
+	s, topic := pickRandom(ew.random, ew.randomClients.clients).session, pickRandom(ew.random, expiryTopics)
 	if s == nil || s.state != sessionOpen || s.stalledSince != 0 {
 		return
 	}
-	switch n := x.random.IntN(12); {
+	switch n := ew.random.IntN(12); {
 	case n < 3:
 		p := publication{isRetained: true, wantsAck: true}
 		if n > 0 {
-			p.retainFor = time.Duration(1+x.random.Int64N(maxRetainFor.Milliseconds())) * time.Millisecond
+			p.retainFor = time.Duration(1+ew.random.Int64N(maxRetainFor.Milliseconds())) * time.Millisecond
 		}
-		x.writes = append(x.writes, s.publish(topic, 0, p))
+		ew.writes = append(ew.writes, s.publish(topic, 0, p))
 	case n == 3:
 		p := &publication{session: s, topic: topic, sentAt: s.now()}
-		x.writes = append(x.writes, p)
+		ew.writes = append(ew.writes, p)
 		s.callBuiltin(wamp.ProcedureRetainedClear, []any{topic}, nil, func(r builtinResponse) {
 			if r.err == "" {
 				p.ackedAt = s.now()
 			}
 		})
 	default:
-		x.listAndCheckRetained(s)
+		ew.listAndCheckRetained(s)
 	}
 }
 
-func (x *expiryWorkload) listAndCheckRetained(s *session) {
+func (ew *expiryWorkload) listAndCheckRetained(s *session) {
 	requestedAt := s.now()
 	s.callBuiltin(wamp.ProcedureRetainedList, []any{expiryTopicPrefix}, nil, func(r builtinResponse) {
 		if len(r.args) == 0 { // the node was paused for longer than the timeout
@@ -89,23 +89,23 @@ func (x *expiryWorkload) listAndCheckRetained(s *session) {
 		var listed []*publication
 		eachListItem(dictValue(r.args[0], "events"), func(e any) {
 			id, _ := dictValue(e, "publication").(uint64)
-			if p := x.randomClients.ledger.publicationsByID[id]; p != nil { // the id is unknown until the event's PUBLISHED arrives
+			if p := ew.randomClients.ledger.publicationsByID[id]; p != nil { // the id is unknown until the event's PUBLISHED arrives
 				listed = append(listed, p)
 			}
 		})
-		x.checkStaysDeleted(s, requestedAt, listed)
-		x.checkDeleted(s, requestedAt, listed)
+		ew.checkStaysDeleted(s, requestedAt, listed)
+		ew.checkDeleted(s, requestedAt, listed)
 	})
 }
 
 // checkStaysDeleted checks that once a retained event has disappeared from a process's list, that process never lists the
 // event again. This must hold regardless of faults and clock skew.
-func (x *expiryWorkload) checkStaysDeleted(s *session, requestedAt int64, listed []*publication) {
-	l, now, fresh := x.randomClients.ledger, s.now(), slices.Clone(listed)
-	x.listedEvents = slices.DeleteFunc(x.listedEvents, func(v *listedRetainedEvent) bool {
+func (ew *expiryWorkload) checkStaysDeleted(s *session, requestedAt int64, listed []*publication) {
+	l, now, fresh := ew.randomClients.ledger, s.now(), slices.Clone(listed)
+	ew.listedEvents = slices.DeleteFunc(ew.listedEvents, func(v *listedRetainedEvent) bool {
 		return v.node == s.node && l.processEnded(v.node, v.requestedAt, now)
 	})
-	for _, v := range x.listedEvents {
+	for _, v := range ew.listedEvents {
 		if v.node != s.node {
 			continue
 		}
@@ -119,60 +119,60 @@ func (x *expiryWorkload) checkStaysDeleted(s *session, requestedAt int64, listed
 		}
 	}
 	for _, p := range fresh {
-		x.listedEvents = append(x.listedEvents, &listedRetainedEvent{publication: p, node: s.node, requestedAt: requestedAt, respondedAt: now})
+		ew.listedEvents = append(ew.listedEvents, &listedRetainedEvent{publication: p, node: s.node, requestedAt: requestedAt, respondedAt: now})
 	}
 }
 
 // checkDeleted checks that a node lists no retained event that has expired, or that the node must know to be replaced
 // or cleared.
-func (x *expiryWorkload) checkDeleted(s *session, requestedAt int64, listed []*publication) {
-	l := x.randomClients.ledger
+func (ew *expiryWorkload) checkDeleted(s *session, requestedAt int64, listed []*publication) {
+	l := ew.randomClients.ledger
 	for _, topic := range expiryTopics {
 		at := slices.IndexFunc(listed, func(p *publication) bool { return p.topic == topic })
-		for _, w := range slices.Backward(x.writes) {
+		for _, w := range slices.Backward(ew.writes) {
 			if w.topic != topic {
 				continue
 			}
 			if at >= 0 && w == listed[at] {
 				break
 			}
-			if !x.nodeMustKnowWrite(s, w, requestedAt) {
+			if !ew.nodeMustKnowWrite(s, w, requestedAt) {
 				continue
 			}
 			if at < 0 {
 				countIf(&l.counters.ClearsJudged, !w.isRetained)
-				countIf(&l.counters.ExpiriesJudged, x.mustHaveExpired(w, s, requestedAt))
+				countIf(&l.counters.ExpiriesJudged, ew.mustHaveExpired(w, s, requestedAt))
 				break
 			}
-			if p := listed[at]; x.writeReachedNode(p, w.session.node, w.sentAt) {
+			if p := listed[at]; ew.writeReachedNode(p, w.session.node, w.sentAt) {
 				l.reportViolation(ruleDeletedStaysDeleted, "session %v lists %v (%s) at %v, after %v (a clear: %v)", s, p, topic, time.Duration(requestedAt), w, !w.isRetained)
 				break
 			}
 		}
-		if at >= 0 && x.mustHaveExpired(listed[at], s, requestedAt) {
+		if at >= 0 && ew.mustHaveExpired(listed[at], s, requestedAt) {
 			l.reportViolation(ruleDeletedStaysDeleted, "session %v lists %v (%s) at %v, which expires after %v", s, listed[at], topic, time.Duration(requestedAt), listed[at].retainFor)
 		}
 	}
 }
 
 // writeReachedNode reports whether the given node must have received a retained publication or a clear before the given time.
-func (x *expiryWorkload) writeReachedNode(w *publication, node int, at int64) bool {
-	l := x.randomClients.ledger
+func (ew *expiryWorkload) writeReachedNode(w *publication, node int, at int64) bool {
+	l := ew.randomClients.ledger
 	return w.ackedAt != 0 && w.ackedAt < w.sentAt+l.tolerances.tablePropagation && l.hasLearnedRetained(w, node, at) &&
 		(at-w.sentAt >= l.tolerances.faultRecovery || !l.mayBeDelayed(w.session.node, node, w.sentAt, at))
 }
 
 // nodeMustKnowWrite reports whether the node of session s must have received a retained publication or a clear before the given
 // time. After the final repair of faults, even a node that was unreachable during the write must have received it.
-func (x *expiryWorkload) nodeMustKnowWrite(s *session, w *publication, at int64) bool {
-	c := x.randomClients
-	return x.writeReachedNode(w, s.node, at) || s.isProbe && c.env.nodeCount() <= maxNodesForSingleRetainedCheck && !c.mayLackRetained(w) &&
-		slices.ContainsFunc(c.healedNodes, func(node int) bool { return x.writeReachedNode(w, node, at) })
+func (ew *expiryWorkload) nodeMustKnowWrite(s *session, w *publication, at int64) bool {
+	c := ew.randomClients
+	return ew.writeReachedNode(w, s.node, at) || s.isProbe && c.env.nodeCount() <= maxNodesForSingleRetainedCheck && !c.mayLackRetained(w) &&
+		slices.ContainsFunc(c.healedNodes, func(node int) bool { return ew.writeReachedNode(w, node, at) })
 }
 
-func (x *expiryWorkload) mustHaveExpired(p *publication, s *session, at int64) bool {
-	l := x.randomClients.ledger
+func (ew *expiryWorkload) mustHaveExpired(p *publication, s *session, at int64) bool {
+	l := ew.randomClients.ledger
 	end := p.ackedAt + int64(p.retainFor) + l.tolerances.tablePropagation
-	return p.retainFor != 0 && p.ackedAt != 0 && end < at && x.clocksAreCorrect() &&
+	return p.retainFor != 0 && p.ackedAt != 0 && end < at && ew.clocksAreCorrect() &&
 		l.faultLevel(p.session.node, p.session.node, p.sentAt, p.ackedAt+l.tolerances.tablePropagation) == faultLevelHealthy && l.faultLevel(s.node, s.node, at-l.tolerances.tablePropagation, s.now()) == faultLevelHealthy
 }

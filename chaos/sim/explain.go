@@ -23,19 +23,19 @@ type explainResult struct {
 
 // explainThenSend calls kleeblatt.cluster.explain for a random topic or procedure, and then publishes to that topic or
 // calls that procedure.
-func (x *randomClient) explainThenSend() {
-	s, rnd := x.session, x.randomClients.random
+func (rc *randomClient) explainThenSend() {
+	s, rnd := rc.session, rc.randomClients.random
 	uri, calls := pickRandom(rnd, testTopics), rnd.IntN(2) == 0
 	if calls {
 		uri = pickRandom(rnd, callableURIs)
 	}
 	requestedAt := s.now()
 	s.callBuiltin("kleeblatt.cluster.explain", []any{uri}, nil, func(r builtinResponse) {
-		if s.state != sessionOpen || x.randomClients.isStopped {
+		if s.state != sessionOpen || rc.randomClients.isStopped {
 			return
 		}
 		if r.err != "" || len(r.args) == 0 || dictValue(r.args[0], "uri") != uri {
-			x.randomClients.ledger.reportViolation(ruleExplain, "session %v calls explain for %s and receives %v %s", s, uri, r.args, r.err)
+			rc.randomClients.ledger.reportViolation(ruleExplain, "session %v calls explain for %s and receives %v %s", s, uri, r.args, r.err)
 			return
 		}
 		e := parseExplainResult(r.args[0])

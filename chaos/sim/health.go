@@ -119,15 +119,15 @@ func (h *healthHistory) growToSiteCount(sites int) {
 }
 
 // record stores the current fault level. The since argument is the time of the previous sample.
-func (r *faultLevelTimeline) record(level faultLevel, since, now int64) {
-	n := len(r.changes)
-	if n == 0 || r.changes[n-1].level != level {
+func (t *faultLevelTimeline) record(level faultLevel, since, now int64) {
+	n := len(t.changes)
+	if n == 0 || t.changes[n-1].level != level {
 		// A worse level is recorded as starting at the previous sample, and a better level as starting at this one.
 		from := now
-		if n == 0 || level > r.changes[n-1].level {
+		if n == 0 || level > t.changes[n-1].level {
 			from = since
 		}
-		r.changes = append(r.changes, faultLevelChange{from, level})
+		t.changes = append(t.changes, faultLevelChange{from, level})
 	}
 }
 

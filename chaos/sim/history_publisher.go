@@ -63,80 +63,80 @@ func (l *historyLoad) addPublisher(w *World, topics []*topicLog, usesOnce bool) 
 	return x
 }
 
-func (x *historyPublisher) isConnected() bool { return x.client != nil && !x.client.conn.isClosed }
+func (p *historyPublisher) isConnected() bool { return p.client != nil && !p.client.conn.isClosed }
 
-func (x *historyPublisher) isStuck() bool {
-	return len(x.unackedEvents) > 0 && x.world.now-x.waitingSince > int64(publishRetryDelay)
+func (p *historyPublisher) isStuck() bool {
+	return len(p.unackedEvents) > 0 && p.world.now-p.waitingSince > int64(publishRetryDelay)
 }
 
 // randomTopic prefers the first topics by far. The last ones stay quiet, so that only a repair copies their events, and no
 // new events displace a lost one.
-func (x *historyPublisher) randomTopic() *topicLog {
-	random := x.world.random
-	return x.topics[random.IntN(1+random.IntN(1+random.IntN(len(x.topics))))]
+func (p *historyPublisher) randomTopic() *topicLog {
+	random := p.world.random
+	return p.topics[random.IntN(1+random.IntN(1+random.IntN(len(p.topics))))]
 }
 
 // reconnectIfDue starts a new session if the current one has ended or is stuck, and at times without a reason.
-func (x *historyPublisher) reconnectIfDue() {
-	if !x.isConnected() || x.isStuck() || x.world.withProbability(0.05) {
-		x.reconnect()
+func (p *historyPublisher) reconnectIfDue() {
+	if !p.isConnected() || p.isStuck() || p.world.withProbability(0.05) {
+		p.reconnect()
 	}
 }
 
-func (x *historyPublisher) reconnect() {
-	previous := x.client
+func (p *historyPublisher) reconnect() {
+	previous := p.client
 	if previous != nil {
 		previous.conn.close()
 	}
-	if !x.retriesUnacked {
-		x.unackedEvents = nil
+	if !p.retriesUnacked {
+		p.unackedEvents = nil
 	}
-	if !x.stream.usesOnce {
-		x.stream = &eventStream{name: x.stream.name}
+	if !p.stream.usesOnce {
+		p.stream = &eventStream{name: p.stream.name}
 	}
-	x.site = x.load.observer.siteForClient(x.site)
-	if x.site == nil {
+	p.site = p.load.observer.siteForClient(p.site)
+	if p.site == nil {
 		return
 	}
-	x.client = x.world.connectJSON(x.site, x.load.realm)
-	x.hasSentReceipt = false
-	x.waitingSince = x.world.now
-	if x.onSession != nil {
-		x.onSession(previous)
+	p.client = p.world.connectJSON(p.site, p.load.realm)
+	p.hasSentReceipt = false
+	p.waitingSince = p.world.now
+	if p.onSession != nil {
+		p.onSession(previous)
 	}
-	for i := range x.unackedEvents {
-		x.sendUnacked(i)
+	for i := range p.unackedEvents {
+		p.sendUnacked(i)
 	}
 }
 
-func (x *historyPublisher) publish(t *topicLog) {
-	l, now := x.load, x.world.now
-	if !x.isConnected() || len(x.unackedEvents) >= x.maxUnacked {
+func (p *historyPublisher) publish(t *topicLog) {
+	l, now := p.load, p.world.now
+	if !p.isConnected() || len(p.unackedEvents) >= p.maxUnacked {
 		return
 	}
-	if len(x.unackedEvents) == 0 {
-		x.waitingSince = now
+	if len(p.unackedEvents) == 0 {
+		p.waitingSince = now
 	}
-	x.stream.lastNumber++
-	e := &historyEvent{topic: t, stream: x.stream, number: x.stream.lastNumber, payloadIndex: len(l.events), firstSentAt: now, orderedAfter: now}
+	p.stream.lastNumber++
+	e := &historyEvent{topic: t, stream: p.stream, number: p.stream.lastNumber, payloadIndex: len(l.events), firstSentAt: now, orderedAfter: now}
 	l.events = append(l.events, e)
 	t.events = append(t.events, e)
-	x.unackedEvents = append(x.unackedEvents, e)
-	x.sendUnacked(len(x.unackedEvents) - 1)
+	p.unackedEvents = append(p.unackedEvents, e)
+	p.sendUnacked(len(p.unackedEvents) - 1)
 }
 
 // sendUnacked sends the unacknowledged event with the given index.
-func (x *historyPublisher) sendUnacked(index int) {
-	w, e := x.world, x.unackedEvents[index]
-	a := &historyAttempt{publisher: x, event: e, receipt: x.receipt, predecessors: slices.Clone(x.unackedEvents[:index])}
-	a.send(x.client, !x.hasSentReceipt, func(reply []any) {
-		x.unackedEvents = slices.DeleteFunc(x.unackedEvents, func(other *historyEvent) bool { return other == e })
-		x.waitingSince = w.now
+func (p *historyPublisher) sendUnacked(index int) {
+	w, e := p.world, p.unackedEvents[index]
+	a := &historyAttempt{publisher: p, event: e, receipt: p.receipt, predecessors: slices.Clone(p.unackedEvents[:index])}
+	a.send(p.client, !p.hasSentReceipt, func(reply []any) {
+		p.unackedEvents = slices.DeleteFunc(p.unackedEvents, func(other *historyEvent) bool { return other == e })
+		p.waitingSince = w.now
 		if token, ok := publishedDetails(reply)[wamp.DetailReceipt].(string); ok {
-			x.receipt = onceReceipt{token, e.orderedAfter}
+			p.receipt = onceReceipt{token, e.orderedAfter}
 		}
 	})
-	x.hasSentReceipt = true
+	p.hasSentReceipt = true
 }
 
 // sendLateCopy repeats an acknowledged attempt on a site, as if it arrived late over an abandoned connection.

@@ -32,114 +32,114 @@ func (l *historyLoad) newReader(w *World) *historyReader {
 	return &historyReader{world: w, load: l, cursors: map[*topicLog]*historyEvent{}}
 }
 
-func (x *historyReader) isConnected() bool { return x.client != nil && !x.client.conn.isClosed }
+func (r *historyReader) isConnected() bool { return r.client != nil && !r.client.conn.isClosed }
 
 // isOverdue reports whether the pending read has exceeded callTimeout.
-func (x *historyReader) isOverdue() bool {
-	return x.pendingRead != nil && x.isConnected() && x.world.now-x.pendingRead.sentAt >= int64(callTimeout)
+func (r *historyReader) isOverdue() bool {
+	return r.pendingRead != nil && r.isConnected() && r.world.now-r.pendingRead.sentAt >= int64(callTimeout)
 }
 
 // readRandomTopic starts a read of a random kind, unless one is pending and not overdue. It first moves to another session with the
 // given probability.
-func (x *historyReader) readRandomTopic(moveProbability float64) {
-	w := x.world
-	if x.isOverdue() {
-		x.disconnect()
+func (r *historyReader) readRandomTopic(moveProbability float64) {
+	w := r.world
+	if r.isOverdue() {
+		r.disconnect()
 	}
-	if x.pendingRead != nil && x.isConnected() {
+	if r.pendingRead != nil && r.isConnected() {
 		return
 	}
-	read := &historyRead{topic: pickRandom(w.random, x.load.topics)}
+	read := &historyRead{topic: pickRandom(w.random, r.load.topics)}
 	switch w.random.IntN(6) {
 	case 0, 1:
 		read.limit = pickRandom(w.random, []int{3, 100, 100})
 	case 2:
-		read.cursor = x.cursors[read.topic]
+		read.cursor = r.cursors[read.topic]
 	}
 	// Like a real client, the reader calls kleeblatt.session.last only once for each subscription.
-	repeatsLast := read.limit > 0 && slices.Contains(x.topicsWithLast, read.topic)
-	if !x.isConnected() || repeatsLast || w.withProbability(moveProbability) {
-		x.connect(x.load.observer.siteForClient(nil), w.withProbability(0.5))
+	repeatsLast := read.limit > 0 && slices.Contains(r.topicsWithLast, read.topic)
+	if !r.isConnected() || repeatsLast || w.withProbability(moveProbability) {
+		r.connect(r.load.observer.siteForClient(nil), w.withProbability(0.5))
 	}
-	if x.isConnected() {
-		x.read(read, func() {})
+	if r.isConnected() {
+		r.read(read, func() {})
 	}
 }
 
-func (x *historyReader) disconnect() {
-	if x.client != nil {
-		x.client.conn.close()
+func (r *historyReader) disconnect() {
+	if r.client != nil {
+		r.client.conn.close()
 	}
 }
 
 // connect ends the current session, and starts another unless s is nil.
-func (x *historyReader) connect(s *site, usesKeep bool) {
-	x.disconnect()
+func (r *historyReader) connect(s *site, usesKeep bool) {
+	r.disconnect()
 	if s == nil {
 		return
 	}
-	x.readerSession = readerSession{client: x.world.connectJSON(s, x.load.realm), usesKeep: usesKeep, subscriptionIDs: map[*topicLog]float64{}}
-	x.client.onEvent = func(event []any) {
+	r.readerSession = readerSession{client: r.world.connectJSON(s, r.load.realm), usesKeep: usesKeep, subscriptionIDs: map[*topicLog]float64{}}
+	r.client.onEvent = func(event []any) {
 		if _, isHistoryEvent := event[4].([]any)[0].(float64); isHistoryEvent { // otherwise it is a position
-			x.load.eventOf(event[4]).recordDelivery(s)
+			r.load.eventOf(event[4]).recordDelivery(s)
 		}
 	}
 }
 
 // read subscribes if necessary, and makes the call. It never calls done if the session ends first.
-func (x *historyReader) read(read *historyRead, done func()) {
-	c, t := x.client, read.topic
-	x.pendingRead = read
-	read.site, read.hostName, read.sentAt = c.conn.site, c.conn.site.name, x.world.now
+func (r *historyReader) read(read *historyRead, done func()) {
+	c, t := r.client, read.topic
+	r.pendingRead = read
+	read.site, read.hostName, read.sentAt = c.conn.site, c.conn.site.name, r.world.now
 	switch {
-	case x.usesKeep && !x.hasResumed:
-		x.hasResumed = true
-		x.subscribe(wamp.TopicPosition, func(float64) {
-			c.request(func([]any) { x.read(read, done) }, wamp.Call, `{},%q,[null,[],[]]`, wamp.ProcedureResume)
+	case r.usesKeep && !r.hasResumed:
+		r.hasResumed = true
+		r.subscribe(wamp.TopicPosition, func(float64) {
+			c.request(func([]any) { r.read(read, done) }, wamp.Call, `{},%q,[null,[],[]]`, wamp.ProcedureResume)
 		})
-	case x.subscriptionIDs[t] == 0:
-		x.subscribe(t.name, func(id float64) {
-			x.subscriptionIDs[t] = id
-			x.read(read, done)
+	case r.subscriptionIDs[t] == 0:
+		r.subscribe(t.name, func(id float64) {
+			r.subscriptionIDs[t] = id
+			r.read(read, done)
 		})
 	default:
-		x.call(read, done)
+		r.call(read, done)
 	}
 }
 
-func (x *historyReader) subscribe(topic string, done func(id float64)) {
-	c := x.client
-	if t, ok := x.world.trafficDriver.(*workload); ok && x.usesKeep && isHistoryTopic(topic) {
+func (r *historyReader) subscribe(topic string, done func(id float64)) {
+	c := r.client
+	if t, ok := r.world.trafficDriver.(*workload); ok && r.usesKeep && isHistoryTopic(topic) {
 		t.recordKeptSubscription(c.conn, topic)
 	}
 	c.request(func(reply []any) {
 		if reply[0] == float64(wamp.Error) {
-			x.world.reportViolation("%v refuses a subscription: %v", c.conn.process, reply)
+			r.world.reportViolation("%v refuses a subscription: %v", c.conn.process, reply)
 			return
 		}
 		done(reply[2].(float64))
-	}, wamp.Subscribe, `{"x_keep":%t},%q`, x.usesKeep, topic)
+	}, wamp.Subscribe, `{"x_keep":%t},%q`, r.usesKeep, topic)
 }
 
-func (x *historyReader) call(read *historyRead, done func()) {
-	w, c, subscription := x.world, x.client, x.subscriptionIDs[read.topic]
-	w.logf("%v begins, with keep: %v", read, x.usesKeep)
-	x.load.observer.onReadStart(read)
+func (r *historyReader) call(read *historyRead, done func()) {
+	w, c, subscription := r.world, r.client, r.subscriptionIDs[read.topic]
+	w.logf("%v begins, with keep: %v", read, r.usesKeep)
+	r.load.observer.onReadStart(read)
 	finish := func(reply []any) {
-		x.pendingRead = nil
-		x.parseResponse(read, reply)
+		r.pendingRead = nil
+		r.parseResponse(read, reply)
 		if w.tracer.output != nil {
 			w.logf("%v returns %v %v", read, read.payloadIndexes(), reply[2])
 		}
-		x.load.observer.onReadResult(read)
+		r.load.observer.onReadResult(read)
 		if n := len(read.returned); n > 0 && w.withProbability(0.5) {
-			x.cursors[read.topic] = read.returned[n-1].historyEvent
+			r.cursors[read.topic] = read.returned[n-1].historyEvent
 		}
 		done()
 	}
 	switch {
 	case read.limit > 0:
-		x.topicsWithLast = append(x.topicsWithLast, read.topic)
+		r.topicsWithLast = append(r.topicsWithLast, read.topic)
 		c.request(finish, wamp.Call, `{},%q,[%.0f,%d]`, wamp.ProcedureLast, subscription, read.limit)
 	case read.cursor != nil:
 		c.request(finish, wamp.Call, `{},%q,[%.0f],{"after_publication":%.0f}`, wamp.ProcedureGetEvents, subscription, read.cursor.publicationID)
@@ -149,8 +149,8 @@ func (x *historyReader) call(read *historyRead, done func()) {
 }
 
 // parseResponse sets the result of a read. An ERROR counts as the notice unreachable.
-func (x *historyReader) parseResponse(read *historyRead, reply []any) {
-	read.receivedAt = x.world.now
+func (r *historyReader) parseResponse(read *historyRead, reply []any) {
+	read.receivedAt = r.world.now
 	if !callSucceeded(reply) {
 		read.notice, read.errorURI = noticeUnreachable, reply[4].(string)
 		return
@@ -167,22 +167,22 @@ func (x *historyReader) parseResponse(read *historyRead, reply []any) {
 	}
 	for _, item := range reply[3].([]any) {
 		fields := item.(map[string]any)
-		e := x.load.eventOf(fields["args"])
-		x.world.checkPublicationID(e, fields["publication"].(float64))
+		e := r.load.eventOf(fields["args"])
+		r.world.checkPublicationID(e, fields["publication"].(float64))
 		at, _ := time.Parse(time.RFC3339, fields["timestamp"].(string))
 		read.returned = append(read.returned, returnedEvent{historyEvent: e, timestamp: (at.UnixMilli() - startUnixMillis) * 1e6})
 	}
 }
 
 // markLiveEvents sets returnedEvent.isLive. It needs mayBeIncomplete.
-func (x *historyRead) markLiveEvents() {
+func (h *historyRead) markLiveEvents() {
 	// Concurrent calls on one node share the live events, and a fault can prolong an earlier call.
-	since := x.sentAt - maxRequestFlightTime
-	if x.mayBeIncomplete {
-		since = x.sentAt - int64(callTimeout)
+	since := h.sentAt - maxRequestFlightTime
+	if h.mayBeIncomplete {
+		since = h.sentAt - int64(callTimeout)
 	}
-	for i, e := range x.returned {
-		x.returned[i].isLive = x.limit > 0 && e.deliveredAt[x.site] >= since
+	for i, e := range h.returned {
+		h.returned[i].isLive = h.limit > 0 && e.deliveredAt[h.site] >= since
 	}
 }
 

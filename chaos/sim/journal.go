@@ -39,46 +39,46 @@ type periodSet struct {
 	maxMergeGap     int64 // periods that are at most this far apart are merged
 }
 
-func (c *periodSet) beginPeriod(now int64) {
-	c.openCount++
-	if c.openCount == 1 {
-		c.openSince = now
+func (p *periodSet) beginPeriod(now int64) {
+	p.openCount++
+	if p.openCount == 1 {
+		p.openSince = now
 	}
 }
 
-func (c *periodSet) endPeriod(now int64) {
-	c.openCount--
-	if c.openCount == 0 {
-		c.add(timePeriod{c.openSince, now})
+func (p *periodSet) endPeriod(now int64) {
+	p.openCount--
+	if p.openCount == 0 {
+		p.add(timePeriod{p.openSince, now})
 	}
 }
 
-func (c *periodSet) add(s timePeriod) {
-	if n := len(c.finishedPeriods) - 1; n >= 0 && s.from <= c.finishedPeriods[n].until+c.maxMergeGap {
-		c.finishedPeriods[n] = timePeriod{min(c.finishedPeriods[n].from, s.from), max(c.finishedPeriods[n].until, s.until)}
+func (p *periodSet) add(s timePeriod) {
+	if n := len(p.finishedPeriods) - 1; n >= 0 && s.from <= p.finishedPeriods[n].until+p.maxMergeGap {
+		p.finishedPeriods[n] = timePeriod{min(p.finishedPeriods[n].from, s.from), max(p.finishedPeriods[n].until, s.until)}
 		return
 	}
-	c.finishedPeriods = append(c.finishedPeriods, s)
+	p.finishedPeriods = append(p.finishedPeriods, s)
 }
 
 // periodsUpTo returns the latest period as last, and the earlier ones as past. An unfinished period counts as ending at now. If
 // there is no period, last ends before it starts.
-func (c *periodSet) periodsUpTo(now int64) (past []timePeriod, last timePeriod) {
-	past, last = c.finishedPeriods, timePeriod{c.openSince, now}
-	if n := len(past) - 1; c.openCount == 0 {
+func (p *periodSet) periodsUpTo(now int64) (past []timePeriod, last timePeriod) {
+	past, last = p.finishedPeriods, timePeriod{p.openSince, now}
+	if n := len(past) - 1; p.openCount == 0 {
 		if n < 0 {
 			return nil, timePeriod{1, 0}
 		}
 		past, last = past[:n], past[n]
-	} else if n >= 0 && last.from <= past[n].until+c.maxMergeGap {
+	} else if n >= 0 && last.from <= past[n].until+p.maxMergeGap {
 		past, last = past[:n], timePeriod{min(past[n].from, last.from), max(past[n].until, last.until)}
 	}
 	return past, last
 }
 
 // forEachPeriod calls f with each period so far.
-func (c *periodSet) forEachPeriod(now int64, f func(timePeriod)) {
-	past, last := c.periodsUpTo(now)
+func (p *periodSet) forEachPeriod(now int64, f func(timePeriod)) {
+	past, last := p.periodsUpTo(now)
 	for _, s := range past {
 		f(s)
 	}
@@ -100,23 +100,23 @@ func newFaultRecord() faultRecord {
 	return faultRecord{degradedPeriods: periodSet{maxMergeGap: maxRedialDelay}}
 }
 
-func (j *faultRecorder) faultRecordOfPair(a, b *site) *faultRecord {
+func (r *faultRecorder) faultRecordOfPair(a, b *site) *faultRecord {
 	x, y := max(a.index, b.index), min(a.index, b.index)
-	for len(j.faultsByPair) <= x {
-		row := make([]faultRecord, len(j.faultsByPair)+1)
+	for len(r.faultsByPair) <= x {
+		row := make([]faultRecord, len(r.faultsByPair)+1)
 		for i := range row {
 			row[i] = newFaultRecord()
 		}
-		j.faultsByPair = append(j.faultsByPair, row)
+		r.faultsByPair = append(r.faultsByPair, row)
 	}
-	return &j.faultsByPair[x][y]
+	return &r.faultsByPair[x][y]
 }
 
-func (j *faultRecorder) faultRecordOfSite(s *site) *faultRecord {
-	for len(j.faultsBySite) <= s.index {
-		j.faultsBySite = append(j.faultsBySite, newFaultRecord())
+func (r *faultRecorder) faultRecordOfSite(s *site) *faultRecord {
+	for len(r.faultsBySite) <= s.index {
+		r.faultsBySite = append(r.faultsBySite, newFaultRecord())
 	}
-	return &j.faultsBySite[s.index]
+	return &r.faultsBySite[s.index]
 }
 
 // pairFaults combines the fault records of two sites and of the path between them.
@@ -130,13 +130,13 @@ type pairFaults struct {
 
 // faultsOf returns the faults of two sites, or of one if a equals b. It uses buf as the backing array for the list of
 // records.
-func (j *faultRecorder) faultsOf(a, b int, buf *[3]*faultRecord) pairFaults {
-	x, y := j.world.sites[a], j.world.sites[b]
-	j.faultRecordOfSite(j.world.sites[max(a, b)]) // grow the slice first, so that both pointers stay valid
-	f := pairFaults{records: append(buf[:0], j.faultRecordOfSite(x)), reportedDead: &periodSet{}, now: j.world.now, linkBufferTime: int64(j.world.params.linkDownAfter)}
+func (r *faultRecorder) faultsOf(a, b int, buf *[3]*faultRecord) pairFaults {
+	x, y := r.world.sites[a], r.world.sites[b]
+	r.faultRecordOfSite(r.world.sites[max(a, b)]) // grow the slice first, so that both pointers stay valid
+	f := pairFaults{records: append(buf[:0], r.faultRecordOfSite(x)), reportedDead: &periodSet{}, now: r.world.now, linkBufferTime: int64(r.world.params.linkDownAfter)}
 	if a != b {
-		pair := j.faultRecordOfPair(x, y)
-		f.records, f.reportedDead = append(f.records, j.faultRecordOfSite(y), pair), &pair.reportedDeadPeriods
+		pair := r.faultRecordOfPair(x, y)
+		f.records, f.reportedDead = append(f.records, r.faultRecordOfSite(y), pair), &pair.reportedDeadPeriods
 	}
 	return f
 }
@@ -182,8 +182,8 @@ func (f *pairFaults) eachFrameLossPeriod(visit func(timePeriod)) {
 }
 
 // faultLevel returns the worst fault level of two sites, or of one if a equals b, between two times.
-func (j *faultRecorder) faultLevel(a, b int, from, until int64) (worst faultLevel) {
-	f := j.faultsOf(a, b, new([3]*faultRecord))
+func (r *faultRecorder) faultLevel(a, b int, from, until int64) (worst faultLevel) {
+	f := r.faultsOf(a, b, new([3]*faultRecord))
 	note := func(s timePeriod, level faultLevel) {
 		if s.from <= until && s.until >= from {
 			worst = max(worst, level)
@@ -196,8 +196,8 @@ func (j *faultRecorder) faultLevel(a, b int, from, until int64) (worst faultLeve
 
 // lastLossPeriodEnd returns the end of the last period in which frames between two sites may have been lost, among the
 // periods that had begun by the given time. It returns 0 if there is none.
-func (j *faultRecorder) lastLossPeriodEnd(a, b int, at int64) (end int64) {
-	f := j.faultsOf(a, b, new([3]*faultRecord))
+func (r *faultRecorder) lastLossPeriodEnd(a, b int, at int64) (end int64) {
+	f := r.faultsOf(a, b, new([3]*faultRecord))
 	f.eachFrameLossPeriod(func(s timePeriod) {
 		if s.from <= at {
 			end = max(end, s.until)
@@ -208,87 +208,87 @@ func (j *faultRecorder) lastLossPeriodEnd(a, b int, at int64) (end int64) {
 
 // The simulated network and processes call the following methods to record faults.
 
-func (j *faultRecorder) recordPartition(a, b *site, on bool) {
-	if h := &j.faultRecordOfPair(a, b).degradedPeriods; on {
-		h.beginPeriod(j.world.now)
+func (r *faultRecorder) recordPartition(a, b *site, on bool) {
+	if h := &r.faultRecordOfPair(a, b).degradedPeriods; on {
+		h.beginPeriod(r.world.now)
 	} else {
-		h.endPeriod(j.world.now)
+		h.endPeriod(r.world.now)
 	}
 }
 
-func (j *faultRecorder) recordPacketDelay(a, b *site, until int64) {
-	if until-j.world.now > maxHealthyPacketDelay {
-		j.faultRecordOfPair(a, b).degradedPeriods.add(timePeriod{j.world.now, until})
-		j.recordSevereFaultUntil(until)
+func (r *faultRecorder) recordPacketDelay(a, b *site, until int64) {
+	if until-r.world.now > maxHealthyPacketDelay {
+		r.faultRecordOfPair(a, b).degradedPeriods.add(timePeriod{r.world.now, until})
+		r.recordSevereFaultUntil(until)
 	}
 }
 
-func (j *faultRecorder) recordConnectionReset(a, b *site) {
-	j.faultRecordOfPair(a, b).degradedPeriods.add(timePeriod{j.world.now, j.world.now})
-	j.recordSevereFaultUntil(j.world.now)
+func (r *faultRecorder) recordConnectionReset(a, b *site) {
+	r.faultRecordOfPair(a, b).degradedPeriods.add(timePeriod{r.world.now, r.world.now})
+	r.recordSevereFaultUntil(r.world.now)
 }
 
-func (j *faultRecorder) recordPause(s *site, on bool) {
-	if h := &j.faultRecordOfSite(s).degradedPeriods; on {
-		h.beginPeriod(j.world.now)
+func (r *faultRecorder) recordPause(s *site, on bool) {
+	if h := &r.faultRecordOfSite(s).degradedPeriods; on {
+		h.beginPeriod(r.world.now)
 	} else {
-		h.endPeriod(j.world.now)
+		h.endPeriod(r.world.now)
 	}
 }
 
 // recordSiteDown records that a site has stopped serving clients, and recordSiteUp that it serves clients again.
-func (j *faultRecorder) recordSiteDown(s *site) {
-	j.faultRecordOfSite(s).frameLossPeriods.beginPeriod(j.world.now)
+func (r *faultRecorder) recordSiteDown(s *site) {
+	r.faultRecordOfSite(s).frameLossPeriods.beginPeriod(r.world.now)
 }
-func (j *faultRecorder) recordSiteUp(s *site) {
-	j.faultRecordOfSite(s).frameLossPeriods.endPeriod(j.world.now)
+func (r *faultRecorder) recordSiteUp(s *site) {
+	r.faultRecordOfSite(s).frameLossPeriods.endPeriod(r.world.now)
 }
 
-func (j *faultRecorder) recordNewIncarnation(s *site) {
-	j.faultRecordOfSite(s).frameLossPeriods.add(timePeriod{j.world.now, j.world.now})
-	j.recordSevereFaultUntil(j.world.now)
+func (r *faultRecorder) recordNewIncarnation(s *site) {
+	r.faultRecordOfSite(s).frameLossPeriods.add(timePeriod{r.world.now, r.world.now})
+	r.recordSevereFaultUntil(r.world.now)
 }
 
 // recordProcessStart records the start of a process. The process has no links until it and its peers have learned of each other from
 // membership. If the process duplicates the name of another node, frames to and from that node may also be lost.
-func (j *faultRecorder) recordProcessStart(s *site) {
+func (r *faultRecorder) recordProcessStart(s *site) {
 	if s.isDuplicateNode { // peers may confuse the two processes with this name
-		j.eachSiteWithSameName(s, func(o *site) { j.faultRecordOfSite(o).frameLossPeriods.beginPeriod(j.world.now) })
+		r.eachSiteWithSameName(s, func(o *site) { r.faultRecordOfSite(o).frameLossPeriods.beginPeriod(r.world.now) })
 	}
-	for _, o := range j.world.sites {
+	for _, o := range r.world.sites {
 		if o == s {
 			continue
 		}
-		h := j.faultRecordOfPair(s, o)
+		h := r.faultRecordOfPair(s, o)
 		h.considersAlive[considersAliveIndex(s, o)] = false
-		j.markAwaitingDiscovery(h)
+		r.markAwaitingDiscovery(h)
 	}
 }
 
 // markAwaitingDiscovery starts a period in which frames between two sites may be lost. The period lasts until their
 // nodes have learned of each other from membership.
-func (j *faultRecorder) markAwaitingDiscovery(h *faultRecord) {
+func (r *faultRecorder) markAwaitingDiscovery(h *faultRecord) {
 	if !h.awaitingDiscovery {
 		h.awaitingDiscovery = true
-		h.frameLossPeriods.beginPeriod(j.world.now)
+		h.frameLossPeriods.beginPeriod(r.world.now)
 	}
 }
 
 // recordDuplicateNameMixup records that node a has confused node b with another process of the same name. Node a then dials
 // the wrong address until membership corrects it, even after the other process has exited.
-func (j *faultRecorder) recordDuplicateNameMixup(a, b *site) {
-	j.markAwaitingDiscovery(j.faultRecordOfPair(a, b))
+func (r *faultRecorder) recordDuplicateNameMixup(a, b *site) {
+	r.markAwaitingDiscovery(r.faultRecordOfPair(a, b))
 }
 
 // recordProcessExit records the exit of a process.
-func (j *faultRecorder) recordProcessExit(s *site) {
+func (r *faultRecorder) recordProcessExit(s *site) {
 	if s.isDuplicateNode {
-		j.eachSiteWithSameName(s, func(o *site) { j.faultRecordOfSite(o).frameLossPeriods.endPeriod(j.world.now) })
+		r.eachSiteWithSameName(s, func(o *site) { r.faultRecordOfSite(o).frameLossPeriods.endPeriod(r.world.now) })
 	}
 }
 
-func (j *faultRecorder) eachSiteWithSameName(s *site, f func(*site)) {
-	for _, o := range j.world.sites {
+func (r *faultRecorder) eachSiteWithSameName(s *site, f func(*site)) {
+	for _, o := range r.world.sites {
 		if o != s && o.name == s.name && !o.isDuplicateNode {
 			f(o)
 		}
@@ -305,18 +305,18 @@ func considersAliveIndex(a, b *site) int {
 }
 
 // recordMembershipBelief records whether the node on site a considers the node on site b alive.
-func (j *faultRecorder) recordMembershipBelief(a, b *site, alive bool) {
-	h := j.faultRecordOfPair(a, b)
+func (r *faultRecorder) recordMembershipBelief(a, b *site, alive bool) {
+	h := r.faultRecordOfPair(a, b)
 	was := h.considersAlive[considersAliveIndex(a, b)]
 	h.considersAlive[considersAliveIndex(a, b)] = alive
 	switch {
 	case was && !alive:
-		h.reportedDeadPeriods.beginPeriod(j.world.now)
+		h.reportedDeadPeriods.beginPeriod(r.world.now)
 	case !was && alive && h.reportedDeadPeriods.openCount > 0:
-		h.reportedDeadPeriods.endPeriod(j.world.now)
+		h.reportedDeadPeriods.endPeriod(r.world.now)
 	}
 	if h.awaitingDiscovery && h.considersAlive[0] && h.considersAlive[1] {
 		h.awaitingDiscovery = false
-		h.frameLossPeriods.endPeriod(j.world.now)
+		h.frameLossPeriods.endPeriod(r.world.now)
 	}
 }

@@ -38,8 +38,8 @@ type conflictLoser struct {
 	procedure string
 }
 
-func (a conflictLoser) compare(b conflictLoser) int {
-	return cmp.Or(cmp.Compare(a.session, b.session), cmp.Compare(a.procedure, b.procedure))
+func (l conflictLoser) compare(b conflictLoser) int {
+	return cmp.Or(cmp.Compare(l.session, b.session), cmp.Compare(l.procedure, b.procedure))
 }
 
 // onNodeEvent checks and records one cluster event.

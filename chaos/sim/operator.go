@@ -105,9 +105,9 @@ func (w *World) stepUntil(limit time.Duration, ok func() bool) {
 	}
 }
 
-func (x *waitResult) limitToRaise() *safety.Finding {
-	if i := slices.IndexFunc(x.Obstacles, func(f safety.Finding) bool { return f.Limit != "" }); i >= 0 {
-		return &x.Obstacles[i]
+func (r *waitResult) limitToRaise() *safety.Finding {
+	if i := slices.IndexFunc(r.Obstacles, func(f safety.Finding) bool { return f.Limit != "" }); i >= 0 {
+		return &r.Obstacles[i]
 	}
 	return nil
 }

@@ -119,13 +119,13 @@ func randomWeights(random *rand.Rand, n int, p float64) weights {
 }
 
 // pick returns the index of a random choice.
-func (x weights) pick(random *rand.Rand) (i int) {
+func (w weights) pick(random *rand.Rand) (i int) {
 	total := 0
-	for _, weight := range x {
+	for _, weight := range w {
 		total += weight
 	}
-	for n := random.IntN(total); n >= x[i]; i++ {
-		n -= x[i]
+	for n := random.IntN(total); n >= w[i]; i++ {
+		n -= w[i]
 	}
 	return i
 }

@@ -140,61 +140,61 @@ func runMutantsCommand(seed uint64, workers int, parts []string, refresh bool, l
 	return Plant(root, seed, workers, strings.Join(parts, ""), refresh, limit, out)
 }
 
-func (p *mutationTest) testMutants(ctx context.Context, chosen []mutant) {
+func (mt *mutationTest) testMutants(ctx context.Context, chosen []mutant) {
 	for {
-		p.mu.Lock()
-		n := p.nextMutantIndex
-		p.nextMutantIndex++
-		p.mu.Unlock()
+		mt.mu.Lock()
+		n := mt.nextMutantIndex
+		mt.nextMutantIndex++
+		mt.mu.Unlock()
 		if n >= len(chosen) || ctx.Err() != nil {
 			return
 		}
 		m := &chosen[n]
 		began := time.Now()
-		by, reason, err := p.testMutant(ctx, m)
+		by, reason, err := mt.testMutant(ctx, m)
 		took := time.Since(began).Round(time.Second)
 		switch {
 		case ctx.Err() != nil && reason == "":
-			p.printf("no time left %s: %s", m.file, m.bugDescription)
+			mt.printf("no time left %s: %s", m.file, m.bugDescription)
 		case err != nil:
-			p.printf("not planted  %s: %s: %v", m.file, m.bugDescription, err)
+			mt.printf("not planted  %s: %s: %v", m.file, m.bugDescription, err)
 		case reason == "":
-			p.recordOutcome(m, nil)
-			p.printf("SURVIVES     %s: %s (%v)", m.file, m.bugDescription, took)
+			mt.recordOutcome(m, nil)
+			mt.printf("SURVIVES     %s: %s (%v)", m.file, m.bugDescription, took)
 		default:
-			p.recordOutcome(m, &by)
-			p.printf("killed       %s: %s (%v; %s)", m.file, m.bugDescription, took, reason)
+			mt.recordOutcome(m, &by)
+			mt.printf("killed       %s: %s (%v; %s)", m.file, m.bugDescription, took, reason)
 		}
 	}
 }
 
-func (p *mutationTest) recordOutcome(m *mutant, by *mutantRun) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.appliedCount++
+func (mt *mutationTest) recordOutcome(m *mutant, by *mutantRun) {
+	mt.mu.Lock()
+	defer mt.mu.Unlock()
+	mt.appliedCount++
 	if by != nil {
-		p.killedCount++
+		mt.killedCount++
 		if m.needsSimulator() {
-			p.killingRunByMutant[m.bugDescription] = *by
+			mt.killingRunByMutant[m.bugDescription] = *by
 		}
 	}
 }
 
-func (p *mutationTest) printf(format string, args ...any) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	fmt.Fprintf(p.output, format+"\n", args...)
+func (mt *mutationTest) printf(format string, args ...any) {
+	mt.mu.Lock()
+	defer mt.mu.Unlock()
+	fmt.Fprintf(mt.output, format+"\n", args...)
 }
 
 // testMutant returns the run that detects a mutant, and the violation that it reports, which is "" if the mutant survives. For a
 // mutant with a named test, it returns that test's failure.
-func (p *mutationTest) testMutant(ctx context.Context, m *mutant) (detectingRun mutantRun, reason string, err error) {
+func (mt *mutationTest) testMutant(ctx context.Context, m *mutant) (detectingRun mutantRun, reason string, err error) {
 	if !m.needsSimulator() {
-		reason, err = p.tryNamedTest(ctx, m)
+		reason, err = mt.tryNamedTest(ctx, m)
 		return detectingRun, reason, err
 	}
-	for _, g := range p.runsToTry(m) {
-		if reason := p.runSimulator(ctx, g, m.bugDescription); reason != "" && p.passesWithoutMutant(ctx, g) {
+	for _, g := range mt.runsToTry(m) {
+		if reason := mt.runSimulator(ctx, g, m.bugDescription); reason != "" && mt.passesWithoutMutant(ctx, g) {
 			return g, reason, nil
 		}
 	}
@@ -202,14 +202,14 @@ func (p *mutationTest) testMutant(ctx context.Context, m *mutant) (detectingRun 
 }
 
 // runsToTry returns the simulator runs to try for a mutant. The run in killers.go comes first, unless the test is to use later seeds.
-func (p *mutationTest) runsToTry(m *mutant) (list []mutantRun) {
-	if g, known := killingRunsByMutant[m.bugDescription]; known && g.seed >= p.firstSeed {
+func (mt *mutationTest) runsToTry(m *mutant) (list []mutantRun) {
+	if g, known := killingRunsByMutant[m.bugDescription]; known && g.seed >= mt.firstSeed {
 		list = append(list, g)
 	}
 	usedSeeds := map[string]uint64{}
 	for _, series := range m.searchPlan() {
 		for range series.count {
-			list = append(list, mutantRun{p.firstSeed + usedSeeds[series.flags], series.flags})
+			list = append(list, mutantRun{mt.firstSeed + usedSeeds[series.flags], series.flags})
 			usedSeeds[series.flags]++
 		}
 	}
@@ -217,28 +217,28 @@ func (p *mutationTest) runsToTry(m *mutant) (list []mutantRun) {
 }
 
 // passesWithoutMutant reports whether the unchanged source passes the run. It caches the result.
-func (p *mutationTest) passesWithoutMutant(ctx context.Context, g mutantRun) bool {
-	p.mu.Lock()
-	passed, known := p.passesWithoutMutantCache[g]
-	p.mu.Unlock()
+func (mt *mutationTest) passesWithoutMutant(ctx context.Context, g mutantRun) bool {
+	mt.mu.Lock()
+	passed, known := mt.passesWithoutMutantCache[g]
+	mt.mu.Unlock()
 	if known {
 		return passed
 	}
-	reason := p.runSimulator(ctx, g, "")
+	reason := mt.runSimulator(ctx, g, "")
 	if reason != "" {
-		p.printf("a run of no use: the source as it is fails: %s", reason)
+		mt.printf("a run of no use: the source as it is fails: %s", reason)
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.passesWithoutMutantCache[g] = reason == ""
+	mt.mu.Lock()
+	defer mt.mu.Unlock()
+	mt.passesWithoutMutantCache[g] = reason == ""
 	return reason == ""
 }
 
 // runSimulator executes one run with the mutant of that description, or with none. It returns the first violation or "".
-func (p *mutationTest) runSimulator(ctx context.Context, g mutantRun, description string) string {
+func (mt *mutationTest) runSimulator(ctx context.Context, g mutantRun, description string) string {
 	limited, cancel := context.WithTimeout(ctx, mutantRunTimeout)
 	defer cancel()
-	c := exec.CommandContext(limited, p.simPath, append(strings.Fields(g.flags), "--workers=1", "--first", fmt.Sprint("--seed=", g.seed))...)
+	c := exec.CommandContext(limited, mt.simPath, append(strings.Fields(g.flags), "--workers=1", "--first", fmt.Sprint("--seed=", g.seed))...)
 	c.Env = append(c.Environ(), mutantVariable+"="+description, "GOGC=400")
 	out, err := c.CombinedOutput()
 	switch {

@@ -34,29 +34,29 @@ const (
 )
 
 // prepare writes the overlay to dir, and builds the simulator there if a chosen mutant needs it.
-func (p *mutationTest) prepare(ctx context.Context, dir string, chosen []mutant) error {
-	sources, err := mutatedSources(p.moduleRoot, slices.Concat(chosen, furtherChanges))
+func (mt *mutationTest) prepare(ctx context.Context, dir string, chosen []mutant) error {
+	sources, err := mutatedSources(mt.moduleRoot, slices.Concat(chosen, furtherChanges))
 	if err != nil {
 		return err
 	}
 	sources[simMainFolder+"/main.go"] = simMainSource
-	p.prepareNamedTests(ctx, dir)
-	p.overlayPath, err = writeOverlay(dir, sources)
+	mt.prepareNamedTests(ctx, dir)
+	mt.overlayPath, err = writeOverlay(dir, sources)
 	if err != nil || !slices.ContainsFunc(chosen, func(m mutant) bool { return m.needsSimulator() }) {
 		return err
 	}
-	p.simPath = filepath.Join(dir, "sim")
-	if out, err := p.goCommand(ctx, "build", "-o", p.simPath, "./"+simMainFolder).CombinedOutput(); err != nil {
+	mt.simPath = filepath.Join(dir, "sim")
+	if out, err := mt.goCommand(ctx, "build", "-o", mt.simPath, "./"+simMainFolder).CombinedOutput(); err != nil {
 		return fmt.Errorf("cannot build the simulator with the mutants: %w: %s", err, out)
 	}
 	return nil
 }
 
 // goCommand returns go build or go test for the module with the mutants. It has the flags of make, to share its build cache.
-func (p *mutationTest) goCommand(ctx context.Context, verb string, args ...string) *exec.Cmd {
-	flags := []string{verb, "-overlay", p.overlayPath, "-trimpath", "-buildvcs=false", "-gcflags=all=-dwarf=false", "-ldflags=-s -w"}
+func (mt *mutationTest) goCommand(ctx context.Context, verb string, args ...string) *exec.Cmd {
+	flags := []string{verb, "-overlay", mt.overlayPath, "-trimpath", "-buildvcs=false", "-gcflags=all=-dwarf=false", "-ldflags=-s -w"}
 	c := exec.CommandContext(ctx, "go", append(flags, args...)...)
-	c.Dir = p.moduleRoot
+	c.Dir = mt.moduleRoot
 	c.Env = append(c.Environ(), "CGO_ENABLED=0", "GOGC=400") // the compiler collects its garbage less often
 	return c
 }

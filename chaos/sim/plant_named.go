@@ -72,13 +72,13 @@ func (m *mutant) needsSimulator() bool {
 	return !hasTest
 }
 
-// prepareNamedTests sets p.testBinaries. The programs go to dir.
-func (p *mutationTest) prepareNamedTests(ctx context.Context, dir string) {
-	p.testBinaries = map[string]func() (string, error){}
+// prepareNamedTests sets mt.testBinaries. The programs go to dir.
+func (mt *mutationTest) prepareNamedTests(ctx context.Context, dir string) {
+	mt.testBinaries = map[string]func() (string, error){}
 	for _, t := range killingTestsByMutant {
-		p.testBinaries[t.folder] = sync.OnceValues(func() (string, error) {
+		mt.testBinaries[t.folder] = sync.OnceValues(func() (string, error) {
 			binary := filepath.Join(dir, strings.ReplaceAll(t.folder, "/", "-")+".test")
-			if out, err := p.goCommand(ctx, "test", "-vet=off", "-c", "-o", binary, "./"+t.folder).CombinedOutput(); err != nil {
+			if out, err := mt.goCommand(ctx, "test", "-vet=off", "-c", "-o", binary, "./"+t.folder).CombinedOutput(); err != nil {
 				return "", fmt.Errorf("cannot build the tests of %s with the mutants: %w: %s", t.folder, err, out)
 			}
 			return binary, nil
@@ -88,13 +88,13 @@ func (p *mutationTest) prepareNamedTests(ctx context.Context, dir string) {
 
 // runNamedTest runs a test with the mutant of that description, or with none. It returns "" if the test passes, and its first
 // message if it fails. It returns an error if the test has not run, for example because it does not compile.
-func (p *mutationTest) runNamedTest(ctx context.Context, t namedTest, description string) (failure string, err error) {
-	binary, err := p.testBinaries[t.folder]()
+func (mt *mutationTest) runNamedTest(ctx context.Context, t namedTest, description string) (failure string, err error) {
+	binary, err := mt.testBinaries[t.folder]()
 	if err != nil {
 		return "", err
 	}
 	c := exec.CommandContext(ctx, binary, "-test.v", "-test.timeout", mutantRunTimeout.String(), "-test.run", "^"+t.name+"$")
-	c.Dir = filepath.Join(p.moduleRoot, t.folder)
+	c.Dir = filepath.Join(mt.moduleRoot, t.folder)
 	c.Env = append(c.Environ(), mutantVariable+"="+description, "RAPID_NOFAILFILE=true") // property tests must not save these failures
 	b, err := c.CombinedOutput()
 	out := string(b)
@@ -113,13 +113,13 @@ func (p *mutationTest) runNamedTest(ctx context.Context, t namedTest, descriptio
 }
 
 // tryNamedTest returns the failure of a mutant's test, or "" if the mutant survives. The test has to pass without the mutant.
-func (p *mutationTest) tryNamedTest(ctx context.Context, m *mutant) (reason string, err error) {
+func (mt *mutationTest) tryNamedTest(ctx context.Context, m *mutant) (reason string, err error) {
 	t := killingTestsByMutant[m.bugDescription]
-	reason, err = p.runNamedTest(ctx, t, m.bugDescription)
+	reason, err = mt.runNamedTest(ctx, t, m.bugDescription)
 	if reason == "" {
 		return "", err
 	}
-	unmutatedFailure, err := p.runNamedTest(ctx, t, "")
+	unmutatedFailure, err := mt.runNamedTest(ctx, t, "")
 	if unmutatedFailure != "" {
 		return "", fmt.Errorf("the test also fails without the mutant: %s", unmutatedFailure)
 	}

@@ -62,15 +62,15 @@ func (r *storageRun) addHost(zoneName string) *storageHost {
 	return r.adoptSite(zoneName)
 }
 
-func (r singleFaultScenario) configure(p *process, c *simnode.Config) {
+func (s singleFaultScenario) configure(p *process, c *simnode.Config) {
 	c.Histories = nil
 	c.Frame = nil
 	c.Ready = func() {
-		r.world.logf("%v is ready", p)
+		s.world.logf("%v is ready", p)
 		p.isServing = true
-		r.world.faultJournal.recordSiteUp(p.site)
+		s.world.faultJournal.recordSiteUp(p.site)
 	}
-	r.configureStorage(p, c)
+	s.configureStorage(p, c)
 }
 
 func (singleFaultScenario) afterIteration(p *process) { p.checkNoFailure() }

@@ -37,50 +37,50 @@ func storageHooks(w *World) featureHooks {
 	return hooks
 }
 
-func (r *storageFeature) adjustParams(d *runParams) {
-	d.maxRetainedEvents, d.forgetAfter = 0, r.forgetAfter
-	if !r.hasOperator {
+func (sf *storageFeature) adjustParams(d *runParams) {
+	d.maxRetainedEvents, d.forgetAfter = 0, sf.forgetAfter
+	if !sf.hasOperator {
 		return
 	}
-	r.world.faultsStopped = true
+	sf.world.faultsStopped = true
 	d.nodeCount = max(d.nodeCount, minSingleFaultNodes)
 	d.mode, d.faultRegime, d.restartsWithoutPause = Safety, regimeNodeLosses, false
 	d.packetLossRate, d.meanFalseFailureInterval = 0, 0
 	d.maxUsualAliveReportDelay, d.maxRareAliveReportDelay = fastAliveReportDelay, fastAliveReportDelay
 }
 
-func (r *storageFeature) configure(p *process, c *simnode.Config) {
-	for len(r.hosts) < len(r.world.sites) {
-		r.adoptSite(r.nextZone())
+func (sf *storageFeature) configure(p *process, c *simnode.Config) {
+	for len(sf.hosts) < len(sf.world.sites) {
+		sf.adoptSite(sf.nextZone())
 	}
-	r.diskBackups[p.site] = r.hostAt(p.site).disk.clone()
-	r.configureStorage(p, c)
+	sf.diskBackups[p.site] = sf.hostAt(p.site).disk.clone()
+	sf.configureStorage(p, c)
 }
 
-func (r *storageFeature) driveSingleFaults() {
-	w := r.world
+func (sf *storageFeature) driveSingleFaults() {
+	w := sf.world
 	for _, s := range w.sites {
 		s.clockSkew = 0
 	}
-	r.monitorRepeatedly(0)
+	sf.monitorRepeatedly(0)
 	w.advanceRandomTime(faultFreeStartupTime, faultFreeStartupTime)
-	r.operate(r.clientInterval, w.endsAt-int64(idleTimeBeforeRunEnd))
+	sf.operate(sf.clientInterval, w.endsAt-int64(idleTimeBeforeRunEnd))
 }
 
 // startAmidFaults starts the clients once the cluster has formed, and runs kleeblatt wait now and then.
-func (r *storageFeature) startAmidFaults(*workload) {
-	w, f := r.world, r.currentFault()
+func (sf *storageFeature) startAmidFaults(*workload) {
+	w, f := sf.world, sf.currentFault()
 	f.name, f.isUnapproved, f.losses = "final repair", true, &lossCount{}
-	r.monitorRepeatedly(0)
+	sf.monitorRepeatedly(0)
 	hasStarted := false
-	w.repeat(2*r.clientInterval, func() {
-		if hasStarted && !r.isLoaded || w.now > w.endsAt-int64(idleTimeBeforeRunEnd) {
+	w.repeat(2*sf.clientInterval, func() {
+		if hasStarted && !sf.isLoaded || w.now > w.endsAt-int64(idleTimeBeforeRunEnd) {
 			return
 		}
-		r.pollWait(safety.Options{}, func(x *waitResult) {
+		sf.pollWait(safety.Options{}, func(x *waitResult) {
 			if !hasStarted && x.IsSafe() && len(x.processes) == w.params.nodeCount {
 				hasStarted = true
-				r.startClients(r.clientInterval)
+				sf.startClients(sf.clientInterval)
 			}
 		})
 	})
@@ -90,10 +90,10 @@ func (r *storageFeature) startAmidFaults(*workload) {
 type lossCount struct{ processes, disks int }
 
 // countLosses counts the end of a process. It replaces the disk if the fault has chosen an empty or old data directory.
-func (r *storageFeature) countLosses(p *process) {
-	r.onProcessExit(p)
-	h, losses := r.hostAt(p.site), r.faults[0].losses
-	if r.world.params.faultRegime != regimeRestarts || !p.shutdownComplete {
+func (sf *storageFeature) countLosses(p *process) {
+	sf.onProcessExit(p)
+	h, losses := sf.hostAt(p.site), sf.faults[0].losses
+	if sf.world.params.faultRegime != regimeRestarts || !p.shutdownComplete {
 		losses.processes++
 	}
 	switch h.diskEpoch {
@@ -102,7 +102,7 @@ func (r *storageFeature) countLosses(p *process) {
 	case 0:
 		h.installBlankDisk()
 	default:
-		h.disk = r.diskBackups[p.site]
+		h.disk = sf.diskBackups[p.site]
 	}
 	losses.disks++
 }
@@ -142,17 +142,17 @@ func (r *storageRun) mayBeLostAmidFaults(e *historyEvent, x *historyRead) bool {
 	return r.exceedsOneLoss(false) || crashes > 1 || mayHaveOneCopy && (crashes > 0 || r.forgetAfter > 0 && r.faults[0].safeAt == never)
 }
 
-func (r *storageFeature) fillRandomDisk(f *faultInjector) string {
-	h := r.hostAt(f.randomSite())
+func (sf *storageFeature) fillRandomDisk(f *faultInjector) string {
+	h := sf.hostAt(f.randomSite())
 	disk := h.disk
-	r.counters.FullDisks++
-	disk.space = pickRandom(r.world.random, []diskSpace{spaceScarce, spaceExhausted})
-	r.world.scheduleAfter(min(f.randomFaultDuration(), r.timeUntilRepair()), func() { disk.space = spaceAvailable })
+	sf.counters.FullDisks++
+	disk.space = pickRandom(sf.world.random, []diskSpace{spaceScarce, spaceExhausted})
+	sf.world.scheduleAfter(min(f.randomFaultDuration(), sf.timeUntilRepair()), func() { disk.space = spaceAvailable })
 	return "the disk of " + h.name + " is full"
 }
 
-func (r *storageFeature) timeUntilRepair() time.Duration {
-	w := r.world
+func (sf *storageFeature) timeUntilRepair() time.Duration {
+	w := sf.world
 	if w.params.mode == Liveness {
 		return max(0, w.params.healAt-time.Duration(w.now-w.startedAt))
 	}
@@ -160,21 +160,21 @@ func (r *storageFeature) timeUntilRepair() time.Duration {
 }
 
 // repairAndCheck ends all faults. Every node must then become ready, and kleeblatt wait must succeed.
-func (r *storageFeature) repairAndCheck() {
-	w := r.world
+func (sf *storageFeature) repairAndCheck() {
+	w := sf.world
 	if len(w.violations) > 0 {
 		return
 	}
-	r.isLoaded = false
+	sf.isLoaded = false
 	w.faultInjector.repairAll()
-	members := r.hosts[:w.params.nodeCount]
+	members := sf.hosts[:w.params.nodeCount]
 	for _, h := range members {
-		r.awaitExit(h)
+		sf.awaitExit(h)
 		h.start()
 	}
 	for _, h := range members {
-		r.awaitReady(h)
-		r.awaitLinks(h, len(members)-1)
+		sf.awaitReady(h)
+		sf.awaitLinks(h, len(members)-1)
 	}
-	r.checkAllNodes()
+	sf.checkAllNodes()
 }

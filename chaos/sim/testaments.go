@@ -26,12 +26,12 @@ type testamentDelivery struct {
 
 // maybeAddTestament adds a testament to the client's session, with a probability of 3 in 16. Most testaments use
 // topicOfMetaEventWatchers, because only that topic's subscribers stay connected until a dead node is declared gone.
-func (x *randomClient) maybeAddTestament() {
-	switch rnd := x.randomClients.random; rnd.IntN(16) {
+func (rc *randomClient) maybeAddTestament() {
+	switch rnd := rc.randomClients.random; rnd.IntN(16) {
 	case 0, 1:
-		x.session.addTestament(topicOfMetaEventWatchers)
+		rc.session.addTestament(topicOfMetaEventWatchers)
 	case 2:
-		x.session.addTestament(pickRandom(rnd, testTopics))
+		rc.session.addTestament(pickRandom(rnd, testTopics))
 	}
 }
 

@@ -10,18 +10,18 @@ import (
 
 // markStoppedNodesAwaitedByReads records that history reads may wait for any stopped node. The other nodes may no longer know
 // that a stopped node was removed from the roll.
-func (r *historyScenario) markStoppedNodesAwaitedByReads() {
-	for _, h := range r.hosts {
+func (hs *historyScenario) markStoppedNodesAwaitedByReads() {
+	for _, h := range hs.hosts {
 		h.awaitedByReads = h.awaitedByReads || h.isDown() && h.startCount > 0
-		h.handover.mayBeAwaited = h.handover.mayBeAwaited || r.isDurable && h.handover.mayHaveFailed
+		h.handover.mayBeAwaited = h.handover.mayBeAwaited || hs.isDurable && h.handover.mayHaveFailed
 	}
-	r.lastNodeAbsentAt = r.world.now
+	hs.lastNodeAbsentAt = hs.world.now
 }
 
 // addWitnessesFrom records that the peers of h learn what h knows about the stopped nodes.
-func (r *historyScenario) addWitnessesFrom(h *historyHost) {
-	peers := r.hostsWhere(func(peer *historyHost) bool { return h.peerLinkedSince[peer.index] != 0 })
-	for _, stopped := range r.hosts {
+func (hs *historyScenario) addWitnessesFrom(h *historyHost) {
+	peers := hs.hostsWhere(func(peer *historyHost) bool { return h.peerLinkedSince[peer.index] != 0 })
+	for _, stopped := range hs.hosts {
 		if stopped.witnesses&h.asSet() != 0 {
 			stopped.witnesses |= peers
 		}
@@ -29,16 +29,16 @@ func (r *historyScenario) addWitnessesFrom(h *historyHost) {
 }
 
 // removeWitness records that h may have lost what it knew about the stopped nodes.
-func (r *historyScenario) removeWitness(h *historyHost) {
-	for _, stopped := range r.hosts {
+func (hs *historyScenario) removeWitness(h *historyHost) {
+	for _, stopped := range hs.hosts {
 		stopped.witnesses &^= h.asSet()
 	}
 }
 
 // mayReportUnreachable reports whether a read or clear on h that began at the given time may report an unreachable node.
 // A missing witness or a failed handover justifies only that notice, and no missing event.
-func (r *historyScenario) mayReportUnreachable(h *historyHost, since int64) bool {
-	return r.readMayBeIncomplete(since) || r.lastNoticeCauseAt > since-int64(replicaRepairTime) || h.wasReadyAlone(since)
+func (hs *historyScenario) mayReportUnreachable(h *historyHost, since int64) bool {
+	return hs.readMayBeIncomplete(since) || hs.lastNoticeCauseAt > since-int64(replicaRepairTime) || h.wasReadyAlone(since)
 }
 
 // wasReadyAlone reports whether the node became ready without a peer so recently that it may not have met the others by the
@@ -61,23 +61,23 @@ type failedHandover struct {
 func (h *historyHost) needsOperator() bool { return h.isAwaitedByReads() || h.handover.mayBeAwaited }
 
 // recordFailedHandover updates h.handover when the process on h ends.
-func (r *historyScenario) recordFailedHandover(h *historyHost) {
-	if !h.isDraining || h.process.shutdownComplete && !r.hadFault(h.drainBeganAt) {
+func (hs *historyScenario) recordFailedHandover(h *historyHost) {
+	if !h.isDraining || h.process.shutdownComplete && !hs.hadFault(h.drainBeganAt) {
 		return
 	}
 	h.handover = failedHandover{mayHaveFailed: true, mayBeAwaited: true}
-	r.lastNoticeCauseAt = r.world.now
-	if !h.process.shutdownComplete || r.isDurable {
+	hs.lastNoticeCauseAt = hs.world.now
+	if !h.process.shutdownComplete || hs.isDurable {
 		return
 	}
-	for _, peer := range r.hosts {
+	for _, peer := range hs.hosts {
 		if h.witnesses&peer.asSet() != 0 && peer.acceptsClients() && peer.process.startedAt < h.drainBeganAt {
 			h.handover.peers = append(h.handover.peers, peer.process)
 		}
 	}
 	for _, held := range h.historyCopies {
 		for _, e := range held.events {
-			if e.ackedAt != 0 && e.holders == h.asSet() && slices.Max(e.droppedAt[:]) < h.drainBeganAt && !r.mayBeRemoved(e) {
+			if e.ackedAt != 0 && e.holders == h.asSet() && slices.Max(e.droppedAt[:]) < h.drainBeganAt && !hs.mayBeRemoved(e) {
 				h.handover.strandedEvents = append(h.handover.strandedEvents, e)
 			}
 		}
@@ -85,24 +85,24 @@ func (r *historyScenario) recordFailedHandover(h *historyHost) {
 }
 
 // isKnownAsStranded reports whether the node on reader has to know that the only copy of e has ended in a failed handover.
-func (r *historyScenario) isKnownAsStranded(e *historyEvent, reader *historyHost) bool {
-	return slices.ContainsFunc(r.hosts, func(h *historyHost) bool {
+func (hs *historyScenario) isKnownAsStranded(e *historyEvent, reader *historyHost) bool {
+	return slices.ContainsFunc(hs.hosts, func(h *historyHost) bool {
 		return slices.Contains(h.handover.strandedEvents, e) && slices.Contains(h.handover.peers, reader.process)
 	})
 }
 
 // forgetFailedHandovers gives up the events of the failed handovers. The call fails for a running node that has none.
-func (r *historyScenario) forgetFailedHandovers() {
-	for _, h := range r.shuffledHostsWhere(func(h *historyHost) bool { return h.handover.mayBeAwaited }) {
-		via := r.randomHostWhere((*historyHost).acceptsClients)
+func (hs *historyScenario) forgetFailedHandovers() {
+	for _, h := range hs.shuffledHostsWhere(func(h *historyHost) bool { return h.handover.mayBeAwaited }) {
+		via := hs.randomHostWhere((*historyHost).acceptsClients)
 		if via == nil {
 			return
 		}
 		h.handover = failedHandover{mayHaveFailed: true}
 		if h.isRunning() {
-			r.callInNewSession(via.site, wamp.ProcedureForget, h.name)
+			hs.callInNewSession(via.site, wamp.ProcedureForget, h.name)
 		} else {
-			r.declareNodeLost(h, via)
+			hs.declareNodeLost(h, via)
 		}
 	}
 }

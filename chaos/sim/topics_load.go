@@ -41,26 +41,26 @@ type historyWorkload struct {
 	lastRepeatable        *historyAttempt // the latest acknowledged attempt of a publisher that retries; may be nil
 }
 
-func (l *historyWorkload) start(r *historyScenario) {
-	l.scenario = r
+func (hw *historyWorkload) start(r *historyScenario) {
+	hw.scenario = r
 	for i := range 4 {
 		x := r.addPublisher(r.world, r.topics, i > 0)
 		x.retriesUnacked = x.retriesUnacked && !r.retryFree
-		l.repeatRandomly(6*time.Second, 1200*time.Millisecond, func() { r.publishNext(x) })
+		hw.repeatRandomly(6*time.Second, 1200*time.Millisecond, func() { r.publishNext(x) })
 	}
 	for range 3 {
 		x := r.newReader(r.world)
-		l.repeatRandomly(6*time.Second, 250*time.Millisecond, func() { r.readNext(x) })
+		hw.repeatRandomly(6*time.Second, 250*time.Millisecond, func() { r.readNext(x) })
 	}
 }
 
 // repeatRandomly calls the step function at random intervals. An interval is normally at most about maxInterval, but at
-// most maxBusyInterval before the time l.busyUntil.
-func (l *historyWorkload) repeatRandomly(maxInterval, maxBusyInterval time.Duration, step func()) {
-	w, due := l.scenario.world, int64(0)
+// most maxBusyInterval before the time hw.busyUntil.
+func (hw *historyWorkload) repeatRandomly(maxInterval, maxBusyInterval time.Duration, step func()) {
+	w, due := hw.scenario.world, int64(0)
 	var tick func()
 	tick = func() {
-		if w.now >= due || w.now < l.busyUntil {
+		if w.now >= due || w.now < hw.busyUntil {
 			due = w.now + int64(w.randomDuration(0, maxInterval))
 			step()
 		}
@@ -69,27 +69,27 @@ func (l *historyWorkload) repeatRandomly(maxInterval, maxBusyInterval time.Durat
 	tick()
 }
 
-func (l *historyWorkload) isIdle() bool {
-	return l.pendingLateDuplicates == 0 && l.scenario.publishersAreIdle()
+func (hw *historyWorkload) isIdle() bool {
+	return hw.pendingLateDuplicates == 0 && hw.scenario.publishersAreIdle()
 }
 
-func (r *historyScenario) siteForClient(*site) *site {
-	return r.randomSiteWhere((*historyHost).acceptsClients)
+func (hs *historyScenario) siteForClient(*site) *site {
+	return hs.randomSiteWhere((*historyHost).acceptsClients)
 }
 
-func (r *historyScenario) publishNext(x *historyPublisher) {
-	w := r.world
-	if x.isStuck() && x.isConnected() && !r.hadFault(x.waitingSince) {
+func (hs *historyScenario) publishNext(x *historyPublisher) {
+	w := hs.world
+	if x.isStuck() && x.isConnected() && !hs.hadFault(x.waitingSince) {
 		w.reportViolation("%v has not acknowledged %v within %v, although there is no fault", x.client.conn.process, x.unackedEvents[0], publishRetryDelay)
 	}
 	x.reconnectIfDue()
-	if r.workload.isStopped {
+	if hs.workload.isStopped {
 		return
 	}
 	t, count, reconnectProbability := x.randomTopic(), pickRandom(w.random, []int{1, 1, 1, 1, 2, 3}), 0.03
-	if w.withProbability(r.burstProbability) {
-		r.counters.Bursts++
-		count, reconnectProbability = r.limits.Events+1+w.random.IntN(r.limits.Events+1), 0.7
+	if w.withProbability(hs.burstProbability) {
+		hs.counters.Bursts++
+		count, reconnectProbability = hs.limits.Events+1+w.random.IntN(hs.limits.Events+1), 0.7
 	}
 	for range count {
 		x.publish(t)
@@ -99,60 +99,60 @@ func (r *historyScenario) publishNext(x *historyPublisher) {
 	}
 }
 
-func (r *historyScenario) onAttempt(a *historyAttempt) {
-	switch w, e := r.world, a.event; {
+func (hs *historyScenario) onAttempt(a *historyAttempt) {
+	switch w, e := hs.world, a.event; {
 	case a.isLateCopy:
-		r.counters.LateCopies++
+		hs.counters.LateCopies++
 	case e.attemptCount > 1:
-		r.counters.PublishRetries++
-	case r.limits.Bytes <= maxOversizedLimit && w.withProbability(0.02):
-		e.isOversized, e.paddingBytes = true, r.limits.Bytes
+		hs.counters.PublishRetries++
+	case hs.limits.Bytes <= maxOversizedLimit && w.withProbability(0.02):
+		e.isOversized, e.paddingBytes = true, hs.limits.Bytes
 	default:
 		e.paddingBytes = pickRandom(w.random, []int{0, 0, 0, 200, 900})
 	}
-	r.recordClockFaults(a)
+	hs.recordClockFaults(a)
 }
 
-func (r *historyScenario) onRefused(a *historyAttempt, uri any) {
-	r.world.reportViolation("%s refuses %v with %v", a.site.name, a.event, uri)
+func (hs *historyScenario) onRefused(a *historyAttempt, uri any) {
+	hs.world.reportViolation("%s refuses %v with %v", a.site.name, a.event, uri)
 }
 
-func (r *historyScenario) onPublished(a *historyAttempt, details map[string]any) {
-	r.recordClockFaults(a)
-	r.checkNotRecordedDetail(a.event, details)
+func (hs *historyScenario) onPublished(a *historyAttempt, details map[string]any) {
+	hs.recordClockFaults(a)
+	hs.checkNotRecordedDetail(a.event, details)
 	if a.isLateCopy {
 		return
 	}
-	r.checkAcknowledgement(a.event, r.hostAt(a.site), a.sentAt)
+	hs.checkAcknowledgement(a.event, hs.hostAt(a.site), a.sentAt)
 	if a.publisher.retriesUnacked {
-		r.workload.lastRepeatable = a
+		hs.workload.lastRepeatable = a
 	}
-	if a.publisher.retriesUnacked && r.world.withProbability(0.1) {
-		r.scheduleLateCopy(a)
+	if a.publisher.retriesUnacked && hs.world.withProbability(0.1) {
+		hs.scheduleLateCopy(a)
 	}
 }
 
-func (r *historyScenario) scheduleLateCopy(a *historyAttempt) {
-	w := r.world
-	r.workload.pendingLateDuplicates++
+func (hs *historyScenario) scheduleLateCopy(a *historyAttempt) {
+	w := hs.world
+	hs.workload.pendingLateDuplicates++
 	maxDelay := pickRandom(w.random, []time.Duration{time.Second, 20 * time.Second, maxDuplicateDelay})
 	w.scheduleAfter(w.randomDuration(0, maxDelay), func() {
-		r.workload.pendingLateDuplicates--
-		if s := r.siteForClient(nil); s != nil && !r.workload.isStopped {
+		hs.workload.pendingLateDuplicates--
+		if s := hs.siteForClient(nil); s != nil && !hs.workload.isStopped {
 			a.sendLateCopy(s)
 		}
 	})
 }
 
 // recordClockFaults logs whether the wrong clock may affect an attempt.
-func (r *historyScenario) recordClockFaults(a *historyAttempt) {
-	if !r.clockWasSkewed {
+func (hs *historyScenario) recordClockFaults(a *historyAttempt) {
+	if !hs.clockWasSkewed {
 		return
 	}
-	clockError := r.clockErrorOf(r.hostAt(a.site), a.sentAt)
+	clockError := hs.clockErrorOf(hs.hostAt(a.site), a.sentAt)
 	if clockError != 0 {
 		a.event.clockError = clockError
-	} else if !r.readMayBeIncomplete(a.sentAt) {
+	} else if !hs.readMayBeIncomplete(a.sentAt) {
 		return
 	}
 	for _, e := range append(slices.Clip(a.predecessors), a.event) {
@@ -162,62 +162,62 @@ func (r *historyScenario) recordClockFaults(a *historyAttempt) {
 }
 
 // checkNotRecordedDetail checks that PUBLISHED reports exactly the oversized events of publishers that use x_once.
-func (r *historyScenario) checkNotRecordedDetail(e *historyEvent, details map[string]any) {
-	countIf(&r.counters.OversizedChecked, e.isOversized)
+func (hs *historyScenario) checkNotRecordedDetail(e *historyEvent, details map[string]any) {
+	countIf(&hs.counters.OversizedChecked, e.isOversized)
 	if _, reported := details[wamp.DetailNotRecorded]; reported != (e.isOversized && e.stream.usesOnce) {
-		r.world.reportViolation("PUBLISHED of %v has the details %v, although oversized is %v", e, details, e.isOversized)
+		hs.world.reportViolation("PUBLISHED of %v has the details %v, although oversized is %v", e, details, e.isOversized)
 	}
 }
 
-func (r *historyScenario) readNext(x *historyReader) {
-	if x.isOverdue() && !r.hadFault(x.pendingRead.sentAt) {
-		r.world.reportViolation("%v has no result after %v", x.pendingRead, callTimeout)
+func (hs *historyScenario) readNext(x *historyReader) {
+	if x.isOverdue() && !hs.hadFault(x.pendingRead.sentAt) {
+		hs.world.reportViolation("%v has no result after %v", x.pendingRead, callTimeout)
 	}
-	if !r.workload.isStopped {
+	if !hs.workload.isStopped {
 		x.readRandomTopic(0.03)
 	}
 }
 
-func (r *historyScenario) onReadStart(x *historyRead) { r.copies.beginRead(x, r.hostAt(x.site)) }
+func (hs *historyScenario) onReadStart(x *historyRead) { hs.copies.beginRead(x, hs.hostAt(x.site)) }
 
 // onReadResult logs the faults that may have affected a read, and checks it.
-func (r *historyScenario) onReadResult(x *historyRead) {
-	h := r.hostAt(x.site)
-	x.mayBeIncomplete = r.mayReportUnreachable(h, x.sentAt)
-	x.missesHolder = x.missesHolder || r.copies.unknownHolders(h, x.topic, x.sentAt) != 0
-	x.clockWasSkewed = r.clockWasSkewed
-	x.clockError = r.clockErrorOf(h, x.sentAt)
-	x.lastDiskLoadAt = r.lastDiskLoadAt
-	if !r.faultFree {
-		x.lastFaultAt = max(r.lastFaultAt, r.lastSlowLinkAt, x.topic.doubleLossAt)
+func (hs *historyScenario) onReadResult(x *historyRead) {
+	h := hs.hostAt(x.site)
+	x.mayBeIncomplete = hs.mayReportUnreachable(h, x.sentAt)
+	x.missesHolder = x.missesHolder || hs.copies.unknownHolders(h, x.topic, x.sentAt) != 0
+	x.clockWasSkewed = hs.clockWasSkewed
+	x.clockError = hs.clockErrorOf(h, x.sentAt)
+	x.lastDiskLoadAt = hs.lastDiskLoadAt
+	if !hs.faultFree {
+		x.lastFaultAt = max(hs.lastFaultAt, hs.lastSlowLinkAt, x.topic.doubleLossAt)
 	}
-	countIf(&r.counters.NoticesChecked, !x.mayBeIncomplete)
+	countIf(&hs.counters.NoticesChecked, !x.mayBeIncomplete)
 	if x.errorURI != "" {
-		r.counters.ReadsFailed++
+		hs.counters.ReadsFailed++
 		if !x.mayBeIncomplete || x.errorURI != wamp.ErrUnavailable && x.errorURI != wamp.ErrTimeout {
-			r.world.reportViolation("%v fails needlessly: %s", x, x.errorURI)
+			hs.world.reportViolation("%v fails needlessly: %s", x, x.errorURI)
 		}
 		return
 	}
 	x.markLiveEvents()
-	r.checker.checkRead(x)
+	hs.checker.checkRead(x)
 }
 
 // clearAndRetry clears the topic of the latest event, and then sends that event again.
-func (l *historyWorkload) clearAndRetry() {
-	r, a := l.scenario, l.lastRepeatable
+func (hw *historyWorkload) clearAndRetry() {
+	r, a := hw.scenario, hw.lastRepeatable
 	if h := r.randomHostWhere((*historyHost).acceptsClients); h != nil && a != nil {
 		r.clearHistory(a.event.topic, h)
 		r.scheduleLateCopy(a)
 	}
 }
 
-func (r *historyScenario) clearHistory(t *topicLog, h *historyHost) {
-	r.checkClear(t, h, func() []any { return r.callInNewSession(h.site, wamp.ProcedureHistoryClear, t.name) })
+func (hs *historyScenario) clearHistory(t *topicLog, h *historyHost) {
+	hs.checkClear(t, h, func() []any { return hs.callInNewSession(h.site, wamp.ProcedureHistoryClear, t.name) })
 }
 
-func (l *historyWorkload) clearRandomHistory() {
-	r := l.scenario
+func (hw *historyWorkload) clearRandomHistory() {
+	r := hw.scenario
 	if h := r.randomHostWhere((*historyHost).acceptsClients); h != nil {
 		r.clearHistory(pickRandom(r.world.random, r.topics), h)
 	}
@@ -225,9 +225,9 @@ func (l *historyWorkload) clearRandomHistory() {
 
 // declareNodeLost declares the node on host h permanently lost, by calling the forget procedure on the host named via.
 // It reports whether the call succeeded.
-func (r *historyScenario) declareNodeLost(h, via *historyHost) bool {
-	r.counters.NodesDeclaredLost++
-	r.copies.onDeclaredLost(h)
+func (hs *historyScenario) declareNodeLost(h, via *historyHost) bool {
+	hs.counters.NodesDeclaredLost++
+	hs.copies.onDeclaredLost(h)
 	h.handover.strandedEvents = nil
-	return callSucceeded(r.callInNewSession(via.site, wamp.ProcedureForget, h.name))
+	return callSucceeded(hs.callInNewSession(via.site, wamp.ProcedureForget, h.name))
 }

@@ -173,25 +173,25 @@ type returnedEvent struct {
 	isLive bool
 }
 
-func (x *historyRead) String() string {
+func (h *historyRead) String() string {
 	call := "get_events"
-	if x.limit > 0 {
-		call = fmt.Sprintf("last(%d)", x.limit)
-	} else if x.cursor != nil {
-		call += fmt.Sprint(" after event ", x.cursor.payloadIndex)
+	if h.limit > 0 {
+		call = fmt.Sprintf("last(%d)", h.limit)
+	} else if h.cursor != nil {
+		call += fmt.Sprint(" after event ", h.cursor.payloadIndex)
 	}
-	return fmt.Sprintf("%s of %s on %s", call, x.topic.name, x.hostName)
+	return fmt.Sprintf("%s of %s on %s", call, h.topic.name, h.hostName)
 }
 
-func (x *historyRead) payloadIndexes() (indexes []int) {
-	for _, e := range x.returned {
+func (h *historyRead) payloadIndexes() (indexes []int) {
+	for _, e := range h.returned {
 		indexes = append(indexes, e.payloadIndex)
 	}
 	return indexes
 }
 
-func (x *historyRead) contains(e *historyEvent) bool {
-	return slices.ContainsFunc(x.returned, func(r returnedEvent) bool { return r.historyEvent == e })
+func (h *historyRead) contains(e *historyEvent) bool {
+	return slices.ContainsFunc(h.returned, func(r returnedEvent) bool { return r.historyEvent == e })
 }
 
 // eventOrder is the partial order in which a history must have its events. An event precedes another if it is earlier

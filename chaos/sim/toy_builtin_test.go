@@ -36,43 +36,43 @@ func (t *toy) retain(e *toyConn, m *codec.Message, id uint64) {
 	}
 }
 
-func (e *toyConn) replay(id uint64, p pattern) {
+func (tc *toyConn) replay(id uint64, p pattern) {
 	for _, topic := range testTopics {
-		x := e.t.retained[topic]
-		if x == nil || !p.matches(topic) || x.from == e && !x.includeMe || e.t.flaw == "no retained event" && e.t.rnd.IntN(10) == 0 {
+		x := tc.t.retained[topic]
+		if x == nil || !p.matches(topic) || x.from == tc && !x.includeMe || tc.t.flaw == "no retained event" && tc.t.rnd.IntN(10) == 0 {
 			continue
 		}
-		e.sendEvent(id, x.id, p, topic, x.messageTag, true)
+		tc.sendEvent(id, x.id, p, topic, x.messageTag, true)
 	}
 }
 
-func (e *toyConn) sendEvent(sub, id uint64, p pattern, topic string, g messageTag, retained bool) {
+func (tc *toyConn) sendEvent(sub, id uint64, p pattern, topic string, g messageTag, retained bool) {
 	d := &codec.EventDetails{Retained: retained}
 	if p.match != wamp.Exact {
 		d.Topic = []byte(topic)
 	}
-	e.reply(codec.AppendEvent(nil, e.s.serializer, sub, id, d, encodeTagPayload(e.s.serializer, g, 0)))
+	tc.reply(codec.AppendEvent(nil, tc.s.serializer, sub, id, d, encodeTagPayload(tc.s.serializer, g, 0)))
 }
 
-func (e *toyConn) publishTestaments() {
-	t := e.t
-	for _, x := range e.testaments {
+func (tc *toyConn) publishTestaments() {
+	t := tc.t
+	for _, x := range tc.testaments {
 		t.lastPublication++
 		id := t.lastPublication
 		for _, o := range t.ends {
 			for _, sub := range o.order {
-				if p := o.subs[sub]; o != e && o.open && !o.gone && p.matches(x.topic) {
+				if p := o.subs[sub]; o != tc && o.open && !o.gone && p.matches(x.topic) {
 					o.sendEvent(sub, id, p, x.topic, x.messageTag, false)
 				}
 			}
 		}
 	}
-	e.testaments = nil
+	tc.testaments = nil
 }
 
 // callMetaProcedure responds to the call of a meta procedure. It returns false for any other procedure.
-func (e *toyConn) callMetaProcedure(m *codec.Message) bool {
-	t, s := e.t, e.s.serializer
+func (tc *toyConn) callMetaProcedure(m *codec.Message) bool {
+	t, s := tc.t, tc.s.serializer
 	var answer []any
 	args, kwargs := codec.ReadPayload(s, m.Payload)
 	switch string(m.URI) {
@@ -82,12 +82,12 @@ func (e *toyConn) callMetaProcedure(m *codec.Message) bool {
 			answer = []any{codec.Dict{{Key: "acked", Value: uint64(1)}, {Key: "of", Value: uint64(1)}}}
 		}
 	case "kleeblatt.cluster.explain":
-		answer = []any{t.explain(e.node, args[0].(string))}
+		answer = []any{t.explain(tc.node, args[0].(string))}
 	case "wamp.session.add_testament":
 		g := args[1].([]any)
-		e.testaments = append(e.testaments, toyTestament{messageTag{uint32(g[0].(uint64)), uint32(g[1].(uint64))}, args[0].(string)})
+		tc.testaments = append(tc.testaments, toyTestament{messageTag{uint32(g[0].(uint64)), uint32(g[1].(uint64))}, args[0].(string)})
 		if t.flaw == "testament of the living" {
-			e.publishTestaments()
+			tc.publishTestaments()
 		}
 	case "wamp.session.list":
 		all := []any{}
@@ -99,7 +99,7 @@ func (e *toyConn) callMetaProcedure(m *codec.Message) bool {
 		answer = []any{all}
 	case procedureGetEvents:
 		if ago, requestedAt := dictValue(kwargs, "ago").(uint64); requestedAt {
-			answer = e.byAge(args[0].(uint64), ago)
+			answer = tc.byAge(args[0].(uint64), ago)
 			break
 		}
 		for _, x := range t.kept {
@@ -114,7 +114,7 @@ func (e *toyConn) callMetaProcedure(m *codec.Message) bool {
 		return false
 	}
 	_, p := codec.AppendPayload(nil, s, answer, nil)
-	e.reply(codec.AppendResultWithCompleteFlag(nil, s, m.Request, true, p))
+	tc.reply(codec.AppendResultWithCompleteFlag(nil, s, m.Request, true, p))
 	return true
 }
 

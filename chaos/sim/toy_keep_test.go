@@ -42,9 +42,9 @@ func (t *toy) keep(x toyRetained, topic string) {
 }
 
 // byAge returns the events that a subscription has buffered in the last ago milliseconds.
-func (e *toyConn) byAge(id, ago uint64) (events []any) {
-	t := e.t
-	if _, subscribed := e.subs[id]; t.buffers[id] == nil || !subscribed && t.flaw != "kept without a subscription" {
+func (tc *toyConn) byAge(id, ago uint64) (events []any) {
+	t := tc.t
+	if _, subscribed := tc.subs[id]; t.buffers[id] == nil || !subscribed && t.flaw != "kept without a subscription" {
 		return nil
 	}
 	for _, x := range t.buffers[id].events {

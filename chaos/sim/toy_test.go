@@ -99,114 +99,114 @@ func (t *toy) connect(node int, end sessionConnHandler) sessionConn {
 }
 
 // send, close and stall implement sessionConn.
-func (e *toyConn) send(msg []byte) {
+func (tc *toyConn) send(msg []byte) {
 	msg = append([]byte(nil), msg...)
-	e.toRouter = max(e.toRouter, e.t.now) + int64(e.t.rnd.IntN(int(time.Millisecond)))
-	e.t.scheduleAfter(time.Duration(e.toRouter-e.t.now), func() {
-		if !e.gone {
-			e.take(msg)
+	tc.toRouter = max(tc.toRouter, tc.t.now) + int64(tc.t.rnd.IntN(int(time.Millisecond)))
+	tc.t.scheduleAfter(time.Duration(tc.toRouter-tc.t.now), func() {
+		if !tc.gone {
+			tc.take(msg)
 		}
 	})
 }
 
-func (e *toyConn) close() {
-	if !e.gone {
-		e.leave()
+func (tc *toyConn) close() {
+	if !tc.gone {
+		tc.leave()
 	}
 }
 
-func (e *toyConn) setStalled(bool) {}
+func (tc *toyConn) setStalled(bool) {}
 
 // reply sends a message to the client. Messages are queued while the client is stalled.
-func (e *toyConn) reply(msg []byte) {
-	e.toClient = max(e.toClient, e.t.now) + int64(e.t.rnd.IntN(int(time.Millisecond)))
-	e.t.scheduleAfter(time.Duration(e.toClient-e.t.now), func() { e.arrive(msg) })
+func (tc *toyConn) reply(msg []byte) {
+	tc.toClient = max(tc.toClient, tc.t.now) + int64(tc.t.rnd.IntN(int(time.Millisecond)))
+	tc.t.scheduleAfter(time.Duration(tc.toClient-tc.t.now), func() { tc.arrive(msg) })
 }
 
-func (e *toyConn) arrive(msg []byte) {
-	if e.s.stalledSince == 0 && len(e.late) == 0 {
-		e.s.onMessage(msg)
+func (tc *toyConn) arrive(msg []byte) {
+	if tc.s.stalledSince == 0 && len(tc.late) == 0 {
+		tc.s.onMessage(msg)
 		return
 	}
-	e.late = append(e.late, func() { e.s.onMessage(msg) })
-	if len(e.late) == 1 {
-		e.t.scheduleAfter(10*time.Millisecond, e.drain)
+	tc.late = append(tc.late, func() { tc.s.onMessage(msg) })
+	if len(tc.late) == 1 {
+		tc.t.scheduleAfter(10*time.Millisecond, tc.drain)
 	}
 }
 
-func (e *toyConn) drain() {
-	for len(e.late) > 0 {
-		if e.s.stalledSince != 0 {
-			e.t.scheduleAfter(10*time.Millisecond, e.drain)
+func (tc *toyConn) drain() {
+	for len(tc.late) > 0 {
+		if tc.s.stalledSince != 0 {
+			tc.t.scheduleAfter(10*time.Millisecond, tc.drain)
 			return
 		}
-		f := e.late[0]
-		e.late = e.late[1:]
+		f := tc.late[0]
+		tc.late = tc.late[1:]
 		f()
 	}
 }
 
-func (e *toyConn) take(b []byte) {
+func (tc *toyConn) take(b []byte) {
 	var m codec.Message
-	s := e.s.serializer
-	if err := e.parser.Parse(s, b, &m); err != nil {
+	s := tc.s.serializer
+	if err := tc.parser.Parse(s, b, &m); err != nil {
 		panic(err)
 	}
-	t := e.t
+	t := tc.t
 	switch m.Type {
 	case wamp.Hello:
-		e.id, e.open = uint64(len(t.ends))+1000, true
+		tc.id, tc.open = uint64(len(t.ends))+1000, true
 		for i, o := range t.ends {
-			if o == e {
-				e.id = uint64(i) + 1000
+			if o == tc {
+				tc.id = uint64(i) + 1000
 			}
 		}
-		e.reply(codec.AppendWelcome(nil, s, e.id, &codec.WelcomeDetails{}))
-		t.joined(e)
+		tc.reply(codec.AppendWelcome(nil, s, tc.id, &codec.WelcomeDetails{}))
+		t.joined(tc)
 	case wamp.Goodbye:
-		e.leave()
-		e.reply(codec.AppendGoodbye(nil, s, wamp.CloseGoodbyeAndOut, ""))
+		tc.leave()
+		tc.reply(codec.AppendGoodbye(nil, s, wamp.CloseGoodbyeAndOut, ""))
 	case wamp.Subscribe:
 		match, _ := wamp.ParseMatch(m.Options.Match)
 		p := pattern{match, string(m.URI)}
 		id := t.id(p)
 		if t.flaw == "ids differ" {
-			id += uint64(e.node)
+			id += uint64(tc.node)
 		}
-		e.subs[id], e.since[id] = p, t.now
-		e.order = append(removeFromList(e.order, id), id)
+		tc.subs[id], tc.since[id] = p, t.now
+		tc.order = append(removeFromList(tc.order, id), id)
 		t.keepFor(id, p, s, &m)
-		e.reply(codec.AppendSubscribed(nil, s, m.Request, id))
+		tc.reply(codec.AppendSubscribed(nil, s, m.Request, id))
 		if m.Options.GetRetained || t.flaw == "retained for all" {
-			e.replay(id, p)
+			tc.replay(id, p)
 		}
 	case wamp.Unsubscribe:
 		if t.flaw != "unsubscribed in vain" {
-			delete(e.subs, m.ID)
-			e.order = removeFromList(e.order, m.ID)
+			delete(tc.subs, m.ID)
+			tc.order = removeFromList(tc.order, m.ID)
 		}
-		e.reply(codec.AppendUnsubscribed(nil, s, m.Request))
+		tc.reply(codec.AppendUnsubscribed(nil, s, m.Request))
 	case wamp.Publish:
-		e.publish(&m)
+		tc.publish(&m)
 	case wamp.Register:
-		e.register(&m)
+		tc.register(&m)
 	case wamp.Unregister:
-		e.drop(m.ID)
-		e.reply(codec.AppendUnregistered(nil, s, m.Request))
+		tc.drop(m.ID)
+		tc.reply(codec.AppendUnregistered(nil, s, m.Request))
 	case wamp.Call:
-		if !e.callMetaProcedure(&m) {
-			e.call(&m)
+		if !tc.callMetaProcedure(&m) {
+			tc.call(&m)
 		}
 	case wamp.Cancel:
 		for _, c := range t.calls {
-			if c.from == e && c.request == m.Request && !c.over {
+			if c.from == tc && c.request == m.Request && !c.over {
 				c.over = true
-				e.reply(codec.AppendErrorText(nil, s, wamp.Call, c.request, wamp.ErrCanceled, ""))
+				tc.reply(codec.AppendErrorText(nil, s, wamp.Call, c.request, wamp.ErrCanceled, ""))
 				c.interrupt()
 			}
 		}
 	case wamp.Yield, wamp.Error:
-		e.answer(&m)
+		tc.answer(&m)
 	}
 }
 
@@ -217,16 +217,16 @@ func (t *toy) id(p pattern) uint64 {
 	return t.ids[p]
 }
 
-func (e *toyConn) publish(m *codec.Message) {
-	t := e.t
+func (tc *toyConn) publish(m *codec.Message) {
+	t := tc.t
 	t.lastPublication++
 	id := t.lastPublication
 	if t.flaw == "event lost" && t.rnd.IntN(50) == 0 {
 		return
 	}
-	t.retain(e, m, id)
+	t.retain(tc, m, id)
 	for _, o := range t.ends {
-		if !o.open || o.gone || o == e && (t.flaw != "own events") && !(m.Options.Has&codec.OptExcludeMe != 0 && !m.Options.ExcludeMe) {
+		if !o.open || o.gone || o == tc && (t.flaw != "own events") && !(m.Options.Has&codec.OptExcludeMe != 0 && !m.Options.ExcludeMe) {
 			continue
 		}
 		if t.flaw != "exclusion ignored" && len(m.Options.Exclude) > 0 && m.Options.Exclude[0] == o.id {
@@ -237,7 +237,7 @@ func (e *toyConn) publish(m *codec.Message) {
 			if !p.matches(string(m.URI)) && (t.flaw != "prefix for all" || p.match != wamp.Prefix || wamp.IsReservedURI([]byte(p.uri))) {
 				continue
 			}
-			if t.flaw == "known late elsewhere" && o.node != e.node && t.now-o.since[sub] < int64(time.Second) {
+			if t.flaw == "known late elsewhere" && o.node != tc.node && t.now-o.since[sub] < int64(time.Second) {
 				continue
 			}
 			d := &codec.EventDetails{}
@@ -248,7 +248,7 @@ func (e *toyConn) publish(m *codec.Message) {
 				t.lastPublication++
 				id = t.lastPublication
 			}
-			msg := codec.AppendEvent(nil, o.s.serializer, sub, id, d, t.transcode(e, o, m.Payload))
+			msg := codec.AppendEvent(nil, o.s.serializer, sub, id, d, t.transcode(tc, o, m.Payload))
 			if t.flaw == "overtaken" && t.rnd.IntN(20) == 0 {
 				t.scheduleAfter(300*time.Millisecond, func() {
 					if !o.gone {
@@ -264,7 +264,7 @@ func (e *toyConn) publish(m *codec.Message) {
 		}
 	}
 	if m.Options.Acknowledge && t.flaw != "no PUBLISHED" {
-		e.reply(codec.AppendPublished(nil, e.s.serializer, m.Request, t.lastPublication))
+		tc.reply(codec.AppendPublished(nil, tc.s.serializer, m.Request, t.lastPublication))
 	}
 }
 
@@ -276,8 +276,8 @@ func (t *toy) transcode(from, to *toyConn, p codec.Payload) codec.Payload {
 	return encodeTagPayload(to.s.serializer, g, 0)
 }
 
-func (e *toyConn) register(m *codec.Message) {
-	t := e.t
+func (tc *toyConn) register(m *codec.Message) {
+	t := tc.t
 	match, _ := wamp.ParseMatch(m.Options.Match)
 	invoke := wamp.Single
 	if m.Options.Has&codec.OptInvoke != 0 {
@@ -287,29 +287,29 @@ func (e *toyConn) register(m *codec.Message) {
 	id := t.id(p) + 500
 	for _, o := range t.ends {
 		if r := o.regs[id]; r != nil && (r.invoke == wamp.Single || r.invoke != invoke) && t.flaw != "two owners" {
-			e.reply(codec.AppendErrorText(nil, e.s.serializer, wamp.Register, m.Request, wamp.ErrProcedureAlreadyExists, ""))
+			tc.reply(codec.AppendErrorText(nil, tc.s.serializer, wamp.Register, m.Request, wamp.ErrProcedureAlreadyExists, ""))
 			return
 		}
 	}
-	t.callees[id] = append(t.callees[id], e)
-	e.regs[id] = &toyReg{p, invoke, m.Options.Concurrency}
-	e.reply(codec.AppendRegistered(nil, e.s.serializer, m.Request, id))
+	t.callees[id] = append(t.callees[id], tc)
+	tc.regs[id] = &toyReg{p, invoke, m.Options.Concurrency}
+	tc.reply(codec.AppendRegistered(nil, tc.s.serializer, m.Request, id))
 	if t.flaw == "revoked" && t.rnd.IntN(10) == 0 {
-		e.drop(id)
-		e.reply(codec.AppendUnregisteredRevoked(nil, e.s.serializer, id, "for fun"))
+		tc.drop(id)
+		tc.reply(codec.AppendUnregisteredRevoked(nil, tc.s.serializer, id, "for fun"))
 	}
 }
 
-func (e *toyConn) drop(id uint64) {
-	delete(e.regs, id)
-	e.t.callees[id] = removeFromList(e.t.callees[id], e)
+func (tc *toyConn) drop(id uint64) {
+	delete(tc.regs, id)
+	tc.t.callees[id] = removeFromList(tc.t.callees[id], tc)
 }
 
-func (e *toyConn) call(m *codec.Message) {
-	t := e.t
-	to, id, busy := t.pick(uint64(e.node), string(m.URI))
+func (tc *toyConn) call(m *codec.Message) {
+	t := tc.t
+	to, id, busy := t.pick(uint64(tc.node), string(m.URI))
 	if t.flaw == "call fails" && t.rnd.IntN(50) == 0 {
-		e.reply(codec.AppendErrorText(nil, e.s.serializer, wamp.Call, m.Request, wamp.ErrCanceled, ""))
+		tc.reply(codec.AppendErrorText(nil, tc.s.serializer, wamp.Call, m.Request, wamp.ErrCanceled, ""))
 		return
 	}
 	if to == nil || t.flaw == "procedure unknown" && t.rnd.IntN(50) == 0 {
@@ -317,27 +317,27 @@ func (e *toyConn) call(m *codec.Message) {
 		if busy {
 			uri = wamp.ErrUnavailable
 		}
-		e.reply(codec.AppendErrorText(nil, e.s.serializer, wamp.Call, m.Request, uri, ""))
+		tc.reply(codec.AppendErrorText(nil, tc.s.serializer, wamp.Call, m.Request, uri, ""))
 		return
 	}
 	to.next++
-	c := &toyCall{from: e, to: to, request: m.Request, running: to.next, reg: id}
+	c := &toyCall{from: tc, to: to, request: m.Request, running: to.next, reg: id}
 	t.calls = append(t.calls, c)
 	d := &codec.InvocationDetails{}
 	if to.regs[id].match != wamp.Exact {
 		d.Procedure = m.URI
 	}
-	to.reply(codec.AppendInvocation(nil, to.s.serializer, c.running, id, d, t.transcode(e, to, m.Payload)))
+	to.reply(codec.AppendInvocation(nil, to.s.serializer, c.running, id, d, t.transcode(tc, to, m.Payload)))
 	if t.flaw == "invoked twice" && t.rnd.IntN(20) == 0 {
 		to.next++
-		t.calls = append(t.calls, &toyCall{from: e, to: to, request: 0, running: to.next, reg: id, over: true})
-		to.reply(codec.AppendInvocation(nil, to.s.serializer, to.next, id, d, t.transcode(e, to, m.Payload)))
+		t.calls = append(t.calls, &toyCall{from: tc, to: to, request: 0, running: to.next, reg: id, over: true})
+		to.reply(codec.AppendInvocation(nil, to.s.serializer, to.next, id, d, t.transcode(tc, to, m.Payload)))
 	}
 	if m.Options.Timeout > 0 {
 		t.scheduleAfter(time.Duration(m.Options.Timeout)*time.Millisecond, func() {
 			if !c.over {
 				c.over = true
-				e.reply(codec.AppendErrorText(nil, e.s.serializer, wamp.Call, c.request, wamp.ErrTimeout, ""))
+				tc.reply(codec.AppendErrorText(nil, tc.s.serializer, wamp.Call, c.request, wamp.ErrTimeout, ""))
 				c.interrupt()
 			}
 		})
@@ -379,9 +379,9 @@ func (t *toy) pick(node uint64, uri string) (to *toyConn, id uint64, busy bool) 
 	return nil, 0, busy
 }
 
-func (e *toyConn) busy(reg uint64) bool {
-	for _, c := range e.t.calls {
-		if c.to == e && c.reg == reg && !c.over {
+func (tc *toyConn) busy(reg uint64) bool {
+	for _, c := range tc.t.calls {
+		if c.to == tc && c.reg == reg && !c.over {
 			return true
 		}
 	}
@@ -394,10 +394,10 @@ func (c *toyCall) interrupt() {
 	}
 }
 
-func (e *toyConn) answer(m *codec.Message) {
-	t := e.t
+func (tc *toyConn) answer(m *codec.Message) {
+	t := tc.t
 	for _, c := range t.calls {
-		if c.to != e || c.running != m.Request || c.over || c.from.gone {
+		if c.to != tc || c.running != m.Request || c.over || c.from.gone {
 			continue
 		}
 		s := c.from.s.serializer
@@ -410,34 +410,34 @@ func (e *toyConn) answer(m *codec.Message) {
 		if t.flaw == "no RESULT" && t.rnd.IntN(50) == 0 {
 			return
 		}
-		c.from.reply(codec.AppendResult(nil, s, c.request, m.Options.Progress, t.transcode(e, c.from, m.Payload)))
+		c.from.reply(codec.AppendResult(nil, s, c.request, m.Options.Progress, t.transcode(tc, c.from, m.Payload)))
 		if t.flaw == "two RESULTs" && c.over && t.rnd.IntN(50) == 0 {
-			c.from.reply(codec.AppendResult(nil, s, c.request, false, t.transcode(e, c.from, m.Payload)))
+			c.from.reply(codec.AppendResult(nil, s, c.request, false, t.transcode(tc, c.from, m.Payload)))
 		}
 	}
 }
 
-func (e *toyConn) leave() {
-	t := e.t
+func (tc *toyConn) leave() {
+	t := tc.t
 	for _, p := range testProcedures {
-		e.drop(t.id(p.pattern) + 500)
+		tc.drop(t.id(p.pattern) + 500)
 	}
-	e.gone, e.subs, e.order = true, nil, nil
+	tc.gone, tc.subs, tc.order = true, nil, nil
 	if t.flaw != "no testament" {
-		e.publishTestaments()
+		tc.publishTestaments()
 	}
-	if e.open {
-		t.left(e)
+	if tc.open {
+		t.left(tc)
 	}
 	for _, c := range t.calls {
 		switch {
 		case c.over:
-		case c.to == e:
+		case c.to == tc:
 			c.over = true
 			if !c.from.gone && t.flaw != "callee gone in silence" {
 				c.from.reply(codec.AppendErrorText(nil, c.from.s.serializer, wamp.Call, c.request, wamp.ErrCanceled, ""))
 			}
-		case c.from == e:
+		case c.from == tc:
 			c.over = true
 			c.interrupt()
 		}

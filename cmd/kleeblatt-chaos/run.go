@@ -39,18 +39,18 @@ type scenarioRunFlags struct {
 	outputPath string
 }
 
-func (c *scenarioRunFlags) flagSet() *flag.FlagSet {
+func (f *scenarioRunFlags) flagSet() *flag.FlagSet {
 	flags := flag.NewFlagSet("run", flag.ContinueOnError)
-	flags.StringVar(&c.scenarioID, "scenario", "", "`ID`: "+scenarioIDs())
-	flags.StringVar(&c.cell.System, "system", "", "`NAME`: "+strings.Join(systems.Names(), ", ")+", or a .yaml file")
-	flags.IntVar(&c.cell.Nodes, "nodes", 0, "number of nodes (default the scenario's smallest, or the system's fixed number)")
-	flags.Uint64Var(&c.cell.Seed, "seed", 1, "random seed for the faults and the order of clients")
-	flags.DurationVar(&c.cell.For, "duration", 0, "duration of the load (default depends on --length)")
-	flags.StringVar(&c.outputPath, "out", "", "`DIR` for the raw results")
-	flags.StringVar(&c.cell.Length, "length", raw.Short, "short or full; sets the label and default duration of the run")
-	flags.IntVar(&c.cell.Repeat, "repeat", 1, "number of this run, starting at 1")
-	flags.StringVar(&c.cell.Commit, "commit", "", "commit to record (default from the build information, or from git)")
-	flags.StringVar(&c.cell.Routers, "routers", "", "`CPUS` to pin the nodes to, or each for one CPU per node; this process must already be pinned to other CPUs")
+	flags.StringVar(&f.scenarioID, "scenario", "", "`ID`: "+scenarioIDs())
+	flags.StringVar(&f.cell.System, "system", "", "`NAME`: "+strings.Join(systems.Names(), ", ")+", or a .yaml file")
+	flags.IntVar(&f.cell.Nodes, "nodes", 0, "number of nodes (default the scenario's smallest, or the system's fixed number)")
+	flags.Uint64Var(&f.cell.Seed, "seed", 1, "random seed for the faults and the order of clients")
+	flags.DurationVar(&f.cell.For, "duration", 0, "duration of the load (default depends on --length)")
+	flags.StringVar(&f.outputPath, "out", "", "`DIR` for the raw results")
+	flags.StringVar(&f.cell.Length, "length", raw.Short, "short or full; sets the label and default duration of the run")
+	flags.IntVar(&f.cell.Repeat, "repeat", 1, "number of this run, starting at 1")
+	flags.StringVar(&f.cell.Commit, "commit", "", "commit to record (default from the build information, or from git)")
+	flags.StringVar(&f.cell.Routers, "routers", "", "`CPUS` to pin the nodes to, or each for one CPU per node; this process must already be pinned to other CPUs")
 	return flags
 }
 
@@ -63,17 +63,17 @@ func scenarioIDs() string {
 }
 
 // validateAndSetDefaults validates the flags of the run command, and fills in defaults for the settings that were not given.
-func (c *scenarioRunFlags) validateAndSetDefaults() error {
-	cell := &c.cell
-	cell.Spec = scenario.Find(c.scenarioID)
+func (f *scenarioRunFlags) validateAndSetDefaults() error {
+	cell := &f.cell
+	cell.Spec = scenario.Find(f.scenarioID)
 	if cell.Spec == nil {
-		return fmt.Errorf("--scenario %q: unknown scenario; use one of %s", c.scenarioID, scenarioIDs())
+		return fmt.Errorf("--scenario %q: unknown scenario; use one of %s", f.scenarioID, scenarioIDs())
 	}
 	s, err := systems.Load(cell.System)
 	switch {
 	case err != nil:
 		return err
-	case c.outputPath == "":
+	case f.outputPath == "":
 		return errors.New("--out is required")
 	case cell.Length != raw.Short && cell.Length != raw.Full:
 		return fmt.Errorf("--length %q: use %s or %s", cell.Length, raw.Short, raw.Full)
@@ -129,12 +129,12 @@ func runOneScenario(ctx context.Context, args []string, out, stderr io.Writer) e
 }
 
 // recordSkipped writes a result file with only the reason why the run is impossible, so that the report can state it.
-func (c *scenarioRunFlags) recordSkipped(reason error) error {
-	cell := &c.cell
-	if cell.Complete(c.outputPath) {
+func (f *scenarioRunFlags) recordSkipped(reason error) error {
+	cell := &f.cell
+	if cell.Complete(f.outputPath) {
 		return nil
 	}
-	w, err := raw.Create(filepath.Join(c.outputPath, cell.File()), raw.Header{
+	w, err := raw.Create(filepath.Join(f.outputPath, cell.File()), raw.Header{
 		Scenario: cell.Spec.ID, System: cell.System, Commit: cell.Commit, Nodes: cell.Nodes, Seed: cell.Seed, Repeat: cell.Repeat, Length: cell.Length,
 	})
 	if err != nil {
@@ -143,35 +143,35 @@ func (c *scenarioRunFlags) recordSkipped(reason error) error {
 	return w.End(scenario.Skipped + reason.Error())
 }
 
-func (c *scenarioRunFlags) run(ctx context.Context, out io.Writer) error {
+func (f *scenarioRunFlags) run(ctx context.Context, out io.Writer) error {
 	began := time.Now()
-	err := scenario.Run(ctx, c.cell, c.outputPath)
+	err := scenario.Run(ctx, f.cell, f.outputPath)
 	switch {
 	case errors.Is(err, systems.ErrMissing):
 		return exitError{exitStatusUnavailable, err}
 	case err != nil:
 		return err
 	}
-	fmt.Fprintf(out, "%s: %s\n", c.cell.File(), time.Since(began).Round(time.Second))
+	fmt.Fprintf(out, "%s: %s\n", f.cell.File(), time.Since(began).Round(time.Second))
 	return nil
 }
 
 // reexecPinnedToCPUs re-executes this program under taskset, so that the test clients and the nodes run on separate CPUs. It does so
 // only if the scenario requires pinning and the machine has at least two CPUs. Each node gets its own CPU if there are
 // enough. Otherwise all nodes share CPU 0.
-func (c *scenarioRunFlags) reexecPinnedToCPUs(cmdArgs []string) error {
+func (f *scenarioRunFlags) reexecPinnedToCPUs(cmdArgs []string) error {
 	path, err := exec.LookPath("taskset")
 	n, all := runtime.NumCPU(), scenario.ThisMachine().Processors
-	c.cell.Pinned = "nothing: nodes and clients share " + formatCount(all, "processor")
+	f.cell.Pinned = "nothing: nodes and clients share " + formatCount(all, "processor")
 	switch {
-	case c.cell.Routers == systems.Each:
-		c.cell.Pinned = "each node on a processor of its own, clients on the others"
+	case f.cell.Routers == systems.Each:
+		f.cell.Pinned = "each node on a processor of its own, clients on the others"
 		return nil
-	case c.cell.Routers != "":
-		c.cell.Pinned = fmt.Sprintf("%s on processor %s, clients on the others; a processor for each node would take %d, and there are %d",
-			formatCount(c.cell.Nodes, "node"), c.cell.Routers, c.cell.Nodes+1, all)
+	case f.cell.Routers != "":
+		f.cell.Pinned = fmt.Sprintf("%s on processor %s, clients on the others; a processor for each node would take %d, and there are %d",
+			formatCount(f.cell.Nodes, "node"), f.cell.Routers, f.cell.Nodes+1, all)
 		return nil
-	case !c.cell.Spec.Pinned || err != nil || n < 2:
+	case !f.cell.Spec.Pinned || err != nil || n < 2:
 		return nil
 	}
 	self, err := os.Executable()
@@ -179,8 +179,8 @@ func (c *scenarioRunFlags) reexecPinnedToCPUs(cmdArgs []string) error {
 		return err
 	}
 	routerCPUs, firstClientCPU := "0", 1 // by default, the nodes share CPU 0 and the clients use CPU 1 and above
-	if n > c.cell.Nodes {
-		routerCPUs, firstClientCPU = systems.Each, c.cell.Nodes
+	if n > f.cell.Nodes {
+		routerCPUs, firstClientCPU = systems.Each, f.cell.Nodes
 	}
 	args := append([]string{path, "-c", fmt.Sprintf("%d-%d", firstClientCPU, n-1), self, "run"}, cmdArgs...)
 	return syscall.Exec(path, append(args, "--routers", routerCPUs), os.Environ())

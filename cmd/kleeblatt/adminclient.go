@@ -93,11 +93,11 @@ func (f *adminAPIFlags) newClient() (*adminClient, error) {
 }
 
 // loadToken reads the admin token. It fails if the token would be sent unencrypted over the network.
-func (n *adminClient) loadToken(file string) error {
+func (c *adminClient) loadToken(file string) error {
 	if file == "" {
 		return nil
 	}
-	u, err := url.Parse(n.url)
+	u, err := url.Parse(c.url)
 	if err != nil {
 		return usageErrorf("--admin: %v", err)
 	}
@@ -106,7 +106,7 @@ func (n *adminClient) loadToken(file string) error {
 		return usageErrorf("the token would be sent to %s unencrypted: use https://%[1]s", u.Host)
 	}
 	token, err := config.ReadPreferredAdminToken(file)
-	n.token = string(token)
+	c.token = string(token)
 	return err
 }
 
@@ -132,15 +132,15 @@ func localAdminSocket(name string) (string, error) {
 }
 
 // request sends a request and returns the response body. If the node rejects it, the error includes the node's message.
-func (n *adminClient) request(ctx context.Context, method, path string, query url.Values) ([]byte, error) {
-	return n.requestWithBody(ctx, method, path, query, nil)
+func (c *adminClient) request(ctx context.Context, method, path string, query url.Values) ([]byte, error) {
+	return c.requestWithBody(ctx, method, path, query, nil)
 }
 
 // requestWithBody is like request, with a request body.
-func (n *adminClient) requestWithBody(ctx context.Context, method, path string, query url.Values, body []byte) ([]byte, error) {
+func (c *adminClient) requestWithBody(ctx context.Context, method, path string, query url.Values, body []byte) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	response, err := n.send(ctx, method, path, query, body)
+	response, err := c.send(ctx, method, path, query, body)
 	if err != nil {
 		return nil, err
 	}
@@ -149,15 +149,15 @@ func (n *adminClient) requestWithBody(ctx context.Context, method, path string, 
 }
 
 // send returns the response to a request if its status is 200.
-func (n *adminClient) send(ctx context.Context, method, path string, query url.Values, content []byte) (*http.Response, error) {
-	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(n.url+path+"?"+query.Encode(), "?"), bytes.NewReader(content))
+func (c *adminClient) send(ctx context.Context, method, path string, query url.Values, content []byte) (*http.Response, error) {
+	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(c.url+path+"?"+query.Encode(), "?"), bytes.NewReader(content))
 	if err != nil {
 		return nil, err
 	}
-	if n.token != "" {
-		request.Header.Set("Authorization", "Bearer "+n.token)
+	if c.token != "" {
+		request.Header.Set("Authorization", "Bearer "+c.token)
 	}
-	response, err := n.client.Do(request)
+	response, err := c.client.Do(request)
 	if errors.Is(err, fs.ErrPermission) {
 		return nil, accessError{fmt.Errorf("the node belongs to another user: run the command as that user or as root: %w", err)}
 	}
@@ -170,19 +170,19 @@ func (n *adminClient) send(ctx context.Context, method, path string, query url.V
 	switch {
 	case err != nil:
 		return nil, err
-	case response.StatusCode == http.StatusUnauthorized && n.token == "":
+	case response.StatusCode == http.StatusUnauthorized && c.token == "":
 		return nil, accessError{errors.New("the node requires a token: use --token-file FILE")}
 	case response.StatusCode == http.StatusUnauthorized:
 		return nil, accessError{errors.New("the node rejected the token: it does not match the node's admin_token_file")}
 	case response.StatusCode == http.StatusConflict:
 		return nil, errors.New(text)
 	case path == metricsPath: // the cases below request it
-	case response.StatusCode == http.StatusNotFound && text != noRouteText && n.version(ctx) != "":
+	case response.StatusCode == http.StatusNotFound && text != noRouteText && c.version(ctx) != "":
 		return nil, errors.New(text)
 	case response.StatusCode == http.StatusNotFound, response.StatusCode == http.StatusUpgradeRequired: // the latter from a client port
-		return nil, noRouteError{n.explainUnsupported(ctx, response.Status+" for "+path)}
+		return nil, noRouteError{c.explainUnsupported(ctx, response.Status+" for "+path)}
 	}
-	return nil, fmt.Errorf("%s: %s: %s", n.url, response.Status, text)
+	return nil, fmt.Errorf("%s: %s: %s", c.url, response.Status, text)
 }
 
 // accessError reports that the user may not make a request, so that repeating it is pointless.

@@ -23,8 +23,8 @@ const metricsPath = "/metrics"
 var buildInfoPattern = regexp.MustCompile(`(?m)^kleeblatt_build_info\{version="([^"]{1,64})"`)
 
 // version returns the version of the node, or "" if the server is not a node's admin port.
-func (n *adminClient) version(ctx context.Context) string {
-	metrics, _ := n.request(ctx, http.MethodGet, metricsPath, nil)
+func (c *adminClient) version(ctx context.Context) string {
+	metrics, _ := c.request(ctx, http.MethodGet, metricsPath, nil)
 	if match := buildInfoPattern.FindSubmatch(metrics); match != nil {
 		return string(match[1])
 	}
@@ -33,13 +33,13 @@ func (n *adminClient) version(ctx context.Context) string {
 
 // explainUnsupported returns the error for a request that the server did not understand, of which symptom describes the
 // response. It queries the server's version, so that it blames that only if it differs.
-func (n *adminClient) explainUnsupported(ctx context.Context, symptom string) error {
-	switch version := n.version(ctx); {
+func (c *adminClient) explainUnsupported(ctx context.Context, symptom string) error {
+	switch version := c.version(ctx); {
 	case version == "":
-		return fmt.Errorf("%s: %s: this is not the admin port of a kleeblatt node: check --admin", n.url, symptom)
+		return fmt.Errorf("%s: %s: this is not the admin port of a kleeblatt node: check --admin", c.url, symptom)
 	case version != node.Version:
 		return fmt.Errorf("the node runs version %s, which does not support this request of version %s: upgrade it, or choose another node with --admin",
 			version, node.Version)
 	}
-	return fmt.Errorf("%s: %s: if a proxy is in front of the admin port, check that it forwards this request", n.url, symptom)
+	return fmt.Errorf("%s: %s: if a proxy is in front of the admin port, check that it forwards this request", c.url, symptom)
 }

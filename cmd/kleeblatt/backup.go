@@ -137,12 +137,12 @@ func writeBackup(ctx context.Context, output outputFile, stdout io.Writer, clust
 
 // downloadBackup fetches a backup from the node. There is no overall timeout: it fails only if the data stops arriving for
 // responseTimeout.
-func (n *adminClient) downloadBackup(ctx context.Context, p *progressPrinter) ([]byte, error) {
+func (c *adminClient) downloadBackup(ctx context.Context, p *progressPrinter) ([]byte, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stallTimer := time.AfterFunc(responseTimeout, func() { cancel(errors.New("the node has stopped responding")) })
 	defer stallTimer.Stop()
-	response, err := n.send(ctx, http.MethodPost, "/backup", url.Values{"marks": {"true"}}, nil)
+	response, err := c.send(ctx, http.MethodPost, "/backup", url.Values{"marks": {"true"}}, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -273,11 +273,11 @@ func restoreSummary(r admin.RestoreResult) string {
 }
 
 // uploadRecords sends the records in batches and adds up the results.
-func (n *adminClient) uploadRecords(ctx context.Context, records []durable.Record, p *progressPrinter) (total admin.RestoreResult, err error) {
+func (c *adminClient) uploadRecords(ctx context.Context, records []durable.Record, p *progressPrinter) (total admin.RestoreResult, err error) {
 	done, count := 0, durable.CountDataRecords(records)
 	for next := range durable.SplitBackup(records, restoreBatchRecords, restoreBatchBytes) {
 		var part admin.RestoreResult
-		response, err := n.requestWithBody(ctx, http.MethodPost, "/restore", nil, durable.EncodeBackupBody("", next))
+		response, err := c.requestWithBody(ctx, http.MethodPost, "/restore", nil, durable.EncodeBackupBody("", next))
 		if err == nil {
 			err = json.Unmarshal(response, &part)
 		}

@@ -19,8 +19,8 @@ import (
 // repeatedFlag is a flag that may be given several times.
 type repeatedFlag []string
 
-func (l *repeatedFlag) String() string     { return strings.Join(*l, ",") }
-func (l *repeatedFlag) Set(s string) error { *l = append(*l, s); return nil }
+func (f *repeatedFlag) String() string     { return strings.Join(*f, ",") }
+func (f *repeatedFlag) Set(s string) error { *f = append(*f, s); return nil }
 
 const defaultURL = "ws://127.0.0.1:8080/ws"
 

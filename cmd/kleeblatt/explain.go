@@ -216,25 +216,25 @@ func printExplanation(out io.Writer, e *explainResult) error {
 	return w.Flush()
 }
 
-func (x *routeTarget) describeSession() string {
-	if x.AuthID == "" {
-		return fmt.Sprintf("session %d", x.Session)
+func (t *routeTarget) describeSession() string {
+	if t.AuthID == "" {
+		return fmt.Sprintf("session %d", t.Session)
 	}
-	return fmt.Sprintf("session %d (%s, %s)", x.Session, escapeNonGraphic(x.AuthID), escapeNonGraphic(x.AuthRole))
+	return fmt.Sprintf("session %d (%s, %s)", t.Session, escapeNonGraphic(t.AuthID), escapeNonGraphic(t.AuthRole))
 }
 
-func (x *routeTarget) describeReachability() string {
+func (t *routeTarget) describeReachability() string {
 	switch {
-	case x.State == "self":
+	case t.State == "self":
 		return "this node"
-	case x.State == "forgotten": // the released name of that state
+	case t.State == "forgotten": // the released name of that state
 		return "purged: not routed to"
-	case x.State == "hidden", x.State == "gone", x.State == "buried":
-		return x.State + ": not routed to"
-	case x.Link == "", x.Link == "none":
-		return x.State
+	case t.State == "hidden", t.State == "gone", t.State == "buried":
+		return t.State + ": not routed to"
+	case t.Link == "", t.Link == "none":
+		return t.State
 	}
-	return x.State + " over " + x.Link
+	return t.State + " over " + t.Link
 }
 
 // quotePattern puts a pattern in quotes, because it may be empty or end in a dot.

@@ -82,10 +82,10 @@ func runHistory(ctx context.Context, args []string, io stdio) error {
 
 // fetchHistory fetches a topic's event history from the admin API. It does not use the request method, because the response
 // can exceed that method's limit, maxResponseBytes.
-func (n *adminClient) fetchHistory(ctx context.Context, query url.Values) (h admin.History, err error) {
+func (c *adminClient) fetchHistory(ctx context.Context, query url.Values) (h admin.History, err error) {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	response, err := n.send(ctx, http.MethodPost, "/history/get", query, nil)
+	response, err := c.send(ctx, http.MethodPost, "/history/get", query, nil)
 	if err != nil {
 		return h, err
 	}

@@ -41,19 +41,19 @@ type stoppableLogWriter struct {
 	isStopped bool
 }
 
-func (o *stoppableLogWriter) Write(line []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	if o.isStopped {
+func (w *stoppableLogWriter) Write(line []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.isStopped {
 		return len(line), nil
 	}
-	return o.output.Write(line)
+	return w.output.Write(line)
 }
 
-func (o *stoppableLogWriter) stop() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.isStopped = true
+func (w *stoppableLogWriter) stop() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.isStopped = true
 }
 
 // textLogHandler writes one human-readable line per record:

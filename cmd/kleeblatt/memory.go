@@ -38,17 +38,17 @@ type memoryReleasePolicy struct {
 
 // shouldRelease reports whether the node should return memory to the operating system now. allocated is the number of bytes
 // allocated since the process started, and used is the size of the live heap after the latest garbage collection.
-func (s *memoryReleasePolicy) shouldRelease(allocated, used uint64) bool {
-	if allocated-s.allocBytesAtLastPoll > maxQuietAllocBytes {
-		s.consecutiveQuietPolls = 0
+func (p *memoryReleasePolicy) shouldRelease(allocated, used uint64) bool {
+	if allocated-p.allocBytesAtLastPoll > maxQuietAllocBytes {
+		p.consecutiveQuietPolls = 0
 	} else {
-		s.consecutiveQuietPolls++
+		p.consecutiveQuietPolls++
 	}
-	s.allocBytesAtLastPoll = allocated
-	if s.consecutiveQuietPolls < minQuietPollsBeforeRelease || allocated-s.allocBytesAtLastRelease < used/4+minAllocBytesBeforeRelease {
+	p.allocBytesAtLastPoll = allocated
+	if p.consecutiveQuietPolls < minQuietPollsBeforeRelease || allocated-p.allocBytesAtLastRelease < used/4+minAllocBytesBeforeRelease {
 		return false
 	}
-	s.allocBytesAtLastRelease = allocated
+	p.allocBytesAtLastRelease = allocated
 	return true
 }
 

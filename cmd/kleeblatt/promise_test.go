@@ -103,25 +103,25 @@ type askingPeer struct {
 }
 
 // ask sends a message and returns the response, with numbers as json.Number.
-func (c *askingPeer) ask(from int, format string, args ...any) (answer []any) {
-	c.T.Helper()
-	c.Send(fmt.Appendf(nil, format, args...))
-	_, size, err := c.Header()
+func (p *askingPeer) ask(from int, format string, args ...any) (answer []any) {
+	p.T.Helper()
+	p.Send(fmt.Appendf(nil, format, args...))
+	_, size, err := p.Header()
 	if err != nil {
-		c.T.Fatal(err)
+		p.T.Fatal(err)
 	}
 	body := make([]byte, size)
-	if _, err := io.ReadFull(c.In, body); err != nil {
-		c.T.Fatal(err)
+	if _, err := io.ReadFull(p.In, body); err != nil {
+		p.T.Fatal(err)
 	}
-	unpack(c.T, body, &answer)
+	unpack(p.T, body, &answer)
 	if len(answer) < from+2 {
-		c.T.Fatalf("%s got the response %s", fmt.Sprintf(format, args...), body)
+		p.T.Fatalf("%s got the response %s", fmt.Sprintf(format, args...), body)
 	}
 	return answer
 }
 
-func (c *askingPeer) next() int { c.request++; return c.request }
+func (p *askingPeer) next() int { p.request++; return p.request }
 
 // checkIDs checks that subscriptions and registrations get the same ids as in version 0.1.
 func checkIDs(t *testing.T, c *askingPeer) {

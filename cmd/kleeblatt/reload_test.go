@@ -33,8 +33,8 @@ type reloadable struct {
 
 const annAndRules = "users: [{authid: ann, role: r, ticket: hunter2}]\nroles: {r: [{uri: app., match: prefix, allow: subscribe}]}\n"
 
-func (n *reloadable) write(t *testing.T, text string) {
-	testutil.WriteFile(t, n.file, text)
+func (r *reloadable) write(t *testing.T, text string) {
+	testutil.WriteFile(t, r.file, text)
 }
 
 // startReloadable starts a cluster and waits until all of its nodes reach each other.

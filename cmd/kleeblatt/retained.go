@@ -83,10 +83,10 @@ func runRetained(ctx context.Context, args []string, io stdio) error {
 	return n.printRetained(ctx, io, query)
 }
 
-func (n *adminClient) printRetained(ctx context.Context, io stdio, query url.Values) error {
+func (c *adminClient) printRetained(ctx context.Context, io stdio, query url.Values) error {
 	w, empty := tabwriter.NewWriter(io.stdout, 0, 0, 2, ' ', 0), true
 	fmt.Fprintln(w, "TOPIC\tSIZE\tPUBLISHED\tEXPIRES")
-	err := n.forEachRetainedEvent(ctx, http.MethodGet, "/retained", query, func(e admin.RetainedEvent) error {
+	err := c.forEachRetainedEvent(ctx, http.MethodGet, "/retained", query, func(e admin.RetainedEvent) error {
 		empty = false
 		_, err := fmt.Fprintf(w, "%s\t%d\t%s\t%s\n", escapeNonGraphic(e.Topic), e.Size, e.Timestamp, cmp.Or(e.Expires, "never"))
 		return err
@@ -102,9 +102,9 @@ func (n *adminClient) printRetained(ctx context.Context, io stdio, query url.Val
 }
 
 // forEachRetainedEvent requests a list of retained events from the admin API, page by page, and calls each for every event.
-func (n *adminClient) forEachRetainedEvent(ctx context.Context, method, path string, query url.Values, each func(admin.RetainedEvent) error) error {
+func (c *adminClient) forEachRetainedEvent(ctx context.Context, method, path string, query url.Values, each func(admin.RetainedEvent) error) error {
 	for {
-		response, err := n.request(ctx, method, path, query)
+		response, err := c.request(ctx, method, path, query)
 		if err != nil {
 			return err
 		}

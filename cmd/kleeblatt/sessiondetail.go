@@ -16,8 +16,8 @@ import (
 	"kleeblatt/internal/ops/admin"
 )
 
-func (n *adminClient) fetchSessionDetail(ctx context.Context, id string) (d *admin.SessionDetail, err error) {
-	response, err := n.request(ctx, http.MethodGet, "/session", url.Values{"id": {id}})
+func (c *adminClient) fetchSessionDetail(ctx context.Context, id string) (d *admin.SessionDetail, err error) {
+	response, err := c.request(ctx, http.MethodGet, "/session", url.Values{"id": {id}})
 	if err == nil {
 		err = json.Unmarshal(response, &d)
 	}

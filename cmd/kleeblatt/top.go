@@ -114,8 +114,8 @@ func unknownRealmError(realm, missingNodes string) error {
 // noResponseError reports that a node is not responding. Its value is the time without a response.
 type noResponseError time.Duration
 
-func (s noResponseError) Error() string {
-	return fmt.Sprintf("no response for %s: try another node with --admin", time.Duration(s).Round(time.Second))
+func (e noResponseError) Error() string {
+	return fmt.Sprintf("no response for %s: try another node with --admin", time.Duration(e).Round(time.Second))
 }
 
 type trafficSample struct {
@@ -148,45 +148,45 @@ type interactiveTop struct {
 }
 
 // run shows samples until the user quits or a signal arrives, and then restores the terminal.
-func (l *interactiveTop) run(ctx context.Context, shown trafficSample, fetch func(context.Context) trafficSample) error {
+func (it *interactiveTop) run(ctx context.Context, shown trafficSample, fetch func(context.Context) trafficSample) error {
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	defer stop()
-	savedTermState, err := term.MakeRaw(int(l.keyboard.Fd()))
+	savedTermState, err := term.MakeRaw(int(it.keyboard.Fd()))
 	if err != nil {
 		return fmt.Errorf("cannot control the terminal: %w: use --once", err)
 	}
-	defer term.Restore(int(l.keyboard.Fd()), savedTermState)
-	l.display.WriteString(ansiEnterFullScreen)
-	defer l.display.WriteString(ansiLeaveFullScreen)
+	defer term.Restore(int(it.keyboard.Fd()), savedTermState)
+	it.display.WriteString(ansiEnterFullScreen)
+	defer it.display.WriteString(ansiLeaveFullScreen)
 
 	keys, samples := make(chan string), make(chan trafficSample, 1)
-	go readKeys(ctx, l.keyboard, keys)
-	resize, fetchTimer := time.NewTicker(resizePollInterval), time.NewTimer(l.refreshInterval)
+	go readKeys(ctx, it.keyboard, keys)
+	resize, fetchTimer := time.NewTicker(resizePollInterval), time.NewTimer(it.refreshInterval)
 	defer resize.Stop()
 	var failure error
 	for responded := time.Now(); ; {
-		l.screen.StaleReason = describeFetchError(failure, time.Since(responded))
-		if err := l.draw(&shown.Traffic); err != nil {
+		it.screen.StaleReason = describeFetchError(failure, time.Since(responded))
+		if err := it.draw(&shown.Traffic); err != nil {
 			return err
 		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case input, open := <-keys:
-			if !open || l.screen.HandleKeys(input) {
+			if !open || it.screen.HandleKeys(input) {
 				return nil
 			}
 		case <-resize.C:
 		case <-fetchTimer.C:
 			go func() { samples <- fetch(ctx) }()
 		case s := <-samples:
-			fetchTimer.Reset(l.refreshInterval)
+			fetchTimer.Reset(it.refreshInterval)
 			failure = s.err
 			if failure != nil {
 				continue
 			}
 			responded = time.Now()
-			if !l.screen.Paused {
+			if !it.screen.Paused {
 				shown = s
 			}
 		}
@@ -206,18 +206,18 @@ func describeFetchError(err error, age time.Duration) string {
 	return "retrying: " + err.Error()
 }
 
-func (l *interactiveTop) draw(t *admin.Traffic) error {
-	width, height, err := term.GetSize(int(l.display.Fd()))
+func (it *interactiveTop) draw(t *admin.Traffic) error {
+	width, height, err := term.GetSize(int(it.display.Fd()))
 	if err != nil || width <= 0 || height <= 0 {
 		width, height = 80, 24
 	}
 	// Each line is erased before it is written, because erasing after a full line would remove its last character.
-	frame := "\x1b[H\x1b[2K" + strings.Join(l.screen.RenderFrame(t, width, height), "\r\n\x1b[2K")
-	if frame == l.lastFrame {
+	frame := "\x1b[H\x1b[2K" + strings.Join(it.screen.RenderFrame(t, width, height), "\r\n\x1b[2K")
+	if frame == it.lastFrame {
 		return nil
 	}
-	l.lastFrame = frame
-	_, err = l.display.WriteString(frame)
+	it.lastFrame = frame
+	_, err = it.display.WriteString(frame)
 	return err
 }
 

@@ -46,13 +46,13 @@ func Read(r io.Reader) ([]Image, error) {
 type archiveFiles map[string][]byte
 
 // readIndex returns the images that an OCI image index lists. The index may contain one level of nested indexes.
-func (c archiveFiles) readIndex(x imageIndex, depth int) ([]Image, error) {
+func (f archiveFiles) readIndex(x imageIndex, depth int) ([]Image, error) {
 	if x.SchemaVersion != 2 || x.MediaType != mediaTypeIndex || len(x.Manifests) == 0 || depth > 1 {
 		return nil, fmt.Errorf("no index of images: schema %d, %s, %d manifests", x.SchemaVersion, x.MediaType, len(x.Manifests))
 	}
 	var images []Image
 	for _, d := range x.Manifests {
-		b, err := c.verifiedBlob(d)
+		b, err := f.verifiedBlob(d)
 		if err != nil {
 			return nil, err
 		}
@@ -61,14 +61,14 @@ func (c archiveFiles) readIndex(x imageIndex, depth int) ([]Image, error) {
 			if err := decodeStrictJSON(b, &nested); err != nil {
 				return nil, err
 			}
-			nestedImages, err := c.readIndex(nested, depth+1)
+			nestedImages, err := f.readIndex(nested, depth+1)
 			if err != nil {
 				return nil, err
 			}
 			images = append(images, nestedImages...)
 			continue
 		}
-		one, err := c.readImage(d, b)
+		one, err := f.readImage(d, b)
 		if err != nil {
 			return nil, err
 		}
@@ -77,7 +77,7 @@ func (c archiveFiles) readIndex(x imageIndex, depth int) ([]Image, error) {
 	return images, nil
 }
 
-func (c archiveFiles) readImage(d descriptor, b []byte) (Image, error) {
+func (f archiveFiles) readImage(d descriptor, b []byte) (Image, error) {
 	var m manifest
 	if err := decodeStrictJSON(b, &m); err != nil {
 		return Image{}, err
@@ -85,7 +85,7 @@ func (c archiveFiles) readImage(d descriptor, b []byte) (Image, error) {
 	if d.MediaType != mediaTypeManifest || m.MediaType != mediaTypeManifest || m.SchemaVersion != 2 || m.Config.MediaType != mediaTypeConfig {
 		return Image{}, fmt.Errorf("no manifest: %s, %s, config %s", d.MediaType, m.MediaType, m.Config.MediaType)
 	}
-	b, err := c.verifiedBlob(m.Config)
+	b, err := f.verifiedBlob(m.Config)
 	if err != nil {
 		return Image{}, err
 	}
@@ -104,7 +104,7 @@ func (c archiveFiles) readImage(d descriptor, b []byte) (Image, error) {
 		img.Ports = append(img.Ports, p)
 	}
 	for i, l := range m.Layers {
-		files, err := c.readLayer(l, k.RootFS.DiffIDs[i])
+		files, err := f.readLayer(l, k.RootFS.DiffIDs[i])
 		if err != nil {
 			return Image{}, err
 		}
@@ -115,8 +115,8 @@ func (c archiveFiles) readImage(d descriptor, b []byte) (Image, error) {
 	return img, nil
 }
 
-func (c archiveFiles) readLayer(d descriptor, diffID string) (archiveFiles, error) {
-	packed, err := c.verifiedBlob(d)
+func (f archiveFiles) readLayer(d descriptor, diffID string) (archiveFiles, error) {
+	packed, err := f.verifiedBlob(d)
 	if err != nil {
 		return nil, err
 	}
@@ -140,11 +140,11 @@ func (c archiveFiles) readLayer(d descriptor, diffID string) (archiveFiles, erro
 var digestPattern = regexp.MustCompile(`^sha256:[0-9a-f]{64}$`)
 
 // verifiedBlob returns the content that d describes, after verifying its size and digest.
-func (c archiveFiles) verifiedBlob(d descriptor) ([]byte, error) {
+func (f archiveFiles) verifiedBlob(d descriptor) ([]byte, error) {
 	if !digestPattern.MatchString(d.Digest) {
 		return nil, fmt.Errorf("%q is no digest", d.Digest)
 	}
-	b, ok := c[blobPath(d.Digest)]
+	b, ok := f[blobPath(d.Digest)]
 	switch {
 	case !ok:
 		return nil, fmt.Errorf("there is no blob %s", d.Digest)

@@ -146,12 +146,12 @@ type hookAdapter struct {
 	verdict Verdict
 }
 
-func (j *hookAdapter) Judge(m *hook.Message) hook.Verdict {
-	j.message = Message{Kind(m.Kind), m.Session, m.Realm, m.AuthID, m.Role, m.URI, m.Options, m.Payload, m.Now}
-	if p := j.runner.Run(); p != nil {
-		j.guard.report(partHook, p, "realm", m.Realm, "session", m.Session)
+func (a *hookAdapter) Judge(m *hook.Message) hook.Verdict {
+	a.message = Message{Kind(m.Kind), m.Session, m.Realm, m.AuthID, m.Role, m.URI, m.Options, m.Payload, m.Now}
+	if p := a.runner.Run(); p != nil {
+		a.guard.report(partHook, p, "realm", m.Realm, "session", m.Session)
 		return hook.Verdict{Action: hook.Refuse, Failed: true, Text: "the router's hook has panicked on this message; see the router's log for the cause"}
 	}
-	v := &j.verdict
+	v := &a.verdict
 	return hook.Verdict{Action: hook.Action(v.Action), Error: v.Error, Text: v.Text, Payload: v.Payload}
 }

@@ -8,12 +8,12 @@ import (
 )
 
 // initialPeerAddrs returns the addresses that the node will try first: its seeds, and the members of an earlier run.
-func (n *Swim) initialPeerAddrs() []netip.AddrPort {
+func (s *Swim) initialPeerAddrs() []netip.AddrPort {
 	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
-	seeds, _ := n.resolveSeeds(ctx)
-	for _, s := range n.savedAddrs {
-		seeds = append(seeds, s.addr)
+	seeds, _ := s.resolveSeeds(ctx)
+	for _, saved := range s.savedAddrs {
+		seeds = append(seeds, saved.addr)
 	}
 	return seeds
 }

@@ -16,10 +16,10 @@ import (
 const checksumMismatchThreshold = 3
 
 // memberChecksum returns an order-independent checksum of the names and incarnations of all live members, including the
-// local node. The caller must hold n.mu.
-func (n *Swim) memberChecksum() uint64 {
-	total := hashMember(n.cfg.Name, n.localTags.Life)
-	for name, m := range n.members {
+// local node. The caller must hold s.mu.
+func (s *Swim) memberChecksum() uint64 {
+	total := hashMember(s.cfg.Name, s.localTags.Life)
+	for name, m := range s.members {
 		if m.isAlive {
 			total ^= hashMember(name, m.tags.Life)
 		}
@@ -37,32 +37,32 @@ func hashMember(name string, incarnation Life) uint64 {
 	return h.Sum64()
 }
 
-// compareChecksum compares the membership checksum from a probe response with the local one. The caller must hold n.mu.
-func (n *Swim) compareChecksum(name string, checksum uint64) {
-	if checksum == n.memberChecksum() {
-		n.checksumMismatches = 0
+// compareChecksum compares the membership checksum from a probe response with the local one. The caller must hold s.mu.
+func (s *Swim) compareChecksum(name string, checksum uint64) {
+	if checksum == s.memberChecksum() {
+		s.checksumMismatches = 0
 		return
 	}
-	n.checksumMismatches, n.lastMismatchMember = n.checksumMismatches+1, name
-	if n.checksumMismatches >= checksumMismatchThreshold {
-		signalChannel(n.rejoinSignal)
+	s.checksumMismatches, s.lastMismatchMember = s.checksumMismatches+1, name
+	if s.checksumMismatches >= checksumMismatchThreshold {
+		signalChannel(s.rejoinSignal)
 	}
 }
 
 // syncMembersOnMismatch exchanges member lists with the latest member whose checksum differed, once checksumMismatchThreshold is
 // reached.
-func (n *Swim) syncMembersOnMismatch() {
-	n.mu.Lock()
-	name, addr := n.lastMismatchMember, netip.AddrPort{}
-	if m := n.members[name]; m != nil && m.isAlive && n.checksumMismatches >= checksumMismatchThreshold {
+func (s *Swim) syncMembersOnMismatch() {
+	s.mu.Lock()
+	name, addr := s.lastMismatchMember, netip.AddrPort{}
+	if m := s.members[name]; m != nil && m.isAlive && s.checksumMismatches >= checksumMismatchThreshold {
 		addr = m.addr
-		n.checksumMismatches = 0
+		s.checksumMismatches = 0
 	}
-	n.mu.Unlock()
-	if !addr.IsValid() || n.ctx.Err() != nil || n.lostNameConflict.Load() {
+	s.mu.Unlock()
+	if !addr.IsValid() || s.ctx.Err() != nil || s.lostNameConflict.Load() {
 		return
 	}
-	if _, err := n.serf.Join([]string{name + "/" + addr.String()}, false); err != nil {
-		n.log.stdLogger.Printf("[INFO] swim: %s has a different member list, and synchronizing with it failed: %v", name, err)
+	if _, err := s.serf.Join([]string{name + "/" + addr.String()}, false); err != nil {
+		s.log.stdLogger.Printf("[INFO] swim: %s has a different member list, and synchronizing with it failed: %v", name, err)
 	}
 }

@@ -12,41 +12,41 @@ const conflictPingAttempts = 3
 // resolveOwnNameConflicts pings each other process that has the local node's name, and resolves the name conflict with
 // those that respond. It reports whether the node may continue to join. It returns false if this node must exit, or has
 // to wait for the other process to exit.
-func (n *Swim) resolveOwnNameConflicts() bool {
-	n.mu.Lock()
+func (s *Swim) resolveOwnNameConflicts() bool {
+	s.mu.Lock()
 	var unsettled []conflictingProcess
-	for _, r := range n.ownNameConflicts {
+	for _, r := range s.ownNameConflicts {
 		if !r.conflictResolved {
 			unsettled = append(unsettled, r)
 		}
 	}
-	me := n.localTags
-	n.mu.Unlock()
+	me := s.localTags
+	s.mu.Unlock()
 	ok := true
 	for _, r := range unsettled {
 		// If the recorded address is this node's own, the record is stale, and a ping would only reach this process.
-		alive := !n.isSelf(r.addr, localAddrs()) && n.respondsToPing(n.cfg.Name, r.addr)
-		if alive && n.detectForeignNameConflict(r) {
-			n.markConflictResolved(r)
+		alive := !s.isSelf(r.addr, localAddrs()) && s.respondsToPing(s.cfg.Name, r.addr)
+		if alive && s.detectForeignNameConflict(r) {
+			s.markConflictResolved(r)
 			continue
 		}
 		// EvGhost was postponed until now, because the process might have belonged to another cluster.
 		if r.otherIncarnationEventDue {
-			n.mailbox.put(otherIncarnationEvent(r.tags, r.addr))
+			s.mailbox.put(otherIncarnationEvent(r.tags, r.addr))
 			r.otherIncarnationEventDue = false
 		}
 		if !alive {
-			n.forgetConflictingProcess(r) // the process is pinged again if gossip mentions it again
+			s.forgetConflictingProcess(r) // the process is pinged again if gossip mentions it again
 			continue
 		}
 		switch yield := losesNameConflict(me, r.tags); {
 		case yield:
-			n.lostNameConflict.Store(true)
-			n.mailbox.put(n.conflictEvent(r, true))
+			s.lostNameConflict.Store(true)
+			s.mailbox.put(s.conflictEvent(r, true))
 			return false
 		case me.hasJoined:
-			n.markConflictResolved(r)
-			n.mailbox.put(n.conflictEvent(r, false))
+			s.markConflictResolved(r)
+			s.mailbox.put(s.conflictEvent(r, false))
 		default:
 			ok = false // neither process has joined, and the other one is younger: wait until it exits
 		}
@@ -67,44 +67,44 @@ func losesNameConflict(me, other tags) bool {
 // handleNameAlreadyTaken handles the case that this node, before it had joined, contacted a cluster that already has a
 // node with its name. If another seed accepted this node, the cluster with the duplicate name is treated as foreign and
 // ignored. Otherwise this node must exit.
-func (n *Swim) handleNameAlreadyTaken(acceptedByOtherSeed bool) {
-	n.mu.Lock()
-	r := n.nameTakenBy
-	n.nameTakenBy = nil
+func (s *Swim) handleNameAlreadyTaken(acceptedByOtherSeed bool) {
+	s.mu.Lock()
+	r := s.nameTakenBy
+	s.nameTakenBy = nil
 	if r != nil && acceptedByOtherSeed {
-		n.foreignClusterAddrs[r.addr] = time.Now()
-		n.markProcessForeign(r.tags.initialIncarnation)
-		n.reportForeignCluster(r.addr, []string{n.cfg.Name}, nil)
+		s.foreignClusterAddrs[r.addr] = time.Now()
+		s.markProcessForeign(r.tags.initialIncarnation)
+		s.reportForeignCluster(r.addr, []string{s.cfg.Name}, nil)
 	}
-	n.mu.Unlock()
+	s.mu.Unlock()
 	if r != nil && !acceptedByOtherSeed {
-		n.lostNameConflict.Store(true)
-		n.mailbox.put(n.conflictEvent(*r, true))
+		s.lostNameConflict.Store(true)
+		s.mailbox.put(s.conflictEvent(*r, true))
 	}
 }
 
-func (n *Swim) forgetConflictingProcess(r conflictingProcess) {
-	n.mu.Lock()
-	delete(n.ownNameConflicts, r.tags.initialIncarnation)
-	n.mu.Unlock()
+func (s *Swim) forgetConflictingProcess(r conflictingProcess) {
+	s.mu.Lock()
+	delete(s.ownNameConflicts, r.tags.initialIncarnation)
+	s.mu.Unlock()
 }
 
-func (n *Swim) markConflictResolved(r conflictingProcess) {
-	n.mu.Lock()
+func (s *Swim) markConflictResolved(r conflictingProcess) {
+	s.mu.Lock()
 	r.conflictResolved = true
-	n.ownNameConflicts[r.tags.initialIncarnation] = r
-	n.mu.Unlock()
+	s.ownNameConflicts[r.tags.initialIncarnation] = r
+	s.mu.Unlock()
 }
 
-func (n *Swim) conflictEvent(r conflictingProcess, yield bool) Event {
+func (s *Swim) conflictEvent(r conflictingProcess, yield bool) Event {
 	e := Event{Kind: EvConflict, Addr: r.addr.String(), Life: r.tags.Life, Yield: yield}
 	if yield {
 		e.Text = fmt.Sprintf("a node named %q is already running at %s: give this node a different --name. If "+
-			"that node belongs to another cluster, remove its addresses from --join and the seed files", n.cfg.Name, r.addr)
+			"that node belongs to another cluster, remove its addresses from --join and the seed files", s.cfg.Name, r.addr)
 	} else {
 		e.Text = fmt.Sprintf("a second node named %q started at %s and is expected to exit: give it a different "+
 			"--name. If it belongs to another cluster, remove this cluster's addresses from its --join",
-			n.cfg.Name, r.addr)
+			s.cfg.Name, r.addr)
 	}
 	return e
 }

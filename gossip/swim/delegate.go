@@ -67,19 +67,19 @@ func (p pingDelegate) NotifyPingComplete(other *memberlist.Node, rtt time.Durati
 // onProbeResponse compares the responding incarnation with the known one, and the member's membership checksum with the
 // local one. A process that restarts before its failure is detected responds in place of its predecessor. If that
 // process has no seeds, it knows no other node, so the rejoin goroutine has to contact it.
-func (n *Swim) onProbeResponse(name string, incarnation Life, checksum uint64) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.compareChecksum(name, checksum)
-	m := n.members[name]
+func (s *Swim) onProbeResponse(name string, incarnation Life, checksum uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.compareChecksum(name, checksum)
+	m := s.members[name]
 	if m == nil {
 		return
 	}
-	n.confirmOlderIncarnation(name, m, incarnation)
-	n.recordResponse(name)
+	s.confirmOlderIncarnation(name, m, incarnation)
+	s.recordResponse(name)
 	m.incarnationMismatch = m.tags.Life != incarnation
 	if m.incarnationMismatch {
-		signalChannel(n.rejoinSignal)
+		signalChannel(s.rejoinSignal)
 	}
 }
 
@@ -128,19 +128,19 @@ func (m mergeDelegate) NotifyMerge(nodes []*memberlist.Node) error {
 
 // acceptAliveReport records a report that a process with this name is alive, and checks it for name conflicts. It returns
 // false if the process belongs to another cluster.
-func (n *Swim) acceptAliveReport(name string, t tags, addr netip.AddrPort) bool {
-	if name != n.cfg.Name {
-		n.peerAliveReportCount.Add(1)
+func (s *Swim) acceptAliveReport(name string, t tags, addr netip.AddrPort) bool {
+	if name != s.cfg.Name {
+		s.peerAliveReportCount.Add(1)
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	switch {
-	case n.isForeignProcess(t.initialIncarnation):
+	case s.isForeignProcess(t.initialIncarnation):
 		return false
-	case name == n.cfg.Name:
-		n.recordOwnNameConflict(t, addr)
+	case name == s.cfg.Name:
+		s.recordOwnNameConflict(t, addr)
 	default:
-		n.recordDuplicateName(name, t, addr)
+		s.recordDuplicateName(name, t, addr)
 	}
 	return true
 }
@@ -160,34 +160,34 @@ type conflictingProcess struct {
 const maxConflictingProcesses = 16
 
 // recordOwnNameConflict records a report of a process that has the local node's name, unless it is this process. The caller must
-// hold n.mu.
-func (n *Swim) recordOwnNameConflict(t tags, addr netip.AddrPort) {
-	if t.initialIncarnation == n.localTags.initialIncarnation {
+// hold s.mu.
+func (s *Swim) recordOwnNameConflict(t tags, addr netip.AddrPort) {
+	if t.initialIncarnation == s.localTags.initialIncarnation {
 		return
 	}
-	r, known := n.ownNameConflicts[t.initialIncarnation]
-	if !known && len(n.ownNameConflicts) == maxConflictingProcesses {
+	r, known := s.ownNameConflicts[t.initialIncarnation]
+	if !known && len(s.ownNameConflicts) == maxConflictingProcesses {
 		return
 	}
-	atOtherAddr := addr != n.advertisedAddr
+	atOtherAddr := addr != s.advertisedAddr
 	// a process that has not joined yet will exit, so this node need not raise its epoch because of it
-	isUnjoinedNewcomer := atOtherAddr && n.localTags.hasJoined && !t.hasJoined
+	isUnjoinedNewcomer := atOtherAddr && s.localTags.hasJoined && !t.hasJoined
 	isNewInformation := !isUnjoinedNewcomer && (!known || r.tags.Life != t.Life || t.hasJoined && !r.tags.hasJoined)
 	// If the other process has joined, it may belong to another cluster. The report of its incarnation (EvGhost) is
 	// then postponed until resolveOwnNameConflicts has checked which cluster it belongs to.
-	postponeEvent := atOtherAddr && n.localTags.hasJoined && t.hasJoined && !r.conflictResolved && (isNewInformation || r.otherIncarnationEventDue)
+	postponeEvent := atOtherAddr && s.localTags.hasJoined && t.hasJoined && !r.conflictResolved && (isNewInformation || r.otherIncarnationEventDue)
 	if isNewInformation && !postponeEvent {
-		n.mailbox.put(otherIncarnationEvent(t, addr))
+		s.mailbox.put(otherIncarnationEvent(t, addr))
 	}
 	if atOtherAddr {
-		n.ownNameSeenElsewhere = true
+		s.ownNameSeenElsewhere = true
 	}
 	if known && r.conflictResolved {
 		return
 	}
-	n.ownNameConflicts[t.initialIncarnation] = conflictingProcess{tags: t, addr: addr, conflictResolved: !atOtherAddr, otherIncarnationEventDue: postponeEvent}
+	s.ownNameConflicts[t.initialIncarnation] = conflictingProcess{tags: t, addr: addr, conflictResolved: !atOtherAddr, otherIncarnationEventDue: postponeEvent}
 	if atOtherAddr {
-		signalChannel(n.rejoinSignal)
+		signalChannel(s.rejoinSignal)
 	}
 }
 

@@ -18,22 +18,22 @@ type memberDetails struct {
 }
 
 // encodeDetails returns the details of the given saved addresses, and the tombstones.
-func (n *Swim) encodeDetails(known []string) []byte {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (s *Swim) encodeDetails(known []string) []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	list := []memberDetails{}
 	add := func(name string, addr netip.AddrPort, respondedAt time.Time) {
 		if name != "" && slices.Contains(known, addr.String()) {
 			list = append(list, memberDetails{Name: name, Addr: addr, RespondedAt: max(respondedAt.UnixMilli(), 0)})
 		}
 	}
-	for name, m := range n.members {
+	for name, m := range s.members {
 		add(name, m.addr, m.respondedAt)
 	}
-	for _, s := range n.savedAddrs {
-		add(s.name, s.addr, s.respondedAt)
+	for _, saved := range s.savedAddrs {
+		add(saved.name, saved.addr, saved.respondedAt)
 	}
-	for name, t := range n.tombstones {
+	for name, t := range s.tombstones {
 		list = append(list, memberDetails{Name: name, Addr: t.addr, ForgottenAt: max(t.forgottenAt.UnixMilli(), 1)})
 	}
 	slices.SortFunc(list, func(a, b memberDetails) int {
@@ -44,20 +44,20 @@ func (n *Swim) encodeDetails(known []string) []byte {
 
 // loadDetails adds the names to the saved addresses, and restores the tombstones. It ignores malformed input, because
 // the node can find its cluster without the details.
-func (n *Swim) loadDetails(encoded []byte) {
+func (s *Swim) loadDetails(encoded []byte) {
 	var list []memberDetails
 	if json.Unmarshal(encoded, &list) != nil {
 		return
 	}
 	for _, d := range list {
-		i := slices.IndexFunc(n.savedAddrs, func(s savedAddr) bool { return s.addr == d.Addr })
+		i := slices.IndexFunc(s.savedAddrs, func(saved savedAddr) bool { return saved.addr == d.Addr })
 		switch {
 		case !ValidName(d.Name):
-		case d.ForgottenAt != 0 && len(n.tombstones) < maxTombstones:
-			n.tombstones[d.Name] = tombstone{addr: d.Addr, forgottenAt: time.UnixMilli(d.ForgottenAt)}
+		case d.ForgottenAt != 0 && len(s.tombstones) < maxTombstones:
+			s.tombstones[d.Name] = tombstone{addr: d.Addr, forgottenAt: time.UnixMilli(d.ForgottenAt)}
 		case d.ForgottenAt == 0 && i >= 0:
-			n.savedAddrs[i].name = d.Name
-			n.savedAddrs[i].respondedAt = time.UnixMilli(d.RespondedAt)
+			s.savedAddrs[i].name = d.Name
+			s.savedAddrs[i].respondedAt = time.UnixMilli(d.RespondedAt)
 		}
 	}
 }

@@ -12,16 +12,16 @@ import (
 // consumeSerfEvents converts serf's events into Events. It never blocks, because serf holds its own locks while it
 // sends. After serf has shut down, which closes serfDone, it consumes the remaining events and returns, so that no serf
 // goroutine stays blocked.
-func (n *Swim) consumeSerfEvents(serfDone <-chan struct{}) {
+func (s *Swim) consumeSerfEvents(serfDone <-chan struct{}) {
 	for {
 		select {
-		case e := <-n.serfEvents:
-			n.handleSerfEvent(e)
+		case e := <-s.serfEvents:
+			s.handleSerfEvent(e)
 		case <-serfDone:
 			for {
 				select {
-				case e := <-n.serfEvents:
-					n.handleSerfEvent(e)
+				case e := <-s.serfEvents:
+					s.handleSerfEvent(e)
 				default:
 					return
 				}
@@ -30,55 +30,55 @@ func (n *Swim) consumeSerfEvents(serfDone <-chan struct{}) {
 	}
 }
 
-func (n *Swim) handleSerfEvent(e serf.Event) {
+func (s *Swim) handleSerfEvent(e serf.Event) {
 	switch e := e.(type) {
 	case serf.MemberEvent:
 		for i := range e.Members {
-			n.handleMemberEvent(e.Type, &e.Members[i])
+			s.handleMemberEvent(e.Type, &e.Members[i])
 		}
 	case serf.UserEvent:
 		if e.Name != tableVersionEventName {
 			return
 		}
-		if owner, incarnation, version, err := parseVersionAnnouncement(e.Payload); err == nil && owner != n.cfg.Name {
-			n.mailbox.put(Event{Kind: EvHead, Name: owner, Life: incarnation, Version: version})
+		if owner, incarnation, version, err := parseVersionAnnouncement(e.Payload); err == nil && owner != s.cfg.Name {
+			s.mailbox.put(Event{Kind: EvHead, Name: owner, Life: incarnation, Version: version})
 		}
 	}
 }
 
-func (n *Swim) handleMemberEvent(kind serf.EventType, sm *serf.Member) {
-	if sm.Name == n.cfg.Name {
+func (s *Swim) handleMemberEvent(kind serf.EventType, sm *serf.Member) {
+	if sm.Name == s.cfg.Name {
 		return
 	}
 	switch kind {
 	case serf.EventMemberJoin, serf.EventMemberUpdate:
-		n.onMemberAlive(sm)
+		s.onMemberAlive(sm)
 	case serf.EventMemberLeave:
-		n.onMemberGone(sm.Name, true)
+		s.onMemberGone(sm.Name, true)
 	case serf.EventMemberFailed:
-		n.onMemberGone(sm.Name, false)
+		s.onMemberGone(sm.Name, false)
 	}
 }
 
 // onMemberAlive handles serf's report that a member is alive. After a member restarts, gossip about its earlier
 // incarnation can still circulate, and serf may briefly report that one again. An incarnation older than the known one
 // is therefore accepted only after it has responded to a probe.
-func (n *Swim) onMemberAlive(sm *serf.Member) {
+func (s *Swim) onMemberAlive(sm *serf.Member) {
 	t, err := parseTags(sm.Tags)
 	if err != nil || !ValidName(sm.Name) {
 		return // mergeDelegate has already rejected this member
 	}
-	n.mu.Lock()
-	m := n.members[sm.Name]
+	s.mu.Lock()
+	m := s.members[sm.Name]
 	if m == nil {
-		n.evictFailedMember()
-		m = &member{respondedAt: n.lastResponseOf(sm.Name)}
-		n.members[sm.Name] = m
+		s.evictFailedMember()
+		m = &member{respondedAt: s.lastResponseOf(sm.Name)}
+		s.members[sm.Name] = m
 	}
 	updated := member{tags: t, addr: addrPort(sm.Addr, sm.Port), isAlive: true, recentlyReturned: m.recentlyReturned, respondedAt: m.respondedAt}
 	if t.Life.Less(m.tags.Life) {
 		m.unconfirmedIncarnation = &updated
-		n.mu.Unlock()
+		s.mu.Unlock()
 		return
 	}
 	before := *m
@@ -87,37 +87,37 @@ func (n *Swim) onMemberAlive(sm *serf.Member) {
 		m.recentlyReturned = true
 	}
 	updated = *m
-	n.removeReplaced(sm.Name, m)
+	s.removeReplaced(sm.Name, m)
 	// Queue the events before releasing the lock. rejoinLoop reports EvJoined as soon as it sees a live member. If
 	// EvJoined came before these events, the node would start serving clients without knowing any member.
 	if before.isAlive && before.tags.Life != updated.tags.Life {
-		n.mailbox.put(before.toEvent(sm.Name, false, false))
+		s.mailbox.put(before.toEvent(sm.Name, false, false))
 	}
 	if !before.isAlive || before.tags != updated.tags || before.addr != updated.addr {
-		n.mailbox.put(updated.toEvent(sm.Name, true, false))
+		s.mailbox.put(updated.toEvent(sm.Name, true, false))
 	}
-	n.mu.Unlock()
-	signalChannel(n.rejoinSignal)
-	signalChannel(n.saveAddrsSignal)
+	s.mu.Unlock()
+	signalChannel(s.rejoinSignal)
+	signalChannel(s.saveAddrsSignal)
 }
 
 // allMembersReported reports whether an EvMember has been queued for every member that serf considers alive. serf's
 // events lag behind its member list.
-func (n *Swim) allMembersReported() bool {
-	members := n.serf.Members()
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (s *Swim) allMembersReported() bool {
+	members := s.serf.Members()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	return !slices.ContainsFunc(members, func(sm serf.Member) bool {
 		_, err := parseTags(sm.Tags)
-		isValidLivePeer := err == nil && sm.Status == serf.StatusAlive && sm.Name != n.cfg.Name && ValidName(sm.Name)
-		return isValidLivePeer && n.members[sm.Name] == nil
+		isValidLivePeer := err == nil && sm.Status == serf.StatusAlive && sm.Name != s.cfg.Name && ValidName(sm.Name)
+		return isValidLivePeer && s.members[sm.Name] == nil
 	})
 }
 
 // confirmOlderIncarnation handles a probe response from the given incarnation of the member m. If that incarnation is
 // m.unconfirmedIncarnation, which gossip reported although a newer one was known, it now becomes m's current
-// incarnation. The caller must hold n.mu.
-func (n *Swim) confirmOlderIncarnation(name string, m *member, incarnation Life) {
+// incarnation. The caller must hold s.mu.
+func (s *Swim) confirmOlderIncarnation(name string, m *member, incarnation Life) {
 	if m.unconfirmedIncarnation == nil || m.unconfirmedIncarnation.tags.Life != incarnation {
 		return
 	}
@@ -125,37 +125,37 @@ func (n *Swim) confirmOlderIncarnation(name string, m *member, incarnation Life)
 	*m = *before.unconfirmedIncarnation
 	m.recentlyReturned = true
 	if before.isAlive {
-		n.mailbox.put(before.toEvent(name, false, false))
+		s.mailbox.put(before.toEvent(name, false, false))
 	}
-	n.mailbox.put(m.toEvent(name, true, false))
-	signalChannel(n.rejoinSignal)
+	s.mailbox.put(m.toEvent(name, true, false))
+	signalChannel(s.rejoinSignal)
 }
 
-func (n *Swim) onMemberGone(name string, left bool) {
-	n.mu.Lock()
-	m := n.members[name]
+func (s *Swim) onMemberGone(name string, left bool) {
+	s.mu.Lock()
+	m := s.members[name]
 	if m != nil {
 		m.unconfirmedIncarnation = nil
 	}
 	if m == nil || !m.isAlive && m.leftGracefully == left {
-		n.mu.Unlock()
+		s.mu.Unlock()
 		return
 	}
-	m.isAlive, m.leftGracefully, m.lostAt, n.memberLostSinceAttempt = false, left, time.Now(), true
+	m.isAlive, m.leftGracefully, m.lostAt, s.memberLostSinceAttempt = false, left, time.Now(), true
 	gone := *m
 	if left {
-		delete(n.members, name) // a member that left gracefully is not contacted again
-		n.removeSavedAddr(m.addr)
+		delete(s.members, name) // a member that left gracefully is not contacted again
+		s.removeSavedAddr(m.addr)
 	}
-	n.applyTombstone(name)
-	n.removeIfReplaced(m)
-	n.mailbox.put(gone.toEvent(name, false, left))
-	n.mu.Unlock()
-	signalChannel(n.rejoinSignal)
+	s.applyTombstone(name)
+	s.removeIfReplaced(m)
+	s.mailbox.put(gone.toEvent(name, false, left))
+	s.mu.Unlock()
+	signalChannel(s.rejoinSignal)
 	if left {
-		signalChannel(n.saveAddrsNowSignal)
+		signalChannel(s.saveAddrsNowSignal)
 	} else {
-		signalChannel(n.saveAddrsSignal)
+		signalChannel(s.saveAddrsSignal)
 	}
 }
 
@@ -164,20 +164,20 @@ func (n *Swim) onMemberGone(name string, left bool) {
 const maxFailedMembers = 256
 
 // evictFailedMember deletes the member that failed first if maxFailedMembers is reached, because it is the least likely
-// to return. The caller must hold n.mu.
-func (n *Swim) evictFailedMember() {
+// to return. The caller must hold s.mu.
+func (s *Swim) evictFailedMember() {
 	earliestFailedName := ""
 	count := 0
-	for name, m := range n.members {
+	for name, m := range s.members {
 		if !m.isAlive {
-			if count == 0 || m.lostAt.Before(n.members[earliestFailedName].lostAt) {
+			if count == 0 || m.lostAt.Before(s.members[earliestFailedName].lostAt) {
 				earliestFailedName = name
 			}
 			count++
 		}
 	}
 	if count >= maxFailedMembers {
-		delete(n.members, earliestFailedName)
+		delete(s.members, earliestFailedName)
 	}
 }
 
@@ -189,10 +189,10 @@ func (m *member) toEvent(name string, alive, left bool) Event {
 	}
 }
 
-// aliveCount returns the number of other members that are alive. The caller must hold n.mu.
-func (n *Swim) aliveCount() int {
+// aliveCount returns the number of other members that are alive. The caller must hold s.mu.
+func (s *Swim) aliveCount() int {
 	c := 0
-	for _, m := range n.members {
+	for _, m := range s.members {
 		if m.isAlive {
 			c++
 		}

@@ -4,17 +4,17 @@ import "net/netip"
 
 // ExpectedPeers returns the number of live members other than this node, plus the seeds and previously
 // known nodes that are not among them. A seed that does not resolve counts as one node.
-func (n *Swim) ExpectedPeers() int {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (s *Swim) ExpectedPeers() int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	expected := map[netip.AddrPort]bool{}
-	for _, t := range n.missingTargets {
+	for _, t := range s.missingTargets {
 		expected[t.addr] = true
 	}
-	for _, m := range n.members {
+	for _, m := range s.members {
 		if m.isAlive {
 			expected[m.addr] = true
 		}
 	}
-	return len(expected) + len(n.unusableSeeds)
+	return len(expected) + len(s.unusableSeeds)
 }

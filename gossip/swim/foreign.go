@@ -43,11 +43,11 @@ func (c nameConflict) involvesLocalNode() bool { return !c.knownAddr.IsValid() }
 
 // checkMemberList checks the complete member list that another node has sent. It returns an error if the list belongs
 // to a different cluster, or if the local node has not joined yet and a running process in the list has its name.
-func (n *Swim) checkMemberList(list []*serf.Member) error {
-	n.mu.Lock()
-	conflicts, allNamesConflict, knownForeign := n.findConflicts(list)
-	joined := n.localTags.hasJoined
-	n.mu.Unlock()
+func (s *Swim) checkMemberList(list []*serf.Member) error {
+	s.mu.Lock()
+	conflicts, allNamesConflict, knownForeign := s.findConflicts(list)
+	joined := s.localTags.hasJoined
+	s.mu.Unlock()
 	if knownForeign {
 		return errForeignCluster
 	}
@@ -55,24 +55,24 @@ func (n *Swim) checkMemberList(list []*serf.Member) error {
 	if len(conflicts) == 0 || len(conflicts) == 1 && !allNamesConflict && !ownNameTaken {
 		return nil // with a single conflict, one of the two processes exits; see resolveOwnNameConflicts
 	}
-	conflicts = n.liveConflicts(conflicts)
+	conflicts = s.liveConflicts(conflicts)
 	if i := slices.IndexFunc(conflicts, nameConflict.involvesLocalNode); i >= 0 && !joined {
-		n.mu.Lock()
-		n.nameTakenBy = &conflicts[i].reportedProcess // another seed may still lead to the right cluster
-		n.mu.Unlock()
+		s.mu.Lock()
+		s.nameTakenBy = &conflicts[i].reportedProcess // another seed may still lead to the right cluster
+		s.mu.Unlock()
 		return errNameTaken
 	}
 	if len(conflicts) == 0 || len(conflicts) == 1 && !allNamesConflict {
 		return nil
 	}
-	n.refuseCluster(list, conflicts)
+	s.refuseCluster(list, conflicts)
 	return errForeignCluster
 }
 
 // findConflicts compares a peer's member list with the local members, and returns the names that the two sides assign
 // to different processes. allNamesConflict is true if one side has no names besides those. knownForeign is true if one
-// of the conflicting processes was recently identified as part of another cluster. The caller must hold n.mu.
-func (n *Swim) findConflicts(list []*serf.Member) (found []nameConflict, allNamesConflict, knownForeign bool) {
+// of the conflicting processes was recently identified as part of another cluster. The caller must hold s.mu.
+func (s *Swim) findConflicts(list []*serf.Member) (found []nameConflict, allNamesConflict, knownForeign bool) {
 	remoteMemberCount := 0
 	for _, sm := range list {
 		t, err := parseTags(sm.Tags)
@@ -82,9 +82,9 @@ func (n *Swim) findConflicts(list []*serf.Member) (found []nameConflict, allName
 		remoteMemberCount++
 		addr := addrPort(sm.Addr, sm.Port)
 		c := nameConflict{name: sm.Name, reportedProcess: conflictingProcess{tags: t, addr: addr}}
-		initialIncarnation := n.localTags.initialIncarnation
-		if sm.Name != n.cfg.Name {
-			m := n.members[sm.Name]
+		initialIncarnation := s.localTags.initialIncarnation
+		if sm.Name != s.cfg.Name {
+			m := s.members[sm.Name]
 			if m == nil {
 				continue
 			}
@@ -96,24 +96,24 @@ func (n *Swim) findConflicts(list []*serf.Member) (found []nameConflict, allName
 		switch {
 		case initialIncarnation == t.initialIncarnation:
 			return nil, false, false // the same process is a member on both sides, so they are parts of one cluster
-		case !t.hasJoined, addr == c.knownAddr, c.involvesLocalNode() && addr == n.advertisedAddr:
+		case !t.hasJoined, addr == c.knownAddr, c.involvesLocalNode() && addr == s.advertisedAddr:
 			continue // the process has not joined and will exit, or it has restarted at the same address
 		}
-		knownForeign = knownForeign || time.Since(n.foreignProcesses[t.initialIncarnation]) < foreignClusterTTL
+		knownForeign = knownForeign || time.Since(s.foreignProcesses[t.initialIncarnation]) < foreignClusterTTL
 		if len(found) < maxPingedConflicts {
 			found = append(found, c)
 		}
 	}
-	return found, len(found) == remoteMemberCount || len(found) == 1+n.aliveCount(), knownForeign
+	return found, len(found) == remoteMemberCount || len(found) == 1+s.aliveCount(), knownForeign
 }
 
 // liveConflicts returns the conflicts in which both processes respond to a ping. It reuses the slice.
-func (n *Swim) liveConflicts(conflicts []nameConflict) []nameConflict {
+func (s *Swim) liveConflicts(conflicts []nameConflict) []nameConflict {
 	bothAlive := make([]bool, len(conflicts))
 	var pings sync.WaitGroup
 	for i, c := range conflicts {
 		pings.Go(func() {
-			bothAlive[i] = n.respondsToPing(c.name, c.reportedProcess.addr) && (c.involvesLocalNode() || n.respondsToPing(c.name, c.knownAddr))
+			bothAlive[i] = s.respondsToPing(c.name, c.reportedProcess.addr) && (c.involvesLocalNode() || s.respondsToPing(c.name, c.knownAddr))
 		})
 	}
 	pings.Wait()
@@ -127,10 +127,10 @@ func (n *Swim) liveConflicts(conflicts []nameConflict) []nameConflict {
 }
 
 // respondsToPing reports whether a node with this name responds at addr.
-func (n *Swim) respondsToPing(name string, addr netip.AddrPort) bool {
-	list := n.memberList.Load()
+func (s *Swim) respondsToPing(name string, addr netip.AddrPort) bool {
+	list := s.memberList.Load()
 	for range conflictPingAttempts {
-		if list == nil || n.ctx.Err() != nil {
+		if list == nil || s.ctx.Err() != nil {
 			return false
 		}
 		if _, err := list.Ping(name, net.UDPAddrFromAddrPort(addr)); err == nil {
@@ -142,41 +142,41 @@ func (n *Swim) respondsToPing(name string, addr netip.AddrPort) bool {
 
 // refuseCluster marks the processes in list as members of a different cluster, and reports EvRefused. It spares the
 // local cluster's own processes, which list contains if they have left the other cluster, or have joined during the pings.
-func (n *Swim) refuseCluster(list []*serf.Member, conflicts []nameConflict) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (s *Swim) refuseCluster(list []*serf.Member, conflicts []nameConflict) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	var names, others []string
 	for _, c := range conflicts {
-		n.markProcessForeign(c.reportedProcess.tags.initialIncarnation)
+		s.markProcessForeign(c.reportedProcess.tags.initialIncarnation)
 		names = append(names, c.name)
 	}
 	for _, sm := range list {
 		if t, err := parseTags(sm.Tags); err == nil && !slices.Contains(names, sm.Name) && ValidName(sm.Name) {
-			if !n.isOwnProcess(sm.Name, t.initialIncarnation) {
-				n.markProcessForeign(t.initialIncarnation)
+			if !s.isOwnProcess(sm.Name, t.initialIncarnation) {
+				s.markProcessForeign(t.initialIncarnation)
 			}
 			others = append(others, fmt.Sprintf("%s at %s", sm.Name, addrPort(sm.Addr, sm.Port)))
 		}
 	}
-	n.reportForeignCluster(conflicts[0].reportedProcess.addr, names, others)
+	s.reportForeignCluster(conflicts[0].reportedProcess.addr, names, others)
 }
 
-// isOwnProcess reports whether a process is the local node or one of its members. The caller must hold n.mu.
-func (n *Swim) isOwnProcess(name string, initialIncarnation Life) bool {
-	if name == n.cfg.Name {
-		return initialIncarnation == n.localTags.initialIncarnation
+// isOwnProcess reports whether a process is the local node or one of its members. The caller must hold s.mu.
+func (s *Swim) isOwnProcess(name string, initialIncarnation Life) bool {
+	if name == s.cfg.Name {
+		return initialIncarnation == s.localTags.initialIncarnation
 	}
-	m := n.members[name]
+	m := s.members[name]
 	return m != nil && m.tags.initialIncarnation == initialIncarnation
 }
 
 // reportForeignCluster reports a foreign cluster with EvRefused, at most once per refusalReportInterval. The caller must hold
-// n.mu.
-func (n *Swim) reportForeignCluster(at netip.AddrPort, names, others []string) {
-	if time.Since(n.foreignReportedAt) < refusalReportInterval {
+// s.mu.
+func (s *Swim) reportForeignCluster(at netip.AddrPort, names, others []string) {
+	if time.Since(s.foreignReportedAt) < refusalReportInterval {
 		return
 	}
-	n.foreignReportedAt = time.Now()
+	s.foreignReportedAt = time.Now()
 	slices.Sort(names)
 	text := fmt.Sprintf("found another cluster at %s that uses the same node names (%s). Both clusters keep "+
 		"running, and this node ignores the other one. In each cluster, remove the other's addresses "+
@@ -186,7 +186,7 @@ func (n *Swim) reportForeignCluster(at netip.AddrPort, names, others []string) {
 		slices.Sort(others)
 		text += "; a node that knows both clusters may have wrong seeds: " + abbreviateList(others)
 	}
-	n.mailbox.put(Event{Kind: EvRefused, Addr: at.String(), Text: text})
+	s.mailbox.put(Event{Kind: EvRefused, Addr: at.String(), Text: text})
 }
 
 // abbreviateList joins up to three strings with commas. For a longer list, it appends "and N more".
@@ -203,70 +203,70 @@ func abbreviateList(list []string) string {
 const maxForeignProcesses = 1024
 
 // markProcessForeign marks a process, identified by its initial incarnation, as a member of a different cluster for
-// foreignClusterTTL. The caller must hold n.mu.
-func (n *Swim) markProcessForeign(initialIncarnation Life) {
+// foreignClusterTTL. The caller must hold s.mu.
+func (s *Swim) markProcessForeign(initialIncarnation Life) {
 	now := time.Now()
-	maps.DeleteFunc(n.foreignProcesses, func(_ Life, at time.Time) bool { return now.Sub(at) >= foreignClusterTTL })
-	if len(n.foreignProcesses) < maxForeignProcesses {
-		n.foreignProcesses[initialIncarnation] = now
+	maps.DeleteFunc(s.foreignProcesses, func(_ Life, at time.Time) bool { return now.Sub(at) >= foreignClusterTTL })
+	if len(s.foreignProcesses) < maxForeignProcesses {
+		s.foreignProcesses[initialIncarnation] = now
 	}
 }
 
 // isForeignProcess reports whether a process was recently marked as a member of a different cluster. The caller must hold
-// n.mu.
-func (n *Swim) isForeignProcess(initialIncarnation Life) bool {
-	at, ok := n.foreignProcesses[initialIncarnation]
+// s.mu.
+func (s *Swim) isForeignProcess(initialIncarnation Life) bool {
+	at, ok := s.foreignProcesses[initialIncarnation]
 	return ok && time.Since(at) < foreignClusterTTL
 }
 
 // recordDuplicateName records a conflict if gossip reports a different process under the name of a live member. The caller
-// must hold n.mu.
-func (n *Swim) recordDuplicateName(name string, t tags, addr netip.AddrPort) {
-	m := n.members[name]
+// must hold s.mu.
+func (s *Swim) recordDuplicateName(name string, t tags, addr netip.AddrPort) {
+	m := s.members[name]
 	if m == nil || !m.isAlive || m.tags.initialIncarnation == t.initialIncarnation || m.addr == addr || !t.hasJoined || !m.tags.hasJoined {
 		return
 	}
-	if _, known := n.duplicateNames[name]; !known && len(n.duplicateNames) < maxConflictingProcesses {
-		n.duplicateNames[name] = nameConflict{name: name, knownAddr: m.addr, reportedProcess: conflictingProcess{tags: t, addr: addr}}
-		signalChannel(n.rejoinSignal)
+	if _, known := s.duplicateNames[name]; !known && len(s.duplicateNames) < maxConflictingProcesses {
+		s.duplicateNames[name] = nameConflict{name: name, knownAddr: m.addr, reportedProcess: conflictingProcess{tags: t, addr: addr}}
+		signalChannel(s.rejoinSignal)
 	}
 }
 
-// resolveDuplicateNames pings both processes of each name in n.duplicateNames. If both respond, the node does not
+// resolveDuplicateNames pings both processes of each name in s.duplicateNames. If both respond, the node does not
 // contact the address of the newly reported process for foreignClusterTTL.
-func (n *Swim) resolveDuplicateNames() {
-	n.mu.Lock()
-	list := slices.Collect(maps.Values(n.duplicateNames))
-	clear(n.duplicateNames)
-	n.mu.Unlock()
+func (s *Swim) resolveDuplicateNames() {
+	s.mu.Lock()
+	list := slices.Collect(maps.Values(s.duplicateNames))
+	clear(s.duplicateNames)
+	s.mu.Unlock()
 	if len(list) == 0 {
 		return
 	}
-	list = n.liveConflicts(list)
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	list = s.liveConflicts(list)
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	for _, c := range list {
-		n.lastDuplicateNameAt = time.Now()
-		n.foreignClusterAddrs[c.reportedProcess.addr] = n.lastDuplicateNameAt
+		s.lastDuplicateNameAt = time.Now()
+		s.foreignClusterAddrs[c.reportedProcess.addr] = s.lastDuplicateNameAt
 		if len(list) > 1 {
-			n.markProcessForeign(c.reportedProcess.tags.initialIncarnation)
+			s.markProcessForeign(c.reportedProcess.tags.initialIncarnation)
 		}
 	}
-	if len(list) > 0 && time.Since(n.foreignReportedAt) >= refusalReportInterval {
-		n.foreignReportedAt = time.Now()
+	if len(list) > 0 && time.Since(s.foreignReportedAt) >= refusalReportInterval {
+		s.foreignReportedAt = time.Now()
 		c := list[0]
-		n.mailbox.put(Event{Kind: EvRefused, Addr: c.reportedProcess.addr.String(), Text: fmt.Sprintf(
+		s.mailbox.put(Event{Kind: EvRefused, Addr: c.reportedProcess.addr.String(), Text: fmt.Sprintf(
 			"two nodes are named %q, at %s and at %s, and this node accepts only the first. If they belong "+
 				"to different clusters, remove the other cluster's addresses from --join and the seed files. "+
 				"Otherwise give one of them a different --name", c.name, c.knownAddr, c.reportedProcess.addr)})
 	}
 }
 
-// isForeignClusterAddr reports whether a foreign cluster was found at addr within foreignClusterTTL. The caller must hold n.mu.
-func (n *Swim) isForeignClusterAddr(addr netip.AddrPort) bool {
-	at, ok := n.foreignClusterAddrs[addr]
+// isForeignClusterAddr reports whether a foreign cluster was found at addr within foreignClusterTTL. The caller must hold s.mu.
+func (s *Swim) isForeignClusterAddr(addr netip.AddrPort) bool {
+	at, ok := s.foreignClusterAddrs[addr]
 	if ok && time.Since(at) >= foreignClusterTTL {
-		delete(n.foreignClusterAddrs, addr)
+		delete(s.foreignClusterAddrs, addr)
 		return false
 	}
 	return ok
@@ -278,13 +278,13 @@ func (n *Swim) isForeignClusterAddr(addr netip.AddrPort) bool {
 // r counts as foreign if both processes have joined a cluster, and either a second name was recently found to be
 // duplicated or the local node knows at most one other member. That one member may be the node that connects the two
 // clusters.
-func (n *Swim) detectForeignNameConflict(r conflictingProcess) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !n.localTags.hasJoined || !r.tags.hasJoined || time.Since(n.lastDuplicateNameAt) >= foreignClusterTTL && n.aliveCount() > 1 {
+func (s *Swim) detectForeignNameConflict(r conflictingProcess) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.localTags.hasJoined || !r.tags.hasJoined || time.Since(s.lastDuplicateNameAt) >= foreignClusterTTL && s.aliveCount() > 1 {
 		return false
 	}
-	n.markProcessForeign(r.tags.initialIncarnation)
-	n.reportForeignCluster(r.addr, []string{n.cfg.Name}, nil)
+	s.markProcessForeign(r.tags.initialIncarnation)
+	s.reportForeignCluster(r.addr, []string{s.cfg.Name}, nil)
 	return true
 }

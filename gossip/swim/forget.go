@@ -29,105 +29,105 @@ type tombstone struct {
 
 // Forget stops contacting and saving the address of a member that is permanently lost, unless a seed or a live member
 // has it. It reports whether the node knew such an address. If the member returns, it joins as usual.
-func (n *Swim) Forget(name string) bool {
-	if !ValidName(name) || name == n.cfg.Name {
+func (s *Swim) Forget(name string) bool {
+	if !ValidName(name) || name == s.cfg.Name {
 		return false
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.addTombstone(name, tombstone{forgottenAt: time.Now()})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.addTombstone(name, tombstone{forgottenAt: time.Now()})
 }
 
 // MarkReachable reports that a member has just responded by other means than gossip, which voids an earlier [Swim.Forget].
-func (n *Swim) MarkReachable(name string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.recordResponse(name)
+func (s *Swim) MarkReachable(name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.recordResponse(name)
 }
 
 // recordResponse records that a member is running. Reports by other nodes do not count, because they may be stale. The
-// caller must hold n.mu.
-func (n *Swim) recordResponse(name string) {
-	_, mustSave := n.tombstones[name]
-	delete(n.tombstones, name)
-	if m := n.members[name]; m != nil {
+// caller must hold s.mu.
+func (s *Swim) recordResponse(name string) {
+	_, mustSave := s.tombstones[name]
+	delete(s.tombstones, name)
+	if m := s.members[name]; m != nil {
 		mustSave = mustSave || !m.hasResponded
 		m.hasResponded = true
 		m.respondedAt = time.Now()
 	}
 	if mustSave {
-		signalChannel(n.saveAddrsSignal)
+		signalChannel(s.saveAddrsSignal)
 	}
 }
 
-// addTombstone stores and applies a tombstone, and reports whether that has removed an address. The caller must hold n.mu.
-func (n *Swim) addTombstone(name string, t tombstone) (removed bool) {
+// addTombstone stores and applies a tombstone, and reports whether that has removed an address. The caller must hold s.mu.
+func (s *Swim) addTombstone(name string, t tombstone) (removed bool) {
 	if !t.addr.IsValid() {
-		t.addr = n.tombstones[name].addr
+		t.addr = s.tombstones[name].addr
 	}
-	n.tombstones[name] = t
-	removed = n.applyTombstone(name)
-	if len(n.tombstones) > maxTombstones {
-		delete(n.tombstones, slices.MinFunc(slices.Collect(maps.Keys(n.tombstones)), func(a, b string) int {
-			return n.tombstones[a].forgottenAt.Compare(n.tombstones[b].forgottenAt)
+	s.tombstones[name] = t
+	removed = s.applyTombstone(name)
+	if len(s.tombstones) > maxTombstones {
+		delete(s.tombstones, slices.MinFunc(slices.Collect(maps.Keys(s.tombstones)), func(a, b string) int {
+			return s.tombstones[a].forgottenAt.Compare(s.tombstones[b].forgottenAt)
 		}))
 	}
-	signalChannel(n.saveAddrsNowSignal)
+	signalChannel(s.saveAddrsNowSignal)
 	return removed
 }
 
 // applyTombstone removes the address of a member that has a tombstone and is not alive, and reports whether there was
-// one. The caller must hold n.mu.
-func (n *Swim) applyTombstone(name string) (removed bool) {
-	t, isForgotten := n.tombstones[name]
+// one. The caller must hold s.mu.
+func (s *Swim) applyTombstone(name string) (removed bool) {
+	t, isForgotten := s.tombstones[name]
 	if !isForgotten {
 		return false
 	}
-	if m := n.members[name]; m != nil && !m.isAlive {
+	if m := s.members[name]; m != nil && !m.isAlive {
 		t.addr, removed = m.addr, true
-		delete(n.members, name)
+		delete(s.members, name)
 	}
-	n.savedAddrs = slices.DeleteFunc(n.savedAddrs, func(s savedAddr) bool {
-		if s.name != name && (s.name != "" || s.addr != t.addr) {
+	s.savedAddrs = slices.DeleteFunc(s.savedAddrs, func(saved savedAddr) bool {
+		if saved.name != name && (saved.name != "" || saved.addr != t.addr) {
 			return false
 		}
-		t.addr, removed = s.addr, true
+		t.addr, removed = saved.addr, true
 		return true
 	})
-	n.tombstones[name] = t
+	s.tombstones[name] = t
 	return removed
 }
 
-// removeReplaced removes the former members whose name or address the live member m has taken. The caller must hold n.mu.
-func (n *Swim) removeReplaced(name string, m *member) {
-	if _, isForgotten := n.tombstones[name]; isForgotten {
+// removeReplaced removes the former members whose name or address the live member m has taken. The caller must hold s.mu.
+func (s *Swim) removeReplaced(name string, m *member) {
+	if _, isForgotten := s.tombstones[name]; isForgotten {
 		return // the report that it is alive may be stale
 	}
-	maps.DeleteFunc(n.members, func(_ string, other *member) bool { return !other.isAlive && other.addr == m.addr })
-	for _, s := range n.savedAddrs {
-		if s.addr == m.addr && s.name != name && s.name != "" {
-			n.mailbox.put(Event{Kind: EvVacated, Name: s.name, Addr: s.addr.String(), Left: true})
+	maps.DeleteFunc(s.members, func(_ string, other *member) bool { return !other.isAlive && other.addr == m.addr })
+	for _, saved := range s.savedAddrs {
+		if saved.addr == m.addr && saved.name != name && saved.name != "" {
+			s.mailbox.put(Event{Kind: EvVacated, Name: saved.name, Addr: saved.addr.String(), Left: true})
 		}
 	}
-	n.savedAddrs = slices.DeleteFunc(n.savedAddrs, func(s savedAddr) bool { return s.name == name || s.addr == m.addr })
+	s.savedAddrs = slices.DeleteFunc(s.savedAddrs, func(saved savedAddr) bool { return saved.name == name || saved.addr == m.addr })
 }
 
-// removeIfReplaced removes a member that has just failed if a live one already has its address. The caller must hold n.mu.
-func (n *Swim) removeIfReplaced(failed *member) {
-	for name, m := range n.members {
+// removeIfReplaced removes a member that has just failed if a live one already has its address. The caller must hold s.mu.
+func (s *Swim) removeIfReplaced(failed *member) {
+	for name, m := range s.members {
 		if m.isAlive && m.addr == failed.addr {
-			n.removeReplaced(name, m)
+			s.removeReplaced(name, m)
 		}
 	}
 }
 
-// lastResponseOf returns when a member last responded, in this run or an earlier one. The caller must hold n.mu.
-func (n *Swim) lastResponseOf(name string) time.Time {
-	if m := n.members[name]; m != nil {
+// lastResponseOf returns when a member last responded, in this run or an earlier one. The caller must hold s.mu.
+func (s *Swim) lastResponseOf(name string) time.Time {
+	if m := s.members[name]; m != nil {
 		return m.respondedAt
 	}
-	if i := slices.IndexFunc(n.savedAddrs, func(s savedAddr) bool { return s.name == name }); i >= 0 {
-		return n.savedAddrs[i].respondedAt
+	if i := slices.IndexFunc(s.savedAddrs, func(saved savedAddr) bool { return saved.name == name }); i >= 0 {
+		return s.savedAddrs[i].respondedAt
 	}
 	return time.Time{}
 }
@@ -143,14 +143,14 @@ type sharedTombstone struct {
 const maxTombstoneAge = 100 * 365 * 24 * time.Hour
 
 // Forgotten returns the forgotten members, encoded for another node's [Swim.MergeForgotten], or nil if there are none.
-func (n *Swim) Forgotten() []byte {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if len(n.tombstones) == 0 {
+func (s *Swim) Forgotten() []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.tombstones) == 0 {
 		return nil
 	}
 	var list []sharedTombstone
-	for name, t := range n.tombstones {
+	for name, t := range s.tombstones {
 		list = append(list, sharedTombstone{name, t.addr, time.Since(t.forgottenAt).Milliseconds()})
 	}
 	return mustMarshal(list)
@@ -158,22 +158,22 @@ func (n *Swim) Forgotten() []byte {
 
 // MergeForgotten forgets the members that another node has forgotten, except those that have responded since. It
 // returns the names of the members whose address it has removed, and ignores malformed input.
-func (n *Swim) MergeForgotten(encoded []byte) (removed []string) {
+func (s *Swim) MergeForgotten(encoded []byte) (removed []string) {
 	var list []sharedTombstone
 	if json.Unmarshal(encoded, &list) != nil {
 		return nil
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for _, s := range list[:min(len(list), maxTombstones)] {
-		age := time.Duration(min(max(s.AgeMillis, 0), maxTombstoneAge.Milliseconds())) * time.Millisecond
-		t := tombstone{addr: s.Addr, forgottenAt: time.Now().Add(-age)}
-		_, isKnown := n.tombstones[s.Name]
-		if isKnown || !ValidName(s.Name) || s.Name == n.cfg.Name || n.lastResponseOf(s.Name).After(t.forgottenAt) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, entry := range list[:min(len(list), maxTombstones)] {
+		age := time.Duration(min(max(entry.AgeMillis, 0), maxTombstoneAge.Milliseconds())) * time.Millisecond
+		t := tombstone{addr: entry.Addr, forgottenAt: time.Now().Add(-age)}
+		_, isKnown := s.tombstones[entry.Name]
+		if isKnown || !ValidName(entry.Name) || entry.Name == s.cfg.Name || s.lastResponseOf(entry.Name).After(t.forgottenAt) {
 			continue
 		}
-		if n.addTombstone(s.Name, t) {
-			removed = append(removed, s.Name)
+		if s.addTombstone(entry.Name, t) {
+			removed = append(removed, entry.Name)
 		}
 	}
 	return removed
@@ -205,9 +205,9 @@ func (t forgettingTransport) DialAddressTimeout(to memberlist.Address, timeout t
 	return t.DialTimeout(to.Addr, timeout)
 }
 
-func (n *Swim) isForgottenAt(name, addr string) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	t, isForgotten := n.tombstones[name]
-	return isForgotten && n.members[name] == nil && t.addr.String() == addr
+func (s *Swim) isForgottenAt(name, addr string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t, isForgotten := s.tombstones[name]
+	return isForgotten && s.members[name] == nil && t.addr.String() == addr
 }

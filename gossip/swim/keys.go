@@ -15,8 +15,8 @@ import (
 // next: accept the new key; encrypt with the new key and accept the old one; drop the old key.
 //
 // SetKeys may be called from any goroutine, but not concurrently with itself.
-func (n *Swim) SetKeys(key []byte, accepted [][]byte) error {
-	if n.keyring == nil {
+func (s *Swim) SetKeys(key []byte, accepted [][]byte) error {
+	if s.keyring == nil {
 		return errors.New("swim: gossip was started without a key: restart the node to add one")
 	}
 	if err := checkKeys(key, accepted); err != nil {
@@ -24,19 +24,19 @@ func (n *Swim) SetKeys(key []byte, accepted [][]byte) error {
 	}
 	keys := append([][]byte{key}, accepted...)
 	for _, k := range keys {
-		if err := n.keyring.AddKey(k); err != nil {
+		if err := s.keyring.AddKey(k); err != nil {
 			return fmt.Errorf("swim: %w", err)
 		}
 	}
-	if err := n.keyring.UseKey(key); err != nil {
+	if err := s.keyring.UseKey(key); err != nil {
 		return fmt.Errorf("swim: %w", err)
 	}
 	// memberlist removes a key by shifting its key list in place, while other goroutines read that list to decrypt
 	// packets. The rotation described above drops the last key of the list, which moves no other key. If a different
 	// key is dropped, a concurrent reader may skip a key, which costs one packet.
-	for _, k := range slices.Backward(slices.Clone(n.keyring.GetKeys())) {
+	for _, k := range slices.Backward(slices.Clone(s.keyring.GetKeys())) {
 		if !slices.ContainsFunc(keys, func(ours []byte) bool { return string(ours) == string(k) }) {
-			if err := n.keyring.RemoveKey(k); err != nil {
+			if err := s.keyring.RemoveKey(k); err != nil {
 				return fmt.Errorf("swim: %w", err)
 			}
 		}

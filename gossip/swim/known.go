@@ -27,20 +27,20 @@ type savedAddr struct {
 
 // saveMemberAddrsLoop passes the members' addresses to Config.Keep whenever they change, so that they are available after a
 // restart.
-func (n *Swim) saveMemberAddrsLoop() {
-	lastKnown, lastDetails := n.cfg.Known, n.cfg.Details // not the current members, which may already differ from the saved ones
+func (s *Swim) saveMemberAddrsLoop() {
+	lastKnown, lastDetails := s.cfg.Known, s.cfg.Details // not the current members, which may already differ from the saved ones
 	save := func() {
-		known := n.knownAddrs()
+		known := s.knownAddrs()
 		if !slices.Equal(known, lastKnown) {
-			n.cfg.Keep(slices.Clone(known))
+			s.cfg.Keep(slices.Clone(known))
 			lastKnown = known
 		}
-		if details := n.encodeDetails(known); n.cfg.KeepDetails != nil && !bytes.Equal(details, lastDetails) {
-			n.cfg.KeepDetails(bytes.Clone(details))
+		if details := s.encodeDetails(known); s.cfg.KeepDetails != nil && !bytes.Equal(details, lastDetails) {
+			s.cfg.KeepDetails(bytes.Clone(details))
 			lastDetails = details
 		}
 	}
-	changed := n.saveAddrsSignal
+	changed := s.saveAddrsSignal
 	var pause <-chan time.Time
 	for {
 		select {
@@ -48,11 +48,11 @@ func (n *Swim) saveMemberAddrsLoop() {
 			save()
 			changed, pause = nil, time.After(minAddrSaveInterval)
 		case <-pause:
-			changed = n.saveAddrsSignal
-		case <-n.saveAddrsNowSignal:
+			changed = s.saveAddrsSignal
+		case <-s.saveAddrsNowSignal:
 			save()
-		case <-n.ctx.Done():
-			if len(n.saveAddrsNowSignal) > 0 {
+		case <-s.ctx.Done():
+			if len(s.saveAddrsNowSignal) > 0 {
 				save()
 			}
 			return
@@ -61,40 +61,40 @@ func (n *Swim) saveMemberAddrsLoop() {
 }
 
 // formerMembers returns the members that are not alive, most recently lost first, followed by the addresses from the
-// previous run. The caller must hold n.mu.
-func (n *Swim) formerMembers() (list []joinTarget) {
+// previous run. The caller must hold s.mu.
+func (s *Swim) formerMembers() (list []joinTarget) {
 	var names []string
-	for name, m := range n.members {
+	for name, m := range s.members {
 		if !m.isAlive {
 			names = append(names, name)
 		}
 	}
 	slices.SortFunc(names, func(a, b string) int {
-		x, y := n.members[a], n.members[b]
+		x, y := s.members[a], s.members[b]
 		return cmp.Or(y.lostAt.Compare(x.lostAt), x.addr.Compare(y.addr))
 	})
 	for _, name := range names {
-		list = append(list, joinTarget{addr: n.members[name].addr, name: name})
+		list = append(list, joinTarget{addr: s.members[name].addr, name: name})
 	}
-	for _, s := range n.savedAddrs {
-		list = append(list, joinTarget{addr: s.addr})
+	for _, saved := range s.savedAddrs {
+		list = append(list, joinTarget{addr: saved.addr})
 	}
 	return list
 }
 
 // knownAddrs returns the addresses to save: live members first, then those of formerMembers. The next run tries them in
 // this order.
-func (n *Swim) knownAddrs() []string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (s *Swim) knownAddrs() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	var addrs []netip.AddrPort
-	for _, m := range n.members {
+	for _, m := range s.members {
 		if m.isAlive {
 			addrs = append(addrs, m.addr)
 		}
 	}
 	slices.SortFunc(addrs, netip.AddrPort.Compare)
-	for _, t := range n.formerMembers() {
+	for _, t := range s.formerMembers() {
 		addrs = append(addrs, t.addr)
 	}
 	list := make([]string, 0, min(len(addrs), KnownMax))
@@ -120,23 +120,23 @@ func parseSavedAddrs(list []string) (addrs []savedAddr) {
 }
 
 // removeSavedAddr removes the address of a member that left gracefully from the addresses saved by the previous run. The
-// caller must hold n.mu.
-func (n *Swim) removeSavedAddr(addr netip.AddrPort) {
-	n.savedAddrs = slices.DeleteFunc(n.savedAddrs, func(s savedAddr) bool { return s.addr == addr })
+// caller must hold s.mu.
+func (s *Swim) removeSavedAddr(addr netip.AddrPort) {
+	s.savedAddrs = slices.DeleteFunc(s.savedAddrs, func(saved savedAddr) bool { return saved.addr == addr })
 }
 
 // reportRefusal reports EvVacated if a failed attempt to join shows that no process listens at a saved address. The error is
 // matched as text, because memberlist does not wrap it.
-func (n *Swim) reportRefusal(addr netip.AddrPort, err error) {
+func (s *Swim) reportRefusal(addr netip.AddrPort, err error) {
 	if text := err.Error(); !strings.Contains(text, "connection refused") && !strings.Contains(text, "actively refused") {
 		return
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	for i := range n.savedAddrs {
-		if s := &n.savedAddrs[i]; s.addr == addr && s.name != "" && !s.hasRefused {
-			s.hasRefused = true
-			n.mailbox.put(Event{Kind: EvVacated, Name: s.name, Addr: addr.String()})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for i := range s.savedAddrs {
+		if saved := &s.savedAddrs[i]; saved.addr == addr && saved.name != "" && !saved.hasRefused {
+			saved.hasRefused = true
+			s.mailbox.put(Event{Kind: EvVacated, Name: saved.name, Addr: addr.String()})
 		}
 	}
 }

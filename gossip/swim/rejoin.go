@@ -35,40 +35,40 @@ const delayBetweenJoinAttempts = streamTimeout / maxParallelJoins
 
 // rejoinLoop repeatedly contacts the seeds and former members that are not alive, until the node shuts down or loses a name
 // conflict. It also resolves name conflicts, because their outcome determines whether the node may join.
-func (n *Swim) rejoinLoop() {
+func (s *Swim) rejoinLoop() {
 	started := time.Now()
 	backoff := initialRetryInterval
 	for {
-		missing, allSeedsResolved := n.findMissingTargets()
-		accepted := n.contactJoinTargets(missing, started.Add(n.cfg.AloneAfter))
-		missing = n.removeOwnAddrs(missing)
-		n.recordMissingTargets(missing)
-		n.syncMembersOnMismatch()
-		n.handleNameAlreadyTaken(accepted)
-		n.resolveDuplicateNames()
-		if n.lostNameConflict.Load() {
+		missing, allSeedsResolved := s.findMissingTargets()
+		accepted := s.contactJoinTargets(missing, started.Add(s.cfg.AloneAfter))
+		missing = s.removeOwnAddrs(missing)
+		s.recordMissingTargets(missing)
+		s.syncMembersOnMismatch()
+		s.handleNameAlreadyTaken(accepted)
+		s.resolveDuplicateNames()
+		if s.lostNameConflict.Load() {
 			return
 		}
-		mayJoin := n.resolveOwnNameConflicts()
-		if n.lostNameConflict.Load() {
+		mayJoin := s.resolveOwnNameConflicts()
+		if s.lostNameConflict.Load() {
 			return
 		}
 		if mayJoin {
-			n.maybeReportJoined(missing, allSeedsResolved, time.Since(started) >= n.cfg.AloneAfter)
+			s.maybeReportJoined(missing, allSeedsResolved, time.Since(started) >= s.cfg.AloneAfter)
 		}
 		var wait time.Duration
-		n.mu.Lock()
-		switch alive := n.aliveCount(); {
-		case !n.localTags.hasJoined || n.runningAlone:
+		s.mu.Lock()
+		switch alive := s.aliveCount(); {
+		case !s.localTags.hasJoined || s.runningAlone:
 			wait = backoff
 			backoff = min(2*backoff, maxInitialRetryInterval)
-		case len(missing) > 0 || !allSeedsResolved || n.ownNameSeenElsewhere:
+		case len(missing) > 0 || !allSeedsResolved || s.ownNameSeenElsewhere:
 			wait = missingMemberRetryDelay(alive)
 		default:
 			wait = idleRetryInterval
 		}
-		n.mu.Unlock()
-		if !n.waitBeforeRetry(wait) {
+		s.mu.Unlock()
+		if !s.waitBeforeRetry(wait) {
 			return
 		}
 	}
@@ -91,34 +91,34 @@ func addJitter(d time.Duration) time.Duration { return d/2 + rand.N(d) }
 // rejoinSignal ends the wait if the node has not joined or is alone, a member has an unexpected incarnation, or a name
 // conflict is unresolved. The signal only shortens the wait if a member has failed or returned, or if the membership
 // checksums differ.
-func (n *Swim) waitBeforeRetry(d time.Duration) bool {
+func (s *Swim) waitBeforeRetry(d time.Duration) bool {
 	t := time.NewTimer(addJitter(d))
 	defer t.Stop()
 	for {
 		select {
 		case <-t.C:
 			return true
-		case <-n.ctx.Done():
+		case <-s.ctx.Done():
 			return false
-		case <-n.rejoinSignal:
-			n.mu.Lock()
-			retryNow, shortenedWait := !n.localTags.hasJoined || n.runningAlone, d
-			if n.checksumMismatches >= checksumMismatchThreshold {
-				shortenedWait = min(shortenedWait, returnedMemberRetryDelay(n.aliveCount()))
+		case <-s.rejoinSignal:
+			s.mu.Lock()
+			retryNow, shortenedWait := !s.localTags.hasJoined || s.runningAlone, d
+			if s.checksumMismatches >= checksumMismatchThreshold {
+				shortenedWait = min(shortenedWait, returnedMemberRetryDelay(s.aliveCount()))
 			}
-			if n.memberLostSinceAttempt {
-				shortenedWait = min(shortenedWait, missingMemberRetryDelay(n.aliveCount()))
+			if s.memberLostSinceAttempt {
+				shortenedWait = min(shortenedWait, missingMemberRetryDelay(s.aliveCount()))
 			}
-			for _, m := range n.members {
+			for _, m := range s.members {
 				retryNow = retryNow || m.isAlive && m.incarnationMismatch
 				if m.isAlive && m.recentlyReturned {
-					shortenedWait = min(shortenedWait, returnedMemberRetryDelay(n.aliveCount()))
+					shortenedWait = min(shortenedWait, returnedMemberRetryDelay(s.aliveCount()))
 				}
 			}
-			for _, r := range n.ownNameConflicts {
+			for _, r := range s.ownNameConflicts {
 				retryNow = retryNow || !r.conflictResolved
 			}
-			n.mu.Unlock()
+			s.mu.Unlock()
 			if retryNow {
 				return true
 			}
@@ -149,18 +149,18 @@ func (t joinTarget) String() string {
 // findMissingTargets returns the addresses to contact. Live members that may not know this node, or that have an
 // unexpected incarnation, come first. Then seeds alternate with failed members, of which the most recently failed come
 // first. allSeedsResolved is false if a seed could not be resolved.
-func (n *Swim) findMissingTargets() (list []joinTarget, allSeedsResolved bool) {
-	seeds, allSeedsResolved := n.resolveSeeds(n.ctx)
+func (s *Swim) findMissingTargets() (list []joinTarget, allSeedsResolved bool) {
+	seeds, allSeedsResolved := s.resolveSeeds(s.ctx)
 	var local []netip.Addr
-	if len(seeds) > 0 || len(n.cfg.Known) > 0 {
+	if len(seeds) > 0 || len(s.cfg.Known) > 0 {
 		local = localAddrs()
 	}
 	rand.Shuffle(len(seeds), func(i, j int) { seeds[i], seeds[j] = seeds[j], seeds[i] })
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.memberLostSinceAttempt = false
-	skipAddrs := make(map[netip.AddrPort]bool, len(n.members))
-	for name, m := range n.members { // in random order
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.memberLostSinceAttempt = false
+	skipAddrs := make(map[netip.AddrPort]bool, len(s.members))
+	for name, m := range s.members { // in random order
 		skipAddrs[m.addr] = skipAddrs[m.addr] || m.isAlive
 		if m.isAlive && (m.incarnationMismatch || m.recentlyReturned) {
 			list = append(list, joinTarget{addr: m.addr, name: name, isLiveMember: true})
@@ -168,13 +168,13 @@ func (n *Swim) findMissingTargets() (list []joinTarget, allSeedsResolved bool) {
 		}
 	}
 	add := func(t joinTarget) {
-		if !skipAddrs[t.addr] && !n.isForeignClusterAddr(t.addr) && (t.name != "" || !n.isSelf(t.addr, local)) {
+		if !skipAddrs[t.addr] && !s.isForeignClusterAddr(t.addr) && (t.name != "" || !s.isSelf(t.addr, local)) {
 			skipAddrs[t.addr] = true
 			t.isSeed = slices.Contains(seeds, t.addr)
 			list = append(list, t)
 		}
 	}
-	lost := n.formerMembers()
+	lost := s.formerMembers()
 	for i := range max(len(seeds), len(lost)) {
 		if i < len(seeds) {
 			add(joinTarget{addr: seeds[i]})
@@ -185,8 +185,8 @@ func (n *Swim) findMissingTargets() (list []joinTarget, allSeedsResolved bool) {
 	}
 	// While the peers still have a record of this node's name at another address, they do not accept this node. They
 	// will declare that record dead eventually, so contact one of them again.
-	if len(list) == 0 && n.ownNameSeenElsewhere {
-		for name, m := range n.members {
+	if len(list) == 0 && s.ownNameSeenElsewhere {
+		for name, m := range s.members {
 			list = append(list, joinTarget{addr: m.addr, name: name, isLiveMember: true})
 		}
 	}
@@ -211,20 +211,20 @@ func pickJoinTargets(missing []joinTarget) []joinTarget {
 // contactJoinTargets contacts the targets in the list missing. Before the node has joined, it tries all of them until one
 // responds or the time aloneAt is reached, and reports whether one accepted the node. After the node has joined, it
 // tries only those that pickJoinTargets selects, and returns false.
-func (n *Swim) contactJoinTargets(missing []joinTarget, aloneAt time.Time) (accepted bool) {
-	n.mu.Lock()
-	joined, isAlone := n.localTags.hasJoined, n.runningAlone
-	n.ownNameSeenElsewhere = false // the exchange sets the flag again if the local name is still known at another address
-	n.mu.Unlock()
+func (s *Swim) contactJoinTargets(missing []joinTarget, aloneAt time.Time) (accepted bool) {
+	s.mu.Lock()
+	joined, isAlone := s.localTags.hasJoined, s.runningAlone
+	s.ownNameSeenElsewhere = false // the exchange sets the flag again if the local name is still known at another address
+	s.mu.Unlock()
 	switch {
 	case !joined:
-		return n.contactUntilOneResponds(missing, time.After(time.Until(aloneAt)))
+		return s.contactUntilOneResponds(missing, time.After(time.Until(aloneAt)))
 	case isAlone:
-		n.contactUntilOneResponds(pickJoinTargets(missing), nil)
+		s.contactUntilOneResponds(pickJoinTargets(missing), nil)
 	default:
 		var tries sync.WaitGroup
 		for _, t := range pickJoinTargets(missing) {
-			tries.Go(func() { n.exchangeMemberLists(t) })
+			tries.Go(func() { s.exchangeMemberLists(t) })
 		}
 		tries.Wait()
 	}
@@ -233,7 +233,7 @@ func (n *Swim) contactJoinTargets(missing []joinTarget, aloneAt time.Time) (acce
 
 // contactUntilOneResponds contacts the targets one after another until one responds or timeout fires, and reports whether one
 // responded. It starts the next attempt without waiting for an unresponsive target.
-func (n *Swim) contactUntilOneResponds(list []joinTarget, timeout <-chan time.Time) bool {
+func (s *Swim) contactUntilOneResponds(list []joinTarget, timeout <-chan time.Time) bool {
 	responses := make(chan *joinTarget, len(list)) // nil means no response; buffered because the reader may have returned
 	nextAttemptTimer := time.After(0)
 	for begun, ended := 0, 0; ended < len(list); {
@@ -244,8 +244,8 @@ func (n *Swim) contactUntilOneResponds(list []joinTarget, timeout <-chan time.Ti
 		case <-nextAttemptTimer:
 			t := &list[begun]
 			begun++
-			n.backgroundGoroutines.Go(func() {
-				if n.exchangeMemberLists(*t) {
+			s.backgroundGoroutines.Go(func() {
+				if s.exchangeMemberLists(*t) {
 					responses <- t
 				} else {
 					responses <- nil
@@ -256,14 +256,14 @@ func (n *Swim) contactUntilOneResponds(list []joinTarget, timeout <-chan time.Ti
 			if t != nil {
 				// The exchange above used memberlist directly. Join through serf as well, because only serf broadcasts
 				// the message that cancels an earlier leave announcement under this node's name.
-				n.serf.Join([]string{t.String()}, false)
+				s.serf.Join([]string{t.String()}, false)
 				return true
 			}
 			ended++
 			nextAttemptTimer = time.After(0)
 		case <-timeout:
 			return false
-		case <-n.ctx.Done():
+		case <-s.ctx.Done():
 			return false
 		}
 	}
@@ -272,85 +272,85 @@ func (n *Swim) contactUntilOneResponds(list []joinTarget, timeout <-chan time.Ti
 
 // exchangeMemberLists exchanges member lists with t and reports whether another node responded. Unlike serf.Join, it may be called
 // concurrently.
-func (n *Swim) exchangeMemberLists(t joinTarget) bool {
-	if n.ctx.Err() != nil {
+func (s *Swim) exchangeMemberLists(t joinTarget) bool {
+	if s.ctx.Err() != nil {
 		return false
 	}
-	n.clearRecentlyReturned(t.name)
-	reportCountBefore := n.peerAliveReportCount.Load()
-	_, err := n.serf.Memberlist().Join([]string{t.String()})
+	s.clearRecentlyReturned(t.name)
+	reportCountBefore := s.peerAliveReportCount.Load()
+	_, err := s.serf.Memberlist().Join([]string{t.String()})
 	if err == nil {
-		if n.peerAliveReportCount.Load() != reportCountBefore {
+		if s.peerAliveReportCount.Load() != reportCountBefore {
 			return true
 		}
 		// The responder reported no node with another name, so it must be this process itself, reached through an
 		// address that it did not recognize as its own.
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.ownAddrDetectedAt[t.addr] = time.Now()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.ownAddrDetectedAt[t.addr] = time.Now()
 		return false
 	}
-	n.reportRefusal(t.addr, err)
+	s.reportRefusal(t.addr, err)
 	if strings.Contains(err.Error(), errForeignCluster.Error()) {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.foreignClusterAddrs[t.addr] = time.Now()
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.foreignClusterAddrs[t.addr] = time.Now()
 		return false
 	}
 	if text, refused := explainKeyError(t.addr.String(), err); refused {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		if time.Since(n.refusalsByAddr[t.addr].reportedAt) >= refusalReportInterval {
-			n.refusalsByAddr[t.addr] = joinRefusal{time.Now(), text}
-			n.mailbox.put(Event{Kind: EvRefused, Addr: t.addr.String(), Text: text})
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if time.Since(s.refusalsByAddr[t.addr].reportedAt) >= refusalReportInterval {
+			s.refusalsByAddr[t.addr] = joinRefusal{time.Now(), text}
+			s.mailbox.put(Event{Kind: EvRefused, Addr: t.addr.String(), Text: text})
 		}
 	}
 	return false
 }
 
-func (n *Swim) clearRecentlyReturned(name string) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if m := n.members[name]; m != nil {
+func (s *Swim) clearRecentlyReturned(name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if m := s.members[name]; m != nil {
 		m.recentlyReturned = false
 	}
 }
 
 // maybeReportJoined reports EvJoined when the node has joined a cluster, or has found no member within
 // Config.AloneAfter and runs alone. It reports EvJoined once more when a node that ran alone finds a member.
-func (n *Swim) maybeReportJoined(missing []joinTarget, allSeedsResolved, timedOut bool) {
-	allReported := timedOut || n.allMembersReported()
-	n.mu.Lock()
-	wasJoined, wasAlone := n.localTags.hasJoined && n.joinReported, n.runningAlone
+func (s *Swim) maybeReportJoined(missing []joinTarget, allSeedsResolved, timedOut bool) {
+	allReported := timedOut || s.allMembersReported()
+	s.mu.Lock()
+	wasJoined, wasAlone := s.localTags.hasJoined && s.joinReported, s.runningAlone
 	switch {
 	case !wasJoined && !allReported: // the remaining member events are about to arrive, and will trigger another attempt
-	case n.aliveCount() > 0:
-		n.localTags.hasJoined, n.runningAlone = true, false
+	case s.aliveCount() > 0:
+		s.localTags.hasJoined, s.runningAlone = true, false
 	case wasJoined:
 	case len(missing) == 0 && allSeedsResolved:
-		n.localTags.hasJoined = true
+		s.localTags.hasJoined = true
 	case timedOut:
-		n.localTags.hasJoined, n.runningAlone = true, true
+		s.localTags.hasJoined, s.runningAlone = true, true
 	}
-	joined, alone, reason := n.localTags.hasJoined, n.runningAlone, ""
+	joined, alone, reason := s.localTags.hasJoined, s.runningAlone, ""
 	shouldReport := joined && (!wasJoined || wasAlone && !alone)
 	if shouldReport && alone {
-		reason = n.refusalReason(missing)
+		reason = s.refusalReason(missing)
 	}
-	n.joinReported = n.joinReported || joined
-	n.mu.Unlock()
+	s.joinReported = s.joinReported || joined
+	s.mu.Unlock()
 	if shouldReport {
-		n.mailbox.put(Event{Kind: EvJoined, Alone: alone, Text: reason})
-		signalChannel(n.announceSignal)
+		s.mailbox.put(Event{Kind: EvJoined, Alone: alone, Text: reason})
+		signalChannel(s.announceSignal)
 	}
 }
 
 // refusalReason returns the reason why the node must not serve clients alone, or "" if it may. It must not run alone if
 // a seed has rejected it. A rejection by an address saved in an earlier run does not count, because that address may
-// now belong to another cluster. The caller must hold n.mu.
-func (n *Swim) refusalReason(missing []joinTarget) string {
+// now belong to another cluster. The caller must hold s.mu.
+func (s *Swim) refusalReason(missing []joinTarget) string {
 	for _, t := range missing {
-		if r, refused := n.refusalsByAddr[t.addr]; refused && t.isSeed {
+		if r, refused := s.refusalsByAddr[t.addr]; refused && t.isSeed {
 			return r.text
 		}
 	}

@@ -73,18 +73,18 @@ const seedSyntaxHelp = "host:port, srv+name or file:PATH"
 
 // resolveSeeds returns the current addresses of all seeds. allSeedsResolved is false if a seed could not be resolved,
 // so there may be more addresses. It records each seed's error for UnusableSeeds.
-func (n *Swim) resolveSeeds(ctx context.Context) (addrs []netip.AddrPort, allSeedsResolved bool) {
+func (s *Swim) resolveSeeds(ctx context.Context) (addrs []netip.AddrPort, allSeedsResolved bool) {
 	allSeedsResolved = true
 	seen := map[netip.AddrPort]bool{}
 	unusable := map[string]string{}
 	var add func(seed string)
 	add = func(seed string) {
-		found, nested, err := n.resolveSeed(ctx, seed)
+		found, nested, err := s.resolveSeed(ctx, seed)
 		if err != nil {
 			// an empty seed file counts as resolved, so that a cluster's first node does not wait for peers
 			allSeedsResolved = allSeedsResolved && errors.Is(err, errNoSeeds)
 			unusable[seed] = err.Error()
-			n.log.stdLogger.Printf("[WARN] swim: seed %s: %v", seed, err)
+			s.log.stdLogger.Printf("[WARN] swim: seed %s: %v", seed, err)
 		}
 		for _, a := range found {
 			if !seen[a] && len(addrs) < maxSeeds {
@@ -92,20 +92,20 @@ func (n *Swim) resolveSeeds(ctx context.Context) (addrs []netip.AddrPort, allSee
 				addrs = append(addrs, a)
 			}
 		}
-		for _, s := range nested {
-			add(s)
+		for _, entry := range nested {
+			add(entry)
 		}
 	}
-	for _, s := range n.cfg.Seeds {
-		add(s)
+	for _, entry := range s.cfg.Seeds {
+		add(entry)
 	}
-	n.mu.Lock()
-	n.unusableSeeds = unusable
-	n.mu.Unlock()
+	s.mu.Lock()
+	s.unusableSeeds = unusable
+	s.mu.Unlock()
 	return addrs, allSeedsResolved
 }
 
-func (n *Swim) resolveSeed(ctx context.Context, seed string) (addrs []netip.AddrPort, nested []string, err error) {
+func (s *Swim) resolveSeed(ctx context.Context, seed string) (addrs []netip.AddrPort, nested []string, err error) {
 	if path, ok := strings.CutPrefix(seed, filePrefix); ok {
 		nested, err = readSeedFile(path)
 		return nil, nested, err
@@ -114,34 +114,34 @@ func (n *Swim) resolveSeed(ctx context.Context, seed string) (addrs []netip.Addr
 		return nil, nil, err
 	}
 	if name, ok := strings.CutPrefix(seed, srvPrefix); ok {
-		addrs, err = n.resolveSRV(ctx, name)
+		addrs, err = s.resolveSRV(ctx, name)
 		return addrs, nil, err
 	}
 	host, port, _ := net.SplitHostPort(seed)
 	p, _ := strconv.ParseUint(port, 10, 16)
-	addrs, err = n.resolveHost(ctx, host, uint16(p))
+	addrs, err = s.resolveHost(ctx, host, uint16(p))
 	return addrs, nil, err
 }
 
-func (n *Swim) resolveSRV(ctx context.Context, name string) (addrs []netip.AddrPort, err error) {
+func (s *Swim) resolveSRV(ctx context.Context, name string) (addrs []netip.AddrPort, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	_, srvs, err := n.dnsResolver.LookupSRV(ctx, "", "", name)
-	for _, s := range srvs { // LookupSRV returns the valid records even with an error
-		a, err2 := n.resolveHost(ctx, strings.TrimSuffix(s.Target, "."), s.Port)
+	_, srvs, err := s.dnsResolver.LookupSRV(ctx, "", "", name)
+	for _, srv := range srvs { // LookupSRV returns the valid records even with an error
+		a, err2 := s.resolveHost(ctx, strings.TrimSuffix(srv.Target, "."), srv.Port)
 		addrs = append(addrs, a...)
 		err = errors.Join(err, err2)
 	}
 	return addrs, err
 }
 
-func (n *Swim) resolveHost(ctx context.Context, host string, port uint16) ([]netip.AddrPort, error) {
+func (s *Swim) resolveHost(ctx context.Context, host string, port uint16) ([]netip.AddrPort, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.AddrPort{netip.AddrPortFrom(ip.Unmap().WithZone(""), port)}, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
-	ips, err := n.dnsResolver.LookupNetIP(ctx, "ip", host)
+	ips, err := s.dnsResolver.LookupNetIP(ctx, "ip", host)
 	addrs := make([]netip.AddrPort, 0, len(ips))
 	for _, ip := range ips {
 		addrs = append(addrs, netip.AddrPortFrom(ip.Unmap().WithZone(""), port))
@@ -151,18 +151,18 @@ func (n *Swim) resolveHost(ctx context.Context, host string, port uint16) ([]net
 
 // isSelf reports whether addr is this node: either the advertised address, or the gossip port at a local address that
 // the node listens on.
-func (n *Swim) isSelf(addr netip.AddrPort, local []netip.Addr) bool {
-	if addr == n.advertisedAddr {
+func (s *Swim) isSelf(addr netip.AddrPort, local []netip.Addr) bool {
+	if addr == s.advertisedAddr {
 		return true
 	}
-	if addr.Port() != n.boundPort() || n.cfg.transport != nil {
+	if addr.Port() != s.boundPort() || s.cfg.transport != nil {
 		return false
 	}
-	return addr.Addr().IsUnspecified() || addr.Addr() == n.boundAddr.Addr() || n.boundAddr.Addr().IsUnspecified() && isLocal(addr.Addr(), local)
+	return addr.Addr().IsUnspecified() || addr.Addr() == s.boundAddr.Addr() || s.boundAddr.Addr().IsUnspecified() && isLocal(addr.Addr(), local)
 }
 
 // boundPort returns the port that gossip listens on. Behind NAT, the advertised port may differ.
-func (n *Swim) boundPort() uint16 { return cmp.Or(n.boundAddr.Port(), n.advertisedAddr.Port()) }
+func (s *Swim) boundPort() uint16 { return cmp.Or(s.boundAddr.Port(), s.advertisedAddr.Port()) }
 
 // isLocal reports whether addr belongs to this machine.
 func isLocal(addr netip.Addr, local []netip.Addr) bool {
@@ -176,16 +176,16 @@ const localDialTimeout = time.Second
 // forwarded ports that lead back to this process, and addresses of this machine at which no process listens on the
 // gossip port. Dropping the latter is safe, because a node that later starts there has this node as a seed and contacts
 // it.
-func (n *Swim) removeOwnAddrs(missing []joinTarget) []joinTarget {
+func (s *Swim) removeOwnAddrs(missing []joinTarget) []joinTarget {
 	var local []netip.Addr
 	return slices.DeleteFunc(missing, func(t joinTarget) bool {
 		if !t.isSeed || t.name != "" || t.isLiveMember {
 			return false
 		}
-		n.mu.Lock()
-		leadsToSelf := time.Since(n.ownAddrDetectedAt[t.addr]) < idleRetryInterval
-		n.mu.Unlock()
-		if leadsToSelf || t.addr.Port() != n.boundPort() || n.cfg.transport != nil {
+		s.mu.Lock()
+		leadsToSelf := time.Since(s.ownAddrDetectedAt[t.addr]) < idleRetryInterval
+		s.mu.Unlock()
+		if leadsToSelf || t.addr.Port() != s.boundPort() || s.cfg.transport != nil {
 			return leadsToSelf
 		}
 		if local == nil {
@@ -194,7 +194,7 @@ func (n *Swim) removeOwnAddrs(missing []joinTarget) []joinTarget {
 		if !isLocal(t.addr.Addr(), local) {
 			return false
 		}
-		ctx, cancel := context.WithTimeout(n.ctx, localDialTimeout)
+		ctx, cancel := context.WithTimeout(s.ctx, localDialTimeout)
 		defer cancel()
 		c, err := new(net.Dialer).DialContext(ctx, "tcp", t.addr.String())
 		if err == nil {

@@ -4,34 +4,34 @@ import "maps"
 
 // recordMissingTargets records the seeds and members that the node is trying to contact, for ExpectedPeers. It records
 // the unresponsive seeds among them for SilentSeeds.
-func (n *Swim) recordMissingTargets(missing []joinTarget) {
+func (s *Swim) recordMissingTargets(missing []joinTarget) {
 	var silent []string
 	for _, t := range missing {
 		if t.isSeed && t.name == "" && !t.isLiveMember { // a seed that is also a former member is left out, because it is reported as a failed member
 			silent = append(silent, t.addr.String())
 		}
 	}
-	n.mu.Lock()
-	n.unresponsiveSeeds, n.missingTargets = silent, missing
-	n.mu.Unlock()
+	s.mu.Lock()
+	s.unresponsiveSeeds, s.missingTargets = silent, missing
+	s.mu.Unlock()
 }
 
 // SilentSeeds returns the seed addresses at which no node has responded. It returns nil until
 // EvJoined has been reported. For seeds that do not resolve to an address, see
 // [Swim.UnusableSeeds].
-func (n *Swim) SilentSeeds() []string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !n.joinReported {
+func (s *Swim) SilentSeeds() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.joinReported {
 		return nil
 	}
-	return n.unresponsiveSeeds
+	return s.unresponsiveSeeds
 }
 
 // UnusableSeeds maps each seed that failed in the latest attempt to the reason: a missing or
 // invalid seed file, or a name that does not resolve.
-func (n *Swim) UnusableSeeds() map[string]string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return maps.Clone(n.unusableSeeds)
+func (s *Swim) UnusableSeeds() map[string]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.unusableSeeds)
 }

@@ -158,62 +158,62 @@ func New(cfg Config) (*Swim, error) {
 
 // Addr returns the advertised host:port. If BindAddr has port 0, it contains the port that was
 // chosen.
-func (n *Swim) Addr() string { return n.advertisedAddr.String() }
+func (s *Swim) Addr() string { return s.advertisedAddr.String() }
 
 // SetTags replaces the node's tags. The change is broadcast asynchronously.
-func (n *Swim) SetTags(t Tags) {
-	n.mu.Lock()
-	n.localTags.Tags = t
-	n.mu.Unlock()
-	signalChannel(n.announceSignal)
+func (s *Swim) SetTags(t Tags) {
+	s.mu.Lock()
+	s.localTags.Tags = t
+	s.mu.Unlock()
+	signalChannel(s.announceSignal)
 }
 
 // Announce broadcasts that the local table has reached version. Announcements are rate-limited, and
 // only the latest one is sent.
-func (n *Swim) Announce(version uint64) {
-	n.mu.Lock()
-	n.tableVersion, n.versionAnnouncementDue = version, true
-	n.mu.Unlock()
-	signalChannel(n.announceSignal)
+func (s *Swim) Announce(version uint64) {
+	s.mu.Lock()
+	s.tableVersion, s.versionAnnouncementDue = version, true
+	s.mu.Unlock()
+	signalChannel(s.announceSignal)
 }
 
 // Leave announces a graceful shutdown, so peers do not have to detect a failure. It blocks for up
 // to 3 s while the announcement spreads. Call Shutdown afterwards. After an EvConflict with
 // Yield, Leave does nothing, because peers would attribute the announcement to the other process.
-func (n *Swim) Leave() error {
-	n.cancel()
-	n.mu.Lock()
-	stopped := n.isStopped
-	n.mu.Unlock()
-	if stopped || n.lostNameConflict.Load() {
+func (s *Swim) Leave() error {
+	s.cancel()
+	s.mu.Lock()
+	stopped := s.isStopped
+	s.mu.Unlock()
+	if stopped || s.lostNameConflict.Load() {
 		return nil
 	}
-	if err := n.serf.Leave(); err != nil {
+	if err := s.serf.Leave(); err != nil {
 		return err
 	}
 	// A peer ignores the first leave intent if it has learned that intent's Lamport time from an exchange of member lists,
 	// and then reports a failure. A second intent corrects that. It is only a repetition, so its timeout is not an error.
 	propagated := time.After(leavePropagateDelay)
-	_ = n.serf.RemoveFailedNode(n.cfg.Name)
+	_ = s.serf.RemoveFailedNode(s.cfg.Name)
 	<-propagated
 	return nil
 }
 
 // Shutdown stops gossiping and waits for all goroutines to exit, which can take up to 4 s if joins
 // are in flight. OnEvent is not called after it returns. It must not be called from OnEvent.
-func (n *Swim) Shutdown() error {
-	n.mu.Lock()
-	stopped := n.isStopped
-	n.isStopped = true
-	n.mu.Unlock()
+func (s *Swim) Shutdown() error {
+	s.mu.Lock()
+	stopped := s.isStopped
+	s.isStopped = true
+	s.mu.Unlock()
 	if stopped {
 		return nil
 	}
-	n.cancel()
-	err := n.serf.Shutdown()
-	n.backgroundGoroutines.Wait()
-	close(n.stopDelivery)
-	n.deliveryGoroutine.Wait()
+	s.cancel()
+	err := s.serf.Shutdown()
+	s.backgroundGoroutines.Wait()
+	close(s.stopDelivery)
+	s.deliveryGoroutine.Wait()
 	return err
 }
 

@@ -139,33 +139,33 @@ func (c *Config) serfConfig(n *Swim) (*serf.Config, error) {
 
 // openTransport opens the gossip sockets and sets m.Transport. If the configured port is 0, it also stores the chosen
 // port in m.
-func (n *Swim) openTransport(m *memberlist.Config) error {
-	if n.cfg.transport != nil {
-		m.Transport = n.cfg.transport
+func (s *Swim) openTransport(m *memberlist.Config) error {
+	if s.cfg.transport != nil {
+		m.Transport = s.cfg.transport
 		return nil
 	}
-	s, err := listen(n.boundAddr, n.log.stdLogger)
+	socks, err := listen(s.boundAddr, s.log.stdLogger)
 	if err != nil {
 		return err
 	}
-	m.Transport = s
+	m.Transport = socks
 	if m.BindPort == 0 {
-		m.BindPort = int(s.port())
+		m.BindPort = int(socks.port())
 		m.AdvertisePort = m.BindPort
 	}
 	return nil
 }
 
 // createSerf binds the address and starts serf.
-func (n *Swim) createSerf(c *serf.Config) (*serf.Serf, error) {
-	if err := n.openTransport(c.MemberlistConfig); err != nil {
+func (s *Swim) createSerf(c *serf.Config) (*serf.Serf, error) {
+	if err := s.openTransport(c.MemberlistConfig); err != nil {
 		return nil, err
 	}
 	transport := c.MemberlistConfig.Transport
-	c.MemberlistConfig.Transport = forgettingTransport{transport, n}
-	s, err := serf.Create(c)
+	c.MemberlistConfig.Transport = forgettingTransport{transport, s}
+	created, err := serf.Create(c)
 	if own, ok := transport.(*socketTransport); ok && err != nil {
 		own.Shutdown()
 	}
-	return s, err
+	return created, err
 }

@@ -96,66 +96,66 @@ const (
 // Failed returns the outcome of the login if the authenticator is not registered, times out or returns an invalid
 // response. If the authentication method uses a challenge, the client is still challenged, because it may be a
 // configured user. If its response is then wrong, the refusal states that the authenticator failed.
-func (q *Callout) Failed() Outcome { return q.continueLoginAs(nil, authenticatorFailed) }
+func (c *Callout) Failed() Outcome { return c.continueLoginAs(nil, authenticatorFailed) }
 
 // Answered completes the callout, and returns the outcome for the authenticator's response. A nil v means that the name
 // is unknown or the ticket is wrong.
-func (q *Callout) Answered(v *UserInfo) Outcome {
+func (c *Callout) Answered(v *UserInfo) Outcome {
 	if v == nil {
-		return q.continueLoginAs(nil, invalidCredentials)
+		return c.continueLoginAs(nil, invalidCredentials)
 	}
-	if v.Role == "" && q.challengeRevealsUser() {
-		model, err := q.decoyModelUser(v)
+	if v.Role == "" && c.challengeRevealsUser() {
+		model, err := c.decoyModelUser(v)
 		if err != nil {
-			q.Unusable = true
-			return q.Failed()
+			c.Unusable = true
+			return c.Failed()
 		}
-		return q.continueLoginAs(q.realm.decoyUserFor(q.Attempt.AuthID, q.Method, model), invalidCredentials)
+		return c.continueLoginAs(c.realm.decoyUserFor(c.Attempt.AuthID, c.Method, model), invalidCredentials)
 	}
-	u, err := v.toUser(q)
+	u, err := v.toUser(c)
 	if err != nil {
-		q.Unusable = true
-		return q.Failed()
+		c.Unusable = true
+		return c.Failed()
 	}
-	return q.continueLoginAs(u, invalidCredentials)
+	return c.continueLoginAs(u, invalidCredentials)
 }
 
 // continueLoginAs continues the login with u, the user that the authenticator described, or nil. A configured user with
 // the same name takes precedence, so an authenticator cannot admit a client under that name. If there is no user and
 // the challenge would reveal that, the client gets the challenge of a made-up (decoy) user.
-func (q *Callout) continueLoginAs(u *User, onFailure *Refusal) Outcome {
-	isConfiguredName := u != nil && !u.isDecoy && q.realm.reservedUsers.hasAuthID(u.AuthID)
+func (c *Callout) continueLoginAs(u *User, onFailure *Refusal) Outcome {
+	isConfiguredName := u != nil && !u.isDecoy && c.realm.reservedUsers.hasAuthID(u.AuthID)
 	switch {
-	case q.staticUser != nil:
-		u = q.staticUser
-	case isConfiguredName && q.challengeRevealsUser():
-		u = q.realm.decoyUserFromModel(u, u.AuthID) // the challenge resembles those of the authenticator's other users
+	case c.staticUser != nil:
+		u = c.staticUser
+	case isConfiguredName && c.challengeRevealsUser():
+		u = c.realm.decoyUserFromModel(u, u.AuthID) // the challenge resembles those of the authenticator's other users
 	case isConfiguredName:
 		u = nil
-	case u == nil && q.challengeRevealsUser():
-		u = q.realm.decoyUserFor(q.Attempt.AuthID, q.Method, q.realm.defaultDynamicDecoyModel(q.Attempt.AuthID))
+	case u == nil && c.challengeRevealsUser():
+		u = c.realm.decoyUserFor(c.Attempt.AuthID, c.Method, c.realm.defaultDynamicDecoyModel(c.Attempt.AuthID))
 	}
-	return q.resumeLogin(u, onFailure)
+	return c.resumeLogin(u, onFailure)
 }
 
 // challengeRevealsUser reports whether the method's challenge contains data about the user, such as a salt.
-func (q *Callout) challengeRevealsUser() bool {
-	return q.Method == MethodCRA || q.Method == MethodScram
+func (c *Callout) challengeRevealsUser() bool {
+	return c.Method == MethodCRA || c.Method == MethodScram
 }
 
 // decoyModelUser builds a user with the key derivation parameters of the authenticator's response v. When the authenticator
 // does not know a name, the made-up (decoy) user for that name imitates this user.
-func (q *Callout) decoyModelUser(v *UserInfo) (*User, error) {
+func (c *Callout) decoyModelUser(v *UserInfo) (*User, error) {
 	info := *v // a copy of the response, whose secrets are replaced with dummies below
-	info.AuthID, info.Role, info.Secret, info.StoredKey, info.ServerKey = "", q.realm.decoyRole(q.Attempt.AuthID), "-", zeroKeyHex, zeroKeyHex
-	return info.toUser(q)
+	info.AuthID, info.Role, info.Secret, info.StoredKey, info.ServerKey = "", c.realm.decoyRole(c.Attempt.AuthID), "-", zeroKeyHex, zeroKeyHex
+	return info.toUser(c)
 }
 
 var zeroKeyHex = hex.EncodeToString(make([]byte, scramKeyBytes))
 
 // toUser validates the response and converts it to a User.
-func (v *UserInfo) toUser(q *Callout) (*User, error) {
-	u := &User{AuthID: v.AuthID, Role: v.Role, authProviderName: ProviderDynamic, claims: v.Claims, authExtraMsgpack: v.Extra, assignedRealm: v.Realm, hasAssignedRealm: v.HasRealm}
+func (ui *UserInfo) toUser(q *Callout) (*User, error) {
+	u := &User{AuthID: ui.AuthID, Role: ui.Role, authProviderName: ProviderDynamic, claims: ui.Claims, authExtraMsgpack: ui.Extra, assignedRealm: ui.Realm, hasAssignedRealm: ui.HasRealm}
 	if requested := q.Attempt.AuthID; u.AuthID == "" {
 		u.AuthID = requested
 	} else if requested != "" && requested != u.AuthID {
@@ -166,17 +166,17 @@ func (v *UserInfo) toUser(q *Callout) (*User, error) {
 		q.UnusableReason = fmt.Sprintf("its authid has %d bytes, but the limit is %d", len(u.AuthID), maxHelloFieldBytes)
 		return nil, errInvalidResponse
 	}
-	if u.Role == "" || v.Iterations > maxKDFIterations || v.KeyLen > maxDerivedKeyBytes || v.Memory > maxArgon2MemoryKiB {
+	if u.Role == "" || ui.Iterations > maxKDFIterations || ui.KeyLen > maxDerivedKeyBytes || ui.Memory > maxArgon2MemoryKiB {
 		return nil, errInvalidResponse
 	}
 	var err error
 	switch q.Method {
 	case MethodCRA:
-		u.CRA, err = v.craKey()
+		u.CRA, err = ui.craKey()
 	case MethodScram:
-		u.Scram, err = v.scramKey()
+		u.Scram, err = ui.scramKey()
 	case MethodCryptosign:
-		if v.PubKey != "" && v.PubKey != q.Attempt.Extra.PubKey {
+		if ui.PubKey != "" && ui.PubKey != q.Attempt.Extra.PubKey {
 			err = errInvalidResponse
 		}
 	}
@@ -187,27 +187,27 @@ func (v *UserInfo) toUser(q *Callout) (*User, error) {
 	return u, err
 }
 
-func (v *UserInfo) craKey() (*CRAKey, error) {
-	k := &CRAKey{Key: []byte(v.Secret), Salt: v.Salt, Iterations: int(v.Iterations), KeyLen: int(v.KeyLen)}
-	if v.Salt != "" && k.Iterations == 0 {
+func (ui *UserInfo) craKey() (*CRAKey, error) {
+	k := &CRAKey{Key: []byte(ui.Secret), Salt: ui.Salt, Iterations: int(ui.Iterations), KeyLen: int(ui.KeyLen)}
+	if ui.Salt != "" && k.Iterations == 0 {
 		k.Iterations = defaultCRAIterations
 	}
-	if v.Salt != "" && k.KeyLen == 0 {
+	if ui.Salt != "" && k.KeyLen == 0 {
 		k.KeyLen = defaultCRAKeyLen
 	}
-	if v.Secret == "" {
+	if ui.Secret == "" {
 		return nil, errInvalidResponse
 	}
 	return k, nil
 }
 
-func (v *UserInfo) scramKey() (*ScramKey, error) {
-	k := &ScramKey{KDF: v.KDF, Iterations: int(v.Iterations), Memory: int(v.Memory)}
-	k.Salt = DecodeSalt(v.KDF, v.Salt)
+func (ui *UserInfo) scramKey() (*ScramKey, error) {
+	k := &ScramKey{KDF: ui.KDF, Iterations: int(ui.Iterations), Memory: int(ui.Memory)}
+	k.Salt = DecodeSalt(ui.KDF, ui.Salt)
 	if len(k.Salt) == 0 {
 		return nil, errInvalidResponse
 	}
-	k.StoredKey, k.ServerKey = DecodeDerivedKey(v.StoredKey), DecodeDerivedKey(v.ServerKey)
+	k.StoredKey, k.ServerKey = DecodeDerivedKey(ui.StoredKey), DecodeDerivedKey(ui.ServerKey)
 	if k.StoredKey == nil || k.ServerKey == nil {
 		return nil, errInvalidResponse
 	}

@@ -36,14 +36,14 @@ type Response struct {
 }
 
 // HelloExtra returns the authextra of HELLO.
-func (p *Credentials) HelloExtra(random func() uint64) (Extra, error) {
-	switch p.Method {
+func (creds *Credentials) HelloExtra(random func() uint64) (Extra, error) {
+	switch creds.Method {
 	case MethodScram, MethodScramShort:
 		var nonce [16]byte
 		fillRandom(nonce[:], random)
 		return Extra{Nonce: base64.StdEncoding.EncodeToString(nonce[:])}, nil
 	case MethodCryptosign:
-		key, err := p.cryptosignKey()
+		key, err := creds.cryptosignKey()
 		if err != nil {
 			return Extra{}, err
 		}
@@ -52,11 +52,11 @@ func (p *Credentials) HelloExtra(random func() uint64) (Extra, error) {
 		return Extra{}, nil
 	}
 	return Extra{}, fmt.Errorf("auth: unsupported authentication method %q: use %s, %s, %s, %s or %s",
-		p.Method, MethodTicket, MethodCRA, MethodScramShort, MethodCryptosign, MethodCertificate)
+		creds.Method, MethodTicket, MethodCRA, MethodScramShort, MethodCryptosign, MethodCertificate)
 }
 
-func (p *Credentials) cryptosignKey() (ed25519.PrivateKey, error) {
-	seed, err := hex.DecodeString(strings.TrimSpace(string(p.Secret)))
+func (creds *Credentials) cryptosignKey() (ed25519.PrivateKey, error) {
+	seed, err := hex.DecodeString(strings.TrimSpace(string(creds.Secret)))
 	if err != nil || len(seed) != ed25519.SeedSize {
 		return nil, errors.New("auth: a cryptosign private key must be 32 bytes in hex")
 	}
@@ -64,26 +64,26 @@ func (p *Credentials) cryptosignKey() (ed25519.PrivateKey, error) {
 }
 
 // Respond computes the response to a challenge. hello is the result of HelloExtra.
-func (p *Credentials) Respond(hello, challenge *Extra) (Response, error) {
-	switch p.Method {
+func (creds *Credentials) Respond(hello, challenge *Extra) (Response, error) {
+	switch creds.Method {
 	case MethodTicket:
-		return Response{Signature: string(p.Secret)}, nil
+		return Response{Signature: string(creds.Secret)}, nil
 	case MethodCRA:
-		return p.respondCRA(challenge)
+		return creds.respondCRA(challenge)
 	case MethodCryptosign:
-		return p.respondCryptosign(challenge)
+		return creds.respondCryptosign(challenge)
 	}
-	return p.respondScram(hello, challenge)
+	return creds.respondScram(hello, challenge)
 }
 
-func (p *Credentials) respondCRA(c *Extra) (Response, error) {
-	k := &CRAKey{Key: []byte(p.Secret)}
+func (creds *Credentials) respondCRA(c *Extra) (Response, error) {
+	k := &CRAKey{Key: []byte(creds.Secret)}
 	if c.Salt != "" {
 		if c.Iterations > maxClientIterations || c.KeyLen > maxClientKeyLen {
 			return Response{}, errKDFTooExpensive
 		}
 		var err error
-		k, err = NewCRAKey(p.Secret, c.Salt, int(c.Iterations), int(c.KeyLen))
+		k, err = NewCRAKey(creds.Secret, c.Salt, int(c.Iterations), int(c.KeyLen))
 		if err != nil {
 			return Response{}, err
 		}
@@ -93,8 +93,8 @@ func (p *Credentials) respondCRA(c *Extra) (Response, error) {
 	return Response{Signature: base64.StdEncoding.EncodeToString(h.Sum(nil))}, nil
 }
 
-func (p *Credentials) respondCryptosign(c *Extra) (Response, error) {
-	key, err := p.cryptosignKey()
+func (creds *Credentials) respondCryptosign(c *Extra) (Response, error) {
+	key, err := creds.cryptosignKey()
 	if err != nil {
 		return Response{}, err
 	}
@@ -107,7 +107,7 @@ func (p *Credentials) respondCryptosign(c *Extra) (Response, error) {
 
 var errKDFTooExpensive = errors.New("auth: the router's key derivation parameters are outside this client's limits")
 
-func (p *Credentials) respondScram(hello, c *Extra) (a Response, err error) {
+func (creds *Credentials) respondScram(hello, c *Extra) (a Response, err error) {
 	salt, err := base64.StdEncoding.DecodeString(c.Salt)
 	switch {
 	case err != nil:
@@ -123,11 +123,11 @@ func (p *Credentials) respondScram(hello, c *Extra) (a Response, err error) {
 	case c.KDF != KDFPBKDF2 && c.Iterations > maxArgon2Iterations:
 		return a, errKDFTooExpensive
 	}
-	saltedSecret, err := saltedPassword(c.KDF, p.Secret, salt, int(c.Iterations), int(c.Memory))
+	saltedSecret, err := saltedPassword(c.KDF, creds.Secret, salt, int(c.Iterations), int(c.Memory))
 	if err != nil {
 		return a, err
 	}
-	message := scramAuthMessage(p.AuthID, hello.Nonce, c, noChannelBindingHeader)
+	message := scramAuthMessage(creds.AuthID, hello.Nonce, c, noChannelBindingHeader)
 	key := hmacSHA256(saltedSecret, "Client Key")
 	storedKey := sha256.Sum256(key)
 	proof := hmacSHA256(storedKey[:], message)

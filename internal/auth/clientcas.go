@@ -42,11 +42,11 @@ func NewClientCAs(cas []*x509.Certificate) ClientCAs {
 	return set
 }
 
-func (set ClientCAs) containsAny(roots CertificateRoots) bool {
+func (c ClientCAs) containsAny(roots CertificateRoots) bool {
 	for ; len(roots) >= sha256.Size; roots = roots[sha256.Size:] {
-		if set.digests[caDigest([]byte(roots[:sha256.Size]))] {
+		if c.digests[caDigest([]byte(roots[:sha256.Size]))] {
 			return true
 		}
 	}
-	return set.digests == nil
+	return c.digests == nil
 }

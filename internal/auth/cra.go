@@ -61,23 +61,23 @@ func NewCRAKey(secret Secret, salt string, iterations, keyLen int) (*CRAKey, err
 }
 
 // beginCRA creates the challenge, a JSON object with the session's identity, a nonce and the time (CRA-01).
-func (x *Exchange) beginCRA(a *Attempt, random func() uint64) {
+func (e *Exchange) beginCRA(a *Attempt, random func() uint64) {
 	var nonce [16]byte
 	fillRandom(nonce[:], random)
-	b := append([]byte(`{"authid":`), quoteJSON(x.user.AuthID)...)
-	b = append(append(b, `,"authrole":`...), quoteJSON(x.user.Role)...)
-	b = append(append(b, `,"authmethod":"wampcra","authprovider":`...), quoteJSON(x.user.authProvider())...)
+	b := append([]byte(`{"authid":`), quoteJSON(e.user.AuthID)...)
+	b = append(append(b, `,"authrole":`...), quoteJSON(e.user.Role)...)
+	b = append(append(b, `,"authmethod":"wampcra","authprovider":`...), quoteJSON(e.user.authProvider())...)
 	b = append(append(b, `,"session":`...), strconv.FormatUint(a.Session, 10)...)
 	b = append(append(b, `,"nonce":"`...), hex.EncodeToString(nonce[:])...)
 	b = time.UnixMilli(a.Millis).UTC().AppendFormat(append(b, `","timestamp":"`...), "2006-01-02T15:04:05.000Z")
 	challenge := string(append(b, `"}`...))
 
-	k := x.user.CRA
-	x.Challenge = Extra{Challenge: challenge}
+	k := e.user.CRA
+	e.Challenge = Extra{Challenge: challenge}
 	if k.Salt != "" {
-		x.Challenge.Salt, x.Challenge.Iterations, x.Challenge.KeyLen = k.Salt, uint64(k.Iterations), uint64(k.KeyLen)
+		e.Challenge.Salt, e.Challenge.Iterations, e.Challenge.KeyLen = k.Salt, uint64(k.Iterations), uint64(k.KeyLen)
 	}
-	x.verifySignature = func(signature string, _ *Extra) (Extra, bool) {
+	e.verifySignature = func(signature string, _ *Extra) (Extra, bool) {
 		h := hmac.New(sha256.New, k.Key)
 		h.Write([]byte(challenge))
 		want := base64.StdEncoding.EncodeToString(h.Sum(nil))

@@ -97,38 +97,38 @@ func (f *keyFile) parseJWKSet(set []json.RawMessage) (wellFormed bool) {
 }
 
 // key returns the public key or the Secret.
-func (w *jwk) key() (any, error) {
-	curve := map[string]elliptic.Curve{"P-256": elliptic.P256(), "P-384": elliptic.P384(), "P-521": elliptic.P521()}[w.Crv]
+func (j *jwk) key() (any, error) {
+	curve := map[string]elliptic.Curve{"P-256": elliptic.P256(), "P-384": elliptic.P384(), "P-521": elliptic.P521()}[j.Crv]
 	switch {
-	case w.N == "" && w.X == "" && len(w.X5c) > 0:
-		der, err := decodeJWKField("x5c", w.X5c[0])
+	case j.N == "" && j.X == "" && len(j.X5c) > 0:
+		der, err := decodeJWKField("x5c", j.X5c[0])
 		if err != nil {
 			return nil, err
 		}
 		return parseDERPublicKey("CERTIFICATE", der)
-	case w.Kty == "RSA":
-		return w.rsaPublicKey()
-	case w.Kty == "EC" && curve != nil:
-		return w.ecdsaPublicKey(curve)
-	case w.Kty == "OKP" && w.Crv == "Ed25519":
-		x, err := decodeJWKField("x", w.X)
+	case j.Kty == "RSA":
+		return j.rsaPublicKey()
+	case j.Kty == "EC" && curve != nil:
+		return j.ecdsaPublicKey(curve)
+	case j.Kty == "OKP" && j.Crv == "Ed25519":
+		x, err := decodeJWKField("x", j.X)
 		if err == nil && len(x) != ed25519.PublicKeySize {
 			err = fmt.Errorf("its x has %d bytes, not %d", len(x), ed25519.PublicKeySize)
 		}
 		return ed25519.PublicKey(x), err
-	case w.Kty == "oct":
-		k, err := decodeJWKField("k", w.K)
+	case j.Kty == "oct":
+		k, err := decodeJWKField("k", j.K)
 		return Secret(k), err
 	}
-	return nil, fmt.Errorf("its type %.40q %w", strings.TrimSpace(w.Kty+" "+w.Crv), errUnsupportedType)
+	return nil, fmt.Errorf("its type %.40q %w", strings.TrimSpace(j.Kty+" "+j.Crv), errUnsupportedType)
 }
 
-func (w *jwk) rsaPublicKey() (*rsa.PublicKey, error) {
-	n, err := decodeJWKField("n", w.N)
+func (j *jwk) rsaPublicKey() (*rsa.PublicKey, error) {
+	n, err := decodeJWKField("n", j.N)
 	if err != nil {
 		return nil, err
 	}
-	e, err := decodeJWKField("e", w.E)
+	e, err := decodeJWKField("e", j.E)
 	if err != nil {
 		return nil, err
 	}
@@ -141,10 +141,10 @@ func (w *jwk) rsaPublicKey() (*rsa.PublicKey, error) {
 
 // ecdsaPublicKey accepts coordinates with missing or extra leading zero bytes, which issuers produce when they encode them as
 // integers.
-func (w *jwk) ecdsaPublicKey(curve elliptic.Curve) (*ecdsa.PublicKey, error) {
+func (j *jwk) ecdsaPublicKey(curve elliptic.Curve) (*ecdsa.PublicKey, error) {
 	const uncompressed = 4
 	point, size := []byte{uncompressed}, (curve.Params().BitSize+7)/8
-	for _, member := range [][2]string{{"x", w.X}, {"y", w.Y}} {
+	for _, member := range [][2]string{{"x", j.X}, {"y", j.Y}} {
 		b, err := decodeJWKField(member[0], member[1])
 		if err != nil {
 			return nil, err
@@ -154,7 +154,7 @@ func (w *jwk) ecdsaPublicKey(curve elliptic.Curve) (*ecdsa.PublicKey, error) {
 	}
 	key, err := ecdsa.ParseUncompressedPublicKey(curve, point)
 	if err != nil {
-		return nil, errors.New("its x and y are not a point on " + w.Crv)
+		return nil, errors.New("its x and y are not a point on " + j.Crv)
 	}
 	return key, nil
 }

@@ -43,12 +43,12 @@ type KeyWait struct {
 
 // startKeyWait starts a fetch of the issuer's keys if err, an error of Verify, shows that newer keys might verify the
 // token. It returns the waiting login, or nil if a fetch cannot help.
-func (t *Verifier) startKeyWait(err error, token string, retry func() Outcome) *KeyWait {
+func (v *Verifier) startKeyWait(err error, token string, retry func() Outcome) *KeyWait {
 	cause, unknown := errors.AsType[unknownKeyError](err)
-	if !unknown || t.RefreshKeys == nil {
+	if !unknown || v.RefreshKeys == nil {
 		return nil
 	}
-	return &KeyWait{Bytes: len(token), cause: cause, refreshState: t.RefreshKeys(), retryLogin: retry}
+	return &KeyWait{Bytes: len(token), cause: cause, refreshState: v.RefreshKeys(), retryLogin: retry}
 }
 
 // Poll returns the outcome of the login and true once the wait is over. Until then, calling it is cheap.

@@ -136,16 +136,16 @@ func newTokenFixture(t *testing.T, rules TokenRules, keys ...TokenKey) *tokenFix
 	return d
 }
 
-func (d *tokenFixture) show(t *testing.T, token string, change ...func(*Attempt)) Outcome {
+func (tf *tokenFixture) show(t *testing.T, token string, change ...func(*Attempt)) Outcome {
 	t.Helper()
 	a := attempt("", MethodTicket)
 	for _, f := range change {
 		f(a)
 	}
-	o := challenged(t, d.Begin(a, seededRand()), MethodTicket).Answer(token, &Extra{})
-	d.err = o.Cause
+	o := challenged(t, tf.Begin(a, seededRand()), MethodTicket).Answer(token, &Extra{})
+	tf.err = o.Cause
 	if o.Principal != nil {
-		d.ends = noon.Add(o.Principal.ValidFor)
+		tf.ends = noon.Add(o.Principal.ValidFor)
 	}
 	return o
 }

@@ -15,26 +15,26 @@ func newReservedCredentials(base *reservedCredentials) *reservedCredentials {
 	return &reservedCredentials{authIDs: map[string]bool{}, ticketHashes: map[[sha256.Size]byte]bool{}, inherited: base}
 }
 
-func (v *reservedCredentials) addUser(u *User) {
-	v.authIDs[u.AuthID] = true
+func (c *reservedCredentials) addUser(u *User) {
+	c.authIDs[u.AuthID] = true
 	if u.Ticket != "" {
-		v.ticketHashes[sha256.Sum256([]byte(u.Ticket))] = true
+		c.ticketHashes[sha256.Sum256([]byte(u.Ticket))] = true
 	}
 }
 
 // hasAuthID reports whether a configured user has the authid. It takes the same number of lookups for every name.
-func (v *reservedCredentials) hasAuthID(authID string) (found bool) {
-	for ; v != nil; v = v.inherited {
-		found = v.authIDs[authID] || found
+func (c *reservedCredentials) hasAuthID(authID string) (found bool) {
+	for ; c != nil; c = c.inherited {
+		found = c.authIDs[authID] || found
 	}
 	return found
 }
 
 // hasTicket reports whether a configured user has the ticket.
-func (v *reservedCredentials) hasTicket(ticket string) (found bool) {
+func (c *reservedCredentials) hasTicket(ticket string) (found bool) {
 	digest := sha256.Sum256([]byte(ticket))
-	for ; v != nil; v = v.inherited {
-		found = v.ticketHashes[digest] || found
+	for ; c != nil; c = c.inherited {
+		found = c.ticketHashes[digest] || found
 	}
 	return found
 }

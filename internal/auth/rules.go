@@ -35,7 +35,7 @@ func ActionsOf(actions ...Action) (s Actions) {
 }
 
 // Has reports whether the action is in the set.
-func (s Actions) Has(a Action) bool { return s&(1<<a) != 0 }
+func (acts Actions) Has(a Action) bool { return acts&(1<<a) != 0 }
 
 // MaxRules limits the number of rules of a role, because all of them are evaluated for a URI whose verdict is not
 // cached.
@@ -218,23 +218,23 @@ const specificityAbovePrefixes = math.MaxInt32 / 2
 
 // componentsBeforeWildcard returns the number of components before the first empty one. Of two wildcard rules that match
 // the same URI, the one with more such components starts with the longer text.
-func (x *compiledRule) componentsBeforeWildcard() int {
-	if x.template != nil {
-		return slices.IndexFunc(x.template.parts, func(p templatePart) bool { return p.kind == literalPart && p.text == "" })
+func (r *compiledRule) componentsBeforeWildcard() int {
+	if r.template != nil {
+		return slices.IndexFunc(r.template.parts, func(p templatePart) bool { return p.kind == literalPart && p.text == "" })
 	}
-	return slices.Index(strings.Split(x.URI, "."), "")
+	return slices.Index(strings.Split(r.URI, "."), "")
 }
 
 // specificity returns the specificity of the rule if it matches with the policy m: higher is more specific. length is the
 // length of the prefix, for prefix rules.
-func (x *compiledRule) specificity(m wamp.Match, length int) int {
+func (r *compiledRule) specificity(m wamp.Match, length int) int {
 	switch m {
 	case wamp.Exact:
 		return math.MaxInt
 	case wamp.Prefix:
 		return 1 + length
 	}
-	return x.wildcardSpecificity
+	return r.wildcardSpecificity
 }
 
 // Personal reports whether verdicts on the action can differ between sessions, because a rule with placeholders names
@@ -298,13 +298,13 @@ func decideURI(list []*compiledRule, subject *Subject, a Action, uri string) Ver
 
 // specificityFor returns how specific the rule is for a URI (see specificity), or -1 if the rule does not apply to
 // the URI.
-func (x *compiledRule) specificityFor(subject *Subject, denies bool, uri string) int {
+func (r *compiledRule) specificityFor(subject *Subject, denies bool, uri string) int {
 	var length int
 	var applies bool
-	match := x.uriSet.match
-	switch t := x.template; {
+	match := r.uriSet.match
+	switch t := r.template; {
 	case t == nil:
-		length, applies = len(x.URI), x.uriSet.matches(uri)
+		length, applies = len(r.URI), r.uriSet.matches(uri)
 	case denies:
 		length, applies = t.overlaps(subject, pattern{uri, wamp.Exact})
 		match = t.match
@@ -315,7 +315,7 @@ func (x *compiledRule) specificityFor(subject *Subject, denies bool, uri string)
 	if !applies {
 		return -1
 	}
-	return x.specificity(match, length)
+	return r.specificity(match, length)
 }
 
 // decidePattern allows a pattern if one rule allows all of its URIs and no rule denies any.
@@ -330,18 +330,18 @@ func (r *Rules) decidePattern(subject *Subject, a Action, p pattern) (v Verdict)
 	return v
 }
 
-func (x *compiledRule) overlaps(subject *Subject, p pattern) (ok bool) {
-	if x.template == nil {
-		return x.uriSet.overlaps(p)
+func (r *compiledRule) overlaps(subject *Subject, p pattern) (ok bool) {
+	if r.template == nil {
+		return r.uriSet.overlaps(p)
 	}
-	_, ok = x.template.overlaps(subject, p)
+	_, ok = r.template.overlaps(subject, p)
 	return ok
 }
 
-func (x *compiledRule) covers(subject *Subject, p pattern) (ok bool) {
-	if x.template == nil {
-		return x.uriSet.covers(p)
+func (r *compiledRule) covers(subject *Subject, p pattern) (ok bool) {
+	if r.template == nil {
+		return r.uriSet.covers(p)
 	}
-	_, ok = x.template.covers(subject, p)
+	_, ok = r.template.covers(subject, p)
 	return ok
 }

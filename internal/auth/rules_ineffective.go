@@ -20,13 +20,13 @@ const (
 	allowAndDiscloseEffect
 )
 
-func (x *compiledRule) effectOn(a Action) ruleEffect {
+func (r *compiledRule) effectOn(a Action) ruleEffect {
 	switch {
-	case x.Deny.Has(a):
+	case r.Deny.Has(a):
 		return denyEffect
-	case x.Disclose.Has(a):
+	case r.Disclose.Has(a):
 		return allowAndDiscloseEffect
-	case x.Allow.Has(a):
+	case r.Allow.Has(a):
 		return allowEffect
 	}
 	return noEffect
@@ -58,42 +58,42 @@ func (r *Rules) Ineffective() (found []IneffectiveRule) {
 	return found
 }
 
-// coversRule reports whether x matches all URIs of the rule other, for every session.
-func (x *compiledRule) coversRule(other *compiledRule) bool {
-	if x.Template {
-		return other.Template && x.URI == other.URI && x.Match == other.Match
+// coversRule reports whether r matches all URIs of the rule other, for every session.
+func (r *compiledRule) coversRule(other *compiledRule) bool {
+	if r.Template {
+		return other.Template && r.URI == other.URI && r.Match == other.Match
 	}
-	return x.uriSet.covers(other.uriSet)
+	return r.uriSet.covers(other.uriSet)
 }
 
-// overriddenActions returns the actions of a covered rule for which x takes precedence and decides the opposite.
-func (x *compiledRule) overriddenActions(covered *compiledRule) (actions Actions) {
-	if x.minSpecificity() >= covered.minSpecificity() {
-		actions |= x.Deny & covered.Allow
+// overriddenActions returns the actions of a covered rule for which r takes precedence and decides the opposite.
+func (r *compiledRule) overriddenActions(covered *compiledRule) (actions Actions) {
+	if r.minSpecificity() >= covered.minSpecificity() {
+		actions |= r.Deny & covered.Allow
 	}
-	if x.minSpecificity() > covered.minSpecificity() {
-		actions |= x.Allow & covered.Deny
+	if r.minSpecificity() > covered.minSpecificity() {
+		actions |= r.Allow & covered.Deny
 	}
 	return actions
 }
 
 // minSpecificity returns the rule's specificity. For a prefix template, it assumes the shortest value.
-func (x *compiledRule) minSpecificity() int {
-	if t := x.template; t != nil {
-		return x.specificity(t.match, len(t.literalPrefix)+1)
+func (r *compiledRule) minSpecificity() int {
+	if t := r.template; t != nil {
+		return r.specificity(t.match, len(t.literalPrefix)+1)
 	}
-	return x.specificity(x.uriSet.match, len(x.URI))
+	return r.specificity(r.uriSet.match, len(r.URI))
 }
 
-// decidesLike reports whether x has the effect of a covered rule on all of that rule's actions.
-func (x *compiledRule) decidesLike(covered *compiledRule) bool {
+// decidesLike reports whether r has the effect of a covered rule on all of that rule's actions.
+func (r *compiledRule) decidesLike(covered *compiledRule) bool {
 	// Only a rule in a reserved namespace allows the privileged procedures, and only an exact rule allows all of them.
 	if covered.Allow.Has(Call) && covered.inReservedNamespace &&
-		(!x.inReservedNamespace || NeedsExactRule(Call, covered.URI) && x.Match != wamp.Exact) {
+		(!r.inReservedNamespace || NeedsExactRule(Call, covered.URI) && r.Match != wamp.Exact) {
 		return false
 	}
 	for a := range NumActions {
-		if effect := covered.effectOn(a); effect != noEffect && effect != x.effectOn(a) {
+		if effect := covered.effectOn(a); effect != noEffect && effect != r.effectOn(a) {
 			return false
 		}
 	}

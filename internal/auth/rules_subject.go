@@ -36,22 +36,22 @@ type ClaimIndex struct {
 // lastMatchedValueBytes is the size of the cache ClaimIndex.lastMatchedValue, which fits a claim value as long as a UUID.
 const lastMatchedValueBytes = 39
 
-// ensureIndexFor builds the index of the claim values for the rules r, unless v already has it.
-func (v *ClaimIndex) ensureIndexFor(r *Rules) {
-	if v.rules != r {
-		v.buildIndex(r)
+// ensureIndexFor builds the index of the claim values for the rules r, unless ci already has it.
+func (ci *ClaimIndex) ensureIndexFor(r *Rules) {
+	if ci.rules != r {
+		ci.buildIndex(r)
 	}
 }
 
-func (v *ClaimIndex) buildIndex(r *Rules) {
-	*v = ClaimIndex{Claims: v.Claims, rules: r}
-	all := v.Claims.decode()
+func (ci *ClaimIndex) buildIndex(r *Rules) {
+	*ci = ClaimIndex{Claims: ci.Claims, rules: r}
+	all := ci.Claims.decode()
 	var entries []string
 	for i, name := range r.templateClaimNames {
 		claim, _ := claimOf(all, name)
 		values := slices.DeleteFunc(namesListedInClaim(name, claim), func(s string) bool { return s == "" })
 		if list, isList := claim.([]any); len(values) > 0 && (!isList || len(list) == len(values)) {
-			v.usableClaimMask |= 1 << i
+			ci.usableClaimMask |= 1 << i
 		}
 		for _, value := range values {
 			entries = append(entries, string(wamp.AppendEscapedURIComponent([]byte{byte(i)}, value)))
@@ -65,33 +65,33 @@ func (v *ClaimIndex) buildIndex(r *Rules) {
 		at += uint32(len(e))
 		offsets = binary.LittleEndian.AppendUint32(offsets, at)
 	}
-	v.packedSortedValues = string(offsets) + strings.Join(entries, "")
+	ci.packedSortedValues = string(offsets) + strings.Join(entries, "")
 }
 
 const claimIndexOffsetBytes = 4
 
-func (v *ClaimIndex) entryOffset(i int) int {
-	return int(binary.LittleEndian.Uint32(wamp.UnsafeBytes(v.packedSortedValues[claimIndexOffsetBytes*i:])))
+func (ci *ClaimIndex) entryOffset(i int) int {
+	return int(binary.LittleEndian.Uint32(wamp.UnsafeBytes(ci.packedSortedValues[claimIndexOffsetBytes*i:])))
 }
 
 // hasClaimValue reports whether c, which is not empty, is a value of the placeholder's claim.
-func (v *ClaimIndex) hasClaimValue(p *templatePart, c string) bool {
-	v.ensureIndexFor(p.rules)
-	if int(v.lastMatchedLen) == 1+len(c) && v.lastMatchedValue[0] == byte(p.claimIndex) && string(v.lastMatchedValue[1:v.lastMatchedLen]) == c {
+func (ci *ClaimIndex) hasClaimValue(p *templatePart, c string) bool {
+	ci.ensureIndexFor(p.rules)
+	if int(ci.lastMatchedLen) == 1+len(c) && ci.lastMatchedValue[0] == byte(p.claimIndex) && string(ci.lastMatchedValue[1:ci.lastMatchedLen]) == c {
 		return true
 	}
-	found := v.firstValueAtLeast(p.claimIndex, c) == c
+	found := ci.firstValueAtLeast(p.claimIndex, c) == c
 	if found && len(c) < lastMatchedValueBytes {
-		v.lastMatchedValue[0], v.lastMatchedLen = byte(p.claimIndex), uint8(1+copy(v.lastMatchedValue[1:], c))
+		ci.lastMatchedValue[0], ci.lastMatchedLen = byte(p.claimIndex), uint8(1+copy(ci.lastMatchedValue[1:], c))
 	}
 	return found
 }
 
 // firstValueAtLeast returns the smallest value of the given claim that is greater than or equal to c, or "" if there is none.
-func (v *ClaimIndex) firstValueAtLeast(claim int, c string) (value string) {
-	for low, high := 0, v.entryOffset(0)/claimIndexOffsetBytes-1; low < high; {
+func (ci *ClaimIndex) firstValueAtLeast(claim int, c string) (value string) {
+	for low, high := 0, ci.entryOffset(0)/claimIndexOffsetBytes-1; low < high; {
 		middle := int(uint(low+high) >> 1)
-		e := v.packedSortedValues[v.entryOffset(middle):v.entryOffset(middle+1)]
+		e := ci.packedSortedValues[ci.entryOffset(middle):ci.entryOffset(middle+1)]
 		order := int(e[0]) - claim
 		if order == 0 {
 			order = strings.Compare(e[1:], c)

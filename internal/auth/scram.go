@@ -158,7 +158,7 @@ func hmacSHA256(key []byte, text string) []byte {
 
 // beginScram creates the challenge, whose nonce is the client's followed by the router's (SCR-02). Channel binding is
 // not supported for scram (SCR-05).
-func (x *Exchange) beginScram(a *Attempt, random func() uint64) Outcome {
+func (e *Exchange) beginScram(a *Attempt, random func() uint64) Outcome {
 	clientNonce := a.Extra.Nonce
 	nonce := clientNonce
 	switch {
@@ -170,14 +170,14 @@ func (x *Exchange) beginScram(a *Attempt, random func() uint64) Outcome {
 	var routerNonce [scramNonceBytes]byte
 	fillRandom(routerNonce[:], random)
 	nonce += base64.StdEncoding.EncodeToString(routerNonce[:])
-	k := x.user.Scram
-	usesShortName := x.Method == MethodScramShort
+	k := e.user.Scram
+	usesShortName := e.Method == MethodScramShort
 	if usesShortName && k.argon2TextKey != nil {
 		k = k.argon2TextKey
 	}
 	salt := base64.StdEncoding.EncodeToString(k.Salt)
-	x.Challenge = Extra{Nonce: nonce, Salt: salt, KDF: k.KDF, Iterations: uint64(k.Iterations), Memory: uint64(k.Memory)}
-	x.verifySignature = func(signature string, extra *Extra) (Extra, bool) {
+	e.Challenge = Extra{Nonce: nonce, Salt: salt, KDF: k.KDF, Iterations: uint64(k.Iterations), Memory: uint64(k.Memory)}
+	e.verifySignature = func(signature string, extra *Extra) (Extra, bool) {
 		proof, err := base64.StdEncoding.DecodeString(signature)
 		nonceMatches := extra.Nonce == nonce || usesShortName && extra.Nonce == ""
 		wellFormed := err == nil && len(proof) == sha256.Size && nonceMatches && extra.ChannelBinding == "" && extra.BindingData == ""
@@ -187,14 +187,14 @@ func (x *Exchange) beginScram(a *Attempt, random func() uint64) Outcome {
 		// The signed message should contain the header that means "no channel binding", but some clients omit it, so
 		// try both forms.
 		for _, header := range []string{noChannelBindingHeader, ""} {
-			message := scramAuthMessage(x.user.AuthID, clientNonce, &x.Challenge, header)
+			message := scramAuthMessage(e.user.AuthID, clientNonce, &e.Challenge, header)
 			if k.verifyProof(proof, message) && wellFormed {
 				return Extra{Verifier: base64.StdEncoding.EncodeToString(hmacSHA256(k.ServerKey, message)), usesShortScramName: usesShortName}, true
 			}
 		}
 		return Extra{}, false
 	}
-	return Outcome{Exchange: x}
+	return Outcome{Exchange: e}
 }
 
 // verifyProof checks that the sender of the proof knows the client key (RFC 5802 section 3).

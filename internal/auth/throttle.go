@@ -176,8 +176,8 @@ func (a *Attempt) Login() Login {
 }
 
 // Token returns the signature of AUTHENTICATE if it may be a token, and "" if it is a password or a proof.
-func (x *Exchange) Token(signature string) string {
-	if x.Method == MethodTicket && (isToken(signature) || x.attempt.AuthID == "" || x.realm.hasAuthenticatorFor(MethodTicket)) {
+func (e *Exchange) Token(signature string) string {
+	if e.Method == MethodTicket && (isToken(signature) || e.attempt.AuthID == "" || e.realm.hasAuthenticatorFor(MethodTicket)) {
 		return signature
 	}
 	return ""

@@ -13,31 +13,31 @@ type HandlerCounter struct {
 }
 
 // Begin records the start of a handler.
-func (a *HandlerCounter) Begin() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.runningCount++
+func (c *HandlerCounter) Begin() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.runningCount++
 }
 
 // End records the end of a handler.
-func (a *HandlerCounter) End() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.runningCount--
-	if a.runningCount == 0 && a.idle != nil {
-		close(a.idle)
-		a.idle = nil
+func (c *HandlerCounter) End() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.runningCount--
+	if c.runningCount == 0 && c.idle != nil {
+		close(c.idle)
+		c.idle = nil
 	}
 }
 
 // Wait returns when no handler runs, or with an error when ctx ends.
-func (a *HandlerCounter) Wait(ctx context.Context) error {
-	a.mu.Lock()
-	if a.runningCount > 0 && a.idle == nil {
-		a.idle = make(chan struct{})
+func (c *HandlerCounter) Wait(ctx context.Context) error {
+	c.mu.Lock()
+	if c.runningCount > 0 && c.idle == nil {
+		c.idle = make(chan struct{})
 	}
-	idle := a.idle
-	a.mu.Unlock()
+	idle := c.idle
+	c.mu.Unlock()
 	if idle == nil {
 		return nil
 	}

@@ -99,42 +99,42 @@ func mayContainCredentials(msg []byte) bool {
 }
 
 // compress returns the payload of the frame for msg, valid until the next call, and the bit to set in the frame's header.
-func (x *deflateExtension) compress(msg []byte) (payload []byte, bit byte) {
-	if x == nil || len(msg) < deflate.MinBytesWithContext || !x.clientContextTakeover && len(msg) < deflate.MinBytesWithoutContext || mayContainCredentials(msg) {
+func (e *deflateExtension) compress(msg []byte) (payload []byte, bit byte) {
+	if e == nil || len(msg) < deflate.MinBytesWithContext || !e.clientContextTakeover && len(msg) < deflate.MinBytesWithoutContext || mayContainCredentials(msg) {
 		return msg, 0
 	}
-	if x.clientContextTakeover {
-		if x.compressor == nil {
-			x.compressor = deflate.NewCompressor(x.windowBits)
+	if e.clientContextTakeover {
+		if e.compressor == nil {
+			e.compressor = deflate.NewCompressor(e.windowBits)
 		}
-		x.compressedBuffer = x.compressor.AppendCompressed(resetBuffer(x.compressedBuffer), msg)
-		return x.compressedBuffer, compressedBit
+		e.compressedBuffer = e.compressor.AppendCompressed(resetBuffer(e.compressedBuffer), msg)
+		return e.compressedBuffer, compressedBit
 	}
-	z, _ := idleCompressorPools[x.windowBits].Get().(*deflate.Compressor)
+	z, _ := idleCompressorPools[e.windowBits].Get().(*deflate.Compressor)
 	if z == nil {
-		z = deflate.NewCompressor(x.windowBits)
+		z = deflate.NewCompressor(e.windowBits)
 	}
-	x.compressedBuffer = z.AppendCompressed(resetBuffer(x.compressedBuffer), msg)
+	e.compressedBuffer = z.AppendCompressed(resetBuffer(e.compressedBuffer), msg)
 	z.Reset()
-	idleCompressorPools[x.windowBits].Put(z)
-	if len(x.compressedBuffer) >= len(msg) {
+	idleCompressorPools[e.windowBits].Put(z)
+	if len(e.compressedBuffer) >= len(msg) {
 		return msg, 0
 	}
-	return x.compressedBuffer, compressedBit
+	return e.compressedBuffer, compressedBit
 }
 
 // inflate returns the message in a compressed payload. It is valid until the next call.
-func (x *deflateExtension) inflate(payload []byte) (msg []byte, err error) {
-	x.inflatedBuffer, err = x.decompressor.Inflate(resetBuffer(x.inflatedBuffer), payload, x.history, maxMessageBytes)
+func (e *deflateExtension) inflate(payload []byte) (msg []byte, err error) {
+	e.inflatedBuffer, err = e.decompressor.Inflate(resetBuffer(e.inflatedBuffer), payload, e.history, maxMessageBytes)
 	switch {
 	case err == deflate.ErrTooLarge:
 		return nil, &websocketViolation{closeTooBig, "message exceeds 16 MiB"}
 	case err != nil:
 		return nil, &websocketViolation{closeInvalidData, err.Error()}
-	case x.serverContextTakeover:
-		x.history.Add(x.inflatedBuffer, deflate.MaxWindowBits)
+	case e.serverContextTakeover:
+		e.history.Add(e.inflatedBuffer, deflate.MaxWindowBits)
 	}
-	return x.inflatedBuffer, nil
+	return e.inflatedBuffer, nil
 }
 
 // resetBuffer empties a buffer, or drops it if one large message has enlarged it.

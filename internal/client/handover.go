@@ -38,17 +38,17 @@ type recentDeliveries struct {
 }
 
 // add records a delivery and returns whether it is new.
-func (m *recentDeliveries) add(now time.Duration, d deliveryKey) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	_, young := m.newerDeliveries[d]
-	if _, old := m.olderDeliveries[d]; young || old {
+func (r *recentDeliveries) add(now time.Duration, d deliveryKey) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, young := r.newerDeliveries[d]
+	if _, old := r.olderDeliveries[d]; young || old {
 		return false
 	}
-	if m.newerDeliveries == nil || len(m.newerDeliveries) >= maxRememberedDeliveries/2 || now-m.rotatedAt > deliveryRetentionTime {
-		m.newerDeliveries, m.olderDeliveries, m.rotatedAt = map[deliveryKey]struct{}{}, m.newerDeliveries, now
+	if r.newerDeliveries == nil || len(r.newerDeliveries) >= maxRememberedDeliveries/2 || now-r.rotatedAt > deliveryRetentionTime {
+		r.newerDeliveries, r.olderDeliveries, r.rotatedAt = map[deliveryKey]struct{}{}, r.newerDeliveries, now
 	}
-	m.newerDeliveries[d] = struct{}{}
+	r.newerDeliveries[d] = struct{}{}
 	return true
 }
 
@@ -67,12 +67,12 @@ type subscriptionHandover struct {
 }
 
 // beginHandover starts to move the subscription's event delivery to the session s, which has just received SUBSCRIBED.
-func (u *Subscription) beginHandover(s *session, resumed bool) {
-	f := u.handover
+func (sub *Subscription) beginHandover(s *session, resumed bool) {
+	f := sub.handover
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.newSession != nil { // an earlier handover has not finished
-		u.endHandover()
+		sub.endHandover()
 	}
 	f.usesResume = resumed
 	if resumed || f.deliveringSession == nil || f.deliveringSession.hasEnded() {
@@ -110,45 +110,45 @@ func (s *session) takeOverEventDelivery(u *Subscription) {
 
 // routeEvent delivers, buffers or drops an event that the session s has received, depending on whether the subscription
 // is switching from an old session to a new one.
-func (u *Subscription) routeEvent(s *session, e Event) {
-	f := u.handover
+func (sub *Subscription) routeEvent(s *session, e Event) {
+	f := sub.handover
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {
-	case u.hasEnded.Load():
+	case sub.hasEnded.Load():
 	case s == f.newSession:
 		n := e.size()
 		f.bufferedEvents = append(f.bufferedEvents, e)
 		f.bufferedBytes += n
-		if u.client.handoverBufferedBytes.Add(int64(n)) > maxHandoverBufferedBytes {
-			u.endHandover()
+		if sub.client.handoverBufferedBytes.Add(int64(n)) > maxHandoverBufferedBytes {
+			sub.endHandover()
 		}
-	case (s == f.deliveringSession || f.usesResume && s.routerSupportsResume) && u.markDeliveredIfNew(e):
-		u.deliver(e)
+	case (s == f.deliveringSession || f.usesResume && s.routerSupportsResume) && sub.markDeliveredIfNew(e):
+		sub.deliver(e)
 	}
 }
 
 // markDeliveredIfNew records that the event is being delivered to the handler, and reports whether this is the first
 // time. It checks for duplicates only during or shortly after a switch to another node.
-func (u *Subscription) markDeliveredIfNew(e Event) bool {
-	c := u.client
-	return c.activeNodeMoves.Load() == 0 || c.deliveredPublications.add(c.now(), deliveryKey{u.handover, e.Publication})
+func (sub *Subscription) markDeliveredIfNew(e Event) bool {
+	c := sub.client
+	return c.activeNodeMoves.Load() == 0 || c.deliveredPublications.add(c.now(), deliveryKey{sub.handover, e.Publication})
 }
 
 // endHandover delivers the buffered events and switches event delivery to the new session. If the new session has
 // already ended and the old one has not, an ordinary subscription discards the buffered events and stays with the old
 // session. A kept subscription switches even then, because the client's resume position already counts those events as
 // received. The caller holds the handover's mutex.
-func (u *Subscription) endHandover() {
-	f := u.handover
-	if u.isKept || !f.newSession.hasEnded() || f.deliveringSession.hasEnded() {
+func (sub *Subscription) endHandover() {
+	f := sub.handover
+	if sub.isKept || !f.newSession.hasEnded() || f.deliveringSession.hasEnded() {
 		f.deliveringSession = f.newSession
 		for _, e := range f.bufferedEvents {
-			if !u.hasEnded.Load() && u.markDeliveredIfNew(e) {
-				u.deliver(e)
+			if !sub.hasEnded.Load() && sub.markDeliveredIfNew(e) {
+				sub.deliver(e)
 			}
 		}
 	}
-	u.client.handoverBufferedBytes.Add(-int64(f.bufferedBytes))
+	sub.client.handoverBufferedBytes.Add(-int64(f.bufferedBytes))
 	f.newSession, f.bufferedEvents, f.bufferedBytes = nil, nil, 0
 }

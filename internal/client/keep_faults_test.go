@@ -87,18 +87,18 @@ func found(dir string) (*town, func(), error) {
 }
 
 // serve is the router's side of a connection.
-func (w *town) serve(conn net.Conn) {
+func (tw *town) serve(conn net.Conn) {
 	defer conn.Close()
-	r := &resident{town: w, conn: conn, seen: map[uint64]bool{}, sent: map[uint64][publishers]int{}}
+	r := &resident{town: tw, conn: conn, seen: map[uint64]bool{}, sent: map[uint64][publishers]int{}}
 	var h [4]byte
 	if _, err := io.ReadFull(conn, h[:]); err != nil {
 		return
 	}
 	conn.Write([]byte{rawMagic, 0xF0 | h[1]&0x0F, 0, 0})
 	defer func() {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		w.sessions = slices.DeleteFunc(w.sessions, func(o *resident) bool { return o == r })
+		tw.mu.Lock()
+		defer tw.mu.Unlock()
+		tw.sessions = slices.DeleteFunc(tw.sessions, func(o *resident) bool { return o == r })
 	}()
 	var parser codec.Parser
 	for {
@@ -109,8 +109,8 @@ func (w *town) serve(conn net.Conn) {
 		if _, err := io.ReadFull(conn, b); err != nil {
 			return
 		}
-		w.mu.Lock()
-		w.act(2)
+		tw.mu.Lock()
+		tw.act(2)
 		if h[0] == rawPingFrame {
 			conn.Write(appendRawSocketFrame(nil, rawPongFrame, b))
 		} else {
@@ -120,8 +120,8 @@ func (w *town) serve(conn net.Conn) {
 			}
 			r.answer(&m)
 		}
-		w.act(2)
-		w.mu.Unlock()
+		tw.act(2)
+		tw.mu.Unlock()
 	}
 }
 
@@ -170,23 +170,23 @@ func (r *resident) answer(m *codec.Message) {
 	}
 }
 
-// act runs up to n steps of the script, and reports whether the client has to change nodes now. w.mu is held.
-func (w *town) act(n int) (moves bool) {
-	for ; n > 0 && len(w.script) > 0; n-- {
-		s := w.script[0]
-		w.script = w.script[1:]
+// act runs up to n steps of the script, and reports whether the client has to change nodes now. tw.mu is held.
+func (tw *town) act(n int) (moves bool) {
+	for ; n > 0 && len(tw.script) > 0; n-- {
+		s := tw.script[0]
+		tw.script = tw.script[1:]
 		if s.What == stepPublish {
-			w.log = append(w.log, [2]int{s.Publisher, w.published[s.Publisher]})
-			w.published[s.Publisher]++
+			tw.log = append(tw.log, [2]int{s.Publisher, tw.published[s.Publisher]})
+			tw.published[s.Publisher]++
 			continue
 		}
-		if len(w.sessions) == 0 {
+		if len(tw.sessions) == 0 {
 			continue
 		}
-		i := s.Session % len(w.sessions)
-		r := w.sessions[i]
+		i := s.Session % len(tw.sessions)
+		r := tw.sessions[i]
 		// The client may have abandoned a session that has not subscribed.
-		latest := r.subscribed && !slices.ContainsFunc(w.sessions[i+1:], func(r *resident) bool { return r.subscribed })
+		latest := r.subscribed && !slices.ContainsFunc(tw.sessions[i+1:], func(r *resident) bool { return r.subscribed })
 		switch s.What {
 		case stepDeliver:
 			r.deliver(s.Publisher)
@@ -194,7 +194,7 @@ func (w *town) act(n int) (moves bool) {
 			r.position()
 		case stepBreak:
 			r.conn.Close()
-			w.sessions = slices.Delete(w.sessions, i, i+1)
+			tw.sessions = slices.Delete(tw.sessions, i, i+1)
 			moves = moves || latest
 		case stepDrain:
 			if r.heeds {
@@ -204,9 +204,9 @@ func (w *town) act(n int) (moves bool) {
 			}
 		}
 	}
-	for _, r := range w.sessions {
+	for _, r := range tw.sessions {
 		for p := range publishers {
-			for w.prompt && r.deliver(p) {
+			for tw.prompt && r.deliver(p) {
 			}
 		}
 	}
@@ -299,11 +299,11 @@ func TestEachEventOnce(t *testing.T) {
 }
 
 // play runs the script against a client.
-func (w *town) play(script []step) error {
+func (tw *town) play(script []step) error {
 	ctx, cancel := context.WithTimeout(context.Background(), testPatience)
 	defer cancel()
 	continued, missing := make(chan bool, len(script)+1), make(chan Notice, len(script)+1)
-	c, err := Dial(ctx, Config{URLs: w.urls, MoveOnDrain: true, stableSessionDuration: 1, Notify: func(n Notice) {
+	c, err := Dial(ctx, Config{URLs: tw.urls, MoveOnDrain: true, stableSessionDuration: 1, Notify: func(n Notice) {
 		if n.Kind == Continued {
 			continued <- true
 		}
@@ -323,14 +323,14 @@ func (w *town) play(script []step) error {
 		return err
 	}
 
-	w.mu.Lock()
-	w.script = script
-	for len(w.script) > 0 {
+	tw.mu.Lock()
+	tw.script = script
+	for len(tw.script) > 0 {
 		for len(continued) > 0 {
 			<-continued
 		}
-		moves := w.act(1)
-		w.mu.Unlock()
+		moves := tw.act(1)
+		tw.mu.Unlock()
 		if moves { // the client's next message advances the script
 			select {
 			case <-continued:
@@ -338,12 +338,12 @@ func (w *town) play(script []step) error {
 				return fmt.Errorf("the client has not gone on: its present session is %d, and it has %d", c.SessionID(), len(c.sessions))
 			}
 		}
-		w.mu.Lock()
+		tw.mu.Lock()
 	}
-	w.prompt = true
-	w.act(0)
-	want := w.published
-	w.mu.Unlock()
+	tw.prompt = true
+	tw.act(0)
+	want := tw.published
+	tw.mu.Unlock()
 
 	for {
 		got, err := kept.count(false)

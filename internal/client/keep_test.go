@@ -23,12 +23,12 @@ func resumeCall(arguments string) string {
 	return `[48,#,{},"kleeblatt.session.resume",` + arguments + `]`
 }
 
-func (p *mockNode) position(position, gaps string) {
-	p.send(`[36,%d,1,{},[%q,[%s]]]`, positionID, position, gaps)
+func (n *mockNode) position(position, gaps string) {
+	n.send(`[36,%d,1,{},[%q,[%s]]]`, positionID, position, gaps)
 }
 
-func (p *mockNode) resumed(request, replayed int, pending bool) {
-	p.send(`[50,%d,{},[{"replayed":%d,"complete":true,"pending":%v}]]`, request, replayed, pending)
+func (n *mockNode) resumed(request, replayed int, pending bool) {
+	n.send(`[50,%d,{},[{"replayed":%d,"complete":true,"pending":%v}]]`, request, replayed, pending)
 }
 
 func gap(reason string, subscription int) string {
@@ -36,32 +36,32 @@ func gap(reason string, subscription int) string {
 }
 
 // keepTwo subscribes to t (id 10) and u (id 11) in the first session, and leaves the client at position p1.
-func (p *mockNode) keepTwo() (t, u *inbox) {
-	p.Helper()
-	t = p.listen("t", SubscribeOptions{Keep: true})
-	positions, call, subscribe := p.expect(subscribePositions), p.expect(resumeCall(`[null,[],[]]`)), p.expect(subscribeT)
-	p.grant(positions, positionID)
-	p.grant(subscribe, 10)
+func (n *mockNode) keepTwo() (t, u *inbox) {
+	n.Helper()
+	t = n.listen("t", SubscribeOptions{Keep: true})
+	positions, call, subscribe := n.expect(subscribePositions), n.expect(resumeCall(`[null,[],[]]`)), n.expect(subscribeT)
+	n.grant(positions, positionID)
+	n.grant(subscribe, 10)
 	if len(t.ready) > 0 {
-		p.Fatal("Subscribe has returned before the guarantee starts")
+		n.Fatal("Subscribe has returned before the guarantee starts")
 	}
-	p.resumed(call, 0, false)
-	p.succeeds(t.ready)
-	u = p.listen("u", SubscribeOptions{Keep: true})
-	p.grant(p.expect(subscribeU), 11)
-	p.succeeds(u.ready)
-	p.position("p1", "")
+	n.resumed(call, 0, false)
+	n.succeeds(t.ready)
+	u = n.listen("u", SubscribeOptions{Keep: true})
+	n.grant(n.expect(subscribeU), 11)
+	n.succeeds(u.ready)
+	n.position("p1", "")
 	return t, u
 }
 
 // resubscribed grants the pipelined subscriptions of a later session.
-func (p *mockNode) resubscribed() {
-	p.Helper()
-	positions, t, u := p.expect(subscribePositions), p.expect(subscribeT), p.expect(subscribeU)
-	p.grant(positions, positionID)
-	p.grant(t, 10)
-	p.idle()
-	p.grant(u, 11)
+func (n *mockNode) resubscribed() {
+	n.Helper()
+	positions, t, u := n.expect(subscribePositions), n.expect(subscribeT), n.expect(subscribeU)
+	n.grant(positions, positionID)
+	n.grant(t, 10)
+	n.idle()
+	n.grant(u, 11)
 }
 
 func TestKeepResumesAfterACrash(t *testing.T) {

@@ -16,7 +16,7 @@ var errLastAndRetained = InvalidRequestf("client: Last cannot be combined with G
 
 // awaitsHistory reports whether the handler still waits for the events from the topic's history that SubscribeOptions.MaxHistoryEvents
 // requests.
-func (u *Subscription) awaitsHistory() bool { return u.historyEventsWanted.Load() != 0 }
+func (sub *Subscription) awaitsHistory() bool { return sub.historyEventsWanted.Load() != 0 }
 
 // fetchHistory requests the events from the topic's history for a subscription that s has established. If s ends before
 // the response, the next session requests them again.
@@ -51,18 +51,18 @@ func (s *session) fetchHistory(sub *Subscription) {
 }
 
 // inProgress reports whether the events of a new session are being buffered until the old session has delivered its
-// own. f may be nil.
-func (f *subscriptionHandover) inProgress() bool {
-	if f == nil {
+// own. h may be nil.
+func (h *subscriptionHandover) inProgress() bool {
+	if h == nil {
 		return false
 	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.newSession != nil
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.newSession != nil
 }
 
 // HasOlderEvents reports whether the topic has had older events than those that were delivered because of SubscribeOptions.MaxHistoryEvents.
-func (u *Subscription) HasOlderEvents() bool { return u.hasOlderEvents.Load() }
+func (sub *Subscription) HasOlderEvents() bool { return sub.hasOlderEvents.Load() }
 
 // deliverHistory passes the events from the topic's history to the subscription's handler, which receives live events
 // from then on. It runs on the reader goroutine of s, so the history precedes that session's later events.

@@ -4,8 +4,8 @@ import "testing"
 
 const lastCall = `[48,#,{},"kleeblatt.session.last",[10,5]]`
 
-func (p *mockNode) past(request int, details string) {
-	p.send(`[50,%d,%s,[{"subscription":10,"publication":1,"details":{},"args":[1]},{"subscription":10,"publication":2,"details":{},"args":[2]}]]`,
+func (n *mockNode) past(request int, details string) {
+	n.send(`[50,%d,%s,[{"subscription":10,"publication":1,"details":{},"args":[1]},{"subscription":10,"publication":2,"details":{},"args":[2]}]]`,
 		request, details)
 }
 

@@ -186,15 +186,15 @@ func (in *inbox) has(want string) {
 
 // expect receives a message and returns its request id. In the pattern # stands for that id, $owner and $stream for the
 // client's tokens, and … for any text.
-func (p *mockNode) expect(pattern string) (request int) {
-	p.Helper()
-	got := receive(p.scene, p.received)
+func (n *mockNode) expect(pattern string) (request int) {
+	n.Helper()
+	got := receive(n.scene, n.received)
 	expression := strings.NewReplacer("#", `\d+`, "…", ".*").Replace(regexp.QuoteMeta(pattern))
 	if strings.Contains(pattern, "$") {
-		expression = strings.NewReplacer(`\$owner`, p.c.ownerToken, `\$stream`, p.c.onceStreamName).Replace(expression)
+		expression = strings.NewReplacer(`\$owner`, n.c.ownerToken, `\$stream`, n.c.onceStreamName).Replace(expression)
 	}
 	if !regexp.MustCompile("^" + expression + "$").MatchString(got) {
-		p.Fatalf("the client sent %s, want %s", got, pattern)
+		n.Fatalf("the client sent %s, want %s", got, pattern)
 	}
 	var head []any
 	json.Unmarshal([]byte(got), &head)
@@ -203,44 +203,44 @@ func (p *mockNode) expect(pattern string) (request int) {
 }
 
 // idle asserts that the client has sent nothing more by now.
-func (p *mockNode) idle() {
-	p.Helper()
-	if synctest.Wait(); len(p.received) > 0 {
-		p.Fatalf("the client sent %s", <-p.received)
+func (n *mockNode) idle() {
+	n.Helper()
+	if synctest.Wait(); len(n.received) > 0 {
+		n.Fatalf("the client sent %s", <-n.received)
 	}
 }
 
 // send writes a message and waits until the client has processed it.
-func (p *mockNode) send(format string, a ...any) {
-	p.Helper()
-	if _, err := p.conn.Write(appendRawSocketFrame(nil, rawMessageFrame, fmt.Appendf(nil, format, a...))); err != nil {
-		p.Fatal(err)
+func (n *mockNode) send(format string, a ...any) {
+	n.Helper()
+	if _, err := n.conn.Write(appendRawSocketFrame(nil, rawMessageFrame, fmt.Appendf(nil, format, a...))); err != nil {
+		n.Fatal(err)
 	}
 	synctest.Wait()
 }
 
-func (p *mockNode) grant(request, subscription int) { p.send(`[33,%d,%d]`, request, subscription) }
+func (n *mockNode) grant(request, subscription int) { n.send(`[33,%d,%d]`, request, subscription) }
 
-func (p *mockNode) refuse(messageType, request int, uri string) {
-	p.send(`[8,%d,%d,{},%q]`, messageType, request, uri)
+func (n *mockNode) refuse(messageType, request int, uri string) {
+	n.send(`[8,%d,%d,{},%q]`, messageType, request, uri)
 }
 
-func (p *mockNode) events(subscription int, publications ...int) {
+func (n *mockNode) events(subscription int, publications ...int) {
 	for _, publication := range publications {
-		p.send(`[36,%d,%d,{}]`, subscription, publication)
+		n.send(`[36,%d,%d,{}]`, subscription, publication)
 	}
 }
 
 // crash closes the connection and accepts the client's next one.
-func (p *mockNode) crash(details string) *mockNode {
-	p.Helper()
-	p.conn.Close()
-	return p.accept(details, p.c.cfg.MoveOnDrain)
+func (n *mockNode) crash(details string) *mockNode {
+	n.Helper()
+	n.conn.Close()
+	return n.accept(details, n.c.cfg.MoveOnDrain)
 }
 
 // drain announces a drain and accepts the client's next connection.
-func (p *mockNode) drain(details string) *mockNode {
-	p.Helper()
-	p.send(`[36,%d,1,{},["n1",0]]`, drainID)
-	return p.accept(details, true)
+func (n *mockNode) drain(details string) *mockNode {
+	n.Helper()
+	n.send(`[36,%d,1,{},["n1",0]]`, drainID)
+	return n.accept(details, true)
 }

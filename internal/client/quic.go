@@ -56,19 +56,19 @@ type quicStream struct {
 }
 
 // dial opens a stream to e, on an existing connection if possible.
-func (t *quicPool) dial(ctx context.Context, e endpoint, tc *tls.Config) (net.Conn, error) {
+func (p *quicPool) dial(ctx context.Context, e endpoint, tc *tls.Config) (net.Conn, error) {
 	select {
-	case t.lock <- struct{}{}:
-		defer func() { <-t.lock }()
+	case p.lock <- struct{}{}:
+		defer func() { <-p.lock }()
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	for _, k := range t.openConns {
+	for _, k := range p.openConns {
 		if k.address != e.address || k.localAddr != e.localAddr || k.isUnresponsive.Load() || k.conn.RemoteAddr().String() == e.avoidedAddress {
 			continue
 		}
 		if s, err := k.conn.OpenStream(); err == nil { // on an error, the connection is lost or has no free streams, so try the next one
-			return t.wrapStream(k, s), nil
+			return p.wrapStream(k, s), nil
 		}
 	}
 	k, err := dialQUIC(ctx, e, tc)
@@ -80,13 +80,13 @@ func (t *quicPool) dial(ctx context.Context, e endpoint, tc *tls.Config) (net.Co
 		k.close()
 		return nil, err
 	}
-	t.openConns = append(t.openConns, k)
-	return t.wrapStream(k, s), nil
+	p.openConns = append(p.openConns, k)
+	return p.wrapStream(k, s), nil
 }
 
-func (t *quicPool) wrapStream(k *quicConn, s *quic.Stream) *quicStream {
+func (p *quicPool) wrapStream(k *quicConn, s *quic.Stream) *quicStream {
 	k.openStreamCount++
-	return &quicStream{Stream: s, conn: k, pool: t, closed: make(chan struct{})}
+	return &quicStream{Stream: s, conn: k, pool: p, closed: make(chan struct{})}
 }
 
 func dialQUIC(ctx context.Context, e endpoint, tc *tls.Config) (*quicConn, error) {
@@ -114,37 +114,37 @@ func dialQUIC(ctx context.Context, e endpoint, tc *tls.Config) (*quicConn, error
 	return k, nil
 }
 
-func (k *quicConn) close() {
-	k.conn.CloseWithError(0, "")
-	k.transport.Close()
-	k.socket.Close()
+func (c *quicConn) close() {
+	c.conn.CloseWithError(0, "")
+	c.transport.Close()
+	c.socket.Close()
 }
 
-func (b *quicStream) Read(p []byte) (int, error) {
-	b.readMu.Lock()
-	defer b.readMu.Unlock()
-	if b.isClosed() {
+func (s *quicStream) Read(p []byte) (int, error) {
+	s.readMu.Lock()
+	defer s.readMu.Unlock()
+	if s.isClosed() {
 		return 0, net.ErrClosed
 	}
-	n, err := b.Stream.Read(p)
-	if err != nil && b.isClosed() {
+	n, err := s.Stream.Read(p)
+	if err != nil && s.isClosed() {
 		err = net.ErrClosed
 	}
 	return n, err
 }
 
-func (b *quicStream) Write(p []byte) (int, error) {
-	b.writeMu.Lock()
-	defer b.writeMu.Unlock()
-	if b.isClosed() {
+func (s *quicStream) Write(p []byte) (int, error) {
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	if s.isClosed() {
 		return 0, net.ErrClosed
 	}
-	return b.Stream.Write(p)
+	return s.Stream.Write(p)
 }
 
-func (b *quicStream) isClosed() bool {
+func (s *quicStream) isClosed() bool {
 	select {
-	case <-b.closed:
+	case <-s.closed:
 		return true
 	default:
 		return false
@@ -153,38 +153,38 @@ func (b *quicStream) isClosed() bool {
 
 // Close unblocks Read and Write. So that written data still arrives, the connection stays open until the router has
 // closed its side of the stream, or for closeTimeout.
-func (b *quicStream) Close() error {
-	b.closeOnce.Do(func() {
-		close(b.closed)
-		b.SetDeadline(time.Unix(1, 0))
-		b.pool.closingStreams.Go(b.finishClose)
+func (s *quicStream) Close() error {
+	s.closeOnce.Do(func() {
+		close(s.closed)
+		s.SetDeadline(time.Unix(1, 0))
+		s.pool.closingStreams.Go(s.finishClose)
 	})
 	return nil
 }
 
-func (b *quicStream) finishClose() {
-	b.writeMu.Lock()
-	b.Stream.Close()
-	b.writeMu.Unlock()
-	b.readMu.Lock()
-	b.SetReadDeadline(time.Now().Add(closeTimeout))
-	if _, err := io.Copy(io.Discard, b.Stream); errors.Is(err, os.ErrDeadlineExceeded) {
-		b.conn.isUnresponsive.Store(true)
+func (s *quicStream) finishClose() {
+	s.writeMu.Lock()
+	s.Stream.Close()
+	s.writeMu.Unlock()
+	s.readMu.Lock()
+	s.SetReadDeadline(time.Now().Add(closeTimeout))
+	if _, err := io.Copy(io.Discard, s.Stream); errors.Is(err, os.ErrDeadlineExceeded) {
+		s.conn.isUnresponsive.Store(true)
 	}
-	b.CancelRead(0)
-	b.readMu.Unlock()
+	s.CancelRead(0)
+	s.readMu.Unlock()
 
-	b.pool.lock <- struct{}{}
-	b.conn.openStreamCount--
-	wasLastStream := b.conn.openStreamCount == 0
+	s.pool.lock <- struct{}{}
+	s.conn.openStreamCount--
+	wasLastStream := s.conn.openStreamCount == 0
 	if wasLastStream {
-		b.pool.openConns = slices.DeleteFunc(b.pool.openConns, func(k *quicConn) bool { return k == b.conn })
+		s.pool.openConns = slices.DeleteFunc(s.pool.openConns, func(k *quicConn) bool { return k == s.conn })
 	}
-	<-b.pool.lock
+	<-s.pool.lock
 	if wasLastStream {
-		b.conn.close()
+		s.conn.close()
 	}
 }
 
-func (b *quicStream) LocalAddr() net.Addr  { return b.conn.conn.LocalAddr() }
-func (b *quicStream) RemoteAddr() net.Addr { return b.conn.conn.RemoteAddr() }
+func (s *quicStream) LocalAddr() net.Addr  { return s.conn.conn.LocalAddr() }
+func (s *quicStream) RemoteAddr() net.Addr { return s.conn.conn.RemoteAddr() }

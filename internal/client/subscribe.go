@@ -143,11 +143,11 @@ func (c *Client) SubscribeWith(ctx context.Context, topic string, o *SubscribeOp
 
 // Unsubscribe removes the handler. If no other handler uses the topic, Unsubscribe sends UNSUBSCRIBE and waits for the
 // router's response. The handler may still be running, or be called for events that arrived earlier.
-func (u *Subscription) Unsubscribe(ctx context.Context) error {
-	c := u.client
-	u.hasEnded.Store(true)
+func (sub *Subscription) Unsubscribe(ctx context.Context) error {
+	c := sub.client
+	sub.hasEnded.Store(true)
 	c.mu.Lock()
-	r := c.dropSubscription(u).releaseSubscription(u)
+	r := c.dropSubscription(sub).releaseSubscription(sub)
 	c.unlockAndRunDeferred()
 	if r == nil {
 		return nil
@@ -192,8 +192,8 @@ func (s *session) releaseSubscription(u *Subscription) *response {
 	return r
 }
 
-func (u *Subscription) sameTopic(o *Subscription) bool {
-	return o.topic == u.topic && o.match == u.match
+func (sub *Subscription) sameTopic(o *Subscription) bool {
+	return o.topic == sub.topic && o.match == sub.match
 }
 
 // shortestNewestIntervalMillis returns the shortest SubscribeOptions.NewestOnlyInterval interval among the handlers of sub's topic, in milliseconds.
@@ -214,22 +214,22 @@ func (c *Client) shortestNewestIntervalMillis(sub *Subscription) uint64 {
 // wantsRetained reports whether the SUBSCRIBE in session s should request the retained events. With
 // SubscribeOptions.GetRetained it should the first time, and whenever events may have been missed. The caller holds
 // client.mu.
-func (u *Subscription) wantsRetained(s *session) bool {
+func (sub *Subscription) wantsRetained(s *session) bool {
 	switch {
-	case u.retainedFilter == nil:
+	case sub.retainedFilter == nil:
 		return false
-	case !u.wasEverGranted || u.session == nil:
+	case !sub.wasEverGranted || sub.session == nil:
 		return true
-	case u.retainedEventsPending && (u.match != wamp.Exact || !u.retainedFilter.hasAdmittedEvent()):
+	case sub.retainedEventsPending && (sub.match != wamp.Exact || !sub.retainedFilter.hasAdmittedEvent()):
 		return true
 	}
-	return u.session.hasEnded() && !u.resumesIn(s)
+	return sub.session.hasEnded() && !sub.resumesIn(s)
 }
 
 // resumesIn reports whether the new session s replays the events that the subscription missed after its previous
 // session. client.mu is held.
-func (u *Subscription) resumesIn(s *session) bool {
-	return u.isKept && u.session != nil && !u.session.resumeState.ResumeUnsupported() && !s.resumeState.ResumeUnsupported()
+func (sub *Subscription) resumesIn(s *session) bool {
+	return sub.isKept && sub.session != nil && !sub.session.resumeState.ResumeUnsupported() && !s.resumeState.ResumeUnsupported()
 }
 
 // subscribe queues a SUBSCRIBE for sub. The session's reader goroutine handles the response. The caller holds
@@ -403,22 +403,22 @@ func (s *session) eventOf(topic string, m *codec.Message) Event {
 }
 
 // deliver queues an event for the handler. It waits while the dispatcher's queue is full.
-func (u *Subscription) deliver(e Event) {
-	if h := u.handlers.Load(); h != nil {
-		u.client.dispatchQueue.put(newEventJob(h.onEvent, &e))
+func (sub *Subscription) deliver(e Event) {
+	if h := sub.handlers.Load(); h != nil {
+		sub.client.dispatchQueue.put(newEventJob(h.onEvent, &e))
 	}
 }
 
 // deliverGap queues a gap for the subscription's gap handler, if it has one. It does not block.
-func (u *Subscription) deliverGap(g Gap) {
-	if h := u.handlers.Load(); h != nil && h.onGap != nil {
-		u.client.dispatchQueue.putNotice(func() { h.onGap(g) })
+func (sub *Subscription) deliverGap(g Gap) {
+	if h := sub.handlers.Load(); h != nil && h.onGap != nil {
+		sub.client.dispatchQueue.putNotice(func() { h.onGap(g) })
 	}
 }
 
 // deliverNotice queues a notice for the subscription's notice handler, if it has one. It does not block.
-func (u *Subscription) deliverNotice(n Notice) {
-	if h := u.handlers.Load(); h != nil && h.onNotice != nil {
-		u.client.dispatchQueue.putNotice(func() { h.onNotice(n) })
+func (sub *Subscription) deliverNotice(n Notice) {
+	if h := sub.handlers.Load(); h != nil && h.onNotice != nil {
+		sub.client.dispatchQueue.putNotice(func() { h.onNotice(n) })
 	}
 }

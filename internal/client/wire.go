@@ -160,68 +160,68 @@ type sharedConn struct {
 }
 
 // writeFrames writes the bytes that build appends, in one call of the connection's Write.
-func (o *sharedConn) writeFrames(build func(dst []byte) []byte) error {
-	o.mu.Lock()
-	o.buf = build(o.buf[:0])
-	err := o.writeData(o.buf)
-	o.buf = resetBuffer(o.buf)
-	o.mu.Unlock()
-	o.flushControls()
+func (c *sharedConn) writeFrames(build func(dst []byte) []byte) error {
+	c.mu.Lock()
+	c.buf = build(c.buf[:0])
+	err := c.writeData(c.buf)
+	c.buf = resetBuffer(c.buf)
+	c.mu.Unlock()
+	c.flushControls()
 	return err
 }
 
 // writeFramed writes complete frames in one call of the connection's Write.
-func (o *sharedConn) writeFramed(frames []byte) error {
-	o.mu.Lock()
-	err := o.writeData(frames)
-	o.mu.Unlock()
-	o.flushControls()
+func (c *sharedConn) writeFramed(frames []byte) error {
+	c.mu.Lock()
+	err := c.writeData(frames)
+	c.mu.Unlock()
+	c.flushControls()
 	return err
 }
 
 // writeData writes frames other than control frames. mu is held.
-func (o *sharedConn) writeData(frames []byte) error {
-	pingCounter := o.pingCounter.Add(uint64(len(frames)))
-	if o.onWrite != nil {
-		o.backlogBytes = o.onWrite(len(frames), pingCounter)
+func (c *sharedConn) writeData(frames []byte) error {
+	pingCounter := c.pingCounter.Add(uint64(len(frames)))
+	if c.onWrite != nil {
+		c.backlogBytes = c.onWrite(len(frames), pingCounter)
 	}
-	return o.write(frames)
+	return c.write(frames)
 }
 
 // sendControl queues a complete control frame and writes it. If another goroutine is writing, sendControl returns at
 // once, and that goroutine writes the frame afterwards.
-func (o *sharedConn) sendControl(frame []byte) {
-	o.queueMu.Lock()
-	if len(o.queuedControlFrames) < maxQueuedControlFrames {
-		o.queuedControlFrames = append(o.queuedControlFrames, frame)
+func (c *sharedConn) sendControl(frame []byte) {
+	c.queueMu.Lock()
+	if len(c.queuedControlFrames) < maxQueuedControlFrames {
+		c.queuedControlFrames = append(c.queuedControlFrames, frame)
 	}
-	o.queueMu.Unlock()
-	o.flushControls()
+	c.queueMu.Unlock()
+	c.flushControls()
 }
 
 // flushControls writes the queued control frames. If another goroutine holds mu, it returns at once, because that
 // goroutine calls flushControls after unlocking.
-func (o *sharedConn) flushControls() {
-	for o.hasQueuedControls() && o.mu.TryLock() {
-		o.queueMu.Lock()
-		frames := o.queuedControlFrames
-		o.queuedControlFrames = nil
-		o.queueMu.Unlock()
+func (c *sharedConn) flushControls() {
+	for c.hasQueuedControls() && c.mu.TryLock() {
+		c.queueMu.Lock()
+		frames := c.queuedControlFrames
+		c.queuedControlFrames = nil
+		c.queueMu.Unlock()
 		for _, f := range frames {
-			if o.write(f) != nil {
+			if c.write(f) != nil {
 				break // the reader will detect the broken connection
 			}
 		}
-		o.mu.Unlock()
+		c.mu.Unlock()
 	}
 }
 
 // Read reads from the connection and increments sharedConn.readActivityCounter, so that the watchdog sees progress even within a long
 // message.
-func (o *sharedConn) Read(b []byte) (int, error) {
-	o.readActivityCounter.Add(1)
-	defer o.readActivityCounter.Add(1)
-	return o.conn.Read(b)
+func (c *sharedConn) Read(b []byte) (int, error) {
+	c.readActivityCounter.Add(1)
+	defer c.readActivityCounter.Add(1)
+	return c.conn.Read(b)
 }
 
 // SlowTransferTime returns how long the slowest supported line takes for the given bytes.
@@ -230,8 +230,8 @@ func SlowTransferTime(bytes int) time.Duration {
 }
 
 // checkSize returns an error if the router would close the connection because of the message.
-func (o *sharedConn) checkSize(message []byte) error {
-	limit := cmp.Or(o.routerMaxMessageBytes, maxMessageBytes)
+func (c *sharedConn) checkSize(message []byte) error {
+	limit := cmp.Or(c.routerMaxMessageBytes, maxMessageBytes)
 	if len(message) <= limit {
 		return nil
 	}
@@ -239,40 +239,40 @@ func (o *sharedConn) checkSize(message []byte) error {
 }
 
 // handlePong decodes the counter value that a pong echoes, and passes it to onPong.
-func (o *sharedConn) handlePong(body []byte) {
-	if o.onPong != nil && len(body) == 8 {
-		o.onPong(binary.BigEndian.Uint64(body))
+func (c *sharedConn) handlePong(body []byte) {
+	if c.onPong != nil && len(body) == 8 {
+		c.onPong(binary.BigEndian.Uint64(body))
 	}
 }
 
-func (o *sharedConn) hasQueuedControls() bool {
-	o.queueMu.Lock()
-	defer o.queueMu.Unlock()
-	return len(o.queuedControlFrames) > 0
+func (c *sharedConn) hasQueuedControls() bool {
+	c.queueMu.Lock()
+	defer c.queueMu.Unlock()
+	return len(c.queuedControlFrames) > 0
 }
 
 // closeWithFinalFrame sends the given frame, unless it is nil or another write is blocked, and then closes the connection.
-func (o *sharedConn) closeWithFinalFrame(last []byte) {
-	o.queueMu.Lock()
-	wasClosing := o.isClosing
-	o.isClosing = true
-	o.queueMu.Unlock()
+func (c *sharedConn) closeWithFinalFrame(last []byte) {
+	c.queueMu.Lock()
+	wasClosing := c.isClosing
+	c.isClosing = true
+	c.queueMu.Unlock()
 	if last != nil && !wasClosing {
-		o.sendControl(last)
+		c.sendControl(last)
 	}
-	o.conn.Close()
+	c.conn.Close()
 }
 
-func (o *sharedConn) write(b []byte) error {
-	o.queueMu.Lock()
-	timeout := writeTimeout + SlowTransferTime(max(len(b), o.backlogBytes))
-	if o.isClosing {
+func (c *sharedConn) write(b []byte) error {
+	c.queueMu.Lock()
+	timeout := writeTimeout + SlowTransferTime(max(len(b), c.backlogBytes))
+	if c.isClosing {
 		timeout = closeTimeout
 	}
-	o.queueMu.Unlock()
-	if err := o.conn.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
+	c.queueMu.Unlock()
+	if err := c.conn.SetWriteDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
-	_, err := o.conn.Write(b)
+	_, err := c.conn.Write(b)
 	return err
 }

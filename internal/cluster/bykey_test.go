@@ -27,19 +27,19 @@ func newShards(t *testing.T, options string) *shards {
 	return x
 }
 
-func (x *shards) add(node int, name, options string) {
-	x.callees[name] = x.Join(node, "realm1")
-	x.callees[name].Must("[65,", `[64,1,{"invoke":"first","x_shard":%q%s},"p"]`, name, options)
+func (s *shards) add(node int, name, options string) {
+	s.callees[name] = s.Join(node, "realm1")
+	s.callees[name].Must("[65,", `[64,1,{"invoke":"first","x_shard":%q%s},"p"]`, name, options)
 }
 
 // owners calls each key of keyOwners from a node, and returns who was invoked, with - for wamp.error.unavailable.
-func (x *shards) owners(node int) (owners string) {
-	caller := x.Join(node, "realm1")
+func (s *shards) owners(node int) (owners string) {
+	caller := s.Join(node, "realm1")
 	for key := range len(keyOwners) {
 		if strings.Contains(caller.Request(`[48,%d,{"rkey":%d},"p"]`, key+1, key), wamp.ErrUnavailable) {
 			owners += "-"
 		}
-		for name, c := range x.callees {
+		for name, c := range s.callees {
 			if strings.Contains(c.Take(), "[68,") {
 				owners += name
 			}
@@ -48,22 +48,22 @@ func (x *shards) owners(node int) (owners string) {
 	return owners
 }
 
-func (x *shards) expectOwners(want string, nodes ...int) {
-	x.T.Helper()
+func (s *shards) expectOwners(want string, nodes ...int) {
+	s.T.Helper()
 	for _, node := range nodes {
-		if got := x.owners(node); got != want {
-			x.T.Fatalf("node %d routes the keys to %s, want %s", node, got, want)
+		if got := s.owners(node); got != want {
+			s.T.Fatalf("node %d routes the keys to %s, want %s", node, got, want)
 		}
 	}
 }
 
 // expectMoved checks that b's keys, and no others, have moved to the other callees.
-func (x *shards) expectMoved(node int) {
-	x.T.Helper()
-	got := x.owners(node)
+func (s *shards) expectMoved(node int) {
+	s.T.Helper()
+	got := s.owners(node)
 	for i := range keyOwners {
 		if len(got) != len(keyOwners) || got[i] == 'b' || got[i] == '-' || keyOwners[i] != 'b' && got[i] != keyOwners[i] {
-			x.T.Fatalf("without b, the keys go from %s to %s", keyOwners, got)
+			s.T.Fatalf("without b, the keys go from %s to %s", keyOwners, got)
 		}
 	}
 }

@@ -26,46 +26,46 @@ func newCallees(t *testing.T, features wamp.Feature) *callees {
 }
 
 // partition separates the nodes until each has declared the other dead.
-func (x *callees) partition() {
-	x.w.Isolated["b"] = true
-	x.w.Advance(2 * time.Second)
-	x.w.SetMember(x.w.Nodes[0], x.w.Nodes[1], false)
-	x.w.SetMember(x.w.Nodes[1], x.w.Nodes[0], false)
-	x.w.Advance(time.Second)
+func (cs *callees) partition() {
+	cs.w.Isolated["b"] = true
+	cs.w.Advance(2 * time.Second)
+	cs.w.SetMember(cs.w.Nodes[0], cs.w.Nodes[1], false)
+	cs.w.SetMember(cs.w.Nodes[1], cs.w.Nodes[0], false)
+	cs.w.Advance(time.Second)
 }
 
-func (x *callees) heal() {
-	x.w.Isolated["b"] = false
-	x.w.SetMember(x.w.Nodes[0], x.w.Nodes[1], true)
-	x.w.SetMember(x.w.Nodes[1], x.w.Nodes[0], true)
+func (cs *callees) heal() {
+	cs.w.Isolated["b"] = false
+	cs.w.SetMember(cs.w.Nodes[0], cs.w.Nodes[1], true)
+	cs.w.SetMember(cs.w.Nodes[1], cs.w.Nodes[0], true)
 }
 
-func (x *callees) register(c *simtest.Client, procedure string, o *codec.RegisterOptions) {
-	x.t.Helper()
+func (cs *callees) register(c *simtest.Client, procedure string, o *codec.RegisterOptions) {
+	cs.t.Helper()
 	c.Send(codec.AppendRegister(nil, simtest.Serializer, 1, o, procedure))
 	c.Expect(wamp.Registered)
 }
 
 // expectCallee checks that both nodes route the procedure to this client only.
-func (x *callees) expectCallee(procedure string, c *simtest.Client) {
-	x.t.Helper()
-	for _, n := range x.w.Nodes {
+func (cs *callees) expectCallee(procedure string, c *simtest.Client) {
+	cs.t.Helper()
+	for _, n := range cs.w.Nodes {
 		r := n.Realm("realm1").Dealer.Match([]byte(procedure))
 		if r == nil || len(r.Called()) != 1 || (r.Called()[0].Node == 0) != (c.Loop.Node == n) {
-			x.t.Errorf("%s routes to %+v", n.Name(), r)
+			cs.t.Errorf("%s routes to %+v", n.Name(), r)
 		}
 	}
 }
 
-func (x *callees) stats(c *simtest.Client) tables.RegistrationStats {
+func (cs *callees) stats(c *simtest.Client) tables.RegistrationStats {
 	return c.Loop.Node.Cluster().Tables().Stats()
 }
 
 // expectRevoked checks that the client's last message revokes its registration.
-func (x *callees) expectRevoked(c *simtest.Client, reason string) {
-	x.t.Helper()
+func (cs *callees) expectRevoked(c *simtest.Client, reason string) {
+	cs.t.Helper()
 	if m := c.LastMessage(); m.Type != wamp.Unregistered || m.Request != 0 || string(m.Options.Reason) != reason {
-		x.t.Errorf("the old session got %v %+v", m.Type, m)
+		cs.t.Errorf("the old session got %v %+v", m.Type, m)
 	}
 }
 

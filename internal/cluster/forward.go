@@ -78,23 +78,23 @@ func (m *Member) mayDuplicate(frame []byte) bool {
 }
 
 // Receive delivers a peer's frame to the workers that it is for.
-func (m linkHandler) Receive(frame []byte, version uint64) {
-	c := m.cluster
+func (h linkHandler) Receive(frame []byte, version uint64) {
+	c := h.cluster
 	if wire.IsEventStoreMessage(frame) {
-		m.receiveStoreMessage(frame, version)
+		h.receiveStoreMessage(frame, version)
 		return
 	}
-	c.directory.Published(m.slot, frame)
+	c.directory.Published(h.slot, frame)
 	to := broker.WorkerSet(1)
 	if c.workerCount > 1 {
 		var err error
 		to, err = c.realms.WorkersFor(frame, c.workerCount)
 		if err != nil {
-			c.log.Error("cannot decode a forwarded frame", "node", m.name, "err", err)
+			c.log.Error("cannot decode a forwarded frame", "node", h.name, "err", err)
 			return
 		}
 	}
-	c.workers.Deliver(uint8(m.slot), frame, to)
+	c.workers.Deliver(uint8(h.slot), frame, to)
 }
 
 // receiveStoreMessage passes a message from the peer's event store to the roster or the workers.

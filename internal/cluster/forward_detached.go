@@ -12,17 +12,17 @@ import (
 // would pass every frame on unchanged. Dispatcher and its caller handle the two exceptions: testaments, and event store
 // fetch requests that arrive before the table version that they depend on.
 
-func (m linkHandler) MayDetach() bool {
-	return m.state == gossip.Reachable && !m.hiddenState.isUnrouted && m.appliedTableVersion.incarnation == m.incarnation() && m.cluster.readiness.isServing
+func (h linkHandler) MayDetach() bool {
+	return h.state == gossip.Reachable && !h.hiddenState.isUnrouted && h.appliedTableVersion.incarnation == h.incarnation() && h.cluster.readiness.isServing
 }
 
-func (m linkHandler) Detaching() { m.cluster.workers.FlushDelivered() }
+func (h linkHandler) Detaching() { h.cluster.workers.FlushDelivered() }
 
-func (m linkHandler) Attached(sending bool) {
+func (h linkHandler) Attached(sending bool) {
 	if sending {
-		m.cluster.roster.Bypassed(uint8(m.slot))
+		h.cluster.roster.Bypassed(uint8(h.slot))
 	} else {
-		m.cluster.workers.FeedDetachedLaneFrames()
+		h.cluster.workers.FeedDetachedLaneFrames()
 	}
 }
 

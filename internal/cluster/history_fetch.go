@@ -45,126 +45,126 @@ type historyFetch struct {
 	onRetry             func()
 }
 
-func (x *historyFetcher) init(h *histories) {
-	x.histories = h
+func (hf *historyFetcher) init(h *histories) {
+	hf.histories = h
 	for _, kind := range []wire.RequestKind{wire.RequestHistoryIDs, wire.RequestHistoryChunk, wire.RequestHistoryReceived} {
-		h.cluster.mesh.Handle(kind, func(_ string, body []byte, respond func([]byte, bool)) { respond(x.serveTransfer(kind, body)) })
+		h.cluster.mesh.Handle(kind, func(_ string, body []byte, respond func([]byte, bool)) { respond(hf.serveTransfer(kind, body)) })
 	}
 }
 
-func (x *historyFetcher) serveTransfer(kind wire.RequestKind, body []byte) (response []byte, ok bool) {
-	c := x.cluster
+func (hf *historyFetcher) serveTransfer(kind wire.RequestKind, body []byte) (response []byte, ok bool) {
+	c := hf.cluster
 	realm, h, rest, ok := history.CutName(body)
 	if !ok {
 		return nil, false
 	}
 	c.shutdownHandover.fetchesServed++
-	events := x.localEvents(&realmHistory{realm, h})
+	events := hf.localEvents(&realmHistory{realm, h})
 	switch kind {
 	case wire.RequestHistoryIDs:
 		return history.AppendIDs(nil, events), true
 	case wire.RequestHistoryChunk:
-		x.replicas.PostponeEventDrops(c.Now())
+		hf.replicas.PostponeEventDrops(c.Now())
 		return history.EncodeRequestedBatch(events, rest), true
 	}
 	c.shutdownHandover.markHistoryConfirmed(string(body))
 	return nil, true
 }
 
-func (x *historyFetcher) localEvents(h *realmHistory) []*broker.HistoryEvent {
-	return x.cluster.workers.Histories().HistoryStore().Events(x.cluster.realms.Get(h.realm), &h.HistoryConfig)
+func (hf *historyFetcher) localEvents(h *realmHistory) []*broker.HistoryEvent {
+	return hf.cluster.workers.Histories().HistoryStore().Events(hf.cluster.realms.Get(h.realm), &h.HistoryConfig)
 }
 
 // fetchHistory requests the events of one history from a peer, merges them into the local history, and then calls f.onDone.
-func (x *historyFetcher) fetchHistory(f *historyFetch) {
-	if x.cluster.Member(f.peerName).release().IsBefore(peer.Release04) {
-		x.waitingFetches = append(x.waitingFetches, f)
-		x.startFetches()
+func (hf *historyFetcher) fetchHistory(f *historyFetch) {
+	if hf.cluster.Member(f.peerName).release().IsBefore(peer.Release04) {
+		hf.waitingFetches = append(hf.waitingFetches, f)
+		hf.startFetches()
 		return
 	}
-	h := &x.byIndex[f.historyIndex]
-	x.sendFetchRequest(f, wire.RequestHistoryIDs, h.encodedName(), func(ids []byte) {
+	h := &hf.byIndex[f.historyIndex]
+	hf.sendFetchRequest(f, wire.RequestHistoryIDs, h.encodedName(), func(ids []byte) {
 		f.transfer = history.NewTransfer(ids)
-		f.transfer.AddKnownEvents(x.localEvents(h))
+		f.transfer.AddKnownEvents(hf.localEvents(h))
 		if f.transfer.IsComplete() {
-			x.confirmAndFinish(f)
+			hf.confirmAndFinish(f)
 			return
 		}
-		x.waitingFetches = append(x.waitingFetches, f)
-		x.startFetches()
+		hf.waitingFetches = append(hf.waitingFetches, f)
+		hf.startFetches()
 	})
 }
 
 // startFetches starts waiting fetches until maxConcurrentFetches are running. Fetches of the same history run sequentially, so
 // that no event is fetched twice.
-func (x *historyFetcher) startFetches() {
-	for len(x.runningFetches) < maxConcurrentFetches {
-		i := slices.IndexFunc(x.waitingFetches, func(f *historyFetch) bool {
-			return !slices.ContainsFunc(x.runningFetches, func(other *historyFetch) bool { return other.historyIndex == f.historyIndex })
+func (hf *historyFetcher) startFetches() {
+	for len(hf.runningFetches) < maxConcurrentFetches {
+		i := slices.IndexFunc(hf.waitingFetches, func(f *historyFetch) bool {
+			return !slices.ContainsFunc(hf.runningFetches, func(other *historyFetch) bool { return other.historyIndex == f.historyIndex })
 		})
 		if i < 0 {
 			return
 		}
-		f := x.waitingFetches[i]
-		x.waitingFetches = slices.Delete(x.waitingFetches, i, i+1)
-		x.runningFetches = append(x.runningFetches, f)
-		h := &x.byIndex[f.historyIndex]
+		f := hf.waitingFetches[i]
+		hf.waitingFetches = slices.Delete(hf.waitingFetches, i, i+1)
+		hf.runningFetches = append(hf.runningFetches, f)
+		h := &hf.byIndex[f.historyIndex]
 		if f.transfer != nil {
-			f.transfer.AddKnownEvents(x.localEvents(h))
-			x.fetchNextChunk(f)
+			f.transfer.AddKnownEvents(hf.localEvents(h))
+			hf.fetchNextChunk(f)
 			continue
 		}
-		x.sendFetchRequest(f, wire.RequestHistory, h.encodedName(), func(events []byte) {
-			x.receivedBytes += len(events)
-			x.mergeFetchedEvents(f, history.ParseEvents(events))
-			x.finishFetch(f)
+		hf.sendFetchRequest(f, wire.RequestHistory, h.encodedName(), func(events []byte) {
+			hf.receivedBytes += len(events)
+			hf.mergeFetchedEvents(f, history.ParseEvents(events))
+			hf.finishFetch(f)
 		})
 	}
 }
 
-func (x *historyFetcher) fetchNextChunk(f *historyFetch) {
+func (hf *historyFetcher) fetchNextChunk(f *historyFetch) {
 	switch {
-	case !x.replicas.IsReplica(f.historyIndex):
-		x.finishFetch(f)
+	case !hf.replicas.IsReplica(f.historyIndex):
+		hf.finishFetch(f)
 	case f.transfer.IsComplete():
-		x.mergeFetchedEvents(f, f.transfer.Events())
-		x.confirmAndFinish(f)
+		hf.mergeFetchedEvents(f, f.transfer.Events())
+		hf.confirmAndFinish(f)
 	default:
-		x.sendFetchRequest(f, wire.RequestHistoryChunk, f.transfer.AppendRequest(x.byIndex[f.historyIndex].encodedName()), func(piece []byte) {
-			x.receivedBytes += len(piece)
+		hf.sendFetchRequest(f, wire.RequestHistoryChunk, f.transfer.AppendRequest(hf.byIndex[f.historyIndex].encodedName()), func(piece []byte) {
+			hf.receivedBytes += len(piece)
 			f.transfer.ReceiveBatch(piece)
-			x.fetchNextChunk(f)
+			hf.fetchNextChunk(f)
 		})
 	}
 }
 
-func (x *historyFetcher) mergeFetchedEvents(f *historyFetch, events []*broker.HistoryEvent) {
-	if h := &x.byIndex[f.historyIndex]; x.replicas.IsReplica(f.historyIndex) {
-		x.cluster.workers.Histories().MergeHistory(h.realm, &h.HistoryConfig, events)
+func (hf *historyFetcher) mergeFetchedEvents(f *historyFetch, events []*broker.HistoryEvent) {
+	if h := &hf.byIndex[f.historyIndex]; hf.replicas.IsReplica(f.historyIndex) {
+		hf.cluster.workers.Histories().MergeHistory(h.realm, &h.HistoryConfig, events)
 	}
 }
 
 // confirmAndFinish finishes a fetch that has received all events. If the peer is handing the history over, it first
 // sends wire.RequestHistoryReceived to the peer.
-func (x *historyFetcher) confirmAndFinish(f *historyFetch) {
+func (hf *historyFetcher) confirmAndFinish(f *historyFetch) {
 	f.transfer = nil
 	if f.confirmToPeer {
-		x.sendFetchRequest(f, wire.RequestHistoryReceived, x.byIndex[f.historyIndex].encodedName(), func([]byte) { x.finishFetch(f) })
+		hf.sendFetchRequest(f, wire.RequestHistoryReceived, hf.byIndex[f.historyIndex].encodedName(), func([]byte) { hf.finishFetch(f) })
 	} else {
-		x.finishFetch(f)
+		hf.finishFetch(f)
 	}
 }
 
-func (x *historyFetcher) finishFetch(f *historyFetch) {
-	x.runningFetches = slices.DeleteFunc(x.runningFetches, func(other *historyFetch) bool { return other == f })
+func (hf *historyFetcher) finishFetch(f *historyFetch) {
+	hf.runningFetches = slices.DeleteFunc(hf.runningFetches, func(other *historyFetch) bool { return other == f })
 	f.onDone()
-	x.startFetches()
+	hf.startFetches()
 }
 
 // sendFetchRequest sends one request of a fetch, and passes the response to the callback. It schedules a retry after a failure.
 // If the peer is lost or the retries are used up, it finishes the fetch with the events that have arrived.
-func (x *historyFetcher) sendFetchRequest(f *historyFetch, kind wire.RequestKind, body []byte, then func(response []byte)) {
-	c := x.cluster
+func (hf *historyFetcher) sendFetchRequest(f *historyFetch, kind wire.RequestKind, body []byte, then func(response []byte)) {
+	c := hf.cluster
 	c.Call(f.peerName, kind, body, fetchTimeout, func(response []byte, err error) {
 		switch m := c.Member(f.peerName); {
 		case err == nil:
@@ -173,30 +173,30 @@ func (x *historyFetcher) sendFetchRequest(f *historyFetch, kind wire.RequestKind
 		case m != nil && m.isRoutable() && f.consecutiveFailures < maxFetchFailures:
 			f.consecutiveFailures++
 			f.retryAt = c.Now() + peer.RetryDelay
-			f.onRetry = func() { x.sendFetchRequest(f, kind, body, then) }
-			x.failedFetches = append(x.failedFetches, f)
+			f.onRetry = func() { hf.sendFetchRequest(f, kind, body, then) }
+			hf.failedFetches = append(hf.failedFetches, f)
 		default:
-			x.abandonedCount++
+			hf.abandonedCount++
 			if f.transfer != nil {
-				x.mergeFetchedEvents(f, f.transfer.Events())
+				hf.mergeFetchedEvents(f, f.transfer.Events())
 			}
-			x.finishFetch(f)
+			hf.finishFetch(f)
 		}
 	})
 }
 
-func (x *historyFetcher) retryFailed(now int64) {
-	for machine.IsDue(x.wakeAt(), now) {
-		f := x.failedFetches[0]
-		x.failedFetches = slices.Delete(x.failedFetches, 0, 1)
+func (hf *historyFetcher) retryFailed(now int64) {
+	for machine.IsDue(hf.wakeAt(), now) {
+		f := hf.failedFetches[0]
+		hf.failedFetches = slices.Delete(hf.failedFetches, 0, 1)
 		f.onRetry()
 	}
 }
 
 // wakeAt returns when retryFailed is due, or 0.
-func (x *historyFetcher) wakeAt() int64 {
-	if len(x.failedFetches) == 0 {
+func (hf *historyFetcher) wakeAt() int64 {
+	if len(hf.failedFetches) == 0 {
 		return 0
 	}
-	return x.failedFetches[0].retryAt
+	return hf.failedFetches[0].retryAt
 }

@@ -32,12 +32,12 @@ func recordMetaEvents(w *simtest.World, n *simtest.Node) *metaRecorder {
 }
 
 // expectEvents checks the events since the last call.
-func (a *metaRecorder) expectEvents(t *testing.T, want ...string) {
+func (r *metaRecorder) expectEvents(t *testing.T, want ...string) {
 	t.Helper()
-	if got := strings.Join(a.lines, ", "); got != strings.Join(want, ", ") {
+	if got := strings.Join(r.lines, ", "); got != strings.Join(want, ", ") {
 		t.Fatalf("got %s; want %s", got, strings.Join(want, ", "))
 	}
-	a.lines = nil
+	r.lines = nil
 }
 
 // Every other node publishes the end of its subscriptions and registrations once, and only after the leave grace.

@@ -13,22 +13,22 @@ import (
 
 // callUntilRefused repeats a call in fresh sessions of eve, until the node refuses one and names the pool. It returns how many
 // calls are pending. Each session ends after its calls.
-func (w *tenants) callUntilRefused(pool, procedure string) (pending int) {
-	w.T.Helper()
+func (ts *tenants) callUntilRefused(pool, procedure string) (pending int) {
+	ts.T.Helper()
 	for range 100 {
-		eve := w.login(0, "tenant.acme", "eve")
+		eve := ts.login(0, "tenant.acme", "eve")
 		for request := range 1000 {
 			switch response := eve.Request(`[48,%d,{},%q]`, request+1, procedure); {
 			case strings.Contains(response, pool):
 				return pending
 			case response != "":
-				w.T.Fatalf("%s does not wait: %s", procedure, response)
+				ts.T.Fatalf("%s does not wait: %s", procedure, response)
 			}
 			pending++
 		}
 		eve.Leave()
 	}
-	w.T.Fatalf("%d calls of %s are pending, and none is refused", pending, procedure)
+	ts.T.Fatalf("%d calls of %s are pending, and none is refused", pending, procedure)
 	return pending
 }
 

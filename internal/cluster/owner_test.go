@@ -19,20 +19,20 @@ func ownedBy(token string, invoke wamp.Invoke) *codec.RegisterOptions {
 }
 
 // registerSlowly registers while another node may be silent.
-func (x *callees) registerSlowly(c *simtest.Client, o *codec.RegisterOptions) {
-	x.t.Helper()
+func (cs *callees) registerSlowly(c *simtest.Client, o *codec.RegisterOptions) {
+	cs.t.Helper()
 	c.Send(codec.AppendRegister(nil, simtest.Serializer, 1, o, "t.p"))
-	x.w.Advance(800 * time.Millisecond)
+	cs.w.Advance(800 * time.Millisecond)
 	c.Expect(wamp.Registered)
 }
 
 // expectSoleCallee checks that c has the only entry of t.p on every node.
-func (x *callees) expectSoleCallee(c *simtest.Client) {
-	x.t.Helper()
-	x.expectCallee("t.p", c)
-	for _, n := range x.w.Nodes {
+func (cs *callees) expectSoleCallee(c *simtest.Client) {
+	cs.t.Helper()
+	cs.expectCallee("t.p", c)
+	for _, n := range cs.w.Nodes {
 		if r := n.Realm("realm1").Dealer.Match([]byte("t.p")); r == nil || len(r.Callees) != 1 {
-			x.t.Errorf("%s keeps %+v", n.Name(), r)
+			cs.t.Errorf("%s keeps %+v", n.Name(), r)
 		}
 	}
 }

@@ -195,14 +195,14 @@ func parseChecksums(response []byte) (wall int64, checksums map[string]uint64) {
 	return wall, checksums
 }
 
-// compareWithLocal compares a peer's response with this node's settings and wall clock. An unreadable response leaves d
+// compareWithLocal compares a peer's response with this node's settings and wall clock. An unreadable response leaves s
 // unchanged.
-func (d *peerClockAndSettings) compareWithLocal(response []byte, own map[string]uint64, now, wall int64) {
+func (s *peerClockAndSettings) compareWithLocal(response []byte, own map[string]uint64, now, wall int64) {
 	peerWall, checksums := parseChecksums(response)
 	if checksums == nil {
 		return
 	}
-	d.lastMatchedAt = now
+	s.lastMatchedAt = now
 	var differs []string
 	for key, checksum := range checksums {
 		if ours, known := own[key]; known && ours != checksum {
@@ -210,11 +210,11 @@ func (d *peerClockAndSettings) compareWithLocal(response []byte, own map[string]
 		}
 	}
 	slices.Sort(differs)
-	d.differingSettings, d.clockAhead = differs, 0
+	s.differingSettings, s.clockAhead = differs, 0
 	if by := millisToDuration(peerWall - wall); by >= clockAheadReportThreshold {
-		d.clockAhead = by
+		s.clockAhead = by
 	}
-	if d.clockAhead > 0 || len(differs) > 0 {
-		d.lastMatchedAt = 0 // compare again at the next opportunity, because an operator may fix the difference soon
+	if s.clockAhead > 0 || len(differs) > 0 {
+		s.lastMatchedAt = 0 // compare again at the next opportunity, because an operator may fix the difference soon
 	}
 }

@@ -62,9 +62,9 @@ func (m *Member) notifyIfForgotten() {
 
 var _ mesh.ForgottenHandler = linkHandler{}
 
-func (m linkHandler) Forgotten() {
-	m.forgetting.hasForgottenUs = m.cluster.readiness.isServing
-	m.cluster.beginQuarantine(m.slot)
+func (h linkHandler) Forgotten() {
+	h.forgetting.hasForgottenUs = h.cluster.readiness.isServing
+	h.cluster.beginQuarantine(h.slot)
 }
 
 // checkForgettingOnLinkUp runs before a new connection carries data in either direction.

@@ -19,9 +19,9 @@ func forceRegister(t *testing.T, procedure string) []byte {
 	return m
 }
 
-func (x *callees) reregister(c *simtest.Client, procedure string) {
-	x.t.Helper()
-	c.Send(forceRegister(x.t, procedure))
+func (cs *callees) reregister(c *simtest.Client, procedure string) {
+	cs.t.Helper()
+	c.Send(forceRegister(cs.t, procedure))
 	c.Expect(wamp.Registered)
 }
 

@@ -52,48 +52,48 @@ func toMillis(now int64) int64 { return now / int64(time.Millisecond) }
 
 // observeWallClock records the local wall clock. It ignores a forward jump of the clock until the jump has lasted for
 // jumpConfirmMillis, unless the clock only catches up with the median.
-func (k *expiryClock) observeWallClock(now, wall int64) {
+func (c *expiryClock) observeWallClock(now, wall int64) {
 	now = toMillis(now)
-	if k.wallClockSet && wall-now-max(k.localOffset, k.clusterOffset()) > minClockJumpMillis {
-		if k.jumpedAt == 0 {
-			k.jumpedAt = max(now, 1)
+	if c.wallClockSet && wall-now-max(c.localOffset, c.clusterOffset()) > minClockJumpMillis {
+		if c.jumpedAt == 0 {
+			c.jumpedAt = max(now, 1)
 		}
-		if now-k.jumpedAt < jumpConfirmMillis {
+		if now-c.jumpedAt < jumpConfirmMillis {
 			return
 		}
 	}
-	k.localOffset, k.wallClockSet, k.jumpedAt = wall-now, wall >= tables.MinValidWallMillis, 0
+	c.localOffset, c.wallClockSet, c.jumpedAt = wall-now, wall >= tables.MinValidWallMillis, 0
 }
 
 // setPeerOffsets computes localOffsetBounds and peerMedianRange from the lower and upper bounds of the peers' clock offsets.
 // It sorts both slices.
-func (k *expiryClock) setPeerOffsets(lows, highs []int64) {
+func (c *expiryClock) setPeerOffsets(lows, highs []int64) {
 	n := len(lows)
-	k.localOffsetBounds, k.peerMedianRange = (clockOffsetRange{}), (clockOffsetRange{})
+	c.localOffsetBounds, c.peerMedianRange = (clockOffsetRange{}), (clockOffsetRange{})
 	if n == 0 {
 		return
 	}
 	slices.Sort(lows)
 	slices.Sort(highs)
-	k.peerMedianRange, k.localOffsetBounds = clockOffsetRange{lows[(n-1)/2], highs[(n-1)/2]}, clockOffsetRange{math.MinInt64, highs[n/2]}
+	c.peerMedianRange, c.localOffsetBounds = clockOffsetRange{lows[(n-1)/2], highs[(n-1)/2]}, clockOffsetRange{math.MinInt64, highs[n/2]}
 	if n > 1 {
-		k.localOffsetBounds.minOffset = lows[n/2-1]
+		c.localOffsetBounds.minOffset = lows[n/2-1]
 	}
 }
 
-func (k *expiryClock) clusterOffset() int64 {
-	r := k.localOffsetBounds
-	if !k.wallClockSet {
-		r = k.peerMedianRange
+func (c *expiryClock) clusterOffset() int64 {
+	r := c.localOffsetBounds
+	if !c.wallClockSet {
+		r = c.peerMedianRange
 	}
 	if r == (clockOffsetRange{}) {
-		return k.localOffset
+		return c.localOffset
 	}
-	return min(max(k.localOffset, r.minOffset), r.maxOffset)
+	return min(max(c.localOffset, r.minOffset), r.maxOffset)
 }
 
-func (k *expiryClock) isFarFromMedian(offset int64) bool {
-	difference := offset - k.clusterOffset()
+func (c *expiryClock) isFarFromMedian(offset int64) bool {
+	difference := offset - c.clusterOffset()
 	return max(difference, -difference) > minClockJumpMillis
 }
 

@@ -31,10 +31,10 @@ func (c *Cluster) awaitTask(t *safety.SharedTask, done func(obstacles []safety.F
 	c.storeChecks.wakeAt = machine.EarlierDeadline(c.storeChecks.wakeAt, t.WakeAt())
 }
 
-func (x *storeChecks) tick(now int64) {
-	x.copies.Tick(now)
-	x.commit.Tick(now)
-	x.wakeAt = machine.EarlierDeadline(x.copies.WakeAt(), x.commit.WakeAt())
+func (c *storeChecks) tick(now int64) {
+	c.copies.Tick(now)
+	c.commit.Tick(now)
+	c.wakeAt = machine.EarlierDeadline(c.copies.WakeAt(), c.commit.WakeAt())
 }
 
 // verifyStores verifies this node's copies against the routed peers, and then commits them. It ignores absent nodes and capacity.

@@ -60,68 +60,68 @@ const (
 	takeOverDeclined // the peer is leaving too
 )
 
-func (d *shutdownHandover) begin(c *Cluster, timeout time.Duration, done func()) {
-	*d = shutdownHandover{cluster: c, hasBegun: true, timeout: int64(timeout), takeOverStates: map[string]takeOverState{}, confirmedHistories: map[string]bool{}}
-	d.wait(done)
+func (s *shutdownHandover) begin(c *Cluster, timeout time.Duration, done func()) {
+	*s = shutdownHandover{cluster: c, hasBegun: true, timeout: int64(timeout), takeOverStates: map[string]takeOverState{}, confirmedHistories: map[string]bool{}}
+	s.wait(done)
 }
 
 // wait calls done when the handover is finished, or has made no progress for the timeout.
-func (d *shutdownHandover) wait(done func()) {
-	now := d.cluster.Now()
-	d.onDone = done
-	d.deadline = now + d.timeout
-	d.tick(now)
+func (s *shutdownHandover) wait(done func()) {
+	now := s.cluster.Now()
+	s.onDone = done
+	s.deadline = now + s.timeout
+	s.tick(now)
 }
 
-func (d *shutdownHandover) requestTakeOver(m *Member) {
-	d.requestsInFlight++
-	d.takeOverStates[m.name] = takeOverRunning
+func (s *shutdownHandover) requestTakeOver(m *Member) {
+	s.requestsInFlight++
+	s.takeOverStates[m.name] = takeOverRunning
 	m.link.Call(wire.RequestLeaving, nil, leavingRequestTimeout, func(response []byte, err error) {
-		d.requestsInFlight--
+		s.requestsInFlight--
 		switch {
 		case m.release().IsBefore(peer.Release04) && (err == nil || peer.IsRejection(err)):
-			d.takeOverStates[m.name] = takeOverAssumed
+			s.takeOverStates[m.name] = takeOverAssumed
 		case string(response) == responseAlsoLeaving:
-			d.takeOverStates[m.name] = takeOverDeclined
+			s.takeOverStates[m.name] = takeOverDeclined
 		case err == nil:
-			d.takeOverStates[m.name] = takeOverFinished
+			s.takeOverStates[m.name] = takeOverFinished
 		}
 	})
 }
 
-func (d *shutdownHandover) markHistoryConfirmed(history string) {
-	if d.hasBegun {
-		d.confirmedHistories[history] = true
+func (s *shutdownHandover) markHistoryConfirmed(history string) {
+	if s.hasBegun {
+		s.confirmedHistories[history] = true
 	}
 }
 
 // unconfirmedHistories yields each history without per_topic that has events on this node and that no peer has
 // confirmed, together with its successors (the peers that take it over).
-func (d *shutdownHandover) unconfirmedHistories(yield func(h *realmHistory, successors []string) bool) {
-	x := &d.cluster.histories
+func (s *shutdownHandover) unconfirmedHistories(yield func(h *realmHistory, successors []string) bool) {
+	x := &s.cluster.histories
 	for i := range x.byIndex {
 		h := &x.byIndex[i]
-		if len(x.fetcher.localEvents(h)) == 0 || d.confirmedHistories[string(h.encodedName())] {
+		if len(x.fetcher.localEvents(h)) == 0 || s.confirmedHistories[string(h.encodedName())] {
 			continue
 		}
-		successors := slices.DeleteFunc(x.replicas.ReplicasAfterLeaving(string(h.encodedName())), func(name string) bool { return d.takeOverStates[name] == takeOverDeclined })
-		if !d.anyInState(successors, takeOverAssumed) && !yield(h, successors) {
+		successors := slices.DeleteFunc(x.replicas.ReplicasAfterLeaving(string(h.encodedName())), func(name string) bool { return s.takeOverStates[name] == takeOverDeclined })
+		if !s.anyInState(successors, takeOverAssumed) && !yield(h, successors) {
 			return
 		}
 	}
 }
 
-func (d *shutdownHandover) anyInState(names []string, state takeOverState) bool {
-	return slices.ContainsFunc(names, func(name string) bool { return d.takeOverStates[name] == state })
+func (s *shutdownHandover) anyInState(names []string, state takeOverState) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return s.takeOverStates[name] == state })
 }
 
 // awaitsHistories reports whether a peer is still fetching a history without per_topic that no other peer has confirmed.
-func (d *shutdownHandover) awaitsHistories() bool {
-	if d.onDone == nil {
+func (s *shutdownHandover) awaitsHistories() bool {
+	if s.onDone == nil {
 		return false
 	}
-	for _, successors := range d.unconfirmedHistories {
-		if d.anyInState(successors, takeOverRunning) {
+	for _, successors := range s.unconfirmedHistories {
+		if s.anyInState(successors, takeOverRunning) {
 			return true
 		}
 	}
@@ -130,8 +130,8 @@ func (d *shutdownHandover) awaitsHistories() bool {
 
 // awaitsUnreachableSuccessor reports whether this node has per-topic histories that no reachable peer can take over, while
 // SWIM reports a live member that could. The link to that member may only be slow, or about to reconnect.
-func (d *shutdownHandover) awaitsUnreachableSuccessor() bool {
-	c := d.cluster
+func (s *shutdownHandover) awaitsUnreachableSuccessor() bool {
+	c := s.cluster
 	if !c.topicHistories.LacksSuccessor() {
 		return false
 	}
@@ -144,29 +144,29 @@ func (d *shutdownHandover) awaitsUnreachableSuccessor() bool {
 }
 
 // tick ends the wait when the handover is finished, or has made no progress for the timeout.
-func (d *shutdownHandover) tick(now int64) {
-	if d.onDone == nil {
+func (s *shutdownHandover) tick(now int64) {
+	if s.onDone == nil {
 		return
 	}
-	for m := range d.cluster.Members {
-		if m.state == gossip.Reachable && d.takeOverStates[m.name] == 0 {
-			d.requestTakeOver(m)
+	for m := range s.cluster.Members {
+		if m.state == gossip.Reachable && s.takeOverStates[m.name] == 0 {
+			s.requestTakeOver(m)
 		}
 	}
-	topics := d.cluster.topicHistories
-	if progress := d.fetchesServed + topics.ConfirmedPushCount() + d.cluster.handover.ServedPageCount(); progress != d.transfersAtLastTick {
-		d.transfersAtLastTick = progress
-		d.deadline = now + d.timeout
+	topics := s.cluster.topicHistories
+	if progress := s.fetchesServed + topics.ConfirmedPushCount() + s.cluster.handover.ServedPageCount(); progress != s.transfersAtLastTick {
+		s.transfersAtLastTick = progress
+		s.deadline = now + s.timeout
 	}
-	peersHaveRetained, retryAt := d.cluster.handover.ContinueLeaving()
-	d.wakeAt = machine.EarlierDeadline(d.deadline, retryAt)
-	isFinished := d.requestsInFlight == 0 && topics.AllEventsReplicated() && !topics.AwaitsJoiningNode() && !d.awaitsHistories() &&
-		!d.awaitsUnreachableSuccessor() && peersHaveRetained
-	if isFinished || machine.IsDue(d.deadline, now) {
-		done := d.onDone
-		d.onDone = nil
-		d.wakeAt = 0
-		d.hasSucceeded = isFinished
+	peersHaveRetained, retryAt := s.cluster.handover.ContinueLeaving()
+	s.wakeAt = machine.EarlierDeadline(s.deadline, retryAt)
+	isFinished := s.requestsInFlight == 0 && topics.AllEventsReplicated() && !topics.AwaitsJoiningNode() && !s.awaitsHistories() &&
+		!s.awaitsUnreachableSuccessor() && peersHaveRetained
+	if isFinished || machine.IsDue(s.deadline, now) {
+		done := s.onDone
+		s.onDone = nil
+		s.wakeAt = 0
+		s.hasSucceeded = isFinished
 		done()
 	}
 }
@@ -180,29 +180,29 @@ type unfinishedHandovers struct {
 	historiesWithoutSuccessor int      // the number of histories that no peer can take over, in realms that are not durable
 }
 
-func (l *unfinishedHandovers) add(realm, topic string, successor, durable bool, onlyHere int) {
-	at := len(l.historyNames)
+func (h *unfinishedHandovers) add(realm, topic string, successor, durable bool, onlyHere int) {
+	at := len(h.historyNames)
 	switch {
 	case !successor && !durable:
-		l.historiesWithoutSuccessor++
+		h.historiesWithoutSuccessor++
 		return
 	case !successor:
 		return
 	case durable:
-		l.eventsOnDisk += onlyHere
+		h.eventsOnDisk += onlyHere
 	case onlyHere > 0:
-		l.eventsLost += onlyHere
+		h.eventsLost += onlyHere
 		at = 0
 	}
-	l.unconfirmedHistories++
-	l.historyNames = slices.Insert(l.historyNames, at, realm+","+topic)
-	l.historyNames = l.historyNames[:min(len(l.historyNames), maxUnfinishedHandoverNames)]
+	h.unconfirmedHistories++
+	h.historyNames = slices.Insert(h.historyNames, at, realm+","+topic)
+	h.historyNames = h.historyNames[:min(len(h.historyNames), maxUnfinishedHandoverNames)]
 }
 
 // hasRemainingPeer reports whether a peer that this node routes to is not draining.
-func (d *shutdownHandover) hasRemainingPeer() bool {
-	for m := range d.cluster.Members {
-		if m.canBeReplica() && d.takeOverStates[m.name] != takeOverDeclined {
+func (s *shutdownHandover) hasRemainingPeer() bool {
+	for m := range s.cluster.Members {
+		if m.canBeReplica() && s.takeOverStates[m.name] != takeOverDeclined {
 			return true
 		}
 	}
@@ -211,10 +211,10 @@ func (d *shutdownHandover) hasRemainingPeer() bool {
 
 // hasSilentPeer reports whether an absent peer may still be running, and has not announced a shutdown. The cluster then outlives
 // the events that this node has only in memory.
-func (d *shutdownHandover) hasSilentPeer() bool {
-	for _, a := range d.cluster.roll().Absences() {
-		m := d.cluster.Member(a.Name)
-		if a.IsCutOff && !a.HasCrashed && m != nil && !m.isLeaving() && d.takeOverStates[a.Name] != takeOverDeclined {
+func (s *shutdownHandover) hasSilentPeer() bool {
+	for _, a := range s.cluster.roll().Absences() {
+		m := s.cluster.Member(a.Name)
+		if a.IsCutOff && !a.HasCrashed && m != nil && !m.isLeaving() && s.takeOverStates[a.Name] != takeOverDeclined {
 			return true
 		}
 	}
@@ -223,17 +223,17 @@ func (d *shutdownHandover) hasSilentPeer() bool {
 
 // conclude decides whether the handover has failed, and logs the histories that were not handed over. It returns true if
 // it has recorded the outcome for per-topic histories on the roll, which the peers then have to receive.
-func (d *shutdownHandover) conclude() (needsAnnouncement bool) {
-	if !d.hasBegun {
+func (s *shutdownHandover) conclude() (needsAnnouncement bool) {
+	if !s.hasBegun {
 		return false
 	}
-	c := d.cluster
+	c := s.cluster
 	var l unfinishedHandovers
-	for h, successors := range d.unconfirmedHistories {
+	for h, successors := range s.unconfirmedHistories {
 		l.add(h.realm, h.Topic, len(successors) > 0, c.storage.persistsRealm(h.realm), len(c.histories.fetcher.localEvents(h)))
 	}
-	hasUnreachableSuccessor, hasRemainingPeer := d.awaitsUnreachableSuccessor(), d.hasRemainingPeer()
-	hasSilentPeer := d.hasSilentPeer()
+	hasUnreachableSuccessor, hasRemainingPeer := s.awaitsUnreachableSuccessor(), s.hasRemainingPeer()
+	hasSilentPeer := s.hasSilentPeer()
 	var lacksCopies, needsNotice, hasUnconfirmedTopics, hasUnreplicatedEvents bool
 	for t := range c.topicHistories.UnconfirmedTopics {
 		hasSuccessor := t.HasSuccessor && hasRemainingPeer || hasUnreachableSuccessor || hasSilentPeer && !c.storage.persistsRealm(t.Realm)
@@ -260,16 +260,16 @@ func (d *shutdownHandover) conclude() (needsAnnouncement bool) {
 		"events_only_in_store", l.eventsOnDisk, "examples", l.historyNames, "remedy", remedy)
 	switch {
 	case l.eventsLost > 0:
-		d.err = fmt.Errorf("%w: up to %d events of histories are lost, because no peer has confirmed them before the shutdown: %s", ErrHandoverFailed, l.eventsLost, remedy)
+		s.err = fmt.Errorf("%w: up to %d events of histories are lost, because no peer has confirmed them before the shutdown: %s", ErrHandoverFailed, l.eventsLost, remedy)
 	case l.eventsOnDisk > 0:
-		d.err = fmt.Errorf("%w: up to %d events are only on this node's disk, so start the node again with its data directory: %s", ErrHandoverFailed, l.eventsOnDisk, remedy)
+		s.err = fmt.Errorf("%w: up to %d events are only on this node's disk, so start the node again with its data directory: %s", ErrHandoverFailed, l.eventsOnDisk, remedy)
 	case lacksCopies:
-		d.err = fmt.Errorf("%w: some events lack their second copy or zone, so run kleeblatt wait before you stop another node: %s", ErrHandoverFailed, remedy)
+		s.err = fmt.Errorf("%w: some events lack their second copy or zone, so run kleeblatt wait before you stop another node: %s", ErrHandoverFailed, remedy)
 	}
 	switch {
 	case needsNotice:
 		c.topicHistories.AnnounceFailedHandover()
-	case hasUnconfirmedTopics && !hasUnreplicatedEvents && d.err == nil:
+	case hasUnconfirmedTopics && !hasUnreplicatedEvents && s.err == nil:
 		c.roll().MarkNoEventsStranded()
 	default:
 		return false

@@ -14,25 +14,25 @@ func historyBoundsRecord(k pertopic.Key, encoded []byte) durable.Record {
 	return durable.Record{Key: durable.TopicBoundsKey(k.Realm, k.Topic), Value: durable.TopicBoundsValue(k.Topic, encoded)}
 }
 
-func (o topicHistoryPersister) BoundsChanged(k pertopic.Key) {
-	if !o.persistsRealm(k.Realm) {
+func (p topicHistoryPersister) BoundsChanged(k pertopic.Key) {
+	if !p.persistsRealm(k.Realm) {
 		return
 	}
-	if o.changedBounds == nil {
-		o.changedBounds = map[pertopic.Key]struct{}{}
+	if p.changedBounds == nil {
+		p.changedBounds = map[pertopic.Key]struct{}{}
 	}
-	o.changedBounds[k] = struct{}{}
-	o.writer.ScheduleCommit()
+	p.changedBounds[k] = struct{}{}
+	p.writer.ScheduleCommit()
 }
 
-func (o topicHistoryPersister) BoundsRemoved(k pertopic.Key, handedOver bool) {
-	delete(o.changedBounds, k)
+func (p topicHistoryPersister) BoundsRemoved(k pertopic.Key, handedOver bool) {
+	delete(p.changedBounds, k)
 	switch {
-	case !o.persistsRealm(k.Realm):
-	case handedOver && !o.isSynced(k):
-		o.writer.DeleteAfterDelay(durable.TopicBoundsKey(k.Realm, k.Topic))
+	case !p.persistsRealm(k.Realm):
+	case handedOver && !p.isSynced(k):
+		p.writer.DeleteAfterDelay(durable.TopicBoundsKey(k.Realm, k.Topic))
 	default:
-		o.writer.Delete(durable.TopicBoundsKey(k.Realm, k.Topic))
+		p.writer.Delete(durable.TopicBoundsKey(k.Realm, k.Topic))
 	}
 }
 

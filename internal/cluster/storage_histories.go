@@ -26,11 +26,11 @@ type storedHistory struct {
 	events           []*broker.HistoryEvent
 }
 
-func (x *storedHistories) historyAt(i int) *storedHistory {
-	for len(x.byIndex) <= i {
-		x.byIndex = append(x.byIndex, storedHistory{})
+func (h *storedHistories) historyAt(i int) *storedHistory {
+	for len(h.byIndex) <= i {
+		h.byIndex = append(h.byIndex, storedHistory{})
 	}
-	return &x.byIndex[i]
+	return &h.byIndex[i]
 }
 
 func (h *realmHistory) eventStorageKey(number uint64) string {

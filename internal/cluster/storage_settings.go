@@ -157,21 +157,21 @@ func (s *storedSettings) mayHaveRemovedDisks(old *storedSettings) bool {
 // discardCountsByCause counts, by cause, the stored records that the configuration discards or lets expire earlier.
 type discardCountsByCause map[string]int
 
-func (l discardCountsByCause) add(records int, format string, a ...any) {
+func (c discardCountsByCause) add(records int, format string, a ...any) {
 	if records > 0 {
-		l[fmt.Sprintf(format, a...)] += records
+		c[fmt.Sprintf(format, a...)] += records
 	}
 }
 
 // err describes the losses, or is nil if there are none.
-func (l discardCountsByCause) err() error {
+func (c discardCountsByCause) err() error {
 	const shown = 4
 	var causes []string
 	total := 0
-	for i, cause := range slices.Sorted(maps.Keys(l)) {
-		total += l[cause]
+	for i, cause := range slices.Sorted(maps.Keys(c)) {
+		total += c[cause]
 		if i < shown {
-			causes = append(causes, fmt.Sprintf("%s: %d", cause, l[cause]))
+			causes = append(causes, fmt.Sprintf("%s: %d", cause, c[cause]))
 		} else if i == shown {
 			causes = append(causes, "and others")
 		}

@@ -41,35 +41,35 @@ func newTenants(t *testing.T, limits func(*config.Limits), nodes ...string) *ten
 }
 
 // connect opens a connection to the second worker of a node.
-func (w *tenants) connect(node int) *simtest.Tenant {
-	l := w.Nodes[node].Loops[1]
-	if w.Clients[l] == nil {
-		w.Clients[l] = map[transport.ConnID]*simtest.Tenant{}
+func (ts *tenants) connect(node int) *simtest.Tenant {
+	l := ts.Nodes[node].Loops[1]
+	if ts.Clients[l] == nil {
+		ts.Clients[l] = map[transport.ConnID]*simtest.Tenant{}
 		l.OnSend = func(to transport.ConnID, body []byte) {
-			c := w.Clients[l][to]
+			c := ts.Clients[l][to]
 			c.Received = append(c.Received, string(body))
 		}
 	}
 	c := &simtest.Tenant{Client: l.Connect(wamp.JSON, 1<<24)}
-	w.Clients[l][c.Conn] = c
+	ts.Clients[l][c.Conn] = c
 	return c
 }
 
 // tryLogin logs in with a fresh token, and returns the response.
-func (w *tenants) tryLogin(node int, realm, user string) (*simtest.Tenant, string) {
-	w.tokens++
-	expires := w.Now/int64(time.Second) + 600
-	token := simnode.Token(fmt.Sprintf(`{"sub":%q,"realms":[%q],"role":"user","jti":"%d","exp":%d}`, user, realm, w.tokens, expires))
-	c := w.connect(node)
+func (ts *tenants) tryLogin(node int, realm, user string) (*simtest.Tenant, string) {
+	ts.tokens++
+	expires := ts.Now/int64(time.Second) + 600
+	token := simnode.Token(fmt.Sprintf(`{"sub":%q,"realms":[%q],"role":"user","jti":"%d","exp":%d}`, user, realm, ts.tokens, expires))
+	c := ts.connect(node)
 	c.Must("[4,", `[1,%q,{"roles":{"publisher":{},"subscriber":{},"caller":{},"callee":{}},"authmethods":["ticket"]}]`, realm)
 	return c, c.Request(`[5,%q,{}]`, token)
 }
 
-func (w *tenants) login(node int, realm, user string) *simtest.Tenant {
-	w.T.Helper()
-	c, response := w.tryLogin(node, realm, user)
+func (ts *tenants) login(node int, realm, user string) *simtest.Tenant {
+	ts.T.Helper()
+	c, response := ts.tryLogin(node, realm, user)
 	if !strings.HasPrefix(response, "[2,") {
-		w.T.Fatalf("%s cannot log in to %s: %s", user, realm, response)
+		ts.T.Fatalf("%s cannot log in to %s: %s", user, realm, response)
 	}
 	return c
 }
@@ -180,17 +180,17 @@ func TestClearingLeavesTombstonesToOtherTenants(t *testing.T) {
 }
 
 // loginUntilRefused returns how many sessions the user gets.
-func (w *tenants) loginUntilRefused(limit, realm, user string) int {
-	w.T.Helper()
+func (ts *tenants) loginUntilRefused(limit, realm, user string) int {
+	ts.T.Helper()
 	for sessions := range 10_000 {
-		if _, got := w.tryLogin(0, realm, user); !strings.HasPrefix(got, "[2,") {
+		if _, got := ts.tryLogin(0, realm, user); !strings.HasPrefix(got, "[2,") {
 			if !strings.Contains(got, limit) {
-				w.T.Fatalf("got %s, want an error that names %s", got, limit)
+				ts.T.Fatalf("got %s, want an error that names %s", got, limit)
 			}
 			return sessions
 		}
 	}
-	w.T.Fatal("the logins are never refused")
+	ts.T.Fatal("the logins are never refused")
 	return 0
 }
 

@@ -64,11 +64,11 @@ func (b *backgroundRunner) runTranscodeJob(job func()) {
 }
 
 // startTranscoding transcodes large payloads outside the event loop, and notifies the worker when that is done.
-func (h *executor) startTranscoding(c *worker.Conversion) {
-	h.node.env.RunTranscodeJob(func() {
-		if !h.node.isClosing.Load() {
+func (e *executor) startTranscoding(c *worker.Conversion) {
+	e.node.env.RunTranscodeJob(func() {
+		if !e.node.isClosing.Load() {
 			c.Run()
-			h.postInput(worker.Input{Kind: worker.InPayloadConverted})
+			e.postInput(worker.Input{Kind: worker.InPayloadConverted})
 		}
 	})
 }

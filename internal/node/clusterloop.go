@@ -66,61 +66,61 @@ func (n *Node) handleClusterLoopEntry(entry *mailboxEntry) {
 // clusterHost adapts a Node to cluster.Host.
 type clusterHost struct{ *Node }
 
-func (n clusterHost) RunOnClusterLoop(f func()) {
-	n.clusterExecutor.RunLater(func() {
-		if !n.isClosing.Load() {
+func (h clusterHost) RunOnClusterLoop(f func()) {
+	h.clusterExecutor.RunLater(func() {
+		if !h.isClosing.Load() {
 			f()
 		}
 	})
 }
 
-func (n clusterHost) StartServing(reason string) {
-	before := n.readiness.Load()
-	if before.Leaving || before.Ready && before.Reason == reason || !n.readiness.CompareAndSwap(before, &telemetry.Readiness{Ready: true, Reason: reason}) {
+func (h clusterHost) StartServing(reason string) {
+	before := h.readiness.Load()
+	if before.Leaving || before.Ready && before.Reason == reason || !h.readiness.CompareAndSwap(before, &telemetry.Readiness{Ready: true, Reason: reason}) {
 		return
 	}
 	if reason != cluster.ReasonReady {
-		n.log.Warn(reason)
+		h.log.Warn(reason)
 	}
 	if !before.Ready {
-		n.env.OpenPorts()
+		h.env.OpenPorts()
 	}
 }
 
-func (n clusterHost) StayUnready(reason string) {
-	before := n.readiness.Load()
-	if !before.Leaving && before.Reason != reason && n.readiness.CompareAndSwap(before, &telemetry.Readiness{Reason: reason}) {
-		n.log.Error(reason)
+func (h clusterHost) StayUnready(reason string) {
+	before := h.readiness.Load()
+	if !before.Leaving && before.Reason != reason && h.readiness.CompareAndSwap(before, &telemetry.Readiness{Reason: reason}) {
+		h.log.Error(reason)
 	}
 }
 
-func (n clusterHost) OnNewIncarnation(incarnation gossip.Life) {
-	n.incarnation.Store(&incarnation)
-	if err := n.env.SaveIncarnation(incarnation); err != nil {
-		n.log.Error("cannot save the epoch", "err", err)
+func (h clusterHost) OnNewIncarnation(incarnation gossip.Life) {
+	h.incarnation.Store(&incarnation)
+	if err := h.env.SaveIncarnation(incarnation); err != nil {
+		h.log.Error("cannot save the epoch", "err", err)
 	}
 }
 
-func (n clusterHost) SettingChecksums() map[string]uint64 {
-	if s := n.settingChecksums.Load(); s != nil {
+func (h clusterHost) SettingChecksums() map[string]uint64 {
+	if s := h.settingChecksums.Load(); s != nil {
 		return *s
 	}
 	return nil
 }
 
-func (n clusterHost) StopWithError(err error) { n.stopWithError(err) }
-func (n clusterHost) IsShuttingDown() bool    { return n.readiness.Load().Leaving }
-func (n clusterHost) Tags() swim.Tags         { return n.swimTags() }
-func (n clusterHost) SetDigest(digest []byte) { n.tableDigest.Store(&digest) }
+func (h clusterHost) StopWithError(err error) { h.stopWithError(err) }
+func (h clusterHost) IsShuttingDown() bool    { return h.readiness.Load().Leaving }
+func (h clusterHost) Tags() swim.Tags         { return h.swimTags() }
+func (h clusterHost) SetDigest(digest []byte) { h.tableDigest.Store(&digest) }
 
-func (n clusterHost) PeersChanged() {
+func (h clusterHost) PeersChanged() {
 	var peers int64
-	for range n.cluster.Members {
+	for range h.cluster.Members {
 		peers++
 	}
-	n.clusterWorkload.peerCount.Store(peers)
-	n.dedicateFirstLoopToCluster()
-	n.env.PeersChanged()
+	h.clusterWorkload.peerCount.Store(peers)
+	h.dedicateFirstLoopToCluster()
+	h.env.PeersChanged()
 }
 
 // workers adapts the first executor to cluster.Workers.

@@ -28,7 +28,7 @@ type frameTap struct {
 	sent, received string // by the client
 }
 
-func (p *frameTap) forward(to, from net.Conn, letters *string) {
+func (f *frameTap) forward(to, from net.Conn, letters *string) {
 	defer to.Close()
 	r := bufio.NewReader(from)
 	for line := ""; line != "\r\n"; {
@@ -45,9 +45,9 @@ func (p *frameTap) forward(to, from net.Conn, letters *string) {
 			return
 		}
 		if first&8 == 0 {
-			p.mu.Lock()
+			f.mu.Lock()
 			*letters += string("pz"[first>>6&1])
-			p.mu.Unlock()
+			f.mu.Unlock()
 		}
 		to.Write(frame)
 	}
@@ -73,16 +73,16 @@ func readWebSocketFrame(r *bufio.Reader) (first byte, frame []byte, err error) {
 }
 
 // take returns the letters since its last call.
-func (p *frameTap) take() (sent, received string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	sent, received, p.sent, p.received = p.sent, p.received, "", ""
+func (f *frameTap) take() (sent, received string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	sent, received, f.sent, f.received = f.sent, f.received, "", ""
 	return sent, received
 }
 
-func (p *frameTap) want(t *testing.T, step, sent, received string) {
+func (f *frameTap) want(t *testing.T, step, sent, received string) {
 	t.Helper()
-	if s, r := p.take(); s != sent || r != received {
+	if s, r := f.take(); s != sent || r != received {
 		t.Errorf("%s: the client sent %q and received %q, want %q and %q", step, s, r, sent, received)
 	}
 }

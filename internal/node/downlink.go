@@ -25,16 +25,16 @@ type laneInputState struct {
 }
 
 // Dispatch implements mesh.LaneExecutor.
-func (h *executor) Dispatch(from uint8, frame []byte, early bool) {
-	d := &h.laneInput
+func (e *executor) Dispatch(from uint8, frame []byte, early bool) {
+	d := &e.laneInput
 	frame, to, err := d.dispatcher.Dispatch(frame, early)
 	if err != nil {
-		h.node.log.Error("cannot decode a forwarded frame", "err", err)
+		e.node.log.Error("cannot decode a forwarded frame", "err", err)
 		return
 	}
 	add := func(worker int, a frameAddr) {
 		if d.receivedByWorker[worker] == nil {
-			d.receivedByWorker[worker] = h.node.frameBatchPool.Get()
+			d.receivedByWorker[worker] = e.node.frameBatchPool.Get()
 		}
 		d.receivedByWorker[worker].Append(a, frame)
 	}
@@ -47,35 +47,35 @@ func (h *executor) Dispatch(from uint8, frame []byte, early bool) {
 }
 
 // FlushDispatched implements mesh.LaneExecutor.
-func (h *executor) FlushDispatched() {
-	for i, b := range h.laneInput.receivedByWorker {
+func (e *executor) FlushDispatched() {
+	for i, b := range e.laneInput.receivedByWorker {
 		if b == nil {
 			continue
 		}
-		h.laneInput.receivedByWorker[i] = nil
-		to, entry := h.node.executors[i], mailboxEntry{kind: entryFrames, batch: b}
+		e.laneInput.receivedByWorker[i] = nil
+		to, entry := e.node.executors[i], mailboxEntry{kind: entryFrames, batch: b}
 		if i > 0 {
 			to.mailbox.put(entry)
 		} else {
 			to.mailbox.queuedBytes.Add(entry.backlogBytes())
 			to.laneInput.mailbox.put(entry)
 		}
-		h.laneInput.workersToWake.Add(i)
-		h.pauseIfBacklogged(to, 0) // pauses the lane's connection if the worker's mailbox is full
+		e.laneInput.workersToWake.Add(i)
+		e.pauseIfBacklogged(to, 0) // pauses the lane's connection if the worker's mailbox is full
 	}
 }
 
-func (h *executor) wakeFrameReceivers() {
-	for i := range h.laneInput.workersToWake.Each {
-		h.node.executors[i].loop.Wake()
+func (e *executor) wakeFrameReceivers() {
+	for i := range e.laneInput.workersToWake.Each {
+		e.node.executors[i].loop.Wake()
 	}
-	h.laneInput.workersToWake = 0
+	e.laneInput.workersToWake = 0
 }
 
 // feedLaneFrames passes to worker 0 the frames that other event loops have received for that worker on detached lanes.
 // It does nothing on the other executors.
-func (h *executor) feedLaneFrames() {
-	d := &h.laneInput
+func (e *executor) feedLaneFrames() {
+	d := &e.laneInput
 	if d.feedingLaneFrames || d.mailbox.queuedBytes.Load() == 0 {
 		return
 	}
@@ -83,13 +83,13 @@ func (h *executor) feedLaneFrames() {
 	for _, entry := range d.takenEntries {
 		entry.batch.ForEach(func(a *frameAddr, frame []byte) {
 			if a.IsTestamentCopy {
-				h.cluster.TestamentPublished(a.FromSlot, frame)
+				e.cluster.TestamentPublished(a.FromSlot, frame)
 			} else {
-				h.Step(worker.Input{Kind: worker.InFrame, Node: route.NodeSlot(a.FromSlot), Bytes: h.driver.CloneIfBusy(frame)})
+				e.Step(worker.Input{Kind: worker.InFrame, Node: route.NodeSlot(a.FromSlot), Bytes: e.driver.CloneIfBusy(frame)})
 			}
 		})
 		d.mailbox.queuedBytes.Add(-entry.backlogBytes())
-		h.mailbox.releaseBatch(h.node.frameBatchPool, entry.batch)
+		e.mailbox.releaseBatch(e.node.frameBatchPool, entry.batch)
 	}
 	clear(d.takenEntries)
 	d.feedingLaneFrames = false

@@ -87,31 +87,31 @@ func newLinkTraffic(t *testing.T, nodes []*Node) *linkTraffic {
 
 func (*linkTraffic) topic(direction int) string { return []string{"t.there", "t.back"}[direction] }
 
-func (x *linkTraffic) exchange() {
-	x.t.Helper()
-	x.number++
-	for i, c := range x.publishers {
-		c.publish(x.topic(i), x.number)
+func (l *linkTraffic) exchange() {
+	l.t.Helper()
+	l.number++
+	for i, c := range l.publishers {
+		c.publish(l.topic(i), l.number)
 	}
-	if m := x.publishers[0].call("t.call", x.number); m.Type != wamp.Result || numberOf(m) != x.number {
-		x.t.Fatalf("call %d got %v %s", x.number, m.Type, m.URI)
+	if m := l.publishers[0].call("t.call", l.number); m.Type != wamp.Result || numberOf(m) != l.number {
+		l.t.Fatalf("call %d got %v %s", l.number, m.Type, m.URI)
 	}
-	for _, c := range x.subscribers {
-		c.event(x.number)
+	for _, c := range l.subscribers {
+		c.event(l.number)
 	}
 }
 
 // reload changes a node's configuration while the traffic continues.
-func (x *linkTraffic) reload(n *Node, cfg *config.Config) {
-	x.t.Helper()
+func (l *linkTraffic) reload(n *Node, cfg *config.Config) {
+	l.t.Helper()
 	done := make(chan error, 1)
 	go func() { done <- n.Reload(cfg) }()
-	for x.exchange(); len(done) == 0; {
-		x.exchange()
+	for l.exchange(); len(done) == 0; {
+		l.exchange()
 		testutil.Pace()
 	}
 	if err := <-done; err != nil {
-		x.t.Fatal(err)
+		l.t.Fatal(err)
 	}
 }
 

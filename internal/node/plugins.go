@@ -174,40 +174,40 @@ func (n *Node) shutDownPlugins() {
 
 // installHooks replaces the worker's hooks with its instances of the given plugins. If a Go program embeds the node and
 // has a hook, that hook runs before the plugins.
-func (h *executor) installHooks(all []runningPlugin) {
+func (e *executor) installHooks(all []runningPlugin) {
 	countsByHookName := map[string]*worker.HookCounts{}
-	for _, s := range h.installedHooks {
+	for _, s := range e.installedHooks {
 		countsByHookName[s.hook.Name] = s.hook.Counts
 	}
-	previous := h.installedHooks
-	h.installedHooks = nil
+	previous := e.installedHooks
+	e.installedHooks = nil
 	add := func(j *worker.InstalledHook, i pluginInstance) {
 		j.Counts = countsByHookName[j.Name]
 		if j.Counts == nil {
 			j.Counts = new(worker.HookCounts)
 		}
 		j.Clock = func() int64 { return int64(time.Since(startedAt)) }
-		h.installedHooks = append(h.installedHooks, installedHook{j, i})
+		e.installedHooks = append(e.installedHooks, installedHook{j, i})
 	}
-	if programHook := h.node.plugins.newEmbedderHook; programHook != nil {
+	if programHook := e.node.plugins.newEmbedderHook; programHook != nil {
 		if len(previous) > 0 {
-			h.installedHooks = append(h.installedHooks, previous[0])
+			e.installedHooks = append(e.installedHooks, previous[0])
 		} else {
 			add(&worker.InstalledHook{Name: telemetry.EmbedderHookName, Hook: programHook()}, nil)
 		}
 	}
 	for _, p := range all {
-		i := p.instances[h.index]
+		i := p.instances[e.index]
 		add(&worker.InstalledHook{
 			Name: p.cfg.Name, Hook: i, Realms: p.cfg.Realms, URIs: patternRules(p.cfg.URIs),
 			Open: p.cfg.OnFailure == config.FailOpen, ReportOnly: p.cfg.ReportOnly,
 		}, i)
 	}
-	hookList := make([]*worker.InstalledHook, len(h.installedHooks))
-	for i := range h.installedHooks {
-		hookList[i] = h.installedHooks[i].hook
+	hookList := make([]*worker.InstalledHook, len(e.installedHooks))
+	for i := range e.installedHooks {
+		hookList[i] = e.installedHooks[i].hook
 	}
-	h.worker.SetJudges(hookList)
+	e.worker.SetJudges(hookList)
 }
 
 // patternRules converts a plugin's URI patterns to the rules that the worker matches. It returns nil, which matches all
@@ -228,8 +228,8 @@ func patternRules(patterns []config.URIPattern) *auth.Rules {
 }
 
 // pluginCounters returns the counters of the worker's plugins.
-func (h *executor) pluginCounters() (all []admin.PluginCounters) {
-	for _, s := range h.installedHooks {
+func (e *executor) pluginCounters() (all []admin.PluginCounters) {
+	for _, s := range e.installedHooks {
 		n := s.hook.Counts
 		c := admin.PluginCounters{
 			Name: s.hook.Name, Calls: n.Calls, Refused: n.Refused, Dropped: n.Dropped, Replaced: n.Replaced, Failed: n.Failed, Time: time.Duration(n.Time),

@@ -39,45 +39,45 @@ func newReplicas(t *testing.T, count int, grace time.Duration) *replicas {
 
 // replace starts a node in place of the stopped node i, and waits until it is ready. It gets a new
 // name unless one is given.
-func (k *replicas) replace(i int, name string) {
-	k.t.Helper()
-	k.count++
+func (rs *replicas) replace(i int, name string) {
+	rs.t.Helper()
+	rs.count++
 	if name == "" {
-		name = fmt.Sprintf("k%d", k.count)
+		name = fmt.Sprintf("k%d", rs.count)
 	}
-	words := []string{"--name", name, "--workers", "1", "--history", "realm1,h.log", "--leave-grace", k.grace.String(), "--drain-timeout", "5s"}
-	for j, n := range k.nodes {
+	words := []string{"--name", name, "--workers", "1", "--history", "realm1,h.log", "--leave-grace", rs.grace.String(), "--drain-timeout", "5s"}
+	for j, n := range rs.nodes {
 		if j != i && n != nil {
 			words = append(words, "--join", n.GossipAddr())
 		}
 	}
 	n, err := launch(slog.New(slog.DiscardHandler), embedderSettings{}, words...)
 	if err != nil {
-		k.t.Error(err)
+		rs.t.Error(err)
 		return
 	}
-	closeAtEnd(k.t, n)
+	closeAtEnd(rs.t, n)
 	if err := n.WaitReady(patience); err != nil {
-		k.t.Error(err)
+		rs.t.Error(err)
 	}
 	if r := n.readiness.Load(); r.Reason != cluster.ReasonReady {
-		k.t.Errorf("%s is ready, but degraded: %s", name, r.Reason)
+		rs.t.Errorf("%s is ready, but degraded: %s", name, r.Reason)
 	}
-	k.nodes[i] = n
+	rs.nodes[i] = n
 }
 
 // restart drains node i and replaces it immediately.
-func (k *replicas) restart(i int, name string) {
-	k.nodes[i].Drain()
-	k.nodes[i].Close()
-	k.replace(i, name)
+func (rs *replicas) restart(i int, name string) {
+	rs.nodes[i].Drain()
+	rs.nodes[i].Close()
+	rs.replace(i, name)
 }
 
 // fill publishes the retained events and the history.
-func (k *replicas) fill() {
-	for i, n := range k.nodes {
-		c := join(k.t, n)
-		for e := i; e < keptEvents; e += len(k.nodes) {
+func (rs *replicas) fill() {
+	for i, n := range rs.nodes {
+		c := join(rs.t, n)
+		for e := i; e < keptEvents; e += len(rs.nodes) {
 			c.sendMessage(wamp.Publish, c.next(), codec.Dict{{Key: "retain", Value: true}, {Key: "acknowledge", Value: true}}, fmt.Sprintf("r.%d", e), []any{e})
 			c.expect(wamp.Published)
 		}
@@ -88,14 +88,14 @@ func (k *replicas) fill() {
 		}
 		c.conn.Close()
 	}
-	settle(k.t, k.nodes...)
+	settle(rs.t, rs.nodes...)
 }
 
 // check checks that every node still serves all retained events and the whole history.
-func (k *replicas) check(when string) {
-	k.t.Helper()
-	for _, n := range k.nodes {
-		c := join(k.t, n)
+func (rs *replicas) check(when string) {
+	rs.t.Helper()
+	for _, n := range rs.nodes {
+		c := join(rs.t, n)
 		for e := range keptEvents {
 			c.sendMessage(wamp.Subscribe, c.next(), codec.Dict{{Key: "get_retained", Value: true}}, fmt.Sprintf("r.%d", e))
 		}
@@ -104,7 +104,7 @@ func (k *replicas) check(when string) {
 		for answers <= keptEvents {
 			switch m, err := c.read(); {
 			case err != nil:
-				k.t.Fatalf("%s, at %s: %v", when, n.name, err)
+				rs.t.Fatalf("%s, at %s: %v", when, n.name, err)
 			case m.Type == wamp.Subscribed:
 				answers++
 				log = m.ID
@@ -116,7 +116,7 @@ func (k *replicas) check(when string) {
 		m := c.expect(wamp.Result)
 		past, _ := codec.ReadPayload(ser, m.Payload)
 		if retained != keptEvents || len(past) != keptPast {
-			k.t.Errorf("%s, at %s: %d of %d retained events and %d of %d of the history are left", when, n.name, retained, keptEvents, len(past), keptPast)
+			rs.t.Errorf("%s, at %s: %d of %d retained events and %d of %d of the history are left", when, n.name, retained, keptEvents, len(past), keptPast)
 		}
 		c.conn.Close()
 	}

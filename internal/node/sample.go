@@ -51,8 +51,8 @@ func (n *Node) collectTelemetry() *telemetry.Sample {
 	return s
 }
 
-func (h *executor) isSaturated() bool {
-	loop, ok := h.loop.(transport.Saturation)
+func (e *executor) isSaturated() bool {
+	loop, ok := e.loop.(transport.Saturation)
 	return ok && loop.Saturated()
 }
 

@@ -20,12 +20,12 @@ func (n *Node) trafficSource() telemetry.TrafficSource {
 func (c Core) Traffic() telemetry.TrafficSource { return c.node.trafficSource() }
 
 // Now implements metaapi.Executor.
-func (h *executor) Now() int64 { return h.loop.Now() }
+func (e *executor) Now() int64 { return e.loop.Now() }
 
 // DescribeToken implements metaapi.Executor.
-func (h *executor) DescribeToken(issuer string, expires int64) *admin.SessionToken {
-	return &admin.SessionToken{Issuer: issuer, Expires: time.Now().Add(time.Duration(expires - h.loop.Now())).Round(time.Second)}
+func (e *executor) DescribeToken(issuer string, expires int64) *admin.SessionToken {
+	return &admin.SessionToken{Issuer: issuer, Expires: time.Now().Add(time.Duration(expires - e.loop.Now())).Round(time.Second)}
 }
 
 // QueuedBytes implements metaapi.Executor.
-func (h *executor) QueuedBytes(c worker.Conn) int { return h.loop.Queued(transport.ConnID(c)) }
+func (e *executor) QueuedBytes(c worker.Conn) int { return e.loop.Queued(transport.ConnID(c)) }

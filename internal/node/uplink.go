@@ -28,55 +28,55 @@ type clusterOutput struct {
 type barrierJob struct{ onCluster, afterBarrier func() }
 
 // RunOnClusterLoop implements mesh.LaneExecutor.
-func (h *executor) RunOnClusterLoop(onCluster, then func()) {
-	h.clusterOutput.barrierJobs = append(h.clusterOutput.barrierJobs, barrierJob{onCluster, then})
+func (e *executor) RunOnClusterLoop(onCluster, then func()) {
+	e.clusterOutput.barrierJobs = append(e.clusterOutput.barrierJobs, barrierJob{onCluster, then})
 }
 
-func (u *clusterOutput) add(entry mailboxEntry) {
-	u.queue = append(u.queue, entry)
-	u.pendingBytes += entry.backlogBytes()
+func (o *clusterOutput) add(entry mailboxEntry) {
+	o.queue = append(o.queue, entry)
+	o.pendingBytes += entry.backlogBytes()
 }
 
 // flushClusterOutput passes the entries that are queued for the cluster loop and the peers to the upstream executor or the
 // detached lanes. While a local barrier (a round trip through the cluster loop) is in progress, the entries stay in the
 // queue.
-func (h *executor) flushClusterOutput() {
-	u := &h.clusterOutput
-	if h.forwardBatch != nil {
-		u.add(mailboxEntry{kind: entryForward, senderIndex: h.index, batch: h.forwardBatch})
-		h.forwardBatch = nil
+func (e *executor) flushClusterOutput() {
+	u := &e.clusterOutput
+	if e.forwardBatch != nil {
+		u.add(mailboxEntry{kind: entryForward, senderIndex: e.index, batch: e.forwardBatch})
+		e.forwardBatch = nil
 	}
 	if !u.barrierInFlight {
 		for i := range u.queue {
-			if entry := &u.queue[i]; entry.kind == entryForward && h.laneHost != nil && h.laneHost.HasOutgoingLanes() {
+			if entry := &u.queue[i]; entry.kind == entryForward && e.laneHost != nil && e.laneHost.HasOutgoingLanes() {
 				u.heldFrames = append(u.heldFrames, entry.batch)
 			} else {
 				u.pendingBytes -= entry.backlogBytes()
-				h.deliverClusterOutput(*entry)
+				e.deliverClusterOutput(*entry)
 			}
 		}
 		clear(u.queue)
 		u.queue = u.queue[:0]
-		if len(u.heldFrames) > 0 && h.node.unannouncedChanges.Load() == 0 {
-			h.sendHeldFrames()
+		if len(u.heldFrames) > 0 && e.node.unannouncedChanges.Load() == 0 {
+			e.sendHeldFrames()
 		}
 	}
 }
 
-func (h *executor) deliverClusterOutput(entry mailboxEntry) {
-	if entry.editsTables() && h.clusterOutput.receivingExecutor == h.node.clusterExecutor {
-		h.node.unannouncedChanges.Add(1)
+func (e *executor) deliverClusterOutput(entry mailboxEntry) {
+	if entry.editsTables() && e.clusterOutput.receivingExecutor == e.node.clusterExecutor {
+		e.node.unannouncedChanges.Add(1)
 	}
-	h.clusterOutput.receivingExecutor.deliverEntry(entry)
+	e.clusterOutput.receivingExecutor.deliverEntry(entry)
 }
 
 // startBarrier starts a local barrier (a round trip through the cluster loop) if clusterOutput.heldFrames or
 // clusterOutput.barrierJobs is not empty. It also adds the size of the uplink's pending output to the backlog of the
 // executor's own mailbox.
-func (h *executor) startBarrier() {
-	u := &h.clusterOutput
+func (e *executor) startBarrier() {
+	u := &e.clusterOutput
 	if u.pendingBytes != u.bytesAddedToBacklog { // count the waiting output as mailbox backlog, so that the sessions that cause too much of it are paused
-		h.mailbox.queuedBytes.Add(u.pendingBytes - u.bytesAddedToBacklog)
+		e.mailbox.queuedBytes.Add(u.pendingBytes - u.bytesAddedToBacklog)
 		u.bytesAddedToBacklog = u.pendingBytes
 	}
 	if u.barrierInFlight || len(u.heldFrames)+len(u.barrierJobs) == 0 {
@@ -84,46 +84,46 @@ func (h *executor) startBarrier() {
 	}
 	jobs := u.barrierJobs
 	u.barrierInFlight, u.barrierJobs = true, nil
-	h.node.clusterExecutor.deliverEntry(mailboxEntry{kind: entryBarrier, callback: func() {
+	e.node.clusterExecutor.deliverEntry(mailboxEntry{kind: entryBarrier, callback: func() {
 		for _, j := range jobs {
 			j.onCluster()
 		}
-		h.RunLater(func() {
+		e.RunLater(func() {
 			for _, j := range jobs {
 				if j.afterBarrier != nil {
 					j.afterBarrier()
 				}
 			}
 			u.barrierInFlight = false
-			h.sendHeldFrames()
+			e.sendHeldFrames()
 		})
 	}})
 }
 
 // sendHeldFrames sends the frames that waited until earlier routing table changes had been announced to the peers. It
 // sends each frame on the destination's detached lane, or through the cluster loop if the destination has no such lane.
-func (h *executor) sendHeldFrames() {
-	u := &h.clusterOutput
+func (e *executor) sendHeldFrames() {
+	u := &e.clusterOutput
 	var rest *frameBatch
 	for _, b := range u.heldFrames {
 		b.ForEach(func(a *frameAddr, frame []byte) {
-			if h.laneHost.Send(&a.To, frame); a.To.Empty() {
+			if e.laneHost.Send(&a.To, frame); a.To.Empty() {
 				return
 			}
 			if rest == nil {
-				rest = h.node.frameBatchPool.Get()
+				rest = e.node.frameBatchPool.Get()
 			}
 			rest.Append(*a, frame)
 		})
 		u.pendingBytes -= int64(b.BacklogBytes())
-		h.node.frameBatchPool.Put(b)
+		e.node.frameBatchPool.Put(b)
 	}
 	if len(u.heldFrames) > 0 {
-		h.laneHost.EndSendBatch()
+		e.laneHost.EndSendBatch()
 	}
 	u.heldFrames = slices.Delete(u.heldFrames, 0, len(u.heldFrames))
 	if rest != nil {
-		h.deliverClusterOutput(mailboxEntry{kind: entryForward, senderIndex: h.index, batch: rest})
+		e.deliverClusterOutput(mailboxEntry{kind: entryForward, senderIndex: e.index, batch: rest})
 	}
 }
 
@@ -137,10 +137,10 @@ type unannouncedTableChanges struct {
 
 // onTableChangesAnnounced runs the functions that were waiting for routing table changes to be announced to the peers. The cluster
 // loop calls it once it has passed all changes so far to the links, so that later frames carry the new table version.
-func (h *executor) onTableChangesAnnounced() {
-	a := &h.unannouncedChanges
+func (e *executor) onTableChangesAnnounced() {
+	a := &e.unannouncedChanges
 	if a.tableChangeCount > 0 {
-		h.node.unannouncedChanges.Add(-a.tableChangeCount)
+		e.node.unannouncedChanges.Add(-a.tableChangeCount)
 		a.tableChangeCount = 0
 	}
 	for _, f := range a.barrierCallbacks {

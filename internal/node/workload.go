@@ -120,54 +120,54 @@ func isHistoryRead(q *route.Query) bool {
 }
 
 // chargeClient charges the client whose message is being handled, and reports whether there is one.
-func (h *executor) chargeClient(nanos int64, unfinished func() int64) bool {
-	if h.meter.charger == nil || h.currentConn == 0 || h.isLane(h.currentConn) {
+func (e *executor) chargeClient(nanos int64, unfinished func() int64) bool {
+	if e.meter.charger == nil || e.currentConn == 0 || e.isLane(e.currentConn) {
 		return false
 	}
-	h.meter.charger.ChargeDeferred(nanos, unfinished)
+	e.meter.charger.ChargeDeferred(nanos, unfinished)
 	return true
 }
 
 // chargeForRead charges the current client for all steps of a history read.
-func (h *executor) chargeForRead(kind route.QueryKind) {
-	m := &h.meter
+func (e *executor) chargeForRead(kind route.QueryKind) {
+	m := &e.meter
 	nanos := readOverheadNanos + m.cluster.byQuery[kind].nanos() + m.peerNanos() + m.cluster.encodingByQuery[kind].nanos() + m.readResult.nanos()
 	m.wholeRead.record(nanos)
-	h.chargeClient(nanos, m.unfinishedQueries)
+	e.chargeClient(nanos, m.unfinishedQueries)
 }
 
 // chargeForEntry charges the current client for an entry that goes to the cluster loop. Executor 0 handles the entry
 // within the client's turn, and defers only its announcement to the workers and peers.
-func (h *executor) chargeForEntry(entry *mailboxEntry) {
-	m := &h.meter
+func (e *executor) chargeForEntry(entry *mailboxEntry) {
+	m := &e.meter
 	if entry.kind == entryQuery && !isHistoryRead(entry.query) {
-		h.chargeClient(m.peerNanos()+m.cluster.encodingByQuery[entry.query.Kind].nanos(), m.unfinishedQueries)
+		e.chargeClient(m.peerNanos()+m.cluster.encodingByQuery[entry.query.Kind].nanos(), m.unfinishedQueries)
 	}
 	unfinished := m.unfinishedEntries
 	if entry.isGossiped() {
 		unfinished = m.unfinishedEdits
 	}
-	if h.cluster != nil {
-		h.chargeClient(baseCostNanos*(1+m.cluster.peerCount.Load()), unfinished)
+	if e.cluster != nil {
+		e.chargeClient(baseCostNanos*(1+m.cluster.peerCount.Load()), unfinished)
 		return
 	}
 	nanos := max(m.cluster.estimateFor(entry).nanos(), entry.backlogBytes()*mailboxNanosPerByte)
-	if h.chargeClient(nanos, unfinished) {
+	if e.chargeClient(nanos, unfinished) {
 		entry.chargedNanos = nanos
 		m.cluster.queuedNanos.Add(nanos)
 	}
 }
 
 // handleAndMeasure handles a worker's entry on the cluster loop, and updates the estimate for its kind if that is in use.
-func (h *executor) handleAndMeasure(entry *mailboxEntry) {
-	m := &h.meter
+func (e *executor) handleAndMeasure(entry *mailboxEntry) {
+	m := &e.meter
 	m.watchesPeers = m.watchesPeers || entry.isGossiped()
 	if entry.chargedNanos == 0 && (entry.kind != entryQuery || m.charger == nil) {
-		h.node.handleClusterLoopEntry(entry)
+		e.node.handleClusterLoopEntry(entry)
 		return
 	}
 	estimate, start := m.cluster.estimateFor(entry), transport.Nanotime()
-	h.node.handleClusterLoopEntry(entry)
+	e.node.handleClusterLoopEntry(entry)
 	estimate.record(transport.Nanotime() - start)
 	m.cluster.queuedNanos.Add(-entry.chargedNanos)
 }
@@ -178,19 +178,19 @@ func (e *mailboxEntry) isGossiped() bool {
 }
 
 // measurePeerBacklog runs on the cluster loop after table changes, until the peers have acknowledged them.
-func (h *executor) measurePeerBacklog() {
-	bytes := h.mesh.ControlBacklog()
-	h.meter.cluster.peerBacklogNanos.Store(int64(bytes) * peerNanosPerByte)
-	h.meter.watchesPeers = bytes > 0
+func (e *executor) measurePeerBacklog() {
+	bytes := e.mesh.ControlBacklog()
+	e.meter.cluster.peerBacklogNanos.Store(int64(bytes) * peerNanosPerByte)
+	e.meter.watchesPeers = bytes > 0
 }
 
 // hasTimeForMailbox reports whether the iteration may handle more entries.
-func (h *executor) hasTimeForMailbox() bool {
-	return h.meter.charger != nil && transport.Nanotime()-h.loop.Now() < int64(transport.DefaultTurnTime)
+func (e *executor) hasTimeForMailbox() bool {
+	return e.meter.charger != nil && transport.Nanotime()-e.loop.Now() < int64(transport.DefaultTurnTime)
 }
 
 // AwaitedResponses implements transport.Workload.
-func (h *executor) AwaitedResponses() int { return worker.OpenInvocations(h.worker) }
+func (e *executor) AwaitedResponses() int { return worker.OpenInvocations(e.worker) }
 
 // HasBacklog implements transport.Workload. Its threshold is below that at which the links resume, so they go first.
-func (h *executor) HasBacklog() bool { return h.node.anyMailboxExceeds(maxMailboxBytes / 4) }
+func (e *executor) HasBacklog() bool { return e.node.anyMailboxExceeds(maxMailboxBytes / 4) }

@@ -71,7 +71,7 @@ type wrappedError struct {
 	response *Error
 }
 
-func (r wrappedError) Unwrap() []error { return []error{r.error, r.response} }
+func (e wrappedError) Unwrap() []error { return []error{e.error, e.response} }
 
 // toPublicError converts the errors that internal/client returns for ERROR and ABORT messages to [*Error].
 func toPublicError(err error) error {

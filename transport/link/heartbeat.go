@@ -42,58 +42,58 @@ type failureDetector struct {
 }
 
 // resetForNewConn restarts detection for a connection that has just authenticated.
-func (l *failureDetector) resetForNewConn(now int64) {
-	l.lastReceivedAt, l.firstUnechoedAt, l.awaitingEcho = now, 0, false
-	l.inputLag = inputLag{}
+func (d *failureDetector) resetForNewConn(now int64) {
+	d.lastReceivedAt, d.firstUnechoedAt, d.awaitingEcho = now, 0, false
+	d.inputLag = inputLag{}
 }
 
 // expectEcho records that a heartbeat was sent now, and that the peer must send its timestamp back.
-func (l *failureDetector) expectEcho(now int64, requested bool) {
-	if l.firstUnechoedAt == 0 {
-		l.firstUnechoedAt = now
+func (d *failureDetector) expectEcho(now int64, requested bool) {
+	if d.firstUnechoedAt == 0 {
+		d.firstUnechoedAt = now
 	}
-	l.lastUnechoedAt, l.lastEchoWasRequested = now, requested
+	d.lastUnechoedAt, d.lastEchoWasRequested = now, requested
 }
 
-func (l *failureDetector) awaitsUnrequestedEcho() bool {
-	return l.firstUnechoedAt != 0 && !l.lastEchoWasRequested
+func (d *failureDetector) awaitsUnrequestedEcho() bool {
+	return d.firstUnechoedAt != 0 && !d.lastEchoWasRequested
 }
 
 // recordEcho records the send time of the newest heartbeat that the peer has received.
-func (l *failureDetector) recordEcho(echo int64) {
+func (d *failureDetector) recordEcho(echo int64) {
 	switch {
-	case l.firstUnechoedAt == 0 || echo < l.firstUnechoedAt:
-	case echo >= l.lastUnechoedAt:
-		l.firstUnechoedAt = 0
+	case d.firstUnechoedAt == 0 || echo < d.firstUnechoedAt:
+	case echo >= d.lastUnechoedAt:
+		d.firstUnechoedAt = 0
 	default:
-		l.firstUnechoedAt = min(echo+int64(heartbeatInterval), l.lastUnechoedAt)
+		d.firstUnechoedAt = min(echo+int64(heartbeatInterval), d.lastUnechoedAt)
 	}
 }
 
 // subtractStallTime subtracts a stall (a period in which this process did not run) from the time for which the peer has
 // been silent.
-func (l *failureDetector) subtractStallTime(now, stall int64) {
-	l.lastReceivedAt = min(now, l.lastReceivedAt+stall)
-	if l.firstUnechoedAt != 0 {
-		l.firstUnechoedAt = min(now, l.firstUnechoedAt+stall)
+func (d *failureDetector) subtractStallTime(now, stall int64) {
+	d.lastReceivedAt = min(now, d.lastReceivedAt+stall)
+	if d.firstUnechoedAt != 0 {
+		d.firstUnechoedAt = min(now, d.firstUnechoedAt+stall)
 	}
 	if stall > int64(minSilenceTimeout)/2 {
-		l.ignoreSilenceUntil = now + int64(2*heartbeatInterval)
+		d.ignoreSilenceUntil = now + int64(2*heartbeatInterval)
 	}
 }
 
 // silentSince returns the time since which data from the peer has been expected, or 0 if none is. If the protocol
 // version allows idle links, the peer only has to send in response to a heartbeat.
-func (l *failureDetector) silentSince(mayIdle bool) int64 {
+func (d *failureDetector) silentSince(mayIdle bool) int64 {
 	switch {
 	case !mayIdle:
-		return l.lastReceivedAt
-	case l.firstUnechoedAt == 0 || l.firstUnechoedAt < l.lastReceivedAt:
+		return d.lastReceivedAt
+	case d.firstUnechoedAt == 0 || d.firstUnechoedAt < d.lastReceivedAt:
 		return 0
-	case l.firstUnechoedAt-l.lastReceivedAt > int64(2*heartbeatInterval):
-		return l.firstUnechoedAt
+	case d.firstUnechoedAt-d.lastReceivedAt > int64(2*heartbeatInterval):
+		return d.firstUnechoedAt
 	}
-	return l.lastReceivedAt
+	return d.lastReceivedAt
 }
 
 // activityTracker tracks whether the link is idle (see idle.go). It is updated once per heartbeat from the lanes' counters, so

@@ -277,6 +277,6 @@ func sanitizeText(s string) string {
 }
 
 // less orders the incarnations of one node.
-func (a Life) less(b Life) bool {
-	return a.Epoch < b.Epoch || a.Epoch == b.Epoch && a.Nonce < b.Nonce
+func (l Life) less(b Life) bool {
+	return l.Epoch < b.Epoch || l.Epoch == b.Epoch && l.Nonce < b.Nonce
 }

@@ -73,8 +73,8 @@ func (m *Machine) Records(lane uint8) uint64 { return m.sendLanes[lane].nextReco
 func (m *Machine) Lanes() int { return m.cfg.Lanes + 1 }
 
 // countsByKind returns the counts by kind, with voided calls (failed calls that became no-ops) added to the calls.
-func (t *frameCounts) countsByKind() (k [LostKinds]uint64) {
-	copy(k[:], t[:LostKinds])
-	k[LostCall] += t[voidCallIndex]
+func (c *frameCounts) countsByKind() (k [LostKinds]uint64) {
+	copy(k[:], c[:LostKinds])
+	k[LostCall] += c[voidCallIndex]
 	return k
 }

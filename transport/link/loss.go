@@ -30,17 +30,17 @@ func lossKindOf(flags byte) int {
 	return LostOther
 }
 
-func (t *frameCounts) add(o *frameCounts) {
+func (c *frameCounts) add(o *frameCounts) {
 	for i, n := range o {
-		t[i] += n
+		c[i] += n
 	}
 }
 
 // total returns the number of frames of all kinds, including voided calls (failed calls that became no-ops).
-func (t *frameCounts) total() (n uint64) { return t.totalWithoutVoided() + t[voidCallIndex] }
+func (c *frameCounts) total() (n uint64) { return c.totalWithoutVoided() + c[voidCallIndex] }
 
-func (t *frameCounts) totalWithoutVoided() (n uint64) {
-	for _, v := range t[:LostKinds] {
+func (c *frameCounts) totalWithoutVoided() (n uint64) {
+	for _, v := range c[:LostKinds] {
 		n += v
 	}
 	return n

@@ -70,19 +70,19 @@ func newMesh(cfg func(self, peer string, c *Config), names ...string) *mesh {
 	return w
 }
 
-func (w *mesh) node(name string) *meshNode {
-	for _, n := range w.nodes {
+func (m *mesh) node(name string) *meshNode {
+	for _, n := range m.nodes {
 		if n.name == name {
 			return n
 		}
 	}
-	w.fail("no node %q", name)
+	m.fail("no node %q", name)
 	return nil
 }
 
 // meet makes every node a member on every other node.
-func (w *mesh) meet() {
-	for _, n := range w.nodes {
+func (m *mesh) meet() {
+	for _, n := range m.nodes {
 		for _, peer := range n.peers() {
 			n.feed(peer, Input{Kind: InMember, Alive: true})
 		}
@@ -216,33 +216,33 @@ func (n *meshNode) take(peer string, lane uint8, b []byte) {
 	g[lane]++
 }
 
-func (w *mesh) cut(from, to string, on bool) { w.cuts[[2]string{from, to}] = on }
+func (m *mesh) cut(from, to string, on bool) { m.cuts[[2]string{from, to}] = on }
 
-func (w *mesh) way(from, to *meshNode) int64 {
-	if d := w.delay[[2]string{from.name, to.name}]; d != 0 {
+func (m *mesh) way(from, to *meshNode) int64 {
+	if d := m.delay[[2]string{from.name, to.name}]; d != 0 {
 		return d
 	}
-	return w.latency()
+	return m.latency()
 }
 
-func (w *mesh) dialTo(n, to *meshNode) {
-	w.at(w.now+w.way(n, to)+w.way(to, n), func() {
-		if w.cuts[[2]string{n.name, to.name}] || w.cuts[[2]string{to.name, n.name}] {
+func (m *mesh) dialTo(n, to *meshNode) {
+	m.at(m.now+m.way(n, to)+m.way(to, n), func() {
+		if m.cuts[[2]string{n.name, to.name}] || m.cuts[[2]string{to.name, n.name}] {
 			return
 		}
-		if w.gone[to.name] {
+		if m.gone[to.name] {
 			n.feed(to.name, Input{Kind: InDown, Refused: true})
 			return
 		}
-		w.last++
-		c := &meshConn{id: w.last, end: [2]*meshNode{n, to}, up: [2]bool{true, false}}
-		w.conns[c.id] = c
+		m.last++
+		c := &meshConn{id: m.last, end: [2]*meshNode{n, to}, up: [2]bool{true, false}}
+		m.conns[c.id] = c
 		n.feed(to.name, Input{Kind: InUp, Conn: c.id, Dialed: true})
 	})
 }
 
-func (w *mesh) send(n *meshNode, id uint64, frame []byte) {
-	c := w.conns[id]
+func (m *mesh) send(n *meshNode, id uint64, frame []byte) {
+	c := m.conns[id]
 	to := 0
 	if c.end[0] == n {
 		to = 1
@@ -250,11 +250,11 @@ func (w *mesh) send(n *meshNode, id uint64, frame []byte) {
 	if !c.up[1-to] {
 		return
 	}
-	w.oneHop(n, c.end[to], frame)
-	at := max(w.now+w.way(n, c.end[to]), c.at[to])
+	m.oneHop(n, c.end[to], frame)
+	at := max(m.now+m.way(n, c.end[to]), c.at[to])
 	c.at[to] = at
-	w.at(at, func() {
-		if w.cuts[[2]string{n.name, c.end[to].name}] {
+	m.at(at, func() {
+		if m.cuts[[2]string{n.name, c.end[to].name}] {
 			c.dead[to] = true
 		}
 		if c.dead[to] {
@@ -276,10 +276,10 @@ func (w *mesh) send(n *meshNode, id uint64, frame []byte) {
 
 // kill stops a node. Dials to it are refused, and the nodes in heard see their connections close
 // immediately.
-func (w *mesh) kill(name string, heard ...string) {
-	w.gone[name] = true
-	for id := range w.last {
-		c := w.conns[id+1]
+func (m *mesh) kill(name string, heard ...string) {
+	m.gone[name] = true
+	for id := range m.last {
+		c := m.conns[id+1]
 		for i := range 2 {
 			if c == nil || c.end[i].name != name {
 				continue
@@ -296,28 +296,28 @@ func (w *mesh) kill(name string, heard ...string) {
 
 // oneHop fails the test if a relay item takes more than one relay hop, or returns to a node that it
 // has passed.
-func (w *mesh) oneHop(from, to *meshNode, frame []byte) {
+func (m *mesh) oneHop(from, to *meshNode, frame []byte) {
 	if len(frame) < 4 || frame[1] != kindBatch || frame[2] != itemRelay {
 		return
 	}
 	_, n := readUvarint(frame[3:])
 	h, _, ok := readRelayItem(frame[3+n:])
 	if !ok || string(h.senderName) != from.name && string(h.receiverName) != to.name || string(h.senderName) == to.name || string(h.receiverName) == from.name {
-		w.fail("from %s to %s: an item from %s to %s", from.name, to.name, h.senderName, h.receiverName)
+		m.fail("from %s to %s: an item from %s to %s", from.name, to.name, h.senderName, h.receiverName)
 	}
 }
 
-func (w *mesh) shut(n *meshNode, id uint64) {
-	c := w.conns[id]
+func (m *mesh) shut(n *meshNode, id uint64) {
+	c := m.conns[id]
 	side := 0
 	if c.end[1] == n {
 		side = 1
 	}
 	c.up[side] = false
 	far, name := c.end[1-side], n.name
-	at := max(w.now+w.way(n, far), c.at[1-side])
-	w.at(at, func() {
-		if c.up[1-side] && !w.cuts[[2]string{name, far.name}] {
+	at := max(m.now+m.way(n, far), c.at[1-side])
+	m.at(at, func() {
+		if c.up[1-side] && !m.cuts[[2]string{name, far.name}] {
 			c.up[1-side] = false
 			far.feed(name, Input{Kind: InDown, Conn: id})
 		}
@@ -325,8 +325,8 @@ func (w *mesh) shut(n *meshNode, id uint64) {
 }
 
 // links describes the state and relay of every link.
-func (w *mesh) links() (s string) {
-	for _, n := range w.nodes {
+func (m *mesh) links() (s string) {
+	for _, n := range m.nodes {
 		for _, p := range n.peers() {
 			kind := n.m[p].State().String()
 			if n.m[p].Relayed() {

@@ -17,15 +17,15 @@ func meshOf(t interface {
 	return w
 }
 
-func (w *mesh) allUp(t interface{ Fatalf(string, ...any) }, relayed int) {
-	if s := w.links(); strings.Count(s, " up") != len(w.nodes)*(len(w.nodes)-1) || strings.Count(s, "(over ") != relayed {
+func (m *mesh) allUp(t interface{ Fatalf(string, ...any) }, relayed int) {
+	if s := m.links(); strings.Count(s, " up") != len(m.nodes)*(len(m.nodes)-1) || strings.Count(s, "(over ") != relayed {
 		t.Fatalf("links: %s", s)
 	}
 }
 
-func (w *mesh) cutBoth(a, b string, on bool) {
-	w.cut(a, b, on)
-	w.cut(b, a, on)
+func (m *mesh) cutBoth(a, b string, on bool) {
+	m.cut(a, b, on)
+	m.cut(b, a, on)
 }
 
 // A relay is used only while there is no direct path, and forwards nothing once that returns.

@@ -79,30 +79,30 @@ func NewRelayPaths(self string, random uint64) *RelayPaths {
 
 // Add registers a peer or replaces its machine. hasCapacity reports whether the peer's connection can accept the given
 // number of bytes immediately.
-func (d *RelayPaths) Add(name string, m *Machine, hasCapacity func(bytes int) bool) {
-	p := d.peers[name]
+func (r *RelayPaths) Add(name string, m *Machine, hasCapacity func(bytes int) bool) {
+	p := r.peers[name]
 	if p == nil {
 		p = &relayPathPeer{name: name, nameBytes: []byte(name)}
-		d.peers[name] = p
-		i, _ := slices.BinarySearchFunc(d.sortedPeers, name, func(p *relayPathPeer, n string) int { return strings.Compare(p.name, n) })
-		d.sortedPeers = slices.Insert(d.sortedPeers, i, p)
+		r.peers[name] = p
+		i, _ := slices.BinarySearchFunc(r.sortedPeers, name, func(p *relayPathPeer, n string) int { return strings.Compare(p.name, n) })
+		r.sortedPeers = slices.Insert(r.sortedPeers, i, p)
 	}
 	p.machine, p.hasCapacity = m, hasCapacity
 }
 
 // Remove unregisters a peer and closes the virtual connections to it and through it.
-func (d *RelayPaths) Remove(name string, out []Feed) []Feed {
-	p := d.peers[name]
+func (r *RelayPaths) Remove(name string, out []Feed) []Feed {
+	p := r.peers[name]
 	if p == nil {
 		return out
 	}
-	out = d.End(name, out)
+	out = r.End(name, out)
 	for len(p.conns) > 0 {
-		d.removeVirtualConn(p.conns[0])
+		r.removeVirtualConn(p.conns[0])
 	}
-	delete(d.peers, name)
-	d.sortedPeers = slices.DeleteFunc(d.sortedPeers, func(x *relayPathPeer) bool { return x == p })
-	for _, x := range d.sortedPeers {
+	delete(r.peers, name)
+	r.sortedPeers = slices.DeleteFunc(r.sortedPeers, func(x *relayPathPeer) bool { return x == p })
+	for _, x := range r.sortedPeers {
 		x.triedRelays = slices.DeleteFunc(x.triedRelays, func(y *relayPathPeer) bool { return y == p })
 	}
 	return out
@@ -110,30 +110,30 @@ func (d *RelayPaths) Remove(name string, out []Feed) []Feed {
 
 // Up handles an FxUp from the peer's machine. If conn is a new connection to the peer, Up closes the virtual
 // connections that the peer has relayed over the previous connection.
-func (d *RelayPaths) Up(name string, conn uint64, out []Feed) []Feed {
-	p := d.peers[name]
+func (r *RelayPaths) Up(name string, conn uint64, out []Feed) []Feed {
+	p := r.peers[name]
 	if p == nil {
 		return out
 	}
 	p.triedRelays = p.triedRelays[:0]
 	if p.currentConnID != conn {
 		p.currentConnID, p.neighbours = conn, p.neighbours[:0]
-		out = d.End(name, out)
+		out = r.End(name, out)
 	}
 	return out
 }
 
 // End closes the virtual connections that the named peer relays. It is called when the connection to that peer was lost
 // (FxSuspect, FxDown) or replaced.
-func (d *RelayPaths) End(name string, out []Feed) []Feed {
-	p := d.peers[name]
+func (r *RelayPaths) End(name string, out []Feed) []Feed {
+	p := r.peers[name]
 	if p == nil {
 		return out
 	}
-	for _, x := range d.sortedPeers {
+	for _, x := range r.sortedPeers {
 		for i := len(x.conns) - 1; i >= 0; i-- {
 			if v := x.conns[i]; v.relayPeer == p {
-				out = d.failVirtualConn(v, d.sendCloseItem(v, out))
+				out = r.failVirtualConn(v, r.sendCloseItem(v, out))
 			}
 		}
 	}
@@ -142,22 +142,22 @@ func (d *RelayPaths) End(name string, out []Feed) []Feed {
 
 // Open handles an FxRelayPath by opening a virtual connection through the best neighbor that has not been tried for the
 // peer. avoid is the effect's Conn, whose relay is not chosen again.
-func (d *RelayPaths) Open(name string, avoid uint64, out []Feed) []Feed {
-	p := d.peers[name]
+func (r *RelayPaths) Open(name string, avoid uint64, out []Feed) []Feed {
+	p := r.peers[name]
 	if p == nil {
 		return out
 	}
-	if v := d.conns[avoid]; v != nil {
+	if v := r.conns[avoid]; v != nil {
 		p.markTried(v.relayPeer)
 	}
-	via := d.bestRelay(p)
+	via := r.bestRelay(p)
 	if via == nil {
 		p.triedRelays = p.triedRelays[:0]
 		return append(out, Feed{name, Input{Kind: InDown, Relay: true}})
 	}
 	p.markTried(via)
-	d.lastDialNumber++
-	v := d.addVirtualConn(p, via, d.lastDialNumber, true)
+	r.lastDialNumber++
+	v := r.addVirtualConn(p, via, r.lastDialNumber, true)
 	return append(out, Feed{name, Input{Kind: InUp, Conn: v.id, Dialed: true, Relay: true}})
 }
 
@@ -169,9 +169,9 @@ func (p *relayPathPeer) markTried(via *relayPathPeer) {
 }
 
 // bestRelay returns the untried neighbor with the smallest sum of round-trip times, or nil. It breaks ties by name.
-func (d *RelayPaths) bestRelay(p *relayPathPeer) (via *relayPathPeer) {
+func (r *RelayPaths) bestRelay(p *relayPathPeer) (via *relayPathPeer) {
 	lowestRTT := int64(0)
-	for _, c := range d.sortedPeers {
+	for _, c := range r.sortedPeers {
 		if c == p || !c.machine.Relays() || slices.Contains(p.triedRelays, c) {
 			continue
 		}
@@ -187,16 +187,16 @@ func (d *RelayPaths) bestRelay(p *relayPathPeer) (via *relayPathPeer) {
 }
 
 // Near handles an FxNear by storing the peer's list of live direct neighbors.
-func (d *RelayPaths) Near(name string, list []byte) {
-	if p := d.peers[name]; p != nil {
+func (r *RelayPaths) Near(name string, list []byte) {
+	if p := r.peers[name]; p != nil {
 		p.neighbours, _ = readNeighbours(p.neighbours, list)
 	}
 }
 
 // Neighbours returns the names of the peer's live direct neighbors. known is false if the list is
 // missing or may have been truncated.
-func (d *RelayPaths) Neighbours(name string) (names []string, known bool) {
-	p := d.peers[name]
+func (r *RelayPaths) Neighbours(name string) (names []string, known bool) {
+	p := r.peers[name]
 	if p == nil || len(p.neighbours) == 0 || len(p.neighbours) >= maxNeighbours || len(p.neighbours) == maxLegacyNeighbours && p.machine.Protocol() < minFullNeighbourListProtocol {
 		return nil, false
 	}
@@ -207,9 +207,9 @@ func (d *RelayPaths) Neighbours(name string) (names []string, known bool) {
 }
 
 // List appends to dst the encoded list of the peers that can relay for this node, for [Machine.SetNeighbours].
-func (d *RelayPaths) List(dst []byte) []byte {
-	list := make([]neighbour, 0, len(d.sortedPeers))
-	for _, p := range d.sortedPeers {
+func (r *RelayPaths) List(dst []byte) []byte {
+	list := make([]neighbour, 0, len(r.sortedPeers))
+	for _, p := range r.sortedPeers {
 		if p.machine.Relays() && len(list) < maxNeighbours {
 			list = append(list, neighbour{p.name, roundRTT(p.machine.RTT() / 1000)})
 		}
@@ -219,82 +219,82 @@ func (d *RelayPaths) List(dst []byte) []byte {
 
 // Via returns the name of the neighbor that relays a virtual connection, or "" for any other
 // connection.
-func (d *RelayPaths) Via(conn uint64) string {
-	if v := d.conns[conn]; v != nil {
+func (r *RelayPaths) Via(conn uint64) string {
+	if v := r.conns[conn]; v != nil {
 		return v.relayPeer.name
 	}
 	return ""
 }
 
 // Stats returns a copy of the counters.
-func (d *RelayPaths) Stats() RelayPathStats { return d.stats }
+func (r *RelayPaths) Stats() RelayPathStats { return r.stats }
 
 // Write handles an FxWrite on a virtual connection. If the connection to the neighbor is full,
 // Write closes the virtual connection, because relayed traffic must neither wait for the neighbor
 // nor delay it.
-func (d *RelayPaths) Write(conn uint64, frame []byte, out []Feed) []Feed {
-	v := d.conns[conn]
+func (r *RelayPaths) Write(conn uint64, frame []byte, out []Feed) []Feed {
+	v := r.conns[conn]
 	if v == nil {
 		return out
 	}
-	h := d.headerFor(v)
-	d.buf = appendRelayItem(d.buf[:0], &h, frame)
-	if !v.relayPeer.machine.Relays() || !v.relayPeer.hasCapacity(len(d.buf)) {
-		return d.failVirtualConn(v, d.sendCloseItem(v, out))
+	h := r.headerFor(v)
+	r.buf = appendRelayItem(r.buf[:0], &h, frame)
+	if !v.relayPeer.machine.Relays() || !v.relayPeer.hasCapacity(len(r.buf)) {
+		return r.failVirtualConn(v, r.sendCloseItem(v, out))
 	}
-	return append(out, Feed{v.relayPeer.name, Input{Kind: InRelay, Bytes: d.buf}})
+	return append(out, Feed{v.relayPeer.name, Input{Kind: InRelay, Bytes: r.buf}})
 }
 
 // Close handles an FxClose by closing a virtual connection at both ends.
-func (d *RelayPaths) Close(conn uint64, out []Feed) []Feed {
-	v := d.conns[conn]
+func (r *RelayPaths) Close(conn uint64, out []Feed) []Feed {
+	v := r.conns[conn]
 	if v == nil {
 		return out
 	}
-	d.removeVirtualConn(v)
-	return d.sendCloseItem(v, out)
+	r.removeVirtualConn(v)
+	return r.sendCloseItem(v, out)
 }
 
 // Item handles an FxRelay from a peer. It delivers the item locally or forwards it to its receiver.
-func (d *RelayPaths) Item(from string, body []byte, out []Feed) []Feed {
-	p := d.peers[from]
+func (r *RelayPaths) Item(from string, body []byte, out []Feed) []Feed {
+	p := r.peers[from]
 	h, frame, ok := readRelayItem(body)
 	switch {
 	case p == nil || !ok:
-		d.stats.Strange++
+		r.stats.Strange++
 		return out
-	case string(h.receiverName) == string(d.selfName):
-		return d.deliverItem(p, &h, frame, out)
+	case string(h.receiverName) == string(r.selfName):
+		return r.deliverItem(p, &h, frame, out)
 	case string(h.senderName) != from || string(h.receiverName) == from:
-		d.stats.Strange++
+		r.stats.Strange++
 		return out
 	}
-	to := d.peers[string(h.receiverName)]
+	to := r.peers[string(h.receiverName)]
 	if to == nil || to == p || !to.machine.Relays() {
-		d.stats.Refused++
-		return d.rejectItem(p, &h, out)
+		r.stats.Refused++
+		return r.rejectItem(p, &h, out)
 	}
 	if !to.hasCapacity(len(body)) {
-		d.stats.Crowded++
-		out = d.rejectItem(p, &h, out)
+		r.stats.Crowded++
+		out = r.rejectItem(p, &h, out)
 		h.closesConn, frame = true, nil
 		return append(out, Feed{to.name, Input{Kind: InRelay, Bytes: appendRelayItem(nil, &h, frame)}})
 	}
-	d.stats.Frames++
-	d.stats.Bytes += uint64(len(body))
+	r.stats.Frames++
+	r.stats.Bytes += uint64(len(body))
 	return append(out, Feed{to.name, Input{Kind: InRelay, Bytes: body}})
 }
 
 // deliverItem handles an item that is addressed to the local node.
-func (d *RelayPaths) deliverItem(via *relayPathPeer, h *relayHeader, frame []byte, out []Feed) []Feed {
-	p := d.peers[string(h.senderName)]
-	if p == via || string(h.senderName) == string(d.selfName) {
-		d.stats.Strange++
+func (r *RelayPaths) deliverItem(via *relayPathPeer, h *relayHeader, frame []byte, out []Feed) []Feed {
+	p := r.peers[string(h.senderName)]
+	if p == via || string(h.senderName) == string(r.selfName) {
+		r.stats.Strange++
 		return out
 	}
 	if p == nil || !via.machine.Relays() { // the sender is unknown (SWIM may report it later), or the relay is not usable
-		d.stats.Refused++
-		return d.rejectItem(via, h, out)
+		r.stats.Refused++
+		return r.rejectItem(via, h, out)
 	}
 	var v *virtualConnState
 	for _, x := range p.conns {
@@ -304,55 +304,55 @@ func (d *RelayPaths) deliverItem(via *relayPathPeer, h *relayHeader, frame []byt
 	}
 	switch {
 	case v != nil && h.closesConn:
-		return d.failVirtualConn(v, out)
+		return r.failVirtualConn(v, out)
 	case v != nil:
 		return append(out, Feed{p.name, Input{Kind: InBytes, Conn: v.id, Bytes: frame}})
 	case h.closesConn:
 		return out
 	}
 	if _, _, hello := ParseHello(frame); !h.fromDialer || !hello || len(p.conns) >= maxVirtualConns {
-		return d.rejectItem(via, h, out)
+		return r.rejectItem(via, h, out)
 	}
-	v = d.addVirtualConn(p, via, h.dialNumber, false)
+	v = r.addVirtualConn(p, via, h.dialNumber, false)
 	out = append(out, Feed{p.name, Input{Kind: InUp, Conn: v.id, Relay: true}})
 	return append(out, Feed{p.name, Input{Kind: InBytes, Conn: v.id, Bytes: frame}})
 }
 
-func (d *RelayPaths) addVirtualConn(p, via *relayPathPeer, number uint64, dialed bool) *virtualConnState {
-	d.lastVirtualConnID++
-	v := &virtualConnState{id: VirtualConn | d.lastVirtualConnID, isOutgoing: dialed, dialNumber: number, peer: p, relayPeer: via}
-	d.conns[v.id] = v
+func (r *RelayPaths) addVirtualConn(p, via *relayPathPeer, number uint64, dialed bool) *virtualConnState {
+	r.lastVirtualConnID++
+	v := &virtualConnState{id: VirtualConn | r.lastVirtualConnID, isOutgoing: dialed, dialNumber: number, peer: p, relayPeer: via}
+	r.conns[v.id] = v
 	p.conns = append(p.conns, v)
 	return v
 }
 
-func (d *RelayPaths) removeVirtualConn(v *virtualConnState) {
-	delete(d.conns, v.id)
+func (r *RelayPaths) removeVirtualConn(v *virtualConnState) {
+	delete(r.conns, v.id)
 	v.peer.conns = slices.DeleteFunc(v.peer.conns, func(x *virtualConnState) bool { return x == v })
 }
 
 // failVirtualConn closes a virtual connection after an error, and marks its relay as tried.
-func (d *RelayPaths) failVirtualConn(v *virtualConnState, out []Feed) []Feed {
-	d.removeVirtualConn(v)
+func (r *RelayPaths) failVirtualConn(v *virtualConnState, out []Feed) []Feed {
+	r.removeVirtualConn(v)
 	v.peer.markTried(v.relayPeer)
 	return append(out, Feed{v.peer.name, Input{Kind: InDown, Conn: v.id}})
 }
 
-func (d *RelayPaths) headerFor(v *virtualConnState) relayHeader {
-	return relayHeader{fromDialer: v.isOutgoing, dialNumber: v.dialNumber, senderName: d.selfName, receiverName: v.peer.nameBytes}
+func (r *RelayPaths) headerFor(v *virtualConnState) relayHeader {
+	return relayHeader{fromDialer: v.isOutgoing, dialNumber: v.dialNumber, senderName: r.selfName, receiverName: v.peer.nameBytes}
 }
 
 // sendCloseItem sends a relay item that informs the other end that v is closed. Such items are small and rare, so the
 // capacity of the relay's connection is not checked.
-func (d *RelayPaths) sendCloseItem(v *virtualConnState, out []Feed) []Feed {
-	h := d.headerFor(v)
+func (r *RelayPaths) sendCloseItem(v *virtualConnState, out []Feed) []Feed {
+	h := r.headerFor(v)
 	h.closesConn = true
 	return append(out, Feed{v.relayPeer.name, Input{Kind: InRelay, Bytes: appendRelayItem(nil, &h, nil)}})
 }
 
 // rejectItem responds to an undeliverable relay item by closing its virtual connection at the sender, on behalf of the
 // receiver. It ignores an item that itself closes the connection.
-func (d *RelayPaths) rejectItem(p *relayPathPeer, h *relayHeader, out []Feed) []Feed {
+func (r *RelayPaths) rejectItem(p *relayPathPeer, h *relayHeader, out []Feed) []Feed {
 	if h.closesConn {
 		return out
 	}

@@ -54,31 +54,31 @@ func args(words []string) (plain []string, set map[string]string) {
 	return plain, set
 }
 
-func (st *scenario) number(s string, def int) int {
+func (sc *scenario) number(s string, def int) int {
 	if s == "" {
 		return def
 	}
 	n, err := strconv.Atoi(s)
 	if err != nil {
-		st.t.Fatalf("number %q: %v", s, err)
+		sc.t.Fatalf("number %q: %v", s, err)
 	}
 	return n
 }
 
-func (st *scenario) node(name string) *simNode {
-	n := st.s.nodes[name]
+func (sc *scenario) node(name string) *simNode {
+	n := sc.s.nodes[name]
 	if n == nil {
-		st.t.Fatalf("no node %q", name)
+		sc.t.Fatalf("no node %q", name)
 	}
 	return n
 }
 
 // nodes handles "nodes a.key=… b.name=…", which creates the two nodes.
-func (st *scenario) nodes(set map[string]string) {
-	st.s = newSim()
-	st.s.logf = st.logf
-	st.s.fail = st.t.Fatalf
-	st.start = st.s.now
+func (sc *scenario) nodes(set map[string]string) {
+	sc.s = newSim()
+	sc.s.logf = sc.logf
+	sc.s.fail = sc.t.Fatalf
+	sc.start = sc.s.now
 	cfg := map[string]*Config{}
 	for _, n := range []string{"a", "b"} {
 		c := testConfig(n, map[string]string{"a": "b", "b": "a"}[n])
@@ -100,24 +100,24 @@ func (st *scenario) nodes(set map[string]string) {
 			c.Self = v
 		case "versions":
 			lo, hi, _ := strings.Cut(v, "-")
-			c.VersionMin, c.VersionMax = uint8(st.number(lo, 1)), uint8(st.number(hi, 1))
+			c.VersionMin, c.VersionMax = uint8(sc.number(lo, 1)), uint8(sc.number(hi, 1))
 		case "dials":
 			c.Dialer = v == "yes"
 		case "window":
-			c.Window = st.number(v, 0)
+			c.Window = sc.number(v, 0)
 			c.MaxMessage = c.Window / 2
 		case "pause":
-			c.Pause = st.number(v, 0)
+			c.Pause = sc.number(v, 0)
 		default:
-			st.t.Fatalf("unknown setting %q", k)
+			sc.t.Fatalf("unknown setting %q", k)
 		}
 	}
-	st.a, st.b = st.s.addPair(*cfg["a"], *cfg["b"])
-	st.a.onEffect = func(e *Effect) { st.effect(st.a, e) }
-	st.b.onEffect = func(e *Effect) { st.effect(st.b, e) }
+	sc.a, sc.b = sc.s.addPair(*cfg["a"], *cfg["b"])
+	sc.a.onEffect = func(e *Effect) { sc.effect(sc.a, e) }
+	sc.b.onEffect = func(e *Effect) { sc.effect(sc.b, e) }
 }
 
-func (st *scenario) command(words []string) {
+func (sc *scenario) command(words []string) {
 	plain, set := args(words[1:])
 	arg := func(i int) string {
 		if i < len(plain) {
@@ -127,53 +127,53 @@ func (st *scenario) command(words []string) {
 	}
 	switch words[0] {
 	case "nodes":
-		st.nodes(set)
+		sc.nodes(set)
 	case "run":
 		d, err := time.ParseDuration(arg(0))
 		if err != nil {
-			st.t.Fatal(err)
+			sc.t.Fatal(err)
 		}
-		st.s.run(int64(d))
+		sc.s.run(int64(d))
 	case "network":
-		st.s.refuse, st.s.hole = arg(0) == "refuses", arg(0) == "swallows"
+		sc.s.refuse, sc.s.hole = arg(0) == "refuses", arg(0) == "swallows"
 	case "cut":
-		cutAll(st.s)
-		st.s.run(0)
+		cutAll(sc.s)
+		sc.s.run(0)
 	case "state":
-		for _, n := range []*simNode{st.a, st.b} {
-			st.logf("%s is %v", n.name, n.m.State())
+		for _, n := range []*simNode{sc.a, sc.b} {
+			sc.logf("%s is %v", n.name, n.m.State())
 		}
 	case "stats":
-		st.stats(st.node(arg(0)), plain[1:])
+		sc.stats(sc.node(arg(0)), plain[1:])
 	default:
-		st.nodeCommand(words[0], st.node(arg(0)), plain[1:], set)
-		st.s.run(0)
+		sc.nodeCommand(words[0], sc.node(arg(0)), plain[1:], set)
+		sc.s.run(0)
 	}
 }
 
-func (st *scenario) nodeCommand(what string, n *simNode, plain []string, set map[string]string) {
+func (sc *scenario) nodeCommand(what string, n *simNode, plain []string, set map[string]string) {
 	word := strings.Join(plain, " ")
 	switch what {
 	case "member":
 		n.input(Input{Kind: InMember, Alive: word == "alive"})
 	case "dial":
-		st.s.connect(n)
+		sc.s.connect(n)
 	case "send":
-		in := Input{Kind: InData, Lane: uint64(st.number(set["lane"], 1) - 1), Call: set["kind"] == "call", Event: set["kind"] == "event"}
-		for i := range st.number(set["n"], 1) {
+		in := Input{Kind: InData, Lane: uint64(sc.number(set["lane"], 1) - 1), Call: set["kind"] == "call", Event: set["kind"] == "event"}
+		for i := range sc.number(set["n"], 1) {
 			in.Bytes = []byte(word)
-			if st.number(set["n"], 1) > 1 {
+			if sc.number(set["n"], 1) > 1 {
 				in.Bytes = fmt.Appendf(nil, "%s%d", word, i+1)
 			}
-			in.Bytes = append(in.Bytes, make([]byte, max(0, st.number(set["size"], 0)-len(in.Bytes)))...)
+			in.Bytes = append(in.Bytes, make([]byte, max(0, sc.number(set["size"], 0)-len(in.Bytes)))...)
 			n.input(in)
 		}
 	case "control":
 		n.input(Input{Kind: InControl, Bytes: []byte(word)})
 	case "version":
-		n.input(Input{Kind: InVersion, Version: uint64(st.number(word, 0))})
+		n.input(Input{Kind: InVersion, Version: uint64(sc.number(word, 0))})
 	case "reached":
-		n.input(Input{Kind: InReached, Version: uint64(st.number(word, 0))})
+		n.input(Input{Kind: InReached, Version: uint64(sc.number(word, 0))})
 	case "credit":
 		n.input(Input{Kind: InCredit, On: word == "on"})
 	case "keys":
@@ -194,15 +194,15 @@ func (st *scenario) nodeCommand(what string, n *simNode, plain []string, set map
 	case "forget":
 		n.restart(Life{Epoch: n.cfg.Life.Epoch - 1, Nonce: n.cfg.Life.Nonce})
 	default:
-		st.t.Fatalf("unknown command %q", what)
+		sc.t.Fatalf("unknown command %q", what)
 	}
 }
 
-func (st *scenario) logf(format string, a ...any) {
-	fmt.Fprintf(&st.out, "  %8.1f ms  %s\n", float64(st.s.now-st.start)/1e6, fmt.Sprintf(format, a...))
+func (sc *scenario) logf(format string, a ...any) {
+	fmt.Fprintf(&sc.out, "  %8.1f ms  %s\n", float64(sc.s.now-sc.start)/1e6, fmt.Sprintf(format, a...))
 }
 
-func (st *scenario) stats(n *simNode, names []string) {
+func (sc *scenario) stats(n *simNode, names []string) {
 	s := n.m.Stats()
 	all := map[string]uint64{
 		"lost": s.Lost, "peerlost": s.PeerLost, "dropped": s.Dropped, "cancelled": s.Cancelled, "voided": s.Voided,
@@ -212,15 +212,15 @@ func (st *scenario) stats(n *simNode, names []string) {
 	for _, name := range names {
 		v, ok := all[name]
 		if !ok {
-			st.t.Fatalf("no counter %q", name)
+			sc.t.Fatalf("no counter %q", name)
 		}
-		st.logf("%s counts %s: %d", n.name, name, v)
+		sc.logf("%s counts %s: %d", n.name, name, v)
 	}
 }
 
 var handshakeNames = map[byte]string{kindHello: "hello", kindHelloResponse: "answer", kindProof: "proof", kindHandshakeState: "state", kindRefuse: "refuse"}
 
-func (st *scenario) effect(n *simNode, e *Effect) {
+func (sc *scenario) effect(n *simNode, e *Effect) {
 	text := string(bytes.TrimRight(e.Bytes, "\x00"))
 	if len(text) != len(e.Bytes) {
 		text = fmt.Sprintf("%s and zeros, %d bytes", text, len(e.Bytes))
@@ -228,25 +228,25 @@ func (st *scenario) effect(n *simNode, e *Effect) {
 	switch e.Kind {
 	case FxWrite:
 		if k := handshakeNames[e.Bytes[1]]; k != "" {
-			st.logf("%s: %s on %d", n.name, k, e.Conn)
+			sc.logf("%s: %s on %d", n.name, k, e.Conn)
 		}
 	case FxData:
-		st.logf("%s: data on lane %d: %s", n.name, e.Lane, text)
+		sc.logf("%s: data on lane %d: %s", n.name, e.Lane, text)
 	case FxControl:
-		st.logf("%s: control: %s", n.name, text)
+		sc.logf("%s: control: %s", n.name, text)
 	case FxUp:
-		st.logf("%s: UP by %d, peer's life %d, version %d, resumed %v", n.name, e.Conn, e.Life.Epoch, e.Version, e.Resumed)
+		sc.logf("%s: UP by %d, peer's life %d, version %d, resumed %v", n.name, e.Conn, e.Life.Epoch, e.Version, e.Resumed)
 	case FxSuspect:
-		st.logf("%s: SUSPECT", n.name)
+		sc.logf("%s: SUSPECT", n.name)
 	case FxCallsFail:
-		st.logf("%s: CALLS FAIL", n.name)
+		sc.logf("%s: CALLS FAIL", n.name)
 	case FxLost:
-		st.logf("%s: LOST %d", n.name, e.Lost)
+		sc.logf("%s: LOST %d", n.name, e.Lost)
 	case FxDown:
-		st.logf("%s: DOWN: %s", n.name, e.Text)
+		sc.logf("%s: DOWN: %s", n.name, e.Text)
 	case FxPaused:
-		st.logf("%s: lane %d %s", n.name, e.Lane, map[bool]string{true: "PAUSED", false: "goes on"}[e.On])
+		sc.logf("%s: lane %d %s", n.name, e.Lane, map[bool]string{true: "PAUSED", false: "goes on"}[e.On])
 	case FxRefused:
-		st.logf("%s: REFUSED: %s", n.name, e.Text)
+		sc.logf("%s: REFUSED: %s", n.name, e.Text)
 	}
 }

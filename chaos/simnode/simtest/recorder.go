@@ -77,21 +77,21 @@ func (w *World) Listeners() (all []*Listener) {
 }
 
 // NextRequest returns an unused request id.
-func (x *Listener) NextRequest() uint64 { x.request++; return x.request }
+func (l *Listener) NextRequest() uint64 { l.request++; return l.request }
 
 // Subscribe subscribes to a topic and expects SUBSCRIBED.
-func (x *Listener) Subscribe(topic string) {
-	x.Send(codec.AppendSubscribe(nil, Serializer, x.NextRequest(), topic, wamp.Exact))
-	x.Expect(wamp.Subscribed)
+func (l *Listener) Subscribe(topic string) {
+	l.Send(codec.AppendSubscribe(nil, Serializer, l.NextRequest(), topic, wamp.Exact))
+	l.Expect(wamp.Subscribed)
 }
 
 // Publish publishes the payload Number(n, 0) to a topic.
-func (x *Listener) Publish(topic string, n uint64) {
-	x.Send(codec.AppendPublish(nil, Serializer, x.NextRequest(), nil, topic, Number(n, 0)))
+func (l *Listener) Publish(topic string, n uint64) {
+	l.Send(codec.AppendPublish(nil, Serializer, l.NextRequest(), nil, topic, Number(n, 0)))
 }
 
 // Take returns the numbers of the events that have arrived since the last call.
-func (x *Listener) Take() (numbers []uint64) {
-	numbers, x.Numbers = x.Numbers, nil
+func (l *Listener) Take() (numbers []uint64) {
+	numbers, l.Numbers = l.Numbers, nil
 	return numbers
 }

@@ -68,46 +68,46 @@ func (w *TenantWorld) Join(node int, realm string) *Tenant {
 }
 
 // Request formats and sends a message, and returns the messages received since the last Take.
-func (c *Tenant) Request(format string, args ...any) string {
-	c.Send(fmt.Appendf(nil, format, args...))
-	return c.Take()
+func (t *Tenant) Request(format string, args ...any) string {
+	t.Send(fmt.Appendf(nil, format, args...))
+	return t.Take()
 }
 
 // Take returns the messages since the last call, one per line.
-func (c *Tenant) Take() string {
-	got := strings.Join(c.Received, "\n")
-	c.Received = nil
+func (t *Tenant) Take() string {
+	got := strings.Join(t.Received, "\n")
+	t.Received = nil
 	return got
 }
 
 // Must is like Request, but fails the test unless the response contains want.
-func (c *Tenant) Must(want, format string, args ...any) string {
-	c.World.T.Helper()
-	got := c.Request(format, args...)
+func (t *Tenant) Must(want, format string, args ...any) string {
+	t.World.T.Helper()
+	got := t.Request(format, args...)
 	if !strings.Contains(got, want) {
-		c.World.T.Fatalf("%.100s: got %.300q, want %q", fmt.Sprintf(format, args...), got, want)
+		t.World.T.Fatalf("%.100s: got %.300q, want %q", fmt.Sprintf(format, args...), got, want)
 	}
 	return got
 }
 
 // Fill repeats a request with the numbers 1, 2, … until it gets an ERROR, and returns how many requests succeeded. It
 // fails the test unless the error contains limit.
-func (c *Tenant) Fill(limit, format string) int {
-	c.World.T.Helper()
+func (t *Tenant) Fill(limit, format string) int {
+	t.World.T.Helper()
 	for i := 1; i < 10_000; i++ {
-		if got := c.Request(format, i); strings.HasPrefix(got, "[8,") {
+		if got := t.Request(format, i); strings.HasPrefix(got, "[8,") {
 			if !strings.Contains(got, limit) {
-				c.World.T.Fatalf("got %s, want an error that names %s", got, limit)
+				t.World.T.Fatalf("got %s, want an error that names %s", got, limit)
 			}
 			return i - 1
 		}
 	}
-	c.World.T.Fatalf("%.100s is never refused", format)
+	t.World.T.Fatalf("%.100s is never refused", format)
 	return 0
 }
 
 // Leave resets the connection and runs the world.
-func (c *Tenant) Leave() {
-	c.Loop.Reset(c.Conn)
-	c.World.Run()
+func (t *Tenant) Leave() {
+	t.Loop.Reset(t.Conn)
+	t.World.Run()
 }

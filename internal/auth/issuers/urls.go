@@ -141,15 +141,15 @@ type ActiveSet struct {
 }
 
 // Load returns the active Set, or nil before the first Replace.
-func (c *ActiveSet) Load() *Set { return c.set.Load() }
+func (a *ActiveSet) Load() *Set { return a.set.Load() }
 
 // Open creates the Set for a configuration's issuers, which the caller then passes to Replace. Each issuer starts with
 // the last known keys of its URLs.
 //
 // At startup Open does not wait for the network, because a login waits for missing keys. For a reload it fetches all URLs
 // first, so that open sessions are checked against the current keys, even if a URL has changed.
-func (c *ActiveSet) Open(issuerConfigs []config.JWT, o Options) (*Set, error) {
-	previous := c.Load()
+func (a *ActiveSet) Open(issuerConfigs []config.JWT, o Options) (*Set, error) {
+	previous := a.Load()
 	if previous.wasOpenedFrom(issuerConfigs) {
 		return previous, nil
 	}
@@ -161,34 +161,34 @@ func (c *ActiveSet) Open(issuerConfigs []config.JWT, o Options) (*Set, error) {
 }
 
 // Replace makes s, a result of Open, the active Set, and starts fetching its key URLs in the background.
-func (c *ActiveSet) Replace(s *Set) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.set.Swap(s) == s || c.isClosed {
+func (a *ActiveSet) Replace(s *Set) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.set.Swap(s) == s || a.isClosed {
 		return
 	}
-	c.stopFetching()
+	a.stopFetching()
 	var ctx context.Context
-	ctx, c.cancel = context.WithCancel(context.Background())
+	ctx, a.cancel = context.WithCancel(context.Background())
 	var ids []datadir.KeySetID
 	for _, source := range s.keySources {
 		ids = append(ids, source.ID())
-		c.fetchGoroutines.Go(func() { source.Run(ctx) })
+		a.fetchGoroutines.Go(func() { source.Run(ctx) })
 	}
 	s.DataDir.RemoveKeySetsExcept(ids)
 }
 
 // Close stops the background fetches, and waits for their goroutines to end.
-func (c *ActiveSet) Close() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.isClosed = true
-	c.stopFetching()
+func (a *ActiveSet) Close() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.isClosed = true
+	a.stopFetching()
 }
 
-func (c *ActiveSet) stopFetching() {
-	if c.cancel != nil {
-		c.cancel()
-		c.fetchGoroutines.Wait()
+func (a *ActiveSet) stopFetching() {
+	if a.cancel != nil {
+		a.cancel()
+		a.fetchGoroutines.Wait()
 	}
 }

@@ -52,8 +52,8 @@ type Compressor struct {
 
 type sliceWriter struct{ buf []byte }
 
-func (a *sliceWriter) Write(p []byte) (int, error) {
-	a.buf = append(a.buf, p...)
+func (w *sliceWriter) Write(p []byte) (int, error) {
+	w.buf = append(w.buf, p...)
 	return len(p), nil
 }
 

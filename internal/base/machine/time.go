@@ -36,12 +36,12 @@ type CompletionGroup struct {
 func NewCompletionGroup(done func()) *CompletionGroup { return &CompletionGroup{1, done} }
 
 // Add adds a pending step.
-func (j *CompletionGroup) Add() { j.pendingSteps++ }
+func (g *CompletionGroup) Add() { g.pendingSteps++ }
 
 // Done completes a step.
-func (j *CompletionGroup) Done() {
-	j.pendingSteps--
-	if j.pendingSteps == 0 {
-		j.onAllDone()
+func (g *CompletionGroup) Done() {
+	g.pendingSteps--
+	if g.pendingSteps == 0 {
+		g.onAllDone()
 	}
 }

@@ -12,32 +12,32 @@ type Array[T any] struct {
 }
 
 // At returns element i. Its page must exist.
-func (p *Array[T]) At(i uint32) *T { return &p.pages[uint(i)>>pageShift][uint(i)%PageSize] }
+func (a *Array[T]) At(i uint32) *T { return &a.pages[uint(i)>>pageShift][uint(i)%PageSize] }
 
 // AtOrNil returns element i, or nil if its page does not exist.
-func (p *Array[T]) AtOrNil(i uint32) *T {
-	if pages, n := p.pages, uint(i>>pageShift); n < uint(len(pages)) && pages[n] != nil {
+func (a *Array[T]) AtOrNil(i uint32) *T {
+	if pages, n := a.pages, uint(i>>pageShift); n < uint(len(pages)) && pages[n] != nil {
 		return &pages[n][uint(i)%PageSize]
 	}
 	return nil
 }
 
 // AtOrAllocate returns element i, and allocates its page if necessary.
-func (p *Array[T]) AtOrAllocate(i uint32) *T {
+func (a *Array[T]) AtOrAllocate(i uint32) *T {
 	n := int(i >> pageShift)
-	for n >= len(p.pages) {
-		p.pages = append(p.pages, nil)
+	for n >= len(a.pages) {
+		a.pages = append(a.pages, nil)
 	}
-	if p.pages[n] == nil {
-		p.pages[n] = new([PageSize]T)
+	if a.pages[n] == nil {
+		a.pages[n] = new([PageSize]T)
 	}
-	return &p.pages[n][i%PageSize]
+	return &a.pages[n][i%PageSize]
 }
 
 // releasePagesAfter releases all pages after the page that contains element i.
-func (p *Array[T]) releasePagesAfter(i uint32) {
-	if n := int(i>>pageShift) + 1; n < len(p.pages) {
-		clear(p.pages[n:])
-		p.pages = p.pages[:n]
+func (a *Array[T]) releasePagesAfter(i uint32) {
+	if n := int(i>>pageShift) + 1; n < len(a.pages) {
+		clear(a.pages[n:])
+		a.pages = a.pages[:n]
 	}
 }

@@ -17,33 +17,33 @@ type ringNode[V any] struct {
 }
 
 // Value returns the value of record i, which PushBack or Make must have allocated.
-func (s *Rings[V]) Value(i uint32) *V { return &s.links.At(i).value }
+func (rs *Rings[V]) Value(i uint32) *V { return &rs.links.At(i).value }
 
 // Allocate allocates record i.
-func (s *Rings[V]) Allocate(i uint32) { s.links.AtOrAllocate(i) }
+func (rs *Rings[V]) Allocate(i uint32) { rs.links.AtOrAllocate(i) }
 
 // Next returns the record after i in its ring.
-func (s *Rings[V]) Next(i uint32) uint32 { return s.links.At(i).next }
+func (rs *Rings[V]) Next(i uint32) uint32 { return rs.links.At(i).next }
 
 // PushBack appends record i to r.
-func (s *Rings[V]) PushBack(r *Ring, i uint32) {
-	x := s.links.AtOrAllocate(i)
+func (rs *Rings[V]) PushBack(r *Ring, i uint32) {
+	x := rs.links.AtOrAllocate(i)
 	if r.First == 0 {
 		r.First, x.prev, x.next = i, i, i
 	} else {
-		first := s.links.At(r.First)
+		first := rs.links.At(r.First)
 		x.prev, x.next = first.prev, r.First
-		s.links.At(first.prev).next = i
+		rs.links.At(first.prev).next = i
 		first.prev = i
 	}
 	r.N++
 }
 
 // Remove removes record i from r.
-func (s *Rings[V]) Remove(r *Ring, i uint32) {
-	x := s.links.At(i)
-	s.links.At(x.prev).next = x.next
-	s.links.At(x.next).prev = x.prev
+func (rs *Rings[V]) Remove(r *Ring, i uint32) {
+	x := rs.links.At(i)
+	rs.links.At(x.prev).next = x.next
+	rs.links.At(x.next).prev = x.prev
 	r.N--
 	if r.N == 0 {
 		r.First = 0
@@ -53,10 +53,10 @@ func (s *Rings[V]) Remove(r *Ring, i uint32) {
 }
 
 // ForEach calls yield for each record of r, in order. yield may remove the current record, but no other.
-func (s *Rings[V]) ForEach(r *Ring, yield func(i uint32) bool) {
+func (rs *Rings[V]) ForEach(r *Ring, yield func(i uint32) bool) {
 	i := r.First
 	for range r.N {
-		next := s.links.At(i).next
+		next := rs.links.At(i).next
 		if !yield(i) {
 			return
 		}

@@ -30,22 +30,22 @@ type generatorLoadMonitor struct {
 	SchedulerWaitP99   time.Duration // the 99th percentile of the time that runnable goroutines waited for a CPU
 }
 
-func (w *generatorLoadMonitor) beginMeasuring() {
-	w.startedAt, w.cpuTimeAtStart = time.Now(), processCPUTime()
-	w.schedLatencyCounts = slices.Clone(readSchedLatencies().Counts)
+func (m *generatorLoadMonitor) beginMeasuring() {
+	m.startedAt, m.cpuTimeAtStart = time.Now(), processCPUTime()
+	m.schedLatencyCounts = slices.Clone(readSchedLatencies().Counts)
 }
 
-func (w *generatorLoadMonitor) endMeasuring() {
-	w.Elapsed = time.Since(w.startedAt)
-	w.CPUUtilization = -1
-	if used := processCPUTime() - w.cpuTimeAtStart; used > 0 && w.Elapsed > 0 {
-		w.CPUUtilization = used.Seconds() / w.Elapsed.Seconds() / float64(runtime.GOMAXPROCS(0))
+func (m *generatorLoadMonitor) endMeasuring() {
+	m.Elapsed = time.Since(m.startedAt)
+	m.CPUUtilization = -1
+	if used := processCPUTime() - m.cpuTimeAtStart; used > 0 && m.Elapsed > 0 {
+		m.CPUUtilization = used.Seconds() / m.Elapsed.Seconds() / float64(runtime.GOMAXPROCS(0))
 	}
 	h := readSchedLatencies()
-	for i := range w.schedLatencyCounts {
-		w.schedLatencyCounts[i] = h.Counts[i] - w.schedLatencyCounts[i]
+	for i := range m.schedLatencyCounts {
+		m.schedLatencyCounts[i] = h.Counts[i] - m.schedLatencyCounts[i]
 	}
-	w.SchedulerWaitP99 = quantile(w.schedLatencyCounts, h.Buckets, 0.99)
+	m.SchedulerWaitP99 = quantile(m.schedLatencyCounts, h.Buckets, 0.99)
 }
 
 func readSchedLatencies() *metrics.Float64Histogram {

@@ -73,17 +73,17 @@ func (r *run) expectedEvents(senders []*sender) (n uint64) {
 	return n
 }
 
-func (c *receiver) onEvent(m *codec.Message, senders []*sender) {
+func (r *receiver) onEvent(m *codec.Message, senders []*sender) {
 	if m.Type != wamp.Event {
 		return
 	}
-	s, st, v := c.trackArrival(m.Payload.Raw, senders)
+	s, st, v := r.trackArrival(m.Payload.Raw, senders)
 	if s == nil || v == arrivedTwice {
 		return
 	}
-	c.run.receivedCount.Add(1)
-	c.recordLatency(st.dueAt)
-	if !c.run.cfg.Acknowledge && c.run.cfg.Rate == 0 {
+	r.run.receivedCount.Add(1)
+	r.recordLatency(st.dueAt)
+	if !r.run.cfg.Acknowledge && r.run.cfg.Rate == 0 {
 		if _, _, done := s.window.recordResponse(st.seq); done {
 			s.wakeWriter()
 		}

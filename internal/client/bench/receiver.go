@@ -25,46 +25,46 @@ func (r *run) newReceiver(b Session, i int) *receiver {
 // trackArrival reads a message's stamp (sender, sequence number and due time). It returns the sender, the stamp, and
 // whether the message arrived in order, late or twice. The sender is nil for a probe message, and for a message to
 // another topic or procedure.
-func (c *receiver) trackArrival(raw []byte, senders []*sender) (from *sender, st messageStamp, v arrivalKind) {
+func (r *receiver) trackArrival(raw []byte, senders []*sender) (from *sender, st messageStamp, v arrivalKind) {
 	st, ok := readStamp(raw)
-	if !ok || st.senderIndex >= len(senders) || st.senderIndex%c.groupCount != c.groupIndex {
+	if !ok || st.senderIndex >= len(senders) || st.senderIndex%r.groupCount != r.groupIndex {
 		return nil, st, 0
 	}
-	at, s := st.senderIndex/c.groupCount, senders[st.senderIndex]
+	at, s := st.senderIndex/r.groupCount, senders[st.senderIndex]
 	if st.seq == probeSeq {
-		if !c.probeReceivedFrom[at] && c.run.cfg.Flow == PubSub {
-			c.probeReceivedFrom[at] = true
+		if !r.probeReceivedFrom[at] && r.run.cfg.Flow == PubSub {
+			r.probeReceivedFrom[at] = true
 			s.unprobedReceiverCount.Add(-1)
 		}
 		return nil, st, 0
 	}
-	v = c.sequenceTrackers[at].record(st.seq)
+	v = r.sequenceTrackers[at].record(st.seq)
 	switch v {
 	case arrivedTwice:
-		c.run.duplicateCount.Add(1)
+		r.run.duplicateCount.Add(1)
 	case arrivedLate:
-		c.run.outOfOrderCount.Add(1)
+		r.run.outOfOrderCount.Add(1)
 	}
 	return s, st, v
 }
 
 // recordLatency records the latency of a message that was due at the given time.
-func (c *receiver) recordLatency(at int64) {
-	now := c.run.elapsedNanos()
-	c.run.lastArrivalNanos.Store(now)
-	if !c.run.isInMeasuredPeriod(at) {
+func (r *receiver) recordLatency(at int64) {
+	now := r.run.elapsedNanos()
+	r.run.lastArrivalNanos.Store(now)
+	if !r.run.isInMeasuredPeriod(at) {
 		return
 	}
-	c.run.receivedInMeasuredPeriod.Add(1)
-	c.bufferedLatencies = append(c.bufferedLatencies, now-at)
-	if len(c.bufferedLatencies) == maxBufferedLatencies {
-		c.flushLatencies()
+	r.run.receivedInMeasuredPeriod.Add(1)
+	r.bufferedLatencies = append(r.bufferedLatencies, now-at)
+	if len(r.bufferedLatencies) == maxBufferedLatencies {
+		r.flushLatencies()
 	}
 }
 
-func (c *receiver) flushLatencies() {
-	if len(c.bufferedLatencies) > 0 {
-		c.run.latency.add(c.bufferedLatencies...)
-		c.bufferedLatencies = c.bufferedLatencies[:0]
+func (r *receiver) flushLatencies() {
+	if len(r.bufferedLatencies) > 0 {
+		r.run.latency.add(r.bufferedLatencies...)
+		r.bufferedLatencies = r.bufferedLatencies[:0]
 	}
 }

@@ -20,25 +20,25 @@ const (
 	arrivedTwice                      // the sequence number has been received before
 )
 
-func (k *sequenceTracker) record(seq uint32) arrivalKind {
-	if seq >= k.nextSeq {
-		for n := max(k.nextSeq, seq-min(seq, trackedSeqCount-1)); n < seq; n++ {
-			k.seenBits[n%trackedSeqCount/64] &^= 1 << (n % 64)
+func (t *sequenceTracker) record(seq uint32) arrivalKind {
+	if seq >= t.nextSeq {
+		for n := max(t.nextSeq, seq-min(seq, trackedSeqCount-1)); n < seq; n++ {
+			t.seenBits[n%trackedSeqCount/64] &^= 1 << (n % 64)
 		}
-		k.seenBits[seq%trackedSeqCount/64] |= 1 << (seq % 64)
-		k.nextSeq = seq + 1
-		k.distinctCount++
+		t.seenBits[seq%trackedSeqCount/64] |= 1 << (seq % 64)
+		t.nextSeq = seq + 1
+		t.distinctCount++
 		return arrivedInOrder
 	}
-	known := k.seenBits[seq%trackedSeqCount/64]&(1<<(seq%64)) != 0
-	if k.nextSeq-seq > trackedSeqCount {
-		known = k.distinctCount == k.nextSeq
+	known := t.seenBits[seq%trackedSeqCount/64]&(1<<(seq%64)) != 0
+	if t.nextSeq-seq > trackedSeqCount {
+		known = t.distinctCount == t.nextSeq
 	} else {
-		k.seenBits[seq%trackedSeqCount/64] |= 1 << (seq % 64)
+		t.seenBits[seq%trackedSeqCount/64] |= 1 << (seq % 64)
 	}
 	if known {
 		return arrivedTwice
 	}
-	k.distinctCount++
+	t.distinctCount++
 	return arrivedLate
 }

@@ -21,29 +21,29 @@ type sendSlot struct {
 func newSendWindow(n int) *sendWindow { return &sendWindow{slots: make([]sendSlot, n)} }
 
 // hasCapacity reports whether another message may be sent.
-func (g *sendWindow) hasCapacity() bool {
-	for g.oldestSeq < g.nextSeq && uint32(g.slot(g.oldestSeq).seqAndPendingCount.Load()) == 0 {
-		g.oldestSeq++
+func (w *sendWindow) hasCapacity() bool {
+	for w.oldestSeq < w.nextSeq && uint32(w.slot(w.oldestSeq).seqAndPendingCount.Load()) == 0 {
+		w.oldestSeq++
 	}
-	return g.nextSeq-g.oldestSeq < uint32(len(g.slots))
+	return w.nextSeq-w.oldestSeq < uint32(len(w.slots))
 }
 
-func (g *sendWindow) slot(seq uint32) *sendSlot { return &g.slots[seq%uint32(len(g.slots))] }
+func (w *sendWindow) slot(seq uint32) *sendSlot { return &w.slots[seq%uint32(len(w.slots))] }
 
 // trackNextMessage records the next message, which needs the given number of responses, and returns its sequence number.
-func (g *sendWindow) trackNextMessage(responsesNeeded int, at int64) uint32 {
-	seq := g.nextSeq
-	s := g.slot(seq)
+func (w *sendWindow) trackNextMessage(responsesNeeded int, at int64) uint32 {
+	seq := w.nextSeq
+	s := w.slot(seq)
 	s.dueAt.Store(at)
 	s.seqAndPendingCount.Store(uint64(seq)<<32 | uint64(uint32(responsesNeeded)))
-	g.nextSeq++
+	w.nextSeq++
 	return seq
 }
 
 // recordResponse counts one response to message seq, and returns when that message was scheduled. known is false if the
 // message is not waiting for a response, and done is true if this was the last response that it needed.
-func (g *sendWindow) recordResponse(seq uint32) (at int64, known, done bool) {
-	s := g.slot(seq)
+func (w *sendWindow) recordResponse(seq uint32) (at int64, known, done bool) {
+	s := w.slot(seq)
 	at = s.dueAt.Load()
 	for {
 		v := s.seqAndPendingCount.Load()
@@ -57,23 +57,23 @@ func (g *sendWindow) recordResponse(seq uint32) (at int64, known, done bool) {
 }
 
 // abandonOldest stops waiting for the oldest message, so that a lost one does not block its sender.
-func (g *sendWindow) abandonOldest() {
-	if g.oldestSeq == g.nextSeq {
+func (w *sendWindow) abandonOldest() {
+	if w.oldestSeq == w.nextSeq {
 		return
 	}
-	if v := g.slot(g.oldestSeq).seqAndPendingCount.Swap(uint64(g.oldestSeq) << 32); uint32(v) != 0 {
-		g.abandonedCount.Add(1)
+	if v := w.slot(w.oldestSeq).seqAndPendingCount.Swap(uint64(w.oldestSeq) << 32); uint32(v) != 0 {
+		w.abandonedCount.Add(1)
 	}
 }
 
 // matchAbandonedMessage attributes an unexpected response to an abandoned message. It reports false if there is none.
-func (g *sendWindow) matchAbandonedMessage() bool {
+func (w *sendWindow) matchAbandonedMessage() bool {
 	for {
-		n := g.abandonedCount.Load()
+		n := w.abandonedCount.Load()
 		if n == 0 {
 			return false
 		}
-		if g.abandonedCount.CompareAndSwap(n, n-1) {
+		if w.abandonedCount.CompareAndSwap(n, n-1) {
 			return true
 		}
 	}

@@ -29,7 +29,7 @@ type Members struct{ byID map[string]Member }
 
 // Apply updates the member list from the payload of a presence EVENT, and returns the differences. The event has either
 // the whole list (isList is true) or a batch of changes.
-func (l *Members) Apply(s wamp.Serializer, p codec.Payload) (c MemberChanges, isList bool) {
+func (ms *Members) Apply(s wamp.Serializer, p codec.Payload) (c MemberChanges, isList bool) {
 	args := codec.EncodedArguments(s, p)
 	if len(args) == 0 {
 		return c, false
@@ -52,29 +52,29 @@ func (l *Members) Apply(s wamp.Serializer, p codec.Payload) (c MemberChanges, is
 		}
 	})
 	if isList && !partial {
-		absent := maps.Clone(l.byID)
+		absent := maps.Clone(ms.byID)
 		for _, m := range present {
 			delete(absent, m.AuthID)
 		}
 		left = slices.Sorted(maps.Keys(absent))
 	}
 	for _, authID := range left {
-		if m, known := l.byID[authID]; known {
+		if m, known := ms.byID[authID]; known {
 			c.Left = append(c.Left, m)
-			delete(l.byID, authID)
+			delete(ms.byID, authID)
 		}
 	}
-	if l.byID == nil {
-		l.byID = map[string]Member{}
+	if ms.byID == nil {
+		ms.byID = map[string]Member{}
 	}
 	for _, m := range present {
-		switch old, known := l.byID[m.AuthID]; {
+		switch old, known := ms.byID[m.AuthID]; {
 		case !known:
 			c.Joined = append(c.Joined, m)
 		case !bytes.Equal(old.State, m.State):
 			c.Updated = append(c.Updated, m)
 		}
-		l.byID[m.AuthID] = m
+		ms.byID[m.AuthID] = m
 	}
 	return c, isList
 }
@@ -97,8 +97,8 @@ func ParseStateSequenceNumber(s wamp.Serializer, p codec.Payload) (order uint64,
 }
 
 // All returns the members, sorted by authid.
-func (l *Members) All() []Member {
-	return slices.SortedFunc(maps.Values(l.byID), func(a, b Member) int { return cmp.Compare(a.AuthID, b.AuthID) })
+func (ms *Members) All() []Member {
+	return slices.SortedFunc(maps.Values(ms.byID), func(a, b Member) int { return cmp.Compare(a.AuthID, b.AuthID) })
 }
 
 // ParseMembers decodes a well-formed list of {authid, state}. The result owns its memory.

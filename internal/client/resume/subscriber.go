@@ -95,34 +95,34 @@ type Action[K comparable] struct {
 }
 
 // NextAction returns the next action. Call it after every input until ok is false.
-func (c *Subscriber[K]) NextAction() (a Action[K], ok bool) {
-	if c.nextActionIndex == len(c.pendingActions) {
-		c.pendingActions, c.nextActionIndex = nil, 0
+func (sub *Subscriber[K]) NextAction() (a Action[K], ok bool) {
+	if sub.nextActionIndex == len(sub.pendingActions) {
+		sub.pendingActions, sub.nextActionIndex = nil, 0
 		return a, false
 	}
-	c.nextActionIndex++
-	return c.pendingActions[c.nextActionIndex-1], true
+	sub.nextActionIndex++
+	return sub.pendingActions[sub.nextActionIndex-1], true
 }
 
 // StartSession starts a session after WELCOME; resumable is whether the router announces [Feature]. The previous
 // session may still be open, if the client is switching to another node.
-func (c *Subscriber[K]) StartSession(id uint64, resumable bool) *Session[K] {
-	c.sessionCount++
-	s := &Session[K]{ID: id, subscriber: c, sessionNumber: c.sessionCount, resumeResult: Result{Complete: true}}
-	c.currentSession = s
-	c.sessionIDs = append(c.sessionIDs[max(0, len(c.sessionIDs)-maxEarlierSessions):], id)
+func (sub *Subscriber[K]) StartSession(id uint64, resumable bool) *Session[K] {
+	sub.sessionCount++
+	s := &Session[K]{ID: id, subscriber: sub, sessionNumber: sub.sessionCount, resumeResult: Result{Complete: true}}
+	sub.currentSession = s
+	sub.sessionIDs = append(sub.sessionIDs[max(0, len(sub.sessionIDs)-maxEarlierSessions):], id)
 	if !resumable {
 		s.phase = phaseResumeUnsupported
-		c.dropPosition(nil)
+		sub.dropPosition(nil)
 	}
-	for _, e := range c.entries {
+	for _, e := range sub.entries {
 		e.state, e.inResumeCall = stateRequested, false
 		s.adjustStateCount(e, 1)
 	}
-	if len(c.entries) > 0 {
+	if len(sub.entries) > 0 {
 		s.subscribeToPositions()
 	}
-	for _, e := range c.entries {
+	for _, e := range sub.entries {
 		s.emitAction(Action[K]{Kind: Subscribe, Key: e.key})
 	}
 	s.advanceRecovery()
@@ -131,14 +131,14 @@ func (c *Subscriber[K]) StartSession(id uint64, resumable bool) *Session[K] {
 
 // Add adds a kept subscription under a key that is not in use. If there is no session, the next StartSession requests
 // the subscription.
-func (c *Subscriber[K]) Add(key K) {
+func (sub *Subscriber[K]) Add(key K) {
 	e := &subscriptionEntry[K]{key: key}
-	if c.byKey == nil {
-		c.byKey = map[K]*subscriptionEntry[K]{}
+	if sub.byKey == nil {
+		sub.byKey = map[K]*subscriptionEntry[K]{}
 	}
-	c.byKey[key] = e
-	c.entries = append(c.entries, e)
-	if s := c.currentSession; s != nil {
+	sub.byKey[key] = e
+	sub.entries = append(sub.entries, e)
+	if s := sub.currentSession; s != nil {
 		s.subscribeToPositions()
 		s.emitAction(Action[K]{Kind: Subscribe, Key: key})
 	}
@@ -146,15 +146,15 @@ func (c *Subscriber[K]) Add(key K) {
 
 // Remove drops a subscription that the application has ended, or that the router has revoked or refused for good. The caller
 // sends UNSUBSCRIBE if necessary.
-func (c *Subscriber[K]) Remove(key K) {
-	e := c.byKey[key]
+func (sub *Subscriber[K]) Remove(key K) {
+	e := sub.byKey[key]
 	if e == nil {
 		return
 	}
 	e.isRemoved = true
-	delete(c.byKey, key)
-	c.entries = slices.DeleteFunc(c.entries, func(o *subscriptionEntry[K]) bool { return o == e })
-	if s := c.currentSession; s != nil {
+	delete(sub.byKey, key)
+	sub.entries = slices.DeleteFunc(sub.entries, func(o *subscriptionEntry[K]) bool { return o == e })
+	if s := sub.currentSession; s != nil {
 		s.forgetEntry(e)
 		s.adjustStateCount(e, -1)
 		s.advanceRecovery()
@@ -163,13 +163,13 @@ func (c *Subscriber[K]) Remove(key K) {
 
 // ForgetSessions discards the position and the ids of earlier sessions. The next session then reports a gap instead of
 // resuming.
-func (c *Subscriber[K]) ForgetSessions() {
-	c.dropPosition(nil)
-	c.sessionIDs = nil
+func (sub *Subscriber[K]) ForgetSessions() {
+	sub.dropPosition(nil)
+	sub.sessionIDs = nil
 }
 
 // dropPosition discards the client's position and the events seen since then. Afterwards, only the given session may
 // supply a new position. If that argument is nil, no session may.
-func (c *Subscriber[K]) dropPosition(source *Session[K]) {
-	c.positionSource, c.position, c.seenSincePosition = source, "", nil
+func (sub *Subscriber[K]) dropPosition(source *Session[K]) {
+	sub.positionSource, sub.position, sub.seenSincePosition = source, "", nil
 }

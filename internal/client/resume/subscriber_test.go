@@ -18,14 +18,14 @@ type subscriberTest struct {
 }
 
 // expect compares the pending actions, separated by "; ".
-func (c *subscriberTest) expect(want string) {
-	c.Helper()
+func (st *subscriberTest) expect(want string) {
+	st.Helper()
 	var got []string
-	for a, ok := c.NextAction(); ok; a, ok = c.NextAction() {
+	for a, ok := st.NextAction(); ok; a, ok = st.NextAction() {
 		got = append(got, describe(a))
 	}
 	if text := strings.Join(got, "; "); text != want {
-		c.Fatalf("actions:\n got %s\nwant %s", text, want)
+		st.Fatalf("actions:\n got %s\nwant %s", text, want)
 	}
 }
 
@@ -69,12 +69,12 @@ func established(t *testing.T) (*subscriberTest, *Session[string]) {
 }
 
 // rejoin starts a resumable session that is granted a and b.
-func (c *subscriberTest) rejoin(id uint64) *Session[string] {
-	c.Helper()
-	s := c.StartSession(id, true)
-	c.expect("positions; subscribe a; subscribe b")
+func (st *subscriberTest) rejoin(id uint64) *Session[string] {
+	st.Helper()
+	s := st.StartSession(id, true)
+	st.expect("positions; subscribe a; subscribe b")
 	s.OnSubscribed("a", 10)
-	c.expect("")
+	st.expect("")
 	s.OnSubscribed("b", 11)
 	return s
 }
@@ -171,9 +171,9 @@ func TestGapReachesEveryKeyOfASubscription(t *testing.T) {
 }
 
 // rejoinAll starts a resumable session that is granted every subscription.
-func (c *subscriberTest) rejoinAll(id uint64, ids map[string]uint64) *Session[string] {
-	s := c.StartSession(id, true)
-	for _, ok := c.NextAction(); ok; _, ok = c.NextAction() {
+func (st *subscriberTest) rejoinAll(id uint64, ids map[string]uint64) *Session[string] {
+	s := st.StartSession(id, true)
+	for _, ok := st.NextAction(); ok; _, ok = st.NextAction() {
 	}
 	for _, key := range slices.Sorted(maps.Keys(ids)) {
 		s.OnSubscribed(key, ids[key])

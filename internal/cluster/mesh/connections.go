@@ -212,15 +212,15 @@ func (m *Mesh) logUnknownClient(text, from string) {
 	}
 }
 
-func (x *connectionTable) endHandshake(c *connection) {
-	x.unidentifiedConns = slices.DeleteFunc(x.unidentifiedConns, func(other *connection) bool { return other == c })
+func (t *connectionTable) endHandshake(c *connection) {
+	t.unidentifiedConns = slices.DeleteFunc(t.unidentifiedConns, func(other *connection) bool { return other == c })
 }
 
-func (x *connectionTable) handshakeDeadline() int64 {
-	if len(x.unidentifiedConns) == 0 {
+func (t *connectionTable) handshakeDeadline() int64 {
+	if len(t.unidentifiedConns) == 0 {
 		return 0
 	}
-	return x.unidentifiedConns[0].openedAt + helloTimeout
+	return t.unidentifiedConns[0].openedAt + helloTimeout
 }
 
 func (m *Mesh) expireHandshakes(now int64) {

@@ -95,9 +95,9 @@ func (a *peerAddresses) tcpDialTarget() (network, target string) {
 	return "tcp", a.advertisedAddr
 }
 
-func (c *connectionTable) takeDial(tag uint64) pendingDial {
-	d := c.dialsByTag[tag]
-	delete(c.dialsByTag, tag)
+func (t *connectionTable) takeDial(tag uint64) pendingDial {
+	d := t.dialsByTag[tag]
+	delete(t.dialsByTag, tag)
 	return d
 }
 

@@ -29,10 +29,10 @@ func requestAll(w *simtest.World, n *simtest.Node, kind wire.RequestKind, timeou
 	return a
 }
 
-func (a *gathered) expect(t *testing.T, responses int, done int, complete bool) {
+func (g *gathered) expect(t *testing.T, responses int, done int, complete bool) {
 	t.Helper()
-	if len(a.responses) != responses || a.done != done || done > 0 && a.complete != complete {
-		t.Fatalf("%q, done %d times, complete: %v", a.responses, a.done, a.complete)
+	if len(g.responses) != responses || g.done != done || done > 0 && g.complete != complete {
+		t.Fatalf("%q, done %d times, complete: %v", g.responses, g.done, g.complete)
 	}
 }
 

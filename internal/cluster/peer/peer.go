@@ -50,18 +50,18 @@ type Info struct {
 }
 
 // Routed reports whether messages and requests are sent to the peer.
-func (p Info) Routed() bool { return p.State == gossip.Reachable || p.State == gossip.Suspect }
+func (info Info) Routed() bool { return info.State == gossip.Reachable || info.State == gossip.Suspect }
 
 // Linked reports whether the link to the peer is up.
-func (p Info) Linked() bool { return p.Link != "none" }
+func (info Info) Linked() bool { return info.Link != "none" }
 
 // StateName returns the name of the peer's state as the API shows it. The API has no tombstoned state, and shows such a
 // peer as gone.
-func (p Info) StateName() string {
-	if p.State == gossip.Buried {
+func (info Info) StateName() string {
+	if info.State == gossip.Buried {
 		return gossip.Gone.String()
 	}
-	return p.State.String()
+	return info.State.String()
 }
 
 // Set gives access to the peers of a node.

@@ -111,27 +111,27 @@ func (r *yamlReader) readHTTPProcedure(n ast.Node) HTTPProcedure {
 }
 
 // set parses the value of a key that takes one scalar.
-func (x *HTTPProcedure) set(key, value string) (err error) {
+func (p *HTTPProcedure) set(key, value string) (err error) {
 	switch key {
 	case "realm":
-		x.Realm = value
+		p.Realm = value
 	case "procedure":
-		x.Procedure = value
+		p.Procedure = value
 	case "ca":
-		_, x.CACerts, err = ReadCertificates(value)
+		_, p.CACerts, err = ReadCertificates(value)
 	case "allow_http":
-		err = setBool(&x.AllowHTTP, value)
+		err = setBool(&p.AllowHTTP, value)
 	case "disclose_caller":
-		err = setBool(&x.DiscloseCaller, value)
+		err = setBool(&p.DiscloseCaller, value)
 	case "timeout":
-		err = durationOption(func(*Config) *duration { return &x.Timeout }, 10*ms, 5*minute)(nil, value)
+		err = durationOption(func(*Config) *duration { return &p.Timeout }, 10*ms, 5*minute)(nil, value)
 	case "concurrency":
-		x.IsPaced = false
-		err = intOption(func(*Config) *int { return &x.Concurrency }, 1, 4096)(nil, value)
+		p.IsPaced = false
+		err = intOption(func(*Config) *int { return &p.Concurrency }, 1, 4096)(nil, value)
 	case "queue":
-		err = intOption(func(*Config) *int { return &x.QueueLength }, 1, 1_000_000)(nil, value)
+		err = intOption(func(*Config) *int { return &p.QueueLength }, 1, 1_000_000)(nil, value)
 	case "max_response":
-		err = bytesOption(func(*Config) *int { return &x.MaxResponseBytes }, 1<<10, 16<<20)(nil, value)
+		err = bytesOption(func(*Config) *int { return &p.MaxResponseBytes }, 1<<10, 16<<20)(nil, value)
 	}
 	return err
 }

@@ -56,20 +56,20 @@ type location struct {
 	key                string // the YAML key that errors should name; may be ""
 }
 
-func (p location) String() string {
-	if p.line > 0 {
-		return p.file + ":" + strconv.Itoa(p.line)
+func (l location) String() string {
+	if l.line > 0 {
+		return l.file + ":" + strconv.Itoa(l.line)
 	}
-	return p.flagOrVariableName
+	return l.flagOrVariableName
 }
 
 // prependYAMLKey prepends the YAML key to the text of a problem in the file. Other problems need no prefix, because their
 // location is a flag or variable, which already names the option.
-func (p location) prependYAMLKey(text string) string {
-	if p.line == 0 || p.key == "" {
+func (l location) prependYAMLKey(text string) string {
+	if l.line == 0 || l.key == "" {
 		return text
 	}
-	return p.key + ": " + text
+	return l.key + ": " + text
 }
 
 // optionAssignment is one value that the configuration file, an environment variable or a flag gives to an option.

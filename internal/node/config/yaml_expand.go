@@ -35,64 +35,64 @@ func (r *yamlReader) expandNode(n ast.Node) ast.Node {
 	return n
 }
 
-func (t *yamlExpander) expandNode(n ast.Node) ast.Node {
-	t.expandedNodeCount++
-	if t.expandedNodeCount > maxExpandedNodes {
-		if !t.limitReported {
-			t.limitReported = true
-			t.reader.parser.addProblem(t.reader.locationOf(n), "the aliases up to this line expand to more than %d values: use fewer *NAME aliases", maxExpandedNodes)
+func (e *yamlExpander) expandNode(n ast.Node) ast.Node {
+	e.expandedNodeCount++
+	if e.expandedNodeCount > maxExpandedNodes {
+		if !e.limitReported {
+			e.limitReported = true
+			e.reader.parser.addProblem(e.reader.locationOf(n), "the aliases up to this line expand to more than %d values: use fewer *NAME aliases", maxExpandedNodes)
 		}
 		return n
 	}
 	switch n := n.(type) {
 	case *ast.AnchorNode:
-		name, countBefore := n.Name.GetToken().Value, t.expandedNodeCount
-		v := t.expandNode(n.Value)
-		t.anchors[name], t.nodeCountByAnchor[name] = v, t.expandedNodeCount-countBefore
+		name, countBefore := n.Name.GetToken().Value, e.expandedNodeCount
+		v := e.expandNode(n.Value)
+		e.anchors[name], e.nodeCountByAnchor[name] = v, e.expandedNodeCount-countBefore
 		return v
 	case *ast.AliasNode:
 		name := n.Value.GetToken().Value
-		v, ok := t.anchors[name]
+		v, ok := e.anchors[name]
 		if !ok {
-			t.reader.parser.addProblem(t.reader.locationOf(n), "a value that starts with * is an alias, but no &anchor with that name precedes it. "+
+			e.reader.parser.addProblem(e.reader.locationOf(n), "a value that starts with * is an alias, but no &anchor with that name precedes it. "+
 				"Quote text that starts with *")
 			return n
 		}
-		t.expandedNodeCount += t.nodeCountByAnchor[name]
+		e.expandedNodeCount += e.nodeCountByAnchor[name]
 		return v
 	case *ast.TagNode:
 		if !slices.Contains(ignoredYAMLTags, n.GetToken().Value) {
-			t.reader.parser.addProblem(t.reader.locationOf(n), "a value that starts with ! is a YAML tag, and this tag is not supported: remove it, "+
+			e.reader.parser.addProblem(e.reader.locationOf(n), "a value that starts with ! is a YAML tag, and this tag is not supported: remove it, "+
 				"or quote the text")
 		}
-		return t.expandNode(n.Value)
+		return e.expandNode(n.Value)
 	case *ast.MappingValueNode:
-		return t.expandMapping(ast.Mapping(n.Start, false, n))
+		return e.expandMapping(ast.Mapping(n.Start, false, n))
 	case *ast.MappingNode:
-		return t.expandMapping(n)
+		return e.expandMapping(n)
 	case *ast.SequenceNode:
 		s := *n
 		s.Values = make([]ast.Node, len(n.Values))
 		for i, v := range n.Values {
-			s.Values[i] = t.expandNode(v)
+			s.Values[i] = e.expandNode(v)
 		}
 		return &s
 	}
 	if s, ok := scalarText(n); ok && strings.ContainsRune(s, utf8.RuneError) {
-		t.reader.parser.addProblem(t.reader.locationOf(n), "this line is not valid UTF-8: save the file as UTF-8")
+		e.reader.parser.addProblem(e.reader.locationOf(n), "this line is not valid UTF-8: save the file as UTF-8")
 	}
 	return n
 }
 
 // expandMapping returns a copy of a mapping in which each merge key (<<) is replaced by the entries that it refers to.
 // If a key occurs several times, the mapping's own entry wins, or else that of the first merged mapping.
-func (t *yamlExpander) expandMapping(n *ast.MappingNode) ast.Node {
+func (e *yamlExpander) expandMapping(n *ast.MappingNode) ast.Node {
 	m := *n
 	m.Values = nil
 	var merged []ast.Node
 	hasKey := map[string]bool{}
 	for _, kv := range n.Values {
-		value := t.expandNode(kv.Value)
+		value := e.expandNode(kv.Value)
 		if kv.Key.IsMergeKey() {
 			if s, ok := value.(*ast.SequenceNode); ok {
 				merged = append(merged, s.Values...)
@@ -101,7 +101,7 @@ func (t *yamlExpander) expandMapping(n *ast.MappingNode) ast.Node {
 			}
 			continue
 		}
-		key, ok := t.expandNode(kv.Key).(ast.MapKeyNode)
+		key, ok := e.expandNode(kv.Key).(ast.MapKeyNode)
 		if !ok {
 			key = kv.Key // yamlReader.readKey later reports that this key is invalid
 		}
@@ -113,7 +113,7 @@ func (t *yamlExpander) expandMapping(n *ast.MappingNode) ast.Node {
 	for _, from := range merged {
 		mergedMapping, ok := from.(*ast.MappingNode)
 		if !ok {
-			t.reader.parser.addProblem(t.reader.locationOf(from), "<< requires a mapping to merge: <<: *NAME")
+			e.reader.parser.addProblem(e.reader.locationOf(from), "<< requires a mapping to merge: <<: *NAME")
 			continue
 		}
 		for _, kv := range mergedMapping.Values {

@@ -29,13 +29,13 @@ var closingQuotesByOpening = map[rune]string{'“': "”“", '„': "“”", '
 const tabWidth = 2
 
 // normalize returns the repaired text. It returns an error if the text is ambiguous.
-func (t *yamlNormalizer) normalize(text string) (string, error) {
+func (y *yamlNormalizer) normalize(text string) (string, error) {
 	lines := strings.Split(text, "\n")
 	stripCodeFence(lines)
 	for i, line := range lines {
-		if t.openQuoteMark != 0 {
+		if y.openQuoteMark != 0 {
 			var b strings.Builder
-			t.copyUnquoted(&b, t.copyQuoted(&b, line), i+1)
+			y.copyUnquoted(&b, y.copyQuoted(&b, line), i+1)
 			lines[i] = b.String()
 			continue
 		}
@@ -45,7 +45,7 @@ func (t *yamlNormalizer) normalize(text string) (string, error) {
 			lines[i] = ""
 			continue
 		}
-		if err := t.checkIndentation(indent, rest, i+1); err != nil {
+		if err := y.checkIndentation(indent, rest, i+1); err != nil {
 			return "", err
 		}
 		var b strings.Builder
@@ -57,10 +57,10 @@ func (t *yamlNormalizer) normalize(text string) (string, error) {
 				b.WriteByte(' ')
 			}
 		}
-		t.copyUnquoted(&b, rest, i+1)
+		y.copyUnquoted(&b, rest, i+1)
 		lines[i] = b.String()
 	}
-	if t.firstUnusualBreakLine > 0 {
+	if y.firstUnusualBreakLine > 0 {
 		return "", errUnusualLineBreak
 	}
 	return strings.Join(lines, "\n"), nil
@@ -114,26 +114,26 @@ func stripCodeFence(lines []string) {
 
 // checkIndentation rejects a file that indents some lines with tabs and others with spaces, because the width of its
 // tabs is unknown.
-func (t *yamlNormalizer) checkIndentation(indent, rest string, line int) error {
-	if t.bracketDepth > 0 || rest[0] == '#' || indent == "" {
+func (y *yamlNormalizer) checkIndentation(indent, rest string, line int) error {
+	if y.bracketDepth > 0 || rest[0] == '#' || indent == "" {
 		return nil
 	}
 	if i := strings.IndexByte(indent, '\t'); i < 0 {
-		if t.firstSpaceIndentLine == 0 {
-			t.firstSpaceIndentLine = line
+		if y.firstSpaceIndentLine == 0 {
+			y.firstSpaceIndentLine = line
 		}
 	} else {
-		if t.firstTabIndentLine == 0 {
-			t.firstTabIndentLine = line
+		if y.firstTabIndentLine == 0 {
+			y.firstTabIndentLine = line
 		}
 		if i > 0 {
-			t.firstSpaceIndentLine = line
+			y.firstSpaceIndentLine = line
 		}
 	}
-	if t.firstTabIndentLine == 0 || t.firstSpaceIndentLine == 0 {
+	if y.firstTabIndentLine == 0 || y.firstSpaceIndentLine == 0 {
 		return nil
 	}
-	return &mixedIndentError{line: line, tabLine: t.firstTabIndentLine, spaceLine: t.firstSpaceIndentLine}
+	return &mixedIndentError{line: line, tabLine: y.firstTabIndentLine, spaceLine: y.firstSpaceIndentLine}
 }
 
 type mixedIndentError struct{ line, tabLine, spaceLine int }
@@ -148,7 +148,7 @@ func (e *mixedIndentError) Error() string {
 
 // copyUnquoted normalizes the rest of a line and writes it to b. s starts outside of quotes, at the beginning of a
 // token.
-func (t *yamlNormalizer) copyUnquoted(b *strings.Builder, s string, line int) {
+func (y *yamlNormalizer) copyUnquoted(b *strings.Builder, s string, line int) {
 	atTokenStart := true // a value, a key or a dash may start here
 	var previousRune rune
 	for s != "" {
@@ -169,21 +169,21 @@ func (t *yamlNormalizer) copyUnquoted(b *strings.Builder, s string, line int) {
 			continue
 		case r == '#' && (previousRune == ' ' || previousRune == 0):
 			s = strings.TrimRightFunc(s, isTrailingSpace)
-			if t.firstUnusualBreakLine == 0 && strings.ContainsAny(s, unusualLineBreaks) {
-				t.firstUnusualBreakLine = line
+			if y.firstUnusualBreakLine == 0 && strings.ContainsAny(s, unusualLineBreaks) {
+				y.firstUnusualBreakLine = line
 			}
 			b.WriteString(s)
 			return
 		case atTokenStart && (r == '"' || r == '\''):
-			t.openQuoteMark = r
+			y.openQuoteMark = r
 			b.WriteRune(r)
-			s = t.copyQuoted(b, s[n:])
+			s = y.copyQuoted(b, s[n:])
 			atTokenStart, previousRune = false, r
 			continue
 		case atTokenStart && closingQuotesByOpening[r] != "":
-			if inner, rest, ok := cutCurlyQuoted(s[n:], closingQuotesByOpening[r], t.bracketDepth > 0); ok {
-				if t.firstCurlyQuoteLine == 0 {
-					t.firstCurlyQuoteLine = line
+			if inner, rest, ok := cutCurlyQuoted(s[n:], closingQuotesByOpening[r], y.bracketDepth > 0); ok {
+				if y.firstCurlyQuoteLine == 0 {
+					y.firstCurlyQuoteLine = line
 				}
 				b.WriteString(`"` + strings.ReplaceAll(inner, `"`, `\"`) + `"`)
 				s, atTokenStart, previousRune = rest, false, '"'
@@ -194,8 +194,8 @@ func (t *yamlNormalizer) copyUnquoted(b *strings.Builder, s string, line int) {
 			if strings.TrimLeftFunc(s, isTrailingSpace) == "" {
 				return
 			}
-			if t.firstUnusualBreakLine == 0 {
-				t.firstUnusualBreakLine = line
+			if y.firstUnusualBreakLine == 0 {
+				y.firstUnusualBreakLine = line
 			}
 		}
 		b.WriteRune(r)
@@ -204,15 +204,15 @@ func (t *yamlNormalizer) copyUnquoted(b *strings.Builder, s string, line int) {
 		spaceFollows := s == "" || isBlank(next)
 		switch r {
 		case '[', '{':
-			if atTokenStart || t.bracketDepth > 0 {
-				t.bracketDepth++
+			if atTokenStart || y.bracketDepth > 0 {
+				y.bracketDepth++
 				atTokenStart = true
 			}
 		case ']', '}':
-			t.bracketDepth = max(0, t.bracketDepth-1)
+			y.bracketDepth = max(0, y.bracketDepth-1)
 			atTokenStart = false
 		case ',':
-			atTokenStart = t.bracketDepth > 0
+			atTokenStart = y.bracketDepth > 0
 		case ':', '?':
 			atTokenStart = spaceFollows
 		case '-':
@@ -225,15 +225,15 @@ func (t *yamlNormalizer) copyUnquoted(b *strings.Builder, s string, line int) {
 }
 
 // copyQuoted copies s to b up to and including the closing quote, and returns the rest of the line.
-func (t *yamlNormalizer) copyQuoted(b *strings.Builder, s string) string {
+func (y *yamlNormalizer) copyQuoted(b *strings.Builder, s string) string {
 	for i := 0; i < len(s); i++ {
 		switch {
-		case t.openQuoteMark == '"' && s[i] == '\\':
+		case y.openQuoteMark == '"' && s[i] == '\\':
 			i++
-		case t.openQuoteMark == '\'' && strings.HasPrefix(s[i:], "''"):
+		case y.openQuoteMark == '\'' && strings.HasPrefix(s[i:], "''"):
 			i++
-		case rune(s[i]) == t.openQuoteMark:
-			t.openQuoteMark = 0
+		case rune(s[i]) == y.openQuoteMark:
+			y.openQuoteMark = 0
 			b.WriteString(s[:i+1])
 			return s[i+1:]
 		}

@@ -142,30 +142,30 @@ func (t *translator) addAuthServiceLogin(r *realm, procedure string) string {
 	return t.addServiceLogin("service", r, x.name)
 }
 
-func (x *role) isTrusted() bool { return x.name == roleTrusted }
+func (ro *role) isTrusted() bool { return ro.name == roleTrusted }
 
 // mayRegister reports whether the role's rules allow registering a procedure. Otherwise they allow no pattern that matches
 // it either. An authorizer does not count, because a node never lets it decide this.
-func (x *role) mayRegister(procedure string) bool {
-	compiled, err := compileRules(x.rules)
+func (ro *role) mayRegister(procedure string) bool {
+	compiled, err := compileRules(ro.rules)
 	return err == nil && compiled.Decide(auth.Register, wamp.Exact, procedure).Allowed // the check of the whole result reports the error
 }
 
 // namesProcedure reports whether the role's permission for a procedure has that procedure's URI.
-func (x *role) namesProcedure(procedure string) bool {
-	return x.permissions != nil && x.permissions.permissionFor(procedure).uri == procedure
+func (ro *role) namesProcedure(procedure string) bool {
+	return ro.permissions != nil && ro.permissions.permissionFor(procedure).uri == procedure
 }
 
 // denyRegistration makes the role's exact rule for a procedure deny registering it, and adds that rule if necessary.
-func (x *role) denyRegistration(procedure string) {
-	i := slices.IndexFunc(x.rules, func(r rule) bool { return r.Match == wamp.Exact && r.URI == procedure })
+func (ro *role) denyRegistration(procedure string) {
+	i := slices.IndexFunc(ro.rules, func(r rule) bool { return r.Match == wamp.Exact && r.URI == procedure })
 	if i < 0 {
-		i = len(x.rules)
-		x.rules = append(x.rules, rule{Rule: auth.Rule{URI: procedure}})
+		i = len(ro.rules)
+		ro.rules = append(ro.rules, rule{Rule: auth.Rule{URI: procedure}})
 	}
-	r := &x.rules[i]
+	r := &ro.rules[i]
 	r.Allow &^= registerAction
 	r.Deny |= registerAction
 	r.comment = "only its service may register an authenticator or authorizer"
-	x.rules = withoutRedundantRules(x.rules)
+	ro.rules = withoutRedundantRules(ro.rules)
 }

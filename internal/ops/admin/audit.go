@@ -143,17 +143,17 @@ type auditedResponse struct {
 	errorText string
 }
 
-func (w *auditedResponse) WriteHeader(status int) {
-	w.status = status
-	w.ResponseWriter.WriteHeader(status)
+func (r *auditedResponse) WriteHeader(status int) {
+	r.status = status
+	r.ResponseWriter.WriteHeader(status)
 }
 
-func (w *auditedResponse) Write(b []byte) (int, error) {
-	if w.status >= http.StatusBadRequest && w.errorText == "" {
-		w.errorText = string(b)
+func (r *auditedResponse) Write(b []byte) (int, error) {
+	if r.status >= http.StatusBadRequest && r.errorText == "" {
+		r.errorText = string(b)
 	}
-	return w.ResponseWriter.Write(b)
+	return r.ResponseWriter.Write(b)
 }
 
 // Unwrap lets http.ResponseController set deadlines.
-func (w *auditedResponse) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (r *auditedResponse) Unwrap() http.ResponseWriter { return r.ResponseWriter }

@@ -9,13 +9,13 @@ import (
 // historyCalls counts the calls that reach the node.
 type historyCalls int
 
-func (n *historyCalls) Get(_, _ string) (History, error) {
-	*n++
+func (c *historyCalls) Get(_, _ string) (History, error) {
+	*c++
 	return History{}, nil
 }
 
-func (n *historyCalls) Clear(_, _ string) (ClearedHistory, error) {
-	*n++
+func (c *historyCalls) Clear(_, _ string) (ClearedHistory, error) {
+	*c++
 	return ClearedHistory{}, nil
 }
 

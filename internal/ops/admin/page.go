@@ -45,14 +45,14 @@ func (h *handler) addPage(mux *http.ServeMux) {
 	mux.HandleFunc("GET /live", l.serveEventStream)
 }
 
-func (l *statusPageStreamer) serveStatusPage(w http.ResponseWriter, r *http.Request) {
+func (s *statusPageStreamer) serveStatusPage(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("Content-Type", "text/html; charset=utf-8")
 	header.Set("Content-Security-Policy", contentSecurityPolicy)
 	header.Set("Referrer-Policy", "no-referrer")
 	p := tokenRequiredPageData
-	if !l.handler.requiresToken || l.handler.hasValidToken(r) {
-		p = l.currentUpdate().pageData
+	if !s.handler.requiresToken || s.handler.hasValidToken(r) {
+		p = s.currentUpdate().pageData
 	}
 	if err := pageTemplate.Execute(w, p); err != nil {
 		return // the client has disconnected

@@ -37,24 +37,24 @@ type pageUpdate struct {
 
 // currentUpdate returns the latest update for the status pages. It builds a new one if the node has checked its cluster
 // since the last call.
-func (l *statusPageStreamer) currentUpdate() pageUpdate {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.lastUpdate.nextAlarmCheckDone != nil {
+func (s *statusPageStreamer) currentUpdate() pageUpdate {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lastUpdate.nextAlarmCheckDone != nil {
 		select {
-		case <-l.lastUpdate.nextAlarmCheckDone:
+		case <-s.lastUpdate.nextAlarmCheckDone:
 		default:
-			return l.lastUpdate
+			return s.lastUpdate
 		}
 	}
-	check := l.handler.source.Look()
-	t := pageUpdate{pageData: newStatusPageData(l.handler, &check, &l.linkRateMeter), timelineEvent: l.lastUpdate.timelineEvent, timelineChangeCount: check.Past.Changes, nextAlarmCheckDone: check.Next}
+	check := s.handler.source.Look()
+	t := pageUpdate{pageData: newStatusPageData(s.handler, &check, &s.linkRateMeter), timelineEvent: s.lastUpdate.timelineEvent, timelineChangeCount: check.Past.Changes, nextAlarmCheckDone: check.Next}
 	t.pageDataEvent = encodeServerSentEvent("now", t.pageData)
-	if t.timelineEvent == nil || t.timelineChangeCount != l.lastUpdate.timelineChangeCount {
+	if t.timelineEvent == nil || t.timelineChangeCount != s.lastUpdate.timelineChangeCount {
 		check.Past.Points, check.Past.Events = emptyIfNil(check.Past.Points), emptyIfNil(check.Past.Events)
 		t.timelineEvent = encodeServerSentEvent("past", check.Past)
 	}
-	l.lastUpdate = t
+	s.lastUpdate = t
 	return t
 }
 
@@ -68,35 +68,35 @@ func encodeServerSentEvent(name string, v any) []byte {
 
 // tryAddPage increments the number of open status pages. It returns false instead if maxOpenStatusPages are already
 // open.
-func (l *statusPageStreamer) tryAddPage() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.openPageCount == maxOpenStatusPages {
+func (s *statusPageStreamer) tryAddPage() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.openPageCount == maxOpenStatusPages {
 		return false
 	}
-	l.openPageCount++
+	s.openPageCount++
 	return true
 }
 
-func (l *statusPageStreamer) removePage() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.openPageCount--
+func (s *statusPageStreamer) removePage() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.openPageCount--
 }
 
 // serveEventStream sends server-sent events to one status page until the browser disconnects, or its token is removed.
-func (l *statusPageStreamer) serveEventStream(w http.ResponseWriter, r *http.Request) {
-	if !l.tryAddPage() {
+func (s *statusPageStreamer) serveEventStream(w http.ResponseWriter, r *http.Request) {
+	if !s.tryAddPage() {
 		http.Error(w, "too many status pages are open: close some of them", http.StatusServiceUnavailable)
 		return
 	}
-	defer l.removePage()
+	defer s.removePage()
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.Header().Set("X-Accel-Buffering", "no") // nginx buffers responses by default
 	c := http.NewResponseController(w)
 	c.SetReadDeadline(time.Time{}) // the stream never ends, so the read deadline is removed
 	for changes, first := uint64(0), true; ; first = false {
-		t := l.currentUpdate()
+		t := s.currentUpdate()
 		c.SetWriteDeadline(time.Now().Add(requestTimeout))
 		w.Write(t.pageDataEvent)
 		if first || t.timelineChangeCount != changes {
@@ -111,7 +111,7 @@ func (l *statusPageStreamer) serveEventStream(w http.ResponseWriter, r *http.Req
 		case <-r.Context().Done():
 			return
 		}
-		if l.handler.requiresToken && !l.handler.hasValidToken(r) {
+		if s.handler.requiresToken && !s.handler.hasValidToken(r) {
 			return
 		}
 	}

@@ -43,25 +43,25 @@ const maxAlarmsPerName = 64
 
 // Update evaluates all rules against the current facts, and returns the alarms that have begun and ended since the
 // previous call.
-func (l *Tracker) Update(f Facts) (began, ended []Alarm) {
-	if l.previousFacts.Now.IsZero() { // on the first call, the current counter values become the baseline, so they raise no alarm
-		l.previousFacts = f
+func (t *Tracker) Update(f Facts) (began, ended []Alarm) {
+	if t.previousFacts.Now.IsZero() { // on the first call, the current counter values become the baseline, so they raise no alarm
+		t.previousFacts = f
 	}
 	for i := range rules {
 		r := &rules[i]
 		n := 0
-		r.detectConditions(&f, &l.previousFacts, func(x condition) {
+		r.detectConditions(&f, &t.previousFacts, func(x condition) {
 			n++
 			if n > maxAlarmsPerName {
 				return
 			}
-			if e := l.recordCondition(r, &x, f.Now); !e.isRaised && !f.Ending && f.Now.Sub(e.firstSeen) >= r.raiseAfter {
+			if e := t.recordCondition(r, &x, f.Now); !e.isRaised && !f.Ending && f.Now.Sub(e.firstSeen) >= r.raiseAfter {
 				e.isRaised, e.Raised = true, f.Now
 				began = append(began, e.Alarm)
 			}
 		})
 	}
-	l.entries = slices.DeleteFunc(l.entries, func(e *trackedCondition) bool {
+	t.entries = slices.DeleteFunc(t.entries, func(e *trackedCondition) bool {
 		r := ruleByName(e.Name)
 		if e.isRaised && r.keepsAlarmActive != nil && r.keepsAlarmActive(&f) {
 			e.lastSeen = f.Now
@@ -74,13 +74,13 @@ func (l *Tracker) Update(f Facts) (began, ended []Alarm) {
 		}
 		return true
 	})
-	l.previousFacts = f
+	t.previousFacts = f
 	return began, ended
 }
 
 // recordCondition records that a condition holds now, and returns its trackedCondition, which it creates if necessary.
-func (l *Tracker) recordCondition(r *rule, x *condition, now time.Time) *trackedCondition {
-	e := l.lookup(r.name, x.subject)
+func (t *Tracker) recordCondition(r *rule, x *condition, now time.Time) *trackedCondition {
+	e := t.lookup(r.name, x.subject)
 	if e == nil {
 		since := x.since
 		if since.IsZero() || since.After(now) {
@@ -88,19 +88,19 @@ func (l *Tracker) recordCondition(r *rule, x *condition, now time.Time) *tracked
 		}
 		a := Alarm{Name: r.name, About: x.subject, Severity: r.severity, Since: since, Remedy: r.remedyText}
 		e = &trackedCondition{Alarm: a, firstSeen: now}
-		l.entries = append(l.entries, e)
-		slices.SortFunc(l.entries, compareByUrgency)
+		t.entries = append(t.entries, e)
+		slices.SortFunc(t.entries, compareByUrgency)
 	}
 	e.Text, e.lastSeen = x.text, now
 	return e
 }
 
-func (l *Tracker) lookup(name, subject string) *trackedCondition {
-	i := slices.IndexFunc(l.entries, func(e *trackedCondition) bool { return e.Name == name && e.About == subject })
+func (t *Tracker) lookup(name, subject string) *trackedCondition {
+	i := slices.IndexFunc(t.entries, func(e *trackedCondition) bool { return e.Name == name && e.About == subject })
 	if i < 0 {
 		return nil
 	}
-	return l.entries[i]
+	return t.entries[i]
 }
 
 func compareByUrgency(a, b *trackedCondition) int { // the alphabetical order of severities puts "critical" before "warning"
@@ -110,8 +110,8 @@ func compareByUrgency(a, b *trackedCondition) int { // the alphabetical order of
 }
 
 // Alarms returns the active alarms, the most urgent first. The caller owns the slice.
-func (l *Tracker) Alarms() (out []Alarm) {
-	for _, e := range l.entries {
+func (t *Tracker) Alarms() (out []Alarm) {
+	for _, e := range t.entries {
 		if e.isRaised {
 			out = append(out, e.Alarm)
 		}

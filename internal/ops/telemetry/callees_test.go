@@ -32,19 +32,19 @@ func newSharedProcedure(t *testing.T) *sharedProcedure {
 }
 
 // play sends each callee eight calls. The first two respond at once, and last handles those of the callee on node c.
-func (w *sharedProcedure) play(options string, last func(*simtest.Tenant)) admin.Traffic {
+func (p *sharedProcedure) play(options string, last func(*simtest.Tenant)) admin.Traffic {
 	for range 4 {
 		for range 3 {
-			w.requests++
-			for _, c := range w.callers {
-				c.Request(`[48,%d,%s,"p"]`, w.requests, options)
+			p.requests++
+			for _, c := range p.callers {
+				c.Request(`[48,%d,%s,"p"]`, p.requests, options)
 			}
 		}
-		respond(w.callees[0], yield)
-		respond(w.callees[1], yield)
-		last(w.callees[2])
+		respond(p.callees[0], yield)
+		respond(p.callees[1], yield)
+		last(p.callees[2])
 	}
-	v, _ := sampleTraffic(w.World, traffic.Query{Limit: 10, LatestErrors: true})
+	v, _ := sampleTraffic(p.World, traffic.Query{Limit: 10, LatestErrors: true})
 	return v
 }
 

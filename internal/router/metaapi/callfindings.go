@@ -15,53 +15,53 @@ import (
 // topic, and adds a note about calls.
 
 // lastProcedureDenial returns the session's last recently denied call or registration of the URI that is being
-// diagnosed (x.Topic), or nil.
-func (x *workerInspection) lastProcedureDenial(r *worker.SessionReport) *worker.Denial {
+// diagnosed (wi.Topic), or nil.
+func (wi *workerInspection) lastProcedureDenial(r *worker.SessionReport) *worker.Denial {
 	for i := range r.Denials {
 		d := &r.Denials[i]
-		if (d.Action == auth.Call || d.Action == auth.Register) && d.Match == wamp.Exact && d.URI == wamp.PublicProcedure(x.Topic) && x.isRecent(d.At) {
+		if (d.Action == auth.Call || d.Action == auth.Register) && d.Match == wamp.Exact && d.URI == wamp.PublicProcedure(wi.Topic) && wi.isRecent(d.At) {
 			return d
 		}
 	}
 	return nil
 }
 
-// isURIUsedAsProcedure reports whether the URI that is being diagnosed (x.Topic) is in use as a procedure, and not as a topic.
-func (x *workerInspection) isURIUsedAsProcedure(r *worker.SessionReport, d *worker.TopicDeliveryState, c *worker.CallRoute) bool {
+// isURIUsedAsProcedure reports whether the URI that is being diagnosed (wi.Topic) is in use as a procedure, and not as a topic.
+func (wi *workerInspection) isURIUsedAsProcedure(r *worker.SessionReport, d *worker.TopicDeliveryState, c *worker.CallRoute) bool {
 	switch {
-	case d.HasExactSubscribers, slices.ContainsFunc(r.Denials, func(d worker.Denial) bool { return x.isTopicSubscriptionDenial(&d) }):
+	case d.HasExactSubscribers, slices.ContainsFunc(r.Denials, func(d worker.Denial) bool { return wi.isTopicSubscriptionDenial(&d) }):
 		return false
-	case c.Builtin, wamp.IsPrivateProcedure(x.Topic), c.CalledRecently, c.Callees > 0 && c.Match == wamp.Exact, x.lastProcedureDenial(r) != nil:
+	case c.Builtin, wamp.IsPrivateProcedure(wi.Topic), c.CalledRecently, c.Callees > 0 && c.Match == wamp.Exact, wi.lastProcedureDenial(r) != nil:
 		return true
-	case !d.HasSubscribers && describeBackend(x.realms, r.Realm, x.Topic) != "":
+	case !d.HasSubscribers && describeBackend(wi.realms, r.Realm, wi.Topic) != "":
 		return true
 	}
 	// The remaining evidence is a prefix or wildcard registration, which may match a topic by accident. It counts only
 	// if the URI has no subscribers, and no subscription of this session nearly matches the URI.
-	return c.Callees > 0 && !d.HasSubscribers && !slices.ContainsFunc(r.Subscriptions, func(h worker.SubscriptionOrRegistration) bool { return nearMissHint(h, x.Topic) != "" })
+	return c.Callees > 0 && !d.HasSubscribers && !slices.ContainsFunc(r.Subscriptions, func(h worker.SubscriptionOrRegistration) bool { return nearMissHint(h, wi.Topic) != "" })
 }
 
-// diagnoseCall explains what would happen if the session called the URI that is being diagnosed (x.Topic).
-func (x *workerInspection) diagnoseCall(r *worker.SessionReport, c *worker.CallRoute) diagnosis {
+// diagnoseCall explains what would happen if the session called the URI that is being diagnosed (wi.Topic).
+func (wi *workerInspection) diagnoseCall(r *worker.SessionReport, c *worker.CallRoute) diagnosis {
 	const changeRole = " Change the role's rules or the user's role or claims, and run kleeblatt reload --all."
 	ownRegistrationIndex := slices.IndexFunc(r.Registrations, func(h worker.SubscriptionOrRegistration) bool {
-		return (h.Match == wamp.Exact || !wamp.IsReservedURI(wamp.UnsafeBytes(x.Topic))) && worker.PatternMatchesTopic(h.Match, h.URI, x.Topic)
+		return (h.Match == wamp.Exact || !wamp.IsReservedURI(wamp.UnsafeBytes(wi.Topic))) && worker.PatternMatchesTopic(h.Match, h.URI, wi.Topic)
 	})
-	denial := x.lastProcedureDenial(r)
-	backend := describeBackend(x.realms, r.Realm, x.Topic)
+	denial := wi.lastProcedureDenial(r)
+	backend := describeBackend(wi.realms, r.Realm, wi.Topic)
 	switch {
-	case backend != "" && x.realms.Policy().Guards(r.Realm, wamp.Exact, x.Topic):
+	case backend != "" && wi.realms.Policy().Guards(r.Realm, wamp.Exact, wi.Topic):
 		return diagnosis{admin.VerdictDenied, "Only the router may call this authenticator or authorizer. Its HTTP backend is " + backend + "."}
 	case ownRegistrationIndex >= 0 && backend == "":
 		return calleeDiagnosis(r.Registrations[ownRegistrationIndex])
 	case denial != nil && denial.Action == auth.Register:
-		return diagnosis{admin.VerdictDenied, fmt.Sprintf("Its registration of this procedure was denied %s: %s.%s", x.formatTimeAgo(denial.At), denial.Rule, changeRole)}
+		return diagnosis{admin.VerdictDenied, fmt.Sprintf("Its registration of this procedure was denied %s: %s.%s", wi.formatTimeAgo(denial.At), denial.Rule, changeRole)}
 	case denial != nil && c.Forbidden != "":
-		return diagnosis{admin.VerdictDenied, fmt.Sprintf("Its call of this procedure was denied %s: %s.%s", x.formatTimeAgo(denial.At), denial.Rule, changeRole)}
+		return diagnosis{admin.VerdictDenied, fmt.Sprintf("Its call of this procedure was denied %s: %s.%s", wi.formatTimeAgo(denial.At), denial.Rule, changeRole)}
 	case c.Forbidden != "":
 		return diagnosis{admin.VerdictDenied, "A call of this procedure would be denied: " + c.Forbidden + "." + changeRole}
 	case denial != nil && !denial.IsDeniedByRules():
-		return diagnosis{admin.VerdictDenied, fmt.Sprintf("Its call of this procedure was denied %s: %s. The role's rules do not prevent the next one.", x.formatTimeAgo(denial.At), denial.Rule)}
+		return diagnosis{admin.VerdictDenied, fmt.Sprintf("Its call of this procedure was denied %s: %s. The role's rules do not prevent the next one.", wi.formatTimeAgo(denial.At), denial.Rule)}
 	}
 	permissionText := "Its role allows the call"
 	if c.Authorizer != "" {
@@ -86,11 +86,11 @@ func (x *workerInspection) diagnoseCall(r *worker.SessionReport, c *worker.CallR
 
 // callOutcomeNote returns a note on the outcome that a call of the diagnosed URI would have. The note is appended to a
 // diagnosis that treats the URI as a topic. callOutcomeNote returns "" if the note would not help the operator.
-func (x *workerInspection) callOutcomeNote(r *worker.SessionReport, d *worker.TopicDeliveryState, c *worker.CallRoute) string {
+func (wi *workerInspection) callOutcomeNote(r *worker.SessionReport, d *worker.TopicDeliveryState, c *worker.CallRoute) string {
 	if isTopic := d.Subscribed || d.HasExactSubscribers; isTopic && (c.Callees == 0 || c.Match != wamp.Exact) {
 		return ""
 	}
-	if f := x.diagnoseCall(r, c); f.Verdict != admin.VerdictCallee {
+	if f := wi.diagnoseCall(r, c); f.Verdict != admin.VerdictCallee {
 		return "If the URI is a procedure: " + f.Text
 	}
 	return ""

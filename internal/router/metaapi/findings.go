@@ -40,49 +40,49 @@ var diagnosisByMissCause = map[worker.MissCause]diagnosis{
 		"Publish with exclude_me: false to receive it."},
 }
 
-func (x *workerInspection) isRecent(at int64) bool { return x.now-at < int64(diagnosisLookback) }
+func (wi *workerInspection) isRecent(at int64) bool { return wi.now-at < int64(diagnosisLookback) }
 
-func (x *workerInspection) formatTimeAgo(at int64) string {
-	return max(time.Duration(x.now-at), 0).Round(time.Second).String() + " ago"
+func (wi *workerInspection) formatTimeAgo(at int64) string {
+	return max(time.Duration(wi.now-at), 0).Round(time.Second).String() + " ago"
 }
 
-// addOpenSessionDiagnosis diagnoses a session and appends the result to x.Sessions, if the session is open on this worker.
-func (x *workerInspection) addOpenSessionDiagnosis(id uint64) {
-	if len(x.Sessions) == maxDiagnosedSessions {
-		x.HasMoreSessions = true
+// addOpenSessionDiagnosis diagnoses a session and appends the result to wi.Sessions, if the session is open on this worker.
+func (wi *workerInspection) addOpenSessionDiagnosis(id uint64) {
+	if len(wi.Sessions) == maxDiagnosedSessions {
+		wi.HasMoreSessions = true
 		return
 	}
-	r := x.executor.Worker().Report(id, maxComparedSubscriptions)
+	r := wi.executor.Worker().Report(id, maxComparedSubscriptions)
 	if r == nil {
 		return
 	}
-	d := x.executor.Worker().Delivery(id, x.Topic)
-	c := x.executor.Worker().CallRoute(id, x.Topic)
+	d := wi.executor.Worker().Delivery(id, wi.Topic)
+	c := wi.executor.Worker().CallRoute(id, wi.Topic)
 	s := sessionDiagnoses{Session: id, Realm: r.Realm, AuthID: r.AuthID}
 	switch {
-	case x.Realm != "" && x.Realm != r.Realm:
-		text := "It has joined realm " + wamp.Quoted(r.Realm) + ", not " + wamp.Quoted(x.Realm)
+	case wi.Realm != "" && wi.Realm != r.Realm:
+		text := "It has joined realm " + wamp.Quoted(r.Realm) + ", not " + wamp.Quoted(wi.Realm)
 		if d.Subscribed {
 			text += ", and is subscribed to the topic there"
 		}
 		s.Findings = []diagnosis{{admin.VerdictNotSubscribed, text + ". Events and calls do not cross realms, so both clients must join the same one."}}
-	case x.isURIUsedAsProcedure(r, &d, &c):
-		s.Findings = []diagnosis{x.diagnoseCall(r, &c)}
+	case wi.isURIUsedAsProcedure(r, &d, &c):
+		s.Findings = []diagnosis{wi.diagnoseCall(r, &c)}
 	case d.Subscribed:
-		s.Subscribed, s.Findings = true, x.diagnoseMissedEvents(&d)
-		s.CallOutcomeNote = x.callOutcomeNote(r, &d, &c)
+		s.Subscribed, s.Findings = true, wi.diagnoseMissedEvents(&d)
+		s.CallOutcomeNote = wi.callOutcomeNote(r, &d, &c)
 	default:
-		s.Findings = []diagnosis{x.diagnoseNotSubscribed(r, &d)}
-		s.CallOutcomeNote = x.callOutcomeNote(r, &d, &c)
+		s.Findings = []diagnosis{wi.diagnoseNotSubscribed(r, &d)}
+		s.CallOutcomeNote = wi.callOutcomeNote(r, &d, &c)
 	}
-	x.Sessions = append(x.Sessions, s)
+	wi.Sessions = append(wi.Sessions, s)
 }
 
-func (x *workerInspection) diagnoseMissedEvents(d *worker.TopicDeliveryState) (all []diagnosis) {
+func (wi *workerInspection) diagnoseMissedEvents(d *worker.TopicDeliveryState) (all []diagnosis) {
 	slices.SortFunc(d.Misses, func(a, b worker.MissedEvent) int { return cmp.Compare(a.Cause, b.Cause) })
 	for _, m := range d.Misses {
-		if f := diagnosisByMissCause[m.Cause]; x.isRecent(m.At) {
-			all = append(all, diagnosis{f.Verdict, fmt.Sprintf(f.Text, x.formatTimeAgo(m.At))})
+		if f := diagnosisByMissCause[m.Cause]; wi.isRecent(m.At) {
+			all = append(all, diagnosis{f.Verdict, fmt.Sprintf(f.Text, wi.formatTimeAgo(m.At))})
 		}
 	}
 	if d.Slow {
@@ -96,29 +96,29 @@ func (x *workerInspection) diagnoseMissedEvents(d *worker.TopicDeliveryState) (a
 	return all
 }
 
-func (x *workerInspection) isTopicSubscriptionDenial(d *worker.Denial) bool {
-	return d.Action == auth.Subscribe && worker.PatternMatchesTopic(d.Match, d.URI, x.Topic)
+func (wi *workerInspection) isTopicSubscriptionDenial(d *worker.Denial) bool {
+	return d.Action == auth.Subscribe && worker.PatternMatchesTopic(d.Match, d.URI, wi.Topic)
 }
 
-func (x *workerInspection) describeSubscriptionDenial(d *worker.Denial) string {
-	return fmt.Sprintf("Its subscription to %s (match: %s) was denied %s: %s.", wamp.Quoted(d.URI), d.Match, x.formatTimeAgo(d.At), d.Rule)
+func (wi *workerInspection) describeSubscriptionDenial(d *worker.Denial) string {
+	return fmt.Sprintf("Its subscription to %s (match: %s) was denied %s: %s.", wamp.Quoted(d.URI), d.Match, wi.formatTimeAgo(d.At), d.Rule)
 }
 
-func (x *workerInspection) diagnoseNotSubscribed(r *worker.SessionReport, d *worker.TopicDeliveryState) diagnosis {
+func (wi *workerInspection) diagnoseNotSubscribed(r *worker.SessionReport, d *worker.TopicDeliveryState) diagnosis {
 	const changeRole = " Change the role's rules or the user's role or claims, run kleeblatt reload --all, and subscribe again."
 	for i := range r.Denials {
-		if denial := &r.Denials[i]; x.isTopicSubscriptionDenial(denial) {
+		if denial := &r.Denials[i]; wi.isTopicSubscriptionDenial(denial) {
 			remedy := " The rules allow an exact subscription to this topic now, so the client should subscribe to it."
 			if d.Forbidden != "" {
 				remedy = changeRole
 			} else if d.Authorizer != "" {
 				remedy = " Check the authorizer " + d.Authorizer + ", and subscribe again."
 			}
-			return diagnosis{admin.VerdictDenied, x.describeSubscriptionDenial(denial) + remedy}
+			return diagnosis{admin.VerdictDenied, wi.describeSubscriptionDenial(denial) + remedy}
 		}
 	}
 	registrationIndex := slices.IndexFunc(r.Registrations, func(h worker.SubscriptionOrRegistration) bool {
-		return worker.PatternMatchesTopic(h.Match, h.URI, x.Topic)
+		return worker.PatternMatchesTopic(h.Match, h.URI, wi.Topic)
 	})
 	if registrationIndex >= 0 && r.Registrations[registrationIndex].Match == wamp.Exact { // a pattern registration may match a topic by accident
 		return calleeDiagnosis(r.Registrations[registrationIndex])
@@ -127,7 +127,7 @@ func (x *workerInspection) diagnoseNotSubscribed(r *worker.SessionReport, d *wor
 		return diagnosis{admin.VerdictDenied, "It is not subscribed, and a subscription would be denied: " + d.Forbidden + "." + changeRole}
 	}
 	for _, h := range r.Subscriptions {
-		if hint := nearMissHint(h, x.Topic); hint != "" {
+		if hint := nearMissHint(h, wi.Topic); hint != "" {
 			return diagnosis{admin.VerdictNotSubscribed, "None of its subscriptions matches the topic. It is subscribed to " + wamp.Quoted(h.URI) + hint}
 		}
 	}
@@ -181,14 +181,14 @@ func areURIsSimilar(a, b string) bool {
 
 // addEndedSessionDiagnoses diagnoses up to two ended sessions of the queried user or session ID: the last one that was
 // closed as a slow consumer, and the last one that ended for another reason.
-func (x *workerInspection) addEndedSessionDiagnoses() {
+func (wi *workerInspection) addEndedSessionDiagnoses() {
 	var slow, other *worker.EndedSession
-	for e := range x.executor.Worker().RecentEnds {
+	for e := range wi.executor.Worker().RecentEnds {
 		latestOfKind := &other
 		if e.Cause == worker.EndSlowConsumer {
 			latestOfKind = &slow
 		}
-		matchesQuery := x.Session != 0 && e.Session == x.Session || x.Session == 0 && e.AuthID == x.User && x.isRecent(e.At)
+		matchesQuery := wi.Session != 0 && e.Session == wi.Session || wi.Session == 0 && e.AuthID == wi.User && wi.isRecent(e.At)
 		if matchesQuery && (*latestOfKind == nil || e.At >= (*latestOfKind).At) {
 			*latestOfKind = &e
 		}
@@ -197,24 +197,24 @@ func (x *workerInspection) addEndedSessionDiagnoses() {
 		if e == nil {
 			continue
 		}
-		s := sessionDiagnoses{Session: e.Session, Realm: e.Realm, AuthID: e.AuthID, Ended: true, NanosSinceEnd: x.now - e.At, Findings: []diagnosis{x.diagnoseEndedSession(e)}}
+		s := sessionDiagnoses{Session: e.Session, Realm: e.Realm, AuthID: e.AuthID, Ended: true, NanosSinceEnd: wi.now - e.At, Findings: []diagnosis{wi.diagnoseEndedSession(e)}}
 		for _, d := range slices.Backward(e.Denials) {
-			if x.isTopicSubscriptionDenial(d) {
-				s.Findings = append(s.Findings, diagnosis{admin.VerdictDenied, x.describeSubscriptionDenial(d)})
+			if wi.isTopicSubscriptionDenial(d) {
+				s.Findings = append(s.Findings, diagnosis{admin.VerdictDenied, wi.describeSubscriptionDenial(d)})
 				break
 			}
 		}
-		x.Sessions = append(x.Sessions, s)
+		wi.Sessions = append(wi.Sessions, s)
 	}
 }
 
-func (x *workerInspection) diagnoseEndedSession(e *worker.EndedSession) diagnosis {
+func (wi *workerInspection) diagnoseEndedSession(e *worker.EndedSession) diagnosis {
 	reason := cmp.Or(e.Text, e.Reason)
 	switch {
 	case e.Session == 0:
-		return diagnosis{admin.VerdictNotConnected, fmt.Sprintf("A login under this name failed %s: %s. Check the client's realm and credentials.", x.formatTimeAgo(e.At), reason)}
+		return diagnosis{admin.VerdictNotConnected, fmt.Sprintf("A login under this name failed %s: %s. Check the client's realm and credentials.", wi.formatTimeAgo(e.At), reason)}
 	case e.Cause == worker.EndSlowConsumer:
-		return diagnosis{admin.VerdictSlow, "The node closed the session " + x.formatTimeAgo(e.At) + " because the client read too slowly and its send queue was full. " +
+		return diagnosis{admin.VerdictSlow, "The node closed the session " + wi.formatTimeAgo(e.At) + " because the client read too slowly and its send queue was full. " +
 			"The events in that queue were discarded. Make the client read faster, subscribe with x_newest or x_keep, or raise limits.outbox."}
 	case e.Cause == worker.EndClientGoodbye, e.Cause == worker.EndAborted:
 		reason = "the client left"
@@ -226,15 +226,15 @@ func (x *workerInspection) diagnoseEndedSession(e *worker.EndedSession) diagnosi
 		reason = "its connection closed"
 	}
 	return diagnosis{admin.VerdictNotConnected, fmt.Sprintf("The session ended %s: %s. "+
-		"The client must reconnect and subscribe again; with x_keep it also receives the events in between.", x.formatTimeAgo(e.At), reason)}
+		"The client must reconnect and subscribe again; with x_keep it also receives the events in between.", wi.formatTimeAgo(e.At), reason)}
 }
 
-func (x *workerInspection) addDeniedPublications() {
-	for d := range x.executor.Worker().DeniedPublications {
-		if d.URI == x.Topic && x.isRecent(d.At) && !slices.ContainsFunc(x.DeniedPublications, func(p deniedPublication) bool { return p.Realm == d.Realm }) {
-			x.DeniedPublications = append(x.DeniedPublications, deniedPublication{d.Realm, x.now - d.At, fmt.Sprintf("It is subscribed, but %s a publication to this topic "+
+func (wi *workerInspection) addDeniedPublications() {
+	for d := range wi.executor.Worker().DeniedPublications {
+		if d.URI == wi.Topic && wi.isRecent(d.At) && !slices.ContainsFunc(wi.DeniedPublications, func(p deniedPublication) bool { return p.Realm == d.Realm }) {
+			wi.DeniedPublications = append(wi.DeniedPublications, deniedPublication{d.Realm, wi.now - d.At, fmt.Sprintf("It is subscribed, but %s a publication to this topic "+
 				"by %s (session %d on %s) reached no subscriber: %s. If that publisher is the expected one, change its permissions or its message.",
-				x.formatTimeAgo(d.At), wamp.Quoted(d.AuthID), d.Session, x.node, d.Rule)})
+				wi.formatTimeAgo(d.At), wamp.Quoted(d.AuthID), d.Session, wi.node, d.Rule)})
 		}
 	}
 }

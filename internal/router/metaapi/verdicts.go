@@ -227,24 +227,24 @@ type workerInspection struct {
 }
 
 // scanSessions examines the worker's sessions in batches, and calls done on the cluster loop.
-func (x *workerInspection) scanSessions(from int, done func()) {
-	x.executor.RunLater(func() {
-		w, next := x.executor.Worker(), 0
-		if x.Session != 0 {
-			x.addOpenSessionDiagnosis(x.Session)
+func (wi *workerInspection) scanSessions(from int, done func()) {
+	wi.executor.RunLater(func() {
+		w, next := wi.executor.Worker(), 0
+		if wi.Session != 0 {
+			wi.addOpenSessionDiagnosis(wi.Session)
 		} else {
 			next = w.EachSession(from, sessionSearchBatchSize, func(s *worker.OpenSession) {
-				if s.AuthID == x.User {
-					x.addOpenSessionDiagnosis(s.ID)
+				if s.AuthID == wi.User {
+					wi.addOpenSessionDiagnosis(s.ID)
 				}
 			})
 		}
-		if next > 0 && !x.HasMoreSessions {
-			x.scanSessions(next, done)
+		if next > 0 && !wi.HasMoreSessions {
+			wi.scanSessions(next, done)
 			return
 		}
-		x.addEndedSessionDiagnoses()
-		x.addDeniedPublications()
-		x.executor.RunOnClusterLoopAfterProposals(done)
+		wi.addEndedSessionDiagnoses()
+		wi.addDeniedPublications()
+		wi.executor.RunOnClusterLoopAfterProposals(done)
 	})
 }

@@ -86,17 +86,17 @@ func (c *jsonClient) send(format string, args ...any) *jsonClient {
 	return c
 }
 
-func (w *explained) login(node int, realm, user, ticket string) *jsonClient {
-	c := &jsonClient{Client: w.Nodes[node].Loops[1].Connect(wamp.JSON, 1024)}
+func (e *explained) login(node int, realm, user, ticket string) *jsonClient {
+	c := &jsonClient{Client: e.Nodes[node].Loops[1].Connect(wamp.JSON, 1024)}
 	c.send(`[1,%q,{"roles":{"subscriber":{},"publisher":{},"callee":{},"caller":{}},"authid":%q,"authmethods":["ticket"]}]`, realm, user).send(`[5,%q,{}]`, ticket)
 	fmt.Sscanf(string(c.Loop.Last), "[2,%d", &c.id)
 	return c
 }
 
-func (w *explained) bob() *jsonClient { return w.login(1, "realm1", "bob", "pencil") }
-func (w *explained) ann() *jsonClient { return w.login(2, "realm1", "ann", "pencil") }
+func (e *explained) bob() *jsonClient { return e.login(1, "realm1", "bob", "pencil") }
+func (e *explained) ann() *jsonClient { return e.login(2, "realm1", "ann", "pencil") }
 
-func (w *explained) subscribed() *jsonClient { return w.bob().send(`[32,1,{},"app.news"]`) }
+func (e *explained) subscribed() *jsonClient { return e.bob().send(`[32,1,{},"app.news"]`) }
 
 // fillOutbox reports to the node, as the transport does, that an event did not fit into the client's outbox.
 func (c *jsonClient) fillOutbox() {
@@ -115,8 +115,8 @@ func ask[T any](w *explained, start func(done func(T))) (result T) {
 	return result
 }
 
-func (w *explained) verdicts(q admin.VerdictQuery) admin.Verdicts {
-	return ask(w, func(done func(admin.Verdicts)) { w.Nodes[0].Meta().Verdicts(q, done) })
+func (e *explained) verdicts(q admin.VerdictQuery) admin.Verdicts {
+	return ask(e, func(done func(admin.Verdicts)) { e.Nodes[0].Meta().Verdicts(q, done) })
 }
 
 type refuseAll struct{}

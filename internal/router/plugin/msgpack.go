@@ -109,8 +109,8 @@ type msgpackFormatter struct {
 }
 
 // readUint reads an unsigned number of n bytes.
-func (s *msgpackFormatter) readUint(n int) (v uint64) {
-	for _, b := range s.readBytes(n) {
+func (f *msgpackFormatter) readUint(n int) (v uint64) {
+	for _, b := range f.readBytes(n) {
 		v = v<<8 | uint64(b)
 	}
 	return v
@@ -118,65 +118,65 @@ func (s *msgpackFormatter) readUint(n int) (v uint64) {
 
 const maxMsgPackDepth = 100
 
-func (s *msgpackFormatter) formatValue(depth int) {
+func (f *msgpackFormatter) formatValue(depth int) {
 	if depth > maxMsgPackDepth {
-		s.fail("nested too deeply")
+		f.fail("nested too deeply")
 	}
-	switch k := s.readByte(); {
-	case s.err != nil:
+	switch k := f.readByte(); {
+	case f.err != nil:
 	case k < 0x80:
-		fmt.Fprint(s.output, k)
+		fmt.Fprint(f.output, k)
 	case k < 0x90:
-		s.formatArrayOrMap("{}", int(k&15), depth)
+		f.formatArrayOrMap("{}", int(k&15), depth)
 	case k < 0xa0:
-		s.formatArrayOrMap("[]", int(k&15), depth)
+		f.formatArrayOrMap("[]", int(k&15), depth)
 	case k < 0xc0:
-		s.formatString(int(k & 31))
+		f.formatString(int(k & 31))
 	case k == 0xc0:
-		s.output.WriteString("null")
+		f.output.WriteString("null")
 	case k == 0xc2, k == 0xc3:
-		fmt.Fprint(s.output, k == 0xc3)
+		fmt.Fprint(f.output, k == 0xc3)
 	case k >= 0xc4 && k <= 0xc6:
-		fmt.Fprintf(s.output, "<%x>", s.readBytes(int(s.readUint(1<<(k-0xc4)))))
+		fmt.Fprintf(f.output, "<%x>", f.readBytes(int(f.readUint(1<<(k-0xc4)))))
 	case k == 0xca:
-		fmt.Fprint(s.output, math.Float32frombits(uint32(s.readUint(4))))
+		fmt.Fprint(f.output, math.Float32frombits(uint32(f.readUint(4))))
 	case k == 0xcb:
-		fmt.Fprint(s.output, math.Float64frombits(s.readUint(8)))
+		fmt.Fprint(f.output, math.Float64frombits(f.readUint(8)))
 	case k >= 0xcc && k <= 0xcf:
-		fmt.Fprint(s.output, s.readUint(1<<(k-0xcc)))
+		fmt.Fprint(f.output, f.readUint(1<<(k-0xcc)))
 	case k >= 0xd0 && k <= 0xd3:
 		signExtendShift := 64 - 8<<(k-0xd0)
-		fmt.Fprint(s.output, int64(s.readUint(1<<(k-0xd0))<<signExtendShift)>>signExtendShift)
+		fmt.Fprint(f.output, int64(f.readUint(1<<(k-0xd0))<<signExtendShift)>>signExtendShift)
 	case k >= 0xd9 && k <= 0xdb:
-		s.formatString(int(s.readUint(1 << (k - 0xd9))))
+		f.formatString(int(f.readUint(1 << (k - 0xd9))))
 	case k == 0xdc, k == 0xdd:
-		s.formatArrayOrMap("[]", int(s.readUint(2<<(k-0xdc))), depth)
+		f.formatArrayOrMap("[]", int(f.readUint(2<<(k-0xdc))), depth)
 	case k == 0xde, k == 0xdf:
-		s.formatArrayOrMap("{}", int(s.readUint(2<<(k-0xde))), depth)
+		f.formatArrayOrMap("{}", int(f.readUint(2<<(k-0xde))), depth)
 	case k >= 0xe0:
-		fmt.Fprint(s.output, int8(k))
+		fmt.Fprint(f.output, int8(k))
 	default: // MessagePack extension types are not supported
-		s.fail("0x%x", k)
+		f.fail("0x%x", k)
 	}
 }
 
-func (s *msgpackFormatter) formatString(n int) {
-	quoted, _ := json.Marshal(string(s.readBytes(n)))
-	s.output.Write(quoted)
+func (f *msgpackFormatter) formatString(n int) {
+	quoted, _ := json.Marshal(string(f.readBytes(n)))
+	f.output.Write(quoted)
 }
 
 // formatArrayOrMap writes an array or a map.
-func (s *msgpackFormatter) formatArrayOrMap(brackets string, n, depth int) {
-	s.output.WriteByte(brackets[0])
-	for i := 0; i < n && s.err == nil; i++ {
+func (f *msgpackFormatter) formatArrayOrMap(brackets string, n, depth int) {
+	f.output.WriteByte(brackets[0])
+	for i := 0; i < n && f.err == nil; i++ {
 		if i > 0 {
-			s.output.WriteByte(',')
+			f.output.WriteByte(',')
 		}
-		s.formatValue(depth + 1)
+		f.formatValue(depth + 1)
 		if brackets == "{}" {
-			s.output.WriteByte(':')
-			s.formatValue(depth + 1)
+			f.output.WriteByte(':')
+			f.formatValue(depth + 1)
 		}
 	}
-	s.output.WriteByte(brackets[1])
+	f.output.WriteByte(brackets[1])
 }

@@ -186,7 +186,7 @@ func yamlNodeValue(n ast.Node) (any, error) {
 	return nil, fmt.Errorf("line %d: test files do not support YAML anchors or tags", lineOf(n))
 }
 
-func (p *testRunner) run(name string, module []byte, n ast.Node) error {
+func (r *testRunner) run(name string, module []byte, n ast.Node) error {
 	var settings any
 	expectedSettingsError, expectedErrorLine := "", 0
 	var messages []ast.Node
@@ -215,9 +215,9 @@ func (p *testRunner) run(name string, module []byte, n ast.Node) error {
 			return fmt.Errorf("the settings cannot be converted to JSON: %w", err)
 		}
 	}
-	plugin, err := compile(name, module, text, p.compilationCache)
+	plugin, err := compile(name, module, text, r.compilationCache)
 	if expectedErrorLine > 0 {
-		p.report.MessageCount++
+		r.report.MessageCount++
 		got := "the plugin accepted the settings"
 		if err != nil {
 			got = err.Error()
@@ -225,7 +225,7 @@ func (p *testRunner) run(name string, module []byte, n ast.Node) error {
 			plugin.Close()
 		}
 		if err == nil || !strings.Contains(got, expectedSettingsError) {
-			p.report.Mismatches = append(p.report.Mismatches, Mismatch{expectedErrorLine, "settings", "refused: " + expectedSettingsError, got})
+			r.report.Mismatches = append(r.report.Mismatches, Mismatch{expectedErrorLine, "settings", "refused: " + expectedSettingsError, got})
 		}
 		return nil
 	}
@@ -233,13 +233,13 @@ func (p *testRunner) run(name string, module []byte, n ast.Node) error {
 		return err
 	}
 	defer plugin.Close()
-	i, err := plugin.Instance(func(text string) { p.log(p.line, text) })
+	i, err := plugin.Instance(func(text string) { r.log(r.line, text) })
 	if err != nil {
 		return err
 	}
 	defer i.Close()
 	for _, m := range messages {
-		if err := p.checkMessage(i, m); err != nil {
+		if err := r.checkMessage(i, m); err != nil {
 			return err
 		}
 	}
@@ -248,8 +248,8 @@ func (p *testRunner) run(name string, module []byte, n ast.Node) error {
 
 const validMessageKeys = "publish, call, testament, args, kwargs, payload, options, realm, authid, role, session, after, expect"
 
-func (p *testRunner) checkMessage(i *Instance, n ast.Node) error {
-	p.line = lineOf(n)
+func (r *testRunner) checkMessage(i *Instance, n ast.Node) error {
+	r.line = lineOf(n)
 	m := hook.Message{Session: 1, Realm: "realm1", AuthID: "anna", Role: "user"}
 	var args []any
 	var kwargs, options map[string]any
@@ -272,10 +272,10 @@ func (p *testRunner) checkMessage(i *Instance, n ast.Node) error {
 		return err
 	}
 	if m.Kind == 0 || expect == "" {
-		return fmt.Errorf("line %d: a message needs publish, call or testament with a URI, and expect with the expected verdict", p.line)
+		return fmt.Errorf("line %d: a message needs publish, call or testament with a URI, and expect with the expected verdict", r.line)
 	}
-	p.now += after
-	m.URI, m.Now = []byte(uri), p.now
+	r.now += after
+	m.URI, m.Now = []byte(uri), r.now
 	if len(options) > 0 {
 		m.Options = appendMsgPack(nil, options)
 	}
@@ -288,11 +288,11 @@ func (p *testRunner) checkMessage(i *Instance, n ast.Node) error {
 		m.Payload = appendMsgPack(nil, args)
 	}
 	verdict := i.Judge(&m)
-	p.report.MessageCount++
-	p.report.PeakMessageSteps = max(p.report.PeakMessageSteps, i.stepsTaken())
+	r.report.MessageCount++
+	r.report.PeakMessageSteps = max(r.report.PeakMessageSteps, i.stepsTaken())
 	got := formatVerdict(verdict)
 	if rest, ok := strings.CutPrefix(got, expect); !ok || rest != "" && !strings.ContainsAny(rest[:1], " ,;:") {
-		p.report.Mismatches = append(p.report.Mismatches, Mismatch{p.line, subject, expect, got})
+		r.report.Mismatches = append(r.report.Mismatches, Mismatch{r.line, subject, expect, got})
 	}
 	return nil
 }

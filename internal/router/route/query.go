@@ -141,12 +141,12 @@ type Response struct {
 }
 
 // Made returns the response with its payload encoded. It calls the Make function if the response has one.
-func (a Response) Made() Response {
-	if a.Make == nil {
-		return a
+func (r Response) Made() Response {
+	if r.Make == nil {
+		return r
 	}
-	encoded := a.Make()
-	encoded.Incomplete, encoded.ReportComplete = encoded.Incomplete || a.Incomplete, a.ReportComplete
+	encoded := r.Make()
+	encoded.Incomplete, encoded.ReportComplete = encoded.Incomplete || r.Incomplete, r.ReportComplete
 	return encoded
 }
 

@@ -44,15 +44,15 @@ type TopicHistory struct {
 type TopicHistories []TopicHistory
 
 // Limits returns the effective limits of a topic's history, or false if it has none.
-func (list TopicHistories) Limits(topic string) (TopicLimits, bool) {
-	h, ok := list.Entry(topic)
+func (t TopicHistories) Limits(topic string) (TopicLimits, bool) {
+	h, ok := t.Entry(topic)
 	return h.TopicLimits, ok
 }
 
 // Entry returns the entry that applies to a topic, with its effective limits, or false if there is none.
-func (list TopicHistories) Entry(topic string) (TopicHistory, bool) {
-	for i := range list {
-		if h := &list[i]; auth.Matches(h.Match, h.Pattern, topic) && !wamp.IsReservedURI(wamp.UnsafeBytes(topic)) {
+func (t TopicHistories) Entry(topic string) (TopicHistory, bool) {
+	for i := range t {
+		if h := &t[i]; auth.Matches(h.Match, h.Pattern, topic) && !wamp.IsReservedURI(wamp.UnsafeBytes(topic)) {
 			return TopicHistory{h.Match, h.Pattern, TopicLimits{h.Events, cmp.Or(h.Bytes, defaultHistoryBytes), h.MaxAge}, h.Disks}, true
 		}
 	}

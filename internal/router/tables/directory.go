@@ -286,34 +286,34 @@ func (d *Directory) removeSession(k sessionKey, x sessionRecord) {
 
 // addVisibleSession adds a session to the list of visible sessions and to its role's count, and returns its index in the
 // list.
-func (l *realmSessions) addVisibleSession(id uint64, role string) (at uint32) {
-	r, known := l.sessionsByRole[role]
+func (s *realmSessions) addVisibleSession(id uint64, role string) (at uint32) {
+	r, known := s.sessionsByRole[role]
 	if !known {
-		r.roleNumber = uint32(len(l.sessionsByRole))
-		if n := len(l.freeRoleNumbers); n > 0 {
-			r.roleNumber, l.freeRoleNumbers = l.freeRoleNumbers[n-1], l.freeRoleNumbers[:n-1]
+		r.roleNumber = uint32(len(s.sessionsByRole))
+		if n := len(s.freeRoleNumbers); n > 0 {
+			r.roleNumber, s.freeRoleNumbers = s.freeRoleNumbers[n-1], s.freeRoleNumbers[:n-1]
 		}
 	}
 	r.count++
-	l.sessionsByRole[role] = r
-	return l.visibleSessions.add(id, r.roleNumber)
+	s.sessionsByRole[role] = r
+	return s.visibleSessions.add(id, r.roleNumber)
 }
 
 // removeVisibleSession removes the session at the given index from the list of visible sessions. The list's last session moves
 // into the gap, so its stored index is updated.
-func (l *realmSessions) removeVisibleSession(at uint32, role string) {
-	r := l.sessionsByRole[role]
+func (s *realmSessions) removeVisibleSession(at uint32, role string) {
+	r := s.sessionsByRole[role]
 	r.count--
 	if r.count > 0 {
-		l.sessionsByRole[role] = r
+		s.sessionsByRole[role] = r
 	} else {
-		delete(l.sessionsByRole, role)
-		l.freeRoleNumbers = append(l.freeRoleNumbers, r.roleNumber)
+		delete(s.sessionsByRole, role)
+		s.freeRoleNumbers = append(s.freeRoleNumbers, r.roleNumber)
 	}
-	moved := l.visibleSessions.remove(at)
-	if x, exists := l.byID.lookup(moved); exists {
+	moved := s.visibleSessions.remove(at)
+	if x, exists := s.byID.lookup(moved); exists {
 		x.visibleSessionsIndex = at
-		l.byID.put(moved, x)
+		s.byID.put(moved, x)
 	}
 }
 
@@ -440,8 +440,8 @@ func (d *Directory) Gone(node route.NodeSlot) {
 }
 
 // isVisible reports whether the session appears in queries and meta events.
-func (x *sessionRecord) isVisible() bool {
-	return x.state != sessionJoining && x.state != leftWhileJoining
+func (r *sessionRecord) isVisible() bool {
+	return r.state != sessionJoining && r.state != leftWhileJoining
 }
 
 // Len returns the number of visible sessions in all served realms.

@@ -85,11 +85,11 @@ func (d *Directory) Tick(now int64) {
 }
 
 // unsuppressLeaveEvents enables the leave events of all sessions again.
-func (l *realmSessions) unsuppressLeaveEvents() {
-	for id, x := range l.byID.all {
+func (s *realmSessions) unsuppressLeaveEvents() {
+	for id, x := range s.byID.all {
 		if x.suppressLeaveEvent {
 			x.suppressLeaveEvent = false
-			l.byID.put(id, x)
+			s.byID.put(id, x)
 		}
 	}
 }

@@ -28,69 +28,69 @@ type sessionListSnapshot struct {
 }
 
 // writablePage returns the page for an index, after copying it if it is shared with a snapshot.
-func (r *sessionList) writablePage(at int) *sessionListPage {
+func (l *sessionList) writablePage(at int) *sessionListPage {
 	i := at / sessionListPageLen
-	if !r.isPageWritable[i] {
-		p := *r.pages[i]
-		r.pages[i], r.isPageWritable[i] = &p, true
+	if !l.isPageWritable[i] {
+		p := *l.pages[i]
+		l.pages[i], l.isPageWritable[i] = &p, true
 	}
-	r.cachedSnapshot = nil
-	return r.pages[i]
+	l.cachedSnapshot = nil
+	return l.pages[i]
 }
 
 // sessionIDAt returns the session at an index.
-func (r *sessionList) sessionIDAt(at int) uint64 {
-	return r.pages[at/sessionListPageLen].ids[at%sessionListPageLen]
+func (l *sessionList) sessionIDAt(at int) uint64 {
+	return l.pages[at/sessionListPageLen].ids[at%sessionListPageLen]
 }
 
 // add appends a session and returns its index.
-func (r *sessionList) add(id uint64, role uint32) (at uint32) {
-	if r.length == len(r.pages)*sessionListPageLen {
-		r.pages, r.isPageWritable = append(r.pages, new(sessionListPage)), append(r.isPageWritable, true)
+func (l *sessionList) add(id uint64, role uint32) (at uint32) {
+	if l.length == len(l.pages)*sessionListPageLen {
+		l.pages, l.isPageWritable = append(l.pages, new(sessionListPage)), append(l.isPageWritable, true)
 	}
-	p := r.writablePage(r.length)
-	p.ids[r.length%sessionListPageLen], p.roleNumbers[r.length%sessionListPageLen] = id, role
-	r.length++
-	return uint32(r.length - 1)
+	p := l.writablePage(l.length)
+	p.ids[l.length%sessionListPageLen], p.roleNumbers[l.length%sessionListPageLen] = id, role
+	l.length++
+	return uint32(l.length - 1)
 }
 
 // remove deletes the session at an index. It moves the last session there, and returns that session's id.
-func (r *sessionList) remove(at uint32) (moved uint64) {
-	r.length--
-	last := r.pages[r.length/sessionListPageLen]
-	id, role := last.ids[r.length%sessionListPageLen], last.roleNumbers[r.length%sessionListPageLen]
-	p := r.writablePage(int(at))
+func (l *sessionList) remove(at uint32) (moved uint64) {
+	l.length--
+	last := l.pages[l.length/sessionListPageLen]
+	id, role := last.ids[l.length%sessionListPageLen], last.roleNumbers[l.length%sessionListPageLen]
+	p := l.writablePage(int(at))
 	p.ids[at%sessionListPageLen], p.roleNumbers[at%sessionListPageLen] = id, role
-	if r.length%sessionListPageLen == 0 {
-		r.pages[len(r.pages)-1] = nil
-		r.pages, r.isPageWritable = r.pages[:len(r.pages)-1], r.isPageWritable[:len(r.isPageWritable)-1]
-		if len(r.pages) < cap(r.pages)/4 {
-			r.pages, r.isPageWritable = slices.Clone(r.pages), slices.Clone(r.isPageWritable)
+	if l.length%sessionListPageLen == 0 {
+		l.pages[len(l.pages)-1] = nil
+		l.pages, l.isPageWritable = l.pages[:len(l.pages)-1], l.isPageWritable[:len(l.isPageWritable)-1]
+		if len(l.pages) < cap(l.pages)/4 {
+			l.pages, l.isPageWritable = slices.Clone(l.pages), slices.Clone(l.isPageWritable)
 		}
 	}
 	return id
 }
 
 // snapshot returns a snapshot of the list. It returns the same pointer until the list changes.
-func (r *sessionList) snapshot() *sessionListSnapshot {
-	if r.cachedSnapshot == nil {
-		r.cachedSnapshot = &sessionListSnapshot{pages: slices.Clone(r.pages), length: r.length}
-		clear(r.isPageWritable)
+func (l *sessionList) snapshot() *sessionListSnapshot {
+	if l.cachedSnapshot == nil {
+		l.cachedSnapshot = &sessionListSnapshot{pages: slices.Clone(l.pages), length: l.length}
+		clear(l.isPageWritable)
 	}
-	return r.cachedSnapshot
+	return l.cachedSnapshot
 }
 
 // appendIDs appends the ids of the snapshot's sessions to dst. If the filtered parameter is true, it appends only the
 // sessions whose role number is in the sorted slice roles.
-func (v *sessionListSnapshot) appendIDs(dst []uint64, filtered bool, roles []uint32) []uint64 {
-	if v == nil {
+func (s *sessionListSnapshot) appendIDs(dst []uint64, filtered bool, roles []uint32) []uint64 {
+	if s == nil {
 		return dst
 	}
 	if !filtered {
-		dst = slices.Grow(dst, v.length)
+		dst = slices.Grow(dst, s.length)
 	}
-	for i, p := range v.pages {
-		for j := range min(v.length-i*sessionListPageLen, sessionListPageLen) {
+	for i, p := range s.pages {
+		for j := range min(s.length-i*sessionListPageLen, sessionListPageLen) {
 			if filtered {
 				if _, found := slices.BinarySearch(roles, p.roleNumbers[j]); !found {
 					continue

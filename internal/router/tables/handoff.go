@@ -36,13 +36,13 @@ type Incarnation struct {
 }
 
 // Share returns the number of the handoff bucket that the item belongs to.
-func (b *HandoffItem) Share() uint64 { return b.ID % HandoffBuckets }
+func (h *HandoffItem) Share() uint64 { return h.ID % HandoffBuckets }
 
 // HandoffDigests holds a digest of each bucket's elements, which does not depend on their order.
 type HandoffDigests [HandoffBuckets]uint64
 
 // Add includes an item in its bucket's digest. Each item must be added only once.
-func (s *HandoffDigests) Add(b *HandoffItem) { s[b.Share()] ^= broker.Hash(b.Element) }
+func (d *HandoffDigests) Add(b *HandoffItem) { d[b.Share()] ^= broker.Hash(b.Element) }
 
 // AppendHandoffDigests appends the digests of the buckets that are not empty.
 func AppendHandoffDigests(dst []byte, s *HandoffDigests) []byte {
@@ -103,8 +103,8 @@ func ParseHandoffItems(b []byte, each func(*HandoffItem)) bool {
 }
 
 // EachUncarried calls f for the retained events that neither this node nor any of the given nodes owns.
-func (t *Retention) EachUncarried(owners broker.NodeSet, f func(*HandoffItem)) {
-	for _, k := range t.entryList {
+func (ret *Retention) EachUncarried(owners broker.NodeSet, f func(*HandoffItem)) {
+	for _, k := range ret.entryList {
 		otherOwners := k.remoteOwners
 		otherOwners.AndNot(owners)
 		if !k.ownedLocally && otherOwners == k.remoteOwners {
@@ -115,9 +115,9 @@ func (t *Retention) EachUncarried(owners broker.NodeSet, f func(*HandoffItem)) {
 
 // EachWithHash calls f for all retained events and tombstones, with the hash that HandoffDigests.Add computes. The item is valid
 // during the call.
-func (t *Retention) EachWithHash(f func(b *HandoffItem, hash uint64)) {
+func (ret *Retention) EachWithHash(f func(b *HandoffItem, hash uint64)) {
 	var b HandoffItem
-	for _, k := range t.entryList {
+	for _, k := range ret.entryList {
 		if k.elementHash == 0 {
 			k.elementHash = broker.Hash(k.element)
 		}
@@ -127,31 +127,33 @@ func (t *Retention) EachWithHash(f func(b *HandoffItem, hash uint64)) {
 }
 
 // HasUnowned reports whether some retained event may be in no node's set.
-func (t *Retention) HasUnowned() bool { return len(t.unownedEntries)+len(t.urgentUnownedEntries) > 0 }
+func (ret *Retention) HasUnowned() bool {
+	return len(ret.unownedEntries)+len(ret.urgentUnownedEntries) > 0
+}
 
 // MergeFetched merges a retained event that a peer has, but need not own, and returns its hybrid clock timestamp. Unless an owner's
 // set arrives with the event, this node later takes it over.
-func (t *Retention) MergeFetched(d *Directory, from route.NodeSlot, element string, now int64, out []Effect) (_ []Effect, clock uint64) {
-	if t.Holds(element) {
+func (ret *Retention) MergeFetched(d *Directory, from route.NodeSlot, element string, now int64, out []Effect) (_ []Effect, clock uint64) {
+	if ret.Holds(element) {
 		return out, 0
 	}
-	t.now = now
-	out, clock, _ = t.mergeWithRepairs(d, from, element, true, out)
-	t.RemoteRemove(from, element, now)
+	ret.now = now
+	out, clock, _ = ret.mergeWithRepairs(d, from, element, true, out)
+	ret.RemoteRemove(from, element, now)
 	return out, clock
 }
 
 // Inherit adds a retained event that no node owns, and returns its hybrid clock timestamp. This node may later take
 // ownership of the event; see Tick. Events and tombstones may be of any age and come in any order, because they are
 // merged like those from peers. The caller must advance the hybrid clock past the returned timestamp.
-func (t *Retention) Inherit(element string, now int64, out []Effect) (_ []Effect, clock uint64) {
-	if e := t.eventsByElement[element]; e != nil {
+func (ret *Retention) Inherit(element string, now int64, out []Effect) (_ []Effect, clock uint64) {
+	if e := ret.eventsByElement[element]; e != nil {
 		return out, e.Clock
 	}
-	t.now = now
-	out, clock, _ = t.mergeRemoteEvent(element, out)
-	if e := t.eventsByElement[element]; e != nil {
-		t.markUnowned(t.entries[e], now, true)
+	ret.now = now
+	out, clock, _ = ret.mergeRemoteEvent(element, out)
+	if e := ret.eventsByElement[element]; e != nil {
+		ret.markUnowned(ret.entries[e], now, true)
 	}
 	return out, clock
 }
@@ -172,9 +174,9 @@ func (d *Directory) EachTestament(node route.NodeSlot, f func(id uint64, element
 
 // forEach calls f for the testaments in the order of their ids. The order must be deterministic, because callers send the
 // testaments to peers, and simulator runs must be reproducible.
-func (l testamentsByID) forEach(f func(id uint64, element string)) {
-	for _, id := range slices.Sorted(maps.Keys(l)) {
-		f(id, l[id].element)
+func (t testamentsByID) forEach(f func(id uint64, element string)) {
+	for _, id := range slices.Sorted(maps.Keys(t)) {
+		f(id, t[id].element)
 	}
 }
 

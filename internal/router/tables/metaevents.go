@@ -109,11 +109,11 @@ func (t *Tables) TellBy(d *Directory) {
 	t.metaEvents, d.metaEvents = a, a
 }
 
-func (a *metaEvents) realmState(i int) *realmMetaEvents {
-	for len(a.realms) <= i {
-		a.realms = append(a.realms, realmMetaEvents{})
+func (m *metaEvents) realmState(i int) *realmMetaEvents {
+	for len(m.realms) <= i {
+		m.realms = append(m.realms, realmMetaEvents{})
 	}
-	return &a.realms[i]
+	return &m.realms[i]
 }
 
 // matchesAnyMetaTopic reports whether a subscription matches one of the topics.
@@ -123,13 +123,13 @@ func matchesAnyMetaTopic(match wamp.Match, uri string, topics *[numMetaEventKind
 
 // hasListener reports whether this node has a subscriber for one of the meta event topics. The listeners parameter is
 // the cluster-wide number of subscriptions to those topics, and lets the method return early if it is 0.
-func (a *metaEvents) hasListener(realm, listeners int, topics *[numMetaEventKinds]string) bool {
+func (m *metaEvents) hasListener(realm, listeners int, topics *[numMetaEventKinds]string) bool {
 	if listeners == 0 {
 		return false
 	}
-	a.directory.addNewRealms()
+	m.directory.addNewRealms()
 	for _, topic := range topics {
-		if a.directory.hasSubscriberIn(realm, topic) {
+		if m.directory.hasSubscriberIn(realm, topic) {
 			return true
 		}
 	}
@@ -138,9 +138,9 @@ func (a *metaEvents) hasListener(realm, listeners int, topics *[numMetaEventKind
 
 // hasSubscriptionListener reports whether a local client subscribes to the realm's subscription meta events. If none does,
 // it also discards the realm's records of subscribers, which only those events need.
-func (a *metaEvents) hasSubscriptionListener(realm int) bool {
-	r := a.realmState(realm)
-	if a.hasListener(realm, r.subscriptionListenerCount, &subscriptionMetaTopics) {
+func (m *metaEvents) hasSubscriptionListener(realm int) bool {
+	r := m.realmState(realm)
+	if m.hasListener(realm, r.subscriptionListenerCount, &subscriptionMetaTopics) {
 		return true
 	}
 	if r.trackedSubscriberCount > 0 || len(r.topicsAwaitingCreateEvent) > 0 || len(r.lastUnsubscriber) > 0 {
@@ -150,47 +150,47 @@ func (a *metaEvents) hasSubscriptionListener(realm int) bool {
 }
 
 // queueEvent queues a meta event that a session has caused. That session does not receive it (UMA-05).
-func (a *metaEvents) queueEvent(k tableKey, eventKind int, session uint64, detail any) {
+func (m *metaEvents) queueEvent(k tableKey, eventKind int, session uint64, detail any) {
 	topics := &subscriptionMetaTopics
 	if k.kind == wire.Registration {
 		topics = &registrationMetaTopics
 	}
-	if a.directory.hasSubscriberIn(k.realmIndex, topics[eventKind]) {
-		a.directory.metaEventQueue.events = append(a.directory.metaEventQueue.events, queuedMetaEvent{realmIndex: k.realmIndex, topic: topics[eventKind], args: []any{session, detail}, excludedSessionID: session})
+	if m.directory.hasSubscriberIn(k.realmIndex, topics[eventKind]) {
+		m.directory.metaEventQueue.events = append(m.directory.metaEventQueue.events, queuedMetaEvent{realmIndex: k.realmIndex, topic: topics[eventKind], args: []any{session, detail}, excludedSessionID: session})
 	}
 }
 
 // hasSubscribers reports whether the subscription has subscribers on this node or on one that is not gone.
-func (a *metaEvents) hasSubscribers(e *broker.Entry) bool {
+func (m *metaEvents) hasSubscribers(e *broker.Entry) bool {
 	if e == nil {
 		return false
 	}
 	nodes := e.Nodes
-	nodes.AndNot(a.lostNodes)
+	nodes.AndNot(m.lostNodes)
 	return e.Workers != 0 || !nodes.Empty()
 }
 
 // onInterestChanged updates the meta event state after a node has gained or lost its interest in a topic. The
 // parameters before and after are the subscription's table entries before and after the change, and either may be nil.
-func (a *metaEvents) onInterestChanged(k tableKey, id uint64, node route.NodeSlot, hasInterest bool, before, after *broker.Entry) {
-	a.updateListenerCounts(k, before, after)
+func (m *metaEvents) onInterestChanged(k tableKey, id uint64, node route.NodeSlot, hasInterest bool, before, after *broker.Entry) {
+	m.updateListenerCounts(k, before, after)
 	if wamp.IsReservedURI(wamp.UnsafeBytes(k.uri)) {
 		return
 	}
-	n := &a.nodes[node]
-	hasLocalListener := a.hasSubscriptionListener(k.realmIndex)
+	n := &m.nodes[node]
+	hasLocalListener := m.hasSubscriptionListener(k.realmIndex)
 	switch {
 	case hasInterest:
 		if _, wasHidden := n.topicsBeforeUnreachable[k]; wasHidden {
 			delete(n.topicsBeforeUnreachable, k)
-			a.decrementOrDelete(a.unreportedRemovalCounts, k)
+			m.decrementOrDelete(m.unreportedRemovalCounts, k)
 			return
 		}
-		if hasLocalListener && !n.isUntracked(k.realmIndex) && !a.hasSubscribers(before) && a.unreportedRemovalCounts[k] == 0 {
-			a.deferCreateEvent(k)
+		if hasLocalListener && !n.isUntracked(k.realmIndex) && !m.hasSubscribers(before) && m.unreportedRemovalCounts[k] == 0 {
+			m.deferCreateEvent(k)
 		}
-	case node != 0 && a.lostNodes.Has(uint8(node)): // already reported by nodeGone
-	case node != 0 && a.tables.unroutedNodes.Has(uint8(node)):
+	case node != 0 && m.lostNodes.Has(uint8(node)): // already reported by nodeGone
+	case node != 0 && m.tables.unroutedNodes.Has(uint8(node)):
 		if !hasLocalListener {
 			n.setUntracked(k.realmIndex)
 			return
@@ -199,14 +199,14 @@ func (a *metaEvents) onInterestChanged(k tableKey, id uint64, node route.NodeSlo
 			n.topicsBeforeUnreachable = map[tableKey]struct{}{}
 		}
 		n.topicsBeforeUnreachable[k] = struct{}{}
-		a.unreportedRemovalCounts[k]++
+		m.unreportedRemovalCounts[k]++
 	case hasLocalListener:
-		a.reportInterestRemoved(k, id, node, after)
+		m.reportInterestRemoved(k, id, node, after)
 	}
 }
 
-func (a *metaEvents) deferCreateEvent(k tableKey) {
-	r := a.realmState(k.realmIndex)
+func (m *metaEvents) deferCreateEvent(k tableKey) {
+	r := m.realmState(k.realmIndex)
 	if r.topicsAwaitingCreateEvent == nil {
 		r.topicsAwaitingCreateEvent = map[tableKey]struct{}{}
 	}
@@ -216,7 +216,7 @@ func (a *metaEvents) deferCreateEvent(k tableKey) {
 }
 
 // updateListenerCounts updates the counts of subscriptions to meta events, and Snapshot.Watched.
-func (a *metaEvents) updateListenerCounts(k tableKey, before, after *broker.Entry) {
+func (m *metaEvents) updateListenerCounts(k tableKey, before, after *broker.Entry) {
 	if (before == nil) == (after == nil) || k.match == wamp.Exact && !wamp.IsReservedURI(wamp.UnsafeBytes(k.uri)) {
 		return
 	}
@@ -224,10 +224,10 @@ func (a *metaEvents) updateListenerCounts(k tableKey, before, after *broker.Entr
 	if after == nil {
 		delta = -1
 	}
-	r := a.realmState(k.realmIndex)
+	r := m.realmState(k.realmIndex)
 	if matchesAnyMetaTopic(k.match, k.uri, &subscriptionMetaTopics) {
 		r.subscriptionListenerCount += delta
-		a.tables.draftSnapshots[k.realmIndex].Watched = r.subscriptionListenerCount > 0
+		m.tables.draftSnapshots[k.realmIndex].Watched = r.subscriptionListenerCount > 0
 	}
 	if matchesAnyMetaTopic(k.match, k.uri, &registrationMetaTopics) {
 		r.registrationListenerCount += delta
@@ -239,27 +239,27 @@ func (a *metaEvents) updateListenerCounts(k tableKey, before, after *broker.Entr
 
 // reportInterestRemoved queues on_unsubscribe for a node's subscribers of a topic, and on_delete if the subscription has no other
 // subscribers.
-func (a *metaEvents) reportInterestRemoved(k tableKey, id uint64, node route.NodeSlot, after *broker.Entry) {
-	for _, x := range slices.Clone(a.realmState(k.realmIndex).subscribersByTopic[k]) {
+func (m *metaEvents) reportInterestRemoved(k tableKey, id uint64, node route.NodeSlot, after *broker.Entry) {
+	for _, x := range slices.Clone(m.realmState(k.realmIndex).subscribersByTopic[k]) {
 		if x.node == node {
-			a.reportUnsubscribe(k, id, x.session)
+			m.reportUnsubscribe(k, id, x.session)
 		}
 	}
-	if !a.hasSubscribers(after) && a.unreportedRemovalCounts[k] == 0 {
-		a.reportTopicDeleted(k, id)
+	if !m.hasSubscribers(after) && m.unreportedRemovalCounts[k] == 0 {
+		m.reportTopicDeleted(k, id)
 	}
 }
 
 // reportTopicDeleted queues on_delete for a subscription, unless its on_create is still pending.
-func (a *metaEvents) reportTopicDeleted(k tableKey, id uint64) {
-	r := a.realmState(k.realmIndex)
+func (m *metaEvents) reportTopicDeleted(k tableKey, id uint64) {
+	r := m.realmState(k.realmIndex)
 	if _, createPending := r.topicsAwaitingCreateEvent[k]; createPending {
 		delete(r.topicsAwaitingCreateEvent, k)
 		return
 	}
 	session := r.lastUnsubscriber[k]
 	delete(r.lastUnsubscriber, k)
-	a.queueEvent(k, metaEventDelete, session, id)
+	m.queueEvent(k, metaEventDelete, session, id)
 }
 
 // Subscriber handles OpSubscribed and OpUnsubscribed of a local session, and sends a wire.SubscriptionNote to the other nodes if
@@ -281,12 +281,12 @@ func (t *Tables) Subscriber(op *route.Op, out []Effect) []Effect {
 }
 
 // hasRemoteListener reports whether a client of another node subscribes to the realm's subscription meta events.
-func (a *metaEvents) hasRemoteListener(realm int) bool {
-	if a.realmState(realm).subscriptionListenerCount == 0 {
+func (m *metaEvents) hasRemoteListener(realm int) bool {
+	if m.realmState(realm).subscriptionListenerCount == 0 {
 		return false
 	}
 	for _, topic := range subscriptionMetaTopics {
-		for _, e := range a.tables.draftSnapshots[realm].Broker.Match(wamp.UnsafeBytes(topic), nil) {
+		for _, e := range m.tables.draftSnapshots[realm].Broker.Match(wamp.UnsafeBytes(topic), nil) {
 			if !e.Nodes.Empty() {
 				return true
 			}
@@ -296,38 +296,38 @@ func (a *metaEvents) hasRemoteListener(realm int) bool {
 }
 
 // subscriberChanged queues the meta events for a session that has subscribed or unsubscribed.
-func (a *metaEvents) subscriberChanged(k tableKey, node route.NodeSlot, session uint64, subscribed bool) {
-	if wamp.IsReservedURI(wamp.UnsafeBytes(k.uri)) || !a.hasSubscriptionListener(k.realmIndex) {
+func (m *metaEvents) subscriberChanged(k tableKey, node route.NodeSlot, session uint64, subscribed bool) {
+	if wamp.IsReservedURI(wamp.UnsafeBytes(k.uri)) || !m.hasSubscriptionListener(k.realmIndex) {
 		return
 	}
-	r, id := a.realmState(k.realmIndex), a.tables.existingOrNewEntryID(k)
+	r, id := m.realmState(k.realmIndex), m.tables.existingOrNewEntryID(k)
 	_, createPending := r.topicsAwaitingCreateEvent[k]
 	switch {
 	case subscribed && createPending:
 		delete(r.topicsAwaitingCreateEvent, k)
-		created := a.tables.wallClockMillis
-		if e := a.tables.subscriptionEntry(k); e != nil {
+		created := m.tables.wallClockMillis
+		if e := m.tables.subscriptionEntry(k); e != nil {
 			created = e.Created
 		}
-		a.queueEvent(k, metaEventCreate, session, subscriptionDetails(id, created, k.match, k.uri))
+		m.queueEvent(k, metaEventCreate, session, subscriptionDetails(id, created, k.match, k.uri))
 		fallthrough
 	case subscribed:
-		a.queueEvent(k, metaEventSessionAdded, session, id)
+		m.queueEvent(k, metaEventSessionAdded, session, id)
 		r.trackSubscriber(k, trackedSubscriber{session, node})
 	case !createPending:
-		a.reportUnsubscribe(k, id, session)
+		m.reportUnsubscribe(k, id, session)
 	}
 }
 
 // reportUnsubscribe queues on_unsubscribe and stops tracking the subscriber.
-func (a *metaEvents) reportUnsubscribe(k tableKey, id, session uint64) {
-	r := a.realmState(k.realmIndex)
+func (m *metaEvents) reportUnsubscribe(k tableKey, id, session uint64) {
+	r := m.realmState(k.realmIndex)
 	r.untrackSubscriber(k, session)
 	if r.lastUnsubscriber == nil || len(r.lastUnsubscriber) >= maxLastUnsubscribers {
 		r.lastUnsubscriber = map[tableKey]uint64{}
 	}
 	r.lastUnsubscriber[k] = session
-	a.queueEvent(k, metaEventSessionRemoved, session, id)
+	m.queueEvent(k, metaEventSessionRemoved, session, id)
 }
 
 func (r *realmMetaEvents) trackSubscriber(k tableKey, x trackedSubscriber) {
@@ -365,73 +365,73 @@ func (r *realmMetaEvents) untrackSubscriber(k tableKey, session uint64) {
 
 // sessionEnded queues on_unsubscribe for all tracked subscriptions of a session that has ended. It is called before the
 // session's on_leave event is queued.
-func (a *metaEvents) sessionEnded(realm int, session uint64) {
-	if a == nil || realm >= len(a.realms) {
+func (m *metaEvents) sessionEnded(realm int, session uint64) {
+	if m == nil || realm >= len(m.realms) {
 		return
 	}
-	for _, k := range slices.Clone(a.realms[realm].topicsBySession[session]) {
-		a.reportUnsubscribe(k, a.tables.existingOrNewEntryID(k), session)
+	for _, k := range slices.Clone(m.realms[realm].topicsBySession[session]) {
+		m.reportUnsubscribe(k, m.tables.existingOrNewEntryID(k), session)
 	}
 }
 
 // calleeAdded queues or defers the meta events for a new callee. The before parameter is the registration as it was
 // without that callee, or nil.
-func (a *metaEvents) calleeAdded(k tableKey, id uint64, c *dealer.Callee, before *dealer.Registration) {
-	if before != nil && len(before.Callees) == len(a.tables.registration(k).Callees) { // the callee count is unchanged, so c only replaced an entry of the same session
+func (m *metaEvents) calleeAdded(k tableKey, id uint64, c *dealer.Callee, before *dealer.Registration) {
+	if before != nil && len(before.Callees) == len(m.tables.registration(k).Callees) { // the callee count is unchanged, so c only replaced an entry of the same session
 		return
 	}
-	n, key := &a.nodes[c.Node], sessionEntryKey{k, c.Session}
+	n, key := &m.nodes[c.Node], sessionEntryKey{k, c.Session}
 	_, wasHidden := n.calleesBeforeUnreachable[key]
 	switch {
 	case wasHidden:
 		delete(n.calleesBeforeUnreachable, key)
-		a.decrementOrDelete(a.unreportedRemovalCounts, k)
+		m.decrementOrDelete(m.unreportedRemovalCounts, k)
 	case n.isUntracked(k.realmIndex):
-	case c.Node != 0 && a.directory.sessionsByNode[c.Node].isSyncing:
+	case c.Node != 0 && m.directory.sessionsByNode[c.Node].isSyncing:
 		n.addedCallees = append(n.addedCallees, key)
-		a.unreportedCalleeCounts[k]++
+		m.unreportedCalleeCounts[k]++
 	default:
-		a.reportRegister(k, id, c.Session, a.reportedCalleeCount(k, before))
+		m.reportRegister(k, id, c.Session, m.reportedCalleeCount(k, before))
 	}
 }
 
 // reportedCalleeCount returns the number of a registration's callees for which on_register has been published, but not yet
 // on_unregister.
-func (a *metaEvents) reportedCalleeCount(k tableKey, r *dealer.Registration) int {
-	n := a.unreportedRemovalCounts[k] - a.unreportedCalleeCounts[k]
+func (m *metaEvents) reportedCalleeCount(k tableKey, r *dealer.Registration) int {
+	n := m.unreportedRemovalCounts[k] - m.unreportedCalleeCounts[k]
 	if r != nil {
 		n += len(r.Callees)
 	}
 	return n
 }
 
-func (a *metaEvents) hasRegistrationListener(realm int) bool {
-	return a.hasListener(realm, a.realmState(realm).registrationListenerCount, &registrationMetaTopics)
+func (m *metaEvents) hasRegistrationListener(realm int) bool {
+	return m.hasListener(realm, m.realmState(realm).registrationListenerCount, &registrationMetaTopics)
 }
 
-func (a *metaEvents) reportRegister(k tableKey, id, session uint64, otherCalleeCount int) {
-	if !a.hasRegistrationListener(k.realmIndex) {
+func (m *metaEvents) reportRegister(k tableKey, id, session uint64, otherCalleeCount int) {
+	if !m.hasRegistrationListener(k.realmIndex) {
 		return
 	}
-	if r := a.tables.registration(k); otherCalleeCount <= 0 && r != nil {
-		a.queueEvent(k, metaEventCreate, session, registrationDetails(r))
+	if r := m.tables.registration(k); otherCalleeCount <= 0 && r != nil {
+		m.queueEvent(k, metaEventCreate, session, registrationDetails(r))
 	}
-	a.queueEvent(k, metaEventSessionAdded, session, id)
+	m.queueEvent(k, metaEventSessionAdded, session, id)
 }
 
 // calleeRemoved queues or defers the meta events for a removed callee. The after parameter is the registration without
 // that callee, or nil if the registration has ended.
-func (a *metaEvents) calleeRemoved(k tableKey, id uint64, c *dealer.Callee, after *dealer.Registration) {
-	n, key := &a.nodes[c.Node], sessionEntryKey{k, c.Session}
+func (m *metaEvents) calleeRemoved(k tableKey, id uint64, c *dealer.Callee, after *dealer.Registration) {
+	n, key := &m.nodes[c.Node], sessionEntryKey{k, c.Session}
 	if i := slices.Index(n.addedCallees, key); i >= 0 {
 		n.addedCallees = slices.Delete(n.addedCallees, i, i+1)
-		a.decrementOrDelete(a.unreportedCalleeCounts, k)
+		m.decrementOrDelete(m.unreportedCalleeCounts, k)
 		return
 	}
 	switch {
-	case c.Node != 0 && a.lostNodes.Has(c.Node):
-	case c.Node != 0 && a.tables.unroutedNodes.Has(c.Node):
-		if !a.hasRegistrationListener(k.realmIndex) {
+	case c.Node != 0 && m.lostNodes.Has(c.Node):
+	case c.Node != 0 && m.tables.unroutedNodes.Has(c.Node):
+		if !m.hasRegistrationListener(k.realmIndex) {
 			n.setUntracked(k.realmIndex)
 			return
 		}
@@ -439,23 +439,23 @@ func (a *metaEvents) calleeRemoved(k tableKey, id uint64, c *dealer.Callee, afte
 			n.calleesBeforeUnreachable = map[sessionEntryKey]uint64{}
 		}
 		n.calleesBeforeUnreachable[key] = id
-		a.unreportedRemovalCounts[k]++
+		m.unreportedRemovalCounts[k]++
 	default:
-		a.reportUnregister(k, id, c.Session, a.reportedCalleeCount(k, after))
+		m.reportUnregister(k, id, c.Session, m.reportedCalleeCount(k, after))
 	}
 }
 
-func (a *metaEvents) reportUnregister(k tableKey, id, session uint64, otherCalleeCount int) {
-	if !a.hasRegistrationListener(k.realmIndex) {
+func (m *metaEvents) reportUnregister(k tableKey, id, session uint64, otherCalleeCount int) {
+	if !m.hasRegistrationListener(k.realmIndex) {
 		return
 	}
-	a.queueEvent(k, metaEventSessionRemoved, session, id)
+	m.queueEvent(k, metaEventSessionRemoved, session, id)
 	if otherCalleeCount <= 0 {
-		a.queueEvent(k, metaEventDelete, session, id)
+		m.queueEvent(k, metaEventDelete, session, id)
 	}
 }
 
-func (a *metaEvents) decrementOrDelete(counts map[tableKey]int, k tableKey) {
+func (m *metaEvents) decrementOrDelete(counts map[tableKey]int, k tableKey) {
 	counts[k]--
 	if counts[k] == 0 {
 		delete(counts, k)

@@ -37,97 +37,97 @@ func sortSessionEntryKeys(all []*sessionEntryKey) []*sessionEntryKey {
 
 // beginSync is called before a node's elements are added again. If the node was considered permanently lost, its
 // subscriptions were reported as deleted, and this method schedules new on_create events for them.
-func (a *metaEvents) beginSync(node route.NodeSlot) {
-	if a == nil || !a.lostNodes.Has(uint8(node)) {
+func (m *metaEvents) beginSync(node route.NodeSlot) {
+	if m == nil || !m.lostNodes.Has(uint8(node)) {
 		return
 	}
-	for realm := range a.realms { // these subscriptions were reported as deleted, so they need a new on_create
-		if !a.hasSubscriptionListener(realm) {
+	for realm := range m.realms { // these subscriptions were reported as deleted, so they need a new on_create
+		if !m.hasSubscriptionListener(realm) {
 			continue
 		}
-		for _, k := range a.subscriptionsOnlyOn(realm, node) {
-			a.deferCreateEvent(k)
+		for _, k := range m.subscriptionsOnlyOn(realm, node) {
+			m.deferCreateEvent(k)
 		}
 	}
-	a.lostNodes.Remove(uint8(node))
+	m.lostNodes.Remove(uint8(node))
 }
 
 // reportRemovalsAfterSync queues the meta events for the callees and interests that a node had when it became unreachable, and
 // no longer has.
-func (a *metaEvents) reportRemovalsAfterSync(node route.NodeSlot) {
-	if a == nil {
+func (m *metaEvents) reportRemovalsAfterSync(node route.NodeSlot) {
+	if m == nil {
 		return
 	}
-	n := &a.nodes[node]
+	n := &m.nodes[node]
 	var callees, topics []*sessionEntryKey
 	for c := range n.calleesBeforeUnreachable {
 		callees = append(callees, &c)
 	}
 	for _, c := range sortSessionEntryKeys(callees) {
-		a.decrementOrDelete(a.unreportedRemovalCounts, c.tableKey)
-		a.reportUnregister(c.tableKey, n.calleesBeforeUnreachable[*c], c.session, a.reportedCalleeCount(c.tableKey, a.tables.registration(c.tableKey)))
+		m.decrementOrDelete(m.unreportedRemovalCounts, c.tableKey)
+		m.reportUnregister(c.tableKey, n.calleesBeforeUnreachable[*c], c.session, m.reportedCalleeCount(c.tableKey, m.tables.registration(c.tableKey)))
 	}
 	for k := range n.topicsBeforeUnreachable {
 		topics = append(topics, &sessionEntryKey{tableKey: k}) // an interest belongs to the node, not to a session
 	}
 	for _, x := range sortSessionEntryKeys(topics) {
 		k := x.tableKey
-		a.decrementOrDelete(a.unreportedRemovalCounts, k)
-		if a.hasSubscriptionListener(k.realmIndex) {
-			a.reportInterestRemoved(k, a.tables.existingOrNewEntryID(k), node, a.tables.subscriptionEntry(k))
+		m.decrementOrDelete(m.unreportedRemovalCounts, k)
+		if m.hasSubscriptionListener(k.realmIndex) {
+			m.reportInterestRemoved(k, m.tables.existingOrNewEntryID(k), node, m.tables.subscriptionEntry(k))
 		}
 	}
 	n.calleesBeforeUnreachable, n.topicsBeforeUnreachable = nil, nil
 }
 
 // reportAddedCallees queues the deferred meta events for the callees that were added while the node resent its set.
-func (a *metaEvents) reportAddedCallees(node route.NodeSlot) {
-	if a == nil {
+func (m *metaEvents) reportAddedCallees(node route.NodeSlot) {
+	if m == nil {
 		return
 	}
-	n := &a.nodes[node]
+	n := &m.nodes[node]
 	addedCallees := n.addedCallees
 	n.addedCallees, n.untrackedRealms = nil, nil
 	for _, c := range addedCallees {
-		r := a.tables.registration(c.tableKey)
-		otherCalleeCount := a.reportedCalleeCount(c.tableKey, r)
-		a.decrementOrDelete(a.unreportedCalleeCounts, c.tableKey)
+		r := m.tables.registration(c.tableKey)
+		otherCalleeCount := m.reportedCalleeCount(c.tableKey, r)
+		m.decrementOrDelete(m.unreportedCalleeCounts, c.tableKey)
 		if r.Callee(uint8(node), c.session) != nil {
-			a.reportRegister(c.tableKey, r.ID, c.session, otherCalleeCount)
+			m.reportRegister(c.tableKey, r.ID, c.session, otherCalleeCount)
 		}
 	}
 }
 
 // nodeGone queues the meta events for the callees and subscribers of a permanently lost node. It scans all
 // subscriptions of each realm in which a local client subscribes to subscription meta events.
-func (a *metaEvents) nodeGone(node route.NodeSlot) {
-	if a == nil {
+func (m *metaEvents) nodeGone(node route.NodeSlot) {
+	if m == nil {
 		return
 	}
-	a.lostNodes.Add(uint8(node))
-	n := &a.nodes[node]
+	m.lostNodes.Add(uint8(node))
+	n := &m.nodes[node]
 	for _, c := range n.addedCallees {
-		a.decrementOrDelete(a.unreportedCalleeCounts, c.tableKey)
+		m.decrementOrDelete(m.unreportedCalleeCounts, c.tableKey)
 	}
 	n.addedCallees = nil
-	for realm := range a.realms {
-		if a.hasSubscriptionListener(realm) {
-			a.reportNodeUnsubscribes(realm, node)
+	for realm := range m.realms {
+		if m.hasSubscriptionListener(realm) {
+			m.reportNodeUnsubscribes(realm, node)
 		}
 	}
-	a.reportRemovalsAfterSync(node)
-	for realm := range a.realms {
-		if a.hasSubscriptionListener(realm) {
-			a.reportLostNodeTopicsDeleted(realm, node)
+	m.reportRemovalsAfterSync(node)
+	for realm := range m.realms {
+		if m.hasSubscriptionListener(realm) {
+			m.reportLostNodeTopicsDeleted(realm, node)
 		}
 	}
 	n.untrackedRealms = nil
 }
 
 // reportNodeUnsubscribes queues on_unsubscribe for all tracked subscribers of the node.
-func (a *metaEvents) reportNodeUnsubscribes(realm int, node route.NodeSlot) {
+func (m *metaEvents) reportNodeUnsubscribes(realm int, node route.NodeSlot) {
 	var all []*sessionEntryKey
-	for k, subscribers := range a.realms[realm].subscribersByTopic {
+	for k, subscribers := range m.realms[realm].subscribersByTopic {
 		for _, x := range subscribers {
 			if x.node == node {
 				all = append(all, &sessionEntryKey{k, x.session})
@@ -135,23 +135,23 @@ func (a *metaEvents) reportNodeUnsubscribes(realm int, node route.NodeSlot) {
 		}
 	}
 	for _, x := range sortSessionEntryKeys(all) {
-		a.reportUnsubscribe(x.tableKey, a.tables.existingOrNewEntryID(x.tableKey), x.session)
+		m.reportUnsubscribe(x.tableKey, m.tables.existingOrNewEntryID(x.tableKey), x.session)
 	}
 }
 
 // reportLostNodeTopicsDeleted queues on_delete for the subscriptions that only a lost node had, although they are still in the
 // tables.
-func (a *metaEvents) reportLostNodeTopicsDeleted(realm int, node route.NodeSlot) {
-	for _, k := range a.subscriptionsOnlyOn(realm, node) {
-		a.reportTopicDeleted(k, a.tables.existingOrNewEntryID(k))
+func (m *metaEvents) reportLostNodeTopicsDeleted(realm int, node route.NodeSlot) {
+	for _, k := range m.subscriptionsOnlyOn(realm, node) {
+		m.reportTopicDeleted(k, m.tables.existingOrNewEntryID(k))
 	}
 }
 
 // subscriptionsOnlyOn returns the subscriptions that are in the tables only because of a node that is gone.
-func (a *metaEvents) subscriptionsOnlyOn(realm int, node route.NodeSlot) (all []tableKey) {
-	for e := range a.tables.draftSnapshots[realm].Broker.All {
+func (m *metaEvents) subscriptionsOnlyOn(realm int, node route.NodeSlot) (all []tableKey) {
+	for e := range m.tables.draftSnapshots[realm].Broker.All {
 		k := tableKey{realm, wire.Interest, e.Match, e.Topic}
-		if e.Nodes.Has(uint8(node)) && !a.hasSubscribers(e) && a.unreportedRemovalCounts[k] == 0 && !wamp.IsReservedURI(wamp.UnsafeBytes(e.Topic)) {
+		if e.Nodes.Has(uint8(node)) && !m.hasSubscribers(e) && m.unreportedRemovalCounts[k] == 0 && !wamp.IsReservedURI(wamp.UnsafeBytes(e.Topic)) {
 			all = append(all, k)
 		}
 	}

@@ -156,18 +156,18 @@ func (d *Directory) NextEvent(random uint64) ([]byte, bool) {
 	return n.encodeBuffer[len(b):], true
 }
 
-func (n *metaEventQueue) pop() (item queuedMetaEvent, ok bool) {
-	if n.headIndex == len(n.events) {
+func (q *metaEventQueue) pop() (item queuedMetaEvent, ok bool) {
+	if q.headIndex == len(q.events) {
 		return item, false
 	}
-	item = n.events[n.headIndex]
-	n.events[n.headIndex] = queuedMetaEvent{}
-	n.headIndex++
-	if n.headIndex == len(n.events) {
-		n.events = n.events[:0]
-		n.headIndex = 0
-		if cap(n.events) > maxIdleQueueCapacity {
-			n.events = nil
+	item = q.events[q.headIndex]
+	q.events[q.headIndex] = queuedMetaEvent{}
+	q.headIndex++
+	if q.headIndex == len(q.events) {
+		q.events = q.events[:0]
+		q.headIndex = 0
+		if cap(q.events) > maxIdleQueueCapacity {
+			q.events = nil
 		}
 	}
 	return item, true

@@ -104,10 +104,10 @@ func (d *Directory) banSessions(realm int, authIDs map[string]bool, nodes broker
 
 // Ban ends those topic memberships of banned users that are in their grace period or belong to an unreachable node. It
 // scans all topics that have members.
-func (t *Rooms) Ban(bans BannedUsersByRealm, unreachable broker.NodeSet, now int64) {
+func (rs *Rooms) Ban(bans BannedUsersByRealm, unreachable broker.NodeSet, now int64) {
 	isAwayOrUnreachable := func(s *storedMembership) bool { return s.isInGracePeriod() || unreachable.Has(uint8(s.node)) }
 	var ended []membership
-	for _, r := range t.rooms {
+	for _, r := range rs.rooms {
 		banned := bans[r.key.realm]
 		collect := func(m membership) bool {
 			if _, ok := banned[m.AuthID]; ok && isAwayOrUnreachable(&m.storedMembership) {
@@ -129,7 +129,7 @@ func (t *Rooms) Ban(bans BannedUsersByRealm, unreachable broker.NodeSet, now int
 	}
 	slices.SortFunc(ended, func(a, b membership) int { return cmp.Compare(a.element, b.element) })
 	for _, m := range ended {
-		t.dropWithLeaveMarker(t.rooms[roomKey{m.Realm, m.Topic}], &m, now)
+		rs.dropWithLeaveMarker(rs.rooms[roomKey{m.Realm, m.Topic}], &m, now)
 	}
 }
 

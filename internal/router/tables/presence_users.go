@@ -114,11 +114,11 @@ func (d *Directory) ensureUsersCounted(realm int) *onlineUsers {
 
 // ensureUsers returns the realm's user state, and creates it if necessary. It does not start counting sessions per
 // user.
-func (l *realmSessions) ensureUsers() *onlineUsers {
-	if l.users == nil {
-		l.users = &onlineUsers{graceEntryByAuthID: map[string]*list.Element{}}
+func (s *realmSessions) ensureUsers() *onlineUsers {
+	if s.users == nil {
+		s.users = &onlineUsers{graceEntryByAuthID: map[string]*list.Element{}}
 	}
-	return l.users
+	return s.users
 }
 
 // HasRecentUsers reports whether a user of the realm is in the grace period.

@@ -46,44 +46,44 @@ func sessionOf(name string, id uint64) string {
 	return string(wire.AppendSession(nil, "r", id, &principal))
 }
 
-func (c *presenceFixture) join(name string, id uint64) {
-	c.d.RemoteAdd(1, sessionOf(name, id))
-	c.wait(0)
+func (f *presenceFixture) join(name string, id uint64) {
+	f.d.RemoteAdd(1, sessionOf(name, id))
+	f.wait(0)
 }
-func (c *presenceFixture) leave(name string, id uint64) {
-	c.d.RemoteRemove(1, sessionOf(name, id))
-	c.wait(0)
+func (f *presenceFixture) leave(name string, id uint64) {
+	f.d.RemoteRemove(1, sessionOf(name, id))
+	f.wait(0)
 }
 
 // wait advances time, and ticks the directory whenever it requests a tick.
-func (c *presenceFixture) wait(d time.Duration) {
-	end := c.now + int64(d)
+func (f *presenceFixture) wait(d time.Duration) {
+	end := f.now + int64(d)
 	for {
-		c.d.Tick(c.now)
-		at := c.d.WakeAt()
+		f.d.Tick(f.now)
+		at := f.d.WakeAt()
 		if at == 0 || at > end {
 			break
 		}
-		c.now = max(c.now, at)
+		f.now = max(f.now, at)
 	}
-	c.now = end
+	f.now = end
 }
 
 // events returns the user events since the last call.
-func (c *presenceFixture) events() string {
-	c.listen()
-	all := strings.Join(c.users, " ")
-	c.users = nil
+func (f *presenceFixture) events() string {
+	f.listen()
+	all := strings.Join(f.users, " ")
+	f.users = nil
 	return all
 }
 
 // list returns the users that are online.
-func (c *presenceFixture) list() (names []string) {
+func (f *presenceFixture) list() (names []string) {
 	q := &route.Query{Kind: route.QueryOnlineUsers, Serializer: wamp.MsgPack, Realm: "r", MaxBytes: 1 << 20}
-	a, counted := c.d.Users(q)
+	a, counted := f.d.Users(q)
 	for !counted {
-		c.wait(0)
-		a, counted = c.d.Users(q)
+		f.wait(0)
+		a, counted = f.d.Users(q)
 	}
 	args, _ := codec.ReadPayload(wamp.MsgPack, a.Made().Payload)
 	for _, v := range args[0].([]any) {
@@ -92,10 +92,10 @@ func (c *presenceFixture) list() (names []string) {
 	return names
 }
 
-func (c *presenceFixture) expect(want string) {
-	c.t.Helper()
-	if got := c.events(); got != want {
-		c.t.Fatalf("got the events %q, want %q", got, want)
+func (f *presenceFixture) expect(want string) {
+	f.t.Helper()
+	if got := f.events(); got != want {
+		f.t.Fatalf("got the events %q, want %q", got, want)
 	}
 }
 

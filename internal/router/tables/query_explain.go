@@ -29,8 +29,8 @@ type Explainer struct {
 
 // MatchingSubscriptions returns the ids of the subscriptions that match q.URI, and the local workers that have subscribers for
 // them. The caller collects the subscribers from those workers, and passes them to Explain.
-func (x *Explainer) MatchingSubscriptions(q *route.Query) (ids []uint64, workers broker.WorkerSet) {
-	if r := x.Realms.Get(q.Realm); r != nil {
+func (ex *Explainer) MatchingSubscriptions(q *route.Query) (ids []uint64, workers broker.WorkerSet) {
+	if r := ex.Realms.Get(q.Realm); r != nil {
 		for _, e := range r.Cell.Load().Broker.Match(wamp.UnsafeBytes(q.URI), nil) {
 			ids = append(ids, e.ID)
 			workers |= e.Workers
@@ -41,30 +41,30 @@ func (x *Explainer) MatchingSubscriptions(q *route.Query) (ids []uint64, workers
 
 // Explain returns the response to route.QueryExplain. The subscribers parameter lists the subscribers that the local
 // workers have reported.
-func (x *Explainer) Explain(q *route.Query, subscribers []route.Subscribers) route.Response {
-	r := x.Realms.Get(q.Realm)
+func (ex *Explainer) Explain(q *route.Query, subscribers []route.Subscribers) route.Response {
+	r := ex.Realms.Get(q.Realm)
 	if r == nil {
 		return route.Response{Err: wamp.ErrNoSuchRealm}
 	}
 	s := r.Cell.Load()
 	subscriptions := []any{}
 	for _, e := range s.Broker.Match(wamp.UnsafeBytes(q.URI), nil) {
-		subscriptions = append(subscriptions, x.describeSubscription(q, e, subscribers))
+		subscriptions = append(subscriptions, ex.describeSubscription(q, e, subscribers))
 	}
 	var call any
 	if p := route.FindHTTPProcedure(r, wamp.Exact, q.URI); p != nil { // clients may read this result, so it omits the URL
 		call = codec.Dict{{Key: "procedure", Value: p.Procedure}, {Key: "match", Value: p.Match.String()}, {Key: "why", Value: "it sends the call to an HTTP backend (http_procedures); explain --admin shows the URL"}}
 	} else if c := s.Dealer.Match(wamp.UnsafeBytes(q.URI)); c != nil {
-		call = x.describeCall(q, c)
-	} else if x.IsBuiltin(q.URI) {
+		call = ex.describeCall(q, c)
+	} else if ex.IsBuiltin(q.URI) {
 		call = codec.Dict{{Key: "procedure", Value: q.URI}, {Key: "match", Value: wamp.Exact.String()}, {Key: "why", Value: "each node answers it itself"}}
 	}
 	nodes := []any{}
-	for i := range x.OtherNodes {
-		nodes = append(nodes, x.OtherNodes[i].toDict())
+	for i := range ex.OtherNodes {
+		nodes = append(nodes, ex.OtherNodes[i].toDict())
 	}
 	return q.Return([]any{codec.Dict{
-		{Key: "uri", Value: q.URI}, {Key: "realm", Value: q.Realm}, {Key: "node", Value: x.DescribeNode(0).Name},
+		{Key: "uri", Value: q.URI}, {Key: "realm", Value: q.Realm}, {Key: "node", Value: ex.DescribeNode(0).Name},
 		{Key: "publication", Value: subscriptions}, {Key: "call", Value: call}, {Key: "nodes", Value: nodes},
 		{Key: "roles", Value: explainRoles(r, q.URI)},
 	}}, nil)
@@ -109,19 +109,19 @@ func explainRoles(r *route.Realm, queriedURI string) []any {
 
 // describeSubscription lists the receivers of one subscription: its local sessions, and the other nodes that have
 // subscribers.
-func (x *Explainer) describeSubscription(q *route.Query, e *broker.Entry, subscribers []route.Subscribers) codec.Dict {
+func (ex *Explainer) describeSubscription(q *route.Query, e *broker.Entry, subscribers []route.Subscribers) codec.Dict {
 	sessions, total := []any{}, 0
 	for i := range subscribers {
 		if h := &subscribers[i]; h.Subscription == e.ID {
 			total += h.Total
 			for _, id := range h.Sessions {
-				sessions = append(sessions, x.describeSession(q, id))
+				sessions = append(sessions, ex.describeSession(q, id))
 			}
 		}
 	}
 	nodes := []any{}
 	for n := range e.Nodes.Each {
-		nodes = append(nodes, x.DescribeNode(route.NodeSlot(n)).toDict())
+		nodes = append(nodes, ex.DescribeNode(route.NodeSlot(n)).toDict())
 	}
 	return codec.Dict{
 		{Key: "subscription", Value: e.ID}, {Key: "match", Value: e.Match.String()}, {Key: "topic", Value: e.Topic},
@@ -131,11 +131,11 @@ func (x *Explainer) describeSubscription(q *route.Query, e *broker.Entry, subscr
 
 // describeCall lists the callees of a registration in order of precedence. For each callee, it explains under which
 // condition the callee receives calls.
-func (x *Explainer) describeCall(q *route.Query, r *dealer.Registration) codec.Dict {
+func (ex *Explainer) describeCall(q *route.Query, r *dealer.Registration) codec.Dict {
 	callees, activeCalleeCount := []any{}, len(r.Called())
 	for i := range r.Callees {
 		c := &r.Callees[i]
-		d := append(x.describeSession(q, c.Session), x.DescribeNode(route.NodeSlot(c.Node)).toDict()...)
+		d := append(ex.describeSession(q, c.Session), ex.DescribeNode(route.NodeSlot(c.Node)).toDict()...)
 		d = append(d, codec.DictEntry{Key: "called", Value: i < activeCalleeCount}, codec.DictEntry{Key: "why", Value: explainCalleeSelection(r, i)})
 		if c.Concurrency > 0 {
 			d = append(d, codec.DictEntry{Key: "concurrency", Value: uint64(c.Concurrency)})
@@ -168,9 +168,9 @@ func explainCalleeSelection(r *dealer.Registration, i int) string {
 }
 
 // describeSession returns the id of a session, with its authid and authrole if the directory has them.
-func (x *Explainer) describeSession(q *route.Query, session uint64) codec.Dict {
+func (ex *Explainer) describeSession(q *route.Query, session uint64) codec.Dict {
 	d := codec.Dict{{Key: "session", Value: session}}
-	if p, _, ok := x.Directory.Who(q.Realm, session); ok {
+	if p, _, ok := ex.Directory.Who(q.Realm, session); ok {
 		d = append(d, codec.DictEntry{Key: "authid", Value: p.AuthID}, codec.DictEntry{Key: "authrole", Value: p.AuthRole})
 	}
 	return d
@@ -185,8 +185,8 @@ func (n NodeInfo) toDict() codec.Dict {
 }
 
 // CountMembers returns the number of users that are members of a topic.
-func (t *Rooms) CountMembers(realm, topic string) int {
-	r := t.rooms[roomKey{realm, topic}]
+func (rs *Rooms) CountMembers(realm, topic string) int {
+	r := rs.rooms[roomKey{realm, topic}]
 	if r == nil {
 		return 0
 	}

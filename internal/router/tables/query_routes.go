@@ -169,15 +169,15 @@ func subscriptionDetails(id uint64, created int64, match wamp.Match, uri string)
 // idsByMatchPolicy groups ids by match policy. Empty lists are encoded as [], not as null.
 type idsByMatchPolicy [wamp.Wildcard + 1][]uint64
 
-func (l *idsByMatchPolicy) add(m wamp.Match, id uint64) { l[m] = append(l[m], id) }
+func (byPolicy *idsByMatchPolicy) add(m wamp.Match, id uint64) { byPolicy[m] = append(byPolicy[m], id) }
 
-func (l *idsByMatchPolicy) toResponse(q *route.Query, total int) route.Response {
+func (byPolicy *idsByMatchPolicy) toResponse(q *route.Query, total int) route.Response {
 	if idListExceedsMaxBytes(q, total) {
 		return route.Response{Err: wamp.ErrPayloadSizeExceeded, Text: "the list of ids does not fit in one message"}
 	}
 	var d codec.Dict
-	for m := range l {
-		ids := l[m]
+	for m := range byPolicy {
+		ids := byPolicy[m]
 		if ids == nil {
 			ids = []uint64{}
 		}

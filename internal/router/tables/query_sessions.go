@@ -131,20 +131,20 @@ func (p *PartialResponse) sessionListResponse(q *route.Query) route.Response {
 	return q.Return([]any{ids}, nil)
 }
 
-func (l *realmSessions) countMatchingSessions(q *route.Query) (n int) {
+func (s *realmSessions) countMatchingSessions(q *route.Query) (n int) {
 	if !q.Filtered {
-		return l.visibleSessions.length
+		return s.visibleSessions.length
 	}
 	for _, role := range q.Roles {
-		n += l.sessionsByRole[role].count
+		n += s.sessionsByRole[role].count
 	}
 	return n
 }
 
 // roleNumbers returns the sorted numbers of the roles in the query's filter.
-func (l *realmSessions) roleNumbers(q *route.Query) (roles []uint32) {
+func (s *realmSessions) roleNumbers(q *route.Query) (roles []uint32) {
 	for _, role := range q.Roles {
-		if r, known := l.sessionsByRole[role]; known {
+		if r, known := s.sessionsByRole[role]; known {
 			roles = append(roles, r.roleNumber)
 		}
 	}
@@ -153,8 +153,8 @@ func (l *realmSessions) roleNumbers(q *route.Query) (roles []uint32) {
 }
 
 // listMatchingSessions returns the sorted ids of the sessions that match the query. It scans all sessions.
-func (l *realmSessions) listMatchingSessions(q *route.Query) []uint64 {
-	ids := l.visibleSessions.snapshot().appendIDs([]uint64{}, q.Filtered, l.roleNumbers(q))
+func (s *realmSessions) listMatchingSessions(q *route.Query) []uint64 {
+	ids := s.visibleSessions.snapshot().appendIDs([]uint64{}, q.Filtered, s.roleNumbers(q))
 	slices.Sort(ids)
 	return ids
 }

@@ -185,10 +185,10 @@ func (t *Tables) cancelRegister(f *pendingChange, op *route.Op, out []Effect) ([
 	return append(out, Effect{Kind: TxProposalResult, Worker: w.op.Worker, Token: w.proposalID, Err: wamp.ErrCanceled}), true
 }
 
-// precedesClaim reports whether the local claim f is earlier than the peer's claim c. The name parameter is the local node's
+// precedesClaim reports whether the local claim p is earlier than the peer's claim c. The name parameter is the local node's
 // name. All nodes order claims in the same way.
-func (f *pendingChange) precedesClaim(name string, c *remoteClaim) bool {
-	mine := dealer.Callee{Order: f.element.HybridClock, NodeName: name, Session: f.element.Session}
+func (p *pendingChange) precedesClaim(name string, c *remoteClaim) bool {
+	mine := dealer.Callee{Order: p.element.HybridClock, NodeName: name, Session: p.element.Session}
 	theirs := dealer.Callee{Order: c.hybridTimestamp, NodeName: c.nodeName, Session: c.session}
 	return mine.Before(&theirs)
 }

@@ -15,23 +15,23 @@ import "kleeblatt/internal/router/route"
 
 // realmFor returns the realm in which an event or tombstone belongs, with all tombstones of that name. An event opens
 // the realm, and a tombstone does not. The result is nil if the name is invalid or the realm cannot be opened.
-func (t *Retention) realmFor(name string, isTombstone bool) *route.Realm {
-	if !isTombstone && t.config.Realms.Open(name) == nil {
+func (ret *Retention) realmFor(name string, isTombstone bool) *route.Realm {
+	if !isTombstone && ret.config.Realms.Open(name) == nil {
 		return nil
 	}
-	if r := t.existingRealm(name); r != nil {
+	if r := ret.existingRealm(name); r != nil {
 		return r
 	}
-	return t.config.Realms.Placeholder(name)
+	return ret.config.Realms.Placeholder(name)
 }
 
 // existingRealm is like realmFor, but returns nil for a closed realm without tombstones.
-func (t *Retention) existingRealm(name string) *route.Realm {
-	r, held := t.config.Realms.Get(name), t.tombstoneUsage.realms[name]
+func (ret *Retention) existingRealm(name string) *route.Realm {
+	r, held := ret.config.Realms.Get(name), ret.tombstoneUsage.realms[name]
 	switch {
 	case r != nil && !r.Freed():
 		if held != nil && held.realm != r {
-			t.moveTombstones(held, r)
+			ret.moveTombstones(held, r)
 		}
 		return r
 	case held != nil:
@@ -41,40 +41,40 @@ func (t *Retention) existingRealm(name string) *route.Realm {
 }
 
 // RealmsFreed keeps the tombstones of realms that have just been freed.
-func (t *Retention) RealmsFreed(freed []*route.Realm) {
+func (ret *Retention) RealmsFreed(freed []*route.Realm) {
 	for _, r := range freed {
-		if held := t.tombstoneUsage.realms[r.Name]; held != nil && held.realm == r {
-			t.moveTombstones(held, t.config.Realms.Placeholder(r.Name))
+		if held := ret.tombstoneUsage.realms[r.Name]; held != nil && held.realm == r {
+			ret.moveTombstones(held, ret.config.Realms.Placeholder(r.Name))
 		}
 	}
 }
 
 // renewPlaceholders applies a reloaded configuration to the tombstones of closed realms.
-func (t *Retention) renewPlaceholders() {
+func (ret *Retention) renewPlaceholders() {
 	renewed := map[*route.Realm]bool{}
-	for _, k := range t.entryList {
+	for _, k := range ret.entryList {
 		if !k.realm.Opened() && !renewed[k.realm] {
-			t.moveTombstones(t.tombstoneUsage.realms[k.realm.Name], t.config.Realms.Placeholder(k.realm.Name))
+			ret.moveTombstones(ret.tombstoneUsage.realms[k.realm.Name], ret.config.Realms.Placeholder(k.realm.Name))
 			renewed[k.realm] = true
 		}
 	}
 }
 
 // moveTombstones moves the tombstones of a realm without events to another instance of that realm, which is empty.
-func (t *Retention) moveTombstones(held *realmTombstones, to *route.Realm) {
+func (ret *Retention) moveTombstones(held *realmTombstones, to *route.Realm) {
 	to.SetRetained(held.realm.Retained())
 	held.realm.SetRetained(nil)
 	held.realm = to
 	for _, k := range held.evictionQueue.entries {
 		k.realm = to
-		t.tombstoneUsage.inClosedRealms.remove(k)
-		t.indexIfRealmIsClosed(k)
+		ret.tombstoneUsage.inClosedRealms.remove(k)
+		ret.indexIfRealmIsClosed(k)
 	}
 }
 
 // indexIfRealmIsClosed lets other realms evict a tombstone, if its realm is closed and it is not from Clear.
-func (t *Retention) indexIfRealmIsClosed(k *retainedEntry) {
+func (ret *Retention) indexIfRealmIsClosed(k *retainedEntry) {
 	if !k.realm.Opened() && !isClearTombstone(k.event) {
-		t.tombstoneUsage.inClosedRealms.add(k)
+		ret.tombstoneUsage.inClosedRealms.add(k)
 	}
 }

@@ -6,9 +6,9 @@ import (
 )
 
 // Current returns the encoded elements of all retained events and tombstones in the realms for which want returns true.
-func (t *Retention) Current(want func(realm string) bool) []string {
+func (ret *Retention) Current(want func(realm string) bool) []string {
 	var elements []string
-	for _, k := range t.entryList {
+	for _, k := range ret.entryList {
 		if want(k.realm.Name) {
 			elements = append(elements, k.element)
 		}
@@ -46,20 +46,20 @@ func RetainedPublishTime(element string) (published int64, ok bool) {
 
 // Adopt immediately adds a retained event that was restored with Inherit to this node's set, so that it is replicated.
 // It is used when no other node has the event.
-func (t *Retention) Adopt(element string, out []Effect) []Effect {
-	k := t.entries[t.eventsByElement[element]]
+func (ret *Retention) Adopt(element string, out []Effect) []Effect {
+	k := ret.entries[ret.eventsByElement[element]]
 	if k == nil || k.lostOwnerAt == 0 {
 		return out
 	}
 	k.ownedLocally, k.lostOwnerAt = true, 0
-	return t.proposeSetChange(true, k.element, out)
+	return ret.proposeSetChange(true, k.element, out)
 }
 
 // RestartAdoption restarts the delay after which this node takes over the retained events in Retention.urgentUnownedEntries.
 // The delay differs between nodes, so that only one of them takes each event. Without the restart, the delay could have
 // passed on all nodes, and each would take every event.
-func (t *Retention) RestartAdoption(now int64) {
-	for _, k := range t.urgentUnownedEntries {
+func (ret *Retention) RestartAdoption(now int64) {
+	for _, k := range ret.urgentUnownedEntries {
 		if k.lostOwnerAt != 0 {
 			k.lostOwnerAt = max(now, 1)
 		}
@@ -68,17 +68,17 @@ func (t *Retention) RestartAdoption(now int64) {
 
 // Expired reports whether a retained event has expired or, for a tombstone, whether it is old enough to be dropped (see
 // dropTimeOf).
-func (t *Retention) Expired(element string) bool {
+func (ret *Retention) Expired(element string) bool {
 	x, _ := wire.ParseElement(element)
 	e, err := decodeRetainedEvent(&x)
-	r := t.realmFor(x.Realm, true)
-	return err == nil && r != nil && t.isDueToExpire(&retainedEntry{expiresAt: expiryOrDropTimeOf(&retainedEntry{realm: r, event: e})})
+	r := ret.realmFor(x.Realm, true)
+	return err == nil && r != nil && ret.isDueToExpire(&retainedEntry{expiresAt: expiryOrDropTimeOf(&retainedEntry{realm: r, event: e})})
 }
 
 // CountByRealm returns the number of events and tombstones of each realm that has any.
-func (t *Retention) CountByRealm() map[string]int {
+func (ret *Retention) CountByRealm() map[string]int {
 	counts := map[string]int{}
-	for _, k := range t.entryList {
+	for _, k := range ret.entryList {
 		counts[k.realm.Name]++
 	}
 	return counts

@@ -12,16 +12,16 @@ import (
 	"pgregory.net/rapid"
 )
 
-func (x *retentionCluster) partition(i, j int) {
-	x.nodes[i].partitioned[j], x.nodes[j].partitioned[i] = true, true
+func (c *retentionCluster) partition(i, j int) {
+	c.nodes[i].partitioned[j], c.nodes[j].partitioned[i] = true, true
 }
 
 // expectLatest checks the publication that each node hands to a subscriber with role x.
-func (x *retentionCluster) expectLatest(want uint64) {
-	for _, n := range x.nodes {
+func (c *retentionCluster) expectLatest(want uint64) {
+	for _, n := range c.nodes {
 		got := n.all.Get("r").Retained().AppendFor(nil, broker.Key{Match: wamp.Exact, Topic: "t"}, 9, "", "x")
 		if len(got) != 1 || got[0].ID != want {
-			x.t.Fatal(fmt.Sprintf("%s has %v, want publication %d", n.name, x.holds(slices.Index(x.nodes, n)), want))
+			c.t.Fatal(fmt.Sprintf("%s has %v, want publication %d", n.name, c.holds(slices.Index(c.nodes, n)), want))
 		}
 	}
 }

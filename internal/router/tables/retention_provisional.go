@@ -14,8 +14,8 @@ type provisionalTimes struct {
 }
 
 // SetStampLead specifies by how many milliseconds the time of new events is ahead of SetWall, and whether it is provisional.
-func (t *Retention) SetStampLead(millis int64, isProvisional bool) {
-	t.provisional.leadMillis, t.provisional.isProvisional = millis, isProvisional
+func (ret *Retention) SetStampLead(millis int64, isProvisional bool) {
+	ret.provisional.leadMillis, ret.provisional.isProvisional = millis, isProvisional
 }
 
 func hasProvisionalTime(k *retainedEntry) bool {
@@ -23,18 +23,18 @@ func hasProvisionalTime(k *retainedEntry) bool {
 }
 
 // RedateFutureEvents lets the events whose provisional time is later than wall age from wall, on which a majority agrees.
-func (t *Retention) RedateFutureEvents(wall int64) {
-	if !t.provisional.needsRedating {
+func (ret *Retention) RedateFutureEvents(wall int64) {
+	if !ret.provisional.needsRedating {
 		return
 	}
-	t.provisional.needsRedating = false
-	for _, k := range slices.Clone(t.expiryQueue.entries) {
+	ret.provisional.needsRedating = false
+	for _, k := range slices.Clone(ret.expiryQueue.entries) {
 		if !hasProvisionalTime(k) {
 			continue
 		}
 		published, expires := PublishAndExpiryTimes(k.realm, k.event)
-		t.expiryQueue.remove(k)
+		ret.expiryQueue.remove(k)
 		k.expiresAt = min(k.expiresAt, wall+expires-published)
-		t.expiryQueue.add(k)
+		ret.expiryQueue.add(k)
 	}
 }

@@ -45,25 +45,25 @@ func newRetentionCluster(t interface{ Fatal(args ...any) }, n, most int) *retent
 }
 
 // join adds a node, and sends it the events that the others own.
-func (x *retentionCluster) join(name string) int {
+func (c *retentionCluster) join(name string) int {
 	realms, err := route.NewRealms(route.RealmConfig{Name: "r"})
 	if err != nil {
-		x.t.Fatal(err)
+		c.t.Fatal(err)
 	}
 	n := &retentionNode{all: realms, part: map[string]bool{}, name: name, partitioned: map[int]bool{}}
-	n.r = NewRetention(RetentionConfig{NodeName: name, Realms: realms, MaxEventsPerRealm: x.max})
-	x.nodes = append(x.nodes, n)
-	for i, o := range x.nodes[:len(x.nodes)-1] {
+	n.r = NewRetention(RetentionConfig{NodeName: name, Realms: realms, MaxEventsPerRealm: c.max})
+	c.nodes = append(c.nodes, n)
+	for i, o := range c.nodes[:len(c.nodes)-1] {
 		if !o.dead {
-			x.sendAll(i, len(x.nodes)-1)
+			c.sendAll(i, len(c.nodes)-1)
 		}
 	}
-	return len(x.nodes) - 1
+	return len(c.nodes) - 1
 }
 
 // run applies the proposals of node i to its OR-Set, and delivers them to the reachable nodes.
-func (x *retentionCluster) run(i int) {
-	n := x.nodes[i]
+func (c *retentionCluster) run(i int) {
+	n := c.nodes[i]
 	for len(n.tx) > 0 {
 		fx := n.tx[0]
 		op := fx.Op
@@ -73,51 +73,51 @@ func (x *retentionCluster) run(i int) {
 			continue
 		}
 		if n.part[op.Element] == op.Add {
-			x.t.Fatal("added or removed twice by ", n.name)
+			c.t.Fatal("added or removed twice by ", n.name)
 		}
 		n.part[op.Element] = op.Add
-		for j := range x.nodes {
-			if x.reach(i, j) {
-				x.send(i, j, op)
+		for j := range c.nodes {
+			if c.reach(i, j) {
+				c.send(i, j, op)
 			}
 		}
 	}
 }
 
-func (x *retentionCluster) reach(i, j int) bool {
-	return i != j && !x.nodes[i].dead && !x.nodes[j].dead && !x.nodes[i].partitioned[j]
+func (c *retentionCluster) reach(i, j int) bool {
+	return i != j && !c.nodes[i].dead && !c.nodes[j].dead && !c.nodes[i].partitioned[j]
 }
 
-func (x *retentionCluster) send(from, to int, op SetChange) {
-	n := x.nodes[to]
+func (c *retentionCluster) send(from, to int, op SetChange) {
+	n := c.nodes[to]
 	if !op.Add {
-		n.r.RemoteRemove(slotFor(to, from), op.Element, x.at)
+		n.r.RemoteRemove(slotFor(to, from), op.Element, c.at)
 		return
 	}
 	var err error
 	var clock uint64
 	n.tx, clock, err = n.r.RemoteAdd(slotFor(to, from), op.Element, n.tx)
 	if err != nil {
-		x.t.Fatal(err)
+		c.t.Fatal(err)
 	}
-	if s := n.r.Stats(); x.max > 0 && s.Events > x.max {
-		x.t.Fatal(n.name, " holds ", s.Events, " events")
+	if s := n.r.Stats(); c.max > 0 && s.Events > c.max {
+		c.t.Fatal(n.name, " holds ", s.Events, " events")
 	}
-	x.clock = max(x.clock, clock)
-	x.run(to)
+	c.clock = max(c.clock, clock)
+	c.run(to)
 }
 
-func (x *retentionCluster) sendAll(from, to int) {
-	x.nodes[to].r.Away(slotFor(to, from), x.at)
+func (c *retentionCluster) sendAll(from, to int) {
+	c.nodes[to].r.Away(slotFor(to, from), c.at)
 	var all []string
-	for e, on := range x.nodes[from].part {
+	for e, on := range c.nodes[from].part {
 		if on {
 			all = append(all, e)
 		}
 	}
 	slices.Sort(all)
 	for _, e := range all {
-		x.send(from, to, SetChange{Add: true, Element: e})
+		c.send(from, to, SetChange{Add: true, Element: e})
 	}
 }
 
@@ -138,50 +138,50 @@ func retainedFrame(topic string, id uint64, role string) []byte {
 	return wire.AppendFrame(nil, &f)
 }
 
-func (x *retentionCluster) retain(i int, topic string, id uint64, role string) {
-	x.clock++
-	n := x.nodes[i]
-	n.tx = n.r.Retain("r", retainedFrame(topic, id, role), 0, x.clock, n.tx)
-	x.run(i)
+func (c *retentionCluster) retain(i int, topic string, id uint64, role string) {
+	c.clock++
+	n := c.nodes[i]
+	n.tx = n.r.Retain("r", retainedFrame(topic, id, role), 0, c.clock, n.tx)
+	c.run(i)
 }
 
 // settle heals all partitions, and runs until every orphaned event has a new owner.
-func (x *retentionCluster) settle() {
-	for i, n := range x.nodes {
-		for j := range x.nodes {
+func (c *retentionCluster) settle() {
+	for i, n := range c.nodes {
+		for j := range c.nodes {
 			if n.partitioned[j] {
 				delete(n.partitioned, j)
-				delete(x.nodes[j].partitioned, i)
-				if !n.dead && !x.nodes[j].dead {
-					x.sendAll(i, j)
-					x.sendAll(j, i)
+				delete(c.nodes[j].partitioned, i)
+				if !n.dead && !c.nodes[j].dead {
+					c.sendAll(i, j)
+					c.sendAll(j, i)
 				}
 			}
 		}
 	}
-	for range len(x.nodes) + 1 {
-		x.at += unownedEventGracePeriod
-		x.tick()
+	for range len(c.nodes) + 1 {
+		c.at += unownedEventGracePeriod
+		c.tick()
 	}
 }
 
-func (x *retentionCluster) tick() {
-	for i, n := range x.nodes {
+func (c *retentionCluster) tick() {
+	for i, n := range c.nodes {
 		var others []string
-		for j, o := range x.nodes {
-			if x.reach(i, j) {
+		for j, o := range c.nodes {
+			if c.reach(i, j) {
 				others = append(others, o.name)
 			}
 		}
 		if !n.dead {
-			n.tx = n.r.Tick(x.at, others, n.tx)
-			x.run(i)
+			n.tx = n.r.Tick(c.at, others, n.tx)
+			c.run(i)
 		}
 	}
 }
 
-func (x *retentionCluster) holds(i int) (all []string) {
-	for e := range x.nodes[i].all.Get("r").Retained().All {
+func (c *retentionCluster) holds(i int) (all []string) {
+	for e := range c.nodes[i].all.Get("r").Retained().All {
 		if e.Void {
 			all = append(all, e.Topic+" void")
 			continue
@@ -192,11 +192,11 @@ func (x *retentionCluster) holds(i int) (all []string) {
 	return all
 }
 
-func (x *retentionCluster) die(i int) {
-	x.nodes[i].dead = true
-	for j, n := range x.nodes {
+func (c *retentionCluster) die(i int) {
+	c.nodes[i].dead = true
+	for j, n := range c.nodes {
 		if !n.dead {
-			n.r.Away(slotFor(j, i), x.at)
+			n.r.Away(slotFor(j, i), c.at)
 		}
 	}
 }

@@ -70,33 +70,33 @@ func hasNewerClearTombstone(r *route.Realm, topic string, e *broker.RetainedEven
 // Clear deletes the retained events of a topic. It writes a tombstone even if this node has no such events, because
 // another node may have some. The parameter clock must be later than every hybrid clock value that this node has seen.
 // If a limit prevents the tombstone, Clear returns that limit and deletes nothing.
-func (t *Retention) Clear(realm, topic string, clock uint64, out []Effect) ([]Effect, route.Limit) {
+func (ret *Retention) Clear(realm, topic string, clock uint64, out []Effect) ([]Effect, route.Limit) {
 	f := wire.Frame{
 		Kind: wire.Publish, Flags: wire.FlagRetain | wire.FlagTombstone, Realm: wamp.UnsafeBytes(realm), URI: wamp.UnsafeBytes(topic),
-		ID: broker.Prefers(t.nodeNameHash, clock)%wamp.MaxID + 1, Filter: clearTombstoneFilter(), Serializer: wamp.MsgPack,
+		ID: broker.Prefers(ret.nodeNameHash, clock)%wamp.MaxID + 1, Filter: clearTombstoneFilter(), Serializer: wamp.MsgPack,
 	}
-	x := wire.Element{Realm: realm, HybridClock: clock, PublisherNodeName: t.config.NodeName, Frame: string(wire.AppendFrame(nil, &f))}
-	r, e := t.parseLocalEvent(&x)
+	x := wire.Element{Realm: realm, HybridClock: clock, PublisherNodeName: ret.config.NodeName, Frame: string(wire.AppendFrame(nil, &f))}
+	r, e := ret.parseLocalEvent(&x)
 	if e == nil {
 		return out, route.NoLimit
 	}
 	if !slices.ContainsFunc(r.Retained().Of(topic), isClearTombstone) {
 		var fits bool
-		out, fits = t.evictTombstonesToFit(r, 1, estimateEventMemory(e), out)
+		out, fits = ret.evictTombstonesToFit(r, 1, estimateEventMemory(e), out)
 		if !fits {
-			t.stats.Limited[route.LimitRetainedTombstones]++
+			ret.stats.Limited[route.LimitRetainedTombstones]++
 			return out, route.LimitRetainedTombstones
 		}
 	}
-	t.recentPublications.recordPublication(e)
-	return t.storeLocalEvent(r, &x, e, t.now, out), route.NoLimit
+	ret.recentPublications.recordPublication(e)
+	return ret.storeLocalEvent(r, &x, e, ret.now, out), route.NoLimit
 }
 
 // removeClearedEvents discards the events and tombstones that the tombstone of a Clear hides.
-func (t *Retention) removeClearedEvents(r *route.Realm, tombstone *broker.RetainedEvent, out []Effect) []Effect {
+func (ret *Retention) removeClearedEvents(r *route.Realm, tombstone *broker.RetainedEvent, out []Effect) []Effect {
 	for _, e := range r.Retained().Of(tombstone.Topic) {
 		if tombstone.Newer(e) {
-			out = t.removeEntry(t.entries[e], out)
+			out = ret.removeEntry(ret.entries[e], out)
 		}
 	}
 	return out
@@ -104,26 +104,26 @@ func (t *Retention) removeClearedEvents(r *route.Realm, tombstone *broker.Retain
 
 // evictTombstonesToFit drops tombstones of expired and refused events until the realm has capacity for n more tombstones of the
 // given total size. It reports whether it has freed enough.
-func (t *Retention) evictTombstonesToFit(r *route.Realm, n, bytes int, out []Effect) (_ []Effect, fits bool) {
-	budget := &t.tombstoneUsage.budget
-	budget.SetLimit(t.config.Realms.Retained.Limit() / tombstoneBudgetDivisor)
+func (ret *Retention) evictTombstonesToFit(r *route.Realm, n, bytes int, out []Effect) (_ []Effect, fits bool) {
+	budget := &ret.tombstoneUsage.budget
+	budget.SetLimit(ret.config.Realms.Retained.Limit() / tombstoneBudgetDivisor)
 	for {
 		var held realmTombstones
 		request := reserve.Request{Amount: int64(bytes), RealmOnly: true, Templated: r.Templated()}
-		if x := t.tombstoneUsage.realms[r.Name]; x != nil {
+		if x := ret.tombstoneUsage.realms[r.Name]; x != nil {
 			held = *x
 		} else if n > 0 {
 			request.Amount += int64(realmOverhead(r))
 		}
 		request.Realm = int64(held.bytes)
-		isBelowRealmLimit := held.evictionQueue.Len()+n <= t.config.MaxTombstonesPerRealm
-		switch closed := &t.tombstoneUsage.inClosedRealms; {
+		isBelowRealmLimit := held.evictionQueue.Len()+n <= ret.config.MaxTombstonesPerRealm
+		switch closed := &ret.tombstoneUsage.inClosedRealms; {
 		case isBelowRealmLimit && budget.Admits(request):
 			return out, true
 		case held.evictionQueue.Len() > 0 && !isClearTombstone(held.evictionQueue.peek().event):
-			out = t.evictTombstone(held.evictionQueue.peek(), out)
+			out = ret.evictTombstone(held.evictionQueue.peek(), out)
 		case n > 0 && isBelowRealmLimit && closed.Len() > held.evictionQueue.Len():
-			out = t.evictTombstone(closed.peek(), out)
+			out = ret.evictTombstone(closed.peek(), out)
 		default:
 			return out, false
 		}
@@ -131,57 +131,57 @@ func (t *Retention) evictTombstonesToFit(r *route.Realm, n, bytes int, out []Eff
 }
 
 // trimTombstones evicts tombstones until a realm is within its limit, whichever node wrote them.
-func (t *Retention) trimTombstones(r *route.Realm, out []Effect) []Effect {
-	x := t.tombstoneUsage.realms[r.Name]
+func (ret *Retention) trimTombstones(r *route.Realm, out []Effect) []Effect {
+	x := ret.tombstoneUsage.realms[r.Name]
 	if x == nil {
 		return out
 	}
-	out, _ = t.evictTombstonesToFit(r, 0, 0, out)
-	for x.evictionQueue.Len() > t.config.MaxTombstonesPerRealm {
-		out = t.evictTombstone(x.evictionQueue.peek(), out)
+	out, _ = ret.evictTombstonesToFit(r, 0, 0, out)
+	for x.evictionQueue.Len() > ret.config.MaxTombstonesPerRealm {
+		out = ret.evictTombstone(x.evictionQueue.peek(), out)
 	}
 	return out
 }
 
 // evictTombstone drops a tombstone early, together with the older events that it has been hiding from all subscribers.
-func (t *Retention) evictTombstone(k *retainedEntry, out []Effect) []Effect {
+func (ret *Retention) evictTombstone(k *retainedEntry, out []Effect) []Effect {
 	for _, e := range k.realm.Retained().Of(k.event.Topic) {
 		if !e.Void && k.event.Filter.Has == 0 && k.event.Newer(e) {
-			out = t.removeEntry(t.entries[e], out)
+			out = ret.removeEntry(ret.entries[e], out)
 		}
 	}
 	if isClearTombstone(k.event) {
-		t.tombstoneUsage.evictedClearCount++
+		ret.tombstoneUsage.evictedClearCount++
 	}
-	t.stats.Limited[route.LimitRetainedTombstones]++
-	return append(t.removeEntry(k, out), Effect{Kind: TxLogNotRetained, Realm: k.realm.Name, Topic: k.event.Topic, Limit: route.LimitRetainedTombstones})
+	ret.stats.Limited[route.LimitRetainedTombstones]++
+	return append(ret.removeEntry(k, out), Effect{Kind: TxLogNotRetained, Realm: k.realm.Name, Topic: k.event.Topic, Limit: route.LimitRetainedTombstones})
 }
 
 // EvictedClearCount returns how many tombstones of Clear were dropped early.
-func (t *Retention) EvictedClearCount() uint64 { return t.tombstoneUsage.evictedClearCount }
+func (ret *Retention) EvictedClearCount() uint64 { return ret.tombstoneUsage.evictedClearCount }
 
-func (t *Retention) addTombstone(k *retainedEntry) {
-	x, bytes := t.tombstoneUsage.realms[k.realm.Name], estimateEventMemory(k.event)
+func (ret *Retention) addTombstone(k *retainedEntry) {
+	x, bytes := ret.tombstoneUsage.realms[k.realm.Name], estimateEventMemory(k.event)
 	if x == nil {
 		x = &realmTombstones{realm: k.realm, evictionQueue: entryHeap{heapKind: heapByEvictionOrder}}
-		t.tombstoneUsage.realms[k.realm.Name] = x
+		ret.tombstoneUsage.realms[k.realm.Name] = x
 		bytes += realmOverhead(k.realm)
 	}
 	x.evictionQueue.add(k)
-	t.indexIfRealmIsClosed(k)
+	ret.indexIfRealmIsClosed(k)
 	x.bytes += bytes
-	t.tombstoneUsage.budget.Add(bytes)
-	t.stats.Tombstones++
+	ret.tombstoneUsage.budget.Add(bytes)
+	ret.stats.Tombstones++
 }
 
-func (t *Retention) removeTombstone(k *retainedEntry) {
-	x, bytes := t.tombstoneUsage.realms[k.realm.Name], estimateEventMemory(k.event)
-	t.tombstoneUsage.inClosedRealms.remove(k)
+func (ret *Retention) removeTombstone(k *retainedEntry) {
+	x, bytes := ret.tombstoneUsage.realms[k.realm.Name], estimateEventMemory(k.event)
+	ret.tombstoneUsage.inClosedRealms.remove(k)
 	if x.evictionQueue.remove(k); x.evictionQueue.Len() == 0 {
-		delete(t.tombstoneUsage.realms, k.realm.Name)
+		delete(ret.tombstoneUsage.realms, k.realm.Name)
 		bytes += realmOverhead(k.realm)
 	}
 	x.bytes -= bytes
-	t.tombstoneUsage.budget.Add(-bytes)
-	t.stats.Tombstones--
+	ret.tombstoneUsage.budget.Add(-bytes)
+	ret.stats.Tombstones--
 }

@@ -95,14 +95,14 @@ func NewRooms(host RoomsHost, realms *route.Realms, grace time.Duration, now int
 }
 
 // Unknown returns the number of presence elements of other nodes that could not be decoded.
-func (t *Rooms) Unknown() uint64 { return t.undecodableElementCount }
+func (rs *Rooms) Unknown() uint64 { return rs.undecodableElementCount }
 
 // Propose handles a worker's OpJoinRoom or OpSetPresenceState, and responds with TxProposalResult. The response's error is unavailable
 // if the room is full, and no_such_subscription if OpSetPresenceState refers to a membership that has been replaced. The
 // response's ID is the Member.StateSequenceNumber of the session's state.
-func (t *Rooms) Propose(op *route.Op, token uint64, now int64, out []Effect) []Effect {
+func (rs *Rooms) Propose(op *route.Op, token uint64, now int64, out []Effect) []Effect {
 	m, _ := wire.ParseMember(op.Element) // cannot fail, because a local worker encoded the element
-	r := t.getOrCreateRoom(roomKey{m.Realm, m.Topic}, now)
+	r := rs.getOrCreateRoom(roomKey{m.Realm, m.Topic}, now)
 	response := Effect{Kind: TxProposalResult, Worker: op.Worker, Token: token}
 	switch old := r.localMembership(m.Session); {
 	case old == nil && op.Kind == route.OpSetPresenceState:
@@ -110,13 +110,13 @@ func (t *Rooms) Propose(op *route.Op, token uint64, now int64, out []Effect) []E
 	case !r.hasCapacityFor(&m):
 		response.Err = wamp.ErrUnavailable
 	case old == nil:
-		out = t.addLocalMember(r, &m, now, out)
+		out = rs.addLocalMember(r, &m, now, out)
 	case old.State != m.State || m.StateSequenceNumber == 0 && old.StateSequenceNumber < r.userSummary(old.AuthID).latestStateSequenceNumber:
 		m.ClientTokenHash = old.ClientTokenHash
 		m.JoinCount = old.JoinCount
-		m.StateSequenceNumber = t.nextStateSequenceNumber(r, old.AuthID)
+		m.StateSequenceNumber = rs.nextStateSequenceNumber(r, old.AuthID)
 		removal := proposeMember(false, old.element)
-		out = append(t.replicateMembership(r, &m, now, out), removal) // the old element is removed last, so that other nodes never see the session as disconnected
+		out = append(rs.replicateMembership(r, &m, now, out), removal) // the old element is removed last, so that other nodes never see the session as disconnected
 	}
 	if current := r.localMembership(m.Session); current != nil {
 		response.ID = current.StateSequenceNumber
@@ -129,8 +129,8 @@ func (t *Rooms) Propose(op *route.Op, token uint64, now int64, out []Effect) []E
 }
 
 // Notify handles a worker's OpLeaveRoom, OpDisconnectFromRoom, OpListRoomMembers or OpUnwatchRoom.
-func (t *Rooms) Notify(op *route.Op, now int64, out []Effect) []Effect {
-	r := t.rooms[roomKey{op.Realm, op.URI}]
+func (rs *Rooms) Notify(op *route.Op, now int64, out []Effect) []Effect {
+	r := rs.rooms[roomKey{op.Realm, op.URI}]
 	if r == nil {
 		return out
 	}
@@ -142,54 +142,54 @@ func (t *Rooms) Notify(op *route.Op, now int64, out []Effect) []Effect {
 	case m == nil:
 	case op.Kind == route.OpDisconnectFromRoom:
 		out = append(out, proposeMember(false, m.element))
-		t.beginGracePeriod(r, m, now, now)
+		rs.beginGracePeriod(r, m, now, now)
 	default:
-		t.lastMemberVersion++
-		left := wire.Member{Realm: m.Realm, Topic: m.Topic, Session: m.Session, State: route.EmptyPresenceState, ElementRevision: t.lastMemberVersion, HasLeft: true}
+		rs.lastMemberVersion++
+		left := wire.Member{Realm: m.Realm, Topic: m.Topic, Session: m.Session, State: route.EmptyPresenceState, ElementRevision: rs.lastMemberVersion, HasLeft: true}
 		marker := left.Encode()
 		out = append(out, proposeMember(true, marker), proposeMember(false, m.element), proposeMember(false, marker))
-		t.endMembership(r, m, now)
+		rs.endMembership(r, m, now)
 	}
-	t.scheduleUpdate(r, now)
+	rs.scheduleUpdate(r, now)
 	return out
 }
 
 // RemoteAdd adds a Presence element of a peer.
-func (t *Rooms) RemoteAdd(node route.NodeSlot, element string, now int64, out []Effect) ([]Effect, error) {
+func (rs *Rooms) RemoteAdd(node route.NodeSlot, element string, now int64, out []Effect) ([]Effect, error) {
 	m, err := wire.ParseMember(element)
 	if err != nil {
-		t.undecodableElementCount++
+		rs.undecodableElementCount++
 		return out, err
 	}
 	if m.IsLeaveMarker() {
-		return t.addLeaveMarker(&m, now, out), nil
+		return rs.addLeaveMarker(&m, now, out), nil
 	}
-	r := t.getOrCreateRoom(roomKey{m.Realm, m.Topic}, now)
+	r := rs.getOrCreateRoom(roomKey{m.Realm, m.Topic}, now)
 	switch old := r.memberships.findBySession(m.Session); {
 	case old != nil && (old.isLocal && !old.isInGracePeriod() || old.ElementRevision > m.ElementRevision): // ignore the element: the session is connected here, or a newer version arrived first
-	case !m.HasLeft && t.leaveMarkerStore.endsMembership(&m):
+	case !m.HasLeft && rs.leaveMarkerStore.endsMembership(&m):
 	case !m.HasLeft:
-		out = t.storeMembership(r, &membership{storedMembership{element: element, node: node}, m}, now, out)
+		out = rs.storeMembership(r, &membership{storedMembership{element: element, node: node}, m}, now, out)
 	case old != nil:
-		t.endMembership(r, old, now)
+		rs.endMembership(r, old, now)
 	}
 	return out, nil
 }
 
 // RemoteRemove undoes RemoteAdd, and starts the membership's grace period at the time given by the since parameter. The
 // caller passes the same time for all elements of an unreachable node, so that the node's users leave in one update.
-func (t *Rooms) RemoteRemove(element string, since, now int64) {
+func (rs *Rooms) RemoteRemove(element string, since, now int64) {
 	x, err := wire.ParseMember(element)
 	if err == nil && x.IsLeaveMarker() {
-		t.leaveMarkerStore.remove(&x)
+		rs.leaveMarkerStore.remove(&x)
 		return
 	}
-	r := t.rooms[roomKey{x.Realm, x.Topic}]
+	r := rs.rooms[roomKey{x.Realm, x.Topic}]
 	if err != nil || r == nil {
 		return
 	}
 	if m := r.memberships.findBySession(x.Session); m != nil && m.element == element && !m.isInGracePeriod() {
-		t.beginGracePeriod(r, m, since, now)
+		rs.beginGracePeriod(r, m, since, now)
 	}
 }
 
@@ -199,24 +199,24 @@ func proposeMember(add bool, element string) Effect {
 
 // getOrCreateRoom returns the room with key k, and creates it if necessary. It also schedules the room's next update, which
 // deletes the room if it is still empty.
-func (t *Rooms) getOrCreateRoom(k roomKey, now int64) *room {
-	r := t.rooms[k]
+func (rs *Rooms) getOrCreateRoom(k roomKey, now int64) *room {
+	r := rs.rooms[k]
 	if r == nil {
 		k = roomKey{strings.Clone(k.realm), strings.Clone(k.topic)}
 		r = &room{key: k}
-		t.rooms[k] = r
-		t.realms.ChargeTablesByName(k.realm, route.RoomCost(k.realm, k.topic))
+		rs.rooms[k] = r
+		rs.realms.ChargeTablesByName(k.realm, route.RoomCost(k.realm, k.topic))
 	}
-	t.scheduleUpdate(r, now)
+	rs.scheduleUpdate(r, now)
 	return r
 }
 
-func (t *Rooms) deleteRoom(r *room) {
-	delete(t.rooms, r.key)
-	t.realms.ChargeTablesByName(r.key.realm, -route.RoomCost(r.key.realm, r.key.topic))
-	t.peakRoomCount = max(t.peakRoomCount, len(t.rooms))
-	if broker.MostlyFree(uint32(t.peakRoomCount), len(t.rooms)) {
-		t.rooms, t.peakRoomCount = broker.Packed(t.rooms), len(t.rooms)
+func (rs *Rooms) deleteRoom(r *room) {
+	delete(rs.rooms, r.key)
+	rs.realms.ChargeTablesByName(r.key.realm, -route.RoomCost(r.key.realm, r.key.topic))
+	rs.peakRoomCount = max(rs.peakRoomCount, len(rs.rooms))
+	if broker.MostlyFree(uint32(rs.peakRoomCount), len(rs.rooms)) {
+		rs.rooms, rs.peakRoomCount = broker.Packed(rs.rooms), len(rs.rooms)
 	}
 }
 
@@ -245,17 +245,17 @@ func (r *room) hasCapacityFor(m *wire.Member) bool {
 }
 
 // addLocalMember adds a local session to the room, unless the same client has already joined with a later session.
-func (t *Rooms) addLocalMember(r *room, m *wire.Member, now int64, out []Effect) []Effect {
-	if r.hasLaterSession(m) || t.leaveMarkerStore.endsMembership(m) {
+func (rs *Rooms) addLocalMember(r *room, m *wire.Member, now int64, out []Effect) []Effect {
+	if r.hasLaterSession(m) || rs.leaveMarkerStore.endsMembership(m) {
 		return out
 	}
 	if m.StateSequenceNumber == 0 { // otherwise the client has supplied the Member.StateSequenceNumber that its state got in an earlier session
-		m.StateSequenceNumber = t.stateSequenceNumberOnJoin(r, m)
+		m.StateSequenceNumber = rs.stateSequenceNumberOnJoin(r, m)
 	}
-	return t.replicateMembership(r, m, now, out)
+	return rs.replicateMembership(r, m, now, out)
 }
 
-func (t *Rooms) stateSequenceNumberOnJoin(r *room, m *wire.Member) uint64 {
+func (rs *Rooms) stateSequenceNumberOnJoin(r *room, m *wire.Member) uint64 {
 	var latest *wire.Member
 	for _, earlier := range r.memberships.findByClient(m.ClientTokenHash) {
 		if earlier.State == m.State && (latest == nil || isLaterJoin(&earlier.Member, latest)) {
@@ -268,12 +268,12 @@ func (t *Rooms) stateSequenceNumberOnJoin(r *room, m *wire.Member) uint64 {
 	if m.State == route.EmptyPresenceState { // a session without a state must not hide the state of the user's other sessions
 		return 0
 	}
-	return t.nextStateSequenceNumber(r, m.AuthID)
+	return rs.nextStateSequenceNumber(r, m.AuthID)
 }
 
 // nextStateSequenceNumber returns the Member.StateSequenceNumber for a user's new state, which ranks it after the user's known states.
-func (t *Rooms) nextStateSequenceNumber(r *room, authID string) uint64 {
-	return max(t.host.ClusterTimeMillis(), 1, r.userSummary(authID).latestStateSequenceNumber+1)
+func (rs *Rooms) nextStateSequenceNumber(r *room, authID string) uint64 {
+	return max(rs.host.ClusterTimeMillis(), 1, r.userSummary(authID).latestStateSequenceNumber+1)
 }
 
 // hasLaterSession reports whether the client of m is connected in a later session.
@@ -283,19 +283,19 @@ func (r *room) hasLaterSession(m *wire.Member) bool {
 
 // replicateMembership stores the membership of a local session under a new version, and replicates it as an element of this node's
 // set.
-func (t *Rooms) replicateMembership(r *room, m *wire.Member, now int64, out []Effect) []Effect {
-	t.lastMemberVersion++
-	m.ElementRevision = t.lastMemberVersion
+func (rs *Rooms) replicateMembership(r *room, m *wire.Member, now int64, out []Effect) []Effect {
+	rs.lastMemberVersion++
+	m.ElementRevision = rs.lastMemberVersion
 	x := (&storedMembership{element: m.Encode(), isLocal: true}).parse()
-	return t.storeMembership(r, &x, now, append(out, proposeMember(true, x.element)))
+	return rs.storeMembership(r, &x, now, append(out, proposeMember(true, x.element)))
 }
 
 // storeMembership stores m, replacing any earlier membership of the same session. It also drops the memberships of the same
 // client's earlier sessions, which can look alive for a minute after the client has reconnected. An earlier session
 // that is still connected to another node stays a member, because only that node may remove its element.
-func (t *Rooms) storeMembership(r *room, m *membership, now int64, out []Effect) []Effect {
+func (rs *Rooms) storeMembership(r *room, m *membership, now int64, out []Effect) []Effect {
 	if old := r.memberships.findBySession(m.Session); old != nil {
-		t.dropMembership(r, old, now)
+		rs.dropMembership(r, old, now)
 	}
 	for _, o := range r.memberships.findByClient(m.ClientTokenHash) {
 		if !isLaterJoin(&m.Member, &o.Member) || !o.isInGracePeriod() && !o.isLocal {
@@ -304,9 +304,9 @@ func (t *Rooms) storeMembership(r *room, m *membership, now int64, out []Effect)
 		if !o.isInGracePeriod() {
 			out = append(out, proposeMember(false, o.element))
 		}
-		t.dropMembership(r, &o, now)
+		rs.dropMembership(r, &o, now)
 	}
-	u := t.markUserChanged(r, m.AuthID, now)
+	u := rs.markUserChanged(r, m.AuthID, now)
 	u.latestStateSequenceNumber = max(u.latestStateSequenceNumber, m.StateSequenceNumber)
 	if growth := memberEntryBytes(&m.Member) - u.listEntryBytes; growth > 0 {
 		u.listEntryBytes += growth
@@ -317,21 +317,21 @@ func (t *Rooms) storeMembership(r *room, m *membership, now int64, out []Effect)
 }
 
 // beginGracePeriod starts the grace period of a membership whose element has been removed.
-func (t *Rooms) beginGracePeriod(r *room, m *membership, since, now int64) {
-	if r.hasLaterSession(&m.Member) || t.leaveMarkerStore.recordsLeaveOf(&m.Member) {
-		t.dropMembership(r, m, now)
+func (rs *Rooms) beginGracePeriod(r *room, m *membership, since, now int64) {
+	if r.hasLaterSession(&m.Member) || rs.leaveMarkerStore.recordsLeaveOf(&m.Member) {
+		rs.dropMembership(r, m, now)
 		return
 	}
 	away := &memberGracePeriod{room: r, session: m.Session}
 	r.memberships.memberships[r.memberships.indexOf(m.Session)].gracePeriod = away
-	t.gracePeriods.add(away, since+t.resumeGraceNanos)
-	t.realms.ChargeTablesByName(r.key.realm, route.MemberCost(len(m.element))) // the membership's memory stays charged to the realm during the grace period
+	rs.gracePeriods.add(away, since+rs.resumeGraceNanos)
+	rs.realms.ChargeTablesByName(r.key.realm, route.MemberCost(len(m.element))) // the membership's memory stays charged to the realm during the grace period
 }
 
 // endMembership ends a membership without a grace period. If the user has no connected session left in the room, the user's
 // disconnected memberships end at once too.
-func (t *Rooms) endMembership(r *room, m *membership, now int64) {
-	t.dropWithLeaveMarker(r, m, now)
+func (rs *Rooms) endMembership(r *room, m *membership, now int64) {
+	rs.dropWithLeaveMarker(r, m, now)
 	var closed []membership
 	connected := false
 	r.memberships.forEachOfUser(m.AuthID, func(o membership) bool {
@@ -340,15 +340,15 @@ func (t *Rooms) endMembership(r *room, m *membership, now int64) {
 		return !connected
 	})
 	for i := 0; !connected && i < len(closed); i++ {
-		t.dropWithLeaveMarker(r, &closed[i], now)
+		rs.dropWithLeaveMarker(r, &closed[i], now)
 	}
 }
 
-func (t *Rooms) dropMembership(r *room, m *membership, now int64) {
-	t.markUserChanged(r, m.AuthID, now)
+func (rs *Rooms) dropMembership(r *room, m *membership, now int64) {
+	rs.markUserChanged(r, m.AuthID, now)
 	if m.isInGracePeriod() {
-		t.gracePeriods.remove(m.gracePeriod)
-		t.realms.ChargeTablesByName(r.key.realm, -route.MemberCost(len(m.element)))
+		rs.gracePeriods.remove(m.gracePeriod)
+		rs.realms.ChargeTablesByName(r.key.realm, -route.MemberCost(len(m.element)))
 	}
 	r.memberships.remove(r.memberships.indexOf(m.Session))
 }

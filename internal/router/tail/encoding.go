@@ -27,15 +27,15 @@ const (
 )
 
 // Encode returns the encoded request.
-func (q *Request) Encode() []byte {
+func (r *Request) Encode() []byte {
 	var flags uint64
-	if q.Payloads {
+	if r.Payloads {
 		flags |= flagPayloads
 	}
-	if q.Stop {
+	if r.Stop {
 		flags |= flagStop
 	}
-	return appendTexts(appendNumbers(nil, q.Viewer, q.Nodes, flags), q.Realm, q.User, q.Prefix)
+	return appendTexts(appendNumbers(nil, r.Viewer, r.Nodes, flags), r.Realm, r.User, r.Prefix)
 }
 
 // ParseRequest decodes a request. The result does not alias b.
@@ -63,13 +63,13 @@ type Report struct {
 }
 
 // Encode returns the encoded report.
-func (p *Report) Encode() []byte {
-	b := appendNumbers(nil, uint64(p.Now), uint64(len(p.Sections)))
+func (r *Report) Encode() []byte {
+	b := appendNumbers(nil, uint64(r.Now), uint64(len(r.Sections)))
 	var names []string // only records refer to them
-	for _, s := range p.Sections {
+	for _, s := range r.Sections {
 		b = msgp.AppendStringFromBytes(appendNumbers(b, s.number, uint64(s.skipped)), s.records)
 		if len(s.records) > 0 {
-			names = p.PeerNames
+			names = r.PeerNames
 		}
 	}
 	return appendTexts(appendNumbers(b, uint64(len(names))), names...)

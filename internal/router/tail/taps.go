@@ -124,12 +124,12 @@ func (t *Taps) Add(r *Record) {
 }
 
 // admits reports whether the tap selects a record and has capacity for it.
-func (x *tap) admits(r *Record) bool {
-	if x.section.skipped.has(r.Kind) || !x.selects(r) {
+func (t *tap) admits(r *Record) bool {
+	if t.section.skipped.has(r.Kind) || !t.selects(r) {
 		return false
 	}
-	if x.usedBytes[r.Kind] > x.allowance || r.Kind == Call && len(x.openCalls) == maxOpenCalls {
-		x.section.skipped |= 1 << r.Kind
+	if t.usedBytes[r.Kind] > t.allowance || r.Kind == Call && len(t.openCalls) == maxOpenCalls {
+		t.section.skipped |= 1 << r.Kind
 		return false
 	}
 	return true

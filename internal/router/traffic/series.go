@@ -56,21 +56,21 @@ type seriesIndex map[Key]int
 
 // findOrAssign returns the index of a URI's metric series, and assigns one if necessary. If the series is new, find also
 // returns its key.
-func (x *seriesIndex) findOrAssign(realm string, uri []byte) (i int, added Key) {
+func (s *seriesIndex) findOrAssign(realm string, uri []byte) (i int, added Key) {
 	k := Key{realm, wamp.UnsafeString(uri[:min(len(uri), sketch.MaxNameBytes)])}
-	i, known := (*x)[k]
-	if !known && len(*x) >= MaxMetricSeries {
+	i, known := (*s)[k]
+	if !known && len(*s) >= MaxMetricSeries {
 		k = OverflowSeriesKey
-		i, known = (*x)[k]
+		i, known = (*s)[k]
 	}
 	if known {
 		return i, Key{}
 	}
-	if *x == nil {
-		*x = seriesIndex{}
+	if *s == nil {
+		*s = seriesIndex{}
 	}
-	added, i = Key{k.Realm, strings.Clone(k.URI)}, len(*x)
-	(*x)[added] = i
+	added, i = Key{k.Realm, strings.Clone(k.URI)}, len(*s)
+	(*s)[added] = i
 	return i, added
 }
 

@@ -9,10 +9,10 @@ const MeasurementPeriod = 5 * time.Second
 type recentPeriods[T comparable] [3]T
 
 // startNewPeriod starts a new period, and reports whether any counts remain.
-func (w *recentPeriods[T]) startNewPeriod() bool {
+func (p *recentPeriods[T]) startNewPeriod() bool {
 	var zero T
-	w[0], w[1], w[2] = zero, w[0], w[1]
-	return w[1] != zero || w[2] != zero
+	p[0], p[1], p[2] = zero, p[0], p[1]
+	return p[1] != zero || p[2] != zero
 }
 
 // periodClock numbers the measurement periods and records when they began.
@@ -43,7 +43,7 @@ func secondsSince(start, now int64) float64 { return max(time.Duration(now-start
 // inexact.
 type inexactFlag struct{ untilPeriod uint32 }
 
-func (l *inexactFlag) markInexact(c *periodClock) { l.untilPeriod = c.periodNumber + 3 }
-func (l *inexactFlag) affectsRecentPeriods(c *periodClock) bool {
-	return c.periodNumber < l.untilPeriod
+func (f *inexactFlag) markInexact(c *periodClock) { f.untilPeriod = c.periodNumber + 3 }
+func (f *inexactFlag) affectsRecentPeriods(c *periodClock) bool {
+	return c.periodNumber < f.untilPeriod
 }

@@ -24,11 +24,11 @@ var (
 const UnknownRequestBody = "unknown kind"
 
 // Err returns the failure that a response reports, or nil.
-func (q *Request) Err() error {
-	if !q.WasHandled && string(q.Body) == UnknownRequestBody {
+func (r *Request) Err() error {
+	if !r.WasHandled && string(r.Body) == UnknownRequestBody {
 		return ErrUnknownRequest
 	}
-	return HandlerError(q.WasHandled)
+	return HandlerError(r.WasHandled)
 }
 
 // HandlerError returns the error that the sender of a request gets when the handler responds with ok.

@@ -25,9 +25,9 @@ func newNumbered(t testing.TB, json string) numbered {
 	return numbered{m, m[3:11]} // after the array header, the type and the uint64 marker
 }
 
-func (m numbered) at(id uint64) []byte {
-	binary.BigEndian.PutUint64(m.id, id)
-	return m.bytes
+func (n numbered) at(id uint64) []byte {
+	binary.BigEndian.PutUint64(n.id, id)
+	return n.bytes
 }
 
 const anyNumber = "4294967296"

@@ -16,7 +16,7 @@ func (c *callout) httpProcedure() *route.HTTPProcedure {
 }
 
 // sendOverHTTP sends a callout to the backend of an entry. It fills in x, which may be nil.
-func (q *calloutState) sendOverHTTP(entry *route.HTTPProcedure, c callout, x *calloutHandle, callback func(*calloutResult)) {
+func (s *calloutState) sendOverHTTP(entry *route.HTTPProcedure, c callout, x *calloutHandle, callback func(*calloutResult)) {
 	purpose := c.purpose
 	call := &route.HTTPCall{
 		Entry: entry.HTTPProcedureKey, Realm: c.realm.Name, Procedure: c.procedure, Purpose: purpose, Owner: c.owner, Timeout: c.timeout,
@@ -24,7 +24,7 @@ func (q *calloutState) sendOverHTTP(entry *route.HTTPProcedure, c callout, x *ca
 		Validate:   func(response *route.HTTPResponse) string { return validateCalloutResponse(purpose, response) },
 	}
 	_, call.Payload = codec.AppendPayload(nil, wamp.MsgPack, c.args, nil)
-	token := q.httpCalls.start(pendingHTTPCall{call: call, onResponse: func(response *route.HTTPResponse) {
+	token := s.httpCalls.start(pendingHTTPCall{call: call, onResponse: func(response *route.HTTPResponse) {
 		if x != nil && x.httpCallToken == 0 { // the session has ended
 			return
 		}
@@ -32,7 +32,7 @@ func (q *calloutState) sendOverHTTP(entry *route.HTTPProcedure, c callout, x *ca
 		if response.FailureText == "" {
 			result = readCalloutResult(frameOfHTTPResponse(response))
 		}
-		q.finishedCallouts = append(q.finishedCallouts, finishedCallout{callback, result})
+		s.finishedCallouts = append(s.finishedCallouts, finishedCallout{callback, result})
 	}})
 	if x != nil {
 		x.httpCallToken = token
@@ -65,7 +65,7 @@ func validateCalloutResponse(purpose route.CallPurpose, response *route.HTTPResp
 }
 
 // awaitsBackend reports whether a message that the session sent by the given time waits for an HTTP backend.
-func (q *calloutState) awaitsBackend(slot uint32, receivedBy int64) bool {
-	x := q.suspendedBySlot[slot]
+func (s *calloutState) awaitsBackend(slot uint32, receivedBy int64) bool {
+	x := s.suspendedBySlot[slot]
 	return x != nil && x.httpCallToken != 0 && x.receivedAt <= receivedBy
 }

@@ -75,12 +75,12 @@ func (p *calloutPools) charge(x *suspendedSession, count, bytes int) {
 
 // admit counts a suspension against the limit of callouts, if the pools have capacity for it and for a message
 // of the given size. Otherwise it counts a refusal and returns false.
-func (q *calloutState) admit(x *suspendedSession, bytes int) bool {
-	if !q.pools.fits(x, 1, bytes) {
-		q.stats.Limited[route.LimitCallouts]++
+func (s *calloutState) admit(x *suspendedSession, bytes int) bool {
+	if !s.pools.fits(x, 1, bytes) {
+		s.stats.Limited[route.LimitCallouts]++
 		return false
 	}
-	q.pools.charge(x, 1, 0)
+	s.pools.charge(x, 1, 0)
 	return true
 }
 

@@ -22,17 +22,17 @@ type connectionDetailsTable struct {
 }
 
 // add records the details of a new connection. c is nil if they are unknown.
-func (all *connectionDetailsTable) add(slot uint32, c *auth.Channel) {
+func (t *connectionDetailsTable) add(slot uint32, c *auth.Channel) {
 	if c == nil {
-		all.setListener(slot, "")
+		t.setListener(slot, "")
 		return
 	}
-	all.setListener(slot, c.Listener)
-	if all.largeHeaderBytes+chargedHeaderBytes(c) > maxLargeHeaderBytes {
+	t.setListener(slot, c.Listener)
+	if t.largeHeaderBytes+chargedHeaderBytes(c) > maxLargeHeaderBytes {
 		c.Headers, c.HeadersDropped = "", true
 	}
-	all.largeHeaderBytes += chargedHeaderBytes(c)
-	all.pendingLoginsBySlot[slot] = c
+	t.largeHeaderBytes += chargedHeaderBytes(c)
+	t.pendingLoginsBySlot[slot] = c
 }
 
 func chargedHeaderBytes(c *auth.Channel) int {
@@ -43,41 +43,41 @@ func chargedHeaderBytes(c *auth.Channel) int {
 }
 
 // get returns the details of a connection whose login has not ended, or the zero value.
-func (all *connectionDetailsTable) get(slot uint32) auth.Channel {
-	if c := all.pendingLoginsBySlot[slot]; c != nil {
+func (t *connectionDetailsTable) get(slot uint32) auth.Channel {
+	if c := t.pendingLoginsBySlot[slot]; c != nil {
 		return *c
 	}
 	return auth.Channel{}
 }
 
 // dropHeaders frees the HTTP headers of a connection.
-func (all *connectionDetailsTable) dropHeaders(slot uint32) {
-	if c := all.pendingLoginsBySlot[slot]; c != nil {
-		all.largeHeaderBytes -= chargedHeaderBytes(c)
+func (t *connectionDetailsTable) dropHeaders(slot uint32) {
+	if c := t.pendingLoginsBySlot[slot]; c != nil {
+		t.largeHeaderBytes -= chargedHeaderBytes(c)
 		c.Headers = ""
 	}
 }
 
 // endLogin frees all details of a connection but its listener.
-func (all *connectionDetailsTable) endLogin(slot uint32) {
-	all.dropHeaders(slot)
-	delete(all.pendingLoginsBySlot, slot)
+func (t *connectionDetailsTable) endLogin(slot uint32) {
+	t.dropHeaders(slot)
+	delete(t.pendingLoginsBySlot, slot)
 }
 
-func (all *connectionDetailsTable) setListener(slot uint32, name string) {
-	if name == all.listenerOf(slot) {
+func (t *connectionDetailsTable) setListener(slot uint32, name string) {
+	if name == t.listenerOf(slot) {
 		return
 	}
-	for int(slot) >= len(all.listenerNamesBySlot) {
-		all.listenerNamesBySlot = append(all.listenerNamesBySlot, "")
+	for int(slot) >= len(t.listenerNamesBySlot) {
+		t.listenerNamesBySlot = append(t.listenerNamesBySlot, "")
 	}
-	all.listenerNamesBySlot[slot] = name
+	t.listenerNamesBySlot[slot] = name
 }
 
 // listenerOf returns the name of the listener that accepted a connection, or "" if it has none.
-func (all *connectionDetailsTable) listenerOf(slot uint32) string {
-	if int(slot) < len(all.listenerNamesBySlot) {
-		return all.listenerNamesBySlot[slot]
+func (t *connectionDetailsTable) listenerOf(slot uint32) string {
+	if int(slot) < len(t.listenerNamesBySlot) {
+		return t.listenerNamesBySlot[slot]
 	}
 	return ""
 }

@@ -143,7 +143,7 @@ func (w *Worker) applyAuthOutcome(slot uint32, x pendingLogin, o auth.Outcome) {
 }
 
 // enterAssignedRealm moves the login of a client that has omitted its realm to the one that the authenticator returned.
-func (x *pendingLogin) enterAssignedRealm(a *auth.RealmAssignment, realms *route.Realms, listener string) auth.Outcome {
+func (l *pendingLogin) enterAssignedRealm(a *auth.RealmAssignment, realms *route.Realms, listener string) auth.Outcome {
 	name := wamp.UnsafeBytes(a.Realm)
 	if !validURI(name, wamp.Exact, false) {
 		return a.Complete(nil)
@@ -154,7 +154,7 @@ func (x *pendingLogin) enterAssignedRealm(a *auth.RealmAssignment, realms *route
 	}
 	o := a.Complete(realm.CurrentAuth().On(listener))
 	if o.Principal != nil {
-		x.realm = realm
+		l.realm = realm
 	}
 	return o
 }

@@ -70,19 +70,19 @@ func (v verdictCache) get(k verdictKey) auth.Verdict {
 
 // verdictOf evaluates the rules of a session's role for an action. A verdict that depends on the session's identity or
 // claims is not cached. It therefore cannot be applied to another session, and per-user topics do not fill the cache.
-func (z *authorizationState) verdictOf(slot uint32, a auth.Action, match wamp.Match, uri string) auth.Verdict {
-	s := &z.sessions.sessions[slot]
+func (st *authorizationState) verdictOf(slot uint32, a auth.Action, match wamp.Match, uri string) auth.Verdict {
+	s := &st.sessions.sessions[slot]
 	rules := s.role.Rules
 	if rules == nil {
 		return auth.Verdict{Silent: true}
 	}
 	if rules.Personal(a) {
-		subject := z.credentials.subjectOf(slot)
+		subject := st.credentials.subjectOf(slot)
 		if v, personal := rules.DecidePersonal(&subject, a, match, uri); personal {
 			return v
 		}
 	}
-	return z.cache.ruleVerdicts.get(verdictKey{rules, a, match, uri})
+	return st.cache.ruleVerdicts.get(verdictKey{rules, a, match, uri})
 }
 
 // authorize reports whether the session may perform an action on m.URI, which must be valid, and whether its identity
@@ -166,20 +166,20 @@ func (w *Worker) denialText(slot uint32, a auth.Action, match wamp.Match, uri st
 // testament that it made under q.role and q.claims. It never calls an authorizer. If no rule decides, the result is
 // true in two cases: an authorizer allowed the action under the same claims, or an authorizer has confirmed it during
 // the token renewal. The result is always false if a recheck has denied the grant.
-func (z *authorizationState) isGrantStillAllowed(q *waitingRequest, a auth.Action, match wamp.Match, uri string) bool {
+func (st *authorizationState) isGrantStillAllowed(q *waitingRequest, a auth.Action, match wamp.Match, uri string) bool {
 	isPending := q.requestID != 0
-	if q.isDenied || isPending && z.grants.isRequestDenied(q.slot, grant{permission{a, match, uri}, q.origin.options}) {
+	if q.isDenied || isPending && st.grants.isRequestDenied(q.slot, grant{permission{a, match, uri}, q.origin.options}) {
 		return false
 	}
-	s := &z.sessions.sessions[q.slot]
-	role, sameClaims := s.role.Role, q.claims == z.credentials.claimsOf(q.slot)
-	if !role.Restricted() || sameClaims && (role == q.role || z.realms.Policy().KeepsGrants()) {
+	s := &st.sessions.sessions[q.slot]
+	role, sameClaims := s.role.Role, q.claims == st.credentials.claimsOf(q.slot)
+	if !role.Restricted() || sameClaims && (role == q.role || st.realms.Policy().KeepsGrants()) {
 		return true
 	}
-	switch v := z.verdictOf(q.slot, a, match, uri); {
+	switch v := st.verdictOf(q.slot, a, match, uri); {
 	case !v.Silent:
 		return v.Allowed
-	case z.worker.isAlwaysPermitted(a, match, wamp.UnsafeBytes(uri)):
+	case st.worker.isAlwaysPermitted(a, match, wamp.UnsafeBytes(uri)):
 		return true
 	case role.Authorizer == nil || q.role.Authorizer == nil:
 		return false

@@ -28,16 +28,16 @@ type authorizationState struct {
 	recheckLogLimiter logLimiter
 }
 
-func (z *authorizationState) init(w *Worker) {
-	*z = authorizationState{
+func (st *authorizationState) init(w *Worker) {
+	*st = authorizationState{
 		worker: w, sessions: &w.sessions, callouts: &w.callouts, realms: w.config.Realms, limits: &w.limits,
 		transcoder: &w.transcoding.transcoder, stats: &w.stats,
 	}
-	z.cache.init()
-	z.credentials = credentialTable{worker: w, sessions: &w.sessions}
-	z.grants = grantRecords{bySlot: map[uint32]*sessionGrants{}, worker: w}
-	z.quarantine = quarantine{worker: w, sessions: &w.sessions, realms: z.realms, grantsBySlot: map[uint32]quarantinedGrants{}}
-	z.rechecks.init(w, &w.sessions, &z.grants, &z.quarantine)
+	st.cache.init()
+	st.credentials = credentialTable{worker: w, sessions: &w.sessions}
+	st.grants = grantRecords{bySlot: map[uint32]*sessionGrants{}, worker: w}
+	st.quarantine = quarantine{worker: w, sessions: &w.sessions, realms: st.realms, grantsBySlot: map[uint32]quarantinedGrants{}}
+	st.rechecks.init(w, &w.sessions, &st.grants, &st.quarantine)
 }
 
 // redispatchMessage dispatches a message again, after it has waited for an authorizer.

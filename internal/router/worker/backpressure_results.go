@@ -42,18 +42,18 @@ func newResultBackpressure(w *Worker) *resultBackpressure {
 	return p
 }
 
-func (p *resultBackpressure) scheduleCheck(w *Worker) {
-	if !p.timerSet && len(p.slowCallers.callers)+len(p.pausedCallees.calls) > 0 {
-		p.timerSet = true
+func (b *resultBackpressure) scheduleCheck(w *Worker) {
+	if !b.timerSet && len(b.slowCallers.callers)+len(b.pausedCallees.calls) > 0 {
+		b.timerSet = true
 		w.timers.add(timer{dueAt: w.now + pausedCallCheckInterval, kind: resultBackpressureTimer})
 	}
 }
 
-func (p *resultBackpressure) onTimer(w *Worker) {
-	p.timerSet = false
-	p.slowCallers.cancelStalledCalls()
-	p.pausedCallees.cancelLongPausingCalls()
-	p.scheduleCheck(w)
+func (b *resultBackpressure) onTimer(w *Worker) {
+	b.timerSet = false
+	b.slowCallers.cancelStalledCalls()
+	b.pausedCallees.cancelLongPausingCalls()
+	b.scheduleCheck(w)
 }
 
 // slowCallers tracks the callers on this worker that read progressive results too slowly, and asks the workers of their

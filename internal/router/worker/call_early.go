@@ -52,11 +52,11 @@ func pendingRegistrationOf(op *route.Op) pendingRegistration {
 
 // addPendingTakeover records a pending REGISTER that may take over another session's registration. Calls to its
 // procedure are queued until the cluster loop has responded.
-func (e *callsAwaitingRegistered) addPendingTakeover(p *proposal) {
-	if e.pendingTakeovers == nil {
-		e.pendingTakeovers, e.queuedCalls = map[pendingRegistration]*proposal{}, map[callKey]*callAwaitingRegistered{}
+func (r *callsAwaitingRegistered) addPendingTakeover(p *proposal) {
+	if r.pendingTakeovers == nil {
+		r.pendingTakeovers, r.queuedCalls = map[pendingRegistration]*proposal{}, map[callKey]*callAwaitingRegistered{}
 	}
-	e.pendingTakeovers[pendingRegistrationOf(&p.op)] = p
+	r.pendingTakeovers[pendingRegistrationOf(&p.op)] = p
 }
 
 // queueEarlyCall queues a call that Worker.invokeLocalCallee has refused, if the callee is about to get REGISTERED for the

@@ -32,20 +32,20 @@ type movingCallee struct {
 	registered bool
 }
 
-func (x *movingCallee) serve(t *testing.T) {
-	for len(x.Received) > 0 {
+func (c *movingCallee) serve(t *testing.T) {
+	for len(c.Received) > 0 {
 		var m []any
-		if err := json.Unmarshal([]byte(x.Received[0]), &m); err != nil {
-			t.Fatalf("%s: %s", x.Name, x.Received[0])
+		if err := json.Unmarshal([]byte(c.Received[0]), &m); err != nil {
+			t.Fatalf("%s: %s", c.Name, c.Received[0])
 		}
-		x.Received = x.Received[1:]
+		c.Received = c.Received[1:]
 		switch kind := wamp.MessageType(m[0].(float64)); {
 		case kind == wamp.Registered:
-			x.registered = true
-		case kind == wamp.Invocation && x.registered:
-			x.Send(fmt.Sprintf(`[70,%v,{}]`, m[1]))
+			c.registered = true
+		case kind == wamp.Invocation && c.registered:
+			c.Send(fmt.Sprintf(`[70,%v,{}]`, m[1]))
 		default:
-			t.Fatalf("%s got %v", x.Name, m)
+			t.Fatalf("%s got %v", c.Name, m)
 		}
 	}
 }

@@ -65,23 +65,23 @@ func missedEventKey(id uint64, match wamp.Match, topic []byte) uint64 {
 // recordEventMiss records that a subscriber was not sent f. It is not inlined, so that the delivery loops stay small.
 //
 //go:noinline
-func (x *diagnostics) recordEventMiss(now int64, slot uint32, e *broker.Entry, f *wire.Frame, cause MissCause) {
-	x.recordMissByKey(now, slot, missedEventKey(e.ID, e.Match, f.URI), cause)
+func (diag *diagnostics) recordEventMiss(now int64, slot uint32, e *broker.Entry, f *wire.Frame, cause MissCause) {
+	diag.recordMissByKey(now, slot, missedEventKey(e.ID, e.Match, f.URI), cause)
 }
 
 // recordMissByKey records that a session was not sent an event, and replaces the session's oldest record if necessary. It
 // allocates only for a session's first record.
-func (x *diagnostics) recordMissByKey(now int64, slot uint32, key uint64, cause MissCause) {
-	if x.slots.sessions[slot].state != stateOpen {
+func (diag *diagnostics) recordMissByKey(now int64, slot uint32, key uint64, cause MissCause) {
+	if diag.slots.sessions[slot].state != stateOpen {
 		return
 	}
-	if more := int(slot) + 1 - len(x.missedEventsBySlot); more > 0 {
-		x.missedEventsBySlot = append(x.missedEventsBySlot, make([]*recentMissedEvents, more)...)
+	if more := int(slot) + 1 - len(diag.missedEventsBySlot); more > 0 {
+		diag.missedEventsBySlot = append(diag.missedEventsBySlot, make([]*recentMissedEvents, more)...)
 	}
-	all := x.missedEventsBySlot[slot]
+	all := diag.missedEventsBySlot[slot]
 	if all == nil {
 		all = new(recentMissedEvents)
-		x.missedEventsBySlot[slot] = all
+		diag.missedEventsBySlot[slot] = all
 	}
 	oldest := &all[0]
 	for i := range all {
@@ -121,7 +121,7 @@ func (r *endedSessionRing) add(e EndedSession) {
 
 // recordSessionEnd records the end of a session together with its last denied requests, and frees the session's other
 // diagnostic records.
-func (x *diagnostics) recordSessionEnd(now int64, slot uint32, end *End) {
+func (diag *diagnostics) recordSessionEnd(now int64, slot uint32, end *End) {
 	e := EndedSession{End: *end, At: now}
 	for _, text := range [...]*string{&e.Reason, &e.Text, &e.By} { // these strings may alias a message buffer
 		*text = strings.Clone(truncateRecordedText(*text))
@@ -129,17 +129,17 @@ func (x *diagnostics) recordSessionEnd(now int64, slot uint32, end *End) {
 	if e.Session == 0 {
 		e.AuthID, e.Realm = strings.Clone(truncateRecordedText(e.AuthID)), strings.Clone(truncateRecordedText(e.Realm))
 	}
-	if d := x.denials[slot]; d != nil {
+	if d := diag.denials[slot]; d != nil {
 		e.Denials = d.recentDenials
-		delete(x.denials, slot)
+		delete(diag.denials, slot)
 	}
-	if int(slot) < len(x.missedEventsBySlot) {
-		x.missedEventsBySlot[slot] = nil
+	if int(slot) < len(diag.missedEventsBySlot) {
+		diag.missedEventsBySlot[slot] = nil
 	}
 	if e.Cause == EndSlowConsumer {
-		x.endedSlowConsumers.add(e)
+		diag.endedSlowConsumers.add(e)
 	} else {
-		x.endedSessions.add(e)
+		diag.endedSessions.add(e)
 	}
 }
 
@@ -152,15 +152,15 @@ func (w *Worker) countDenial(slot uint32, a auth.Action, match wamp.Match, uri s
 }
 
 // isResuming reports whether a session's events are held back until it resumes.
-func (x *diagnostics) isResuming(slot uint32) bool {
-	s := x.worker.resumableSessionOf(slot)
+func (diag *diagnostics) isResuming(slot uint32) bool {
+	s := diag.worker.resumableSessionOf(slot)
 	return s != nil && s.storeReader == nil && !s.usesKeepOption
 }
 
 // describeSession returns the report on a session, without its denied requests, or nil if the session is not open.
 // limit caps the number of listed subscriptions, and that of listed registrations.
-func (x *diagnostics) describeSession(slot uint32, limit int) (r *SessionReport) {
-	w := x.worker
+func (diag *diagnostics) describeSession(slot uint32, limit int) (r *SessionReport) {
+	w := diag.worker
 	w.EachSession(int(slot), 1, func(s *OpenSession) { r = &SessionReport{OpenSession: *s} })
 	if r == nil {
 		return nil

@@ -64,43 +64,43 @@ type sessionDenials struct {
 }
 
 // denialCount returns how many requests of a session have been denied, by rules, authorizers or hooks.
-func (x *diagnostics) denialCount(slot uint32) uint64 {
-	if d := x.denials[slot]; d != nil {
+func (diag *diagnostics) denialCount(slot uint32) uint64 {
+	if d := diag.denials[slot]; d != nil {
 		return d.totalCount
 	}
 	return 0
 }
 
 // lastDenial returns the most recent denial of a session whose denialCount is not 0.
-func (x *diagnostics) lastDenial(slot uint32) *Denial {
-	recent := x.denials[slot].recentDenials
+func (diag *diagnostics) lastDenial(slot uint32) *Denial {
+	recent := diag.denials[slot].recentDenials
 	return recent[len(recent)-1]
 }
 
 // Denial returns the denied request that an FxLogDenial refers to.
-func (x *diagnostics) Denial(e *Effect) Denial {
+func (diag *diagnostics) Denial(e *Effect) Denial {
 	d := Denial{Session: e.Token, Action: auth.Action(e.Level), URI: wamp.UnsafeString(e.Bytes), Rule: e.Text}
-	if slot, ok := x.slots.byConn.get(uint64(e.Conn)); ok && x.slots.sessions[slot].realm != nil {
-		d.Realm, d.AuthID = x.slots.sessions[slot].realm.Name, x.slots.sessions[slot].authID
+	if slot, ok := diag.slots.byConn.get(uint64(e.Conn)); ok && diag.slots.sessions[slot].realm != nil {
+		d.Realm, d.AuthID = diag.slots.sessions[slot].realm.Name, diag.slots.sessions[slot].authID
 	}
 	return d
 }
 
 // recordDenial records a denied request. It does not allocate if the session's record already has that request.
-func (x *diagnostics) recordDenial(now int64, slot uint32, a auth.Action, match wamp.Match, uri string, kind denialKind, detail string) *Denial {
-	s := &x.slots.sessions[slot]
-	r := x.denials[slot]
+func (diag *diagnostics) recordDenial(now int64, slot uint32, a auth.Action, match wamp.Match, uri string, kind denialKind, detail string) *Denial {
+	s := &diag.slots.sessions[slot]
+	r := diag.denials[slot]
 	if r == nil {
 		r = new(sessionDenials)
-		if x.denials == nil {
-			x.denials = map[uint32]*sessionDenials{}
+		if diag.denials == nil {
+			diag.denials = map[uint32]*sessionDenials{}
 		}
-		x.denials[slot] = r
+		diag.denials[slot] = r
 	}
 	if kind != droppedByHook { // a hook that drops a message only filters it, which is not a denial
 		r.totalCount++
 	}
-	origin, short := denialCause{kind, detail, s.role, x.worker.authorization.credentials.claimsOf(slot)}, truncateRecordedText(uri)
+	origin, short := denialCause{kind, detail, s.role, diag.worker.authorization.credentials.claimsOf(slot)}, truncateRecordedText(uri)
 	var d *Denial
 	if i := slices.IndexFunc(r.recentDenials, func(d *Denial) bool {
 		return d.URI == short && d.Action == a && d.Match == match && d.cause == origin
@@ -108,16 +108,16 @@ func (x *diagnostics) recordDenial(now int64, slot uint32, a auth.Action, match 
 		d = r.recentDenials[i]
 	} else {
 		d = &Denial{
-			Action: a, Match: match, URI: strings.Clone(short), Rule: x.describeDenial(slot, a, match, uri, kind, detail),
+			Action: a, Match: match, URI: strings.Clone(short), Rule: diag.describeDenial(slot, a, match, uri, kind, detail),
 			Session: s.id, Realm: s.realm.Name, AuthID: s.authID, cause: origin,
 		}
 	}
 	d.At = now
 	d.Count++
-	x.worker.tail.onDenial(slot, d)
+	diag.worker.tail.onDenial(slot, d)
 	r.recentDenials = moveToEnd(r.recentDenials, d, maxDenialsPerSession)
 	if a == auth.Publish {
-		x.deniedPublications = moveToEnd(x.deniedPublications, d, maxDeniedPublications)
+		diag.deniedPublications = moveToEnd(diag.deniedPublications, d, maxDeniedPublications)
 	}
 	return d
 }
@@ -136,8 +136,8 @@ func moveToEnd[T comparable](list []T, x T, limit int) []T {
 func truncateRecordedText(text string) string { return text[:min(len(text), maxRecordedTextBytes)] }
 
 // describeDenial returns the reason that a request is denied. Unlike the client's error message, it may disclose the rules.
-func (x *diagnostics) describeDenial(slot uint32, a auth.Action, match wamp.Match, uri string, kind denialKind, detail string) string {
-	s := &x.slots.sessions[slot]
+func (diag *diagnostics) describeDenial(slot uint32, a auth.Action, match wamp.Match, uri string, kind denialKind, detail string) string {
+	s := &diag.slots.sessions[slot]
 	role := "role " + wamp.Quoted(s.authRole)
 	switch kind {
 	case deniedByAuthorizer:
@@ -155,7 +155,7 @@ func (x *diagnostics) describeDenial(slot uint32, a auth.Action, match wamp.Matc
 	if rules == nil {
 		return text
 	}
-	subject := x.worker.authorization.credentials.subjectOf(slot)
+	subject := diag.worker.authorization.credentials.subjectOf(slot)
 	if r := rules.DenyRule(&subject, a, match, uri); r != nil {
 		text = "the rule {uri: " + wamp.Quoted(r.URI) + ", match: " + r.Match.String() + ", deny: " + auth.ActionNames[a] + "} of " + role + " denies it"
 	}

@@ -36,17 +36,17 @@ type SubscriptionOrRegistration struct {
 
 // Report returns the report on a session, or nil if the session is not open. The report lists at most limit
 // subscriptions and at most limit registrations.
-func (x *diagnostics) Report(session uint64, limit int) (r *SessionReport) {
-	slot, ok := x.slots.byID.get(session)
+func (diag *diagnostics) Report(session uint64, limit int) (r *SessionReport) {
+	slot, ok := diag.slots.byID.get(session)
 	if !ok {
 		return nil
 	}
-	r = x.describeSession(slot, limit)
+	r = diag.describeSession(slot, limit)
 	if r == nil {
 		return nil
 	}
-	if d := x.denials[slot]; d != nil {
-		r.DenialsTotal = x.denialCount(slot)
+	if d := diag.denials[slot]; d != nil {
+		r.DenialsTotal = diag.denialCount(slot)
 		for _, denial := range slices.Backward(d.recentDenials) {
 			r.Denials = append(r.Denials, *denial)
 		}
@@ -69,29 +69,29 @@ type TopicDeliveryState struct {
 
 // Delivery reports whether a session receives the events of a valid topic, and which ones it has missed. The result is
 // zero if the session is not open.
-func (x *diagnostics) Delivery(session uint64, topic string) (d TopicDeliveryState) {
-	slot, ok := x.slots.byID.get(session)
+func (diag *diagnostics) Delivery(session uint64, topic string) (d TopicDeliveryState) {
+	slot, ok := diag.slots.byID.get(session)
 	if !ok {
 		return d
 	}
-	s, keys := &x.slots.sessions[slot], []uint64{0}
+	s, keys := &diag.slots.sessions[slot], []uint64{0}
 	for _, e := range s.realm.Cell.Load().Broker.Match(wamp.UnsafeBytes(topic), nil) {
 		d.HasSubscribers = true
 		d.HasExactSubscribers = d.HasExactSubscribers || e.Match == wamp.Exact
-		if x.worker.subscribers.Has(e.ID, broker.Slot(slot)) {
+		if diag.worker.subscribers.Has(e.ID, broker.Slot(slot)) {
 			d.Subscribed, keys = true, append(keys, missedEventKey(e.ID, e.Match, wamp.UnsafeBytes(topic)))
 		}
 	}
-	if all := x.missedEventsBySlot; int(slot) < len(all) && all[slot] != nil {
+	if all := diag.missedEventsBySlot; int(slot) < len(all) && all[slot] != nil {
 		for _, m := range all[slot] {
 			if m.Cause != 0 && slices.Contains(keys, m.subscriptionTopicHash) {
 				d.Misses = append(d.Misses, m)
 			}
 		}
 	}
-	d.Slow = x.slots.receivers[slot].flags&slowReceiverFlag != 0
-	d.Resuming = x.isResuming(slot)
-	d.Permission = x.permissionOf(slot, auth.Subscribe, topic)
+	d.Slow = diag.slots.receivers[slot].flags&slowReceiverFlag != 0
+	d.Resuming = diag.isResuming(slot)
+	d.Permission = diag.permissionOf(slot, auth.Subscribe, topic)
 	return d
 }
 
@@ -102,18 +102,18 @@ type Permission struct {
 }
 
 // permissionOf predicts the authorization of a request without calling an authorizer.
-func (x *diagnostics) permissionOf(slot uint32, a auth.Action, uri string) (p Permission) {
-	role := x.slots.sessions[slot].role
-	switch v := x.worker.authorization.verdictOf(slot, a, wamp.Exact, uri); {
+func (diag *diagnostics) permissionOf(slot uint32, a auth.Action, uri string) (p Permission) {
+	role := diag.slots.sessions[slot].role
+	switch v := diag.worker.authorization.verdictOf(slot, a, wamp.Exact, uri); {
 	case auth.NeedsExactRule(a, uri) && (role.Rules == nil || !role.Rules.AllowsExactly(a, uri)):
 		p.Forbidden = "only an exact rule can allow it, and the role has none"
 	case !role.Restricted() && a == auth.Call && auth.IsPrivileged(uri):
 		p.Forbidden = "only a rule can allow it, and the role has none"
-	case !role.Restricted(), v.Allowed, v.Silent && x.worker.isAlwaysPermitted(a, wamp.Exact, wamp.UnsafeBytes(uri)):
+	case !role.Restricted(), v.Allowed, v.Silent && diag.worker.isAlwaysPermitted(a, wamp.Exact, wamp.UnsafeBytes(uri)):
 	case v.Silent && role.Authorizer != nil:
 		p.Authorizer = role.Authorizer.Procedure
 	default:
-		p.Forbidden = x.describeDenial(slot, a, wamp.Exact, uri, deniedByRules, "")
+		p.Forbidden = diag.describeDenial(slot, a, wamp.Exact, uri, deniedByRules, "")
 	}
 	return p
 }
@@ -131,14 +131,14 @@ type CallRoute struct {
 }
 
 // CallRoute returns the route of a session's call to a valid procedure. It is zero if the session is not open.
-func (x *diagnostics) CallRoute(session uint64, procedure string) (c CallRoute) {
-	slot, ok := x.slots.byID.get(session)
+func (diag *diagnostics) CallRoute(session uint64, procedure string) (c CallRoute) {
+	slot, ok := diag.slots.byID.get(session)
 	if !ok {
 		return c
 	}
-	realm := x.slots.sessions[slot].realm
+	realm := diag.slots.sessions[slot].realm
 	public := wamp.PublicProcedure(procedure)
-	c = CallRoute{Permission: x.permissionOf(slot, auth.Call, public), Builtin: IsBuiltin(procedure), CalledRecently: x.worker.trafficMeter.TracksProcedure(realm.Name, public)}
+	c = CallRoute{Permission: diag.permissionOf(slot, auth.Call, public), Builtin: IsBuiltin(procedure), CalledRecently: diag.worker.trafficMeter.TracksProcedure(realm.Name, public)}
 	if r := realm.Cell.Load().Dealer.Match(wamp.UnsafeBytes(procedure)); r != nil && !wamp.IsReservedURI(wamp.UnsafeBytes(public)) {
 		c.Procedure = r.Procedure
 		c.Match = r.Match
@@ -153,8 +153,8 @@ func PatternMatchesTopic(match wamp.Match, pattern, topic string) bool {
 }
 
 // RecentEnds yields the last sessions that have ended and the last failed logins, in no particular order.
-func (x *diagnostics) RecentEnds(yield func(EndedSession) bool) {
-	for _, ring := range [...]*endedSessionRing{&x.endedSlowConsumers, &x.endedSessions} {
+func (diag *diagnostics) RecentEnds(yield func(EndedSession) bool) {
+	for _, ring := range [...]*endedSessionRing{&diag.endedSlowConsumers, &diag.endedSessions} {
 		for _, e := range ring.sessions {
 			if !yield(e) {
 				return
@@ -164,8 +164,8 @@ func (x *diagnostics) RecentEnds(yield func(EndedSession) bool) {
 }
 
 // DeniedPublications yields the last publications that were denied, the newest first.
-func (x *diagnostics) DeniedPublications(yield func(Denial) bool) {
-	for _, d := range slices.Backward(x.deniedPublications) {
+func (diag *diagnostics) DeniedPublications(yield func(Denial) bool) {
+	for _, d := range slices.Backward(diag.deniedPublications) {
 		if !yield(*d) {
 			return
 		}

@@ -51,48 +51,48 @@ type withheldAck struct {
 	since     int64
 }
 
-func (x *withheldAcks) init(w *Worker, historyBudget *route.RealmBudget) {
-	x.worker = w
-	x.historyBudget = historyBudget
-	x.countPool = reserve.NewSlotPool(maxWithheldAcks)
-	x.bytePool = reserve.NewSlotPool(maxWithheldBytes)
+func (wa *withheldAcks) init(w *Worker, historyBudget *route.RealmBudget) {
+	wa.worker = w
+	wa.historyBudget = historyBudget
+	wa.countPool = reserve.NewSlotPool(maxWithheldAcks)
+	wa.bytePool = reserve.NewSlotPool(maxWithheldBytes)
 }
 
 // setCanMove records whether a session's client reconnects after wamp.CloseDisksUnavailable, or reports that the outcome is
 // unknown. Each HELLO must call it.
-func (x *withheldAcks) setCanMove(slot uint32, canMove bool) {
-	if canMove == x.canMove(slot) {
+func (wa *withheldAcks) setCanMove(slot uint32, canMove bool) {
+	if canMove == wa.canMove(slot) {
 		return
 	}
-	for int(slot) >= len(x.canMoveBySlot) {
-		x.canMoveBySlot = append(x.canMoveBySlot, false)
+	for int(slot) >= len(wa.canMoveBySlot) {
+		wa.canMoveBySlot = append(wa.canMoveBySlot, false)
 	}
-	x.canMoveBySlot[slot] = canMove
+	wa.canMoveBySlot[slot] = canMove
 }
 
-func (x *withheldAcks) canMove(slot uint32) bool {
-	return int(slot) < len(x.canMoveBySlot) && x.canMoveBySlot[slot]
+func (wa *withheldAcks) canMove(slot uint32) bool {
+	return int(slot) < len(wa.canMoveBySlot) && wa.canMoveBySlot[slot]
 }
 
 // admit reports whether the publication f, to a history with these limits, may be delivered. Otherwise it refuses the PUBLISH m.
-func (x *withheldAcks) admit(slot uint32, m *codec.Message, f *wire.Frame, limits route.TopicLimits, now int64) bool {
+func (wa *withheldAcks) admit(slot uint32, m *codec.Message, f *wire.Frame, limits route.TopicLimits, now int64) bool {
 	const refused = "the topic's history has the option disks, and the event was neither delivered nor stored: "
-	owner, bytes := x.worker.sessions.sessions[slot].poolOwner(), history.MaxRecordBytes(f, x.worker.arena[len(x.worker.arena):])
+	owner, bytes := wa.worker.sessions.sessions[slot].poolOwner(), history.MaxRecordBytes(f, wa.worker.arena[len(wa.worker.arena):])
 	switch {
 	case history.FiltersBySessionID(&f.Filter):
-		x.worker.failPublish(slot, m, wantsAck(m), wamp.ErrInvalidArgument, refused+"a history cannot store options.eligible or options.exclude; filter by authid or authrole")
+		wa.worker.failPublish(slot, m, wantsAck(m), wamp.ErrInvalidArgument, refused+"a history cannot store options.eligible or options.exclude; filter by authid or authrole")
 	case !limits.Fits(bytes):
-		x.worker.stats.HistoryTooLarge++
-		x.worker.failPublish(slot, m, wantsAck(m), wamp.ErrPayloadSizeExceeded, refused+"it exceeds the history's option bytes, or 256 KiB; publish a smaller event")
-	case !x.historyBudget.Fits(owner, x.unchargedBytes(owner, bytes)):
-		x.worker.stats.SyncedHistoryFull++
-		x.worker.failPublish(slot, m, wantsAck(m), wamp.ErrUnavailable, refused+"the realm has used up its share of limits.synced_history_bytes; clear histories, or ask the operator to raise the limit")
-	case !wantsAck(m) || x.countPool.Fits(owner, 1) && x.bytePool.Fits(owner, int64(bytes)):
+		wa.worker.stats.HistoryTooLarge++
+		wa.worker.failPublish(slot, m, wantsAck(m), wamp.ErrPayloadSizeExceeded, refused+"it exceeds the history's option bytes, or 256 KiB; publish a smaller event")
+	case !wa.historyBudget.Fits(owner, wa.unchargedBytes(owner, bytes)):
+		wa.worker.stats.SyncedHistoryFull++
+		wa.worker.failPublish(slot, m, wantsAck(m), wamp.ErrUnavailable, refused+"the realm has used up its share of limits.synced_history_bytes; clear histories, or ask the operator to raise the limit")
+	case !wantsAck(m) || wa.countPool.Fits(owner, 1) && wa.bytePool.Fits(owner, int64(bytes)):
 		return true
-	case now-x.lastProgressAt >= diskStallTime && x.sendElsewhere(slot):
+	case now-wa.lastProgressAt >= diskStallTime && wa.sendElsewhere(slot):
 	default:
-		x.worker.stats.WithheldAcksFull++
-		x.worker.failPublish(slot, m, wantsAck(m), wamp.ErrUnavailable, refused+"too many publications are waiting for disks; retry later, or on another node")
+		wa.worker.stats.WithheldAcksFull++
+		wa.worker.failPublish(slot, m, wantsAck(m), wamp.ErrUnavailable, refused+"too many publications are waiting for disks; retry later, or on another node")
 	}
 	return false
 }
@@ -103,109 +103,109 @@ func wantsAck(m *codec.Message) bool {
 
 // unchargedBytes estimates the memory of a new publication of this size, and of its realm's withheld ones, which the cluster loop
 // may not have charged to historyBudget yet.
-func (x *withheldAcks) unchargedBytes(owner reserve.Owner, bytes int) int {
-	count, _ := x.countPool.Held(owner)
-	heldBytes, _ := x.bytePool.Held(owner)
+func (wa *withheldAcks) unchargedBytes(owner reserve.Owner, bytes int) int {
+	count, _ := wa.countPool.Held(owner)
+	heldBytes, _ := wa.bytePool.Held(owner)
 	bytes += int(heldBytes)
 	return bytes + bytes/8 + int(count+1)*newTopicOverheadBytes
 }
 
 // issueTicket returns the ticket for the publication with this sequence number and size.
-func (x *withheldAcks) issueTicket(publicationNumber uint64, bytes int) uint64 {
-	x.lastTicket++
-	x.lastPublicationNumber = publicationNumber
-	x.lastPublicationBytes = bytes
-	return x.lastTicket
+func (wa *withheldAcks) issueTicket(publicationNumber uint64, bytes int) uint64 {
+	wa.lastTicket++
+	wa.lastPublicationNumber = publicationNumber
+	wa.lastPublicationBytes = bytes
+	return wa.lastTicket
 }
 
 // withholdIssued makes the acknowledgement of a publication wait, if issueTicket has just been called for it. It returns the
 // ticket, or 0.
-func (x *withheldAcks) withholdIssued(publicationNumber uint64, slot uint32, now int64) uint64 {
-	if x.lastPublicationBytes == 0 || publicationNumber != x.lastPublicationNumber {
+func (wa *withheldAcks) withholdIssued(publicationNumber uint64, slot uint32, now int64) uint64 {
+	if wa.lastPublicationBytes == 0 || publicationNumber != wa.lastPublicationNumber {
 		return 0
 	}
-	if len(x.byTicket) == 0 {
-		x.lastProgressAt = now
+	if len(wa.byTicket) == 0 {
+		wa.lastProgressAt = now
 	}
-	if x.byTicket == nil {
-		x.byTicket = map[uint64]withheldAck{}
+	if wa.byTicket == nil {
+		wa.byTicket = map[uint64]withheldAck{}
 	}
-	a := withheldAck{chargedTo: x.worker.sessions.sessions[slot].poolOwner(), bytes: x.lastPublicationBytes, since: now}
-	x.lastPublicationBytes = 0
-	x.byTicket[x.lastTicket] = a
-	x.countPool.Charge(a.chargedTo, 1)
-	x.bytePool.Charge(a.chargedTo, int64(a.bytes))
-	x.scheduleCheck(now)
-	return x.lastTicket
+	a := withheldAck{chargedTo: wa.worker.sessions.sessions[slot].poolOwner(), bytes: wa.lastPublicationBytes, since: now}
+	wa.lastPublicationBytes = 0
+	wa.byTicket[wa.lastTicket] = a
+	wa.countPool.Charge(a.chargedTo, 1)
+	wa.bytePool.Charge(a.chargedTo, int64(a.bytes))
+	wa.scheduleCheck(now)
+	return wa.lastTicket
 }
 
-func (x *withheldAcks) isWithheld(ticket uint64) bool {
-	_, found := x.byTicket[ticket]
+func (wa *withheldAcks) isWithheld(ticket uint64) bool {
+	_, found := wa.byTicket[ticket]
 	return found
 }
 
 // release removes a ticket, and reports whether it was withheld.
-func (x *withheldAcks) release(ticket uint64) bool {
-	a, found := x.byTicket[ticket]
+func (wa *withheldAcks) release(ticket uint64) bool {
+	a, found := wa.byTicket[ticket]
 	if found {
-		delete(x.byTicket, ticket)
-		x.countPool.Release(a.chargedTo, 1)
-		x.bytePool.Release(a.chargedTo, int64(a.bytes))
+		delete(wa.byTicket, ticket)
+		wa.countPool.Release(a.chargedTo, 1)
+		wa.bytePool.Release(a.chargedTo, int64(a.bytes))
 	}
 	return found
 }
 
 // onSynced handles InHistorySynced.
-func (x *withheldAcks) onSynced(tickets string, clock, now int64) {
+func (wa *withheldAcks) onSynced(tickets string, clock, now int64) {
 	for ticket := range route.SyncTickets(tickets) {
-		x.release(ticket)
+		wa.release(ticket)
 	}
-	x.lastProgressAt = now
-	x.worker.onHistoryConfirmed(0, clock)
+	wa.lastProgressAt = now
+	wa.worker.onHistoryConfirmed(0, clock)
 }
 
 // abandon releases the tickets of a session that has ended. Its events stay in their histories.
-func (x *withheldAcks) abandon(acks []pendingAck) {
-	if len(x.byTicket) == 0 {
+func (wa *withheldAcks) abandon(acks []pendingAck) {
+	if len(wa.byTicket) == 0 {
 		return
 	}
 	var tickets []byte
 	for i := range acks {
-		if ticket := acks[i].diskTicket; x.release(ticket) {
+		if ticket := acks[i].diskTicket; wa.release(ticket) {
 			tickets = route.AppendSyncTicket(tickets, ticket)
 		}
 	}
 	if tickets != nil {
-		x.worker.notifyTables(route.Op{Kind: route.OpAbandonTickets, Element: string(tickets)})
+		wa.worker.notifyTables(route.Op{Kind: route.OpAbandonTickets, Element: string(tickets)})
 	}
 }
 
-func (x *withheldAcks) scheduleCheck(now int64) {
-	if !x.hasTimer && len(x.byTicket) > 0 {
-		x.hasTimer = true
-		x.worker.timers.add(timer{dueAt: now + diskStallCheckInterval, kind: withheldAckTimer})
+func (wa *withheldAcks) scheduleCheck(now int64) {
+	if !wa.hasTimer && len(wa.byTicket) > 0 {
+		wa.hasTimer = true
+		wa.worker.timers.add(timer{dueAt: now + diskStallCheckInterval, kind: withheldAckTimer})
 	}
 }
 
 // onTimer sends the clients whose publications have stalled to another node.
-func (x *withheldAcks) onTimer(now int64) {
-	x.hasTimer = false
+func (wa *withheldAcks) onTimer(now int64) {
+	wa.hasTimer = false
 	var stalled []uint32
-	for slot, first := range x.firstQueuedAcks {
-		if a, found := x.byTicket[first.diskTicket]; found && now-a.since >= diskStallTime {
+	for slot, first := range wa.firstQueuedAcks {
+		if a, found := wa.byTicket[first.diskTicket]; found && now-a.since >= diskStallTime {
 			stalled = append(stalled, slot)
 		}
 	}
 	for _, slot := range stalled {
-		x.sendElsewhere(slot)
+		wa.sendElsewhere(slot)
 	}
-	x.scheduleCheck(now)
+	wa.scheduleCheck(now)
 }
 
 // sendElsewhere ends a session whose client can move to another node, and reports whether it did.
-func (x *withheldAcks) sendElsewhere(slot uint32) bool {
-	w := x.worker
-	if w.sessions.sessions[slot].state != stateOpen || !x.canMove(slot) {
+func (wa *withheldAcks) sendElsewhere(slot uint32) bool {
+	w := wa.worker
+	if w.sessions.sessions[slot].state != stateOpen || !wa.canMove(slot) {
 		return false
 	}
 	w.sendGoodbyeWithText(slot, wamp.CloseDisksUnavailable,
@@ -215,8 +215,8 @@ func (x *withheldAcks) sendElsewhere(slot uint32) bool {
 }
 
 // firstQueuedAcks yields the slot and the oldest queued acknowledgement of each session that has one.
-func (x *withheldAcks) firstQueuedAcks(yield func(uint32, *pendingAck) bool) {
-	for _, q := range x.worker.eventRecovery.ackQueues.queuesInCreationOrder {
+func (wa *withheldAcks) firstQueuedAcks(yield func(uint32, *pendingAck) bool) {
+	for _, q := range wa.worker.eventRecovery.ackQueues.queuesInCreationOrder {
 		if len(q.list) > 0 && !yield(q.slot, &q.list[0]) {
 			return
 		}

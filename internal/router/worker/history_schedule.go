@@ -86,78 +86,78 @@ type readScheduler struct {
 	timerSet        bool
 }
 
-func (x *readScheduler) init(w *Worker, calls *dealer.Calls, c *WorkerConfig) {
-	x.worker = w
-	x.calls = calls
-	x.bySession = map[uint64]*sessionReads{}
-	x.runningByCallID = map[uint64]*scheduledRead{}
-	x.runningPool = reserve.NewSlotPool(max(c.DelayedBytes/int64(c.Count), min(c.DelayedBytes, minRunningReadPoolBytes)))
-	x.maxRunning = max(maxNodeConcurrentReads/c.Count, minWorkerConcurrentReads)
+func (rs *readScheduler) init(w *Worker, calls *dealer.Calls, c *WorkerConfig) {
+	rs.worker = w
+	rs.calls = calls
+	rs.bySession = map[uint64]*sessionReads{}
+	rs.runningByCallID = map[uint64]*scheduledRead{}
+	rs.runningPool = reserve.NewSlotPool(max(c.DelayedBytes/int64(c.Count), min(c.DelayedBytes, minRunningReadPoolBytes)))
+	rs.maxRunning = max(maxNodeConcurrentReads/c.Count, minWorkerConcurrentReads)
 }
 
 // add starts a new read, or lets it wait.
-func (x *readScheduler) add(r *scheduledRead) {
-	s := x.bySession[r.query.Caller]
+func (rs *readScheduler) add(r *scheduledRead) {
+	s := rs.bySession[r.query.Caller]
 	if s == nil {
 		s = &sessionReads{id: r.query.Caller, averageResultBytes: initialResultBytes}
-		x.bySession[s.id] = s
+		rs.bySession[s.id] = s
 	}
 	r.session = s
-	r.calledAt = x.worker.now
-	x.enqueue(r, len(s.waiting))
-	x.advance(s)
+	r.calledAt = rs.worker.now
+	rs.enqueue(r, len(s.waiting))
+	rs.advance(s)
 }
 
 // enqueue inserts a read among the waiting ones. Only the caller's own timeout applies while it waits.
-func (x *readScheduler) enqueue(r *scheduledRead, index int) {
+func (rs *readScheduler) enqueue(r *scheduledRead, index int) {
 	r.session.waiting = slices.Insert(r.session.waiting, index, r)
-	x.chargeWaiting(r, 1)
-	c, deadline := x.calls.FindByID(r.callID), int64(0)
+	rs.chargeWaiting(r, 1)
+	c, deadline := rs.calls.FindByID(r.callID), int64(0)
 	if r.callerTimeout > 0 {
 		deadline = r.calledAt + r.callerTimeout
 	}
 	c.Timeout = r.callerTimeout
-	x.calls.SetDeadline(c, deadline)
+	rs.calls.SetDeadline(c, deadline)
 }
 
-func (x *readScheduler) chargeWaiting(r *scheduledRead, sign int) {
+func (rs *readScheduler) chargeWaiting(r *scheduledRead, sign int) {
 	bytes := sign * (waitingReadBytes + r.requestBytes)
 	r.session.waitingBytes += bytes
-	x.waitingBytes += bytes
+	rs.waitingBytes += bytes
 }
 
-func (x *readScheduler) hasEnded(r *scheduledRead) bool { return x.calls.FindByID(r.callID) == nil }
+func (rs *readScheduler) hasEnded(r *scheduledRead) bool { return rs.calls.FindByID(r.callID) == nil }
 
 // advance starts as many of a session's waiting reads as fit, and pauses or resumes the session.
-func (x *readScheduler) advance(s *sessionReads) {
-	s.running = slices.DeleteFunc(s.running, x.hasEnded)
-	slot, isOpen := x.worker.sessionByID(s.id)
+func (rs *readScheduler) advance(s *sessionReads) {
+	s.running = slices.DeleteFunc(s.running, rs.hasEnded)
+	slot, isOpen := rs.worker.sessionByID(s.id)
 	for len(s.waiting) > 0 {
 		r := s.waiting[0]
-		c := x.calls.FindByID(r.callID)
-		if c != nil && (!isOpen || !x.mayStart(slot, r)) {
+		c := rs.calls.FindByID(r.callID)
+		if c != nil && (!isOpen || !rs.mayStart(slot, r)) {
 			break
 		}
 		s.waiting[0] = nil
 		s.waiting = s.waiting[1:]
-		x.chargeWaiting(r, -1)
+		rs.chargeWaiting(r, -1)
 		if c != nil {
-			x.start(c, r)
+			rs.start(c, r)
 		}
 	}
-	if paused := isOpen && x.needsPause(slot, s); paused != s.isPaused {
+	if paused := isOpen && rs.needsPause(slot, s); paused != s.isPaused {
 		s.isPaused = paused
 		if isOpen {
-			x.setPaused(slot, paused)
+			rs.setPaused(slot, paused)
 		}
 	}
-	if len(s.running)+len(s.waiting) == 0 && x.bySession[s.id] == s {
-		delete(x.bySession, s.id)
+	if len(s.running)+len(s.waiting) == 0 && rs.bySession[s.id] == s {
+		delete(rs.bySession, s.id)
 	}
 	if s.needsPolling() && !s.isPolled {
 		s.isPolled = true
-		x.polled = append(x.polled, s)
-		x.scheduleCheck()
+		rs.polled = append(rs.polled, s)
+		rs.scheduleCheck()
 	}
 }
 
@@ -170,8 +170,8 @@ func (r *scheduledRead) estimatedBytes() int {
 	return max(r.session.averageResultBytes, minResultBytes)
 }
 
-func (x *readScheduler) mayStart(slot uint32, r *scheduledRead) bool {
-	if x.hasUnreadResults(slot) || x.worker.sessions.sessions[slot].isThrottled {
+func (rs *readScheduler) mayStart(slot uint32, r *scheduledRead) bool {
+	if rs.hasUnreadResults(slot) || rs.worker.sessions.sessions[slot].isThrottled {
 		return false
 	}
 	if len(r.session.running) < minConcurrentReads {
@@ -181,23 +181,23 @@ func (x *readScheduler) mayStart(slot uint32, r *scheduledRead) bool {
 	for _, other := range r.session.running {
 		bytes += other.expectedBytes
 	}
-	return bytes <= readWindowBytes && len(x.runningByCallID) < x.maxRunning && x.runningPool.Fits(r.query.Owner, r.largestResultBytes)
+	return bytes <= readWindowBytes && len(rs.runningByCallID) < rs.maxRunning && rs.runningPool.Fits(r.query.Owner, r.largestResultBytes)
 }
 
-func (x *readScheduler) needsPause(slot uint32, s *sessionReads) bool {
-	if s.waitingBytes >= maxSessionWaitingReadBytes || len(s.waiting) > 0 && x.waitingBytes >= maxWorkerWaitingReadBytes {
+func (rs *readScheduler) needsPause(slot uint32, s *sessionReads) bool {
+	if s.waitingBytes >= maxSessionWaitingReadBytes || len(s.waiting) > 0 && rs.waitingBytes >= maxWorkerWaitingReadBytes {
 		return true
 	}
-	return len(s.running)+len(s.waiting) >= minConcurrentReads && x.isAtCallLimit(slot)
+	return len(s.running)+len(s.waiting) >= minConcurrentReads && rs.isAtCallLimit(slot)
 }
 
-func (x *readScheduler) start(c *dealer.Call, r *scheduledRead) {
+func (rs *readScheduler) start(c *dealer.Call, r *scheduledRead) {
 	q := *r.query // the cluster loop owns the query of an attempt
 	if q.Ago > 0 {
-		q.Ago += (x.worker.now - r.calledAt + int64(time.Millisecond) - 1) / int64(time.Millisecond)
+		q.Ago += (rs.worker.now - r.calledAt + int64(time.Millisecond) - 1) / int64(time.Millisecond)
 	}
-	x.restartTimeout(c, r)
-	if !x.startRead(c, &q) {
+	rs.restartTimeout(c, r)
+	if !rs.startRead(c, &q) {
 		return
 	}
 	s := r.session
@@ -209,35 +209,35 @@ func (x *readScheduler) start(c *dealer.Call, r *scheduledRead) {
 			other.wasConcurrent = true
 		}
 	}
-	x.runningByCallID[r.callID] = r
-	x.runningPool.Charge(q.Owner, r.largestResultBytes)
+	rs.runningByCallID[r.callID] = r
+	rs.runningPool.Charge(q.Owner, r.largestResultBytes)
 }
 
 // restartTimeout gives a running read another metaQueryTimeout, within the caller's own timeout.
-func (x *readScheduler) restartTimeout(c *dealer.Call, r *scheduledRead) {
+func (rs *readScheduler) restartTimeout(c *dealer.Call, r *scheduledRead) {
 	c.Timeout = int64(metaQueryTimeout)
 	if r.query.Kind == route.QueryLastEvents {
 		c.Timeout += sourceConfirmTimeout // the query starts after that wait
 	}
-	deadline := x.worker.now + c.Timeout
+	deadline := rs.worker.now + c.Timeout
 	if r.callerTimeout > 0 && r.calledAt+r.callerTimeout <= deadline {
 		c.Timeout = r.callerTimeout
 		deadline = r.calledAt + r.callerTimeout
 	}
-	x.calls.SetDeadline(c, deadline)
+	rs.calls.SetDeadline(c, deadline)
 }
 
 // endAttempt handles the response to a call, and returns the session's reads, or nil if the call is not a read. The caller
 // must pass them to advance once it has sent the result. If isRepeated is true, it must discard the response instead.
-func (x *readScheduler) endAttempt(callID uint64, a *route.Response) (s *sessionReads, isRepeated bool) {
-	r := x.runningByCallID[callID]
+func (rs *readScheduler) endAttempt(callID uint64, a *route.Response) (s *sessionReads, isRepeated bool) {
+	r := rs.runningByCallID[callID]
 	if r == nil {
 		return nil, false
 	}
-	delete(x.runningByCallID, callID)
-	x.runningPool.Release(r.query.Owner, r.largestResultBytes)
+	delete(rs.runningByCallID, callID)
+	rs.runningPool.Release(r.query.Owner, r.largestResultBytes)
 	s = r.session
-	s.running = slices.DeleteFunc(s.running, func(other *scheduledRead) bool { return other == r || x.hasEnded(other) })
+	s.running = slices.DeleteFunc(s.running, func(other *scheduledRead) bool { return other == r || rs.hasEnded(other) })
 	if a.Err != "" {
 		return s, false
 	}
@@ -245,21 +245,21 @@ func (x *readScheduler) endAttempt(callID uint64, a *route.Response) (s *session
 	s.averageResultBytes = (3*s.averageResultBytes + bytes) / 4
 	// On a slow link, the reads queue behind each other, so each of them may take as long as the others make progress.
 	for _, other := range s.running {
-		x.restartTimeout(x.calls.FindByID(other.callID), other)
+		rs.restartTimeout(rs.calls.FindByID(other.callID), other)
 	}
-	c := x.calls.FindByID(callID)
+	c := rs.calls.FindByID(callID)
 	switch {
 	case c == nil:
 		return s, false
 	case a.Incomplete && r.suffersFromContention && r.wasConcurrent:
 		r.expectedBytes = readWindowBytes
-	case bytes >= responseBytesCountedAsMessage && x.hasUnreadResults(uint32(c.Caller)):
+	case bytes >= responseBytesCountedAsMessage && rs.hasUnreadResults(uint32(c.Caller)):
 		r.expectedBytes = max(bytes, minResultBytes)
 	default:
 		return s, false
 	}
 	index, _ := slices.BinarySearchFunc(s.waiting, r.calledAt, func(other *scheduledRead, at int64) int { return cmp.Compare(other.calledAt, at) })
-	x.enqueue(r, index)
+	rs.enqueue(r, index)
 	return s, true
 }
 
@@ -273,32 +273,32 @@ func resultBytes(q *route.Query, a *route.Response) int {
 }
 
 // advanceSession is like advance, for a session that may have no reads.
-func (x *readScheduler) advanceSession(id uint64) {
-	if s := x.bySession[id]; s != nil {
-		x.advance(s)
+func (rs *readScheduler) advanceSession(id uint64) {
+	if s := rs.bySession[id]; s != nil {
+		rs.advance(s)
 	}
 }
 
-func (x *readScheduler) scheduleCheck() {
-	if !x.timerSet && len(x.polled) > 0 {
-		x.timerSet = true
-		x.worker.timers.add(timer{dueAt: x.worker.now + waitingReadCheckInterval, kind: waitingReadTimer})
+func (rs *readScheduler) scheduleCheck() {
+	if !rs.timerSet && len(rs.polled) > 0 {
+		rs.timerSet = true
+		rs.worker.timers.add(timer{dueAt: rs.worker.now + waitingReadCheckInterval, kind: waitingReadTimer})
 	}
 }
 
-func (x *readScheduler) onTimer() {
-	x.timerSet = false
-	x.polled = slices.DeleteFunc(x.polled, func(s *sessionReads) bool {
+func (rs *readScheduler) onTimer() {
+	rs.timerSet = false
+	rs.polled = slices.DeleteFunc(rs.polled, func(s *sessionReads) bool {
 		s.waiting = slices.DeleteFunc(s.waiting, func(r *scheduledRead) bool {
-			hasEnded := x.hasEnded(r)
+			hasEnded := rs.hasEnded(r)
 			if hasEnded {
-				x.chargeWaiting(r, -1)
+				rs.chargeWaiting(r, -1)
 			}
 			return hasEnded
 		})
-		x.advance(s)
+		rs.advance(s)
 		s.isPolled = s.needsPolling()
 		return !s.isPolled
 	})
-	x.scheduleCheck()
+	rs.scheduleCheck()
 }

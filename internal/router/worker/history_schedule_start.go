@@ -13,8 +13,8 @@ const ageQueryResultBytes = 1 << 20
 const ageQueryNeedsSubscriptionText = "only subscribers can request missed events; subscribe first"
 
 // schedule passes a call that reads past events to the readScheduler.
-func (x *readScheduler) schedule(c *dealer.Call, q *route.Query, requestBytes int, callerTimeout int64) {
-	w, slot := x.worker, uint32(c.Caller)
+func (rs *readScheduler) schedule(c *dealer.Call, q *route.Query, requestBytes int, callerTimeout int64) {
+	w, slot := rs.worker, uint32(c.Caller)
 	r := &scheduledRead{callID: c.ID, query: q, requestBytes: requestBytes, callerTimeout: callerTimeout}
 	realm := w.sessions.sessions[slot].realm
 	if q.Ago > 0 {
@@ -26,12 +26,12 @@ func (x *readScheduler) schedule(c *dealer.Call, q *route.Query, requestBytes in
 	} else if limits, ok := w.config.Realms.Policy().TopicHistories(realm.Name).Limits(w.subscribedTopic(slot, q.ID)); ok {
 		r.largestResultBytes = int64(min(limits.Bytes, limits.Events*route.MaxHistoryEventBytes))
 	}
-	x.add(r)
+	rs.add(r)
 }
 
 // startRead checks the subscription for each attempt, because the session may have lost it while the read waited.
-func (x *readScheduler) startRead(c *dealer.Call, q *route.Query) bool {
-	w, slot, id := x.worker, uint32(c.Caller), c.ID
+func (rs *readScheduler) startRead(c *dealer.Call, q *route.Query) bool {
+	w, slot, id := rs.worker, uint32(c.Caller), c.ID
 	switch {
 	case q.Ago > 0 && !w.subscribers.Has(q.ID, broker.Slot(slot)):
 		w.endCallWithError(c, wamp.ErrNoSuchSubscription, ageQueryNeedsSubscriptionText)
@@ -48,18 +48,18 @@ func (x *readScheduler) startRead(c *dealer.Call, q *route.Query) bool {
 }
 
 // hasUnreadResults reports whether large results congest the session's output.
-func (x *readScheduler) hasUnreadResults(slot uint32) bool {
-	return x.worker.sessions.sessions[slot].hasUnreadLargeResult && x.worker.pauses.resultBackpressure.slowCallers.isCallerLagging(slot)
+func (rs *readScheduler) hasUnreadResults(slot uint32) bool {
+	return rs.worker.sessions.sessions[slot].hasUnreadLargeResult && rs.worker.pauses.resultBackpressure.slowCallers.isCallerLagging(slot)
 }
 
-func (x *readScheduler) isAtCallLimit(slot uint32) bool {
-	return x.worker.outgoingCalls.Pending(dealer.Slot(slot)) >= x.worker.sessions.sessions[slot].role.Calls
+func (rs *readScheduler) isAtCallLimit(slot uint32) bool {
+	return rs.worker.outgoingCalls.Pending(dealer.Slot(slot)) >= rs.worker.sessions.sessions[slot].role.Calls
 }
 
-func (x *readScheduler) setPaused(slot uint32, paused bool) {
+func (rs *readScheduler) setPaused(slot uint32, paused bool) {
 	if paused {
-		x.worker.pauseSession(slot)
+		rs.worker.pauseSession(slot)
 	} else {
-		x.worker.unpauseSession(slot, 1)
+		rs.worker.unpauseSession(slot, 1)
 	}
 }

@@ -66,18 +66,18 @@ func (w *Worker) chargeDelayedEvent(o reserve.Owner, bytes int) bool {
 }
 
 // quotaOf returns the quota of a role, and creates it for the role's first session.
-func (z *authorizationState) quotaOf(realm *route.Realm, r *route.Role) *roleQuota {
-	q := z.cache.quotasByRole[r]
+func (st *authorizationState) quotaOf(realm *route.Realm, r *route.Role) *roleQuota {
+	q := st.cache.quotasByRole[r]
 	if q == nil {
 		nodeLimits := route.SessionLimits{
-			Subscriptions: z.limits.Subscriptions, Registrations: z.limits.Registrations, Calls: z.limits.Calls,
-			Invocations: z.limits.Invocations, MessageBytes: z.limits.MessageBytes, Rate: z.limits.Rate, Burst: z.limits.Burst,
+			Subscriptions: st.limits.Subscriptions, Registrations: st.limits.Registrations, Calls: st.limits.Calls,
+			Invocations: st.limits.Invocations, MessageBytes: st.limits.MessageBytes, Rate: st.limits.Rate, Burst: st.limits.Burst,
 		}
-		q = &roleQuota{Role: r, reloadGeneration: z.reloadRecheck.reloadGeneration, SessionLimits: r.Limits.Or(realm.Limits).Or(nodeLimits)}
+		q = &roleQuota{Role: r, reloadGeneration: st.reloadRecheck.reloadGeneration, SessionLimits: r.Limits.Or(realm.Limits).Or(nodeLimits)}
 		if r.Trust != nil {
 			q.trustLevelPlusOne = min(*r.Trust, wire.MaxTrustLevel) + 1
 		}
-		q.maxRoleMessageBytes, q.MessageBytes = q.MessageBytes, z.limits.MessageBytes
+		q.maxRoleMessageBytes, q.MessageBytes = q.MessageBytes, st.limits.MessageBytes
 		if q.Rate > 0 {
 			if q.Burst == 0 {
 				q.Burst = q.Rate
@@ -85,7 +85,7 @@ func (z *authorizationState) quotaOf(realm *route.Realm, r *route.Role) *roleQuo
 			q.nanosPerMessage = max(1, int64(time.Second)/int64(q.Rate))
 			q.bucketCapacityNanos = q.nanosPerMessage * int64(max(q.Burst, 2*tableChangeCostInMessages))
 		}
-		z.cache.quotasByRole[r] = q
+		st.cache.quotasByRole[r] = q
 	}
 	return q
 }

@@ -16,14 +16,14 @@ const bytesPerSubscriber = 48
 const tablesFullText = "the cluster's memory for subscriptions, registrations and testaments is exhausted (limits.tables_total); " +
 	"release some, or ask the operator to raise the limit"
 
-func (t subscription) tableBytes() int { return route.InterestCost(t.realm.Name, t.match, t.topic) }
+func (s subscription) tableBytes() int { return route.InterestCost(s.realm.Name, s.match, s.topic) }
 
-func (t subscription) keptTableBytes() int {
-	return route.KeptSubscriptionCost(t.realm.Name, t.match, t.topic)
+func (s subscription) keptTableBytes() int {
+	return route.KeptSubscriptionCost(s.realm.Name, s.match, s.topic)
 }
 
-func (x *registration) tableBytes(realm *route.Realm) int {
-	return route.RegistrationCost(realm.Name, x.match, x.uri)
+func (r *registration) tableBytes(realm *route.Realm) int {
+	return route.RegistrationCost(realm.Name, r.match, r.uri)
 }
 
 // mayAddTableEntry reports whether the memory budget of the routing tables allows the session to add the given number of

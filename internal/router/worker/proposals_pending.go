@@ -27,8 +27,8 @@ type pendingRequests struct {
 	sessionIsPaused              bool // the session is paused because it has too many pending requests
 }
 
-func (u *pendingRequests) totalCount() int {
-	return u.subscriptions + u.registrations + u.presenceJoins
+func (r *pendingRequests) totalCount() int {
+	return r.subscriptions + r.registrations + r.presenceJoins
 }
 
 // mayAddPendingRequest reports whether the session may have one more pending request. Requests with x_barrier wait as long as
@@ -66,16 +66,16 @@ func (w *Worker) removePendingRequest(slot uint32, kind route.OpKind, barrier ui
 	}
 }
 
-func (u *pendingRequests) adjustCounts(kind route.OpKind, barrier uint32, n int) {
+func (r *pendingRequests) adjustCounts(kind route.OpKind, barrier uint32, n int) {
 	switch kind {
 	case route.OpRegister:
-		u.registrations += n
+		r.registrations += n
 	case route.OpJoinRoom:
-		u.presenceJoins += n
+		r.presenceJoins += n
 	default:
-		u.subscriptions += n
+		r.subscriptions += n
 	}
 	if barrier != 0 {
-		u.barrierRequestCount += n
+		r.barrierRequestCount += n
 	}
 }

@@ -89,138 +89,138 @@ type retainedReplaySet struct {
 	workUnitsInPage int
 }
 
-func (x *retainedReplaySet) init(w *Worker, q *quarantine, outboxBytes int) {
-	*x = retainedReplaySet{
+func (s *retainedReplaySet) init(w *Worker, q *quarantine, outboxBytes int) {
+	*s = retainedReplaySet{
 		bySlotAndSubscription: map[slotSubscription]*retainedReplay{}, bySubscription: map[uint64][]*retainedReplay{}, bySlot: map[uint32]*replayQueue{},
 		liveEventTimesByRealm: map[*route.Realm]*liveEventTimes{}, worker: w, quarantine: q, pageByteLimit: maxReplayPageBytes,
 	}
 	if outboxBytes > 0 {
-		x.pageByteLimit = min(x.pageByteLimit, outboxBytes/8)
+		s.pageByteLimit = min(s.pageByteLimit, outboxBytes/8)
 	}
 }
 
 // find returns the unfinished replay of a session's subscription, or nil.
-func (x *retainedReplaySet) find(slot uint32, id uint64) *retainedReplay {
-	return x.bySlotAndSubscription[slotSubscription{id, slot}]
+func (s *retainedReplaySet) find(slot uint32, id uint64) *retainedReplay {
+	return s.bySlotAndSubscription[slotSubscription{id, slot}]
 }
 
 // start begins a replay of retained events. It sends the first page at once if it can, and queues the rest.
-func (x *retainedReplaySet) start(r *retainedReplay, now int64) {
-	if running := x.find(r.slot, r.subscriptionID); running != nil {
+func (s *retainedReplaySet) start(r *retainedReplay, now int64) {
+	if running := s.find(r.slot, r.subscriptionID); running != nil {
 		running.repeatedSubscribes = append(running.repeatedSubscribes, repeatedSubscribe{wantsRetained: true})
 		return
 	}
-	if now != x.pageStartedAt {
-		x.newPage(now)
+	if now != s.pageStartedAt {
+		s.newPage(now)
 	}
-	r.liveEventClockAtStart = x.liveEventClock
-	q := x.bySlot[r.slot]
-	mayStart := (q == nil || r.match == wamp.Exact) && !x.worker.isCongested(r.slot) && !x.worker.isHeldOutputOverLimit(r.slot)
-	if mayStart && x.sendUntilPageFull(r) {
+	r.liveEventClockAtStart = s.liveEventClock
+	q := s.bySlot[r.slot]
+	mayStart := (q == nil || r.match == wamp.Exact) && !s.worker.isCongested(r.slot) && !s.worker.isHeldOutputOverLimit(r.slot)
+	if mayStart && s.sendUntilPageFull(r) {
 		return
 	}
 	if q == nil {
 		q = &replayQueue{}
-		x.bySlot[r.slot] = q
+		s.bySlot[r.slot] = q
 	}
-	if x.liveEventTimesByRealm[r.realm] == nil {
-		x.liveEventTimesByRealm[r.realm] = &liveEventTimes{clockByTopicHash: map[uint64]uint64{}}
+	if s.liveEventTimesByRealm[r.realm] == nil {
+		s.liveEventTimesByRealm[r.realm] = &liveEventTimes{clockByTopicHash: map[uint64]uint64{}}
 	}
-	x.liveEventTimesByRealm[r.realm].replayCount++
-	x.bySlotAndSubscription[slotSubscription{r.subscriptionID, r.slot}] = r
-	x.unfinishedCount++
-	r.subscriptionListIndex = len(x.bySubscription[r.subscriptionID])
-	x.bySubscription[r.subscriptionID] = append(x.bySubscription[r.subscriptionID], r)
+	s.liveEventTimesByRealm[r.realm].replayCount++
+	s.bySlotAndSubscription[slotSubscription{r.subscriptionID, r.slot}] = r
+	s.unfinishedCount++
+	r.subscriptionListIndex = len(s.bySubscription[r.subscriptionID])
+	s.bySubscription[r.subscriptionID] = append(s.bySubscription[r.subscriptionID], r)
 	q.list = append(q.list, r)
-	x.scheduleSession(r.slot)
+	s.scheduleSession(r.slot)
 }
 
-func (x *retainedReplaySet) newPage(now int64) {
-	x.pageStartedAt = now
-	x.bytesInPage = 0
-	x.workUnitsInPage = 0
+func (s *retainedReplaySet) newPage(now int64) {
+	s.pageStartedAt = now
+	s.bytesInPage = 0
+	s.workUnitsInPage = 0
 }
 
-func (x *retainedReplaySet) pageFull() bool {
-	return x.bytesInPage >= x.pageByteLimit || x.workUnitsInPage >= maxReplayPageWorkUnits
+func (s *retainedReplaySet) pageFull() bool {
+	return s.bytesInPage >= s.pageByteLimit || s.workUnitsInPage >= maxReplayPageWorkUnits
 }
 
 // sendUntilPageFull continues a replay until the page is full, and reports whether it has finished.
-func (x *retainedReplaySet) sendUntilPageFull(r *retainedReplay) bool {
-	marks, cursor := x.liveEventTimesByRealm[r.realm], r.lastVisitedTopic
+func (s *retainedReplaySet) sendUntilPageFull(r *retainedReplay) bool {
+	marks, cursor := s.liveEventTimesByRealm[r.realm], r.lastVisitedTopic
 	retained := r.realm.Retained()
-	if x.isQuarantined(r) {
+	if s.isQuarantined(r) {
 		return false
 	}
-	x.workUnitsInPage += workUnitsPerReplaySend
+	s.workUnitsInPage += workUnitsPerReplaySend
 	for topic, events := range retained.Scan(broker.Key{Match: r.match, Topic: r.topic}, cursor) {
-		if x.pageFull() {
+		if s.pageFull() {
 			r.lastVisitedTopic = strings.Clone(cursor) // cloned, so that the event's memory can be freed
 			return false
 		}
 		cursor = topic
-		x.workUnitsInPage += max(len(events), 1) + len(topic)/256
+		s.workUnitsInPage += max(len(events), 1) + len(topic)/256
 		e := broker.LatestFor(events, r.sessionID, r.authID, r.authRole)
 		if e != nil && (marks == nil || marks.clockByTopicHash[broker.Hash(topic)] <= r.liveEventClockAtStart) {
-			x.bytesInPage += x.worker.sendRetained(r, e)
-			x.workUnitsInPage += workUnitsPerReplaySend
+			s.bytesInPage += s.worker.sendRetained(r, e)
+			s.workUnitsInPage += workUnitsPerReplaySend
 		}
 	}
 	return true
 }
 
-func (x *retainedReplaySet) isQuarantined(r *retainedReplay) bool {
-	return x.quarantine.isImminent() || x.quarantine.coversSubscription(r.slot, r.subscriptionID)
+func (s *retainedReplaySet) isQuarantined(r *retainedReplay) bool {
+	return s.quarantine.isImminent() || s.quarantine.coversSubscription(r.slot, r.subscriptionID)
 }
 
 // scheduleSession adds a session's unfinished replays of retained events, if it has any, to readyQueues.
-func (x *retainedReplaySet) scheduleSession(slot uint32) {
-	if q := x.bySlot[slot]; q != nil && !q.inReadyList {
+func (s *retainedReplaySet) scheduleSession(slot uint32) {
+	if q := s.bySlot[slot]; q != nil && !q.inReadyList {
 		q.inReadyList = true
-		x.readyQueues = append(x.readyQueues, q)
-		x.requestTick(0)
+		s.readyQueues = append(s.readyQueues, q)
+		s.requestTick(0)
 	}
 }
 
-func (x *retainedReplaySet) requestTick(after int64) {
-	if !x.wakeScheduled {
-		x.wakeScheduled = true
-		x.worker.scheduleReplayTick(after)
+func (s *retainedReplaySet) requestTick(after int64) {
+	if !s.wakeScheduled {
+		s.wakeScheduled = true
+		s.worker.scheduleReplayTick(after)
 	}
 }
 
 // tick sends the next page of retained events, serving the ready sessions in turn.
-func (x *retainedReplaySet) tick(now int64) {
-	x.newPage(now)
-	for n := len(x.readyQueues); n > 0 && !x.pageFull(); n-- {
-		q := x.readyQueues[0]
-		x.readyQueues[0] = nil
-		x.readyQueues = x.readyQueues[1:]
-		x.advanceSessionReplays(q)
+func (s *retainedReplaySet) tick(now int64) {
+	s.newPage(now)
+	for n := len(s.readyQueues); n > 0 && !s.pageFull(); n-- {
+		q := s.readyQueues[0]
+		s.readyQueues[0] = nil
+		s.readyQueues = s.readyQueues[1:]
+		s.advanceSessionReplays(q)
 	}
-	x.wakeScheduled = false
+	s.wakeScheduled = false
 	switch {
-	case len(x.readyQueues) == 0:
-		x.readyQueues = nil
-	case x.pageFull():
-		x.requestTick(0)
+	case len(s.readyQueues) == 0:
+		s.readyQueues = nil
+	case s.pageFull():
+		s.requestTick(0)
 	default:
-		x.requestTick(replayPollInterval)
+		s.requestTick(replayPollInterval)
 	}
-	x.newPage(now)
+	s.newPage(now)
 }
 
 // advanceSessionReplays advances the replays of one session. If they are unfinished, it queues the session again, unless the session
 // has to wait for its outbox to drain.
-func (x *retainedReplaySet) advanceSessionReplays(q *replayQueue) {
-	for len(q.list) > 0 && !x.worker.isCongested(q.list[0].slot) {
+func (s *retainedReplaySet) advanceSessionReplays(q *replayQueue) {
+	for len(q.list) > 0 && !s.worker.isCongested(q.list[0].slot) {
 		r := q.list[0]
-		if x.pageFull() || x.worker.isHeldOutputOverLimit(r.slot) || !x.sendUntilPageFull(r) {
-			x.readyQueues = append(x.readyQueues, q)
+		if s.pageFull() || s.worker.isHeldOutputOverLimit(r.slot) || !s.sendUntilPageFull(r) {
+			s.readyQueues = append(s.readyQueues, q)
 			return
 		}
-		if !x.confirmRepeatsAndRestart(r) {
-			x.remove(r)
+		if !s.confirmRepeatsAndRestart(r) {
+			s.remove(r)
 		}
 	}
 	q.inReadyList = false
@@ -229,16 +229,16 @@ func (x *retainedReplaySet) advanceSessionReplays(q *replayQueue) {
 // confirmRepeatsAndRestart responds to the repeated SUBSCRIBEs that have waited for a finished replay. If one of these
 // requests asks for the retained events again, the function leaves the later requests waiting, resets the replay to its
 // beginning and returns true.
-func (x *retainedReplaySet) confirmRepeatsAndRestart(r *retainedReplay) bool {
+func (s *retainedReplaySet) confirmRepeatsAndRestart(r *retainedReplay) bool {
 	for len(r.repeatedSubscribes) > 0 {
 		next := r.repeatedSubscribes[0]
 		r.repeatedSubscribes = r.repeatedSubscribes[1:]
 		if next.requestID != 0 {
-			x.worker.confirmRepeatedSubscribe(r, next.requestID)
+			s.worker.confirmRepeatedSubscribe(r, next.requestID)
 		}
 		if next.wantsRetained {
 			r.lastVisitedTopic = ""
-			r.liveEventClockAtStart = x.liveEventClock
+			r.liveEventClockAtStart = s.liveEventClock
 			r.suppressLiveCopies = false
 			return true
 		}
@@ -246,57 +246,57 @@ func (x *retainedReplaySet) confirmRepeatsAndRestart(r *retainedReplay) bool {
 	return false
 }
 
-func (x *retainedReplaySet) remove(r *retainedReplay) {
-	delete(x.bySlotAndSubscription, slotSubscription{r.subscriptionID, r.slot})
-	x.unfinishedCount--
+func (s *retainedReplaySet) remove(r *retainedReplay) {
+	delete(s.bySlotAndSubscription, slotSubscription{r.subscriptionID, r.slot})
+	s.unfinishedCount--
 
-	peers := x.bySubscription[r.subscriptionID]
+	peers := s.bySubscription[r.subscriptionID]
 	last := len(peers) - 1
 	peers[r.subscriptionListIndex] = peers[last]
 	peers[r.subscriptionListIndex].subscriptionListIndex = r.subscriptionListIndex
 	peers[last] = nil
-	x.bySubscription[r.subscriptionID] = peers[:last]
+	s.bySubscription[r.subscriptionID] = peers[:last]
 	if last == 0 {
-		delete(x.bySubscription, r.subscriptionID)
+		delete(s.bySubscription, r.subscriptionID)
 	}
 
-	q := x.bySlot[r.slot]
+	q := s.bySlot[r.slot]
 	at := slices.Index(q.list, r)
 	q.list[at] = q.list[0]
 	q.list[0] = nil
 	q.list = q.list[1:]
 	if len(q.list) == 0 {
-		delete(x.bySlot, r.slot)
+		delete(s.bySlot, r.slot)
 	}
 
-	marks := x.liveEventTimesByRealm[r.realm]
+	marks := s.liveEventTimesByRealm[r.realm]
 	marks.replayCount--
 	if marks.replayCount == 0 {
-		delete(x.liveEventTimesByRealm, r.realm)
+		delete(s.liveEventTimesByRealm, r.realm)
 	}
 }
 
 // cancel ends the replay of retained events for a subscription that the session no longer holds.
-func (x *retainedReplaySet) cancel(slot uint32, id uint64) {
-	if r := x.find(slot, id); r != nil {
+func (s *retainedReplaySet) cancel(slot uint32, id uint64) {
+	if r := s.find(slot, id); r != nil {
 		for len(r.repeatedSubscribes) > 0 {
-			x.confirmRepeatsAndRestart(r)
+			s.confirmRepeatsAndRestart(r)
 		}
-		x.remove(r)
+		s.remove(r)
 	}
 }
 
 // dropSessionReplays ends the replays of a session that has ended.
-func (x *retainedReplaySet) dropSessionReplays(slot uint32) {
-	for q := x.bySlot[slot]; q != nil && len(q.list) > 0; {
-		x.remove(q.list[0])
+func (s *retainedReplaySet) dropSessionReplays(slot uint32) {
+	for q := s.bySlot[slot]; q != nil && len(q.list) > 0; {
+		s.remove(q.list[0])
 	}
 }
 
 // beforeLiveEvent is called before a live publication is delivered to the subscriptions in entries. It sends the
 // topic's retained event to the replays that have not reached it yet.
-func (x *retainedReplaySet) beforeLiveEvent(f *wire.Frame, realm *route.Realm, entries []*broker.Entry, duplicate bool) {
-	marks := x.liveEventTimesByRealm[realm]
+func (s *retainedReplaySet) beforeLiveEvent(f *wire.Frame, realm *route.Realm, entries []*broker.Entry, duplicate bool) {
+	marks := s.liveEventTimesByRealm[realm]
 	if marks == nil {
 		return
 	}
@@ -309,34 +309,34 @@ func (x *retainedReplaySet) beforeLiveEvent(f *wire.Frame, realm *route.Realm, e
 	key := broker.Hash(topic)
 	mark := marks.clockByTopicHash[key]
 	for _, entry := range entries {
-		for _, r := range x.bySubscription[entry.ID] {
-			if x.isQuarantined(r) {
-				r.liveEventClockAtStart = x.liveEventClock + 1 // the session may miss the live event, so the replay must not skip the topic
+		for _, r := range s.bySubscription[entry.ID] {
+			if s.isQuarantined(r) {
+				r.liveEventClockAtStart = s.liveEventClock + 1 // the session may miss the live event, so the replay must not skip the topic
 				continue
 			}
 			if mark > r.liveEventClockAtStart || topic <= r.lastVisitedTopic || retains && live.Admits(r.sessionID, r.authID, r.authRole) {
 				continue
 			}
 			if e := broker.LatestFor(events, r.sessionID, r.authID, r.authRole); e != nil {
-				x.worker.sendRetained(r, e)
+				s.worker.sendRetained(r, e)
 			}
 		}
 	}
 	marks.removeUnretainedTopics(realm.Retained())
-	x.liveEventClock++
-	marks.clockByTopicHash[key] = x.liveEventClock
+	s.liveEventClock++
+	marks.clockByTopicHash[key] = s.liveEventClock
 }
 
-// removeUnretainedTopics forgets the topics that have no retained event. It does nothing until such topics are the majority in m.
-func (m *liveEventTimes) removeUnretainedTopics(retained *broker.Retained) {
-	if len(m.clockByTopicHash) < 2*retained.Len()+liveEventTimesPruneSlack {
+// removeUnretainedTopics forgets the topics that have no retained event. It does nothing until such topics are the majority in t.
+func (t *liveEventTimes) removeUnretainedTopics(retained *broker.Retained) {
+	if len(t.clockByTopicHash) < 2*retained.Len()+liveEventTimesPruneSlack {
 		return
 	}
 	live := map[uint64]uint64{}
 	for topic := range retained.Topics {
-		if key := broker.Hash(topic); m.clockByTopicHash[key] != 0 {
-			live[key] = m.clockByTopicHash[key]
+		if key := broker.Hash(topic); t.clockByTopicHash[key] != 0 {
+			live[key] = t.clockByTopicHash[key]
 		}
 	}
-	m.clockByTopicHash = live
+	t.clockByTopicHash = live
 }

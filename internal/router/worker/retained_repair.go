@@ -61,43 +61,43 @@ type retainedRepairSet struct {
 	totalBytes   int
 }
 
-func (x *retainedRepairSet) init(w *Worker, q *quarantine) {
-	*x = retainedRepairSet{worker: w, quarantine: q, byKey: map[repairKey]*retainedRepair{}, byTimer: map[uint64]*retainedRepair{}, bytesByRealm: map[*route.Realm]int{}}
+func (s *retainedRepairSet) init(w *Worker, q *quarantine) {
+	*s = retainedRepairSet{worker: w, quarantine: q, byKey: map[repairKey]*retainedRepair{}, byTimer: map[uint64]*retainedRepair{}, bytesByRealm: map[*route.Realm]int{}}
 }
 
 // scheduleCheck schedules a check that the subscribers of a topic have its retained event. It returns false if the memory for
 // repairs is exhausted.
-func (x *retainedRepairSet) scheduleCheck(k repairKey, now int64) bool {
-	r := x.byKey[k]
+func (s *retainedRepairSet) scheduleCheck(k repairKey, now int64) bool {
+	r := s.byKey[k]
 	if r == nil {
-		if x.bytesByRealm[k.realm] >= maxRepairBytes-x.totalBytes {
+		if s.bytesByRealm[k.realm] >= maxRepairBytes-s.totalBytes {
 			return false
 		}
 		k.topic = strings.Clone(k.topic)
 		r = &retainedRepair{repairKey: k, lastWasTestament: true}
-		x.adjustMemoryUse(r, 1)
-		x.lastTimerKey++
-		x.byKey[k] = r
-		x.byTimer[x.lastTimerKey] = r
-		x.worker.setRepairTimer(now+repairDelay, x.lastTimerKey)
+		s.adjustMemoryUse(r, 1)
+		s.lastTimerKey++
+		s.byKey[k] = r
+		s.byTimer[s.lastTimerKey] = r
+		s.worker.setRepairTimer(now+repairDelay, s.lastTimerKey)
 	}
 	r.earliestCheckAt = now + repairDelay
 	r.expiresAt = now + maxRepairDuration
 	return true
 }
 
-func (x *retainedRepairSet) adjustMemoryUse(r *retainedRepair, sign int) {
+func (s *retainedRepairSet) adjustMemoryUse(r *retainedRepair, sign int) {
 	bytes := sign * (pendingRepairOverheadBytes + len(r.topic))
-	x.totalBytes += bytes
-	x.bytesByRealm[r.realm] += bytes
-	if x.bytesByRealm[r.realm] == 0 {
-		delete(x.bytesByRealm, r.realm)
+	s.totalBytes += bytes
+	s.bytesByRealm[r.realm] += bytes
+	if s.bytesByRealm[r.realm] == 0 {
+		delete(s.bytesByRealm, r.realm)
 	}
 }
 
 // recordDelivery records the delivery of a publication that is to be retained.
-func (x *retainedRepairSet) recordDelivery(realm *route.Realm, session uint64, f *wire.Frame, now int64) {
-	if r := x.byKey[repairKey{realm, wamp.UnsafeString(f.URI), session}]; r != nil {
+func (s *retainedRepairSet) recordDelivery(realm *route.Realm, session uint64, f *wire.Frame, now int64) {
+	if r := s.byKey[repairKey{realm, wamp.UnsafeString(f.URI), session}]; r != nil {
 		r.lastDeliveredPublicationID = f.ID
 		r.lastWasTestament = f.Kind == wire.PublishTestament
 		r.earliestCheckAt = now + repairDelay
@@ -106,27 +106,27 @@ func (x *retainedRepairSet) recordDelivery(realm *route.Realm, session uint64, f
 
 // onCheckTimer handles a timer that setRepairTimer has set. If the topic has had no retained publication for repairDelay,
 // onCheckTimer calls republishIfStale. It then either sets the timer again or removes the pending check.
-func (x *retainedRepairSet) onCheckTimer(timer uint64, now int64) {
-	r := x.byTimer[timer]
+func (s *retainedRepairSet) onCheckTimer(timer uint64, now int64) {
+	r := s.byTimer[timer]
 	switch {
 	case now >= r.expiresAt:
 	case now < r.earliestCheckAt:
-		x.worker.setRepairTimer(r.earliestCheckAt, timer)
+		s.worker.setRepairTimer(r.earliestCheckAt, timer)
 		return
-	case !x.republishIfStale(r):
-		x.worker.setRepairTimer(now+4*repairDelay, timer)
+	case !s.republishIfStale(r):
+		s.worker.setRepairTimer(now+4*repairDelay, timer)
 		return
 	}
-	delete(x.byTimer, timer)
-	delete(x.byKey, r.repairKey)
-	x.adjustMemoryUse(r, -1)
+	delete(s.byTimer, timer)
+	delete(s.byKey, r.repairKey)
+	s.adjustMemoryUse(r, -1)
 }
 
 // republishIfStale publishes again those retained events of a topic that take precedence over the last delivered one. It reports
 // whether the topic needs no further check.
-func (x *retainedRepairSet) republishIfStale(r *retainedRepair) bool {
+func (s *retainedRepairSet) republishIfStale(r *retainedRepair) bool {
 	events := r.realm.Retained().Of(r.topic)
-	if x.quarantine.delaysRepairs() {
+	if s.quarantine.delaysRepairs() {
 		return false
 	}
 	events = events[:min(len(events), maxRepublishedEvents)]
@@ -146,7 +146,7 @@ func (x *retainedRepairSet) republishIfStale(r *retainedRepair) bool {
 	for _, e := range slices.Backward(events) {
 		// Clients discard a publication id that they have already seen. So the event gets a new id, which is the same
 		// on all nodes that republish this event after the same outdated one.
-		x.worker.republishRetained(r.repairKey, e, broker.Prefers(r.lastDeliveredPublicationID+e.Clock+broker.Hash(e.Node), e.ID)>>11+1)
+		s.worker.republishRetained(r.repairKey, e, broker.Prefers(r.lastDeliveredPublicationID+e.Clock+broker.Hash(e.Node), e.ID)>>11+1)
 	}
 	r.lastDeliveredPublicationID = events[0].ID
 	r.lastWasTestament = testament

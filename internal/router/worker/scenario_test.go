@@ -168,10 +168,10 @@ func play(t testing.TB, scene string, p stage) string {
 	return b.String()
 }
 
-func (x *player) act(line string) (answer string) {
+func (p *player) act(line string) (answer string) {
 	words := strings.Fields(line)
 	if len(words) > 1 && (words[0] == "join" || words[0] == "open") {
-		x.connect(words)
+		p.connect(words)
 		return ""
 	}
 	switch words[0] {
@@ -180,24 +180,24 @@ func (x *player) act(line string) (answer string) {
 	case "tick":
 		d, err := time.ParseDuration(words[1])
 		if err != nil {
-			x.t.Fatal(err)
+			p.t.Fatal(err)
 		}
-		x.Now += int64(d)
-		x.FeedAllWorkers(worker.Input{Kind: worker.InTick})
-		x.FlushPresenceUpdates()
+		p.Now += int64(d)
+		p.FeedAllWorkers(worker.Input{Kind: worker.InTick})
+		p.FlushPresenceUpdates()
 		return ""
 	case "drain":
-		x.FeedAllWorkers(worker.Input{Kind: worker.InDrain})
+		p.FeedAllWorkers(worker.Input{Kind: worker.InDrain})
 		return ""
 	case "lose":
-		x.FeedPeerState(worker.InNodeLost)
+		p.FeedPeerState(worker.InNodeLost)
 		return ""
 	case "heal":
-		x.FeedPeerState(worker.InNodeUp)
+		p.FeedPeerState(worker.InNodeUp)
 		return ""
 	case "full", "flowing":
-		for _, n := range x.Nodes {
-			for _, o := range x.Nodes {
+		for _, n := range p.Nodes {
+			for _, o := range p.Nodes {
 				if o != n {
 					for w := range n.Workers {
 						n.Feed(w, worker.Input{Kind: worker.InLinkPressure, Node: routertest.SlotOf(n.Index, o.Index), On: words[0] == "full"})
@@ -207,21 +207,21 @@ func (x *player) act(line string) (answer string) {
 		}
 		return ""
 	case "records":
-		x.Settle()
-		return fmt.Sprintf("  %d\n", x.PendingOperationCount())
+		p.Settle()
+		return fmt.Sprintf("  %d\n", p.PendingOperationCount())
 	}
-	conn := x.clients[words[0]]
+	conn := p.clients[words[0]]
 	if conn == nil || len(words) < 2 {
-		x.t.Fatalf("unknown command: %s", line)
+		p.t.Fatalf("unknown command: %s", line)
 	}
 	switch words[1] {
 	case ">":
 		_, msg, _ := strings.Cut(line, "> ")
 		for _, n := range numberRE.FindAllString(msg, -1) {
-			x.literal[n] = true
+			p.literal[n] = true
 		}
 		conn.Send(nameRE.ReplaceAllStringFunc(msg, func(name string) string {
-			if v, ok := x.actual[name]; ok {
+			if v, ok := p.actual[name]; ok {
 				return v
 			}
 			return name
@@ -230,25 +230,25 @@ func (x *player) act(line string) (answer string) {
 		_, text, _ := strings.Cut(line, "raw ")
 		b, err := strconv.Unquote(text)
 		if err != nil {
-			x.t.Fatal(err)
+			p.t.Fatal(err)
 		}
 		conn.SendRaw([]byte(b))
 	case "drops":
-		x.Disconnect(conn)
+		p.Disconnect(conn)
 	case "pressure":
 		level, err := strconv.Atoi(words[2])
 		if err != nil {
-			x.t.Fatal(err)
+			p.t.Fatal(err)
 		}
 		conn.Node.Feed(conn.WorkerIndex, worker.Input{Kind: worker.InOutboxPressure, Conn: conn.ID, Level: uint8(level), On: len(words) > 3})
 	default:
-		x.t.Fatalf("unknown command: %s", line)
+		p.t.Fatalf("unknown command: %s", line)
 	}
 	return ""
 }
 
 // connect assigns clients to nodes and workers in rotation.
-func (x *player) connect(words []string) {
+func (p *player) connect(words []string) {
 	name, s, limit, realm, details := words[1], wamp.JSON, 0, "r", routertest.CancelAndProgressFeatures
 	for _, w := range words[2:] {
 		if v, ok := strings.CutPrefix(w, "max="); ok {
@@ -263,56 +263,56 @@ func (x *player) connect(words []string) {
 		} else if v, ok := wamp.ParseSerializer(w); ok {
 			s = v
 		} else {
-			x.t.Fatalf("unknown option: %s", w)
+			p.t.Fatalf("unknown option: %s", w)
 		}
 	}
-	i := len(x.names)
-	conn := x.Connect(name, i%x.p.nodes, i/x.p.nodes%x.p.workers, s, limit)
-	if x.clients[name] == nil {
-		x.names = append(x.names, name)
+	i := len(p.names)
+	conn := p.Connect(name, i%p.p.nodes, i/p.p.nodes%p.p.workers, s, limit)
+	if p.clients[name] == nil {
+		p.names = append(p.names, name)
 	}
-	x.clients[name] = conn
+	p.clients[name] = conn
 	if words[0] == "open" {
 		return
 	}
 	conn.Send(fmt.Sprintf(`[1,%q,%s]`, realm, details))
-	x.Settle()
-	if len(conn.Received) != 1 || !x.welcomed(name, conn.Received[0]) {
-		x.t.Fatalf("%s got no WELCOME: %q", name, conn.Received)
+	p.Settle()
+	if len(conn.Received) != 1 || !p.welcomed(name, conn.Received[0]) {
+		p.t.Fatalf("%s got no WELCOME: %q", name, conn.Received)
 	}
 	conn.Received = nil
 }
 
-func (x *player) welcomed(name, line string) bool {
+func (p *player) welcomed(name, line string) bool {
 	m := welcomeRE.FindStringSubmatch(line)
 	if m == nil {
 		return false
 	}
-	x.name(m[1], "$"+name)
-	x.name(m[2], "@"+name)
+	p.name(m[1], "$"+name)
+	p.name(m[2], "@"+name)
 	return true
 }
 
-func (x *player) name(id, as string) {
-	x.ids[id] = as
-	x.actual[as] = id
+func (p *player) name(id, as string) {
+	p.ids[id] = as
+	p.actual[as] = id
 }
 
 // normalize formats a line for the scenario's output, with names in place of ids.
-func (x *player) normalize(line string) string {
+func (p *player) normalize(line string) string {
 	if !strings.HasPrefix(line, "[") {
 		return line
 	}
-	for _, name := range x.names {
-		if x.clients[name].Received != nil && strings.HasPrefix(line, "[2,") && x.actual["$"+name] == "" {
-			x.welcomed(name, line)
+	for _, name := range p.names {
+		if p.clients[name].Received != nil && strings.HasPrefix(line, "[2,") && p.actual["$"+name] == "" {
+			p.welcomed(name, line)
 		}
 	}
 	// Omit WELCOME's roles, which TestAnnouncedFeaturesHaveScenariosP26 checks.
 	if before, _, is := strings.Cut(line, `,"roles":{"broker":`); is {
 		line = before + `,"roles":{…}}]`
 	}
-	for id, as := range x.ids {
+	for id, as := range p.ids {
 		if as[0] == '@' {
 			line = strings.ReplaceAll(line, id, as)
 		}
@@ -324,13 +324,13 @@ func (x *player) normalize(line string) string {
 		line = limitsRE.ReplaceAllString(line, "") // the client suite checks them
 	}
 	return "< " + numberRE.ReplaceAllStringFunc(line, func(id string) string {
-		if x.literal[id] {
+		if p.literal[id] {
 			return id
 		}
-		if x.ids[id] == "" {
-			x.namedIDs++
-			x.name(id, fmt.Sprint("#", x.namedIDs))
+		if p.ids[id] == "" {
+			p.namedIDs++
+			p.name(id, fmt.Sprint("#", p.namedIDs))
 		}
-		return x.ids[id]
+		return p.ids[id]
 	})
 }

@@ -11,84 +11,84 @@ type slotIndex struct {
 
 const minSlotIndexSize = 16
 
-func (t *slotIndex) homeBucket(key uint64) uint32 {
-	return uint32(key * 0x9e3779b97f4a7c15 >> (t.hashShift & 63))
+func (si *slotIndex) homeBucket(key uint64) uint32 {
+	return uint32(key * 0x9e3779b97f4a7c15 >> (si.hashShift & 63))
 }
 
 // get returns the slot of the session with that key.
-func (t *slotIndex) get(key uint64) (slot uint32, ok bool) {
-	if t.entryCount == 0 {
+func (si *slotIndex) get(key uint64) (slot uint32, ok bool) {
+	if si.entryCount == 0 {
 		return 0, false
 	}
-	mask := uint32(len(t.buckets) - 1)
-	for i := t.homeBucket(key); ; i = (i + 1) & mask {
-		s := t.buckets[i]
+	mask := uint32(len(si.buckets) - 1)
+	for i := si.homeBucket(key); ; i = (i + 1) & mask {
+		s := si.buckets[i]
 		if s == 0 {
 			return 0, false
 		}
-		if t.keyOfSlot(s-1) == key {
+		if si.keyOfSlot(s-1) == key {
 			return s - 1, true
 		}
 	}
 }
 
 // add inserts a slot, whose key must not be in the index.
-func (t *slotIndex) add(slot uint32) {
-	if t.entryCount >= len(t.buckets)/4*3 { // at least a quarter stays empty, so every search ends
-		t.grow()
+func (si *slotIndex) add(slot uint32) {
+	if si.entryCount >= len(si.buckets)/4*3 { // at least a quarter stays empty, so every search ends
+		si.grow()
 	}
-	t.entryCount++
-	t.put(slot)
+	si.entryCount++
+	si.put(slot)
 }
 
-func (t *slotIndex) put(slot uint32) {
-	mask := uint32(len(t.buckets) - 1)
-	i := t.homeBucket(t.keyOfSlot(slot))
-	for t.buckets[i] != 0 {
+func (si *slotIndex) put(slot uint32) {
+	mask := uint32(len(si.buckets) - 1)
+	i := si.homeBucket(si.keyOfSlot(slot))
+	for si.buckets[i] != 0 {
 		i = (i + 1) & mask
 	}
-	t.buckets[i] = slot + 1
+	si.buckets[i] = slot + 1
 }
 
-func (t *slotIndex) grow() {
-	old := t.buckets
-	t.buckets = make([]uint32, max(minSlotIndexSize, 2*len(old)))
-	t.hashShift = 64
-	for n := len(t.buckets); n > 1; n >>= 1 {
-		t.hashShift--
+func (si *slotIndex) grow() {
+	old := si.buckets
+	si.buckets = make([]uint32, max(minSlotIndexSize, 2*len(old)))
+	si.hashShift = 64
+	for n := len(si.buckets); n > 1; n >>= 1 {
+		si.hashShift--
 	}
 	for _, s := range old {
 		if s != 0 {
-			t.put(s - 1)
+			si.put(s - 1)
 		}
 	}
 }
 
 // remove deletes a slot from the index. The session in the slot must still have its key. Later entries of the probe
 // sequence are shifted back, so the table needs no markers for deleted entries.
-func (t *slotIndex) remove(slot uint32) {
-	if t.entryCount == 0 {
+func (si *slotIndex) remove(slot uint32) {
+	if si.entryCount == 0 {
 		return
 	}
-	mask := uint32(len(t.buckets) - 1)
-	i := t.homeBucket(t.keyOfSlot(slot))
-	for t.buckets[i] != slot+1 {
-		if t.buckets[i] == 0 {
+	mask := uint32(len(si.buckets) - 1)
+	i := si.homeBucket(si.keyOfSlot(slot))
+	for si.buckets[i] != slot+1 {
+		if si.buckets[i] == 0 {
 			return
 		}
 		i = (i + 1) & mask
 	}
-	t.entryCount--
+	si.entryCount--
 	for j := i; ; {
 		j = (j + 1) & mask
-		s := t.buckets[j]
+		s := si.buckets[j]
 		if s == 0 {
 			break
 		}
-		if home := t.homeBucket(t.keyOfSlot(s - 1)); (j-home)&mask >= (j-i)&mask {
-			t.buckets[i] = s
+		if home := si.homeBucket(si.keyOfSlot(s - 1)); (j-home)&mask >= (j-i)&mask {
+			si.buckets[i] = s
 			i = j
 		}
 	}
-	t.buckets[i] = 0
+	si.buckets[i] = 0
 }

@@ -90,32 +90,32 @@ func parseNewestInterval(o *codec.Options) (ms uint32, ok bool) {
 
 // setInterval sets a subscription's x_newest interval. With 0, the waiting events are sent, and the session gets
 // every event again.
-func (x *newestState) setInterval(slot uint32, id uint64, ms uint32) {
-	c := x.bySlot[slot]
+func (ns *newestState) setInterval(slot uint32, id uint64, ms uint32) {
+	c := ns.bySlot[slot]
 	switch {
 	case ms == 0 && (c == nil || c.intervalsBySubscription[id] == 0):
 		return
 	case ms == 0:
-		x.clearInterval(slot, id, func(l *newestTopicState) { x.dueTopics = append(x.dueTopics, l) })
-		x.sendDueEvents()
+		ns.clearInterval(slot, id, func(l *newestTopicState) { ns.dueTopics = append(ns.dueTopics, l) })
+		ns.sendDueEvents()
 		return
 	case c == nil:
 		c = &newestSessionState{intervalsBySubscription: map[uint64]int64{}, topics: map[subscriptionTopicKey]*newestTopicState{}}
-		if x.bySlot == nil {
-			x.bySlot = map[uint32]*newestSessionState{}
-			x.byTimer = map[uint64]*newestTopicState{}
-			x.timerPool.Rule = reserve.Rule{Limit: reserve.CapacityWithReserve(maxNewestIntervalTimers)}
+		if ns.bySlot == nil {
+			ns.bySlot = map[uint32]*newestSessionState{}
+			ns.byTimer = map[uint64]*newestTopicState{}
+			ns.timerPool.Rule = reserve.Rule{Limit: reserve.CapacityWithReserve(maxNewestIntervalTimers)}
 		}
-		x.bySlot[slot] = c
-		x.sessions.receivers[slot].flags |= usesNewestFlag
+		ns.bySlot[slot] = c
+		ns.sessions.receivers[slot].flags |= usesNewestFlag
 	}
 	c.intervalsBySubscription[id] = int64(ms) * int64(time.Millisecond)
 }
 
 // clearInterval removes a subscription's x_newest interval. It calls onWaiting for each topic that has a waiting
 // event, or discards those events if onWaiting is nil.
-func (x *newestState) clearInterval(slot uint32, id uint64, onWaiting func(*newestTopicState)) {
-	c := x.bySlot[slot]
+func (ns *newestState) clearInterval(slot uint32, id uint64, onWaiting func(*newestTopicState)) {
+	c := ns.bySlot[slot]
 	if c == nil || c.intervalsBySubscription[id] == 0 {
 		return
 	}
@@ -128,25 +128,25 @@ func (x *newestState) clearInterval(slot uint32, id uint64, onWaiting func(*newe
 		if l.event != nil && onWaiting != nil {
 			onWaiting(l)
 		} else {
-			x.takeWaitingEvent(c, l)
+			ns.takeWaitingEvent(c, l)
 		}
 	}
 	if len(c.intervalsBySubscription) == 0 {
-		x.dropSession(slot)
+		ns.dropSession(slot)
 	}
 }
 
 // dropSession removes all x_newest state of a session.
-func (x *newestState) dropSession(slot uint32) {
-	if x.sessions.receivers[slot].flags&usesNewestFlag != 0 {
-		x.sessions.receivers[slot].flags &^= usesNewestFlag
-		delete(x.bySlot, slot) // the topics' timers release the remaining state when they fire
+func (ns *newestState) dropSession(slot uint32) {
+	if ns.sessions.receivers[slot].flags&usesNewestFlag != 0 {
+		ns.sessions.receivers[slot].flags &^= usesNewestFlag
+		delete(ns.bySlot, slot) // the topics' timers release the remaining state when they fire
 	}
 }
 
 // takeWaitingEvent removes and returns the waiting event of the topic l, and releases the memory that was charged for
 // it. It returns nil if no event is waiting. The session state c is nil if the subscription has ended.
-func (x *newestState) takeWaitingEvent(c *newestSessionState, l *newestTopicState) *waitingEvent {
+func (ns *newestState) takeWaitingEvent(c *newestSessionState, l *newestTopicState) *waitingEvent {
 	e := l.event
 	if e == nil {
 		return nil
@@ -157,52 +157,52 @@ func (x *newestState) takeWaitingEvent(c *newestSessionState, l *newestTopicStat
 	}
 	e.waiterCount--
 	if e.waiterCount == 0 {
-		x.worker.resourceUsage.delayedEventPool.Release(e.realm.PoolOwner(), int64(len(e.frame)))
+		ns.worker.resourceUsage.delayedEventPool.Release(e.realm.PoolOwner(), int64(len(e.frame)))
 	}
 	return e
 }
 
 // delay delays a publication until the topic's x_newest interval ends, and discards any older event that waits
 // for that interval. It returns false if the publication has to be sent now instead.
-func (x *newestState) delay(now int64, slot uint32, e *broker.Entry, f *wire.Frame) bool {
-	c := x.bySlot[slot]
+func (ns *newestState) delay(now int64, slot uint32, e *broker.Entry, f *wire.Frame) bool {
+	c := ns.bySlot[slot]
 	interval := c.intervalsBySubscription[e.ID]
 	if interval == 0 {
 		return false
 	}
-	l := x.topicStateOf(now, slot, c, e.ID, e.Match, f.URI)
+	l := ns.topicStateOf(now, slot, c, e.ID, e.Match, f.URI)
 	if l == nil {
 		return false
 	}
-	if x.takeWaitingEvent(c, l) != nil {
-		x.diagnostics.recordEventMiss(now, slot, e, f, MissReplacedByNewer)
+	if ns.takeWaitingEvent(c, l) != nil {
+		ns.diagnostics.recordEventMiss(now, slot, e, f, MissReplacedByNewer)
 	}
-	if x.sessions.receivers[slot].flags&outboxCongestedFlag == 0 && now >= l.nextSendAt {
+	if ns.sessions.receivers[slot].flags&outboxCongestedFlag == 0 && now >= l.nextSendAt {
 		l.nextSendAt = now + interval
 		return false
 	}
 	if len(f.Payload.Raw) > maxNewestWaitingBytes {
 		return false
 	}
-	if x.lastWaitingEvent == nil || x.lastWaitingEvent.publicationID != f.ID || x.lastWaitingEvent.realm != l.realm {
-		x.lastSequenceNumber++
-		x.lastWaitingEvent = &waitingEvent{arrivalSequenceNumber: x.lastSequenceNumber, publicationID: f.ID, frame: wire.AppendFrame(nil, f), realm: l.realm}
+	if ns.lastWaitingEvent == nil || ns.lastWaitingEvent.publicationID != f.ID || ns.lastWaitingEvent.realm != l.realm {
+		ns.lastSequenceNumber++
+		ns.lastWaitingEvent = &waitingEvent{arrivalSequenceNumber: ns.lastSequenceNumber, publicationID: f.ID, frame: wire.AppendFrame(nil, f), realm: l.realm}
 	}
-	if c.waitingEventBytes+len(x.lastWaitingEvent.frame) > maxNewestWaitingBytes {
+	if c.waitingEventBytes+len(ns.lastWaitingEvent.frame) > maxNewestWaitingBytes {
 		return false
 	}
-	if x.lastWaitingEvent.waiterCount == 0 && !x.worker.chargeDelayedEvent(x.lastWaitingEvent.realm.PoolOwner(), len(x.lastWaitingEvent.frame)) {
+	if ns.lastWaitingEvent.waiterCount == 0 && !ns.worker.chargeDelayedEvent(ns.lastWaitingEvent.realm.PoolOwner(), len(ns.lastWaitingEvent.frame)) {
 		return false
 	}
-	x.lastWaitingEvent.waiterCount++
-	l.event = x.lastWaitingEvent
+	ns.lastWaitingEvent.waiterCount++
+	l.event = ns.lastWaitingEvent
 	c.waitingEventBytes += len(l.event.frame)
 	return true
 }
 
 // topicStateOf returns the x_newest state of a subscription's topic, and creates that state with a timer if necessary.
 // It returns nil if a limit is reached.
-func (x *newestState) topicStateOf(now int64, slot uint32, c *newestSessionState, id uint64, match wamp.Match, topic []byte) *newestTopicState {
+func (ns *newestState) topicStateOf(now int64, slot uint32, c *newestSessionState, id uint64, match wamp.Match, topic []byte) *newestTopicState {
 	k := subscriptionTopicKey{subscriptionID: id}
 	if match != wamp.Exact {
 		k.topic = wamp.UnsafeString(topic)
@@ -210,99 +210,99 @@ func (x *newestState) topicStateOf(now int64, slot uint32, c *newestSessionState
 	if l := c.topics[k]; l != nil || len(c.topics) >= maxNewestTopicsPerSession {
 		return l
 	}
-	realm := x.sessions.sessions[slot].realm
-	if !x.timerPool.Take(realm.PoolOwner(), 1) {
-		x.stats.Limited[route.LimitDelayedEvents]++
+	realm := ns.sessions.sessions[slot].realm
+	if !ns.timerPool.Take(realm.PoolOwner(), 1) {
+		ns.stats.Limited[route.LimitDelayedEvents]++
 		return nil
 	}
 	k.topic = strings.Clone(k.topic)
 	l := &newestTopicState{subscriptionTopicKey: k, realm: realm, slot: slot}
 	c.topics[k] = l
-	x.setTimer(l, now+c.intervalsBySubscription[id])
+	ns.setTimer(l, now+c.intervalsBySubscription[id])
 	return l
 }
 
-func (x *newestState) setTimer(l *newestTopicState, at int64) {
-	x.lastSequenceNumber++
-	x.byTimer[x.lastSequenceNumber] = l
-	x.worker.timers.add(timer{dueAt: at, kind: newestIntervalTimer, key: x.lastSequenceNumber})
+func (ns *newestState) setTimer(l *newestTopicState, at int64) {
+	ns.lastSequenceNumber++
+	ns.byTimer[ns.lastSequenceNumber] = l
+	ns.worker.timers.add(timer{dueAt: at, kind: newestIntervalTimer, key: ns.lastSequenceNumber})
 }
 
 // onTimer is called when a topic's x_newest interval may have ended.
-func (x *newestState) onTimer(now int64, key uint64) {
-	l := x.byTimer[key]
-	delete(x.byTimer, key)
-	c := x.bySlot[l.slot]
+func (ns *newestState) onTimer(now int64, key uint64) {
+	l := ns.byTimer[key]
+	delete(ns.byTimer, key)
+	c := ns.bySlot[l.slot]
 	if c == nil || c.topics[l.subscriptionTopicKey] != l {
-		x.takeWaitingEvent(nil, l)
-		x.timerPool.Release(l.realm.PoolOwner(), 1)
+		ns.takeWaitingEvent(nil, l)
+		ns.timerPool.Release(l.realm.PoolOwner(), 1)
 		return
 	}
 	interval := c.intervalsBySubscription[l.subscriptionID]
 	switch {
 	case now < l.nextSendAt: // an event was sent meanwhile
-		x.setTimer(l, l.nextSendAt)
+		ns.setTimer(l, l.nextSendAt)
 	case l.event == nil:
 		delete(c.topics, l.subscriptionTopicKey)
-		x.timerPool.Release(l.realm.PoolOwner(), 1)
-	case x.sessions.receivers[l.slot].flags&outboxCongestedFlag != 0:
-		x.setTimer(l, now+interval)
+		ns.timerPool.Release(l.realm.PoolOwner(), 1)
+	case ns.sessions.receivers[l.slot].flags&outboxCongestedFlag != 0:
+		ns.setTimer(l, now+interval)
 	default:
-		x.dueTopics = append(x.dueTopics, l)
+		ns.dueTopics = append(ns.dueTopics, l)
 		l.nextSendAt = now + interval
-		x.setTimer(l, l.nextSendAt)
+		ns.setTimer(l, l.nextSendAt)
 	}
 }
 
 // sendDueEvents sends the delayed events whose x_newest interval has ended. Each event is encoded once per subscription
 // and serializer.
-func (x *newestState) sendDueEvents() {
+func (ns *newestState) sendDueEvents() {
 	// Skip the topics whose waiting event is gone. Another timer of this tick may have delivered a newer event, which
 	// was sent at once and replaced the waiting one.
-	x.dueTopics = slices.DeleteFunc(x.dueTopics, func(l *newestTopicState) bool { return l.event == nil })
-	slices.SortFunc(x.dueTopics, func(a, b *newestTopicState) int {
-		return cmp.Or(cmp.Compare(a.event.arrivalSequenceNumber, b.event.arrivalSequenceNumber), cmp.Compare(a.subscriptionID, b.subscriptionID), cmp.Compare(x.sessions.receivers[a.slot].serializer, x.sessions.receivers[b.slot].serializer))
+	ns.dueTopics = slices.DeleteFunc(ns.dueTopics, func(l *newestTopicState) bool { return l.event == nil })
+	slices.SortFunc(ns.dueTopics, func(a, b *newestTopicState) int {
+		return cmp.Or(cmp.Compare(a.event.arrivalSequenceNumber, b.event.arrivalSequenceNumber), cmp.Compare(a.subscriptionID, b.subscriptionID), cmp.Compare(ns.sessions.receivers[a.slot].serializer, ns.sessions.receivers[b.slot].serializer))
 	})
-	for due := x.dueTopics; len(due) > 0; {
+	for due := ns.dueTopics; len(due) > 0; {
 		first, n := due[0], 1
-		for n < len(due) && due[n].event == first.event && due[n].subscriptionID == first.subscriptionID && x.sessions.receivers[due[n].slot].serializer == x.sessions.receivers[first.slot].serializer {
+		for n < len(due) && due[n].event == first.event && due[n].subscriptionID == first.subscriptionID && ns.sessions.receivers[due[n].slot].serializer == ns.sessions.receivers[first.slot].serializer {
 			n++
 		}
-		x.sendWaitingEvent(due[:n])
+		ns.sendWaitingEvent(due[:n])
 		due = due[n:]
 	}
-	clear(x.dueTopics)
-	x.dueTopics = x.dueTopics[:0]
+	clear(ns.dueTopics)
+	ns.dueTopics = ns.dueTopics[:0]
 }
 
 // sendWaitingEvent sends the event for which all of the topics wait.
-func (x *newestState) sendWaitingEvent(to []*newestTopicState) {
+func (ns *newestState) sendWaitingEvent(to []*newestTopicState) {
 	frame := to[0].event.frame
 	for _, l := range to {
-		if c := x.bySlot[l.slot]; c != nil && x.sessions.sessions[l.slot].state == stateOpen {
-			x.takeWaitingEvent(c, l)
+		if c := ns.bySlot[l.slot]; c != nil && ns.sessions.sessions[l.slot].state == stateOpen {
+			ns.takeWaitingEvent(c, l)
 		}
 	}
-	x.sendStoredEvent(frame, to)
+	ns.sendStoredEvent(frame, to)
 }
 
 // startInterval starts a topic's x_newest interval when the session gets a retained event.
-func (x *newestState) startInterval(now int64, slot uint32, id uint64, match wamp.Match, f *wire.Frame) {
-	c := x.bySlot[slot]
+func (ns *newestState) startInterval(now int64, slot uint32, id uint64, match wamp.Match, f *wire.Frame) {
+	c := ns.bySlot[slot]
 	if c.intervalsBySubscription[id] == 0 {
 		return
 	}
-	if l := x.topicStateOf(now, slot, c, id, match, f.URI); l != nil {
+	if l := ns.topicStateOf(now, slot, c, id, match, f.URI); l != nil {
 		l.nextSendAt = now + c.intervalsBySubscription[id]
 		if l.event != nil && l.event.publicationID == f.ID {
-			x.takeWaitingEvent(c, l)
+			ns.takeWaitingEvent(c, l)
 		}
 	}
 }
 
 // sendStoredEvent sends a publication to the topics' sessions, which have the same subscription and serializer.
-func (x *newestState) sendStoredEvent(frame []byte, to []*newestTopicState) {
-	w := x.worker
+func (ns *newestState) sendStoredEvent(frame []byte, to []*newestTopicState) {
+	w := ns.worker
 	f := &w.scratch.reparsedFrame
 	if f.Parse(frame) != nil {
 		panic("worker: cannot parse a pending event")

@@ -37,22 +37,22 @@ func (b *replayBuffer) markNonEmpty(frame []byte) {
 }
 
 // remove records that a buffer has lost its last record.
-func (f *nonEmptyBuffers) remove(b *replayBuffer) {
-	last := len(f.buffers) - 1
-	f.buffers[last].indexInShare = b.indexInShare
-	f.buffers[b.indexInShare] = f.buffers[last]
-	f.buffers[last] = nil
-	f.buffers = f.buffers[:last]
-	if f.largestSampledBuffer == b {
-		f.largestSampledBuffer = nil
+func (n *nonEmptyBuffers) remove(b *replayBuffer) {
+	last := len(n.buffers) - 1
+	n.buffers[last].indexInShare = b.indexInShare
+	n.buffers[b.indexInShare] = n.buffers[last]
+	n.buffers[last] = nil
+	n.buffers = n.buffers[:last]
+	if n.largestSampledBuffer == b {
+		n.largestSampledBuffer = nil
 	}
 }
 
-// considerForEviction makes the non-empty buffer b the next one to evict from, if b is larger than f.largestSampledBuffer, or is as
+// considerForEviction makes the non-empty buffer b the next one to evict from, if b is larger than n.largestSampledBuffer, or is as
 // large and has an older first record.
-func (f *nonEmptyBuffers) considerForEviction(b *replayBuffer) {
-	if x := f.largestSampledBuffer; x == nil || b.bytes > x.bytes || b.bytes == x.bytes && b.records[0].timeNanos < x.records[0].timeNanos {
-		f.largestSampledBuffer = b
+func (n *nonEmptyBuffers) considerForEviction(b *replayBuffer) {
+	if x := n.largestSampledBuffer; x == nil || b.bytes > x.bytes || b.bytes == x.bytes && b.records[0].timeNanos < x.records[0].timeNanos {
+		n.largestSampledBuffer = b
 	}
 }
 

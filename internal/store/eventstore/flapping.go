@@ -49,22 +49,22 @@ type linkStability struct {
 	versionAtFailure, impliedVersion uint64
 }
 
-func (x *linkStability) onReconnect(now int64) {
-	if x.changedAt != 0 {
-		x.expire(now)
-		x.changedAt = now
+func (s *linkStability) onReconnect(now int64) {
+	if s.changedAt != 0 {
+		s.expire(now)
+		s.changedAt = now
 	}
 }
 
-func (x *linkStability) onFailure(now int64) {
-	x.expire(now)
-	x.isFlapping = x.changedAt != 0 && now-x.changedAt < stableLinkTime
-	x.changedAt = max(now, 1)
+func (s *linkStability) onFailure(now int64) {
+	s.expire(now)
+	s.isFlapping = s.changedAt != 0 && now-s.changedAt < stableLinkTime
+	s.changedAt = max(now, 1)
 }
 
-func (x *linkStability) expire(now int64) {
-	if now-x.changedAt >= stableLinkTime {
-		x.isFlapping, x.isSuspended, x.impliedAt = false, false, 0
+func (s *linkStability) expire(now int64) {
+	if now-s.changedAt >= stableLinkTime {
+		s.isFlapping, s.isSuspended, s.impliedAt = false, false, 0
 	}
 }
 

@@ -43,31 +43,31 @@ func (s *Store) idGeneratorOf(stream uint64) streamIDGenerator {
 	return x
 }
 
-func (x streamIDGenerator) streamPseudonym() uint64 { return sipHash(x.hashKey, hashDomainPseudonym) }
+func (g streamIDGenerator) streamPseudonym() uint64 { return sipHash(g.hashKey, hashDomainPseudonym) }
 
 // idBlockOf returns the number of the block of 65,536 ids that contains the publication whose wire.OnceStreamPosition.N is n.
-func (x streamIDGenerator) idBlockOf(n uint64) uint64 {
-	return (n + x.numberOffset) >> publicationIDIndexBits
+func (g streamIDGenerator) idBlockOf(n uint64) uint64 {
+	return (n + g.numberOffset) >> publicationIDIndexBits
 }
 
 // firstIDOfBlock returns the lowest publication id that the given block may contain.
-func (x streamIDGenerator) firstIDOfBlock(block uint64) uint64 {
-	return sipHash(x.hashKey, hashDomainTag|block)%(1<<publicationIDTagBits)<<(publicationIDIndexBits+publicationIDHashBits) + 1
+func (g streamIDGenerator) firstIDOfBlock(block uint64) uint64 {
+	return sipHash(g.hashKey, hashDomainTag|block)%(1<<publicationIDTagBits)<<(publicationIDIndexBits+publicationIDHashBits) + 1
 }
 
 // publicationID returns the id of the publication whose wire.OnceStreamPosition.N is n. The parameter first is the lowest id of that
 // publication's block.
-func (x streamIDGenerator) publicationID(first, n uint64) uint64 {
-	return first + (n+x.numberOffset)%(1<<publicationIDIndexBits)<<publicationIDHashBits + sipHash(x.hashKey, hashDomainNumber|n)%(1<<publicationIDHashBits)
+func (g streamIDGenerator) publicationID(first, n uint64) uint64 {
+	return first + (n+g.numberOffset)%(1<<publicationIDIndexBits)<<publicationIDHashBits + sipHash(g.hashKey, hashDomainNumber|n)%(1<<publicationIDHashBits)
 }
 
 // highestSeenOfStream returns the highest stream number (wire.OnceStreamPosition.N) of the x_once stream x among the
-// publication ids in t, or 0. It searches only the block of ids that contains the number n, and the next block.
-func (t *seenEventSet) highestSeenOfStream(x streamIDGenerator, n uint64) (highest uint64) {
+// publication ids in s, or 0. It searches only the block of ids that contains the number n, and the next block.
+func (s *seenEventSet) highestSeenOfStream(x streamIDGenerator, n uint64) (highest uint64) {
 	for block := x.idBlockOf(n); block <= x.idBlockOf(n)+1; block++ {
 		first := x.firstIDOfBlock(block)
-		i, _ := slices.BinarySearchFunc(t.entries, SeenEvent{Publication: first}, compareSeenEvents)
-		for _, e := range t.entries[i:] {
+		i, _ := slices.BinarySearchFunc(s.entries, SeenEvent{Publication: first}, compareSeenEvents)
+		for _, e := range s.entries[i:] {
 			index := (e.Publication - first) >> publicationIDHashBits
 			if index >= 1<<publicationIDIndexBits {
 				break

@@ -77,10 +77,10 @@ type keptSubscription struct {
 	subscribers   *subscriberSet
 }
 
-func (x *keptSubscription) keyAsUint64() uint64 { return binary.BigEndian.Uint64(x.key[:]) }
+func (k *keptSubscription) keyAsUint64() uint64 { return binary.BigEndian.Uint64(k.key[:]) }
 
-func (x *keptSubscription) subscription() Subscription {
-	s, _ := parseSubscription(x.element) // cannot fail, because the element was parsed or encoded before it was stored
+func (k *keptSubscription) subscription() Subscription {
+	s, _ := parseSubscription(k.element) // cannot fail, because the element was parsed or encoded before it was stored
 	return s
 }
 

@@ -36,7 +36,7 @@ type OnceStream struct {
 }
 
 // HistoryClock returns the clock of the per-topic histories from the stream's receipts, or 0 if none had one.
-func (x *OnceStream) HistoryClock() int64 { return x.historyClock }
+func (s *OnceStream) HistoryClock() int64 { return s.historyClock }
 
 // NewOnceStream returns the x_once stream with the given name. scope identifies the realm and the user, so equal names of
 // different users are different streams.
@@ -81,35 +81,35 @@ func (s *Store) ContinueOnceStream(now int64, x *OnceStream, receipt []byte) err
 	return nil
 }
 
-// dropDependencies drops the n oldest entries of x.dependencies. Only the highest stream number among them is
+// dropDependencies drops the n oldest entries of s.dependencies. Only the highest stream number among them is
 // remembered, in highestDroppedDependencySeq.
-func (x *OnceStream) dropDependencies(n int) {
+func (s *OnceStream) dropDependencies(n int) {
 	for ; n > 0; n-- {
-		x.highestDroppedDependencySeq, x.dependencies = max(x.highestDroppedDependencySeq, x.dependencies[0].N), x.dependencies[1:]
+		s.highestDroppedDependencySeq, s.dependencies = max(s.highestDroppedDependencySeq, s.dependencies[0].N), s.dependencies[1:]
 	}
 }
 
 // AssignPublicationID makes f the n-th publication of the x_once stream. The publication id depends only on the stream
 // and n, so a retry gets the same id.
-func (x *OnceStream) AssignPublicationID(now int64, f *wire.Frame, n uint64) {
-	if now-x.dependenciesSetAt > onceStreamRetention { // the dependencies are so old that no replay buffer still has their events
-		x.dropDependencies(len(x.dependencies))
+func (s *OnceStream) AssignPublicationID(now int64, f *wire.Frame, n uint64) {
+	if now-s.dependenciesSetAt > onceStreamRetention { // the dependencies are so old that no replay buffer still has their events
+		s.dropDependencies(len(s.dependencies))
 	}
 	f.Flags |= wire.FlagOnceStream
-	f.ID = x.publicationID(n)
-	f.Once = wire.OnceStreamPosition{Stream: x.streamID, N: n + 1, After: x.dependencies, Older: x.highestDroppedDependencySeq}
+	f.ID = s.publicationID(n)
+	f.Once = wire.OnceStreamPosition{Stream: s.streamID, N: n + 1, After: s.dependencies, Older: s.highestDroppedDependencySeq}
 }
 
 // publicationID returns the id of the stream's n-th publication.
-func (x *OnceStream) publicationID(n uint64) uint64 {
-	if x.store.rosterView.Nodes.ConsecutiveIDs {
-		return (x.firstConsecutiveID+n)%wamp.MaxID + 1
+func (s *OnceStream) publicationID(n uint64) uint64 {
+	if s.store.rosterView.Nodes.ConsecutiveIDs {
+		return (s.firstConsecutiveID+n)%wamp.MaxID + 1
 	}
-	if block := x.idGenerator.idBlockOf(n + 1); x.blockFirstID == 0 || block != x.currentIDBlock {
-		x.currentIDBlock = block
-		x.blockFirstID = x.idGenerator.firstIDOfBlock(block)
+	if block := s.idGenerator.idBlockOf(n + 1); s.blockFirstID == 0 || block != s.currentIDBlock {
+		s.currentIDBlock = block
+		s.blockFirstID = s.idGenerator.firstIDOfBlock(block)
 	}
-	return x.idGenerator.publicationID(x.blockFirstID, n+1)
+	return s.idGenerator.publicationID(s.blockFirstID, n+1)
 }
 
 // SignReceipt returns the receipt (a signed acknowledgement) for the n-th publication of the x_once stream x. The parameter

@@ -81,10 +81,10 @@ func (q *runningQuery) stateForSource(c *sourceCursor) *querySourceState {
 	return x
 }
 
-func (x *querySourceState) recordLoss(at int64) {
+func (s *querySourceState) recordLoss(at int64) {
 	at |= 1
-	if x.lastLossAt == 0 || at > x.lastLossAt {
-		x.lastLossAt = at
+	if s.lastLossAt == 0 || at > s.lastLossAt {
+		s.lastLossAt = at
 	}
 }
 

@@ -11,10 +11,10 @@ import (
 )
 
 // awaitPosition lets time pass until the subscriber gets a new position. It calls each once a second, and returns the seconds.
-func (c *subscriber) awaitPosition(each func()) (seconds int) {
-	for before := c.position; c.position == before && seconds < 100; seconds++ {
+func (s *subscriber) awaitPosition(each func()) (seconds int) {
+	for before := s.position; s.position == before && seconds < 100; seconds++ {
 		each()
-		c.w.Advance(time.Second)
+		s.w.Advance(time.Second)
 	}
 	return seconds
 }

@@ -25,26 +25,26 @@ type announcedReplicaSet struct {
 // that peer searches those replicas for the acknowledged events.
 type announcedReplicaSets []announcedReplicaSet
 
-func (c *announcedReplicaSets) add(version uint64, replicas []uint64) {
-	*c = append(*c, announcedReplicaSet{version, replicas})
+func (s *announcedReplicaSets) add(version uint64, replicas []uint64) {
+	*s = append(*s, announcedReplicaSet{version, replicas})
 }
 
 // dropOutdated drops the replica sets that are outdated once all peers have confirmed a status version. It reports whether
 // it dropped any.
-func (c *announcedReplicaSets) dropOutdated(version uint64) bool {
+func (s *announcedReplicaSets) dropOutdated(version uint64) bool {
 	n := 0
-	for n+1 < len(*c) && (*c)[n+1].statusVersion <= version {
+	for n+1 < len(*s) && (*s)[n+1].statusVersion <= version {
 		n++
 	}
-	*c = slices.Delete(*c, 0, n)
+	*s = slices.Delete(*s, 0, n)
 	return n > 0
 }
 
 // acknowledgingReplicas returns the replicas whose confirmation allows a publication to be acknowledged: those that are in every
 // non-empty replica set. alone is true if all sets are empty, so that the node acknowledges without a replica.
-func (c announcedReplicaSets) acknowledgingReplicas() (replicas []uint64, alone bool) {
+func (s announcedReplicaSets) acknowledgingReplicas() (replicas []uint64, alone bool) {
 	alone = true
-	for _, x := range c {
+	for _, x := range s {
 		switch {
 		case len(x.replicaNodeIDs) == 0:
 		case alone:

@@ -84,16 +84,16 @@ func subscriberWithLimit(t *testing.T, maxMessage, others int) *subscriber {
 }
 
 // receiveJSON lets a JSON session on the subscriber's loop publish. The conversions complete when the world runs again.
-func (c *subscriber) receiveJSON(topic string, values ...string) {
-	publisher, toSessions := c.Loop.Connect(wamp.JSON, 1<<24), c.Loop.OnSend
-	c.Loop.OnSend = func(to transport.ConnID, body []byte) {
+func (s *subscriber) receiveJSON(topic string, values ...string) {
+	publisher, toSessions := s.Loop.Connect(wamp.JSON, 1<<24), s.Loop.OnSend
+	s.Loop.OnSend = func(to transport.ConnID, body []byte) {
 		if to != publisher.Conn {
 			toSessions(to, body)
 		}
 	}
 	publisher.Send(codec.AppendHello(nil, wamp.JSON, "realm1", &codec.HelloDetails{Roles: simtest.Roles}))
 	for i, v := range values {
-		c.Loop.Handler.Received(publisher.Conn, fmt.Appendf(nil, `[16,%d,{},%q,[%s]]`, i+1, topic, v))
+		s.Loop.Handler.Received(publisher.Conn, fmt.Appendf(nil, `[16,%d,{},%q,[%s]]`, i+1, topic, v))
 	}
-	c.Loop.Due = true
+	s.Loop.Due = true
 }

@@ -176,86 +176,86 @@ func (w *resumeWorld) subscriber(node string, topics ...string) *subscriber {
 }
 
 // connect drops the current session, and resumes at a node.
-func (c *subscriber) connect(node string) {
-	c.w.T.Helper()
-	m := c.await(c.beginResume(node))
+func (s *subscriber) connect(node string) {
+	s.w.T.Helper()
+	m := s.await(s.beginResume(node))
 	if m[0] != uint64(wamp.Result) {
-		c.w.T.Fatalf("resume: %v", m)
+		s.w.T.Fatalf("resume: %v", m)
 	}
-	c.result = m[3].([]any)[0].(codec.Dict)
+	s.result = m[3].([]any)[0].(codec.Dict)
 }
 
 // beginResume is connect without waiting for the result. It returns the id of the call.
-func (c *subscriber) beginResume(node string) uint64 {
-	c.w.T.Helper()
-	if c.session != nil {
-		c.close()
+func (s *subscriber) beginResume(node string) uint64 {
+	s.w.T.Helper()
+	if s.session != nil {
+		s.close()
 	}
-	c.session = c.w.session(node, c.w.node(node).Workers()-1)
-	positions := c.await(c.ask(wamp.Subscribe, codec.Dict{}, wamp.TopicPosition))[2]
-	c.onEvent = func(subscription, publication uint64, args []any) {
+	s.session = s.w.session(node, s.w.node(node).Workers()-1)
+	positions := s.await(s.ask(wamp.Subscribe, codec.Dict{}, wamp.TopicPosition))[2]
+	s.onEvent = func(subscription, publication uint64, args []any) {
 		if subscription == positions {
-			c.onPosition(args[0], args[1].([]any))
+			s.onPosition(args[0], args[1].([]any))
 			return
 		}
-		c.seen = append(c.seen, []any{subscription, publication})
-		c.events = append(c.events, c.label(subscription)+fmt.Sprint(args[0]))
-		if c.after != nil {
-			c.after()
+		s.seen = append(s.seen, []any{subscription, publication})
+		s.events = append(s.events, s.label(subscription)+fmt.Sprint(args[0]))
+		if s.after != nil {
+			s.after()
 		}
 	}
 	ids := []uint64{}
-	for _, topic := range c.topics {
-		ids = append(ids, c.subscribe(topic, false))
+	for _, topic := range s.topics {
+		ids = append(ids, s.subscribe(topic, false))
 	}
-	c.queue(wamp.Call, codec.Dict{}, wamp.ProcedureResume, []any{c.position, append([]any{}, c.seen...), ids})
-	if c.whileResuming != nil {
-		c.whileResuming()
+	s.queue(wamp.Call, codec.Dict{}, wamp.ProcedureResume, []any{s.position, append([]any{}, s.seen...), ids})
+	if s.whileResuming != nil {
+		s.whileResuming()
 	}
-	c.w.Run()
-	return c.request
+	s.w.Run()
+	return s.request
 }
 
-func (c *subscriber) subscribe(topic string, keep bool) uint64 {
+func (s *subscriber) subscribe(topic string, keep bool) uint64 {
 	options := codec.Dict{{Key: "x_keep", Value: keep}}
 	if strings.HasSuffix(topic, ".") {
 		options = append(options, codec.DictEntry{Key: "match", Value: "prefix"})
 	}
-	id := c.await(c.ask(wamp.Subscribe, options, topic))[2].(uint64)
-	c.names[id] = topic
+	id := s.await(s.ask(wamp.Subscribe, options, topic))[2].(uint64)
+	s.names[id] = topic
 	if keep {
-		c.topics = append(c.topics, topic)
+		s.topics = append(s.topics, topic)
 	}
 	return id
 }
 
-func (c *subscriber) label(subscription uint64) string {
-	if !slices.ContainsFunc(c.topics, func(t string) bool { return strings.HasSuffix(t, ".") }) {
+func (s *subscriber) label(subscription uint64) string {
+	if !slices.ContainsFunc(s.topics, func(t string) bool { return strings.HasSuffix(t, ".") }) {
 		return ""
 	}
-	return c.names[subscription] + ":"
+	return s.names[subscription] + ":"
 }
 
-func (c *subscriber) onPosition(position any, gaps []any) {
-	c.position, c.seen = position, nil
+func (s *subscriber) onPosition(position any, gaps []any) {
+	s.position, s.seen = position, nil
 	for _, g := range gaps {
 		var topics []string
 		for _, id := range lookup(g, "subscriptions").([]any) {
-			topics = append(topics, c.names[id.(uint64)])
+			topics = append(topics, s.names[id.(uint64)])
 		}
 		slices.Sort(topics)
-		c.gaps = append(c.gaps, strings.Join(strings.Fields(fmt.Sprint(lookup(g, "reason"), " ", lookup(g, "node"), " ", strings.Join(topics, ","))), " "))
+		s.gaps = append(s.gaps, strings.Join(strings.Fields(fmt.Sprint(lookup(g, "reason"), " ", lookup(g, "node"), " ", strings.Join(topics, ","))), " "))
 	}
 }
 
 // has checks everything that the application has received so far.
-func (c *subscriber) has(events string, gaps ...string) {
-	c.w.T.Helper()
-	if got := strings.Join(c.events, " "); got != events {
-		c.w.T.Errorf("events: got %.300q, want %.300q", got, events)
+func (s *subscriber) has(events string, gaps ...string) {
+	s.w.T.Helper()
+	if got := strings.Join(s.events, " "); got != events {
+		s.w.T.Errorf("events: got %.300q, want %.300q", got, events)
 	}
-	if !slices.Equal(c.gaps, gaps) {
-		c.w.T.Errorf("gaps: got %q, want %q", c.gaps, gaps)
+	if !slices.Equal(s.gaps, gaps) {
+		s.w.T.Errorf("gaps: got %q, want %q", s.gaps, gaps)
 	}
 }
 

@@ -58,8 +58,8 @@ func (r *Roster) LinkSilent(now int64, slot uint8) {
 	r.markLinkDown(now, slot, minSilenceBeforeLinkDown)
 }
 
-func (m *nodeRecord) hasClosedDuringLease(now, closedAfter int64) bool {
-	return closedAfter != 0 && now-closedAfter < statusLease && now < m.leaseEndsAt
+func (r *nodeRecord) hasClosedDuringLease(now, closedAfter int64) bool {
+	return closedAfter != 0 && now-closedAfter < statusLease && now < r.leaseEndsAt
 }
 
 // Refused records that the host of the peer in slot has refused a connection. closedAfter is as for Roster.Ended. A

@@ -50,70 +50,70 @@ func (h *Handover) newExchange(p peer.Info) *exchange {
 	return &exchange{Handover: h, peer: p, kind: wire.RequestCompareHandoff}
 }
 
-func (x *exchange) isLegacy() bool { return x.kind == wire.RequestHandoffState }
+func (e *exchange) isLegacy() bool { return e.kind == wire.RequestHandoffState }
 
-func (x *exchange) run(done func(error)) {
-	x.host.Call(x.peer.Name, x.kind, nil, peer.RequestTimeout, func(response []byte, err error) {
+func (e *exchange) run(done func(error)) {
+	e.host.Call(e.peer.Name, e.kind, nil, peer.RequestTimeout, func(response []byte, err error) {
 		if err != nil {
 			done(err)
 			return
 		}
-		x.theirs = tables.ParseHandoffDigests(response)
-		x.fetchDifferingBuckets(done)
+		e.theirs = tables.ParseHandoffDigests(response)
+		e.fetchDifferingBuckets(done)
 	})
 }
 
 // eachOwnItem calls f for the items of this node that the peer's digests would cover.
-func (x *exchange) eachOwnItem(f itemFunc) {
-	x.eachRetainedEvent(x.isLegacy(), f)
-	x.config.Directory.EachInherited(x.host.Now(), f.withHash)
+func (e *exchange) eachOwnItem(f itemFunc) {
+	e.eachRetainedEvent(e.isLegacy(), f)
+	e.config.Directory.EachInherited(e.host.Now(), f.withHash)
 }
 
-func (x *exchange) fetchDifferingBuckets(done func(error)) {
-	own := digestsOf(x.eachOwnItem)
-	differs := func(bucket uint64) bool { return x.theirs[bucket] != 0 && x.theirs[bucket] != own[bucket] }
+func (e *exchange) fetchDifferingBuckets(done func(error)) {
+	own := digestsOf(e.eachOwnItem)
+	differs := func(bucket uint64) bool { return e.theirs[bucket] != 0 && e.theirs[bucket] != own[bucket] }
 	for bucket := range uint64(tables.HandoffBuckets) {
 		if differs(bucket) {
-			x.buckets = append(x.buckets, byte(bucket))
+			e.buckets = append(e.buckets, byte(bucket))
 		}
 	}
-	if len(x.buckets) > 0 && !x.isLegacy() {
-		x.eachOwnItem(func(b *tables.HandoffItem, hash uint64) {
+	if len(e.buckets) > 0 && !e.isLegacy() {
+		e.eachOwnItem(func(b *tables.HandoffItem, hash uint64) {
 			if differs(b.Share()) {
-				x.ownHashes[b.Share()] = binary.BigEndian.AppendUint64(x.ownHashes[b.Share()], hash)
+				e.ownHashes[b.Share()] = binary.BigEndian.AppendUint64(e.ownHashes[b.Share()], hash)
 			}
 		})
 	}
-	join := machine.NewCompletionGroup(func() { done(x.err) })
+	join := machine.NewCompletionGroup(func() { done(e.err) })
 	for range maxPagesInFlight {
 		join.Add()
-		x.fetchRemainingBuckets(join.Done)
+		e.fetchRemainingBuckets(join.Done)
 	}
 	join.Done()
 }
 
-func (x *exchange) fetchRemainingBuckets(done func()) {
-	if len(x.buckets) == 0 {
+func (e *exchange) fetchRemainingBuckets(done func()) {
+	if len(e.buckets) == 0 {
 		done()
 		return
 	}
-	bucket := x.buckets[0]
-	x.buckets = x.buckets[1:]
-	x.fetchPages(bucket, 0, func() { x.fetchRemainingBuckets(done) })
+	bucket := e.buckets[0]
+	e.buckets = e.buckets[1:]
+	e.fetchPages(bucket, 0, func() { e.fetchRemainingBuckets(done) })
 }
 
-func (x *exchange) fetchPages(bucket byte, firstHash uint64, done func()) {
+func (e *exchange) fetchPages(bucket byte, firstHash uint64, done func()) {
 	body := []byte{bucket}
-	if !x.isLegacy() {
-		body = append(binary.BigEndian.AppendUint64(body, firstHash), x.ownHashes[bucket]...)
+	if !e.isLegacy() {
+		body = append(binary.BigEndian.AppendUint64(body, firstHash), e.ownHashes[bucket]...)
 	}
-	x.host.Call(x.peer.Name, x.kind, body, pageTimeout, func(response []byte, err error) {
+	e.host.Call(e.peer.Name, e.kind, body, pageTimeout, func(response []byte, err error) {
 		if err != nil {
-			x.err = err
-			x.buckets = nil
+			e.err = err
+			e.buckets = nil
 			done()
-		} else if next := x.mergePage(response); next > firstHash {
-			x.fetchPages(bucket, next, done)
+		} else if next := e.mergePage(response); next > firstHash {
+			e.fetchPages(bucket, next, done)
 		} else {
 			done()
 		}
@@ -121,22 +121,22 @@ func (x *exchange) fetchPages(bucket byte, firstHash uint64, done func()) {
 }
 
 // mergePage returns the first hash of the next page, or 0.
-func (x *exchange) mergePage(page []byte) (next uint64) {
-	isValid := x.isLegacy() || len(page) >= hashBytes
-	if isValid && !x.isLegacy() {
+func (e *exchange) mergePage(page []byte) (next uint64) {
+	isValid := e.isLegacy() || len(page) >= hashBytes
+	if isValid && !e.isLegacy() {
 		next, page = binary.BigEndian.Uint64(page), page[hashBytes:]
 	}
 	isValid = isValid && tables.ParseHandoffItems(page, func(b *tables.HandoffItem) {
 		if b.Owner.Name == "" {
-			x.host.MergeFetchedRetained(x.peer, b.Element)
+			e.host.MergeFetchedRetained(e.peer, b.Element)
 		} else {
-			x.inheritTestament(b)
+			e.inheritTestament(b)
 		}
 	})
 	if !isValid {
-		x.err = cmp.Or(x.err, wire.ErrInvalidResponse)
+		e.err = cmp.Or(e.err, wire.ErrInvalidResponse)
 	}
-	x.host.OnBucketFetched(x.peer.Name, isValid)
+	e.host.OnBucketFetched(e.peer.Name, isValid)
 	return next
 }
 

@@ -79,10 +79,10 @@ type Subscriber interface {
 //
 // The parameter stored is the topic's history, fetched after every source had confirmed the subscription. startIndex is
 // the result of LiveEventBuffer.NextIndex from before that fetch. Each publication is therefore in the stored history,
-// in t, or still in transit to the subscriber. Subscriber.ProgressOf distinguishes these cases.
-func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored *FetchedHistory, truncation wire.HistoryTruncation, q *broker.HistoryQuery, s Subscriber) (p PastEvents) {
-	m := newPastMerger(t, stored.parser.parsed, truncation, s)
-	live := slices.DeleteFunc(parseRecords(t.records), func(e parsedRecord) bool { return m.willBeReplayed(e.publishAttempt) && !s.HasSeen(e.event.ID) })
+// in b, or still in transit to the subscriber. Subscriber.ProgressOf distinguishes these cases.
+func (b *LiveEventBuffer) MergeWithStored(startIndex int, stored *FetchedHistory, truncation wire.HistoryTruncation, q *broker.HistoryQuery, s Subscriber) (p PastEvents) {
+	m := newPastMerger(b, stored.parser.parsed, truncation, s)
+	live := slices.DeleteFunc(parseRecords(b.records), func(e parsedRecord) bool { return m.willBeReplayed(e.publishAttempt) && !s.HasSeen(e.event.ID) })
 	afterGap := m.findGap(startIndex)
 	m.addStored(live, afterGap)
 	m.addLive(live)
@@ -91,7 +91,7 @@ func (t *LiveEventBuffer) MergeWithStored(startIndex int, stored *FetchedHistory
 	// Retries or delayed events have pushed a new event out of the buffer, and the events after it do not replace the history.
 	isTooShort := m.omitsStored && m.omitsLive && len(m.past) < min(q.Limit, len(stored.records))
 	past := slices.DeleteFunc(m.past, func(e parsedRecord) bool {
-		return !e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) && !t.released.Covers(e.publicationKey, q.AuthID)
+		return !e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) && !b.released.Covers(e.publicationKey, q.AuthID)
 	})
 	p.HasOlder = len(past) > q.Limit || truncation.Truncated || hasGap
 	past = past[max(len(past)-q.Limit, 0):]

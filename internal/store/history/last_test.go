@@ -191,8 +191,8 @@ type lagging struct {
 	isDelayed bool
 }
 
-func (s lagging) ProgressOf(wire.Source) eventstore.DeliveryProgress {
-	return eventstore.DeliveryProgress{ProcessedUpTo: 11, WillDeliverLaterEvents: true, IsDelayed: s.isDelayed}
+func (l lagging) ProgressOf(wire.Source) eventstore.DeliveryProgress {
+	return eventstore.DeliveryProgress{ProcessedUpTo: 11, WillDeliverLaterEvents: true, IsDelayed: l.isDelayed}
 }
 
 func TestOmittedEventOfDelayedSourceCausesNotice(t *testing.T) {

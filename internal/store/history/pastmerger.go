@@ -182,10 +182,10 @@ func (m *pastMerger) indexFor(e parsedRecord) int {
 	return index
 }
 
-func (e parsedRecord) follows(other parsedRecord) bool {
-	return e.source == other.source && e.publicationNumber > other.publicationNumber || e.followsInStream(other)
+func (r parsedRecord) follows(other parsedRecord) bool {
+	return r.source == other.source && r.publicationNumber > other.publicationNumber || r.followsInStream(other)
 }
 
-func (e parsedRecord) followsInStream(other parsedRecord) bool {
-	return e.publicationKey.Stream != 0 && e.publicationKey.Stream == other.publicationKey.Stream && e.publicationKey.N > other.publicationKey.N
+func (r parsedRecord) followsInStream(other parsedRecord) bool {
+	return r.publicationKey.Stream != 0 && r.publicationKey.Stream == other.publicationKey.Stream && r.publicationKey.N > other.publicationKey.N
 }

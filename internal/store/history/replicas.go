@@ -75,32 +75,32 @@ func NewReplicas(self placement.Node, names []string, host ReplicaHost) *Replica
 }
 
 // IndexOrAdd returns the index of a history, which never changes. A new name gets the next index, and is disabled.
-func (k *Replicas) IndexOrAdd(name string) int {
-	i, known := k.indexByName[name]
+func (r *Replicas) IndexOrAdd(name string) int {
+	i, known := r.indexByName[name]
 	if !known {
-		i = len(k.states)
-		k.indexByName[name], k.states = i, append(k.states, &replicaState{name: name})
+		i = len(r.states)
+		r.indexByName[name], r.states = i, append(r.states, &replicaState{name: name})
 	}
 	return i
 }
 
 // FindIndex returns the index of a history, and whether it is enabled.
-func (k *Replicas) FindIndex(name string) (i int, enabled bool) {
-	i, known := k.indexByName[name]
-	return i, known && k.states[i].isEnabled
+func (r *Replicas) FindIndex(name string) (i int, enabled bool) {
+	i, known := r.indexByName[name]
+	return i, known && r.states[i].isEnabled
 }
 
 // ScheduleDropIfNotReplica is called after this node has restored events of the history with index i. If the node is
 // not a replica of that history, it schedules the events to be dropped after the replicas have had time to fetch them.
-func (k *Replicas) ScheduleDropIfNotReplica(now int64, i int) {
-	if h := k.states[i]; !h.isReplica {
+func (r *Replicas) ScheduleDropIfNotReplica(now int64, i int) {
+	if h := r.states[i]; !h.isReplica {
 		h.dropAt = now + formerReplicaRetention
 	}
 }
 
 // PostponeEventDrops postpones the dropping of events, because a peer is fetching from this node.
-func (k *Replicas) PostponeEventDrops(now int64) {
-	for _, h := range k.states {
+func (r *Replicas) PostponeEventDrops(now int64) {
+	for _, h := range r.states {
 		if h.dropAt != 0 {
 			h.dropAt = now + formerReplicaRetention
 		}
@@ -108,38 +108,38 @@ func (k *Replicas) PostponeEventDrops(now int64) {
 }
 
 // SetEnabled specifies whether a history is configured. Disabling it discards this node's events at once.
-func (k *Replicas) SetEnabled(now int64, i int, enabled bool) {
-	h := k.states[i]
+func (r *Replicas) SetEnabled(now int64, i int, enabled bool) {
+	h := r.states[i]
 	if h.isEnabled == enabled {
 		return
 	}
 	h.isEnabled = enabled
 	if !enabled {
 		h.isReplica, h.refetchAt, h.dropAt = false, 0, 0
-		k.host.ApplyReplicaAction(i, DropEvents)
-	} else if k.peersKnown {
-		k.updateRole(now, i, k.peers, false)
+		r.host.ApplyReplicaAction(i, DropEvents)
+	} else if r.peersKnown {
+		r.updateRole(now, i, r.peers, false)
 	}
 }
 
 // ReplicasOf returns the replicas of the history with this name.
-func (k *Replicas) ReplicasOf(name string) []string { return k.chooseReplicas(name, k.peers) }
+func (r *Replicas) ReplicasOf(name string) []string { return r.chooseReplicas(name, r.peers) }
 
 // ReplicasAfterLeaving returns the replicas of the history with this name after this node has left.
-func (k *Replicas) ReplicasAfterLeaving(name string) []string {
-	return topRankedNodes(name, k.peers)
+func (r *Replicas) ReplicasAfterLeaving(name string) []string {
+	return topRankedNodes(name, r.peers)
 }
 
 // IsReplica reports whether this node is a replica of a history.
-func (k *Replicas) IsReplica(history int) bool { return k.states[history].isReplica }
+func (r *Replicas) IsReplica(history int) bool { return r.states[history].isReplica }
 
 // IsCatchingUp reports whether this node is a replica of a history whose earlier events it has yet to fetch.
-func (k *Replicas) IsCatchingUp() bool {
-	return slices.ContainsFunc(k.states, func(h *replicaState) bool { return h.isReplica && h.activeFetchCount > 0 })
+func (r *Replicas) IsCatchingUp() bool {
+	return slices.ContainsFunc(r.states, func(h *replicaState) bool { return h.isReplica && h.activeFetchCount > 0 })
 }
 
-func (k *Replicas) chooseReplicas(name string, peers []placement.Node) []string {
-	return topRankedNodes(name, append([]placement.Node{k.localNode}, peers...))
+func (r *Replicas) chooseReplicas(name string, peers []placement.Node) []string {
+	return topRankedNodes(name, append([]placement.Node{r.localNode}, peers...))
 }
 
 // topRankedNodes returns the names of the nodes that store a history, at most replicaCount.
@@ -157,57 +157,57 @@ func topRankedNodes(name string, nodes []placement.Node) []string {
 // SetPeers sets the peers that can store histories. If this node becomes a replica of a history, it
 // fetches the earlier events. An existing replica also fetches when a peer appears, because that peer may have recorded
 // events during a partition.
-func (k *Replicas) SetPeers(now int64, peers []placement.Node) {
+func (r *Replicas) SetPeers(now int64, peers []placement.Node) {
 	slices.SortFunc(peers, func(a, b placement.Node) int { return strings.Compare(a.Name, b.Name) })
-	if k.peersKnown && slices.Equal(peers, k.peers) {
+	if r.peersKnown && slices.Equal(peers, r.peers) {
 		return
 	}
-	peerAppeared := slices.ContainsFunc(peers, func(p placement.Node) bool { return !slices.Contains(k.peers, p) })
-	for i := range k.states {
-		k.updateRole(now, i, peers, peerAppeared)
+	peerAppeared := slices.ContainsFunc(peers, func(p placement.Node) bool { return !slices.Contains(r.peers, p) })
+	for i := range r.states {
+		r.updateRole(now, i, peers, peerAppeared)
 	}
-	k.peersKnown, k.peers = true, peers
+	r.peersKnown, r.peers = true, peers
 }
 
 // updateRole makes this node start or stop being a replica of a history.
-func (k *Replicas) updateRole(now int64, i int, peers []placement.Node, peerAppeared bool) {
-	h := k.states[i]
-	isReplica := h.isEnabled && slices.Contains(k.chooseReplicas(h.name, peers), k.localNode.Name)
+func (r *Replicas) updateRole(now int64, i int, peers []placement.Node, peerAppeared bool) {
+	h := r.states[i]
+	isReplica := h.isEnabled && slices.Contains(r.chooseReplicas(h.name, peers), r.localNode.Name)
 	becomesReplica := isReplica && !h.isReplica
 	switch {
 	case becomesReplica:
 		h.isReplica, h.dropAt = true, 0
-		k.host.ApplyReplicaAction(i, StartRecording)
+		r.host.ApplyReplicaAction(i, StartRecording)
 	case !isReplica && h.isReplica:
 		h.isReplica, h.refetchAt, h.dropAt = false, 0, now+formerReplicaRetention
-		k.host.ApplyReplicaAction(i, StopRecording)
+		r.host.ApplyReplicaAction(i, StopRecording)
 	}
 	if becomesReplica || isReplica && peerAppeared {
-		k.catchUp(now, i)
+		r.catchUp(now, i)
 	}
 }
 
-func (k *Replicas) catchUp(now int64, i int) {
-	h := k.states[i]
+func (r *Replicas) catchUp(now int64, i int) {
+	h := r.states[i]
 	h.refetchAt = now + refetchDelay
 	h.activeFetchCount++
-	k.host.StartBarrier(barrierTimeout, func() {
-		k.host.Fetch(i, "", func() {
+	r.host.StartBarrier(barrierTimeout, func() {
+		r.host.Fetch(i, "", func() {
 			h.activeFetchCount--
-			k.host.OnCaughtUp()
+			r.host.OnCaughtUp()
 		})
 	})
 }
 
 // TakeOverFromPeer fetches events from a peer that is about to leave, for every history of which this node is a replica. It
 // then calls done.
-func (k *Replicas) TakeOverFromPeer(from string, done func()) {
-	k.host.StartBarrier(barrierTimeout, func() {
+func (r *Replicas) TakeOverFromPeer(from string, done func()) {
+	r.host.StartBarrier(barrierTimeout, func() {
 		join := machine.NewCompletionGroup(done)
-		for i := range k.states {
-			if k.states[i].isReplica {
+		for i := range r.states {
+			if r.states[i].isReplica {
 				join.Add()
-				k.host.Fetch(i, from, join.Done)
+				r.host.Fetch(i, from, join.Done)
 			}
 		}
 		join.Done()
@@ -215,24 +215,24 @@ func (k *Replicas) TakeOverFromPeer(from string, done func()) {
 }
 
 // Tick handles the deadlines that have passed.
-func (k *Replicas) Tick(now int64) {
-	for i := range k.states {
-		h := k.states[i]
+func (r *Replicas) Tick(now int64) {
+	for i := range r.states {
+		h := r.states[i]
 		if machine.IsDue(h.refetchAt, now) {
 			h.refetchAt = 0
-			k.host.Fetch(i, "", func() {})
+			r.host.Fetch(i, "", func() {})
 		}
 		if machine.IsDue(h.dropAt, now) {
 			h.dropAt = 0
-			k.host.ApplyReplicaAction(i, DropEvents)
+			r.host.ApplyReplicaAction(i, DropEvents)
 		}
 	}
 }
 
 // WakeAt returns when Tick is due, or 0.
-func (k *Replicas) WakeAt() (at int64) {
-	for i := range k.states {
-		at = machine.EarlierDeadline(at, machine.EarlierDeadline(k.states[i].refetchAt, k.states[i].dropAt))
+func (r *Replicas) WakeAt() (at int64) {
+	for i := range r.states {
+		at = machine.EarlierDeadline(at, machine.EarlierDeadline(r.states[i].refetchAt, r.states[i].dropAt))
 	}
 	return at
 }

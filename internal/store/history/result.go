@@ -24,18 +24,18 @@ func encodeSelectedEvents(q *route.Query, match wamp.Match, events []*broker.His
 }
 
 // encode returns the response whose arguments are the events. Its payload is valid until the next call.
-func (x *resultEncoder) encode(q *route.Query, match wamp.Match, events []*broker.HistoryEvent) (a route.Response) {
+func (r *resultEncoder) encode(q *route.Query, match wamp.Match, events []*broker.HistoryEvent) (a route.Response) {
 	expectedBytes, maxBytes := uint64(0), uint64(q.MaxBytes)
 	for _, e := range events {
 		expectedBytes += uint64(len(e.Body)) + resultOverheadBytes
 	}
-	x.list.Reset(q.Serializer, int(min(expectedBytes, maxBytes)))
-	for i := 0; i < len(events) && uint64(x.list.Size()) <= maxBytes; i++ {
-		if !x.add(q, match, events[i]) {
+	r.list.Reset(q.Serializer, int(min(expectedBytes, maxBytes)))
+	for i := 0; i < len(events) && uint64(r.list.Size()) <= maxBytes; i++ {
+		if !r.add(q, match, events[i]) {
 			a.Incomplete = true
 		}
 	}
-	a.Payload = x.list.Finish(q.CrossbarEvents)
+	a.Payload = r.list.Finish(q.CrossbarEvents)
 	if uint64(len(a.Payload.Raw)) > maxBytes {
 		return route.Response{Err: wamp.ErrPayloadSizeExceeded, Text: "the events do not fit in one message; use limit to request fewer"}
 	}
@@ -43,9 +43,9 @@ func (x *resultEncoder) encode(q *route.Query, match wamp.Match, events []*broke
 }
 
 // add appends an event with the details of its live EVENT. It returns false if the caller's serializer cannot represent it.
-func (x *resultEncoder) add(q *route.Query, match wamp.Match, e *broker.HistoryEvent) bool {
+func (r *resultEncoder) add(q *route.Query, match wamp.Match, e *broker.HistoryEvent) bool {
 	var f wire.Frame
-	if f.Parse(wamp.UnsafeBytes(e.Body)) != nil || f.Serializer != q.Serializer && x.transcode(q, &f) != nil {
+	if f.Parse(wamp.UnsafeBytes(e.Body)) != nil || f.Serializer != q.Serializer && r.transcode(q, &f) != nil {
 		return false
 	}
 	event := codec.HistoryEvent{UnixMillis: e.At, Subscription: q.ID, Publication: e.ID, Payload: f.Payload}
@@ -59,26 +59,26 @@ func (x *resultEncoder) add(q *route.Query, match wamp.Match, e *broker.HistoryE
 		d.Publisher, d.PublisherAuthID, d.PublisherAuthRole = f.From.Session, wamp.UnsafeString(f.From.AuthID), wamp.UnsafeString(f.From.AuthRole)
 	}
 	if q.CrossbarEvents {
-		x.list.AddLikeCrossbar(&event, q.Realm, disclosesPublisher) // Crossbar itself names every publisher
+		r.list.AddLikeCrossbar(&event, q.Realm, disclosesPublisher) // Crossbar itself names every publisher
 	} else {
-		x.list.Add(&event)
+		r.list.Add(&event)
 	}
 	return true
 }
 
 // transcode converts the parts of f that the result includes to the caller's serializer.
-func (x *resultEncoder) transcode(q *route.Query, f *wire.Frame) (err error) {
+func (r *resultEncoder) transcode(q *route.Query, f *wire.Frame) (err error) {
 	if f.Payload.N > 0 {
 		policy := codec.LossUseNearest
 		if f.Pass.Sealed(f.Serializer) {
 			policy = codec.LossForbidden
 		}
-		x.payload, err = x.transcoder.Transcode(x.payload[:0], f.Serializer, q.Serializer, f.Payload, policy)
-		f.Payload.Raw = x.payload
+		r.payload, err = r.transcoder.Transcode(r.payload[:0], f.Serializer, q.Serializer, f.Payload, policy)
+		f.Payload.Raw = r.payload
 	}
 	if err == nil && f.Pass.N > 0 && !q.CrossbarEvents {
-		x.passthrough, err = x.transcoder.TranscodePassthrough(x.passthrough[:0], f.Serializer, q.Serializer, f.Pass)
-		f.Pass.Raw = x.passthrough
+		r.passthrough, err = r.transcoder.TranscodePassthrough(r.passthrough[:0], f.Serializer, q.Serializer, f.Pass)
+		f.Pass.Raw = r.passthrough
 	}
 	return err
 }

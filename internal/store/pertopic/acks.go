@@ -53,14 +53,14 @@ type pendingAckQueue struct {
 }
 
 // lastAckSerial returns the sequence number of the most recently queued acknowledgement.
-func (x *pendingAckQueue) lastAckSerial() uint64 { return x.releasedCount + uint64(len(x.queue)) }
+func (q *pendingAckQueue) lastAckSerial() uint64 { return q.releasedCount + uint64(len(q.queue)) }
 
 // acksIn yields the pending acknowledgements for the range s. It skips those that were queued after s was sent, whose
 // serial is above lastAckSerial.
-func (x *pendingAckQueue) acksIn(s sentRange, lastAckSerial uint64) iter.Seq[*pendingAck] {
+func (q *pendingAckQueue) acksIn(s sentRange, lastAckSerial uint64) iter.Seq[*pendingAck] {
 	return func(yield func(*pendingAck) bool) {
-		for ackSerial := s.topic.lastAckSerial; ackSerial > x.releasedCount; {
-			a := &x.queue[ackSerial-x.releasedCount-1]
+		for ackSerial := s.topic.lastAckSerial; ackSerial > q.releasedCount; {
+			a := &q.queue[ackSerial-q.releasedCount-1]
 			if ackSerial <= lastAckSerial && s.fromTimestamp <= a.changeTimestamp && a.changeTimestamp < s.beforeTimestamp && !yield(a) {
 				return
 			}
@@ -70,8 +70,8 @@ func (x *pendingAckQueue) acksIn(s sentRange, lastAckSerial uint64) iter.Seq[*pe
 }
 
 // markConfirmed records that a peer has confirmed the range s, so that its pending acknowledgements can be sent.
-func (x *pendingAckQueue) markConfirmed(s sentRange, lastAckSerial uint64, byOtherZone bool) {
-	for a := range x.acksIn(s, lastAckSerial) {
+func (q *pendingAckQueue) markConfirmed(s sentRange, lastAckSerial uint64, byOtherZone bool) {
+	for a := range q.acksIn(s, lastAckSerial) {
 		if byOtherZone {
 			a.isConfirmed = true
 		} else {

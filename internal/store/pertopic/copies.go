@@ -31,15 +31,15 @@ func (t *Topic) hasChangeBetween(from, upTo int64) bool {
 	return at != 0 && from <= at && at <= upTo
 }
 
-// lacksChanges reports whether k, as a replica of t, has to confirm a change with a timestamp in [from, upTo].
-func (k *replica) lacksChanges(t *Topic, from, upTo int64) bool {
-	return slices.Contains(t.replicas[:], k) && t.hasChangeBetween(from, upTo)
+// lacksChanges reports whether r, as a replica of t, has to confirm a change with a timestamp in [from, upTo].
+func (r *replica) lacksChanges(t *Topic, from, upTo int64) bool {
+	return slices.Contains(t.replicas[:], r) && t.hasChangeBetween(from, upTo)
 }
 
-// hasConfirmed reports whether k has confirmed the changes up to a timestamp in some of its backlogs.
-func (k *replica) hasConfirmed(upTo int64, backlogs []*topicBacklog) bool {
+// hasConfirmed reports whether r has confirmed the changes up to a timestamp in some of its backlogs.
+func (r *replica) hasConfirmed(upTo int64, backlogs []*topicBacklog) bool {
 	return !slices.ContainsFunc(backlogs, func(b *topicBacklog) bool {
-		return b.containsFunc(func(t *Topic, from int64) bool { return k.lacksChanges(t, from, upTo) })
+		return b.containsFunc(func(t *Topic, from int64) bool { return r.lacksChanges(t, from, upTo) })
 	})
 }
 

@@ -92,8 +92,8 @@ func cellOfTopic(k Key, entryHash uint64, maxAge time.Duration, timestamp int64)
 }
 
 // evictedUpTo returns the timestamp up to which a topic may have lost events when it was evicted as a whole, or 0.
-func (x *evictionTable) evictedUpTo(k Key, policy *route.Policy) (timestamp int64) {
-	filters := x.filtersByRealm[k.Realm]
+func (t *evictionTable) evictedUpTo(k Key, policy *route.Policy) (timestamp int64) {
+	filters := t.filtersByRealm[k.Realm]
 	if len(filters) == 0 {
 		return 0
 	}
@@ -114,25 +114,25 @@ func (x *evictionTable) evictedUpTo(k Key, policy *route.Policy) (timestamp int6
 }
 
 // merge adds a cell, and reports whether that has changed the table. It keeps the table within its share of the budget.
-func (x *evictionTable) merge(c addressedCell, budgetBytes int) bool {
-	f := x.filterOf(c.cellAddress)
+func (t *evictionTable) merge(c addressedCell, budgetBytes int) bool {
+	f := t.filterOf(c.cellAddress)
 	if f == nil {
-		f = x.addFilter(c.cellAddress)
+		f = t.addFilter(c.cellAddress)
 	}
 	f.maxAge = c.maxAge
 	if c.indexBits < f.indexBits {
-		x.coarsen(f, c.indexBits)
+		t.coarsen(f, c.indexBits)
 	}
-	changed := x.mergeCell(f, c.index>>(c.indexBits-f.indexBits), c.evictionCell)
-	if limit := max(budgetBytes/evictionTableBudgetDivisor/evictionCellBytes, minEvictionCells); x.size > limit {
-		x.shrinkTo(limit - limit/8)
+	changed := t.mergeCell(f, c.index>>(c.indexBits-f.indexBits), c.evictionCell)
+	if limit := max(budgetBytes/evictionTableBudgetDivisor/evictionCellBytes, minEvictionCells); t.size > limit {
+		t.shrinkTo(limit - limit/8)
 	}
 	return changed
 }
 
 // get returns the cell at an address, if the table has one there.
-func (x *evictionTable) get(a cellAddress) (c addressedCell, ok bool) {
-	if f := x.filterOf(a); f != nil && f.indexBits == a.indexBits {
+func (t *evictionTable) get(a cellAddress) (c addressedCell, ok bool) {
+	if f := t.filterOf(a); f != nil && f.indexBits == a.indexBits {
 		_, ok = f.cells[a.index]
 		c = f.cellAt(a.index)
 	}
@@ -140,8 +140,8 @@ func (x *evictionTable) get(a cellAddress) (c addressedCell, ok bool) {
 }
 
 // allCells returns the cells, sorted by address.
-func (x *evictionTable) allCells() (cells []addressedCell) {
-	for _, f := range x.sortedFilters() {
+func (t *evictionTable) allCells() (cells []addressedCell) {
+	for _, f := range t.sortedFilters() {
 		for _, index := range slices.Sorted(maps.Keys(f.cells)) {
 			cells = append(cells, f.cellAt(index))
 		}
@@ -150,10 +150,10 @@ func (x *evictionTable) allCells() (cells []addressedCell) {
 }
 
 // removeExpired removes the cells whose events would have expired by now.
-func (x *evictionTable) removeExpired(wallMillis int64) {
-	for _, f := range x.sortedFilters() {
+func (t *evictionTable) removeExpired(wallMillis int64) {
+	for _, f := range t.sortedFilters() {
 		if f.maxAge != 0 {
-			x.removeCells(f, func(c evictionCell) bool { return hasExpired(c.timestamp, f.maxAge, wallMillis) })
+			t.removeCells(f, func(c evictionCell) bool { return hasExpired(c.timestamp, f.maxAge, wallMillis) })
 		}
 	}
 }
@@ -169,8 +169,8 @@ func (f *evictionFilter) newestTimestamp() (timestamp int64) {
 	return timestamp
 }
 
-func (x *evictionTable) filterOf(a cellAddress) *evictionFilter {
-	for _, f := range x.filtersByRealm[a.realm] {
+func (t *evictionTable) filterOf(a cellAddress) *evictionFilter {
+	for _, f := range t.filtersByRealm[a.realm] {
 		if f.entryHash == a.entryHash {
 			return f
 		}
@@ -178,96 +178,96 @@ func (x *evictionTable) filterOf(a cellAddress) *evictionFilter {
 	return nil
 }
 
-func (x *evictionTable) addFilter(a cellAddress) *evictionFilter {
-	if x.filtersByRealm == nil {
-		x.filtersByRealm = map[string][]*evictionFilter{}
+func (t *evictionTable) addFilter(a cellAddress) *evictionFilter {
+	if t.filtersByRealm == nil {
+		t.filtersByRealm = map[string][]*evictionFilter{}
 	}
 	f := &evictionFilter{realm: strings.Clone(a.realm), entryHash: a.entryHash, indexBits: maxIndexBits, cells: map[uint32]evictionCell{}}
-	x.filtersByRealm[f.realm] = append(x.filtersByRealm[f.realm], f)
-	x.size += cellsPerFilter
+	t.filtersByRealm[f.realm] = append(t.filtersByRealm[f.realm], f)
+	t.size += cellsPerFilter
 	return f
 }
 
-func (x *evictionTable) sortedFilters() (filters []*evictionFilter) {
-	for _, realm := range slices.Sorted(maps.Keys(x.filtersByRealm)) {
-		filters = append(filters, x.filtersByRealm[realm]...)
+func (t *evictionTable) sortedFilters() (filters []*evictionFilter) {
+	for _, realm := range slices.Sorted(maps.Keys(t.filtersByRealm)) {
+		filters = append(filters, t.filtersByRealm[realm]...)
 	}
 	return filters
 }
 
-func (x *evictionTable) mergeCell(f *evictionFilter, index uint32, c evictionCell) (changed bool) {
+func (t *evictionTable) mergeCell(f *evictionFilter, index uint32, c evictionCell) (changed bool) {
 	before, known := f.cells[index]
 	if known && before.union(c) == before {
 		return false
 	}
 	if !known {
-		x.size++
+		t.size++
 	}
 	f.cells[index] = before.union(c)
-	x.reportChange(f, index)
+	t.reportChange(f, index)
 	return true
 }
 
 // removeCells removes the matching cells of f, and f itself if none remain.
-func (x *evictionTable) removeCells(f *evictionFilter, remove func(evictionCell) bool) {
+func (t *evictionTable) removeCells(f *evictionFilter, remove func(evictionCell) bool) {
 	for index, c := range f.cells {
 		if remove(c) {
 			delete(f.cells, index)
-			x.size--
-			x.reportChange(f, index)
+			t.size--
+			t.reportChange(f, index)
 		}
 	}
 	if len(f.cells) > 0 {
 		return
 	}
-	x.size -= cellsPerFilter
-	x.filtersByRealm[f.realm] = slices.DeleteFunc(x.filtersByRealm[f.realm], func(g *evictionFilter) bool { return g == f })
-	if len(x.filtersByRealm[f.realm]) == 0 {
-		delete(x.filtersByRealm, f.realm)
+	t.size -= cellsPerFilter
+	t.filtersByRealm[f.realm] = slices.DeleteFunc(t.filtersByRealm[f.realm], func(g *evictionFilter) bool { return g == f })
+	if len(t.filtersByRealm[f.realm]) == 0 {
+		delete(t.filtersByRealm, f.realm)
 	}
 }
 
 // coarsen merges the cells of f whose indexes are equal in their first indexBits bits.
-func (x *evictionTable) coarsen(f *evictionFilter, indexBits uint8) {
+func (t *evictionTable) coarsen(f *evictionFilter, indexBits uint8) {
 	cells, shift := f.cells, f.indexBits-indexBits
 	for index := range cells {
-		x.reportChange(f, index)
+		t.reportChange(f, index)
 	}
-	x.size -= len(cells)
+	t.size -= len(cells)
 	f.cells = map[uint32]evictionCell{}
 	f.indexBits = indexBits
 	for index, c := range cells {
-		x.mergeCell(f, index>>shift, c)
+		t.mergeCell(f, index>>shift, c)
 	}
 }
 
 // shrinkTo coarsens the largest filters until the table has the given size. If there are so many filters that each has
 // only a few cells, it removes those with the oldest evictions instead.
-func (x *evictionTable) shrinkTo(size int) {
-	filters := x.sortedFilters()
-	for x.size > size {
+func (t *evictionTable) shrinkTo(size int) {
+	filters := t.sortedFilters()
+	for t.size > size {
 		slices.SortStableFunc(filters, func(f, g *evictionFilter) int { return cmp.Compare(len(g.cells), len(f.cells)) })
 		largest := len(filters[0].cells)
 		if largest <= cellsPerFilter {
 			break
 		}
 		for _, f := range filters {
-			if x.size > size && len(f.cells) > max(largest/2, cellsPerFilter) {
-				x.coarsen(f, uint8(bits.Len(uint(len(f.cells)-1))-1))
+			if t.size > size && len(f.cells) > max(largest/2, cellsPerFilter) {
+				t.coarsen(f, uint8(bits.Len(uint(len(f.cells)-1))-1))
 			}
 		}
 	}
-	if x.size <= size {
+	if t.size <= size {
 		return
 	}
 	slices.SortStableFunc(filters, func(f, g *evictionFilter) int { return cmp.Compare(f.newestTimestamp(), g.newestTimestamp()) })
-	for i := 0; x.size > size; i++ {
-		x.removeCells(filters[i], func(evictionCell) bool { return true })
+	for i := 0; t.size > size; i++ {
+		t.removeCells(filters[i], func(evictionCell) bool { return true })
 	}
 }
 
-func (x *evictionTable) reportChange(f *evictionFilter, index uint32) {
-	if x.onChange != nil {
-		x.onChange(cellAddress{f.realm, f.entryHash, f.indexBits, index})
+func (t *evictionTable) reportChange(f *evictionFilter, index uint32) {
+	if t.onChange != nil {
+		t.onChange(cellAddress{f.realm, f.entryHash, f.indexBits, index})
 	}
 }

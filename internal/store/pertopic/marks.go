@@ -119,81 +119,81 @@ func lastDroppedPublicationOf(r wire.HistoryRecord, wallMillis int64) lastDroppe
 }
 
 // coversRecord reports whether r is a late retry of the dropped publication, or of an earlier one in its stream.
-func (s lastDroppedPublication) coversRecord(r wire.HistoryRecord) bool {
-	return r.Key.Stream == s.Stream && r.Key.N <= s.N && r.Stamp > s.timestamp
+func (p lastDroppedPublication) coversRecord(r wire.HistoryRecord) bool {
+	return r.Key.Stream == p.Stream && r.Key.N <= p.N && r.Stamp > p.timestamp
 }
 
-// provesRetry reports whether r, which s covers, is certainly a retry. An earlier publication that was recorded before the
+// provesRetry reports whether r, which p covers, is certainly a retry. An earlier publication that was recorded before the
 // drop can also be an original, if a slow clock has stamped the dropped one.
-func (s lastDroppedPublication) provesRetry(r wire.HistoryRecord) bool {
-	droppedAt := s.expiresAt - droppedStreamRetention.Milliseconds()
-	return r.Key.N == s.N || publishedAt(r) >= droppedAt-dropTimeToleranceMillis
+func (p lastDroppedPublication) provesRetry(r wire.HistoryRecord) bool {
+	droppedAt := p.expiresAt - droppedStreamRetention.Milliseconds()
+	return r.Key.N == p.N || publishedAt(r) >= droppedAt-dropTimeToleranceMillis
 }
 
-// droppedStreamCovering returns the entry of m that covers r, or nil. m may be nil.
-func (m *dropSummary) droppedStreamCovering(r wire.HistoryRecord) *lastDroppedPublication {
-	if m == nil || r.Key.Stream == 0 {
+// droppedStreamCovering returns the entry of d that covers r, or nil. d may be nil.
+func (d *dropSummary) droppedStreamCovering(r wire.HistoryRecord) *lastDroppedPublication {
+	if d == nil || r.Key.Stream == 0 {
 		return nil
 	}
-	for i := range m.droppedStreams {
-		if s := &m.droppedStreams[i]; s.Stream == r.Key.Stream && s.coversRecord(r) {
+	for i := range d.droppedStreams {
+		if s := &d.droppedStreams[i]; s.Stream == r.Key.Stream && s.coversRecord(r) {
 			return s
 		}
 	}
 	return nil
 }
 
-// addDroppedStream adds or replaces the entry of a stream. It returns false if m already has a later one, or is full of
+// addDroppedStream adds or replaces the entry of a stream. It returns false if d already has a later one, or is full of
 // newer entries.
-func (m *dropSummary) addDroppedStream(s lastDroppedPublication) bool {
-	i := slices.IndexFunc(m.droppedStreams, func(x lastDroppedPublication) bool { return x.Stream == s.Stream })
+func (d *dropSummary) addDroppedStream(s lastDroppedPublication) bool {
+	i := slices.IndexFunc(d.droppedStreams, func(x lastDroppedPublication) bool { return x.Stream == s.Stream })
 	switch {
 	case i >= 0:
-		if x := m.droppedStreams[i]; s.N < x.N || s.N == x.N && s.timestamp >= x.timestamp {
+		if x := d.droppedStreams[i]; s.N < x.N || s.N == x.N && s.timestamp >= x.timestamp {
 			return false
 		}
-	case len(m.droppedStreams) < maxDroppedStreams:
-		i = len(m.droppedStreams)
-		m.droppedStreams = append(m.droppedStreams, s)
+	case len(d.droppedStreams) < maxDroppedStreams:
+		i = len(d.droppedStreams)
+		d.droppedStreams = append(d.droppedStreams, s)
 	default:
-		oldest := slices.MinFunc(m.droppedStreams, func(a, b lastDroppedPublication) int { return cmp.Compare(a.timestamp, b.timestamp) })
+		oldest := slices.MinFunc(d.droppedStreams, func(a, b lastDroppedPublication) int { return cmp.Compare(a.timestamp, b.timestamp) })
 		if oldest.timestamp >= s.timestamp {
 			return false
 		}
-		i = slices.Index(m.droppedStreams, oldest)
+		i = slices.Index(d.droppedStreams, oldest)
 	}
-	m.droppedStreams[i] = s
-	m.streamsHaveChanged = true
+	d.droppedStreams[i] = s
+	d.streamsHaveChanged = true
 	return true
 }
 
-// lastDroppedKeys returns the value of wire.HistoryTruncation.LastDropped. m may be nil.
-func (m *dropSummary) lastDroppedKeys() *[]wire.PublicationKey {
-	if m == nil || len(m.droppedStreams) == 0 {
+// lastDroppedKeys returns the value of wire.HistoryTruncation.LastDropped. d may be nil.
+func (d *dropSummary) lastDroppedKeys() *[]wire.PublicationKey {
+	if d == nil || len(d.droppedStreams) == 0 {
 		return nil
 	}
-	keys := make([]wire.PublicationKey, len(m.droppedStreams))
-	for i, s := range m.droppedStreams {
+	keys := make([]wire.PublicationKey, len(d.droppedStreams))
+	for i, s := range d.droppedStreams {
 		keys[i] = s.PublicationKey
 	}
 	return &keys
 }
 
-// droppedStreamsDigest returns a hash of the dropped x_once streams in m, which may be nil. It is 0 if there are none.
-func (m *dropSummary) droppedStreamsDigest() (digest uint64) {
-	if m == nil {
+// droppedStreamsDigest returns a hash of the dropped x_once streams in d, which may be nil. It is 0 if there are none.
+func (d *dropSummary) droppedStreamsDigest() (digest uint64) {
+	if d == nil {
 		return 0
 	}
-	for _, s := range m.droppedStreams {
+	for _, s := range d.droppedStreams {
 		digest += broker.Prefers(s.Stream, s.N)
 	}
 	return digest
 }
 
-// memoryBytes returns the approximate size of m, which may be nil.
-func (m *dropSummary) memoryBytes() int {
-	if m == nil {
+// memoryBytes returns the approximate size of d, which may be nil.
+func (d *dropSummary) memoryBytes() int {
+	if d == nil {
 		return 0
 	}
-	return dropSummaryOverheadBytes + cap(m.droppedStreams)*lastDroppedPublicationBytes
+	return dropSummaryOverheadBytes + cap(d.droppedStreams)*lastDroppedPublicationBytes
 }

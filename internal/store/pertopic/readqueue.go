@@ -24,71 +24,71 @@ type readQueue struct {
 	multiBatchReads
 }
 
-func (x *readQueue) hasWaitingReads() bool { return len(x.queuedByKey)+len(x.awaitingRestart) > 0 }
+func (q *readQueue) hasWaitingReads() bool { return len(q.queuedByKey)+len(q.awaitingRestart) > 0 }
 
 // nextStartAt returns when a read can start, or 0.
-func (x *readQueue) nextStartAt(now int64) int64 {
+func (q *readQueue) nextStartAt(now int64) int64 {
 	switch {
-	case x.inFlightCount >= maxReadsInFlight || !x.hasWaitingReads():
+	case q.inFlightCount >= maxReadsInFlight || !q.hasWaitingReads():
 		return 0
-	case len(x.queuedByKey) > 0:
+	case len(q.queuedByKey) > 0:
 		return now
 	}
-	return x.awaitingRestart[0].restartAt
+	return q.awaitingRestart[0].restartAt
 }
 
 // scheduleRestart queues a read that has to start again.
-func (x *readQueue) scheduleRestart(r *historyRead, at int64) {
+func (q *readQueue) scheduleRestart(r *historyRead, at int64) {
 	r.restartAt = at
-	x.awaitingRestart = append(x.awaitingRestart, r)
-	x.pool.Charge(r.chargedTo, 1)
+	q.awaitingRestart = append(q.awaitingRestart, r)
+	q.pool.Charge(r.chargedTo, 1)
 }
 
 // joinOrQueue returns the queued read of a topic, or queues a new one and charges it to the owner. It returns nil if the queue
 // has no space for that owner.
-func (x *readQueue) joinOrQueue(k Key, owner reserve.Owner) *historyRead {
-	if r := x.queuedByKey[k]; r != nil {
+func (q *readQueue) joinOrQueue(k Key, owner reserve.Owner) *historyRead {
+	if r := q.queuedByKey[k]; r != nil {
 		return r
 	}
-	if !x.pool.Take(owner, 1) {
-		x.refusedCount++
+	if !q.pool.Take(owner, 1) {
+		q.refusedCount++
 		return nil
 	}
-	if x.queuedByKey == nil {
-		x.queuedByKey = map[Key]*historyRead{}
+	if q.queuedByKey == nil {
+		q.queuedByKey = map[Key]*historyRead{}
 	}
 	r := &historyRead{key: k, chargedTo: owner}
-	x.queuedByKey[k] = r
-	queue := x.byRealm.GetOrAdd(k.Realm)
+	q.queuedByKey[k] = r
+	queue := q.byRealm.GetOrAdd(k.Realm)
 	*queue = append(*queue, r)
 	return r
 }
 
 // startNextRead takes the next read out of the queue.
-func (x *readQueue) startNextRead(now int64) (r *historyRead) {
-	if len(x.awaitingRestart) > 0 && now >= x.awaitingRestart[0].restartAt {
-		r = x.awaitingRestart[0]
-		x.awaitingRestart[0] = nil
-		x.awaitingRestart = x.awaitingRestart[1:]
+func (q *readQueue) startNextRead(now int64) (r *historyRead) {
+	if len(q.awaitingRestart) > 0 && now >= q.awaitingRestart[0].restartAt {
+		r = q.awaitingRestart[0]
+		q.awaitingRestart[0] = nil
+		q.awaitingRestart = q.awaitingRestart[1:]
 	} else {
-		r = x.takeNext()
+		r = q.takeNext()
 	}
-	x.pool.Release(r.chargedTo, 1)
-	x.inFlightCount++
+	q.pool.Release(r.chargedTo, 1)
+	q.inFlightCount++
 	return r
 }
 
 // takeNext removes the first read of the next realm.
-func (x *readQueue) takeNext() *historyRead {
-	queue := x.byRealm.First()
+func (q *readQueue) takeNext() *historyRead {
+	queue := q.byRealm.First()
 	r := (*queue)[0]
 	(*queue)[0] = nil
 	*queue = (*queue)[1:]
-	x.byRealm.Advance(len(*queue) > 0)
-	delete(x.queuedByKey, r.key)
-	if len(x.queuedByKey) == 0 {
-		x.queuedByKey = nil
-		x.byRealm = reserve.RoundRobin[[]*historyRead]{}
+	q.byRealm.Advance(len(*queue) > 0)
+	delete(q.queuedByKey, r.key)
+	if len(q.queuedByKey) == 0 {
+		q.queuedByKey = nil
+		q.byRealm = reserve.RoundRobin[[]*historyRead]{}
 	}
 	return r
 }

@@ -31,22 +31,22 @@ type peerShare struct {
 	uncommittedCount int   // the number of requests about missing events that wait for a commit
 }
 
-func (x *shareTracker) of(peer string) *peerShare {
-	if x.byPeer == nil {
-		x.byPeer = map[string]*peerShare{}
+func (t *shareTracker) of(peer string) *peerShare {
+	if t.byPeer == nil {
+		t.byPeer = map[string]*peerShare{}
 	}
-	if x.byPeer[peer] == nil {
-		x.byPeer[peer] = new(peerShare)
+	if t.byPeer[peer] == nil {
+		t.byPeer[peer] = new(peerShare)
 	}
-	return x.byPeer[peer]
+	return t.byPeer[peer]
 }
 
 // lacksEventsOf reports whether this node has not stored all events that k has offered since a time.
-func (x *shareTracker) lacksEventsOf(k *replica, since int64) bool {
+func (t *shareTracker) lacksEventsOf(k *replica, since int64) bool {
 	if !k.comparesDigests() {
 		since -= olderReleaseOfferInterval
 	}
-	s := x.byPeer[k.Name]
+	s := t.byPeer[k.Name]
 	return s != nil && (s.uncommittedCount > 0 || s.refusedAt != 0 && s.refusedAt >= since)
 }
 

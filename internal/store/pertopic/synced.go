@@ -20,17 +20,17 @@ type syncedBacklogs struct {
 	nextStallCheckAt int64 // 0 while nothing waits for the peer
 }
 
-// backlogsOf returns the backlogs of k through which t is sent.
-func (k *replica) backlogsOf(t *Topic) *backlogSet {
+// backlogsOf returns the backlogs of r through which t is sent.
+func (r *replica) backlogsOf(t *Topic) *backlogSet {
 	if t.isSynced() {
-		return &k.synced.backlogSet
+		return &r.synced.backlogSet
 	}
-	return &k.backlogSet
+	return &r.backlogSet
 }
 
-// isSyncedBacklog reports whether b, a backlog of k, is for synced topics.
-func (k *replica) isSyncedBacklog(b *topicBacklog) bool {
-	return slices.Contains(k.synced.backlogs(), b)
+// isSyncedBacklog reports whether b, a backlog of r, is for synced topics.
+func (r *replica) isSyncedBacklog(b *topicBacklog) bool {
+	return slices.Contains(r.synced.backlogs(), b)
 }
 
 // sendSyncedBacklogs sends k as much of its synced topics as may be in flight.

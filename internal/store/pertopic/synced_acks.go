@@ -66,8 +66,8 @@ type syncWaits struct {
 	ticketListsByWorker [][]byte // scratch space of releaseSyncedAcks
 }
 
-func (k *replica) sharesZoneWith(other *replica) bool {
-	return k.Name == other.Name || placement.SameZone(k.Zone, other.Zone)
+func (r *replica) sharesZoneWith(other *replica) bool {
+	return r.Name == other.Name || placement.SameZone(r.Zone, other.Zone)
 }
 
 // RecordSynced is Record for a publication whose worker waits for Host.AcknowledgeSynced with this ticket.
@@ -360,12 +360,12 @@ func (h *Histories) syncWaitsWakeAt(now int64) int64 {
 }
 
 // lowerToUnconfirmed is topicBacklog.lowerToUnconfirmed for the changes that may yet go to further peers.
-func (x *syncWaits) lowerToUnconfirmed(since map[*Topic]int64) {
-	if x.count == 0 {
+func (s *syncWaits) lowerToUnconfirmed(since map[*Topic]int64) {
+	if s.count == 0 {
 		return
 	}
 	for t := range since {
-		for _, w := range x.byTopic[t] {
+		for _, w := range s.byTopic[t] {
 			if !w.hasEnded {
 				since[t] = min(since[t], w.changeTimestamp)
 			}

@@ -29,25 +29,25 @@ type commitWaiter struct {
 	respond  func(response []byte, ok bool)
 }
 
-func (x *commitWaiters) isFull() bool { return len(x.queue)+x.failedCount >= maxCommitWaiters }
+func (c *commitWaiters) isFull() bool { return len(c.queue)+c.failedCount >= maxCommitWaiters }
 
 // onCommit must be called once for each waiter, in order.
-func (x *commitWaiters) onCommit() {
-	if x.failedCount > 0 {
-		x.failedCount--
+func (c *commitWaiters) onCommit() {
+	if c.failedCount > 0 {
+		c.failedCount--
 		return
 	}
-	w := x.queue[0]
-	x.queue[0] = commitWaiter{}
-	x.queue = x.queue[1:]
+	w := c.queue[0]
+	c.queue[0] = commitWaiter{}
+	c.queue = c.queue[1:]
 	w.respond(w.response, true)
 }
 
 // failAll fails the waiting requests. Their senders repeat them, and are then declined.
-func (x *commitWaiters) failAll() {
-	queue := x.queue
-	x.queue = nil
-	x.failedCount += len(queue)
+func (c *commitWaiters) failAll() {
+	queue := c.queue
+	c.queue = nil
+	c.failedCount += len(queue)
 	for _, w := range queue {
 		w.respond(nil, false)
 	}

@@ -34,24 +34,24 @@ type verifier struct {
 	sharesRoundUntil int64
 }
 
-func (x *verifier) isWaiting() bool { return len(x.waiting) > 0 }
+func (vf *verifier) isWaiting() bool { return len(vf.waiting) > 0 }
 
 // tick ends the verifications that have no obstacles, and those that have timed out.
-func (x *verifier) tick(now int64, obstaclesUpTo func(timestamp int64) []safety.Finding) {
-	if !machine.IsDue(x.nextCheckAt, now) {
+func (vf *verifier) tick(now int64, obstaclesUpTo func(timestamp int64) []safety.Finding) {
+	if !machine.IsDue(vf.nextCheckAt, now) {
 		return
 	}
-	x.nextCheckAt = now + verificationCheckInterval
-	for x.isWaiting() {
-		v := x.waiting[0]
+	vf.nextCheckAt = now + verificationCheckInterval
+	for vf.isWaiting() {
+		v := vf.waiting[0]
 		obstacles := obstaclesUpTo(v.upTo)
 		if len(obstacles) > 0 && now < v.deadline {
 			return
 		}
-		x.waiting = slices.Delete(x.waiting, 0, 1)
+		vf.waiting = slices.Delete(vf.waiting, 0, 1)
 		v.done(obstacles)
 	}
-	x.nextCheckAt = 0
+	vf.nextCheckAt = 0
 }
 
 // Verify compares all topics with their replicas, and repairs those that differ. It calls done within about verificationTimeout.

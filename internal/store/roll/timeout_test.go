@@ -16,21 +16,21 @@ type repairingPeers struct {
 	requestsFail bool
 }
 
-func (h *repairingPeers) Call(_ string, kind wire.RequestKind, _ []byte, _ time.Duration, done func([]byte, error)) {
+func (p *repairingPeers) Call(_ string, kind wire.RequestKind, _ []byte, _ time.Duration, done func([]byte, error)) {
 	switch {
 	case kind != wire.RequestHistoryRepairStatus:
-	case h.requestsFail:
+	case p.requestsFail:
 		done(nil, wire.ErrRequestTimeout)
 	default:
 		done(viewReport{}.encode(), nil)
 	}
 }
 
-func (h *repairingPeers) advance(d time.Duration) {
+func (p *repairingPeers) advance(d time.Duration) {
 	for range d / time.Second {
-		h.now += int64(time.Second)
-		h.PeersChanged()
-		h.Tick()
+		p.now += int64(time.Second)
+		p.PeersChanged()
+		p.Tick()
 	}
 }
 

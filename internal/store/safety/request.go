@@ -25,9 +25,9 @@ type Request struct {
 const encodedRequestBytes = 1 + 3*8
 
 // Encode returns the step in 1 byte, and the other numbers in 8 bytes each.
-func (q Request) Encode() []byte {
-	b := []byte{byte(q.Step)}
-	for _, n := range [...]uint64{q.View, uint64(q.Exemption.LimitBytes), uint64(q.Exemption.Duration)} {
+func (r Request) Encode() []byte {
+	b := []byte{byte(r.Step)}
+	for _, n := range [...]uint64{r.View, uint64(r.Exemption.LimitBytes), uint64(r.Exemption.Duration)} {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
 	return b

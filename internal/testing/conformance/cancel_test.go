@@ -28,27 +28,27 @@ func (p *place) begin(interruptible bool) *pending {
 	return c
 }
 
-func (c *pending) again() {
-	c.Helper()
-	c.id++
-	c.call = c.a.call(c.uri("procedure"+itoa(c.b.id)), `{"receive_progress":true}`, "")
-	c.b.expect(`[68,%d,"*",{}]`, c.id)
+func (p *pending) again() {
+	p.Helper()
+	p.id++
+	p.call = p.a.call(p.uri("procedure"+itoa(p.b.id)), `{"receive_progress":true}`, "")
+	p.b.expect(`[68,%d,"*",{}]`, p.id)
 }
 
-func (c *pending) cancel(options string) {
-	c.Helper()
-	c.a.send(`[49,%d,%s]`, c.call, options)
+func (p *pending) cancel(options string) {
+	p.Helper()
+	p.a.send(`[49,%d,%s]`, p.call, options)
 }
 
 // answersAreLate checks that the router drops further responses from the callee and keeps its
 // session open.
-func (c *pending) answersAreLate() {
-	c.Helper()
-	c.b.send(`[70,%d,{"progress":true}]`, c.id)
-	c.b.send(`[70,%d,{},["late"]]`, c.id)
-	c.b.send(`[8,68,%d,{},"late.error"]`, c.id)
-	c.fence(c.b, c.a)
-	c.b.quiet()
+func (p *pending) answersAreLate() {
+	p.Helper()
+	p.b.send(`[70,%d,{"progress":true}]`, p.id)
+	p.b.send(`[70,%d,{},["late"]]`, p.id)
+	p.b.send(`[8,68,%d,{},"late.error"]`, p.id)
+	p.fence(p.b, p.a)
+	p.b.quiet()
 }
 
 func TestCAN_01_CAN_08_Skip(t *testing.T) {

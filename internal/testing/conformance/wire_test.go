@@ -53,28 +53,28 @@ func rawFrame(dst []byte, typ byte, msg []byte) []byte {
 	return append(dst, msg...)
 }
 
-func (w *rawSocket) write(msgs ...[]byte) error {
+func (s *rawSocket) write(msgs ...[]byte) error {
 	var b []byte
 	for _, m := range msgs {
 		b = rawFrame(b, 0, m)
 	}
-	_, err := w.c.Write(b)
+	_, err := s.c.Write(b)
 	return err
 }
 
-func (w *rawSocket) shut() error { return w.c.(interface{ CloseWrite() error }).CloseWrite() }
+func (s *rawSocket) shut() error { return s.c.(interface{ CloseWrite() error }).CloseWrite() }
 
-func (w *rawSocket) read() ([]byte, error) {
-	typ, msg, err := w.frame()
+func (s *rawSocket) read() ([]byte, error) {
+	typ, msg, err := s.frame()
 	if err == nil && typ != 0 {
 		err = fmt.Errorf("frame of type %d", typ)
 	}
 	return msg, err
 }
 
-func (w *rawSocket) frame() (typ byte, msg []byte, err error) {
+func (s *rawSocket) frame() (typ byte, msg []byte, err error) {
 	var h [4]byte
-	if _, err := io.ReadFull(w.r, h[:]); err != nil {
+	if _, err := io.ReadFull(s.r, h[:]); err != nil {
 		return 0, nil, err
 	}
 	n := int(h[1])<<16 | int(h[2])<<8 | int(h[3])
@@ -85,7 +85,7 @@ func (w *rawSocket) frame() (typ byte, msg []byte, err error) {
 		return 0, nil, fmt.Errorf("reserved bits in %x", h)
 	}
 	msg = make([]byte, n)
-	_, err = io.ReadFull(w.r, msg)
+	_, err = io.ReadFull(s.r, msg)
 	return h[0] & 7, msg, err
 }
 

@@ -13,30 +13,30 @@ import (
 )
 
 // BanUser revokes a user on a node with ArchiveSecret, and returns one of the user's tokens.
-func (p *Node) BanUser(name string) (token string) {
-	p.T.Helper()
-	c := Connect(p.T, client.Config{NoReconnect: true}, p.WS())
+func (nd *Node) BanUser(name string) (token string) {
+	nd.T.Helper()
+	c := Connect(nd.T, client.Config{NoReconnect: true}, nd.WS())
 	defer c.Close()
 	claims := jwt.MapClaims{"sub": name, "iat": time.Now().Unix() - 1, "exp": time.Now().Unix() + 600}
 	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(ArchiveSecret))
 	if err == nil {
-		_, err = Call(p.T, c, wamp.ProcedureRevokeUser, name)
+		_, err = Call(nd.T, c, wamp.ProcedureRevokeUser, name)
 	}
 	if err != nil {
-		p.T.Fatal(err)
+		nd.T.Fatal(err)
 	}
 	return token
 }
 
 // ExpectBanned checks that the node rejects tokens from BanUser.
-func (p *Node) ExpectBanned(tokens []string) {
-	p.T.Helper()
-	ctx, cancel := Context(p.T)
+func (nd *Node) ExpectBanned(tokens []string) {
+	nd.T.Helper()
+	ctx, cancel := Context(nd.T)
 	defer cancel()
 	for _, token := range tokens {
 		proof := &auth.Credentials{Method: auth.MethodTicket, Secret: auth.Secret(token)}
-		if _, err := client.Dial(ctx, client.Config{URLs: []string{p.WS()}, Credentials: proof, NoReconnect: true}); !client.HasURI(err, wamp.ErrRevoked) {
-			p.T.Errorf("a login at %s with a revoked token: %v", p.Name, err)
+		if _, err := client.Dial(ctx, client.Config{URLs: []string{nd.WS()}, Credentials: proof, NoReconnect: true}); !client.HasURI(err, wamp.ErrRevoked) {
+			nd.T.Errorf("a login at %s with a revoked token: %v", nd.Name, err)
 		}
 	}
 }

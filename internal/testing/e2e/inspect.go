@@ -20,12 +20,12 @@ import (
 )
 
 // Get sends a GET request to the admin port.
-func (p *Node) Get(path string) (status int, body []byte, err error) {
-	web := p.HTTP
+func (nd *Node) Get(path string) (status int, body []byte, err error) {
+	web := nd.HTTP
 	if web == nil {
 		web = http.DefaultClient
 	}
-	answer, err := web.Get("http://" + p.Admin + path)
+	answer, err := web.Get("http://" + nd.Admin + path)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -36,9 +36,9 @@ func (p *Node) Get(path string) (status int, body []byte, err error) {
 }
 
 // Status returns the node's view of the cluster.
-func (p *Node) Status() (admin.Status, error) {
+func (nd *Node) Status() (admin.Status, error) {
 	var s admin.Status
-	code, body, err := p.Get("/cluster")
+	code, body, err := nd.Get("/cluster")
 	if err == nil && code != http.StatusOK {
 		err = errors.New(http.StatusText(code))
 	}
@@ -49,27 +49,27 @@ func (p *Node) Status() (admin.Status, error) {
 }
 
 // Shows reports whether a page of the admin port contains text.
-func (p *Node) Shows(path, text string) bool {
-	_, body, err := p.Get(path)
+func (nd *Node) Shows(path, text string) bool {
+	_, body, err := nd.Get(path)
 	return err == nil && strings.Contains(string(body), text)
 }
 
 // PeakMemory returns the highest resident memory in MiB.
-func (p *Node) PeakMemory() int { return p.memory(procfs.PeakMemory) >> 20 }
+func (nd *Node) PeakMemory() int { return nd.memory(procfs.PeakMemory) >> 20 }
 
 // ExpectGrowth checks that the peak resident memory since ResetPeakMemory exceeds base by no more than atMost.
-func (p *Node) ExpectGrowth(what string, base, atMost int) {
-	p.T.Helper()
-	grown := p.memory("VmHWM") - base
-	p.T.Logf("%s: resident memory of %s grew by %.1f MiB, at most %d are allowed", what, p.Name, float64(grown)/(1<<20), atMost>>20)
+func (nd *Node) ExpectGrowth(what string, base, atMost int) {
+	nd.T.Helper()
+	grown := nd.memory("VmHWM") - base
+	nd.T.Logf("%s: resident memory of %s grew by %.1f MiB, at most %d are allowed", what, nd.Name, float64(grown)/(1<<20), atMost>>20)
 	if grown > atMost {
-		p.T.Errorf("%s: resident memory of %s grew by %d MiB", what, p.Name, grown>>20)
+		nd.T.Errorf("%s: resident memory of %s grew by %d MiB", what, nd.Name, grown>>20)
 	}
 }
 
 // AcceptsClients reports whether the client port accepts connections.
-func (p *Node) AcceptsClients() bool {
-	conn, err := net.Dial("tcp", p.Client)
+func (nd *Node) AcceptsClients() bool {
+	conn, err := net.Dial("tcp", nd.Client)
 	if err == nil {
 		conn.Close()
 	}
@@ -78,17 +78,17 @@ func (p *Node) AcceptsClients() bool {
 
 // Metric returns a value from /metrics, or 0 if the series is missing. label is "" for a metric
 // without labels.
-func (p *Node) Metric(name, label string) float64 {
-	p.T.Helper()
-	status, body, err := p.Get("/metrics")
+func (nd *Node) Metric(name, label string) float64 {
+	nd.T.Helper()
+	status, body, err := nd.Get("/metrics")
 	if err != nil || status != http.StatusOK {
-		p.T.Fatalf("%s: /metrics: %d, %v", p.Name, status, err)
+		nd.T.Fatalf("%s: /metrics: %d, %v", nd.Name, status, err)
 	}
 	for head, value := range scrape.Samples(string(body)) {
 		if head == name || label != "" && strings.HasPrefix(head, name+"{") && strings.Contains(head, `="`+label+`"`) {
 			v, err := strconv.ParseFloat(value, 64)
 			if err != nil {
-				p.T.Fatal(err)
+				nd.T.Fatal(err)
 			}
 			return v
 		}
@@ -96,9 +96,9 @@ func (p *Node) Metric(name, label string) float64 {
 	return 0
 }
 
-// State returns p's view of another node, or "" if p does not respond or does not know the node.
-func (p *Node) State(other *Node) string {
-	s, err := p.Status()
+// State returns nd's view of another node, or "" if nd does not respond or does not know the node.
+func (nd *Node) State(other *Node) string {
+	s, err := nd.Status()
 	if err != nil {
 		return ""
 	}
@@ -112,24 +112,24 @@ func (p *Node) State(other *Node) string {
 
 // memory returns a field of /proc/PID/status in bytes: VmRSS for the current resident memory, or
 // VmHWM for the peak since ResetPeakMemory.
-func (p *Node) memory(field string) int {
-	p.T.Helper()
+func (nd *Node) memory(field string) int {
+	nd.T.Helper()
 	if runtime.GOOS != "linux" {
-		p.T.Skip("resident memory is read from /proc")
+		nd.T.Skip("resident memory is read from /proc")
 	}
-	n, err := procfs.Memory(p.PID(), field)
+	n, err := procfs.Memory(nd.PID(), field)
 	if err != nil {
-		p.T.Fatal(err)
+		nd.T.Fatal(err)
 	}
 	return int(n)
 }
 
 // ResetPeakMemory resets the peak resident memory, and returns the current value.
-func (p *Node) ResetPeakMemory() int {
-	p.T.Helper()
+func (nd *Node) ResetPeakMemory() int {
+	nd.T.Helper()
 	const resetPeak = "5" // proc_pid_clear_refs(5)
-	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", p.PID()), []byte(resetPeak), 0); err != nil {
-		p.T.Skip("the peak of resident memory cannot be reset: ", err)
+	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", nd.PID()), []byte(resetPeak), 0); err != nil {
+		nd.T.Skip("the peak of resident memory cannot be reset: ", err)
 	}
-	return p.memory("VmRSS")
+	return nd.memory("VmRSS")
 }

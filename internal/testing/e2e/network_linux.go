@@ -56,16 +56,16 @@ func BuildNetwork(t *testing.T, n int) *Network {
 }
 
 // AtBridge runs f in the namespace of the bridge.
-func (w *Network) AtBridge(f func() error) {
-	w.t.Helper()
-	if err := netns.Within(w.Bridge, f); err != nil {
-		w.t.Fatal(err)
+func (n *Network) AtBridge(f func() error) {
+	n.t.Helper()
+	if err := netns.Within(n.Bridge, f); err != nil {
+		n.t.Fatal(err)
 	}
 }
 
 // SetPort disconnects node i from the bridge, with the state "down", or reconnects it with "up".
-func (w *Network) SetPort(i int, state string) {
-	w.AtBridge(func() error { return netns.IP("link set " + netns.Port(i) + " " + state) })
+func (n *Network) SetPort(i int, state string) {
+	n.AtBridge(func() error { return netns.IP("link set " + netns.Port(i) + " " + state) })
 }
 
 // StartNetworkCluster starts three nodes on a new network. programs optionally selects their binaries.

@@ -33,104 +33,104 @@ type Node struct {
 }
 
 // WS returns the node's client URL.
-func (p *Node) WS() string {
-	if p.URL != "" {
-		return p.URL
+func (nd *Node) WS() string {
+	if nd.URL != "" {
+		return nd.URL
 	}
-	return "ws://" + p.Client + "/ws"
+	return "ws://" + nd.Client + "/ws"
 }
 
 // RS returns the node's RawSocket URL.
-func (p *Node) RS() string { return "rs://" + p.Client }
+func (nd *Node) RS() string { return "rs://" + nd.Client }
 
 // Start starts the node. It is killed when the test ends, and its log is printed if the test
 // failed.
-func (p *Node) Start() {
-	p.T.Helper()
-	program := p.Program
+func (nd *Node) Start() {
+	nd.T.Helper()
+	program := nd.Program
 	if program == nil {
 		program = Build
 	}
-	words := []string{"serve", "--name", p.Name, "--data", p.Data, "--listen", p.WS(), "--gossip", p.Gossip, "--admin", p.Admin}
-	for _, s := range p.Seeds {
+	words := []string{"serve", "--name", nd.Name, "--data", nd.Data, "--listen", nd.WS(), "--gossip", nd.Gossip, "--admin", nd.Admin}
+	for _, s := range nd.Seeds {
 		words = append(words, "--join", s)
 	}
-	p.Run(slices.Concat(p.Prefix, []string{Built(p.T, program)}, words, p.Flags))
+	nd.Run(slices.Concat(nd.Prefix, []string{Built(nd.T, program)}, words, nd.Flags))
 }
 
 // Run is like Start, with a command line of the caller's choice.
-func (p *Node) Run(args []string) {
-	p.T.Helper()
+func (nd *Node) Run(args []string) {
+	nd.T.Helper()
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Env = append(os.Environ(), "TMPDIR="+p.Temp, "XDG_RUNTIME_DIR=") // sockets then go to TMPDIR too
-	p.Process = StartProcess(p.T, p.Name, cmd, os.Kill)
+	cmd.Env = append(os.Environ(), "TMPDIR="+nd.Temp, "XDG_RUNTIME_DIR=") // sockets then go to TMPDIR too
+	nd.Process = StartProcess(nd.T, nd.Name, cmd, os.Kill)
 }
 
 // Kill sends SIGKILL and waits for the process to exit.
-func (p *Node) Kill() { p.WaitOrKill(0) }
+func (nd *Node) Kill() { nd.WaitOrKill(0) }
 
 // Signal sends a signal to the node's process.
-func (p *Node) Signal(s syscall.Signal) {
-	p.T.Helper()
-	if err := p.Cmd.Process.Signal(s); err != nil {
-		p.T.Fatal(err)
+func (nd *Node) Signal(s syscall.Signal) {
+	nd.T.Helper()
+	if err := nd.Cmd.Process.Signal(s); err != nil {
+		nd.T.Fatal(err)
 	}
 }
 
 // Stop sends SIGTERM and waits for a clean exit.
-func (p *Node) Stop() {
-	p.T.Helper()
-	p.Signal(syscall.SIGTERM)
-	p.AwaitExit()
+func (nd *Node) Stop() {
+	nd.T.Helper()
+	nd.Signal(syscall.SIGTERM)
+	nd.AwaitExit()
 }
 
 // AwaitExit waits for the process to exit, and checks that it exited with status 0.
-func (p *Node) AwaitExit() {
-	p.T.Helper()
-	if !p.ExitsWithin(Patience) {
-		p.T.Fatalf("%s did not exit", p.Name)
+func (nd *Node) AwaitExit() {
+	nd.T.Helper()
+	if !nd.ExitsWithin(Patience) {
+		nd.T.Fatalf("%s did not exit", nd.Name)
 	}
-	if err := p.Wait(); err != nil {
-		p.T.Errorf("%s exited with %v", p.Name, err)
+	if err := nd.Wait(); err != nil {
+		nd.T.Errorf("%s exited with %v", nd.Name, err)
 	}
 }
 
 // AwaitFailure waits for the process to exit with an error. Its last line must be a plain message that
 // contains words.
-func (p *Node) AwaitFailure(words ...string) {
-	p.T.Helper()
-	if !p.ExitsWithin(Patience) {
-		p.T.Fatalf("%s is still running", p.Name)
+func (nd *Node) AwaitFailure(words ...string) {
+	nd.T.Helper()
+	if !nd.ExitsWithin(Patience) {
+		nd.T.Fatalf("%s is still running", nd.Name)
 	}
-	lines := strings.Split(strings.TrimSpace(p.Log.String()), "\n")
+	lines := strings.Split(strings.TrimSpace(nd.Log.String()), "\n")
 	last := lines[len(lines)-1]
-	if code := p.Cmd.ProcessState.ExitCode(); code != ExitFailed || !strings.HasPrefix(last, "kleeblatt serve: ") {
-		p.T.Errorf("%s exited with %d and the last line %q", p.Name, code, last)
+	if code := nd.Cmd.ProcessState.ExitCode(); code != ExitFailed || !strings.HasPrefix(last, "kleeblatt serve: ") {
+		nd.T.Errorf("%s exited with %d and the last line %q", nd.Name, code, last)
 	}
 	for _, w := range words {
 		if !strings.Contains(last, w) {
-			p.T.Errorf("%s printed %q, which lacks %q", p.Name, last, w)
+			nd.T.Errorf("%s printed %q, which lacks %q", nd.Name, last, w)
 		}
 	}
 }
 
 // Operate runs a command of a release against a node.
-func (p *Node) Operate(program func() (string, error), words ...string) string {
-	p.T.Helper()
+func (nd *Node) Operate(program func() (string, error), words ...string) string {
+	nd.T.Helper()
 	binary, err := program()
 	if err != nil {
-		p.T.Fatal(err)
+		nd.T.Fatal(err)
 	}
-	node := []string{"--admin", p.Admin, "--token-file", testutil.TempFile(p.T, "token", ArchiveToken)}
+	node := []string{"--admin", nd.Admin, "--token-file", testutil.TempFile(nd.T, "token", ArchiveToken)}
 	out, err := Execute("", slices.Concat([]string{binary}, words, node)...)
 	if err != nil {
-		p.T.Fatal(err)
+		nd.T.Fatal(err)
 	}
 	return out
 }
 
 // AwaitSafeToStop runs kleeblatt wait.
-func (p *Node) AwaitSafeToStop(timeout time.Duration) {
-	p.T.Helper()
-	p.Operate(Build, "wait", "--timeout", timeout.String())
+func (nd *Node) AwaitSafeToStop(timeout time.Duration) {
+	nd.T.Helper()
+	nd.Operate(Build, "wait", "--timeout", timeout.String())
 }

@@ -38,11 +38,11 @@ type Protocol struct {
 	Serializer wamp.Serializer
 }
 
-func (s Protocol) String() string {
-	if s.WebSocket {
-		return "WebSocket " + s.Serializer.String()
+func (p Protocol) String() string {
+	if p.WebSocket {
+		return "WebSocket " + p.Serializer.String()
 	}
-	return "RawSocket " + s.Serializer.String()
+	return "RawSocket " + p.Serializer.String()
 }
 
 // Protocols returns every combination of transport and serializer.

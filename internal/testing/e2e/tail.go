@@ -17,12 +17,12 @@ type Tail struct {
 }
 
 // Tail runs kleeblatt tail, by default over the node's local socket, and waits until it watches that node.
-func (p *Node) Tail(args ...string) Tail {
-	p.T.Helper()
-	cmd := exec.Command(Built(p.T, Build), append([]string{"tail", "--admin", p.Name}, args...)...)
-	cmd.Env = append(os.Environ(), "TMPDIR="+p.Temp, "XDG_RUNTIME_DIR=")
-	t := Tail{p.T, StartProcess(p.T, "tail "+strings.Join(args, " "), cmd, os.Kill)}
-	t.Await(p.Name, "watching")
+func (nd *Node) Tail(args ...string) Tail {
+	nd.T.Helper()
+	cmd := exec.Command(Built(nd.T, Build), append([]string{"tail", "--admin", nd.Name}, args...)...)
+	cmd.Env = append(os.Environ(), "TMPDIR="+nd.Temp, "XDG_RUNTIME_DIR=")
+	t := Tail{nd.T, StartProcess(nd.T, "tail "+strings.Join(args, " "), cmd, os.Kill)}
+	t.Await(nd.Name, "watching")
 	return t
 }
 

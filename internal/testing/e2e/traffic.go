@@ -47,7 +47,7 @@ func StartPublisher(t *testing.T, c *client.Client, topic string, interval time.
 	return k
 }
 
-func (k *Publisher) run(ctx context.Context, c *client.Client, topic string, interval time.Duration) error {
+func (p *Publisher) run(ctx context.Context, c *client.Client, topic string, interval time.Duration) error {
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	var failed error
@@ -56,7 +56,7 @@ func (k *Publisher) run(ctx context.Context, c *client.Client, topic string, int
 		if _, err := c.Publish(context.WithoutCancel(ctx), topic, client.Args(n), nil); err != nil && failed == nil {
 			failed = fmt.Errorf("%s %d: %w", topic, n, err)
 		}
-		k.Last.Store(n)
+		p.Last.Store(n)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -66,11 +66,11 @@ func (k *Publisher) run(ctx context.Context, c *client.Client, topic string, int
 }
 
 // Stop stops the publisher and returns its last number and its first error.
-func (k *Publisher) Stop() (last int, err error) {
-	k.cancel()
-	err = <-k.done
-	k.done <- err
-	return int(k.Last.Load()), err
+func (p *Publisher) Stop() (last int, err error) {
+	p.cancel()
+	err = <-p.done
+	p.done <- err
+	return int(p.Last.Load()), err
 }
 
 // Recorder records the numbers that it receives, by topic and in order of arrival.
@@ -95,16 +95,16 @@ func Record(t *testing.T, c *client.Client, topics ...string) *Recorder {
 	return l
 }
 
-func (l *Recorder) hear(e client.Event) {
-	l.Add(e.Topic, NumberOf(e.Payload))
+func (r *Recorder) hear(e client.Event) {
+	r.Add(e.Topic, NumberOf(e.Payload))
 }
 
 // Add records a received number.
-func (l *Recorder) Add(topic string, n int) {
-	l.mu.Lock()
-	l.Received[topic] = append(l.Received[topic], n)
-	l.mu.Unlock()
-	task.Offer(l.Changed, struct{}{})
+func (r *Recorder) Add(topic string, n int) {
+	r.mu.Lock()
+	r.Received[topic] = append(r.Received[topic], n)
+	r.mu.Unlock()
+	task.Offer(r.Changed, struct{}{})
 }
 
 // NumberOf returns the payload's first argument, or -1 if that is not a number.
@@ -117,57 +117,57 @@ func NumberOf(p client.Payload) int {
 	return n
 }
 
-func (l *Recorder) numbers(topic string) []int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.Received[topic][:len(l.Received[topic]):len(l.Received[topic])]
+func (r *Recorder) numbers(topic string) []int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.Received[topic][:len(r.Received[topic]):len(r.Received[topic])]
 }
 
 // last returns the last number received on topic, or 0.
-func (l *Recorder) last(topic string) int {
-	if n := l.numbers(topic); len(n) > 0 {
+func (r *Recorder) last(topic string) int {
+	if n := r.numbers(topic); len(n) > 0 {
 		return n[len(n)-1]
 	}
 	return 0
 }
 
 // Await waits for a number of at least n on topic.
-func (l *Recorder) Await(what, topic string, n int) {
-	l.T.Helper()
+func (r *Recorder) Await(what, topic string, n int) {
+	r.T.Helper()
 	over := time.After(Patience)
-	for l.last(topic) < n {
+	for r.last(topic) < n {
 		select {
-		case <-l.Changed:
+		case <-r.Changed:
 		case <-over:
-			l.T.Fatalf("%s has received %d on %s, want %d", what, l.last(topic), topic, n)
+			r.T.Fatalf("%s has received %d on %s, want %d", what, r.last(topic), topic, n)
 		}
 	}
 }
 
 // ExpectComplete checks that the numbers first to last arrived on topic, each once and in order. If first
 // is 0, the sequence may start at any number.
-func (l *Recorder) ExpectComplete(what, topic string, first, last int) {
-	l.T.Helper()
-	l.Await(what, topic, last)
-	numbers := l.numbers(topic)
+func (r *Recorder) ExpectComplete(what, topic string, first, last int) {
+	r.T.Helper()
+	r.Await(what, topic, last)
+	numbers := r.numbers(topic)
 	if first == 0 {
 		first = numbers[0]
 	}
 	for i, n := range numbers {
 		if n != first+i {
-			l.T.Errorf("%s: %s: got %d, want %d", what, topic, n, first+i)
+			r.T.Errorf("%s: %s: got %d, want %d", what, topic, n, first+i)
 			return
 		}
 	}
 }
 
 // ExpectIncreasing checks that the numbers received on topic are strictly increasing.
-func (l *Recorder) ExpectIncreasing(what, topic string) {
-	l.T.Helper()
+func (r *Recorder) ExpectIncreasing(what, topic string) {
+	r.T.Helper()
 	before := 0
-	for _, n := range l.numbers(topic) {
+	for _, n := range r.numbers(topic) {
 		if n <= before {
-			l.T.Errorf("%s: %s %d after %d", what, topic, n, before)
+			r.T.Errorf("%s: %s %d after %d", what, topic, n, before)
 			return
 		}
 		before = n

@@ -56,7 +56,7 @@ func TestPageNames(t *testing.T) {
 }
 
 // faults returns a message for each unknown name in page.
-func (k *programNames) faults(page string) (faults []string) {
+func (n *programNames) faults(page string) (faults []string) {
 	block := "" // language of the current code block
 	for _, line := range strings.Split(strings.ReplaceAll(page, "\\\n", " "), "\n") {
 		if language, fence := strings.CutPrefix(line, "```"); fence {
@@ -72,12 +72,12 @@ func (k *programNames) faults(page string) (faults []string) {
 			if before := pageProgram.FindAllString(line[:at[2]], -1); len(before) > 0 && before[len(before)-1] != "kleeblatt" {
 				continue // the flag of another program
 			}
-			if !k.flags[name] && !foreignWords[name] {
+			if !n.flags[name] && !foreignWords[name] {
 				faults = append(faults, "no command has the flag --"+name)
 			}
 		}
 		if block == "yaml." {
-			if m := pageTopKey.FindStringSubmatch(line); m != nil && !k.options[m[1]] {
+			if m := pageTopKey.FindStringSubmatch(line); m != nil && !n.options[m[1]] {
 				faults = append(faults, "the configuration has no key "+m[1])
 			}
 		}
@@ -85,7 +85,7 @@ func (k *programNames) faults(page string) (faults []string) {
 			continue
 		}
 		for _, m := range pageCode.FindAllStringSubmatch(line, -1) {
-			if fault := k.fault(m[1]); fault != "" {
+			if fault := n.fault(m[1]); fault != "" {
 				faults = append(faults, fault)
 			}
 		}
@@ -94,12 +94,12 @@ func (k *programNames) faults(page string) (faults []string) {
 }
 
 // fault returns the problem with an inline code span, or "" if there is none.
-func (k *programNames) fault(code string) string {
-	if key := pageOption.FindString(code); key != "" && !k.options[key] {
+func (n *programNames) fault(code string) string {
+	if key := pageOption.FindString(code); key != "" && !n.options[key] {
 		return "the configuration has no key " + key
 	}
 	if m := pageKey.FindStringSubmatch(code); m != nil {
-		if name := m[1] + m[2]; !k.words[name] && !foreignWords[name] {
+		if name := m[1] + m[2]; !n.words[name] && !foreignWords[name] {
 			return "nothing in the program is called " + name
 		}
 	}
@@ -162,22 +162,22 @@ func namesOf(t *testing.T) *programNames {
 
 // option records a configuration key and its flag. For example, limits.outbox is --limit-outbox,
 // and cluster.retain is --retain.
-func (k *programNames) option(key string) {
-	k.options[key] = true
+func (n *programNames) option(key string) {
+	n.options[key] = true
 	flag := strings.TrimPrefix(strings.Replace(key, "limits.", "limit-", 1), "cluster.")
-	k.flags[strings.ReplaceAll(flag, "_", "-")] = true
+	n.flags[strings.ReplaceAll(flag, "_", "-")] = true
 }
 
 // defined records the flag name if call resembles a flag definition, such as fs.String(name,
 // default, usage) or fs.StringVar(&v, name, default, usage).
-func (k *programNames) defined(call *ast.CallExpr) {
+func (n *programNames) defined(call *ast.CallExpr) {
 	at := 0
 	if method, ok := call.Fun.(*ast.SelectorExpr); ok && strings.HasSuffix(method.Sel.Name, "Var") {
 		at = 1
 	}
 	if len(call.Args) >= 3 {
 		if name := textOf(call.Args[at]); flagName.MatchString(name) {
-			k.flags[name] = true
+			n.flags[name] = true
 		}
 	}
 }

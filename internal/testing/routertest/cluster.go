@@ -529,13 +529,13 @@ func (c *Cluster) Connect(name string, node, index int, s wamp.Serializer, maxMe
 }
 
 // FormatReceived returns a received message as JSON, or kind for a connection event.
-func (conn *Client) FormatReceived(kind string, msg []byte) string {
+func (c *Client) FormatReceived(kind string, msg []byte) string {
 	if kind != "" {
 		return kind
 	}
-	j, err := codec.ToJSON(nil, conn.Serializer, msg)
+	j, err := codec.ToJSON(nil, c.Serializer, msg)
 	if err != nil {
-		conn.Node.Cluster.T.Errorf("%s cannot parse the message %x: %v", conn.Name, msg, err)
+		c.Node.Cluster.T.Errorf("%s cannot parse the message %x: %v", c.Name, msg, err)
 	}
 	return string(j)
 }
@@ -549,17 +549,17 @@ func (c *Cluster) Disconnect(conn *Client) {
 }
 
 // Send sends one message, given as JSON.
-func (conn *Client) Send(json string) {
-	b, err := codec.FromJSON(nil, conn.Serializer, []byte(json))
+func (c *Client) Send(json string) {
+	b, err := codec.FromJSON(nil, c.Serializer, []byte(json))
 	if err != nil {
-		conn.Node.Cluster.T.Fatalf("%s: %v", json, err)
+		c.Node.Cluster.T.Fatalf("%s: %v", json, err)
 	}
-	conn.SendRaw(b)
+	c.SendRaw(b)
 }
 
-func (conn *Client) SendRaw(b []byte) {
-	if !conn.Disconnected {
-		conn.Node.Feed(conn.WorkerIndex, worker.Input{Kind: worker.InMessage, Conn: conn.ID, Bytes: b})
+func (c *Client) SendRaw(b []byte) {
+	if !c.Disconnected {
+		c.Node.Feed(c.WorkerIndex, worker.Input{Kind: worker.InMessage, Conn: c.ID, Bytes: b})
 	}
 }
 

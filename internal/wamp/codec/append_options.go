@@ -66,54 +66,54 @@ type optionsWriter struct {
 	presentOptions Opt
 }
 
-func (d *optionsWriter) writeKey(name string) {
-	d.buf = appendText(d.buf, wamp.MsgPack, name)
-	d.entryCount++
+func (w *optionsWriter) writeKey(name string) {
+	w.buf = appendText(w.buf, wamp.MsgPack, name)
+	w.entryCount++
 }
 
-func (d *optionsWriter) writeBool(opt Opt, value bool) {
-	if d.presentOptions&opt != 0 {
-		d.writeKey(opt.String())
-		d.buf = appendBool(d.buf, wamp.MsgPack, value)
+func (w *optionsWriter) writeBool(opt Opt, value bool) {
+	if w.presentOptions&opt != 0 {
+		w.writeKey(opt.String())
+		w.buf = appendBool(w.buf, wamp.MsgPack, value)
 	}
 }
 
-func (d *optionsWriter) writeUint(opt Opt, value uint64) {
-	if d.presentOptions&opt != 0 {
-		d.writeKey(opt.String())
-		d.buf = appendUint(d.buf, wamp.MsgPack, value)
+func (w *optionsWriter) writeUint(opt Opt, value uint64) {
+	if w.presentOptions&opt != 0 {
+		w.writeKey(opt.String())
+		w.buf = appendUint(w.buf, wamp.MsgPack, value)
 	}
 }
 
-func (d *optionsWriter) writeText(opt Opt, value []byte) {
-	if d.presentOptions&opt != 0 {
-		d.writeKey(opt.String())
-		d.buf = appendText(d.buf, wamp.MsgPack, value)
+func (w *optionsWriter) writeText(opt Opt, value []byte) {
+	if w.presentOptions&opt != 0 {
+		w.writeKey(opt.String())
+		w.buf = appendText(w.buf, wamp.MsgPack, value)
 	}
 }
 
-func (d *optionsWriter) writeIDList(opt Opt, list []uint64) {
-	if d.presentOptions&opt != 0 {
-		d.writeKey(opt.String())
-		d.buf = openList(d.buf, wamp.MsgPack, len(list))
+func (w *optionsWriter) writeIDList(opt Opt, list []uint64) {
+	if w.presentOptions&opt != 0 {
+		w.writeKey(opt.String())
+		w.buf = openList(w.buf, wamp.MsgPack, len(list))
 		for _, id := range list {
-			d.buf = appendUint(d.buf, wamp.MsgPack, id)
+			w.buf = appendUint(w.buf, wamp.MsgPack, id)
 		}
 	}
 }
 
-func (d *optionsWriter) writeTextList(opt Opt, list [][]byte) {
-	if d.presentOptions&opt != 0 {
-		d.writeKey(opt.String())
-		d.buf = openList(d.buf, wamp.MsgPack, len(list))
+func (w *optionsWriter) writeTextList(opt Opt, list [][]byte) {
+	if w.presentOptions&opt != 0 {
+		w.writeKey(opt.String())
+		w.buf = openList(w.buf, wamp.MsgPack, len(list))
 		for _, text := range list {
-			d.buf = appendText(d.buf, wamp.MsgPack, text)
+			w.buf = appendText(w.buf, wamp.MsgPack, text)
 		}
 	}
 }
 
 // writePayloadEncodingOptions appends the ppt_ and enc_ options among pass, which is encoded in s.
-func (d *optionsWriter) writePayloadEncodingOptions(t *Transcoder, s wamp.Serializer, pass Passthrough) {
+func (w *optionsWriter) writePayloadEncodingOptions(t *Transcoder, s wamp.Serializer, pass Passthrough) {
 	var c valueReader
 	c.startReading(s, pass.Raw)
 	for i := 0; i < int(pass.N) && c.ok(); i++ {
@@ -123,22 +123,22 @@ func (d *optionsWriter) writePayloadEncodingOptions(t *Transcoder, s wamp.Serial
 		key := c.readKey()
 		isWanted := !bytes.HasPrefix(key, []byte("x_"))
 		if isWanted {
-			d.writeKey(wamp.UnsafeString(key))
+			w.writeKey(wamp.UnsafeString(key))
 		}
 		start := c.offset
 		c.validateAndSkipValue(1)
 		if isWanted {
-			d.writeTranscodedValue(t, s, c.input[start:c.offset])
+			w.writeTranscodedValue(t, s, c.input[start:c.offset])
 		}
 	}
 }
 
 // writeTranscodedValue appends a value that is encoded in s, or null if MessagePack cannot represent it.
-func (d *optionsWriter) writeTranscodedValue(t *Transcoder, s wamp.Serializer, value []byte) {
+func (w *optionsWriter) writeTranscodedValue(t *Transcoder, s wamp.Serializer, value []byte) {
 	const null = 0xc0
-	b, err := t.TranscodeValue(d.buf, s, wamp.MsgPack, value)
+	b, err := t.TranscodeValue(w.buf, s, wamp.MsgPack, value)
 	if err != nil {
-		b = append(d.buf, null)
+		b = append(w.buf, null)
 	}
-	d.buf = b
+	w.buf = b
 }

@@ -22,9 +22,9 @@ const (
 	decimalChunkBase   = 10_000_000_000_000_000_000 // 10^19, the greatest power of ten that fits in a uint64
 )
 
-// setDigits sets z to the value of the decimal digits and returns it.
-func (z bigUint) setDigits(digits []byte) bigUint {
-	z = z[:0]
+// setDigits sets u to the value of the decimal digits and returns it.
+func (u bigUint) setDigits(digits []byte) bigUint {
+	u = u[:0]
 	for len(digits) > 0 {
 		n := (len(digits)-1)%decimalChunkDigits + 1
 		chunk, scale := uint64(0), uint64(1)
@@ -34,29 +34,29 @@ func (z bigUint) setDigits(digits []byte) bigUint {
 		if n == decimalChunkDigits {
 			scale = decimalChunkBase
 		}
-		z = z.multiplyAdd(scale, chunk)
+		u = u.multiplyAdd(scale, chunk)
 		digits = digits[n:]
 	}
-	return z
+	return u
 }
 
-// multiplyAdd sets z to z*factor + addend and returns it.
-func (z bigUint) multiplyAdd(factor, addend uint64) bigUint {
-	for i, w := range z {
+// multiplyAdd sets u to u*factor + addend and returns it.
+func (u bigUint) multiplyAdd(factor, addend uint64) bigUint {
+	for i, w := range u {
 		high, low := bits.Mul64(w, factor)
 		var carry uint64
-		z[i], carry = bits.Add64(low, addend, 0)
+		u[i], carry = bits.Add64(low, addend, 0)
 		addend = high + carry
 	}
 	if addend > 0 {
-		z = append(z, addend)
+		u = append(u, addend)
 	}
-	return z
+	return u
 }
 
-// setBytes sets z to the value of the big-endian bytes b and returns it.
-func (z bigUint) setBytes(b []byte) bigUint {
-	z = z[:0]
+// setBytes sets u to the value of the big-endian bytes b and returns it.
+func (u bigUint) setBytes(b []byte) bigUint {
+	u = u[:0]
 	for len(b) > 0 && b[0] == 0 {
 		b = b[1:]
 	}
@@ -65,59 +65,59 @@ func (z bigUint) setBytes(b []byte) bigUint {
 		for _, c := range b[max(end-8, 0):end] {
 			w = w<<8 | uint64(c)
 		}
-		z = append(z, w)
+		u = append(u, w)
 	}
-	return z
+	return u
 }
 
-// decrement sets z to z-1 and returns it. z must not be 0.
-func (z bigUint) decrement() bigUint {
-	for i := range z {
-		z[i]--
-		if z[i] != math.MaxUint64 {
+// decrement sets u to z-1 and returns it. u must not be 0.
+func (u bigUint) decrement() bigUint {
+	for i := range u {
+		u[i]--
+		if u[i] != math.MaxUint64 {
 			break
 		}
 	}
-	if z[len(z)-1] == 0 {
-		z = z[:len(z)-1]
+	if u[len(u)-1] == 0 {
+		u = u[:len(u)-1]
 	}
-	return z
+	return u
 }
 
-// appendBytes appends z in big-endian order, without leading zero bytes.
-func (z bigUint) appendBytes(dst []byte) []byte {
-	for i := z.bitLen() - 1; i >= 0; i -= 8 {
+// appendBytes appends u in big-endian order, without leading zero bytes.
+func (u bigUint) appendBytes(dst []byte) []byte {
+	for i := u.bitLen() - 1; i >= 0; i -= 8 {
 		i &^= 7
-		dst = append(dst, byte(z[i/64]>>(i%64)))
+		dst = append(dst, byte(u[i/64]>>(i%64)))
 	}
 	return dst
 }
 
-// toUint64 returns z, which must fit in 64 bits.
-func (z bigUint) toUint64() uint64 {
-	if len(z) == 0 {
+// toUint64 returns u, which must fit in 64 bits.
+func (u bigUint) toUint64() uint64 {
+	if len(u) == 0 {
 		return 0
 	}
-	return z[0]
+	return u[0]
 }
 
-func (z bigUint) bitLen() int {
-	if len(z) == 0 {
+func (u bigUint) bitLen() int {
+	if len(u) == 0 {
 		return 0
 	}
-	return 64*(len(z)-1) + bits.Len64(z[len(z)-1])
+	return 64*(len(u)-1) + bits.Len64(u[len(u)-1])
 }
 
-// appendDigits appends z in decimal digits. It destroys the value of z.
-func (z bigUint) appendDigits(dst []byte) []byte {
+// appendDigits appends u in decimal digits. It destroys the value of u.
+func (u bigUint) appendDigits(dst []byte) []byte {
 	start := len(dst)
-	for len(z) > 1 || len(z) == 1 && z[0] >= decimalChunkBase { // emit the digits in reverse order
+	for len(u) > 1 || len(u) == 1 && u[0] >= decimalChunkBase { // emit the digits in reverse order
 		var rest uint64
-		for i := len(z) - 1; i >= 0; i-- {
-			z[i], rest = bits.Div64(rest, z[i], decimalChunkBase)
+		for i := len(u) - 1; i >= 0; i-- {
+			u[i], rest = bits.Div64(rest, u[i], decimalChunkBase)
 		}
-		for len(z) > 0 && z[len(z)-1] == 0 {
-			z = z[:len(z)-1]
+		for len(u) > 0 && u[len(u)-1] == 0 {
+			u = u[:len(u)-1]
 		}
 		for range decimalChunkDigits {
 			dst = append(dst, byte('0'+rest%10))
@@ -126,8 +126,8 @@ func (z bigUint) appendDigits(dst []byte) []byte {
 	}
 	var first [decimalChunkDigits + 1]byte
 	leadingDigits := first[:0]
-	if len(z) > 0 {
-		leadingDigits = strconv.AppendUint(leadingDigits, z[0], 10)
+	if len(u) > 0 {
+		leadingDigits = strconv.AppendUint(leadingDigits, u[0], 10)
 	} else {
 		leadingDigits = append(leadingDigits, '0')
 	}
@@ -140,20 +140,20 @@ func (z bigUint) appendDigits(dst []byte) []byte {
 	return dst
 }
 
-// toFloat64 returns the float64 nearest to z, or +Inf on overflow.
-func (z bigUint) toFloat64() float64 {
-	n := z.bitLen()
+// toFloat64 returns the float64 nearest to u, or +Inf on overflow.
+func (u bigUint) toFloat64() float64 {
+	n := u.bitLen()
 	if n <= 64 {
 		if n == 0 {
 			return 0
 		}
-		return float64(z[0])
+		return float64(u[0])
 	}
-	top, shift := z[len(z)-1], bits.LeadingZeros64(z[len(z)-1])
-	secondWord := z[len(z)-2]
+	top, shift := u[len(u)-1], bits.LeadingZeros64(u[len(u)-1])
+	secondWord := u[len(u)-2]
 	top = top<<shift | secondWord>>(64-shift) // in Go, shifting by 64 gives 0, so this also works if shift is 0
 	droppedBits := secondWord << shift
-	for _, w := range z[:len(z)-2] {
+	for _, w := range u[:len(u)-2] {
 		droppedBits |= w
 	}
 	if droppedBits != 0 {

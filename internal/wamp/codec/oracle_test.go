@@ -82,7 +82,7 @@ type renderer struct {
 	s wamp.Serializer
 }
 
-func (t renderer) render(out *strings.Builder, v any) bool {
+func (r renderer) render(out *strings.Builder, v any) bool {
 	switch v := v.(type) {
 	case nil:
 		out.WriteString("nil")
@@ -91,13 +91,13 @@ func (t renderer) render(out *strings.Builder, v any) bool {
 	case big.Int:
 		fmt.Fprint(out, v.String())
 	case float32:
-		return t.render(out, float64(v))
+		return r.render(out, float64(v))
 	case float64:
 		fmt.Fprintf(out, "float %x", math.Float64bits(v))
 	case json.Number:
-		return t.renderNumber(out, v)
+		return r.renderNumber(out, v)
 	case string:
-		if b, err := base64.StdEncoding.Strict().DecodeString(strings.TrimPrefix(v, "\x00")); t.s == wamp.JSON && strings.HasPrefix(v, "\x00") {
+		if b, err := base64.StdEncoding.Strict().DecodeString(strings.TrimPrefix(v, "\x00")); r.s == wamp.JSON && strings.HasPrefix(v, "\x00") {
 			fmt.Fprintf(out, "bytes %x", b)
 			return err == nil
 		}
@@ -107,7 +107,7 @@ func (t renderer) render(out *strings.Builder, v any) bool {
 	case []any:
 		out.WriteByte('[')
 		for _, e := range v {
-			if !t.render(out, e) {
+			if !r.render(out, e) {
 				return false
 			}
 			out.WriteByte(' ')
@@ -118,33 +118,33 @@ func (t renderer) render(out *strings.Builder, v any) bool {
 		for k, e := range v {
 			pairs[k] = e
 		}
-		return t.renderDict(out, pairs)
+		return r.renderDict(out, pairs)
 	case map[any]any:
-		return t.renderDict(out, v)
+		return r.renderDict(out, v)
 	default:
 		return false
 	}
 	return true
 }
 
-func (t renderer) renderNumber(out *strings.Builder, v json.Number) bool {
+func (r renderer) renderNumber(out *strings.Builder, v json.Number) bool {
 	if n, whole := new(big.Int).SetString(string(v), 10); whole && string(v) != "-0" {
 		fmt.Fprint(out, n)
 		return true
 	}
 	f, err := v.Float64()
-	return err == nil && t.render(out, f)
+	return err == nil && r.render(out, f)
 }
 
-func (t renderer) renderDict(out *strings.Builder, v map[any]any) bool {
+func (r renderer) renderDict(out *strings.Builder, v map[any]any) bool {
 	var pairs []string
 	for k, e := range v {
 		pair := new(strings.Builder)
-		if !t.renderKey(pair, k) {
+		if !r.renderKey(pair, k) {
 			return false
 		}
 		pair.WriteByte(':')
-		if !t.render(pair, e) {
+		if !r.render(pair, e) {
 			return false
 		}
 		pairs = append(pairs, pair.String())
@@ -155,7 +155,7 @@ func (t renderer) renderDict(out *strings.Builder, v map[any]any) bool {
 }
 
 // renderKey writes a dict key. JSON cannot represent binary keys.
-func (t renderer) renderKey(out *strings.Builder, k any) bool {
-	t.s = wamp.CBOR
-	return t.render(out, k)
+func (r renderer) renderKey(out *strings.Builder, k any) bool {
+	r.s = wamp.CBOR
+	return r.render(out, k)
 }

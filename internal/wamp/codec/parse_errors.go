@@ -19,11 +19,11 @@ const (
 	maxPathKeyBytes = 40
 )
 
-// locateError finds the value at which c failed. It returns the index of the message element that contains the value,
-// the path within that element, and a description of the value. If c's input is a dict and not a whole message, the
+// locateError finds the value at which r failed. It returns the index of the message element that contains the value,
+// the path within that element, and a description of the value. If r's input is a dict and not a whole message, the
 // index is 0. If hideContent is true, the description omits the value's content, which may be secret.
-func (c *valueReader) locateError(hideContent bool) (element int, path, got string) {
-	v := valueReader{serializer: c.serializer, input: c.input}
+func (r *valueReader) locateError(hideContent bool) (element int, path, got string) {
+	v := valueReader{serializer: r.serializer, input: r.input}
 	if v.serializer == wamp.JSON {
 		v.offset = skipJSONSpace(v.input, 0)
 	}
@@ -40,7 +40,7 @@ func (c *valueReader) locateError(hideContent bool) (element int, path, got stri
 		} else {
 			it = v.beginDict()
 		}
-		if c.offset <= at || v.serializer != wamp.JSON && c.offset <= v.offset { // the error is in the container's opening bracket or length, not in an entry
+		if r.offset <= at || v.serializer != wamp.JSON && r.offset <= v.offset { // the error is in the container's opening bracket or length, not in an entry
 			v.offset = at
 			break
 		}
@@ -59,7 +59,7 @@ func (c *valueReader) locateError(hideContent bool) (element int, path, got stri
 			}
 			entry = v.offset
 			v.validateAndSkipValue(depth)
-			found = !v.ok() || c.offset <= v.offset
+			found = !v.ok() || r.offset <= v.offset
 			if !found {
 				continue
 			}
@@ -90,17 +90,17 @@ func appendPathKey(dst, key []byte) []byte {
 }
 
 // peekKind returns the kind of the next value without consuming it. For JSON literals and numbers it returns kindUint.
-func (c *valueReader) peekKind() valueKind {
-	at := c.offset
-	if c.serializer != wamp.JSON {
-		k, _ := c.readHead()
-		c.offset = at
+func (r *valueReader) peekKind() valueKind {
+	at := r.offset
+	if r.serializer != wamp.JSON {
+		k, _ := r.readHead()
+		r.offset = at
 		return k
 	}
-	if at >= len(c.input) {
+	if at >= len(r.input) {
 		return kindTruncated
 	}
-	switch c.input[at] {
+	switch r.input[at] {
 	case '[':
 		return kindList
 	case '{':
@@ -112,16 +112,16 @@ func (c *valueReader) peekKind() valueKind {
 }
 
 // describeNextValue returns a description of the next value for an error message, or "" if the value is malformed.
-func (c *valueReader) describeNextValue(hideContent bool) string {
-	at, k := c.offset, c.peekKind()
-	switch c.validateAndSkipValue(0); {
-	case !c.ok():
+func (r *valueReader) describeNextValue(hideContent bool) string {
+	at, k := r.offset, r.peekKind()
+	switch r.validateAndSkipValue(0); {
+	case !r.ok():
 		return ""
-	case k == kindList && c.isEmptyContainerAt(at, kindList):
+	case k == kindList && r.isEmptyContainerAt(at, kindList):
 		return "an empty list"
 	case k == kindList:
 		return "a list"
-	case k == kindDict && c.isEmptyContainerAt(at, kindDict):
+	case k == kindDict && r.isEmptyContainerAt(at, kindDict):
 		return "an empty dict"
 	case k == kindDict:
 		return "a dict"
@@ -130,12 +130,12 @@ func (c *valueReader) describeNextValue(hideContent bool) string {
 	case k == kindText && hideContent:
 		return "a string"
 	case k == kindText:
-		text := valueReader{serializer: c.serializer, input: c.input, offset: at}
+		text := valueReader{serializer: r.serializer, input: r.input, offset: at}
 		return wamp.Quoted(string(text.readText()))
 	case hideContent:
 		return "another value"
 	}
-	text, err := ToJSON(nil, c.serializer, c.input[at:c.offset])
+	text, err := ToJSON(nil, r.serializer, r.input[at:r.offset])
 	if err != nil || len(text) > maxPathKeyBytes {
 		return "another value"
 	}
@@ -143,8 +143,8 @@ func (c *valueReader) describeNextValue(hideContent bool) string {
 }
 
 // isEmptyContainerAt reports whether the container at b[at] is empty.
-func (c *valueReader) isEmptyContainerAt(at int, k valueKind) bool {
-	e := valueReader{serializer: c.serializer, input: c.input, offset: at}
+func (r *valueReader) isEmptyContainerAt(at int, k valueKind) bool {
+	e := valueReader{serializer: r.serializer, input: r.input, offset: at}
 	return e.skipEmptyContainer(k)
 }
 

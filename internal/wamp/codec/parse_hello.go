@@ -23,7 +23,7 @@ type Hello struct {
 type FeatureChecksum uint64
 
 // Add adds the name of one feature of a role to the checksum.
-func (s *FeatureChecksum) Add(role string, name []byte) {
+func (f *FeatureChecksum) Add(role string, name []byte) {
 	const prime = 1099511628211 // FNV-1a
 	h := FeatureChecksum(14695981039346656037)
 	for i := range len(role) {
@@ -32,7 +32,7 @@ func (s *FeatureChecksum) Add(role string, name []byte) {
 	for _, c := range name {
 		h = (h ^ FeatureChecksum(c)) * prime
 	}
-	*s += h
+	*f += h
 }
 
 // ParseHelloDetails parses HELLO.Details, which is Message.Dict of the message that p parsed last. The slices of that message stay
@@ -84,24 +84,24 @@ func (p *Parser) parseDict(s wamp.Serializer, t wamp.MessageType, element string
 }
 
 // eachKey reads a dict. For each key it calls the function value, which must read the key's value.
-func (c *valueReader) eachKey(value func(key []byte)) {
-	it := c.beginDict()
-	for c.ok() && c.nextEntry(&it) {
-		if key := c.readKey(); c.ok() {
+func (r *valueReader) eachKey(value func(key []byte)) {
+	it := r.beginDict()
+	for r.ok() && r.nextEntry(&it) {
+		if key := r.readKey(); r.ok() {
 			value(key)
 		}
 	}
 }
 
 // readRawDict validates the next value as a dict, and returns its encoded bytes.
-func (c *valueReader) readRawDict() []byte {
-	start := c.offset
-	if c.beginDict(); !c.ok() {
+func (r *valueReader) readRawDict() []byte {
+	start := r.offset
+	if r.beginDict(); !r.ok() {
 		return nil
 	}
-	c.offset = start
-	c.validateAndSkipValue(1)
-	return c.input[start:c.offset:c.offset]
+	r.offset = start
+	r.validateAndSkipValue(1)
+	return r.input[start:r.offset:r.offset]
 }
 
 // readClientRoles reads HELLO.Details.roles.
@@ -214,28 +214,28 @@ func (p *Parser) ParseWelcomeDetails(s wamp.Serializer, dict []byte, w *WelcomeD
 	})
 }
 
-func (c *valueReader) readWelcomeLimits() (l WelcomeLimits) {
-	c.eachKey(func(key []byte) {
+func (r *valueReader) readWelcomeLimits() (l WelcomeLimits) {
+	r.eachKey(func(key []byte) {
 		switch string(key) {
 		case "message":
-			l.MessageBytes = c.readUint()
+			l.MessageBytes = r.readUint()
 		case "calls":
-			l.Calls = c.readUint()
+			l.Calls = r.readUint()
 		default:
-			c.validateAndSkipValue(2)
+			r.validateAndSkipValue(2)
 		}
 	})
 	return l
 }
 
 // readSCRAMVerifier reads the authextra dict of a WELCOME, and returns the SCRAM server signature in it, or "".
-func (c *valueReader) readSCRAMVerifier() (v string) {
-	c.eachKey(func(key []byte) {
+func (r *valueReader) readSCRAMVerifier() (v string) {
+	r.eachKey(func(key []byte) {
 		switch string(key) {
 		case "verifier", "scram_server_signature":
-			v = string(c.readText())
+			v = string(r.readText())
 		default:
-			c.validateAndSkipValue(2)
+			r.validateAndSkipValue(2)
 		}
 	})
 	return v
@@ -256,14 +256,14 @@ func (p *Parser) readRouterRoles(w *WelcomeDetails) {
 }
 
 // readEnabledFeatures reads the dict of one role, and returns the names of the features that are true.
-func (c *valueReader) readEnabledFeatures() (keys []string) {
-	c.eachKey(func(key []byte) {
+func (r *valueReader) readEnabledFeatures() (keys []string) {
+	r.eachKey(func(key []byte) {
 		if string(key) != "features" {
-			c.validateAndSkipValue(3)
+			r.validateAndSkipValue(3)
 			return
 		}
-		c.eachKey(func(key []byte) {
-			if c.readBool() && c.ok() {
+		r.eachKey(func(key []byte) {
+			if r.readBool() && r.ok() {
 				keys = append(keys, string(key))
 			}
 		})

@@ -313,23 +313,23 @@ const reasonInvalidOnceOption = "[stream name, number] expected"
 
 // readOnceOption reads the value of the option x_once, which is the list [stream name, sequence number]. The name is a
 // string or binary data.
-func (c *valueReader) readOnceOption() (stream []byte, n uint64) {
-	it := c.beginList()
-	if c.ok() && c.nextEntry(&it) {
-		if at := c.offset; c.serializer != wamp.JSON && c.nextMayBeBinary() {
-			c.validateAndSkipValue(1)
-			stream = c.input[at:c.offset]
+func (r *valueReader) readOnceOption() (stream []byte, n uint64) {
+	it := r.beginList()
+	if r.ok() && r.nextEntry(&it) {
+		if at := r.offset; r.serializer != wamp.JSON && r.nextMayBeBinary() {
+			r.validateAndSkipValue(1)
+			stream = r.input[at:r.offset]
 		} else {
-			stream = c.readText()
+			stream = r.readText()
 		}
-		if c.ok() && c.nextEntry(&it) {
-			n = c.readUint()
-			if c.ok() && !c.nextEntry(&it) {
+		if r.ok() && r.nextEntry(&it) {
+			n = r.readUint()
+			if r.ok() && !r.nextEntry(&it) {
 				return stream, n
 			}
 		}
 	}
-	c.fail(reasonInvalidOnceOption)
+	r.fail(reasonInvalidOnceOption)
 	return nil, 0
 }
 

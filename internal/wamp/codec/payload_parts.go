@@ -51,21 +51,21 @@ func EncodedKeywordArgument(s wamp.Serializer, p Payload, key string) (value []b
 	return value
 }
 
-func (c *valueReader) startPayload(s wamp.Serializer, p Payload) {
-	c.startReading(s, p.Raw)
+func (r *valueReader) startPayload(s wamp.Serializer, p Payload) {
+	r.startReading(s, p.Raw)
 	if s == wamp.JSON {
-		c.offset = skipJSONSpace(c.input, 0)
+		r.offset = skipJSONSpace(r.input, 0)
 	}
 }
 
 // nextMayBeBinary reports whether the next value is a byte string or, in JSON, any string.
-func (c *valueReader) nextMayBeBinary() bool {
-	if c.serializer == wamp.JSON {
-		return c.offset < len(c.input) && c.input[c.offset] == '"'
+func (r *valueReader) nextMayBeBinary() bool {
+	if r.serializer == wamp.JSON {
+		return r.offset < len(r.input) && r.input[r.offset] == '"'
 	}
-	at := c.offset
-	k, _ := c.readHead()
-	c.offset = at
+	at := r.offset
+	k, _ := r.readHead()
+	r.offset = at
 	return k == kindBytes
 }
 
@@ -124,10 +124,10 @@ func validateArgsOrKwargs(s wamp.Serializer, b []byte, want valueKind) (empty bo
 	return empty, nil
 }
 
-func (c *valueReader) validateArgumentsList() bool {
-	empty, binary := c.validateArguments()
+func (r *valueReader) validateArgumentsList() bool {
+	empty, binary := r.validateArguments()
 	if binary {
-		c.fail(reasonListExpected)
+		r.fail(reasonListExpected)
 	}
 	return empty
 }

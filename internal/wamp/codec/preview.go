@@ -42,12 +42,12 @@ func (t *Transcoder) PreviewPayload(buf []byte, s wamp.Serializer, p Payload) []
 
 // nextHasKind reports whether the next value is of the kind want. In JSON, it instead checks that the value starts with the
 // given byte.
-func (c *valueReader) nextHasKind(want valueKind, first byte) bool {
-	if c.serializer == wamp.JSON {
-		return c.offset < len(c.input) && c.input[c.offset] == first
+func (r *valueReader) nextHasKind(want valueKind, first byte) bool {
+	if r.serializer == wamp.JSON {
+		return r.offset < len(r.input) && r.input[r.offset] == first
 	}
-	at := c.offset
-	k, _ := c.readHead()
-	c.offset = at
+	at := r.offset
+	k, _ := r.readHead()
+	r.offset = at
 	return k == want
 }

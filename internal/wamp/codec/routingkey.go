@@ -26,32 +26,32 @@ const (
 )
 
 // readRoutingKeyHash reads a value of any type and returns its hash, which is never 0 and does not depend on the serializer.
-func (c *valueReader) readRoutingKeyHash() uint64 {
-	start := c.offset
-	if c.validateAndSkipValue(1); !c.ok() { // validating the value first also limits the recursion of hashValue
+func (r *valueReader) readRoutingKeyHash() uint64 {
+	start := r.offset
+	if r.validateAndSkipValue(1); !r.ok() { // validating the value first also limits the recursion of hashValue
 		return 0
 	}
-	end := c.offset
-	c.offset = start
-	h := c.hashValue()
-	c.offset, c.failureReason = end, ""
+	end := r.offset
+	r.offset = start
+	h := r.hashValue()
+	r.offset, r.failureReason = end, ""
 	return max(h, 1)
 }
 
 // hashValue reads the next value, which must already have been validated, and returns its hash.
-func (c *valueReader) hashValue() uint64 {
-	if c.skipNull() {
+func (r *valueReader) hashValue() uint64 {
+	if r.skipNull() {
 		return nullValueHash
 	}
-	if c.serializer == wamp.JSON {
-		return c.hashJSON()
+	if r.serializer == wamp.JSON {
+		return r.hashJSON()
 	}
-	start := c.offset
-	switch k, n := c.readHead(); k {
+	start := r.offset
+	switch k, n := r.readHead(); k {
 	case kindText:
-		return hashBytes(textHashSeed, c.readStringContent(k, n))
+		return hashBytes(textHashSeed, r.readStringContent(k, n))
 	case kindBytes:
-		return hashBytes(binaryHashSeed, c.readStringContent(k, n))
+		return hashBytes(binaryHashSeed, r.readStringContent(k, n))
 	case kindBool:
 		return falseValueHash + n
 	case kindUint:
@@ -64,46 +64,46 @@ func (c *valueReader) hashValue() uint64 {
 	case kindFloat16, kindFloat32, kindFloat64:
 		return hashFloat(toFloat64(k, n))
 	case kindList:
-		return c.hashList(c.iterForEntryCount(n))
+		return r.hashList(r.iterForEntryCount(n))
 	case kindDict:
-		return c.hashDict(c.iterForEntryCount(n))
+		return r.hashDict(r.iterForEntryCount(n))
 	}
-	c.offset = start
-	c.validateAndSkipValue(1)
+	r.offset = start
+	r.validateAndSkipValue(1)
 	// a MessagePack extension or CBOR tag exists in only one serializer, so hash its encoded bytes
-	return hashBytes(otherTypeHashSeed, c.input[start:c.offset])
+	return hashBytes(otherTypeHashSeed, r.input[start:r.offset])
 }
 
-func (c *valueReader) hashJSON() uint64 {
-	switch c.input[c.offset] {
+func (r *valueReader) hashJSON() uint64 {
+	switch r.input[r.offset] {
 	case '"':
-		text := c.readJSONText()
+		text := r.readJSONText()
 		if len(text) > 0 && text[0] == 0 { // in WAMP's JSON, a leading NUL marks base64-encoded binary data
-			scratchStart := len(c.scratch)
-			if b, err := base64.StdEncoding.AppendDecode(c.scratch, text[1:]); err == nil {
-				c.scratch = b[:scratchStart]
+			scratchStart := len(r.scratch)
+			if b, err := base64.StdEncoding.AppendDecode(r.scratch, text[1:]); err == nil {
+				r.scratch = b[:scratchStart]
 				return hashBytes(binaryHashSeed, b[scratchStart:])
 			}
 		}
 		return hashBytes(textHashSeed, text)
 	case '[':
-		return c.hashList(c.beginList())
+		return r.hashList(r.beginList())
 	case '{':
-		return c.hashDict(c.beginDict())
+		return r.hashDict(r.beginDict())
 	case 't', 'f':
-		if c.readBool() {
+		if r.readBool() {
 			return trueValueHash
 		}
 		return falseValueHash
 	}
-	start := c.offset
-	end, whole, reason := scanJSONNumber(c.input, start)
+	start := r.offset
+	end, whole, reason := scanJSONNumber(r.input, start)
 	if reason != "" {
-		c.fail(reason)
+		r.fail(reason)
 		return otherTypeHashSeed
 	}
-	c.offset = end
-	number := c.input[start:end]
+	r.offset = end
+	number := r.input[start:end]
 	if whole && string(number) != "-0" {
 		return hashBytes(textHashSeed, number)
 	}
@@ -111,26 +111,26 @@ func (c *valueReader) hashJSON() uint64 {
 	return hashFloat(f)
 }
 
-func (c *valueReader) hashList(it entryIter) uint64 {
+func (r *valueReader) hashList(it entryIter) uint64 {
 	h := listHashSeed
-	for c.ok() && c.nextEntry(&it) {
-		h = hashPair(h, c.hashValue())
+	for r.ok() && r.nextEntry(&it) {
+		h = hashPair(h, r.hashValue())
 	}
 	return h
 }
 
 // hashDict reads the entries of a dict, and returns a hash that does not depend on their order.
-func (c *valueReader) hashDict(it entryIter) uint64 {
+func (r *valueReader) hashDict(it entryIter) uint64 {
 	h := dictHashSeed
-	for c.ok() && c.nextEntry(&it) {
+	for r.ok() && r.nextEntry(&it) {
 		var key uint64
-		if c.serializer == wamp.JSON {
-			key = hashBytes(textHashSeed, c.readKey())
+		if r.serializer == wamp.JSON {
+			key = hashBytes(textHashSeed, r.readKey())
 		} else {
-			key = c.hashValue()
+			key = r.hashValue()
 		}
-		if c.ok() {
-			h += hashPair(key, c.hashValue())
+		if r.ok() {
+			h += hashPair(key, r.hashValue())
 		}
 	}
 	return h

@@ -99,8 +99,8 @@ func ReadScalar(s wamp.Serializer, value []byte) Scalar {
 	return Scalar{}
 }
 
-func (c *valueReader) readJSONScalar() Scalar {
-	switch first := c.input[0]; first {
+func (r *valueReader) readJSONScalar() Scalar {
+	switch first := r.input[0]; first {
 	case '[', '{':
 		return Scalar{}
 	case 'n':
@@ -108,12 +108,12 @@ func (c *valueReader) readJSONScalar() Scalar {
 	case 't', 'f':
 		return Scalar{Kind: ScalarBool, Bool: first == 't'}
 	case '"':
-		if len(c.input) >= len(jsonBinaryPrefix) && string(c.input[:len(jsonBinaryPrefix)]) == jsonBinaryPrefix {
+		if len(r.input) >= len(jsonBinaryPrefix) && string(r.input[:len(jsonBinaryPrefix)]) == jsonBinaryPrefix {
 			return Scalar{} // saves the unescaping of binary data
 		}
-		return textScalar(c.readJSONText())
+		return textScalar(r.readJSONText())
 	}
-	return jsonNumberScalar(c.input)
+	return jsonNumberScalar(r.input)
 }
 
 func jsonNumberScalar(number []byte) Scalar {

@@ -131,19 +131,19 @@ func ReadValue(s wamp.Serializer, b []byte) any {
 const maxDecodeDepth = 32
 
 // decodeValue decodes one value that is nested in depth containers.
-func (c *valueReader) decodeValue(depth int) any {
-	if !c.ok() {
+func (r *valueReader) decodeValue(depth int) any {
+	if !r.ok() {
 		return nil
 	}
 	if depth > maxDecodeDepth {
-		c.validateAndSkipValue(depth)
+		r.validateAndSkipValue(depth)
 		return UndecodedValue{}
 	}
-	if c.serializer == wamp.JSON {
-		return c.decodeJSONValue(depth)
+	if r.serializer == wamp.JSON {
+		return r.decodeJSONValue(depth)
 	}
-	at := c.offset
-	k, n := c.readHead()
+	at := r.offset
+	k, n := r.readHead()
 	switch k {
 	case kindNil, kindUndefined:
 		return nil
@@ -157,40 +157,40 @@ func (c *valueReader) decodeValue(depth int) any {
 		}
 		return UndecodedValue{}
 	case kindText:
-		return string(c.readStringContent(k, n))
+		return string(r.readStringContent(k, n))
 	case kindList:
-		return c.decodeListEntries(c.iterForEntryCount(n), depth)
+		return r.decodeListEntries(r.iterForEntryCount(n), depth)
 	case kindDict:
-		return c.decodeDictEntries(c.iterForEntryCount(n), depth)
+		return r.decodeDictEntries(r.iterForEntryCount(n), depth)
 	}
-	c.offset = at
-	c.validateAndSkipValue(depth)
+	r.offset = at
+	r.validateAndSkipValue(depth)
 	return UndecodedValue{}
 }
 
-func (c *valueReader) decodeJSONValue(depth int) any {
-	c.offset = skipJSONSpace(c.input, c.offset)
-	if c.offset >= len(c.input) {
-		c.fail(reasonTruncated)
+func (r *valueReader) decodeJSONValue(depth int) any {
+	r.offset = skipJSONSpace(r.input, r.offset)
+	if r.offset >= len(r.input) {
+		r.fail(reasonTruncated)
 		return nil
 	}
-	switch at := c.input[c.offset]; {
+	switch at := r.input[r.offset]; {
 	case at == '"':
-		text := c.readJSONText()
+		text := r.readJSONText()
 		if len(text) > 0 && text[0] == 0 {
 			return UndecodedValue{}
 		}
 		return string(text)
 	case at == '[':
-		return c.decodeListEntries(c.beginList(), depth)
+		return r.decodeListEntries(r.beginList(), depth)
 	case at == '{':
-		return c.decodeDictEntries(c.beginDict(), depth)
+		return r.decodeDictEntries(r.beginDict(), depth)
 	case at == '-' || isDigit(at):
-		end, _, reason := scanJSONNumber(c.input, c.offset)
-		digits := string(c.input[c.offset:end])
-		c.offset = end
+		end, _, reason := scanJSONNumber(r.input, r.offset)
+		digits := string(r.input[r.offset:end])
+		r.offset = end
 		if reason != "" {
-			c.fail(reason)
+			r.fail(reason)
 			return nil
 		}
 		if n, err := strconv.ParseUint(digits, 10, 64); err == nil {
@@ -203,10 +203,10 @@ func (c *valueReader) decodeJSONValue(depth int) any {
 		}
 		return UndecodedValue{}
 	}
-	k, n, end, reason := parseJSONLiteral(c.input, c.offset)
-	c.offset = end
+	k, n, end, reason := parseJSONLiteral(r.input, r.offset)
+	r.offset = end
 	if reason != "" {
-		c.fail(reason)
+		r.fail(reason)
 	}
 	if k == kindBool {
 		return n == 1
@@ -214,33 +214,33 @@ func (c *valueReader) decodeJSONValue(depth int) any {
 	return nil
 }
 
-func (c *valueReader) decodeListEntries(it entryIter, depth int) any {
+func (r *valueReader) decodeListEntries(it entryIter, depth int) any {
 	list := []any{}
-	for c.ok() && c.nextEntry(&it) {
-		list = append(list, c.decodeValue(depth+1))
+	for r.ok() && r.nextEntry(&it) {
+		list = append(list, r.decodeValue(depth+1))
 	}
 	return list
 }
 
-func (c *valueReader) decodeDictEntries(it entryIter, depth int) any {
+func (r *valueReader) decodeDictEntries(it entryIter, depth int) any {
 	var dict Dict
-	for c.ok() && c.nextEntry(&it) {
-		if c.serializer != wamp.JSON && c.nextIsNonString() {
-			c.decodeValue(depth + 1) // skip an entry with a non-string key
-			c.decodeValue(depth + 1)
+	for r.ok() && r.nextEntry(&it) {
+		if r.serializer != wamp.JSON && r.nextIsNonString() {
+			r.decodeValue(depth + 1) // skip an entry with a non-string key
+			r.decodeValue(depth + 1)
 			continue
 		}
-		key := string(c.readKey())
-		dict = append(dict, DictEntry{key, c.decodeValue(depth + 1)})
+		key := string(r.readKey())
+		dict = append(dict, DictEntry{key, r.decodeValue(depth + 1)})
 	}
 	return dict
 }
 
 // nextIsNonString reports whether the next MessagePack or CBOR value is not a string.
-func (c *valueReader) nextIsNonString() bool {
-	at := c.offset
-	k, _ := c.readHead()
-	c.offset = at
+func (r *valueReader) nextIsNonString() bool {
+	at := r.offset
+	k, _ := r.readHead()
+	r.offset = at
 	return k != kindText
 }
 

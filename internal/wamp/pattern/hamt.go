@@ -93,12 +93,12 @@ type leaf[P any] struct {
 func compactArrayIndex(bitmap, bit uint32) int { return bits.OnesCount32(bitmap & (bit - 1)) }
 
 // get returns the value of key, or nil.
-func (t *hamt[P]) get(key []byte) (zero P) {
-	if t.root == nil {
+func (ha *hamt[P]) get(key []byte) (zero P) {
+	if ha.root == nil {
 		return zero
 	}
 	h := hashOf(key)
-	for n := t.root; ; h >>= hashBitsPerLevel {
+	for n := ha.root; ; h >>= hashBitsPerLevel {
 		bit := uint32(1) << (h & levelHashMask)
 		switch {
 		case n.leafBitmap&bit != 0:
@@ -116,41 +116,41 @@ func (t *hamt[P]) get(key []byte) (zero P) {
 
 // withEntry returns a trie in which key has the value v. Nodes that were created in the given batch of changes are
 // modified in place.
-func (t hamt[P]) withEntry(key string, v P, batch uint64) hamt[P] {
+func (ha hamt[P]) withEntry(key string, v P, batch uint64) hamt[P] {
 	h := hashOf([]byte(key))
 	l := leaf[P]{key, v}
-	if t.root == nil {
+	if ha.root == nil {
 		return hamt[P]{singleLeafNode(l, h), 1}
 	}
-	root, added := t.root.withLeaf(l, h, 0, batch)
+	root, added := ha.root.withLeaf(l, h, 0, batch)
 	if added {
-		t.numKeys++
+		ha.numKeys++
 	}
-	t.root = root
-	return t
+	ha.root = root
+	return ha
 }
 
 // withoutKey returns a trie without key. Nodes that were created in the given batch of changes are modified in place.
-func (t hamt[P]) withoutKey(key string, batch uint64) hamt[P] {
-	if t.root == nil {
-		return t
+func (ha hamt[P]) withoutKey(key string, batch uint64) hamt[P] {
+	if ha.root == nil {
+		return ha
 	}
-	root, removed := t.root.withoutKey(key, hashOf([]byte(key)), batch)
+	root, removed := ha.root.withoutKey(key, hashOf([]byte(key)), batch)
 	if removed {
-		t.root, t.numKeys = root, t.numKeys-1
+		ha.root, ha.numKeys = root, ha.numKeys-1
 	}
-	return t
+	return ha
 }
 
 // forEachLeaf yields all leaves, in an order that depends only on the set of keys. It returns false if yield stopped it.
-func (t *hamt[P]) forEachLeaf(yield func(leaf[P]) bool) bool {
-	return t.root == nil || t.root.forEachLeaf(yield)
+func (ha *hamt[P]) forEachLeaf(yield func(leaf[P]) bool) bool {
+	return ha.root == nil || ha.root.forEachLeaf(yield)
 }
 
 // forEachLeafInShard yields the leaves of one shard. A key's shard is the lowest ten bits of its hash, which select the
 // branches in the first two levels of the trie.
-func (t *hamt[P]) forEachLeafInShard(shard uint64, yield func(leaf[P]) bool) {
-	n := t.root
+func (ha *hamt[P]) forEachLeafInShard(shard uint64, yield func(leaf[P]) bool) {
+	n := ha.root
 	if n == nil {
 		return
 	}

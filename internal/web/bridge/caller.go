@@ -102,12 +102,12 @@ type pendingRequest struct {
 	reply     reply
 }
 
-// resolve stores the only reply to q. caller.mu is held.
-func (q *pendingRequest) resolve(r reply) {
-	q.reply = r
-	q.exchange.missingReplies--
-	if q.exchange.missingReplies == 0 {
-		close(q.exchange.complete)
+// resolve stores the only reply to p. caller.mu is held.
+func (p *pendingRequest) resolve(r reply) {
+	p.reply = r
+	p.exchange.missingReplies--
+	if p.exchange.missingReplies == 0 {
+		close(p.exchange.complete)
 	}
 }
 

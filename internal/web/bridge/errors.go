@@ -18,7 +18,7 @@ type httpError struct {
 	text   string
 }
 
-func (p httpError) Error() string { return p.text }
+func (e httpError) Error() string { return e.text }
 
 func badRequest(text string) error { return httpError{http.StatusBadRequest, text} }
 

@@ -57,25 +57,25 @@ func newSessionOpener(cfg *Config) *sessionOpener {
 
 // chargeWaitingRequest charges the memory of an HTTP request that is about to wait for a login. The caller releases the charge after
 // the login.
-func (l *sessionOpener) chargeWaitingRequest(creds credentials, realm string) (*pool.Hold, error) {
-	return l.waitingRequestMemory.Take(pool.NetworkOwner(creds.client.Network, realm), creds.requestBytes)
+func (o *sessionOpener) chargeWaitingRequest(creds credentials, realm string) (*pool.Hold, error) {
+	return o.waitingRequestMemory.Take(pool.NetworkOwner(creds.client.Network, realm), creds.requestBytes)
 }
 
 // openSession waits until fewer than maxConcurrentLogins logins are running, and then logs in. The session's details show
 // reportedClient as the client. The caller must have called chargeWaitingRequest.
-func (l *sessionOpener) openSession(ctx context.Context, creds credentials, realm string, reportedClient Client) (*sessionConn, error) {
+func (o *sessionOpener) openSession(ctx context.Context, creds credentials, realm string, reportedClient Client) (*sessionConn, error) {
 	waitCtx, cancel := context.WithTimeout(ctx, defaultCallTimeout)
 	defer cancel()
-	slot, err := l.concurrentLogins.WaitAndTake(waitCtx, pool.NetworkOwner(creds.client.Network, realm), 1)
+	slot, err := o.concurrentLogins.WaitAndTake(waitCtx, pool.NetworkOwner(creds.client.Network, realm), 1)
 	if err != nil {
 		return nil, err
 	}
 	defer slot.Release()
 	creds.client = reportedClient
-	j, err := l.tryAuthMethods(ctx, creds, realm)
+	j, err := o.tryAuthMethods(ctx, creds, realm)
 	// The router sends no_such_realm both for an unknown realm and when limits.realms is reached. If a template matches
 	// the realm, the cause is the limit, so a later attempt can succeed.
-	if a, ok := errors.AsType[*client.AbortError](err); ok && a.Reason == wamp.ErrNoSuchRealm && l.isTemplatedRealm != nil && l.isTemplatedRealm(realm) {
+	if a, ok := errors.AsType[*client.AbortError](err); ok && a.Reason == wamp.ErrNoSuchRealm && o.isTemplatedRealm != nil && o.isTemplatedRealm(realm) {
 		return nil, realmLimitError{a}
 	}
 	return j, err
@@ -90,20 +90,20 @@ func (e realmLimitError) Unwrap() error { return e.error }
 // tryAuthMethods tries each authentication method that the credentials allow, until one succeeds. If all fail, it prefers
 // to return the error of an unavailable authenticator, which might have accepted the client. Otherwise it returns the
 // first refusal by a method that the realm supports.
-func (l *sessionOpener) tryAuthMethods(ctx context.Context, creds credentials, realm string) (*sessionConn, error) {
-	dial := func(context.Context) (net.Conn, error) { return l.dial(creds.client) }
+func (o *sessionOpener) tryAuthMethods(ctx context.Context, creds credentials, realm string) (*sessionConn, error) {
+	dial := func(context.Context) (net.Conn, error) { return o.dial(creds.client) }
 	cfg := client.Config{Dial: dial, Realm: realm, Serializer: wamp.JSON, Agent: wamp.BridgeAgent, NoReconnect: true}
 	candidates := passwordMethods
 	switch {
 	case creds.secret == "" && creds.authID == "":
-		return l.attemptLogin(ctx, cfg)
+		return o.attemptLogin(ctx, cfg)
 	case creds.authID == "":
 		candidates = []string{auth.MethodTicket} // a token identifies its user
 	}
 	var refusal error
 	for _, m := range candidates {
 		cfg.Credentials = &auth.Credentials{Method: m, AuthID: creds.authID, Secret: auth.Secret(creds.secret)}
-		j, err := l.attemptLogin(ctx, cfg)
+		j, err := o.attemptLogin(ctx, cfg)
 		switch {
 		case err == nil:
 			return j, nil
@@ -120,8 +120,8 @@ func (l *sessionOpener) tryAuthMethods(ctx context.Context, creds credentials, r
 
 // attemptLogin makes one login attempt. The attempt continues if the HTTP client disconnects, because the router would still
 // wait for the authenticator, and the login throttle must count a failure.
-func (l *sessionOpener) attemptLogin(ctx context.Context, cfg client.Config) (*sessionConn, error) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.timeout)
+func (o *sessionOpener) attemptLogin(ctx context.Context, cfg client.Config) (*sessionConn, error) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), o.timeout)
 	defer cancel()
 	opener, err := client.NewBareSessionOpener(cfg)
 	if err != nil {
@@ -132,7 +132,7 @@ func (l *sessionOpener) attemptLogin(ctx context.Context, cfg client.Config) (*s
 		return nil, err
 	}
 	d := bare.Detach()
-	owner, ok := pool.UserOwner(wamp.JSON, d.Welcome, l.isTemplatedRealm)
+	owner, ok := pool.UserOwner(wamp.JSON, d.Welcome, o.isTemplatedRealm)
 	if !ok {
 		d.Conn.Close()
 		return nil, errors.New("bridge: the router sent a malformed WELCOME")

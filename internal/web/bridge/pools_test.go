@@ -87,13 +87,13 @@ type stalled struct {
 	accept int // the number of writes that succeed
 }
 
-func (w *stalled) Write(b []byte) (int, error) {
-	if w.accept == 0 {
-		<-w.ctx.Done()
-		return 0, w.ctx.Err()
+func (s *stalled) Write(b []byte) (int, error) {
+	if s.accept == 0 {
+		<-s.ctx.Done()
+		return 0, s.ctx.Err()
 	}
-	w.accept--
-	return w.ResponseRecorder.Write(b)
+	s.accept--
+	return s.ResponseRecorder.Write(b)
 }
 
 func TestOneUserCannotTakeAllSlots(t *testing.T) {

@@ -248,15 +248,15 @@ func (p *requestParser) checkUnknownKeys(q *request, o *operation) error {
 }
 
 // appendURIAndPayload appends the part of the message that follows the options.
-func (q *request) appendURIAndPayload(dst []byte) []byte {
-	dst = append(append(dst, ','), q.uri...)
-	if !isEmpty(q.args) {
-		dst = append(append(dst, ','), q.args...)
-	} else if !isEmpty(q.kwargs) {
+func (r *request) appendURIAndPayload(dst []byte) []byte {
+	dst = append(append(dst, ','), r.uri...)
+	if !isEmpty(r.args) {
+		dst = append(append(dst, ','), r.args...)
+	} else if !isEmpty(r.kwargs) {
 		dst = append(dst, ",[]"...)
 	}
-	if !isEmpty(q.kwargs) {
-		dst = append(append(dst, ','), q.kwargs...)
+	if !isEmpty(r.kwargs) {
+		dst = append(append(dst, ','), r.kwargs...)
 	}
 	return append(dst, ']')
 }

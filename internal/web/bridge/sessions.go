@@ -117,9 +117,9 @@ type session struct {
 	idleTimer      *time.Timer // restarts whenever the session becomes idle; nil before the first time
 }
 
-func (x *session) isReady() bool {
+func (s *session) isReady() bool {
 	select {
-	case <-x.loginDone:
+	case <-s.loginDone:
 		return true
 	default:
 		return false

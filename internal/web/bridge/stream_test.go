@@ -13,14 +13,14 @@ import (
 // oneConnection is a listener that accepts the connections in its channel.
 type oneConnection chan net.Conn
 
-func (l oneConnection) Accept() (net.Conn, error) {
-	if c, ok := <-l; ok {
+func (o oneConnection) Accept() (net.Conn, error) {
+	if c, ok := <-o; ok {
 		return c, nil
 	}
 	return nil, net.ErrClosed
 }
-func (l oneConnection) Close() error   { return nil }
-func (l oneConnection) Addr() net.Addr { return &net.TCPAddr{} }
+func (o oneConnection) Close() error   { return nil }
+func (o oneConnection) Addr() net.Addr { return &net.TCPAddr{} }
 
 // An idle stream gets heartbeats, and ends when its client no longer accepts them.
 func TestStreamHeartbeatsAndStuckClient(t *testing.T) {

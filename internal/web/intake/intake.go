@@ -52,20 +52,20 @@ func New(memory *pool.Pool) *BodyReader {
 }
 
 // MemoryPool returns the memory pool to which bodies are charged.
-func (in *BodyReader) MemoryPool() *pool.Pool { return in.memoryPool }
+func (b *BodyReader) MemoryPool() *pool.Pool { return b.memoryPool }
 
 // Read reads a request body of up to limit bytes, within the read deadline that package transport sets. It charges the
 // body and [pool.EstimateRequestBytes] to the owner o, until the caller releases the returned charge. A longer body fails with
 // *http.MaxBytesError, and one that does not fit in the pool fails with *pool.FullError.
-func (in *BodyReader) Read(w http.ResponseWriter, r *http.Request, o reserve.Owner, limit int) ([]byte, *pool.Hold, error) {
-	u := &upload{bodyReader: in, body: http.MaxBytesReader(w, r.Body, int64(limit)), controller: http.NewResponseController(w), memoryCharge: in.memoryPool.NewHold(o)}
-	in.addUpload(u)
+func (b *BodyReader) Read(w http.ResponseWriter, r *http.Request, o reserve.Owner, limit int) ([]byte, *pool.Hold, error) {
+	u := &upload{bodyReader: b, body: http.MaxBytesReader(w, r.Body, int64(limit)), controller: http.NewResponseController(w), memoryCharge: b.memoryPool.NewHold(o)}
+	b.addUpload(u)
 	var body []byte
-	err := in.chargeBytes(u, pool.EstimateRequestBytes(r))
+	err := b.chargeBytes(u, pool.EstimateRequestBytes(r))
 	if err == nil {
 		body, err = u.readAll()
 	}
-	if refusal := in.finishUpload(u); refusal != nil {
+	if refusal := b.finishUpload(u); refusal != nil {
 		u.memoryCharge.Release() // the charge may have grown since the upload was aborted
 		u.discardRest(r.Body, limit)
 		return nil, nil, refusal
@@ -129,26 +129,26 @@ func (u *upload) discardRest(body io.Reader, limit int) {
 // interruptRead fails the current read and all later ones.
 func (u *upload) interruptRead() { u.controller.SetReadDeadline(time.Unix(1, 0)) }
 
-func (in *BodyReader) addUpload(u *upload) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.uploads = append(in.uploads, u)
-	in.uploadCharges = append(in.uploadCharges, u.memoryCharge)
+func (b *BodyReader) addUpload(u *upload) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.uploads = append(b.uploads, u)
+	b.uploadCharges = append(b.uploadCharges, u.memoryCharge)
 }
 
 // chargeBytes charges n more bytes to u. While they do not fit, it aborts the oldest upload of the owner that holds the most
 // memory. It returns an error if u itself was aborted.
-func (in *BodyReader) chargeBytes(u *upload, n int64) error {
-	if n == 0 || u.memoryCharge.Grow(n) { // the fast path avoids in.mu, for which a flood of other uploads may be waiting
+func (b *BodyReader) chargeBytes(u *upload, n int64) error {
+	if n == 0 || u.memoryCharge.Grow(n) { // the fast path avoids b.mu, for which a flood of other uploads may be waiting
 		return nil
 	}
-	in.mu.Lock()
-	defer in.mu.Unlock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	for u.abortErr == nil && !u.memoryCharge.Grow(n) {
-		i := in.memoryPool.IndexOfLargestOwner(in.uploadCharges)
-		aborted := in.uploads[i]
-		in.removeUploadAt(i)
-		aborted.abortErr = in.memoryPool.RecordRefusal()
+		i := b.memoryPool.IndexOfLargestOwner(b.uploadCharges)
+		aborted := b.uploads[i]
+		b.removeUploadAt(i)
+		aborted.abortErr = b.memoryPool.RecordRefusal()
 		aborted.memoryCharge.Release()
 		if aborted != u {
 			aborted.interruptRead()
@@ -158,16 +158,16 @@ func (in *BodyReader) chargeBytes(u *upload, n int64) error {
 }
 
 // finishUpload removes u from the uploads that may be aborted. It returns the abort error if u was already aborted.
-func (in *BodyReader) finishUpload(u *upload) error {
-	in.mu.Lock()
-	defer in.mu.Unlock()
+func (b *BodyReader) finishUpload(u *upload) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	if u.abortErr == nil {
-		in.removeUploadAt(slices.Index(in.uploads, u))
+		b.removeUploadAt(slices.Index(b.uploads, u))
 	}
 	return u.abortErr
 }
 
-func (in *BodyReader) removeUploadAt(i int) {
-	in.uploads = slices.Delete(in.uploads, i, i+1)
-	in.uploadCharges = slices.Delete(in.uploadCharges, i, i+1)
+func (b *BodyReader) removeUploadAt(i int) {
+	b.uploads = slices.Delete(b.uploads, i, i+1)
+	b.uploadCharges = slices.Delete(b.uploadCharges, i, i+1)
 }

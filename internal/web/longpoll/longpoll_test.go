@@ -225,13 +225,13 @@ type slowReader struct {
 	deadline time.Time
 }
 
-func (w *slowReader) SetWriteDeadline(at time.Time) error { w.deadline = at; return nil }
+func (r *slowReader) SetWriteDeadline(at time.Time) error { r.deadline = at; return nil }
 
-func (w *slowReader) Write([]byte) (int, error) {
-	if w.deadline.IsZero() {
+func (r *slowReader) Write([]byte) (int, error) {
+	if r.deadline.IsZero() {
 		select {}
 	}
-	<-time.After(time.Until(w.deadline))
+	<-time.After(time.Until(r.deadline))
 	return 0, os.ErrDeadlineExceeded
 }
 

@@ -106,7 +106,7 @@ func Open(c *client.Client, path string, o Options) (*Outbox, error) {
 
 // Send stores a record and returns its key, once the record would survive a power failure. It does
 // not wait for the network. The record is encoded as one argument of [client.Args].
-func (b *Outbox) Send(record any) (key string, err error) {
+func (o *Outbox) Send(record any) (key string, err error) {
 	v := client.Args(record)
 	list, keywords, err := v.JSON()
 	if err != nil {
@@ -120,7 +120,7 @@ func (b *Outbox) Send(record any) (key string, err error) {
 			return "", engine.InvalidRequest(err)
 		}
 	}
-	return b.box.Send(list[1 : len(list)-1])
+	return o.box.Send(list[1 : len(list)-1])
 }
 
 // Status describes the backlog of an outbox.
@@ -135,8 +135,8 @@ type Status struct {
 }
 
 // Status returns the current backlog. Its cost does not depend on the number of records.
-func (b *Outbox) Status() Status {
-	s := Status(b.box.Status())
+func (o *Outbox) Status() Status {
+	s := Status(o.box.Status())
 	s.Err = toPublicError(s.Err)
 	return s
 }
@@ -153,14 +153,14 @@ type Record struct {
 }
 
 // Failing returns the records that are being retried after a failure, oldest first.
-func (b *Outbox) Failing() ([]Record, error) { return b.listRecords(false) }
+func (o *Outbox) Failing() ([]Record, error) { return o.listRecords(false) }
 
 // Rejected returns the records that have failed with kleeblatt.error.rejected or
 // wamp.error.payload_size_exceeded, oldest first. They stay until you retry or remove them.
-func (b *Outbox) Rejected() ([]Record, error) { return b.listRecords(true) }
+func (o *Outbox) Rejected() ([]Record, error) { return o.listRecords(true) }
 
-func (b *Outbox) listRecords(rejected bool) ([]Record, error) {
-	stored, err := b.box.List(rejected)
+func (o *Outbox) listRecords(rejected bool) ([]Record, error) {
+	stored, err := o.box.List(rejected)
 	var records []Record
 	for _, r := range stored {
 		records = append(records, Record{r.Key, r.StoredAt, client.Args(json.RawMessage(r.Value)), client.NewError(r.Failure.URI, r.Failure.Message)})
@@ -169,17 +169,17 @@ func (b *Outbox) listRecords(rejected bool) ([]Record, error) {
 }
 
 // Retry sends a failing or rejected record again at once, with the same key.
-func (b *Outbox) Retry(key string) error { return b.box.Retry(key) }
+func (o *Outbox) Retry(key string) error { return o.box.Retry(key) }
 
 // Remove deletes a failing or rejected record. A call that is in flight may still deliver it.
-func (b *Outbox) Remove(key string) error { return b.box.Remove(key) }
+func (o *Outbox) Remove(key string) error { return o.box.Remove(key) }
 
 // Flush waits until every record has been delivered, rejected or removed. It fails with
 // [ErrDamaged] if damage to the file keeps the pending records from being delivered.
-func (b *Outbox) Flush(ctx context.Context) error { return b.box.Flush(ctx) }
+func (o *Outbox) Flush(ctx context.Context) error { return o.box.Flush(ctx) }
 
 // Close stops sending and closes the file. Undelivered records are sent after the next Open.
-func (b *Outbox) Close() error { return b.box.Close() }
+func (o *Outbox) Close() error { return o.box.Close() }
 
 // deliveryError has the text of an error of the sender, and unwraps to the WAMP error that caused it.
 type deliveryError struct {

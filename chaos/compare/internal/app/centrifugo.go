@@ -32,22 +32,22 @@ func (t topic) channel() string {
 }
 
 // open sends the login and the subscriptions in one message.
-func (s centrifugo) open(ctx context.Context, address string, u user, claims object) (*centrifugoClient, error) {
+func (ce centrifugo) open(ctx context.Context, address string, u user, claims object) (*centrifugoClient, error) {
 	conn, err := websocket.Dial(ctx, address, "", websocket.Text, 0)
 	if err != nil {
 		return nil, err
 	}
 	conn.Socket.SetDeadline(time.Time{})
 	c := &centrifugoClient{
-		user: u, ledger: s.ledger, conn: conn, replies: make(chan struct{}, 1+len(u.topics)), ended: make(chan struct{}),
+		user: u, ledger: ce.ledger, conn: conn, replies: make(chan struct{}, 1+len(u.topics)), ended: make(chan struct{}),
 		channels: map[string]topic{}, members: map[string]bool{},
 	}
-	commands := []object{{"connect": object{"token": s.token(u.name, claims)}}}
+	commands := []object{{"connect": object{"token": ce.token(u.name, claims)}}}
 	for _, t := range u.topics {
 		c.channels[t.channel()] = t
 		subscribe := object{"channel": t.channel()}
 		if t.isPrivate() {
-			subscribe["token"] = s.token(u.name, object{"channel": t.channel()})
+			subscribe["token"] = ce.token(u.name, object{"channel": t.channel()})
 		}
 		commands = append(commands, object{"subscribe": subscribe})
 	}
@@ -55,16 +55,16 @@ func (s centrifugo) open(ctx context.Context, address string, u user, claims obj
 	return c, c.call(ctx, commands...)
 }
 
-func (s centrifugo) loadPage(ctx context.Context, address string, u user) (io.Closer, error) {
-	return s.open(ctx, address, u, object{})
+func (ce centrifugo) loadPage(ctx context.Context, address string, u user) (io.Closer, error) {
+	return ce.open(ctx, address, u, object{})
 }
 
-func (s centrifugo) openIdlePage(ctx context.Context, address string, u user) (idlePage, error) {
-	return s.open(ctx, address, u, object{})
+func (ce centrifugo) openIdlePage(ctx context.Context, address string, u user) (idlePage, error) {
+	return ce.open(ctx, address, u, object{})
 }
 
-func (s centrifugo) joinRoom(ctx context.Context, address string, u user) (member, error) {
-	c, err := s.open(ctx, address, u, object{"info": u.profile()})
+func (ce centrifugo) joinRoom(ctx context.Context, address string, u user) (member, error) {
+	c, err := ce.open(ctx, address, u, object{"info": u.profile()})
 	if err != nil {
 		return nil, err
 	}
@@ -72,15 +72,15 @@ func (s centrifugo) joinRoom(ctx context.Context, address string, u user) (membe
 	return c, c.call(ctx, object{"presence": object{"channel": room}}, object{"history": object{"channel": room, "limit": historySize}})
 }
 
-func (s centrifugo) post(ctx context.Context, address string, topics []topic, e event) error {
+func (ce centrifugo) post(ctx context.Context, address string, topics []topic, e event) error {
 	if len(topics) == 1 {
-		return s.request(ctx, address, "/api/publish", "apikey "+s.secret, object{"channel": topics[0].channel(), "data": e})
+		return ce.request(ctx, address, "/api/publish", "apikey "+ce.secret, object{"channel": topics[0].channel(), "data": e})
 	}
 	channels := make([]string, len(topics))
 	for i, t := range topics {
 		channels[i] = t.channel()
 	}
-	return s.request(ctx, address, "/api/broadcast", "apikey "+s.secret, object{"channels": channels, "data": e})
+	return ce.request(ctx, address, "/api/broadcast", "apikey "+ce.secret, object{"channels": channels, "data": e})
 }
 
 // centrifugoClient is a connection, which makes one call at a time.

@@ -87,20 +87,20 @@ type topicCalls struct{ pubSubProtocol }
 
 const responseSuffix = ".response"
 
-func (p topicCalls) register(c *websocket.Conn, procedure string) error {
-	return p.subscribe(c, procedure)
+func (t topicCalls) register(c *websocket.Conn, procedure string) error {
+	return t.subscribe(c, procedure)
 }
 
-func (p topicCalls) prepareCalls(c *websocket.Conn, procedure string) error {
-	return p.subscribe(c, procedure+responseSuffix)
+func (t topicCalls) prepareCalls(c *websocket.Conn, procedure string) error {
+	return t.subscribe(c, procedure+responseSuffix)
 }
 
-func (p topicCalls) appendCall(dst []byte, c *websocket.Conn, procedure string, payload []byte) []byte {
-	return p.appendPublish(dst, c, procedure, payload)
+func (t topicCalls) appendCall(dst []byte, c *websocket.Conn, procedure string, payload []byte) []byte {
+	return t.appendPublish(dst, c, procedure, payload)
 }
 
-func (p topicCalls) appendResponse(dst, _ []byte, procedure string, payload []byte) []byte {
-	return p.appendPublish(dst, nil, procedure+responseSuffix, payload)
+func (t topicCalls) appendResponse(dst, _ []byte, procedure string, payload []byte) []byte {
+	return t.appendPublish(dst, nil, procedure+responseSuffix, payload)
 }
 
 type natsProtocol struct{}

@@ -28,8 +28,8 @@ func inboxTopic(user int) string { return fmt.Sprintf("app.inbox.user-%011d", us
 
 // routingElements returns the four routing table entries of a session: its entry in the session directory, the
 // subscription to its inbox topic, an entry that declares this subscription kept, and its presence in a chat room.
-func (p *imitatedSessions) routingElements(session int) [4]string {
-	user := session*p.peerCount + p.peerIndex
+func (s *imitatedSessions) routingElements(session int) [4]string {
+	user := session*s.peerCount + s.peerIndex
 	id := (uint64(user)+1)*0x9e3779b97f4a7c15%(wamp.MaxID/2) + wamp.MaxID/2 // a unique session ID with as many digits as a random one
 	principal := auth.Principal{AuthID: fmt.Sprintf("user-%011d", user), AuthRole: "member", AuthMethod: "ticket", AuthProvider: "jwt"}
 	client := make([]byte, wire.OwnerTokenHashBytes)
@@ -48,17 +48,17 @@ func (p *imitatedSessions) routingElements(session int) [4]string {
 }
 
 // addSession adds an imitated session, and calls the change callback to add each of its routing table entries.
-func (p *imitatedSessions) addSession(change func(element string, add bool)) {
-	for _, element := range p.routingElements(p.nextSession) {
+func (s *imitatedSessions) addSession(change func(element string, add bool)) {
+	for _, element := range s.routingElements(s.nextSession) {
 		change(element, true)
 	}
-	p.nextSession++
+	s.nextSession++
 }
 
 // removeOldestSession ends the oldest imitated session, and calls the change callback to remove each of its routing table entries.
-func (p *imitatedSessions) removeOldestSession(change func(element string, add bool)) {
-	for _, element := range p.routingElements(p.oldestSession) {
+func (s *imitatedSessions) removeOldestSession(change func(element string, add bool)) {
+	for _, element := range s.routingElements(s.oldestSession) {
 		change(element, false)
 	}
-	p.oldestSession++
+	s.oldestSession++
 }

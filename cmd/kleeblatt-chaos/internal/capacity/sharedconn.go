@@ -25,7 +25,7 @@ func dialSharedConn(ctx context.Context, address string, config *tls.Config) (*s
 	return &sharedConn{conn}, err
 }
 
-func (t *sharedConn) close() { t.conn.CloseWithError(0, "") }
+func (c *sharedConn) close() { c.conn.CloseWithError(0, "") }
 
 // dialerWithFallback returns a client.Options.Connect that uses primary until it has failed, and then fallback.
 func dialerWithFallback(primary, fallback *sharedConn) func(context.Context) (net.Conn, error) {

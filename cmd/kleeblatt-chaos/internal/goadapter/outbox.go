@@ -24,23 +24,23 @@ func (s *session) openOutbox(c *command) error {
 	return err
 }
 
-func (b *outboxTarget) startCommand(c *command) task {
-	return b.commandSequence.enqueue(func() (fields, error) {
+func (t *outboxTarget) startCommand(c *command) task {
+	return t.commandSequence.enqueue(func() (fields, error) {
 		switch c.Op {
 		case "send":
-			_, err := b.outbox.Send(importValue(c.Value))
+			_, err := t.outbox.Send(importValue(c.Value))
 			return nil, err
 		case "backlog":
-			failing, failingErr := b.outbox.Failing()
-			rejected, rejectedErr := b.outbox.Rejected()
-			backlog := fields{"pending": b.outbox.Status().Pending, "failing": exportRecords(failing), "rejected": exportRecords(rejected)}
+			failing, failingErr := t.outbox.Failing()
+			rejected, rejectedErr := t.outbox.Rejected()
+			backlog := fields{"pending": t.outbox.Status().Pending, "failing": exportRecords(failing), "rejected": exportRecords(rejected)}
 			return backlog, errors.Join(failingErr, rejectedErr)
 		case "retry":
-			return nil, b.outbox.Retry(c.Key)
+			return nil, t.outbox.Retry(c.Key)
 		case "remove":
-			return nil, b.outbox.Remove(c.Key)
+			return nil, t.outbox.Remove(c.Key)
 		case "close":
-			return nil, b.outbox.Close()
+			return nil, t.outbox.Close()
 		}
 		return unknownOp(c)()
 	})

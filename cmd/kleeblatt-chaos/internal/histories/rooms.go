@@ -61,32 +61,32 @@ func openRoom(ctx context.Context, page *client.Client, room int) *roomSubscript
 	return v
 }
 
-func (v *roomSubscription) handleEvent(e *client.Event) {
+func (s *roomSubscription) handleEvent(e *client.Event) {
 	n := -1 // an event that cannot be decoded is recorded as -1, so the read counts as wrong
 	e.Decode(&n)
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.receivedMessageNumbers = append(v.receivedMessageNumbers, n)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.receivedMessageNumbers = append(s.receivedMessageNumbers, n)
 }
 
 // HandleGap records whether a gap notice reports that the room's history is incomplete. It ignores notices that name a
 // node, because those concern live events rather than the history.
-func (v *roomSubscription) HandleGap(g client.Gap) {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.hasGapNotice = v.hasGapNotice || g.Node == ""
+func (s *roomSubscription) HandleGap(g client.Gap) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hasGapNotice = s.hasGapNotice || g.Node == ""
 }
 
 // awaitHistory waits until the subscription has received all messages of its chat room, or a gap notice. It gives up
 // when ctx is done.
-func (v *roomSubscription) awaitHistory(ctx context.Context, wantMessages int) {
-	task.Until(ctx, time.Millisecond, func() bool { return v.err != nil || v.hasHistoryOrGap(wantMessages) })
+func (s *roomSubscription) awaitHistory(ctx context.Context, wantMessages int) {
+	task.Until(ctx, time.Millisecond, func() bool { return s.err != nil || s.hasHistoryOrGap(wantMessages) })
 }
 
-func (v *roomSubscription) hasHistoryOrGap(wantMessages int) bool {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return len(v.receivedMessageNumbers) >= wantMessages || v.hasGapNotice
+func (s *roomSubscription) hasHistoryOrGap(wantMessages int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.receivedMessageNumbers) >= wantMessages || s.hasGapNotice
 }
 
 // faultyReadCounts counts the reads of a room's history that did not return all its messages. An incomplete read got a gap notice,
@@ -96,16 +96,16 @@ type faultyReadCounts struct{ incompleteReads, failedReads, wrongReads int }
 
 // awaitAndCount waits until each subscription has received its chat room's history, and counts the reads that were
 // incomplete, failed or wrong.
-func (t *faultyReadCounts) awaitAndCount(ctx context.Context, subscriptions []*roomSubscription, wantMessages int) {
+func (c *faultyReadCounts) awaitAndCount(ctx context.Context, subscriptions []*roomSubscription, wantMessages int) {
 	ctx, cancel := context.WithTimeout(ctx, historyHandlerTimeout)
 	defer cancel()
 	for _, v := range subscriptions {
 		v.awaitHistory(ctx, wantMessages)
-		t.countIfFaulty(v, wantMessages)
+		c.countIfFaulty(v, wantMessages)
 	}
 }
 
-func (t *faultyReadCounts) countIfFaulty(v *roomSubscription, messages int) {
+func (c *faultyReadCounts) countIfFaulty(v *roomSubscription, messages int) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	ordered := true
@@ -116,22 +116,22 @@ func (t *faultyReadCounts) countIfFaulty(v *roomSubscription, messages int) {
 	}
 	switch {
 	case v.err != nil:
-		t.failedReads++
+		c.failedReads++
 	case !ordered || !v.hasGapNotice && len(v.receivedMessageNumbers) != messages:
-		t.wrongReads++
+		c.wrongReads++
 	case v.hasGapNotice:
-		t.incompleteReads++
+		c.incompleteReads++
 	}
 }
 
 // recordInTrial adds the counts of faulty reads to the results of a benchmark run. Incomplete reads count as errors only if
 // all nodes were up, because they are expected while a node is absent.
-func (t *faultyReadCounts) recordInTrial(trial *Trial, scene string, nodeAbsent bool) {
+func (c *faultyReadCounts) recordInTrial(trial *Trial, scene string, nodeAbsent bool) {
 	if nodeAbsent {
-		trial.recordMeasurement(scene+": incomplete reads", float64(t.incompleteReads))
+		trial.recordMeasurement(scene+": incomplete reads", float64(c.incompleteReads))
 	} else {
-		trial.recordErrorCount(scene+": incomplete reads", t.incompleteReads)
+		trial.recordErrorCount(scene+": incomplete reads", c.incompleteReads)
 	}
-	trial.recordErrorCount(scene+": failed reads", t.failedReads)
-	trial.recordErrorCount(scene+": wrong reads", t.wrongReads)
+	trial.recordErrorCount(scene+": failed reads", c.failedReads)
+	trial.recordErrorCount(scene+": wrong reads", c.wrongReads)
 }

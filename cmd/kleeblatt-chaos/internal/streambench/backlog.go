@@ -76,10 +76,10 @@ func benchmarkBacklog(ctx context.Context, s *benchmarkEnv) error {
 }
 
 // connectDevices starts a client with an outbox for each store. The outboxes stop with their clients.
-func (s *benchmarkEnv) connectDevices(ctx context.Context, stores []*memoryStore) ([]*outbox.Box, error) {
+func (e *benchmarkEnv) connectDevices(ctx context.Context, stores []*memoryStore) ([]*outbox.Box, error) {
 	var boxes []*outbox.Box
 	for _, store := range stores {
-		c, err := s.dial(ctx, true)
+		c, err := e.dial(ctx, true)
 		if err != nil {
 			return nil, err
 		}
@@ -93,8 +93,8 @@ func (s *benchmarkEnv) connectDevices(ctx context.Context, stores []*memoryStore
 }
 
 // measureOtherRealmLatency makes 200 calls a second in the other realm, and returns their latency from the scheduled time.
-func (s *benchmarkEnv) measureOtherRealmLatency(ctx context.Context, d time.Duration) (bench.Latency, error) {
-	cmd := exec.CommandContext(ctx, s.nodes.System.Path(), "bench", "rpc", "--url", s.nodes.URLs[0], "--realm", otherRealm,
+func (e *benchmarkEnv) measureOtherRealmLatency(ctx context.Context, d time.Duration) (bench.Latency, error) {
+	cmd := exec.CommandContext(ctx, e.nodes.System.Path(), "bench", "rpc", "--url", e.nodes.URLs[0], "--realm", otherRealm,
 		"--callers", "1", "--callees", "1", "--rate", "200", "--warmup", probeWarmup.String(), "--duration", d.String(), "-o", "json")
 	out, err := cmd.Output()
 	var report bench.Report

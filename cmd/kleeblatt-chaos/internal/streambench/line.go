@@ -74,14 +74,14 @@ func benchmarkLines(ctx context.Context, s *benchmarkEnv) error {
 	return checkGoal(missed == 0)
 }
 
-func (s *benchmarkEnv) selectTransfers(client string) (selected []*transfer) {
+func (e *benchmarkEnv) selectTransfers(client string) (selected []*transfer) {
 	for _, l := range lines {
 		for _, kind := range []transferKind{download, backlog} {
 			for _, size := range valueSizes {
 				name := fmt.Sprintf("%s/%s/%s/%dKiB", client, l.name, kind, size>>10)
-				if s.Transfers.MatchString(name) {
+				if e.Transfers.MatchString(name) {
 					count := int(l.duration.Seconds()) * l.bytesPerSecond / size
-					selected = append(selected, &transfer{name: name, kind: kind, line: l, size: size, count: count, nodeURL: s.nodes.URLs[0]})
+					selected = append(selected, &transfer{name: name, kind: kind, line: l, size: size, count: count, nodeURL: e.nodes.URLs[0]})
 				}
 			}
 		}

@@ -71,18 +71,18 @@ func Run(ctx context.Context, benchmark Benchmark, cfg Config) error {
 }
 
 // dial connects a client to the next node in rotation.
-func (s *benchmarkEnv) dial(ctx context.Context, background bool) (*client.Client, error) {
-	url := s.nodes.URLs[len(s.clients)%len(s.nodes.URLs)]
+func (e *benchmarkEnv) dial(ctx context.Context, background bool) (*client.Client, error) {
+	url := e.nodes.URLs[len(e.clients)%len(e.nodes.URLs)]
 	c, err := client.Dial(ctx, []string{url}, &client.Options{Serializer: client.MsgPack, Background: background})
 	if err == nil {
-		s.clients = append(s.clients, c)
+		e.clients = append(e.clients, c)
 	}
 	return c, err
 }
 
 // startCallee connects a callee, and returns when all nodes know its procedure.
-func (s *benchmarkEnv) startCallee(ctx context.Context, name string, o client.RegisterOptions, handler client.Handler) error {
-	c, err := s.dial(ctx, false)
+func (e *benchmarkEnv) startCallee(ctx context.Context, name string, o client.RegisterOptions, handler client.Handler) error {
+	c, err := e.dial(ctx, false)
 	if err != nil {
 		return err
 	}
@@ -92,9 +92,9 @@ func (s *benchmarkEnv) startCallee(ctx context.Context, name string, o client.Re
 }
 
 // startCPUMeasurement returns a function that reports how many CPUs the nodes have used since this call.
-func (s *benchmarkEnv) startCPUMeasurement() func() float64 {
-	began, used := time.Now(), s.nodes.CPUs()
-	return func() float64 { return (s.nodes.CPUs() - used).Seconds() / time.Since(began).Seconds() }
+func (e *benchmarkEnv) startCPUMeasurement() func() float64 {
+	began, used := time.Now(), e.nodes.CPUs()
+	return func() float64 { return (e.nodes.CPUs() - used).Seconds() / time.Since(began).Seconds() }
 }
 
 var errMissedGoal = errors.New("a figure misses its goal")

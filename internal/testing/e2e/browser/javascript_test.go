@@ -47,44 +47,44 @@ func openModulePage(t *testing.T) tab {
 	return tab{b, b.session}
 }
 
-func (p tab) duplicate() tab {
-	p.b.t.Helper()
-	p.b.open(p.run("return location.href"))
-	p.b.await("window.start")
-	return tab{p.b, p.b.session}
+func (tb tab) duplicate() tab {
+	tb.b.t.Helper()
+	tb.b.open(tb.run("return location.href"))
+	tb.b.await("window.start")
+	return tab{tb.b, tb.b.session}
 }
 
 // run executes the body of an async function, and returns its result as text.
-func (p tab) run(body string) string {
-	p.b.t.Helper()
-	p.b.session = p.session
-	p.b.eval("window.outcome = undefined")
-	p.b.eval(`(async () => {` + body + `})().then((value) => ({value}), (error) => ({error})).then((o) => { window.outcome = o; })`)
-	p.b.await("window.outcome")
-	if failure := p.b.eval(`outcome.error ?? ""`); failure != "" {
-		p.b.t.Fatalf("%s: %s", body, failure)
+func (tb tab) run(body string) string {
+	tb.b.t.Helper()
+	tb.b.session = tb.session
+	tb.b.eval("window.outcome = undefined")
+	tb.b.eval(`(async () => {` + body + `})().then((value) => ({value}), (error) => ({error})).then((o) => { window.outcome = o; })`)
+	tb.b.await("window.outcome")
+	if failure := tb.b.eval(`outcome.error ?? ""`); failure != "" {
+		tb.b.t.Fatalf("%s: %s", body, failure)
 	}
-	return p.b.eval("outcome.value")
+	return tb.b.eval("outcome.value")
 }
 
-func (p tab) expect(body, want string) {
-	p.b.t.Helper()
-	if got := p.run(body); got != want {
-		p.b.t.Errorf("%s: got %q, want %q", body, got, want)
+func (tb tab) expect(body, want string) {
+	tb.b.t.Helper()
+	if got := tb.run(body); got != want {
+		tb.b.t.Errorf("%s: got %q, want %q", body, got, want)
 	}
 }
 
-func (p tab) await(expression string) {
-	p.b.t.Helper()
-	p.b.session = p.session
-	p.b.await(expression)
+func (tb tab) await(expression string) {
+	tb.b.t.Helper()
+	tb.b.session = tb.session
+	tb.b.await(expression)
 }
 
-func (p tab) reload() {
-	p.b.t.Helper()
-	p.run("window.isStale = true")
-	p.b.call("Page.reload", nil, nil)
-	p.await("!window.isStale && window.start")
+func (tb tab) reload() {
+	tb.b.t.Helper()
+	tb.run("window.isStale = true")
+	tb.b.call("Page.reload", nil, nil)
+	tb.await("!window.isStale && window.start")
 }
 
 // TestOutboxInBrowser checks that records survive a reload, that one tab sends them, and that another one takes over.

@@ -256,38 +256,38 @@ func (s *site) open(p *e2e.Node, user string, topics ...string) *page {
 	return g
 }
 
-func (g *page) subscribe(topic string, last int) *page {
-	ctx, cancel := context.WithTimeout(g.site.t.Context(), patience)
+func (p *page) subscribe(topic string, last int) *page {
+	ctx, cancel := context.WithTimeout(p.site.t.Context(), patience)
 	defer cancel()
-	_, err := g.Subscribe(ctx, topic, &client.SubscribeOptions{Keep: true, Last: last}, func(e *client.Event) {
+	_, err := p.Subscribe(ctx, topic, &client.SubscribeOptions{Keep: true, Last: last}, func(e *client.Event) {
 		var n int
 		if e.Decode(&n) != nil || len(e.Custom) > 0 {
 			n = -1
 		}
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		g.received = append(g.received, n)
-		g.ids = append(g.ids, e.Publication)
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		p.received = append(p.received, n)
+		p.ids = append(p.ids, e.Publication)
 	})
-	g.site.must(err)
-	return g
+	p.site.must(err)
+	return p
 }
 
-func (g *page) numbers() []int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.received
+func (p *page) numbers() []int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.received
 }
 
 // expect waits until the page has received exactly these numbers since it was opened, in this order.
-func (g *page) expect(parts ...[]int) {
-	t, want := g.site.t, slices.Concat(parts...)
+func (p *page) expect(parts ...[]int) {
+	t, want := p.site.t, slices.Concat(parts...)
 	t.Helper()
-	g.site.await(fmt.Sprint(len(want), " events for ", g.user), func() (any, bool) {
-		got := g.numbers()
+	p.site.await(fmt.Sprint(len(want), " events for ", p.user), func() (any, bool) {
+		got := p.numbers()
 		for i := range got {
 			if i == len(want) || got[i] != want[i] {
-				t.Fatalf("after %d correct events, %s got %v, want %v", i, g.user, got[i:min(i+8, len(got))], want[i:min(i+8, len(want))])
+				t.Fatalf("after %d correct events, %s got %v, want %v", i, p.user, got[i:min(i+8, len(got))], want[i:min(i+8, len(want))])
 			}
 		}
 		return len(got), len(got) == len(want)
@@ -295,9 +295,9 @@ func (g *page) expect(parts ...[]int) {
 }
 
 // expectAll expects every committed event, and then a further one, which any duplicate would precede.
-func (g *page) expectAll() {
-	g.site.t.Helper()
-	g.expect(numbers(1, g.site.last))
-	g.site.publish(news, 1)
-	g.expect(numbers(1, g.site.last))
+func (p *page) expectAll() {
+	p.site.t.Helper()
+	p.expect(numbers(1, p.site.last))
+	p.site.publish(news, 1)
+	p.expect(numbers(1, p.site.last))
 }

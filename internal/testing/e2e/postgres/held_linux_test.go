@@ -55,15 +55,15 @@ func TestManyRechecks(t *testing.T) {
 }
 
 // readHistory returns the numbers that wamp.subscription.get_events gives the user, and none if it refuses.
-func (g *page) readHistory(topic string) (all []int) {
-	ctx := g.site.t.Context()
+func (p *page) readHistory(topic string) (all []int) {
+	ctx := p.site.t.Context()
 	var id uint64
-	found, err := g.Call(ctx, "wamp.subscription.lookup", nil, topic)
-	g.site.must(err)
-	g.site.must(found.Decode(&id))
-	result, err := g.Call(ctx, "wamp.subscription.get_events", nil, id)
+	found, err := p.Call(ctx, "wamp.subscription.lookup", nil, topic)
+	p.site.must(err)
+	p.site.must(found.Decode(&id))
+	result, err := p.Call(ctx, "wamp.subscription.get_events", nil, id)
 	if _, isRefusal := err.(*client.Error); !isRefusal {
-		g.site.must(err)
+		p.site.must(err)
 	}
 	events := make([]struct {
 		Args []int `json:"args"`
@@ -72,17 +72,17 @@ func (g *page) readHistory(topic string) (all []int) {
 	for i := range events {
 		targets[i] = &events[i]
 	}
-	g.site.must(result.Decode(targets...))
+	p.site.must(result.Decode(targets...))
 	for _, e := range events {
 		all = append(all, e.Args...)
 	}
 	return all
 }
 
-func (g *page) expectHistory(topic string, want []int) {
-	g.site.t.Helper()
-	g.site.await(fmt.Sprint(g.user, " to read ", want, " in ", topic), func() (any, bool) {
-		got := g.readHistory(topic)
+func (p *page) expectHistory(topic string, want []int) {
+	p.site.t.Helper()
+	p.site.await(fmt.Sprint(p.user, " to read ", want, " in ", topic), func() (any, bool) {
+		got := p.readHistory(topic)
 		return got, slices.Equal(got, want)
 	})
 }

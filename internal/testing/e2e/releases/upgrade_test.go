@@ -39,48 +39,48 @@ func found(t *testing.T, programs ...func() (string, error)) *town {
 }
 
 // settle starts the nodes and their clients.
-func (w *town) settle() {
-	t := w.T
+func (tw *town) settle() {
+	t := tw.T
 	t.Helper()
-	for _, p := range w.Nodes {
+	for _, p := range tw.Nodes {
 		p.Start()
 	}
-	w.AwaitMesh()
-	for i, p := range w.Nodes {
+	tw.AwaitMesh()
+	for i, p := range tw.Nodes {
 		c := e2e.Connect(t, client.Config{Serializer: []wamp.Serializer{wamp.JSON, wamp.MsgPack, wamp.CBOR}[i%3]}, p.WS())
-		w.at[p], w.heard[p] = c, e2e.Subscribe(t, c, "com.news")
+		tw.at[p], tw.heard[p] = c, e2e.Subscribe(t, c, "com.news")
 		e2e.Register(t, c, "com.at."+p.Name, wamp.Single, p.Name)
 		e2e.Register(t, c, "com.any", wamp.RoundRobin, p.Name)
 	}
-	w.awaitRoutes()
+	tw.awaitRoutes()
 	ctx, cancel := e2e.Context(t)
 	defer cancel()
 	keep := &client.PublishOptions{Acknowledge: true, RawOptions: json.RawMessage(`{"acknowledge":true,"retain":true}`)}
-	if _, err := w.at[w.Nodes[0]].Publish(ctx, "com.kept", client.Args("kept"), keep); err != nil {
+	if _, err := tw.at[tw.Nodes[0]].Publish(ctx, "com.kept", client.Args("kept"), keep); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // awaitRoutes waits until the clients have reconnected and all nodes route to them.
-func (w *town) awaitRoutes() {
-	w.T.Helper()
-	for _, p := range w.Nodes {
-		e2e.Eventually(w.T, "all clients are known at "+p.Name, func() bool {
-			for _, q := range w.Nodes {
-				if got, err := e2e.Call(w.T, w.at[p], "com.at."+q.Name); err != nil || got != `["`+q.Name+`"]` {
+func (tw *town) awaitRoutes() {
+	tw.T.Helper()
+	for _, p := range tw.Nodes {
+		e2e.Eventually(tw.T, "all clients are known at "+p.Name, func() bool {
+			for _, q := range tw.Nodes {
+				if got, err := e2e.Call(tw.T, tw.at[p], "com.at."+q.Name); err != nil || got != `["`+q.Name+`"]` {
 					return false
 				}
 			}
-			return w.meta(p, "wamp.registration.count_callees", w.id(p, "registration", "com.any")) == fmt.Sprint("[", len(w.Nodes), "]") &&
-				w.meta(p, "wamp.subscription.count_subscribers", w.id(p, "subscription", "com.news")) == fmt.Sprint("[", len(w.Nodes), "]")
+			return tw.meta(p, "wamp.registration.count_callees", tw.id(p, "registration", "com.any")) == fmt.Sprint("[", len(tw.Nodes), "]") &&
+				tw.meta(p, "wamp.subscription.count_subscribers", tw.id(p, "subscription", "com.news")) == fmt.Sprint("[", len(tw.Nodes), "]")
 		})
 	}
-	w.AwaitMesh()
+	tw.AwaitMesh()
 }
 
 // meta calls a meta procedure through p, and returns the result, or "" on an error.
-func (w *town) meta(p *e2e.Node, procedure string, args ...any) string {
-	got, err := e2e.Call(w.T, w.at[p], procedure, args...)
+func (tw *town) meta(p *e2e.Node, procedure string, args ...any) string {
+	got, err := e2e.Call(tw.T, tw.at[p], procedure, args...)
 	if err != nil {
 		return ""
 	}
@@ -88,54 +88,54 @@ func (w *town) meta(p *e2e.Node, procedure string, args ...any) string {
 }
 
 // id returns the id that p has for a subscription or registration.
-func (w *town) id(p *e2e.Node, kind, uri string) (id uint64) {
-	fmt.Sscanf(w.meta(p, "wamp."+kind+".lookup", uri), "[%d]", &id)
+func (tw *town) id(p *e2e.Node, kind, uri string) (id uint64) {
+	fmt.Sscanf(tw.meta(p, "wamp."+kind+".lookup", uri), "[%d]", &id)
 	return id
 }
 
 // works checks every feature that crosses nodes, for each pair of nodes.
-func (w *town) works(when string) {
-	w.T.Helper()
-	ctx, cancel := e2e.Context(w.T)
+func (tw *town) works(when string) {
+	tw.T.Helper()
+	ctx, cancel := e2e.Context(tw.T)
 	defer cancel()
-	for _, p := range w.Nodes {
-		w.sent++
-		news := fmt.Sprintf("%d from %s", w.sent, p.Name)
-		if _, err := w.at[p].Publish(ctx, "com.news", client.Args(news), &client.PublishOptions{Acknowledge: true, IncludeMe: true}); err != nil {
-			w.T.Errorf("%s: %s cannot publish: %v", when, p.Name, err)
+	for _, p := range tw.Nodes {
+		tw.sent++
+		news := fmt.Sprintf("%d from %s", tw.sent, p.Name)
+		if _, err := tw.at[p].Publish(ctx, "com.news", client.Args(news), &client.PublishOptions{Acknowledge: true, IncludeMe: true}); err != nil {
+			tw.T.Errorf("%s: %s cannot publish: %v", when, p.Name, err)
 		}
-		for _, q := range w.Nodes {
-			if got := e2e.NextEvent(w.T, w.heard[q]); got != `["`+news+`"]` {
-				w.T.Errorf("%s: %s received %s, want %q", when, q.Name, got, news)
+		for _, q := range tw.Nodes {
+			if got := e2e.NextEvent(tw.T, tw.heard[q]); got != `["`+news+`"]` {
+				tw.T.Errorf("%s: %s received %s, want %q", when, q.Name, got, news)
 			}
 		}
-		if seen := e2e.ResultsByCallee(w.T, w.at[p], "com.any", 2*len(w.Nodes)); len(seen) != len(w.Nodes) {
-			w.T.Errorf("%s: only the callees %v responded to %s", when, seen, p.Name)
+		if seen := e2e.ResultsByCallee(tw.T, tw.at[p], "com.any", 2*len(tw.Nodes)); len(seen) != len(tw.Nodes) {
+			tw.T.Errorf("%s: only the callees %v responded to %s", when, seen, p.Name)
 		}
-		for _, q := range w.Others(p) {
-			if _, err := w.at[p].Register(ctx, "com.at."+q.Name, nil, nil); !client.HasURI(err, wamp.ErrProcedureAlreadyExists) {
-				w.T.Errorf("%s: registering the procedure of %s again at %s: %v", when, q.Name, p.Name, err)
+		for _, q := range tw.Others(p) {
+			if _, err := tw.at[p].Register(ctx, "com.at."+q.Name, nil, nil); !client.HasURI(err, wamp.ErrProcedureAlreadyExists) {
+				tw.T.Errorf("%s: registering the procedure of %s again at %s: %v", when, q.Name, p.Name, err)
 			}
 		}
-		w.hasKept(p)
+		tw.hasKept(p)
 		for _, uri := range [][2]string{{"registration", "com.any"}, {"subscription", "com.news"}} {
-			if a, b := w.id(p, uri[0], uri[1]), w.id(w.Nodes[0], uri[0], uri[1]); a != b || a == 0 {
-				w.T.Errorf("%s: on %s the %s has id %d, but on %s %d", when, p.Name, uri[0], a, w.Nodes[0].Name, b)
+			if a, b := tw.id(p, uri[0], uri[1]), tw.id(tw.Nodes[0], uri[0], uri[1]); a != b || a == 0 {
+				tw.T.Errorf("%s: on %s the %s has id %d, but on %s %d", when, p.Name, uri[0], a, tw.Nodes[0].Name, b)
 			}
 		}
-		if got := w.meta(p, "kleeblatt.barrier", w.id(p, "subscription", "com.news")); !strings.Contains(got, fmt.Sprintf(`"acked":%d,"of":%[1]d`, len(w.Nodes)-1)) {
-			w.T.Errorf("%s: a barrier at %s: %s", when, p.Name, got)
+		if got := tw.meta(p, "kleeblatt.barrier", tw.id(p, "subscription", "com.news")); !strings.Contains(got, fmt.Sprintf(`"acked":%d,"of":%[1]d`, len(tw.Nodes)-1)) {
+			tw.T.Errorf("%s: a barrier at %s: %s", when, p.Name, got)
 		}
 	}
-	w.testaments(when)
-	w.complained(when)
+	tw.testaments(when)
+	tw.complained(when)
 }
 
 // hasKept waits until a subscriber on p receives the retained event.
-func (w *town) hasKept(p *e2e.Node) {
-	w.T.Helper()
-	e2e.Eventually(w.T, "the retained event is at "+p.Name, func() bool {
-		c := e2e.JoinRaw(w.T, p.Client, e2e.Protocol{WebSocket: true, Serializer: wamp.JSON}, 0)
+func (tw *town) hasKept(p *e2e.Node) {
+	tw.T.Helper()
+	e2e.Eventually(tw.T, "the retained event is at "+p.Name, func() bool {
+		c := e2e.JoinRaw(tw.T, p.Client, e2e.Protocol{WebSocket: true, Serializer: wamp.JSON}, 0)
 		defer c.Conn.Close()
 		c.Send([]byte(`[32,1,{"get_retained":true},"com.kept"]`))
 		c.Expect(wamp.Subscribed)
@@ -146,47 +146,47 @@ func (w *town) hasKept(p *e2e.Node) {
 }
 
 // testaments checks that a testament on any node reaches the subscribers on all nodes.
-func (w *town) testaments(when string) {
-	w.T.Helper()
-	for _, p := range w.Nodes {
-		successor := e2e.Connect(w.T, client.Config{NoReconnect: true}, p.WS())
-		w.sent++
-		last := fmt.Sprintf("%d, the last of %s", w.sent, p.Name)
-		if _, err := e2e.Call(w.T, successor, "wamp.session.add_testament", "com.news", []any{last}, map[string]any{}); err != nil {
-			w.T.Errorf("%s: a testament at %s: %v", when, p.Name, err)
+func (tw *town) testaments(when string) {
+	tw.T.Helper()
+	for _, p := range tw.Nodes {
+		successor := e2e.Connect(tw.T, client.Config{NoReconnect: true}, p.WS())
+		tw.sent++
+		last := fmt.Sprintf("%d, the last of %s", tw.sent, p.Name)
+		if _, err := e2e.Call(tw.T, successor, "wamp.session.add_testament", "com.news", []any{last}, map[string]any{}); err != nil {
+			tw.T.Errorf("%s: a testament at %s: %v", when, p.Name, err)
 			continue
 		}
 		successor.Close()
-		for _, q := range w.Nodes {
-			if got := e2e.NextEvent(w.T, w.heard[q]); got != `["`+last+`"]` {
-				w.T.Errorf("%s: %s received %s, want %q", when, q.Name, got, last)
+		for _, q := range tw.Nodes {
+			if got := e2e.NextEvent(tw.T, tw.heard[q]); got != `["`+last+`"]` {
+				tw.T.Errorf("%s: %s received %s, want %q", when, q.Name, got, last)
 			}
 		}
 	}
 }
 
 // complained fails the test if a node has counted unreadable data or a problem with a peer.
-func (w *town) complained(when string) {
-	w.T.Helper()
-	for _, p := range w.Nodes {
+func (tw *town) complained(when string) {
+	tw.T.Helper()
+	for _, p := range tw.Nodes {
 		for _, m := range [][2]string{
 			{"kleeblatt_dropped_total", "frame_unreadable"}, {"kleeblatt_dropped_total", "node_too_old"},
 			{"kleeblatt_gossip_alarms_total", ""}, {"kleeblatt_link_refused_total", ""}, {"kleeblatt_name_conflicts_total", ""},
 		} {
 			if n := p.Metric(m[0], m[1]); n != 0 {
-				w.T.Errorf("%s: %s counts %v of %s %s", when, p.Name, n, m[0], m[1])
+				tw.T.Errorf("%s: %s counts %v of %s %s", when, p.Name, n, m[0], m[1])
 			}
 		}
-		if n := p.Metric("kleeblatt_dropped_total", "table_entry_unknown"); n != 0 && !w.news {
-			w.T.Errorf("%s: %s has skipped %v elements of the tables", when, p.Name, n)
+		if n := p.Metric("kleeblatt_dropped_total", "table_entry_unknown"); n != 0 && !tw.news {
+			tw.T.Errorf("%s: %s has skipped %v elements of the tables", when, p.Name, n)
 		}
-		e2e.Eventually(w.T, p.Name+" understands the answers to its probes", func() bool { return p.Metric("kleeblatt_swim_probes_answered_total", "") > 0 })
+		e2e.Eventually(tw.T, p.Name+" understands the answers to its probes", func() bool { return p.Metric("kleeblatt_swim_probes_answered_total", "") > 0 })
 	}
 }
 
 // becomes stops or kills the node, and restarts it with another binary and the same data directory.
-func (w *town) becomes(p *e2e.Node, program func() (string, error), crash bool) {
-	w.T.Helper()
+func (tw *town) becomes(p *e2e.Node, program func() (string, error), crash bool) {
+	tw.T.Helper()
 	if crash {
 		p.Kill()
 	} else {
@@ -194,8 +194,8 @@ func (w *town) becomes(p *e2e.Node, program func() (string, error), crash bool) 
 	}
 	p.Program = program
 	p.Start()
-	w.AwaitMesh()
-	w.awaitRoutes()
+	tw.AwaitMesh()
+	tw.awaitRoutes()
 }
 
 // metricTypes returns the TYPE lines of a node's metrics.
