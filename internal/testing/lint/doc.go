@@ -5,6 +5,7 @@
 //	pure_test.go       deterministic packages use no clocks, goroutines, locks, logging or global randomness
 //	fields_test.go     the large state machines have at most 40 direct fields, and Worker gains no methods
 //	headers_test.go    if and switch headers do not change existing variables
+//	receivers_test.go  a receiver's name abbreviates its type
 //	tree_test.go       top-level entries, package comments, file length and banned words
 //	deps_test.go       the packages linked into the product match testdata/deps.txt
 //	rules_test.go      each rule id cited in comments, tests and documentation is defined
