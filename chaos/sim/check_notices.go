@@ -30,6 +30,8 @@ const (
 	smallEventBytes     = 256
 	// resumeGraceMargin allows for the time between a client's SUBSCRIBE and its effect on other nodes.
 	resumeGraceMargin = int64(time.Second)
+	// maxConfirmationWait is how long a kept subscription waits for the reachable nodes, according to docs/reference/limits.md.
+	maxConfirmationWait = int64(3 * time.Second)
 )
 
 func (d *deliveryChecker) checkGapNotices() {
@@ -129,7 +131,8 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 	case gapReasonEvicted:
 		return worst == severeFault || graceExpired || d.replayBufferMayOverflow(n, from) || a.subscribedDuringFault(from, n.receivedAt)
 	case gapReasonNoStart:
-		return worst == severeFault || graceExpired || a.subscribedDuringFault(from, n.receivedAt) || n.precedesSubscriptionStart() || a.missedNodeJoin(n, from) || a.gapNodeRecentlyReturned(n, from)
+		return worst == severeFault || graceExpired || a.subscribedDuringFault(from, n.receivedAt) || n.precedesSubscriptionStart() || a.missedNodeJoin(n, from) || a.gapNodeRecentlyReturned(n, from) ||
+			a.confirmationTimedOut(n, from)
 	case gapReasonOutOfOrder:
 		return worst == severeFault || graceExpired || d.reconnectedDuringPartition(from, n.receivedAt) || d.resentAcrossSubscribe(n, from) || a.missedRetryOfEvictedEvent(n, from)
 	}
@@ -212,6 +215,15 @@ func (a *resumingClientApp) subscribedDuringFault(from, until int64) bool {
 			return x.faultSeverity == shortPartition && x.overlaps(first-maxRedialDelay, last+exitTimeTolerance) ||
 				x.faultSeverity == crashWithClosedSockets && x.overlaps(first-exitTimeTolerance, last)
 		})
+	})
+}
+
+// confirmationTimedOut reports whether one of the notice's subscriptions has waited for maxConfirmationWait while the link to the
+// notice's node was congested. It then starts without that node's confirmation.
+func (a *resumingClientApp) confirmationTimedOut(n *receivedGapNotice, from int64) bool {
+	d := a.checker
+	return n.Node != "" && d.mayBeCongested != nil && slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
+		return k.startedAt >= from && k.startedAt-k.requestedAt >= maxConfirmationWait && d.mayBeCongested(k.startNode, hostIndexOf(n.Node), k.requestedAt, k.startedAt)
 	})
 }
 
