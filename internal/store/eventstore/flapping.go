@@ -42,6 +42,7 @@ type linkStability struct {
 	changedAt   int64 // when the link last failed or reconnected; 0 if it has never failed
 	isFlapping  bool  // the link has failed soon after it had reconnected, and has not been stable since
 	isSuspended bool
+	stallEndsAt int64 // until when the last report of a stall applies
 
 	// A suspended peer may never confirm a status. But when its lease ends after a failure of its link, it no longer relies
 	// on an older one than this node had at the failure: it has either received a newer hello, or is no witness.
@@ -56,9 +57,12 @@ func (s *linkStability) onReconnect(now int64) {
 	}
 }
 
-func (s *linkStability) onFailure(now int64) {
+// onFailure records a failure of the link, on which the peer last responded at contactAt. It suspends the peer at once during a
+// stall, because a status that follows the reconnect takes effect only after the next failure.
+func (s *linkStability) onFailure(now, contactAt int64) {
 	s.expire(now)
-	s.isFlapping = s.changedAt != 0 && now-s.changedAt < stableLinkTime
+	s.isFlapping = s.changedAt != 0 && (now-s.changedAt < stableLinkTime || contactAt <= s.changedAt)
+	s.isSuspended = s.isSuspended || s.isFlapping && now < s.stallEndsAt
 	s.changedAt = max(now, 1)
 }
 
@@ -73,6 +77,7 @@ func (r *Roster) OnReplicationStalled(now int64) {
 	r.now = now
 	for _, m := range r.nodeRecords[1:] {
 		m.stability.isSuspended = m.stability.isFlapping
+		m.stability.stallEndsAt = now + housekeepingInterval + retryDelay // the next report can be slightly late
 	}
 	r.pruneNodesAndChooseReplicas()
 }

@@ -131,3 +131,35 @@ func deliverStatuses(t *testing.T, from *Roster, receiverSlot uint8, to *Roster,
 		}
 	}
 }
+
+// A link with a long round trip falls silent whenever it has reconnected. That is noticed late, and it reconnects at once.
+func TestSlowlyFlappingLinkDelaysAcknowledgementsForAtMost10s(t *testing.T) {
+	const step = 100 * millisecond
+	for _, upTime := range []int64{4600 * millisecond, 6600 * millisecond} {
+		a, b := newTestNode(1, DefaultMaxBytes).roster, NewRoster(RosterConfig{ID: 2, Name: "2", Workers: 1, Now: second})
+		a.LinkUp(second, 1, "2", 2, minEventStoreProtocol, false)
+		for b.LinkUp(second, 1, "1", 1, minEventStoreProtocol, false); b.Greeting(); deliverStatuses(t, a, 1, b, 1) {
+			deliverStatuses(t, b, 1, a, 1)
+		}
+		a.LinkSilent(2*second, 1)
+		isAlone := false
+		for waited := int64(0); waited < 10*second && !isAlone; waited += step {
+			now := 2*second + step + waited
+			switch waited % (upTime + step) {
+			case 0:
+				a.LinkUp(now, 1, "2", 2, minEventStoreProtocol, true)
+			case upTime:
+				a.LinkSilent(now, 1)
+			}
+			if waited > maxReplicationStall && waited%housekeepingInterval == 0 {
+				a.OnReplicationStalled(now)
+			}
+			if a.Tick(now); a.Changed() {
+				isAlone = a.View().Nodes.Alone
+			}
+		}
+		if !isAlone {
+			t.Errorf("up for %d ms: the node still waits for its replica", upTime/millisecond)
+		}
+	}
+}
