@@ -55,9 +55,15 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 		return
 	}
 	if w.outgoingCalls.Pending(dealer.Slot(slot)) >= s.role.Calls {
-		w.stats.Limited[route.LimitCalls]++
-		w.denyRequest(slot, m, wamp.ErrUnavailable, w.textWithCount("", s.role.Calls, " calls of this session are in flight, which is the limit (limits.calls); wait for results first"))
-		return
+		if s.role.metaCalls > 0 && metaProcedures[wamp.UnsafeString(m.URI)] == nil {
+			w.denyRequest(slot, m, wamp.ErrUnavailable, "this node is shutting down; reconnect and retry")
+			return
+		}
+		if limit := s.role.callLimit(); w.outgoingCalls.Pending(dealer.Slot(slot)) >= limit {
+			w.stats.Limited[route.LimitCalls]++
+			w.denyRequest(slot, m, wamp.ErrUnavailable, w.textWithCount("", limit, " calls of this session are in flight, which is the limit (limits.calls); wait for results first"))
+			return
+		}
 	}
 	if !hit && wamp.IsReservedURI(request.URI) {
 		meta = metaProcedures[wamp.UnsafeString(m.URI)]

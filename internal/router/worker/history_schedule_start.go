@@ -53,7 +53,7 @@ func (rs *readScheduler) hasUnreadResults(slot uint32) bool {
 }
 
 func (rs *readScheduler) isAtCallLimit(slot uint32) bool {
-	return rs.worker.outgoingCalls.Pending(dealer.Slot(slot)) >= rs.worker.sessions.sessions[slot].role.Calls
+	return rs.worker.outgoingCalls.Pending(dealer.Slot(slot)) >= rs.worker.sessions.sessions[slot].role.callLimit()
 }
 
 func (rs *readScheduler) setPaused(slot uint32, paused bool) {

@@ -25,6 +25,7 @@ type roleQuota struct {
 	*route.Role
 	// the effective limits of a session, except that MessageBytes is the node's limit and not the role's
 	route.SessionLimits
+	metaCalls           int    // the limit for meta calls once a drain has set Calls to 0; otherwise 0
 	maxRoleMessageBytes int    // the role's own message size limit
 	trustLevelPlusOne   uint32 // the role's trust level plus 1, or 0 if it has none
 	reloadGeneration    uint32 // the worker's count of reloads when this quota was created
@@ -32,6 +33,12 @@ type roleQuota struct {
 	// rate limit
 	nanosPerMessage, bucketCapacityNanos int64
 }
+
+// callLimit returns how many calls a session may have in flight.
+func (q *roleQuota) callLimit() int { return max(q.Calls, q.metaCalls) }
+
+// allowOnlyMetaCalls restricts a closing session to meta procedures, which it needs to move to another node.
+func (q *roleQuota) allowOnlyMetaCalls() { q.Calls, q.metaCalls = 0, q.callLimit() }
 
 // resourceUsage tracks a worker's use of limited resources. Per-session values that few sessions need are stored here, so that
 // the session struct stays small. Only open sessions have entries.

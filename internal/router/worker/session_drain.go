@@ -40,7 +40,8 @@ type drainingSession struct {
 	slot uint32
 	conn Conn
 	// pendingCallIDs holds the ids of the calls that the session had in flight when the drain started to close it. Once
-	// these calls and the session's invocations have ended, the session may start no new calls.
+	// these calls and the session's invocations have ended, it may start only meta calls, and GOODBYE waits for
+	// just the calls that are in flight at that time.
 	pendingCallIDs []uint64
 }
 
@@ -92,13 +93,17 @@ func (d *drainState) drainDueSessions(now int64) {
 // drainAfterCalls lets a session finish its calls. It gets no new invocations, but may make new calls, because its
 // current work may need them.
 func (d *drainState) drainAfterCalls(slot uint32) {
-	x := drainingSession{slot: slot, conn: d.sessions.receivers[slot].conn}
-	d.calls.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
-		x.pendingCallIDs = append(x.pendingCallIDs, c.ID)
-		return true
-	})
+	x := drainingSession{slot: slot, conn: d.sessions.receivers[slot].conn, pendingCallIDs: d.callIDsOf(slot)}
 	d.worker.overrideQuota(slot, func(q *roleQuota) { q.Invocations = 0 })
 	d.sessionsAwaitingCalls = append(d.sessionsAwaitingCalls, x)
+}
+
+func (d *drainState) callIDsOf(slot uint32) (ids []uint64) {
+	d.calls.EachOfSession(dealer.Slot(slot), func(c *dealer.Call) bool {
+		ids = append(ids, c.ID)
+		return true
+	})
+	return ids
 }
 
 // advance closes the sessions that the drain's schedule has reached, and those in sessionsAwaitingCalls whose
@@ -112,13 +117,13 @@ func (d *drainState) advance(now int64) {
 	for _, x := range d.sessionsAwaitingCalls {
 		x.pendingCallIDs = slices.DeleteFunc(x.pendingCallIDs, func(id uint64) bool { return d.calls.FindByID(id) == nil })
 		switch {
-		case !d.hasWorkInFlight(x.slot):
+		case len(x.pendingCallIDs) > 0 || d.invocations.Pending(dealer.Slot(x.slot)) > 0:
+		case d.hasWorkInFlight(x.slot) && d.sessions.sessions[x.slot].role.Calls > 0:
+			d.worker.overrideQuota(x.slot, (*roleQuota).allowOnlyMetaCalls) // or a client that calls continuously would never become idle
+			x.pendingCallIDs = d.callIDsOf(x.slot)
+		case !d.awaitsOutputOrBackend(x.slot):
 			d.worker.queueGoodbye(x.slot)
 			continue
-		case len(x.pendingCallIDs) == 0 && d.invocations.Pending(dealer.Slot(x.slot)) == 0:
-			if d.sessions.sessions[x.slot].role.Calls > 0 { // forbid new calls, or a client that calls continuously would never become idle
-				d.worker.overrideQuota(x.slot, func(q *roleQuota) { q.Calls = 0 })
-			}
 		}
 		remaining = append(remaining, x)
 	}
@@ -194,13 +199,13 @@ type postponedCloses struct {
 }
 
 // postponeClose reports whether a drain must leave an idle session open until the node's other clients have left, and
-// records the session if so. The session may make no new calls meanwhile.
+// records the session if so. The session may make only meta calls meanwhile.
 func (d *drainState) postponeClose(slot uint32) bool {
 	r := &d.sessions.receivers[slot]
 	if !d.postponedCloses.isEnabled || !r.drainWithoutGoodbye {
 		return false
 	}
-	d.worker.overrideQuota(slot, func(q *roleQuota) { q.Calls = 0 })
+	d.worker.overrideQuota(slot, (*roleQuota).allowOnlyMetaCalls)
 	d.postponedCloses.sessions = append(d.postponedCloses.sessions, drainingSession{slot: slot, conn: r.conn})
 	return true
 }
@@ -218,11 +223,6 @@ func (d *drainState) setPostponeCloses(enabled bool) {
 // Postponed returns the number of sessions whose close a drain has postponed until the node's other clients have left.
 // The number includes sessions that have ended since.
 func (w *Worker) Postponed() int { return len(w.drainState.postponedCloses.sessions) }
-
-// hasWorkInFlight reports whether the session has a call in flight, or output that waits for a payload conversion.
-func (w *Worker) hasWorkInFlight(slot uint32) bool {
-	return w.outgoingCalls.Pending(dealer.Slot(slot))+w.openInvocations.Pending(dealer.Slot(slot)) > 0 || w.transcoding.heldOutput.hasOutputFor(w.sessions.receivers[slot].conn)
-}
 
 // overrideQuota gives one session a modified copy of its role's quota.
 func (w *Worker) overrideQuota(slot uint32, change func(*roleQuota)) {
@@ -247,6 +247,10 @@ func (w *Worker) closeForShutdown(slot uint32) {
 }
 
 func (d *drainState) hasWorkInFlight(slot uint32) bool {
+	return d.calls.Pending(dealer.Slot(slot))+d.invocations.Pending(dealer.Slot(slot)) > 0 || d.awaitsOutputOrBackend(slot)
+}
+
+func (d *drainState) awaitsOutputOrBackend(slot uint32) bool {
 	w := d.worker
-	return w.hasWorkInFlight(slot) || w.callouts.awaitsBackend(slot, w.drainState.schedule.startedAt)
+	return w.transcoding.heldOutput.hasOutputFor(d.sessions.receivers[slot].conn) || w.callouts.awaitsBackend(slot, d.schedule.startedAt)
 }

@@ -1,6 +1,7 @@
 package worker_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -37,4 +38,29 @@ func TestDrainClosesSessionsGradually(t *testing.T) {
 		}
 		c.DisconnectAll()
 	}
+}
+
+// The client's second call delays its GOODBYE. A third one must not, but the client still has to discard its testaments.
+func TestDrainAllowsMetaCallsUntilGoodbye(t *testing.T) {
+	c := routertest.New(t, 2, 1, 0, worker.Limits{GoodbyeTimeout: time.Hour})
+	caller, callee := c.Join("caller", 0, 0, wamp.JSON), c.Join("callee", 1, 0, wamp.JSON)
+	var received string
+	caller.OnReceive = func(_ string, msg []byte) { received += string(msg) }
+	step := func(from *routertest.Client, msg, want string) {
+		t.Helper()
+		received = ""
+		c.SendAndSettle(from, msg)
+		c.Now += int64(10 * time.Millisecond)
+		if c.FeedAllWorkers(worker.Input{Kind: worker.InTick}); !strings.Contains(received, want) {
+			t.Errorf("after %s, the caller gets %s, want %s", msg, received, want)
+		}
+	}
+	step(callee, `[64,1,{},"p"]`, "")
+	step(caller, `[48,1,{},"p"]`, "")
+	c.Nodes[0].Feed(0, worker.Input{Kind: worker.InDrain, On: true})
+	step(caller, `[48,2,{},"p"]`, "")
+	step(callee, `[70,1,{}]`, "[50,1,")
+	step(caller, `[48,3,{},"p"]`, "shutting down")
+	step(caller, `[48,4,{},"wamp.session.flush_testaments"]`, "[50,4,")
+	step(callee, `[70,2,{}]`, wamp.CloseSystemShutdown)
 }

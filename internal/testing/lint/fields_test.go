@@ -34,7 +34,7 @@ func TestFieldCount(t *testing.T) {
 
 // workerMethods is the number of methods that Worker and its adapters declare outside tests. It may only fall: a new feature is a
 // type with state of its own, like hookRunner.
-const workerMethods = 436
+const workerMethods = 435
 
 // isWorkerAdapter reports whether a type has no state other than a Worker.
 func isWorkerAdapter(definition ast.Expr) bool {
