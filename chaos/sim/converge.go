@@ -38,7 +38,7 @@ func (t *tablesChecker) setConvergenceGoals(healed []int) {
 		t.addGoal(fmt.Sprintf("%s has applied all changes to its routes", a.name), func() bool { return a.process.simNode.View().Settled })
 		t.addGoal(fmt.Sprintf("%s fetches no OR-Set", a.name), func() bool { return a.process.simNode.View().Backlog.Fetches == 0 })
 	}
-	w.scheduleAt(w.endsAt-int64(goalSamplingDuration), t.sampleGoals)
+	w.scheduleBeforeEnd(goalSamplingDuration, t.sampleGoals)
 }
 
 func (t *tablesChecker) addGoal(description string, holds func() bool) {

@@ -1,0 +1,53 @@
+package sim
+
+import (
+	"time"
+
+	"kleeblatt/chaos/simnode"
+	"kleeblatt/transport/link"
+)
+
+// Publishers slow down to the pace of a full link, so their large events can still be waiting when the clients stop. The final
+// checks need idle clients, so the idle time at the end of a run counts from when the links have carried that backlog.
+
+const (
+	backlogPollInterval = 100 * time.Millisecond
+	// maxBacklogTime limits the postponement, so that a link that stays full fails the final checks.
+	maxBacklogTime = int64(2 * time.Minute)
+)
+
+// postponeEndForBacklog moves the end of the run while a link is full, until the deadline.
+func (w *World) postponeEndForBacklog(deadline int64) {
+	if w.now >= min(deadline, w.endsAt-int64(backlogPollInterval)) {
+		return
+	}
+	if w.hasFullLink() {
+		endsAt := w.now + int64(idleTimeBeforeRunEnd)
+		if x := w.faultJournal.latestSevereIncident; x != nil && x.until == w.endsAt { // a fault that is never repaired
+			x.until = endsAt
+		}
+		w.endsAt = endsAt
+	}
+	w.scheduleAfter(backlogPollInterval, func() { w.postponeEndForBacklog(deadline) })
+}
+
+func (w *World) hasFullLink() (isFull bool) {
+	for _, s := range w.sites {
+		if p := s.process; p != nil && !p.isPaused {
+			p.simNode.EachPeer(func(x *simnode.PeerView) { isFull = isFull || x.Path == link.Up && x.Full })
+		}
+	}
+	return isFull
+}
+
+// scheduleBeforeEnd calls f when the duration d remains of the run, even if its end is postponed meanwhile.
+func (w *World) scheduleBeforeEnd(d time.Duration, f func()) {
+	endsAt := w.endsAt
+	w.scheduleAt(endsAt-int64(d), func() {
+		if w.endsAt == endsAt {
+			f()
+		} else {
+			w.scheduleBeforeEnd(d, f)
+		}
+	})
+}
