@@ -132,7 +132,7 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 		return worst == severeFault || graceExpired || d.replayBufferMayOverflow(n, from) || a.subscribedDuringFault(from, n.receivedAt)
 	case gapReasonNoStart:
 		return worst == severeFault || graceExpired || a.subscribedDuringFault(from, n.receivedAt) || n.precedesSubscriptionStart() || a.missedNodeJoin(n, from) || a.gapNodeRecentlyReturned(n, from) ||
-			a.confirmationTimedOut(n, from)
+			a.confirmationTimedOut(n, from) || a.subscribedBeforeCrashWasKnown(n, from)
 	case gapReasonOutOfOrder:
 		return worst == severeFault || graceExpired || d.reconnectedDuringPartition(from, n.receivedAt) || d.resentAcrossSubscribe(n, from) || a.missedRetryOfEvictedEvent(n, from)
 	}
@@ -214,6 +214,22 @@ func (a *resumingClientApp) subscribedDuringFault(from, until int64) bool {
 		return first != 0 && first <= until && last >= from && slices.ContainsFunc(d.faultJournal.faultIncidents(), func(x *faultIncident) bool {
 			return x.faultSeverity == shortPartition && x.overlaps(first-maxRedialDelay, last+exitTimeTolerance) ||
 				x.faultSeverity == crashWithClosedSockets && x.overlaps(first-exitTimeTolerance, last)
+		})
+	})
+}
+
+// subscribedBeforeCrashWasKnown reports whether one of the notice's subscriptions began while its node was unreachable after a crash
+// that had not been reported yet. A node that restarts at once refuses no dial, so its peers learn of the crash only from its successor.
+func (a *resumingClientApp) subscribedBeforeCrashWasKnown(n *receivedGapNotice, from int64) bool {
+	d := a.checker
+	return n.Node != "" && slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
+		if k.startedAt < from || d.ledger.faultLevel(k.startNode, hostIndexOf(n.Node), k.requestedAt, k.startedAt) == faultLevelHealthy {
+			return false
+		}
+		return slices.ContainsFunc(d.faultJournal.faultIncidents(), func(x *faultIncident) bool {
+			return x.faultSeverity == crashWithClosedSockets && x.overlaps(from, k.startedAt) && !slices.ContainsFunc(a.gapNotices, func(o *receivedGapNotice) bool {
+				return o.Reason == gapReasonCrashed && o.Node == n.Node && o.receivedAt > x.from && o.receivedAt < k.requestedAt
+			})
 		})
 	})
 }
