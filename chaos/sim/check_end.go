@@ -116,9 +116,6 @@ func (l *ledger) checkRequestsResponded(s *session) {
 			if q.messageType == wamp.Publish && now-q.sentAt <= maxAckDelayOnFlappingLinks && l.linksUnstableSince != nil && l.linksUnstableSince(s.node, q.sentAt) {
 				continue
 			}
-			if l.waitsForFullLink != nil && l.waitsForFullLink(s, q) {
-				continue
-			}
 			l.reportViolation("one response per request", "session %v has had no response to %v since %v", s, q.messageType, timeSinceRunStart(q.sentAt))
 		}
 	}

@@ -241,9 +241,6 @@ func (h *healthHistory) observeLink(a, b *site, x *simnode.PeerView) faultLevel 
 	routesToPeer := x.State == gossip.Reachable || x.State == gossip.Suspect
 	if x.Path == link.Up {
 		now.lastUpAt = h.world.now
-		if x.Full {
-			a.process.linkWasFullAt = h.world.now
-		}
 	}
 	framesMayBeDiscarded := x.State == gossip.Forgotten || x.State == gossip.Buried || h.world.now-now.lastUpAt >= int64(h.world.params.linkDownAfter)-healthSamplingTolerance
 	now.isLossless = routesToPeer || before.isLossless && !before.droppedPeerSet && now.endpointStates == before.endpointStates && !framesMayBeDiscarded

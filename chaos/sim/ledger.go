@@ -50,8 +50,6 @@ type ledger struct {
 	// linksUnstableSince reports whether repeated short partitions have left a node without a stable link since the given time.
 	// It may be nil.
 	linksUnstableSince func(node int, since int64) bool
-	// waitsForFullLink reports whether a request may be slowed down by a link that large events have filled. It may be nil.
-	waitsForFullLink func(*session, *request) bool
 	// resumeGrace is how long events are kept for a disconnected client.
 	resumeGrace int64
 
