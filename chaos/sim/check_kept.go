@@ -79,8 +79,8 @@ func (l *ledger) mayKeepSubscription(p pattern, at int64) bool {
 	}
 	until := lastEndedAt + maxKeptSubscriptionGracePeriods*l.resumeGrace + l.tolerances.messageDelivery
 	// After a fault, a kept subscription may last longer, for two reasons. The subscribers on an unreachable node count
-	// as present until that node is declared gone, and a node that joins the cluster starts a new grace period.
-	return at <= until || len(l.keptSubscriptions[p]) > 0 && l.anyFaultActive != nil && l.anyFaultActive(at-maxKeptSubscriptionGracePeriods*l.resumeGrace-l.tolerances.deadNodeCleanup, at)
+	// as present until that node is purged, and a node that joins the cluster starts a new grace period.
+	return at <= until || len(l.keptSubscriptions[p]) > 0 && l.anyFaultActive != nil && l.anyFaultActive(at-maxKeptSubscriptionGracePeriods*l.resumeGrace-l.deadNodePurgeTime, at)
 }
 
 // mayKeepSinceJoin reports whether a node may still have a kept subscription for pattern p that its peers had while it joined.

@@ -52,6 +52,8 @@ type ledger struct {
 	linksUnstableSince func(node int, since int64) bool
 	// resumeGrace is how long events are kept for a disconnected client.
 	resumeGrace int64
+	// deadNodePurgeTime is how long the nodes may take to drop a dead node's routing table entries.
+	deadNodePurgeTime int64
 
 	// reportedRetainedDrop reports whether any node counted a retained event as dropped between two times.
 	reportedRetainedDrop func(from, until int64) bool
