@@ -188,7 +188,7 @@ var mutants = []mutant{
 	{"internal/store/pertopic/acks.go", "if a.isConfirmed || len(h.peerReplicas) == 0 ||", "if a.topic != nil || len(h.peerReplicas) == 0 ||", "histories: PUBLISHED does not wait for a peer"},
 	{"internal/store/pertopic/placement.go", "\t\tclear(before[:])\n", "", "histories: a log is copied to new replicas only"},
 	{"internal/store/roll/census.go", "return s.unreachableCount == 0 &&", "return s.unreachableCount <= 1 &&", "histories: one silent node counts as dead"},
-	{"internal/store/pertopic/read.go", "consistent := census == r.nodeSummary && !census.AwaitsJoiningNode && !r.eventsMayHaveMoved", "consistent := !census.AwaitsJoiningNode", "histories: a read trusts the reader's view"},
+	{"internal/store/pertopic/read.go", "consistent := census.HasSameNodesSince(r.nodeSummary) && !census.AwaitsJoiningNode && !r.eventsMayHaveMoved", "consistent := !census.AwaitsJoiningNode", "histories: a read trusts the reader's view"},
 	{"internal/store/pertopic/read.go", "if worthRepeating && (", "if false && worthRepeating && (", "histories: a read fails when views differ"},
 	{"internal/store/pertopic/read.go", "isUnexplained := e.mayLackTrimmedEvents(trimmed)", "isUnexplained := false", "histories: a read trusts every trim"},
 	{"internal/store/pertopic/edit.go", "\te.markEvicted(r.Stamp)\n\te.removeAt(0)\n", "\te.removeAt(0)\n", "histories: an eviction is not reported"},

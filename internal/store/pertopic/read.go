@@ -22,6 +22,9 @@ const (
 	readRestartDelay   = int64(20 * time.Millisecond)
 	maxReadRestartTime = int64(2 * time.Second)
 	minReadAttempts    = 3
+	// A restart of a distant node can interrupt more attempts. While no node is absent, a read therefore also restarts if it expects
+	// to finish within extraReadTime after that, which leaves a margin before its call times out.
+	extraReadTime = int64(2500 * time.Millisecond)
 )
 
 // Result is the history of a topic. Readers share its slices, so they must not modify them.
@@ -153,10 +156,11 @@ func (h *Histories) finishRead(r *historyRead) {
 	h.readQueue.endFetches(r)
 	now, census := h.host.Now(), h.roll.NodeSummary()
 	canBeComplete := census.HasAllEvents(h.policy.Durable(r.key.Realm)) && (h.roll.KnowsOtherNodes() || !h.host.NoSeedHasResponded())
-	consistent := census == r.nodeSummary && !census.AwaitsJoiningNode && !r.eventsMayHaveMoved
+	consistent := census.HasSameNodesSince(r.nodeSummary) && !census.AwaitsJoiningNode && !r.eventsMayHaveMoved
 	// A node that has not responded although it counts as reachable may just have left.
 	worthRepeating := !consistent && (canBeComplete || !r.result.Available) || r.hasFailed && canBeComplete && now < r.deadline
-	if worthRepeating && (now < r.deadline || r.attemptCount < minReadAttempts) {
+	mayComplete := canBeComplete && now+(now-r.startedAt) < r.deadline+extraReadTime
+	if worthRepeating && (now < r.deadline || r.attemptCount < minReadAttempts || mayComplete) {
 		h.readQueue.scheduleRestart(r, now+readRestartDelay)
 		return
 	}

@@ -58,3 +58,55 @@ func TestNodeBecomesReadyDespiteAMemberThatItCannotReach(t *testing.T) {
 		t.Errorf("the node is not ready: %s", r.Reason)
 	}
 }
+
+// The node's handover, its exit, its return and its new entry on the roll each change the roll during another attempt.
+func TestReadsHaveNoNoticeWhileADistantNodeRestarts(t *testing.T) {
+	t.Parallel()
+	for restarted := range 3 {
+		w := newDurableWorld(t, route.TopicLimits{Events: 10, Bytes: 1 << 20}, "a", "b", "c")
+		n, reader := w.live[restarted], w.live[(restarted+1)%3]
+		w.publishVia(n, "1")
+		c := w.join(reader, 0, tenant).subscribe(room, dict{})
+		w.Latency = 200 * time.Millisecond
+		var calls []int
+		read := func() {
+			calls = append(calls, c.send(wamp.Call, dict{}, wamp.ProcedureGetEvents, []any{c.subscription}))
+			w.Advance(100 * time.Millisecond)
+		}
+		n.Leave(0)
+		read()
+		n.Drain()
+		read()
+		n.Retire()
+		w.until("the node has retired", func() bool { read(); return n.Retired() })
+		w.kill(n)
+		w.boot(n.Name())
+		for range 30 {
+			read()
+		}
+		for i, call := range calls {
+			if m := c.await(call); !m.is(wamp.Result) || !m.complete() || len(m.texts()) != 1 {
+				t.Fatalf("during the restart of %s, read %d returns %v", n.Name(), i, m)
+			}
+		}
+	}
+}
+
+func TestReadHasNoNoticeIfEachOfThreeAttemptsMeetsANewNode(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t, route.TopicLimits{Events: 10, Bytes: 1 << 20}, 0, "a", "b")
+	w.publishVia(w.live[0], "1")
+	c := w.join(w.live[0], 0, tenant).subscribe(room, dict{})
+	call := c.send(wamp.Call, dict{}, wamp.ProcedureGetEvents, []any{c.subscription})
+	for _, name := range []string{"c", "d", "e"} {
+		w.Hold("b", "a")
+		w.Advance(100 * time.Millisecond)
+		w.boot(name)
+		w.Advance(600 * time.Millisecond)
+		w.Release("b", "a")
+		w.Run()
+	}
+	if m := c.await(call); !m.is(wamp.Result) || !m.complete() || len(m.texts()) != 1 {
+		t.Fatal(m)
+	}
+}
