@@ -55,7 +55,8 @@ func (w *Worker) onCall(slot uint32, m *codec.Message) {
 		return
 	}
 	if w.outgoingCalls.Pending(dealer.Slot(slot)) >= s.role.Calls {
-		if s.role.metaCalls > 0 && metaProcedures[wamp.UnsafeString(m.URI)] == nil {
+		if s.role.metaCalls > 0 && metaProcedures[wamp.UnsafeString(m.URI)] == nil &&
+			(route.HasHTTPProcedures(s.realm) || w.matchProcedure(s.realm, m.URI) != nil) { // other calls end at once, so they delay no drain
 			w.denyRequest(slot, m, wamp.ErrUnavailable, "this node is shutting down; reconnect and retry")
 			return
 		}

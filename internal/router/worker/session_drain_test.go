@@ -62,5 +62,6 @@ func TestDrainAllowsMetaCallsUntilGoodbye(t *testing.T) {
 	step(callee, `[70,1,{}]`, "[50,1,")
 	step(caller, `[48,3,{},"p"]`, "shutting down")
 	step(caller, `[48,4,{},"wamp.session.flush_testaments"]`, "[50,4,")
+	step(caller, `[48,5,{},"unknown"]`, wamp.ErrNoSuchProcedure)
 	step(callee, `[70,2,{}]`, wamp.CloseSystemShutdown)
 }
