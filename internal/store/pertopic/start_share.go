@@ -60,6 +60,16 @@ func (h *Histories) awaitsShare() bool {
 	return h.isStarting() && !h.startup.share.isOptional && !h.host.IsServing()
 }
 
+// digestWhileStarting returns the digest of this node's copy of a topic, or 0 if it has none or no longer waits for its share.
+func (h *Histories) digestWhileStarting(k Key) uint64 {
+	if h.awaitsShare() {
+		if t := h.store.Get(k); t != nil {
+			return t.digest()
+		}
+	}
+	return 0
+}
+
 // awaitShareCommit records that this node's disk lacks events of a peer at least until its next commit.
 func (h *Histories) awaitShareCommit(peer string) {
 	if h.awaitsShare() {

@@ -1,8 +1,11 @@
 package pertopic_test
 
 import (
+	"strings"
 	"testing"
 	"time"
+
+	"kleeblatt/chaos/simnode"
 )
 
 func TestRepairedOwnDiskSufficesWhileThePeerIsUnreachable(t *testing.T) {
@@ -39,4 +42,24 @@ func TestRepairedOwnDiskSufficesWhileThePeerIsUnreachable(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Each attempt of the peer repeats the events that b has, and ends with one that b refuses before it has committed those.
+func TestRepeatedEventsDoNotKeepAFullNodeUnready(t *testing.T) {
+	w := newDiskWorld(t)
+	w.events, w.option, w.syncedBudget["b"] = 3, map[string]int{"a": 1, "b": 1}, 48<<10
+	configure := w.Configure
+	w.Configure = func(c *simnode.Config) { configure(c); c.HistoryBatchBytes = 1 << 10 }
+	text := strings.Repeat("x", 10_000)
+	w.with("a", "b").publishVia(w.node("a"), text, text, text)
+	w.Advance(time.Second)
+	w.kill(w.node("b"))
+	w.publishVia(w.node("a"), text)
+	b := w.boot("b")
+	w.stall(b)
+	for range 300 {
+		w.Advance(100 * time.Millisecond)
+		w.finishCommit(b)
+	}
+	w.expectReady("b", true)
 }

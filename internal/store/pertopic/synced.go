@@ -104,18 +104,20 @@ func (h *Histories) ServeSyncedPush(from string, kind wire.RequestKind, body []b
 		respond(nil, false)
 		return
 	}
-	response, needsCommit := appendClock(nil, h.hybridClockMicros()), false
+	response, needsCommit, hasChanged := appendClock(nil, h.hybridClockMicros()), false, false
 	for _, s := range sections {
+		before := h.digestWhileStarting(s.Key)
 		// New events would displace older ones, which a full disk deletes without storing the new ones.
 		isStored := (len(s.records) == 0 || !h.host.DiskIsFailing()) && h.mergePushed(s)
 		if isStored && h.syncsTopic(s.Key) && !h.host.DiskIsFailing() {
 			needsCommit = true
+			hasChanged = hasChanged || h.digestWhileStarting(s.Key) != before
 		} else {
 			h.recordRefusal(from, s.Key, !isStored)
 			response = appendSection(response, topicSection{Key: s.Key})
 		}
 	}
-	if needsCommit && kind == wire.RequestSyncedHandover {
+	if hasChanged && kind == wire.RequestSyncedHandover { // each retry of a refused topic repeats the events that this node has
 		h.awaitShareCommit(from)
 	}
 	h.respondAfterCommit(needsCommit, response, respond)
