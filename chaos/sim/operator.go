@@ -127,6 +127,9 @@ func (r *storageRun) awaitSafety() {
 		f.safeAt = min(f.safeAt, r.world.now)
 	}
 	r.lastWaitBeganAt = x.beganAt
+	for _, h := range r.hosts {
+		h.isOnOwnDisk = h.isOnOwnDisk || h.acceptsClients()
+	}
 	if h := r.randomHostWhere(func(h *storageHost) bool { return h.isRunning() && !h.acceptsClients() }); h != nil {
 		r.reportUnrepaired("wait succeeds, although %s is not ready", h.name)
 	}
@@ -198,9 +201,27 @@ func (r *storageRun) startHost(h *storageHost) {
 func (r *storageRun) awaitReady(h *storageHost) {
 	if r.world.waitFor(nodesReadyTimeout, h.acceptsClients) {
 		r.state.checkServingNode(h.site)
+	} else if r.isTooSmallReplacement(h) {
+		r.counters.RaisedLimits++
+		r.currentFault().allowsNotices = true
+		h.budgets[syncedBudgetKey] *= 2
+		r.restart(h)
 	} else if h.isRunning() {
 		r.reportUnrepaired("%s is not ready: %s", h.name, h.process.simNode.Readiness().Reason)
 	}
+}
+
+// isTooSmallReplacement reports whether a node on a new disk asks for a higher limit, which the events may indeed require. Its
+// predecessor can have relied on stand-ins.
+func (r *storageRun) isTooSmallReplacement(h *storageHost) bool {
+	bytes := 0
+	for _, e := range r.events {
+		if e.topic.isSynced && e.ackedAt != 0 {
+			bytes += e.maxBytes()
+		}
+	}
+	return r.hasTightBudgets && h.isRunning() && !h.isOnOwnDisk && bytes > h.budgets[syncedBudgetKey]/2 &&
+		strings.Contains(h.process.simNode.Readiness().Reason, syncedBudgetKey)
 }
 
 // awaitLinks waits until a node that is new or may have been forgotten is linked to n peers. Until then, the others are right to

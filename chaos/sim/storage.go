@@ -60,6 +60,8 @@ type storageHost struct {
 	budgets        map[string]int // by configuration key; nil selects the defaults, which a run never reaches
 	alarms         alarm.Tracker  // of the current process
 	lacksHistories bool           // the node's configuration has no histories, or is about to lose them
+
+	isOnOwnDisk bool // the node has been ready on its current disk
 }
 
 func (h *storageHost) isRunning() bool { return h.process != nil }
@@ -115,6 +117,7 @@ func (r *storageRun) adoptSite(zoneName string) *storageHost {
 func (r *storageRun) nextZone() string { return r.zoneNames[len(r.hosts)%len(r.zoneNames)] }
 
 func (h *storageHost) installBlankDisk() {
+	h.isOnOwnDisk = false
 	h.disk = &cachedDisk{random: h.world.random, onSync: func([]durable.Record) {}}
 }
 
