@@ -372,8 +372,9 @@ func (m *Machine) appendLocalHeartbeat(now int64, w []byte) []byte {
 	if m.cfg.TableDigest != nil {
 		m.tableDigest = m.cfg.TableDigest()
 	}
-	// Request an outstanding echo when the link is idle, because the peer's next regular heartbeat would come too late.
-	wantsReply := !m.heartbeat.replyDue || m.activity.isIdle && m.failureDetector.awaitsUnrequestedEcho()
+	// Request an outstanding echo when the link is idle, because the peer's next regular heartbeat would come too late. The
+	// initiator always does, because its next heartbeat proves contact only with a new timestamp to echo.
+	wantsReply := !m.heartbeat.replyDue || m.activity.isIdle && (m.initiatesHeartbeats() || m.failureDetector.awaitsUnrequestedEcho())
 	v := heartbeatMsg{timestamp: now, tableVersion: m.tableVersion, tableDigest: m.tableDigest, wantsReply: wantsReply, stallTolerance: m.cfg.Health.stallTolerance}
 	if since := m.failureDetector.silentSince(m.supportsIdle()); since != 0 {
 		v.silenceNanos = max(now-since, 0)

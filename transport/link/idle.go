@@ -12,6 +12,8 @@ func (m *Machine) supportsIdle() bool {
 	return m.conns.current != nil && m.conns.current.protocolVersion >= minIdleLinkProtocol
 }
 
+func (m *Machine) initiatesHeartbeats() bool { return m.cfg.Self < m.cfg.Peer }
+
 // observeActivity checks at each heartbeat whether there has been traffic since the last one. It reads the lanes'
 // existing counters, so it costs nothing per frame.
 func (m *Machine) observeActivity(now int64) {
@@ -30,14 +32,13 @@ func (m *Machine) observeActivity(now int64) {
 // interval, so its heartbeat arrives first and the other node only responds. On idle links the times are multiples of
 // the interval, so that a node sends the heartbeats of all its links in one loop iteration.
 func (m *Machine) scheduleHeartbeat(now int64) {
-	initiatesHeartbeats := m.cfg.Self < m.cfg.Peer
 	m.activity.isIdle = m.supportsIdle() && m.state == Up && !m.activity.callsInFlight && !m.detachedLanes.hasAny() && now-m.activity.lastTrafficAt >= int64(idleTimeout)
 	switch {
-	case m.activity.isIdle && initiatesHeartbeats:
+	case m.activity.isIdle && m.initiatesHeartbeats():
 		m.heartbeat.nextDueAt = (now + int64(idleHeartbeatInterval+heartbeatInterval)) / int64(idleHeartbeatInterval) * int64(idleHeartbeatInterval)
 	case m.activity.isIdle:
 		m.heartbeat.nextDueAt = now + int64(idleHeartbeatInterval+2*heartbeatInterval)
-	case initiatesHeartbeats && m.supportsIdle():
+	case m.initiatesHeartbeats() && m.supportsIdle():
 		m.heartbeat.nextDueAt = now + int64(heartbeatInterval-heartbeatInterval/8)
 	default:
 		m.heartbeat.nextDueAt = now + int64(heartbeatInterval)

@@ -151,3 +151,23 @@ func TestClocksThatDriftApart(t *testing.T) {
 		t.Errorf("%d connections were closed as stalled", n)
 	}
 }
+
+// A node whose last contact is older cannot witness its peer's crash.
+func TestEveryIdleHeartbeatProvesContact(t *testing.T) {
+	for _, latency := range []time.Duration{time.Millisecond, 20 * time.Millisecond, 120 * time.Millisecond} {
+		s, a, b, _ := atRest(t, asNow)
+		random := rand.New(rand.NewPCG(1, uint64(latency)))
+		s.latency = func() int64 { return int64(latency) + random.Int64N(int64(latency)/4) }
+		var oldest int64
+		for i := range 200 {
+			[]*simNode{a, b}[i%2].input(Input{Kind: InData, Lane: 1, Event: true, Bytes: []byte("event")})
+			for range random.IntN(300) {
+				s.run(int64(20 * time.Millisecond))
+				oldest = max(oldest, s.now-a.m.ContactAt(), s.now-b.m.ContactAt())
+			}
+		}
+		if limit := idleHeartbeatInterval + 2*heartbeatInterval + latency; oldest > int64(limit) {
+			t.Errorf("with a latency of %v, the last contact was %v old, want at most %v", latency, time.Duration(oldest), limit)
+		}
+	}
+}
