@@ -127,12 +127,12 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 	case gapReasonCrashed:
 		return worst >= crashWithClosedSockets && d.faultJournal.mayHaveEnded(n.Node, n.receivedAt)
 	case gapReasonUnreachable:
-		return worst == severeFault || a.addressedToUnverifiedSession(n, from) || a.subscribedWhileSourceIsUnknown(n, from)
+		return worst == severeFault || a.addressedToUnverifiedSession(n, from) || a.subscribedWhileSourceIsUnknown(n, from) || a.subscribedAfterUnseenExit(n, from)
 	case gapReasonEvicted:
 		return worst == severeFault || graceExpired || d.replayBufferMayOverflow(n, from) || a.subscribedDuringFault(from, n.receivedAt)
 	case gapReasonNoStart:
 		return worst == severeFault || graceExpired || a.subscribedDuringFault(from, n.receivedAt) || n.precedesSubscriptionStart() || a.missedNodeJoin(n, from) || a.gapNodeRecentlyReturned(n, from) ||
-			a.confirmationTimedOut(n, from) || a.subscribedBeforeCrashWasKnown(n, from)
+			a.confirmationTimedOut(n, from) || a.subscribedAfterUnseenExit(n, from) || a.subscribedBeforeCrashWasKnown(n, from)
 	case gapReasonOutOfOrder:
 		return worst == severeFault || graceExpired || d.reconnectedDuringPartition(from, n.receivedAt) || d.resentAcrossSubscribe(n, from) || a.missedRetryOfEvictedEvent(n, from)
 	}
@@ -150,6 +150,23 @@ func (a *resumingClientApp) subscribedWhileSourceIsUnknown(n *receivedGapNotice,
 	return n.Node == "" && wasReported && slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
 		at := earliestNonZero(k.startedAt, k.endedAt)
 		return max(at-n.receivedAt, n.receivedAt-at) < a.checker.ledger.tolerances.messageDelivery
+	})
+}
+
+// subscribedAfterUnseenExit reports whether the application has recently subscribed while the notice's node was down, after an exit
+// that another fault may have hidden from its peers. They count such a node as unreachable until it returns.
+func (a *resumingClientApp) subscribedAfterUnseenExit(n *receivedGapNotice, from int64) bool {
+	d := a.checker
+	if n.Node == "" {
+		return false
+	}
+	exitedAt := d.faultJournal.incarnationAt(hostIndexOf(n.Node), from).exitedAt
+	if exitedAt == 0 || exitedAt >= from || d.worstFault(exitedAt-exitTimeTolerance, exitedAt+exitTimeTolerance) != severeFault {
+		return false
+	}
+	return slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
+		at := earliestNonZero(k.requestedAt, k.startedAt)
+		return at != 0 && at <= n.receivedAt && cmp.Or(k.startedAt, k.endedAt, n.receivedAt) >= from
 	})
 }
 
