@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"time"
+
+	"kleeblatt/gossip"
 )
 
 // Every gap notice needs a cause: a fault in the journal, or a limit that the client has exceeded. The table of faults
@@ -132,7 +134,7 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 		return worst == severeFault || graceExpired || d.replayBufferMayOverflow(n, from) || a.subscribedDuringFault(from, n.receivedAt)
 	case gapReasonNoStart:
 		return worst == severeFault || graceExpired || a.subscribedDuringFault(from, n.receivedAt) || n.precedesSubscriptionStart() || a.missedNodeJoin(n, from) || a.gapNodeRecentlyReturned(n, from) ||
-			a.confirmationTimedOut(n, from) || a.subscribedAfterUnseenExit(n, from) || a.subscribedBeforeCrashWasKnown(n, from)
+			a.confirmationTimedOut(n, from) || a.subscribedAfterUnseenExit(n, from) || a.subscribedBeforeCrashWasKnown(n, from) || n.precedesFirstLink(from)
 	case gapReasonOutOfOrder:
 		return worst == severeFault || graceExpired || d.reconnectedDuringPartition(from, n.receivedAt) || d.resentAcrossSubscribe(n, from) || a.missedRetryOfEvictedEvent(n, from)
 	}
@@ -194,6 +196,28 @@ func (a *resumingClientApp) gapNodeRecentlyReturned(n *receivedGapNotice, from i
 	})
 	return reported && n.Node != "" && slices.ContainsFunc(a.connections, func(x *resumingConnection) bool {
 		return x.joinedAt < from && isActiveAt(x.endStartedAt, n.receivedAt) && a.checker.ledger.faultLevel(x.node, hostIndexOf(n.Node), from, n.receivedAt) != faultLevelHealthy
+	})
+}
+
+// recordUnlinkedNodes updates unlinkedNodes until the subscription has started.
+func (k *keptSubscription) recordUnlinkedNodes(x *resumingConnection) {
+	conn, ok := x.conn.(*clientConn)
+	if !ok || k.startedAt != 0 || conn.process.hasExited {
+		return
+	}
+	for _, s := range conn.world.sites {
+		if p := s.process; p != nil && p.readyAt == 0 {
+			if peer, found := conn.process.simNode.Peer(s.name); !found || peer.Life != p.simNode.Life() || peer.State != gossip.Reachable {
+				k.unlinkedNodes = append(k.unlinkedNodes, s.name)
+			}
+		}
+	}
+}
+
+// precedesFirstLink reports whether all of the notice's subscriptions were made while its node was starting, and not reachable yet.
+func (n *receivedGapNotice) precedesFirstLink(from int64) bool {
+	return !slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
+		return !isActiveAt(k.startedAt, from) || !slices.Contains(k.unlinkedNodes, n.Node)
 	})
 }
 
