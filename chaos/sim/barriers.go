@@ -2,8 +2,6 @@ package sim
 
 import (
 	"time"
-
-	"kleeblatt/internal/wamp"
 )
 
 // This file checks barriers. If a request has x_barrier, or a client calls kleeblatt.barrier, and all reachable nodes
@@ -63,8 +61,8 @@ func (l *ledger) checkBarrier(s *session, r builtinResponse, requestedAt int64, 
 			reachablePeers++
 		}
 	}
-	if r.err == wamp.ErrTimeout && l.faultLevel(s.node, s.node, requestedAt, l.clock()) != faultLevelHealthy {
-		return false // the node itself was paused until the call timed out
+	if l.timedOutInPause(s, r, requestedAt) {
+		return false
 	}
 	if r.err != "" || acked > total || total < reachablePeers || total >= uint64(nodes) {
 		l.reportViolation(ruleBarrier, "the barrier of session %v reports %d of %d nodes (%s), but %d of %d peers were reachable", s, acked, total, r.err, reachablePeers, nodes-1)

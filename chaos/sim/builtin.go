@@ -45,6 +45,11 @@ func (s *session) onBuiltinResponse(m *codec.Message) bool {
 	return true
 }
 
+// timedOutInPause reports whether a call has timed out because the session's own node was paused.
+func (l *ledger) timedOutInPause(s *session, r builtinResponse, requestedAt int64) bool {
+	return r.err == wamp.ErrTimeout && l.faultLevel(s.node, s.node, requestedAt, l.clock()) != faultLevelHealthy
+}
+
 // dictValue returns the value of a key, or nil if v is not a dict or lacks the key.
 func dictValue(v any, key string) any {
 	d, _ := v.(codec.Dict)

@@ -31,7 +31,7 @@ func (rc *randomClient) explainThenSend() {
 	}
 	requestedAt := s.now()
 	s.callBuiltin("kleeblatt.cluster.explain", []any{uri}, nil, func(r builtinResponse) {
-		if s.state != sessionOpen || rc.randomClients.isStopped {
+		if s.state != sessionOpen || rc.randomClients.isStopped || rc.randomClients.ledger.timedOutInPause(s, r, requestedAt) {
 			return
 		}
 		if r.err != "" || len(r.args) == 0 || dictValue(r.args[0], "uri") != uri {
