@@ -40,6 +40,18 @@ func (w *World) hasFullLink() (isFull bool) {
 	return isFull
 }
 
+// recordBacklogAtExit counts a drain as a crash if large events still fill a link when its last step begins. That step takes at most a
+// second, so the replicas may never learn that their copies are final.
+func (p *process) recordBacklogAtExit() {
+	w := p.site.world
+	p.simNode.EachPeer(func(x *simnode.PeerView) {
+		if w.plan.has(withLargeEvents) && x.Path == link.Up && (x.Full || x.WindowBytes() >= w.params.linkInFlightBytes) {
+			w.logf("%v is to exit with a backlog of %d bytes for %s", p, x.WindowBytes(), x.Name)
+			p.shutdownIncident.faultSeverity = max(p.shutdownIncident.faultSeverity, crashWithClosedSockets)
+		}
+	})
+}
+
 // scheduleBeforeEnd calls f when the duration d remains of the run, even if its end is postponed meanwhile.
 func (w *World) scheduleBeforeEnd(d time.Duration, f func()) {
 	endsAt := w.endsAt

@@ -153,6 +153,7 @@ func (s *virtualSystem) RunAndWait(loop int, f func()) {
 		f()
 		if !p.isExiting && cluster.IsSealed(p.simNode.Cluster()) {
 			p.isExiting = true
+			p.recordBacklogAtExit()
 			if p.onExiting != nil {
 				p.onExiting()
 			}
