@@ -40,6 +40,24 @@ func (w *World) hasFullLink() (isFull bool) {
 	return isFull
 }
 
+// recordFullLink records a sample of one of the site's links. A saturated link has short breaks, so a sample covers the adjacent ones.
+func (s *site) recordFullLink(x *simnode.PeerView) {
+	const margin = int64(2 * internalCheckInterval)
+	if w := s.world; x.Path == link.Up && x.Full && w.plan.has(withLargeEvents) {
+		s.fullLinkPeriods.add(timePeriod{w.now - margin, w.now + margin})
+	}
+}
+
+// backlogEnd implements ledger.backlogEnd.
+func (w *World) backlogEnd(node int, at int64) int64 {
+	for _, x := range w.sites[node].fullLinkPeriods.finishedPeriods {
+		if x.from <= at && at < x.until {
+			return x.until
+		}
+	}
+	return at
+}
+
 // recordBacklogAtExit counts a drain as a crash if large events still fill a link when its last step begins. That step takes at most a
 // second, so the replicas may never learn that their copies are final.
 func (p *process) recordBacklogAtExit() {

@@ -174,7 +174,7 @@ func (l *ledger) classifyMissingEvent(p *publication, sub *subscription) faultLe
 	stillSubscribedAt := func(at int64) bool {
 		return isActiveAt(sub.endedAt, at) && isActiveAt(sub.unsubscribedAt, at) && at <= l.clock()
 	}
-	until := l.clientReadDeadline(sub.session, p.sentAt, p.sentAt+l.tolerances.messageDelivery)
+	until := l.clientReadDeadline(sub.session, p.sentAt, l.deliveryDeadline(p))
 	since := sub.grantedAt
 	if a != b {
 		// After a period in which frames may have been lost, the routing tables of both nodes need some seconds to
@@ -200,7 +200,7 @@ func (l *ledger) classifyMissingEvent(p *publication, sub *subscription) faultLe
 	before := p.sentAt - l.tolerances.faultRecovery - l.tolerances.tablePropagation
 	knownAtOnce := l.faultLevel(a, b, since, since+l.tolerances.tablePropagation) == faultLevelHealthy
 	knownBefore := since <= before && l.faultLevel(a, b, before, before+l.tolerances.tablePropagation) == faultLevelHealthy
-	deliveryDeadline := max(l.frameDeliveryDeadline(a, b, p.sentAt), p.sentAt+l.tolerances.messageDelivery) // a later fault shortens no deadline
+	deliveryDeadline := max(l.frameDeliveryDeadline(a, b, p.sentAt), l.deliveryDeadline(p)) // a later fault shortens no deadline
 	until = l.clientReadDeadline(sub.session, p.sentAt, deliveryDeadline)
 	if !knownAtOnce && !knownBefore || l.faultLevel(a, b, p.sentAt, until) == faultLevelLossy {
 		return faultLevelDegraded
@@ -209,6 +209,11 @@ func (l *ledger) classifyMissingEvent(p *publication, sub *subscription) faultLe
 		return faultLevelHealthy
 	}
 	return faultLevelLossy
+}
+
+// deliveryDeadline returns the time by which a publication must have arrived if there is no fault.
+func (l *ledger) deliveryDeadline(p *publication) int64 {
+	return l.backlogEnd(p.session.node, p.sentAt) + l.tolerances.messageDelivery
 }
 
 // frameDeliveryDeadline returns the time by which a frame sent between nodes a and b at the given time must have arrived. That is
@@ -239,5 +244,5 @@ func (l *ledger) reachedRouter(p *publication) bool {
 	if s.endedAt != 0 && p.confirmedAt == 0 && s.stalledWithin(p.sentAt, s.endedAt) {
 		return false // a node stops reading from a session whose own outbox is full
 	}
-	return p.ackedAt != 0 || s.leftWithGoodbye || s.endedAt == 0 || isActiveAt(s.endedAt, max(p.sentAt+l.tolerances.messageDelivery, l.frameDeliveryDeadline(s.node, s.node, p.sentAt)))
+	return p.ackedAt != 0 || s.leftWithGoodbye || s.endedAt == 0 || isActiveAt(s.endedAt, max(l.deliveryDeadline(p), l.frameDeliveryDeadline(s.node, s.node, p.sentAt)))
 }

@@ -89,6 +89,7 @@ func (c *internalsChecker) checkLink(p, peer *process) {
 		delete(c.links, key)
 		return
 	}
+	p.site.recordFullLink(&x)
 	r := c.links[key]
 	if r == nil {
 		r = &linkRecord{workingSince: w.now, lastDownAt: w.now - int64(internalCheckInterval), lastAudibleAt: w.now}

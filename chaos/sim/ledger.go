@@ -27,6 +27,8 @@ type ledger struct {
 	faultLevel func(a, b int, from, until int64) faultLevel
 	// mayBeDelayed reports whether a fault may have delayed messages between two nodes, even if they did not notice.
 	mayBeDelayed func(a, b int, from, until int64) bool
+	// backlogEnd returns until when a node's full links may hold up a message that a client has sent to it at the given time.
+	backlogEnd func(node int, at int64) int64
 	// lastLossPeriodEnd returns the end of the last period in which frames between two nodes may have been lost, among the
 	// periods that began before the given time. It returns 0 if there is none.
 	lastLossPeriodEnd func(a, b int, at int64) int64
@@ -222,6 +224,7 @@ func newLedger(clock func() int64) *ledger {
 		subscriptionIDByPattern: map[pattern]uint64{}, registrationIDByPattern: map[pattern]uint64{},
 		wasUpToDate:             func(int, int64, int64) bool { return true },
 		mayBeDelayed:            func(int, int, int64, int64) bool { return false },
+		backlogEnd:              func(_ int, at int64) int64 { return at },
 		hasDuplicateName:        func(string) bool { return false },
 		leftGracefully:          func(int, int64, int64) bool { return false },
 		metaEventPublicationIDs: map[metaEventKey]uint64{}, sessionsByID: map[uint64]*session{}, registrations: map[pattern][]*registration{},

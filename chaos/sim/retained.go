@@ -154,7 +154,7 @@ func (l *ledger) mayHavePublishedLatest(p *publication, s *session) bool {
 // enough time for p to spread, no fault that could have stopped p from spreading, and no exit of the node since p was
 // published.
 func (l *ledger) hasLearnedRetained(p *publication, node int, at int64) bool {
-	spreadDeadline := p.sentAt + l.tolerances.tablePropagation
+	spreadDeadline := l.backlogEnd(p.session.node, p.sentAt) + l.tolerances.tablePropagation
 	return spreadDeadline <= at && l.reachedRouter(p) && l.faultLevel(p.session.node, node, p.sentAt-l.tolerances.faultRecovery, spreadDeadline) == faultLevelHealthy && !l.processEnded(node, p.sentAt, at)
 }
 
