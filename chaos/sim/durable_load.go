@@ -203,16 +203,26 @@ func (c *jsonClient) onMessage(msg []byte) {
 // callback.
 func (c *jsonClient) readRetained(done func(map[string]int)) {
 	c.request(func([]any) {
-		c.request(func([]any) { // the retained events arrive before the result of this call
-			got := map[string]int{}
-			for _, e := range c.events {
-				if details := e[3].(map[string]any); details["retained"] == true {
-					got[details["topic"].(string)] = firstArgumentAsInt(e[4])
-				}
-			}
-			done(got)
-		}, wamp.Call, `{},%q,["none."]`, wamp.ProcedureRetainedList)
+		c.awaitRetained(c.conn.world.now+int64(callTimeout), done)
 	}, wamp.Subscribe, `{"match":"prefix","get_retained":true},%q`, stateTopicPrefix)
+}
+
+// awaitRetained makes a call whose result follows the retained events. A node in quarantine withholds those and refuses the call,
+// so the client retries until the deadline.
+func (c *jsonClient) awaitRetained(deadline int64, done func(map[string]int)) {
+	c.request(func(reply []any) {
+		if w := c.conn.world; reply[0] == float64(wamp.Error) && reply[4] == wamp.ErrUnavailable && w.now < deadline {
+			w.scheduleAfter(100*time.Millisecond, func() { c.awaitRetained(deadline, done) })
+			return
+		}
+		got := map[string]int{}
+		for _, e := range c.events {
+			if details := e[3].(map[string]any); details["retained"] == true {
+				got[details["topic"].(string)] = firstArgumentAsInt(e[4])
+			}
+		}
+		done(got)
+	}, wamp.Call, `{},%q,["none."]`, wamp.ProcedureRetainedList)
 }
 
 // historyResult is the result of wamp.subscription.get_events.
