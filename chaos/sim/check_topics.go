@@ -113,7 +113,7 @@ func (c *historyChecker) checkTimestamps(x *historyRead) {
 		case e.timestamp < e.firstSentAt-wallClockTolerance:
 			c.reportViolation("%v dates %v %v before its publication", x, e, time.Duration(e.firstSentAt-e.timestamp))
 		case e.timestamp > x.order().recordedBy(e.historyEvent)+wallClockTolerance && !(e.hasUncertainOrder && e.attemptCount > 1):
-			c.reportViolation("%v returns a late copy of %v: %v", x, e, x.payloadIndexes())
+			c.reportViolation("%v returns a late copy of %v, dated %v after its publication: %v", x, e, time.Duration(e.timestamp-e.firstSentAt), x.payloadIndexes())
 		default:
 			countIf(&c.counters.RetriesChecked, e.ackedAt != 0 && e.lastSentAt > e.ackedAt)
 		}
