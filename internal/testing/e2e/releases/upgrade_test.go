@@ -262,7 +262,8 @@ func linkResumes(t *testing.T, r e2e.Release) {
 		for i := range n {
 			e2e.Publish(t, w.at[other], "com.news", i)
 		}
-		e2e.Eventually(t, p.Name+" is away", func() bool { return other.State(p) == "suspect" })
+		// A node that has just stalled tolerates a longer silence. Membership may report the failure first, so "suspect" can be skipped.
+		e2e.Eventually(t, p.Name+" is away", func() bool { return slices.Contains([]string{"suspect", "hidden"}, other.State(p)) })
 		p.Signal(syscall.SIGCONT)
 		for i := range n {
 			if got := e2e.NextEvent(t, w.heard[p]); got != fmt.Sprint("[", i, "]") {
