@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"slices"
 	"time"
 
 	"kleeblatt/internal/auth"
@@ -142,38 +141,6 @@ func (hs *historyScenario) scheduleLateCopy(a *historyAttempt) {
 			a.sendLateCopy(s)
 		}
 	})
-}
-
-// mayStampByLaterClock reports whether a node has been absent since h started, and h has no correct peer to outvote a fast clock.
-func (hs *historyScenario) mayStampByLaterClock(h *historyHost, at int64) bool {
-	isAbsent := func(peer *historyHost) bool {
-		n := len(peer.exitTimes)
-		return !peer.isRunning() && n > 0 && peer.exitTimes[n-1] < h.process.startedAt
-	}
-	isCorrectPeer := func(peer *historyHost) bool {
-		return peer != h && peer != hs.skewedHost && hs.linkedSince(h, peer, at-int64(time.Second))
-	}
-	return hs.clockSkew > 0 && h.isRunning() && hs.countHosts(isAbsent) > 0 && hs.countHosts(isCorrectPeer) == 0
-}
-
-// recordClockFaults logs whether the wrong clock may affect an attempt.
-func (hs *historyScenario) recordClockFaults(a *historyAttempt) {
-	if !hs.clockWasSkewed {
-		return
-	}
-	clockError := hs.clockErrorOf(hs.hostAt(a.site), a.sentAt)
-	if hs.mayStampByLaterClock(hs.hostAt(a.site), a.sentAt) {
-		clockError = hs.clockSkew
-	}
-	if clockError != 0 {
-		a.event.clockError = clockError
-	} else if !hs.readMayBeIncomplete(a.sentAt) {
-		return
-	}
-	for _, e := range append(slices.Clip(a.predecessors), a.event) {
-		e.hasUncertainOrder = true
-		e.orderedAfter = min(e.orderedAfter, a.receipt.orderedAfter)
-	}
 }
 
 // checkNotRecordedDetail checks that PUBLISHED reports exactly the oversized events of publishers that use x_once.
