@@ -5,6 +5,9 @@ import (
 	"time"
 
 	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/router/wire"
+
+	"github.com/tinylib/msgp/msgp"
 )
 
 func TestRetainedEventsSurviveOneWrongClockWhileANodeIsAbsent(t *testing.T) {
@@ -24,4 +27,24 @@ func TestRetainedEventsSurviveOneWrongClockWhileANodeIsAbsent(t *testing.T) {
 			w.expect("", 0, 1, 2)
 		})
 	}
+}
+
+func TestFailedClockReadingIsRepeatedInTheFirstMinute(t *testing.T) {
+	t.Parallel()
+	w := newExpiryWorld(t, time.Hour, nil, "a")
+	w.retain(0, "t.1", "kept", "")
+	mesh := w.Nodes[0].Cluster().Mesh()
+	mesh.RemoveHandler(wire.RequestSettingsChecksums)
+	w.add("b", yearsAhead)
+	w.Advance(10 * time.Second)
+	w.expect("", 1)
+
+	mesh.Handle(wire.RequestSettingsChecksums, func(_ string, _ []byte, respond func([]byte, bool)) {
+		wall := today + time.Duration(w.Now)
+		respond(msgp.AppendMapHeader(msgp.AppendInt64(nil, wall.Milliseconds()), 0), true)
+	})
+	b := w.Nodes[1]
+	b.Later(0, func() { b.Cluster().CompareSettings(false) })
+	w.Advance(time.Second)
+	w.expect("kept", 0, 1)
 }

@@ -133,11 +133,12 @@ type peerClockAndSettings struct {
 }
 
 // CompareSettings compares this node's clock and settings with those of the reachable peers. Unless the argument is
-// true, it skips the peers that matched within settingsRecheckInterval.
+// true, it skips the peers whose clock is known, for settingsRecheckInterval after this node's start and after each match.
 func (c *Cluster) CompareSettings(all bool) {
 	now := c.Now()
 	for m := range c.Members {
-		if m.state != gossip.Reachable || !all && now-m.clockAndSettings.lastMatchedAt < settingsRecheckInterval {
+		isDue := all || m.clockReportedBy != m.incarnation() || now-m.clockAndSettings.lastMatchedAt >= settingsRecheckInterval
+		if m.state != gossip.Reachable || !isDue {
 			continue
 		}
 		m.requestClockAndSettings(func(response []byte) {
