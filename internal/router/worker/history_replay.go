@@ -16,6 +16,7 @@ const maxReplayedKeys = 256
 
 // recordReplayedEvent notifies a subscriber's calls of kleeblatt.session.last that its replay has delivered an event.
 func (h *historyReads) recordReplayedEvent(to subscriber, f *wire.Frame) {
+	h.lastEvents.recentArrivals.Add(h.epoch+h.worker.now/1e6, f)
 	reads := h.worker.eventRecovery.readScheduler.bySession[to.session]
 	if reads == nil || wire.IsHeldCopy(f) {
 		return

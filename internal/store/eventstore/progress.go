@@ -57,6 +57,12 @@ func (s *Store) HasPassed(r *SessionReader, k wire.PublicationKey) bool {
 	return x != nil && k.N <= x.highestDeliveredSeq
 }
 
+// IsLost reports whether a source is unknown, or has become unreachable without shutting down.
+func (s *Store) IsLost(source wire.Source) bool {
+	f := s.feedOf(source)
+	return f == nil || !f.sourceHasShutDown && (!f.node.Up || f.node.Ended)
+}
+
 // IsReplayBehind reports whether the subscription with this id has yet to catch up with a source that has confirmed ticket.
 func (r *SessionReader) IsReplayBehind(id uint64, ticket ConfirmationSerial) bool {
 	r.applyPendingUpdates()

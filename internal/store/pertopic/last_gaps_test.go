@@ -93,3 +93,58 @@ func TestLastHasAnEventThatItsSuccessorHasOvertaken(t *testing.T) {
 	w.Advance(time.Second)
 	expect(t, c.got, "0", "1", "2")
 }
+
+// The event reaches the subscriber's worker but no history, so the subscription will discard its retry.
+func TestLastAfterACrashBetweenDeliveryAndRecording(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct{ isKept, crashesDuringRead, publishesDuringRead bool }{
+		"plain":                       {},
+		"kept":                        {isKept: true},
+		"crash during the read":       {crashesDuringRead: true},
+		"publication during the read": {crashesDuringRead: true, publishesDuringRead: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, route.TopicLimits{Events: 50, Bytes: 1 << 20}, 0, "a", "b", "c", "d")
+			replicas, others := w.roles()
+			reader, source := others[0], others[1]
+			pub, c := w.join(source, 0, tenant), w.join(reader, 0, tenant)
+			if test.isKept {
+				c.keep()
+			} else {
+				c.subscribe(room, dict{})
+			}
+			for _, n := range replicas {
+				w.Hold(source.Name(), n.Name())
+			}
+			once := dict{"acknowledge": true, "x_once": []any{"stream", 1}}
+			if !test.publishesDuringRead {
+				pub.send(wamp.Publish, once, room, []string{"1"})
+				w.Run()
+			}
+			startRead := func() { c.sendLast(10) }
+			if test.crashesDuringRead {
+				startRead = c.sendLastUntilConfirmed(reader)
+			}
+			if test.publishesDuringRead {
+				pub.send(wamp.Publish, once, room, []string{"1"})
+				w.Run()
+			}
+			w.kill(source)
+			if !test.crashesDuringRead {
+				w.declareDead(source)
+			}
+			startRead()
+			past := c.await(c.lastCall)
+
+			pub.connect(replicas[0], 0, tenant)
+			pub.publish(room, "1", once)
+			w.Advance(time.Second)
+			if past.complete() || test.publishesDuringRead {
+				expect(t, c.got, "0", "1")
+			}
+			if m := w.join(reader, 0, tenant).subscribe(room, dict{}).last(10); !m.complete() || len(m.texts()) != 2 {
+				t.Errorf("after the retry: %q with the details %v", m.texts(), m[2])
+			}
+		})
+	}
+}
