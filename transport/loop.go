@@ -113,6 +113,7 @@ type optionalHandlers struct {
 	inflation    Inflation
 	linkActivity LinkActivity
 	overload     Overload
+	unreadInput  UnreadInput
 	workload     Workload // never nil
 }
 

@@ -210,6 +210,10 @@ func (l *loop) handleEvent(e pollEvent) {
 		return
 	}
 	if e.eventMask&unix.EPOLLOUT != 0 {
+		if e.eventMask&(unix.EPOLLERR|unix.EPOLLHUP) != 0 && l.collectsUnreadInput(c) {
+			l.closeAfterReset(c, socketError(int(c.fd)))
+			return
+		}
 		if l.onWritable(c); c.state == stateDead {
 			return
 		}
@@ -226,7 +230,7 @@ func (l *loop) handleEvent(e pollEvent) {
 	case e.eventMask&(unix.EPOLLERR|unix.EPOLLHUP) != 0:
 		// The loop is not reading from this socket, so no read will detect the error, and epoll would report it
 		// forever.
-		l.closeNow(c, socketError(int(c.fd)))
+		l.closeAfterReset(c, socketError(int(c.fd)))
 	}
 }
 

@@ -283,7 +283,7 @@ func (l *loop) writeRanges(c *conn, head uint32) {
 			n, err = writevFD(int(c.fd), l.arena.iovecs)
 		}
 		l.counters.writeCount++
-		if err != nil {
+		if err != nil && !l.postponesWriteError(c) {
 			l.closeNow(c, err)
 			return
 		}

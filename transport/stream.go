@@ -308,6 +308,9 @@ func (l *loop) onStreamWriteDone(m *loopCommand) {
 	s.writeBuffers = s.writeBuffers[:0]
 	s.writtenBufferCount = 0
 	if m.err != nil {
+		if l.collectsUnreadInput(c) && !c.acceptsInput() && len(c.pendingInput)+len(s.unconsumedInput) > 0 {
+			l.optionalHandlers.unreadInput.ReceivedBeforeReset(c.id(), nil, false)
+		}
 		l.closeNow(c, withoutAddresses(m.err))
 		return
 	}

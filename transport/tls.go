@@ -266,7 +266,7 @@ func (l *loop) writeCiphertext(c *conn, s *tlsAdapter, plainBytes int) bool {
 	if s.unsentCiphertext == nil {
 		n, err := writeFD(int(c.fd), b)
 		l.counters.writeCount++
-		if err != nil {
+		if err != nil && !l.postponesWriteError(c) {
 			l.closeNow(c, err)
 			return false
 		}

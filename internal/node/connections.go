@@ -8,8 +8,9 @@ import (
 
 // The optional interfaces through which the transport applies its limits per session.
 var (
-	_ transport.Owners    = (*executor)(nil)
-	_ transport.Inflation = (*executor)(nil)
+	_ transport.Owners      = (*executor)(nil)
+	_ transport.Inflation   = (*executor)(nil)
+	_ transport.UnreadInput = (*executor)(nil)
 )
 
 // Owner implements transport.Owners.
@@ -22,6 +23,14 @@ func (e *executor) MessageLimit(c transport.ConnID) int { return e.worker.Messag
 // units of transport.InflationStep. Each unit counts as one more message against the session's rate limit.
 func (e *executor) Inflated(c transport.ConnID, steps int) {
 	e.Step(worker.Input{Kind: worker.InMessageDecompressed, Conn: worker.Conn(c), ID: uint64(steps)})
+}
+
+// ReceivedBeforeReset implements transport.UnreadInput.
+func (e *executor) ReceivedBeforeReset(c transport.ConnID, messages [][]byte, isComplete bool) {
+	dropped := worker.QueueUnreadMessages(e.worker, worker.Conn(c), messages)
+	if dropped > 0 || !isComplete {
+		e.node.clientLog.LogUnreadMessages(dropped, e.clientOf(c))
+	}
 }
 
 // ReceivedPrefix implements transport.Inflation.

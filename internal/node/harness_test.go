@@ -202,6 +202,7 @@ func stats(n *Node) (sum worker.Stats) {
 			sum.CallsPending += s.CallsPending
 			sum.InvocationsPending += s.InvocationsPending
 			sum.EventsDropped += s.EventsDropped
+			sum.UnreadDropped += s.UnreadDropped
 			sum.SlowClosed += s.SlowClosed
 			sum.Pauses += s.Pauses
 			sum.Violations += s.Violations

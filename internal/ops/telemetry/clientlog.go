@@ -88,6 +88,14 @@ func (l ClientLog) LogDenial(d worker.Denial, c *Client) {
 		"authid", logsample.Truncate(auth.LoggedAuthID(d.AuthID), maxClientTextBytes), "realm", d.Realm, "address", c.String(), "session", d.Session)
 }
 
+// LogUnreadMessages logs that at least count messages of a client were dropped with its connection.
+func (l ClientLog) LogUnreadMessages(count int, c *Client) {
+	const message = "a client's waiting messages were dropped: its connection was reset"
+	if l.Sampler.Allow(slog.LevelWarn, message, c.addressKey(), "") {
+		l.Log.Warn(message, "at_least", count, "address", c.String(), "remedy", "wait for an acknowledgement or GOODBYE before closing")
+	}
+}
+
 // LogAdminRejection logs a request to the admin port that had no valid token. The error parameter is not nil if the node
 // could not read its token file.
 func (l ClientLog) LogAdminRejection(from string, tokenReadErr error) {
