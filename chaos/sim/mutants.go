@@ -137,7 +137,7 @@ var mutants = []mutant{
 	{"internal/store/eventstore/listing.go", " && m.Slot != startingSlot", "", "a restarted node does not learn of its earlier kept subscriptions"},
 	{"internal/store/eventstore/reader.go", "		c.advanceTo(rec.number-1, fromSource)\n", "", "swarm: two replays wait for each other"},
 	{"internal/cluster/metaevents.go", "m != nil && m.hiddenState.isReportedUp", "m != nil && false", "on_partition lists a returning node after its on_up"},
-	{"internal/store/eventstore/reader.go", "if sourceWasQuiet {", "if sourceWasQuiet && false {", "skipping a source without events is reported as a gap"},
+	{"internal/store/eventstore/reader.go", "		r.stopSkippingQuietSubscriptions(c, p, result)\n", "", "skipping a source without events is reported as a gap"},
 	{"transport/link/flush.go", " || m.activity.isIdle && (m.initiatesHeartbeats() || m.failureDetector.awaitsUnrequestedEcho())\n", "\n", "swarm: a link that becomes idle does not request its outstanding echo"},
 	{"transport/link/idle.go", "mayBeIdle := m.supportsIdle() && m.conns.isOpen()", "mayBeIdle := m.supportsIdle()", "a peer that fails while its connection is replaced is not suspected"},
 	{"internal/cluster/mesh/peer.go", "InCredit})\n	}\n	m.requests.failRequestsTo(p)\n", "InCredit})\n	}\n", "swarm: the requests of a replaced link wait for their timeouts"},
