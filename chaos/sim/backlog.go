@@ -58,14 +58,13 @@ func (w *World) backlogEnd(node int, at int64) int64 {
 	return at
 }
 
-// recordBacklogAtExit counts a drain as a crash if large events still fill a link when its last step begins. That step takes at most a
-// second, so the replicas may never learn that their copies are final.
+// recordBacklogAtExit records whether large events still fill a link when the last step of a drain begins.
 func (p *process) recordBacklogAtExit() {
 	w := p.site.world
 	p.simNode.EachPeer(func(x *simnode.PeerView) {
 		if w.plan.has(withLargeEvents) && x.Path == link.Up && (x.Full || x.WindowBytes() >= w.params.linkInFlightBytes) {
 			w.logf("%v is to exit with a backlog of %d bytes for %s", p, x.WindowBytes(), x.Name)
-			p.shutdownIncident.faultSeverity = max(p.shutdownIncident.faultSeverity, crashWithClosedSockets)
+			p.exitsWithBacklog = true
 		}
 	})
 }

@@ -39,7 +39,11 @@ func (p *process) drain(timeout time.Duration) {
 	w.aimer.onTransition(processLeaving, p.site)
 	delay := pickRandom(w.random, []time.Duration{0, 0, min(timeout/8, time.Second)})
 	w.logf("%v leaves within %v, after a delay of %v", p, timeout, delay)
+	expiresAt := w.now + int64(timeout)
 	p.system.run(func() { node.DrainCore(p.simNode.Core, timeout, delay) }, func() {
+		if p.exitsWithBacklog && w.now >= expiresAt { // the replicas may never learn that their copies are final
+			p.shutdownIncident.faultSeverity = max(p.shutdownIncident.faultSeverity, crashWithClosedSockets)
+		}
 		p.shutdownComplete = true
 		p.kill()
 	})

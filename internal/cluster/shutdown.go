@@ -12,14 +12,19 @@ import (
 // In a graceful shutdown, the node calls Leave while it still serves clients. When the clients have disconnected, it calls
 // FinishHandover and then Seal. It exits once Retired returns true.
 
-// FinalReplicationTimeout is the longest time that a node that is shutting down waits for its replicas to confirm its last events.
+// FinalReplicationTimeout is how long a node that is shutting down waits for its replicas to confirm its last events, apart from
+// ExtendSeal.
 const FinalReplicationTimeout = time.Second
+
+// sealExtensionStep is the step by which that wait is extended.
+const sealExtensionStep = int64(50 * time.Millisecond)
 
 // finalReplicationWait is the state of a node that is shutting down, and waits for its replicas to confirm its last
 // events before it closes its links.
 type finalReplicationWait struct {
-	deadline       int64 // when the node stops waiting for its replicas; 0 if it is not waiting
-	pendingWorkers int   // the number of workers that have not yet reported route.OpEventStoreSealed
+	deadline         int64 // when the node stops waiting for its replicas; 0 if it is not waiting
+	pendingWorkers   int   // the number of workers that have not yet reported route.OpEventStoreSealed
+	extendedDeadline int64 // see ExtendSeal
 
 	announcementTimeout int64 // how much longer the node waits for its peers to confirm the outcome of an incomplete handover
 	isAnnouncingOutcome bool
@@ -84,17 +89,31 @@ func (c *Cluster) Seal(timeout time.Duration) {
 	c.flushRoster()
 }
 
+// ExtendSeal lets the wait of Seal last up to the given timeout while the replicas lack kept events.
+func ExtendSeal(c *Cluster, timeout time.Duration) {
+	c.finalReplication.extendedDeadline = c.Now() + int64(timeout)
+}
+
+// IsCopyingKeptEvents reports whether a sealed node still waits for its replicas to confirm its kept events.
+func IsCopyingKeptEvents(c *Cluster) bool {
+	return c.finalReplication.deadline != 0 && c.finalReplication.pendingWorkers > 0 && c.roster.Topics() > 0
+}
+
 // IsSealed reports whether Seal has been called.
 func IsSealed(c *Cluster) bool { return c.finalReplication.announcementTimeout != 0 }
 
 func (c *Cluster) endReplicaWaitAndShutDownLinks() {
 	w := &c.finalReplication
+	if !w.isAnnouncingOutcome && IsCopyingKeptEvents(c) && c.Now() < w.extendedDeadline {
+		w.deadline = c.Now() + sealExtensionStep
+		return
+	}
 	if !w.isAnnouncingOutcome && c.shutdownHandover.conclude() {
 		w.isAnnouncingOutcome = true
 		w.deadline = c.Now() + w.announcementTimeout
 		return
 	}
-	if w.pendingWorkers > 0 && c.roster.Topics() > 0 {
+	if IsCopyingKeptEvents(c) {
 		c.log.Warn("a replica has not confirmed the last kept events in time; subscribers may get a gap notice")
 	}
 	w.deadline = 0
