@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"kleeblatt/gossip"
 )
 
 // Every gap notice needs a cause: a fault in the journal, or a limit that the client has exceeded. The table of faults
@@ -32,8 +30,6 @@ const (
 	smallEventBytes     = 256
 	// resumeGraceMargin allows for the time between a client's SUBSCRIBE and its effect on other nodes.
 	resumeGraceMargin = int64(time.Second)
-	// maxConfirmationWait is how long a kept subscription waits for the reachable nodes, according to docs/reference/limits.md.
-	maxConfirmationWait = int64(3 * time.Second)
 )
 
 func (d *deliveryChecker) checkGapNotices() {
@@ -131,10 +127,9 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 	case gapReasonUnreachable:
 		return worst == severeFault || a.addressedToUnverifiedSession(n, from) || a.subscribedWhileSourceIsUnknown(n, from) || a.subscribedAfterUnseenExit(n, from)
 	case gapReasonEvicted:
-		return worst == severeFault || graceExpired || d.replayBufferMayOverflow(n, from) || a.subscribedDuringFault(from, n.receivedAt)
+		return worst == severeFault || graceExpired || d.replayBufferMayOverflow(n, from) || worst >= shortPartition && a.subscribedWhileUnreachable(n, from)
 	case gapReasonNoStart:
-		return worst == severeFault || graceExpired || a.subscribedDuringFault(from, n.receivedAt) || n.precedesSubscriptionStart() || a.missedNodeJoin(n, from) || a.gapNodeRecentlyReturned(n, from) ||
-			a.confirmationTimedOut(n, from) || a.subscribedAfterUnseenExit(n, from) || a.subscribedBeforeCrashWasKnown(n, from) || n.precedesFirstLink(from)
+		return worst == severeFault || graceExpired || a.mayLackStart(n, from)
 	case gapReasonOutOfOrder:
 		return worst == severeFault || graceExpired || d.reconnectedDuringPartition(from, n.receivedAt) || d.resentAcrossSubscribe(n, from) || a.missedRetryOfEvictedEvent(n, from)
 	}
@@ -187,46 +182,6 @@ func (a *resumingClientApp) addressedToUnverifiedSession(n *receivedGapNotice, f
 	})
 }
 
-// gapNodeRecentlyReturned reports whether the node named in the gap notice had earlier been reported as unreachable, and had no
-// link to the subscriber's node until recently. Such a delay is legitimate, because membership can be slow to report a
-// returning node.
-func (a *resumingClientApp) gapNodeRecentlyReturned(n *receivedGapNotice, from int64) bool {
-	reported := slices.ContainsFunc(a.gapNotices, func(o *receivedGapNotice) bool {
-		return o.Reason == gapReasonUnreachable && o.Node == n.Node && o.receivedAt < from
-	})
-	return reported && n.Node != "" && slices.ContainsFunc(a.connections, func(x *resumingConnection) bool {
-		return x.joinedAt < from && isActiveAt(x.endStartedAt, n.receivedAt) && a.checker.ledger.faultLevel(x.node, hostIndexOf(n.Node), from, n.receivedAt) != faultLevelHealthy
-	})
-}
-
-// recordUnlinkedNodes updates unlinkedNodes until the subscription has started.
-func (k *keptSubscription) recordUnlinkedNodes(x *resumingConnection) {
-	conn, ok := x.conn.(*clientConn)
-	if !ok || k.startedAt != 0 || conn.process.hasExited {
-		return
-	}
-	for _, s := range conn.world.sites {
-		if p := s.process; p != nil && p.readyAt == 0 {
-			if peer, found := conn.process.simNode.Peer(s.name); !found || peer.Life != p.simNode.Life() || peer.State != gossip.Reachable {
-				k.unlinkedNodes = append(k.unlinkedNodes, s.name)
-			}
-		}
-	}
-}
-
-// precedesFirstLink reports whether all of the notice's subscriptions were made while its node was starting, and not reachable yet.
-func (n *receivedGapNotice) precedesFirstLink(from int64) bool {
-	return !slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
-		return !isActiveAt(k.startedAt, from) || !slices.Contains(k.unlinkedNodes, n.Node)
-	})
-}
-
-// precedesSubscriptionStart reports whether a gap notice concerns only subscriptions whose subscribe call had not returned yet. If
-// the first resume of such a subscription was interrupted, the client's position is older than the subscription.
-func (n *receivedGapNotice) precedesSubscriptionStart() bool {
-	return !slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool { return k.startedAt != 0 && k.startedAt < n.receivedAt })
-}
-
 // replayBufferMayOverflow reports whether the events that the notice's node published after the given time may have exceeded the
 // limits of its replay buffers.
 func (d *deliveryChecker) replayBufferMayOverflow(n *receivedGapNotice, from int64) bool {
@@ -243,67 +198,6 @@ func (d *deliveryChecker) replayBufferMayOverflow(n *receivedGapNotice, from int
 			}
 		}
 		return bytes > replayBufferBytes
-	})
-}
-
-// subscribedDuringFault reports whether a node was unreachable between the first SUBSCRIBE of one of the application's
-// subscriptions and its start.
-func (a *resumingClientApp) subscribedDuringFault(from, until int64) bool {
-	d := a.checker
-	return slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
-		first, last := earliestNonZero(k.requestedAt, k.startedAt), cmp.Or(k.startedAt, k.endedAt, until)
-		return first != 0 && first <= until && last >= from && slices.ContainsFunc(d.faultJournal.faultIncidents(), func(x *faultIncident) bool {
-			return x.faultSeverity == shortPartition && x.overlaps(first-maxRedialDelay, last+exitTimeTolerance) ||
-				x.faultSeverity == crashWithClosedSockets && x.overlaps(first-exitTimeTolerance, last)
-		})
-	})
-}
-
-// subscribedBeforeCrashWasKnown reports whether one of the notice's subscriptions began while its node was unreachable after a crash
-// that had not been reported yet. A node that restarts at once refuses no dial, so its peers learn of the crash only from its successor.
-func (a *resumingClientApp) subscribedBeforeCrashWasKnown(n *receivedGapNotice, from int64) bool {
-	d := a.checker
-	return n.Node != "" && slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
-		if k.startedAt < from || d.ledger.faultLevel(k.startNode, hostIndexOf(n.Node), k.requestedAt, k.startedAt) == faultLevelHealthy {
-			return false
-		}
-		return slices.ContainsFunc(d.faultJournal.faultIncidents(), func(x *faultIncident) bool {
-			return x.faultSeverity == crashWithClosedSockets && x.overlaps(from, k.startedAt) && !slices.ContainsFunc(a.gapNotices, func(o *receivedGapNotice) bool {
-				return o.Reason == gapReasonCrashed && o.Node == n.Node && o.receivedAt > x.from && o.receivedAt < k.requestedAt
-			})
-		})
-	})
-}
-
-// confirmationTimedOut reports whether one of the notice's subscriptions has waited for maxConfirmationWait while the link to the
-// notice's node was congested. It then starts without that node's confirmation.
-func (a *resumingClientApp) confirmationTimedOut(n *receivedGapNotice, from int64) bool {
-	d := a.checker
-	return n.Node != "" && d.mayBeCongested != nil && slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
-		return k.startedAt >= from && k.startedAt-k.requestedAt >= maxConfirmationWait && d.mayBeCongested(k.startNode, hostIndexOf(n.Node), k.requestedAt, k.startedAt)
-	})
-}
-
-// missedNodeJoin reports whether the node named in the gap notice joined the cluster while the application was
-// disconnected, and has ended since. In that case no surviving node can confirm that the node buffered the
-// subscription's events from its first publication on.
-func (a *resumingClientApp) missedNodeJoin(n *receivedGapNotice, from int64) bool {
-	x := a.checker.faultJournal.incarnationAt(hostIndexOf(n.Node), n.receivedAt)
-	if isActiveAt(x.exitedAt, n.receivedAt) {
-		x = a.checker.faultJournal.incarnationAt(x.node, x.startedAt-1)
-	}
-	served := slices.ContainsFunc(a.connectedPeriods(), func(s timePeriod) bool {
-		return s.from < x.exitedAt && s.until > max(s.from, x.startedAt+minFaultSeparation)
-	})
-	return x.exitedAt != 0 && x.exitedAt >= from && (!served || a.crashedWhileJoining(x))
-}
-
-// crashedWhileJoining reports whether a process crashed so soon after it had become reachable from the application's node that it
-// could not confirm the subscriptions.
-func (a *resumingClientApp) crashedWhileJoining(x incarnation) bool {
-	l, at := a.checker.ledger, x.exitedAt-membershipExchangeTime
-	return !l.leftGracefully(x.node, x.exitedAt, x.exitedAt) && slices.ContainsFunc(a.connections, func(c *resumingConnection) bool {
-		return c.joinedAt < x.exitedAt && isActiveAt(c.endStartedAt, at) && l.faultLevel(c.node, x.node, at, max(at, x.startedAt)) == faultLevelLossy
 	})
 }
 

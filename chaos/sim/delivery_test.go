@@ -16,7 +16,8 @@ type fakeJournal struct {
 	list      []*faultIncident
 	died      int64 // of node 1
 	unknown   bool
-	returnsAt int64 // of node 1, if it was given up
+	returnsAt int64      // of node 1, if it was given up
+	unlinked  timePeriod // when nodes 0 and 1 had no link
 }
 
 func (j *fakeJournal) faultIncidents() []*faultIncident { return j.list }
@@ -30,6 +31,10 @@ func (j *fakeJournal) hadDuplicateName(incarnation, int64) bool      { return fa
 func (j *fakeJournal) knowsIncarnation(int, incarnation, int64) bool { return !j.unknown }
 func (j *fakeJournal) unknownToSurvivors(incarnation) bool           { return j.unknown }
 func (j *fakeJournal) givenUpUntil(int, incarnation, int64) int64    { return j.returnsAt }
+func (j *fakeJournal) mayBeCongested(int, int, int64, int64) bool    { return false }
+func (j *fakeJournal) wereUnlinked(a, b int, from, until int64) bool {
+	return a+b == 1 && j.unlinked.from <= until && j.unlinked.until > max(from, 0)
+}
 
 // scene is an application that is connected to node 0 with two subscriptions, and a publisher on node 1.
 type scene struct {
@@ -86,6 +91,20 @@ func (s *scene) fault(kind faultSeverity, d int64) {
 	if kind == crashWithClosedSockets {
 		s.journal.died = s.now
 	}
+}
+
+// subscribeDuring adds a subscription just after a fault of node 1 has begun.
+func (s *scene) subscribeDuring(kind faultSeverity) *keptSubscription {
+	s.wait(5)
+	if s.fault(kind, 2); kind == shortPartition {
+		s.journal.unlinked = s.journal.list[0].timePeriod
+	} else {
+		s.journal.died = s.now
+	}
+	s.wait(1)
+	k := s.a.subscribe(pattern{wamp.Exact, "v"})
+	s.a.onSubscriptionStarted(s.x, k)
+	return k
 }
 
 func TestDeliveryChecker(t *testing.T) {
@@ -175,6 +194,11 @@ func TestDeliveryChecker(t *testing.T) {
 		}, ruleGapNoticeHasCause},
 		{"incomplete after a witnessed crash", func(s *scene) { s.fault(crashWithClosedSockets, 0); s.gap(gapReasonUnreachable, "n01", s.exact) }, ruleGapNoticeHasCause},
 		{"incomplete after a short partition", func(s *scene) { s.wait(5); s.fault(shortPartition, 20); s.gap(gapReasonNoStart, "n01", s.exact) }, ruleGapNoticeHasCause},
+		{"no_start in a partition", func(s *scene) { s.gap(gapReasonNoStart, "n01", s.subscribeDuring(shortPartition)) }, ""},
+		{"no_start after a crash", func(s *scene) { s.gap(gapReasonNoStart, "n01", s.subscribeDuring(crashWithClosedSockets)) }, ""},
+		{"no_start after a drain", func(s *scene) { s.gap(gapReasonNoStart, "n01", s.subscribeDuring(gracefulRestart)) }, ruleGapNoticeHasCause},
+		{"no_start from a reachable node", func(s *scene) { s.gap(gapReasonNoStart, "n02", s.subscribeDuring(shortPartition)) }, ruleGapNoticeHasCause},
+		{"no_start for an earlier subscription", func(s *scene) { s.subscribeDuring(shortPartition); s.gap(gapReasonNoStart, "n01", s.exact) }, ruleGapNoticeHasCause},
 		{"incomplete after a crash in a partition", func(s *scene) {
 			s.fault(shortPartition, 20)
 			s.wait(5)

@@ -28,7 +28,11 @@ type healthHistory struct {
 
 // faultLevelTimeline is the sequence of fault levels of a node or a pair of nodes. The level before the first entry is
 // lossy.
-type faultLevelTimeline struct{ changes []faultLevelChange }
+type faultLevelTimeline struct {
+	changes []faultLevelChange
+	// for a pair, the periods in which both nodes ran without a working link; the last step of a drain does not count
+	unlinkedPeriods periodSet
+}
 
 type faultLevelChange struct {
 	changedAt int64
@@ -52,6 +56,7 @@ type observedLinkState struct {
 	isLossless bool
 	// the node has dropped its replica of the peer's set since the last sample, and may have fetched it again
 	droppedPeerSet bool
+	isWorking      bool // the link is healthy, or merely full
 }
 
 // healthSamplingTolerance allows for the sampling error when an outage is compared with the time for which a link buffers frames.
@@ -186,8 +191,16 @@ func (h *healthHistory) recordFaultLevels() {
 			if h.timelineOfPair(i, j).record(level, since, w.now); level != faultLevelHealthy {
 				w.faultJournal.recordMissingLink(w.sites[i], w.sites[j])
 			}
+			if h.areUnlinked(i, j) {
+				h.timelineOfPair(i, j).unlinkedPeriods.add(timePeriod{since, w.now})
+			}
 		}
 	}
+}
+
+func (h *healthHistory) areUnlinked(a, b int) bool {
+	p, q := h.world.sites[a].process, h.world.sites[b].process
+	return p != nil && q != nil && !p.isExiting && !q.isExiting && !(h.lastLinkStates[a][b].isWorking && h.lastLinkStates[b][a].isWorking)
 }
 
 func (h *healthHistory) observeNode(i int, s *site) faultLevel {
@@ -218,7 +231,7 @@ func (h *healthHistory) recordDroppedSet(a, b int) {
 func (h *healthHistory) observeLinks(i int, a *site) {
 	for j := range h.world.sites {
 		if j != i {
-			h.currentFaultLevels[i][j] = faultLevelLossy
+			h.currentFaultLevels[i][j], h.lastLinkStates[i][j].isWorking = faultLevelLossy, false
 		}
 	}
 	if a.process == nil {
@@ -249,9 +262,12 @@ func (h *healthHistory) observeLink(a, b *site, x *simnode.PeerView) faultLevel 
 	switch {
 	case now.linkCounters.Resets != before.linkCounters.Resets || now.linkCounters.Lost != before.linkCounters.Lost || now.linkCounters.Dropped != before.linkCounters.Dropped || !now.isLossless || before.droppedPeerSet:
 		return faultLevelLossy
-	case x.State != gossip.Reachable || x.Path != link.Up || now.linkCounters.Ups != before.linkCounters.Ups || now.suspicionCount != before.suspicionCount || x.Full:
+	case x.State != gossip.Reachable || x.Path != link.Up || now.linkCounters.Ups != before.linkCounters.Ups || now.suspicionCount != before.suspicionCount:
 		return faultLevelDegraded
 	case out.tcpBlockCount > 0 || back.tcpBlockCount > 0 || out.packetsHeldUntil > h.world.now || back.packetsHeldUntil > h.world.now:
+		return faultLevelDegraded
+	}
+	if k.isWorking = true; x.Full {
 		return faultLevelDegraded
 	}
 	return faultLevelHealthy
