@@ -125,7 +125,8 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 	case gapReasonCrashed:
 		return worst >= crashWithClosedSockets && d.faultJournal.mayHaveEnded(n.Node, n.receivedAt)
 	case gapReasonUnreachable:
-		return worst == severeFault || a.addressedToUnverifiedSession(n, from) || a.subscribedWhileSourceIsUnknown(n, from) || a.subscribedAfterUnseenExit(n, from)
+		return worst == severeFault || a.addressedToUnverifiedSession(n, from) || a.subscribedWhileSourceIsUnknown(n, from) || a.subscribedAfterUnseenExit(n, from) ||
+			d.crashedDuringFirstCopy(n, from)
 	case gapReasonEvicted:
 		return worst == severeFault || graceExpired || d.replayBufferMayOverflow(n, from) || worst >= shortPartition && a.subscribedWhileUnreachable(n, from)
 	case gapReasonNoStart:
@@ -164,6 +165,14 @@ func (a *resumingClientApp) subscribedAfterUnseenExit(n *receivedGapNotice, from
 	return slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
 		at := earliestNonZero(k.requestedAt, k.startedAt)
 		return at != 0 && at <= n.receivedAt && cmp.Or(k.startedAt, k.endedAt, n.receivedAt) >= from
+	})
+}
+
+// crashedDuringFirstCopy reports whether the notice's node crashed so soon after it had gained a peer that it may still have been
+// copying its large events there. The other nodes then cannot confirm that they have all that it had acknowledged.
+func (d *deliveryChecker) crashedDuringFirstCopy(n *receivedGapNotice, from int64) bool {
+	return n.Node != "" && slices.ContainsFunc(d.endedIncarnations(hostIndexOf(n.Node), timePeriod{from, n.receivedAt}), func(x incarnation) bool {
+		return x.exitedAt >= from && d.worstFault(x.exitedAt-1, x.exitedAt) == crashWithClosedSockets && d.faultJournal.mayHaveBeenCopying(x)
 	})
 }
 

@@ -32,6 +32,7 @@ func (j *fakeJournal) knowsIncarnation(int, incarnation, int64) bool { return !j
 func (j *fakeJournal) unknownToSurvivors(incarnation) bool           { return j.unknown }
 func (j *fakeJournal) givenUpUntil(int, incarnation, int64) int64    { return j.returnsAt }
 func (j *fakeJournal) mayBeCongested(int, int, int64, int64) bool    { return false }
+func (j *fakeJournal) mayHaveBeenCopying(incarnation) bool           { return false }
 func (j *fakeJournal) wereUnlinked(a, b int, from, until int64) bool {
 	return a+b == 1 && j.unlinked.from <= until && j.unlinked.until > max(from, 0)
 }

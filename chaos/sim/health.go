@@ -267,7 +267,8 @@ func (h *healthHistory) observeLink(a, b *site, x *simnode.PeerView) faultLevel 
 	case out.tcpBlockCount > 0 || back.tcpBlockCount > 0 || out.packetsHeldUntil > h.world.now || back.packetsHeldUntil > h.world.now:
 		return faultLevelDegraded
 	}
-	if k.isWorking = true; x.Full {
+	k.isWorking = true
+	if x.Full {
 		return faultLevelDegraded
 	}
 	return faultLevelHealthy
