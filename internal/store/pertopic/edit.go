@@ -1,6 +1,7 @@
 package pertopic
 
 import (
+	"math"
 	"slices"
 
 	"kleeblatt/internal/router/route"
@@ -14,6 +15,8 @@ type logEditor struct {
 	// isPartial is set in a read that is still collecting events, and on a node that only forwards the topic. Neither
 	// can tell a retry from a new event yet, so only the largest possible limits apply.
 	isPartial bool
+	// isRead makes all dropped streams of other copies count, so that the result does not depend on the reading node's clock.
+	isRead bool
 	// defersDeletions is set while events are merged into a topic with the option disks; see ChangeListener.EventSuperseded.
 	defersDeletions bool
 	hasNoRetries    bool // the stored and the added records all have different keys
@@ -72,8 +75,10 @@ func (e logEditor) mergeDropSummary(other *dropSummary) {
 	}
 	for _, s := range other.droppedStreams {
 		e.renewIfMisdated(&s)
-		if s.expiresAt >= e.wallMillis && m.addDroppedStream(s) {
-			e.dropLateRetries(s)
+		if s.expiresAt < e.wallMillis && !e.isRead { // it still identifies the retries from before a jump of the clock
+			e.dropLateRetries(s, s.expiresAt)
+		} else if m.addDroppedStream(s) {
+			e.dropLateRetries(s, math.MaxInt64)
 		}
 	}
 }
@@ -126,12 +131,13 @@ func (e logEditor) add(r wire.HistoryRecord) {
 	}
 }
 
-// dropLateRetries drops the stored retries of the publications that s covers. There rarely are any, so it rewrites the
-// log only after a search has found one.
-func (e logEditor) dropLateRetries(s lastDroppedPublication) {
+// dropLateRetries drops the stored retries of the publications that s covers, up to a wall-clock time. There rarely are any,
+// so it rewrites the log only after a search has found one.
+func (e logEditor) dropLateRetries(s lastDroppedPublication, untilMillis int64) {
+	isRetry := func(r wire.HistoryRecord) bool { return s.coversRecord(r) && publishedAt(r) <= untilMillis }
 	for i := range e.records {
-		if r := &e.records[i]; r.Key.Stream == s.Stream && s.coversRecord(*r) {
-			for _, retry := range e.removeIf(s.coversRecord) {
+		if r := &e.records[i]; r.Key.Stream == s.Stream && isRetry(*r) {
+			for _, retry := range e.removeIf(isRetry) {
 				e.reportIfMaybeOriginal(retry, s)
 			}
 			return

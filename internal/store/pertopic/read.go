@@ -147,7 +147,7 @@ func (h *Histories) applyFetchStatus(r *historyRead, s fetchResponseStatus, isRe
 // logEditorOf returns the editor of a read's log.
 func (h *Histories) logEditorOf(r *historyRead) logEditor {
 	limits, _ := h.policy.TopicHistories(r.key.Realm).Limits(r.key.Topic)
-	return logEditor{eventLog: &r.mergedEvents, limits: limits, isPartial: true, wallMillis: h.host.WallMillis(), clockLead: h.clockLead()}
+	return logEditor{eventLog: &r.mergedEvents, limits: limits, isPartial: true, isRead: true, wallMillis: h.host.WallMillis(), clockLead: h.clockLead()}
 }
 
 func (h *Histories) finishRead(r *historyRead) {

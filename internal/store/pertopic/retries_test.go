@@ -34,7 +34,7 @@ func (e logEditor) receive(from logEditor) { e.merge(from.dropSummary, from.reco
 func readCopies(copies ...logEditor) Result {
 	r := new(historyRead)
 	e := copies[0]
-	e.eventLog, e.isPartial = &r.mergedEvents, true
+	e.eventLog, e.isPartial, e.isRead = &r.mergedEvents, true, true
 	for {
 		for _, c := range copies {
 			e.receive(c)
@@ -278,5 +278,29 @@ func TestRetryOfAnEventThatANodeWithASlowClockHasDroppedIsNotRecorded(t *testing
 		if len(e.dropSummary.droppedStreams) > 0 {
 			t.Error("the record of the drop does not expire")
 		}
+	}
+}
+
+func TestNodeWhoseClockHasJumpedAheadRecognizesRetries(t *testing.T) {
+	limits := route.TopicLimits{Events: 1, Bytes: 100}
+	want := []wire.HistoryRecord{attempt(2, 2, 1, 1)}
+	peer, fast, reader := newCopy(limits, attempt(1, 1, 1, 1), want[0]), newCopy(limits, attempt(3, 1, 1, 1)), newCopy(limits)
+	fast.wallMillis += hour
+	reader.wallMillis += hour
+	for _, got := range []Result{readCopies(fast, peer), readCopies(reader, peer, fast)} {
+		if !slices.Equal(got.Records, want) {
+			t.Errorf("a read returns %s", describe(got.Records))
+		}
+	}
+	fast.receive(peer)
+	if !slices.Equal(fast.records, want) {
+		t.Errorf("the node stores %s", describe(fast.records))
+	}
+
+	recordedAgain := attempt(hour, 1, 1, 1)
+	fast.merge(nil, []wire.HistoryRecord{recordedAgain})
+	fast.receive(peer)
+	if !hasPublication(fast.records, recordedAgain) {
+		t.Error("an outdated copy has deleted an event that was recorded after the time for retries")
 	}
 }
