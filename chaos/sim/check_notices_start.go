@@ -32,7 +32,7 @@ func (n *receivedGapNotice) precedesSubscriptionStart() bool {
 
 // subscribedWhileUnreachable reports whether the notice's node was unreachable, or too congested to respond in time, between the
 // first SUBSCRIBE of one of the notice's subscriptions and its start. A position does not record which subscription a node has yet
-// to confirm, so the others inherit the doubt if that one ends, or if they lose events too.
+// to confirm, so the others inherit the doubt after a resume, or if that one ends.
 func (a *resumingClientApp) subscribedWhileUnreachable(n *receivedGapNotice, from int64) bool {
 	d, node := a.checker, hostIndexOf(n.Node)
 	return n.Node != "" && slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
@@ -41,8 +41,8 @@ func (a *resumingClientApp) subscribedWhileUnreachable(n *receivedGapNotice, fro
 			return false
 		}
 		timedOut := s.until-s.from >= maxConfirmationWait && a.anyLinkTo(node, s, d.faultJournal.mayBeCongested)
-		return (timedOut || a.couldNotReach(node, s)) &&
-			(slices.Contains(n.Subscriptions, k) || !isActiveAt(k.endedAt, n.receivedAt) || d.replayBufferMayOverflow(n, from))
+		hasResumed := slices.ContainsFunc(a.connections, func(x *resumingConnection) bool { return s.from < x.joinedAt && x.joinedAt <= n.receivedAt })
+		return (timedOut || a.couldNotReach(node, s)) && (slices.Contains(n.Subscriptions, k) || hasResumed || !isActiveAt(k.endedAt, n.receivedAt))
 	})
 }
 
