@@ -49,8 +49,8 @@ type ledger struct {
 	// hasDuplicateName reports whether a second process has used this node name, so that a link may have led to the wrong
 	// process.
 	hasDuplicateName func(name string) bool
-	// linksUnstableSince reports whether repeated short partitions have left a node without a stable link since the given time.
-	// It may be nil.
+	// linksUnstableSince reports whether repeated short partitions, or faults of distant peers, have left a node without a stable
+	// link since the given time. It may be nil.
 	linksUnstableSince func(node int, since int64) bool
 	// resumeGrace is how long events are kept for a disconnected client.
 	resumeGrace int64
