@@ -181,7 +181,7 @@ func (s *Session[K]) OnPositionEvent(position string, gaps []Gap[uint64]) {
 		return
 	}
 	if c.positionSource == s {
-		c.position, c.seenSincePosition = position, c.seenSincePosition[:0]
+		c.position, c.positionSessionNumber, c.seenSincePosition = position, s.sessionNumber, c.seenSincePosition[:0]
 	}
 	for _, g := range gaps {
 		var keys []K
@@ -283,10 +283,14 @@ func (s *Session[K]) advanceRecovery() {
 // markEntriesForResume marks the subscriptions to list in the resume call. Those are the subscriptions from earlier sessions that
 // the router has granted again in this session.
 func (s *Session[K]) markEntriesForResume() {
-	for _, e := range s.subscriber.entries {
-		e.inResumeCall = e.state == stateAwaitingResume && s.isFromEarlierSession(e)
+	c := s.subscriber
+	for _, e := range c.entries {
+		// A subscription that is newer than the position has not started yet. The position may have an ended subscription
+		// with the same id, whose events the router would replay after later ones that the application has received.
+		isNew := c.position != "" && e.firstSessionNumber > c.positionSessionNumber
+		e.inResumeCall = e.state == stateAwaitingResume && s.isFromEarlierSession(e) && !isNew
 	}
-	if s.subscriber.position == "" { // the position was dropped since StartSession, so the router cannot replay the missed events
+	if c.position == "" { // the position was dropped since StartSession, so the router cannot replay the missed events
 		s.deferGapForResumeEntries()
 	}
 }

@@ -152,6 +152,23 @@ func TestNewAndEndedSubscriptionsAreNotListed(t *testing.T) {
 	c.expect("started a; started b again; recovered {0 true false}")
 }
 
+func TestNewSubscriptionIsListedOnlyWithALaterPosition(t *testing.T) {
+	c, s := established(t)
+	c.Remove("b")
+	s.End()
+	c.Add("b")
+	c.rejoinAll(2, map[string]uint64{"a": 10, "b": 11}).End()
+	c.expect(`resume ["p1",[],[10]],{"was":[1]}`)
+
+	// In p1, the id 11 still stands for the subscription that has ended.
+	s = c.rejoin(3)
+	c.expect(`resume ["p1",[],[10]],{"was":[1,2]}`)
+	s.OnPositionEvent("p2", nil)
+	s.End()
+	c.rejoin(4)
+	c.expect(`resume ["p2",[],[10,11]],{"was":[1,2,3]}`)
+}
+
 func TestGapReachesEveryKeyOfASubscription(t *testing.T) {
 	c, s := established(t)
 	c.Add("a too")
