@@ -423,7 +423,7 @@ func (d *Directory) Reached(node route.NodeSlot) {
 		d.joinSession(j.key, sessionRecord{element: j.element, node: node, syncRound: n.syncRound})
 	}
 	d.metaEvents.reportAddedCallees(node)
-	d.resolveInheritedTestaments(n.incarnation)
+	d.resolveInheritedTestaments(n.incarnation, n.testaments)
 }
 
 // Gone ends the sessions of a node that is permanently lost, and publishes their testaments.

@@ -214,10 +214,16 @@ func (d *Directory) Is(node route.NodeSlot, incarnation Incarnation) {
 // resolveInheritedTestaments handles the testaments of a node that were received as handoff state, once that node has returned as
 // incarnation o and its set has arrived. Testaments of o itself are discarded, because the set replaces them.
 // Testaments of an earlier incarnation are published if their sessions no longer exist.
-func (d *Directory) resolveInheritedTestaments(o Incarnation) {
-	if len(d.handoffTestaments) > 0 {
-		d.releaseInheritedTestaments(func(h *inheritedTestaments) bool { return h.absentNode.Name == o.Name }, o)
+func (d *Directory) resolveInheritedTestaments(o Incarnation, current testamentsByID) {
+	isOfNode := func(h *inheritedTestaments) bool { return h.absentNode.Name == o.Name }
+	i := slices.IndexFunc(d.handoffTestaments, isOfNode)
+	if i < 0 {
+		return
 	}
+	for id := range current { // their sessions are open, even if the directory does not replicate them
+		delete(d.handoffTestaments[i].testaments, id)
+	}
+	d.releaseInheritedTestaments(isOfNode, o)
 }
 
 // Over publishes the named node's testaments that were received as handoff state. It is called when that node's

@@ -85,3 +85,23 @@ func FuzzHandoffItems(f *testing.F) {
 		})
 	})
 }
+
+func TestHigherEpochPublishesNoInheritedTestamentOfAnOpenSession(t *testing.T) {
+	const node = route.NodeSlot(3)
+	e := newEventListener(t, true)
+	open, ended := testTestament(1, wire.Destroyed, 0, 11), testTestament(2, wire.Destroyed, 0, 12)
+	owner := Incarnation{Name: "n9", Epoch: 1}
+	e.d.Inherit(&HandoffItem{Element: open, ID: 11, Owner: owner}, 1)
+	e.d.Inherit(&HandoffItem{Element: ended, ID: 12, Owner: owner}, 1)
+
+	owner.Epoch++
+	e.d.Show(node)
+	e.d.Is(node, owner)
+	if err := e.d.RemoteAdd(node, open); err != nil {
+		t.Fatal(err)
+	}
+	e.d.Reached(node)
+	if got, want := e.listen(), []string{"t.end[2.1.0]"}; !slices.Equal(got, want) {
+		t.Errorf("subscribers get %v, want %v", got, want)
+	}
+}
