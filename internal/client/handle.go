@@ -110,6 +110,7 @@ func (s *session) onRevocation(m *codec.Message) {
 	s.mu.Lock()
 	subs := s.subscriptionsByID[id]
 	delete(s.subscriptionsByID, id)
+	delete(s.keptIDs, id)
 	s.mu.Unlock()
 	if s.client.currentSession() != s {
 		return

@@ -156,10 +156,10 @@ func (s *session) onPosition(m *codec.Message) {
 }
 
 // acceptKeptEvent records an event of a kept subscription and returns whether to deliver it.
-func (s *session) acceptKeptEvent(e *Event) bool {
+func (s *session) acceptKeptEvent(m *codec.Message) bool {
 	s.client.mu.Lock()
 	defer s.client.mu.Unlock()
-	return s.resumeState.AcceptEvent(e.Subscription, e.Publication, e.Retained)
+	return s.resumeState.AcceptEvent(m.Request, m.ID, m.Options.Retained)
 }
 
 // reportGap queues the OnGap callback of each subscription that has missed events, and records the gap for the next

@@ -93,6 +93,22 @@ func TestKeepResumesAfterACrash(t *testing.T) {
 	})
 }
 
+func TestEventsBetweenTwoKeptHandlersAreNotReplayed(t *testing.T) {
+	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+		_, first := p.keepTwo()
+		second := p.listen("u", SubscribeOptions{Keep: true})
+		request := p.expect(subscribeU)
+		p.succeeds(s.start(func() error { return first.sub.Unsubscribe(s.Context()) }))
+		p.events(11, 1)
+		p.events(10, 2)
+		p.grant(request, 11)
+		p.succeeds(second.ready)
+		p = p.crash(newRouter)
+		p.resubscribed()
+		p.expect(resumeCall(`["p1",[[11,1],[10,2]],[10,11]],{"was":[1]}`))
+	})
+}
+
 func TestGapWithoutAReconnect(t *testing.T) {
 	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
 		a, b := p.keepTwo()

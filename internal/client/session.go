@@ -74,6 +74,7 @@ type session struct {
 	lastAnsweredID     uint64 // the highest request id to which the router has responded
 	largestSent        sentMessage
 	subscriptionsByID  map[uint64][]*Subscription // the event handlers of each subscription, by subscription id
+	keptIDs            map[uint64]bool            // the subscriptions that the router keeps, even if their kept handlers have ended
 	registrationsByID  map[uint64]*Registration   // the session's registrations, by registration id
 	invocations        map[uint64]*Invocation     // the running invocations, by the request id of their INVOCATION
 	queuedRequests     []request                  // the requests that the next lockWriterAndAddQueuedRequests sends
@@ -120,6 +121,7 @@ func (c *Client) openSession(ctx context.Context, i int) (*session, error) {
 		credentials:       proof,
 		pendingRequests:   map[uint64]pendingRequest{},
 		subscriptionsByID: map[uint64][]*Subscription{},
+		keptIDs:           map[uint64]bool{},
 		registrationsByID: map[uint64]*Registration{},
 		invocations:       map[uint64]*Invocation{},
 		refreshRequests:   make(chan chan<- error),

@@ -185,6 +185,7 @@ func (s *session) releaseSubscription(u *Subscription) *response {
 	if s.pendingRequests == nil || slices.ContainsFunc(s.client.subscriptions, u.sameTopic) {
 		return nil
 	}
+	delete(s.keptIDs, id)
 	r := newResponse()
 	s.enqueueLocked(r.complete, func(dst []byte, request uint64) []byte {
 		return codec.AppendUnsubscribe(dst, s.serializer, request, id)
@@ -306,6 +307,11 @@ func (s *session) onSubscribed(sub *Subscription, id uint64, requestedRetained b
 		return
 	}
 	sub.id = id
+	if sub.isKept {
+		s.mu.Lock()
+		s.keptIDs[id] = true
+		s.mu.Unlock()
+	}
 	if sub.isRemoved {
 		s.releaseSubscription(sub)
 		s.markRestoredLocked(sub)
@@ -364,18 +370,19 @@ func (s *session) onEvent(m *codec.Message) {
 	}
 	s.mu.Lock()
 	subs := s.subscriptionsByID[m.Request] // the slice is never modified in place, so it can be used without the lock
+	isKept := s.keptIDs[m.Request]
 	s.mu.Unlock()
+	accepted := false
+	if isKept {
+		s.client.keptEventOrderMu.Lock()
+		defer s.client.keptEventOrderMu.Unlock()
+		accepted = s.acceptKeptEvent(m)
+	}
 	if len(subs) == 0 { // the event is for a Room, or for a subscription whose UNSUBSCRIBE the router has not processed yet (PUB-13)
 		s.onPresenceEvent(m)
 		return
 	}
 	e := s.eventOf(subs[0].topic, m)
-	accepted := false
-	if slices.ContainsFunc(subs, func(sub *Subscription) bool { return sub.isKept }) {
-		s.client.keptEventOrderMu.Lock()
-		defer s.client.keptEventOrderMu.Unlock()
-		accepted = s.acceptKeptEvent(&e)
-	}
 	for _, sub := range subs {
 		switch {
 		case sub.isKept && !accepted, sub.awaitsHistory():

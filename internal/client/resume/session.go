@@ -156,12 +156,13 @@ func (s *Session[K]) OnPositionsUnsubscribed() {
 	}
 }
 
-// AcceptEvent reports an EVENT of a kept subscription and returns whether to deliver it.
+// AcceptEvent reports an EVENT of a kept subscription and returns whether to deliver it. Until it sends UNSUBSCRIBE, the
+// caller also reports the events of a subscription without keys, so that they are not replayed to a later key.
 func (s *Session[K]) AcceptEvent(subscription, publication uint64, retained bool) bool {
 	c := s.subscriber
 	// Before the resume call, an event can arrive only for an ordinary subscription that has the same id. It is dropped
 	// here, because the router replays it after the call.
-	if s.isSuperseded() || s.phase == awaitingSubscribed || len(s.entriesBySubscriptionID[subscription]) == 0 {
+	if s.isSuperseded() || s.phase == awaitingSubscribed {
 		return false
 	}
 	switch {
@@ -171,7 +172,7 @@ func (s *Session[K]) AcceptEvent(subscription, publication uint64, retained bool
 	default:
 		c.seenSincePosition = append(c.seenSincePosition, SeenEvent{subscription, publication})
 	}
-	return true
+	return len(s.entriesBySubscriptionID[subscription]) > 0
 }
 
 // OnPositionEvent reports an EVENT of [PositionTopic].
