@@ -1,0 +1,43 @@
+package eventstore
+
+import "slices"
+
+// A session can subscribe and unsubscribe while its fetch is in flight. The page is still used as far as it is valid, because
+// otherwise the replay would stall for as long as the session changes a subscription in every round trip.
+
+// requestedSubscriptions are the subscriptions that a reader had when a fetch was sent.
+type requestedSubscriptions struct {
+	version uint64   // the SessionReader.subscriptionsVersion
+	ids     []uint64 // in the order of the request
+}
+
+// adaptResult reduces the result for the cursor c to the part that is valid for the reader's current subscriptions. It returns
+// false if the result cannot be used.
+func (rs requestedSubscriptions) adaptResult(c *sourceCursor, p *fetchResponsePage, result *cursorResult, fromSource bool) bool {
+	r := c.reader
+	if r.subscriptionsVersion == rs.version {
+		return true
+	}
+	hasNewSubscriptions := false
+	for _, sub := range r.subscriptions {
+		if sub.addedAtVersion > rs.version { // the page lacks its events, so it is complete only up to its start
+			hasNewSubscriptions = true
+			result.readUpToNumber = min(result.readUpToNumber, max(c.publicationNumber, c.skipUpTo[sub.id]))
+		}
+	}
+	if hasNewSubscriptions && (!fromSource || c.lastUnconfirmedVersion > rs.version || c.skipsUntilSourceResponds()) {
+		return false // only a page for all subscriptions can decide whether they need a gap notice
+	}
+	result.recordIndexes = slices.DeleteFunc(result.recordIndexes, func(i int) bool { return p.records[i].number > result.readUpToNumber })
+	losses := result.lostEvents[:0]
+	for _, l := range result.lostEvents {
+		if l.subscriptionIndex >= len(rs.ids) {
+			continue
+		}
+		if i, ok := r.subscriptionIndexByID[rs.ids[l.subscriptionIndex]]; ok && r.subscriptions[i].addedAtVersion <= rs.version {
+			losses = append(losses, lostEventsOfBuffer{i, l.timedPublicationNumber})
+		}
+	}
+	result.lostEvents = losses
+	return true
+}
