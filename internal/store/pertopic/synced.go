@@ -18,6 +18,8 @@ type syncedBacklogs struct {
 	// if the peer has responded to all of them.
 	waitingSince     int64
 	nextStallCheckAt int64 // 0 while nothing waits for the peer
+
+	topicsOnTrial map[*Topic]bool // see synced_trial.go
 }
 
 // backlogsOf returns the backlogs of r through which t is sent.
@@ -46,6 +48,9 @@ func (h *Histories) sendSyncedBacklogs(k *replica, now int64) {
 	for k.canSend(&s.handoverBacklog) && now >= s.retryAt {
 		h.pushSynced(k, &s.handoverBacklog, wire.RequestSyncedHandover, wire.RequestTopicHandover)
 	}
+	if s.handoverBacklog.isEmpty() {
+		s.topicsOnTrial = nil // a backlog discards removed topics without a response
+	}
 	h.sendComparisons(k, &s.backlogSet)
 	h.skipIfStalled(k, now)
 }
@@ -64,7 +69,7 @@ func (h *Histories) pushSynced(k *replica, b *topicBacklog, kind, plainKind wire
 	h.host.Call(k.Name, kind, body, pushTimeout, func(response []byte, err error) {
 		sections, ok := h.decodePeerMessage(response, err == nil)
 		if ok {
-			h.applySyncedResponse(k, p, lastSerial, sections, isOlder)
+			h.applySyncedResponse(k, b, p, lastSerial, sections, isOlder)
 		}
 		h.finishPush(k, b, p, ok)
 		if s := &k.synced; ok && b == &s.newEventBacklog {
@@ -77,7 +82,7 @@ func (h *Histories) pushSynced(k *replica, b *topicBacklog, kind, plainKind wire
 }
 
 // applySyncedResponse counts the confirmations in k's response to p, which was sent when syncWaits.lastSerial had the given value.
-func (h *Histories) applySyncedResponse(k *replica, p *pushRequest, lastSerial uint64, unconfirmed []topicSection, confirmsNothing bool) {
+func (h *Histories) applySyncedResponse(k *replica, b *topicBacklog, p *pushRequest, lastSerial uint64, unconfirmed []topicSection, confirmsNothing bool) {
 	var isUnconfirmed map[Key]bool
 	if len(unconfirmed) > 0 {
 		isUnconfirmed = make(map[Key]bool, len(unconfirmed))
@@ -89,6 +94,9 @@ func (h *Histories) applySyncedResponse(k *replica, p *pushRequest, lastSerial u
 		isConfirmed := !confirmsNothing && !isUnconfirmed[s.topic.Key()]
 		if !isConfirmed {
 			h.skip(s.topic, k)
+		}
+		if b == &k.synced.handoverBacklog {
+			k.advanceTrial(s, isConfirmed)
 		}
 		h.countResponse(k, s, lastSerial, isConfirmed)
 	}

@@ -111,6 +111,8 @@ func (h *Histories) describeDeclinedTopics(kind safety.Kind) (obstacles []safety
 		case k.synced.isStalled():
 			f.Kind = safety.Pending
 			f.Remedy = "check its disk, which does not respond"
+		case k.synced.topicsOnTrial[t]:
+			f.Kind = safety.Pending
 		default:
 			f.Limit = syncedBudgetKey
 			f.Remedy = "unless its disk has failed, " + safety.RaiseRemedy(syncedBudgetKey)
