@@ -73,22 +73,21 @@ func (t *tablesChecker) setPairGoals(a, b *site) {
 
 // windowProgress follows the lanes of a link whose window is never empty.
 type windowProgress struct {
-	first, previous []link.LaneStatus // samples of the sender
-	drainedLanes    uint64
+	first        []link.LaneStatus // the first sample of the sender
+	drainedLanes uint64
 }
 
-// observe reports whether each lane has been empty, or has been acknowledged after the frames of the first sample had arrived.
+// observe reports whether each lane has been empty, or the frames of its first sample have arrived and are acknowledged.
 func (p *windowProgress) observe(sender, receiver []link.LaneStatus) bool {
 	if len(p.first) != len(sender) {
-		*p = windowProgress{first: sender, previous: sender}
+		*p = windowProgress{first: sender}
 	}
 	for lane, x := range sender {
-		hasShrunk := x.Waiting < p.previous[lane].Waiting
-		if x.Waiting == 0 || hasShrunk && lane < len(receiver) && haveArrived(p.first[lane], x, receiver[lane]) {
+		isAcked := x.Acked >= p.first[lane].Records
+		if x.Waiting == 0 || isAcked && lane < len(receiver) && haveArrived(p.first[lane], x, receiver[lane]) {
 			p.drainedLanes |= 1 << lane
 		}
 	}
-	p.previous = sender
 	return p.drainedLanes == 1<<len(sender)-1
 }
 

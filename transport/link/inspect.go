@@ -7,9 +7,11 @@ type LaneStatus struct {
 	Lost [LostKinds]uint64 // frames discarded, by kind; an upper bound until the same incarnation reconnects
 	In   [LostKinds]uint64 // frames received, by kind
 
-	Waiting   int   // bytes that the peer has not acknowledged
+	Waiting   int   // bytes in the window, which releases a chunk of up to 64 KiB when the peer has acknowledged all of it
 	HeldBytes int   // bytes received that wait until this node has applied a version of the peer's routing table
 	HeldSince int64 // when the oldest frame in HeldBytes arrived, or 0 if there is none
+
+	Records, Acked uint64 // records accepted for sending, and those of them that are acknowledged or discarded
 }
 
 // Marks is a subset of [Stats] that is cheap to read, with fields of the same meaning. It shows whether frames were
@@ -53,6 +55,7 @@ func (m *Machine) Lane(i int) (s LaneStatus) {
 	out, in := &m.sendLanes[i], &m.recvLanes[i]
 	s.Out, s.Lost, s.In = out.acceptedFrames.countsByKind(), out.lostFrames.countsByKind(), in.completeFrameCounts.countsByKind()
 	s.Waiting, s.HeldBytes = out.bufferedBytes, in.heldFrames.heldBytes()
+	s.Records, s.Acked = out.nextRecordNumber-1, out.firstUnackedRecord-1
 	if !in.heldFrames.isEmpty() {
 		s.HeldSince, _ = in.heldFrames.peek()
 	}
