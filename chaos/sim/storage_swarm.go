@@ -87,7 +87,10 @@ func (sf *storageFeature) startAmidFaults(*workload) {
 }
 
 // lossCount counts the ordinary faults that may have destroyed a copy.
-type lossCount struct{ processes, disks int }
+type lossCount struct {
+	processes, disks int
+	hadFullOutage    bool // a node that had become ready has ended, even gracefully, while all other nodes were down or still starting
+}
 
 // countLosses counts the end of a process. It replaces the disk if the fault has chosen an empty or old data directory.
 func (sf *storageFeature) countLosses(p *process) {
@@ -95,6 +98,9 @@ func (sf *storageFeature) countLosses(p *process) {
 	h, losses := sf.hostAt(p.site), sf.faults[0].losses
 	if sf.world.params.faultRegime != regimeRestarts || !p.shutdownComplete {
 		losses.processes++
+	}
+	if p.readyAt != 0 && sf.countHosts(func(o *storageHost) bool { return o != h && o.isRunning() && o.process.readyAt != 0 }) == 0 {
+		losses.hadFullOutage = true
 	}
 	switch h.diskEpoch {
 	case p.simNode.Life().Epoch:
@@ -117,7 +123,7 @@ func (r *storageRun) exceedsOneLoss(isOnDisks bool) bool {
 	case isOnDisks:
 		return losses.disks > 1
 	default:
-		return losses.processes > 1
+		return losses.processes > 1 || losses.hadFullOutage && !r.isDurable
 	}
 }
 
