@@ -64,11 +64,11 @@ func (p *process) reload(change func(*simnode.Config), done func()) {
 			panic(err)
 		}
 		node.ReloadCore(p.simNode.Core, configs, templates, nil)
-		p.isReloading = false
+		p.isReloading, p.reloadedAt = false, p.site.world.now
 	}, done)
 }
 
-// reloadHooks reloads unchanged configurations, which no client may notice.
+// reloadHooks reloads unchanged configurations, which only a client in the middle of a login may notice.
 func reloadHooks(w *World) featureHooks {
 	var reloadNext func()
 	reloadNext = func() {
