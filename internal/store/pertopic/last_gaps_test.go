@@ -148,3 +148,22 @@ func TestLastAfterACrashBetweenDeliveryAndRecording(t *testing.T) {
 		})
 	}
 }
+
+// A topic that is evicted as a whole forgets which x_once events it has had.
+func TestLastDoesNotTakeAnEvictedEventForAnUnrecordedOne(t *testing.T) {
+	w := newWorld(t, route.TopicLimits{Events: 50, Bytes: 1 << 20}, 16<<10, "a", "b")
+	reader, source := w.live[0], w.live[1]
+	c, pub := w.join(reader, 0, tenant).subscribe(room, dict{}), w.join(reader, 0, tenant)
+	w.join(source, 0, tenant).publish(room, "evicted", dict{"x_once": []any{"stream", 1}})
+	w.Advance(time.Second)
+	w.kill(source)
+	w.declareDead(source)
+	for i := range 100 {
+		pub.publish(room+strings.Repeat("x", i+1), "filler", nil)
+		w.Advance(time.Millisecond)
+	}
+	pub.publish(room, "new", nil)
+	w.Advance(time.Second)
+	expectDetails(t, c.last(2), `{"complete":false,"more":true,"reason":"evicted"}`)
+	expectDetails(t, c.last(1), `{"more":true}`)
+}
