@@ -46,3 +46,14 @@ func TestReachingADuplicateIsNotReachingTheNode(t *testing.T) {
 		}
 	}
 }
+
+func TestReachingAnEarlierProcessIsNotReachingItsSuccessor(t *testing.T) {
+	peer := &site{startTimes: []int64{seconds(1), seconds(50)}}
+	observer := &site{startTimes: []int64{seconds(1)}, peerReachedTimes: map[*site][]int64{peer: {seconds(2)}}}
+	if observer.ranWithoutReachingPeer(peer, seconds(10), seconds(90), seconds(90)) {
+		t.Error("the first process does not count as reached")
+	}
+	if !observer.ranWithoutReachingPeer(peer, seconds(60), seconds(90), seconds(90)) {
+		t.Error("the second process counts as reached")
+	}
+}
