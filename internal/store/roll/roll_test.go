@@ -85,6 +85,7 @@ func TestCensusOfOnePeer(t *testing.T) {
 		{"reachable", holds, peer.Info{State: gossip.Reachable, LinkProtocol: 4}, 0, "asked complete"},
 		{"just started", holds, peer.Info{State: gossip.Hidden, Alive: true}, 0, "arriving complete"},
 		{"never linked", holds, peer.Info{State: gossip.Hidden, Alive: true}, waited, "absent"},
+		{"crashed before any roll has arrived", nil, peer.Info{State: gossip.Hidden, Refusing: true}, waited, "absent"},
 		{"suspect", holds, peer.Info{State: gossip.Suspect, LinkProtocol: 4}, waited, "absent"},
 		{"crashed", holds, peer.Info{State: gossip.Hidden, Refusing: true, Unrouted: true, LinkProtocol: 4}, waited, "excused"},
 		{"crashed long ago", holds, peer.Info{State: gossip.Gone, Refusing: true, Unrouted: true, LinkProtocol: 4}, time.Hour, "complete"},
