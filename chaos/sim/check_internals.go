@@ -7,6 +7,7 @@ import (
 	"kleeblatt/chaos/simnode"
 	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/store/eventstore"
 	"kleeblatt/transport/link"
 )
 
@@ -75,11 +76,19 @@ func (c *internalsChecker) checkFallbackTimers(p *process) {
 		}
 	}
 	for timer, before := range c.timeouts[p] {
-		if counts[timer] > before && t.deliveryChecker.worstFault(w.now-maxGapNoticeDelay, w.now) <= gracefulRestart {
+		if counts[timer] > before && t.deliveryChecker.worstFault(w.now-maxGapNoticeDelay, w.now) <= gracefulRestart && !c.hasStarvedWorker() {
 			w.reportViolation("no timeout without a fault: %v has given up waiting for %s", p, fallbackTimers[timer])
 		}
 	}
 	c.timeouts[p] = counts
+}
+
+// hasStarvedWorker reports whether a slow start has recently kept some worker from responding in time.
+func (c *internalsChecker) hasStarvedWorker() bool {
+	since := max(c.world.now-eventstore.SubscriptionStartTimeout, 0)
+	return slices.ContainsFunc(c.world.sites, func(s *site) bool {
+		return s.process != nil && slices.ContainsFunc(s.process.loops, func(l *loop) bool { return l.lastStarvedAt > since })
+	})
 }
 
 func (c *internalsChecker) checkLink(p, peer *process) {
