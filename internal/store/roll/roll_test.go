@@ -86,6 +86,7 @@ func TestCensusOfOnePeer(t *testing.T) {
 		{"just started", holds, peer.Info{State: gossip.Hidden, Alive: true}, 0, "arriving complete"},
 		{"never linked", holds, peer.Info{State: gossip.Hidden, Alive: true}, waited, "absent"},
 		{"crashed before any roll has arrived", nil, peer.Info{State: gossip.Hidden, Refusing: true}, waited, "absent"},
+		{"shut down before any roll has arrived", nil, peer.Info{State: gossip.Buried}, waited, "absent"},
 		{"suspect", holds, peer.Info{State: gossip.Suspect, LinkProtocol: 4}, waited, "absent"},
 		{"crashed", holds, peer.Info{State: gossip.Hidden, Refusing: true, Unrouted: true, LinkProtocol: 4}, waited, "excused"},
 		{"crashed long ago", holds, peer.Info{State: gossip.Gone, Refusing: true, Unrouted: true, LinkProtocol: 4}, time.Hour, "complete"},
