@@ -1,6 +1,9 @@
 package eventstore
 
-import "slices"
+import (
+	"math"
+	"slices"
+)
 
 // A session can subscribe and unsubscribe while its fetch is in flight. The page is still used as far as it is valid, because
 // otherwise the replay would stall for as long as the session changes a subscription in every round trip.
@@ -11,6 +14,15 @@ type requestedSubscriptions struct {
 	ids     []uint64 // in the order of the request
 }
 
+// startOfNewSubscription returns the publication number after which a subscription starts if it is added now. During a replay
+// from a replica, that is the replica's end, as it would be after the replay. The feed may never have received those events.
+func (c *sourceCursor) startOfNewSubscription(f *sourceFeed) uint64 {
+	if c.isQueued && f.fetchInFlight != nil && f.lastQuery != nil && f.maySkipMissingEvents() {
+		return max(f.receivedUpTo, f.lastQuery.longestReplicaLatestNumber)
+	}
+	return f.receivedUpTo
+}
+
 // adaptResult reduces the result for the cursor c to the part that is valid for the reader's current subscriptions. It returns
 // false if the result cannot be used.
 func (rs requestedSubscriptions) adaptResult(c *sourceCursor, p *fetchResponsePage, result *cursorResult, fromSource bool) bool {
@@ -18,16 +30,21 @@ func (rs requestedSubscriptions) adaptResult(c *sourceCursor, p *fetchResponsePa
 	if r.subscriptionsVersion == rs.version {
 		return true
 	}
-	hasNewSubscriptions := false
+	hasNewSubscriptions, earliestStart := false, uint64(math.MaxUint64)
 	for _, sub := range r.subscriptions {
 		if sub.addedAtVersion > rs.version { // the page lacks its events, so it is complete only up to its start
 			hasNewSubscriptions = true
-			result.readUpToNumber = min(result.readUpToNumber, max(c.publicationNumber, c.skipUpTo[sub.id]))
+			earliestStart = min(earliestStart, max(c.publicationNumber, c.skipUpTo[sub.id]))
 		}
 	}
-	if hasNewSubscriptions && (!fromSource || c.lastUnconfirmedVersion > rs.version || c.skipsUntilSourceResponds()) {
-		return false // only a page for all subscriptions can decide whether they need a gap notice
+	// Only a page for all subscriptions can decide whether they need a gap notice.
+	if fromSource && hasNewSubscriptions && (c.lastUnconfirmedVersion > rs.version || c.skipsUntilSourceResponds()) {
+		return false
 	}
+	if !fromSource && p.sourceHasShutDown && earliestStart < p.latestNumber { // see wasAlwaysKept
+		return false
+	}
+	result.readUpToNumber = min(result.readUpToNumber, earliestStart)
 	result.recordIndexes = slices.DeleteFunc(result.recordIndexes, func(i int) bool { return p.records[i].number > result.readUpToNumber })
 	losses := result.lostEvents[:0]
 	for _, l := range result.lostEvents {

@@ -59,3 +59,22 @@ func TestGapNamesItsTopicAfterAnUnsubscribe(t *testing.T) {
 		}
 	}
 }
+
+func TestReplayFromAReplicaContinuesWhileSubscriptionsChange(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub, pub := w.subscriber("a", "t"), w.session("b", 0)
+	sub.close()
+	for n := 1; n <= 4; n++ {
+		pub.await(pub.emit("t", n, eventstore.MaxEventBytes/2))
+	}
+	w.stop("b")
+	w.add("c")
+	w.Latency = roundTrip / 2
+	sub.beginResume("c")
+	for range 20 {
+		sub.ask(wamp.Subscribe, keepOption, fmt.Sprint("v", sub.request))
+		w.Advance(roundTrip / 2)
+	}
+	sub.has("1 2 3 4")
+}
