@@ -48,3 +48,23 @@ func TestFailedClockReadingIsRepeatedInTheFirstMinute(t *testing.T) {
 	w.Advance(time.Second)
 	w.expect("kept", 0, 1)
 }
+
+func TestNodeWithAFastClockKeepsItsEventsAfterItsOnlyPeerIsForgotten(t *testing.T) {
+	t.Parallel()
+	w := newExpiryWorld(t, time.Hour, nil, "a")
+	w.add("b", yearsAhead)
+	w.retain(1, "t.1", "kept", "")
+	a, b := w.Nodes[0], w.Nodes[1]
+	w.Kill(a)
+	w.SetMember(b, a, false)
+	w.Advance(time.Minute)
+	b.Later(0, func() {
+		if !b.Cluster().Forget("a") {
+			t.Error("b cannot forget a")
+		}
+	})
+	w.Advance(58 * time.Minute)
+	w.expect("kept", 1)
+	w.Advance(2 * time.Minute)
+	w.expect("", 1)
+}

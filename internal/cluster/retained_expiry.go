@@ -110,6 +110,7 @@ func (c *Cluster) tickClock(now, wall int64) {
 }
 
 // dropWrongClocksOfDepartedPeers removes the outvoted clocks of the nodes that have left or were forgotten from the median.
+// The earlier of two clocks stays, because the remaining node cannot determine whether its own clock is ahead.
 func (c *Cluster) dropWrongClocksOfDepartedPeers() {
 	for m := range c.Members {
 		absence, _ := c.roll().AbsenceOf(m.name)
