@@ -45,7 +45,7 @@ func (w *Worker) deliverPublication(f *wire.Frame, realm *route.Realm, to *topic
 	w.fanout.receiverGroups, reusable = w.fanout.receiverGroups[:0], true
 	w.fanout.isDuplicatePublication = false
 	if f.Flags&(wire.FlagOnceStream|wire.FlagRecordedInHistory|wire.FlagRetain) != 0 {
-		w.fanout.isDuplicatePublication = f.Flags&wire.FlagOnceStream != 0 && w.eventRecovery.store.RecordAndCheckRepeat(&f.Once)
+		w.fanout.isDuplicatePublication = f.Flags&wire.FlagOnceStream != 0 && w.eventRecovery.store.RecordAndCheckRepeat(&f.Once, uint8(node))
 		if f.Flags&wire.FlagRecordedInHistory != 0 {
 			reusable = false
 			w.eventRecovery.historyReads.recordLiveEvent(w.now, f, to)
@@ -167,7 +167,7 @@ func (w *Worker) admitEventForSubscriber(at uint32, f *wire.Frame, e *broker.Ent
 		}
 	}
 	switch {
-	case w.fanout.isDuplicatePublication:
+	case w.fanout.isDuplicatePublication && !w.eventRecovery.awaitedRetries.has(w.eventRecovery.store, at, e.ID, f):
 	case f.Filter.Has != 0 && !w.passesFilter(f, at):
 		w.diagnostics.recordEventMiss(w.now, at, e, f, MissExcludedByFilter)
 	case f.Flags&(wire.FlagRetain|wire.FlagRecordedInHistory) != 0 && w.alreadyReceived(at, e.ID, f):
@@ -177,6 +177,9 @@ func (w *Worker) admitEventForSubscriber(at uint32, f *wire.Frame, e *broker.Ent
 	case flags&resumableFlag != 0 && w.holdUntilResume(at, f, e.ID):
 	case flags&usesNewestFlag != 0 && w.newestSubscriptions.delay(w.now, at, e, f):
 	default:
+		if w.fanout.isDuplicatePublication {
+			w.eventRecovery.awaitedRetries.recordDelivery(at, e.ID, f)
+		}
 		w.applyBackpressure(at, f, slot, node)
 		return true
 	}

@@ -139,32 +139,51 @@ func (e *messageEncoder) writeDependency(d wire.OnceStreamDependency) {
 	e.writeUint(d.N)
 }
 
-// recentStreams maps the x_once streams that a worker has seen recently to their highest wire.OnceStreamPosition.N.
-// When the map young is full, it replaces the map old, whose entries are discarded.
-type recentStreams struct{ currentGeneration, previousGeneration map[uint64]uint64 }
+// recentStreams holds the x_once streams that a worker has seen recently. When currentGeneration is full, it replaces
+// previousGeneration, whose entries are discarded.
+type recentStreams struct {
+	currentGeneration, previousGeneration map[uint64]recentStream
+	latestLoss                            LossSerial
+	hasHadOrphans                         bool
+}
+
+type recentStream struct {
+	highestSeq uint64     // the highest wire.OnceStreamPosition.N
+	orphanedBy LossSerial // 0 unless the stream is orphaned
+	nodeSlot   uint8      // the node from which highestSeq arrived first
+}
+
+func (r *recentStreams) get(stream uint64) recentStream {
+	if x, known := r.currentGeneration[stream]; known {
+		return x
+	}
+	return r.previousGeneration[stream]
+}
 
 // RecordAndCheckRepeat records a publication of an x_once stream, and reports whether this worker has already seen it or a later
 // one. Subscribers without a Reader do not get a repeated publication, so they receive the stream at most once and in
 // order.
-func (s *Store) RecordAndCheckRepeat(o *wire.OnceStreamPosition) bool {
+func (s *Store) RecordAndCheckRepeat(o *wire.OnceStreamPosition, nodeSlot uint8) bool {
 	t := &s.recentStreams
-	highestSeen, known := t.currentGeneration[o.Stream]
+	x, known := t.currentGeneration[o.Stream]
 	if !known {
-		highestSeen = t.previousGeneration[o.Stream]
+		x = t.previousGeneration[o.Stream]
 		if t.currentGeneration == nil || len(t.currentGeneration) >= maxRecentStreams {
-			t.currentGeneration, t.previousGeneration = map[uint64]uint64{}, t.currentGeneration
+			t.currentGeneration, t.previousGeneration = map[uint64]recentStream{}, t.currentGeneration
 		}
 	}
-	t.currentGeneration[o.Stream] = max(highestSeen, o.N)
-	if o.N <= highestSeen {
+	isRepeat := o.N <= x.highestSeq
+	if isRepeat {
 		s.stats.Repeats++
-		return true
+	} else {
+		x = recentStream{highestSeq: o.N, nodeSlot: nodeSlot}
 	}
-	return false
+	t.currentGeneration[o.Stream] = x
+	return isRepeat
 }
 
 // IsRepeat reports whether this worker has already seen a publication of an x_once stream, or a later one. Unlike
 // RecordAndCheckRepeat, it does not record the publication.
 func (s *Store) IsRepeat(o *wire.OnceStreamPosition) bool {
-	return o.N <= max(s.recentStreams.currentGeneration[o.Stream], s.recentStreams.previousGeneration[o.Stream])
+	return o.N <= s.recentStreams.get(o.Stream).highestSeq
 }

@@ -50,10 +50,7 @@ func (s *Store) HasPassed(r *SessionReader, k wire.PublicationKey) bool {
 	if r == nil {
 		return s.IsRepeat(&wire.OnceStreamPosition{Stream: k.Stream, N: k.N})
 	}
-	x := r.onceStreams.byID[k.Stream]
-	if x == nil { // the stream may have been restored from a position
-		x = r.onceStreams.byID[s.idGeneratorOf(k.Stream).streamPseudonym()]
-	}
+	x := r.onceStreams.find(k.Stream, s)
 	return x != nil && k.N <= x.highestDeliveredSeq
 }
 

@@ -18,8 +18,8 @@ const (
 var topicHashTable = crc32.MakeTable(crc32.Castagnoli)
 
 // RecentArrivals remembers the x_once publications for per-topic histories that have reached a worker. A node that crashes may
-// have delivered one without recording it. Its retry is then recorded, but subscriptions discard it as a duplicate, so a reader
-// in between gets it neither in the past nor live. All times are in Unix milliseconds.
+// have delivered one without recording it. A reader then gets a notice, because its session may have had the event, and delivering
+// the retry would repeat it for a handler that shares the subscription. All times are in Unix milliseconds.
 type RecentArrivals struct {
 	bySource map[wire.Source]*arrivalRing
 }

@@ -1,6 +1,7 @@
 package history
 
 import (
+	"cmp"
 	"slices"
 
 	"kleeblatt/broker"
@@ -90,9 +91,7 @@ func (b *LiveEventBuffer) MergeWithStored(startIndex int, stored *FetchedHistory
 	hasGap := afterGap != nil
 	// Retries or delayed events have pushed a new event out of the buffer, and the events after it do not replace the history.
 	isTooShort := m.omitsStored && m.omitsLive && len(m.past) < min(q.Limit, len(stored.records))
-	past := slices.DeleteFunc(m.past, func(e parsedRecord) bool {
-		return !e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) && !b.released.Covers(e.publicationKey, q.AuthID)
-	})
+	past := slices.DeleteFunc(m.past, func(e parsedRecord) bool { return !b.isReadable(e, q) })
 	p.HasOlder = len(past) > q.Limit || truncation.Truncated || hasGap
 	past = past[max(len(past)-q.Limit, 0):]
 	reachesEvicted := len(past) < q.Limit || past[0].orderTimestamp != 0 && past[0].orderTimestamp <= truncation.EvictedUpToStamp
@@ -103,6 +102,32 @@ func (b *LiveEventBuffer) MergeWithStored(startIndex int, stored *FetchedHistory
 		p.add(e, s.ProgressOf(e.source))
 	}
 	return p
+}
+
+// LatestByStream returns, sorted, the latest publication of each x_once stream that the session in q has read in the past, or that the
+// limits have kept from it.
+func (b *LiveEventBuffer) LatestByStream(stored *FetchedHistory, truncation wire.HistoryTruncation, q *broker.HistoryQuery) (keys []wire.PublicationKey) {
+	for _, records := range [][]parsedRecord{stored.parser.parsed, parseRecords(b.records)} {
+		for _, e := range records {
+			if e.publicationKey.Stream != 0 && b.isReadable(e, q) {
+				keys = append(keys, e.publicationKey)
+			}
+		}
+	}
+	for stream, n := range b.lastDroppedByStream {
+		keys = append(keys, wire.PublicationKey{Stream: stream, N: n})
+	}
+	if truncation.LastDropped != nil {
+		keys = append(keys, *truncation.LastDropped...)
+	}
+	slices.SortFunc(keys, func(x, y wire.PublicationKey) int {
+		return cmp.Or(cmp.Compare(x.Stream, y.Stream), cmp.Compare(y.N, x.N))
+	})
+	return slices.CompactFunc(keys, func(x, y wire.PublicationKey) bool { return x.Stream == y.Stream })
+}
+
+func (b *LiveEventBuffer) isReadable(e parsedRecord, q *broker.HistoryQuery) bool {
+	return e.event.Filter.Admits(q.Session, q.AuthID, q.AuthRole) || b.released.Covers(e.publicationKey, q.AuthID)
 }
 
 func (p *PastEvents) add(e parsedRecord, x eventstore.DeliveryProgress) {

@@ -1,0 +1,86 @@
+package eventstore
+
+import (
+	"slices"
+
+	"kleeblatt/internal/router/wire"
+)
+
+// An x_once stream is orphaned while its latest publication is from a node that has since been lost. That node may not have
+// recorded the stream's last publications in their histories, but their retries count as repeats.
+
+// LossSerial numbers the losses of other nodes, from 1.
+type LossSerial uint32
+
+// orphanStreamsOf records that a node is no longer reachable.
+func (s *Store) orphanStreamsOf(o *sourceNode) {
+	if !slices.ContainsFunc(o.feedsByWorker, func(f *sourceFeed) bool { return !f.sourceHasShutDown }) {
+		return
+	}
+	t := &s.recentStreams
+	t.latestLoss++
+	for _, generation := range []map[uint64]recentStream{t.currentGeneration, t.previousGeneration} {
+		for id, x := range generation {
+			if x.nodeSlot == o.Slot && x.orphanedBy == 0 {
+				x.orphanedBy, t.hasHadOrphans = t.latestLoss, true
+				generation[id] = x
+			}
+		}
+	}
+}
+
+// LatestLoss returns the serial of the latest loss, and whether any loss has orphaned a stream.
+func (s *Store) LatestLoss() (loss LossSerial, hasHadOrphans bool) {
+	return s.recentStreams.latestLoss, s.recentStreams.hasHadOrphans
+}
+
+// IsOrphanedSince reports whether a stream has been orphaned ever since the given loss.
+func (s *Store) IsOrphanedSince(stream uint64, loss LossSerial) bool {
+	x := s.recentStreams.get(stream)
+	return x.orphanedBy != 0 && x.orphanedBy <= loss
+}
+
+// knowsOfLoss includes the nodes that were lost before this one started.
+func (s *Store) knowsOfLoss() bool {
+	return s.recentStreams.latestLoss > 0 || slices.ContainsFunc(s.nodeList, func(o *sourceNode) bool { return !o.Up && !o.Left })
+}
+
+// ReportOrphanedRetries makes the reader send a gap notice when it discards a retry of a stream that may be orphaned now, also after
+// a resume. covered returns the publication of each stream up to which no notice is needed.
+func (r *SessionReader) ReportOrphanedRetries(now int64, covered func() []wire.PublicationKey) {
+	s := r.store
+	if !s.knowsOfLoss() {
+		return
+	}
+	coveredUpTo := map[*onceStreamState]uint64{}
+	for id, x := range r.onceStreams.byID {
+		// The worker does not know the node of a publication that came from a replay or an earlier session.
+		if seen := s.recentStreams.get(id); seen.orphanedBy != 0 || seen.highestSeq < x.highestDeliveredSeq {
+			coveredUpTo[x] = 0
+		}
+	}
+	if len(coveredUpTo) == 0 {
+		return
+	}
+	for _, k := range covered() {
+		x := r.onceStreams.find(k.Stream, s)
+		if _, mayBeOrphaned := coveredUpTo[x]; mayBeOrphaned {
+			coveredUpTo[x] = k.N
+		}
+	}
+	hasChanged := false
+	for x, n := range coveredUpTo {
+		if n >= x.highestDeliveredSeq {
+			continue
+		}
+		if x.skippedUpTo != 0 {
+			n = min(n, x.skippedAfter)
+		}
+		hasChanged = hasChanged || n != x.skippedAfter || x.skippedUpTo != x.highestDeliveredSeq
+		x.skippedAfter, x.skippedUpTo = n, x.highestDeliveredSeq
+	}
+	if hasChanged {
+		s.now = now
+		r.schedulePosition(0)
+	}
+}
