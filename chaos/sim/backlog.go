@@ -18,7 +18,7 @@ const (
 
 // postponeEndForBacklog moves the end of the run while a link is full, until the deadline.
 func (w *World) postponeEndForBacklog(deadline int64) {
-	if w.now >= min(deadline, w.endsAt-int64(backlogPollInterval)) {
+	if w.now >= deadline || !w.isDriven && w.now >= w.endsAt-int64(backlogPollInterval) {
 		return
 	}
 	if w.hasFullLink() {
