@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"kleeblatt/chaos/simnode"
@@ -56,6 +57,22 @@ func (w *World) backlogEnd(node int, at int64) int64 {
 		}
 	}
 	return at
+}
+
+// hasTimedOutBehindBacklog reports whether a call of kleeblatt.session.last has waited its whole time while a link was full for most
+// of it. A node's confirmation and its replay have to follow its earlier events.
+func (w *World) hasTimedOutBehindBacklog(x *historyRead) bool {
+	const timeout = int64(5 * time.Second)
+	if x.limit == 0 || x.receivedAt-x.sentAt < timeout {
+		return false
+	}
+	return slices.ContainsFunc(w.sites, func(s *site) bool {
+		var fullTime int64
+		for _, p := range s.fullLinkPeriods.finishedPeriods {
+			fullTime += max(min(p.until, x.receivedAt)-max(p.from, x.sentAt), 0)
+		}
+		return fullTime > timeout/2
+	})
 }
 
 // recordBacklogAtExit records whether large events still fill a link when the last step of a drain begins.

@@ -83,7 +83,7 @@ func (r *storageRun) mayHaveForgotten(f *singleFault) bool {
 // until it has returned, their reads may lack the events that it has acknowledged alone.
 func (r *storageRun) onReadResult(x *historyRead) {
 	w, h := r.world, r.hostAt(x.site)
-	x.lastDiskLoadAt, x.mayBeIncomplete = r.lastDiskLoadAt, w.params.packetLossRate > 0
+	x.lastDiskLoadAt, x.mayBeIncomplete = r.lastDiskLoadAt, w.params.packetLossRate > 0 || w.hasTimedOutBehindBacklog(x)
 	var excused []*historyEvent
 	for _, f := range r.faults {
 		x.lastFaultAt = min(f.safeAt, w.now)
