@@ -28,3 +28,23 @@ func TestSkippingAQuietSourceCausesNoGap(t *testing.T) {
 		t.Errorf("the client has the gaps %q, want %q", sub.gaps, want)
 	}
 }
+
+func TestSubscribingDuringAReplayFromADrainedNodeCausesNoGap(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	sub, pub := w.subscriber("a", "t"), w.session("b", 0)
+	w.subscriber("a", "u")
+	w.Advance(time.Second)
+	pub.publish("u", 1)
+	pub.publish("t", 2)
+	sub.close()
+	w.Hold("c", "b") // b stays reachable while it waits for this replica
+	w.node("b").Retire()
+	w.Advance(10 * time.Millisecond)
+	w.Hold("b", "a")
+	sub.beginResume("a")
+	sub.subscribe("u", true)
+	w.Release("b", "a")
+	w.Advance(time.Second)
+	sub.has("2")
+}
