@@ -18,7 +18,7 @@ import (
 )
 
 // BenchmarkTail runs kleeblatt bench with and without kleeblatt tail, in pairs of alternating order, and reports the median ratio
-// of the throughputs. Use -benchtime 7x. KLEEBLATT_BINARY selects another binary.
+// of the throughputs. Single pairs vary widely, so use -benchtime 61x. KLEEBLATT_BINARY selects another binary.
 func BenchmarkTail(b *testing.B) {
 	binary := os.Getenv("KLEEBLATT_BINARY")
 	if binary == "" {
