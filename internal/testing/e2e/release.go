@@ -30,14 +30,18 @@ const fifthRelease = "3827751044e71aece2083bf5e8628829455f8433"
 // sixthRelease is the commit of version 0.6.
 const sixthRelease = "ffd37c08cdc60ca5d600e36a3ac6d6e7b954763a"
 
+// SeventhRelease is the commit of version 0.7.
+const SeventhRelease = "719492351d545dff44e1e71db5efcfce1526e7c2"
+
 // These functions return the paths of the programs of the releases.
 var (
-	FirstReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(firstRelease) })
-	SecondReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(SecondRelease) })
-	ThirdReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(thirdRelease) })
-	FourthReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(fourthRelease) })
-	FifthReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(fifthRelease) })
-	SixthReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(sixthRelease) })
+	FirstReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(firstRelease) })
+	SecondReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(SecondRelease) })
+	ThirdReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(thirdRelease) })
+	FourthReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(fourthRelease) })
+	FifthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(fifthRelease) })
+	SixthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(sixthRelease) })
+	SeventhReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(SeventhRelease) })
 )
 
 // Release is a released version that has to work beside this one.
@@ -54,6 +58,7 @@ var releases = []Release{
 	{"0.4", fourthRelease, FourthReleaseBinary},
 	{"0.5", fifthRelease, FifthReleaseBinary},
 	{"0.6", sixthRelease, SixthReleaseBinary},
+	{"0.7", SeventhRelease, SeventhReleaseBinary},
 }
 
 func releaseIndex(version string) int {
