@@ -59,11 +59,44 @@ func (r *SessionReader) addGapToAll(reason GapReason, node string) {
 // addGapToUnconfirmed queues a gap notice for only those subscriptions that the cursor's source has not confirmed.
 func (r *SessionReader) addGapToUnconfirmed(c *sourceCursor) {
 	c.startIsUnconfirmed = false
+	r.addStartGap(c, c.confirmedVersion)
+}
+
+// addGapAboutSource queues a gap notice about an absent source for all subscriptions.
+func (r *SessionReader) addGapAboutSource(c *sourceCursor, reason GapReason) {
+	if reason == GapStartUnconfirmed {
+		r.addStartGap(c, 0)
+	} else {
+		r.addGapToAll(reason, c.nodeName())
+	}
+}
+
+// addStartGap queues GapStartUnconfirmed about an absent source for the subscriptions that were added after a version. A notice
+// names only the node, so it leaves out those that have had one because of another worker of that node.
+func (r *SessionReader) addStartGap(c *sourceCursor, afterVersion uint64) {
+	r.expireOutageReports()
+	isReported := false
 	for _, sub := range r.subscriptions {
-		if sub.addedAtVersion > c.confirmedVersion {
+		includesSub := func(x outageReport) bool {
+			return x.nodeID == c.Node && x.reason == GapStartUnconfirmed && x.afterVersion < sub.addedAtVersion && sub.addedAtVersion <= x.subscriptionsVersion
+		}
+		if sub.addedAtVersion > afterVersion && !slices.ContainsFunc(r.outageReports, includesSub) {
 			r.addGap(GapStartUnconfirmed, c.nodeName(), sub.id)
+			isReported = true
 		}
 	}
+	if isReported {
+		r.outageReports = append(r.outageReports, outageReport{c.Node, GapStartUnconfirmed, r.store.now, afterVersion, r.subscriptionsVersion})
+	}
+}
+
+// expireOutageReports ends the merging of notices about a node. Only GapUnreachable needs repeating soon, because further
+// events may have been lost since.
+func (r *SessionReader) expireOutageReports() {
+	r.outageReports = slices.DeleteFunc(r.outageReports, func(x outageReport) bool {
+		age := r.store.now - x.reportedAt
+		return age > unreachableSourceTimeout || x.reason == GapUnreachable && age > replicaQueryTimeout
+	})
 }
 
 // reportOutage sends the reader one gap notice that a source has ended or is unreachable. The reader's cursor for the
@@ -75,17 +108,19 @@ func (r *SessionReader) reportOutage(c *sourceCursor, reason GapReason) {
 	}
 	c.outageReported = true
 	r.queueResumeCheck()
-	now := r.store.now
-	r.outageReports = slices.DeleteFunc(r.outageReports, func(x outageReport) bool {
-		return now-x.reportedAt > replicaQueryTimeout && (x.reason != GapCrashed || now-x.reportedAt > unreachableSourceTimeout)
-	})
+	if reason == GapStartUnconfirmed {
+		r.addStartGap(c, 0)
+		r.schedulePosition(0)
+		return
+	}
+	r.expireOutageReports()
 	if slices.ContainsFunc(r.outageReports, func(x outageReport) bool {
 		return x.nodeID == c.Node && x.reason == reason && x.subscriptionsVersion == r.subscriptionsVersion
 	}) {
 		r.schedulePosition(positionCoalesceDelay)
 		return
 	}
-	r.outageReports = append(r.outageReports, outageReport{c.Node, reason, now, r.subscriptionsVersion})
+	r.outageReports = append(r.outageReports, outageReport{c.Node, reason, r.store.now, 0, r.subscriptionsVersion})
 	r.addGapToAll(reason, c.nodeName())
 	r.schedulePosition(0)
 }
@@ -98,10 +133,11 @@ func (r *SessionReader) endOutage(c *sourceCursor) {
 
 // outageReport records a recent gap notice about a node.
 type outageReport struct {
-	nodeID               uint64
-	reason               GapReason
-	reportedAt           int64
-	subscriptionsVersion uint64 // the SessionReader.subscriptionsVersion when the notice was sent, which identifies the subscriptions in it
+	nodeID     uint64
+	reason     GapReason
+	reportedAt int64
+	// The notice was for the subscriptions that were added after the first SessionReader.subscriptionsVersion, and up to the second.
+	afterVersion, subscriptionsVersion uint64
 }
 
 // RecordDroppedEvent records that an event that AdmitEvent accepted did not reach the session. id is the subscription's
