@@ -83,7 +83,7 @@ func (s *scene) get(k *keptSubscription, p *publication) {
 func (s *scene) gap(reason, node string, k *keptSubscription) {
 	s.wait(1)
 	g := resume.Gap[*keptSubscription]{Reason: reason, Node: node, Subscriptions: []*keptSubscription{k}, Complete: reason == gapReasonCrashed}
-	s.a.gapNotices = append(s.a.gapNotices, &receivedGapNotice{g, s.now})
+	s.a.gapNotices = append(s.a.gapNotices, &receivedGapNotice{Gap: g, receivedAt: s.now})
 }
 
 // fault adds one that starts now and lasts for some seconds.

@@ -22,6 +22,9 @@ func (wl *workload) repairAndCheckDeliveries() {
 	if !w.isAborted() {
 		d.checkLosses()
 		d.checkGapNotices()
+		if !w.plan.has(withOneFault) {
+			d.sampleRequiredDeliveries()
+		}
 	}
 }
 

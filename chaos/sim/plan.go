@@ -38,12 +38,11 @@ type clientBehavior struct {
 
 // makePlan sets the world's plan, and creates its features.
 func (w *World) makePlan() {
-	if w.options.swarm {
-		w.drawSwarmOptions()
-	}
 	w.plan = presetPlan(&w.options)
 	if w.options.swarm {
-		w.drawSwarmPlan()
+		speeds := w.drawFeatures()
+		w.drawSwarmOptions(speeds[withOneFault] > 0)
+		w.drawSwarmPlan(speeds)
 		w.aimer = newFaultAimer(w)
 	}
 	for _, spec := range featureSpecs() {

@@ -72,13 +72,16 @@ type mutationTest struct {
 	// testBinaries holds, by package folder, a function that compiles the package's tests once and returns the program's path.
 	testBinaries map[string]func() (string, error)
 
-	mu                        sync.Mutex
-	nextMutantIndex           int
-	killedCount, appliedCount int
-	passesWithoutMutantCache  map[mutantRun]bool // for each run that has failed with a mutant, whether it passes without one
+	mu                       sync.Mutex
+	nextMutantIndex          int
+	bySimulator, byNamedTest mutantTally
+	passesWithoutMutantCache map[mutantRun]bool // for each run that has failed with a mutant, whether it passes without one
 	// killingRunByMutant maps the description of each killed mutant to the run that detected it.
 	killingRunByMutant map[string]mutantRun
 }
+
+// mutantTally counts the mutants that were applied, and those of them that were killed.
+type mutantTally struct{ killed, applied int }
 
 // Plant runs the mutation test. It writes one line for each mutant, and then how many were killed out of how many were
 // applied. It returns the exit status, which is 1 if any mutant survived. If the argument named only is not empty,
@@ -112,7 +115,8 @@ func Plant(root string, firstSeed uint64, workers int, only string, refresh bool
 		all.Go(func() { p.testMutants(ctx, chosen) })
 	}
 	all.Wait()
-	if missing := len(chosen) - p.appliedCount; missing > 0 {
+	killed, applied := p.bySimulator.killed+p.byNamedTest.killed, p.bySimulator.applied+p.byNamedTest.applied
+	if missing := len(chosen) - applied; missing > 0 {
 		fmt.Fprintf(out, "%d were not planted\n", missing)
 	}
 	if refresh {
@@ -120,8 +124,10 @@ func Plant(root string, firstSeed uint64, workers int, only string, refresh bool
 			fmt.Fprintln(out, err)
 		}
 	}
-	fmt.Fprintf(out, "%d/%d\n", p.killedCount, p.appliedCount)
-	if p.killedCount < len(chosen) {
+	fmt.Fprintf(out, "found by the simulator: %d of %d\n", p.bySimulator.killed, p.bySimulator.applied)
+	fmt.Fprintf(out, "found only by a named test: %d of %d\n", p.byNamedTest.killed, p.byNamedTest.applied)
+	fmt.Fprintf(out, "%d/%d\n", killed, applied)
+	if killed < len(chosen) {
 		return 1
 	}
 	return 0
@@ -161,6 +167,9 @@ func (mt *mutationTest) testMutants(ctx context.Context, chosen []mutant) {
 		case reason == "":
 			mt.recordOutcome(m, nil)
 			mt.printf("SURVIVES     %s: %s (%v)", m.file, m.bugDescription, took)
+		case !m.needsSimulator():
+			mt.recordOutcome(m, &by)
+			mt.printf("named test   %s: %s (%v; %s)", m.file, m.bugDescription, took, reason)
 		default:
 			mt.recordOutcome(m, &by)
 			mt.printf("killed       %s: %s (%v; %s)", m.file, m.bugDescription, took, reason)
@@ -171,9 +180,13 @@ func (mt *mutationTest) testMutants(ctx context.Context, chosen []mutant) {
 func (mt *mutationTest) recordOutcome(m *mutant, by *mutantRun) {
 	mt.mu.Lock()
 	defer mt.mu.Unlock()
-	mt.appliedCount++
+	tally := &mt.byNamedTest
+	if m.needsSimulator() {
+		tally = &mt.bySimulator
+	}
+	tally.applied++
 	if by != nil {
-		mt.killedCount++
+		tally.killed++
 		if m.needsSimulator() {
 			mt.killingRunByMutant[m.bugDescription] = *by
 		}

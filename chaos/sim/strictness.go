@@ -1,0 +1,65 @@
+package sim
+
+import (
+	"fmt"
+	"io"
+	"slices"
+)
+
+// strictnessCounters show how much a batch without violations proves. A delivery to a kept subscription is required if its
+// loss would have been a violation even with a gap notice.
+type strictnessCounters struct {
+	// These count the runs with the feature one-fault, their faults, and the deliveries of the events published during those.
+	OneFaultRuns, TableFaults, TableDeliveries, TableDeliveriesRequired uint64
+	// These count a sample of the deliveries in the other runs.
+	SampledDeliveries, SampledRequired, SampledInFaults, SampledInFaultsRequired uint64
+}
+
+func (c *strictnessCounters) summary(out io.Writer) {
+	percent := func(part, all uint64) float64 { return 100 * float64(part) / float64(max(all, 1)) }
+	if c.OneFaultRuns > 0 {
+		fmt.Fprintf(out, "one fault at a time (%d runs): %.1f %% of %d deliveries during faults had to arrive\n",
+			c.OneFaultRuns, percent(c.TableDeliveriesRequired, c.TableDeliveries), c.TableDeliveries)
+	}
+	if c.SampledDeliveries > 0 {
+		fmt.Fprintf(out, "runs without one-fault: %.1f %% of %d sampled deliveries had to arrive, and %.1f %% of the %d during faults\n",
+			percent(c.SampledRequired, c.SampledDeliveries), c.SampledDeliveries, percent(c.SampledInFaultsRequired, c.SampledInFaults), c.SampledInFaults)
+	}
+}
+
+// deliveriesPerSample keeps the sample cheap, because each delivery in it takes a pass over all publications.
+const deliveriesPerSample = 16
+
+func (d *deliveryChecker) sampleRequiredDeliveries() {
+	c, n := &d.ledger.counters.strictness, 0
+	for x := range d.expectedDeliveries {
+		n++
+		if n%deliveriesPerSample != 0 {
+			continue
+		}
+		sentAt := x.publication.sentAt
+		isRequired, isInFault := x.wasRequired(), d.worstFault(sentAt-exitTimeTolerance, sentAt+exitTimeTolerance) != noFault
+		c.SampledDeliveries++
+		countIf(&c.SampledRequired, isRequired)
+		countIf(&c.SampledInFaults, isInFault)
+		countIf(&c.SampledInFaultsRequired, isInFault && isRequired)
+	}
+}
+
+// wasRequired reports whether the event has arrived, and the checks would have accepted neither a notice nor silence in its place.
+func (ed expectedDelivery) wasRequired() bool {
+	a, k := ed.application, ed.subscription
+	arrivedAt := k.arrivalTimes[ed.publication.messageTag]
+	if arrivedAt == 0 {
+		return false
+	}
+	hasCause := func(reason string) bool {
+		n := &receivedGapNotice{receivedAt: arrivedAt}
+		n.Reason, n.Node, n.Subscriptions = reason, nodeName(ed.publication.session.node), []*keptSubscription{k}
+		return a.gapNoticeHasCause(n, a.earliestGapCauseTime(arrivedAt))
+	}
+	if slices.ContainsFunc([]string{gapReasonUnreachable, gapReasonNoStart, gapReasonEvicted}, hasCause) || ed.gapNoticeAt() != 0 {
+		return false
+	}
+	return k.endedAt == 0 || ed.laterEventArrived() || ed.deadline(a.checker.acceptanceProvenAt(ed.publication)) != 0
+}
