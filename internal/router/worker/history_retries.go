@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"math"
 	"slices"
 
 	"kleeblatt/internal/router/wire"
@@ -21,6 +22,8 @@ type awaitedRetries struct {
 type coveredStreams struct {
 	loss   eventstore.LossSerial
 	latest []wire.PublicationKey // at most one for each stream, sorted
+	// lacksDeliveries is set if the table was too full to record a delivery. The subscriber then accepts only first retries.
+	lacksDeliveries bool
 }
 
 // add records a result. covered returns its latest publication of each stream, sorted. add returns false if the table is full.
@@ -64,36 +67,41 @@ func (a *awaitedRetries) dropSession(slot uint32) {
 	delete(a.bySlot, slot)
 }
 
-// has reports whether a subscriber lacks a publication that the worker takes for a duplicate.
-func (a *awaitedRetries) has(store *eventstore.Store, slot uint32, id uint64, f *wire.Frame) bool {
+// awaitedAfter returns the number above which a subscriber lacks the publications of an orphaned stream. For other streams, it
+// returns the maximum value.
+func (a *awaitedRetries) awaitedAfter(store *eventstore.Store, slot uint32, id, stream uint64) uint64 {
 	c := a.bySlot[slot][id]
-	if c == nil || f.Flags&wire.FlagRecordedInHistory == 0 || !store.IsOrphanedSince(f.Once.Stream, c.loss) {
+	if c == nil || !store.IsOrphanedSince(stream, c.loss) {
+		return math.MaxUint64
+	}
+	if i, found := c.indexOf(stream); found {
+		return c.latest[i].N
+	}
+	return 0
+}
+
+// has reports whether a subscriber lacks a publication that the worker may take for a duplicate.
+func (a *awaitedRetries) has(store *eventstore.Store, slot uint32, id uint64, f *wire.Frame, arrival eventstore.Arrival) bool {
+	if f.Flags&wire.FlagRecordedInHistory == 0 || wire.OriginalKey(f).N <= a.awaitedAfter(store, slot, id, f.Once.Stream) {
 		return false
 	}
-	i, found := c.indexOf(f.Once.Stream)
-	return !found || c.latest[i].N < originalKey(f).N
+	return !arrival.IsSecondRetry || !a.bySlot[slot][id].lacksDeliveries
 }
 
 // recordDelivery records a publication for which has was true.
 func (a *awaitedRetries) recordDelivery(slot uint32, id uint64, f *wire.Frame) {
 	c := a.bySlot[slot][id]
 	if i, found := c.indexOf(f.Once.Stream); found {
-		c.latest[i] = originalKey(f)
+		c.latest[i] = wire.OriginalKey(f)
 	} else if a.entryCount < maxAwaitedRetryEntries {
-		c.latest = slices.Insert(c.latest, i, originalKey(f))
+		c.latest = slices.Insert(c.latest, i, wire.OriginalKey(f))
 		a.entryCount++
+	} else {
+		c.lacksDeliveries = true
 	}
 }
 
 func (c *coveredStreams) indexOf(stream uint64) (i int, found bool) {
 	i, _ = slices.BinarySearchFunc(c.latest, wire.PublicationKey{Stream: stream}, wire.PublicationKey.Compare)
 	return i, i < len(c.latest) && c.latest[i].Stream == stream
-}
-
-// originalKey returns the key under which a history stores a publication or its held copy.
-func originalKey(f *wire.Frame) wire.PublicationKey {
-	if wire.IsHeldCopy(f) {
-		return wire.ReleaseOf(f).UpTo
-	}
-	return f.Key()
 }

@@ -21,9 +21,11 @@ func TestAwaitedRetriesAreRefusedAtTheLimitUntilASubscriberLeaves(t *testing.T) 
 	store.SetRosterView(1, &eventstore.RosterView{Nodes: &eventstore.Nodes{All: []eventstore.Node{self, peer}}})
 	var past []wire.PublicationKey
 	for stream := uint64(1); stream < entriesPerSubscription; stream++ {
-		store.RecordAndCheckRepeat(&wire.OnceStreamPosition{Stream: stream, N: 2}, peer.Slot)
+		store.RecordArrival(1, &wire.OnceStreamPosition{Stream: stream, N: 2}, peer.Slot)
 		past = append(past, wire.PublicationKey{Stream: stream, N: 1})
 	}
+	unrecorded := &wire.Frame{Flags: wire.FlagOnceStream | wire.FlagRecordedInHistory, Once: wire.OnceStreamPosition{Stream: entriesPerSubscription, N: 1}}
+	store.RecordArrival(1, &unrecorded.Once, peer.Slot)
 	store.SetRosterView(2, &eventstore.RosterView{Nodes: &eventstore.Nodes{All: []eventstore.Node{self}}})
 
 	var retries awaitedRetries
@@ -38,6 +40,13 @@ func TestAwaitedRetriesAreRefusedAtTheLimitUntilASubscriberLeaves(t *testing.T) 
 		}
 	}
 	expectSpaceFor(maxAwaitedRetryEntries / entriesPerSubscription)
+	if !retries.has(store, 0, id, unrecorded, store.RecordArrival(3, &unrecorded.Once, 0)) {
+		t.Fatal("a full table loses an awaited retry")
+	}
+	retries.recordDelivery(0, id, unrecorded)
+	if retries.has(store, 0, id, unrecorded, store.RecordArrival(4, &unrecorded.Once, 0)) {
+		t.Fatal("a full table delivers a retry twice")
+	}
 	retries.remove(0, id)
 	expectSpaceFor(1)
 	retries.dropSession(1)

@@ -282,6 +282,7 @@ type oncePublisher struct {
 	w              *resumeWorld
 	stream         string // onceStreamName by default
 	receipt, after any
+	options        codec.Dict // further options of each publication
 }
 
 func (p *oncePublisher) connect(node string) {
@@ -296,7 +297,7 @@ func (p *oncePublisher) emit(topic string, n, padding int) uint64 {
 	if p.after != nil {
 		options, p.after = append(options, codec.DictEntry{Key: "x_after", Value: p.after}), nil
 	}
-	return p.session.emit(topic, n, padding, options...)
+	return p.session.emit(topic, n, padding, append(options, p.options...)...)
 }
 
 func (p *oncePublisher) publish(topic string, values ...int) {

@@ -1,0 +1,39 @@
+package eventstore
+
+import (
+	"math/rand/v2"
+	"testing"
+
+	"kleeblatt/internal/router/wire"
+)
+
+// A publisher uses four sessions, and retries what was not acknowledged. A worker gets some topics, in any interleaving of the sessions.
+func TestOvertakenPublicationsAreDeliveredOnce(t *testing.T) {
+	for seed := range uint64(5000) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		var sessions [4][]wire.OnceStreamPosition
+		var after []wire.OnceStreamDependency
+		subscribed, acked, inFlight := random.Uint64()|random.Uint64(), uint64(0), 0
+		for i := range sessions {
+			sent := acked + 1 + random.Uint64N(6)
+			for n := acked + 1; n <= sent; n++ {
+				if subscribed>>n&1 != 0 {
+					sessions[i] = append(sessions[i], wire.OnceStreamPosition{Stream: 1, N: n, After: after})
+					inFlight++
+				}
+			}
+			acked += random.Uint64N(sent - acked + 1)
+			after = append(after, wire.OnceStreamDependency{N: acked + random.Uint64N(sent-acked+1)}) // a batch shares a receipt
+		}
+		s, seen := new(Store), map[uint64]bool{}
+		for inFlight > 0 {
+			if q := &sessions[random.IntN(len(sessions))]; len(*q) > 0 {
+				o := &(*q)[0]
+				if s.PeekArrival(o).IsRepeat != seen[o.N] || s.RecordArrival(1, o, 0).IsRepeat != seen[o.N] {
+					t.Fatalf("seed %d: wrong verdict for %+v after %v", seed, o, seen)
+				}
+				seen[o.N], *q, inFlight = true, (*q)[1:], inFlight-1
+			}
+		}
+	}
+}
