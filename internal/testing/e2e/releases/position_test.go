@@ -1,0 +1,113 @@
+//go:build linux
+
+package releases
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"testing"
+
+	"kleeblatt/internal/testing/e2e"
+	"kleeblatt/internal/testing/testutil"
+	"kleeblatt/internal/wamp"
+)
+
+// movingPage is a subscriber of com.short that takes its position from one session to the next.
+type movingPage struct {
+	*e2e.RawPeer
+	subscription  float64
+	position      any
+	sincePosition [][2]uint64 // the subscription and publication ids of the events that have followed the position
+	shown         []string
+}
+
+// receive reads one message, and records it if it is an event or a position.
+func (p *movingPage) receive() (message []any) {
+	p.T.Helper()
+	_, size, err := p.Header()
+	if err == nil {
+		err = json.NewDecoder(io.LimitReader(p.In, int64(size))).Decode(&message)
+	}
+	if err != nil || message[0] == float64(wamp.Error) {
+		p.T.Fatalf("after the events %q: %v, %v", p.shown, message, err)
+	}
+	if message[0] != float64(wamp.Event) {
+		return message
+	}
+	args := message[4].([]any)
+	if message[1] == p.subscription {
+		p.shown = append(p.shown, args[0].(string))
+		p.sincePosition = append(p.sincePosition, [2]uint64{uint64(p.subscription), uint64(message[2].(float64))})
+		return message
+	}
+	p.position = args[0]
+	p.sincePosition = [][2]uint64{}
+	if gaps := args[1].([]any); len(gaps) > 0 {
+		p.T.Errorf("gap notices after the events %q: %v", p.shown, gaps)
+	}
+	return message
+}
+
+func (p *movingPage) request(format string, args ...any) []any {
+	p.T.Helper()
+	p.LastID++
+	p.Send(fmt.Appendf(nil, format, append([]any{p.LastID}, args...)...))
+	for {
+		if message := p.receive(); message[0] != float64(wamp.Event) {
+			return message
+		}
+	}
+}
+
+func (p *movingPage) resumeOn(n *e2e.Node) {
+	p.RawPeer = e2e.JoinRealm(n.T, n, "realm1")
+	p.request(`[32,%d,{"x_keep":true},"kleeblatt.session.on_position"]`)
+	p.subscription = p.request(`[32,%d,{"x_keep":true},"com.short"]`)[2].(float64)
+	args, _ := json.Marshal([]any{p.position, p.sincePosition, []uint64{uint64(p.subscription)}})
+	p.request(`[48,%d,{},"kleeblatt.session.resume",%s]`, args)
+}
+
+func TestReleaseSharesPositions(t *testing.T) { e2e.EachReleaseSince(t, "0.7", sharesPositions) }
+
+// sharesPositions moves a page between this version and a release. Both publish while the page is away. The page begins with a
+// call of last, so that its positions have floors.
+func sharesPositions(t *testing.T, r e2e.Release) {
+	c := e2e.NewCluster(t, 2, "--config", testutil.TempFile(t, "node.yaml", retriesConfig))
+	c.Nodes[1].Program = r.Program
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.AwaitMesh()
+	receipt := publishOnceThrough(c.Nodes[0], 1, "")
+	page := &movingPage{sincePosition: [][2]uint64{}}
+	page.resumeOn(c.Nodes[0])
+	page.request(`[48,%d,{},"kleeblatt.session.last",[%.0f,2]]`, page.subscription)
+	for page.position == nil {
+		page.receive()
+	}
+	page.shown = nil
+	var want []string
+	publishOnEachNode := func() {
+		for _, n := range c.Nodes {
+			number := 2 + len(want)
+			receipt = publishOnceThrough(n, number, receipt)
+			want = append(want, strconv.Itoa(number))
+		}
+	}
+	for move := 1; move <= 4; move++ {
+		page.Conn.Close()
+		publishOnEachNode()
+		earlierPosition := page.position
+		page.resumeOn(c.Nodes[move%2])
+		publishOnEachNode()
+		for len(page.shown) < len(want) || page.position == earlierPosition {
+			page.receive()
+		}
+		if !slices.Equal(page.shown, want) {
+			t.Fatalf("after move %d, the page shows %q, want %q", move, page.shown, want)
+		}
+	}
+}
