@@ -34,6 +34,9 @@ func TestReleasedOptions(t *testing.T) {
 		if key == "limits.outbox_total" { // follows the memory limit since version 0.4
 			def += ", at most 1/4 of the memory limit"
 		}
+		if key == "workers" { // limited since version 0.8
+			def += ", at most 8"
+		}
 		switch {
 		case o == nil || o != findOption(key):
 			t.Errorf("%s (key %s) is no longer an option", name, key)
