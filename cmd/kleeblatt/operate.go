@@ -61,6 +61,8 @@ All reachable nodes are notified and stop reporting the node LOST as unreachable
 that they may lack its events. If that node does return, it joins like any other node.
 
 The command also gives up the events that LOST has failed to hand over, even if that node is running again.
+
+LOST may also be the address of a silent seed, which recheck and revoke then no longer list as unconfirmed.
 ` + nodeSelectionHelp,
 }
 

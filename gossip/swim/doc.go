@@ -13,6 +13,7 @@
 //	rejoinLoop ───────────────────────────┘   (coalesced)  (one goroutine)
 //
 //	rejoinLoop ──► serf.Join (seeds, former members)
+//	lookupLoop ──► DNS and seed files (only with Config.SeedsListAll)
 //	announceLoop ──► broadcasts of tags and table versions
 //
 // The consumeSerfEvents goroutine owns the member list. It never blocks, because serf stalls while EventCh is full.

@@ -143,6 +143,7 @@ func (s *Swim) onMemberGone(name string, left bool) {
 	}
 	m.isAlive, m.leftGracefully, m.lostAt, s.memberLostSinceAttempt = false, left, time.Now(), true
 	gone := *m
+	s.dropContactResultsOf(m)
 	if left {
 		delete(s.members, name) // a member that left gracefully is not contacted again
 		s.removeSavedAddr(m.addr)

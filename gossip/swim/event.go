@@ -38,12 +38,15 @@ const (
 	EvRefused
 	// EvJoined (Alone, Text) reports that the first exchange with a member is complete, or that
 	// there is no member to wait for. If Alone is set, no member accepted the node within
-	// AloneAfter, and the event is repeated when one does. If Text is set, the cluster is reachable
-	// but rejects the node, and Text gives the remedy.
+	// AloneAfter, and the event is repeated when one does, or when the seeds lead only to the node
+	// itself. If Text is set, the cluster is reachable but rejects the node, and Text gives the remedy.
 	EvJoined
 	// EvVacated (Name, Addr, Left) reports, once, that a member of an earlier run is no longer at its saved address. If
 	// Left is set, another member has taken the address. Otherwise the address refuses connections.
 	EvVacated
+	// EvSeeds (Lookup) reports each lookup of the seeds until the node has joined and is not alone, or with [Config.SeedsListAll]
+	// for as long as it runs. It requires [Config.ReportSeeds]. These events are never coalesced.
+	EvSeeds
 )
 
 // Event is a membership event. The receiver may store its strings and slices.
@@ -68,4 +71,5 @@ type Event struct {
 	Version   uint64        // in an EvHead, the version that the member's table has reached
 	RTT       time.Duration // in an EvProbe, the round-trip time of the probe
 	Digest    []byte        // in an EvProbe, the table digest from the member's response
+	Lookup    *SeedLookup   // in an EvSeeds, the result of the lookup
 }

@@ -29,13 +29,16 @@ type tombstone struct {
 
 // Forget stops contacting and saving the address of a member that is permanently lost, unless a seed or a live member
 // has it. It reports whether the node knew such an address. If the member returns, it joins as usual.
+//
+// name may also be the IP address and port of a seed, which sets [SeedAddr.IsForgotten] until a member responds there.
 func (s *Swim) Forget(name string) bool {
-	if !ValidName(name) || name == s.cfg.Name {
+	addr, _ := netip.ParseAddrPort(name)
+	if !ValidName(name) && !addr.IsValid() || name == s.cfg.Name {
 		return false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.addTombstone(name, tombstone{forgottenAt: time.Now()})
+	return s.addTombstone(name, tombstone{addr: addr, forgottenAt: time.Now()})
 }
 
 // MarkReachable reports that a member has just responded by other means than gossip, which voids an earlier [Swim.Forget].
@@ -51,12 +54,25 @@ func (s *Swim) recordResponse(name string) {
 	_, mustSave := s.tombstones[name]
 	delete(s.tombstones, name)
 	if m := s.members[name]; m != nil {
-		mustSave = mustSave || !m.hasResponded
+		if !m.hasResponded {
+			mustSave = true
+			s.reclaimAddr(m.addr)
+		}
 		m.hasResponded = true
 		m.respondedAt = time.Now()
 	}
 	if mustSave {
 		signalChannel(s.saveAddrsSignal)
+	}
+}
+
+// reclaimAddr records that an address no longer leads to a forgotten node. The caller must hold s.mu.
+func (s *Swim) reclaimAddr(addr netip.AddrPort) {
+	delete(s.tombstones, addr.String())
+	for name, t := range s.tombstones {
+		if t.addr == addr {
+			s.tombstones[name] = tombstone{forgottenAt: t.forgottenAt}
+		}
 	}
 }
 

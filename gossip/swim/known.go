@@ -125,12 +125,14 @@ func (s *Swim) removeSavedAddr(addr netip.AddrPort) {
 	s.savedAddrs = slices.DeleteFunc(s.savedAddrs, func(saved savedAddr) bool { return saved.addr == addr })
 }
 
-// reportRefusal reports EvVacated if a failed attempt to join shows that no process listens at a saved address. The error is
+// isConnectionRefused reports whether a failed attempt to join shows that no process listens at the address. The error is
 // matched as text, because memberlist does not wrap it.
-func (s *Swim) reportRefusal(addr netip.AddrPort, err error) {
-	if text := err.Error(); !strings.Contains(text, "connection refused") && !strings.Contains(text, "actively refused") {
-		return
-	}
+func isConnectionRefused(err error) bool {
+	return strings.Contains(err.Error(), "connection refused") || strings.Contains(err.Error(), "actively refused")
+}
+
+// reportRefusal reports EvVacated if an address that refuses connections is a saved one.
+func (s *Swim) reportRefusal(addr netip.AddrPort) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for i := range s.savedAddrs {

@@ -161,7 +161,7 @@ func (e *memEnd) DialTimeout(to string, timeout time.Duration) (net.Conn, error)
 		<-time.After(wait)
 	}
 	if there.to == nil {
-		return nil, errors.New("refused")
+		return nil, errors.New("connection refused")
 	}
 	ours, theirs := net.Pipe()
 	select {

@@ -5,15 +5,15 @@ import "maps"
 // recordMissingTargets records the seeds and members that the node is trying to contact, for ExpectedPeers. It records
 // the unresponsive seeds among them for SilentSeeds.
 func (s *Swim) recordMissingTargets(missing []joinTarget) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	var silent []string
 	for _, t := range missing {
-		if t.isSeed && t.name == "" && !t.isLiveMember { // a seed that is also a former member is left out, because it is reported as a failed member
+		if t.isSeed && t.name == "" && !t.isLiveMember && s.lacksNodeAt(t.addr) { // a seed that is also a former member is left out, because it is reported as a failed member
 			silent = append(silent, t.addr.String())
 		}
 	}
-	s.mu.Lock()
 	s.unresponsiveSeeds, s.missingTargets = silent, missing
-	s.mu.Unlock()
 }
 
 // SilentSeeds returns the seed addresses at which no node has responded. It returns nil until

@@ -147,6 +147,7 @@ func TestSeeds(t *testing.T) {
 		srv:   map[string][]*net.SRV{"_k._tcp.example": {{Target: "two.example.", Port: 77}, {Target: "gone.example.", Port: 78}}},
 	}
 	n := &Swim{
+		lookupSlot:  make(chan struct{}, 1),
 		dnsResolver: dns, log: newLibraryLog(nil), ctx: context.Background(), advertisedAddr: netip.MustParseAddrPort("10.0.0.1:7946"),
 		cfg: Config{BindAddr: "10.0.0.1:7946", Seeds: []string{"two.example:7946", "10.0.0.1:7946", "srv+_k._tcp.example", "file:" + file, "10.0.0.9:1"}},
 	}

@@ -11,6 +11,9 @@ import (
 
 // absenceObstacles describes the absent nodes. Waiting may always help, because a node may be about to return.
 func (c *Cluster) absenceObstacles() (all []safety.Finding) {
+	if u := c.membership.unlisted; u != nil {
+		return u.describeAbsences()
+	}
 	stranded := c.roll().NodeSummary().StrandedNodes
 	for _, name := range stranded {
 		all = append(all, safety.Finding{

@@ -113,7 +113,7 @@ func (p *PartialResponse) Return(q *route.Query) route.Response {
 		return route.Response{}
 	case route.QueryForgetNode:
 		if !p.Found {
-			return route.Response{Err: wamp.ErrInvalidArgument, Text: "no unreachable node has that name"}
+			return route.Response{Err: wamp.ErrInvalidArgument, Text: "no unreachable node has that name, and no unconfirmed seed has that address"}
 		}
 		return route.Response{}
 	}
