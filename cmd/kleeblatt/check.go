@@ -18,6 +18,7 @@ var checkCommand = &command{
 check loads FILE as a node does at startup, including the files that it references, the environment and any
 OPTION of serve. It opens no ports and changes nothing. If there are errors, it prints each with its line number
 and exits with status 1. For a valid file it prints only warnings and a description of each plugin.
+Without FILE, it checks the text in KLEEBLATT_YAML, or the file that KLEEBLATT_CONFIG names.
 `,
 }
 

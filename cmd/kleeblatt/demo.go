@@ -15,6 +15,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"kleeblatt/internal/node/config"
 )
 
 const (
@@ -53,7 +55,7 @@ func runDemo(ctx context.Context, args []string, io stdio) error {
 	port := fs.Int("port", 8080, "first client port")
 	gossipPort := fs.Int("gossip-port", 7946, "first gossip port")
 	adminPort := fs.Int("admin-port", 9090, "first admin port")
-	config := fs.String("config", "", "configuration `FILE` for all three nodes")
+	file := fs.String("config", "", "configuration `FILE` for all three nodes")
 	app := fs.String("exec", "", "shell `COMMAND` to run while the cluster is up")
 	commandLine := append([]string{os.Args[0], demoCommand.name}, args...)
 	args, err := parseFlags(fs, args)
@@ -71,13 +73,15 @@ func runDemo(ctx context.Context, args []string, io stdio) error {
 		return err
 	}
 	var options []string
-	if *config != "" {
-		options = []string{"--config", *config}
+	if *file != "" {
+		options = useConfigFile(*file)
 	}
 	cfg := peekConfig(slices.Concat(options, []string{"--admin", "off"}))
 	statusPage := fmt.Sprintf("http://127.0.0.1:%d/", *adminPort)
 	if cfg.AdminTokenFile != "" {
 		statusPage += " with the token in " + cfg.AdminTokenFile
+	} else if config.HasAdminTokens(&cfg) {
+		statusPage += " with the token in the setting admin_token"
 	} else if token, file, err := createAdminToken(); err != nil {
 		statusPage += fmt.Sprintf(" needs admin_token_file, because the demo cannot store a token: %v", err)
 	} else {
@@ -99,7 +103,7 @@ func runDemo(ctx context.Context, args []string, io stdio) error {
 		}
 		nodes[i] = n
 	}
-	return runDemoNodes(ctx, nodes, *config != "", statusPage, *app, io)
+	return runDemoNodes(ctx, nodes, *file != "", statusPage, *app, io)
 }
 
 // createAdminToken writes a new token to a temporary file that only this user can read.

@@ -31,6 +31,12 @@ type localNode struct {
 	exited    chan struct{} // closed when the process has ended
 }
 
+// useConfigFile returns the options of serve that select a file. It also unsets the variable that would override them.
+func useConfigFile(path string) []string {
+	os.Unsetenv(config.YAMLVariable)
+	return []string{"--config", path}
+}
+
 // peekConfig returns the configuration that the options of serve result in. It returns an empty one if they are invalid,
 // because the nodes then report the errors.
 func peekConfig(args []string) config.Config {

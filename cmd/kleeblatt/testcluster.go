@@ -154,7 +154,7 @@ func (c *testCluster) configure(count int, file string, options []string, dir st
 		if err := os.Chdir(filepath.Dir(file)); err != nil {
 			return err
 		}
-		options = append([]string{"--config", filepath.Base(file)}, options...)
+		options = append(useConfigFile(filepath.Base(file)), options...)
 	}
 	names := listenerNames(peekConfig(options))
 	c.logTails = map[*localNode]*logTail{}

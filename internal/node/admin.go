@@ -41,8 +41,8 @@ func (n *Node) startAdmin() error {
 	if a.RequireToken {
 		a.TLS = n.clientTLSConfig()
 	}
-	if c.AdminTokenFile != "" {
-		a.LoadTokens = func() ([]admin.Token, error) { return readAdminTokens(c.AdminTokenFile) }
+	if config.HasAdminTokens(c) {
+		a.LoadTokens = func() ([]admin.Token, error) { return readAdminTokens(c) }
 	}
 	if err := open(admin.Start(a)); err != nil {
 		return fmt.Errorf("admin port: %w: stop the process that uses the address, choose another with --admin, or set --admin off", err)
@@ -54,8 +54,8 @@ func (n *Node) startAdmin() error {
 	return nil
 }
 
-func readAdminTokens(file string) (tokens []admin.Token, err error) {
-	all, err := config.ReadAdminTokens(file)
+func readAdminTokens(c *config.Config) (tokens []admin.Token, err error) {
+	all, err := config.AdminTokensOf(c)
 	for _, t := range all {
 		tokens = append(tokens, admin.Token(t))
 	}

@@ -9,22 +9,30 @@ func (c *Config) AdminGuarded() bool { return c.Admin != "" && !c.Insecure && !i
 // validateAdminAndDrain checks the options of the admin port and of draining.
 func (p *parser) validateAdminAndDrain() {
 	c := &p.config
-	if checkHostPort(c.Admin) == nil && c.AdminGuarded() && (c.AdminTokenFile == "" || c.Cert == "") {
+	tokenForm := p.secretForm(adminTokenKey)
+	if checkHostPort(c.Admin) == nil && c.AdminGuarded() && (tokenForm == "" || c.Cert == "") {
 		p.addProblem(p.locationOf("admin", 0), "anyone who can reach %s could read the node's state: use 127.0.0.1, set "+
 			"--admin-token-file FILE and --cert FILE, or allow it with --insecure", c.Admin)
 	}
-	if file := c.AdminTokenFile; file != "" {
-		if c.Insecure && checkHostPort(c.Admin) == nil && !isLoopback(c.Admin) {
-			p.addProblem(p.locationOf("admin_token_file", 0), "with insecure, the token would be sent to %s unencrypted: remove "+
-				"insecure and set --cert FILE, or use 127.0.0.1", c.Admin)
+	if tokenForm != "" && c.Insecure && checkHostPort(c.Admin) == nil && !isLoopback(c.Admin) {
+		p.addProblem(p.locationOf(tokenForm, 0), "with insecure, the token would be sent to %s unencrypted: remove "+
+			"insecure and set --cert FILE, or use 127.0.0.1", c.Admin)
+	}
+	if tokenForm == adminTokenKey {
+		tokens, err := parseAdminTokenSetting(p.rawValues[adminTokenKey][0])
+		if err != nil {
+			p.addProblem(p.locationOf(adminTokenKey, 0), "%v", err)
 		}
+		c.adminTokens = tokens
+	}
+	if file := c.AdminTokenFile; file != "" {
 		if tokens, err := ReadAdminTokens(file); err != nil {
 			p.addProblem(p.locationOf("admin_token_file", 0), "%v", err)
 		} else if bytes.ContainsRune(tokens[0].Secret, '\n') {
 			p.addWarning(p.locationOf("admin_token_file", 0), "the token in %s is unusable because it spans several lines: write "+
 				"one line, or %s", file, adminTokenSyntaxHint)
-		} else if isWorldReadable(file) {
-			p.addWarning(p.locationOf("admin_token_file", 0), "the token file is world-readable: chmod o-r %s", file)
+		} else if remedy := worldReadableRemedy(file); remedy != "" {
+			p.addWarning(p.locationOf("admin_token_file", 0), "the token file is world-readable: %s", remedy)
 		}
 	}
 	if c.DrainDelay > 0 && c.DrainDelay >= c.DrainTimeout {

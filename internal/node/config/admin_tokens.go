@@ -12,7 +12,7 @@ import (
 	"kleeblatt/internal/base/textfile"
 )
 
-// AdminToken is one access token for the admin port, from the file that the option admin_token_file names.
+// AdminToken is one access token for the admin port, from the setting admin_token or admin_token_file.
 type AdminToken struct {
 	Name     string // the token's name; "" if the file holds only one unnamed token
 	Secret   []byte
@@ -43,6 +43,35 @@ func ReadAdminTokens(file string) ([]AdminToken, error) {
 		}
 		return []AdminToken{{Secret: secret}}, nil
 	}
+	return parseNamedAdminTokens(file, lines)
+}
+
+// HasAdminTokens reports whether the configuration has tokens for the admin port.
+func HasAdminTokens(c *Config) bool { return c.AdminTokenFile != "" || c.adminTokens != nil }
+
+// AdminTokensOf returns the current tokens for the admin port. If they are in a file, it reads the file again.
+func AdminTokensOf(c *Config) ([]AdminToken, error) {
+	if c.AdminTokenFile != "" {
+		return ReadAdminTokens(c.AdminTokenFile)
+	}
+	return c.adminTokens, nil
+}
+
+// parseAdminTokenSetting parses the value of admin_token, which has the format of an admin token file.
+func parseAdminTokenSetting(value string) ([]AdminToken, error) {
+	lines := strings.Split(strings.TrimSpace(value), "\n")
+	if len(lines) > 1 || looksLikeNamedToken(lines[0]) {
+		return parseNamedAdminTokens("the value", lines)
+	}
+	secret, err := parseKeyOrToken("token", value)
+	if err != nil {
+		return nil, err
+	}
+	return []AdminToken{{Secret: secret}}, nil
+}
+
+// parseNamedAdminTokens parses one token per line. The source parameter names the text in errors.
+func parseNamedAdminTokens(source string, lines []string) ([]AdminToken, error) {
 	var tokens []AdminToken
 	for i, line := range lines {
 		words := strings.Fields(line)
@@ -54,12 +83,12 @@ func ReadAdminTokens(file string) ([]AdminToken, error) {
 		}
 		t, err := parseAdminToken(words, tokens)
 		if err != nil {
-			return nil, fmt.Errorf("%s:%d: %w", file, i+1, err)
+			return nil, fmt.Errorf("%s:%d: %w", source, i+1, err)
 		}
 		tokens = append(tokens, t)
 	}
 	if len(tokens) == 0 {
-		return nil, fmt.Errorf("%s contains only comments: write %s", file, adminTokenSyntaxHint)
+		return nil, fmt.Errorf("%s contains only comments: write %s", source, adminTokenSyntaxHint)
 	}
 	return tokens, nil
 }

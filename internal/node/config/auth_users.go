@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -57,7 +55,7 @@ var (
 	craKeys  = []string{"secret", "key", "salt", "iterations", "keylen"}
 	// The keys stored-key and server-key are Crossbar's spellings.
 	scramKeys        = []string{"password", "stored_key", "server_key", "kdf", "salt", "iterations", "memory", "stored-key", "server-key"}
-	secretSourceKeys = []string{"env", "file"}
+	secretSourceKeys = []string{variableKey, "file"}
 )
 
 // maxSecretBytes limits the size of a file with a secret.
@@ -295,6 +293,9 @@ func (r *yamlReader) readSecret(key string, at location, n ast.Node) (s auth.Sec
 	if _, ok := n.(ast.MapNode); !ok {
 		r.parser.secretYAMLNodes[n] = true
 		text := r.readString(key, at, n)
+		if ref, ok := r.parser.variableReferences[n]; ok {
+			return auth.Secret(ref.value) // unlike other values, a secret keeps its surrounding spaces
+		}
 		if text == redactedSecret {
 			r.parser.addProblem(at, "%s: this value was redacted by kleeblatt check: replace the dots with the secret, or use {file: PATH}", key)
 		}
@@ -302,8 +303,8 @@ func (r *yamlReader) readSecret(key string, at location, n ast.Node) (s auth.Sec
 	}
 	r.forEachKey(n, key, secretSourceKeys, func(k string, at location, v ast.Node) {
 		name := r.readString(k, at, v)
-		if k == "env" {
-			r.parser.secretEnvVars[name] = true
+		if k == variableKey {
+			r.parser.referencedEnvVars[name] = true
 		} else {
 			name = r.resolvePath(name)
 		}
@@ -319,14 +320,8 @@ func (r *yamlReader) readSecret(key string, at location, n ast.Node) (s auth.Sec
 // resolveSecret returns the secret in the named environment variable if source is "env", and otherwise in the named
 // file.
 func resolveSecret(source, name string) (string, error) {
-	if source == "env" {
-		// An env file that was saved on Windows leaves a CR at the end of the value.
-		if v := strings.TrimRight(os.Getenv(name), "\r\n"); v != "" {
-			return v, nil
-		}
-		// Do not reword this error. It is part of the output of an example in release 0.2, which TestReleaseExamples
-		// runs.
-		return "", errors.New("the environment has no variable " + redactVariable(name) + ", or it is empty")
+	if source == variableKey {
+		return readVariable(name)
 	}
 	return ReadSecret(name)
 }

@@ -3,7 +3,8 @@
 // One option table (options.go) defines the flags of "kleeblatt serve", the keys of the YAML file and the help text.
 // For example, the flag --slow-consumer is the key slow_consumer, and --limit-outbox is outbox under limits. A
 // repeatable flag is a list in the file. Flags override the environment, which overrides the file, which overrides
-// the file that it includes. A list is replaced as a whole.
+// the file that it includes. A list is replaced as a whole. The file can refer to variables (yaml_variables.go), and the
+// node's own secrets have keys and variables, but no flags (secrets.go).
 //
 //	flags       ──┐
 //	environment ──┼─► assignments (value, location) ──► set ──► computed defaults ──► validate ──► Config

@@ -62,6 +62,18 @@ func (p *parser) assignAnonymousMapping() {
 		p.anonymousMapping = nil
 		return
 	}
+	hasListenerNamedEnv := slices.ContainsFunc(c.Listen, func(l Listener) bool { return l.Name == variableKey })
+	if name, ok := referencedVariable(m.node); ok && !hasListenerNamedEnv {
+		p.anonymousMapping = nil
+		role, err := readVariable(name)
+		if err == nil {
+			err = setAnonymousRole(c, trimInvisibleSpace(role))
+		}
+		if err != nil {
+			p.addProblem(m.at, "anonymous: %v", err)
+		}
+		return
+	}
 	for _, e := range m.entries {
 		p.checkListenerExists(e.at, "anonymous", e.Listener)
 		parsed := Config{Roles: c.Roles}

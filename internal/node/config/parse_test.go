@@ -263,7 +263,7 @@ func TestOptionsTable(t *testing.T) {
 				t.Errorf("%s: two sources are added up", o.key)
 			}
 			before := p.config
-			p.clearListOption(o.key)
+			p.clearOption(o.key)
 			if reflect.DeepEqual(before, p.config) {
 				t.Errorf("%s: clear does not reset this list", o.key)
 			}
@@ -370,7 +370,7 @@ func FuzzWords(f *testing.F) {
 func TestWorldReadableSecretIsNamed(t *testing.T) {
 	key, identity := testutil.TempFile(t, "key", strings.Repeat("k", 32)), testutil.TempFile(t, "identity", strings.Repeat("i", 32))
 	for _, file := range []string{key, identity} {
-		if err := os.Chmod(file, 0o644); err != nil || !isWorldReadable(file) {
+		if err := os.Chmod(file, 0o644); err != nil || worldReadableRemedy(file) == "" {
 			t.Skip("this system has no file modes")
 		}
 	}

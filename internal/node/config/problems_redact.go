@@ -16,7 +16,7 @@ import (
 var (
 	// credentialPattern matches a credential's key, such as "ticket:", inside a value. This happens if a missing space,
 	// comma or line break has merged the credential into other text. The secret follows the match.
-	credentialPattern = regexp.MustCompile(`(?i)(^|[\s,{])(ticket|wampcra|scram|cryptosign|secret|password|(stored[_-]|server[_-])?key)[:=\s]`)
+	credentialPattern = regexp.MustCompile(`(?i)(^|[\s,{])(ticket|wampcra|scram|cryptosign|secret|password|identity|admin_token|(stored[_-]|server[_-]|cluster_)?key)[:=\s]`)
 	// urlCredentialsPattern matches the credentials in a URL.
 	urlCredentialsPattern = regexp.MustCompile(`://[^/@\s]+@`)
 	// yamlExcerptPattern matches the excerpt of the configuration file that an error message of the YAML parser quotes.

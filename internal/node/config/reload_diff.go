@@ -10,7 +10,7 @@ import (
 // reloadableFields names the fields of Config whose change does not by itself require a restart. They are the fields
 // that a reload applies, those that ChangedForLater compares separately, and those that only describe where the
 // configuration came from.
-var reloadableFields = []string{"Realms", "RealmsSaid", "Histories", "Users", "Authenticators", "JWT", "Roles", "UnlistedRoles", "ReloadKeepsGrants", "Anonymous", "AnonymousByListener", "AnonymousSaid", "Cert", "Key", "ClientCA", "ClientCACerts", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkCACerts", "LinkTLS", "ClusterKeyFile", "ClusterKey", "AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "NameSaid", "File", "Text", "IncludedFile", "IncludedText", "Overrides", "Guarded", "Plugins", "Judged", "httpProcedures", "postgres"}
+var reloadableFields = []string{"Realms", "RealmsSaid", "Histories", "Users", "Authenticators", "JWT", "Roles", "UnlistedRoles", "ReloadKeepsGrants", "Anonymous", "AnonymousByListener", "AnonymousSaid", "Cert", "Key", "ClientCA", "ClientCACerts", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkCACerts", "LinkTLS", "ClusterKeyFile", "ClusterKey", "AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "NameSaid", "File", "Text", "IncludedFile", "IncludedText", "Overrides", "Guarded", "Plugins", "Judged", "httpProcedures", "postgres", "adminTokens"}
 
 // ChangedForLater returns the keys of the options that differ between the two configurations and take effect only after
 // a restart.
@@ -30,6 +30,9 @@ func (c *Config) ChangedForLater(other *Config) (keys []string) {
 	}
 	if !bytes.Equal(c.Identity, other.Identity) {
 		keys = append(keys, "identity_file")
+	}
+	if !reflect.DeepEqual(c.adminTokens, other.adminTokens) {
+		keys = append(keys, adminTokenKey)
 	}
 	oldValue, newValue := reflect.ValueOf(*c), reflect.ValueOf(*other)
 	for i := range oldValue.NumField() {
