@@ -77,6 +77,21 @@ func TestWriteReadRoundTrip(t *testing.T) {
 	}
 }
 
+// containerd finds an image only by its full name, and the image has no shell for a health check.
+func TestImageHasFullNameAndHealthCheck(t *testing.T) {
+	for name, want := range map[string]string{"kleeblatt": `/library/kleeblatt:1.2"`, "a.example/b": `name":"a.example/b:1.2"`} {
+		var b bytes.Buffer
+		if _, err := Write(&b, [][]byte{program(elf.EM_X86_64, false, "")}, Options{name, "1.2", options.Time}); err != nil {
+			t.Fatal(err)
+		}
+		for _, text := range []string{want, `"Healthcheck":{"Test":["CMD","/kleeblatt","status"]`} {
+			if !strings.Contains(b.String(), text) {
+				t.Errorf("the archive of %s lacks %s", name, text)
+			}
+		}
+	}
+}
+
 // The image's node listens on all addresses, so it refuses to start until the user has configured
 // its security.
 func TestImageNodeConfig(t *testing.T) {

@@ -64,6 +64,14 @@ type ociContainerConfig struct {
 	WorkingDir   string              `json:"WorkingDir"`
 	Labels       map[string]string   `json:"Labels"`
 	StopSignal   string              `json:"StopSignal"`
+	Healthcheck  *healthCheck        `json:"Healthcheck,omitempty"`
+}
+
+// healthCheck is Docker's extension of the image configuration.
+type healthCheck struct {
+	Test                           []string
+	Interval, Timeout, StartPeriod time.Duration
+	Retries                        int
 }
 
 type rootFS struct {
