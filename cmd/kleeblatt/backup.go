@@ -29,6 +29,8 @@ FILE gets a consistent copy of all retained events and revocations of the durabl
 this node holds. An existing FILE is replaced once the new one is complete, but only if it is a backup, and not by an
 empty one. If FILE is a symbolic link, that applies to its target.
 
+With more than two nodes, each holds only some of the histories. The command then names the other nodes: back up each.
+
 If FILE is -, the backup goes to standard output, which must not be a terminal. FILE can also be a pipe.
 ` + nodeSelectionHelp,
 }
@@ -93,7 +95,7 @@ func runBackup(ctx context.Context, args []string, io stdio) error {
 		return err
 	}
 	p := &progressPrinter{io, time.Now()}
-	body, err := n.downloadBackup(ctx, p)
+	body, otherHolders, err := n.downloadBackup(ctx, p)
 	if err != nil {
 		return err
 	}
@@ -111,6 +113,9 @@ func runBackup(ctx context.Context, args []string, io stdio) error {
 	}
 	if durable.IsEmptyBackup(records) {
 		io.printErr("warning: the backup is empty, because the durable realms of this node have no data")
+	}
+	if otherHolders != "" {
+		io.printErr("warning: other nodes hold further histories, so back up each node: also %s", escapeNonGraphic(otherHolders))
 	}
 	_, err = fmt.Fprintf(messageOut, "Wrote %d records to %s.\n", durable.CountDataRecords(records), target)
 	return err
@@ -136,15 +141,15 @@ func writeBackup(ctx context.Context, output outputFile, stdout io.Writer, clust
 }
 
 // downloadBackup fetches a backup from the node. There is no overall timeout: it fails only if the data stops arriving for
-// responseTimeout.
-func (c *adminClient) downloadBackup(ctx context.Context, p *progressPrinter) ([]byte, error) {
+// responseTimeout. It also returns the names of the nodes that hold further histories.
+func (c *adminClient) downloadBackup(ctx context.Context, p *progressPrinter) (_ []byte, otherHolders string, _ error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	stallTimer := time.AfterFunc(responseTimeout, func() { cancel(errors.New("the node has stopped responding")) })
 	defer stallTimer.Stop()
 	response, err := c.send(ctx, http.MethodPost, "/backup", url.Values{"marks": {"true"}}, nil)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	defer response.Body.Close()
 	var body bytes.Buffer
@@ -152,14 +157,14 @@ func (c *adminClient) downloadBackup(ctx context.Context, p *progressPrinter) ([
 		stallTimer.Reset(responseTimeout)
 		bytesRead, err := body.ReadFrom(io.LimitReader(response.Body, 256<<10))
 		if err != nil {
-			return nil, fmt.Errorf("the backup is incomplete: %w", err)
+			return nil, "", fmt.Errorf("the backup is incomplete: %w", err)
 		}
 		if bytesRead == 0 {
 			break
 		}
 		p.printProgress("receiving", int64(body.Len()), response.ContentLength)
 	}
-	return body.Bytes(), nil
+	return body.Bytes(), response.Header.Get(admin.OtherHistoryHoldersHeader), nil
 }
 
 func runRestore(ctx context.Context, args []string, io stdio) error {

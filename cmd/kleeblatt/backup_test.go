@@ -78,6 +78,24 @@ func TestBackupAndRestore(t *testing.T) {
 	declines(t, "needs a data directory", "check", "--realm", "tenant.*,durable,retain-for=1d")
 }
 
+// Either of two nodes holds all histories, but none of three does.
+func TestBackupNamesNodesWithFurtherHistories(t *testing.T) {
+	sockets(t)
+	options := []string{"--realm", e2e.DurableRealm, "--history", "realm1,room.,match=prefix,per_topic=10"}
+	for i, want := range []string{"", "", "n1, n2\n"} {
+		name := fmt.Sprint("n", i+1)
+		n := operated(t, name, append(options, "--data", t.TempDir())...)
+		options = append(options, "--join", n.GossipAddr())
+		if status, _, messages := ask(t.Context(), "wait", "--admin", name, "--timeout", "2m"); status != exitOK {
+			t.Fatal(messages)
+		}
+		status, _, messages := ask(t.Context(), "backup", "--admin", name, filepath.Join(t.TempDir(), "backup.db"))
+		if _, others, _ := strings.Cut(messages, "back up each node: also "); status != exitOK || others != want {
+			t.Errorf("%s: status %d, %q", name, status, messages)
+		}
+	}
+}
+
 func TestBackupThroughPipes(t *testing.T) {
 	sockets(t)
 	n := operated(t, "n1", "--data", t.TempDir(), "--realm", e2e.DurableRealm)

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -15,6 +16,8 @@ type Backups interface {
 	// 0.3 needs a copy without metadata, because it mistakes a backup file with metadata for a node's store, and
 	// refuses to overwrite that file.
 	Backup(marks bool) ([]byte, error)
+	// OtherHistoryHolders returns the other nodes among which the durable histories are spread, or nil if this node holds all.
+	OtherHistoryHolders() ([]string, error)
 	// Restore merges a batch of records from a backup into the durable realms.
 	Restore(body []byte) (RestoreResult, error)
 }
@@ -30,6 +33,9 @@ type RestoreResult struct {
 	SkippedRealm string `json:"skipped_realm,omitempty"` // the realm of the first skipped record
 }
 
+// OtherHistoryHoldersHeader, in the response of /backup, lists the nodes that hold further histories.
+const OtherHistoryHoldersHeader = "Kleeblatt-Other-History-Holders"
+
 // MaxRestoreBytes limits the body of /restore, which the node merges in one loop iteration.
 const MaxRestoreBytes = 1 << 20
 
@@ -44,11 +50,18 @@ func (h *handler) serveBackup(w http.ResponseWriter, r *http.Request) {
 	controller := http.NewResponseController(w)
 	controller.SetWriteDeadline(time.Now().Add(actionTimeout))
 	body, err := h.backups.Backup(r.URL.Query().Get("marks") == "true")
+	var holders []string
+	if err == nil {
+		holders, err = h.backups.OtherHistoryHolders()
+	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
 	auditEntryOf(r).addLogFields("bytes", len(body))
+	if len(holders) > 0 {
+		w.Header().Set(OtherHistoryHoldersHeader, strings.Join(holders, ", "))
+	}
 	w.Header().Set("Content-Type", "application/octet-stream")
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	for chunk := range slices.Chunk(body, 256<<10) { // the deadline is renewed for each chunk, so only a reader that stalls times out
