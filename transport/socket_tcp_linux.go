@@ -92,7 +92,19 @@ func (l *loop) queryTCPStatus(c *conn) (tcpStatus, bool) {
 }
 
 func (l *loop) tcpStatusOfFD(fd uintptr) (tcpStatus, bool) {
-	i := &l.poller.tcpInfoScratch
+	return readTCPStatus(fd, &l.poller.tcpInfoScratch)
+}
+
+// tcpStatusOfSocket is queryTCPStatus for a connection that no loop serves.
+func tcpStatusOfSocket(socket *net.TCPConn) (status tcpStatus, ok bool) {
+	if raw, err := socket.SyscallConn(); err == nil {
+		raw.Control(func(fd uintptr) { status, ok = readTCPStatus(fd, new(unix.TCPInfo)) })
+	}
+	return status, ok
+}
+
+// readTCPStatus queries the kernel, and uses i as scratch space.
+func readTCPStatus(fd uintptr, i *unix.TCPInfo) (tcpStatus, bool) {
 	*i = unix.TCPInfo{}
 	size := uint32(unsafe.Sizeof(*i))
 	_, _, errno := syscall.RawSyscall6(unix.SYS_GETSOCKOPT, fd, unix.IPPROTO_TCP, unix.TCP_INFO, uintptr(unsafe.Pointer(i)), uintptr(unsafe.Pointer(&size)), 0)

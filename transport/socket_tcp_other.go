@@ -25,6 +25,8 @@ const hasTCPStatus = false
 // kernel stops retransmitting.
 func (l *loop) queryTCPStatus(*conn) (tcpStatus, bool) { return tcpStatus{}, false }
 
+func tcpStatusOfSocket(*net.TCPConn) (tcpStatus, bool) { return tcpStatus{}, false }
+
 // descriptorLimit returns 0 (unknown) on systems other than Linux, so no descriptors are reserved.
 func descriptorLimit() int { return 0 }
 
