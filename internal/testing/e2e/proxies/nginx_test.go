@@ -9,8 +9,6 @@ import (
 	"net"
 	"net/http"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -19,7 +17,6 @@ import (
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/ports"
-	"kleeblatt/internal/testing/testutil"
 )
 
 // proxied is an HTTP client for a cluster behind a reverse proxy.
@@ -53,28 +50,13 @@ func edited(t *testing.T, language string, words ...string) string {
 // nginx starts nginx in front of the nodes.
 func nginx(t *testing.T, nodes []*e2e.Node) *proxied {
 	t.Helper()
-	var words []string
-	for i, p := range nodes {
-		words = append(words, fmt.Sprintf("10.0.0.%d:8080", i+1), p.Client)
-	}
-	return nginxWith(t, edited(t, "nginx", words...))
+	return nginxWith(t, e2e.NginxConfig(t, nodes))
 }
 
 // nginxWith starts nginx with the given contents of its http block, on a free port instead of port 80.
 func nginxWith(t *testing.T, conf string) *proxied {
 	t.Helper()
-	address := ports.Address(t)
-	if !strings.Contains(conf, "listen 80;") {
-		t.Fatalf("the configuration does not listen on port 80:\n%s", conf)
-	}
-	conf = strings.Replace(conf, "listen 80;", "listen "+address+";", 1)
-	dir := t.TempDir()
-	temp := ""
-	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
-		temp += fmt.Sprintf("%s_temp_path %s;\n", kind, filepath.Join(dir, kind))
-	}
-	return startProxy(t, address, "nginx", "daemon off; master_process off; error_log stderr; pid "+filepath.Join(dir, "pid")+
-		";\nevents {}\nhttp {\naccess_log off;\n"+temp+conf+"}\n", "-p", dir, "-c")
+	return &proxied{t: t, address: e2e.StartNginx(t, conf)}
 }
 
 // haproxy starts HAProxy in front of two nodes, and appends options to each server line.
@@ -88,21 +70,7 @@ func haproxy(t *testing.T, nodes []*e2e.Node, options string) *proxied {
 // startProxy runs a program whose last argument is a file with its configuration.
 func startProxy(t *testing.T, address, name, conf string, args ...string) *proxied {
 	t.Helper()
-	program, err := exec.LookPath(name)
-	if err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal(err)
-		}
-		t.Skip(name, "is not installed")
-	}
-	e2e.StartProcess(t, name, exec.Command(program, append(args, testutil.TempFile(t, name+".conf", conf))...), os.Kill)
-	e2e.Eventually(t, name+" takes connections", func() bool {
-		c, err := net.Dial("tcp", address)
-		if err == nil {
-			c.Close()
-		}
-		return err == nil
-	})
+	e2e.StartProxy(t, address, name, conf, args...)
 	return &proxied{t: t, address: address}
 }
 
@@ -219,8 +187,16 @@ func TestNginxAdmitsClientsAfterAnOutage(t *testing.T) {
 	n := c.Nodes[0]
 	n.Kill()
 	p := nginx(t, []*e2e.Node{{Client: ports.Address(t)}, n, {Client: ports.Address(t)}})
-	if status := p.handshake(); status < http.StatusInternalServerError {
+	if status := p.handshake(); status != http.StatusServiceUnavailable {
 		t.Fatalf("without nodes: status %d", status)
+	}
+	if a, _ := p.ask("GET", "/subscribe?topic=a", ""); a.StatusCode != http.StatusServiceUnavailable {
+		t.Errorf("a subscriber without nodes: %s", a.Status)
+	}
+	a, body := p.ask("GET", "/subscribe?topic=a", "", "Accept", "text/event-stream")
+	isStream := a.StatusCode == http.StatusOK && a.Header.Get("Content-Type") == "text/event-stream"
+	if !isStream || a.Header.Get("Access-Control-Allow-Origin") != "http://app.example" || !strings.HasPrefix(body, "retry: 2000\n\nevent: end\n") {
+		t.Errorf("an EventSource would give up after %s %v %q", a.Status, a.Header, body)
 	}
 	n.Start()
 	c.AwaitMesh()
