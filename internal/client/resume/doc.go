@@ -19,6 +19,9 @@
 // subscriptions are then ordinary subscriptions: the position is dropped, every reconnect reports a gap, and the caller
 // hands over between overlapping sessions as it does for ordinary subscriptions.
 //
+// The HTTP bridge serves each session of a client on a different node. It passes a [Checkpoint] from one to the next, and
+// starts each session with [Subscriber.Continue].
+//
 // # Publisher
 //
 // A [Publisher] is the queue of a client's x_once publications. It numbers them, stores them until they are

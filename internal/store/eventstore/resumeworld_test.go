@@ -75,6 +75,10 @@ type session struct {
 }
 
 func (w *resumeWorld) session(name string, worker int) *session {
+	return w.sessionOfAgent(name, worker, "")
+}
+
+func (w *resumeWorld) sessionOfAgent(name string, worker int, agent string) *session {
 	l := w.node(name).Loops[worker]
 	s := &session{Client: l.Connect(simtest.Serializer, w.maxMessage)}
 	if w.sessions[l] == nil {
@@ -84,7 +88,7 @@ func (w *resumeWorld) session(name string, worker int) *session {
 	w.sessions[l][s.Conn] = s
 	roles := simtest.Roles
 	roles.SubscriberFeatures |= wamp.FeatureSubscriptionRevocation
-	s.Send(codec.AppendHello(nil, simtest.Serializer, "realm1", &codec.HelloDetails{Roles: roles}))
+	s.Send(codec.AppendHello(nil, simtest.Serializer, "realm1", &codec.HelloDetails{Roles: roles, Agent: agent}))
 	s.id = s.messages[0][1].(uint64)
 	return s
 }

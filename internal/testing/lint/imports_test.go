@@ -95,7 +95,7 @@ var mayImport = map[string][]string{
 	"internal/wamp":                     nil,
 	"internal/wamp/codec":               {"internal/wamp"},
 	"internal/web/backend":              {"internal/wamp", "internal/wamp/codec", "internal/base/reserve", "internal/router/route", "internal/web/traceparent"},
-	"internal/web/bridge":               {"internal/wamp", "internal/wamp/codec", "internal/auth", "internal/client", "internal/base/reserve", "internal/web/cors", "internal/web/intake", "internal/web/pipe", "internal/web/pool", "internal/web/traceparent", "internal/base/spelling"},
+	"internal/web/bridge":               {"internal/wamp", "internal/wamp/codec", "internal/auth", "internal/client", "internal/client/resume", "internal/base/reserve", "internal/web/cors", "internal/web/intake", "internal/web/pipe", "internal/web/pool", "internal/web/traceparent", "internal/base/spelling"},
 	"internal/web/traceparent":          nil,
 	"internal/web/cors":                 nil,
 	"internal/web/intake":               {"internal/base/reserve", "internal/web/pool"},

@@ -29,6 +29,9 @@
 // therefore handles slow clients, token expiry, reloads and drains as it does for any subscriber, and the stream's last
 // event reports why the stream ended.
 //
+// With keep=true, the bridge also resumes subscriptions, reads histories and joins topics for the client (kept.go). The
+// state that this needs travels in the event ids (eventid.go), so any node can serve the next request.
+//
 // The resources that a request holds are charged to a [pool.Pool]: to the client's IP network during the login
 // (login.go), and then to the realm and user. The pools and the cache of sessions (sessions.go) are the only shared
 // state. A Bridge is safe for concurrent use.

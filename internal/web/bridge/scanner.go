@@ -42,14 +42,25 @@ func splitPayload(raw []byte) (args, kwargs []byte) {
 	var s jsonArrayScanner
 	args, rest, _ := s.appendElement(raw[:0], raw)
 	kwargs, _, _ = s.appendElement(rest[:0], rest)
-	switch {
-	case len(args) == 0:
-		args = []byte("[]")
-	case args[0] != '[': // a payload in passthru mode is one binary value
-		args = append(append([]byte("["), args...), ']')
-	}
 	if len(kwargs) == 0 {
 		kwargs = []byte("{}")
 	}
-	return args, kwargs
+	return asArgumentList(args), kwargs
+}
+
+// asArgumentList returns the positional arguments of a payload as a JSON array.
+func asArgumentList(args []byte) []byte {
+	switch {
+	case len(args) == 0:
+		return []byte("[]")
+	case args[0] != '[': // a payload in passthru mode is one binary value
+		return append(append([]byte("["), args...), ']')
+	}
+	return args
+}
+
+// compactJSON removes the white space from a valid JSON value, in place.
+func compactJSON(value []byte) []byte {
+	value, _, _ = new(jsonArrayScanner).appendElement(value[:0], value)
+	return value
 }

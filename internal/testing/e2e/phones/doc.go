@@ -1,0 +1,2 @@
+// Package phones tests server-sent events that resume, and the clients of their guide, against real nodes.
+package phones

@@ -1,0 +1,89 @@
+package bridge
+
+import (
+	"encoding/binary"
+	"reflect"
+	"strings"
+	"testing"
+)
+
+const testUser = 7
+
+var sampleID = eventID{
+	joinNumber: 3, memberToken: [memberTokenBytes]byte{1, 2, 3}, position: "a-position",
+	topics:   []topicProgress{{topicDigest: 9, stateDigest: 5, stateOrder: 1 << 40, historyCount: 50, historyIsStale: true}, {topicDigest: 10, hasRetained: true}},
+	seen:     []topicEvent{newTopicEvent(0, 1), newTopicEvent(1, maxPublicationID)},
+	retained: []topicEvent{newTopicEvent(1, 77)},
+}
+
+// sampleIDText must stay readable, because clients store ids across upgrades.
+const sampleIDText = "1.AwECAwAAAAAAAAAAAAIAAAAJATKAgICAgCAAAAAFAAAACgIAAAIAAAAAAAAAAQEgAAAAAAAAAQEAAAAAAABNj6w1LQ.a-position"
+
+func TestEventIDFormat(t *testing.T) {
+	if text := string(sampleID.appendText(nil, testUser)); text != sampleIDText {
+		t.Errorf("encoded as %s", text)
+	}
+	if id, ok := parseEventID(sampleIDText, testUser); !ok || !reflect.DeepEqual(id, sampleID) {
+		t.Errorf("decoded as %+v", id)
+	}
+	buffer := make([]byte, 0, 1<<10)
+	if n := testing.AllocsPerRun(10, func() { sampleID.appendText(buffer, testUser) }); n > 0 {
+		t.Errorf("%v allocations per id", n)
+	}
+}
+
+func TestDamagedEventIDsAreUnusable(t *testing.T) {
+	texts := []string{unusableEventID, "2" + sampleIDText[1:]}
+	for i := range len(sampleIDText) {
+		texts = append(texts, sampleIDText[:i], sampleIDText[:i]+string(rune(sampleIDText[i]^1))+sampleIDText[i+1:])
+	}
+	for _, text := range texts {
+		if _, ok := parseEventID(text, testUser); ok {
+			t.Errorf("accepted %q", text)
+		}
+	}
+	if _, ok := parseEventID(sampleIDText, testUser+1); ok {
+		t.Error("accepted the id of another user")
+	}
+}
+
+func TestEventIDSizeLimit(t *testing.T) {
+	id := sampleID
+	id.position += strings.Repeat("p", maxEventIDBytes-len(sampleIDText))
+	if _, ok := parseEventID(string(id.appendText(nil, testUser)), testUser); !ok {
+		t.Error("the longest id is unusable")
+	}
+	id.position += "p"
+	if text := string(id.appendText([]byte("id: "), testUser)); text != "id: "+unusableEventID {
+		t.Errorf("a longer id became %.40q", text)
+	}
+}
+
+// FuzzEventID gives its input a valid checksum, as a client could.
+func FuzzEventID(f *testing.F) {
+	f.Add(sampleID.appendBody(nil), sampleID.position)
+	f.Add(sampleID.appendBody(nil), "a\nevent: end")
+	f.Add([]byte{}, sampleIDText)
+	f.Fuzz(func(t *testing.T, body []byte, position string) {
+		parseEventID(position, testUser)
+		body = binary.BigEndian.AppendUint32(body[:len(body):len(body)], eventIDChecksum(testUser, body, position))
+		id, ok := parseEventID(eventIDPrefix+eventIDEncoding.EncodeToString(body)+"."+position, testUser)
+		if !ok {
+			return
+		}
+		text := string(id.appendText(nil, testUser))
+		if again, ok := parseEventID(text, testUser); !ok || !reflect.DeepEqual(id, again) || strings.ContainsAny(text, "\r\n\x00") {
+			t.Fatalf("%+v became %q", id, text)
+		}
+		var k keptStream
+		k.addTopics([]subscription{{topic: "a", keep: true, last: 1, presence: "true"}})
+		k.topics[0].topicDigest = id.topics[0].topicDigest
+		k.inheritProgress(&id)
+		k.id.position = position
+		k.id.retained = k.retained.latest()
+		next := string(k.id.appendText(nil, testUser))
+		if _, ok := parseEventID(next, testUser); !ok && next != unusableEventID {
+			t.Fatalf("the id that follows %+v is unusable", id)
+		}
+	})
+}
