@@ -80,6 +80,12 @@ func (s *seenEventSet) highestSeenOfStream(x streamIDGenerator, n uint64) (highe
 	return highest
 }
 
+// numberOf is like highestSeenOfStream for one publication id.
+func (g streamIDGenerator) numberOf(publication, n uint64) uint64 {
+	ids := seenEventSet{entries: []seenEventEntry{{SeenEvent: SeenEvent{Publication: publication}}}}
+	return ids.highestSeenOfStream(g, n)
+}
+
 // sipHash returns SipHash-2-4 of one little-endian word. Unlike the standard library's keyed hashes, it needs no
 // allocation for a new key.
 func sipHash(key [2]uint64, word uint64) uint64 {

@@ -2,6 +2,7 @@ package eventstore_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -108,6 +109,43 @@ func TestLateValueDoesNotFollowTheRetainedEventOfANewSubscriber(t *testing.T) {
 	w.Release("a", "b")
 	w.Advance(time.Second)
 	sub.has("2")
+}
+
+func TestLateEventWithAFastClockIsNotRetained(t *testing.T) {
+	t.Parallel()
+	for _, option := range []string{"retain", "x_retain_required"} {
+		w := newResumeWorld(t, 1, "a", "b")
+		w.Skew = map[string]time.Duration{"a": 5 * time.Second}
+		pub := &oncePublisher{w: w, options: codec.Dict{{Key: option, Value: true}}}
+		w.Hold("a", "b")
+		for i, node := range []string{"a", "a", "b"} {
+			pub.connect(node)
+			pub.publish("t.x", i+1)
+			w.Advance(100 * time.Millisecond)
+		}
+		w.Release("a", "b")
+		w.Advance(time.Second)
+		w.listener("a", 0, getRetained).has("3")
+		w.listener("b", 0, getRetained).has("3")
+		pub.connect("a")
+		pub.publish("t.x", 4)
+		w.Advance(time.Second)
+		w.listener("b", 0, getRetained).has("4")
+	}
+}
+
+func TestRetryBeforeTheFirstResume(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a")
+	sub, pub := w.listener("a", 0), &oncePublisher{w: w}
+	pub.connect("a")
+	pub.publish("t.x", 1)
+	id := sub.response(sub.request)[2]
+	sub.ask(wamp.Subscribe, keepOption, wamp.TopicPosition)
+	sub.await(sub.ask(wamp.Call, codec.Dict{}, wamp.ProcedureResume, []any{nil, []any{}, []any{id}}))
+	pub.publish("t.x", 1, 2)
+	sub.events = slices.DeleteFunc(sub.events, func(e string) bool { return len(e) > 1 }) // positions
+	sub.has("1 2")
 }
 
 func TestRetryAfterASubscriptionBecomesKept(t *testing.T) {

@@ -106,6 +106,26 @@ func (v *NewerValues) HasNewer(scope ValueScope, f *wire.Frame, a Arrival, nodeS
 
 // FollowsInStream reports whether the publication with the given id is a later one of the x_once stream of o.
 func (s *Store) FollowsInStream(publication uint64, o *wire.OnceStreamPosition) bool {
-	ids := seenEventSet{entries: []seenEventEntry{{SeenEvent: SeenEvent{Publication: publication}}}}
-	return ids.highestSeenOfStream(s.idGeneratorOf(o.Stream), o.N) > o.N
+	return s.idGeneratorOf(o.Stream).numberOf(publication, o.N) > o.N
+}
+
+// Predecessors identifies the last 65,536 publications that an x_once stream has had in earlier sessions. It is immutable.
+type Predecessors struct {
+	ids  streamIDGenerator
+	upTo uint64
+}
+
+// PredecessorsOf returns the publications that o may overtake, and false if there are none.
+func (s *Store) PredecessorsOf(o *wire.OnceStreamPosition) (Predecessors, bool) {
+	upTo := acknowledgedElsewhere(o)
+	if upTo == 0 {
+		return Predecessors{}, false
+	}
+	return Predecessors{s.idGeneratorOf(o.Stream), upTo}, true
+}
+
+// Contains reports whether the publication with the given id is a predecessor.
+func (p Predecessors) Contains(publication uint64) bool {
+	n := p.ids.numberOf(publication, p.upTo-min(p.upTo, 1<<publicationIDIndexBits))
+	return n != 0 && n <= p.upTo
 }

@@ -1,0 +1,74 @@
+package eventstore
+
+import (
+	"fmt"
+	"testing"
+
+	"kleeblatt/internal/router/wire"
+)
+
+// silentHost serves a store that has no peers.
+type silentHost struct{ Host }
+
+func (silentHost) WakeAt(int64)                               {}
+func (silentHost) IsCongested(*SessionReader) bool            { return false }
+func (silentHost) SendPosition(*SessionReader, []byte, []Gap) {}
+
+// pastOfStreams returns a result with the first event of the streams 1 to n.
+func pastOfStreams(n uint64) (p Past) {
+	for stream := range n {
+		p.Events = append(p.Events, PastEvent{PublicationKey: wire.PublicationKey{Stream: stream + 1, N: 1}})
+	}
+	return p
+}
+
+func TestFullTableOfFloorsForgetsTheOldestResult(t *testing.T) {
+	const size = 1024
+	s, past := New(Config{}, silentHost{}), pastOfStreams(size-floorSetOverhead)
+	for slot := range uint32(maxFloors/size + 1) {
+		s.floors.RecordPast(1, Subscriber{1, slot}, nil, past)
+	}
+	if k := past.Events[0].PublicationKey; s.floors.Covers(Subscriber{1, 0}, k) || !s.floors.Covers(Subscriber{1, 1}, k) {
+		t.Error("the table has not forgotten exactly its oldest result")
+	}
+	s.Tick(1 + onceStreamRetention)
+	if !s.floors.IsEmpty() {
+		t.Error("the results do not expire")
+	}
+}
+
+func TestDisplacedFloorReturnsToThePosition(t *testing.T) {
+	const quiet, busy = 1, 2
+	s := New(Config{}, silentHost{})
+	r, _ := s.Resume(1, &Resume{})
+	r.AddSubscription(1, quiet, quiet, 0)
+	r.AddSubscription(1, busy, busy, 0)
+	s.floors.RecordPast(second, r.subscriber(quiet), r, pastOfStreams(1))
+	s.floors.RecordPast(2*second, r.subscriber(busy), r, pastOfStreams(2*maxFloorsInPosition))
+	r.RemoveSubscription(3*second, busy)
+	p, err := s.ParsePosition(3*second, "", []byte(string(r.encodePosition())))
+	if err != nil {
+		t.Fatal(err)
+	}
+	next, _ := s.Resume(3*second, &Resume{SessionSlot: 1, Position: p, KeptSubscriptions: []ResumingSubscription{{ID: quiet}}})
+	if !s.floors.Covers(next.subscriber(quiet), wire.PublicationKey{Stream: 1, N: 1}) {
+		t.Error("the next session lacks the floor")
+	}
+}
+
+func TestForgottenValueIsNotReplaced(t *testing.T) {
+	for _, otherTopics := range []int{0, maxNewerValues, 2 * maxNewerValues} {
+		var values NewerValues
+		late := Arrival{overtakenBy: values.recordOvertake(1)}
+		f := &wire.Frame{URI: []byte("t")}
+		values.Record(1, ValueScope{}, f, Arrival{}, 0)
+		for i := range otherTopics {
+			values.Record(1, ValueScope{}, &wire.Frame{URI: fmt.Append(nil, i)}, Arrival{}, 0)
+		}
+		hadNewer := values.HasNewer(ValueScope{}, f, late, 1)
+		values.Record(1+onceStreamRetention, ValueScope{}, f, Arrival{}, 0)
+		if !hadNewer || !values.HasNewer(ValueScope{}, f, late, 1) {
+			t.Errorf("after %d other topics, a late event replaces the value", otherTopics)
+		}
+	}
+}
