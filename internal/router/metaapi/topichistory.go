@@ -32,7 +32,7 @@ func (s *Service) handleTopicHistoryQuery(q *route.Query, respond func(route.Res
 	}
 	s.runAfterWorkersFlush(func() {
 		s.cluster.ReadTopicHistory(q.Realm, q.URI, q.Owner.User, func(r pertopic.Result) {
-			a := route.Response{Records: r.Records, Truncation: r.Truncation}
+			a := route.Response{Records: r.Records, Truncation: r.Truncation, WallMillis: r.WallMillis}
 			switch {
 			case r.Refused:
 				a = route.Response{Err: wamp.ErrUnavailable, Text: historyReadLimitText}
