@@ -76,6 +76,33 @@ func TestRefusingSeedsLeaveANodeAloneUnlessTheyListAll(t *testing.T) {
 	}
 }
 
+func TestNewInstancesDoNotSettleForEachOther(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		f := newPlatform(t)
+		f.list(addrA)
+		old := f.start("old", addrA, true)
+		eventually(t, time.Second, "the first instance joins", old.joined)
+		f.net.split(addrA)
+		f.list(addrA, addrB, addrC)
+		b, c := f.start("b", addrB, true), f.start("c", addrC, true)
+		pass(3 * time.Second)
+		if b.joined() || c.joined() {
+			t.Error("a new instance has joined without the old one")
+		}
+		f.net.heal()
+		eventually(t, 5*time.Second, "the new instances join", func() bool { return b.joined() && c.joined() })
+	})
+}
+
+func TestColdStartDoesNotWaitForRefusingInstances(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		f := newPlatform(t)
+		f.list(addrA, addrB, addrC)
+		a, b := f.start("a", addrA, true), f.start("b", addrB, true)
+		eventually(t, 4*time.Second, "both join", func() bool { return a.joined() && b.joined() })
+	})
+}
+
 func TestSecondAddressOfAMemberIsNoSilentSeed(t *testing.T) {
 	const ipv6B, ipv6C = "[2001:db8::2]:7946", "[2001:db8::3]:7946"
 	for name, c := range map[string]struct {

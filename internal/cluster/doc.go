@@ -12,6 +12,7 @@
 //	replicator.go      the Replicator that replaces gossip in experiments
 //	tablebudget.go     the charges of all nodes' entries against limits.tables_total
 //	membership.go      SWIM events, and a new incarnation of this node
+//	seeds*.go          silent seeds, and forgetting the disposable nodes that the seeds no longer list
 //	peer*.go           each peer's state, slot, link events, stale entries, traits and health
 //	forward*.go        frames between the workers and the links
 //	roster.go          the event store's roster

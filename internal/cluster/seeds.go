@@ -26,6 +26,7 @@ type seedHost interface {
 	Now() int64
 	wasForgotten(name string) bool
 	forgetAddress(nameOrAddr string) bool
+	Forget(name string) bool
 }
 
 // seedList holds the addresses of the latest lookup of the seeds.
@@ -148,7 +149,8 @@ func (l *seedList) withUnconfirmed(done func(replica.Result)) func(replica.Resul
 	}
 }
 
-// dismiss stops waiting for a silent address, or for all those of a seed. It reports whether there are any.
+// dismiss stops waiting for a silent address, or for all those of a seed, and for the absent nodes that have them. It reports
+// whether there are any such addresses.
 func (l *seedList) dismiss(addrOrSeed string) (found bool) {
 	for i := range l.addrs {
 		a := &l.addrs[i]
@@ -157,6 +159,9 @@ func (l *seedList) dismiss(addrOrSeed string) (found bool) {
 		}
 		found = true
 		a.isDismissed = true
+		if slices.Contains(l.host.MissingNodes(), a.Name) {
+			l.host.Forget(a.Name)
+		}
 		if !l.isDisposable {
 			l.host.forgetAddress(a.Addr) // the data directory keeps that across a restart
 		}

@@ -156,6 +156,20 @@ func TestForgottenNodeThatIsListedAgainIsUnconfirmed(t *testing.T) {
 	w.expectUnconfirmed(lostSeed.Addr)
 }
 
+func TestForgettingASeedForgetsItsNode(t *testing.T) {
+	t.Parallel()
+	for _, isDisposable := range []bool{false, true} {
+		w := newSeedWorld(t, isDisposable, "a", "b")
+		w.SetPartitioned(w.Nodes[1], true)
+		w.a.OnMembership(swim.Event{Kind: swim.EvJoined, Alone: true})
+		w.lookUp(10*time.Second, seedsOf(ownSeed, lostSeed))
+		w.expectUnconfirmed("b")
+		w.forget(lostSeed.Addr)
+		w.lookUp(2*time.Second, seedsOf(ownSeed, namelessSeed))
+		w.expectUnconfirmed()
+	}
+}
+
 func TestDeployOfDisposableNodesLeavesNothingUnconfirmed(t *testing.T) {
 	t.Parallel()
 	w := newSeedWorld(t, true, "a")
