@@ -56,6 +56,28 @@ func TestDisplacedFloorReturnsToThePosition(t *testing.T) {
 	}
 }
 
+func TestPastOfAnUnknownSourceIsNotReplayedAfterAResume(t *testing.T) {
+	const id = 1
+	s, source := New(Config{}, silentHost{}), wire.Source{Node: 7, Worker: 1}
+	r, _ := s.Resume(1, &Resume{})
+	r.AddSubscription(1, id, id, 0)
+	s.floors.RecordPast(1, r.subscriber(id), r, Past{
+		Events:             []PastEvent{{PublicationKey: wire.PublicationKey{N: 99}, Source: source}},
+		UnreachableSources: []wire.OnceStreamDependency{{Source: source, Number: 2}},
+	})
+	p, err := s.ParsePosition(1, "", []byte(string(r.encodePosition())))
+	if err != nil {
+		t.Fatal(err)
+	}
+	next, _ := s.Resume(1, &Resume{SessionSlot: 1, Position: p, KeptSubscriptions: []ResumingSubscription{{ID: id}}})
+	s.currentDelivery.replayCursor = &sourceCursor{Source: source}
+	for number, want := range map[uint64]bool{1: true, 2: true, 3: false} {
+		if got := next.SkipsHiddenEvent(&wire.Frame{Node: source.Node, Worker: source.Worker, Number: number}, id); got != want {
+			t.Errorf("publication %d is skipped: got %t, want %t", number, got, want)
+		}
+	}
+}
+
 func TestForgottenValueIsNotReplaced(t *testing.T) {
 	for _, otherTopics := range []int{0, maxNewerValues, 2 * maxNewerValues} {
 		var values NewerValues

@@ -37,3 +37,33 @@ func TestOvertakenPublicationsAreDeliveredOnce(t *testing.T) {
 		}
 	}
 }
+
+// A proxy sends each request of a publisher to another node, and one node's link is interrupted.
+func TestAlternatingPublisherLosesNothingWithinTheLimits(t *testing.T) {
+	s, now, stream := new(Store), int64(1), uint64(0)
+	arrive := func(first, count uint64) (lateCount int) {
+		for n := first; n <= 2*count; n += 2 {
+			if s.RecordArrival(now, &wire.OnceStreamPosition{Stream: stream, N: n, Older: n - 1}, 0).IsLate() {
+				lateCount++
+			}
+		}
+		return lateCount
+	}
+	expectLate := func(delayed uint64, want int) {
+		t.Helper()
+		stream++
+		arrive(2, delayed)
+		if got := arrive(1, delayed); got != want {
+			t.Errorf("%d of %d delayed events arrive, want %d", got, delayed, want)
+		}
+	}
+	expectLate(1000, 1000)
+	expectLate(maxOvertakenRanges+1, maxOvertakenRanges)
+	for range maxOvertakenRangesPerWorker / maxOvertakenRanges {
+		stream++
+		arrive(2, maxOvertakenRanges)
+	}
+	expectLate(1000, reservedOvertakenRanges)
+	now += 2 * onceStreamRetention
+	expectLate(1000, 1000)
+}
