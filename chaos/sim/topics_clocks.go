@@ -54,15 +54,15 @@ func (hs *historyScenario) clockErrorOf(h *historyHost, since int64) time.Durati
 	return 0
 }
 
-// mayStampByLaterClock reports whether the nodes that could outvote a fast clock have all been absent since h started. A node
-// that runs is absent too, until h has reached it.
+// mayStampByLaterClock reports whether h may lack the two correct clocks that outvote a fast one. It does not know the
+// clock of a running node until it has reached that node.
 func (hs *historyScenario) mayStampByLaterClock(h *historyHost, at int64) bool {
 	voters := hs.hostsWhere(func(peer *historyHost) bool { return peer != h && peer != hs.skewedHost && peer.startCount > 0 })
 	known := hs.hostsWhere(func(peer *historyHost) bool {
 		since := h.clockKnownSince[peer.index]
 		return since != 0 && since <= at
 	})
-	return hs.clockSkew > 0 && voters != 0 && voters&known == 0
+	return hs.clockSkew > 0 && voters&known == 0
 }
 
 // recordClockFaults logs whether the wrong clock may affect an attempt.

@@ -29,6 +29,19 @@ func TestRetainedEventsSurviveOneWrongClockWhileANodeIsAbsent(t *testing.T) {
 	}
 }
 
+func TestRetainedEventsSurviveOneSlowClockOfTwo(t *testing.T) {
+	t.Parallel()
+	w := newExpiryWorld(t, time.Minute, nil, "a")
+	w.add("b", today-48*time.Hour)
+	w.retain(0, "t.1", "a", "")
+	w.retain(1, "t.2", "b", "")
+	w.add("c", today)
+	w.Advance(55 * time.Second)
+	w.expect("a b", 0, 1, 2)
+	w.Advance(10 * time.Second)
+	w.expect("", 0, 1, 2)
+}
+
 func TestFailedClockReadingIsRepeatedInTheFirstMinute(t *testing.T) {
 	t.Parallel()
 	w := newExpiryWorld(t, time.Hour, nil, "a")
@@ -52,8 +65,8 @@ func TestFailedClockReadingIsRepeatedInTheFirstMinute(t *testing.T) {
 func TestNodeWithAFastClockKeepsItsEventsAfterItsOnlyPeerIsForgotten(t *testing.T) {
 	t.Parallel()
 	w := newExpiryWorld(t, time.Hour, nil, "a")
+	w.retain(0, "t.1", "kept", "")
 	w.add("b", yearsAhead)
-	w.retain(1, "t.1", "kept", "")
 	a, b := w.Nodes[0], w.Nodes[1]
 	w.Kill(a)
 	w.SetMember(b, a, false)

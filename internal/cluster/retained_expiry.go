@@ -111,7 +111,11 @@ func (c *Cluster) tickClock(now, wall int64) {
 
 // dropWrongClocksOfDepartedPeers removes the outvoted clocks of the nodes that have left or were forgotten from the median.
 // The earlier of two clocks stays, because the remaining node cannot determine whether its own clock is ahead.
+// The later one stays too if the node withholds acknowledgements until a peer is back.
 func (c *Cluster) dropWrongClocksOfDepartedPeers() {
+	if needsPeerToAcknowledge(c.realms.Policy()) && !c.clocksAgree() {
+		return
+	}
 	for m := range c.Members {
 		absence, _ := c.roll().AbsenceOf(m.name)
 		hasDeparted := m.hiddenState.isUnrouted && !absence.IsCutOff

@@ -221,6 +221,16 @@ func TestNodeStartsWithAWrongClock(t *testing.T) {
 				w.Advance(4 * time.Second)
 				w.expect("before wrong short after", 0, wrong)
 				w.Advance(2 * time.Second)
+				if clock == yearsAhead && len(others) == 1 { // without a majority, the new events age only once a third clock decides
+					w.Advance(40 * time.Second)
+					w.expect("wrong short after", 0, wrong)
+					w.add("third", today)
+					w.Advance(55 * time.Second)
+					w.expect("wrong after", 0, wrong)
+					w.Advance(10 * time.Second)
+					w.expect("", 0, wrong)
+					return
+				}
 				w.expect("before wrong after", 0, wrong)
 				w.SetPartitioned(w.Nodes[wrong], true)
 				w.Advance(32 * time.Second)

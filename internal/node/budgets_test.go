@@ -49,3 +49,11 @@ func TestBudgetsFollowTheMachineWithoutAMemoryLimit(t *testing.T) {
 		t.Errorf("configured budgets became %+v", got)
 	}
 }
+
+func TestHistoryHeadroomStopsAtAThirdOfTheMemoryLimit(t *testing.T) {
+	for _, c := range []struct{ budget, memory, want int64 }{{100, 0, 100}, {100, 1600, 100}, {100, 450, 50}, {100, 200, 0}} {
+		if got := historyHeadroomBytes(new(config.Limits), c.budget, c.memory); int64(got) != c.want {
+			t.Errorf("%+v: the headroom is %d", c, got)
+		}
+	}
+}

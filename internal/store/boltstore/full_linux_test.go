@@ -218,3 +218,28 @@ func TestFullVolume(t *testing.T) {
 		})
 	}
 }
+
+func TestSpareBytesFitOnTheVolume(t *testing.T) {
+	if !inMountNamespace(t) {
+		return
+	}
+	for _, size := range []int{100, 2100, 9000} {
+		v, r := newVolume(t), rand.New(rand.NewPCG(1, 1))
+		for range 2 { // the second time, the space consists of the file's free pages
+			check(t, v.commit())
+			const marginBytes = volumeBytes / 16
+			spare, isKnown := v.store.SpareBytes()
+			if !isKnown || spare < volumeBytes/3 {
+				t.Fatalf("an empty store has %d spare bytes", spare)
+			}
+			for ; spare > marginBytes; spare -= int64(size + 40) {
+				v.put(durable.Key(durable.KindTopicEvent, "realm1", fmt.Sprint(r.Uint64())), strings.Repeat("x", size))
+			}
+			check(t, v.commit())
+			if spare, _ := v.store.SpareBytes(); spare > volumeBytes/4 {
+				t.Errorf("with records of %d bytes, a filled store has %d spare bytes", size, spare)
+			}
+			v.deleteShare(r, 1)
+		}
+	}
+}

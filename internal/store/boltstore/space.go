@@ -79,6 +79,22 @@ func (d *database) pageUsage() (end, used int64, err error) {
 	return end, end - int64(stats.FreePageN+stats.PendingPageN)*boltfile.PageSize, err
 }
 
+func reserveBytes(fileBytes, largestRecordBytes int64) int64 {
+	return minReserveBytes + fileBytes/reserveDivisor + reservedRecords*largestRecordBytes
+}
+
+// SpareBytes implements durable.SpaceReporter. It counts the free pages of the file and the free space of the volume.
+func (s *Store) SpareBytes() (bytes int64, isKnown bool) {
+	if s.db == nil {
+		return 0, false
+	}
+	free, isKnown := freeVolumeBytes(s.db.File)
+	_, used, err := s.db.pageUsage()
+	maxFileBytes := s.Size() + free - volumeSlackBytes
+	pageBytes := maxFileBytes - reserveBytes(maxFileBytes, s.db.largestRecordBytes) - used
+	return int64(float64(pageBytes) * bolt.DefaultFillPercent), isKnown && err == nil
+}
+
 // commitKeepingReserve commits a transaction, unless that would leave less than the reserve.
 func (d *database) commitKeepingReserve(t transaction) error {
 	if runtime.GOOS == "windows" { // bbolt sets the size of the file whenever it maps it there
@@ -89,7 +105,7 @@ func (d *database) commitKeepingReserve(t transaction) error {
 		return err
 	}
 	largest := max(d.largestRecordBytes, largestRecordBytes(t.changes))
-	reserve := minReserveBytes + end/reserveDivisor + reservedRecords*largest
+	reserve := reserveBytes(end, largest)
 	wanted := max(end, used+t.growthBytes) + reserve
 	if t.isUrgent {
 		reserve /= 2
@@ -113,6 +129,9 @@ func (d *database) commitKeepingReserve(t transaction) error {
 			return err
 		case errAllocate != nil:
 			return errAllocate
+		}
+		if free, isKnown := freeVolumeBytes(d.File); isKnown { // the file never shrinks, so a guess must not take all free space
+			step = min(step, max(free/4, minReserveBytes))
 		}
 		wanted = d.allocatedBytes + step // the estimate does not include the copies of the changed pages
 	}

@@ -42,8 +42,8 @@
 // These timestamps only order events. An event's age counts from wire.HistoryRecord.At, by the median of the nodes'
 // wall clocks (provisional.go). Reads leave out expired events, and each node deletes them only from its own copy.
 //
-// Store (store.go) owns the events and the memory budget. In a durable realm, a ChangeListener writes its changes to
-// disk (stored.go).
+// Store (store.go) owns the events and the memory budget, which it may exceed around the absence of a node (headroom.go). In a
+// durable realm, a ChangeListener writes its changes to disk (stored.go).
 //
 // Owner: the cluster loop.
 package pertopic

@@ -76,8 +76,9 @@ func (h *Histories) obstaclesUpTo(timestamp int64) []safety.Finding {
 		return []safety.Finding{{Kind: safety.Pending, Text: "the node is draining"}}
 	case h.comparisons.remainingCount > 0 || !h.hasQueuedChanges(timestamp):
 		return []safety.Finding{{Kind: safety.Pending, Text: "topics are still moving to their replicas"}}
-	case h.store.deficits[lacksStandIn] > 0:
-		return h.describeDeclinedTopics(safety.NeedsOperator)
+	}
+	if obstacles := h.describeDeclinedTopics(safety.NeedsOperator); len(obstacles) > 0 {
+		return obstacles
 	}
 	return h.describeUnconfirmed(timestamp, (*replica).allBacklogs)
 }
@@ -95,11 +96,18 @@ func (h *Histories) describeUnconfirmed(upTo int64, backlogsOf func(*replica) []
 	return []safety.Finding{{Kind: safety.Pending, Text: "copies are not yet confirmed by " + sortedList(names)}}
 }
 
-// describeDeclinedTopics returns an obstacle for each skipped node of the first topic that lacks a stand-in. There must be such a
-// topic. kind is safety.Pending unless the peers have just declined it again.
+// describeDeclinedTopics returns an obstacle for each skipped node of the first topic that lacks a stand-in. It leaves the evicted
+// copies to budgets. kind is safety.Pending unless the peers have just declined it again.
 func (h *Histories) describeDeclinedTopics(kind safety.Kind) (obstacles []safety.Finding) {
 	const text = "it cannot store some topics, which therefore lack a copy"
-	t := h.store.TopicAt(slices.IndexFunc(h.store.topicList, func(t *Topic) bool { return t.deficit == lacksStandIn }))
+	if h.store.deficits[lacksStandIn] == 0 {
+		return nil
+	}
+	i := slices.IndexFunc(h.store.topicList, func(t *Topic) bool { return t.deficit == lacksStandIn && !h.comparisons.lacksOnlyEvictedCopies(t) })
+	if i < 0 {
+		return nil
+	}
+	t := h.store.TopicAt(i)
 	for _, k := range t.skippedPeers() {
 		f := safety.Finding{Kind: kind, Node: k.Name, Text: text}
 		switch {
@@ -128,13 +136,16 @@ func (h *Histories) describeDeclinedTopics(kind safety.Kind) (obstacles []safety
 	return obstacles
 }
 
-// Inspect reports the budgets, and the topics that are known to lack a copy.
+// Inspect reports the budgets, the topics that are known to lack a copy, and whether a stop would pause publishers.
 func (h *Histories) Inspect(r *safety.Report) {
 	r.Budgets = append(r.Budgets, h.budgets()...)
-	switch {
+	if h.policy.HistoryDisks() == replicaCount && len(h.peerReplicas) > 0 {
+		r.Findings = append(r.Findings, describePausedPublishers(append([]*replica{h.localReplica}, h.peerReplicas...))...)
+	}
+	switch declined := h.describeDeclinedTopics(safety.Pending); {
 	case h.isLeaving:
-	case h.store.deficits[lacksStandIn] > 0:
-		r.Add(h.describeDeclinedTopics(safety.Pending)...)
+	case len(declined) > 0:
+		r.Add(declined...)
 	default:
 		r.Add(h.describeUnconfirmed(h.overdueTimestamp(), (*replica).transferBacklogs)...)
 	}

@@ -63,5 +63,8 @@ const ReloadRemedy = "give all nodes the same configuration, and run kleeblatt r
 // DiskRemedy is the remedy for a node whose commits fail.
 const DiskRemedy = "free some space in its data directory, or make that writable"
 
+// acceptRemedy ends the remedy of each obstacle of the kind LacksCapacity.
+const acceptRemedy = "run kleeblatt wait --accept-lack-of-capacity"
+
 // RaiseRemedy returns the remedy for a node that lacks copies because of a limit.
 func RaiseRemedy(key string) string { return "raise " + key + " on that node, and restart it" }

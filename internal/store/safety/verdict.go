@@ -8,7 +8,8 @@ import (
 
 // Options are the operator's choices for a check.
 type Options struct {
-	// AcceptLackOfCapacity allows a stop that makes other nodes evict or refuse events. A missing copy remains an obstacle.
+	// AcceptLackOfCapacity allows a stop that makes other nodes evict or refuse events. A missing copy remains an obstacle,
+	// unless a full budget has evicted it.
 	AcceptLackOfCapacity bool
 }
 
