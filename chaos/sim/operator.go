@@ -31,6 +31,8 @@ func (r *storageRun) operate(clientInterval time.Duration, until int64) {
 	r.startClients(clientInterval)
 	for w.now < until && len(w.violations) == 0 && !w.options.Calm {
 		switch {
+		case r.fullBudget != nil:
+			r.fullBudget.step()
 		case r.hasTightBudgets && (len(r.events) == 0 || w.withProbability(0.3)):
 			r.fillBudgets()
 		case len(r.topics) > 0 && !r.hasTightBudgets && w.withProbability(0.1):
@@ -146,7 +148,7 @@ func (r *storageRun) forgetAsAdvised(x *waitResult) {
 	}
 }
 
-// raiseLimit restarts a node with the higher limit that wait has asked for. That restart may evict events.
+// raiseLimit restarts a node with the higher limit that wait has asked for.
 func (r *storageRun) raiseLimit(f *safety.Finding) {
 	w := r.world
 	x := r.runWait(safety.Options{AcceptLackOfCapacity: true})
@@ -161,9 +163,6 @@ func (r *storageRun) raiseLimit(f *safety.Finding) {
 		r.reportUnrepaired("wait asks for more than all events need: %v", f)
 	}
 	r.beginFault(&singleFault{name: "rise of " + f.Limit + " on " + h.name, allowsNotices: true, isUnapproved: true})
-	for _, e := range r.events {
-		e.wasEvicted = !e.topic.isSynced
-	}
 	if w.withProbability(0.3) { // a node also has to return on its own disk while its budget is full
 		r.restart(h)
 		r.runWait(safety.Options{AcceptLackOfCapacity: true})
@@ -185,6 +184,7 @@ func (r *storageRun) stop(h *storageHost) {
 		r.currentFault().allowsNotices = true
 	}
 	r.awaitExit(h)
+	r.checkApprovedStopFits()
 }
 
 func (r *storageRun) awaitExit(h *storageHost) {

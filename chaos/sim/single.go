@@ -46,6 +46,7 @@ func (w *World) newSingleFaultScenario() singleFaultScenario {
 	features := map[feature]bool{
 		withHistories: true, withForgetAfter: true,
 		withDurability: seed%3 > 0, withDisks: seed%3 == 2, withZones: seed%2 == 1, withTightBudgets: seed%5 == 0,
+		withFullBudget: seed%3 > 0 && (seed%25 == 10 || seed%25 == 20),
 	}
 	r := singleFaultScenario{w.newStorageRun(func(f feature) bool { return features[f] }, singleFaultTopicCount)}
 	r.keepsHosts = r.hasTightBudgets // a new name gets another share of the topics, which may not fit
