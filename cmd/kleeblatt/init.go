@@ -18,14 +18,18 @@ import (
 
 var initCommand = &command{
 	name:         "init",
-	argsSynopsis: "DIR [--nodes IP,IP,IP] [--domain NAME] [--proxy IP] [--backend URL] [--postgres]",
+	argsSynopsis: "DIR [--containers] [--nodes IP,IP,IP] [--domain NAME] [--proxy IP] [--backend URL] [--postgres]",
 	summary:      "write a secured cluster's configuration, secrets and proxy set-up",
 	help: `
 init writes kleeblatt.yaml with a backend user, token logins and rules that deny by default. It also writes a file
 for each node, fresh secrets in private files, data directories and an nginx configuration, and prints the next commands.
 
 It creates only the files that are missing, and never changes one. Run it once, and copy DIR to each machine, because
-all nodes need the same secrets. If kleeblatt.yaml exists, init adds no files for nodes.
+all nodes need the same secrets. If kleeblatt.yaml exists, init adds no files for nodes. It refuses a directory
+in which a power cut has left empty files.
+
+With --containers, init writes one configuration without secrets, a private .env, a Compose file with nginx, and a
+Kubernetes Deployment. It adds .env to .gitignore. One directory cannot hold both kinds of set-up.
 `,
 }
 
@@ -34,6 +38,7 @@ func init() { initCommand.run = runInit }
 func runInit(_ context.Context, args []string, io stdio) error {
 	var o scaffold.Options
 	fs := initCommand.newFlagSet(io)
+	containers := fs.Bool("containers", false, "write a set-up for Docker Compose and Kubernetes")
 	hosts := fs.String("nodes", "127.0.0.1,127.0.0.1,127.0.0.1", "private IP `ADDRESSES` of the nodes, separated by commas")
 	proxies := fs.String("proxy", "", "IP `ADDRESSES` of the machines that run nginx, if these are not the nodes' machines")
 	fs.StringVar(&o.Domain, "domain", "localhost", "host `NAME` of the site")
@@ -60,26 +65,19 @@ func runInit(_ context.Context, args []string, io stdio) error {
 	dir := args[0]
 	_, err = os.Lstat(filepath.Join(dir, scaffold.ConfigFile))
 	o.HasConfig = err == nil
+	if *containers {
+		return initContainers(io.stdout, dir, o, fs)
+	}
 	setup, err := scaffold.New(o)
 	if err != nil {
 		return &usageError{err.Error()}
 	}
 
-	if err := os.MkdirAll(dir, 0o755); err != nil {
+	if err := writeSetup(io.stdout, dir, setup); err != nil {
 		return err
 	}
-	for _, f := range setup.Files {
-		created, err := f.Create(dir)
-		if err != nil {
-			return err
-		}
-		if !f.Mode.IsDir() {
-			fmt.Fprintf(io.stdout, "%-7s %s\n", map[bool]string{true: "created", false: "kept"}[created], filepath.Join(dir, f.Path))
-		}
-	}
 	if o.Postgres {
-		fmt.Fprint(io.stdout, "\nSet DATABASE_URL for the nodes. Add the schema to your migrations, or install it now:\n"+
-			"  kleeblatt postgres-schema | psql -1 -v ON_ERROR_STOP=1 \"$DATABASE_URL\"\n")
+		printPostgresSteps(io.stdout, "for the nodes")
 	}
 	fmt.Fprintf(io.stdout, "\nCheck the configuration:\n  cd %s\n  kleeblatt check %s\n", quotePath(dir), scaffold.ConfigFile)
 	fmt.Fprintf(io.stdout, "\nFor development, run three nodes in one terminal:\n  kleeblatt demo --config %s\n", scaffold.ConfigFile)
@@ -88,14 +86,29 @@ func runInit(_ context.Context, args []string, io stdio) error {
 		printBackendSteps(io.stdout, setup.Nodes[0], o.Backend)
 		return nil
 	}
-	fmt.Fprintf(io.stdout, "\n%s was kept, so it still has its own addresses, logins and rules.\n", scaffold.ConfigFile)
+	printKeptConfig(io.stdout, o)
+	return nil
+}
+
+func writeSetup(w io.Writer, dir string, setup scaffold.Setup) error {
+	return setup.Write(dir, func(f scaffold.File, outcome scaffold.Outcome) {
+		fmt.Fprintf(w, "%-7s %s\n", outcome, filepath.Join(dir, f.Path))
+	})
+}
+
+func printPostgresSteps(w io.Writer, where string) {
+	fmt.Fprintf(w, "\nSet DATABASE_URL %s. Add the schema to your migrations, or install it now:\n"+
+		"  kleeblatt postgres-schema | psql -1 -v ON_ERROR_STOP=1 \"$DATABASE_URL\"\n", where)
+}
+
+func printKeptConfig(w io.Writer, o scaffold.Options) {
+	fmt.Fprintf(w, "\n%s was kept, so it still has its own addresses, logins and rules.\n", scaffold.ConfigFile)
 	if o.Postgres {
-		fmt.Fprintf(io.stdout, "--postgres has no effect on it: add the line %s\n", scaffold.PostgresSetting)
+		fmt.Fprintf(w, "--postgres has no effect on it: add the line %s\n", scaffold.PostgresSetting)
 	}
 	if o.Backend != "" {
-		fmt.Fprint(io.stdout, "--backend has no effect on it: run init in a new directory, and copy the role user and http_procedures from there.\n")
+		fmt.Fprint(w, "--backend has no effect on it: run init in a new directory, and copy the role user and http_procedures from there.\n")
 	}
-	return nil
 }
 
 func parseAddresses(flag, list string) ([]netip.Addr, error) {
@@ -161,13 +174,17 @@ func printDeploymentSteps(w io.Writer, nodes []scaffold.Node, domain string) {
 func printBackendSteps(w io.Writer, node scaffold.Node, backend string) {
 	fmt.Fprintf(w, "\nPublish as the backend:\n  kleeblatt pub --ack --url %q --authid backend --secret-file secrets/backend.password app.public.news hello\n",
 		node.URL())
+	printSigningSteps(w, backend, "secrets/http.secret", "secrets/token.secret")
+}
+
+func printSigningSteps(w io.Writer, backend, httpSecret, tokenSecret string) {
 	roomsClaim := `, "rooms": [ROOM, ...]`
 	if backend != "" {
 		roomsClaim = ""
-		fmt.Fprint(w, "\nThe nodes call app.authorize at your backend's URL, and sign these requests with secrets/http.secret.\n")
+		fmt.Fprintf(w, "\nThe nodes call app.authorize at your backend's URL, and sign these requests with %s.\n", httpSecret)
 	}
 	fmt.Fprintf(w, `
-Your backend signs its users' tokens with HS256 and secrets/token.secret. Their claims are:
+Your backend signs its users' tokens with HS256 and %s. Their claims are:
   {"iss": "app", "aud": "kleeblatt", "sub": USER, "iat": NOW, "exp": NOW + 900%s}
-`, roomsClaim)
+`, tokenSecret, roomsClaim)
 }

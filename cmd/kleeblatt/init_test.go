@@ -123,6 +123,25 @@ func TestInitOverwritesNothing(t *testing.T) {
 	}
 }
 
+func TestInitRefusesFilesEmptiedByPowerCut(t *testing.T) {
+	for name, text := range map[string]string{"kleeblatt.yaml": "", "n2.yaml": "", "secrets/.gitignore": "", "secrets/token.secret": "\x00\x00"} {
+		dir := t.TempDir()
+		runInitOK(t, dir)
+		testutil.WriteFile(t, filepath.Join(dir, name), text)
+		checkInitRefuses(t, "a full disk: "+name, dir)
+	}
+}
+
+// checkInitRefuses checks that init fails with the given text, and changes nothing.
+func checkInitRefuses(t *testing.T, want, dir string, flags ...string) {
+	t.Helper()
+	before := e2e.ReadTree(t, dir)
+	status, _, complaints := ask(t.Context(), append([]string{"init", dir}, flags...)...)
+	if status == exitOK || !strings.Contains(complaints, want) || !maps.Equal(before, e2e.ReadTree(t, dir)) {
+		t.Errorf("want an unchanged directory and %q, got status %d: %s", want, status, complaints)
+	}
+}
+
 func TestInitRejectsInvalidOptions(t *testing.T) {
 	for flag, want := range map[string]string{
 		"--nodes=db.example":              "not an IP address",

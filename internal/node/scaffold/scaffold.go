@@ -1,18 +1,13 @@
 package scaffold
 
 import (
-	"crypto/rand"
 	_ "embed"
-	"encoding/base64"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
 	"math"
 	"net/netip"
 	"net/url"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -22,11 +17,8 @@ import (
 // ConfigFile is the name of the configuration that all nodes share.
 const ConfigFile = "kleeblatt.yaml"
 
-const (
-	secretBytes = 32
-	// gossipPortStep is the distance between the gossip ports of nodes on one machine, as in kleeblatt demo.
-	gossipPortStep = 10
-)
+// gossipPortStep is the distance between the gossip ports of nodes on one machine, as in kleeblatt demo.
+const gossipPortStep = 10
 
 var (
 	//go:embed kleeblatt.yaml
@@ -34,6 +26,23 @@ var (
 	//go:embed nginx.conf
 	nginxTemplate string
 )
+
+const machineConfigHeader = `# All nodes share this file. Each node's own file includes it, and sets the node's name and addresses:
+#
+%s
+#
+# After a change, copy it to all nodes, and run: kleeblatt reload --all --admin n1
+
+realms:
+  realm1: {durable: yes, retain_for: 30d}   # bans and retained events survive a restart of all nodes`
+
+const machineClusterSettings = `data: data
+join: [%s]
+cluster: {forget_after: 5m}                 # stop waiting for a lost node once the others have copied its data
+cluster_key_file: secrets/cluster.key
+identity_file: secrets/identity.key
+admin_token_file: secrets/admin.token       # for the status page
+trusted_proxies: [%s]`
 
 const nodeTemplate = `# The settings of one node, which override the included ones. Paths are relative to this file.
 include: %s
@@ -103,16 +112,15 @@ type File struct {
 type Setup struct {
 	Nodes []Node
 	Files []File // each directory precedes its files
+
+	isForContainers bool
 }
 
 var domainPattern = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?$`)
 
-// New plans a set-up with fresh secrets.
+// New plans a set-up for machines with fresh secrets.
 func New(o Options) (Setup, error) {
-	if !domainPattern.MatchString(o.Domain) {
-		return Setup{}, fmt.Errorf("the domain %q is not a host name such as app.example", o.Domain)
-	}
-	if err := checkBackend(o.Backend); err != nil {
+	if err := o.checkNames(); err != nil {
 		return Setup{}, err
 	}
 	if len(o.Proxies) == 0 {
@@ -135,28 +143,27 @@ func New(o Options) (Setup, error) {
 		}
 	}
 	files = append(files,
-		File{ConfigFile, 0o644, renderConfig(nodes, o)},
-		File{"nginx.conf", 0o644, renderNginx(nodes, o.Domain)},
+		File{ConfigFile, 0o644, renderMachineConfig(nodes, o)},
+		File{"nginx.conf", 0o644, renderNginx(clientAddresses(nodes), o.Domain)},
 		File{"secrets", fs.ModeDir | 0o700, ""},
 		File{"secrets/.gitignore", 0o600, ignoreAll},
 	)
 	// A secret has no final newline, so an application reads the same one whether it trims the file or not.
-	for _, name := range []string{"backend.password", "token.secret", "cluster.key", "identity.key", "admin.token"} {
-		files = append(files, File{"secrets/" + name, 0o600, hex.EncodeToString(newSecret())})
+	for _, s := range secrets {
+		files = append(files, File{s.path, 0o600, s.generate()})
 	}
-	// This one does not depend on o.Backend, because a fresh clone gets its secrets from a run without flags.
-	files = append(files, File{"secrets/http.secret", 0o600, "whsec_" + base64.StdEncoding.EncodeToString(newSecret())})
 	files = append(files, File{"data", fs.ModeDir | 0o700, ""}, File{"data/.gitignore", 0o600, ignoreAll})
 	for _, n := range nodes {
 		files = append(files, File{"data/" + n.Name, fs.ModeDir | 0o700, ""})
 	}
-	return Setup{nodes, files}, nil
+	return Setup{Nodes: nodes, Files: files}, nil
 }
 
-func newSecret() []byte {
-	secret := make([]byte, secretBytes)
-	rand.Read(secret)
-	return secret
+func (o Options) checkNames() error {
+	if !domainPattern.MatchString(o.Domain) {
+		return fmt.Errorf("the domain %q is not a host name such as app.example", o.Domain)
+	}
+	return checkBackend(o.Backend)
 }
 
 // checkBackend rejects a URL with which the nodes would not start. Its errors omit the URL, which may contain a password.
@@ -218,7 +225,7 @@ func placeNodes(o Options) ([]Node, error) {
 	return nodes, nil
 }
 
-func renderConfig(nodes []Node, o Options) string {
+func renderMachineConfig(nodes []Node, o Options) string {
 	var commands, seeds, trusted []string
 	for _, n := range nodes {
 		commands = append(commands, "#   "+n.Command())
@@ -227,6 +234,12 @@ func renderConfig(nodes []Node, o Options) string {
 	for _, a := range slices.Compact(slices.SortedFunc(slices.Values(o.Proxies), netip.Addr.Compare)) {
 		trusted = append(trusted, strconv.Quote(a.String()))
 	}
+	header := fmt.Sprintf(machineConfigHeader, strings.Join(commands, "\n"))
+	return renderConfig(header, fmt.Sprintf(machineClusterSettings, strings.Join(seeds, ", "), strings.Join(trusted, ", ")), o)
+}
+
+// renderConfig adds the logins and rules, which are the same for machines and containers.
+func renderConfig(header, clusterSettings string, o Options) string {
 	roomAccess := roomsFromToken
 	if o.Backend != "" {
 		roomAccess = fmt.Sprintf(roomsFromBackend, o.Backend)
@@ -238,53 +251,31 @@ func renderConfig(nodes []Node, o Options) string {
 	return strings.NewReplacer(
 		"$POSTGRES", postgres,
 		"$ROOM_ACCESS", roomAccess,
-		"$COMMANDS", strings.Join(commands, "\n"),
-		"$SEEDS", strings.Join(seeds, ", "),
-		"$PROXIES", strings.Join(trusted, ", "),
+		"$HEADER", header,
+		"$CLUSTER", clusterSettings,
 	).Replace(configTemplate)
 }
 
+func clientAddresses(nodes []Node) (addresses []string) {
+	for _, n := range nodes {
+		addresses = append(addresses, n.Client.String())
+	}
+	return addresses
+}
+
 // renderNginx replaces the template's domain and its three example nodes.
-func renderNginx(nodes []Node, domain string) string {
+func renderNginx(addresses []string, domain string) string {
 	const firstNode = "10.0.0.1:8080"
 	var b strings.Builder
 	for line := range strings.Lines(nginxTemplate) {
 		switch {
 		case strings.Contains(line, firstNode):
-			for _, n := range nodes {
-				b.WriteString(strings.Replace(line, firstNode, n.Client.String(), 1))
+			for _, address := range addresses {
+				b.WriteString(strings.Replace(line, firstNode, address, 1))
 			}
 		case !strings.Contains(line, "server 10.0.0."):
 			b.WriteString(strings.Replace(line, "app.example", domain, 1))
 		}
 	}
 	return b.String()
-}
-
-// Create creates the file below dir, unless something exists at its path. It reports whether it has.
-func (f File) Create(dir string) (bool, error) {
-	path := filepath.Join(dir, filepath.FromSlash(f.Path))
-	var err error
-	if f.Mode.IsDir() {
-		err = os.Mkdir(path, f.Mode.Perm())
-	} else {
-		err = createFile(path, f.Mode, f.Text)
-	}
-	if errors.Is(err, fs.ErrExist) {
-		return false, nil
-	}
-	return err == nil, err
-}
-
-func createFile(path string, mode fs.FileMode, text string) error {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
-	if err != nil {
-		return err
-	}
-	_, err = file.WriteString(text)
-	err = errors.Join(err, file.Close())
-	if err != nil {
-		os.Remove(path) // the next run would keep a partial file
-	}
-	return err
 }

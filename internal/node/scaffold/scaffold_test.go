@@ -18,7 +18,7 @@ func TestManualShowsTheNginxConfiguration(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if conf := renderNginx(nodes, "app.example"); conf != nginxTemplate || !strings.Contains(string(page), "```nginx\n"+conf+"```\n") {
+	if conf := renderNginx(clientAddresses(nodes), "app.example"); conf != nginxTemplate || !strings.Contains(string(page), "```nginx\n"+conf+"```\n") {
 		t.Errorf("docs/operate/reverse-proxies.md and nginx.conf must both have this text:\n%s", conf)
 	}
 }

@@ -44,7 +44,7 @@ var mayImport = map[string][]string{
 	"internal/cluster/peer":             {"gossip", "internal/base/machine", "internal/router/route", "internal/router/wire"},
 	"internal/node":                     {"broker", "gossip", "transport", "internal"},
 	"internal/node/pgrelay":             {"internal/ops/alarm", "internal/wamp", "internal/wamp/codec", "internal/web/pipe"},
-	"internal/node/scaffold":            nil,
+	"internal/node/scaffold":            {"internal/base/boltfile"},
 	"internal/node/crossbar":            {"internal/wamp", "internal/auth", "internal/base/textfile", "internal/node/config"},
 	"internal/node/config":              {"internal/wamp", "internal/auth", "internal/web/cors", "internal/base/spelling", "internal/base/textfile", "internal/store/datadir", "internal/auth/jwks", "gossip/swim"}, // swim: validates node names and seeds
 	"internal/ops/admin":                {"internal/ops/alarm", "internal/base/logsample", "internal/ops/timeline", "internal/store/safety", "internal/router/tail"},
