@@ -58,7 +58,7 @@ func (k *keptStream) readHistory(t *keptTopic) {
 			t.historyIsStale = r.isOutdated
 			*r = historyRead{}
 			writeHistory(&k.out, t.topic, m)
-			k.endEventWithID()
+			k.endEventWithID(nil)
 			k.readHistories()
 		case resume.IsTransientError(string(m.URI)):
 			r.retryDelay = min(max(2*r.retryDelay, minHistoryRetryDelay), maxHistoryRetryDelay)

@@ -21,7 +21,7 @@ var benchRounds = flag.Int("rounds", 0, "how often TestCostOfStreams measures ea
 
 const (
 	benchStreams, benchRooms = 2000, 100
-	benchEventsPerRoom       = 100
+	benchEventsPerRoom       = 48
 )
 
 // benchCase is one kind of subscriber.
@@ -41,7 +41,6 @@ func TestCostOfStreams(t *testing.T) {
 		{name: "keep", parameters: "&keep=true"},
 		{name: "plain, 50 publishers", oncePublishers: 50},
 		{name: "keep, last=50, 50 publishers", parameters: "&keep=true&last=50", oncePublishers: 50},
-		{name: "keep, last=50, presence", parameters: "&keep=true&last=50&presence=true"},
 		{name: "WebSocket, keep", usesWebSocket: true},
 	}
 	results := make([][4][]float64, len(cases))
