@@ -73,6 +73,7 @@ func (a *faultAimer) onTransition(t transition, at *site) {
 		a.onNextConnection = nil
 		f(at)
 	}
+	w.hooks.onTransition(t)
 	if t == processReady {
 		a.publishFirst(at)
 	}

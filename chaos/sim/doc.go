@@ -21,7 +21,7 @@
 //
 // # Terms
 //
-//   - A site is a simulated host, and a process is one run of a node on it.
+//   - A site is a simulated host, and a process is one run of a node on it. Its monotonic clock starts at zero.
 //   - A duplicate node is a second process that a fault starts with the name of a running node.
 //   - A liveness run ends with a final repair of all faults among some nodes, called the healed nodes.
 //   - A mutant is a known bug that is applied to the source code on purpose, to test the simulator.
@@ -78,6 +78,11 @@
 // A run's plan (plan.go) lists its features (features.go), and the weights of its clients' actions and its faults. With --swarm,
 // the seed draws the plan (swarm.go), and the other flags select presets. A swarm run also shrinks the nodes' limits (limits.go),
 // aims faults at changes of state (aim.go), and checks the nodes' links, requests and timeouts (check_internals.go).
+//
+// Overlapping faults excuse most losses, so two of five swarm runs inject one fault at a time (one_fault.go), and accept only what
+// the manual's table of faults allows (check_table.go). Every swarm run has histories, whose followers join the past to the live
+// events (history_follower.go, check_join.go). check_copies.go counts an event's copies at its PUBLISHED, and check_traffic.go
+// compares the messages between the nodes with the work that they do.
 //
 // # Testing the simulator
 //

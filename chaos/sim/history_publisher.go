@@ -151,6 +151,9 @@ func (a *historyAttempt) send(c *jsonClient, withReceipt bool, done func(reply [
 	w, observer, e := a.publisher.world, a.publisher.load.observer, a.event
 	a.site, a.sentAt = c.conn.site, w.now
 	e.attemptCount++
+	if !a.isLateCopy {
+		e.connections = append(e.connections, c.conn)
+	}
 	e.lastSentAt = w.now
 	if e.attemptCount > 1 {
 		e.topic.lastRetryAt = w.now
@@ -168,6 +171,9 @@ func (a *historyAttempt) send(c *jsonClient, withReceipt bool, done func(reply [
 			e.ackedAt = w.now
 		}
 		w.checkPublicationID(e, reply[2].(float64))
+		if w.scenario == nil {
+			c.conn.checkReplayCopies(uint64(e.publicationID), a.sentAt)
+		}
 		observer.onPublished(a, publishedDetails(reply))
 	}, wamp.Publish, `{%s},%q,%s`, a.options(withReceipt), e.topic.name, e.arguments())
 }

@@ -94,11 +94,11 @@ func (r *historyReader) read(read *historyRead, done func()) {
 	switch {
 	case r.usesKeep && !r.hasResumed:
 		r.hasResumed = true
-		r.subscribe(wamp.TopicPosition, func(float64) {
+		r.subscribe(wamp.TopicPosition, true, func(float64) {
 			c.request(func([]any) { r.read(read, done) }, wamp.Call, `{},%q,[null,[],[]]`, wamp.ProcedureResume)
 		})
 	case r.subscriptionIDs[t] == 0:
-		r.subscribe(t.name, func(id float64) {
+		r.subscribe(t.name, r.usesKeep && !t.isNeverKept, func(id float64) {
 			r.subscriptionIDs[t] = id
 			r.read(read, done)
 		})
@@ -107,9 +107,9 @@ func (r *historyReader) read(read *historyRead, done func()) {
 	}
 }
 
-func (r *historyReader) subscribe(topic string, done func(id float64)) {
+func (r *historyReader) subscribe(topic string, isKept bool, done func(id float64)) {
 	c := r.client
-	if t, ok := r.world.trafficDriver.(*workload); ok && r.usesKeep && isHistoryTopic(topic) {
+	if t, ok := r.world.trafficDriver.(*workload); ok && isKept && isHistoryTopic(topic) {
 		t.recordKeptSubscription(c.conn, topic)
 	}
 	c.request(func(reply []any) {
@@ -118,7 +118,7 @@ func (r *historyReader) subscribe(topic string, done func(id float64)) {
 			return
 		}
 		done(reply[2].(float64))
-	}, wamp.Subscribe, `{"x_keep":%t},%q`, r.usesKeep, topic)
+	}, wamp.Subscribe, `{"x_keep":%t},%q`, isKept, topic)
 }
 
 func (r *historyReader) call(read *historyRead, done func()) {

@@ -306,6 +306,8 @@ func (r *storageRun) skewClock(h *storageHost) {
 // because it would not record their events.
 func (r *storageRun) discardCopies(h *storageHost) {
 	h.lacksHistories = true
+	r.copiesDiscardedUntil = never
+	r.followers.leave(h.site)
 	r.reader.disconnect()
 	for _, x := range r.publishers {
 		if x.site == h.site {
@@ -317,6 +319,7 @@ func (r *storageRun) discardCopies(h *storageHost) {
 	r.world.advanceRandomTime(0, 5*time.Second)
 	r.reloadHistories(h, r.histories)
 	h.lacksHistories = false
+	r.copiesDiscardedUntil = r.world.now
 }
 
 // reloadHistories reloads a node's configuration with other histories, and waits until they apply.

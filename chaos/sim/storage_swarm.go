@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/store/safety"
 )
 
 const swarmTopicCount = 10
 
-// storageFeature is a storageRun among the other clients of a swarm run. With an operator, the run has single faults. Otherwise
-// it has the ordinary faults, which overlap.
+// storageFeature is a storageRun among the other clients of a swarm run. With an operator, the run has single faults, and with
+// one-fault those of the table. Otherwise it has the ordinary faults, which overlap.
 type storageFeature struct {
 	*storageRun
 	hasOperator    bool
@@ -22,10 +23,20 @@ type storageFeature struct {
 func storageHooks(w *World) featureHooks {
 	r := &storageFeature{
 		storageRun: w.newStorageRun(w.plan.has, swarmTopicCount), hasOperator: w.plan.has(withOperator),
-		clientInterval: w.plan.interval(withStorage, 2*time.Second), diskBackups: map[*site]*cachedDisk{},
+		clientInterval: w.storageClientInterval(), diskBackups: map[*site]*cachedDisk{},
 	}
 	r.keepsHosts = true
+	r.hasOnlyHistories = !w.plan.has(withStorage) || w.plan.has(withOneFault)
+	for _, t := range r.topics {
+		t.isNeverKept = t.index%3 == 1
+	}
+	w.storage = r
 	hooks := featureHooks{adjustParams: r.adjustParams, configure: r.configure, stopActions: func() { r.isLoaded = false }}
+	hooks.onTransition = r.followers.readWhileTopicsMove
+	if w.plan.has(withOneFault) {
+		hooks.onProcessExit, hooks.runFinalChecks = r.onProcessExit, r.checkAllNodes
+		return hooks
+	}
 	if r.hasOperator {
 		hooks.drive, hooks.onProcessExit, hooks.runFinalChecks = r.driveSingleFaults, r.onProcessExit, r.checkAllNodes
 		return hooks
@@ -37,8 +48,33 @@ func storageHooks(w *World) featureHooks {
 	return hooks
 }
 
+// varyTopicLimits often raises per_topic, so that hardly an event is displaced and nearly all are required. With the correct
+// clocks of one-fault, the events may expire during the run.
+func (w *World) varyTopicLimits(limits *route.TopicLimits) {
+	if w.withProbability(0.4) {
+		limits.Events = 60
+	}
+	if w.plan.has(withOneFault) && w.withProbability(0.2) {
+		limits.MaxAge = w.randomDuration(10*time.Second, 40*time.Second)
+	}
+}
+
+// storageClientInterval is long unless storage is a subject of the run, because every run has these clients.
+func (w *World) storageClientInterval() time.Duration {
+	switch {
+	case w.plan.has(withIdleLinks) && !w.plan.has(withStorage):
+		return time.Minute
+	case w.plan.has(withOneFault) || !w.plan.has(withStorage):
+		return min(w.plan.interval(withHistories, 6*time.Second), 10*time.Second)
+	}
+	return w.plan.interval(withStorage, 2*time.Second)
+}
+
 func (sf *storageFeature) adjustParams(d *runParams) {
-	d.maxRetainedEvents, d.forgetAfter = 0, sf.forgetAfter
+	d.forgetAfter = sf.forgetAfter
+	if !sf.hasOnlyHistories {
+		d.maxRetainedEvents = 0
+	}
 	if !sf.hasOperator {
 		return
 	}
@@ -73,13 +109,14 @@ func (sf *storageFeature) startAmidFaults(*workload) {
 	f.name, f.isUnapproved, f.losses = "final repair", true, &lossCount{}
 	sf.monitorRepeatedly(0)
 	hasStarted := false
-	w.repeat(2*sf.clientInterval, func() {
-		if hasStarted && !sf.isLoaded || w.now > w.endsAt-int64(idleTimeBeforeRunEnd) {
+	w.repeat(min(2*sf.clientInterval, 4*time.Second), func() {
+		if hasStarted && (!sf.isLoaded || sf.hasOnlyHistories) || w.now > w.endsAt-int64(idleTimeBeforeRunEnd) {
 			return
 		}
 		sf.pollWait(safety.Options{}, func(x *waitResult) {
 			if !hasStarted && x.IsSafe() && len(x.processes) == w.params.nodeCount {
 				hasStarted = true
+				f.allowsNotices = !w.options.Calm || w.plan.has(withLargeEvents)
 				sf.startClients(sf.clientInterval)
 			}
 		})

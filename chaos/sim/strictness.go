@@ -13,6 +13,13 @@ type strictnessCounters struct {
 	OneFaultRuns, TableFaults, TableDeliveries, TableDeliveriesRequired uint64
 	// These count a sample of the deliveries in the other runs.
 	SampledDeliveries, SampledRequired, SampledInFaults, SampledInFaultsRequired uint64
+
+	// These count the acknowledgements whose copies were checked.
+	ReplayCopiesChecked, HistoryCopiesChecked, DiskCopiesChecked uint64
+	// These count the results of last that a follower has joined to live events, those events, and the required ones among them.
+	PastsJoined, FollowedEvents, FollowedEventsRequired uint64
+	FollowersResumed                                    uint64
+	ReadsDuringMoves                                    uint64
 }
 
 func (c *strictnessCounters) summary(out io.Writer) {

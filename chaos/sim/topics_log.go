@@ -25,12 +25,13 @@ const (
 
 // topicLog is the operation log of one topic.
 type topicLog struct {
-	index    int
-	name     string
-	limits   route.TopicLimits
-	isSynced bool            // the history has the option disks=2
-	events   []*historyEvent // in the order of their first attempts
-	clears   []*historyClearCall
+	index       int
+	name        string
+	limits      route.TopicLimits
+	isSynced    bool            // the history has the option disks=2
+	isNeverKept bool            // no reader subscribes with x_keep, so PUBLISHED waits for the history alone
+	events      []*historyEvent // in the order of their first attempts
+	clears      []*historyClearCall
 
 	lastRetryAt int64 // when a publisher last sent one of the events again
 	// doubleLossAt is when a fault last destroyed a copy of the history before the previous loss could be repaired.
@@ -61,6 +62,7 @@ type historyEvent struct {
 	requiredError string  // the error with which every attempt has to fail, or ""
 	publicationID float64 // 0 until a client has learned it
 
+	connections                      []*clientConn // one for each attempt up to the acknowledged one
 	attemptCount                     int
 	firstSentAt, lastSentAt, ackedAt int64
 

@@ -129,6 +129,7 @@ func TestSim(t *testing.T) {
 		{[]string{"--twice", "--nodes", "3", "--duration", "20s"}, 0, "1 runs, 0 violations, "},
 		{[]string{"--swarm", "--with", "presence,zones", "--workers", "0"}, 0, "1 runs, 0 violations, "},
 		{[]string{"--swarm", "--with", "luck"}, 2, ""},
+		{[]string{"--swarm", "--with", "roaming", "--calm"}, 2, ""},
 		{[]string{"--with", "presence"}, 2, ""},
 		{[]string{"--nodes", "2"}, 2, ""},
 		{[]string{"--histories", "--durable"}, 2, ""},

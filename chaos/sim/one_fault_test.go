@@ -1,0 +1,69 @@
+package sim
+
+import (
+	"testing"
+	"time"
+)
+
+func TestAThirdOfTheSwarmHasOneFault(t *testing.T) {
+	const seeds = 30
+	count := func(o Options) (n int) {
+		o.swarm = true
+		for o.Seed = range uint64(seeds) {
+			if NewWorld(o).plan.has(withOneFault) {
+				n++
+			}
+		}
+		return n
+	}
+	if n := count(Options{}); n < seeds/3 {
+		t.Errorf("%d of %d runs have one fault at a time", n, seeds)
+	}
+	for _, o := range []Options{{Calm: true}, {Mode: Liveness}, {Duration: time.Minute}, {forcedFeatures: "presence"}, {checkDisks: true}} {
+		if count(o) > 0 {
+			t.Errorf("one-fault overrides the options %+v", o)
+		}
+	}
+}
+
+func TestOneFaultRunRequiresItsDeliveriesAndCopies(t *testing.T) {
+	c := run(t, Options{Seed: 1, Nodes: 3, swarm: true, forcedFeatures: "roaming,disks"}).Count.strictness
+	if c.TableDeliveriesRequired*10 <= c.TableDeliveries*9 {
+		t.Errorf("%d of %d deliveries during faults are required", c.TableDeliveriesRequired, c.TableDeliveries)
+	}
+	if min(c.ReplayCopiesChecked, c.HistoryCopiesChecked, c.DiskCopiesChecked, c.FollowedEventsRequired, c.ReadsDuringMoves) == 0 {
+		t.Errorf("a check has never applied: %+v", c)
+	}
+}
+
+// The publisher's node is the victim of each fault. A notice never replaces an event that the row promises.
+func TestTableOfFaults(t *testing.T) {
+	for name, c := range map[string]struct {
+		row              tableRow
+		isLost, isFaulty bool
+		notices          []string
+	}{
+		"a quiet restart":           {row: rowRollingRestart},
+		"a notice in a restart":     {row: rowRollingRestart, notices: []string{gapReasonNoStart}, isFaulty: true},
+		"an announced kill":         {row: rowKill, notices: []string{gapReasonCrashed}},
+		"a silent kill":             {row: rowKill, isFaulty: true},
+		"no_start after a kill":     {row: rowKill, notices: []string{gapReasonCrashed, gapReasonNoStart}, isFaulty: true},
+		"a failed machine":          {row: rowMachineFailure, notices: []string{gapReasonUnreachable}},
+		"a loss despite its notice": {row: rowMachineFailure, notices: []string{gapReasonUnreachable}, isLost: true, isFaulty: true},
+	} {
+		s := newScene()
+		f := &tableFault{row: c.row, sites: []*site{{index: 1}}, beganAt: seconds(5), repairedAt: seconds(20), recoveredAt: seconds(40)}
+		s.wait(10)
+		if p := s.publish("t.a", true); !c.isLost {
+			s.get(s.exact, p)
+		}
+		for _, reason := range c.notices {
+			s.gap(reason, "n01", s.exact)
+		}
+		r := &oneFaultRun{&workload{world: &World{}, ledger: s.d.ledger, deliveryChecker: s.d}, []*tableFault{{row: rowNoFault}, f}}
+		r.check()
+		if f.hasViolation != c.isFaulty {
+			t.Errorf("%s: violation is %v, want %v", name, f.hasViolation, c.isFaulty)
+		}
+	}
+}
