@@ -403,3 +403,22 @@ func BenchmarkRecheck(b *testing.B) {
 	}
 	b.ReportMetric(float64(len(w.lookups))/float64(b.N), "authorizer-calls/op")
 }
+
+func TestHangingRechecksLeaveCallsForOtherUsers(t *testing.T) {
+	t.Parallel()
+	w := newBoardWorld(t, "a")
+	for i := range 40 {
+		w.member(0, fmt.Sprint("user", i), "board.1", "board.2", "board.3", "board.4", "board.5")
+	}
+	bob := w.member(0, "bob", "board.1", "board.2")
+	w.delay = constantDelay(time.Minute)
+	for i := range 40 {
+		w.joinBackend(0, "boards").Send([]byte(recheckCall(fmt.Sprint("user", i))))
+	}
+	w.pass(time.Second)
+	w.delay = nil
+	clear(w.isAllowed)
+	w.backend.Send([]byte(recheckCall("bob")))
+	w.pass(100 * time.Millisecond)
+	w.received(bob, subscriptionRevoked, subscriptionRevoked)
+}

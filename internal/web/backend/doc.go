@@ -6,6 +6,7 @@
 //
 // Clients' calls, the router's decisions and rechecks each have a queue. Rechecks also have a reserve of slots, so that a wave of
 // reconnecting clients cannot delay the withdrawal of a grant. Within a queue, the realms take turns, and so do the users of each realm.
+// Rechecks that hang leave slots to those of other users (rechecks.go).
 //
 // A backend with few workers queues requests, and also runs those that the node has aborted. The router's own calls are
 // therefore paced (pace.go): they wait in the node, where their expiry costs the backend nothing.

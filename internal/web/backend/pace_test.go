@@ -2,6 +2,7 @@ package backend
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,9 +21,13 @@ import (
 	"kleeblatt/internal/router/route"
 )
 
+// A workerPool never responds to hangingProcedure.
+const hangingProcedure = "app.hang"
+
 // workerPool is a backend in virtual time. Like gunicorn and PHP-FPM, it also runs the requests that a node has aborted.
 type workerPool struct {
-	serviceTime time.Duration
+	serviceTime  time.Duration
+	hungRequests atomic.Int32
 
 	mu                    sync.Mutex
 	freeAt                []time.Time // for each worker
@@ -54,7 +60,11 @@ func (p *workerPool) serve(ctx context.Context, conn net.Conn) {
 		if err != nil {
 			return
 		}
-		io.Copy(io.Discard, r.Body)
+		if body, _ := io.ReadAll(r.Body); bytes.Contains(body, []byte(hangingProcedure)) {
+			p.hungRequests.Add(1)
+			<-ctx.Done()
+			return
+		}
 		select {
 		case <-time.After(p.enqueue()):
 			io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
@@ -183,4 +193,34 @@ func TestIdleAndOldConnectionsAreReplaced(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestHangingRechecksDelayNoOtherUser(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const slowUsers, seconds = 40, 60
+		pool := newWorkerPool(4, 10*time.Millisecond)
+		node := pool.newNode(t, true)
+		end := time.Now().Add(seconds * time.Second)
+		var all sync.WaitGroup
+		defer all.Wait()
+		for user := range slowUsers {
+			all.Go(func() {
+				for time.Now().Before(end) {
+					call := callOf(user, route.ForRecheck)
+					call.Procedure = hangingProcedure
+					succeeds(node, call)
+					<-time.After(time.Second)
+				}
+			})
+		}
+		for user := slowUsers; time.Now().Before(end); user++ {
+			began := <-time.After(700 * time.Millisecond)
+			if !succeeds(node, callOf(user, route.ForRecheck)) || !succeeds(node, callOf(user, route.ForRecheck)) || time.Since(began) > time.Second {
+				t.Fatalf("two rechecks of user %d have failed, or taken %v", user, time.Since(began))
+			}
+		}
+		if got := pool.hungRequests.Load(); got == 0 || got > 2*seconds {
+			t.Errorf("the backend got %d requests that hang", got)
+		}
+	})
 }

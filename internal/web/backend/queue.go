@@ -69,12 +69,17 @@ func (q *fairQueue) nextOfRealm(users *reserve.RoundRobin[list.List]) *job {
 			users.Advance(true)
 			continue
 		}
-		q.unlink(j)
-		q.running.Charge(j.call.Owner, 1)
+		q.start(j)
 		users.Advance(jobs.Len() > 0)
 		return j
 	}
 	return nil
+}
+
+// start counts a waiting job as running.
+func (q *fairQueue) start(j *job) {
+	q.unlink(j)
+	q.running.Charge(j.call.Owner, 1)
 }
 
 func (q *fairQueue) unlink(j *job) {
