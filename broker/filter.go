@@ -19,6 +19,10 @@ const (
 	HasEligibleAuthRole
 )
 
+// ExcludesTemporarily is a further bit of [Lists]. It marks a Filter whose ExcludeAuthID the router has
+// added, and will lift. That list does not count towards the size limits of histories.
+const ExcludesTemporarily Lists = 1 << 7
+
 // Filter implements subscriber black- and whitelisting for one publication, using the six lists of
 // PUBLISH.Options (advanced/pubsub_subscriber_blackwhite_listing.md). The zero value admits every
 // subscriber. A Filter does not implement exclude_me. The code that builds the Filter owns the
@@ -30,6 +34,24 @@ type Filter struct {
 	ExcludeAuthID, ExcludeAuthRole   [][]byte
 	EligibleAuthID, EligibleAuthRole [][]byte
 	listsSorted                      bool
+}
+
+// TemporaryBytes returns the size of the authids in MessagePack if [ExcludesTemporarily] is set, and otherwise 0.
+func (f *Filter) TemporaryBytes() (n int) {
+	if f.Has&ExcludesTemporarily == 0 {
+		return 0
+	}
+	for _, authID := range f.ExcludeAuthID {
+		switch size := len(authID); {
+		case size < 1<<5:
+			n += 1 + size
+		case size < 1<<8:
+			n += 2 + size
+		default:
+			n += 3 + size
+		}
+	}
+	return n
 }
 
 // maxLinearSearchLen is the length up to which a list is searched linearly, because binary search is no faster there.

@@ -17,7 +17,12 @@ type HistoryEvent struct {
 // historyEventOverhead approximates an event's memory besides its strings: the struct and the references to it.
 const historyEventOverhead = 400
 
-func (e *HistoryEvent) size() int { return historyEventOverhead + len(e.Topic) + len(e.Body) }
+// maxTemporaryBytes is how much of the events' [Filter.TemporaryBytes] a history holds in addition to its limit.
+const maxTemporaryBytes = 16 << 20
+
+func (e *HistoryEvent) size() int {
+	return historyEventOverhead + len(e.Topic) + len(e.Body) - e.Filter.TemporaryBytes()
+}
 
 // History holds the most recent events of one subscription in order of arrival. It evicts the
 // oldest events when it exceeds EventsMax or BytesMax. An event that alone exceeds BytesMax is
@@ -29,6 +34,7 @@ type History struct {
 	events         []*HistoryEvent
 	publicationIDs map[uint64]struct{}
 	totalBytes     int
+	temporaryBytes int // not included in totalBytes
 	checkedBytes   int // the value of BytesMax that every single event is known to fit in
 	replacedIndex  int // where Replace has last found an event
 }
@@ -53,8 +59,14 @@ func (h *History) Add(e *HistoryEvent) {
 	}
 	h.publicationIDs[e.ID] = struct{}{}
 	h.events = append(h.events, e)
-	h.totalBytes += e.size()
+	h.account(e, 1)
 	h.evictOverLimit()
+}
+
+// account adds an event's size to the totals, or subtracts it if sign is -1.
+func (h *History) account(e *HistoryEvent, sign int) {
+	h.totalBytes += sign * e.size()
+	h.temporaryBytes += sign * e.Filter.TemporaryBytes()
 }
 
 // Replace puts the result of change in the place of the event with this publication ID, if there is one. The result must have the
@@ -69,7 +81,8 @@ func (h *History) Replace(id uint64, change func(*HistoryEvent) *HistoryEvent) {
 	}
 	h.replacedIndex = i
 	e := change(h.events[i])
-	h.totalBytes += e.size() - h.events[i].size()
+	h.account(h.events[i], -1)
+	h.account(e, 1)
 	h.events[i] = e
 	h.evictOverLimit()
 }
@@ -78,10 +91,11 @@ func (h *History) Replace(id uint64, change func(*HistoryEvent) *HistoryEvent) {
 // limits.
 func (h *History) Merge(others []*HistoryEvent) {
 	h.events = MergeHistories(h.events, others)
+	h.temporaryBytes = 0
 	h.totalBytes, h.publicationIDs = 0, make(map[uint64]struct{}, len(h.events))
 	for _, e := range h.events {
 		h.publicationIDs[e.ID] = struct{}{}
-		h.totalBytes += e.size()
+		h.account(e, 1)
 	}
 	h.discardOversized()
 	h.evictOverLimit()
@@ -95,7 +109,7 @@ func (h *History) discardOversized() {
 		if e.size() <= h.BytesMax {
 			return false
 		}
-		h.totalBytes -= e.size()
+		h.account(e, -1)
 		delete(h.publicationIDs, e.ID)
 		return true
 	})
@@ -106,9 +120,9 @@ func (h *History) evictOverLimit() {
 		h.discardOversized()
 	}
 	n := 0
-	for ; n < len(h.events) && (len(h.events)-n > h.EventsMax || h.totalBytes > h.BytesMax); n++ {
+	for ; n < len(h.events) && (len(h.events)-n > h.EventsMax || h.totalBytes+max(h.temporaryBytes-maxTemporaryBytes, 0) > h.BytesMax); n++ {
 		e := h.events[n]
-		h.totalBytes -= e.size()
+		h.account(e, -1)
 		delete(h.publicationIDs, e.ID)
 		h.events[n] = nil
 	}

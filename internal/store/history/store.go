@@ -125,7 +125,7 @@ func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) bool {
 		if body == nil {
 			body = wire.AppendWithoutSequenceFields(nil, f)
 		}
-		if size := checkSize(len(body), l.events.MaxBodyBytes(wamp.UnsafeString(f.URI))); size.TooLarge() {
+		if size := checkSize(len(body)-f.Filter.TemporaryBytes(), l.events.MaxBodyBytes(wamp.UnsafeString(f.URI))); size.TooLarge() {
 			s.lastSkipped = size
 			fitsAll = false
 			continue

@@ -125,8 +125,8 @@ func (e logEditor) add(r wire.HistoryRecord) {
 	if e.changeListener != nil {
 		e.changeListener.EventAdded(e.key, r)
 	}
+	e.releases.account(&r, 1)
 	if isRelease(&r) {
-		e.releases.account(&r, 1)
 		e.dropReplacedReleases(r)
 	}
 }
@@ -164,7 +164,7 @@ func (e logEditor) trimToLimits() {
 	}
 	for e.exceeds(limits) {
 		i := e.firstInReadOrder()
-		if e.eventCount() <= limits.Events && e.eventBytes()-len(e.records[i].Frame) <= limits.Bytes && !isRelease(&e.records[i]) {
+		if e.eventCount() <= limits.Events && e.eventBytes()-wire.LimitedBytes(&e.records[i]) <= limits.Bytes && !isRelease(&e.records[i]) {
 			return
 		}
 		e.trimAt(i)

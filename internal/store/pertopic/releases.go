@@ -12,14 +12,17 @@ import (
 // count towards the topic's limits. It replaces the earlier releases of the same users, so a run of copies leaves one record. A read
 // applies the releases to the events, and does not return them.
 
-// releaseTotals is the share of the releases in a list of records.
+// releaseTotals is the share of a list of records that does not count towards the topic's limits: the releases, and the events' lists
+// of users who await one.
 type releaseTotals struct{ count, bytes int32 }
 
-// account adds r to the totals if it is a release, or subtracts it if sign is -1.
+// account adds the share of r to the totals, or subtracts it if sign is -1.
 func (t *releaseTotals) account(r *wire.HistoryRecord, sign int32) {
 	if isRelease(r) {
 		t.count += sign
 		t.bytes += sign * int32(len(r.Frame))
+	} else {
+		t.bytes += sign * int32(len(r.Frame)-wire.LimitedBytes(r))
 	}
 }
 

@@ -23,7 +23,7 @@ func (e logEditor) mayLackTrimmedEvents(trimmed logPosition) bool {
 	for i := range later {
 		if e.releases.count == 0 || !isRelease(&later[i]) {
 			count++
-			bytes += len(later[i].Frame)
+			bytes += wire.LimitedBytes(&later[i])
 		}
 	}
 	if count >= e.limits.Events || bytes > e.limits.Bytes {
