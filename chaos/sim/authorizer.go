@@ -53,6 +53,7 @@ type boardApp struct {
 	services     map[*process]*boardService
 	pages        []*boardPage // including the closed ones
 	callers      []*boardClient
+	relay        boardRelay
 	exitCount    int
 	isStopped    bool
 	needsCallees bool // new services register the authorizer
@@ -126,6 +127,9 @@ func (a *boardApp) start(t *workload) {
 	a.workload, a.needsCallees = t, a.usesCallee
 	a.repeat(time.Second, a.changeMembership)
 	a.repeat(time.Second, func() { a.publish(a.randomBoard()) })
+	if a.world.plan.has(withStrangers) {
+		a.relay.start(a)
+	}
 	for i := range 2 + a.world.random.IntN(3) {
 		a.startPages(boardUsers[i%len(boardUsers)])
 	}

@@ -20,6 +20,7 @@ type boardClient struct {
 	onPush    func(*codec.Message) // gets the messages that are not responses
 
 	hasJoined      bool
+	wasUndecided   bool // its node has ended it; see boardRelay.mayEnd
 	lastRequestID  uint64
 	pending        []boardRequest // oldest first
 	lastResponseAt int64
@@ -83,7 +84,8 @@ func (c *boardClient) onMessage(msg []byte) {
 		c.hasJoined = true
 		c.onWelcome()
 	case m.Type == wamp.Goodbye || m.Type == wamp.Abort:
-		if c.hasJoined && string(m.URI) != wamp.CloseSystemShutdown {
+		c.wasUndecided = c.app.relay.mayEnd(c, &m)
+		if c.hasJoined && string(m.URI) != wamp.CloseSystemShutdown && !c.wasUndecided {
 			w.reportViolation("authorizer: %v is ended with %s", c, msg)
 		}
 		c.conn.close()

@@ -33,8 +33,9 @@ type boardRemoval struct {
 	exitsBefore int
 	skewsBefore uint64
 
-	confirmedAt int64 // when all nodes had confirmed the waiting form; otherwise 0
-	storedCount int   // the value of stored, if the other form has counted all nodes and listed none
+	confirmedAt  int64  // when all nodes had confirmed the waiting form; otherwise 0
+	strangerTerm uint64 // the term in which a stranger has made the recheck, or 0
+	storedCount  int    // the value of stored, if the other form has counted all nodes and listed none
 }
 
 func (a *boardApp) checkRecheckResult(r *boardRemoval, caller *boardClient, sentAt int64, result any) {
@@ -127,6 +128,9 @@ func (p *boardPage) checkPush(m *codec.Message) {
 	case wamp.Event:
 		args, _ := codec.ReadPayload(wamp.JSON, m.Payload)
 		board, publishedAt := args[0].(string), int64(args[1].(uint64))
+		if len(args) > 2 {
+			p.checkRelayedEvent(board, args[2].(uint64))
+		}
 		if r := p.app.access[boardKey{p.user, board}].removal; r != nil && r.confirmedAt != 0 && publishedAt >= r.confirmedAt {
 			p.app.world.reportViolation("authorizer: %v gets an event of %s for %s after the recheck at %v", p, board, p.user, timeSinceRunStart(r.confirmedAt))
 		}
@@ -146,7 +150,7 @@ func (p *boardPage) checkNote(reader *boardService, number uint64) {
 // outstanding describes something that the cluster still owes a page or the backend, or returns "".
 func (a *boardApp) outstanding() string {
 	for _, p := range a.pages {
-		if p.notesArrived < p.notesSent && !p.wasReset && !p.noteReader.conn.isClosed {
+		if p.notesArrived < p.notesSent && !p.wasReset && !p.wasUndecided && !p.noteReader.conn.isClosed {
 			return fmt.Sprintf("publication %d of %v has not arrived", p.notesArrived+1, p)
 		}
 		if p.conn.isClosed {

@@ -82,7 +82,8 @@ func (c *Cluster) beginQuarantine(from route.NodeSlot) {
 		return
 	}
 	if c.quarantine.stage == notQuarantined {
-		c.log.Warn("the cluster had stopped waiting for this node, so its sessions get no data from other nodes until they are authorized again")
+		c.log.Warn("the cluster had stopped waiting for this node, or has relayed from PostgreSQL without it, " +
+			"so its sessions get no data from other nodes until they are authorized again")
 	}
 	c.quarantine.stage = awaitingRoll
 	c.roll().ExchangeWithAllPeers()

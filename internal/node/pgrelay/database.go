@@ -6,12 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
-
-	"kleeblatt/internal/ops/alarm"
 )
 
 // Schema is the SQL that creates the tables and functions.
@@ -26,53 +26,11 @@ type database struct {
 	url  string
 	conn *pgconn.PgConn
 	user string
-}
+	log  *slog.Logger
 
-// advanceRequest holds the arguments of kleeblatt.advance_v1.
-type advanceRequest struct {
-	cluster, node string
-	reach         int
-	lease         time.Duration
-	progress      progress
-	knownN        int64
-	wantsStatus   bool
-}
-
-// progress is finished work that the database has yet to record. Recording it twice is harmless.
-type progress struct {
-	*batchProgress
-	Rechecks []recheckResult `json:"rechecks,omitempty"`
-}
-
-// advanceResponse is the result of kleeblatt.advance_v1.
-type advanceResponse struct {
-	IsHolder    bool            `json:"is_holder"`
-	HasBatch    bool            `json:"has_batch"`
-	BaseN       int64           `json:"base_n"`
-	HasRechecks bool            `json:"has_rechecks"`
-	BusySeconds float64         `json:"busy_seconds"`
-	Status      *alarm.Postgres `json:"status"`
-}
-
-func (d *database) advance(ctx context.Context, q advanceRequest) (r advanceResponse, err error) {
-	row, err := d.queryRow(ctx, 1, fmt.Sprintf("SELECT kleeblatt.advance_v1(%s, %s, %d, '%d ms', %s, %d, %t)",
-		quoteLiteral(q.cluster), quoteLiteral(q.node), q.reach, q.lease.Milliseconds(), quoteLiteral(toJSON(q.progress)), q.knownN, q.wantsStatus))
-	if err == nil {
-		err = json.Unmarshal(row[0], &r)
-	}
-	return r, err
-}
-
-// fetchWork returns the open batch, if there is one, and the rechecks that are due.
-func (d *database) fetchWork(ctx context.Context, wantsBatch, wantsRechecks bool) (b *batch, due []recheck, err error) {
-	row, err := d.queryRow(ctx, 3, fmt.Sprintf("SELECT batch, items, rechecks FROM kleeblatt.work_v1(%t, %t)", wantsBatch, wantsRechecks))
-	if err == nil && len(row[0]) > 0 {
-		b, err = parseBatch(row[0], row[1])
-	}
-	if err == nil && len(row[2]) > 0 {
-		err = json.Unmarshal(row[2], &due)
-	}
-	return b, due, err
+	ignoredParameters []string
+	migration         string // the step after which the node can use version 2 of the schema, or "" if it does
+	addresses         rowAddresses
 }
 
 // queryRow uses the simple protocol, in which one message is one transaction and leaves nothing behind in a pooled connection.
@@ -97,18 +55,35 @@ func (d *database) connect(ctx context.Context) error {
 	if d.conn != nil {
 		return nil
 	}
-	c, err := parseURL(d.url) // reads the certificates again
+	c, ignored, err := parseURL(d.url) // reads the certificates again
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout+c.ConnectTimeout*time.Duration(len(c.Fallbacks)))
 	defer cancel()
 	d.user = c.User
-	d.conn, err = pgconn.ConnectConfig(ctx, c)
-	if err != nil {
-		return fmt.Errorf("%w. Check the database and postgres.url", err)
+	for _, name := range slices.Concat(ignored, d.ignoredParameters) {
+		d.ignoreParameter(c, name)
 	}
-	return nil
+	for {
+		d.conn, err = pgconn.ConnectConfig(ctx, c)
+		if err == nil {
+			return nil
+		}
+		name := rejectedParameter(err, c.RuntimeParams)
+		if name == "" {
+			return fmt.Errorf("%w. Check the database and postgres.url", err)
+		}
+		d.ignoreParameter(c, name)
+	}
+}
+
+func (d *database) ignoreParameter(c *pgconn.Config, name string) {
+	delete(c.RuntimeParams, name)
+	if !slices.Contains(d.ignoredParameters, name) {
+		d.ignoredParameters = append(d.ignoredParameters, name)
+		d.log.Warn("ignoring a parameter of postgres.url that is meant for another driver", "parameter", printable(name))
+	}
 }
 
 func (d *database) close(ctx context.Context) {
@@ -128,6 +103,11 @@ const (
 	undefinedFunction     = "42883"
 	undefinedTable        = "42P01"
 	insufficientPrivilege = "42501"
+	undefinedColumn       = "42703"
+	undefinedObject       = "42704"
+	invalidName           = "42602"
+	cannotChangeParameter = "55P02"
+	protocolViolation     = "08P01"
 	lockNotAvailable      = "55P03"
 )
 
@@ -137,15 +117,24 @@ func (d *database) withRemedy(err error) error {
 		return fmt.Errorf("a query has failed: %w", err)
 	}
 	switch e.Code {
-	case invalidSchemaName, undefinedFunction, undefinedTable:
+	case invalidSchemaName, undefinedFunction, undefinedTable, undefinedColumn, undefinedObject:
 		return fmt.Errorf("%s. %s", e.Message, schemaRemedy)
 	case insufficientPrivilege:
-		return fmt.Errorf("%s. As the schema's owner, run: GRANT USAGE ON SCHEMA kleeblatt TO %[2]s; "+
-			"GRANT EXECUTE ON FUNCTION kleeblatt.advance_v1, kleeblatt.work_v1 TO %[2]s", e.Message, quoteIdentifier(d.user))
+		return fmt.Errorf("%s. %s", e.Message, d.grantRemedy())
 	case lockNotAvailable:
 		return fmt.Errorf("%s. End the transaction that locks the schema kleeblatt", e.Message)
 	}
 	return errors.New(e.Message)
+}
+
+// grantRemedy omits the functions of version 2 if the node has found that the schema lacks them.
+func (d *database) grantRemedy() string {
+	functions := "kleeblatt.advance_v1, kleeblatt.work_v1"
+	if d.migration != schemaMigration {
+		functions += ", kleeblatt.advance_v2, kleeblatt.work_v2"
+	}
+	return fmt.Sprintf("As the schema's owner, run: GRANT USAGE ON SCHEMA kleeblatt TO %[1]s; GRANT EXECUTE ON FUNCTION %[2]s TO %[1]s",
+		quoteIdentifier(d.user), functions)
 }
 
 var literalEscaper = strings.NewReplacer(`\`, `\\`, `'`, `''`)

@@ -1,7 +1,9 @@
 package pgrelay
 
 import (
+	"crypto/tls"
 	"fmt"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -16,7 +18,7 @@ func TestURLsOfHostingProviders(t *testing.T) {
 		"jdbc:postgresql://db.example/shop?user=app&password=pw&sslmode=require":                   "app pw",
 		"host=db.example dbname=shop user=app password=pw sslmode=require":                         "app pw",
 	} {
-		c, err := parseURL(url)
+		c, _, err := parseURL(url)
 		if err != nil {
 			t.Errorf("%s: %v", url, err)
 			continue
@@ -34,7 +36,7 @@ func FuzzPasswordStaysSecret(f *testing.F) {
 		f.Add("", special)
 	}
 	f.Fuzz(func(t *testing.T, before, after string) {
-		c, err := parseURL("postgres://app:" + before + "hunter2" + after + "@db.example/shop?sslmode=disable")
+		c, _, err := parseURL("postgres://app:" + before + "hunter2" + after + "@db.example/shop?sslmode=disable")
 		shown := fmt.Sprint(err)
 		if err == nil {
 			shown = fmt.Sprint(c.User, c.Host, c.Database, c.RuntimeParams)
@@ -58,4 +60,41 @@ func FuzzParseBatch(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestSecurityParametersAreHonouredOrRefused(t *testing.T) {
+	for want, queries := range map[string]string{
+		"optional": "gssencmode=prefer gssencmode=disable gssEncMode=allow ssl=false requiressl=0 sslcompression=1 row_security=on app.auth=1",
+		"required": "ssl=require ssl=1 requiressl=1 sslMode=require",
+		"verified": "ssl=verify-full sslaccept=strict",
+		"TLS 1.3":  "ssl_min_protocol_version=TLSv1.3",
+		"bound":    "channelBinding=require",
+		"refused": "gssencmode=require sslcrl=a.crl sslcrldir=a requirepeer=postgres sslidentity=a.p12 sslfactory=com.example.Pinning " +
+			"trustServerCertificate=false ssl.ca=a.pem ssl_min_protocol_version=TLSv9 sslmode=disable&requiressl=1 hostaddr=db",
+	} {
+		for query := range strings.FieldsSeq(queries) {
+			got := "optional"
+			switch c, _, err := parseURL("postgres://app@db.example/shop?" + query); {
+			case err != nil:
+				got = "refused"
+			case c.ChannelBinding == "require":
+				got = "bound"
+			case c.TLSConfig.MinVersion == tls.VersionTLS13:
+				got = "TLS 1.3"
+			case len(c.Fallbacks) == 0 && c.TLSConfig.InsecureSkipVerify:
+				got = "required"
+			case len(c.Fallbacks) == 0:
+				got = "verified"
+			}
+			if got != want {
+				t.Errorf("%s: got %s, want %s", query, got, want)
+			}
+		}
+	}
+}
+
+func TestSchemaHasNoPlaceholderOfAMigrationTool(t *testing.T) {
+	if found := regexp.MustCompile(`.*([%?]|[^:\w]:\w|\$\d|[^\n -~]).*`).FindString(Schema); found != "" {
+		t.Error(found)
+	}
 }

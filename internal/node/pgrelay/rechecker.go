@@ -4,23 +4,43 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
+	"time"
 
 	"kleeblatt/internal/wamp"
-	"kleeblatt/internal/wamp/codec"
 )
 
+// The nodes pace their calls to an authorizer, so these limits only keep a backlog from timing out in their queues.
 const (
-	// maxRecheckCalls limits the first attempts in flight. Retries have as many of their own, so that they delay no new recheck.
-	maxRecheckCalls = 8
-	// minQueuedRechecks is the number of started rechecks below which the relay fetches more.
-	minQueuedRechecks = 250
+	// A backlog has between minRecheckCalls and maxRecheckCalls in flight. That window halves when a call takes slowRecheckTime.
+	minRecheckCalls = 8
+	maxRecheckCalls = 48
+	slowRecheckTime = 4 * time.Second
+	// maxUrgentCalls limits the rechecks that start beside a backlog, because they have arrived after it in a small group.
+	maxUrgentCalls = 64
+	// maxRetryCalls limits the retries, which have slots of their own so that they delay no new recheck.
+	maxRetryCalls = 8
+
+	// While minQueuedRechecks or more are waiting, the relay looks for new ones only every backlogFetchInterval.
+	minQueuedRechecks    = 250
+	backlogFetchInterval = 500 * time.Millisecond
+)
+
+// lane is one of the three sets of slots.
+type lane int
+
+const (
+	backlogLane lane = iota
+	urgentLane
+	retryLane
+	laneCount
 )
 
 // recheck is a row of kleeblatt.due_rechecks.
 type recheck struct {
 	recheckKey
-	IDs json.RawMessage `json:"ids"`
+	IDs    json.RawMessage `json:"ids"`
+	Serial int64           `json:"serial"` // of the newest row; 0 in version 1 of the schema
 }
 
 type recheckKey struct {
@@ -31,6 +51,8 @@ type recheckKey struct {
 // recheckResult is an element of the argument of kleeblatt.record_rechecks.
 type recheckResult struct {
 	key       recheckKey
+	lane      lane
+	duration  time.Duration
 	IDs       json.RawMessage `json:"ids"`
 	Problem   string          `json:"problem,omitempty"` // "" if the recheck is complete
 	IsInvalid bool            `json:"is_invalid"`
@@ -38,49 +60,80 @@ type recheckResult struct {
 
 // rechecker runs rechecks in the background. Its owner passes each value from results to finish.
 type rechecker struct {
-	session           *session
-	running           map[recheckKey]bool
-	slots, retrySlots chan struct{}
-	results           chan recheckResult
-	closed            chan struct{}
+	session  *session
+	running  map[recheckKey]bool
+	inFlight [laneCount]int
+	window   int
+
+	backlog    []recheck // oldest first
+	lastSerial int64     // the highest that a fetch has returned
+	fetchedAt  time.Time
+
+	results chan recheckResult
+	closed  chan struct{}
 }
 
 func newRechecker() *rechecker {
-	return &rechecker{
-		running: map[recheckKey]bool{}, slots: make(chan struct{}, maxRecheckCalls), retrySlots: make(chan struct{}, maxRecheckCalls),
-		results: make(chan recheckResult), closed: make(chan struct{}),
-	}
+	return &rechecker{running: map[recheckKey]bool{}, window: maxRecheckCalls, results: make(chan recheckResult), closed: make(chan struct{})}
 }
 
-func (r *rechecker) wantsMore() bool { return len(r.running) < minQueuedRechecks }
+func (r *rechecker) wantsMore() bool {
+	return len(r.backlog) < minQueuedRechecks || time.Since(r.fetchedAt) >= backlogFetchInterval
+}
 
-// start starts the rechecks that are not running yet.
+// start replaces the backlog with the due rechecks, and starts as many as it may.
 func (r *rechecker) start(c *Config, due []recheck) error {
-	for _, x := range due {
-		if r.running[x.recheckKey] {
-			continue
-		}
-		if err := ensureSession(&r.session, c); err != nil {
-			return err
-		}
-		r.running[x.recheckKey] = true
-		go r.run(r.session, x)
+	r.fetchedAt = time.Now()
+	r.backlog = nil
+	if len(r.running) == 0 { // the sequence may have been reset
+		r.lastSerial = 0
 	}
+	if len(due) == 0 {
+		return nil
+	}
+	if err := ensureSession(&r.session, c); err != nil {
+		return err
+	}
+	firstNew := slices.IndexFunc(due, func(x recheck) bool { return x.Serial > r.lastSerial })
+	isSmallGroup := firstNew >= 0 && len(due)-firstNew <= minRecheckCalls
+	r.lastSerial = max(r.lastSerial, due[len(due)-1].Serial)
+	for i, x := range due {
+		switch {
+		case r.running[x.recheckKey], x.IsRetry && r.inFlight[retryLane] >= maxRetryCalls:
+		case x.IsRetry:
+			r.call(x, retryLane)
+		case isSmallGroup && i >= firstNew && r.inFlight[urgentLane] < maxUrgentCalls:
+			r.call(x, urgentLane)
+		default:
+			r.backlog = append(r.backlog, x)
+		}
+	}
+	r.continueBacklog()
 	return nil
 }
 
-func (r *rechecker) run(s *session, x recheck) {
-	slots := r.slots
-	if x.IsRetry {
-		slots = r.retrySlots
+func (r *rechecker) continueBacklog() {
+	for len(r.backlog) > 0 && r.inFlight[backlogLane] < r.window {
+		r.call(r.backlog[0], backlogLane)
+		r.backlog = r.backlog[1:]
 	}
-	slots <- struct{}{}
-	err := callRecheck(s, x.AuthID)
-	<-slots
-	result := recheckResult{key: x.recheckKey, IDs: x.IDs}
+}
+
+func (r *rechecker) call(x recheck, l lane) {
+	r.running[x.recheckKey] = true
+	r.inFlight[l]++
+	go r.run(r.session, x, l)
+}
+
+func (r *rechecker) run(s *session, x recheck, l lane) {
+	began := time.Now()
+	err := s.callOnAllNodes(wamp.ProcedureRecheckUser, x.AuthID)
+	if _, ok := errors.AsType[unconfirmedError](err); ok {
+		err = fmt.Errorf("%w, or its authorizer fails", err)
+	}
+	result := recheckResult{key: x.recheckKey, lane: l, duration: time.Since(began), IDs: x.IDs, IsInvalid: isInvalidArgument(err)}
 	if err != nil {
-		e, ok := errors.AsType[*routerError](err)
-		result.Problem, result.IsInvalid = printable(err.Error()), ok && e.uri == wamp.ErrInvalidArgument
+		result.Problem = printable(err.Error())
 	}
 	select {
 	case r.results <- result:
@@ -88,27 +141,22 @@ func (r *rechecker) run(s *session, x recheck) {
 	}
 }
 
-func (r *rechecker) finish(result recheckResult) { delete(r.running, result.key) }
+func (r *rechecker) finish(result recheckResult) {
+	delete(r.running, result.key)
+	r.inFlight[result.lane]--
+	switch {
+	case result.lane != backlogLane:
+	case len(r.backlog) == 0 && r.inFlight[backlogLane] == 0:
+		r.window = maxRecheckCalls
+	case result.duration >= slowRecheckTime:
+		r.window = max(r.window/2, minRecheckCalls)
+	default:
+		r.window = min(r.window+1, maxRecheckCalls)
+	}
+	r.continueBacklog()
+}
 
 func (r *rechecker) close() {
 	close(r.closed)
 	r.session.close()
-}
-
-// callRecheck returns nil if all nodes have confirmed the recheck of a user.
-func callRecheck(s *session, authID string) error {
-	body := fmt.Appendf(nil, `{},"%s",[%s]]`, wamp.ProcedureRecheckUser, toJSON(authID))
-	return s.exchange(wamp.Call, [][]byte{body}, func(_ int, r response) error {
-		if r.err != nil {
-			return r.err
-		}
-		var result struct{ Unconfirmed []string }
-		if args := codec.EncodedArguments(wamp.JSON, r.payload); len(args) == 0 || json.Unmarshal(args[0], &result) != nil || result.Unconfirmed == nil {
-			return errors.New("the result of " + wamp.ProcedureRecheckUser + " is malformed")
-		}
-		if len(result.Unconfirmed) > 0 {
-			return fmt.Errorf("node %s is absent or too old, or its authorizer fails", strings.Join(result.Unconfirmed, ", "))
-		}
-		return nil
-	})
 }

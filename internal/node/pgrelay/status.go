@@ -17,15 +17,22 @@ const (
 	changedWarningInterval = 2 * time.Second
 )
 
+// relayStatus is the result of kleeblatt.status, to which the poller adds its own observations.
+type relayStatus struct {
+	alarm.Postgres
+	alarm.PostgresDetails
+}
+
 // statusBoard passes the poller's observations to other goroutines.
 type statusBoard struct {
 	mu        sync.Mutex
-	status    alarm.Postgres
+	status    relayStatus
 	updatedAt time.Time
 }
 
-func (b *statusBoard) update(s alarm.Postgres) {
+func (b *statusBoard) update(s relayStatus) {
 	s.Node, s.PendingProblem, s.LastRefusal = printable(s.Node), printable(s.PendingProblem), printable(s.LastRefusal)
+	s.RevocationProblem = printable(s.RevocationProblem)
 	s.OldestRowSeconds = max(s.OldestRowSeconds, 0)
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -45,10 +52,10 @@ func (b *statusBoard) age() time.Duration {
 	return time.Since(b.updatedAt)
 }
 
-func (b *statusBoard) get() *alarm.Postgres {
+func (b *statusBoard) get() (*alarm.Postgres, alarm.PostgresDetails) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return new(b.status)
+	return new(b.status.Postgres), b.status.PostgresDetails
 }
 
 // problemLog limits the rate of each kind of warning.

@@ -16,39 +16,44 @@ import (
 const connectTimeout = 5 * time.Second
 
 var (
-	// schemePattern also matches the schemes of JDBC, SQLAlchemy and GeoDjango.
-	schemePattern = regexp.MustCompile(`^(jdbc:)?(postgres|postgresql|postgis)(\+\w+)?://`)
+	// schemePattern also matches the schemes of JDBC, SQLAlchemy, Django, Doctrine and Ecto.
+	schemePattern = regexp.MustCompile(`^(jdbc:)?(postgres|postgresql|postgis|psql|pgsql|pdo[-_]pgsql|ecto)(\+\w+)?://`)
 	// userPattern matches the user and password after the scheme, even if they contain an @.
 	userPattern = regexp.MustCompile(`^[^/]*@`)
-	// otherDriversParameters occur in the URLs of hosting providers, and the server would reject them.
-	otherDriversParameters = []string{
-		"pgbouncer", "schema", "connection_limit", "pool_timeout", "pool", "statement_cache_size", "supa", "workaround", "uselibpqcompat",
-		"encoding", "keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count",
-	}
 
 	errInvalidURL = errors.New("postgres.url is not valid: use postgresql://USER:PASSWORD@HOST:PORT/DATABASE?sslmode=MODE, " +
 		"and percent-encode special characters in the password and the parameters")
 )
 
-// CheckURL returns an error if no connection could be made with a URL. The error quotes no part of it except a certificate's path.
+// CheckURL returns an error if no connection could be made with a URL. The error quotes no part of it except a certificate's path
+// or a parameter's name.
 func CheckURL(url string) error {
-	_, err := parseURL(url)
+	_, _, err := parseURL(url)
 	return err
 }
 
-func parseURL(url string) (*pgconn.Config, error) {
+// parseURL also returns the parameters that have no effect.
+func parseURL(url string) (c *pgconn.Config, ignored []string, err error) {
 	url, ok := normalizeURL(strings.TrimSpace(url))
 	if !ok {
-		return nil, errInvalidURL
+		return nil, nil, errInvalidURL
 	}
-	c, err := pgconn.ParseConfig(url)
+	c, err = pgconn.ParseConfig(url)
+	if err == nil && c.RuntimeParams["hostaddr"] != "" && strings.HasPrefix(c.Host, "/") { // libpq uses TCP, and not the default socket
+		separator := " "
+		if schemePattern.MatchString(url) {
+			separator = "&"
+		}
+		c, err = pgconn.ParseConfig(url + separator + "host=" + c.RuntimeParams["hostaddr"])
+	}
 	if fileErr, ok := errors.AsType[*fs.PathError](err); ok {
-		return nil, fmt.Errorf("postgres.url names a file that cannot be read: %w", fileErr)
+		return nil, nil, fmt.Errorf("postgres.url names a file that cannot be read: %w", fileErr)
 	} else if err != nil { // pgx cannot hide the password in every malformed URL
-		return nil, errInvalidURL
+		return nil, nil, errInvalidURL
 	}
-	for _, name := range otherDriversParameters {
-		delete(c.RuntimeParams, name)
+	ignored, err = applyParameters(c)
+	if err != nil {
+		return nil, nil, err
 	}
 	c.RuntimeParams["client_encoding"] = "UTF8"
 	c.RuntimeParams["application_name"] = cmp.Or(c.RuntimeParams["application_name"], "kleeblatt")
@@ -56,7 +61,7 @@ func parseURL(url string) (*pgconn.Config, error) {
 	if c.ValidateConnect == nil {
 		c.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 	}
-	return c, nil
+	return c, ignored, nil
 }
 
 // normalizeURL converts a URL to the form of libpq. It returns false if a part of the password might be taken for a host, database

@@ -11,6 +11,8 @@ const (
 	postgresGracePeriod = 5 * time.Second
 	// maxPostgresRowAge exceeds the time that a recheck takes after a node has crashed.
 	maxPostgresRowAge = time.Minute
+	// overdueRevocationAge allows for a few retries.
+	overdueRevocationAge = 10 * time.Second
 )
 
 // Postgres is the state of the relay from PostgreSQL, as /cluster reports it. All fields but Problem are from the node's last
@@ -26,6 +28,14 @@ type Postgres = struct {
 	Refused          int     `json:"refused"`
 	LastRefusal      string  `json:"last_refusal,omitempty"`
 	Dropped          int     `json:"dropped"` // the refused rows that were dropped at their table's bound
+}
+
+// PostgresDetails holds the further facts for the alarms. They are not fields of Postgres, because that is part of the released API.
+type PostgresDetails = struct {
+	Stranger          string  // the node that relays, if it is not this node's peer
+	Migration         string  // the step after which this node can use the current schema, or ""
+	RevocationSeconds float64 `json:"revocation_seconds"` // the age of the oldest incomplete revocation
+	RevocationProblem string  `json:"revocation_problem"`
 }
 
 const pendingRecheckRemedy = "Repair the authorizer, or start the named node. If its machine is permanently lost, run: kleeblatt forget NODE"
@@ -65,6 +75,41 @@ var postgresRefusedRule = rule{
 		}
 		return p.Refused > 0, text + ". The latest reason is " + p.LastRefusal
 	}),
+}
+
+var postgresStrangerRule = rule{
+	name: "postgres_stranger", severity: Critical, raiseAfter: postgresGracePeriod,
+	remedyText: "Stop one of the two nodes, join them into one cluster, or give each its own database. An overlapping deploy needs no action",
+	detectConditions: detectInPostgresDetails(func(p *PostgresDetails) (bool, string) {
+		return p.Stranger != "",
+			"node " + p.Stranger + " relays from PostgreSQL, but is not a peer of this node, whose sessions therefore miss its events and rechecks"
+	}),
+}
+
+var postgresRevocationRule = rule{
+	name: "postgres_revocation", severity: Warning,
+	remedyText: "The role of the setting postgres needs the rule {uri: kleeblatt.token.revoke, allow: call}. " +
+		"If a node is absent, start it, or run: kleeblatt forget NODE",
+	detectConditions: detectInPostgresDetails(func(p *PostgresDetails) (bool, string) {
+		return p.RevocationSeconds >= overdueRevocationAge.Seconds(), fmt.Sprintf("a revocation from PostgreSQL has been incomplete for %.0f s: %s",
+			p.RevocationSeconds, cmp.Or(p.RevocationProblem, "it has no result yet"))
+	}),
+}
+
+var postgresSchemaRule = rule{
+	name: "postgres_schema", severity: Warning,
+	remedyText: "Until then, this node relays events and rechecks, but no revocations, and cannot detect all relays outside its cluster",
+	detectConditions: detectInPostgresDetails(func(p *PostgresDetails) (bool, string) {
+		return p.Migration != "", "PostgreSQL needs a migration: " + p.Migration
+	}),
+}
+
+func detectInPostgresDetails(detect func(*PostgresDetails) (applies bool, text string)) func(f, _ *Facts, found func(condition)) {
+	return func(f, _ *Facts, found func(condition)) {
+		if applies, text := detect(&f.PostgresDetails); applies {
+			found(condition{text: text})
+		}
+	}
 }
 
 func detectInPostgres(detect func(*Postgres) (applies bool, text string)) func(f, _ *Facts, found func(condition)) {

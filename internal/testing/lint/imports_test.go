@@ -43,7 +43,8 @@ var mayImport = map[string][]string{
 	"internal/cluster/mesh":             {"internal/base/errno", "broker", "transport", "internal/auth", "internal/base/machine", "internal/router/wire"},
 	"internal/cluster/peer":             {"gossip", "internal/base/machine", "internal/router/route", "internal/router/wire"},
 	"internal/node":                     {"broker", "gossip", "transport", "internal"},
-	"internal/node/pgrelay":             {"internal/ops/alarm", "internal/wamp", "internal/wamp/codec", "internal/web/pipe"},
+	"internal/cluster/strangers":        {"gossip", "internal/cluster/peer", "internal/router/wire"},
+	"internal/node/pgrelay":             {"internal/cluster/strangers", "internal/ops/alarm", "internal/wamp", "internal/wamp/codec", "internal/web/pipe"},
 	"internal/node/scaffold":            {"internal/base/boltfile"},
 	"internal/node/crossbar":            {"internal/wamp", "internal/auth", "internal/base/textfile", "internal/node/config"},
 	"internal/node/config":              {"internal/wamp", "internal/auth", "internal/web/cors", "internal/base/spelling", "internal/base/textfile", "internal/store/datadir", "internal/auth/jwks", "gossip/swim"}, // swim: validates node names and seeds

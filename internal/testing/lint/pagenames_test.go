@@ -16,7 +16,7 @@ import (
 
 var (
 	pageFlag     = regexp.MustCompile(`(?:^|[^\w-])--([a-z][a-z0-9-]*)`)
-	pageProgram  = regexp.MustCompile(`\b(kleeblatt|podman|docker|openssl|curl|kubectl|systemctl|clang|pip|npm|certbot|makemigrations)\b`)
+	pageProgram  = regexp.MustCompile(`\b(kleeblatt|podman|docker|openssl|curl|kubectl|systemctl|clang|pip|npm|certbot|makemigrations|pg_restore)\b`)
 	pageCode     = regexp.MustCompile("`([^`]+)`")
 	pageOption   = regexp.MustCompile(`^(?:limits|cluster)\.[a-z_]+`)
 	pageKey      = regexp.MustCompile(`^([a-z]+(?:_[a-z]+)*): |^([a-z]+(?:_[a-z]+)+)$`)

@@ -37,9 +37,10 @@ type Server struct {
 	commandLine []string
 }
 
-// Find returns the path of a program of PostgreSQL or PgBouncer, or "" if it is not installed.
+// Find returns the path of a program of PostgreSQL or PgBouncer, or "" if it is not installed. The environment variable PGBIN
+// selects another version's directory.
 func Find(program string) string {
-	if paths, _ := filepath.Glob("/usr/lib/postgresql/*/bin/" + program); len(paths) > 0 {
+	if paths, _ := filepath.Glob(filepath.Join(cmp.Or(os.Getenv("PGBIN"), "/usr/lib/postgresql/*/bin"), program)); len(paths) > 0 {
 		return paths[len(paths)-1]
 	}
 	onPath, _ := exec.LookPath(program)
@@ -211,6 +212,13 @@ func (c Conn) Query(sql string) (string, error) {
 		}
 	}
 	return strings.Join(values, " "), nil
+}
+
+// ExecPrepared runs one statement with the extended protocol, which accepts no further ones.
+func (c Conn) ExecPrepared(sql string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	return c.conn.ExecParams(ctx, sql, nil, nil, nil, nil).Read().Err
 }
 
 // Close closes the connection.

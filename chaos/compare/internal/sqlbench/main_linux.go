@@ -27,13 +27,16 @@ const (
 func main() {
 	log.SetFlags(0)
 	binary := flag.String("binary", "bin/kleeblatt", "`PATH` of kleeblatt")
-	rival := flag.String("centrifugo", "bin/centrifugo", "`PATH` of Centrifugo")
+	rival := flag.String("centrifugo", "bin/centrifugo", "`PATH` of Centrifugo, or empty to leave it out")
 	parts := flag.String("parts", "latency,takeover,backlog,million", "the measurements to run")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 
-	all := []system{kleeblatt(*binary), centrifugo(*rival, false), centrifugo(*rival, true)}
+	all := []system{kleeblatt(*binary)}
+	if *rival != "" {
+		all = append(all, centrifugo(*rival, false), centrifugo(*rival, true))
+	}
 	for _, m := range []struct {
 		part, goal string
 		systems    []system

@@ -2,8 +2,8 @@ package main
 
 import (
 	"fmt"
-
-	"kleeblatt/internal/node/pgrelay"
+	"log"
+	"os/exec"
 )
 
 // system describes a server. Its texts have the placeholders {name}, {dir}, {port}, {gossip}, {link}, {seed} and {database}.
@@ -16,9 +16,14 @@ type system struct {
 	subscribe         [][2]string // requests, each with a part of its response
 }
 
+// kleeblatt takes the schema from the binary, which may be an earlier release.
 func kleeblatt(binary string) system {
+	schema, err := exec.Command(binary, "postgres-schema").Output()
+	if err != nil {
+		log.Fatalf("%s postgres-schema: %v", binary, err)
+	}
 	return system{
-		name: "kleeblatt", command: []string{binary, "serve", "--config"}, schema: pgrelay.Schema,
+		name: "kleeblatt", command: []string{binary, "serve", "--config"}, schema: string(schema),
 		config: `
 name: {name}
 data: {dir}

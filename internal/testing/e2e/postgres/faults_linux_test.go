@@ -54,7 +54,7 @@ func TestHolderFreezesAndDatabaseCrashesBehindPgBouncer(t *testing.T) {
 	need(t, "pgbouncer")
 	s := newSite(t)
 	s.sql("ALTER DATABASE postgres SET default_transaction_isolation = serializable; ALTER DATABASE postgres SET synchronous_commit = off")
-	holder, other := s.start(3, s.own(s.db.NewPooler(ports.New(t))).URL()+"&pgbouncer=true", slowRelay)
+	holder, other := s.start(3, s.own(s.db.NewPooler(ports.New(t))).URL()+"&pgbouncer=true&pool_size=10&options=-c%20jit%3Doff", slowRelay)
 	ann := s.open(other, "ann", news)
 	s.interrupt(ann, func() { holder.Signal(syscall.SIGSTOP) })
 	ann.expectAll()

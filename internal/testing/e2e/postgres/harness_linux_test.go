@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,12 +37,12 @@ users:
   - {authid: bob, role: user, ticket: ` + ticket + `}
   - {authid: cat, role: user, ticket: ` + ticket + `}
 roles:
-  api: [{uri: app., match: prefix, allow: [register, publish]}]
+  api: [{uri: app., match: prefix, allow: [register, publish]}, {uri: kleeblatt.token.revoke, allow: call}]
   user:
     rules: [{uri: wamp.subscription., match: prefix, allow: call}]
     authorizer: {procedure: app.authorize}
   backend:
-    rules: [{uri: app., match: prefix, allow: publish}, {uri: kleeblatt.user.recheck, allow: call}]
+    rules: [{uri: app., match: prefix, allow: publish}, {uri: kleeblatt.user.recheck, allow: call}, {uri: kleeblatt.token.revoke, allow: call}]
     authorizer: {procedure: app.authorize}
 `
 )
@@ -75,7 +76,7 @@ func newSite(t *testing.T) *site {
 func startDatabase(t *testing.T) *site {
 	need(t, "initdb")
 	s := &site{t: t, configFile: testutil.TempFile(t, "kleeblatt.yaml", "")}
-	s.use(s.own(pgserver.New(ports.New(t), "fsync=off")))
+	s.use(s.own(pgserver.New(ports.New(t), "fsync=off", "password_encryption=scram-sha-256")))
 	s.sql(pgrelay.Schema)
 	return s
 }
@@ -146,7 +147,8 @@ func (s *site) login(p *e2e.Node, user string) *client.Client {
 }
 
 func (s *site) startAuthorizer(p *e2e.Node) {
-	_, err := s.login(p, "api").Register(s.t.Context(), "app.authorize", nil, func(_ context.Context, call *client.Invocation) (any, error) {
+	shared := &client.RegisterOptions{Invoke: client.RoundRobin} // two clusters may merge
+	_, err := s.login(p, "api").Register(s.t.Context(), "app.authorize", shared, func(_ context.Context, call *client.Invocation) (any, error) {
 		var session map[string]any
 		var topic string
 		err := call.Decode(&session, &topic)
@@ -242,6 +244,7 @@ type page struct {
 	*client.Client
 	site *site
 	user string
+	gaps atomic.Int32 // the notices that report a loss
 
 	mu       sync.Mutex
 	received []int
@@ -259,7 +262,7 @@ func (s *site) open(p *e2e.Node, user string, topics ...string) *page {
 func (p *page) subscribe(topic string, last int) *page {
 	ctx, cancel := context.WithTimeout(p.site.t.Context(), patience)
 	defer cancel()
-	_, err := p.Subscribe(ctx, topic, &client.SubscribeOptions{Keep: true, Last: last}, func(e *client.Event) {
+	_, err := p.Subscribe(ctx, topic, &client.SubscribeOptions{Keep: true, Last: last, OnGap: p}, func(e *client.Event) {
 		var n int
 		if e.Decode(&n) != nil || len(e.Custom) > 0 {
 			n = -1
@@ -271,6 +274,12 @@ func (p *page) subscribe(topic string, last int) *page {
 	})
 	p.site.must(err)
 	return p
+}
+
+func (p *page) HandleGap(g client.Gap) {
+	if !g.Complete {
+		p.gaps.Add(1)
+	}
 }
 
 func (p *page) numbers() []int {

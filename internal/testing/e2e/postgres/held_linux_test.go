@@ -174,3 +174,27 @@ func TestEventsWaitForAnOlderNodeWithHistories(t *testing.T) {
 	old.Stop()
 	ann.expect(events)
 }
+
+// pendingRechecks returns a statement that adds rechecks which the relay leaves pending.
+func pendingRechecks(authID string, count int) string {
+	return fmt.Sprintf("INSERT INTO kleeblatt.rechecks (authid, retry_at) SELECT %s, 'infinity' FROM generate_series(1, %d);", authID, count)
+}
+
+func TestPendingRechecksCostOnlyTheirUsers(t *testing.T) {
+	s := newSite(t)
+	_, node := s.start(2, s.db.URL(), `history: ["realm1,app.room.7,per_topic=20,bytes=12KiB", "realm1,app.log,events=20,bytes=12KiB"]`)
+	ann, bob := s.open(node, "ann", news, room, "app.log"), s.open(node, "bob", news)
+	for range 2 {
+		s.sql(pendingRechecks("'bob'", 1) + s.events(news, 3))
+		ann.expect(numbers(1, s.last))
+	}
+	s.sql("DELETE FROM kleeblatt.rechecks WHERE serial = 1")
+	s.awaitSQL("SELECT count(*) FROM kleeblatt.held", "3")
+	bob.expect(numbers(1, 3)) // these were chosen before the second recheck
+	s.sql("DELETE FROM kleeblatt.rechecks")
+	bob.expectAll()
+
+	s.sql(pendingRechecks("gen_random_uuid()", 350))
+	ann.expectHistory(room, s.publish(room, 20))
+	ann.expectHistory("app.log", s.publish("app.log", 20))
+}

@@ -94,5 +94,5 @@ func TestEachMissingStepNamesItsRemedy(t *testing.T) {
 	s.expectSQLError("SELECT kleeblatt.publish(NULL)", "takes a topic")
 	s.expectSQLError("SELECT kleeblatt.publish('app.news', jsonb_build_array(repeat('x', 210000)))", "200 KiB")
 	s.expectSQLError("SELECT kleeblatt.recheck('')", "takes an authid")
-	s.expectSQLError("COMMENT ON SCHEMA kleeblatt IS 'version 2';"+pgrelay.Schema, "newer")
+	s.expectSQLError("COMMENT ON SCHEMA kleeblatt IS 'version 3';"+pgrelay.Schema, "newer")
 }
