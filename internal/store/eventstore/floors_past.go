@@ -94,6 +94,11 @@ func (r *SessionReader) skipUnreachableSources(x *floorSet, p *Past) (hasChanged
 		case c != nil && !c.sourceFullyRead && d.Number > max(c.publicationNumber, c.skipUpTo[x.Subscription]):
 			c.setSkipUpTo(x.Subscription, d.Number)
 			hasChanged = true
+			// An earlier handler that shares the subscription loses the skipped events. If the source has ended and its replay is
+			// over, they could not have arrived, and the notice about that end covers them.
+			if !c.outageReported && feed != nil && (!feed.hasEnded() || c.isReplaying(s.now)) {
+				r.addGap(GapUnreachable, c.nodeName(), x.Subscription)
+			}
 		}
 	}
 	return hasChanged
