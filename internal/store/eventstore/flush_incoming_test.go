@@ -1,0 +1,38 @@
+package eventstore_test
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
+)
+
+func TestFlushWaitsForIncomingEvents(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 2, "a", "b")
+	sub, pub := w.session("a", 1), w.session("b", 1)
+	sub.await(sub.ask(wamp.Subscribe, codec.Dict{{Key: "x_barrier", Value: 1000}}, "t"))
+	flush := func() uint64 {
+		return sub.ask(wamp.Call, codec.Dict{}, wamp.ProcedureFlush, []any{}, codec.Dict{{Key: "incoming", Value: true}})
+	}
+	for value := range 2 { // the confirmations of the first call must not count for the second
+		w.Hold("b", "a")
+		pub.publish("t", value)
+		start := len(sub.messages)
+		request := flush()
+		w.Advance(200 * time.Millisecond)
+		w.Release("b", "a")
+		result := sub.await(request)
+		var types []any
+		for _, m := range sub.messages[start:] {
+			types = append(types, m[0])
+		}
+		if !slices.Equal(types, []any{uint64(wamp.Event), uint64(wamp.Result)}) || lookup(result[2], "complete") != nil {
+			t.Errorf("got %v, want the event and then a complete result", sub.messages[start:])
+		}
+	}
+	w.Hold("b", "a")
+	sub.await(flush()) // a stalled link delays it only until the timeout
+}
