@@ -149,6 +149,10 @@ func (r *resident) answer(m *codec.Message) {
 			r.subscribed = true
 		}
 	case wamp.Call:
+		if string(m.URI) == flushProcedure {
+			r.sendf(`[50,%d,{}]`, m.Request)
+			return
+		}
 		var position string
 		var seen [][2]uint64
 		if err := clonePayload(wamp.JSON, m.Payload).Decode(&position, &seen); err != nil {

@@ -56,7 +56,7 @@ func (c *Client) notify(n Notice) {
 type watcher struct{ onNotice func(Notice) }
 
 // Watch calls onNotice on the event handlers' goroutine until stop is called. It gets Lost, Continued after a reconnect, and
-// UserChanged. It also gets Unreached while no URL accepts the client, and Connected at the end of that.
+// UserChanged. It also gets Unreached while no URL accepts the client, and Connected for each new session.
 func (c *Client) Watch(onNotice func(Notice)) (stop func()) {
 	w := &watcher{onNotice}
 	c.mu.Lock()

@@ -63,7 +63,7 @@ func (c *Client) JoinRoom(ctx context.Context, topic string, state Payload, hand
 	c.mu.Lock()
 	if c.findRoom(topic) != nil {
 		c.mu.Unlock()
-		return nil, fmt.Errorf("this client is already a member of %s; use its Room, or leave first", topic)
+		return nil, InvalidRequestf("this client is already a member of %s; use its Room, or leave first", topic)
 	}
 	c.rooms = append(c.rooms, r)
 	if c.activeSession != nil {

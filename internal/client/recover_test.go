@@ -268,8 +268,10 @@ func TestInterruptedRetainedEventsAreRequestedAgain(t *testing.T) {
 		s.listen("t.", SubscribeOptions{Match: wamp.Prefix, GetRetained: true})
 		p.grant(p.expect(asks), 10)
 		p.expect(confirms)
+		old := p
 		p = p.drain(newRouter)
 		p.grant(p.expect(asks), 10)
+		old.send(`[50,%d,{}]`, old.expect(`[48,#,{},"kleeblatt.session.flush",[],{"incoming":true}]`))
 		p.grant(p.expect(confirms), 10)
 		p.drain(newRouter).expect(`[32,#,{"match":"prefix","x_barrier":#},"t."]`)
 	})

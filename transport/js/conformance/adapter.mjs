@@ -72,6 +72,13 @@ function keep(id, object) {
   object.ended.then((error) => error && emit(id, "ended", {uri: error.uri}));
 }
 
+/** Returns a signal that the command `cancel` aborts, until the request has created its object. @param {number} id */
+function cancelSignal(id) {
+  const controller = new AbortController();
+  objects.set(id, {cancel: () => controller.abort()});
+  return controller.signal;
+}
+
 // Callbacks
 
 /** A function of the application, which the runner plays. */
@@ -214,7 +221,8 @@ const operations = {
   async subscribe({id, topic, options}, session) {
     const onevent = (/** @type {import("../kleeblatt.js").Event} */ {details, ...event}) =>
       emit(id, "event", {...event, retained: !!details.retained, past: !!details.past});
-    const subscription = await session.subscribe(topic, onevent, {...camelCase(options), ongap: (/** @type {object} */ gap) => emit(id, "gap", gap)});
+    const ongap = (/** @type {object} */ gap) => emit(id, "gap", gap);
+    const subscription = await session.subscribe(topic, onevent, {...camelCase(options), ongap, signal: cancelSignal(id)});
     keep(id, subscription);
     return {more: subscription.more};
   },
@@ -222,8 +230,6 @@ const operations = {
   async call(command, session) {
     const {id, procedure, args, kwargs} = command;
     const {progress, ...options} = camelCase(command.options);
-    const controller = new AbortController();
-    objects.set(id, {cancel: () => controller.abort()});
     let hasProgress = false;
     /** @type {import("../kleeblatt.js").CallOptions["onprogress"]} */
     const onprogress = (value, retry) => {
@@ -231,7 +237,7 @@ const operations = {
       hasProgress = true;
       emit(id, "progress", toValues(value));
     };
-    const result = session.call(procedure, args, {...options, kwargs, signal: controller.signal, onprogress: progress && onprogress});
+    const result = session.call(procedure, args, {...options, kwargs, signal: cancelSignal(id), onprogress: progress && onprogress});
     mutateIfRequested(command);
     return toValues(await result);
   },
@@ -248,7 +254,7 @@ const operations = {
     const authids = (/** @type {{authid: string}[]} */ members) => members.map(({authid}) => authid);
     const onchange = (/** @type {object} */ members, /** @type {Command} */ {joined, updated, left}) =>
       emit(id, "members", {members, joined: authids(joined), updated: authids(updated), left: authids(left)});
-    keep(id, await session.presence(topic, onchange, {state}));
+    keep(id, await session.presence(topic, onchange, {state, signal: cancelSignal(id)}));
   },
 
   sync({id, topic, apply, options}, session) {
@@ -274,7 +280,7 @@ const operations = {
   backlog: async (_, box) => ({pending: (await box.status()).pending, failing: await box.failing(), rejected: await box.rejected()}),
   attach: ({id, handle, from}, session) => keepRun(id, session.attach(handle, {from})),
   next: (_, run) => run.items.next(),
-  cancel: (_, call) => call.cancel(),
+  cancel: (_, request) => request.cancel?.(),
   close: (_, object) => object.close(),
   unsubscribe: (_, subscription) => subscription.unsubscribe(),
   unregister: (_, registration) => registration.unregister(),

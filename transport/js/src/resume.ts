@@ -76,6 +76,7 @@ export class Resumer {
     if ((result && watchId) || !connection.current) return result;
 
     // The router cannot resume, or denies it.
+    if (connection.resumable) console.warn(`${connection.url} refuses to resume sessions, so keep has no effect: check the role's deny rules`);
     this.dropPosition();
     for (const topic of topics) topic.interrupted = true;
     // It withholds kept events while the session watches positions, so the gap lasts until UNSUBSCRIBED.

@@ -222,9 +222,9 @@ async def do_call(command: Command, session: kleeblatt.Session) -> dict[str, Any
     return payload(await result)
 
 
-async def do_cancel(command: Command, run: kleeblatt.Run | None = None) -> None:
-    if run is not None:
-        await run.cancel()
+async def do_cancel(command: Command, target: object = None) -> None:
+    if isinstance(target, kleeblatt.Run):
+        await target.cancel()
     elif command["on"] in tasks:
         tasks[command["on"]].cancel()
 

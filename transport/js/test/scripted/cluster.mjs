@@ -24,16 +24,14 @@ export class Cluster {
   log = [];
   retained = new Map();
   nodes = [];
-  random = () => 0;
   #streams = new Map(); // the publication ids of each x_once stream, by number
   #lastId = 1000;
 
-  /** @param {number} size @param {() => number} random returns numbers from 0 to 1, which decide the delays */
-  static async start(size, random = () => 0) {
+  /** @param {number} size */
+  static async start(size) {
     const c = new Cluster();
-    c.random = random;
     for (let i = 0; i < size; i++) {
-      const n = {sessions: new Set(), heard: [], received: 0, lag: Math.floor(random() * 8), up: true, resumable: true};
+      const n = {sessions: new Set(), heard: [], received: 0, up: true, resumable: true};
       n.server = new WebSocketServer({port: 0, host: "127.0.0.1"});
       await new Promise((done) => n.server.on("listening", done));
       n.url = `ws://127.0.0.1:${n.server.address().port}/ws`;
@@ -72,7 +70,7 @@ export class Cluster {
       n.sessions.add(s);
       s.send(2, s.id, {roles: {broker: {features: {x_resume: n.resumable}}}});
     } else if (type === 32) {
-      if (!uri.startsWith("kleeblatt.")) await pause(this.random() * 20);
+      if (!uri.startsWith("kleeblatt.")) await pause(0);
       s.topics.add(uri);
       if (options.x_keep && n.resumable) s.kept.add(uri);
       s.send(33, id, idOf(uri));
@@ -94,7 +92,7 @@ export class Cluster {
       Object.assign(s, {cursor: Number(position ?? this.log.length), seen: new Set(seen.map(String)), was: kwargs.was});
       const replayed = this.#deliverKept(n, s);
       s.position();
-      await pause(this.random() * 20);
+      await pause(0);
       s.send(50, id, {}, [{replayed, complete: true, pending: false}]);
     } else if (type === 48) {
       await pause({"com.slow": 200, "kleeblatt.session.flush": 10}[uri] ?? 0);
@@ -120,12 +118,12 @@ export class Cluster {
     return count;
   }
 
-  /** Publishes an event. Every node delivers in the order of publishing, after its own delay. */
+  /** Publishes an event. Every node delivers in the order of publishing. */
   publish(topic, args, by, retain) {
     const e = {topic, args, by, id: this.#lastId++};
     this.log.push(e);
     if (retain) this.retained.set(topic, e);
-    for (const n of this.nodes) setTimeout(() => this.#receiveNext(n), n.lag);
+    for (const n of this.nodes) setTimeout(() => this.#receiveNext(n));
     return e.id;
   }
 

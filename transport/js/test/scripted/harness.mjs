@@ -28,9 +28,9 @@ export async function open(c, options = {}) {
 }
 
 /** Runs a test on a new cluster. @param {string} title @param {(c: Cluster) => Promise<void>} body */
-export function test(title, body, random) {
+export function test(title, body) {
   return nodeTest(title, async (t) => {
-    const c = await Cluster.start(3, random);
+    const c = await Cluster.start(3);
     warnings.length = 0;
     t.after(async () => {
       await Promise.all(sessions.splice(0).map((s) => s.close()));

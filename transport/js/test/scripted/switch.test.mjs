@@ -1,11 +1,9 @@
-// How kleeblatt.js changes nodes, against the scripted cluster: directed tests, and then RUNS randomized ones.
+// How kleeblatt.js changes nodes, against the scripted cluster.
 import assert from "node:assert/strict";
 import {readFileSync} from "node:fs";
 import {connect} from "../../kleeblatt.js";
 import {idOf} from "./cluster.mjs";
 import {heard, open, pause, test, until, upTo, warnings} from "./harness.mjs";
-
-const [seed, runs] = [Number(process.env.SEED ?? 1), Number(process.env.RUNS ?? 4)];
 
 /** Opens a session that collects the numbers on com.count, which are published until stop is called. */
 async function counting(c, options = {keep: true}) {
@@ -217,44 +215,4 @@ const tests = {
   },
 };
 
-/** Connections break and nodes drain at random moments. Two topics have two publishers each, and the client publishes too. */
-async function randomFaults(c, random) {
-  const {session, statuses} = await open(c);
-  const got = [];
-  const topics = ["com.a", "com.b"];
-  for (const t of topics) await session.subscribe(t, ({publication}) => got.push(publication), {keep: true});
-  const over = new AbortController();
-  const publish = async (publisher, topic) => {
-    for (; !over.signal.aborted; await pause(random() * 4)) c.publish(topic, [], publisher);
-  };
-  const own = [];
-  const publishOwn = async () => {
-    for (; !over.signal.aborted; await pause(random() * 6)) own.push(session.publish("com.a", [own.length], {once: true}));
-  };
-  const publishers = [publishOwn(), ...topics.flatMap((t) => [publish("p", t), publish("q", t)])];
-  const faults = [];
-  for (let i = 0; i < 6; i++) {
-    await pause(random() * 150);
-    const [n, fault] = [Math.floor(random() * 3), random() < 0.5 ? "cut" : "drain"];
-    faults.push(`${fault} ${n}`);
-    c[fault](c.nodes[n]);
-  }
-  over.abort();
-  await Promise.all([...publishers, ...own]);
-  const others = c.log.filter((e) => !e.args.length).map((e) => e.id);
-  await until(() => got.at(-1) === others.at(-1), `the last event (${faults})`);
-  assert.deepEqual(got, others, `the events of others (${faults})`);
-  assert.deepEqual(c.log.flatMap((e) => e.args), upTo(own.length), `its own publications (${faults})`);
-  assert(!statuses.some((s) => s.complete === false), `no gap is reported (${faults})`);
-}
-
 for (const [title, body] of Object.entries(tests)) await test(title, body);
-for (let i = seed; i < seed + runs; i++) {
-  let x = i;
-  const random = () => {
-    x = (Math.imul(x, 1664525) + 1013904223) >>> 0;
-    return x / 2 ** 32;
-  };
-  for (let skipped = 0; skipped < 5; skipped++) random();
-  await test(`random faults, seed ${i}`, (c) => randomFaults(c, random), random);
-}

@@ -105,9 +105,8 @@ class Procedures:
         # Routers without x_owner hand a registration over only with force_reregister.
         if previous is not None and not (previous.resumable and connection.resumable):
             options["force_reregister"] = True
-        # In a planned move the old session has to serve until every node routes calls to the new one.
-        if previous is not None and not previous.close_reason:
-            options.setdefault("x_barrier", 2000)
+        if previous is not None:
+            previous.add_handover_barrier(options)
 
         def on_registered(message: Message) -> None:
             if procedure.invoke is None:

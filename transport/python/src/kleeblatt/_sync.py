@@ -189,6 +189,7 @@ class Synced(Generic[S]):
         listener.on_retry = self._on_retry
         try:
             await self._client.topics.add(listener, {})
+            listener.release_order()
             refusals.reset()
             self._refusal = None
             machine.subscribed(self._loop.time())
