@@ -29,6 +29,8 @@ jobs:
               exit $status
           - name: mutants
             command: make sim SIMFLAGS="--mutants --workers 0"
+          - name: random clients
+            command: make clients-random RUNS=1800 SEED=$(date +%s)
           - name: fuzzing
             command: make fuzz FUZZTIME=1m
     steps:
@@ -45,3 +47,9 @@ jobs:
         with:
           name: fuzz-inputs
           path: "**/testdata/fuzz"
+      - name: Save the transcripts of the failed runs
+        if: failure() && matrix.name == 'random clients'
+        uses: actions/upload-artifact@v4
+        with:
+          name: client-transcripts
+          path: /tmp/kleeblatt-clients*

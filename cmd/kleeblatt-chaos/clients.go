@@ -21,6 +21,8 @@ Checks client libraries against the client specification. It starts nodes on the
 scenarios with each adapter through a proxy that injects faults. With several adapters it also tests them with
 each other. The exit status is 0 only if no scenario fails. See docs/internals/client-suite.md.
 
+With --random, it plays random applications under aimed faults instead of the scenarios.
+
 `
 
 // goAdapterSubcommand runs the adapter of the Go client.
@@ -32,7 +34,7 @@ func runClientSuite(ctx context.Context, args []string, out, stderr io.Writer) e
 	selected := regexp.MustCompile("")
 	var skipped *regexp.Regexp
 	var dir string
-	var verbose bool
+	var verbose, random bool
 	flags := flag.NewFlagSet("clients", flag.ContinueOnError)
 	flags.Func("adapter", "`NAME=COMMAND` of an adapter, split into arguments at spaces, or go for the Go client; may be repeated", func(v string) error {
 		adapter, err := parseAdapter(v)
@@ -49,14 +51,29 @@ func runClientSuite(ctx context.Context, args []string, out, stderr io.Writer) e
 	})
 	flags.StringVar(&cfg.Binary, "kleeblatt", "kleeblatt", "`PATH` of the router; a bare name is looked up beside this program, and then in $PATH")
 	flags.StringVar(&dir, "scenarios", "", "run the files *.txt in `DIR` instead of the built-in scenarios")
-	flags.IntVar(&cfg.Parallel, "parallel", clientsuite.DefaultParallel, "number of scenarios that run at the same time")
+	flags.IntVar(&cfg.Parallel, "parallel", clientsuite.DefaultParallel, "number of scenarios or random runs that are played at the same time")
 	flags.DurationVar(&cfg.Timeout, "timeout", clientsuite.DefaultTimeout, "how long a step may wait")
 	flags.BoolVar(&verbose, "v", false, "also list the scenarios that pass or are skipped")
+	flags.BoolVar(&random, "random", false, "play random runs instead of the scenarios")
+	runs := flags.Int("runs", 72, "with --random: the number of runs")
+	seed := flags.Uint64("seed", 0, "with --random: the seed of the first run")
 	if err := parseFlags(flags, args, clientsUsage, out, stderr); err != nil {
 		return err
 	}
 	if flags.NArg() > 0 || len(cfg.Adapters) == 0 || cfg.Parallel < 1 || cfg.Timeout <= 0 {
 		return usageError("clients needs at least one --adapter and a --parallel and --timeout above 0, and accepts no positional arguments")
+	}
+	given := map[string]bool{}
+	flags.Visit(func(f *flag.Flag) { given[f.Name] = true })
+	switch {
+	case !random && (given["runs"] || given["seed"]):
+		return usageError("--runs and --seed need --random")
+	case random && (given["run"] || given["skip"] || given["scenarios"] || *runs < 1):
+		return usageError("--random needs --runs above 0, and cannot be combined with --run, --skip or --scenarios")
+	case random:
+		return runRandomClients(ctx, clientsuite.RandomConfig{
+			Binary: cfg.Binary, Adapters: cfg.Adapters, FirstSeed: *seed, Runs: *runs, Parallel: cfg.Parallel, Timeout: cfg.Timeout,
+		}, out, verbose)
 	}
 	var err error
 	cfg.Scenarios, err = selectScenarios(dir, selected, skipped)

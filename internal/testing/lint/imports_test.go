@@ -113,7 +113,8 @@ var mayImport = map[string][]string{
 		"chaos", "gossip", "gossip/swim", "internal/auth", "internal/base/machine", "internal/testing/certs", "internal/wamp", "internal/router/wire", "transport/client",
 		"transport/link", "internal/testing/scrape", "internal/testing/stats", "internal/testing/task", "internal/testing/testbed",
 	},
-	"cmd/kleeblatt-chaos/internal/clientsuite": {"chaos", "internal/testing/certs", "internal/testing/child", "internal/testing/task", "internal/testing/testbed", "internal/wamp", "internal/wamp/codec"},
+	"cmd/kleeblatt-chaos/internal/clientcheck": {},
+	"cmd/kleeblatt-chaos/internal/clientsuite": {"chaos", "cmd/kleeblatt-chaos/internal/clientcheck", "internal/testing/certs", "internal/testing/child", "internal/testing/faultproxy", "internal/testing/task", "internal/testing/testbed", "internal/wamp", "internal/wamp/codec"},
 	"cmd/kleeblatt-chaos/internal/goadapter":   {"cmd/kleeblatt-chaos/internal/clientsuite", "internal/client", "transport/client"}, // internal/client: the timers
 	"cmd/kleeblatt-chaos/internal/streambench": {"chaos", "cmd/kleeblatt-chaos/internal/clientsuite", "internal/client", "internal/client/bench", "transport/client", "internal/testing/stats", "internal/testing/task", "internal/testing/testbed"},
 	"cmd/kleeblatt-chaos/internal/histories":   {"chaos", "transport/client", "internal/testing/child", "internal/testing/stats", "internal/testing/task", "internal/testing/testbed"},

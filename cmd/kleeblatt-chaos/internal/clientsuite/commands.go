@@ -39,7 +39,7 @@ func (p *player) connect(ctx context.Context, st step) error {
 		delete(fields, key)
 	}
 	maps.Copy(fields, map[string]any{"op": "connect", "urls": o.proxy.urls(), "realm": p.vars["@realm"], "timers": timers})
-	p.sendCommand(o, fields)
+	o.sendCommand(p.transcript, fields)
 	p.closeAtEnd(o)
 	return p.checkOutcome(ctx, o, st)
 }
@@ -75,7 +75,7 @@ func (p *player) closeAtEnd(o *scenarioObject) {
 			return nil
 		}
 		closing := &scenarioObject{name: o.name + " close", process: o.process}
-		p.sendCommand(closing, map[string]any{"op": "close", "on": o.commandID})
+		closing.sendCommand(p.transcript, map[string]any{"op": "close", "on": o.commandID})
 		if _, err := p.awaitNextEntry(ctx, selector{source: closing, kind: kindReply}); err != nil {
 			return fmt.Errorf("closing %s: %w", o.name, err)
 		}
@@ -109,7 +109,7 @@ func (p *player) playCommand(ctx context.Context, subject *scenarioObject, st st
 	}
 	o := p.newObject(st)
 	o.process = subject.process
-	p.sendCommand(o, fields)
+	o.sendCommand(p.transcript, fields)
 	if words[0] == "outbox" {
 		p.closeAtEnd(o)
 	}
@@ -117,7 +117,7 @@ func (p *player) playCommand(ctx context.Context, subject *scenarioObject, st st
 }
 
 // sendCommand sends the command that creates o, and records the reply and the events.
-func (p *player) sendCommand(o *scenarioObject, command map[string]any) {
+func (o *scenarioObject) sendCommand(t *transcript, command map[string]any) {
 	o.commandID = o.process.send(command, func(output map[string]any) {
 		kind, isEvent := output["event"].(string)
 		if !isEvent {
@@ -130,7 +130,7 @@ func (p *player) sendCommand(o *scenarioObject, command map[string]any) {
 			// The adapter may be blocked until this goroutine reads more of its output.
 			go o.process.send(command, func(map[string]any) {})
 		}
-		p.transcript.add(transcriptEntry{source: o, kind: kind, values: []any{output}})
+		t.add(transcriptEntry{source: o, kind: kind, values: []any{output}})
 	})
 }
 

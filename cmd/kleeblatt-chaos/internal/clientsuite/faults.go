@@ -27,6 +27,11 @@ func (p *player) injectFault(ctx context.Context, client *scenarioObject, conn i
 		for _, t := range proxy.selectTunnels(conn) {
 			connectionFaults[fault](t)
 		}
+	case "lift":
+		proxy.clearRules()
+		for _, t := range proxy.selectTunnels(0) {
+			t.releaseHeldMessages()
+		}
 	case "throttle":
 		for _, t := range proxy.selectTunnels(conn) {
 			t.client.bytesPerSecond.Store(int64(numberAt(args, 0)))
@@ -37,7 +42,7 @@ func (p *player) injectFault(ctx context.Context, client *scenarioObject, conn i
 		proxy.setDisconnectAfterBytes(numberAt(args, 0))
 	case "hide":
 		proxy.hideFeatures(stringsOf(args))
-	case "drop", "hold":
+	case "drop", "hold", "cut_after":
 		direction := message(args).at(0)
 		if direction != directionSends && direction != directionReceives {
 			return fmt.Errorf("%s must be followed by sends or receives", fault)
@@ -122,7 +127,11 @@ func (p *player) announceDrain(ctx context.Context, client *scenarioObject, conn
 	if err != nil {
 		return err
 	}
-	return injectInto(client.proxy, conn, newMessage("EVENT", id, 1, map[string]any{}, []any{"draining", 0}))
+	return injectInto(client.proxy, conn, drainEvent(id))
+}
+
+func drainEvent(subscriptionID any) message {
+	return newMessage("EVENT", subscriptionID, 1, map[string]any{}, []any{"draining", 0})
 }
 
 // subscriptionID waits until the client has subscribed to a topic on a connection, or on any if conn is 0.

@@ -18,6 +18,15 @@ var messageTypes = map[string]float64{
 	"INVOCATION": 68, "INTERRUPT": 69, "YIELD": 70,
 }
 
+// messageNames is the inverse of messageTypes.
+var messageNames = func() map[float64]string {
+	names := map[float64]string{}
+	for name, code := range messageTypes {
+		names[code] = name
+	}
+	return names
+}()
+
 // subprotocols maps the WebSocket subprotocols to their serializers.
 var subprotocols = map[string]wamp.Serializer{"wamp.2.json": wamp.JSON, "wamp.2.msgpack": wamp.MsgPack, "wamp.2.cbor": wamp.CBOR}
 
@@ -38,12 +47,8 @@ func (m message) at(i int) any {
 
 // typeName returns the name of the message's type, or "" if it has none.
 func (m message) typeName() string {
-	for name, code := range messageTypes {
-		if m.at(0) == code {
-			return name
-		}
-	}
-	return ""
+	code, _ := m.at(0).(float64)
+	return messageNames[code]
 }
 
 func (m message) isRequest() bool {

@@ -38,10 +38,15 @@ const (
 )
 
 // startCluster returns a cluster whose nodes all reach each other.
-func (l *clusterLauncher) startCluster(ctx context.Context, nodes int) (cluster *systems.Cluster, err error) {
+func (l *clusterLauncher) startCluster(ctx context.Context, nodes int) (*systems.Cluster, error) {
+	return l.startCustomCluster(ctx, nodes, func(*testbed.Config) error { return nil })
+}
+
+// startCustomCluster is like startCluster, and lets customize change the configuration of each attempt.
+func (l *clusterLauncher) startCustomCluster(ctx context.Context, nodes int, customize func(*testbed.Config) error) (cluster *systems.Cluster, err error) {
 	// Another process can take a free port before the node has bound it.
 	for range 3 {
-		cluster, err = l.tryStartCluster(ctx, nodes)
+		cluster, err = l.tryStartCluster(ctx, nodes, customize)
 		if !errors.Is(err, testbed.ErrNodeExited) {
 			break
 		}
@@ -49,14 +54,18 @@ func (l *clusterLauncher) startCluster(ctx context.Context, nodes int) (cluster 
 	return cluster, err
 }
 
-func (l *clusterLauncher) tryStartCluster(ctx context.Context, nodes int) (*systems.Cluster, error) {
+func (l *clusterLauncher) tryStartCluster(ctx context.Context, nodes int, customize func(*testbed.Config) error) (*systems.Cluster, error) {
 	dir, err := os.MkdirTemp(l.dir, "cluster")
 	if err != nil {
 		return nil, err
 	}
-	cluster, err := testbed.Start(ctx, testbed.Config{
+	cfg := testbed.Config{
 		Binary: l.binary, Nodes: nodes, Dir: dir, FirstPort: l.reservePorts(nodes), Settings: nodeConfig, Await: testbed.AwaitMesh,
-	})
+	}
+	if err := customize(&cfg); err != nil {
+		return nil, err
+	}
+	cluster, err := testbed.Start(ctx, cfg)
 	if err != nil && !errors.Is(err, systems.ErrMissing) {
 		err = fmt.Errorf("cannot start the nodes, whose logs are in %s: %w", dir, err)
 	}

@@ -158,6 +158,8 @@ func (p *player) playStep(ctx context.Context, st step) error {
 		return nil
 	case "unrelated":
 		return p.checkUnrelated(st.words[1:])
+	case "ordered":
+		return p.checkOrdered(st.words[1:])
 	case "wait":
 		return task.Pause(ctx, time.Duration(numberAt(st.words, 1))*time.Millisecond)
 	case "kill":

@@ -39,12 +39,21 @@ type proxy struct {
 
 // A faultRule applies a fault to the next message that matches.
 type faultRule struct {
-	fault          string // "drop", "hold" or "refuse"
+	fault          string // "drop", "hold", "cut_after" or "refuse"
 	direction      string
 	connNumber     int // 0 for any connection
 	matches        func(message) bool
 	refusalURI     string // the error with which to refuse
 	refusalDetails map[string]any
+	// appliesToResponse moves the fault from the matching message to the response. If that message is not a request, the fault
+	// applies to the next one that the client receives.
+	appliesToResponse bool
+}
+
+// forResponseTo returns the rule that replaces one with appliesToResponse.
+func (r faultRule) forResponseTo(conn int, sent message) faultRule {
+	isResponse := func(m message) bool { return !sent.isRequest() || m.respondedRequestID() == sent.at(1) }
+	return faultRule{fault: r.fault, direction: directionReceives, connNumber: conn, matches: isResponse}
 }
 
 func startProxy(nodes []string, record func(kind string, conn int, values ...any)) (*proxy, error) {
@@ -150,12 +159,22 @@ func (p *proxy) addRule(r faultRule) {
 	p.rules = append(p.rules, r)
 }
 
+func (p *proxy) clearRules() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.rules = nil
+}
+
 // takeRule removes and returns the oldest rule for a message. It returns the zero rule if there is none.
 func (p *proxy) takeRule(direction string, conn int, m message) faultRule {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i, r := range p.rules {
 		if r.direction == direction && (r.connNumber == 0 || r.connNumber == conn) && r.matches(m) {
+			if r.appliesToResponse {
+				p.rules[i] = r.forResponseTo(conn, m)
+				break
+			}
 			p.rules = slices.Delete(p.rules, i, i+1)
 			return r
 		}

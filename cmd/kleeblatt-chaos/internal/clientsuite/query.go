@@ -36,6 +36,7 @@ func parseQuery(subject *scenarioObject, conn int, words []any) (transcriptQuery
 	switch verb := message(words).at(0); verb {
 	case "replies":
 		q.kind = kindReply
+		q.patterns = words[1:]
 	case "emits":
 		q.kind = fmt.Sprint(message(words).at(1))
 		q.patterns = words[min(2, len(words)):]
@@ -112,6 +113,30 @@ func (p *player) awaitNextEntry(ctx context.Context, s selector) (transcriptEntr
 	e, after, err := p.transcript.awaitEntry(ctx, p.nextEntryIndexes[s], s.selects)
 	p.nextEntryIndexes[s] = after
 	return e, err
+}
+
+// checkOrdered fails if the first arguments of the events that these subscriptions have emitted so far ever decrease.
+func (p *player) checkOrdered(names []any) error {
+	isListed := map[*scenarioObject]bool{}
+	for _, name := range stringsOf(names) {
+		if p.objects[name] == nil {
+			return fmt.Errorf("no earlier step has defined %s", name)
+		}
+		isListed[p.objects[name]] = true
+	}
+	entries, _ := p.transcript.snapshot()
+	latest := 0
+	for _, e := range entries {
+		if !isListed[e.source] || e.kind != "event" {
+			continue
+		}
+		args, _ := dictOf(e.values[0])["args"].([]any)
+		if numberAt(args, 0) < latest {
+			return fmt.Errorf("%s got %d after %d", e.source.name, numberAt(args, 0), latest)
+		}
+		latest = numberAt(args, 0)
+	}
+	return nil
 }
 
 // checkUnrelated fails if two strings agree in more than half of their positions, as consecutive values of a counter do.

@@ -3,6 +3,7 @@ package clientsuite
 import (
 	"context"
 	"fmt"
+	"math"
 	"strings"
 	"sync"
 	"time"
@@ -64,8 +65,12 @@ func (t *transcript) awaitEntry(ctx context.Context, from int, accept func(trans
 }
 
 // String returns the entries one per line. It leaves out the middle of a long transcript.
-func (t *transcript) String() string {
-	const shown = 150 // entries at each end
+func (t *transcript) String() string { return t.text(150) }
+
+func (t *transcript) fullText() string { return t.text(math.MaxInt) }
+
+// text returns this many entries from each end.
+func (t *transcript) text(shown int) string {
 	entries, _ := t.snapshot()
 	var text strings.Builder
 	for i, e := range entries {

@@ -50,8 +50,14 @@ func (t *tunnel) forward(direction string, from, to *webSocket) {
 			continue
 		}
 		m := decodeMessage(from.serializer, frame.Payload)
-		if t.applyFaultRules(direction, m) {
+		released := t.nextRelease() // before the rule is taken, so that no release after that is missed
+		rule := t.proxy.takeRule(direction, t.connNumber, m)
+		if t.applyFaultRule(rule, direction, m, released) {
 			to.write(frame, func() { t.proxy.recordEntry(direction, t.connNumber, m...) })
+		}
+		if rule.fault == "cut_after" {
+			t.proxy.recordEntry("cuts", t.connNumber)
+			t.closeBothSides()
 		}
 	}
 	if direction == directionSends {
@@ -62,9 +68,8 @@ func (t *tunnel) forward(direction string, from, to *webSocket) {
 	}
 }
 
-// applyFaultRules applies the proxy's rules to a message, and reports whether to forward it.
-func (t *tunnel) applyFaultRules(direction string, m message) bool {
-	r := t.proxy.takeRule(direction, t.connNumber, m)
+// applyFaultRule applies a rule to a message, and reports whether to forward it.
+func (t *tunnel) applyFaultRule(r faultRule, direction string, m message, released <-chan struct{}) bool {
 	switch r.fault {
 	case "drop":
 		t.proxy.recordEntry("drops", t.connNumber, m...)
@@ -74,7 +79,7 @@ func (t *tunnel) applyFaultRules(direction string, m message) bool {
 		t.inject(refusalMessage(m, r.refusalURI, r.refusalDetails))
 		return false
 	case "hold":
-		if !t.holdUntilReleased(m) {
+		if !t.holdUntilReleased(m, released) {
 			return false
 		}
 	}
@@ -96,10 +101,7 @@ func refusalMessage(m message, uri string, details map[string]any) message {
 
 // holdUntilReleased delays a message, and with it all later ones in its direction. It returns false if the connection is cut instead
 // of released.
-func (t *tunnel) holdUntilReleased(m message) bool {
-	t.mu.Lock()
-	released := t.releaseSignal
-	t.mu.Unlock()
+func (t *tunnel) holdUntilReleased(m message, released <-chan struct{}) bool {
 	t.proxy.recordEntry("holds", t.connNumber, m...)
 	select {
 	case <-released:
@@ -107,6 +109,13 @@ func (t *tunnel) holdUntilReleased(m message) bool {
 	case <-t.closedSignal:
 		return false
 	}
+}
+
+// nextRelease returns a channel that the next call of releaseHeldMessages closes.
+func (t *tunnel) nextRelease() <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.releaseSignal
 }
 
 func (t *tunnel) releaseHeldMessages() {

@@ -72,13 +72,13 @@ func (s *session) publish(c *command) error {
 	return s.client.Publish(s.ctx, c.Topic, options, importPayload(c)...)
 }
 
-func (s *session) subscribe(c *command) (fields, error) {
+func (s *session) subscribe(ctx context.Context, c *command) (fields, error) {
 	o := &c.Options
 	options := &client.SubscribeOptions{
 		Match: matchPolicies[o.Match], Keep: o.Keep, Last: o.Last, Newest: o.Newest.duration(), GetRetained: o.GetRetained, Custom: &o.custom,
 		OnGap: client.GapFunc(func(g client.Gap) { s.emitEvent(c.ID, "gap", fields{"reason": g.Reason, "complete": g.Complete}) }),
 	}
-	subscription, err := s.client.Subscribe(s.ctx, c.Topic, options, func(e *client.Event) {
+	subscription, err := s.client.Subscribe(ctx, c.Topic, options, func(e *client.Event) {
 		event := exportPayload(e.Values)
 		event["topic"] = e.Topic
 		event["retained"] = e.Retained
@@ -99,13 +99,7 @@ func (s *session) call(c *command) task {
 		options.Progress = func(v client.Values) { s.emitEvent(c.ID, "progress", exportPayload(v)) }
 		options.Restart = func() { s.emitEvent(c.ID, "restart", nil) }
 	}
-	ctx, cancel := context.WithCancel(s.ctx)
-	s.addTarget(c.ID, operations{"cancel": func(*command) error {
-		cancel()
-		return nil
-	}})
-	return func() (fields, error) {
-		defer cancel()
+	return s.cancelable(c, func(ctx context.Context) (fields, error) {
 		if o.Timeout > 0 {
 			var stop context.CancelFunc
 			ctx, stop = context.WithTimeout(ctx, o.Timeout.duration())
@@ -113,6 +107,19 @@ func (s *session) call(c *command) task {
 		}
 		result, err := s.client.Call(ctx, c.Procedure, options, importPayload(c)...)
 		return exportPayload(result), err
+	})
+}
+
+// cancelable returns a task whose context the command "cancel" ends.
+func (s *session) cancelable(c *command, request func(context.Context) (fields, error)) task {
+	ctx, cancel := context.WithCancel(s.ctx)
+	s.addTarget(c.ID, operations{"cancel": func(*command) error {
+		cancel()
+		return nil
+	}})
+	return func() (fields, error) {
+		defer cancel()
+		return request(ctx)
 	}
 }
 
@@ -141,9 +148,9 @@ func (s *session) register(c *command) error {
 	return nil
 }
 
-func (s *session) join(c *command) error {
+func (s *session) join(ctx context.Context, c *command) error {
 	options := &client.PresenceOptions{State: importValue(c.State)}
-	room, err := s.client.Presence(s.ctx, c.Topic, options, func(members []client.Member, change client.PresenceChange) {
+	room, err := s.client.Presence(ctx, c.Topic, options, func(members []client.Member, change client.PresenceChange) {
 		list := []any{}
 		for _, m := range members {
 			list = append(list, fields{"authid": m.AuthID, "state": exportFirstArg(m.State)})

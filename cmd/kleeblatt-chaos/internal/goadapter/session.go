@@ -114,6 +114,7 @@ func (s *session) addTargetWithURI(id int, name string, o operations, endOp stri
 		s.targetIDsMu.Unlock()
 		return end(c)
 	}
+	o["cancel"] = func(*command) error { return nil } // it has come too late
 	s.addTarget(id, o)
 	s.targetIDsMu.Lock()
 	defer s.targetIDsMu.Unlock()
@@ -127,7 +128,7 @@ func (s *session) startCommand(c *command) task {
 	case "publish":
 		return s.publishSequence.enqueue(func() (fields, error) { return nil, s.publish(c) })
 	case "subscribe":
-		return func() (fields, error) { return s.subscribe(c) }
+		return s.cancelable(c, func(ctx context.Context) (fields, error) { return s.subscribe(ctx, c) })
 	case "call":
 		return s.call(c)
 	case "register":
@@ -145,7 +146,7 @@ func (s *session) startCommand(c *command) task {
 	case "sync":
 		return func() (fields, error) { return nil, s.sync(c) }
 	case "join":
-		return func() (fields, error) { return nil, s.join(c) }
+		return s.cancelable(c, func(ctx context.Context) (fields, error) { return nil, s.join(ctx, c) })
 	}
 	return unknownOp(c)
 }

@@ -132,7 +132,7 @@ func describeError(err error) fields {
 		description["uri"] = wampError.URI
 	}
 	description["message"] = err.Error()
-	if wampError != nil {
+	if wampError != nil && !errors.Is(err, context.Canceled) { // a canceled request also wraps its last refusal
 		return description
 	}
 	for _, known := range errorURIs {

@@ -1,0 +1,300 @@
+package clientcheck
+
+import (
+	"fmt"
+	"slices"
+)
+
+// Fields is a command, reply or event of the adapter protocol, with the types of encoding/json.
+type Fields = map[string]any
+
+// A moment is the number of one of the checker's inputs, from 1. The zero value means that something has not happened.
+type moment int
+
+// A command is a command of the runner, and the object that it creates.
+type command struct {
+	name   string
+	op     string
+	fields Fields
+	target *command // nil for connect and for the commands of callbacks
+	client *client
+
+	issuedAt, repliedAt moment
+	succeeded           bool
+	endedAt             moment // when the application began to unsubscribe, leave, close or cancel
+
+	handler   *handler // of a subscribe
+	lastShown Fields   // the latest members of a join, or view of a sync
+	itemsRead int      // of a stream
+}
+
+func (c *command) option(name string) any { return dict(c.fields["options"])[name] }
+
+func (c *command) topic() string { return text(c.fields["topic"]) }
+
+// isOpen reports whether the application still uses the object.
+func (c *command) isOpen() bool {
+	return c.succeeded && c.endedAt == 0 && c.client.connect.endedAt == 0
+}
+
+// A client is the object of a connect command.
+type client struct {
+	connect *command
+	// interruptions are the moments at which a connection ended without the client's GOODBYE.
+	interruptions []moment
+	// sessionChanges are the moments at which any connection began or ended.
+	sessionChanges []moment
+	// keptDeliveries are the live events of all handlers with keep.
+	keptDeliveries []delivery
+}
+
+// Notices lists the reasons of the gap notices that a run's node faults can cause.
+type Notices struct {
+	Always []string
+	// AfterFault applies only to subscriptions that were confirmed after the first node fault began.
+	AfterFault []string
+}
+
+// A Checker checks one run. It is not safe for concurrent use.
+type Checker struct {
+	notices Notices
+
+	now          moment
+	commands     []*command
+	byName       map[string]*command
+	publications []*publication
+	byNumber     map[int]*publication
+	invocations  map[int]int // how often the callee has got each stream or record
+
+	firstNodeFault moment
+	outages        []period
+	faultsEndedAt  moment
+
+	violations []string
+}
+
+// A period includes both of its ends.
+type period struct{ from, to moment }
+
+const never = moment(1<<31 - 1)
+
+func (p period) containsAny(moments []moment) bool {
+	return slices.ContainsFunc(moments, func(m moment) bool { return p.from <= m && m <= p.to })
+}
+
+// New returns a checker that accepts only these gap notices.
+func New(notices Notices) *Checker {
+	return &Checker{notices: notices, byName: map[string]*command{}, byNumber: map[int]*publication{}, invocations: map[int]int{}}
+}
+
+func (c *Checker) tick() moment {
+	c.now++
+	return c.now
+}
+
+func (c *Checker) violate(format string, args ...any) {
+	c.violations = append(c.violations, fmt.Sprintf(format, args...))
+}
+
+// Command records a command under a unique name. Its field "on" is the name of an earlier command.
+func (c *Checker) Command(name string, fields Fields) {
+	cmd := &command{name: name, op: text(fields["op"]), fields: fields, target: c.byName[text(fields["on"])], issuedAt: c.tick()}
+	c.commands = append(c.commands, cmd)
+	c.byName[name] = cmd
+	if cmd.target != nil {
+		cmd.client = cmd.target.client
+	}
+	switch cmd.op {
+	case "connect":
+		cmd.client = &client{connect: cmd}
+	case "publish":
+		p := &publication{command: cmd, number: argument(fields, 0)}
+		c.publications = append(c.publications, p)
+		c.byNumber[p.number] = p
+	case "subscribe":
+		cmd.handler = &handler{command: cmd, firstDelivery: map[*publication]delivery{}}
+	case "unsubscribe", "leave", "close", "cancel":
+		if cmd.target.endedAt == 0 {
+			cmd.target.endedAt = c.now
+		}
+	}
+}
+
+// Reply records the reply to a command.
+func (c *Checker) Reply(name string, reply Fields) {
+	cmd := c.byName[name]
+	if cmd.repliedAt != 0 {
+		c.violate("%s has a second reply", name)
+	}
+	cmd.repliedAt = c.tick()
+	cmd.succeeded = reply["error"] == nil
+	if uri := text(dict(reply["error"])["uri"]); !cmd.succeeded && !c.mayFail(cmd, uri) {
+		c.violate("%s fails with %s", name, uri)
+	}
+	if cmd.succeeded && cmd.op == "next" {
+		c.checkItem(cmd.target, dict(reply["ok"]))
+	}
+}
+
+// mayFail reports whether the client specification allows this error.
+func (c *Checker) mayFail(cmd *command, uri string) bool {
+	if cmd.client != nil && cmd.client.connect.endedAt != 0 && cmd.op != "close" {
+		return true
+	}
+	switch uri {
+	case "wamp.error.canceled":
+		return cmd.endedAt != 0
+	case "kleeblatt.error.may_have_run":
+		return cmd.op == "publish" && cmd.option("once") != true
+	case "wamp.error.no_such_procedure": // the callee is reconnecting
+		return cmd.op == "stream"
+	case "wamp.error.invalid_argument":
+		return cmd.op == "join" && slices.ContainsFunc(c.commands, func(other *command) bool {
+			return other.op == "join" && other.client == cmd.client && other.topic() == cmd.topic() && other.isOpen()
+		})
+	}
+	return false
+}
+
+// Event records an event of the object that a command has created.
+func (c *Checker) Event(name, event string, fields Fields) {
+	cmd := c.byName[name]
+	c.tick()
+	switch event {
+	case "event":
+		c.recordDelivery(cmd.handler, fields)
+	case "gap":
+		c.recordNotice(cmd.handler, fields)
+	case "members":
+		cmd.lastShown = fields
+	case "view":
+		cmd.lastShown = fields
+		c.checkView(cmd)
+	case "invocation":
+		c.recordInvocation(cmd, argument(fields, 0))
+	case "ended", "closed", "user_changed", "not_recorded":
+		c.violate("%s reports %s %v", name, event, fields)
+	}
+}
+
+// Sent records that a publication has reached the connection with this number, which counts its client's connections from 1.
+func (c *Checker) Sent(number, connection int) {
+	p := c.byNumber[number]
+	if p.firstConnection == 0 {
+		p.firstConnection = connection
+	}
+	p.lastConnection = connection
+}
+
+// SessionChanged records that a connection of a client has begun or ended.
+func (c *Checker) SessionChanged(name string) {
+	cl := c.byName[name].client
+	cl.sessionChanges = append(cl.sessionChanges, c.tick())
+}
+
+// Interrupted records that a connection of a client has ended without the client's GOODBYE.
+func (c *Checker) Interrupted(name string) {
+	c.SessionChanged(name)
+	cl := c.byName[name].client
+	cl.interruptions = append(cl.interruptions, c.now)
+}
+
+// RestartBegan records the start of a rolling restart.
+func (c *Checker) RestartBegan() {
+	if c.firstNodeFault == 0 {
+		c.firstNodeFault = c.tick()
+	}
+}
+
+// OutageBegan records that a node or a link is about to fail.
+func (c *Checker) OutageBegan() {
+	c.RestartBegan()
+	c.outages = append(c.outages, period{c.tick(), never})
+}
+
+// OutageEnded records that all nodes reach each other again.
+func (c *Checker) OutageEnded() { c.outages[len(c.outages)-1].to = c.tick() }
+
+// FaultsEnded records that no further fault follows. Every open handler must then get a later event.
+func (c *Checker) FaultsEnded() { c.faultsEndedAt = c.tick() }
+
+// isUndisturbed reports whether a client has had nothing worse than planned moves in a period.
+func (c *Checker) isUndisturbed(cl *client, p period) bool {
+	overlaps := func(outage period) bool { return outage.from <= p.to && p.from <= outage.to }
+	return !p.containsAny(cl.interruptions) && !slices.ContainsFunc(c.outages, overlaps)
+}
+
+// Violations returns what has happened and must not, such as duplicates.
+func (c *Checker) Violations() []string {
+	found := slices.Clone(c.violations)
+	for _, cmd := range c.commands {
+		switch cmd.op {
+		case "subscribe":
+			found = append(found, c.duplicates(cmd.handler)...)
+			found = append(found, c.reorderings(cmd.handler.deliveries)...)
+		case "connect":
+			found = append(found, c.reorderings(cmd.client.keptDeliveries)...)
+		}
+	}
+	return found
+}
+
+// Unanswered returns a line for each command without a reply.
+func (c *Checker) Unanswered() (found []string) {
+	for _, cmd := range c.commands {
+		if cmd.repliedAt == 0 {
+			found = append(found, cmd.name+" has no reply")
+		}
+	}
+	return found
+}
+
+// Outstanding returns what must still happen: missing replies and events, and outdated values. A run fails if this list does
+// not become empty.
+func (c *Checker) Outstanding() []string {
+	found := c.Unanswered()
+	for _, cmd := range c.commands {
+		switch {
+		case cmd.op == "subscribe":
+			found = append(found, c.missingEvents(cmd.handler)...)
+		case cmd.op == "join" && cmd.isOpen():
+			found = append(found, c.outdatedMembers(cmd)...)
+		case cmd.op == "sync" && cmd.isOpen() && !c.isSynced(cmd):
+			found = append(found, fmt.Sprintf("%s shows %v, and the database has %v", cmd.name, cmd.lastShown, c.Database(cmd.topic())))
+		case cmd.op == "send" && cmd.succeeded && c.invocations[integer(cmd.fields["value"])] == 0:
+			found = append(found, cmd.name+" has not reached the callee")
+		}
+	}
+	return found
+}
+
+func dict(v any) Fields {
+	d, _ := v.(Fields)
+	return d
+}
+
+func list(v any) []any {
+	l, _ := v.([]any)
+	return l
+}
+
+func text(v any) string {
+	s, _ := v.(string)
+	return s
+}
+
+// integer returns -1 if v is not a number.
+func integer(v any) int {
+	if n, ok := v.(float64); ok {
+		return int(n)
+	}
+	return -1
+}
+
+// argument returns a number from the field "args", or -1.
+func argument(fields Fields, i int) int {
+	if args := list(fields["args"]); i < len(args) {
+		return integer(args[i])
+	}
+	return -1
+}

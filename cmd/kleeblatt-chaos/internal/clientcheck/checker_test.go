@@ -1,0 +1,102 @@
+package clientcheck
+
+import (
+	"encoding/json"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// preamble precedes each run of testdata/runs.txt, whose first lines describe the format.
+const preamble = `
+do a connect {"user": "ann"}
+do b connect {"user": "bob"}
+do p connect
+`
+
+func TestRuns(t *testing.T) {
+	file, err := os.ReadFile("testdata/runs.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, run := range strings.Split(string(file), "\n== ")[1:] {
+		title, script, _ := strings.Cut(run, "\n")
+		t.Run(title, func(t *testing.T) {
+			c := New(Notices{Always: []string{"evicted", "crashed"}, AfterFault: []string{"no_start"}})
+			var want []string
+			for line := range strings.Lines(preamble + script) {
+				line = strings.TrimSpace(line)
+				if problem, ok := strings.CutPrefix(line, "! "); ok {
+					want = append(want, problem)
+				} else if line != "" {
+					playLine(t, c, line)
+				}
+			}
+			got := append(c.Violations(), c.Outstanding()...)
+			if !slices.EqualFunc(got, want, strings.HasPrefix) {
+				t.Errorf("got %q, want %q", got, want)
+			}
+		})
+	}
+}
+
+func playLine(t *testing.T, c *Checker, line string) {
+	head, object, hasFields := strings.Cut(line, "{")
+	fields := Fields{}
+	if hasFields {
+		if err := json.Unmarshal([]byte("{"+object), &fields); err != nil {
+			t.Fatalf("%s: %v", line, err)
+		}
+	}
+	number := func(word string) int {
+		n, err := strconv.Atoi(word)
+		if err != nil {
+			t.Fatalf("%s: %v", line, err)
+		}
+		return n
+	}
+	do := func(name string, command Fields) {
+		c.Command(name, command)
+		c.Reply(name, Fields{"ok": Fields{}})
+	}
+	switch words := strings.Fields(head); words[0] {
+	case "start":
+		fields["op"] = words[2]
+		c.Command(words[1], fields)
+	case "do":
+		fields["op"] = words[2]
+		do(words[1], fields)
+	case "reply":
+		c.Reply(words[1], fields)
+	case "emit":
+		c.Event(words[1], words[2], fields)
+	case "subscribe":
+		do(words[1], Fields{"op": "subscribe", "on": "a", "topic": words[2], "options": fields})
+	case "publish":
+		for _, n := range words[3:] {
+			do("publish"+n, Fields{"op": "publish", "on": "p", "topic": words[1], "args": []any{float64(number(n))}, "options": fields})
+			for connection := range strings.SplitSeq(words[2][1:], "#") {
+				c.Sent(number(n), number(connection))
+			}
+		}
+	case "get":
+		for _, n := range words[2:] {
+			fields["topic"] = c.byNumber[number(n)].topic()
+			fields["args"] = []any{float64(number(n))}
+			c.Event(words[1], "event", fields)
+		}
+	case "move":
+		c.SessionChanged(words[1])
+	case "cut":
+		c.Interrupted(words[1])
+	case "outage":
+		c.OutageBegan()
+		c.OutageEnded()
+	case "calm":
+		c.FaultsEnded()
+	default:
+		t.Fatalf("%s: unknown statement", line)
+	}
+}

@@ -1,0 +1,198 @@
+package clientcheck
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A publication is the object of a publish command.
+type publication struct {
+	*command
+	number int
+	// The publisher's connections that have carried the first and the last attempt.
+	firstConnection, lastConnection int
+}
+
+// A handler is the object of a subscribe command.
+type handler struct {
+	*command
+	deliveries    []delivery
+	firstDelivery map[*publication]delivery
+	// excusedUntil is the latest moment whose publications a gap notice covers.
+	excusedUntil moment
+}
+
+// A delivery is one call of a handler.
+type delivery struct {
+	handler            *handler
+	publication        *publication
+	at                 moment
+	isPast, isRetained bool
+}
+
+func (h *handler) isKept() bool { return h.option("keep") == true }
+
+func (h *handler) matches(topic string) bool {
+	switch h.option("match") {
+	case "prefix":
+		return strings.HasPrefix(topic, h.topic())
+	case "wildcard":
+		return slices.EqualFunc(strings.Split(h.topic(), "."), strings.Split(topic, "."), func(want, got string) bool {
+			return want == "" || want == got
+		})
+	}
+	return topic == h.topic()
+}
+
+func (c *Checker) recordDelivery(h *handler, event Fields) {
+	p := c.byNumber[argument(event, 0)]
+	if p == nil || p.topic() != event["topic"] || !h.matches(p.topic()) {
+		c.violate("%s gets an event that was not published to it: %v", h.name, event)
+		return
+	}
+	d := delivery{handler: h, publication: p, at: c.now, isPast: event["past"] == true, isRetained: event["retained"] == true}
+	followsLiveEvent := len(h.deliveries) > 0 && !h.deliveries[len(h.deliveries)-1].isPast
+	if d.isPast && (followsLiveEvent || len(h.deliveries) >= integer(h.option("last"))) {
+		c.violate("%s gets the unexpected past event %d", h.name, p.number)
+	}
+	if d.isRetained && h.option("get_retained") != true {
+		c.violate("%s gets the unexpected retained event %d", h.name, p.number)
+	}
+	h.deliveries = append(h.deliveries, d)
+	if !h.has(p) {
+		h.firstDelivery[p] = d
+	}
+	if h.isKept() && !d.isPast {
+		h.client.keptDeliveries = append(h.client.keptDeliveries, d)
+	}
+}
+
+func (h *handler) has(p *publication) bool { return h.firstDelivery[p].at != 0 }
+
+func (c *Checker) recordNotice(h *handler, gap Fields) {
+	reason := text(gap["reason"])
+	followsFault := c.firstNodeFault != 0 && (h.repliedAt == 0 || h.repliedAt > c.firstNodeFault)
+	isIncompletePast := reason == "unreachable" && h.option("last") != nil && len(h.deliveries) == 0 && len(c.outages) > 0
+	if !slices.Contains(c.notices.Always, reason) && !(followsFault && (isIncompletePast || slices.Contains(c.notices.AfterFault, reason))) {
+		c.violate("%s gets the notice %s, which no fault explains", h.name, reason)
+	}
+	// The application reloads its state on a notice, so the notice covers nothing that is published later.
+	if gap["complete"] != true {
+		h.excusedUntil = c.now
+	}
+}
+
+func (c *Checker) duplicates(h *handler) (found []string) {
+	previous := map[*publication]delivery{}
+	for _, d := range h.deliveries {
+		if first, ok := previous[d.publication]; ok && c.isOneSequence(first, d) {
+			found = append(found, fmt.Sprintf("%s gets the event %d twice", h.name, d.publication.number))
+		}
+		previous[d.publication] = d
+	}
+	return found
+}
+
+// isOneSequence reports whether the guarantees against duplicates and reordering span two deliveries. Without keep they end
+// with the session, except that a planned move preserves them for events that were not retried.
+func (c *Checker) isOneSequence(first, second delivery) bool {
+	h, p := second.handler, second.publication
+	// The adapter can print the first delivery after its connection has ended, so the period starts with the publication.
+	between := period{first.publication.issuedAt, second.at}
+	if h.isKept() || !between.containsAny(h.client.sessionChanges) {
+		return true
+	}
+	return c.isUndisturbed(h.client, between) && p.firstConnection == p.lastConnection
+}
+
+// mustPrecede reports whether a handler that gets both publications must get a first.
+func (c *Checker) mustPrecede(h *handler, a, b *publication) bool {
+	if a.client != b.client || a.number >= b.number {
+		return false
+	}
+	return a.lastConnection == b.firstConnection || h.isKept() && a.option("once") == true
+}
+
+// reorderings returns a line for each event that follows a later one of its publisher. Retained events may overtake a replay.
+func (c *Checker) reorderings(deliveries []delivery) (found []string) {
+	for i, d := range deliveries {
+		for _, earlier := range slices.Backward(deliveries[:i]) {
+			if !d.isRetained && !earlier.isRetained && c.mustPrecede(d.handler, d.publication, earlier.publication) && c.isOneSequence(earlier, d) {
+				found = append(found, fmt.Sprintf("%s gets the event %d after %s got %d",
+					d.handler.name, d.publication.number, earlier.handler.name, earlier.publication.number))
+				break
+			}
+		}
+	}
+	return found
+}
+
+func (c *Checker) missingEvents(h *handler) (found []string) {
+	var missing []int
+	var latest *publication
+	for _, p := range c.publications {
+		if !h.matches(p.topic()) {
+			continue
+		}
+		latest = p
+		if !h.has(p) && c.isRequired(h, p) {
+			missing = append(missing, p.number)
+		}
+	}
+	if len(missing) > 0 {
+		found = append(found, fmt.Sprintf("%s lacks the events %v", h.name, missing))
+	}
+	if h.isOpen() && latest != nil && latest.succeeded && !h.has(latest) && latest.issuedAt > h.excusedUntil {
+		isRetained := latest.option("retain") == true && h.option("get_retained") == true
+		if isRetained || c.faultsEndedAt != 0 && latest.issuedAt > c.faultsEndedAt {
+			found = append(found, fmt.Sprintf("%s lacks the latest event, %d", h.name, latest.number))
+		}
+	}
+	return found
+}
+
+// isRequired reports whether a publication to a handler's topic has to arrive. That needs evidence that the handler had started
+// before it, and had not ended when it was due.
+func (c *Checker) isRequired(h *handler, p *publication) bool {
+	if !p.succeeded || p.issuedAt <= h.excusedUntil {
+		return false
+	}
+	var active period
+	isConfirmed := func(at moment) bool { return h.succeeded && h.repliedAt < at }
+	// An ordinary subscription reaches the other nodes after its confirmation, unless it has a barrier.
+	if isConfirmed(p.issuedAt) && (h.isKept() || h.option("x_barrier") != nil) {
+		active.from = h.issuedAt
+	}
+	if h.isOpen() {
+		active.to = c.now
+	}
+	for _, d := range h.deliveries {
+		switch other := d.publication; {
+		case d.isRetained:
+		case c.mustPrecede(h, other, p) && d.isPast:
+			active.from = max(active.from, h.issuedAt)
+		case c.mustPrecede(h, other, p) && isConfirmed(other.issuedAt):
+			active.from = max(active.from, other.issuedAt)
+		case c.mustPrecede(h, p, other) && (active.to == 0 || d.at < active.to):
+			active.to = d.at
+		}
+	}
+	return active.from != 0 && active.to != 0 && (h.isKept() || c.isUndisturbed(h.client, active))
+}
+
+// Deliveries returns the number of events that handlers have got, and how many of them had to arrive.
+func (c *Checker) Deliveries() (all, required int) {
+	for _, cmd := range c.commands {
+		if cmd.handler == nil {
+			continue
+		}
+		for p := range cmd.handler.firstDelivery {
+			all++
+			if c.isRequired(cmd.handler, p) {
+				required++
+			}
+		}
+	}
+	return all, required
+}

@@ -1,0 +1,255 @@
+package clientsuite
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"kleeblatt/internal/testing/testbed"
+	"kleeblatt/internal/wamp"
+)
+
+const maxTrapsPerFault = 3
+
+// A line connects one user of a random run to the nodes. It follows the connections in the transcript, and injects the faults.
+type line struct {
+	run     *randomRun
+	user    string
+	process *adapterProcess
+	proxy   *proxy
+	wire    *randomObject // the source of the proxy's entries
+	// targets are the messages for which traps wait. A line without any has no faults.
+	targets []trapTarget
+	// act lets the application do something while a trap delays a message.
+	act func()
+
+	clientName   string                  // of the latest connect command
+	connections  map[int]*lineConnection // the open ones, by number
+	trapsLeft    int
+	isRecovering bool // the client has not reported a session since the latest fault
+}
+
+// A lineConnection is what the proxy has seen of one connection.
+type lineConnection struct {
+	clientName    string
+	requests      map[any]message // SUBSCRIBE and UNSUBSCRIBE, by request id
+	subscriptions map[any]string  // the topics, by subscription id
+	goodbyeFrom   string          // the direction of the first GOODBYE
+	isDraining    bool
+}
+
+// A trapTarget describes a message that a client sends. A trap waits for that message, or for the response to it.
+type trapTarget struct {
+	typeName  string
+	uriPrefix string
+}
+
+func (t trapTarget) matches(m message) bool {
+	uri, _ := m.at(3).(string)
+	return m.typeName() == t.typeName && strings.HasPrefix(uri, t.uriPrefix)
+}
+
+var (
+	pageTargets = []trapTarget{
+		{"HELLO", ""}, {"SUBSCRIBE", wamp.TopicPosition}, {"SUBSCRIBE", "room."}, {"SUBSCRIBE", "room."}, {"SUBSCRIBE", "app."},
+		{"UNSUBSCRIBE", ""}, {"CALL", wamp.ProcedureResume}, {"CALL", wamp.ProcedureResume}, {"CALL", wamp.ProcedureFlush},
+		{"CALL", wamp.ProcedureLast}, {"CALL", ""},
+	}
+	publisherTargets = []trapTarget{{"HELLO", ""}, {"PUBLISH", ""}, {"PUBLISH", ""}, {"CALL", wamp.ProcedureFlush}}
+	calleeTargets    = []trapTarget{{"HELLO", ""}, {"REGISTER", ""}, {"YIELD", ""}}
+)
+
+// addLine creates a line whose clients use a random adapter.
+func (r *randomRun) addLine(user string, targets []trapTarget) (*line, error) {
+	adapter := r.random.IntN(len(r.batch.processes))
+	l := &line{run: r, user: user, process: r.batch.processes[adapter], targets: targets, act: func() {}, connections: map[int]*lineConnection{}}
+	l.wire = r.newObject(l, user+"."+r.batch.Adapters[adapter].Name)
+	var err error
+	l.proxy, err = startProxy(r.batch.stage.cluster.URLs, l.record)
+	if err != nil {
+		return nil, err
+	}
+	r.lines = append(r.lines, l)
+	return l, nil
+}
+
+// record adds an entry to the transcript. Any goroutine may call it.
+func (l *line) record(kind string, conn int, values ...any) {
+	l.run.transcript.add(transcriptEntry{source: &l.wire.scenarioObject, kind: kind, connNumber: conn, values: values})
+}
+
+// connect creates a client. It logs in with tokens of this lifetime, or as the user "service" if that is 0.
+func (l *line) connect(tokenLifetime time.Duration) *randomObject {
+	r := l.run
+	auth := Fields{"token": true}
+	if tokenLifetime == 0 {
+		auth = Fields{"authid": "service", "ticket": "ticket1"}
+	}
+	client := r.send(l.wire, "connect", Fields{
+		"urls": testbed.Rotate(stringsOf(l.proxy.urls()), r.random.IntN(stageNodes)), "realm": fmt.Sprintf("suite.r%d", r.seed),
+		"user": l.user, "auth": auth, "wait": true, "serializer": pick(r.random, "json", "msgpack"),
+		"timers": Fields{"max_backoff": 200, "suspect_refresh": 2000},
+	})
+	client.onCallback = func(event Fields) { r.answer(client, event, "return", newToken(l.user, tokenLifetime)) }
+	return client
+}
+
+// observe handles an entry of the proxy.
+func (l *line) observe(e transcriptEntry) {
+	m := message(e.values)
+	c := l.connections[e.connNumber]
+	switch {
+	case e.kind == "holds":
+		l.springTrap(e.connNumber)
+	case e.kind == "cuts":
+		l.isRecovering = true
+		l.setTrap()
+	case e.kind == directionSends && m.typeName() == "HELLO":
+		l.connections[e.connNumber] = &lineConnection{clientName: l.clientName, requests: map[any]message{}, subscriptions: map[any]string{}}
+		l.run.checker.SessionChanged(l.clientName)
+	case c == nil:
+	case e.kind == "disconnects":
+		delete(l.connections, e.connNumber)
+		if c.goodbyeFrom == directionSends {
+			l.run.checker.SessionChanged(c.clientName)
+		} else {
+			l.run.checker.Interrupted(c.clientName)
+		}
+	case m.typeName() == "PUBLISH":
+		args, _ := m.at(4).([]any)
+		l.run.checker.Sent(numberAt(args, 0), e.connNumber)
+	default:
+		c.observe(e.kind, m)
+	}
+}
+
+func (c *lineConnection) observe(direction string, m message) {
+	switch m.typeName() {
+	case "SUBSCRIBE", "UNSUBSCRIBE":
+		c.requests[m.at(1)] = m
+	case "SUBSCRIBED":
+		c.subscriptions[m.at(2)] = fmt.Sprint(c.requests[m.at(1)].at(3))
+	case "UNSUBSCRIBED":
+		delete(c.subscriptions, c.requests[m.at(1)].at(2))
+	case "EVENT":
+		c.isDraining = c.isDraining || c.subscriptions[m.at(1)] == wamp.TopicDrain
+	case "GOODBYE":
+		if c.goodbyeFrom == "" {
+			c.goodbyeFrom = direction
+		}
+	}
+}
+
+// maybeStartFault sometimes cuts the connections or announces a drain, and sets the first of the traps that follow.
+func (l *line) maybeStartFault() {
+	r := l.run
+	stepsPerFault := 60
+	if l.isRecovering { // many faults in a row would keep the client away for longer than resume_grace
+		stepsPerFault = 400
+	}
+	if len(l.targets) == 0 || len(l.connections) == 0 || !r.oneIn(stepsPerFault) {
+		return
+	}
+	r.faultCount++
+	l.isRecovering = true
+	l.trapsLeft = r.random.IntN(maxTrapsPerFault + 1)
+	l.setTrap()
+	if !r.app.uses(featureCuts) || r.oneIn(2) {
+		l.announceDrain()
+		return
+	}
+	if r.oneIn(2) {
+		l.proxy.setDown(0, true)
+		r.within(10, func() { l.act() })
+		r.within(60, func() { l.proxy.setDown(0, false) })
+	}
+	l.cut(0)
+}
+
+// cut closes one connection, or all if conn is 0.
+func (l *line) cut(conn int) {
+	l.record("is cut", conn)
+	for _, t := range l.proxy.selectTunnels(conn) {
+		t.closeBothSides()
+	}
+}
+
+func (l *line) announceDrain() {
+	latest := slices.Max(slices.Collect(maps.Keys(l.connections)))
+	for id, topic := range l.connections[latest].subscriptions {
+		if topic == wamp.TopicDrain {
+			injectInto(l.proxy, latest, drainEvent(id))
+		}
+	}
+}
+
+// setTrap replaces the line's trap with the next one of the current fault, if it has another.
+func (l *line) setTrap() {
+	r := l.run
+	l.proxy.clearRules()
+	if l.trapsLeft == 0 {
+		return
+	}
+	l.trapsLeft--
+	target := pick(r.random, l.targets...)
+	rule := faultRule{fault: "hold", direction: directionSends, matches: target.matches, appliesToResponse: r.oneIn(2)}
+	if r.app.uses(featureCuts) && r.oneIn(4) {
+		rule.fault = "cut_after"
+	}
+	l.proxy.addRule(rule)
+}
+
+// springTrap lets the application act while a message is held. It then releases the message, or cuts the connection before it.
+func (l *line) springTrap(conn int) {
+	r := l.run
+	r.faultCount++
+	for range r.random.IntN(4) {
+		l.act()
+	}
+	r.within(16, func() {
+		l.setTrap()
+		if len(l.targets) > 0 && r.app.uses(featureCuts) && r.oneIn(3) {
+			l.isRecovering = true
+			l.cut(conn)
+			return
+		}
+		l.proxy.selectTunnels(conn)[0].releaseHeldMessages()
+	})
+}
+
+func (l *line) endFaults() {
+	l.targets = nil
+	l.act = func() {}
+	l.trapsLeft = 0
+	l.proxy.clearRules()
+}
+
+// unfinishedMove returns a problem unless the client has exactly one connection, whose node is not draining.
+func (l *line) unfinishedMove() []string {
+	for _, c := range l.connections {
+		if len(l.connections) == 1 && !c.isDraining {
+			return nil
+		}
+	}
+	return []string{fmt.Sprintf("%s has not settled on one node: it has the connections %v", l.wire.name, slices.Sorted(maps.Keys(l.connections)))}
+}
+
+func (l *line) remainingSubscriptions() (problems []string) {
+	for number, c := range l.connections {
+		for _, topic := range c.subscriptions {
+			if !strings.HasPrefix(topic, "kleeblatt.") {
+				problems = append(problems, fmt.Sprintf("%s#%d is still subscribed to %s", l.wire.name, number, topic))
+			}
+		}
+	}
+	return problems
+}
+
+func (l *line) remainingConnections() (problems []string) {
+	for number := range l.connections {
+		problems = append(problems, fmt.Sprintf("%s#%d is still open", l.wire.name, number))
+	}
+	return problems
+}
