@@ -50,6 +50,7 @@ async def start(load, on_change=None, apply=append):
     subscribed = asyncio.get_running_loop().create_future()
 
     async def add(listener, _):
+        listener.started = True
         subscribed.set_result(listener)
 
     client = SimpleNamespace(
