@@ -7,20 +7,14 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testbed"
 )
 
-const (
-	// runsPerBatch consecutive seeds share a cluster and its scene.
-	runsPerBatch = 12
-	// maxLag is the delay of the runner and the adapters above which a machine counts as starved. Nodes and clients have
-	// timeouts of 2 s, which then expire without a fault.
-	maxLag = time.Second
-)
+// runsPerBatch consecutive seeds share a cluster and its scene.
+const runsPerBatch = 12
 
 // RandomConfig describes a series of random runs.
 type RandomConfig struct {
@@ -84,6 +78,7 @@ type randomBatch struct {
 	stage     *stage
 	processes []*adapterProcess // one for each of Adapters
 	runs      []*randomRun
+	lag       lagMeter
 }
 
 func playBatch(ctx context.Context, cfg RandomConfig, launcher *clusterLauncher, seeds []uint64) ([]RandomResult, error) {
@@ -123,8 +118,7 @@ func playBatch(ctx context.Context, cfg RandomConfig, launcher *clusterLauncher,
 
 // play lets all runs connect, and then plays them together with the scene.
 func (b *randomBatch) play(ctx context.Context) ([]RandomResult, error) {
-	var lag atomic.Int64
-	go b.watchLag(ctx, &lag)
+	go b.lag.watch(ctx, b.processes)
 	results := make([]RandomResult, len(b.runs))
 	var connected, finished sync.WaitGroup
 	connected.Add(len(b.runs))
@@ -135,25 +129,12 @@ func (b *randomBatch) play(ctx context.Context) ([]RandomResult, error) {
 	err := b.stage.play(ctx)
 	b.announce(sceneEnds)
 	finished.Wait()
-	if longest := time.Duration(lag.Load()); longest > maxLag {
+	if longest := b.lag.longest(); longest > starvingLag {
 		for i := range results {
 			results[i].StarvedFor = longest
 		}
 	}
 	return results, errors.Join(err, context.Cause(ctx), testbed.CheckRunning(b.stage.cluster))
-}
-
-// watchLag records the longest delay of a timer and of the adapters' replies after it, until ctx ends.
-func (b *randomBatch) watchLag(ctx context.Context, longest *atomic.Int64) {
-	const interval = 250 * time.Millisecond
-	for due := time.Now().Add(interval); task.Pause(ctx, interval) == nil; due = time.Now().Add(interval) {
-		task.Each(len(b.processes), func(i int) error {
-			// An adapter replies to this command without using its library.
-			_, _, err := (&Driver{b.processes[i]}).Do(ctx, Fields{"op": "return", "ref": "none"}, nil)
-			return err
-		})
-		longest.Store(max(longest.Load(), int64(time.Since(due))))
-	}
 }
 
 // announce adds a step of the scene to all transcripts.

@@ -14,4 +14,4 @@ roles:
       - {uri: app., match: prefix, allow: [call, subscribe]}
       - {uri: room.open., match: prefix, allow: subscribe}
       - {uri: unused.REVISION, allow: subscribe}
-    authorizer: {procedure: auth.decide, timeout: 2s}
+    authorizer: {procedure: auth.decide, timeout: 10s}

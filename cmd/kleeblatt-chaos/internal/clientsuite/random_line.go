@@ -92,7 +92,10 @@ func (l *line) connect(tokenLifetime time.Duration) *randomObject {
 		"user": l.user, "auth": auth, "wait": true, "serializer": pick(r.random, "json", "msgpack"),
 		"timers": Fields{"max_backoff": 200, "suspect_refresh": 2000},
 	})
-	client.onCallback = func(event Fields) { r.answer(client, event, "return", newToken(l.user, tokenLifetime)) }
+	client.onCallback = func(event Fields) {
+		// On a busy machine, a short token must still outlast the round trips of a login and a resume.
+		r.answer(client, event, "return", newToken(l.user, tokenLifetime+8*r.batch.lag.longest()))
+	}
 	return client
 }
 

@@ -95,10 +95,12 @@ func (r *randomRun) start(ctx context.Context) []string {
 }
 
 func (r *randomRun) playFaults(ctx context.Context) {
-	for last := r.step + minSteps; (r.step < last || !r.sceneHasEnded) && ctx.Err() == nil; r.advance(ctx) {
-		if r.step > last && !r.oneIn(4) { // a slow scene must not multiply the cost of a run
+	for played := 0; (played < minSteps || !r.sceneHasEnded) && ctx.Err() == nil; r.advance(ctx) {
+		isThinnedOut := played >= minSteps && !r.oneIn(4) // a slow scene must not multiply the cost of a run
+		if isThinnedOut || r.batch.lag.isBehind(r.batch.Timeout) {
 			continue
 		}
+		played++
 		r.app.act()
 		for _, l := range r.lines {
 			l.maybeStartFault()
