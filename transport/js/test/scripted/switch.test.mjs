@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import {readFileSync} from "node:fs";
 import {connect} from "../../kleeblatt.js";
 import {idOf} from "./cluster.mjs";
-import {heard, open, pause, test, until, upTo, warnings} from "./harness.mjs";
+import {heard, open, test, until, upTo, warnings} from "./harness.mjs";
 
 /** Opens a session that collects the numbers on com.count, which are published until stop is called. */
 async function counting(c, options = {keep: true}) {
