@@ -121,14 +121,15 @@ func (r *randomRun) settle(ctx context.Context) []string {
 	r.app.awaitEmptyOutboxes()
 	// An ordinary subscription that is still being restored misses a round, so the rounds are repeated.
 	const stepsPerRound = 120
-	nextRound := r.step
+	r.app.publishRound()
+	lastRound := r.step
 	return r.await(ctx, func() []string {
-		if r.step >= nextRound {
-			nextRound = r.step + stepsPerRound
+		problems := append(r.checker.Outstanding(), r.app.pendingOutboxes()...)
+		if len(problems) > 0 && r.step >= lastRound+stepsPerRound {
 			r.app.publishRound()
-			r.readEntries()
+			lastRound = r.step
 		}
-		return append(r.checker.Outstanding(), r.app.pendingOutboxes()...)
+		return problems
 	})
 }
 
@@ -145,10 +146,10 @@ func (r *randomRun) onAllLines(check func(*line) []string) func() []string {
 
 // await continues until a condition reports no problems. After the timeout, it returns them.
 func (r *randomRun) await(ctx context.Context, condition func() []string) []string {
-	for last := r.step + int(r.batch.Timeout/stepInterval); ; {
+	for deadline := time.Now().Add(r.batch.Timeout); ; {
 		r.readEntries()
 		problems := condition()
-		if len(problems) == 0 || r.step >= last || ctx.Err() != nil {
+		if len(problems) == 0 || time.Now().After(deadline) || ctx.Err() != nil {
 			return problems
 		}
 		for range stepsPerCheck {
