@@ -20,7 +20,6 @@ type boardClient struct {
 	onPush    func(*codec.Message) // gets the messages that are not responses
 
 	hasJoined      bool
-	wasUndecided   bool // its node has ended it; see boardRelay.mayEnd
 	lastRequestID  uint64
 	pending        []boardRequest // oldest first
 	lastResponseAt int64
@@ -84,8 +83,7 @@ func (c *boardClient) onMessage(msg []byte) {
 		c.hasJoined = true
 		c.onWelcome()
 	case m.Type == wamp.Goodbye || m.Type == wamp.Abort:
-		c.wasUndecided = c.app.relay.mayEnd(c, &m)
-		if c.hasJoined && string(m.URI) != wamp.CloseSystemShutdown && !c.wasUndecided {
+		if c.hasJoined && string(m.URI) != wamp.CloseSystemShutdown && !c.app.relay.mayEnd(c, &m) {
 			w.reportViolation("authorizer: %v is ended with %s", c, msg)
 		}
 		c.conn.close()

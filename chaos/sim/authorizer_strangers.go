@@ -91,6 +91,9 @@ func (r *boardRelay) mayEnd(c *boardClient, m *codec.Message) bool {
 	return r.term > 0 && c.token != "" && bytes.Contains(m.Dict, []byte("could not confirm them in time"))
 }
 
+// mayHaveEnded reports whether a page may have got that GOODBYE, which it does not see if it has closed its connection first.
+func (r *boardRelay) mayHaveEnded(p *boardPage) bool { return r.term > 0 && p.conn.isClosed }
+
 func (p *boardPage) checkRelayedEvent(board string, term uint64) {
 	if r := p.app.access[boardKey{p.user, board}].removal; r != nil && r.strangerTerm != 0 && term > r.strangerTerm {
 		p.app.world.reportViolation("strangers: %v gets an event of %s in term %d, although %s was removed in term %d", p, board, term, p.user, r.strangerTerm)

@@ -150,7 +150,7 @@ func (p *boardPage) checkNote(reader *boardService, number uint64) {
 // outstanding describes something that the cluster still owes a page or the backend, or returns "".
 func (a *boardApp) outstanding() string {
 	for _, p := range a.pages {
-		if p.notesArrived < p.notesSent && !p.wasReset && !p.wasUndecided && !p.noteReader.conn.isClosed {
+		if p.notesArrived < p.notesSent && !p.wasReset && !a.relay.mayHaveEnded(p) && !p.noteReader.conn.isClosed {
 			return fmt.Sprintf("publication %d of %v has not arrived", p.notesArrived+1, p)
 		}
 		if p.conn.isClosed {
