@@ -105,6 +105,9 @@ func (f *follower) mustHaveReceived(h *pastHandler, e *historyEvent) bool {
 // node of an earlier attempt is no such fault, because the retry has to make up for it.
 func (f *follower) hadHealthyPaths(e *historyEvent, until int64) bool {
 	w, node := f.world, f.client.conn.site
+	if p := f.client.conn.process; w.plan.has(withStrangers) && (p == nil || p.hasExited || p.simNode.Realms().QuarantineNumber() > 0) {
+		return false // a fault between the node and a relay can quarantine the node, which then withholds the events of all peers
+	}
 	connections, from := e.connections, e.firstSentAt-defaultTolerances.faultRecovery
 	if f.worstFault(e.firstSentAt, until) == crashWithClosedSockets {
 		connections = connections[len(connections)-1:]
