@@ -87,7 +87,11 @@ func (sf *storageFeature) adjustParams(d *runParams) {
 
 func (sf *storageFeature) configure(p *process, c *simnode.Config) {
 	for len(sf.hosts) < len(sf.world.sites) {
-		sf.adoptSite(sf.nextZone())
+		zone := sf.nextZone()
+		if s := sf.world.sites[len(sf.hosts)]; s.isDuplicateNode { // it has a copy of the configuration, and peers know zones by node name
+			zone = sf.hosts[hostIndexOf(s.name)].zoneName
+		}
+		sf.adoptSite(zone)
 	}
 	sf.diskBackups[p.site] = sf.hostAt(p.site).disk.clone()
 	sf.configureStorage(p, c)
