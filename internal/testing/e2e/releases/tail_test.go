@@ -20,10 +20,16 @@ func TestReleaseTailNamesOlderNode(t *testing.T) {
 		events := e2e.Subscribe(t, e2e.Connect(t, client.Config{}, old.WS()), "com.news")
 		e2e.Subscribe(t, e2e.Connect(t, client.Config{}, current.WS()), "com.news")
 		tail := current.Tail()
-		tail.Await("n2", "missing", "it runs release "+r.Version)
+		receivers := "2 receivers"
+		if r.Before("0.7") {
+			receivers = "at least 1 receiver"
+			tail.Await("n2", "missing", "it runs release "+r.Version)
+		} else {
+			tail.Await("n2", "watching")
+		}
 		c.AwaitMesh()
 		e2e.Publish(t, e2e.Connect(t, client.Config{}, current.WS()), "com.news")
 		e2e.NextEvent(t, events)
-		tail.Await("com.news", "at least 1 receiver")
+		tail.Await("com.news", receivers)
 	})
 }
