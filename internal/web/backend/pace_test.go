@@ -215,8 +215,10 @@ func TestHangingRechecksDelayNoOtherUser(t *testing.T) {
 		}
 		for user := slowUsers; time.Now().Before(end); user++ {
 			began := <-time.After(700 * time.Millisecond)
-			if !succeeds(node, callOf(user, route.ForRecheck)) || !succeeds(node, callOf(user, route.ForRecheck)) || time.Since(began) > time.Second {
-				t.Fatalf("two rechecks of user %d have failed, or taken %v", user, time.Since(began))
+			for range 2 {
+				if !succeeds(node, callOf(user, route.ForRecheck)) || time.Since(began) > time.Second {
+					t.Fatalf("two rechecks of user %d have failed, or taken %v", user, time.Since(began))
+				}
 			}
 		}
 		if got := pool.hungRequests.Load(); got == 0 || got > 2*seconds {
