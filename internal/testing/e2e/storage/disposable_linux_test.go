@@ -155,6 +155,7 @@ func (pl *platform) startKeptTraffic() (finish func()) {
 			t.Fatal(err)
 		}
 		received.ExpectComplete("the page", "ticks", 1, published)
+		page.Close() // the test's cleanup kills the nodes, which would cause a notice
 	}
 }
 
