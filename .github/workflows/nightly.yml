@@ -33,6 +33,8 @@ jobs:
             command: make clients-random RUNS=1800 SEED=$(date +%s)
           - name: fuzzing
             command: make fuzz FUZZTIME=1m
+          - name: govulncheck
+            command: make vuln-check
     steps:
       - uses: actions/checkout@v5
         with:
