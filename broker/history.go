@@ -12,6 +12,9 @@ type HistoryEvent struct {
 	Topic  string
 	Filter Filter // the authid and authrole lists that restrict who may receive the event
 	Body   string // the event's other details and its payload, in an encoding that is opaque to this package
+
+	// Publisher is the ID of the publisher's session, or 0 if it is unknown.
+	Publisher uint64
 }
 
 // historyEventOverhead approximates an event's memory besides its strings: the struct and the references to it.
@@ -127,49 +130,6 @@ func (h *History) evictOverLimit() {
 		h.events[n] = nil
 	}
 	h.events = h.events[n:]
-}
-
-// MergeHistories returns the union of two replicas of a history, without duplicates. Events in both
-// replicas preserve their order in a. An event that is only in b is placed before the next event that
-// both have, which preserves both orders. The nodes' clocks differ, so timestamps decide only where
-// neither replica orders two events. Of two versions of an event, the one that excludes fewer authids remains.
-func MergeHistories(a, b []*HistoryEvent) []*HistoryEvent { return mergeHistories(a, b, true) }
-
-// mergeHistories implements MergeHistories. If byTime is false, it ignores timestamps: where neither replica orders two
-// events, the one from b comes first.
-func mergeHistories(a, b []*HistoryEvent, byTime bool) []*HistoryEvent {
-	indexInA := make(map[uint64]int, len(a))
-	for i, e := range a {
-		indexInA[e.ID] = i
-	}
-	inB := make(map[uint64]bool, len(b))
-	a = slices.Clone(a)
-	for _, e := range b {
-		inB[e.ID] = true
-		if i, both := indexInA[e.ID]; both && len(e.Filter.ExcludeAuthID) < len(a[i].Filter.ExcludeAuthID) {
-			a[i] = e
-		}
-	}
-	out := make([]*HistoryEvent, 0, max(len(a), len(b)))
-	nextInA, seen := 0, map[uint64]struct{}{} // the events in a[:nextInA] have already been appended to out
-	for _, e := range b {
-		i, both := indexInA[e.ID]
-		if _, twice := seen[e.ID]; twice {
-			continue
-		}
-		seen[e.ID] = struct{}{}
-		switch {
-		case !both:
-			for ; byTime && nextInA < len(a) && !inB[a[nextInA].ID] && a[nextInA].At < e.At; nextInA++ {
-				out = append(out, a[nextInA])
-			}
-			out = append(out, e)
-		case i >= nextInA:
-			out = append(out, a[nextInA:i+1]...)
-			nextInA = i + 1
-		}
-	}
-	return append(out, a[nextInA:]...)
 }
 
 // HistoryQuery selects events from a history. An event must meet all conditions that are set

@@ -211,3 +211,41 @@ func TestReplacedEventKeepsItsPlaceAndSurvivesAMerge(t *testing.T) {
 		}
 	}
 }
+
+// A new replica begins to get each publisher's events at another point, and interleaves them in its own way.
+func TestMergeKeepsTheOrderOfEachPublisher(t *testing.T) {
+	const publishers, eventsEach = 3, 6
+	rapid.Check(t, func(t *rapid.T) {
+		record := func(next, last [publishers]int) (events []*HistoryEvent) {
+			turns := slices.Repeat([]int{0, 1, 2}, eventsEach)
+			for at, p := range rapid.Permutation(turns).Draw(t, "arrivals") {
+				if next[p] <= last[p] {
+					events = append(events, &HistoryEvent{ID: uint64(10*(p+1) + next[p]), At: int64(at), Publisher: uint64(p + 1)})
+					next[p]++
+				}
+			}
+			return events
+		}
+		var firstOfNew, lastOfOld [publishers]int
+		for p := range publishers {
+			firstOfNew[p] = rapid.IntRange(1, eventsEach).Draw(t, "first")
+			lastOfOld[p] = rapid.IntRange(firstOfNew[p], eventsEach).Draw(t, "last")
+		}
+		older := record([...]int{1, 1, 1}, lastOfOld)
+		newer := record(firstOfNew, [...]int{eventsEach, eventsEach, eventsEach})
+		for _, pair := range [][2][]*HistoryEvent{{older, newer}, {newer, older}} {
+			merged := MergeHistories(pair[0], pair[1])
+			latest := map[uint64]uint64{}
+			for _, e := range merged {
+				if e.ID <= latest[e.Publisher] || len(merged) != publishers*eventsEach {
+					t.Fatalf("%s and %s give %s", namesOf(pair[0]), namesOf(pair[1]), namesOf(merged))
+				}
+				latest[e.Publisher] = e.ID
+			}
+			own := slices.DeleteFunc(merged, func(e *HistoryEvent) bool { return !slices.Contains(pair[0], e) })
+			if !slices.Equal(own, pair[0]) {
+				t.Fatalf("the merge changes %s to %s", namesOf(pair[0]), namesOf(own))
+			}
+		}
+	})
+}

@@ -16,7 +16,7 @@ func parseEvent(at int64, body string) *broker.HistoryEvent {
 		return nil
 	}
 	f.Filter.Sort()
-	return &broker.HistoryEvent{ID: f.ID, At: at, Topic: wamp.UnsafeString(f.URI), Filter: f.Filter, Body: body}
+	return &broker.HistoryEvent{ID: f.ID, At: at, Topic: wamp.UnsafeString(f.URI), Filter: f.Filter, Body: body, Publisher: f.From.Session}
 }
 
 // AppendEvents encodes events for another node.

@@ -29,6 +29,9 @@ type archive struct {
 	events  map[string][]string // by topic: PUBLISHER/NUMBER, each publisher's in order
 	states  []string            // the topics of retained events
 	revoked []string            // tokens
+
+	// unorderedTopic is the topic, if any, whose events have to be present exactly once, but in no particular order.
+	unorderedTopic string
 }
 
 // newArchive returns a cluster of a release that has not been started yet.
@@ -98,8 +101,12 @@ func (a *archive) expect(p *e2e.Node, when string) {
 		for _, e := range events {
 			got = append(got, e.Args[0])
 		}
-		slices.SortStableFunc(got, byPublisher)
-		slices.SortStableFunc(acknowledged, byPublisher)
+		order := byPublisher
+		if topic == a.unorderedTopic {
+			order = strings.Compare
+		}
+		slices.SortStableFunc(got, order)
+		slices.SortStableFunc(acknowledged, order)
 		if !slices.Equal(got, acknowledged) {
 			missing := slices.DeleteFunc(slices.Clone(acknowledged), func(value string) bool { return slices.Contains(got, value) })
 			t.Errorf("%s: %s has %d of %d events of %s, or another order. It lacks %q", when, p.Name, len(got), len(acknowledged), topic, missing)
@@ -167,6 +174,10 @@ func rollingUpgrade(t *testing.T, r e2e.Release) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c, a := newArchive(t, r, 3, s.realm, s.config)
+			if r.Before("0.7") || r.Version == "0.7" {
+				// These releases can swap two events of a publisher when they merge the copies of a history without per_topic.
+				a.unorderedTopic = "com.log"
+			}
 			if _, err := e2e.Build(); err != nil { // the publishers would fill the histories while it compiles
 				t.Fatal(err)
 			}
