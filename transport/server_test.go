@@ -75,6 +75,15 @@ func TestBadRequests(t *testing.T) {
 	}
 }
 
+// RFC 6455 requires a key of 16 bytes, but all releases accept any 24 characters, so clients may depend on that.
+func TestHandshakeKeyWithoutPadding(t *testing.T) {
+	c := connect(t, serve(t, Config{}, nil).Addrs()[0])
+	c.put([]byte(strings.Replace(handshake, "ZQ==", "ZQAA", 1))...)
+	if status, _ := c.response(); !strings.HasPrefix(status, "HTTP/1.1 101 ") {
+		t.Error(status)
+	}
+}
+
 func TestAddressKey(t *testing.T) {
 	key := func(s string) uint64 { k, _ := AddressKey(netip.MustParseAddr(s)); return k }
 	for _, s := range []string{"127.0.0.1", "127.9.9.9", "::1", "::ffff:127.0.0.1"} {
