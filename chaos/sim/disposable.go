@@ -243,9 +243,6 @@ func (r *platformRun) crashRepeatedly() {
 	for range 1 + w.random.IntN(3) {
 		x.start()
 		w.advanceRandomTime(0, 3*time.Second)
-		if !x.isServing() { // its replicas may not be established, so its peers cannot confirm that they have its last events
-			w.faultJournal.recordSevereFaultUntil(w.now)
-		}
 		w.counters.Crashes++
 		x.process.kill()
 		w.healthHistory.recordFaultLevels()
