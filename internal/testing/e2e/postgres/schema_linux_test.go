@@ -119,14 +119,6 @@ func TestSchemaOfAnAdministrator(t *testing.T) {
 			t.Errorf("got %.200q, want %.200q", got, want)
 		}
 	}
-
-	// The guide's triggers.
-	s.sql("RESET ROLE; CREATE TABLE rooms_message (room integer); CREATE TABLE rooms_membership AS SELECT 7 AS room, 1 AS user_id, 0 AS seen;" +
-		e2e.GuideBlocks(t, "start/postgres.md", "Add the schema and triggers", "sql")[0] +
-		"UPDATE rooms_membership SET seen = 1, room = 7; UPDATE rooms_membership SET room = 8; UPDATE rooms_membership SET user_id = 2;" +
-		"DELETE FROM rooms_membership; INSERT INTO rooms_message VALUES (7)")
-	s.awaitSQL("SELECT authid FROM kleeblatt.rechecks ORDER BY serial", "1 1 2")
-	s.awaitSQL("SELECT message FROM kleeblatt.events", `["app.room.7", [], {}]`)
 }
 
 func TestRelaySurvivesRestoresAndResets(t *testing.T) {

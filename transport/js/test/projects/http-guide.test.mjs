@@ -45,7 +45,7 @@ for (const {language, guide, files, command, project} of projects) {
     for (const name of ["backend.password", "token.secret"]) write(`deploy/secrets/${name}`, `\uFEFFthe ${name}: 100%25 secret, with spaces \r\n`);
     const cluster = await startNodes(t, project.directory);
     const withNodes = (/** @type {string} */ code) => code.replace(/http:\/\/127\.0\.0\.1:808(\d)\b/g, (_, node) => bridgeUrl(cluster.nodes[node]));
-    for (const [i, code] of codeBlocks(guide, language).entries()) write(files[i], withNodes(code));
+    for (const [i, file] of files.entries()) write(file, withNodes(codeBlocks(guide, language)[i]));
     const server = await project.start(t, ["bash", "-ec", `${withNodes(setUp)} PORT=${new URL(site).port}; ${command}`]);
     const openTab = (/** @type {{ticket: () => Promise<string>}} */ {ticket}) => open(t, {url: cluster.urls[2], auth: {ticket}});
     await server.wait(until(() => responds(site)));
