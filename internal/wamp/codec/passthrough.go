@@ -104,3 +104,16 @@ func (p Passthrough) Sealed(s wamp.Serializer) bool {
 	}
 	return false
 }
+
+// AheadMark is the last entry in the details of a retained event that the HTTP bridge gets ahead of the order of topics. The bridge
+// removes it. A publisher cannot set it, because its key is not a passthrough key.
+const AheadMark = `"ahead":true`
+
+// WithAheadMark returns a copy of passthrough options in JSON that ends with AheadMark.
+func WithAheadMark(p Passthrough) Passthrough {
+	raw := bytes.Clone(p.Raw)
+	if p.N > 0 {
+		raw = append(raw, ',')
+	}
+	return Passthrough{N: p.N + 1, Raw: append(raw, AheadMark...)}
+}

@@ -15,10 +15,10 @@ import (
 // version, POSITION is the router's position, and BODY is the following in base64url:
 //
 //	the join number and, unless that is 0, the member token
-//	the topics, each with its digest, its flags, its history count and the order of its presence state,
-//	    and, unless that order is 0, the digest of the state
+//	the topics, each with its digest, its flags, its history count and the order of its presence state;
+//	    then the digest of that state, unless the order is 0; then the cursor of its retained events, if a flag announces one
 //	the events seen since the position
-//	the events that must not be repeated as retained events
+//	the two lists of the retainedFilter
 //	a checksum of the user, the preceding fields and the position
 //
 // Clients store ids across upgrades of the router, so another format needs another version.
@@ -46,6 +46,7 @@ const (
 const (
 	historyIsStaleFlag = 1 << iota
 	hasRetainedFlag
+	hasRetainedCursorFlag
 	allTopicFlags = 1<<iota - 1
 )
 
@@ -57,7 +58,7 @@ type eventID struct {
 	memberToken [memberTokenBytes]byte
 	topics      []topicProgress
 	seen        []topicEvent
-	retained    []topicEvent // see retainedFilter
+	retained    retainedFilter
 	position    string
 }
 
@@ -69,6 +70,7 @@ type topicProgress struct {
 	historyCount   uint64 // the value of last for which the client has a history; 0 if it has none
 	historyIsStale bool   // a gap has followed that history
 	hasRetained    bool   // the client has all retained events
+	retainedCursor string // until then, it has those up to this topic; see keptTopic.cursorOf
 }
 
 // topicEvent is a publication id together with an index into eventID.topics.
@@ -115,7 +117,8 @@ func (e *eventID) appendBody(dst []byte) []byte {
 	for i := range e.topics {
 		dst = e.topics[i].appendTo(dst)
 	}
-	return appendTopicEvents(appendTopicEvents(dst, e.seen), e.retained)
+	dst = appendTopicEvents(dst, e.seen)
+	return appendTopicEvents(appendTopicEvents(dst, e.retained.ahead), e.retained.passed)
 }
 
 func (p *topicProgress) appendTo(dst []byte) []byte {
@@ -126,11 +129,17 @@ func (p *topicProgress) appendTo(dst []byte) []byte {
 	if p.hasRetained {
 		flags |= hasRetainedFlag
 	}
+	if p.retainedCursor != "" {
+		flags |= hasRetainedCursorFlag
+	}
 	dst = append(binary.BigEndian.AppendUint32(dst, p.topicDigest), flags)
 	dst = binary.AppendUvarint(dst, p.historyCount)
 	dst = binary.AppendUvarint(dst, p.stateOrder)
 	if p.stateOrder != 0 {
 		dst = binary.BigEndian.AppendUint32(dst, p.stateDigest)
+	}
+	if p.retainedCursor != "" {
+		dst = append(binary.AppendUvarint(dst, uint64(len(p.retainedCursor))), p.retainedCursor...)
 	}
 	return dst
 }
@@ -166,7 +175,8 @@ func parseEventID(text string, userDigest uint32) (eventID, bool) {
 		id.topics = append(id.topics, r.readTopic())
 	}
 	id.seen = r.readEvents(len(id.topics))
-	id.retained = r.readEvents(len(id.topics))
+	id.retained.ahead = r.readEvents(len(id.topics))
+	id.retained.passed = r.readEvents(len(id.topics))
 	if r.hasFailed || len(r.unread) > 0 || len(id.topics) == 0 {
 		return eventID{}, false
 	}
@@ -208,6 +218,9 @@ func (r *eventIDReader) readTopic() (p topicProgress) {
 	p.stateOrder = r.readNumber(maxEventIDNumber)
 	if p.stateOrder != 0 {
 		p.stateDigest = binary.BigEndian.Uint32(r.readBytes(4))
+	}
+	if flags&hasRetainedCursorFlag != 0 {
+		p.retainedCursor = string(r.readBytes(int(r.readNumber(uint64(len(r.unread))))))
 	}
 	return p
 }

@@ -11,13 +11,13 @@ const testUser = 7
 
 var sampleID = eventID{
 	joinNumber: 3, memberToken: [memberTokenBytes]byte{1, 2, 3}, position: "a-position",
-	topics:   []topicProgress{{topicDigest: 9, stateDigest: 5, stateOrder: 1 << 40, historyCount: 50, historyIsStale: true}, {topicDigest: 10, hasRetained: true}},
+	topics:   []topicProgress{{topicDigest: 9, stateDigest: 5, stateOrder: 1 << 40, historyCount: 50, historyIsStale: true}, {topicDigest: 10, hasRetained: true}, {topicDigest: 11, retainedCursor: "m"}},
 	seen:     []topicEvent{newTopicEvent(0, 1), newTopicEvent(1, maxPublicationID)},
-	retained: []topicEvent{newTopicEvent(1, 77)},
+	retained: retainedFilter{ahead: []topicEvent{newTopicEvent(1, 77)}, passed: []topicEvent{newTopicEvent(2, 78)}},
 }
 
 // sampleIDText must stay readable, because clients store ids across upgrades.
-const sampleIDText = "1.AwECAwAAAAAAAAAAAAIAAAAJATKAgICAgCAAAAAFAAAACgIAAAIAAAAAAAAAAQEgAAAAAAAAAQEAAAAAAABNj6w1LQ.a-position"
+const sampleIDText = "1.AwECAwAAAAAAAAAAAAMAAAAJATKAgICAgCAAAAAFAAAACgIAAAAAAAsEAAABbQIAAAAAAAAAAQEgAAAAAAAAAQEAAAAAAABNAQIAAAAAAABOmON5uQ.a-position"
 
 func TestEventIDFormat(t *testing.T) {
 	if text := string(sampleID.appendText(nil, testUser)); text != sampleIDText {

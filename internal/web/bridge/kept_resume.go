@@ -41,7 +41,7 @@ func (k *keptStream) subscribeAndResume(all []subscription, lastEventID string) 
 		t := &k.topics[i]
 		// An unusable id may have had any of the topics, so all of them need a gap notice.
 		isNew := lastEventID == "" || isUsable && !slices.Contains(successors, t)
-		k.onlyResumes = k.onlyResumes && !isNew && t.historyCount >= t.last
+		k.onlyResumes = k.onlyResumes && !isNew && t.historyCount >= t.last && !t.awaitsRetained()
 		granted[i] = resume.Granted[*keptTopic]{Key: t, SubscriptionID: t.id, IsNew: isNew}
 	}
 	k.recoverySession = k.recovery.Continue(checkpoint, granted)
@@ -77,13 +77,18 @@ func (k *keptStream) inheritProgress(previous *eventID) (successors []*keptTopic
 			}
 		}
 	}
-	for _, e := range previous.retained {
-		if t := successors[e.topicIndex()]; t != nil {
-			k.retained.add(newTopicEvent(t.index, e.publication()))
-		}
-	}
+	k.retained = retainedFilter{inheritEvents(previous.retained.ahead, successors), inheritEvents(previous.retained.passed, successors)}
 	k.chooseMemberToken(previous)
 	return successors
+}
+
+func inheritEvents(events []topicEvent, successors []*keptTopic) (inherited []topicEvent) {
+	for _, e := range events {
+		if t := successors[e.topicIndex()]; t != nil {
+			inherited = append(inherited, newTopicEvent(t.index, e.publication()))
+		}
+	}
+	return inherited
 }
 
 func (t *keptTopic) inherit(p topicProgress) {
@@ -94,8 +99,11 @@ func (t *keptTopic) inherit(p topicProgress) {
 	if t.stateDigest == p.stateDigest {
 		t.stateOrder = p.stateOrder
 	}
-	t.hasRetained = t.getRetained && p.hasRetained
-	t.skipsRetained = t.hasRetained
+	if t.getRetained {
+		t.hasRetained = p.hasRetained
+		t.retainedCursor = p.retainedCursor
+		t.defersRetained = true
+	}
 }
 
 // updateID copies the state of the recovery into k.id.
@@ -160,8 +168,8 @@ func (k *keptStream) reportGap(g *resume.Gap[*keptTopic]) {
 			continue
 		}
 		t.markHistoryStale()
-		if !k.hasResumed { // the retained events may have changed while the client was away
-			t.hasRetained = false
+		if !k.hasResumed && t.defersRetained { // the retained events may have changed while the client was away
+			k.retained.startOver(t)
 		}
 	}
 	// After a long absence, every worker of the cluster causes the same notice. The application cannot reload before the

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"kleeblatt/internal/wamp/codec"
 	"kleeblatt/internal/web/pipe"
 	"kleeblatt/internal/web/pool"
 )
@@ -205,5 +206,50 @@ func TestLargeHistoryWaitsForMemory(t *testing.T) {
 		time.AfterFunc(time.Second, other.Release)
 		s.send(`[50,4,{},[{"timestamp":"now","publication":10,"details":{},"args":["` + strings.Repeat("a", 2<<20) + `"]}]]`)
 		s.expectEvents("history")
+	})
+}
+
+func TestRetainedEventsContinueAfterTheCursor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const parameters = "&match=prefix&get_retained=true"
+		retained := func(n int, mark string) string {
+			return fmt.Sprintf(`[36,2,%d,{"topic":"a.%03d","retained":true%s}]`, n, n, mark)
+		}
+		sendUpTo := func(s *scriptedStream, last int) {
+			for n := 1; n <= last; n++ {
+				s.send(retained(n, ""))
+			}
+			<-time.After(maxResponseDelay)
+		}
+		messages := func(n int) string { return strings.TrimSpace(strings.Repeat("message ", n)) }
+
+		first := openScripted(t, parameters, "")
+		first.resume("null")
+		first.send(retained(250, ","+codec.AheadMark))
+		sendUpTo(first, 200)
+		if strings.Contains(first.expectEvents(messages(201)), codec.AheadMark) {
+			t.Error("the client sees the router's mark")
+		}
+
+		next := openScripted(t, parameters, first.lastID)
+		next.resume(`"p1"`)
+		next.expectRequest("get_retained")
+		sendUpTo(next, 300)
+		next.expectEvents(messages(99))
+
+		afterGap := openScripted(t, parameters, first.lastID)
+		afterGap.send(positionAfterGap)
+		afterGap.resume(`"p1"`)
+		afterGap.expectRequest("get_retained")
+		sendUpTo(afterGap, 300)
+		afterGap.expectEvents("gap " + messages(300))
+
+		refused := openScripted(t, parameters, first.lastID)
+		refused.resume(`"p1"`)
+		refused.expectRequest("get_retained")
+		refused.send(`[8,32,4,{},"wamp.error.authorization_failed"]`)
+		if <-refused.result == nil {
+			t.Error("the request has succeeded without the retained events")
+		}
 	})
 }
