@@ -156,6 +156,13 @@ func TestRequestsAreSignedAndShareAConnection(t *testing.T) {
 	}
 }
 
+func redirectTo(location string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Location", location)
+		w.WriteHeader(http.StatusSeeOther)
+	}
+}
+
 func TestResponses(t *testing.T) {
 	f := newFixture(t, 1)
 	for i, c := range []struct {
@@ -166,6 +173,9 @@ func TestResponses(t *testing.T) {
 		{respondWith(200, `{"error": "app.no", "kwargs": {"a":1}}`), "app.no", `[],{"a":1}`, ""},
 		{func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, wamp.ErrCanceled, "", "the connection failed"},
 		{respondWith(307, ``), wamp.ErrCanceled, "", "no redirects"},
+		{redirectTo("/signin;id=hidden?next=hidden#hidden"), wamp.ErrCanceled, "", "redirects to /signin; the node"},
+		{redirectTo("https://ann:hidden@sso.example/\u202e?hidden"), wamp.ErrCanceled, "", "redirects to https://sso.example/%E2%80%AE; the node"},
+		{redirectTo("?hidden"), wamp.ErrCanceled, "", "redirects to the same path; the node"},
 		{respondWith(201, `{"args": [true]}`), wamp.ErrCanceled, "", "status 201"},
 		{respondWith(403, `{"error": "app.hidden"}`), wamp.ErrCanceled, "", "status 403"},
 		{respondWith(503, `hidden`), wamp.ErrCanceled, "", "status 503"},

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/netip"
+	"net/url"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -152,13 +153,13 @@ func (s *sender) post(ctx context.Context, body []byte, traceHeader string) ([]b
 	}
 	defer response.Body.Close()
 	if response.StatusCode == http.StatusSwitchingProtocols { // ctx does not end the reading of such a body
-		return nil, statusError(response.StatusCode)
+		return nil, statusError(response)
 	}
 	// The body of an error is read too, so that the connection can be reused.
 	body, err = io.ReadAll(io.LimitReader(response.Body, int64(s.MaxResponseBytes)+1))
 	switch {
 	case response.StatusCode != http.StatusOK:
-		return nil, statusError(response.StatusCode)
+		return nil, statusError(response)
 	case err != nil:
 		return nil, fmt.Errorf("the response is incomplete: %w", err)
 	case len(body) > s.MaxResponseBytes:
@@ -167,15 +168,30 @@ func (s *sender) post(ctx context.Context, body []byte, traceHeader string) ([]b
 	return body, nil
 }
 
-func statusError(status int) error {
-	advice := ""
+func statusError(response *http.Response) error {
+	status, advice := response.StatusCode, ""
 	switch {
 	case status/100 == 3:
-		advice = "; the node follows no redirects, so configure the final URL"
+		advice = describeRedirect(response) + "; the node follows no redirects, so configure the final URL, or make the route need no login"
 	case status == http.StatusUnauthorized, status == http.StatusForbidden:
 		advice = "; check that the secrets and clocks match, and that the route needs no login or CSRF token"
 	}
 	return fmt.Errorf("the response has status %d instead of 200%s", status, advice)
+}
+
+// describeRedirect names the target of a redirect without its user, parameters, query and fragment, which may hold secrets.
+func describeRedirect(response *http.Response) string {
+	location := response.Header.Get("Location")
+	target, err := url.Parse(location)
+	if err != nil || location == "" {
+		return ""
+	}
+	path, _, _ := strings.Cut(target.Path, ";")
+	shown := url.URL{Scheme: target.Scheme, Host: target.Host, Path: path}
+	if shown == (url.URL{}) {
+		return " and redirects to the same path"
+	}
+	return fmt.Sprintf(" and redirects to %.120s", &shown) // URL.String escapes control characters
 }
 
 func describeConnectError(err error) string {

@@ -106,3 +106,16 @@ test("a procedure gets the call's details", async () => {
 test("an invalid entry fails when the handler is created", () => {
   for (const a of /** @type {any[]} */ ([true, {subscribe: true}, {subscribe: undefined}, {read: yes}])) assert.throws(() => live.handler({allow: {a}}), /TypeError: allow/);
 });
+
+test("an argument that is not a Request gets an error with the remedy", async () => {
+  const handler = live.handler({});
+  const request = new Request(url);
+  /** @type {[any, RegExp][]} */
+  const mistakes = [
+    [{request}, /takes a Request.*pass its request/],
+    [{req: {raw: request}}, /pass its req.raw/],
+    [{method: "POST", headers: {}}, /Express: pass new Request/],
+    [undefined, /type undefined/],
+  ];
+  for (const [value, message] of mistakes) await assert.rejects(handler(value), {name: "TypeError", message});
+});

@@ -22,6 +22,20 @@ async function invoke(procedures: NonNullable<HandlerOptions["procedures"]>, cal
   }
 }
 
+/** Checks the shape, because frameworks and test environments have Request classes of their own. */
+function isRequest(value: any): boolean {
+  return typeof value?.method === "string" && typeof value.headers?.get === "function" && typeof value.text === "function";
+}
+
+function describeNonRequest(value: any): string {
+  if (isRequest(value?.request)) return "an object that contains one: pass its request, as in ({request}) => handle(request)";
+  if (isRequest(value?.req?.raw)) return "a context that contains one: pass its req.raw";
+  if (isRequest(value?.raw)) return "an object that contains one: pass its raw";
+  const conversion = "pass new Request(url, {method, headers, body}) with the unparsed body, and send the Response that it returns";
+  if (value?.headers) return `a request of Node.js or of a framework such as Express: ${conversion}`;
+  return `a value of the type ${value === null ? "null" : typeof value}: ${conversion}`;
+}
+
 export function createHandler(settings: BackendOptions, options: HandlerOptions): (request: Request) => Promise<Response> {
   checkKeys("handler", options, ["allow", "procedures", "authenticate", "allowEmptyTicket", "onerror"]);
   const {allow = {}, procedures = {}, onerror = (error) => console.error("kleeblatt/server: the handler failed:", error)} = options;
@@ -57,6 +71,8 @@ export function createHandler(settings: BackendOptions, options: HandlerOptions)
   }
 
   return async (request) => {
+    // A caller that has no Request would probably ignore a Response too, so this mistake is thrown.
+    if (!isRequest(request)) throw new TypeError(`the handler takes a Request of the Fetch API, but got ${describeNonRequest(request)}`);
     if (request.method !== "POST") return new Response("use POST", {status: 405, headers: {Allow: "POST"}});
     try {
       const body = await verifiedBody(settings, request);
