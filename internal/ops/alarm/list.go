@@ -55,7 +55,7 @@ func (t *Tracker) Update(f Facts) (began, ended []Alarm) {
 			if n > maxAlarmsPerName {
 				return
 			}
-			if e := t.recordCondition(r, &x, f.Now); !e.isRaised && !f.Ending && f.Now.Sub(e.firstSeen) >= r.raiseAfter {
+			if e := t.recordCondition(r, &x, f.Now, f.IsDisposable); !e.isRaised && !f.Ending && f.Now.Sub(e.firstSeen) >= r.raiseAfter {
 				e.isRaised, e.Raised = true, f.Now
 				began = append(began, e.Alarm)
 			}
@@ -79,7 +79,7 @@ func (t *Tracker) Update(f Facts) (began, ended []Alarm) {
 }
 
 // recordCondition records that a condition holds now, and returns its trackedCondition, which it creates if necessary.
-func (t *Tracker) recordCondition(r *rule, x *condition, now time.Time) *trackedCondition {
+func (t *Tracker) recordCondition(r *rule, x *condition, now time.Time, isDisposable bool) *trackedCondition {
 	e := t.lookup(r.name, x.subject)
 	if e == nil {
 		since := x.since
@@ -87,6 +87,9 @@ func (t *Tracker) recordCondition(r *rule, x *condition, now time.Time) *tracked
 			since = now
 		}
 		a := Alarm{Name: r.name, About: x.subject, Severity: r.severity, Since: since, Remedy: r.remedyText}
+		if isDisposable && r.disposableRemedy != "" {
+			a.Remedy = r.disposableRemedy
+		}
 		e = &trackedCondition{Alarm: a, firstSeen: now}
 		t.entries = append(t.entries, e)
 		slices.SortFunc(t.entries, compareByUrgency)
