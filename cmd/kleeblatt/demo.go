@@ -83,7 +83,7 @@ func runDemo(ctx context.Context, args []string, io stdio) error {
 	} else if config.HasAdminTokens(&cfg) {
 		statusPage += " with the token in the setting admin_token"
 	} else if token, file, err := createAdminToken(); err != nil {
-		statusPage += fmt.Sprintf(" needs admin_token_file, because the demo cannot store a token: %v", err)
+		statusPage += fmt.Sprintf(" needs admin_token or admin_token_file, because the demo cannot store a token: %v", err)
 	} else {
 		defer os.Remove(file)
 		options = append(options, "--admin-token-file", file)

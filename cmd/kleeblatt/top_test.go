@@ -92,7 +92,7 @@ func TestCommandsExplainARefusedRequest(t *testing.T) {
 	}
 	clientPort := "http" + strings.TrimSuffix(strings.TrimPrefix(n.URLs()[0], "ws"), "/ws")
 	for address, want := range map[string]string{
-		n.AdminAddr():           "without admin_token_file",
+		n.AdminAddr():           "without admin_token or admin_token_file",
 		clientPort:              "not the admin port",
 		serve("", ""):           "not the admin port",
 		serve("", "<html>"):     "a kleeblatt node",

@@ -12,7 +12,7 @@ func (p *parser) validateAdminAndDrain() {
 	tokenForm := p.secretForm(adminTokenKey)
 	if checkHostPort(c.Admin) == nil && c.AdminGuarded() && (tokenForm == "" || c.Cert == "") {
 		p.addProblem(p.locationOf("admin", 0), "anyone who can reach %s could read the node's state: use 127.0.0.1, set "+
-			"--admin-token-file FILE and --cert FILE, or allow it with --insecure", c.Admin)
+			"--cert FILE and either admin_token or --admin-token-file FILE, or allow it with --insecure", c.Admin)
 	}
 	if tokenForm != "" && c.Insecure && checkHostPort(c.Admin) == nil && !isLoopback(c.Admin) {
 		p.addProblem(p.locationOf(tokenForm, 0), "with insecure, the token would be sent to %s unencrypted: remove "+

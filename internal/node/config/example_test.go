@@ -14,5 +14,5 @@ func ExampleParse() {
 	// 3 problems:
 	//   --relam: unknown flag; did you mean --realm?
 	//   --slow-consumer: "wait" is not one of disconnect, drop
-	//   --gossip: any node that can reach 10.0.0.1:7946 could join the cluster: set --cluster-key-file FILE, or allow it with --insecure
+	//   --gossip: any node that can reach 10.0.0.1:7946 could join the cluster: set cluster_key or --cluster-key-file FILE, or allow it with --insecure
 }

@@ -26,10 +26,10 @@ func (c *Config) ChangedForLater(other *Config) (keys []string) {
 		keys = append(keys, "link_cert")
 	}
 	if (c.ClusterKey == nil) != (other.ClusterKey == nil) {
-		keys = append(keys, "cluster_key_file")
+		keys = append(keys, clusterKeyForm(c, other))
 	}
 	if !bytes.Equal(c.Identity, other.Identity) {
-		keys = append(keys, "identity_file")
+		keys = append(keys, identityForm(c, other))
 	}
 	if !reflect.DeepEqual(c.adminTokens, other.adminTokens) {
 		keys = append(keys, adminTokenKey)
@@ -70,7 +70,7 @@ func (c *Config) ChangedByReload(other *Config) (keys []string) {
 		httpProceduresKey:     !reflect.DeepEqual(c.httpProcedures, other.httpProcedures),
 		postgresKey:           c.postgres != other.postgres,
 		"reload_keeps_grants": c.ReloadKeepsGrants != other.ReloadKeepsGrants,
-		"cluster_key_file": c.ClusterKey != nil && other.ClusterKey != nil &&
+		clusterKeyForm(c, other): c.ClusterKey != nil && other.ClusterKey != nil &&
 			(!bytes.Equal(c.ClusterKey, other.ClusterKey) || !slices.EqualFunc(c.AcceptedKeys, other.AcceptedKeys, bytes.Equal)),
 	} {
 		if changed {
@@ -124,4 +124,20 @@ func snakeCase(name string) string {
 		out = append(out, c)
 	}
 	return string(out)
+}
+
+// clusterKeyForm returns the key under which a change of the cluster key is reported.
+func clusterKeyForm(a, b *Config) string {
+	if len(a.ClusterKeyFile)+len(b.ClusterKeyFile) == 0 {
+		return clusterKeyKey
+	}
+	return clusterKeyKey + fileFormSuffix
+}
+
+// identityForm is like clusterKeyForm for the identity, which defaults to the cluster key.
+func identityForm(a, b *Config) string {
+	if a.IdentityFile+b.IdentityFile == "" && clusterKeyForm(a, b) == clusterKeyKey {
+		return identityKey
+	}
+	return identityKey + fileFormSuffix
 }

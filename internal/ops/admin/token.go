@@ -39,7 +39,7 @@ func (h *handler) requireToken(next http.HandlerFunc) http.HandlerFunc {
 func (h *handler) authorize(w http.ResponseWriter, r *http.Request) bool {
 	switch t := h.tokenOf(r); {
 	case h.loadTokens == nil:
-		http.Error(w, "without admin_token_file, this is available only to the node's OS user over the local socket: "+
+		http.Error(w, "without admin_token or admin_token_file, this is available only to the node's OS user over the local socket: "+
 			"run kleeblatt on the node's machine, with --admin NAME or without --admin", http.StatusNotFound)
 	case isCrossSite(r):
 		http.Error(w, "cross-site requests are not allowed", http.StatusForbidden)

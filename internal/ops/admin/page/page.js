@@ -91,9 +91,9 @@ function renderLogin(current, visible) {
   if (anchor.nextElementSibling !== form) anchor.after(form);
   byId("login-fields").hidden = !possible;
   setText(byId("login-reason"), possible
-    ? `Enter a token from the node's admin_token_file to ${locked() ? "view this node" : current.purpose}.` +
+    ? `Enter a token from the node's admin_token or admin_token_file to ${locked() ? "view this node" : current.purpose}.` +
       (guarded ? "" : " With make run or kleeblatt demo, open the link that it has printed.")
-    : `To ${current.purpose} on this page, set admin_token_file and restart the node. On the node's machine, kleeblatt top and the other admin commands need no token.`);
+    : `To ${current.purpose} on this page, set admin_token or admin_token_file and restart the node. On the node's machine, kleeblatt top and the other admin commands need no token.`);
   setText(byId("login-error"), rejected ? "The node rejected the token." : "");
 }
 
