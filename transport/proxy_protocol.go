@@ -154,7 +154,7 @@ func (l *loop) applyProxyHeader(c *conn, client clientAddr) {
 
 // logUntrustedProxy warns about a PROXY header from an untrusted address, and explains how to trust it.
 func (s *Server) logUntrustedProxy(from clientAddr) {
-	s.warnSampled("a client was refused: it sent a PROXY protocol header but is not in trusted_proxies", from, "", func() string {
+	s.reportRefusal("a client was refused: it sent a PROXY protocol header but is not in trusted_proxies", from, func() string {
 		return "a connection from " + from.host() + " was refused: it sent a PROXY protocol header, which is " +
 			"accepted only from trusted proxies. If this is your proxy, add its address to trusted_proxies " +
 			"(or --trusted-proxies)"
@@ -162,7 +162,7 @@ func (s *Server) logUntrustedProxy(from clientAddr) {
 }
 
 func (s *Server) logInvalidProxyHeader(from clientAddr, err error) {
-	s.warnSampled("a connection from a trusted proxy was closed: its PROXY header is invalid", from, "", func() string {
+	s.reportRefusal("a connection from a trusted proxy was closed: its PROXY header is invalid", from, func() string {
 		return "this node closed a connection from the trusted proxy " + from.host() +
 			" because its PROXY protocol header is invalid: " + err.Error()
 	})

@@ -137,7 +137,7 @@ func (l *loop) postponeHandshakeTimeout(c *conn) bool {
 
 func (s *Server) refuseHandshake(from clientAddr) {
 	s.handshakesRefused.Add(1)
-	s.warnSampled("a client was refused: too many TLS handshakes are waiting", from, "", func() string {
+	s.reportRefusal("a client was refused: too many TLS handshakes are waiting", from, func() string {
 		return fmt.Sprintf("this node is refusing clients: %d TLS handshakes are waiting for a CPU; add CPUs or nodes, "+
 			"or use an ECDSA certificate instead of RSA", s.handshakeQueue.maxWaiting)
 	})

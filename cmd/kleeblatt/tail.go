@@ -33,9 +33,9 @@ var tailCommand = &command{
 	argsSynopsis: "[--admin NODE] [--realm REALM] [--user AUTHID] [--payloads] [-o text|json] [PREFIX]",
 	summary:      "print the logins, refusals, publications and calls of the cluster",
 	help: `
-tail prints a line for each login, refusal, authorizer's decision, subscription, registration, publication and call on all
-nodes, until you press Ctrl-C. The columns are time, node, kind, realm, user, URI and outcome. PREFIX selects topics and
-procedures.
+tail prints a line for each login, refused handshake or request, authorizer's decision, recheck, subscribe, unsubscribe,
+registration, publication and call on all nodes, until you press Ctrl-C. The columns are time, node, kind, realm, user, URI
+and outcome. PREFIX selects topics and procedures.
 
 tail skips lines rather than slow the traffic. It reports that, and names the nodes that it cannot see.
 ` + nodeSelectionHelp,
@@ -66,7 +66,7 @@ func runTail(ctx context.Context, args []string, io stdio) error {
 		return err
 	}
 	query := url.Values{"realm": {*realm}, "user": {*user}, "prefix": args, "payloads": {strconv.FormatBool(*payloads)}}
-	return followTail(ctx, client, query, &tailPrinter{output: io.stdout, asJSON: bool(asJSON), widths: [...]int{2, 9, 6, 8, 16}})
+	return followTail(ctx, client, query, &tailPrinter{output: io.stdout, asJSON: bool(asJSON), widths: [...]int{2, 11, 6, 8, 16}})
 }
 
 // followTail prints lines until the context ends. Once it has been connected, it reconnects after a failure.

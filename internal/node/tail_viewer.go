@@ -36,6 +36,7 @@ func (n *Node) watchTail(ctx context.Context, f tail.Filter, send func([]admin.T
 	defer poller.Stop()
 	poller.Poll()
 	merger := tail.NewMerger()
+	merger.ShowsPayloads = f.Payloads
 	polls, outputs := time.Tick(tail.PollInterval), time.Tick(tailOutputInterval)
 	for {
 		select {

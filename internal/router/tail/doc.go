@@ -2,7 +2,7 @@
 //
 //	worker ─▶ Taps ─▶ section ─┐
 //	worker ─▶ Taps ─▶ section ─┼─▶ a node's report ─▶ Merger ─▶ Line
-//	bridge ─▶ Taps ─▶ section ─┘
+//	ports  ─▶ Taps ─▶ section ─┘
 //
 // The viewer's node sends a [Request] to all nodes every [PollInterval]. The request installs a tap on each worker or renews its
 // lease, and takes the tap's records. A viewer that disappears therefore needs no cleanup, and a new node needs no setup.

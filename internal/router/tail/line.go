@@ -14,6 +14,7 @@ const (
 	NoticeWatching = "watching" // the node's lines follow from now on
 	NoticeMissing  = "missing"  // the node cannot be watched
 	NoticeSkipped  = "skipped"  // some of the node's lines were skipped or lost
+	NoticeWarning  = "warning"  // the node does not serve the filter's realm
 )
 
 // Line is one line of the view. Its strings come from clients, and are not escaped.
@@ -89,6 +90,10 @@ func (p *Payload) format(t *codec.Transcoder) string {
 	case isWhole:
 		if text, err := t.Transcode(nil, p.Serializer, wamp.JSON, p.Payload, codec.LossUseNearestOrNull); err == nil {
 			return string(text)
+		}
+	default:
+		if text := codec.PreviewTruncated(p.Serializer, p.Raw[:min(len(p.Raw), maxPayloadBytes)]); len(text) > 0 {
+			return string(text) + "…"
 		}
 	}
 	return "(" + plural(p.Size, "byte") + " of " + p.Serializer.String() + ")"

@@ -30,11 +30,15 @@ const (
 	Delivery // a worker's share of the receivers of another worker's publication
 	Event    // the user of Filter.User has been sent an event
 	Call
+	Unsubscribe    // this kind and the following ones exist since 0.8
+	Recheck        // a session is being authorized again
+	RecheckRequest // a call of kleeblatt.user.recheck; User is its argument
 	numKinds
 )
 
 var kindNames = [numKinds]string{
 	"login", "leave", "refused", "ignored", "authorize", "subscribe", "register", "publish", "delivery", "event", "call",
+	"unsubscribe", "recheck", "recheck",
 }
 
 type kindSet uint64
@@ -50,7 +54,7 @@ type Record struct {
 	Action      string // the request that was refused or authorized
 	URI         string
 	Error       string // an error URI
-	Text        string // never contains a payload or a credential
+	Text        string // may quote a payload only if Error is set; see redactor
 	Duration    int64
 	Publication uint64
 	Fanout

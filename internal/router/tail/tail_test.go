@@ -112,11 +112,45 @@ func TestNodesThatCannotBeWatchedAreNamed(t *testing.T) {
 
 func TestLargePayloadsAreTruncated(t *testing.T) {
 	v := newView()
-	for _, s := range []wamp.Serializer{wamp.JSON, wamp.CBOR} {
-		_, p := codec.AppendPayload(nil, s, []any{strings.Repeat("y", 1<<20)}, nil)
+	for _, s := range []wamp.Serializer{wamp.JSON, wamp.MsgPack, wamp.CBOR} {
+		_, p := codec.AppendPayload(nil, s, []any{s.String() + strings.Repeat("y", 1<<20)}, nil)
 		v.a[0].Add(&Record{Kind: Publish, At: v.now, Payload: PayloadOf(s, p)})
 	}
-	v.expect(t, `["`+strings.Repeat("y", maxPayloadBytes-2)+"…", "bytes of cbor")
+	v.expect(t, `["json`+strings.Repeat("y", maxPayloadBytes-6)+"…", `["msgpackyyy`, `["cboryyy`)
+}
+
+func TestRecheckCountsSessionsOfAllNodes(t *testing.T) {
+	v := newView()
+	recheck := func(user, label string, sessions uint64) {
+		v.a[0].Add(&Record{Kind: RecheckRequest, At: v.now, User: user, Text: label})
+		for id := range sessions {
+			v.b[id%2].Add(&Record{Kind: Recheck, At: v.now, User: user, Session: id})
+		}
+	}
+	recheck("ann", "first", 3)
+	recheck("ann", "overlapping", 3)
+	recheck("Ann", "misspelled", 0)
+	v.poll(2)
+	recheck("ann", "later", 1)
+	v.poll(8)
+	recheck("ann", "lost", 1)
+	reportOf(v.now, &v.b)
+	v.expect(t, "recheck 3 sessions; first", "recheck 3 sessions; overlapping", "recheck 0 sessions: no session has this authid; misspelled",
+		"recheck 1 session; later", "at least 0 sessions; lost")
+}
+
+func TestErrorsOfTheCodecQuoteNoPayload(t *testing.T) {
+	_, unrepresentable := new(codec.Transcoder).TranscodePayload(nil, wamp.MsgPack, wamp.JSON, codec.Payload{N: 1, Raw: []byte("\x91\x81\xa8]private\xc1")})
+	malformed := new(codec.Parser).Parse(wamp.JSON, []byte(`[16,1,{},"a",[{"private":?}]]`), new(codec.Message))
+	x := newRedactor()
+	for _, err := range []error{unrepresentable, malformed} {
+		for _, showsPayloads := range []bool{false, true} {
+			text := x.textOf(&Record{Kind: Refused, Error: wamp.ErrInvalidArgument, Text: err.Error()}, showsPayloads)
+			if strings.Contains(text, "private") != showsPayloads {
+				t.Errorf("with payloads %v: %s", showsPayloads, text)
+			}
+		}
+	}
 }
 
 func FuzzReport(f *testing.F) {

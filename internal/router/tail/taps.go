@@ -29,7 +29,7 @@ const (
 	slowCallDelay = time.Second
 )
 
-// Taps holds the taps of one worker, or those of the bridge. The zero value has none.
+// Taps holds the taps of one worker, or those of the client ports. The zero value has none.
 type Taps struct {
 	taps    []*tap
 	scratch []byte

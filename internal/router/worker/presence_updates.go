@@ -96,6 +96,7 @@ func (r *presenceRooms) sendPresence(room *presenceRoom, members []*presenceMemb
 			continue
 		}
 		r.stats.EventsTooLarge++
+		r.worker.tail.beforeUnsubscribe(m.slot, room.subscriptionID, "revoked because the members do not fit in a message", wamp.ErrPayloadSizeExceeded)
 		r.removeMember(m, route.OpLeaveRoom)
 		r.worker.sendSubscriptionRevoked(m.slot, room.subscriptionID, wamp.ErrPayloadSizeExceeded)
 	}

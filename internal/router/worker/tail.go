@@ -2,6 +2,7 @@ package worker
 
 import (
 	"cmp"
+	"strconv"
 
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
@@ -144,6 +145,45 @@ func (t *tailRecorder) onGranted(kind tail.Kind, slot uint32, uri, policy string
 	if t.IsActive() {
 		r := t.recordOf(kind, slot, uri)
 		r.Text = policy
+		t.Add(&r)
+	}
+}
+
+// beforeUnsubscribe records the end of a subscription or membership, if the session holds it. reason is the URI of a revocation.
+func (t *tailRecorder) beforeUnsubscribe(slot uint32, id uint64, cause, reason string) {
+	if !t.IsActive() {
+		return
+	}
+	w := t.worker
+	s, _ := w.topicOf(id)
+	policy := s.match.String()
+	if w.presence.hasMembership(slot, id) {
+		policy = "presence"
+	} else if !w.subscribers.Has(id, broker.Slot(slot)) {
+		return
+	}
+	r := t.recordOf(tail.Unsubscribe, slot, s.topic)
+	r.Error = reason
+	r.Text = policy + ", " + cause
+	t.Add(&r)
+}
+
+// onQuery records the user whom a call of kleeblatt.user.recheck names, because the record of a meta call has no arguments.
+func (t *tailRecorder) onQuery(slot uint32, q *route.Query) {
+	if t.IsActive() && q.Kind == route.QueryRecheckUser {
+		r := t.recordOf(tail.RecheckRequest, slot, wamp.ProcedureRecheckUser)
+		r.Text = "requested by " + wamp.Quoted(r.User)
+		r.User = auth.LoggedAuthID(q.Name)
+		r.Session = 0
+		t.Add(&r)
+	}
+}
+
+// onRecheck records that kleeblatt.user.recheck has reached a session.
+func (t *tailRecorder) onRecheck(slot uint32) {
+	if t.IsActive() {
+		r := t.recordOf(tail.Recheck, slot, wamp.ProcedureRecheckUser)
+		r.Text = "authorizing session " + strconv.FormatUint(r.Session, 10) + " again"
 		t.Add(&r)
 	}
 }

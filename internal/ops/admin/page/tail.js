@@ -81,7 +81,7 @@ export function renderTail() {
 function toneOf({kind, error, receivers}) {
   if (kind === "refused" || error) return "critical sign";
   const unheard = receivers?.exact && receivers.sent + receivers.withheld === 0;
-  return unheard || ["ignored", "missing", "skipped"].includes(kind) ? "warning sign" : "";
+  return unheard || ["ignored", "missing", "skipped", "warning"].includes(kind) ? "warning sign" : "";
 }
 
 /** @param {Line} line */

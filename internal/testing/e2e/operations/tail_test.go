@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -30,7 +31,7 @@ users:
 http_procedures:
   - {realm: realm1, procedure: app.orders, url: "http://%s/?key=url-password", secret: "whsec_YSBzZWNyZXQgZm9yIHRoZSB0ZXN0IG9mIHRhaWwu"}
 roles:
-  backend: [{uri: app., match: prefix, allow: [call, register, publish, subscribe]}]
+  backend: [{uri: app., match: prefix, allow: [call, register, publish, subscribe]}, {uri: kleeblatt.user.recheck, allow: call}]
   user: [{uri: app., match: prefix, allow: [call, publish, subscribe]}]
   guest: {authorizer: app.authorize}
 `
@@ -112,6 +113,61 @@ func TestTailShowsTheCausesOfMistakes(t *testing.T) {
 	tail.Await("cannot see any node")
 }
 
+func TestTailShowsRefusedHandshakes(t *testing.T) {
+	n := startTailCluster(t, 1).Nodes[0]
+	tail := n.Tail("--realm", "realm1", "--user", "ann", "app.")
+	handshake := func(path, origin, upgrade string) {
+		request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+n.Client+path+"?token=private", nil)
+		request.Header = http.Header{
+			"Connection": {"Upgrade"}, "Upgrade": {upgrade}, "Origin": {origin},
+			"Sec-Websocket-Key": {"dGhlIHNhbXBsZSBub25jZQ=="}, "Sec-Websocket-Version": {"13"},
+		}
+		response, err := http.DefaultClient.Do(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+	}
+	const attempts = 20 // more than the log shows
+	for range attempts {
+		handshake("/ws", "https://shop.example", "websocket")
+	}
+	handshake("/socket&token=private", "", "websocket")
+	handshake("/ws", "", "")
+	handshake("/ws", "", "websocket")
+	tail.Await("refused", "handshake", "/socket", "use /ws", "from 127.")
+	tail.Await("refused", "handshake", "missing the header Upgrade")
+	tail.Await("refused", "handshake", "no common subprotocol")
+	if lines := strings.Count(tail.Log.String(), "handshake: origin https://shop.example"); lines != attempts {
+		t.Errorf("%d lines for %d refusals of an origin", lines, attempts)
+	}
+	tail.ExpectNone("private")
+}
+
+func TestTailShowsUnsubscribesAndRechecks(t *testing.T) {
+	c := startTailCluster(t, 2)
+	tail := c.Nodes[0].Tail("--user", "guest")
+	tail.Await("n2", "watching")
+	backend, guest := connectWithPassword(c.Nodes[0], "backend"), connectWithPassword(c.Nodes[1], "guest")
+	var isRemoved atomic.Bool
+	backend.Register(t.Context(), "app.authorize", nil, func(context.Context, *client.Invocation) (client.Payload, error) {
+		return client.Args(!isRemoved.Load()), nil
+	})
+	c.AwaitMesh()
+	e2e.Subscribe(t, guest, "app.room")
+	subscription, err := guest.Subscribe(t.Context(), "app.news", wamp.Exact, func(client.Event) {})
+	if err != nil {
+		t.Fatal(err)
+	}
+	subscription.Unsubscribe(t.Context())
+	isRemoved.Store(true)
+	e2e.Call(t, backend, wamp.ProcedureRecheckUser, "guest")
+	tail.Await("n2", "unsubscribe", "guest", "app.news", "by the client")
+	tail.Await("n1", "recheck", "guest", "session", `requested by "backend"`)
+	tail.Await("n2", "recheck", "guest", "authorizing session")
+	tail.Await("n2", "unsubscribe", "guest", "app.room", "revoked")
+}
+
 func TestTailShowsDecisionsAndCalls(t *testing.T) {
 	n := startTailCluster(t, 1).Nodes[0]
 	backend, guest := connectWithPassword(n, "backend"), connectWithPassword(n, "guest")
@@ -172,6 +228,10 @@ func TestTailProtectsPayloadsAndCredentials(t *testing.T) {
 	e2e.Call(t, ann, "app.authorize", "argument-password")
 	e2e.Call(t, ann, "app.works", "private argument")
 	e2e.Call(t, ann, "app.fails")
+	e2e.Call(t, ann, wamp.ProcedureRetainedClear, `call "quoted-password`)
+	e2e.Call(t, ann, wamp.ProcedureRetainedClear, "kleeblatt.reserved-password")
+	e2e.Call(t, ann, wamp.ProcedurePresenceList, 47114711471147)
+	e2e.Call(t, backend, wamp.ProcedureRecheckUser, token, "surplus-password", 47114711471147)
 	failLogin(n, token, "wrong-password")
 	failLogin(n, "Bearer "+token, "wrong-password")
 	failLogin(n, "eve\n\x1b[2J\u202e", "wrong-password")
@@ -191,7 +251,9 @@ func TestTailProtectsPayloadsAndCredentials(t *testing.T) {
 		tail.Await("backend", "POST /publish", "status 401")
 		tail.Await("backend", "args must be a list", "status 400")
 		tail.Await("backend", "unknown key", "data")
-		tail.ExpectNone("-password", "eyJ", "\x1b", "\u202e")
+		tail.Await(wamp.ProcedurePresenceList, "argument 1 is …; it must be a URI")
+		tail.Await(wamp.ProcedureRecheckUser, "ignored argument 2")
+		tail.ExpectNone("-password", "47114711471147", "eyJ", "\x1b", "\u202e")
 	}
 
 	testutil.WriteFile(t, tokens, "anna read-only "+e2e.DebugFull+"\n")
@@ -208,7 +270,8 @@ func TestTailFilters(t *testing.T) {
 	e2e.Publish(t, cat, "app.a")
 	e2e.Publish(t, cat, "app.b")
 	byRealm.Await("other", "app.a", "0 receivers")
-	byRealm.ExpectNone("realm1")
+	byRealm.ExpectNone("realm1", "warning")
+	n.Tail("--realm", "Other").Await("warning", `unknown realm "Other"`)
 	byUser.Await("event", "ann", "app.a")
 	byUser.ExpectNone("bob")
 	byPrefix.Await("app.b")
