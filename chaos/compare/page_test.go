@@ -10,7 +10,6 @@ import (
 
 	"kleeblatt/chaos/internal/blocks"
 	"kleeblatt/internal/testing/golden"
-	"kleeblatt/internal/testing/stats"
 )
 
 // WritePage replaces the tables and the summary, and leaves the rest of the page unchanged.
@@ -78,74 +77,9 @@ func publishedBlocks(t *testing.T) map[string]string {
 		contents["conditions"] += fmt.Sprintf(" on %d CPUs (%s)", m.Processors, m.Model)
 	}
 	contents["conditions"] += "."
-	contents["headline"] = headline(j, journals[connectionsName], journals["node"])
+	contents["headline"] = appHeadline(j)
+	contents["headline-routing"] = routingHeadline(j, journals[connectionsName], journals["node"])
 	return contents
-}
-
-// headline returns the table of README.md: the medians of the paired ratios to the rivals, with the losses in bold. It
-// leaves out the parts that are not from the commit of the part app.
-func headline(app, connections, node *journal) string {
-	cell := func(ratios []float64) string {
-		if len(ratios) == 0 {
-			return absent
-		}
-		text := twoDecimals(stats.Median(ratios))
-		if strings.HasPrefix(text, "0.") {
-			return "**" + text + "**"
-		}
-		return text
-	}
-	var rows [][]string
-	add := func(what, rival string, alone, cluster []float64) {
-		if len(alone) > 0 {
-			rows = append(rows, []string{what, strings.Fields(rival)[0], cell(alone), cell(cluster)})
-		}
-	}
-	rival := appRival(app.results)
-	for _, r := range appRows(app.results) {
-		add(r.what, rival, appRatios(app.results, 1, r.alone), appRatios(app.results, appRivalNodes, r.cluster))
-	}
-	idleCPU := func(server string) map[int]float64 { return valuesByRound(app.results, appPings, server, 1) }
-	add("idle page", rival, ratios(idleCPU(rival), idleCPU(oneNode.name)), nil)
-	if connections.Commit == app.Commit {
-		deliveries := func(server string) map[int]float64 {
-			return valuesByRound(connections.results, connectionsName, server, 0)
-		}
-		for _, rival := range measuredServers(connections.results, connectionsName)[1:] {
-			add("18,000 clients in rooms", rival, ratios(deliveries(oneNode.name), deliveries(rival)), nil)
-			paired := func(w row) []float64 {
-				return ratios(rounds(node.results, w.what, oneNode.name, perSecond), rounds(node.results, w.what, rival, perSecond))
-			}
-			add("fan-out to 100", rival, paired(fanOutRow), nil)
-			add("100 pairs", rival, paired(pairsRow), nil)
-			add("calls", rival, paired(callsRow), nil)
-		}
-	}
-	return blocks.Table([]string{fmt.Sprintf("workload (`%.8s`)", app.Commit), "rival", nodeCount(1), nodeCount(appRivalNodes)}, rows)
-}
-
-func TestHeadlineHasPairedRatiosOfOneCommit(t *testing.T) {
-	var app, connections journal
-	record := func(j *journal, what, server string, rates ...float64) {
-		for round, rate := range rates {
-			values := slices.Repeat([]float64{rate}, appValueCount)
-			j.results = append(j.results, Result{Round: round + 1, What: what, Program: server, Values: &values})
-		}
-	}
-	record(&app, appLoad(1), "kleeblatt", 12, 30, 36) // the ratio of the medians is 1.5
-	record(&app, appLoad(1), "Centrifugo 6", 10, 20, 30)
-	record(&app, appLoad(3), "kleeblatt", 1)
-	record(&app, appLoad(3), "Centrifugo 6", 2)
-	record(&connections, connectionsName, "kleeblatt", 4)
-	record(&connections, connectionsName, "Bun 1", 5)
-	got := headline(&app, &connections, &journal{})
-	if !strings.Contains(got, "| page close | Centrifugo | 1.20 | **0.50** |") || !strings.Contains(got, "| Bun | **0.80** | – |") {
-		t.Errorf("got:\n%s", got)
-	}
-	connections.Commit = "other"
-	if got := headline(&app, &connections, &journal{}); strings.Contains(got, "Bun") {
-		t.Errorf("the table has two commits:\n%s", got)
-	}
 }
 
 // TestSectionKeepsOtherSummaries: rewriting one table leaves the commit of the others as it is.
