@@ -143,7 +143,8 @@ const (
 `
 	nginxCommands = `  cp nginx.conf /etc/nginx/conf.d/kleeblatt.conf
   sed -i 's/worker_connections 768;/worker_connections 16000;/' /etc/nginx/nginx.conf
-  grep -q ^worker_rlimit_nofile /etc/nginx/nginx.conf || echo 'worker_rlimit_nofile 20000;' >>/etc/nginx/nginx.conf
+  grep -q ^worker_rlimit_nofile /etc/nginx/nginx.conf ||
+    echo 'worker_rlimit_nofile 20000;' >>/etc/nginx/nginx.conf
   nginx -s reload
 `
 )

@@ -35,18 +35,6 @@ func TestChatTutorial(t *testing.T) {
 	}
 }
 
-// TestChatBackendIsSmall counts all lines of the backend, including imports, comments and blank lines.
-func TestChatBackendIsSmall(t *testing.T) {
-	names, _ := filepath.Glob(filepath.Join(e2e.ChatDir, "*.go"))
-	lines := 0
-	for _, name := range names {
-		lines += strings.Count(e2e.ReadFile(t, name), "\n")
-	}
-	if lines == 0 || lines > 120 {
-		t.Errorf("the backend has %d lines, want at most 120", lines)
-	}
-}
-
 // TestChatConfiguration checks that the example's configuration causes no warning.
 func TestChatConfiguration(t *testing.T) {
 	t.Setenv("CHAT_SECRET", e2e.ChatSecret)

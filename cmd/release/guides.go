@@ -13,7 +13,8 @@ import (
 var guidePages = []string{
 	"start/wamp.md", "start/installation.md", "start/production.md", "start/postgres.md", "start/board-tutorial.md",
 	"start/nextjs.md", "start/django.md", "start/http-backend.md", "clients/javascript-server.md", "clients/python-server.md",
-	"clients/javascript.md", "clients/react.md", "clients/python.md", "clients/python-web.md", "clients/http-bridge.md",
+	"clients/javascript.md", "clients/react.md", "clients/vue-svelte.md",
+	"clients/python.md", "clients/python-web.md", "clients/http-bridge.md",
 	"build/sync.md", "build/pubsub.md", "build/calls.md", "build/http-procedures.md", "build/recovery.md", "build/presence.md", "build/history.md",
 	"build/retained-events.md", "build/streams.md", "build/ai-sdk.md", "build/outbox.md", "build/serialization.md",
 	"build/tracing.md", "build/testing-applications.md",

@@ -11,22 +11,42 @@ async function ticket() {
   return response.text();
 }
 
+/** @param {import("kleeblatt").Status} status */
+function onstatus(status) {
+  if (status.error instanceof SignedOut) {
+    view.signOut(status.error.args[0]);
+  } else {
+    view.showStatus(status);
+  }
+}
+
 // Each tab starts at a random node, which spreads the load.
 const first = Math.floor(Math.random() * me.nodes.length);
-const session = await connect([...me.nodes.slice(first), ...me.nodes.slice(0, first)], {
+const urls = [...me.nodes.slice(first), ...me.nodes.slice(0, first)];
+const session = await connect(urls, {
   realm: `tenant.${me.tenant}`,
   auth: {ticket},
   wait: true,
-  onstatus: (status) => (status.error instanceof SignedOut ? view.signOut(status.error.args[0]) : view.showStatus(status)),
+  onstatus,
 });
 
-/** Shows the last 50 messages of a topic, and then the new ones. @param {string} topic @param {view.Panel} panel */
+/**
+ * Shows the last 50 messages of a topic, and then the new ones.
+ * @param {string} topic
+ * @param {view.Panel} panel
+ */
 function follow(topic, panel) {
-  return session.subscribe(topic, ({args, details}) => panel.addMessage(details.publisher_authid, args[0], details.timestamp), {
-    last: 50,
-    keep: true,
-    ongap: ({complete}) => complete || panel.addNotice("Some messages may be missing here."),
-  });
+  /** @param {import("kleeblatt").Event} event */
+  function showMessage({args, details}) {
+    panel.addMessage(details.publisher_authid, args[0], details.timestamp);
+  }
+
+  /** @param {import("kleeblatt").Gap} gap */
+  function showGap({complete}) {
+    if (!complete) panel.addNotice("Some messages may be missing here.");
+  }
+
+  return session.subscribe(topic, showMessage, {last: 50, keep: true, ongap: showGap});
 }
 
 /** @param {string} topic @param {string} text */
@@ -48,7 +68,11 @@ async function joinRoom(name) {
   return session.presence(topic, (members) => panel.showMembers(members), {state: {away: false}});
 }
 
-const inboxOf = (/** @type {string} */ name) => `chat.inbox.${uriComponent(name)}`;
+/** @param {string} name */
+function inboxOf(name) {
+  return `chat.inbox.${uriComponent(name)}`;
+}
+
 const inbox = view.addInbox({onsend: (text, to) => send(inboxOf(to), text)});
 await follow(inboxOf(me.name), inbox);
 

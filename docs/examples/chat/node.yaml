@@ -13,7 +13,10 @@ jwt:
 unlisted_roles: refuse
 roles:
   member:
-    - &use_rooms {template: "chat.room.{claim.rooms}", allow: [subscribe, publish], disclose: publisher}
+    - &use_rooms
+      template: "chat.room.{claim.rooms}"
+      allow: [subscribe, publish]
+      disclose: publisher
     - &read_own_inbox {template: "chat.inbox.{authid}", allow: subscribe}
     - &write_any_inbox {uri: chat.inbox., match: prefix, allow: publish, disclose: publisher}
   moderator:

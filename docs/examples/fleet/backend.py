@@ -40,7 +40,8 @@ def ingest(reading: object) -> None:
                     (call.caller_authid, call.key, time, kwh),
                 )
         case _:
-            raise kleeblatt.Rejected("a reading must come from an outbox, and have the floats time and kwh")
+            reason = "a reading must come from an outbox, and have the floats time and kwh"
+            raise kleeblatt.Rejected(reason)
 
 
 @session.procedure("fleet.firmware", invoke="roundrobin", resumable=True)

@@ -18,7 +18,8 @@ HOME = Path(NAME)
 
 nodes = os.environ["FLEET_NODES"].split()
 random.shuffle(nodes)  # spreads the fleet over the nodes
-session = kleeblatt.Session(nodes, auth=kleeblatt.Cryptosign((HOME / "key").read_text(), authid=NAME), background=True)
+auth = kleeblatt.Cryptosign((HOME / "key").read_text(), authid=NAME)
+session = kleeblatt.Session(nodes, auth=auth, background=True)
 config: dict[str, Any] = {"interval": 5, "firmware": None}
 
 

@@ -1,4 +1,7 @@
-"""One replica of the backend. It streams the model's answers, and finishes them before it exits on SIGTERM."""
+"""One replica of the backend.
+
+It streams the model's answers, and finishes them before it exits on SIGTERM.
+"""
 
 import asyncio
 import logging

@@ -10,7 +10,12 @@ export function Assistant({board}: {board: number}) {
   const id = `board-${board}`;
   const saved: UIMessage[] = JSON.parse(sessionStorage.getItem(id) ?? "[]");
   const transport = new KleeblattChatTransport({session, procedure: "app.api.chat", body: {board}});
-  const {messages, sendMessage, status, error} = useChat({id, transport, messages: saved, resume: true});
+  const {messages, sendMessage, status, error} = useChat({
+    id,
+    transport,
+    messages: saved,
+    resume: true,
+  });
   const busy = status === "submitted" || status === "streaming";
 
   // After a reload the transport replays the unfinished answer, so only the messages before it are saved.

@@ -15,7 +15,9 @@ export function Cursors({board, user, children}: {board: number; user: string; c
   const unsent = useRef<Position>(undefined);
   const {members} = usePresence(`app.board.${board}`);
 
-  useEvents<Position>(topic, ({args, details}) => setCursors((all) => new Map(all).set(details.publisher_authid, args)));
+  useEvents<Position>(topic, ({args, details}) => {
+    setCursors((all) => new Map(all).set(details.publisher_authid, args));
+  });
 
   function send(position: Position) {
     if (!unsent.current) setTimeout(flush, sendInterval);

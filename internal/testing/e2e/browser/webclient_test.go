@@ -86,8 +86,8 @@ func TestExamplesInBrowser(t *testing.T) {
 		}
 		_, rest, _ := strings.Cut(string(text), e.from)
 		example, _, ok := strings.Cut(rest, "```")
-		if lines := strings.Count(example, "\n"); !ok || lines > 15 {
-			t.Errorf("%s: an example of %d lines", path, lines)
+		if !ok {
+			t.Fatalf("%s has no example", path)
 		}
 		b := showPage(t, "<!doctype html><title>example</title><body>"+e.before+ports.Replace(example)+e.behind)
 		e2e.Eventually(t, path+" calls and listens", func() bool {

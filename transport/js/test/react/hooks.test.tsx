@@ -9,7 +9,7 @@ import {get} from "svelte/store";
 import {describe, expect, expectTypeOf, onTestFinished, test, vi} from "vitest";
 import {effectScope} from "vue";
 import {backend, cluster, data, eventually, isSubscribed, mount, publish, statuses, tokenFor, uniqueUri, useAll, useNode, values} from "./helpers";
-// manual.mjs extracts these four modules from docs/clients/react.md.
+// manual.mjs extracts these four modules from docs/clients/react.md and docs/clients/vue-svelte.md.
 import {App} from "./manual/setup";
 import {syncedStore} from "./manual/svelte";
 import {useInvalidation} from "./manual/tanstack";
