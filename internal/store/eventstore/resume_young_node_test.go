@@ -119,3 +119,21 @@ func TestCrashBeforeConfirmingCausesOneNotice(t *testing.T) {
 	slices.Sort(sub.gaps)
 	sub.has("", "crashed a t,u", "no_start a u")
 }
+
+// c learns of a's crash only when it meets b, after the client has subscribed.
+func TestCrashBeforeTheFirstSessionIsNotReplayed(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	w.subscriber("b", "t")
+	w.session("a", 0).publish("t", 1)
+	w.Kill(w.node("a"))
+	w.Advance(5 * time.Second)
+	w.addYoung("c")
+	sub := w.subscriber("c", "t")
+	w.introduce("c", "b")
+	w.Advance(5 * time.Second)
+	w.session("b", 0).publish("t", 2)
+	sub.connect("b")
+	w.Advance(5 * time.Second)
+	sub.has("2")
+}
