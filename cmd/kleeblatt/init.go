@@ -78,6 +78,8 @@ func runInit(_ context.Context, args []string, io stdio) error {
 	}
 	if o.Postgres {
 		printPostgresSteps(io.stdout, "for the nodes")
+		fmt.Fprintf(io.stdout, "A systemd service does not see your shell's variables. For it, save the URL in secrets/database.url,\n"+
+			"and replace \"env: DATABASE_URL\" with \"file: secrets/database.url\" in %s.\n", scaffold.ConfigFile)
 	}
 	fmt.Fprintf(io.stdout, "\nCheck the configuration:\n  cd %s\n  kleeblatt check %s\n", quotePath(dir), scaffold.ConfigFile)
 	fmt.Fprintf(io.stdout, "\nFor development, run three nodes in one terminal:\n  kleeblatt demo --config %s\n", scaffold.ConfigFile)
