@@ -26,6 +26,9 @@
 //	shutdown*.go       graceful shutdown and its handover
 //	report.go          the snapshot for internal/ops/telemetry
 //
+// Cluster itself connects the tables, gossip and the peers. A feature with state of its own, such as storage or quarantine, is a
+// separate type, and parts.go passes it the things that it depends on.
+//
 // Cluster.Turn defines the order of the steps within one loop iteration. Table changes are sent ahead of the messages
 // that depend on them.
 //

@@ -9,7 +9,7 @@ const (
 )
 
 // Partitioned returns the peers that were last published as cut off.
-func (c *Cluster) Partitioned() []string { return c.publishedPartition.unreachableNames }
+func (c *Cluster) Partitioned() []string { return c.metaEvents.publishedPartition.unreachableNames }
 
 // Kept returns the number of entries that stay in the tables although gossip has withdrawn them.
 func (m *Member) Kept() int {

@@ -13,37 +13,45 @@ type addressBook interface {
 	MergeForgotten(encoded []byte) (removed []string)
 }
 
-// forgetAddress stops contacting a lost node, and reports whether its address was known.
-func (c *Cluster) forgetAddress(name string) bool {
-	c.stopDialing(name)
-	book := c.membership.addressBook
+// forgottenAddresses makes all nodes stop contacting the nodes that were forgotten.
+type forgottenAddresses struct {
+	*environment
+	peers *peerTable
+
+	book addressBook // nil unless the Advertiser implements it
+}
+
+// forget stops contacting a lost node, and reports whether its address was known.
+func (a *forgottenAddresses) forget(name string) bool {
+	a.stopDialing(name)
+	book := a.book
 	return book != nil && book.Forget(name)
 }
 
-func (c *Cluster) stopDialing(name string) {
-	if m := c.Member(name); m != nil && !m.isAlive {
+func (a *forgottenAddresses) stopDialing(name string) {
+	if m := a.peers.get(name); m != nil && !m.isAlive {
 		m.link.StopDialing()
 	}
 }
 
-// shareForgottenNodes sends the forgotten nodes to a peer that has become reachable, because it may have missed the command.
-func (c *Cluster) shareForgottenNodes(to string) {
-	book := c.membership.addressBook
+// shareWith sends the forgotten nodes to a peer that has become reachable, because it may have missed the command.
+func (a *forgottenAddresses) shareWith(to string) {
+	book := a.book
 	if book == nil {
 		return
 	}
 	book.MarkReachable(to)
 	if list := book.Forgotten(); list != nil {
-		c.Call(to, wire.RequestForgetAddresses, list, peer.RequestTimeout, func([]byte, error) {})
+		a.peers.call(to, wire.RequestForgetAddresses, list, peer.RequestTimeout, func([]byte, error) {})
 	}
 }
 
-func (c *Cluster) serveForgetAddresses(_ string, body []byte, respond func([]byte, bool)) {
-	book := c.membership.addressBook
+func (a *forgottenAddresses) serve(_ string, body []byte, respond func([]byte, bool)) {
+	book := a.book
 	if book != nil {
 		for _, name := range book.MergeForgotten(body) {
-			c.log.Info("a node was forgotten while this one was absent, so its address is no longer contacted", "node", name)
-			c.stopDialing(name)
+			a.log.Info("a node was forgotten while this one was absent, so its address is no longer contacted", "node", name)
+			a.stopDialing(name)
 		}
 	}
 	respond(nil, book != nil)

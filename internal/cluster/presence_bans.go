@@ -4,8 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"kleeblatt/broker"
-	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/router/tables"
 	"kleeblatt/internal/store/revocation"
@@ -23,6 +21,12 @@ const (
 
 // recentBans are the revocations of users that this node has learned within banReapplyDuration.
 type recentBans struct {
+	*environment
+	peers         *peerTable
+	readiness     *readinessState
+	directory     *tables.Directory
+	presenceRooms *tables.Rooms
+
 	list            []recentBan
 	nextApplyAt     int64 // when the revoked users are next removed from presence; 0 if there are none
 	earliestApplyAt int64 // the earliest time at which a new revocation may trigger another removal pass
@@ -33,21 +37,20 @@ type recentBan struct {
 	expiresAt int64
 }
 
-// addBans removes revoked users from the presence lists. It ignores revocations until the node serves clients, because
+// add removes revoked users from the presence lists. It ignores revocations until the node serves clients, because
 // a joining node receives old revocations and has no disconnected users in their grace period.
-func (c *Cluster) addBans(entries []revocation.Entry) {
-	b, now := &c.presence.bans, c.Now()
+func (b *recentBans) add(entries []revocation.Entry) {
+	now := b.Now()
 	for _, e := range entries {
-		if e.Kind == revocation.User && c.readiness.isServing {
+		if e.Kind == revocation.User && b.readiness.isServing {
 			b.list = append(b.list, recentBan{e.Key, now + banReapplyDuration})
 			b.nextApplyAt = max(now, b.earliestApplyAt)
 		}
 	}
-	c.tickBans(now)
+	b.tick(now)
 }
 
-func (c *Cluster) tickBans(now int64) {
-	b := &c.presence.bans
+func (b *recentBans) tick(now int64) {
 	if !machine.IsDue(b.nextApplyAt, now) {
 		return
 	}
@@ -58,23 +61,17 @@ func (c *Cluster) tickBans(now int64) {
 		}
 		bans[ban.Realm][ban.ID] = true
 	}
-	unreachable := c.unreachablePeers()
-	c.directory.Ban(bans, unreachable)
-	c.presenceRooms.Ban(bans, unreachable, now)
+	unreachable := b.peers.unreachable()
+	b.directory.Ban(bans, unreachable)
+	b.presenceRooms.Ban(bans, unreachable, now)
 
-	list := slices.DeleteFunc(b.list, func(ban recentBan) bool { return now >= ban.expiresAt })
-	*b = recentBans{}
-	if len(list) > 0 {
-		*b = recentBans{list: list, nextApplyAt: now + banReapplyInterval, earliestApplyAt: now + minBanApplySpacing}
+	b.list = slices.DeleteFunc(b.list, func(ban recentBan) bool { return now >= ban.expiresAt })
+	if len(b.list) == 0 {
+		b.list = nil
+		b.nextApplyAt = 0
+		b.earliestApplyAt = 0
+		return
 	}
-}
-
-// unreachablePeers returns the peers that may have sessions, but are not reachable.
-func (c *Cluster) unreachablePeers() (nodes broker.NodeSet) {
-	for m := range c.Members {
-		if m.state != gossip.Reachable && m.state != gossip.Buried {
-			nodes.Add(uint8(m.slot))
-		}
-	}
-	return nodes
+	b.nextApplyAt = now + banReapplyInterval
+	b.earliestApplyAt = now + minBanApplySpacing
 }

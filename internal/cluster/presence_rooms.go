@@ -8,13 +8,6 @@ import (
 	"kleeblatt/internal/router/worker"
 )
 
-// presenceState is the cluster loop's state for presence, besides the directory and the topics' member lists
-// (tables.Rooms).
-type presenceState struct {
-	bans        recentBans
-	recentUsers recentUsersFetch
-}
-
 // Rooms returns the presence members of all topics, for queries.
 func (c *Cluster) Rooms() *tables.Rooms { return c.presenceRooms }
 
@@ -45,10 +38,10 @@ func (c *Cluster) flushRooms(now int64) {
 type roomsHost struct{ *Cluster }
 
 func (h roomsHost) ClusterTimeMillis() uint64 {
-	return uint64(max(h.config.WallMillis(), h.updateExpiryClock(), 0))
+	return uint64(max(h.config.WallMillis(), h.clock.updateExpiryClock(), 0))
 }
 
 func (h roomsHost) AnyPeerUnreachable() bool {
-	nodes := h.unreachablePeers()
+	nodes := h.peers.unreachable()
 	return !nodes.Empty()
 }

@@ -8,6 +8,8 @@ import (
 	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/store/revocation/replica"
+	"kleeblatt/internal/store/roll"
 	"kleeblatt/transport/link"
 )
 
@@ -26,6 +28,13 @@ const (
 
 // quarantine is the cluster loop's state of a node that returns after it was forgotten.
 type quarantine struct {
+	*environment
+	peers            *peerTable
+	roll             *roll.Roll
+	readiness        *readinessState
+	revocations      *replica.Replica
+	revocationSweeps *revocationSweeps
+
 	stage               quarantineStage
 	lastRevocationSweep uint64        // the last sweep for which endingSessions waits
 	forgottenFor        time.Duration // how long the peers had forgotten this node, as far as it knows
@@ -40,14 +49,14 @@ type peerForgetting struct {
 }
 
 // notifyForgottenPeers must run before the links are flushed.
-func (c *Cluster) notifyForgottenPeers() {
-	revision := c.roll().ProcessRevision()
-	for m := range c.Members {
-		if revision != c.quarantine.seenProcessRevision || m.state != gossip.Reachable {
+func (q *quarantine) notifyForgottenPeers() {
+	revision := q.roll.ProcessRevision()
+	for m := range q.peers.all {
+		if revision != q.seenProcessRevision || m.state != gossip.Reachable {
 			m.notifyIfForgotten()
 		}
 	}
-	c.quarantine.seenProcessRevision = revision
+	q.seenProcessRevision = revision
 }
 
 func (m *Member) notifyIfForgotten() {
@@ -64,77 +73,76 @@ var _ mesh.ForgottenHandler = linkHandler{}
 
 func (h linkHandler) Forgotten() {
 	h.forgetting.hasForgottenUs = h.cluster.readiness.isServing
-	h.cluster.beginQuarantine(h.slot)
+	h.cluster.quarantine.begin(h.slot)
 }
 
 // checkForgettingOnLinkUp runs before a new connection carries data in either direction.
 func (m *Member) checkForgettingOnLinkUp() {
 	m.notifyIfForgotten()
 	if m.forgetting.hasForgottenUs {
-		m.cluster.beginQuarantine(m.slot)
+		m.cluster.quarantine.begin(m.slot)
 	}
 }
 
-// beginQuarantine starts the first stage. from is the peer that has sent a notice, or 0. A node that does not serve yet has no
+// begin starts the first stage. from is the peer that has sent a notice, or 0. A node that does not serve yet has no
 // sessions, and fetches the revocations before it does. One that has announced its exit has ended its sessions.
-func (c *Cluster) beginQuarantine(from route.NodeSlot) {
-	if !c.readiness.isServing || c.roll().IsRetired() {
+func (q *quarantine) begin(from route.NodeSlot) {
+	if !q.readiness.isServing || q.roll.IsRetired() {
 		return
 	}
-	if c.quarantine.stage == notQuarantined {
-		c.log.Warn("the cluster had stopped waiting for this node, or has relayed from PostgreSQL without it, " +
+	if q.stage == notQuarantined {
+		q.log.Warn("the cluster had stopped waiting for this node, or has relayed from PostgreSQL without it, " +
 			"so its sessions get no data from other nodes until they are authorized again")
 	}
-	c.quarantine.stage = awaitingRoll
-	c.roll().ExchangeWithAllPeers()
-	c.workers.Broadcast(worker.Input{Kind: worker.InQuarantine, ID: c.realms.BeginQuarantine(), Node: from})
+	q.stage = awaitingRoll
+	q.roll.ExchangeWithAllPeers()
+	q.workers.Broadcast(worker.Input{Kind: worker.InQuarantine, ID: q.realms.BeginQuarantine(), Node: from})
 }
 
-func (c *Cluster) tickQuarantine() {
-	q := &c.quarantine
-	if count := c.roll().ForgottenCount(); count != q.seenForgottenCount {
+func (q *quarantine) tick() {
+	if count := q.roll.ForgottenCount(); count != q.seenForgottenCount {
 		q.seenForgottenCount = count
 		if q.stage != awaitingRoll {
-			c.beginQuarantine(0)
+			q.begin(0)
 		}
 		if q.stage == awaitingRoll {
-			q.forgottenFor = max(q.forgottenFor, c.roll().ForgottenFor())
+			q.forgottenFor = max(q.forgottenFor, q.roll.ForgottenFor())
 		}
 	}
-	for q.stage != notQuarantined && c.isQuarantineStageComplete() {
+	for q.stage != notQuarantined && q.isStageComplete() {
 		q.stage++
 		switch q.stage {
 		case awaitingRevocations:
-			c.revocations.BeginRefresh()
+			q.revocations.BeginRefresh()
 		case endingSessions:
-			c.revocations.EndRefresh()
-			q.lastRevocationSweep = c.revocationSweeps.lastID
-			for m := range c.Members {
+			q.revocations.EndRefresh()
+			q.lastRevocationSweep = q.revocationSweeps.lastID
+			for m := range q.peers.all {
 				m.forgetting.hasForgottenUs = m.forgetting.hasForgottenUs && m.state != gossip.Reachable
 			}
 		case authorizingSessions:
-			c.authorizeSessionsAgain()
+			q.authorizeSessionsAgain()
 		}
 	}
 }
 
-func (c *Cluster) isQuarantineStageComplete() bool {
-	switch c.quarantine.stage {
+func (q *quarantine) isStageComplete() bool {
+	switch q.stage {
 	case awaitingRoll:
-		return c.canCatchUp() && c.roll().PeersAreUpToDate()
+		return q.canCatchUp() && q.roll.PeersAreUpToDate()
 	case awaitingRevocations:
-		return c.canCatchUp() && c.revocations.IsRefreshed()
+		return q.canCatchUp() && q.revocations.IsRefreshed()
 	case endingSessions:
-		return c.revocationSweeps.haveEndedUpTo(c.quarantine.lastRevocationSweep)
+		return q.revocationSweeps.haveEndedUpTo(q.lastRevocationSweep)
 	}
 	return false
 }
 
 // canCatchUp reports whether the reachable peers know what this node has missed. Other peers than those that have sent
 // a notice may have been forgotten too, so they suffice only if none of those can still deliver data.
-func (c *Cluster) canCatchUp() bool {
+func (q *quarantine) canCatchUp() bool {
 	var reachesPeer, reachesSender, hasSuspectSender bool
-	for m := range c.Members {
+	for m := range q.peers.all {
 		switch isSender := m.forgetting.hasForgottenUs; {
 		case m.state == gossip.Reachable:
 			reachesPeer = true
@@ -148,17 +156,17 @@ func (c *Cluster) canCatchUp() bool {
 	return reachesSender || reachesPeer && !hasSuspectSender
 }
 
-func (c *Cluster) authorizeSessionsAgain() {
-	q, number := &c.quarantine, c.realms.QuarantineNumber()
-	c.log.Info("this node has the cluster's revocations, and authorizes its sessions again")
+func (q *quarantine) authorizeSessionsAgain() {
+	number := q.realms.QuarantineNumber()
+	q.log.Info("this node has the cluster's revocations, and authorizes its sessions again")
 	join := machine.NewCompletionGroup(func() {
-		if number == c.realms.QuarantineNumber() {
+		if number == q.realms.QuarantineNumber() {
 			q.stage, q.forgottenFor = notQuarantined, 0
 		}
 	})
-	for i := range c.workerCount {
+	for i := range q.workerCount {
 		join.Add()
-		c.runSweep(i, worker.NewQuarantineSweep(number, q.forgottenFor), join.Done)
+		q.runSweep(i, worker.NewQuarantineSweep(number, q.forgottenFor), join.Done)
 	}
 	join.Done()
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/tables"
 	"kleeblatt/internal/router/worker"
 )
 
@@ -19,50 +20,56 @@ const (
 // idleRealmCleanup is the state of the periodic check that frees unused realms: those created from a template, and those that
 // this node does not serve.
 type idleRealmCleanup struct {
+	*environment
+	readiness    *readinessState
+	tables       *tables.Tables
+	directory    *tables.Directory
+	retention    *tables.Retention
+	commitTables func()
+
 	nextSweepAt int64                  // the time of the next sweep; 0 if no realm can become unused
 	idleSince   map[*route.Realm]int64 // the time since which each realm has been unused
 }
 
-// scheduleIdleRealmCleanup sets the next sweep, if there are realms that may become unused.
-func (c *Cluster) scheduleIdleRealmCleanup(now int64) {
-	if s := &c.idleRealmCleanup; s.nextSweepAt == 0 && c.realms.Transient() {
-		s.nextSweepAt = now + idleRealmCleanupInterval
+// schedule sets the next sweep, if there are realms that may become unused.
+func (rc *idleRealmCleanup) schedule(now int64) {
+	if rc.nextSweepAt == 0 && rc.realms.Transient() {
+		rc.nextSweepAt = now + idleRealmCleanupInterval
 	}
 }
 
 // freeIdleRealms frees the realms that have neither sessions nor retained events on any node, if they were created from a
 // template or this node does not serve them.
-func (c *Cluster) freeIdleRealms(now int64) {
-	s := &c.idleRealmCleanup
-	s.nextSweepAt = 0
-	open, limit := c.realms.Templated()
-	if open+c.realms.Unserved() == 0 || !c.readiness.isServing {
-		s.idleSince = nil
+func (rc *idleRealmCleanup) freeIdleRealms(now int64) {
+	rc.nextSweepAt = 0
+	open, limit := rc.realms.Templated()
+	if open+rc.realms.Unserved() == 0 || !rc.readiness.isServing {
+		rc.idleSince = nil
 		return
 	}
 	nearLimit := open >= limit-limit/4
 	var due []*route.Realm
 	idle := map[*route.Realm]int64{}
-	for _, r := range c.realms.All() {
+	for _, r := range rc.realms.All() {
 		if !r.Unused() {
 			continue
 		}
-		since, known := s.idleSince[r]
+		since, known := rc.idleSince[r]
 		if !known {
 			since = now
 		}
 		idle[r] = since
-		if nearLimit || !r.Served() || now-since >= idleRealmRetention && !c.directory.HasRecentUsers(r) {
+		if nearLimit || !r.Served() || now-since >= idleRealmRetention && !rc.directory.HasRecentUsers(r) {
 			due = append(due, r)
 		}
 	}
-	s.idleSince = idle
+	rc.idleSince = idle
 	if len(due) == 0 {
 		return
 	}
-	c.commitTables()
-	if freed := c.tables.FreeRealms(c.directory, due); len(freed) > 0 {
-		c.retention.RealmsFreed(freed)
-		c.workers.Broadcast(worker.Input{Kind: worker.InRealmsFreed, Freed: freed})
+	rc.commitTables()
+	if freed := rc.tables.FreeRealms(rc.directory, due); len(freed) > 0 {
+		rc.retention.RealmsFreed(freed)
+		rc.workers.Broadcast(worker.Input{Kind: worker.InRealmsFreed, Freed: freed})
 	}
 }

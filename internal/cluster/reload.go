@@ -5,7 +5,7 @@ import "kleeblatt/internal/router/route"
 // ReloadRealms calls route.Realms.Reload, starts and stops histories, and releases the retained events of removed realms.
 func (c *Cluster) ReloadRealms(configs []route.RealmConfig, templates []route.RealmTemplate, principals *route.Principals) {
 	c.realms.Reload(configs, templates, principals)
-	c.reloadStorage()
+	c.storage.reload()
 	c.retention.RealmsReloaded()
 	c.histories.applyRealmConfigs()
 }

@@ -1,10 +1,6 @@
 package cluster
 
-import (
-	"time"
-
-	"kleeblatt/transport/link"
-)
+import "time"
 
 // minHintInterval is the minimum time between two changes of the hints.
 const minHintInterval = int64(250 * time.Millisecond)
@@ -29,18 +25,8 @@ func (c *Cluster) updateTableHints(now int64) {
 		h.notBefore = now + minHintInterval
 		c.host.SetDigest(r.gossip.AppendDigest(nil))
 	}
-	if a := c.membership.advertiser; a != nil && h.broadcastVersion != r.announcedTableVersion && c.hasUnlinkedMember() {
+	if a := c.membership.advertiser; a != nil && h.broadcastVersion != r.announcedTableVersion && c.peers.hasUnlinkedMember() {
 		h.broadcastVersion = r.announcedTableVersion
 		a.Announce(h.broadcastVersion)
 	}
-}
-
-// hasUnlinkedMember reports whether a peer that may be running does not receive this node's deltas.
-func (c *Cluster) hasUnlinkedMember() bool {
-	for m := range c.Members {
-		if m.link.State() != link.Up && !m.Absent() {
-			return true
-		}
-	}
-	return false
 }

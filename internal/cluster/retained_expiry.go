@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/tinylib/msgp/msgp"
+
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/router/tables"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/transport/link"
-
-	"github.com/tinylib/msgp/msgp"
 )
 
 // Retained events expire by the median of the members' wall clocks, so that one wrong clock neither deletes events nor stamps them
@@ -44,8 +44,7 @@ type expiryClock struct {
 	localOffsetBounds clockOffsetRange
 	peerMedianRange   clockOffsetRange // the range of the peers' median, for a local clock that has not been set
 
-	appliedOffset int64 // the clock offset that was last passed to tables.Retention
-	vote          clockVote
+	vote clockVote
 }
 
 func toMillis(now int64) int64 { return now / int64(time.Millisecond) }
@@ -97,44 +96,43 @@ func (c *expiryClock) isFarFromMedian(offset int64) bool {
 	return max(difference, -difference) > minClockJumpMillis
 }
 
-// tickClock observes the wall clock. When a wrong clock has been corrected, the peers measure it again at once. Otherwise its old
+// tick observes the wall clock. When a wrong clock has been corrected, the peers measure it again at once. Otherwise its old
 // reading and the next wrong clock could form a majority.
-func (c *Cluster) tickClock(now, wall int64) {
-	k := &c.expiryClock
-	k.observeWallClock(now, wall)
-	wasOutvoted := k.isOutvoted
-	k.isOutvoted = k.isFarFromMedian(wall - toMillis(now))
-	if wasOutvoted && !k.isOutvoted {
-		c.GatherSettings(func(map[string]map[string]uint64) {})
+func (cc *clusterClock) tick(now, wall int64) {
+	cc.observeWallClock(now, wall)
+	wasOutvoted := cc.isOutvoted
+	cc.isOutvoted = cc.isFarFromMedian(wall - toMillis(now))
+	if wasOutvoted && !cc.isOutvoted {
+		cc.gatherSettings(func(map[string]map[string]uint64) {})
 	}
 }
 
 // dropWrongClocksOfDepartedPeers removes the outvoted clocks of the nodes that have left or were forgotten from the median.
 // The earlier of two clocks stays, because the remaining node cannot determine whether its own clock is ahead.
 // The later one stays too if the node withholds acknowledgements until a peer is back.
-func (c *Cluster) dropWrongClocksOfDepartedPeers() {
-	if needsPeerToAcknowledge(c.realms.Policy()) && !c.clocksAgree() {
+func (cc *clusterClock) dropWrongClocksOfDepartedPeers() {
+	if needsPeerToAcknowledge(cc.realms.Policy()) && !cc.clocksAgree() {
 		return
 	}
-	for m := range c.Members {
-		absence, _ := c.roll().AbsenceOf(m.name)
+	for m := range cc.peers.all {
+		absence, _ := cc.roll.AbsenceOf(m.name)
 		hasDeparted := m.hiddenState.isUnrouted && !absence.IsCutOff
-		if hasDeparted && m.clockOffset != (clockOffsetRange{}) && c.expiryClock.isFarFromMedian(m.clockOffset.minOffset) {
+		if hasDeparted && m.clockOffset != (clockOffsetRange{}) && cc.isFarFromMedian(m.clockOffset.minOffset) {
 			m.clockOffset = clockOffsetRange{}
-			c.applyPeerClocks()
+			cc.applyPeerClocks()
 		}
 	}
 }
 
-func (c *Cluster) applyPeerClocks() {
+func (cc *clusterClock) applyPeerClocks() {
 	var lows, highs []int64
-	for m := range c.Members {
+	for m := range cc.peers.all {
 		if m.clockOffset != (clockOffsetRange{}) {
 			lows, highs = append(lows, m.clockOffset.minOffset), append(highs, m.clockOffset.maxOffset)
 		}
 	}
-	c.expiryClock.setPeerOffsets(lows, highs)
-	c.reviewClocks()
+	cc.setPeerOffsets(lows, highs)
+	cc.reviewClocks()
 }
 
 // requestClockAndSettings requests the peer's clock and settings, updates the peer's clock offset, and passes the response to the
@@ -152,19 +150,15 @@ func (m *Member) requestClockAndSettings(then func(response []byte)) {
 		if wall >= tables.MinValidWallMillis && wall < 1<<47 {
 			m.clockOffset = clockOffsetRange{wall - toMillis(c.Now()) - 1, wall - sentAtMillis + 1}
 		}
-		c.applyPeerClocks()
+		c.clock.applyPeerClocks()
 		if then != nil {
 			then(response)
 		}
 	})
 }
 
-func (h topicHistoriesHost) KnowsPeerClocks() bool {
-	return h.readiness.expiresHistories && h.hasClocksOfLinkedPeers()
-}
-
-func (c *Cluster) hasClocksOfLinkedPeers() bool {
-	for m := range c.Members {
+func (cc *clusterClock) hasClocksOfLinkedPeers() bool {
+	for m := range cc.peers.all {
 		if m.link.State() == link.Up && m.clockReportedBy != m.incarnation() {
 			return false
 		}
@@ -174,67 +168,67 @@ func (c *Cluster) hasClocksOfLinkedPeers() bool {
 
 // updateExpiryClock returns the wall-clock time by which retained events expire, and passes it to tables.Retention. It does not
 // pass the time on until the node serves clients, because the peers' clocks may be unknown before that.
-func (c *Cluster) updateExpiryClock() int64 {
-	now := c.Now()
-	c.expiryClock.observeWallClock(now, c.config.WallMillis())
-	wall := toMillis(now) + c.expiryClock.clusterOffset()
-	if c.readiness.isServing {
-		c.retention.SetWall(wall)
+func (cc *clusterClock) updateExpiryClock() int64 {
+	now := cc.Now()
+	cc.observeWallClock(now, cc.config.WallMillis())
+	wall := toMillis(now) + cc.clusterOffset()
+	if cc.readiness.isServing {
+		cc.retention.SetWall(wall)
 	}
 	return wall
 }
 
 // startExpiry drops all expired retained events, before the first client can receive one.
-func (c *Cluster) startExpiry() {
-	c.updateExpiryClock()
-	c.expiryClock.appliedOffset = c.expiryClock.clusterOffset()
-	c.reviewClocks()
-	for c.expireRetained() {
+func (re *retainedEvents) startExpiry() {
+	re.clock.updateExpiryClock()
+	re.appliedOffset = re.clock.clusterOffset()
+	re.clock.reviewClocks()
+	for re.expire() {
 	}
 }
 
-func (c *Cluster) expireRetained() (more bool) {
-	c.retention.SetTime(c.Now())
-	c.pendingEdits.effects, more = c.retention.Expire(c.pendingEdits.effects)
-	c.execTableEffects()
+func (re *retainedEvents) expire() (more bool) {
+	re.retention.SetTime(re.Now())
+	re.pendingEdits.effects, more = re.retention.Expire(re.pendingEdits.effects)
+	re.replication.execTableEffects()
 	return more
 }
 
-func (c *Cluster) tickExpiry(now int64) {
-	if !c.readiness.isServing {
+func (re *retainedEvents) tickExpiry(now int64) {
+	if !re.readiness.isServing {
 		return
 	}
-	before, offset := c.expiryClock.appliedOffset, c.expiryClock.clusterOffset()
-	c.expiryClock.appliedOffset = offset
+	before, offset := re.appliedOffset, re.clock.clusterOffset()
+	re.appliedOffset = offset
 	wall := toMillis(now) + offset
-	if c.retention.SetWall(wall); before-offset > minClockJumpMillis {
-		c.recoverDroppedRetainedEvents()
+	if re.retention.SetWall(wall); before-offset > minClockJumpMillis {
+		re.recoverDropped()
 	}
-	if at := c.retention.ExpiresAt(); at != 0 && at <= wall {
-		c.expireRetained()
+	if at := re.retention.ExpiresAt(); at != 0 && at <= wall {
+		re.expire()
 	}
 }
 
-// recoverDroppedRetainedEvents recovers the peers' events that this node dropped or refused while its clock was ahead.
-func (c *Cluster) recoverDroppedRetainedEvents() {
-	for m := range c.Members {
+// recoverDropped recovers the peers' events that this node dropped or refused while its clock was ahead.
+func (re *retainedEvents) recoverDropped() {
+	for m := range re.peers.all {
 		if !m.isRoutable() {
 			continue
 		}
-		for _, e := range c.Gossip().Elements(m.name) {
+		for _, e := range re.replication.Gossip().Elements(m.name) {
 			if wire.IsRetained(e.Element) {
-				c.applyElement(m, e.Element, true)
+				re.replication.applyElement(m, e.Element, true)
 			}
 		}
 	}
-	c.execTableEffects()
+	re.replication.execTableEffects()
 }
 
 // expiryWakeAt returns when tickExpiry is due, or 0.
-func (c *Cluster) expiryWakeAt(now int64) int64 {
-	at := c.retention.ExpiresAt()
-	if at == 0 || !c.readiness.isServing {
+func (re *retainedEvents) expiryWakeAt(now int64) int64 {
+	at := re.retention.ExpiresAt()
+	if at == 0 || !re.readiness.isServing {
 		return 0
 	}
-	return now + int64(millisToDuration(min(max(at-toMillis(now)-c.expiryClock.clusterOffset(), 1), maxExpiryWaitMillis)))
+	return now + int64(millisToDuration(min(max(at-toMillis(now)-re.clock.clusterOffset(), 1), maxExpiryWaitMillis)))
 }

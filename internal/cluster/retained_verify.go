@@ -10,8 +10,7 @@ import (
 	"kleeblatt/internal/store/safety"
 )
 
-// retainedStore is the safety.Store of the retained events, their tombstones and the testaments. Every node has all of them.
-type retainedStore struct{ *Cluster }
+// This file implements safety.Store for the retained events, their tombstones and the testaments. Every node has all of them.
 
 // droppedFetches records the retained events that a limit has dropped while those of a peer were merged.
 type droppedFetches struct {
@@ -29,8 +28,8 @@ func (d *droppedFetches) record(effects []tables.Effect, hasEvictedClear bool) {
 	}
 }
 
-func (s retainedStore) Inspect(r *safety.Report) {
-	for _, realm := range s.realms.All() {
+func (re *retainedEvents) Inspect(r *safety.Report) {
+	for _, realm := range re.realms.All() {
 		if events, _ := realm.Retained().Live(); events > 0 && !realm.Served() {
 			r.UnservedRealms = append(r.UnservedRealms, realm.Name)
 		}
@@ -38,33 +37,34 @@ func (s retainedStore) Inspect(r *safety.Report) {
 }
 
 // Verify begins with a barrier, because the testaments of open sessions are replicated only in their node's set.
-func (s retainedStore) Verify(done func([]safety.Finding)) {
-	s.Barrier(peer.RequestTimeout, func(acked, expected int) {
+func (re *retainedEvents) Verify(done func([]safety.Finding)) {
+	re.replication.Barrier(peer.RequestTimeout, func(acked, expected int) {
 		if acked < expected {
 			done([]safety.Finding{pending("not all peers have confirmed its testaments and retained events")})
 		} else {
-			s.fetchFromAllPeers(done)
+			re.fetchFromAllPeers(done)
 		}
 	})
 }
 
-func (s retainedStore) fetchFromAllPeers(done func([]safety.Finding)) {
+func (re *retainedEvents) fetchFromAllPeers(done func([]safety.Finding)) {
 	var obstacles []safety.Finding
-	droppedBefore := s.droppedFetches.count
+	droppedBefore := re.droppedFetches.count
 	join := machine.NewCompletionGroup(func() {
-		if key := s.droppedFetches.lastLimit.String(); s.droppedFetches.count != droppedBefore {
+		if key := re.droppedFetches.lastLimit.String(); re.droppedFetches.count != droppedBefore {
 			obstacles = append(obstacles, safety.Finding{
 				Kind: safety.NeedsOperator, Text: "it cannot store all retained events and clears of its peers", Remedy: safety.RaiseRemedy(key), Limit: key,
 			})
 		}
 		done(obstacles)
 	})
-	for p := range s.Peers {
+	for m := range re.peers.all {
+		p := m.Info()
 		if !p.Routed() {
 			continue
 		}
 		join.Add()
-		s.handover.Fetch(p, func(err error) {
+		re.handover.Fetch(p, func(err error) {
 			if err != nil {
 				obstacles = append(obstacles, pending(fmt.Sprintf("cannot compare the retained events with node %s: %v", p.Name, err)))
 			}
@@ -74,8 +74,8 @@ func (s retainedStore) fetchFromAllPeers(done func([]safety.Finding)) {
 	join.Done()
 }
 
-func (s retainedStore) CountVolatile(isDurable func(realm string) bool) (n int, name string) {
-	for _, realm := range s.realms.All() {
+func (re *retainedEvents) CountVolatile(isDurable func(realm string) bool) (n int, name string) {
+	for _, realm := range re.realms.All() {
 		if events, _ := realm.Retained().Live(); !isDurable(realm.Name) {
 			n += events
 		}

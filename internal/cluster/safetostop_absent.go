@@ -10,18 +10,18 @@ import (
 )
 
 // absenceObstacles describes the absent nodes. Waiting may always help, because a node may be about to return.
-func (c *Cluster) absenceObstacles() (all []safety.Finding) {
-	if u := c.membership.unlisted; u != nil {
+func (sc *stopChecker) absenceObstacles() (all []safety.Finding) {
+	if u := sc.membership.unlisted; u != nil {
 		return u.describeAbsences()
 	}
-	stranded := c.roll().NodeSummary().StrandedNodes
+	stranded := sc.roll.NodeSummary().StrandedNodes
 	for _, name := range stranded {
 		all = append(all, safety.Finding{
 			Kind: safety.NeedsOperator, Text: "node " + name + " has failed to hand over its events",
 			Remedy: "start it with its data directory, or run kleeblatt forget " + name,
 		})
 	}
-	for _, f := range c.roll().Forecasts() {
+	for _, f := range sc.roll.Forecasts() {
 		if !slices.Contains(stranded, f.Name) {
 			all = append(all, describeForecast(f))
 		}

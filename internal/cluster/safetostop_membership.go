@@ -3,17 +3,17 @@ package cluster
 import "kleeblatt/internal/store/safety"
 
 // inspectMembership reports why the cluster does not consist of exactly the serving nodes of a view.
-func (c *Cluster) inspectMembership(view uint64, r *safety.Report) {
-	r.Absences = c.absenceObstacles()
+func (sc *stopChecker) inspectMembership(view uint64, r *safety.Report) {
+	r.Absences = sc.absenceObstacles()
 	switch {
-	case c.host.IsShuttingDown():
+	case sc.host.IsShuttingDown():
 		r.Add(pending("the node is draining"))
-	case !c.readiness.isServing:
-		r.Add(c.describeUnreadiness())
+	case !sc.readiness.isServing:
+		r.Add(sc.describeUnreadiness())
 	case len(r.Absences) > 0:
-	case c.membership.isRunningAlone:
+	case sc.membership.isRunningAlone:
 		r.Add(safety.Finding{Kind: safety.Pending, Text: "the node has reached none of its seeds", Remedy: "start them, or correct its seeds"})
-	case c.roll().ViewHash() != view:
+	case sc.roll.ViewHash() != view:
 		r.Findings = append(r.Findings, pending("a node is joining or leaving"))
 	default:
 		return
@@ -21,8 +21,8 @@ func (c *Cluster) inspectMembership(view uint64, r *safety.Report) {
 	r.IsUnsettled = true
 }
 
-func (c *Cluster) describeUnreadiness() safety.Finding {
-	cause, _ := c.topicHistories.LacksShare()
+func (sc *stopChecker) describeUnreadiness() safety.Finding {
+	cause, _ := sc.topicHistories.Startup.LacksShare()
 	if cause.Text == "" {
 		return pending("the node is not ready")
 	}

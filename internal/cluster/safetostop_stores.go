@@ -5,55 +5,53 @@ import (
 	"strings"
 
 	"kleeblatt/internal/base/machine"
-	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/store/roll"
 	"kleeblatt/internal/store/safety"
 )
 
-// storeChecks verifies this node's stores and disk.
-type storeChecks struct {
+// stopChecker runs the steps of package safety on all nodes, and verifies this node's stores and disk for them.
+type stopChecker struct {
+	*environment
+	peers          *peerTable
+	roll           *roll.Roll
+	readiness      *readinessState
+	membership     *membership
+	storage        *storage
+	topicHistories *topicHistories
+
 	stores         []safety.Store
 	copies, commit safety.SharedTask
 	wakeAt         int64 // no task is due earlier; 0 if none is
 }
 
-func (c *Cluster) initStoreChecks() {
-	c.storeChecks = storeChecks{
-		stores: []safety.Store{retainedStore{c}, c.revocations, &c.histories, c.topicHistories.Histories},
-		copies: safety.SharedTask{Run: c.verifyCopies, Overdue: pending("copies are still being compared")},
-		commit: safety.SharedTask{Run: c.proveCommit, Overdue: slowDiskObstacle},
-	}
-	c.mesh.Handle(wire.RequestStopCheck, c.serveStopCheck)
-	c.mesh.Handle(wire.RequestSafeToStop, c.serveSafeToStop)
+func (sc *stopChecker) awaitTask(t *safety.SharedTask, done func(obstacles []safety.Finding)) {
+	t.Await(sc.Now(), done)
+	sc.wakeAt = machine.EarlierDeadline(sc.wakeAt, t.WakeAt())
 }
 
-func (c *Cluster) awaitTask(t *safety.SharedTask, done func(obstacles []safety.Finding)) {
-	t.Await(c.Now(), done)
-	c.storeChecks.wakeAt = machine.EarlierDeadline(c.storeChecks.wakeAt, t.WakeAt())
-}
-
-func (c *storeChecks) tick(now int64) {
-	c.copies.Tick(now)
-	c.commit.Tick(now)
-	c.wakeAt = machine.EarlierDeadline(c.copies.WakeAt(), c.commit.WakeAt())
+func (sc *stopChecker) tick(now int64) {
+	sc.copies.Tick(now)
+	sc.commit.Tick(now)
+	sc.wakeAt = machine.EarlierDeadline(sc.copies.WakeAt(), sc.commit.WakeAt())
 }
 
 // verifyStores verifies this node's copies against the routed peers, and then commits them. It ignores absent nodes and capacity.
-func (c *Cluster) verifyStores(done func(obstacles []safety.Finding)) {
-	c.awaitTask(&c.storeChecks.copies, func(obstacles []safety.Finding) {
+func (sc *stopChecker) verifyStores(done func(obstacles []safety.Finding)) {
+	sc.awaitTask(&sc.copies, func(obstacles []safety.Finding) {
 		if len(obstacles) > 0 {
 			done(obstacles)
 		} else {
-			c.awaitTask(&c.storeChecks.commit, done)
+			sc.awaitTask(&sc.commit, done)
 		}
 	})
 }
 
-func (c *Cluster) verifyCopies(done func([]safety.Finding)) {
-	c.topicHistories.SetPolicy(c.realms.Policy())
-	c.updateTopicReplicas()
+func (sc *stopChecker) verifyCopies(done func([]safety.Finding)) {
+	sc.topicHistories.SetPolicy(sc.realms.Policy())
+	sc.topicHistories.updateReplicas()
 	var all []safety.Finding
 	join := machine.NewCompletionGroup(func() { done(all) })
-	for _, s := range c.storeChecks.stores {
+	for _, s := range sc.stores {
 		join.Add()
 		s.Verify(func(obstacles []safety.Finding) {
 			all = append(all, obstacles...)
@@ -66,12 +64,12 @@ func (c *Cluster) verifyCopies(done func([]safety.Finding)) {
 var slowDiskObstacle = safety.Finding{Kind: safety.Pending, Text: "its disk has not committed the latest changes", Remedy: "check the disk"}
 
 // proveCommit calls done once the disk, if the node uses one, has all earlier changes, or a commit has failed.
-func (c *Cluster) proveCommit(done func([]safety.Finding)) {
-	if c.storage.writer == nil {
+func (s *storage) proveCommit(done func([]safety.Finding)) {
+	if s.writer == nil {
 		done(nil)
 		return
 	}
-	c.storage.writer.AfterAttempt(func(err error) { done(describeCommitError(err)) })
+	s.writer.AfterAttempt(func(err error) { done(describeCommitError(err)) })
 }
 
 func describeCommitError(err error) []safety.Finding {
@@ -81,21 +79,21 @@ func describeCommitError(err error) []safety.Finding {
 	return []safety.Finding{{Kind: safety.NeedsOperator, Text: fmt.Sprintf("its disk cannot be written (%v)", err), Remedy: safety.DiskRemedy}}
 }
 
-func (c *Cluster) inspectStores(r *safety.Report) {
-	for _, s := range c.storeChecks.stores {
+func (sc *stopChecker) inspectStores(r *safety.Report) {
+	for _, s := range sc.stores {
 		s.Inspect(r)
 	}
-	disk := c.storageReport()
+	disk := sc.storage.report()
 	r.Add(describeCommitError(disk.Err)...)
 	if disk.Err == nil && disk.Lag >= safety.TaskTimeout {
 		r.Add(slowDiskObstacle)
 	}
 }
 
-func (c *Cluster) describeStopOfLoneNode() safety.Finding {
+func (sc *stopChecker) describeStopOfLoneNode() safety.Finding {
 	var losses []string
-	for _, s := range c.storeChecks.stores {
-		if n, name := s.CountVolatile(c.storage.persistsRealm); n > 0 {
+	for _, s := range sc.stores {
+		if n, name := s.CountVolatile(sc.storage.persistsRealm); n > 0 {
 			losses = append(losses, fmt.Sprintf("%s (%d)", name, n))
 		}
 	}

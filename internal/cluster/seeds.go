@@ -200,3 +200,5 @@ func (h seedsHost) wasForgotten(name string) bool {
 
 // mayForget is false during a drain, because platforms remove a node from the list when they stop it, and its peers decide.
 func (h seedsHost) mayForget() bool { return h.membership.hasJoined && !h.host.IsShuttingDown() }
+
+func (h seedsHost) forgetAddress(nameOrAddr string) bool { return h.addresses.forget(nameOrAddr) }

@@ -37,10 +37,9 @@ func (p topicHistoryPersister) BoundsRemoved(k pertopic.Key, handedOver bool) {
 }
 
 // writeChangedBounds passes the bounds that have changed since its last call to the durable.Writer.
-func (c *Cluster) writeChangedBounds() {
-	s := &c.storage
+func (s *storage) writeChangedBounds() {
 	for k := range s.changedBounds {
-		if encoded := c.topicHistories.EncodeBounds(k); encoded != nil && s.persistsRealm(k.Realm) {
+		if encoded := s.topicHistories.EncodeBounds(k); encoded != nil && s.persistsRealm(k.Realm) {
 			r := historyBoundsRecord(k, encoded)
 			s.writer.Put(r.Key, r.Value)
 		} else {
@@ -50,8 +49,8 @@ func (c *Cluster) writeChangedBounds() {
 	s.changedBounds = nil
 }
 
-func (c *Cluster) snapshotHistoryBounds() durable.Snapshot {
-	bounds := c.topicHistories.SnapshotBounds(c.storage.policy.Durable)
+func (s *storage) snapshotHistoryBounds() durable.Snapshot {
+	bounds := s.topicHistories.SnapshotBounds(s.policy.Durable)
 	return func() (records []durable.Record) {
 		for k, encoded := range bounds {
 			records = append(records, historyBoundsRecord(k, encoded))
@@ -67,16 +66,16 @@ func (m *recordMerger) mergeCollectedBounds() {
 		_, realm, _ := durable.ParseKey(r.Key)
 		topic, bounds := durable.ParseTopicBounds(r.Value)
 		k := pertopic.Key{Realm: realm, Topic: topic}
-		if m.storage.persistsRealm(realm) {
+		if m.persistsRealm(realm) {
 			m.topicHistories.RestoreBounds(k, wamp.UnsafeBytes(bounds))
 		}
 		if !m.fromDisk {
 			continue
 		}
 		if current := m.topicHistories.EncodeBounds(k); current == nil {
-			m.storage.writer.Delete(r.Key)
+			m.writer.Delete(r.Key)
 		} else if string(current) == bounds {
-			delete(m.storage.changedBounds, k)
+			delete(m.changedBounds, k)
 		}
 	}
 }

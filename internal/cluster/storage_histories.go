@@ -42,17 +42,17 @@ func (h *realmHistory) eventStorageRecord(number uint64, e *broker.HistoryEvent)
 }
 
 // writeHistoryChanges passes the changes of the durable histories without per_topic to the durable.Writer.
-func (c *Cluster) writeHistoryChanges() {
-	s, store := &c.storage, c.workers.Histories().HistoryStore()
-	s.histories.collectedChangeCount = store.DurableChanges()
-	for i := range c.histories.byIndex {
-		h, stored := &c.histories.byIndex[i], s.histories.historyAt(i)
+func (s *storage) writeHistoryChanges() {
+	store := s.workers.Histories().HistoryStore()
+	s.storedHistories.collectedChangeCount = store.DurableChanges()
+	for i := range s.histories.byIndex {
+		h, stored := &s.histories.byIndex[i], s.storedHistories.historyAt(i)
 		if !s.persistsRealm(h.realm) {
 			// the realm is not durable; if a reload changed that, the store is being rewritten without it
 			*stored = storedHistory{}
 			continue
 		}
-		events := store.Events(c.realms.Get(h.realm), &h.HistoryConfig)
+		events := store.Events(s.realms.Get(h.realm), &h.HistoryConfig)
 		if slices.Equal(events, stored.events) {
 			continue
 		}
@@ -78,8 +78,8 @@ func (c *Cluster) writeHistoryChanges() {
 
 // snapshotHistories returns a snapshot of the durable histories without per_topic. It must be called after
 // writeHistoryChanges.
-func (c *Cluster) snapshotHistories() durable.Snapshot {
-	configs, all := slices.Clone(c.histories.byIndex), slices.Clone(c.storage.histories.byIndex)
+func (s *storage) snapshotHistories() durable.Snapshot {
+	configs, all := slices.Clone(s.histories.byIndex), slices.Clone(s.storedHistories.byIndex)
 	return func() (records []durable.Record) {
 		for i, stored := range all {
 			for n, e := range stored.events {
@@ -105,7 +105,7 @@ func (m *recordMerger) mergeHistoryEvent(realm, id, value string) bool {
 	if m.fromDisk {
 		// The stored event numbers are consecutive. They can have gaps only in a damaged store, which is rewritten
 		// after loading.
-		stored := m.storage.histories.historyAt(i)
+		stored := m.storedHistories.historyAt(i)
 		stored.firstEventNumber, stored.events = number-uint64(len(stored.events)), append(stored.events, events[0])
 	}
 	return true
@@ -131,8 +131,8 @@ func (m *recordMerger) mergePendingHistory() {
 }
 
 // offerRestoredHistories makes the replicas fetch the events that this node has restored.
-func (c *Cluster) offerRestoredHistories(done func()) {
-	peer.Request{Kind: wire.RequestFetchHistories, To: peer.SelectAll}.Gather(c, func([]byte) {}, func(bool) { done() })
+func (s *storage) offerRestoredHistories(done func()) {
+	peer.Request{Kind: wire.RequestFetchHistories, To: peer.SelectAll}.Gather(s.peerSet, func([]byte) {}, func(bool) { done() })
 }
 
 func (c *Cluster) serveFetchHistories(from string, _ []byte, respond func([]byte, bool)) {

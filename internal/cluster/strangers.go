@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/cluster/strangers"
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/store/eventstore"
@@ -47,13 +46,4 @@ func (h strangerHost) DistrustPositions(realm string, exposures []strangers.Expo
 		untilByIssuer[e.Node] = e.Until + strangers.ExposureTolerance
 	}
 	h.sweepAllWorkers(func() *worker.RevocationSweep { return worker.NewDistrustSweep(realm, untilByIssuer) }, func() {})
-}
-
-func (h strangerHost) sweepAllWorkers(newSweep func() *worker.RevocationSweep, done func()) {
-	join := machine.NewCompletionGroup(done)
-	for i := range h.workerCount {
-		join.Add()
-		h.runSweep(i, newSweep(), join.Done)
-	}
-	join.Done()
 }

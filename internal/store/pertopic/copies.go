@@ -14,12 +14,9 @@ import (
 // overdueCopyAge is the age from which an unconfirmed change counts as lacking a copy.
 const overdueCopyAge = 5 * time.Second
 
-// latestTimestamp returns an ordering timestamp that no stored change exceeds.
-func (h *Histories) latestTimestamp() int64 { return h.clock.timeAt(h.host.Now()) }
-
 // overdueTimestamp returns the timestamp up to which all changes should have their copies.
 func (h *Histories) overdueTimestamp() int64 {
-	return max(h.placementChangedAt, h.latestTimestamp()-overdueCopyAge.Microseconds())
+	return max(h.placementChangedAt, h.clock.latestTimestamp()-overdueCopyAge.Microseconds())
 }
 
 // hasChangeBetween reports whether t has an event or a clear with a timestamp in [from, upTo].
@@ -45,7 +42,7 @@ func (r *replica) hasConfirmed(upTo int64, backlogs []*topicBacklog) bool {
 
 // hasQueuedChanges reports whether all changes up to a timestamp were queued for their current replicas.
 func (h *Histories) hasQueuedChanges(upTo int64) bool {
-	return h.unscannedTopicCount == 0 && h.hasNoticedLosses() && h.diskIsFailing == h.host.DiskIsFailing() &&
+	return h.unscannedTopicCount == 0 && h.hasNoticedLosses() && h.nodes.diskIsFailing == h.host.DiskIsFailing() &&
 		!h.delayedForwards.containsFunc(func(t *Topic, from int64) bool { return t.hasChangeBetween(from, upTo) })
 }
 
@@ -59,7 +56,7 @@ func (h *Histories) hasRepaired(lost []roll.Process) bool {
 	if h.comparisons.remainingCount > 0 || !h.hasQueuedChanges(upTo) || h.store.deficits[lacksStandIn] > 0 {
 		return false
 	}
-	return !slices.ContainsFunc(h.peerReplicas, func(k *replica) bool {
+	return !slices.ContainsFunc(h.nodes.peers, func(k *replica) bool {
 		return slices.Contains(lost, roll.Process{Name: k.Name, Incarnation: k.Incarnation.Epoch}) || !k.hasConfirmed(upTo, k.allBacklogs())
 	})
 }
@@ -76,7 +73,7 @@ func (h *Histories) countUnderReplicated(absentNodes []string) (n int) {
 		lacksStandIn: true, lacksSecondDisk: true, lacksSecondNode: len(absentNodes) > 0,
 		lacksSecondZone: slices.ContainsFunc(absentNodes, func(name string) bool {
 			p, isKnown := h.host.Peer(name)
-			return isKnown && !placement.SameZone(p.Zone, h.localReplica.Zone)
+			return isKnown && !placement.SameZone(p.Zone, h.nodes.local.Zone)
 		}),
 	}
 	for s, count := range h.store.deficits {
@@ -85,7 +82,7 @@ func (h *Histories) countUnderReplicated(absentNodes []string) (n int) {
 		}
 	}
 	overdue, upTo := map[*Topic]bool{}, h.overdueTimestamp()
-	for _, k := range h.peerReplicas {
+	for _, k := range h.nodes.peers {
 		for _, b := range k.transferBacklogs() {
 			for t, from := range b.unconfirmedTopics {
 				if !isFault[t.deficit] && k.lacksChanges(t, from, upTo) {

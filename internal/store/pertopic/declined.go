@@ -52,7 +52,7 @@ func (h *Histories) excludeEvictedEvents(k *replica, p *pushRequest, evicted []t
 		}
 		for a := range h.pendingAcks.acksIn(sentRange{s.topic, s.fromTimestamp, upTo + 1}, p.lastAckSerial) {
 			a.declinedBy = append(a.declinedBy, k)
-			h.sendToFallbackReplica(a)
+			h.pendingAcks.sendToFallbackReplica(a)
 		}
 		s.fromTimestamp = upTo + 1
 		h.skip(s.topic, k)

@@ -78,7 +78,7 @@ func TestLogThatRelease04HasTrimmedByBytesIsComplete(t *testing.T) {
 
 func TestReadIsRepeatedIfANodeLeavesWithoutResponding(t *testing.T) {
 	a, _ := newPair(1 << 20)
-	a.FinishStartup()
+	a.Startup.Finish()
 	a.SetPeers([]Peer{{Name: "b"}})
 	var results []Result
 	a.Read(Key{"tenant", "t"}, "", func(r Result) { results = append(results, r) })

@@ -19,14 +19,14 @@ func TestReadMergesCopiesFromReusedBuffers(t *testing.T) {
 		"empty":       {nil, all, nil},
 	} {
 		a, _ := newPair(1 << 20)
-		f := peerFetch{histories: a.Histories, read: &historyRead{key: key}}
+		f := peerFetch{reader: &a.reader, read: &historyRead{key: key}}
 		for i, records := range copies {
 			clock := int64(i+1) << 40
 			message := appendSection(appendClock(nil, clock), topicSection{Key: key, records: records})
 			if got, ok := f.mergeEvents(message, true); !ok || len(got) != len(records) {
 				t.Errorf("%s: copy %d has %d events, want %d", name, i, len(got), len(records))
 			}
-			if a.hybridClockMicros() < clock { // Clear relies on the clocks of all responses
+			if a.clock.nowMicros() < clock { // Clear relies on the clocks of all responses
 				t.Errorf("%s: copy %d has not advanced the clock", name, i)
 			}
 			clear(message)

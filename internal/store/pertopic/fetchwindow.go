@@ -42,7 +42,7 @@ func (f *peerFetch) maxBatchBytes() int {
 // sendInWindow sends the request of a fetch, now or once it fits the peer's window. Later batches go first, so that reads
 // finish one after another instead of all at the end.
 func (f *peerFetch) sendInWindow(request []byte) {
-	x := &f.histories.readQueue
+	x := &f.reader.queue
 	w := x.windowByPeer[f.peerName]
 	if w == nil {
 		w = &fetchWindow{limitBytes: initialFetchWindowBytes}
@@ -68,20 +68,20 @@ func (w *fetchWindow) sendWaiting() {
 }
 
 func (w *fetchWindow) send(f *peerFetch, request []byte) {
-	h := f.histories
-	bytes, sentAt := f.maxBatchBytes(), h.host.Now()
+	reader := f.reader
+	bytes, sentAt := f.maxBatchBytes(), reader.host.Now()
 	w.inFlightBytes += bytes
 	f.request(request, func(response []byte, err error) {
 		w.inFlightBytes -= bytes
 		if err != nil {
 			w.failWaiting()
 		} else if len(w.waiting) > 0 {
-			w.grow(len(response), f.read.mergedEvents.payloadBytes, h.host.Now()-sentAt)
+			w.grow(len(response), f.read.mergedEvents.payloadBytes, reader.host.Now()-sentAt)
 		}
 		f.handleResponse(response, err)
 		w.sendWaiting()
-		if w.inFlightBytes == 0 && h.readQueue.windowByPeer[f.peerName] == w {
-			delete(h.readQueue.windowByPeer, f.peerName)
+		if w.inFlightBytes == 0 && reader.queue.windowByPeer[f.peerName] == w {
+			delete(reader.queue.windowByPeer, f.peerName)
 		}
 	})
 }

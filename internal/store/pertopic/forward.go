@@ -10,10 +10,10 @@ import (
 // topic always has events in flight, so the node then deletes the confirmed events instead.
 
 // onlyForwards reports whether this node has roleForwarder for a topic whose placement may be outdated.
-func (h *Histories) onlyForwards(t *Topic) bool {
+func (ns *nodeSet) onlyForwards(t *Topic) bool {
 	r := t.role
-	if t.replicaChoiceVersion != h.replicaChoiceVersion {
-		_, r, _ = h.place(t)
+	if t.replicaChoiceVersion != ns.choiceVersion {
+		_, r, _ = ns.place(t)
 	}
 	return r == roleForwarder
 }
@@ -26,7 +26,7 @@ func (h *Histories) dropIfHandedOver(t *Topic) {
 	case !h.mayDropConfirmedEvents(t):
 	case t.pendingSendCount == 0:
 		h.store.remove(t, true)
-		h.topicDropTimes.record(h.host.Now(), h.replicaChoiceVersion)
+		h.topicDropTimes.record(h.host.Now(), h.nodes.choiceVersion)
 	case t.exceeds(t.limits):
 		h.overfullTopics = append(h.overfullTopics, t)
 	}
@@ -37,7 +37,7 @@ func (h *Histories) mayDropConfirmedEvents(t *Topic) bool {
 		return false
 	}
 	h.updateReplicas(t, true)
-	return t.role == roleForwarder && !h.isLeaving
+	return t.role == roleForwarder && !h.nodes.isLeaving
 }
 
 // dropConfirmedEvents deletes the confirmed events of the forwarded topics that exceed their limits.
@@ -53,7 +53,7 @@ func (h *Histories) dropConfirmedEvents() {
 	}
 	h.delayedForwards.lowerToUnconfirmed(nil, unconfirmedSince)
 	h.syncWaits.lowerToUnconfirmed(unconfirmedSince)
-	for _, k := range h.peerReplicas {
+	for _, k := range h.nodes.peers {
 		for _, b := range k.transferBacklogs() {
 			b.lowerToUnconfirmed(k, unconfirmedSince)
 		}
@@ -61,7 +61,7 @@ func (h *Histories) dropConfirmedEvents() {
 	for _, t := range topics {
 		if n := len(t.records) - len(t.recordsSince(unconfirmedSince[t])); 0 < n && n < len(t.records) {
 			h.store.editLog(h.host.WallMillis(), t, func(e logEditor) { e.removeHandedOver(n) })
-			h.topicDropTimes.record(h.host.Now(), h.replicaChoiceVersion)
+			h.topicDropTimes.record(h.host.Now(), h.nodes.choiceVersion)
 		}
 	}
 }

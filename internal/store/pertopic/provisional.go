@@ -12,11 +12,11 @@ import (
 func hasProvisionalTime(r wire.HistoryRecord) bool { return r.At == r.Stamp/1e3+1 }
 
 // stampNewEvent returns the ordering timestamp and the wall-clock time of a local publication.
-func (h *Histories) stampNewEvent() (stamp, at int64) {
-	lead, isProvisional := h.host.StampLead()
-	at = max(h.host.WallMillis()+lead, 0)
-	h.advanceClockAndAnnounce(at * 1e3)
-	stamp = h.clock.nextTimestamp(h.host.Now())
+func (c *orderingClock) stampNewEvent() (stamp, at int64) {
+	lead, isProvisional := c.host.StampLead()
+	at = max(c.host.WallMillis()+lead, 0)
+	c.advanceAndAnnounce(at * 1e3)
+	stamp = c.nextTimestamp(c.host.Now())
 	if isProvisional {
 		at = stamp/1e3 + 1
 	}

@@ -31,7 +31,7 @@ type ChangeListener interface {
 // it can write the changes to disk.
 func (h *Histories) SetChangeListener(o ChangeListener) {
 	h.store.changeListener = o
-	h.evictedTopics.onChange = func(a cellAddress) { o.BoundsChanged(a.storageKey()) }
+	h.evictions.table.onChange = func(a cellAddress) { o.BoundsChanged(a.storageKey()) }
 }
 
 // ObserveEvictions sets a function that is called with each event that the memory budget evicts. It must not call h.
@@ -78,7 +78,7 @@ func (h *Histories) EncodeBounds(k Key) []byte {
 		return appendDropSummary(nil, t.dropSummary)
 	}
 	if a, ok := parseCellKey(k); ok {
-		if c, ok := h.evictedTopics.get(a); ok {
+		if c, ok := h.evictions.table.get(a); ok {
 			return appendCell(nil, c)
 		}
 	}
@@ -96,7 +96,7 @@ func (h *Histories) SnapshotBounds(selectRealm func(string) bool) iter.Seq2[Key,
 			summaries = append(summaries, dropSummary{Bounds: m.Bounds, droppedStreams: slices.Clone(m.droppedStreams)})
 		}
 	}
-	cells := slices.DeleteFunc(h.evictedTopics.allCells(), func(c addressedCell) bool { return !selectRealm(c.realm) })
+	cells := slices.DeleteFunc(h.evictions.table.allCells(), func(c addressedCell) bool { return !selectRealm(c.realm) })
 	return func(yield func(Key, []byte) bool) {
 		for i, k := range keys {
 			if !yield(k, appendDropSummary(nil, &summaries[i])) {
@@ -118,7 +118,7 @@ func (h *Histories) RestoreBounds(k Key, encoded []byte) {
 		r := wire.Reader{Unread: encoded}
 		if c := readCell(&r); !r.HasFailed && c.realm == k.Realm && len(h.policy.TopicHistories(k.Realm)) > 0 {
 			c.realm = strings.Clone(c.realm)
-			h.recordEviction(c)
+			h.evictions.record(c)
 		}
 		return
 	}
@@ -130,7 +130,7 @@ func (h *Histories) RestoreBounds(k Key, encoded []byte) {
 	h.clock.advanceTo(h.host.Now(), max(m.lastTrimmed.timestamp, m.evictedUpToTimestamp, m.clearedAt)+1)
 	t := h.mergeLocalEvents(k, entry, m, nil)
 	if !t.IsRemoved() {
-		h.offerToReplicas(t)
+		h.nodes.offerToReplicas(t)
 	}
 }
 
@@ -154,7 +154,7 @@ func (h *Histories) RestoreEvent(realm string, r wire.HistoryRecord, expired fun
 	h.clock.advanceTo(h.host.Now(), r.Stamp+1)
 	r.ID, r.Key = f.ID, f.Key()
 	wallMillis := h.host.WallMillis()
-	if h.isStarting() && r.Key.Stream != 0 { // leave a recently expired event to the next scan, which remembers it for its retries
+	if h.Startup.isStarting() && r.Key.Stream != 0 { // leave a recently expired event to the next scan, which remembers it for its retries
 		wallMillis -= droppedStreamRetention.Milliseconds()
 	}
 	if expired(k, r) || IsExpired(r, entry.TopicLimits, wallMillis) {
@@ -165,7 +165,7 @@ func (h *Histories) RestoreEvent(realm string, r wire.HistoryRecord, expired fun
 		return true
 	}
 	if t := h.mergeLocalEvents(k, entry, nil, []wire.HistoryRecord{r}); !t.IsRemoved() {
-		h.offerToReplicas(t)
+		h.nodes.offerToReplicas(t)
 	}
 	return true
 }

@@ -65,11 +65,11 @@ func (h *Histories) respondAfterCommit(needsCommit bool, response []byte, respon
 
 // reviewLocalDisk moves the synced topics after this node's disk has failed or recovered.
 func (h *Histories) reviewLocalDisk() {
-	if h.diskIsFailing == h.host.DiskIsFailing() {
+	if h.nodes.diskIsFailing == h.host.DiskIsFailing() {
 		return
 	}
-	h.diskIsFailing = !h.diskIsFailing
-	if h.diskIsFailing {
+	h.nodes.diskIsFailing = !h.nodes.diskIsFailing
+	if h.nodes.diskIsFailing {
 		h.commitWaiters.failAll()
 	}
 	if h.policy.HistoryDisks() > 0 {

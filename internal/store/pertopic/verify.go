@@ -61,7 +61,7 @@ func (h *Histories) Verify(done func(obstacles []safety.Finding)) {
 		return
 	}
 	x, now := &h.verifier, h.host.Now()
-	x.waiting = append(x.waiting, verification{upTo: h.latestTimestamp(), deadline: now + verificationTimeout, done: done})
+	x.waiting = append(x.waiting, verification{upTo: h.clock.latestTimestamp(), deadline: now + verificationTimeout, done: done})
 	x.nextCheckAt = machine.EarlierDeadline(x.nextCheckAt, now+verificationCheckInterval)
 	if now >= x.sharesRoundUntil {
 		x.sharesRoundUntil = now + int64(h.store.Len()-quickRoundTopics)*sharedRoundTimePerTopic
@@ -72,7 +72,7 @@ func (h *Histories) Verify(done func(obstacles []safety.Finding)) {
 // obstaclesUpTo returns why the changes up to a timestamp are not known to have their copies.
 func (h *Histories) obstaclesUpTo(timestamp int64) []safety.Finding {
 	switch {
-	case h.isLeaving:
+	case h.nodes.isLeaving:
 		return []safety.Finding{{Kind: safety.Pending, Text: "the node is draining"}}
 	case h.comparisons.remainingCount > 0 || !h.hasQueuedChanges(timestamp):
 		return []safety.Finding{{Kind: safety.Pending, Text: "topics are still moving to their replicas"}}
@@ -80,12 +80,12 @@ func (h *Histories) obstaclesUpTo(timestamp int64) []safety.Finding {
 	if obstacles := h.describeDeclinedTopics(safety.NeedsOperator); len(obstacles) > 0 {
 		return obstacles
 	}
-	return h.describeUnconfirmed(timestamp, (*replica).allBacklogs)
+	return h.nodes.describeUnconfirmed(timestamp, (*replica).allBacklogs)
 }
 
-func (h *Histories) describeUnconfirmed(upTo int64, backlogsOf func(*replica) []*topicBacklog) []safety.Finding {
+func (ns *nodeSet) describeUnconfirmed(upTo int64, backlogsOf func(*replica) []*topicBacklog) []safety.Finding {
 	var names []string
-	for _, k := range h.peerReplicas {
+	for _, k := range ns.peers {
 		if !k.hasConfirmed(upTo, backlogsOf(k)) {
 			names = append(names, k.Name)
 		}
@@ -139,15 +139,15 @@ func (h *Histories) describeDeclinedTopics(kind safety.Kind) (obstacles []safety
 // Inspect reports the budgets, the topics that are known to lack a copy, and whether a stop would pause publishers.
 func (h *Histories) Inspect(r *safety.Report) {
 	r.Budgets = append(r.Budgets, h.budgets()...)
-	if h.policy.HistoryDisks() == replicaCount && len(h.peerReplicas) > 0 {
-		r.Findings = append(r.Findings, describePausedPublishers(append([]*replica{h.localReplica}, h.peerReplicas...))...)
+	if h.policy.HistoryDisks() == replicaCount && len(h.nodes.peers) > 0 {
+		r.Findings = append(r.Findings, describePausedPublishers(append([]*replica{h.nodes.local}, h.nodes.peers...))...)
 	}
 	switch declined := h.describeDeclinedTopics(safety.Pending); {
-	case h.isLeaving:
+	case h.nodes.isLeaving:
 	case len(declined) > 0:
 		r.Add(declined...)
 	default:
-		r.Add(h.describeUnconfirmed(h.overdueTimestamp(), (*replica).transferBacklogs)...)
+		r.Add(h.nodes.describeUnconfirmed(h.overdueTimestamp(), (*replica).transferBacklogs)...)
 	}
 }
 
