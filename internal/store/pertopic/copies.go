@@ -53,12 +53,26 @@ func (h *Histories) hasRepaired(lost []roll.Process) bool {
 		return true
 	}
 	upTo := h.overdueTimestamp()
-	if h.comparisons.remainingCount > 0 || !h.hasQueuedChanges(upTo) || h.store.deficits[lacksStandIn] > 0 {
+	if h.comparisons.remainingCount > 0 || !h.hasQueuedChanges(upTo) || h.comparisons.findDeclinedTopic(&h.store) != nil {
 		return false
 	}
 	return !slices.ContainsFunc(h.nodes.peers, func(k *replica) bool {
 		return slices.Contains(lost, roll.Process{Name: k.Name, Incarnation: k.Incarnation.Epoch}) || !k.hasConfirmed(upTo, k.allBacklogs())
 	})
+}
+
+// findDeclinedTopic returns a topic that lacks a stand-in, or nil. It ignores the copies that full peers have evicted: no waiting
+// brings those back, and the peers' eviction marks make reads report them.
+func (c *comparisonSchedule) findDeclinedTopic(s *Store) *Topic {
+	if s.deficits[lacksStandIn] == 0 {
+		return nil
+	}
+	for _, t := range s.topicList {
+		if t.deficit == lacksStandIn && !c.lacksOnlyEvictedCopies(t) {
+			return t
+		}
+	}
+	return nil
 }
 
 // hasNoticedLosses reports whether Tick has started the repairs for all losses that the roll knows of.

@@ -100,14 +100,10 @@ func (ns *nodeSet) describeUnconfirmed(upTo int64, backlogsOf func(*replica) []*
 // copies to budgets. kind is safety.Pending unless the peers have just declined it again.
 func (h *Histories) describeDeclinedTopics(kind safety.Kind) (obstacles []safety.Finding) {
 	const text = "it cannot store some topics, which therefore lack a copy"
-	if h.store.deficits[lacksStandIn] == 0 {
+	t := h.comparisons.findDeclinedTopic(&h.store)
+	if t == nil {
 		return nil
 	}
-	i := slices.IndexFunc(h.store.topicList, func(t *Topic) bool { return t.deficit == lacksStandIn && !h.comparisons.lacksOnlyEvictedCopies(t) })
-	if i < 0 {
-		return nil
-	}
-	t := h.store.TopicAt(i)
 	for _, k := range t.skippedPeers() {
 		f := safety.Finding{Kind: kind, Node: k.Name, Text: text}
 		switch {
