@@ -43,6 +43,8 @@ func (b *topicBacklog) add(t *Topic, from int64) {
 		b.unsentSince[t] = min(earlier, from)
 		return
 	}
+	// The queue of a silent peer would otherwise keep removed topics alive. Doubling the threshold keeps the total cost
+	// linear.
 	if len(b.queue) > b.pruneThreshold {
 		b.queue = slices.DeleteFunc(b.queue, (*Topic).IsRemoved)
 		maps.DeleteFunc(b.unsentSince, func(t *Topic, _ int64) bool { return t.IsRemoved() })

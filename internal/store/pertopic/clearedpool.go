@@ -13,6 +13,7 @@ const (
 
 // hasCapacityToClear reports whether the memory limit for cleared topics leaves space to clear this one.
 func (s *Store) hasCapacityToClear(k Key, templated bool) bool {
+	// Clearing a topic again only moves its timestamp.
 	if t := s.Get(k); t != nil && t.bounds().clearedAt != 0 {
 		return true
 	}
@@ -26,6 +27,7 @@ func (s *Store) preservesEmptyTopic(t *Topic) bool {
 	if t.bounds().clearedAt == 0 {
 		return len(t.dropSummary.droppedStreams) > 0
 	}
+	// A topic outside the eviction groups is synced, or is charged to the pool already.
 	if t.evictionGroup == nil || s.clearedTopicPool.Used() < int64(s.BudgetBytes/inheritedClearedTopicBudgetDivisor) {
 		return true
 	}

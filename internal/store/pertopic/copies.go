@@ -16,6 +16,8 @@ const overdueCopyAge = 5 * time.Second
 
 // overdueTimestamp returns the timestamp up to which all changes should have their copies.
 func (h *Histories) overdueTimestamp() int64 {
+	// All changes from before a move count at once, however recent they are, because a lost node may have had their
+	// other copy.
 	return max(h.placementChangedAt, h.clock.latestTimestamp()-overdueCopyAge.Microseconds())
 }
 
@@ -57,6 +59,7 @@ func (h *Histories) hasRepaired(lost []roll.Process) bool {
 		return false
 	}
 	return !slices.ContainsFunc(h.nodes.peers, func(k *replica) bool {
+		// While a lost process is still among the peers, its topics have not been queued for their new replicas.
 		return slices.Contains(lost, roll.Process{Name: k.Name, Incarnation: k.Incarnation.Epoch}) || !k.hasConfirmed(upTo, k.allBacklogs())
 	})
 }

@@ -14,6 +14,7 @@ func (h *Histories) appendEvictedOnArrival(response []byte, pushed []topicSectio
 			continue
 		}
 		for _, r := range slices.Backward(s.records) {
+			// The mark alone does not show that the event is gone, because it may come from another copy.
 			if r.Stamp <= m.evictedUpToTimestamp && (t == nil || t.indexOf(r.Key) < 0) {
 				response = appendSection(response, topicSection{Key: s.Key, dropSummary: &dropSummary{Bounds: Bounds{evictedUpToTimestamp: r.Stamp}}})
 				break

@@ -3,47 +3,139 @@
 //
 // # Model
 //
-// The publisher's node records the event: its worker marks the frame with wire.FlagRecordedInHistory and passes it to the
-// cluster loop. No subscription is involved, so a history needs neither sessions nor an open realm on the nodes that
-// store it.
-//
-// Rendezvous hashing of realm and topic selects two replicas, in different zones (package placement). One rule covers
-// publishing, failures, joins and shutdowns (replicate.go): a node holds a topic until the replicas have confirmed it,
-// and then drops it, unless the node is one of them or is leaving.
+// The publisher's node records the event: its worker marks the frame with wire.FlagRecordedInHistory and passes it to
+// the cluster loop. No subscription is involved, so a history needs neither sessions nor an open realm on the nodes
+// that store it.
 //
 //	PUBLISH ──▶ Record ──▶ Store ── push, until confirmed ──▶ Store of each replica
 //
-// PUBLISHED waits until one peer has confirmed the event (acks.go), in another zone if one is reachable (zones.go).
+// Rendezvous hashing of realm and topic selects two home nodes, in different zones (package placement). They are the
+// topic's replicas, unless one cannot take or confirm its copy. That node is then skipped, and the next one stands in
+// (placement.go). A topic whose history has the option disks is called synced.
 //
-// With the option disks, a topic is synced: peers confirm it only after a commit (synced.go), PUBLISHED waits for two such
-// confirmations from different zones (synced_acks.go), and it is never evicted (synced_budget.go).
+// There is no leader and no quorum. Each node computes the replicas from its own list of peers, and the lists differ
+// during every join, stop and partition. The protocol is correct nevertheless, because copies can always be merged, a
+// node lets go of events only after others have them, and a read queries every node that may have any.
 //
-// A node that cannot take or confirm a copy is skipped, and the next one stands in (placement.go). Replicas compare their
-// digests periodically (compare.go), and copies.go reports the topics that lack a copy. For kleeblatt wait, verify.go
-// repairs them at once, and stopcost.go computes what a stop would add to the budgets of the peers.
+// # Invariants
 //
-// A topic is offered to a node that has become its replica, and sent if their digests differ (offer.go). It is offered
-// to both replicas after a node has left, and by a node that ceases to be its replica. A
-// starting node waits for these transfers (start.go), and so does a leaving one (leave.go).
+//  1. Copies of a topic can be merged in any order, and any number of times.
+//  2. A node deletes its copy because of placement only after both replicas have confirmed it.
+//  3. An acknowledged event is on two nodes, unless no peer is reachable or those that were tried have evicted it.
+//  4. An acknowledged event of a topic with disks=2 is on disks in two zones.
+//  5. A read without a notice lacks no acknowledged event that is within the limits and held by a node on the roll.
+//  6. A cleared event does not return, and a retry is not recorded as a second event.
+//  7. A lost copy is made again, if some node has capacity for it.
+//  8. One wrong wall clock does not expire the events of the other nodes.
 //
-// Package roll lists the nodes that may have events. A read queries all of them (read.go), fetches their events in
-// batches (fetch.go, fetchwindow.go), and is complete if all have responded. Clear builds on two complete reads (clear.go).
+// The following sections argue each invariant, and name its checks. The tests are in this package. The functions whose
+// names begin with "check" are in the simulator, chaos/sim.
 //
-// Events are ordered by a timestamp from the publisher's node. Each message between nodes advances the receiver's clock
-// to the sender's (clock.go), so the order does not depend on synchronized wall clocks. A publisher's receipt
-// carries that clock too.
+// # Merging (1)
 //
-// Merging two copies is a sorted union that preserves the newest events (edit.go). A copy trims only when it is itself
-// full, and a node that only forwards the topic does not trim (forward.go). A copy's dropSummary records which events it
-// has dropped, so that a late retry cannot bring them back (marks.go), and so that a read can report events that it may
-// lack (window.go). The evictionTable does the latter for topics that were evicted as a whole (evicted.go).
-// The held copies of the PostgreSQL relay displace no events (releases.go).
+// An event gets its ordering timestamp once, on the publisher's node, so all copies sort it into the same place. A
+// merge is the sorted union of the events, and the maximum of each of the Bounds (edit.go). Of two attempts at one
+// x_once publication, the earlier one stays. A copy trims its oldest events only when it is itself full, never because
+// another copy has trimmed. So a sender can repeat any failed request, and an old disk or a backup is just another
+// copy.
 //
-// These timestamps only order events. An event's age counts from wire.HistoryRecord.At, by the median of the nodes'
-// wall clocks (provisional.go). Reads leave out expired events, and each node deletes them only from its own copy.
+// The order matters in one case: retries that are not yet recognized can fill a log, and displace an event that would
+// fit. No bounded log can prevent that, so reads detect and report it (window.go).
 //
-// Store (store.go) owns the events and the memory budget, which it may exceed around the absence of a node (headroom.go). In a
-// durable realm, a ChangeListener writes its changes to disk (stored.go).
+// Checked by TestCopiesMergeToTheNewestEventsInAnyOrder, TestCopiesWithMarksMergeInAnyOrder and checkReadsAgree.
+//
+// # Moving topics (2)
+//
+// One rule covers publishing, failures and joins. Each backlog entry, request in flight and wait for disks counts in
+// its topic's pendingSendCount, and a failed request returns to its backlog. A node that is not a replica deletes the
+// topic when that count is zero (forward.go). It first brings the placement up to date, which queues the topic for any
+// new replica, so a confirmation from a former replica does not suffice.
+//
+// A receiver that is not a replica in its own view follows the same rule, so the duty to hold the events travels with
+// them. Two nodes could still each rely on the other's copy. To prevent that, only a replica confirms an offer by its
+// digest (offer.go), and a leaving node neither accepts nor deletes topics (leave.go).
+//
+// Checked by TestBothReplicasGetALogFromNodesThatKnewDifferentPeers, TestNodesThatLeaveTogetherHandOverToANewOne and
+// checkHandover.
+//
+// # Acknowledgements (3, 4)
+//
+// The publisher's node has the first copy, and holds it by invariant 2. PUBLISHED therefore waits for one peer
+// (acks.go), in another zone if one is reachable (zones.go). A response confirms only the range of timestamps that its
+// push contained, only for publications that were queued before the push was sent, and not the events that the peer has
+// evicted on arrival (declined.go). A node without a reachable peer acknowledges alone, because such histories favor
+// availability.
+//
+// A synced topic has no such exception. A node confirms it only after a commit that began after the request had
+// arrived, even if it had the events already, because they may have been only in memory (synced.go). PUBLISHED waits
+// for two confirmations from different zones, without a time limit (synced_acks.go). The copies then stay on disks:
+// handovers are confirmed in the same way, a full budget refuses new events instead of evicting (synced_budget.go), and
+// a disk deletes a displaced event only after it has the newer ones (stored.go).
+//
+// Checked by TestEarlierPushDoesNotConfirmALaterEvent, TestRunningCommitConfirmsNothing,
+// TestCopyIsDroppedOnlyAfterBothReplicasHaveCommitted, checkAcknowledgement and checkZones.
+//
+// # Reads (5)
+//
+// A read could miss an event in three ways. First, the event may be on a node that was not queried. Package roll lists
+// all nodes that may have events, and a read is complete only if all of them have responded and the list has not
+// changed meanwhile. Second, the event may move during the read. Events move towards the home nodes, so the read
+// queries those last, and by invariant 2 an event that has left another node has arrived there. A node that may have
+// moved the topic elsewhere reports that, and the read restarts (read.go, fetch.go).
+//
+// Third, a budget may have evicted the event. Each eviction leaves a mark in the topic's Bounds, or in the
+// evictionTable if nothing remains of the topic. Marks are stored, handed over and merged like events, and cause a
+// notice. The table is approximate, and errs towards a needless notice. It forgets an unexpired eviction only if there
+// are too many realms and entries for even the coarsest filters (evicted.go).
+//
+// The loss of both copies leaves no mark. Package roll reports it to the operator instead.
+//
+// Checked by TestReadFollowsALogThatMovesBetweenTwoResponses, TestEvictedRoomDoesNotPassForANewOne,
+// TestNoPlacementOfRetriesLosesAnEventSilently and checkComplete. checkNotice requires a cause for each notice.
+//
+// # Clears and retries (6)
+//
+// A union would bring deleted events back, so Clear records a timestamp, below which every merge deletes. Two complete
+// reads place that timestamp after all earlier events and before all later ones (clear.go). The record is exempt from
+// eviction, within a limit of its own (clearedpool.go). It lasts until the cleared events would have expired, or for
+// clearedTopicRetention without max_age.
+//
+// A retry has the key of its original, which identifies it while the original is stored. Afterwards, the log remembers
+// the last dropped publication of each x_once stream, within droppedStreamRetention and maxDroppedStreams (marks.go).
+// It gives that up early only if a budget evicts the whole topic.
+//
+// Checked by TestClearDeletesOnAllNodesAndDisks, TestClearSeparatesEventsWhateverTheClocks,
+// TestRetryOfAnEvictedOrExpiredEventIsNotRecorded, checkNoneRemoved and checkTimestamps.
+//
+// # Repair (7)
+//
+// A topic is offered to each node that becomes its replica. After the loss of a peer it is offered to both replicas,
+// because the peer may have pushed an event to only one. A starting node waits for these transfers (start.go), and so
+// does a leaving one. In a full cluster, they use the headroom instead of evicting events (headroom.go).
+//
+// Whatever else damages a copy, the periodic comparison of digests finds it (compare.go). The comparison sends evicted
+// events only to a node with memory to spare, or each round would evict further ones. copies.go reports the topics that
+// lack a copy. For kleeblatt wait, verify.go repairs them at once, and stopcost.go computes what a stop would add to
+// the budgets of the peers.
+//
+// Checked by TestSecondCopyIsMadeAfterThePublishersNodeCrashes, TestRollingRestartKeepsAFullHistory,
+// TestRepairOfEvictedCopiesEvictsNothing, checkCopiesRepaired and checkHeldEvents.
+//
+// # Time (8)
+//
+// Order and age use different clocks. Pushes, offers and reads advance the receiver's ordering clock to the sender's,
+// and so does a publisher's receipt (clock.go). The order thus needs no synchronized wall clocks. An event's age counts
+// from wire.HistoryRecord.At, by the median of the nodes' wall clocks (provisional.go). An expiry moves none of the
+// Bounds, so a node that is wrong about the time deletes events only from its own copy.
+//
+// Checked by TestOrderDoesNotDependOnWallClocks, TestOneWrongClockExpiresNothing and
+// TestIsolatedNodeWithWrongClockErasesNothingAfterPartition.
+//
+// # Structure
+//
+// Histories moves the topics, and New connects its parts. Store owns the events and the memory budgets. In a durable
+// realm, a ChangeListener writes its changes to disk. The held copies of the PostgreSQL relay are stored too, but
+// displace no events (releases.go).
 //
 // Owner: the cluster loop.
 package pertopic

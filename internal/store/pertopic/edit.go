@@ -66,6 +66,8 @@ func (e logEditor) mergeDropSummary(other *dropSummary) {
 	m := e.ensureDropSummary()
 	m.evictedUpToTimestamp = max(m.evictedUpToTimestamp, other.evictedUpToTimestamp)
 	m.clearedAt = max(m.clearedAt, other.clearedAt)
+	// The other copy had lower limits, so the events that it has trimmed may belong in this log. Reads have to report
+	// them.
 	if !other.trimAppliesUnder(e.limits) {
 		m.evictedUpToTimestamp = max(m.evictedUpToTimestamp, other.lastTrimmed.timestamp)
 		return
@@ -108,6 +110,7 @@ func (e logEditor) add(r wire.HistoryRecord) {
 		same = e.indexOf(r.Key)
 	}
 	switch {
+	// The stored attempt sorts after r, so r is the original. Keeping the earlier one makes all copies choose the same.
 	case same >= i:
 		if e.onRetryReplaced != nil {
 			e.onRetryReplaced(e.key, e.records[same].Stamp, r.Stamp)
@@ -155,6 +158,7 @@ func (e logEditor) reportIfMaybeOriginal(r wire.HistoryRecord, s lastDroppedPubl
 // trimToLimits drops the oldest events while the log exceeds its limits. The event that crosses the byte limit stays, hidden
 // from readers, so that older and smaller events from an outdated disk cannot fit again.
 func (e logEditor) trimToLimits() {
+	// The limits were raised, so the trimmed events would fit now, and count as evicted.
 	if m := e.dropSummary; m != nil && !m.trimAppliesUnder(e.limits) {
 		*m = dropSummary{Bounds: Bounds{evictedUpToTimestamp: max(m.evictedUpToTimestamp, m.lastTrimmed.timestamp), clearedAt: m.clearedAt}}
 	}

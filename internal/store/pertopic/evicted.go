@@ -120,11 +120,13 @@ func (t *evictionTable) merge(c addressedCell, budgetBytes int) bool {
 		f = t.addFilter(c.cellAddress)
 	}
 	f.maxAge = c.maxAge
+	// A coarse cell cannot be split, because its topics are unknown. The filter therefore takes the lower resolution.
 	if c.indexBits < f.indexBits {
 		t.coarsen(f, c.indexBits)
 	}
 	changed := t.mergeCell(f, c.index>>(c.indexBits-f.indexBits), c.evictionCell)
 	if limit := max(budgetBytes/evictionTableBudgetDivisor/evictionCellBytes, minEvictionCells); t.size > limit {
+		// Shrinking below the limit spreads its cost over many merges.
 		t.shrinkTo(limit - limit/8)
 	}
 	return changed

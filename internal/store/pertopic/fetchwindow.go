@@ -80,6 +80,7 @@ func (w *fetchWindow) send(f *peerFetch, request []byte) {
 		}
 		f.handleResponse(response, err)
 		w.sendWaiting()
+		// A request can fail before Call returns, so a nested callback may have replaced this window already.
 		if w.inFlightBytes == 0 && reader.queue.windowByPeer[f.peerName] == w {
 			delete(reader.queue.windowByPeer, f.peerName)
 		}

@@ -36,6 +36,7 @@ func (h *Histories) mayDropConfirmedEvents(t *Topic) bool {
 	if t.IsRemoved() {
 		return false
 	}
+	// This queues t for any new replica, so it must precede the caller's check for unconfirmed events.
 	h.updateReplicas(t, true)
 	return t.role == roleForwarder && !h.nodes.isLeaving
 }
@@ -59,6 +60,7 @@ func (h *Histories) dropConfirmedEvents() {
 		}
 	}
 	for _, t := range topics {
+		// The last events are left to dropIfHandedOver, which removes the topic together with its dropSummary.
 		if n := len(t.records) - len(t.recordsSince(unconfirmedSince[t])); 0 < n && n < len(t.records) {
 			h.store.editLog(h.host.WallMillis(), t, func(e logEditor) { e.removeHandedOver(n) })
 			h.topicDropTimes.record(h.host.Now(), h.nodes.choiceVersion)

@@ -127,6 +127,7 @@ func (h *Histories) RestoreBounds(k Key, encoded []byte) {
 	if !ok || !configured || max(m.lastTrimmed.timestamp, m.evictedUpToTimestamp, m.clearedAt) > maxTimestamp/2 {
 		return
 	}
+	// After a restart with a slow clock, new events would otherwise fall below the bounds, and count as cleared.
 	h.clock.advanceTo(h.host.Now(), max(m.lastTrimmed.timestamp, m.evictedUpToTimestamp, m.clearedAt)+1)
 	t := h.mergeLocalEvents(k, entry, m, nil)
 	if !t.IsRemoved() {

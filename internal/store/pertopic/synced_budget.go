@@ -31,6 +31,7 @@ func (h *Histories) hasCapacityFor(s topicSection) bool {
 			growth += syncedRecordOverheadBytes + len(r.Frame)
 		}
 	}
+	// A section without events is a clear or an offer, which needs a topic too. One with only expired events does not.
 	if t == nil && (growth > 0 || len(s.records) == 0) {
 		growth += emptySyncedTopicBytes(s.Key)
 	}
@@ -124,6 +125,7 @@ func (s *Store) countTopic(t *Topic, change int) {
 	if t.isSynced() {
 		count = &r.syncedTopicCount
 	}
+	// The factor is 1 for the realm's first topic in this budget, -1 for its last one, and otherwise 0.
 	growth := (realmOverheadBytes + allocatedBytes(len(r.name))) * (min(*count+change, 1) - min(*count, 1))
 	*count += change
 	if t.isSynced() {

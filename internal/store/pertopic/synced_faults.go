@@ -91,6 +91,7 @@ func (h *Histories) skipIfStalled(k *replica, now int64) {
 		s.nextStallCheckAt = 0
 	}
 	for _, b := range s.backlogs() {
+		// A silent link says nothing about the disk.
 		if b.isEmpty() || k.Suspect {
 			b.silentCheckCount = 0
 			continue
@@ -101,6 +102,7 @@ func (h *Histories) skipIfStalled(k *replica, now int64) {
 		if !isDue {
 			continue
 		}
+		// Counting checks instead of time keeps a pause of this node from looking like a stall of the peer.
 		b.silentCheckCount++
 		if b.isStalled() {
 			for _, t := range b.topics() {

@@ -18,6 +18,7 @@ func (s *syncedBacklogs) startTrial(t *Topic) {
 
 // advanceTrial handles the response of r to a part of a handover.
 func (r *replica) advanceTrial(s sentRange, isConfirmed bool) {
+	// A large log takes several pushes. The trial ends with the first refusal, or with the last part.
 	if !r.synced.topicsOnTrial[s.topic] || isConfirmed && s.beforeTimestamp != math.MaxInt64 {
 		return
 	}

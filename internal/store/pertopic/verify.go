@@ -45,6 +45,7 @@ func (vf *verifier) tick(now int64, obstaclesUpTo func(timestamp int64) []safety
 	for vf.isWaiting() {
 		v := vf.waiting[0]
 		obstacles := obstaclesUpTo(v.upTo)
+		// Later verifications cover more changes and have later deadlines, so none of them can end either.
 		if len(obstacles) > 0 && now < v.deadline {
 			return
 		}

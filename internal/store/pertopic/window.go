@@ -30,6 +30,7 @@ func (e logEditor) mayLackTrimmedEvents(trimmed logPosition) bool {
 		return false
 	}
 	earlier := e.records[:len(e.records)-len(later)]
+	// An older event from another copy is still valid, so the trimmed ones may have left a hole after it.
 	if slices.ContainsFunc(earlier, func(r wire.HistoryRecord) bool { return !IsExpired(r, e.limits, e.wallMillis) }) {
 		return true
 	}
@@ -46,6 +47,7 @@ func (e logEditor) trimHasExpired(trimmed logPosition) bool {
 func (e logEditor) reduceToWindow() {
 	e.isPartial = false
 	e.trimToLimits()
+	// A stored log keeps the event that crosses the byte limit, but readers do not get it.
 	if e.exceeds(e.limits) {
 		e.trimAt(e.firstInReadOrder())
 	}

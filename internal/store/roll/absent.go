@@ -94,6 +94,7 @@ func (r *Roll) mayServe(info peer.Info) bool {
 	switch {
 	case info.Routed():
 		return false
+	// Membership hears from the node although no link is up, which outweighs whatever the roll has recorded.
 	case info.Alive && info.State != gossip.Buried:
 		return true
 	case e != nil && e.state == mayHoldEvents && (p == nil || p.Incarnation < e.incarnation): // an older release has reported the node
@@ -109,6 +110,7 @@ func (r *Roll) expectedNames() []string {
 	names := slices.Clone(r.nodeSummary.AbsentNodes)
 	for i := range r.processes.records {
 		p := &r.processes.records[i]
+		// No process will ever return under a generated name, so such records would accumulate as absences.
 		if p.hasCrashed() && p.hasGeneratedName && r.deadlineHasPassed(p.changedAt+int64(r.config.EntryRetention)) {
 			r.advanceProcess(p, stopped)
 		}
@@ -145,6 +147,8 @@ func (r *Roll) updateAbsences() {
 		a.MayHoldEvents = !r.IsEmpty() && slices.Contains(r.nodeSummary.AbsentNodes, name)
 		if p := r.processes.get(name); p != nil && p.isExpected() {
 			a.HasCrashed = p.hasCrashed()
+			// A node that this one has never reached may just be joining, so it gets firstContactTimeout before it is
+			// reported.
 			a.IsCutOff = r.wasCutOff(info) || before.IsCutOff || r.deadlineHasPassed(a.Since+firstContactTimeout)
 		}
 		if a.IsCutOff && !before.IsCutOff {

@@ -13,6 +13,8 @@ const releaseReportDuration = int64(time.Hour)
 
 // epochAfter returns the epoch with which an incarnation supersedes a known record or entry.
 func epochAfter(known, incarnation uint64) uint64 {
+	// The result stays in the known generation. Starting at the incarnation also supersedes the versions of earlier
+	// processes that this node has not received.
 	return min(max(known+1, known/generationSize*generationSize+min(incarnation, maxEpoch)), maxEpoch)
 }
 
@@ -45,6 +47,8 @@ func (r *Roll) ForgetNode(name string) {
 	if known := r.entryByName(name); known != nil {
 		e = *known
 	}
+	// A cluster without per-topic histories needs no entry. Otherwise even an unknown name gets one, because an absent
+	// disk may list it.
 	if r.IsEmpty() || e.isForgotten() {
 		return
 	}

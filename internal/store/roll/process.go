@@ -67,6 +67,8 @@ func (p *processRecord) supersedes(other *processRecord) bool {
 
 // showsReturnOf reports whether p, which supersedes an earlier record, shows that the node is back after its presumed end.
 func (p *processRecord) showsReturnOf(earlier *processRecord) bool {
+	// Both the node itself and a peer that sees it end a proof with a new epoch. So does the release, which is no
+	// return.
 	if earlier.isReplaced {
 		return p.epoch > earlier.epoch && p.state < released
 	}

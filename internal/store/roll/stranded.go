@@ -36,6 +36,7 @@ func (r *Roll) MarkNoEventsStranded() { r.addHandoverEntry(r.ownProcess.Process,
 
 func (r *Roll) addHandoverEntry(p Process, state nodeState, isOnDisk bool) {
 	e := entry{name: strandedName(p), status: status{incarnation: p.Incarnation, state: state, hasDisk: isOnDisk}, changedAt: r.host.Now()}
+	// The first outcome stands, so an inferred failure cannot replace a known success or an operator's decision.
 	if r.entryByName(e.name) == nil {
 		r.putEntry(e)
 		r.localChangeCount++
@@ -64,6 +65,8 @@ func (r *Roll) inferFailedHandover(l *loss) {
 	if l.isHandoverSettled {
 		return
 	}
+	// The process was draining, has ended without completing its handover, and may have had the last copies. A node that
+	// is leaving itself infers nothing, because the whole cluster may be stopping.
 	if l.isReported && l.isLeaving && l.endedOnRoll && !r.isLeaving && p != nil && p.state < released {
 		r.markStranded(l.Process, false)
 	}
