@@ -31,7 +31,7 @@ func newUnevenWorld(t *testing.T, otherNodes ...string) *diskWorld {
 		adjust, isLarge := c.Config, c.Name == "a" || c.Name == "z"
 		c.Config = func(cfg *config.Config) {
 			adjust(cfg)
-			cfg.Cluster.ForgetAfter = time.Hour
+			cfg.Cluster.ForgetAfter = time.Minute
 			if isLarge {
 				cfg.Limits.HistoryBytes *= 16
 			}
@@ -75,4 +75,15 @@ func TestUnevenlyFullClusterRestartsWithItsHistory(t *testing.T) {
 		w.expectObstacle(acceptingLack, "")
 		w.expectReadable("app.plain.", 30, held)
 	}
+}
+
+func TestEvictedCopiesWithoutAStandInDoNotPreventForgetting(t *testing.T) {
+	t.Parallel()
+	w := newUnevenWorld(t, "b", "c", "d")
+	w.Advance(repairTime)
+	lost := w.node("d")
+	w.kill(lost)
+	w.declareDead(lost)
+	w.Advance(time.Minute + repairTime)
+	w.expectObstacle(acceptingLack, "")
 }
