@@ -20,6 +20,11 @@ type restoreProgress struct {
 	unfinishedItems     map[any]struct{}
 	unsentSubscriptions []*Subscription // the non-kept subscriptions for which SUBSCRIBE has not been sent yet
 
+	// awaitingResume holds the granted ordinary subscriptions whose topic is kept for another handler. The router sends no event
+	// of such a topic before the resume call, and replays none if the call does not list it, so they start only with its result.
+	// The value is true if the subscription has requested the retained events.
+	awaitingResume map[*Subscription]bool
+
 	// lostProcedures holds the registrations that no earlier session still serves. It never changes, so it needs no lock.
 	lostProcedures pattern.Map[lostProcedure]
 
@@ -44,6 +49,7 @@ const (
 
 func newRestoreProgress(subs []*Subscription, regs []*Registration) *restoreProgress {
 	p := &restoreProgress{done: make(chan struct{}), unfinishedItems: map[any]struct{}{stageSendingSubscribes: {}, stageResumingKept: {}}}
+	p.awaitingResume = map[*Subscription]bool{}
 	for _, sub := range subs {
 		if !sub.isKept {
 			p.unfinishedItems[sub] = struct{}{}
@@ -94,6 +100,27 @@ func (p *restoreProgress) releaseCalls(reg *Registration) {
 	if lost := p.lostProcedures.Get(reg.options.Match, reg.procedure); lost != nil && lost.registration == reg {
 		close(lost.restored)
 	}
+}
+
+// isResuming reports whether the kept subscriptions have yet to be resumed. p may be nil.
+func (p *restoreProgress) isResuming() bool {
+	if p == nil {
+		return false
+	}
+	_, isUnfinished := p.unfinishedItems[stageResumingKept]
+	return isUnfinished
+}
+
+// completeAwaitingResume starts the subscriptions in restoreProgress.awaitingResume. client.mu is held.
+func (s *session) completeAwaitingResume() {
+	for sub := range s.restoreState.awaitingResume {
+		if sub.isRemoved {
+			s.markRestoredLocked(sub)
+		} else {
+			s.completeSubscription(sub)
+		}
+	}
+	clear(s.restoreState.awaitingResume)
 }
 
 // isRestoring reports whether s is still restoring subscriptions or registrations. s may be nil. client.mu is held.

@@ -47,13 +47,13 @@ export class Streams {
     return Math.ceil(maxWindowBytes / (this.active.size || 1));
   }
 
-  open(procedure: string, args: unknown, {kwargs, signal, ...options}: Dict): Run {
+  open(procedure: string, args: unknown, {kwargs, signal, ...options}: Dict, isReady: () => boolean): Run {
     const wireOptions = toWireOptions(this.host.codec, options);
     const payload = encodePayload(this.host.codec, args, kwargs);
     // An anonymous client gets a new authid in every session, so its run cannot be bound to one.
     const message = ({anonymous}: Connection) => [Type.Call, 0, {...wireOptions, x_run: anonymous ? "open_unbound" : "open"}, procedure, ...payload];
     return new Run(this, 0, signal, async (steps, opening) => {
-      const [, , {x_run: address}] = await steps.send({message, isOpen: true, signal: opening, bytes: payloadBytes(payload)});
+      const [, , {x_run: address}] = await steps.send({message, isOpen: true, isReady, signal: opening, bytes: payloadBytes(payload)});
       if (!Array.isArray(address)) throw new WampError(featureNotSupported, `${procedure} is not resumable, and has run as an ordinary call`);
       return parseHandle([procedure, ...address].join(" "));
     });

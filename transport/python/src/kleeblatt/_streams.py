@@ -58,7 +58,11 @@ class Steps:
         """Makes one attempt, and returns the RESULT. `size` is that of an open's arguments."""
         self._began = self._loop.time()
         self._client.requests.check_user(self._user)
-        connection, _ = await self._client.requests.run(require_runs, self._client.may_call, size)
+
+        def is_ready(connection: Connection) -> bool:
+            return self._client.may_call(connection) and not self._client.procedures.is_restoring(uri)
+
+        connection, _ = await self._client.requests.run(require_runs, is_ready, size)
         async with contextlib.nullcontext() if skips_turn else connection.turns:
             self._began = self._loop.time()
             options, body = encode(connection)
