@@ -40,7 +40,7 @@ func (c *command) isOpen() bool {
 // A client is the object of a connect command.
 type client struct {
 	connect *command
-	// interruptions are the moments at which a connection ended without the client's GOODBYE.
+	// interruptions are the moments at which a session ended without the client's GOODBYE.
 	interruptions []moment
 	// sessionChanges are the moments at which any connection began or ended.
 	sessionChanges []moment
@@ -81,6 +81,8 @@ const never = moment(1<<31 - 1)
 func (p period) containsAny(moments []moment) bool {
 	return slices.ContainsFunc(moments, func(m moment) bool { return p.from <= m && m <= p.to })
 }
+
+func (p period) overlaps(other period) bool { return other.from <= p.to && p.from <= other.to }
 
 // New returns a checker that accepts only these gap notices.
 func New(notices Notices) *Checker {
@@ -192,7 +194,7 @@ func (c *Checker) SessionChanged(name string) {
 	cl.sessionChanges = append(cl.sessionChanges, c.tick())
 }
 
-// Interrupted records that a connection of a client has ended without the client's GOODBYE.
+// Interrupted records that a session of a client has ended without the client's GOODBYE.
 func (c *Checker) Interrupted(name string) {
 	c.SessionChanged(name)
 	cl := c.byName[name].client
@@ -220,8 +222,7 @@ func (c *Checker) FaultsEnded() { c.faultsEndedAt = c.tick() }
 
 // isUndisturbed reports whether a client has had nothing worse than planned moves in a period.
 func (c *Checker) isUndisturbed(cl *client, p period) bool {
-	overlaps := func(outage period) bool { return outage.from <= p.to && p.from <= outage.to }
-	return !p.containsAny(cl.interruptions) && !slices.ContainsFunc(c.outages, overlaps)
+	return !p.containsAny(cl.interruptions) && !slices.ContainsFunc(c.outages, p.overlaps)
 }
 
 // Violations returns what has happened and must not, such as duplicates.

@@ -70,19 +70,6 @@ func (c *Checker) recordDelivery(h *handler, event Fields) {
 
 func (h *handler) has(p *publication) bool { return h.firstDelivery[p].at != 0 }
 
-func (c *Checker) recordNotice(h *handler, gap Fields) {
-	reason := text(gap["reason"])
-	followsFault := c.firstNodeFault != 0 && (h.repliedAt == 0 || h.repliedAt > c.firstNodeFault)
-	isIncompletePast := reason == "unreachable" && h.option("last") != nil && len(h.deliveries) == 0 && len(c.outages) > 0
-	if !slices.Contains(c.notices.Always, reason) && !(followsFault && (isIncompletePast || slices.Contains(c.notices.AfterFault, reason))) {
-		c.violate("%s gets the notice %s, which no fault explains", h.name, reason)
-	}
-	// The application reloads its state on a notice, so the notice covers nothing that is published later.
-	if gap["complete"] != true {
-		h.excusedUntil = c.now
-	}
-}
-
 func (c *Checker) duplicates(h *handler) (found []string) {
 	previous := map[*publication]delivery{}
 	for _, d := range h.deliveries {

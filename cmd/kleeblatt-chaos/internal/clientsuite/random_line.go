@@ -36,7 +36,7 @@ type lineConnection struct {
 	clientName    string
 	requests      map[any]message // SUBSCRIBE and UNSUBSCRIBE, by request id
 	subscriptions map[any]string  // the topics, by subscription id
-	goodbyeFrom   string          // the direction of the first GOODBYE
+	hadGoodbye    bool
 	isDraining    bool
 }
 
@@ -115,9 +115,15 @@ func (l *line) observe(e transcriptEntry) {
 	case c == nil:
 	case e.kind == "disconnects":
 		delete(l.connections, e.connNumber)
-		if c.goodbyeFrom == directionSends {
+		if c.hadGoodbye {
 			l.run.checker.SessionChanged(c.clientName)
 		} else {
+			l.run.checker.Interrupted(c.clientName)
+		}
+	case m.typeName() == "GOODBYE" && !c.hadGoodbye:
+		c.hadGoodbye = true
+		// The node's GOODBYE ends the session. The connection can stay open until after the next session's first events.
+		if e.kind == directionReceives {
 			l.run.checker.Interrupted(c.clientName)
 		}
 	case m.typeName() == "PUBLISH":
@@ -138,10 +144,6 @@ func (c *lineConnection) observe(direction string, m message) {
 		delete(c.subscriptions, c.requests[m.at(1)].at(2))
 	case "EVENT":
 		c.isDraining = c.isDraining || c.subscriptions[m.at(1)] == wamp.TopicDrain
-	case "GOODBYE":
-		if c.goodbyeFrom == "" {
-			c.goodbyeFrom = direction
-		}
 	}
 }
 
