@@ -148,7 +148,9 @@ func (c *Checker) isRequired(h *handler, p *publication) bool {
 	var active period
 	isConfirmed := func(at moment) bool { return h.succeeded && h.repliedAt < at }
 	// An ordinary subscription reaches the other nodes after its confirmation, unless it has a barrier.
-	if isConfirmed(p.issuedAt) && (h.isKept() || h.option("x_barrier") != nil) {
+	// Until then, a pattern gets only the topics that have other subscribers on its node, so an event is evidence only for its topic.
+	startsEverywhere := h.isKept() || h.option("x_barrier") != nil
+	if isConfirmed(p.issuedAt) && startsEverywhere {
 		active.from = h.issuedAt
 	}
 	if h.isOpen() {
@@ -159,7 +161,7 @@ func (c *Checker) isRequired(h *handler, p *publication) bool {
 		case d.isRetained:
 		case c.mustPrecede(h, other, p) && d.isPast:
 			active.from = max(active.from, h.issuedAt)
-		case c.mustPrecede(h, other, p) && isConfirmed(other.issuedAt):
+		case c.mustPrecede(h, other, p) && isConfirmed(other.issuedAt) && (startsEverywhere || other.topic() == p.topic()):
 			active.from = max(active.from, other.issuedAt)
 		case c.mustPrecede(h, p, other) && (active.to == 0 || d.at < active.to):
 			active.to = d.at
