@@ -74,7 +74,7 @@ func (o *fullBudgetOperator) fill() {
 }
 
 // readAfterLastEviction repeats kleeblatt wait and the reads until the number of events is stable. Evictions can outlast the
-// publications, because a node with plenty of memory sends the copies that a peer has evicted to a stand-in, which may be full too.
+// publications, because a stand-in can pass a copy on to a replica that it does not yet know to be full.
 func (o *fullBudgetOperator) readAfterLastEviction() (reads []*historyRead) {
 	const stableRounds = 3
 	var counts []int

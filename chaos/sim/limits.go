@@ -24,6 +24,10 @@ func limitHooks(w *World) featureHooks {
 		mailboxEntries: draw(1, 2, 4), workerStep: draw(1, 2, 4), clusterStep: draw(1, 2, 4), gossipStep: draw(1, 2, 4),
 		historyBatchBytes: draw(256, 1<<10, 4<<10), bytesBetweenPositions: draw(64, 256, 2<<10, 4<<10),
 	}
+	if w.plan.has(withRegions) && l.historyBatchBytes != 0 {
+		// Each batch takes a round trip. With smaller ones, a read of 100 events would need dozens, and time out.
+		l.historyBatchBytes = 4 << 10
+	}
 	return featureHooks{
 		adjustParams: func(d *runParams) { d.limits = l },
 		configure: func(_ *process, c *simnode.Config) {
