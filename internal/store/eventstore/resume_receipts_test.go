@@ -61,6 +61,27 @@ func TestRetriesDoNotWaitForTheirOriginals(t *testing.T) {
 	sub.has("1 2 3 4")
 }
 
+// Event 1 precedes the subscription. Its retry reaches the resumed reader before the replay of event 2, which the client has.
+func TestRetryFromBeforeTheSubscriptionCausesNoNoticeAfterAResume(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b", "c")
+	pub := &oncePublisher{w: w}
+	pub.connect("a")
+	pub.publish("t", 1)
+	sub := w.subscriber("a", "t")
+	pub.publish("t", 2)
+	sub.close()
+	pub.receipt = nil
+	pub.connect("b")
+	pub.publish("t", 1, 2, 3)
+	w.Hold("a", "b")
+	sub.beginResume("b")
+	w.Advance(100 * time.Millisecond)
+	w.Release("a", "b")
+	w.Advance(time.Second)
+	sub.has("2 3")
+}
+
 func TestReceiptOfARetryDoesNotReplaceALaterOne(t *testing.T) {
 	t.Parallel()
 	w := newResumeWorld(t, 1, "a", "b", "c", "d")
