@@ -403,12 +403,14 @@ func TestHeldCallFollowsAPlannedMove(t *testing.T) {
 		s.succeeds(registered)
 
 		draining := node.crash(newRouter)
-		draining.expect(`[64,…`)
+		unanswered := draining.expect(`[64,…`)
 		called := s.start(func() error {
 			_, err := s.c.Call(s.Context(), "own.add", Payload{}, nil)
 			return err
 		})
 		next := draining.drain(newRouter)
+		next.idle() // a REGISTER here could be displaced by the unanswered one
+		draining.send(`[8,64,%d,{},"wamp.error.unavailable"]`, unanswered)
 		request := next.expect(`[64,…`)
 		next.idle()
 		next.send(`[65,%d,5]`, request)

@@ -34,6 +34,8 @@ class Procedure:
         # The registration id, and the latest connection that has registered it.
         self.id = 0
         self.connection: Connection | None = None
+        # The latest REGISTER that was sent to restore it.
+        self.registering: asyncio.Future[Any] | None = None
 
     def give_up_disclosure(self, connection: Connection, error: WampError) -> bool:
         """Reports whether a refused REGISTER should be repeated without `disclose_caller`."""
@@ -153,12 +155,14 @@ class Procedures:
     def _restore(self, connection: Connection, procedure: Procedure) -> "asyncio.Future[Any]":
         # In a planned move the previous connection still serves the calls.
         holds_calls = procedure.connection is None or bool(procedure.connection.close_reason)
+        restored: asyncio.Future[None] = connection.loop.create_future()
 
         def attempt() -> "asyncio.Future[Any] | None":
             nonlocal holds_calls
             if procedure not in self._procedures:
                 return None
             request = self._register(connection, procedure)
+            procedure.registering = request
             if holds_calls:
                 holds_calls = False
                 self._restoring[procedure.uri] = request
@@ -181,10 +185,18 @@ class Procedures:
             error = registered.exception()
             if isinstance(error, WampError):
                 self._end(procedure, error)
+            resolve(restored)
 
-        registered = connection.retry(attempt, retryable, f"still trying to register {procedure.uri}")
-        registered.add_done_callback(finish)
-        return registered
+        def start(_: object = None) -> None:
+            connection.retry(attempt, retryable, f"still trying to register {procedure.uri}").add_done_callback(finish)
+
+        # The router gives the procedure to the REGISTER that arrives last, so that of an earlier connection has to
+        # finish first.
+        if procedure.registering is None or procedure.registering.done():
+            start()
+        else:
+            procedure.registering.add_done_callback(start)
+        return restored
 
     def _end(self, procedure: Procedure, error: WampError) -> None:
         if procedure in self._procedures:
