@@ -1,6 +1,7 @@
 package clientcheck
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -200,6 +201,19 @@ func (c *Checker) Interrupted(name string) {
 	cl := c.byName[name].client
 	cl.interruptions = append(cl.interruptions, c.now)
 }
+
+// SubscriptionBegan records a SUBSCRIBED for a subscription that no session of the client had at that time.
+func (c *Checker) SubscriptionBegan(name, topic string, options Fields) {
+	cl := c.byName[name].client
+	c.tick()
+	for _, cmd := range c.commands {
+		if cmd.handler != nil && cmd.client == cl && cmd.topic() == topic && matchPolicy(dict(cmd.fields["options"])) == matchPolicy(options) {
+			cmd.handler.subscriptionStarts = append(cmd.handler.subscriptionStarts, c.now)
+		}
+	}
+}
+
+func matchPolicy(options Fields) string { return cmp.Or(text(options["match"]), "exact") }
 
 // RestartBegan records the start of a rolling restart.
 func (c *Checker) RestartBegan() {

@@ -91,6 +91,8 @@ func playLine(t *testing.T, c *Checker, line string) {
 		c.SessionChanged(words[1])
 	case "cut":
 		c.Interrupted(words[1])
+	case "restore":
+		c.SubscriptionBegan("a", words[1], fields)
 	case "outage":
 		c.OutageBegan()
 		c.OutageEnded()

@@ -21,6 +21,8 @@ type handler struct {
 	firstDelivery map[*publication]delivery
 	// excusedUntil is the latest moment whose publications a gap notice covers.
 	excusedUntil moment
+	// subscriptionStarts are the moments at which the router granted the subscription, except in planned moves.
+	subscriptionStarts []moment
 }
 
 // A delivery is one call of a handler.
@@ -156,12 +158,16 @@ func (c *Checker) isRequired(h *handler, p *publication) bool {
 	if h.isOpen() {
 		active.to = c.now
 	}
+	// An event that was in transit when the subscription was restored is no evidence, because it was sent for another subscriber.
+	provesRoute := func(d delivery) bool {
+		return d.publication.topic() == p.topic() && !period{d.publication.issuedAt, d.at}.containsAny(h.subscriptionStarts)
+	}
 	for _, d := range h.deliveries {
 		switch other := d.publication; {
 		case d.isRetained:
 		case c.mustPrecede(h, other, p) && d.isPast:
 			active.from = max(active.from, h.issuedAt)
-		case c.mustPrecede(h, other, p) && isConfirmed(other.issuedAt) && (startsEverywhere || other.topic() == p.topic()):
+		case c.mustPrecede(h, other, p) && isConfirmed(other.issuedAt) && (startsEverywhere || provesRoute(d)):
 			active.from = max(active.from, other.issuedAt)
 		case c.mustPrecede(h, p, other) && (active.to == 0 || d.at < active.to):
 			active.to = d.at

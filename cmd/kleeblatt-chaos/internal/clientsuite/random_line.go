@@ -129,9 +129,24 @@ func (l *line) observe(e transcriptEntry) {
 	case m.typeName() == "PUBLISH":
 		args, _ := m.at(4).([]any)
 		l.run.checker.Sent(numberAt(args, 0), e.connNumber)
+	case m.typeName() == "SUBSCRIBED" && !l.hasSubscription(m.at(2)):
+		request := c.requests[m.at(1)]
+		options, _ := request.at(2).(Fields)
+		l.run.checker.SubscriptionBegan(c.clientName, fmt.Sprint(request.at(3)), options)
+		c.observe(e.kind, m)
 	default:
 		c.observe(e.kind, m)
 	}
+}
+
+// hasSubscription reports whether an open session has the subscription with this id.
+func (l *line) hasSubscription(id any) bool {
+	for _, c := range l.connections {
+		if _, ok := c.subscriptions[id]; ok && !c.hadGoodbye {
+			return true
+		}
+	}
+	return false
 }
 
 func (c *lineConnection) observe(direction string, m message) {
