@@ -47,6 +47,8 @@ type client struct {
 	sessionChanges []moment
 	// keptDeliveries are the live events of all handlers with keep.
 	keptDeliveries []delivery
+	// hasUnnoticedLoss is set from an interruption until the client reports it.
+	hasUnnoticedLoss bool
 }
 
 // Notices lists the reasons of the gap notices that a run's node faults can cause.
@@ -168,6 +170,13 @@ func (c *Checker) Event(name, event string, fields Fields) {
 		c.recordDelivery(cmd.handler, fields)
 	case "gap":
 		c.recordNotice(cmd.handler, fields)
+	case "lost":
+		// Until the client notices the loss, it can hand a topic over to the lost session. An event that the old session
+		// delivers in that time therefore does not show that the subscription has been restored.
+		if cl := cmd.client; cl.hasUnnoticedLoss {
+			cl.hasUnnoticedLoss = false
+			cl.interruptions = append(cl.interruptions, c.now)
+		}
 	case "members":
 		cmd.lastShown = fields
 	case "view":
@@ -200,6 +209,7 @@ func (c *Checker) Interrupted(name string) {
 	c.SessionChanged(name)
 	cl := c.byName[name].client
 	cl.interruptions = append(cl.interruptions, c.now)
+	cl.hasUnnoticedLoss = true
 }
 
 // SubscriptionBegan records a SUBSCRIBED for a subscription that no session of the client had at that time.

@@ -89,10 +89,15 @@ func (c *Checker) isOneSequence(first, second delivery) bool {
 	h, p := second.handler, second.publication
 	// The adapter can print the first delivery after its connection has ended, so the period starts with the publication.
 	between := period{first.publication.issuedAt, second.at}
+	isRetried := p.firstConnection != p.lastConnection
+	if isRetried {
+		// A session that began after the first attempt gets the retry, and holds it back while the old one delivers later events.
+		between.from = min(between.from, p.issuedAt)
+	}
 	if h.isKept() || !between.containsAny(h.client.sessionChanges) {
 		return true
 	}
-	return c.isUndisturbed(h.client, between) && p.firstConnection == p.lastConnection
+	return c.isUndisturbed(h.client, between) && !isRetried
 }
 
 // mustPrecede reports whether a handler that gets both publications must get a first.
