@@ -219,6 +219,12 @@ func (sf *storageFeature) repairAndCheck() {
 		sf.awaitExit(h)
 		h.start()
 	}
+	// A process that has just been paused still lists its links as healthy, until it notices their silence and redials.
+	for _, h := range members {
+		if p := h.process; p != nil && p.pauseChangedAt != 0 && w.now-p.pauseChangedAt < int64(time.Second) {
+			w.advanceRandomTime(time.Second, time.Second)
+		}
+	}
 	for _, h := range members {
 		sf.awaitReady(h)
 		sf.awaitLinks(h, len(members)-1)
