@@ -41,10 +41,11 @@ func TestPagesMatchResults(t *testing.T) {
 	}
 }
 
-// publishedBlocks returns the generated blocks of the manual. The part app may be from another commit than the other parts.
+// publishedBlocks returns the generated blocks of the manual. The part app, and the two parts that compare plain routing
+// with rivals, may be from other commits than the rest, because README.md shows them.
 func publishedBlocks(t *testing.T) map[string]string {
 	contents, journals := map[string]string{}, map[string]*journal{}
-	var others journal
+	var rivals, others journal
 	for _, p := range pageParts {
 		j, err := readJournal("testdata/results/" + p.name + ".jsonl.gz")
 		if err != nil {
@@ -58,11 +59,15 @@ func publishedBlocks(t *testing.T) map[string]string {
 			continue
 		}
 		contents[p.name] = p.table(j.results)
-		if others.results != nil && j.conditions != others.conditions {
-			t.Fatalf("part %s was measured under other conditions:\n%+v\n%+v", p.name, j.conditions, others.conditions)
+		group := &others
+		if p.name == connectionsName || p.name == "node" {
+			group = &rivals
 		}
-		others.conditions = j.conditions
-		others.results = append(others.results, j.results...)
+		if group.results != nil && j.conditions != group.conditions {
+			t.Fatalf("part %s was measured under other conditions:\n%+v\n%+v", p.name, j.conditions, group.conditions)
+		}
+		group.conditions = j.conditions
+		group.results = append(group.results, j.results...)
 	}
 	j := journals[appName]
 	if strings.Contains(appTables(j.results), "| "+absent) || slices.ContainsFunc(j.results, func(r Result) bool { return r.Error != "" }) {
@@ -72,11 +77,10 @@ func publishedBlocks(t *testing.T) map[string]string {
 	contents["app-nodes"] = appNodesTable(j.results)
 	contents["app-memory"] = appMemoryTable(j.results)
 	contents["app-pings"] = appPingsTable(j.results)
-	contents["conditions"] = others.summary() + fmt.Sprintf("The [application workload](#an-application) is from commit %s, with %d rounds", j.Commit, j.Rounds)
-	if m := j.Machine; m.Processors != others.Machine.Processors || m.Model != others.Machine.Model {
-		contents["conditions"] += fmt.Sprintf(" on %d CPUs (%s)", m.Processors, m.Model)
-	}
-	contents["conditions"] += "."
+	contents["conditions"] = fmt.Sprintf("**[An application](#an-application):** Measured at commit %s, on %d CPUs (%s), with %d rounds.\n\n",
+		j.Commit, j.Machine.Processors, j.Machine.Model, j.Rounds) +
+		"**[Many connections](#many-connections) and [One node](#one-node):** " + rivals.summary() +
+		"\n**The other tables:** " + strings.TrimSpace(others.summary())
 	contents["headline"] = appHeadline(j)
 	contents["headline-routing"] = routingHeadline(j, journals[connectionsName], journals["node"])
 	return contents
