@@ -38,6 +38,11 @@ func (c *command) isOpen() bool {
 	return c.succeeded && c.endedAt == 0 && c.client.connect.endedAt == 0
 }
 
+// isOpenAt reports whether the object had been confirmed at a moment, and had not ended.
+func (c *command) isOpenAt(at moment) bool {
+	return c.succeeded && c.repliedAt < at && (c.endedAt == 0 || at < c.endedAt)
+}
+
 // A client is the object of a connect command.
 type client struct {
 	connect *command

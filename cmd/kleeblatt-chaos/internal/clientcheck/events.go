@@ -94,10 +94,29 @@ func (c *Checker) isOneSequence(first, second delivery) bool {
 		// A session that began after the first attempt gets the retry, and holds it back while the old one delivers later events.
 		between.from = min(between.from, p.issuedAt)
 	}
-	if h.isKept() || !between.containsAny(h.client.sessionChanges) {
+	if !between.containsAny(h.client.sessionChanges) {
 		return true
 	}
+	if h.isKept() {
+		return !isRetried || c.keepsWithoutPause(first.handler, h)
+	}
 	return c.isUndisturbed(h.client, between) && !isRetried
+}
+
+// keepsWithoutPause reports whether the client had a confirmed kept subscription at all times from one handler to another. Otherwise
+// it has nothing to resume in between, and cannot recognize a retry, like a new client.
+func (c *Checker) keepsWithoutPause(from, to *handler) bool {
+	for keptUntil := from.endedAt; from != to && keptUntil != 0 && keptUntil < to.repliedAt; {
+		i := slices.IndexFunc(c.commands, func(cmd *command) bool {
+			isKept := cmd.op == "sync" || cmd.handler != nil && cmd.handler.isKept()
+			return isKept && cmd.client == to.client && cmd.isOpenAt(keptUntil)
+		})
+		if i < 0 {
+			return false
+		}
+		keptUntil = c.commands[i].endedAt
+	}
+	return true
 }
 
 // mustPrecede reports whether a handler that gets both publications must get a first.
