@@ -21,7 +21,7 @@
 //
 //  1. Copies of a topic can be merged in any order, and any number of times.
 //  2. A node deletes its copy because of placement only after both replicas have confirmed it.
-//  3. An acknowledged event is on two nodes, unless no peer is reachable or those that were tried have evicted it.
+//  3. An acknowledged event is on two nodes, unless no peer is reachable or a budget has evicted it.
 //  4. An acknowledged event of a topic with disks=2 is on disks in two zones.
 //  5. A read without a notice lacks no acknowledged event that is within the limits and held by a node on the roll.
 //  6. A cleared event does not return, and a retry is not recorded as a second event.
@@ -62,11 +62,15 @@
 //
 // The publisher's node has the first copy, and holds it by invariant 2. PUBLISHED therefore waits for one peer
 // (acks.go), in another zone if one is reachable (zones.go). A response confirms only the range of timestamps that its
-// push contained, only for publications that were queued before the push was sent, and not the events that the peer has
-// evicted on arrival (declined.go). A node without a reachable peer acknowledges alone, because such histories favor
-// availability.
+// push contained, and only for publications that were queued before the push was sent.
 //
-// A synced topic has no such exception. A node confirms it only after a commit that began after the request had
+// Such histories favor availability, so there are exceptions. A node without a reachable peer acknowledges alone. If a
+// peer evicts a pushed event on arrival, PUBLISHED waits for the other replica or one further peer, but is sent if they
+// evict it too (declined.go). The response to a handover reports no evictions, so it confirms its whole range. If the
+// publisher's own node evicts the topic first, PUBLISHED waits until a peer has the mark of that eviction instead
+// (pendingAckQueue.canRelease). Each eviction leaves a mark, so invariant 5 still holds.
+//
+// A synced topic has no exceptions. A node confirms it only after a commit that began after the request had
 // arrived, even if it had the events already, because they may have been only in memory (synced.go). PUBLISHED waits
 // for two confirmations from different zones, without a time limit (synced_acks.go). The copies then stay on disks:
 // handovers are confirmed in the same way, a full budget refuses new events instead of evicting (synced_budget.go), and
