@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"kleeblatt/internal/node/config"
 )
@@ -325,11 +326,27 @@ func (f flagGroup) replaceWithLink(section string) string {
 	return strings.TrimSuffix(rest, "\n"+flagHeader) + fmt.Sprintf("\nIt takes the [%s flags](#%[1]s-flags).\n", f.name)
 }
 
+// wrapSynopsis breaks a synopsis that is too wide for the manual after its last optional flag that fits.
+func wrapSynopsis(synopsis string) string {
+	const maxColumns = 100
+	if utf8.RuneCountInString(synopsis) <= maxColumns {
+		return synopsis
+	}
+	flags := optionalFlag.FindAllStringIndex(string([]rune(synopsis)[:maxColumns]), -1)
+	if len(flags) == 0 {
+		return synopsis
+	}
+	end := flags[len(flags)-1][1]
+	return synopsis[:end-1] + "\n" + wrapSynopsis("    "+synopsis[end:])
+}
+
+var optionalFlag = regexp.MustCompile(`\[-[^]]*\] `)
+
 // command converts a help text: the synopsis, the summary, paragraphs, and flags below a heading.
 func command(name, summary, help string) string {
 	synopsis, body, _ := strings.Cut(help, "\n\n")
 	_, synopsis, _ = strings.Cut(synopsis, ": ")
-	text := fmt.Sprintf("```text\n%s\n```\n\n%s\n", synopsis, sentence(summary))
+	text := fmt.Sprintf("```text\n%s\n```\n\n%s\n", wrapSynopsis(synopsis), sentence(summary))
 	body = strings.TrimPrefix(body, summary)
 	flags := flagEntry.FindAllStringSubmatch(body, -1)
 	if len(flags) > 0 {
