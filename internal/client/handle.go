@@ -96,9 +96,7 @@ func (s *session) onRevocation(m *codec.Message) {
 		delete(s.registrationsByID, id)
 		s.mu.Unlock()
 		if r != nil && s.client.currentSession() == s { // if s is not current, a newer session has taken the registration over
-			s.client.dropRegistration(r)
-			r.handlers.Store(nil)
-			s.client.notify(Notice{Kind: Revoked, Name: r.procedure, URL: s.url, Err: cause})
+			s.onRegistrationRevoked(r, string(m.Options.Reason))
 		}
 		return
 	}

@@ -200,6 +200,18 @@ async def test_call_of_an_own_procedure_waits_for_its_restored_registration(url,
     assert sent_before_registered == [False]
 
 
+async def test_duplicates_are_skipped_however_long_a_drain_takes(url, uri, monkeypatch):
+    monkeypatch.setattr("kleeblatt._topics.OVERLAP_SECONDS", -1)
+    async with kleeblatt.connect(url) as session:
+        events = await session.subscribe(uri)
+        connection = session._client.requests.connection
+        session._client.topics.expect_overlap(connection)
+        [(subscription, receive)] = connection.subscriptions.items()
+        for publication in (1, 1, 2):
+            receive([36, subscription, publication, {}])
+        assert [(await anext(events)).publication for _ in range(2)] == [1, 2]
+
+
 async def test_procedure_can_drain_its_session(url, uri):
     async with kleeblatt.connect(url) as session:
         await session.register(uri, session.drain)

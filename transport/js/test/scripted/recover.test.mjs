@@ -302,6 +302,24 @@ await test("a move requests the retained events of a pattern again, until the ro
   assert.deepEqual([0, 1, 2].map(requests), [[true, false], [true, false], [false]]);
 });
 
+await test("duplicates are skipped however long a drain takes", async (c) => {
+  const {session} = await open(c);
+  const got = [];
+  await session.subscribe("com.news", ({publication}) => got.push(publication));
+  const [s] = c.nodes[0].sessions;
+  s.notice("kleeblatt.node.on_drain", "n", 1e9);
+  await session.call("com.any");
+  const {now} = performance;
+  performance.now = () => now.call(performance) + 61_000;
+  try {
+    for (const publication of [1, 1, 2]) s.send(36, idOf("com.news"), publication, {});
+    await session.call("com.any");
+  } finally {
+    performance.now = now;
+  }
+  assert.deepEqual(got, [1, 2]);
+});
+
 await test("registrations carry the client's token, and force_reregister only where the token is unknown", async (c) => {
   c.nodes[2].resumable = false;
   const {session} = await open(c);

@@ -15,6 +15,7 @@ from ._values import Message
 from .errors import WampError
 
 _DISCLOSURE_DISALLOWED = "wamp.error.option_disallowed.disclose_me"
+_TAKEN_OVER = "wamp.error.unregistered"
 
 
 class Procedure:
@@ -36,6 +37,8 @@ class Procedure:
         self.connection: Connection | None = None
         # The latest REGISTER that was sent to restore it.
         self.registering: asyncio.Future[Any] | None = None
+        # The latest connection that has tried to take the procedure back.
+        self.displaced_on: Connection | None = None
 
     def give_up_disclosure(self, connection: Connection, error: WampError) -> bool:
         """Reports whether a refused REGISTER should be repeated without `disclose_caller`."""
@@ -66,6 +69,8 @@ class Procedures:
         self._restoring: dict[str, asyncio.Future[Any]] = {}
         # Proves to the router that a registration of an earlier session belongs to this client.
         self._owner = os.urandom(16).hex()
+        # A connection has closed with an unanswered REGISTER, which may still reach the router.
+        self._has_lost_register = False
 
     @property
     def needs_runs(self) -> bool:
@@ -107,6 +112,8 @@ class Procedures:
         # Routers without x_owner hand a registration over only with force_reregister.
         if previous is not None and not (previous.resumable and connection.resumable):
             options["force_reregister"] = True
+        if procedure.displaced_on is connection:
+            options.pop("force_reregister", None)
         if previous is not None:
             previous.add_handover_barrier(options)
 
@@ -119,7 +126,13 @@ class Procedures:
                 procedure.connection = connection
                 procedure.id = message[2]
 
-        return connection.request(REGISTER, options, procedure.uri, uri=procedure.uri, on_response=on_registered)
+        def on_error(_: WampError) -> None:
+            if connection.close_reason:
+                self._has_lost_register = True
+
+        return connection.request(
+            REGISTER, options, procedure.uri, uri=procedure.uri, on_response=on_registered, on_error=on_error
+        )
 
     def remove(self, procedure: Procedure, error: WampError | None = None) -> "asyncio.Future[Any] | None":
         """Ends a registration, and returns the UNREGISTER request."""
@@ -152,7 +165,10 @@ class Procedures:
         """Registers all procedures on a new connection, and retries after any refusal."""
         return [self._restore(connection, procedure) for procedure in list(self._procedures)]
 
-    def _restore(self, connection: Connection, procedure: Procedure) -> "asyncio.Future[Any]":
+    def _restore(
+        self, connection: Connection, procedure: Procedure, revocation: WampError | None = None
+    ) -> "asyncio.Future[Any]":
+        """If `revocation` is set, the registration ends with it when another client has the procedure."""
         # In a planned move the previous connection still serves the calls.
         holds_calls = procedure.connection is None or bool(procedure.connection.close_reason)
         restored: asyncio.Future[None] = connection.loop.create_future()
@@ -179,12 +195,13 @@ class Procedures:
             # Without x_owner, the session that the client is leaving has to give the procedure up first.
             if error.uri == errors.PROCEDURE_ALREADY_EXISTS:
                 self._unregister(procedure)
+                return revocation is None
             return True
 
         def finish(registered: "asyncio.Future[Any]") -> None:
             error = registered.exception()
             if isinstance(error, WampError):
-                self._end(procedure, error)
+                self._end(procedure, revocation or error)
             resolve(restored)
 
         def start(_: object = None) -> None:
@@ -204,9 +221,19 @@ class Procedures:
             self._on_refusal(error, procedure.uri)
 
     def revoke(self, connection: Connection, registration: int, error: WampError) -> None:
+        """Handles a revocation on the current connection.
+
+        A late REGISTER of a lost connection takes the procedure over like that of another client. To tell them apart,
+        the client registers again with only x_owner, which replaces no other client.
+        """
         connection.registrations.pop(registration, None)
         for procedure in list(self._procedures):
-            if procedure.id == registration:
+            if procedure.id != registration:
+                continue
+            if self._has_lost_register and error.uri == _TAKEN_OVER:
+                procedure.displaced_on = connection
+                self._restore(connection, procedure, error)
+            else:
                 self._end(procedure, error)
 
     def close(self, error: WampError | None) -> None:
