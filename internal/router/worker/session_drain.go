@@ -233,6 +233,7 @@ func (w *Worker) overrideQuota(slot uint32, change func(*roleQuota)) {
 
 // closeForShutdown ends a session or a login, because the node is shutting down.
 func (w *Worker) closeForShutdown(slot uint32) {
+	w.newestSubscriptions.flushSession(slot)
 	switch r := &w.sessions.receivers[slot]; {
 	case r.drainWithoutGoodbye:
 		w.setEndReason(End{Cause: EndByRouter, Reason: wamp.CloseSystemShutdown})

@@ -275,6 +275,20 @@ func (ns *newestState) sendDueEvents() {
 	ns.dueTopics = ns.dueTopics[:0]
 }
 
+// flushSession sends a session's waiting events before their intervals end. It is for a client that is leaving the node, because
+// its next session will not get them.
+func (ns *newestState) flushSession(slot uint32) {
+	c := ns.bySlot[slot]
+	if c == nil || c.waitingEventBytes == 0 {
+		return
+	}
+	ns.sendDueEvents() // a timer of this tick may have listed some of the topics already
+	for _, l := range c.topics {
+		ns.dueTopics = append(ns.dueTopics, l)
+	}
+	ns.sendDueEvents()
+}
+
 // sendWaitingEvent sends the event for which all of the topics wait.
 func (ns *newestState) sendWaitingEvent(to []*newestTopicState) {
 	frame := to[0].event.frame

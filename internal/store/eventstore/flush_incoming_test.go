@@ -36,3 +36,36 @@ func TestFlushWaitsForIncomingEvents(t *testing.T) {
 	w.Hold("b", "a")
 	sub.await(flush()) // a stalled link delays it only until the timeout
 }
+
+// The session that replaces this one has subscribed too late for the waiting values.
+func TestWaitingNewestValuesPrecedeTheEndOfASession(t *testing.T) {
+	t.Parallel()
+	for _, end := range []wamp.MessageType{wamp.Result, wamp.Goodbye} {
+		w := newResumeWorld(t, 1, "a", "b")
+		sub, pub := w.session("a", 0), w.session("b", 0)
+		options := codec.Dict{{Key: "match", Value: "prefix"}, {Key: "x_barrier", Value: 1000}, {Key: "x_newest", Value: 60_000}}
+		sub.await(sub.ask(wamp.Subscribe, options, "t."))
+		for value, topic := range []string{"t.a", "t.b", "t.a", "t.b", "t.a"} {
+			pub.publish(topic, value)
+		}
+		w.Advance(time.Second)
+		start := len(sub.messages)
+		if end == wamp.Result {
+			sub.await(sub.ask(wamp.Call, codec.Dict{}, wamp.ProcedureFlush, []any{}, codec.Dict{{Key: "incoming", Value: true}}))
+			w.Advance(time.Minute) // the end of the intervals must not repeat the values
+		} else {
+			w.stop("a")
+		}
+		var got []any
+		for _, m := range sub.messages[start:] {
+			if m[0] == uint64(wamp.Event) {
+				got = append(got, m[4].([]any)[0])
+			} else {
+				got = append(got, wamp.MessageType(m[0].(uint64)))
+			}
+		}
+		if want := []any{uint64(3), uint64(4), end}; !slices.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	}
+}
