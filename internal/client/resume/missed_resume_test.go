@@ -1,0 +1,21 @@
+package resume
+
+import "testing"
+
+// The session ends before the result of resume. Its last position does not show what b has missed.
+func TestMissedResumeIsReportedInALaterSession(t *testing.T) {
+	c, s := established(t)
+	s.End()
+	s = c.StartSession(2, true)
+	s.OnSubscribed("a", 10)
+	s.OnSubscribeRetry("b")
+	s.OnTimerExpired()
+	c.expect(`positions; subscribe a; subscribe b; timer 5s; resume ["p1",[],[10]],{"was":[1]}`)
+	s.OnPositionEvent("p2", nil)
+	s.End()
+
+	s = c.rejoin(3)
+	c.expect(`resume ["p2",[],[10,11]],{"was":[1,2]}`)
+	s.OnResumed(Result{Complete: true})
+	c.expect("gap not_resumed [b]; started a; started b; recovered {0 false false}")
+}
