@@ -58,6 +58,7 @@ var killingTestsByMutant = map[string]namedTest{
 	"a joining node misses a subscriber that leaves":                      {"internal/store/eventstore", "TestSubscriberDisconnectsBetweenTheListAndTheTables"},
 	"a delta of one change is ignored as old":                             {"crdt", "TestApplySkipsOnlyKnownChanges"},
 	"histories: a log is copied to new replicas only":                     {"internal/store/pertopic", "TestSecondCopyIsMadeAfterANodeLeavesWithAnOutdatedView"},
+	"histories: a read trusts the reader's view":                          {"internal/store/pertopic", "TestReadFollowsALogThatMovesToNewNodes"},
 	"histories: a read trusts every trim":                                 {"internal/store/pertopic", "TestEventThatADiscardedRetryHasDisplacedIsReported"},
 	"single-faults: wait proves a commit only with disks":                 {"internal/cluster", "TestCheckFindsBadDisksAndListingDoesNotTouchThem"},
 	"single-faults: wait ignores retained events":                         {"internal/cluster", "TestCheckFailsIfAStoreCannotCompare"},
