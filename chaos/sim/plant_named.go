@@ -103,6 +103,8 @@ var killingTestsByMutant = map[string]namedTest{
 	"an orphaned retry is reported on other topics":            {"internal/store/pertopic", "TestLastAfterACrashCausesNoNoticeOnAnotherTopic"},
 	"a resume widens the skipped ranges to all topics":         {"internal/store/eventstore", "TestSkippedRangesSurviveAResume"},
 	"a retry from before the subscription is reported":         {"internal/store/eventstore", "TestRetryFromBeforeTheSubscriptionCausesNoNoticeAfterAResume"},
+	"a subscription after a resume is told of an old retry":    {"internal/store/eventstore", "TestRetryCausesNoNoticeOnASubscriptionThatFollowsTheResume"},
+	"a past after a resume lacks an unrecorded event silently": {"internal/store/pertopic", "TestUnrecordedEventIsReportedToASubscriptionThatFollowsTheResume"},
 	"subscribing on a slow link starves other topics":          {"internal/store/eventstore", "TestSubscribingOnASlowLinkStopsNoOtherTopic"},
 	"a page confirms a later subscription":                     {"internal/store/eventstore", "TestPageDoesNotConfirmALaterSubscription"},
 	"a page is discarded after its timeout":                    {"internal/store/eventstore", "TestSubscribingOnASlowLinkStopsNoOtherTopic"},

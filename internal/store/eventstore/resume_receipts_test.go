@@ -82,6 +82,26 @@ func TestRetryFromBeforeTheSubscriptionCausesNoNoticeAfterAResume(t *testing.T) 
 	sub.has("2 3")
 }
 
+// The client has event 2, which no replay brings again, and subscribes to the topic of event 1 only after its resume.
+func TestRetryCausesNoNoticeOnASubscriptionThatFollowsTheResume(t *testing.T) {
+	t.Parallel()
+	w := newResumeWorld(t, 1, "a", "b")
+	sub, pub := w.subscriber("a", "other", "ended"), &oncePublisher{w: w}
+	pub.connect("a")
+	pub.publish("new", 1)
+	pub.publish("ended", 2)
+	sub.close()
+	sub.topics = []string{"other"}
+	sub.connect("b")
+	sub.subscribe("new", true)
+	sub.gaps = nil // not_resumed
+	pub.receipt = nil
+	pub.connect("b")
+	pub.publish("new", 1, 3)
+	w.Advance(time.Second)
+	sub.has("2 3")
+}
+
 func TestReceiptOfARetryDoesNotReplaceALaterOne(t *testing.T) {
 	t.Parallel()
 	w := newResumeWorld(t, 1, "a", "b", "c", "d")

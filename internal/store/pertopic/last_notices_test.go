@@ -74,3 +74,30 @@ func TestLastAfterACrashCausesNoNoticeOnAnotherTopic(t *testing.T) {
 		t.Errorf("a harmless retry causes the gaps %v", c.gaps)
 	}
 }
+
+// A crashed node has recorded neither event. The client has the second one, and opens the room of the first after its resume.
+func TestUnrecordedEventIsReportedToASubscriptionThatFollowsTheResume(t *testing.T) {
+	const other = "app.room.2"
+	w := newWorld(t, route.TopicLimits{Events: 50}, 0, "a", "b", "c")
+	replicas, others := w.roles()
+	source := others[0]
+	p, c := w.join(source, 0, tenant), w.join(source, 0, tenant).keepTopic(other)
+	w.Advance(time.Second)
+	for _, n := range replicas {
+		w.Hold(source.Name(), n.Name())
+	}
+	p.send(wamp.Publish, dict{"x_once": []any{"stream", 1}}, room, []string{"1"})
+	p.send(wamp.Publish, dict{"x_once": []any{"stream", 2}}, other, []string{"2"})
+	w.Run()
+	w.kill(source)
+	w.declareDead(source)
+	c.connect(replicas[0], 0, tenant)
+	c.keepTopic(other).subscribe(room, dict{"x_keep": true})
+	expectDetails(t, c.last(5), `{}`)
+	p.connect(replicas[1], 0, tenant)
+	p.publishOnce(room, 1)
+	w.Advance(time.Second)
+	if !slices.Contains(c.got, "1") && !c.hasGap("out_of_order") {
+		t.Errorf("the handler has %q and the gaps %v", c.got, c.gaps)
+	}
+}
