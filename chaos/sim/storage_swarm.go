@@ -229,5 +229,9 @@ func (sf *storageFeature) repairAndCheck() {
 		sf.awaitReady(h)
 		sf.awaitLinks(h, len(members)-1)
 	}
+	// A node that its peers had given up refuses reads until it has authorized its sessions again.
+	for _, h := range members {
+		w.waitFor(time.Duration(defaultTolerances.faultRecovery), func() bool { return h.process == nil || !h.process.mayBeQuarantined() })
+	}
 	sf.checkAllNodes()
 }
