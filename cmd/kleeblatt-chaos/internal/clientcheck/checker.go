@@ -48,7 +48,7 @@ type client struct {
 	connect *command
 	// interruptions are the moments at which a session ended without the client's GOODBYE.
 	interruptions []moment
-	// sessionChanges are the moments at which any connection began or ended.
+	// sessionChanges are the moments at which a session began or a connection ended.
 	sessionChanges []moment
 	// keptDeliveries are the live events of all handlers with keep.
 	keptDeliveries []delivery
@@ -203,7 +203,7 @@ func (c *Checker) Sent(number, connection int) {
 	p.lastConnection = connection
 }
 
-// SessionChanged records that a connection of a client has begun or ended.
+// SessionChanged records that a session of a client has begun, or that a connection has ended.
 func (c *Checker) SessionChanged(name string) {
 	cl := c.byName[name].client
 	cl.sessionChanges = append(cl.sessionChanges, c.tick())
@@ -217,13 +217,15 @@ func (c *Checker) Interrupted(name string) {
 	cl.hasUnnoticedLoss = true
 }
 
-// SubscriptionBegan records a SUBSCRIBED for a subscription that no session of the client had at that time.
-func (c *Checker) SubscriptionBegan(name, topic string, options Fields) {
+// SubscriptionBegan records a SUBSCRIBED for a subscription that no session of the client had at that time. followsRemoval
+// is true if a subscription to one of its topics has ended so recently that the other nodes may still route to it.
+func (c *Checker) SubscriptionBegan(name, topic string, options Fields, followsRemoval bool) {
 	cl := c.byName[name].client
 	c.tick()
 	for _, cmd := range c.commands {
 		if cmd.handler != nil && cmd.client == cl && cmd.topic() == topic && matchPolicy(dict(cmd.fields["options"])) == matchPolicy(options) {
 			cmd.handler.subscriptionStarts = append(cmd.handler.subscriptionStarts, c.now)
+			cmd.handler.followsRemoval = cmd.handler.followsRemoval || followsRemoval
 		}
 	}
 }

@@ -91,8 +91,8 @@ func playLine(t *testing.T, c *Checker, line string) {
 		c.SessionChanged(words[1])
 	case "cut":
 		c.Interrupted(words[1])
-	case "restore":
-		c.SubscriptionBegan("a", words[1], fields)
+	case "restore", "replace":
+		c.SubscriptionBegan("a", words[1], fields, words[0] == "replace")
 	case "outage":
 		c.OutageBegan()
 		c.OutageEnded()

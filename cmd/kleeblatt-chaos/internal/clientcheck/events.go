@@ -23,6 +23,7 @@ type handler struct {
 	excusedUntil moment
 	// subscriptionStarts are the moments at which the router granted the subscription, except in planned moves.
 	subscriptionStarts []moment
+	followsRemoval     bool // see Checker.SubscriptionBegan
 }
 
 // A delivery is one call of a handler.
@@ -184,6 +185,9 @@ func (c *Checker) isRequired(h *handler, p *publication) bool {
 	}
 	// An event that was in transit when the subscription was restored is no evidence, because it was sent for another subscriber.
 	provesRoute := func(d delivery) bool {
+		if h.followsRemoval && p.issuedAt < d.at { // the event may have taken the route of a subscriber that has just left
+			return false
+		}
 		return d.publication.topic() == p.topic() && !period{d.publication.issuedAt, d.at}.containsAny(h.subscriptionStarts)
 	}
 	for _, d := range h.deliveries {

@@ -111,10 +111,15 @@ func (l *line) observe(e transcriptEntry) {
 		l.setTrap()
 	case e.kind == directionSends && m.typeName() == "HELLO":
 		l.connections[e.connNumber] = &lineConnection{clientName: l.clientName, requests: map[any]message{}, subscriptions: map[any]string{}}
-		l.run.checker.SessionChanged(l.clientName)
 	case c == nil:
+	case e.kind == directionReceives && m.typeName() == "WELCOME": // a stopped node responds long after the HELLO
+		l.run.checker.SessionChanged(c.clientName)
+		c.observe(e.kind, m)
 	case e.kind == "disconnects":
 		delete(l.connections, e.connNumber)
+		for _, topic := range c.subscriptions {
+			l.run.removals[topic] = e.sinceStart
+		}
 		if c.hadGoodbye {
 			l.run.checker.SessionChanged(c.clientName)
 		} else {
@@ -132,11 +137,32 @@ func (l *line) observe(e transcriptEntry) {
 	case m.typeName() == "SUBSCRIBED" && !l.hasSubscription(m.at(2)):
 		request := c.requests[m.at(1)]
 		options, _ := request.at(2).(Fields)
-		l.run.checker.SubscriptionBegan(c.clientName, fmt.Sprint(request.at(3)), options)
+		topic := fmt.Sprint(request.at(3))
+		l.run.checker.SubscriptionBegan(c.clientName, topic, options, l.run.removals.hasRecent(topic, e.sinceStart))
+		c.observe(e.kind, m)
+	case m.typeName() == "UNSUBSCRIBE":
+		if topic, ok := c.subscriptions[m.at(2)]; ok {
+			l.run.removals[topic] = e.sinceStart
+		}
 		c.observe(e.kind, m)
 	default:
 		c.observe(e.kind, m)
 	}
+}
+
+// removalTimes holds when a subscription to each topic or pattern has last ended.
+type removalTimes map[string]time.Duration
+
+// hasRecent reports whether the other nodes may not yet know that a subscription which overlaps the topic has ended. The URI of
+// each pattern in a run is a prefix of its topics.
+func (r removalTimes) hasRecent(topic string, now time.Duration) bool {
+	const maxHopDelay = 250 * time.Millisecond
+	for ended, at := range r {
+		if now-at < maxHopDelay && (strings.HasPrefix(topic, ended) || strings.HasPrefix(ended, topic)) {
+			return true
+		}
+	}
+	return false
 }
 
 // hasSubscription reports whether an open session has the subscription with this id.

@@ -36,6 +36,7 @@ type randomRun struct {
 	entriesRead   int
 	objects       map[*scenarioObject]*randomObject
 	lines         []*line
+	removals      removalTimes
 	step          int
 	scheduled     map[int][]func() // by step
 	sceneHasEnded bool
@@ -55,7 +56,7 @@ type randomObject struct {
 func newRandomRun(b *randomBatch, seed uint64) *randomRun {
 	r := &randomRun{
 		batch: b, seed: seed, random: rand.New(rand.NewPCG(seed, 1)), transcript: newTranscript(),
-		checker: clientcheck.New(b.stage.notices), objects: map[*scenarioObject]*randomObject{}, scheduled: map[int][]func(){},
+		checker: clientcheck.New(b.stage.notices), objects: map[*scenarioObject]*randomObject{}, removals: removalTimes{}, scheduled: map[int][]func(){},
 	}
 	r.app = newApplication(r)
 	return r
