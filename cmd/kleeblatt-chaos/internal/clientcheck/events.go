@@ -99,13 +99,15 @@ func (c *Checker) isOneSequence(first, second delivery) bool {
 		return true
 	}
 	if h.isKept() {
-		return !isRetried || c.keepsWithoutPause(first.handler, h)
+		// A subscription that a stalled node cannot confirm starts at that node's last known event, which can be an earlier one.
+		startsInOutage := slices.ContainsFunc(c.outages, period{h.issuedAt, h.repliedAt}.overlaps)
+		return !isRetried && !startsInOutage || c.keepsWithoutPause(first.handler, h)
 	}
 	return c.isUndisturbed(h.client, between) && !isRetried
 }
 
 // keepsWithoutPause reports whether the client had a confirmed kept subscription at all times from one handler to another. Otherwise
-// it has nothing to resume in between, and cannot recognize a retry, like a new client.
+// it has nothing to resume in between, and cannot recognize an older event, like a new client.
 func (c *Checker) keepsWithoutPause(from, to *handler) bool {
 	for keptUntil := from.endedAt; from != to && keptUntil != 0 && keptUntil < to.repliedAt; {
 		i := slices.IndexFunc(c.commands, func(cmd *command) bool {
