@@ -106,3 +106,13 @@ func TestReleasedEntryLastsAsLongAsItsPeer(t *testing.T) {
 		t.Errorf("the entry outlasts its peer: %+v", *e)
 	}
 }
+
+func TestOlderReleaseDoesNotEndTheWaitForARefusingNode(t *testing.T) {
+	n := newNode("a")
+	n.config.HasSeenClose = func(string) bool { return false }
+	n.peers = []peer.Info{{Name: "b", Life: gossip.Life{Epoch: 1}, State: gossip.Hidden, Unrouted: true, LinkProtocol: wire.LatestProtocolVersion}}
+	n.Merge(encode(entry{name: "b", epoch: 1, status: status{incarnation: 1, state: processEnded}}))
+	if n.NodeSummary().HasAllEvents(false) {
+		t.Error("reads are complete, although only a peer's refused connection suggests a crash")
+	}
+}

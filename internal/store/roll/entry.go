@@ -50,6 +50,8 @@ type entry struct {
 
 	learnedAt    int64 // when this node received the entry
 	wasConnected bool  // this node has been connected to the incarnation
+	// hasOnlyRefused is true if refused connections are this node's only evidence that the process has ended.
+	hasOnlyRefused bool
 }
 
 // countsAsEmpty reports whether the node counts as having no events, so that reads need not query it.
