@@ -25,7 +25,7 @@ type trafficChecker struct {
 	storedBytes     float64 // all that the clients have sent, which a repair may have to copy again
 	changeCount     int     // the starts and faults up to the previous second
 
-	// mayDeclineCopies reports whether a disk is failing or a budget is full. It is nil in a run without such faults.
+	// mayDeclineCopies reports whether a budget may be full. It is nil in a run without histories.
 	mayDeclineCopies func() bool
 }
 

@@ -98,9 +98,7 @@ func (w *World) randomizeDiskParams(d *runParams) {
 func (w *World) runDiskScenario() Result {
 	r := &diskScenario{hostPool: hostPool[diskHost]{world: w}, counters: &w.counters.diskCounters}
 	w.scenario = r
-	w.traffic.mayDeclineCopies = func() bool {
-		return r.countHosts(func(h *diskHost) bool { return w.now < h.diskHealthyAt || h.hasSmallBudget() }) > 0
-	}
+	w.traffic.mayDeclineCopies = func() bool { return r.countHosts((*diskHost).hasSmallBudget) > 0 }
 	w.healthHistory.world = w
 	r.historyLoad = historyLoad{realm: durableRealm, observer: r}
 	r.createHosts()
