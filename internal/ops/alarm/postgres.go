@@ -88,8 +88,8 @@ var postgresStrangerRule = rule{
 
 var postgresRevocationRule = rule{
 	name: "postgres_revocation", severity: Warning,
-	remedyText: "The role of the setting postgres needs the rule {uri: kleeblatt.token.revoke, allow: call}. " +
-		"If a node is absent, start it, or run: kleeblatt forget NODE",
+	remedyText: "If a node is absent, start it, or run: kleeblatt forget NODE. " +
+		"If the call is not authorized, give the role of the setting postgres the rule {uri: kleeblatt.token.revoke, allow: call}",
 	detectConditions: detectInPostgresDetails(func(p *PostgresDetails) (bool, string) {
 		return p.RevocationSeconds >= overdueRevocationAge.Seconds(), fmt.Sprintf("a revocation from PostgreSQL has been incomplete for %.0f s: %s",
 			p.RevocationSeconds, cmp.Or(p.RevocationProblem, "it has no result yet"))
