@@ -2,63 +2,12 @@ package node
 
 import (
 	"errors"
-	"fmt"
-	"io/fs"
 	"net"
-	"os"
-	"path/filepath"
 	"strings"
 
 	"kleeblatt/internal/node/config"
 	"kleeblatt/transport"
 )
-
-// checkPorts returns an error if a client port is already in use. It lets startup fail early, because the node opens
-// these ports only later, once it is ready.
-func (n *Node) checkPorts() error {
-	for _, l := range n.cfg.Listen {
-		if err := checkPortAvailable(&l); err != nil {
-			return fmt.Errorf("cannot listen on %s: %w: stop the process that uses the address, or choose another with --listen", l.URL, err)
-		}
-	}
-	return nil
-}
-
-func checkPortAvailable(l *config.Listener) error {
-	switch l.Scheme {
-	case "unix":
-		return checkSocketAvailable(l.Addr)
-	case "quic":
-		socket, err := net.ListenPacket("udp", l.Addr)
-		if err != nil {
-			return err
-		}
-		return socket.Close()
-	}
-	ln, err := net.Listen("tcp", l.Addr)
-	if err != nil {
-		return err
-	}
-	return ln.Close()
-}
-
-// checkSocketAvailable returns an error if a Unix socket cannot be opened at path. It accepts a stale socket that a killed process
-// has left behind.
-func checkSocketAvailable(path string) error {
-	info, err := os.Lstat(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		_, err = os.Stat(filepath.Dir(path))
-		return err
-	case err != nil:
-		return err
-	case info.Mode()&os.ModeSocket == 0:
-		return errors.New("the path exists and is not a socket")
-	case transport.SocketInUse(path):
-		return errors.New("another process is listening on it")
-	}
-	return nil
-}
 
 func (n *Node) openPorts() {
 	for _, l := range n.cfg.Listen {
