@@ -125,6 +125,15 @@ func (c *historyChecker) mayHaveExpired(e *historyEvent, at int64) bool {
 	return c.limits.MaxAge != 0 && (e.clockError < 0 || e.firstSentAt+int64(c.limits.MaxAge)-wallClockTolerance <= at)
 }
 
+// mayHaveRetryOfExpiredEvent reports whether a read falls between the expiry of an event and that of its retry. A node that has only
+// the retry cannot tell it from an original that a wrong clock has stamped, for which the manual promises the notice evicted.
+func (c *historyChecker) mayHaveRetryOfExpiredEvent(x *historyRead) bool {
+	return slices.ContainsFunc(x.topic.events, func(e *historyEvent) bool {
+		retryExpiresAt := e.lastSentAt + int64(c.limits.MaxAge) + wallClockTolerance
+		return e.attemptCount > 1 && c.mayHaveExpired(e, x.receivedAt) && x.sentAt < retryExpiresAt
+	})
+}
+
 // isGuaranteed reports whether only the history's size limits or a fault can have removed an event that a read may
 // return.
 func (c *historyChecker) isGuaranteed(e *historyEvent, x *historyRead) bool {
