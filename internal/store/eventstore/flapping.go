@@ -44,7 +44,7 @@ func (s *Store) TakeReplicationStall() bool {
 // linkStability tracks whether the link to a peer flaps.
 type linkStability struct {
 	changedAt   int64 // when the link last failed or reconnected; 0 if it has never failed
-	isFlapping  bool  // the link has failed soon after it had reconnected, and has not been stable since
+	isFlapping  bool  // the link has failed during a stall or soon after a reconnect, and is not stable yet
 	isSuspended bool
 	stallEndsAt int64 // until when the last report of a stall applies
 
@@ -62,13 +62,18 @@ func (s *linkStability) onReconnect(now int64) {
 	}
 }
 
-// onFailure records a failure of the link, on which the peer last responded at contactAt. It
-// suspends the peer at once during a stall, because a status that follows the reconnect takes
-// effect only after the next failure.
+// onFailure records a failure of the link, on which the peer last responded at contactAt.
+//
+// A failure during a stall suspends the peer at once, however long the link was up, because the
+// link has replicated nothing in time. Waiting for a second failure would take too long: a status
+// that follows the reconnect takes effect only after yet another one.
 func (s *linkStability) onFailure(now, contactAt int64) {
 	s.expire(now)
-	s.isFlapping = s.changedAt != 0 && (now-s.changedAt < stableLinkTime || contactAt <= s.changedAt)
-	s.isSuspended = s.isSuspended || (s.isFlapping && now < s.stallEndsAt)
+
+	isStalled := now < s.stallEndsAt
+	failedSoonAgain := s.changedAt != 0 && (now-s.changedAt < stableLinkTime || contactAt <= s.changedAt)
+	s.isFlapping = isStalled || failedSoonAgain
+	s.isSuspended = s.isSuspended || isStalled
 	s.changedAt = max(now, 1)
 }
 
@@ -110,7 +115,10 @@ func (r *Roster) oldestStatusInUse(m *nodeRecord) uint64 {
 		x.impliedAt = 0
 	}
 
-	if x.isSuspended && !m.Up && x.impliedAt == 0 && x.impliedVersion < latest {
+	// Until the link reconnects, a newer status needs no lease of its own, because the next hello
+	// carries it.
+	awaitsEarlierLease := x.impliedAt != 0 && x.impliedAt != m.peerLeaseEndsAt
+	if x.isSuspended && !m.Up && !awaitsEarlierLease && x.impliedVersion < latest {
 		x.versionAtFailure = latest
 		x.impliedAt = m.peerLeaseEndsAt
 	}
