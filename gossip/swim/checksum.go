@@ -69,7 +69,11 @@ func (s *Swim) syncMembersOnMismatch() {
 		return
 	}
 
-	if _, err := s.serf.Join([]string{name + "/" + addr.String()}, false); err != nil {
+	err := s.checkOccupant(joinTarget{addr: addr, name: name, isLiveMember: true})
+	if err == nil {
+		_, err = s.serf.Join([]string{name + "/" + addr.String()}, false)
+	}
+	if err != nil {
 		s.log.stdLogger.Printf("[INFO] swim: %s has a different member list, and synchronizing with it failed: %v",
 			name, err)
 	}

@@ -23,7 +23,7 @@ func (s *Swim) resolveOwnNameConflicts() bool {
 	for _, r := range unsettled {
 		// If the recorded address is this node's own, the record is stale, and a ping would only
 		// reach this process.
-		alive := !s.isSelf(r.addr, localAddrs()) && s.respondsToPing(s.cfg.Name, r.addr)
+		alive := !s.isSelf(r.addr, localAddrs()) && s.isRunning(s.cfg.Name, r)
 		if alive && s.detectForeignNameConflict(r) {
 			s.markConflictResolved(r)
 			continue

@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"net"
 	"net/netip"
 	"time"
 
 	"github.com/hashicorp/memberlist"
-	"github.com/hashicorp/serf/serf"
 )
 
 // pingDelegate adds the local incarnation, the membership checksum and the table digest to probe
@@ -99,44 +97,54 @@ func (s *Swim) onProbeResponse(name string, incarnation Life, checksum uint64) {
 // conflict that it reveals is only recorded, and resolved later.
 type mergeDelegate struct{ swim *Swim }
 
-// NotifyAlive filters one alive message.
+// NotifyAlive filters one alive message, or one entry of a member list that is being merged.
 func (m mergeDelegate) NotifyAlive(node *memberlist.Node) error {
-	return m.NotifyMerge([]*memberlist.Node{node})
+	p, ok := parseNode(node)
+	if !ok {
+		return fmt.Errorf("%q is refused: %w", node.Name, errInvalidTags)
+	}
+
+	if err := m.swim.checkOrigin(p); err != nil {
+		return err
+	}
+	if !m.swim.acceptAliveReport(p.name, p.tags, p.addr) {
+		return errForeignCluster
+	}
+	return nil
 }
 
-// NotifyMerge filters a member list. It rejects a node with invalid tags only if that is the only
-// entry. Otherwise the list is merged and NotifyAlive rejects that node, so that one bad entry does
-// not prevent all joins.
+// NotifyMerge filters the member list of a join. memberlist does not call it for its periodic
+// exchanges.
+//
+// It rejects a node with invalid tags only if that is the only entry. Otherwise the list is merged
+// and NotifyAlive rejects that node, so that one bad entry does not prevent all joins.
 func (m mergeDelegate) NotifyMerge(nodes []*memberlist.Node) error {
-	list := make([]*serf.Member, len(nodes))
-	for i, node := range nodes {
-		if (len(node.Addr) != net.IPv4len && len(node.Addr) != net.IPv6len) || len(node.Meta) > memberlist.MetaMaxSize {
+	var list []listedProcess
+	for _, node := range nodes {
+		if p, ok := parseNode(node); ok {
+			list = append(list, p)
+		} else if len(nodes) == 1 {
 			return fmt.Errorf("%q is refused: %w", node.Name, errInvalidTags)
-		}
-		list[i] = &serf.Member{Name: node.Name, Addr: node.Addr, Port: node.Port, Tags: decodeTags(node.Meta)}
-		if node.State == memberlist.StateLeft {
-			list[i].Status = serf.StatusLeft
 		}
 	}
 
-	if len(list) > 1 {
+	if len(nodes) > 1 {
 		if err := m.swim.checkMemberList(list); err != nil {
 			return err
 		}
+		if m.swim.mayBeForeign(list) {
+			return errContestedNames
+		}
 	}
 
-	for _, sm := range list {
-		t, err := parseTags(sm.Tags)
-		if err != nil || !ValidName(sm.Name) {
-			if len(list) == 1 {
-				return fmt.Errorf("%q is refused: %w", sm.Name, errInvalidTags)
-			}
-			continue
-		}
-		if !m.swim.acceptAliveReport(sm.Name, t, addrPort(sm.Addr, sm.Port)) && len(list) == 1 {
+	for _, p := range list {
+		isAccepted := m.swim.acceptAliveReport(p.name, p.tags, p.addr)
+		if !isAccepted && len(nodes) == 1 {
 			return errForeignCluster
 		}
 	}
+
+	m.swim.acceptOrigins(list)
 	return nil
 }
 

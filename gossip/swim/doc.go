@@ -16,6 +16,7 @@
 //	lookupLoop ──► DNS and seed files (only with Config.SeedsListAll)
 //	announceLoop ──► broadcasts of tags and table versions
 //	introduceLoop ──► exchanges with the members that do not respond over UDP
+//	checkOriginsLoop ──► exchanges with the nodes that may belong to another cluster
 //
 // The consumeSerfEvents goroutine owns the member list. It never blocks, because serf stalls while
 // EventCh is full. Delegates (memberlist's callbacks) run with memberlist's lock held, so they only
@@ -38,7 +39,7 @@
 //
 // A starting node that finds only other starting nodes keeps searching for the running cluster
 // (newnodes.go). On a network without UDP, a node delivers its tags to each member over TCP
-// (introduce.go), and pings over TCP to resolve name conflicts (ping_tcp.go).
+// (introduce.go), and pings over TCP to resolve name conflicts (tcp.go).
 //
 // # Name conflicts
 //
@@ -48,7 +49,9 @@
 // a crashed process.
 //
 // Several conflicting names at once indicate a different cluster. Its gossip is rejected, and both
-// clusters keep running (foreign.go).
+// clusters keep running (foreign.go). Gossip admits no member whose cluster has not passed that
+// check (origin.go), so a node that takes over a member's address does not pass for a restart
+// (reusedaddress.go).
 //
 // # Testing
 //

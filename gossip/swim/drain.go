@@ -86,6 +86,9 @@ func (s *Swim) onMemberAlive(sm *serf.Member) {
 		respondedAt:      m.respondedAt,
 	}
 
+	delete(s.displacements, updated.addr)
+	delete(s.foreignClusterAddrs, updated.addr)
+
 	if t.Life.Less(m.tags.Life) {
 		m.unconfirmedIncarnation = &updated
 		s.mu.Unlock()

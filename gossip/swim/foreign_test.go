@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/serf/serf"
-
 	"kleeblatt/internal/testing/testutil"
 )
 
@@ -157,21 +155,18 @@ func TestRefusedClusterDoesNotTakeOwnMembersAlong(t *testing.T) {
 		ours := threesome(t, m, 1)
 		theirs := threesome(t, m, 2)
 		local := ours[0]
-		var list []*serf.Member
-		for _, member := range theirs[0].serf.Members() {
-			if member.Name != "n3" {
-				list = append(list, &member)
-			}
-		}
-		members := local.serf.Members()
-		own := members[slices.IndexFunc(members, func(m serf.Member) bool { return m.Name == "n3" })]
-		own.Status = serf.StatusLeft
-		if err := local.checkMemberList(append(list, &own)); !errors.Is(err, errForeignCluster) {
+		isN3 := func(p listedProcess) bool { return p.name == "n3" }
+		list := slices.DeleteFunc(local.mustReadList(theirs[0]), isN3)
+		members := local.mustReadList(ours[1])
+		own := members[slices.IndexFunc(members, isN3)]
+		own.isAlive = false
+		own.hasLeft = true
+
+		if err := local.checkMemberList(append(list, own)); !errors.Is(err, errForeignCluster) {
 			t.Fatalf("the other cluster was not refused: %v", err)
 		}
-		ownTags, err := parseTags(own.Tags)
-		if err != nil || !local.acceptAliveReport(own.Name, ownTags, addrPort(own.Addr, own.Port)) {
-			t.Errorf("the node ignores its own member (%v)", err)
+		if !local.acceptAliveReport(own.name, own.tags, own.addr) {
+			t.Error("the node ignores its own member")
 		}
 	})
 }

@@ -238,19 +238,23 @@ func mustMarshal(v any) []byte {
 
 // forgettingTransport drops the packets for forgotten members. memberlist gossips to a failed
 // member for gossipToDeadTime, which would introduce the cluster to a foreign node at that address.
+// It also blocks the probes of displaced members, to which the foreign node would respond.
 type forgettingTransport struct {
 	memberlist.Transport
 	swim *Swim
 }
 
 func (t forgettingTransport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
-	if t.swim.isForgottenAt(to.Name, to.Addr) {
+	if t.swim.isForgottenAt(to.Name, to.Addr) || t.swim.isDisplacedAt(to.Name, to.Addr) {
 		return time.Now(), nil
 	}
 	return t.WriteTo(b, to.Addr)
 }
 
 func (t forgettingTransport) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	if t.swim.isDisplacedAt(to.Name, to.Addr) {
+		return nil, errForeignCluster
+	}
 	return dialDistant(func() (net.Conn, error) { return t.DialTimeout(to.Addr, timeout) })
 }
 

@@ -22,7 +22,8 @@ type savedAddr struct {
 	addr        netip.AddrPort
 	name        string // "" if Config.Details does not have it
 	respondedAt time.Time
-	hasRefused  bool // an EvVacated has reported that the address refuses connections
+	hasRefused  bool   // an EvVacated has reported that the address refuses connections
+	origin      origin // noOrigin if it is unknown
 }
 
 // saveMemberAddrsLoop passes the members' addresses to Config.Keep whenever they change, so that

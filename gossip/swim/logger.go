@@ -54,7 +54,8 @@ var logLevelsByPrefix = []struct {
 // unlabeledStreamMessage is the message that memberlist logs for a TCP connection that does not
 // start with the cluster's label. Usually another process has only checked whether the port is
 // open, as nodes on the same machine do (see removeOwnAddrs), so the message is logged at debug
-// level. So are errForeignCluster and errNameTaken, because an Event already reports them.
+// level. So are errForeignCluster and errNameTaken, because an Event already reports them, and
+// errUnknownOrigin, which occurs in most joins.
 var unlabeledStreamMessage = []byte(`discarding stream with unacceptable label ""`)
 
 // Write is called by log.Logger with one line.
@@ -71,7 +72,8 @@ func (l *libraryLog) Write(line []byte) (int, error) {
 	}
 
 	for _, known := range [][]byte{
-		[]byte(errForeignCluster.Error()), []byte(errNameTaken.Error()), unlabeledStreamMessage,
+		[]byte(errForeignCluster.Error()), []byte(errNameTaken.Error()), []byte(errUnknownOrigin.Error()),
+		unlabeledStreamMessage,
 	} {
 		if bytes.Contains(text, known) {
 			level = min(level, slog.LevelDebug)

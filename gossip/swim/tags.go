@@ -52,6 +52,9 @@ type tags struct {
 	// the process has joined a cluster or runs alone, so it wins a name conflict with a newcomer
 	hasJoined   bool
 	isSearching bool // the process has not joined, and a running cluster may be behind one of its seeds
+	// the process has not joined, and has started less than seedPreferenceTime ago
+	prefersSeeds bool
+	origin       origin
 }
 
 // The tag names are short because every exchange of member lists carries the tags of all members.
@@ -67,7 +70,12 @@ const (
 	tagSessionDirectory   = "d"
 	tagTraits             = "m"
 	tagZone               = "z"
+	tagOrigin             = "o"
+	tagPrefersSeeds       = "p"
 )
+
+// originTagsBytes is the encoded size of tagOrigin and tagPrefersSeeds.
+const originTagsBytes = 15
 
 var errInvalidTags = errors.New("not a kleeblatt node, or an incompatible version")
 
@@ -95,6 +103,13 @@ func (t tags) encode() map[string]string {
 		m[tagZone] = t.Zone
 	}
 
+	if t.origin != noOrigin {
+		m[tagOrigin] = strconv.FormatUint(uint64(t.origin), 16)
+	}
+	if t.prefersSeeds {
+		m[tagPrefersSeeds] = "1"
+	}
+
 	if t.hasJoined {
 		m[tagJoined] = "1"
 	} else if t.isSearching {
@@ -103,7 +118,8 @@ func (t tags) encode() map[string]string {
 	return m
 }
 
-// maxEncodedBytes returns the size that serf's encoding of the tags can reach while the node runs.
+// maxEncodedBytes returns the size that serf's encoding of the tags can reach while the node runs,
+// without originTagsBytes.
 func (t Tags) maxEncodedBytes() int {
 	t.Life = Life{math.MaxUint64, math.MaxUint64}
 	size := 2 // the byte 255 and the header of the map
@@ -168,6 +184,11 @@ func parseTags(m map[string]string) (tags, error) {
 	t.Directory = m[tagSessionDirectory]
 	t.Traits = m[tagTraits]
 	t.isSearching = m[tagSearching] != ""
+	t.prefersSeeds = m[tagPrefersSeeds] != ""
+	if o, err := strconv.ParseUint(m[tagOrigin], 16, 32); err == nil {
+		t.origin = origin(o)
+	}
+
 	t.Zone = m[tagZone]
 	if t.Zone != "" && !ValidName(t.Zone) {
 		return tags{}, errInvalidTags

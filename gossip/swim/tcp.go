@@ -13,10 +13,9 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// memberlist responds to pings over TCP, but exports no function that sends one. Its only other
-// request over TCP is an exchange of member lists, which would merge two clusters that have to stay
-// apart. This file therefore encodes the ping. All releases respond to it, so the format cannot
-// change:
+// memberlist exports no function that sends a ping over TCP, or that reads a member list without
+// merging it. This file therefore encodes those requests. All releases respond to them, so the
+// format cannot change:
 //
 //	stream:    label header | message
 //	message:   type octet | MessagePack map
@@ -26,6 +25,7 @@ import (
 const (
 	messageTypePing      = 0
 	messageTypeAck       = 2
+	messageTypePushPull  = 6
 	messageTypeEncrypted = 10
 
 	encryptionVersion    = 1
@@ -39,30 +39,41 @@ func (s *Swim) respondsOverTCP(name string, addr netip.AddrPort) bool {
 	request := msgp.AppendMapHeader([]byte{messageTypePing}, 1)
 	request = msgp.AppendString(request, "Node")
 	request = msgp.AppendString(request, name)
+
+	// A node with another name sends no response.
+	response, _ := s.requestOverTCP(addr, request, pingTimeout, maxPingResponseBytes)
+	return len(response) > 0 && response[0] == messageTypeAck
+}
+
+// requestOverTCP sends a message and returns the response, or nil if that cannot be decrypted.
+func (s *Swim) requestOverTCP(addr netip.AddrPort, request []byte, timeout time.Duration, limit int64) ([]byte, error) {
 	if s.keyring != nil {
 		request = sealMessage(s.keyring.GetPrimaryKey(), request)
 	}
 
-	deadline := time.Now().Add(pingTimeout)
-	conn, err := s.transport.DialAddressTimeout(memberlist.Address{Addr: addr.String(), Name: name}, pingTimeout)
+	deadline := time.Now().Add(timeout)
+	conn, err := s.transport.DialAddressTimeout(memberlist.Address{Addr: addr.String()}, timeout)
 	if err != nil {
-		return false
+		return nil, err
 	}
 	defer conn.Close()
 
-	if conn.SetDeadline(deadline) != nil || memberlist.AddLabelHeaderToStream(conn, memberlistLabel) != nil {
-		return false
+	if err := conn.SetDeadline(deadline); err != nil {
+		return nil, err
+	}
+	if err := memberlist.AddLabelHeaderToStream(conn, memberlistLabel); err != nil {
+		return nil, err
 	}
 	if _, err := conn.Write(request); err != nil {
-		return false
+		return nil, err
 	}
 
-	// The peer closes the connection after its response. A node with another name sends none.
-	response, _ := io.ReadAll(io.LimitReader(conn, maxPingResponseBytes))
+	// The peer closes the connection after its response.
+	response, err := io.ReadAll(io.LimitReader(conn, limit))
 	if s.keyring != nil {
 		response = openMessage(s.keyring.GetKeys(), response)
 	}
-	return len(response) > 0 && response[0] == messageTypeAck
+	return response, err
 }
 
 func sealMessage(key, message []byte) []byte {
