@@ -77,6 +77,19 @@ func (m *Machine) planRedial(now int64) {
 // new connection.
 func (m *Machine) isUpDirectly() bool { return m.state == Up && m.conns.isOpen() && !m.Relayed() }
 
+// isNeedlessDial reports whether this end has dialed c, but the link has come up directly without
+// it. Replacing that connection would interrupt the links that it relays. Only the dialer can
+// decide this, because the acceptor may not have noticed a failure yet.
+func (m *Machine) isNeedlessDial(c *conn) bool {
+	if !c.isOutgoing {
+		return false
+	}
+	if c.isRelayed {
+		return m.state == Up && !m.Relayed()
+	}
+	return m.isUpDirectly() && !m.Reauthenticating()
+}
+
 // abandonDials closes the handshakes that this end has begun, if the link has recovered without
 // them.
 func (m *Machine) abandonDials(out []Effect) []Effect {

@@ -54,7 +54,8 @@
 //
 // A connection's generation is one more than the highest that either end has accepted, and the
 // connection with the higher generation wins. If both ends dial at once and the generations are
-// equal, the connection dialed by the node with the smaller name wins.
+// equal, the connection dialed by the node with the smaller name wins. A dialer gives up its
+// connection if the link has meanwhile come up on another direct one.
 //
 // While SWIM lists the peer as dead, a new incarnation of it is refused without an error for up
 // to 3 s, and retries. A node of another cluster is refused for as long as neither end's SWIM

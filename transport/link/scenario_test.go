@@ -158,6 +158,10 @@ func (sc *scenario) nodeCommand(what string, n *simNode, plain []string, set map
 	switch what {
 	case "member":
 		n.input(Input{Kind: InMember, Alive: word == "alive"})
+	case "lose": // only this end notices that its connections have broken
+		for _, c := range sc.s.live() {
+			sc.s.cut(c, [2]bool{c.end[0] == n, c.end[1] == n})
+		}
 	case "dial":
 		sc.s.connect(n)
 	case "send":
