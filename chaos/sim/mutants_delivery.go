@@ -761,13 +761,13 @@ var deliveryMutants = []mutant{
 	},
 	{
 		"internal/store/eventstore/admit.go",
-		"if r.mayLackPredecessorOfSeenEvent(id) {",
+		"if r.mayLackPredecessorOfSeenEvent(id, f) {",
 		"if true {",
 		"a subscription after a resume is told of an old retry",
 	},
 	{
 		"internal/store/eventstore/orphans.go",
-		"\tr.receivedEvents.exposedUpToVersion = r.subscriptionsVersion\n",
+		"\tr.exposeAllSubscriptions()\n",
 		"",
 		"a past after a resume lacks an unrecorded event silently",
 	},

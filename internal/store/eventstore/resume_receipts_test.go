@@ -2,6 +2,7 @@ package eventstore_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -170,4 +171,46 @@ func TestReplayWaitsForASourceThatIsItselfWaiting(t *testing.T) {
 		w.Release("c", "d")
 	}
 	sub.has(count(1, backlog+3))
+}
+
+// The client has event 2, and resumes twice before the retry of event 1. Its position must record
+// whether it has subscribed to the topic of event 1 before or after it got event 2.
+func TestPositionRecordsThatASubscriptionFollowsSeenEvents(t *testing.T) {
+	t.Parallel()
+	for _, subscribesLater := range []bool{true, false} {
+		w := newResumeWorld(t, 1, "a", "b")
+		sub := w.subscriber("a", "other", "ended")
+		pub := &oncePublisher{w: w}
+		pub.connect("a")
+		pub.publish("new", 1)
+		if !subscribesLater {
+			sub.subscribe("new", true)
+			w.Advance(5 * time.Second)
+		}
+		pub.publish("ended", 2)
+
+		sub.close()
+		sub.topics = slices.DeleteFunc(sub.topics, func(topic string) bool { return topic == "ended" })
+		sub.connect("b")
+		w.Advance(time.Second)
+		if subscribesLater {
+			sub.subscribe("new", true)
+		}
+		for _, node := range []string{"a", "b"} {
+			w.Advance(time.Second)
+			sub.close()
+			sub.connect(node)
+		}
+		sub.gaps = nil // not_resumed
+
+		pub.receipt = nil
+		pub.connect("b")
+		pub.publish("new", 1, 3)
+		w.Advance(time.Second)
+		if subscribesLater {
+			sub.has("2 3")
+		} else {
+			sub.has("2 3", "out_of_order b new")
+		}
+	}
 }
