@@ -58,6 +58,18 @@ func (inv *invocation) mayHaveFailed() bool {
 	return c.cancelledAt != 0 || inv.errURI == wamp.ErrRuntime || (!inv.hasSucceeded() && !isAwaited)
 }
 
+// mayHaveReturnedInTime reports whether the callee's node may have got a result before it learned
+// that the caller had given up.
+func (inv *invocation) mayHaveReturnedInTime() bool {
+	if inv.errURI != "" || inv.respondedAt == 0 || inv.interruptedAt != 0 {
+		return false
+	}
+
+	// With the mode skip, no INTERRUPT shows when the CANCEL has arrived.
+	c := inv.call
+	return c.cancelMode != wamp.CancelSkip || inv.respondedAt < c.cancelledAt+serviceMessageDelay/2
+}
+
 // mayBeSkipped reports whether calls may have skipped the callee at some time since the given one.
 func (r *registration) mayBeSkipped(since int64) bool {
 	if !r.sharesCalls() {
@@ -183,8 +195,7 @@ func (sc *serviceChecker) checkNotSkipped(v *invocation) {
 		if x.call.sentAt <= lastResultAt+serviceMessageDelay/2 {
 			break
 		}
-		isTimely := x.errURI == "" && x.respondedAt != 0 && x.interruptedAt == 0 && x.call.cancelMode != wamp.CancelSkip
-		if isTimely || !sc.ledger.wasUndisturbed(x.call, r, v.receivedAt) {
+		if x.mayHaveReturnedInTime() || !sc.ledger.wasUndisturbed(x.call, r, v.receivedAt) {
 			return
 		}
 		if previous == nil {
