@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 )
 
@@ -129,9 +130,14 @@ func (s *Swim) isAnyKnownProcessRunning(conflicts []nameConflict) bool {
 		return true
 	}
 
-	return slices.ContainsFunc(conflicts[:min(len(conflicts), maxPingedConflicts)], func(c nameConflict) bool {
-		return s.respondsToPing(c.name, c.knownAddr)
-	})
+	responses := make([]bool, min(len(conflicts), maxPingedConflicts))
+	var pings sync.WaitGroup
+	for i, c := range conflicts[:len(responses)] {
+		pings.Go(func() { responses[i] = s.respondsToPing(c.name, c.knownAddr) })
+	}
+	pings.Wait()
+
+	return slices.Contains(responses, true)
 }
 
 // displacement records that a node of another cluster has a member's address. No gossip is sent
