@@ -55,7 +55,7 @@ var logLevelsByPrefix = []struct {
 // start with the cluster's label. Usually another process has only checked whether the port is
 // open, as nodes on the same machine do (see removeOwnAddrs), so the message is logged at debug
 // level. So are errForeignCluster and errNameTaken, because an Event already reports them, and
-// errUnknownOrigin, which occurs in most joins.
+// errUnknownOrigin, which can occur in an ordinary join.
 var unlabeledStreamMessage = []byte(`discarding stream with unacceptable label ""`)
 
 // Write is called by log.Logger with one line.

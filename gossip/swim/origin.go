@@ -44,7 +44,7 @@ func newOrigin() origin { return 1 + rand.N(origin(math.MaxUint32)) }
 
 // originTable records which origins belong to the local cluster. Swim.mu guards it.
 type originTable struct {
-	acceptedAt map[origin]time.Time      // when each origin was last in an accepted member list
+	acceptedAt map[origin]time.Time      // when each origin was last listed or in use
 	unchecked  map[netip.AddrPort]origin // the processes whose reports were ignored
 }
 
@@ -117,6 +117,7 @@ func (s *Swim) checkOrigin(p listedProcess) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	// Gossip may still report this process with an origin that it has since replaced.
 	isKnown := s.isOwnProcess(p.name, p.tags.initialIncarnation)
 	if s.isOwnOrigin(p.tags.origin) || (isKnown && p.name == s.cfg.Name) {
 		return nil

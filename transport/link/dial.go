@@ -84,6 +84,8 @@ func (m *Machine) isNeedlessDial(c *conn) bool {
 	if !c.isOutgoing {
 		return false
 	}
+
+	// New credentials need a new connection, but do not justify a relay.
 	if c.isRelayed {
 		return m.state == Up && !m.Relayed()
 	}
