@@ -51,7 +51,7 @@
 // Several conflicting names at once indicate a different cluster. Its gossip is rejected, and both
 // clusters keep running (foreign.go). Gossip admits no member whose cluster has not passed that
 // check (origin.go), so a node that takes over a member's address does not pass for a restart
-// (reusedaddress.go). docs/reference/membership.md lists the exceptions.
+// (reusedaddress.go, seedpreference.go). docs/reference/membership.md lists the exceptions.
 //
 // # Testing
 //

@@ -14,28 +14,7 @@ import (
 // and key, it responds to that member's probes, and looks like a restart. An exchange of member
 // lists changes both sides, so a node first reads the other's list without sending its own.
 
-// seedPreferenceTime is how long running nodes leave a starting one to its seeds, which lead to its
-// own cluster. After that, it counts as a restarted member whose seeds are down. The time allows
-// for a second attempt after a timeout.
-const seedPreferenceTime = streamTimeout + time.Second
-
-var (
-	errPrefersSeeds = errors.New("it has just started, and tries its own seeds first")
-	errReusedAddr   = errors.New("a node of another cluster has its address")
-)
-
-// endSeedPreference lets other nodes contact this one if its seeds do not lead to a cluster. That
-// happens well before it would run alone.
-func (s *Swim) endSeedPreference() {
-	if !sleep(min(seedPreferenceTime, s.cfg.AloneAfter/3), s.ctx.Done()) {
-		return
-	}
-
-	s.mu.Lock()
-	s.localTags.prefersSeeds = false
-	s.mu.Unlock()
-	signalChannel(s.announceSignal)
-}
+var errReusedAddr = errors.New("a node of another cluster has its address")
 
 // checkOccupant returns an error if this node must not exchange member lists with the process at
 // the target's address, or cannot reach it.
@@ -61,7 +40,6 @@ func (s *Swim) checkOccupant(t joinTarget) error {
 	contested, _ := s.contestedNames(list)
 	s.mu.Unlock()
 
-	hasCluster := slices.ContainsFunc(list, func(p listedProcess) bool { return p.tags.hasJoined })
 	switch {
 	case !isUnrelated:
 		s.endDisplacement(t.addr)
@@ -74,7 +52,8 @@ func (s *Swim) checkOccupant(t joinTarget) error {
 		return errReusedAddr
 	case s.wasRecentlyDisplacedBy(t.addr, list):
 		return errReusedAddr
-	case !hasCluster && slices.ContainsFunc(list, func(p listedProcess) bool { return p.tags.prefersSeeds }):
+	case s.prefersOtherSeeds(list):
+		s.inviteLater(t)
 		return errPrefersSeeds
 	}
 

@@ -16,6 +16,8 @@ type deployment struct {
 	net    *memNet
 	subnet int // also the nonce of all its incarnations
 	nodes  []*probe
+
+	aloneAfter time.Duration // applies to the nodes that start next
 }
 
 // start runs a node whose seed is n1.
@@ -24,6 +26,7 @@ func (d *deployment) start(name, addr string) *probe {
 	return start(d.t, d.net, name, addr, []string{trioAddr(d.subnet, 1)}, func(c *Config) {
 		c.Key = deploymentKey
 		c.Tags.Life.Nonce = uint64(d.subnet)
+		c.AloneAfter = d.aloneAfter
 	})
 }
 
@@ -62,9 +65,11 @@ func (d *deployment) checkIsolated() {
 type addressReuse struct {
 	productionSize, stagingSize int
 	hasNoUDP                    bool
-	hasLateSeed                 bool // the new node cannot reach its seed in its first second
 	hasFirewall                 bool // the other nodes of the two clusters cannot reach each other
 	returnsAtOnce               bool // production's n2 restarts elsewhere before its failure is detected
+
+	seedOutage time.Duration // how long the new node cannot reach its seed
+	aloneAfter time.Duration // how long the new node waits for its seed, or 0 for the default
 }
 
 func TestReusedAddressKeepsClustersApart(t *testing.T) {
@@ -74,9 +79,16 @@ func TestReusedAddressKeepsClustersApart(t *testing.T) {
 		"larger production": {productionSize: 5, stagingSize: 2},
 		"larger staging":    {productionSize: 2, stagingSize: 5},
 		"no UDP":            {productionSize: 3, stagingSize: 3, hasNoUDP: true},
-		"late seed":         {productionSize: 3, stagingSize: 3, hasLateSeed: true},
-		"firewall":          {productionSize: 3, stagingSize: 3, hasFirewall: true},
-		"quick return":      {productionSize: 3, stagingSize: 3, returnsAtOnce: true},
+		"late seed":         {productionSize: 3, stagingSize: 3, seedOutage: time.Second},
+		"silent seed":       {productionSize: 3, stagingSize: 3, seedOutage: 4 * time.Second},
+		"long wait": {
+			productionSize: 3,
+			stagingSize:    3,
+			seedOutage:     30 * time.Second,
+			aloneAfter:     40 * time.Second,
+		},
+		"firewall":     {productionSize: 3, stagingSize: 3, hasFirewall: true},
+		"quick return": {productionSize: 3, stagingSize: 3, returnsAtOnce: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			delays := []time.Duration{0, 2 * time.Second, time.Second, 5 * time.Second, time.Minute}
@@ -104,10 +116,11 @@ func (r addressReuse) play(t *testing.T, delay time.Duration) {
 	reusedAt := time.Now()
 	m.setCut(func(from, to string) bool {
 		if from == reused || to == reused {
-			return r.hasLateSeed && to == trioAddr(2, 1) && time.Since(reusedAt) < time.Second
+			return to == trioAddr(2, 1) && time.Since(reusedAt) < r.seedOutage
 		}
 		return r.hasFirewall && from[:len("10.1")] != to[:len("10.1")]
 	})
+	staging.aloneAfter = r.aloneAfter
 	staging.add("n2", reused)
 
 	if !r.returnsAtOnce {
@@ -146,19 +159,36 @@ func TestMemberReturnsToAnAddressThatWasForeign(t *testing.T) {
 	})
 }
 
-// The members leave a starting node to its seeds only at first.
+// A restarted node must not serve clients alone while its cluster can reach it.
 func TestRestartedNodeIsFoundWhileItsSeedIsDown(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		d := deploy(t, newMemNet(), 1, 4)
-		allSee(t, 2*time.Second, d.nodes...)
-		d.nodes[0].Shutdown()
-		d.nodes[1].Shutdown()
-		pass(time.Minute)
+	for name, c := range map[string]struct {
+		seed              string
+		aloneAfter, limit time.Duration
+	}{
+		"same seed":             {trioAddr(1, 1), time.Hour, 7 * time.Second},
+		"other seed":            {trioAddr(1, 99), AloneAfter, AloneAfter + time.Second},
+		"other seed, long wait": {trioAddr(1, 99), time.Minute, time.Minute + time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				d := deploy(t, newMemNet(), 1, 4)
+				allSee(t, 2*time.Second, d.nodes...)
+				d.nodes[0].Shutdown()
+				d.nodes[1].Shutdown()
+				pass(time.Minute)
 
-		restarted := d.start("n3", trioAddr(1, 3))
-		eventually(t, AloneAfter-time.Second, "the node joins", restarted.joined)
-		allSee(t, time.Second, restarted, d.nodes[2])
-	})
+				restarted := start(t, d.net, "n3", trioAddr(1, 3), []string{c.seed}, func(cfg *Config) {
+					cfg.Key = deploymentKey
+					cfg.AloneAfter = c.aloneAfter
+				})
+				eventually(t, c.limit, "the node joins", restarted.joined)
+				if restarted.events(EvJoined)[0].Alone {
+					t.Error("the node has run alone")
+				}
+				allSee(t, time.Second, restarted, d.nodes[2])
+			})
+		})
+	}
 }
 
 // borrowAddress lets staging's n2 take the address of production's n2 for a while.

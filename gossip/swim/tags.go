@@ -52,9 +52,11 @@ type tags struct {
 	// the process has joined a cluster or runs alone, so it wins a name conflict with a newcomer
 	hasJoined   bool
 	isSearching bool // the process has not joined, and a running cluster may be behind one of its seeds
-	// the process has not joined, and has started less than seedPreferenceTime ago
-	prefersSeeds bool
-	origin       origin
+	// the process has not joined, and wants invitations only from nodes that have preferredSeeds
+	// too
+	prefersSeeds   bool
+	preferredSeeds seedDigest
+	origin         origin
 }
 
 // The tag names are short because every exchange of member lists carries the tags of all members.
@@ -75,7 +77,7 @@ const (
 )
 
 // originTagsBytes is the encoded size of tagOrigin and tagPrefersSeeds.
-const originTagsBytes = 15
+const originTagsBytes = 22
 
 var errInvalidTags = errors.New("not a kleeblatt node, or an incompatible version")
 
@@ -107,7 +109,7 @@ func (t tags) encode() map[string]string {
 		m[tagOrigin] = strconv.FormatUint(uint64(t.origin), 16)
 	}
 	if t.prefersSeeds {
-		m[tagPrefersSeeds] = "1"
+		m[tagPrefersSeeds] = strconv.FormatUint(uint64(t.preferredSeeds), 16)
 	}
 
 	if t.hasJoined {
@@ -184,7 +186,11 @@ func parseTags(m map[string]string) (tags, error) {
 	t.Directory = m[tagSessionDirectory]
 	t.Traits = m[tagTraits]
 	t.isSearching = m[tagSearching] != ""
-	t.prefersSeeds = m[tagPrefersSeeds] != ""
+
+	if digest, err := strconv.ParseUint(m[tagPrefersSeeds], 16, 32); err == nil {
+		t.prefersSeeds = true
+		t.preferredSeeds = seedDigest(digest)
+	}
 	if o, err := strconv.ParseUint(m[tagOrigin], 16, 32); err == nil {
 		t.origin = origin(o)
 	}
