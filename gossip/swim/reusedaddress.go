@@ -40,6 +40,7 @@ func (s *Swim) checkOccupant(t joinTarget) error {
 	contested, _ := s.contestedNames(list)
 	s.mu.Unlock()
 
+	isOnlyReported := t.isLiveMember && expected.name == ""
 	switch {
 	case !isUnrelated:
 		s.endDisplacement(t.addr)
@@ -50,6 +51,10 @@ func (s *Swim) checkOccupant(t joinTarget) error {
 		// The other cluster's processes are not pinged, because a firewall may hide them.
 		s.markDisplaced(expected, list, contested)
 		return errReusedAddr
+	case isOnlyReported && s.isAnyKnownProcessRunning(contested):
+		// The report was probably meant for the previous owner of this node's address. The lists
+		// need not show that owner, so an exchange could take this for an ordinary name conflict.
+		return errContestedNames
 	case s.wasRecentlyDisplacedBy(t.addr, list):
 		return errReusedAddr
 	case s.prefersOtherSeeds(list):

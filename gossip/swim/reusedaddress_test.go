@@ -45,6 +45,15 @@ func deploy(t *testing.T, m *memNet, subnet, size int) *deployment {
 
 func (d *deployment) add(name, addr string) { d.nodes = append(d.nodes, d.start(name, addr)) }
 
+// restart crashes the nodes in d.nodes[from:to] one by one, and starts each again without its data.
+func (d *deployment) restart(from, to int) {
+	for i := from; i < to; i++ {
+		p := d.nodes[i]
+		p.Shutdown()
+		d.nodes[i] = d.start(p.name, p.addr)
+	}
+}
+
 // checkIsolated checks that the cluster is whole, and has never had a member of the other one.
 func (d *deployment) checkIsolated() {
 	d.t.Helper()
@@ -67,6 +76,9 @@ type addressReuse struct {
 	hasNoUDP                    bool
 	hasFirewall                 bool // the other nodes of the two clusters cannot reach each other
 	returnsAtOnce               bool // production's n2 restarts elsewhere before its failure is detected
+	isGrowing                   bool // production gains a node, which may never have known n2
+	isStagingGrowing            bool
+	restartsOthers              bool // n3 and above restart without data in both clusters
 
 	seedOutage time.Duration // how long the new node cannot reach its seed
 	aloneAfter time.Duration // how long the new node waits for its seed, or 0 for the default
@@ -88,6 +100,7 @@ func TestReusedAddressKeepsClustersApart(t *testing.T) {
 			aloneAfter:     40 * time.Second,
 		},
 		"firewall":     {productionSize: 3, stagingSize: 3, hasFirewall: true},
+		"new member":   {productionSize: 3, stagingSize: 2, isGrowing: true},
 		"quick return": {productionSize: 3, stagingSize: 3, returnsAtOnce: true},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -95,6 +108,30 @@ func TestReusedAddressKeepsClustersApart(t *testing.T) {
 			for _, delay := range delays[:testutil.Workload(len(delays), 2)] {
 				bubble(t, func(t *testing.T) { c.play(t, delay) })
 			}
+		})
+	}
+}
+
+func TestReusedAddressWithCombinedFaults(t *testing.T) {
+	for seed := range uint64(testutil.Workload(30, 5)) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		sometimes := func() bool { return rng.IntN(3) == 0 }
+		r := addressReuse{
+			productionSize:   2 + rng.IntN(4),
+			stagingSize:      2 + rng.IntN(4),
+			hasNoUDP:         sometimes(),
+			hasFirewall:      sometimes(),
+			returnsAtOnce:    sometimes(),
+			isGrowing:        sometimes(),
+			isStagingGrowing: sometimes(),
+			restartsOthers:   sometimes(),
+			seedOutage:       time.Duration(rng.IntN(3)) * 2 * time.Second,
+		}
+		delay := time.Duration(rng.IntN(12)) * time.Second / 2
+
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Logf("%+v", r)
+			bubble(t, func(t *testing.T) { r.play(t, delay) })
 		})
 	}
 }
@@ -122,6 +159,16 @@ func (r addressReuse) play(t *testing.T, delay time.Duration) {
 	})
 	staging.aloneAfter = r.aloneAfter
 	staging.add("n2", reused)
+	if r.isGrowing {
+		production.add("n9", trioAddr(1, 9))
+	}
+	if r.isStagingGrowing {
+		staging.add("n8", trioAddr(2, 8))
+	}
+	if r.restartsOthers {
+		production.restart(1, r.productionSize-1)
+		staging.restart(1, r.stagingSize-1)
+	}
 
 	if !r.returnsAtOnce {
 		pass(2 * foreignClusterTTL)
