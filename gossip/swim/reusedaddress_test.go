@@ -187,6 +187,24 @@ func (r addressReuse) play(t *testing.T, delay time.Duration) {
 	staging.checkIsolated()
 }
 
+// Without UDP, each member has to find out by itself that the predecessor is gone.
+func TestSuccessorIsAcceptedPromptlyWithoutUDP(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		m := newMemNet()
+		m.hasNoUDP = true
+		production := deploy(t, m, 1, 5)
+		staging := deploy(t, m, 2, 3)
+		lost := production.start("n2", trioAddr(1, 2))
+		pass(15 * time.Second)
+
+		lost.Shutdown()
+		staging.add("n2", lost.addr)
+		production.add("n2", trioAddr(1, 99))
+		allSee(t, 20*time.Second, production.nodes...)
+		staging.checkIsolated()
+	})
+}
+
 func TestMemberReturnsToAnAddressThatWasForeign(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
