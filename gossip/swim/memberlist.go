@@ -1,6 +1,8 @@
 package swim
 
 import (
+	"bytes"
+	"errors"
 	"net/netip"
 
 	"github.com/hashicorp/memberlist"
@@ -9,6 +11,8 @@ import (
 
 // maxMemberListBytes limits a list that this package reads. A member takes less than 1 KiB.
 const maxMemberListBytes = 1 << 20
+
+var errEmptyMemberList = errors.New("its member list is still empty")
 
 // listedProcess is an entry of another node's member list.
 type listedProcess struct {
@@ -39,7 +43,13 @@ func parseNode(node *memberlist.Node) (listedProcess, bool) {
 func (s *Swim) readMemberList(addr netip.AddrPort) ([]listedProcess, error) {
 	request := msgp.AppendMapHeader([]byte{messageTypePushPull}, 0)
 	response, err := s.requestOverTCP(addr, request, streamTimeout, maxMemberListBytes)
-	return parseMemberList(response), err
+	list := parseMemberList(response)
+
+	// memberlist accepts connections just before it adds the local node to its list.
+	if err == nil && len(list) == 0 && bytes.HasPrefix(response, []byte{messageTypePushPull}) {
+		return nil, errEmptyMemberList
+	}
+	return list, err
 }
 
 // parseMemberList returns the valid entries in memberlist's message of an exchange, or nil if it is

@@ -24,9 +24,9 @@ func (s *Swim) checkOccupant(t joinTarget) error {
 	expected := s.processAt(t.addr)
 	s.mu.Unlock()
 
-	// A starting node trusts its seeds, but a saved address may have been reused while it was down.
-	isSavedOnly := !t.isSeed && !t.isLiveMember && expected.tags.origin != noOrigin
-	if !hasJoined && !isSavedOnly {
+	// A starting node trusts its seeds. It checks another address if it knows whom to expect there.
+	isTrusted := t.isSeed || expected.tags.origin == noOrigin
+	if !hasJoined && isTrusted {
 		return nil
 	}
 
@@ -40,12 +40,13 @@ func (s *Swim) checkOccupant(t joinTarget) error {
 	contested, _ := s.contestedNames(list)
 	s.mu.Unlock()
 
+	hasMemberMoved := t.name != "" && expected.name == "" && !t.isSeed // since the target was chosen
 	isOnlyReported := t.isLiveMember && expected.name == ""
 	switch {
 	case !isUnrelated:
 		s.endDisplacement(t.addr)
 		return nil
-	case !hasJoined:
+	case !hasJoined, hasMemberMoved:
 		return errReusedAddr
 	case expected.name != "" && s.isAnyKnownProcessRunning(contested):
 		// The other cluster's processes are not pinged, because a firewall may hide them.

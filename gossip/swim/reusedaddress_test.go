@@ -205,6 +205,50 @@ func TestSuccessorIsAcceptedPromptlyWithoutUDP(t *testing.T) {
 	})
 }
 
+func TestOldAddressOfAMovedMemberIsNotInvited(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		m := newMemNet()
+		production := deploy(t, m, 1, 3)
+		lost := production.start("n2", trioAddr(1, 2))
+		pass(5 * time.Second)
+		lost.Shutdown()
+		pass(time.Minute)
+
+		staging := deploy(t, m, 2, 0) // its seed never starts
+		staging.add("n7", lost.addr)
+		pass(6 * time.Second)
+		production.add("n2", trioAddr(1, 99))
+
+		pass(time.Minute)
+		production.checkIsolated()
+		staging.checkIsolated()
+	})
+}
+
+// Starting nodes keep contacting each other while they search for the running cluster.
+func TestStartingNodeChecksTheAddressOfAMember(t *testing.T) {
+	for range 10 { // a probe often detects the change first
+		bubble(t, func(t *testing.T) {
+			m := newMemNet()
+			m.setCut(func(_, to string) bool { return to == trioAddr(1, 1) }) // production's seed is silent
+			staging := deploy(t, m, 2, 3)
+			production := deploy(t, m, 1, 0)
+			lost := production.start("n2", trioAddr(1, 2))
+			production.add("n3", trioAddr(1, 3))
+			if _, err := lost.serf.Join([]string{trioAddr(1, 3)}, false); err != nil {
+				t.Fatal(err)
+			}
+			pass(time.Second)
+
+			lost.Shutdown()
+			staging.add("n2", lost.addr)
+			pass(time.Minute)
+			production.checkIsolated()
+			staging.checkIsolated()
+		})
+	}
+}
+
 func TestMemberReturnsToAnAddressThatWasForeign(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
