@@ -15,6 +15,7 @@ var killingRunsByMutant = map[string]mutantRun{
 	"a forgotten peer is routed to before its set has arrived":                 {12, "--swarm --with clients,short-timers"},
 	"a kept subscription starts although a renewal has forbidden it meanwhile": {94000000, "--swarm --calm --with renewals"},
 	"a live node ignores its own tombstone":                                    {18, "--swarm --mode liveness"},
+	"a new incarnation gets a retry without its x_once id":                     {940001515, "--swarm"},
 	"a new incarnation loses the node's entries":                               {35, "--swarm"},
 	"a peer's new incarnation is sent the old sequence numbers":                {94000004, "--swarm --with clients"},
 	"a peer's new incarnation must continue the old sequence numbers":          {94000004, "--swarm --with clients"},

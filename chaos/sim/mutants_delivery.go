@@ -622,6 +622,12 @@ var deliveryMutants = []mutant{
 		"a new link strips the history flag of an event",
 	},
 	{
+		"internal/cluster/mesh/peer.go",
+		"return p.protocolVersion != 0",
+		"return p.protocolVersion != 0 || p.State() == link.Up",
+		"a new incarnation gets a retry without its x_once id",
+	},
+	{
 		"internal/store/pertopic/read.go",
 		"r.eventsMayHaveMoved = true",
 		"r.eventsMayHaveMoved = false",

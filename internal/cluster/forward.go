@@ -5,7 +5,6 @@ import (
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/store/eventstore"
-	"kleeblatt/transport/link"
 )
 
 // Forward sends a worker's frame to the peers whose slots are in the set to.
@@ -81,7 +80,7 @@ func (m *Member) sendStoreMessage(lane uint64, msg []byte) {
 // strips the ids by which the peer detects duplicate x_once publications, testaments, and events
 // that a subscriber has had from a history.
 func (m *Member) mayDuplicate(frame []byte) bool {
-	if m.link.Protocol() > 1 || m.link.State() == link.Up {
+	if m.link.HasNegotiated() {
 		return false
 	}
 

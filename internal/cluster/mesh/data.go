@@ -72,7 +72,7 @@ type laneFlowControl struct {
 func (p *Peer) Send(lane uint64, frame []byte) { p.send(lane, frame, wire.IsCall(frame)) }
 
 func (p *Peer) send(lane uint64, frame []byte, call bool) {
-	if frame[0] > p.protocolVersion {
+	if frame[0] > p.Protocol() {
 		frame = p.downgradeFrame(frame)
 		if frame == nil {
 			return
@@ -178,13 +178,13 @@ func (p *Peer) receive(frame []byte, version uint64) {
 // downgradeFrame rewrites a frame for the peer's protocol version. It returns nil if that is
 // impossible.
 func (p *Peer) downgradeFrame(frame []byte) []byte {
-	if b := wire.DowngradeFrame(nil, frame, p.protocolVersion); b != nil {
+	if b := wire.DowngradeFrame(nil, frame, p.Protocol()); b != nil {
 		return b
 	}
 	p.mesh.stats.Withheld++
 	p.logProtocolMismatch(
 		"the peer uses an older protocol version, so some messages are withheld from it: upgrade the peer",
-		frame[0], p.protocolVersion)
+		frame[0], p.Protocol())
 	return nil
 }
 
