@@ -70,6 +70,7 @@ func (s *Swim) updateSeedPreference() {
 
 // endSeedPreference lets any cluster invite this node shortly before it would run alone.
 func (s *Swim) endSeedPreference() {
+	// The seeds get the first attempt even if AloneAfter is shorter than invitationTime.
 	if !sleep(max(s.cfg.AloneAfter-invitationTime, s.cfg.AloneAfter/3), s.ctx.Done()) {
 		return
 	}
@@ -80,7 +81,7 @@ func (s *Swim) endSeedPreference() {
 	signalChannel(s.announceSignal)
 }
 
-// inviteLater contacts a node that prefers its seeds again soon. rejoinLoop could miss that node's
+// inviteLater schedules another attempt to contact a starting node. rejoinLoop could miss its
 // invitationTime, because it also waits for silent addresses.
 func (s *Swim) inviteLater(t joinTarget) {
 	s.mu.Lock()

@@ -52,8 +52,7 @@ type tags struct {
 	// the process has joined a cluster or runs alone, so it wins a name conflict with a newcomer
 	hasJoined   bool
 	isSearching bool // the process has not joined, and a running cluster may be behind one of its seeds
-	// the process has not joined, and wants invitations only from nodes that have preferredSeeds
-	// too
+	// the process has not joined, and only nodes whose seeds match preferredSeeds may invite it
 	prefersSeeds   bool
 	preferredSeeds seedDigest
 	origin         origin
