@@ -183,7 +183,10 @@ func (s *Service) forgetNode(q *route.Query, respond func(route.Response)) {
 	p, known := s.cluster.Peer(q.Name)
 	isRunning := q.Name == s.config.NodeName || (known && (p.Alive || p.Routed()))
 	if isRunning && !s.cluster.HasFailedHandover(q.Name) {
-		respond(route.Response{Err: wamp.ErrInvalidArgument, Text: "the node is still reachable: stop it first"})
+		respond(route.Response{
+			Err:  wamp.ErrInvalidArgument,
+			Text: "the node still counts as alive: stop it first, or retry in a few seconds if it has just failed",
+		})
 		return
 	}
 

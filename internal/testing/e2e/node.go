@@ -131,6 +131,25 @@ func (nd *Node) Operate(program func() (string, error), words ...string) string 
 	return out
 }
 
+// Forget runs kleeblatt forget. Like an operator, it retries while the lost node counts as alive,
+// because an alarm can report the silent link before gossip has declared the node failed. The
+// command finds the node by itself, as on the node's own machine.
+func (nd *Node) Forget(lost *Node) {
+	nd.T.Helper()
+	binary, err := Build()
+	if err != nil {
+		nd.T.Fatal(err)
+	}
+
+	Eventually(nd.T, nd.Name+" forgets "+lost.Name, func() bool {
+		_, err := Execute("", "env", "XDG_RUNTIME_DIR="+nd.Temp, "TMPDIR="+nd.Temp, binary, "forget", lost.Name)
+		if err != nil && !strings.Contains(err.Error(), "still counts as alive") {
+			nd.T.Fatal(err)
+		}
+		return err == nil
+	})
+}
+
 // AwaitSafeToStop runs kleeblatt wait.
 func (nd *Node) AwaitSafeToStop(timeout time.Duration) {
 	nd.T.Helper()

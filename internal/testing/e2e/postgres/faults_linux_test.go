@@ -137,7 +137,7 @@ func TestLostMachineDelaysOnlyTheRecheckedUser(t *testing.T) {
 	s.awaitStatus(other, "the oldest row is", "1200 held")
 	s.awaitAlarm(other, "partition", holder.Name)
 	bob.expect()
-	other.Operate(e2e.Build, "forget", holder.Name)
+	other.Forget(holder)
 	bob.expect(bobsNews, s.publish(news, 1))
 	ann.expectAll()
 }

@@ -168,12 +168,7 @@ func (s *chatSite) forget(lost *e2e.Node) {
 		}
 		c.Close()
 	}
-	binary, _ := e2e.Build()
-	dir := s.Nodes[0].Temp
-	if _, err := e2e.Execute("", "env", "XDG_RUNTIME_DIR="+dir, "TMPDIR="+dir, binary, "forget", lost.Name); err !=
-		nil {
-		s.T.Fatal(err)
-	}
+	s.Nodes[0].Forget(lost)
 	s.awaitNoAdviceToForget()
 }
 
