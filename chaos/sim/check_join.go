@@ -122,12 +122,12 @@ func (f *follower) mustHaveReceived(h *pastHandler, e *historyEvent) bool {
 func (f *follower) hadHealthyPaths(e *historyEvent, until int64) bool {
 	w := f.world
 	node := f.client.conn.site
-	if p := f.client.conn.process; w.plan.has(withStrangers) &&
-		(p == nil || p.hasExited || p.simNode.Realms().QuarantineNumber() > 0) {
-		// a fault between the node and a relay can quarantine the node, which then withholds the
-		// events of all peers
+	if p := f.client.conn.process; p != nil && p.mayHaveBeenQuarantined(e.firstSentAt, until) {
+		// A fault between the node and any one peer can quarantine the node, which then withholds
+		// the events of all peers.
 		return false
 	}
+
 	connections := e.connections
 	from := e.firstSentAt - defaultTolerances.faultRecovery
 	if f.worstFault(e.firstSentAt, until) == crashWithClosedSockets {
