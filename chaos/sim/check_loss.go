@@ -287,7 +287,7 @@ func (ed expectedDelivery) deadline(accepted int64) int64 {
 		for from := max(c.resumeCompletedAt, accepted); c.resumeCompletedAt != 0 &&
 			from+maxHealthyGapNoticeDelay <= until; from += int64(time.Second) {
 			end := from + maxGapNoticeDelay
-			if d.worstFault(from-l.tolerances.faultRecovery, from+maxHealthyGapNoticeDelay) == noFault {
+			if ed.isHealthyFrom(from) {
 				end = from + maxHealthyGapNoticeDelay
 			}
 			if end <= until && !c.stalledWithin(from, end) &&
@@ -300,4 +300,22 @@ func (ed expectedDelivery) deadline(accepted int64) int64 {
 		}
 	}
 	return 0
+}
+
+// isHealthyFrom reports whether maxHealthyGapNoticeDelay applies to a wait that begins at from.
+func (ed expectedDelivery) isHealthyFrom(from int64) bool {
+	d := ed.application.checker
+	end := from + maxHealthyGapNoticeDelay
+	if d.worstFault(from-d.ledger.tolerances.faultRecovery, end) != noFault {
+		return false
+	}
+
+	// If a node dies during another fault, its peers cannot tell what it has acknowledged. Unless
+	// it restarts, they send the notice when it counts as unreachable.
+	awaitsSource := slices.ContainsFunc(ed.publication.allAttempts(), func(t *publishAttempt) bool {
+		source := d.receivingIncarnation(t)
+		isStillDown := !isActiveAt(source.exitedAt, end) && d.faultJournal.incarnationAt(source.node, from) == source
+		return isStillDown && d.worstFault(source.exitedAt, source.exitedAt) == severeFault
+	})
+	return !awaitsSource || d.worstFault(end-maxGapNoticeDelay, end) == noFault
 }

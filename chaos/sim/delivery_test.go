@@ -222,6 +222,29 @@ func TestDeliveryChecker(t *testing.T) {
 			s.wait(50)
 			s.gap(gapReasonUnreachable, "n01", s.exact)
 		}, ruleDeliveryDeadline},
+		{"announced 30 s after a crash during another fault", func(s *scene) {
+			s.fault(severeFault, 2)
+			s.publish("t.a", true)
+			s.fault(crashWithClosedSockets, 0)
+			s.wait(29)
+			s.gap(gapReasonUnreachable, "n01", s.exact)
+			s.exact.endedAt = s.now
+		}, ""},
+		{"announced 50 s after a crash during another fault", func(s *scene) {
+			s.fault(severeFault, 10)
+			s.publish("t.a", true)
+			s.fault(crashWithClosedSockets, 0)
+			s.wait(49)
+			s.gap(gapReasonUnreachable, "n01", s.exact)
+			s.exact.endedAt = s.now
+		}, ruleDeliveryDeadline},
+		{"announced 30 s after a crash alone", func(s *scene) {
+			s.publish("t.a", false)
+			s.fault(crashWithClosedSockets, 0)
+			s.wait(29)
+			s.gap(gapReasonCrashed, "n01", s.exact)
+			s.exact.endedAt = s.now
+		}, ruleDeliveryDeadline},
 		{"a notice without a fault", func(s *scene) { s.gap(gapReasonEvicted, "n01", s.exact) }, ruleGapNoticeHasCause},
 		{"a notice long after a fault", func(s *scene) {
 			s.fault(severeFault, 1)
