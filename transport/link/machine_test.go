@@ -214,10 +214,15 @@ func TestLocalStallIsNotThePeersSilence(t *testing.T) {
 // A new connection carries no heartbeats until its handshake is complete.
 func TestPeerThatFailsWhileItsConnectionIsReplacedIsSuspected(t *testing.T) {
 	p := newPairUp(t)
+	p.a.Step(&Input{Kind: InWithdrawn, Now: p.now, Conn: 1}, nil) // a healthy link would give up the dial
 	p.b.Step(&Input{Kind: InUp, Now: p.now, Conn: 2}, nil)
 	hello := p.a.Step(&Input{Kind: InUp, Now: p.now, Conn: 2, Dialed: true}, nil)
 	response := p.b.Step(&Input{Kind: InBytes, Now: p.now, Conn: 2, Bytes: hello[0].Bytes}, nil)
 	p.a.Step(&Input{Kind: InBytes, Now: p.now, Conn: 2, Bytes: response[0].Bytes}, nil)
+	if p.a.conns.current.id != 2 || p.a.State() != Up {
+		t.Fatalf("the link is %v on connection %d, want up on the new one", p.a.State(), p.a.conns.current.id)
+	}
+
 	failedAt := p.now
 	for p.a.State() == Up {
 		p.a.Flush(p.now, nil)
