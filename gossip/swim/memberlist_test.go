@@ -1,10 +1,13 @@
 package swim
 
 import (
+	"errors"
+	"io"
 	"net/netip"
 	"testing"
 	"time"
 
+	"github.com/hashicorp/memberlist"
 	"github.com/tinylib/msgp/msgp"
 )
 
@@ -35,6 +38,36 @@ func TestReadingAMemberListMergesNothing(t *testing.T) {
 			}
 		})
 	}
+}
+
+// An empty list does not show to which cluster a starting node belongs.
+func TestNodeWithAnEmptyListIsNotInvited(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		m := newMemNet()
+		a := start(t, m, "a", addrA, nil, nil)
+		pass(time.Minute)
+
+		starting := m.listen(addrB)
+		defer starting.Shutdown()
+		go func() {
+			conn := <-starting.StreamCh()
+			defer conn.Close()
+
+			// The request is an empty list too, so echo it.
+			request, _, err := memberlist.RemoveLabelHeaderFromStream(conn)
+			if err == nil {
+				_, err = io.CopyN(conn, request, 2)
+			}
+			if err != nil {
+				t.Error(err)
+			}
+		}()
+
+		err := a.checkOccupant(joinTarget{addr: netip.MustParseAddrPort(addrB)})
+		if !errors.Is(err, errEmptyMemberList) {
+			t.Errorf("got the error %v, want %v", err, errEmptyMemberList)
+		}
+	})
 }
 
 func FuzzParseMemberList(f *testing.F) {
