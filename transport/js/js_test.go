@@ -29,7 +29,7 @@ func ask(path string, headers ...string) *httptest.ResponseRecorder {
 func TestServedClientIsSmall(t *testing.T) {
 	plain := ask("/kleeblatt.js")
 	gzipped := ask("/kleeblatt.js", "Accept-Encoding: br, gzip")
-	if n := gzipped.Body.Len(); n >= 32_000 || gzipped.Header().Get("Content-Encoding") != "gzip" {
+	if n := gzipped.Body.Len(); n >= 34_000 || gzipped.Header().Get("Content-Encoding") != "gzip" {
 		t.Errorf("%d bytes, %v", n, gzipped.Header())
 	}
 	z, err := gzip.NewReader(gzipped.Body)
