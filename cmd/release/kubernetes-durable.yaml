@@ -112,7 +112,7 @@ spec:
             matchLabels: {app: kleeblatt}
       containers:
         - name: node
-          image: kleeblatt:0.9
+          image: kleeblatt:0.10
           args: [--name, $(POD_NAME), --advertise, $(POD_IP)]
           env:
             - name: POD_NAME

@@ -36,6 +36,9 @@ const SeventhRelease = "719492351d545dff44e1e71db5efcfce1526e7c2"
 // eighthRelease is the commit of version 0.8.
 const eighthRelease = "513084392f14cf50c0d04416ad9c8f761406403a"
 
+// ninthRelease is the commit of version 0.9.
+const ninthRelease = "9e3f03ca57bcf4bd6e501275b66c1a38967a2fa2"
+
 // These functions return the paths of the programs of the releases.
 var (
 	FirstReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(firstRelease) })
@@ -46,6 +49,7 @@ var (
 	SixthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(sixthRelease) })
 	SeventhReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(SeventhRelease) })
 	EighthReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(eighthRelease) })
+	NinthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(ninthRelease) })
 )
 
 // Release is a released version that has to work beside this one.
@@ -64,6 +68,7 @@ var releases = []Release{
 	{"0.6", sixthRelease, SixthReleaseBinary},
 	{"0.7", SeventhRelease, SeventhReleaseBinary},
 	{"0.8", eighthRelease, EighthReleaseBinary},
+	{"0.9", ninthRelease, NinthReleaseBinary},
 }
 
 func releaseIndex(version string) int {
