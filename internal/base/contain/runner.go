@@ -19,7 +19,7 @@ type Runner struct {
 }
 
 // NewRunner returns a Runner for f, which the caller must close.
-func NewRunner(f func()) *Runner { return &Runner{f: f} }
+func NewRunner(f func()) *Runner { return &Runner{f: func() { callMarked(f) }} }
 
 // Run calls the function, and returns nil if that has returned. The caller must not be locked to
 // its thread.
