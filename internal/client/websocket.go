@@ -94,7 +94,7 @@ func upgradeToWebSocket(conn net.Conn, e endpoint, s wamp.Serializer, compress C
 		"Sec-WebSocket-Key: " + key + "\r\n" +
 		"Sec-WebSocket-Version: 13\r\n" +
 		"Sec-WebSocket-Protocol: " + subprotocols[s] + "\r\n" +
-		extensionOffers[compress] + "\r\n"
+		extensionOffers[compress] + e.headerLines + "\r\n"
 	if _, err := io.WriteString(conn, request); err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"net/http"
 	"time"
 
 	engine "kleeblatt/internal/client"
@@ -59,6 +60,9 @@ type Options struct {
 	// ShardBySession makes the session ID the default of [RegisterOptions.Shard], so that routing
 	// keys move to other callees whenever the client reconnects.
 	ShardBySession bool
+	// Header holds additional headers for each WebSocket handshake, such as Cookie or Origin. All
+	// URLs must then be ws or wss.
+	Header http.Header
 }
 
 const defaultTokenTimeout = 10 * time.Second
@@ -141,6 +145,7 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 		cfg.Agent = "kleeblatt-go"
 	}
 
+	cfg.Header = o.Header
 	cfg.RotateURLs = o.RotateURLs
 	if !o.ShardBySession {
 		cfg.DefaultShard = engine.NewSecret()
