@@ -70,7 +70,8 @@ const (
 	// lack.
 	appTotals
 	appClosing    = appTotals + len(appOperations) // the same for closing a page
-	appValueCount = appClosing + 1
+	appCrowd      = appClosing + 1                 // the same for a message in a large room
+	appValueCount = appCrowd + 1
 )
 
 // The values of idle pages, per page and minute. Older results lack the packets.
@@ -298,8 +299,23 @@ func (s *appServer) measureOperations(ctx context.Context, r *run) ([]float64, e
 		}
 	}
 	report, cpu, err := s.runStep(ctx, app.ClosePages)
+	if err != nil {
+		return nil, err
+	}
 	values[appClosing] = float64(report.Operations) / stats.Sum(cpu)
+
+	values[appCrowd], err = s.measureCrowd(ctx)
 	return values, err
+}
+
+// measureCrowd returns the messages of a large room per CPU second of all processes.
+func (s *appServer) measureCrowd(ctx context.Context) (float64, error) {
+	if _, _, err := s.runStep(ctx, app.JoinCrowd); err != nil {
+		return 0, err
+	}
+
+	report, cpu, err := s.runStep(ctx, app.ChatInCrowd)
+	return float64(report.Operations) / stats.Sum(cpu), err
 }
 
 // measurePings returns the values of idle pages.

@@ -46,6 +46,9 @@ func appRows(results []Result) (rows []appRow) {
 	for i, o := range appOperations {
 		rows = append(rows, appRow{o.what, i, appTotals + i})
 	}
+	if len(appValues(results, oneNode.name, 1, appCrowd)) > 0 {
+		rows = append(rows, appRow{"large room message", appCrowd, appCrowd})
+	}
 	if len(appValues(results, oneNode.name, 1, appClosing)) > 0 {
 		rows = append(rows, appRow{"page close", appClosing, appClosing})
 	}

@@ -15,10 +15,11 @@ import (
 
 // appDescriptions explains the operations of the part app to a reader who has not seen the method.
 var appDescriptions = map[string]string{
-	"page load":        ": connect, log in and subscribe to five topics",
-	"HTTP publication": " to one user",
-	"room join":        ": connect, read the last 50 events and join the member list",
-	"room message":     ": store it and deliver it to ten members",
+	"page load":          ": connect, log in and subscribe to five topics",
+	"HTTP publication":   " to one user",
+	"room join":          ": connect, read the last 50 events and join the member list",
+	"room message":       ": store it and deliver it to ten members",
+	"large room message": ": 500 writers, 1,000 viewers",
 }
 
 // headlineRatio returns the median of paired ratios, in bold if it is a loss. A second decimal
@@ -74,12 +75,9 @@ func appHeadline(app *journal) string {
 		)
 }
 
-// routingHeadline returns the ratios to the rivals that only route. README.md names one commit,
-// that of the part app, so results from another commit are left out.
+// routingHeadline returns the ratios to the rivals that only route. It names their commit if
+// that is not the one of the part app.
 func routingHeadline(app, connections, node *journal) string {
-	if connections.Commit != app.Commit {
-		return "These workloads were last measured at [another commit](docs/internals/performance.md#one-node)."
-	}
 	deliveries := func(server string) map[int]float64 {
 		return valuesByRound(connections.results, connectionsName, server, 0)
 	}
@@ -92,7 +90,12 @@ func routingHeadline(app, connections, node *journal) string {
 			[]string{"18,000 clients in small rooms, at a fixed rate", strings.Fields(rival)[0], byCPU, absent, absent})
 	}
 	head := []string{"workload", "rival", "by CPU", "by the clock", "generator limited kleeblatt"}
-	return blocks.Table(head, append(saturated, paced...))
+	table := blocks.Table(head, append(saturated, paced...))
+
+	if connections.Commit != app.Commit {
+		table += fmt.Sprintf("\nThese figures are from commit `%.8s`.\n", connections.Commit)
+	}
+	return table
 }
 
 // saturatedRows returns the rows of the workloads that ran as fast as possible against a rival.
@@ -131,7 +134,7 @@ func limitedRounds(results []Result, what string) string {
 	return fmt.Sprintf("in %d of %d rounds", len(limited), len(rounds(results, what, oneNode.name, perSecond)))
 }
 
-func TestHeadlineHasPairedRatiosOfOneCommit(t *testing.T) {
+func TestHeadlineHasPairedRatiosAndTheirCommits(t *testing.T) {
 	var app, connections, node journal
 	record := func(j *journal, what, server string, rates ...float64) {
 		for round, rate := range rates {
@@ -164,7 +167,7 @@ func TestHeadlineHasPairedRatiosOfOneCommit(t *testing.T) {
 		}
 	}
 	connections.Commit = "other"
-	if got := routingHeadline(&app, &connections, &node); strings.Contains(got, "NATS") {
-		t.Errorf("the tables have two commits:\n%s", got)
+	if got := routingHeadline(&app, &connections, &node); !strings.Contains(got, "commit `other`") {
+		t.Errorf("the table does not name its own commit:\n%s", got)
 	}
 }

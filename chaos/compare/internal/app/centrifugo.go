@@ -67,6 +67,10 @@ func (ce centrifugo) joinRoom(ctx context.Context, address string, u user) (memb
 		object{"history": object{"channel": room, "limit": historySize}})
 }
 
+func (ce centrifugo) watchRoom(ctx context.Context, address string, u user) (member, error) {
+	return ce.open(ctx, address, u, object{})
+}
+
 func (ce centrifugo) post(ctx context.Context, address string, topics []topic, e event) error {
 	if len(topics) == 1 {
 		return ce.request(ctx, address, "/api/publish", "apikey "+ce.secret,

@@ -23,3 +23,9 @@ channel:
       allow_history_for_subscriber: true
       allow_presence_for_subscriber: true
       allow_publish_for_subscriber: true
+    - name: live
+      force_recovery: true
+      history_size: 50
+      history_ttl: 5m
+      allow_subscribe_for_client: true
+      allow_publish_for_subscriber: true

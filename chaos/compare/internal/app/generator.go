@@ -56,6 +56,9 @@ const (
 	JoinRooms     Step = "join rooms"
 	SendMessages  Step = "send messages"
 
+	JoinCrowd   Step = "join crowd"
+	ChatInCrowd Step = "chat in crowd"
+
 	OpenIdlePages Step = "open idle pages"
 	StayIdle      Step = "stay idle"
 )
@@ -69,6 +72,8 @@ var steps = map[Step]func(*Generator, context.Context) (operations int, err erro
 	FillHistories: (*Generator).fillHistories,
 	JoinRooms:     (*Generator).joinRooms,
 	SendMessages:  (*Generator).sendMessages,
+	JoinCrowd:     (*Generator).joinCrowd,
+	ChatInCrowd:   (*Generator).chatInCrowd,
 	OpenIdlePages: (*Generator).openIdlePages,
 	StayIdle:      (*Generator).stayIdle,
 }
@@ -92,6 +97,7 @@ type Generator struct {
 
 	pages       []page
 	members     []member
+	viewers     []member
 	idleTraffic Traffic
 }
 
@@ -101,6 +107,7 @@ func New(cfg Config) *Generator {
 		cfg: cfg, ledger: newLedger(), subscribers: map[topic][]string{},
 		http:    &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: concurrency}},
 		pages:   make([]page, cfg.Pages),
+		viewers: make([]member, max(viewersPerWriter, cfg.Pages/pagesPerViewer)),
 		members: make([]member, roomSize*max(1, cfg.Pages/pagesPerRoom)),
 	}
 	b := backend{cfg.Secret, g.http}
@@ -128,5 +135,6 @@ func (g *Generator) Run(ctx context.Context, step Step) (Report, error) {
 func (g *Generator) Close() {
 	task.CloseAll(g.pages)
 	task.CloseAll(g.members)
+	task.CloseAll(g.viewers)
 	g.http.CloseIdleConnections()
 }

@@ -31,7 +31,7 @@ func TestAllStepsRunAgainstANode(t *testing.T) {
 	g := startNode(t)
 	for _, step := range []Step{
 		LoadPages, CheckPages, PostEvents, PostArrays, FillHistories, JoinRooms, SendMessages, ClosePages,
-		OpenIdlePages, StayIdle,
+		JoinCrowd, ChatInCrowd, OpenIdlePages, StayIdle,
 	} {
 		report, err := g.Run(t.Context(), step)
 		if err != nil || report.Operations == 0 {

@@ -91,6 +91,12 @@ func (k kleeblatt) joinRoom(ctx context.Context, address string, u user) (member
 	return kleeblattMember{c, room}, err
 }
 
+func (k kleeblatt) watchRoom(ctx context.Context, address string, u user) (member, error) {
+	room := u.topics[0]
+	c, err := k.open(ctx, address, u, 1, func(c *client.Client, _ int) error { return k.subscribe(ctx, c, u, room, 0) })
+	return kleeblattMember{c, room}, err
+}
+
 type kleeblattMember struct {
 	*client.Client
 	room topic

@@ -21,6 +21,8 @@ type server interface {
 	loadPage(ctx context.Context, address string, u user) (page, error)
 	// joinRoom also reads the history of the user's only topic, and joins its presence.
 	joinRoom(ctx context.Context, address string, u user) (member, error)
+	// watchRoom subscribes to the user's only topic with recovery, and without presence.
+	watchRoom(ctx context.Context, address string, u user) (member, error)
 	// post publishes an event to the topics with one HTTP request.
 	post(ctx context.Context, address string, topics []topic, e event) error
 }
@@ -41,7 +43,7 @@ type page interface {
 }
 
 // The kinds of topics. Groups and rooms need a permission in a token.
-const publicKind, userKind, groupKind, roomKind = "public", "user", "group", "room"
+const publicKind, userKind, groupKind, roomKind, liveKind = "public", "user", "group", "room", "live"
 
 type topic struct{ kind, name string }
 

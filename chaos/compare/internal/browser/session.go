@@ -116,7 +116,7 @@ func (s *Session) Topic(request uint64) string { return s.topics[request] }
 func (s *Session) JoinRoom(topic string, subscription uint64, last int, state map[string]any) [][]byte {
 	return [][]byte{
 		s.request(wamp.Call, dict{}, "kleeblatt.session.last", list{subscription, last}),
-		s.subscribe(topic, dict{"x_presence": state, "x_member": list{s.Secret, 1}, "x_order": 0}),
+		s.subscribe(topic, dict{"x_presence": state, "x_member": list{s.Secret, 1}, "x_order": 0, "x_complete": true}),
 	}
 }
 
