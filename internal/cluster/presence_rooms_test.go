@@ -52,6 +52,7 @@ type roomSession struct {
 	of           *roomClient
 	subscription uint64   // of presence
 	updates      int      // its EVENTs
+	lists        int      // its EVENTs with a member list
 	others       []string // all other messages, as JSON
 }
 
@@ -153,7 +154,10 @@ func (s *roomSession) receive(body []byte) {
 	if order, ok := resume.ParseStateSequenceNumber(c.serializer, m.Payload); ok {
 		c.order = order
 	}
-	change, _ := c.view.Apply(c.serializer, m.Payload)
+	change, isList := c.view.Apply(c.serializer, m.Payload)
+	if isList {
+		s.lists++
+	}
 	for _, x := range change.Left {
 		c.changes = append(c.changes, "-"+x.AuthID)
 	}
@@ -412,6 +416,25 @@ func TestRoomDoesNotFlickerOnNewNode(t *testing.T) {
 	bob.connect(0).join("true")
 	ann.sees(5*time.Second, "")
 	ann.sees(roomGrace, "-cy")
+}
+
+func TestNewNodeSendsMemberListOnce(t *testing.T) {
+	w := newRoomWorld(t, nil, "a")
+	ann, bob := w.pair(0)
+	w.client("cy", 0).join("true")
+	ann.sees(0, "+cy")
+
+	w.crash(0)
+	w.Nodes = nil
+	w.start("b")
+	ann.connect(0).join(`true,"x_complete":true`)
+	bob.connect(0).join("true")
+
+	ann.sees(5*time.Second, "")
+	ann.sees(roomGrace, "-cy")
+	if ann.lists != 1 {
+		t.Errorf("the member with x_complete got %d lists, want 1", ann.lists)
+	}
 }
 
 // An anonymous client has a new authid after a reconnect. A partial list would leave the old one in

@@ -25,7 +25,11 @@ func (c *MemberChanges) Empty() bool { return len(c.Joined)+len(c.Updated)+len(c
 
 // Members is a client's list of the members of one topic. It outlives the client's sessions, so the
 // list that follows a reconnect yields only the differences. The zero value is empty.
-type Members struct{ byID map[string]Member }
+type Members struct {
+	byID map[string]Member
+	// the members from before a partial list whom the router has not named since
+	unconfirmed map[string]Member
+}
 
 // Apply updates the member list from the payload of a presence EVENT, and returns the differences.
 // The event has either the whole list (isList is true) or a batch of changes.
@@ -37,7 +41,7 @@ func (ms *Members) Apply(s wamp.Serializer, p codec.Payload) (c MemberChanges, i
 
 	var present []Member
 	var left []string
-	partial := false
+	var partial, complete bool
 	codec.EachDictEntry(s, args[0], func(key string, value []byte) {
 		switch key {
 		case "members", "joined", "updated":
@@ -51,16 +55,22 @@ func (ms *Members) Apply(s wamp.Serializer, p codec.Payload) (c MemberChanges, i
 			}
 		case "partial": // the node has just started, and does not know which users are about to reconnect
 			partial = codec.ReadValue(s, value) == true
+		case "complete":
+			complete = codec.ReadValue(s, value) == true
 		}
 	})
 
-	if isList && !partial {
-		absent := maps.Clone(ms.byID)
-		for _, m := range present {
-			delete(absent, m.AuthID)
-		}
-		left = slices.Sorted(maps.Keys(absent))
+	if isList {
+		ms.unconfirmed = maps.Clone(ms.byID)
 	}
+	for _, m := range present {
+		delete(ms.unconfirmed, m.AuthID)
+	}
+	if complete || (isList && !partial) {
+		left = slices.Sorted(maps.Keys(ms.unconfirmed))
+		ms.unconfirmed = nil
+	}
+
 	for _, authID := range left {
 		if m, known := ms.byID[authID]; known {
 			c.Left = append(c.Left, m)

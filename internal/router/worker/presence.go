@@ -77,6 +77,7 @@ type presenceMember struct {
 	hasPartialMemberList      bool // the last member list that the client received was marked as possibly incomplete
 	// the client sent x_order, so it receives the order number of each state that it sets
 	wantsSequenceNumbers bool
+	acceptsCompletion    bool // the client sent x_complete
 }
 
 func (r *presenceRooms) findMembership(slot uint32, name roomName) *presenceMember {
@@ -203,9 +204,10 @@ func (r *presenceRooms) addMember(
 }
 
 // beginJoin records a SUBSCRIBE of the member, which ends with confirmJoin or failJoin.
-func (m *presenceMember) beginJoin(wantsSequenceNumbers bool) {
+func (m *presenceMember) beginJoin(wantsSequenceNumbers, acceptsCompletion bool) {
 	m.pendingSubscribeCount++
 	m.wantsSequenceNumbers = wantsSequenceNumbers
+	m.acceptsCompletion = acceptsCompletion
 }
 
 // confirmJoin records that the tables have accepted the member's element. The member needs a new

@@ -16,17 +16,19 @@ import (
 // overflow the outboxes, so those beyond the limit get the list with the next update.
 const maxMemberListBytes = 256 << 20
 
-// The forms of a presence EVENT: the changes since the last update, the full member list, or a
-// member list that is marked as possibly incomplete.
+// The forms of a presence EVENT: the changes since the last update, the full member list, a member
+// list that is marked as possibly incomplete, or the notice that such a list is now complete. They
+// are sent in this order, because the notice covers the changes of its own update.
 const (
 	presencePayloadChangesOnly = iota
 	presencePayloadFullList
 	presencePayloadPartialList
+	presencePayloadCompletion
 	numPresenceForms
 )
 
 // onUpdate delivers a presence update to the topic's members on this worker. Each form of the
-// update (changes, list or partial list) is encoded once per serializer.
+// update is encoded once per serializer.
 func (r *presenceRooms) onUpdate(u *route.PresenceUpdate) {
 	room := r.byName[roomName{u.Realm, u.Topic}]
 	if room == nil {
@@ -37,6 +39,11 @@ func (r *presenceRooms) onUpdate(u *route.PresenceUpdate) {
 	var waiting *presenceMember
 	listBytesLeft := maxMemberListBytes / r.workerCount
 	for _, m := range room.members {
+		if r.completePartialList(m, u) {
+			to := &audiences[presencePayloadCompletion][r.sessions.receivers[m.slot].serializer]
+			*to = append(*to, m)
+		}
+
 		sendsMemberList := m.subscribedSent && u.Members != nil &&
 			(!m.hasCurrentMemberList || (m.hasPartialMemberList && !u.Partial))
 		if sendsMemberList && listBytesLeft <= 0 {
@@ -61,6 +68,7 @@ func (r *presenceRooms) onUpdate(u *route.PresenceUpdate) {
 		presencePayloadChangesOnly: u.Changes,
 		presencePayloadFullList:    codec.Dict{{Key: "members", Value: u.Members}},
 		presencePayloadPartialList: codec.Dict{{Key: "members", Value: u.Members}, {Key: "partial", Value: true}},
+		presencePayloadCompletion:  codec.Dict{{Key: "complete", Value: true}},
 	}
 	for form := range audiences {
 		for serializer, members := range audiences[form] {
@@ -69,6 +77,23 @@ func (r *presenceRooms) onUpdate(u *route.PresenceUpdate) {
 			}
 		}
 	}
+}
+
+// completePartialList reports whether a member gets a notice in place of a second list, and records
+// that. This requires that it has received a partial list and every change since.
+func (r *presenceRooms) completePartialList(m *presenceMember, u *route.PresenceUpdate) bool {
+	isDue := m.hasPartialMemberList && !u.Partial
+	if !isDue || !m.acceptsCompletion || !m.hasCurrentMemberList || r.withholdsUpdates(m) {
+		return false
+	}
+
+	m.hasPartialMemberList = false
+	return true
+}
+
+func (r *presenceRooms) withholdsUpdates(m *presenceMember) bool {
+	return r.sessions.receivers[m.slot].flags&outboxCongestedFlag != 0 ||
+		r.quarantine.coversSubscription(m.slot, m.room.subscriptionID)
 }
 
 // selectPresenceForm selects whether a member receives a presence update as changes, as a list or
@@ -82,8 +107,7 @@ func (r *presenceRooms) selectPresenceForm(
 	switch {
 	case !withList && (!m.hasCurrentMemberList || u.Changes == nil):
 		return 0, false
-	case r.sessions.receivers[m.slot].flags&outboxCongestedFlag != 0,
-		r.quarantine.coversSubscription(m.slot, m.room.subscriptionID):
+	case r.withholdsUpdates(m):
 		m.hasCurrentMemberList = false
 		return 0, false
 	case !withList:
@@ -107,6 +131,9 @@ func (r *presenceRooms) sendPresence(room *presenceRoom, members []*presenceMemb
 
 	conns := make([]Conn, 0, len(members))
 	for _, m := range members {
+		if !m.hasCurrentMemberList { // an earlier form of this update has ended the membership
+			continue
+		}
 		if to := &r.sessions.receivers[m.slot]; err == nil && uint64(len(msg)) <= uint64(to.maxMessageBytes) {
 			conns = append(conns, to.conn)
 			continue
@@ -115,6 +142,7 @@ func (r *presenceRooms) sendPresence(room *presenceRoom, members []*presenceMemb
 		r.stats.EventsTooLarge++
 		r.worker.tail.beforeUnsubscribe(m.slot, room.subscriptionID,
 			"revoked because the members do not fit in a message", wamp.ErrPayloadSizeExceeded)
+		m.hasCurrentMemberList = false
 		r.removeMember(m, route.OpLeaveRoom)
 		r.worker.sendSubscriptionRevoked(m.slot, room.subscriptionID, wamp.ErrPayloadSizeExceeded)
 	}

@@ -16,6 +16,7 @@ func AppendSubscribePresence(
 ) []byte {
 	options := Dict{
 		{Key: wamp.OptionPresence, Value: true},
+		{Key: wamp.OptionComplete, Value: true},
 		{Key: wamp.OptionMember, Value: []any{memberToken, joinCount}},
 		{Key: wamp.OptionOrder, Value: stateOrder},
 	}

@@ -42,6 +42,8 @@ class Membership {
   id = 0;
   connection?: Connection;
   #members = new Map<string, api.Member>();
+  /** The members from before the latest list whom the router has not named since. */
+  #unconfirmed = new Set<string>();
 
   constructor(topic: string) {
     this.topic = topic;
@@ -53,15 +55,16 @@ class Membership {
   }
 
   /** Applies a list or a batch of changes from the router, and reports the difference. */
-  apply({members: list, partial, order, joined = [], updated = [], left = []}: Dict): void {
+  apply({members: list, partial, complete, order, joined = [], updated = [], left = []}: Dict): void {
     this.order = order ?? this.order;
-    // A partial list comes from a node that has just started, and does not know who is about to reconnect.
-    if (list && !partial) {
-      const listed = new Set(list.map((member: api.Member) => member.authid));
-      left = [...this.#members.keys()].filter((authid) => !listed.has(authid));
-    }
 
-    const change = this.#merge(list ?? [...joined, ...updated], left);
+    const present: api.Member[] = list ?? [...joined, ...updated];
+    if (list) this.#unconfirmed = new Set(this.#members.keys());
+    for (const member of present) this.#unconfirmed.delete(member.authid);
+    // A partial list comes from a node that has just started, and does not know who is about to reconnect.
+    if (complete || (list && !partial)) left = [...this.#unconfirmed];
+
+    const change = this.#merge(present, left);
     const hasChanged = change.joined.length + change.updated.length + change.left.length > 0;
 
     for (const listener of Array.from(this.listeners)) {
@@ -199,6 +202,7 @@ export class Memberships {
       membership.joinCount++;
       const options = {
         x_presence: newState ?? membership.state,
+        x_complete: true,
         x_member: [membership.token, membership.joinCount],
         x_order: newState ? 0 : membership.order,
       };

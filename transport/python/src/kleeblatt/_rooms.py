@@ -73,6 +73,8 @@ class Membership:
     order: int = 0
     watchers: list[Watcher] = field(default_factory=list)
     members: dict[str, Member] = field(default_factory=dict)
+    # The members from before the latest list whom the router has not named since.
+    unconfirmed: set[str] = field(default_factory=set)
     # The SUBSCRIBEs and state changes so far, and the SUBSCRIBEs in flight.
     joins: int = 0
     updates: int = 0
@@ -144,6 +146,7 @@ class Rooms:
             room.requests += 1
             options = {
                 "x_presence": room.state if state is None else state,
+                "x_complete": True,
                 "x_member": [room.token, room.joins],
                 "x_order": room.order if state is None else 0,
             }
@@ -167,10 +170,14 @@ class Rooms:
         listing = update.get("members")
         entries = listing if listing is not None else [*(update.get("joined") or []), *(update.get("updated") or [])]
         gone = update.get("left") or []
+
+        if listing is not None:
+            room.unconfirmed = set(room.members)
+        room.unconfirmed.difference_update(entry["authid"] for entry in entries)
         # A partial list comes from a node that has just started, and does not know who is about to reconnect.
-        if listing is not None and not update.get("partial"):
-            listed = {entry["authid"] for entry in listing}
-            gone = [authid for authid in room.members if authid not in listed]
+        if update.get("complete") or (listing is not None and not update.get("partial")):
+            gone = [authid for authid in room.members if authid in room.unconfirmed]
+
         left = [room.members.pop(authid) for authid in gone if authid in room.members]
         joined: list[Member] = []
         updated: list[Member] = []
