@@ -53,3 +53,35 @@ func TestPubLeavesNodeWithoutDisks(t *testing.T) {
 		t.Errorf("status %d, output %q, errors %q", status, out, stderr)
 	}
 }
+
+func TestPubReportsRefusal(t *testing.T) {
+	url := startNode(t, "ws://127.0.0.1:0/ws").URLs()[0]
+
+	status, _, stderr := ask(t.Context(), "pub", "--url", url, "app.room 1", "hello")
+
+	if status == exitOK {
+		t.Error("pub succeeded with an invalid topic")
+	}
+	if !strings.Contains(stderr, wamp.ErrInvalidURI) {
+		t.Errorf("pub printed %q, want the node's error", stderr)
+	}
+}
+
+func TestPubSucceedsWithoutResponse(t *testing.T) {
+	t.Parallel()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	go serveWithoutDisks(listener)
+
+	status, out, stderr := ask(t.Context(), "pub", "--url", "rs://"+listener.Addr().String(), "com.x", "1")
+
+	if status != exitOK {
+		t.Errorf("pub exited with %d, want success", status)
+	}
+	if out+stderr != "" {
+		t.Errorf("pub printed %q, want nothing", out+stderr)
+	}
+}
