@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"os"
+	"slices"
 	"sync"
 	"time"
 
@@ -129,6 +130,11 @@ func (r *Reloader) reload(read ReadConfigFunc) (result admin.Reloaded, err error
 	r.cfg.Log.Info("reloaded users, roles, realms, history, jwt, certificates and plugins",
 		"users", len(updated.Users), "roles", len(updated.Roles), "realms", len(updated.Realms))
 
+	discarded := historyWarnings(previousConfig.Histories, updated.Histories)
+	for _, warning := range discarded {
+		r.cfg.Log.Warn(warning)
+	}
+
 	running := *r.cfg.StartupConfig
 	applied := updated
 	running.Realms = r.cfg.Node.Realms()
@@ -136,7 +142,7 @@ func (r *Reloader) reload(read ReadConfigFunc) (result admin.Reloaded, err error
 	result = admin.Reloaded{
 		Changed:     previousConfig.ChangedByReload(&applied),
 		NeedRestart: running.ChangedForLater(&updated),
-		Warnings:    updated.Warnings,
+		Warnings:    slices.Concat(updated.Warnings, discarded),
 	}
 
 	for _, failure := range r.cfg.Node.KeyFetchFailures() {

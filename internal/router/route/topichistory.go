@@ -58,7 +58,7 @@ func (t TopicHistories) Entry(topic string) (TopicHistory, bool) {
 	for i := range t {
 		if h := &t[i]; auth.Matches(h.Match, h.Pattern, topic) && !wamp.IsReservedURI(wamp.UnsafeBytes(topic)) {
 			return TopicHistory{
-				h.Match, h.Pattern, TopicLimits{h.Events, cmp.Or(h.Bytes, defaultHistoryBytes), h.MaxAge}, h.Disks,
+				h.Match, h.Pattern, TopicLimits{h.Events, cmp.Or(h.Bytes, DefaultHistoryBytes), h.MaxAge}, h.Disks,
 			}, true
 		}
 	}
