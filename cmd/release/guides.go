@@ -17,7 +17,7 @@ var guidePages = []string{
 	"clients/javascript.md", "clients/react.md", "clients/vue-svelte.md",
 	"clients/python.md", "clients/python-web.md", "clients/http-bridge.md",
 	"build/sync.md", "build/pubsub.md", "build/calls.md", "build/http-procedures.md", "build/recovery.md",
-	"build/presence.md", "build/history.md",
+	"build/presence.md", "build/large-rooms.md", "build/history.md",
 	"build/retained-events.md", "build/streams.md", "build/ai-sdk.md", "build/outbox.md", "build/serialization.md",
 	"build/tracing.md", "build/testing-applications.md",
 	"security/authentication.md", "security/tokens.md", "security/authorization.md",
