@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"kleeblatt/internal/base/errno"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/admin"
@@ -27,7 +28,7 @@ func (n *Node) startAdmin() error {
 	if c.Health != "" {
 		if err := open(admin.StartHealthServer(a)); err != nil {
 			return fmt.Errorf(
-				"health port: %w: stop the process that uses the address, or choose another with --health", err)
+				"health port: %w: %s, or choose another with --health", err, errno.ListenRemedy(err))
 		}
 	}
 	if c.Admin == "" {
@@ -60,8 +61,8 @@ func (n *Node) startAdmin() error {
 
 	if err := open(admin.Start(a)); err != nil {
 		return fmt.Errorf(
-			"admin port: %w: stop the process that uses the address, choose another with --admin, or set --admin off",
-			err)
+			"admin port: %w: %s, choose another with --admin, or set --admin off",
+			err, errno.ListenRemedy(err))
 	}
 	n.adminPort = n.adminServers[len(n.adminServers)-1]
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kleeblatt/internal/base/errno"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/cluster/mesh"
 	"kleeblatt/internal/cluster/peer"
@@ -76,7 +77,7 @@ func (n *Node) listenForLinks() error {
 	}
 	bound, err := n.server.ListenLink(scheme + n.cfg.Link)
 	if err != nil {
-		return fmt.Errorf("%w: stop the process that uses the address, or choose another with --link", err)
+		return fmt.Errorf("%w: %s, or choose another with --link", err, errno.ListenRemedy(err))
 	}
 
 	addr := n.cfg.AdvertisedLink(bound.String())

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"syscall"
 
+	"kleeblatt/internal/base/errno"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/transport"
 )
@@ -22,8 +23,8 @@ func (n *Node) checkPorts() error {
 	for _, l := range n.cfg.Listen {
 		if err := checkPortAvailable(&l); err != nil {
 			return fmt.Errorf(
-				"cannot listen on %s: %w: stop the process that uses the address, or choose another with --listen",
-				l.URL, err)
+				"cannot listen on %s: %w: %s, or choose another with --listen",
+				l.URL, err, errno.ListenRemedy(err))
 		}
 	}
 	return nil
@@ -109,7 +110,7 @@ func checkSocketAvailable(path string) error {
 	case info.Mode()&os.ModeSocket == 0:
 		return errors.New("the path exists and is not a socket")
 	case transport.SocketInUse(path):
-		return errors.New("another process is listening on it")
+		return syscall.EADDRINUSE
 	}
 	return nil
 }

@@ -30,9 +30,9 @@ func TestSocketThatCannotBeOpened(t *testing.T) {
 		defer ln.Close()
 	}
 	for path, want := range map[string]string{
-		file:                               "the path exists and is not a socket",
-		live:                               "another process is listening on it",
-		filepath.Join(dir, "none", "sock"): "no such file or directory",
+		file:                               "the path exists and is not a socket: check the address",
+		live:                               "address already in use: stop the process",
+		filepath.Join(dir, "none", "sock"): "no such file or directory: check the address",
 		left:                               "",
 		filepath.Join(dir, "new"):          "",
 	} {
@@ -40,7 +40,7 @@ func TestSocketThatCannotBeOpened(t *testing.T) {
 		n.cfg.Listen = []config.Listener{{URL: "unix://" + path, Scheme: "unix", Addr: path}}
 		err := n.checkPorts()
 		if (err == nil) != (want == "") ||
-			(err != nil && !strings.Contains(err.Error(), want+": stop the process that uses the address")) {
+			(err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

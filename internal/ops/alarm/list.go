@@ -59,7 +59,8 @@ func (t *Tracker) Update(f Facts) (began, ended []Alarm) {
 				return
 			}
 
-			e := t.recordCondition(r, &x, f.Now, f.IsDisposable)
+			e := t.recordCondition(r, &x, f.Now)
+			e.Remedy = r.remedy(&f)
 			if !e.isRaised && !f.Ending && f.Now.Sub(e.firstSeen) >= r.raiseAfter {
 				e.isRaised = true
 				e.Raised = f.Now
@@ -88,17 +89,14 @@ func (t *Tracker) Update(f Facts) (began, ended []Alarm) {
 
 // recordCondition records that a condition holds now, and returns its trackedCondition, which it
 // creates if necessary.
-func (t *Tracker) recordCondition(r *rule, x *condition, now time.Time, isDisposable bool) *trackedCondition {
+func (t *Tracker) recordCondition(r *rule, x *condition, now time.Time) *trackedCondition {
 	e := t.lookup(r.name, x.subject)
 	if e == nil {
 		since := x.since
 		if since.IsZero() || since.After(now) {
 			since = now
 		}
-		a := Alarm{Name: r.name, About: x.subject, Severity: r.severity, Since: since, Remedy: r.remedyText}
-		if isDisposable && r.disposableRemedy != "" {
-			a.Remedy = r.disposableRemedy
-		}
+		a := Alarm{Name: r.name, About: x.subject, Severity: r.severity, Since: since}
 
 		e = &trackedCondition{Alarm: a, firstSeen: now}
 		t.entries = append(t.entries, e)

@@ -16,7 +16,7 @@ var mayImport = map[string][]string{
 	"dealer": {"internal/wamp", "internal/base/pagedarray"},
 	"gossip": {"crdt"},
 	// reads the seed file
-	"gossip/swim": {"internal/base/textfile"},
+	"gossip/swim": {"internal/base/errno", "internal/base/textfile"},
 	// codec: hooks decode payloads
 	"gossip/node": {
 		"internal/node", "internal/node/config", "internal/base/contain", "internal/base/logsample",
