@@ -125,9 +125,10 @@ func readTCPStatus(fd uintptr, i *unix.TCPInfo) (tcpStatus, bool) {
 		uintptr(unsafe.Pointer(i)), uintptr(unsafe.Pointer(&size)), 0)
 
 	return tcpStatus{
-		sinceLastAck: time.Duration(i.Last_ack_recv) * time.Millisecond,
-		ackedBytes:   i.Bytes_acked,
-		zeroWindow:   i.Unacked == 0 && i.Notsent_bytes > 0 && i.Probes == 0,
+		sinceLastAck:  time.Duration(i.Last_ack_recv) * time.Millisecond,
+		ackedBytes:    i.Bytes_acked,
+		receivedBytes: i.Bytes_received,
+		zeroWindow:    i.Unacked == 0 && i.Notsent_bytes > 0 && i.Probes == 0,
 
 		unsentBytes:             int64(i.Notsent_bytes),
 		hasUnackedData:          i.Unacked > 0,

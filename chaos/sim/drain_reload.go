@@ -188,3 +188,6 @@ func (s *virtualSystem) Connections() (n int64) {
 	}
 	return n
 }
+
+// WatchClosingClients counts every client as active, because simulated clients do not sleep.
+func (s *virtualSystem) WatchClosingClients() func() bool { return func() bool { return true } }

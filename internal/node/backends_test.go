@@ -273,14 +273,13 @@ func TestHTTPCallIsAbortedByItsCallerButNotByADrain(t *testing.T) {
 	call(t.Context(), wamp.CancelKill).Close()
 	expectAbort()
 
-	idle := joinAs(t, n, "backend", "sesame")
 	call(t.Context(), wamp.CancelKill)
 	drained := make(chan struct{})
 	go func() {
 		defer close(drained)
 		n.Drain()
 	}()
-	eventually(t, "the drain closes idle sessions", func() bool { return isClosed(idle.Done()) })
+	eventually(t, "the drain begins", func() bool { return !n.isReady() })
 	close(release)
 	if err := <-outcome; err != nil {
 		t.Errorf("the call during the drain: %v", err)

@@ -19,6 +19,8 @@ type System interface {
 	ExtendLinger(period time.Duration)
 	// Connections returns the number of open connections, including those of links.
 	Connections() int64
+	// WatchClosingClients returns a function that reports whether a client still reads or responds.
+	WatchClosingClients() (hasActiveClients func() bool)
 }
 
 // operatingSystem is the System of a real node.
@@ -40,3 +42,8 @@ func (s operatingSystem) StopAcceptingClients()             { s.node.server.Stop
 func (s operatingSystem) StopAccepting()                    { s.node.server.StopAccepting() }
 func (s operatingSystem) ExtendLinger(period time.Duration) { s.node.server.ExtendLinger(period) }
 func (s operatingSystem) Connections() int64                { return s.node.server.Stats().Connections }
+
+func (s operatingSystem) WatchClosingClients() func() bool {
+	watch := s.node.server.WatchClosing()
+	return func() bool { return watch.HasActiveClients(s.RunAndWait) }
+}

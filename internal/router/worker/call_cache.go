@@ -69,7 +69,7 @@ func (w *Worker) matchProcedure(realm *route.Realm, uri []byte) *dealer.Registra
 
 	x := w.topicMatchCache.realmCacheOf(realm)
 	r := x.snapshot.Dealer.Match(uri)
-	if r == nil || len(uri) == 0 || len(uri) > maxCachedProcedureURIBytes {
+	if r == nil || len(uri) == 0 || len(uri) > maxCachedProcedureURIBytes || w.drainState.restrictsCalls() {
 		return r
 	}
 	if wamp.IsReservedURI(uri) || (route.HasHTTPProcedures(realm) && isServedOverHTTP(realm, uri)) {

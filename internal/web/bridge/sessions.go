@@ -212,7 +212,7 @@ func (s *sessionCache) findOrCreate(
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.isClosed {
-		return nil, false, nil, httpError{http.StatusServiceUnavailable, "this router is shutting down"}
+		return nil, false, nil, errShuttingDown
 	}
 
 	x = s.openSessions[key]

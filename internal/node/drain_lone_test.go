@@ -1,0 +1,133 @@
+package node
+
+import (
+	"strings"
+	"testing"
+
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
+)
+
+// startDrain begins to shut n down. The channel is closed when the node has stopped.
+func startDrain(t *testing.T, n *Node) <-chan struct{} {
+	go func() {
+		n.Drain()
+		n.Close()
+	}()
+	eventually(t, "the node reports its drain", func() bool { return !n.Status().Ready })
+	return n.closed
+}
+
+// invoke makes a call, and returns a function that finishes it.
+func invoke(caller, callee *client, procedure string) (finish func()) {
+	caller.sendMessage(wamp.Call, caller.next(), codec.Dict{}, procedure)
+	id := callee.expect(wamp.Invocation).Request
+	return func() {
+		callee.send(codec.AppendYield(nil, ser, id, false, number(1, 0)))
+		caller.expect(wamp.Result)
+	}
+}
+
+func TestLoneDrainServesUntilCallsEnd(t *testing.T) {
+	t.Parallel()
+	n := run(t, embedderSettings{}, "--workers", "2", "--drain-timeout", "1h")
+	settle(t, n)
+	callee, caller, reader, helper := join(t, n), join(t, n), join(t, n), join(t, n)
+	callee.register("t.slow", nil)
+	helper.register("t.quick", nil)
+	helper.serve(0)
+
+	// The read of a stream never ends, and must not delay the drain.
+	reader.register(wamp.RunPrefix+"t.stream.name", nil)
+	invoke(reader, reader, wamp.RunPrefix+"t.stream.name")
+	finishFirst := invoke(caller, callee, "t.slow")
+
+	stopped := startDrain(t, n)
+	late := join(t, n)
+	finishSecond := invoke(late, callee, "t.slow")
+	finishFirst()
+
+	eventually(t, "new calls are refused", func() bool {
+		return string(caller.call("t.quick", 1).URI) == wamp.ErrUnavailable
+	})
+	if m := join(t, n).call("t.quick", 1); !strings.Contains(string(m.Pass.Raw), wamp.CauseShuttingDown) {
+		t.Errorf("a new session's call got %v %s, want a refusal with its cause", m.Type, m.URI)
+	}
+	if m := callee.call("t.quick", 1); m.Type != wamp.Result {
+		t.Errorf("the call of a running handler failed with %s", m.URI)
+	}
+	if !n.servesClients() {
+		t.Error("the client port's health check fails although the port is open")
+	}
+
+	finishSecond()
+	for _, c := range []*client{callee, caller, late} {
+		c.expect(wamp.Goodbye)
+	}
+	<-stopped
+}
+
+func TestDrainFailsHealthCheck(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(*testing.T) *Node{
+		"with drain_delay": func(t *testing.T) *Node {
+			return run(t, embedderSettings{}, "--drain-delay", "1ms")
+		},
+		"with drain_closes_first": func(t *testing.T) *Node {
+			return run(t, embedderSettings{}, "--drain-closes-first")
+		},
+		"with a crashed peer": func(t *testing.T) *Node {
+			nodes := runCluster(t, 2)
+			nodes[1].Close()
+			return nodes[0]
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n := start(t)
+			if err := n.WaitReady(patience); err != nil {
+				t.Fatalf("start the node: %v", err)
+			}
+			c := join(t, n)
+			c.register("t.slow", nil)
+			invoke(c, c, "t.slow")
+
+			startDrain(t, n)
+
+			if n.servesClients() {
+				t.Error("the client port's health check passes during the drain")
+			}
+			c.conn.Close()
+		})
+	}
+}
+
+func TestLoneDrainDeliversAcknowledgedEvents(t *testing.T) {
+	t.Parallel()
+	n := run(t, embedderSettings{}, "--workers", "4", "--drain-timeout", patience.String())
+	settle(t, n)
+	publisher := join(t, n)
+	subscribers := []*client{join(t, n), join(t, n), join(t, n)}
+	for _, c := range subscribers {
+		c.sendMessage(wamp.Subscribe, c.next(), codec.Dict{}, "t.news")
+		c.expect(wamp.Subscribed)
+	}
+
+	acknowledged := 0
+	for ; ; acknowledged++ {
+		if acknowledged == 10 {
+			go n.Drain()
+		}
+		publisher.sendMessage(wamp.Publish, publisher.next(), codec.Dict{{Key: "acknowledge", Value: true}}, "t.news")
+		if m, err := publisher.read(); err != nil || m.Type != wamp.Published {
+			break
+		}
+	}
+
+	for _, c := range subscribers {
+		for range acknowledged {
+			c.expect(wamp.Event)
+		}
+		c.expect(wamp.Goodbye)
+	}
+}
