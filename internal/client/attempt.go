@@ -78,7 +78,7 @@ func (c Connection) AttemptCall(
 
 	outcome := make(chan callOutcome, 1)
 	stall := &stallDetector{session: s, timeout: timeout}
-	requestID, err := s.sendBulkRequest(func(m *codec.Message, err error) (final bool) {
+	requestID, err := s.sendBulkRequest(ctx, func(m *codec.Message, err error) (final bool) {
 		switch {
 		case err != nil:
 			outcome <- callOutcome{err: err}
@@ -99,7 +99,8 @@ func (c Connection) AttemptCall(
 	}
 
 	stall.pingStart = s.pingCounter()
-	defer s.client.dispatchQueue.beginResponseWait()()
+	stuck := s.client.backlog.beginResponseWait()
+	defer s.client.backlog.endResponseWait()
 	timer := time.NewTimer(timeout / firstPingDivisor)
 	defer timer.Stop()
 	for nextPong := (<-chan struct{})(nil); err == nil; {
@@ -108,6 +109,9 @@ func (c Connection) AttemptCall(
 			return o.result, o.err
 		case <-ctx.Done():
 			err = context.Cause(ctx)
+			continue
+		case <-stuck:
+			err = ErrHandlerStuck
 			continue
 		case <-timer.C:
 		case <-nextPong:

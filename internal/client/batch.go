@@ -1,122 +1,305 @@
 package client
 
 import (
+	"context"
+	"encoding/binary"
+	"math"
 	"math/rand/v2"
 	"runtime"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
 	"kleeblatt/internal/base/errno"
 )
 
-// maxBatchBytes is the size in bytes at which a batch is written, even if more senders are waiting.
+// maxBatchBytes is the size in bytes at which a batch takes no further message, and senders wait.
 const maxBatchBytes = 32 << 10
 
 // batchWriter combines the messages of concurrent senders into one write, because a system call
-// costs more than all other work for a small message. It has no goroutine or timer. Each sender
-// locks it, adds its message, and leaves the write to the next sender if one is waiting. The last
-// sender writes the batch, so a lone sender writes at once.
+// costs more than all other work for a small message.
 //
-// The lock is held during the write, so senders block while the router does not read.
+// Each sender locks it and adds its message. If no write is in progress, the sender then writes as
+// much as the socket takes at once. A goroutine writes the rest and the batches that follow. So a
+// sender can give up at its deadline, and never leaves half a frame behind.
 type batchWriter struct {
-	conn messageConn
-	// waitingSenders counts the goroutines that are about to get mu. Each of them writes the batch
-	// or leaves it to another.
-	waitingSenders atomic.Int32
+	conn   messageConn
+	out    *sharedConn
+	socket *socketWriter // guarded by out.mu
+	// firstInLine is held by the sender that has waited longest for capacity.
+	firstInLine chan struct{}
 
-	mu         sync.Mutex
-	frames     []byte    // the batch: less than maxBatchBytes whenever mu is free
-	writeCount uint64    // the number of batches that have been written, or have failed
-	written    sync.Cond // signals an increment of writeCount
-	err        error     // the error of the first write that failed
+	mu             sync.Mutex // never held during a write
+	fullBatches    [][]byte   // the batches that precede frames, oldest first
+	frames         []byte     // the batch to which senders add
+	spare          []byte     // an empty buffer for the next batch
+	waitingSenders int        // the number of senders that wait for capacity
+
+	// The total size of the frames that have been added, taken for a write, and written.
+	addedBytes, takenBytes, writtenBytes int64
+
+	isWriting    bool          // a sender or a goroutine is responsible for writing all batches
+	blockedSince time.Time     // when the goroutine's current write began, or zero
+	progress     chan struct{} // closed when a write begins or ends; nil unless a sender waits
+	err          error         // the error of the first write that failed
 }
 
 func newBatchWriter(conn messageConn) *batchWriter {
-	w := &batchWriter{conn: conn}
-	w.written.L = &w.mu
-	return w
+	out, _ := conn.connAndReader()
+	return &batchWriter{conn: conn, out: out, socket: newSocketWriter(out.conn), firstInLine: make(chan struct{}, 1)}
 }
 
-// lock makes the caller the only sender, until it calls unlock or unlockAfterWrite.
-func (w *batchWriter) lock() {
-	w.waitingSenders.Add(1)
+// lock makes the caller the only sender, until it calls unlock or unlockAfterWrite. It does not
+// wait for capacity, so the caller must bound the messages that it adds.
+func (w *batchWriter) lock() { w.mu.Lock() }
+
+// lockWithCapacity is like lock, but first waits while a full batch waits. It fails if ctx ends
+// during that wait.
+func (w *batchWriter) lockWithCapacity(ctx context.Context) error {
 	w.mu.Lock()
-	w.waitingSenders.Add(-1)
-}
+	if !w.isFull() && w.waitingSenders == 0 {
+		return nil
+	}
 
-// add appends a message to the batch. It fails only with ErrTooLarge.
-func (w *batchWriter) add(message []byte) (err error) {
-	w.frames, err = w.conn.appendFrame(w.frames, message, rand.Uint64())
+	w.waitingSenders++
+	w.mu.Unlock()
+
+	var err error
+	select {
+	case w.firstInLine <- struct{}{}:
+		defer func() { <-w.firstInLine }()
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
+
+	w.mu.Lock()
+	for err == nil && w.isFull() {
+		err = w.awaitProgress(ctx)
+	}
+
+	w.waitingSenders--
+	if err != nil {
+		w.mu.Unlock()
+	}
 	return err
 }
 
-func (w *batchWriter) isFull() bool { return len(w.frames) >= maxBatchBytes }
+// lockIfBelow is like lock, but fails if limit bytes are waiting.
+func (w *batchWriter) lockIfBelow(limit int64) bool {
+	w.mu.Lock()
+	if w.waitingBytes() >= limit {
+		w.mu.Unlock()
+		return false
+	}
+	return true
+}
 
-// unlock writes the batch, unless a waiting sender will. If the write fails, the session ends.
+// add appends a message. It fails only with ErrTooLarge.
+func (w *batchWriter) add(message []byte) (err error) {
+	if len(w.frames) >= maxBatchBytes {
+		w.fullBatches = append(w.fullBatches, w.frames)
+		w.frames = nil
+	}
+
+	before := len(w.frames)
+	w.frames, err = w.conn.appendFrame(w.frames, message, rand.Uint64())
+	w.addedBytes += int64(len(w.frames) - before)
+	return err
+}
+
+// addRawSocketPing appends a PING. Unlike messageConn.ping, it cannot block.
+func (w *batchWriter) addRawSocketPing() {
+	payload := binary.BigEndian.AppendUint64(nil, w.out.pingCounter.Add(1))
+	w.frames = appendRawSocketFrame(w.frames, rawPingFrame, payload)
+	w.addedBytes += int64(rawHeaderSize + len(payload))
+}
+
+func (w *batchWriter) waitingBytes() int64 { return w.addedBytes - w.takenBytes }
+
+func (w *batchWriter) isFull() bool { return w.waitingBytes() >= maxBatchBytes }
+
+// unlock starts to write the batch, unless a write is in progress. If it fails, the session ends.
 //
 // expectMore means that other goroutines are likely to send soon. Those that are ready to run then
 // get to add their messages first.
 func (w *batchWriter) unlock(expectMore bool) {
-	w.writeIfLastSender(expectMore)
+	w.startWriting(expectMore)
 	w.mu.Unlock()
 }
 
 // unlockAfterWrite is like unlock, but returns only when the batch has been written. It is for
-// messages without a response, whose senders have no other way to learn of a failure.
-func (w *batchWriter) unlockAfterWrite(expectMore bool) error {
+// messages without a response, whose senders have no other way to learn of a failure, which is
+// ErrLost. If ctx ends first, the batch is still written.
+func (w *batchWriter) unlockAfterWrite(ctx context.Context, expectMore bool) (err error) {
 	defer w.mu.Unlock()
 
-	earlierWrites := w.writeCount
-	w.writeIfLastSender(expectMore)
-	for w.writeCount == earlierWrites && len(w.frames) > 0 {
-		w.written.Wait()
+	end := w.addedBytes
+	w.startWriting(expectMore)
+	for w.writtenBytes < end {
+		if w.err != nil {
+			return ErrLost
+		}
+		if err != nil {
+			return err
+		}
+		err = w.awaitProgress(ctx)
 	}
-
-	return w.err
+	return nil
 }
 
-func (w *batchWriter) writeIfLastSender(expectMore bool) {
-	if expectMore && w.waitingSenders.Load() == 0 && !w.isFull() {
-		w.waitingSenders.Add(1)
+// blockedFor returns the duration of the current write. A failed write counts as endless. The
+// caller has not locked w.
+func (w *batchWriter) blockedFor() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	switch {
+	case w.err != nil:
+		return math.MaxInt64
+	case w.blockedSince.IsZero():
+		return 0
+	}
+	return time.Since(w.blockedSince)
+}
+
+// awaitProgress releases w.mu until a write begins or ends.
+func (w *batchWriter) awaitProgress(ctx context.Context) error {
+	if w.progress == nil {
+		w.progress = make(chan struct{})
+	}
+	progress := w.progress
+
+	w.mu.Unlock()
+	defer w.mu.Lock()
+	select {
+	case <-progress:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (w *batchWriter) signalProgress() {
+	if w.progress != nil {
+		close(w.progress)
+		w.progress = nil
+	}
+}
+
+// startWriting makes sure that all batches will be written. It releases w.mu meanwhile, but does
+// not block.
+func (w *batchWriter) startWriting(expectMore bool) {
+	if w.isWriting || w.waitingBytes() == 0 {
+		return
+	}
+	w.isWriting = true
+
+	if expectMore && !w.isFull() {
 		w.mu.Unlock()
 		runtime.Gosched()
 		w.mu.Lock()
-		w.waitingSenders.Add(-1)
 	}
 
-	if w.waitingSenders.Load() == 0 || w.isFull() {
-		w.write()
-	}
-}
-
-// write writes the batch now. After a failure it discards all batches, because part of a frame may
-// have been sent.
-func (w *batchWriter) write() {
-	if len(w.frames) == 0 {
+	if w.err != nil || !w.out.mu.TryLock() {
+		go w.writeAll()
 		return
 	}
 
-	if w.err == nil {
-		out, _ := w.conn.connAndReader()
-		w.err = out.writeFramed(w.frames)
-		if w.err != nil {
-			w.closeAfterError()
+	batch := w.takeBatch()
+	w.mu.Unlock()
+	w.out.recordWrite(len(batch))
+	written := w.socket.tryWrite(batch)
+	if written == len(batch) {
+		w.out.mu.Unlock()
+	}
+	w.mu.Lock()
+
+	if written < len(batch) {
+		w.blockedSince = time.Now()
+		go w.finishWrite(batch, written)
+		return
+	}
+
+	w.endWrite(batch, nil)
+	w.isWriting = w.waitingBytes() > 0 || w.out.hasQueuedControls()
+	if w.isWriting {
+		go w.writeAll()
+	}
+}
+
+// finishWrite continues a write of startWriting, from which it has taken over w.out.mu.
+func (w *batchWriter) finishWrite(batch []byte, written int) {
+	err := w.out.write(batch[written:])
+	w.out.mu.Unlock()
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.endWrite(batch, err)
+	w.writeAllLocked()
+}
+
+// writeAll writes until no frame waits.
+func (w *batchWriter) writeAll() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.writeAllLocked()
+}
+
+func (w *batchWriter) writeAllLocked() {
+	// A ping that measures the previous batch must precede the next one.
+	if w.err == nil && w.out.hasQueuedControls() {
+		w.blockedSince = time.Now()
+		w.mu.Unlock()
+		w.out.flushControls()
+		w.mu.Lock()
+		w.blockedSince = time.Time{}
+	}
+
+	for w.waitingBytes() > 0 {
+		batch := w.takeBatch()
+		if w.err != nil { // part of a frame may have been sent, so nothing can follow
+			continue
 		}
-	}
 
-	w.frames = resetBuffer(w.frames)
-	w.writeCount++
-	w.written.Broadcast()
+		w.blockedSince = time.Now()
+		w.mu.Unlock()
+		err := w.out.writeFramed(batch)
+		w.mu.Lock()
+		w.endWrite(batch, err)
+	}
+	w.isWriting = false
 }
 
-// closeAfterError closes the connection. The reader then ends the session and fails its requests.
-// If the router has closed the connection, the reader first gets time to read the reason.
-func (w *batchWriter) closeAfterError() {
-	if errno.Is(w.err, syscall.EPIPE, syscall.ECONNRESET) {
-		time.AfterFunc(closeTimeout, w.conn.close)
-		return
+func (w *batchWriter) takeBatch() (batch []byte) {
+	if len(w.fullBatches) > 0 {
+		batch = w.fullBatches[0]
+		w.fullBatches[0] = nil
+		w.fullBatches = w.fullBatches[1:]
+	} else {
+		batch = w.frames
+		w.frames = w.spare
+		w.spare = nil
 	}
-	w.conn.close()
+
+	w.takenBytes += int64(len(batch))
+	w.signalProgress()
+	return batch
+}
+
+// endWrite records the outcome of a write. After an error it closes the connection, so the reader
+// ends the session and fails its requests.
+func (w *batchWriter) endWrite(batch []byte, err error) {
+	w.spare = resetBuffer(batch)
+	w.blockedSince = time.Time{}
+	w.err = err
+	w.signalProgress()
+
+	switch {
+	case err == nil:
+		w.writtenBytes += int64(len(batch))
+	case errno.Is(err, syscall.EPIPE, syscall.ECONNRESET): // the reader first gets time to read the router's reason
+		time.AfterFunc(closeTimeout, w.conn.close)
+	default:
+		go w.conn.close()
+	}
 }

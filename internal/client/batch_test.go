@@ -67,17 +67,24 @@ func newBatchTest(t *testing.T) *batchTest {
 // write.
 func (b *batchTest) publishConcurrently(n int, p Payload, o *PublishOptions) {
 	ctx := patient(b.T)
-	writer := b.client.currentSession().writer
-	want := writer.waitingSenders.Load() + int32(n)
+	want := b.senderCount() + n
 	for range n {
 		go func() {
 			_, err := b.client.Publish(ctx, "later", p, o)
 			b.results <- err
 		}()
 	}
-	for writer.waitingSenders.Load() < want && ctx.Err() == nil {
+	for b.senderCount() < want && ctx.Err() == nil {
 		runtime.Gosched()
 	}
+}
+
+// senderCount returns the number of requests that have reached the writer.
+func (b *batchTest) senderCount() int {
+	s := b.client.currentSession()
+	s.writer.lock()
+	defer s.writer.unlock(false)
+	return int(s.lastRequestID) + s.writer.waitingSenders
 }
 
 func TestConcurrentRequestsLeaveInOneWrite(t *testing.T) {

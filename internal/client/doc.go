@@ -14,8 +14,9 @@
 //
 // Each session has one reader, which alone reads the wire and passes responses to their callers.
 // The same goroutine reconnects when the session has ended. Each client has one dispatcher, which
-// runs the event handlers one at a time in the order of arrival, across reconnects too (queue.go).
-// So a handler may call the client, but one that never returns blocks the events behind it.
+// runs the event handlers one at a time in the order of arrival, across reconnects too
+// (dispatch.go). So a handler may call the client, but one that never returns blocks the events
+// behind it. backlog.go has the one rule by which a reader waits for slow handlers.
 // Invocation handlers run on their own goroutines unless [RegisterOptions].Inline is set. No
 // goroutine outlives [Client.Close], except one that runs a [Config].GetCredentials function which
 // ignores its context.

@@ -196,18 +196,27 @@ func (c Connection) AwaitSendCapacity(ctx context.Context) error {
 // sendBulkRequest is like sendRequest, and calls onQueued, which may be nil, after a success. That
 // precedes the write of a small batch, so that the next request can join it. It follows the write
 // of a large one, which the window must count first.
-func (s *session) sendBulkRequest(a responseHandler, build requestBuilder, onQueued func()) (uint64, error) {
-	s.lockWriterAndAddQueuedRequests()
+func (s *session) sendBulkRequest(
+	ctx context.Context,
+	a responseHandler,
+	build requestBuilder,
+	onQueued func(),
+) (uint64, error) {
+	if err := s.lockWriterWithCapacity(ctx); err != nil {
+		return 0, context.Cause(ctx)
+	}
+
 	requestID, err := s.addRequest(a, build)
 	if err == nil && onQueued != nil {
-		if len(s.writer.frames) < minWindowBytes {
+		if s.writer.waitingBytes() < minWindowBytes {
 			onQueued()
 		} else {
 			defer onQueued()
 		}
 	}
 
-	s.unlockAfterRequest()
+	// The caller learns of a failure from the response or from ctx.
+	s.writer.unlockAfterWrite(ctx, s.expectsMoreRequests())
 	return requestID, err
 }
 
@@ -236,12 +245,16 @@ func (c Connection) EndTurn() { <-c.session.turns }
 func (c Connection) HasFreeTurn() bool { return len(c.session.turns) < cap(c.session.turns) }
 
 func (s *session) awaitTurnOrSignal(ctx context.Context, turns chan<- struct{}, signal <-chan struct{}) error {
-	defer s.client.dispatchQueue.beginResponseWait()()
+	stuck := s.client.backlog.beginResponseWait()
+	defer s.client.backlog.endResponseWait()
+
 	select {
 	case turns <- struct{}{}:
 		return nil
 	case <-signal:
 		return nil
+	case <-stuck:
+		return ErrHandlerStuck
 	case <-s.endedSignal:
 		return ErrNotSent
 	case <-s.replacedSignal:

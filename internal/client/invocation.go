@@ -85,7 +85,7 @@ func (s *session) onInvocation(m *codec.Message) {
 	}
 
 	if reg.options.Inline {
-		s.client.dispatchQueue.put(job{func() { inv.run(handlers.handle) }, eventOverheadBytes + inv.Size()})
+		s.client.callbacks.put(func() { inv.run(handlers.handle) }, eventOverheadBytes+inv.Size())
 		return
 	}
 
@@ -130,7 +130,8 @@ func (s *session) dropInvocation(inv *Invocation) {
 	inv.cancel(nil)
 }
 
-// failInvocation responds to an invocation with ERROR. It omits a payload that is too large.
+// failInvocation responds to an invocation with ERROR. It omits a payload that is too large. It
+// does not wait for the write, so the reader may call it.
 func (s *session) failInvocation(request uint64, uri string, p Payload) {
 	payload, err := p.encodedAs(s.serializer)
 	if err != nil {
@@ -140,9 +141,9 @@ func (s *session) failInvocation(request uint64, uri string, p Payload) {
 	build := func(dst []byte) []byte {
 		return codec.AppendError(dst, s.serializer, wamp.Invocation, request, []byte(uri), payload)
 	}
-	if errors.Is(s.sendMessage(build), ErrTooLarge) {
+	if errors.Is(s.queueMessage(build), ErrTooLarge) {
 		payload = codec.Payload{}
-		s.sendMessage(build)
+		s.queueMessage(build)
 	}
 }
 
@@ -180,6 +181,7 @@ func (inv *Invocation) finish(result Payload, err error) {
 	}
 	e := ErrorForCaller(err)
 	inv.session.failInvocation(inv.requestID, e.URI, e.Payload)
+	inv.session.flush()
 }
 
 // ErrorForCaller returns the ERROR that a caller receives when a handler fails with err.
@@ -219,7 +221,7 @@ func (inv *Invocation) sendYield(p Payload, progress bool) error {
 	s.mu.Lock()
 	expectMore := !progress && len(s.invocations) > 1 // the other handlers may be ready to return too
 	s.mu.Unlock()
-	return s.sendMessageInBatch(expectMore, func(dst []byte) []byte {
+	return s.sendMessage(context.Background(), expectMore, func(dst []byte) []byte {
 		return codec.AppendYield(dst, s.serializer, inv.requestID, progress, payload)
 	})
 }

@@ -55,7 +55,7 @@ func (c *Client) notify(n Notice) {
 	}
 
 	if c.cfg.Notify != nil && c.cfg.NotifyInOrder {
-		c.dispatchQueue.putNotice(func() { c.cfg.Notify(n) })
+		c.QueueCallback(func() { c.cfg.Notify(n) })
 		return
 	}
 	c.notifyNow(n)
@@ -73,7 +73,7 @@ func (c *Client) Watch(onNotice func(Notice)) (stop func()) {
 	defer c.mu.Unlock()
 	c.watchers[w] = struct{}{}
 	if err := c.connectErr; err != nil {
-		c.dispatchQueue.putNotice(func() { onNotice(Notice{Kind: Unreached, Err: err}) })
+		c.QueueCallback(func() { onNotice(Notice{Kind: Unreached, Err: err}) })
 	}
 
 	return func() {
@@ -86,7 +86,7 @@ func (c *Client) Watch(onNotice func(Notice)) (stop func()) {
 // notifyWatchers queues a notice for the callers of Watch. c.mu is held.
 func (c *Client) notifyWatchers(n Notice) {
 	for w := range c.watchers {
-		c.dispatchQueue.putNotice(func() { w.onNotice(n) })
+		c.QueueCallback(func() { w.onNotice(n) })
 	}
 }
 
@@ -113,7 +113,3 @@ func (c *Client) notifyNow(n Notice) {
 	defer c.noticeMu.Unlock()
 	c.cfg.Notify(n)
 }
-
-// QueueCallback queues a callback on the goroutine that runs the event handlers, behind all earlier
-// events and notices. It does not block.
-func (c *Client) QueueCallback(notice func()) { c.dispatchQueue.putNotice(notice) }

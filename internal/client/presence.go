@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -73,6 +72,10 @@ func (c *Client) JoinRoom(
 		return nil, err
 	}
 
+	if err := c.CheckCanWait(ctx); err != nil {
+		return nil, err
+	}
+
 	c.mu.Lock()
 	if c.findRoom(topic) != nil {
 		c.mu.Unlock()
@@ -138,13 +141,18 @@ func (r *Room) Update(ctx context.Context, state Payload) error {
 		return err
 	}
 
+	if err := c.CheckCanWait(ctx); err != nil {
+		return err
+	}
+
 	epoch := c.UserEpoch()
-	defer c.dispatchQueue.beginResponseWait()()
+	stuck := c.backlog.beginResponseWait()
+	defer c.backlog.endResponseWait()
 	select {
 	case r.updateLock <- struct{}{}:
 		defer func() { <-r.updateLock }()
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return withdrawn(context.Cause(ctx))
 	}
 
 	var value any = encoded
@@ -186,11 +194,20 @@ func (r *Room) Update(ctx context.Context, state Payload) error {
 			}
 			isCurrentSession := c.activeSession == s
 			c.mu.Unlock()
-			if (isCurrentSession && !errors.Is(err, ErrLost)) || isFatalRequestError(err) {
+
+			if failures > 0 {
+				err = afterEarlierAttempt(err)
+			}
+			if (isCurrentSession && !endedWithSession(err)) || isFatalRequestError(err) {
 				return err
 			}
 		}
 
+		select {
+		case <-stuck:
+			return ErrHandlerStuck
+		default:
+		}
 		if err := c.sleep(ctx, c.backoff(failures, maxBackoff)); err != nil {
 			return err
 		}
@@ -206,7 +223,7 @@ func (r *Room) Leave(ctx context.Context) error {
 
 	// ErrLost is not an error here, because a session that has been replaced or lost is no longer a
 	// member.
-	if _, err := r.client.awaitResponse(ctx, response); !errors.Is(err, ErrLost) {
+	if _, err := r.client.awaitResponse(ctx, response); !endedWithSession(err) {
 		return err
 	}
 	return nil
@@ -379,7 +396,11 @@ func (s *session) onPresenceEvent(m *codec.Message) {
 
 	if handler != nil {
 		x := Change{s.convertMembers(change.Joined), s.convertMembers(change.Updated), s.convertMembers(change.Left)}
-		c.dispatchQueue.put(job{func() { handler(members, x) }, eventOverheadBytes * (1 + len(members))})
+		bytes := eventOverheadBytes + len(m.Payload.Raw)
+		for _, member := range members {
+			bytes += eventOverheadBytes + len(member.State.Raw)
+		}
+		c.callbacks.put(func() { handler(members, x) }, bytes)
 	}
 }
 

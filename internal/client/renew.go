@@ -165,7 +165,7 @@ func (s *session) renewToken(ctx context.Context, token auth.Secret) (expires ti
 	var result any
 	_, p := codec.AppendPayload(nil, s.serializer, []any{string(token)}, nil)
 
-	_, err = s.sendRequest(func(m *codec.Message, err error) bool {
+	_, err = s.sendRequest(ctx, func(m *codec.Message, err error) bool {
 		if err == nil {
 			if args, _ := codec.ReadPayload(s.serializer, m.Payload); len(args) > 0 {
 				result = args[0]

@@ -93,8 +93,8 @@ func (s *session) writeResponses() {
 // writeResponseBatch writes about maxBatchBytes of responses, so that requests can be sent between
 // two batches. It returns the remaining responses, and the size of the others' payloads.
 func (s *session) writeResponseBatch(responses []queuedResponse) (rest []queuedResponse, payloadBytes int) {
-	s.writer.lock()
-	defer s.writer.unlockAfterWrite(false)
+	s.writer.lockWithCapacity(context.Background())
+	defer s.writer.unlockAfterWrite(context.Background(), false)
 
 	var largest sentMessage
 	for len(responses) > 0 && !s.writer.isFull() {

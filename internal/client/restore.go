@@ -94,7 +94,9 @@ func (s *session) awaitOwnProcedure(ctx context.Context, procedure string) error
 	default:
 	}
 
-	defer s.client.dispatchQueue.beginResponseWait()()
+	stuck := s.client.backlog.beginResponseWait()
+	defer s.client.backlog.endResponseWait()
+
 	select {
 	case <-lost.restored:
 		return nil
@@ -102,8 +104,10 @@ func (s *session) awaitOwnProcedure(ctx context.Context, procedure string) error
 		return ErrNotSent
 	case <-s.replacedSignal:
 		return ErrNotSent
+	case <-stuck:
+		return ErrHandlerStuck
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return withdrawn(context.Cause(ctx))
 	case <-s.client.ctx.Done():
 		return s.client.Err()
 	}

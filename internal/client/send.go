@@ -47,7 +47,7 @@ func (s *session) enqueueLocked(a responseHandler, build requestBuilder) {
 // sendQueuedRequests sends the queued requests.
 func (s *session) sendQueuedRequests() {
 	// One of the waiters may be the goroutine that has queued the request.
-	if s.client.dispatchQueue.responseWaiterCount() > 1 {
+	if s.client.backlog.responseWaiters.Load() > 1 {
 		runtime.Gosched() // lets the goroutines that are ready queue their requests too
 	}
 
@@ -58,6 +58,21 @@ func (s *session) sendQueuedRequests() {
 // lockWriterAndAddQueuedRequests locks s.writer and adds the queued requests to its batch.
 func (s *session) lockWriterAndAddQueuedRequests() {
 	s.writer.lock()
+	s.addQueuedRequests()
+}
+
+// lockWriterWithCapacity is like lockWriterAndAddQueuedRequests, but waits while the router does
+// not read. It fails if ctx ends first.
+func (s *session) lockWriterWithCapacity(ctx context.Context) error {
+	if err := s.writer.lockWithCapacity(ctx); err != nil {
+		return withdrawn(err)
+	}
+
+	s.addQueuedRequests()
+	return nil
+}
+
+func (s *session) addQueuedRequests() {
 	for {
 		r, id, ok := s.dequeueRequest()
 		if !ok {
@@ -71,18 +86,14 @@ func (s *session) lockWriterAndAddQueuedRequests() {
 		} else if s.removePending(id) {
 			s.client.goroutines.Go(func() { r.onResponse(nil, err) })
 		}
-
-		if s.writer.isFull() {
-			s.writer.write()
-		}
 	}
 }
 
-// unlockAfterRequest unlocks s.writer. Goroutines that wait for responses are likely to send
+func (s *session) unlockAfterRequest() { s.writer.unlock(s.expectsMoreRequests()) }
+
+// expectsMoreRequests reports whether other goroutines wait for responses. They are likely to send
 // further requests, and those whose responses have just arrived are ready to run.
-func (s *session) unlockAfterRequest() {
-	s.writer.unlock(s.client.dispatchQueue.responseWaiterCount() > 0)
-}
+func (s *session) expectsMoreRequests() bool { return s.client.backlog.responseWaiters.Load() > 0 }
 
 // recordRequest records the request in s.encodeBuffer as pending, unless its handler is nil. It
 // returns false if the session has ended. s.writer is locked.
@@ -95,6 +106,7 @@ func (s *session) recordRequest(id uint64, onResponse responseHandler) bool {
 
 	if onResponse != nil {
 		s.pendingRequests[id] = pendingRequest{messageTypeOf(s.serializer, s.encodeBuffer), onResponse}
+		s.client.backlog.wakeReaders()
 	}
 	s.recordSent(sentMessage{bytes: len(s.encodeBuffer), requestID: id})
 	return true
@@ -133,8 +145,10 @@ func (s *session) dequeueRequest() (r request, id uint64, ok bool) {
 // sendRequest assigns the next request id, sends the request that build encodes, and passes the
 // responses to the given handler. If sendRequest returns an error, the handler is not called. If
 // the write fails, the handler receives ErrLost.
-func (s *session) sendRequest(a responseHandler, build requestBuilder) (uint64, error) {
-	s.lockWriterAndAddQueuedRequests()
+func (s *session) sendRequest(ctx context.Context, a responseHandler, build requestBuilder) (uint64, error) {
+	if err := s.lockWriterWithCapacity(ctx); err != nil {
+		return 0, err
+	}
 	defer s.unlockAfterRequest()
 	return s.addRequest(a, build)
 }
@@ -156,31 +170,42 @@ func (s *session) addRequest(a responseHandler, build requestBuilder) (uint64, e
 	return request, nil
 }
 
-// sendMessage sends a message that has no response, and returns when it is written.
-func (s *session) sendMessage(build func(dst []byte) []byte) error {
-	return s.sendMessageInBatch(false, build)
+// sendMessage sends a message that has no response, and returns when it is written. See
+// batchWriter.unlock for expectMore.
+func (s *session) sendMessage(ctx context.Context, expectMore bool, build func(dst []byte) []byte) error {
+	if err := s.lockWriterWithCapacity(ctx); err != nil {
+		return err
+	}
+
+	if err := s.addMessage(build); err != nil {
+		s.writer.unlock(false)
+		return err
+	}
+	return s.writer.unlockAfterWrite(ctx, expectMore)
 }
 
-// sendMessageInBatch is like sendMessage. See batchWriter.unlock for expectMore.
-func (s *session) sendMessageInBatch(expectMore bool, build func(dst []byte) []byte) error {
+// queueMessage is like sendMessage, but never waits. It is for the one message that ends a call or
+// an invocation.
+func (s *session) queueMessage(build func(dst []byte) []byte) error {
 	s.lockWriterAndAddQueuedRequests()
+	defer s.writer.unlock(false)
+	return s.addMessage(build)
+}
+
+func (s *session) addMessage(build func(dst []byte) []byte) error {
 	s.encodeBuffer = build(s.encodeBuffer[:0])
 
 	s.mu.Lock()
 	s.recordSent(sentMessage{bytes: len(s.encodeBuffer)})
 	s.mu.Unlock()
 
-	if err := s.writer.add(s.encodeBuffer); err != nil {
-		s.writer.unlock(false)
-		return err
-	}
-	return s.writer.unlockAfterWrite(expectMore)
+	return s.writer.add(s.encodeBuffer)
 }
 
 // flush returns when all earlier requests have been written.
 func (s *session) flush() {
 	s.lockWriterAndAddQueuedRequests()
-	s.writer.unlockAfterWrite(false)
+	s.writer.unlockAfterWrite(context.Background(), false)
 }
 
 // response is the outcome of one request, for a goroutine that waits for it.
@@ -204,14 +229,21 @@ func (r *response) complete(m *codec.Message, err error) (final bool) {
 // awaitResponse blocks until the response r arrives, and returns its id or error. It gives up when
 // ctx or the client ends.
 func (c *Client) awaitResponse(ctx context.Context, r *response) (uint64, error) {
-	defer c.dispatchQueue.beginResponseWait()()
+	if c.isCalledByHook() {
+		return 0, errHookAwaitsResponse
+	}
+
+	stuck := c.backlog.beginResponseWait()
+	defer c.backlog.endResponseWait()
 
 	var err error
 	select {
 	case <-r.done:
 		return r.id, r.err
 	case <-ctx.Done():
-		err = context.Cause(ctx)
+		err = abandoned(ctx)
+	case <-stuck:
+		err = ErrHandlerStuck
 	case <-c.ctx.Done():
 		err = c.Err()
 	}
@@ -227,7 +259,7 @@ func (c *Client) awaitResponse(ctx context.Context, r *response) (uint64, error)
 // sendAndWait sends a request and waits for its response.
 func (s *session) sendAndWait(ctx context.Context, build requestBuilder) error {
 	r := newResponse()
-	if _, err := s.sendRequest(r.complete, build); err != nil {
+	if _, err := s.sendRequest(ctx, r.complete, build); err != nil {
 		return err
 	}
 	_, err := s.client.awaitResponse(ctx, r)
@@ -237,12 +269,16 @@ func (s *session) sendAndWait(ctx context.Context, build requestBuilder) error {
 // awaitFirstResponse waits for the outcome of the first SUBSCRIBE or REGISTER of a subscription,
 // registration or Room. It gives up when ctx or the client ends.
 func (c *Client) awaitFirstResponse(ctx context.Context, first <-chan error) error {
-	defer c.dispatchQueue.beginResponseWait()()
+	stuck := c.backlog.beginResponseWait()
+	defer c.backlog.endResponseWait()
+
 	select {
 	case err := <-first:
 		return err
 	case <-ctx.Done():
 		return context.Cause(ctx)
+	case <-stuck:
+		return ErrHandlerStuck
 	case <-c.ctx.Done():
 	}
 

@@ -9,6 +9,7 @@ import (
 // The default values of [Timers].
 const (
 	defaultHeadStart      = time.Second
+	defaultStuckHandler   = 9 * time.Second
 	defaultStepTimeout    = 10 * time.Second
 	defaultGiveUpTime     = 30 * time.Second
 	defaultKeepalive      = 20 * time.Second
@@ -26,6 +27,8 @@ const (
 type Timers struct {
 	MaxBackoff time.Duration // an upper bound on the pause before any retry; the default is none
 	HeadStart  time.Duration // how long a planned move waits for a URL before it tries the next one too
+
+	StuckHandler time.Duration // how long requests wait behind a full backlog from which no message is taken
 
 	StepTimeout    time.Duration // the first timeout of a step of a resumable call
 	GiveUpAfter    time.Duration // how long a caller retries an open, or waits for an absent callee
@@ -55,6 +58,7 @@ func timersOf(ctx context.Context) Timers {
 	return Timers{
 		MaxBackoff:          t.MaxBackoff,
 		HeadStart:           cmp.Or(t.HeadStart, defaultHeadStart),
+		StuckHandler:        cmp.Or(t.StuckHandler, defaultStuckHandler),
 		StepTimeout:         cmp.Or(t.StepTimeout, defaultStepTimeout),
 		GiveUpAfter:         cmp.Or(t.GiveUpAfter, defaultGiveUpTime),
 		Keepalive:           cmp.Or(t.Keepalive, defaultKeepalive),

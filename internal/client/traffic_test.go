@@ -11,7 +11,7 @@ import (
 
 func TestEventsInOrder(t *testing.T) {
 	f := newFake(t)
-	const n = 3 * softQueuedJobLimit // more than the dispatcher's queue holds
+	const n = 3 * smallBacklogMessages // more than the dispatcher's queue holds
 	tale(t, func() {
 		l := f.welcome()
 		l.expect(`[32,1,{},"t"]`)
@@ -193,7 +193,7 @@ func TestCall(t *testing.T) {
 		l.expect(`[48,1,{},"p",[1]]`)
 		l.sendf(`[50,1,{},[2],{"k":3}]`)
 		l.expect(`[48,2,{"receive_progress":true},"p"]`)
-		for i := range 3 * maxQueuedResults {
+		for i := range 3 * smallBacklogMessages {
 			l.sendf(`[50,2,{"progress":true},[%d]]`, i)
 		}
 		l.sendf(`[50,2,{}]`)
@@ -213,7 +213,7 @@ func TestCall(t *testing.T) {
 		}
 		seen++
 	}})
-	if err != nil || seen != 3*maxQueuedResults || r.Payload.N != 0 {
+	if err != nil || seen != 3*smallBacklogMessages || r.Payload.N != 0 {
 		t.Error(r, seen, err)
 	}
 	_, err = c.Call(patient(t), "p", Payload{}, nil)
@@ -426,7 +426,7 @@ func TestCallEndsOnce(t *testing.T) {
 // queued behind it than the usual limit.
 func TestHandlerCanCallWithFullQueue(t *testing.T) {
 	f := newFake(t)
-	const n = 3 * softQueuedJobLimit
+	const n = 3 * smallBacklogMessages
 	tale(t, func() {
 		l := f.welcome()
 		l.expect(`[32,1,`)

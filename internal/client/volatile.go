@@ -1,7 +1,9 @@
 package client
 
+import "context"
+
 // publishVolatile sends a PUBLISH if a session can take it now, and otherwise drops it.
-func (c *Client) publishVolatile(build requestBuilder) error {
+func (c *Client) publishVolatile(ctx context.Context, build requestBuilder) error {
 	c.mu.Lock()
 	s := c.activeSession
 	isPaused := c.publishingResumed != nil
@@ -10,7 +12,7 @@ func (c *Client) publishVolatile(build requestBuilder) error {
 	if s == nil || isPaused {
 		return c.Err()
 	}
-	if err := s.publish(nil, build); err != ErrNotSent && err != ErrLost {
+	if err := s.publish(ctx, nil, build); err != ErrNotSent && err != ErrLost {
 		return err
 	}
 	return c.Err()

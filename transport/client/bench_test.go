@@ -1,10 +1,13 @@
 package client_test
 
 import (
+	"crypto/tls"
 	"fmt"
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/node/nodetest"
+	"kleeblatt/internal/testing/certs"
 	"kleeblatt/transport/client"
 )
 
@@ -50,6 +53,43 @@ func BenchmarkKeptEvents(b *testing.B) {
 					}
 				}
 			}
+		})
+	}
+}
+
+// BenchmarkRequests measures the requests of one goroutine, including the work of the node.
+func BenchmarkRequests(b *testing.B) {
+	server := certs.Loopback()
+	cert, key, err := server.Write(b.TempDir(), "server")
+	if err != nil {
+		b.Fatal(err)
+	}
+	n := nodetest.Start(b, "--admin", "off", "--gossip", "off", "--cert", cert, "--key", key,
+		"--listen", "ws://127.0.0.1:0/ws", "--listen", "wss://127.0.0.1:0/ws")
+
+	for _, url := range n.URLs() {
+		c, err := client.Dial(b.Context(), []string{url}, &client.Options{TLS: &tls.Config{RootCAs: server.Pool()}})
+		if err != nil {
+			b.Fatal(err)
+		}
+		defer c.Close()
+
+		scheme, _, _ := strings.Cut(url, ":")
+		measure := func(name string, request func() error) {
+			b.Run(scheme+"/"+name, func(b *testing.B) {
+				b.ReportAllocs()
+				for b.Loop() {
+					if err := request(); err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+		}
+
+		measure("publish", func() error { return c.Publish(b.Context(), "bench.events", nil) })
+		measure("call", func() error {
+			_, err := c.Call(b.Context(), "wamp.session.count", nil)
+			return err
 		})
 	}
 }

@@ -63,6 +63,9 @@ type Options struct {
 	// Header holds additional headers for each WebSocket handshake, such as Cookie or Origin. All
 	// URLs must then be ws or wss.
 	Header http.Header
+	// MaxQueuedBytes limits the received messages that wait for slow handlers. The default is
+	// 128 MiB. See "Limits" in the package documentation.
+	MaxQueuedBytes int
 }
 
 const defaultTokenTimeout = 10 * time.Second
@@ -131,6 +134,10 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 	if o.SilenceTimeout < 0 {
 		return nil, errors.New("client: Options.SilenceTimeout must not be negative; use 0 for the default")
 	}
+	if o.MaxQueuedBytes < 0 {
+		return nil, errors.New("client: Options.MaxQueuedBytes must not be negative; use 0 for the default")
+	}
+
 	guard := &panicGuard{notify: o.Notify}
 	cfg := engine.Config{
 		URLs: urls, Realm: o.Realm, Serializer: serializers[o.Serializer], TLS: o.TLS, Agent: o.Agent,
@@ -145,6 +152,7 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 		cfg.Agent = "kleeblatt-go"
 	}
 
+	cfg.MaxQueuedBytes = o.MaxQueuedBytes
 	cfg.Header = o.Header
 	cfg.RotateURLs = o.RotateURLs
 	if !o.ShardBySession {

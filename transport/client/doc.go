@@ -143,9 +143,16 @@
 //
 // # Limits
 //
-//   - While an event handler runs, up to 1,024 further events are queued. The client then stops
-//     reading from its node, unless a request is waiting for a response, in which case it queues up
-//     to 65,536 events or 16 MiB.
+//   - Events, presence changes and progressive results are queued for their handlers. The client
+//     stops reading from its node at 1,024 of them or 16 MiB. While it has a pending request or a
+//     registration, it reads up to 128 MiB ([Options.MaxQueuedBytes]).
+//   - If no handler takes a message from that full queue for 9 s, requests fail with
+//     [ErrMayHaveRun] until one does. If a handler was waiting for such a request, its next ones
+//     fail sooner while the queue stays full. If the node does not read either, the client
+//     reconnects.
+//   - While the node does not read, up to 16 MiB of publications are queued for hooks and for
+//     contexts that are already done. Further ones fail with [ErrNotSent], except that those with a
+//     canceled context wait.
 //   - During a drain, up to 16 MiB of events are queued while the old session delivers its last
 //     ones.
 //   - Up to 4,096 publications with Once, or 16 MiB, may be unacknowledged. Further ones fail with

@@ -16,8 +16,13 @@ var (
 	ErrLost = engine.ErrLost
 	// ErrMayHaveRun means that the connection was lost during a call, so the procedure may have
 	// run. It is the form of ErrLost for calls. With CallOptions.Idempotent the client retries the
-	// call instead.
+	// call instead. Any request also fails with it if a handler is stuck: see "Limits" in the
+	// package documentation.
 	ErrMayHaveRun = engine.ErrMayHaveRun
+	// ErrNotSent accompanies the error of a context that has ended before a call or publication
+	// was sent, so the request has no effect. After a context's error without ErrNotSent, the
+	// message may have been sent, or may still be.
+	ErrNotSent = engine.ErrWithdrawn
 	// ErrTooLarge means that the message exceeds the node's size limit, so the request had no
 	// effect.
 	ErrTooLarge = engine.ErrTooLarge

@@ -28,6 +28,8 @@ func (l *syncLoop[S]) holdSubscription() {
 		}
 		var denial *engine.Error // a revocation is not an ERROR
 		switch {
+		case errors.Is(err, engine.ErrHandlerStuck):
+			backOff()
 		case !errors.As(err, &denial) || denial.URI != wamp.ErrNotAuthorized:
 			l.stop(err)
 		case denial.Cause == wamp.CauseAuthorizerException:

@@ -23,6 +23,10 @@ func NewCaller(c *client.Client) *Caller { return &Caller{client: c} }
 // Open opens a run of procedure, and starts to read it. The Reader stops when ctx ends, but the
 // handler starts even then.
 func (c *Caller) Open(ctx context.Context, procedure string, p client.Payload, o client.CallOptions) (*Reader, error) {
+	if err := c.client.CheckCanWait(ctx); err != nil {
+		return nil, err
+	}
+
 	epoch := c.client.UserEpoch()
 	open, err := c.prepareOpen(procedure, p, o)
 	if err != nil {
@@ -191,5 +195,6 @@ func isTransient(err error) bool {
 		wamp.ErrAuthorizationFailed:
 		return true
 	}
-	return errors.Is(err, client.ErrLost)
+	// The stuck handler may be the one that waits for this step.
+	return errors.Is(err, client.ErrLost) && err != client.ErrHandlerStuck
 }

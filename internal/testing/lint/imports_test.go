@@ -53,7 +53,7 @@ var mayImport = map[string][]string{
 	// auth: also holds the client side of each method
 	"internal/client": {
 		"internal/base/errno", "internal/wamp", "internal/wamp/codec", "internal/auth", "internal/base/deflate",
-		"internal/client/resume",
+		"internal/client/resume", "internal/base/contain",
 	},
 	"internal/client/bench":  {"internal/client", "internal/wamp/codec", "internal/wamp"},
 	"internal/client/resume": {"internal/wamp", "internal/wamp/codec"},

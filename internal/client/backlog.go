@@ -1,0 +1,224 @@
+package client
+
+import (
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// This file decides when a session stops reading because the application is slow. The reader checks
+// before each message for a queue, while it holds no lock:
+//
+//   - If it expects only events, it waits at a small backlog, so that the router slows the
+//     publishers down.
+//   - If a response or a call may arrive, it reads up to Config.MaxQueuedBytes, because the slow
+//     handler may be waiting for that response.
+//   - At that limit, it waits while the handlers advance. If they do not, the waiting requests fail
+//     with ErrHandlerStuck, which lets such a handler continue. No message is dropped for that.
+
+const (
+	// A backlog is small while it is below both of these limits.
+	smallBacklogMessages = 1024
+	smallBacklogBytes    = 16 << 20
+
+	defaultMaxQueuedBytes = 128 << 20
+
+	// A handler that advances within releaseTime after requests have failed was probably waiting
+	// for one. Its next response is behind the same flood, so the timeout shrinks by
+	// stuckTimeoutDivisor. Otherwise each message of the flood would take the full timeout.
+	releaseTime         = time.Second
+	stuckTimeoutDivisor = 4
+
+	// writerCheckInterval is how often a waiting reader checks whether its session can still write.
+	writerCheckInterval = 100 * time.Millisecond
+)
+
+var errBlockedBothWays = errors.New(
+	"the node accepts no messages, and the client's queue is full because of a slow handler",
+)
+
+// backlog counts the messages in all queues of a client, and the goroutines that wait for
+// responses.
+type backlog struct {
+	maxBytes     int64
+	stuckTimeout time.Duration
+
+	bytes, messages atomic.Int64
+	responseWaiters atomic.Int32
+	waitingReaders  atomic.Int32
+	stuckSignal     atomic.Pointer[chan struct{}] // closed while isStuck is set
+
+	mu             sync.Mutex
+	readers        map[chan struct{}]bool // the channels that wake the waiting readers
+	idleSince      time.Time              // since when a reader has waited without a message being taken
+	isStuck        bool
+	stuckAt        time.Time     // when isStuck was last set
+	currentTimeout time.Duration // stuckTimeout, or less soon after stuckAt
+}
+
+func newBacklog(maxBytes int) *backlog {
+	b := &backlog{maxBytes: int64(maxBytes), readers: map[chan struct{}]bool{}}
+	b.stuckSignal.Store(new(make(chan struct{})))
+	return b
+}
+
+func (b *backlog) isFull() bool { return b.bytes.Load() >= b.maxBytes }
+
+func (b *backlog) isSmall() bool {
+	return b.messages.Load() < smallBacklogMessages && b.bytes.Load() < min(smallBacklogBytes, b.maxBytes)
+}
+
+func (b *backlog) add(bytes int) {
+	b.bytes.Add(int64(bytes))
+	b.messages.Add(1)
+}
+
+// remove records that the application has taken a message.
+func (b *backlog) remove(bytes int) {
+	b.bytes.Add(-int64(bytes))
+	b.messages.Add(-1)
+	if b.waitingReaders.Load() == 0 {
+		return
+	}
+
+	b.mu.Lock()
+	b.restartTimeout()
+	b.mu.Unlock()
+	b.wakeReaders()
+}
+
+// beginResponseWait records that a goroutine waits for the router, until endResponseWait. When the
+// returned channel is closed, the goroutine must give up with ErrHandlerStuck.
+func (b *backlog) beginResponseWait() (stuck <-chan struct{}) {
+	stuck = *b.stuckSignal.Load()
+	b.responseWaiters.Add(1)
+	b.wakeReaders()
+	return stuck
+}
+
+func (b *backlog) endResponseWait() { b.responseWaiters.Add(-1) }
+
+// wakeReaders makes the waiting readers check again whether they may read.
+func (b *backlog) wakeReaders() {
+	if b.waitingReaders.Load() == 0 {
+		return
+	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for reader := range b.readers {
+		wake(reader)
+	}
+}
+
+func (b *backlog) addReader(reader chan struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	b.readers[reader] = true
+	if b.waitingReaders.Add(1) == 1 {
+		b.restartTimeout()
+	}
+}
+
+func (b *backlog) removeReader(reader chan struct{}) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	delete(b.readers, reader)
+	if b.waitingReaders.Add(-1) == 0 && b.isStuck {
+		b.restartTimeout()
+	}
+}
+
+// restartTimeout gives the handlers a new period in which to advance. b.mu is held.
+func (b *backlog) restartTimeout() {
+	b.idleSince = time.Now()
+	switch sinceStuck := b.idleSince.Sub(b.stuckAt); {
+	case b.isStuck && sinceStuck < releaseTime:
+		b.currentTimeout /= stuckTimeoutDivisor
+	case b.isStuck || sinceStuck >= b.stuckTimeout:
+		b.currentTimeout = b.stuckTimeout
+	}
+
+	if b.isStuck {
+		b.isStuck = false
+		b.stuckSignal.Store(new(make(chan struct{})))
+	}
+}
+
+// failRequestsIfStuck fails the waiting requests if the timeout has expired, and later ones until a
+// handler advances. It returns the rest of the timeout.
+func (b *backlog) failRequestsIfStuck() (remaining time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+
+	remaining = b.currentTimeout - time.Since(b.idleSince)
+	if remaining <= 0 && !b.isStuck && b.responseWaiters.Load() > 0 && b.isFull() {
+		b.isStuck = true
+		b.stuckAt = time.Now()
+		close(*b.stuckSignal.Load())
+	}
+	return remaining
+}
+
+// readerPause is the state of a session's waits in awaitQueueCapacity.
+type readerPause struct {
+	wakeSignal chan struct{}
+	timer      *time.Timer
+	waitCount  atomic.Uint64 // grows while the reader waits for the application
+}
+
+// awaitQueueCapacity waits until the reader may queue another message. An error ends the session.
+func (s *session) awaitQueueCapacity() error {
+	b := s.client.backlog
+	if s.mayQueue() {
+		return nil
+	}
+
+	pause := &s.readerPause
+	if pause.timer == nil {
+		pause.wakeSignal = make(chan struct{}, 1)
+		pause.timer = time.NewTimer(writerCheckInterval)
+	}
+	b.addReader(pause.wakeSignal)
+	defer b.removeReader(pause.wakeSignal)
+
+	for !s.mayQueue() {
+		delay := writerCheckInterval
+		if b.isFull() {
+			if remaining := b.failRequestsIfStuck(); remaining > 0 {
+				delay = min(delay, remaining)
+			} else if s.writer.blockedFor() >= b.stuckTimeout {
+				return errBlockedBothWays
+			}
+		}
+
+		pause.waitCount.Add(1)
+		pause.timer.Reset(delay)
+		select {
+		case <-pause.wakeSignal:
+		case <-pause.timer.C:
+		case <-s.client.ctx.Done():
+			return s.client.Err()
+		}
+	}
+	return nil
+}
+
+func (s *session) mayQueue() bool {
+	b := s.client.backlog
+	return b.isSmall() || (!b.isFull() && s.expectsMoreThanEvents())
+}
+
+func (s *session) expectsMoreThanEvents() bool {
+	// A router that has paused this client may be waiting for it to read its own events.
+	if s.client.backlog.responseWaiters.Load() > 0 || s.writer.blockedFor() >= writerCheckInterval {
+		return true
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.pendingRequests)+len(s.registrationsByID)+len(s.invocations) > 0
+}
