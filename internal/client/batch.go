@@ -23,9 +23,9 @@ const maxBatchBytes = 32 << 10
 // much as the socket takes at once. A goroutine writes the rest and the batches that follow. So a
 // sender can give up at its deadline, and never leaves half a frame behind.
 type batchWriter struct {
-	conn   messageConn
-	out    *sharedConn
-	socket *socketWriter // guarded by out.mu
+	conn  messageConn
+	out   *sharedConn
+	eager eagerWriter // guarded by out.mu
 	// firstInLine is held by the sender that has waited longest for capacity.
 	firstInLine chan struct{}
 
@@ -46,7 +46,7 @@ type batchWriter struct {
 
 func newBatchWriter(conn messageConn) *batchWriter {
 	out, _ := conn.connAndReader()
-	return &batchWriter{conn: conn, out: out, socket: newSocketWriter(out.conn), firstInLine: make(chan struct{}, 1)}
+	return &batchWriter{conn: conn, out: out, eager: newEagerWriter(out.conn), firstInLine: make(chan struct{}, 1)}
 }
 
 // lock makes the caller the only sender, until it calls unlock or unlockAfterWrite. It does not
@@ -208,15 +208,15 @@ func (w *batchWriter) startWriting(expectMore bool) {
 	batch := w.takeBatch()
 	w.mu.Unlock()
 	w.out.recordWrite(len(batch))
-	written := w.socket.tryWrite(batch)
-	if written == len(batch) {
+	isWritten := w.eager.start(batch)
+	if isWritten {
 		w.out.mu.Unlock()
 	}
 	w.mu.Lock()
 
-	if written < len(batch) {
+	if !isWritten {
 		w.blockedSince = time.Now()
-		go w.finishWrite(batch, written)
+		go w.finishWrite(batch)
 		return
 	}
 
@@ -228,8 +228,11 @@ func (w *batchWriter) startWriting(expectMore bool) {
 }
 
 // finishWrite continues a write of startWriting, from which it has taken over w.out.mu.
-func (w *batchWriter) finishWrite(batch []byte, written int) {
-	err := w.out.write(batch[written:])
+func (w *batchWriter) finishWrite(batch []byte) {
+	err := w.out.setWriteDeadline(len(batch))
+	if err == nil {
+		err = w.eager.finish()
+	}
 	w.out.mu.Unlock()
 
 	w.mu.Lock()

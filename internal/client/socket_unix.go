@@ -7,8 +7,7 @@ import (
 	"syscall"
 )
 
-// socketWriter writes to a plain TCP or Unix connection without blocking, which saves the switch to
-// another goroutine.
+// socketWriter writes to a plain TCP or Unix connection without blocking.
 type socketWriter struct {
 	socket  syscall.RawConn
 	write   func(fd uintptr) bool // created once, so that a write allocates nothing
