@@ -2,13 +2,14 @@ import {callApplication} from "./async.ts";
 import type {Connection} from "./connection.ts";
 import {withDeadline} from "./deadline.ts";
 import {ConnectionLost, uriOf} from "./errors.ts";
-import type {Host} from "./host.ts";
+import {detailsKey, type Host} from "./host.ts";
 import {toWireOptions} from "./options.ts";
 import {encodePayload, payloadBytes, resultValue} from "./payload.ts";
-import {calleeLostErrors, type Dict, type Message, noSuchProcedure, timedOut, Type} from "./protocol.ts";
+import {calleeLostErrors, type Dict, type Message, noSuchProcedure, timedOut, Type, unavailable} from "./protocol.ts";
 import type {Login} from "./queue.ts";
 
-const maxAttempts = 9;
+const maxRetries = 8;
+const maxDrainBackoff = 1000;
 
 export interface CallHooks {
   /** A further condition on the connection. */
@@ -17,10 +18,14 @@ export interface CallHooks {
   onresult?: (connection: Connection, login: Login, message: Message) => void;
 }
 
-function isRetryable(error: unknown, attempt: number): boolean {
+function isRetryable(error: unknown, followsOutage: boolean): boolean {
   if (error instanceof ConnectionLost || calleeLostErrors.includes(uriOf(error))) return true;
   // A lost callee needs a moment to register again.
-  return attempt > 1 && uriOf(error) === noSuchProcedure;
+  return followsOutage && uriOf(error) === noSuchProcedure;
+}
+
+function isDrainRefusal(error: unknown): boolean {
+  return uriOf(error) === unavailable && (error as {[detailsKey]?: Dict})[detailsKey]?.x_cause === "shutting_down";
 }
 
 /** Calls a procedure for the application, and retries an idempotent call. */
@@ -58,6 +63,9 @@ export function call(
   }
 
   return withDeadline({name: procedure, timeout, signal}, async (deadline) => {
+    const awaitsReconnect = requests.connection?.current === false;
+    let retries = 0;
+
     for (let attempt = 1; ; attempt++) {
       try {
         return await requests.run((connection) => send(connection, attempt, deadline), {
@@ -67,8 +75,17 @@ export function call(
           login,
         });
       } catch (e) {
-        if (!idempotent || attempt >= maxAttempts || deadline.aborted || !isRetryable(e, attempt)) throw e;
-        await timers.sleep(timing.backoff(attempt - 1, 10_000));
+        if (!idempotent || deadline.aborted) throw e;
+
+        // A drain ends by itself, however long it takes, so its refusals do not use up the retries.
+        if (isDrainRefusal(e)) {
+          await timers.sleep(timing.backoff(attempt - 1, maxDrainBackoff));
+          continue;
+        }
+
+        if (retries >= maxRetries || !isRetryable(e, awaitsReconnect || attempt > 1)) throw e;
+        await timers.sleep(timing.backoff(retries, 10_000));
+        retries++;
       }
     }
   });
