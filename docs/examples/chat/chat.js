@@ -35,18 +35,28 @@ const session = await connect(urls, {
  * @param {string} topic
  * @param {view.Panel} panel
  */
-function follow(topic, panel) {
+async function follow(topic, panel) {
+  let isLive = false;
+
   /** @param {import("kleeblatt").Event} event */
   function showMessage({args, details}) {
     panel.addMessage(details.publisher_authid, args[0], details.timestamp);
   }
 
   /** @param {import("kleeblatt").Gap} gap */
-  function showGap({complete}) {
-    if (!complete) panel.addNotice("Some messages may be missing here.");
+  async function reload({complete}) {
+    if (complete) return;
+    if (!isLive) return panel.addNotice("The history is incomplete.");
+
+    isLive = false;
+    await subscription.unsubscribe();
+    panel.clearMessages();
+    await follow(topic, panel);
   }
 
-  return session.subscribe(topic, showMessage, {last: 50, keep: true, ongap: showGap});
+  const options = {last: 50, keep: true, ongap: reload};
+  const subscription = await session.subscribe(topic, showMessage, options);
+  isLive = true;
 }
 
 /** @param {string} topic @param {string} text */

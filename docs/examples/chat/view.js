@@ -152,6 +152,10 @@ export class Panel {
     if (this.element.hidden && !timestamp) unread.textContent = Number(unread.textContent) + 1;
   }
 
+  clearMessages() {
+    $(".messages", this.element).replaceChildren();
+  }
+
   /** @param {string} text */
   addNotice(text) {
     this.#append(Object.assign(copy("notice"), {textContent: text}));
