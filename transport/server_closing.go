@@ -10,7 +10,7 @@ import "time"
 const (
 	// replyPatience applies to a client whose output has been sent.
 	replyPatience = 300 * time.Millisecond
-	// outputPatience applies while output is waiting.
+	// outputPatience applies while output may be unread.
 	outputPatience = 600 * time.Millisecond
 	// readerPatience applies once a client has shown that it reads, because a slow reader's TCP
 	// window opens in large steps.
@@ -30,6 +30,9 @@ type clientProgress struct {
 	waitingBytes              int64 // output that has not been sent
 	ackedBytes, receivedBytes uint64
 	streamProgressAt          int64
+	// The client has been sent much, and has not replied to GOODBYE, so its own kernel may hold a
+	// backlog.
+	mayBeBehind bool
 }
 
 type watchedClient struct {
@@ -78,6 +81,7 @@ func (w *ClosingWatch) observeLoop(l *loop, now int64) {
 			status, _ := l.queryTCPStatus(c)
 			p := progressOf(status)
 			p.waitingBytes += int64(c.queuedBytes)
+			p.mayBeBehind = c.state == stateOpen && !c.hasFlag(flagPaused) && p.ackedBytes >= readProgressStepBytes
 			if s := c.stream(); s != nil {
 				p.streamProgressAt = s.lastProgressAt.Load()
 			}
@@ -113,11 +117,12 @@ func (c *watchedClient) patience(isReading bool) time.Duration {
 	hasRead := c.first.waitingBytes-c.last.waitingBytes >= readProgressStepBytes ||
 		c.last.ackedBytes >= c.first.ackedBytes+maxKernelUnsentBytes
 	hasResponded := c.last.receivedBytes != c.first.receivedBytes
+	hadBacklog := c.first.waitingBytes >= readProgressStepBytes || c.last.mayBeBehind
 
 	switch {
-	case isReading || hasRead || (hasResponded && c.first.waitingBytes >= readProgressStepBytes):
+	case isReading || hasRead || (hasResponded && hadBacklog):
 		return readerPatience
-	case c.last.waitingBytes > 0:
+	case c.last.waitingBytes > 0 || hadBacklog:
 		return outputPatience
 	}
 	return replyPatience
