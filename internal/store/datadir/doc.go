@@ -5,10 +5,11 @@
 //	peers  the gossip addresses of the other nodes, used to rejoin the cluster
 //	members the names that belong to those addresses, and the nodes that an operator has forgotten
 //	roll   the nodes of the cluster, and whether each may still serve sessions
+//	kept   the kept topics and patterns of a node without peers
 //	jwks-* the last keys fetched from each URL of a token issuer, see keysets.go
 //	lock   an empty file that the running process locks with flock
 //
-// All but the last are text files that start with a versioned header, and are replaced atomically.
+// All but the last start with a versioned header, and are replaced atomically.
 // Their formats are released: later versions must be able to read them.
 //
 // Package boltstore owns the files whose names begin with store.db.

@@ -54,12 +54,16 @@ func (d *Dir) SaveRoll(roll []byte) error {
 
 // readBody returns what follows the header of a file, or nil if the file does not exist.
 func (d *Dir) readBody(file, header string) ([]byte, error) {
+	return d.readBodyUpTo(file, header, maxMembersFileBytes)
+}
+
+func (d *Dir) readBodyUpTo(file, header string, limit int64) ([]byte, error) {
 	if d.path == "" {
 		return nil, nil
 	}
 
 	path := filepath.Join(d.path, file)
-	b, err := readFile(path, maxMembersFileBytes)
+	b, err := readFile(path, limit)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

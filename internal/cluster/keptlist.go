@@ -1,0 +1,36 @@
+package cluster
+
+import "kleeblatt/internal/store/eventstore"
+
+// KeptTopicsToSave returns the kept subscriptions that the node's next run has to know. It returns
+// nil if there are none, or if that run can learn them from a peer.
+func KeptTopicsToSave(c *Cluster) *eventstore.Topics {
+	if HasPeers(c) {
+		return nil
+	}
+	return eventstore.KeptTopics(c.roster)
+}
+
+// LoadKeptList keeps the subscriptions in a result of eventstore.EncodeKeptList. It must be called
+// before the loop's first iteration.
+func LoadKeptList(c *Cluster, list []byte) error {
+	subscriptions, err := eventstore.DecodeKeptList(list)
+	if err != nil {
+		return err
+	}
+
+	limit := c.realms.Tables.Limit()
+	for i, s := range subscriptions {
+		// The limit may have been lowered, and returning clients need memory too.
+		if limit > 0 && c.realms.Tables.Used() >= limit/2 {
+			c.log.Warn("the saved kept topics exceed half of limits.tables_total, so some are buffered only when "+
+				"their subscribers have returned: raise that limit", "skipped", len(subscriptions)-i)
+			break
+		}
+
+		if c.realms.Find([]byte(s.Realm)) != nil {
+			eventstore.KeepListed(c.roster, c.Now(), s)
+		}
+	}
+	return nil
+}
