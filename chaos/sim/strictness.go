@@ -22,10 +22,19 @@ type strictnessCounters struct {
 	PastsJoined, FollowedEvents, FollowedEventsRequired uint64
 	FollowersResumed                                    uint64
 	ReadsDuringMoves                                    uint64
+
+	// These count the restarts of a node without peers by their list of kept topics, and the events
+	// that a page was owed from before its return.
+	LoneSavedLists, LoneStaleLists, LoneEventsBuffered uint64
 }
 
 func (c *strictnessCounters) summary(out io.Writer) {
 	percent := func(part, all uint64) float64 { return 100 * float64(part) / float64(max(all, 1)) }
+	if c.LoneSavedLists > 0 {
+		fmt.Fprintf(out,
+			"nodes without peers: %d restarts with the saved list, %d with a stale one, %d events replayed\n",
+			c.LoneSavedLists, c.LoneStaleLists, c.LoneEventsBuffered)
+	}
 	if c.OneFaultRuns > 0 {
 		fmt.Fprintf(out, "one fault at a time (%d runs): %.1f %% of %d deliveries during faults had to arrive\n",
 			c.OneFaultRuns, percent(c.TableDeliveriesRequired, c.TableDeliveries), c.TableDeliveries)
