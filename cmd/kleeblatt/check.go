@@ -76,6 +76,14 @@ func runCheck(_ context.Context, args []string, io stdio) error {
 		return errAlreadyReported
 	}
 
+	warning, err := node.CheckStore(&cfg)
+	if warning != "" {
+		io.printErr("warning: %s", warning)
+	}
+	if err != nil {
+		return err
+	}
+
 	if *show {
 		fmt.Fprint(io.stdout, settings)
 	}

@@ -33,7 +33,8 @@ type Directory struct {
 	sessionIDCollisions uint64
 	sessionSweep        sessionSweep
 
-	stepLimit int // see DirectoryConfig
+	stepLimit           int                           // see DirectoryConfig
+	onRetainedTestament func(RetainedTestament, bool) // see DirectoryConfig
 
 	unusableElementCount uint64
 	metaEventQueue       metaEventQueue
@@ -53,6 +54,9 @@ type DirectoryConfig struct {
 	// ResumeGrace is how long a user without a session still counts as online.
 	ResumeGrace time.Duration
 	StepLimit   int // unless 0, replaces maxSweepBatch
+	// OnRetainedTestament, if set, is called when a retained testament of any node is added or
+	// removed. It must not call the Directory.
+	OnRetainedTestament func(t RetainedTestament, isPending bool)
 }
 
 // realmSessions holds the directory's sessions of one realm.
@@ -138,6 +142,7 @@ func NewDirectory(c DirectoryConfig) *Directory {
 		localOnly:             c.DisableReplication,
 		resumeGraceNanos:      int64(c.ResumeGrace),
 		sessionByProposalID:   map[uint64]sessionKey{},
+		onRetainedTestament:   c.OnRetainedTestament,
 		retainTestamentCounts: map[sessionTopic]int{},
 	}
 	d.stepLimit = c.StepLimit

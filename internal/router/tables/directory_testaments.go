@@ -82,6 +82,7 @@ func (d *Directory) addTestament(node route.NodeSlot, element string, e *wire.El
 		d.retainTestamentCounts[x.retainKey]++
 	}
 	n.testaments[id] = x
+	d.reportTestament(node, id, true)
 	return nil
 }
 
@@ -94,6 +95,8 @@ func (d *Directory) removeTestament(node route.NodeSlot, element string, e *wire
 }
 
 func (d *Directory) forgetTestament(node route.NodeSlot, id uint64) {
+	d.reportTestament(node, id, false)
+
 	l := d.sessionsByNode[node].testaments
 	if k := l[id].retainKey; d.retainTestamentCounts[k] > 1 {
 		d.retainTestamentCounts[k]--

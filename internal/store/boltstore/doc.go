@@ -22,7 +22,7 @@
 // records, so its results are used only at an operator's explicit request.
 //
 // A damaged file is never repaired. Replace writes a new one, and preserves the old one under
-// another name.
+// another name. A file that Load cannot read may be intact, so it is left alone (unreadable.go).
 //
 // # Full volumes
 //

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
-	"os"
 
 	"kleeblatt/internal/base/boltfile"
 	"kleeblatt/internal/store/durable"
@@ -13,19 +12,16 @@ import (
 
 // Read reads and checks a file. It first calls the function accept with the cluster identity from
 // the file's header. Unless accept returns an error, Read then calls the function each for every
-// intact record. The error wraps eventstore.ErrStorageDamaged if the file is damaged.
+// intact record. The error wraps eventstore.ErrStorageDamaged if the file is damaged, and
+// eventstore.ErrStorageUnreadable if that is unknown because reading has failed.
 func Read(path string, accept func(cluster string) error, each func(durable.Record)) error {
-	f, err := os.Open(path)
+	f, size, err := openForReading(path)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-	return readStoreFile(f, info.Size(), accept, each)
+	return readStoreFile(f, size, accept, each)
 }
 
 func newReader(file io.ReaderAt, size int64) *boltfile.Reader {
@@ -33,7 +29,12 @@ func newReader(file io.ReaderAt, size int64) *boltfile.Reader {
 }
 
 func readStoreFile(file io.ReaderAt, size int64, accept func(string) error, each func(durable.Record)) error {
-	return readRecords(newReader(file, size), accept, each)
+	watched := &watchedReader{file: file}
+	err := readRecords(newReader(watched, size), accept, each)
+	if watched.err != nil {
+		return unreadable(watched.err)
+	}
+	return err
 }
 
 func readRecords(r *boltfile.Reader, accept func(string) error, each func(durable.Record)) error {

@@ -121,7 +121,22 @@ func TopicBoundsKey(realm, topic string) string { return Key(KindClock, realm, t
 // IsTopicBounds reports whether a key is from TopicBoundsKey.
 func IsTopicBounds(key string) bool {
 	kind, realm, _ := ParseKey(key)
-	return kind == KindClock && realm != ""
+	return kind == KindClock && realm != "" && !IsTestament(key)
+}
+
+const testamentIDPrefix = " testament "
+
+// TestamentKey returns the key of a retained testament that has not been published. Its value is
+// encoded by tables.AppendHandoffItem. Releases 0.4 to 0.9 take the record for malformed bounds and
+// delete it, so it cannot become outdated during a downgrade.
+func TestamentKey(realm string, publication uint64) string {
+	return Key(KindClock, realm, testamentIDPrefix+EncodeUint64(publication))
+}
+
+// IsTestament reports whether a key is from TestamentKey.
+func IsTestament(key string) bool {
+	kind, _, id := ParseKey(key)
+	return kind == KindClock && strings.HasPrefix(id, testamentIDPrefix)
 }
 
 // TopicBoundsValue returns the value for TopicBoundsKey: the length of the topic in 8 bytes, the
@@ -145,7 +160,7 @@ func ParseTopicBounds(value string) (topic, bounds string) {
 func IsUrgent(r Record) bool {
 	kind, _, _ := ParseKey(r.Key)
 	if kind != KindRetained {
-		return kind == KindClock || kind == KindRevocation
+		return (kind == KindClock && !IsTestament(r.Key)) || kind == KindRevocation
 	}
 
 	var f wire.Frame

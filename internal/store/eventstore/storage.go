@@ -16,7 +16,8 @@ type StoredRecord struct {
 // loop calls them. Calls do not overlap.
 type Storage interface {
 	// Load calls each for every intact record, in the order of the keys. It is the first call.
-	// After an error, some or all records are missing, and the next write must be Replace.
+	// After an error, some or all records are missing, and the next write must be Replace. After
+	// ErrStorageUnreadable, all writes fail.
 	Load(each func(StoredRecord)) error
 	// Commit applies changes, which are sorted by key, atomically and durably. If space is short,
 	// it may apply them in several steps, deletions first, and fail after some. After an error it
@@ -33,6 +34,10 @@ type Storage interface {
 // ErrStorageDamaged means that a Storage accepts only Replace.
 var ErrStorageDamaged = errors.New("the store is damaged")
 
+// ErrStorageUnreadable means that reading has failed for a reason that says nothing about the
+// content, such as a missing permission. That content must not be replaced.
+var ErrStorageUnreadable = errors.New("the store cannot be read")
+
 // PartialCommitError is the error of a Storage.Commit that has applied all of its deletions, but
 // not all other changes.
 type PartialCommitError struct{ Cause error }
@@ -43,7 +48,7 @@ func (e PartialCommitError) Unwrap() error { return e.Cause }
 // MemoryStorage is a Storage for simulations. It outlives the node that uses it, so a crash loses
 // exactly the uncommitted changes. The zero value is empty.
 type MemoryStorage struct {
-	// Err, while it is set, makes every write fail.
+	// Err, while it is set, makes every write fail. ErrStorageUnreadable also fails Load.
 	Err error
 	// Damaged makes Load and Commit fail until the next Replace. Load still returns the records.
 	Damaged bool
@@ -82,6 +87,10 @@ func (m *MemoryStorage) Records() []StoredRecord {
 
 // Load implements Storage.
 func (m *MemoryStorage) Load(each func(StoredRecord)) error {
+	if errors.Is(m.Err, ErrStorageUnreadable) {
+		return m.Err
+	}
+
 	for _, r := range m.Records() {
 		each(r)
 	}
