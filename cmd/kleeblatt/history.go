@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -18,9 +19,12 @@ import (
 
 var historyCommand = &command{
 	name:         "history",
-	argsSynopsis: "[--admin NODE] [--realm REALM] get TOPIC | clear TOPIC",
-	summary:      "show or delete the event history of a topic",
+	argsSynopsis: "[--admin NODE] [--realm REALM] list [PREFIX] | get TOPIC | clear TOPIC",
+	summary:      "list, show or delete the event histories of topics",
 	help: `
+list prints the topics that have stored events on any node, sorted by name, as text unless -o is given. If the list
+may be incomplete, the exit status is 1.
+
 get prints the stored events, oldest first, one line of JSON each. If a node that may have further events is absent, it
 prints the others, and the exit status is 1.
 
@@ -36,6 +40,7 @@ func runHistory(ctx context.Context, args []string, io stdio) error {
 	var node adminAPIFlags
 	node.addFlags(fs, "")
 	realm := fs.String("realm", "realm1", "`REALM` of the topic")
+	prefix := fs.String("prefix", "", "list the topics that begin with `PREFIX`")
 	asJSON := jsonFlag(true)
 	asJSON.addFlag(fs)
 
@@ -43,9 +48,18 @@ func runHistory(ctx context.Context, args []string, io stdio) error {
 	switch {
 	case err != nil:
 		return err
+	case len(args) > 0 && args[0] == "list":
+		if len(args) > 2 || (len(args) == 2 && *prefix != "") {
+			return usageErrorf("specify at most one PREFIX")
+		}
+
+		hasFormat := false
+		fs.Visit(func(f *flag.Flag) { hasFormat = hasFormat || f.Name == "o" })
+		query := url.Values{"realm": {*realm}, "prefix": {*prefix + strings.Join(args[1:], "")}}
+		return listHistoryTopics(ctx, &node, io, query, hasFormat && bool(asJSON))
 	case len(args) == 0 || (args[0] != "get" && args[0] != "clear"):
-		return usageErrorf("specify get or clear")
-	case len(args) != 2 || args[1] == "":
+		return usageErrorf("specify list, get or clear")
+	case len(args) != 2 || args[1] == "" || *prefix != "":
 		return usageErrorf("specify one TOPIC")
 	}
 
@@ -58,8 +72,8 @@ func runHistory(ctx context.Context, args []string, io stdio) error {
 	if err != nil {
 		return err
 	}
-	h, err := n.fetchHistory(ctx, query)
-	if err != nil {
+	var h admin.History
+	if err := n.fetchLargeJSON(ctx, http.MethodPost, "/history/get", query, &h); err != nil {
 		return err
 	}
 
@@ -88,22 +102,22 @@ func runHistory(ctx context.Context, args []string, io stdio) error {
 		escapeNonGraphic(strings.Join(h.AbsentNodes, ", ")))
 }
 
-// fetchHistory fetches a topic's event history from the admin API. It does not use the request
+// fetchLargeJSON decodes a response of the admin API. It does not use the request
 // method, because the response can exceed that method's limit, maxResponseBytes.
-func (c *adminClient) fetchHistory(ctx context.Context, query url.Values) (h admin.History, err error) {
+func (c *adminClient) fetchLargeJSON(ctx context.Context, method, path string, query url.Values, result any) error {
 	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 
-	response, err := c.send(ctx, http.MethodPost, "/history/get", query, nil)
+	response, err := c.send(ctx, method, path, query, nil)
 	if err != nil {
-		return h, err
+		return err
 	}
 	defer response.Body.Close()
 
-	if err := json.NewDecoder(response.Body).Decode(&h); err != nil {
-		return h, fmt.Errorf("cannot read the node's response: %w", err)
+	if err := json.NewDecoder(response.Body).Decode(result); err != nil {
+		return fmt.Errorf("cannot read the node's response: %w", err)
 	}
-	return h, nil
+	return nil
 }
 
 func printHistory(io stdio, events []admin.HistoryEvent, asJSON bool) error {

@@ -48,7 +48,7 @@ func TestHistoryCommand(t *testing.T) {
 	if out := does(t, "history", "get", "com.room.1", "-o", "text"); !strings.HasSuffix(out, `[2,"\u009b2J"]`+"\n") {
 		t.Errorf("get prints %q", out)
 	}
-	declines(t, "get or clear", "history", "list")
+	declines(t, "get or clear", "history", "show")
 	declines(t, "one TOPIC", "history", "clear")
 	declines(t, "one TOPIC", "history", "clear", "com.room.1", "com.room.2")
 	declines(t, "invalid URI", "history", "clear", "com.room.")
@@ -72,6 +72,12 @@ func TestHistoryCommand(t *testing.T) {
 	}
 	tenant.Close()
 	expect("--realm tenant.a get com.room.1", strings.Repeat("7", events), "")
+	if out := does(t, "history", "--realm", "tenant.a", "list"); out != "com.room.1\n" {
+		t.Errorf("list prints %q, want the one topic of tenant.a", out)
+	}
+	if _, out, _ := ask(t.Context(), "history", "--realm", "tenant.b", "list"); out != "" {
+		t.Errorf("list prints %q for a realm without events", out)
+	}
 	expect("--realm tenant.b get com.room.1", "", "is empty")
 	does(t, "history", "--realm", "tenant.a", "clear", "com.room.1")
 	expect("--realm tenant.a get com.room.1", "", "is empty")

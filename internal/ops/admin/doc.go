@@ -12,6 +12,7 @@
 //	/debug/pprof/   Go's profiles, only with full access (profile.go)
 //
 //	for operators: /sessions, /explain, and POST /reload, /drain, /forget and /end (actions.go)
+//	lists of names: /topics and /procedures (uris.go), /history (history_list.go)
 //	stored events: /retained (retained.go), POST /history/get and /history/clear (history.go), POST /backup and /restore (backup.go)
 //
 //	GET ──► Host check ──► handler ──► Source (the node) ──► bytes

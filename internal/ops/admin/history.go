@@ -53,6 +53,9 @@ type HistoryEvent struct {
 // addHistoryRoutes adds the routes for histories. /history/get is a POST, so that a read-only token
 // cannot read payloads.
 func (h *handler) addHistoryRoutes(mux *http.ServeMux) {
+	if lister, ok := h.histories.(HistoryLister); ok {
+		mux.HandleFunc("GET /history", h.requireToken(serveHistoryTopics(lister)))
+	}
 	mux.HandleFunc("POST /history/get", h.requireToken(h.getHistory))
 	mux.HandleFunc("POST /history/clear", h.requireToken(func(w http.ResponseWriter, r *http.Request) {
 		h.runAction(w, r, h.clearHistory)

@@ -17,6 +17,7 @@ import (
 type statusPageData struct {
 	Node          string         `json:"node"`
 	Version       string         `json:"version"`
+	Uptime        string         `json:"uptime"`
 	AcceptsTokens bool           `json:"token"`   // the port accepts admin tokens
 	Guarded       bool           `json:"-"`       // the page must ask for a token before it can show anything
 	HasZones      bool           `json:"-"`       // some node has a zone
@@ -124,7 +125,7 @@ func newStatusPageData(h *handler, check *ClusterCheck, meter *linkRateMeter) st
 				UnlinkedPeers: []string{},
 			},
 		},
-		Plugins: pagePlugins(c.Plugins), HasZones: s.hasZones(),
+		Plugins: pagePlugins(c.Plugins), HasZones: s.hasZones(), Uptime: s.formatUptime(),
 	}
 
 	switch {

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"text/tabwriter"
 	"time"
+
+	"kleeblatt/internal/ops/alarm"
 )
 
 // Print writes the node's state, its alarms and a table of its peers as text.
@@ -21,7 +23,11 @@ func (s *Status) Print(out io.Writer) error {
 	if s.Sessions != 1 {
 		sessions = fmt.Sprintf("%d sessions", s.Sessions)
 	}
-	fmt.Fprintf(out, "node %s: %s, %s, digest %s\n\n", s.Node, ready, sessions, s.Digest)
+	fmt.Fprintf(out, "node %s: %s, %s, digest %s\n", s.Node, ready, sessions, s.Digest)
+	if s.Release != "" {
+		fmt.Fprintf(out, "release %s, uptime %s\n", s.Release, s.formatUptime())
+	}
+	fmt.Fprintln(out)
 
 	if s.Summary != "" { // nodes of version 0.1 send no summary
 		fmt.Fprintf(out, "%s\n\n", s.Summary)
@@ -77,6 +83,10 @@ func (s *Status) Print(out io.Writer) error {
 		}
 	}
 	return w.Flush()
+}
+
+func (s *Status) formatUptime() string {
+	return alarm.FormatDuration(time.Duration(s.UptimeSeconds) * time.Second)
 }
 
 func (s *Status) describePostgres() string {

@@ -220,6 +220,9 @@ func (h *handler) newMux() *http.ServeMux {
 	if h.traffic != nil {
 		h.addTrafficRoutes(mux)
 	}
+	if lister, ok := h.clusterAdmin.(URILister); ok {
+		h.addURIRoutes(mux, lister)
+	}
 	if h.tail != nil {
 		mux.HandleFunc("GET /tail", h.requireToken(h.serveTail))
 	}

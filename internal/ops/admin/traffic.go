@@ -66,15 +66,12 @@ func (h *handler) sampleTraffic(w http.ResponseWriter, q TrafficQuery) (_ Traffi
 }
 
 func parseTrafficQuery(v url.Values) (q TrafficQuery, err error) {
-	q.Limit = DefaultTrafficRows
 	q.Realm = v.Get("realm")
-
-	if text := v.Get("limit"); text != "" {
-		q.Limit, err = strconv.Atoi(text)
-		if err != nil || q.Limit < 1 || q.Limit > MaxTrafficRows {
-			return q, fmt.Errorf("limit is %q, but must be a number from 1 to %d", text, MaxTrafficRows)
-		}
+	q.Limit, err = parseLimit(v, DefaultTrafficRows, MaxTrafficRows)
+	if err != nil {
+		return q, err
 	}
+
 	if text := v.Get("session"); text != "" {
 		q.Session, err = strconv.ParseUint(text, 10, 64)
 		if err != nil || q.Session == 0 {
@@ -82,4 +79,17 @@ func parseTrafficQuery(v url.Values) (q TrafficQuery, err error) {
 		}
 	}
 	return q, nil
+}
+
+func parseLimit(v url.Values, defaultLimit, maxLimit int) (int, error) {
+	text := v.Get("limit")
+	if text == "" {
+		return defaultLimit, nil
+	}
+
+	limit, err := strconv.Atoi(text)
+	if err != nil || limit < 1 || limit > maxLimit {
+		return 0, fmt.Errorf("limit is %q, but must be a number from 1 to %d", text, maxLimit)
+	}
+	return limit, nil
 }

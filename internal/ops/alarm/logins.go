@@ -36,3 +36,15 @@ func detectFailingLogins(f, _ *Facts, found func(condition)) {
 			l.FailedAddresses, l.Succeeded, l.Cause)})
 	}
 }
+
+// RecordLockouts adds the configured users who cannot log in to the facts.
+func RecordLockouts(f *Facts, authIDs []string) { f.lockedOutUsers = authIDs }
+
+func detectLockedOutUsers(f, _ *Facts, found func(condition)) {
+	for _, authID := range f.lockedOutUsers {
+		found(condition{
+			subject: authID,
+			text:    fmt.Sprintf("the logins of user %.200q keep failing, and that user has no session", authID),
+		})
+	}
+}

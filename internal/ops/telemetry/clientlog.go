@@ -34,6 +34,7 @@ type ClientLog struct {
 	Sampler *logsample.Sampler // limits the number of similar lines; if nil, every line is written
 
 	LoginFailures *LoginFailures // also gets the failed logins, unless it is nil
+	Lockouts      *Lockouts      // likewise
 }
 
 // LogSessionEnd logs why a session has ended or a login has failed. The now parameter is the
@@ -47,6 +48,7 @@ func (l ClientLog) LogSessionEnd(e *worker.End, c *Client, now int64) {
 		describe = describeLoginFailure
 		l.LoginFailures.record(c.IP(), e)
 	}
+	l.Lockouts.recordEnd(e, c, now)
 
 	level, message, reason := describe(e)
 	ctx := context.Background()

@@ -35,6 +35,7 @@ type Node interface {
 // the timeline of metrics and events for the status page.
 type Monitor struct {
 	LoginFailures LoginFailures
+	Lockouts      Lockouts
 
 	log                *slog.Logger
 	peersChangedSignal chan struct{}
@@ -128,6 +129,7 @@ func (m *Monitor) sampleTimeline(s *Sample) {
 // checkAlarms evaluates the alarms, and logs those that begin or end.
 func (m *Monitor) checkAlarms(s *Sample) {
 	f := m.LoginFailures.Summarize(s.At, s.successfulLogins()).AddTo(s.Facts())
+	alarm.RecordLockouts(&f, m.Lockouts.check(s.At))
 	f.HasLostAddress = m.ownAddress.check(s.At, s.Advertised, net.InterfaceAddrs)
 	if limit := MemoryLimit(); limit > 0 {
 		f.Memory = memoryInUse()

@@ -2,6 +2,7 @@ package metaapi
 
 import (
 	"encoding/json"
+	"errors"
 	"time"
 
 	"kleeblatt/internal/base/machine"
@@ -124,4 +125,6 @@ func (s *Service) missingPeerReason(node string, err error) string {
 }
 
 // isTooOld reports whether a peer's version explains why a request has failed.
-func isTooOld(p peer.Info, err error) bool { return p.Outdated && peer.IsRejection(err) }
+func isTooOld(p peer.Info, err error) bool {
+	return errors.Is(err, wire.ErrUnknownRequest) || (p.Outdated && peer.IsRejection(err))
+}

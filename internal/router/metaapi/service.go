@@ -29,6 +29,8 @@ type Cluster interface {
 	ReadHistory(realm string, h *route.HistoryConfig, done func(events []*broker.HistoryEvent, complete bool))
 	ReadTopicHistory(realm, topic, user string, done func(pertopic.Result))
 	ClearTopicHistory(realm, topic, user string, done func(error))
+	ScanTopicHistories(realm string, position, count int, visit func(topic string)) (next int)
+	TopicHistoryCoverage(realm string) (isComplete bool, absent []string)
 	Forget(name string) bool
 	HasFailedHandover(name string) bool
 	GatherSettings(done func(checksums map[string]map[string]uint64))
@@ -116,6 +118,7 @@ func (s *Service) Handlers() map[wire.RequestKind]PeerRequestHandler {
 		wire.RequestSessionDetail:      jsonHandler(s.serveSessionDetail),
 		wire.RequestExplainDelivery:    jsonHandler(s.serveDeliveryDiagnosis),
 		wire.RequestCalleeStates:       jsonHandler(s.serveCalleeStates),
+		wire.RequestHistoryTopics:      jsonHandler(s.serveHistoryTopics),
 		wire.RequestReload:             jsonHandler(s.serveReload),
 		wire.RequestSearchSessions:     s.serveSessionSearch,
 		wire.RequestEndSession:         s.serveEndSession,

@@ -65,6 +65,16 @@ func FindHTTPProcedure(r *Realm, match wamp.Match, uri string) (best *HTTPProced
 	return best
 }
 
+// HTTPProceduresOf returns the entries that apply to a realm.
+func HTTPProceduresOf(r *Realm) (entries []*HTTPProcedure) {
+	for _, p := range r.accessConfig.Load().httpProcedures {
+		if p.Realm == r.Name || wamp.IsRealmTemplate(p.Realm) {
+			entries = append(entries, p)
+		}
+	}
+	return entries
+}
+
 // SetHTTPProcedures sets the entries of a realm. Those of a template may include entries that name
 // one of its realms.
 func SetHTTPProcedures(c *RealmConfig, entries []*HTTPProcedure) { c.httpProcedures = entries }

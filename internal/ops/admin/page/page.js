@@ -7,6 +7,7 @@ import {nodeName, plural, setNodeNames, time} from "./format.js";
 import {renderEvents, renderNodes} from "./nodes.js";
 import {attentionItems, renderItems, renderOverview} from "./overview.js";
 import {maxSpan} from "./plots.js";
+import {refreshQuiet} from "./quiet.js";
 import {linkWith, params, view} from "./route.js";
 import {refreshSessions, renderSessions} from "./sessions.js";
 import {missingNodes, state} from "./state.js";
@@ -126,6 +127,7 @@ async function fetchTraffic() {
       named && realm ? get("/traffic", {limit: rowLimit, realm}) : undefined,
       named && view() === "sessions" ? refreshSessions() : undefined,
       named && view() === "topics" ? refreshTopic() : undefined,
+      named && ["topics", "procedures"].includes(view()) ? refreshQuiet() : undefined,
     ]);
     if (named !== hasToken()) return;
     /** @type {import("./types.js").Summary} */
@@ -212,6 +214,7 @@ subscribe("/live", () => !document.hidden && !locked(), (name, data) => {
     state.status = data;
     setNodeNames(data.nodes.map((/** @type {{name: string}} */ n) => n.name));
     setText(byId("name"), data.node);
+    setText(byId("release"), `release ${data.version}, uptime ${data.uptime.replaceAll(" ", "\u00a0")}`);
   }
   lastEvent = Date.now();
   streamError = "";

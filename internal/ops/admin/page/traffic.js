@@ -1,6 +1,7 @@
 // The views of procedures, topics and realms.
 import {element, syncChildren} from "./dom.js";
 import {bytes, count, duration, failureShare, nodeName, percent, plural, sessionName, time} from "./format.js";
+import {quietNote, quietRows} from "./quiet.js";
 import {link, params, replace} from "./route.js";
 import {state} from "./state.js";
 import {Table} from "./table.js";
@@ -9,7 +10,7 @@ import {selectedTopic} from "./topic.js";
 /**
  * @typedef {import("./types.js").Traffic} Traffic
  * @typedef {import("./detail.js").Detail} Detail
- * @typedef {{realm: string, uri: string}} Named
+ * @typedef {{realm: string, uri: string, match?: string}} Named
  */
 
 /**
@@ -52,18 +53,21 @@ export function windowNote(traffic) {
   return `Rates are averages over the last ${[...range].join("–")}\u00a0s.`;
 }
 
-/** @param {{errors_per_s: number}} row */
+/** @param {Named} row */
+const uriText = (row) => row.match && row.match !== "exact" ? `${row.uri} (${row.match})` : row.uri;
+
+/** @param {{errors_per_s?: number}} row */
 const errorTone = (row) => row.errors_per_s ? "critical" : "";
 
-/** @type {Table<import("./types.js").Procedure>} */
+/** @type {Table<Named & Partial<import("./types.js").Procedure>>} */
 const procedures = new Table("procedures", {
   key: (p) => uriKey(p), sort: "-calls", filter: "Filter by URI or realm", selectable: true, estimated: (p) => p.estimated,
   columns: [
-    {key: "uri", title: "Procedure", value: (p) => p.uri},
+    {key: "uri", title: "Procedure", value: (p) => p.uri, text: uriText},
     {key: "realm", title: "Realm", value: (p) => p.realm, width: 7, class: "minor"},
     {key: "calls", title: "Calls/s", value: (p) => p.calls_per_s, format: count},
     {key: "errors", title: "Failed/s", value: (p) => p.errors_per_s, format: count, tone: (row) => errorTone(row), class: "medium", width: 5.8},
-    {key: "share", title: "Failed", value: (p) => failureShare(p), format: percent, tone: (row) => errorTone(row), width: 5},
+    {key: "share", title: "Failed", value: ({calls_per_s = 0, errors_per_s}) => errors_per_s && failureShare({calls_per_s, errors_per_s}), format: percent, tone: (row) => errorTone(row), width: 5},
     {key: "timeouts", title: "Timeouts/s", value: (p) => p.timeouts_per_s, format: count, class: "minor", width: 6.6},
     {key: "p50", title: "p50", value: (p) => p.p50_ms || undefined, format: duration, class: "medium", width: 6},
     {key: "p99", title: "p99", value: (p) => p.p99_ms || undefined, format: duration, width: 6, tone: (p) => findingsOf(uriKey(p), "slow_procedure").length ? "warning" : ""},
@@ -72,11 +76,11 @@ const procedures = new Table("procedures", {
   ],
 });
 
-/** @type {Table<import("./types.js").Topic>} */
+/** @type {Table<Named & Partial<import("./types.js").Topic>>} */
 const topics = new Table("topics", {
   key: (t) => uriKey(t), sort: "-publications", filter: "Filter by URI or realm", selectable: true, estimated: (t) => t.estimated,
   columns: [
-    {key: "uri", title: "Topic", value: (t) => t.uri},
+    {key: "uri", title: "Topic", value: (t) => t.uri, text: uriText},
     {key: "realm", title: "Realm", value: (t) => t.realm, width: 9, class: "medium"},
     {key: "publications", title: "Published/s", value: (t) => t.publications_per_s, format: count, width: 8},
     {key: "deliveries", title: "Delivered/s", value: (t) => t.deliveries_per_s, format: count, width: 8},
@@ -104,7 +108,9 @@ const updateTopicRealms = addRealmSelector(topics.toolbar);
 /** @param {Traffic} traffic */
 export function renderProcedures(traffic) {
   updateProcedureRealms();
-  procedures.update(traffic.procedures, "The top procedures by calls, failures and latency. " + windowNote(traffic));
+  const quiet = quietRows(traffic.procedures).map((p) => ({...p, callees: p.receivers || undefined}));
+  const note = "The top procedures by calls, failures and latency, and the quiet ones. ";
+  procedures.update([...traffic.procedures, ...quiet], note + quietNote() + windowNote(traffic));
   return uriDetail(traffic.procedures, ["failing_procedure", "slow_procedure"], (p) => [
     {title: "Errors", rows: p.errors.map((e) => [e.uri || "other errors", (p.estimated ? "~" : "") + count(e.per_s) + "/s"])},
     ...p.latest_error ? [{title: "Latest error", rows: errorRows(p.latest_error)}] : [],
@@ -128,7 +134,9 @@ function calleeRow(c) {
 /** @param {Traffic} traffic */
 export function renderTopics(traffic) {
   updateTopicRealms();
-  topics.update(traffic.topics, "The busiest topics. " + windowNote(traffic));
+  const quiet = quietRows(traffic.topics).map((t) => ({...t, subscribers: t.receivers}));
+  const note = "The busiest topics, and the quiet ones with a subscription or a retained event. ";
+  topics.update([...traffic.topics, ...quiet], note + quietNote() + windowNote(traffic));
   const detail = uriDetail(traffic.topics, ["hot_topic"], (t) => [
     {title: "Last publisher", rows: (t.last_publisher ? [t.last_publisher] : []).map((p) =>
       [p.authid || "session " + p.id, "on " + nodeName(p.node), link("sessions", {select: p.id})])},

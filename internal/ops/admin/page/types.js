@@ -5,7 +5,7 @@
  * @typedef {{name: string, state: string, label: string, lasts: string, sessions: number, apart: string[], link: string,
  *   via: string, rtt_us: number, traffic: number, lost: number, missed: boolean, zone?: string}} Member
  * @typedef {{name: string, evaluated: number, average_us: number, refused: number, dropped: number, changed: number, failed: number}} Plugin
- * @typedef {{node: string, version: string, token: boolean, grade: string, summary: string, about: string, alarms: Alarm[],
+ * @typedef {{node: string, version: string, uptime: string, token: boolean, grade: string, summary: string, about: string, alarms: Alarm[],
  *   nodes: Member[], plugins: Plugin[], obstacles?: {text: string, remedy: string}[]}} Status
  * @typedef {{at: number, events: number, calls: number, failed: number, p99_ms: number, dropped: number, sessions: number, memory: number}} Point
  * @typedef {{at: number, kind: string, text: string}} TimelineEvent

@@ -84,6 +84,7 @@ func TestPageTrafficInBrowser(t *testing.T) {
 
 	b.eval(`location.hash = "#topics"`)
 	shows("#topics-table tbody", `com.news\u{202e}`+markup)
+	shows("#topics-table tbody", "com.quiet"+markup)
 	b.eval(`location.hash = "#realms"`)
 	shows("#realms-table tbody", "realm1")
 
