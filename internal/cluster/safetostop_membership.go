@@ -28,6 +28,14 @@ func (sc *stopChecker) inspectMembership(view uint64, r *safety.Report) {
 }
 
 func (sc *stopChecker) describeUnreadiness() safety.Finding {
+	if sc.storage.missingDataError() != nil {
+		return safety.Finding{
+			Kind:   safety.NeedsOperator,
+			Text:   "the node is not ready, because it cannot read its store",
+			Remedy: "make the store readable, and restart the node",
+		}
+	}
+
 	cause, _ := sc.topicHistories.Startup.LacksShare()
 	if cause.Text == "" {
 		return pending("the node is not ready")
