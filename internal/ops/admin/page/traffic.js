@@ -63,7 +63,7 @@ const errorTone = (row) => row.errors_per_s ? "critical" : "";
 const procedures = new Table("procedures", {
   key: (p) => uriKey(p), sort: "-calls", filter: "Filter by URI or realm", selectable: true, estimated: (p) => p.estimated,
   columns: [
-    {key: "uri", title: "Procedure", value: (p) => p.uri, text: uriText},
+    {key: "uri", title: "Procedure", value: (p) => p.uri, text: (row) => uriText(row)},
     {key: "realm", title: "Realm", value: (p) => p.realm, width: 7, class: "minor"},
     {key: "calls", title: "Calls/s", value: (p) => p.calls_per_s, format: count},
     {key: "errors", title: "Failed/s", value: (p) => p.errors_per_s, format: count, tone: (row) => errorTone(row), class: "medium", width: 5.8},
@@ -80,7 +80,7 @@ const procedures = new Table("procedures", {
 const topics = new Table("topics", {
   key: (t) => uriKey(t), sort: "-publications", filter: "Filter by URI or realm", selectable: true, estimated: (t) => t.estimated,
   columns: [
-    {key: "uri", title: "Topic", value: (t) => t.uri, text: uriText},
+    {key: "uri", title: "Topic", value: (t) => t.uri, text: (row) => uriText(row)},
     {key: "realm", title: "Realm", value: (t) => t.realm, width: 9, class: "medium"},
     {key: "publications", title: "Published/s", value: (t) => t.publications_per_s, format: count, width: 8},
     {key: "deliveries", title: "Delivered/s", value: (t) => t.deliveries_per_s, format: count, width: 8},

@@ -1,4 +1,4 @@
-package cluster_test
+package metaapi_test
 
 import (
 	"errors"
@@ -7,13 +7,18 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/chaos/simnode"
+	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/router/metaapi"
+	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/transport"
 )
 
 // listRooms lists the topics below room. in small pages.
-func (w *durableWorld) listRooms(node string) (topics []string, isComplete bool) {
-	n := w.node(node)
+func listRooms(w *simtest.World) (topics []string, isComplete bool) {
+	n := w.Nodes[0]
 	lister := metaapi.HistoryAdmin{Realms: n.Realms()}
 	lister.ClusterLoop.RunOnClusterLoop = func(start func(*metaapi.Service, func(int, error))) (int, error) {
 		result := errors.New("no response")
@@ -41,15 +46,27 @@ func (w *durableWorld) listRooms(node string) (topics []string, isComplete bool)
 
 func TestHistoryListCoversTheCluster(t *testing.T) {
 	t.Parallel()
-	w := newDurableWorld(t, "a", "b", "c", "d")
+	w := &simtest.TenantWorld{
+		World:   simtest.NewWorld(t, 2),
+		Clients: map[*simtest.Loop]map[transport.ConnID]*simtest.Tenant{},
+	}
+	w.Configure = func(c *simnode.Config) {
+		c.TopicHistories = route.TopicHistories{
+			{Match: wamp.Prefix, Pattern: "room.", TopicLimits: route.TopicLimits{Events: 3}},
+		}
+	}
+	w.StartCluster(2, "a", "b", "c", "d")
+	w.Advance(5 * time.Second)
+
+	publisher := w.Join(1, "realm1")
 	var want []string
 	for i := range 30 {
 		want = append(want, fmt.Sprintf("room.%02d", i))
-		w.publish("b", "realm1", "", want[i], "x")
+		publisher.Must("[17,", `[16,1,{"acknowledge":true},%q]`, want[i])
 	}
 
 	expect := func(situation string, wantComplete bool) {
-		got, isComplete := w.listRooms("a")
+		got, isComplete := listRooms(w.World)
 		if !slices.Equal(got, want) {
 			t.Errorf("%s, the list is %v, want %v", situation, got, want)
 		}
@@ -59,7 +76,7 @@ func TestHistoryListCoversTheCluster(t *testing.T) {
 	}
 	expect("with all nodes", true)
 
-	w.crash("d")
+	w.SetPartitioned(w.Nodes[3], true)
 	w.Advance(time.Minute)
-	expect("after a crash", false)
+	expect("during a partition", false)
 }
