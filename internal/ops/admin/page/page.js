@@ -214,7 +214,8 @@ subscribe("/live", () => !document.hidden && !locked(), (name, data) => {
     state.status = data;
     setNodeNames(data.nodes.map((/** @type {{name: string}} */ n) => n.name));
     setText(byId("name"), data.node);
-    setText(byId("release"), `release ${data.version}, uptime ${data.uptime.replaceAll(" ", "\u00a0")}`);
+    setText(byId("release"), "Release " + data.version);
+    setText(byId("uptime"), "Uptime " + data.uptime);
   }
   lastEvent = Date.now();
   streamError = "";

@@ -29,7 +29,8 @@ func TestPageQuietURIsInBrowser(t *testing.T) {
 
 	b.open("http://" + c.Nodes[0].Admin + "/#procedures")
 	b.see(1360, 900, "light")
-	b.awaitText("#release", "uptime")
+	b.awaitText("#release", "Release")
+	b.awaitText("#uptime", "Uptime")
 	b.awaitText("#login", "Enter a token")
 	b.login(token)
 	b.awaitText("#procedures-table tbody", "com.export")
