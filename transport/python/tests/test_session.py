@@ -492,7 +492,7 @@ async def test_response_that_no_node_accepts_fails_only_its_call(url, uri, raise
 
 async def test_queued_events_are_limited_in_bytes(url, uri, monkeypatch):
     monkeypatch.setattr("kleeblatt._listener.MAX_QUEUED_BYTES", 2500)
-    async with kleeblatt.connect(url) as session:
+    async with kleeblatt.connect(url, backpressure=False) as session:
         events = await session.subscribe(uri)
         for _ in range(10):
             await session.publish(uri, bytes(1000), exclude_me=False)

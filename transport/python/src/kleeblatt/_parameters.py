@@ -48,6 +48,8 @@ class ConnectOptions(TypedDict, total=False):
     """When the node shuts down gracefully, continue with the next URL, instead of the earliest usable one."""
     shard_by_session: bool
     """Make the session id the default `shard`, so that keys move to other callees with every reconnect."""
+    backpressure: bool
+    """Stop reading while a slow handler has a full queue, instead of ending its subscription. Default: True."""
 
 
 class PublishOptions(TypedDict, total=False):
@@ -135,6 +137,7 @@ def connect_settings(urls: Any, given: ConnectOptions) -> Settings:
         compression=_checks.flag("compression", given.get("compression", False)),
         proxies=choose_proxies(given.get("proxy"), checked_urls),
         rotate_urls=_checks.flag("rotate_urls", given.get("rotate_urls", False)),
+        backpressure=_checks.flag("backpressure", given.get("backpressure", True)),
         shard_by_session=_checks.flag("shard_by_session", given.get("shard_by_session", False)),
     )
 

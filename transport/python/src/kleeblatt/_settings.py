@@ -64,3 +64,4 @@ class Settings:
     proxies: Mapping[str, Proxy] = field(default_factory=dict)
     rotate_urls: bool = False
     shard_by_session: bool = False
+    backpressure: bool = True

@@ -76,6 +76,7 @@ class WebSocket(asyncio.BufferedProtocol):
         self.drained: asyncio.Future[None] | None = None
         # The bytes that have arrived. The owner resets the count.
         self.received_bytes = 0
+        self.is_paused = False
 
     async def open(
         self,
@@ -114,6 +115,17 @@ class WebSocket(asyncio.BufferedProtocol):
     def resume_writing(self) -> None:
         resolve(self.drained)
         self.drained = None
+
+    def set_paused(self, is_paused: bool) -> None:
+        """Stops or resumes reading."""
+        if self._closed or self._transport is None or is_paused == self.is_paused:
+            return
+
+        self.is_paused = is_paused
+        if is_paused:
+            self._transport.pause_reading()
+        else:
+            self._transport.resume_reading()
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return _read_buffer.view

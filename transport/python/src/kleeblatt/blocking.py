@@ -60,11 +60,13 @@ class _Methods(abc.ABC):
         """Measures the timeout in the calling thread, so that it also holds while the loop is blocked."""
         limit = _checks.seconds("timeout", timeout) or math.inf
         deadline = time.monotonic() + limit
+        is_unsent = True
         try:
             session, loop = self._open(deadline)
+            is_unsent = False
             return run(loop, lambda: action(session), deadline)
         except Expired:
-            raise timeout_error(uri, limit) from None
+            raise timeout_error(uri, limit, is_unsent) from None
 
     def call(
         self,
