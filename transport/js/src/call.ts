@@ -43,8 +43,11 @@ export function call(
   const message = [Type.Call, 0, wireOptions, procedure, ...payload];
   const bytes = payloadBytes(payload);
   const {login} = requests;
+  let wasSent = false;
+  const detail = () => `: the message ${wasSent ? "may have been" : "was not"} sent`;
 
   function send(connection: Connection, attempt: number, deadline: AbortSignal): Promise<any> {
+    wasSent = true;
     let first = true;
     return connection.request(message, {
       signal: deadline,
@@ -62,7 +65,7 @@ export function call(
     });
   }
 
-  return withDeadline({name: procedure, timeout, signal}, async (deadline) => {
+  return withDeadline({name: procedure, timeout, signal, detail}, async (deadline) => {
     const awaitsReconnect = requests.connection?.current === false;
     let retries = 0;
 

@@ -8,6 +8,8 @@ export interface Deadline {
   /** Milliseconds; 0 means no limit. */
   timeout?: number;
   signal?: AbortSignal;
+  /** Returns the end of the timeout error. */
+  detail?: () => string;
 }
 
 /**
@@ -15,14 +17,15 @@ export interface Deadline {
  * signal aborts then too.
  */
 export async function withDeadline<T>(
-  {name, timeout, signal}: Deadline,
+  {name, timeout, signal, detail = () => ""}: Deadline,
   action: (signal: AbortSignal) => T | Promise<T>,
 ): Promise<T> {
   if (signal?.aborted) throw signal.reason;
 
   const controller = new AbortController();
   const abort = () => controller.abort(signal?.reason);
-  const expire = () => controller.abort(new WampError(timedOut, `${name} did not respond within ${timeout} ms`));
+  const expire = () =>
+    controller.abort(new WampError(timedOut, `${name} did not respond within ${timeout} ms${detail()}`));
   signal?.addEventListener("abort", abort);
   const cancelTimer = timeout ? startTimer(timeout, expire) : ignore;
 
