@@ -31,6 +31,7 @@ const defaultURL = "ws://127.0.0.1:8080/ws"
 type dialFlags struct {
 	urls  repeatedFlag
 	realm string
+	proxy string
 
 	authID, authMethod, secretFile, caFile string
 
@@ -53,6 +54,7 @@ func (d *dialFlags) addFlags(fs *flag.FlagSet) {
 			"(default: the environment variable "+secretEnvVar+")")
 	fs.StringVar(&d.caFile, "ca", "",
 		"PEM `FILE` with the CA certificates that verify wss and rss nodes\n(default: the system trust store)")
+	addProxyFlag(fs, &d.proxy)
 }
 
 // addLongRunningFlags is like addFlags, with the additional flags of the commands that stay
@@ -88,7 +90,12 @@ func (d *dialFlags) clientConfig() (client.Config, error) {
 		}
 	}
 
+	if _, err := client.ParseProxy(d.proxy); err != nil {
+		return client.Config{}, usageErrorf("--proxy: %v", err)
+	}
+
 	c := client.Config{
+		Proxy:          d.proxy,
 		URLs:           urls,
 		Realm:          d.realm,
 		Agent:          "kleeblatt-" + node.Version,

@@ -126,6 +126,7 @@ func runExplain(ctx context.Context, args []string, io stdio) error {
 	flagIsSet := map[string]bool{}
 	fs.Visit(func(f *flag.Flag) { flagIsSet[f.Name] = true })
 	node.caFile = dial.caFile
+	node.proxy = dial.proxy
 	useAdminAPI := flagIsSet["admin"] || flagIsSet["token-file"]
 	switch forClient := flagIsSet["user"] || flagIsSet["session"]; {
 	case forClient && (*user == "") == (*session == ""):

@@ -10,7 +10,7 @@ import (
 type dialOrder struct {
 	firstEndpoint int
 	// headStart is how long an endpoint has to accept the client before the next one is tried too.
-	// If it is 0, each attempt waits until the previous one has failed.
+	// If it is 0, each attempt waits until the previous one has failed, or waits only for a proxy.
 	headStart time.Duration
 }
 
@@ -45,19 +45,7 @@ func (c *Client) openSessions(ctx context.Context, order dialOrder) iter.Seq[joi
 		}
 	}
 
-	return func(yield func(joinOutcome) bool) {
-		if order.headStart > 0 {
-			c.raceSessions(ctx, indexes, order.headStart, yield)
-			return
-		}
-
-		for _, i := range indexes {
-			s, err := c.openSession(ctx, i, func() {})
-			if !yield(joinOutcome{i, s, err}) {
-				return
-			}
-		}
-	}
+	return func(yield func(joinOutcome) bool) { c.raceSessions(ctx, indexes, order.headStart, yield) }
 }
 
 // raceSessions starts an attempt when the previous one has failed or has used up its head start.
@@ -82,9 +70,10 @@ func (c *Client) raceSessions(
 		// The head start begins when the attempt has its credentials, so that the application's
 		// token function is never called concurrently.
 		dialing := make(chan struct{})
+		onlyProxyLeft := make(chan struct{}, 1)
 		running++
 		go func() {
-			s, err := c.openSession(ctx, i, func() { close(dialing) })
+			s, err := c.openSession(ctx, i, func() { close(dialing) }, onlyProxyLeft)
 			outcomes <- joinOutcome{i, s, err}
 		}()
 
@@ -94,7 +83,13 @@ func (c *Client) raceSessions(
 			select {
 			case <-started:
 				started = nil
-				overdue = time.After(headStart)
+				if headStart > 0 {
+					overdue = time.After(headStart)
+				}
+			case <-onlyProxyLeft:
+				if headStart == 0 {
+					overdue = time.After(connectHeadStart)
+				}
 			case <-overdue:
 				mayContinue = true
 			case outcome := <-outcomes:

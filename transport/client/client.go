@@ -66,6 +66,11 @@ type Options struct {
 	// MaxQueuedBytes limits the received messages that wait for slow handlers. The default is
 	// 128 MiB. See "Limits" in the package documentation.
 	MaxQueuedBytes int
+	// Proxy is the URL of an HTTP proxy for all TCP connections, as in
+	// http://USER:PASSWORD@HOST:PORT, or "off". By default the client follows HTTPS_PROXY,
+	// HTTP_PROXY and NO_PROXY, but only after a direct attempt has failed or hung for 2 s, and
+	// never for a URL that it has reached directly.
+	Proxy string
 }
 
 const defaultTokenTimeout = 10 * time.Second
@@ -153,6 +158,7 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 	}
 
 	cfg.MaxQueuedBytes = o.MaxQueuedBytes
+	cfg.Proxy = o.Proxy
 	cfg.Header = o.Header
 	cfg.RotateURLs = o.RotateURLs
 	if !o.ShardBySession {
