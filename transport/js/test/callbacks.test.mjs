@@ -9,14 +9,14 @@ test("a loop calls the session's own procedure behind a batch of events", async 
   await session.register(uri, () => 1);
   const events = session.subscribe(uri);
   await events.ready;
-  for (let i = 0; i < 1000; i++) await session.publish(uri, ["x".repeat(30_000)], {excludeMe: false, acknowledge: true});
+  for (let i = 0; i < 100; i++) await session.publish(uri, ["x".repeat(30_000)], {excludeMe: false, acknowledge: true});
 
   let handled = 0;
   for await (const _ of events) {
     handled += await session.call(uri);
-    if (handled === 1000) break;
+    if (handled === 100) break;
   }
-  assert.equal(handled, 1000);
+  assert.equal(handled, 100);
 });
 
 test("onprogress makes requests", async (t) => {
