@@ -191,3 +191,28 @@ func TestDeadlinesHoldWhileTheNodeIsFrozen(t *testing.T) {
 		node.expect(`[32,3,`)
 	})
 }
+
+func TestMoveWaitsForASlowHandler(t *testing.T) {
+	cfg := smallQueue
+	cfg.MoveOnDrain = true
+	play(t, cfg, newRouter, func(s *scene, old *mockNode) {
+		const events = 120
+		handled := make(chan struct{}, events)
+		old.flood(0, func(Event) {
+			<-time.After(time.Second)
+			handled <- struct{}{}
+		})
+
+		next := old.drain(newRouter)
+		next.grant(next.expect(`[32,#,…,"t"]`), 5)
+		flush := old.expect(`[48,#,{},"kleeblatt.session.flush",[],{"incoming":true}]`)
+		for publication := range events {
+			old.events(5, 1+publication)
+		}
+		old.send(`[50,%d,{}]`, flush)
+
+		for range events {
+			receive(s, handled)
+		}
+	})
+}
