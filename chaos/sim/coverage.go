@@ -42,7 +42,7 @@ var requiredCounters = []string{
 	"NodeNews", "PartitionsHeard", "HealsHeard", "GapsHeard", "ConflictsToldOf", "HealedJudged",
 	"Renewals", "RenewalRevocations", "TokensExpired", "ResumesNarrowed", "TokenEvents", "TokenEventsReplayed",
 	"KeptTopicsSeen", "SnoopsRefused", "EventsByAge", "DrainsHeard", "PlannedMoves", "ResumersDismissed", "KeptRemoved",
-	"OnceRepeated",
+	"OnceRepeated", "SharedStreamChanges",
 	"ResumesPending", "ResumesWithoutFault", "ResumesAfterRestart", "ResumesAfterPartition", "ResumesAfterCrash",
 	"ReplayedEvents", "FlushesChecked", "KeptOwedArrived", "KeptLossesAnnounced",
 	"GapsEvicted", "GapsOutOfOrder", "GapsNoStart", "GapsUnreachable", "GapsCrashed",

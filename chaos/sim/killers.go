@@ -26,6 +26,7 @@ var killingRunsByMutant = map[string]mutantRun{
 	"a revocation refuses no login":                                            {94000000, "--swarm --with revocations"},
 	"a revocation that arrives late ends no session":                           {7, "--swarm --with revocations"},
 	"a session's frames take any lane":                                         {94000001, "--swarm --with clients"},
+	"a shared stream state is changed in place":                                {9, "--swarm"},
 	"a standby callee is revoked":                                              {239, "--swarm --with clients,short-timers"},
 	"a worker posts delivered events to itself":                                {94000001, "--swarm --with clients"},
 	"alive and failed are swapped":                                             {5, "--swarm --with clients"},

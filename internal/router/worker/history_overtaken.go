@@ -69,7 +69,13 @@ func (h *historyReads) continueAfterOvertakenEvents(now int64) {
 		return true
 	})
 
-	for _, wait := range ended {
+	positions := h.store.NewPositionBudget()
+	for i, wait := range ended {
+		if h.yieldsAfter(now, positions) {
+			x.awaitingOvertaken = append(ended[i:], x.awaitingOvertaken...)
+			return
+		}
+
 		h.worker.onQueryResponse(&Input{Token: wait.call.callID, Response: wait.response})
 	}
 }

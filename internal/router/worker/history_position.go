@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/store/eventstore"
 )
 
 // A result of kleeblatt.session.last can change the position of a kept subscription, and that
@@ -71,10 +72,26 @@ func (h *historyReads) continueAfterPositionWaits(now int64) {
 		return true
 	})
 
-	for _, wait := range ended {
+	positions := h.store.NewPositionBudget()
+	for i, wait := range ended {
+		if h.yieldsAfter(now, positions) {
+			waits.inOrder = append(ended[i:], waits.inOrder...)
+			return
+		}
+
 		delete(waits.bySession, wait.sessionID)
 		h.finishTogether(now, wait.fetched)
 	}
+}
+
+// yieldsAfter reports whether the results of this step have used up a budget. It then schedules the
+// next step.
+func (h *historyReads) yieldsAfter(now int64, positions eventstore.PositionBudget) bool {
+	if !h.store.HasUsedUp(positions) {
+		return false
+	}
+	h.worker.scheduleStoreTick(now)
+	return true
 }
 
 // finishTogether computes the results of one session before it sends the first, so that one

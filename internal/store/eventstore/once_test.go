@@ -85,13 +85,13 @@ func TestPositionHidesTheStream(t *testing.T) {
 	n := newTestNode(1, DefaultMaxBytes)
 	const id = 0x1122334455667788
 	r := n.resume(nil)
-	r.onceStreams.getOrCreate(id, n.store).highestDeliveredSeq = 7
+	r.useStream(id, func(x *onceStreamState) { x.highestDeliveredSeq = 7 })
 	r.sendPosition()
 	p, err := n.store.ParsePosition(n.now, "ann", n.position)
-	if err != nil || len(p.onceStreams) != 1 || p.onceStreams[id] != nil {
+	if err != nil || len(p.onceStreams) != 1 || p.onceStreams[0].id == id {
 		t.Fatalf("the position is %+v: %v", p, err)
 	}
-	if got := n.resume(p).onceStreams.getOrCreate(id, n.store).highestDeliveredSeq; got != 7 {
+	if got := n.resume(p).onceStreams.find(id, n.store).highestDeliveredSeq; got != 7 {
 		t.Errorf("the resumed stream is at %d", got)
 	}
 }

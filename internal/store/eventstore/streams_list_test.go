@@ -1,0 +1,132 @@
+package eventstore
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+)
+
+// useStream changes a stream as a publication would.
+func (r *SessionReader) useStream(id uint64, change func(*onceStreamState)) {
+	r.store.currentDelivery.deliverySerial++
+	x := r.onceStreams.editCurrent(id, r.store)
+	change(x)
+	r.onceStreams.commit(len(r.onceStreams.handles)-1, x, r.store)
+}
+
+// promisedStream is a stream whose retries a viewer must not get.
+type promisedStream struct {
+	id, seq uint64
+	usedAt  int64
+}
+
+// Viewers miss different events, resume and let streams expire. Each must still get every new
+// event, and no retry within the documented limits.
+func TestSharedStreamsAgainstAListPerViewer(t *testing.T) {
+	for seed, writers := range []uint64{3, 20, 300, 1100, 5000} {
+		random := rand.New(rand.NewPCG(uint64(seed), 1))
+		c := newCrowd(t, 4)
+		promised := make([][]promisedStream, len(c.readers))
+		highest := map[[2]uint64]uint64{} // by viewer and stream
+		latest := map[uint64]uint64{}
+
+		for range 20_000 {
+			switch i := random.IntN(len(c.readers)); random.IntN(4000) {
+			case 0, 1:
+				c.readers[i].sendPosition()
+				c.reconnect(i)
+				c.settle()
+				promised[i] = promised[i][max(len(promised[i])-maxStreamsInPosition, 0):]
+			case 2:
+				c.now += random.Int64N(7 * minute)
+				c.settle()
+			}
+
+			c.now += random.Int64N(100 * millisecond)
+			id := 1 + random.Uint64N(writers)
+			latest[id] = max(latest[id]+random.Uint64N(2), 1)
+			seq := latest[id]
+			f := c.beginPublication(id, seq)
+
+			for i, r := range c.readers {
+				if random.IntN(5) == 0 {
+					continue
+				}
+
+				isRetry := false
+				if at := slices.IndexFunc(promised[i], func(p promisedStream) bool { return p.id == id }); at >= 0 {
+					p := promised[i][at]
+					isRetry = p.seq == seq && c.now-p.usedAt <= onceStreamRetention
+					promised[i] = slices.Delete(promised[i], at, at+1)
+				}
+
+				key := [2]uint64{uint64(i), id}
+				isDelivered := r.AdmitEvent(f, 1)
+				if isDelivered && isRetry {
+					t.Fatalf("%d writers: viewer %d gets event %d of stream %d twice", writers, i, seq, id)
+				}
+				if !isDelivered && seq > highest[key] {
+					t.Fatalf("%d writers: viewer %d lacks event %d of stream %d", writers, i, seq, id)
+				}
+
+				highest[key] = seq
+				promised[i] = append(promised[i], promisedStream{id, seq, c.now})
+				promised[i] = promised[i][max(len(promised[i])-maxStreamsPerReader, 0):]
+			}
+			c.store.FinishLivePublication()
+		}
+
+		for _, r := range c.readers {
+			r.Close()
+		}
+		if n := c.storedStates(); n != 0 {
+			t.Errorf("%d writers: %d states remain after all viewers have left", writers, n)
+		}
+	}
+}
+
+func TestSkippedRangeStaysWithItsViewer(t *testing.T) {
+	const stream = 50
+	c := newCrowd(t, 2)
+	c.chat(stream)
+	skip := func(r *SessionReader, upTo uint64) {
+		r.useStream(stream, func(x *onceStreamState) { r.recordSkipped(x, skippedRange{1, 0, upTo}) })
+	}
+
+	skip(c.readers[0], 1)
+	skip(c.readers[1], 1)
+	skip(c.readers[0], 5)
+
+	for i, want := range []bool{true, false} {
+		if got := c.readers[i].onceStreams.find(stream, c.store).mayLack(1, 5); got != want {
+			t.Errorf("viewer %d may lack event 5: got %t, want %t", i, got, want)
+		}
+	}
+}
+
+func TestIdleStreamsLeaveThePosition(t *testing.T) {
+	c := newCrowd(t, 1)
+	c.chat(200)
+	c.now += 4 * minute
+	c.chat(3)
+
+	c.now += 2 * minute
+	c.settle()
+
+	if got := len(c.positionOf(0).onceStreams); got != 3 {
+		t.Errorf("the position lists %d streams, want the 3 of the last five minutes", got)
+	}
+}
+
+func TestAgesInAPositionShowTheOrderOfUse(t *testing.T) {
+	c := newCrowd(t, 1)
+	c.chat(200)
+	c.readers[0].sendPosition()
+
+	streams := c.positionOf(0).onceStreams
+	for i := 1; i < len(streams); i++ {
+		if streams[i].lastUsedAt >= streams[i-1].lastUsedAt {
+			t.Fatalf("stream %d is not older than the one before it, so release 0.9 would reorder them", i)
+		}
+	}
+}
