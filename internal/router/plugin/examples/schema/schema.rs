@@ -181,7 +181,7 @@ impl Document {
                     values.iter().map(shown).collect::<Vec<_>>().join(" or ")
                 ))
             }
-            (Rule::Limit(limit, allowed, text), _) if matches!(compare(value, limit), Some(o) if !allowed.contains(&o)) => {
+            (Rule::Limit(limit, allowed, text), _) if !within(value, limit, allowed) => {
                 return fault(format!("must be {} {}", text, shown(limit)))
             }
             (Rule::MultipleOf(n), _) if !multiple(value, n) => {
@@ -427,11 +427,20 @@ fn is(value: &Value, name: &str) -> bool {
         Value::Nil => name == "null",
         Value::Bool(_) => name == "boolean",
         Value::Int(_) | Value::Uint(_) => name == "integer" || name == "number",
+        Value::Float(f) if !f.is_finite() => false, // a JSON client would get null
         Value::Float(f) => name == "number" || name == "integer" && f.fract() == 0.0,
         Value::Text(_) => name == "string",
         Value::List(_) => name == "array",
         Value::Map(_) => name == "object",
         Value::Bytes(_) => false, // JSON has none
+    }
+}
+
+/// Whether a value satisfies a limit. Limits apply only to numbers, and NaN and the infinities satisfy none.
+fn within(value: &Value, limit: &Value, allowed: &[Ordering]) -> bool {
+    match value {
+        Value::Float(f) if !f.is_finite() => false,
+        _ => compare(value, limit).map_or(true, |order| allowed.contains(&order)),
     }
 }
 
