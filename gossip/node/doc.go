@@ -8,6 +8,12 @@
 //	}
 //	defer n.Close()
 //
+// # Web applications
+//
+// [Node.Handler] mounts the node on the program's own HTTP server, where pages log in with the
+// program's cookies. [Node.DialAs] connects the program's own client. docs/clients/embedding.md in
+// the repository has a complete application.
+//
 // # Configuration
 //
 // [Config] has fields for the most common settings. All other settings are given in the format of
@@ -48,5 +54,5 @@
 //
 // The program that calls [Start] owns the [Node], whose methods are safe for concurrent use. This
 // package wraps internal/node, the router, and internal/node/config. It uses internal/router/hook
-// and internal/wamp/codec for hooks.
+// and internal/wamp/codec for hooks, and internal/ops/admin for metrics.
 package node

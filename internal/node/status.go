@@ -23,7 +23,10 @@ func (n *Node) URLs() []string {
 
 // Dial opens an in-process RawSocket connection. The node treats the client like one on a Unix
 // socket.
-func (n *Node) Dial() (net.Conn, error) { return n.server.PipeFor(transport.Client{}) }
+func (n *Node) Dial() (net.Conn, error) {
+	n.hasOwnClients.Store(true)
+	return n.server.PipeFor(transport.Client{Login: inProcessLogin{}})
+}
 
 // Ready reports whether the node serves clients. The returned reason explains why the node is not
 // ready or, for a ready node, may describe a limitation of its service.

@@ -476,8 +476,8 @@ func (p *parser) validateRoles() {
 			escapeForError(u.name), permissions, advice)
 	}
 
-	if len(c.Authenticators) > 0 {
-		return // an authenticator may assign the roles that seem unused
+	if len(c.Authenticators) > 0 || p.isEmbedded {
+		return // an authenticator or the program may assign the roles that seem unused
 	}
 	for _, r := range c.Roles {
 		if !used[r.Name] && !suggested[r.Name] {

@@ -17,6 +17,7 @@ func ParseEmbedded(file []byte, fileName string, args []string) (Config, error) 
 	e.environ = nil
 
 	p := newParser(e)
+	p.isEmbedded = true
 	p.embeddedNodeYAML = file
 	p.embeddedNodeFileName = fileName
 
@@ -39,6 +40,11 @@ func ParseEmbedded(file []byte, fileName string, args []string) (Config, error) 
 		p.config.Overrides[i] = FlagsToKeys(o)
 	}
 	return p.config, nil
+}
+
+// disablesListeners reports whether an assignment is "listen: off" for an embedded node.
+func (p *parser) disablesListeners(a optionAssignment) bool {
+	return p.isEmbedded && a.option.key == "listen" && a.value == "off"
 }
 
 // flagPattern matches a flag in a message, with the placeholder or value that follows it: FILE,

@@ -89,6 +89,8 @@ func (s *Service) missingIssuerPrefixes(q *route.Query) []string {
 		return nil
 	case q.Kind == route.QueryRevokeToken:
 		return realm.CurrentAuth().MissingTokenPrefixes(q.Name)
+	case s.config.HasProgramUsers != nil && s.config.HasProgramUsers():
+		return nil
 	default:
 		return realm.CurrentAuth().MissingUserPrefixes(q.Name)
 	}

@@ -78,6 +78,9 @@ type Config struct {
 	// Log writes a log entry when a client changes data that other clients use, for example when it
 	// clears a history.
 	Log func(message string, keysAndValues ...any)
+	// HasProgramUsers, if set, reports whether an embedding program identifies users, who may have
+	// any name.
+	HasProgramUsers func() bool
 }
 
 // Service handles the meta queries of one node.

@@ -76,6 +76,7 @@ func (w *Worker) authenticate(slot uint32, realm *route.Realm, h *codec.Hello) {
 	s := &w.sessions.sessions[slot] // the realm and authid are set now, so that a failed login can be logged
 	s.realm = realm
 	s.authID = a.AuthID
+	w.sessions.inProcess.set(slot, a.IsInProcess)
 	for _, m := range h.AuthMethods {
 		a.Methods = append(a.Methods, string(m))
 	}
@@ -103,7 +104,7 @@ func (w *Worker) authenticate(slot uint32, realm *route.Realm, h *codec.Hello) {
 		x.extraDetails = encodeCrossbarDetails(&a.Channel, s, w.encodePublicAuthExtra(s, h.AuthExtra))
 	}
 
-	o := r.Begin(&a, w.config.Rand)
+	o := w.beginLogin(slot, r, &a)
 	a.Methods = nil // frees the list, because the attempt stays in memory during a challenge
 	w.applyAuthOutcome(slot, x, o)
 }
@@ -134,7 +135,8 @@ func (w *Worker) applyAuthOutcome(slot uint32, x pendingLogin, o auth.Outcome) {
 		o = auth.Outcome{Refusal: auth.ReservedAuthIDRefusal}
 	}
 
-	needsNoProof := isRelay || (o.Principal != nil && authSourceOf(o.Principal) == route.AuthAnonymous)
+	isFromProgram := w.logins.channels.listenerOf(slot) == auth.ProgramListener
+	needsNoProof := isRelay || isFromProgram || (o.Principal != nil && authSourceOf(o.Principal) == route.AuthAnonymous)
 	switch {
 	case !needsNoProof && !w.config.Throttle.Admit(x.login, o.Failure()):
 		w.abortSession(slot, auth.ThrottledRefusal.URI, auth.ThrottledRefusal.Text)
