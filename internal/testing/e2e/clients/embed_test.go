@@ -9,41 +9,19 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 
-	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/e2e"
-	"kleeblatt/internal/testing/ports"
 	"kleeblatt/internal/testing/testutil"
 )
 
-// TestProcessEmbeddingExampleBuilds builds the manual's program as a separate module, with only the
-// documented steps. The program must serve its procedure, print nothing and exit cleanly.
-func TestProcessEmbeddingExampleBuilds(t *testing.T) {
-	e2e.NeedProcesses(t)
-	t.Parallel()
-	_, program, shown := strings.Cut(e2e.ReadFile(t, e2e.Path("docs/clients/embedding.md")), "```go\n")
-	program, _, ended := strings.Cut(program, "```")
-	if !shown || !ended {
-		t.Fatal("the manual shows no program")
-	}
-	address := ports.Address(t)
-	program = strings.Replace(program, "127.0.0.1:8080", address, 1)
-	binary := buildAsDocumented(t, program, e2e.ReadFile(t, e2e.Path("docs/clients/embedding.md")))
-
-	run := e2e.StartProcess(t, "the program", exec.Command(binary), os.Kill)
-	c := e2e.Connect(t, client.Config{}, "ws://"+address+"/ws")
-	e2e.Eventually(t, "the program's procedure responds", func() bool {
-		ctx, cancel := e2e.Context(t)
-		defer cancel()
-		sum, err := c.Call(ctx, "com.example.add", client.Args(2, 3), nil)
-		return err == nil && sum.Payload.String() == "[5]"
-	})
-	c.Close()
-	run.Stop(syscall.SIGTERM)
-	if err := run.Wait(); err != nil || run.Log.String() != "" {
-		t.Errorf("the program exited with %v and printed\n%s", err, run.Log)
+// TestEmbeddingGuideShowsTheExample compares the guide with the files that the browser suite runs.
+func TestEmbeddingGuideShowsTheExample(t *testing.T) {
+	for language, file := range map[string]string{"go": "chat.go", "yaml": "node.yaml", "js": "page.js"} {
+		shown := e2e.GuideBlocks(t, "clients/embedding.md", "", language)[0]
+		if !strings.Contains(e2e.ReadFile(t, e2e.Path("docs/examples/webapp/"+file)), shown) {
+			t.Errorf("the guide's first %s block is not a part of %s", language, file)
+		}
 	}
 }
 

@@ -46,7 +46,7 @@ func TestProcessGoSnippets(t *testing.T) {
 	t.Parallel()
 	program := `package main
 
-import ("context"; "errors"; "fmt"; "log"; "log/slog"; "os"; "time"; "kleeblatt/gossip/node"; "kleeblatt/transport/client")
+import ("context"; "errors"; "fmt"; "log"; "os"; "time"; "kleeblatt/gossip/node"; "kleeblatt/transport/client")
 
 func main() {}
 `
