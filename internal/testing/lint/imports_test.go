@@ -20,7 +20,7 @@ var mayImport = map[string][]string{
 	// codec: hooks decode payloads
 	"gossip/node": {
 		"internal/node", "internal/node/config", "internal/base/contain", "internal/base/logsample",
-		"internal/ops/alarm", "internal/router/hook", "internal/wamp/codec", "internal/wamp",
+		"internal/ops/admin", "internal/ops/alarm", "internal/router/hook", "internal/wamp/codec", "internal/wamp",
 	},
 	"transport": {
 		"internal/wamp", "internal/base/deflate", "internal/base/logsample", "internal/base/mempipe",
@@ -215,6 +215,7 @@ var mayImport = map[string][]string{
 	},
 	"cmd/release":              nil,
 	"docs/examples/chat":       {"transport/client", "transport/js"}, // only what other modules can import
+	"docs/examples/webapp":     {"gossip/node", "transport/client"},
 	"docs/examples/whiteboard": {"transport/client"},
 
 	"cmd/kleeblatt-chaos/internal/capacity": {
@@ -339,6 +340,7 @@ var thirdParties = map[string][]string{
 	"go.etcd.io/bbolt": {
 		"internal/store/boltstore", "internal/base/boltfile", "transport/client/outbox",
 	},
+	"github.com/go-chi/chi/v5":      {"docs/examples/webapp"},
 	"github.com/gobwas/ws":          {"transport", "cmd/kleeblatt-chaos/internal/clientsuite"},
 	"github.com/gobwas/httphead":    {"transport"}, // the type of an extension in gobwas/ws
 	"github.com/klauspost/compress": {"internal/base/deflate"},

@@ -48,7 +48,8 @@ func buildWebApp(t *testing.T) *webApp {
 		}
 	}
 
-	// The module must be complete by itself. But only a workspace finds the router in the build cache.
+	// The module must be complete by itself. But only a workspace finds the router in the build
+	// cache.
 	goTool("off", "list", "-deps")
 	workspace := fmt.Sprintf("go 1.26.0\nuse %q\nuse %q\n", module, e2e.Path("."))
 	goTool(testutil.TempFile(t, "go.work", workspace), "build", "-o", a.binary)
