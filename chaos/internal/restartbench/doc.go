@@ -1,4 +1,4 @@
-// Command restartbench measures how long the port of the only node is closed during a restart. Run
+// Restartbench measures how long the port of the only node is closed during a restart. Run
 // it with make restart-bench.
 //
 // Each round connects pages with a kept topic each, and a client that never reads. It sends SIGTERM

@@ -8,6 +8,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -150,7 +151,8 @@ func (s *oneNodeSite) startGoPage(url string) *testutil.Log {
 		fmt.Fprintln(out, series, strings.NewReplacer("[", "", "]", "", `"`, "", ",", " ").Replace(v.String()))
 	}
 
-	_, err := c.Subscribe(ctx, "app.room.red", &client.SubscribeOptions{Last: 50, Keep: true},
+	onGap := client.GapFunc(func(gap client.Gap) { fmt.Fprintln(out, "gap", gap.Reason) })
+	_, err := c.Subscribe(ctx, "app.room.red", &client.SubscribeOptions{Last: 50, Keep: true, OnGap: onGap},
 		func(e *client.Event) { show("room", e.Values) })
 	s.check("subscribe to the room", err)
 	_, err = c.Subscribe(ctx, "app.feed.", &client.SubscribeOptions{Match: client.Prefix, Keep: true},
@@ -161,6 +163,7 @@ func (s *oneNodeSite) startGoPage(url string) *testutil.Log {
 		Load: func(context.Context) (client.Snapshot[int64], error) {
 			return client.Snapshot[int64]{State: s.version.Load()}, nil
 		},
+		Refresh:  2 * time.Second, // or the loads after an outage would be spread over 30 s
 		OnChange: func(v client.SyncView[int64]) { fmt.Fprintln(out, "version", v.State) },
 	})
 	s.check("sync", err)
@@ -186,7 +189,7 @@ func (s *oneNodeSite) startGoPage(url string) *testutil.Log {
 }
 
 // startBeforePages starts the node, and publishes while the pages' processes are stopped. All pages
-// must get those events, and load the state that has changed during the outage.
+// must get those events and a notice, and load the state that has changed during the outage.
 func (s *oneNodeSite) startBeforePages(label string) {
 	signalPages := func(signal syscall.Signal) {
 		for _, p := range s.processes {
@@ -205,7 +208,9 @@ func (s *oneNodeSite) startBeforePages(label string) {
 	signalPages(syscall.SIGCONT)
 
 	for name, out := range s.pages {
-		for _, line := range []string{"room " + label, "feed " + label, fmt.Sprint("version ", version)} {
+		for _, line := range []string{
+			"room " + label, "feed " + label, "gap unreachable", fmt.Sprint("version ", version),
+		} {
 			e2e.Eventually(s.t, name+" prints "+line, func() bool { return strings.Contains(out.String(), line) })
 		}
 	}
@@ -214,8 +219,11 @@ func (s *oneNodeSite) startBeforePages(label string) {
 
 func numbersOfSeries(out *testutil.Log, series string) (numbers []int) {
 	for line := range strings.Lines(out.String()) {
-		var n int
-		if _, err := fmt.Sscanf(line, series+" %d", &n); err == nil && strings.HasSuffix(line, "\n") {
+		rest, isInSeries := strings.CutPrefix(line, series)
+		if !isInSeries || !strings.HasSuffix(line, "\n") {
+			continue
+		}
+		if n, err := strconv.Atoi(strings.TrimSpace(rest)); err == nil {
 			numbers = append(numbers, n)
 		}
 	}

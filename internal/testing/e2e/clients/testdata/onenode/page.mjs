@@ -5,11 +5,12 @@ import {connect} from "kleeblatt";
 import {sync} from "kleeblatt/sync";
 
 const session = await connect(process.argv[2]);
-await session.subscribe("app.room.red", ({args}) => console.log("room", ...args), {last: 50, keep: true});
+const ongap = ({reason}) => console.log("gap", reason);
+await session.subscribe("app.room.red", ({args}) => console.log("room", ...args), {last: 50, keep: true, ongap});
 await session.subscribe("app.feed.", ({args}) => console.log("feed", ...args), {match: "prefix", keep: true});
 
 const load = async () => ({state: await session.call("app.version")});
-sync(session, "app.board", {load}).subscribe(({state}) => console.log("version", state));
+sync(session, "app.board", {load, refresh: 2000}).subscribe(({state}) => console.log("version", state));
 
 async function publish() {
   for (let n = 0; ; n++) {

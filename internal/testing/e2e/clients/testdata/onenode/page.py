@@ -27,7 +27,7 @@ async def follow(session: kleeblatt.Session) -> None:
     async def load() -> kleeblatt.Snapshot[int]:
         return kleeblatt.Snapshot(await session.call("app.version"))
 
-    async with session.sync("app.board", load) as board:
+    async with session.sync("app.board", load, refresh=2) as board:
         async for view in board:
             print("version", view.state)
 
@@ -40,9 +40,13 @@ async def show_feed(event: kleeblatt.Event) -> None:
     print("feed", *event.args)
 
 
+async def show_gap(gap: kleeblatt.Gap) -> None:
+    print("gap", gap.reason)
+
+
 async def main() -> None:
     async with kleeblatt.connect(sys.argv[1]) as session:
-        await session.subscribe("app.room.red", show_room, last=50, keep=True)
+        await session.subscribe("app.room.red", show_room, last=50, keep=True, on_gap=show_gap)
         await session.subscribe("app.feed.", show_feed, match="prefix", keep=True)
         await asyncio.gather(publish(session), call(session), read(session), follow(session))
 
