@@ -158,6 +158,10 @@ func (m *Machine) onStoppedLanes(b []byte, out []Effect) ([]Effect, string) {
 // applyStoppedLanes applies the peer's flow control: mask has a bit for each data lane on which the
 // peer accepts no more data. The control lane is never stopped.
 func (m *Machine) applyStoppedLanes(mask uint64, out []Effect) []Effect {
+	if m.StoppedByPeer() {
+		m.backlog.lateness.creditWithheldAt = m.failureDetector.lastReceivedAt
+	}
+
 	for i := 1; i <= m.cfg.Lanes; i++ {
 		l := &m.sendLanes[i]
 		l.stoppedByPeer = mask>>i&1 == 1
@@ -184,6 +188,11 @@ func (m *Machine) onHeartbeat(now int64, b []byte, out []Effect) ([]Effect, stri
 	}
 	if m.detectIdleStall(now, &v) {
 		return out, reasonSuspended
+	}
+
+	m.checkEchoWait(now)
+	if m.state == Up {
+		m.backlog.lateness.endOccasion(now)
 	}
 
 	if v.echoedTimestamp != 0 && v.echoDelay >= 0 && v.echoedTimestamp >= m.rttEstimator.ignoreEchoesBefore {

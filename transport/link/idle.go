@@ -37,6 +37,7 @@ func (m *Machine) observeActivity(now int64) {
 // its links in one loop iteration.
 func (m *Machine) scheduleHeartbeat(now int64) {
 	isInUse := m.activity.callsInFlight || m.detachedLanes.hasAny() || now-m.activity.lastTrafficAt < int64(idleTimeout)
+	isInUse = isInUse || m.Punctuality(now) == Late // rare heartbeats could miss the peer's pauses
 	m.activity.isIdle = m.supportsIdle() && m.state == Up && !isInUse
 
 	switch {

@@ -92,6 +92,7 @@ func (m *Machine) detectStall(now int64, out []Effect) []Effect {
 		m.trial.startedAt = min(now, m.trial.startedAt+stallNanos)
 	}
 	m.cfg.Health.Note(now, stallNanos)
+	m.backlog.lateness.onOwnStall(now, stallNanos)
 
 	if m.conns.isOpen() && m.peerMayHaveFailedCalls(stallNanos) && !m.deferCloseUntilFirstCall(now, stallNanos) {
 		out = m.closeAfterStall(now, out)

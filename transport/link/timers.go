@@ -40,6 +40,7 @@ func (m *Machine) runTimers(now int64, out []Effect) []Effect {
 	if at := m.silenceDeadline(); m.state == Up && at != 0 && now >= at {
 		// Require an echo, because bytes alone may arrive on a one-way path.
 		m.failureDetector.awaitingEcho = m.supportsIdle() && m.conns.isOpen()
+		m.backlog.lateness.beginOccasion(now)
 		out = m.becomeSuspect(now, out)
 	}
 	if at := m.echoDeadline(); m.state == Up && at != 0 && now >= at {

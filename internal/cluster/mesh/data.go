@@ -87,6 +87,9 @@ func (p *Peer) send(lane uint64, frame []byte, call bool) {
 	in.Event = wire.IsEvent(frame)
 	in.Bytes = frame
 	in.On = p.mayExtendWindow(in.Now)
+	if p.IsLate() && in.Event && p.mesh.config.SkipLatePeers {
+		in.On = false
+	}
 
 	p.needsFlush = true
 	p.driver.FeedByPointer(in)
@@ -307,11 +310,11 @@ func (m *Mesh) EnforceBudget(now int64) {
 }
 
 // ControlBacklog returns the most bytes of table changes and requests that a connected peer has not
-// acknowledged.
+// acknowledged, beyond its allowance if it is late.
 func (m *Mesh) ControlBacklog() (bytes int) {
 	for p := range m.peers {
 		if p.State() == link.Up {
-			bytes = max(bytes, p.link.ControlBytes())
+			bytes = max(bytes, p.link.ControlBytes()-int(p.lateness.AllowanceBytes))
 		}
 	}
 	return bytes

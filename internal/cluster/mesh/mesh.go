@@ -32,6 +32,9 @@ type Config struct {
 	// StuckLinkWait is how long senders wait for a full link that makes no progress. Until then, it
 	// accepts frames beyond its window.
 	StuckLinkWait time.Duration
+	// SkipLatePeers is set if publishers do not wait for a late peer. Events then never extend its
+	// window.
+	SkipLatePeers bool
 
 	Detach DetachConfig
 }
@@ -69,6 +72,7 @@ type Mesh struct {
 
 	writesDelayedUntil int64 // the deadline of DelayWrites; 0 if no frame waits
 	budgetCheckAt      int64 // when EnforceBudget next checks the total size of the windows
+	lateReviewAt       int64 // when reviewLatePeers is next due
 	stats              Stats
 }
 
@@ -120,6 +124,7 @@ func (p *Peer) Disconnect() {
 
 // Remove discards the unacknowledged frames of a disconnected peer and frees its slot.
 func (p *Peer) Remove() {
+	p.setLateness(Lateness{}) // another peer may get the slot
 	p.abandonLink()
 	p.mesh.peersBySlot[p.slot] = nil
 	delete(p.mesh.peersByName, p.name)
@@ -189,6 +194,9 @@ func (m *Mesh) Flush(now int64) {
 	m.expireHandshakes(now)
 	m.acceptLanes(now)
 	m.startAttempts(now)
+	if now >= m.lateReviewAt {
+		m.reviewLatePeers(now)
+	}
 
 	if machine.IsDue(m.writesDelayedUntil, now) {
 		m.EndWriteDelay()

@@ -6,23 +6,58 @@ import (
 	"time"
 )
 
-func detectSlowLinks(f, before *Facts, found func(condition)) {
-	for _, n := range f.Nodes {
-		var effect string
-		switch i := slices.IndexFunc(before.Nodes, func(b Node) bool { return b.Name == n.Name }); {
-		case i >= 0 && n.Dropped > before.Nodes[i].Dropped:
-			effect = "events for that node are being dropped"
-		case n.SlowLink && f.SaturatedWorkers == 0: // a saturated node fills its links by itself
-			effect = "messages for that node are delayed"
-		default:
-			continue
-		}
+const thinLinkRemedy = "Check the bandwidth and packet loss between the two nodes, or send fewer events over that link. " +
+	"If one of them reports node_saturated, give it more CPUs"
 
-		text := fmt.Sprintf(
+var slowLinkRule = rule{
+	name: "slow_link", severity: Warning, clearAfter: counterAlarmHoldTime,
+	remedyText: thinLinkRemedy,
+	detectConditions: func(f, before *Facts, found func(condition)) {
+		// A node that lacks CPU time fills its links by itself.
+		isOwnFault := f.SaturatedWorkers > 0 || isStarved(f)
+
+		for _, n := range f.Nodes {
+			i := slices.IndexFunc(before.Nodes, func(b Node) bool { return b.Name == n.Name })
+			isDropping := i >= 0 && n.Dropped > before.Nodes[i].Dropped
+			if isDropping || n.IsLate || (n.SlowLink && !isOwnFault) {
+				found(describeSlowLink(f, &n, isDropping))
+			}
+		}
+	},
+}
+
+func describeSlowLink(f *Facts, n *Node, isDropping bool) condition {
+	effect := "messages for that node are delayed"
+	if isDropping {
+		effect = "events for that node are being dropped"
+	}
+
+	c := condition{subject: n.Name, remedy: thinLinkRemedy}
+	switch {
+	case n.HasStalled:
+		c.text = fmt.Sprintf("the process of %s is being paused, probably for lack of CPU time, so %s", n.Name, effect)
+		c.remedy = "On that node, check " + starvationChecks
+	case n.IsLinkMostlyIncoming && !isDropping:
+		// Both ends of a thin line see late responses. Both name the receiving one.
+		c.subject = f.Name
+		c.text = fmt.Sprintf("the link from %s to %s cannot keep up, so messages for this node are delayed",
+			n.Name, f.Name)
+		return c
+	default:
+		c.text = fmt.Sprintf(
 			"the link from %s to %s cannot keep up, so %s: it carries %d KB/s with a round trip of %.1f ms",
 			f.Name, n.Name, effect, n.LinkBytesPerSecond/1000, float64(n.RoundTrip)/float64(time.Millisecond))
-		found(condition{subject: n.Name, text: text})
 	}
+
+	if n.IsLate {
+		c.text = "node " + n.Name + " is late: " + c.text
+		c.remedy += ". If that takes time, stop " + n.Name + ", so that its clients move to the other nodes"
+	}
+	if !f.SkipsLatePeers && len(f.Nodes) > 1 { // a single peer is never late
+		c.remedy += ". With slow_link: auto, publishers and history reads go on without a late node, " +
+			"whose subscribers can then miss events"
+	}
+	return c
 }
 
 var addressLostRule = rule{

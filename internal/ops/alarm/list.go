@@ -74,7 +74,8 @@ func (t *Tracker) Update(f Facts) (began, ended []Alarm) {
 		if e.isRaised && r.keepsAlarmActive != nil && r.keepsAlarmActive(&f) {
 			e.lastSeen = f.Now
 		}
-		if f.Now.Sub(e.lastSeen) <= r.clearAfter {
+		isRefuted := r.isRefuted != nil && r.isRefuted(&f)
+		if f.Now.Sub(e.lastSeen) <= r.clearAfter && !isRefuted {
 			return false
 		}
 		if e.isRaised {
@@ -104,6 +105,7 @@ func (t *Tracker) recordCondition(r *rule, x *condition, now time.Time) *tracked
 	}
 
 	e.Text = x.text
+	e.Remedy = cmp.Or(x.remedy, e.Remedy)
 	e.lastSeen = now
 	return e
 }

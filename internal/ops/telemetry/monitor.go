@@ -42,6 +42,7 @@ type Monitor struct {
 	stop               chan struct{}
 	runWaitGroup       sync.WaitGroup
 	ownAddress         addressWatch
+	stalls             stallWatch
 
 	mu               sync.Mutex // guards the following fields
 	alarms           alarm.Tracker
@@ -69,6 +70,7 @@ func NewMonitor(log *slog.Logger, certificates []alarm.Certificate) *Monitor {
 func (m *Monitor) Start(n Node) {
 	first := n.Sample()
 	m.runWaitGroup.Go(func() { m.run(n, first) })
+	m.runWaitGroup.Go(func() { m.stalls.run(m.stop) })
 }
 
 // Stop stops the goroutine. It must be called once, before the node's loops stop.
@@ -90,16 +92,21 @@ func (m *Monitor) run(n Node, s *Sample) {
 		}
 		m.checkAlarms(s)
 
+		wakesBy := time.Now().Add(alarmCheckInterval)
 		select {
 		case <-ticker.C:
 			ticks = ticks + 1
 			ticked = true
 		case <-m.peersChangedSignal:
 			ticked = false
-			time.Sleep(max(peerChangeCheckDelay, checkDelayPerPeer*time.Duration(len(s.Cluster.Peers))))
+			delay := max(peerChangeCheckDelay, checkDelayPerPeer*time.Duration(len(s.Cluster.Peers)))
+			wakesBy = wakesBy.Add(delay)
+			time.Sleep(delay)
 		case <-m.stop:
 			return
 		}
+
+		m.stalls.observe(wakesBy, time.Now())
 		s = n.Sample()
 	}
 }
@@ -131,6 +138,7 @@ func (m *Monitor) checkAlarms(s *Sample) {
 	f := m.LoginFailures.Summarize(s.At, s.successfulLogins()).AddTo(s.Facts())
 	alarm.RecordLockouts(&f, m.Lockouts.check(s.At))
 	f.HasLostAddress = m.ownAddress.check(s.At, s.Advertised, net.InterfaceAddrs)
+	f.Stalls, f.StalledFor = m.stalls.summarize(s.At)
 	if limit := MemoryLimit(); limit > 0 {
 		f.Memory = memoryInUse()
 		f.MemoryMax = uint64(limit)

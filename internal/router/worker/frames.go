@@ -67,7 +67,7 @@ func (w *Worker) onFrame(node route.NodeSlot, frame []byte) {
 		if f.Call != 0 {
 			w.pauses.resultBackpressure.pausedCallees.onPressureFrame(f, node)
 		} else {
-			w.onPressureFrame(f)
+			w.onPressureFrame(f, node)
 		}
 	case wire.RefuseCall:
 		w.onRefuseFrame(f, node)

@@ -61,7 +61,7 @@ func (h *historyReads) continueAfterOvertakenEvents(now int64) {
 
 	var ended []overtakenEventWait
 	x.awaitingOvertaken = slices.DeleteFunc(x.awaitingOvertaken, func(wait overtakenEventWait) bool {
-		if now < wait.call.deadline && !h.store.SourcesConfirmed(wait.ticket) {
+		if now < wait.call.deadline && !h.store.AwaitedSourcesConfirmed(wait.ticket) {
 			h.worker.scheduleStoreTick(wait.call.deadline)
 			return false
 		}

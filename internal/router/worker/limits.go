@@ -85,6 +85,9 @@ type Limits struct {
 	MinReadRate int
 	// SkipSlowLinks prevents a full link from pausing publishers. The link then drops events.
 	SkipSlowLinks bool
+	// SkipLatePeers makes publishers wait for a late peer only in a transfer, and kept
+	// subscriptions and history reads not at all.
+	SkipLatePeers bool
 }
 
 func (l Limits) withDefaults() Limits {

@@ -50,7 +50,7 @@ func (w *Worker) addTestament(c *dealer.Call, m *codec.Message) {
 	origin := w.authorization.rechecks.acceptGrant(slot, auth.Publish, wamp.Exact, &publication)
 	w.authorization.grants.setOrigin(slot, holding{heldTestament, w.testaments.lastSortKey(slot)}, origin)
 	w.sendEmptyResult(c)
-	w.pauseForFullLinks(slot)
+	w.chargeTableChange(slot, len(f.URI)+len(f.Payload.Raw))
 }
 
 // flushTestaments implements wamp.session.flush_testaments(; scope).

@@ -1,0 +1,25 @@
+package cluster
+
+import (
+	"kleeblatt/internal/cluster/mesh"
+	"kleeblatt/internal/router/worker"
+)
+
+// Lateness implements mesh.LatenessHandler. A late peer stays routed and keeps its sessions.
+func (h linkHandler) Lateness(l mesh.Lateness) {
+	c := h.cluster
+	c.workers.Broadcast(worker.Input{Kind: worker.InNodeLate, Node: h.slot, On: l.IsLate, ID: uint64(l.BytesPerSecond)})
+	if l.IsLate {
+		c.workers.Broadcast(worker.Input{
+			Kind:  worker.InLinkAllowance,
+			Node:  h.slot,
+			ID:    uint64(l.AckedBytes),
+			Token: uint64(l.AllowanceBytes),
+		})
+	}
+
+	c.topicHistories.SetSkippedByReads(h.name, h.isSkippedByReads())
+}
+
+// isSkippedByReads reports whether history reads go on without the peer.
+func (m *Member) isSkippedByReads() bool { return m.cluster.config.SkipLatePeers && m.link.IsLate() }
