@@ -7,6 +7,8 @@ import "kleeblatt/internal/router/wire"
 func EachRequest(m *Mesh, f func(peerName string, kind wire.RequestKind, sentAt int64)) {
 	for i := range m.requests.inFlight {
 		q := &m.requests.inFlight[i]
-		f(q.targetPeer.name, q.kind, q.sentAt)
+		if !q.isCompleted() {
+			f(q.targetPeer.name, q.kind, q.sentAt)
+		}
 	}
 }

@@ -267,7 +267,7 @@ func (m *Mesh) Stats() Stats {
 
 	s.Dials = m.conns.lastDialTag
 	s.Handshakes = len(m.conns.unidentifiedConns)
-	s.Requests = len(m.requests.inFlight)
+	s.Requests = len(m.requests.inFlight) - m.requests.completedCount
 	s.Relay = m.relayPaths.Stats()
 	return s
 }

@@ -117,6 +117,9 @@ func TestRequestsInFlightAreBounded(t *testing.T) {
 	n := w.Nodes[0]
 	refused := 0
 	n.Later(0, func() {
+		for range 100 { // these do not count
+			n.Member("b").Link().Call(wire.RequestLongPoll, nil, time.Second, func([]byte, error) {})
+		}
 		for range mesh.MaxRequests + 5 {
 			n.Member("b").Link().Call(wire.RequestPing, nil, time.Second, func(_ []byte, err error) {
 				if err != nil {
