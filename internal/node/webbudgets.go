@@ -4,15 +4,18 @@ package node
 
 import "kleeblatt/internal/node/config"
 
-// Each memory budget of the HTTP bridge and long polling is the process's memory limit divided by
+// Each memory budget of the HTTP bridge is the process's memory limit divided by
 // one of these numbers. The pool that enforces a budget has extra capacity of one third of that
 // budget as a reserve.
 const (
-	httpMemoryDivisor     = 8
-	loginMemoryDivisor    = 8
-	streamMemoryDivisor   = 4
-	longPollMemoryDivisor = 4
+	httpMemoryDivisor   = 8
+	loginMemoryDivisor  = 8
+	streamMemoryDivisor = 4
 )
+
+// longPollMemoryPercent is the share of the memory limit for long polling transports. It lets a
+// node with 1 GiB take more than 5,000.
+const longPollMemoryPercent = 40
 
 // These constants define the HTTP memory budgets for a process without a memory limit. In such a
 // process, the bridge's event streams and the long polling transports have no memory budget, and
@@ -48,6 +51,6 @@ func newWebBudgets(l *config.Limits, memoryLimit int64) webBudgets {
 	}
 	return webBudgets{
 		requestBytes: max(memoryLimit/httpMemoryDivisor, 2*maxBodyBytes), loginBytes: memoryLimit / loginMemoryDivisor,
-		streamBytes: memoryLimit / streamMemoryDivisor, longPollBytes: memoryLimit / longPollMemoryDivisor,
+		streamBytes: memoryLimit / streamMemoryDivisor, longPollBytes: memoryLimit / 100 * longPollMemoryPercent,
 	}
 }

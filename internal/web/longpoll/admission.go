@@ -1,6 +1,7 @@
 package longpoll
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -21,6 +22,9 @@ import (
 // alarms and metrics.
 const transportsLabel = "longpoll_transports"
 
+// forwardingLabel names the limits on requests for the transports of other nodes.
+const forwardingLabel = "longpoll_forwarding"
+
 var errShuttingDown = errors.New("this router is shutting down")
 
 func (s *Server) initPools() {
@@ -29,9 +33,10 @@ func (s *Server) initPools() {
 		size = min(size, max(s.cfg.TransportBudgetBytes/transportOverheadBytes, 1))
 	}
 
-	s.unauthenticatedSlots = pool.New(size, pool.FullError{
+	loginSize := (size + 1) / 2
+	s.unauthenticatedSlots = pool.New(loginSize, pool.FullError{
 		Label:     transportsLabel,
-		LimitText: fmt.Sprintf("%d long polling transports that are logging in", size),
+		LimitText: fmt.Sprintf("%d long polling transports that are logging in", loginSize),
 	})
 	s.authenticatedSlots = pool.New(size, pool.FullError{
 		Label:     transportsLabel,
@@ -41,12 +46,38 @@ func (s *Server) initPools() {
 		Label:     "limits.connections_per_address",
 		LimitText: fmt.Sprintf("%d long polling transports from one address", s.cfg.MaxTransportsPerAddress),
 	})
+
+	s.forwardingSlots = pool.New(size, pool.FullError{
+		Label:     forwardingLabel,
+		LimitText: fmt.Sprintf("%d forwarded long polling requests", size),
+	})
+	transitFull := pool.FullError{
+		Label:     forwardingLabel,
+		LimitText: pool.FormatMiB(maxTransitBytes) + " of long polling messages between nodes",
+	}
+	s.uploadTransit = pool.New(maxTransitBytes, transitFull)
+	s.downloadTransit = pool.New(maxTransitBytes, transitFull)
 }
 
 // Pools returns the pools that the server has created. The memory pool of Config.BodyReader is not
 // among them.
 func (s *Server) Pools() []*pool.Pool {
-	return []*pool.Pool{s.unauthenticatedSlots, s.authenticatedSlots, s.addressLimitRefusals}
+	return []*pool.Pool{
+		s.unauthenticatedSlots, s.authenticatedSlots, s.addressLimitRefusals,
+		s.forwardingSlots, s.uploadTransit, s.downloadTransit,
+	}
+}
+
+// takeOrWait charges size bytes to the owner, and waits up to memoryWaitTimeout until they fit.
+func takeOrWait(ctx context.Context, p *pool.Pool, owner reserve.Owner, size int) (*pool.Hold, error) {
+	// Avoid creating a timer if the bytes fit at once, as they usually do.
+	if hold := p.NewHold(owner); hold.Grow(int64(size)) {
+		return hold, nil
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, memoryWaitTimeout)
+	defer cancel()
+	return p.WaitAndTake(ctx, owner, int64(size))
 }
 
 // unauthenticatedOwner returns the owner to which a request is charged before the client has logged

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
-	"io"
 	"iter"
 
 	"kleeblatt/internal/wamp"
@@ -74,17 +73,26 @@ func (p protocol) cutFirstMessage(body []byte) (m, rest []byte, ok bool) {
 	return body[lengthPrefixBytes:end], body[end:], true
 }
 
-// writeMessage writes one message of a body that split would accept.
-func (p protocol) writeMessage(w io.Writer, m []byte) error {
-	if p.isBatched && p.serializer != wamp.JSON {
-		if _, err := w.Write(binary.BigEndian.AppendUint32(nil, uint32(len(m)))); err != nil {
-			return err
-		}
-	}
+var batchSeparatorBytes = []byte{batchSeparator}
 
-	_, err := w.Write(m)
-	if err == nil && p.isBatched && p.serializer == wamp.JSON {
-		_, err = w.Write([]byte{batchSeparator})
+// appendMessage appends a message and its framing to the parts of a body, without copying it.
+func (p protocol) appendMessage(parts [][]byte, m []byte) [][]byte {
+	switch {
+	case !p.isBatched:
+		return append(parts, m)
+	case p.serializer == wamp.JSON:
+		return append(parts, m, batchSeparatorBytes)
 	}
-	return err
+	return append(parts, binary.BigEndian.AppendUint32(nil, uint32(len(m))), m)
+}
+
+// framingBytes returns the bytes that each message takes in a body beyond its own size.
+func (p protocol) framingBytes() int {
+	switch {
+	case !p.isBatched:
+		return 0
+	case p.serializer == wamp.JSON:
+		return len(batchSeparatorBytes)
+	}
+	return lengthPrefixBytes
 }

@@ -5,6 +5,7 @@
 //	POST /longpoll/ID/receive  waits for a message ─▶ 200 with one message, or with all queued ones (.batched)
 //	POST /longpoll/ID/send     one message, or several (.batched) ─▶ 204
 //	POST /longpoll/ID/close    ─▶ 204
+//	POST /longpoll/probe       ─▶ 200 if the node is ready; an extension that opens no transport
 //
 // A transport is an in-process RawSocket connection, so its session logs in, is limited and is
 // counted like any other. The package resolves the cases that the specification leaves open as
@@ -22,11 +23,29 @@
 //   - The specification's "202, no content" is 204, which autobahn-js expects.
 //     Config.UseStatusAccepted makes it 202.
 //
-// The ID is a secret of 144 random bits that ties the requests together. Client certificates and
+// The ID has a secret of 144 random bits, which ties the requests together. Client certificates and
 // channel bindings are not available, because the requests may use different connections.
 //
 // Transports and queued messages are charged to pools (admission.go), by the user that WELCOME
 // names.
+//
+// # Numbered requests
+//
+// Proxies and links may drop, repeat or delay any request or response. With the parameter ?at=N,
+// every message still arrives once and in order, or the transport ends:
+//
+//   - In a send, N counts the messages that the client has sent before. The transport skips those
+//     that it already has, and refuses a gap with 409.
+//   - In a receive, N counts the messages that the client has received. A message stays queued
+//     until such a count includes it. An outdated count gets 409, and has no effect.
+//
+// # Forwarding
+//
+// An ID begins with the [NodeTag] of its node. Any other node passes a request on to that one
+// (forward.go, forward_serve.go), and keeps no state between requests. Load balancers therefore
+// need no sticky sessions, and a draining node stays reachable after it has closed its ports.
+//
+// # Concurrency
 //
 // A Server is safe for concurrent use. Each transport has one goroutine, which reads from the
 // router. Request handlers write to the router, one at a time.

@@ -363,7 +363,7 @@ func TestErrorsNameTheInvalidValue(t *testing.T) {
 	})
 }
 
-// FuzzSplit checks that writeMessage reproduces every body that splitMessages accepts.
+// FuzzSplit checks that appendMessage reproduces every body that splitMessages accepts.
 func FuzzSplit(f *testing.F) {
 	f.Add([]byte("[1]\x1e[2]\x1e"), byte(0))
 	f.Add([]byte("\x00\x00\x00\x01x\x00\x00\x00\x02yz"), byte(1))
@@ -376,7 +376,7 @@ func FuzzSplit(f *testing.F) {
 		}
 		var joined bytes.Buffer
 		for m := range msgs {
-			p.writeMessage(&joined, m)
+			joined.Write(bytes.Join(p.appendMessage(nil, m), nil))
 		}
 		if joined.Len() == 0 || !bytes.Equal(joined.Bytes(), body) {
 			t.Errorf("%q became %q", body, &joined)

@@ -1,0 +1,79 @@
+//go:build !slim
+
+package node
+
+import (
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	"kleeblatt/gossip"
+	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/web/longpoll"
+)
+
+// longPollCluster adapts a Node to longpoll.Cluster.
+type longPollCluster struct{ node *Node }
+
+// longPollTag returns a part of an incarnation's random nonce, which all its peers know.
+func longPollTag(incarnation gossip.Life) longpoll.NodeTag {
+	var nonce [8]byte
+	binary.LittleEndian.PutUint64(nonce[:], incarnation.Nonce)
+	return longpoll.NodeTag(nonce[:])
+}
+
+func (c longPollCluster) LocalTag() longpoll.NodeTag { return longPollTag(*c.node.incarnation.Load()) }
+
+func (c longPollCluster) Call(to longpoll.NodeTag, request []byte) ([]byte, error) {
+	type result struct {
+		reply []byte
+		err   error
+	}
+	results := make(chan result, 1)
+	done := func(reply []byte, err error) { results <- result{slices.Clone(reply), err} }
+
+	n := c.node
+	n.clusterExecutor.RunLater(func() {
+		for p := range n.cluster.Peers {
+			if longPollTag(p.Life) == to {
+				n.cluster.Call(p.Name, wire.RequestLongPoll, request, longpoll.ForwardTimeout, done)
+				return
+			}
+		}
+		done(nil, wire.ErrNotRouted)
+	})
+
+	select {
+	case r := <-results:
+		return r.reply, c.translateError(r.err)
+	case <-n.closed:
+		return nil, longpoll.ErrNotReady
+	}
+}
+
+func (c longPollCluster) translateError(err error) error {
+	switch {
+	case err == nil, errors.Is(err, wire.ErrRequestTimeout), errors.Is(err, wire.ErrTooManyRequests):
+		return err
+	case !c.node.isReady(): // the transport may be fine, because this node lacks its links
+		return longpoll.ErrNotReady
+	}
+	return longpoll.ErrNodeLost
+}
+
+// serveLongPoll handles wire.RequestLongPoll.
+func (n *Node) serveLongPoll(_ string, body []byte, respond func([]byte, bool)) {
+	server := n.webHandlers.longpoll
+	if server == nil {
+		respond(nil, false)
+		return
+	}
+
+	request := slices.Clone(body)
+	go func() {
+		reply, err := server.ServeForwarded(request)
+		n.clusterExecutor.RunLater(func() { respond(reply, err == nil) })
+	}()
+}
+
+func (w *webHandlers) hasPollingSessions() bool { return w.longpoll != nil && w.longpoll.HasSessions() }
