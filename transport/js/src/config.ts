@@ -10,7 +10,8 @@ import type {Dict} from "./protocol.ts";
 import {checkRuntime} from "./runtime.ts";
 import {Timing, timingKey} from "./timing.ts";
 
-type PlainOption = "wait" | "background" | "onstatus" | "onnotrecorded" | "signal" | "rotateUrls" | "shardBySession";
+type PlainOption =
+  "wait" | "background" | "onstatus" | "onnotrecorded" | "signal" | "rotateUrls" | "longpoll" | "shardBySession";
 
 export interface Config extends Pick<api.Options, PlainOption> {
   urls: string[];

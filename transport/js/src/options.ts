@@ -151,6 +151,7 @@ export const connectOptions = new OptionSchema(
     silenceTimeout: anything,
     tokenTimeout: anything,
     rotateUrls: flag,
+    longpoll: flag,
     shardBySession: flag,
   },
   false,

@@ -11,7 +11,7 @@ export interface ResumeProgress extends ResumeResult {
  * no topic is kept.
  */
 export function connectedStatus(
-  url: string,
+  {url, polls}: {url: string; polls: boolean},
   from: string | undefined,
   gaps: api.Gap[],
   resume?: ResumeProgress,
@@ -19,6 +19,7 @@ export function connectedStatus(
   const {replayed: events = 0, pending = false, delayed = false} = resume ?? {};
   const loss = gaps.find((gap) => !gap.complete);
   let text = `connected to ${url}`;
+  if (polls) text += " by long polling";
   if (loss) text += `: events of ${loss.topics[0]} may be missing (${loss.reason})`;
   else if (pending) text += `: ${events} events replayed, more may follow`;
   else if (resume) text += `: ${events} events replayed, none missing`;
@@ -26,5 +27,8 @@ export function connectedStatus(
   let complete;
   if (loss) complete = false;
   else if (resume && !delayed) complete = true;
-  return {state: "connected", text, url, from, complete, events, pending, gaps, reason: (loss ?? gaps[0])?.reason};
+
+  const transport = polls ? "longpoll" : "websocket";
+  const reason = (loss ?? gaps[0])?.reason;
+  return {state: "connected", text, url, transport, from, complete, events, pending, gaps, reason};
 }

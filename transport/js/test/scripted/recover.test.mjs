@@ -52,7 +52,7 @@ await test("reconnects back off with jitter when sessions end right after WELCOM
   withTimers(
     async ({delays}) => {
       for (const n of c.nodes) n.intercept = (s, [type]) => type === 32 && (s.send(6, {}, "wamp.close.killed"), true);
-      await open(c);
+      await open(c, {longpoll: false}); // the fallback has timers of its own
       await until(() => delays.length >= 10, "ten reconnects");
       const limits = [100, 200, 400, 800, 1600, 3200, 6400, 10_000, 10_000, 10_000];
       limits.forEach((limit, i) => assert(delays[i] >= limit / 2 && delays[i] <= limit, `${delays}`));

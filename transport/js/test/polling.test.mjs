@@ -1,0 +1,175 @@
+// The fallback to long polling, through an HTTP proxy that balances requests over real nodes.
+import assert from "node:assert/strict";
+import {once} from "node:events";
+import http from "node:http";
+import net from "node:net";
+import {describe, test} from "node:test";
+import {startCluster} from "../kleeblatt-testing.js";
+import {binary} from "./environment.mjs";
+import {open, seededRandom, tokenFor, uniqueUri, until, url as urlWithoutPolling} from "./helpers.mjs";
+
+const {urls} = await startCluster({binary, nodes: 2, config: new URL("polling.yaml", import.meta.url)});
+
+/** @typedef {"refuse" | "lose" | "hang" | "page" | "gone" | undefined} Fault */
+
+/**
+ * Starts a proxy. `upgrade` is its response to a WebSocket, and `fault` decides about each other request.
+ * @param {import("node:test").TestContext} t
+ */
+async function startOffice(t, upgrade = "refuse", nodes = urls) {
+  const office = {
+    url: "",
+    upgrade,
+    /** @type {(path: string) => Fault} */
+    fault: () => undefined,
+    /** @type {string[]} */
+    requests: [],
+    cut: () => sockets.forEach((socket) => socket.destroy()),
+  };
+  /** @type {Set<net.Socket>} */
+  const sockets = new Set();
+
+  const server = http.createServer((request, response) => {
+    const {url: path = "", method, headers} = request;
+    const {port} = new URL(nodes[office.requests.push(path) % nodes.length]);
+    const fault = office.fault(path);
+    if (fault === "hang") return;
+    if (fault && fault !== "lose") return void response.writeHead({refuse: 502, page: 200, gone: 404}[fault]).end("<html>");
+
+    const upstream = http.request({host: "127.0.0.1", port, path, method, headers, agent: false}, (reply) => {
+      if (fault === "lose") response.writeHead(502).end();
+      else reply.pipe(response.writeHead(reply.statusCode ?? 502, reply.headers));
+    });
+    request.pipe(upstream).on("error", () => response.destroy());
+    response.on("close", () => upstream.destroy());
+  });
+
+  server.on("connection", (socket) => sockets.add(socket.on("error", () => {})));
+  server.on("upgrade", ({headers}, socket) => {
+    if (office.upgrade === "refuse") socket.end("HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n");
+    if (office.upgrade !== "pass") return;
+
+    const node = net.connect(Number(new URL(nodes[0]).port), "127.0.0.1").on("error", () => {});
+    sockets.add(node);
+    node.write(["GET /ws HTTP/1.1", ...Object.entries(headers).map((pair) => pair.join(": ")), "\r\n"].join("\r\n"));
+    socket.pipe(node).pipe(socket);
+  });
+
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  office.url = `ws://127.0.0.1:${/** @type {net.AddressInfo} */ (server.address()).port}/ws`;
+  t.after(() => {
+    server.close();
+    office.cut();
+  });
+  return office;
+}
+
+describe("long polling", {concurrency: true}, () => {
+  for (const upgrade of ["refuse", "hang"]) {
+    test(`the client falls back with one token and no error if WebSocket handshakes ${upgrade}`, async (t) => {
+      const {url} = await startOffice(t, upgrade);
+      const ticket = t.mock.fn(() => tokenFor("ann"));
+
+      const session = await open(t, {url, auth: {ticket}, wait: true, silenceTimeout: undefined});
+
+      assert.deepEqual(session.statuses.map(({transport}) => transport), ["longpoll"]);
+      assert.equal(ticket.mock.callCount(), 1);
+    });
+  }
+
+  for (const serializer of /** @type {const} */ (["json", "msgpack"])) {
+    test(`a proxy's errors lose and repeat no message in ${serializer}`, async (t) => {
+      const office = await startOffice(t);
+      const session = await open(t, {url: office.url, serializer});
+      const topic = uniqueUri();
+      /** @type {unknown[]} */
+      const received = [];
+      await session.subscribe(topic, ({args}) => received.push(args[0]));
+
+      const random = seededRandom(1);
+      office.fault = () => /** @type {Fault[]} */ (["refuse", "lose", "page"])[random(12)];
+      const sent = Array.from({length: 60}, (_, i) => `${i} ${"ü".repeat(random(2000))}`);
+      for (const [i, text] of sent.entries()) await session.publish(topic, [text], {excludeMe: false, acknowledge: i % 4 === 3});
+      await until(() => received.length >= sent.length);
+
+      assert.deepEqual(received, sent);
+      assert.equal(session.losses(), 0);
+    });
+  }
+
+  test("a request that hangs is repeated", async (t) => {
+    const office = await startOffice(t);
+    const session = await open(t, {url: office.url});
+
+    let sends = 0;
+    office.fault = (path) => (path.includes("/send") && !sends++ ? "hang" : undefined);
+
+    await session.publish(uniqueUri(), [], {acknowledge: true});
+  });
+
+  test("a session continues through another URL when its own fails", async (t) => {
+    const [first, second] = [await startOffice(t), await startOffice(t)];
+    const session = await open(t, {url: /** @type {any} */ ([first.url, second.url])});
+
+    (session.url === first.url ? first : second).fault = () => "refuse";
+    await session.publish(uniqueUri(), [], {acknowledge: true});
+
+    assert.equal(session.losses(), 0);
+  });
+
+  test("messages up to the announced limit pass, and a larger one fails alone", async (t) => {
+    const session = await open(t, {url: (await startOffice(t)).url});
+    const uri = uniqueUri();
+    await session.register(uri, ({args}) => args[0].length);
+    const size = session.details.x_limits.message - 100;
+
+    await assert.rejects(session.call(uri, ["x".repeat(size + 100)]), /accepts at most 1048572/);
+    assert.deepEqual(await Promise.all([1000, size, size].map((n) => session.call(uri, ["x".repeat(n)]))), [1000, size, size]);
+  });
+
+  test("the next reconnect returns to WebSocket, and a later one falls back again", async (t) => {
+    const office = await startOffice(t);
+    const session = await open(t, {url: office.url});
+
+    office.upgrade = "pass";
+    office.fault = (path) => (path.includes("/receive") ? "gone" : undefined);
+    office.cut();
+    await until(() => session.status.transport === "websocket");
+
+    office.upgrade = "refuse";
+    office.fault = () => undefined;
+    office.cut();
+    await until(() => session.status.transport === "longpoll");
+  });
+
+  test("an outage that ends before the probe causes no fallback", async (t) => {
+    const office = await startOffice(t);
+    office.fault = () => void (office.upgrade = "pass");
+
+    const session = await open(t, {url: office.url});
+
+    assert.equal(session.status.transport, "websocket");
+  });
+
+  test("a refused login causes no fallback", async (t) => {
+    const {url, requests} = await startOffice(t, "pass");
+
+    await assert.rejects(open(t, {url, auth: {ticket: "wrong"}}), /wamp\.error\./);
+
+    assert(!requests.includes("/longpoll/open"), "the client has opened a transport");
+  });
+
+  test("longpoll: false turns the fallback off", async (t) => {
+    const {url, requests} = await startOffice(t);
+
+    await assert.rejects(open(t, {url, longpoll: false}), /proxy/);
+
+    assert.deepEqual(requests, []);
+  });
+
+  test("the error mentions proxies if the node offers no long polling", async (t) => {
+    const {url} = await startOffice(t, "refuse", [urlWithoutPolling]);
+
+    await assert.rejects(open(t, {url}), /a proxy blocks WebSocket/);
+  });
+});
