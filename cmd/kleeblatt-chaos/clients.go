@@ -58,6 +58,7 @@ func runClientSuite(ctx context.Context, args []string, out, stderr io.Writer) e
 		"number of scenarios or random runs that are played at the same time")
 	flags.DurationVar(&cfg.Timeout, "timeout", clientsuite.DefaultTimeout, "how long a step may wait")
 	flags.BoolVar(&verbose, "v", false, "also list the scenarios that pass or are skipped")
+	flags.BoolVar(&cfg.BlocksWebSocket, "longpoll", false, "block WebSocket, so that the clients must use long polling")
 	flags.BoolVar(&random, "random", false, "play random runs instead of the scenarios")
 	runs := flags.Int("runs", 72, "with --random: the number of runs")
 	seed := flags.Uint64("seed", 0, "with --random: the seed of the first run")
@@ -76,6 +77,8 @@ func runClientSuite(ctx context.Context, args []string, out, stderr io.Writer) e
 		return usageError("--runs and --seed need --random")
 	case random && (given["run"] || given["skip"] || given["scenarios"] || *runs < 1):
 		return usageError("--random needs --runs above 0, and cannot be combined with --run, --skip or --scenarios")
+	case random && cfg.BlocksWebSocket:
+		return usageError("--random cannot be combined with --longpoll")
 	case random:
 		return runRandomClients(ctx, clientsuite.RandomConfig{
 			Binary: cfg.Binary, Adapters: cfg.Adapters, FirstSeed: *seed, Runs: *runs, Parallel: cfg.Parallel,

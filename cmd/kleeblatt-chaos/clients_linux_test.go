@@ -36,6 +36,7 @@ func buildRouter(t *testing.T) (binary string) {
 func TestClientSuite(t *testing.T) {
 	binary := buildRouter(t)
 	t.Run("clients", func(t *testing.T) { testClients(t, binary) })
+	t.Run("longpoll", func(t *testing.T) { testLongPolling(t, binary) })
 	t.Run("failures", func(t *testing.T) { testSuiteFailures(t, binary) })
 }
 
@@ -89,6 +90,21 @@ func testClients(t *testing.T, binary string) {
 	})
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// testLongPolling plays the scenarios with the JavaScript client while WebSocket is blocked.
+func testLongPolling(t *testing.T, binary string) {
+	node := os.Getenv("KLEEBLATT_NODE")
+	if node == "" {
+		t.Skip("set KLEEBLATT_NODE")
+	}
+
+	var out strings.Builder
+	adapter := "js=" + node + " ../../transport/js/conformance/adapter.mjs"
+	if status := run([]string{"clients", "--kleeblatt", binary, "--longpoll", "--adapter", adapter}, &out,
+		&out); status != 0 {
+		t.Errorf("the suite ended with status %d, want 0:\n%s", status, &out)
 	}
 }
 

@@ -228,7 +228,7 @@ var mayImport = map[string][]string{
 	"cmd/kleeblatt-chaos/internal/clientsuite": {
 		"chaos", "cmd/kleeblatt-chaos/internal/clientcheck", "internal/testing/certs", "internal/testing/child",
 		"internal/testing/faultproxy", "internal/testing/task", "internal/testing/testbed", "internal/wamp",
-		"internal/wamp/codec",
+		"internal/wamp/codec", "internal/web/intake", "internal/web/longpoll", "internal/web/pipe", "internal/web/pool",
 	},
 	// internal/client: the timers
 	"cmd/kleeblatt-chaos/internal/goadapter": {

@@ -34,6 +34,17 @@ func (p *player) connect(ctx context.Context, st step) error {
 	}
 	p.addCleanup(o.proxy.close)
 	presetFaults(o.proxy, fields)
+
+	urls := o.proxy.urls()
+	if p.run.BlocksWebSocket {
+		gateway, err := startPollingGateway(o.proxy)
+		if err != nil {
+			return err
+		}
+		p.addCleanup(gateway.close)
+		urls = gateway.urls()
+	}
+
 	timers := maps.Clone(defaultTimers)
 	maps.Copy(timers, dictOf(fields["timers"]))
 	maps.DeleteFunc(timers, func(_ string, v any) bool { return v == nil })
@@ -41,7 +52,7 @@ func (p *player) connect(ctx context.Context, st step) error {
 		delete(fields, key)
 	}
 	maps.Copy(fields,
-		map[string]any{"op": "connect", "urls": o.proxy.urls(), "realm": p.vars["@realm"], "timers": timers})
+		map[string]any{"op": "connect", "urls": urls, "realm": p.vars["@realm"], "timers": timers})
 	o.sendCommand(p.transcript, fields)
 	p.closeAtEnd(o)
 	return p.checkOutcome(ctx, o, st)

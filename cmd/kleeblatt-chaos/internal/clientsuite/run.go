@@ -29,6 +29,9 @@ type Config struct {
 	Parallel  int           // the number of scenarios that run at the same time
 	Timeout   time.Duration // limits each step, and the start of a node or an adapter
 	Stderr    io.Writer     // receives the adapters' logs; it must be safe for concurrent use
+	// BlocksWebSocket leaves the clients only long polling, and skips the scenarios that need the
+	// feature "websocket".
+	BlocksWebSocket bool
 	// Report is called with each result, by one goroutine at a time.
 	Report func(Result)
 }
@@ -86,6 +89,9 @@ func Run(ctx context.Context, cfg Config) error {
 	r.nodeFeatures = probe.welcomeDetails
 	dealer := dictOf(dictOf(probe.welcomeDetails["roles"])["dealer"])
 	maps.Copy(r.nodeFeatures, dictOf(dealer["features"]))
+	if !cfg.BlocksWebSocket {
+		r.nodeFeatures["websocket"] = true
+	}
 
 	for _, a := range cfg.Adapters {
 		p, err := startProcess(starting, a, cfg.Stderr)
