@@ -190,6 +190,7 @@ func printDeploymentSteps(w io.Writer, nodes []scaffold.Node, domain string) {
 	fmt.Fprint(w, "\nPut nginx in front and raise its connection limits, as root:\n"+nginxCommands)
 	if domain != "localhost" {
 		fmt.Fprintf(w, "  certbot --nginx -d %s\n", domain)
+		fmt.Fprintln(w, "  sed -i 's/443 ssl;/443 ssl http2;/' /etc/nginx/conf.d/kleeblatt.conf && nginx -s reload")
 	}
 
 	fmt.Fprintf(w, "\nThe status page at http://%s/ asks for the token in secrets/admin.token.\n", nodes[0].Admin)
