@@ -27,7 +27,7 @@ type browser struct {
 }
 
 // startBrowser starts Chromium, or skips the test if it is not installed.
-func startBrowser(t *testing.T) *browser {
+func startBrowser(t *testing.T, flags ...string) *browser {
 	t.Helper()
 	program, err := exec.LookPath("chromium")
 	if err != nil {
@@ -44,6 +44,7 @@ func startBrowser(t *testing.T) *browser {
 	cmd := exec.Command(program, "--headless=new", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage",
 		"--no-first-run", "--process-per-site", "--disable-background-networking", "--disable-component-update",
 		"--remote-debugging-pipe", "--user-data-dir="+t.TempDir())
+	cmd.Args = append(cmd.Args, flags...)
 	cmd.ExtraFiles = []*os.File{theirIn, theirOut} // Chromium expects file descriptors 3 and 4
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
