@@ -46,6 +46,11 @@ func (l *LoginFailures) record(address netip.Addr, e *worker.End) {
 	if l == nil || e.Cause == worker.EndAborted || e.Reason == wamp.CloseSystemShutdown {
 		return
 	}
+	// Visitors who are not logged in to an embedding program are no sign of a fault.
+	if e.Reason == wamp.ErrRevoked && e.Untold {
+		return
+	}
+
 	if address.Is6() { // one client can have a whole network
 		address = netip.PrefixFrom(address, 64).Masked().Addr()
 	}
