@@ -10,10 +10,7 @@ import (
 // initialPeerAddrs returns the addresses that the node will try first: its seeds, and the members
 // of an earlier run.
 func (s *Swim) initialPeerAddrs() []netip.AddrPort {
-	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
-	defer cancel()
-
-	seeds, _ := s.resolveSeeds(ctx)
+	seeds, _ := s.resolveSeeds(context.Background())
 	for _, saved := range s.savedAddrs {
 		seeds = append(seeds, saved.addr)
 	}

@@ -158,6 +158,7 @@ func (s *Swim) acceptAliveReport(name string, t tags, addr netip.AddrPort) bool 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	s.recordTwinMention(name, t)
 	switch {
 	case s.isForeignProcess(t.initialIncarnation):
 		return false
@@ -193,8 +194,11 @@ func (s *Swim) recordOwnNameConflict(t tags, addr netip.AddrPort) {
 	}
 
 	r, known := s.ownNameConflicts[t.initialIncarnation]
-	if !known && len(s.ownNameConflicts) == maxConflictingProcesses {
+	if !known && len(s.ownNameConflicts) >= maxConflictingProcesses && !s.evictResolvedConflict() {
 		return
+	}
+	if t.hasJoined && !r.tags.hasJoined {
+		r.conflictResolved = false // the process was expected to exit, but has joined
 	}
 
 	atOtherAddr := addr != s.advertisedAddr
@@ -229,6 +233,18 @@ func (s *Swim) recordOwnNameConflict(t tags, addr netip.AddrPort) {
 	if atOtherAddr {
 		signalChannel(s.rejoinSignal)
 	}
+}
+
+// evictResolvedConflict makes space in s.ownNameConflicts, which a supervisor fills by restarting
+// the loser. It returns false if no conflict is resolved. The caller must hold s.mu.
+func (s *Swim) evictResolvedConflict() bool {
+	for process, r := range s.ownNameConflicts {
+		if r.conflictResolved {
+			delete(s.ownNameConflicts, process)
+			return true
+		}
+	}
+	return false
 }
 
 func otherIncarnationEvent(t tags, addr netip.AddrPort) Event {

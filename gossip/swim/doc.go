@@ -17,6 +17,7 @@
 //	announceLoop ──► broadcasts of tags and table versions
 //	introduceLoop ──► exchanges with the members that do not respond over UDP
 //	checkOriginsLoop ──► exchanges with the nodes that may belong to another cluster
+//	checkTwinsLoop ──► exchanges with the second process that has a name
 //
 // The consumeSerfEvents goroutine owns the member list. It never blocks, because serf stalls while
 // EventCh is full. Delegates (memberlist's callbacks) run with memberlist's lock held, so they only
@@ -46,7 +47,7 @@
 // Two processes with the same name are distinguished by the incarnation with which each started.
 // The one that has not yet joined must exit. If both have joined, the younger one must exit. If the
 // other process has a different address and does not respond, it is treated as the stale record of
-// a crashed process.
+// a crashed process. Every node that sees both processes notifies them (twins.go).
 //
 // Several conflicting names at once indicate a different cluster. Its gossip is rejected, and both
 // clusters keep running (foreign.go). Gossip admits no member whose cluster has not passed that
@@ -56,5 +57,5 @@
 // # Testing
 //
 // Unlike package gossip, this package uses real time and randomness. Its tests run in
-// testing/synctest on an in-memory network.
+// testing/synctest on an in-memory network, and include random operator histories.
 package swim

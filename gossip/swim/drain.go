@@ -37,12 +37,23 @@ func (s *Swim) handleSerfEvent(e serf.Event) {
 			s.handleMemberEvent(e.Type, &e.Members[i])
 		}
 	case serf.UserEvent:
-		if e.Name != tableVersionEventName {
-			return
-		}
-		if owner, incarnation, version, err := parseVersionAnnouncement(e.Payload); err == nil && owner != s.cfg.Name {
-			s.mailbox.put(Event{Kind: EvHead, Name: owner, Life: incarnation, Version: version})
-		}
+		s.handleUserEvent(e)
+	}
+}
+
+func (s *Swim) handleUserEvent(e serf.UserEvent) {
+	name, incarnation, version, err := parseVersionAnnouncement(e.Payload)
+	if err != nil || name == s.cfg.Name {
+		return
+	}
+
+	switch e.Name {
+	case tableVersionEventName:
+		s.mailbox.put(Event{Kind: EvHead, Name: name, Life: incarnation, Version: version})
+	case departureEventName:
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.recordDeparture(departure{name, incarnation})
 	}
 }
 
@@ -131,7 +142,7 @@ func (s *Swim) allMembersReported() bool {
 	defer s.mu.Unlock()
 	return !slices.ContainsFunc(members, func(sm serf.Member) bool {
 		_, err := parseTags(sm.Tags)
-		isValidLivePeer := err == nil && sm.Status == serf.StatusAlive && sm.Name != s.cfg.Name && ValidName(sm.Name)
+		isValidLivePeer := err == nil && isAliveInSerf(sm) && sm.Name != s.cfg.Name && ValidName(sm.Name)
 		return isValidLivePeer && s.members[sm.Name] == nil
 	})
 }
@@ -155,19 +166,24 @@ func (s *Swim) confirmOlderIncarnation(name string, m *member, incarnation Life)
 	signalChannel(s.rejoinSignal)
 }
 
-func (s *Swim) onMemberGone(name string, left bool) {
+func (s *Swim) onMemberGone(name string, hasLeftInSerf bool) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
+
 	m := s.members[name]
-	if m != nil {
-		m.unconfirmedIncarnation = nil
-	}
-	if m == nil || (!m.isAlive && m.leftGracefully == left) {
-		s.mu.Unlock()
+	if m == nil {
 		return
 	}
 
+	m.unconfirmedIncarnation = nil
+	if left := s.hasLeft(name, m, hasLeftInSerf); m.isAlive || left {
+		s.markMemberGone(name, m, left)
+	}
+}
+
+// markMemberGone records and reports that a member has failed or left. The caller must hold s.mu.
+func (s *Swim) markMemberGone(name string, m *member, left bool) {
 	m.isAlive = false
-	m.leftGracefully = left
 	m.lostAt = time.Now()
 	s.memberLostSinceAttempt = true
 	gone := *m
@@ -181,7 +197,6 @@ func (s *Swim) onMemberGone(name string, left bool) {
 	s.applyTombstone(name)
 	s.removeIfReplaced(m)
 	s.mailbox.put(gone.toEvent(name, false, left))
-	s.mu.Unlock()
 
 	signalChannel(s.rejoinSignal)
 	if left {

@@ -179,31 +179,37 @@ type sharedTombstone struct {
 	Name      string         `json:"name"`
 	Addr      netip.AddrPort `json:"addr"`
 	AgeMillis int64          `json:"age_ms"`
+	// An entry with a departure has no Name, so releases before 0.10 skip it.
+	Departure departure `json:"left,omitzero"`
 }
 
 // maxTombstoneAge keeps a received age within the range of a time.Duration.
 const maxTombstoneAge = 100 * 365 * 24 * time.Hour
 
-// Forgotten returns the forgotten members, encoded for another node's [Swim.MergeForgotten], or nil
-// if there are none.
+// Forgotten returns the forgotten members and those that have shut down gracefully, encoded for
+// another node's [Swim.MergeForgotten], or nil if there are none.
 func (s *Swim) Forgotten() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if len(s.tombstones) == 0 {
+	if len(s.tombstones) == 0 && len(s.departures) == 0 {
 		return nil
 	}
 
 	var list []sharedTombstone
 	for name, t := range s.tombstones {
-		list = append(list, sharedTombstone{name, t.addr, time.Since(t.forgottenAt).Milliseconds()})
+		list = append(list,
+			sharedTombstone{Name: name, Addr: t.addr, AgeMillis: time.Since(t.forgottenAt).Milliseconds()})
+	}
+	for _, d := range s.departures {
+		list = append(list, sharedTombstone{Departure: d})
 	}
 	return mustMarshal(list)
 }
 
 // MergeForgotten forgets the members that another node has forgotten, except those that have
 // responded since. It returns the names of the members whose address it has removed, and ignores
-// malformed input.
+// malformed input. A graceful shutdown that this node has missed is reported with [EvMember].
 func (s *Swim) MergeForgotten(encoded []byte) (removed []string) {
 	var list []sharedTombstone
 	if json.Unmarshal(encoded, &list) != nil {
@@ -213,7 +219,12 @@ func (s *Swim) MergeForgotten(encoded []byte) (removed []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for _, entry := range list[:min(len(list), maxTombstones)] {
+	for _, entry := range list[:min(len(list), maxTombstones+maxDepartures)] {
+		if entry.Name == "" {
+			s.recordDeparture(entry.Departure)
+			continue
+		}
+
 		age := time.Duration(min(max(entry.AgeMillis, 0), maxTombstoneAge.Milliseconds())) * time.Millisecond
 		t := tombstone{addr: entry.Addr, forgottenAt: time.Now().Add(-age)}
 		_, isKnown := s.tombstones[entry.Name]

@@ -34,6 +34,7 @@ func (d *disk) read() []string {
 
 func (d *disk) in(c *Config) {
 	c.Known = d.read()
+	c.KnownWasSaved = c.Known != nil
 	c.Keep = d.keep
 	c.Details, c.KeepDetails = d.details, func(details []byte) { d.details = details }
 }

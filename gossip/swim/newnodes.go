@@ -16,7 +16,7 @@ import (
 // member list is ahead of its events.
 func (s *Swim) knowsJoinedMember() bool {
 	return slices.ContainsFunc(s.serf.Members(), func(m serf.Member) bool {
-		return m.Status == serf.StatusAlive && m.Name != s.cfg.Name && m.Tags[tagJoined] != ""
+		return isAliveInSerf(m) && m.Name != s.cfg.Name && m.Tags[tagJoined] != ""
 	})
 }
 

@@ -42,6 +42,13 @@ var errUnknownOrigin = errors.New("its cluster has not been checked yet")
 
 func newOrigin() origin { return 1 + rand.N(origin(math.MaxUint32)) }
 
+// sharesOriginWith reports whether two processes are known to belong to one cluster. isOwnOrigin
+// does not show that, because a node with seeds in two clusters makes each accept the other's
+// origin.
+func (t tags) sharesOriginWith(other tags) bool {
+	return t.origin != noOrigin && t.origin == other.origin
+}
+
 // originTable records which origins belong to the local cluster. Swim.mu guards it.
 type originTable struct {
 	acceptedAt map[origin]time.Time      // when each origin was last listed or in use

@@ -154,6 +154,10 @@ func (s *Swim) markDisplaced(p listedProcess, list []listedProcess, contested []
 		return s.processAt(addr).name == ""
 	})
 
+	for _, c := range contested {
+		s.recordTwins(c, true)
+	}
+
 	d := displacement{contestedAt: time.Now()}
 	for _, other := range list {
 		d.origins = append(d.origins, other.tags.origin)

@@ -56,6 +56,8 @@ type tags struct {
 	prefersSeeds   bool
 	preferredSeeds seedDigest
 	origin         origin
+	// the process announces its own graceful shutdown; see leave.go
+	announcesDeparture bool
 }
 
 // The tag names are short because every exchange of member lists carries the tags of all members.
@@ -73,10 +75,14 @@ const (
 	tagZone               = "z"
 	tagOrigin             = "o"
 	tagPrefersSeeds       = "p"
+	tagAnnouncesDeparture = "e"
 )
 
 // originTagsBytes is the encoded size of tagOrigin and tagPrefersSeeds.
 const originTagsBytes = 22
+
+// departureTagBytes is the encoded size of tagAnnouncesDeparture.
+const departureTagBytes = 4
 
 var errInvalidTags = errors.New("not a kleeblatt node, or an incompatible version")
 
@@ -110,6 +116,9 @@ func (t tags) encode() map[string]string {
 	if t.prefersSeeds {
 		m[tagPrefersSeeds] = strconv.FormatUint(uint64(t.preferredSeeds), 16)
 	}
+	if t.announcesDeparture {
+		m[tagAnnouncesDeparture] = "1"
+	}
 
 	if t.hasJoined {
 		m[tagJoined] = "1"
@@ -120,7 +129,7 @@ func (t tags) encode() map[string]string {
 }
 
 // maxEncodedBytes returns the size that serf's encoding of the tags can reach while the node runs,
-// without originTagsBytes.
+// without originTagsBytes and departureTagBytes.
 func (t Tags) maxEncodedBytes() int {
 	t.Life = Life{math.MaxUint64, math.MaxUint64}
 	size := 2 // the byte 255 and the header of the map
@@ -184,6 +193,7 @@ func parseTags(m map[string]string) (tags, error) {
 	t.hasJoined = m[tagJoined] != ""
 	t.Directory = m[tagSessionDirectory]
 	t.Traits = m[tagTraits]
+	t.announcesDeparture = m[tagAnnouncesDeparture] != ""
 	t.isSearching = m[tagSearching] != ""
 
 	if digest, err := strconv.ParseUint(m[tagPrefersSeeds], 16, 32); err == nil {
