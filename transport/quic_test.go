@@ -3,6 +3,7 @@
 package transport
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -370,5 +371,58 @@ func TestLinksOverQUICPorts(t *testing.T) {
 	e.dial(s.Addrs()[0].String())
 	if err, op := recv(t, e.failed), (*net.OpError)(nil); errors.As(err, &op) {
 		t.Errorf("a port for clients has looked at our certificate: %v", err)
+	}
+}
+
+// tunnelSocket drops the received packets that exceed an MTU of 1280 with IPv6.
+type tunnelSocket struct{ net.PacketConn }
+
+func (s tunnelSocket) ReadFrom(b []byte) (int, net.Addr, error) {
+	const maxPayloadBytes = 1280 - 40 - 8
+	for {
+		n, from, err := s.PacketConn.ReadFrom(b)
+		if err != nil || n <= maxPayloadBytes {
+			return n, from, err
+		}
+	}
+}
+
+func TestQUICHandshakeThroughATunnelWithEitherName(t *testing.T) {
+	port, user := quicListener(t)
+	s := serve(t, Config{Listeners: []Listener{port}}, nil)
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+
+	for _, name := range []string{"wamp", "wamp.2.quic"} {
+		socket, err := net.ListenPacket("udp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer socket.Close()
+
+		conf := &tls.Config{RootCAs: user.RootCAs, ServerName: "localhost", NextProtos: []string{name}}
+		c, err := quic.Dial(ctx, tunnelSocket{socket}, s.Addrs()[0], conf, nil)
+		if err != nil {
+			t.Fatalf("handshake with the name %s: %v", name, err)
+		}
+		c.CloseWithError(0, "")
+	}
+}
+
+func TestPausedQUICStreamsDoNotBlockTheOthers(t *testing.T) {
+	port, user := quicListener(t)
+	h := &hooks{}
+	h.received = func(c ConnID, msg []byte) {
+		h.l.Send(c, msg, false)
+		h.l.Pause(c)
+	}
+	k := dialQUIC(t, serve(t, Config{Listeners: []Listener{port}}, h), user)
+
+	// Each stream is served once, and then fills most of its window.
+	for range 90 {
+		c := k.open()
+		c.put(0x7f, 0xf1, 0, 0, 0, 0, 0, 2, 'h', 'i')
+		c.want(0x7f, 0xf1, 0, 0, 0, 0, 0, 2, 'h', 'i')
+		c.put(bytes.Repeat([]byte{0, 0, 0, 2, 'h', 'i'}, 10_000)...)
 	}
 }

@@ -101,3 +101,13 @@ authenticator: {procedure: who, listeners: [public]}
 		t.Errorf("without anonymous: %v", err)
 	}
 }
+
+func TestOnlyListenersOfOneProtocolConflict(t *testing.T) {
+	for first, want := range map[string]bool{"wss://127.0.0.1:443/ws": false, "quic://127.0.0.1:443": true} {
+		_, err := parse([]string{"--listen", first, "--listen", "quic://127.0.0.1:443"}, testEnv())
+
+		if got := err != nil && strings.Contains(err.Error(), "specified twice"); got != want {
+			t.Errorf("%s conflicts with QUIC on its port: %t, want %t (%v)", first, got, want, err)
+		}
+	}
+}
