@@ -137,8 +137,8 @@ var routingMutants = []mutant{
 	// internal/router/worker, internal/router/tables
 	{
 		"internal/router/worker/backpressure_wait.go",
-		"return !sender.isLiveFeed || !r.isWaitedForOnlyInTransfers(receiver)",
-		"return true",
+		"if sender.isLiveFeed && r.isWaitedForOnlyInTransfers(receiver) {",
+		"if false {",
 		"swarm: a live feed waits for a slow viewer",
 	},
 	{

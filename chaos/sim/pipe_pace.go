@@ -67,10 +67,14 @@ func (e *connEnd) pollPace() {
 }
 
 func (e *connEnd) reportPace() {
-	if e.paceMeter.IsLagging() {
-		e.reportPressure(transport.Lagging)
-	} else {
+	if !e.paceMeter.IsLagging() {
 		e.reportPressure(transport.KeepingPace)
+		return
+	}
+
+	e.reportPressure(transport.Lagging)
+	if e.paceMeter.IsReadingSlowly() {
+		e.reportPressure(transport.Draining)
 	}
 }
 

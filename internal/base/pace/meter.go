@@ -13,6 +13,12 @@ const (
 	// node does not count against the client.
 	maxCharge = int64(250 * time.Millisecond)
 
+	// bufferFillTime is how long the kernels' buffers may keep accepting the backlog of a client
+	// that reads nothing.
+	bufferFillTime = int64(time.Second)
+	// maxStepInterval is how long the TCP window of a slow reader may stay closed.
+	maxStepInterval = int64(3 * time.Second)
+
 	// MaxBurstTime is the time within which a burst fills half of an outbox.
 	MaxBurstTime = 250 * time.Millisecond
 )
@@ -23,6 +29,7 @@ type Meter struct {
 	credit         int64
 	startedAt      int64
 	measuredAt     int64
+	slowReadAt     int64 // when the client last read; 0 if that has filled its credit
 	isBurst        bool
 }
 
@@ -46,6 +53,12 @@ func (m *Meter) IsLagging() bool { return m.credit < 0 }
 // IsBurst reports whether the backlog has filled half of the outbox within [MaxBurstTime].
 func (m *Meter) IsBurst() bool { return m.isBurst }
 
+// IsReadingSlowly reports whether the client has recently read, but too little to fill its credit.
+// If such a client lags, it is more likely between two steps of its TCP window than stuck.
+func (m *Meter) IsReadingSlowly() bool {
+	return m.slowReadAt != 0 && m.measuredAt-m.slowReadAt < maxStepInterval
+}
+
 // Record charges the time since the last measurement, and credits the bytes read in that time.
 func (m *Meter) Record(now int64, bytes int) {
 	if !m.IsOn() {
@@ -61,6 +74,12 @@ func (m *Meter) Record(now int64, bytes int) {
 
 	m.credit = min(max(credit, -initial), 2*initial)
 	m.measuredAt = now
+
+	if m.credit == 2*initial {
+		m.slowReadAt = 0
+	} else if bytes > 0 && now-m.startedAt > bufferFillTime {
+		m.slowReadAt = now
+	}
 }
 
 // RecordHalfFull records that the backlog has filled half of the outbox.

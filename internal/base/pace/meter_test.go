@@ -84,3 +84,31 @@ func TestOnlyAQuickBacklogIsABurst(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowReaderDiffersFromAStuckOne(t *testing.T) {
+	const step = 100 * time.Millisecond
+	for name, c := range map[string]struct {
+		bytesPerStep int
+		stopsAfter   time.Duration
+		want         bool
+	}{
+		"between two steps":      {25_000, 5 * time.Second, true},
+		"only filled buffers":    {25_000, time.Second, false},
+		"fast, and then stopped": {500_000, 5 * time.Second, false},
+	} {
+		m := Start(0, 512<<10)
+		for now := step; now <= c.stopsAfter; now += step {
+			m.Record(int64(now), c.bytesPerStep)
+		}
+
+		m.Record(int64(c.stopsAfter+2*time.Second), 0)
+		if got := m.IsReadingSlowly(); got != c.want {
+			t.Errorf("%s: reads slowly 2 s after its last read: %t, want %t", name, got, c.want)
+		}
+
+		m.Record(int64(c.stopsAfter+4*time.Second), 0)
+		if m.IsReadingSlowly() {
+			t.Errorf("%s: still counts as reading 4 s after its last read", name)
+		}
+	}
+}

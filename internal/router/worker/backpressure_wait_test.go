@@ -247,3 +247,40 @@ func TestEndedSessionDoesNotCountAsSlow(t *testing.T) {
 		t.Errorf("%d sessions count as slow after all have left", n)
 	}
 }
+
+// The first viewer pauses a burst, so the second viewer's outbox fills too late to show it.
+func TestBurstWaitsForAllOfItsSubscribers(t *testing.T) {
+	for name, c := range map[string]struct {
+		wasBehind bool
+		gap       time.Duration
+		waits     bool
+	}{
+		"the burst continues":     {waits: true},
+		"the burst has ended":     {gap: 2 * time.Second},
+		"behind before the burst": {wasBehind: true},
+	} {
+		for _, nodes := range [][2]int{{0, 0}, {0, 1}, {1, 0}, {1, 1}} {
+			t.Run(fmt.Sprint(name, nodes), func(t *testing.T) {
+				first := newWaitScene(t, nodes[0], 0)
+				second := first
+				second.viewer = first.Join("second", nodes[1], 0, wamp.JSON)
+				first.SendAndSettle(second.viewer, `[32,1,{},"a.feed"]`)
+				if c.wasBehind {
+					second.report(worker.OutboxLagging, worker.OutboxHalfFull)
+				}
+
+				first.report(worker.OutboxInBurst, worker.OutboxKeepingPace, worker.OutboxHalfFull)
+				first.publish("a.feed")
+				first.pass(5*time.Second, true)
+				first.report(worker.OutboxDrained)
+				first.pass(c.gap, false)
+
+				second.report(worker.OutboxLagging, worker.OutboxHalfFull)
+				second.publish("a.feed")
+				if got := second.backend.Paused; got != c.waits {
+					t.Errorf("the backend waits for the second viewer: %t, want %t", got, c.waits)
+				}
+			})
+		}
+	}
+}
