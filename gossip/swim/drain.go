@@ -4,6 +4,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/hashicorp/serf/serf"
@@ -164,6 +165,36 @@ func (s *Swim) confirmOlderIncarnation(name string, m *member, incarnation Life)
 	}
 	s.mailbox.put(m.toEvent(name, true, false))
 	signalChannel(s.rejoinSignal)
+}
+
+// confirmOlderIncarnationsOverTCP asks the members with an unconfirmed incarnation for their own
+// record, because without UDP no probe response names an incarnation.
+func (s *Swim) confirmOlderIncarnationsOverTCP() {
+	var checks sync.WaitGroup
+	s.mu.Lock()
+	for name, m := range s.members {
+		if older := m.unconfirmedIncarnation; older != nil {
+			checks.Go(func() { s.confirmOverTCP(name, older.addr) })
+		}
+	}
+	s.mu.Unlock()
+
+	checks.Wait()
+}
+
+func (s *Swim) confirmOverTCP(name string, addr netip.AddrPort) {
+	if !s.respondsOverTCP(name, addr) {
+		return
+	}
+	list, _ := s.readMemberList(addr)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range list {
+		if m := s.members[name]; m != nil && p.name == name {
+			s.confirmOlderIncarnation(name, m, p.tags.Life)
+		}
+	}
 }
 
 func (s *Swim) onMemberGone(name string, hasLeftInSerf bool) {

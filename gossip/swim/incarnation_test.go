@@ -34,3 +34,19 @@ func TestGossipAboutOlderIncarnation(t *testing.T) {
 		allSee(t, 5*time.Second, a, b)
 	})
 }
+
+// The twin that stays can have a lower epoch than the one that its peers have known.
+func TestOlderIncarnationIsAcceptedWithoutUDP(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		m := newNetWithoutUDP()
+		a := start(t, m, "a", addrA, nil, nil)
+		b := start(t, m, "b", addrB, []string{addrA}, nil)
+		allSee(t, 5*time.Second, a, b)
+		b.Shutdown()
+		pass(time.Minute)
+
+		older := start(t, m, "b", addrC, []string{addrA}, func(c *Config) { c.Tags.Life.Epoch = 1 })
+
+		allSee(t, 10*time.Second, a, older)
+	})
+}

@@ -138,9 +138,30 @@ func (s *Swim) checkTwins(p twinPair) {
 	if current := s.twins[p.name]; current != nil {
 		current.respondedAt = time.Now()
 	}
+	// A node that has just returned may have met its twin before it knew its peers again.
+	if p.mayBeForeign && p.involvesLocalNode() && s.hasSamePeers(list) {
+		p.mayBeForeign = false
+		delete(s.foreignProcesses, other.tags.initialIncarnation)
+		delete(s.ownNameConflicts, other.tags.initialIncarnation)
+	}
 	s.mu.Unlock()
 
 	if !p.mayBeForeign && !s.lostNameConflict.Load() {
 		s.exchangeMemberLists(joinTarget{addr: other.addr})
 	}
+}
+
+// hasSamePeers reports whether the reasons of detectForeignNameConflict no longer hold for the twin
+// with this list: several peers belong to both, and no second name is duplicated. The caller must
+// hold s.mu.
+func (s *Swim) hasSamePeers(list []listedProcess) bool {
+	shared := 0
+	for _, p := range list {
+		if p.isAlive && s.isOwnProcess(p.name, p.tags.initialIncarnation) {
+			shared++
+		}
+	}
+
+	contested, _ := s.contestedNames(list)
+	return shared > 1 && len(contested) == 1 && time.Since(s.lastDuplicateNameAt) >= foreignClusterTTL
 }

@@ -12,6 +12,7 @@ func TestReplacementExitsWhenTheMachineReturns(t *testing.T) {
 		"two nodes":   "cluster 2 star; start 1 2; %s 2; %s 2; start 3; %s 2 3",
 		"the seed":    "cluster 2 star; start 1 2; %s 1; %s 1; start 3; %s 1 3",
 		"three nodes": "cluster 3 star; start 1 2 3; %s 3; %s 3; start 4; %s 3 4",
+		"two origins": "cluster 3 star; start 1 2 3; settle; kill 1; start 1; %s 1; %s 1; start 4; %s 1 4",
 		"no UDP":      "cluster 3 star noudp; start 1 2 3; %s 3; %s 3; start 4; %s 3 4",
 		"two at once": "cluster 4 star; start 1 2 3 4; %s 3 4; %s 3 4; start 5 6; %s 3 5; onetwin 4 6",
 	} {
@@ -87,7 +88,8 @@ func (w *operatedCluster) startAlone(m *operatedMachine) {
 }
 
 // awaitTwins checks that the later of two nodes with one name exits. Twins with different origins
-// may be reported instead unless mustExit is set, and the operator then stops the later one.
+// and at most one common peer may be reported instead unless mustExit is set, and the operator then
+// stops the later one.
 func (w *operatedCluster) awaitTwins(earlier, later *operatedMachine, mustExit bool) {
 	for end := time.Now().Add(mergeLimit); time.Now().Before(end) && !later.node.hasExited(); {
 		pass(200 * time.Millisecond)
@@ -97,12 +99,20 @@ func (w *operatedCluster) awaitTwins(earlier, later *operatedMachine, mustExit b
 	isReported := slices.ContainsFunc(w.machines, func(m *operatedMachine) bool {
 		return m.node != nil && len(m.node.NameConflicts()) > 0
 	})
+	sharedPeers := 0
+	for _, m := range w.machines {
+		if p := m.node; p != nil && earlier.node.sees(p.name, p.incarnation()) &&
+			later.node.sees(p.name, p.incarnation()) {
+			sharedPeers++
+		}
+	}
+
 	switch {
 	case hasExited:
 		w.t.Log("the later twin has exited")
 	case !slices.Contains(w.groupOf(earlier), later):
 		w.t.Log("the twins cannot find each other")
-	case mustExit || earlier.node.currentTags().sharesOriginWith(later.node.currentTags()):
+	case mustExit || sharedPeers > 1 || earlier.node.currentTags().sharesOriginWith(later.node.currentTags()):
 		w.t.Fatalf("twins: both nodes named %s still run after %v", later.name, mergeLimit)
 	case !isReported:
 		w.t.Fatalf("twins: both nodes named %s run, and no node reports it", later.name)
