@@ -28,6 +28,9 @@ func Summary(f *Facts, now time.Time) string {
 
 	var sentences []string
 	add := func(format string, args ...any) { sentences = append(sentences, fmt.Sprintf(format, args...)) }
+	if len(f.NameConflicts) > 0 {
+		add("Two nodes are named %s.", f.NameConflicts[0].Name)
+	}
 	if g := peersByState[Unreachable]; len(g) > 0 {
 		add("%s %s been unreachable from this node for %s.",
 			g.namesOrCount(), g.singularOrPlural("has", "have"), g.formatTimeInState(now))
@@ -56,7 +59,7 @@ func Summary(f *Facts, now time.Time) string {
 }
 
 // describeConnectivity returns a sentence about the reachable peers. The degraded parameter is true
-// if any other peer is unreachable, crashed or absent.
+// if any other peer is unreachable, crashed or absent, or a name is in use twice.
 func describeConnectivity(reachable peerGroup, degraded bool) string {
 	for _, n := range reachable {
 		if len(n.Apart) > 0 {
