@@ -49,9 +49,9 @@ func TestOperatorHistories(t *testing.T) {
 func playHistory(t *testing.T, steps string) {
 	bubble(t, func(t *testing.T) {
 		t.Logf("-history '%s'", steps)
-		w := &operatedCluster{t: t, net: newMemNet(), serial: 20}
+		oc := &operatedCluster{t: t, net: newMemNet(), serial: 20}
 		for step := range strings.SplitSeq(steps+"; heal; settle", ";") {
-			w.play(strings.Fields(step))
+			oc.play(strings.Fields(step))
 		}
 	})
 }
@@ -130,68 +130,68 @@ type operatedCluster struct {
 	records  sync.Map // the DNS records by name
 }
 
-func (w *operatedCluster) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
-	if addrs, _ := w.records.Load(host); addrs != nil {
+func (oc *operatedCluster) LookupNetIP(_ context.Context, _, host string) ([]netip.Addr, error) {
+	if addrs, _ := oc.records.Load(host); addrs != nil {
 		return addrs.([]netip.Addr), nil
 	}
 	return nil, errors.New("no such host")
 }
 
-func (w *operatedCluster) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
+func (oc *operatedCluster) LookupSRV(context.Context, string, string, string) (string, []*net.SRV, error) {
 	return "", nil, errors.ErrUnsupported
 }
 
-func (w *operatedCluster) has(option string) bool { return slices.Contains(w.options, option) }
+func (oc *operatedCluster) has(option string) bool { return slices.Contains(oc.options, option) }
 
-func (w *operatedCluster) play(words []string) {
+func (oc *operatedCluster) play(words []string) {
 	var group []*operatedMachine
 	for _, word := range words[1:] {
-		if i, _ := strconv.Atoi(word); 0 < i && i <= len(w.machines) {
-			group = append(group, w.machines[i-1])
+		if i, _ := strconv.Atoi(word); 0 < i && i <= len(oc.machines) {
+			group = append(group, oc.machines[i-1])
 		}
 	}
 
 	switch verb := words[0]; verb {
 	case "cluster":
-		w.options = words[2:]
-		w.net.hasNoUDP = w.has("noudp")
+		oc.options = words[2:]
+		oc.net.hasNoUDP = oc.has("noudp")
 		size, _ := strconv.Atoi(words[1])
 		for i := range size {
 			name := fmt.Sprint("n", i+1)
-			w.machines = append(w.machines, &operatedMachine{host: name, name: name, ip: fmt.Sprint("10.9.0.", i+1)})
+			oc.machines = append(oc.machines, &operatedMachine{host: name, name: name, ip: fmt.Sprint("10.9.0.", i+1)})
 		}
 	case "wait":
 		d, _ := time.ParseDuration(words[1] + "s")
 		pass(d)
 	case "settle":
-		w.settle()
+		oc.settle()
 	case "partition", "heal":
-		for _, m := range w.machines {
+		for _, m := range oc.machines {
 			m.isCutOff = slices.Contains(group, m)
 		}
 	case "replace":
 		for _, m := range group {
-			w.addReplacement(m)
+			oc.addReplacement(m)
 		}
 	case "startalone":
-		w.startAlone(group[0])
+		oc.startAlone(group[0])
 	case "twins", "onetwin":
-		w.awaitTwins(group[0], group[1], verb == "onetwin")
+		oc.awaitTwins(group[0], group[1], verb == "onetwin")
 	case "swap":
 		if a, b := group[0], group[1]; a.node == nil && b.node == nil {
 			a.ip, b.ip = b.ip, a.ip
 		}
 	case "stop", "kill", "poweroff":
-		w.end(verb, group)
+		oc.end(verb, group)
 	default:
 		for _, m := range group {
-			w.alter(verb, m)
+			oc.alter(verb, m)
 		}
 	}
-	w.updateNetwork(nil)
+	oc.updateNetwork(nil)
 }
 
-func (w *operatedCluster) end(verb string, group []*operatedMachine) {
+func (oc *operatedCluster) end(verb string, group []*operatedMachine) {
 	var leaves sync.WaitGroup
 	for _, m := range group {
 		if p := m.node; p != nil {
@@ -205,30 +205,30 @@ func (w *operatedCluster) end(verb string, group []*operatedMachine) {
 		m.node = nil
 		m.isOff = verb == "poweroff"
 	}
-	w.updateNetwork(nil)
+	oc.updateNetwork(nil)
 	leaves.Wait()
 }
 
-func (w *operatedCluster) alter(verb string, m *operatedMachine) {
-	w.serial++
+func (oc *operatedCluster) alter(verb string, m *operatedMachine) {
+	oc.serial++
 	switch {
 	case m.node != nil:
 	case verb == "data", verb == "wipe" && m.disk != nil:
 		m.disk = &disk{}
 	case verb == "move":
-		m.ip = fmt.Sprint("10.9.0.", w.serial)
+		m.ip = fmt.Sprint("10.9.0.", oc.serial)
 	case verb == "rename":
-		m.name = fmt.Sprint(m.host, "-", w.serial)
+		m.name = fmt.Sprint(m.host, "-", oc.serial)
 	case verb == "start", verb == "startoffline":
 		pass(time.Millisecond + rand.N(10*time.Millisecond))
 		m.isOff = verb == "startoffline"
 		m.met = nil
-		w.updateNetwork(m)
+		oc.updateNetwork(m)
 		started := make(chan struct{})
 		var p *probe
-		p = start(w.t, w.net, m.name, m.addr(), w.seedsOf(m), func(c *Config) {
-			c.dnsResolver = w
-			c.SeedsListAll = w.has("disposable")
+		p = start(oc.t, oc.net, m.name, m.addr(), oc.seedsOf(m), func(c *Config) {
+			c.dnsResolver = oc
+			c.SeedsListAll = oc.has("disposable")
 			if m.disk != nil {
 				m.disk.in(c)
 			}
@@ -243,18 +243,18 @@ func (w *operatedCluster) alter(verb string, m *operatedMachine) {
 	}
 }
 
-func (w *operatedCluster) seedsOf(m *operatedMachine) (seeds []string) {
-	if w.has("dns") || w.has("disposable") {
+func (oc *operatedCluster) seedsOf(m *operatedMachine) (seeds []string) {
+	if oc.has("dns") || oc.has("disposable") {
 		return []string{"nodes:7946"}
 	}
 
-	own := slices.Index(w.machines, m)
-	for i, other := range w.machines {
-		isSeed := w.has("all") || (w.has("star") && i == 0 && own > 0) || (w.has("chain") && i == own-1)
+	own := slices.Index(oc.machines, m)
+	for i, other := range oc.machines {
+		isSeed := oc.has("all") || (oc.has("star") && i == 0 && own > 0) || (oc.has("chain") && i == own-1)
 		if m.isReplacement {
 			isSeed = other.name != m.name
 		}
-		if isSeed && w.has("hostnames") {
+		if isSeed && oc.has("hostnames") {
 			seeds = append(seeds, other.host+":7946")
 		} else if isSeed {
 			seeds = append(seeds, other.addr())
@@ -264,27 +264,27 @@ func (w *operatedCluster) seedsOf(m *operatedMachine) (seeds []string) {
 }
 
 // updateNetwork applies the partition, silences the unused addresses, and lists the nodes in DNS.
-func (w *operatedCluster) updateNetwork(starting *operatedMachine) {
+func (oc *operatedCluster) updateNetwork(starting *operatedMachine) {
 	isOn := map[string]bool{}
 	isCutOff := map[string]bool{}
 	var all []netip.Addr
-	for _, m := range w.machines {
+	for _, m := range oc.machines {
 		isOn[m.addr()] = !m.isOff
 		isCutOff[m.addr()] = m.isCutOff
 		if m.node == nil && m != starting {
-			w.records.Delete(m.host)
+			oc.records.Delete(m.host)
 			continue
 		}
 		all = append(all, netip.MustParseAddr(m.ip))
-		w.records.Store(m.host, all[len(all)-1:])
+		oc.records.Store(m.host, all[len(all)-1:])
 	}
 
-	w.records.Store("nodes", all)
-	w.net.setCut(func(from, to string) bool { return !isOn[from] || !isOn[to] || isCutOff[from] != isCutOff[to] })
+	oc.records.Store("nodes", all)
+	oc.net.setCut(func(from, to string) bool { return !isOn[from] || !isOn[to] || isCutOff[from] != isCutOff[to] })
 }
 
 // groupOf returns the running machines with which m has to form a cluster, including m.
-func (w *operatedCluster) groupOf(m *operatedMachine) []*operatedMachine {
+func (oc *operatedCluster) groupOf(m *operatedMachine) []*operatedMachine {
 	canFind := func(a, b *operatedMachine) bool {
 		return slices.Contains(a.met, b.node) || slices.ContainsFunc(a.node.cfg.Seeds, func(seed string) bool {
 			return seed == "nodes:7946" || seed == b.host+":7946" || seed == b.addr()
@@ -293,7 +293,7 @@ func (w *operatedCluster) groupOf(m *operatedMachine) []*operatedMachine {
 
 	group := []*operatedMachine{m}
 	for i := 0; i < len(group); i++ {
-		for _, b := range w.machines {
+		for _, b := range oc.machines {
 			if b.node != nil && !slices.Contains(group, b) && (canFind(group[i], b) || canFind(b, group[i])) {
 				group = append(group, b)
 			}
@@ -302,44 +302,44 @@ func (w *operatedCluster) groupOf(m *operatedMachine) []*operatedMachine {
 	return group
 }
 
-func (w *operatedCluster) settle() {
+func (oc *operatedCluster) settle() {
 	began := time.Now()
-	for problem := w.problem(); problem != ""; problem = w.problem() {
+	for problem := oc.problem(); problem != ""; problem = oc.problem() {
 		if time.Since(began) > 10*mergeLimit {
-			w.t.Fatal("split: ", problem)
+			oc.t.Fatal("split: ", problem)
 		}
 		pass(200 * time.Millisecond)
 	}
 	if took := time.Since(began); took > mergeLimit {
-		w.t.Error("slow: one cluster only after ", took)
+		oc.t.Error("slow: one cluster only after ", took)
 	}
 
-	for _, a := range w.machines {
+	for _, a := range oc.machines {
 		if a.node == nil {
 			continue
 		}
-		for _, b := range w.groupOf(a) {
+		for _, b := range oc.groupOf(a) {
 			a.met = append(a.met, b.node)
 			hasLeft := func(e Event) bool { return e.Left && e.Life == b.node.incarnation() }
 			if slices.ContainsFunc(a.node.events(EvMember), hasLeft) {
-				w.t.Errorf("left: %s was told that %s has shut down gracefully, but it runs", a.name, b.name)
+				oc.t.Errorf("left: %s was told that %s has shut down gracefully, but it runs", a.name, b.name)
 			}
 		}
 	}
 }
 
 // problem returns why the nodes are not one cluster, or "".
-func (w *operatedCluster) problem() string {
-	for _, a := range w.machines {
+func (oc *operatedCluster) problem() string {
+	for _, a := range oc.machines {
 		if a.node == nil {
 			continue
 		}
 		for _, e := range a.node.events(EvConflict) {
 			if e.Yield || !a.hasHadTwin {
-				w.t.Fatal("exit: ", e.Text)
+				oc.t.Fatal("exit: ", e.Text)
 			}
 		}
-		for _, b := range w.groupOf(a)[1:] {
+		for _, b := range oc.groupOf(a)[1:] {
 			if !a.node.joined() || !a.node.sees(b.name, b.node.incarnation()) {
 				return fmt.Sprintf("%s (joined: %v) lacks %s", a.name, a.node.joined(), b.name)
 			}

@@ -72,35 +72,35 @@ func (p *probe) currentTags() tags {
 }
 
 // addReplacement adds a machine with the name of a lost one.
-func (w *operatedCluster) addReplacement(lost *operatedMachine) {
-	number := len(w.machines) + 1
+func (oc *operatedCluster) addReplacement(lost *operatedMachine) {
+	number := len(oc.machines) + 1
 	lost.hasHadTwin = true
-	w.machines = append(w.machines, &operatedMachine{
+	oc.machines = append(oc.machines, &operatedMachine{
 		host: fmt.Sprint("n", number), name: lost.name, ip: fmt.Sprint("10.9.0.", number), isReplacement: true,
 	})
 }
 
 // startAlone starts a node, and connects its machine only when it runs alone.
-func (w *operatedCluster) startAlone(m *operatedMachine) {
-	w.alter("startoffline", m)
-	eventually(w.t, time.Minute, "the node runs alone", func() bool { return len(m.node.events(EvJoined)) > 0 })
+func (oc *operatedCluster) startAlone(m *operatedMachine) {
+	oc.alter("startoffline", m)
+	eventually(oc.t, time.Minute, "the node runs alone", func() bool { return len(m.node.events(EvJoined)) > 0 })
 	m.isOff = false
 }
 
 // awaitTwins checks that the later of two nodes with one name exits. Twins with different origins
 // and at most one common peer may be reported instead unless mustExit is set, and the operator then
 // stops the later one.
-func (w *operatedCluster) awaitTwins(earlier, later *operatedMachine, mustExit bool) {
+func (oc *operatedCluster) awaitTwins(earlier, later *operatedMachine, mustExit bool) {
 	for end := time.Now().Add(mergeLimit); time.Now().Before(end) && !later.node.hasExited(); {
 		pass(200 * time.Millisecond)
 	}
 
 	hasExited := later.node.hasExited()
-	isReported := slices.ContainsFunc(w.machines, func(m *operatedMachine) bool {
+	isReported := slices.ContainsFunc(oc.machines, func(m *operatedMachine) bool {
 		return m.node != nil && len(m.node.NameConflicts()) > 0
 	})
 	sharedPeers := 0
-	for _, m := range w.machines {
+	for _, m := range oc.machines {
 		if p := m.node; p != nil && earlier.node.sees(p.name, p.incarnation()) &&
 			later.node.sees(p.name, p.incarnation()) {
 			sharedPeers++
@@ -109,18 +109,18 @@ func (w *operatedCluster) awaitTwins(earlier, later *operatedMachine, mustExit b
 
 	switch {
 	case hasExited:
-		w.t.Log("the later twin has exited")
-	case !slices.Contains(w.groupOf(earlier), later):
-		w.t.Log("the twins cannot find each other")
+		oc.t.Log("the later twin has exited")
+	case !slices.Contains(oc.groupOf(earlier), later):
+		oc.t.Log("the twins cannot find each other")
 	case mustExit || sharedPeers > 1 || earlier.node.currentTags().sharesOriginWith(later.node.currentTags()):
-		w.t.Fatalf("twins: both nodes named %s still run after %v", later.name, mergeLimit)
+		oc.t.Fatalf("twins: both nodes named %s still run after %v", later.name, mergeLimit)
 	case !isReported:
-		w.t.Fatalf("twins: both nodes named %s run, and no node reports it", later.name)
+		oc.t.Fatalf("twins: both nodes named %s run, and no node reports it", later.name)
 	default:
-		w.t.Log("the twins are reported")
+		oc.t.Log("the twins are reported")
 	}
 
-	w.end("stop", []*operatedMachine{later})
+	oc.end("stop", []*operatedMachine{later})
 	if !hasExited {
 		pass(foreignClusterTTL) // the nodes avoid another cluster for that long
 	}
