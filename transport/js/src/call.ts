@@ -10,6 +10,8 @@ import type {Login} from "./queue.ts";
 
 const maxRetries = 8;
 const maxDrainBackoff = 1000;
+/** How much later than this client a callee is expected back after an outage. */
+const calleeReturnTime = 5000;
 
 export interface CallHooks {
   /** A further condition on the connection. */
@@ -67,6 +69,7 @@ export function call(
 
   return withDeadline({name: procedure, timeout, signal, detail}, async (deadline) => {
     const awaitsReconnect = requests.connection?.current === false;
+    const followsOutage = awaitsReconnect || performance.now() - requests.reconnectedAt < calleeReturnTime;
     let retries = 0;
 
     for (let attempt = 1; ; attempt++) {
@@ -86,7 +89,7 @@ export function call(
           continue;
         }
 
-        if (retries >= maxRetries || !isRetryable(e, awaitsReconnect || attempt > 1)) throw e;
+        if (retries >= maxRetries || !isRetryable(e, followsOutage || attempt > 1)) throw e;
         await timers.sleep(timing.backoff(retries, 10_000));
         retries++;
       }

@@ -22,6 +22,7 @@ export interface RunOptions {
 /** Holds requests until the current connection is ready for them, and then sends them in their original order. */
 export class RequestQueue {
   connection?: Connection;
+  reconnectedAt = -Infinity;
   login: Login = {};
   /** Set when the session is closed. */
   error?: WampError;
