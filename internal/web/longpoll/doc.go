@@ -39,6 +39,9 @@
 //   - In a receive, N counts the messages that the client has received. A message stays queued
 //     until such a count includes it. An outdated count gets 409, and has no effect.
 //
+// The responses to open and probe announce this with "numbered": true, and the size limit of a send
+// with "max_body". With ?heartbeat=1, an idle receive ends after heartbeatTimeout.
+//
 // # Forwarding
 //
 // An ID begins with the [NodeTag] of its node. Any other node passes a request on to that one

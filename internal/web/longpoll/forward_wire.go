@@ -30,22 +30,22 @@ type reply struct {
 	body        []byte
 }
 
-func (q *request) encode() []byte {
+func (r *request) encode() []byte {
 	var flags uint64
-	if q.isNumbered {
+	if r.isNumbered {
 		flags |= flagNumbered
 	}
-	if q.wantsHeartbeat {
+	if r.wantsHeartbeat {
 		flags |= flagHeartbeat
 	}
 
-	b := make([]byte, 0, 64+len(q.listenerName)+len(q.body))
-	for _, n := range []uint64{uint64(q.op), flags, q.position, q.forwardID} {
+	b := make([]byte, 0, 64+len(r.listenerName)+len(r.body))
+	for _, n := range []uint64{uint64(r.op), flags, r.position, r.forwardID} {
 		b = binary.AppendUvarint(b, n)
 	}
-	b = appendString(b, q.transportID)
-	b = appendString(b, q.listenerName)
-	return append(b, q.body...)
+	b = appendString(b, r.transportID)
+	b = appendString(b, r.listenerName)
+	return append(b, r.body...)
 }
 
 // decodeRequest decodes a request, whose body aliases b.

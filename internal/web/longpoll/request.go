@@ -41,14 +41,14 @@ type request struct {
 }
 
 // parseQuery reads the parameters "at" and "heartbeat", and ignores all others (LPL-05).
-func (q *request) parseQuery(query url.Values) (err error) {
-	q.wantsHeartbeat = query.Get("heartbeat") == "1"
-	q.isNumbered = query.Has("at")
-	if !q.isNumbered {
+func (r *request) parseQuery(query url.Values) (err error) {
+	r.wantsHeartbeat = query.Get("heartbeat") == "1"
+	r.isNumbered = query.Has("at")
+	if !r.isNumbered {
 		return nil
 	}
 
-	q.position, err = strconv.ParseUint(query.Get("at"), 10, 63)
+	r.position, err = strconv.ParseUint(query.Get("at"), 10, 63)
 	if err != nil {
 		return errors.New("the parameter at must be a number of messages, not " + wamp.Quoted(query.Get("at")))
 	}

@@ -61,8 +61,8 @@ func (t *transport) send(ctx context.Context, q *request) response {
 
 // abandoned returns a channel that is closed when a waiting send may be dropped. That applies only
 // to a numbered one, because no later message can then skip it.
-func (q *request) abandoned(ctx context.Context) <-chan struct{} {
-	if !q.isNumbered {
+func (r *request) abandoned(ctx context.Context) <-chan struct{} {
+	if !r.isNumbered {
 		return nil
 	}
 	return ctx.Done()

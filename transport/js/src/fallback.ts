@@ -111,7 +111,7 @@ export class Fallback {
       const request = async () => (await post(url, "probe", {signal})).json();
       // The first connect may have no later attempt, so one error of a proxy must not decide it.
       const offer = await (this.#failures > 1 ? request() : request().catch(request).catch(request));
-      if (offer.x_at) offers.set(url, performance.now() - since);
+      if (offer.numbered) offers.set(url, performance.now() - since);
     });
     const ended = probe.catch(ignore).then(() => this.#probes.delete(url));
     this.#probes.set(url, ended);

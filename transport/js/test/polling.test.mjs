@@ -144,7 +144,10 @@ describe("long polling", {concurrency: true}, () => {
 
   test("an outage that ends before the probe causes no fallback", async (t) => {
     const office = await startOffice(t);
-    office.fault = () => void (office.upgrade = "pass");
+    office.fault = () => {
+      office.upgrade = "pass";
+      return undefined;
+    };
 
     const session = await open(t, {url: office.url});
 
