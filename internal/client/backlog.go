@@ -34,8 +34,10 @@ const (
 	writerCheckInterval = 100 * time.Millisecond
 )
 
-var errBlockedBothWays = errors.New(
-	"the node accepts no messages, and the client's queue is full because of a slow handler",
+// ErrBlockedBothWays ends a session that can neither read nor write, usually because the node has
+// disconnected it as a slow client.
+var ErrBlockedBothWays = errors.New(
+	"the node accepts no messages, and the client's queue is full because of a slow handler: events may be lost",
 )
 
 // backlog counts the messages in all queues of a client, and the goroutines that wait for
@@ -191,7 +193,7 @@ func (s *session) awaitQueueCapacity() error {
 			if remaining := b.failRequestsIfStuck(); remaining > 0 {
 				delay = min(delay, remaining)
 			} else if s.writer.blockedFor() >= b.stuckTimeout {
-				return errBlockedBothWays
+				return ErrBlockedBothWays
 			}
 		}
 

@@ -98,7 +98,7 @@ func convertNotice(n engine.Notice) Notice {
 // logNotice logs the notices that mean a loss of events or of service.
 func logNotice(n engine.Notice) {
 	if n.Kind == engine.Revoked || n.Kind == engine.SignedOut || n.Kind == engine.UserChanged ||
-		len(n.TopicsWithGaps) > 0 {
+		len(n.TopicsWithGaps) > 0 || n.Err == engine.ErrBlockedBothWays {
 		log.Print("client: ", convertNotice(n))
 	}
 }
