@@ -192,7 +192,7 @@ func (s *session) awaitQueueCapacity() error {
 		if b.isFull() {
 			if remaining := b.failRequestsIfStuck(); remaining > 0 {
 				delay = min(delay, remaining)
-			} else if s.writer.blockedFor() >= b.stuckTimeout {
+			} else if s.writer.blockedFor() >= defaultStuckHandler {
 				return ErrBlockedBothWays
 			}
 		}

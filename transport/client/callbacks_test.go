@@ -177,7 +177,10 @@ func (f *floodedClient) must(_ any, err error) {
 func (f *floodedClient) connect(url string) {
 	f.peer = dial(f.T, url, nil)
 	f.must(f.peer.Register(f.ctx, "app.rows", nil, sendRows))
-	f.must(f.peer.Register(f.ctx, "app.stream", &client.RegisterOptions{Resumable: &client.ResumableOptions{}},
+
+	// Each stream that fails behind the full queue leaves an unfinished run at the callee.
+	resumable := &client.RegisterOptions{Resumable: &client.ResumableOptions{PerCaller: 1 << 20}}
+	f.must(f.peer.Register(f.ctx, "app.stream", resumable,
 		sendRows))
 
 	onNotice := func(n client.Notice) {
