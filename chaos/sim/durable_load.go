@@ -142,6 +142,7 @@ type jsonClient struct {
 	realm             string
 	token             string // the ticket to log in with; "" for an anonymous session
 	hasJoined         bool
+	isCallee          bool                // the client may register, and responds to every invocation
 	unsentMessages    [][]byte            // the messages that wait to be sent after WELCOME
 	responseCallbacks []func(reply []any) // the response callback of each request, indexed by request id - 1
 	events            [][]any
@@ -175,7 +176,11 @@ func (c *jsonClient) onOpened() {
 	if c.token != "" {
 		methods = `"authmethods":["ticket"],`
 	}
-	c.conn.send(fmt.Appendf(nil, `[1,%q,{%s"roles":{"publisher":{},"subscriber":{},"caller":{}}}]`, c.realm, methods))
+	roles := `"publisher":{},"subscriber":{},"caller":{}`
+	if c.isCallee {
+		roles += `,"callee":{}`
+	}
+	c.conn.send(fmt.Appendf(nil, `[1,%q,{%s"roles":{%s}}]`, c.realm, methods, roles))
 }
 
 func (c *jsonClient) closed() { c.hasJoined = false }
@@ -201,7 +206,9 @@ func (c *jsonClient) onMessage(msg []byte) {
 		} else {
 			c.events = append(c.events, m)
 		}
-	case wamp.Published, wamp.Subscribed, wamp.Result:
+	case wamp.Invocation:
+		c.conn.send(fmt.Appendf(nil, "[70,%.0f,{}]", m[1]))
+	case wamp.Published, wamp.Subscribed, wamp.Registered, wamp.Result:
 		c.responseCallbacks[int(m[1].(float64))-1](m)
 	case wamp.Error:
 		c.conn.world.logf("%v responds with %s", c.conn.process, msg)

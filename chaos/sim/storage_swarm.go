@@ -263,5 +263,6 @@ func (sf *storageFeature) repairAndCheck() {
 			return h.process == nil || !h.process.mayBeQuarantined()
 		})
 	}
+	w.awaitEndOfLateVerdicts()
 	sf.checkAllNodes()
 }
