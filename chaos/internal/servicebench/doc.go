@@ -9,4 +9,5 @@
 //	scenarios.go  the faults, and the caller
 //	replica.go    the replica processes and their database
 //	systems.go    how a replica registers and a caller calls, in both systems
+//	nodes_*.go    with -slow-nodes: the delays of the healthy nodes' clients, in network namespaces
 package main

@@ -37,6 +37,7 @@ func main() {
 	binary := flag.String("binary", "bin/kleeblatt", "`PATH` of the kleeblatt binary")
 	natsServer := flag.String("nats-server", "bin/nats-server", "`PATH` of the nats-server binary")
 	row := flag.Int("row", 0, "measure only the row with this `NUMBER`, from 1, which needs less CPU time")
+	slowNodes := flag.Bool("slow-nodes", false, "slow down a node instead of a replica, which needs root and iproute2")
 	replica := flag.String("replica", "", "run a replica with this `JSON` configuration (internal)")
 	flag.Parse()
 
@@ -48,6 +49,8 @@ func main() {
 		err = fmt.Errorf("-row must be from 1 to %d", len(scenarios))
 	case *replica != "":
 		err = runReplica(*replica)
+	case *slowNodes:
+		err = runSlowNodes(*binary, *natsServer)
 	default:
 		rows := scenarios
 		if *row > 0 {
