@@ -8,8 +8,8 @@ import (
 )
 
 const (
-	// lateReviewInterval is the least time between two reviews. They need no timer, because the
-	// link of a late peer is never idle.
+	// lateReviewInterval is the least time between two reviews. They wake the loop only while a
+	// peer is late.
 	lateReviewInterval = int64(200 * time.Millisecond)
 
 	// A late peer's allowance is at most maxAllowanceBytes. All allowances together take at most

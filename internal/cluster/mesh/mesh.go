@@ -221,6 +221,9 @@ func (m *Mesh) Next(now int64) (deadline int64, again bool) {
 		if p.laneFlowControl.fullLaneBits&controlLaneBit != 0 {
 			deadline = machine.EarlierDeadline(deadline, m.budgetCheckAt)
 		}
+		if p.IsLate() {
+			deadline = machine.EarlierDeadline(deadline, m.lateReviewAt)
+		}
 		// Acknowledgements on detached lanes do not wake this loop.
 		if p.laneFlowControl.fullLaneBits != 0 && p.detachedLanes.laneCount > 0 {
 			deadline = machine.EarlierDeadline(deadline, now+backpressureReportInterval)
