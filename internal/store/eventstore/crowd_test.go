@@ -175,8 +175,8 @@ func TestCrowdSharesItsStreams(t *testing.T) {
 	const viewers, writers = 50, 1000
 	c := newCrowd(t, viewers)
 	expectSharing := func(after string) {
-		if got, limit := c.storedStates(), writers+viewers*defaultMinStreamsToShare; got > limit {
-			t.Errorf("after %s, the worker stores %d states, want at most %d", after, got, limit)
+		if got := c.storedStates(); got > writers {
+			t.Errorf("after %s, the worker stores %d states, want at most %d", after, got, writers)
 		}
 	}
 
