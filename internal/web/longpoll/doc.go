@@ -39,7 +39,7 @@
 //   - In a receive, N counts the messages that the client has received. A message stays queued
 //     until such a count includes it. An outdated count gets 409, and has no effect.
 //
-// The responses to open and probe announce this with "numbered": true, and the size limit of a send
+// The responses to open and probe announce this with "numbered", and the size limit of a send
 // with "max_body". With ?heartbeat=1, an idle receive ends after heartbeatTimeout.
 //
 // # Forwarding
