@@ -19,6 +19,17 @@ func (n *Node) failoverSpread(limit time.Duration) time.Duration {
 	return min(limit, time.Duration(n.countOpenClients())*failoverSpreadPerClient)
 }
 
+// mountedSwimLeaveTimeout replaces swimLeaveTimeout for a mounted node. With a single peer, each
+// repetition of the announcement takes a round of gossip, and the last ones add nothing.
+const mountedSwimLeaveTimeout = 1300 * time.Millisecond
+
+func (n *Node) swimLeaveLimit() time.Duration {
+	if n.hasProgramUsers.Load() {
+		return mountedSwimLeaveTimeout
+	}
+	return swimLeaveTimeout
+}
+
 // onlyOwnClientsRemain reports whether no client is left that can follow a drain announcement. The
 // embedding program's own clients subscribe to it, but cannot reach another node.
 func (n *Node) onlyOwnClientsRemain() bool {
