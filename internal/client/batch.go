@@ -79,7 +79,7 @@ func (w *batchWriter) lockWithCapacity(ctx context.Context) error {
 
 	w.waitingSenders--
 	if err != nil {
-		w.mu.Unlock()
+		w.unlock(false) // an earlier sender may have left its write to this one
 	}
 	return err
 }
@@ -189,7 +189,9 @@ func (w *batchWriter) signalProgress() {
 // startWriting makes sure that all batches will be written. It releases w.mu meanwhile, but does
 // not block.
 func (w *batchWriter) startWriting(expectMore bool) {
-	if w.isWriting || w.waitingBytes() == 0 {
+	// Senders that have waited fill the batch first. Otherwise each would need a write of its own.
+	hasNextSender := w.waitingSenders > 0 && !w.isFull()
+	if w.isWriting || w.waitingBytes() == 0 || hasNextSender {
 		return
 	}
 	w.isWriting = true

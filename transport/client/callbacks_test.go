@@ -178,10 +178,8 @@ func (f *floodedClient) connect(url string) {
 	f.peer = dial(f.T, url, nil)
 	f.must(f.peer.Register(f.ctx, "app.rows", nil, sendRows))
 
-	// Each stream that fails behind the full queue leaves an unfinished run at the callee.
-	resumable := &client.RegisterOptions{Resumable: &client.ResumableOptions{PerCaller: 1 << 20}}
-	f.must(f.peer.Register(f.ctx, "app.stream", resumable,
-		sendRows))
+	resumable := &client.RegisterOptions{Resumable: &client.ResumableOptions{}}
+	f.must(f.peer.Register(f.ctx, "app.stream", resumable, sendRows))
 
 	onNotice := func(n client.Notice) {
 		if n.Kind == client.Panicked {
@@ -210,7 +208,7 @@ func (f *floodedClient) connect(url string) {
 	}))
 }
 
-// trigger makes a kind of callback run.
+// trigger makes a kind of callback run, except those of enterResultCallbacks.
 func (f *floodedClient) trigger(kind string) {
 	switch kind {
 	case "event", "notice":
@@ -225,17 +223,27 @@ func (f *floodedClient) trigger(kind string) {
 			return client.Snapshot[int]{}, nil
 		}
 		client.Sync(f.ctx, f.c, "app.state", client.SyncOptions[int]{Load: load})
-	default:
-		// These calls can themselves fail behind a full queue.
-		for len(f.plans[kind]) > 0 && f.ctx.Err() == nil {
-			if kind == "stream" {
-				f.readStream(f.ctx, func() { f.makeRequests(kind) })
-			} else {
-				f.c.Call(f.ctx, "app.rows", &client.CallOptions{Progress: func(client.Values) { f.makeRequests(kind) }})
-			}
-			<-time.After(10 * time.Millisecond)
-		}
 	}
+}
+
+// enterResultCallbacks returns when the callbacks of a stream and of a call wait for start. Their
+// calls precede the floods, because they would fail behind a full queue.
+func (f *floodedClient) enterResultCallbacks(start <-chan struct{}) {
+	entered := make(chan struct{})
+	callback := func(kind string) func() {
+		return sync.OnceFunc(func() {
+			entered <- struct{}{}
+			<-start
+			f.makeRequests(kind)
+		})
+	}
+
+	go f.readStream(f.ctx, callback("stream"))
+	<-entered
+
+	onRow := callback("progress")
+	go f.c.Call(f.ctx, "app.rows", &client.CallOptions{Progress: func(client.Values) { onRow() }})
+	<-entered
 }
 
 // TestRequestsFromCallbacksEnd checks that every request ends although the queue is full, and that
@@ -252,6 +260,9 @@ func TestRequestsFromCallbacksEnd(t *testing.T) {
 			f.plan(random)
 			f.connect(n.URLs()[0])
 
+			start := make(chan struct{})
+			f.enterResultCallbacks(start)
+			close(start)
 			for _, i := range random.Perm(len(callbackKinds)) {
 				go f.trigger(callbackKinds[i])
 			}
