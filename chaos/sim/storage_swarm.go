@@ -263,6 +263,5 @@ func (sf *storageFeature) repairAndCheck() {
 			return h.process == nil || !h.process.mayBeQuarantined()
 		})
 	}
-	w.awaitEndOfLateVerdicts()
 	sf.checkAllNodes()
 }
