@@ -243,12 +243,12 @@ func (d *deliveryChecker) resentAcrossSubscribe(n *receivedGapNotice, from int64
 	})
 }
 
-// missedRetryOfEvictedEvent reports whether the notice describes a real loss: a publication was
-// evicted at one node, was retried through the notice's node, and never reached the subscription,
-// which had received a later one by then.
+// missedRetryOfEvictedEvent reports whether the notice describes a real loss: one attempt of a
+// publication was evicted, another went through the notice's node, and neither reached the
+// subscription, which had received a later publication by then.
 func (a *resumingClientApp) missedRetryOfEvictedEvent(n *receivedGapNotice, from int64) bool {
 	for _, p := range a.checker.ledger.oncePublications {
-		isRetried := slices.ContainsFunc(p.attempts[min(1, len(p.attempts)):], func(t *publishAttempt) bool {
+		isRetried := len(p.attempts) > 1 && slices.ContainsFunc(p.attempts, func(t *publishAttempt) bool {
 			return nodeName(t.session.node) == n.Node && t.sentAt >= from && t.sentAt <= n.receivedAt
 		})
 		if !isRetried || !a.receivedLaterPublication(p, n.receivedAt) {
