@@ -1,9 +1,10 @@
 package alarm
 
-import "fmt"
-
-// NameConflict describes two running nodes with the same name, by their gossip addresses.
-type NameConflict struct{ Name, Addr, OtherAddr string }
+import (
+	"fmt"
+	"maps"
+	"slices"
+)
 
 var nameConflictRule = rule{
 	name:       "name_conflict",
@@ -12,9 +13,10 @@ var nameConflictRule = rule{
 	remedyText: "Their clients can miss events. Stop one of the two, or give it another name. " +
 		"If they belong to different clusters, correct the seeds, and give each cluster its own key",
 	detectConditions: func(f, _ *Facts, found func(condition)) {
-		for _, c := range f.NameConflicts {
-			text := fmt.Sprintf("two running nodes are named %s, at %s and at %s", c.Name, c.Addr, c.OtherAddr)
-			found(condition{subject: c.Name, text: text})
+		for _, name := range slices.Sorted(maps.Keys(f.NameConflicts)) {
+			addrs := f.NameConflicts[name]
+			text := fmt.Sprintf("two running nodes are named %s, at %s and at %s", name, addrs[0], addrs[1])
+			found(condition{subject: name, text: text})
 		}
 	},
 }

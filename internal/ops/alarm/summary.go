@@ -2,6 +2,8 @@ package alarm
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 )
@@ -29,7 +31,7 @@ func Summary(f *Facts, now time.Time) string {
 	var sentences []string
 	add := func(format string, args ...any) { sentences = append(sentences, fmt.Sprintf(format, args...)) }
 	if len(f.NameConflicts) > 0 {
-		add("Two nodes are named %s.", f.NameConflicts[0].Name)
+		add("Two nodes are named %s.", slices.Sorted(maps.Keys(f.NameConflicts))[0])
 	}
 	if g := peersByState[Unreachable]; len(g) > 0 {
 		add("%s %s been unreachable from this node for %s.",
