@@ -22,6 +22,7 @@ func bareLoop(t testing.TB, h *hooks) *loop {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l := s.loops[0]
 	l.readBuffer = make([]byte, readBufferBytes)
 	l.iterationDeadline = 1 << 62
@@ -37,6 +38,7 @@ func (l *loop) sink(fd int, f Framing, s wamp.Serializer) *conn {
 	c.polledEvents = pollReadable
 	c.flags |= flagCloseReported
 	c.maxSendBytes = maxSizeLimit
+
 	l.open(c, f, s, &Info{})
 	return c
 }
@@ -56,6 +58,7 @@ func TestAllocReceiveSend(t *testing.T) {
 	h := &hooks{}
 	l := bareLoop(t, h)
 	c := l.sink(devNull(t), WebSocket, wamp.MsgPack)
+
 	in := bytes.Repeat(clientFrame(ws.OpBinary, true, make([]byte, 150)), 20)
 	var buf []byte
 	step := func() {
@@ -64,12 +67,19 @@ func TestAllocReceiveSend(t *testing.T) {
 		l.feedInput(c, buf[len(buf)-70:])
 		l.flush()
 	}
+
 	step()
 	if n := testing.AllocsPerRun(100, step); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("receiving and echoing frames made %v allocations, want none", n)
 	}
-	if c.pendingInput != nil || c.queuedBytes != 0 || l.counters.messagesIn < 100*20 {
-		t.Errorf("kept %d, queued %d, messages %d", len(c.pendingInput), c.queuedBytes, l.counters.messagesIn)
+	if c.pendingInput != nil {
+		t.Errorf("the connection keeps a buffer with %d bytes after a whole frame, want no buffer", len(c.pendingInput))
+	}
+	if c.queuedBytes != 0 {
+		t.Errorf("%d bytes are queued after the flush, want none", c.queuedBytes)
+	}
+	if l.counters.messagesIn < 100*20 {
+		t.Errorf("the loop received %d messages, want at least %d", l.counters.messagesIn, 100*20)
 	}
 }
 
@@ -79,6 +89,7 @@ func TestAllocRawSocketAndBatch(t *testing.T) {
 	null := devNull(t)
 	raw := l.sink(null, RawSocket, wamp.CBOR)
 	batched := l.sink(null, WebSocketBatched, wamp.JSON)
+
 	rawIn := bytes.Repeat(rawFrame(0, make([]byte, 150)), 20)
 	batch := clientFrame(ws.OpText, true, bytes.Repeat([]byte("[1,2,3]\x1e"), 20))
 	var buf []byte
@@ -89,9 +100,10 @@ func TestAllocRawSocketAndBatch(t *testing.T) {
 		l.feedInput(batched, buf)
 		l.flush()
 	}
+
 	step()
 	if n := testing.AllocsPerRun(100, step); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("echoing RawSocket frames and a batch made %v allocations, want none", n)
 	}
 }
 
@@ -99,15 +111,17 @@ func TestAllocFanout(t *testing.T) {
 	l := bareLoop(t, &hooks{})
 	ids := l.sinks(devNull(t), 100)
 	body := make([]byte, 150)
+
 	step := func() {
 		for range 64 {
 			l.Fanout(ids, body)
 		}
 		l.flush()
 	}
+
 	step()
 	if n := testing.AllocsPerRun(20, step); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("a fan-out made %v allocations, want none", n)
 	}
 }
 
@@ -129,22 +143,23 @@ func (l *loop) sinks(fd, n int) (ids []ConnID) {
 // BenchmarkFanout measures one message to 100 or 1000 connections of one framing, with 64 or 16
 // messages per flush. An op is one delivery.
 func BenchmarkFanout(b *testing.B) {
-	for _, x := range []struct {
+	for _, bench := range []struct {
 		name        string
 		conns, turn int
 		bytes       int
 	}{{"100x64", 100, 64, 150}, {"1000x16", 1000, 16, 150}, {"100x64x1KiB", 100, 64, 1024}, {"100x1", 100, 1, 150}} {
-		b.Run(x.name, func(b *testing.B) {
+		b.Run(bench.name, func(b *testing.B) {
 			l := bareLoop(b, &hooks{})
 			null := devNull(b)
 			var ids []ConnID
-			for range x.conns {
+			for range bench.conns {
 				ids = append(ids, l.sink(null, WebSocket, wamp.MsgPack).id())
 			}
-			body := make([]byte, x.bytes)
+			body := make([]byte, bench.bytes)
+
 			b.ReportAllocs()
-			for i := 0; i < b.N; i += x.conns * x.turn {
-				for range x.turn {
+			for i := 0; i < b.N; i += bench.conns * bench.turn {
+				for range bench.turn {
 					l.Fanout(ids, body)
 				}
 				l.flush()
@@ -161,6 +176,7 @@ func BenchmarkEcho(b *testing.B) {
 	c := l.sink(devNull(b), WebSocket, wamp.MsgPack)
 	in := bytes.Repeat(clientFrame(ws.OpBinary, true, make([]byte, 150)), 64)
 	buf := make([]byte, len(in))
+
 	b.ReportAllocs()
 	for i := 0; i < b.N; i += 64 {
 		copy(buf, in)

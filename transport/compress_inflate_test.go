@@ -29,6 +29,7 @@ func TestInflationStopsAtTheSessionLimit(t *testing.T) {
 		h.l = l
 		return h
 	}}, nil)
+
 	join := func(protocol string, mode Compression) *client {
 		s.OfferCompression(mode)
 		c := connect(t, s.Addrs()[0])
@@ -38,19 +39,25 @@ func TestInflationStopsAtTheSessionLimit(t *testing.T) {
 	large := prose(4 * sessionLimit)
 	fits := prose(sessionLimit)
 
+	// Without a context, the handler gets a prefix of the large message, and the session goes on.
 	c := join("wamp.2.cbor", CompressOn)
 	c.put(compressedFrame(ws.OpBinary, true, deflated(large))...)
 	c.put(compressedFrame(ws.OpBinary, true, deflated(fits))...)
 	c.wantFrame(ws.OpBinary, fits[sessionLimit-3:])
 	c.wantFrame(ws.OpBinary, fits)
-	if refused, accepted := recv(t, h.steps), recv(t, h.steps); refused != 3 || accepted != 3 {
-		t.Errorf("%d and %d steps were reported", refused, accepted)
+	if steps := recv(t, h.steps); steps != 3 {
+		t.Errorf("inflating the refused message took %d steps, want 3", steps)
+	}
+	if steps := recv(t, h.steps); steps != 3 {
+		t.Errorf("inflating the accepted message took %d steps, want 3", steps)
 	}
 
+	// With a context, the same message closes the connection.
 	c = join("wamp.2.cbor", CompressContext)
 	c.put(compressedFrame(ws.OpBinary, true, deflated(large))...)
 	c.wantClose(ws.StatusMessageTooBig)
 
+	// In a batch, the limit applies to each message.
 	for protocol, enc := range map[string]frameEncoding{
 		"wamp.2.json.batched": encBatchedJSON,
 		"wamp.2.cbor.batched": encLengthPrefixed,
@@ -58,14 +65,16 @@ func TestInflationStopsAtTheSessionLimit(t *testing.T) {
 		op := map[frameEncoding]ws.OpCode{encBatchedJSON: ws.OpText, encLengthPrefixed: ws.OpBinary}[enc]
 		batch := bytes.Repeat(appendFrame(nil, enc, fits), 3)
 		c = join(protocol, CompressOn)
+
 		c.put(compressedFrame(op, true, deflated(batch))...)
 		for got := 0; got < len(batch); {
 			gotOp, p := c.readFrame()
 			if gotOp != op {
-				t.Fatalf("%s: a batch of messages within the limit got %.100q", protocol, p)
+				t.Fatalf("%s: a batch of messages within the limit got %.100q, want its echo", protocol, p)
 			}
 			got += len(p)
 		}
+
 		c.put(compressedFrame(op, true, deflated(appendFrame(batch, enc, prose(8*sessionLimit))))...)
 		c.wantClose(ws.StatusMessageTooBig)
 	}

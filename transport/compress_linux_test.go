@@ -21,6 +21,7 @@ func TestAllocCompression(t *testing.T) {
 			clientContextTakeover: true,
 		}
 		SetCompression(l, c.id(), mode)
+
 		msg := prose(5000)
 		ids := []ConnID{c.id(), c.id()}
 		in := compressedFrame(ws.OpBinary, true, deflated(msg))
@@ -31,8 +32,12 @@ func TestAllocCompression(t *testing.T) {
 			l.Fanout(ids, msg)
 			l.flush()
 		}
-		if n := testing.AllocsPerRun(100, step); n != 0 || l.counters.messagesIn < 100 {
-			t.Errorf("mode %d: %v allocations, %d messages", mode, n, l.counters.messagesIn)
+
+		if n := testing.AllocsPerRun(100, step); n != 0 {
+			t.Errorf("mode %d: inflating and compressing made %v allocations, want none", mode, n)
+		}
+		if l.counters.messagesIn < 100 {
+			t.Errorf("mode %d: the loop received %d messages, want at least 100", mode, l.counters.messagesIn)
 		}
 	}
 }

@@ -33,6 +33,7 @@ func serveCompressing(t *testing.T, limits Limits, offered Compression, h *hooks
 		h.l.SetLimit(c, maxSizeLimit)
 		s.opened <- c
 	}
+
 	s.Server = serve(t, Config{Limits: limits}, h)
 	s.q.l = h.l
 	s.OfferCompression(offered)
@@ -65,15 +66,17 @@ func (s *compressingServer) join(protocol, offer string, mode Compression) *infl
 	if offer != "" {
 		extra = []string{"Sec-WebSocket-Extensions: " + offer}
 	}
+
 	status, head := c.request("/ws", protocol, extra...)
 	if !strings.HasPrefix(status, "HTTP/1.1 101 ") {
-		s.t.Fatalf("offer %q: %s", offer, status)
+		s.t.Fatalf("the handshake with the offer %q got %q, want status 101", offer, status)
 	}
 	for _, line := range head {
 		if v, ok := strings.CutPrefix(line, "Sec-WebSocket-Extensions: "); ok {
 			c.response += strings.ReplaceAll(v, " ", "")
 		}
 	}
+
 	c.id = recv(s.t, s.opened)
 	s.do(func(l Loop) { SetCompression(l, c.id, mode) })
 	return c
@@ -83,18 +86,33 @@ func (s *compressingServer) join(protocol, offer string, mode Compression) *infl
 func (c *inflatingClient) message() (msg []byte, compressed int) {
 	c.t.Helper()
 	h, err := ws.ReadHeader(c.r)
-	if err != nil || !h.Fin || !h.OpCode.IsData() || (h.Rsv != 0 && (h.Rsv != rsvCompressed || c.response == "")) {
-		c.t.Fatalf("header %+v: %v", h, err)
+	if err != nil {
+		c.t.Fatalf("read the frame header: %v", err)
 	}
+	if !h.Fin {
+		c.t.Fatalf("got the fragment %+v, want a whole message", h)
+	}
+	if !h.OpCode.IsData() {
+		c.t.Fatalf("got opcode %d, want a data frame", h.OpCode)
+	}
+	if h.Rsv != 0 && h.Rsv != rsvCompressed {
+		c.t.Fatalf("got the reserved bits %03b, want at most the one for compression", h.Rsv)
+	}
+	if h.Rsv != 0 && c.response == "" {
+		c.t.Fatal("got a compressed frame, although the handshake did not negotiate compression")
+	}
+
 	payload := c.get(int(h.Length))
 	if h.Rsv == 0 {
 		return payload, 0
 	}
+
 	msg, err = io.ReadAll(flate.NewReaderDict(bytes.NewReader(append(payload, 0, 0, 0xff, 0xff, 1, 0, 0, 0xff, 0xff)),
 		c.history))
 	if err != nil {
-		c.t.Fatal(err)
+		c.t.Fatalf("inflate the server's message: %v", err)
 	}
+
 	if !strings.Contains(c.response, "server_no_context_takeover") {
 		c.history = append(c.history, msg...)
 		c.history = c.history[max(len(c.history)-32<<10, 0):]
@@ -140,7 +158,8 @@ func prose(n int) []byte { return bytes.Repeat([]byte("kleeblatt "), n/10+1)[:n]
 func TestCompressionNegotiation(t *testing.T) {
 	const name, noServer, noClient = "permessage-deflate", ";server_no_context_takeover", ";client_no_context_takeover"
 	s := serveCompressing(t, Limits{}, CompressOff, &hooks{})
-	for _, c := range []struct {
+
+	for _, test := range []struct {
 		offered     Compression
 		offer, want string
 	}{
@@ -166,14 +185,16 @@ func TestCompressionNegotiation(t *testing.T) {
 		{CompressContext, browserOffer + noClient, name + noClient},
 		{CompressContext, name, name + noClient},
 	} {
-		s.OfferCompression(c.offered)
-		client := s.join("wamp.2.cbor", c.offer, CompressContext)
-		if client.response != c.want {
-			t.Errorf("mode %d, offer %q: got %q, want %q", c.offered, c.offer, client.response, c.want)
+		s.OfferCompression(test.offered)
+		client := s.join("wamp.2.cbor", test.offer, CompressContext)
+		if client.response != test.want {
+			t.Errorf("mode %d, offer %q: got %q, want %q", test.offered, test.offer, client.response, test.want)
 		}
+
 		for range 2 {
-			if size := client.echo(prose(1000)); (size > 0) != (c.want != "") {
-				t.Errorf("mode %d, offer %q: compressed size %d", c.offered, c.offer, size)
+			if size := client.echo(prose(1000)); (size > 0) != (test.want != "") {
+				t.Errorf("mode %d, offer %q: the echo's compressed size is %d; want compression: %v",
+					test.offered, test.offer, size, test.want != "")
 			}
 		}
 	}
@@ -184,6 +205,7 @@ func TestCompressionModes(t *testing.T) {
 	c := s.join("wamp.2.cbor", browserOffer, CompressOff)
 	reading := noise(1, 200)
 	large := bytes.Repeat(noise(2, 100), minSharedCompressionBytes/100+1)
+
 	const paused = CompressContext + 1
 	const plain, whole, tiny = "uncompressed", "compressed", "a reference"
 	for i, step := range []struct {
@@ -213,6 +235,7 @@ func TestCompressionModes(t *testing.T) {
 			SetCompression(l, c.id, min(step.mode, CompressContext))
 			PauseCompression(l, c.id, step.mode == paused)
 		})
+
 		got := whole
 		if size := c.echo(step.msg); size == 0 {
 			got = plain
@@ -223,9 +246,10 @@ func TestCompressionModes(t *testing.T) {
 			t.Errorf("step %d: the message is %s, want %s", i, got, step.want)
 		}
 	}
+
 	s.do(func(l Loop) {
 		if info, _ := l.Describe(c.id); info.MaxMessage != maxSizeLimit {
-			t.Errorf("MaxMessage is %d", info.MaxMessage)
+			t.Errorf("Describe reports a message limit of %d, want %d", info.MaxMessage, maxSizeLimit)
 		}
 	})
 }
@@ -242,21 +266,29 @@ func TestCompressionFanout(t *testing.T) {
 		clients = append(clients, c)
 		ids = append(ids, c.id)
 	}
+
 	msg := append(bytes.Repeat(noise(1, 600), 4), make([]byte, 2000)...)
 	s.do(func(l Loop) { l.Fanout(append(ids, 0), msg) })
+
 	want := CompressionStats{Compressions: 2}
 	for i, c := range clients {
 		size := c.expect(msg)
-		if (offers[i] == small && size < 2000) || (offers[i] == browserOffer && (size == 0 || size > 1000)) {
-			t.Errorf("offer %q: compressed size %d", offers[i], size)
+		// The noise repeats after 600 bytes, which is beyond the small window of 512.
+		if offers[i] == small && size < 2000 {
+			t.Errorf("the small window compressed the message to %d bytes, want at least 2000", size)
 		}
+		if offers[i] == browserOffer && (size == 0 || size > 1000) {
+			t.Errorf("the full window compressed the message to %d bytes, want 1 to 1000", size)
+		}
+
 		if size > 0 {
-			want.SentUncompressed = want.SentUncompressed + uint64(len(msg))
-			want.SentCompressed = want.SentCompressed + uint64(size)
+			want.SentUncompressed += uint64(len(msg))
+			want.SentCompressed += uint64(size)
 		}
 	}
+
 	if got := s.Stats().Compression; got != want {
-		t.Errorf("got %+v, want %+v", got, want)
+		t.Errorf("the counters after the fan-out are %+v, want %+v", got, want)
 	}
 }
 
@@ -264,12 +296,23 @@ func TestCompressorsAreBounded(t *testing.T) {
 	s := serveCompressing(t, Limits{CompressorsMax: 1}, CompressContext, &hooks{})
 	first := s.join("wamp.2.cbor", browserOffer, CompressContext)
 	second := s.join("wamp.2.cbor", browserOffer, CompressContext)
-	if first.echo(prose(100)) == 0 || second.echo(prose(100)) != 0 || second.echo(prose(1000)) == 0 ||
-		s.Stats().Compression.Compressors != 1 {
-		t.Fatalf("the first client should have a context, and the second none: %+v", s.Stats().Compression)
+
+	// Only a connection with a context compresses short messages.
+	if first.echo(prose(100)) == 0 {
+		t.Fatal("the first client's short message is uncompressed, want it to use the only context")
 	}
+	if second.echo(prose(100)) != 0 {
+		t.Fatal("the second client's short message is compressed, although no context is free")
+	}
+	if second.echo(prose(1000)) == 0 {
+		t.Fatal("the second client's long message is uncompressed, want it compressed without a context")
+	}
+	if n := s.Stats().Compression.Compressors; n != 1 {
+		t.Fatalf("%d compressors are in use, want 1", n)
+	}
+
 	first.Close()
-	waitFor(t, func() bool { return s.Stats().Compression.Compressors == 0 })
+	waitFor(t, "a free compressor", func() bool { return s.Stats().Compression.Compressors == 0 })
 	if second.echo(prose(100)) == 0 {
 		t.Error("the second client did not get the free compressor")
 	}
@@ -280,15 +323,18 @@ func TestCompressedInput(t *testing.T) {
 	var clients [2]*inflatingClient
 	var compressors [2]*deflate.Compressor
 	for i := range clients {
-		clients[i], compressors[i] = s.join("wamp.2.cbor", browserOffer, CompressOff),
-			deflate.NewCompressor(clientWindowBits)
+		clients[i] = s.join("wamp.2.cbor", browserOffer, CompressOff)
+		compressors[i] = deflate.NewCompressor(clientWindowBits)
 	}
+
 	for round := range 12 {
 		i := round % 2
-		c, msg := clients[i], append(noise(byte(i), 1500), prose(round*round*1000%2500)...)
+		c := clients[i]
+		msg := append(noise(byte(i), 1500), prose(round*round*1000%2500)...)
 		if round >= 10 {
 			msg = append(msg, prose(600<<10)...)
 		}
+
 		p := compressors[i].AppendCompressed(nil, msg)
 		if round%3 == 0 {
 			c.put(compressedFrame(ws.OpBinary, true, p)...)
@@ -299,6 +345,7 @@ func TestCompressedInput(t *testing.T) {
 			c.wantFrame(ws.OpPong, []byte("ping"))
 		}
 		c.expect(msg)
+
 		// Uncompressed fragments do not enter the context.
 		c.put(slices.Concat(clientFrame(ws.OpBinary, false, []byte("pla")),
 			clientFrame(ws.OpContinuation, true, []byte("in")))...)
@@ -309,28 +356,29 @@ func TestCompressedInput(t *testing.T) {
 func TestCompressedInputViolations(t *testing.T) {
 	const limit = 64 << 10
 	s := serveCompressing(t, Limits{MessageBytesMax: limit}, CompressOn, &hooks{})
-	p := deflated(prose(1000))
+	payload := deflated(prose(1000))
 	bomb := deflated(make([]byte, 4<<20))
-	z := deflate.NewCompressor(clientWindowBits)
-	rsv2 := compressedFrame(ws.OpBinary, true, p)
+	compressor := deflate.NewCompressor(clientWindowBits)
+	rsv2 := compressedFrame(ws.OpBinary, true, payload)
 	rsv2[0] |= 0x20
-	for _, c := range []struct {
+
+	for _, test := range []struct {
 		name, offer string
 		frames      []byte
 		code        ws.StatusCode
 	}{
-		{"not negotiated", "", compressedFrame(ws.OpBinary, true, p), ws.StatusProtocolError},
+		{"not negotiated", "", compressedFrame(ws.OpBinary, true, payload), ws.StatusProtocolError},
 		{"compressed ping", browserOffer, compressedFrame(ws.OpPing, true, nil), ws.StatusProtocolError},
 		{
-			"bit in a continuation", browserOffer, append(compressedFrame(ws.OpBinary, false, p),
+			"bit in a continuation", browserOffer, append(compressedFrame(ws.OpBinary, false, payload),
 				compressedFrame(ws.OpContinuation, true, nil)...), ws.StatusProtocolError,
 		},
 		{"other reserved bit", browserOffer, rsv2, ws.StatusProtocolError},
-		{"wrong opcode", browserOffer, compressedFrame(ws.OpText, true, p), ws.StatusUnsupportedData},
+		{"wrong opcode", browserOffer, compressedFrame(ws.OpText, true, payload), ws.StatusUnsupportedData},
 		{"corrupt", browserOffer, compressedFrame(ws.OpBinary, true, []byte{6}), ws.StatusInvalidFramePayloadData},
 		{"context that was declined", browserOffer,
-			append(compressedFrame(ws.OpBinary, true, z.AppendCompressed(nil, noise(1, 99))),
-				compressedFrame(ws.OpBinary, true, z.AppendCompressed(nil, noise(1, 99)))...),
+			append(compressedFrame(ws.OpBinary, true, compressor.AppendCompressed(nil, noise(1, 99))),
+				compressedFrame(ws.OpBinary, true, compressor.AppendCompressed(nil, noise(1, 99)))...),
 			ws.StatusInvalidFramePayloadData},
 		{
 			"one byte too large", browserOffer, compressedFrame(ws.OpBinary, true, deflated(prose(limit+1))),
@@ -349,13 +397,14 @@ func TestCompressedInputViolations(t *testing.T) {
 			ws.StatusMessageTooBig,
 		},
 	} {
-		t.Log(c.name)
-		client := s.join("wamp.2.cbor", c.offer, CompressOff)
-		client.put(c.frames...)
-		client.wantClose(c.code)
+		t.Log(test.name)
+		client := s.join("wamp.2.cbor", test.offer, CompressOff)
+		client.put(test.frames...)
+		client.wantClose(test.code)
 	}
+
+	// This message is larger than the limit until it is inflated.
 	c := s.join("wamp.2.cbor", browserOffer, CompressOff)
-	// larger than the limit until it is inflated
 	c.put(compressedFrame(ws.OpBinary, true, deflated(noise(1, limit)))...)
 	c.expect(noise(1, limit))
 }
@@ -373,23 +422,29 @@ func TestCompressedBatches(t *testing.T) {
 				h.l.Pause(c)
 			}
 		}
+
 		s := serveCompressing(t, Limits{}, CompressContext, h)
 		c := s.join(protocol, browserOffer, CompressOff)
+
 		msgs := [][]byte{[]byte("login"), prose(100), []byte("short"), prose(minSharedCompressionBytes), prose(100)}
 		var batch []byte
 		for _, msg := range msgs {
 			batch = appendFrame(batch, enc, msg)
 		}
 		op := opcodeOf(subprotocols[protocol].serializer)
+
 		c.put(compressedFrame(op, true, deflated(batch))...)
 		for i, msg := range msgs {
 			if size := c.expect(appendFrame(nil, enc, msg)); (size > 0) != (len(msg) >= 100) {
-				t.Errorf("%s, message %d: compressed size %d", protocol, i, size)
+				t.Errorf("%s: message %d of %d bytes has the compressed size %d, want compression from 100 bytes",
+					protocol, i, len(msg), size)
 			}
 			s.do(func(l Loop) { l.Resume(c.id) })
 		}
+
 		c.frame(ws.OpPing, true, nil)
 		c.wantFrame(ws.OpPong, nil)
+
 		s.do(func(l Loop) {
 			SetCompression(l, c.id, CompressOff)
 			l.Fanout([]ConnID{c.id}, prose(1000))
@@ -410,9 +465,12 @@ func TestCompressionWithDrops(t *testing.T) {
 				full++
 			}
 		}}
+
 		s := serveCompressing(t, Limits{OutboxBytesMax: bound}, CompressContext, h)
 		c := s.join("wamp.2.cbor", browserOffer, mode)
 		c.narrow()
+
+		// Fill the outbox until it has dropped three messages.
 		random := rand.NewChaCha8([32]byte{})
 		var accepted [][]byte
 		var dropped []byte
@@ -428,22 +486,28 @@ func TestCompressionWithDrops(t *testing.T) {
 					dropped = msg
 				}
 			}
+
+			if full == 0 {
+				t.Errorf("mode %d: the outbox accepted all %d messages, want some dropped", mode, len(accepted))
+			}
 			// TLS and goroutines hold some more bytes for a moment.
-			if n := l.Queued(c.id); full == 0 || n < bound/2 || n > bound+writerAllowanceBytes+8000 {
-				t.Errorf("mode %d: %d drops with %d bytes queued", mode, full, n)
+			if n := l.Queued(c.id); n < bound/2 || n > bound+writerAllowanceBytes+8000 {
+				t.Errorf("mode %d: the full outbox has %d bytes, want about %d", mode, n, bound)
 			}
 		})
+
 		for _, msg := range accepted {
 			c.expect(msg)
 		}
-		waitFor(t, func() (empty bool) {
+		waitFor(t, "an empty outbox", func() (empty bool) {
 			s.do(func(l Loop) { empty = l.Queued(c.id) == 0 })
 			return empty && s.Stats().OutboxBytes == 0
 		})
+
 		c.echo(dropped)
 		c.echo(accepted[len(accepted)-1])
 		if got := s.Stats().Compression.SentUncompressed; got != uint64(8000*(len(accepted)+2)) {
-			t.Errorf("mode %d: %d bytes counted for %d messages", mode, got, len(accepted)+2)
+			t.Errorf("mode %d: %d bytes counted for %d messages, want 8000 each", mode, got, len(accepted)+2)
 		}
 	}
 }

@@ -25,14 +25,17 @@ func TestExtendedLingerServesOnlyClientsThatRead(t *testing.T) {
 			client := w.connect(1, 0, 0)[0]
 			c := w.connTable.findOpen(client.id)
 			w.server.ExtendLinger(test.extension)
+
 			w.Send(client.id, make([]byte, queuedBytes), false)
 			w.Close(client.id, DefaultLinger)
 			w.flush()
+
 			buf := make([]byte, 256<<10)
 			received := 0
 			for {
 				w.now += int64(test.readInterval)
 				w.expireTimers(w.now)
+
 				n, err := unix.Read(client.remote, buf)
 				if err != nil {
 					t.Fatal(err)
@@ -40,13 +43,15 @@ func TestExtendedLingerServesOnlyClientsThatRead(t *testing.T) {
 				if n == 0 {
 					break
 				}
+
 				received += n
 				if c.state == stateClosing {
 					w.onWritable(c)
 				}
 			}
+
 			if gotAll := received > queuedBytes; gotAll != test.wantAll {
-				t.Errorf("the client has received %d of %d bytes", received, queuedBytes)
+				t.Errorf("the client has received %d of %d bytes; want all: %v", received, queuedBytes, test.wantAll)
 			}
 		})
 	}

@@ -26,11 +26,12 @@ func TestP21LastMessageBeforeClose(t *testing.T) {
 			h.l.Send(c, []byte("[6,{},\"wamp.close.killed\"]"), true)
 			h.l.Close(c, patience)
 			if h.l.Send(c, []byte("late"), true) {
-				t.Error("queued after Close")
+				t.Error("Send accepted a message after Close, want it refused")
 			}
 		}
 		h.closed = func(_ ConnID, err error) { closed <- err }
 		s := serve(t, Config{}, h)
+
 		for range 2 {
 			c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
 			// The client keeps sending, because closing a socket with unread input would reset it.
@@ -48,9 +49,12 @@ func TestP21LastMessageBeforeClose(t *testing.T) {
 			c.rawHello(15, 1)
 			c.put(rawFrame(0, []byte("bye"))...)
 			c.put(rawFrame(0, []byte("and more"))...)
-			if got, want := len(c.wantEnd()),
-				0; (first == nil && got != 4+26) || (first != nil && got != 4+26+4+len(first)) {
-				t.Errorf("%d bytes before the end, want %d", got, want)
+			want := 4 + 26 // the header and the last message
+			if first != nil {
+				want += 4 + len(first)
+			}
+			if got := len(c.wantEnd()); got != want {
+				t.Errorf("the RawSocket client got %d bytes before the end, want %d", got, want)
 			}
 			wantError(t, recv(t, closed), nil)
 		}
@@ -71,19 +75,21 @@ func TestLingerIsBounded(t *testing.T) {
 	}
 	h.closed = func(_ ConnID, err error) { closed <- err }
 	s := serve(t, Config{}, h)
+
 	c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
 	c.frame(ws.OpText, true, nil)
+
 	wantError(t, recv(t, closed), ErrTimeout)
 	if n := s.Stats().OutboxBytes; n != 0 {
 		// The counter is published at the end of the iteration that reported the close.
-		waitFor(t, func() bool { return s.Stats().OutboxBytes == 0 })
+		waitFor(t, "an empty outbox", func() bool { return s.Stats().OutboxBytes == 0 })
 	}
 }
 
 // waitFor polls until ok returns true, for counters that are published once per loop iteration.
-func waitFor(t testing.TB, ok func() bool) {
+func waitFor(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	testutil.Eventually(t, patience, time.Millisecond, "the condition", ok)
+	testutil.Eventually(t, patience, time.Millisecond, what, ok)
 }
 
 func TestReset(t *testing.T) {
@@ -92,25 +98,32 @@ func TestReset(t *testing.T) {
 	h.received = func(c ConnID, msg []byte) {
 		h.l.Send(c, []byte("dropped"), false)
 		h.l.Reset(c)
+
+		// None of these calls has an effect on a reset connection.
 		h.l.Reset(c)
 		h.l.Close(c, time.Second)
 		h.l.Pause(c)
 		h.l.Resume(c)
 		h.l.SetLimit(c, 1)
-		if h.l.Send(c, msg, false) || h.l.Queued(c) != 0 {
+		if h.l.Send(c, msg, false) {
 			t.Error("a reset connection accepted a message")
+		}
+		if n := h.l.Queued(c); n != 0 {
+			t.Errorf("a reset connection has %d queued bytes, want none", n)
 		}
 	}
 	h.closed = func(_ ConnID, err error) { closed <- err }
 	s := serve(t, Config{}, h)
+
 	c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
 	c.frame(ws.OpText, true, nil)
+
 	wantError(t, recv(t, closed), ErrReset)
 	if p, _ := io.ReadAll(c.r); len(p) > 0 {
-		t.Errorf("received %q after Reset", p)
+		t.Errorf("received %q after Reset, want nothing", p)
 	}
 	if len(closed) > 0 {
-		t.Error("Closed twice")
+		t.Error("the handler got Closed twice, want it once")
 	}
 }
 
@@ -121,13 +134,21 @@ func TestIDsAreNotReused(t *testing.T) {
 	closed := make(chan error, 1)
 	h := &hooks{opened: func(c ConnID, _ *Info) { opened <- c }, closed: func(_ ConnID, err error) { closed <- err }}
 	s := serve(t, Config{}, h)
+
 	for range 20 {
 		c := connect(t, s.Addrs()[0])
 		c.rawHello(15, 1)
 		id := recv(t, opened)
-		if seen[id] || id == 0 || id.Slot() > 3 {
-			t.Fatalf("id %x", uint64(id))
+		if seen[id] {
+			t.Fatalf("a new connection got the id %x of an earlier one", uint64(id))
 		}
+		if id == 0 {
+			t.Fatal("a new connection got the invalid id 0")
+		}
+		if id.Slot() > 3 {
+			t.Fatalf("the only connection got slot %d, want a reused one up to 3", id.Slot())
+		}
+
 		seen[id] = true
 		c.Close()
 		wantError(t, recv(t, closed), nil)
@@ -141,17 +162,20 @@ func TestLinkPortOutlastsTheClientPorts(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.StopAcceptingClients()
 	if c, err := dialTimeout(clients); err == nil {
 		c.Close()
-		t.Error("the client port is open")
+		t.Error("the client port is still open after StopAcceptingClients")
 	}
+
 	connect(t, links)
-	waitFor(t, func() bool { return s.Stats().Connections == 1 })
+	waitFor(t, "the accepted link", func() bool { return s.Stats().Connections == 1 })
+
 	s.StopAccepting()
 	if c, err := dialTimeout(links); err == nil {
 		c.Close()
-		t.Error("the link port is open")
+		t.Error("the link port is still open after StopAccepting")
 	}
 }
 
@@ -166,7 +190,8 @@ func TestStop(t *testing.T) {
 	young := connect(t, a)
 	raw.rawHello(15, 1)
 	// closing the listener would reset connections that have not been accepted
-	waitFor(t, func() bool { return s.Stats().Connections == 3 })
+	waitFor(t, "three accepted connections", func() bool { return s.Stats().Connections == 3 })
+
 	s.StopAccepting()
 	if c, err := dialTimeout(a); err == nil {
 		c.Close()
@@ -174,23 +199,30 @@ func TestStop(t *testing.T) {
 	}
 	web.frame(ws.OpText, true, []byte("still here"))
 	web.wantFrame(ws.OpText, []byte("still here"))
+
 	done := make(chan error, 1)
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), patience)
 		defer cancel()
 		done <- s.Stop(ctx)
 	}()
+
 	web.wantClose(ws.StatusGoingAway)
 	raw.wantEnd()
 	young.wantEnd()
 	web.Close()
 	raw.Close()
+
 	wantError(t, recv(t, done), nil)
 	if len(closed) != 2 {
-		t.Errorf("%d times Closed", len(closed))
+		t.Errorf("the handler got Closed %d times, want 2, one for each opened connection", len(closed))
 	}
-	if st := s.Stats(); st.Connections != 0 || st.OutboxBytes != 0 {
-		t.Errorf("%+v", st)
+	stats := s.Stats()
+	if stats.Connections != 0 {
+		t.Errorf("%d connections are counted after Stop, want none", stats.Connections)
+	}
+	if stats.OutboxBytes != 0 {
+		t.Errorf("%d bytes are queued after Stop, want none", stats.OutboxBytes)
 	}
 }
 
@@ -201,9 +233,11 @@ func TestStopAtOnce(t *testing.T) {
 	h.closed = func(_ ConnID, err error) { closed <- err }
 	h.received = func(c ConnID, _ []byte) { h.l.Send(c, make([]byte, beyondSocketBuffers), false) }
 	s := serve(t, Config{Limits: Limits{Linger: patience}}, h)
+
 	c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
 	c.frame(ws.OpText, true, nil)
 	c.get(1)
+
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	wantError(t, s.Stop(ctx), context.Canceled)
@@ -217,10 +251,12 @@ func TestPing(t *testing.T) {
 	s := serve(t, Config{Limits: Limits{PingInterval: 100 * time.Millisecond, PongTimeout: 200 * time.Millisecond}},
 		&hooks{closed: func(_ ConnID, err error) { closed <- err }})
 	c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
+
 	for range 3 {
 		c.wantFrame(ws.OpPing, nil)
 		c.frame(ws.OpPong, true, nil)
 	}
+
 	c.wantFrame(ws.OpPing, nil)
 	wantError(t, recv(t, closed), ErrNoPong)
 	c.wantEnd()
@@ -235,7 +271,8 @@ func TestHandshakeTimeout(t *testing.T) {
 		c.put([]byte(p)...)
 		io.Copy(io.Discard, c.r) // ends with a reset or EOF, depending on the kernel
 	}
+
 	if n := s.Stats().Refused[RefusedTimeout]; n != 3 {
-		t.Errorf("%d timeouts counted", n)
+		t.Errorf("the server counted %d handshake timeouts, want 3", n)
 	}
 }

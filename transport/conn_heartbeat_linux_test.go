@@ -100,7 +100,8 @@ func TestHeartbeatsEndWithoutInput(t *testing.T) {
 		s := newHeartbeatScene(t, WebSocket, pingInterval)
 		s.expect(t, pingInterval+s.loop.limits.PongTimeout+time.Second, want)
 		if isOpen := s.conn.state == stateOpen; isOpen != (pingInterval < 0) {
-			t.Errorf("ping interval %v: the silent client's connection is open: %v", pingInterval, isOpen)
+			t.Errorf("ping interval %v: the silent client's connection is open: %v, want it open only without pings",
+				pingInterval, isOpen)
 		}
 	}
 }

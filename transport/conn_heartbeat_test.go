@@ -14,6 +14,7 @@ func TestHeartbeatBetweenCompressedMessages(t *testing.T) {
 	s := serveCompressing(t, Limits{}, CompressContext, &hooks{})
 	c := s.join("wamp.2.json", browserOffer, CompressContext)
 	message := bytes.Repeat([]byte("compressible "), 100)
+
 	s.do(func(l Loop) {
 		l.Send(c.id, message, false)
 		SetHeartbeats(l, c.id, true)
@@ -32,6 +33,6 @@ func TestHeartbeatBetweenCompressedMessages(t *testing.T) {
 		got, _ = c.message()
 	}
 	if !bytes.Equal(got, message) {
-		t.Errorf("got %.60q after a heartbeat", got)
+		t.Errorf("got %.60q after a heartbeat, want the message that was sent", got)
 	}
 }

@@ -23,6 +23,7 @@ func ownNetwork(t *testing.T, addresses ...string) {
 		runtime.UnlockOSThread()
 		t.Skip("this needs the right to make a network namespace: ", err)
 	}
+
 	ip(t, "link", "set", "lo", "up")
 	for _, a := range addresses {
 		ip(t, "address", "add", a+"/32", "dev", "lo")
@@ -44,6 +45,7 @@ func ip(t *testing.T, words ...string) {
 // data in flight. A live client that does not read stays connected.
 func TestVanishedRawSocketClients(t *testing.T) {
 	ownNetwork(t, "10.9.0.1", "10.9.0.2", "10.9.0.3")
+
 	h := &hooks{}
 	q := &commands{}
 	type end struct {
@@ -60,6 +62,7 @@ func TestVanishedRawSocketClients(t *testing.T) {
 		Limits:    Limits{PingInterval: time.Second, PongTimeout: time.Second},
 	}, h)
 	q.l = h.l
+
 	join := func(from string) ConnID {
 		d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 		nc, err := d.Dial("tcp", s.Addrs()[0].String())
@@ -72,6 +75,8 @@ func TestVanishedRawSocketClients(t *testing.T) {
 	idle := join("10.9.0.2")
 	busy := join("10.9.0.2")
 	deaf := join("10.9.0.3")
+
+	// Two clients vanish. One of them has data in flight.
 	ip(t, "route", "del", "local", "10.9.0.2", "table", "local")
 	ip(t, "route", "add", "blackhole", "10.9.0.2/32", "table", "local")
 	began := time.Now()
@@ -79,19 +84,23 @@ func TestVanishedRawSocketClients(t *testing.T) {
 		h.l.Send(busy, make([]byte, 100), false)
 		h.l.Send(deaf, make([]byte, 12<<20), false)
 	})
-	a := recv(t, closed)
-	b := recv(t, closed)
-	if a.c == deaf || b.c == deaf || a.c+b.c != idle+busy {
-		t.Errorf("%d and %d have ended, want %d and %d", a.c, b.c, idle, busy)
+
+	first := recv(t, closed)
+	second := recv(t, closed)
+	if first.c+second.c != idle+busy {
+		t.Errorf("the connections %d and %d have ended, want %d and %d", first.c, second.c, idle, busy)
 	}
-	for _, e := range []end{a, b} {
-		if !errors.Is(e.err, ErrNoPong) && !errors.Is(e.err, syscall.ETIMEDOUT) &&
-			!errors.Is(e.err, syscall.EHOSTUNREACH) {
-			t.Errorf("%d has ended by %v", e.c, e.err)
+	for _, e := range []end{first, second} {
+		if e.c == deaf {
+			t.Errorf("the live client that does not read was closed: %v", e.err)
+		}
+		kernelGaveUp := errors.Is(e.err, syscall.ETIMEDOUT) || errors.Is(e.err, syscall.EHOSTUNREACH)
+		if !errors.Is(e.err, ErrNoPong) && !kernelGaveUp {
+			t.Errorf("connection %d has ended with %v, want a timeout or an unreachable host", e.c, e.err)
 		}
 	}
 	if took := time.Since(began); took > 10*time.Second {
-		t.Errorf("detecting the lost clients took %v", took)
+		t.Errorf("detecting the lost clients took %v, want at most 10s", took)
 	}
-	waitFor(t, func() bool { return s.Stats().Connections == 1 }) // the live client
+	waitFor(t, "only the live client's connection", func() bool { return s.Stats().Connections == 1 })
 }

@@ -101,6 +101,7 @@ func (c *commands) run() {
 	todo := c.todo
 	c.todo = nil
 	c.mu.Unlock()
+
 	for _, f := range todo {
 		f()
 	}
@@ -121,7 +122,8 @@ var (
 func secured(l Listener) Listener {
 	scheme, rest, _ := strings.Cut(l.URL, "://")
 	if over := securedURL[scheme]; over != "" {
-		l.URL, l.TLS = over+"://"+rest, ofServer
+		l.URL = over + "://" + rest
+		l.TLS = ofServer
 	}
 	return l
 }
@@ -143,12 +145,14 @@ func serve(t testing.TB, cfg Config, h *hooks) *Server {
 	if cfg.Listeners == nil {
 		cfg.Listeners = []Listener{{URL: "ws://127.0.0.1:0/ws"}}
 	}
+
 	cfg.forceGoroutines = onStreams
 	if onTLS {
 		for i, l := range cfg.Listeners {
 			cfg.Listeners[i] = secured(l)
 		}
 	}
+
 	s, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -156,6 +160,7 @@ func serve(t testing.TB, cfg Config, h *hooks) *Server {
 	if err := s.Start(); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 		defer cancel()
@@ -176,6 +181,7 @@ func connect(t testing.TB, a net.Addr) *client {
 	if onTLS && a.Network() == "tcp" {
 		return connectTLS(t, a, ofClient)
 	}
+
 	nc, err := net.Dial(a.Network(), a.String())
 	if err != nil {
 		t.Fatal(err)
@@ -218,7 +224,7 @@ func dialTimeout(a net.Addr) (net.Conn, error) {
 func (c *client) put(p ...byte) {
 	c.t.Helper()
 	if _, err := c.Write(p); err != nil {
-		c.t.Fatal(err)
+		c.t.Fatalf("write %d bytes to the server: %v", len(p), err)
 	}
 }
 
@@ -226,7 +232,7 @@ func (c *client) get(n int) []byte {
 	c.t.Helper()
 	p := make([]byte, n)
 	if _, err := io.ReadFull(c.r, p); err != nil {
-		c.t.Fatalf("after %d bytes wanted: %v", n, err)
+		c.t.Fatalf("read %d bytes from the server: %v", n, err)
 	}
 	return p
 }
@@ -234,7 +240,7 @@ func (c *client) get(n int) []byte {
 func (c *client) want(p ...byte) {
 	c.t.Helper()
 	if got := c.get(len(p)); !bytes.Equal(got, p) {
-		c.t.Fatalf("got % x, want % x", got, p)
+		c.t.Fatalf("the server sent % x, want % x", got, p)
 	}
 }
 
@@ -257,6 +263,7 @@ func (c *client) request(path, protocol string, extra ...string) (status string,
 	if protocol != "" {
 		lines = append(lines, "Sec-WebSocket-Protocol: "+protocol)
 	}
+
 	c.put([]byte(strings.Join(append(lines, extra...), "\r\n") + "\r\n\r\n")...)
 	return c.response()
 }
@@ -266,8 +273,9 @@ func (c *client) response() (status string, head []string) {
 	for {
 		line, err := c.r.ReadString('\n')
 		if err != nil {
-			c.t.Fatal(err)
+			c.t.Fatalf("read the HTTP response: %v", err)
 		}
+
 		line = strings.TrimRight(line, "\r\n")
 		switch {
 		case line == "":
@@ -292,8 +300,9 @@ func (c *client) upgrade(protocol string) {
 	c.t.Helper()
 	status, head := c.request("/ws", protocol)
 	if !strings.HasPrefix(status, "HTTP/1.1 101 ") {
-		c.t.Fatalf("status %q", status)
+		c.t.Fatalf("the handshake for %s got %q, want status 101", protocol, status)
 	}
+
 	for _, h := range head {
 		if strings.EqualFold(h, "Sec-WebSocket-Protocol: "+protocol) {
 			return
@@ -313,6 +322,7 @@ func clientFrame(op ws.OpCode, fin bool, payload []byte) []byte {
 	mask := [4]byte{1, 2, 3, 250}
 	p := append([]byte(nil), payload...)
 	ws.Cipher(p, mask, 0)
+
 	ws.WriteHeader(&b, ws.Header{Fin: fin, OpCode: op, Masked: true, Mask: mask, Length: int64(len(p))})
 	b.Write(p)
 	return b.Bytes()
@@ -322,9 +332,11 @@ func clientFrame(op ws.OpCode, fin bool, payload []byte) []byte {
 func (c *client) wantFrame(op ws.OpCode, payload []byte) {
 	c.t.Helper()
 	got, p := c.readFrame()
-	if got != op || !bytes.Equal(p, payload) {
-		c.t.Fatalf("got opcode %d % .40x (%d bytes), want %d % .40x (%d bytes)",
-			got, p, len(p), op, payload, len(payload))
+	if got != op {
+		c.t.Fatalf("got a frame with opcode %d and the payload % .40x, want opcode %d", got, p, op)
+	}
+	if !bytes.Equal(p, payload) {
+		c.t.Fatalf("got the payload % .40x (%d bytes), want % .40x (%d bytes)", p, len(p), payload, len(payload))
 	}
 }
 
@@ -332,11 +344,15 @@ func (c *client) readFrame() (ws.OpCode, []byte) {
 	c.t.Helper()
 	h, err := ws.ReadHeader(c.r)
 	if err != nil {
-		c.t.Fatal(err)
+		c.t.Fatalf("read the frame header: %v", err)
 	}
-	if err := ws.CheckHeader(h, ws.StateClientSide); err != nil || !h.Fin {
-		c.t.Fatalf("header %+v: %v", h, err)
+	if err := ws.CheckHeader(h, ws.StateClientSide); err != nil {
+		c.t.Fatalf("the server sent the invalid header %+v: %v", h, err)
 	}
+	if !h.Fin {
+		c.t.Fatalf("got the fragment %+v, want a whole message", h)
+	}
+
 	return h.OpCode, c.get(int(h.Length))
 }
 
@@ -348,11 +364,15 @@ func (c *client) wantClose(code ws.StatusCode) {
 		if op != ws.OpClose {
 			continue
 		}
-		if len(p) < 2 || ws.StatusCode(binary.BigEndian.Uint16(p)) != code {
-			c.t.Fatalf("close frame % x, want code %d", p, code)
+
+		if len(p) < 2 {
+			c.t.Fatalf("the close frame has no code, want %d", code)
+		}
+		if got := ws.StatusCode(binary.BigEndian.Uint16(p)); got != code {
+			c.t.Fatalf("the close frame has code %d (%q), want %d", got, p[2:], code)
 		}
 		if rest := c.wantEnd(); len(rest) > 0 {
-			c.t.Fatalf("% x after the close frame", rest)
+			c.t.Fatalf("got % x after the close frame, want nothing", rest)
 		}
 		return
 	}
@@ -377,7 +397,7 @@ func recv[T any](t testing.TB, ch <-chan T) T {
 	case v := <-ch:
 		return v
 	case <-time.After(patience):
-		t.Fatal("nothing happened")
+		t.Fatalf("nothing arrived on the %T within %v", ch, patience)
 		panic("unreachable")
 	}
 }

@@ -15,9 +15,10 @@ func TestConnectionLimitMakesEventSourceRetry(t *testing.T) {
 	} {
 		head := "GET /subscribe?topic=a HTTP/1.1\r\nHost: x\r\nLast-Event-ID: 1.a.b\r\naccept: " + accept + "\r\n\r\n"
 		got := string(connLimitResponse([]byte(head), "full"))
+
 		for _, part := range want {
 			if !strings.Contains(got, part) {
-				t.Errorf("%s: no %q in %q", accept, part, got)
+				t.Errorf("a request that accepts %s got %q, want it to contain %q", accept, got, part)
 			}
 		}
 	}

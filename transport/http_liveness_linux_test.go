@@ -20,6 +20,7 @@ func TestVanishedHTTPClients(t *testing.T) {
 	user = user.Clone()
 	user.NextProtos = nil
 	user.ServerName = "127.0.0.1"
+
 	vanished := make(chan struct{})
 	ended := make(chan string, 3)
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -36,6 +37,7 @@ func TestVanishedHTTPClients(t *testing.T) {
 		HTTP:      handler,
 		Limits:    Limits{PingInterval: time.Second, PongTimeout: time.Second},
 	}, &hooks{})
+
 	request := func(from string, listener int) net.Conn {
 		d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}
 		nc, err := d.Dial("tcp", s.Addrs()[listener].String())
@@ -45,6 +47,7 @@ func TestVanishedHTTPClients(t *testing.T) {
 		if listeners[listener].TLS != nil {
 			nc = tls.Client(nc, user)
 		}
+
 		fmt.Fprintf(nc, "GET /%s HTTP/1.1\r\nHost: node\r\n\r\n", from)
 		if _, err := http.ReadResponse(bufio.NewReader(nc), nil); err != nil {
 			t.Fatal(err)
@@ -54,10 +57,18 @@ func TestVanishedHTTPClients(t *testing.T) {
 	defer request("10.9.0.3", 0).Close()
 	defer request("10.9.0.2", 0).Close()
 	defer request("10.9.0.2", 1).Close()
+
+	// Two clients vanish before their event is written.
 	ip(t, "route", "del", "local", "10.9.0.2", "table", "local")
 	ip(t, "route", "add", "blackhole", "10.9.0.2/32", "table", "local")
 	close(vanished)
-	if a, b := recv(t, ended), recv(t, ended); a != "/10.9.0.2" || b != a || len(ended) > 0 {
-		t.Errorf("the responses to %s, %s and %d more have ended", a, b, len(ended))
+
+	for range 2 {
+		if path := recv(t, ended); path != "/10.9.0.2" {
+			t.Errorf("the response to %s has ended, want only those of the vanished 10.9.0.2 to end", path)
+		}
+	}
+	if len(ended) > 0 {
+		t.Error("all three responses have ended, want that of the live client to continue")
 	}
 }

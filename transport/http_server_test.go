@@ -23,32 +23,36 @@ func TestSlowBodies(t *testing.T) {
 			case "/late": // like a handler that authenticates first
 				<-time.After(2 * limit)
 			}
+
 			if _, err := io.ReadAll(r.Body); err != nil {
 				w.WriteHeader(http.StatusRequestTimeout)
 				return
 			}
+
 			select {
 			case <-r.Context().Done():
 				w.WriteHeader(http.StatusTeapot)
 			case <-time.After(3 * limit):
 			}
 		})}, nil)
+
 	for path, status := range map[string]int{"/read": http.StatusRequestTimeout, "/unread": http.StatusOK} {
 		c := post(t, s, path, "100", "some")
-		if a, err := http.ReadResponse(c, nil); err != nil || a.StatusCode != status {
-			t.Errorf("%s: %v, %v", path, a, err)
+		if got := readStatus(t, c); got != status {
+			t.Errorf("an incomplete body for %s got status %d, want %d", path, got, status)
 		}
 		if _, err := c.ReadByte(); err != io.EOF {
 			t.Errorf("%s: the connection stays open: %v", path, err)
 		}
 	}
-	if a, err := http.ReadResponse(post(t, s, "/read", "4", "some"), nil); err != nil || a.StatusCode != http.StatusOK {
-		t.Errorf("a handler that takes its time: %v, %v", a, err)
+
+	if got := readStatus(t, post(t, s, "/read", "4", "some")); got != http.StatusOK {
+		t.Errorf("a handler that is slow after it reads returned status %d, want 200", got)
 	}
+
 	const long = 100_000 // more than net/http reads ahead
-	if a, err := http.ReadResponse(post(t, s, "/late", strconv.Itoa(long), strings.Repeat("x", long)), nil); err !=
-		nil || a.StatusCode != http.StatusOK {
-		t.Errorf("a handler that takes its time before it reads: %v, %v", a, err)
+	if got := readStatus(t, post(t, s, "/late", strconv.Itoa(long), strings.Repeat("x", long))); got != http.StatusOK {
+		t.Errorf("a handler that is slow before it reads returned status %d, want 200", got)
 	}
 }
 
@@ -58,10 +62,20 @@ func TestRefusedBeforeTheBody(t *testing.T) {
 		HTTP: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.WriteHeader(http.StatusUnauthorized)
 		})}, nil)
-	if a, err := http.ReadResponse(post(t, s, "/", "100\r\nExpect: 100-continue", ""), nil); err != nil ||
-		a.StatusCode != http.StatusUnauthorized {
-		t.Errorf("%v, %v", a, err)
+
+	if got := readStatus(t, post(t, s, "/", "100\r\nExpect: 100-continue", "")); got != http.StatusUnauthorized {
+		t.Errorf("a request that withholds its body got status %d, want 401", got)
 	}
+}
+
+// readStatus reads the head of a response, and returns its status code.
+func readStatus(t *testing.T, r *bufio.Reader) int {
+	t.Helper()
+	response, err := http.ReadResponse(r, nil)
+	if err != nil {
+		t.Fatalf("read the HTTP response: %v", err)
+	}
+	return response.StatusCode
 }
 
 // post sends a request whose body may be shorter than its Content-Length.
@@ -73,6 +87,7 @@ func post(t *testing.T, s *Server, path, length, body string) *bufio.Reader {
 	}
 	t.Cleanup(func() { c.Close() })
 	c.SetDeadline(time.Now().Add(patience))
+
 	io.WriteString(c, "POST "+path+" HTTP/1.1\r\nHost: x\r\nContent-Length: "+length+"\r\n\r\n"+body)
 	return bufio.NewReader(c)
 }

@@ -23,6 +23,7 @@ func TestInputBudgetEvictsLargestHolder(t *testing.T) {
 		h.opened = func(c ConnID, _ *Info) { h.l.SetLimit(c, message) }
 		s := serve(t, Config{Limits: Limits{MessageBytesMax: message}}, h)
 		s.BoundInput(budget)
+
 		join := func() *client {
 			if protocol != "raw" {
 				return upgrade1(t, s.Addrs()[0], protocol)
@@ -39,6 +40,8 @@ func TestInputBudgetEvictsLargestHolder(t *testing.T) {
 			}
 			c.frame(ws.OpBinary, false, make([]byte, bytes))
 		}
+
+		// Begin messages until the budget is exceeded. The first of clients holds the most.
 		small := join()
 		begin(small, 100)
 		clients := []*client{join()}
@@ -48,10 +51,12 @@ func TestInputBudgetEvictsLargestHolder(t *testing.T) {
 			begin(c, message/4*3)
 			clients = append(clients, c)
 			if in := s.Stats().InputBytes; in > budget+4*message {
-				t.Fatalf("%s: %d bytes are kept", protocol, in)
+				t.Fatalf("%s: the server keeps %d bytes of input, want at most %d", protocol, in, budget+4*message)
 			}
 		}
 		recv(t, notified)
+
+		// The largest holder was evicted, and the others are still served.
 		whole := join()
 		if protocol == "raw" {
 			whole.put(rawFrame(0, make([]byte, message))...)
@@ -66,11 +71,12 @@ func TestInputBudgetEvictsLargestHolder(t *testing.T) {
 			small.put(make([]byte, message-100)...)
 			small.get(4 + message)
 		}
+
 		for _, c := range clients {
 			c.Close()
 		}
 		small.Close()
 		whole.Close()
-		waitFor(t, func() bool { return s.Stats().InputBytes == 0 })
+		waitFor(t, "the release of all input", func() bool { return s.Stats().InputBytes == 0 })
 	}
 }

@@ -53,14 +53,17 @@ func newCrowd(t *testing.T) *crowd {
 		if n := binary.BigEndian.Uint32(msg); n != c.received {
 			t.Fatalf("message %d arrived as number %d", n, c.received)
 		}
+
 		w.received++
 		w.ChargeDeferred(c.messageNanos, unfinished)
 		if w.onMessage != nil {
 			w.onMessage(c)
 		}
 	}})
-	w.optionalHandlers.workload, w.limits.TurnTime, w.fair.times = w, time.Duration(stretchedTurnTime),
-		newFairTimes(stretchedTurnTime)
+
+	w.optionalHandlers.workload = w
+	w.limits.TurnTime = time.Duration(stretchedTurnTime)
+	w.fair.times = newFairTimes(stretchedTurnTime)
 	return w
 }
 
@@ -75,12 +78,15 @@ func (cr *crowd) connect(count int, messageNanos int64, messages int) (clients [
 		if err := cr.addToEpoll(conn); err != nil {
 			cr.t.Fatal(err)
 		}
+
 		c := &crowdClient{id: conn.id(), remote: fds[1], messageNanos: messageNanos}
 		cr.t.Cleanup(func() {
 			cr.Reset(c.id)
 			unix.Close(c.remote)
 		})
-		cr.clients[c.id], clients = c, append(clients, c)
+
+		cr.clients[c.id] = c
+		clients = append(clients, c)
 		cr.send(c, messages)
 	}
 	return clients
@@ -146,6 +152,7 @@ func (cr *crowd) awaitAllMessages() {
 	for _, c := range cr.clients {
 		cr.iterateUntil("all messages have arrived", func() bool { return c.received == c.sent })
 	}
+
 	cr.fair.times.stopAfter = 0
 	cr.iterateUntil("the scheduler has stopped", func() bool { return !cr.fair.isActive })
 }
@@ -155,13 +162,16 @@ func TestLightClientsOvertakeHeavyOnes(t *testing.T) {
 		w := newCrowd(t)
 		light := w.connect(1, cheapMessage, 0)[0]
 		w.overload(count)
+
 		for range 50 {
 			before := w.received
 			w.expectReadAtOnce(light, 2)
 			if n := int64(w.received - before); n > 2*stretchedTurnTime/costlyMessage {
-				t.Fatalf("one iteration has accepted %d costly messages from %d clients", n, count)
+				t.Fatalf("one iteration has accepted %d costly messages from %d clients, want at most %d",
+					n, count, 2*stretchedTurnTime/costlyMessage)
 			}
 		}
+
 		w.awaitAllMessages()
 	}
 }
@@ -171,6 +181,7 @@ func TestOneCostlyMessageLeavesAClientLight(t *testing.T) {
 	w.overload(200)
 	light := w.connect(1, 100*costlyMessage, 0)[0]
 	w.expectReadAtOnce(light, 1)
+
 	light.messageNanos = cheapMessage
 	w.expectReadAtOnce(light, 1)
 }
@@ -183,6 +194,7 @@ func TestClientsThatAwaitEachResponseAreChargedToo(t *testing.T) {
 		}
 	}
 	w.awaitMessages(w.connect(200, 3*costlyMessage, 1), 10)
+
 	light := w.connect(1, cheapMessage, 0)[0]
 	for range 50 {
 		w.expectReadAtOnce(light, 1)
@@ -193,10 +205,12 @@ func TestHeavyClientsGetEqualTime(t *testing.T) {
 	w := newCrowd(t)
 	fast := w.connect(20, costlyMessage, 600)
 	slow := w.connect(20, 10*costlyMessage, 600)
+
 	w.awaitMessages(fast, 400)
 	for _, c := range slow {
 		if c.received < 35 || c.received > 45 {
-			t.Fatalf("a client with ten times the cost got %d messages for 400 of the others", c.received)
+			t.Fatalf("a client with ten times the cost got %d messages for 400 of the others, want 35 to 45",
+				c.received)
 		}
 	}
 }
@@ -205,6 +219,7 @@ func TestNewClientsDoNotStarveAHeavyOne(t *testing.T) {
 	w := newCrowd(t)
 	heavy := w.overload(20)[0]
 	before := heavy.received
+
 	newcomers := make([]*crowdClient, 30)
 	for range 200 {
 		for i, c := range newcomers {
@@ -214,6 +229,7 @@ func TestNewClientsDoNotStarveAHeavyOne(t *testing.T) {
 		}
 		w.iterate()
 	}
+
 	if heavy.received == before {
 		t.Error("the heavy client has had no turn")
 	}
@@ -228,6 +244,7 @@ func TestAwaitedResponsesAreNotCharged(t *testing.T) {
 			w.awaitedResponses--
 		}
 	}
+
 	for range 20 {
 		w.awaitedResponses = 200
 		w.expectReadAtOnce(callee, 200)
@@ -238,6 +255,7 @@ func TestAwaitedResponsesAreNotCharged(t *testing.T) {
 func TestStreamsTakeTurns(t *testing.T) {
 	w := newCrowd(t)
 	w.overload(200)
+
 	post := func(messageNanos int64, messages int) *crowdClient {
 		conn := w.sink(-1, RawSocket, wamp.MsgPack)
 		s := newStream(nil)
@@ -247,11 +265,17 @@ func TestStreamsTakeTurns(t *testing.T) {
 		w.postCommand(loopCommand{kind: cmdStreamRead, stream: s, connID: c.id, streamData: c.nextMessages(messages)})
 		return c
 	}
+
 	heavy := post(costlyMessage, 100)
 	light := post(cheapMessage, 3)
+
 	w.iterate()
-	if heavy.received > 10 || light.received != light.sent {
-		t.Errorf("read %d costly and %d cheap messages, want at most 10 and all 3", heavy.received, light.received)
+
+	if heavy.received > 10 {
+		t.Errorf("one iteration read %d costly messages, want at most 10", heavy.received)
+	}
+	if light.received != light.sent {
+		t.Errorf("one iteration read %d cheap messages, want all %d", light.received, light.sent)
 	}
 	w.awaitAllMessages()
 }
@@ -269,6 +293,7 @@ func TestHeavyClientsRestDuringABacklog(t *testing.T) {
 			w.overload(100)
 			setBacklog(w)
 			light := w.connect(1, cheapMessage, 0)[0]
+
 			before := w.received
 			for range backlogRestFactor {
 				w.expectReadAtOnce(light, 1)
@@ -277,10 +302,12 @@ func TestHeavyClientsRestDuringABacklog(t *testing.T) {
 			}
 			before += int(light.received)
 			if w.received != before {
-				t.Fatalf("%d messages of heavy clients were read", w.received-before)
+				t.Fatalf("%d messages of heavy clients were read, want none during the backlog", w.received-before)
 			}
+
 			w.fair.backlogRestUntil = 0
 			w.iterateUntil("the rest ends despite the backlog", func() bool { return w.received > before })
+
 			w.hasBacklog = false
 			w.deferredNanos = 0
 			before = w.received
@@ -299,8 +326,9 @@ func TestFairSchedulingDoesNotAllocate(t *testing.T) {
 	for _, c := range heavy {
 		w.send(c, 600)
 	}
+
 	if n := testing.AllocsPerRun(50, w.iterate); n != 0 {
-		t.Errorf("%v allocations per iteration", n)
+		t.Errorf("fair scheduling made %v allocations per iteration, want none", n)
 	}
 }
 
@@ -308,7 +336,9 @@ func TestWaitingClientDoesNotTimeOut(t *testing.T) {
 	w := newCrowd(t)
 	c := w.connTable.findOpen(w.overload(100)[0].id)
 	c.flags |= flagPingOutstanding
-	c.framing, c.lastWriteTick = WebSocket, tickOf(w.now)-tickOf(2*int64(w.limits.PongTimeout))
+	c.framing = WebSocket
+	c.lastWriteTick = tickOf(w.now) - tickOf(2*int64(w.limits.PongTimeout))
+
 	w.onTimer(c)
 	if c.state != stateOpen {
 		t.Error("the loop has closed a client whose pong it has not read")
@@ -318,11 +348,12 @@ func TestWaitingClientDoesNotTimeOut(t *testing.T) {
 // Random input, pauses and hang-ups must not lose or reorder a message, or leave a client unread.
 func TestFairQueueDeliversEverythingInOrder(t *testing.T) {
 	for seed := range uint64(4) {
-		r := rand.New(rand.NewPCG(seed, 1))
+		random := rand.New(rand.NewPCG(seed, 1))
 		w := newCrowd(t)
 		clients := append(w.connect(60, costlyMessage, 100), w.connect(10, cheapMessage, 100)...)
+
 		for range 2000 {
-			switch i, action := r.IntN(len(clients)), r.IntN(100); {
+			switch i, action := random.IntN(len(clients)), random.IntN(100); {
 			case action == 0:
 				w.Resume(clients[i].id)
 				unix.Close(clients[i].remote)
@@ -333,12 +364,13 @@ func TestFairQueueDeliversEverythingInOrder(t *testing.T) {
 			case action < 30:
 				w.Resume(clients[i].id)
 			case action < 60 && clients[i].sent-clients[i].received < 200:
-				w.send(clients[i], 10+r.IntN(50))
+				w.send(clients[i], 10+random.IntN(50))
 			default:
-				w.hasBacklog = r.IntN(4) == 0
+				w.hasBacklog = random.IntN(4) == 0
 				w.iterate()
 			}
 		}
+
 		w.hasBacklog = false
 		for _, c := range clients {
 			w.Resume(c.id)
@@ -352,8 +384,10 @@ func TestPausedPublishersDoNotExhaustTheInputBudget(t *testing.T) {
 	w.limits.TurnTime = 1
 	w.server.maxInputBytes.Store(4 << 20)
 	w.onMessage = func(c *crowdClient) { w.Pause(c.id) }
+
 	clients := w.connect(100, 0, 600)
 	w.iterateUntil("all are paused", func() bool { return w.received == len(clients) })
+
 	w.onMessage = nil
 	for _, c := range clients {
 		w.Resume(c.id)
@@ -371,21 +405,25 @@ func TestResumedPublishersDoNotDelayALightClient(t *testing.T) {
 			w.Pause(c.id)
 		}
 	}
+
 	publishers := w.connect(2*maxEvents, 0, 20)
 	w.awaitMessages(publishers, 1)
 	for _, c := range publishers {
 		w.send(c, 20)
 	}
+
 	resumeAll := func() {
 		for _, c := range publishers {
 			w.Resume(c.id)
 		}
 	}
+
 	for range 5 {
 		w.iterateUntil("the loop is idle", func() bool { return w.fair.queue.len() == 0 && w.poller.poll() == 0 })
 		resumeAll()
 		w.expectReadAtOnce(light, 1)
 	}
+
 	w.onMessage = nil
 	resumeAll()
 	for _, c := range publishers[:10] { // their input counts although they hang up

@@ -37,6 +37,7 @@ func TestPausedConnectionIsReadAfterAReset(t *testing.T) {
 					h.l.Send(c, msg, false)
 				}
 			}
+
 			listener := Listener{URL: "ws://127.0.0.1:0/ws"}
 			if test.overTLS {
 				listener = secured(listener)
@@ -46,6 +47,7 @@ func TestPausedConnectionIsReadAfterAReset(t *testing.T) {
 				return h
 			}}, nil)
 			defer close(wasReset)
+
 			socket, err := dialTimeout(s.Addrs()[0])
 			if err != nil {
 				t.Fatal(err)
@@ -56,6 +58,8 @@ func TestPausedConnectionIsReadAfterAReset(t *testing.T) {
 			}
 			c := newClient(t, nc)
 			c.upgrade("wamp.2.json")
+
+			// The first message pauses the connection, and the last ones arrive during the pause.
 			var frames []byte
 			for _, letter := range []byte("abcde") {
 				frames = append(frames, clientFrame(ws.OpText, true, []byte{letter})...)
@@ -64,11 +68,17 @@ func TestPausedConnectionIsReadAfterAReset(t *testing.T) {
 			c.put(frames[:len(frames)/2]...)
 			recv(t, paused)
 			c.put(frames[len(frames)/2:]...)
+
+			// Without a linger time, Close sends a reset.
 			socket.(*net.TCPConn).SetLinger(0)
 			socket.Close()
 			wasReset <- true
-			if got := string(bytes.Join(recv(t, h.unread), nil)); got != "bcde" || recv(t, closed) == nil {
-				t.Errorf("got %q, want bcde and then an error", got)
+
+			if got := string(bytes.Join(recv(t, h.unread), nil)); got != "bcde" {
+				t.Errorf("the handler got the unread messages %q, want bcde", got)
+			}
+			if recv(t, closed) == nil {
+				t.Error("the reset was reported as an orderly close, want an error")
 			}
 		})
 	}

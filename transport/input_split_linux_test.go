@@ -42,11 +42,12 @@ func FuzzSplit(f *testing.F) {
 	f.Add(uint8(2), uint64(3), append(rawFrame(0, []byte("hello")), rawFrame(1, []byte("x"))...))
 	f.Add(uint8(3), uint64(4), []byte{0, 0, 0, 2, 'a', 'b', 0, 0, 0, 0})
 	f.Add(uint8(4), uint64(5), clientFrame(2, true, []byte{0, 0, 0, 1, 'a', 0, 0, 0, 2, 'b', 'c'}))
+
 	f.Fuzz(func(t *testing.T, kind uint8, seed uint64, in []byte) {
 		whole := runSplit(t, kind, in, nil)
 		split := runSplit(t, kind, in, rand.New(rand.NewPCG(seed, 1)))
 		if whole != split {
-			t.Errorf("whole: %q\nsplit: %q", whole, split)
+			t.Errorf("splitting the input changed the transcript:\nwhole: %q\nsplit: %q", whole, split)
 		}
 	})
 }
@@ -59,11 +60,12 @@ func FuzzHandshakeSplit(f *testing.F) {
 	f.Add(uint64(3), []byte("GET / HTTP/1.1\r\nHost: x\r\n\r\n"))
 	f.Add(uint64(4), []byte("GET / HTTP/1.1\r\nHost: x\r\nUpgrade: x, WebSocket\r\n\r\n"))
 	f.Add(uint64(5), []byte{rawMagic, 0xF9, 0, 0})
+
 	f.Fuzz(func(t *testing.T, seed uint64, in []byte) {
 		whole := runSplit(t, kindGreeting, in, nil)
 		split := runSplit(t, kindGreeting, in, rand.New(rand.NewPCG(seed, 1)))
 		if whole != split {
-			t.Errorf("whole: %q\nsplit: %q", whole, split)
+			t.Errorf("splitting the handshake changed the transcript:\nwhole: %q\nsplit: %q", whole, split)
 		}
 	})
 }
@@ -77,8 +79,8 @@ func runSplit(t *testing.T, kind uint8, in []byte, r *rand.Rand) string {
 	h := &hooks{}
 	l := bareLoop(t, h)
 	out := memory(t)
+
 	var log bytes.Buffer
-	var id ConnID
 	h.received = func(c ConnID, msg []byte) {
 		log.WriteByte('<')
 		log.Write(msg)
@@ -93,23 +95,25 @@ func runSplit(t *testing.T, kind uint8, in []byte, r *rand.Rand) string {
 		}
 		log.WriteByte('.')
 	}
-	f := WebSocket
-	s := wamp.JSON
+
+	framing := WebSocket
+	serializer := wamp.JSON
 	switch kind % 5 {
 	case 1:
-		f = WebSocketBatched
+		framing = WebSocketBatched
 	case 2:
-		f = RawSocket
+		framing = RawSocket
 	case 3:
-		f = Link
-		s = 0
+		framing = Link
+		serializer = 0
 	case 4:
-		f = WebSocketBatched
-		s = wamp.MsgPack
+		framing = WebSocketBatched
+		serializer = wamp.MsgPack
 	}
+
 	defer unix.Close(out)
 	fd, _ := unix.Dup(out) // the loop closes the duplicate
-	c := l.sink(fd, f, s)
+	c := l.sink(fd, framing, serializer)
 	if kind == kindGreeting {
 		c.state = stateHandshake
 		c.framing = 0
@@ -118,7 +122,8 @@ func runSplit(t *testing.T, kind uint8, in []byte, r *rand.Rand) string {
 		h.opened = func(ConnID, *Info) { log.WriteByte('!') }
 	}
 	c.maxReceiveBytes = 1000
-	id = c.id()
+	id := c.id()
+
 	for len(in) > 0 && l.isReading(c) {
 		n := len(in)
 		if r != nil {
@@ -127,15 +132,18 @@ func runSplit(t *testing.T, kind uint8, in []byte, r *rand.Rand) string {
 		l.feedInput(c, append([]byte(nil), in[:n]...))
 		in = in[n:]
 		l.deliverNotifications()
+
 		for r != nil && c.hasFlag(flagPaused) {
 			l.Resume(id)
 			l.resumeDeferredInput()
 			l.deliverNotifications()
 		}
 	}
+
 	l.flush()
 	l.deliverNotifications()
 	l.closeNow(c, nil)
+
 	log.WriteString("|")
 	log.Write(contents(t, out))
 	return log.String()

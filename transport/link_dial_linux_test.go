@@ -38,9 +38,13 @@ func TestSegmentLimitReachesTheOtherEnd(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer c.Close()
+
 			size, err := unix.GetsockoptInt(descriptorOf(c), unix.IPPROTO_TCP, unix.TCP_MAXSEG)
-			if err != nil || size > limit {
-				t.Errorf("the accepting end sends segments of %d bytes (%v)", size, err)
+			if err != nil {
+				t.Fatalf("read the accepting end's segment size: %v", err)
+			}
+			if size > limit {
+				t.Errorf("the accepting end sends segments of %d bytes, want at most %d", size, limit)
 			}
 
 			if network == "tls" { // the listener never responds

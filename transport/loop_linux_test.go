@@ -31,6 +31,7 @@ func listenFull(t *testing.T) string {
 	unix.Listen(fd, 0)
 	sa, _ := unix.Getsockname(fd)
 	a := addrPortOf(sa)
+
 	for range 4 {
 		c, _ := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 		unix.Connect(c, sa)
@@ -56,19 +57,22 @@ func TestP32AnnouncedLengths(t *testing.T) {
 	h := &hooks{}
 	h.opened = func(c ConnID, _ *Info) { h.l.SetLimit(c, limit) }
 	s := serve(t, Config{}, h)
-	a := s.Addrs()[0]
+	addr := s.Addrs()[0]
 	l := s.loops[0]
+
 	var all []*client
 	for range 50 {
-		c := connect(t, a)
+		c := connect(t, addr)
 		c.rawHello(15, 1)
 		c.put(append([]byte{8, 0, 0, 0}, make([]byte, 100)...)...)
-		w := upgrade1(t, a, "wamp.2.cbor")
+
+		w := upgrade1(t, addr, "wamp.2.cbor")
 		var head bytes.Buffer
 		ws.WriteHeader(&head, ws.Header{Fin: true, OpCode: ws.OpBinary, Masked: true, Length: limit})
 		w.put(append(head.Bytes(), make([]byte, 100)...)...)
 		all = append(all, c, w)
 	}
+
 	held := func() (n int) {
 		for _, p := range l.connTable.pages {
 			for i := range p {
@@ -80,26 +84,30 @@ func TestP32AnnouncedLengths(t *testing.T) {
 		}
 		return n
 	}
+
 	// The echo on another connection proves that the loop has read all earlier input. The loop is
 	// then paused for inspection.
-	e := upgrade1(t, a, "wamp.2.cbor")
-	e.frame(ws.OpBinary, false, nil)
+	fragmenting := upgrade1(t, addr, "wamp.2.cbor")
+	fragmenting.frame(ws.OpBinary, false, nil)
 	for range 20000 {
-		e.frame(ws.OpContinuation, false, nil)
+		fragmenting.frame(ws.OpContinuation, false, nil)
 	}
-	e.frame(ws.OpContinuation, true, []byte("end"))
-	e.wantFrame(ws.OpBinary, []byte("end"))
-	huge := upgrade1(t, a, "wamp.2.cbor")
+	fragmenting.frame(ws.OpContinuation, true, []byte("end"))
+	fragmenting.wantFrame(ws.OpBinary, []byte("end"))
+
+	huge := upgrade1(t, addr, "wamp.2.cbor")
 	head := []byte{0x82, 0xff, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0}
 	huge.put(head...)
 	huge.wantClose(ws.StatusMessageTooBig)
-	waitFor(t, func() bool { return s.Stats().BytesIn > 100*100 })
+
+	waitFor(t, "the input of all clients", func() bool { return s.Stats().BytesIn > 100*100 })
 	type response struct{ n int }
 	ch := make(chan response, 1)
 	h.woken = func() { ch <- response{held()} }
 	h.l.Wake()
 	if n := recv(t, ch).n; n > len(all)*2*minBufferBytes {
-		t.Errorf("%d bytes are held for %d partial messages of 104 bytes", n, len(all))
+		t.Errorf("%d bytes are held for %d partial messages of 104 bytes, want at most %d each",
+			n, len(all), 2*minBufferBytes)
 	}
 }
 
@@ -108,6 +116,7 @@ func TestIdleMemory(t *testing.T) {
 	const n = 2000
 	s := serve(t, Config{}, nil)
 	a := s.Addrs()[0]
+
 	one := connect(t, a)
 	one.rawHello(15, 2)
 	for range n {
@@ -120,6 +129,7 @@ func TestIdleMemory(t *testing.T) {
 		var p [4]byte
 		nc.Read(p[:])
 	}
+
 	ch := make(chan int, 1)
 	l := s.loops[0]
 	l.handler.(*hooks).woken = func() {
@@ -133,9 +143,10 @@ func TestIdleMemory(t *testing.T) {
 		}
 		ch <- buffers
 	}
+
 	l.Wake()
 	if got := recv(t, ch); got != 0 {
-		t.Errorf("%d idle connections hold buffers", got)
+		t.Errorf("%d idle connections hold buffers, want none", got)
 	}
 }
 
@@ -150,6 +161,7 @@ func BenchmarkIdle(b *testing.B) {
 			unix.Close(fd)
 		}
 	}()
+
 	before := rss(b)
 	for range b.N {
 		fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
@@ -160,10 +172,12 @@ func BenchmarkIdle(b *testing.B) {
 		if err := unix.Connect(fd, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}, Port: sa.Port}); err != nil {
 			b.Fatal(err)
 		}
+
 		var p [4]byte
 		unix.Write(fd, []byte{rawMagic, 0xF2, 0, 0})
 		unix.Read(fd, p[:])
 	}
+
 	b.ReportMetric(float64(rss(b)-before)/float64(b.N), "B/session")
 }
 
@@ -175,9 +189,11 @@ func TestLoopYieldsOnOneCPU(t *testing.T) {
 	h := &hooks{turn: func(int64) (int64, bool) { return 0, busy.Load() }}
 	s := serve(t, Config{}, h)
 	c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
+
 	for _, b := range []bool{false, true} {
 		busy.Store(b)
 		h.l.Wake()
+
 		ch := make(chan int)
 		go func() {
 			for i := range 1000 {
@@ -188,6 +204,7 @@ func TestLoopYieldsOnOneCPU(t *testing.T) {
 		for range ch {
 		}
 		runtime.GC()
+
 		for range 50 {
 			c.frame(ws.OpText, true, []byte("x"))
 			c.wantFrame(ws.OpText, []byte("x"))
@@ -203,6 +220,7 @@ func TestWake(t *testing.T) {
 	var n, seen atomic.Int64
 	h.woken = func() { seen.Store(n.Load()) }
 	serve(t, Config{}, h)
+
 	for range 5000 {
 		want := n.Add(1)
 		h.l.Wake()
@@ -231,6 +249,7 @@ func TestHandlerDeadline(t *testing.T) {
 		}
 		return at, false
 	}
+
 	serve(t, Config{}, h)
 	recv(t, done)
 }
@@ -244,8 +263,9 @@ func TestDialTimeout(t *testing.T) {
 	h.woken = q.run
 	serve(t, Config{}, h)
 	q.l = h.l
+
 	// A full backlog: the kernel drops further SYNs.
-	fd := listenFull(t)
-	q.do(func() { h.l.Dial("tcp", fd, 1, 100*time.Millisecond) })
+	addr := listenFull(t)
+	q.do(func() { h.l.Dial("tcp", addr, 1, 100*time.Millisecond) })
 	wantError(t, recv(t, failed), ErrTimeout)
 }

@@ -22,8 +22,9 @@ func TestOnlyLastingBacklogCountsAsSaturation(t *testing.T) {
 			l.timing.saturation.set(l.now, false)
 			l.now += int64(c.idle)
 		}
+
 		if l.Saturated() != c.wantsSaturated {
-			t.Errorf("%s: Saturated() = %v", c.name, l.Saturated())
+			t.Errorf("%s: the loop counts as saturated: %v, want %v", c.name, l.Saturated(), c.wantsSaturated)
 		}
 	}
 }

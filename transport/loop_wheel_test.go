@@ -8,7 +8,7 @@ import (
 // TestWheelMatchesModel compares the wheel with a plain map of times.
 func TestWheelMatchesModel(t *testing.T) {
 	for seed := range uint64(20) {
-		r := rand.New(rand.NewPCG(seed, 2))
+		random := rand.New(rand.NewPCG(seed, 2))
 		l := &loop{now: 1 << 40}
 		if seed%2 == 1 {
 			l.now = int64(1)<<(tickNanosLog2+32) - 1<<(tickNanosLog2+8) // ticks are about to wrap
@@ -16,48 +16,54 @@ func TestWheelMatchesModel(t *testing.T) {
 		l.timerWheel.lastExpiredTick = tickOf(l.now)
 		l.server = &Server{}
 		l.limits = &Limits{}
-		twin := map[uint32]int64{} // slot → time
+
+		model := map[uint32]int64{} // slot → time
 		for range 600 {
 			l.newConn(stateLingering)
 		}
+
 		for range 3000 {
-			c := l.connTable.connAt(uint32(r.IntN(600)))
-			switch r.IntN(4) {
+			c := l.connTable.connAt(uint32(random.IntN(600)))
+			switch random.IntN(4) {
 			case 0:
 				l.cancelConnTimer(c)
-				delete(twin, c.slot)
+				delete(model, c.slot)
 			case 1, 2:
 				if c.state == stateLingering {
-					at := l.now + r.Int64N(200<<30)
+					at := l.now + random.Int64N(200<<30)
 					l.setConnTimer(c, at)
-					twin[c.slot] = at
+					model[c.slot] = at
 				}
 			case 3:
 				next := l.timerWheel.nextExpiry(l.now)
-				if (next == 0) != (len(twin) == 0) {
-					t.Fatalf("next expiry %d with %d timers", next, len(twin))
+				if (next == 0) != (len(model) == 0) {
+					t.Fatalf("the next expiry is %d with %d timers, want 0 exactly when there are none",
+						next, len(model))
 				}
+
 				first := int64(1) << 62
-				for _, at := range twin {
+				for _, at := range model {
 					first = min(first, at)
 				}
 				if next != 0 && next > first+2<<tickNanosLog2 {
-					t.Fatalf("next expiry %d ms late", (next-first)/1e6)
+					t.Fatalf("the next expiry is %d ms after the first timer, want at most two ticks", (next-first)/1e6)
 				}
-				l.now += r.Int64N(20 << 30)
-				if r.IntN(50) == 0 {
+
+				l.now += random.Int64N(20 << 30)
+				if random.IntN(50) == 0 {
 					l.now += 300 << 30
 				}
 				l.expireTimers(l.now)
-				for slot, at := range twin {
+
+				for slot, at := range model {
 					switch c := l.connTable.connAt(slot); {
 					case c.state == stateDead && at > l.now:
-						t.Fatalf("fired %d ns early", at-l.now)
+						t.Fatalf("a timer fired %d ns before its time", at-l.now)
 					case c.state == stateDead:
-						delete(twin, slot)
+						delete(model, slot)
 						c.state = stateLingering
 					case at <= l.now-2<<tickNanosLog2:
-						t.Fatalf("%d ns late", l.now-at)
+						t.Fatalf("a timer is overdue by %d ns, want it to fire within two ticks", l.now-at)
 					}
 				}
 				l.notifications = l.notifications[:0]
@@ -69,23 +75,32 @@ func TestWheelMatchesModel(t *testing.T) {
 // TestBufferClasses checks that get returns at least the requested capacity and at most twice that,
 // and that buffers are reused.
 func TestBufferClasses(t *testing.T) {
-	var b bufferPool
+	var pool bufferPool
 	for n := 1; n < 4<<20; n = n*3/2 + 1 {
-		p := b.get(n)
-		if len(p) != 0 || cap(p) < n || cap(p) > max(2*n, minBufferBytes) {
-			t.Fatalf("get(%d) has %d", n, cap(p))
+		p := pool.get(n)
+		if len(p) != 0 {
+			t.Fatalf("the buffer for %d bytes has the length %d, want it empty", n, len(p))
 		}
-		b.put(p)
-		if n <= maxBufferBytes && cap(b.get(n)) != cap(p) {
+		if most := max(2*n, minBufferBytes); cap(p) < n || cap(p) > most {
+			t.Fatalf("a new buffer has the capacity %d, want %d to %d", cap(p), n, most)
+		}
+
+		pool.put(p)
+		if n <= maxBufferBytes && cap(pool.get(n)) != cap(p) {
 			t.Fatalf("the buffer for %d bytes was not reused", n)
 		}
 	}
-	p := append(b.get(10), "abc"...)
-	p = b.grow(p, 5000)
-	if string(p) != "abc" || cap(p)-3 < 5000 {
-		t.Fatal("grow lost bytes")
+
+	p := append(pool.get(10), "abc"...)
+	p = pool.grow(p, 5000)
+	if string(p) != "abc" {
+		t.Fatalf("the grown buffer contains %q, want abc", p)
 	}
-	if b.freeBytes < 0 || b.freeBytes > maxPoolBytes {
-		t.Errorf("%d bytes pooled", b.freeBytes)
+	if room := cap(p) - 3; room < 5000 {
+		t.Fatalf("the grown buffer has room for %d more bytes, want at least 5000", room)
+	}
+
+	if pool.freeBytes < 0 || pool.freeBytes > maxPoolBytes {
+		t.Errorf("the pool holds %d bytes, want 0 to %d", pool.freeBytes, maxPoolBytes)
 	}
 }

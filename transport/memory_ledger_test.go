@@ -52,6 +52,7 @@ func serveTenants(t *testing.T, cfg Config) *tenantServer {
 		h.l = l
 		h.commands.l = l
 		h.woken = h.commands.run
+
 		h.opened = func(c ConnID, _ *Info) {
 			h.clients[c] = &tenantClient{h: h, id: c}
 			s.opened <- h.clients[c]
@@ -62,6 +63,7 @@ func serveTenants(t *testing.T, cfg Config) *tenantServer {
 		}
 		return h
 	}
+
 	s.Server = serve(t, cfg, nil)
 	return s
 }
@@ -71,6 +73,7 @@ func (s *tenantServer) join(o reserve.Owner) *tenantClient {
 	raw := connect(s.t, s.Addrs()[0])
 	raw.put(rawMagic, 0xF2, 0, 0)
 	raw.get(4)
+
 	c := recv(s.t, s.opened)
 	c.client = raw
 	c.do(func(l Loop) {
@@ -112,19 +115,22 @@ func TestLargeMessageIsQueuedOnce(t *testing.T) {
 		clients = append(clients, c)
 		ids = append(ids, c.id)
 	}
+
 	msg := noise(1, 2_000_000)
 	clients[0].do(func(l Loop) {
 		l.Send(ids[3], msg[:100], false) // its range begins earlier than the others
 		l.Fanout(ids, msg)
 	})
+
 	if st := s.Stats(); st.OutboxBytes > budget {
-		t.Errorf("%d bytes are queued", st.OutboxBytes)
+		t.Errorf("%d bytes are queued after the fan-out, want at most %d", st.OutboxBytes, budget)
 	}
+
 	clients[3].receive(msg[:100])
 	for _, c := range clients {
 		c.receive(msg)
 	}
-	waitFor(t, func() bool { return s.Stats().OutboxBytes == 0 })
+	waitFor(t, "empty outboxes", func() bool { return s.Stats().OutboxBytes == 0 })
 }
 
 // Messages of all sizes arrive intact while the clients that share their blocks read at different
@@ -135,6 +141,7 @@ func TestBacklogsKeepTheirContents(t *testing.T) {
 	data := noise(2, 1<<18)
 	clients := []*tenantClient{s.join(eve), s.join(eve), s.join(alice), s.join(bob)}
 	sent := make([][][]byte, len(clients))
+
 	for round := range 60 {
 		clients[0].do(func(l Loop) {
 			for range 1 + random.IntN(20) {
@@ -152,17 +159,19 @@ func TestBacklogsKeepTheirContents(t *testing.T) {
 				l.Reset(clients[0].id)
 			}
 		})
+
 		for range min(len(sent[1]), random.IntN(8)) {
 			clients[1].receive(sent[1][0])
 			sent[1] = sent[1][1:]
 		}
 	}
+
 	for i := 1; i < len(clients); i++ {
 		for _, msg := range sent[i] {
 			clients[i].receive(msg)
 		}
 	}
-	waitFor(t, func() bool { return s.Stats().OutboxBytes == 0 })
+	waitFor(t, "empty outboxes", func() bool { return s.Stats().OutboxBytes == 0 })
 }
 
 func TestLargestHolderPaysForOutboxTotal(t *testing.T) {
@@ -171,17 +180,29 @@ func TestLargestHolderPaysForOutboxTotal(t *testing.T) {
 	msg := noise(3, 3<<20)
 	others := []*tenantClient{s.join(bob), s.join(alice)}
 	others[0].send(msg)
+
+	// Eve's connections each hold less than Bob's, but more in total.
 	for len(s.ended) == 0 {
 		s.join(eve).send(msg[:1<<20])
 	}
+
 	others[1].send(msg)
 	others[0].send(msg[:1<<20])
-	waitFor(t, func() bool { return s.Stats().OutboxBytes <= budget })
+	waitFor(t, "outboxes within the budget", func() bool { return s.Stats().OutboxBytes <= budget })
+
 	others[0].receive(msg)
 	others[0].receive(msg[:1<<20])
 	others[1].receive(msg)
-	if c := recv(t, s.ended); c.owner != eve || !errors.Is(c.err, ErrOutboxTotal) || s.Stats().OutboxEvicted == 0 {
-		t.Errorf("%v was closed: %v", c.owner, c.err)
+
+	evicted := recv(t, s.ended)
+	if evicted.owner != eve {
+		t.Errorf("a connection of %v was closed, want one of the largest holder %v", evicted.owner, eve)
+	}
+	if !errors.Is(evicted.err, ErrOutboxTotal) {
+		t.Errorf("the connection was closed with %v, want %v", evicted.err, ErrOutboxTotal)
+	}
+	if s.Stats().OutboxEvicted == 0 {
+		t.Error("the server did not count the eviction")
 	}
 }
 
@@ -190,6 +211,7 @@ func TestOutboxReserveIsForSmallHolders(t *testing.T) {
 	large := s.join(eve)
 	small := s.join(bob)
 	msg := make([]byte, 64<<10)
+
 	for large.send(msg) {
 	}
 	for i := range 12 {
@@ -197,8 +219,13 @@ func TestOutboxReserveIsForSmallHolders(t *testing.T) {
 			t.Fatalf("message %d for another realm was rejected", i)
 		}
 	}
-	if st := s.Stats(); st.OutboxRefused != 1 || st.OutboxEvicted != 0 {
-		t.Errorf("%+v", st)
+
+	stats := s.Stats()
+	if stats.OutboxRefused != 1 {
+		t.Errorf("%d messages were refused, want only the large holder's last one", stats.OutboxRefused)
+	}
+	if stats.OutboxEvicted != 0 {
+		t.Errorf("%d connections were evicted, want none", stats.OutboxEvicted)
 	}
 }
 
@@ -213,6 +240,7 @@ func TestSendersArePacedBeforeOutboxTotalIsReached(t *testing.T) {
 			}
 		}
 	})
+
 	msg := make([]byte, 64<<10)
 	n := 0
 	for ; len(levels) == 0; n++ {
@@ -220,11 +248,15 @@ func TestSendersArePacedBeforeOutboxTotalIsReached(t *testing.T) {
 			t.Fatal("the connection was closed without HalfFull")
 		}
 	}
+
 	for range n {
 		c.receive(msg)
 	}
-	if first, second := recv(t, levels), recv(t, levels); first != HalfFull || second != Drained {
-		t.Errorf("levels %d and %d", first, second)
+	if level := recv(t, levels); level != HalfFull {
+		t.Errorf("filling the outbox reported level %d, want HalfFull", level)
+	}
+	if level := recv(t, levels); level != Drained {
+		t.Errorf("reading everything reported level %d, want Drained", level)
 	}
 }
 
@@ -233,6 +265,7 @@ func TestLargestHolderPaysForInputTotal(t *testing.T) {
 	s.BoundInput(4 << 20)
 	msg := noise(4, 900<<10)
 	frame := rawFrame(0, msg)
+
 	others := []*tenantClient{s.join(bob), s.join(alice)}
 	for _, c := range others {
 		c.put(frame[:800<<10]...)
@@ -240,12 +273,18 @@ func TestLargestHolderPaysForInputTotal(t *testing.T) {
 	for len(s.ended) < 3 {
 		s.join(eve).put(frame[:100<<10]...)
 	}
+
 	for _, c := range others {
 		c.put(frame[800<<10:]...)
 		c.receive(msg)
 	}
-	if c := recv(t, s.ended); c.owner != eve || !errors.Is(c.err, ErrInputFull) {
-		t.Errorf("%v was closed: %v", c.owner, c.err)
+
+	evicted := recv(t, s.ended)
+	if evicted.owner != eve {
+		t.Errorf("a connection of %v was closed, want one of the largest holder %v", evicted.owner, eve)
+	}
+	if !errors.Is(evicted.err, ErrInputFull) {
+		t.Errorf("the connection was closed with %v, want %v", evicted.err, ErrInputFull)
 	}
 }
 
@@ -255,35 +294,53 @@ func TestCompressorsHaveAReserve(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.closePollers()
+
 	n := 0
 	for s.compressorPool.tryAcquire(eve) {
 		n++
 	}
-	if n != DefaultCompressorsMax || !s.compressorPool.tryAcquire(bob) || !s.compressorPool.tryAcquire(alice) {
-		t.Errorf("one user got %d compressors, and all users %d", n, s.compressorPool.usedCount())
+
+	if n != DefaultCompressorsMax {
+		t.Errorf("one user got %d compressors, want %d", n, DefaultCompressorsMax)
+	}
+	if !s.compressorPool.tryAcquire(bob) {
+		t.Errorf("a user of another realm got no compressor from the reserve, with %d in use",
+			s.compressorPool.usedCount())
+	}
+	if !s.compressorPool.tryAcquire(alice) {
+		t.Errorf("another user of the same realm got no compressor from the reserve, with %d in use",
+			s.compressorPool.usedCount())
 	}
 }
 
 func TestLedgerIsEmptyAfterUse(t *testing.T) {
-	var g memoryLedger
+	var ledger memoryLedger
 	var loops sync.WaitGroup
 	for _, o := range []reserve.Owner{eve, eve, alice, bob, {}} {
 		l := &loop{}
 		l.optionalHandlers.owners = &tenantHandler{clients: map[ConnID]*tenantClient{0: {owner: o}}}
 		loops.Go(func() {
 			for i := range int64(1000) {
-				h := g.addConn(l, &conn{})
-				g.charge(h, i, i)
-				if on, _ := g.connToEvict(h); on == nil {
+				h := ledger.addConn(l, &conn{})
+				ledger.charge(h, i, i)
+				if on, _ := ledger.connToEvict(h); on == nil {
 					t.Error("a ledger with holders has no victim")
 				}
-				g.charge(h, -i, -i)
-				g.removeConn(h)
+
+				ledger.charge(h, -i, -i)
+				ledger.removeConn(h)
 			}
 		})
 	}
 	loops.Wait()
-	if on, _ := g.connToEvict(nil); on != nil || g.totalBytes.Load() != 0 || len(g.root.childrenByName) != 0 {
-		t.Errorf("%d bytes and %d realms are left", g.totalBytes.Load(), len(g.root.childrenByName))
+
+	if on, _ := ledger.connToEvict(nil); on != nil {
+		t.Error("the ledger still has a victim after all connections were removed")
+	}
+	if n := ledger.totalBytes.Load(); n != 0 {
+		t.Errorf("%d bytes are left in the ledger, want none", n)
+	}
+	if n := len(ledger.root.childrenByName); n != 0 {
+		t.Errorf("%d realms are left in the ledger, want none", n)
 	}
 }

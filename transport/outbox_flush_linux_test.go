@@ -27,7 +27,8 @@ func saturatedLoop(t *testing.T, h *hooks) *loop {
 func (l *loop) rawSinks(fd, n int) (conns []*conn, ids []ConnID) {
 	for range n {
 		c := l.sink(fd, RawSocket, wamp.MsgPack)
-		conns, ids = append(conns, c), append(ids, c.id())
+		conns = append(conns, c)
+		ids = append(ids, c.id())
 	}
 	return conns, ids
 }
@@ -45,19 +46,23 @@ func TestFlushServesWaitingConnectionsInTurn(t *testing.T) {
 	const flushesPerRound = 5
 	l := saturatedLoop(t, &hooks{})
 	conns, ids := l.rawSinks(devNull(t), flushesPerRound*minFlushConns)
+
 	for i := range 4 * flushesPerRound {
 		l.Fanout(ids, []byte("event"))
 		writesBefore := l.counters.writeCount
 		l.flush()
+
 		turn := conns[i%flushesPerRound*minFlushConns:][:minFlushConns]
-		if writes := l.counters.writeCount - writesBefore; countWritten(turn) != minFlushConns ||
-			writes != minFlushConns {
-			t.Fatalf("flush %d: %d writes, %d of them to the connections that had waited longest",
-				i, writes, countWritten(turn))
+		if n := countWritten(turn); n != minFlushConns {
+			t.Fatalf("flush %d served %d of the connections that had waited longest, want %d", i, n, minFlushConns)
+		}
+		if writes := l.counters.writeCount - writesBefore; writes != minFlushConns {
+			t.Fatalf("flush %d made %d writes, want %d", i, writes, minFlushConns)
 		}
 	}
-	if got, limit := len(l.arena.buf),
-		2*flushesPerRound*len(rawFrame(0, []byte("event")))+arenaStartOffset; got > limit {
+
+	limit := 2*flushesPerRound*len(rawFrame(0, []byte("event"))) + arenaStartOffset
+	if got := len(l.arena.buf); got > limit {
 		t.Errorf("the arena has %d bytes, more than one copy of the events of two rounds (%d)", got, limit)
 	}
 }
@@ -69,22 +74,27 @@ func TestResponseOvertakesOtherConnectionsButNotItsOwnEvents(t *testing.T) {
 	defer unix.Close(out)
 	caller := l.sink(out, RawSocket, wamp.MsgPack)
 	link := l.sink(devNull(t), Link, 0)
+
 	l.Fanout(append(ids, caller.id()), []byte("event"))
 	SendWithEvents(l, caller.id(), []byte("position"), true)
 	l.flush()
 	if got := contents(t, out); len(got) > 0 {
-		t.Fatalf("the last connection got %q in the first flush", got)
+		t.Fatalf("the last connection got %q in the first flush, want nothing yet", got)
 	}
+
 	l.Send(caller.id(), []byte("result"), true)
 	l.Send(link.id(), []byte("heartbeat"), true)
 	l.flush()
-	if got, want := contents(t, out), slices.Concat(rawFrame(0, []byte("event")), rawFrame(0, []byte("position")),
-		rawFrame(0, []byte("result"))); !bytes.Equal(got, want) {
+
+	want := slices.Concat(rawFrame(0, []byte("event")), rawFrame(0, []byte("position")), rawFrame(0, []byte("result")))
+	if got := contents(t, out); !bytes.Equal(got, want) {
 		t.Errorf("the caller got %q, want %q", got, want)
 	}
-	if link.queuedBytes != 0 || !l.arena.flushQueue.isBehind {
-		t.Errorf("the link has %d unwritten bytes; other connections wait: %v",
-			link.queuedBytes, l.arena.flushQueue.isBehind)
+	if link.queuedBytes != 0 {
+		t.Errorf("the link has %d unwritten bytes after the flush, want none", link.queuedBytes)
+	}
+	if !l.arena.flushQueue.isBehind {
+		t.Error("the flush served all connections, want some still waiting for their events")
 	}
 }
 
@@ -92,16 +102,17 @@ func TestResponseOvertakesOtherConnectionsButNotItsOwnEvents(t *testing.T) {
 // messages, in order.
 func TestFlushQueuePreservesEachConnectionsOutput(t *testing.T) {
 	for seed := range testutil.Workload[uint64](4, 1) {
-		r := rand.New(rand.NewPCG(seed, 1))
+		random := rand.New(rand.NewPCG(seed, 1))
 		l := saturatedLoop(t, &hooks{})
 		conns := make([]*conn, 100)
 		want := make([][]byte, 100)
 		for i := range conns {
 			conns[i] = l.sink(memory(t), RawSocket, wamp.MsgPack)
 		}
+
 		for step := range 3000 {
-			msg := binary.BigEndian.AppendUint32(make([]byte, r.IntN(20)), uint32(step))
-			switch i, action := r.IntN(len(conns)), r.IntN(20); {
+			msg := binary.BigEndian.AppendUint32(make([]byte, random.IntN(20)), uint32(step))
+			switch i, action := random.IntN(len(conns)), random.IntN(20); {
 			case action == 0:
 				l.Reset(conns[i].id())
 				l.deliverNotifications()
@@ -114,13 +125,15 @@ func TestFlushQueuePreservesEachConnectionsOutput(t *testing.T) {
 				l.flushAtLeast(1, 1)
 			default:
 				var ids []ConnID
-				for _, i := range r.Perm(len(conns))[:1+r.IntN(30)] {
-					ids, want[i] = append(ids, conns[i].id()), append(want[i], rawFrame(0, msg)...)
+				for _, i := range random.Perm(len(conns))[:1+random.IntN(30)] {
+					ids = append(ids, conns[i].id())
+					want[i] = append(want[i], rawFrame(0, msg)...)
 				}
 				l.Fanout(ids, msg)
 			}
 		}
 		l.flushAll()
+
 		for i, c := range conns {
 			got := make([]byte, len(want[i])+1)
 			if n, _ := unix.Pread(int(c.fd), got, 0); !bytes.Equal(got[:n], want[i]) {
@@ -136,6 +149,7 @@ func TestWaitingEventsAreChargedAndLimited(t *testing.T) {
 	l.limits.NodeOutboxBytesMax = 16 << 20
 	_, ids := l.rawSinks(devNull(t), 16*minFlushConns)
 	event := make([]byte, 8<<10)
+
 	maxCharged := int64(0)
 	for i := range 4 * len(ids) {
 		l.Fanout(ids[i%len(ids):][:1], event)
@@ -145,22 +159,28 @@ func TestWaitingEventsAreChargedAndLimited(t *testing.T) {
 		}
 	}
 	l.flushAll()
-	if left := l.server.Stats().OutboxBytes; maxCharged == 0 || maxCharged > l.limits.NodeOutboxBytesMax/8 ||
-		left != 0 {
-		t.Errorf("at most %d bytes were charged and %d remain, want up to an eighth of the budget and 0",
-			maxCharged, left)
+
+	if maxCharged == 0 {
+		t.Error("the waiting events were never charged to the budget")
+	}
+	if limit := l.limits.NodeOutboxBytesMax / 8; maxCharged > limit {
+		t.Errorf("up to %d bytes were charged, want at most an eighth of the budget (%d)", maxCharged, limit)
+	}
+	if left := l.server.Stats().OutboxBytes; left != 0 {
+		t.Errorf("%d bytes remain charged after the last flush, want none", left)
 	}
 }
 
 func TestWaitingClientIsNoSlowConsumer(t *testing.T) {
 	l := saturatedLoop(t, &hooks{pressure: func(_ ConnID, level Level) {
-		t.Errorf("got the backpressure level %d", level)
+		t.Errorf("got the backpressure level %d, want none for a client that only waits for its turn", level)
 	}})
 	l.limits.OutboxBytesMax = 64 << 10
 	null := devNull(t)
 	_, others := l.rawSinks(null, 64*minFlushConns)
 	last := l.sink(null, RawSocket, wamp.MsgPack)
 	event := make([]byte, 4<<10)
+
 	l.Fanout(others, event)
 	for range 60 {
 		l.Fanout([]ConnID{last.id()}, event)
@@ -168,7 +188,7 @@ func TestWaitingClientIsNoSlowConsumer(t *testing.T) {
 		l.syncBudgets()
 		l.deliverNotifications()
 		if last.queuedBytes > l.limits.OutboxBytesMax/2 {
-			t.Fatalf("%d bytes wait for a client that reads everything", last.queuedBytes)
+			t.Fatalf("%d bytes wait for a client that reads everything, want at most half an outbox", last.queuedBytes)
 		}
 	}
 }
@@ -183,6 +203,7 @@ func TestOverloadLimitsPublishersUntilTheRoundEnds(t *testing.T) {
 	l.optionalHandlers.overload = &got
 	_, ids := l.rawSinks(devNull(t), 1024)
 	event := make([]byte, minRoundQuotaBytes/len(ids)/2)
+
 	l.Fanout(ids, event)
 	l.flush()
 	for range 4 {
@@ -192,6 +213,7 @@ func TestOverloadLimitsPublishersUntilTheRoundEnds(t *testing.T) {
 		l.flush()
 	}
 	l.deliverNotifications()
+
 	const first = minRoundQuotaBytes / firstAllowanceDivisor
 	if want := (allowanceLog{first, first / 4, 0}); !slices.Equal(got, want) {
 		t.Errorf("got the allowances %v, want %v", got, want)
@@ -208,10 +230,11 @@ func TestAllocFlushQueue(t *testing.T) {
 			l.flush()
 		}
 	}
+
 	step()
 	step()
 	if n := testing.AllocsPerRun(10, step); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("flushing in turns made %v allocations, want none", n)
 	}
 }
 
@@ -228,6 +251,7 @@ func TestLinkIsReadInEverySaturatedIteration(t *testing.T) {
 	}})
 	l.optionalHandlers.linkActivity = &reads
 	l.limits.TurnTime = 1
+
 	connect := func(f Framing) (id ConnID, remote int) {
 		fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 		if err != nil {
@@ -237,25 +261,31 @@ func TestLinkIsReadInEverySaturatedIteration(t *testing.T) {
 			unix.Close(fds[0])
 			unix.Close(fds[1])
 		})
+
 		c := l.sink(fds[0], f, wamp.MsgPack)
 		if err := l.addToEpoll(c); err != nil {
 			t.Fatal(err)
 		}
 		return c.id(), fds[1]
 	}
+
 	for range maxEvents + 100 {
 		_, client := connect(RawSocket)
 		unix.Write(client, rawFrame(0, []byte("publish")))
 	}
 	link, peer := connect(Link)
+
 	for i := 1; i <= 10; i++ {
 		part := [][]byte{{1}, {0, 0, 0, 1}}[i%2]
 		unix.Write(peer, part)
 		l.waitForEvents()
 		l.runIteration()
-		if int(reads) != i || heartbeats != i/2 {
-			t.Fatalf("after %d iterations, the link was read %d times and has delivered %d frames",
-				i, reads, heartbeats)
+
+		if int(reads) != i {
+			t.Fatalf("the link was read %d times in %d iterations, want once in each", reads, i)
+		}
+		if heartbeats != i/2 {
+			t.Fatalf("the link delivered %d frames in %d iterations, want %d", heartbeats, i, i/2)
 		}
 	}
 }

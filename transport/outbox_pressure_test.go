@@ -31,27 +31,31 @@ func TestPressure(t *testing.T) {
 				}
 				n++
 			}
+
 			q := h.l.Queued(c)
 			limit := bound
 			if urgent {
 				limit += bound / 4
 			}
 			if q > limit || q < limit-2*size {
-				t.Errorf("%d bytes queued, bound %d", q, limit)
+				t.Errorf("the full outbox has %d bytes, want just under %d", q, limit)
 			}
 		}
 		queued <- n
 	}
+
 	s := serve(t, Config{}, h)
 	c := connect(t, s.Addrs()[0])
 	c.rawHello(15, 2)
+
 	c.put(rawFrame(0, nil)...)
 	n := recv(t, queued)
 	for range 2 {
 		if level := recv(t, levels); level != Full {
-			t.Errorf("level %d, want Full: from inside of Send", level)
+			t.Errorf("a refused Send reported level %d, want Full", level)
 		}
 	}
+
 	for i := range n {
 		c.get(4)
 		if got := binary.BigEndian.Uint32(c.get(size)); got != i {
@@ -60,10 +64,11 @@ func TestPressure(t *testing.T) {
 	}
 	for recv(t, levels) != Drained {
 	}
+
 	if st := s.Stats(); st.Dropped != 2 {
-		t.Errorf("%+v", st)
+		t.Errorf("the server counted %d dropped messages, want 2", st.Dropped)
 	}
-	waitFor(t, func() bool { return s.Stats().OutboxBytes == 0 })
+	waitFor(t, "an empty outbox", func() bool { return s.Stats().OutboxBytes == 0 })
 }
 
 // TestHalfFull checks that HalfFull is reported by a flush that leaves more than half of the limit
@@ -81,6 +86,7 @@ func TestHalfFull(t *testing.T) {
 			levels <- level
 		}
 	}
+
 	var id ConnID
 	h.received = func(c ConnID, _ []byte) {
 		id = c
@@ -90,27 +96,30 @@ func TestHalfFull(t *testing.T) {
 	h.woken = q.run
 	s := serve(t, Config{}, h)
 	q.l = h.l
+
 	c := upgrade1(t, s.Addrs()[0], "wamp.2.cbor")
 	c.frame(ws.OpBinary, true, nil)
 	if l := recv(t, levels); l != HalfFull {
-		t.Errorf("level %d", l)
+		t.Errorf("queueing a large message reported level %d, want HalfFull", l)
 	}
+
 	// Kernel buffers absorb data for a client that does not read, until the socket is full.
 	full := make(chan bool, 1)
-	waitFor(t, func() bool {
+	waitFor(t, "a full socket", func() bool {
 		q.do(func() {
 			s := h.l.(*loop).connTable.find(id).stream()
 			full <- s == nil || s.socketWasFull
 		})
 		return recv(t, full)
 	})
-	waitFor(t, func() bool { return s.Stats().BytesOut >= readProgressStepBytes })
+	waitFor(t, "output to the kernel's buffers", func() bool { return s.Stats().BytesOut >= readProgressStepBytes })
 	if draining.Load() != 0 {
 		t.Error("Draining was reported before the client had read anything")
 	}
+
 	c.wantFrame(ws.OpBinary, make([]byte, 12<<20))
 	if l := recv(t, levels); l != Drained {
-		t.Errorf("level %d", l)
+		t.Errorf("reading everything reported level %d, want Drained", l)
 	}
 	if draining.Load() == 0 {
 		t.Error("Draining was not reported")
@@ -137,10 +146,12 @@ func TestOutboxLimitDoublesWhileClientDrains(t *testing.T) {
 		}
 		filled <- outcome{h.l.Queued(c), n}
 	}
+
 	s := serve(t, Config{}, h)
 	c := connect(t, s.Addrs()[0])
 	c.narrow() // otherwise kernel buffers may absorb the whole backlog
 	c.rawHello(15, 2)
+
 	left := 0
 	fill := func(limit int) {
 		t.Helper()
@@ -152,16 +163,20 @@ func TestOutboxLimitDoublesWhileClientDrains(t *testing.T) {
 		}
 	}
 	read := func(messages int) {
-		for left -= messages; messages > 0; messages-- {
+		left -= messages
+		for range messages {
 			c.get(4 + size)
 		}
 	}
+
 	fill(bound)
+
 	read(2 << 20 / size)
 	recv(t, draining)
 	fill(2 * bound)
+
 	read(left)
-	waitFor(t, func() bool { return s.Stats().OutboxBytes == 0 })
+	waitFor(t, "an empty outbox", func() bool { return s.Stats().OutboxBytes == 0 })
 	fill(bound)
 }
 
@@ -177,29 +192,34 @@ func TestHugeMessage(t *testing.T) {
 		if !h.l.Send(c, make([]byte, huge), false) {
 			t.Error("a nearly empty outbox did not take the huge message")
 		}
+
 		n := 2
 		for h.l.Send(c, make([]byte, size), false) {
 			n++
 		}
 		done <- outcome{h.l.Queued(c), n}
+
 		if h.l.Send(c, make([]byte, huge), false) {
 			t.Error("a full outbox took another huge message")
 		}
 	}
+
 	s := serve(t, Config{}, h)
 	c := connect(t, s.Addrs()[0])
 	c.rawHello(15, 2)
+
 	for range 2 { // once the queue has drained, the same allowance applies again
 		c.put(rawFrame(0, nil)...)
 		o := recv(t, done)
 		if o.queued > huge+bound+1024 || o.queued < huge+bound-2*size {
 			t.Errorf("%d bytes queued, want about %d", o.queued, huge+bound)
 		}
+
 		for range o.messages {
 			head := c.get(4)
 			c.get(int(head[1])<<16 | int(head[2])<<8 | int(head[3]))
 		}
-		waitFor(t, func() bool { return s.Stats().OutboxBytes == 0 })
+		waitFor(t, "an empty outbox", func() bool { return s.Stats().OutboxBytes == 0 })
 	}
 }
 
@@ -217,24 +237,30 @@ func TestSlowReader(t *testing.T) {
 	h.received = func(_ ConnID, msg []byte) { h.l.Fanout(ids[:2], msg) }
 	h.pressure = func(_ ConnID, l Level) { full.Store(full.Load() || l == Full) }
 	s := serve(t, Config{Limits: Limits{OutboxBytesMax: 1 << 20}}, h)
+
 	a := s.Addrs()[0]
-	stuck := upgrade1(t, a, "wamp.2.msgpack")
+	upgrade1(t, a, "wamp.2.msgpack") // never reads
 	recv(t, ready)
 	healthy := upgrade1(t, a, "wamp.2.msgpack")
 	recv(t, ready)
 	publisher := upgrade1(t, a, "wamp.2.msgpack")
-	_ = stuck
+
 	msg := make([]byte, 60<<10)
 	for i := range 400 {
 		msg[0] = byte(i)
 		publisher.frame(ws.OpBinary, true, msg)
 		healthy.wantFrame(ws.OpBinary, msg)
 	}
+
 	if !full.Load() {
 		t.Error("the stuck reader was never Full")
 	}
-	if st := s.Stats(); st.OutboxBytes > 1<<20+2*writerAllowanceBytes || st.Dropped == 0 {
-		t.Errorf("%+v", st)
+	stats := s.Stats()
+	if stats.OutboxBytes > 1<<20+2*writerAllowanceBytes {
+		t.Errorf("%d bytes are queued, want at most the outbox's 1 MiB and the writers' allowance", stats.OutboxBytes)
+	}
+	if stats.Dropped == 0 {
+		t.Error("the server counted no dropped message for the stuck reader")
 	}
 }
 
@@ -250,18 +276,25 @@ func TestNodeBudget(t *testing.T) {
 	}
 	h.received = func(_ ConnID, msg []byte) { h.l.Fanout(ids[:2], msg) }
 	s := serve(t, Config{Limits: Limits{NodeOutboxBytesMax: 1 << 20}}, h)
+
 	a := s.Addrs()[0]
 	upgrade1(t, a, "wamp.2.msgpack") // never reads
 	recv(t, ready)
 	healthy := upgrade1(t, a, "wamp.2.msgpack")
 	recv(t, ready)
+
 	msg := make([]byte, 60<<10)
 	for range 400 {
 		healthy.frame(ws.OpBinary, true, msg)
 		healthy.wantFrame(ws.OpBinary, msg)
 	}
-	if st := s.Stats(); st.OutboxBytes > 1<<20+2*writerAllowanceBytes || st.Dropped == 0 {
-		t.Errorf("%+v", st)
+
+	stats := s.Stats()
+	if stats.OutboxBytes > 1<<20+2*writerAllowanceBytes {
+		t.Errorf("%d bytes are queued, want at most the node's 1 MiB and the writers' allowance", stats.OutboxBytes)
+	}
+	if stats.Dropped == 0 {
+		t.Error("the server counted no dropped message for the stuck reader")
 	}
 }
 
@@ -270,7 +303,7 @@ func TestNodeBudget(t *testing.T) {
 func TestUnreadPongs(t *testing.T) {
 	raw := rawFrame(byte(rawPing), make([]byte, 4000))
 	frame := clientFrame(ws.OpPing, true, make([]byte, 125))
-	for _, x := range []struct {
+	for _, test := range []struct {
 		protocol string
 		ping     []byte
 		pong     int
@@ -287,8 +320,8 @@ func TestUnreadPongs(t *testing.T) {
 		ended := make(chan int, 1)
 		h.opened = func(c ConnID, _ *Info) {
 			id = c
-			if x.limit > 0 {
-				h.l.SetLimit(c, x.limit)
+			if test.limit > 0 {
+				h.l.SetLimit(c, test.limit)
 			}
 		}
 		h.turn = func(int64) (int64, bool) {
@@ -296,24 +329,31 @@ func TestUnreadPongs(t *testing.T) {
 			return 0, false
 		}
 		h.closed = func(ConnID, error) { ended <- most }
+
 		s := serve(t, Config{}, h)
 		c := connect(t, s.Addrs()[0])
-		if x.protocol == "raw" {
+		if test.protocol == "raw" {
 			c.rawHello(15, 1)
 		} else {
-			c.upgrade(x.protocol)
+			c.upgrade(test.protocol)
 		}
-		for range 2 * x.most / x.pong {
-			c.put(x.ping...)
-			c.get(x.pong)
+
+		// Pongs that the client reads do not count towards the limit.
+		for range 2 * test.most / test.pong {
+			c.put(test.ping...)
+			c.get(test.pong)
 		}
-		for flood := bytes.Repeat(x.ping, 64); ; {
+
+		// Ping without reading, until the server closes the connection.
+		for flood := bytes.Repeat(test.ping, 64); ; {
 			if _, err := c.Write(flood); err != nil {
 				break
 			}
 		}
-		if most := recv(t, ended); most > x.most {
-			t.Errorf("%s, messages of up to %d bytes: %d bytes of pongs were kept", x.protocol, x.limit, most)
+
+		if most := recv(t, ended); most > test.most {
+			t.Errorf("%s, messages of up to %d bytes: %d bytes of pongs were kept, want at most %d",
+				test.protocol, test.limit, most, test.most)
 		}
 	}
 }
@@ -340,12 +380,14 @@ func pauseResume(t *testing.T, protocol string) {
 	h.woken = q.run
 	s := serve(t, Config{}, h)
 	q.l = h.l
+
 	c := connect(t, s.Addrs()[0])
 	if protocol == "raw" {
 		c.rawHello(15, 1)
 	} else {
 		c.upgrade(protocol)
 	}
+
 	var in []byte
 	for i := range messages {
 		switch protocol {
@@ -361,6 +403,7 @@ func pauseResume(t *testing.T, protocol string) {
 		}
 	}
 	c.put(in...)
+
 	for i := range messages {
 		want := byte(i)
 		if protocol == "wamp.2.json.batched" {
@@ -370,7 +413,7 @@ func pauseResume(t *testing.T, protocol string) {
 			t.Fatalf("message %d arrived at position %d", v, i)
 		}
 		if len(got) > 0 {
-			t.Fatal("delivered while paused")
+			t.Fatalf("another message was delivered after message %d had paused the connection", i)
 		}
 		q.do(func() { h.l.Resume(id) })
 	}
@@ -394,8 +437,10 @@ func TestPausedIsNotRead(t *testing.T) {
 	h.woken = q.run
 	s := serve(t, Config{}, h)
 	q.l = h.l
+
 	c := connect(t, s.Addrs()[0])
 	c.rawHello(15, 1)
+
 	const total = 64 << 20
 	f := rawFrame(0, make([]byte, 32<<10))
 	written := make(chan struct{})
@@ -406,17 +451,19 @@ func TestPausedIsNotRead(t *testing.T) {
 		close(written)
 	}()
 	recv(t, paused)
+
 	if in := s.Stats().BytesIn; in > 1<<20 {
-		t.Errorf("%d bytes were read from a paused connection", in)
+		t.Errorf("%d bytes were read from a paused connection, want at most 1 MiB", in)
 	}
 	select {
 	case <-written:
 		t.Error("the publisher was not blocked")
 	default:
 	}
+
 	q.do(func() { h.l.Resume(id) })
 	recv(t, written)
-	waitFor(t, func() bool { return n.Load() == total/(32<<10) })
+	waitFor(t, "all messages", func() bool { return n.Load() == total/(32<<10) })
 }
 
 // TestIterationTimeIsBounded checks that a slow handler defers the rest of a read to the next
@@ -435,6 +482,7 @@ func TestIterationTimeIsBounded(t *testing.T) {
 			t.Errorf("message %d arrived after %d", msg[0], next-1)
 		}
 		next++
+
 		for end := Nanotime() + 100_000; Nanotime() < end; {
 		}
 		if msg[0] == 0 {
@@ -444,16 +492,19 @@ func TestIterationTimeIsBounded(t *testing.T) {
 			done <- turns - atTurn
 		}
 	}
+
 	s := serve(t, Config{}, h)
 	c := connect(t, s.Addrs()[0])
 	c.rawHello(15, 1)
+
 	var in []byte
 	for i := range 256 {
 		in = append(in, rawFrame(0, []byte{byte(i)})...)
 	}
 	c.put(in...)
+
 	if n := recv(t, done); n < 2 {
-		t.Errorf("%d iterations for 25 ms of work", n)
+		t.Errorf("25 ms of work took %d iterations, want at least 2", n)
 	}
 }
 
@@ -508,7 +559,7 @@ func TestSignOfLife(t *testing.T) {
 		raw.put(sent...)
 		expected := bytes.Join(want, nil)
 		if got := raw.get(len(expected)); !bytes.Equal(got, expected) {
-			t.Fatalf("got % x, want % x", got, expected)
+			t.Fatalf("sending % x got the response % x, want % x", sent, got, expected)
 		}
 	}
 	echo := rawFrame(byte(rawMessage), message)
@@ -548,6 +599,6 @@ func TestBurstMayFillTwiceTheOutbox(t *testing.T) {
 	upgrade1(t, s.Addrs()[0], "wamp.2.msgpack")
 
 	if got := recv(t, accepted); got < 3*outboxBytes/2 || got > 2*outboxBytes {
-		t.Errorf("%d bytes were queued, with a limit of %d", got, outboxBytes)
+		t.Errorf("%d bytes were queued, want 1.5 to 2 times the limit of %d", got, outboxBytes)
 	}
 }

@@ -17,16 +17,22 @@ func TestThinLineIsReportedAsSending(t *testing.T) {
 		"latency", "50ms").CombinedOutput(); err != nil {
 		t.Skipf("this needs tc and the queueing discipline tbf: %v: %s", err, out)
 	}
+
 	h := &hooks{}
 	levels := make(chan Level, 1000)
 	h.pressure = func(_ ConnID, level Level) { levels <- level }
 	h.received = func(c ConnID, _ []byte) { h.l.Send(c, make([]byte, 6<<20), false) }
 	c := connect(t, serve(t, Config{}, h).Addrs()[0])
 	c.rawHello(15, 2)
+
 	c.put(rawFrame(0, nil)...)
 	go io.Copy(io.Discard, c.r)
-	if first, second := recv(t, levels), recv(t, levels); first != HalfFull || second != Sending {
-		t.Fatalf("levels %d and %d, want HalfFull and Sending", first, second)
+
+	if level := recv(t, levels); level != HalfFull {
+		t.Fatalf("queueing a large message reported level %d, want HalfFull", level)
+	}
+	if level := recv(t, levels); level != Sending {
+		t.Fatalf("reading over the thin line reported level %d, want Sending", level)
 	}
 	for recv(t, levels) != Draining {
 	}

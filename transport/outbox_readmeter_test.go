@@ -17,6 +17,7 @@ func TestCreditFollowsTheReadingSpeed(t *testing.T) {
 			m.bytesReadWhileHalfFull += perSecond
 			m.extendReadCredit(now, perSecond/readProgressStepBytes)
 		}
+
 		if got := time.Duration(m.countsAsReadingUntil - now); got != want {
 			t.Errorf("a client that reads %d bytes per second has a credit of %v, want %v", perSecond, got, want)
 		}

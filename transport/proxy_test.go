@@ -34,15 +34,32 @@ func startRecordingServer(t *testing.T, cfg Config) (s *Server, opened chan Info
 	log = &testutil.Log{}
 	cfg.TrustedProxy = trusted
 	cfg.Log = slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+
 	h := &hooks{}
 	h.opened = func(c ConnID, info *Info) {
 		later, ok := h.l.Describe(c)
-		if !ok || later.Peer != info.Peer || later.Local != info.Local || later.Framing != info.Framing ||
-			later.Serializer != info.Serializer || (later.TLS == nil) != (info.TLS == nil) {
-			t.Errorf("Describe returned %+v, but Opened got %+v", later, info)
+		if !ok {
+			t.Error("Describe does not know the connection that has just opened")
 		}
+		if later.Peer != info.Peer {
+			t.Errorf("Describe returned the peer %q, but Opened got %q", later.Peer, info.Peer)
+		}
+		if later.Local != info.Local {
+			t.Errorf("Describe returned Local %v, but Opened got %v", later.Local, info.Local)
+		}
+		if later.Framing != info.Framing {
+			t.Errorf("Describe returned the framing %v, but Opened got %v", later.Framing, info.Framing)
+		}
+		if later.Serializer != info.Serializer {
+			t.Errorf("Describe returned the serializer %v, but Opened got %v", later.Serializer, info.Serializer)
+		}
+		if (later.TLS == nil) != (info.TLS == nil) {
+			t.Errorf("Describe returned the TLS state %v, but Opened got %v", later.TLS, info.TLS)
+		}
+
 		opened <- *info
 	}
+
 	return serve(t, cfg, h), opened, log
 }
 
@@ -54,8 +71,9 @@ func TestForwardedClients(t *testing.T) {
 		client, key := ClientOf(r)
 		peers <- fmt.Sprint(client.Address, " ", key != 0)
 	})})
+
 	const itself = "127.0.0.1:" // followed by a port
-	for _, x := range []struct{ headers, peer, request string }{
+	for _, test := range []struct{ headers, peer, request string }{
 		{"", itself, "127.0.0.1 false"},
 		{"X-Forwarded-For: 203.0.113.7", "203.0.113.7", "203.0.113.7 true"},
 		{"x-forwarded-for:203.0.113.7:4711", "203.0.113.7:4711", "203.0.113.7 true"},
@@ -95,27 +113,35 @@ func TestForwardedClients(t *testing.T) {
 		// nginx forwards the client's Forwarded header unchanged
 		{"Forwarded: for=192.0.2.1\nX-Forwarded-For: 203.0.113.7", "203.0.113.7", "203.0.113.7 true"},
 	} {
-		headers := strings.Split(x.headers, "\n")
-		if x.headers == "" {
+		headers := strings.Split(test.headers, "\n")
+		if test.headers == "" {
 			headers = nil
 		}
+
 		// A proxy reuses a connection for different clients.
 		c := connect(t, s.Addrs()[0])
 		c.ask("POST /publish HTTP/1.1\nHost: x\nX-Forwarded-For: 192.0.2.99")
 		if got := recv(t, peers); got != "192.0.2.99 true" {
-			t.Errorf("the first request is of %q", got)
+			t.Errorf("the first request is attributed to %q, want 192.0.2.99 with an address key", got)
 		}
+
 		if status, _ := c.request("/ws", "wamp.2.json", headers...); !strings.HasPrefix(status, "HTTP/1.1 101 ") {
-			t.Fatal(status)
+			t.Fatalf("%q: the handshake got %q, want status 101", test.headers, status)
 		}
 		info := recv(t, opened)
-		if (x.peer == itself && !strings.HasPrefix(info.Peer, itself)) || (x.peer != itself && info.Peer != x.peer) ||
-			info.Local != (headers == nil) {
-			t.Errorf("%q: %q, local %v", x.headers, info.Peer, info.Local)
+		if test.peer == itself && !strings.HasPrefix(info.Peer, itself) {
+			t.Errorf("%q: the peer is %q, want the proxy itself", test.headers, info.Peer)
 		}
-		connect(t, s.Addrs()[0]).ask(strings.TrimSpace("POST /publish HTTP/1.1\nHost: x\n" + x.headers))
-		if got := recv(t, peers); got != x.request {
-			t.Errorf("%q: the request is of %q, want %q", x.headers, got, x.request)
+		if test.peer != itself && info.Peer != test.peer {
+			t.Errorf("%q: the peer is %q, want %q", test.headers, info.Peer, test.peer)
+		}
+		if want := headers == nil; info.Local != want {
+			t.Errorf("%q: the client counts as local: %v, want %v", test.headers, info.Local, want)
+		}
+
+		connect(t, s.Addrs()[0]).ask(strings.TrimSpace("POST /publish HTTP/1.1\nHost: x\n" + test.headers))
+		if got := recv(t, peers); got != test.request {
+			t.Errorf("%q: the request is attributed to %q, want %q", test.headers, got, test.request)
 		}
 	}
 }
@@ -130,9 +156,16 @@ func TestProxyOnUnixSocket(t *testing.T) {
 				return trust && a.IsLoopback()
 			},
 		}, &hooks{opened: func(_ ConnID, info *Info) { opened <- *info }})
+
 		connect(t, s.Addrs()[0]).request("/ws", "wamp.2.json", "X-Forwarded-For: 203.0.113.7")
-		if info := recv(t, opened); trust != (info.Peer == "203.0.113.7") || trust == info.Local {
-			t.Errorf("trusted %v: %+v", trust, info)
+
+		info := recv(t, opened)
+		if trust != (info.Peer == "203.0.113.7") {
+			t.Errorf("trusted %v: the peer is %q, want the forwarded address only from a trusted proxy",
+				trust, info.Peer)
+		}
+		if trust == info.Local {
+			t.Errorf("trusted %v: the client counts as local: %v, want %v", trust, info.Local, !trust)
 		}
 		s.Stop(t.Context())
 	}
@@ -150,23 +183,32 @@ func dialUntrusted(t *testing.T, a net.Addr) *client {
 
 func TestUntrustedProxyIsIgnored(t *testing.T) {
 	s, opened, log := startRecordingServer(t, Config{})
+
 	c := dialUntrusted(t, s.Addrs()[0])
 	c.request("/ws", "wamp.2.json", "X-Forwarded-For: 203.0.113.7", "Forwarded: for=203.0.113.7")
-	if info := recv(t, opened); !strings.HasPrefix(info.Peer, "127.0.0.2:") || !info.Local {
-		t.Errorf("%+v", info)
+	info := recv(t, opened)
+	if !strings.HasPrefix(info.Peer, "127.0.0.2:") {
+		t.Errorf("the peer is %q, want the untrusted proxy 127.0.0.2 itself", info.Peer)
 	}
+	if !info.Local {
+		t.Error("untrusted headers made a loopback client remote, want it local")
+	}
+
 	for _, header := range []string{
 		"PROXY TCP4 203.0.113.7 127.0.0.1 4711 8080\r\n", string(binaryHeader(0x21, 0x11, "203.0.113.7:4711", 0)),
 	} {
 		c = dialUntrusted(t, s.Addrs()[0])
 		c.put([]byte(header + handshake)...)
 		if got := c.wantEnd(); len(got) > 0 {
-			t.Errorf("%q got the response %q", header, got)
+			t.Errorf("%q got the response %q, want none", header, got)
 		}
 	}
-	if n := strings.Count(log.String(), "127.0.0.2 was refused"); n != 1 ||
-		!strings.Contains(log.String(), "trusted_proxies") {
-		t.Errorf("%d lines: %s", n, log)
+
+	if n := strings.Count(log.String(), "127.0.0.2 was refused"); n != 1 {
+		t.Errorf("the untrusted proxy was logged %d times, want once: %s", n, log)
+	}
+	if !strings.Contains(log.String(), "trusted_proxies") {
+		t.Errorf("the log does not name the setting trusted_proxies: %s", log)
 	}
 }
 
@@ -191,6 +233,7 @@ func TestProxyProtocol(t *testing.T) {
 	user = user.Clone()
 	user.NextProtos = nil
 	user.ServerName = "127.0.0.1"
+
 	for _, streams := range []bool{false, true} {
 		onStreams = streams
 		defer func() { onStreams = false }()
@@ -203,7 +246,8 @@ func TestProxyProtocol(t *testing.T) {
 				fmt.Fprintf(w, "{%s %v %v}", client.Address, client.Secure, client.Quiet)
 			}),
 		})
-		for _, x := range []struct{ name, header, peer string }{
+
+		for _, test := range []struct{ name, header, peer string }{
 			{"text", "PROXY TCP4 203.0.113.7 192.0.2.1 4711 443\r\n", "203.0.113.7:4711"},
 			{"text IPv6", "PROXY TCP6 2001:db8::7 2001:db8::1 4711 443\r\n", "[2001:db8::7]:4711"},
 			{"text unknown", "PROXY UNKNOWN\r\n", ""},
@@ -225,21 +269,23 @@ func TestProxyProtocol(t *testing.T) {
 			{"none", "", ""},
 		} {
 			for i, a := range s.Addrs() {
-				name := fmt.Sprintf("%s, %v, streams %v", x.name, a, streams)
+				name := fmt.Sprintf("%s, %v, streams %v", test.name, a, streams)
 				nc, err := dialTimeout(a)
 				if err != nil {
 					t.Fatal(err)
 				}
-				if i == 1 && strings.HasPrefix(x.name, "two") { // there, the second header would be inside TLS
+				if i == 1 && strings.HasPrefix(test.name, "two") { // there, the second header would be inside TLS
 					continue
 				}
-				for j := range []byte(x.header) { // the header may arrive in pieces
-					if j < 20 || j == len(x.header)-1 {
-						nc.Write([]byte(x.header)[j : j+1])
+
+				for j := range []byte(test.header) { // the header may arrive in pieces
+					if j < 20 || j == len(test.header)-1 {
+						nc.Write([]byte(test.header)[j : j+1])
 					} else if j == 20 {
-						nc.Write([]byte(x.header)[j : len(x.header)-1])
+						nc.Write([]byte(test.header)[j : len(test.header)-1])
 					}
 				}
+
 				if i == 1 {
 					nc = tls.Client(nc, user)
 				}
@@ -249,28 +295,38 @@ func TestProxyProtocol(t *testing.T) {
 				} else {
 					c.upgrade("wamp.2.json")
 				}
+
 				info := recv(t, opened)
-				own := nc.LocalAddr().String()
-				local := x.header == "" || x.name == "binary local"
-				if (x.peer == "" && info.Peer != own) || (x.peer != "" && info.Peer != x.peer) || info.Local != local {
-					t.Errorf("%s: %q, local %v", name, info.Peer, info.Local)
+				wantPeer := test.peer
+				if wantPeer == "" {
+					wantPeer = nc.LocalAddr().String()
+				}
+				if info.Peer != wantPeer {
+					t.Errorf("%s: the peer is %q, want %q", name, info.Peer, wantPeer)
+				}
+				wantLocal := test.header == "" || test.name == "binary local"
+				if info.Local != wantLocal {
+					t.Errorf("%s: the client counts as local: %v, want %v", name, info.Local, wantLocal)
 				}
 			}
 		}
+
 		// Headers cannot override the address from the PROXY header.
 		c := connect(t, s.Addrs()[0])
 		c.put([]byte("PROXY TCP4 203.0.113.7 192.0.2.1 4711 443\r\n")...)
-		if _, _, body := c.ask("POST /publish HTTP/1.1\nHost: x\nX-Forwarded-For: 192.0.2.9"); body !=
-			"{203.0.113.7 false false}" {
-			t.Errorf("a request is of %q", body)
+		_, _, body := c.ask("POST /publish HTTP/1.1\nHost: x\nX-Forwarded-For: 192.0.2.9")
+		if want := "{203.0.113.7 false false}"; body != want {
+			t.Errorf("a request after a PROXY header is attributed to %q, want %q", body, want)
 		}
-		if _, _, body := connectTLS(t, s.Addrs()[1],
-			user).ask("POST /publish HTTP/1.1\nHost: x\nX-Forwarded-For: 203.0.113.8"); body !=
-			"{203.0.113.8 true false}" {
-			t.Errorf("a request over TLS is of %q", body)
+
+		c = connectTLS(t, s.Addrs()[1], user)
+		_, _, body = c.ask("POST /publish HTTP/1.1\nHost: x\nX-Forwarded-For: 203.0.113.8")
+		if want := "{203.0.113.8 true false}"; body != want {
+			t.Errorf("a request over TLS is attributed to %q, want %q", body, want)
 		}
+
 		if log.String() != "" {
-			t.Error(log)
+			t.Errorf("valid PROXY headers caused warnings, want none: %s", log)
 		}
 	}
 }
@@ -283,7 +339,8 @@ func TestBrokenProxyHeaders(t *testing.T) {
 		if secure {
 			url = "wss://127.0.0.1:0/ws"
 		}
-		for _, x := range []struct{ header, why string }{
+
+		for _, test := range []struct{ header, why string }{
 			{"PROXY TCP4 203.0.113.7 192.0.2.1 4711\r\n", "must be PROXY TCP4"},
 			{"PROXY TCP4 203.0.113.7 192.0.2.1 4711 70000\r\n", "must be PROXY TCP4"},
 			{"PROXY TCP4 2001:db8::7 2001:db8::8 1 2\r\n", "must be PROXY TCP4"},
@@ -299,29 +356,37 @@ func TestBrokenProxyHeaders(t *testing.T) {
 				Listeners: []Listener{{URL: url, TLS: port.TLS}},
 				Limits:    Limits{HandshakeTimeout: 300 * time.Millisecond},
 			})
+
 			c := connect(t, s.Addrs()[0])
-			c.put([]byte(x.header)...)
+			c.put([]byte(test.header)...)
 			io.Copy(io.Discard, c)
 			c.Close()
-			waitFor(t, func() bool { return strings.Contains(log.String(), x.why) })
+
+			waitFor(t, "the reason in the log", func() bool { return strings.Contains(log.String(), test.why) })
 			if !strings.Contains(log.String(), "trusted proxy 127.0.0.1 because") {
-				t.Errorf("%q: %s", x.header, log)
+				t.Errorf("the log about the header %q does not name the proxy: %s", test.header, log)
 			}
-			waitFor(t, func() bool { return s.Stats().Connections == 0 })
+			waitFor(t, "the end of the connection", func() bool { return s.Stats().Connections == 0 })
 		}
 	}
+
 	// A header inside TLS is not trusted, because the client controls it.
 	s, _, log := startRecordingServer(t, Config{Listeners: []Listener{{URL: "wss://127.0.0.1:0/ws", TLS: port.TLS}}})
 	user = user.Clone()
 	user.NextProtos = nil
 	user.ServerName = "127.0.0.1"
+
 	c := connectTLS(t, s.Addrs()[0], user)
 	c.put([]byte("PROXY TCP4 203.0.113.7 192.0.2.1 4711 443\r\n" + handshake)...)
-	if got, _ := io.ReadAll(c); len(got) > 0 || !strings.Contains(log.String(), "inside TLS") {
-		t.Errorf("%q %s", got, log)
+	if got, _ := io.ReadAll(c); len(got) > 0 {
+		t.Errorf("a PROXY header inside TLS got the response %q, want none", got)
 	}
+	if !strings.Contains(log.String(), "inside TLS") {
+		t.Errorf("the log does not report the header inside TLS: %s", log)
+	}
+
 	dialUntrusted(t, s.Addrs()[0]).put([]byte("PROXY TCP4 203.0.113.7 192.0.2.1 4711 443\r\n")...)
-	waitFor(t, func() bool { return strings.Contains(log.String(), "127.0.0.2 was refused") })
+	waitFor(t, "the refusal in the log", func() bool { return strings.Contains(log.String(), "127.0.0.2 was refused") })
 }
 
 // TestLimitBehindProxies checks that the per-address limit counts clients instead of their proxy,
@@ -336,63 +401,81 @@ func TestLimitBehindProxies(t *testing.T) {
 			<-hold
 		}),
 	})
-	a := s.Addrs()[0]
+
+	addr := s.Addrs()[0]
 	join := func(client string) (*client, string) {
-		c := connect(t, a)
+		c := connect(t, addr)
 		status, _ := c.request("/ws", "wamp.2.json", "X-Forwarded-For: "+client)
 		if strings.HasPrefix(status, "HTTP/1.1 101 ") {
 			recv(t, opened)
 		}
 		return c, status
 	}
+
+	// One client reaches its limit. Proxies and unknown addresses have none.
 	first, _ := join("203.0.113.7")
 	join("203.0.113.7")
 	for range 5 {
 		join("10.0.0.7")
 		if _, status := join("192.0.2.1, unknown"); !strings.HasPrefix(status, "HTTP/1.1 101 ") {
-			t.Error("a client with an unknown address:", status)
+			t.Errorf("a client with an unknown address got %q, want status 101", status)
 		}
 	}
+
 	if c, status := join("203.0.113.7"); !strings.HasPrefix(status, "HTTP/1.1 503 ") {
-		t.Error("one too many:", status)
+		t.Errorf("the third connection of an address got %q, want status 503", status)
 	} else if body := c.wantEnd(); !bytes.Contains(body,
 		[]byte("2 connections per address has been reached for 203.0.113.7")) {
-		t.Errorf("%q", body)
+		t.Errorf("the refusal has the body %q, want the limit and the address", body)
 	}
+
 	if _, status := join("203.0.113.8"); !strings.HasPrefix(status, "HTTP/1.1 101 ") {
-		t.Error("the neighbour:", status)
+		t.Errorf("a client with another address got %q, want status 101", status)
 	}
+
+	// The limit also applies to plain requests and to the PROXY protocol.
 	request := "POST /publish HTTP/1.1\nHost: x\nX-Forwarded-For: "
-	if status, _, body := connect(t, a).ask(request + "203.0.113.7"); status != 503 ||
-		!strings.Contains(body, "203.0.113.7") {
-		t.Errorf("a request of that address: %d %q", status, body)
+	code, _, body := connect(t, addr).ask(request + "203.0.113.7")
+	if code != 503 {
+		t.Errorf("a request above the limit got status %d, want 503", code)
 	}
-	c := connect(t, a)
+	if !strings.Contains(body, "203.0.113.7") {
+		t.Errorf("a request above the limit got the body %q, want the client's address in it", body)
+	}
+
+	c := connect(t, addr)
 	c.put([]byte("PROXY TCP4 203.0.113.7 192.0.2.1 4711 443\r\n")...)
-	if status, _, body := c.ask("GET /ws HTTP/1.1\nHost: x" + handshakeLines); status != 503 ||
-		!strings.Contains(body, "2 connections per address has been reached for 203.0.113.7") {
-		t.Errorf("by the PROXY protocol: %d %q", status, body)
+	code, _, body = c.ask("GET /ws HTTP/1.1\nHost: x" + handshakeLines)
+	if code != 503 {
+		t.Errorf("a handshake after a PROXY header got status %d, want 503", code)
 	}
-	c = connect(t, a)
+	if !strings.Contains(body, "2 connections per address has been reached for 203.0.113.7") {
+		t.Errorf("a handshake after a PROXY header got the body %q, want the limit and the address", body)
+	}
+
+	c = connect(t, addr)
 	c.put([]byte("PROXY TCP4 203.0.113.7 192.0.2.1 4711 443\r\n\x7f\xf1\x00\x00")...)
 	c.want(rawMagic, rawErrTooManyConnections<<4, 0, 0)
+
 	if n := strings.Count(log.String(), "connections from 203.0.113.7 are refused"); n != 1 {
-		t.Errorf("%d lines: %s", n, log)
+		t.Errorf("the refused address was logged %d times, want once: %s", n, log)
 	}
 	if n := s.Stats().Refused[RefusedAddress]; n != 4 {
-		t.Errorf("%d refusals are counted", n)
+		t.Errorf("%d refusals are counted, want 4", n)
 	}
+
 	// A request counts while it is in flight, and a freed slot is reused.
 	first.frame(ws.OpClose, true, nil)
 	first.wantEnd()
-	waitFor(t, func() bool {
+	waitFor(t, "a free slot for the address", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return s.connsPerAddress[0xffff<<32|203<<24|113<<8|7] == 1
 	})
+
 	done := make(chan int)
 	for range 2 {
-		c := connect(t, a)
+		c := connect(t, addr)
 		go func() {
 			c.put([]byte(strings.ReplaceAll(request, "\n", "\r\n") + "203.0.113.7\r\n\r\n")...)
 			status, _ := c.response()
@@ -400,13 +483,15 @@ func TestLimitBehindProxies(t *testing.T) {
 		}()
 		recv(t, held)
 		if _, status := join("203.0.113.7"); !strings.HasPrefix(status, "HTTP/1.1 503 ") {
-			t.Error("beside a request:", status)
+			t.Errorf("a handshake while a request holds the last slot got %q, want status 503", status)
 		}
+
 		hold <- true
 		recv(t, done)
 	}
+
 	if _, status := join("203.0.113.7"); !strings.HasPrefix(status, "HTTP/1.1 101 ") {
-		t.Error("behind a request:", status)
+		t.Errorf("a handshake after the request had ended got %q, want status 101", status)
 	}
 }
 
@@ -419,13 +504,20 @@ func TestPipeFor(t *testing.T) {
 			t.Fatal(err)
 		}
 		newClient(t, nc).rawHello(15, 1)
+
 		want := client.Address
 		if want == "" {
 			want = unixPeerName
 		}
-		if info := recv(t, opened); info.Peer != want || info.Local != (client.Address == "") ||
-			info.Secure != client.Secure {
-			t.Errorf("%v: %+v", client, info)
+		info := recv(t, opened)
+		if info.Peer != want {
+			t.Errorf("the pipe for %v has the peer %q, want %q", client, info.Peer, want)
+		}
+		if wantLocal := client.Address == ""; info.Local != wantLocal {
+			t.Errorf("the pipe for %v counts as local: %v, want %v", client, info.Local, wantLocal)
+		}
+		if info.Secure != client.Secure {
+			t.Errorf("the pipe for %v counts as secure: %v, want %v", client, info.Secure, client.Secure)
 		}
 	}
 }
@@ -435,24 +527,39 @@ func FuzzProxyHeader(f *testing.F) {
 	f.Add([]byte("PROXY TCP6 2001:db8::7 ::1 4711 443\r\nGET"))
 	f.Add(binaryHeader(0x21, 0x21, "[2001:db8::7]:4711", 3))
 	f.Add(binaryHeader(0x20, 0x11, "", 0))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) == 0 || !beginsProxyHeader(b) {
 			return
 		}
+
 		client, n, err := parseProxyHeader(b)
-		if n < 0 || n > len(b) || n > maxProxyV2Bytes || (err != nil && n > 0) {
-			t.Fatal(n, err)
+		if most := min(len(b), maxProxyV2Bytes); n < 0 || n > most {
+			t.Fatalf("the parser consumed %d bytes, want 0 to %d", n, most)
+		}
+		if err != nil && n > 0 {
+			t.Fatalf("the parser consumed %d bytes although it failed: %v", n, err)
 		}
 		if n == 0 && err == nil && len(b) >= maxProxyV2Bytes {
 			t.Fatal("the parser still waits for input beyond the maximum header size")
 		}
+
 		for i := range n { // a partial header yields neither a result nor an error
-			if _, k, err := parseProxyHeader(b[:i+1]); i+1 < n && (k != 0 || err != nil) {
-				t.Fatalf("%d of %d bytes: %d %v", i+1, n, k, err)
+			_, consumed, err := parseProxyHeader(b[:i+1])
+			isPartial := i+1 < n
+			if isPartial && consumed != 0 {
+				t.Fatalf("with %d of the header's %d bytes, the parser consumed %d, want none", i+1, n, consumed)
+			}
+			if isPartial && err != nil {
+				t.Fatalf("with %d of the header's %d bytes, the parser failed: %v", i+1, n, err)
 			}
 		}
-		if client.IsValid() && (!client.fromProxy || client.Addr().Is4In6()) {
-			t.Fatal(client)
+
+		if client.IsValid() && !client.fromProxy {
+			t.Fatalf("the address %v is not marked as coming from a proxy", client)
+		}
+		if client.IsValid() && client.Addr().Is4In6() {
+			t.Fatalf("the parser returned the mapped address %v, want plain IPv4", client)
 		}
 	})
 }
@@ -464,26 +571,38 @@ func FuzzForwarded(f *testing.F) {
 	f.Add(`for="a\"b,c;d"x;;,,for`)
 	f.Add(`for=192.0.2.1;x="`)
 	f.Add(`for=192.0.2.1;x="\`)
+
 	f.Fuzz(func(t *testing.T, v string) {
 		for _, mine := range []string{`for=203.0.113.7`, `for="203.0.113.7:80";by=_x`, `by="a,b";for=203.0.113.7`} {
 			h := forwardingHeaders{forwardedValues: []string{v + ", " + mine}}
 			hop, _ := h.popLast()
-			if a, ok := parseHop(hop); !ok || a.Addr().String() != "203.0.113.7" {
-				t.Fatalf("%q", hop)
+			last, ok := parseHop(hop)
+			if !ok {
+				t.Fatalf("the last hop %q does not parse, want the address that the proxy appended", hop)
 			}
+			if last.Addr().String() != "203.0.113.7" {
+				t.Fatalf("the last hop of Forwarded is %q, want 203.0.113.7", hop)
+			}
+
 			for ok, n := true, 0; ok; n++ {
 				hop, ok = h.popLast()
 				if n > len(v) {
 					t.Fatal("the loop does not terminate")
 				}
-				if a, ok := parseHop(hop); ok && (!a.IsValid() || a.Addr().Is4In6()) {
-					t.Fatal(a)
+
+				addr, parsed := parseHop(hop)
+				if parsed && !addr.IsValid() {
+					t.Fatalf("the hop %q was accepted with the invalid address %v", hop, addr)
+				}
+				if parsed && addr.Addr().Is4In6() {
+					t.Fatalf("the hop %q has the mapped address %v, want plain IPv4", hop, addr)
 				}
 			}
 		}
+
 		h := forwardingHeaders{xForwardedFor: []string{v + ",203.0.113.7"}, forwardedValues: []string{v}}
 		if hop, _ := h.popLast(); hop != "203.0.113.7" {
-			t.Fatalf("%q", hop)
+			t.Fatalf("the last hop of X-Forwarded-For is %q, want 203.0.113.7", hop)
 		}
 	})
 }

@@ -34,6 +34,7 @@ func dialQUIC(t testing.TB, s *Server, user *tls.Config) *trunk {
 	user = user.Clone()
 	user.NextProtos = []string{wamp.ALPN}
 	user.ServerName = "localhost"
+
 	c, err := quic.DialAddr(ctx, s.Addrs()[0].String(), user, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -72,21 +73,33 @@ func TestQUICStreamsAreTransports(t *testing.T) {
 	s := serve(t, Config{Listeners: []Listener{port}}, &hooks{
 		opened: func(_ ConnID, i *Info) { infos <- *i }, closed: func(_ ConnID, err error) { closed <- err },
 	})
-	k := dialQUIC(t, s, user)
-	raw := k.open()
-	web := k.open()
+	tr := dialQUIC(t, s, user)
+	raw := tr.open()
+	web := tr.open()
+
 	raw.put(0x7f, 0xf1, 0, 0)
 	raw.want(0x7f, 0xf1, 0, 0)
-	if i := recv(t, infos); i.TLS == nil || i.Framing != RawSocket || !i.Local {
-		t.Errorf("%+v", i)
+	info := recv(t, infos)
+	if info.TLS == nil {
+		t.Error("a QUIC stream was opened without its TLS state")
 	}
+	if info.Framing != RawSocket {
+		t.Errorf("the stream has the framing %v, want RawSocket", info.Framing)
+	}
+	if !info.Local {
+		t.Error("a stream from loopback counts as remote, want it local")
+	}
+
 	web.upgrade("wamp.2.json")
 	recv(t, infos)
+
 	msg := make([]byte, DefaultFirstMessageBytesMax) // more than the stream's first window
 	web.frame(ws.OpText, true, msg)
 	raw.put(0, 0, 0, 2, 'h', 'i')
 	raw.want(0, 0, 0, 2, 'h', 'i')
 	web.wantFrame(ws.OpText, msg)
+
+	// Closing one stream leaves the other open.
 	raw.Conn.(*quicStream).Stream.Close()
 	if err := recv(t, closed); err != nil {
 		t.Errorf("an orderly close was reported as %v", err)
@@ -94,7 +107,8 @@ func TestQUICStreamsAreTransports(t *testing.T) {
 	raw.wantEnd()
 	web.frame(ws.OpText, true, []byte("still here"))
 	web.wantFrame(ws.OpText, []byte("still here"))
-	k.conn.CloseWithError(0, "")
+
+	tr.conn.CloseWithError(0, "")
 	recv(t, closed)
 }
 
@@ -107,9 +121,10 @@ func TestQUICLastMessageBeforeClose(t *testing.T) {
 		h.l.Close(c, time.Second)
 	}
 	s := serve(t, Config{Listeners: []Listener{port}}, h)
-	k := dialQUIC(t, s, user)
+	tr := dialQUIC(t, s, user)
+
 	for range 30 {
-		c := k.open()
+		c := tr.open()
 		c.put(0x7f, 0xf1, 0, 0, 0, 0, 0, 3, 'b', 'y', 'e')
 		c.want(0x7f, 0xf1, 0, 0, 0, 0, 0, 3, 'b', 'y', 'e')
 		c.wantEnd()
@@ -122,18 +137,21 @@ func TestQUICLastMessageBeforeClose(t *testing.T) {
 func TestQUICStops(t *testing.T) {
 	port, user := quicListener(t)
 	s := serve(t, Config{Listeners: []Listener{port}}, nil)
-	k := dialQUIC(t, s, user)
-	c := k.open()
+	tr := dialQUIC(t, s, user)
+	c := tr.open()
 	c.put(0x7f, 0xf1, 0, 0)
 	c.want(0x7f, 0xf1, 0, 0)
+
 	s.StopAccepting()
-	late := k.open()
+	late := tr.open()
 	late.Write([]byte{0x7f, 0xf1, 0, 0})
 	if _, err := late.Read(make([]byte, 4)); err == nil {
 		t.Error("a closed port took a stream")
 	}
+
 	c.put(0, 0, 0, 1, 'x')
 	c.want(0, 0, 0, 1, 'x')
+
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
 	go func() {
@@ -141,9 +159,9 @@ func TestQUICStops(t *testing.T) {
 		c.Close()
 	}()
 	if err := s.Stop(ctx); err != nil {
-		t.Error(err)
+		t.Errorf("stop the server with an open stream: %v", err)
 	}
-	<-k.conn.Context().Done()
+	<-tr.conn.Context().Done()
 }
 
 // TestQUICConnectionWithoutAStream checks that such a connection times out, and counts against the
@@ -154,13 +172,15 @@ func TestQUICConnectionWithoutAStream(t *testing.T) {
 		Listeners: []Listener{port},
 		Limits:    Limits{HandshakeTimeout: 200 * time.Millisecond, ConnectionsMax: 1},
 	}, nil)
+
 	first := dialQUIC(t, s, user)
 	second := dialQUIC(t, s, user)
-	for _, k := range []*trunk{second, first} {
+
+	for _, tr := range []*trunk{second, first} {
 		select {
-		case <-k.conn.Context().Done():
+		case <-tr.conn.Context().Done():
 		case <-time.After(patience):
-			t.Fatal("the connection is still open")
+			t.Fatal("a connection without a stream is still open after the handshake timeout")
 		}
 	}
 	for s.openConns.Load() != 0 {
@@ -173,20 +193,22 @@ func TestQUICConnectionWithoutAStream(t *testing.T) {
 func TestQUICAfterARestart(t *testing.T) {
 	port, user := quicListener(t)
 	s := serve(t, Config{Listeners: []Listener{port}}, nil)
-	k := dialQUIC(t, s, user)
-	c := k.open()
+	tr := dialQUIC(t, s, user)
+	c := tr.open()
 	c.put(0x7f, 0xf1, 0, 0)
 	c.want(0x7f, 0xf1, 0, 0)
+
 	port.URL = "quic://" + s.Addrs()[0].String()
 	p := s.listeners[0].netListener.(*quicEndpoint)
 	p.transport.Close() // no close frames, as when a process is killed
 	p.socket.Close()
 	serve(t, Config{Listeners: []Listener{port}}, nil)
+
 	// packets as small as a reset get none (RFC 9000 section 10.3.3)
 	c.put(append([]byte{0, 0, 0, 100}, make([]byte, 100)...)...)
 	_, err := c.Read(make([]byte, 1))
 	if reset := (*quic.StatelessResetError)(nil); !errors.As(err, &reset) {
-		t.Errorf("got %v, want a stateless reset", err)
+		t.Errorf("reading after the restart returned %v, want a stateless reset", err)
 	}
 }
 
@@ -201,6 +223,7 @@ func TestStopWaitsForQUICConnections(t *testing.T) {
 		close(left)
 	}})
 	s.mu.Unlock()
+
 	go s.Stop(t.Context())
 	recv(t, left)
 }
@@ -212,9 +235,15 @@ func TestQUICNeedsItsProtocol(t *testing.T) {
 	user = user.Clone()
 	user.NextProtos = []string{"h3"}
 	user.ServerName = "localhost"
+
 	_, err := quic.DialAddr(t.Context(), s.Addrs()[0].String(), user, nil)
-	if gone := (*quic.TransportError)(nil); !errors.As(err, &gone) || !gone.ErrorCode.IsCryptoError() {
-		t.Errorf("%v", err)
+
+	var refusal *quic.TransportError
+	if !errors.As(err, &refusal) {
+		t.Fatalf("dialing with the protocol h3 returned %v, want a transport error", err)
+	}
+	if !refusal.ErrorCode.IsCryptoError() {
+		t.Errorf("dialing with the protocol h3 returned %v, want a TLS alert", err)
 	}
 }
 
@@ -255,6 +284,7 @@ func newLinkEnd(t *testing.T, conf *tls.Config) *linkEnd {
 		closed: make(chan error, 1),
 		failed: make(chan error, 1),
 	}
+
 	h := &hooks{woken: e.q.run}
 	h.opened = func(c ConnID, i *Info) { e.opened <- linkUp{c, *i} }
 	h.received = func(_ ConnID, msg []byte) { e.got <- string(msg) }
@@ -262,6 +292,7 @@ func newLinkEnd(t *testing.T, conf *tls.Config) *linkEnd {
 	h.failed = func(_ uint64, err error) { e.failed <- err }
 	e.s = serve(t, Config{LinkTLS: conf}, h)
 	e.q.l = h.l
+
 	a, err := e.s.ListenLink("quic://127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -291,29 +322,50 @@ func TestLinksOverQUIC(t *testing.T) {
 	cert := certs.Loopback().TLS()
 	near := newLinkEnd(t, mutual(cert, nil))
 	far := newLinkEnd(t, mutual(cert, nil))
+
 	for _, to := range []string{far.port, "localhost" + far.port[len("127.0.0.1"):]} {
 		near.dial(to)
 		out := recv(t, near.opened)
 		near.send(out.id, "first")
 		in := recv(t, far.opened)
-		if recv(t, far.got) != "first" {
-			t.Error("the first frame differs")
+		if got := recv(t, far.got); got != "first" {
+			t.Errorf("the link delivered the frame %q, want first", got)
 		}
-		for _, i := range []Info{out.info, in.info} {
-			if i.Framing != Link || !i.Local || i.TLS == nil || i.TLS.NegotiatedProtocol != LinkALPN ||
-				len(i.TLS.PeerCertificates) != 1 {
-				t.Errorf("%+v", i)
+
+		for end, info := range map[string]Info{"dialing": out.info, "accepting": in.info} {
+			if info.Framing != Link {
+				t.Errorf("the %s end has the framing %v, want Link", end, info.Framing)
+			}
+			if !info.Local {
+				t.Errorf("the %s end counts its peer on loopback as remote", end)
+			}
+			if info.TLS == nil {
+				t.Fatalf("the %s end has no TLS state", end)
+			}
+			if got := info.TLS.NegotiatedProtocol; got != LinkALPN {
+				t.Errorf("the %s end negotiated the protocol %q, want %q", end, got, LinkALPN)
+			}
+			if n := len(info.TLS.PeerCertificates); n != 1 {
+				t.Errorf("the %s end has %d certificates of its peer, want 1", end, n)
 			}
 		}
-		if out.info.Tag != 7 || in.info.Tag != 0 {
-			t.Errorf("tags %d and %d", out.info.Tag, in.info.Tag)
+		if out.info.Tag != 7 {
+			t.Errorf("the dialing end has the tag %d, want 7", out.info.Tag)
 		}
+		if in.info.Tag != 0 {
+			t.Errorf("the accepting end has the tag %d, want 0", in.info.Tag)
+		}
+
 		large := string(make([]byte, DefaultLinkFrameBytesMax))
 		far.send(in.id, large)
 		near.send(out.id, large)
-		if recv(t, near.got) != large || recv(t, far.got) != large {
-			t.Error("a large frame differs")
+		if recv(t, near.got) != large {
+			t.Error("the dialing end got another frame than the large one that was sent")
 		}
+		if recv(t, far.got) != large {
+			t.Error("the accepting end got another frame than the large one that was sent")
+		}
+
 		near.q.do(func() { near.q.l.Close(out.id, patience) })
 		wantError(t, recv(t, near.closed), nil)
 		wantError(t, recv(t, far.closed), nil)
@@ -326,20 +378,33 @@ func TestLinksOverQUICRejectUntrustedCertificate(t *testing.T) {
 	distrusts := func(tls.ConnectionState) error { return fmt.Errorf("%w%.0w", errUnknownPeer, tls.AlertError(42)) }
 	trusting := newLinkEnd(t, mutual(cert, nil))
 	strict := newLinkEnd(t, mutual(cert, distrusts))
+
 	strict.dial(trusting.port)
-	if err := recv(t, strict.failed); err.Error() != errUnknownPeer.Error() || !errors.Is(err, errUnknownPeer) {
-		t.Errorf("the dialer got %v", err)
+	err := recv(t, strict.failed)
+	if err.Error() != errUnknownPeer.Error() {
+		t.Errorf("the strict dialer got the message %q, want %q", err, errUnknownPeer)
 	}
+	if !errors.Is(err, errUnknownPeer) {
+		t.Errorf("the strict dialer got %v, want it to wrap the verifier's error", err)
+	}
+
 	trusting.dial(strict.port)
-	var err error
 	select { // the dialer's handshake completes before the other end has verified it
 	case <-trusting.opened:
 		err = recv(t, trusting.closed)
 	case err = <-trusting.failed:
 	}
-	if op := (*net.OpError)(nil); !errors.As(err, &op) || op.Op != "remote error" || op.Err != tls.AlertError(42) {
-		t.Errorf("the rejected end got %v", err)
+	var opErr *net.OpError
+	if !errors.As(err, &opErr) {
+		t.Fatalf("the rejected end got %v, want a *net.OpError", err)
 	}
+	if opErr.Op != "remote error" {
+		t.Errorf("the rejected end got an error of the operation %q, want a remote error", opErr.Op)
+	}
+	if opErr.Err != tls.AlertError(42) {
+		t.Errorf("the rejected end got %v, want the alert for a bad certificate", opErr.Err)
+	}
+
 	if len(strict.opened) > 0 {
 		t.Error("a link with an untrusted peer has opened")
 	}
@@ -354,19 +419,23 @@ func TestLinksOverQUICPorts(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
+
 	failed := make(chan error, 1)
 	q := &commands{}
 	h := &hooks{woken: q.run, failed: func(_ uint64, err error) { failed <- err }}
 	port, _ := quicListener(t)
 	s := serve(t, Config{LinkTLS: mutual(cert, nil), Listeners: []Listener{port}}, h)
 	q.l = h.l
+
 	if _, err := s.ListenLink("quic://" + taken.LocalAddr().String()); err == nil {
 		t.Error("a port in use was bound")
 	}
+
 	q.do(func() { q.l.Dial("quic", taken.LocalAddr().String(), 1, patience) })
 	if recv(t, failed) == nil {
 		t.Error("a dial without a port has failed without an error")
 	}
+
 	e := newLinkEnd(t, mutual(cert, nil))
 	e.dial(s.Addrs()[0].String())
 	if err, op := recv(t, e.failed), (*net.OpError)(nil); errors.As(err, &op) {
@@ -416,11 +485,11 @@ func TestPausedQUICStreamsDoNotBlockTheOthers(t *testing.T) {
 		h.l.Send(c, msg, false)
 		h.l.Pause(c)
 	}
-	k := dialQUIC(t, serve(t, Config{Listeners: []Listener{port}}, h), user)
+	tr := dialQUIC(t, serve(t, Config{Listeners: []Listener{port}}, h), user)
 
 	// Each stream is served once, and then fills most of its window.
 	for range 90 {
-		c := k.open()
+		c := tr.open()
 		c.put(0x7f, 0xf1, 0, 0, 0, 0, 0, 2, 'h', 'i')
 		c.want(0x7f, 0xf1, 0, 0, 0, 0, 0, 2, 'h', 'i')
 		c.put(bytes.Repeat([]byte{0, 0, 0, 2, 'h', 'i'}, 10_000)...)

@@ -20,21 +20,22 @@ func TestRAW01FirstOctet(t *testing.T) {
 		c := connect(t, s.Addrs()[0])
 		c.put([]byte(first)...)
 		if p := c.wantEnd(); len(p) > 0 {
-			t.Errorf("%q got the response %q", first, p)
+			t.Errorf("%q got the response %q, want none", first, p)
 		}
 	}
+
 	u := serve(t, Config{}, nil) // a universal port also closes input that is neither RawSocket nor HTTP
 	c := connect(t, u.Addrs()[0])
 	c.put(0, 0, 0, 0)
 	if p := c.wantEnd(); len(p) > 0 {
-		t.Errorf("got the response %q", p)
+		t.Errorf("an unknown protocol on a universal port got the response %q, want none", p)
 	}
 }
 
 // The handshake reply has the router's maximum length and the client's serializer, or an error
 // code.
 func TestRAW02to04Handshake(t *testing.T) {
-	for _, x := range []struct{ in, out string }{
+	for _, test := range []struct{ in, out string }{
 		{"\x7f\xf1\x00\x00", "\x7f\xf1\x00\x00"},
 		{"\x7f\x02\x00\x00", "\x7f\xf2\x00\x00"},
 		{"\x7f\x93\x00\x00", "\x7f\xf3\x00\x00"},
@@ -45,17 +46,20 @@ func TestRAW02to04Handshake(t *testing.T) {
 	} {
 		s := rawServer(t, nil, Limits{})
 		c := connect(t, s.Addrs()[0])
-		for i := range len(x.in) {
-			c.put(x.in[i]) // octet by octet
+
+		for i := range len(test.in) {
+			c.put(test.in[i]) // octet by octet
 		}
-		c.want([]byte(x.out)...)
-		if x.out[1]&15 == 0 {
+		c.want([]byte(test.out)...)
+		if isRefused := test.out[1]&15 == 0; isRefused {
 			c.wantEnd()
 			if s.Stats().Refused[RefusedHandshake] != 1 {
-				t.Errorf("% x is not counted", x.in)
+				t.Errorf("the refused handshake % x was counted %d times, want once",
+					test.in, s.Stats().Refused[RefusedHandshake])
 			}
 		}
 	}
+
 	s := rawServer(t, nil, Limits{MessageBytesMax: 3000})
 	c := connect(t, s.Addrs()[0])
 	c.put(0x7f, 0xf1, 0, 0)
@@ -69,17 +73,21 @@ func TestRAW05TooManyConnections(t *testing.T) {
 	s := serve(t, Config{Limits: Limits{ConnectionsMax: 1}}, &hooks{closed: func(_ ConnID, err error) { gone <- err }})
 	first := connect(t, s.Addrs()[0])
 	first.rawHello(15, 1)
+
 	c := connect(t, s.Addrs()[0])
 	c.put(0x7f, 0xf1, 0, 0)
 	c.want(0x7f, 0x40, 0, 0)
 	c.wantEnd()
+
 	c = connect(t, s.Addrs()[0])
 	if status, _ := c.request("/ws", "wamp.2.json"); status != "HTTP/1.1 503 Service Unavailable" {
-		t.Error(status)
+		t.Errorf("a WebSocket handshake above the limit got %q, want status 503", status)
 	}
+
 	if n := s.Stats().Refused[RefusedConnections]; n != 2 {
-		t.Errorf("%d refusals counted", n)
+		t.Errorf("the server counted %d refused connections, want 2", n)
 	}
+
 	first.Close()
 	recv(t, gone)
 }
@@ -93,10 +101,12 @@ func TestRAW06PeerLimit(t *testing.T) {
 		h.l.Fanout([]ConnID{c}, make([]byte, 513))
 		h.l.Send(c, make([]byte, 512), false)
 	}
-	h.pressure = func(ConnID, Level) { t.Error("pressure") }
+	h.pressure = func(ConnID, Level) { t.Error("a message above the client's limit caused backpressure, want none") }
+
 	s := rawServer(t, h, Limits{})
 	c := connect(t, s.Addrs()[0])
 	c.rawHello(0, 2)
+
 	for range 2 {
 		c.put(rawFrame(0, nil)...)
 		if recv(t, sent) {
@@ -112,6 +122,7 @@ func TestRAW07OwnLimit(t *testing.T) {
 	s := rawServer(t, &hooks{closed: func(_ ConnID, err error) { closed <- err }}, Limits{})
 	c := connect(t, s.Addrs()[0])
 	c.rawHello(15, 1)
+
 	c.put(0, 1, 0, 1)
 	c.wantEnd()
 	wantError(t, recv(t, closed), ErrMessageTooLarge)
@@ -119,27 +130,30 @@ func TestRAW07OwnLimit(t *testing.T) {
 
 // A message of exactly 2^24 octets uses the X bit, in both directions.
 func TestRAW09XBit(t *testing.T) {
-	h := &hooks{opened: func(c ConnID, _ *Info) {}}
+	h := &hooks{}
 	h.opened = func(c ConnID, _ *Info) { h.l.SetLimit(c, 1<<24) }
 	h.received = func(c ConnID, msg []byte) {
 		if !h.l.Send(c, msg, false) {
 			t.Error("the echo was not queued")
 		}
 	}
+
 	s := rawServer(t, h, Limits{})
 	c := connect(t, s.Addrs()[0])
 	c.rawHello(15, 2)
+
 	msg := make([]byte, 1<<24)
 	for i := range msg {
 		msg[i] = byte(i >> 8)
 	}
+
 	go func() {
 		c.Write([]byte{8, 0, 0, 0})
 		c.Write(msg)
 	}()
 	c.want(8, 0, 0, 0)
 	if got := c.get(1 << 24); !bytes.Equal(got, msg) {
-		t.Error("the echo differs")
+		t.Error("the echo differs from the message of 2^24 octets")
 	}
 }
 
@@ -149,6 +163,7 @@ func TestRAW10to13Reserved(t *testing.T) {
 	s := rawServer(t, &hooks{closed: func(_ ConnID, err error) { closed <- err }}, Limits{})
 	other := connect(t, s.Addrs()[0])
 	other.rawHello(15, 1)
+
 	for _, p := range [][]byte{
 		{0x10, 0, 0, 0}, {0x80, 0, 0, 0}, {3, 0, 0, 0}, {4, 0, 0, 1, 0}, {5, 0, 0, 0}, {6, 0, 0, 0}, {7, 0, 0, 0},
 		{8, 0, 0, 1, 'x'}, {8 | 3, 0, 0, 0}, {0xff, 0xff, 0xff, 0xff},
@@ -157,12 +172,14 @@ func TestRAW10to13Reserved(t *testing.T) {
 		c.rawHello(15, 1)
 		c.put(p...)
 		if rest := c.wantEnd(); len(rest) > 0 {
-			t.Errorf("% x got the response % x", p, rest)
+			t.Errorf("% x got the response % x, want none", p, rest)
 		}
 		wantError(t, recv(t, closed), ErrRawSocketFrame)
+
 		other.put(rawFrame(0, []byte("[]"))...)
 		other.want(rawFrame(0, []byte("[]"))...)
 	}
+
 	// P29: announcing 2^24 octets before WELCOME is valid, but too large.
 	c := connect(t, s.Addrs()[0])
 	c.rawHello(15, 1)
@@ -177,6 +194,7 @@ func TestRAW11Ping(t *testing.T) {
 	s := rawServer(t, nil, Limits{})
 	c := connect(t, s.Addrs()[0])
 	c.rawHello(15, 1)
+
 	var in, out []byte
 	for _, n := range []int{0, 1, 125, 5000} {
 		p := bytes.Repeat([]byte{'p'}, n)
@@ -184,8 +202,10 @@ func TestRAW11Ping(t *testing.T) {
 		in = append(in, rawFrame(2, p)...)
 		out = append(append(out, rawFrame(2, p)...), rawFrame(0, p)...)
 	}
+
 	c.put(in...)
 	c.want(out...)
+
 	small := connect(t, s.Addrs()[0])
 	small.rawHello(0, 1)
 	small.put(rawFrame(1, make([]byte, 513))...) // exceeds the client's own maximum length
@@ -199,14 +219,20 @@ func TestRAW14Unix(t *testing.T) {
 	s := serve(t, Config{Listeners: []Listener{{URL: "unix://" + path}}}, &hooks{opened: func(_ ConnID, i *Info) {
 		infos <- *i
 	}})
+
 	c := connect(t, s.Addrs()[0])
 	c.rawHello(15, byte(wamp.CBOR))
-	if i := recv(t, infos); !i.Local || i.Peer != "unix" {
-		t.Errorf("%+v", i)
+	info := recv(t, infos)
+	if !info.Local {
+		t.Error("a client on a Unix socket counts as remote, want it local")
 	}
+	if info.Peer != "unix" {
+		t.Errorf("a client on a Unix socket has the peer %q, want unix", info.Peer)
+	}
+
 	c = connect(t, s.Addrs()[0])
 	if status, _ := c.request("/any/path", "wamp.2.json"); status != "HTTP/1.1 101 Switching Protocols" {
-		t.Error(status)
+		t.Errorf("a WebSocket handshake on the Unix socket got %q, want status 101", status)
 	}
 }
 
@@ -215,13 +241,15 @@ func TestRAW14Unix(t *testing.T) {
 func FuzzScanRaw(f *testing.F) {
 	f.Add([]byte{8, 0, 0, 0})
 	f.Add([]byte{0, 0, 0, 1, 2})
+
 	f.Fuzz(func(t *testing.T, p []byte) {
 		typ, size, ok, err := parseRawFrameHeader(p)
 		if !ok || err != nil {
 			return
 		}
+
 		if got := appendRawHeader(nil, typ, size); !bytes.Equal(got, p[:4]) {
-			t.Errorf("% x became % x", p[:4], got)
+			t.Errorf("parsing and encoding the header % x gave % x, want the same bytes", p[:4], got)
 		}
 	})
 }
@@ -236,10 +264,12 @@ func TestRawSocketFinalMessage(t *testing.T) {
 	c := connect(t, s.Addrs()[0])
 	c.put(rawMagic, 15<<4|1, 0, 0)
 	c.want(rawMagic, 0x01, 0, 0)
+
 	c.put(append(rawFrame(0, []byte("[]")), 0, 0, 2, 1)...) // the second header announces 513 bytes
+
 	c.want(rawFrame(0, []byte("[]"))...)
 	c.want(rawFrame(0, []byte("json: the message is longer than 512 bytes, the current limit for this session"))...)
 	if rest := c.wantEnd(); len(rest) > 0 {
-		t.Errorf("unexpected trailing data %q", rest)
+		t.Errorf("got %q after the final message, want nothing", rest)
 	}
 }

@@ -29,21 +29,26 @@ func TestRefusalsAreLoggedAndSampled(t *testing.T) {
 	}
 	defer s.closePollers()
 	defer s.logSampler.Close()
+
 	for range 3 {
 		for key := uint64(0xffff<<32 | 10<<24 | 9); key < 0xffff<<32|10<<24|109; key++ {
 			s.admitConn(&connSource{listener: &listener{}, addressKey: key})
 		}
 	}
-	if n := strings.Count(log.String(), "10.0.0.9 "); n != 1 ||
-		!strings.Contains(log.String(), "limits.connections_per_address") {
-		t.Errorf("the address is named %d times: %s", n, log.String())
+
+	if n := strings.Count(log.String(), "10.0.0.9 "); n != 1 {
+		t.Errorf("the log names the first address %d times, want once: %s", n, log.String())
+	}
+	if !strings.Contains(log.String(), "limits.connections_per_address") {
+		t.Errorf("the log does not name the setting: %s", log.String())
 	}
 	if n := strings.Count(log.String(), "\n"); n != logsample.MaxLoggedPerInterval {
-		t.Errorf("%d lines, want %d", n, logsample.MaxLoggedPerInterval)
+		t.Errorf("the log has %d lines, want %d", n, logsample.MaxLoggedPerInterval)
 	}
+
 	s.logSampler.Close()
 	if !strings.Contains(log.String(), "times=190 addresses=100") {
-		t.Errorf("the others are not counted: %s", log.String())
+		t.Errorf("the log does not count the other 190 refusals of 100 addresses: %s", log.String())
 	}
 }
 
@@ -53,7 +58,7 @@ func TestAddressText(t *testing.T) {
 		0x20010db8_00000001:                    "2001:db8:0:1::/64",
 	} {
 		if got := addressText(key); got != want {
-			t.Errorf("%#x is %s, want %s", key, got, want)
+			t.Errorf("the address key %#x is printed as %s, want %s", key, got, want)
 		}
 	}
 }
@@ -63,7 +68,8 @@ func TestAddressText(t *testing.T) {
 func TestDescriptorsAreReserved(t *testing.T) {
 	s := &Server{fdBudget: newFDBudget(800)}
 	s.cfg.Log = slog.New(slog.DiscardHandler)
-	for fd, want := range map[int][2]bool{
+
+	for fd, want := range map[int]struct{ admitted, overLimit bool }{
 		-1:  {true, false},
 		699: {true, false},
 		700: {true, true},
@@ -71,13 +77,20 @@ func TestDescriptorsAreReserved(t *testing.T) {
 		750: {false, true},
 		799: {false, true},
 	} {
-		o := connSource{listener: &listener{}}
-		link := connSource{listener: &listener{forLinks: true}}
-		if ok := s.admitDescriptor(&o, fd); ok != want[0] || o.overLimit != want[1] {
-			t.Errorf("descriptor %d: admitted %v, to be refused %v", fd, ok, o.overLimit)
+		client := connSource{listener: &listener{}}
+		if ok := s.admitDescriptor(&client, fd); ok != want.admitted {
+			t.Errorf("descriptor %d: a client is admitted: %v, want %v", fd, ok, want.admitted)
 		}
-		if !s.admitDescriptor(&link, fd) || link.overLimit {
-			t.Errorf("descriptor %d: a link is refused", fd)
+		if client.overLimit != want.overLimit {
+			t.Errorf("descriptor %d: a client is over the limit: %v, want %v", fd, client.overLimit, want.overLimit)
+		}
+
+		link := connSource{listener: &listener{forLinks: true}}
+		if !s.admitDescriptor(&link, fd) {
+			t.Errorf("descriptor %d: a link is refused, want it admitted", fd)
+		}
+		if link.overLimit {
+			t.Errorf("descriptor %d: a link is over the limit, want it to use the reserve", fd)
 		}
 	}
 }
@@ -96,12 +109,16 @@ func TestRefusedClientsAreLogged(t *testing.T) {
 			Log:    slog.New(slog.NewTextHandler(&log, nil)),
 			Limits: Limits{HandshakeTimeout: 300 * time.Millisecond},
 		}, nil)
+
 		c := connect(t, s.Addrs()[0])
 		c.put([]byte(request)...)
-		waitFor(t, func() bool { return strings.Contains(log.String(), reason) })
-		if address := "address=" + c.LocalAddr().String(); !strings.Contains(log.String(), address) ||
-			!strings.Contains(log.String(), "level=WARN") {
-			t.Errorf("%s: no warning with %s: %s", reason, address, &log)
+
+		waitFor(t, "the reason in the log", func() bool { return strings.Contains(log.String(), reason) })
+		if address := "address=" + c.LocalAddr().String(); !strings.Contains(log.String(), address) {
+			t.Errorf("%s: the log lacks %s: %s", reason, address, &log)
+		}
+		if !strings.Contains(log.String(), "level=WARN") {
+			t.Errorf("%s: the refusal was not logged as a warning: %s", reason, &log)
 		}
 	}
 }
@@ -114,10 +131,13 @@ func TestRefusedCertificateIsLogged(t *testing.T) {
 		Log:       slog.New(slog.NewTextHandler(&log, nil)),
 		Listeners: []Listener{{URL: "wss://127.0.0.1:0/ws", TLS: conf}},
 	}, nil)
+
 	if _, err := tls.Dial("tcp", s.Addrs()[0].String(), &tls.Config{RootCAs: x509.NewCertPool()}); err == nil {
-		t.Fatal("the certificate is trusted")
+		t.Fatal("a client without roots accepted the certificate, want its handshake to fail")
 	}
-	waitFor(t, func() bool { return strings.Contains(log.String(), "TLS handshake failed: remote error: tls: ") })
+	waitFor(t, "the failed handshake in the log", func() bool {
+		return strings.Contains(log.String(), "TLS handshake failed: remote error: tls: ")
+	})
 }
 
 // A busy peer opens a dozen connections, which a low limit for the clients of one address must not
@@ -127,13 +147,18 @@ func TestLinksExceedTheLimitPerAddress(t *testing.T) {
 	defer s.logSampler.Close()
 	s.cfg.Log = slog.New(slog.DiscardHandler)
 	s.cfg.Limits = Limits{ConnectionsMax: 1000, ConnectionsPerAddressMax: 2}
+
 	admitted := func(link bool) (n int) {
 		for s.admitConn(&connSource{listener: &listener{forLinks: link}, addressKey: 1}) {
 			n++
 		}
 		return n
 	}
-	if clients, links := admitted(false), admitted(true); clients != 2 || links < 12 || links > 100 {
-		t.Errorf("%d clients and %d links are admitted", clients, links)
+
+	if clients := admitted(false); clients != 2 {
+		t.Errorf("%d clients of one address were admitted, want 2", clients)
+	}
+	if links := admitted(true); links < 12 || links > 100 {
+		t.Errorf("%d links of one address were admitted, want 12 to 100", links)
 	}
 }

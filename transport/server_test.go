@@ -18,7 +18,8 @@ func TestOrigin(t *testing.T) {
 		{URL: "ws://127.0.0.1:0/ws", AllowedOrigins: []string{"https://app.example", "other.example:8080"}},
 		{URL: "ws://127.0.0.1:0/ws", AllowedOrigins: []string{"*"}},
 	}}, nil)
-	for _, x := range []struct {
+
+	for _, test := range []struct {
 		port   int
 		origin string
 		ok     bool
@@ -29,15 +30,16 @@ func TestOrigin(t *testing.T) {
 		{0, "https://evil.example", false}, {0, "https://router.example.evil.example", false}, {0, "null", false},
 		{1, "https://evil.example", true}, {1, "null", true},
 	} {
-		c := connect(t, s.Addrs()[x.port])
-		status, _ := c.request("/ws", "wamp.2.json", "Origin: "+x.origin)
-		if want := map[bool]string{true: "HTTP/1.1 101 ", false: "HTTP/1.1 403 "}[x.ok]; !strings.HasPrefix(status,
-			want) {
-			t.Errorf("%s: %s", x.origin, status)
+		c := connect(t, s.Addrs()[test.port])
+		status, _ := c.request("/ws", "wamp.2.json", "Origin: "+test.origin)
+		want := map[bool]string{true: "HTTP/1.1 101 ", false: "HTTP/1.1 403 "}[test.ok]
+		if !strings.HasPrefix(status, want) {
+			t.Errorf("the origin %s got %q on listener %d, want %q", test.origin, status, test.port, want)
 		}
 	}
+
 	if n := s.Stats().Refused[RefusedOrigin]; n != 4 {
-		t.Errorf("%d refusals counted", n)
+		t.Errorf("the server counted %d refused origins, want 4", n)
 	}
 }
 
@@ -49,7 +51,7 @@ func TestPaths(t *testing.T) {
 		"/other": "404", "/ws/more": "404", "http://router.example/other": "404"} {
 		c := connect(t, s.Addrs()[0])
 		if status, _ := c.request(path, "wamp.2.json"); !strings.HasPrefix(status, "HTTP/1.1 "+code+" ") {
-			t.Errorf("%s: %s", path, status)
+			t.Errorf("a handshake for %s got %q, want status %s", path, status, code)
 		}
 	}
 }
@@ -59,7 +61,8 @@ func TestPaths(t *testing.T) {
 func TestBadRequests(t *testing.T) {
 	s := serve(t, Config{}, nil)
 	other := upgrade1(t, s.Addrs()[0], "wamp.2.json")
-	for name, x := range map[string][2]string{
+
+	for name, test := range map[string]struct{ request, status string }{
 		"long head": {"GET / HTTP/1.1\r\nX: " + strings.Repeat("x", 33000), "431"},
 		"no end":    {"GET / HTTP/1.1\r\n" + strings.Repeat("A: b\r\n", 6000), "431"},
 		"plain":     {"GET / HTTP/1.1\r\nHost: x\r\n\r\n", "426"},
@@ -72,11 +75,12 @@ func TestBadRequests(t *testing.T) {
 		"not HTTP": {"HELLO\r\nUpgrade: websocket\r\n\r\n", "400"},
 	} {
 		c := connect(t, s.Addrs()[0])
-		c.put([]byte(x[0])...)
-		if status, _ := c.response(); !strings.HasPrefix(status, "HTTP/1.1 "+x[1]+" ") {
-			t.Errorf("%s: %s", name, status)
+		c.put([]byte(test.request)...)
+		if status, _ := c.response(); !strings.HasPrefix(status, "HTTP/1.1 "+test.status+" ") {
+			t.Errorf("%s: the request got %q, want status %s", name, status, test.status)
 		}
 		c.wantEnd()
+
 		other.frame(ws.OpText, true, []byte(name))
 		other.wantFrame(ws.OpText, []byte(name))
 	}
@@ -88,7 +92,7 @@ func TestHandshakeKeyWithoutPadding(t *testing.T) {
 	c := connect(t, serve(t, Config{}, nil).Addrs()[0])
 	c.put([]byte(strings.Replace(handshake, "ZQ==", "ZQAA", 1))...)
 	if status, _ := c.response(); !strings.HasPrefix(status, "HTTP/1.1 101 ") {
-		t.Error(status)
+		t.Errorf("a key without padding got %q, want status 101", status)
 	}
 }
 
@@ -97,35 +101,61 @@ func TestAddressKey(t *testing.T) {
 		k, _ := AddressKey(netip.MustParseAddr(s))
 		return k
 	}
+
 	for _, s := range []string{"127.0.0.1", "127.9.9.9", "::1", "::ffff:127.0.0.1"} {
-		if k, local := AddressKey(netip.MustParseAddr(s)); k != 0 || !local {
-			t.Errorf("%s is counted", s)
+		k, local := AddressKey(netip.MustParseAddr(s))
+		if k != 0 {
+			t.Errorf("the loopback address %s has the key %#x, want none", s, k)
+		}
+		if !local {
+			t.Errorf("the loopback address %s counts as remote, want it local", s)
 		}
 	}
-	if key("192.0.2.1") == key("192.0.2.2") || key("192.0.2.1") != key("::ffff:192.0.2.1") || key("192.0.2.1") == 0 {
-		t.Error("IPv4 addresses are counted one by one")
+
+	if key("192.0.2.1") == key("192.0.2.2") {
+		t.Error("two IPv4 addresses share a key, want one for each")
 	}
-	if key("2001:db8::1") != key("2001:db8::ffff:1") || key("2001:db8::1") == key("2001:db8:0:1::1") {
-		t.Error("IPv6 addresses are counted by /64")
+	if key("192.0.2.1") != key("::ffff:192.0.2.1") {
+		t.Error("an IPv4 address and its mapped form have different keys, want the same")
+	}
+	if key("192.0.2.1") == 0 {
+		t.Error("a remote IPv4 address has no key, want it counted")
+	}
+
+	if key("2001:db8::1") != key("2001:db8::ffff:1") {
+		t.Error("two IPv6 addresses of one /64 have different keys, want the same")
+	}
+	if key("2001:db8::1") == key("2001:db8:0:1::1") {
+		t.Error("two /64 networks share a key, want one for each")
 	}
 }
 
 func TestPerAddressLimit(t *testing.T) {
 	s := serve(t, Config{Limits: Limits{ConnectionsPerAddressMax: 2}}, nil)
-	n := &listener{}
-	for _, want := range []bool{true, true, false} {
-		if o := (connSource{listener: n, addressKey: 7}); s.admitConn(&o) != want {
-			t.Errorf("admitted: %v", !want)
+	port := &listener{}
+
+	for i, want := range []bool{true, true, false} {
+		if got := s.admitConn(&connSource{listener: port, addressKey: 7}); got != want {
+			t.Errorf("connection %d of the address is admitted: %v, want %v", i+1, got, want)
 		}
 	}
+
 	s.releaseConn(7)
-	if o := (connSource{listener: n, addressKey: 7}); !s.admitConn(&o) {
-		t.Error("a place that became free is not given")
+	if !s.admitConn(&connSource{listener: port, addressKey: 7}) {
+		t.Error("a connection was refused although another one had been released")
 	}
+
 	s.releaseConn(7)
 	s.releaseConn(7)
-	if st := s.Stats(); len(s.connsPerAddress) != 0 || st.Connections != 0 || st.Refused[RefusedAddress] != 1 {
-		t.Errorf("%v %+v", s.connsPerAddress, st)
+	stats := s.Stats()
+	if len(s.connsPerAddress) != 0 {
+		t.Errorf("the counts %v remain after all connections were released, want none", s.connsPerAddress)
+	}
+	if stats.Connections != 0 {
+		t.Errorf("%d connections are counted after all were released, want none", stats.Connections)
+	}
+	if n := stats.Refused[RefusedAddress]; n != 1 {
+		t.Errorf("the server counted %d refusals, want 1", n)
 	}
 }
 
@@ -134,14 +164,19 @@ func TestPerAddressLimit(t *testing.T) {
 func TestConfig(t *testing.T) {
 	handler := func(int, Loop) Handler { return &hooks{} }
 	_, err := New(Config{NewHandler: handler, Limits: Limits{MessageBytesMax: 1, OutboxBytesMax: -1, Linger: -1}})
+	if err == nil {
+		t.Fatal("New accepted three invalid limits, want an error")
+	}
 	for _, name := range []string{"MessageBytesMax", "OutboxBytesMax", "Linger"} {
-		if err == nil || !strings.Contains(err.Error(), name) {
-			t.Errorf("%s is not in: %v", name, err)
+		if !strings.Contains(err.Error(), name) {
+			t.Errorf("the error does not name the invalid limit %s: %v", name, err)
 		}
 	}
+
 	if _, err = New(Config{}); err == nil {
 		t.Error("a missing handler was accepted")
 	}
+
 	for _, url := range []string{"http://127.0.0.1:0", "wss://127.0.0.1:0", "ws://256.0.0.1:0", "::"} {
 		s, err := New(Config{
 			Loops:      1,
@@ -152,15 +187,16 @@ func TestConfig(t *testing.T) {
 			t.Fatal(err)
 		}
 		if s.Start() == nil {
-			t.Errorf("%s was accepted", url)
+			t.Errorf("Start accepted the listener %s, want an error", url)
 		}
 	}
+
 	s, err := New(Config{Loops: 1, NewHandler: handler})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Stop(t.Context()); err != nil {
-		t.Error(err)
+		t.Errorf("stop a server that was never started: %v", err)
 	}
 }
 
@@ -177,14 +213,16 @@ func TestLeastLoaded(t *testing.T) {
 			at <- i
 		}}
 	}}, nil)
+
 	var n [3]int
 	for range 9 {
 		connect(t, s.Addrs()[0]).rawHello(15, 1)
 		n[recv(t, at)]++
 	}
 	if n != [3]int{3, 3, 3} {
-		t.Errorf("%v", n)
+		t.Errorf("the loops got %v clients, want 3 each", n)
 	}
+
 	a, err := s.ListenLink("127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -192,7 +230,7 @@ func TestLeastLoaded(t *testing.T) {
 	for range 3 {
 		connect(t, a)
 		if i := recv(t, links); i != 0 {
-			t.Errorf("a link on loop %d", i)
+			t.Errorf("a link was opened on loop %d, want loop 0", i)
 		}
 	}
 }
@@ -203,6 +241,7 @@ func TestStaleSocketFile(t *testing.T) {
 	path := platform.SocketDir(t) + "/s"
 	leaveSocketFile(t, path)
 	serve(t, Config{Listeners: []Listener{{URL: "unix://" + path}}}, nil)
+
 	second, err := New(Config{Loops: 1, NewHandler: func(int, Loop) Handler {
 		return &hooks{}
 	}, Listeners: []Listener{{URL: "unix://" + path}}})
@@ -231,12 +270,18 @@ func TestListenLater(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := upgrade1(t, a, "wamp.2.json")
 	c.frame(ws.OpText, true, []byte("x"))
 	c.wantFrame(ws.OpText, []byte("x"))
-	if got := s.Addrs(); len(got) != 1 || got[0].String() != a.String() {
-		t.Errorf("%v", got)
+	addrs := s.Addrs()
+	if len(addrs) != 1 {
+		t.Fatalf("the server has the addresses %v, want one", addrs)
 	}
+	if addrs[0].String() != a.String() {
+		t.Errorf("the server has the address %v, want the new listener's %v", addrs[0], a)
+	}
+
 	s.StopAccepting()
 	if _, err := s.Listen(Listener{URL: "ws://127.0.0.1:0/ws"}); err == nil {
 		t.Error("a port was bound after StopAccepting")

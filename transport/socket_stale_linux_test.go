@@ -27,6 +27,8 @@ func TestBusySocketIsNotStale(t *testing.T) {
 	if err := syscall.Listen(fd, 0); err != nil {
 		t.Fatal(err)
 	}
+
+	// Fill the backlog.
 	for range 100 {
 		c, err := net.Dial("unix", path)
 		if err != nil {
@@ -34,6 +36,7 @@ func TestBusySocketIsNotStale(t *testing.T) {
 		}
 		defer c.Close()
 	}
+
 	removeStaleSocket(path)
 	if _, err := os.Stat(path); err != nil {
 		t.Errorf("the socket of a busy process is gone: %v", err)

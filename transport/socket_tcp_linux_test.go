@@ -18,7 +18,8 @@ func TestOnlyDistantLinksRequestBBR(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer listener.Close()
-	for _, c := range []struct {
+
+	for _, test := range []struct {
 		framing Framing
 		from    time.Duration
 		want    string
@@ -31,17 +32,21 @@ func TestOnlyDistantLinksRequestBBR(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer socket.Close()
+
 		fd := descriptorOf(socket)
 		for _, name := range []string{"bbr", "reno"} {
 			if err := unix.SetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION, name); err != nil {
 				t.Skipf("the kernel does not permit %s: %v", name, err)
 			}
 		}
+
 		l := bareLoop(t, &hooks{})
-		l.server.cfg.LinkBBRFrom = c.from
-		l.sink(fd, c.framing, wamp.MsgPack)
-		if got, err := unix.GetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION); got != c.want {
-			t.Errorf("%+v: the connection uses %q, error %v", c, got, err)
+		l.server.cfg.LinkBBRFrom = test.from
+		l.sink(fd, test.framing, wamp.MsgPack)
+
+		if got, err := unix.GetsockoptString(fd, unix.IPPROTO_TCP, unix.TCP_CONGESTION); got != test.want {
+			t.Errorf("%v with BBR from %v: the connection uses %q (error %v), want %q",
+				test.framing, test.from, got, err, test.want)
 		}
 	}
 }

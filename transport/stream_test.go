@@ -21,6 +21,7 @@ import (
 func TestGoroutinePath(t *testing.T) {
 	onStreams = true
 	defer func() { onStreams = false }()
+
 	slow := []string{"RAW09", "ping", "handshake timeout", "slow reader", "budget"}
 	for name, f := range map[string]func(*testing.T){
 		"TRP01": TestTRP01SubprotocolNegotiated, "TRP02": TestTRP02NoCommonSubprotocol,
@@ -55,8 +56,10 @@ func TestTLSOnLoopPath(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	onTLS = true
 	defer func() { onTLS = false }()
+
 	for name, f := range map[string]func(*testing.T){
 		"TRP01": TestTRP01SubprotocolNegotiated, "TRP03to05": TestTRP03to05Opcodes, "TRP06": TestTRP06Fragments,
 		"TRP11":      TestTRP11PingClose,
@@ -95,12 +98,18 @@ func TestTRP10TLS(t *testing.T) {
 
 	c := connectTLS(t, s.Addrs()[0], user)
 	c.upgrade("wamp.2.json")
-	if i := recv(t, infos); i.TLS == nil || i.Framing != WebSocket {
-		t.Errorf("%+v", i)
+	info := recv(t, infos)
+	if info.TLS == nil {
+		t.Error("a wss connection was opened without its TLS state")
 	}
+	if info.Framing != WebSocket {
+		t.Errorf("a wss connection has the framing %v, want WebSocket", info.Framing)
+	}
+
 	msg := make([]byte, 40<<10) // several records
 	c.frame(ws.OpText, true, msg)
 	c.wantFrame(ws.OpText, msg)
+
 	c.frame(ws.OpClose, true, nil)
 	c.wantFrame(ws.OpClose, nil)
 	c.wantEnd()
@@ -108,9 +117,14 @@ func TestTRP10TLS(t *testing.T) {
 
 	c = connectTLS(t, s.Addrs()[1], user)
 	c.rawHello(15, 2)
-	if i := recv(t, infos); i.TLS == nil || i.Framing != RawSocket {
-		t.Errorf("%+v", i)
+	info = recv(t, infos)
+	if info.TLS == nil {
+		t.Error("an rss connection was opened without its TLS state")
 	}
+	if info.Framing != RawSocket {
+		t.Errorf("an rss connection has the framing %v, want RawSocket", info.Framing)
+	}
+
 	c.put(rawFrame(0, msg)...)
 	c.want(rawFrame(0, msg)...)
 	c.Close()
@@ -125,7 +139,7 @@ func TestTRP10TLS(t *testing.T) {
 	body, _ := io.ReadAll(r.Body)
 	r.Body.Close()
 	if string(body) != "page /status" {
-		t.Errorf("%q", body)
+		t.Errorf("the HTTPS request got the body %q, want the page for /status", body)
 	}
 
 	// No TLS at all: the handshake fails and nothing leaks.
@@ -141,25 +155,29 @@ func TestHTTP(t *testing.T) {
 		body, _ := io.ReadAll(r.Body)
 		io.WriteString(w, r.Method+" "+r.URL.Path+" "+string(body))
 	})}, nil)
+
 	c := connect(t, s.Addrs()[0])
 	for _, part := range []string{
 		"POST /a HTTP/1.1\r\nHost: x\r\nCont", "ent-Length: 5\r\n\r\nhel", "lo", "GET /b HTTP/1.1\r\nHost: x\r\n\r\n",
 	} {
 		c.put([]byte(part)...)
 	}
+
 	for _, want := range []string{"POST /a hello", "GET /b "} {
 		if status, _ := c.response(); status != "HTTP/1.1 200 OK" {
-			t.Error(status)
+			t.Errorf("the request %q got %q, want status 200", want, status)
 		}
 		if got := string(c.get(len(want))); got != want {
-			t.Errorf("%q, want %q", got, want)
+			t.Errorf("the handler responded with %q, want %q", got, want)
 		}
 	}
+
 	if n := s.Stats().Connections; n != 1 {
-		t.Errorf("%d connections counted", n)
+		t.Errorf("the server counts %d connections, want 1", n)
 	}
 	c.Close()
-	waitFor(t, func() bool { return s.Stats().Connections == 0 })
+	waitFor(t, "the end of the connection", func() bool { return s.Stats().Connections == 0 })
+
 	w := upgrade1(t, s.Addrs()[0], "wamp.2.json")
 	w.frame(ws.OpText, true, []byte("x"))
 	w.wantFrame(ws.OpText, []byte("x"))
@@ -174,6 +192,7 @@ func TestLinks(t *testing.T) {
 	conf := &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: pool}
 	accepted := make(chan Info, 4)
 	far := serve(t, Config{LinkTLS: conf}, &hooks{opened: func(_ ConnID, i *Info) { accepted <- *i }})
+
 	h := &hooks{}
 	q := &commands{}
 	type up struct {
@@ -186,40 +205,60 @@ func TestLinks(t *testing.T) {
 	h.opened = func(c ConnID, i *Info) { ups <- up{c, *i} }
 	h.received = func(_ ConnID, msg []byte) { got <- string(msg) }
 	h.closed = func(_ ConnID, err error) { closed <- err }
-	h.failed = func(_ uint64, err error) { t.Error(err) }
+	h.failed = func(_ uint64, err error) { t.Errorf("dial a link: %v", err) }
 	h.woken = q.run
 	serve(t, Config{LinkTLS: conf}, h)
 	q.l = h.l
-	for i, x := range []struct{ listen, network string }{
+
+	for i, test := range []struct{ listen, network string }{
 		{"127.0.0.1:0", "tcp"}, {"tcp://localhost:0", "tcp"},
 		{"unix://" + platform.SocketDir(t) + "/link.sock", "unix"}, {"tls://127.0.0.1:0", "tls"},
 	} {
-		a, err := far.ListenLink(x.listen)
+		a, err := far.ListenLink(test.listen)
 		if err != nil {
 			t.Fatal(err)
 		}
 		address := a.String()
-		if strings.Contains(x.listen, "localhost") {
+		if strings.Contains(test.listen, "localhost") {
 			_, port, _ := net.SplitHostPort(address)
 			address = "localhost:" + port
 		}
-		q.do(func() { h.l.Dial(x.network, address, uint64(i+7), patience) })
-		u := recv(t, ups)
-		if u.info.Framing != Link || u.info.Tag != uint64(i+7) || !u.info.Local ||
-			(u.info.TLS != nil) != (x.network == "tls") {
-			t.Errorf("%+v", u.info)
+
+		q.do(func() { h.l.Dial(test.network, address, uint64(i+7), patience) })
+		out := recv(t, ups)
+		wantTLS := test.network == "tls"
+		if out.info.Framing != Link {
+			t.Errorf("%s: the dialing end has the framing %v, want Link", test.listen, out.info.Framing)
 		}
+		if out.info.Tag != uint64(i+7) {
+			t.Errorf("%s: the dialing end has the tag %d, want %d", test.listen, out.info.Tag, i+7)
+		}
+		if !out.info.Local {
+			t.Errorf("%s: the dialing end counts its peer as remote, want it local", test.listen)
+		}
+		if hasTLS := out.info.TLS != nil; hasTLS != wantTLS {
+			t.Errorf("%s: the dialing end uses TLS: %v, want %v", test.listen, hasTLS, wantTLS)
+		}
+
 		for _, msg := range []string{"", "frame", strings.Repeat("x", 1<<20)} {
-			q.do(func() { h.l.Send(u.id, []byte(msg), false) })
+			q.do(func() { h.l.Send(out.id, []byte(msg), false) })
 			if recv(t, got) != msg {
-				t.Error("the echo differs")
+				t.Errorf("%s: the echo differs from the frame of %d bytes", test.listen, len(msg))
 			}
 		}
-		if in := recv(t, accepted); in.Framing != Link || in.Tag != 0 ||
-			(in.TLS != nil && in.TLS.HandshakeComplete) != (x.network == "tls") {
-			t.Errorf("%+v", in)
+
+		in := recv(t, accepted)
+		if in.Framing != Link {
+			t.Errorf("%s: the accepting end has the framing %v, want Link", test.listen, in.Framing)
 		}
-		q.do(func() { h.l.Close(u.id, time.Second) })
+		if in.Tag != 0 {
+			t.Errorf("%s: the accepting end has the tag %d, want 0", test.listen, in.Tag)
+		}
+		if hasTLS := in.TLS != nil && in.TLS.HandshakeComplete; hasTLS != wantTLS {
+			t.Errorf("%s: the accepting end has completed a TLS handshake: %v, want %v", test.listen, hasTLS, wantTLS)
+		}
+
+		q.do(func() { h.l.Close(out.id, time.Second) })
 		wantError(t, recv(t, closed), nil)
 	}
 }
@@ -231,13 +270,14 @@ func TestDialFailures(t *testing.T) {
 	failed := make(chan uint64, 1)
 	h.failed = func(tag uint64, err error) {
 		if err == nil {
-			t.Error("failed without an error")
+			t.Errorf("dial %d was reported as failed without an error", tag)
 		}
 		failed <- tag
 	}
 	h.woken = q.run
 	serve(t, Config{}, h)
 	q.l = h.l
+
 	unusedAddr := ports.Address(t)
 	for i, x := range [][2]string{
 		{"tcp", unusedAddr}, {"unix", platform.SocketDir(t) + "/none"}, {"tcp", "not an address"},
@@ -246,7 +286,7 @@ func TestDialFailures(t *testing.T) {
 	} {
 		q.do(func() { h.l.Dial(x[0], x[1], uint64(i), patience) })
 		if tag := recv(t, failed); tag != uint64(i) {
-			t.Errorf("%v: tag %d", x, tag)
+			t.Errorf("dialing %v failed with the tag %d, want %d", x, tag, i)
 		}
 	}
 }
@@ -259,6 +299,7 @@ func TestStopEndsDials(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
+
 	h := &hooks{}
 	q := &commands{}
 	failed := make(chan error, 1)
@@ -266,19 +307,22 @@ func TestStopEndsDials(t *testing.T) {
 	h.woken = q.run
 	s := serve(t, Config{LinkTLS: &tls.Config{ServerName: "nobody"}}, h)
 	q.l = h.l
+
 	q.do(func() { h.l.Dial("tls", ln.Addr().String(), 1, time.Hour) })
 	c, err := ln.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	stopped := make(chan struct{})
 	go func() {
 		s.Stop(t.Context())
 		close(stopped)
 	}()
+
 	if recv(t, failed) == nil {
-		t.Error("a dial without an end has failed without an error")
+		t.Error("the dial that Stop canceled was reported without an error")
 	}
 	recv(t, stopped)
 }

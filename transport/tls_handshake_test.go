@@ -19,18 +19,19 @@ type queueTest struct {
 }
 
 func newQueueTest(t *testing.T, limits Limits) *queueTest {
-	x := &queueTest{T: t}
+	server := &queueTest{T: t}
 	conf := &tls.Config{GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-		x.computed.Add(1)
+		server.computed.Add(1)
 		return ofServer, nil
 	}}
-	x.Server = serve(t,
+	server.Server = serve(t,
 		Config{Listeners: []Listener{{URL: "rss://127.0.0.1:0", TLS: conf}}, LinkTLS: ofServer, Limits: limits}, nil)
-	x.handshakeQueue.mu.Lock()
-	x.handshakeQueue.freeCPUSlots = 1
-	x.handshakeQueue.maxWaiting = 3
-	x.handshakeQueue.mu.Unlock()
-	return x
+
+	server.handshakeQueue.mu.Lock()
+	server.handshakeQueue.freeCPUSlots = 1
+	server.handshakeQueue.maxWaiting = 3
+	server.handshakeQueue.mu.Unlock()
+	return server
 }
 
 // occupy takes the slot, as a long handshake would.
@@ -62,7 +63,7 @@ func (q *queueTest) join(nc net.Conn) <-chan error {
 func (q *queueTest) enqueue(nc net.Conn) <-chan error {
 	n := q.Stats().HandshakesWaiting
 	done := q.join(nc)
-	waitFor(q.T, func() bool { return q.Stats().HandshakesWaiting > n })
+	waitFor(q.T, "the handshake in the queue", func() bool { return q.Stats().HandshakesWaiting > n })
 	return done
 }
 
@@ -82,33 +83,44 @@ func (c *stallingConn) Write(p []byte) (int, error) {
 		c.budget = 0
 		return c.Conn.Write(p)
 	}
+
 	n, _ := c.Conn.Write(p[:c.budget])
 	c.budget = 0
 	select {
 	case c.stalled <- struct{}{}:
 	default:
 	}
+
 	<-c.resume
 	more, err := c.Conn.Write(p[n:])
 	return n + more, err
 }
 
 func TestFullHandshakeQueueRefusesOnlyNewClients(t *testing.T) {
-	x := newQueueTest(t, Limits{HandshakeTimeout: time.Hour})
-	started := x.dialStalling(-1)
-	results := []<-chan error{x.join(started)}
+	server := newQueueTest(t, Limits{HandshakeTimeout: time.Hour})
+	started := server.dialStalling(-1)
+	results := []<-chan error{server.join(started)}
 	recv(t, started.stalled)
-	x.occupy()
-	for range 3 {
-		results = append(results, x.enqueue(x.dial()))
-	}
-	if recv(t, x.join(x.dial())) == nil || x.Stats().HandshakesRefused != 1 || x.computed.Load() != 1 {
-		t.Errorf("with a full queue: %+v, %d handshakes computed", x.Stats(), x.computed.Load())
-	}
-	close(started.resume)
-	waitFor(t, func() bool { return x.Stats().HandshakesWaiting == 4 })
 
-	link, err := x.ListenLink("tls://127.0.0.1:0")
+	server.occupy()
+	for range 3 {
+		results = append(results, server.enqueue(server.dial()))
+	}
+
+	if recv(t, server.join(server.dial())) == nil {
+		t.Error("a new client joined although the queue is full")
+	}
+	if n := server.Stats().HandshakesRefused; n != 1 {
+		t.Errorf("the server counted %d refused handshakes, want 1", n)
+	}
+	if n := server.computed.Load(); n != 1 {
+		t.Errorf("the server computed %d handshakes, want only the one that had started", n)
+	}
+
+	close(started.resume)
+	waitFor(t, "the started handshake in the queue", func() bool { return server.Stats().HandshakesWaiting == 4 })
+
+	link, err := server.ListenLink("tls://127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -116,7 +128,7 @@ func TestFullHandshakeQueueRefusesOnlyNewClients(t *testing.T) {
 	peer.put(0, 0, 0, 1, 'x')
 	peer.want(0, 0, 0, 1, 'x')
 
-	x.handshakeQueue.releaseCPUSlot()
+	server.handshakeQueue.releaseCPUSlot()
 	for _, done := range results {
 		wantError(t, recv(t, done), nil)
 	}
@@ -132,8 +144,9 @@ func TestStartedHandshakesGoFirst(t *testing.T) {
 			order <- i
 			q.releaseCPUSlot()
 		}()
-		waitFor(t, func() bool { return q.len() == i+1 })
+		waitFor(t, "the handshake in the queue", func() bool { return q.len() == i+1 })
 	}
+
 	q.releaseCPUSlot()
 	for _, want := range []int{1, 3, 0, 2} {
 		if got := recv(t, order); got != want {
@@ -143,12 +156,13 @@ func TestStartedHandshakesGoFirst(t *testing.T) {
 }
 
 func TestClientThatStopsSendingHoldsNoSlot(t *testing.T) {
-	x := newQueueTest(t, Limits{HandshakeTimeout: time.Hour})
+	server := newQueueTest(t, Limits{HandshakeTimeout: time.Hour})
 	for _, budget := range []int{0, 3, 100, -1} {
-		c := x.dialStalling(budget)
-		done := x.join(c)
+		c := server.dialStalling(budget)
+		done := server.join(c)
 		recv(t, c.stalled)
-		wantError(t, recv(t, x.join(x.dial())), nil)
+
+		wantError(t, recv(t, server.join(server.dial())), nil)
 		close(c.resume)
 		wantError(t, recv(t, done), nil)
 	}
@@ -166,61 +180,82 @@ func (c unreadConn) Read([]byte) (int, error) {
 }
 
 func TestClientThatStopsReadingHoldsNoSlot(t *testing.T) {
-	x := newQueueTest(t, Limits{HandshakeTimeout: time.Hour})
+	server := newQueueTest(t, Limits{HandshakeTimeout: time.Hour})
 	near, far := net.Pipe()
 	c := unreadConn{near, make(chan struct{})}
 	defer close(c.done)
-	x.assignStreamToLoop(x.listeners[0], far)
-	x.join(c)
-	waitFor(t, func() bool { return x.computed.Load() == 1 })
-	wantError(t, recv(t, x.join(x.dial())), nil)
+
+	server.assignStreamToLoop(server.listeners[0], far)
+	server.join(c)
+	waitFor(t, "the processed ClientHello", func() bool { return server.computed.Load() == 1 })
+
+	wantError(t, recv(t, server.join(server.dial())), nil)
 }
 
 func TestHandshakeTimeoutExcludesTheQueue(t *testing.T) {
-	x := newQueueTest(t, Limits{HandshakeTimeout: 200 * time.Millisecond})
-	x.occupy()
+	server := newQueueTest(t, Limits{HandshakeTimeout: 200 * time.Millisecond})
+	server.occupy()
+
 	var c *stallingConn
-	for x.Stats().HandshakesWaiting == 0 { // on a busy machine, the ClientHello may be too late
-		timeouts := x.Stats().Refused[RefusedTimeout]
-		c = x.dialStalling(-1)
+	for server.Stats().HandshakesWaiting == 0 { // on a busy machine, the ClientHello may be too late
+		timeouts := server.Stats().Refused[RefusedTimeout]
+		c = server.dialStalling(-1)
 		defer close(c.resume)
-		x.join(c)
-		waitFor(t, func() bool {
-			return x.Stats().HandshakesWaiting == 1 || x.Stats().Refused[RefusedTimeout] > timeouts
+		server.join(c)
+		waitFor(t, "a queued or timed-out handshake", func() bool {
+			return server.Stats().HandshakesWaiting == 1 || server.Stats().Refused[RefusedTimeout] > timeouts
 		})
 	}
-	timeouts := x.Stats().Refused[RefusedTimeout]
-	io.Copy(io.Discard, x.dial()) // a silent client that connected later times out
-	if s := x.Stats(); s.Refused[RefusedTimeout] != timeouts+1 || s.HandshakesWaiting != 1 {
-		t.Fatalf("the waiting client timed out: %+v", s)
+
+	timeouts := server.Stats().Refused[RefusedTimeout]
+	io.Copy(io.Discard, server.dial()) // a silent client that connected later times out
+	stats := server.Stats()
+	if n := stats.Refused[RefusedTimeout] - timeouts; n != 1 {
+		t.Fatalf("%d handshakes timed out, want only the silent client's", n)
 	}
-	x.handshakeQueue.releaseCPUSlot() // the timeout resumes, and the client stalls
-	waitFor(t, func() bool { return x.Stats().Refused[RefusedTimeout] == timeouts+2 })
+	if stats.HandshakesWaiting != 1 {
+		t.Fatalf("%d handshakes wait after the timeout has passed, want 1", stats.HandshakesWaiting)
+	}
+
+	server.handshakeQueue.releaseCPUSlot() // the timeout resumes, and the client stalls
+	waitFor(t, "the stalled client's timeout", func() bool {
+		return server.Stats().Refused[RefusedTimeout] == timeouts+2
+	})
 }
 
 func TestAbandonedHandshakeIsNotComputed(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("relies on loopback delivering the end of the stream synchronously")
 	}
-	x := newQueueTest(t, Limits{HandshakeTimeout: time.Hour})
-	x.occupy()
-	nc := x.dial()
-	done := x.enqueue(nc)
+
+	server := newQueueTest(t, Limits{HandshakeTimeout: time.Hour})
+	server.occupy()
+	nc := server.dial()
+	done := server.enqueue(nc)
+
 	nc.(*net.TCPConn).CloseWrite()
-	x.handshakeQueue.releaseCPUSlot()
-	if recv(t, done) == nil || x.computed.Load() != 0 {
-		t.Errorf("%d handshakes were computed for a client that had left", x.computed.Load())
+	server.handshakeQueue.releaseCPUSlot()
+
+	if recv(t, done) == nil {
+		t.Error("the handshake of a client that had left succeeded, want an error")
 	}
-	wantError(t, recv(t, x.join(x.dial())), nil)
+	if n := server.computed.Load(); n != 0 {
+		t.Errorf("%d handshakes were computed for a client that had left, want none", n)
+	}
+	wantError(t, recv(t, server.join(server.dial())), nil)
 }
 
 func TestStopEndsWaitingHandshakes(t *testing.T) {
-	x := newQueueTest(t, Limits{HandshakeTimeout: time.Hour})
-	x.occupy()
-	done := x.enqueue(x.dial())
-	wantError(t, x.Stop(t.Context()), nil)
-	if recv(t, done) == nil || x.Stats().HandshakesWaiting != 0 {
-		t.Errorf("after Stop: %+v", x.Stats())
+	server := newQueueTest(t, Limits{HandshakeTimeout: time.Hour})
+	server.occupy()
+	done := server.enqueue(server.dial())
+
+	wantError(t, server.Stop(t.Context()), nil)
+	if recv(t, done) == nil {
+		t.Error("a waiting handshake succeeded after Stop, want an error")
+	}
+	if n := server.Stats().HandshakesWaiting; n != 0 {
+		t.Errorf("%d handshakes wait after Stop, want none", n)
 	}
 }
 
@@ -230,12 +265,14 @@ func FuzzRecordScanner(f *testing.F) {
 	for _, size := range []uint8{0, 2, 6, 200} {
 		f.Add([]byte("\x16\x03\x01\x00\x02ab\x14\x03\x03\x00\x00\x17\x03\x03\x00\x03abc\x17\x03\x03\x01\x00a"), size)
 	}
+
 	f.Fuzz(func(t *testing.T, stream []byte, size uint8) {
 		var ends []int
 		for at := 0; at+5 <= len(stream); {
 			at += 5 + int(stream[at+3])<<8 + int(stream[at+4])
 			ends = append(ends, at)
 		}
+
 		var r recordScanner
 		for from := 0; from < len(stream); from += int(size) + 1 {
 			to := min(from+int(size)+1, len(stream))
@@ -245,7 +282,7 @@ func FuzzRecordScanner(f *testing.F) {
 				want = true
 			}
 			if got := r.scan(stream[from:to]); got != want {
-				t.Fatalf("bytes %d to %d: got %v, want %v", from, to, got, want)
+				t.Fatalf("the scanner finds a record's end in the bytes %d to %d: %v, want %v", from, to, got, want)
 			}
 		}
 	})
@@ -257,6 +294,7 @@ func FuzzRecordScanner(f *testing.F) {
 func TestHandshakesQueueOnOneCPU(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	s := &Server{handshakeQueue: newHandshakeQueue(1)}
+
 	var all sync.WaitGroup
 	var queued atomic.Bool
 	for range 100 {
@@ -264,7 +302,7 @@ func TestHandshakesQueueOnOneCPU(t *testing.T) {
 		h.deadline.Store(Nanotime() + int64(time.Hour))
 		all.Go(func() {
 			if err := h.acquireCPUSlot(); err != nil {
-				t.Error(err)
+				t.Errorf("acquire the slot: %v", err)
 			}
 			if s.handshakeQueue.len() > 0 {
 				queued.Store(true)
@@ -273,6 +311,7 @@ func TestHandshakesQueueOnOneCPU(t *testing.T) {
 		})
 	}
 	all.Wait()
+
 	if !queued.Load() {
 		t.Error("all handshakes bypassed the queue")
 	}

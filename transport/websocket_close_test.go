@@ -33,16 +33,24 @@ func TestCloseCodesAreEchoed(t *testing.T) {
 	for _, code := range []ws.StatusCode{1000, 1001, 1002, 1003, 1007, 1011, 1012, 1013, 1014, 3000, 3999, 4000, 4999} {
 		c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
 		c.frame(ws.OpClose, true, ws.NewCloseFrameBody(code, "by hand: café"))
-		if got, reason := c.closing(); got != code || reason != "by hand: café" {
-			t.Errorf("%d got the response %d %q", code, got, reason)
+		got, reason := c.closing()
+		if got != code {
+			t.Errorf("closing with code %d got code %d, want an echo", code, got)
+		}
+		if reason != "by hand: café" {
+			t.Errorf("closing with code %d got the reason %q, want an echo", code, reason)
 		}
 	}
+
 	for _, code := range []ws.StatusCode{0, 999, 1004, 1005, 1006, 1015, 1016, 2999, 5000, 65535} {
 		c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
 		c.frame(ws.OpClose, true, ws.NewCloseFrameBody(code, ""))
-		if got, reason := c.closing(); got != ws.StatusProtocolError ||
-			!strings.Contains(reason, fmt.Sprint(uint16(code))) {
-			t.Errorf("%d got the response %d %q", code, got, reason)
+		got, reason := c.closing()
+		if got != ws.StatusProtocolError {
+			t.Errorf("closing with the invalid code %d got code %d, want a protocol error", code, got)
+		}
+		if !strings.Contains(reason, fmt.Sprint(uint16(code))) {
+			t.Errorf("closing with the invalid code %d got the reason %q, want it to name the code", code, reason)
 		}
 	}
 }
@@ -60,7 +68,8 @@ func TestEveryCloseHasAReason(t *testing.T) {
 		}
 	}
 	s := serve(t, Config{Limits: Limits{FirstMessageBytesMax: 1000}}, h)
-	for _, x := range []struct {
+
+	for _, test := range []struct {
 		why, sent string
 		code      ws.StatusCode
 		reason    string
@@ -72,12 +81,22 @@ func TestEveryCloseHasAReason(t *testing.T) {
 		{"x" + strings.Repeat("ü", 200), "[]", ws.StatusNormalClosure, "x" + strings.Repeat("ü", 61)},
 		{"half a letter: \xc3", "[]", ws.StatusNormalClosure, "half a letter: \uFFFD"},
 	} {
-		reason.Store(x.why)
+		reason.Store(test.why)
 		c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
-		c.frame(ws.OpText, true, []byte(x.sent))
+		c.frame(ws.OpText, true, []byte(test.sent))
+
 		code, reason := c.closing()
-		if code != x.code || !strings.Contains(reason, x.reason) || len(reason) > 123 || !utf8.ValidString(reason) {
-			t.Errorf("%+.60v: %d %q", x, code, reason)
+		if code != test.code {
+			t.Errorf("the close for %q has code %d, want %d", test.reason, code, test.code)
+		}
+		if !strings.Contains(reason, test.reason) {
+			t.Errorf("the close has the reason %q, want it to contain %q", reason, test.reason)
+		}
+		if len(reason) > 123 {
+			t.Errorf("the reason %q has %d bytes, want at most 123", reason, len(reason))
+		}
+		if !utf8.ValidString(reason) {
+			t.Errorf("the reason %q is not valid UTF-8", reason)
 		}
 	}
 }
@@ -94,6 +113,7 @@ func TestTheClientMayCloseFirst(t *testing.T) {
 		h.l.Part(c, <-wait)
 	}
 	s := serve(t, Config{}, h)
+
 	web := upgrade1(t, s.Addrs()[0], "wamp.2.json")
 	wait <- patience
 	web.frame(ws.OpText, true, []byte("bye"))

@@ -25,14 +25,15 @@ func TestTRP01SubprotocolNegotiated(t *testing.T) {
 		c := connect(t, s.Addrs()[0])
 		status, head := c.request("/ws", offer)
 		if !strings.HasPrefix(status, "HTTP/1.1 101 ") {
-			t.Fatalf("%s: %s", offer, status)
+			t.Fatalf("the offer %q got %q, want status 101", offer, status)
 		}
+
 		found := false
 		for _, h := range head {
 			found = found || strings.EqualFold(h, "sec-websocket-protocol: "+want)
 		}
 		if !found {
-			t.Errorf("%s: %q does not name %s", offer, head, want)
+			t.Errorf("the offer %q got the headers %q, want the subprotocol %s", offer, head, want)
 		}
 	}
 }
@@ -42,12 +43,13 @@ func TestTRP02NoCommonSubprotocol(t *testing.T) {
 	for _, offer := range []string{"foo", "", "wamp.2.ubjson, wamp.1"} {
 		c := connect(t, s.Addrs()[0])
 		if status, _ := c.request("/ws", offer); !strings.HasPrefix(status, "HTTP/1.1 400 ") {
-			t.Errorf("%q: %s", offer, status)
+			t.Errorf("the offer %q got %q, want status 400", offer, status)
 		}
 		c.wantEnd()
 	}
+
 	if n := s.Stats().Refused[RefusedHandshake]; n != 3 {
-		t.Errorf("%d refusals counted", n)
+		t.Errorf("the server counted %d refused handshakes, want 3", n)
 	}
 }
 
@@ -67,6 +69,7 @@ func TestTRP03to05Opcodes(t *testing.T) {
 			c.frame(op, true, msg)
 			c.wantFrame(op, msg)
 		}
+
 		c.frame(ws.OpText+ws.OpBinary-op, true, []byte("x"))
 		c.wantClose(ws.StatusUnsupportedData)
 		wantError(t, recv(t, closed), ErrWrongOpcode)
@@ -77,12 +80,14 @@ func TestTRP03to05Opcodes(t *testing.T) {
 func TestTRP06Fragments(t *testing.T) {
 	s := serve(t, Config{}, nil)
 	c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
+
 	c.frame(ws.OpText, false, []byte("[1,"))
 	c.frame(ws.OpContinuation, false, nil)
 	c.frame(ws.OpPing, true, []byte("still there?"))
 	c.frame(ws.OpContinuation, true, []byte(`"r",{}]`))
 	c.wantFrame(ws.OpPong, []byte("still there?"))
 	c.wantFrame(ws.OpText, []byte(`[1,"r",{}]`))
+
 	c.frame(ws.OpText, false, nil) // the first fragment may be empty
 	c.frame(ws.OpContinuation, true, []byte("[]"))
 	c.wantFrame(ws.OpText, []byte("[]"))
@@ -92,22 +97,48 @@ func TestTRP06Fragments(t *testing.T) {
 func TestTRP07Offer(t *testing.T) {
 	infos := make(chan Info, 1)
 	s := serve(t, Config{}, &hooks{opened: func(_ ConnID, i *Info) { infos <- *i }})
+
 	for name, ser := range map[string]wamp.Serializer{"json": wamp.JSON, "msgpack": wamp.MsgPack, "cbor": wamp.CBOR} {
 		upgrade1(t, s.Addrs()[0], "wamp.2."+name)
-		i := recv(t, infos)
-		if i.Framing != WebSocket || i.Serializer != ser || !i.Local || i.TLS != nil ||
-			i.Binary != (ser != wamp.JSON) || i.Peer == "" {
-			t.Errorf("%s over WebSocket: %+v", name, i)
+		info := recv(t, infos)
+		if info.Framing != WebSocket {
+			t.Errorf("%s over WebSocket has the framing %v, want WebSocket", name, info.Framing)
 		}
+		if info.Serializer != ser {
+			t.Errorf("%s over WebSocket has the serializer %v, want %v", name, info.Serializer, ser)
+		}
+		if !info.Local {
+			t.Errorf("%s over WebSocket counts as remote, want it local", name)
+		}
+		if info.TLS != nil {
+			t.Errorf("%s over WebSocket has a TLS state, want none on a plain port", name)
+		}
+		if want := ser != wamp.JSON; info.Binary != want {
+			t.Errorf("%s over WebSocket is binary: %v, want %v", name, info.Binary, want)
+		}
+		if info.Peer == "" {
+			t.Errorf("%s over WebSocket has no peer address", name)
+		}
+
 		upgrade1(t, s.Addrs()[0], "wamp.2."+name+".batched")
-		i = recv(t, infos)
-		if i.Framing != WebSocketBatched || i.Serializer != ser {
-			t.Errorf("%s batched: %+v", name, i)
+		info = recv(t, infos)
+		if info.Framing != WebSocketBatched {
+			t.Errorf("batched %s has the framing %v, want WebSocketBatched", name, info.Framing)
 		}
+		if info.Serializer != ser {
+			t.Errorf("batched %s has the serializer %v, want %v", name, info.Serializer, ser)
+		}
+
 		connect(t, s.Addrs()[0]).rawHello(3, byte(ser))
-		i = recv(t, infos)
-		if i.Framing != RawSocket || i.Serializer != ser || i.MaxMessage != 1<<12 {
-			t.Errorf("%s over RawSocket: %+v", name, i)
+		info = recv(t, infos)
+		if info.Framing != RawSocket {
+			t.Errorf("%s over RawSocket has the framing %v, want RawSocket", name, info.Framing)
+		}
+		if info.Serializer != ser {
+			t.Errorf("%s over RawSocket has the serializer %v, want %v", name, info.Serializer, ser)
+		}
+		if info.MaxMessage != 1<<12 {
+			t.Errorf("%s over RawSocket has a message limit of %d, want the client's 4096", name, info.MaxMessage)
 		}
 	}
 }
@@ -145,7 +176,8 @@ func TestWebSocketViolations(t *testing.T) {
 	unmasked := []byte{0x81, 1, 'x'}
 	reserved := clientFrame(ws.OpText, true, []byte("x"))
 	reserved[0] |= 0x40
-	for name, x := range map[string]struct {
+
+	for name, test := range map[string]struct {
 		bytes []byte
 		code  ws.StatusCode
 	}{
@@ -174,8 +206,8 @@ func TestWebSocketViolations(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
-			c.put(x.bytes...)
-			c.wantClose(x.code)
+			c.put(test.bytes...)
+			c.wantClose(test.code)
 		})
 	}
 }
@@ -188,10 +220,12 @@ func TestSetLimit(t *testing.T) {
 	}
 	s := serve(t, Config{Limits: Limits{FirstMessageBytesMax: 1000}}, h)
 	c := upgrade1(t, s.Addrs()[0], "wamp.2.cbor")
+
 	c.frame(ws.OpBinary, true, make([]byte, 1000))
 	c.wantFrame(ws.OpBinary, []byte{0})
 	c.frame(ws.OpBinary, true, make([]byte, 1<<20))
 	c.wantFrame(ws.OpBinary, []byte{0})
+
 	c.put(clientFrame(ws.OpBinary, true, make([]byte, 1<<20+1))[:14]...)
 	c.wantClose(ws.StatusMessageTooBig)
 }
@@ -200,7 +234,7 @@ func TestSetLimit(t *testing.T) {
 // malformed batch fails the connection.
 func TestBAT01to05(t *testing.T) {
 	s := serve(t, Config{}, nil)
-	for protocol, x := range map[string]struct {
+	for protocol, test := range map[string]struct {
 		op    ws.OpCode
 		batch string
 		bad   []string
@@ -213,14 +247,16 @@ func TestBAT01to05(t *testing.T) {
 		"wamp.2.cbor.batched": {ws.OpBinary, "\x00\x00\x00\x01a\x00\x00\x00\x02bc", []string{"", "a"}},
 	} {
 		c := upgrade1(t, s.Addrs()[0], protocol)
-		c.frame(x.op, true, []byte(x.batch))
-		c.wantFrame(x.op, []byte(x.batch)) // the echoes of one iteration form one batch
-		c.frame(x.op, false, []byte(x.batch[:3]))
-		c.frame(ws.OpContinuation, true, []byte(x.batch[3:]))
-		c.wantFrame(x.op, []byte(x.batch))
-		for _, bad := range x.bad {
+		c.frame(test.op, true, []byte(test.batch))
+		c.wantFrame(test.op, []byte(test.batch)) // the echoes of one iteration form one batch
+
+		c.frame(test.op, false, []byte(test.batch[:3]))
+		c.frame(ws.OpContinuation, true, []byte(test.batch[3:]))
+		c.wantFrame(test.op, []byte(test.batch))
+
+		for _, bad := range test.bad {
 			c := upgrade1(t, s.Addrs()[0], protocol)
-			c.frame(x.op, true, []byte(bad))
+			c.frame(test.op, true, []byte(bad))
 			c.wantClose(ws.StatusInvalidFramePayloadData)
 		}
 	}
@@ -245,10 +281,12 @@ func TestFinalMessageIsFlushedAfterHandlerTurn(t *testing.T) {
 			}
 			return 0, false
 		}
+
 		c := upgrade1(t, serve(t, Config{}, h).Addrs()[0], protocol)
 		c.frame(ws.OpText, true, []byte("[1]\x1e"))
+
 		if n := recv(t, queued); n < len("[1]") {
-			t.Errorf("%s: %d bytes are queued at the end of the iteration", protocol, n)
+			t.Errorf("%s: %d bytes are queued at the end of the iteration, want the whole message", protocol, n)
 		}
 		c.wantFrame(ws.OpText, []byte("[1]\x1e"))
 		c.wantClose(ws.StatusNormalClosure)
@@ -261,9 +299,10 @@ func TestFramesDirectlyAfterTheHandshake(t *testing.T) {
 	c := connect(t, s.Addrs()[0])
 	c.put(append([]byte(handshake), clientFrame(ws.OpText, true, []byte("[1]"))...)...)
 	if status, _ := c.response(); !strings.HasPrefix(status, "HTTP/1.1 101 ") {
-		t.Fatal(status)
+		t.Fatalf("a handshake with a frame after it got %q, want status 101", status)
 	}
 	c.wantFrame(ws.OpText, []byte("[1]"))
+
 	c = connect(t, s.Addrs()[0])
 	c.put(append([]byte{rawMagic, 0xF1, 0, 0}, rawFrame(0, []byte("[1]"))...)...)
 	c.want(append([]byte{rawMagic, 0xF1, 0, 0}, rawFrame(0, []byte("[1]"))...)...)

@@ -19,9 +19,11 @@ func TestUnmaskMatchesCipher(t *testing.T) {
 			random.Read(key[:])
 			got := make([]byte, margin+n+margin)
 			random.Read(got)
+
 			want := bytes.Clone(got)
 			start := margin - n%7
 			ws.Cipher(want[start:start+n], key, 0)
+
 			unmaskFunc(got[start:start+n], binary.LittleEndian.Uint32(key[:]))
 			if !bytes.Equal(got, want) {
 				t.Fatalf("%s of %d bytes: got %x, want %x", name, n, got, want)
