@@ -12,27 +12,36 @@ import (
 // Every mutant must still apply to exactly one place in the current source.
 func TestMutantsCanBePlanted(t *testing.T) {
 	if len(mutants) < 40 {
-		t.Errorf("only %d planted bugs", len(mutants))
+		t.Errorf("the tables list %d mutants, want at least 40", len(mutants))
 	}
-	named := map[string]bool{}
+
 	if _, err := mutatedSources(filepath.Join("..", ".."), slices.Concat(mutants, furtherChanges)); err != nil {
-		t.Error(err)
+		t.Errorf("planting the mutants in the current source failed: %v", err)
 	}
+
+	named := map[string]bool{}
 	for _, m := range mutants {
-		if m.replacementText == m.originalText || m.bugDescription == "" || named[m.bugDescription] {
-			t.Errorf("%s: %q changes nothing, or its description %q is empty or not unique",
-				m.file, m.originalText, m.bugDescription)
+		if m.replacementText == m.originalText {
+			t.Errorf("%s: the mutant of %q changes nothing", m.file, m.originalText)
+		}
+		if m.bugDescription == "" {
+			t.Errorf("%s: the mutant of %q has no description", m.file, m.originalText)
+		}
+		if named[m.bugDescription] {
+			t.Errorf("%s: the description %q also belongs to an earlier mutant", m.file, m.bugDescription)
 		}
 		named[m.bugDescription] = true
 	}
+
 	for _, m := range furtherChanges {
 		if !named[m.bugDescription] {
 			t.Errorf("%s has a further change for %q, which is not a mutant", m.file, m.bugDescription)
 		}
 	}
-	for breaks := range killingRunsByMutant {
-		if !named[breaks] {
-			t.Errorf("seeds are known for %q, which is not a mutant", breaks)
+
+	for description := range killingRunsByMutant {
+		if !named[description] {
+			t.Errorf("seeds are known for %q, which is not a mutant", description)
 		}
 	}
 }
@@ -42,6 +51,7 @@ func TestKillingTestsExist(t *testing.T) {
 		if !slices.ContainsFunc(mutants, func(m mutant) bool { return m.bugDescription == description }) {
 			t.Errorf("%s is listed for %q, which is not a mutant", test.name, description)
 		}
+
 		files, _ := filepath.Glob(filepath.Join("..", "..", test.folder, "*_test.go"))
 		declaresTest := func(file string) bool {
 			source, _ := os.ReadFile(file)
@@ -58,6 +68,7 @@ func TestOneMutantIsActiveAtATime(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	root := t.TempDir()
 	const program = `package main
 func sum(_ bool, terms ...int) (n int) { for _, x := range terms { n += x }; return }
@@ -68,21 +79,28 @@ func main() { print(sum(true, 2, 3)) }
 			t.Fatal(err)
 		}
 	}
+
 	if _, err := mutatedSources(root, []mutant{{"main.go", "(n int)", "(n uint)", "signature"}}); err == nil {
 		t.Error("a change outside a function's body is accepted")
 	}
+
 	sources, err := mutatedSources(root,
 		[]mutant{{"main.go", "+=", "-=", "minus"}, {"main.go", "+=", "=", "last"}, {"main.go", "2, 3", "7", "other"}})
 	overlay, writeErr := writeOverlay(t.TempDir(), sources)
 	if err := errors.Join(err, writeErr); err != nil {
 		t.Fatal(err)
 	}
+
 	p := &mutationTest{moduleRoot: root, overlayPath: overlay}
 	for description, want := range map[string]string{"": "5", "minus": "-5", "last": "3", "other": "7"} {
 		c := p.goCommand(t.Context(), "run", ".")
 		c.Env = append(c.Env, mutantVariable+"="+description)
-		if out, err := c.CombinedOutput(); err != nil || string(out) != want {
-			t.Errorf("with the mutant %q, the program prints %q (%v), want %q", description, out, err, want)
+		out, err := c.CombinedOutput()
+		if err != nil {
+			t.Errorf("running the program with the mutant %q failed: %v", description, err)
+		}
+		if string(out) != want {
+			t.Errorf("with the mutant %q, the program prints %q, want %q", description, out, want)
 		}
 	}
 }
@@ -93,12 +111,17 @@ func TestKillersFileIsCurrent(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(root, simPackageFolder), 0o755); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := writeKillingRunsFile(root, nil); err != nil {
 		t.Fatal(err)
 	}
+
 	got, err := os.ReadFile(filepath.Join(root, simPackageFolder, "killers.go"))
+	if err != nil {
+		t.Fatalf("reading the refreshed killers.go failed: %v", err)
+	}
 	want, _ := os.ReadFile("killers.go")
-	if err != nil || string(got) != string(want) {
-		t.Errorf("%v; after a refresh, killers.go is\n%s", err, got)
+	if string(got) != string(want) {
+		t.Errorf("a refresh without new results changes the committed killers.go to\n%s", got)
 	}
 }

@@ -24,11 +24,11 @@ func TestNodeEvents(t *testing.T) {
 		topic string
 		args  []any
 	}
-	up, down := func(n string) event { return event{tables.TopicNodeUp, []any{n}} }, func(n string) event {
-		return event{tables.TopicNodeDown, []any{n}}
-	}
+	up := func(n string) event { return event{tables.TopicNodeUp, []any{n}} }
+	down := func(n string) event { return event{tables.TopicNodeDown, []any{n}} }
 	cut := func(n ...any) event { return event{tables.TopicPartition, []any{n}} }
 	heal := event{tables.TopicHeal, nil}
+
 	for _, c := range []struct {
 		name   string
 		events []event
@@ -59,11 +59,13 @@ func TestNodeEvents(t *testing.T) {
 			return faultLevelHealthy
 		}
 		s := &session{serializer: wamp.JSON}
+
 		for _, w := range c.events {
 			l.hear(s, w.topic, w.args...)
 		}
+
 		if len(l.violations) != c.want {
-			t.Errorf("%s: %v, want %d", c.name, l.violations, c.want)
+			t.Errorf("%s: the node events caused the violations %v, want %d of them", c.name, l.violations, c.want)
 		}
 	}
 }
@@ -86,28 +88,35 @@ func TestConflictLosersAreReported(t *testing.T) {
 	} {
 		l := newLedger(func() int64 { return at(100) })
 		l.faultLevel = func(int, int, int64, int64) faultLevel { return faultLevelHealthy }
-		w := &session{serializer: wamp.CBOR, metaEventsBySession: map[uint64]*sessionMetaEvents{}}
-		s := &session{id: 7, state: sessionOpen}
+		watcher := &session{serializer: wamp.CBOR, metaEventsBySession: map[uint64]*sessionMetaEvents{}}
+		callee := &session{id: 7, state: sessionOpen}
 		for _, p := range []pattern{{wamp.Exact, topicLeave}, {wamp.Exact, topicJoin}, patternNodeEvents} {
-			w.allSubscriptions = append(w.allSubscriptions, &subscription{pattern: p, grantedAt: c.since})
+			watcher.allSubscriptions = append(watcher.allSubscriptions, &subscription{pattern: p, grantedAt: c.since})
 		}
+
 		p := testProcedures[0].pattern
-		r := &registration{pattern: p, session: s, grantedAt: at(20), revokedAt: c.revoked, endedAt: c.revoked}
-		l.registrations[p], l.sessionsByID[s.id], l.sessions = []*registration{r}, s, []*session{w, s}
+		r := &registration{pattern: p, session: callee, grantedAt: at(20), revokedAt: c.revoked, endedAt: c.revoked}
+		l.registrations[p] = []*registration{r}
+		l.sessionsByID[callee.id] = callee
+		l.sessions = []*session{watcher, callee}
 		if c.revoked == 0 {
-			s.registrations = l.registrations[p]
+			callee.registrations = l.registrations[p]
 		}
+
 		if c.reported {
 			now := l.clock
 			l.clock = func() int64 { return at(50) }
-			l.hear(w, tables.TopicConflict, codec.Dict{
-				{Key: "session", Value: s.id}, {Key: "procedure", Value: p.uri}, {Key: "outcome", Value: "revoked"},
+			l.hear(watcher, tables.TopicConflict, codec.Dict{
+				{Key: "session", Value: callee.id}, {Key: "procedure", Value: p.uri},
+				{Key: "outcome", Value: "revoked"},
 			})
 			l.clock = now
 		}
 		l.checkNodeEvents()
+
 		if len(l.violations) != c.want {
-			t.Errorf("%s: %v, want %d", c.name, l.violations, c.want)
+			t.Errorf("%s: the check of conflicts found the violations %v, want %d of them",
+				c.name, l.violations, c.want)
 		}
 	}
 }
@@ -125,22 +134,25 @@ func TestHealedNodesSeeEachOther(t *testing.T) {
 	} {
 		l := newLedger(func() int64 { return int64(100 * time.Second) })
 		l.faultLevel = func(int, int, int64, int64) faultLevel { return faultLevelHealthy }
-		w := &session{
+		watcher := &session{
 			serializer:          wamp.MsgPack,
 			state:               sessionOpen,
 			metaEventsBySession: map[uint64]*sessionMetaEvents{},
 		}
-		w.allSubscriptions = []*subscription{{grantedAt: 1}, {grantedAt: 1}}
-		l.sessions = []*session{w}
-		l.hear(w, tables.TopicNodeDown, c.cut)
-		l.hear(w, tables.TopicPartition, []any{c.cut})
+		watcher.allSubscriptions = []*subscription{{grantedAt: 1}, {grantedAt: 1}}
+		l.sessions = []*session{watcher}
+
+		l.hear(watcher, tables.TopicNodeDown, c.cut)
+		l.hear(watcher, tables.TopicPartition, []any{c.cut})
 		if c.back {
-			l.hear(w, tables.TopicNodeUp, c.cut)
-			l.hear(w, tables.TopicHeal)
+			l.hear(watcher, tables.TopicNodeUp, c.cut)
+			l.hear(watcher, tables.TopicHeal)
 		}
 		(&randomClients{ledger: l, healedNodes: []int{0, 1}}).checkHealedNodesSeenUp()
+
 		if len(l.violations) != c.want {
-			t.Errorf("%s: %v, want %d", c.name, l.violations, c.want)
+			t.Errorf("%s: the check of healed nodes found the violations %v, want %d of them",
+				c.name, l.violations, c.want)
 		}
 	}
 }

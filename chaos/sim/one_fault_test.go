@@ -16,9 +16,11 @@ func TestAThirdOfTheSwarmHasOneFault(t *testing.T) {
 		}
 		return n
 	}
+
 	if n := count(Options{}); n < seeds/3 {
-		t.Errorf("%d of %d runs have one fault at a time", n, seeds)
+		t.Errorf("%d of %d runs have one fault at a time, want at least a third", n, seeds)
 	}
+
 	for _, o := range []Options{
 		{Calm: true}, {Mode: Liveness}, {Duration: time.Minute}, {forcedFeatures: "presence"}, {checkDisks: true},
 	} {
@@ -38,19 +40,33 @@ func TestAFifthOfTheSwarmHasAnAuthorizer(t *testing.T) {
 			count++
 		}
 	}
+
 	if count < seeds/5 {
-		t.Errorf("%d of %d runs have an authorizer", count, seeds)
+		t.Errorf("%d of %d runs have an authorizer, want at least a fifth", count, seeds)
 	}
 }
 
 func TestOneFaultRunRequiresItsDeliveriesAndCopies(t *testing.T) {
 	c := run(t, Options{Seed: 1, Nodes: 3, swarm: true, forcedFeatures: "roaming,disks"}).Count.strictness
+
 	if c.TableDeliveriesRequired*10 <= c.TableDeliveries*9 {
-		t.Errorf("%d of %d deliveries during faults are required", c.TableDeliveriesRequired, c.TableDeliveries)
+		t.Errorf("%d of %d deliveries during faults are required, want more than 90%%",
+			c.TableDeliveriesRequired, c.TableDeliveries)
 	}
-	if min(c.ReplayCopiesChecked, c.HistoryCopiesChecked, c.DiskCopiesChecked, c.FollowedEventsRequired,
-		c.ReadsDuringMoves) == 0 {
-		t.Errorf("a check has never applied: %+v", c)
+	if c.ReplayCopiesChecked == 0 {
+		t.Error("the run never checked the copies of a replay buffer")
+	}
+	if c.HistoryCopiesChecked == 0 {
+		t.Error("the run never checked the copies of a history")
+	}
+	if c.DiskCopiesChecked == 0 {
+		t.Error("the run never checked the copies on disks")
+	}
+	if c.FollowedEventsRequired == 0 {
+		t.Error("the run never required a follower to receive an event")
+	}
+	if c.ReadsDuringMoves == 0 {
+		t.Error("the run never read a history while it was moving")
 	}
 }
 
@@ -87,20 +103,25 @@ func TestTableOfFaults(t *testing.T) {
 			repairedAt:  seconds(20),
 			recoveredAt: seconds(40),
 		}
+
 		s.wait(10)
-		if p := s.publish("t.a", true); !c.isLost {
+		p := s.publish("t.a", true)
+		if !c.isLost {
 			s.get(s.exact, p)
 		}
 		for _, reason := range c.notices {
 			s.gap(reason, "n01", s.exact)
 		}
+
 		r := &oneFaultRun{
 			workload: &workload{world: &World{}, ledger: s.d.ledger, deliveryChecker: s.d},
 			faults:   []*tableFault{{row: rowNoFault}, f},
 		}
 		r.check()
+
 		if f.hasViolation != c.isFaulty {
-			t.Errorf("%s: violation is %v, want %v", name, f.hasViolation, c.isFaulty)
+			t.Errorf("%s: the check against the table reports a violation: %v, want %v",
+				name, f.hasViolation, c.isFaulty)
 		}
 	}
 }

@@ -19,6 +19,7 @@ func TestProbesReachTheSameCallee(t *testing.T) {
 		l := newLedger(func() int64 { return int64(time.Minute) })
 		x := &randomClients{ledger: l, env: threeNodes{}, healedNodes: []int{0, 1}}
 		p := procedure{pattern{wamp.Exact, "p.first.a"}, wamp.First, 0}
+
 		var callees []*session
 		for node := range 2 {
 			s := &session{node: node, serialNumber: uint32(node)}
@@ -26,6 +27,7 @@ func TestProbesReachTheSameCallee(t *testing.T) {
 			l.registrations[p.pattern] = append(l.registrations[p.pattern],
 				&registration{pattern: p.pattern, session: s, invoke: c.invoke, grantedAt: 1})
 		}
+
 		for node := range 2 {
 			s := &session{node: node, serialNumber: uint32(10 + node), isProbe: true, state: sessionOpen}
 			x.probeSessions = append(x.probeSessions, s)
@@ -36,9 +38,12 @@ func TestProbesReachTheSameCallee(t *testing.T) {
 			l.calls = append(l.calls,
 				&call{session: s, procedure: p.matchingURI(), invocation: &invocation{session: callee}})
 		}
+
 		x.checkProbes()
+
 		if len(l.violations) != c.want {
-			t.Errorf("%+v: %v", c, l.violations)
+			t.Errorf("policy %v, same callee %v: the probes caused the violations %v, want %d of them",
+				c.invoke, c.alike, l.violations, c.want)
 		}
 	}
 }

@@ -21,6 +21,7 @@ func play(seed uint64, flaw string) *ledger {
 	l.declaredGone = func(a, b int, from, until int64) bool { return false }
 	l.processEnded = func(node int, from, until int64) bool { return false }
 	l.dialsRefusedSince = func(a, b int, at int64) bool { return false }
+
 	c := &randomClients{
 		env:             t,
 		behavior:        presetClientBehavior(),
@@ -35,14 +36,31 @@ func play(seed uint64, flaw string) *ledger {
 	for node := range 3 {
 		c.startMetaEventWatcher(node)
 	}
+
 	t.run(int64(100 * time.Second))
 	c.stop()
 	t.run(int64(130 * time.Second))
+
 	c.openProbeSessions([]int{0, 1, 2})
 	t.run(int64(140 * time.Second))
 	l.checkAtEndOfRun()
 	c.checkProbes()
 	return l
+}
+
+// counterMinimum is a counter of a run, with the value that it must reach.
+type counterMinimum struct {
+	name      string
+	got, want uint64
+}
+
+func checkMinimums(t *testing.T, seed uint64, minimums []counterMinimum) {
+	t.Helper()
+	for _, m := range minimums {
+		if m.got < m.want {
+			t.Errorf("the run of seed %d had %d %s, want at least %d", seed, m.got, m.name, m.want)
+		}
+	}
 }
 
 // The ledger reports no violation for a correct router, under traffic that covers every kind of
@@ -51,19 +69,30 @@ func TestLedgerAcceptsCorrectRouter(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	for seed := range uint64(5) {
 		l := play(seed, "")
 		for _, v := range l.violations {
-			t.Errorf("seed %d: %v", seed, v)
+			t.Errorf("seed %d: the ledger reports a violation for the correct router: %v", seed, v)
 		}
+
 		c := l.counters
-		if c.Operations < 500 || c.Joined < 20 || c.EventsDue < 200 || c.Results < 100 || c.EventsRemote < 100 ||
-			c.ResultsRemote < 50 ||
-			c.EventsByPattern < 50 || c.Interrupts == 0 || c.Timeouts == 0 || c.Progress == 0 || c.Conflicts == 0 ||
-			c.Stalls == 0 || c.Cancels == 0 ||
-			c.SnoopsRefused == 0 {
-			t.Errorf("seed %d: too little traffic: %+v", seed, *c)
-		}
+		checkMinimums(t, seed, []counterMinimum{
+			{"operations", c.Operations, 500},
+			{"joined sessions", c.Joined, 20},
+			{"due events", c.EventsDue, 200},
+			{"results", c.Results, 100},
+			{"remote events", c.EventsRemote, 100},
+			{"remote results", c.ResultsRemote, 50},
+			{"events for patterns", c.EventsByPattern, 50},
+			{"interrupts", c.Interrupts, 1},
+			{"timeouts", c.Timeouts, 1},
+			{"progressive results", c.Progress, 1},
+			{"conflicts", c.Conflicts, 1},
+			{"stalls", c.Stalls, 1},
+			{"cancellations", c.Cancels, 1},
+			{"refused reads of kept events", c.SnoopsRefused, 1},
+		})
 	}
 }
 
@@ -72,6 +101,7 @@ func TestLedgerDetectsEachFlaw(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	for _, c := range []struct{ flaw, rule string }{
 		{"ids differ", "ids are equal on all nodes"},
 		{"unsubscribed in vain", "EVENT only to subscribers"},
@@ -101,7 +131,7 @@ func TestLedgerDetectsEachFlaw(t *testing.T) {
 					}
 				}
 			}
-			t.Errorf("not found by %q", c.rule)
+			t.Errorf("no run of the flawed router violated the rule %q, want at least one", c.rule)
 		})
 	}
 }
@@ -110,6 +140,7 @@ func TestLedgerDetectsEachFlaw(t *testing.T) {
 func TestBrokenNodeContestsProcedure(t *testing.T) {
 	const now = int64(150 * time.Second)
 	p := testProcedures[slices.IndexFunc(testProcedures, func(p procedure) bool { return p.invoke == wamp.Single })]
+
 	for _, x := range []struct {
 		name        string
 		node        int
@@ -133,21 +164,21 @@ func TestBrokenNodeContestsProcedure(t *testing.T) {
 			endedAt:   int64(x.over * time.Second),
 		}
 		l.registrations[p.pattern] = []*registration{owner, other}
+
 		if got := c.isRoutingUncertain(p, []*registration{owner}); got != x.want {
-			t.Errorf("%s: %v", x.name, got)
+			t.Errorf("with a rival %s, routing counts as uncertain: %v, want %v", x.name, got, x.want)
 		}
 	}
-	c := &randomClients{ledger: newLedger(func() int64 {
-		return now
-	}), healedNodes: []int{0}, probedAt: now - int64(5*time.Second)}
-	if !c.isRoutingUncertain(p, []*registration{
-		{
-			pattern:   p.pattern,
-			session:   &session{stalledSince: now - int64(7*time.Second)},
-			invoke:    p.invoke,
-			grantedAt: 1,
-		},
-	}) {
+
+	l := newLedger(func() int64 { return now })
+	c := &randomClients{ledger: l, healedNodes: []int{0}, probedAt: now - int64(5*time.Second)}
+	stalledOwner := &registration{
+		pattern:   p.pattern,
+		session:   &session{stalledSince: now - int64(7*time.Second)},
+		invoke:    p.invoke,
+		grantedAt: 1,
+	}
+	if !c.isRoutingUncertain(p, []*registration{stalledOwner}) {
 		t.Error("routing to a stalled owner must count as uncertain")
 	}
 }
@@ -156,9 +187,13 @@ func TestBrokenNodeContestsProcedure(t *testing.T) {
 // fails.
 func TestNothingIsLostWithoutAFault(t *testing.T) {
 	r := run(t, Options{Seed: 4, Nodes: 3, Calm: true, Duration: 60 * time.Second})
-	if c := &r.Count; c.Operations < 200 || c.EventsRemote < 100 || c.ResultsRemote < 30 || c.Joined < 12 {
-		t.Errorf("too little traffic: %+v", *c)
-	}
+
+	checkMinimums(t, r.Seed, []counterMinimum{
+		{"operations", r.Count.Operations, 200},
+		{"remote events", r.Count.EventsRemote, 100},
+		{"remote results", r.Count.ResultsRemote, 30},
+		{"joined sessions", r.Count.Joined, 12},
+	})
 }
 
 // A call must not fail while its callee is registered. A stalled callee is exempt, because it may
@@ -167,6 +202,7 @@ func TestCalleeThatDoesNotRead(t *testing.T) {
 	const now = int64(150 * time.Second)
 	at := func(s int64) int64 { return s * int64(time.Second) }
 	p := pattern{wamp.Exact, "p.single.a"}
+
 	for _, x := range []struct {
 		name   string
 		callee session
@@ -182,6 +218,7 @@ func TestCalleeThatDoesNotRead(t *testing.T) {
 				l := newLedger(func() int64 { return now })
 				l.faultLevel = func(int, int, int64, int64) faultLevel { return faultLevelHealthy }
 				l.lastLossPeriodEnd = func(int, int, int64) int64 { return 0 }
+
 				callee := x.callee
 				callee.node = 1
 				callee.state = sessionOpen
@@ -192,8 +229,10 @@ func TestCalleeThatDoesNotRead(t *testing.T) {
 				if invoked {
 					c.invocation = &invocation{call: c, session: &callee, receivedAt: at(149)}
 				}
+
 				if reason := l.unexplainedFailure(c, uri); (reason != "") != x.broken {
-					t.Errorf("%s, %s, invoked %v: %q", x.name, uri, invoked, reason)
+					t.Errorf("%s from a callee that %s (invoked: %v) gives the violation %q, want one: %v",
+						uri, x.name, invoked, reason, x.broken)
 				}
 			}
 		}
@@ -205,6 +244,7 @@ func TestCalleeThatDoesNotRead(t *testing.T) {
 func TestOwnerThatDoesNotRead(t *testing.T) {
 	const now = int64(150 * time.Second)
 	p := pattern{wamp.Exact, "p.single.a"}
+
 	for _, x := range []struct {
 		name   string
 		owner  session
@@ -220,6 +260,7 @@ func TestOwnerThatDoesNotRead(t *testing.T) {
 		l := newLedger(func() int64 { return now })
 		l.faultLevel = func(int, int, int64, int64) faultLevel { return faultLevelHealthy }
 		l.lastLossPeriodEnd = func(int, int, int64) int64 { return 0 }
+
 		owner := x.owner
 		owner.node = 1
 		owner.state = sessionOpen
@@ -233,9 +274,12 @@ func TestOwnerThatDoesNotRead(t *testing.T) {
 		l.registrations[p] = []*registration{
 			{pattern: p, session: &owner, invoke: wamp.Single, requestedAt: 1, grantedAt: 2}, r,
 		}
+
 		l.checkGrantHasNoConflict(r)
+
 		if len(l.violations) != x.broken {
-			t.Errorf("an owner that %s: %v", x.name, l.violations)
+			t.Errorf("a grant beside an owner that %s caused the violations %v, want %d of them",
+				x.name, l.violations, x.broken)
 		}
 	}
 }
@@ -260,10 +304,12 @@ func TestExplainedCalleeMayBecomeUnreachable(t *testing.T) {
 			}
 			return x.path
 		}
+
 		named := x.named
 		named.node = 1
 		named.id = 7
 		l.sessionsByID[named.id] = &named
+
 		caller := &session{state: sessionOpen}
 		reg := &registration{session: &session{id: 8, state: sessionOpen}, grantedAt: 1}
 		c := &call{
@@ -280,9 +326,12 @@ func TestExplainedCalleeMayBecomeUnreachable(t *testing.T) {
 			receivedAt:   int64(51 * time.Second),
 		}
 		l.calls = append(l.calls, c)
+
 		l.checkExplainResults()
+
 		if len(l.violations) != x.broken {
-			t.Errorf("the named callee %s: %v", x.name, l.violations)
+			t.Errorf("bypassing a named callee that %s caused the violations %v, want %d of them",
+				x.name, l.violations, x.broken)
 		}
 	}
 }
@@ -307,8 +356,9 @@ func TestReroutedCallsMayBeOvertaken(t *testing.T) {
 		r.pattern = pattern{wamp.Exact, "p.random.a"}
 		r.session = &session{state: sessionOpen}
 		l.registrations[r.pattern] = []*registration{&r}
+
 		if may := l.mayBeRerouted(&call{session: &session{}, procedure: r.uri, sentAt: at(30)}); may != x.may {
-			t.Errorf("a callee that %s: %v", x.name, may)
+			t.Errorf("a call to a callee that %s may be rerouted: %v, want %v", x.name, may, x.may)
 		}
 	}
 }
@@ -316,12 +366,15 @@ func TestReroutedCallsMayBeOvertaken(t *testing.T) {
 // A barrier call may time out on a paused node, where the barrier's timeout and the call's expire
 // in one loop iteration.
 func TestBarrierOfPausedNode(t *testing.T) {
-	for node, broken := range map[faultLevel]int{faultLevelHealthy: 1, faultLevelHealthy + 1: 0} {
+	for level, broken := range map[faultLevel]int{faultLevelHealthy: 1, faultLevelHealthy + 1: 0} {
 		l := newLedger(func() int64 { return int64(time.Minute) })
-		l.faultLevel = func(int, int, int64, int64) faultLevel { return node }
+		l.faultLevel = func(int, int, int64, int64) faultLevel { return level }
+
 		l.checkBarrier(&session{}, builtinResponse{err: wamp.ErrTimeout}, int64(50*time.Second), 5)
+
 		if len(l.violations) != broken {
-			t.Errorf("fault level %v: %v", node, l.violations)
+			t.Errorf("a barrier's timeout at fault level %v caused the violations %v, want %d of them",
+				level, l.violations, broken)
 		}
 	}
 }
@@ -331,6 +384,7 @@ func TestBarrierOfPausedNode(t *testing.T) {
 func TestInterruptedWithoutReason(t *testing.T) {
 	const now = int64(150 * time.Second)
 	at := func(s int64) int64 { return s * int64(time.Second) }
+
 	for _, x := range []struct {
 		name   string
 		caller session
@@ -350,10 +404,14 @@ func TestInterruptedWithoutReason(t *testing.T) {
 		if x.caller.state == 0 {
 			x.caller.state = sessionOpen
 		}
-		x.call.session, x.call.sentAt = &x.caller, at(146)
+		x.call.session = &x.caller
+		x.call.sentAt = at(146)
+
 		l.checkInterruptHasCause(&invocation{call: &x.call, session: &session{node: 1}, receivedAt: at(147)})
+
 		if got := len(l.violations) > 0; got != x.broken {
-			t.Errorf("a caller that %s: %v", x.name, l.violations)
+			t.Errorf("an INTERRUPT for a caller that %s caused the violations %v, want any: %v",
+				x.name, l.violations, x.broken)
 		}
 	}
 }
@@ -383,9 +441,12 @@ func TestInvocationAfterCallError(t *testing.T) {
 			cancelledAt: at(10),
 			errURI:      wamp.ErrCanceled,
 		}
+
 		l.checkLateInvocation(&invocation{call: x, session: &session{node: 1}, receivedAt: c.begins})
+
 		if len(l.violations) != c.broken {
-			t.Errorf("%s: %v", c.name, l.violations)
+			t.Errorf("%s: the invocation after an error caused the violations %v, want %d of them",
+				c.name, l.violations, c.broken)
 		}
 	}
 }
@@ -395,6 +456,7 @@ func TestInvocationAfterCallError(t *testing.T) {
 func TestRevokedWithoutAFault(t *testing.T) {
 	now := int64(150 * time.Second)
 	p := pattern{wamp.Exact, "p.single.a"}
+
 	for _, x := range []struct {
 		name   string
 		level  faultLevel
@@ -415,6 +477,7 @@ func TestRevokedWithoutAFault(t *testing.T) {
 			return x.level
 		}
 		l.mayBeDelayed = func(a, b int, _, _ int64) bool { return a != b && x.late }
+
 		s := &session{state: sessionOpen}
 		r := &registration{pattern: p, session: s, id: 7, invoke: wamp.Single, requestedAt: now - 2, grantedAt: now - 1}
 		s.registrations = []*registration{r}
@@ -429,10 +492,16 @@ func TestRevokedWithoutAFault(t *testing.T) {
 			}
 			l.registrations[p] = append(l.registrations[p], o)
 		}
+
 		m := new(codec.Message)
 		m.Options.Registration = 7
-		if got := l.onRegistrationRevoked(s, m); got != r || len(l.violations) != x.broken {
-			t.Errorf("%s: %v, %v", x.name, got, l.violations)
+		got := l.onRegistrationRevoked(s, m)
+
+		if got != r {
+			t.Errorf("%s: the revocation was matched to the registration %v, want %v", x.name, got, r)
+		}
+		if len(l.violations) != x.broken {
+			t.Errorf("%s: the revocation caused the violations %v, want %d of them", x.name, l.violations, x.broken)
 		}
 	}
 }
@@ -466,6 +535,7 @@ func TestTestamentOfANodeThatIsGone(t *testing.T) {
 			}
 			return faultLevelHealthy
 		}
+
 		p := &publication{
 			session:     &session{state: sessionEnded, joinedAt: at(1), endedAt: at(100), endStartedAt: at(100)},
 			ackedAt:     at(20),
@@ -477,9 +547,12 @@ func TestTestamentOfANodeThatIsGone(t *testing.T) {
 			grantedAt:    at(2),
 			receivedTags: map[messageTag]bool{},
 		}
+
 		l.checkTestamentArrived(p, sub)
+
 		if len(l.violations) != c.broken {
-			t.Errorf("%s: %v", c.name, l.violations)
+			t.Errorf("%s: the node's missing testament caused the violations %v, want %d of them",
+				c.name, l.violations, c.broken)
 		}
 	}
 }

@@ -26,6 +26,7 @@ func TestOwnRetainedEvents(t *testing.T) {
 		l := newLedger(func() int64 { return at(200) })
 		l.faultLevel = func(int, int, int64, int64) faultLevel { return faultLevelHealthy }
 		l.processEnded = func(int, int64, int64) bool { return false }
+
 		s := &session{node: 1, state: sessionOpen}
 		other := &publication{
 			session:    &session{node: 2},
@@ -50,6 +51,7 @@ func TestOwnRetainedEvents(t *testing.T) {
 		default:
 			l.retainedByTopic["t.a"] = []*publication{other, own}
 		}
+
 		sub := &subscription{
 			pattern:       pattern{wamp.Exact, "t.a"},
 			session:       s,
@@ -58,8 +60,10 @@ func TestOwnRetainedEvents(t *testing.T) {
 			wantsRetained: true,
 		}
 		l.checkLatestRetained(sub, "t.a")
+
 		if len(l.violations) != c.want {
-			t.Errorf("%s: %v, want %d", c.name, l.violations, c.want)
+			t.Errorf("%s: the missing retained event caused the violations %v, want %d of them",
+				c.name, l.violations, c.want)
 		}
 	}
 }
@@ -78,8 +82,10 @@ func TestRetainedEventOwnedByBrokenNode(t *testing.T) {
 		l := newLedger(func() int64 { return 0 })
 		l.processEnded = func(int, int64, int64) bool { return c.died }
 		x := &randomClients{ledger: l, env: threeNodes{}, healedNodes: c.healed, probedAt: int64(time.Hour)}
+
 		if got := x.mayLackRetained(&publication{session: &session{node: 0}}); got != c.want {
-			t.Errorf("%+v: %v", c, got)
+			t.Errorf("healed nodes %v, publisher's node died %v: the event may be missing: %v, want %v",
+				c.healed, c.died, got, c.want)
 		}
 	}
 }
@@ -95,16 +101,21 @@ func TestRetainedLimitUsedByBrokenNode(t *testing.T) {
 		{[]int{0, 1}, 0, 1}, {[]int{0, 1}, 2, 0}, {[]int{0, 1, 2}, 2, 1},
 	} {
 		l := newLedger(func() int64 { return 0 })
-		l.retainedLimit, l.processEnded = c.limit, func(int, int64, int64) bool { return false }
+		l.retainedLimit = c.limit
+		l.processEnded = func(int, int64, int64) bool { return false }
+
 		x := &randomClients{ledger: l, env: threeNodes{}, healedNodes: c.healed, probedAt: int64(time.Hour)}
 		one := map[string]*publication{topicWithOneRetainedEvent: {session: &session{node: 0}}}
 		for _, got := range []map[string]*publication{one, nil} {
 			x.probeSessions = append(x.probeSessions,
 				&session{state: sessionOpen, allSubscriptions: []*subscription{{grantedAt: 1, retainedByTopic: got}}})
 		}
+
 		x.checkSameRetained()
+
 		if len(l.violations) != c.want {
-			t.Errorf("%+v: %v", c, l.violations)
+			t.Errorf("healed nodes %v, limit %d: unequal retained events caused the violations %v, want %d of them",
+				c.healed, c.limit, l.violations, c.want)
 		}
 	}
 }
@@ -131,6 +142,7 @@ func TestRetainedLimitExcusesOnlyReportedDrops(t *testing.T) {
 		l.anyFaultActive = func(int64, int64) bool { return c.fault }
 		l.reportedRetainedDrop = func(int64, int64) bool { return c.reported }
 		l.retainedLimit = c.limit
+
 		retain := func(topic string, sentAt int64) *publication {
 			p := &publication{
 				session:    &session{node: 2},
@@ -145,6 +157,7 @@ func TestRetainedLimitExcusesOnlyReportedDrops(t *testing.T) {
 		retain("t.b", at(10))
 		previous := retain("t.a", at(20))
 		retain("t.a", at(50))
+
 		sub := &subscription{
 			pattern:       pattern{wamp.Exact, "t.a"},
 			session:       &session{node: 1, state: sessionOpen},
@@ -155,9 +168,12 @@ func TestRetainedLimitExcusesOnlyReportedDrops(t *testing.T) {
 		if c.outdated {
 			sub.retainedByTopic = map[string]*publication{"t.a": previous}
 		}
+
 		l.checkLatestRetained(sub, "t.a")
+
 		if len(l.violations) != c.violations {
-			t.Errorf("%s: violations %v, want %d", c.name, l.violations, c.violations)
+			t.Errorf("%s: the check of the retained event found the violations %v, want %d of them",
+				c.name, l.violations, c.violations)
 		}
 	}
 }

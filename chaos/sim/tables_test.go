@@ -15,6 +15,7 @@ func watchedWorld() (w *World, p *process, x gossip.PartStatus) {
 	w = NewWorld(Options{Seed: 1, Nodes: 3, Calm: true, Deserted: true})
 	p = &process{id: 1, site: w.sites[0]}
 	w.sites[0].process = p
+
 	incarnation := gossip.Life{Epoch: 5, Nonce: 7}
 	w.tablesChecker.setHistories[incarnationKey{"n01", incarnation}] = &setHistory{
 		rebuiltSet:    crdt.NewPart(incarnation),
@@ -35,9 +36,11 @@ func TestTablesFindEachFlaw(t *testing.T) {
 			check()
 			x.State = gossip.Hidden
 			check()
+
 			w.now += int64(grace(w))
 			x.State = gossip.Gone
 			check()
+
 			x.State = gossip.Forgotten
 			x.Version = 0
 			x.Hash = crdt.Hash{}
@@ -46,6 +49,7 @@ func TestTablesFindEachFlaw(t *testing.T) {
 		{"declared gone too early", "declares n01 gone", func(w *World, x *gossip.PartStatus, check func()) {
 			x.State = gossip.Hidden
 			check()
+
 			w.now += int64(grace(w)) - 1
 			x.State = gossip.Gone
 			check()
@@ -59,6 +63,7 @@ func TestTablesFindEachFlaw(t *testing.T) {
 			check()
 			x.State = gossip.Suspect
 			check()
+
 			w.now += int64(w.params.hidePeerAfter) - 1
 			x.State = gossip.Hidden
 			check()
@@ -72,6 +77,7 @@ func TestTablesFindEachFlaw(t *testing.T) {
 			check()
 			x.State = gossip.Suspect
 			check()
+
 			w.tablesChecker.recordRefusedDial(w.sites[0].process, "n01")
 			x.State = gossip.Hidden
 			check()
@@ -86,9 +92,11 @@ func TestTablesFindEachFlaw(t *testing.T) {
 			check()
 			x.State = gossip.Hidden
 			check()
+
 			w.now += int64(w.params.leaveGrace)
 			x.State = gossip.Gone
 			check()
+
 			x.State = gossip.Hidden
 			x.Version = 0
 			x.Hash = crdt.Hash{}
@@ -99,6 +107,7 @@ func TestTablesFindEachFlaw(t *testing.T) {
 			check()
 			x.State = gossip.Hidden
 			check()
+
 			x.Version = 0
 			x.Hash = crdt.Hash{}
 			check()
@@ -122,6 +131,7 @@ func TestTablesFindEachFlaw(t *testing.T) {
 				x.Version = 0
 				x.Hash = crdt.Hash{}
 				check()
+
 				x.State = gossip.Reachable
 				x.Version = 2
 				x.Hash = crdt.Hash{2}
@@ -136,13 +146,18 @@ func TestTablesFindEachFlaw(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w, p, x := watchedWorld()
+
 			c.then(w, &x, func() {
 				y := x
 				w.tablesChecker.checkReplica(p, &y)
 			})
+
 			got := strings.Join(w.violations, "\n")
-			if (c.text == "" && got != "") || !strings.Contains(got, c.text) {
-				t.Errorf("%q, want %q", got, c.text)
+			if c.text == "" && got != "" {
+				t.Errorf("valid transitions caused the violations %q, want none", got)
+			}
+			if !strings.Contains(got, c.text) {
+				t.Errorf("the transitions caused the violations %q, want one with %q", got, c.text)
 			}
 		})
 	}
@@ -156,18 +171,25 @@ func TestGivenUpIsNoted(t *testing.T) {
 		y := x
 		w.tablesChecker.checkReplica(p, &y)
 	}
+
 	check()
 	x.State = gossip.Hidden
 	check()
 	if tr.declaredGone(0, 1, 0, w.now) {
 		t.Error("a hidden peer counts as declared gone")
 	}
+
 	w.now += int64(w.params.leaveGrace)
 	x.State = gossip.Gone
 	check()
-	if !tr.declaredGone(0, 1, w.now, w.now) || tr.declaredGone(0, 2, 0, w.now) ||
-		tr.declaredGone(0, 1, w.now+1, w.now+2) {
-		t.Error("only n01 must count as declared gone, and only at this time")
+	if !tr.declaredGone(0, 1, w.now, w.now) {
+		t.Error("n01 does not count as declared gone at the time of that transition")
+	}
+	if tr.declaredGone(0, 2, 0, w.now) {
+		t.Error("n02 counts as declared gone, although only n01 was")
+	}
+	if tr.declaredGone(0, 1, w.now+1, w.now+2) {
+		t.Error("n01 counts as declared gone in a period after that transition")
 	}
 }
 
@@ -183,6 +205,7 @@ func TestForgottenForAMoment(t *testing.T) {
 		w.healthHistory.growToSiteCount(len(w.sites))
 		return w.healthHistory.lastLinkStates[0][site].droppedPeerSet
 	}
+
 	check()
 	x.State = gossip.Hidden
 	check()
@@ -192,6 +215,7 @@ func TestForgottenForAMoment(t *testing.T) {
 	if forgot(1) {
 		t.Error("the set of a gone peer counts as dropped")
 	}
+
 	x.State = gossip.Forgotten
 	x.Version = 0
 	x.Hash = crdt.Hash{}
@@ -199,7 +223,10 @@ func TestForgottenForAMoment(t *testing.T) {
 	check()
 	x.State = gossip.Hidden
 	check()
-	if !forgot(1) || forgot(2) {
-		t.Error("only the set of n01 must count as dropped")
+	if !forgot(1) {
+		t.Error("the set of n01 does not count as dropped, although it was forgotten for a moment")
+	}
+	if forgot(2) {
+		t.Error("the set of n02 counts as dropped, although only n01 was forgotten")
 	}
 }

@@ -11,6 +11,7 @@ import (
 func TestATestamentThatComesAgain(t *testing.T) {
 	now := int64(0)
 	met := int64(50 * time.Second)
+
 	for _, c := range []struct {
 		name  string
 		first time.Duration
@@ -24,11 +25,13 @@ func TestATestamentThatComesAgain(t *testing.T) {
 		l.inheritedHandoffState = func(_, _ int, _, until int64) bool { return until < met }
 		p := &publication{session: &session{node: 4, joinedAt: 1}, isTestament: true}
 		sub := &subscription{session: &session{node: 2}}
+
 		now = int64(c.first)
 		l.onTestament(sub.session, sub, p)
+
 		now = int64(100 * time.Second)
 		if got := l.mayRepeatTestament(p, sub); got != c.want {
-			t.Errorf("%s: may repeat: %v", c.name, got)
+			t.Errorf("%s: the delivered testament may repeat: %v, want %v", c.name, got, c.want)
 		}
 	}
 }
@@ -43,10 +46,13 @@ func TestReachingADuplicateIsNotReachingTheNode(t *testing.T) {
 	for _, s := range []*site{observer, original, duplicate} {
 		s.start()
 	}
+
 	observer.recordPeerReached(duplicate.name, duplicate.process.simNode.Life())
+
 	for _, peer := range []*site{original, duplicate} {
-		if reached := !observer.ranWithoutReachingPeer(peer, w.now, w.now, w.now+1); reached != (peer == duplicate) {
-			t.Errorf("%s counts as reached: %t", peer.addr, reached)
+		reached := !observer.ranWithoutReachingPeer(peer, w.now, w.now, w.now+1)
+		if want := peer == duplicate; reached != want {
+			t.Errorf("after contact with the duplicate, %s counts as reached: %t, want %t", peer.addr, reached, want)
 		}
 	}
 }
@@ -54,6 +60,7 @@ func TestReachingADuplicateIsNotReachingTheNode(t *testing.T) {
 func TestReachingAnEarlierProcessIsNotReachingItsSuccessor(t *testing.T) {
 	peer := &site{startTimes: []int64{seconds(1), seconds(50)}}
 	observer := &site{startTimes: []int64{seconds(1)}, peerReachedTimes: map[*site][]int64{peer: {seconds(2)}}}
+
 	if observer.ranWithoutReachingPeer(peer, seconds(10), seconds(90), seconds(90)) {
 		t.Error("the first process does not count as reached")
 	}

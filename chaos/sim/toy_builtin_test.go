@@ -27,6 +27,7 @@ func (t *toy) retain(e *toyConn, m *codec.Message, id uint64) {
 	if string(m.URI) == patternWithHistory.uri && len(m.Options.Exclude) == 0 {
 		t.kept = append(t.kept, toyRetained{messageTag: g, id: id})
 	}
+
 	x := toyRetained{g, id, e, m.Options.Has&codec.OptExcludeMe != 0 && !m.Options.ExcludeMe}
 	if len(m.Options.Exclude) == 0 {
 		t.keep(x, string(m.URI))
@@ -39,8 +40,10 @@ func (t *toy) retain(e *toyConn, m *codec.Message, id uint64) {
 func (tc *toyConn) replay(id uint64, p pattern) {
 	for _, topic := range testTopics {
 		x := tc.t.retained[topic]
-		if x == nil || !p.matches(topic) || (x.from == tc && !x.includeMe) ||
-			(tc.t.flaw == "no retained event" && tc.t.rnd.IntN(10) == 0) {
+		if x == nil || !p.matches(topic) || (x.from == tc && !x.includeMe) {
+			continue
+		}
+		if tc.t.flaw == "no retained event" && tc.t.rnd.IntN(10) == 0 {
 			continue
 		}
 		tc.sendEvent(id, x.id, p, topic, x.messageTag, true)
@@ -78,14 +81,17 @@ func (tc *toyConn) callMetaProcedure(m *codec.Message) bool {
 	s := tc.s.serializer
 	var answer []any
 	args, kwargs := codec.ReadPayload(s, m.Payload)
+
 	switch string(m.URI) {
 	case "kleeblatt.barrier":
 		answer = []any{codec.Dict{{Key: "acked", Value: uint64(2)}, {Key: "of", Value: uint64(2)}}}
 		if t.flaw == "barrier without all" {
 			answer = []any{codec.Dict{{Key: "acked", Value: uint64(1)}, {Key: "of", Value: uint64(1)}}}
 		}
+
 	case "kleeblatt.cluster.explain":
 		answer = []any{t.explain(tc.node, args[0].(string))}
+
 	case "wamp.session.add_testament":
 		g := args[1].([]any)
 		tc.testaments = append(tc.testaments,
@@ -93,19 +99,23 @@ func (tc *toyConn) callMetaProcedure(m *codec.Message) bool {
 		if t.flaw == "testament of the living" {
 			tc.publishTestaments()
 		}
+
 	case "wamp.session.list":
 		all := []any{}
 		for i, o := range t.ends {
-			if (o.open && !o.gone && (t.flaw != "not all sessions" || i%5 > 0)) || t.flaw == "sessions that are over" {
+			isOmitted := t.flaw == "not all sessions" && i%5 == 0
+			if (o.open && !o.gone && !isOmitted) || t.flaw == "sessions that are over" {
 				all = append(all, o.id)
 			}
 		}
 		answer = []any{all}
+
 	case procedureGetEvents:
-		if ago, requestedAt := dictValue(kwargs, "ago").(uint64); requestedAt {
+		if ago, isByAge := dictValue(kwargs, "ago").(uint64); isByAge {
 			answer = tc.byAge(args[0].(uint64), ago)
 			break
 		}
+
 		for _, x := range t.kept {
 			if t.flaw != "a past with gaps" || x.number%5 > 0 {
 				answer = append(answer, codec.Dict{
@@ -116,9 +126,11 @@ func (tc *toyConn) callMetaProcedure(m *codec.Message) bool {
 		if t.flaw == "a past in double" {
 			answer = append(answer, answer...)
 		}
+
 	default:
 		return false
 	}
+
 	_, p := codec.AppendPayload(nil, s, answer, nil)
 	tc.reply(codec.AppendResultWithCompleteFlag(nil, s, m.Request, true, p))
 	return true
@@ -140,6 +152,7 @@ func (t *toy) explain(node int, uri string) codec.Dict {
 				subs = append(subs, codec.Dict{{Key: "sessions", Value: sessions}, {Key: "nodes", Value: nodes}})
 			}
 		}
+
 		for _, r := range o.regs {
 			if r.matches(uri) {
 				callees = append(callees,
@@ -147,6 +160,7 @@ func (t *toy) explain(node int, uri string) codec.Dict {
 			}
 		}
 	}
+
 	if t.flaw == "explained too much" {
 		subs = append(subs, codec.Dict{{Key: "nodes", Value: []any{codec.Dict{{Key: "node", Value: nodeName(7)}}}}})
 	}
@@ -162,6 +176,7 @@ func TestLedgerDetectsWrongBuiltinResults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	for _, c := range []struct{ flaw, rule string }{
 		{"no retained event", ruleRetained},
 		{"an old retained event", ruleRetained},
@@ -180,13 +195,12 @@ func TestLedgerDetectsWrongBuiltinResults(t *testing.T) {
 	} {
 		t.Run(c.flaw, func(t *testing.T) {
 			for seed := range uint64(5) {
-				if slices.ContainsFunc(play(seed, c.flaw).violations, func(v violation) bool {
-					return v.rule == c.rule
-				}) {
+				breaksRule := func(v violation) bool { return v.rule == c.rule }
+				if slices.ContainsFunc(play(seed, c.flaw).violations, breaksRule) {
 					return
 				}
 			}
-			t.Errorf("not found by %q", c.rule)
+			t.Errorf("no run of the flawed router violated the rule %q, want at least one", c.rule)
 		})
 	}
 }

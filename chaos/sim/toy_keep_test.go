@@ -47,6 +47,7 @@ func (tc *toyConn) byAge(id, ago uint64) (events []any) {
 	if _, subscribed := tc.subs[id]; t.buffers[id] == nil || (!subscribed && t.flaw != "kept without a subscription") {
 		return nil
 	}
+
 	for _, x := range t.buffers[id].events {
 		if x.at < t.now-int64(ago)*int64(time.Millisecond) {
 			continue
@@ -58,6 +59,7 @@ func (tc *toyConn) byAge(id, ago uint64) (events []any) {
 			{Key: "publication", Value: x.id}, {Key: "args", Value: []any{uint64(x.sender), uint64(x.number)}},
 		})
 	}
+
 	if t.flaw == "kept in reverse" {
 		slices.Reverse(events)
 	}
@@ -71,6 +73,7 @@ func TestLedgerDetectsFlawsInEventsByAge(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	for _, c := range []struct{ flaw, rule string }{
 		{"kept under another id", "ids are unique"},
 		{"kept in reverse", "order per pair"},
@@ -79,13 +82,12 @@ func TestLedgerDetectsFlawsInEventsByAge(t *testing.T) {
 	} {
 		t.Run(c.flaw, func(t *testing.T) {
 			for seed := range uint64(5) {
-				if slices.ContainsFunc(play(seed, c.flaw).violations, func(v violation) bool {
-					return v.rule == c.rule
-				}) {
+				breaksRule := func(v violation) bool { return v.rule == c.rule }
+				if slices.ContainsFunc(play(seed, c.flaw).violations, breaksRule) {
 					return
 				}
 			}
-			t.Errorf("not found by %q", c.rule)
+			t.Errorf("no run of the flawed router violated the rule %q, want at least one", c.rule)
 		})
 	}
 }

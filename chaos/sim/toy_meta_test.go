@@ -27,6 +27,7 @@ func (t *toy) joined(e *toyConn) {
 		t.scheduleAfter(30*time.Second, func() { t.publishMeta(topicJoin, id, nil) })
 		return
 	}
+
 	t.publishMeta(topicJoin, e.id, e)
 	if t.flaw == "on_leave of the living" && t.rnd.IntN(10) == 0 {
 		t.publishMeta(topicLeave, e.id, e)
@@ -47,6 +48,7 @@ func (t *toy) left(e *toyConn) {
 func (t *toy) publishMeta(topic string, session uint64, about *toyConn) {
 	t.lastPublication++
 	id := t.lastPublication
+
 	for _, o := range t.ends {
 		if !o.open || o.gone || o == about {
 			continue
@@ -59,6 +61,7 @@ func (t *toy) publishMeta(topic string, session uint64, about *toyConn) {
 				t.lastPublication++
 				id = t.lastPublication
 			}
+
 			args := []any{session, "who", "role"}
 			if topic == topicJoin {
 				args = []any{codec.Dict{{Key: "authid", Value: "who"}, {Key: "session", Value: session}}}
@@ -74,6 +77,7 @@ func TestWatchersFindEachFlaw(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	for _, c := range []struct{ flaw, rule, text string }{
 		{"no on_join", ruleJoinsAndLeaves, "never received on_join"},
 		{"no on_join", ruleJoinsAndLeaves, "without an on_join"},
@@ -95,7 +99,7 @@ func TestWatchersFindEachFlaw(t *testing.T) {
 					}
 				}
 			}
-			t.Errorf("not found by %q", c.rule)
+			t.Errorf("no run of the flawed router violated the rule %q with %q, want at least one", c.rule, c.text)
 		})
 	}
 }

@@ -138,6 +138,7 @@ func (tc *toyConn) arrive(msg []byte) {
 		tc.s.onMessage(msg)
 		return
 	}
+
 	tc.late = append(tc.late, func() { tc.s.onMessage(msg) })
 	if len(tc.late) == 1 {
 		tc.t.scheduleAfter(10*time.Millisecond, tc.drain)
@@ -150,6 +151,7 @@ func (tc *toyConn) drain() {
 			tc.t.scheduleAfter(10*time.Millisecond, tc.drain)
 			return
 		}
+
 		f := tc.late[0]
 		tc.late = tc.late[1:]
 		f()
@@ -162,6 +164,7 @@ func (tc *toyConn) take(b []byte) {
 	if err := tc.parser.Parse(s, b, &m); err != nil {
 		panic(err)
 	}
+
 	t := tc.t
 	switch m.Type {
 	case wamp.Hello:
@@ -174,9 +177,11 @@ func (tc *toyConn) take(b []byte) {
 		}
 		tc.reply(codec.AppendWelcome(nil, s, tc.id, &codec.WelcomeDetails{}))
 		t.joined(tc)
+
 	case wamp.Goodbye:
 		tc.leave()
 		tc.reply(codec.AppendGoodbye(nil, s, wamp.CloseGoodbyeAndOut, ""))
+
 	case wamp.Subscribe:
 		match, _ := wamp.ParseMatch(m.Options.Match)
 		p := pattern{match, string(m.URI)}
@@ -184,31 +189,39 @@ func (tc *toyConn) take(b []byte) {
 		if t.flaw == "ids differ" {
 			id += uint64(tc.node)
 		}
+
 		tc.subs[id] = p
 		tc.since[id] = t.now
 		tc.order = append(removeFromList(tc.order, id), id)
 		t.keepFor(id, p, s, &m)
+
 		tc.reply(codec.AppendSubscribed(nil, s, m.Request, id))
 		if m.Options.GetRetained || t.flaw == "retained for all" {
 			tc.replay(id, p)
 		}
+
 	case wamp.Unsubscribe:
 		if t.flaw != "unsubscribed in vain" {
 			delete(tc.subs, m.ID)
 			tc.order = removeFromList(tc.order, m.ID)
 		}
 		tc.reply(codec.AppendUnsubscribed(nil, s, m.Request))
+
 	case wamp.Publish:
 		tc.publish(&m)
+
 	case wamp.Register:
 		tc.register(&m)
+
 	case wamp.Unregister:
 		tc.drop(m.ID)
 		tc.reply(codec.AppendUnregistered(nil, s, m.Request))
+
 	case wamp.Call:
 		if !tc.callMetaProcedure(&m) {
 			tc.call(&m)
 		}
+
 	case wamp.Cancel:
 		for _, c := range t.calls {
 			if c.from == tc && c.request == m.Request && !c.over {
@@ -217,6 +230,7 @@ func (tc *toyConn) take(b []byte) {
 				c.interrupt()
 			}
 		}
+
 	case wamp.Yield, wamp.Error:
 		tc.answer(&m)
 	}
@@ -237,23 +251,28 @@ func (tc *toyConn) publish(m *codec.Message) {
 		return
 	}
 	t.retain(tc, m, id)
-	for _, o := range t.ends {
-		if !o.open || o.gone ||
-			(o == tc && (t.flaw != "own events") && !(m.Options.Has&codec.OptExcludeMe != 0 && !m.Options.ExcludeMe)) {
+
+	includesMe := m.Options.Has&codec.OptExcludeMe != 0 && !m.Options.ExcludeMe
+	for _, subscriber := range t.ends {
+		isExcludedPublisher := subscriber == tc && !includesMe && t.flaw != "own events"
+		if !subscriber.open || subscriber.gone || isExcludedPublisher {
 			continue
 		}
-		if t.flaw != "exclusion ignored" && len(m.Options.Exclude) > 0 && m.Options.Exclude[0] == o.id {
+		if t.flaw != "exclusion ignored" && len(m.Options.Exclude) > 0 && m.Options.Exclude[0] == subscriber.id {
 			continue
 		}
-		for _, sub := range o.order {
-			p := o.subs[sub]
-			if !p.matches(string(m.URI)) &&
-				(t.flaw != "prefix for all" || p.match != wamp.Prefix || wamp.IsReservedURI([]byte(p.uri))) {
+
+		for _, sub := range subscriber.order {
+			p := subscriber.subs[sub]
+			matchesByFlaw := t.flaw == "prefix for all" && p.match == wamp.Prefix && !wamp.IsReservedURI([]byte(p.uri))
+			if !p.matches(string(m.URI)) && !matchesByFlaw {
 				continue
 			}
-			if t.flaw == "known late elsewhere" && o.node != tc.node && t.now-o.since[sub] < int64(time.Second) {
+			if t.flaw == "known late elsewhere" && subscriber.node != tc.node &&
+				t.now-subscriber.since[sub] < int64(time.Second) {
 				continue
 			}
+
 			d := &codec.EventDetails{}
 			if p.match != wamp.Exact {
 				d.Topic = m.URI
@@ -262,21 +281,23 @@ func (tc *toyConn) publish(m *codec.Message) {
 				t.lastPublication++
 				id = t.lastPublication
 			}
-			msg := codec.AppendEvent(nil, o.s.serializer, sub, id, d, t.transcode(tc, o, m.Payload))
+			msg := codec.AppendEvent(nil, subscriber.s.serializer, sub, id, d, t.transcode(tc, subscriber, m.Payload))
+
 			if t.flaw == "overtaken" && t.rnd.IntN(20) == 0 {
 				t.scheduleAfter(300*time.Millisecond, func() {
-					if !o.gone {
-						o.reply(msg)
+					if !subscriber.gone {
+						subscriber.reply(msg)
 					}
 				})
 				continue
 			}
-			o.reply(msg)
+			subscriber.reply(msg)
 			if t.flaw == "event twice" && t.rnd.IntN(50) == 0 {
-				o.reply(msg)
+				subscriber.reply(msg)
 			}
 		}
 	}
+
 	if m.Options.Acknowledge && t.flaw != "no PUBLISHED" {
 		tc.reply(codec.AppendPublished(nil, tc.s.serializer, m.Request, t.lastPublication))
 	}
@@ -299,16 +320,21 @@ func (tc *toyConn) register(m *codec.Message) {
 	}
 	p := pattern{match, string(m.URI)}
 	id := t.id(p) + 500
+
 	for _, o := range t.ends {
-		if r := o.regs[id]; r != nil && (r.invoke == wamp.Single || r.invoke != invoke) && t.flaw != "two owners" {
+		r := o.regs[id]
+		conflicts := r != nil && (r.invoke == wamp.Single || r.invoke != invoke)
+		if conflicts && t.flaw != "two owners" {
 			tc.reply(codec.AppendErrorText(nil, tc.s.serializer, wamp.Register, m.Request,
 				wamp.ErrProcedureAlreadyExists, ""))
 			return
 		}
 	}
+
 	t.callees[id] = append(t.callees[id], tc)
 	tc.regs[id] = &toyReg{p, invoke, m.Options.Concurrency}
 	tc.reply(codec.AppendRegistered(nil, tc.s.serializer, m.Request, id))
+
 	if t.flaw == "revoked" && t.rnd.IntN(10) == 0 {
 		tc.drop(id)
 		tc.reply(codec.AppendUnregisteredRevoked(nil, tc.s.serializer, id, "for fun"))
@@ -335,19 +361,23 @@ func (tc *toyConn) call(m *codec.Message) {
 		tc.reply(codec.AppendErrorText(nil, tc.s.serializer, wamp.Call, m.Request, uri, ""))
 		return
 	}
+
 	to.next++
 	c := &toyCall{from: tc, to: to, request: m.Request, running: to.next, reg: id}
 	t.calls = append(t.calls, c)
+
 	d := &codec.InvocationDetails{}
 	if to.regs[id].match != wamp.Exact {
 		d.Procedure = m.URI
 	}
 	to.reply(codec.AppendInvocation(nil, to.s.serializer, c.running, id, d, t.transcode(tc, to, m.Payload)))
+
 	if t.flaw == "invoked twice" && t.rnd.IntN(20) == 0 {
 		to.next++
 		t.calls = append(t.calls, &toyCall{from: tc, to: to, request: 0, running: to.next, reg: id, over: true})
 		to.reply(codec.AppendInvocation(nil, to.s.serializer, to.next, id, d, t.transcode(tc, to, m.Payload)))
 	}
+
 	if m.Options.Timeout > 0 {
 		t.scheduleAfter(time.Duration(m.Options.Timeout)*time.Millisecond, func() {
 			if !c.over {
@@ -367,6 +397,7 @@ func (t *toy) pick(node uint64, uri string) (to *toyConn, id uint64, busy bool) 
 			if p.match != match || !p.matches(uri) {
 				continue
 			}
+
 			id = t.id(p.pattern) + 500
 			for _, o := range t.callees[id] {
 				if r := o.regs[id]; r.limit > 0 && o.busy(id) {
@@ -378,6 +409,7 @@ func (t *toy) pick(node uint64, uri string) (to *toyConn, id uint64, busy bool) 
 			if len(able) == 0 {
 				continue
 			}
+
 			switch able[0].regs[id].invoke {
 			case wamp.RoundRobin:
 				turn := [2]uint64{node, id}
@@ -415,12 +447,14 @@ func (tc *toyConn) answer(m *codec.Message) {
 		if c.to != tc || c.running != m.Request || c.over || c.from.gone {
 			continue
 		}
+
 		s := c.from.s.serializer
 		if m.Type == wamp.Error {
 			c.over = true
 			c.from.reply(codec.AppendError(nil, s, wamp.Call, c.request, m.URI, codec.Payload{}))
 			return
 		}
+
 		c.over = !m.Options.Progress
 		if t.flaw == "no RESULT" && t.rnd.IntN(50) == 0 {
 			return
@@ -440,12 +474,14 @@ func (tc *toyConn) leave() {
 	tc.gone = true
 	tc.subs = nil
 	tc.order = nil
+
 	if t.flaw != "no testament" {
 		tc.publishTestaments()
 	}
 	if tc.open {
 		t.left(tc)
 	}
+
 	for _, c := range t.calls {
 		switch {
 		case c.over:

@@ -19,10 +19,13 @@ func TestStalledSessionMayHaveLeft(t *testing.T) {
 		l.processEnded = func(int, int64, int64) bool { return false }
 		w := &session{state: sessionOpen, joinedAt: 1}
 		x := &session{node: 1, state: sessionOpen, joinedAt: 1, stalledSince: c.stalled}
+
 		l.checkLastSessionMetaEvent(w, x,
 			&sessionMetaEvents{joinTimes: []int64{2}, leaveTimes: []int64{now - int64(5*time.Second)}})
+
 		if len(l.violations) != c.want {
-			t.Errorf("one that %s: %v, want %d", c.name, l.violations, c.want)
+			t.Errorf("on_leave for an open session that %s caused the violations %v, want %d of them",
+				c.name, l.violations, c.want)
 		}
 	}
 }

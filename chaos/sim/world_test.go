@@ -16,18 +16,37 @@ func run(t *testing.T, o Options) Result {
 	return r
 }
 
+// checkSameRun fails the test if two runs with the same options differ.
+func checkSameRun(t *testing.T, o Options, first, second Result) {
+	t.Helper()
+	if first.Digest != second.Digest {
+		t.Errorf("two runs with %+v have the digests %x and %x, want equal ones", o, first.Digest, second.Digest)
+	}
+	if first.Count != second.Count {
+		t.Errorf("two runs with %+v have different counters:\n%+v\n%+v", o, first.Count, second.Count)
+	}
+}
+
+// runTwice is like run, and also requires that a second run is identical.
+func runTwice(t *testing.T, o Options) Result {
+	t.Helper()
+	first := run(t, o)
+	checkSameRun(t, o, first, run(t, o))
+	return first
+}
+
 // The digest of a run depends only on the seed.
 func TestSameSeedSameRun(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	for seed := range uint64(3) {
 		o := Options{Seed: seed, Duration: 30 * time.Second}
 		a := NewWorld(o).Run()
 		b := NewWorld(o).Run()
-		if a.Digest != b.Digest || a.Count != b.Count {
-			t.Errorf("seed %d gives two runs: %x and %x", seed, a.Digest, b.Digest)
-		}
+		checkSameRun(t, o, a, b)
+
 		o.Seed += 1000
 		if c := NewWorld(o).Run(); c.Digest == a.Digest {
 			t.Errorf("seeds %d and %d give the same run", seed, o.Seed)
@@ -41,61 +60,52 @@ func TestIncompleteHandoverOnASlowLink(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	run(t, Options{Seed: 39300342, Duration: 130 * time.Second, checkHistories: true})
 }
 
 func TestDurableRun(t *testing.T) {
-	o := Options{Seed: 1, Nodes: 3, Durable: true, Duration: 5 * time.Minute}
-	a := run(t, o)
-	b := run(t, o)
-	a.checkSameAsRerun(b)
-	if len(a.Violations) > 0 {
-		t.Error(a.Violations)
-	}
-	if c := a.Count; c.StoredEventsChecked == 0 || c.StoredDeletionsChecked == 0 || c.StoredRevocationsChecked == 0 ||
-		c.StoredHistoryChecked == 0 {
-		t.Errorf("the run has not checked every kind of state: %+v", c)
-	}
+	r := runTwice(t, Options{Seed: 1, Nodes: 3, Durable: true, Duration: 5 * time.Minute})
+
+	checkMinimums(t, r.Seed, []counterMinimum{
+		{"checks of stored retained events", r.Count.StoredEventsChecked, 1},
+		{"checks of stored deletions", r.Count.StoredDeletionsChecked, 1},
+		{"checks of stored revocations", r.Count.StoredRevocationsChecked, 1},
+		{"checks of stored histories", r.Count.StoredHistoryChecked, 1},
+	})
 }
 
 func TestHistoriesRun(t *testing.T) {
-	o := Options{Seed: 1, Duration: time.Minute, checkHistories: true}
-	a := run(t, o)
-	b := run(t, o)
-	a.checkSameAsRerun(b)
-	if len(a.Violations) > 0 {
-		t.Error(a.Violations)
-	}
-	if c := a.Count.historyCounters; c.AcksChecked == 0 || c.EventsChecked == 0 || c.NoticesChecked == 0 ||
-		c.AgreementsChecked == 0 {
-		t.Errorf("the run has not checked every guarantee: %+v", c)
-	}
+	r := runTwice(t, Options{Seed: 1, Duration: time.Minute, checkHistories: true})
+
+	c := r.Count.historyCounters
+	checkMinimums(t, r.Seed, []counterMinimum{
+		{"checks of acknowledgements", c.AcksChecked, 1},
+		{"checks of events", c.EventsChecked, 1},
+		{"checks of notices", c.NoticesChecked, 1},
+		{"comparisons of two reads", c.AgreementsChecked, 1},
+	})
 }
 
 func TestDisksRun(t *testing.T) {
-	o := Options{Seed: 1, Duration: 15 * time.Second, checkDisks: true}
-	a := run(t, o)
-	b := run(t, o)
-	a.checkSameAsRerun(b)
-	if len(a.Violations) > 0 {
-		t.Error(a.Violations)
-	}
-	if c := a.Count.diskCounters; c.AcksChecked == 0 || c.EventsChecked == 0 {
-		t.Errorf("the run has not checked acknowledgements and reads: %+v", c)
-	}
+	r := runTwice(t, Options{Seed: 1, Duration: 15 * time.Second, checkDisks: true})
+
+	c := r.Count.diskCounters
+	checkMinimums(t, r.Seed, []counterMinimum{
+		{"checks of acknowledgements", c.AcksChecked, 1},
+		{"checks of events", c.EventsChecked, 1},
+	})
 }
 
 func TestSingleFaultsRun(t *testing.T) {
-	o := Options{Seed: 5, Duration: time.Minute, singleFaults: true}
-	a := run(t, o)
-	b := run(t, o)
-	a.checkSameAsRerun(b)
-	if len(a.Violations) > 0 {
-		t.Error(a.Violations)
-	}
-	if c := a.Count.singleFaultCounters; c.RepairsChecked < 2 || c.EventsChecked == 0 || c.RecoveriesChecked == 0 {
-		t.Errorf("the run has not checked repairs, reads and alarms: %+v", c)
-	}
+	r := runTwice(t, Options{Seed: 5, Duration: time.Minute, singleFaults: true})
+
+	c := r.Count.singleFaultCounters
+	checkMinimums(t, r.Seed, []counterMinimum{
+		{"checks of repairs", c.RepairsChecked, 2},
+		{"checks of events", c.EventsChecked, 1},
+		{"checks of recoveries", c.RecoveriesChecked, 1},
+	})
 }
 
 // TestReplayThatDiffersIsAViolation covers the comparison behind --twice.
@@ -110,8 +120,10 @@ func TestReplayThatDiffersIsAViolation(t *testing.T) {
 	} {
 		r := Result{Digest: 1}
 		r.checkSameAsRerun(c.again)
+
 		if len(r.Violations) != c.violations {
-			t.Errorf("%s: violations %q, want %d", name, r.Violations, c.violations)
+			t.Errorf("%s: comparing the two runs found the violations %q, want %d of them",
+				name, r.Violations, c.violations)
 		}
 	}
 }
@@ -120,6 +132,7 @@ func TestCalmWorlds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	for seed := range uint64(3) {
 		run(t, Options{Seed: seed, Duration: 40 * time.Second, Calm: true})
 	}
@@ -150,8 +163,13 @@ func TestSim(t *testing.T) {
 		{[]string{"more"}, 2, ""},
 	} {
 		var out, stderr strings.Builder
-		if status := Command(c.words, &out, &stderr); status != c.status || !strings.Contains(out.String(), c.out) {
-			t.Errorf("%q: status %d, out %q", c.words, status, out.String())
+		status := Command(c.words, &out, &stderr)
+
+		if status != c.status {
+			t.Errorf("sim %q exits with status %d, want %d; its output is %q", c.words, status, c.status, out.String())
+		}
+		if !strings.Contains(out.String(), c.out) {
+			t.Errorf("sim %q prints %q, want it to contain %q", c.words, out.String(), c.out)
 		}
 	}
 }
@@ -160,7 +178,7 @@ func TestSim(t *testing.T) {
 func TestEnough(t *testing.T) {
 	var c Counters
 	if got := len(c.missingCoverage(0)); got != len(requiredCounters)+1 {
-		t.Errorf("without any run, %d requirements are missing", got)
+		t.Errorf("without any run, %d requirements are missing, want %d", got, len(requiredCounters)+1)
 	}
 }
 
@@ -170,9 +188,7 @@ func TestSwarmRuns(t *testing.T) {
 		if testing.Short() && i%4 != 1 {
 			continue
 		}
-		o := Options{Seed: uint64(i), swarm: true, forcedFeatures: string(spec.name)}
-		if a, b := run(t, o), run(t, o); a.Digest != b.Digest || a.Count != b.Count {
-			t.Errorf("seed %d with %s gives two runs: %x and %x", o.Seed, spec.name, a.Digest, b.Digest)
-		}
+
+		runTwice(t, Options{Seed: uint64(i), swarm: true, forcedFeatures: string(spec.name)})
 	}
 }
