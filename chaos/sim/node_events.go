@@ -47,30 +47,32 @@ func (l conflictLoser) compare(b conflictLoser) int {
 // onNodeEvent checks and records one cluster event.
 func (l *ledger) onNodeEvent(s *session, m *codec.Message) {
 	args, _ := codec.ReadPayload(s.serializer, m.Payload)
-	n := &s.nodeEvents
-	if n.isUpByNodeName == nil {
-		n.isUpByNodeName = map[string]bool{}
-		n.conflictReportedAt = map[conflictLoser]int64{}
+	state := &s.nodeEvents
+	if state.isUpByNodeName == nil {
+		state.isUpByNodeName = map[string]bool{}
+		state.conflictReportedAt = map[conflictLoser]int64{}
 	}
 	l.counters.NodeNews++
+
 	topic := string(m.Options.Topic)
 	name := ""
 	if len(args) > 0 {
 		name, _ = args[0].(string)
 	}
+
 	ok := true
 	switch topic {
 	case tables.TopicNodeUp, tables.TopicNodeDown:
-		was, known := n.isUpByNodeName[name]
-		n.isUpByNodeName[name] = topic == tables.TopicNodeUp
-		ok = name != "" && (!known || was != n.isUpByNodeName[name])
+		was, known := state.isUpByNodeName[name]
+		state.isUpByNodeName[name] = topic == tables.TopicNodeUp
+		ok = name != "" && (!known || was != state.isUpByNodeName[name])
 	case tables.TopicPartition:
-		ok = n.recordPartitionEvent(args)
+		ok = state.recordPartitionEvent(args)
 		l.counters.PartitionsHeard++
 	case tables.TopicHeal:
-		ok = !n.sawPartitionEvent || len(n.partitionedNodes) > 0
-		n.sawPartitionEvent = true
-		n.partitionedNodes = nil
+		ok = !state.sawPartitionEvent || len(state.partitionedNodes) > 0
+		state.sawPartitionEvent = true
+		state.partitionedNodes = nil
 		l.counters.HealsHeard++
 	case tables.TopicLinkGap:
 		l.onLinkGapEvent(s, name, args)
@@ -81,9 +83,10 @@ func (l *ledger) onNodeEvent(s *session, m *codec.Message) {
 	default:
 		ok = false
 	}
+
 	if !ok {
 		l.reportViolation(ruleNodeEvents, "session %v receives %s %v, after %v and %v",
-			s, topic, args, n.isUpByNodeName, n.partitionedNodes)
+			s, topic, args, state.isUpByNodeName, state.partitionedNodes)
 	}
 }
 
@@ -100,7 +103,10 @@ func (n *nodeEventState) recordPartitionEvent(args []any) (ok bool) {
 			ok = ok && !n.isUpByNodeName[name]
 		})
 	}
-	ok = ok && len(names) > 0 && (!n.sawPartitionEvent || !slices.Equal(names, n.partitionedNodes))
+
+	isRepeated := n.sawPartitionEvent && slices.Equal(names, n.partitionedNodes)
+	ok = ok && len(names) > 0 && !isRepeated
+
 	n.sawPartitionEvent = true
 	n.partitionedNodes = names
 	return ok
@@ -114,6 +120,7 @@ func (l *ledger) onLinkGapEvent(s *session, name string, args []any) {
 	if len(args) > 1 {
 		frames, _ = args[1].(uint64)
 	}
+
 	now := l.clock()
 	if frames == 0 ||
 		(l.faultLevel(s.node, hostIndexOf(name), now-l.tolerances.faultRecovery, now) == faultLevelHealthy &&
@@ -132,35 +139,41 @@ func (l *ledger) onConflictEvent(s *session, v any) (ok bool) {
 	if l.usesStandbyPolicy {
 		outcome = "standby"
 	}
+
 	k := conflictLoser{id, procedure}
 	if s.nodeEvents.conflictReportedAt[k] == 0 {
 		s.nodeEvents.conflictReportedAt[k] = l.clock()
 	}
 	l.counters.ConflictsHeard++
+
 	x := l.sessionsByID[id]
-	return id != 0 && procedure != "" && dictValue(v, "outcome") == outcome && (x == nil || x.node == s.node)
+	isOnWatchersNode := x == nil || x.node == s.node
+	return id != 0 && procedure != "" && dictValue(v, "outcome") == outcome && isOnWatchersNode
 }
 
 // checkNodeEvents checks at the end of a run that the conflict events that each watching session
 // received match the registrations that were actually revoked.
 func (l *ledger) checkNodeEvents() {
-	for _, w := range l.sessions {
-		if w.watchingSince() == 0 {
+	for _, watcher := range l.sessions {
+		if watcher.watchingSince() == 0 {
 			continue
 		}
-		for _, k := range slices.SortedFunc(maps.Keys(w.nodeEvents.conflictReportedAt), conflictLoser.compare) {
-			at := w.nodeEvents.conflictReportedAt[k]
-			if x := l.sessionsByID[k.session]; x != nil && !l.usesStandbyPolicy &&
-				l.clock()-at > l.tolerances.messageDelivery && l.stillHoldsProcedure(x, k.procedure, at) {
+
+		for _, k := range slices.SortedFunc(maps.Keys(watcher.nodeEvents.conflictReportedAt), conflictLoser.compare) {
+			at := watcher.nodeEvents.conflictReportedAt[k]
+			x := l.sessionsByID[k.session]
+			isRevocationDue := !l.usesStandbyPolicy && l.clock()-at > l.tolerances.messageDelivery
+			if x != nil && isRevocationDue && l.stillHoldsProcedure(x, k.procedure, at) {
 				l.reportViolation(ruleConflictReported,
 					"session %v was notified at %v that session %v has lost %s, which it still holds",
-					w, time.Duration(at), x, k.procedure)
+					watcher, time.Duration(at), x, k.procedure)
 			}
 		}
+
 		for _, p := range testProcedures {
 			for _, r := range l.registrations[p.pattern] {
-				if r.revokedAt != 0 && r.session.node == w.node {
-					l.checkConflictReported(w, r)
+				if r.revokedAt != 0 && r.session.node == watcher.node {
+					l.checkConflictReported(watcher, r)
 				}
 			}
 		}
@@ -184,11 +197,15 @@ func (l *ledger) checkConflictReported(w *session, r *registration) {
 	sub := w.allSubscriptions[len(w.allSubscriptions)-1]
 	from := r.revokedAt - l.tolerances.messageDelivery
 	until := r.revokedAt + l.tolerances.messageDelivery
-	if sub.pattern != patternNodeEvents || sub.grantedAt == 0 || sub.grantedAt > from ||
-		!isActiveAt(w.endedAt, until) || until > l.clock() ||
-		r.session.stalledWithin(from, until) || l.faultLevel(w.node, w.node, from, until) != faultLevelHealthy {
+
+	subscribedInTime := sub.pattern == patternNodeEvents && sub.grantedAt != 0 && sub.grantedAt <= from
+	if !subscribedInTime || !isActiveAt(w.endedAt, until) || until > l.clock() {
 		return
 	}
+	if r.session.stalledWithin(from, until) || l.faultLevel(w.node, w.node, from, until) != faultLevelHealthy {
+		return
+	}
+
 	l.counters.ConflictsToldOf++
 	if w.nodeEvents.conflictReportedAt[conflictLoser{r.session.id, r.uri}] == 0 {
 		l.reportViolation(ruleConflictReported, "watcher %v was not notified that %v was revoked at %v",
@@ -200,20 +217,23 @@ func (l *ledger) checkConflictReported(w *session, r *registration) {
 // permanently repaired reports another such node as down or partitioned.
 func (c *randomClients) checkHealedNodesSeenUp() {
 	l, now := c.ledger, c.ledger.clock()
-	for _, w := range l.sessions {
-		if w.watchingSince() == 0 || w.state != sessionOpen || !slices.Contains(c.healedNodes, w.node) {
+	for _, watcher := range l.sessions {
+		if watcher.watchingSince() == 0 || watcher.state != sessionOpen ||
+			!slices.Contains(c.healedNodes, watcher.node) {
 			continue
 		}
+
 		for _, node := range c.healedNodes {
 			name := nodeName(node)
-			up, reported := w.nodeEvents.isUpByNodeName[name]
-			if l.faultLevel(w.node, node, now-l.tolerances.messageDelivery, now) != faultLevelHealthy {
+			up, reported := watcher.nodeEvents.isUpByNodeName[name]
+			if l.faultLevel(watcher.node, node, now-l.tolerances.messageDelivery, now) != faultLevelHealthy {
 				continue
 			}
+
 			l.counters.HealedJudged++
-			if (reported && !up) || slices.Contains(w.nodeEvents.partitionedNodes, name) {
+			if (reported && !up) || slices.Contains(watcher.nodeEvents.partitionedNodes, name) {
 				l.reportViolation(ruleNodeEvents, "session %v still sees %s as down or partitioned (partitioned: %s)",
-					w, name, strings.Join(w.nodeEvents.partitionedNodes, " "))
+					watcher, name, strings.Join(watcher.nodeEvents.partitionedNodes, " "))
 			}
 		}
 	}

@@ -29,6 +29,7 @@ func (r *storageRun) operate(clientInterval time.Duration, until int64) {
 	w := r.world
 	r.awaitSafety()
 	r.startClients(clientInterval)
+
 	for w.now < until && len(w.violations) == 0 && !w.options.Calm {
 		switch {
 		case r.fullBudget != nil:
@@ -49,28 +50,32 @@ func (r *storageRun) operate(clientInterval time.Duration, until int64) {
 // pollWait runs the check of kleeblatt wait on a random node. It never calls done if no node
 // accepts clients, or that node ends.
 func (r *storageRun) pollWait(o safety.Options, done func(*waitResult)) {
-	w, h := r.world, r.randomHostWhere((*storageHost).acceptsClients)
+	w := r.world
+	h := r.randomHostWhere((*storageHost).acceptsClients)
 	if h == nil {
 		return
 	}
+
 	p := h.process
-	x := &waitResult{host: h, beganAt: w.now}
+	result := &waitResult{host: h, beganAt: w.now}
 	isOutOfReach := func(other *process) bool {
 		return other == nil || other.hasExited || (other != p && !p.canReach(other))
 	}
 	for _, s := range w.sites {
 		if !isOutOfReach(s.process) {
-			x.processes = append(x.processes, s.process)
+			result.processes = append(result.processes, s.process)
 		}
 	}
+
 	p.simNode.Later(0, func() {
 		cluster.CheckStop(p.simNode.Cluster(), o, func(v safety.Verdict) {
 			w.logf("wait on %s, with %+v, succeeds: %v %v", h.name, o, v.IsSafe(), v)
-			x.Verdict, x.processes = v, slices.DeleteFunc(x.processes, isOutOfReach)
+			result.Verdict = v
+			result.processes = slices.DeleteFunc(result.processes, isOutOfReach)
 			if v.IsSafe() && !v.IsLoneNode {
-				r.state.secure(x)
+				r.state.secure(result)
 			}
-			done(x)
+			done(result)
 		})
 	})
 }
@@ -88,7 +93,8 @@ func (r *storageRun) runWait(o safety.Options) *waitResult {
 	w := r.world
 	deadline := w.now + int64(r.forgetAfter+selfRepairTime)
 	for len(w.violations) == 0 {
-		switch x := r.awaitPoll(o); {
+		x := r.awaitPoll(o)
+		switch {
 		case x == nil:
 			r.reportUnrepaired("wait has no result")
 		case x.IsSafe() || (r.hasTightBudgets && x.limitToRaise() != nil):
@@ -106,7 +112,11 @@ func (r *storageRun) runWait(o safety.Options) *waitResult {
 // stepUntil is like waitFor, but returns directly after the event that has made ok true.
 func (w *World) stepUntil(limit time.Duration, ok func() bool) {
 	for deadline := w.now + int64(limit); !ok(); {
-		if next, exists := w.eventQueue.nextEventTime(); !exists || next > deadline || !w.runUntil(next) {
+		next, exists := w.eventQueue.nextEventTime()
+		if !exists || next > deadline {
+			return
+		}
+		if !w.runUntil(next) {
 			return
 		}
 	}
@@ -130,6 +140,7 @@ func (r *storageRun) awaitSafety() {
 	if x == nil {
 		return
 	}
+
 	for _, f := range r.faults {
 		countIf(&r.counters.RepairsChecked, f.safeAt == never)
 		f.safeAt = min(f.safeAt, r.world.now)
@@ -138,6 +149,7 @@ func (r *storageRun) awaitSafety() {
 	for _, h := range r.hosts {
 		h.isOnOwnDisk = h.isOnOwnDisk || h.acceptsClients()
 	}
+
 	if h := r.randomHostWhere(func(h *storageHost) bool { return h.isRunning() && !h.acceptsClients() }); h != nil {
 		r.reportUnrepaired("wait succeeds, although %s is not ready", h.name)
 	}
@@ -166,15 +178,18 @@ func (r *storageRun) raiseLimit(f *safety.Finding) {
 	if !x.IsSafe() { // copies are missing until this other limit is raised
 		f = x.limitToRaise()
 	}
+
 	h := r.hosts[hostIndexOf(f.Node)]
 	if h.budgets[f.Limit] > 4*len(r.events)*tightPaddingBytes+tightBudgetBytes {
 		r.reportUnrepaired("wait asks for more than all events need: %v", f)
 	}
+
 	r.beginFault(&singleFault{name: "rise of " + f.Limit + " on " + h.name, allowsNotices: true, isUnapproved: true})
 	if w.withProbability(0.3) { // a node also has to return on its own disk while its budget is full
 		r.restart(h)
 		r.runWait(safety.Options{AcceptLackOfCapacity: true})
 	}
+
 	r.counters.RaisedLimits++
 	h.budgets[f.Limit] = max(int(f.NeededBytes), h.budgets[f.Limit]*3/2)
 	r.restart(h)
@@ -228,8 +243,10 @@ func (r *storageRun) isTooSmallReplacement(h *storageHost) bool {
 			bytes += e.maxBytes()
 		}
 	}
-	return r.hasTightBudgets && h.isRunning() && !h.isOnOwnDisk && bytes > h.budgets[syncedBudgetKey]/2 &&
-		strings.Contains(h.process.simNode.Readiness().Reason, syncedBudgetKey)
+
+	runsOnNewDisk := h.isRunning() && !h.isOnOwnDisk
+	mayNeedMore := r.hasTightBudgets && bytes > h.budgets[syncedBudgetKey]/2
+	return runsOnNewDisk && mayNeedMore && strings.Contains(h.process.simNode.Readiness().Reason, syncedBudgetKey)
 }
 
 // awaitLinks waits until a node that is new or may have been forgotten is linked to n peers. Until
@@ -238,9 +255,9 @@ func (r *storageRun) awaitLinks(h *storageHost, n int) {
 	isLinked := func(peer *storageHost) bool {
 		return h.isRunning() && peer.isRunning() && peer.process.canReach(h.process) && h.process.canReach(peer.process)
 	}
-	if !r.world.waitFor(replicaRepairTime+r.world.params.maxRareAliveReportDelay, func() bool {
-		return r.countHosts(isLinked) >= n
-	}) {
+
+	timeout := replicaRepairTime + r.world.params.maxRareAliveReportDelay
+	if !r.world.waitFor(timeout, func() bool { return r.countHosts(isLinked) >= n }) {
 		r.reportUnrepaired("%s does not rejoin the cluster", h.name)
 	}
 }

@@ -23,10 +23,12 @@ func shortTimerHooks(w *World) featureHooks {
 // isolateUntilHidden isolates a node until its links have dropped their frames, and its peers have
 // hidden it. The previous network fault must have ended.
 func (f *faultInjector) isolateUntilHidden() string {
-	w, s := f.world, f.randomSite()
+	w := f.world
+	s := f.randomSite()
 	if len(f.pendingRepairs) > 0 {
 		return ""
 	}
+
 	w.counters.Partitions++
 	f.partitionGroups([]*site{s}, w.sites,
 		w.params.hidePeerAfter+w.randomDuration(2*time.Second, 2*time.Second+w.params.maxFailureReportDelay))
@@ -39,6 +41,7 @@ func lostNodeHooks(w *World) featureHooks {
 	if w.options.Calm || w.options.Mode == Liveness || w.plan.has(withOperator) {
 		return featureHooks{}
 	}
+
 	const sessionLifetime = 4 * time.Second // until the crash; all nodes learn of a testament in this time
 	crashAfter := w.randomDuration(20*time.Second, 25*time.Second)
 	return featureHooks{
@@ -57,6 +60,7 @@ func lostNodeHooks(w *World) featureHooks {
 					s.afterWelcome = func() { s.addTestament(topicOfMetaEventWatchers) }
 				}
 			})
+
 			w.scheduleAfter(crashAfter, func() {
 				if victim.process != nil {
 					victim.crashAndRestart(w.withProbability(0.5), time.Hour)
@@ -75,21 +79,26 @@ func lastEventHooks(*World) featureHooks {
 // it meanwhile.
 func (f *faultInjector) crashWithEventsInFlight() string {
 	const delay = 300 * time.Millisecond
-	w, victim := f.world, f.randomSite()
+	w := f.world
+	victim := f.randomSite()
 	t, ok := w.trafficDriver.(*workload)
 	if !ok || t.clients.isStopped || victim.isDuplicateNode || !t.acceptsClients(victim.index) {
 		return ""
 	}
-	p, s := victim.process, t.clients.newSession(victim.index)
+
+	p := victim.process
+	s := t.clients.newSession(victim.index)
 	s.afterWelcome = func() {
 		for _, peer := range w.sites {
 			if peer != victim && w.withProbability(0.8) {
 				w.network.holdPacketsUntil(victim, peer, w.now+int64(delay))
 			}
 		}
+
 		for _, topic := range resumingClientTopics {
 			s.publish(topic, 0, publication{wantsAck: true})
 		}
+
 		w.scheduleAfter(w.randomDuration(0, delay), func() {
 			if !p.hasExited && !w.faultsStopped {
 				victim.crashAndRestart(false, f.randomFaultDuration())

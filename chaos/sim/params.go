@@ -118,12 +118,15 @@ func (w *World) randomizeParams() runParams {
 	for range d.nodeCount + maxDuplicateNodes {
 		d.workerCountBySite = append(d.workerCountBySite, 1+w.random.IntN(3))
 	}
+
 	w.randomizeSchedulingDelays(&d)
 	w.randomizeNetwork(&d)
-	d.minFailureReportDelay, d.maxFailureReportDelay = w.randomDuration(time.Second, 4*time.Second),
-		w.randomDuration(5*time.Second, 15*time.Second)
-	d.maxUsualAliveReportDelay, d.maxRareAliveReportDelay = w.randomDuration(200*time.Millisecond, 5*time.Second),
-		w.randomDuration(5*time.Second, 20*time.Second)
+
+	// The membership model.
+	d.minFailureReportDelay = w.randomDuration(time.Second, 4*time.Second)
+	d.maxFailureReportDelay = w.randomDuration(5*time.Second, 15*time.Second)
+	d.maxUsualAliveReportDelay = w.randomDuration(200*time.Millisecond, 5*time.Second)
+	d.maxRareAliveReportDelay = w.randomDuration(5*time.Second, 20*time.Second)
 	if w.withProbability(0.15) {
 		d.maxRareAliveReportDelay = w.randomDuration(40*time.Second, 80*time.Second)
 	}
@@ -131,6 +134,8 @@ func (w *World) randomizeParams() runParams {
 		d.meanFalseFailureInterval = w.randomDuration(4*time.Second, 40*time.Second)
 	}
 	d.reapFailedNodeAfter = w.randomDuration(10*time.Second, time.Minute)
+
+	// The timeouts and limits of the routing tables and links.
 	d.hidePeerAfter = w.randomDuration(3*time.Second, 30*time.Second)
 	d.linkDownAfter = d.hidePeerAfter
 	d.leaveGrace = w.randomDuration(2*time.Second, 15*time.Second)
@@ -147,7 +152,9 @@ func (w *World) randomizeParams() runParams {
 		d.idBits = 7 + w.random.IntN(3)
 	}
 	d.faultInterval = w.randomDuration(2*time.Second, 12*time.Second)
-	d.maxGoneSetBytes, d.maxBufferedDeltaBytes = 1<<10<<w.random.IntN(12), 1<<10<<w.random.IntN(11)
+	d.maxGoneSetBytes = 1 << 10 << w.random.IntN(12)
+	d.maxBufferedDeltaBytes = 1 << 10 << w.random.IntN(11)
+
 	d.convergenceTimeout = 30*time.Second + d.maxRareAliveReportDelay
 	d.healAt = max(w.options.Duration-d.convergenceTimeout, w.options.Duration/5)
 	if w.options.Calm {
@@ -158,6 +165,8 @@ func (w *World) randomizeParams() runParams {
 		d.meanFalseFailureInterval = 0
 	}
 	d.convergenceTimeout = w.options.Duration - d.healAt
+
+	// The remaining choices hash the seed, and so leave the sequence of random draws unchanged.
 	d.usesStandbyPolicy = mixBits(w.options.Seed^0x7374616e64)%standbyOneInNRuns == 0
 	d.faultRegime = weightedFaultRegimes[mixBits(w.options.Seed^0x616c6f6e65)%uint64(len(weightedFaultRegimes))]
 	if d.faultRegime != regimeAnyFaults {
@@ -169,6 +178,7 @@ func (w *World) randomizeParams() runParams {
 			d.mode = Safety
 		}
 	}
+
 	pageShift := mixBits(w.options.Seed^0x70616765) % 8
 	// Liveness runs and runs with much packet loss need larger pages, which are the messages that
 	// transfer stored events. If a page held only one event per round trip, a subscriber would
@@ -178,6 +188,7 @@ func (w *World) randomizeParams() runParams {
 		pageShift = min(pageShift, 2)
 	}
 	d.eventStorePageBytes = d.linkWindowBytes / 8 >> pageShift
+
 	d.subscribersPerBatch = int(mixBits(w.options.Seed^0x6261746368) % 2)
 	if x := mixBits(w.options.Seed ^ 0x6b657074); x%smallBuffersOneInNRuns == 0 {
 		d.maxReplayBufferBytes = 16 << 10 << (x >> 32 % 6)
@@ -186,12 +197,14 @@ func (w *World) randomizeParams() runParams {
 	if d.dropsSlowConsumerEvents {
 		d.outboxBytes = 1 << 20
 	}
+
 	d.resumeGrace = 8*time.Second + time.Duration(mixBits(w.options.Seed^0x6772616365)%uint64(22*time.Second))
 	if d.faultRegime == regimePartitions {
 		d.hidePeerAfter = 30 * time.Second
 		d.linkDownAfter = 30 * time.Second
 		d.resumeGrace = defaultResumeGrace
 	}
+
 	d.detachLanes = mixBits(w.options.Seed^0x6c616e6573)%defaultLanesOneInNRuns != 0
 	d.dropsSlowLinkEvents = d.faultRegime == regimeAnyFaults &&
 		mixBits(w.options.Seed^0x73686564)%dropSlowOneInNRuns == 0
@@ -220,7 +233,10 @@ func (w *World) randomizeSchedulingDelays(d *runParams) {
 			20 * time.Microsecond, time.Millisecond, 20 * time.Millisecond, 200 * time.Millisecond,
 		}[min(w.random.IntN(5), 3)]
 	}
-	d.maxWorkerDelay, d.maxClusterLoopDelay, d.maxMailboxDelay = lag(), lag(), lag()
+
+	d.maxWorkerDelay = lag()
+	d.maxClusterLoopDelay = lag()
+	d.maxMailboxDelay = lag()
 	d.maxClientDelay = w.randomDuration(100*time.Microsecond, 5*time.Millisecond)
 }
 
@@ -232,6 +248,7 @@ func (w *World) randomizeNetwork(d *runParams) {
 		d.maxPacketDelay = 80 * time.Millisecond
 	}
 	d.packetJitter = w.randomDuration(0, d.maxPacketDelay)
+
 	if w.withProbability(0.5) {
 		d.packetLossRate = 0.3 * w.random.Float64()
 	}

@@ -27,6 +27,7 @@ func encodeTagPayload(s wamp.Serializer, t messageTag, pad int) codec.Payload {
 			b = append(appendPadding(append(b, ',', '"'), pad), '"')
 		}
 		b = append(b, ']')
+
 	case wamp.MsgPack:
 		b = append(b, 0x92)
 		if pad > 0 {
@@ -37,6 +38,7 @@ func encodeTagPayload(s wamp.Serializer, t messageTag, pad int) codec.Payload {
 		if pad > 0 {
 			b = appendPadding(binary.BigEndian.AppendUint32(append(b, 0xdb), uint32(pad)), pad)
 		}
+
 	case wamp.CBOR:
 		b = append(b, 0x82)
 		if pad > 0 {
@@ -48,6 +50,7 @@ func encodeTagPayload(s wamp.Serializer, t messageTag, pad int) codec.Payload {
 			b = appendPadding(binary.BigEndian.AppendUint32(append(b, 0x7a), uint32(pad)), pad)
 		}
 	}
+
 	return codec.Payload{N: 1, Raw: b}
 }
 
@@ -64,6 +67,7 @@ func decodeTag(s wamp.Serializer, p codec.Payload) (t messageTag, ok bool) {
 	if p.N < 1 || len(b) < 3 {
 		return messageTag{}, false
 	}
+
 	var n [2]uint64
 	b = b[1:] // the list's header is one byte in every serializer
 	for i := range n {
@@ -81,6 +85,7 @@ func decodeUint(s wamp.Serializer, b []byte) (n uint64, rest []byte, ok bool) {
 		for len(b) > 0 && (b[0] == ',' || b[0] == ' ') {
 			b = b[1:]
 		}
+
 		end := 0
 		for end < len(b) && b[end] >= '0' && b[end] <= '9' {
 			end++
@@ -88,9 +93,11 @@ func decodeUint(s wamp.Serializer, b []byte) (n uint64, rest []byte, ok bool) {
 		n, err := strconv.ParseUint(string(b[:end]), 10, 64)
 		return n, b[end:], err == nil
 	}
+
 	if len(b) == 0 {
 		return 0, nil, false
 	}
+
 	head := b[0]
 	maxInlineValue := byte(0x7f)
 	widthByHeader := map[byte]int{0xcc: 1, 0xcd: 2, 0xce: 4, 0xcf: 8}
@@ -98,16 +105,18 @@ func decodeUint(s wamp.Serializer, b []byte) (n uint64, rest []byte, ok bool) {
 		maxInlineValue = 23
 		widthByHeader = map[byte]int{24: 1, 25: 2, 26: 4, 27: 8}
 	}
+
 	b = b[1:]
 	if head <= maxInlineValue {
 		return uint64(head), b, true
 	}
-	w := widthByHeader[head]
-	if w == 0 || len(b) < w {
+
+	width := widthByHeader[head]
+	if width == 0 || len(b) < width {
 		return 0, nil, false
 	}
-	for _, x := range b[:w] {
+	for _, x := range b[:width] {
 		n = n<<8 | uint64(x)
 	}
-	return n, b[w:], true
+	return n, b[width:], true
 }

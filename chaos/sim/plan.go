@@ -47,6 +47,7 @@ func (w *World) makePlan() {
 		w.drawSwarmPlan(speeds)
 		w.aimer = newFaultAimer(w)
 	}
+
 	for _, spec := range featureSpecs() {
 		if spec.hooks != nil && w.plan.has(spec.name) {
 			w.hooks = append(w.hooks, spec.hooks(w))
@@ -62,6 +63,7 @@ func presetPlan(o *Options) runPlan {
 			p.speeds[spec.name] = 1
 		}
 	}
+
 	for _, k := range faultKinds() {
 		p.faults = append(p.faults, k.weight)
 	}
@@ -95,6 +97,7 @@ func parseFeatures(list string) (features []feature, err error) {
 	for _, spec := range featureSpecs() {
 		known = append(known, string(spec.name))
 	}
+
 	for name := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ',' }) {
 		if !slices.Contains(known, name) {
 			return nil, fmt.Errorf("--with: there is no feature %q; choose from %s", name, strings.Join(known, ", "))
@@ -115,6 +118,7 @@ func randomWeights(random *rand.Rand, n int, p float64) weights {
 			x[i] = 1 << random.IntN(4)
 		}
 	}
+
 	x[random.IntN(n)]++
 	return x
 }
@@ -125,6 +129,7 @@ func (w weights) pick(random *rand.Rand) (i int) {
 	for _, weight := range w {
 		total += weight
 	}
+
 	for n := random.IntN(total); n >= w[i]; i++ {
 		n -= w[i]
 	}

@@ -41,12 +41,13 @@ type runSeries struct {
 // searchPlan returns the runs that look for a mutant. It begins with the flags that have last
 // detected it.
 func (m *mutant) searchPlan() []runSeries {
-	g, known := killingRunsByMutant[m.bugDescription]
+	run, known := killingRunsByMutant[m.bugDescription]
 	if !known {
 		return m.generalSearchPlan()
 	}
-	first := runSeries{g.flags, 10}
-	if strings.Contains(g.flags, "--swarm") {
+
+	first := runSeries{run.flags, 10}
+	if strings.Contains(run.flags, "--swarm") {
 		first.count = 600
 	}
 	return append([]runSeries{first}, m.generalSearchPlan()...)
@@ -109,46 +110,53 @@ func Plant(
 		return 2
 	}
 	defer os.RemoveAll(dir)
+
 	if workers < 1 {
 		workers = runtime.NumCPU()
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
-	p := &mutationTest{
+
+	mt := &mutationTest{
 		moduleRoot:               root,
 		firstSeed:                firstSeed,
 		output:                   out,
 		passesWithoutMutantCache: map[mutantRun]bool{},
 		killingRunByMutant:       map[string]mutantRun{},
 	}
+
 	var chosen []mutant
 	for _, m := range mutants {
 		if strings.Contains(m.file+": "+m.bugDescription+": "+killingTestsByMutant[m.bugDescription].name, only) {
 			chosen = append(chosen, m)
 		}
 	}
-	if err := p.prepare(ctx, dir, chosen); err != nil {
+	if err := mt.prepare(ctx, dir, chosen); err != nil {
 		fmt.Fprintln(out, err)
 		return 2
 	}
+
 	var all sync.WaitGroup
 	for range workers {
-		all.Go(func() { p.testMutants(ctx, chosen) })
+		all.Go(func() { mt.testMutants(ctx, chosen) })
 	}
 	all.Wait()
-	killed := p.bySimulator.killed + p.byNamedTest.killed
-	applied := p.bySimulator.applied + p.byNamedTest.applied
+
+	killed := mt.bySimulator.killed + mt.byNamedTest.killed
+	applied := mt.bySimulator.applied + mt.byNamedTest.applied
 	if missing := len(chosen) - applied; missing > 0 {
 		fmt.Fprintf(out, "%d were not planted\n", missing)
 	}
 	if refresh {
-		if err := writeKillingRunsFile(root, p.killingRunByMutant); err != nil {
+		if err := writeKillingRunsFile(root, mt.killingRunByMutant); err != nil {
 			fmt.Fprintln(out, err)
 		}
 	}
-	fmt.Fprintf(out, "found by the simulator: %d of %d\n", p.bySimulator.killed, p.bySimulator.applied)
-	fmt.Fprintf(out, "found only by a named test: %d of %d\n", p.byNamedTest.killed, p.byNamedTest.applied)
+
+	fmt.Fprintf(out, "found by the simulator: %d of %d\n", mt.bySimulator.killed, mt.bySimulator.applied)
+	fmt.Fprintf(out, "found only by a named test: %d of %d\n", mt.byNamedTest.killed, mt.byNamedTest.applied)
 	fmt.Fprintf(out, "%d/%d\n", killed, applied)
+
 	if killed < len(chosen) {
 		return 1
 	}
@@ -169,6 +177,7 @@ func runMutantsCommand(
 		fmt.Fprintln(stderr, errors.Join(err, errors.New("one part of a file's name at most")))
 		return 2
 	}
+
 	if limit == 0 {
 		limit = defaultMutationTestTimeout
 	}
@@ -184,10 +193,12 @@ func (mt *mutationTest) testMutants(ctx context.Context, chosen []mutant) {
 		if n >= len(chosen) || ctx.Err() != nil {
 			return
 		}
+
 		m := &chosen[n]
 		began := time.Now()
 		by, reason, err := mt.testMutant(ctx, m)
 		took := time.Since(began).Round(time.Second)
+
 		switch {
 		case ctx.Err() != nil && reason == "":
 			mt.printf("no time left %s: %s", m.file, m.bugDescription)
@@ -209,10 +220,12 @@ func (mt *mutationTest) testMutants(ctx context.Context, chosen []mutant) {
 func (mt *mutationTest) recordOutcome(m *mutant, by *mutantRun) {
 	mt.mu.Lock()
 	defer mt.mu.Unlock()
+
 	tally := &mt.byNamedTest
 	if m.needsSimulator() {
 		tally = &mt.bySimulator
 	}
+
 	tally.applied++
 	if by != nil {
 		tally.killed++
@@ -235,9 +248,11 @@ func (mt *mutationTest) testMutant(ctx context.Context, m *mutant) (detectingRun
 		reason, err = mt.tryNamedTest(ctx, m)
 		return detectingRun, reason, err
 	}
-	for _, g := range mt.runsToTry(m) {
-		if reason := mt.runSimulator(ctx, g, m.bugDescription); reason != "" && mt.passesWithoutMutant(ctx, g) {
-			return g, reason, nil
+
+	for _, run := range mt.runsToTry(m) {
+		reason := mt.runSimulator(ctx, run, m.bugDescription)
+		if reason != "" && mt.passesWithoutMutant(ctx, run) {
+			return run, reason, nil
 		}
 	}
 	return detectingRun, "", nil
@@ -246,9 +261,10 @@ func (mt *mutationTest) testMutant(ctx context.Context, m *mutant) (detectingRun
 // runsToTry returns the simulator runs to try for a mutant. The run in killers.go comes first,
 // unless the test is to use later seeds.
 func (mt *mutationTest) runsToTry(m *mutant) (list []mutantRun) {
-	if g, known := killingRunsByMutant[m.bugDescription]; known && g.seed >= mt.firstSeed {
-		list = append(list, g)
+	if run, known := killingRunsByMutant[m.bugDescription]; known && run.seed >= mt.firstSeed {
+		list = append(list, run)
 	}
+
 	usedSeeds := map[string]uint64{}
 	for _, series := range m.searchPlan() {
 		for range series.count {
@@ -260,38 +276,43 @@ func (mt *mutationTest) runsToTry(m *mutant) (list []mutantRun) {
 }
 
 // passesWithoutMutant reports whether the unchanged source passes the run. It caches the result.
-func (mt *mutationTest) passesWithoutMutant(ctx context.Context, g mutantRun) bool {
+func (mt *mutationTest) passesWithoutMutant(ctx context.Context, run mutantRun) bool {
 	mt.mu.Lock()
-	passed, known := mt.passesWithoutMutantCache[g]
+	passed, known := mt.passesWithoutMutantCache[run]
 	mt.mu.Unlock()
 	if known {
 		return passed
 	}
-	reason := mt.runSimulator(ctx, g, "")
+
+	reason := mt.runSimulator(ctx, run, "")
 	if reason != "" {
 		mt.printf("a run of no use: the source as it is fails: %s", reason)
 	}
+
 	mt.mu.Lock()
 	defer mt.mu.Unlock()
-	mt.passesWithoutMutantCache[g] = reason == ""
+	mt.passesWithoutMutantCache[run] = reason == ""
 	return reason == ""
 }
 
 // runSimulator executes one run with the mutant of that description, or with none. It returns the
 // first violation or "".
-func (mt *mutationTest) runSimulator(ctx context.Context, g mutantRun, description string) string {
+func (mt *mutationTest) runSimulator(ctx context.Context, run mutantRun, description string) string {
 	limited, cancel := context.WithTimeout(ctx, mutantRunTimeout)
 	defer cancel()
+
 	c := exec.CommandContext(limited, mt.simPath,
-		append(strings.Fields(g.flags), "--workers=1", "--first", fmt.Sprint("--seed=", g.seed))...)
+		append(strings.Fields(run.flags), "--workers=1", "--first", fmt.Sprint("--seed=", run.seed))...)
 	c.Env = append(c.Environ(), mutantVariable+"="+description, "GOGC=400")
 	out, err := c.CombinedOutput()
+
 	switch {
 	case err == nil, ctx.Err() != nil:
 		return ""
 	case limited.Err() != nil:
-		return fmt.Sprintf("seed %d comes to no end", g.seed)
+		return fmt.Sprintf("seed %d comes to no end", run.seed)
 	}
+
 	line, _, _ := strings.Cut(string(out), "\n")
 	return line[:min(len(line), 200)]
 }

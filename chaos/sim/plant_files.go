@@ -41,11 +41,13 @@ func (mt *mutationTest) prepare(ctx context.Context, dir string, chosen []mutant
 		return err
 	}
 	sources[simMainFolder+"/main.go"] = simMainSource
+
 	mt.prepareNamedTests(ctx, dir)
 	mt.overlayPath, err = writeOverlay(dir, sources)
 	if err != nil || !slices.ContainsFunc(chosen, func(m mutant) bool { return m.needsSimulator() }) {
 		return err
 	}
+
 	mt.simPath = filepath.Join(dir, "sim")
 	if out, err := mt.goCommand(ctx, "build", "-o", mt.simPath, "./"+simMainFolder).CombinedOutput(); err != nil {
 		return fmt.Errorf("cannot build the simulator with the mutants: %w: %s", err, out)
@@ -72,6 +74,7 @@ func moduleRoot() (string, error) {
 		if _, found := os.Stat(filepath.Join(dir, "go.mod")); found == nil {
 			return dir, nil
 		}
+
 		up := filepath.Dir(dir)
 		if up == dir {
 			return "", errors.New("no go.mod here: the module's source is needed")
@@ -87,13 +90,15 @@ func moduleRoot() (string, error) {
 func writeKillingRunsFile(root string, found map[string]mutantRun) error {
 	all := maps.Clone(killingRunsByMutant)
 	maps.Copy(all, found)
+
 	var b bytes.Buffer
 	b.WriteString(killersFileHeader)
-	for _, breaks := range slices.Sorted(maps.Keys(all)) {
-		g := all[breaks]
-		fmt.Fprintf(&b, "%q: {%d, %q},\n", breaks, g.seed, g.flags)
+	for _, description := range slices.Sorted(maps.Keys(all)) {
+		run := all[description]
+		fmt.Fprintf(&b, "%q: {%d, %q},\n", description, run.seed, run.flags)
 	}
 	b.WriteString("}\n")
+
 	source, err := format.Source(b.Bytes())
 	if err != nil {
 		return err

@@ -320,8 +320,8 @@ func (mt *mutationTest) prepareNamedTests(ctx context.Context, dir string) {
 	for _, t := range killingTestsByMutant {
 		mt.testBinaries[t.folder] = sync.OnceValues(func() (string, error) {
 			binary := filepath.Join(dir, strings.ReplaceAll(t.folder, "/", "-")+".test")
-			if out, err := mt.goCommand(ctx, "test", "-vet=off", "-c", "-o", binary,
-				"./"+t.folder).CombinedOutput(); err != nil {
+			out, err := mt.goCommand(ctx, "test", "-vet=off", "-c", "-o", binary, "./"+t.folder).CombinedOutput()
+			if err != nil {
 				return "", fmt.Errorf("cannot build the tests of %s with the mutants: %w: %s", t.folder, err, out)
 			}
 			return binary, nil
@@ -337,11 +337,13 @@ func (mt *mutationTest) runNamedTest(ctx context.Context, t namedTest, descripti
 	if err != nil {
 		return "", err
 	}
+
 	c := exec.CommandContext(ctx, binary, "-test.v", "-test.timeout", mutantRunTimeout.String(),
 		"-test.run", "^"+t.name+"$")
 	c.Dir = filepath.Join(mt.moduleRoot, t.folder)
 	// property tests must not save these failures
 	c.Env = append(c.Environ(), mutantVariable+"="+description, "RAPID_NOFAILFILE=true")
+
 	b, err := c.CombinedOutput()
 	out := string(b)
 	switch {
@@ -350,6 +352,7 @@ func (mt *mutationTest) runNamedTest(ctx context.Context, t namedTest, descripti
 	case !strings.Contains(out, "--- FAIL: "+t.name):
 		return "", fmt.Errorf("%s has no result: %s", t.name, out)
 	}
+
 	for line := range strings.Lines(out) {
 		if strings.Contains(line, "_test.go:") {
 			return fmt.Sprintf("%s: %.200s", t.name, strings.TrimSpace(line)), nil
@@ -366,6 +369,7 @@ func (mt *mutationTest) tryNamedTest(ctx context.Context, m *mutant) (reason str
 	if reason == "" {
 		return "", err
 	}
+
 	unmutatedFailure, err := mt.runNamedTest(ctx, t, "")
 	if unmutatedFailure != "" {
 		return "", fmt.Errorf("the test also fails without the mutant: %s", unmutatedFailure)

@@ -41,19 +41,23 @@ func (m *mutant) insertionInto(source string) (insertion, error) {
 	if n := strings.Count(source, m.originalText); n != 1 {
 		return insertion{}, fmt.Errorf("the file has %q %d times, want once", m.originalText, n)
 	}
+
 	mutated := strings.Replace(source, m.originalText, m.replacementText, 1)
 	file, err := parser.ParseFile(token.NewFileSet(), m.file, mutated, parser.SkipObjectResolution)
 	if err != nil {
 		return insertion{}, err
 	}
+
 	offset := func(p token.Pos) int { return int(p - file.FileStart) }
 	for _, d := range file.Decls {
 		f, ok := d.(*ast.FuncDecl)
 		if !ok || f.Body == nil {
 			continue
 		}
+
 		start, end := offset(f.Body.Lbrace)+1, offset(f.Body.Rbrace)
-		if strings.HasPrefix(source, mutated[:start]) && strings.HasSuffix(source, mutated[end:]) {
+		containsChange := strings.HasPrefix(source, mutated[:start]) && strings.HasSuffix(source, mutated[end:])
+		if containsChange {
 			call := callOfCopy(f, func(n ast.Node) string { return mutated[offset(n.Pos()):offset(n.End())] })
 			return insertion{
 				file.Name.Name, start, fmt.Sprintf("\nif activeMutant == %q {\n%s\n}\n", m.bugDescription, call),
@@ -78,6 +82,7 @@ func callOfCopy(f *ast.FuncDecl, textOf func(ast.Node) string) string {
 			}
 		}
 	}
+
 	if f.Type.Results == nil {
 		return fmt.Sprintf("func(%s) %s(%s)\nreturn", parameters, textOf(f.Body), arguments)
 	}
@@ -93,13 +98,18 @@ func mutatedSources(root string, mutants []mutant) (map[string]string, error) {
 	for _, m := range mutants {
 		source, readErr := os.ReadFile(filepath.Join(root, m.file))
 		x, err := m.insertionInto(string(source))
-		if err = cmp.Or(readErr, err); err != nil {
+		err = cmp.Or(readErr, err)
+		if err != nil {
 			failures = append(failures, fmt.Errorf("cannot plant %q in %s: %w", m.bugDescription, m.file, err))
 			continue
 		}
-		sources[m.file], insertions[m.file] = string(source), append(insertions[m.file], x)
+
+		sources[m.file] = string(source)
+		insertions[m.file] = append(insertions[m.file], x)
 		sources[path.Join(path.Dir(m.file), "active_mutant.go")] = "package " + x.packageName + mutantSwitchSource
 	}
+
+	// Insert from the end of each file, so that the remaining offsets stay valid.
 	for file, list := range insertions {
 		slices.SortStableFunc(list, func(a, b insertion) int { return b.offset - a.offset })
 		for _, x := range list {
@@ -119,6 +129,7 @@ func writeOverlay(dir string, sources map[string]string) (name string, err error
 			return "", err
 		}
 	}
+
 	overlay, err := json.Marshal(map[string]any{"Replace": replacements})
 	if err != nil {
 		return "", err

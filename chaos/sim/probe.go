@@ -19,11 +19,13 @@ const probeJoinDelay = 2 * time.Second
 // openProbeSessions opens a probe, which is a test session for the final routing checks, on each of
 // the given nodes.
 func (c *randomClients) openProbeSessions(nodes []int) {
-	c.healedNodes, c.probedAt = nodes, c.ledger.clock()+int64(probeJoinDelay)
+	c.healedNodes = nodes
+	c.probedAt = c.ledger.clock() + int64(probeJoinDelay)
+
 	for _, node := range nodes {
 		s := c.newSession(node)
 		s.isProbe = true
-		s.calleeFeatures = s.calleeFeatures | wamp.FeatureCallCanceling
+		s.calleeFeatures |= wamp.FeatureCallCanceling
 		c.probeSessions = append(c.probeSessions, s)
 		c.env.scheduleAfter(probeJoinDelay, func() { c.runProbe(s) })
 	}
@@ -34,12 +36,14 @@ func (c *randomClients) runProbe(s *session) {
 		c.ledger.reportViolation("every request is served", "the probe on node %d received no WELCOME", s.node)
 		return
 	}
+
 	s.subscribe(subscription{pattern: pattern{wamp.Prefix, "t"}, wantsRetained: true})
 	c.listSessions(s)
 	if c.expiryWorkload != nil {
 		c.expiryWorkload.listAndCheckRetained(s)
 	}
 	c.readHistory(s)
+
 	for _, topic := range testTopics {
 		s.publish(topic, 0, publication{wantsAck: true})
 	}
@@ -65,8 +69,8 @@ func (p procedure) matchingURI() string {
 // sessions are on the nodes that the simulator has permanently repaired.
 func (c *randomClients) healedRegistrations(p pattern) (list []*registration) {
 	for _, r := range c.ledger.registrations[p] {
-		if r.grantedAt != 0 && r.unregisteredAt == 0 && r.endedAt == 0 &&
-			slices.Contains(c.healedNodes, r.session.node) {
+		isActive := r.grantedAt != 0 && r.unregisteredAt == 0 && r.endedAt == 0
+		if isActive && slices.Contains(c.healedNodes, r.session.node) {
 			list = append(list, r)
 		}
 	}
@@ -90,11 +94,13 @@ func (c *randomClients) checkProbes() {
 	l := c.ledger
 	c.checkSameRetained()
 	c.checkHealedNodesSeenUp()
+
 	for _, p := range testProcedures {
 		owners := c.healedRegistrations(p.pattern)
 		if c.isRoutingUncertain(p, owners) {
 			continue
 		}
+
 		if len(owners) > 0 {
 			c.ledger.counters.OwnersJudged++
 		}
@@ -102,11 +108,13 @@ func (c *randomClients) checkProbes() {
 			l.reportViolation(ruleOneOwner, "%v is registered by %d sessions, %v and %v among them",
 				p.pattern, len(owners), owners[0].session, owners[1].session)
 		}
+
 		// exactly one callee must get all calls, even if others are on standby
 		singleCallee := len(owners) > 0 && !slices.ContainsFunc(owners, (*registration).sharesCalls)
 		var first *call
 		for _, s := range c.probeSessions {
-			if last := l.checkCalleesReached(s, p, owners); last != nil && singleCallee {
+			last := l.checkCalleesReached(s, p, owners)
+			if last != nil && singleCallee {
 				if first == nil {
 					first = last
 				}
@@ -125,11 +133,11 @@ func (c *randomClients) checkProbes() {
 // that takes precedence, because only some repaired nodes may know that registration. It is also
 // the case if a callee had stopped reading during the final test calls.
 func (c *randomClients) isRoutingUncertain(p procedure, owners []*registration) bool {
-	if slices.ContainsFunc(owners, func(r *registration) bool {
-		return r.session.stalledWithin(c.probedAt, c.ledger.clock())
-	}) {
+	hasStalled := func(r *registration) bool { return r.session.stalledWithin(c.probedAt, c.ledger.clock()) }
+	if slices.ContainsFunc(owners, hasStalled) {
 		return true
 	}
+
 	all := slices.Clone(owners)
 	for _, r := range c.ledger.registrations[p.pattern] {
 		endedRecently := r.grantedAt != 0 && c.ledger.clock()-r.endedAt < c.ledger.tolerances.linkBufferTime
@@ -168,11 +176,14 @@ func (l *ledger) checkCalleesReached(s *session, p procedure, owners []*registra
 			ran[c.invocation.session] = true
 		}
 	}
+
 	if len(owners) > 0 && one == nil && p.concurrencyLimit == 0 {
 		l.reportViolation("every REGISTERED is routed by all",
 			"%v of session %v is not called from node %d", p.pattern, owners[0].session, s.node)
 	}
-	if p.concurrencyLimit > 0 || len(owners) == 0 || anyConflict(owners) || owners[0].invoke != wamp.RoundRobin {
+
+	rotatesCalls := len(owners) > 0 && !anyConflict(owners) && owners[0].invoke == wamp.RoundRobin
+	if p.concurrencyLimit > 0 || !rotatesCalls {
 		return one
 	}
 	for _, r := range owners {

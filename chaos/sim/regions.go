@@ -44,6 +44,7 @@ func churnHooks(w *World) featureHooks {
 			if c.isStopped {
 				return
 			}
+
 			if len(c.resumingClients) > 0 {
 				pickRandom(w.random, c.resumingClients).replaceSubscription()
 			}
@@ -57,6 +58,7 @@ func (r *resumingClient) replaceSubscription() {
 	if x := r.currentConnection; !x.isOpen() || x.resumeCompletedAt == 0 {
 		return
 	}
+
 	if len(r.application.activeSubscriptions()) >= maxChurnedSubscriptions {
 		r.removeSubscription()
 	}

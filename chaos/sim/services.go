@@ -59,10 +59,12 @@ func serviceHooks(*World) featureHooks {
 				wl.world.repeat(8*time.Second, r.maybeFallSick)
 			}
 		}
+
 		for range serviceCallerCount {
 			c := &serviceCaller{workload: wl}
 			wl.world.repeat(wl.world.plan.interval(withServices, 200*time.Millisecond), c.act)
 		}
+
 		wl.world.repeat(time.Second, checker.check)
 	}
 	return featureHooks{start: start}
@@ -73,6 +75,7 @@ func (wl *workload) reconnected(s *session) *session {
 	if wl.clients.isStopped || (s != nil && s.state != sessionEnded) {
 		return s
 	}
+
 	node := wl.world.random.IntN(wl.nodeCount())
 	if !wl.acceptsClients(node) {
 		return nil
@@ -149,6 +152,7 @@ func (r *replica) endHandler(v *invocation) {
 		s.failInvocationWith(v, wamp.ErrRuntime)
 		return
 	}
+
 	v.respondedAt = s.now()
 	payload := encodeTagPayload(s.serializer, v.call.messageTag, 0)
 	s.conn.send(codec.AppendYield(nil, s.serializer, v.requestID, false, payload))

@@ -30,9 +30,11 @@ func (w *World) runSingleFaultScenario() Result {
 	for range w.params.nodeCount {
 		r.addHost(r.nextZone()).start()
 	}
+
 	r.monitorRepeatedly(0)
 	w.advanceRandomTime(5*time.Second, 5*time.Second)
 	r.operate(2*time.Second, w.endsAt)
+
 	r.isLoaded = false
 	w.advanceRandomTime(replicaRepairTime, replicaRepairTime) // some alarms begin late
 	r.checkRecovered()
@@ -48,6 +50,7 @@ func (w *World) newSingleFaultScenario() singleFaultScenario {
 		withDurability: seed%3 > 0, withDisks: seed%3 == 2, withZones: seed%2 == 1, withTightBudgets: seed%5 == 0,
 		withFullBudget: seed%3 > 0 && (seed%25 == 10 || seed%25 == 20),
 	}
+
 	r := singleFaultScenario{w.newStorageRun(func(f feature) bool { return features[f] }, singleFaultTopicCount)}
 	r.keepsHosts = r.hasTightBudgets // a new name gets another share of the topics, which may not fit
 	w.scenario = r

@@ -57,6 +57,7 @@ func (r *storageRun) injectFault() {
 	// A node without the option disks charges those topics to limits.history_bytes, and may evict
 	// them.
 	canDiscard := len(r.histories) == 1 || (len(r.histories) > 1 && !r.hasTightBudgets)
+
 	var choices []singleFaultKind
 	for _, k := range []singleFaultKind{
 		{name: "crash", inject: r.crash, counter: &c.Crashes, weight: 2, allowsNotices: true},
@@ -103,11 +104,13 @@ func (r *storageRun) injectFault() {
 			choices = append(choices, slices.Repeat([]singleFaultKind{k}, k.weight)...)
 		}
 	}
+
 	kind := pickRandom(w.random, choices)
 	h := r.randomHostWhere((*storageHost).isRunning)
 	if w.withProbability(0.4) {
 		r.publishBurst()
 	}
+
 	*kind.counter++
 	r.beginFault(&singleFault{name: kind.name + " of " + h.name, allowsNotices: kind.allowsNotices})
 	kind.inject(h)
@@ -115,7 +118,8 @@ func (r *storageRun) injectFault() {
 
 // randomFaultDuration returns a time that is far below forget_after, close to it, or above it.
 func (r *storageRun) randomFaultDuration() time.Duration {
-	w, forgetAfter := r.world, cmp.Or(r.forgetAfter, r.world.params.leaveGrace)
+	w := r.world
+	forgetAfter := cmp.Or(r.forgetAfter, w.params.leaveGrace)
 	if w.withProbability(0.6) {
 		return w.randomDuration(0, pickRandom(w.random, []time.Duration{time.Second, forgetAfter}))
 	}
@@ -152,10 +156,12 @@ func (r *storageRun) stall(h *storageHost) {
 			r.currentFault().stalledEvents = append(r.currentFault().stalledEvents, x.unackedEvents...)
 		}
 	}
+
 	r.currentFault().silentHost = h
 	h.process.setPaused(true)
 	r.checkUnsafeFor(r.randomFaultDuration())
 	h.process.setPaused(false)
+
 	for _, e := range r.currentFault().stalledEvents {
 		e.lastSentAt = r.world.now // the node receives it only now
 	}
@@ -171,11 +177,14 @@ func (r *storageRun) isolate(h *storageHost) {
 			}
 		}
 	}
+
 	r.world.counters.Partitions++
-	r.currentFault().isolatedHost, r.currentFault().silentHost = h, h
+	r.currentFault().isolatedHost = h
+	r.currentFault().silentHost = h
 	incident := r.world.faultJournal.beginIncident(severeFault)
 	setBlocked(true)
 	r.checkUnsafeFor(r.randomFaultDuration())
+
 	setBlocked(false)
 	incident.until = r.world.now
 	r.awaitLinks(h, 1)
@@ -199,6 +208,7 @@ func (r *storageRun) restartBeforeForgetting() {
 	if x == nil || len(x.Obstacles) != 1 {
 		return
 	}
+
 	if text := x.Obstacles[0].Text; strings.Contains(text, "will be forgotten") && !strings.Contains(text, " once ") {
 		r.counters.RestartsBeforeForgetting++
 		r.restart(r.randomHostWhere((*storageHost).isRunning))
@@ -215,13 +225,16 @@ func (r *storageRun) replace(h *storageHost) {
 		r.startHost(h)
 		return
 	}
-	w, running := r.world, r.countHosts((*storageHost).isRunning)
+
+	w := r.world
+	running := r.countHosts((*storageHost).isRunning)
 	zoneSurvives := r.countHosts(func(other *storageHost) bool {
 		return other.isRunning() && other.zoneName == h.zoneName
 	}) > 0
 	if running >= minSingleFaultNodes && zoneSurvives && w.withProbability(0.3) {
 		return
 	}
+
 	r.letFaultLast()
 	r.startHost(r.addHost(h.zoneName))
 	if running+1 < maxSingleFaultNodes && w.withProbability(0.2) {
@@ -242,10 +255,12 @@ func (r *storageRun) moveToUnwritableDisk(h *storageHost) {
 	if r.world.withProbability(0.5) {
 		h.installBlankDisk()
 	}
+
 	h.disk.space = spaceExhausted
 	h.start()
 	r.awaitLinks(h, 1)
 	r.checkUnsafeFor(r.world.randomDuration(time.Second, 8*time.Second))
+
 	r.repairDisk(h)
 	r.awaitReady(h)
 }
@@ -258,10 +273,12 @@ func (r *storageRun) restartCluster(last *storageHost) {
 	for _, h := range others {
 		r.stop(h)
 	}
+
 	for range 4 {
 		r.state.write(last.site)
 	}
 	r.world.advanceRandomTime(100*time.Millisecond, time.Second)
+
 	r.stop(last)
 	r.startTogether(append(others, last))
 }
@@ -269,16 +286,19 @@ func (r *storageRun) restartCluster(last *storageHost) {
 // cutPower ends all nodes at once. Without the option disks, that may lose the events that
 // kleeblatt wait has not covered.
 func (r *storageRun) cutPower(*storageHost) {
-	w, hosts := r.world, r.shuffledHostsWhere((*storageHost).isRunning)
+	w := r.world
+	hosts := r.shuffledHostsWhere((*storageHost).isRunning)
 	for _, h := range hosts {
 		r.kill(h, true)
 	}
+
 	for _, e := range r.events {
 		if !e.topic.isSynced && !e.wasAckedBefore(r.lastWaitBeganAt) {
 			e.isLost = true
 			e.topic.doubleLossAt = w.now
 		}
 	}
+
 	r.startTogether(hosts)
 }
 
@@ -288,6 +308,7 @@ func (r *storageRun) startTogether(hosts []*storageHost) {
 		h.powerOn()
 		h.start()
 	}
+
 	for _, h := range hosts {
 		r.awaitReady(h)
 		r.awaitLinks(h, len(hosts)-1)
@@ -297,9 +318,9 @@ func (r *storageRun) startTogether(hosts []*storageHost) {
 func (r *storageRun) repairDisk(h *storageHost) {
 	r.world.logf("the disk of %s has space again", h.name)
 	h.disk.space = spaceAvailable
-	if !r.world.waitFor(diskRecoveryTime, func() bool {
-		return h.process.simNode.Cluster().Report().Storage.Err == nil
-	}) {
+
+	commitsAgain := func() bool { return h.process.simNode.Cluster().Report().Storage.Err == nil }
+	if !r.world.waitFor(diskRecoveryTime, commitsAgain) {
 		r.reportUnrepaired("%s does not commit again", h.name)
 	}
 }
@@ -312,6 +333,7 @@ func (r *storageRun) drain(h *storageHost) {
 		r.replace(h)
 		return
 	}
+
 	w.advanceRandomTime(0, 3*time.Second)
 	r.startHost(h)
 }
@@ -337,10 +359,12 @@ func (r *storageRun) skewClock(h *storageHost) {
 	}
 	w.counters.Skews++
 	w.logf("the clock of %s is off by %v", h.name, h.clockSkew)
+
 	r.letFaultLast()
 	if w.withProbability(0.5) {
 		r.drain(h)
 	}
+
 	w.logf("the clock of %s is correct", h.name)
 	h.clockSkew = 0
 }
@@ -358,9 +382,11 @@ func (r *storageRun) discardCopies(h *storageHost) {
 		}
 	}
 	r.world.advanceRandomTime(500*time.Millisecond, 500*time.Millisecond) // for the publications in flight
+
 	r.reloadHistories(h, nil)
 	r.world.advanceRandomTime(0, 5*time.Second)
 	r.reloadHistories(h, r.histories)
+
 	h.lacksHistories = false
 	r.copiesDiscardedUntil = r.world.now
 }

@@ -238,6 +238,7 @@ func (s *slowNodeScene) expect(name string, isChecked bool) func([]any) {
 	return func(m []any) {
 		s.awaitedResponses--
 		countIf(&w.counters.ResponsesBesideSlowNode, s.hasFault)
+
 		details, _ := m[2].(map[string]any)
 		switch took := time.Duration(w.now - sentAt); {
 		case m[0] == float64(wamp.Error):

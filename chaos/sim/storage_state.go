@@ -43,6 +43,7 @@ func (l *stateLoad) write(s *site) {
 	w := s.world
 	x := &stateWrite{process: s.process, ackedAt: never, securedAt: never}
 	l.unsettled = append(l.unsettled, x)
+
 	send := func(realm string, t wamp.MessageType, fields string, args ...any) {
 		c := w.connectJSON(s, realm)
 		w.logf("%v gets the write "+fields, append([]any{s.process}, args...)...)
@@ -53,17 +54,20 @@ func (l *stateLoad) write(s *site) {
 			}
 		}, t, fields, args...)
 	}
+
 	if w.withProbability(0.15) && s.clockSkew.Abs() < durationAboveMaxClockSkew {
 		send(tokenRealm, wamp.Call, `{},%q,["banned%d"]`, wamp.ProcedureRevokeUser, len(l.revocations))
 		l.revocations = append(l.revocations, x)
 		return
 	}
+
 	i := l.writableTopic(s.process)
 	l.topics[i] = append(l.topics[i], x)
 	if len(l.topics[i]) > 1 && w.withProbability(0.3) {
 		send(storageRealm, wamp.Call, `{},%q,["%s%d"]`, wamp.ProcedureRetainedClear, stateTopicPrefix, i)
 		return
 	}
+
 	x.value = len(l.topics[i])
 	send(storageRealm, wamp.Publish, `{"acknowledge":true,"retain":true},"%s%d",[%d]`, stateTopicPrefix, i, x.value)
 }
@@ -73,11 +77,13 @@ func (l *stateLoad) write(s *site) {
 func (l *stateLoad) writableTopic(p *process) int {
 	for range min(len(l.topics)/2, 8) {
 		i := l.run.world.random.IntN(len(l.topics))
-		if last := l.topics[i][len(l.topics[i])-1]; last.securedAt != never &&
-			(last.process == p || l.run.faults[0].losses == nil) {
+		last := l.topics[i][len(l.topics[i])-1]
+		hasSingleFaults := l.run.faults[0].losses == nil
+		if last.securedAt != never && (last.process == p || hasSingleFaults) {
 			return i
 		}
 	}
+
 	l.topics = append(l.topics, nil)
 	return len(l.topics) - 1
 }
@@ -88,9 +94,10 @@ func (l *stateLoad) secure(result *waitResult) {
 	if hasSingleFaults && len(result.processes) < l.run.countHosts((*storageHost).isRunning) {
 		return // the verdict does not cover a node that the others have forgotten
 	}
+
 	l.unsettled = slices.DeleteFunc(l.unsettled, func(x *stateWrite) bool {
-		if x.ackedAt < result.beganAt &&
-			(slices.Contains(result.processes, x.process) || (hasSingleFaults && x.process.shutdownComplete)) {
+		isCovered := slices.Contains(result.processes, x.process) || (hasSingleFaults && x.process.shutdownComplete)
+		if x.ackedAt < result.beganAt && isCovered {
 			x.securedAt = l.run.world.now
 		}
 		return x.securedAt != never || x.process.hasExited
@@ -103,9 +110,13 @@ func (l *stateLoad) checkServingNode(s *site) {
 	if s == nil || l.run.faults[0].losses != nil {
 		return
 	}
-	if f := l.run.currentFault(); f.silentHost != l.run.hostAt(s) || f.safeAt != never || !l.run.mayHaveForgotten(f) {
+
+	f := l.run.currentFault()
+	wasSilent := f.silentHost == l.run.hostAt(s) && f.safeAt == never
+	if !wasSilent || !l.run.mayHaveForgotten(f) {
 		l.checkRetained(s) // a forgotten node withholds them while it returns
 	}
+
 	if n := len(l.revocations); n > 0 {
 		l.checkRevoked(s, s.world.random.IntN(n))
 	}
@@ -117,6 +128,7 @@ func (l *stateLoad) checkAllNodes() {
 	if r.exceedsOneLoss(r.isDurable) {
 		return
 	}
+
 	var clients []*jsonClient
 	for _, h := range r.shuffledHostsWhere((*storageHost).acceptsClients) {
 		clients = append(clients, l.checkRetained(h.site))
@@ -124,6 +136,7 @@ func (l *stateLoad) checkAllNodes() {
 			clients = append(clients, l.checkRevoked(h.site, user))
 		}
 	}
+
 	isPending := func(c *jsonClient) bool { return !c.conn.isClosed }
 	if !r.world.waitFor(callTimeout, func() bool { return !slices.ContainsFunc(clients, isPending) }) {
 		r.reportUnrepaired("a login or a read of the retained events has no result")
@@ -136,18 +149,22 @@ func (l *stateLoad) checkRetained(s *site) *jsonClient {
 	counters := l.run.counters
 	c := w.connectJSON(s, storageRealm)
 	sentAt := w.now
+
 	c.readRetained(func(values map[string]int) {
 		c.conn.close()
 		for _, e := range c.events { // a live event may take the place of the retained one
 			values[e[3].(map[string]any)["topic"].(string)] = firstArgumentAsInt(e[4])
 		}
+
 		for i, writes := range l.topics {
+			// Skip the writes that a secured one had replaced before the read.
 			for len(writes) > 1 && writes[1].securedAt < sentAt {
 				writes = writes[1:]
 			}
 			if writes[0].securedAt >= sentAt {
 				continue
 			}
+
 			countIf(&counters.RetainedEventsChecked, writes[0].value != 0)
 			countIf(&counters.RetainedClearsChecked, writes[0].value == 0)
 			topic := fmt.Sprint(stateTopicPrefix, i)
@@ -168,6 +185,7 @@ func (l *stateLoad) checkRevoked(s *site, user int) *jsonClient {
 	w := s.world
 	isSecured := l.revocations[user].securedAt != never
 	countIf(&l.run.counters.RevocationsChecked, isSecured)
+
 	c := w.connectJSON(s, tokenRealm)
 	c.token = simnode.Token(fmt.Sprintf(`{"sub":"banned%d","iat":%d,"exp":%d}`, user, start-margin, start+2*margin))
 	c.request(func([]any) {

@@ -32,6 +32,7 @@ func storageHooks(w *World) featureHooks {
 		t.isNeverKept = t.index%3 == 1
 	}
 	w.storage = r
+
 	hooks := featureHooks{adjustParams: r.adjustParams, configure: r.configure, stopActions: func() {
 		r.isLoaded = false
 	}}
@@ -41,12 +42,14 @@ func storageHooks(w *World) featureHooks {
 		hooks.runFinalChecks = r.checkAllNodes
 		return hooks
 	}
+
 	if r.hasOperator {
 		hooks.drive = r.driveSingleFaults
 		hooks.onProcessExit = r.onProcessExit
 		hooks.runFinalChecks = r.checkAllNodes
 		return hooks
 	}
+
 	hooks.start = r.startAmidFaults
 	hooks.onProcessExit = r.countLosses
 	hooks.runFinalChecks = r.repairAndCheck
@@ -87,6 +90,7 @@ func (sf *storageFeature) adjustParams(d *runParams) {
 	if !sf.hasOperator {
 		return
 	}
+
 	sf.world.faultsStopped = true
 	d.nodeCount = max(d.nodeCount, minSingleFaultNodes)
 	d.mode = Safety
@@ -107,6 +111,7 @@ func (sf *storageFeature) configure(p *process, c *simnode.Config) {
 		}
 		sf.adoptSite(zone)
 	}
+
 	sf.diskBackups[p.site] = sf.hostAt(p.site).disk.clone()
 	sf.configureStorage(p, c)
 }
@@ -116,6 +121,7 @@ func (sf *storageFeature) driveSingleFaults() {
 	for _, s := range w.sites {
 		s.clockSkew = 0
 	}
+
 	sf.monitorRepeatedly(0)
 	w.advanceRandomTime(faultFreeStartupTime, faultFreeStartupTime)
 	sf.operate(sf.clientInterval, w.endsAt-int64(idleTimeBeforeRunEnd))
@@ -124,16 +130,20 @@ func (sf *storageFeature) driveSingleFaults() {
 // startAmidFaults starts the clients once the cluster has formed, and runs kleeblatt wait now and
 // then.
 func (sf *storageFeature) startAmidFaults(*workload) {
-	w, f := sf.world, sf.currentFault()
+	w := sf.world
+	f := sf.currentFault()
 	f.name = "final repair"
 	f.isUnapproved = true
 	f.losses = &lossCount{}
 	sf.monitorRepeatedly(0)
+
 	hasStarted := false
 	w.repeat(min(2*sf.clientInterval, 4*time.Second), func() {
-		if (hasStarted && (!sf.isLoaded || sf.hasOnlyHistories)) || w.now > w.endsAt-int64(idleTimeBeforeRunEnd) {
+		hasNothingToSecure := hasStarted && (!sf.isLoaded || sf.hasOnlyHistories)
+		if hasNothingToSecure || w.now > w.endsAt-int64(idleTimeBeforeRunEnd) {
 			return
 		}
+
 		sf.pollWait(safety.Options{}, func(x *waitResult) {
 			if !hasStarted && x.IsSafe() && len(x.processes) == w.params.nodeCount {
 				hasStarted = true
@@ -156,16 +166,18 @@ type lossCount struct {
 // old data directory.
 func (sf *storageFeature) countLosses(p *process) {
 	sf.onProcessExit(p)
+
 	h := sf.hostAt(p.site)
 	losses := sf.faults[0].losses
 	if sf.world.params.faultRegime != regimeRestarts || !p.shutdownComplete {
 		losses.processes++
 	}
-	if p.readyAt != 0 && sf.countHosts(func(o *storageHost) bool {
-		return o != h && o.isRunning() && o.process.readyAt != 0
-	}) == 0 {
+
+	isReadyPeer := func(o *storageHost) bool { return o != h && o.isRunning() && o.process.readyAt != 0 }
+	if p.readyAt != 0 && sf.countHosts(isReadyPeer) == 0 {
 		losses.hadFullOutage = true
 	}
+
 	switch h.diskEpoch {
 	case p.simNode.Life().Epoch:
 		return
@@ -207,17 +219,19 @@ func (r *storageRun) mayBeLostAmidFaults(e *historyEvent, x *historyRead) bool {
 	if losses == nil || e.topic.isSynced {
 		return r.exceedsOneLoss(true)
 	}
+
 	mayHaveOneCopy := slices.ContainsFunc(r.world.faultJournal.incidents, func(f *faultIncident) bool {
 		return f.overlaps(e.firstSentAt-int64(replicaRepairTime), e.ackedAt)
 	})
 	crashes := losses.processes + r.presumedCrashes(x)
-	return r.exceedsOneLoss(false) || crashes > 1 ||
-		(mayHaveOneCopy && (crashes > 0 || (r.forgetAfter > 0 && r.faults[0].safeAt == never)))
+	mayLackOneNode := crashes > 0 || (r.forgetAfter > 0 && r.faults[0].safeAt == never)
+	return r.exceedsOneLoss(false) || crashes > 1 || (mayHaveOneCopy && mayLackOneNode)
 }
 
 func (sf *storageFeature) fillRandomDisk(f *faultInjector) string {
 	h := sf.hostAt(f.randomSite())
 	disk := h.disk
+
 	sf.counters.FullDisks++
 	disk.space = pickRandom(sf.world.random, []diskSpace{spaceScarce, spaceExhausted})
 	sf.world.scheduleAfter(min(f.randomFaultDuration(), sf.timeUntilRepair()), func() { disk.space = spaceAvailable })
@@ -239,6 +253,7 @@ func (sf *storageFeature) repairAndCheck() {
 	if len(w.violations) > 0 {
 		return
 	}
+
 	sf.isLoaded = false
 	w.faultInjector.repairAll()
 	members := sf.hosts[:w.params.nodeCount]
@@ -246,6 +261,7 @@ func (sf *storageFeature) repairAndCheck() {
 		sf.awaitExit(h)
 		h.start()
 	}
+
 	// A process that has just been paused still lists its links as healthy, until it notices their
 	// silence and redials.
 	for _, h := range members {
@@ -253,15 +269,18 @@ func (sf *storageFeature) repairAndCheck() {
 			w.advanceRandomTime(time.Second, time.Second)
 		}
 	}
+
 	for _, h := range members {
 		sf.awaitReady(h)
 		sf.awaitLinks(h, len(members)-1)
 	}
+
 	// A node that its peers had given up refuses reads until it has authorized its sessions again.
 	for _, h := range members {
 		w.waitFor(time.Duration(defaultTolerances.faultRecovery), func() bool {
 			return h.process == nil || !h.process.mayBeQuarantined()
 		})
 	}
+
 	sf.checkAllNodes()
 }

@@ -30,15 +30,18 @@ type strictnessCounters struct {
 
 func (c *strictnessCounters) summary(out io.Writer) {
 	percent := func(part, all uint64) float64 { return 100 * float64(part) / float64(max(all, 1)) }
+
 	if c.LoneSavedLists > 0 {
 		fmt.Fprintf(out,
 			"nodes without peers: %d restarts with the saved list, %d with a stale one, %d events replayed\n",
 			c.LoneSavedLists, c.LoneStaleLists, c.LoneEventsBuffered)
 	}
+
 	if c.OneFaultRuns > 0 {
 		fmt.Fprintf(out, "one fault at a time (%d runs): %.1f %% of %d deliveries during faults had to arrive\n",
 			c.OneFaultRuns, percent(c.TableDeliveriesRequired, c.TableDeliveries), c.TableDeliveries)
 	}
+
 	if c.SampledDeliveries > 0 {
 		fmt.Fprintf(
 			out,
@@ -63,9 +66,11 @@ func (d *deliveryChecker) sampleRequiredDeliveries() {
 		if n%deliveriesPerSample != 0 {
 			continue
 		}
+
 		sentAt := x.publication.sentAt
 		isRequired := x.wasRequired()
 		isInFault := d.worstFault(sentAt-exitTimeTolerance, sentAt+exitTimeTolerance) != noFault
+
 		c.SampledDeliveries++
 		countIf(&c.SampledRequired, isRequired)
 		countIf(&c.SampledInFaults, isInFault)
@@ -82,14 +87,18 @@ func (ed expectedDelivery) wasRequired() bool {
 	if arrivedAt == 0 {
 		return false
 	}
+
 	hasCause := func(reason string) bool {
 		n := &receivedGapNotice{receivedAt: arrivedAt}
-		n.Reason, n.Node, n.Subscriptions = reason, nodeName(ed.publication.session.node), []*keptSubscription{k}
+		n.Reason = reason
+		n.Node = nodeName(ed.publication.session.node)
+		n.Subscriptions = []*keptSubscription{k}
 		return a.gapNoticeHasCause(n, a.earliestGapCauseTime(arrivedAt))
 	}
 	if slices.ContainsFunc([]string{gapReasonUnreachable, gapReasonNoStart, gapReasonEvicted}, hasCause) ||
 		ed.gapNoticeAt() != 0 {
 		return false
 	}
+
 	return k.endedAt == 0 || ed.laterEventArrived() || ed.deadline(a.checker.acceptanceProvenAt(ed.publication)) != 0
 }

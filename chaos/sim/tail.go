@@ -40,6 +40,7 @@ func tailHooks(w *World) featureHooks {
 	var viewers []*tailViewer
 	var l *ledger
 	random := w.randomFor("tail viewer")
+
 	var tick func()
 	tick = func() {
 		if n := len(viewers); n > 0 && !viewers[n-1].process.hasExited {
@@ -50,12 +51,14 @@ func tailHooks(w *World) featureHooks {
 			q.Payloads = random.IntN(2) == 0
 			viewers = append(viewers, newTailViewer(w, p, q))
 		}
+
 		delay := tail.PollInterval
 		if random.IntN(100) == 0 { // the reader stalls
 			delay *= time.Duration(1 + random.IntN(32))
 		}
 		w.scheduleAfter(delay, tick)
 	}
+
 	return featureHooks{
 		start: func(t *workload) {
 			l = t.ledger
@@ -85,10 +88,12 @@ func (v *tailViewer) poll() {
 	if v.process.isPaused {
 		return
 	}
+
 	now := v.world.now
 	v.pollTimes = append(v.pollTimes, now)
 	v.merger.OnPoll(now)
 	v.poller.Poll()
+
 	for _, line := range v.merger.TakeLines(now) {
 		switch line.Kind {
 		case tail.NoticeWatching, tail.NoticeMissing, tail.NoticeSkipped:
@@ -112,10 +117,12 @@ func (v *tailViewer) check(l *ledger) {
 			v.checkShownOnce(l, tailSubject{"login", s.id, 0}, s, s.dialedAt, s.joinedAt)
 		}
 	}
+
 	for _, p := range l.publications {
 		if p.confirmedAt == 0 || p.isTestament {
 			continue
 		}
+
 		subject := tailSubject{"publish", p.session.id, p.id}
 		v.checkShownOnce(l, subject, p.session, p.sentAt, p.confirmedAt)
 		if lines := v.lines[subject]; len(lines) > 0 {
@@ -142,6 +149,7 @@ func (v *tailViewer) claimsToShow(name string, from, until int64) (isWatched boo
 	if next+tailPatience >= len(v.pollTimes) {
 		return false
 	}
+
 	for _, n := range v.notices[name] {
 		switch {
 		case n.At < from && n.Kind != tail.NoticeSkipped:
@@ -168,8 +176,11 @@ func checkTailReceivers(l *ledger, p *publication, line *tail.Line, subscription
 			uncertain++ // the event may not have left the node
 		}
 	}
-	if count := line.Receivers; count.Sent > received+uncertain ||
-		(count.IsExact && count.Sent+count.Withheld < received) {
+
+	count := line.Receivers
+	isTooHigh := count.Sent > received+uncertain
+	isTooLow := count.IsExact && count.Sent+count.Withheld < received
+	if isTooHigh || isTooLow {
 		l.reportViolation(ruleTailReceivers, "%+v for %v (%s), which %d subscribers got, and %d more may have got",
 			*count, p.messageTag, p.topic, received, uncertain)
 	}

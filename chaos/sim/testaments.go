@@ -48,12 +48,14 @@ func (s *session) addTestament(topic string) {
 		isTestament: true,
 	}
 	l.publicationsByTag[p.messageTag] = p
+
 	args := []any{topic, []any{uint64(p.sender), uint64(p.number)}}
 	s.callBuiltin("wamp.session.add_testament", args, nil, func(r builtinResponse) {
 		if r.err != "" {
 			l.reportViolation("every request is served", "session %v cannot add a testament: %s", s, r.err)
 			return
 		}
+
 		p.ackedAt = s.now()
 		l.testaments = append(l.testaments, p)
 	})
@@ -98,9 +100,9 @@ func (l *ledger) checkTestaments() {
 	for _, x := range l.deliveredTestaments {
 		p := x.publication.session
 		to := x.subscription.session
-		if until := x.deliveredAt + l.tolerances.messageDelivery; isActiveAt(p.endedAt, until) && until <= l.clock() &&
-			!p.stalledWithin(x.deliveredAt, until) &&
-			(to.node == p.node || !l.hasDeclaredNodeGone(to.node, p, to.dialedAt, x.deliveredAt)) {
+		until := x.deliveredAt + l.tolerances.messageDelivery
+		staysOpen := isActiveAt(p.endedAt, until) && until <= l.clock() && !p.stalledWithin(x.deliveredAt, until)
+		if staysOpen && (to.node == p.node || !l.hasDeclaredNodeGone(to.node, p, to.dialedAt, x.deliveredAt)) {
 			l.reportViolation(
 				ruleTestament,
 				"session %v receives the testament of session %v at %v, which is open, and whose node was not declared gone",
@@ -110,10 +112,12 @@ func (l *ledger) checkTestaments() {
 			)
 		}
 	}
+
 	for _, p := range l.testaments {
 		if p.session.endedAt == 0 {
 			continue
 		}
+
 		p.sentAt = p.session.endStartedAt
 		for _, sub := range l.subscriptionsMatching(p.topic) {
 			l.checkTestamentArrived(p, sub)
@@ -125,10 +129,11 @@ func (l *ledger) checkTestaments() {
 // publication at the end of the session would have reached it. If the session's node died, the
 // testament must reach every subscription that lasted until that node was declared gone.
 func (l *ledger) checkTestamentArrived(p *publication, sub *subscription) {
-	if sub.grantedAt == 0 || sub.grantedAt > p.sentAt || sub.session == p.session ||
-		!isActiveAt(sub.endedAt, p.sentAt) {
+	wasSubscribed := sub.grantedAt != 0 && sub.grantedAt <= p.sentAt && isActiveAt(sub.endedAt, p.sentAt)
+	if !wasSubscribed || sub.session == p.session {
 		return
 	}
+
 	// A node that shuts down gracefully publishes its sessions' testaments itself, and so does a
 	// node that crashes just after the session's end. Those testaments may then be lost like any
 	// other event of that node.
@@ -139,6 +144,7 @@ func (l *ledger) checkTestamentArrived(p *publication, sub *subscription) {
 		countIf(&l.counters.TestamentsOfDead, dead && l.mustReceiveTestament(p, sub))
 		return
 	}
+
 	switch {
 	case p.session.stalledWithin(p.sentAt-maxStallNanos, p.session.endedAt):
 		// a stalled client may have been disconnected long ago
@@ -146,6 +152,7 @@ func (l *ledger) checkTestamentArrived(p *publication, sub *subscription) {
 	case dead && !l.mustReceiveTestament(p, sub), !dead && l.classifyMissingEvent(p, sub) != faultLevelHealthy:
 		return
 	}
+
 	l.reportViolation(
 		ruleTestament,
 		"the testament of session %v, added at %v and due at %v (its node died: %v), never reached session %v, subscribed to %v since %v",
@@ -165,10 +172,17 @@ func (l *ledger) mustReceiveTestament(p *publication, sub *subscription) bool {
 	node := sub.session.node
 	heard := p.ackedAt + l.tolerances.tablePropagation
 	until := p.sentAt + l.tolerances.deadNodeCleanup + l.tolerances.messageDelivery
-	return node != p.session.node && heard <= p.sentAt && until <= l.clock() && isActiveAt(sub.endedAt, until) &&
-		isActiveAt(sub.unsubscribedAt, until) &&
-		!sub.session.stalledWithin(p.sentAt, until) &&
-		l.faultLevel(p.session.node, node, p.ackedAt-l.tolerances.faultRecovery, heard) == faultLevelHealthy &&
+
+	if node == p.session.node || heard > p.sentAt {
+		return false
+	}
+
+	staysSubscribed := until <= l.clock() && isActiveAt(sub.endedAt, until) && isActiveAt(sub.unsubscribedAt, until)
+	if !staysSubscribed || sub.session.stalledWithin(p.sentAt, until) {
+		return false
+	}
+
+	return l.faultLevel(p.session.node, node, p.ackedAt-l.tolerances.faultRecovery, heard) == faultLevelHealthy &&
 		l.faultLevel(node, node, p.ackedAt, until) == faultLevelHealthy &&
 		!l.declaredGone(node, p.session.node, p.ackedAt, p.sentAt)
 }

@@ -68,20 +68,23 @@ func (hs *historyScenario) recordFailedHandover(h *historyHost) {
 	if !h.isDraining || (h.process.shutdownComplete && !hs.hadFault(h.drainBeganAt)) {
 		return
 	}
+
 	h.handover = failedHandover{mayHaveFailed: true, mayBeAwaited: true}
 	hs.lastNoticeCauseAt = hs.world.now
 	if !h.process.shutdownComplete || hs.isDurable {
 		return
 	}
+
 	for _, peer := range hs.hosts {
 		if h.witnesses&peer.asSet() != 0 && peer.acceptsClients() && peer.process.startedAt < h.drainBeganAt {
 			h.handover.peers = append(h.handover.peers, peer.process)
 		}
 	}
+
 	for _, held := range h.historyCopies {
 		for _, e := range held.events {
-			if e.ackedAt != 0 && e.holders == h.asSet() && slices.Max(e.droppedAt[:]) < h.drainBeganAt &&
-				!hs.mayBeRemoved(e) {
+			wasOnlyHolder := e.holders == h.asSet() && slices.Max(e.droppedAt[:]) < h.drainBeganAt
+			if e.ackedAt != 0 && wasOnlyHolder && !hs.mayBeRemoved(e) {
 				h.handover.strandedEvents = append(h.handover.strandedEvents, e)
 			}
 		}
@@ -104,6 +107,7 @@ func (hs *historyScenario) forgetFailedHandovers() {
 		if via == nil {
 			return
 		}
+
 		h.handover = failedHandover{mayHaveFailed: true}
 		if h.isRunning() {
 			hs.callInNewSession(via.site, wamp.ProcedureForget, h.name)

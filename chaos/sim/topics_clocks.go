@@ -13,6 +13,7 @@ func (hs *historyScenario) compareClocks() {
 	if !hs.clockWasSkewed || hs.world.now-hs.clocksComparedAt < int64(10*time.Second) {
 		return
 	}
+
 	hs.clocksComparedAt = hs.world.now
 	for _, h := range hs.hosts {
 		if h.isRunning() {
@@ -49,6 +50,7 @@ func (hs *historyScenario) clockErrorOf(h *historyHost, since int64) time.Durati
 	if !hs.clockWasSkewed || (hs.clockSkew > 0 && h != hs.skewedHost) {
 		return 0
 	}
+
 	correctClockCount := hs.countHosts(func(peer *historyHost) bool {
 		return peer != hs.skewedHost && (peer == h || hs.hasReadClock(h, peer, since))
 	})
@@ -76,10 +78,12 @@ func (hs *historyScenario) recordClockFaults(a *historyAttempt) {
 	if !hs.clockWasSkewed {
 		return
 	}
+
 	h := hs.hostAt(a.site)
 	if h.isRunning() {
 		hs.recordClockReadings(h)
 	}
+
 	clockError := hs.clockErrorOf(h, a.sentAt)
 	if hs.mayStampByLaterClock(h, a.sentAt) {
 		clockError = hs.clockSkew
@@ -89,6 +93,7 @@ func (hs *historyScenario) recordClockFaults(a *historyAttempt) {
 	} else if !hs.readMayBeIncomplete(a.sentAt) {
 		return
 	}
+
 	for _, e := range append(slices.Clip(a.predecessors), a.event) {
 		e.hasUncertainOrder = true
 		e.orderedAfter = min(e.orderedAfter, a.receipt.orderedAfter)

@@ -10,6 +10,7 @@ import (
 func (hs *historyScenario) runFaultFor(inProgress *int, duration time.Duration, repair func()) {
 	*inProgress++
 	hs.recordActiveFaults()
+
 	hs.world.scheduleAfter(duration, func() {
 		hs.recordActiveFaults()
 		*inProgress--
@@ -25,6 +26,7 @@ func (hs *historyScenario) crashHost(h *historyHost) {
 	if h == nil || h.isDown() {
 		return
 	}
+
 	hs.killHost(h, w.withProbability(0.4))
 	if w.withProbability(0.4) {
 		w.advanceRandomTime(0, pickRandom(w.random, []time.Duration{time.Second, 15 * time.Second}))
@@ -37,11 +39,14 @@ func (hs *historyScenario) killHost(h *historyHost, powerOff bool) {
 	w.logf("%v crashes, with its machine: %v", h.process, powerOff)
 	w.counters.Crashes++
 	h.isPoweredOff = powerOff
+
 	// Reads normally wait for a crashed node. The exception is a node without a disk store whose
 	// peers see that its process is dead, because they then remove it from the roll automatically.
-	h.awaitedByReads = powerOff || hs.isDurable || hs.countHosts(func(peer *historyHost) bool {
+	knowsHost := func(peer *historyHost) bool {
 		return peer.isRunningAndNotDraining() && peer.knownRollGenerations[h.index] == h.rollGeneration && peer != h
-	}) == 0
+	}
+	h.awaitedByReads = powerOff || hs.isDurable || hs.countHosts(knowsHost) == 0
+
 	h.process.kill()
 	hs.lastFaultAt = w.now
 	if !h.awaitedByReads {
@@ -73,17 +78,20 @@ func (hs *historyScenario) crashPublisher() {
 	if writer.site == nil || writer.site.process == nil {
 		return
 	}
+
 	h := hs.hostAt(writer.site)
 	peers := hs.shuffledHostsWhere(func(peer *historyHost) bool { return peer != h && peer.isRunning() })
 	hs.runFaultFor(&hs.activeSlowLinks, time.Second, func() {})
 	for _, peer := range peers[min(len(peers), 1):] {
 		w.network.holdPacketsUntil(h.site, peer.site, w.now+int64(time.Second))
 	}
+
 	for range 3 {
 		writer.publish(pickRandom(w.random, hs.topics))
 	}
 	w.advanceRandomTime(0, 200*time.Millisecond)
 	hs.crashHost(h)
+
 	// wait before the next operation, which could make the nodes copy the events and thereby hide a
 	// bug
 	w.advanceRandomTime(replicaRepairTime+2*time.Second, 2*replicaRepairTime)
@@ -118,24 +126,26 @@ func (hs *historyScenario) blockPathsFor(side, others []*historyHost, duration t
 			}
 		}
 	}
+
 	set(true)
 	hs.runFaultFor(&hs.activePartitions, duration, func() { set(false) })
 }
 
 func (hs *historyScenario) isolateHosts(side []*historyHost, duration time.Duration) {
 	hs.world.counters.Partitions++
-	hs.blockPathsFor(side, hs.shuffledHostsWhere(func(h *historyHost) bool {
-		return !slices.Contains(side, h)
-	}), duration)
+	others := hs.shuffledHostsWhere(func(h *historyHost) bool { return !slices.Contains(side, h) })
+	hs.blockPathsFor(side, others, duration)
 }
 
 // partitionRandomHosts isolates one or two nodes. During a long partition, the simulated operator
 // either declares those nodes lost or tries to clear a history.
 func (hs *historyScenario) partitionRandomHosts() {
-	w, hosts := hs.world, hs.shuffledHostsWhere((*historyHost).isRunning)
+	w := hs.world
+	hosts := hs.shuffledHostsWhere((*historyHost).isRunning)
 	if len(hosts) < 2 {
 		return
 	}
+
 	side := hosts[:min(len(hosts)-1, 1+w.random.IntN(2))]
 	duration := w.randomDuration(time.Second,
 		pickRandom(w.random, []time.Duration{5 * time.Second, 30 * time.Second, 90 * time.Second}))
@@ -146,16 +156,19 @@ func (hs *historyScenario) partitionRandomHosts() {
 	if duration < 2*replicaRepairTime {
 		return
 	}
+
 	w.advanceRandomTime(replicaRepairTime/2, replicaRepairTime)
 	if w.withProbability(0.5) {
 		hs.workload.clearRandomHistory()
 		return
 	}
+
 	for _, h := range side {
 		if via := hosts[len(hosts)-1]; via.acceptsClients() {
 			hs.declareNodeLost(h, via)
 		}
 	}
+
 	// isolate the same nodes a second time, to check that reads wait for them again after their
 	// return
 	if w.withProbability(0.5) {
@@ -181,9 +194,11 @@ func (hs *historyScenario) throttleRandomNode() {
 	if h == nil {
 		return
 	}
+
 	delayPerByte := w.randomDuration(10*time.Microsecond, 200*time.Microsecond)
 	w.logf("a byte from %s takes %v", h.name, delayPerByte)
 	hs.counters.SlowLinks++
+
 	add := func(d time.Duration) {
 		for _, s := range w.sites {
 			w.network.path(h.site, s).delayPerByte += d
@@ -191,6 +206,7 @@ func (hs *historyScenario) throttleRandomNode() {
 	}
 	add(delayPerByte)
 	hs.runFaultFor(&hs.activeSlowLinks, w.randomDuration(5*time.Second, 40*time.Second), func() { add(-delayPerByte) })
+
 	if w.withProbability(0.5) {
 		hs.restartGracefully(h)
 	}
@@ -205,6 +221,7 @@ func (hs *historyScenario) pauseRandomNode() {
 		for _, peer := range hs.hosts {
 			peer.peerLinkedSince[h.index] = 0
 		}
+
 		hs.runFaultFor(&hs.activePartitions, hs.world.randomDuration(200*time.Millisecond, 20*time.Second), func() {
 			p.setPaused(false)
 		})
@@ -233,6 +250,7 @@ func (hs *historyScenario) restartSkewedHostInPartition() {
 	if h.clockSkew == 0 {
 		hs.toggleWrongClock()
 	}
+
 	hs.isolateHosts([]*historyHost{h}, hs.world.randomDuration(15*time.Second, 100*time.Second))
 	if h.isRunning() {
 		hs.killHost(h, false)

@@ -55,6 +55,7 @@ func (w *World) logf(format string, args ...any) {
 	if w.tracer.output == nil {
 		return
 	}
+
 	fmt.Fprintf(w.tracer.output, "%11.6f ", float64(w.now-w.startedAt)/1e9)
 	fmt.Fprintf(w.tracer.output, format, args...)
 	fmt.Fprintln(w.tracer.output)

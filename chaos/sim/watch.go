@@ -44,9 +44,11 @@ func (c *randomClients) startMetaEventWatcher(node int) {
 	var s *session
 	var ensureConnected func()
 	ensureConnected = func() {
-		if (s == nil || s.state == sessionEnded) && !c.isStopped && c.env.acceptsClients(node) {
+		needsSession := s == nil || s.state == sessionEnded
+		if needsSession && !c.isStopped && c.env.acceptsClients(node) {
 			s = c.newSession(node)
 			s.metaEventsBySession = map[uint64]*sessionMetaEvents{}
+
 			watcher := s
 			// Subscribe to on_leave first, so that the client gets on_leave for every session for
 			// which it gets on_join.
@@ -57,6 +59,7 @@ func (c *randomClients) startMetaEventWatcher(node int) {
 				watcher.subscribe(subscription{pattern: patternNodeEvents})
 			}
 		}
+
 		c.env.scheduleAfter(watcherReconnectInterval, ensureConnected)
 	}
 	ensureConnected()
@@ -65,11 +68,15 @@ func (c *randomClients) startMetaEventWatcher(node int) {
 // watchingSince returns the time since which the session has been subscribed to both on_join and
 // on_leave, or 0 if it is not.
 func (s *session) watchingSince() (since int64) {
-	if s.metaEventsBySession == nil || len(s.allSubscriptions) < 2 || s.allSubscriptions[0].grantedAt == 0 ||
-		s.allSubscriptions[1].grantedAt == 0 {
+	if s.metaEventsBySession == nil || len(s.allSubscriptions) < 2 {
 		return 0
 	}
-	return max(s.allSubscriptions[0].grantedAt, s.allSubscriptions[1].grantedAt)
+
+	onLeave, onJoin := s.allSubscriptions[0], s.allSubscriptions[1]
+	if onLeave.grantedAt == 0 || onJoin.grantedAt == 0 {
+		return 0
+	}
+	return max(onLeave.grantedAt, onJoin.grantedAt)
 }
 
 // isMetaSubscription reports whether the subscription is for events of the router, not of clients.
@@ -83,6 +90,7 @@ func (l *ledger) onMetaEvent(s *session, sub *subscription, m *codec.Message) {
 		l.onNodeEvent(s, m)
 		return
 	}
+
 	id, ok := sessionIDOfMetaEvent(s.serializer, m.Payload)
 	switch {
 	case !ok || id == 0 || id > wamp.MaxID:
@@ -92,33 +100,39 @@ func (l *ledger) onMetaEvent(s *session, sub *subscription, m *codec.Message) {
 		l.reportViolation("exclusion", "session %v receives a meta event about itself: %s", s, sub.uri)
 		return
 	}
-	x := s.metaEventsBySession[id]
-	if x == nil {
-		x = &sessionMetaEvents{sessionID: id}
-		s.metaEventsBySession[id] = x
-		s.metaEventsInOrder = append(s.metaEventsInOrder, x)
+
+	seen := s.metaEventsBySession[id]
+	if seen == nil {
+		seen = &sessionMetaEvents{sessionID: id}
+		s.metaEventsBySession[id] = seen
+		s.metaEventsInOrder = append(s.metaEventsInOrder, seen)
 	}
+
 	l.checkMetaEventPublicationID(sub.uri, id, m.ID)
 	if o := l.sessionsByID[id]; l.usesQueryDirectory && o != nil && o.node != s.node {
 		l.reportViolation(ruleJoinsAndLeaves,
 			"session %v receives a meta event about session %v, which is on another node", s, o)
 	}
+
 	if sub.uri == topicJoin {
-		if x.lastEventWasJoin {
+		if seen.lastEventWasJoin {
 			l.reportViolation(ruleJoinsAndLeaves, "session %v receives on_join twice for session %d", s, id)
 		}
-		x.lastEventWasJoin, x.joinTimes = true, append(x.joinTimes, l.clock())
+		seen.lastEventWasJoin = true
+		seen.joinTimes = append(seen.joinTimes, l.clock())
 		l.counters.JoinsHeard++
-		countIf(&l.counters.Rejoins, len(x.leaveTimes) > 0)
+		countIf(&l.counters.Rejoins, len(seen.leaveTimes) > 0)
 		return
 	}
-	if len(x.leaveTimes) > 0 && !x.lastEventWasJoin {
+
+	if len(seen.leaveTimes) > 0 && !seen.lastEventWasJoin {
 		l.reportViolation(ruleJoinsAndLeaves, "session %v receives on_leave twice for session %d", s, id)
 	}
-	if len(x.joinTimes) == 0 && x.leaveWithoutJoinAt == 0 {
-		x.leaveWithoutJoinAt = l.clock()
+	if len(seen.joinTimes) == 0 && seen.leaveWithoutJoinAt == 0 {
+		seen.leaveWithoutJoinAt = l.clock()
 	}
-	x.lastEventWasJoin, x.leaveTimes = false, append(x.leaveTimes, l.clock())
+	seen.lastEventWasJoin = false
+	seen.leaveTimes = append(seen.leaveTimes, l.clock())
 	l.counters.LeavesHeard++
 }
 
@@ -145,6 +159,7 @@ func sessionIDOfMetaEvent(ser wamp.Serializer, p codec.Payload) (id uint64, ok b
 	if len(args) == 0 {
 		return 0, false
 	}
+
 	v := args[0]
 	if d, is := v.(codec.Dict); is {
 		v = nil
@@ -168,22 +183,25 @@ func (l *ledger) checkMetaEventWatchers() {
 			neverWelcomed++ // the session's client disconnected before WELCOME
 		}
 	}
-	for _, w := range l.sessions {
-		since := w.watchingSince()
+
+	for _, watcher := range l.sessions {
+		since := watcher.watchingSince()
 		if since == 0 {
 			continue
 		}
-		for _, seen := range w.metaEventsInOrder {
+
+		for _, seen := range watcher.metaEventsInOrder {
 			if l.sessionsByID[seen.sessionID] == nil {
 				unknownSessionIDs[seen.sessionID] = true
 			}
 		}
 		for _, x := range l.sessions {
-			if x != w && x.id != 0 {
-				l.checkSessionEvents(w, x, since)
+			if x != watcher && x.id != 0 {
+				l.checkSessionEvents(watcher, x, since)
 			}
 		}
 	}
+
 	if len(unknownSessionIDs) > neverWelcomed {
 		l.reportViolation(ruleJoinsAndLeaves,
 			"watchers received events about %d unknown sessions, but only %d clients missed their WELCOME",
@@ -198,6 +216,7 @@ func (l *ledger) checkSessionEvents(w, x *session, since int64) {
 	if seen == nil {
 		seen = &sessionMetaEvents{sessionID: x.id}
 	}
+
 	if seen.leaveWithoutJoinAt != 0 && x.dialedAt > since {
 		l.reportViolation(ruleJoinsAndLeaves, "session %v received on_leave at %v for session %v without an on_join",
 			w, time.Duration(seen.leaveWithoutJoinAt), x)
@@ -205,19 +224,23 @@ func (l *ledger) checkSessionEvents(w, x *session, since int64) {
 	for _, at := range seen.leaveTimes {
 		l.checkLeaveEventHasCause(w, x, since, at)
 	}
+
 	for _, at := range seen.joinTimes {
-		if x.endedAt != 0 && at-x.endedAt > l.tolerances.messageDelivery &&
-			l.faultLevel(w.node, x.node, x.endedAt-l.tolerances.faultRecovery, at) == faultLevelHealthy {
+		isLate := x.endedAt != 0 && at-x.endedAt > l.tolerances.messageDelivery
+		if isLate && l.faultLevel(w.node, x.node, x.endedAt-l.tolerances.faultRecovery, at) == faultLevelHealthy {
 			l.reportViolation(ruleJoinsAndLeaves, "session %v received on_join at %v for session %v, which ended at %v",
 				w, time.Duration(at), x, time.Duration(x.endedAt))
 		}
 	}
-	if len(seen.joinTimes) == 0 && l.mustReceiveMetaEvent(w, x, max(since, x.joinedAt), since) && x.joinedAt >
-		since+l.tolerances.tablePropagation && isActiveAt(x.endedAt, x.joinedAt+l.tolerances.messageDelivery) {
+
+	lacksJoin := len(seen.joinTimes) == 0 && l.mustReceiveMetaEvent(w, x, max(since, x.joinedAt), since)
+	joinedWhileWatched := x.joinedAt > since+l.tolerances.tablePropagation
+	if lacksJoin && joinedWhileWatched && isActiveAt(x.endedAt, x.joinedAt+l.tolerances.messageDelivery) {
 		l.reportViolation(ruleJoinsAndLeaves,
 			"session %v, a watcher since %v, never received on_join for session %v, which joined at %v",
 			w, time.Duration(since), x, time.Duration(x.joinedAt))
 	}
+
 	l.checkLastSessionMetaEvent(w, x, seen)
 }
 
@@ -225,11 +248,17 @@ func (l *ledger) checkSessionEvents(w, x *session, since int64) {
 // was published at the given time, because no fault could have prevented its delivery.
 func (l *ledger) mustReceiveMetaEvent(w, x *session, at, since int64) bool {
 	until := at + l.tolerances.messageDelivery
-	if (l.usesQueryDirectory && w.node != x.node) || until > l.clock() || !isActiveAt(w.endedAt, until) ||
-		w.wasResetByClient || l.faultLevel(w.node, x.node, at-l.tolerances.faultRecovery-l.tolerances.tablePropagation,
-		until) != faultLevelHealthy {
+	isOutOfScope := l.usesQueryDirectory && w.node != x.node
+	keepsWatching := until <= l.clock() && isActiveAt(w.endedAt, until) && !w.wasResetByClient
+	if isOutOfScope || !keepsWatching {
 		return false
 	}
+
+	from := at - l.tolerances.faultRecovery - l.tolerances.tablePropagation
+	if l.faultLevel(w.node, x.node, from, until) != faultLevelHealthy {
+		return false
+	}
+
 	end := l.lastLossPeriodEnd(w.node, x.node, at)
 	return end == 0 || end+l.tolerances.faultRecovery+l.tolerances.tablePropagation < at
 }
@@ -241,6 +270,7 @@ func (l *ledger) checkLeaveEventHasCause(w, x *session, since, at int64) {
 	if !isActiveAt(x.endedAt, until) || until > l.clock() || x.stalledWithin(at, until) {
 		return
 	}
+
 	l.counters.LeavesWhileAlive++
 	if w.node == x.node || !l.declaredGone(w.node, x.node, w.dialedAt, at) {
 		l.reportViolation(ruleJoinsAndLeaves,
@@ -257,14 +287,16 @@ func (l *ledger) checkLastSessionMetaEvent(w, x *session, seen *sessionMetaEvent
 	if w.state != sessionOpen || now-w.joinedAt < settleTime {
 		return
 	}
+
 	faultFree := l.faultLevel(w.node, x.node, now-settleTime, now) == faultLevelHealthy
+	isLeaveDue := x.endedAt != 0 && now-x.endedAt > l.tolerances.messageDelivery
+	lastEventWasLeave := !seen.lastEventWasJoin && len(seen.leaveTimes) > 0
+	isLongOpen := x.state == sessionOpen && now-x.joinedAt > settleTime
 	switch {
-	case seen.lastEventWasJoin && x.endedAt != 0 && now-x.endedAt > l.tolerances.messageDelivery &&
-		(faultFree || l.mustBeDeclaredGone(w, x)):
+	case seen.lastEventWasJoin && isLeaveDue && (faultFree || l.mustBeDeclaredGone(w, x)):
 		l.reportViolation(ruleJoinsAndLeaves, "session %v never received on_leave for session %v, which ended at %v",
 			w, x, time.Duration(x.endedAt))
-	case !seen.lastEventWasJoin && len(seen.leaveTimes) > 0 && x.state == sessionOpen && !l.stalledRecently(x) &&
-		faultFree && now-x.joinedAt > settleTime:
+	case lastEventWasLeave && isLongOpen && !l.stalledRecently(x) && faultFree:
 		l.reportViolation(ruleJoinsAndLeaves,
 			"the last event of session %v about session %v is on_leave at %v, but that session is still open",
 			w, x, time.Duration(seen.leaveTimes[len(seen.leaveTimes)-1]))

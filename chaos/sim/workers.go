@@ -26,6 +26,7 @@ func smallReplayHooks(w *World) featureHooks {
 		w.plan.clients.resumerInterval = 8 * meanActionInterval
 		w.plan.clients.unreadShare = 0
 	}
+
 	return featureHooks{
 		adjustParams: func(d *runParams) { d.maxReplayBufferBytes = budget },
 		start:        func(*workload) { w.checkReplayBudgets(budget) },
@@ -46,10 +47,12 @@ func (w *World) checkReplayBudgets(budget int) {
 			if p == nil {
 				continue
 			}
+
 			used := 0
 			for i := range p.loops {
 				used += p.simNode.Worker(i).Stats().Store.Bytes
 			}
+
 			if used <= budget+budget/16 || p.isPaused || p.readyAt == 0 {
 				withinBudgetAt[p] = w.now
 			} else if w.now-max(withinBudgetAt[p], p.readyAt) > maxExcessTime {
