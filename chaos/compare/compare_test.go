@@ -76,7 +76,7 @@ func TestRouter(t *testing.T) {
 	s, err := Router("mine ws://127.0.0.1:{port}/ws ./router --port {port}")
 	if err != nil || s.Name != "mine" || s.Program != "./router" ||
 		strings.Join(s.Command, " ") != "{program} --port {port}" {
-		t.Errorf("%+v, %v", s, err)
+		t.Errorf(`parsing the router gave %+v (error %v), want "mine" with ./router and its port flag`, s, err)
 	}
 	if _, err := Router("mine ws://127.0.0.1:9000/ws"); err == nil {
 		t.Error("a router without a command is taken")
@@ -92,7 +92,7 @@ func TestReceivers(t *testing.T) {
 		want   string
 	}{{true, three, "b c"}, {false, three, "a b c"}, {true, three[:1], "a"}} {
 		if got := strings.Join((&row{across: c.across}).receivers(c.urls), " "); got != c.want {
-			t.Errorf("%+v: %s", c, got)
+			t.Errorf("with across=%v, the receivers among %q are %q, want %q", c.across, c.urls, got, c.want)
 		}
 	}
 }
@@ -130,7 +130,7 @@ func TestWays(t *testing.T) {
 	}
 	usual := c.URLs[0]
 	if got := (startedProgram{c, &program{}}).url(); got != usual {
-		t.Error(got)
+		t.Errorf("a program without options is reached at %s, want the first URL, %s", got, usual)
 	}
 	if got := (startedProgram{c, &program{url: "rs://{host}:{port}"}}).url(); "ws"+strings.TrimPrefix(got, "rs")+
 		"/ws" != usual {

@@ -35,7 +35,7 @@ func TestFailedRoundFailsTheRun(t *testing.T) {
 	out, err := runRounds(t.Context(), "", "a", e)
 	if err != nil || !strings.Contains(out, "| row | 2 ms | – | 1 |") ||
 		!strings.Contains(out, "Failed: 2 of 3 results") {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("with two failed rounds, want the good round's row and 2 of 3 failed, got error %v and:\n%s", err, out)
 	}
 }
 
@@ -68,7 +68,7 @@ func TestJavaScriptRowWithoutNodeIsNotMeasured(t *testing.T) {
 	out, err := runRounds(t.Context(),
 		"", "a", experiment{figures: []figure{{what: "row"}}, measure: (*trial).javaScript})
 	if err != nil || out != "" {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("without Node.js, want no error and no row, got error %v and:\n%s", err, out)
 	}
 }
 
@@ -98,9 +98,9 @@ busy{loop="1"} 3e0
 busy_other 9
 `
 	if got := shares([]float64{1.5, 1}, scrape.Values(text, "busy")); !slices.Equal(got, []float64{75, 25}) {
-		t.Error(got)
+		t.Errorf("the shares of the two loops are %v, want [75 25]", got)
 	}
 	if got := scrape.Values(text, `busy{loop="1"}`); !slices.Equal(got, []float64{3}) {
-		t.Error(got)
+		t.Errorf("scraping the series of loop 1 gave %v, want [3]", got)
 	}
 }

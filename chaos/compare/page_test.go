@@ -19,7 +19,7 @@ func TestPageTakesFigures(t *testing.T) {
 		"| what | a | b | ratio | c |\n| --- |\n| x | 3 | 4 | 0.75 | 5 |\n\nMessages per second of something.\nNew.\n")
 	want := "# Title\n\nWords.\n\n| what | a | b | ratio | c |\n| --- |\n| x | 3 | 4 | 0.75 | 5 |\n\nMessages per second of something.\nNew.\n\nMore words.\n"
 	if err != nil || got != want {
-		t.Errorf("%v\n%s", err, got)
+		t.Errorf("writing new figures gave error %v and the page\n%s\nwant\n%s", err, got, want)
 	}
 	if _, err := WritePage(page, "| what | a | c | ratio |\n"); err == nil || !strings.Contains(err.Error(), "a | c") {
 		t.Errorf("a table without a place: %v", err)
@@ -39,7 +39,7 @@ func TestPagesMatchResults(t *testing.T) {
 		}
 		updated, err := blocks.Update(string(page), contents)
 		if err != nil {
-			t.Fatalf("%s: %v", file, err)
+			t.Fatalf("cannot update the generated blocks of %s: %v", file, err)
 		}
 		golden.ExpectFileContent(t, file, updated)
 	}
@@ -111,7 +111,7 @@ func TestSectionKeepsOtherSummaries(t *testing.T) {
 	}
 	got, err := WritePage(section("x", "old")+section("y", "old")+section("z", "old"), section("y", "new"))
 	if want := section("x", "old") + section("y", "new") + section("z", "old"); err != nil || got+"\n" != want {
-		t.Errorf("%v\n%s", err, got)
+		t.Errorf("rewriting one section gave error %v and the page\n%s\nwant\n%s", err, got, want)
 	}
 	if _, err := WritePage("| what | y | b | ratio |\n\nWords.\n", section("y", "new")); err == nil {
 		t.Error("a summary has replaced another paragraph")

@@ -58,7 +58,8 @@ func TestCluster(t *testing.T) {
 			}
 			measured = rep.Latency.Count > 0
 			if !rep.Clean() || rep.Received == 0 || (measured && rep.Latency.P50 < 1000) {
-				t.Errorf("%s: %+v", flow, rep)
+				t.Errorf("flow %s reported %+v, want a clean run with deliveries and a median of at least 1 ms",
+					flow, rep)
 			}
 		}
 	}

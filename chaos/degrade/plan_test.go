@@ -144,11 +144,12 @@ func TestLaws(t *testing.T) {
 func TestNamed(t *testing.T) {
 	for _, p := range Profiles() {
 		if q, err := Named(p.Name); err != nil || q.Name != p.Name || p.Check() != nil || p.About == "" {
-			t.Errorf("%+v: %v, %v", p, err, p.Check())
+			t.Errorf("profile %+v should be valid, described and found by name; lookup: %v, check: %v",
+				p, err, p.Check())
 		}
 	}
 	if _, err := Named("5g"); err == nil || !strings.Contains(err.Error(), "satellite") {
-		t.Errorf("5g: %v", err)
+		t.Errorf("looking up the unknown profile 5g returned %v, want an error that lists the profiles", err)
 	}
 	for name, p := range map[string]Profile{
 		"loss": {Loss: 1}, "negative": {Delay: -1}, "long": {Jitter: time.Hour},

@@ -170,7 +170,7 @@ func TestStreams(t *testing.T) {
 	work.Wait()
 	if s := p.Stats(); s[There].Connections != 3 || s[There].Bytes != 900_000 ||
 		s[Back].Bytes != 3*(300_000+sha256.Size) {
-		t.Errorf("%+v", s)
+		t.Errorf("the proxy counted %+v, want 3 connections, 900,000 bytes there and those with 3 digests back", s)
 	}
 }
 
@@ -238,7 +238,7 @@ func TestDatagrams(t *testing.T) {
 	s := p.Stats()
 	if s[There].Datagrams < peers*each || s[There].Lost == 0 || s[There].Twice == 0 || s[Back].Datagrams < peers*each ||
 		s[There].Dropped+s[Back].Dropped > 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("the proxy counted %+v, want all datagrams, some lost, some duplicated and none dropped", s)
 	}
 }
 

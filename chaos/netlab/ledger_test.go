@@ -48,7 +48,8 @@ func TestLedgerChecksEvents(t *testing.T) {
 		g, wrong := hearing(6, c.events...)
 		g.close()
 		if got := g.tally; got.Duplicates != c.duplicates || got.Disorder != c.disorder || got.Missing != c.missing {
-			t.Errorf("%s: %+v", c.name, got)
+			t.Errorf("%s: the tally is %+v, want %d duplicates, %d out of order and %d missing",
+				c.name, got, c.duplicates, c.disorder, c.missing)
 		}
 		if uint64(len(wrong)) != c.duplicates+c.disorder {
 			t.Errorf("%s: violations %q", c.name, wrong)
@@ -152,13 +153,13 @@ func TestLedgerChecksInvocations(t *testing.T) {
 		}
 	}
 	if g.tally.RunTwice != 3 || g.tally.RunAfterFailure != 1 {
-		t.Errorf("%+v", g.tally)
+		t.Errorf("the tally is %+v, want 3 calls run twice and 1 run after its failure", g.tally)
 	}
 	g.called("d", 1, 0)
 	g.called("d", 2, 0)
 	g.ran("d", "a", 2)
 	if got := g.ran("d", "a", 1); got != "run out of order" || g.tally.RunDisorder != 1 {
-		t.Errorf("%q, %+v", got, g.tally)
+		t.Errorf("running call 1 after call 2 gave %q and the tally %+v, want one run out of order", got, g.tally)
 	}
 }
 

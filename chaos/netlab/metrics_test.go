@@ -17,7 +17,7 @@ broken
 func TestParseMetrics(t *testing.T) {
 	c := parseMetrics(scrapeText)
 	if len(c) != 6 || c["kleeblatt_published_total"] != 1000 {
-		t.Errorf("%v", c)
+		t.Errorf("parsing the scrape gave %v, want 6 series and 1000 publications", c)
 	}
 	if c.lostTo("n2") != 9 || c.lostTo("n3") != 0 || c.lostHere() != 3 {
 		t.Errorf("to n2 %d, to n3 %d, here %d", c.lostTo("n2"), c.lostTo("n3"), c.lostHere())

@@ -9,7 +9,7 @@ func TestAddress(t *testing.T) {
 		"ws://[": false, "": false,
 	} {
 		if _, _, err := address(url); (err == nil) != ok {
-			t.Errorf("%s: %v", url, err)
+			t.Errorf("parsing the URL %q returned %v, want accepted=%v", url, err, ok)
 		}
 	}
 }

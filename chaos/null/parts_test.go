@@ -198,7 +198,7 @@ func TestUpgrade(t *testing.T) {
 		"too long":   {string(bytes.Repeat([]byte("x"), maxHeadBytes)), false},
 	} {
 		if reply, _, ok := upgrade([]byte(c.request)); ok != c.ok || bytes.Contains(reply, []byte("101")) {
-			t.Errorf("%s: %v, %s", name, ok, reply)
+			t.Errorf("%s: the upgrade gave ok=%v and the reply %q, want ok=%v and no status 101", name, ok, reply, c.ok)
 		}
 	}
 }

@@ -82,7 +82,7 @@ func TestTraffic(t *testing.T) {
 					t.Fatal(err)
 				}
 				if !rep.Clean() {
-					t.Errorf("%+v", rep)
+					t.Errorf("the benchmark reported %+v, want a clean run", rep)
 				}
 				if rep.Sent > 0 && (rep.Received > 0 || cfg.Receivers == 0) {
 					return

@@ -28,7 +28,7 @@ func TestFile(t *testing.T) {
 	path := write(t, "a.jsonl", func(w *Writer) error { return w.End("") })
 	r, err := Read(path)
 	if err != nil || !r.Counts() || r.Header.Seed != 7 || r.Header.Units["ms"] == "" || len(r.Rows) != 2 {
-		t.Fatalf("%+v, %v", r, err)
+		t.Fatalf("reading the file back gave %+v (error %v), want a valid run with seed 7, units and 2 rows", r, err)
 	}
 	if a := r.Rows[0]; a.T != 1.234568 || a.Ms != 0.123 || !a.OK {
 		t.Errorf("attempt %+v", a)

@@ -54,7 +54,7 @@ func TestPagesMatchResults(t *testing.T) {
 		}
 		updated, err := blocks.Update(string(page), contents)
 		if err != nil {
-			t.Fatalf("%s: %v", file, err)
+			t.Fatalf("cannot update the generated blocks of %s: %v", file, err)
 		}
 		golden.ExpectFileContent(t, file, updated)
 		for _, link := range regexp.MustCompile(`\((evaluation-[\w-]+\.svg)\)`).FindAllStringSubmatch(updated, -1) {
@@ -75,7 +75,7 @@ func expectValidXML(t *testing.T, svg string) {
 			return
 		}
 		if err != nil {
-			t.Fatalf("%v: %s", err, svg)
+			t.Fatalf("the chart is not valid XML: %v\n%s", err, svg)
 		}
 	}
 }
@@ -126,12 +126,12 @@ func TestBook(t *testing.T) {
 		run("single", "short", 1, "", 50),
 	})
 	if len(b.Void) != 2 || len(b.Chapters) != 1 || len(b.Chapters[0].Tables) != 1 {
-		t.Fatalf("%+v", b)
+		t.Fatalf("binding the runs gave %+v, want 2 void runs and one chapter with one table", b)
 	}
 	table := b.Chapters[0].Tables[0]
 	v, _ := table.Cell("gossip").Value("connect ok")
 	if v.String() != "98 (97..100)" || v.Runs != 4 {
-		t.Errorf("%v", v)
+		t.Errorf("the gossip cell is %v from %d runs, want 98 (97..100) from 4", v, v.Runs)
 	}
 	if !table.has("single") || table.has("raft") {
 		t.Errorf("systems %v", table.Cells)
@@ -225,7 +225,7 @@ func TestOwnersChartHasABarForEachChangeOfOutcome(t *testing.T) {
 		classes = append(classes, bar[1])
 	}
 	if !slices.Equal(classes, []string{"series0", "failed", "series2"}) {
-		t.Error(classes)
+		t.Errorf("the chart's bars have the classes %v, want [series0 failed series2]", classes)
 	}
 }
 
@@ -234,12 +234,12 @@ func TestVerdictsHaveFiguresButNoJudgement(t *testing.T) {
 	var rows [][]string
 	for _, v := range b.Verdicts() {
 		if v.Gossip != Open || v.Raft != Open || v.Sentence != "" {
-			t.Errorf("%+v", v)
+			t.Errorf("got the verdict %+v, want it open for both systems and without a sentence", v)
 		}
 		rows = append(rows, v.Sheet.Rows...)
 	}
 	if len(rows) != 1 || !slices.Equal(rows[0], []string{"L1, 5 nodes: connect ok (%)", "100", "10"}) {
-		t.Errorf("%q", rows)
+		t.Errorf("the verdicts have the rows %q, want only the row of L1, with 100 and 10", rows)
 	}
 }
 

@@ -32,7 +32,7 @@ func TestPlan(t *testing.T) {
 		}
 		round = c.Repeat
 		if c.Seed != uint64(c.Repeat) || c.Commit != "abc" || c.For != c.Spec.Full {
-			t.Errorf("%s: %+v", c.File(), c)
+			t.Errorf("%s is planned as %+v, want its round as the seed, commit abc and the full duration", c.File(), c)
 		}
 		if (c.System == "single" || c.System == "crossbar") && c.Nodes != 1 {
 			t.Errorf("%s has %d nodes", c.System, c.Nodes)
@@ -203,7 +203,7 @@ func TestTraffic(t *testing.T) {
 		)
 	}
 	if sum != (traffic{frames: 14, links: 3e6}) {
-		t.Errorf("%+v", sum)
+		t.Errorf("two scrapes add up to %+v, want 14 frames and 3e6 link bytes", sum)
 	}
 }
 

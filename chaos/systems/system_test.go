@@ -124,7 +124,7 @@ func TestParseStat(t *testing.T) {
 		"", "12", "12 (a)", "12 (a) S 1 34", ") (", "x (a) S 1 34 34 0 -1 0 0 0 0 0 1 2 3 4",
 	} {
 		if m, ok := parseStat(text); ok {
-			t.Errorf("%q: %+v", text, m)
+			t.Errorf("the malformed stat line %q was parsed as %+v, want it rejected", text, m)
 		}
 	}
 }

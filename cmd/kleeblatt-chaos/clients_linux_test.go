@@ -81,7 +81,7 @@ func testClients(t *testing.T, binary string) {
 		Report: func(r clientsuite.Result) {
 			switch {
 			case r.Err != nil:
-				t.Errorf("%s: %s: %v\n%s", r.AdapterNames, r.Scenario.Name, r.Err, r.Transcript)
+				t.Errorf("%s failed the scenario %s: %v\n%s", r.AdapterNames, r.Scenario.Name, r.Err, r.Transcript)
 			case r.MissingFeature != "" && (r.AdapterNames != "go" || r.MissingFeature != "dynamic"):
 				// Go's compiler rejects values of the wrong type
 				t.Errorf("%s: %s: the adapter lacks the feature %s", r.AdapterNames, r.Scenario.Name, r.MissingFeature)

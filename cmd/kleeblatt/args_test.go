@@ -86,7 +86,7 @@ func TestVersion(t *testing.T) {
 	for _, word := range []string{"version", "--version"} {
 		if status, out, _ := ask(t.Context(), word); status != exitOK ||
 			!strings.HasPrefix(out, "kleeblatt "+node.Version+" (go") {
-			t.Errorf("%s: %d, %q", word, status, out)
+			t.Errorf("%s exited with %d and printed %q, want success and version %s", word, status, out, node.Version)
 		}
 	}
 	// as the linker sets them for a release
@@ -112,7 +112,7 @@ func TestValues(t *testing.T) {
 	} {
 		p, err := parsePayload(strings.Fields(line))
 		if err != nil {
-			t.Errorf("%s: %v", line, err)
+			t.Errorf("cannot parse the arguments %s: %v", line, err)
 			continue
 		}
 		args, kwargs, err := p.JSON()
@@ -125,7 +125,7 @@ func TestValues(t *testing.T) {
 func TestShellWords(t *testing.T) {
 	got, err := shellArgsFromJSON([]byte(`["a b",1.50,null,true,["x"],""]`))
 	if err != nil || !slices.Equal(got, []string{"a b", "1.50", "null", "true", `["x"]`, ""}) {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf("the JSON list became the arguments %q (error %v), want one per element, strings unquoted", got, err)
 	}
 	if _, err := shellArgsFromJSON([]byte(`["a\u0000b"]`)); err == nil {
 		t.Error("a NUL was handed on")
@@ -155,7 +155,7 @@ func TestPrefixedLines(t *testing.T) {
 	b := l.withPrefix("b | ")
 	for _, s := range []string{"one\ntw", "", "o\n\n"} {
 		if n, err := a.Write([]byte(s)); n != len(s) || err != nil {
-			t.Error(n, err)
+			t.Errorf("writing %q returned %d (error %v), want %d", s, n, err, len(s))
 		}
 		b.Write([]byte("x\n"))
 	}
@@ -164,6 +164,6 @@ func TestPrefixedLines(t *testing.T) {
 	long := "a | " + strings.Repeat("y", maxPrefixedLineBytes) + "\n"
 	if got := out.String(); len(got) < len(head) || got[:len(head)] != head ||
 		got[len(head):len(head)+len(long)] != long {
-		t.Errorf("%.300s", got)
+		t.Errorf("the merged output begins with %.300q, want %q and then a line split at the limit", got, head)
 	}
 }

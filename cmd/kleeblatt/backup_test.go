@@ -92,7 +92,7 @@ func TestBackupNamesNodesWithFurtherHistories(t *testing.T) {
 		n := operated(t, name, append(options, "--data", t.TempDir())...)
 		options = append(options, "--join", n.GossipAddr())
 		if status, _, messages := ask(t.Context(), "wait", "--admin", name, "--timeout", "2m"); status != exitOK {
-			t.Fatal(messages)
+			t.Fatalf("waiting for node %s exited with %d, want success: %s", name, status, messages)
 		}
 		status, _, messages := ask(t.Context(), "backup", "--admin", name, filepath.Join(t.TempDir(), "backup.db"))
 		if _, others, _ := strings.Cut(messages, "back up each node: also "); status != exitOK || others != want {

@@ -26,23 +26,26 @@ func TestBench(t *testing.T) {
 		status, out, complaints := ask(t.Context(), append(words, "-o", "json")...)
 		var rep bench.Report
 		if err := json.Unmarshal([]byte(out), &rep); err != nil || status != exitOK || complaints != "" {
-			t.Errorf("%s: %d, %q, %q, %v", line, status, out, complaints, err)
+			t.Errorf("bench %s exited with %d, stdout %q and stderr %q, want success and only JSON (decoding: %v)",
+				line, status, out, complaints, err)
 			continue
 		}
 		if rep.Sent == 0 || rep.Received == 0 || len(rep.URLs) != 2 || rep.Latency.Max <= 0 ||
 			strings.Count(out, "\n") != 1 {
-			t.Errorf("%s: %s", line, out)
+			t.Errorf("bench %s printed %q, want one line with traffic, latencies and both URLs", line, out)
 		}
 	}
 	if status, out, complaints := ask(t.Context(), "bench", "pubsub", "--url", url,
 		"--duration", "50ms", "--warmup", "0s"); status != exitOK ||
 		!strings.Contains(out, "received") || complaints != "" {
-		t.Errorf("%d, %s%s", status, out, complaints)
+		t.Errorf("bench pubsub exited with %d, stdout %q and stderr %q, want success and only a text report",
+			status, out, complaints)
 	}
 	if status, out, complaints := ask(t.Context(), "bench", "rpc", "--url", url, "--realm", "nowhere"); status !=
 		exitFailed || out != "" ||
 		!strings.Contains(complaints, "wamp.error.no_such_realm") {
-		t.Errorf("%d, %q, %q", status, out, complaints)
+		t.Errorf("bench in an unknown realm exited with %d, stdout %q and stderr %q, want only no_such_realm",
+			status, out, complaints)
 	}
 }
 

@@ -67,7 +67,7 @@ func TestCheckWarns(t *testing.T) {
 	file := testutil.TempFile(t, "node.yaml", "users: [{authid: joe, role: r, ticket: “x”}]")
 	if status, _, stderr := ask(t.Context(), "check", file); status != exitOK ||
 		!strings.HasPrefix(stderr, "warning: "+file+":1: curly quotes") {
-		t.Errorf("%d, %q", status, stderr)
+		t.Errorf("check exited with %d and stderr %q, want success and a warning about curly quotes", status, stderr)
 	}
 }
 
@@ -80,14 +80,15 @@ func TestCheckShows(t *testing.T) {
 	status, before, stderr := ask(t.Context(), "check", "--show", file, "--limit-outbox", "1MiB")
 	if status != exitOK || stderr != "" || !strings.Contains(before, "\n  outbox: 1MiB\n") ||
 		!strings.Contains(before, "\nlog_level: warn\n") {
-		t.Fatalf("%d, %q\n%s", status, stderr, before)
+		t.Fatalf("check --show exited with %d and stderr %q, want success with the flag and variable applied:\n%s",
+			status, stderr, before)
 	}
 	if _, behind, _ := ask(t.Context(), "check", file, "--limit-outbox", "1MiB", "--show"); behind != before {
 		t.Errorf("with --show after the file, the output is\n%s", behind)
 	}
 	if status, out, stderr := ask(t.Context(), "check", testutil.TempFile(t, "again.yaml", before)); status != exitOK ||
 		out+stderr != "" {
-		t.Errorf("%d, %q", status, stderr)
+		t.Errorf("checking the shown settings exited with %d and printed %q, want silent success", status, out+stderr)
 	}
 }
 
@@ -98,11 +99,13 @@ func TestCheckPlugins(t *testing.T) {
 	if status, _, stderr := ask(t.Context(),
 		"check", testutil.TempFile(t, "node.yaml", plugin+"{rules: [{uri: a, allow: true}]}")); status != exitOK ||
 		!strings.HasPrefix(stderr, "plugin rules: ABI 1, ") || !strings.Contains(stderr, "kb_message") {
-		t.Errorf("%d, %q", status, stderr)
+		t.Errorf("checking a valid plugin exited with %d and stderr %q, want success, its ABI and its hooks",
+			status, stderr)
 	}
 	file := testutil.TempFile(t, "node.yaml", plugin+"{rule: []}")
 	if status, _, stderr := ask(t.Context(), "check", file); status == exitOK ||
 		!strings.HasPrefix(stderr, file+":2: plugin rules: the plugin rejected its settings: ") {
-		t.Errorf("%d, %q", status, stderr)
+		t.Errorf("checking invalid plugin settings exited with %d and stderr %q, want a rejection at line 2",
+			status, stderr)
 	}
 }

@@ -19,7 +19,7 @@ func TestExplainCommand(t *testing.T) {
 	reg.expectDiagnostic("registered")
 	status, out, complaints := ask(t.Context(), "explain", "--url", url, "com.explain.this")
 	if status != exitOK || complaints != "" {
-		t.Fatalf("%d: %s", status, complaints)
+		t.Fatalf("explain exited with %d and stderr %q, want success and no diagnostics", status, complaints)
 	}
 	for _, want := range []string{
 		`prefix "com.explain."`, `exact "com.explain.this"`, "invoke single", "the one owner", "this node",
@@ -33,7 +33,8 @@ func TestExplainCommand(t *testing.T) {
 	var e explainResult
 	if err := json.Unmarshal([]byte(out), &e); err != nil || status != exitOK || e.URI != "nobody.there" ||
 		e.Call != nil || len(e.Publication) != 0 {
-		t.Errorf("%d %s: %v", status, out, err)
+		t.Errorf("explaining an unused URI exited with %d and printed %s (error %v), want JSON without routes",
+			status, out, err)
 	}
 	_, out, _ = ask(t.Context(), "explain", "--url", url, "nobody.there")
 	if !strings.Contains(out, "no subscriber: ") || !strings.Contains(out, "no callee: ") {
@@ -41,7 +42,7 @@ func TestExplainCommand(t *testing.T) {
 	}
 	status, _, complaints = ask(t.Context(), "explain", "--url", url, "a..b")
 	if status != exitFailed || !strings.Contains(complaints, "wamp.error.invalid_uri") {
-		t.Errorf("%d: %s", status, complaints)
+		t.Errorf("explaining a..b exited with %d and stderr %q, want a failure with invalid_uri", status, complaints)
 	}
 	status, _, _ = ask(t.Context(), "explain")
 	if status != exitUsage {

@@ -48,7 +48,7 @@ func TestForcedRegistrationComesBackAtOnce(t *testing.T) {
 	callee.expectDiagnostic("lost ")
 	callee.expectDiagnostic("registered p.echo")
 	if status, _, complaints := ask(t.Context(), "call", "--url", direct, "p.echo", "1"); status != exitOK {
-		t.Error(complaints)
+		t.Errorf("the call after the callee reconnected exited with %d, want success: %s", status, complaints)
 	}
 
 	another := startTool(t, "register", "--url", direct, "--force", "p.echo", "--echo")

@@ -23,13 +23,13 @@ func TestGuideConfigurations(t *testing.T) {
 		for _, example := range e2e.GuideBlocks(t, name, "", "yaml") {
 			cfg, err := config.Parse([]string{"--config", e2e.GuideConfig(t, example)})
 			if err != nil {
-				t.Errorf("%s: %v:\n%s", name, err, example)
+				t.Errorf("an example in %s is not a valid configuration: %v\n%s", name, err, example)
 				continue
 			}
 			for _, w := range cfg.Warnings {
 				if !strings.Contains(w, "has rules but is not assigned to any client") &&
 					!strings.Contains(w, "because it is not listed under roles") {
-					t.Errorf("%s: %s:\n%s", name, w, example)
+					t.Errorf("an example in %s causes the unexpected warning %q:\n%s", name, w, example)
 				}
 			}
 		}

@@ -23,7 +23,7 @@ func TestManPageAndCompletionsListAllFlags(t *testing.T) {
 	} {
 		status, out, complaints := ask(t.Context(), strings.Fields(form.words)...)
 		if status != exitOK || complaints != "" {
-			t.Errorf("%s: %d, %s", form.words, status, complaints)
+			t.Errorf("%s exited with %d and stderr %q, want success and no diagnostics", form.words, status, complaints)
 		}
 		for _, line := range lines {
 			f := strings.Split(line, "\t")

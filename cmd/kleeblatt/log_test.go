@@ -44,7 +44,7 @@ func TestLogEnds(t *testing.T) {
 		end()
 		log.Warn("after")
 		if got := b.String(); !strings.Contains(got, "before") || strings.Contains(got, "after") {
-			t.Errorf("%s: %q", format, got)
+			t.Errorf("the %s log is %q, want only the line from before it ended", format, got)
 		}
 	}
 }
@@ -67,7 +67,7 @@ func TestLibraryLines(t *testing.T) {
 		log.Println(line)
 		if got := b.String(); (want == "" && got != "") || !strings.Contains(got, want) ||
 			strings.Count(got, "\n") > 1 {
-			t.Errorf("%q: %s", line, got)
+			t.Errorf("the library's line %q was logged as %q, want at most one line, with %q", line, got, want)
 		}
 	}
 }

@@ -14,7 +14,8 @@ const rulesExample = "../../internal/router/plugin/examples/rules/"
 func TestPluginRunsTestFiles(t *testing.T) {
 	status, out, complaints := ask(t.Context(), "plugin", "test", rulesExample+"rules.wasm", rulesExample+"story.yaml")
 	if status != exitOK || complaints != "" || !strings.Contains(out, " messages, 0 failed; the most expensive took ") {
-		t.Errorf("%d %s %s", status, out, complaints)
+		t.Errorf("testing the example plugin exited with %d, stdout %q and stderr %q, want success and 0 failed",
+			status, out, complaints)
 	}
 	const rules = "settings: {rules: [{uri: a, allow: false}]}\r\nmessages:\r\n"
 	wrong := testutil.TempFile(t,
@@ -34,7 +35,8 @@ func TestPluginRunsTestFiles(t *testing.T) {
 		file := testutil.TempFile(t, "story.yaml", testFile)
 		if status, _, complaints := ask(t.Context(), "plugin", "test", rulesExample+"rules.wasm", file); status !=
 			exitFailed || !strings.Contains(complaints, file+": ") || !strings.Contains(complaints, want) {
-			t.Errorf("%s: %d %s", testFile, status, complaints)
+			t.Errorf("the test file %q gave status %d and stderr %q, want a failure with its name and %q",
+				testFile, status, complaints, want)
 		}
 	}
 }
@@ -44,7 +46,8 @@ func TestPluginNew(t *testing.T) {
 	status, out, complaints := ask(t.Context(), "plugin", "new", "--language", "assemblyscript", folder)
 	if status != exitOK || complaints != "" || !strings.Contains(out, "cd "+folder+" && make") ||
 		!strings.Contains(out, "- file: "+folder+"/chat.wasm\n") {
-		t.Errorf("%d %s %s", status, out, complaints)
+		t.Errorf("plugin new exited with %d, stdout %q and stderr %q, want success and the next steps",
+			status, out, complaints)
 	}
 	if _, err := os.Stat(folder + "/chat.ts"); err != nil {
 		t.Error(err)

@@ -281,6 +281,6 @@ func unpack(t *testing.T, b []byte, to any) {
 	d := json.NewDecoder(strings.NewReader(string(b)))
 	d.UseNumber()
 	if err := d.Decode(to); err != nil {
-		t.Fatalf("%v: %s", err, b)
+		t.Fatalf("cannot decode %s as JSON: %v", b, err)
 	}
 }

@@ -36,7 +36,7 @@ func TestManualConfig(t *testing.T) {
 	}
 	if cfg.Name != "node1" || len(cfg.Listen) != 2 || len(cfg.Realms) != 3 || !cfg.Realms[2].Template() ||
 		len(cfg.Join) != 2 {
-		t.Errorf("%+v", cfg)
+		t.Errorf("the example was parsed as %+v, want node1, 2 listeners, 2 seeds and a template as third realm", cfg)
 	}
 }
 
@@ -73,13 +73,13 @@ func TestPageExamples(t *testing.T) {
 			testutil.WriteFile(t, file, text)
 			cfg, err := config.Parse([]string{"--config", file})
 			if err != nil {
-				t.Errorf("%s: %v:\n%s", path, err, text)
+				t.Errorf("an example in %s is not a valid configuration: %v\n%s", path, err, text)
 				continue
 			}
 			for _, w := range cfg.Warnings {
 				if !strings.Contains(w, "has rules but is not assigned") &&
 					!strings.Contains(w, "because it is not listed under roles") {
-					t.Errorf("%s: %s:\n%s", path, w, text)
+					t.Errorf("an example in %s causes the unexpected warning %q:\n%s", path, w, text)
 				}
 			}
 		}

@@ -64,7 +64,7 @@ func TestLogEscapesTextFromClients(t *testing.T) {
 		log.Warn(controlText, "authid", controlText, "realm", "a\x9b2J")
 		wantEscaped(t, string(format), out.String())
 		if bytes.IndexByte(out.Bytes(), 0x9b) >= 0 || (format == config.LogFormatJSON && !json.Valid(out.Bytes())) {
-			t.Errorf("%s: %q", format, &out)
+			t.Errorf("the %s log is %q, want well-formed output without the control byte 0x9b", format, &out)
 		}
 	}
 }

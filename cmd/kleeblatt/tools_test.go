@@ -155,10 +155,10 @@ func TestToolsFailOver(t *testing.T) {
 	sub.expectDiagnostic("lost connection to " + a)
 	sub.expectDiagnostic("subscribed com.x at " + b)
 	if status, _, complaints := ask(t.Context(), "pub", "--url", b, "com.x", "1"); status != exitOK {
-		t.Fatal(complaints)
+		t.Fatalf("publishing on the second node exited with %d, want success: %s", status, complaints)
 	}
 	if got := sub.prints(); !strings.HasPrefix(got, `{"topic":"com.x","args":[1],`) {
-		t.Error(got)
+		t.Errorf("after the failover, sub printed %s, want the event [1] on com.x", got)
 	}
 }
 
@@ -175,10 +175,10 @@ func TestToolsKeep(t *testing.T) {
 		}
 	}
 	if status, _, complaints := ask(t.Context(), "pub", "--url", b, "com.x", "1"); status != exitOK {
-		t.Fatal(complaints)
+		t.Fatalf("publishing on the second node exited with %d, want success: %s", status, complaints)
 	}
 	if got := sub.prints(); !strings.HasPrefix(got, `{"topic":"com.x","args":[1],`) {
-		t.Error(got)
+		t.Errorf("after the reconnect, sub --keep printed %s, want the event [1] on com.x", got)
 	}
 }
 
@@ -190,13 +190,15 @@ func TestUnreachable(t *testing.T) {
 	} {
 		if status, out, complaints := ask(t.Context(), words...); status != exitFailed || out != "" ||
 			complaints == "" {
-			t.Errorf("%q: %d, %q, %q", words, status, out, complaints)
+			t.Errorf("%q exited with %d, stdout %q and stderr %q, want a failure that is reported only on stderr",
+				words, status, out, complaints)
 		}
 	}
 	url := startNode(t, "ws://127.0.0.1:0/ws").URLs()[0]
 	if status, _, complaints := ask(t.Context(), "sub", "--url", url, "--realm", "nowhere", "t"); status !=
 		exitFailed || !strings.Contains(complaints, "wamp.error.no_such_realm") {
-		t.Errorf("%d, %q", status, complaints)
+		t.Errorf("sub in an unknown realm exited with %d and stderr %q, want a failure with no_such_realm",
+			status, complaints)
 	}
 }
 
@@ -217,10 +219,10 @@ func TestStatus(t *testing.T) {
 		"n1    self       -     -      4        9        5\n" +
 		"n2    reachable  tcp   250µs  0        0        6\n"
 	if out != want || complaints != "" {
-		t.Errorf("%s%s", out, complaints)
+		t.Errorf("status printed\n%s\nwith stderr %q, want only\n%s", out, complaints, want)
 	}
 	if _, out, _ := ask(t.Context(), "status", "-o", "json", "--admin", admin); out != answer+"\n" {
-		t.Error(out)
+		t.Errorf("status -o json printed %q, want the node's response %q on a line", out, answer)
 	}
 	// A node that is not ready is printed in the same format, but the exit status fails health
 	// checks.
@@ -231,12 +233,14 @@ func TestStatus(t *testing.T) {
 	} {
 		if status, out, complaints := ask(t.Context(), "status", "-o", format, "--admin", admin); status !=
 			exitFailed || out != want || complaints != "" {
-			t.Errorf("%d, %s%s", status, out, complaints)
+			t.Errorf("status of an unready node exited with %d, stdout %q and stderr %q, want a failure and %q",
+				status, out, complaints, want)
 		}
 	}
 	server.Config.Handler = http.NotFoundHandler()
 	if status, _, complaints := ask(t.Context(), "status", "--admin", admin); status != exitFailed ||
 		!strings.Contains(complaints, "404") {
-		t.Errorf("%d, %q", status, complaints)
+		t.Errorf("status without a /cluster route exited with %d and stderr %q, want a failure with 404",
+			status, complaints)
 	}
 }

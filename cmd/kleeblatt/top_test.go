@@ -35,7 +35,7 @@ func TestTopPrintsOneSample(t *testing.T) {
 	var sample admin.Traffic
 	if err := json.Unmarshal([]byte(does(t, "top", "-o", "json")), &sample); err != nil ||
 		len(sample.Procedures) != 1 || sample.Procedures[0].URI != hostile {
-		t.Errorf("%+v, %v", sample, err)
+		t.Errorf("top -o json gave %+v (error %v), want only the procedure %q", sample, err, hostile)
 	}
 	declines(t, `no node has the realm "nope": list the active realms`, "top", "--realm", "nope")
 	declines(t, "such as --view topics", "top", "extra")
@@ -65,7 +65,7 @@ func TestTopPrintsOneSample(t *testing.T) {
 func TestTopCountsTheSilenceOfItsNode(t *testing.T) {
 	if got := describeFetchError(noResponseError(statusTimeout), 12*time.Second); !strings.Contains(got,
 		"no response for 12s") || len("STALE   "+got) > 80 {
-		t.Error(got)
+		t.Errorf(`the silence is described as %q, want "no response for 12s" on a line of 80 columns`, got)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestSessionsNamesAnUnknownID(t *testing.T) {
 	if err := printSessions(stdio{stdout: &out, stderr: &out}, &admin.Sessions{}, []string{"12345"}); err != nil ||
 		!strings.Contains(out.String(), "no open session has the ID 12345") ||
 		!strings.Contains(out.String(), "QUEUE (BYTES)") {
-		t.Errorf("%s, %v", &out, err)
+		t.Errorf("listing an unknown session printed %q (error %v), want the heading and a note with its ID", &out, err)
 	}
 }
 

@@ -31,7 +31,8 @@ func TestUserLogsIn(t *testing.T) {
 		status, entry, stderr := askWith(t, password+"\r\n", "user", "joe: "+method, "--authmethod", method,
 			"--role", "backend")
 		if status != exitOK || strings.Contains(entry, "#1") != (method == auth.MethodTicket) {
-			t.Fatalf("%s: %d, %q\n%s", method, status, stderr, entry)
+			t.Fatalf("user with %s exited with %d and stderr %q, want success and the password only in a ticket:\n%s",
+				method, status, stderr, entry)
 		}
 		file += entry
 		secrets[method] = password
@@ -74,11 +75,12 @@ func TestUserLogsIn(t *testing.T) {
 func TestUserChoice(t *testing.T) {
 	status, out, _ := askWith(t, "pencil", "user", "joe")
 	if status != exitOK || strings.Count(out, "  - authid: joe\n") != len(config.NewUserMethods) {
-		t.Errorf("%d\n%s", status, out)
+		t.Errorf("user without a method exited with %d, want success and an entry for each method:\n%s", status, out)
 	}
 	if status, _, stderr := ask(t.Context(), "check", testutil.TempFile(t, "node.yaml", "users:\n"+out)); status !=
 		exitFailed || !strings.Contains(stderr, "the same authid joe") {
-		t.Errorf("%d, %q", status, stderr)
+		t.Errorf("checking all entries together exited with %d and stderr %q, want a failure for the same authid",
+			status, stderr)
 	}
 }
 
@@ -91,7 +93,8 @@ func TestUserWithoutAPassword(t *testing.T) {
 	} {
 		if status, out, stderr := askWith(t, input, "user", "joe"); status != exitFailed || out != "" ||
 			!strings.Contains(stderr, want) {
-			t.Errorf("%.9q: %d, %q, %q", input, status, out, stderr)
+			t.Errorf("the password %.9q gave status %d, stdout %q and stderr %q, want only a failure with %q",
+				input, status, out, stderr, want)
 		}
 	}
 }

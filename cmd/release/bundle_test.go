@@ -30,7 +30,7 @@ func ownBinary(t *testing.T) []byte {
 
 func TestPlatform(t *testing.T) {
 	if p, err := Platform(ownBinary(t)); err != nil || p != runtime.GOOS+"-"+runtime.GOARCH {
-		t.Errorf("%q, %v", p, err)
+		t.Errorf("the test binary's platform is %q (error %v), want %s-%s", p, err, runtime.GOOS, runtime.GOARCH)
 	}
 	if p, err := Platform([]byte("#!/bin/sh\n")); err == nil {
 		t.Errorf("a script is for %s", p)
@@ -104,7 +104,7 @@ func filesOf(t *testing.T, name string, packed []byte) (list string) {
 
 func TestLicences(t *testing.T) {
 	if all, err := Modules(ownBinary(t)); err != nil || all[0] != "kleeblatt" {
-		t.Errorf("%q, %v", all, err)
+		t.Errorf("the test binary's modules are %q (error %v), want kleeblatt first", all, err)
 	}
 	b, err := Licences([]string{"kleeblatt", "github.com/miekg/dns", "github.com/goccy/go-yaml"})
 	if err != nil {

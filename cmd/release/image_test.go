@@ -61,7 +61,8 @@ func TestWriteReadRoundTrip(t *testing.T) {
 		}
 		for i, img := range images {
 			if img.Arch != sizes[i].Arch || img.User != "65534:65534" || !slices.Contains(img.Ports, "8080/tcp") {
-				t.Errorf("%+v", img)
+				t.Errorf("read back the image %+v, want architecture %v, user 65534:65534 and port 8080/tcp",
+					img, sizes[i].Arch)
 			}
 			if !bytes.Equal(img.Files["kleeblatt"], binaries[i]) {
 				t.Errorf("%s: the binary changed in the round trip", img.Arch)
@@ -153,7 +154,7 @@ func TestDockerLoadsAndRuns(t *testing.T) {
 	}
 	var images []dockerImage
 	if err := decodeStrictJSON(files[dockerManifestFile], &images); err != nil {
-		t.Fatalf("%s: %v", dockerManifestFile, err)
+		t.Fatalf("cannot decode the archive's %s: %v", dockerManifestFile, err)
 	}
 	tags := map[string]string{}
 	for _, img := range images {

@@ -57,7 +57,7 @@ func TestManualRewritesLinks(t *testing.T) {
 	for _, link := range []string{"[gone](gone.md)", "[outside](../../x.md)"} {
 		if _, err := manualOf(t, map[string]string{"docs/a.md": link}); err == nil ||
 			!strings.Contains(err.Error(), "docs/a.md has a broken link") {
-			t.Errorf("%s: %v", link, err)
+			t.Errorf("building a manual with %s returned %v, want an error about the broken link", link, err)
 		}
 	}
 }

@@ -148,7 +148,7 @@ func TestAlertRules(t *testing.T) {
 				t.Errorf("%s: no summary, description or severity", r.Alert)
 			}
 			for _, fault := range strange(metrics, r.Expr, r.Annotations["summary"]) {
-				t.Errorf("%s: %s", r.Alert, fault)
+				t.Errorf("alert %s does not match the exported metrics: %s", r.Alert, fault)
 			}
 		}
 	}
@@ -174,7 +174,7 @@ func TestDashboard(t *testing.T) {
 		}
 		for _, q := range p.Targets {
 			for _, fault := range strange(metrics, q.Expr, q.LegendFormat) {
-				t.Errorf("%s: %s", p.Title, fault)
+				t.Errorf("panel %q does not match the exported metrics: %s", p.Title, fault)
 			}
 		}
 	}
@@ -207,6 +207,6 @@ func TestPromtool(t *testing.T) {
 		t.Fatal(err)
 	}
 	if out, err := exec.Command(promtool, "check", "rules", "alerts.yaml", file).CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("promtool rejected the alerts or the dashboard's queries: %v\n%s", err, out)
 	}
 }

@@ -51,7 +51,7 @@ func configured(t *testing.T, text string, words ...string) config.Config {
 		t.Fatal(err)
 	}
 	if len(c.Warnings) > 0 {
-		t.Errorf("%s\n%q", text, c.Warnings)
+		t.Errorf("the shipped configuration\n%s\ncauses the warnings %q, want none", text, c.Warnings)
 	}
 	return c
 }
@@ -71,7 +71,7 @@ func TestUnit(t *testing.T) {
 	member = strings.ReplaceAll(member, "\n#", "\n")
 	if c := configured(t, member, strings.Fields(line)...); c.Name != "node1" || len(c.Join) != 3 ||
 		len(c.ClusterKey) == 0 || len(c.Users) != 1 {
-		t.Errorf("%+v", c)
+		t.Errorf("the cluster example was parsed as %+v, want node1 with 3 seeds, a cluster key and one user", c)
 	}
 }
 
@@ -110,7 +110,7 @@ func checkManifest(t *testing.T, manifest string) config.Config {
 	c := configured(t, strings.ReplaceAll("\n"+text, "\n    ", "\n"),
 		append([]string{"--config", "/etc/kleeblatt/node.yaml"}, strings.Fields(words)...)...)
 	if c.Name != "kleeblatt-0" || c.Advertise != "10.0.0.7" || len(c.ClusterKey) == 0 || len(c.Users) != 1 {
-		t.Errorf("%+v", c)
+		t.Errorf("the manifest configures %+v, want the pod's name and address, a cluster key and one user", c)
 	}
 	// Prometheus reaches the admin port of each pod, and the manifest's instructions create each
 	// secret that the nodes read.

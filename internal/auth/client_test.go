@@ -42,7 +42,8 @@ func TestClientCredentials(t *testing.T) {
 				continue
 			}
 			if o.Principal == nil || o.Welcome.Verifier != answer.ExpectedServerSignature {
-				t.Errorf("%+v: %+v, %+v", c, o, answer)
+				t.Errorf("the login %+v ended with %+v, want it admitted with the server signature that %+v expects",
+					c, o, answer)
 			}
 		}
 	}

@@ -46,7 +46,7 @@ func TestCSG_01_CSG_02_CSG_06_Cryptosign(t *testing.T) {
 			"signed another": signedBy(joeKey, other, nil),
 		} {
 			if o := x.Answer(signature, &Extra{}); o.Refusal == nil || o.Refusal.URI != wamp.ErrAuthenticationDenied {
-				t.Errorf("%s: %+v", what, o)
+				t.Errorf("the invalid signature %q ended with %+v, want authentication_denied", what, o)
 			}
 		}
 	}
@@ -85,7 +85,7 @@ func TestCSG_03_TheChannelIsSigned(t *testing.T) {
 	}
 	x := challenged(t, r.Begin(a, seededRand()), MethodCryptosign)
 	if x.Challenge.ChannelBinding != "tls-exporter" {
-		t.Errorf("%+v", x.Challenge)
+		t.Errorf("the challenge is %+v, want the channel binding tls-exporter", x.Challenge)
 	}
 	for _, bound := range [][]byte{channel, other} {
 		admitted(t, x.Answer(signedBy(joeKey, x.Challenge.Challenge, bound), &Extra{}),

@@ -113,7 +113,7 @@ func TestMethods(t *testing.T) {
 	for _, methods := range [][]string{nil, {"foo", MethodAnonymous}} {
 		if o := open.Begin(attempt("joe", methods...), seededRand()); o.Principal == nil ||
 			o.Principal.AuthRole != "public" || o.Principal.AuthID == "joe" {
-			t.Errorf("%+v", o)
+			t.Errorf("offering %q to an open realm gave %+v, want role public without the claimed authid", methods, o)
 		}
 	}
 	for _, m := range []string{MethodTicket, MethodCRA, MethodScram} {
@@ -210,7 +210,7 @@ func TestCRA(t *testing.T) {
 	// constant is from another implementation.
 	x = challenged(t, r.Begin(attempt("ann", MethodCRA), seededRand()), MethodCRA)
 	if x.Challenge.Salt != "salt123" || x.Challenge.Iterations != 1000 || x.Challenge.KeyLen != 32 {
-		t.Errorf("%+v", x.Challenge)
+		t.Errorf("the salted challenge is %+v, want salt123, 1000 iterations and a key of 32 bytes", x.Challenge)
 	}
 	admitted(t, x.Answer(sign(saltedKey, x.Challenge.Challenge), &Extra{}), "ann", "backend", MethodCRA)
 	refused(t, x.Answer(sign("secret3", x.Challenge.Challenge), &Extra{}), wamp.ErrAuthenticationDenied)
@@ -223,7 +223,7 @@ func TestCRAQuotes(t *testing.T) {
 	x := challenged(t, r.Begin(attempt(name, MethodCRA), seededRand()), MethodCRA)
 	var c map[string]any
 	if err := json.Unmarshal([]byte(x.Challenge.Challenge), &c); err != nil || c["authid"] != name {
-		t.Errorf("%v: %s", err, x.Challenge.Challenge)
+		t.Errorf("the challenge is %s (error %v), want JSON with the authid %q", x.Challenge.Challenge, err, name)
 	}
 }
 
@@ -395,7 +395,7 @@ func TestSecretsAreNotPrinted(t *testing.T) {
 		fmt.Sprintf("%s %v %q", u.Ticket, u.Ticket, u.Ticket), string(j),
 	} {
 		if strings.Contains(s, "hush") {
-			t.Error(s)
+			t.Errorf("printing a user revealed the ticket: %s", s)
 		}
 	}
 }

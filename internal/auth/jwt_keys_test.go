@@ -42,7 +42,7 @@ func TestKeyWithAlgVerifiesOnlyThatOne(t *testing.T) {
 	d := newTokenFixture(t, defaultTokenRules(), keysOf(t, `{"alg":"PS256",`+jwkOf(t, "k1", key.Public())[1:])...)
 	for _, alg := range rsaAlgorithms {
 		if o := d.show(t, tokenOf(t, alg, "k1", key, claimsOfZoe(nil))); (o.Principal != nil) != (alg == "PS256") {
-			t.Errorf("%s: %+v", alg, o)
+			t.Errorf("a token signed with %s ended with %+v, want only PS256 admitted", alg, o)
 		}
 	}
 }
@@ -58,7 +58,7 @@ func TestSharedSecret(t *testing.T) {
 		d := newTokenFixture(t, defaultTokenRules(), append(keysOf(t, public), key)...)
 		for _, alg := range secretAlgorithms {
 			if d.show(t, tokenOf(t, alg, "", secret, claimsOfZoe(nil))).Principal == nil {
-				t.Errorf("%s: %s", alg, d.err)
+				t.Errorf("a token signed with %s and the shared secret was refused: %s", alg, d.err)
 			}
 			for _, onFailure := range [][]byte{[]byte(public), {}, secret[1:]} {
 				if o := d.show(t, tokenOf(t, alg, "", onFailure, claimsOfZoe(nil))); o.Refusal != InvalidTokenRefusal {
@@ -169,6 +169,6 @@ func TestKeyFiles(t *testing.T) {
 		}
 	}
 	if both := keysOf(t, "the old one\n"+key+"the new one\n"+pemOf(t, signers()["ES256"].Public())); len(both) != 2 {
-		t.Errorf("%+v", both)
+		t.Errorf("a file with two PEM blocks gave the keys %+v, want both", both)
 	}
 }

@@ -160,7 +160,7 @@ func keysOf(t *testing.T, text string) []TokenKey {
 	t.Helper()
 	keys, _, err := ParseTokenKeys([]byte(text))
 	if err != nil {
-		t.Fatalf("%v:\n%s", err, text)
+		t.Fatalf("cannot parse the token keys: %v\n%s", err, text)
 	}
 	return keys
 }

@@ -115,7 +115,7 @@ func TestSCR_03_SCR_05_Refusals(t *testing.T) {
 
 func TestSaslName(t *testing.T) {
 	if got := escapeSASLName("a=b,c"); got != "a=3Db=2Cc" {
-		t.Error(got)
+		t.Errorf(`escaping a=b,c gave %q, want "a=3Db=2Cc"`, got)
 	}
 }
 

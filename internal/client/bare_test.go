@@ -54,7 +54,7 @@ func TestBare(t *testing.T) {
 		}
 	}()
 	if id, err := b.QueueRequest(publish); id != 1 || err != nil {
-		t.Error(id, err)
+		t.Errorf("queueing the first request gave ID %d (error %v), want 1", id, err)
 	}
 	if err := b.QueueMessage(func(dst []byte) []byte {
 		return codec.AppendYield(dst, b.Serializer(), 9, false, codec.Payload{})
@@ -62,12 +62,13 @@ func TestBare(t *testing.T) {
 		t.Error(err)
 	}
 	if id, err := b.QueueRequest(publish); id != 2 || err != nil || b.Held() == 0 {
-		t.Error(id, err, b.Held())
+		t.Errorf("queueing the second request gave ID %d (error %v) with %d held, want ID 2 and held data",
+			id, err, b.Held())
 	}
 	quiet <- struct{}{}
 	<-quiet
 	if err := b.Flush(); err != nil || b.Held() != 0 {
-		t.Error(err, b.Held())
+		t.Errorf("flushing returned %v with %d still held, want no error and nothing held", err, b.Held())
 	}
 	for range 2 {
 		if err := <-answered; err != nil {
@@ -92,7 +93,8 @@ func TestBareTooLarge(t *testing.T) {
 			return codec.AppendPublish(dst, b.Serializer(), request, nil, topic, codec.Payload{})
 		})
 		if (err == nil) != (topic == "com.t") || (err == nil && id != 1) {
-			t.Error(id, err)
+			t.Errorf("a topic of %d bytes gave ID %d and error %v, want only the short one queued, with ID 1",
+				len(topic), id, err)
 		}
 	}
 	if err := b.Flush(); err != nil {

@@ -69,7 +69,8 @@ func TestNextURL(t *testing.T) {
 	tale(t, func() { f.welcome().bye() })
 	c, _ := dial(t, Config{URLs: []string{"unix:///nonexistent/socket"}}, f)
 	if c.URL() != f.url || c.SessionID() != 7 {
-		t.Error(c.URL(), c.SessionID())
+		t.Errorf("the client joined at %s as session %d, want the reachable URL %s and session 7",
+			c.URL(), c.SessionID(), f.url)
 	}
 }
 
@@ -136,11 +137,11 @@ func TestReconnect(t *testing.T) {
 		l = <-lines
 		until(t, notices, Lost)
 		if n := until(t, notices, Registered); n.URL != next.url || n.Name != "p" {
-			t.Errorf("%+v", n)
+			t.Errorf("after the reconnect, the notice is %+v, want p registered at %s", n, next.url)
 		}
 		l.sendf(`[36,%d,5,{"topic":"a.x"},[1]]`, 20+i)
 		if e := <-events; e.Topic != "a.x" || e.Publication != 5 || jsonOf(t, e.Payload) != "[1]{}" {
-			t.Errorf("%+v", e)
+			t.Errorf("after the reconnect, the event is %+v, want publication 5 on a.x with [1]", e)
 		}
 	}
 	l.Close()
@@ -239,7 +240,7 @@ func TestRevoked(t *testing.T) {
 	}
 	for _, name := range []string{"p", "t"} {
 		if n := until(t, notices, Revoked); n.Name != name || !errors.Is(n.Err, ErrRevoked) {
-			t.Errorf("%+v", n)
+			t.Errorf("got the notice %+v, want the revocation of %s", n, name)
 		}
 	}
 	<-checked

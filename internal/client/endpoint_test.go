@@ -58,7 +58,8 @@ func TestURLWithoutScheme(t *testing.T) {
 	} {
 		if err := CheckURL(raw); err == nil || !strings.Contains(err.Error(), "ws://HOST:PORT/ws") ||
 			strings.Contains(err.Error(), "segment") {
-			t.Errorf("%q: %v", raw, err)
+			t.Errorf("checking %q returned %v, want an error that shows ws://HOST:PORT/ws and mentions no segment",
+				raw, err)
 		}
 	}
 }

@@ -51,7 +51,7 @@ func TestDrainWithoutResume(t *testing.T) {
 		p.events(10, 4, 5)
 		kept.has("1 not_resumed 2 3 4")
 		if n := s.notice(Continued); !slices.Equal(n.TopicsWithGaps, []string{"t"}) {
-			t.Errorf("%+v", n)
+			t.Errorf("after a drain without resume, the notice is %+v, want a gap on t", n)
 		}
 		p.idle()
 		p.send(`[50,%d,{}]`, call)

@@ -94,7 +94,7 @@ func TestKeepResumesAfterACrash(t *testing.T) {
 			Gaps: []Gap{{"crashed", []string{"u"}, "n2", true}},
 		}
 		if n := s.notice(Continued); !reflect.DeepEqual(n, want) {
-			t.Errorf("%+v", n)
+			t.Errorf("after a crash during the replay, the notice is %+v, want %+v", n, want)
 		}
 	})
 }
@@ -125,11 +125,11 @@ func TestGapWithoutAReconnect(t *testing.T) {
 		b.has("")
 		if n := s.notice(Continued); n.PreviousURL != "" || !slices.Equal(n.TopicsWithGaps, []string{"t"}) ||
 			n.Gaps[0].Reason != "evicted" {
-			t.Errorf("%+v", n)
+			t.Errorf("after an eviction, the notice is %+v, want an evicted gap on t and no previous URL", n)
 		}
 		p.position("p3", gap("crashed", 11))
 		if n := s.notice(Advisory); n.TopicsWithGaps != nil || n.Gaps[0].Node != "n2" {
-			t.Errorf("%+v", n)
+			t.Errorf("after another node's crash, the advisory is %+v, want node n2 and no topics with gaps", n)
 		}
 	})
 }
@@ -142,7 +142,7 @@ func TestGapIsReportedIfTheRestoreFails(t *testing.T) {
 		p.position("p2", gap("evicted", 10))
 		p.conn.Close()
 		if n := s.notice(Continued); !slices.Equal(n.TopicsWithGaps, []string{"t"}) {
-			t.Errorf("%+v", n)
+			t.Errorf("after the failed restore, the notice is %+v, want a gap on t", n)
 		}
 	})
 }
@@ -165,7 +165,7 @@ func TestKeepSwitchesAtResumeInADrain(t *testing.T) {
 		next.resumed(call, 2, false)
 		a.has("1 2 3")
 		if n := s.notice(Continued); n.Gaps != nil || n.ReplayedEventCount != 2 {
-			t.Errorf("%+v", n)
+			t.Errorf("after the drain, the notice is %+v, want 2 replayed events and no gaps", n)
 		}
 		p.expect(`[6,…`)
 	})
@@ -181,7 +181,7 @@ func TestRefusedPositionIsAGap(t *testing.T) {
 		p.events(10, 5)
 		a.has("not_resumed 5")
 		if n := s.notice(Continued); !slices.Equal(n.TopicsWithGaps, []string{"t", "u"}) || len(n.Gaps) != 1 {
-			t.Errorf("%+v", n)
+			t.Errorf("after the position was refused, the notice is %+v, want one gap for t and u", n)
 		}
 	})
 }
@@ -202,7 +202,7 @@ func TestKeptSubscriptionIsRefusedAtAReconnect(t *testing.T) {
 			p.grant(p.expect(subscribeU), 11)
 			p.resumed(p.expect(resumeCall(`["p1",[],[10,11]]…`)), 0, false)
 			if n := s.notice(Continued); n.Gaps != nil {
-				t.Errorf("%+v", n)
+				t.Errorf("after a brief refusal, the notice is %+v, want no gaps", n)
 			}
 		})
 	})
@@ -214,7 +214,7 @@ func TestKeptSubscriptionIsRefusedAtAReconnect(t *testing.T) {
 			request = p.expect(subscribeU)
 			p.resumed(p.expect(resumeCall(`["p1",[],[10]]…`)), 0, false)
 			if n := s.notice(Continued); !slices.Equal(n.TopicsWithGaps, []string{"u"}) {
-				t.Errorf("%+v", n)
+				t.Errorf("after a long refusal, the notice is %+v, want a gap on u", n)
 			}
 			p.grant(request, 11)
 			p.events(11, 7)
@@ -229,7 +229,8 @@ func TestKeptSubscriptionIsRefusedAtAReconnect(t *testing.T) {
 			p.resumed(p.expect(resumeCall(`["p1",[],[10]]…`)), 0, false)
 			if revoked, n := s.notice(Revoked),
 				s.notice(Continued); revoked.Name != "u" || !slices.Equal(n.TopicsWithGaps, []string{"u"}) {
-				t.Errorf("%+v, %+v", revoked, n)
+				t.Errorf("after a final refusal, the notices are %+v and %+v, want u revoked and a gap on u",
+					revoked, n)
 			}
 		})
 	})

@@ -77,7 +77,7 @@ func TestRawSocketPing(t *testing.T) {
 		p.Write(appendRawSocketFrame(nil, rawMessageFrame, []byte("m")))
 	}()
 	if got, err := w.read(); err != nil || string(got) != "m" {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf(`reading after a pong and a ping gave %q (error %v), want the message "m"`, got, err)
 	}
 }
 

@@ -178,7 +178,7 @@ func TestSubscriptionRefusals(t *testing.T) {
 		p.refuse(32, p.expect(subscribe), wamp.ErrNotAuthorized)
 		if n := s.notice(Revoked); n.Name != "t" || !errors.Is(n.Err, ErrRevoked) ||
 			!HasURI(n.Err, wamp.ErrNotAuthorized) {
-			t.Errorf("%+v", n)
+			t.Errorf("after a final refusal, the notice is %+v, want t revoked with not_authorized", n)
 		}
 		s.notice(Continued)
 		<-time.After(time.Minute)
@@ -228,7 +228,8 @@ func TestIdempotentRepeatsOnlyLosses(t *testing.T) {
 			}
 			if err, last := receive(s, done),
 				errs[len(errs)-1]; (last == again && err != nil) || (last != again && !HasURI(err, last)) {
-				t.Errorf("%v: %v", errs, err)
+				t.Errorf("after the responses %v, the idempotent call returned %v, want the outcome of the last one",
+					errs, err)
 			}
 		})
 	}

@@ -30,7 +30,7 @@ func TestEventsInOrder(t *testing.T) {
 	sub, err := c.Subscribe(patient(t), "t", wamp.Exact, func(e Event) {
 		var i int
 		if err := e.Payload.Decode(&i); err != nil || e.Topic != "t" || e.Publisher != 9 {
-			t.Errorf("%+v %v", e, err)
+			t.Errorf("received the event %+v (error %v), want a number on t from publisher 9", e, err)
 		}
 		got <- i
 	})
@@ -77,7 +77,7 @@ func TestTwoHandlers(t *testing.T) {
 		subs = append(subs, sub)
 	}
 	if a, b := <-got, <-got; a != 0 || b != 1 {
-		t.Error(a, b)
+		t.Errorf("the handlers ran in the order %d, %d, want 0, 1", a, b)
 	}
 	for _, sub := range subs {
 		if err := sub.Unsubscribe(patient(t)); err != nil {
@@ -145,11 +145,11 @@ func TestPublish(t *testing.T) {
 		t.Fatal(err)
 	}
 	if id, err := c.Publish(patient(t), "t", p, nil); id != 0 || err != nil {
-		t.Error(id, err)
+		t.Errorf("publishing without acknowledgement returned ID %d (error %v), want 0", id, err)
 	}
 	if id, err := c.Publish(patient(t), "t", Payload{}, &PublishOptions{Acknowledge: true, IncludeMe: true}); id !=
 		99 || err != nil {
-		t.Error(id, err)
+		t.Errorf("publishing with acknowledgement returned ID %d (error %v), want 99", id, err)
 	}
 	if _, err := c.Publish(patient(t), "t", Payload{}, &PublishOptions{Acknowledge: true}); !HasURI(err,
 		wamp.ErrNotAuthorized) {
@@ -204,7 +204,7 @@ func TestCall(t *testing.T) {
 	})
 	c, _ := dial(t, Config{NoReconnect: true}, f)
 	if r, err := c.Call(patient(t), "p", Args(1), nil); err != nil || jsonOf(t, r.Payload) != `[2]{"k":3}` {
-		t.Error(r, err)
+		t.Errorf("the call returned %v (error %v), want [2] with k=3", r, err)
 	}
 	seen := 0
 	r, err := c.Call(patient(t), "p", Payload{}, &CallOptions{OnProgress: func(r Result) {
@@ -214,7 +214,8 @@ func TestCall(t *testing.T) {
 		seen++
 	}})
 	if err != nil || seen != 3*smallBacklogMessages || r.Payload.N != 0 {
-		t.Error(r, seen, err)
+		t.Errorf("the call returned %v after %d progressive results (error %v), want an empty result after %d",
+			r, seen, err, 3*smallBacklogMessages)
 	}
 	_, err = c.Call(patient(t), "p", Payload{}, nil)
 	var e *Error
@@ -377,13 +378,13 @@ func TestSerializers(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := jsonOf(t, clonePayload(s, in)); got != want {
-			t.Errorf("%v: %s", s, got)
+			t.Errorf("after a round trip through %v, the payload is %s, want %s", s, got, want)
 		}
 	}
 	var f float64
 	var u string
 	if err := p.Decode(&f, &u); err != nil || f != 1.5 || u != "ü" {
-		t.Error(f, u, err)
+		t.Errorf(`decoding two arguments gave %v and %q (error %v), want 1.5 and "ü"`, f, u, err)
 	}
 	if err := (Payload{}).Decode(&f); err == nil {
 		t.Error("decoded what is not there")
@@ -392,7 +393,7 @@ func TestSerializers(t *testing.T) {
 		t.Error("a number became text")
 	}
 	if got := JSONPayload([]byte("[ 1 ]"), nil).String(); got != "[ 1 ]" {
-		t.Error(got)
+		t.Errorf(`the JSON payload "[ 1 ]" is printed as %q, want it unchanged`, got)
 	}
 }
 
@@ -418,7 +419,7 @@ func TestCallEndsOnce(t *testing.T) {
 	}
 	if r, err := c.Call(patient(t), "q", Payload{}, &CallOptions{Idempotent: true}); err != nil ||
 		jsonOf(t, r.Payload) != `["late"]{}` {
-		t.Error(r, err)
+		t.Errorf(`the idempotent call returned %v (error %v), want "late" from its retry`, r, err)
 	}
 }
 

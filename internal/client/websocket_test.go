@@ -113,7 +113,7 @@ func (p *peer) next() (first byte, body []byte) {
 
 func TestAcceptKeyOfRFC(t *testing.T) {
 	if got := websocketAcceptKey("dGhlIHNhbXBsZSBub25jZQ=="); got != "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=" { // RFC 6455, 1.3
-		t.Error(got)
+		t.Errorf("the accept key for the RFC's sample nonce is %s, want s3pPLMBiTxaQ9kYGzzhZRbK+xOo=", got)
 	}
 }
 
@@ -196,7 +196,7 @@ func TestWebSocketText(t *testing.T) {
 	w, p := upgraded(t, wamp.JSON)
 	go w.write([]byte("[]"))
 	if first, got := p.next(); first != 0x81 || string(got) != "[]" {
-		t.Errorf("%x %q", first, got)
+		t.Errorf(`writing JSON sent a frame %#x with %q, want a text frame (0x81) with "[]"`, first, got)
 	}
 }
 
@@ -213,7 +213,7 @@ func TestWebSocketFragmentsAroundPing(t *testing.T) {
 		p.Write(frame(0x80, []byte("2]")))
 	}()
 	if got, err := w.read(); err != nil || string(got) != "[1,2]" {
-		t.Errorf("%q, %v", got, err)
+		t.Errorf(`reading fragments around a ping gave %q (error %v), want "[1,2]"`, got, err)
 	}
 }
 
@@ -288,7 +288,7 @@ func TestControlFrameDoesNotWaitForBlockedWrite(t *testing.T) {
 	wrote := make(chan error)
 	go func() { wrote <- w.write(make([]byte, 1<<20)) }()
 	if first, err := p.in.Peek(1); err != nil || first[0] != 0x82 {
-		t.Fatal(first, err)
+		t.Fatalf("the large write begins with %x (error %v), want a binary frame (82)", first, err)
 	}
 	for range 3 * maxQueuedControlFrames {
 		w.ping(1) // returns although the write hangs

@@ -190,7 +190,7 @@ func (n *claimNode) exec(e *gossip.Effect) {
 	case gossip.FxReached:
 		n.reached = append(n.reached, *e)
 	case gossip.FxAlarm:
-		n.w.t.Fatal(e.Text)
+		n.w.t.Fatalf("gossip raised an unexpected alarm: %s", e.Text)
 	}
 }
 

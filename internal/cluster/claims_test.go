@@ -94,7 +94,7 @@ func TestI3_ConcurrentRegisterHasOneWinner(t *testing.T) {
 	}
 	if a, b := x.stats(x.a), x.stats(x.b); a.ClaimsRefused+b.ClaimsRefused != 20 ||
 		a.ClaimsConfirmed+b.ClaimsConfirmed != 20 || a.Claiming+b.Claiming != 0 {
-		t.Errorf("%+v\n%+v", a, b)
+		t.Errorf("after the races, want 20 claims confirmed, 20 refused and none open, got\n%+v\n%+v", a, b)
 	}
 }
 
@@ -119,7 +119,7 @@ func TestP9_I3_EarlierRegistrationWinsAfterPartition(t *testing.T) {
 		t.Errorf("the revocation is %+v", m)
 	}
 	if s := x.stats(x.a); s.Revoked != 1 || s.Reserves != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("after the partition, the later callee's node has %+v, want 1 revocation and no reserves", s)
 	}
 	if s := x.a.Loop.Worker().Stats(); s.Registrations != 0 {
 		t.Errorf("its worker still has it: %+v", s)
@@ -182,7 +182,7 @@ func TestOtherInvocationPolicyLosesAfterPartition(t *testing.T) {
 		}
 	}
 	if s := x.stats(x.b); s.Revoked != 1 {
-		t.Errorf("%+v", s)
+		t.Errorf("after the partition, the later callee's node has %+v, want 1 revocation", s)
 	}
 }
 
@@ -202,14 +202,14 @@ func TestStandbyIsCalledWhenTheWinnerUnregisters(t *testing.T) {
 	x.w.Advance(3 * time.Second)
 	x.expectCallee("t.p", x.b)
 	if s := x.stats(x.a); s.StoodBy != 1 || s.Reserves != 1 || s.Revoked != 0 || x.a.Loop.Sent != sent {
-		t.Errorf("%+v", s)
+		t.Errorf("after the partition, the later callee's node has %+v, want 1 standby, not revoked or notified", s)
 	}
 	id := x.w.Nodes[1].Realm("realm1").Dealer.Match([]byte("t.p")).ID
 	x.b.Send(codec.AppendUnregister(nil, simtest.Serializer, 2, id))
 	x.w.Advance(time.Second)
 	x.expectCallee("t.p", x.a)
 	if s := x.stats(x.a); s.Reserves != 0 || s.VerdictsChanged != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("after the winner unregistered, the standby's node has %+v, want no reserves or changed verdicts", s)
 	}
 }
 
@@ -233,7 +233,7 @@ func TestNoRevocationIfTheWinnerUnregistersInTime(t *testing.T) {
 	x.w.Advance(3 * time.Second)
 	x.expectCallee("t.p", x.a)
 	if s := x.stats(x.a); s.Revoked != 0 || s.VerdictsChanged != 1 {
-		t.Errorf("%+v", s)
+		t.Errorf("after the winner unregistered in time, the node has %+v, want 1 changed verdict and no revocation", s)
 	}
 }
 
@@ -243,13 +243,13 @@ func TestClaimIsWithdrawnWhenItsSessionEnds(t *testing.T) {
 	x.w.Isolated["b"] = true // so it does not acknowledge the claim
 	x.a.Send(codec.AppendRegister(nil, simtest.Serializer, 1, nil, "t.p"))
 	if s := x.stats(x.a); s.Claiming != 1 {
-		t.Fatalf("%+v", s)
+		t.Fatalf("with the peer isolated, the node has %+v, want 1 open claim", s)
 	}
 	x.a.Loop.Reset(x.a.Conn)
 	x.w.Run()
 	if s := x.stats(x.a); s.Claiming != 0 || s.ClaimsWithdrawn != 1 ||
 		x.a.Loop.Node.Cluster().Gossip().Self().Entries != 0 {
-		t.Errorf("%+v", s)
+		t.Errorf("after the session ended, the node has %+v, want its claim withdrawn and no entry in gossip", s)
 	}
 	x.w.Isolated["b"] = false
 	x.w.Advance(time.Second)
@@ -271,7 +271,7 @@ func TestClaimTimesOutWithinASecond(t *testing.T) {
 	x.w.Advance(250 * time.Millisecond)
 	x.a.Expect(wamp.Registered)
 	if s := x.stats(x.a); s.ClaimsTimedOut != 1 {
-		t.Errorf("%+v", s)
+		t.Errorf("without a response from the peer, the node has %+v, want 1 claim timed out", s)
 	}
 }
 

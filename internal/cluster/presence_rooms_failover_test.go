@@ -80,7 +80,7 @@ func (w *roomWorld) listsUser(node int, name string) bool {
 	c.send(`[48,1,{},"kleeblatt.user.list"]`)
 	w.Advance(promptly)
 	if len(c.others) != 1 || !strings.HasPrefix(c.others[0], "[50,") {
-		w.T.Fatal(c.others)
+		w.T.Fatalf("kleeblatt.user.list responded with %q, want one RESULT", c.others)
 	}
 	return strings.Contains(c.others[0], `"`+name+`"`)
 }

@@ -580,7 +580,7 @@ func TestRoomLimits(t *testing.T) {
 			c.Loop.Handler.Received(c.Conn, []byte(`[32,1,{"x_presence":`+state+`},"room.a"]`))
 			var response []any
 			if err := json.Unmarshal(c.Loop.Last, &response); err != nil || n == 5000 {
-				t.Fatal(n, err)
+				t.Fatalf("filling the room stopped at member %d (error %v), want a refusal before 5000", n, err)
 			}
 			c.Loop.Handler.Closed(c.Conn, nil)
 			if response[0] == float64(wamp.Error) {

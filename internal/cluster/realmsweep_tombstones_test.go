@@ -54,7 +54,7 @@ func TestClearedRealmsAreFreedAndStayCleared(t *testing.T) {
 	w.stop("c")
 	for i := range meetings {
 		if refusal := holdMeeting(w.TenantWorld, w.running[w.names()[i%2]], i); refusal != "" {
-			t.Fatal(refusal)
+			t.Fatalf("meeting %d was refused, although the earlier realms were cleared: %s", i, refusal)
 		}
 	}
 	w.stop("a", "b")

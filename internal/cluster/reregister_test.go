@@ -40,7 +40,7 @@ func TestForceReregisterOnAnotherNode(t *testing.T) {
 	x.w.Advance(3 * time.Second)
 	x.expectCallee("t.p", x.a)
 	if a, b := x.stats(x.a), x.stats(x.b); a.Taken != 1 || b.Taken != 1 || a.Revoked+b.Revoked != 0 {
-		t.Errorf("%+v\n%+v", a, b)
+		t.Errorf("after two forced registrations, want 1 taken on each node and none revoked, got\n%+v\n%+v", a, b)
 	}
 	for _, n := range x.w.Nodes {
 		if r := n.Realm("realm1").Dealer.Match([]byte("t.p")); len(r.Callees) != 1 {

@@ -96,7 +96,7 @@ func (n *credentialsNode) open(name string, c *certs.Cert, method, authID, secre
 	session, err := wampclient.Dial(n.t.Context(),
 		wampclient.Config{URLs: n.URLs()[:1], TLS: n.tlsWith(c), Credentials: credentials, NoReconnect: true})
 	if err != nil {
-		n.t.Fatal(name, ": ", err)
+		n.t.Fatalf("cannot open the session %q: %v", name, err)
 	}
 	n.t.Cleanup(func() { session.Close() })
 	n.sessions[name] = session
@@ -133,7 +133,7 @@ func TestRemovedCredentialsEndTheirSessions(t *testing.T) {
 	n := runWithCredentials(t)
 	poller, _ := dialLongPoll(t, n.URLs()[1])
 	if got := poller.login("realm1", "joe", "first"); got != "realm1 r" {
-		t.Fatal(got)
+		t.Fatalf(`the login over long polling gave %q, want "realm1 r"`, got)
 	}
 	n.reloadWith("", "")
 	n.reloadWith("ticket: first, scram: pencil", "ticket: second, scram: pen")

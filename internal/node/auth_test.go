@@ -84,7 +84,7 @@ func TestLogin(t *testing.T) {
 		} {
 			p := &auth.Credentials{Method: c.method, AuthID: c.authID, Secret: auth.Secret(c.secret)}
 			if err := login(t, n, "realm1", s, p); err != nil {
-				t.Errorf("%v %+v: %v", s, c, err)
+				t.Errorf("the login in %v with %+v failed: %v", s, c, err)
 			}
 			output := ""
 			for _, wrong := range []*auth.Credentials{

@@ -67,7 +67,8 @@ func TestI3_RegisteredAtOnceHasOneOwner(t *testing.T) {
 				owner = i
 			case wamp.ErrProcedureAlreadyExists:
 			default:
-				t.Errorf("%s: %s", procedure, answers[i][p])
+				t.Errorf("registering %s failed with %s, want success or procedure_already_exists",
+					procedure, answers[i][p])
 			}
 		}
 		if owner < 0 {
@@ -94,7 +95,7 @@ func TestConcurrentSharedRegistrations(t *testing.T) {
 		work.Go(func() {
 			for i, err := range c.registerAll(&codec.RegisterOptions{Invoke: wamp.RoundRobin}, procedures) {
 				if err != "" {
-					t.Errorf("%s: %s", procedures[i], err)
+					t.Errorf("the shared registration of %s failed with %s, want success", procedures[i], err)
 				}
 			}
 		})

@@ -20,7 +20,7 @@ func (c *client) transportOf(session uint64) string {
 			words := make([]string, 0, len(d))
 			for i, key := range []string{"peer", "channel_type", "channel_framing", "channel_serializer", "is_secure"} {
 				if len(d) <= i || d[i].Key != key {
-					c.t.Fatalf("%v", d)
+					c.t.Fatalf("the session's transport details are %v, want the key %s at index %d", d, key, i)
 				}
 				words = append(words, fmt.Sprint(d[i].Value))
 			}
@@ -55,7 +55,7 @@ func TestSessionDetailsIncludeConnection(t *testing.T) {
 				r.Header.Set("X-Forwarded-For", client)
 			})
 			if response.StatusCode > 299 {
-				t.Fatal(response.Status, text)
+				t.Fatalf("POST %s returned %s with %q, want success", path, response.Status, text)
 			}
 			return text
 		}

@@ -73,7 +73,7 @@ func (c *crossbarCluster) backend(realm string) *jsonPeer {
 	c.t.Helper()
 	p := dialWebSocket(c.t, c.nodes[0].URLs()[1])
 	if got := p.login(realm, "service", "services"); got != realm+" backend" {
-		c.t.Fatal(got)
+		c.t.Fatalf("the service's login gave %q, want role backend in %s", got, realm)
 	}
 	return p
 }
@@ -202,7 +202,7 @@ func TestAssignedRealmIsCheckedAfterTheChallenge(t *testing.T) {
 			signature[0]++
 		}
 		if got := loginOutcome(p.ask(5, hex.EncodeToString(append(signature, challenge...)), dict{})); got != x.want {
-			t.Errorf("%+v: %s", x, got)
+			t.Errorf("the login %+v ended with %q, want %q", x, got, x.want)
 		}
 	}
 }

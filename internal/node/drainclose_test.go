@@ -79,7 +79,7 @@ func TestDrainClose(t *testing.T) {
 				}
 				clients[name].sendMessage(wamp.Hello, p.realm, p.hello)
 				if m, err := clients[name].read(); err != nil || m.Type == wamp.Abort {
-					t.Fatalf("%s: %+v, %v", name, m, err)
+					t.Fatalf("the HELLO of %s got the response %+v (error %v), want anything but ABORT", name, m, err)
 				}
 			}
 			done := make(chan struct{})

@@ -69,7 +69,7 @@ func readEvents(t *testing.T, response *http.Response) *eventReader {
 	t.Helper()
 	if response.StatusCode != http.StatusOK {
 		body, _ := io.ReadAll(response.Body)
-		t.Fatalf("%s: %s", response.Status, body)
+		t.Fatalf("opening the event stream returned %s with %q, want 200", response.Status, body)
 	}
 	return &eventReader{t, bufio.NewReader(response.Body)}
 }

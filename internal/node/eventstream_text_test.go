@@ -106,7 +106,7 @@ func (r splittingReader) next() (eventType string, data any) {
 
 		var object map[string]any
 		if err := json.Unmarshal([]byte(fields["data"]), &object); err != nil {
-			r.t.Fatalf("%v: %.200q", err, fields["data"])
+			r.t.Fatalf("the event's data %.200q is not a JSON object: %v", fields["data"], err)
 		}
 		if fields["event"] != "gap" || object["complete"] != true {
 			return fields["event"], object

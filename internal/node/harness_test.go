@@ -179,7 +179,7 @@ func settle(t *testing.T, nodes ...*Node) {
 	t.Helper()
 	for _, n := range nodes {
 		if err := n.WaitReady(patience); err != nil {
-			t.Fatalf("%s: %v", n.name, err)
+			t.Fatalf("node %s did not become ready: %v", n.name, err)
 		}
 	}
 	eventually(t, "all tables are equal", func() bool { return agree(nodes...) }, nodes...)

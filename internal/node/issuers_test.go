@@ -94,7 +94,7 @@ func TestIssuersKeepTheirKeysRealmsAndUsers(t *testing.T) {
 		{"eu.x", "", "c", 3, noTokens},
 	} {
 		if got := tokenLogin(t, n, c.realm, c.authID, issuedBy(c.iss, c.key, sameKid)); !strings.Contains(got, c.want) {
-			t.Errorf("%+v: %q", c, got)
+			t.Errorf("the token login %+v ended with %q, want %q", c, got, c.want)
 		}
 	}
 }

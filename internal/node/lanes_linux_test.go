@@ -58,7 +58,8 @@ func TestDetachedLanes(t *testing.T) {
 		}, nodes...)
 		exchange()
 		if l := linkTo(nodes[0], nodes[1]); l.Faults+l.Lost > 0 {
-			t.Errorf("%s: %+v", kind, l)
+			t.Errorf("%s: after detaching and reattaching the lanes, the link has %+v, want no faults or losses",
+				kind, l)
 		}
 	}
 }

@@ -61,7 +61,7 @@ func TestLinkResetsNeitherLoseNorDuplicate(t *testing.T) {
 		await(t, "the subscriber", done)
 		l := linkTo(nodes[0], nodes[1])
 		if l.Lost != 0 || l.Dropped != 0 || l.Resets != 0 || l.FramesOut < last {
-			t.Errorf("%+v", l)
+			t.Errorf("after reconnecting, the link has %+v, want every frame sent and no losses, drops or resets", l)
 		}
 		if l.Ups <= cuts || l.Resumed != l.Ups-1 {
 			t.Errorf("the link came up %d times, but resumed %d times", l.Ups, l.Resumed)
@@ -130,7 +130,7 @@ func TestCallsFailOverWhenLinkIsLost(t *testing.T) {
 				}
 				noRecords(t, nodes...)
 				if l := linkTo(nodes[0], nodes[1]); l.Lost != 0 || l.Resets != 0 {
-					t.Errorf("%+v", l)
+					t.Errorf("after the failover, the link has %+v, want no losses or resets", l)
 				}
 			})
 		}

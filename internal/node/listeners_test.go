@@ -155,7 +155,7 @@ func TestLongPollingStaysOnItsListener(t *testing.T) {
 		}
 	}
 	if got := peer.login("shop", "", ""); got != "shop backend" {
-		t.Error(got)
+		t.Errorf(`the login on the transport's own listener gave %q, want "shop backend"`, got)
 	}
 }
 
@@ -221,7 +221,7 @@ func TestReloadAppliesListeners(t *testing.T) {
 				sessions["service"].answer("clerk")
 			}
 			if got := loginOutcome(sessions[name].receive()); !strings.HasPrefix(got, "shop") {
-				t.Fatalf("%s: %s", name, got)
+				t.Fatalf("the login of %s gave %q, want it admitted to shop", name, got)
 			}
 		}
 		join("anonymous", 0, "", "")

@@ -251,7 +251,7 @@ func TestP3_DeadNodeIsNotRoutedTo(t *testing.T) {
 	nodes[1] = third
 	settle(t, nodes...)
 	if m := caller.call("t.p3", 2); m.Type != wamp.Error || string(m.URI) != wamp.ErrNoSuchProcedure {
-		t.Errorf("%v %s", m.Type, m.URI)
+		t.Errorf("calling the dead node's procedure returned %v %s, want no_such_procedure", m.Type, m.URI)
 	}
 	before := linkTo(nodes[0], nodes[1]).FramesOut
 	caller.publish("t.p3", 1)
@@ -263,7 +263,7 @@ func TestP3_DeadNodeIsNotRoutedTo(t *testing.T) {
 	callee.serve(0)
 	settle(t, nodes...)
 	if m := caller.call("t.p3", 3); m.Type != wamp.Result {
-		t.Errorf("%v %s", m.Type, m.URI)
+		t.Errorf("calling the procedure on the new node returned %v %s, want a RESULT", m.Type, m.URI)
 	}
 }
 

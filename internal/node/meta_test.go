@@ -120,7 +120,7 @@ func TestBarrierProcedure(t *testing.T) {
 		args, _ := sub.ask("kleeblatt.barrier", 20_000)
 		if want := (codec.Dict{{Key: "acked", Value: uint64(2)}, {Key: "of", Value: uint64(2)}}); fmt.Sprint(args[0]) !=
 			fmt.Sprint(want) {
-			t.Fatalf("%v", args)
+			t.Fatalf("kleeblatt.barrier returned %v, want %v", args, want)
 		}
 		pub.publish(topic, i)
 		sub.event(i)
@@ -187,7 +187,8 @@ func TestW9_IdentityIsTheSameOverALink(t *testing.T) {
 	}
 	for _, who := range reported {
 		if who != reported[0] || !strings.HasPrefix(who, fmt.Sprint(from.id, " ")) || len(who) < 30 {
-			t.Errorf("%q", reported)
+			t.Errorf("events, invocations and the meta API report %q, want the same full identity of session %d",
+				reported, from.id)
 			break
 		}
 	}

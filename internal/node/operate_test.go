@@ -33,7 +33,8 @@ func TestOperateOnSessions(t *testing.T) {
 			if age := time.Since(s.Since); i < 0 || s.Node != nodes[i%3].name || s.AuthRole != "anonymous" ||
 				s.Realm != "realm1" || s.Transport != "rawsocket msgpack tcp" ||
 				!strings.HasPrefix(s.Address, "127.0.0.1:") || age < 0 || age > patience {
-				t.Errorf("%+v", s)
+				t.Errorf("the search found %+v, "+
+					"want a recent anonymous RawSocket session of this test, on its own node", s)
 			}
 			ids = append(ids, s.ID)
 		}
@@ -87,7 +88,7 @@ func TestOperatorForgets(t *testing.T) {
 		"n9": "no unreachable node has that name",
 	} {
 		if err := (adminOperator{nodes[0]}).ForgetNode(node); err == nil || !strings.Contains(err.Error(), reason) {
-			t.Errorf("%s: %v", node, err)
+			t.Errorf("forgetting %s returned %v, want an error with %q", node, err, reason)
 		}
 	}
 	nodes[1].Close() // no graceful leave

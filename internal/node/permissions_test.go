@@ -123,7 +123,7 @@ users:
 		var err error
 		clients[authID], err = wampclient.Dial(ctx, c)
 		if err != nil {
-			t.Fatal(authID, err)
+			t.Fatalf("user %q cannot join %s: %v", authID, realm, err)
 		}
 		t.Cleanup(func() { clients[authID].Close() })
 	}
@@ -154,7 +154,7 @@ users:
 		for _, authID := range who {
 			if _, err := clients[authID].Publish(ctx, "a.b", wampclient.Payload{},
 				&wampclient.PublishOptions{Acknowledge: true}); err != nil {
-				t.Errorf("%q: %v", authID, err)
+				t.Errorf("the session of %q should have survived the reload, but cannot publish: %v", authID, err)
 			}
 		}
 	}

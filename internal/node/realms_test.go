@@ -103,7 +103,7 @@ func TestReloadAddsAndRemovesRealms(t *testing.T) {
 			if abort := new(wampclient.AbortError); err == nil {
 				served = append(served, realm)
 			} else if !errors.As(err, &abort) || abort.Reason != wamp.ErrNoSuchRealm {
-				t.Fatalf("%s: %v", realm, err)
+				t.Fatalf("joining %s failed with %v, want success or no_such_realm", realm, err)
 			}
 		}
 		if got := strings.Join(served, " "); got != want {

@@ -99,7 +99,8 @@ func TestRelayDuringPartialPartition(t *testing.T) {
 			settle(t, nodes...)
 			for _, l := range [][2]*Node{{a, b}, {b, a}} {
 				if l := linkTo(l[0], l[1]); l.Lost != 0 || l.Resets != 0 || l.Cancelled != 0 || l.RelayPaths == 0 {
-					t.Errorf("%+v", l)
+					t.Errorf("after the partial partition, the link has %+v, "+
+						"want relay paths and nothing lost, reset or cancelled", l)
 				}
 			}
 			noRecords(t, nodes...)
@@ -134,7 +135,7 @@ func TestRelayFlood(t *testing.T) {
 	pub.flood("t.flood", 1, last, 3000)
 	await(t, "the subscriber", done)
 	if l := linkTo(nodes[0], nodes[1]); l.Lost != 0 || l.Dropped != 0 || l.Resets != 0 {
-		t.Errorf("%+v", l)
+		t.Errorf("after the relayed flood, the link has %+v, want no losses, drops or resets", l)
 	}
 	settle(t, nodes...)
 	eventually(t, "all links are direct", func() bool {

@@ -82,7 +82,7 @@ func revokeByBridge(t *testing.T, nodes []*Node, procedure, id string) {
 	t.Helper()
 	_, got := postTo(t, nodes[0], "/call", fmt.Sprintf(`{"procedure":%q,"args":[%q]}`, procedure, id), asBackend)
 	if !strings.Contains(got, fmt.Sprintf(`{"confirmed":%d,"of":%[1]d,"unconfirmed":[]}`, len(nodes))) {
-		t.Fatal(got)
+		t.Fatalf("%s returned %s, want confirmations from all %d nodes", procedure, got, len(nodes))
 	}
 }
 
@@ -107,7 +107,7 @@ func TestRevocationOverHTTP(t *testing.T) {
 		var opened struct{ Transport string }
 		if _, response := postTo(t, n,
 			"/longpoll/open", `{"protocols":["wamp.2.json"]}`, nil); json.Unmarshal([]byte(response), &opened) != nil {
-			t.Fatal(response)
+			t.Fatalf("opening a long-polling transport returned %q, want JSON", response)
 		}
 		base := "/longpoll/" + opened.Transport
 		receive = func() string {

@@ -114,7 +114,8 @@ func TestRoles(t *testing.T) {
 			denied[a]++
 		}
 		if (granted && err != nil) || (!granted && !wampclient.HasURI(err, wamp.ErrNotAuthorized)) {
-			t.Errorf("%s %v %q: %v", auth.ActionNames[a], m, uri, err)
+			t.Errorf("%s %v %q returned %v, want granted=%v, with not_authorized for a denial",
+				auth.ActionNames[a], m, uri, err, granted)
 		}
 	}
 	got := make(chan string, 100)

@@ -41,7 +41,7 @@ func TestSocketThatCannotBeOpened(t *testing.T) {
 		err := n.checkPorts()
 		if (err == nil) != (want == "") ||
 			(err != nil && !strings.Contains(err.Error(), want)) {
-			t.Errorf("%s: %v", path, err)
+			t.Errorf("checking the socket path %s returned %v, want %q (empty for no error)", path, err, want)
 		}
 	}
 }

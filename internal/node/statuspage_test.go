@@ -37,11 +37,11 @@ func TestExplainForOperators(t *testing.T) {
 	n := sharedCluster(t, 2)[0]
 	answer, err := n.Explain("realm1", "com.example.x")
 	if err != nil || !strings.HasPrefix(string(answer), `{"uri":"com.example.x","realm":"realm1","node":"n1"`) {
-		t.Errorf("%s %v", answer, err)
+		t.Errorf("explaining com.example.x gave %s (error %v), want its URI, realm1 and n1 first", answer, err)
 	}
 	for _, c := range [][2]string{{"nowhere", "com.x"}, {"realm1", "two words"}, {"realm1", ""}} {
 		if answer, err := n.Explain(c[0], c[1]); err == nil {
-			t.Errorf("%q: %s", c, answer)
+			t.Errorf("explaining the invalid realm or URI %q gave %s, want an error", c, answer)
 		}
 	}
 }

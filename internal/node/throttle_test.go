@@ -132,7 +132,7 @@ func TestBridgeMethodsAreOneLogin(t *testing.T) {
 	n := runThrottled(t, "1")
 	for range 2 {
 		if uri := bridgeLogin(t, n, "203.0.113.7", "ann", "right"); uri != "" {
-			t.Fatal(uri)
+			t.Fatalf("a bridge login with the right password failed with %s", uri)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func (c *client) flood(topic string, first, last uint64, pad int) {
 func await(t *testing.T, what string, done <-chan error) {
 	t.Helper()
 	if err := <-done; err != nil {
-		t.Errorf("%s: %v", what, err)
+		t.Errorf("%s ended with an error: %v", what, err)
 	}
 }
 

@@ -130,7 +130,7 @@ func TestLinkTLSOlderNode(t *testing.T) {
 	}
 	answer, err := io.ReadAll(c)
 	if err != nil || len(answer) < 4 {
-		t.Fatalf("%q, %v", answer, err)
+		t.Fatalf("the older node received %q (error %v), want a frame before the connection closes", answer, err)
 	}
 	reported := ""
 	for _, e := range older.Step(&link.Input{Kind: link.InBytes, Conn: 1, Bytes: answer[4:]}, nil) {

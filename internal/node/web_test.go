@@ -33,7 +33,8 @@ func TestBridgeRefusesToChangeItsSession(t *testing.T) {
 		status, text := postToBridge(t, n, "/call", red,
 			fmt.Sprintf(`{"procedure":%q,"args":[%q]}`, procedure, roomToken("blue")))
 		if status != http.StatusNotImplemented || !strings.Contains(text, procedure) {
-			t.Errorf("%s: %d %s", procedure, status, text)
+			t.Errorf("calling %s over the bridge returned %d %q, want 501 with the procedure's name",
+				procedure, status, text)
 		}
 		if strings.Contains(text, "Authorization") != (procedure == wamp.ProcedureRenew) {
 			t.Errorf("%s has the wrong remedy: %s", procedure, text)

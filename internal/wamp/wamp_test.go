@@ -95,22 +95,22 @@ func TestReserved(t *testing.T) {
 func TestNamesRoundTrip(t *testing.T) {
 	for m := Exact; m <= Wildcard; m++ {
 		if got, ok := ParseMatch([]byte(m.String())); !ok || got != m {
-			t.Error(m)
+			t.Errorf("parsing the match policy %v gave %v (ok=%v), want the same policy", m, got, ok)
 		}
 	}
 	for i := Single; i <= Last; i++ {
 		if got, ok := ParseInvoke([]byte(i.String())); !ok || got != i {
-			t.Error(i)
+			t.Errorf("parsing the invocation policy %v gave %v (ok=%v), want the same policy", i, got, ok)
 		}
 	}
 	for m := CancelKillNoWait; m <= CancelSkip; m++ {
 		if got, ok := ParseCancelMode([]byte(m.String())); !ok || got != m {
-			t.Error(m)
+			t.Errorf("parsing the cancel mode %v gave %v (ok=%v), want the same mode", m, got, ok)
 		}
 	}
 	for s := JSON; s < SerializerBound; s++ {
 		if got, ok := ParseSerializer(s.String()); !ok || got != s {
-			t.Error(s)
+			t.Errorf("parsing the serializer %v gave %v (ok=%v), want the same serializer", s, got, ok)
 		}
 	}
 	for _, bad := range []string{"", "EXACT", "Exact", "prefix ", "singl", "killnowai"} {
@@ -123,7 +123,7 @@ func TestNamesRoundTrip(t *testing.T) {
 	}
 	if s := MessageType(99).String(); s != "message type 99" || MessageType(99).Known() || MessageType(7).Known() ||
 		!Yield.Known() {
-		t.Error(s)
+		t.Errorf(`type 99 is printed as %q; want "message type 99", types 7 and 99 unknown, and YIELD known`, s)
 	}
 	if Publish.String() != "PUBLISH" || Match(9).String() != "match 9" || Serializer(0).Known() ||
 		Serializer(7).String() != "serializer 7" {
@@ -135,7 +135,7 @@ func TestNamesRoundTrip(t *testing.T) {
 func TestValidID(t *testing.T) {
 	for id, want := range map[uint64]bool{0: false, 1: true, MaxID: true, MaxID + 1: false, 1<<64 - 1: false} {
 		if ValidID(id) != want {
-			t.Error(id)
+			t.Errorf("the ID %d has valid=%v, want %v", id, !want, want)
 		}
 	}
 }
@@ -158,12 +158,14 @@ func TestFeatures(t *testing.T) {
 	var all Feature
 	for _, f := range clientFeatureKeys {
 		if got, ok := ParseFeature([]byte(f.key)); !ok || got != f.bit || all&f.bit != 0 {
-			t.Error(f.key)
+			t.Errorf("parsing the feature %s gave %v (ok=%v), want the bit %v, which no other feature may use",
+				f.key, got, ok, f.bit)
 		}
 		all |= f.bit
 	}
 	if keys := all.Keys(); len(keys) != len(clientFeatureKeys) || keys[0] != "call_canceling" {
-		t.Error(keys)
+		t.Errorf("all features together have the keys %q, want %d with call_canceling first",
+			keys, len(clientFeatureKeys))
 	}
 	if got, ok := ParseFeature([]byte("call_cancelling")); !ok || got != FeatureCallCanceling {
 		t.Error("the other spelling of call_canceling")
@@ -186,7 +188,7 @@ func TestWampAlloc(t *testing.T) {
 		_, _ = ParseCancelMode(word)
 		_, _ = ParseFeature(word)
 	}); n != 0 {
-		t.Error(n)
+		t.Errorf("validating URIs and parsing names made %v allocations, want none", n)
 	}
 }
 

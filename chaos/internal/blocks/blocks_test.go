@@ -12,7 +12,7 @@ func TestUpdateReplacesOnlyBlocks(t *testing.T) {
 	want := "before\n" + start + "\nnew\n\n" + end + "after\n"
 	for _, page := range []string{"before\n" + start + "old\n" + end + "after\n", want} {
 		if got, err := Update(page, contents); got != want || err != nil {
-			t.Errorf("%q, %v", got, err)
+			t.Errorf("updating %q gave %q (error %v), want %q", page, got, err, want)
 		}
 	}
 }
@@ -25,7 +25,7 @@ func TestUpdateRejectsBrokenMarkers(t *testing.T) {
 		"<!-- generated: b -->\n" + end: `no block "b"`,
 	} {
 		if _, err := Update(page, map[string]string{"a": ""}); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v", page, err)
+			t.Errorf("updating %q returned %v, want an error with %q", page, err, want)
 		}
 	}
 }

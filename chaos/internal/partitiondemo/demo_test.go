@@ -17,7 +17,7 @@ func TestDemoShowsAPartitionAndItsEnd(t *testing.T) {
 	}
 	var out strings.Builder
 	if err := run(t.Context(), binary, t.TempDir(), &out); err != nil {
-		t.Fatalf("%v\n%s", err, &out)
+		t.Fatalf("the demo failed: %v\n%s", err, &out)
 	}
 	rest := out.String()
 	for _, want := range []string{

@@ -48,7 +48,7 @@ func TestCheckURL(t *testing.T) {
 		"/keys":         false, "https://joe:sesame@%": false,
 	} {
 		if err := CheckURL(url); (err == nil) != want || (err != nil && strings.Contains(err.Error(), "sesame")) {
-			t.Errorf("%s: %v", url, err)
+			t.Errorf("checking %s returned %v, want accepted=%v and no password in the error", url, err, want)
 		}
 	}
 	if rejectNonLoopback("tcp", "192.0.2.1:80", nil) == nil || rejectNonLoopback("tcp", "[::1]:80", nil) != nil {

@@ -8,7 +8,7 @@ func TestDistance(t *testing.T) {
 		d    int
 	}{{"", "", 0}, {"a", "", 1}, {"listen", "lisen", 1}, {"realm", "relam", 2}, {"kitten", "sitting", 3}} {
 		if got := Distance(c.a, c.b); got != c.d {
-			t.Errorf("%q %q: %d", c.a, c.b, got)
+			t.Errorf("the distance between %q and %q is %d, want %d", c.a, c.b, got, c.d)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func TestDecode(t *testing.T) {
 		"UTF-32 BE":         utf32As(binary.BigEndian, "\ufeff"+want),
 	} {
 		if got, err := Decode([]byte(saved)); err != nil || string(got) != want {
-			t.Errorf("%s: %q, %v", form, got, err)
+			t.Errorf("%s: decoding gave %q (error %v), want %q", form, got, err, want)
 		}
 		if got := DecodeSecret([]byte(saved)); string(got) != want {
 			t.Errorf("%s: the secret is %q", form, got)
@@ -67,7 +67,7 @@ func TestDecodeRefuses(t *testing.T) {
 			strings.Repeat("\x00", 999): "zero bytes starting on line 11",
 	} {
 		if got, err := Decode([]byte(saved)); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %q, %v", saved, got, err)
+			t.Errorf("decoding %q gave %q and error %v, want an error with %q", saved, got, err, want)
 		}
 	}
 }
@@ -76,7 +76,7 @@ func TestDecodeRefuses(t *testing.T) {
 func TestSecretOfAnyBytes(t *testing.T) {
 	for _, s := range []string{"\x00\x01\x02", "\xff\xfe\x03\x00", "a\x00b", "\xe9t\xe9\r\n", "\x1b\r\n"} {
 		if got := DecodeSecret([]byte(s)); string(got) != s {
-			t.Errorf("%q: %q", s, got)
+			t.Errorf("the binary secret %q was decoded as %q, want it unchanged", s, got)
 		}
 	}
 }
@@ -92,7 +92,7 @@ func FuzzDecode(f *testing.F) {
 			return
 		}
 		if strings.ContainsAny(string(text), "\r\x00") {
-			t.Errorf("%q: %q", b, text)
+			t.Errorf("decoding %q gave %q, want no carriage returns or zero bytes", b, text)
 		}
 		if again, err := Decode(text); utf8.Valid(text) && !strings.Contains(string(text), dosEOFMarker) &&
 			(err != nil || string(again) != string(text)) {

@@ -54,7 +54,7 @@ func mustRun(t *testing.T, cfg Config) *Report {
 		t.Fatal(err)
 	}
 	if !rep.Clean() || rep.Problem != "" || rep.Sent == 0 {
-		t.Fatalf("%+v", rep)
+		t.Fatalf("the benchmark reported %+v, want a clean run that sent messages", rep)
 	}
 	return rep
 }
@@ -169,7 +169,7 @@ func TestIdle(t *testing.T) {
 	rep := mustRun(t, short(Idle, n.URLs()...))
 	if rep.Sessions != 20 || rep.Received != 20 || rep.Second == nil || rep.Second.Count != 20 ||
 		rep.Latency.Count != 20 {
-		t.Errorf("%+v", rep)
+		t.Errorf("the idle flow reported %+v, want 20 sessions, deliveries and samples of each latency", rep)
 	}
 }
 
@@ -196,7 +196,7 @@ func TestLostSession(t *testing.T) {
 	}
 	<-closed
 	if rep.Clean() || rep.LostSessions == 0 || !strings.Contains(rep.Problem, "was lost") {
-		t.Errorf("%+v", rep)
+		t.Errorf("after the node closed, the benchmark reported %+v, want lost sessions as its problem", rep)
 	}
 }
 
@@ -218,7 +218,7 @@ func TestInterrupted(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !rep.Clean() || rep.Received == 0 || rep.Latency.Count == 0 || rep.ReceivedRate <= 0 {
-		t.Errorf("%+v", rep)
+		t.Errorf("the interrupted benchmark reported %+v, want a clean run with deliveries, latencies and a rate", rep)
 	}
 }
 

@@ -69,7 +69,7 @@ func TestBottleneck(t *testing.T) {
 	} {
 		if got := describeGeneratorBottleneck(&Report{Generator: g}); !strings.Contains(got, want) ||
 			(got == "") != (want == "") {
-			t.Errorf("%+v: %q", g, got)
+			t.Errorf("the bottleneck of %+v is described as %q, want %q", g, got, want)
 		}
 	}
 }

@@ -126,7 +126,7 @@ func rounds(
 		}
 		for range perWrite {
 			if err := to.Receive(&m); err != nil || m.Type != want {
-				b.Fatal(m.Type, err)
+				b.Fatalf("received %v (error %v), want %v", m.Type, err, want)
 			}
 		}
 	}

@@ -318,12 +318,12 @@ func TestParse(t *testing.T) {
 		position, gaps := ParsePosition(s, p)
 		if want := []Gap[uint64]{{"crashed", []uint64{1 << 53}, "n1", true}, {}}; position != "p" ||
 			!reflect.DeepEqual(gaps, want) {
-			t.Errorf("%v: %q, %+v", s, position, gaps)
+			t.Errorf(`parsing a position in %v gave %q with the gaps %+v, want "p" with %+v`, s, position, gaps, want)
 		}
 		_, p = codec.AppendPayload(nil, s,
 			[]any{codec.Dict{{Key: "replayed", Value: 3}, {Key: "pending", Value: true}}}, nil)
 		if r := ParseResult(s, p); r != (Result{ReplayedCount: 3, Pending: true}) {
-			t.Errorf("%v: %+v", s, r)
+			t.Errorf("parsing a result in %v gave %+v, want 3 events replayed and more pending", s, r)
 		}
 		if position, gaps := ParsePosition(s, codec.Payload{}); position != "" || gaps != nil {
 			t.Errorf("%v: an empty payload gives %q, %+v", s, position, gaps)

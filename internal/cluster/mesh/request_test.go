@@ -46,7 +46,7 @@ func TestRequestReachesEveryPeer(t *testing.T) {
 	a := requestAll(w, w.Nodes[0], wire.RequestPing, time.Second)
 	a.expect(t, 2, 1, true)
 	if a.responses[0] != "hello" {
-		t.Errorf("%q", a.responses)
+		t.Errorf(`the peers responded to the ping with %q, want "hello" first`, a.responses)
 	}
 	alone := simtest.NewWorld(t, 1, "a")
 	requestAll(alone, alone.Nodes[0], wire.RequestPing, time.Second).expect(t, 0, 1, true)

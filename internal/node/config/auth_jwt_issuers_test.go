@@ -85,7 +85,7 @@ func TestIssuerListHidesSecrets(t *testing.T) {
 		"--config", testutil.TempFile(t, "k.yaml", "jwt:\n  - role: x\n    secret: "+sharedSecret+"\n"),
 	})
 	if err != nil || strings.Contains(settings, sharedSecret) {
-		t.Errorf("%v\n%s", err, settings)
+		t.Errorf("check should succeed and hide secrets, but gave error %v and the settings\n%s", err, settings)
 	}
 }
 

@@ -72,7 +72,7 @@ func TestJWTSecretStaysHidden(t *testing.T) {
 			"--config", testutil.TempFile(t, "k.yaml", "jwt:\n  role: x\n  secret:"+value+"\n"),
 		})
 		if err != nil || strings.Contains(settings, sharedSecret) {
-			t.Errorf("%v\n%s", err, settings)
+			t.Errorf("check should succeed and hide secrets, but gave error %v and the settings\n%s", err, settings)
 		}
 	}
 	a := fromText(t, "jwt: {role: x, secret: "+sharedSecret+"}")

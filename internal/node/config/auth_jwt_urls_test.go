@@ -24,7 +24,7 @@ func TestKeyURLs(t *testing.T) {
 	} {
 		c := fromText(t, "jwt: {issuer: 'https://a.example/x/', role: x"+strings.ReplaceAll(text, "KEYS", keys)+"}")
 		if got := c.JWT[0].URLs; !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: %+v", text, got)
+			t.Errorf("with %q, the key URLs are %+v, want %+v", text, got, want)
 		}
 		if file := fromText(t, "jwt: {issuer: 'https://a.example/x/', role: x, keys: "+keys+
 			"}"); file.Shared(nil)["jwt"] != c.Shared(nil)["jwt"] {

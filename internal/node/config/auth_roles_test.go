@@ -134,7 +134,7 @@ func TestAuthenticators(t *testing.T) {
 			t.Errorf("%s: anonymous clients are allowed", text)
 		}
 		if len(c.Warnings) != 0 {
-			t.Errorf("%s: %q", text, c.Warnings)
+			t.Errorf("parsing %q gave the warnings %q, want none", text, c.Warnings)
 		}
 	}
 	c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", "authenticator: {procedure: com.who, timeout: 6s}"))
@@ -169,10 +169,10 @@ limits: {rate: 1000, rate_burst: 10, rate_grace: 5s}
 		t.Errorf("got  %+v\nwant %+v", c.Realms, want)
 	}
 	if l := c.Roles[0].Limits; l != (SessionLimits{Registrations: 1, Calls: 2, Invocations: 3}) {
-		t.Errorf("%+v", l)
+		t.Errorf("the role's limits are %+v, want 1 registration, 2 calls and 3 invocations", l)
 	}
 	if l := c.Limits; l.Rate != 1000 || l.RateBurst != 10 || l.RateGrace != 5*time.Second {
-		t.Errorf("%+v", l)
+		t.Errorf("the node's limits are %+v, want rate 1000, burst 10 and a grace of 5s", l)
 	}
 }
 
@@ -189,7 +189,7 @@ func TestScramKeys(t *testing.T) {
 		k := fromText(t, "users: [{authid: joe, role: r, scram: "+text+"}]").Users[0].Scram
 		if !strings.HasPrefix(string(k.Salt), salt) || len(k.StoredKey) != 32 || k.StoredKey[0] != 0xdc ||
 			string(k.ServerKey) != string(k.StoredKey) {
-			t.Errorf("%s: %+v", text, k)
+			t.Errorf("parsing %s gave %+v, want the decoded salt and two equal decoded keys of 32 bytes", text, k)
 		}
 	}
 }

@@ -47,7 +47,7 @@ cluster: {retain: 1h}
 	}
 	is, again, err := check([]string{"--config", testutil.TempFile(t, "again.yaml", settings)}, testEnv())
 	if err != nil {
-		t.Fatalf("%v\n%s", err, settings)
+		t.Fatalf("check rejected the settings that it had shown: %v\n%s", err, settings)
 	}
 	was.File = ""
 	was.Text = nil
@@ -89,7 +89,7 @@ func TestSettingsHideSecrets(t *testing.T) {
 	}
 	if _, settings, err := check([]string{"--config", testutil.TempFile(t, "k.yaml", "users:"+secrets)},
 		testEnv()); err != nil || strings.Contains(settings, "hush") {
-		t.Errorf("%v\n%s", err, settings)
+		t.Errorf("check should succeed and hide secrets, but gave error %v and the settings\n%s", err, settings)
 	}
 }
 
@@ -99,7 +99,7 @@ func TestCheckInspectsDataDirectory(t *testing.T) {
 	file := testutil.TempFile(t, "k.yaml", "x-a: 1\ndata: "+dir+"\n")
 	if _, settings, err := check([]string{"--config", file}, testEnv()); err != nil ||
 		strings.Contains(settings, "name:") {
-		t.Errorf("%v\n%s", err, settings)
+		t.Errorf("without a data directory, check should show no name, but gave error %v and\n%s", err, settings)
 	}
 	if _, err := os.Stat(dir); err == nil {
 		t.Error("check created the directory")
@@ -114,7 +114,7 @@ func TestCheckInspectsDataDirectory(t *testing.T) {
 	}
 	if _, settings, err := check([]string{"--config", file}, testEnv()); err != nil ||
 		!strings.HasPrefix(settings, "name: n1\n") {
-		t.Errorf("%v\n%s", err, settings)
+		t.Errorf("check should show the data directory's name n1 first, but gave error %v and\n%s", err, settings)
 	}
 	for words, want := range map[string]string{
 		"--name n2":      "k.yaml:2: data: data directory " + dir + " belongs to node n1",

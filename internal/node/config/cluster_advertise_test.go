@@ -28,7 +28,7 @@ func TestAdvertise(t *testing.T) {
 	} {
 		if _, err := parse(strings.Fields("--advertise "+value), testEnv()); err == nil ||
 			!strings.HasPrefix(err.Error(), "--advertise: ") {
-			t.Errorf("%s: %v", value, err)
+			t.Errorf("parsing --advertise %s returned %v, want an error that names the flag", value, err)
 		}
 	}
 }
@@ -40,7 +40,7 @@ func TestSeedFileWarnings(t *testing.T) {
 	} {
 		if c := mustParse(t, "--join", "file:"+file); len(c.Warnings) != warnings ||
 			(warnings > 0 && !strings.Contains(c.Warnings[0], file)) {
-			t.Errorf("%s: %q", file, c.Warnings)
+			t.Errorf("the seed file %s causes the warnings %q, want %d that name it", file, c.Warnings, warnings)
 		}
 	}
 }

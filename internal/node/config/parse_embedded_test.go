@@ -23,7 +23,7 @@ func TestParseEmbedded(t *testing.T) {
 	}
 	if c.Name != "word" || c.Realms[0].Name != "a" || c.SlowConsumer != SlowConsumerDisconnect || len(c.Users) != 1 ||
 		c.File != "" {
-		t.Errorf("%+v", c)
+		t.Errorf("parsing gave %+v, want the flag's name, the text's realm and user, defaults and no file", c)
 	}
 }
 

@@ -45,7 +45,8 @@ func TestIgnoredVariables(t *testing.T) {
 		if err != nil || len(c.Warnings) != min(len(advice), 1) || !strings.Contains(got, advice) ||
 			strings.Contains(got, "hush") ||
 			(advice != "" && !strings.HasPrefix(got, name+": ")) {
-			t.Errorf("%s: %q, %v", name, got, err)
+			t.Errorf("setting %s gave the warnings %q (error %v), want the advice %q without the value",
+				name, got, err, advice)
 		}
 	}
 }
@@ -63,7 +64,7 @@ func TestVariablesOverrideFileAndFlagsOverrideVariables(t *testing.T) {
 	}
 	if c.Name != "flag" || c.LogLevel.String() != "WARN" || len(c.Realms) != 1 || c.Realms[0].Name != "c" ||
 		c.SlowConsumer != SlowConsumerDrop || c.Limits.CallsPerSession != 7 || c.Cluster.LeaveGrace.String() != "5s" {
-		t.Errorf("%+v", c)
+		t.Errorf("parsing gave %+v, want the flag to override the variables, and those the file", c)
 	}
 	other := testutil.TempFile(t, "other.yaml", "name: other\n")
 	c, err = parse([]string{"--config", other}, withVariables(map[string]string{"KLEEBLATT_CONFIG": file}))
@@ -110,7 +111,7 @@ func TestForeignVariablesAreIgnored(t *testing.T) {
 		"KLEEBLATT_CONFIG": "",
 	}
 	if c, err := parse(nil, withVariables(others)); err != nil || !reflect.DeepEqual(c, usual) {
-		t.Errorf("%+v, %v", c, err)
+		t.Errorf("with foreign variables, parsing gave %+v (error %v), want the defaults", c, err)
 	}
 	t.Setenv("KLEEBLATT_KEY", "hush")
 	file := testutil.TempFile(t, "k.yaml", "users: [{authid: joe, role: r, ticket: {env: KLEEBLATT_KEY}}]")

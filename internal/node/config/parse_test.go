@@ -141,10 +141,10 @@ limits:
 	}
 	if a.Listen[0].URL != "ws://127.0.0.1:8080/" || a.Listen[1].Addr != "[::1]:8081" ||
 		a.Listen[2].Addr != "/tmp/k.sock" || !a.Realms[1].Strict || a.Realms[1].Conflict != ConflictStandby {
-		t.Errorf("%+v", a)
+		t.Errorf("the flags were parsed as %+v, want their three listeners and a strict second realm with standby", a)
 	}
 	if string(a.ClusterKey) != "0123456789abcdef0123456789abcdef" || a.Admin != "" || len(a.Warnings) != 0 {
-		t.Errorf("%+v", a)
+		t.Errorf("the flags were parsed as %+v, want the cluster key, no admin port and no warnings", a)
 	}
 }
 
@@ -153,7 +153,7 @@ func TestFlagsWinOverTheFile(t *testing.T) {
 	c := mustParse(t, "--realm", "three", "--config", file, "--limit-outbox", "2MiB", "--name=b", "--name=c")
 	if c.Name != "c" || len(c.Realms) != 1 || c.Realms[0].Name != "three" || c.Limits.OutboxBytes != 2<<20 ||
 		c.Limits.CallsPerSession != 5 {
-		t.Errorf("%+v", c)
+		t.Errorf("parsing gave %+v, want name c, realm three and a 2MiB outbox from flags, and the file's 5 calls", c)
 	}
 }
 
@@ -223,7 +223,7 @@ func TestProblems(t *testing.T) {
 		if _, err := parse(words, testEnv()); err != nil {
 			var ps Problems
 			if !errors.As(err, &ps) || len(ps) == 0 {
-				t.Fatalf("%s: %T", head, err)
+				t.Fatalf("%s failed with a %T, want a list of at least one problem", head, err)
 			}
 			outcome = ps.Error()
 		}
@@ -252,7 +252,7 @@ var origin, _ = os.Getwd()
 func TestHelp(t *testing.T) {
 	for _, words := range [][]string{{"-h"}, {"--nonsense", "--help"}} {
 		if _, err := parse(words, testEnv()); !errors.Is(err, flag.ErrHelp) {
-			t.Errorf("%v: %v", words, err)
+			t.Errorf("parsing %v returned %v, want flag.ErrHelp", words, err)
 		}
 	}
 	var b bytes.Buffer
@@ -311,19 +311,19 @@ func TestSizes(t *testing.T) {
 		"1TiB":  1 << 40,
 	} {
 		if got, err := parseBytes(s); got != want || err != nil {
-			t.Errorf("%q: %d, %v", s, got, err)
+			t.Errorf("parsing the size %q gave %d (error %v), want %d", s, got, err, want)
 		}
 	}
 	for _, s := range []string{
 		"", "KiB", "-1", "1.5MiB", "1kb", "1MB", "99999999999999999999", "9223372036854775807KiB", "0x10",
 	} {
 		if got, err := parseBytes(s); err == nil {
-			t.Errorf("%q: %d", s, got)
+			t.Errorf("the invalid size %q was parsed as %d, want an error", s, got)
 		}
 	}
 	for n, want := range map[int64]string{0: "0", 512: "512", 1024: "1KiB", 1536: "1536", 16 << 20: "16MiB"} {
 		if got := formatBytes(n); got != want {
-			t.Errorf("%d: %s", n, got)
+			t.Errorf("the size %d is formatted as %s, want %s", n, got, want)
 		}
 	}
 }
@@ -335,7 +335,7 @@ func TestParseNetwork(t *testing.T) {
 		"::ffff:10.0.0.5": "10.0.0.5/32", "::ffff:10.0.0.5/104": "10.0.0.0/8",
 	} {
 		if got, err := parseNetwork(s); err != nil || got.String() != want {
-			t.Errorf("%q: %v, %v", s, got, err)
+			t.Errorf("parsing the network %q gave %v (error %v), want %s", s, got, err, want)
 		}
 	}
 	for _, s := range []string{
@@ -343,7 +343,7 @@ func TestParseNetwork(t *testing.T) {
 		" 10.0.0.5", "/8", "10.0.0.0/-1",
 	} {
 		if got, err := parseNetwork(s); err == nil {
-			t.Errorf("%q: %v", s, got)
+			t.Errorf("the invalid network %q was parsed as %v, want an error", s, got)
 		}
 	}
 }
@@ -357,7 +357,7 @@ func TestIsLoopback(t *testing.T) {
 		"127.0.0.1":           false, "": false,
 	} {
 		if got := isLoopback(a); got != want {
-			t.Errorf("%q: %v", a, got)
+			t.Errorf("the address %q has loopback=%v, want %v", a, got, want)
 		}
 	}
 }
@@ -389,7 +389,7 @@ func FuzzFile(f *testing.F) {
 		p.validate()
 		for _, pr := range p.problems {
 			if pr.Location == "" || pr.Text == "" {
-				t.Errorf("%+v", pr)
+				t.Errorf("the parser reported the problem %+v, want both a location and a text", pr)
 			}
 		}
 	})

@@ -104,7 +104,7 @@ func TestInvalidPlugins(t *testing.T) {
 	} {
 		_, err := ParseEmbedded([]byte("# one\n"+strings.ReplaceAll(text, "F", file)), "node.yaml", nil)
 		if err == nil || !strings.Contains(err.Error(), wantText) || !strings.HasPrefix(err.Error(), "node.yaml:2: ") {
-			t.Errorf("%s: %v", text, err)
+			t.Errorf("parsing %q returned %v, want an error at node.yaml:2 with %q", text, err, wantText)
 		}
 	}
 }

@@ -22,7 +22,7 @@ func TestRealmsAreAListOrAMapping(t *testing.T) {
 		"realms:\n  - realm1\n  - bank,strict,conflict=standby\n  - tenant.*,strict\n",
 	} {
 		if c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", text)); !reflect.DeepEqual(c.Realms, b.Realms) {
-			t.Errorf("%s: %+v", text, c.Realms)
+			t.Errorf("parsing %q gave the realms %+v, want %+v", text, c.Realms, b.Realms)
 		}
 	}
 	if a.Realms[1].Template() || !a.Realms[2].Template() {

@@ -110,7 +110,7 @@ roles:
 		}
 		switch err := a.MayBecome(&b); {
 		case c.want == "" && err != nil:
-			t.Errorf("%s: %v", c.what, err)
+			t.Errorf("%s: the reload was refused, want it accepted: %v", c.what, err)
 		case c.want != "" &&
 			(err == nil || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), "k.yaml: ")):
 			t.Errorf("%s: %v, not: %s", c.what, err, c.want)

@@ -83,7 +83,7 @@ func TestCertificateForms(t *testing.T) {
 	} {
 		pair, err := loadKeyPair(testutil.TempFile(t, "cert", f.cert), testutil.TempFile(t, "key", f.key))
 		if err != nil {
-			t.Errorf("%s: %v", form, err)
+			t.Errorf("%s: cannot load the key pair: %v", form, err)
 			continue
 		}
 		names := ""
@@ -183,6 +183,6 @@ func TestSecretForms(t *testing.T) {
 	// A binary key is used unchanged.
 	random := "\xff\xfe\x01\x00\x02\x80\x90\r\n\x00\x05\x06\x07\x08\x09\x0a\x0b\xff"
 	if c := mustParse(t, "--cluster-key-file", testutil.TempFile(t, "key", random)); string(c.ClusterKey) != random {
-		t.Errorf("%q", c.ClusterKey)
+		t.Errorf("the binary cluster key was read as %q, want %q", c.ClusterKey, random)
 	}
 }

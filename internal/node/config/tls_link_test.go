@@ -32,7 +32,7 @@ func TestLinkCertificate(t *testing.T) {
 	}
 	c := mustParse(t, words(own, own)...) // certificates make a cluster key unnecessary, even on a public address
 	if c.LinkTLS == nil || len(c.LinkTLS.Certificates) != 1 || c.LinkTLS.MinVersion != tls.VersionTLS13 {
-		t.Errorf("%+v", c.LinkTLS)
+		t.Errorf("the links have the TLS settings %+v, want one certificate and at least TLS 1.3", c.LinkTLS)
 	}
 	for _, x := range []struct{ cert, ca, want string }{
 		{other, other, `the certificate is for "n2", not for node "n1": set --name`},

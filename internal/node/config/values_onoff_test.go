@@ -57,7 +57,7 @@ func TestAnonymousNegativeWordIsNotARole(t *testing.T) {
 	for _, word := range []string{"disable", "deny", "f", "Denied", " forbidden ", "refuse", "closed", "no one"} {
 		if got := refused(t, joe+"anonymous: '"+word+"'\n"); !strings.Contains(got, "k.yaml:2: anonymous: ") ||
 			!strings.Contains(got, "use off") {
-			t.Errorf("%q: %q", word, got)
+			t.Errorf("anonymous: %q gave the error %q, want one at line 2 that recommends off", word, got)
 		}
 		if got := refused(t, joe, "--anonymous", word); !strings.Contains(got, "--anonymous: ") ||
 			!strings.Contains(got, "use off") {
@@ -69,7 +69,7 @@ func TestAnonymousNegativeWordIsNotARole(t *testing.T) {
 		}
 	}
 	if c := fromText(t, joe+"anonymous: ' guest '\nroles: {guest: []}\n"); c.Anonymous != "guest" {
-		t.Errorf("%q", c.Anonymous)
+		t.Errorf(`the anonymous role ' guest ' was parsed as %q, want "guest"`, c.Anonymous)
 	}
 }
 
@@ -83,16 +83,17 @@ func TestNegativeRoleNamesGrantNothing(t *testing.T) {
 			text := strings.Replace(who, "ROLE", word, 1)
 			if got := refused(t, text); !strings.Contains(got,
 				"k.yaml:1: the name of role "+word+" suggests that it has no permissions") {
-				t.Errorf("%s%q", text, got)
+				t.Errorf("parsing %q gave the error %q, want the misleading role name rejected", text, got)
 			}
 			if got := refused(t, text+"roles: {'"+word+"': []}"); got != "" {
-				t.Errorf("%s%q", text, got)
+				t.Errorf("parsing %q with rules for that role gave the error %q, want none", text, got)
 			}
 		}
 		c := fromText(t, strings.Replace(who, "ROLE", "meter ", 1)+"roles: {meter: []}")
 		if (len(c.Users) == 1 && c.Users[0].Role != "meter") ||
 			(len(c.Authenticators) == 1 && c.Authenticators[0].Roles[0] != "meter") {
-			t.Errorf("%+v %+v", c.Users, c.Authenticators)
+			t.Errorf(`got the users %+v and authenticators %+v, want the role "meter" without its trailing space`,
+				c.Users, c.Authenticators)
 		}
 	}
 }
@@ -113,7 +114,7 @@ func TestUnusualLineBreaks(t *testing.T) {
 			}
 			if got := refused(t, text); !strings.Contains(got,
 				"k.yaml:"+line+": this line contains an unusual line break") {
-				t.Errorf("%q: %q", text, got)
+				t.Errorf("parsing %q gave the error %q, want an unusual line break at line %s", text, got, line)
 			}
 		}
 		if end == "\x85" {
@@ -125,7 +126,7 @@ func TestUnusualLineBreaks(t *testing.T) {
 		}
 	}
 	if c := fromText(t, "# see below\x85\nname: n1\n"); c.Name != "n1" {
-		t.Errorf("%q", c.Name)
+		t.Errorf(`after a comment that ends in byte 0x85, the name is %q, want "n1"`, c.Name)
 	}
 }
 
@@ -150,7 +151,7 @@ func TestOffWordIsNotAName(t *testing.T) {
 			"authenticator: {procedure: " + word + "}", "roles: {r: {authorizer: " + word + "}}",
 		} {
 			if got := refused(t, joe+text); !strings.Contains(got, "is not a valid procedure: specify its URI") {
-				t.Errorf("%s: %q", text, got)
+				t.Errorf("parsing %q gave the error %q, want the word rejected as a procedure", text, got)
 			}
 		}
 	}
@@ -160,7 +161,7 @@ func TestOffWordIsNotAName(t *testing.T) {
 		}
 	}
 	if c := fromText(t, joe+"data: ./none"); c.Data != "./none" {
-		t.Errorf("%q", c.Data)
+		t.Errorf("data: ./none was parsed as %q, want that path", c.Data)
 	}
 }
 

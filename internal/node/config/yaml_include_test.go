@@ -33,7 +33,7 @@ func TestIncludeMergesOptionsAndResolvesPaths(t *testing.T) {
 	if c.Users[0].Ticket != secret || string(c.ClusterKey) != secret || c.Data != filepath.Join(dir, "state") ||
 		c.Limits.OutboxBytes != 2<<20 || c.Limits.Connections != 7 ||
 		!slices.Equal(c.Join, []string{"file:" + filepath.Join(dir, "seeds")}) {
-		t.Errorf("%+v", c)
+		t.Errorf("parsing with an include gave %+v, want merged limits, overridden options and paths below %s", c, dir)
 	}
 	if c := mustParse(t, writeIncluding(t, dir, "data: state", "data: off")...); c.Data != "" {
 		t.Errorf("data: off has become %q", c.Data)

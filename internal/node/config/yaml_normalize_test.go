@@ -46,7 +46,7 @@ func TestFileEncodingsAndEditorArtifacts(t *testing.T) {
 	want := fromText(t, sample)
 	if len(want.Users) != 2 || want.Users[1].Ticket != "it's" || want.Limits.OutboxBytes != 2<<20 ||
 		len(want.Warnings) != 0 {
-		t.Fatalf("%+v", want)
+		t.Fatalf(`the sample was parsed as %+v, want 2 users, the ticket "it's", a 2MiB outbox and no warnings`, want)
 	}
 	wide := []byte("\xff\xfe")
 	for _, u := range utf16.Encode([]rune(strings.ReplaceAll(sample, "\n", "\r\n"))) {
@@ -120,7 +120,7 @@ func TestCurlyQuotes(t *testing.T) {
 	} {
 		c := fromText(t, "users:\n  - authid: joe\n    role: r\n    "+text+"\n")
 		if got := string(c.Users[0].Ticket); got != want {
-			t.Errorf("%s: %q", text, got)
+			t.Errorf("parsing %q gave the ticket %q, want %q", text, got, want)
 		}
 		if warned := len(c.Warnings) == 1 && strings.Contains(c.Warnings[0], "k.yaml:4: curly quotes"); warned !=
 			(strings.ContainsAny(text, "“„‘«") && want != "“mine”" && !strings.ContainsAny(want, "“")) {
@@ -142,10 +142,10 @@ func TestBooleanWords(t *testing.T) {
 			", rate: "+word+"}")
 		if c.Anonymous != "" || c.Bridge != "" || c.LongPoll != LongPollOff || c.Gossip != "" || c.Admin != "" ||
 			c.Insecure || c.Limits.PingInterval != 0 || c.Limits.Rate != 0 {
-			t.Errorf("%s: %+v", word, c)
+			t.Errorf("setting the switches to %s gave %+v, want all of them off", word, c)
 		}
 		if r := c.Realms[0]; r.Strict || r.StrictURI || r.NoPassthru {
-			t.Errorf("%s: %+v", word, r)
+			t.Errorf("setting the realm's switches to %s gave %+v, want all of them off", word, r)
 		}
 		word = strings.Trim(word, `"'`)
 		file := testutil.TempFile(t, "k.yaml", joe)
@@ -160,24 +160,24 @@ func TestBooleanWords(t *testing.T) {
 		c := fromText(t,
 			joe+"anonymous: "+word+"\nlongpoll: "+word+"\ninsecure: "+word+"\nrealms: {realm1: {strict: "+word+"}}")
 		if c.Anonymous != "anonymous" || c.LongPoll != LongPollOn || !c.Insecure || !c.Realms[0].Strict {
-			t.Errorf("%s: %+v", word, c)
+			t.Errorf("setting the switches to %s gave %+v, want all of them on", word, c)
 		}
 	}
 	// An empty value also disables anonymous access.
 	for _, nothing := range []string{"", " ~", " null", ` ""`, " # later"} {
 		if c := fromText(t, joe+"anonymous:"+nothing+"\nbridge:"+nothing+"\n"); c.Anonymous != "" || c.Bridge != "" {
-			t.Errorf("%q: %+v", nothing, c)
+			t.Errorf("the empty value %q gave %+v, want anonymous access and the bridge off", nothing, c)
 		}
 	}
 	if c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", joe),
 		"--anonymous", "", "--bridge="); c.Anonymous != "" || c.Bridge != "" {
-		t.Errorf("%+v", c)
+		t.Errorf("empty flags gave %+v, want anonymous access and the bridge off", c)
 	}
 	// The word names a role if the file has rules for that role.
 	if c := fromText(t, joe+"anonymous: no\nroles: {no: []}"); c.Anonymous != "no" {
-		t.Errorf("%q", c.Anonymous)
+		t.Errorf(`with a role named no, anonymous: no gave the role %q, want "no"`, c.Anonymous)
 	}
 	if c := fromText(t, joe+"anonymous: No\nroles: {no: []}"); c.Anonymous != "" {
-		t.Errorf("%q", c.Anonymous)
+		t.Errorf("with a role named no, anonymous: No gave the role %q, want anonymous access off", c.Anonymous)
 	}
 }

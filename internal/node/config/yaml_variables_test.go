@@ -90,7 +90,7 @@ http_procedures: [{realm: realm1, procedure: a.b, url: "https://a.example/", hea
 	}
 	if c.Listen[0].Path != "/a:$PORT" || c.AnonymousRoleOn("env") != "guest" ||
 		c.Plugins[0].Settings != `{"a":{"env":"staging"}}` || c.httpProcedures[0].Headers["Env"] != "staging" {
-		t.Errorf("%+v", c)
+		t.Errorf("parsing gave %+v, want $PORT in a path and each key named env taken literally", c)
 	}
 }
 
@@ -100,7 +100,8 @@ func TestPortAndListVariables(t *testing.T) {
 	c, err := parseVariables(t, "listen: [ws://127.0.0.1:$PORT/ws, 'a=rs://[::1]:${PORT}']\njoin: {env: SEEDS}")
 	if err != nil || c.Listen[0].URL != "ws://127.0.0.1:8123/ws" || c.Listen[1].Addr != "[::1]:8123" ||
 		len(c.Join) != 2 {
-		t.Errorf("%v, %v, %v", c.Listen, c.Join, err)
+		t.Errorf("the variables gave the listeners %v and seeds %v (error %v), want port 8123 twice and 2 seeds",
+			c.Listen, c.Join, err)
 	}
 	for _, port := range []string{"", "80/admin", "65536"} {
 		t.Setenv("PORT", port)
@@ -138,7 +139,8 @@ func TestSecretAndItsFileAreOneSetting(t *testing.T) {
 		tokens, _ := AdminTokensOf(&c)
 		if err != nil || string(c.ClusterKey) != firstKey || len(c.AcceptedKeys) != 1 ||
 			string(c.Identity) != firstKey || !tokens[0].ReadOnly {
-			t.Errorf("%s: %+v, %v", text, c, err)
+			t.Errorf("parsing %q gave %+v (error %v), want the keys, identity and admin token of the variables",
+				text, c, err)
 		}
 	}
 	c, err := parseVariables(t, "", "--cluster-key-file", testutil.TempFile(t, "key", secondKey))
@@ -163,7 +165,7 @@ func TestMistakesWithVariablesShowNoSecret(t *testing.T) {
 	} {
 		if _, err := parseVariables(t, text); err == nil || !strings.Contains(err.Error(), want) ||
 			strings.Contains(err.Error(), "first") {
-			t.Errorf("%s: %v", text, err)
+			t.Errorf("parsing %q returned %v, want an error with %q and without the secret", text, err, want)
 		}
 	}
 	if _, err := parseVariables(t, "", "--cluster-key", firstKey); err == nil ||
@@ -184,7 +186,8 @@ func TestAdvertisedNetwork(t *testing.T) {
 	} {
 		if got, err := addressInNetwork(netip.MustParsePrefix(network), interfaces); got != want ||
 			(err != nil) != (want == "") {
-			t.Errorf("%s: %q, %v", network, got, err)
+			t.Errorf("the address in network %s is %q (error %v), want %q, and an error only if there is none",
+				network, got, err, want)
 		}
 	}
 }

@@ -33,11 +33,11 @@ func mustImport(t testing.TB, original string, options Options) (*Result, config
 	t.Helper()
 	result, err := Import([]byte(original), options)
 	if err != nil {
-		t.Fatalf("%v\n%s", err, original)
+		t.Fatalf("cannot import the Crossbar configuration: %v\n%s", err, original)
 	}
 	c, err := config.ParseEmbedded(result.YAML, "node.yaml", nil)
 	if err != nil {
-		t.Fatalf("%v\n%s", err, result.YAML)
+		t.Fatalf("the import produced an invalid configuration: %v\n%s", err, result.YAML)
 	}
 	return result, c
 }

@@ -23,7 +23,7 @@ func TestURLsOfHostingProviders(t *testing.T) {
 	} {
 		c, _, err := parseURL(url)
 		if err != nil {
-			t.Errorf("%s: %v", url, err)
+			t.Errorf("cannot parse the database URL %q: %v", url, err)
 			continue
 		}
 		if c.User+" "+c.Password != want || c.Host != "db.example" || c.Database != "shop" || c.TLSConfig == nil ||
@@ -146,6 +146,6 @@ func TestSecurityParametersAreHonouredOrRefused(t *testing.T) {
 
 func TestSchemaHasNoPlaceholderOfAMigrationTool(t *testing.T) {
 	if found := regexp.MustCompile(`.*([%?]|[^:\w]:\w|\$\d|[^\n -~]).*`).FindString(Schema); found != "" {
-		t.Error(found)
+		t.Errorf("the schema has a placeholder or a character outside printable ASCII in %q", found)
 	}
 }

@@ -130,7 +130,7 @@ func TestToken(t *testing.T) {
 		for _, header := range []string{"Origin: https://evil.example", "Origin: null", "Sec-Fetch-Site: cross-site"} {
 			if status, _ := sendRequest(open, http.MethodPost, path, right, header); method == http.MethodPost &&
 				status != http.StatusForbidden {
-				t.Errorf("%s, %s: %d", path, header, status)
+				t.Errorf("POST %s with %q returned status %d, want 403", path, header, status)
 			}
 		}
 	}
@@ -160,7 +160,7 @@ func TestGuardedPort(t *testing.T) {
 		"/nothing": 401,
 	} {
 		if got, _ := sendRequest(h, http.MethodGet, path); got != status {
-			t.Errorf("%s: %d", path, got)
+			t.Errorf("GET %s without a token returned status %d, want %d", path, got, status)
 		}
 		if got, _ := sendRequest(h, http.MethodGet, path, right); got == 401 {
 			t.Errorf("%s with the token: %d", path, got)
@@ -201,7 +201,7 @@ func TestSessions(t *testing.T) {
 		status, body := sendRequest(h, http.MethodGet, "/sessions?q=joe+tcp", right)
 		got = Sessions{}
 		if err := json.Unmarshal([]byte(body), &got); err != nil || status != 200 {
-			t.Fatalf("%d %s: %v", status, body, err)
+			t.Fatalf("searching sessions returned %d %q (decoding: %v), want 200 with JSON", status, body, err)
 		}
 	}
 	ask()
@@ -213,7 +213,7 @@ func TestSessions(t *testing.T) {
 	node.sessions, node.err = nil, errors.New("n3 is not responding")
 	ask()
 	if got.Sessions == nil || got.HasMore || got.MissingNodesError != "n3 is not responding" {
-		t.Errorf("%+v", got)
+		t.Errorf("with n3 silent, the search gave %+v, want an empty list and the error about n3", got)
 	}
 }
 
@@ -233,7 +233,7 @@ func TestSessionQuery(t *testing.T) {
 	} {
 		q := SessionQuery{Words: strings.Fields(words)}
 		if q.Has(&s) != has {
-			t.Errorf("%q: %v", words, !has)
+			t.Errorf("the query %q has match=%v, want %v", words, !has, has)
 		}
 	}
 }
@@ -252,7 +252,7 @@ func TestReadOnlyToken(t *testing.T) {
 	}
 	for _, path := range []string{"/metrics", "/cluster", "/alarms", "/sessions", "/explain?realm=r&uri=com.x"} {
 		if status, body := sendRequest(h, http.MethodGet, path, header); status != http.StatusOK {
-			t.Errorf("%s: %d %q", path, status, body)
+			t.Errorf("GET %s with a read-only token returned %d %q, want 200", path, status, body)
 		}
 	}
 	sendRequest(h, http.MethodPost, "/drain", right)
@@ -270,6 +270,6 @@ func TestReloadListsKeysThatNeedRestart(t *testing.T) {
 	node := &asked{needRestart: []string{"realms", "limits.outbox"}}
 	if _, body := sendRequest(port(node, nil), http.MethodPost, "/reload", right); !strings.Contains(body,
 		"require a restart: realms, limits.outbox") {
-		t.Error(body)
+		t.Errorf("the reload responded with %q, want realms and limits.outbox listed as requiring a restart", body)
 	}
 }

@@ -235,7 +235,7 @@ func TestLabelsAreEscaped(t *testing.T) {
 	c := Counters{Dropped: []Count{{Label: "a\"b\\c\nd", Value: 1}}}
 	if text := string(appendMetrics(nil, &c)); !strings.Contains(text,
 		`kleeblatt_dropped_total{reason="a\"b\\c\nd"} 1`+"\n") {
-		t.Error(text)
+		t.Errorf("the metrics lack the label with its quote, backslash and newline escaped:\n%s", text)
 	}
 }
 
@@ -256,7 +256,7 @@ kleeblatt_call_duration_seconds_sum 7.25
 kleeblatt_call_duration_seconds_count 7
 `
 	if text := string(appendMetrics(nil, &c)); !strings.Contains(text, want) {
-		t.Error(text)
+		t.Errorf("the metrics are\n%s\nwant them to contain\n%s", text, want)
 	}
 }
 
@@ -264,7 +264,7 @@ kleeblatt_call_duration_seconds_count 7
 func TestUnknownProcessMetricsAreOmitted(t *testing.T) {
 	if text := string(appendMetrics(nil, &Counters{})); strings.Contains(text, "\nprocess_") ||
 		strings.Contains(text, "_seconds -") {
-		t.Error(text)
+		t.Errorf("empty counters should give no process metrics or negative durations, but gave\n%s", text)
 	}
 }
 
@@ -331,7 +331,7 @@ func TestOnlyReading(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
 		if w.Code != c.status {
-			t.Errorf("%s %s: %d", c.method, c.path, w.Code)
+			t.Errorf("%s %s returned status %d, want %d", c.method, c.path, w.Code, c.status)
 		}
 	}
 	resp, _ := get(t, busy(), "/", "")

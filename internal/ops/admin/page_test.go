@@ -66,7 +66,8 @@ func TestPageFiles(t *testing.T) {
 			_, text = get(t, busy(), "/", "")
 		} else if kind := resp.Header.Get("Content-Type"); resp.StatusCode != http.StatusOK ||
 			kind != pageContentTypes[path.Ext(name)] {
-			t.Errorf("%s: %d, %q", name, resp.StatusCode, kind)
+			t.Errorf("GET %s returned status %d and type %q, want 200 and %q",
+				name, resp.StatusCode, kind, pageContentTypes[path.Ext(name)])
 		}
 		for _, m := range reference.FindAllStringSubmatch(text, -1) {
 			if resp, _ := get(t, busy(), "/page/"+m[2], ""); resp.StatusCode != http.StatusOK {
@@ -81,7 +82,7 @@ func TestPageFiles(t *testing.T) {
 	}
 	for _, name := range []string{"/page/", "/page/nothing.js", "/page/..%2fpage.go", "/page/page"} {
 		if resp, _ := get(t, busy(), name, ""); resp.StatusCode != http.StatusNotFound {
-			t.Errorf("%s: %d", name, resp.StatusCode)
+			t.Errorf("GET %s returned status %d, want 404", name, resp.StatusCode)
 		}
 	}
 }
@@ -97,7 +98,7 @@ func TestPageEscapesClientNames(t *testing.T) {
 	src.alarms = []alarm.Alarm{{Name: "partition", Severity: alarm.Critical, Text: hostile, Remedy: hostile}}
 	resp, body := get(t, src, "/", "")
 	if strings.Contains(body, "<script>") || strings.Contains(body, "<img") || strings.Count(body, "alert(1)") < 12 {
-		t.Error(body)
+		t.Errorf("the page should show the hostile text in every field, escaped, but is\n%s", body)
 	}
 	policy := resp.Header.Get("Content-Security-Policy")
 	for _, rule := range []string{
@@ -109,7 +110,7 @@ func TestPageEscapesClientNames(t *testing.T) {
 		}
 	}
 	if strings.Contains(policy, "unsafe") {
-		t.Error(policy)
+		t.Errorf("the content security policy allows an unsafe source: %s", policy)
 	}
 }
 
@@ -172,7 +173,7 @@ func (p *openPage) next(name string, into any) {
 	data, _ := p.body.ReadString('\n')
 	end, err := p.body.ReadString('\n')
 	if event != "event: "+name+"\n" || end != "\n" || err != nil {
-		p.t.Fatalf("%q, %q, %q: %v", event, data, end, err)
+		p.t.Fatalf("read the lines %q, %q and %q (error %v), want a complete %q event", event, data, end, err, name)
 	}
 	if err := json.Unmarshal([]byte(strings.TrimPrefix(data, "data: ")), into); err != nil {
 		p.t.Fatal(err)
@@ -199,7 +200,7 @@ func TestStream(t *testing.T) {
 		}
 		defer resp.Body.Close()
 		if kind := resp.Header.Get("Content-Type"); kind != "text/event-stream" {
-			t.Fatal(kind)
+			t.Fatalf("/live has the content type %q, want text/event-stream", kind)
 		}
 		p := &openPage{t, bufio.NewReader(resp.Body)}
 		pages = append(pages, p)
@@ -208,7 +209,7 @@ func TestStream(t *testing.T) {
 		p.next("now", &now)
 		p.next("past", &past)
 		if now.Summary != "All 3 nodes are connected." || len(now.Nodes) != 4 || len(past.Events) != 1 {
-			t.Fatalf("%+v %+v", now, past)
+			t.Fatalf("the stream began with %+v and %+v, want the healthy summary, 4 nodes and 1 past event", now, past)
 		}
 	}
 	node.change("n3 has been cut off.")
@@ -216,7 +217,7 @@ func TestStream(t *testing.T) {
 		var now statusPageData
 		p.next("now", &now)
 		if now.Summary != "n3 has been cut off." {
-			t.Errorf("%+v", now)
+			t.Errorf("after the change, the page received %+v, want the summary about n3", now)
 		}
 	}
 	if node.drawn != 2 {

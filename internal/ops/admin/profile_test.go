@@ -56,7 +56,8 @@ func TestProfiles(t *testing.T) {
 		for _, header := range []string{right, basic(token)} {
 			if status, body := sendRequest(h, http.MethodGet, profilePath+path, header); status != want.status ||
 				!strings.Contains(body, want.text) {
-				t.Errorf("%s: %d %.100q", path, status, body)
+				t.Errorf("the profile %q returned %d %.100q, want %d with %q",
+					path, status, body, want.status, want.text)
 			}
 		}
 	}
@@ -80,9 +81,9 @@ func TestCPUProfileOutlastsTheWriteTimeout(t *testing.T) {
 	defer response.Body.Close()
 	z, err := gzip.NewReader(response.Body)
 	if err != nil {
-		t.Fatal(response.Status, err)
+		t.Fatalf("the CPU profile (status %s) is not gzip data: %v", response.Status, err)
 	}
 	if profile, err := io.ReadAll(z); err != nil || !strings.Contains(string(profile), "nanoseconds") {
-		t.Errorf("%q, %v", profile, err)
+		t.Errorf("reading the CPU profile gave %q (error %v), want a complete profile in nanoseconds", profile, err)
 	}
 }

@@ -39,7 +39,7 @@ func TestRoutesShowObstacles(t *testing.T) {
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "http://127.0.0.1:9090"+c.path, nil))
 		if w.Code != c.status || !strings.Contains(w.Body.String(), c.text) {
-			t.Errorf("%s: %d %s", c.path, w.Code, w.Body)
+			t.Errorf("GET %s returned %d %q, want %d with %q", c.path, w.Code, w.Body, c.status, c.text)
 		}
 	}
 }

@@ -18,7 +18,7 @@ func TestTrafficQuery(t *testing.T) {
 	} {
 		v, _ := url.ParseQuery(text)
 		if q, err := parseTrafficQuery(v); (err != nil) != (want == nil) || (err == nil && q != *want) {
-			t.Errorf("%q: %+v, %v", text, q, err)
+			t.Errorf("parsing the query %q gave %+v (error %v), want %+v (nil for an error)", text, q, err, want)
 		}
 	}
 }

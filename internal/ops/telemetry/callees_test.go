@@ -82,7 +82,8 @@ func TestFindingNamesTheCalleeOnAnotherNode(t *testing.T) {
 				fewest = 6
 			}
 			if len(calls) != 3 || calls[0] != fewest || calls[0]+calls[1]+calls[2] != 24 {
-				t.Errorf("%+v", v.Procedures[0].ByCallee)
+				t.Errorf("the calls by callee are %+v, want 24 over 3 callees, with a minimum of %d",
+					v.Procedures[0].ByCallee, fewest)
 			}
 			want := fmt.Sprintf("; callee %s (session %d on c) %s", callee.AuthID, callee.ID, c.want)
 			if len(v.Findings) != min(len(c.want), 1) ||
@@ -108,7 +109,7 @@ func TestLatestErrorIsSentOnlyOnRequest(t *testing.T) {
 	e := v.Findings[0].LatestError
 	if e == nil || e != v.Procedures[0].LatestError || e.URI != "app.error" || e.Caller.Node != "b" ||
 		e.Caller.AuthID == "" || e.Callee.Node != "c" {
-		t.Fatalf("%+v", e)
+		t.Fatalf("the finding's latest error is %+v, want the procedure's app.error, from c to a named caller on b", e)
 	}
 	if !strings.HasPrefix(e.Text, "secret é") || !strings.HasSuffix(e.Text, "é…") ||
 		len(e.Text) > traffic.MaxErrorTextBytes {
@@ -116,7 +117,7 @@ func TestLatestErrorIsSentOnlyOnRequest(t *testing.T) {
 	}
 	v, _ = sampleTraffic(w.World, traffic.Query{Limit: 10})
 	if b, _ := json.Marshal(v); strings.Contains(string(b), "secret") || strings.Contains(string(b), "latest_error") {
-		t.Errorf("%s", b)
+		t.Errorf("the view includes the latest error without a request for it: %s", b)
 	}
 }
 

@@ -26,7 +26,7 @@ func TestReadStat(t *testing.T) {
 		var p admin.ProcessMetrics
 		parseProcStat(&p, broken)
 		if p != (admin.ProcessMetrics{}) {
-			t.Errorf("%q: %+v", broken, p)
+			t.Errorf("the truncated stat line %q gave %+v, want no metrics", broken, p)
 		}
 	}
 }

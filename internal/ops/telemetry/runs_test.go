@@ -41,7 +41,7 @@ func TestReadsOfResumableCallsCountUnderThePublicProcedure(t *testing.T) {
 			v, _ := sampleTraffic(w.World, traffic.Query{Limit: 10, LatestErrors: true})
 			if len(v.Procedures) != 1 || v.Procedures[0].URI != "ai.answer" || v.Procedures[0].Calls == 0 ||
 				v.Procedures[0].InFlight != 0 {
-				t.Fatalf("%+v", v.Procedures)
+				t.Fatalf("the procedures are %+v, want only ai.answer, with calls and none in flight", v.Procedures)
 			}
 			var findings []string
 			for _, f := range v.Findings {
@@ -73,6 +73,7 @@ func TestFewFailedReadsAreNoFinding(t *testing.T) {
 	}
 	w.Advance(time.Second)
 	if v, _ := sampleTraffic(w.World, traffic.Query{Limit: 10}); len(v.Findings) != 0 || v.Procedures[0].Errors == 0 {
-		t.Errorf("%+v, %+v", v.Findings, v.Procedures)
+		t.Errorf("3 failed reads of 100 gave the findings %+v and procedures %+v, want errors but no finding",
+			v.Findings, v.Procedures)
 	}
 }

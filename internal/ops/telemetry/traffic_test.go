@@ -128,7 +128,7 @@ func TestFindingsNameFivePlantedFaultsAmong200Clients(t *testing.T) {
 		"hot_topic prices has 87 %",
 	}
 	if len(v.Findings) != len(want) {
-		t.Fatalf("%+v", v.Findings)
+		t.Fatalf("the planted faults gave the findings %+v, want %q", v.Findings, want)
 	}
 	for i, f := range v.Findings {
 		if got := f.Kind + " " + f.URI + " " + strings.TrimPrefix(f.Text, f.URI+" "); !strings.HasPrefix(got, want[i]) {
@@ -148,7 +148,8 @@ func TestFindingsNameFivePlantedFaultsAmong200Clients(t *testing.T) {
 	failing := rowOf(t, v.Procedures, func(p admin.ProcedureTraffic) bool { return p.URI == "charge" })
 	if failing.Callees != 1 || failing.InFlight != 0 || failing.Estimated || len(failing.ErrorURIs) != 1 ||
 		failing.ErrorURIs[0].URI != "app.declined" {
-		t.Errorf("%+v", failing)
+		t.Errorf("the row of charge is %+v, want exact counts, 1 callee, nothing in flight and only app.declined",
+			failing)
 	}
 	wantNear(t, "calls/s", failing.Calls, 3)
 	wantNear(t, "p50", rowOf(t, v.Procedures, func(p admin.ProcedureTraffic) bool {
@@ -205,7 +206,7 @@ func TestCallOutcomesAreCounted(t *testing.T) {
 	if got := strings.Join(errors, " "); got !=
 		"app.error wamp.error.canceled wamp.error.no_such_procedure wamp.error.timeout" || p.InFlight != 0 ||
 		p.Callees != 0 {
-		t.Errorf("%+v", p)
+		t.Errorf("the procedure's row is %+v, want all four kinds of error, no callees and nothing in flight", p)
 	}
 	wantNear(t, "calls", p.Calls*v.WindowSeconds, 8)
 	wantNear(t, "timeouts", p.Timeouts*v.WindowSeconds, 1)
@@ -224,13 +225,13 @@ func TestRealmsAreSeparateAndTheSummaryHasNoNames(t *testing.T) {
 	v, _ := sampleTraffic(w.World, traffic.Query{Limit: 5, Realm: "tenant.y"})
 	if len(v.Topics) != 1 || len(v.Sessions) != 2 || len(v.Realms) != 1 || v.Realms[0].Sessions != 2 ||
 		v.Total.Sessions != 3 {
-		t.Errorf("%+v", v)
+		t.Errorf("the view of tenant.y is %+v, want only that realm, its topic and 2 of the 3 sessions", v)
 	}
 	wantNear(t, "publications", v.Topics[0].Publications*v.WindowSeconds, 2)
 	summary, _ := sampleTraffic(w.World, traffic.Query{})
 	if b, _ := json.Marshal(summary); strings.Contains(string(b), "tenant") || strings.Contains(string(b), "secret") ||
 		summary.Total.Publications == 0 {
-		t.Errorf("%s", b)
+		t.Errorf("the summary is %s, want publications counted without the names of realms or topics", b)
 	}
 }
 
@@ -279,7 +280,8 @@ func TestStalledLocalLoopDoesNotBlockTheView(t *testing.T) {
 			}}
 		v, err := source.Traffic(admin.TrafficQuery{})
 		if err != nil || len(v.Nodes) != 2 || v.Nodes[0].Missing != "not responding" || v.Total.Sessions != 3 {
-			t.Errorf("%+v, %v", v, err)
+			t.Errorf("with a stalled loop, the view is %+v (error %v), want a not responding and the 3 sessions of b",
+				v, err)
 		}
 	})
 }
@@ -341,7 +343,7 @@ func TestWindowCoversAllNodes(t *testing.T) {
 		{EncodedReport: []byte(`{"seconds":26}`)}, {MissingReason: "frozen"}, {EncodedReport: []byte(`{"seconds":11}`)},
 	}, 1, time.Time{})
 	if v.ShortestWindowSeconds != 11 || v.WindowSeconds != 26 {
-		t.Errorf("%+v", v)
+		t.Errorf("merging the reports gave %+v, want windows from 11 to 26 seconds", v)
 	}
 }
 
@@ -366,7 +368,7 @@ func TestOneFindingNamesAPausedPublisherAndItsSubscriber(t *testing.T) {
 
 	v, _ := sampleTraffic(w.World, traffic.Query{Limit: 5})
 	if len(v.Findings) != 1 {
-		t.Fatalf("%+v", v.Findings)
+		t.Fatalf("a paused publisher gave the findings %+v, want exactly one", v.Findings)
 	}
 
 	subscriber := rowOf(t, v.Sessions, func(s admin.SessionTraffic) bool { return s.Slow })

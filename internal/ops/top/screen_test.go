@@ -72,13 +72,13 @@ func TestFramesFitAndEscapeAnyText(t *testing.T) {
 		for _, line := range lines {
 			line = styles.ReplaceAllString(line, "")
 			if widthOf(line) > width || !graphic(line) {
-				t.Fatalf("%q", line)
+				t.Fatalf("the frame has the line %q, want only graphic characters within %d columns", line, width)
 			}
 		}
 	})
 	s, _ := NewScreen("", "")
 	if plain := s.RenderPlainText(sample("\x1b[2J\r\u202e\t")); !graphic(strings.ReplaceAll(plain, "\n", "")) {
-		t.Errorf("%q", plain)
+		t.Errorf("the plain text contains unescaped control characters: %q", plain)
 	}
 }
 
@@ -98,7 +98,7 @@ func TestFindingShowsItsCalleeAndLatestError(t *testing.T) {
 		text = strings.Join(strings.Fields(text), " ")
 		if !strings.Contains(text,
 			`callee billing latest error 0 s ago, called by ann (session 7 on n1): app.error: disk\u000afull`) {
-			t.Error(text)
+			t.Errorf("the screen shows %q, want the callee, the caller and the escaped latest error", text)
 		}
 	}
 }
@@ -175,6 +175,6 @@ func TestHeadingStatesAllWindowsAndTheWholeProblem(t *testing.T) {
 	traffic.WindowSeconds = 26
 	if frame := strings.Join(s.RenderFrame(traffic, 80, 24), "\n"); !strings.Contains(frame, "rates over 11-26 s") ||
 		!strings.Contains(frame, "remedy") {
-		t.Error(frame)
+		t.Errorf("the frame should show \"rates over 11-26 s\" and the remedy, but is\n%s", frame)
 	}
 }

@@ -101,7 +101,8 @@ func TestVerdictsAboutProcedures(t *testing.T) {
 			v := all[0]
 			if len(all) != 1 || v.Verdict != c.want || !strings.Contains(v.Text, c.text) ||
 				len(v.Notes) != min(len(c.note), 1) || (c.note != "" && !strings.Contains(v.Notes[0], c.note)) {
-				t.Errorf("%+v", all)
+				t.Errorf("got the verdicts %+v, want only %v, with the text %q and the note %q",
+					all, c.want, c.text, c.note)
 			}
 		})
 	}

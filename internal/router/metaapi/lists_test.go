@@ -120,7 +120,7 @@ func TestListEncodingDoesNotBlockTheLoop(t *testing.T) {
 		got := idsIn(resultOf(caller, request))
 		if x.procedure == "wamp.subscription.match" {
 			if len(got) != 1 {
-				t.Errorf("%s: %v", x.procedure, got)
+				t.Errorf("%s returned the IDs %v, want exactly one", x.procedure, got)
 			}
 		} else if !slices.Equal(got, x.want) {
 			t.Errorf("%s: %d ids, want %d", x.procedure, len(got), len(x.want))

@@ -28,10 +28,10 @@ func TestResultsAreIncompleteWhileAPeerIsUnreachable(t *testing.T) {
 	w.Isolated["b"] = true
 	if m := call("wamp.subscription.count_subscribers", sub); m.Type != wamp.Result ||
 		!strings.Contains(string(m.Dict), "complete") {
-		t.Errorf("%v %q", m.Type, m.Dict)
+		t.Errorf("counting subscribers with b isolated returned %v %q, want a RESULT marked incomplete", m.Type, m.Dict)
 	}
 	if m := call("wamp.session.kill", id); m.Type != wamp.Error || string(m.URI) != wamp.ErrUnavailable {
-		t.Errorf("%v %s", m.Type, m.URI)
+		t.Errorf("killing a session on the isolated node returned %v %s, want wamp.error.unavailable", m.Type, m.URI)
 	}
 	w.SetMember(w.Nodes[0], w.Nodes[1], false)
 	w.Run()
@@ -40,14 +40,15 @@ func TestResultsAreIncompleteWhileAPeerIsUnreachable(t *testing.T) {
 		"wamp.session.kill_all",
 	} {
 		if m := call(procedure); m.Type != wamp.Result || !strings.Contains(string(m.Dict), "complete") {
-			t.Errorf("%s: %v %q", procedure, m.Type, m.Dict)
+			t.Errorf("with b unreachable, %s returned %v %q, want a RESULT marked incomplete",
+				procedure, m.Type, m.Dict)
 		}
 	}
 	w.Isolated["b"] = false
 	w.SetMember(w.Nodes[0], w.Nodes[1], true)
 	w.Advance(5 * time.Second)
 	if m := call("wamp.session.count"); m.Type != wamp.Result || strings.Contains(string(m.Dict), "complete") {
-		t.Errorf("%v %q", m.Type, m.Dict)
+		t.Errorf("counting sessions after b came back returned %v %q, want a complete RESULT", m.Type, m.Dict)
 	}
 }
 
@@ -65,7 +66,7 @@ func TestResultsStayIncompleteDuringLongPartition(t *testing.T) {
 		w.Advance(3 * time.Second)
 		m := c.LastMessage()
 		if m.Type != wamp.Result {
-			t.Fatalf("%v %s", m.Type, m.URI)
+			t.Fatalf("counting sessions returned %v %s, want a RESULT", m.Type, m.URI)
 		}
 		return !strings.Contains(string(m.Dict), "complete")
 	}
@@ -130,7 +131,7 @@ func TestForgetLostNode(t *testing.T) {
 	}
 	if m := call("kleeblatt.cluster.forget", "c"); m.Type != wamp.Result ||
 		strings.Contains(string(m.Dict), "complete") {
-		t.Errorf("%v %s %q", m.Type, m.URI, m.Dict)
+		t.Errorf("forgetting the lost node returned %v %s %q, want a complete RESULT", m.Type, m.URI, m.Dict)
 	}
 	for i, h := range recorders {
 		if got := h.Take(); !strings.HasSuffix(got, "on_down[c] on_partition[[c]] on_heal[]") {

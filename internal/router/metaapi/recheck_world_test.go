@@ -224,7 +224,7 @@ func decode(t testing.TB, message string) (m []any) {
 	d := json.NewDecoder(strings.NewReader(message))
 	d.UseNumber()
 	if err := d.Decode(&m); err != nil {
-		t.Fatalf("%s: %v", message, err)
+		t.Fatalf("cannot decode the message %s: %v", message, err)
 	}
 	return m
 }

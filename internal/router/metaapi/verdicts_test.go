@@ -395,7 +395,7 @@ func TestSessionDetailFromAnotherNode(t *testing.T) {
 			{URI: "app.chat.", Match: "prefix", NewestMS: 50}, {URI: "app.news", Match: "exact"},
 		}) ||
 		!reflect.DeepEqual(d.Registrations, []admin.Registration{{URI: "app.add", Match: "exact", Invoke: "random"}}) {
-		t.Fatalf("%+v", d)
+		t.Fatalf("the session's detail is %+v, want bob on b with JSON, both subscriptions and the registration", d)
 	}
 	if last := d.Denials[0]; d.DenialsTotal != 101 || len(d.Denials) != 8 || last.URI != "closed.95" ||
 		last.Count != 2 || last.Action != "publish" {
@@ -406,7 +406,7 @@ func TestSessionDetailFromAnotherNode(t *testing.T) {
 		t.Errorf("the log has:\n%s", &w.log)
 	}
 	if found := describe(12345); found.Detail != nil || len(found.Missing) != 1 || found.Missing[0].Node != "c" {
-		t.Errorf("%+v", found)
+		t.Errorf("describing an unknown session gave %+v, want no detail and node c missing", found)
 	}
 }
 
@@ -425,7 +425,7 @@ func TestReloadAllReportsMissingNodes(t *testing.T) {
 	r := ask(w, func(done func(admin.ClusterReload)) { s.ReloadAll(admin.Actor{}, done) })
 	if r.OK || !reflect.DeepEqual(r.NotReloaded(), []string{"b", "c"}) ||
 		!strings.Contains(r.Nodes[1].Error, "older version") || !strings.Contains(r.Nodes[2].Error, "unreachable") {
-		t.Errorf("%+v", r)
+		t.Errorf("reloading all nodes gave %+v, want a failure with b too old and c unreachable", r)
 	}
 }
 

@@ -106,7 +106,8 @@ func TestRunawayPluginsHitTheSameLimitInBothEngines(t *testing.T) {
 			for round := 0; round < 2 || (round < 10 && isTooSlow()); round++ {
 				start := cpuTime()
 				if v := i.Judge(message); !v.Failed || v.Action != hook.Refuse {
-					t.Fatalf("%s: %+v", name, v)
+					t.Fatalf("the runaway plugin %q got the verdict %+v, want a failure that refuses the message",
+						name, v)
 				}
 				best = min(best, cpuTime()-start)
 				if before, seen := steps[name]; seen && before != i.stepsTaken() {
@@ -121,7 +122,7 @@ func TestRunawayPluginsHitTheSameLimitInBothEngines(t *testing.T) {
 			}
 			if !strings.Contains(reason, "step limit exceeded") &&
 				!strings.Contains(reason, "call stack limit exceeded") {
-				t.Errorf("%s: %s", name, reason)
+				t.Errorf("the runaway plugin %q ended with %q, want the step or call stack limit", name, reason)
 			}
 		}
 	})

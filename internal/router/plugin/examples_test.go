@@ -30,10 +30,10 @@ func TestExamples(t *testing.T) {
 				t.Fatal(err)
 			}
 			report, err := RunTestFile(name, module, scenario, func(line int, text string) {
-				t.Errorf("%s:%d: %s", path, line, text)
+				t.Errorf("the example failed its test at %s:%d: %s", path, line, text)
 			})
 			if err != nil {
-				t.Fatalf("%s: %v", path, err)
+				t.Fatalf("cannot run the test file %s: %v", path, err)
 			}
 			for _, f := range report.Mismatches {
 				t.Errorf("%s:%d: %s: %s, want %s", path, f.Line, f.Subject, f.Got, f.Expected)
@@ -54,14 +54,15 @@ func TestNewCreatesAllReferencedFiles(t *testing.T) {
 		for _, f := range files {
 			text, err := os.ReadFile(filepath.Join(folder, f))
 			if err != nil || strings.Contains(string(text), "schema") || strings.Contains(string(text), "rules.") {
-				t.Errorf("%s: %v\n%s", f, err, text)
+				t.Errorf("the new file %s should not mention the schema or rules example; got error %v and\n%s",
+					f, err, text)
 			}
 			if f == "Makefile" && !strings.Contains(string(text), " my-chat.wasm story.yaml") {
 				t.Errorf("%s does not play the story:\n%s", f, text)
 			}
 		}
 		if !slices.Contains(files, "story.yaml") || !strings.HasPrefix(files[0], "my-chat.") {
-			t.Errorf("%q", files)
+			t.Errorf("the new project has the files %q, want the source my-chat first, and story.yaml", files)
 		}
 		if _, err := CreateStarterProject(folder, language); err == nil ||
 			!strings.Contains(err.Error(), "already exists") {

@@ -59,10 +59,10 @@ func TestEndlessLoop(t *testing.T) {
 	i, lines := load(t, hookModule(code(opLoop, emptyBlockType, opBr, 0, opEnd, num64(0))).bytes(), "")
 	for range 3 {
 		if v := i.Judge(message); !v.Failed || v.Action != hook.Refuse {
-			t.Fatalf("%+v", v)
+			t.Fatalf("an endless loop got the verdict %+v, want a failure that refuses the message", v)
 		}
 	}
 	if len(*lines) != 3 || !strings.Contains((*lines)[0], "step limit exceeded") {
-		t.Errorf("%q", *lines)
+		t.Errorf("three endless loops logged %q, want three lines about the step limit", *lines)
 	}
 }

@@ -31,7 +31,7 @@ func TestNoAllocation(t *testing.T) {
 	i, _ := load(t, hookModule(sumPayload).bytes(), "")
 	if n := testing.AllocsPerRun(100, func() {
 		if v := i.Judge(bytes128); v.Action != hook.Pass || v.Failed {
-			t.Errorf("%+v", v)
+			t.Errorf("the message got the verdict %+v, want it to pass", v)
 		}
 	}); n > 0 {
 		t.Errorf("%v allocations a message", n)
@@ -72,7 +72,7 @@ func BenchmarkSchema(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		if v := i.Judge(order); v.Action != hook.Pass {
-			b.Fatal(v)
+			b.Fatalf("a valid order got the verdict %+v, want it to pass", v)
 		}
 	}
 	b.ReportMetric(float64(i.stepsTaken()), "steps")

@@ -82,7 +82,7 @@ func TestMsgPackRoundTrip(t *testing.T) {
 	}
 	for _, b := range []string{"\xc1", "\x92\x01", "\xdd\xff\xff\xff\xff", "\xd9\x05ab", strings.Repeat("\x91", 200)} {
 		if got := formatMsgPack([]byte(b)); !strings.Contains(got, "invalid MessagePack") {
-			t.Errorf("%x: %s", b, got)
+			t.Errorf(`the malformed bytes %x are formatted as %q, want "invalid MessagePack"`, b, got)
 		}
 	}
 }

@@ -38,7 +38,7 @@ func newEventListener(t interface {
 }, local bool) *eventListener {
 	realms, err := route.NewRealms(route.RealmConfig{Name: "r"}, route.RealmConfig{Name: "quiet"})
 	if err != nil {
-		t.Fatalf("%v", err)
+		t.Fatalf("cannot create the realms: %v", err)
 	}
 	subscribe(realms, broker.Key{Match: wamp.Prefix})
 	return &eventListener{
@@ -300,7 +300,7 @@ func TestDirectoryQuery(t *testing.T) {
 		a := e.d.Respond(&route.Query{Kind: kind, Serializer: wamp.JSON, Realm: "r", Session: 5, MaxBytes: 1 << 20},
 			false)
 		if !a.Incomplete {
-			t.Errorf("%s", a.Payload.Raw)
+			t.Errorf("query %v returned %s as complete, want it marked incomplete", kind, a.Payload.Raw)
 		}
 	}
 	if a := e.d.Respond(&route.Query{Kind: route.QuerySessionList, Serializer: wamp.JSON, Realm: "r", MaxBytes: 8},
@@ -310,7 +310,7 @@ func TestDirectoryQuery(t *testing.T) {
 	e.d.Propose(&route.Op{Kind: route.OpSessionClose, Realm: "r", Session: 5}, nil)
 	e.d.Propose(&route.Op{Kind: route.OpSessionClose, Realm: "r", Session: 5}, nil)
 	if got := fmt.Sprint(e.listen()); got != "[-5]" || e.d.Len() != 0 {
-		t.Error(got)
+		t.Errorf("closing a session twice announced %s and left %d entries, want [-5] and none", got, e.d.Len())
 	}
 }
 
@@ -334,7 +334,7 @@ func TestDirectoryQueuesNothingWithoutListeners(t *testing.T) {
 	e.d.RemoteAdd(1, string(wire.AppendSession(nil, "quiet", 9, &auth.Principal{})))
 	e.d.Tell(TopicNodeUp, "n2")
 	if got := fmt.Sprint(e.listen()); got != "[kleeblatt.node.on_up[n2]]" { // in only one of two realms
-		t.Error(got)
+		t.Errorf("the directory announced %s, want only one on_up event for n2", got)
 	}
 	if e.d.Pending() {
 		t.Error("an event is still queued")

@@ -26,7 +26,7 @@ func TestInheritedUsersGoOfflineOnTime(t *testing.T) {
 	c.expect("+bob +dee")
 	if !c.d.MergeRecentUsers(peerWithRecentUsers(t), c.now) ||
 		!slices.Equal(c.list(), []string{"ann", "bob", "cy", "dee"}) {
-		t.Fatal(c.list())
+		t.Fatalf("merging the peer's recent users should succeed and list ann, bob, cy and dee, but lists %q", c.list())
 	}
 	c.expect("+cy +ann")
 	for _, want := range []string{"", "-ann", "", "", "-dee", "-cy", ""} {

@@ -94,7 +94,8 @@ func TestClaimIsWithdrawn(t *testing.T) {
 			reported := only(fx, TxProposalResult)
 			if len(took) != 1 || took[0].Op.Add || took[0].Op.Element != element || len(reported) != 1 ||
 				reported[0].Err == "" || a.Stats().Claiming != 0 {
-				t.Errorf("%s: %+v", name, fx)
+				t.Errorf("%s: got the effects %+v, want the element removed, one error reported and no open claim",
+					name, fx)
 			}
 		}
 	}
@@ -132,7 +133,7 @@ func TestClockAhead(t *testing.T) {
 		return only(a.Tick(now, wall, true, nil), TxClockAhead)
 	}
 	if fx := ahead(50_000, 1); len(fx) != 0 {
-		t.Errorf("50 s: %+v", fx)
+		t.Errorf("a clock that is 50 s ahead was reported with %+v, want it tolerated", fx)
 	}
 	if fx := ahead(3_600_000, 1); len(fx) != 1 || fx[0].Node != 3 || fx[0].Wait != 3_600_000 {
 		t.Errorf("an hour: %+v", fx)

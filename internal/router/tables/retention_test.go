@@ -309,7 +309,8 @@ func TestRetentionIsBounded(t *testing.T) {
 	n.tx = n.r.Retain("r", []byte("what"), 0, 1003, n.tx)
 	if got := fmt.Sprint(x.holds(0)); got != "[t0 0 9 t1 void t2 0 3]" || n.r.Stats().Refused != 5 ||
 		n.r.Stats().Events != 2 || n.r.Stats().Tombstones != 1 {
-		t.Errorf("%s, %+v", got, n.r.Stats())
+		t.Errorf("the node holds %s with %+v, want the events of t0 and t2, a tombstone for t1 and 5 refusals",
+			got, n.r.Stats())
 	}
 	for _, e := range []string{"", "x", string(wire.AppendInterest(nil, "r", 0, "t")),
 		string(wire.AppendRetained(nil, &wire.Element{Realm: "r", Frame: "x"})),
@@ -388,7 +389,8 @@ func TestRetentionIsBoundedAfterPartition(t *testing.T) {
 	s := a.r.Stats()
 	o := b.r.Stats()
 	if s.Bytes > most || s.Events < 6 || !slices.Equal(x.holds(0), x.holds(1)) || s.Refused == 0 || o.Refused == 0 {
-		t.Errorf("%v %+v\n%v %+v", x.holds(0), s, x.holds(1), o)
+		t.Errorf("both nodes should refuse some events and hold the same 6 or more within the limit, "+
+			"got\n%v %+v\n%v %+v", x.holds(0), s, x.holds(1), o)
 	}
 }
 

@@ -41,7 +41,8 @@ func TestCalleesAreBoundedAndKeepAFailingOne(t *testing.T) {
 		}
 	}
 	if failed != 4 { // each measurement calls flood twice
-		t.Errorf("%+v", r.Procedures[0].ByCallee)
+		t.Errorf("after trimming, the callees are %+v, want callee 1 kept with its 4 failures",
+			r.Procedures[0].ByCallee)
 	}
 	for s := range int64(21) {
 		m.StartPeriodIfDue(s * second)
@@ -56,7 +57,7 @@ func TestLatestErrorEndsWithItsProcedure(t *testing.T) {
 	q := &Query{Limit: 1, LatestErrors: true}
 	call(&m, "p", 0, "app.error")
 	if e := m.Report(q, second).Procedures[0].LatestError; e == nil || e.Age != time.Second {
-		t.Fatalf("%+v", e)
+		t.Fatalf("the latest error is %+v, want one that is a second old", e)
 	}
 	for s := range int64(21) {
 		m.StartPeriodIfDue(s * second)
@@ -74,12 +75,12 @@ func TestIgnoredErrorsCountOnlyInReports(t *testing.T) {
 	}
 	if o := m.RecentCallOutcomes(); AnyProcedureFailing(o) || WorstOutcomes(o).Errors > 0 ||
 		m.Report(everything, second).Procedures[0].Failed != 10 {
-		t.Errorf("%+v", o)
+		t.Errorf("10 ignored errors gave the outcomes %+v, want them counted only in the report", o)
 	}
 	for range 5 {
 		call(&m, "p", 0, "app.broken")
 	}
 	if o := WorstOutcomes(m.RecentCallOutcomes()); o.Errors != 5 || o.Calls != 15 {
-		t.Errorf("%+v", o)
+		t.Errorf("after 5 real errors, the worst outcomes are %+v, want 5 errors in 15 calls", o)
 	}
 }

@@ -57,7 +57,7 @@ func TestRareProceduresAreExactBesideBusyOnes(t *testing.T) {
 	r.Trim(3)
 	if p := procedureIn(t, &r, "failing"); !near(p.Calls, 1, 0) || !near(p.Errors, 2./12, 0) ||
 		!near(p.Timeouts, 1./12, 0) || len(p.ByError) != 2 || p.Estimated {
-		t.Errorf("%+v", p)
+		t.Errorf("the rare procedure's row is %+v, want exact rates for 12 calls with 2 errors, one a timeout", p)
 	}
 	if p := procedureIn(t, &r, "slow"); !near(p.Latency.Quantile(0.5).Seconds(), 0.8, 0.25) || p.InFlight != 0 {
 		t.Errorf("p50 is %v in %+v", p.Latency.Quantile(0.5), p)
@@ -145,7 +145,7 @@ func TestLongURIsAreTruncatedAndMarked(t *testing.T) {
 	p := m.Report(everything, second).Procedures[0]
 	for _, uri := range []string{p.URI, p.ByError[0].URI} {
 		if len(uri) > 260 || !utf8.ValidString(uri) || !strings.HasSuffix(uri, "é…") {
-			t.Errorf("%q", uri)
+			t.Errorf("the long URI is reported as %q, want at most 260 bytes of valid UTF-8 with an ellipsis", uri)
 		}
 	}
 }
@@ -184,7 +184,7 @@ func TestIdleEntriesExpire(t *testing.T) {
 	r := m.Report(everything, 21*second)
 	if r.Totals != (Totals{}) || len(r.Topics)+len(r.Realms) > 0 || len(r.Procedures) != 1 ||
 		r.Procedures[0].InFlight != 1 {
-		t.Errorf("%+v", r)
+		t.Errorf("after 21 idle seconds, the report is %+v, want only the procedure with a call in flight", r)
 	}
 	if n := cap(m.sessions.activeSessions); n > 0 {
 		t.Errorf("idle sessions keep %d counters", n)
@@ -319,7 +319,8 @@ func FuzzParseReport(f *testing.F) {
 		sum := Merge([]Report{r, r})
 		for _, p := range sum.Procedures {
 			if len(p.Latency.Counts) > numLatencyBuckets || p.Latency.Quantile(0.99) < 0 {
-				t.Errorf("%+v", p)
+				t.Errorf("merging gave the row %+v, want at most %d latency buckets and no negative p99",
+					p, numLatencyBuckets)
 			}
 		}
 		sum.Trim(1)

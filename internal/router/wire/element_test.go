@@ -69,7 +69,7 @@ func TestElementEncodingIsCanonicalP17(t *testing.T) {
 		x := encode(&a)
 		y := encode(&b)
 		if (a == b) != (x == y) {
-			t.Fatalf("%+v, %+v: %x, %x", a, b, x, y)
+			t.Fatalf("%+v and %+v are encoded as %x and %x, want equal bytes exactly for equal elements", a, b, x, y)
 		}
 		got, err := ParseElement(x)
 		if err != nil || got != a {

@@ -183,7 +183,7 @@ func FuzzFrame(f *testing.F) {
 		}
 		if !x.Kind.Publishes() || x.Filter.Has != 0 || x.Flags&flagFilter == 0 {
 			if !same(&x, &y) {
-				t.Fatalf("%+v\n%+v", x, y)
+				t.Fatalf("encoding and parsing changed the frame from\n%+v\nto\n%+v", x, y)
 			}
 		}
 	})

@@ -112,7 +112,7 @@ func TestReloadCountsSessionsUnderNewRole(t *testing.T) {
 	a.Received = nil
 	c.SendAndSettle(a, `[48,1,{},"a.b"]`)
 	if len(a.Received) != 1 || !strings.Contains(a.Received[0], wamp.ErrNotAuthorized) {
-		t.Errorf("%q", a.Received)
+		t.Errorf("a call after the reload got the responses %q, want only not_authorized", a.Received)
 	}
 	b := c.Connect("b", 0, 0, wamp.JSON, 0)
 	c.SendAndSettle(b, `[1,"r",`+routertest.CancelAndProgressFeatures+`]`)

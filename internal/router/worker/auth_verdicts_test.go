@@ -38,7 +38,8 @@ func TestVerdictCacheDistinguishesKeys(t *testing.T) {
 			{verdictKey{two, auth.Subscribe, wamp.Wildcard, "a."}, false},
 		} {
 			if got := v.get(c.key).Allowed; got != c.want {
-				t.Errorf("%s %v %q: %v", auth.ActionNames[c.key.action], c.key.match, c.key.uri, got)
+				t.Errorf("the cached verdict for %s %v %q has allowed=%v, want %v",
+					auth.ActionNames[c.key.action], c.key.match, c.key.uri, got, c.want)
 			}
 		}
 	}

@@ -35,7 +35,7 @@ func TestProgressiveCallsAreBoundedPerSession(t *testing.T) {
 	}
 	for _, m := range caller.Received {
 		if !strings.Contains(m, "wamp.error.unavailable") {
-			t.Fatal(m)
+			t.Fatalf("the caller received %s, want only refusals with wamp.error.unavailable", m)
 		}
 		refused++
 	}

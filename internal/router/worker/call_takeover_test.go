@@ -37,7 +37,7 @@ func (c *movingCallee) serve(t *testing.T) {
 	for len(c.Received) > 0 {
 		var m []any
 		if err := json.Unmarshal([]byte(c.Received[0]), &m); err != nil {
-			t.Fatalf("%s: %s", c.Name, c.Received[0])
+			t.Fatalf("%s received %s, want a JSON message: %v", c.Name, c.Received[0], err)
 		}
 		c.Received = c.Received[1:]
 		switch kind := wamp.MessageType(m[0].(float64)); {

@@ -150,17 +150,17 @@ func TestPresenceFollowsTheToken(t *testing.T) {
 	ann := w.login("ann", tokenWith("ann", `"rooms":["red","blue"]`),
 		`[32,1,{"x_presence":true},"room.red"]`, `[32,2,{"x_presence":true},"room.blue"]`)
 	if !listed("room.red") || !listed("room.blue") {
-		t.Fatal(ann.Received)
+		t.Fatalf("ann should be listed in both rooms after subscribing, and received %q", ann.Received)
 	}
 	w.SendAndSettle(ann, renewWith(tokenWith("ann", `"rooms":["blue"]`)))
 	if got := strings.Join(ann.Received, "\n"); listed("room.red") || !listed("room.blue") ||
 		strings.Count(got, wamp.ErrNotAuthorized) != 1 {
-		t.Fatal(got)
+		t.Fatalf("a token without red should remove ann from only that room, with one not_authorized; got\n%s", got)
 	}
 	w.advance(time.Minute)
 	w.Settle()
 	if got := strings.Join(ann.Received, "\n"); !strings.Contains(got, "expired") || !listed("room.blue") {
-		t.Fatal(got)
+		t.Fatalf("the token should expire while ann stays listed in room.blue; ann received\n%s", got)
 	}
 	w.advance(routertest.ResumeGrace)
 	if listed("room.blue") {

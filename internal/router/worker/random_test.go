@@ -108,7 +108,7 @@ func (s *storm) balanced() {
 			calls += w.Calls()
 			invocations += w.Invocations()
 			for _, fault := range w.Unbalanced() {
-				s.T.Error(fault)
+				s.T.Errorf("a worker's records are unbalanced: %v", fault)
 			}
 		}
 	}

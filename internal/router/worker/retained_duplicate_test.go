@@ -31,7 +31,7 @@ func TestP15_LiveCopyOfReplayedEventIsDropped(t *testing.T) {
 	}
 	c.SendAndSettle(b, `[32,1,{"get_retained":true},"t"]`)
 	if len(b.Received) != 2 {
-		t.Fatal(b.Received)
+		t.Fatalf("subscribing gave %q, want SUBSCRIBED and the retained event", b.Received)
 	}
 	for _, f := range [][]byte{[]byte(x.Frame), retained(43)} {
 		n.Feed(0, worker.Input{Kind: worker.InFrame, Node: 1, Bytes: f})

@@ -12,6 +12,7 @@ func TestReplayedEventsAreBounded(t *testing.T) {
 	_, old := r.keySet[replayKey{1, 2, maxTrackedReplayedEvents/2 - 1}]
 	_, last := r.keySet[replayKey{1, 2, maxTrackedReplayedEvents / 2}]
 	if len(r.keySet) != maxTrackedReplayedEvents || old || !last {
-		t.Errorf("%d, %v %v", len(r.keySet), old, last)
+		t.Errorf("the set has %d keys (last evicted present: %v, oldest kept present: %v), want the newest %d",
+			len(r.keySet), old, last, maxTrackedReplayedEvents)
 	}
 }

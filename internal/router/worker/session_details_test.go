@@ -42,7 +42,7 @@ func sessionDetailsLikeCrossbar(t *testing.T, kind wamp.Serializer) {
 	check := func(what string, out []string) {
 		t.Helper()
 		if len(out) != 1 {
-			t.Fatalf("%s: %q", what, out)
+			t.Fatalf("%s: received %q, want exactly one message", what, out)
 		}
 		for _, part := range want {
 			if !strings.Contains(out[0], part) {

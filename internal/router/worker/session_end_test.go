@@ -65,7 +65,7 @@ func TestSessionEndIsReportedWithCause(t *testing.T) {
 		}
 		got := ends(b.Step(in))
 		if len(got) != 1 || got[0].AuthID == "" {
-			t.Errorf("%s: %+v", name, got)
+			t.Errorf("%s: the worker reported the ends %+v, want one with an authid", name, got)
 			continue
 		}
 		c.want.Session = session
@@ -88,13 +88,13 @@ func TestFailedLoginIsReported(t *testing.T) {
 		b.Step(worker.Input{Kind: worker.InOpened, Conn: conn, Serializer: wamp.JSON})
 		if message == "" {
 			if got := ends(b.Step(worker.Input{Kind: worker.InClosed, Conn: conn})); len(got) > 0 {
-				t.Errorf("%+v", got)
+				t.Errorf("closing a connection before HELLO reported the ends %+v, want none", got)
 			}
 			continue
 		}
 		got := ends(b.FeedMessage(conn, routertest.EncodeFromJSON(t, wamp.JSON, message)))
 		if len(got) != 1 || got[0].Session != 0 || got[0].Reason != wamp.ErrNoSuchRealm || got[0].Text == "" {
-			t.Errorf("%+v", got)
+			t.Errorf("joining an unknown realm reported %+v, want one no_such_realm with a text and no session", got)
 		}
 	}
 }

@@ -137,7 +137,7 @@ func TestNewestIsFreshOnASlowLineAndStarvesNoTopic(t *testing.T) {
 			var publishedAt time.Duration
 			_, args, _ := strings.Cut(event, `["at",`)
 			if _, err := fmt.Sscanf(args, "%d,%d", &topic, &publishedAt); err != nil {
-				t.Fatalf("%.100s: %v", event, err)
+				t.Fatalf("cannot read the topic and time of the event %.100s: %v", event, err)
 			}
 			shown[topic] = publishedAt
 		}

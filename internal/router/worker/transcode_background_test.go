@@ -40,7 +40,7 @@ func newPeer(c *routertest.Cluster, place [2]int, s wamp.Serializer, maxMessage 
 		}
 		var m codec.Message
 		if err := new(codec.Parser).Parse(s, msg, &m); err != nil {
-			c.T.Fatalf("%s: %v", p.Name, err)
+			c.T.Fatalf("%s received a malformed message: %v", p.Name, err)
 		}
 		text, err := new(codec.Transcoder).TranscodePayload(nil, s, wamp.JSON, m.Payload)
 		if err != nil {

@@ -163,7 +163,7 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 					Raw: []byte(clientContainer(s, []string{clientValue(rt, s, 0), clientValue(rt, s, 0)}, false)),
 				}
 				if err := checkPayload(s, sent); err != nil {
-					rt.Fatalf("%q: %v", sent.Raw, err)
+					rt.Fatalf("the generated payload %q is invalid: %v", sent.Raw, err)
 				}
 				want := map[wamp.Serializer]string{} // expected payload by serializer; "" if it cannot be converted
 				for _, to := range routertest.AllSerializers {
@@ -208,7 +208,7 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 					}
 					send(l, fmt.Sprintf(`[70,%d,{}]`, r.request), codec.Payload{})
 					if r := from.last(); r.kind != wamp.Result {
-						rt.Fatal(r)
+						rt.Fatalf("after the YIELD, the caller received %+v, want a RESULT", r)
 					}
 				}
 				at := slices.Index(all, from)
@@ -217,7 +217,7 @@ func TestEveryPayloadReachesEverySerializer(t *testing.T) {
 						send(l, fmt.Sprintf(`[48,1,{},"p%d"]`, at), codec.Payload{})
 						invocations[at]++
 						if r := from.last(); r.request != invocations[at] {
-							rt.Fatal(r)
+							rt.Fatalf("the callee received %+v, want invocation %d", r, invocations[at])
 						}
 						send(from, fmt.Sprintf(answer, invocations[at]), sent)
 						r := l.last()

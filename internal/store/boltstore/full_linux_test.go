@@ -36,7 +36,7 @@ func inMountNamespace(t *testing.T) bool {
 	if out, err := cmd.CombinedOutput(); cmd.ProcessState == nil {
 		t.Skip("user namespaces are not available: ", err)
 	} else if err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("the test failed in its mount namespace: %v\n%s", err, out)
 	}
 	return false
 }

@@ -186,12 +186,13 @@ func TestStoreWithoutIdentityIsAdoptedOnce(t *testing.T) {
 	check(t, Write(filepath.Join(dir, FileName), "", records, nil))
 	s, got, err := load(t, dir, "c1")
 	if err != nil || !slices.Equal(got, records) {
-		t.Fatal(got, err)
+		t.Fatalf("loading a store without an identity gave %v (error %v), want %v", got, err, records)
 	}
 	check(t, s.Commit(nil))
 	_, got, err = load(t, dir, "c2")
 	if !errors.Is(err, errOtherCluster) || got != nil {
-		t.Error(got, err)
+		t.Errorf("loading the adopted store in another cluster gave %v and error %v, want only %v",
+			got, err, errOtherCluster)
 	}
 }
 

@@ -193,7 +193,7 @@ func TestNotADirectory(t *testing.T) {
 	}
 	for _, path := range []string{file, filepath.Join(file, "below")} {
 		if _, err := Open(path, "n1"); err == nil || !strings.Contains(err.Error(), "--data") {
-			t.Errorf("%s: %v", path, err)
+			t.Errorf("opening %s, which is no directory, returned %v, want an error that names --data", path, err)
 		}
 	}
 	d := open(t, "/proc/self/no/such", "n1")

@@ -44,7 +44,7 @@ func TestKeySetFile(t *testing.T) {
 	}
 	for _, other := range []KeySetID{{"other", loginKeys.URL}, {loginKeys.Issuer, "other"}} {
 		if got, err := d.KeySet(other); got != nil || err != nil {
-			t.Errorf("%v: %q, %v", other, got, err)
+			t.Errorf("reading the unsaved key set %v gave %q (error %v), want nothing", other, got, err)
 		}
 		testutil.WriteFile(t, filepath.Join(dir, other.fileName()), savedKeySet)
 		if got, err := d.KeySet(other); got != nil || err == nil {

@@ -36,7 +36,8 @@ func TestPeers(t *testing.T) {
 		strings.Repeat("x", maxPeersFileBytes+1)} {
 		testutil.WriteFile(t, filepath.Join(dir, peersFile), broken)
 		if got, err := d.Peers(); err == nil || got != nil || !strings.Contains(err.Error(), peersFile) {
-			t.Errorf("%.40q: %v, %v", broken, got, err)
+			t.Errorf("reading the damaged file %.40q gave %v and error %v, want only an error that names the file",
+				broken, got, err)
 		}
 	}
 	if _, err := d.NextEpoch(0, time.Now()); err != nil {
@@ -61,7 +62,7 @@ func FuzzPeers(f *testing.F) {
 		}
 		again, err := parsePeers(strings.Join(append([]string{peersHeader}, peers...), "\n") + "\n")
 		if err != nil || !slices.Equal(peers, again) {
-			t.Fatalf("%q: %v", peers, err)
+			t.Fatalf("writing and parsing the peers %q gave %q (error %v), want them unchanged", peers, again, err)
 		}
 	})
 }

@@ -296,7 +296,7 @@ func TestSlowLoadIsNoLag(t *testing.T) {
 	h.now += int64(time.Minute)
 	h.advance(time.Second, false)
 	if h.Stats().Delays != 0 || !h.stored() {
-		t.Errorf("%+v", h.Stats())
+		t.Errorf("after a slow load, the writer has %+v, want the commit stored and no delays", h.Stats())
 	}
 }
 

@@ -53,6 +53,6 @@ func TestStoppedNodeOfAZoneIsForgottenOnceItHasASuccessor(t *testing.T) {
 	}
 	w.with("b2").Advance(2 * forgetAfter)
 	if reason := w.reasonNotToStop(w.node("b2")); reason != "" {
-		t.Error(reason)
+		t.Errorf("after forget_after, the successor should be safe to stop, but: %s", reason)
 	}
 }

@@ -112,7 +112,7 @@ func TestMachinesAreReplacedWithoutAnOperator(t *testing.T) {
 			}
 			w.Advance(forgetAfter)
 			if reason := w.reasonNotToStop(successor); reason != "" {
-				t.Fatal(reason)
+				t.Fatalf("after forget_after, the successor should be safe to stop, but: %s", reason)
 			}
 			expect(t, successor.Cluster().MissingNodes())
 			w.expectGreetings(false)

@@ -280,7 +280,7 @@ func TestNodeDiesDuringTheFetch(t *testing.T) {
 		w.Run()
 		w.kill(dying)
 		if m := c.await(call); !m.is(wamp.Result) || !m.complete() {
-			t.Fatal(m)
+			t.Fatalf("after a node died during the fetch, the read returned %v, want a complete RESULT", m)
 		}
 		p.publish(room, "3", nil)
 		w.declareDead(dying)
@@ -387,7 +387,7 @@ func TestLastIsCompleteIfANodeJoinsDuringTheCall(t *testing.T) {
 	w.Advance(100 * time.Millisecond)
 	w.Release("b", "a")
 	if m := c.await(call); !m.is(wamp.Result) || !m.complete() {
-		t.Fatal(m)
+		t.Fatalf("after a node joined during the call, the read returned %v, want a complete RESULT", m)
 	}
 }
 
@@ -415,7 +415,7 @@ func TestLastWaitsForASlowNode(t *testing.T) {
 		w.Advance(3 * time.Second)
 	}
 	if m := c.await(c.sendLast(5)); !m.is(wamp.Result) || !m.complete() {
-		t.Fatal(m)
+		t.Fatalf("with a slow peer, the read returned %v, want a complete RESULT", m)
 	}
 }
 

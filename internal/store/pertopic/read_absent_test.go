@@ -116,6 +116,6 @@ func TestReadHasNoNoticeIfEachOfThreeAttemptsMeetsANewNode(t *testing.T) {
 		w.Run()
 	}
 	if m := c.await(call); !m.is(wamp.Result) || !m.complete() || len(m.texts()) != 1 {
-		t.Fatal(m)
+		t.Fatalf("after three nodes joined, the read returned %v, want a complete RESULT with one event", m)
 	}
 }

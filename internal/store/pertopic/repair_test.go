@@ -177,7 +177,7 @@ func TestSingleCopyIsCountedOnlyWhileANodeIsAbsent(t *testing.T) {
 	w.start("b")
 	counts = append(counts, w.underReplicated())
 	if !slices.Equal(counts, []int{0, 1, 0}) {
-		t.Error(counts)
+		t.Errorf("the under-replicated counts alone, with b dead and with b back are %v, want [0 1 0]", counts)
 	}
 }
 

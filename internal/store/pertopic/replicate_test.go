@@ -97,7 +97,7 @@ func TestMaximumAgeAndSize(t *testing.T) {
 	w.Advance(time.Minute)
 	if s := stats(w.live[0]); s.Topics != 0 || s.Bytes != 0 ||
 		w.live[0].SampleWithWorkers().Workers[0].HistoryTooLarge != 1 {
-		t.Errorf("%+v", s)
+		t.Errorf("after all events expired, the store has %+v, want it empty and one event counted as too large", s)
 	}
 }
 

@@ -47,7 +47,8 @@ func TestFullBudgetRefusesOneRealmBeforeDelivery(t *testing.T) {
 		c.publish(fmt.Sprint("app.plain.", i), kilobyte, nil)
 	}
 	if s := stats(a); s.Evicted == 0 || s.Bytes > smallBudget || s.SyncedBytes > smallBudget {
-		t.Fatal(s)
+		t.Fatalf("after filling both budgets, the store has %+v, want evictions and at most %d bytes in each",
+			s, smallBudget)
 	}
 	for i := range n {
 		expect(t, w.read(a, tenant, fmt.Sprint("app.room.", i)), kilobyte)
@@ -90,7 +91,7 @@ func TestPeerOverBudgetDeclinesOneRealm(t *testing.T) {
 	w.expectWithheld(last, 3*time.Second)
 	w.expectCause(w.live[0], "limits.synced_history_bytes: b")
 	if s := stats(w.live[1]); s.SyncedRefused == 0 || s.SyncedBytes > smallBudget {
-		t.Fatal(s)
+		t.Fatalf("the full peer has %+v, want refusals and at most %d synced bytes", s, smallBudget)
 	}
 	w.expectPublished(w.join(w.live[0], 1, "tenant.b").begin(room, "other tenant", nil), 0)
 	w.with("c")
@@ -120,7 +121,8 @@ func TestUnacknowledgedPublicationsStayWithinTheBudget(t *testing.T) {
 	}
 	w.Advance(time.Second)
 	if s := stats(w.live[0]); s.SyncedBytes > smallBudget || s.SyncedRefused == 0 {
-		t.Fatal(s)
+		t.Fatalf("after unacknowledged publications, the store has %+v, want refusals and at most %d synced bytes",
+			s, smallBudget)
 	}
 }
 

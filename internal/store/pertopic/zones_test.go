@@ -120,7 +120,7 @@ func (w *zonedWorld) damagedRooms(n *simtest.Node) (damaged []string, incomplete
 		topic := zonedRoom(i)
 		m := c.subscribe(topic, dict{}).getEvents(dict{})
 		if !m.is(wamp.Result) {
-			w.T.Fatal(m)
+			w.T.Fatalf("reading the history of %s returned %v, want a RESULT", topic, m)
 		}
 		if texts := m.texts(); slices.ContainsFunc(w.published[topic], func(text string) bool {
 			return !slices.Contains(texts, text)

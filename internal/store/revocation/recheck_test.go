@@ -15,7 +15,7 @@ func TestRechecksHaveTheirOwnLimit(t *testing.T) {
 	}
 	for _, k := range []Key{{"a", User, "ann"}, NewRecheckKey("b", "bob", 1, 0)} {
 		if err := add(k); err != nil {
-			t.Errorf("%v: %v", k, err)
+			t.Errorf("adding %v failed, although only the rechecks of realm a are full: %v", k, err)
 		}
 	}
 	if s.RevocationCount() != 1 || s.Snapshot().Revoked("a", "bob", "", 0) {

@@ -83,7 +83,7 @@ func TestSnapshotDoesNotChange(t *testing.T) {
 		s.Snapshot().Revoked("r", "joe", "", 1),
 	}
 	if got != [...]bool{true, false, true, false} {
-		t.Error(got)
+		t.Errorf("after a merge and an expiry, the snapshots report revoked=%v, want [true false true false]", got)
 	}
 }
 
@@ -91,7 +91,7 @@ func TestSnapshotDoesNotChange(t *testing.T) {
 func TestExpiredEntryIsNotMerged(t *testing.T) {
 	s := NewSet(nil)
 	if changed, err := s.Merge(Entry{Key{"r", User, "joe"}, 10, 20}, 20); changed || err != nil || s.Len() != 0 {
-		t.Error(changed, err)
+		t.Errorf("merging an expired entry gave changed=%v (error %v), want the set to stay empty", changed, err)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestLongerLifetimeExtendsEntries(t *testing.T) {
 	longer := func(string) int64 { return 50 }
 	s.Expire(20, longer)
 	if e, _ := s.Get(joe); e.Until != 60 {
-		t.Error(e)
+		t.Errorf("with a longer lifetime, the entry is %+v, want it extended until 60", e)
 	}
 	s.Expire(60, longer)
 	if s.Len() != 0 {
@@ -145,7 +145,7 @@ func TestEncoding(t *testing.T) {
 	e := Entry{Key{"r", User, "joe"}, 1000, 2000}
 	const fields = "\x01\xa1r\xa3joe\xd1\x03\xe8\xd1\x07\xd0"
 	if got := string(AppendEntry(nil, e)); got != "\x95"+fields {
-		t.Errorf("%q", got)
+		t.Errorf("the entry is encoded as %q, want %q", got, "\x95"+fields)
 	}
 	got, err := ParseEntries([]byte("\x96" + fields + "\xa5later" + "\x95\x09" + fields[1:]))
 	if unknown := (Entry{Key{"r", 9, "joe"}, 1000, 2000}); err != nil || !slices.Equal(got, []Entry{e, unknown}) ||

@@ -53,7 +53,7 @@ func TestProcessRecordsOfFormat1Load(t *testing.T) {
 		t.Fatal("the records were refused")
 	}
 	if !slices.Equal(n.MissingNodes(), []string{"b"}) || !n.HasForgotten("c", 8) {
-		t.Errorf("%+v", n.processes.records)
+		t.Errorf("loading format 1 gave the records %+v, want b missing and c forgotten", n.processes.records)
 	}
 }
 
@@ -70,7 +70,7 @@ func TestRefusingNodeIsDistrustedOnlyIfAccessWasWithdrawn(t *testing.T) {
 			t.Errorf("withdrawn: %v; the records are %+v", wasWithdrawn, a.processes.records)
 		}
 		if len(a.MissingNodes()) > 0 || !a.Absences()[0].HasCrashed {
-			t.Errorf("%+v", a.Absences())
+			t.Errorf("the absences are %+v, want the refusing node crashed and no node missing", a.Absences())
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestOldDiskDoesNotBringBackANodeThatHasLeft(t *testing.T) {
 	n.Tick()
 	n.LoadProcesses(witness(peer.Info{State: gossip.Hidden}).EncodeProcesses())
 	if len(n.Absences()) > 0 {
-		t.Errorf("%+v", n.Absences())
+		t.Errorf("loading old records gave the absences %+v, want none", n.Absences())
 	}
 }
 
@@ -144,7 +144,8 @@ func FuzzPeerMessages(f *testing.F) {
 		n.Tick()
 		if own := n.processes.get("a"); own == nil || own.state != running ||
 			!newNode("b").mergeWhole(n.appendWhole(nil)) {
-			t.Errorf("%+v", n.processes.records)
+			t.Errorf("after the peer's message, the records are %+v, want node a running and a state that peers accept",
+				n.processes.records)
 		}
 	})
 }

@@ -186,7 +186,7 @@ func TestReleasedEntriesExpireAlthoughTheyKeepBeingPassedOn(t *testing.T) {
 		n = successor
 	}
 	if n.KnowsOtherNodes() {
-		t.Errorf("%+v", n.entries)
+		t.Errorf("after 11 minutes of handovers, the roll has %+v, want the released entry expired", n.entries)
 	}
 }
 
@@ -213,7 +213,8 @@ func FuzzMerge(f *testing.F) {
 		n.Tick()
 		if own := n.entryByName("a"); own == nil || own.state != mayHoldEvents ||
 			!newNode("b").Merge(n.AppendEncoded(nil)) {
-			t.Errorf("%+v", n.entries)
+			t.Errorf("after the merge, the roll has %+v, "+
+				"want node a as a possible holder and a state that peers accept", n.entries)
 		}
 	})
 }

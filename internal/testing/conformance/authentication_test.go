@@ -305,7 +305,8 @@ func TestCSG_05_CSG_06_TheRouterProvesItself(t *testing.T) {
 			signed, _ := hex.DecodeString(x.Signature)
 			if len(key) != 32 || len(signed) != 96 || hex.EncodeToString(signed[64:]) != challenge ||
 				!ed25519.Verify(key, signed[64:], signed[:64]) {
-				t.Fatalf("%+v", x)
+				t.Fatalf("the router's challenge is %+v, "+
+					"want its public key and a valid signature of the client's challenge", x)
 			}
 			if known != "" && known != x.PubKey {
 				t.Error("the router's public key changed between connections")

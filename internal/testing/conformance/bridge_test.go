@@ -56,7 +56,7 @@ func (p *place) answer(a *http.Response) (int, map[string]any) {
 	d := json.NewDecoder(strings.NewReader(string(b)))
 	d.UseNumber()
 	if err := d.Decode(&out); err != nil {
-		p.Fatalf("%d %q: %v", a.StatusCode, b, err)
+		p.Fatalf("the response %d %q is not a JSON object: %v", a.StatusCode, b, err)
 	}
 	return a.StatusCode, out
 }
@@ -252,7 +252,7 @@ func TestHTTP_01_BadRequests(t *testing.T) {
 			`{"topic":"a.b","options":7}`: "options must be an object, not 7",
 		} {
 			if _, out := p.post(0, "/publish", body); fmt.Sprint(out["args"]) != "["+text+"]" {
-				p.Errorf("%s: %v", body, out["args"])
+				p.Errorf("publishing %s gave the error arguments %v, want [%s]", body, out["args"], text)
 			}
 		}
 		p.failed(http.StatusBadRequest, "wamp.error.invalid_uri")(p.post(0, "/publish", `{"topic":"a..b"}`))

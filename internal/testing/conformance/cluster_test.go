@@ -293,7 +293,7 @@ func (p *place) dial(name string, home int, s speech) *peer {
 		q.wire, err = openRaw(c, s.ser, s.nibble)
 	}
 	if err != nil {
-		p.Fatalf("%s: %v", name, err)
+		p.Fatalf("the transport handshake of %s failed: %v", name, err)
 	}
 	return q
 }

@@ -33,7 +33,7 @@ func (p *peer) history(id uint64, kwargs string) (events []past) {
 	r := p.call("wamp.subscription.get_events", `{}`, fmt.Sprintf(`,[%d],{%s}`, id, kwargs))
 	m := p.recv()
 	if err := matches(m[:3], `[50,%d,{}]`, r); err != nil {
-		p.t.Fatalf("%s: %v", p.name, err)
+		p.t.Fatalf("%s did not get the RESULT of get_events: %v", p.name, err)
 	}
 	if len(m) == 3 {
 		return nil // an empty history has no arguments (EVH-13)
@@ -47,7 +47,8 @@ func (p *peer) history(id uint64, kwargs string) (events []past) {
 		at, err := time.Parse(time.RFC3339, text)
 		_, isDict := e["details"].(map[string]any)
 		if err != nil || num(e["subscription"]) != id || !isDict {
-			p.t.Errorf("%s: %v: %v", p.name, e, err)
+			p.t.Errorf("%s read the event %v (timestamp error %v), want a timestamp, details and subscription %d",
+				p.name, e, err, id)
 		}
 		events = append(events, past{at, num(e["publication"]), e})
 	}
@@ -178,7 +179,7 @@ func TestEVH_05_EVH_07_EVH_08_Bounds(t *testing.T) {
 			}
 			for _, e := range got {
 				if !holds(e.at, all[2].at) {
-					t.Errorf("%s %v: %v", key, all[2].at, e.at)
+					t.Errorf("reading with %s %v returned an event from %v, outside that bound", key, all[2].at, e.at)
 				}
 			}
 		}

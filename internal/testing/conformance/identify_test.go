@@ -25,7 +25,8 @@ func TestCID_01_CID_02_CID_04_CID_05_CallerIdentification(t *testing.T) {
 			if (c.named && (num(d["caller"]) != a.id || d["caller_authid"] != a.details["authid"] ||
 				d["caller_authrole"] != a.details["authrole"])) ||
 				(!c.named && (d["caller"] != nil || d["caller_authid"] != nil || d["caller_authrole"] != nil)) {
-				t.Errorf("%s %s: %v", c.procedure, c.options, d)
+				t.Errorf("calling %s with %s gave the details %v, want the caller disclosed=%v",
+					c.procedure, c.options, d, c.named)
 			}
 			b.send(`[70,%d,{}]`, i+1)
 			a.expect(`[50,%d,{}]`, call)

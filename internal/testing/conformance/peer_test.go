@@ -52,7 +52,7 @@ func (p *peer) encode(format string, args ...any) []byte {
 	p.t.Helper()
 	b, err := encode(p.ser, fmt.Sprintf(format, args...))
 	if err != nil {
-		p.t.Fatalf("%s: %v", p.name, err)
+		p.t.Fatalf("%s cannot encode its message: %v", p.name, err)
 	}
 	return b
 }
@@ -61,7 +61,7 @@ func (p *peer) encode(format string, args ...any) []byte {
 func (p *peer) frame(msgs ...[]byte) {
 	p.t.Helper()
 	if err := p.wire.write(msgs...); err != nil {
-		p.t.Fatalf("%s: %v", p.name, err)
+		p.t.Fatalf("%s cannot send its message: %v", p.name, err)
 	}
 }
 
@@ -69,7 +69,7 @@ func (p *peer) frame(msgs ...[]byte) {
 func (p *peer) raw(b []byte) {
 	p.t.Helper()
 	if _, err := p.conn.Write(b); err != nil {
-		p.t.Fatalf("%s: %v", p.name, err)
+		p.t.Fatalf("%s cannot write to its connection: %v", p.name, err)
 	}
 }
 
@@ -115,7 +115,7 @@ func (p *peer) expect(format string, args ...any) []any {
 	p.t.Helper()
 	m := p.recv()
 	if err := matches(m, format, args...); err != nil {
-		p.t.Fatalf("%s: %v", p.name, err)
+		p.t.Fatalf("%s received an unexpected message: %v", p.name, err)
 	}
 	return m
 }
@@ -158,7 +158,7 @@ func (p *peer) refused(typ, request uint64, uri string) {
 	p.t.Helper()
 	m := p.recv()
 	if err := isRefused(m, typ, request, uri); err != nil {
-		p.t.Fatalf("%s: %v", p.name, err)
+		p.t.Fatalf("%s did not get the expected refusal: %v", p.name, err)
 	}
 }
 
@@ -297,7 +297,7 @@ func (p *peer) sendGoodbye() {
 func (p *peer) hangUp() {
 	p.t.Helper()
 	if err := p.wire.shut(); err != nil {
-		p.t.Fatalf("%s: %v", p.name, err)
+		p.t.Fatalf("%s cannot shut down its connection: %v", p.name, err)
 	}
 	p.ended()
 }

@@ -36,7 +36,7 @@ func TestRAW_01_RAW_03_RAW_04_HandshakesThatFail(t *testing.T) {
 			"\x7f\xf1\x80\x00": "\x7f\x30\x00\x00",
 		} {
 			if got := p.answerTo([]byte(sent)); got != want {
-				t.Errorf("% x: % x", sent, got)
+				t.Errorf("the handshake [% x] got the response [% x], want [% x]", sent, got, want)
 			}
 		}
 		if got := p.answerTo([]byte("\x7f\xf0\x00\x00")); got != "" && got != "\x7f\x10\x00\x00" {
@@ -77,7 +77,7 @@ func TestRAW_05_TooManyConnections(t *testing.T) {
 		p.join("A").quiet()
 		p.join("B").quiet()
 		if got := p.answerTo([]byte("\x7f\xf1\x00\x00")); got != "\x7f\x40\x00\x00" && got != "" {
-			t.Errorf("% x", got)
+			t.Errorf("a connection over the limit got the response [% x], want [7f 40 00 00] or none", got)
 		}
 	}, "--limit-connections", "2")
 }

@@ -376,7 +376,7 @@ func TestSHR_11_PatternsAreSharedToo(t *testing.T) {
 				counts[a.answeredBy(uri)]++
 			}
 			if counts[match+"1"] != 3 || counts[match+"2"] != 3 {
-				t.Errorf("%s: %v", match, counts)
+				t.Errorf("6 calls to a shared %s registration reached %v, want 3 for each callee", match, counts)
 			}
 		}
 	})

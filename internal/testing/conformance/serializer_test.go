@@ -23,7 +23,7 @@ func TestTRP_08_SER_02_SER_05_SER_08_PUB_07_PayloadsArriveAsTheyWereSent(t *test
 		}
 		check := func(s *peer, m []any, from int) {
 			if err := same(want, any(m[from:])); err != nil {
-				p.Errorf("%s: %v", s.name, err)
+				p.Errorf("the payload changed on its way to %s: %v", s.name, err)
 			}
 		}
 		var all []*peer
@@ -93,7 +93,8 @@ func TestSER_05_IDS_09_TheLargestID(t *testing.T) {
 			s.send(`[16,9007199254740992,{"acknowledge":true},"a.b"]`)
 			got, err := s.nextBytes()
 			if err != nil || !bytes.Contains(got, []byte(inside[ser])) {
-				t.Errorf("%v: %q, %v", ser, got, err)
+				t.Errorf("the largest request ID in %v got the response %q (error %v), want it to contain %q",
+					ser, got, err, inside[ser])
 			}
 			s.send(`[16,9007199254740993,{"acknowledge":true},"a.b"]`)
 			s.aborted(violation)
@@ -171,7 +172,7 @@ func (p *peer) maybeAborted() {
 		return
 	}
 	if err := matches(m, `[3,{},%q]`, violation); err != nil {
-		p.t.Fatalf("%s: %v", p.name, err)
+		p.t.Fatalf("%s expected a closed connection or an ABORT for a protocol violation: %v", p.name, err)
 	}
 	p.ended()
 }
@@ -320,6 +321,6 @@ func TestP34_ValuesThatCannotBeTranscoded(t *testing.T) {
 func (p *peer) skipOne() {
 	p.t.Helper()
 	if _, err := p.nextBytes(); err != nil {
-		p.t.Fatalf("%s: %v", p.name, err)
+		p.t.Fatalf("%s cannot read the message to skip: %v", p.name, err)
 	}
 }

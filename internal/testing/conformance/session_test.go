@@ -269,7 +269,8 @@ func TestCLS_06_SUB_06_REG_05_SessionEndReleasesItsEntries(t *testing.T) {
 				case isRefused(m, 48, call, "wamp.error.no_such_procedure") == nil:
 					return true
 				case isRefused(m, 48, call, "wamp.error.canceled") != nil: // the call was in flight
-					t.Fatalf("%s: %s", d.name, show(m))
+					t.Fatalf("%s: calling the departed callee returned %s, want no_such_procedure or canceled",
+						d.name, show(m))
 				}
 				return false
 			})

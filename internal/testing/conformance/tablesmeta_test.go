@@ -261,7 +261,8 @@ func TestRMA_05_RMA_06_RMA_07_RMA_08_RMA_09_RegistrationQueries(t *testing.T) {
 			all := s.lists("registration")
 			if !slices.Contains(all["exact"], exact) || !slices.Contains(all["prefix"], prefix) ||
 				slices.Contains(all["exact"], prefix) || len(all) != 3 {
-				t.Errorf("%s: %v", s.name, all)
+				t.Errorf("%s listed the registrations %v, want three policies, with %d as exact and %d only as prefix",
+					s.name, all, exact, prefix)
 			}
 			one := func(want, procedure, args string) {
 				t.Helper()
@@ -280,7 +281,7 @@ func TestRMA_05_RMA_06_RMA_07_RMA_08_RMA_09_RegistrationQueries(t *testing.T) {
 			d := s.expect(`[50,%d,{},[{"id":%d,"uri":%q,"match":"exact","invoke":"first"}]]`,
 				r, exact, x)[3].([]any)[0].(map[string]any)
 			if created, _ := d["created"].(string); !isoTime.MatchString(created) || len(d) != 5 {
-				t.Errorf("%s: %v", s.name, d)
+				t.Errorf("%s got the registration %v, want 5 keys and an ISO 8601 creation time", s.name, d)
 			}
 			one(fmt.Sprintf("[%d,%d]", a.id, b.id), "list_callees", fmtArgs(exact))
 			one("2", "count_callees", fmtArgs(exact))
@@ -313,7 +314,8 @@ func TestUMA_03_SubscriptionQueries(t *testing.T) {
 			all := s.lists("subscription")
 			if !slices.Contains(all["exact"], exact) || !slices.Contains(all["prefix"], prefix) ||
 				slices.Contains(all["exact"], prefix) || len(all) != 3 {
-				t.Errorf("%s: %v", s.name, all)
+				t.Errorf("%s listed the subscriptions %v, want three policies, with %d as exact and %d only as prefix",
+					s.name, all, exact, prefix)
 			}
 			one := func(want, procedure, args string) {
 				t.Helper()
@@ -329,7 +331,7 @@ func TestUMA_03_SubscriptionQueries(t *testing.T) {
 			r := s.call("wamp.subscription.get", `{}`, fmtArgs(exact))
 			d := s.expect(`[50,%d,{},[{"id":%d,"uri":%q,"match":"exact"}]]`, r, exact, x)[3].([]any)[0].(map[string]any)
 			if created, _ := d["created"].(string); !isoTime.MatchString(created) || len(d) != 4 {
-				t.Errorf("%s: %v", s.name, d)
+				t.Errorf("%s got the subscription %v, want 4 keys and an ISO 8601 creation time", s.name, d)
 			}
 			both := []uint64{a.id, b.id}
 			slices.Sort(both)
@@ -411,7 +413,7 @@ func TestSRV_01_SRV_02_SRV_03_SRV_04_UMA_08_SubscriptionsAreRevoked(t *testing.T
 		remove(a, `,{"reason":"com.example.moved"}`)
 		m := a.expect(`[35,0,{"subscription":%d,"reason":"com.example.moved"}]`, id) // SRV-04: an id
 		if len(m) != 3 {
-			t.Errorf("%s", show(m))
+			t.Errorf("the revocation is %s, want exactly 3 elements", show(m))
 		}
 		l.expectMetaEvent("on_unsubscribe", a.id, id)
 		k.publish(x, "", `,[1]`)
@@ -433,12 +435,12 @@ func TestUMA_09_MetaAndRevocationAreAnnounced(t *testing.T) {
 		s := p.join("S")
 		for _, f := range []string{"registration_meta_api", "registration_revocation"} {
 			if !s.announces("dealer", f) || s.announces("broker", f) {
-				t.Errorf("%s", f)
+				t.Errorf("WELCOME should announce %s for the dealer and not for the broker", f)
 			}
 		}
 		for _, f := range []string{"subscription_meta_api", "subscription_revocation"} {
 			if !s.announces("broker", f) || s.announces("dealer", f) {
-				t.Errorf("%s", f)
+				t.Errorf("WELCOME should announce %s for the broker and not for the dealer", f)
 			}
 		}
 	})

@@ -83,7 +83,8 @@ func TestMUX_01_OverQUIC(t *testing.T) {
 			}
 			var m codec.Message
 			if err := b.Receive(&m); err != nil || m.Type != wamp.Subscribed {
-				t.Errorf("%v: %v %v", s, m.Type, err)
+				t.Errorf("after the other session closed, subscribing in %v returned %v (error %v), want SUBSCRIBED",
+					s, m.Type, err)
 			}
 			b.Close()
 		}

@@ -17,7 +17,7 @@ func TestTRP_01_TRP_02_BAT_01_SubprotocolsAreNegotiated(t *testing.T) {
 			c := p.connection(0)
 			resp, err := upgrade(c, bufio.NewReader(c), offered)
 			if err != nil {
-				t.Fatalf("%q: %v", offered, err)
+				t.Fatalf("the upgrade that offers %q got no valid response: %v", offered, err)
 			}
 			resp.Body.Close()
 			return resp
@@ -29,12 +29,13 @@ func TestTRP_01_TRP_02_BAT_01_SubprotocolsAreNegotiated(t *testing.T) {
 			"foo, wamp.2.cbor, wamp.2.json": "wamp.2.cbor",
 		} {
 			if resp := offer(offered); resp.StatusCode != 101 || resp.Header.Get("Sec-WebSocket-Protocol") != want {
-				t.Errorf("%q: %s %v", offered, resp.Status, resp.Header)
+				t.Errorf("offering %q returned %s with the headers %v, want 101 and %s",
+					offered, resp.Status, resp.Header, want)
 			}
 		}
 		for _, offered := range []string{"", "foo", "wamp.2.flatbuffers, wamp.1"} {
 			if resp := offer(offered); resp.StatusCode/100 != 4 {
-				t.Errorf("%q: %s", offered, resp.Status)
+				t.Errorf("offering the unsupported %q returned %s, want a 4xx status", offered, resp.Status)
 			}
 		}
 	})
@@ -129,7 +130,7 @@ func (p *peer) maybeRegister(procedure string) bool {
 		return true
 	}
 	if err := matches(m, `[8,64,%d,{},"wamp.error.procedure_already_exists",["*"]]`, r); err != nil {
-		p.t.Fatalf("%s: %v", p.name, err)
+		p.t.Fatalf("%s expected REGISTERED or procedure_already_exists: %v", p.name, err)
 	}
 	return false
 }

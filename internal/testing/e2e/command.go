@@ -55,7 +55,7 @@ func Shell(t *testing.T, dir, script string, env ...string) string {
 	cmd.Env = append(append(cmd.Environ(), "CGO_ENABLED=0", "GOWORK=off"), env...)
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%s\n%v\n%s%s", script, err, out, &stderr)
+		t.Fatalf("the script\n%s\nfailed: %v\n%s%s", script, err, out, &stderr)
 	}
 	return strings.TrimSpace(string(out))
 }

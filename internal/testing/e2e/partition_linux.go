@@ -72,7 +72,7 @@ func CheckPartition(t *testing.T, programs ...func() (string, error)) {
 		own := join(p)
 		Publish(t, own, "com.new."+p.Name, 1)
 		if got := NextEvent(t, fresh[p]); got != "[1]" {
-			t.Error(got)
+			t.Errorf("during the partition, a new subscriber on %s received %s, want [1]", p.Name, got)
 		}
 		if got, err := Call(t, own, "com.new."+p.Name); err != nil || got != `["`+p.Name+`"]` {
 			t.Errorf("during the partition, at %s: %s, %v", p.Name, got, err)

@@ -94,7 +94,7 @@ func DialRaw(t *testing.T, addr string, s Protocol, receive int) *RawPeer {
 		err = p.shake()
 	}
 	if err != nil {
-		t.Fatalf("%s: %v", p.Name, err)
+		t.Fatalf("the transport handshake of %s failed: %v", p.Name, err)
 	}
 	return p
 }
@@ -187,7 +187,7 @@ func (p *RawPeer) Send(msg []byte) {
 		frame = WebFrame(nil, FinBit|p.Opcode(), uint64(len(msg)), msg)
 	}
 	if err := p.Raw(frame); err != nil {
-		p.T.Fatalf("%s: %v", p.Name, err)
+		p.T.Fatalf("%s cannot send its message: %v", p.Name, err)
 	}
 }
 
@@ -288,7 +288,7 @@ func (p *RawPeer) Response() *codec.Message {
 	for {
 		m, err := p.Next()
 		if err != nil {
-			p.T.Fatalf("%s: %v", p.Name, err)
+			p.T.Fatalf("%s cannot read its response: %v", p.Name, err)
 		}
 		if m.Type != wamp.Event {
 			return m
@@ -301,7 +301,7 @@ func (p *RawPeer) Must(format string) *codec.Message {
 	p.T.Helper()
 	m := p.Request(format)
 	if m.Type == wamp.Error {
-		p.T.Errorf("%.80s: %s %s", format, m.URI, m.Payload.Raw)
+		p.T.Errorf("the request %.80s was refused with %s %s, want success", format, m.URI, m.Payload.Raw)
 	}
 	return m
 }
@@ -336,7 +336,7 @@ func (p *RawPeer) Skip() int {
 		_, err = p.In.Discard(size)
 	}
 	if err != nil {
-		p.T.Fatalf("%s: %v", p.Name, err)
+		p.T.Fatalf("%s cannot read the message to skip: %v", p.Name, err)
 	}
 	return size
 }

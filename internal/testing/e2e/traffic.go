@@ -242,7 +242,7 @@ func ResultsByCallee(t *testing.T, c *client.Client, procedure string, n int) ma
 	for range n {
 		got, err := Call(t, c, procedure)
 		if err != nil {
-			t.Errorf("%s: %v", procedure, err)
+			t.Errorf("calling %s failed: %v", procedure, err)
 		}
 		seen[strings.Trim(got, `["]`)]++
 	}

@@ -55,7 +55,7 @@ func TestPageNames(t *testing.T) {
 	}
 	for _, page := range files(t, func(path string) bool { return strings.HasSuffix(path, ".md") }) {
 		for _, fault := range known.faults(read(t, page)) {
-			t.Errorf("%s: %s", page, fault)
+			t.Errorf("%s does not match the source: %s", page, fault)
 		}
 	}
 }

@@ -16,7 +16,7 @@ func TestOneVersionPerNpmPackage(t *testing.T) {
 	}) {
 		var manifest struct{ Dependencies, DevDependencies map[string]string }
 		if err := json.Unmarshal([]byte(read(t, path)), &manifest); err != nil {
-			t.Fatalf("%s: %v", path, err)
+			t.Fatalf("cannot decode the manifest %s: %v", path, err)
 		}
 		for _, versions := range []map[string]string{manifest.Dependencies, manifest.DevDependencies} {
 			for name, version := range versions {

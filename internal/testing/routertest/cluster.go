@@ -660,7 +660,7 @@ func (c *Cluster) Disconnect(conn *Client) {
 func (c *Client) Send(json string) {
 	b, err := codec.FromJSON(nil, c.Serializer, []byte(json))
 	if err != nil {
-		c.Node.Cluster.T.Fatalf("%s: %v", json, err)
+		c.Node.Cluster.T.Fatalf("cannot encode the message %s: %v", json, err)
 	}
 	c.SendRaw(b)
 }

@@ -87,7 +87,7 @@ func TestTranscodeAlloc(t *testing.T) {
 					var err error
 					dst, err = tr.TranscodePayload(dst[:0], from, to, p)
 					if err != nil {
-						t.Fatal(value, err)
+						t.Fatalf("cannot transcode %s: %v", value, err)
 					}
 				})
 			}

@@ -30,7 +30,7 @@ func FuzzStandardOptions(f *testing.F) {
 		}
 		dict := new(Transcoder).AppendStandardOptions([]byte("-"), s, &m, wamp.Prefix, true)[1:]
 		if reason := walkWhole(wamp.MsgPack, dict); reason != "" {
-			t.Fatalf("%x: %s", dict, reason)
+			t.Fatalf("the standard options were encoded as %x, which is invalid MessagePack: %s", dict, reason)
 		}
 		EachDictEntry(wamp.MsgPack, dict, func(key string, _ []byte) {
 			if strings.HasPrefix(key, "x_") {

@@ -135,7 +135,8 @@ func FuzzParse(f *testing.F) {
 		var syntaxFailure *SyntaxError
 		if err != nil {
 			if !errors.As(err, &syntaxFailure) || err.Error() == "" || syntaxFailure.Offset > len(frame) {
-				t.Fatalf("%T %v", err, err)
+				t.Fatalf("parsing failed with the %T %q, want a SyntaxError with a text and an offset inside the frame",
+					err, err)
 			}
 			return
 		}
@@ -242,7 +243,8 @@ func checkTranscode(t *testing.T, from, to wamp.Serializer, b []byte) {
 		var carry *TranscodeError
 		if !errors.As(err, &carry) || carry.Reason == "" || strings.Contains(err.Error(), "\n") ||
 			!utf8.ValidString(err.Error()) {
-			t.Fatalf("%T %q", err, err)
+			t.Fatalf("transcoding failed with the %T %q, want a TranscodeError with a reason, on one line of UTF-8",
+				err, err)
 		}
 		if reason != "" {
 			return

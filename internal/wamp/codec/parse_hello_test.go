@@ -34,7 +34,8 @@ func TestHello(t *testing.T) {
 		if h.Roles != want || !h.HasAnyRole || string(h.AuthID) != "jöe" || string(h.Agent) != "x" ||
 			string(h.AuthRole) != "user" ||
 			len(h.AuthMethods) != 2 || string(h.AuthMethods[1]) != "ticket" {
-			t.Errorf("%v: %+v", s, h)
+			t.Errorf("parsing HELLO in %v gave %+v, want the identity, agent and methods as sent, and the roles %+v",
+				s, h, want)
 		}
 		if string(m.URI) != "realm1" { // survives Hello
 			t.Errorf("realm %q", m.URI)
@@ -88,7 +89,7 @@ func TestHelloRefused(t *testing.T) {
 		var p Parser
 		if err := p.ParseHelloDetails(wamp.JSON, []byte(duplicate), new(Hello)); err == nil ||
 			!strings.Contains(err.Error(), reasonDuplicateKey) {
-			t.Errorf("%s: %v", duplicate, err)
+			t.Errorf("parsing the details %s returned %v, want an error about the duplicate key", duplicate, err)
 		}
 	}
 }
@@ -112,7 +113,8 @@ func TestHelloAndWelcomeRoundTrip(t *testing.T) {
 		}
 		if err := p.ParseHelloDetails(s, m.Dict, &h); err != nil || h.Roles != hello.Roles ||
 			string(h.AuthID) != "joe" || len(h.AuthMethods) != 2 {
-			t.Errorf("%v: %v, %+v", s, err, h)
+			t.Errorf("a round trip of HELLO in %v gave %+v (error %v), want the same roles, joe and 2 methods",
+				s, h, err)
 		}
 		if extra, err := ToJSON(nil, s, h.AuthExtra); err != nil ||
 			string(extra) != `{"channel_binding":"tls-unique","n":300}` {
@@ -123,26 +125,27 @@ func TestHelloAndWelcomeRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := p.ParseWelcomeDetails(s, m.Dict, &w); err != nil || !reflect.DeepEqual(w, welcome) {
-			t.Errorf("%v: %v, %+v", s, err, w)
+			t.Errorf("a round trip of WELCOME in %v gave %+v (error %v), want %+v", s, w, err, welcome)
 		}
 		if err := p.Parse(s, AppendWelcome(nil, s, 1, &WelcomeDetails{}), &m); err != nil {
 			t.Fatal(err)
 		}
 		if err := p.ParseWelcomeDetails(s, m.Dict, &w); err != nil || w.Realm != "" || w.BrokerFeatures != nil {
-			t.Errorf("%v: %v, %+v", s, err, w)
+			t.Errorf("parsing an empty WELCOME in %v gave %+v (error %v), want no realm or broker features", s, w, err)
 		}
 		challenge := AppendChallenge(nil, s,
 			"wampcra", []DictField{TextField("challenge", `{"nonce":"x"}`), UintField("iterations", 1000)})
 		if err := p.Parse(s, challenge, &m); err != nil || string(m.URI) != "wampcra" {
-			t.Error(err, m)
+			t.Errorf("a round trip of CHALLENGE gave %+v (error %v), want the method wampcra", m, err)
 		}
 		if err := p.Parse(s, AppendErrorText(nil, s, wamp.Call, 7, wamp.ErrCanceled, "callee gone"), &m); err != nil ||
 			m.Payload.N != 1 || m.RequestType != wamp.Call {
-			t.Error(err, m)
+			t.Errorf("a round trip of an ERROR with a text gave %+v (error %v), want a call's error with arguments",
+				m, err)
 		}
 		if err := p.Parse(s, AppendErrorText(nil, s, wamp.Call, 7, wamp.ErrCanceled, ""), &m); err != nil ||
 			m.Payload.N != 0 {
-			t.Error(err, m)
+			t.Errorf("a round trip of an ERROR without a text gave %+v (error %v), want no payload", m, err)
 		}
 	}
 	if !slices.Contains(welcome.DealerFeatures, "call_canceling") {

@@ -40,6 +40,7 @@ func TestAppendLateResponseAndTimeout(t *testing.T) {
 	var m Message
 	register := AppendRegister(nil, wamp.MsgPack, 7, &RegisterOptions{Concurrency: 8, LateResponse: true}, "a")
 	if err := new(Parser).Parse(wamp.MsgPack, register, &m); err != nil || !m.Options.LateResponse {
-		t.Errorf("%x: %v", register, err)
+		t.Errorf("parsing the REGISTER %x gave late response=%v (error %v), want true",
+			register, m.Options.LateResponse, err)
 	}
 }

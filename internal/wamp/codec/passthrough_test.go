@@ -25,7 +25,7 @@ func TestPassthroughKeys(t *testing.T) {
 			var p Parser
 			var m Message
 			if err := p.Parse(s, in(t, s, text), &m); err != nil {
-				t.Errorf("%v: %s: %v", s, text, err)
+				t.Errorf("cannot parse %s in %v: %v", text, s, err)
 				continue
 			}
 			var c Transcoder

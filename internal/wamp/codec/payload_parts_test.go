@@ -50,12 +50,14 @@ func TestPublishOptionsAlone(t *testing.T) {
 		[]byte(`{"exclude":[7],"retain":true,"eligible_authrole":["a","b"],"match":1,"x_other":[{}]}`))
 	if err != nil || o.Has != OptExclude|OptRetain|OptEligibleAuthRole || o.Exclude[0] != 7 || !o.Retain ||
 		string(o.EligibleAuthRole[1]) != "b" {
-		t.Errorf("%+v %v", o, err)
+		t.Errorf("parsing the options gave %+v (error %v), want only exclude, retain and eligible_authrole as sent",
+			o, err)
 	}
 	for _, bad := range []string{"", "[1]", "{", `{"retain":1}`, `{} `, `{}x`, `nul`} {
 		_, _, err := p.ParsePublishOptions(wamp.JSON, []byte(bad))
 		if (err == nil) != (bad == "{} ") {
-			t.Errorf("%q: %v", bad, err)
+			t.Errorf("parsing the options %q returned %v, want only the object with a trailing space accepted",
+				bad, err)
 		}
 	}
 }

@@ -51,7 +51,7 @@ func FuzzPreview(f *testing.F) {
 			return
 		}
 		if text := new(Transcoder).PreviewPayload(nil, s, m.Payload); !isValidUTF8(text) {
-			t.Errorf("%q", text)
+			t.Errorf("the preview %q is not valid UTF-8", text)
 		}
 	})
 }

@@ -291,7 +291,7 @@ func TestAppendRoundTrip(t *testing.T) {
 func TestOptionTable(t *testing.T) {
 	for i, name := range optionNames {
 		if optionBitOf([]byte(name)) != 1<<i || Opt(1<<i).String() != name {
-			t.Error(name)
+			t.Errorf("the option %s and bit %d do not map to each other", name, i)
 		}
 	}
 	if OptTimedOut != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionBitOf([]byte("x_foo")) != 0 {
@@ -302,6 +302,6 @@ func TestOptionTable(t *testing.T) {
 		n++
 	}
 	if n != len(optionNames) {
-		t.Error(n)
+		t.Errorf("the options have %d values, want one for each of the %d names", n, len(optionNames))
 	}
 }

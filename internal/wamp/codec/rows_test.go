@@ -112,7 +112,8 @@ func TestShortDecimals(t *testing.T) {
 		want, _ := strconv.ParseFloat(text, 64)
 		out, err := tr.transcodeValue(nil, wamp.JSON, wamp.MsgPack, []byte("["+text+"]"))
 		if err != nil || !bytes.Equal(out, binary.BigEndian.AppendUint64([]byte{0x91, 0xcb}, math.Float64bits(want))) {
-			t.Fatalf("%s: %x, %v", text, out, err)
+			t.Fatalf("transcoding [%s] gave %x (error %v), want a float with the bits %x",
+				text, out, err, math.Float64bits(want))
 		}
 	}
 }

@@ -130,7 +130,7 @@ func TestSyntax(t *testing.T) {
 		for _, s := range serializers {
 			frame, err := FromJSON(nil, s, []byte(text))
 			if err != nil {
-				t.Fatal(text, err)
+				t.Fatalf("cannot encode %s in %v: %v", text, s, err)
 			}
 			var p Parser
 			var m Message
@@ -174,7 +174,7 @@ func TestSyntaxDuplicateKeys(t *testing.T) {
 		{wamp.CBOR, "\x84\x10\x01\xbf\x63foo\x01\x7f\x61f\x62oo\xff\x01\xff\x61a"},
 	} {
 		if _, err := parse(c.s, []byte(c.frame)); err == nil || !strings.Contains(err.Error(), reasonDuplicateKey) {
-			t.Errorf("%q: %v", c.frame, err)
+			t.Errorf("parsing %q returned %v, want an error about the duplicate key", c.frame, err)
 		}
 	}
 	many := `[16,1,{`
@@ -323,7 +323,7 @@ func TestWholeFloats(t *testing.T) {
 		m, err = parse(s, in(t, s, `[16,1e0,{"exclude":[1.0,2.5e1]},"a"]`))
 		if err != nil || m.Request != 1 || len(m.Options.Exclude) != 2 || m.Options.Exclude[0] != 1 ||
 			m.Options.Exclude[1] != 25 {
-			t.Errorf("%v: %v, %+v", s, err, m)
+			t.Errorf("parsing whole floats in %v gave %+v (error %v), want request 1 that excludes 1 and 25", s, m, err)
 		}
 	}
 }
@@ -346,7 +346,7 @@ func TestEmptyPayload(t *testing.T) {
 		}
 	}
 	if m, err := parse(wamp.CBOR, []byte("\x86\x10\x01\xa0\x61t\x9f\xff\xbf\xff")); err != nil || m.Payload.N != 0 {
-		t.Error(err, m)
+		t.Errorf("parsing empty CBOR containers of indefinite length gave %+v (error %v), want no payload", m, err)
 	}
 }
 
@@ -476,14 +476,14 @@ func TestMessageIsReused(t *testing.T) {
 		var m Message
 		if err := p.Parse(s, in(t, s, `[16,1,{"acknowledge":true,"exclude":[5]},"a.b",[1]]`), &m); err != nil ||
 			!m.Options.Acknowledge || m.Options.Exclude[0] != 5 {
-			t.Fatal(err, m)
+			t.Fatalf("parsing the first PUBLISH gave %+v (error %v), want acknowledge and exclude [5]", m, err)
 		}
 		if err := p.Parse(s, in(t, s, `[16,2,{},"a.b"]`), &m); err != nil || m.Options.Acknowledge ||
 			m.Options.Exclude != nil || m.Options.Has != 0 || m.Payload.N != 0 {
-			t.Fatal(err, m)
+			t.Fatalf("reusing the message for a bare PUBLISH gave %+v (error %v), want no options or payload", m, err)
 		}
 		if err := p.Parse(s, in(t, s, `[70,2,{}]`), &m); err != nil || m.URI != nil || m.ID != 0 {
-			t.Fatal(err, m)
+			t.Fatalf("reusing the message for a YIELD gave %+v (error %v), want no URI or ID", m, err)
 		}
 	}
 }

@@ -274,11 +274,11 @@ func TestTranscodePayload(t *testing.T) {
 	spaced := Payload{N: 2, Raw: []byte("[1]\t,\n{ \"a\" :2}")}
 	if raw, err := tr.TranscodePayload(nil, wamp.JSON, wamp.MsgPack, spaced); err != nil ||
 		string(raw) != "\x91\x01\x81\xa1a\x02" {
-		t.Errorf("%q, %v", raw, err)
+		t.Errorf("transcoding JSON with whitespace gave %q (error %v), want [1] and {a: 2} in MessagePack", raw, err)
 	}
 	spaced.N = 1
 	if raw, err := tr.TranscodePayload(nil, wamp.JSON, wamp.MsgPack, spaced); err == nil || len(raw) != 0 {
-		t.Errorf("%q, %v", raw, err)
+		t.Errorf("transcoding two values that are declared as one gave %q and error %v, want only an error", raw, err)
 	}
 }
 
@@ -289,7 +289,7 @@ func TestSameSerializerKeepsBytes(t *testing.T) {
 			p := Payload{N: 1, Raw: []byte(v)}
 			var tr Transcoder
 			if raw, err := tr.TranscodePayload(nil, s, s, p); err != nil || string(raw) != v {
-				t.Errorf("%q: %q, %v", v, raw, err)
+				t.Errorf("transcoding %q to its own serializer gave %q (error %v), want it unchanged", v, raw, err)
 			}
 			m, err := parse(s, AppendPublish(nil, s, 1, nil, "t", p))
 			if err != nil {
@@ -300,7 +300,7 @@ func TestSameSerializerKeepsBytes(t *testing.T) {
 			}
 			event := AppendEvent(nil, s, 1, 2, &EventDetails{}, m.Payload)
 			if e, err := parse(s, event); err != nil || string(e.Payload.Raw) != string(m.Payload.Raw) {
-				t.Errorf("%q: %v", v, err)
+				t.Errorf("the payload %q did not pass through an EVENT unchanged (error %v)", v, err)
 			}
 		}
 	}

@@ -51,7 +51,7 @@ func TestPayloadValuesRoundTrip(t *testing.T) {
 			t.Fatalf("the prefix or the length is wrong: %q", b)
 		}
 		if err := WalkPayload(s, p); err != nil {
-			t.Fatalf("%x: %v", p.Raw, err)
+			t.Fatalf("the encoded payload %x is malformed: %v", p.Raw, err)
 		}
 		gotArgs, gotKwargs := ReadPayload(s, p)
 		if (len(gotArgs)+len(args) > 0 && !reflect.DeepEqual(gotArgs, args)) ||
@@ -86,7 +86,7 @@ func TestReadPayloadOfForeignValues(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, _ := ReadPayload(c.s, c.p); !reflect.DeepEqual(got, c.want) {
-			t.Errorf("%v %q: %#v", c.s, c.p.Raw, got)
+			t.Errorf("reading the %v payload %q gave %#v, want %#v", c.s, c.p.Raw, got, c.want)
 		}
 	}
 }

@@ -53,7 +53,7 @@ func vectorFiles(t *testing.T) map[string]vectorFile {
 		}
 		var f vectorFile
 		if err := json.Unmarshal(b, &f); err != nil {
-			t.Fatalf("%s: %v", path, err)
+			t.Fatalf("cannot decode the vector file %s: %v", path, err)
 		}
 		files[filepath.Base(path)] = f
 	}
@@ -103,7 +103,7 @@ func checkVector(
 	err := p.Parse(s, frame, &m)
 	if string(expected["message_type"]) == "337" { // EVENT_RECEIVED is provisional, and no type of ours (EVR-01)
 		if err == nil || !strings.Contains(err.Error(), "337") {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: parsing returned %v, want an error that names message type 337", what, err)
 		}
 		return
 	}
@@ -209,7 +209,7 @@ func equalJSON(t *testing.T, a, b json.RawMessage) bool {
 		d := json.NewDecoder(bytes.NewReader(text))
 		d.UseNumber()
 		if err := d.Decode(&v); err != nil {
-			t.Fatalf("%q: %v", text, err)
+			t.Fatalf("cannot decode %q as JSON: %v", text, err)
 		}
 		out, _ := json.Marshal(v)
 		return string(out)
@@ -239,11 +239,12 @@ func TestVectorsValidation(t *testing.T) {
 				switch want := sample.ExpectedError; {
 				case want == nil || slices.Contains(beyondText, want.Contains):
 					if err != nil {
-						t.Errorf("%s: %v", what, err)
+						t.Errorf("%s: parsing failed with %v, want the message accepted", what, err)
 					}
 				case strings.HasSuffix(sample.Description, "match with invalid value"):
 					if _, ok := wamp.ParseMatch(m.Options.Match); err != nil || ok {
-						t.Errorf("%s: %v, %q", what, err, m.Options.Match)
+						t.Errorf("%s: parsing gave error %v and the policy %q, want no error and an unknown policy",
+							what, err, m.Options.Match)
 					}
 				case strings.HasPrefix(want.Contains, "publisher_auth") ||
 					(err != nil && strings.Contains(err.Error(), want.Contains)):

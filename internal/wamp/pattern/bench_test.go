@@ -74,7 +74,7 @@ func BenchmarkMatch(b *testing.B) {
 					}
 				}
 				if len(dst) != 1 {
-					b.Fatal(len(dst))
+					b.Fatalf("the last lookup had %d matches, want 1", len(dst))
 				}
 			})
 		}

@@ -161,7 +161,7 @@ func TestOrderDependsOnlyOnContents(t *testing.T) {
 			}
 		}
 		if x, y := slices.Collect(a.All), slices.Collect(b.All); !slices.Equal(x, y) {
-			t.Fatalf("%v\n%v", show(x), show(y))
+			t.Fatalf("two maps with the same contents iterate in different orders:\n%v\n%v", show(x), show(y))
 		}
 	})
 }
@@ -252,7 +252,7 @@ func TestMatchAllocatesNothing(t *testing.T) {
 		t.Fatalf("%v allocations", n)
 	}
 	if len(dst) != 6 {
-		t.Fatal(show(dst))
+		t.Fatalf("the two URIs matched %v, want 6 entries", show(dst))
 	}
 }
 

@@ -131,7 +131,7 @@ func TestSignature(t *testing.T) {
 	const want = "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE="
 	if got := sign([][]byte{key, key},
 		"msg_p5jXN8AQM9LWM0D4loKWxJek", "1614265330", []byte(`{"test": 2432232314}`)); got != want+" "+want {
-		t.Error(got)
+		t.Errorf("signing with two equal keys gave %q, want %q twice", got, want)
 	}
 }
 
@@ -154,13 +154,14 @@ func TestRequestsAreSignedAndShareAConnection(t *testing.T) {
 		r := f.expectRequest("p")
 		if string(r.body) !=
 			`{"realm":"r","procedure":"p","args":[1,"<ä>"],"kwargs":{"router":"authorizer"},"caller":{"session":7,"authid":"\"","authrole":"u"}}` {
-			t.Errorf("%v: %s", s, r.body)
+			t.Errorf("a call in %v was posted as %s, want its realm, procedure, payload and caller as JSON", s, r.body)
 		}
 		header := r.Header.Get
 		signature := sign(f.entry.SigningKeys, header("webhook-id"), header("webhook-timestamp"), r.body)
 		if header("webhook-signature") != signature || header("Authorization") != "Bearer a" ||
 			r.Host != "app.example" {
-			t.Error(r.Host, r.Header)
+			t.Errorf("the request has host %s and the headers %v, want app.example, the bearer token and signature %s",
+				r.Host, r.Header, signature)
 		}
 		addresses[r.RemoteAddr] = true
 		ids[header("webhook-id")] = true
@@ -223,7 +224,7 @@ func TestResponses(t *testing.T) {
 	f.expectOutcome(f.call("joe"), wamp.ErrUnavailable, "refused")
 	if got := f.client.Failures(); len(got) != 1 || got[0].URL != f.server.URL ||
 		!strings.Contains(got[0].Cause, "refused") {
-		t.Error(got)
+		t.Errorf("after the server closed, the failures are %+v, want one refused connection to %s", got, f.server.URL)
 	}
 }
 

@@ -215,7 +215,8 @@ func TestOnlyTransientFailuresKeepAnEventSource(t *testing.T) {
 			expect(t, w, http.StatusOK, "\nevent: end\ndata: {\"reason\":\"wamp.")
 			if !strings.HasPrefix(w.Body.String(), "retry: ") ||
 				!strings.HasPrefix(w.Header().Get("Content-Type"), "text/event-stream") {
-				t.Errorf("%s: %v %s", query, w.Header(), w.Body)
+				t.Errorf("the query %s gave the headers %v and the body %q, "+
+					"want an event stream that begins with retry", query, w.Header(), w.Body)
 			}
 		}
 	})

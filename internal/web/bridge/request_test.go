@@ -55,7 +55,7 @@ func parseAsRouter(t *testing.T, msgType wamp.MessageType, m message) (parsed co
 	text := append(appendMessageHead(nil, msgType, 1), m.bytesAfterRequestID...)
 	var p codec.Parser
 	if err := errors.Join(p.Parse(wamp.JSON, text, &parsed), p.CheckStrict(msgType)); err != nil {
-		t.Errorf("%s: %v", text, err)
+		t.Errorf("the router would reject the bridge's message %s: %v", text, err)
 	}
 	return parsed
 }
@@ -67,7 +67,7 @@ func TestRepeatedAndDifferentlySpelledKeys(t *testing.T) {
 		`{"topic":"a","options":{"x_a":1,"acknowledge":false,"x_a": [ 2, " " ] }}`:    `{"acknowledge":true,"x_a":[2," "]},"a"]`,
 	} {
 		if o, err := parseOperation([]byte(body), publishPath, ""); err != nil {
-			t.Errorf("%s: %v", body, err)
+			t.Errorf("the valid body %s was rejected: %v", body, err)
 		} else if got := string(o.messages[0].bytesAfterRequestID); got != want {
 			t.Errorf("%s: got %s, want %s", body, got, want)
 		}
@@ -98,7 +98,7 @@ func TestEmptyValues(t *testing.T) {
 	} {
 		if q, err := parseOperation([]byte(body), publishPath, ""); err != nil ||
 			string(parseAsRouter(t, q.msgType, q.messages[0]).Payload.Raw) != want {
-			t.Errorf("%s: %v, %+v", body, err, q)
+			t.Errorf("parsing the body %s gave %+v (error %v), want the payload %q", body, q, err, want)
 		}
 	}
 }
@@ -112,7 +112,7 @@ func TestLenientBodyParsing(t *testing.T) {
 	} {
 		if q, err := parseOperation([]byte(body), publishPath, ""); err != nil ||
 			string(parseAsRouter(t, q.msgType, q.messages[0]).Payload.Raw) != want {
-			t.Errorf("%s: %v, %+v", body, err, q)
+			t.Errorf("parsing the body %s gave %+v (error %v), want the payload %q", body, q, err, want)
 		}
 	}
 	for _, body := range []string{
@@ -120,7 +120,7 @@ func TestLenientBodyParsing(t *testing.T) {
 	} {
 		if q, err := parseOperation([]byte(body), publishPath, ""); err == nil ||
 			!strings.Contains(err.Error(), "not valid UTF-8") {
-			t.Errorf("%q: %v, %+v", body, err, q)
+			t.Errorf("parsing the body %q gave %+v and error %v, want an error about invalid UTF-8", body, q, err)
 		}
 	}
 }
@@ -147,7 +147,7 @@ func TestIgnoredKeys(t *testing.T) {
 	} {
 		op, err := parseOperation([]byte(c.body), c.path, "")
 		if err != nil {
-			t.Fatalf("%s: %v", c.body, err)
+			t.Fatalf("the valid body %s was rejected: %v", c.body, err)
 		}
 		if got := strings.Join(op.ignoredKeys, " "); got != c.want {
 			t.Errorf("%s: got %q, want %q", c.body, got, c.want)

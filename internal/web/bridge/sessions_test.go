@@ -208,7 +208,8 @@ func TestSessionsOfAddresses(t *testing.T) {
 	creds := credentials{authID: "eve", secret: "x", client: Client{Address: "203.0.113.99", Secure: true}}
 	l, err := s.getOrLogIn(t.Context(), creds, "r")
 	if err != nil || dialled[len(dialled)-1] != creds.client {
-		t.Fatal(dialled, err)
+		t.Fatalf("after a login with credentials, the dialled clients are %v (error %v), want %v last",
+			dialled, err, creds.client)
 	}
 	s.release(l)
 }

@@ -104,7 +104,7 @@ func TestSuggestedEntryAllowsThePage(t *testing.T) {
 		entry, _, ok := strings.Cut(rest, `"]`)
 		p.AllowedOrigins, err = ParseAllowedOrigins([]string{entry})
 		if err != nil || !ok {
-			t.Errorf("%s: %v", origin, err)
+			t.Errorf("the refusal of %s suggests the entry %q (error %v), want a valid one", origin, entry, err)
 		} else if err := p.Check(); err != nil {
 			t.Errorf("%s is refused although %s is allowed: %v", origin, entry, err)
 		}
@@ -136,7 +136,8 @@ func TestAllowed(t *testing.T) {
 			continue
 		}
 		if !a.contains(c.origin) || (c.no != "" && a.contains(c.no)) {
-			t.Errorf("%s: %s %v, %s %v", c.entry, c.origin, a.contains(c.origin), c.no, a.contains(c.no))
+			t.Errorf("the entry %s allows %q: %v, and %q: %v; want only the first allowed",
+				c.entry, c.origin, a.contains(c.origin), c.no, a.contains(c.no))
 		}
 	}
 	for entry, reason := range map[string]string{
@@ -148,7 +149,7 @@ func TestAllowed(t *testing.T) {
 		"https://café.example":   "xn--", "1p://x": "such as https://app.example", "a b": "such as https://app.example",
 	} {
 		if _, err := ParseAllowedOrigins([]string{entry}); err == nil || !strings.Contains(err.Error(), reason) {
-			t.Errorf("%q: %v", entry, err)
+			t.Errorf("parsing the entry %q returned %v, want an error with %q", entry, err, reason)
 		}
 	}
 }
@@ -159,6 +160,6 @@ func TestUntrustedTextIsSanitized(t *testing.T) {
 	err := p.Check()
 	if r := (*Refusal)(nil); !errors.As(err, &r) || len(err.Error()) > 1000 ||
 		strings.ContainsAny(err.Error(), "\n\x1bü") {
-		t.Errorf("%q", err)
+		t.Errorf("a hostile origin gave the error %q, want a sanitized Refusal of at most 1000 bytes", err)
 	}
 }

@@ -90,7 +90,7 @@ func open(t *testing.T, s *Server, addressKey string) string {
 	w := post(s, addressKey, "open", `{"protocols":["wamp.2.json"]}`)
 	_, id, ok := strings.Cut(w.Body.String(), `"transport":"`)
 	if w.Code != http.StatusOK || !ok {
-		t.Fatalf("%d %s", w.Code, w.Body)
+		t.Fatalf("opening a transport returned %d %q, want 200 with its ID", w.Code, w.Body)
 	}
 	id, _, _ = strings.Cut(id, `"`)
 	return id

@@ -67,7 +67,8 @@ func TestAnonymousSessionsCountOnlyForTheirRealm(t *testing.T) {
 			&codec.WelcomeDetails{Realm: "acme", AuthID: "eve", AuthMethod: method})
 		if o, ok := UserOwner(wamp.CBOR, welcome, templated); !ok ||
 			o != (reserve.Owner{Realm: "acme", User: user, RealmFromTemplate: true}) {
-			t.Errorf("%s: %+v, %v", method, o, ok)
+			t.Errorf("the %s session has the owner %+v (ok=%v), want the templated realm acme and user %q",
+				method, o, ok, user)
 		}
 	}
 }

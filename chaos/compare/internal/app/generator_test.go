@@ -35,7 +35,7 @@ func TestAllStepsRunAgainstANode(t *testing.T) {
 	} {
 		report, err := g.Run(t.Context(), step)
 		if err != nil || report.Operations == 0 {
-			t.Fatalf("%s: %+v, %v", step, report, err)
+			t.Fatalf("step %s reported %+v (error %v), want at least one operation", step, report, err)
 		}
 	}
 }
@@ -69,7 +69,7 @@ func TestRefusalFailsTheStep(t *testing.T) {
 	for _, step := range []Step{LoadPages, PostEvents, PostArrays} {
 		g := startNode(t, "allow: publish", "allow: call", "uri: public.", "uri: other.")
 		if _, err := g.Run(t.Context(), step); err == nil || !strings.Contains(err.Error(), "not_authorized") {
-			t.Errorf("%s: %v", step, err)
+			t.Errorf("step %s without permission returned %v, want not_authorized", step, err)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func TestLedgerRejectsWrongDeliveries(t *testing.T) {
 			l.receiveEvent("u0", inbox(0), e)
 		}
 		if err := l.await(ended); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v", want, err)
+			t.Errorf("the ledger returned %v, want it to report the event as %s", err, want)
 		}
 	}
 }

@@ -7,7 +7,7 @@ func TestAllStepsRunOnACluster(t *testing.T) {
 	for _, step := range Steps {
 		cost, err := c.Run(t.Context(), step)
 		if err != nil || cost.LinkBytes == 0 {
-			t.Fatalf("%s: %+v, %v", step, cost, err)
+			t.Fatalf("step %s cost %+v (error %v), want some bytes on the links", step, cost, err)
 		}
 	}
 }

@@ -47,13 +47,13 @@ func playLine(t *testing.T, c *Checker, line string) {
 	fields := Fields{}
 	if hasFields {
 		if err := json.Unmarshal([]byte("{"+object), &fields); err != nil {
-			t.Fatalf("%s: %v", line, err)
+			t.Fatalf("the script line %q has invalid JSON: %v", line, err)
 		}
 	}
 	number := func(word string) int {
 		n, err := strconv.Atoi(word)
 		if err != nil {
-			t.Fatalf("%s: %v", line, err)
+			t.Fatalf("the script line %q has an invalid number: %v", line, err)
 		}
 		return n
 	}

@@ -75,7 +75,8 @@ func TestBuckets(t *testing.T) {
 func TestValuesOutOfRange(t *testing.T) {
 	h := of([]int64{-5, math.MinInt64, math.MaxInt64, 1 << valueBits})
 	if h.Quantile(0.5) != 0 || h.Quantile(1) != math.MaxInt64 || h.Count() != 4 {
-		t.Errorf("%d, %d, %d", h.Quantile(0.5), h.Quantile(1), h.Count())
+		t.Errorf("values out of range gave median %d, maximum %d and count %d, want 0, MaxInt64 and 4",
+			h.Quantile(0.5), h.Quantile(1), h.Count())
 	}
 	if (&Histogram{}).Quantile(0.5) != 0 {
 		t.Error("nothing has a quantile")

@@ -112,7 +112,7 @@ func TestOlderNodeDoesNotConfirmOrDelayJoins(t *testing.T) {
 	b := w.start("b")
 	w.Advance(time.Second)
 	if !b.Readiness().Ready {
-		t.Errorf("%+v", b.Readiness())
+		t.Errorf("a second after joining beside an older node, b reports %+v, want it ready", b.Readiness())
 	}
 	w.refused(shop, token, "a", "b")
 }

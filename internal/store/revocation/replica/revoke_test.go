@@ -81,7 +81,7 @@ func TestRevokeNeedsRuleAndArgument(t *testing.T) {
 		joe.Must(wamp.ErrNotAuthorized, `[48,1,{},%q,["1"]]`, procedure)
 		for _, args := range []string{`[]`, `[""]`, `[null]`, `[["joe"]]`, `["` + strings.Repeat("x", 513) + `"]`} {
 			if got := w.call("a", shop, procedure, args); !strings.Contains(got, wamp.ErrInvalidArgument) {
-				t.Errorf("%s(%.20s): %.200s", procedure, args, got)
+				t.Errorf("calling %s with %.20s returned %.200s, want invalid_argument", procedure, args, got)
 			}
 		}
 	}

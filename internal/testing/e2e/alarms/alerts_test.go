@@ -48,7 +48,7 @@ func scrapeAll(c *e2e.Cluster, text string) scraped {
 			}
 			v, err := strconv.ParseFloat(strings.TrimSpace(line[at:]), 64)
 			if err != nil {
-				c.T.Fatalf("%s: %v", line, err)
+				c.T.Fatalf("the metric line %q has an invalid value: %v", line, err)
 			}
 			all[name+"{"+labels+target] = strconv.FormatFloat(v, 'f', -1, 64)
 		}
@@ -110,6 +110,6 @@ func TestProcessAlertRules(t *testing.T) {
 	}
 	played := testutil.TempFile(t, "played.yaml", string(b))
 	if out, err := exec.Command(promtool, "test", "rules", played).CombinedOutput(); err != nil {
-		t.Errorf("%v\n%s", err, out)
+		t.Errorf("the alert rules failed promtool's test with the scraped metrics: %v\n%s", err, out)
 	}
 }

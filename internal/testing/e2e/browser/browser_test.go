@@ -98,7 +98,7 @@ func (b *browser) call(method string, params map[string]any, result any) {
 			continue
 		}
 		if answer.Error != nil {
-			b.t.Fatalf("%s: %s", method, answer.Error.Message)
+			b.t.Fatalf("the browser refused %s: %s", method, answer.Error.Message)
 		}
 		if result != nil {
 			if err := json.Unmarshal(answer.Result, result); err != nil {
@@ -145,7 +145,7 @@ func (b *browser) eval(expression string) string {
 		"returnByValue": true,
 	}, &answer)
 	if answer.ExceptionDetails != nil {
-		b.t.Fatalf("%s: %s", expression, answer.ExceptionDetails)
+		b.t.Fatalf("evaluating %s threw an exception: %s", expression, answer.ExceptionDetails)
 	}
 	text, _ := answer.Result.Value.(string)
 	return text

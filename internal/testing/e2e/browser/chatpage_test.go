@@ -132,7 +132,7 @@ func (p *chatPage) eval(expression string) string {
 func (p *chatPage) read(expression string, result any) {
 	p.T.Helper()
 	if err := json.Unmarshal([]byte(p.eval("JSON.stringify("+expression+")")), result); err != nil {
-		p.T.Fatalf("%s: %v", expression, err)
+		p.T.Fatalf("cannot decode the value of %s: %v", expression, err)
 	}
 }
 

@@ -64,7 +64,7 @@ func (tb tab) run(body string) string {
 		`})().then((value) => ({value}), (error) => ({error})).then((o) => { window.outcome = o; })`)
 	tb.b.await("window.outcome")
 	if failure := tb.b.eval(`outcome.error ?? ""`); failure != "" {
-		tb.b.t.Fatalf("%s: %s", body, failure)
+		tb.b.t.Fatalf("the script %s failed in the tab: %s", body, failure)
 	}
 	return tb.b.eval("outcome.value")
 }

@@ -132,7 +132,7 @@ func runClient(t *testing.T, dir string, words ...string) {
 	for line := range strings.Lines(string(out)) {
 		line = strings.TrimSpace(line)
 		if title, failed := strings.CutPrefix(line, "not ok - "); failed {
-			t.Run(title, func(t *testing.T) { t.Error(line) })
+			t.Run(title, func(t *testing.T) { t.Errorf("the client reported a failed check: %s", line) })
 		} else if title, passed := strings.CutPrefix(line, "ok - "); passed {
 			ok++
 			t.Run(title, func(*testing.T) {})

@@ -19,7 +19,7 @@ func TestClientsFleet(t *testing.T) {
 	t.Parallel()
 	out, err := runFleet(t, "--devices=10", "--seconds=20")
 	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatalf("the fleet example failed: %v\n%s", err, out)
 	}
 	t.Log(out)
 }

@@ -105,7 +105,7 @@ func startOneNodeSite(t *testing.T) *oneNodeSite {
 func (s *oneNodeSite) check(action string, err error) {
 	s.t.Helper()
 	if err != nil {
-		s.t.Fatalf("%s: %v", action, err)
+		s.t.Fatalf("the step %q failed: %v", action, err)
 	}
 }
 

@@ -30,10 +30,10 @@ func TestProcesses(t *testing.T) {
 
 	e2e.Publish(t, other, "com.x", 1, "ü", []int{2})
 	if got := e2e.NextEvent(t, events); got != `[1,"ü",[2]]` {
-		t.Error(got)
+		t.Errorf(`the subscriber on n1 received %s from n3, want [1,"ü",[2]]`, got)
 	}
 	if got, err := e2e.Call(t, other, "com.p"); err != nil || got != `["n2"]` {
-		t.Error(got, err)
+		t.Errorf(`calling from n3 returned %s (error %v), want ["n2"]`, got, err)
 	}
 	ctx, cancel := e2e.Context(t)
 	defer cancel()
@@ -41,10 +41,10 @@ func TestProcesses(t *testing.T) {
 		t.Errorf("registering the procedure again on another node: %v", err)
 	}
 	if out, _ := e2e.Output(t, "call", "--url", n1.WS(), "com.p"); out != `{"args":["n2"],"kwargs":{}}` {
-		t.Error(out)
+		t.Errorf(`the call command printed %s, want the result "n2" as JSON`, out)
 	}
 	if out, _ := e2e.Output(t, "status", "--admin", n1.Admin); strings.Count(out, "reachable") != 2 {
-		t.Error(out)
+		t.Errorf("status should list 2 reachable peers, but printed\n%s", out)
 	}
 }
 
@@ -135,7 +135,7 @@ func TestProcessKilled(t *testing.T) {
 	c.AwaitMesh()
 	e2e.Publish(t, stays, "com.x", "after")
 	if got := e2e.NextEvent(t, events); got != `["after"]` {
-		t.Error(got)
+		t.Errorf(`after n1 was killed, the subscriber received %s, want ["after"]`, got)
 	}
 	// Until the call grace ends, a call may still be routed to the dead callee. It then fails
 	// instead of hanging.
@@ -158,10 +158,10 @@ func TestProcessKilled(t *testing.T) {
 	back := e2e.Connect(t, client.Config{}, n1.WS())
 	e2e.Publish(t, back, "com.x", "back")
 	if got := e2e.NextEvent(t, events); got != `["back"]` {
-		t.Error(got)
+		t.Errorf(`after n1 restarted, the subscriber received %s, want ["back"]`, got)
 	}
 	if got, err := e2e.Call(t, back, "com.p"); err != nil {
-		t.Error(got, err)
+		t.Errorf("calling from the restarted node returned %q and error %v, want a result", got, err)
 	}
 }
 

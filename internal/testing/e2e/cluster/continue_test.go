@@ -67,7 +67,7 @@ func TestProcessContinue(t *testing.T) {
 	expectFailover := func(from, to string) {
 		t.Helper()
 		if n := await(continued); n.From != from || n.URL != to || !n.Complete() {
-			t.Errorf("%v", n)
+			t.Errorf("got the notice %v, want a complete failover from %s to %s", n, from, to)
 		}
 		l.Await("the application", "com.count", int(talk.Last.Load())+e2e.SomeEvents)
 	}

@@ -25,7 +25,8 @@ func sendBatch(p *e2e.RawPeer, n int, limit, format string) (refused int) {
 		if m.Type == wamp.Error {
 			refused++
 			if limit == "" || !strings.Contains(string(m.Payload.Raw), limit) {
-				p.T.Fatalf("%.60s: %s %s", format, m.URI, m.Payload.Raw)
+				p.T.Fatalf("the request %.60s was refused with %s %s, want no refusal except by the limit %q",
+					format, m.URI, m.Payload.Raw, limit)
 			}
 		}
 	}

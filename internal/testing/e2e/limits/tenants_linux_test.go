@@ -137,7 +137,7 @@ func (u *tenantUser) http(method, path, body string) (status int, text string) {
 	u.t.Helper()
 	response, err := http.ReadResponse(bufio.NewReader(u.sendHTTP(method, path, body, 0)), nil)
 	if err != nil {
-		u.t.Fatalf("%s %s: %v", method, path, err)
+		u.t.Fatalf("cannot read the response to %s %s: %v", method, path, err)
 	}
 	if strings.HasPrefix(response.Header.Get("Content-Type"), "text/event-stream") {
 		return response.StatusCode, ""

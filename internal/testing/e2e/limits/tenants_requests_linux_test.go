@@ -75,7 +75,7 @@ func (u *tenantUser) checkOrdinaryRequests(round int) {
 		{"GET", "/subscribe?topic=app.news", ""},
 	} {
 		if status, text := u.http(request[0], request[1], request[2]); status != http.StatusOK {
-			u.t.Errorf("%s: %d %s", request[1], status, text)
+			u.t.Errorf("the ordinary request to %s returned %d %q, want 200", request[1], status, text)
 		}
 	}
 	if refusal := u.openLongPoll(); refusal != "" {

@@ -60,7 +60,7 @@ func TestProcessSlim(t *testing.T) {
 		defer answer.Body.Close()
 		if text, _ := io.ReadAll(answer.Body); answer.StatusCode != http.StatusNotFound ||
 			!strings.Contains(string(text), "slim build") {
-			t.Errorf("%s: %d %s", path, answer.StatusCode, text)
+			t.Errorf("GET %s returned %d %q, want 404 with a note about the slim build", path, answer.StatusCode, text)
 		}
 	}
 

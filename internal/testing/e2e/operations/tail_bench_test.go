@@ -60,7 +60,7 @@ func BenchmarkTail(b *testing.B) {
 			Rate float64 `json:"received_per_second"`
 		}
 		if err != nil || json.Unmarshal([]byte(out), &report) != nil {
-			b.Fatal(err, out)
+			b.Fatalf("bench gave error %v and the output %q, want a JSON report", err, out)
 		}
 		return report.Rate
 	}

@@ -68,7 +68,7 @@ func TestProcessUnitReloads(t *testing.T) {
 			}
 			joins("joe")
 			if output, err := reload(file("zoe", "")); err != nil {
-				t.Errorf("%v: %s", err, output)
+				t.Errorf("the unit's reload command failed for a valid file: %v\n%s", err, output)
 			}
 			joins("zoe")
 			if output, err := reload("users: ["); err == nil || !strings.Contains(output, path) {

@@ -54,7 +54,7 @@ func TestProcessRelay(t *testing.T) {
 		t.Helper()
 		for range 20 {
 			if got, err := e2e.Call(t, caller, "com.there"); err != nil || got != `["`+b.Name+`"]` {
-				t.Fatalf("%s: %s, %v", what, got, err)
+				t.Fatalf("%s: the call returned %s (error %v), want the result of %s", what, got, err, b.Name)
 			}
 		}
 	}

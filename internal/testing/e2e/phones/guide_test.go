@@ -46,7 +46,7 @@ func run(t *testing.T, program string, args ...string) string {
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
 	if err != nil {
-		t.Fatalf("%s: %v\n%s", program, err, out)
+		t.Fatalf("running %s failed: %v\n%s", program, err, out)
 	}
 	return strings.TrimSpace(string(out))
 }

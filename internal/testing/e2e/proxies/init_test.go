@@ -64,7 +64,7 @@ func TestNginxAndNodesOfInit(t *testing.T) {
 	pub := e2e.PrintedCommands(out, "pub")[0]
 	pub[7] = filepath.Join(dir, pub[7])
 	if status, _, complaints := e2e.Command(t, pub...); status != e2e.ExitOK {
-		t.Fatalf("%q: %s", pub, complaints)
+		t.Fatalf("the command %q that init printed failed: %s", pub, complaints)
 	}
 	if got := e2e.NextEvent(t, events); got != `["hello"]` {
 		t.Errorf("the user has received %s", got)

@@ -89,7 +89,7 @@ func (p *proxied) peers(header ...string) (peers []string) {
 		a, answer := p.ask("POST", "/call", string(body),
 			append([]string{"Content-Type", "application/json"}, header...)...)
 		if err := json.Unmarshal([]byte(answer), to); a.StatusCode != http.StatusOK || err != nil {
-			p.t.Fatalf("%s: %s %s", procedure, a.Status, answer)
+			p.t.Fatalf("calling %s through the proxy returned %s %q, want 200 with JSON", procedure, a.Status, answer)
 		}
 	}
 	var list struct{ Args [][]uint64 }

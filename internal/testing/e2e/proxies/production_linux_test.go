@@ -52,7 +52,7 @@ func (m debianMachine) run(dir, commands string) string {
 	cmd.WaitDelay = e2e.Patience
 	out, err := cmd.CombinedOutput()
 	if err != nil {
-		m.t.Fatalf("%s\n%v: %s", commands, err, out)
+		m.t.Fatalf("the commands\n%s\nfailed on the machine: %v\n%s", commands, err, out)
 	}
 	return string(out)
 }

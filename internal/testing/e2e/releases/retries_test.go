@@ -37,7 +37,7 @@ func exchange(p *e2e.RawPeer, format string, args ...any) (response []any) {
 			err = json.NewDecoder(io.LimitReader(p.In, int64(size))).Decode(&response)
 		}
 		if err != nil || response[0] == float64(wamp.Error) {
-			p.T.Fatalf("%s: %v, %v", format, response, err)
+			p.T.Fatalf("the request %s got the response %v (error %v), want success", format, response, err)
 		}
 	}
 	return response

@@ -231,7 +231,7 @@ func (s *chatSite) read(c *client.Client) (complete int) {
 	subscribe := func(topic string, options *client.SubscribeOptions, handler func(*client.Event)) *client.Subscription {
 		subscription, err := c.Subscribe(ctx, topic, options, handler)
 		if err != nil {
-			s.T.Fatalf("%s: %v", topic, err)
+			s.T.Fatalf("cannot subscribe to %s: %v", topic, err)
 		}
 		return subscription
 	}

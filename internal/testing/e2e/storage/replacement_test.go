@@ -140,7 +140,7 @@ func (l *roomLoad) start(p *e2e.Node) {
 			defer c.Close()
 			for pace := time.Tick(interval); ctx.Err() == nil; <-pace {
 				if err := step(c); err != nil && ctx.Err() == nil {
-					l.t.Errorf("%s: %v", p.Name, err)
+					l.t.Errorf("a client of node %s failed under load: %v", p.Name, err)
 					return
 				}
 			}
