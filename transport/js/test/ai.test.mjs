@@ -60,8 +60,10 @@ const backends = {
         yield {type: "text-end", id: "1"};
         yield {type: "finish", finishReason: {unified: "stop"}, usage: {inputTokens: {}, outputTokens: {}}};
       }
+
       return {stream: /** @type {any} */ (ReadableStream).from(parts())};
     };
+
     const {convertToModelMessages, streamText, toUIMessageStream} = load("ai");
     const variables = {convertToModelMessages, streamText, toUIMessageStream, session: await open(t), model: new (load("ai/test").MockLanguageModelV4)({doStream})};
     const AsyncFunction = /** @type {FunctionConstructor} */ (until.constructor);
@@ -73,6 +75,7 @@ const backends = {
     const session = await open(t);
     await session.register(`${control}.next`, ({args: [prompt], signal}) => model.next(prompt, signal));
     await session.register(`${control}.ended`, ({args: [prompt]}) => void model.ended.push(prompt));
+
     const [script, source] = ["ai/backend.py", "../../python/src"].map((path) => fileURLToPath(new URL(path, import.meta.url)));
     const child = spawn(python, ["-B", script, url, control, example("python", procedure)], {env: {...process.env, PYTHONPATH: source}, stdio: ["pipe", "inherit", "inherit"]});
     const exited = once(child, "exit");
@@ -100,6 +103,7 @@ class Tab {
   constructor(t, procedure, target = url) {
     const {window} = new (load("jsdom").JSDOM)("", {url: "http://app.example/"});
     Object.assign(globalThis, {window, document: window.document, sessionStorage: window.sessionStorage});
+
     this.t = t;
     this.procedure = procedure;
     this.url = target;
@@ -112,6 +116,7 @@ class Tab {
     this.#unmounts.forEach((unmount) => unmount());
     await this.session?.close();
     Object.assign(sessionStorage, stored);
+
     pageLoads++;
     this.#module = await import(`../kleeblatt-ai.js?${pageLoads}`);
     this.session = await open(this.t, {url: this.url});
@@ -125,6 +130,7 @@ class Tab {
     const {useChat} = load("@ai-sdk/react");
     const container = document.createElement("div");
     const root = load("react-dom/client").createRoot(container);
+
     const view = {
       chat: /** @type {ReturnType<typeof useChat<Message>>} */ (/** @type {unknown} */ (null)),
       stop: async () => {},
@@ -138,15 +144,18 @@ class Tab {
         load("react-dom").flushSync(() => root.render(createElement(StrictMode, null, page)));
       },
     };
+
     const Chat = () => {
       const session = this.user === undefined ? this.session : useSession();
       const transport = new this.#module.KleeblattChatTransport({session, procedure: this.procedure, body: {board: 7}, ...this.transportOptions});
       view.chat = useChat({id, transport, resume: true, ...options});
       view.rendered.push(JSON.stringify(view.chat.messages));
       view.stop = () => transport.stop(id);
+
       const texts = view.chat.messages.map(({parts}) => parts.map((part) => (part.type === "text" ? part.text : "")).join(""));
       return `${view.chat.status}: ${texts.join("|")}`;
     };
+
     view.render();
     this.#unmounts.add(view.unmount);
     return view;
@@ -172,6 +181,7 @@ describe("useChat", () => {
       await startBackend(t, procedure, model);
       const tab = await new Tab(t, procedure, proxy.url).reload();
       let [a, b] = [tab.mount("a"), tab.mount("b")];
+
       void a.chat.sendMessage({text: "A?"});
       void b.chat.sendMessage({text: "B?"});
       model.emit("A?", "1");
@@ -222,11 +232,14 @@ describe("useChat", () => {
       return "c";
     });
     const view = tab.mount("chat");
+
     await view.chat.sendMessage({text: "?"}, {body: {tone: "dry"}});
     await view.shows("ready: ?|abc");
+
     const [question, {id, parts}] = JSON.parse(JSON.stringify(view.chat.messages));
     assert.deepEqual(parts, [{type: "step-start"}, {type: "text", text: "ab", state: "done"}, {type: "data-source", data: 1}, {type: "text", text: "c", state: "done"}]);
     assert.deepEqual(requests, [{board: 7, tone: "dry", id: "chat", messages: [question], trigger: "submit-message", responseId: id}]);
+
     await view.chat.regenerate();
     await until(() => view.chat.status === "ready" && view.chat.messages[1]?.id === requests[1].responseId);
     await view.shows("ready: ?|abc");
@@ -240,10 +253,12 @@ describe("useChat", () => {
       else yield* model.stream("tool", signal);
     });
     let view = tab.mount("chat", {sendAutomaticallyWhen: load("ai").lastAssistantMessageIsCompleteWithToolCalls});
+
     await view.chat.sendMessage({text: "?"});
     await view.chat.addToolOutput({tool: "locate", toolCallId: "1", output: "Bonn"});
     model.emit("tool", " Bonn");
     await view.shows("streaming: ?|Where? Bonn");
+
     const [question, answer] = view.chat.messages;
     await tab.reload();
     view = tab.mount("chat", {messages: [question, {...answer, parts: answer.parts.slice(0, 3)}]});
@@ -272,6 +287,7 @@ describe("useChat", () => {
           if (toolName === "locate") void view.chat.addToolOutput({tool: toolName, toolCallId, output: "Bonn"});
         },
       });
+
       await view.chat.sendMessage({text: "?"});
       await view.shows(`ready: ?|${replies.flat().filter((value) => typeof value === "string").join("")}`);
       assert.equal(requests, replies.length);
@@ -286,20 +302,25 @@ describe("useChat", () => {
         yield* [{type: "tool-output-available", toolCallId: "yes", output: 1}, {type: "tool-output-denied", toolCallId: "no"}];
         return yield* model.stream("tool", signal);
       }
+
       yield* [{type: "start", messageMetadata: {model: "m"}}, {type: "reasoning-start", id: "r"}, {type: "reasoning-delta", id: "r", delta: "hm"}];
       yield* [{type: "reasoning-end", id: "r", providerMetadata: {m: {signature: "s"}}}, {type: "source-url", sourceId: "1", url: "a:b"}];
       yield* [{type: "data-price", data: 1}, ...searched, {...call("e"), dynamic: true}, {type: "tool-output-error", toolCallId: "e", errorText: "no"}, "Pay?"];
       for (const id of ["yes", "no"]) yield* [call(id, "pay"), {type: "tool-approval-request", toolCallId: id, approvalId: id, signature: "s", reason: "money"}];
     });
+
     const sendAutomaticallyWhen = load("ai").lastAssistantMessageIsCompleteWithApprovalResponses;
     let view = tab.mount("chat", {sendAutomaticallyWhen});
+
     await view.chat.sendMessage({text: "?"});
     await view.shows("ready: ?|Pay?");
     const unapproved = view.chat.messages;
+
     for (const id of ["yes", "no"]) await view.chat.addToolApprovalResponse({id, approved: id === "yes", reason: "because"});
     model.emit("tool", " Paid");
     await view.shows("streaming: ?|Pay? Paid");
     const partial = view.chat.messages;
+
     const onToolCall = t.mock.fn();
     for (const messages of [partial, unapproved, partial.slice(0, 1)]) {
       await tab.reload();
@@ -308,6 +329,7 @@ describe("useChat", () => {
       assert.deepEqual(JSON.parse(JSON.stringify(view.chat.messages)), JSON.parse(JSON.stringify(partial)));
       if (messages !== unapproved) assert.doesNotMatch(view.rendered.join(), /approval-requested|input-/);
     }
+
     model.emit("tool", ".", "");
     await view.shows("ready: ?|Pay? Paid.");
     assert.deepEqual([requests, onToolCall.mock.callCount(), sessionStorage.length], [2, 0, 0]);
@@ -326,9 +348,11 @@ describe("useChat", () => {
     await (await open(t, {url: proxy.url})).register(procedure, answerWith(model), {resumable: true});
     const tab = await new Tab(t, procedure).reload();
     const view = tab.mount("chat");
+
     void view.chat.sendMessage({text: "?"});
     model.emit("?", "1");
     await view.shows("streaming: ?|1");
+
     proxy.down();
     const signedOut = () => open(t, {background: true, auth: {ticket: () => Promise.reject(new SignedOut())}});
     for (const session of [undefined, () => open(t, {url: proxy.url}), signedOut, () => open(t, {timing: {giveUpAfter: 1}})]) {
@@ -336,6 +360,7 @@ describe("useChat", () => {
       tab.transportOptions = {session};
       await tab.mount("chat").shows("error: ");
     }
+
     proxy.up = true;
     tab.transportOptions = {};
     await (await tab.reload()).mount("chat").shows("streaming: 1");
@@ -347,11 +372,14 @@ describe("useChat", () => {
     proxy.down();
     tab.user = "ann";
     const view = tab.mount("chat");
+
     const unsent = view.chat.sendMessage({text: "Ann?"});
     await until(() => view.chat.messages.length);
+
     tab.user = "bob";
     view.render();
     await unsent;
+
     void view.chat.sendMessage({text: "Bob?"});
     proxy.up = true;
     model.emit("Bob?", "1");
@@ -372,14 +400,18 @@ describe("useChat", () => {
     const session = await open(t, {url: proxy.url, auth: {ticket: () => tokenFor(user)}});
     tab.transportOptions = {session, body: () => until(() => isReady).then(() => ({board: 8}))};
     const view = tab.mount("chat");
+
     void view.chat.sendMessage({text: "A?"});
     await view.shows("submitted: A?");
+
     user = "bob";
     proxy.cut();
     await until(() => session.details.authid === "bob");
+
     isReady = true;
     await view.shows("error: A?");
     assert.match(String(view.chat.error), /user_changed/);
+
     await view.chat.sendMessage({text: "B?"});
     await view.shows("ready: A?|B?|bob 8");
   });
@@ -388,14 +420,17 @@ describe("useChat", () => {
     const [model, proxy] = [new Model(), await Proxy.start(t)];
     const tab = await tabWith(t, answerWith(model), proxy.url);
     const view = tab.mount("chat");
+
     proxy.down();
     void view.chat.sendMessage({text: "?"});
     await view.shows("submitted: ?");
     view.unmount();
+
     proxy.up = true;
     await until(() => model.started.length);
     model.emit("?", "!", "");
     await until(() => model.ended.length);
+
     await tab.mount("chat").shows("ready: !");
   });
 
@@ -406,15 +441,18 @@ describe("useChat", () => {
     void running.chat.sendMessage({text: "?"});
     model.emit("?", "!");
     await running.shows("streaming: ?|!");
+
     proxy.down();
     void unsent.chat.sendMessage({text: "never"});
     await unsent.shows("submitted: never");
     await unsent.stop();
     await unsent.shows("ready: never");
+
     const failed = assert.rejects(running.stop());
     await running.shows("ready: ?|!");
     await tab.session.close();
     await failed;
+
     proxy.up = true;
     await tab.reload();
     await tab.mount("running").shows("ready: ");
@@ -428,11 +466,13 @@ describe("useChat", () => {
     void view.chat.sendMessage({text: "A?"});
     model.emit("A?", "a");
     await view.shows("streaming: A?|a");
+
     await view.chat.stop();
     void view.chat.sendMessage({text: "B?"});
     model.emit("B?", "b");
     await view.shows("streaming: A?|a|B?|b");
     await until(() => model.ended.includes("A?"));
+
     await view.stop();
     await until(() => model.ended.includes("B?"));
   });
@@ -444,8 +484,10 @@ describe("useChat", () => {
     void view.chat.sendMessage({text: "?"});
     model.emit("?", "1");
     await view.shows("streaming: ?|1");
+
     await tab.session.close();
     await view.shows("error: ?|1");
+
     tab.session = await open(t);
     model.emit("?", "2", "");
     await tab.mount("chat").shows("ready: 12");
@@ -457,6 +499,7 @@ describe("useChat", () => {
       if (text === "throw") throw new WampError("app.error.quota", "no credit");
       yield text === "chunk" ? {type: "error", errorText: "overloaded"} : 7;
     });
+
     for (const [text, message] of Object.entries({throw: /app.error.quota: no credit/, chunk: /overloaded/, number: /must yield text or chunks/})) {
       const view = tab.mount(text);
       await view.chat.sendMessage({text});
@@ -464,11 +507,13 @@ describe("useChat", () => {
       assert.match(String(view.chat.error), message);
       assert.equal(sessionStorage.length, 0);
     }
+
     tab.procedure = uniqueUri();
     const view = tab.mount("absent");
     await view.chat.sendMessage({text: "?"});
     await view.shows("error: ?");
     assert.match(String(view.chat.error), /no_such_procedure/);
+
     await view.chat.resumeStream();
     await view.shows("ready: ?");
   });

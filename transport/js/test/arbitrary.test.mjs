@@ -83,6 +83,7 @@ class Generator {
     const kind = this.random(depth ? 8 : 5);
     if (kind < 4) return this.scalar();
     if (kind < 5) return this.oddObject();
+
     const values = Array.from({length: this.random(3)}, () => this.value(depth - 1));
     return kind < 7 ? values : Object.fromEntries(values.map((value, i) => [`key${i}`, value]));
   }
@@ -123,6 +124,7 @@ function actions(session, generate, uri, dir) {
   const args = () => generate.mostly([generate.value()]);
   const handler = generate.mostly(() => {});
   const [target, unused] = [generate.mostly(uri), generate.mostly(uniqueUri())];
+
   return {
     call: [[target, args(), generate.options("call")], (...all) => session.call(...all)],
     publish: [[target, args(), generate.options("publish")], (...all) => session.publish(...all)],
@@ -166,6 +168,7 @@ for (const serializer of /** @type {const} */ (["msgpack", "json"])) {
     const generate = new Generator(firstSeed + serializer.length);
     const uri = uniqueUri();
     const dir = temporaryDir(t);
+
     await session.register(uri, ({progress}) => {
       const outcome = generate.outcome();
       const kind = generate.random(3);
@@ -173,6 +176,7 @@ for (const serializer of /** @type {const} */ (["msgpack", "json"])) {
       if (kind === 1) progress(outcome);
       return outcome;
     });
+
     async function* generateItems() {
       if (generate.random(2)) yield generate.outcome();
       if (!generate.random(4)) throw generate.outcome();
@@ -184,6 +188,7 @@ for (const serializer of /** @type {const} */ (["msgpack", "json"])) {
     for (let round = 0; round < rounds; round++) {
       const [name, [args, action]] = generate.pick(Object.entries(actions(session, generate, uri, dir)));
       const describe = () => `round ${round}: ${name} ${inspect(args, {depth: 4, maxStringLength: 40, showProxy: true})}`;
+
       const watchdog = setTimeout(() => assert.fail(`the promise does not settle in ${describe()}`), 30_000);
       try {
         await action(...args);
@@ -191,10 +196,12 @@ for (const serializer of /** @type {const} */ (["msgpack", "json"])) {
       } catch {
         // Any error is acceptable.
       }
+
       await session.call("wamp.session.count").catch(() => {});
       clearTimeout(watchdog);
       if (session.losses()) assert.fail(`${session.statuses[1].text} in ${describe()}`);
     }
+
     assert.deepEqual([...succeeded].sort(), Object.keys(optionNames).sort(), "every method has succeeded at least once");
   });
 }

@@ -31,6 +31,7 @@ test("onprogress makes requests", async (t) => {
     await session.publish(uri, [], {acknowledge: true});
     published++;
   }
+
   await session.call(uri, [], {onprogress});
   await until(() => published === 300);
 });

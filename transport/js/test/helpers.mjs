@@ -55,6 +55,7 @@ export async function open(t, {url: target = url, timing, ...options} = {}) {
   const hidden = {[timingKey]: {maxBackoff: 50, ...timing}};
   const session = await connect(target, {silenceTimeout: 0, onstatus: (status) => statuses.push(status), ...options, ...hidden});
   t.after(() => session.close());
+
   return Object.assign(session, {statuses, losses: () => statuses.filter(({text}) => text.startsWith("lost")).length});
 }
 
@@ -71,6 +72,7 @@ export class Proxy {
     const server = net.createServer((client) => proxy.#accept(client)).listen(0, "127.0.0.1");
     await once(server, "listening");
     proxy.url = `ws://127.0.0.1:${/** @type {net.AddressInfo} */ (server.address()).port}/ws`;
+
     t.after(() => {
       proxy.down();
       server.close();
@@ -85,6 +87,7 @@ export class Proxy {
       client.resume().end("HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n");
       return;
     }
+
     const {hostname, port} = new URL(url);
     const node = net.connect(Number(port), hostname);
     for (const [from, to] of [[client, node], [node, client]]) {

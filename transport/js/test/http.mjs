@@ -13,6 +13,7 @@ export async function serveHandler(t, handler) {
     const response = await handler(new Request(`http://127.0.0.1${incoming.url}`, {method: "POST", headers, body: await text(incoming)}));
     outgoing.writeHead(response.status, Object.fromEntries(response.headers)).end(await response.text());
   });
+
   t.after(() => server.close().closeAllConnections());
   return listen(server);
 }

@@ -45,6 +45,7 @@ async function openPage(t, {hidden = false, isOldNode = false, ...options} = {})
       this.addEventListener("message", (event) => {
         if (!event.data) line.realHeartbeats++;
         if (/^\[3[35],/.test(event.data)) line.unanswered--;
+
         event.stopImmediatePropagation();
         const data = isOldNode ? event.data.replace("x_heartbeat", "x_other") : event.data;
         if (data && !line.isCut) this.onmessage?.(/** @type {any} */ ({data}));
@@ -73,6 +74,7 @@ async function openPage(t, {hidden = false, isOldNode = false, ...options} = {})
     if (socket.readyState === 1) await until(() => !line.unanswered);
     await setImmediate();
   };
+
   /** Returns the number of ticks until a condition holds. */
   const ticksUntil = async (/** @type {() => unknown} */ condition, beforeTick = (/** @type {number} */ _count) => {}) => {
     let count = 0;
@@ -82,6 +84,7 @@ async function openPage(t, {hidden = false, isOldNode = false, ...options} = {})
     }
     return count;
   };
+
   return {
     session,
     document,
@@ -107,16 +110,19 @@ async function openPage(t, {hidden = false, isOldNode = false, ...options} = {})
 
 test("a visible page gets heartbeats, pings only to renew them, and leaves a silent node after 9 s", async (t) => {
   const page = await openPage(t);
+
   assert.equal(await page.ticksUntilPing(), 5);
   await until(() => page.line.realHeartbeats);
   assert.equal(await page.ticksUntilPing((count) => count % 4 === 3 && page.heartbeat()), 24);
   assert.deepEqual(page.line.pings, [2, 2]);
+
   assert.equal(await page.ticksUntilLeaving(), 9);
 });
 
 test("heartbeats do not hide that requests get no response", async (t) => {
   const page = await openPage(t);
   await page.ticksUntilPing();
+
   page.session.publish(uniqueUri());
   assert.equal(await page.ticksUntilLeaving(page.heartbeat), 9);
 });
@@ -130,8 +136,10 @@ test("a hidden page pings after 19 s, and leaves a silent node after 23 s", asyn
 
 test("delayed ticks do not prolong the rest", async (t) => {
   const page = await openPage(t, {hidden: true});
+
   for (let i = 0; i < 10; i++) await page.tick(1999);
   assert.deepEqual(page.line.pings, [1]);
+
   await page.tick(60_000);
   assert.deepEqual(page.line.pings, [1, 1]);
   assert.equal(page.session.losses(), 0);
@@ -140,6 +148,7 @@ test("delayed ticks do not prolong the rest", async (t) => {
 test("a page stops its heartbeats when it is hidden, and pings at once when it is shown", async (t) => {
   const page = await openPage(t);
   await page.ticksUntilPing();
+
   page.setHidden(true);
   for (let i = 0; i < 15; i++) await page.tick();
   assert.deepEqual(page.line.pings, [2, 1]);
@@ -147,6 +156,7 @@ test("a page stops its heartbeats when it is hidden, and pings at once when it i
   page.setHidden(false);
   assert.deepEqual(page.line.pings, [2, 1, 2]);
   assert.equal(await page.ticksUntilLeaving(), 4);
+
   await page.session.close();
   t.mock.restoreAll();
   await until(() => !getEventListeners(page.document, "visibilitychange").length);
@@ -163,6 +173,7 @@ test("a hidden page with a pending call does not rest", async (t) => {
   const uri = uniqueUri();
   await callee.register(uri, () => new Promise(() => {}));
   const page = await openPage(t, {hidden: true});
+
   page.session.call(uri).catch(() => {});
   await page.ticksUntilPing();
   assert.equal(await page.ticksUntilLeaving(), 9);
@@ -171,6 +182,7 @@ test("a hidden page with a pending call does not rest", async (t) => {
 for (const options of [{silenceTimeout: 10_000}, {isOldNode: true}]) {
   test(`a hidden page with ${Object.keys(options)} pings every 4 s, and asks for no heartbeats`, async (t) => {
     const page = await openPage(t, {hidden: true, ...options});
+
     assert.deepEqual([await page.ticksUntilPing(), await page.ticksUntilPing()], [4, 4]);
     assert.deepEqual(page.line.pings, [1, 1]);
     assert.equal(await page.ticksUntilLeaving(), 9);

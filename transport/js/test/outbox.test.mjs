@@ -49,12 +49,15 @@ test("the manual's examples deliver and reject records", async (t) => {
     connect: (/** @type {unknown} */ _, /** @type {object} */ options) => open(t, {...options, auth: {ticket: tokenFor("meter-17")}}),
     openOutbox: (/** @type {any} */ session, /** @type {string} */ uri, /** @type {any} */ options) => openOutbox(session, uri, {...options, file}),
   };
+
   const box = await manualExample("outbox.md", 0, variables, "box");
   const key = await box.send({});
+
   /** @type {unknown[][]} */
   const rows = [];
   await manualExample("outbox.md", 1, {service: await open(t), WampError, insertIfAbsent: (/** @type {unknown[]} */ ...row) => rows.push(row)});
   await box.flush();
+
   assert.deepEqual(rows.map((row) => row.slice(1)), [["meter-17", {celsius: 21.5}]]);
   const [rejected] = await box.rejected();
   assert.deepEqual([rejected.key, rejected.value, rejected.error.uri], [key, {}, "kleeblatt.error.rejected"]);
@@ -65,12 +68,14 @@ test("status, onchange and flush follow the backlog", async (t) => {
   const [session, uri] = [await offlineSession(t), uniqueUri()];
   let changes = 0;
   const box = await openOutbox(session, uri, {anonymous: true, file: temporaryFile(t), maxBytes: 200, onchange: () => changes++});
+
   const start = Date.now();
   const reading = {n: 1};
   const sends = [box.send(reading), box.send("x".repeat(200)), box.send(2n ** 60n)];
   reading.n = 2;
   await assert.rejects(sends[1], (e) => e instanceof WampError && e.uri === "kleeblatt.error.outbox_full");
   await Promise.all([sends[0], sends[2]]);
+
   const {oldest, ...totals} = await box.status();
   assert.deepEqual({...totals, changes}, {pending: 2, failing: 0, rejected: 0, bytes: 141, error: undefined, changes: 2});
   assert(Number(oldest) >= start && Number(oldest) <= Date.now());
@@ -113,6 +118,7 @@ test("mistakes fail when the outbox is opened", async (t) => {
   await assert.rejects(openOutbox(session, "a.b", {user: "ann", file}), {code: "locked"});
   await box.close();
   await assert.rejects(openOutbox(session, "a.b", {user: "bob", file}), {code: "mismatch", message: /ann.*bob/});
+
   for (const [change, code] of [["user_version = 2", "version"], ["application_id = 0", "mismatch"]]) {
     const db = new DatabaseSync(file);
     db.exec(`PRAGMA ${change}`);
@@ -125,8 +131,10 @@ test("a file of format 1 is still readable", async (t) => {
   const file = temporaryFile(t);
   copyFileSync(new URL("outbox-format-1.db", import.meta.url), file);
   const values = await receive(t, "test.format1");
+
   const box = await openOutbox(await open(t), "test.format1", {anonymous: true, file});
   await box.flush();
+
   assert.deepEqual(values, [{new: 2n ** 60n}, "failed"]);
   assert.deepEqual((await box.rejected()).map(({value}) => value), ["rejected"]);
   await box.close();
@@ -138,12 +146,15 @@ for (const [version, uri] of [["0.4", "test.release04"], ["0.5", "test.release05
     const file = temporaryFile(t);
     copyFileSync(new URL(`outbox-release-${version}.db`, import.meta.url), file);
     const want = JSON.parse(readFileSync(new URL(`outbox-release-${version}.json`, import.meta.url), "utf8"));
+
     /** @type {unknown[]} */
     const received = [];
     await (await open(t)).register(uri, ({key, args}) => received.push({key, value: args[0]}));
+
     const box = await openOutbox(await open(t), uri, {anonymous: true, ordered: true, file});
     const added = {key: await box.send("new"), value: "new"};
     await box.flush();
+
     assert.deepEqual(received, [...want.pending, added]);
     const rejected = await box.rejected();
     assert.deepEqual(rejected.map(({key, value}) => ({key, value})), want.rejected);
@@ -158,6 +169,7 @@ test("a damaged file is refused, and left as it is", async (t) => {
   const intact = readFileSync(file);
   const zeroed = (/** @type {number} */ page) => Buffer.from(intact).fill(0, 4096 * page, 4096 * (page + 1));
   const pages = Array.from({length: intact.length / 4096}, (_, page) => page);
+
   for (const damaged of [intact.subarray(0, intact.length - 4096), ...pages.map(zeroed)]) {
     writeFileSync(file, damaged);
     await assert.rejects(openOutbox(session, uri, {anonymous: true, file}), {code: "damaged"});
@@ -171,12 +183,15 @@ test("a record with damaged content is rejected, and never sent", async (t) => {
   const bytes = readFileSync(file);
   bytes[bytes.indexOf("first")] ^= 1;
   writeFileSync(file, bytes);
+
   const values = await receive(t, uri);
   const box = await openOutbox(await open(t), uri, {anonymous: true, file});
   await box.flush({signal: AbortSignal.timeout(30_000)});
+
   const [{key, value, error}] = await box.rejected();
   assert.deepEqual([value, values], [undefined, ["second"]]);
   assert.match(error.message, /damaged/);
+
   assert(await box.retry(key));
   await box.flush();
   assert.deepEqual([(await box.status()).rejected, values], [1, ["second"]]);
@@ -189,6 +204,7 @@ for (const change of ["deleted", "replaced"]) {
     const [session, file, uri] = [await offlineSession(t), temporaryFile(t), uniqueUri()];
     const box = await openOutbox(session, uri, {anonymous: true, file});
     await box.send("before");
+
     if (change === "deleted") rmSync(file);
     else renameSync(await fileWith(t, uri, []), file);
     await assert.rejects(box.send("after"), {name: "StorageError", code: "io", message: /deleted or replaced/});
@@ -205,6 +221,7 @@ test("when the file cannot grow, send fails and every accepted record survives",
   const [file, uri] = [temporaryFile(t), uniqueUri()];
   const proxy = await Proxy.start(t);
   proxy.down();
+
   const script = `
     import {connect} from "${new URL("../kleeblatt.js", import.meta.url)}";
     import {openOutbox} from "${new URL("../kleeblatt-outbox.js", import.meta.url)}";
@@ -213,6 +230,7 @@ test("when the file cannot grow, send fails and every accepted record survives",
     console.log(JSON.stringify(outcomes.map(({reason}) => reason?.message ?? null)));
     process.exit();`;
   const command = ["-c", 'ulimit -f 200 && exec "$@"', "bash", process.execPath, "--input-type=module", "-e", script, file];
+
   /** @type {(string | null)[]} */
   const errors = JSON.parse((await promisify(execFile)("bash", command)).stdout);
   assert(errors[0] === null && errors.at(-1)?.includes(file), `${errors}`);
@@ -238,6 +256,7 @@ test("send refuses values whose content would vanish, and other requests warn on
     new Blob(["photo"]), new File(["photo"], "a.jpg"), new Map([[1, 2]]), new Set([1]), Object.assign(new Error("text"), {code: 1}), /a/,
     Promise.resolve(1), new FormData(), new URLSearchParams("a=1"), [1].values(), new SharedArrayBuffer(1), new Account(), Symbol("a"), () => 1,
   ];
+
   for (const value of lossy) {
     for (const record of [value, {list: [value]}, {toJSON: () => [value]}]) await assert.rejects(box.send(record), /TypeError.*loses its content/);
   }
@@ -256,6 +275,7 @@ test("send refuses values whose content would vanish, and other requests warn on
     const caller = await open(t, {serializer});
     for (const args of [kept, [value], [{value}]]) await caller.call(uri, args);
   }
+
   assert.deepEqual(warn.mock.calls.map((call) => /type (\w+)/.exec(call.arguments[0])?.[1]), ["Map", "Blob"]);
 });
 
@@ -269,9 +289,12 @@ test("the lock survives a copy of the directory, and ends with the process", asy
     await openOutbox(session, "a.b", {anonymous: true, file: process.argv[1]}).catch(({code}) => process.exit(code === "locked" ? 3 : 4));
     process.kill(process.pid, "SIGKILL");`;
   const openInAnotherProcess = () => promisify(execFile)(process.execPath, ["--input-type=module", "-e", script, file]);
+
   await assert.rejects(openInAnotherProcess(), {signal: "SIGKILL"});
+
   const box = await openOutbox(session, "a.b", {anonymous: true, file});
   await box.send(1);
+
   cpSync(dir, temporaryDir(t), {recursive: true});
   await assert.rejects(openInAnotherProcess(), {code: 3});
   await box.close();
@@ -282,10 +305,12 @@ for (const change of ["an older copy", "a larger file", "its own start", "the sa
     const [session, file, uri] = [await offlineSession(t), temporaryFile(t), uniqueUri()];
     const larger = readFileSync(await fileWith(t, uri, [new Uint8Array(50_000)]));
     const box = await openOutbox(session, uri, {anonymous: true, file});
+
     await box.send("old");
     const older = readFileSync(file);
     await box.send("newer");
     const current = readFileSync(file);
+
     const content = {"an older copy": older, "a larger file": larger, "its own start": current.subarray(0, -4096)}[change];
     writeFileSync(file, content ?? current);
     if (content) {
@@ -294,6 +319,7 @@ for (const change of ["an older copy", "a larger file", "its own start", "the sa
     } else {
       await box.send("new");
     }
+
     await box.close();
     assert(!content || readFileSync(file).equals(content));
   });
@@ -304,11 +330,13 @@ test("a copy that is restored during a transaction fails it", async (t) => {
   const box = await openOutbox(await offlineSession(t), uniqueUri(), {anonymous: true, file});
   const older = readFileSync(file);
   await box.send("first");
+
   const {exec} = DatabaseSync.prototype;
   t.mock.method(DatabaseSync.prototype, "exec", /** @this {DatabaseSync} @param {string} sql */ function (sql) {
     if (sql === "COMMIT") writeFileSync(file, older);
     exec.call(this, sql);
   });
+
   await assert.rejects(box.send("second"), {code: "damaged", message: /overwritten or truncated/});
   await box.close();
 });
@@ -318,6 +346,7 @@ for (const ordered of [false, true]) {
     const uri = uniqueUri();
     const numbers = Array.from({length: 150}, (_, i) => i);
     const file = await fileWith(t, uri, numbers);
+
     /** @type {number[]} */
     const values = [];
     await (await open(t)).register(uri, ({args: [n]}) => {
@@ -325,6 +354,7 @@ for (const ordered of [false, true]) {
       values.push(n);
       if (n === 3 || (n === 5 && !isRepeat)) throw new WampError(n === 3 ? "kleeblatt.error.rejected" : "test.busy");
     });
+
     const session = await offlineSession(t);
     const box = await openOutbox(session, uri, {anonymous: true, ordered, file});
     const {exec} = DatabaseSync.prototype;
@@ -332,8 +362,10 @@ for (const ordered of [false, true]) {
       if (sql.endsWith("COMMIT")) throw Object.assign(new Error("database or disk is full"), {errcode: 13});
       exec.call(this, sql);
     });
+
     session.proxy.up = true;
     await box.flush();
+
     assert.deepEqual([...values].sort((a, b) => a - b), [...numbers.slice(0, 6), ...numbers.slice(5)]);
     assert.deepEqual((await box.rejected()).map(({value}) => value), [3]);
     const {pending, rejected, error} = await box.status();
@@ -353,9 +385,11 @@ test("status and onerror report refused calls until one succeeds", async (t) => 
   /** @type {any[]} */
   const errors = [];
   const box = await openOutbox(await open(t), uri, {anonymous: true, file: temporaryFile(t), onerror: (error) => errors.push(error)});
+
   await Promise.all([box.send(1), box.send(2)]);
   await until(async () => (await box.status()).failing === 2);
   assert.match(`${(await box.status()).error}`, /cannot deliver/);
+
   await receive(t, uri);
   await box.flush();
   assert.deepEqual([errors.map((error) => error.uri), (await box.status()).error], [["wamp.error.no_such_procedure"], undefined]);

@@ -20,17 +20,21 @@ describe("the npm package", () => {
     project = mkdtempSync(join(tmpdir(), "kleeblatt-"));
     mkdirSync(join(project, "node_modules/kleeblatt"), {recursive: true});
     for (const name of tools) symlinkSync(join(modules, name), join(project, "node_modules", name));
+
     const response = await fetch(new URL("kleeblatt.tgz", url.replace("ws", "http")));
     writeFileSync(join(project, "kleeblatt.tgz"), Buffer.from(await response.arrayBuffer()));
     await run("tar", "-xzf", "kleeblatt.tgz", "--strip-components=1", "-C", "node_modules/kleeblatt");
+
     cpSync(new URL("jest", import.meta.url), project, {recursive: true});
     writeFileSync(join(project, "package.json"), "{}");
   });
+
   after(() => rmSync(project, {recursive: true}));
 
   test("works in Jest", async () => {
     const projects = ["node", "jsdom"].map((name) => ({displayName: name, testEnvironment: name, cacheDirectory: join(project, "cache")}));
     const config = JSON.stringify({projects, testTimeout: 60_000});
+
     const {stderr} = await node("node_modules/jest/bin/jest.js", "--runInBand", "--no-watchman", "--config", config);
     assert.match(stderr, /Tests: +1 skipped, \d+ passed/);
   });
@@ -42,6 +46,7 @@ describe("the npm package", () => {
       const {createElement} = require("react");
       const element = createElement(KleeblattProvider, {urls: "${url}"}, createElement(() => useLatest("a").status));
       console.log(require("react-dom/server").renderToString(element));`;
+
     assert.equal((await node("-e", script)).stdout, "loading\n");
   });
 

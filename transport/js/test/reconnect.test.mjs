@@ -34,7 +34,9 @@ test("a failing token function is retried at least every 2 s", async (t) => {
     if (failures <= 12) throw new TypeError("fetch failed");
     return tokenFor("ann");
   };
+
   await open(t, {wait: true, auth: {ticket}, tokenTimeout: 0, timing: {maxBackoff: Infinity}}).then(() => t.mock.restoreAll());
+
   const retries = delays.slice(0, 12);
   assert(Math.max(...retries) <= 2000 && retries[11] >= 1000, `${retries}`);
 });
@@ -49,6 +51,7 @@ test("a page reconnects at once when it goes online or becomes visible", async (
   const proxy = await Proxy.start(t);
   const session = await open(t, {url: proxy.url});
   const delays = replaceDelays(t, 3600_000);
+
   for (const [target, type] of /** @type {const} */ ([[window, "online"], [document, "visibilitychange"]])) {
     delays.length = 0;
     proxy.down();
@@ -57,6 +60,7 @@ test("a page reconnects at once when it goes online or becomes visible", async (
     target.dispatchEvent(new Event(type));
     await until(() => session.status.state === "connected");
   }
+
   await session.close();
   assert.deepEqual([...getEventListeners(window, "online"), ...getEventListeners(document, "visibilitychange")], []);
 });
@@ -66,8 +70,10 @@ test("with background, connect resolves while no node is reachable", async (t) =
   proxy.down();
   const session = await open(t, {url: proxy.url, background: true});
   assert.equal(session.status.state, "lost");
+
   const count = session.call("wamp.session.count");
   await until(() => session.statuses.length > 1);
+
   proxy.up = true;
   assert((await count) > 0);
 });
@@ -78,6 +84,7 @@ test("nothing that one user has requested is sent as another", async (t) => {
   const session = await open(t, {url: proxy.url, auth: {ticket: () => tokenFor(user)}});
   const other = await open(t);
   const [topic, procedure, own] = [uniqueUri(), uniqueUri(), uniqueUri()];
+
   /** @type {unknown[]} */
   const received = [];
   await other.subscribe(topic, ({args}) => received.push(args[0]));
@@ -86,6 +93,7 @@ test("nothing that one user has requested is sent as another", async (t) => {
   /** @type {string[]} */
   const gaps = [];
   await session.subscribe(own, () => {}, {keep: true, ongap: ({reason}) => gaps.push(reason)});
+
   await session.publish(topic, ["first"], {once: true});
   const room = await session.presence(topic, undefined, {state: {name: "Ann"}});
   const idempotent = session.call(procedure, [], {idempotent: true});
@@ -106,6 +114,7 @@ test("nothing that one user has requested is sent as another", async (t) => {
     session.presence(uniqueUri()),
     room.update({name: "Anna"}),
   ];
+
   proxy.up = true;
   await Promise.all(requests.map((request) => assert.rejects(request, userChanged)));
   assert.equal((await room.ended)?.uri, userChanged.uri);
@@ -114,6 +123,7 @@ test("nothing that one user has requested is sent as another", async (t) => {
   await session.publish(topic, ["as bob"], {once: true});
   await until(() => received.length === 3 && gaps.length);
   assert.deepEqual({received, gaps}, {received: ["first", "call", "as bob"], gaps: ["not_resumed"]});
+
   const {members} = await session.presence(topic);
   assert.deepEqual(members.find(({authid}) => authid === "bob")?.state, {});
   await until(() => other.call(own).catch(() => false));
@@ -123,8 +133,10 @@ test("the new name of an anonymous client is not another user", async (t) => {
   const proxy = await Proxy.start(t);
   const session = await open(t, {url: proxy.url});
   const {authid} = session.details;
+
   proxy.cut();
   await session.publish(uniqueUri(), [], {once: true});
+
   await until(() => session.details.authid !== authid);
   assert(session.statuses.every(({error}) => !error));
 });
@@ -168,12 +180,14 @@ function controlTicks(t) {
   let now = performance.now();
   let callback = () => {};
   t.mock.method(performance, "now", () => now);
+
   const {setInterval} = globalThis;
   t.mock.method(globalThis, "setInterval", (/** @type {() => void} */ tick, /** @type {number} */ ms) => {
     if (!new Error().stack?.split("\n").slice(1, 5).join().includes("kleeblatt.js")) return setInterval(tick, ms);
     callback = tick;
     return setInterval(() => {}, ms);
   });
+
   return (/** @type {number} */ ms) => {
     now += ms;
     callback();
@@ -185,11 +199,13 @@ test("a hidden tab leaves a silent node after three delayed ticks, and stays wit
   t.after(() => Reflect.deleteProperty(globalThis, "document"));
   const tick = controlTicks(t);
   const session = await open(t, {silenceTimeout: 10_000});
+
   for (let i = 0; i < 5; i++) {
     tick(60_000);
     await session.call("wamp.session.count");
   }
   assert.equal(session.losses(), 0);
+
   // No response can arrive between these ticks.
   for (let i = 0; i < 3; i++) tick(60_000);
   await session.call("wamp.session.count");
@@ -204,10 +220,12 @@ test("a slow name server does not count as a silent node", async (t) => {
     lookups.push(() => args.at(-1)(null, address, 4));
   });
   const tick = controlTicks(t);
+
   const opening = open(t, {url: url.replace("127.0.0.1", "nodes.test"), silenceTimeout: 10_000});
   await until(() => lookups.length);
   for (let i = 0; i < 12; i++) tick(1000);
   for (const respond of lookups) respond();
+
   assert.equal((await opening).status.state, "connected");
 });
 
@@ -215,9 +233,11 @@ test("a frozen node at the first address of a host name is skipped", {skip: proc
   const frozen = net.createServer().listen(Number(new URL(url).port), "127.0.0.2");
   await once(frozen, "listening");
   t.after(() => frozen.close());
+
   const addresses = [{address: "127.0.0.2", family: 4}, {address: "127.0.0.1", family: 4}];
   t.mock.method(dns, "lookup", (/** @type {any[]} */ ...args) => process.nextTick(args.at(-1), null, addresses));
   const tick = controlTicks(t);
+
   const opening = open(t, {url: url.replace("127.0.0.1", "nodes.test"), silenceTimeout: 10_000});
   const [socket] = await once(frozen, "connection");
   t.after(() => socket.destroy());
@@ -225,6 +245,7 @@ test("a frozen node at the first address of a host name is skipped", {skip: proc
     await setImmediate(); // lets the client's own lookup finish
     tick(1000);
   }
+
   assert.equal((await opening).status.state, "connected");
 });
 
@@ -245,26 +266,31 @@ test("a node that lacks disks is left for the next address of its host name", {s
     t.after(() => server.close());
   }
   t.after(() => clients.forEach((client) => client.destroy()));
+
   // On a slow machine, Node.js would give up on the first address after 250 ms.
   const attemptTimeout = net.getDefaultAutoSelectFamilyAttemptTimeout();
   net.setDefaultAutoSelectFamilyAttemptTimeout(30_000);
   t.after(() => net.setDefaultAutoSelectFamilyAttemptTimeout(attemptTimeout));
+
   const found = addresses.map((address) => ({address, family: 4}));
   const {lookup} = dns;
   t.mock.method(dns, "lookup", (/** @type {any[]} */ ...args) => {
     if (args[0] === "zones.test") process.nextTick(args.at(-1), null, found);
     else Reflect.apply(lookup, dns, args);
   });
+
   // The name is not that of the previous test, whose connections Node.js may have pooled.
   const session = await open(t, {url: url.replace("127.0.0.1", "zones.test"), serializer: "json"});
   const goodbye = Buffer.from(JSON.stringify([6, {}, "kleeblatt.close.disks_unavailable"]));
   await session.call("wamp.session.count");
+
   for (let i = 0; i < 3; i++) {
     clients[i].write(Buffer.concat([Buffer.of(0x81, goodbye.length), goodbye]));
     await until(() => session.losses() > i);
     await session.call("wamp.session.count");
     assert.equal(clients[i + 1].localAddress, addresses[(i + 1) % 3]);
   }
+
   await session.close();
 });
 
@@ -272,13 +298,16 @@ test("in Firefox, HTTP requests stand in for WebSockets that would fail", async 
   t.mock.getter(navigator, "userAgent", () => "Gecko/20100101 Firefox/140.0");
   const proxy = await Proxy.start(t);
   const session = await open(t, {url: proxy.url, timing: {maxBackoff: 1}});
+
   const now = performance.now();
   t.mock.method(performance, "now", () => now);
   const probes = t.mock.method(globalThis, "fetch");
   const sockets = t.mock.method(globalThis, "WebSocket");
+
   proxy.down();
   await until(() => probes.mock.callCount() > 3 || sockets.mock.callCount() > 3);
   proxy.up = true;
   await until(() => session.status.state === "connected");
+
   assert.equal(sockets.mock.callCount(), 3);
 });

@@ -17,6 +17,7 @@ test("loosely typed options that routers accept still work", async (t) => {
   await session.register(uri, () => 1, {concurrency: 5n, match: null, invoke: null});
   assert.equal(await session.call(uri, [], {timeout: "30000", idempotent: 1, onprogress: false, kwargs: [], signal: null}), 1);
   for (const newest of ["200", 1000 / 60, null]) await session.subscribe(uniqueUri(), () => {}, {newest, keep: 0});
+
   const objectId = {toJSON: () => "ann"};
   await session.publish(uri, [], {acknowledge: true, eligibleAuthid: [objectId], exclude: [7n], excludeMe: null, other_router: {}});
 });
@@ -36,6 +37,7 @@ test("a request that makes the router abort fails, and is never sent again", asy
   /** @type {unknown[]} */
   const events = [];
   await session.subscribe(topic, ({args}) => events.push(args[0]), {keep: true});
+
   const tooLong = "x".repeat(9000);
   const mistakes = [
     () => session.subscribe(topic, () => {}, {x_barrier: "soon"}),
@@ -44,11 +46,13 @@ test("a request that makes the router abort fails, and is never sent again", asy
     () => session.call(slow, [], /** @type {any} */ ({idempotent: true, ppt_scheme: "x_own"})),
     () => session.publish(topic, [], {once: true, x_retain_required: "yes"}),
   ];
+
   for (const [i, mistake] of mistakes.entries()) {
     release = Promise.withResolvers();
     const earlier = session.call(slow, [], {idempotent: true});
     const failed = mistake();
     const later = session.publish(topic, [i], {once: true, excludeMe: false});
+
     await assert.rejects(failed, violation, `${mistake}`);
     release.resolve(i);
     assert.equal(await earlier, i);
@@ -71,6 +75,7 @@ test("a waiting request is sent with the values that it was made with", async (t
     await other.subscribe(uri, ({args, kwargs, details}) => events.push([args[0].n, kwargs.n, details.x_tag.n]));
     await other.register(uri, ({args}) => args[0].n);
     const room = await session.presence(uri);
+
     proxy.down();
     await until(session.losses);
 
@@ -83,9 +88,11 @@ test("a waiting request is sent with the values that it was made with", async (t
       session.publish(uri, [value], {kwargs: value, x_tag: value, once: true}),
       room.update(value),
     ];
+
     value.n = 2;
     eligible[0] = 1;
     await assert.rejects(session.publish(uri, [{toJSON: () => assert.fail("encoded at once")}]), /encoded at once/);
+
     proxy.up = true;
     assert.deepEqual((await Promise.all(requests)).slice(0, 2), [1, 1]);
     await until(() => events.length === 2 && room.members[0].state.n);
@@ -102,6 +109,7 @@ test("toJSON may make a request of its own", async (t) => {
     inner = session.call(uri, ["inner"]);
     return "outer";
   };
+
   assert.deepEqual(await session.call(uri, [1, {toJSON}, 2]), [1, "outer", 2]);
   assert.deepEqual(await inner, ["inner"]);
 });
@@ -112,8 +120,10 @@ test("the error for a refused result does not fail the call with the same number
   const release = Promise.withResolvers();
   await other.register(slow, () => release.promise);
   await service.register(large, () => "x".repeat(70_000));
+
   const own = service.call(slow);
   for (let i = 0; i < 12; i++) await assert.rejects(other.call(large), {uri: "wamp.error.payload_size_exceeded"});
+
   release.resolve("fine");
   assert.equal(await own, "fine");
 });
@@ -133,6 +143,7 @@ test("only a WampError chooses the URI and the arguments of an error", async (t)
     [() => huge, {uri: "wamp.error.payload_size_exceeded"}],
     [() => Promise.reject(new Error(huge)), {uri: "wamp.error.payload_size_exceeded"}],
   ];
+
   for (const [handler, expected] of cases) {
     const uri = uniqueUri();
     await session.register(uri, handler);
@@ -152,9 +163,11 @@ test("the progress handler of a retried call is told that it starts over", async
     attempts++;
     return attempts === 1 ? new Promise(() => {}) : "done";
   });
+
   /** @type {unknown[]} */
   const received = [];
   const onprogress = (/** @type {unknown[]} */ ...args) => received.push(args) === 2 && proxy.cut();
+
   assert.equal(await caller.call(uri, [], {idempotent: true, onprogress}), "done");
   assert.deepEqual(received, [["a"], ["b"], ["a", {attempt: 2, first: true}], ["b", {attempt: 2, first: false}]]);
 });
@@ -163,6 +176,7 @@ test("a handler is freed when it is removed, even if the application keeps the h
   setFlagsFromString("--expose-gc");
   const collectGarbage = runInNewContext("gc");
   const [session, rival] = [await open(t, {auth: {ticket: tokenFor("ann")}}), await open(t, {auth: {ticket: tokenFor("ann")}})];
+
   /** @type {WeakRef<object>[]} */
   const handlers = [];
   const newHandler = () => {
@@ -170,14 +184,17 @@ test("a handler is freed when it is removed, even if the application keeps the h
     handlers.push(new WeakRef(handler));
     return handler;
   };
+
   const [uri, taken] = [uniqueUri(), uniqueUri()];
   await session.subscribe(uri, () => {});
   const subscription = await session.subscribe(uri, newHandler(), {keep: true, ongap: newHandler()});
   const registration = await session.register(uri, newHandler());
   const revoked = await session.register(taken, newHandler(), {forceReregister: true});
   const room = await session.presence(uri, newHandler());
+
   await rival.register(taken, () => {}, {forceReregister: true});
   await Promise.all([subscription.unsubscribe(), registration.unregister(), room.leave(), revoked.ended]);
+
   await sleep(0);
   collectGarbage();
   assert.deepEqual(handlers.map((handler) => handler.deref()), handlers.map(() => undefined));
@@ -188,6 +205,7 @@ test("large timeouts do not expire at once", async (t) => {
   const session = await open(t, {silenceTimeout: Infinity, tokenTimeout: 2 ** 40, auth: {ticket: () => sleep(20, tokenFor("ann"))}});
   const uri = uniqueUri();
   await session.register(uri, () => sleep(20, "done"));
+
   for (const timeout of [2 ** 31, 2 ** 53, Infinity]) assert.equal(await session.call(uri, [], {timeout}), "done");
   assert.equal(session.losses(), 0);
 });
@@ -196,10 +214,12 @@ test("64-bit integers need neither JSON.rawJSON nor the reviver's source text", 
   const {parse} = JSON;
   t.mock.method(JSON, "parse", (/** @type {string} */ text, /** @type {any} */ reviver) => parse(text, reviver && ((k, v) => reviver(k, v))));
   t.mock.method(/** @type {any} */ (JSON), "rawJSON", assert.fail);
+
   const value = {
     integers: [2n ** 53n + 1n, 2n ** 64n - 1n, -(2n ** 63n), 2 ** 53],
     others: ["12345678901234567890", '\\"12345678901234567890\\', 1e-7 / 3, 0.1 + 0.2, 1e21, ["a"]],
   };
+
   const uri = uniqueUri();
   const [json, msgpack] = [await open(t, {serializer: "json"}), await open(t)];
   await msgpack.register(uri, ({args}) => new Result([args[0]]));
@@ -224,6 +244,7 @@ test("a result waits for a full send buffer, and only calls that have not run ar
     if (withProgress) progress(1);
     return "done";
   });
+
   t.mock.getter(WebSocket.prototype, "bufferedAmount", () => buffered);
   /** Calls while the caller's own buffer looks empty. @param {boolean} withProgress */
   const call = (withProgress) => {
@@ -235,10 +256,12 @@ test("a result waits for a full send buffer, and only calls that have not run ar
   };
 
   await assert.rejects(call(true), {uri: "wamp.error.runtime_error"});
+
   buffered = 0;
   const waiting = call(false);
   await until(() => starts === 2);
   await assert.rejects(call(false), {uri: "wamp.error.unavailable"});
+
   buffered = 0;
   assert.equal(await waiting, "done");
   assert.equal(starts, 2);
@@ -250,9 +273,11 @@ test("requests that wait for a connection are limited in bytes", async (t) => {
   const session = await open(t, {url: proxy.url, background: true});
   const args = [new Uint8Array(9 << 20)];
   const controller = new AbortController();
+
   const first = session.call(uniqueUri(), args, {signal: controller.signal});
   await assert.rejects(session.call(uniqueUri(), args), {uri: "wamp.error.unavailable"});
   await assert.rejects(session.publish(uniqueUri(), args), {uri: "wamp.error.unavailable"});
+
   controller.abort();
   await assert.rejects(first, {name: "AbortError"});
   await assert.rejects(session.call(uniqueUri(), args, {timeout: 1}), {uri: "wamp.error.timeout"});
@@ -262,6 +287,7 @@ test("the data that a WebSocket library gets is not changed by later messages", 
   const session = await open(t, {serializer: "msgpack"});
   const uri = uniqueUri();
   await session.register(uri, ({args}) => args[0]);
+
   const {send} = WebSocket.prototype;
   /** @type {Uint8Array[][]} */
   const sent = [];
@@ -269,8 +295,10 @@ test("the data that a WebSocket library gets is not changed by later messages", 
     sent.push([data, data.slice()]);
     send.call(this, data);
   });
+
   const values = Array.from({length: 100}, (_, i) => new Uint8Array(30 * i).fill(i));
   assert.deepEqual(await Promise.all(values.map((value) => session.call(uri, [value]))), values);
+
   assert.ok(sent.length >= 2 * values.length);
   for (const [data, copy] of sent) assert.deepEqual(data, copy);
 });

@@ -24,10 +24,13 @@ test("a user logs in with a token, and gets the events that its claims allow", a
   const event = Promise.withResolvers();
   await session.subscribe("app.room.grün", event.resolve);
   await live.recheck("jörg");
+
   const sent = ["ü", 2n ** 60n, Uint8Array.of(1, 255)];
   await live.publish("app.room.grün", sent, {kwargs: {a: 1}});
+
   const {args, kwargs} = await event.promise;
   assert.deepEqual([args, kwargs], [sent, {a: 1}]);
+
   await assert.rejects(async () => session.subscribe("app.room.red", () => {}), {uri: "wamp.error.not_authorized"});
 });
 
@@ -41,14 +44,17 @@ test("realm applies to tokens and calls, which return results and errors", async
   const other = createBackend({...settings, realm: "other"});
   const token = await other.token(7);
   await assert.rejects(logIn(t, token), WampError);
+
   const session = await logIn(t, token, "other");
   await session.register("app.user.7", ({args, kwargs}) => {
     if (kwargs.fail) throw new WampError("app.error.busy");
     return new Result(args, kwargs);
   });
+
   assert.equal(await other.call("app.user.7"), undefined);
   assert.equal(await other.call("app.user.7", [1]), 1);
   assert.deepEqual(await other.call("app.user.7", [1], {kwargs: {a: 2}}), new Result([1], {a: 2}));
+
   await assert.rejects(other.call("app.user.7", [], {kwargs: {fail: true}}), {name: "BridgeError", uri: "app.error.busy"});
   await assert.rejects(live.call("app.user.7"), {uri: "wamp.error.no_such_procedure"});
 });
@@ -60,6 +66,7 @@ test("mistakes name their cause", async () => {
   await assert.rejects(untyped.token("ann", {rooms: []}), /no option "rooms"/);
   await assert.rejects(untyped.publish("app.a", {text: "a"}), /args must be an array/);
   await assert.rejects(untyped.publish("app.a", [], {retain: true}), /no option "retain"/);
+
   await assert.rejects(createBackend({}).token("ann"), /lacks tokenSecret/);
   await assert.rejects(createBackend({...settings, url: cluster.url}).publish("app.a"), /HTTP URL/);
   await assert.rejects(createBackend({...settings, password: "wrong"}).recheck("ann"), {status: 401});
@@ -74,8 +81,10 @@ test("a URL that does not respond gets no publication if there is another, and i
     return new Promise(() => {});
   });
   const backend = createBackend({...settings, url: [silent, settings.url]});
+
   for (let i = 0; i < 2; i++) assert((await backend.publish("app.a")).id);
   assert.deepEqual(bodies, [""]);
+
   await assert.rejects(createBackend({...settings, url: silent}).publish("app.a", [], {timeout: 50}), {uri: "wamp.error.timeout"});
 });
 
@@ -83,10 +92,12 @@ test("a request is repeated after a failed lookup or connection, but not after a
   const {mock} = t.mock.method(globalThis, "fetch");
   const failOnce = (/** @type {object} */ cause) => mock.mockImplementationOnce(() => Promise.reject(new TypeError("fetch failed", {cause})));
   const noRoute = {syscall: "connect", code: "EHOSTUNREACH"};
+
   for (const cause of [{syscall: "getaddrinfo", code: "ENOTFOUND"}, noRoute, new AggregateError([noRoute, noRoute])]) {
     failOnce(cause);
     assert((await live.publish("app.a")).id);
   }
+
   failOnce({...noRoute, syscall: "read"});
   await assert.rejects(live.publish("app.a"), {uri: "wamp.error.network_failure", message: /EHOSTUNREACH/});
 });
@@ -96,8 +107,10 @@ test("a recheck rejects while a node is missing, and completes when it is back",
   t.after(pair.close);
   const backend = createBackend({...settings, url: bridgeUrl(pair)});
   await backend.recheck("ann", {timeout: 60_000});
+
   await pair.nodes[1].kill();
   await assert.rejects(backend.recheck("ann", {timeout: 500}), {uri: "wamp.error.timeout", message: /recheck of "ann" is incomplete/});
+
   await Promise.all([backend.recheck("ann", {timeout: 60_000}), pair.nodes[1].restart()]);
 });
 
@@ -107,9 +120,12 @@ test("a request goes to the next URL if a node refuses the connection, but not i
   assert((await backend.publish("app.a")).id);
   await backend.call("kleeblatt.user.revoke", ["mallory"]);
   await backend.recheck("ann");
+
   await assert.rejects(createBackend({...settings, url: down}).publish("app.a", [], {timeout: 1400}), {uri: "wamp.error.unavailable", message: /was not sent/});
+
   const broken = await serveHandler(t, async () => new Response("<html>", {status: 502}));
   await assert.rejects(createBackend({...settings, url: [broken, settings.url]}).publish("app.a"), {status: 502});
+
   await assert.rejects(createBackend({...settings, url: []}).publish("app.a"), /lacks url/);
   await assert.rejects(createBackend({...settings, url: [settings.url, cluster.url]}).publish("app.a"), /HTTP URL/);
 });

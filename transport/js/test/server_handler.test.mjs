@@ -32,6 +32,7 @@ test("only a fresh request with a valid signature reaches the application", asyn
   const handler = live.handler({allow: {"app.grün": check}});
   const body = authorizerCall("ann", "app.grün");
   const valid = () => signedRequest(url, httpSecret, body);
+
   const invalid = [
     signedRequest(url, otherSecret, body),
     ...[-400, 400].map((age) => signedRequest(url, httpSecret, body, age)),
@@ -44,10 +45,12 @@ test("only a fresh request with a valid signature reaches the application", asyn
       invalid.push(request);
     }
   }
+
   for (const request of invalid) assert.equal((await handler(request)).status, 401);
   assert.equal((await handler(new Request(url))).status, 405);
   assert.equal((await handler(new Request(valid(), {method: "POST", body: new Uint8Array(33 << 20)}))).status, 413);
   assert.equal(check.mock.callCount(), 0);
+
   await assertDecisions(handler, true, ["app.grün"]);
 });
 
@@ -55,6 +58,7 @@ test("a missing secret or another realm is a failure", async () => {
   for (const settings of [{}, {httpSecret: ""}, {httpSecret: "whsec_"}, {httpSecret, realm: "other"}]) {
     const error = Promise.withResolvers();
     const handler = createBackend(settings).handler({allow: {"app.a": yes}, onerror: error.resolve});
+
     assert.equal((await send(handler, authorizerCall("ann", "app.a"))).status, 500);
     assert.match((await error.promise).message, /httpSecret|realm other/);
   }
@@ -63,6 +67,7 @@ test("a missing secret or another realm is a failure", async () => {
 test("a function allows only an exact subscription, and gets the user and the request", async () => {
   const handler = live.handler({allow: {"app.room.:id": (user, {id}, {realm}) => user === "ann" && id === "a.b" && realm === "realm1"}});
   const uri = `app.room.${uriComponent("a.b")}`;
+
   await assertDecisions(handler, true, [uri]);
   await assertDecisions(handler, false, [`${uri} publish`, `${uri}.a`]);
 });
@@ -81,17 +86,20 @@ test("an exception is a failure, whose text stays in the backend", async () => {
     for (const body of [authorizerCall("ann", "app.a"), login]) {
       const fail = () => Promise.reject(error);
       const logged = Promise.withResolvers();
+
       const response = await send(live.handler({allow: {"app.a": fail}, authenticate: fail, onerror: logged.resolve}), body);
       assert.deepEqual([response.status, await logged.promise], [500, error]);
       assert.doesNotMatch(await response.text(), /db-7/);
     }
   }
+
   assert.deepEqual(await reply(live.handler({}), login), {error: "wamp.error.authentication_denied"});
 });
 
 test("a call without the router's mark reaches only the procedures", async () => {
   const handler = live.handler({allow: {"app.a": yes}, procedures: {"app.echo": ({args, kwargs}) => new Result(args, kwargs)}});
   const unmarked = {...authorizerCall("ann", "app.a"), router: undefined, kwargs: {router: "authorizer"}};
+
   for (const procedure of ["app.authorize", "constructor"]) {
     assert.equal((await reply(handler, {...unmarked, procedure})).error, "wamp.error.no_such_procedure");
   }
@@ -117,5 +125,6 @@ test("an argument that is not a Request gets an error with the remedy", async ()
     [{method: "POST", headers: {}}, /Express: pass new Request/],
     [undefined, /type undefined/],
   ];
+
   for (const [value, message] of mistakes) await assert.rejects(handler(value), {name: "TypeError", message});
 });

@@ -18,10 +18,12 @@ test("a node logs in, authorizes and calls through the handler", {timeout: 120_0
   const isMember = t.mock.fn((/** @type {string} */ room, /** @type {string} */ user) => user === "ann" && rooms.has(room));
   const variables = {live: createBackend({httpSecret}), WampError, isMember, findUserByKey: (/** @type {string} */ key) => (key ?? "key") === "key" && "ann"};
   const handler = await manualExample("../clients/javascript-server.md", 0, variables, "handler");
+
   const url = await serveHandler(t, async (request) => {
     new Webhook(httpSecret).verify(await request.clone().text(), Object.fromEntries(request.headers));
     return handler(request);
   });
+
   const config = join(temporaryDir(t), "kleeblatt.yaml");
   const entry = `realm: realm1, url: "${url}", secret: "${httpSecret}"`;
   writeFileSync(config, `
@@ -38,12 +40,14 @@ roles:
     rules: [{uri: app.api., match: prefix, allow: call, disclose: caller}]
     authorizer: {procedure: app.authorize}
 `);
+
   const cluster = await startCluster({config});
   t.after(cluster.close);
   const live = createBackend({url: bridgeUrl(cluster), password: "password"});
 
   await assert.rejects(open(t, {url: cluster.url, auth: {authid: "ann", ticket: "wrong"}}), {uri: "wamp.error.authentication_denied"});
   await assert.rejects(open(t, {url: cluster.url, auth: {authid: "ann", ticket: ""}}), {uri: "wamp.error.authentication_denied"});
+
   const ann = await open(t, {url: cluster.url, auth: {authid: "ann", ticket: "key"}});
   assert.equal(await ann.call("app.api.greet", ["grüß dich"]), "grüß dich, ann");
   await assert.rejects(ann.call("app.api.greet"), {uri: "app.error.invalid"});
@@ -54,6 +58,7 @@ roles:
   const subscribe = async (/** @type {string} */ room) => ann.subscribe(`app.room.${room}`, ({args}) => void seen.push(args[0]));
   const publishAsAnn = async (/** @type {string} */ topic) => ann.publish(topic, [], {acknowledge: true});
   const denied = {uri: "wamp.error.not_authorized"};
+
   const [red] = await Promise.all(["red", "blue"].map(subscribe));
   await publishAsAnn("app.room.red.live");
   await assert.rejects(publishAsAnn("app.room.red"), denied);
@@ -63,10 +68,12 @@ roles:
   await assert.rejects(live.recheck("ann", {timeout: 1000}), /is incomplete/);
   await live.publish("app.room.red", ["during the outage"]);
   await until(() => seen.length);
+
   isMember.mock.mockImplementation((room) => room === "blue");
   await live.recheck("ann", {timeout: 60_000});
   assert.equal((await red.ended)?.uri, denied.uri);
   await assert.rejects(publishAsAnn("app.room.red.live"), denied);
+
   for (const room of rooms) await live.publish(`app.room.${room}`, [room]);
   await until(() => seen.includes("blue"));
   assert.deepEqual(seen, ["during the outage", "blue"]);

@@ -34,6 +34,7 @@ test("signatures", async (t) => {
     const {name, status, secret, id, timestamp, signature, body} = {...vectors.signed, ...change};
     const headers = {"webhook-id": id, "webhook-timestamp": timestamp, "webhook-signature": signature};
     const handler = createBackend({httpSecret: secret}).handler({onerror() {}});
+
     assert.equal((await handler(new Request(route, {method: "POST", headers, body}))).status, status, name);
   }
 });
@@ -58,8 +59,10 @@ test("an empty ticket reaches the function only with allowEmptyTicket", async (t
     const login = {router: "authenticator", args: ["realm1", "ann", details]};
     const authenticate = t.mock.fn(() => ({role: "user"}));
     const admitted = {args: [{role: "user"}]};
+
     assert.deepEqual(await reply(live.handler({authenticate}), login), isEmpty ? {error: "wamp.error.authentication_denied"} : admitted);
     assert.equal(authenticate.mock.callCount(), isEmpty ? 0 : 1);
+
     assert.deepEqual(await reply(live.handler({authenticate, allowEmptyTicket: true}), login), admitted);
   }
 });
@@ -69,6 +72,7 @@ test("a request is repeated only if it had no effect, and a recheck after any ou
   const faults = [];
   const url = await serveHandler(t, () => faults.shift() ?? Response.json({id: 1, args: [{unconfirmed: []}]}));
   const backend = createBackend({url, password: "password"});
+
   for (const {status, body, uri, repeated} of vectors.responses) {
     for (const method of /** @type {const} */ (["publish", "call", "recheck"])) {
       faults.push(new Response(body, {status, headers: {location: "/publish"}}));
@@ -86,6 +90,7 @@ test("a recheck is repeated until it is confirmed or stored", async (t) => {
       sent.push((await request.json()).kwargs);
       return Response.json({args: [results[sent.length - 1]]});
     });
+
     const error = await createBackend({url, password: "password"}).recheck("ann", {wait}).catch((e) => e);
     assert.deepEqual([error?.kwargs.unconfirmed, sent], [unconfirmed, results.map(() => ({wait}))]);
   }

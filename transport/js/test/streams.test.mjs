@@ -25,10 +25,12 @@ function* countTo({args: [count]}) {
 async function openOnly(session, uri, args) {
   const reading = new AbortController();
   const {send} = WebSocket.prototype;
+
   // The first read follows the response at once, so it is turned into a read of another run.
   WebSocket.prototype.send = function (/** @type {any} */ data) {
     send.call(this, typeof data === "string" ? data.replace(/\["read","\w+"/, '["read","other"') : data);
   };
+
   try {
     return await session.stream(uri, args, {signal: reading.signal}).handle;
   } finally {
@@ -43,7 +45,9 @@ test("the manual's example streams, and a reloaded page reads the run again", as
   /** @type {string[]} */
   const shown = [];
   const model = (/** @type {string} */ prompt) => prompt.split(" ");
+
   await manualExample("streams.md", 0, {service, session, sessionStorage, model, prompt: "a b c", show: shown.push.bind(shown)});
+
   assert.deepEqual(shown, ["a", "b", "c"]);
   assert.deepEqual(await collect((await open(t)).attach(sessionStorage.run, {from: 1})), ["b", "c"]);
 });
@@ -52,9 +56,11 @@ test("a later loop continues where the previous one ended", async (t) => {
   const session = await open(t);
   const uri = uniqueUri();
   await session.register(uri, countTo, resumable);
+
   const run = session.stream(uri, [20_000]);
   for await (const item of run) if (item === 2) break;
   assert.equal(run.position, 3);
+
   const result = run.result;
   assert.deepEqual(await collect(run), Array.from({length: 19_997}, (_, i) => i + 3));
   assert.equal(await result, "done");
@@ -64,6 +70,7 @@ test("awaiting the result without a loop discards the items, and a later loop sa
   const session = await open(t);
   const uri = uniqueUri();
   await session.register(uri, countTo, {...resumable, buffer: 10_000});
+
   const run = session.stream(uri, [20_000]);
   assert.equal(await run.result, "done");
   await assert.rejects(collect(run), /discarded/);
@@ -83,6 +90,7 @@ test("a signal stops the reader and not the run, which expires when no reader is
     }
   }
   await session.register(uri, endless, {...resumable, keepFor: 2000});
+
   const controller = new AbortController();
   const run = session.stream(uri, [], {signal: controller.signal});
   const loop = async () => {
@@ -90,6 +98,7 @@ test("a signal stops the reader and not the run, which expires when no reader is
   };
   await assert.rejects(loop, /unmounted/);
   assert.equal(run.position, 1);
+
   for await (const _ of session.attach(await run.handle)) break;
   await until(() => ends.length);
   assert.deepEqual(ends, [runLost.uri]);
@@ -99,6 +108,7 @@ test("progress throws in a run, and works in an ordinary call", async (t) => {
   const session = await open(t);
   const uri = uniqueUri();
   await session.register(uri, ({progress}) => progress(1), resumable);
+
   await assert.rejects(session.stream(uri).result, /yield the value/);
   await session.call(uri);
 });
@@ -107,6 +117,7 @@ test("an ordinary call can cancel a generator that never waits", async (t) => {
   const session = await open(t);
   const uri = uniqueUri();
   await session.register(uri, countTo, {...resumable, concurrency: 1});
+
   await assert.rejects(session.call(uri, [Infinity], {timeout: 50}), {uri: "wamp.error.timeout"});
   await until(() => session.call(uri, [1]).catch(() => false));
 });
@@ -117,6 +128,7 @@ test("mistaken options are a TypeError", async (t) => {
   for (const options of [{...resumable, keepFor: 1000}, {...resumable, match: "prefix"}, {...resumable, buffer: 0}, {buffer: 100}]) {
     await assert.rejects(session.register(uniqueUri(), countTo, options), TypeError);
   }
+
   assert.throws(() => session.attach("[object Promise]"), /invalid handle/);
   assert.throws(() => session.stream("a.b", [], {timeout: 1}), /no option timeout/);
 });
@@ -139,6 +151,7 @@ test("an item or result above the limit of the node fails its run, and keeps the
     return kind === "huge" ? new Uint8Array(17 << 20) : tooLarge;
   }
   await callee.register(uri, produce, {...resumable, buffer: 4 << 20});
+
   for (const kind of ["huge", "item", "result"]) {
     const run = caller.stream(uri, [kind]);
     await assert.rejects(collect(run), {uri: "wamp.error.payload_size_exceeded"}, kind);
@@ -152,12 +165,14 @@ test("beyond 64 MiB of ended runs, the caller that holds the most loses its olde
   const [ann, bob] = [await open(t, {auth: {ticket: tokenFor("ann")}}), await open(t, {auth: {ticket: tokenFor("bob")}})];
   const uri = uniqueUri();
   await callee.register(uri, () => mebibyte, resumable);
+
   const handles = [];
   for (const session of [ann, ...Array(66).fill(bob)]) {
     const run = session.stream(uri);
     await run.result;
     handles.push(await run.handle);
   }
+
   await assert.rejects(bob.attach(handles[1]).result, runLost);
   await bob.attach(handles[10]).result;
   await ann.attach(handles[0]).result;
@@ -168,8 +183,10 @@ test("beyond 64 MiB of unstarted runs, the oldest is forgotten", async (t) => {
   const uri = uniqueUri();
   let starts = 0;
   await callee.register(uri, () => ++starts, {...resumable, perCaller: 100});
+
   const handles = [];
   for (let i = 0; i < 66; i++) handles.push(await openOnly(caller, uri, ["x".repeat(1 << 20)]));
+
   await assert.rejects(caller.attach(handles[0]).result, runLost);
   assert.equal(await caller.attach(handles[10]).result, 1);
 });
@@ -184,10 +201,12 @@ test("results that are not sent yet are never forgotten, and their caller's open
     return finish.promise;
   };
   await callee.register(uri, handler, {...resumable, perCaller: 100});
+
   const reading = new AbortController();
   setMaxListeners(0, reading.signal);
   const handles = await Promise.all(Array.from({length: 66}, () => caller.stream(uri, [], {signal: reading.signal}).handle));
   await until(() => starts === 66);
+
   reading.abort();
   // This call follows the cancellations of the reads through the node to the callee.
   await callee.register(`${uri}.sync`, () => {});
@@ -206,13 +225,16 @@ test("runs finish when another client takes the procedure over, and fail when it
   const uri = uniqueUri();
   const options = {...resumable, forceReregister: true};
   const finish = Promise.withResolvers();
+
   const first = await old.register(uri, () => finish.promise, options);
   const run = caller.stream(uri);
   await run.handle;
+
   /** @type {AbortSignal[]} */
   const signals = [];
   const second = await next.register(uri, ({signal}) => new Promise(() => signals.push(signal)), options);
   assert.equal((await first.ended)?.uri, "wamp.error.unregistered");
+
   finish.resolve("old");
   assert.equal(await run.result, "old");
 
@@ -227,12 +249,14 @@ test("a reconnect skips nodes without streams, and accepts one in the end", asyn
   const session = await open(t, {url: proxy.url, serializer: "json", timing: {giveUpAfter: 1500}});
   const uri = uniqueUri();
   const registration = await session.register(uri, countTo, resumable);
+
   let oldNodes = 2;
   const {parse} = JSON;
   t.mock.method(JSON, "parse", (/** @type {string} */ text, /** @type {any} */ reviver) => {
     const isOldNode = text.startsWith("[2,") && oldNodes-- > 0;
     return parse(isOldNode ? text.replace("x_run", "other") : text, reviver);
   });
+
   proxy.cut();
   await until(() => oldNodes < 0 && session.status.state === "connected");
   assert.equal(await session.stream(uri, [1]).result, "done");
@@ -251,6 +275,7 @@ test("a drain with a timeout aborts the runs that remain", async (t) => {
   const registration = await session.register(uri, ({signal}) => new Promise(() => signals.push(signal)), resumable);
   const run = session.stream(uri);
   await until(() => signals.length);
+
   await registration.drain({timeout: 1});
   assert(signals[0].aborted);
   await assert.rejects(run.result, runLost);

@@ -10,8 +10,10 @@ test("sync follows events until its signal aborts", async (t) => {
   const controller = new AbortController();
   const sum = sync(session, topic, {load: () => ({version: 4, state: 10}), apply: (state, {args}) => state + args[0], signal: controller.signal});
   await until(() => sum.current.status === "live");
+
   await session.publish(topic, [5], {kwargs: {version: 5}, excludeMe: false});
   await until(() => sum.current.state === 15);
+
   controller.abort();
   assert.deepEqual(sum.current, {status: "ended", state: undefined, error: undefined});
   assert.equal(sync(session, topic, {load: () => assert.fail(), signal: controller.signal}).current.status, "ended");
@@ -24,6 +26,7 @@ test("sync rejects wrong arguments, and ends on a closed session", async (t) => 
   assert.throws(() => anySync(session, "topic"), /load must be a function/);
   assert.throws(() => anySync(session, "topic", {load() {}, refresh: 0}), /refresh must be a positive number/);
   assert.throws(() => anySync(session, "topic", {load() {}, onchange() {}}), /has no option onchange/);
+
   await session.close();
   const synced = sync(session, uniqueUri(), {load: () => assert.fail()});
   await until(() => synced.current.status === "ended");
@@ -35,14 +38,17 @@ test("sync shows an error while a node keeps accepting and dropping the session"
   const session = await open(t, {url: proxy.url, timing: {suspectRefresh: 10}});
   const synced = sync(session, uniqueUri(), {load: () => ({state: 1})});
   await until(() => synced.current.status === "live");
+
   let shown = "";
   synced.subscribe(({error}) => {
     shown ||= error?.message ?? "";
   });
+
   session.onstatus = ({state}) => state === "connected" && !shown && proxy.cut();
   proxy.cut();
   await until(() => shown);
   assert.match(shown, /keeps dropping the connection/);
+
   await until(() => synced.current.status === "live" && !synced.current.error);
 });
 
@@ -58,6 +64,7 @@ test("a signal ends a subscription at once", async (t) => {
   const later = await session.subscribe(topic, () => assert.fail(), {signal});
   const loop = session.subscribe(topic, {signal});
   await loop.ready;
+
   await session.publish(topic, [], {excludeMe: false});
   for await (const event of loop) assert.fail(event.topic);
   assert.equal(await later.ended, undefined);
@@ -88,6 +95,7 @@ test("a signal ends a membership, also before it has begun", async (t) => {
   await until(() => session.losses());
   await abortedJoin();
   await assert.rejects(session.subscribe(topic, () => {}, {signal: AbortSignal.timeout(1)}), {name: "TimeoutError"});
+
   proxy.up = true;
   await session.call("wamp.session.count");
   assert.equal((await observer.presence(topic)).members.length, 1);

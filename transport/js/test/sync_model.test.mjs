@@ -34,12 +34,14 @@ class World {
     const original = {setTimeout, clearTimeout};
     const {random} = Math;
     this.random = seededRandom(Math.imul(seed, 0x9e3779b1));
+
     Object.assign(globalThis, {
       setTimeout: (/** @type {() => void} */ run, /** @type {number} */ ms) => this.after(ms, run),
       clearTimeout: (/** @type {any} */ timer) => this.timers.delete(timer),
     });
     performance.now = () => this.now;
     Math.random = () => this.random(1000) / 1000;
+
     this.restore = () => {
       Object.assign(globalThis, original);
       Reflect.deleteProperty(performance, "now");
@@ -59,11 +61,13 @@ class World {
         return {ended: new Promise(() => {})};
       },
     };
+
     const load = (/** @type {{signal: AbortSignal}} */ {signal}) =>
       new Promise((resolve, reject) => {
         this.loads.push({signal, start: this.now, resolve, reject});
         this.onload(this.lastLoad);
       });
+
     return sync(session, "topic", {load, ...options});
   }
 
@@ -95,10 +99,12 @@ class World {
       await new Promise(setImmediate);
       const next = [...this.timers].reduce((a, b) => (b.at < a.at ? b : a), {at: Infinity, run() {}});
       if (next.at > end) break;
+
       this.timers.delete(next);
       this.now = next.at;
       next.run();
     }
+
     this.now = end;
   }
 }
@@ -131,18 +137,21 @@ async function checkConvergence(world) {
     signal.addEventListener("abort", () => {
       idleSince = world.now;
     });
+
     const isBad = world.now < faultsEnd && random(100) < badLoadPercent;
     const duration = random(isBad ? 2 * timeout : 200);
     let snapshot = {};
     world.after(random(duration), () => {
       snapshot = {version: database.length, state: [...database]};
     });
+
     world.after(duration, () => {
       if (signal.aborted) return resolve({version: 1e6, state: [-1]});
       idleSince = world.now;
       return isBad && random(2) ? reject(new Error("the backend is down")) : resolve(snapshot);
     });
   };
+
   const synced = world.start(withApply ? {apply: append} : {});
   synced.subscribe(({state = []}) => assert.deepEqual(state, database.slice(0, state.length), "the database never had this state"));
 
@@ -158,6 +167,7 @@ async function checkConvergence(world) {
   // A bad load may still have to time out, and its retry to wait.
   await world.advance(maxDelay + 6000 + (badLoadPercent ? timeout + 10_000 : 0));
   if (withApply && !lossPercent && !badLoadPercent && maxDelay < 3000) assert.equal(world.loads.length, 1, "a load had no reason");
+
   if (losesLast) await world.advance(refresh);
   assert.deepEqual(synced.current, {status: "live", state: database, error: undefined});
   synced.close();
@@ -175,14 +185,17 @@ test("the loads after unreachable and no_start back off until they are periodic"
   const world = new World(t);
   const synced = await loaded(world);
   world.onload = ({resolve}) => resolve({version: 0, state: []});
+
   for (const reason of ["unreachable", "no_start"]) {
     const first = world.loads.length;
     world.gap(reason);
     await world.advance(12 * refresh);
+
     const intervals = world.loads.slice(first + 1).map(({start}, i) => start - world.loads[first + i].start);
     assert(intervals[0] >= 45_000 && intervals[0] <= 60_000 && intervals[1] > 60_000 && intervals[1] <= 180_000, `${reason}: ${intervals}`);
     assert(new Set(intervals).size > 5 && intervals.slice(2).every((ms) => ms > refresh / 2 && ms <= refresh), `${reason}: ${intervals}`);
   }
+
   synced.close();
   assert.equal(world.timers.size, 0);
 });
@@ -190,6 +203,7 @@ test("the loads after unreachable and no_start back off until they are periodic"
 test("repeated notices of a lost machine spread the loads evenly over 30 s", async (t) => {
   const world = new World(t);
   const loadsPerFiveSeconds = [0, 0, 0, 0, 0, 0];
+
   for (let page = 0; page < 300; page++) {
     const synced = await loaded(world);
     const noticeAt = world.now;
@@ -198,12 +212,14 @@ test("repeated notices of a lost machine spread the loads evenly over 30 s", asy
     loadsPerFiveSeconds[Math.floor((world.lastLoad.start - noticeAt) / 5000)]++;
     synced.close();
   }
+
   assert(loadsPerFiveSeconds.every((count) => count > 25 && count < 75), `${loadsPerFiveSeconds}`);
 });
 
 test("a full buffer causes a load, also if it fills during one", async (t) => {
   const world = new World(t);
   const synced = await loaded(world);
+
   for (const loads of [2, 3]) {
     for (let version = 2; version <= 1026; version++) world.event(version, version);
     world.lastLoad.resolve({version: 0, state: []});
@@ -216,11 +232,14 @@ test("a slow periodic load makes the state stale while it holds events back", as
   const world = new World(t);
   const synced = await loaded(world, {refresh: 20_000});
   await world.advance(19_000);
+
   world.event(1, 7);
   await world.advance(2999);
   assert.equal(synced.current.status, "live");
+
   await world.advance(1);
   assert.equal(synced.current.status, "stale");
+
   world.lastLoad.resolve({version: 0, state: []});
   await world.advance(5000);
   assert.deepEqual([world.loads.length, synced.current.status, synced.current.state], [2, "live", [7]]);
@@ -229,6 +248,7 @@ test("a slow periodic load makes the state stale while it holds events back", as
 test("mistakes in load and apply are reported, and never become the state", async (t) => {
   const world = new World(t);
   const synced = world.start({apply: /** @type {any} */ (async () => [])});
+
   for (const [result, message] of [[[], /must return {state}/], [{state: [], version: "1"}, /must be an integer/]]) {
     await world.advance(2000);
     world.lastLoad.resolve(result);
@@ -236,12 +256,14 @@ test("mistakes in load and apply are reported, and never become the state", asyn
     assert.equal(synced.current.status, "loading");
     assert.match(String(synced.current.error), /** @type {RegExp} */ (message));
   }
+
   await world.advance(2000);
   world.lastLoad.resolve({version: 0, state: [1]});
   await world.advance(0);
   world.event(1, 2);
   assert.deepEqual(synced.current.state, [1]);
   assert.match(String(synced.current.error), /must not be async/);
+
   await world.advance(2000);
   const error = new FinalError("the board is deleted");
   world.lastLoad.reject(error);
@@ -261,6 +283,7 @@ test("apply and listeners may close the sync", async (t) => {
   const seen = [];
   second.subscribe(({state}) => state?.length && second.close());
   second.subscribe(({status}) => seen.push(status));
+
   world.event(1, 1);
   assert.deepEqual(seen, ["live", "ended"]);
   assert.equal(world.timers.size, 0);

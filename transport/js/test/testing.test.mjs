@@ -20,10 +20,13 @@ test("kills, drains and restarts nodes with the application's configuration", as
 
   await Promise.all([first.kill(), second.drain()]);
   assert.deepEqual(await ready(), [false, false, true]);
+
   await first.restart();
   assert.deepEqual(await ready(), [true, false, true]);
+
   await cluster.kill();
   assert.deepEqual(await ready(), [false, false, false]);
+
   await cluster.restart();
 
   const options = {realm: "shop", auth: {authid: "ann", ticket: "secret"}};
@@ -38,6 +41,7 @@ test("kills, drains and restarts nodes with the application's configuration", as
 test("errors name their cause", async (t) => {
   const config = join(temporaryDir(t), "kleeblatt.yaml");
   writeFileSync(config, "realms: [shop]\nlimitz: {}\n");
+
   await assert.rejects(startCluster({config}), /kleeblatt\.yaml:2.*limitz/);
   await assert.rejects(startCluster({binary: `${config}.absent`}), /cannot run the server .*ENOENT.*install the package kleeblatt-server/);
 });
@@ -47,6 +51,7 @@ for (const [ending, code] of [["forgets to close it", ""], ["is killed", "proces
     const dir = temporaryDir(t);
     const module = JSON.stringify(fileURLToPath(new URL("../kleeblatt-testing.cjs", import.meta.url)));
     const script = `require(${module}).startCluster().then(() => { process.exitCode = 7; ${code} })`;
+
     const child = spawn(process.execPath, ["-e", script], {env: {...process.env, TMPDIR: dir}, stdio: "inherit"});
     assert.deepEqual(await once(child, "exit"), code ? [null, "SIGKILL"] : [7, null]);
     // The data directory is removed after the node has exited.

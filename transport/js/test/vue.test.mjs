@@ -43,6 +43,7 @@ for (const [name, wrap] of Object.entries(wrappers)) {
       yield 1;
     }
     const resumable = wrap(await session.register(uri, count, {resumable: true}));
+
     const items = [];
     for await (const item of wrap(await session.stream(uri))) items.push(item);
     assert.deepEqual(items, [1]);

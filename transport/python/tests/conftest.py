@@ -35,6 +35,7 @@ def pytest_pyfunc_call(pyfuncitem):
         asyncio.get_running_loop().set_exception_handler(lambda _, context: problems.append(context))
         async with asyncio.timeout(DEADLINE):
             await test(**{name: pyfuncitem.funcargs[name] for name in inspect.signature(test).parameters})
+
         assert asyncio.all_tasks() == {asyncio.current_task()}
         assert problems == []
 
@@ -53,12 +54,14 @@ def no_internal_failures(caplog):
 def port(tmp_path_factory):
     with socket.create_server(("127.0.0.1", 0)) as listener:
         number = listener.getsockname()[1]
+
     directory = tmp_path_factory.mktemp("node")
     config = directory / "node.yaml"
     config.write_text(
         f"listen: [ws://127.0.0.1:{number}/ws]\nadmin: 'off'\ngossip: 'off'\nlimits: {{message: 1MiB}}\n"
         "realms: {realm1: {}, undisclosed: {disclose: never}}\n"
     )
+
     with subprocess.Popen([PROGRAM, "serve", "--config", config], cwd=directory) as node:
         try:
             deadline = time.monotonic() + DEADLINE
@@ -69,6 +72,7 @@ def port(tmp_path_factory):
                 assert node.poll() is None, "the node has exited"
                 assert time.monotonic() < deadline, "the node does not listen"
                 time.sleep(0.02)
+
             yield number
         finally:
             node.kill()
@@ -108,6 +112,7 @@ def serve():
     def start(handler):
         server = stack.enter_context(http.server.HTTPServer(("127.0.0.1", 0), RequestHandler))
         server.handler = handler
+
         thread = threading.Thread(target=server.serve_forever, args=[0.01])
         thread.start()
         stack.callback(thread.join)

@@ -62,11 +62,13 @@ async def test_every_request_settles_and_the_connection_survives(url, uri, seed,
     monkeypatch.chdir(tmp_path)
     rng = random.Random(seed)
     statuses = []
+
     async with kleeblatt.connect(url, serializer=("msgpack", "json")[seed % 2], on_status=statuses.append) as session:
         session._settings.timings.give_up = 0
         await session.register(uri, echo, resumable=True)
         room = await session.presence(uri)
         box = await session.outbox("outbox.db", uri, anonymous=True)
+
         methods = [
             (session.call, [uri, 1], keywords(session.call)),
             (session.stream, [uri, 1], keywords(session.stream)),
@@ -85,6 +87,7 @@ async def test_every_request_settles_and_the_connection_survives(url, uri, seed,
             (box.rejected, [1], []),
             (box.failing, [1], []),
         ]
+
         for _ in range(1500):
             method, valid, names = rng.choice(methods)
             args = [arbitrary(rng) if rng.random() < 0.3 or not names else value for value in valid]
@@ -94,6 +97,7 @@ async def test_every_request_settles_and_the_connection_survives(url, uri, seed,
                     method(*args, **kwargs)
             else:
                 await settle(method, *args, **kwargs)
+
         assert await session.call(uri, "still works") == "still works"
     assert [status.state for status in statuses] == ["connected", "closed"], statuses
 
@@ -102,6 +106,7 @@ async def test_every_request_settles_and_the_connection_survives(url, uri, seed,
 def test_decoders_raise_only_what_the_connection_handles(codec):
     rng = random.Random(1)
     valid = codec.encode([36, 1, 2, {"topic": "a.b"}, [b"\x00", {"k": [1.5, None, "\0A"]}], {"n": -1}])
+
     for _ in range(5000):
         data = bytearray(valid)
         for _ in range(rng.randrange(1, 4)):
@@ -118,9 +123,11 @@ async def test_malformed_steps_get_an_error(url, uri):
         first = session.id
         await session.register(uri, echo, resumable=True)
         _, name, run_id = (await session.stream(uri)).handle.split()
+
         for _ in range(300):
             step = [rng.choice(["read", "cancel"]), run_id, 0, 1000][: rng.choice([2, 4])]
             step[rng.randrange(len(step))] = arbitrary(rng)
             await settle(session.call, f"kleeblatt.run.{uri}.{name}", *step)
+
         await asyncio.wait_for(session.call(uri), 30)
         assert session.id == first

@@ -16,9 +16,11 @@ def test_threads_share_a_session(url, uri):
     events = queue.Queue()
     with blocking.connect(url) as session:
         session.register(uri, lambda n: session.publish(uri, n, once=True, exclude_me=False) and n)
+
         with session.subscribe(uri, events.put), ThreadPoolExecutor(8) as pool:
             assert list(pool.map(lambda n: session.call(uri, n), range(40))) == list(range(40))
             assert sorted(events.get(timeout=60).args[0] for _ in range(40)) == list(range(40))
+
     assert "kleeblatt" not in [thread.name for thread in threading.enumerate()]
     with pytest.raises(kleeblatt.SessionClosed):
         session.call(uri)
@@ -73,6 +75,7 @@ def run_script(script, *args):
     """Returns the output of a script, which must succeed."""
     command = [sys.executable, "-W", "ignore::DeprecationWarning", "-c", script, *args]
     source = Path(kleeblatt.__file__).parent.parent
+
     result = subprocess.run(command, cwd=source, capture_output=True, text=True, timeout=60)
     assert (result.returncode, result.stderr) == (0, "")
     return result.stdout

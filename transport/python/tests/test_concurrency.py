@@ -75,10 +75,12 @@ async def test_thread_of_a_canceled_run_keeps_its_place(url, uri):
     database = Database()
     async with kleeblatt.connect(url) as session:
         await session.register(uri, database.generator, concurrency=1, resumable=True)
+
         async with await session.stream(uri) as run:
             await database.started.wait()
             await run.cancel()
         await settle(session)
+
         await expect_busy_until_recovery(session, uri, database)
 
 
@@ -91,5 +93,6 @@ async def test_free_on_cancel_admits_another_thread(url, uri):
         database.started.clear()
         second = asyncio.create_task(session.call(uri))
         await database.started.wait()
+
         database.recovered.set()
         assert await second == "rows"

@@ -93,6 +93,7 @@ def test_model_keeps_infinity_and_keys_in_messagepack():
         "Model", typed=(dict[int, float], value), untyped=(Any, value), raw=(Any, {BINARY: 1})
     )
     codec = MessagePack()
+
     assert codec.decode(codec.encode([model()])) == [{"typed": value, "untyped": value, "raw": {BINARY: 1}}]
 
 
@@ -106,8 +107,10 @@ def test_numpy_scalars(sent):
     numpy = pytest.importorskip("numpy")
     scalars = [numpy.bool_(True), numpy.int8(-1), numpy.uint64(2**64 - 1), numpy.float32(0.5), numpy.longdouble(2)]
     want = [True, -1, 2**64 - 1, 0.5, 2.0]
+
     assert repr(sent(scalars)) == repr(want)
     assert sent(pydantic.create_model("Model", values=(Any, scalars))()) == {"values": want}
     assert sent(numpy.datetime64("2030-01-02T12:00:00.000000001")) == "2030-01-02T12:00:00.000000001"
+
     with pytest.raises(TypeError, match="timedelta64"):
         sent(numpy.timedelta64(1, "ns"))

@@ -49,10 +49,12 @@ def test_handlers_see_the_context_in_which_they_were_passed(url, uri):
 
     as_tenant("first", session.publish, uri)
     assert seen.get(timeout=30) is None
+
     as_tenant("owner", session.register, uri, report, resumable=True)
     as_tenant("caller", session.call, uri, on_progress=lambda progress: seen.put((progress.value, tenant.get())))
     assert seen.get(timeout=30) == ("owner", "caller")
     assert as_tenant("reader", list, session.stream(uri)) == ["owner"]
+
     as_tenant("last", session.close)
     assert seen.get(timeout=30) is None
 
@@ -151,6 +153,7 @@ def test_dropped_blocking_session_closes_when_it_has_no_handler(url, uri):
     registration = blocking.connect(url).register(uri, lambda: "served")
     assert blocking.connect(url).call(uri) == "served"
     threads = [thread for thread in set(threading.enumerate()) - before if thread.name == "kleeblatt"]
+
     registration.close()
     for thread in threads:
         thread.join(30)
@@ -173,6 +176,7 @@ def test_logging_handler_can_publish(url, uri, caplog, background):
         caplog.set_level(logging.INFO, "kleeblatt")
         handler = Forward()
         logger.addHandler(handler)
+
         try:
             logger.info("first")
             assert lines.get(timeout=30) == "first"
@@ -197,11 +201,14 @@ def test_timeout_holds_while_the_loop_is_blocked(url, uri):
         session.publish(uri, "first", exclude_me=False)
         blocked.wait(30)
         blocked.clear()
+
         with pytest.raises(kleeblatt.Timeout):
             session.publish(uri, "expired", exclude_me=False, timeout=0.01)
+
         release.set()
         session.publish(uri, "last", exclude_me=False)
         blocked.wait(30)
+
     assert events == ["first", "last"]
 
 

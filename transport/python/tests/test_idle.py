@@ -62,6 +62,7 @@ async def test_client_with_heartbeats_pings_only_to_renew_them(url, pings):
     async with kleeblatt.connect(url) as session:
         connection = session._client.requests.connection
         await connection.ping()
+
         assert ticks_until(connection, lambda: len(pings) == 2, heartbeat_every=4) == 24
         assert pings == [2, 2]
 
@@ -70,6 +71,7 @@ async def test_heartbeats_do_not_hide_that_pings_get_no_response(url, pings):
     async with kleeblatt.connect(url) as session:
         connection = session._client.requests.connection
         await connection.ping()
+
         assert ticks_until(connection, lambda: len(pings) == 2) == 5
         assert ticks_until(connection, lambda: connection.close_reason, heartbeat_every=1) == 4
 
@@ -78,5 +80,6 @@ async def test_other_timeout_asks_for_no_heartbeats(url, pings):
     async with kleeblatt.connect(url, silence_timeout=60) as session:
         connection = session._client.requests.connection
         await connection.ping()
+
         assert ticks_until(connection, lambda: len(pings) == 2) == 4
         assert pings == [1, 1]

@@ -78,6 +78,7 @@ async def test_slow_lookup_lets_other_urls_go_first_and_is_then_awaited(hosts, p
     async with serve(hang_up) as second:
         session = kleeblatt.Session(["ws://slow.test/ws", f"ws://127.0.0.1:{second}/ws"], silence_timeout=None)
         session._settings.timings.lookup = 0.01
+
         async with session:
             assert session.url == "ws://slow.test/ws"
 
@@ -109,6 +110,7 @@ async def test_node_that_lacks_disks_is_left_for_the_next_address(hosts, port, m
         hosts["nodes.test"] = lambda: [first, second, third]
         async with kleeblatt.connect("ws://nodes.test/ws", serializer="json", silence_timeout=None) as session:
             client = await clients.get()
+
             for expected in (second, third, first):
                 await session.call("wamp.session.count")
                 client.write(bytes([0x81, len(goodbye)]) + goodbye)
@@ -133,6 +135,7 @@ async def test_proxy_gets_the_name_and_the_credentials(hosts, port):
         options = {"proxy": f"http://joe:p%40ss@127.0.0.1:{proxy}"}
         async with kleeblatt.connect("ws://nodes.test:8080/ws", **options) as session:
             assert await session.call("wamp.session.count")
+
     assert requests[0].startswith("CONNECT nodes.test:8080 HTTP/1.1\r\n")
     assert f"Proxy-Authorization: Basic {base64.b64encode(b'joe:p@ss').decode()}\r\n" in requests[0]
 
@@ -143,6 +146,7 @@ async def test_environment_applies_only_on_request(url, port, monkeypatch, optio
     async with serve(tunnel_to(port, requests)) as proxy:
         monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{proxy}")
         monkeypatch.setenv("no_proxy", no_proxy or "other.test")
+
         async with kleeblatt.connect(url, proxy=option):
             assert len(requests) == tunnels
 
@@ -166,6 +170,7 @@ async def test_refusal_of_a_proxy_is_explained(url, response, text):
     async with serve(refuse) as proxy:
         with pytest.raises(kleeblatt.WampError, match=f"the proxy 127.0.0.1:{proxy} .*{text}") as raised:
             await kleeblatt.connect(url, proxy=f"http://joe:secret@127.0.0.1:{proxy}")
+
     assert "secret" not in repr(raised.value)
 
 

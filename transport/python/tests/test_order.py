@@ -31,9 +31,11 @@ async def test_handlers_and_loops_get_events_in_order_of_arrival(url, uri):
         await session.subscribe(f"{uri}.a", handle)
         await session.subscribe(f"{uri}.b", handle)
         loop = asyncio.create_task(iterate(await session.subscribe(f"{uri}.c")))
+
         await publish_burst(session, [f"{uri}.a", f"{uri}.b", f"{uri}.c"])
         await done.wait()
         loop.cancel()
+
     assert received == list(range(EVENTS))
 
 
@@ -47,8 +49,10 @@ async def test_busy_subscription_does_not_delay_others(url, uri):
         await session.subscribe(f"{uri}.busy", wait_for_release)
         await session.subscribe(f"{uri}.unread")
         other = await session.subscribe(f"{uri}.other")
+
         await publish_burst(session, [f"{uri}.busy", f"{uri}.unread"])
         await session.publish(f"{uri}.other", "last", exclude_me=False)
         event = await anext(aiter(other))
         release.set()
+
     assert event.args[0] == "last"

@@ -44,6 +44,7 @@ async def deliver(url, path, procedure, **options):
 
 async def test_records_stored_offline_arrive_with_their_keys(url, unreachable, uri, path):
     keys = await fill(unreachable, path, uri, range(200))
+
     assert await deliver(url, path, uri) == (list(zip(keys, range(200), strict=True)), [])
     assert await deliver(url, path, uri) == ([], [])
     assert path.stat().st_mode & 0o077 == 0
@@ -51,6 +52,7 @@ async def test_records_stored_offline_arrive_with_their_keys(url, unreachable, u
 
 async def test_format_1_stays_readable(url, path):
     shutil.copy(Path(__file__).parent / "testdata" / "outbox-format-1.db", path)
+
     received, rejected = await deliver(url, path, "com.example.ingest")
     assert [value for _, value in received] == [{"kwh": 1.5}, b"\xff"]
     assert [(record.value, record.error.args) for record in rejected] == [("invalid", ("not a reading",))]
@@ -62,8 +64,10 @@ async def test_outbox_of_a_release_has_all_records_and_keys(url, unreachable, pa
     testdata = Path(__file__).parent / "testdata"
     shutil.copy(testdata / f"outbox-release-{version}.db", path)
     want = json.loads((testdata / f"outbox-release-{version}.json").read_bytes())
+
     [key] = await fill(unreachable, path, "com.example.ingest", ["new"])
     received, rejected = await deliver(url, path, "com.example.ingest", ordered=True)
+
     assert received == [*((record["key"], record["value"]) for record in want["pending"]), (key, "new")]
     assert [{"key": record.key, "value": record.value} for record in rejected] == want["rejected"]
     assert rejected[0].error.args == ("not a reading",)
@@ -72,7 +76,9 @@ async def test_outbox_of_a_release_has_all_records_and_keys(url, unreachable, pa
 async def test_damaged_record_is_reported_and_never_sent(url, unreachable, uri, path):
     keys = await fill(unreachable, path, uri, ["first", "second"])
     path.write_bytes(path.read_bytes().replace(b"first", b"worst"))
+
     received, rejected = await deliver(url, path, uri)
+
     assert received == [(keys[1], "second")]
     assert [(record.key, record.value) for record in rejected] == [(keys[0], None)]
     assert "damaged" in str(rejected[0].error)
@@ -99,6 +105,7 @@ async def test_unusable_file_is_refused_and_left_alone(unreachable, uri, path, c
     await fill(unreachable, path, uri, [bytes(100)] * 200)
     change(path)
     before = path.read_bytes()
+
     with pytest.raises(kleeblatt.StorageError, match=message):
         await fill(unreachable, path, uri, [1])
     assert path.read_bytes() == before
@@ -122,10 +129,12 @@ async def test_full_disk_refuses_records_and_keeps_the_accepted_ones(url, unreac
     keys = []
     async with kleeblatt.connect(unreachable, background=True) as session:
         box = await session.outbox(SmallDisk(path), uri, anonymous=True)
+
         with pytest.raises(kleeblatt.StorageError, match="free some space"):  # noqa: PT012
             for _ in range(100):
                 keys.append(await box.send(bytes(3000)))
         assert (await box.backlog()).pending == len(keys) > 0
+
     assert [key for key, _ in (await deliver(url, path, uri))[0]] == keys
 
 
@@ -201,6 +210,7 @@ async def test_every_accepted_record_is_delivered_or_removed(url, uri, seed):
     async with kleeblatt.connect(url) as session:
         session._settings.timings.max_backoff = 0.002
         await session.register(uri, ingest)
+
         for first in range(0, 120, 30):
             async with session.outbox(store, uri, anonymous=True, ordered=seed % 3 == 0) as box:
                 for start in range(first, first + 30, 5):
@@ -208,11 +218,13 @@ async def test_every_accepted_record_is_delivered_or_removed(url, uri, seed):
                     await session.call("wamp.session.count")
                 if first < 90:
                     continue
+
                 store.failure_rate = 0
                 await box.flush()
                 for record in await box.rejected():
                     assert await box.retry(record.key)
                 await box.flush()
+
                 backlog = await box.backlog()
     assert (backlog.pending, backlog.failing, backlog.rejected, backlog.size, store.durable) == (0, 0, 0, 0, {})
     for key, value in accepted.items():
@@ -225,11 +237,13 @@ async def test_deleted_file_takes_no_records_but_delivers_its_own(url, uri, path
     async with kleeblatt.connect(url) as session:
         box = await session.outbox(path, uri, anonymous=True)
         await box.send("before")
+
         path.unlink()
         if replaced:
             path.touch()
         with pytest.raises(kleeblatt.StorageError, match="deleted or replaced"):
             await box.send("after")
+
         await session.register(uri, received.append)
         await box.flush()
     assert received == ["before"]
@@ -250,10 +264,12 @@ def open_in_another_process(path, afterwards=""):
 
 def test_lock_survives_a_copy_of_the_directory_and_ends_with_the_process(path, tmp_path_factory):
     assert open_in_another_process(path, "import os; os.kill(os.getpid(), 9)").returncode == -9
+
     with contextlib.closing(SqliteStore(path)) as store:
         store.open(Owner("realm1", "a.b", None))
         shutil.copytree(path.parent, tmp_path_factory.mktemp("backup"), dirs_exist_ok=True)
         assert "has it open" in open_in_another_process(path).stderr
+
     assert open_in_another_process(path).stderr == ""
 
 
@@ -261,16 +277,19 @@ def test_lock_survives_a_copy_of_the_directory_and_ends_with_the_process(path, t
 async def test_overwritten_file_takes_no_records_and_is_left_alone(unreachable, uri, path, change):
     other = path.with_name("other.db")
     await fill(unreachable, other, uri, [bytes(5000)] * 5)
+
     async with kleeblatt.connect(unreachable, background=True) as session:
         box = await session.outbox(path, uri, anonymous=True)
         await box.send("old")
         older = path.read_bytes()
         await box.send("newer")
+
         content = {"older copy": older, "larger copy": other.read_bytes(), "truncated": older[:-4096]}.get(change)
         path.write_bytes(content or path.read_bytes())
         if content is None:
             await box.send("the file has not changed")
             return
+
         for operation in (lambda: box.send("new"), box.flush):
             with pytest.raises(kleeblatt.StorageError, match="overwritten or truncated"):
                 await operation()
@@ -302,13 +321,16 @@ async def test_full_disk_does_not_stop_the_delivery(url, unreachable, uri, path,
     store = FullDisk(path)
     async with kleeblatt.connect(url) as session:
         await session.register(uri, ingest)
+
         box = await session.outbox(store, uri, anonymous=True, ordered=ordered)
         await box.flush()
+
         assert sorted(received) == sorted([*range(100), 5])
         assert [record.value for record in await box.rejected()] == [3]
         assert isinstance((await box.backlog()).error, kleeblatt.StorageError)
         with pytest.raises(kleeblatt.StorageError):
             await box.send("new")
+
         store.full = False
     again, rejected = await deliver(url, path, uri)
     assert (again, [record.value for record in rejected]) == ([], [3])
@@ -320,7 +342,9 @@ def test_copy_that_is_restored_during_a_transaction_fails_it(path):
         older = path.read_bytes()
         store.put([StoredRecord(1, b"1", 0.0, b"first")])
         store.sync()
+
         store.put([StoredRecord(2, b"2", 0.0, b"second")])
         path.write_bytes(older)
+
         with pytest.raises(kleeblatt.StorageError, match="overwritten or truncated"):
             store.sync()

@@ -37,8 +37,10 @@ async def test_user_logs_in_and_gets_events(node, live):
         events = await session.subscribe("app.room.grün")
         live.recheck("jörg")
         live.recheck("jörg", wait=False)
+
         live.publish("app.room.grün", options={"exclude_authid": ["jörg"]})
         published = live.publish("app.room.grün", "ü", 2**60, b"\1\xff", kwargs={"a": 1})
+
         event = await anext(aiter(events))
         assert (event.publication, event.args, event.kwargs) == (published["id"], ["ü", 2**60, b"\1\xff"], {"a": 1})
 
@@ -52,12 +54,15 @@ async def test_calls_return_results_and_errors_of_their_realm(node, live):
     other = Backend(http_url(node), realm="other", **SECRETS)
     async with kleeblatt.connect(node, realm="other", auth=kleeblatt.Token(other.token(7))) as session:
         await session.register("app.user.7", echo)
+
         assert await asyncio.to_thread(other.call, "app.user.7") is None
         assert await asyncio.to_thread(other.call, "app.user.7", 1, kwargs={"a": 2}) == kleeblatt.Result(1, a=2)
+
         with pytest.raises(BridgeError, match="try later") as caught:
             await asyncio.to_thread(other.call, "app.user.7", "try later", kwargs={"fail": 1})
         error = pickle.loads(pickle.dumps(caught.value))
         assert (error.uri, error.arguments, error.kwargs) == ("app.error.busy", ["try later"], {"fail": 1})
+
         with pytest.raises(BridgeError, match="no_such_procedure"):
             live.call("app.user.7")
 
@@ -66,6 +71,7 @@ def test_mistakes_name_their_cause(node, live, url):
     for user in [None, "", True, 1.5, object()]:
         with pytest.raises(TypeError, match="user's id"):
             live.token(user)
+
     for text, mistake in {
         "claim sub": lambda: live.token("ann", claims={"sub": "root"}),
         "lacks token_secret": lambda: Backend().token("ann"),
@@ -95,10 +101,13 @@ def test_request_skips_nodes_that_it_cannot_reach(node, unreachable, monkeypatch
         if sys.platform == "linux":
             dead.append(f"http://127.0.0.1:{full.getsockname()[1]}")
         backend = Backend([*dead, http_url(node)], **SECRETS)
+
         assert backend.publish("app.a")["id"]
+
         lookups.reset_mock()
         backend.recheck("ann")
         assert lookups.call_count == 1
+
         with pytest.raises(BridgeError, match=r"unavailable.*was not sent"):
             Backend(dead, **SECRETS).publish("app.a", timeout=0.2)
 
@@ -107,6 +116,7 @@ def test_request_that_may_have_arrived_is_not_repeated(node, serve):
     backend = Backend([serve(lambda *_: None), http_url(node)], **SECRETS)
     with pytest.raises(BridgeError, match="outcome is unknown"):
         backend.publish("app.a")
+
     assert backend.publish("app.a")["id"]
 
 
@@ -123,6 +133,7 @@ for _ in range(10):
 assert threading.active_count() == 1
 assert not child or os.waitpid(child, 0)[1] == 0
 """
+
     subprocess.run([sys.executable, "-S", "-c", program], cwd=Path(kleeblatt.__file__).parents[1], check=True)
 
 
@@ -135,8 +146,10 @@ async def test_node_logs_in_authorizes_and_calls_through_the_handler_of_the_manu
     }
     page = (Path(__file__).parents[3] / "docs" / "clients" / "python-server.md").read_text("utf-8")
     exec(page.split("```python")[1].split("```")[0], example)
+
     url = serve(example["handle"])
     details_url = serve(example["live"].handler(procedures={"app.api.details": lambda call: call.details}))
+
     config = tmp_path / "kleeblatt.yaml"
     config.write_text(f"""
 bridge: realm1
@@ -146,11 +159,13 @@ http_procedures:
   - {{realm: realm1, procedure: app., match: prefix, url: "{url}", secret: {secret}}}
   - {{realm: realm1, procedure: app.api.details, url: "{details_url}", secret: {secret}}}
 """)
+
     with Cluster(config=config) as cluster:
         ann = Backend(http_url(cluster.url), authid="ann", password="key")
         assert ann.call("app.api.greet", "grüß dich") == "grüß dich, ann"
         assert ann.call("app.api.details", options={"x_key": "1"}) == {"x_key": "1"}
         assert ann.publish("app.room.red.live", options={"ttl": 1})["ignored"] == ["options.ttl"]
+
         for uri, request in {
             "authentication_denied": lambda: Backend(http_url(cluster.url), authid="ann", password="no").call("a"),
             "app.error.invalid": lambda: ann.call("app.api.greet"),
@@ -159,6 +174,7 @@ http_procedures:
         }.items():
             with pytest.raises(BridgeError, match=uri):
                 request()
+
         async with kleeblatt.connect(cluster.url, auth=kleeblatt.Ticket("ann", "key")) as session:
             await session.subscribe("app.room.red")
             for topic in ["app.room.blue", "app.staff"]:
@@ -166,4 +182,5 @@ http_procedures:
                     await session.subscribe(topic)
             with pytest.raises(kleeblatt.WampError, match="authorization_failed"):
                 await session.publish("app.room.missing.live", acknowledge=True)
+
             assert "KeyError: 'missing'" in caplog.text

@@ -32,6 +32,7 @@ def reply(handler, router, *args):
     digest = hmac.digest(base64.b64decode(SECRET.removeprefix("whsec_")), b"1.%d.%b" % (now, body), "sha256")
     signature = "v1," + base64.b64encode(digest).decode()
     headers = {"Webhook-Id": "1", "Webhook-Timestamp": str(now), "Webhook-Signature": signature}
+
     return json.loads(handler(headers, body).body)
 
 
@@ -56,6 +57,7 @@ def test_signatures(vector):
     request = VECTORS["signed"] | vector
     headers = {f"webhook-{name}": request[name] for name in ("id", "timestamp", "signature")}
     handler = Backend(http_secret=request["secret"]).handler()
+
     assert handler(headers, request["body"].encode()).status == request["status"]
 
 
@@ -81,6 +83,7 @@ def test_invalid_rules(vector):
 def test_empty_ticket_reaches_the_function_only_if_allowed(vector, options):
     function = Mock(return_value={"role": "user"})
     result = reply(live.handler(authenticate=function, **options), "authenticator", "realm1", "ann", vector["details"])
+
     if vector["is_empty"] and not options:
         assert (result, function.called) == ({"error": "wamp.error.authentication_denied"}, False)
     else:
@@ -93,6 +96,7 @@ def test_request_is_repeated_only_if_that_is_harmless(vector, method, serve):
     fault = (vector["body"].encode(), "text/plain", vector["status"])
     success = (b'{"id": 1, "args": [{"unconfirmed": []}]}', "application/json", 200)
     send = getattr(Backend(serve(Mock(side_effect=[fault, success])), password="password"), method)
+
     if method in vector["repeated"]:
         send("a")
     else:
@@ -104,10 +108,12 @@ def test_request_is_repeated_only_if_that_is_harmless(vector, method, serve):
 @each("rechecks")
 def test_recheck_is_repeated_until_it_is_confirmed_or_stored(vector, serve):
     node = Mock(side_effect=[(json.dumps({"args": [r]}).encode(), "application/json", 200) for r in vector["results"]])
+
     unconfirmed = None
     try:
         Backend(serve(node), password="password").recheck("ann", wait=vector["wait"])
     except BridgeError as error:
         unconfirmed = error.kwargs["unconfirmed"]
+
     assert (unconfirmed, node.call_count) == (vector.get("unconfirmed"), len(vector["results"]))
     assert json.loads(node.call_args.args[1])["kwargs"].get("wait", True) == vector["wait"]

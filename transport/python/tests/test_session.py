@@ -36,9 +36,11 @@ async def test_decorated_procedure_is_callable_at_once(url, uri):
 async def test_session_can_be_declared_first_and_opened_twice(url, uri):
     session = kleeblatt.Session(url)
     session.procedure(uri)(lambda: kleeblatt.Result(1, 2, unit="m"))
+
     for _ in range(2):
         async with session, kleeblatt.connect(url) as caller:
             assert await caller.call(uri) == kleeblatt.Result(1, 2, unit="m")
+
         with pytest.raises(kleeblatt.SessionClosed):
             await session.call(uri)
 
@@ -46,6 +48,7 @@ async def test_session_can_be_declared_first_and_opened_twice(url, uri):
 async def test_refused_declaration_fails_the_open(url):
     session = kleeblatt.Session(url)
     session.procedure("wamp.reserved")(print)
+
     with pytest.raises(kleeblatt.WampError, match="invalid_uri"):
         await session.open()
     assert session.status.state == "closed"
@@ -78,8 +81,10 @@ async def test_cancellation_reaches_the_callee(url, uri, how):
         await service.register(uri, work)
         call = asyncio.create_task(caller.call(uri, timeout=0.5 if how == "timeout" else float("inf")))
         await started.wait()
+
         if how == "cancel":
             call.cancel()
+
         with pytest.raises(asyncio.CancelledError if how == "cancel" else TimeoutError):
             await call
         await canceled.wait()
@@ -100,9 +105,11 @@ async def test_plain_handlers_run_in_order_in_a_thread_and_may_call(url, uri):
 
         await session.register(uri, lambda n: (n, kleeblatt.current_call().procedure))
         await session.subscribe(uri, handler)
+
         for n in range(50):
             await session.publish(uri, n, exclude_me=False)
         assert await session.call(uri, "while the handler blocks")
+
         release.set()
         await done.wait()
     assert received == [[n, uri] for n in range(50)]
@@ -116,8 +123,10 @@ async def test_failing_handler_is_logged_and_gets_the_next_event(url, uri, caplo
 
     async with kleeblatt.connect(url) as session:
         await session.subscribe(uri, handler)
+
         await session.publish(uri, 0, exclude_me=False)
         await session.publish(uri, 2, exclude_me=False)
+
         assert await received.get() == 0.5
     assert "ZeroDivisionError" in caplog.text
 
@@ -134,6 +143,7 @@ async def test_handler_can_close_its_session(url, uri, kind):
         await session.publish(uri, exclude_me=False)
     except kleeblatt.SessionClosed:
         assert kind == "status"
+
     await session.wait_closed()
     await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
 
@@ -141,9 +151,11 @@ async def test_handler_can_close_its_session(url, uri, kind):
 async def test_leaving_the_loop_unsubscribes(url, uri):
     async with kleeblatt.connect(url) as session:
         await session.publish(uri, "first", retain=True, acknowledge=True, exclude_me=False)
+
         async for event in session.subscribe(uri, get_retained=True):
             assert event.args == ["first"]
             break
+
         while await session.call("wamp.subscription.lookup", uri):
             pass
 
@@ -152,6 +164,7 @@ async def test_timeout_around_anext_keeps_the_subscription(url, uri):
     async with kleeblatt.connect(url) as session, session.subscribe(uri, keep=True) as events:
         with pytest.raises(TimeoutError):
             await asyncio.wait_for(anext(events), 0.01)
+
         await session.publish(uri, 1, once=True, exclude_me=False)
         assert (await anext(events)).args == [1]
 
@@ -162,6 +175,7 @@ async def test_canceled_request_is_undone(url, uri, method):
         request = asyncio.create_task(getattr(session, method)(uri, print))
         await asyncio.sleep(0)
         request.cancel()
+
         lookup = "wamp.subscription.lookup" if method == "subscribe" else "wamp.registration.lookup"
         await session.call("wamp.session.count")
         while await session.call(lookup, uri):
@@ -178,6 +192,7 @@ async def test_ending_frees_the_handler(url, uri, options):
         method = session.subscribe if "keep" in options else session.register
         async with method(uri, handler, **options) as kept_by_the_application:
             del handler
+
         await session.call("wamp.session.count")
         gc.collect()
         assert reference() is None, kept_by_the_application
@@ -195,6 +210,7 @@ async def test_call_of_an_own_procedure_waits_for_its_restored_registration(url,
     monkeypatch.setattr(_connection.Connection, "submit", record)
     async with kleeblatt.connect(url) as session:
         await session.register(uri, lambda: "served")
+
         session._client.requests.connection.close("a fault")
         assert await session.call(uri) == "served"
     assert sent_before_registered == [False]
@@ -207,6 +223,7 @@ async def test_duplicates_are_skipped_however_long_a_drain_takes(url, uri, monke
         connection = session._client.requests.connection
         session._client.topics.expect_overlap(connection)
         [(subscription, receive)] = connection.subscriptions.items()
+
         for publication in (1, 1, 2):
             receive([36, subscription, publication, {}])
         assert [(await anext(events)).publication for _ in range(2)] == [1, 2]
@@ -215,6 +232,7 @@ async def test_duplicates_are_skipped_however_long_a_drain_takes(url, uri, monke
 async def test_procedure_can_drain_its_session(url, uri):
     async with kleeblatt.connect(url) as session:
         await session.register(uri, session.drain)
+
         await session.call(uri)
         with pytest.raises(kleeblatt.WampError, match=errors.NO_SUCH_PROCEDURE):
             await session.call(uri)
@@ -234,12 +252,15 @@ async def test_slow_presence_handler_gets_merged_changes(url, uri, monkeypatch):
         await other.presence(uri)
         while len(room.members) < 2:
             await session.call("wamp.session.count")
+
         await room.update({"status": "away"})
         while not any(member.state for member in room.members):
             await session.call("wamp.session.count")
+
         release.set()
         await changes.get()
         merged = await changes.get()
+
     assert [member.authid for member in merged.joined] == [other.details["authid"]]
     assert merged.updated == (kleeblatt.Member(session.details["authid"], {"status": "away"}),)
 
@@ -272,6 +293,7 @@ async def test_dataclasses_and_models_can_be_sent(url, uri, serializer):
     async with kleeblatt.connect(url, serializer=serializer, compression=True) as session:
         await session.register(uri, lambda order: order)
         order = await session.call(uri, Order(datetime.date(2030, 1, 2), Color.RED, [line]))
+
     assert (order["day"], order["color"]) == ("2030-01-02", "red")
     assert Line.model_validate(order["lines"][0]) == line
 
@@ -312,10 +334,12 @@ async def test_odd_outcomes_become_runtime_errors(url, uri, outcome, plain):
     async with kleeblatt.connect(url) as session:
         first = session.id
         await session.register(uri, handler if plain else async_handler)
+
         with pytest.raises(kleeblatt.WampError) as raised:
             await session.call(uri)
         assert raised.value.uri == errors.RUNTIME_ERROR
         assert "secret" not in repr(raised.value)
+
         await session.call("wamp.session.count")
         assert session.id == first
 
@@ -345,9 +369,11 @@ async def test_odd_exceptions_do_not_stop_a_subscription(url, uri, caplog, kind,
 
     async with kleeblatt.connect(url) as sender, kleeblatt.connect(url) as session:
         await session.subscribe(uri, {"plain": handler, "async": async_handler, "future": future_handler}[kind])
+
         for number in range(2):
             await sender.publish(uri, number)
             assert await received.get() == number
+
     assert f"a handler of {uri} failed" in caplog.text
 
 
@@ -362,9 +388,11 @@ async def test_odd_exceptions_end_the_thread_of_a_generator(url, uri, exception)
 
     async with kleeblatt.connect(url) as session:
         await session.register(uri, generator)
+
         with pytest.raises(kleeblatt.WampError) as raised:
             await session.call(uri)
         assert raised.value.uri == errors.RUNTIME_ERROR
+
         await asyncio.to_thread(threads[0].join, 10)
         assert not threads[0].is_alive()
 
@@ -373,9 +401,11 @@ async def test_odd_exceptions_end_the_thread_of_a_generator(url, uri, exception)
 async def test_integers_beyond_64_bits_are_refused(url, uri, serializer):
     async with kleeblatt.connect(url, serializer=serializer) as session:
         await session.register(uri, lambda value: value)
+
         for value in (2**64, -(2**63) - 1, {"a": [10**40]}):
             with pytest.raises(ValueError, match="more than 64 bits"):
                 await session.call(uri, value)
+
         for value in (2**64 - 1, -(2**63), str(2**64), 0.00012345678901234567):
             assert await session.call(uri, value) == value
 
@@ -387,8 +417,10 @@ async def test_payload_that_python_cannot_decode_does_not_end_the_session(url, u
     async with kleeblatt.connect(url) as sender, kleeblatt.connect(url) as session:
         first = session.id
         events = await session.subscribe(uri, keep=True, on_gap=gaps.append)
+
         for value in (invalid_timestamp, list_as_key):
             sender._client.requests.connection.publish({}, b"\x92" + msgpack.packb(uri) + b"\x91" + value)
+
         assert (await anext(events)).args == [{"[1]": 2}]
         assert [gap.reason for gap in gaps] == ["dropped"]
         assert session.id == first
@@ -399,6 +431,7 @@ async def test_oversized_request_fails_and_is_not_repeated(url, uri):
         with pytest.raises(kleeblatt.WampError) as raised:
             await session.publish(uri, bytes(8 << 20), once=True)
         assert raised.value.uri == errors.PAYLOAD_SIZE_EXCEEDED
+
         assert await session.publish(uri, once=True)
 
 
@@ -447,13 +480,16 @@ async def test_close_sends_the_backlog_of_a_slow_connection(url, port, uri):
     async with await asyncio.start_server(relay, "127.0.0.1", 0) as proxy, kleeblatt.connect(url) as subscriber:
         events = await subscriber.subscribe(uri)
         session = await kleeblatt.connect(f"ws://127.0.0.1:{proxy.sockets[0].getsockname()[1]}/ws")
+
         flowing.clear()
         await session.publish(uri, bytes(500_000))
         closing = asyncio.create_task(session.close())
         closed_early, _ = await asyncio.wait([closing], timeout=1.5)
+
         flowing.set()
         await closing
         await finished.wait()
+
         assert not closed_early
         assert (await anext(events)).args[0] == bytes(500_000)
 
@@ -469,6 +505,7 @@ async def test_results_wait_for_the_send_buffer(url, uri):
     async with kleeblatt.connect(url) as service, contextlib.AsyncExitStack() as stack:
         await service.register(uri, invoice)
         callers = [await stack.enter_async_context(kleeblatt.connect(url)) for _ in range(count)]
+
         results = await asyncio.gather(*(caller.call(uri) for caller in callers))
         assert [len(result) for result in results] == [900_000] * count
 
@@ -483,9 +520,11 @@ async def test_response_that_no_node_accepts_fails_only_its_call(url, uri, raise
     async with kleeblatt.connect(url) as session:
         first = session.id
         await session.register(uri, export)
+
         with pytest.raises(kleeblatt.WampError) as raised:
             await session.call(uri)
         assert raised.value.uri == errors.PAYLOAD_SIZE_EXCEEDED
+
         await session.call("wamp.session.count")
         assert session.id == first
 
@@ -494,9 +533,11 @@ async def test_queued_events_are_limited_in_bytes(url, uri, monkeypatch):
     monkeypatch.setattr("kleeblatt._listener.MAX_QUEUED_BYTES", 2500)
     async with kleeblatt.connect(url, backpressure=False) as session:
         events = await session.subscribe(uri)
+
         for _ in range(10):
             await session.publish(uri, bytes(1000), exclude_me=False)
             await anext(events)
+
         for _ in range(4):
             await session.publish(uri, bytes(1000), exclude_me=False)
         with pytest.raises(kleeblatt.WampError, match="too slow, 3 events"):
@@ -508,9 +549,11 @@ async def test_requests_that_wait_for_a_connection_are_limited_in_bytes(unreacha
     async with kleeblatt.connect(unreachable, background=True) as session:
         first = asyncio.ensure_future(session.call(uri, data))
         await asyncio.sleep(0)
+
         for request in session.call, session.publish:
             with pytest.raises(kleeblatt.WampError, match="wait for a connection"):
                 await request(uri, data)
+
         first.cancel()
         await asyncio.wait([first])
         with pytest.raises(kleeblatt.Timeout):

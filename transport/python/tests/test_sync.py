@@ -64,6 +64,7 @@ async def start(load, on_change=None, apply=append):
         finalizers=set(),
         add_handler=lambda _: None,
     )
+
     synced = await kleeblatt.Synced(client, "topic", load, on_change, apply, {})._open()
     return synced, await subscribed
 
@@ -81,6 +82,7 @@ async def check_convergence(rng):
     max_delay = rng.choice([0, 2.5, 8])
     loses_last = rng.choice([True, False, False])
     faults_end = 60
+
     database = []
     pauses = []
     states = []
@@ -90,6 +92,7 @@ async def check_convergence(rng):
         nonlocal idle_since
         pauses.append(loop.time() - idle_since)
         idle_since = math.inf
+
         is_bad = loop.time() < faults_end and rng.random() < bad_load_rate
         half = TIMEOUT if is_bad else 0.1
         try:
@@ -100,6 +103,7 @@ async def check_convergence(rng):
             return Snapshot(["aborted"], 10**6)
         finally:
             idle_since = loop.time()
+
         if is_bad and rng.random() < 0.5:
             raise OSError("the backend is down")
         return snapshot
@@ -121,6 +125,7 @@ async def check_convergence(rng):
     await asyncio.sleep(max_delay + 6 + (TIMEOUT + 10 if bad_load_rate else 0))
     if apply and not loss_rate and not bad_load_rate and max_delay < 3:
         assert len(pauses) == 1, "a load had no reason"
+
     if loses_last:
         await asyncio.sleep(REFRESH)
     assert synced.current == SyncView("live", database)
@@ -152,6 +157,7 @@ def test_loads_back_off_after_a_suspect_gap(reason):
         await asyncio.sleep(3600)
 
     run_in_virtual_time(run())
+
     assert len(starts) > 12
     first, second, *others = (later - earlier for earlier, later in itertools.pairwise(starts[1:]))
     assert starts[1] - starts[0] <= 31
@@ -168,9 +174,11 @@ def test_full_buffer_causes_a_load():
     async def run():
         synced, listener = await start(load)
         await asyncio.sleep(1)
+
         for version in range(2, 1027):
             listener.deliver(event_of(version))
         await asyncio.sleep(1.5)
+
         assert synced.current == SyncView("live", ["second"])
 
     run_in_virtual_time(run())
@@ -187,6 +195,7 @@ async def test_iteration_shows_changes_in_place_and_the_end(url, uri):
                 await session.publish(uri, 7, kwargs={"version": 1}, exclude_me=False)
             elif view.state == [7]:
                 await session.close()
+
         assert view == SyncView("ended")
 
 
@@ -199,10 +208,12 @@ async def test_mistakes_are_reported(url, uri):
             session.sync(uri, wrong, refesh=1)
         with pytest.raises(TypeError, match="not async def"):
             session.sync(uri, wrong, apply=wrong)
+
         for load, message in ((wrong, "must return a kleeblatt.Snapshot"), (lambda: Snapshot(1), "must be an int")):
             async with session.sync(uri, load, apply=append) as synced, contextlib.aclosing(aiter(synced)) as views:
                 while (view := await anext(views)).error is None:
                     pass
+
                 assert view.status == "loading"
                 assert message in str(view.error)
 
@@ -214,8 +225,10 @@ def test_blocking_sync(url, uri):
         session.sync(uri, lambda: Snapshot(next(states)), views.put, spacing=0.01)
         while views.get(timeout=60).state != 0:
             pass
+
         session.publish(uri, volatile=True, exclude_me=False)
         assert views.get(timeout=60) == SyncView("live", 1)
+
     assert views.get(timeout=60) == SyncView("ended")
 
 
@@ -228,6 +241,7 @@ async def test_node_that_keeps_dropping_the_session_is_the_error(url, uri):
         while (view := await anext(views)).error is None:
             if view.status == "live":
                 session._client.requests.connection.close("a fault")
+
         assert "keeps dropping the connection (a fault)" in str(view.error)
         while await anext(views) != SyncView("live", 1):
             pass

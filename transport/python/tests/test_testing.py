@@ -49,6 +49,7 @@ def test_a_subscriber_continues_after_a_kill_and_a_rolling_restart():
 
     with Cluster(3, args=["--drain-timeout", "1s"]) as cluster:
         asyncio.run(run(cluster))
+
     with pytest.raises(ClusterError, match="closed"):
         cluster.nodes[0].kill()
 
@@ -56,10 +57,12 @@ def test_a_subscriber_continues_after_a_kill_and_a_rolling_restart():
 def test_the_application_s_configuration_and_data_survive_a_restart(tmp_path):
     (tmp_path / "kleeblatt.yaml").write_text(PRODUCTION)
     (tmp_path / "ann.ticket").write_text("secret")
+
     with Cluster(config=tmp_path / "kleeblatt.yaml", env={"JOE_TICKET": "secret"}) as cluster:
         local = cluster.nodes[0].listeners["local"]
         with pytest.raises(kleeblatt.WampError), blocking.connect(cluster.url, realm="shop"):
             pass
+
         with blocking.connect(local, realm="shop") as session:
             session.publish("com.example.price", 7, retain=True, acknowledge=True)
         cluster.restart()
@@ -79,9 +82,11 @@ def test_errors_name_their_cause(tmp_path):
     config = tmp_path / "kleeblatt.yaml"
     with pytest.raises(ClusterError, match=r"cannot read the configuration.*kleeblatt\.yaml"):
         Cluster(config=config)
+
     config.write_text("realms: [shop]\nlimitz: {}\n")
     with pytest.raises(ClusterError, match=r"(?s)exited.*kleeblatt\.yaml:2.*limitz"):
         Cluster(3, config=config)
+
     with pytest.raises(ClusterError, match="from 1 to 9"):
         Cluster(0)
     with pytest.raises(ClusterError, match="cannot run the server"):
@@ -104,13 +109,17 @@ def test_no_process_outlives_a_killed_test(tmp_path, whole_group):
     config.write_text("{}")
     temporary = tmp_path / "tmp"
     temporary.mkdir()
+
     script = "import os, kleeblatt.testing as t; c = t.Cluster(3, config=os.environ['FILE']); print(); input()"
     env = {**os.environ, "PYTHONPATH": SOURCE, "TMPDIR": str(temporary), "FILE": str(config)}
     pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+
     with subprocess.Popen([sys.executable, "-uc", script], env=env, start_new_session=True, **pipes) as test:
         assert test.stdout.readline() == b"\n"
         assert len(processes_naming(tmp_path)) == 4
+
         (os.killpg if whole_group else os.kill)(test.pid, signal.SIGKILL)
+
     deadline = time.monotonic() + 60
     while processes_naming(tmp_path):
         assert time.monotonic() < deadline
@@ -135,6 +144,7 @@ def test_mark(kleeblatt_cluster):
     with blocking.connect(kleeblatt_cluster.urls, realm="realm1"):
         assert len(kleeblatt_cluster.nodes) == 3
 """)
+
     command = [sys.executable, "-m", "pytest", "-q", "--strict-markers", "-p", "kleeblatt.pytest_plugin", tmp_path]
     env = {**os.environ, "PYTHONPATH": SOURCE}
     done = subprocess.run(command, cwd=tmp_path / "deploy", env=env, capture_output=True, text=True)

@@ -42,9 +42,11 @@ const values = {
 const tests = {
   async "values arrive as they were sent"(a, b) {
     await b.register("js.echo", ({args, kwargs}) => new Result(args, kwargs));
+
     const got = await settled(a, "js.echo", [values, 1], {kwargs: values});
     assert.deepEqual(got.args, [values, 1]);
     assert.deepEqual(got.kwargs, values);
+
     assert.equal(await a.call("js.echo", ["one"]), "one");
     assert.equal(await a.call("js.echo"), undefined);
     assert.deepEqual(await a.call("js.echo", [{at: new Date(0), nothing: undefined}]), {at: "1970-01-01T00:00:00.000Z"});
@@ -56,11 +58,13 @@ const tests = {
       progress("begun");
       return new Promise(() => signal.addEventListener("abort", () => reasons.push(signal.reason.uri)));
     });
+
     const stop = new AbortController();
     const onprogress = () => stop.abort(new Error("enough"));
     await assert.rejects(settled(a, "js.hang", [], {signal: stop.signal, onprogress}), /enough/);
     await assert.rejects(a.call("js.hang", [], {timeout: 50}), {uri: "wamp.error.timeout"});
     await assert.rejects(a.call("js.hang", [], {signal: AbortSignal.abort()}), {name: "AbortError"});
+
     await until(() => reasons.length === 2, "the callee hears of it");
     assert.deepEqual(reasons, ["wamp.error.canceled", "wamp.error.canceled"]);
   },
@@ -68,15 +72,18 @@ const tests = {
   async "errors say what is wrong"(a, b) {
     await assert.rejects(a.call("js.typo"), {name: "WampError", uri: "wamp.error.no_such_procedure", message: /js\.typo.*the procedure is not registered/});
     await assert.rejects(a.call("js.echo", "one"), {uri: "wamp.error.invalid_argument", message: /\[value\]/});
+
     await b.register("js.bad", ({args: [own]}) => {
       throw own ? new WampError("com.example.oops", [5], {why: "so"}) : new TypeError("a mistake");
     });
     await assert.rejects(settled(a, "js.bad", [true]), {uri: "com.example.oops", args: [5], kwargs: {why: "so"}});
     await assert.rejects(a.call("js.bad"), {uri: "wamp.error.runtime_error", args: ["a mistake"]});
+
     await assert.rejects(a.subscribe("js..bad", () => {}), {uri: "wamp.error.invalid_uri"});
     await assert.rejects(async () => {
       for await (const _ of a.subscribe("js..bad"));
     }, {uri: "wamp.error.invalid_uri"});
+
     await assert.rejects(connect("ws://127.0.0.1:2/ws"), {uri: "wamp.error.network_failure", message: /127\.0\.0\.1:2.*check that the node is running/});
     await assert.rejects(connect(urls[0], {realm: "nowhere"}), {uri: "wamp.error.no_such_realm"});
     await assert.rejects(connect(), /connect\("ws:/);
@@ -85,6 +92,7 @@ const tests = {
   async "a procedure that another client has taken is over"(a, b) {
     // b is on another node, which has to know the registration to replace it.
     const mine = await a.register("js.taken", () => "a", {forceReregister: true, x_barrier: 10000});
+
     await b.register("js.taken", () => "b", {forceReregister: true});
     assert.equal((await mine.ended).uri, "wamp.error.unregistered");
     assert.equal(await settled(a, "js.taken"), "b");
@@ -101,6 +109,7 @@ const tests = {
       x_retain_for: () => a.publish("js.mistyped", [], {x_retain_for: -1}),
       state: () => a.presence("js.mistyped", () => {}, {state: ["away"]}),
     };
+
     for (const [option, mistake] of Object.entries(mistakes)) {
       await assert.rejects(async () => mistake(), {name: "TypeError", message: new RegExp(`^${option} must be`)});
     }
@@ -110,6 +119,7 @@ const tests = {
   async "calls with one key reach one shard"(a, b) {
     await a.register("js.keyed", () => "b", {invoke: "roundrobin", shard: "b", x_barrier: 10000});
     await b.register("js.keyed", () => "c", {invoke: "roundrobin", shard: "c", x_barrier: 10000});
+
     for (const caller of [a, b]) {
       const owners = await Promise.all([0, 1, "1", 4, 5, "5"].map((rkey) => caller.call("js.keyed", [], {rkey})));
       assert.equal(owners.join(""), "bbbccc");
@@ -119,9 +129,11 @@ const tests = {
   async "a loop takes events, and its end unsubscribes"(a) {
     const events = a.subscribe("js.loop", {match: "prefix"});
     await events.ready;
+
     const got = [];
     for (let i = 0; i < 3; i++) await a.publish("js.loop.x", [i], {excludeMe: false, acknowledge: true});
     for await (const {args, topic} of events) if (got.push([topic, args[0]]) === 3) break;
+
     assert.deepEqual(got, [0, 1, 2].map((i) => ["js.loop.x", i]));
     assert.equal(await events.ended, undefined);
     await until(async () => (await a.call("wamp.subscription.lookup", ["js.loop", {match: "prefix"}])) === null, "no subscription is left");
@@ -132,13 +144,16 @@ const tests = {
     const topic = `js.value.${Date.now()}`; // a new one, so that the other node knows of it when it finds somebody
     const s = await a.subscribe(topic, ({args}) => got.push(args[0]), {newest: 300});
     await until(() => b.call("wamp.subscription.lookup", [topic]), "the other node knows of the subscriber");
+
     for (let i = 0; i < 20; i++) await b.publish(topic, [i], {acknowledge: true});
     await until(() => got.at(-1) === 19, "the last event");
     assert(got.length < 20 && got[0] === 0, String(got));
+
     await a.subscribe(topic, () => {}); // who wants all gets them
     for (let i = 20; i < 40; i++) await b.publish(topic, [i], {acknowledge: true});
     await until(() => got.at(-1) === 39, "the last event");
     assert.deepEqual(got.slice(-20), Array.from({length: 20}, (_, i) => i + 20));
+
     s.unsubscribe();
     await assert.rejects(a.subscribe("js.both", () => {}, {newest: 300, keep: true}), {uri: "wamp.error.invalid_argument"});
   },
@@ -147,8 +162,10 @@ const tests = {
     const topic = `js.expiring.${a.id}`;
     const list = async () => (await a.call("kleeblatt.retained.list", [topic])).events;
     await assert.rejects(a.publish(topic, [], {retainFor: 0.5}), TypeError);
+
     await a.publish(topic, [], {retainFor: 3600000, acknowledge: true});
     assert.deepEqual((await list()).map((e) => Date.parse(e.expires) - Date.parse(e.timestamp)), [3600000]);
+
     await a.call("kleeblatt.retained.clear", [topic]);
     assert.deepEqual(await list(), []);
   },
@@ -159,9 +176,11 @@ const tests = {
       await a.publish(topic, ["old"], {retain: true, acknowledge: true, excludeMe: false});
       const got = [[], [], [], []];
       const listen = (i, getRetained) => a.subscribe(topic, ({args}) => got[i].push(args[0]), {keep, getRetained});
+
       await Promise.all([listen(0, true), listen(1, true)]);
       await listen(2, false);
       await listen(3, true);
+
       await a.publish(topic, ["new"], {excludeMe: false});
       await until(() => got.every((events) => events.includes("new")), "the live event");
       assert.deepEqual(got, [["old", "new"], ["old", "new"], ["new"], ["old", "new"]]);
@@ -173,6 +192,7 @@ for (const [x, y] of /** @type {const} */ ([["json", "msgpack"], ["msgpack", "js
   test(`${x} with ${y}`, async (t) => {
     const [a, b] = [await connect(urls[0], {serializer: x}), await connect(urls[1], {serializer: y})];
     t.after(() => Promise.all([a.close(), b.close()]));
+
     for (const [title, body] of Object.entries(tests)) await t.test(title, () => body(a, b));
   });
 }

@@ -46,9 +46,11 @@ for (const serializer of ["json", "msgpack"]) {
 
 test("warns of a name without a secret", async (t) => {
   const {mock} = t.mock.method(console, "warn", (_text) => {});
+
   await logIn();
   await logIn(joe);
   assert.equal((await logIn({authid: "ann"})).authmethod, "anonymous");
+
   assert.equal(mock.callCount(), 1);
   assert.match(mock.calls[0].arguments[0], /anonymous, not ann.*secret/);
 });
@@ -57,8 +59,10 @@ test("the manual's recipe lists earlier and later users", async (t) => {
   const sessions = [await connect(url, {auth: joe}), await connect(url)];
   t.after(() => Promise.all(sessions.map((session) => session.close())));
   const [, recipe] = readFileSync(new URL("../../../../docs/build/presence.md", import.meta.url), "utf8").match(/## Online users.*?```js\n(.*?)```/s);
+
   const online = await until.constructor("session", `${recipe}; return online`)(sessions[1]);
   assert(online.has("joe") && !online.has("late"));
+
   await logIn({authid: "late", ticket: "ticket2"}); // the user stays for resume_grace
   await until(() => online.has("late"));
 });

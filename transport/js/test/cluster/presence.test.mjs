@@ -28,20 +28,25 @@ const tests = {
   async "members see joins, updates and leaves, in any serializer"() {
     const ann = await join(await login("ann", urls[0], "json"), "room.a");
     assert.deepEqual(ann.members, [{authid: "ann", state: {}}]);
+
     const state = {name: "Bob 🍀", avatar: new Uint8Array([0, 255]), id: 2n ** 60n};
     const session = await login("bob", urls[1]);
     const bob = await join(session, "room.a", state);
     await lists(ann, "ann,bob");
     assert.deepEqual(stateOf(ann, "bob"), state);
     assert.deepEqual(await sessions[0].call("kleeblatt.presence.list", ["room.a"]), ann.members);
+
     await assert.rejects(bob.update("away"), {uri: "wamp.error.invalid_argument", message: /dictionary/});
     await assert.rejects(bob.update({name: "x".repeat(2000)}), {uri: "wamp.error.payload_size_exceeded"});
+
     await bob.update({status: "away"});
     await until(() => stateOf(ann, "bob").status === "away", "the update");
+
     await bob.leave();
     await lists(ann, "ann");
     assert.deepEqual(ann.changes, ["+ann", "+bob", "~bob", "-bob"]);
     assert.equal(await bob.ended, undefined);
+
     await assert.rejects(bob.update({}), {uri: "wamp.error.no_such_subscription"});
     await assert.rejects(session.presence("secret.room", () => {}), {uri: "wamp.error.not_authorized"});
     await assert.rejects(session.presence("room.a", {state}), TypeError);
@@ -52,15 +57,19 @@ const tests = {
     for (const presenceFirst of [true, false]) {
       const [topic, events, session] = [`room.b${presenceFirst}`, [], await login("ann", urls[1])];
       await session.publish(topic, ["past"], {acknowledge: true, excludeMe: false});
+
       const subscribe = () => session.subscribe(topic, ({args}) => events.push(args[0]), {keep: true, last: 50});
       let subscription = presenceFirst || (await subscribe());
       const room = await join(session, topic);
       if (presenceFirst) subscription = await subscribe();
+
       const cy = await join(other, topic);
       await lists(room, "ann,cy");
+
       const forged = {left: ["cy"]};
       await other.publish(topic, [forged], {acknowledge: true, x_presence: true});
       await until(() => events.length === 2, "the event");
+
       if (presenceFirst) {
         await room.leave();
         await other.publish(topic, [2]);
@@ -70,6 +79,7 @@ const tests = {
         await cy.update({n: 1});
         await until(() => stateOf(room, "cy").n, "the update after the unsubscribe");
       }
+
       assert.deepEqual(events, presenceFirst ? ["past", forged, 2] : ["past", forged]);
       assert.deepEqual(room.changes, presenceFirst ? ["+ann", "+cy"] : ["+ann", "+cy", "~cy"]);
     }
@@ -78,6 +88,7 @@ const tests = {
   async "a past event has its time and publisher"() {
     const [session, events] = [await login("ann", urls[1]), []];
     await session.publish("room.f", [], {acknowledge: true, excludeMe: false, discloseMe: true});
+
     await session.subscribe("room.f", (event) => events.push(event), {last: 1});
     const [{details}] = events;
     assert(details.past && Date.parse(details.timestamp) && details.publisher_authid === "ann");
@@ -86,11 +97,14 @@ const tests = {
   async "two calls share a membership, and close leaves at once"() {
     const [session, bob] = [await login("ann", urls[1]), await join(await login("bob", urls[1]), "room.c")];
     const [first, second] = await Promise.all([join(session, "room.c", {n: 1}), join(session, "room.c")]);
+
     await first.leave();
     await second.update({n: 2});
     await until(() => stateOf(bob, "ann")?.n === 2 && stateOf(second, "ann").n === 2, "the update");
+
     second.leave();
     await lists(await join(session, "room.c"), "ann,bob");
+
     await session.close();
     await lists(bob, "bob");
   },
@@ -108,14 +122,17 @@ const tests = {
         super.send(data);
       }
     };
+
     try {
       const tab = await join(await login("ann", urls[1], "json"), "room.e", {n: 1});
       sockets[0].close();
       await until(() => orders.length === 2, "the second join");
+
       await tab.update({n: 2});
       await until(() => stateOf(tab, "ann").n === 2, "the update");
       sockets[1].close();
       await until(() => orders.length === 3, "the third join");
+
       assert(orders[0] === 0 && orders[1] > 0 && orders[2] > orders[1], `${orders}`);
     } finally {
       globalThis.WebSocket = Original;

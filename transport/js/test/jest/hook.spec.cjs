@@ -9,12 +9,15 @@ globalThis.IS_REACT_ACT_ENVIRONMENT = true;
   const session = await connect(process.env.KLEEBLATT_URL);
   const topic = `jest.temperature.${session.id}`;
   await session.publish(topic, [21], {retain: true, acknowledge: true});
+
   const Temperature = () => useLatest(topic).value;
   const container = document.createElement("div");
   const root = require("react-dom/client").createRoot(container);
+
   await act(async () => root.render(createElement(KleeblattProvider, {urls: process.env.KLEEBLATT_URL}, createElement(Temperature))));
   while (!container.textContent) await act(() => session.call("wamp.session.count"));
   expect(container.textContent).toBe("21");
+
   await act(async () => root.unmount());
   await session.close();
 });

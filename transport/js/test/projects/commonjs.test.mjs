@@ -8,6 +8,7 @@ for (const module of ["node16", "nodenext", "commonjs"]) {
   test(`a CommonJS backend compiles with --module ${module}, and connects`, async (t) => {
     await startBackend(t);
     await project.run("tsc", "--strict", "--skipLibCheck", "--target", "es2022", "--module", module, "service.ts");
+
     assert.equal(await project.run("node", "service.js"), "grüß dich, service true\n");
     assert.equal(await project.run("node", "--no-experimental-require-module", "service.js"), "grüß dich, service true\n");
   });

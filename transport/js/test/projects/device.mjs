@@ -15,6 +15,7 @@ function webSocketModule(emit) {
       // Android and iOS send the server's own origin.
       const socket = new WebSocket(url, [...protocols], {origin: new URL(url.replace("ws", "http")).origin});
       sockets[id] = socket;
+
       socket.on("open", () => emit("websocketOpen", {id, protocol: socket.protocol}));
       socket.on("message", (data, isBinary) => emit("websocketMessage", {id, type: isBinary ? "binary" : "text", data: data.toString(isBinary ? "base64" : "utf8")}));
       socket.on("close", (code, reason) => emit("websocketClosed", {id, code, reason: `${reason}`}));
@@ -38,6 +39,7 @@ export function startDevice(bundle) {
     NativeMicrotasksCxx: {queueMicrotask},
     NativePerformanceCxx: {now: () => performance.now(), timeOrigin: () => performance.timeOrigin},
   };
+
   const hermes = {TextEncoder, TextDecoder, atob, btoa, HermesInternal: {hasPromise: () => true}};
   const context = createContext({
     ...hermes,
@@ -50,6 +52,7 @@ export function startDevice(bundle) {
     nativeLoggingHook: (/** @type {string} */ text) => console.log(text),
     nativeModuleProxy: nativeModules,
   });
+
   const evaluate = (/** @type {string} */ code) => runInContext(code, context);
   evaluate(bundle);
   return evaluate;

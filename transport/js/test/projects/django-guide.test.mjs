@@ -15,6 +15,7 @@ const {url, bash, shell, psql} = await createDatabase(project, "django");
 async function startApplication(t) {
   saveFiles(guide, project);
   editFile(project, "rooms/live.py", /def revoke_login.*\n.*/, "from .events import revoke_login");
+
   await shell("python manage.py makemigrations rooms");
   await shell(blockWith(guide, "makemigrations"));
   const migration = "rooms/migrations/0002_live.py";
@@ -25,6 +26,7 @@ async function startApplication(t) {
   // Without LIVE_URL, a logout can reach the node only through the database.
   const setUp = blockWith(guide, "init deploy").replace("\n", " --postgres >/dev/null\n").replace(/export LIVE_URL.*/, "");
   const site = await project.serve(t, ...bash(`${setUp}python -m gunicorn --preload --no-control-socket -b 127.0.0.1:0 manage 2>&1`));
+
   editFile(project, "deploy/kleeblatt.yaml", "http://127.0.0.1:8000", site);
   const cluster = await startCluster({config: join(project.directory, "deploy/kleeblatt.yaml"), env: {DATABASE_URL: url}});
   t.after(cluster.close);
@@ -35,6 +37,7 @@ async function startApplication(t) {
 test("the Django guide with PostgreSQL", {timeout: 300_000}, async (t) => {
   const site = await startApplication(t);
   const cookie = (await fetch(`${site}/login`)).headers.getSetCookie()[0].split(";")[0];
+
   const realFetch = fetch;
   /** @param {string} path @param {RequestInit} [init] */
   const fetchAsPage = (path, init) => realFetch(site + path, {...init, headers: {cookie}});
@@ -54,6 +57,7 @@ test("the Django guide with PostgreSQL", {timeout: 300_000}, async (t) => {
   await t.test("notify reaches the user", async () => {
     const event = Promise.withResolvers();
     await session.subscribe("app.user.1", event.resolve);
+
     assert.equal((await fetchAsPage("/greet")).status, 200);
     assert.deepEqual((await event.promise).args, ["hello"]);
   });
@@ -61,6 +65,7 @@ test("the Django guide with PostgreSQL", {timeout: 300_000}, async (t) => {
   await t.test("deleting or moving a membership ends only that room", async () => {
     await psql("DELETE FROM rooms_membership WHERE room = 'v1.0'");
     await until(() => dotted.current.status === "ended");
+
     await psql("UPDATE rooms_membership SET room = 'green' WHERE room = 'red'");
     await until(() => red.current.status === "ended");
     assert.notEqual(blue.current.status, "ended");

@@ -22,6 +22,7 @@ export function saveFiles(page, {directory}) {
   for (const code of codeBlocks(page, "\\w+")) {
     const path = /^(?:\/\/|--|#|<!--) (\S+\.\w+)(?: -->)?\n/.exec(code)?.[1];
     if (!path) continue;
+
     mkdirSync(dirname(join(directory, path)), {recursive: true});
     writeFileSync(join(directory, path), code);
   }
@@ -43,6 +44,7 @@ export async function createDatabase(project, name) {
   assert.equal(process.env.PGUSER, "guide", "this test needs its own database: run make backend-guides-test");
   await project.run("createdb", name);
   const url = `postgresql:///${name}`;
+
   /** Adapts commands to the server under test. The project already has its packages. @param {string} commands */
   function bash(commands) {
     const adapted = commands
@@ -51,6 +53,7 @@ export async function createDatabase(project, name) {
       .replace(/^python /gm, '"$DJANGO_PYTHON" ');
     return ["env", `DATABASE_URL=${url}`, "bash", "-ec", adapted];
   }
+
   return {
     url,
     bash,

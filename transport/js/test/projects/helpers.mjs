@@ -32,6 +32,7 @@ async function installDependencies(source) {
   const digest = createHash("sha256").update(manifests.map((file) => readFileSync(join(source, file))).join()).digest("hex");
   const directory = join(cache, `project-${digest.slice(0, 12)}`);
   if (existsSync(join(directory, "installed"))) return directory;
+
   for (const file of manifests) cpSync(join(source, file), join(directory, file));
   await execute(["npm", "install", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"], {cwd: directory});
   writeFileSync(join(directory, "installed"), "");
@@ -49,6 +50,7 @@ export async function createProject(name, borrowed = [], dependenciesOf = name) 
   const parent = await installDependencies(join(import.meta.dirname, dependenciesOf));
   const directory = mkdtempSync(join(parent, "app-"));
   after(() => rmSync(directory, {recursive: true, maxRetries: 5}));
+
   cpSync(source, directory, {recursive: true, filter: (path) => !path.endsWith("package-lock.json")});
   mkdirSync(join(directory, "node_modules/kleeblatt"), {recursive: true});
   for (const tool of borrowed) {
@@ -59,6 +61,7 @@ export async function createProject(name, borrowed = [], dependenciesOf = name) 
   const PATH = [join(parent, "node_modules/.bin"), join(modules, ".bin"), process.env.PATH].join(delimiter);
   const options = {cwd: directory, env: {...process.env, PATH, KLEEBLATT_URL: url, NO_COLOR: "1", NEXT_TELEMETRY_DISABLED: "1"}};
   const run = (/** @type {string[]} */ ...words) => execute(words, options);
+
   const response = await fetch(new URL("kleeblatt.tgz", url.replace("ws", "http")));
   writeFileSync(join(directory, "kleeblatt.tgz"), Buffer.from(await response.arrayBuffer()));
   await run("tar", "-xzf", "kleeblatt.tgz", "--strip-components=1", "-C", "node_modules/kleeblatt");
@@ -67,15 +70,18 @@ export async function createProject(name, borrowed = [], dependenciesOf = name) 
   async function start(t, [program, ...args]) {
     const child = spawn(program, args, {...options, detached: true, stdio: ["ignore", "pipe", "pipe"]});
     await once(child, "spawn");
+
     /** @type {Buffer[]} */
     const chunks = [];
     const output = () => chunks.join("");
     for (const stream of [child.stdout, child.stderr]) stream.on("data", (data) => chunks.push(data));
+
     const exited = once(child, "exit");
     t.after(async () => {
       if (child.exitCode === null && child.signalCode === null) process.kill(-Number(child.pid), "SIGKILL");
       await exited;
     });
+
     /** Waits for a promise, unless the program exits first. @template T @param {Promise<T>} promise */
     const wait = (promise) => Promise.race([promise, exited.then(() => Promise.reject(new Error(`${program} has exited:\n${output()}`)))]);
     return {stdout: child.stdout, output, wait};
@@ -95,6 +101,7 @@ export async function createProject(name, borrowed = [], dependenciesOf = name) 
   async function reportOf(t, page) {
     const report = Promise.withResolvers();
     await (await open(t)).register("page.report", ({args}) => report.resolve(args[0]));
+
     const flags = ["--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--remote-debugging-port=0"];
     const profile = mkdtempSync(join(directory, "node_modules/.chromium-"));
     const browser = await start(t, ["chromium", ...flags, ...onlyLoopback, `--user-data-dir=${profile}`, page]);

@@ -23,11 +23,13 @@ for (const backend of backends) projects.push({...backend, project: await create
 async function logIn(site, user) {
   const cookie = (await fetch(`${site}/login?user=${user}`)).headers.getSetCookie().map((line) => line.split(";")[0]).join("; ");
   const headers = {cookie, "x-csrftoken": /csrftoken=(\w+)/.exec(cookie)?.[1] ?? ""};
+
   async function ticket() {
     const response = await fetch(`${site}/api/token`, {headers});
     if (response.status === 401) throw new SignedOut();
     return response.text();
   }
+
   return {ticket, logOut: () => fetch(`${site}/api/logout`, {method: "POST", headers})};
 }
 
@@ -36,16 +38,20 @@ for (const {language, guide, files, command, project} of projects) {
     const write = (/** @type {string} */ name, /** @type {string} */ text) => writeFileSync(join(project.directory, name), text);
     const members = [["red", "ann"], ["grün+a.b", "ann"], ["red", "bob"]];
     write("members.json", JSON.stringify(members));
+
     const site = await freeUrl();
     const setUp = setUpScript(guide, site);
     await project.run("bash", "-ec", setUp);
+
     // The secrets are as an editor on Windows may leave them, in the middle of a rotation.
     const secret = readFileSync(join(project.directory, "deploy/secrets/http.secret"), "utf8").trim();
     write("deploy/secrets/http.secret", `whsec_${"B".repeat(32)}\r\n${secret}\r\n`);
     for (const name of ["backend.password", "token.secret"]) write(`deploy/secrets/${name}`, `\uFEFFthe ${name}: 100%25 secret, with spaces \r\n`);
+
     const cluster = await startNodes(t, project.directory);
     const withNodes = (/** @type {string} */ code) => code.replace(/http:\/\/127\.0\.0\.1:808(\d)\b/g, (_, node) => bridgeUrl(cluster.nodes[node]));
     for (const [i, file] of files.entries()) write(file, withNodes(codeBlocks(guide, language)[i]));
+
     const server = await project.start(t, ["bash", "-ec", `${withNodes(setUp)} PORT=${new URL(site).port}; ${command}`]);
     const openTab = (/** @type {{ticket: () => Promise<string>}} */ {ticket}) => open(t, {url: cluster.urls[2], auth: {ticket}});
     await server.wait(until(() => responds(site)));
@@ -57,10 +63,12 @@ for (const {language, guide, files, command, project} of projects) {
       for (const request of [unsigned, signedRequest(route, otherSecret, call), signedRequest(route, secret, call, 400)]) {
         assert.equal((await fetch(request)).status, 401);
       }
+
       const reply = async (/** @type {object} */ body) => (await fetch(signedRequest(route, `${otherSecret} ${secret}`, body))).json();
       const {args: [decision]} = await reply(call);
       assert.equal(decision.allow ?? decision, true);
       assert.equal((await reply({...call, router: undefined})).error, "wamp.error.no_such_procedure");
+
       for (const [uri, action, match] of [["app.room.blue"], ["app.room.%"], ["app.room.red.a"], ["app.room.red", "publish"], ["app.room.red", "subscribe", "prefix"]]) {
         assert.deepEqual(await reply(authorizerCall("ann", uri, action, match)), {args: [false]}, uri);
       }
@@ -75,8 +83,10 @@ for (const {language, guide, files, command, project} of projects) {
     await t.test("a logout ends all tabs of one device", async () => {
       const [laptop, phone] = [await logIn(site, "ann"), await logIn(site, "ann")];
       const [onPhone, ...tabs] = await Promise.all([phone, laptop, laptop].map(openTab));
+
       assert((await laptop.logOut()).ok, server.output());
       await until(() => tabs.every(({status}) => status.error instanceof SignedOut));
+
       await onPhone.subscribe("app.user.ann", () => {});
       assert.equal(onPhone.losses(), 0);
     });
@@ -88,9 +98,11 @@ for (const {language, guide, files, command, project} of projects) {
         const subscription = await (await openTab(await logIn(site, user))).subscribe(`app.room.${uriComponent(room)}`, ({args}) => void seen.push(`${user} reads: ${args[0]}`));
         void subscription.ended.then(() => seen.push(`${user} loses ${room}`));
       }
+
       await cluster.nodes[0].kill();
       write("members.json", JSON.stringify(members.slice(1)));
       assert.equal((await fetch(`${site}/removed?user=ann`)).status, 200, server.output());
+
       await until(() => seen.length >= 2);
       assert.deepEqual(seen.toSorted(), ["ann loses red", "bob reads: ann has left"]);
     });

@@ -25,12 +25,15 @@ async function startApplication(t) {
     mkdirSync(dirname(path), {recursive: true});
     writeFileSync(path, code);
   }
+
   await project.run("psql", "--set=ON_ERROR_STOP=1", "--file=schema.sql");
   await project.run("bash", "-ec", setUpScript(guide, site));
   const cluster = await startNodes(t, project.directory);
+
   const path = join(project.directory, ".env.local");
   const variables = readFileSync(path, "utf8").replace(/127\.0\.0\.1:808(\d)/g, (_, node) => new URL(cluster.urls[node]).host);
   writeFileSync(path, variables);
+
   assert.doesNotMatch(await project.run("next", "build"), /node_modules\/kleeblatt/, "a warning about the client");
   await project.serve(t, "next", "start", "--hostname", "127.0.0.1", "--port", new URL(site).port);
   await until(() => responds(`${site}/api/edge`));
@@ -64,8 +67,10 @@ test("the Next.js guide", {timeout: 900_000}, async (t) => {
     const eve = await open(t, {url, auth: {ticket: await request("eve", "GET", "/api/live")}});
     const subscribe = async () => eve.subscribe("app.room.red", () => {});
     await assert.rejects(subscribe(), {uri: "wamp.error.not_authorized"});
+
     await request("ann", "PUT", "/api/rooms/red", "eve");
     const {ended} = await subscribe();
+
     await request("ann", "DELETE", "/api/rooms/red", "eve");
     assert.equal((await ended)?.uri, "wamp.error.not_authorized");
   });
@@ -75,6 +80,7 @@ test("the Next.js guide", {timeout: 900_000}, async (t) => {
     const page = await newPage(t, "eve");
     await page.goto(site);
     await page.locator(".live").waitFor();
+
     await request("eve", "DELETE", "/api/live");
     await page.getByText("welcome").waitFor({state: "detached"});
   });
@@ -84,6 +90,7 @@ test("the Next.js guide", {timeout: 900_000}, async (t) => {
     const room = (/** @type {string} */ id) => `document.querySelector('[aria-label="${id}"]')`;
     const shows = (/** @type {string} */ id, /** @type {string} */ text) => `${room(id)}?.className === "live" && ${room(id)}.innerText.includes("${text}")`;
     const waitFor = (/** @type {string} */ condition) => page.waitForFunction(condition, null, {polling: 10});
+
     await page.goto(site);
     await waitFor(shows("blue", "welcome"));
 
@@ -100,6 +107,7 @@ test("the Next.js guide", {timeout: 900_000}, async (t) => {
       await Promise.all([request("ann", method, "/api/rooms/red", bob), waitFor(condition)]);
       return Math.round(performance.now() - began);
     }
+
     const additions = [];
     const removals = [];
     for (let round = 0; round < 5; round++) {
@@ -108,8 +116,10 @@ test("the Next.js guide", {timeout: 900_000}, async (t) => {
       await waitFor(shows("red", `round ${round}`));
       removals.push(await change("DELETE", `!${room("red")}`));
     }
+
     t.diagnostic(`added in ${additions.join(", ")} ms, removed in ${removals.join(", ")} ms`);
     assert.deepEqual(disturbances, []);
+
     await request("ann", "POST", "/api/rooms/blue", "still here");
     await waitFor(shows("blue", "still here"));
     assert(Math.max(...additions, ...removals) < 1000, "a change took a second or more");
@@ -119,6 +129,7 @@ test("the Next.js guide", {timeout: 900_000}, async (t) => {
     const page = await newPage(t, bob);
     await page.goto(site);
     await page.locator(".live").waitFor();
+
     await firstNode.kill();
     await request("ann", "POST", "/api/rooms/blue", "after the crash");
     await page.getByText("after the crash").waitFor();

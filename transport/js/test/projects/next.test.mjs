@@ -10,6 +10,7 @@ for (const bundler of ["turbopack", "webpack"]) {
     assert.doesNotMatch(await project.run("next", "build", `--${bundler}`), /node_modules\/kleeblatt/, "a warning about the client");
     const site = await project.serve(t, "next", "start", "--hostname", "127.0.0.1", "--port", "0");
     const get = async (/** @type {string} */ path) => (await fetch(site + path)).text();
+
     assert.equal(await get("/api/node"), "grüß dich, route");
     assert.equal(await get("/api/edge"), "grüß dich, route");
     assert.match(await get("/"), /<p>loading<\/p>/);

@@ -42,6 +42,7 @@ function newBrowser() {
     cookie = response.headers.get("Set-Cookie")?.split(";")[0] ?? cookie;
     return response;
   }
+
   /** @type {any} */
   const exports = {};
   compileFunction(read("build/lib/live.js"), ["exports", "require", "fetch"])(exports, load, fetchWithCookie);
@@ -88,6 +89,7 @@ test("the PostgreSQL guide", {timeout: 300_000}, async (t) => {
   }
 
   await t.test("the demo login is off by default", () => assert.rejects(logIn("ann"), /403/));
+
   process.env.DEMO_LOGIN = "yes";
   const [ann, bob, lee] = await Promise.all(["ann", "bob", "ann.lee"].map(async (name) => openTab(await logIn(name))));
   await psql(`${blockWith(guide, "('lobby', 'bob')")} INSERT INTO members (room, username) VALUES ('v1.0 #2', 'ann.lee')`);
@@ -96,8 +98,10 @@ test("the PostgreSQL guide", {timeout: 300_000}, async (t) => {
 
   await t.test("members see presence, typing and messages", async () => {
     await until(() => annsRoom.present.join() === "ann,bob");
+
     await sendTyping(bob.session, "lobby");
     await until(() => annsRoom.typing.join() === "bob");
+
     await ann.browser.post("/api/messages", {room: "lobby", text: "hello"});
     await lee.browser.post("/api/messages", {room: "v1.0 #2", text: "alone"});
     await until(() => bobsRoom.messages.current.state[0]?.text === "hello" && leesRoom.messages.current.state[0]?.text === "alone");
@@ -114,7 +118,9 @@ test("the PostgreSQL guide", {timeout: 300_000}, async (t) => {
   await t.test("a removed member gets the notification, and no event of the room", async () => {
     const onEvent = t.mock.fn();
     await bob.session.subscribe("app.room.lobby", onEvent);
+
     await psql(blockWith(guide, "Bob has left"));
+
     await until(() => annsRoom.messages.current.state.length === 2 && annsRoom.present.join() === "ann");
     await until(() => bobsRoom.messages.current.status === "ended" && bob.overview.current.state.notifications.length === 1);
     await until(() => bob.overview.current.state.memberships.length === 0);
@@ -128,17 +134,21 @@ test("the PostgreSQL guide", {timeout: 300_000}, async (t) => {
 
   await t.test("a notification waits for an absent user, who can dismiss it", async () => {
     const id = await psql("INSERT INTO notifications (username, text) VALUES ('cat', 'welcome') RETURNING id");
+
     await ann.browser.post("/api/dismiss", {id});
     const cat = await openTab(await logIn("cat"));
     assert.equal(cat.overview.current.state.notifications[0].text, "welcome");
+
     await cat.browser.post("/api/dismiss", {id});
     await until(() => cat.overview.current.state.notifications.length === 0);
   });
 
   await t.test("a logout ends all tabs of one device", async () => {
     const [secondTab, phone] = await Promise.all([ann.browser, await logIn("ann")].map(openTab));
+
     await ann.browser.post("/api/logout");
     await Promise.all([ann.loggedOut, secondTab.loggedOut]);
+
     await assert.rejects(openTab(ann.browser), {uri: "kleeblatt.error.signed_out"});
     await enter(phone, "lobby");
   });

@@ -30,6 +30,7 @@ for (const serializer of ["msgpack", "json"]) {
     const uri = `${uniqueUri()}.${app.client().uriComponent("a 🍀")}`;
     const values = ["grüße 🍀", new Uint8Array([0, 255]), 2n ** 60n];
     await session.register(uri, ({args}) => (args.length ? args : new Promise(() => {})));
+
     assert.deepEqual(structuredClone(await session.call(uri, values)), values);
     await assert.rejects(session.call(uri, [], {timeout: 1}), {uri: "wamp.error.timeout"});
     await assert.rejects(session.call(uniqueUri()), app.client().WampError);
@@ -43,10 +44,12 @@ test("a kept subscription gets the events of an outage", async (t) => {
   const {session} = await launch(t, {target: proxy.url});
   const event = Promise.withResolvers();
   await session.subscribe(topic, ({args}) => event.resolve(args[0]), {keep: true});
+
   proxy.down();
   await until(() => session.status.state === "lost");
   await backend.publish(topic, ["missed"], {acknowledge: true});
   proxy.up = true;
+
   assert.equal(await event.promise, "missed");
 });
 
@@ -58,6 +61,7 @@ test("a hook loads its state", async (t) => {
 test("the send buffer has a limit, although WebSocket does not report its size", async (t) => {
   const {session} = await launch(t, {options: {serializer: "json"}});
   const publish = () => session.publish(uniqueUri(), ["x".repeat(1 << 20)]);
+
   const results = await Promise.allSettled(Array.from({length: 40}, publish));
   assert.match(`${results.find((result) => result.status === "rejected")?.reason}`, /the send buffer is full/);
   await publish();
@@ -72,6 +76,7 @@ test("a URL object works, also where a framework defines location", async (t) =>
 test("errors name the missing APIs", async (t) => {
   await assert.rejects(startDevice(bundle)("app").client().connect(url), /lacks crypto.getRandomValues \(react-native-get-random-values\): import/);
   await assert.rejects(launch(t, {options: {auth: {cryptosign: "ab".repeat(32)}}}), /polyfill for crypto.subtle/);
+
   const {app, session} = await launch(t);
   await assert.rejects(app.client().openOutbox(session, uniqueUri(), {anonymous: true}), /has no IndexedDB/);
 });
@@ -80,10 +85,12 @@ test("the manual's polyfills suffice for the globals of older versions", async (
   const evaluate = startDevice(bundle);
   evaluate("delete globalThis.TextDecoder; app.useOldAbortController()");
   await assert.rejects(launch(t, {evaluate}), /lacks TextDecoder, AbortSignal.reason: import a polyfill/);
+
   const manual = readFileSync(new URL("../../../../docs/clients/react.md", import.meta.url), "utf8");
   evaluate(manual.split("## React Native")[1].split("```js\n")[1].split("```")[0]);
   const {app, session} = await launch(t, {evaluate, options: {serializer: "json"}});
   assert.equal(await app.stream(session, uniqueUri()), "a,b");
+
   const controller = evaluate("new AbortController()");
   controller.abort(new Error("enough"));
   await assert.rejects(session.call(uniqueUri(), [], {signal: controller.signal}), /enough/);

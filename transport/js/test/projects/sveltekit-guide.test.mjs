@@ -20,6 +20,7 @@ test("the chat works in Chromium", {timeout: 900_000}, async (t) => {
   const site = await freeUrl();
   await shell(blockWith(guide, "init deploy").replace("http://localhost:5173", site));
   await shell(blockWith(guide, "postgres-schema"));
+
   process.env.DATABASE_URL = url;
   const cluster = await startNodes(t, project.directory);
   for (const node of [0, 1]) editFile(project, "src/routes/+page.svelte", `ws://127.0.0.1:808${node}/ws`, cluster.urls[node]);
@@ -37,6 +38,7 @@ test("the chat works in Chromium", {timeout: 900_000}, async (t) => {
     context.setDefaultTimeout(120_000);
     const page = await context.newPage();
     page.on("pageerror", (/** @type {Error} */ error) => errors.push(error));
+
     await page.goto(site);
     await page.getByLabel("Name").fill(name);
     await page.getByText("Log in").click();
@@ -49,6 +51,7 @@ test("the chat works in Chromium", {timeout: 900_000}, async (t) => {
   await psql(blockWith(guide, "('lobby', 'bob')"));
   await ann.getByText("Present: ann, bob").waitFor();
   await ann.getByText("lobby (live)").waitFor();
+
   await Promise.all([bob.getByLabel("Message").pressSequentially("hello"), ann.getByText("Typing: bob").waitFor()]);
   await bob.getByText("Send").click();
   await ann.getByText("bob: hello").waitFor();
@@ -58,6 +61,7 @@ test("the chat works in Chromium", {timeout: 900_000}, async (t) => {
   await bob.getByLabel("Message").waitFor({state: "detached"});
   await bob.getByText("Dismiss").click();
   await bob.getByText("You were removed").waitFor({state: "detached"});
+
   await psql("INSERT INTO members (room, username) VALUES ('lobby', 'bob')");
   await bob.getByText("ann: Bob has left").waitFor();
 

@@ -13,6 +13,7 @@ for (const server of ["dev", "preview"]) {
     await startBackend(t);
     if (server === "preview") assert.doesNotMatch(await project.run("vite", "build"), /externalized|doesn't exist at build time/);
     const site = await project.serve(t, "vite", server, "--host", "127.0.0.1", "--port", "0");
+
     assert.deepEqual(await project.reportOf(t, `${site}/?node=${url}`), ["grüß dich, page", "function", "function"]);
   });
 }

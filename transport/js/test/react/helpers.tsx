@@ -58,6 +58,7 @@ export function mount<T, Props = undefined>(
     renders.push(value);
     return {value, session: useSession(), status: useStatus()};
   };
+
   const view = renderHook(useRecorded, {
     initialProps,
     wrapper: ({children}) => (
@@ -70,6 +71,7 @@ export function mount<T, Props = undefined>(
       </KleeblattProvider>
     ),
   });
+
   return {
     ...view,
     renders,
@@ -91,6 +93,8 @@ export function useAll(topic: string, load = async () => ({state: "loaded"})) {
     synced: useSync(topic, {load}),
   };
 }
+
 export const statuses = (all: ReturnType<typeof useAll>) => [...new Set(Object.values(all).map(({status}) => status))];
+
 export const data = ({latest, history, presence, synced}: ReturnType<typeof useAll>) =>
   [latest.value, ...values(history), ...presence.members.map(({authid}) => authid), synced.state].filter(Boolean);

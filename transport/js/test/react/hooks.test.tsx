@@ -38,10 +38,12 @@ describe("the provider", () => {
     const page = mount(() => {}, provider);
     expect(page.status().state).toBe("lost");
     await eventually(() => page.status().state).toBe("connected");
+
     const session = page.session();
     provider.auth = {ticket: () => ticket()};
     page.rerender();
     expect(page.session()).toBe(session);
+
     page.unmount();
     await eventually(() => session.status.state).toBe("closed");
     expect(ticket).toHaveBeenCalledOnce();
@@ -84,8 +86,10 @@ describe("the provider", () => {
       user = next;
       await backend.call("wamp.session.kill", [page.session().id]);
     };
+
     await reconnectAs("bob");
     await eventually(() => data(page.value())).toEqual(["bob", "state of bob"]);
+
     await reconnectAs("");
     await eventually(() => page.status().error).toBeInstanceOf(SignedOut);
     expect([statuses(page.value()), data(page.value())]).toEqual([["ended"], []]);
@@ -107,6 +111,7 @@ describe("the hooks of a topic", () => {
       auth: {ticket: tokenFor("cleo", ["red"])},
     });
     await eventually(() => data(page.value().red)).toEqual(["secret", "secret", "cleo", "loaded"]);
+
     await page.session().call("kleeblatt.session.renew", [tokenFor("cleo")]);
     for (const room of ["red", "blue"] as const) {
       await eventually(() => statuses(page.value()[room])).toEqual(["ended"]);
@@ -122,12 +127,15 @@ describe("the hooks of a topic", () => {
     const page = mount((topic: string | null) => useLatest<number>(topic), {}, a);
     expectTypeOf(page.value().value).toEqualTypeOf<number | undefined>();
     await eventually(() => page.value().value).toBe(1);
+
     page.renders.length = 0;
     page.rerender(b);
     await eventually(() => page.value().value).toBe(2);
+
     await publish(b, 3);
     await eventually(() => page.value().value).toBe(3);
     expect(page.renders.map(({value}) => value)).not.toContain(1);
+
     page.rerender(null);
     expect(page.value()).toEqual({status: "loading"});
     await eventually(async () => [await isSubscribed(a), await isSubscribed(b)]).toEqual([false, false]);
@@ -140,6 +148,7 @@ describe("the hooks of a topic", () => {
       [1, 2].map((i) => useEvents(topic, ({args}) => calls.push(`${name} ${i} ${args[0]}`)).status);
     const page = mount(useTwo, {}, "old");
     await eventually(page.value).toEqual(["live", "live"]);
+
     page.rerender("new");
     await Promise.all([publish(topic, "a"), publish(topic, "b")]);
     await eventually(() => calls).toEqual(["new 1 a", "new 2 a", "new 1 b", "new 2 b"]);
@@ -155,6 +164,7 @@ describe("the hooks of a topic", () => {
       };
       return useSync<string>(topic, {key: filter, load, apply: (state, {args}) => `${state}+${args[0]}`}).state + ";";
     }
+
     const tree = (...counters: {name: string; filter?: string}[]) => (
       <KleeblattProvider urls={cluster.url} auth={{ticket: () => tokenFor("ann")}}>
         {counters.map((props) => (
@@ -162,14 +172,19 @@ describe("the hooks of a topic", () => {
         ))}
       </KleeblattProvider>
     );
+
     const {container, rerender} = render(tree({name: "a"}, {name: "b"}));
     await eventually(() => container.textContent).toBe("all by a;all by a;");
+
     await publish(topic, 1, {kwargs: {version: 1}});
     await eventually(() => container.textContent).toBe("all by a+1;all by a+1;");
+
     rerender(tree({name: "c"}));
     expect([container.textContent, loads]).toEqual(["all by a+1;", ["a"]]);
+
     await publish(topic);
     await eventually(() => container.textContent).toBe("all by c;");
+
     rerender(tree({name: "c"}, {name: "d", filter: "open"}));
     await eventually(() => container.textContent).toBe("all by c;open by d;");
   });
@@ -179,8 +194,10 @@ describe("the hooks of a topic", () => {
     const page = mount((mood: string) => [usePresence(topic), usePresence(topic, {mood})][0].members, {}, "calm");
     await eventually(page.value).toEqual([{authid: "ann", state: {mood: "calm"}}]);
     expect(page.renders.flat().every(({state}) => state.mood)).toBe(true);
+
     page.rerender("busy");
     await eventually(page.value).toEqual([{authid: "ann", state: {mood: "busy"}}]);
+
     page.unmount();
     await eventually(() => backend.call("kleeblatt.presence.list", [topic])).toEqual([]);
   });
@@ -188,9 +205,11 @@ describe("the hooks of a topic", () => {
   test("useHistory continues the past with live events, up to its limit", async () => {
     const topic = uniqueUri();
     await Promise.all([1, 2].map((n) => publish(topic, n)));
+
     const page = mount(() => useHistory(topic, {last: 2, limit: 3}));
     await eventually(() => values(page.value())).toEqual([1, 2]);
     expect(page.value()).toMatchObject({status: "live", more: false, complete: true});
+
     await Promise.all([3, 4].map((n) => publish(topic, n)));
     await eventually(() => values(page.value())).toEqual([2, 3, 4]);
     expect(page.value().more).toBe(true);
@@ -203,12 +222,15 @@ describe("the hooks of a topic", () => {
     let online: Promise<unknown> = Promise.resolve();
     const page = mount(() => useHistory(topic), {auth: {ticket: () => online.then(() => tokenFor("ann"))}});
     await eventually(() => values(page.value())).toEqual(["lost with the node"]);
+
     online = cluster
       .kill()
       .then(() => cluster.restart())
       .then(() => publish(topic, "missed"));
     await online;
+
     await eventually(() => [page.value().status, values(page.value())]).toEqual(["live", ["missed"]]);
+
     await publish(topic, "live");
     await eventually(() => values(page.value())).toEqual(["missed", "live"]);
     expect(page.renders.map(({status}) => status)).toContain("stale");
@@ -220,6 +242,7 @@ describe("the hooks of a topic", () => {
     const ticket = vi.fn(async () => tokenFor("ann"));
     const page = mount(() => useHistory(topic), {auth: {ticket}, silenceTimeout: 0});
     await eventually(() => page.value().status).toBe("live");
+
     const online = cluster
       .kill()
       .then(() => cluster.restart())
@@ -230,6 +253,7 @@ describe("the hooks of a topic", () => {
       return tokenFor("ann");
     });
     onTestFinished(() => void vi.useRealTimers());
+
     const statusAfter = async (ms: number) => {
       await vi.advanceTimersByTimeAsync(ms);
       for (let i = 0; i < 20; i++)
@@ -239,6 +263,7 @@ describe("the hooks of a topic", () => {
           .catch(() => {});
       return page.value().status;
     };
+
     await eventually(() => page.value().status).toBe("stale");
     expect(await statusAfter(5000)).toBe("stale");
     await statusAfter(10_000);
@@ -263,6 +288,7 @@ async function registerStream() {
     yield "last";
     return 42;
   }
+
   await backend.register(procedure, handler, {resumable: true});
   return {procedure, runs};
 }
@@ -272,12 +298,14 @@ describe("useStream", () => {
     const {procedure, runs} = await registerStream();
     const useAnswer = () => useStream<string, number>(procedure, {resume: "answer"});
     const before = mount(useAnswer);
+
     before.value().start(["first"]);
     await eventually(() => before.value().items).toEqual(["first"]);
     before.unmount();
 
     const after = mount(useAnswer);
     await eventually(after.value).toMatchObject({status: "streaming", items: ["first"]});
+
     runs[0].finish();
     await eventually(after.value).toMatchObject({status: "done", items: ["first", "last"], result: 42});
     expect([runs.length, sessionStorage.length]).toEqual([1, 0]);
@@ -291,11 +319,14 @@ describe("useStream", () => {
       return answer;
     });
     await eventually(() => page.value().items).toEqual(["a"]);
+
     page.value().start(["b"]);
     await eventually(() => page.value().items).toEqual(["b"]);
+
     page.value().cancel();
     await eventually(page.value).toMatchObject({status: "canceled", items: ["b"], error: undefined});
     await eventually(() => runs.map(({signal}) => signal.aborted)).toEqual([true, true]);
+
     page.value().start(["c"]);
     await eventually(() => page.value().items).toEqual(["c"]);
     runs[2].finish(new Error("out of tokens"));
@@ -312,6 +343,7 @@ describe("the manual", () => {
     vi.stubGlobal("fetch", fetch);
     const app = <App urls={cluster.urls} user="ann" />;
     const container = document.createElement("div");
+
     container.innerHTML = renderToString(app);
     await backend.call("wamp.session.count");
     expect([container.textContent, fetch.mock.calls]).toEqual(["loading", []]);
@@ -319,6 +351,7 @@ describe("the manual", () => {
     const onRecoverableError = vi.fn();
     const root = hydrateRoot(container, app, {onRecoverableError});
     await eventually(() => container.textContent).toBe("tea");
+
     orders.push("pot");
     await publish("app.shop.7");
     await eventually(() => container.textContent).toBe("teapot");
@@ -333,6 +366,7 @@ describe("the manual", () => {
     function Row() {
       return `${useInvalidation(topic, ["row"])} ${useQuery({queryKey: ["row"], queryFn}).data}`;
     }
+
     const {container} = render(
       <KleeblattProvider urls={cluster.url} auth={{ticket: tokenFor("ann")}}>
         <QueryClientProvider client={new QueryClient()}>
@@ -340,8 +374,10 @@ describe("the manual", () => {
         </QueryClientProvider>
       </KleeblattProvider>,
     );
+
     row = "first";
     await eventually(() => container.textContent).toBe("live first");
+
     row = "second";
     await publish(topic);
     await eventually(() => container.textContent).toBe("live second");
@@ -356,9 +392,11 @@ describe("the manual", () => {
     const store = syncedStore(backend, topic, {load});
     const unsubscribe = store.subscribe(() => {});
     await eventually(() => [ref.value.state, get(store).state]).toEqual([1, 1]);
+
     state = 2;
     await publish(topic, undefined, {excludeMe: false});
     await eventually(() => [ref.value.state, get(store).state]).toEqual([2, 2]);
+
     scope.stop();
     unsubscribe();
     await eventually(() => isSubscribed(topic)).toBe(false);

@@ -66,9 +66,11 @@ describe("useSession", () => {
     const {procedure, callers} = await registerWhoami();
     const ticket = vi.fn(() => tokenFor("ann"));
     const page = probe(() => useSession());
+
     renderToString(provide(page.element, {urls: "/ws", auth: {ticket}}));
     await backend.call("wamp.session.count");
     expect([page.value()?.status.state, ticket.mock.calls]).toEqual(["lost", []]);
+
     page.renders.length = 0;
     render(provide(page.element));
     await page.renders[0]!.call(procedure);
@@ -83,13 +85,16 @@ describe("useSession", () => {
     });
     const provider = {user: "ann", auth: {ticket: () => token}};
     const page = mount(() => {}, provider);
+
     const first = page.session();
     const waiting = first.call(procedure);
     provider.user = "bob";
     page.rerender();
     signIn(tokenFor("bob"));
+
     await expect(waiting).rejects.toThrow("kleeblatt.error.closed");
     await expect(first.call(procedure)).rejects.toThrow("kleeblatt.error.closed");
+
     await page.session().call(procedure);
     expect(callers).toEqual(["bob"]);
   });
@@ -101,6 +106,7 @@ describe("useSession", () => {
     const tree = provide(page.element, {auth: {ticket: () => tokenFor(user)}});
     const {rerender} = render(visibleIf(true, tree));
     const session = page.value()!;
+
     const callWhileHidden = async () => {
       rerender(visibleIf(false, tree));
       await eventually(() => session.status.state).toBe("lost");
@@ -108,8 +114,10 @@ describe("useSession", () => {
       rerender(visibleIf(true, tree));
       return result;
     };
+
     await eventually(() => session.status.state).toBe("connected");
     await callWhileHidden();
+
     user = "bob";
     await expect(callWhileHidden()).rejects.toThrow("kleeblatt.error.user_changed");
     expect(callers).toEqual(["ann"]);
@@ -122,6 +130,7 @@ describe("useSession", () => {
       useEffect(() => () => void (session?.id && session.call(procedure).catch(() => {})), [session]);
     });
     await eventually(() => page.status().state).toBe("connected");
+
     page.unmount();
     await eventually(() => callers).toEqual(["ann"]);
   });
@@ -132,11 +141,13 @@ describe("a waiting hook", () => {
     vi.mocked(console.warn).mockClear();
     const ticket = vi.fn(() => `${tokenFor("ann")}wrong`);
     const topic = uniqueUri();
+
     const page = mount(() => useAll(topic), {auth: {ticket}});
     await eventually(() => page.value().synced).toMatchObject({status: "stale", state: "loaded"});
     await eventually(() => ticket.mock.calls.length).toBeGreaterThan(2);
     expect(errors(page.value())).toEqual(["wamp.error.authentication_denied"]);
     expect(vi.mocked(console.warn).mock.calls.filter(([text]) => /cannot log in/.test(text))).toHaveLength(1);
+
     ticket.mockImplementation(() => tokenFor("ann"));
     await eventually(() => errors(page.value())).toEqual([undefined]);
   });
@@ -145,6 +156,7 @@ describe("a waiting hook", () => {
     const [topic, denied] = [uniqueUri(), uniqueUri()];
     const page = mount((name: string) => useAll(name), {auth: {authid: "guest", ticket: "secret"}}, topic);
     await eventually(() => errors(page.value())).toEqual(["wamp.error.authorization_failed"]);
+
     let isBroken = true;
     await backend.register("auth.authorize", ({args: [, uri]}) => {
       if (uri === denied) throw new WampError("app.error.no");
@@ -152,11 +164,13 @@ describe("a waiting hook", () => {
       return true;
     });
     await eventually(() => errors(page.value())).toEqual(["wamp.error.not_authorized"]);
+
     isBroken = false;
     await eventually(() => errors(page.value())).toEqual([undefined]);
     await publish(topic);
     await eventually(() => statuses(page.value())).toEqual(["live"]);
     expect(page.renders.flatMap(statuses)).not.toContain("ended");
+
     page.rerender(denied);
     await eventually(() => statuses(page.value())).toEqual(["ended"]);
   });
@@ -171,11 +185,14 @@ describe("a refused hook", () => {
       },
       {resumable: true},
     );
+
     const ticket = vi.fn(() => tokenFor("ann", ["new"])).mockReturnValueOnce(tokenFor("ann"));
     const page = mount(() => ({all: useAll("private.new"), stream: useStream("private.new")}), {auth: {ticket}});
+
     page.value().stream.start();
     await eventually(() => [statuses(page.value().all), errors(page.value().all)]).toEqual([["live"], [undefined]]);
     await eventually(() => page.value().stream).toMatchObject({status: "done", items: ["item"], error: undefined});
+
     expect(page.renders.flatMap(({all}) => statuses(all))).not.toContain("ended");
     expect(ticket.mock.calls.length).toBeLessThan(4);
   });
@@ -196,11 +213,14 @@ describe("a refused hook", () => {
           </>,
           props,
         );
+
       const {rerender} = render(tree());
       await eventually(sidebar.value).toBe("ended");
+
       sidebar.renders.length = 0;
       rerender(tree(early.element));
       await eventually(early.value).toBe("ended");
+
       rooms.push("red");
       rerender(tree(late.element));
       await eventually(() => [sidebar.value(), late.value()]).toEqual(["live", "live"]);
@@ -227,11 +247,13 @@ describe("a hidden hook", () => {
     const page = probe(() => useAll(topic));
     const {rerender} = render(provide(visibleIf(true, page.element)));
     await eventually(() => data(page.value())).toEqual(["old", "old", "ann", "loaded"]);
+
     page.renders.length = 0;
     rerender(provide(visibleIf(false, page.element)));
     await eventually(() => isSubscribed(topic)).toBe(false);
     await eventually(() => page.value() && statuses(page.value()).sort()).toEqual(["loading", "stale"]);
     expect(page.value().latest).toMatchObject({status: "loading", stale: true});
+
     await publish(topic, "new", {retain: true});
     rerender(provide(visibleIf(true, page.element)));
     await eventually(() => [statuses(page.value()), data(page.value())]).toEqual([
@@ -252,10 +274,12 @@ describe("a hidden hook", () => {
       },
       {resumable: true},
     );
+
     const page = probe(() => useStream(procedure));
     const {rerender} = render(provide(visibleIf(true, page.element)));
     page.value().start();
     await eventually(() => page.value().items).toEqual(["first"]);
+
     rerender(provide(visibleIf(false, page.element)));
     await publish(procedure, "second", {excludeMe: false});
     rerender(provide(visibleIf(true, page.element)));
@@ -277,6 +301,7 @@ describe("a hidden hook", () => {
     const shown = probe(() => ({session: useSession()!, ...useLatest("private.red")}));
     const hidden = probe(() => useSync("private.red", {load}).state);
     const [neverShown, later] = [1, 2].map(() => probe(() => useSync("private.red", {load, initial: "secret"}).state));
+
     const tree = (isVisible: boolean, more?: ReactNode) =>
       provide(
         <>
@@ -287,15 +312,18 @@ describe("a hidden hook", () => {
         </>,
         {auth: {ticket}},
       );
+
     const {rerender} = render(tree(true));
     await eventually(() => [shown.value().status, hidden.value(), neverShown.value()]).toEqual([
       "live",
       "secret",
       "secret",
     ]);
+
     rerender(tree(false));
     await cause(shown.value().session);
     await eventually(() => [hidden.value(), neverShown.value()]).toEqual([undefined, undefined]);
+
     rerender(tree(true, later.element));
     expect([hidden.value(), neverShown.value(), ...later.renders].filter(Boolean)).toEqual([]);
   });
@@ -310,9 +338,11 @@ describe("initial", () => {
       texts.add(`${status} ${state}`);
       return state;
     }
+
     const container = document.createElement("div");
     container.innerHTML = renderToString(provide(<Orders />));
     expect(container.textContent).toBe("rendered");
+
     const root = hydrateRoot(container, provide(<Orders />));
     await eventually(() => [...texts]).toContain("live loaded");
     expect([...texts].filter((text) => !text.endsWith("loaded"))).toEqual(["stale rendered"]);
@@ -327,11 +357,13 @@ describe("initial", () => {
       provider,
     );
     expect(page.value()).toBe("rendered");
+
     page.renders.length = 0;
     for (const value of ["b", "a"]) {
       Object.assign(name === "user" ? provider : hook, {[name]: value});
       page.rerender();
     }
+
     expect(page.renders.filter(Boolean)).toEqual([]);
   });
 });
@@ -343,6 +375,7 @@ test("createHooks checks topics and payloads", () => {
   }
   const hooks = createHooks<Shop>();
   const load = async () => ({version: 0, state: ["tea"]});
+
   function useShop(id: number) {
     expectTypeOf(hooks.useLatest("app.price").value).toEqualTypeOf<number | undefined>();
     expectTypeOf(hooks.useHistory(id ? `app.shop.${id}` : null).events.map(({args}) => args[0])).toEqualTypeOf<
@@ -352,16 +385,19 @@ test("createHooks checks topics and payloads", () => {
       hooks.useSync(`app.shop.${id}`, {load, apply: (state, {args}) => [...state, args[0]]}).state,
     ).toEqualTypeOf<string[] | undefined>();
     hooks.useEvents("app.", () => {}, {match: "prefix"});
+
     // @ts-expect-error the topic is not declared
     hooks.useSync(`app.shops.${id}`, {load});
     // @ts-expect-error the id is a number
     hooks.usePresence("app.shop.seven");
     // @ts-expect-error an order is a string
     hooks.useEvents(`app.shop.${id}`, ({args}) => args[0].toFixed());
+
     const {start, items} = hooks.useStream("app.count");
     expectTypeOf(items).toEqualTypeOf<readonly number[]>();
     // @ts-expect-error the argument is a number
     return () => start(["three"]);
   }
+
   mount(useShop, {user: null}, 7);
 });

@@ -8,9 +8,11 @@ const pages = ["react.md", "vue-svelte.md"];
 const sections = pages.flatMap((page) => readFileSync(join(import.meta.dirname, "../../../../docs/clients", page), "utf8").split("\n## "));
 const directory = join(import.meta.dirname, "manual");
 mkdirSync(directory, {recursive: true});
+
 for (const [heading, file] of Object.entries(filesByHeading)) {
   const section = sections.find((text) => text.startsWith(`${heading}\n`));
   if (!section) throw new Error(`neither ${pages.join(" nor ")} has the heading "${heading}"`);
+
   // The tests and the type checker may run at the same time, so neither must see half a file.
   const temporary = join(directory, `${process.pid}.tmp`);
   writeFileSync(temporary, Array.from(section.matchAll(/^```tsx?\n(.*?)^```/gms), ([, code]) => code).join(""));

@@ -54,6 +54,7 @@ export class Cluster {
     };
     s.notice = (topic, ...args) => s.topics.has(topic) && s.send(36, idOf(topic), this.#lastId++, {}, args);
     s.position = (...gaps) => s.notice(positionTopic, `${s.cursor}`, gaps);
+
     ws.on("close", () => n.sessions.delete(s));
     ws.on("message", async (data) => {
       const m = JSON.parse(data);
@@ -90,6 +91,7 @@ export class Cluster {
     } else if (type === 48 && uri === resumeProcedure) {
       const [position, seen] = args;
       Object.assign(s, {cursor: Number(position ?? this.log.length), seen: new Set(seen.map(String)), was: kwargs.was});
+
       const replayed = this.#deliverKept(n, s);
       s.position();
       await pause(0);
@@ -113,6 +115,7 @@ export class Cluster {
         count++;
         s.send(36, idOf(topic), id, {}, args);
       }
+
       if (s.cursor % positionInterval === 0 && !s.seen.size) s.position();
     }
     return count;

@@ -38,6 +38,7 @@ export function test(title, body) {
       await Promise.all(sessions.splice(0).map((s) => s.close()));
       c.stop();
     });
+
     await body(c);
   });
 }

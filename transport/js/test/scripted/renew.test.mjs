@@ -18,6 +18,7 @@ globals.setTimeout = (f, ms) => (fromClient() ? void timers.push({at: now + ms, 
 async function run(c, lifetime, duration, results) {
   now = 0;
   timers.length = 0;
+
   const renewals = [];
   let calls = 0;
   c.nodes[0].intercept = (s, m) => {
@@ -27,12 +28,14 @@ async function run(c, lifetime, duration, results) {
     else s.send(50, m[1], {}, [{expires_in: lifetime}]);
     return true;
   };
+
   const ticket = async () => {
     const result = results[Math.min(calls++, results.length - 1)];
     if (result instanceof Error) throw result;
     return result;
   };
   const {session} = await open(c, {auth: {ticket}, tokenTimeout: 0});
+
   while (timers[0]?.at <= duration) {
     const timer = timers.shift();
     assert(timer.ms < 2 ** 31, "setTimeout would fire at once");
@@ -41,6 +44,7 @@ async function run(c, lifetime, duration, results) {
     // The first call lets the client send its renewal, and the second one's result follows the response.
     for (const _ of [1, 2]) await session.call("com.any").catch(() => {});
   }
+
   return {renewals, calls, session};
 }
 

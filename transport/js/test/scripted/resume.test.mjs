@@ -17,13 +17,16 @@ const published = (node) => heard(node, 16).map(([, , options, , [value]]) => [v
 await test("a client without kept subscriptions does not resume; the first kept one is pipelined", async (c) => {
   const {session} = await open(c);
   await session.subscribe("com.plain", () => {});
+
   c.cut(c.nodes[0]);
   await arrives(session, c.urls[1]);
   assert.equal(session.status.complete, undefined);
+
   c.nodes[1].heard.length = 0;
   c.nodes[1].intercept = () => true;
   session.subscribe("com.kept", {keep: true});
   await until(() => c.nodes[1].heard.length === 3, "three requests");
+
   assert.deepEqual(c.nodes[1].heard.map((m) => m.slice(2, 5)), [
     [{x_keep: true}, positionTopic],
     [{}, resumeProcedure, [null, [], []]],
@@ -36,10 +39,12 @@ await test("a gap without a reconnect reaches onstatus and the affected subscrip
   const {session, statuses} = await open(c);
   const [a, b, ended] = [await keep(session, "com.a"), await keep(session, "com.b"), await keep(session, "com.ended")];
   await ended.unsubscribe();
+
   const [s] = c.nodes[0].sessions;
   s.position(gap("evicted", "com.ended"), gap("from_the_future", "com.a", "com.ended"), gap("crashed", "com.a", "com.b"));
   c.publish("com.a", [1]);
   await until(() => a.length === 3, "the event");
+
   assert.deepEqual([[...a], [...b], [...ended]], [["from_the_future", "crashed", 1], ["crashed"], []]);
   assert.deepEqual(statuses.slice(1).map(({state, complete, reason, from}) => [state, complete, reason, from]), [
     ["connected", false, "from_the_future", undefined],
@@ -58,8 +63,10 @@ await test("the gaps of a resume are in its status, even if the connection break
     s.ws.close();
     return true;
   };
+
   c.cut(c.nodes[0]);
   await arrives(session, c.urls[2]);
+
   assert.deepEqual(statuses.filter((s) => s.from).map((s) => [s.complete, s.reason]), [[false, "evicted"]]);
 });
 
@@ -67,8 +74,10 @@ await test("a pending resume is no gap, but does not claim that nothing is missi
   const {session} = await open(c);
   await keep(session, "com.a");
   c.nodes[1].intercept = (s, m) => m[3] === resumeProcedure && (s.send(50, m[1], {}, [{replayed: 3, complete: true, pending: true}]), true);
+
   c.cut(c.nodes[0]);
   await arrives(session, c.urls[1]);
+
   const {complete, pending, events, text} = session.status;
   assert.deepEqual([complete, pending, events], [true, true, 3]);
   assert.doesNotMatch(text, /missing/);
@@ -85,6 +94,7 @@ for (const [title, gaps, behavior] of /** @type {const} */ ([
       const {session} = await open(c);
       const got = await keep(session, "com.a");
       Object.assign(c.nodes[1], behavior);
+
       for (const i of [0, 1]) {
         c.nodes[i].up = false;
         c[fault](c.nodes[i]);
@@ -93,6 +103,7 @@ for (const [title, gaps, behavior] of /** @type {const} */ ([
         c.publish("com.a", [i]);
         await until(() => got.includes(i), "an event");
       }
+
       assert.deepEqual([...got], ["not_resumed", 0, ...(gaps > 1 ? ["not_resumed"] : []), 1]);
       if (title === "resume is denied") assert(heard(c.nodes[1], 34).some((m) => m[2] === idOf(positionTopic)));
     });
@@ -114,10 +125,12 @@ await test("in a planned move without a position, the old node delivers until th
     until(() => c.nodes.every((n) => n.received), "the event").then(() => c.handle(c.nodes[1], s, m));
     return true;
   };
+
   c.drain(c.nodes[0]);
   await arrives(session, c.urls[1]);
   c.publish("com.a", [2]);
   await until(() => got.includes(2), "the next event");
+
   assert.deepEqual([...got], [1, "not_resumed", 2]);
 });
 
@@ -127,13 +140,16 @@ await test("a subscription that keeps failing delays the others only for a while
   try {
     const {session, statuses} = await open(c);
     const [a, b] = [await keep(session, "com.a"), await keep(session, "com.b")];
+
     c.nodes[1].intercept = (s, m) => m[3] === "com.b" && s.refuse(m, "wamp.error.authorization_failed");
     c.cut(c.nodes[0]);
     c.publish("com.a", [1]);
     await until(() => a.length, "the replay");
+
     assert.deepEqual(heard(c.nodes[1], 48)[0][4][2], [idOf("com.a")]);
     const {complete, pending} = statuses.find((s) => s.from);
     assert.deepEqual([complete, pending], [undefined, true]);
+
     c.nodes[1].intercept = undefined;
     await until(() => b.length, "the gap");
     assert.deepEqual([session.status.complete, ...a, ...b], [false, 1, "not_resumed"]);
@@ -149,14 +165,17 @@ await test("once publications are repeated in order, behind the receipt and ahea
     args[0] = i;
     return session.publish(`com.${i % 2}`, args, {once});
   };
+
   await publish(1);
   c.nodes[0].mute = true;
   const ids = [publish(2), publish(3)];
   await until(() => c.log.length === 3, "publications without a response");
+
   c.cut(c.nodes[0]);
   await until(() => session.status.state === "lost", "the loss");
   ids.push(publish(4));
   session.publish("com.plain", [5]);
+
   assert.deepEqual(await Promise.all(ids), c.log.slice(1, 4).map((e) => e.id));
   await until(() => c.log.length === 5, "the last publication");
   assert.deepEqual(published(c.nodes[1]), [[2, 2, "r1"], [3, 3, undefined], [4, 4, undefined], [5, undefined, undefined]]);
@@ -166,11 +185,14 @@ await test("once publications are repeated in order, behind the receipt and ahea
 await test("a refused receipt is dropped, and any other error is final for its publication", async (c) => {
   const {session} = await open(c);
   await session.publish("com.a", [1], {once: true});
+
   c.nodes[1].intercept = (s, m) => (m[2]?.x_after ? s.refuse(m, "wamp.error.invalid_argument") : m[3] === "com.no" && s.refuse(m, "wamp.error.not_authorized"));
   c.cut(c.nodes[0]);
   await arrives(session, c.urls[1]);
+
   const outcomes = await Promise.allSettled(["com.a", "com.no", "com.a"].map((topic, i) => session.publish(topic, [i + 2], {once: true})));
   assert.deepEqual(outcomes.map((o) => (o.status === "rejected" ? o.reason.uri : undefined)), [undefined, "wamp.error.not_authorized", undefined]);
+
   c.cut(c.nodes[1]);
   await arrives(session, c.urls[2]);
   await session.publish("com.a", [5], {once: true});
@@ -182,12 +204,14 @@ await test("a router without x_resume never sees x_once, and a publication in do
   Object.assign(c.nodes[0], {mute: true});
   Object.assign(c.nodes[1], {mute: true, resumable: false});
   const {session} = await open(c);
+
   for (const i of [0, 1]) {
     const outcome = session.publish("com.a", [i], {once: true}).catch((e) => e.uri);
     await until(() => c.log.length > i, "the publication");
     c.cut(c.nodes[i]);
     assert.equal(await outcome, "kleeblatt.error.may_have_run");
   }
+
   await session.publish("com.a", [2], {once: true});
   assert.deepEqual(c.nodes.map(published), [[[0, 1, undefined]], [[1, undefined, undefined]], [[2, 2, undefined]]]);
 });
@@ -195,8 +219,10 @@ await test("a router without x_resume never sees x_once, and a publication in do
 await test("unacknowledged publications are bounded, and fail when the session is closed", async (c) => {
   c.nodes[0].mute = true;
   const {session} = await open(c);
+
   const outcomes = upTo(4096).map((i) => session.publish("com.a", [i], {once: true}).catch((e) => e.uri));
   await assert.rejects(session.publish("com.a", [], {once: true}), {uri: "wamp.error.unavailable", message: /4096 publications.*await/});
+
   await session.close();
   assert.deepEqual([...new Set(await Promise.all(outcomes))], ["kleeblatt.error.may_have_run"]);
 });
@@ -206,12 +232,15 @@ await test("in a drain nothing is published at the new node until the old one ha
   await session.publish("com.a", [1], {once: true});
   const flushes = [];
   c.nodes[0].intercept = (s, m) => m[3] === "kleeblatt.session.flush" && flushes.push(() => s.send(50, m[1], {}));
+
   c.drain(c.nodes[0]);
   await until(() => flushes.length, "the flush");
+
   const publications = [session.publish("com.a", [2]), session.publish("com.a", [3], {once: true})];
   await arrives(session, c.urls[1]);
   await session.call("com.any");
   assert.equal(c.log.length, 1);
+
   flushes.pop()();
   await Promise.all(publications);
   assert.deepEqual(published(c.nodes[1]), [[2, undefined, undefined], [3, 2, "r1"]]);
@@ -219,6 +248,7 @@ await test("in a drain nothing is published at the new node until the old one ha
 
 await test("last is fetched again after a drain and a refusal, and not once it has succeeded", async (c) => {
   const {session} = await open(c);
+
   const procedure = "kleeblatt.session.last";
   const past = [1, 2].map((n) => ({publication: n, details: {}, args: [n]}));
   const lateResponses = [];
@@ -231,18 +261,22 @@ await test("last is fetched again after a drain and a refusal, and not once it h
     s.send(36, idOf("com.a"), 3, {}, [3]);
     return true;
   };
+
   const got = [];
   const subscribed = session.subscribe("com.a", ({args}) => got.push(args[0]), {last: 5, ongap: ({reason}) => got.push(reason)});
   await until(() => lateResponses.length, "the first call");
+
   c.drain(c.nodes[0]);
   await until(() => heard(c.nodes[0], 34).length, "the move to the second node");
   lateResponses.pop()();
   await subscribed;
   await until(() => got.includes(3), "the live event");
+
   c.cut(c.nodes[1], true);
   await until(() => [...c.nodes[2].sessions].some((s) => s.topics.has("com.a")), "the subscription on the third node");
   c.publish("com.a", [4]);
   await until(() => got.includes(4), "the event on the third node");
+
   assert.deepEqual(got, ["unreachable", 1, 2, 3, 4]);
   assert.deepEqual(heard(c.nodes[2], 48, procedure), []);
 });
@@ -254,8 +288,10 @@ await test("last reports evicted and older events", async (c) => {
     s.send(50, m[1], {complete: false, reason: "evicted", more: true}, [{publication: 1, details: {}, args: [1]}]);
     return true;
   };
+
   const got = [];
   const subscription = await session.subscribe("com.a", ({args}) => got.push(args[0]), {last: 5, ongap: ({reason}) => got.push(reason)});
+
   assert.deepEqual(got, ["evicted", 1]);
   assert.equal(subscription.more, true);
 });

@@ -10,6 +10,7 @@ async function counting(c, options = {keep: true}) {
   const {session, statuses} = await open(c);
   const got = [];
   await session.subscribe("com.count", ({args}) => got.push(args[0]), options);
+
   let n = 0;
   const timer = setInterval(() => c.publish("com.count", [n++]), 1);
   const stop = async () => {
@@ -17,6 +18,7 @@ async function counting(c, options = {keep: true}) {
     await until(() => got.at(-1) === n - 1, `event ${n - 1} after ${got.at(-1)}`);
     return n;
   };
+
   await until(() => got.length > 20, "events");
   return {session, statuses, got, stop};
 }
@@ -24,8 +26,10 @@ async function counting(c, options = {keep: true}) {
 const tests = {
   async "each event comes once, in order, although the line breaks"(c) {
     const {session, statuses, got, stop} = await counting(c);
+
     c.cut(c.nodes[0]);
     await until(() => session.url === c.urls[1], "the next node");
+
     assert.deepEqual(got, upTo(await stop()));
     assert.deepEqual(statuses.map((s) => s.state), ["connected", "lost", "connected"]);
     assert.equal(statuses[2].complete, true);
@@ -38,16 +42,19 @@ const tests = {
     const got = [];
     await session.subscribe("com.kept", ({args}) => got.push(args[0]), {keep: true});
     await session.subscribe("com.plain", ({args}) => got.push(args[0]));
+
     const publish = () => session.publish("com.plain", ["own"]);
     c.nodes[0].behind = 30;
     const timer = setInterval(publish, 1);
     c.drain(c.nodes[0]);
     await until(() => session.url === c.urls[1], "the next node");
     clearInterval(timer);
+
     await session.publish("com.kept", ["own"]);
     await until(() => heard(c.nodes[1], 16, "com.kept").length, "the publication");
     c.cut(c.nodes[1], true);
     await until(() => session.url === c.urls[2], "the third node");
+
     c.publish("com.kept", ["another's"]);
     c.publish("com.plain", ["another's"]);
     await until(() => got.length > 1, "events of others");
@@ -59,8 +66,10 @@ const tests = {
     const session = await connect(c.urls, {serializer: "json"});
     const calls = [session.call("com.slow", [1]), session.call("com.slow", [2], {idempotent: true})].map((p) => p.catch((e) => e));
     await until(() => c.nodes[0].heard.filter(([type]) => type === 48).length === 2, "two calls");
+
     c.cut(c.nodes[0]);
     const [lost, repeated] = await Promise.all(calls);
+
     assert.equal(lost.uri, "kleeblatt.error.may_have_run");
     assert.match(lost.message, /com\.slow may have run.*idempotent/);
     assert.equal(repeated, 2);
@@ -71,18 +80,22 @@ const tests = {
   async "what is asked for without a node waits for one"(c) {
     for (const n of c.nodes) n.up = false;
     await assert.rejects(connect(c.urls, {serializer: "json"}), {uri: "wamp.error.network_failure"});
+
     const statuses = [];
     const coming = connect(c.urls, {serializer: "json", wait: true, onstatus: (s) => statuses.push(s.state)});
     await until(() => statuses.includes("lost"), "a first try");
     c.nodes[2].up = true;
     const session = await coming;
     assert.equal(session.url, c.urls[2]);
+
     c.cut(c.nodes[2], true);
     await until(() => session.status.state === "lost", "the loss");
     const asked = [session.call("com.any", [1]), session.publish("com.any", [2], {acknowledge: true})];
     await assert.rejects(session.call("com.any", [], {timeout: 20}), {uri: "wamp.error.timeout"});
+
     c.nodes[1].up = true;
     assert.equal((await Promise.all(asked))[0], 1);
+
     await session.close();
     await assert.rejects(session.call("com.any"), {uri: "kleeblatt.error.closed"});
   },
@@ -91,9 +104,11 @@ const tests = {
     const session = await connect(c.urls, {serializer: "json"});
     const sent = (i) => c.nodes[i].heard.filter(([type]) => type === 16).map((m) => m[4][0]);
     for (const n of c.nodes.slice(0, 2)) n.mute = true;
+
     const lost = session.publish("com.once", [1], {acknowledge: true}).catch((e) => e);
     await until(() => sent(0).length, "a publication");
     c.cut(c.nodes[0], true);
+
     assert.equal((await lost).uri, "kleeblatt.error.may_have_run");
     assert.match((await lost).message, /com\.once may have been published.*once: true/);
     assert.doesNotMatch((await lost).message, /idempotent/);
@@ -104,6 +119,7 @@ const tests = {
     await until(() => sent(1).length, "the first try");
     c.cut(c.nodes[1], true);
     await done;
+
     assert.deepEqual([sent(1), sent(2)], [["hello"], ["hello"]]);
     assert.deepEqual(c.log.map((e) => e.args[0]), [1, "hello"]);
     await session.close();
@@ -115,6 +131,7 @@ const tests = {
     const untypedConnect = connect;
     const session = await untypedConnect(url, {serializer: "json"});
     const f = () => {};
+
     for (const [mistake, message] of /** @type {const} */ ([
       [() => session.subscribe("com.no", {keep: true}, f), /subscribe\(topic, handler, \{options\}\)/],
       [() => session.subscribe("com.no", undefined, {keep: true}), /subscribe\(topic, handler, \{options\}\)/],
@@ -139,6 +156,7 @@ const tests = {
     ])) {
       await assert.rejects(async () => mistake(), {name: "TypeError", message}, `${mistake}`);
     }
+
     c.cut(c.nodes[0]); // a mistake leaves nothing behind that the next line would say
     await until(() => session.status.from, "the next line");
     await session.call("com.any");
@@ -153,6 +171,7 @@ const tests = {
       const [body] = types.match(new RegExp(`interface ${name}[ <].*?\\{.*?\n\\}`, "s"));
       return Object.fromEntries([...body.matchAll(/^  (\w+)\?:/gm)].map(([, key]) => [key, undefined]));
     };
+
     await (await connect(c.urls, {...all("Options"), serializer: "json"})).close();
     await session.call("com.any", [], all("CallOptions"));
     await session.subscribe("com.any", () => {}, all("SubscribeOptions"));
@@ -160,6 +179,7 @@ const tests = {
     // @ts-expect-error the declarations leave out the router's other options
     await session.register("com.any", () => {}, {...all("RegisterOptions"), forwardTimeout: true});
     await session.publish("com.any", [], all("PublishOptions"));
+
     // @ts-expect-error the declarations leave out the router's other options
     await session.publish("com.any", [], {acknowledge: true, exclude_me: false, x_trace: 1, pptScheme: "x_own"});
     assert.deepEqual(c.nodes[0].heard.at(-1)[2], {acknowledge: true, exclude_me: false, x_trace: 1, ppt_scheme: "x_own"});
@@ -175,6 +195,7 @@ const tests = {
       await until(() => times < 0, "the registration");
       return warnings;
     };
+
     assert.deepEqual(await refused(1, 2), []);
     assert.match((await refused(2, 5)).join("\n"), /^still trying to register com\.mine.*procedure_already_exists$/);
     await session.close();
@@ -187,6 +208,7 @@ const tests = {
       states.add(this.readyState);
       send.call(this, data);
     };
+
     try {
       const session = await connect(c.urls, {serializer: "json"});
       await new Promise((done) => c.nodes[1].server.close(done));
@@ -196,6 +218,7 @@ const tests = {
     } finally {
       WebSocket.prototype.send = send;
     }
+
     assert.deepEqual([...states], [WebSocket.OPEN]);
   },
 
@@ -203,9 +226,11 @@ const tests = {
     const session = await connect(c.urls, {serializer: "json"});
     const events = session.subscribe("com.flood");
     await events.ready;
+
     const [s] = c.nodes[0].sessions;
     for (let i = 0; i < 140_000; i++) s.send(36, idOf("com.flood"), i + 1, {}, []);
     assert.equal((await events.ended).uri, "wamp.error.unavailable");
+
     let n = 0;
     await assert.rejects(async () => {
       for await (const _ of events) n++;
