@@ -78,7 +78,8 @@ test("status, onchange and flush follow the backlog", async (t) => {
 
   const {oldest, ...totals} = await box.status();
   assert.deepEqual({...totals, changes}, {pending: 2, failing: 0, rejected: 0, bytes: 141, error: undefined, changes: 2});
-  assert(Number(oldest) >= start && Number(oldest) <= Date.now());
+  assert(Number(oldest) >= start, `the oldest record is from ${Number(oldest)}, before the first send at ${start}`);
+  assert(Number(oldest) <= Date.now(), `the oldest record is from ${Number(oldest)}, which is in the future`);
   await assert.rejects(box.flush({signal: AbortSignal.abort()}), {name: "AbortError"});
 
   const values = await receive(t, uri);
@@ -233,7 +234,8 @@ test("when the file cannot grow, send fails and every accepted record survives",
 
   /** @type {(string | null)[]} */
   const errors = JSON.parse((await promisify(execFile)("bash", command)).stdout);
-  assert(errors[0] === null && errors.at(-1)?.includes(file), `${errors}`);
+  assert(errors[0] === null, `the first send failed with ${errors[0]}, want it accepted`);
+  assert(errors.at(-1)?.includes(file), `the last send ended with ${errors.at(-1)}, want an error that names the file`);
 
   const values = await receive(t, uri);
   const box = await openOutbox(await open(t), uri, {anonymous: true, file});

@@ -38,7 +38,8 @@ test("a failing token function is retried at least every 2 s", async (t) => {
   await open(t, {wait: true, auth: {ticket}, tokenTimeout: 0, timing: {maxBackoff: Infinity}}).then(() => t.mock.restoreAll());
 
   const retries = delays.slice(0, 12);
-  assert(Math.max(...retries) <= 2000 && retries[11] >= 1000, `${retries}`);
+  assert(Math.max(...retries) <= 2000, `the retries waited ${retries} ms, want at most 2000 each`);
+  assert(retries[11] >= 1000, `the retries waited ${retries} ms, want the last to back off to at least 1000`);
 });
 
 test("a page reconnects at once when it goes online or becomes visible", async (t) => {

@@ -192,8 +192,14 @@ test("the loads after unreachable and no_start back off until they are periodic"
     await world.advance(12 * refresh);
 
     const intervals = world.loads.slice(first + 1).map(({start}, i) => start - world.loads[first + i].start);
-    assert(intervals[0] >= 45_000 && intervals[0] <= 60_000 && intervals[1] > 60_000 && intervals[1] <= 180_000, `${reason}: ${intervals}`);
-    assert(new Set(intervals).size > 5 && intervals.slice(2).every((ms) => ms > refresh / 2 && ms <= refresh), `${reason}: ${intervals}`);
+    const observed = `after ${reason}, the intervals between loads are ${intervals} ms`;
+    assert(intervals[0] >= 45_000, `${observed}, want the first at least 45 s`);
+    assert(intervals[0] <= 60_000, `${observed}, want the first at most 60 s`);
+    assert(intervals[1] > 60_000, `${observed}, want the second above 60 s`);
+    assert(intervals[1] <= 180_000, `${observed}, want the second at most 180 s`);
+    assert(new Set(intervals).size > 5, `${observed}, want more than 5 different ones`);
+    assert(intervals.slice(2).every((ms) => ms > refresh / 2), `${observed}, want the later ones above ${refresh / 2} ms`);
+    assert(intervals.slice(2).every((ms) => ms <= refresh), `${observed}, want the later ones at most ${refresh} ms`);
   }
 
   synced.close();
@@ -213,7 +219,9 @@ test("repeated notices of a lost machine spread the loads evenly over 30 s", asy
     synced.close();
   }
 
-  assert(loadsPerFiveSeconds.every((count) => count > 25 && count < 75), `${loadsPerFiveSeconds}`);
+  const observed = `the loads per 5 s are ${loadsPerFiveSeconds}`;
+  assert(loadsPerFiveSeconds.every((count) => count > 25), `${observed}, want more than 25 each`);
+  assert(loadsPerFiveSeconds.every((count) => count < 75), `${observed}, want fewer than 75 each`);
 });
 
 test("a full buffer causes a load, also if it fills during one", async (t) => {

@@ -31,7 +31,8 @@ async def test_eager_tasks(url, uri):
     async with kleeblatt.connect(url) as session:
         await session.register(uri, search, resumable=True)
         await session.call(uri, on_progress=keep)
-        assert rows == [item async for item in session.stream(uri)] == list(range(10))
+        assert rows == list(range(10))
+        assert [item async for item in session.stream(uri)] == rows
 
 
 def test_handlers_see_the_context_in_which_they_were_passed(url, uri):

@@ -133,7 +133,8 @@ async def test_full_disk_refuses_records_and_keeps_the_accepted_ones(url, unreac
         with pytest.raises(kleeblatt.StorageError, match="free some space"):  # noqa: PT012
             for _ in range(100):
                 keys.append(await box.send(bytes(3000)))
-        assert (await box.backlog()).pending == len(keys) > 0
+        assert len(keys) > 0
+        assert (await box.backlog()).pending == len(keys)
 
     assert [key for key, _ in (await deliver(url, path, uri))[0]] == keys
 

@@ -161,7 +161,8 @@ def test_loads_back_off_after_a_suspect_gap(reason):
     assert len(starts) > 12
     first, second, *others = (later - earlier for earlier, later in itertools.pairwise(starts[1:]))
     assert starts[1] - starts[0] <= 31
-    assert 45 <= first <= 60.001 < second <= 180.001
+    assert 45 <= first <= 60.001
+    assert 60.001 < second <= 180.001
     assert all(REFRESH / 2 < interval <= REFRESH + 0.001 for interval in others)
 
 

@@ -147,7 +147,8 @@ const tests = {
 
     for (let i = 0; i < 20; i++) await b.publish(topic, [i], {acknowledge: true});
     await until(() => got.at(-1) === 19, "the last event");
-    assert(got.length < 20 && got[0] === 0, String(got));
+    assert(got.length < 20, `received ${got} with newest, want fewer than all 20 events`);
+    assert(got[0] === 0, `received ${got} with newest, want event 0 first`);
 
     await a.subscribe(topic, () => {}); // who wants all gets them
     for (let i = 20; i < 40; i++) await b.publish(topic, [i], {acknowledge: true});

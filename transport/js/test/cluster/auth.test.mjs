@@ -61,7 +61,8 @@ test("the manual's recipe lists earlier and later users", async (t) => {
   const [, recipe] = readFileSync(new URL("../../../../docs/build/presence.md", import.meta.url), "utf8").match(/## Online users.*?```js\n(.*?)```/s);
 
   const online = await until.constructor("session", `${recipe}; return online`)(sessions[1]);
-  assert(online.has("joe") && !online.has("late"));
+  assert(online.has("joe"), "the list lacks joe, who logged in earlier");
+  assert(!online.has("late"), "the list has a user who has not logged in yet");
 
   await logIn({authid: "late", ticket: "ticket2"}); // the user stays for resume_grace
   await until(() => online.has("late"));

@@ -91,7 +91,9 @@ const tests = {
 
     await session.subscribe("room.f", (event) => events.push(event), {last: 1});
     const [{details}] = events;
-    assert(details.past && Date.parse(details.timestamp) && details.publisher_authid === "ann");
+    assert(details.past, "the event from the history is not marked as past");
+    assert(Date.parse(details.timestamp), `the past event has the invalid timestamp ${details.timestamp}`);
+    assert.equal(details.publisher_authid, "ann");
   },
 
   async "two calls share a membership, and close leaves at once"() {
@@ -133,7 +135,9 @@ const tests = {
       sockets[1].close();
       await until(() => orders.length === 3, "the third join");
 
-      assert(orders[0] === 0 && orders[1] > 0 && orders[2] > orders[1], `${orders}`);
+      assert(orders[0] === 0, `the joins have the orders ${orders}, want 0 for the first`);
+      assert(orders[1] > 0, `the joins have the orders ${orders}, want a positive one after the reconnect`);
+      assert(orders[2] > orders[1], `the joins have the orders ${orders}, want a higher one after the update`);
     } finally {
       globalThis.WebSocket = Original;
     }

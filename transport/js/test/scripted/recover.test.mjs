@@ -62,7 +62,10 @@ await test("reconnects back off with jitter when sessions end right after WELCOM
       await until(() => delays.length >= 10, "ten reconnects");
 
       const limits = [100, 200, 400, 800, 1600, 3200, 6400, 10_000, 10_000, 10_000];
-      limits.forEach((limit, i) => assert(delays[i] >= limit / 2 && delays[i] <= limit, `${delays}`));
+      for (const [i, limit] of limits.entries()) {
+        assert(delays[i] >= limit / 2, `reconnect ${i} waited ${delays[i]} ms, want at least ${limit / 2}`);
+        assert(delays[i] <= limit, `reconnect ${i} waited ${delays[i]} ms, want at most ${limit}`);
+      }
       assert.equal(new Set(delays).size, delays.length);
     },
     {skipDelays: true},
@@ -81,7 +84,8 @@ await test("a silent node is left within 10 s, or within silenceTimeout", (c) =>
       const limit = silenceTimeout ?? 10_000;
       const elapsed = await timeUntilFailure(session.call("com.any"), intervals.at(-1));
 
-      assert(elapsed > 0.8 * limit && elapsed <= limit, `${elapsed} ms`);
+      assert(elapsed > 0.8 * limit, `left the silent node after ${elapsed} ms, want more than ${0.8 * limit}`);
+      assert(elapsed <= limit, `left the silent node after ${elapsed} ms, want at most ${limit}`);
       await until(() => session.url === c.urls[1], "the next node");
       assert.match(statuses[1].text, /not responding/);
     }
@@ -103,7 +107,8 @@ await test("a large message in either direction is not mistaken for silence", (c
 
       const elapsed = await timeUntilFailure(session.call("com.any", upload ? ["x".repeat(bytes)] : []), intervals.at(-1));
       const rate = bytes / (elapsed / 1000);
-      assert(rate > 3000 && rate < 4000, `the slowest link has ${rate} bytes per second`);
+      assert(rate > 3000, `the slowest link has ${rate} bytes per second, want more than 3000`);
+      assert(rate < 4000, `the slowest link has ${rate} bytes per second, want less than 4000`);
       await session.close();
     }
   }));
@@ -115,7 +120,7 @@ await test("a backlog of small messages makes the router respond as it arrives",
   await session.call("com.any");
 
   const runs = c.nodes[0].heard.map(([type]) => (type === 16 ? "p" : " ")).join("").split(" ");
-  assert(Math.max(...runs.map((run) => run.length)) <= 17, `${runs}`);
+  assert(Math.max(...runs.map((run) => run.length)) <= 17, `sent runs of ${runs.map((run) => run.length)} publications, want at most 17 in a row`);
 });
 
 await test("a token function that hangs is called again, and one that signs out closes the session", async (c) => {
