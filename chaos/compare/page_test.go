@@ -31,7 +31,7 @@ func TestPageTakesFigures(t *testing.T) {
 func TestPagesMatchResults(t *testing.T) {
 	contents := publishedBlocks(t)
 	for _, file := range []string{
-		"../../docs/internals/performance.md", "../../docs/internals/capacity.md", "../../README.md",
+		"../../docs/internals/performance.md", "../../docs/operate/capacity.md", "../../README.md",
 	} {
 		page, err := os.ReadFile(file)
 		if err != nil {

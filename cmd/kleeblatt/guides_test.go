@@ -18,6 +18,7 @@ func TestGuideConfigurations(t *testing.T) {
 		"operate/monitoring.md", "build/plugins.md", "build/presence.md",
 		"operate/resource-limits.md", "build/retained-events.md", "operate/reverse-proxies.md",
 		"operate/rolling-restarts.md", "security/tls.md", "operate/transports.md",
+		"operate/lost-nodes.md", "operate/zones-and-regions.md",
 		"security/tokens.md", "reference/crossbar-authentication.md", "build/http-procedures.md",
 	} {
 		for _, example := range e2e.GuideBlocks(t, name, "", "yaml") {

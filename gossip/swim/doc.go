@@ -52,7 +52,7 @@
 // Several conflicting names at once indicate a different cluster. Its gossip is rejected, and both
 // clusters keep running (foreign.go). Gossip admits no member whose cluster has not passed that
 // check (origin.go), so a node that takes over a member's address does not pass for a restart
-// (reusedaddress.go, seedpreference.go). docs/reference/membership.md lists the exceptions.
+// (reusedaddress.go, seedpreference.go). docs/reference/exceptions.md lists the exceptions.
 //
 // # Testing
 //

@@ -73,7 +73,7 @@ func TestChoiceProperties(t *testing.T) {
 	}
 }
 
-// TestSharesOfUnequalZones checks the figures in docs/operate/clustering.md.
+// TestSharesOfUnequalZones checks the figures in docs/operate/zones-and-regions.md.
 func TestSharesOfUnequalZones(t *testing.T) {
 	const items = 50_000
 	for zones, want := range map[string]float64{"aabbcc": 0.33, "aaaabc": 0.53, "aaaaab": 1} {
