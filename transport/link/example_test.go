@@ -36,6 +36,7 @@ func Example() {
 			}
 		}
 	}
+
 	b.Step(&link.Input{Kind: link.InUp, Now: 1, Conn: 1}, nil)
 	do("a", a, b, "b", a.Step(&link.Input{Kind: link.InUp, Now: 1, Conn: 1, Dialed: true}, nil))
 

@@ -6,8 +6,11 @@ import (
 )
 
 func TestLinkNeedsOneEndThatKnowsTheOther(t *testing.T) {
-	lifeA, lifeB, other := testConfig("a", "b").Life, testConfig("b", "a").Life, Life{Epoch: 1, Nonce: 1}
-	for _, c := range []struct {
+	lifeA := testConfig("a", "b").Life
+	lifeB := testConfig("b", "a").Life
+	other := Life{Epoch: 1, Nonce: 1}
+
+	for _, test := range []struct {
 		name                     string
 		expectedByA, expectedByB Life
 		wantsLink                bool
@@ -17,7 +20,7 @@ func TestLinkNeedsOneEndThatKnowsTheOther(t *testing.T) {
 		{"b expects nothing, like an old release", other, Life{}, true},
 		{"different clusters", other, other, false},
 	} {
-		t.Run(c.name, func(t *testing.T) {
+		t.Run(test.name, func(t *testing.T) {
 			s := newSim()
 			s.fail = t.Fatalf
 			a, b := s.addPair(testConfig("a", "b"), testConfig("b", "a"))
@@ -28,12 +31,16 @@ func TestLinkNeedsOneEndThatKnowsTheOther(t *testing.T) {
 				}
 			}
 
-			a.input(Input{Kind: InMember, Alive: true, Life: c.expectedByA})
-			b.input(Input{Kind: InMember, Alive: true, Life: c.expectedByB})
+			a.input(Input{Kind: InMember, Alive: true, Life: test.expectedByA})
+			b.input(Input{Kind: InMember, Alive: true, Life: test.expectedByB})
 			a.feed(0, 20, false)
 			s.run(int64(10 * time.Second))
-			if (b.delivered == 1) != c.wantsLink || (reports == 0) != c.wantsLink {
-				t.Fatalf("%d frames were delivered, with %d reports of another cluster", b.delivered, reports)
+			if (b.delivered == 1) != test.wantsLink {
+				t.Fatalf("%d of 1 frames were delivered; want a link: %v", b.delivered, test.wantsLink)
+			}
+			if (reports == 0) != test.wantsLink {
+				t.Fatalf("another cluster was reported %d times; want a link without reports: %v",
+					reports, test.wantsLink)
 			}
 
 			b.input(Input{Kind: InMember, Alive: true, Life: lifeA})

@@ -6,7 +6,7 @@ import (
 )
 
 func TestForgottenNoticePrecedesLaterDataOnce(t *testing.T) {
-	for name, c := range map[string]struct {
+	for name, test := range map[string]struct {
 		outage  func(s *sim, restartPeer func())
 		notices int
 	}{
@@ -32,19 +32,25 @@ func TestForgottenNoticePrecedesLaterDataOnce(t *testing.T) {
 			a.input(Input{Kind: InMember, Alive: true})
 			b.input(Input{Kind: InMember, Alive: true})
 			s.run(1e9)
+
 			var got []EffectKind
 			b.onEffect = func(e *Effect) {
 				if e.Kind == FxForgotten || e.Kind == FxData {
 					got = append(got, e.Kind)
 				}
 			}
+
 			a.input(Input{Kind: InForgotten})
-			c.outage(s, func() { b.restart(Life{Epoch: 100, Nonce: 9}) })
+			test.outage(s, func() { b.restart(Life{Epoch: 100, Nonce: 9}) })
 			a.input(Input{Kind: InData, Bytes: []byte("x")})
 			s.run(5e9)
+
+			// Another reconnect must not repeat the notice.
 			cutAll(s)
 			s.run(5e9)
-			if want := append(slices.Repeat([]EffectKind{FxForgotten}, c.notices), FxData); !slices.Equal(got, want) {
+
+			want := append(slices.Repeat([]EffectKind{FxForgotten}, test.notices), FxData)
+			if !slices.Equal(got, want) {
 				t.Errorf("got the effects %v, want %v", got, want)
 			}
 		})

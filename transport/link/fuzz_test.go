@@ -1,9 +1,12 @@
 package link
 
 import (
+	"bytes"
 	"encoding/binary"
 	"slices"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 )
 
 // FuzzDecoders checks that every decoder accepts any input without a panic, and that parsed values
@@ -22,49 +25,89 @@ func FuzzDecoders(f *testing.F) {
 		receiverName: []byte("b"),
 	}, []byte("frame")))
 	f.Add(appendNeighbours(nil, []neighbour{{"a", 5}, {"b", 1 << 20}}))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if h, ok := readHello(b); ok {
-			if moreToWrite, ok := readHello(appendHello(nil, &h)); !ok || moreToWrite.nodeName != h.nodeName ||
-				moreToWrite.incarnation != h.incarnation || moreToWrite.connGeneration != h.connGeneration {
-				t.Fatalf("%+v %+v", h, moreToWrite)
+			again, ok := readHello(appendHello(nil, &h))
+			if !ok {
+				t.Fatalf("the hello %+v is unreadable after a round trip", h)
+			}
+			if again.nodeName != h.nodeName {
+				t.Fatalf("a round trip changed the hello's name from %q to %q", h.nodeName, again.nodeName)
+			}
+			if again.incarnation != h.incarnation {
+				t.Fatalf("a round trip changed the hello's incarnation from %v to %v", h.incarnation, again.incarnation)
+			}
+			if again.connGeneration != h.connGeneration {
+				t.Fatalf("a round trip changed the hello's generation from %d to %d",
+					h.connGeneration, again.connGeneration)
 			}
 		}
+
 		if s, ok := readHandshakeState(b); ok {
-			moreToWrite, ok := readHandshakeState(appendHandshakeState(nil, &s))
+			again, ok := readHandshakeState(appendHandshakeState(nil, &s))
 			for i := range s.lanes {
 				s.lanes[i].hasCountsByKind = true // the previous version did not send this field
 			}
-			if !ok || moreToWrite != s {
-				t.Fatalf("%+v %+v", s, moreToWrite)
+			if !ok {
+				t.Fatalf("the handshake state %+v is unreadable after a round trip", s)
+			}
+			if again != s {
+				t.Fatalf("a round trip changed the handshake state from %+v to %+v", s, again)
 			}
 		}
+
 		if _, text, _, ok := readRefuse(b); ok && len(truncateText(text)) > maxRefusalTextBytes {
-			t.Fatalf("%q", text)
+			t.Fatalf("the refusal %q still exceeds %d bytes after truncation", text, maxRefusalTextBytes)
 		}
-		var v, w heartbeatMsg
-		if readHeartbeat(b, &v) && (!readHeartbeat(appendHeartbeat(nil, &v), &w) || v != w) {
-			t.Fatalf("%+v %+v", v, w)
+
+		var heartbeat heartbeatMsg
+		if readHeartbeat(b, &heartbeat) {
+			var again heartbeatMsg
+			if !readHeartbeat(appendHeartbeat(nil, &heartbeat), &again) {
+				t.Fatalf("the heartbeat %+v is unreadable after a round trip", heartbeat)
+			}
+			if again != heartbeat {
+				t.Fatalf("a round trip changed the heartbeat from %+v to %+v", heartbeat, again)
+			}
 		}
+
 		if flags, tableVersion, body, size, ok := readRecord(b); ok {
-			moreToWrite := appendRecord(nil, flags, tableVersion, body)
-			if _, _, _, n, ok := readRecord(moreToWrite); !ok || n > size {
-				t.Fatalf("%x %x", b[:size], moreToWrite)
+			again := appendRecord(nil, flags, tableVersion, body)
+			_, _, _, n, ok := readRecord(again)
+			if !ok {
+				t.Fatalf("the record %x is unreadable when encoded again as %x", b[:size], again)
+			}
+			if n > size {
+				t.Fatalf("the record %x grew to %x when it was encoded again", b[:size], again)
 			}
 		}
+
 		ParseHello(b)
+
 		if h, frame, ok := readRelayItem(b); ok {
-			moreToWrite, same, ok := readRelayItem(appendRelayItem(nil, &h, frame))
-			if !ok || string(moreToWrite.senderName) != string(h.senderName) ||
-				string(moreToWrite.receiverName) != string(h.receiverName) || moreToWrite.dialNumber != h.dialNumber ||
-				moreToWrite.closesConn != h.closesConn || moreToWrite.fromDialer != h.fromDialer ||
-				string(same) != string(frame) {
-				t.Fatalf("%+v %+v", h, moreToWrite)
+			again, same, ok := readRelayItem(appendRelayItem(nil, &h, frame))
+			if !ok {
+				t.Fatalf("the relay item %+v is unreadable after a round trip", h)
+			}
+			if diff := cmp.Diff(h, again, cmp.AllowUnexported(h), cmp.Comparer(bytes.Equal)); diff != "" {
+				t.Fatalf("a round trip changed the relay header (-before +after):\n%s", diff)
+			}
+			if !bytes.Equal(same, frame) {
+				t.Fatalf("a round trip changed the relayed frame from %x to %x", frame, same)
 			}
 		}
+
 		if list, ok := readNeighbours(nil, b); ok {
-			moreToWrite, ok := readNeighbours(nil, appendNeighbours(nil, list))
-			if !ok || !slices.Equal(list, moreToWrite) || len(list) > maxNeighbours {
-				t.Fatalf("%+v %+v", list, moreToWrite)
+			again, ok := readNeighbours(nil, appendNeighbours(nil, list))
+			if !ok {
+				t.Fatalf("the neighbours %+v are unreadable after a round trip", list)
+			}
+			if !slices.Equal(list, again) {
+				t.Fatalf("a round trip changed the neighbours from %+v to %+v", list, again)
+			}
+			if len(list) > maxNeighbours {
+				t.Fatalf("the decoder accepted %d neighbours, want at most %d", len(list), maxNeighbours)
 			}
 		}
 	})
@@ -81,6 +124,7 @@ func inState(which byte) (m *Machine, conn uint64, now int64) {
 		if which&4 == 0 {
 			return m, conn, now
 		}
+
 		// One good frame of the handshake, so that later phases are reached.
 		peer := New(testConfig("b", "a"))
 		peer.Step(&Input{Kind: InUp, Conn: 1, Now: now}, nil)
@@ -96,18 +140,21 @@ func inState(which byte) (m *Machine, conn uint64, now int64) {
 			m.Step(&Input{Kind: InBytes, Conn: 1, Now: now, Bytes: appendHello([]byte{0, kindHello}, &h)}, nil)
 			return m, conn, now
 		}
+
 		hello := append([]byte{0, kindHello}, m.conns.pendingConns[0].localHelloBytes...)
 		for _, e := range peer.Step(&Input{Kind: InBytes, Conn: 1, Now: now, Bytes: hello}, nil) {
 			m.Step(&Input{Kind: InBytes, Conn: 1, Now: now, Bytes: e.Bytes}, nil)
 		}
 		return m, conn, now
 	}
+
 	p := &pairUp{a: New(testConfig("a", "b")), b: New(testConfig("b", "a")), now: 1e9}
 	p.step(p.a, p.b, Input{Kind: InUp, Conn: 1, Dialed: true})
 	for i := range uint64(6) {
 		p.send(p.a, i, make([]byte, 10<<i))
 		p.send(p.b, i, make([]byte, 10<<i))
 	}
+
 	if which&2 != 0 {
 		p.turn()
 		p.send(p.a, 1, make([]byte, 100_000))
@@ -132,11 +179,13 @@ func FuzzAnyBytesInAnyState(f *testing.F) {
 		}
 		return b
 	}
+
 	data := appendDataItem([]byte{ProtocolMax, kindBatch}, 1, 1, appendRecord(nil, flagEndOfFrame, 9, []byte("x")))
 	part := appendDataItem([]byte{ProtocolMax, kindBatch}, 2, 1, appendRecord(nil, 0, 0, []byte("y")))
 	beatItem := appendItem([]byte{ProtocolMax, kindBatch}, itemHeartbeat, func(b []byte) []byte {
 		return appendHeartbeat(b, &heartbeatMsg{timestamp: 1})
 	})
+
 	f.Add(byte(0), frames([]byte{0, kindHelloResponse, 0x92}))
 	f.Add(byte(2),
 		frames(appendHello([]byte{0, kindHello},
@@ -148,9 +197,11 @@ func FuzzAnyBytesInAnyState(f *testing.F) {
 	f.Add(byte(5), frames(appendRefuse(nil, refuseSuperseded, "x", Life{})))
 	f.Add(byte(7), frames(part, []byte{ProtocolMax, kindBatch, itemGoodbye, 0}))
 	f.Add(byte(9), frames(data))
+
 	f.Fuzz(func(t *testing.T, which byte, b []byte) {
 		m, conn, now := inState(which)
 		var out []Effect
+
 		for len(b) >= 2 {
 			n := min(int(binary.BigEndian.Uint16(b)), len(b)-2)
 			in := Input{Kind: InBytes, Conn: conn, Now: now, Bytes: b[2 : 2+n]}
@@ -158,16 +209,18 @@ func FuzzAnyBytesInAnyState(f *testing.F) {
 			out = m.Step(&in, out[:0])
 			for _, e := range out {
 				if len(e.Bytes) > MaxFrame && e.Kind == FxWrite {
-					t.Fatalf("a write of %d bytes", len(e.Bytes))
+					t.Fatalf("the machine wrote %d bytes at once, want at most %d", len(e.Bytes), MaxFrame)
 				}
 			}
+
 			out = m.Flush(now, out[:0])
 			now += 1e8
 			out = m.Step(&Input{Kind: InTick, Now: now}, out[:0])
 			if err := m.check(); err != nil {
-				t.Fatal(err)
+				t.Fatalf("the input %x broke an invariant: %v", in.Bytes, err)
 			}
 		}
+
 		out = m.Step(&Input{Kind: InDown, Conn: conn, Now: now}, out[:0])
 		out = m.Step(&Input{Kind: InTick, Now: now + 40e9}, out[:0])
 		m.Flush(now+40e9, out[:0])
@@ -188,30 +241,47 @@ func FuzzRelayItems(f *testing.F) {
 		item(relayHeader{fromDialer: true, dialNumber: 2, senderName: []byte("c"), receiverName: []byte("a")},
 			"\x01\x06"))
 	f.Add(byte(3), item(relayHeader{dialNumber: 3, senderName: []byte("d"), receiverName: []byte("c")}, "x"))
+
 	f.Fuzz(func(t *testing.T, which byte, b []byte) {
 		w := meshOf(t, "a", "b", "c", "d")
 		w.cutBoth("a", "b", true)
 		w.run(3e9)
+
 		n := w.nodes[which%4]
 		from := n.peers()[which/4%3]
 		for _, body := range [][]byte{b, b[:len(b)/2]} {
 			for _, f := range n.d.Item(from, body, nil) {
-				if h, _, ok := readRelayItem(f.In.Bytes); f.In.Kind == InRelay &&
-					(!ok || (!h.closesConn && (string(h.senderName) != from || string(h.receiverName) != f.Peer))) {
-					t.Fatalf("%s: from %s for %s: %+v", n.name, from, f.Peer, f)
+				if f.In.Kind == InRelay {
+					h, _, ok := readRelayItem(f.In.Bytes)
+					if !ok {
+						t.Fatalf("%s forwarded the unreadable item %x from %s to %s", n.name, f.In.Bytes, from, f.Peer)
+					}
+					if !h.closesConn && string(h.senderName) != from {
+						t.Fatalf("%s forwarded an item from %s that names the sender %q", n.name, from, h.senderName)
+					}
+					if !h.closesConn && string(h.receiverName) != f.Peer {
+						t.Fatalf("%s forwarded an item to %s that names the receiver %q",
+							n.name, f.Peer, h.receiverName)
+					}
 				}
 				n.feed(f.Peer, f.In)
 			}
+
 			n.feed(from, Input{Kind: InTick})
 			if frame := appendDataless(body); n.m[from].conns.current != nil {
 				n.feed(from, Input{Kind: InBytes, Conn: n.m[from].conns.current.id, Bytes: frame})
 			}
 		}
+
 		for _, p := range n.d.sortedPeers {
-			if len(p.conns) > maxVirtualConns || len(p.neighbours) > maxNeighbours {
-				t.Fatalf("%d virtual connections, %d neighbours", len(p.conns), len(p.neighbours))
+			if len(p.conns) > maxVirtualConns {
+				t.Fatalf("a peer has %d virtual connections, want at most %d", len(p.conns), maxVirtualConns)
+			}
+			if len(p.neighbours) > maxNeighbours {
+				t.Fatalf("a peer has %d neighbours, want at most %d", len(p.neighbours), maxNeighbours)
 			}
 		}
+
 		w.cutBoth("a", "b", false)
 		w.run(20e9)
 		w.allUp(t, 0)

@@ -25,6 +25,7 @@ func newStallingPair(t *testing.T) stallingPair {
 func (p stallingPair) suspectedAfter() time.Duration {
 	p.b.stalled = true
 	p.a.input(Input{Kind: InData, Lane: 1, Event: true, Bytes: []byte("event")})
+
 	began := p.now
 	for p.a.m.State() == Up {
 		p.run(int64(10 * time.Millisecond))
@@ -46,6 +47,7 @@ func TestPeerIsPatientOnlyAfterARecentStall(t *testing.T) {
 		p := newStallingPair(t)
 		p.b.m.cfg.Health.Note(p.now, int64(c.stall))
 		p.run(int64(c.ago))
+
 		if got := p.suspectedAfter(); got < c.earliest || got > c.latest {
 			t.Errorf("%s: suspected after %v, want %v to %v", c.name, got, c.earliest, c.latest)
 		}
@@ -58,10 +60,12 @@ func TestOverloadedNodeDoesNotDialDuringThePeersHandshake(t *testing.T) {
 		m := New(testConfig("a", "b"))
 		m.cfg.Health.Note(now, int64(stall))
 		m.Step(&Input{Kind: InUp, Now: now, Conn: 1}, nil)
+
 		dials := hasEffect(m.Step(&Input{Kind: InMember, Now: now, Alive: true}, nil), FxDial)
 		if dials != (stall == 0) {
-			t.Errorf("after a stall of %v: dials = %v", stall, dials)
+			t.Errorf("after a stall of %v, the node dials: %v, want %v", stall, dials, stall == 0)
 		}
+
 		if !dials && !hasEffect(m.Step(&Input{Kind: InDown, Now: now, Conn: 1}, nil), FxDial) {
 			t.Error("no dial after the peer's handshake failed")
 		}

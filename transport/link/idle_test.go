@@ -16,6 +16,7 @@ func atRest(t *testing.T, change func(a, b *Config)) (s *sim, a, b *simNode, cal
 	cb := testConfig("b", "a")
 	change(&ca, &cb)
 	a, b = s.addPair(ca, cb)
+
 	calls = new(bool)
 	for _, n := range []*simNode{a, b} {
 		n.onEffect = func(e *Effect) {
@@ -25,6 +26,7 @@ func atRest(t *testing.T, change func(a, b *Config)) (s *sim, a, b *simNode, cal
 		}
 		n.input(Input{Kind: InMember, Alive: true})
 	}
+
 	s.run(int64(10 * time.Second))
 	return s, a, b, calls
 }
@@ -43,22 +45,25 @@ func written(s *sim, a, b *simNode, d time.Duration) uint64 {
 func TestIdleLinkSendsFewHeartbeats(t *testing.T) {
 	s, a, b, calls := atRest(t, asNow)
 	if n := written(s, a, b, 20*time.Second); n < 18 || n > 22 {
-		t.Errorf("%d frames in 20 s on an idle link", n)
+		t.Errorf("an idle link wrote %d frames in 20 s, want 18 to 22", n)
 	}
+
 	*calls = true
 	a.input(Input{Kind: InData, Call: true, Bytes: []byte("a call that takes long")})
 	s.run(int64(5 * time.Second))
 	if n := written(s, a, b, 10*time.Second); n < 70 {
-		t.Errorf("%d frames in 10 s with a call in flight", n)
+		t.Errorf("a link with a call in flight wrote %d frames in 10 s, want at least 70", n)
 	}
+
 	*calls = false
 	s.run(int64(5 * time.Second))
 	if n := written(s, a, b, 20*time.Second); n > 22 {
-		t.Errorf("%d frames in 20 s behind the call", n)
+		t.Errorf("the link wrote %d frames in 20 s after the call, want at most 22", n)
 	}
+
 	s, a, b, _ = atRest(t, func(a, _ *Config) { a.VersionMax = 1 })
 	if n := written(s, a, b, 10*time.Second); n < 78 {
-		t.Errorf("%d frames in 10 s with a node of version 0.1", n)
+		t.Errorf("a link to a node of version 0.1 wrote %d frames in 10 s, want at least 78", n)
 	}
 }
 
@@ -73,17 +78,19 @@ func TestLongPathStaysUpWhenItBecomesIdle(t *testing.T) {
 		a.input(Input{Kind: InMember, Alive: true})
 		b.input(Input{Kind: InMember, Alive: true})
 		s.run(int64(10 * time.Second))
+
 		ups := a.m.Stats().Ups + b.m.Stats().Ups
 		for i := range 100 {
 			[]*simNode{a, b}[i%2].input(Input{Kind: InData, Lane: 1, Event: true, Bytes: []byte("event")})
 			s.run(int64(idleTimeout) + random.Int64N(int64(5*time.Second)))
 		}
 		if n := a.m.Stats().Ups + b.m.Stats().Ups - ups; n > 0 {
-			t.Errorf("with a latency of %v, the link had to recover %d times", latency, n)
+			t.Errorf("with a latency of %v, the link had to recover %d times, want it to stay up", latency, n)
 		}
+
 		s.run(int64(5 * time.Second))
 		if n := written(s, a, b, 20*time.Second); n > 22 {
-			t.Errorf("with a latency of %v, the idle link writes %d frames in 20 s", latency, n)
+			t.Errorf("with a latency of %v, the idle link writes %d frames in 20 s, want at most 22", latency, n)
 		}
 	}
 }
@@ -98,6 +105,7 @@ func TestCallDetectsAPartitionOnAnIdleLink(t *testing.T) {
 				a, b = b, a
 			}
 			s.run(int64(phase))
+
 			s.hole = true
 			s.run(int64(300 * time.Millisecond))
 			if a.m.State() == Up {
@@ -110,9 +118,10 @@ func TestCallDetectsAPartitionOnAnIdleLink(t *testing.T) {
 						a.name, phase)
 				}
 			}
+
 			s.run(int64(1700 * time.Millisecond))
 			if b.m.State() != Suspect {
-				t.Errorf("%s is %v 3.5 s after a partition that began %v into the idle period",
+				t.Errorf("%s is %v 3.5 s after a partition that began %v into the idle period, want suspect",
 					b.name, b.m.State(), phase)
 			}
 		}
@@ -130,17 +139,18 @@ func TestFailedCallDoesNotRunAfterAStallOnAnIdleLink(t *testing.T) {
 		ran := false
 		a.onEffect = func(e *Effect) { failed = failed || e.Kind == FxCallsFail }
 		b.got = func(lane uint8, _ []byte) { ran = ran || lane > 0 }
+
 		b.stalled = true
 		a.input(Input{Kind: InData, Call: true, Bytes: []byte("a call")})
 		s.run(int64(stop))
 		b.resume()
 		s.run(int64(3 * time.Second))
+
 		if failed == ran {
-			t.Errorf("stopped for %v: the call has failed: %v, has run: %v", stop, failed, ran)
+			t.Errorf("stopped for %v: the call has failed: %v, has run: %v, want exactly one of these",
+				stop, failed, ran)
 		}
-		if a.m.State() != Up || b.m.State() != Up {
-			t.Errorf("stopped for %v: a is %v, b is %v", stop, a.m.State(), b.m.State())
-		}
+		expectState(t, "after a stall of "+stop.String(), Up, a, b)
 	}
 }
 
@@ -154,8 +164,12 @@ func TestClocksThatDriftApart(t *testing.T) {
 		}
 		b.m.heartbeat.clockOffset -= 3e6 // simulates a drift of 0.1 %
 	}
-	if n := a.m.Stats().Stopped + b.m.Stats().Stopped; n > 0 || a.m.Stats().Ups != 1 {
-		t.Errorf("%d connections were closed as stalled", n)
+
+	if n := a.m.Stats().Stopped + b.m.Stats().Stopped; n > 0 {
+		t.Errorf("%d connections were closed as stalled, want none", n)
+	}
+	if n := a.m.Stats().Ups; n != 1 {
+		t.Errorf("the link came up %d times, want once", n)
 	}
 }
 
@@ -165,6 +179,7 @@ func TestEveryIdleHeartbeatProvesContact(t *testing.T) {
 		s, a, b, _ := atRest(t, asNow)
 		random := rand.New(rand.NewPCG(1, uint64(latency)))
 		s.latency = func() int64 { return int64(latency) + random.Int64N(int64(latency)/4) }
+
 		var oldest int64
 		for i := range 200 {
 			[]*simNode{a, b}[i%2].input(Input{Kind: InData, Lane: 1, Event: true, Bytes: []byte("event")})
@@ -173,6 +188,7 @@ func TestEveryIdleHeartbeatProvesContact(t *testing.T) {
 				oldest = max(oldest, s.now-a.m.ContactAt(), s.now-b.m.ContactAt())
 			}
 		}
+
 		if limit := idleHeartbeatInterval + 2*heartbeatInterval + latency; oldest > int64(limit) {
 			t.Errorf("with a latency of %v, the last contact was %v old, want at most %v",
 				latency, time.Duration(oldest), limit)

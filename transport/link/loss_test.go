@@ -19,6 +19,7 @@ func TestLostIsCountedByKind(t *testing.T) {
 			n.input(Input{Kind: InMember, Alive: true})
 		}
 		s.run(1e8)
+
 		for range rapid.IntRange(1, 8).Draw(t, "rounds") {
 			for range rapid.IntRange(0, 30).Draw(t, "frames") {
 				kind := rapid.IntRange(0, LostKinds-1).Draw(t, "kind")
@@ -37,6 +38,7 @@ func TestLostIsCountedByKind(t *testing.T) {
 				}
 			}
 			s.run(rapid.SampledFrom([]int64{0, 1e6, 15e5, 1e7}).Draw(t, "for"))
+
 			if rapid.Bool().Draw(t, "cut") {
 				s.hole = true
 				cutAll(s)
@@ -46,16 +48,22 @@ func TestLostIsCountedByKind(t *testing.T) {
 			}
 		}
 		s.run(20e9)
+
 		st := a.m.Stats()
 		for _, kind := range []int{LostEvent, LostOther} {
 			if sent[kind] != arrived[kind]+st.LostKinds[kind] {
-				t.Fatalf("%s: %d sent, %d arrived, %d lost",
-					LostNames[kind], sent[kind], arrived[kind], st.LostKinds[kind])
+				t.Fatalf("%s: %d frames arrived and %d count as lost, want them to add up to the %d sent",
+					LostNames[kind], arrived[kind], st.LostKinds[kind], sent[kind])
 			}
 		}
-		if c := LostCall; sent[c] > arrived[c]+st.LostKinds[c]+st.Cancelled || sent[c] < arrived[c]+st.LostKinds[c] {
-			t.Fatalf("calls: %d sent, %d arrived, %d lost, %d cancelled",
-				sent[c], arrived[c], st.LostKinds[c], st.Cancelled)
+
+		accounted := arrived[LostCall] + st.LostKinds[LostCall]
+		if sent[LostCall] > accounted+st.Cancelled {
+			t.Fatalf("%d calls were sent, but only %d arrived or count as lost, and %d were cancelled",
+				sent[LostCall], accounted, st.Cancelled)
+		}
+		if sent[LostCall] < accounted {
+			t.Fatalf("%d calls arrived or count as lost, but only %d were sent", accounted, sent[LostCall])
 		}
 	})
 }
@@ -63,12 +71,17 @@ func TestLostIsCountedByKind(t *testing.T) {
 // The total of lost frames is exact even if the peer reports no counts by kind.
 func TestLossesWithAPeerThatReportsNoKinds(t *testing.T) {
 	l := sendLane{acceptedFrames: frameCounts{5, 4, 3, 0}, lostFrames: frameCounts{3, 2, 1, 1}}
+
 	l.correctLosses(&laneState{receivedFrameCount: 8})
-	if l.lostFrames.total() != 4 || l.lostFrames != (frameCounts{3, 0, 0, 1}) {
-		t.Fatalf("%v", l.lostFrames)
+	if n := l.lostFrames.total(); n != 4 {
+		t.Fatalf("%d frames count as lost after the peer received 8 of 12, want 4", n)
 	}
+	if want := (frameCounts{3, 0, 0, 1}); l.lostFrames != want {
+		t.Fatalf("the corrected losses by kind are %v, want %v", l.lostFrames, want)
+	}
+
 	l.correctLosses(&laneState{receivedFrameCount: 13}) // a count that refers to an earlier machine
 	if l.lostFrames.total() != 4 {
-		t.Fatalf("%v", l.lostFrames)
+		t.Fatalf("an impossible count changed the losses to %v, want a total of 4 as before", l.lostFrames)
 	}
 }

@@ -57,6 +57,7 @@ func newMesh(cfg func(self, peer string, c *Config), names ...string) *mesh {
 		delay: map[[2]string]int64{},
 	}
 	w.logf = func(*meshNode, string, string, ...any) {}
+
 	for _, name := range names {
 		n := &meshNode{w: w, name: name, m: map[string]*Machine{}, d: NewRelayPaths(name, uint64(name[0])<<20),
 			full: map[string]bool{},
@@ -66,14 +67,17 @@ func newMesh(cfg func(self, peer string, c *Config), names ...string) *mesh {
 			if peer == name {
 				continue
 			}
+
 			c := testConfig(name, peer)
 			c.Relay = true
 			c.Nonce = seeded(uint64(name[0])<<8 | uint64(peer[0]))
 			if cfg != nil {
 				cfg(name, peer, &c)
 			}
+
 			n.m[peer] = New(c)
-			n.sent[peer], n.got[peer] = new([maxLanesWithControl]uint64), new([maxLanesWithControl]uint64)
+			n.sent[peer] = new([maxLanesWithControl]uint64)
+			n.got[peer] = new([maxLanesWithControl]uint64)
 			n.d.Add(peer, n.m[peer], func(int) bool { return !n.full[peer] })
 		}
 		w.nodes = append(w.nodes, n)
@@ -116,10 +120,12 @@ func (n *meshNode) feed(peer string, in Input) {
 		n.wait[peer] = append(n.wait[peer], in)
 		return
 	}
+
 	n.busy[peer] = true
 	in.Now = n.w.now
 	n.do(peer, n.m[peer].Step(&in, nil))
 	n.busy[peer] = false
+
 	for len(n.wait[peer]) > 0 {
 		next := n.wait[peer][0]
 		n.wait[peer] = n.wait[peer][1:]
@@ -138,6 +144,7 @@ func (n *meshNode) endTurn() {
 	if n.turn {
 		return
 	}
+
 	n.turn = true
 	n.w.at(n.w.now, func() {
 		n.turn = false
@@ -147,9 +154,10 @@ func (n *meshNode) endTurn() {
 			if !bytes.Equal(m.neighbourList, list) {
 				m.SetNeighbours(list, true)
 			}
+
 			n.do(peer, m.Flush(n.w.now, nil))
 			if err := m.check(); err != nil {
-				n.w.fail("%s>%s: %v", n.name, peer, err)
+				n.w.fail("the link from %s to %s broke an invariant: %v", n.name, peer, err)
 			}
 		}
 	})
@@ -161,6 +169,7 @@ func (n *meshNode) do(peer string, out []Effect) {
 		if n.on != nil {
 			n.on(peer, e)
 		}
+
 		switch e.Kind {
 		case FxWrite:
 			if e.Conn&VirtualConn != 0 {
@@ -197,6 +206,7 @@ func (n *meshNode) do(peer string, out []Effect) {
 			if at < n.w.now {
 				n.w.fail("%s>%s: at %d, requested a wake-up at %d", n.name, peer, n.w.now, at)
 			}
+
 			n.wakes[peer] = at
 			n.w.at(at, func() {
 				if n.wakes[peer] == at {
@@ -220,11 +230,18 @@ func (n *meshNode) number(peer string, hash uint64, size int, call bool) {
 // take checks that the frame is the next one of its lane.
 func (n *meshNode) take(peer string, lane uint8, b []byte) {
 	id, ok := readPayload(b)
-	g := n.got[peer]
-	if !ok || id>>48 != uint64(lane) || id&(1<<48-1) != g[lane]+1 {
-		n.w.fail("%s: from %s on lane %d: %x after %d (intact %v)", n.name, peer, lane, id, g[lane], ok)
+	got := n.got[peer]
+	if !ok {
+		n.w.fail("%s got a damaged frame from %s on lane %d", n.name, peer, lane)
 	}
-	g[lane]++
+	if sentOn := id >> 48; sentOn != uint64(lane) {
+		n.w.fail("%s got a frame from %s on lane %d, want it on lane %d", n.name, peer, lane, sentOn)
+	}
+	if number := id & (1<<48 - 1); number != got[lane]+1 {
+		n.w.fail("%s got frame %d from %s on lane %d, want frame %d", n.name, number, peer, lane, got[lane]+1)
+	}
+
+	got[lane]++
 }
 
 func (m *mesh) cut(from, to string, on bool) { m.cuts[[2]string{from, to}] = on }
@@ -246,6 +263,7 @@ func (m *mesh) dialTo(n, to *meshNode) {
 			n.feed(to.name, Input{Kind: InDown, Refused: true})
 			return
 		}
+
 		m.last++
 		c := &meshConn{id: m.last, end: [2]*meshNode{n, to}, up: [2]bool{true, false}, segmentLimit: limit}
 		m.conns[c.id] = c
@@ -262,6 +280,7 @@ func (m *mesh) send(n *meshNode, id uint64, frame []byte) {
 	if !c.up[1-to] {
 		return
 	}
+
 	m.oneHop(n, c.end[to], frame)
 	at := max(m.now+m.way(n, c.end[to]), c.at[to])
 	c.at[to] = at
@@ -269,12 +288,15 @@ func (m *mesh) send(n *meshNode, id uint64, frame []byte) {
 		const headerBytes = 40
 		path := [2]string{n.name, c.end[to].name}
 		packetBytes := headerBytes + min(len(frame), orDefault(c.segmentLimit, 1460))
-		if m.cuts[path] || (m.mtu[path] != 0 && packetBytes > m.mtu[path]) {
+		exceedsMTU := m.mtu[path] != 0 && packetBytes > m.mtu[path]
+		if m.cuts[path] || exceedsMTU {
 			c.dead[to] = true
 		}
 		if c.dead[to] {
 			return
 		}
+
+		// The accepting end learns of a connection from its hello.
 		if !c.up[to] {
 			if to == 0 || (c.dead[0] && c.dead[1]) {
 				return
@@ -299,6 +321,7 @@ func (m *mesh) kill(name string, heard ...string) {
 			if c == nil || c.end[i].name != name {
 				continue
 			}
+
 			far := c.end[1-i]
 			c.dead = [2]bool{true, true}
 			c.up[i] = false
@@ -316,11 +339,22 @@ func (m *mesh) oneHop(from, to *meshNode, frame []byte) {
 	if len(frame) < 4 || frame[1] != kindBatch || frame[2] != itemRelay {
 		return
 	}
+
 	_, n := readUvarint(frame[3:])
 	h, _, ok := readRelayItem(frame[3+n:])
-	if !ok || (string(h.senderName) != from.name && string(h.receiverName) != to.name) ||
-		string(h.senderName) == to.name || string(h.receiverName) == from.name {
-		m.fail("from %s to %s: an item from %s to %s", from.name, to.name, h.senderName, h.receiverName)
+	if !ok {
+		m.fail("%s sent an unreadable relay item to %s", from.name, to.name)
+	}
+
+	sender, receiver := string(h.senderName), string(h.receiverName)
+	if sender != from.name && receiver != to.name {
+		m.fail("an item from %s to %s passed both %s and %s, want one relay", sender, receiver, from.name, to.name)
+	}
+	if sender == to.name {
+		m.fail("%s returned an item for %s to its sender %s", from.name, receiver, sender)
+	}
+	if receiver == from.name {
+		m.fail("%s passed its own item from %s on to %s", receiver, sender, to.name)
 	}
 }
 
@@ -331,6 +365,7 @@ func (m *mesh) shut(n *meshNode, id uint64) {
 		side = 1
 	}
 	c.up[side] = false
+
 	far := c.end[1-side]
 	name := n.name
 	at := max(m.now+m.way(n, far), c.at[1-side])

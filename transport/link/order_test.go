@@ -25,19 +25,23 @@ func (n *simNode) watch() *[16]uint64 {
 		if !ok {
 			n.s.fail("%s: damaged frame of %d bytes on lane %d", n.name, len(b), lane)
 		}
+
 		inc := id >> 56
-		l := id >> 48 & 0xff
-		k := id & (1<<48 - 1)
-		if uint64(lane) != l {
-			n.s.fail("%s: a frame of lane %d arrived on lane %d", n.name, l, lane)
+		sentOn := id >> 48 & 0xff
+		number := id & (1<<48 - 1)
+		if uint64(lane) != sentOn {
+			n.s.fail("%s: a frame of lane %d arrived on lane %d", n.name, sentOn, lane)
 		}
-		if k <= last[inc][l] {
-			n.s.fail("%s: lane %d: %d after %d", n.name, l, k, last[inc][l])
+		if number <= last[inc][sentOn] {
+			n.s.fail("%s: lane %d delivered frame %d after %d, want a later one",
+				n.name, sentOn, number, last[inc][sentOn])
 		}
-		if n.lost == 0 && n.peer.lost == 0 && k != last[inc][l]+1 {
-			n.s.fail("%s: lane %d: %d after %d without any loss", n.name, l, k, last[inc][l])
+		if n.lost == 0 && n.peer.lost == 0 && number != last[inc][sentOn]+1 {
+			n.s.fail("%s: lane %d skipped from frame %d to %d without reporting a loss",
+				n.name, sentOn, last[inc][sentOn], number)
 		}
-		last[inc][l] = k
+
+		last[inc][sentOn] = number
 		counts[inc]++
 	}
 	return counts
@@ -71,6 +75,7 @@ func TestP8_EveryLaneArrivesInOrderOnce(t *testing.T) {
 		lat := rapid.SampledFrom([]int64{1, 1e5, 5e6}).Draw(t, "latency")
 		rnd := seeded(rapid.Uint64().Draw(t, "seed"))
 		s.latency = func() int64 { return lat + int64(rnd()%uint64(lat)) }
+
 		ca := testConfig("a", "b")
 		cb := testConfig("b", "a")
 		cb.Dialer = rapid.Bool().Draw(t, "both dial")
@@ -80,22 +85,38 @@ func TestP8_EveryLaneArrivesInOrderOnce(t *testing.T) {
 		for _, n := range []*simNode{a, b} {
 			n.input(Input{Kind: InMember, Alive: true})
 		}
+
 		for range rapid.IntRange(5, 60).Draw(t, "steps") {
 			chaosStep(t, s, a, b)
 		}
 		calm(s, a, b)
 		s.run(20e9)
+
 		if a.lost+b.lost > 0 {
 			t.Fatalf("lossy reset although both lived and no outage was long")
 		}
-		if atB[0] != count(a.sent) || atA[0] != count(b.sent) {
-			t.Fatalf("%d of %d, %d of %d arrived", atB[0], count(a.sent), atA[0], count(b.sent))
+		if atB[0] != count(a.sent) {
+			t.Fatalf("%d frames arrived at b, want all %d", atB[0], count(a.sent))
 		}
-		if n := len(s.live()); n != 1 || s.halfOpen() != 0 {
-			t.Fatalf("%d connections, %d superseded ones never closed", n, s.halfOpen())
+		if atA[0] != count(b.sent) {
+			t.Fatalf("%d frames arrived at a, want all %d", atA[0], count(b.sent))
 		}
-		if st := a.m.Stats(); st.WindowBytes != 0 || st.Faults+st.Lost != 0 {
-			t.Fatalf("afterwards: %+v", st)
+		if n := len(s.live()); n != 1 {
+			t.Fatalf("%d connections are open at the end, want 1", n)
+		}
+		if n := s.halfOpen(); n != 0 {
+			t.Fatalf("%d superseded connections were never closed, want none", n)
+		}
+
+		stats := a.m.Stats()
+		if stats.WindowBytes != 0 {
+			t.Fatalf("the window has %d bytes at the end, want none", stats.WindowBytes)
+		}
+		if stats.Faults != 0 {
+			t.Fatalf("a counted %d faults, want none", stats.Faults)
+		}
+		if stats.Lost != 0 {
+			t.Fatalf("a counted %d lost frames, want none", stats.Lost)
 		}
 	})
 }
@@ -116,6 +137,7 @@ func chaosStep(t *rapid.T, s *sim, a, b *simNode) {
 	if rapid.Bool().Draw(t, "node") {
 		n = b
 	}
+
 	switch rapid.IntRange(0, 11).Draw(t, "what") {
 	case 0, 1, 2, 3:
 		for range rapid.IntRange(1, 30).Draw(t, "frames") {
@@ -129,7 +151,8 @@ func chaosStep(t *rapid.T, s *sim, a, b *simNode) {
 			s.cut(c, [2]bool{rapid.Bool().Draw(t, "dialer hears"), rapid.Bool().Draw(t, "acceptor hears")})
 		}
 	case 8:
-		s.refuse, s.hole = rapid.Bool().Draw(t, "refuse"), rapid.Bool().Draw(t, "hole")
+		s.refuse = rapid.Bool().Draw(t, "refuse")
+		s.hole = rapid.Bool().Draw(t, "hole")
 		s.run(rapid.Int64Range(1, 3e9).Draw(t, "for"))
 		cutAll(s)
 		s.refuse = false
@@ -150,6 +173,7 @@ func chaosStep(t *rapid.T, s *sim, a, b *simNode) {
 	case 11:
 		n.input(Input{Kind: InCredit, On: rapid.Bool().Draw(t, "credit")})
 	}
+
 	if rapid.Bool().Draw(t, "stamp") {
 		n.input(Input{Kind: InVersion, Version: n.m.tableVersion + 1})
 		if rapid.Bool().Draw(t, "reached") {
@@ -178,12 +202,14 @@ func TestLossyResetCountsMatch(t *testing.T) {
 		cb.Inflight = 100_000
 		ca.MaxMessage = 100_000
 		cb.MaxMessage = 100_000
+
 		a, b := s.addPair(ca, cb)
 		atB := b.watch()
 		atA := a.watch()
 		for _, n := range []*simNode{a, b} {
 			n.input(Input{Kind: InMember, Alive: true})
 		}
+
 		sent := uint64(0)
 		for range rapid.IntRange(3, 25).Draw(t, "rounds") {
 			for range rapid.IntRange(0, 20).Draw(t, "frames") {
@@ -194,6 +220,7 @@ func TestLossyResetCountsMatch(t *testing.T) {
 				sent++
 			}
 			s.run(rapid.SampledFrom([]int64{0, 1, 5e5, 1e6, 15e5, 5e6, 1e8}).Draw(t, "for"))
+
 			switch rapid.IntRange(0, 5).Draw(t, "what") {
 			case 0:
 				cutAll(s)
@@ -209,27 +236,38 @@ func TestLossyResetCountsMatch(t *testing.T) {
 				}
 			}
 		}
+
 		calm(s, a, b)
 		s.run(20e9)
+
 		sa := a.m.Stats()
 		arrived := uint64(0)
 		for _, n := range atB {
 			arrived += n
 		}
+
+		if arrived > sent {
+			t.Fatalf("%d frames arrived, but a sent only %d", arrived, sent)
+		}
+		if sent > arrived+sa.Lost {
+			t.Fatalf("a sent %d frames, but only %d arrived and %d count as lost", sent, arrived, sa.Lost)
+		}
+
 		// Neither end knows which frames a restarted b had received, so a counts the unacknowledged
-		// ones.
-		if (b.incarnation == 0 && sent != arrived+sa.Lost) || arrived > sent || sa.WindowBytes != 0 {
-			t.Fatalf("sent %d, arrived %d, lost %d (%+v)", sent, arrived, sa.Lost, sa)
+		// ones. Without a restart, the counts are exact.
+		if b.incarnation == 0 {
+			if sent != arrived+sa.Lost {
+				t.Fatalf("a counts %d of %d frames as lost, want %d", sa.Lost, sent, sent-arrived)
+			}
+			if lost := b.m.Stats().Lost; count(b.sent) != atA[0]+lost {
+				t.Fatalf("b counts %d of %d frames as lost, although %d arrived", lost, count(b.sent), atA[0])
+			}
 		}
-		if sent > arrived+sa.Lost && b.incarnation > 0 {
-			t.Fatalf("sent %d, arrived %d, lost only %d", sent, arrived, sa.Lost)
+
+		if sa.WindowBytes != 0 {
+			t.Fatalf("the window has %d bytes at the end, want none", sa.WindowBytes)
 		}
-		if sb := b.m.Stats(); b.incarnation == 0 && count(b.sent) != atA[0]+sb.Lost {
-			t.Fatalf("b sent %d, arrived %d, lost %d", count(b.sent), atA[0], sb.Lost)
-		}
-		if a.m.State() != Up || b.m.State() != Up {
-			t.Fatalf("a is %v, b is %v", a.m.State(), b.m.State())
-		}
+		expectState(t, "after the faults have ended", Up, a, b)
 	})
 }
 
@@ -240,6 +278,7 @@ func TestP8_TenThousandOnFourLanes(t *testing.T) {
 	a, b := s.addPair(testConfig("a", "b"), testConfig("b", "a"))
 	got := b.watch()
 	a.input(Input{Kind: InMember, Alive: true})
+
 	rnd := seeded(8)
 	for i := range 10_000 {
 		a.feed(uint64(i%4), 16+int(rnd()%300), false)
@@ -251,15 +290,16 @@ func TestP8_TenThousandOnFourLanes(t *testing.T) {
 		}
 	}
 	s.run(5e9)
+
 	if got[0] != 10_000 {
-		t.Fatalf("%d arrived", got[0])
+		t.Fatalf("%d frames arrived, want all 10000", got[0])
 	}
 	for lane := 1; lane <= 4; lane++ {
 		if len(a.sent[lane]) != 2500 {
-			t.Fatalf("lane %d carried %d", lane, len(a.sent[lane]))
+			t.Fatalf("lane %d carried %d frames, want 2500", lane, len(a.sent[lane]))
 		}
 	}
 	if fmt.Sprint(a.m.State()) != "up" {
-		t.Fatal(a.m.State())
+		t.Fatalf("the link is %v at the end, want up", a.m.State())
 	}
 }

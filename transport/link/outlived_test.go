@@ -15,26 +15,26 @@ func TestOlderIncarnationLearnsOfTheNewer(t *testing.T) {
 	b.input(Input{Kind: InMember, Alive: true})
 	s.run(1e9)
 	if a.m.State() != Up {
-		t.Fatalf("a is %v", a.m.State())
+		t.Fatalf("a is %v after the first handshake, want up", a.m.State())
 	}
+
 	b.restart(Life{Epoch: 50, Nonce: 2})
-	var peerLane Life
+	var outlivedBy Life
 	b.onEffect = func(e *Effect) {
 		if e.Kind == FxOutlived {
-			peerLane = e.Life
+			outlivedBy = e.Life
 		}
 	}
 	b.input(Input{Kind: InMember, Alive: true})
 	s.run(10e9)
-	if peerLane != (Life{Epoch: 100, Nonce: 1}) {
-		t.Fatalf("b learned of the incarnation %v", peerLane)
+	if outlivedBy != (Life{Epoch: 100, Nonce: 1}) {
+		t.Fatalf("b learned of the incarnation %v, want its earlier one with epoch 100", outlivedBy)
 	}
+
 	b.restart(Life{Epoch: 101, Nonce: 3})
 	b.input(Input{Kind: InMember, Alive: true})
 	s.run(10e9)
-	if a.m.State() != Up || b.m.State() != Up {
-		t.Errorf("a is %v, b is %v", a.m.State(), b.m.State())
-	}
+	expectState(t, "after b restarted with a newer incarnation", Up, a, b)
 }
 
 // A frame for a non-member allows dialing for a limited time. After that, a dial that would have
@@ -47,14 +47,17 @@ func TestExpiredDialDemandSetsNoTimer(t *testing.T) {
 	a, _ := s.addPair(ca, testConfig("b", "a"))
 	a.input(Input{Kind: InMember, Alive: true})
 	s.run(1e9)
+
 	s.hole = true
 	cutAll(s)
+
 	wakes := 0
 	a.onEffect = func(e *Effect) {
 		if e.Kind == FxWakeAt {
 			wakes++
 		}
 	}
+
 	a.input(Input{Kind: InMember, Alive: false})
 	s.run(33e9)    // it is down
 	for range 20 { // the tick arrives after the dial demand has expired
@@ -64,9 +67,10 @@ func TestExpiredDialDemandSetsNoTimer(t *testing.T) {
 		s.run(3e9)
 		a.resume()
 	}
+
 	wakes = 0
 	s.run(60e9)
 	if wakes > 100 {
-		t.Errorf("%d wake-ups in an idle minute", wakes)
+		t.Errorf("the machine requested %d wake-ups in an idle minute, want at most 100", wakes)
 	}
 }

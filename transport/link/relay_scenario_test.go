@@ -14,13 +14,14 @@ import (
 // TestRelayScenarios is like TestScenarios, for testdata/relay/*.txt, with several nodes and
 // one-way partitions.
 func TestRelayScenarios(t *testing.T) {
-	golden.RunFiles(t, "testdata/relay/*.txt", func(t *testing.T, peerLane string) string {
+	golden.RunFiles(t, "testdata/relay/*.txt", func(t *testing.T, text string) string {
 		st := &meshScenario{t: t}
-		for line := range strings.Lines(peerLane) {
+		for line := range strings.Lines(text) {
 			line = strings.TrimRight(line, "\n")
 			if strings.HasPrefix(line, "  ") {
 				continue
 			}
+
 			fmt.Fprintln(&st.out, line)
 			if words, ok := strings.CutPrefix(line, "> "); ok {
 				st.command(strings.Fields(words))
@@ -39,6 +40,7 @@ type meshScenario struct {
 
 func (m *meshScenario) command(words []string) {
 	args := words[1:]
+
 	switch words[0] {
 	case "nodes": // a b c; old=c marks a node without relay support
 		m.nodes(args)
@@ -59,7 +61,8 @@ func (m *meshScenario) command(words []string) {
 		m.w.node(args[0]).full[args[1]] = words[0] == "full"
 	case "delay": // a c 20ms, one way
 		d, _ := time.ParseDuration(args[2])
-		m.w.delay[[2]string{args[0], args[1]}], m.w.delay[[2]string{args[1], args[0]}] = int64(d), int64(d)
+		m.w.delay[[2]string{args[0], args[1]}] = int64(d)
+		m.w.delay[[2]string{args[1], args[0]}] = int64(d)
 	case "call": // a b
 		m.w.node(args[0]).number(args[1], 0, 100, true)
 		m.w.run(0)
@@ -91,12 +94,14 @@ func (m *meshScenario) nodes(args []string) {
 			names = append(names, a)
 		}
 	}
+
 	m.w = newMesh(func(self, _ string, c *Config) { c.Relay = !slices.Contains(old, self) }, names...)
 	m.w.fail = m.t.Fatalf
 	m.start = m.w.now
 	for _, n := range m.w.nodes {
 		n.on = func(peer string, e *Effect) { m.effect(n, peer, e) }
 	}
+
 	m.w.meet()
 }
 

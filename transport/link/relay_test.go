@@ -18,9 +18,12 @@ func meshOf(t interface {
 }
 
 func (m *mesh) allUp(t interface{ Fatalf(string, ...any) }, relayed int) {
-	if s := m.links(); strings.Count(s, " up") != len(m.nodes)*(len(m.nodes)-1) ||
-		strings.Count(s, "(over ") != relayed {
-		t.Fatalf("links: %s", s)
+	links := m.links()
+	if got, want := strings.Count(links, " up"), len(m.nodes)*(len(m.nodes)-1); got != want {
+		t.Fatalf("%d links are up, want all %d: %s", got, want, links)
+	}
+	if got := strings.Count(links, "(over "); got != relayed {
+		t.Fatalf("%d links are relayed, want %d: %s", got, relayed, links)
 	}
 }
 
@@ -36,6 +39,7 @@ func TestRelayIsUsedOnlyWithoutADirectPath(t *testing.T) {
 		w.allUp(t, 0)
 		a := w.node("a")
 		b := w.node("b")
+
 		w.cut("a", "b", true)
 		w.cut("b", "a", !oneWay)
 		for range 600 {
@@ -45,20 +49,42 @@ func TestRelayIsUsedOnlyWithoutADirectPath(t *testing.T) {
 		}
 		w.allUp(t, 2)
 		w.run(1e9)
-		if a.got["b"][3] != 600 || b.got["a"][2] != 600 {
-			t.Fatalf("one way %v: %v %v", oneWay, a.got["b"], b.got["a"])
+		if n := a.got["b"][3]; n != 600 {
+			t.Fatalf("one way %v: a got %d frames during the partition, want 600", oneWay, n)
 		}
+		if n := b.got["a"][2]; n != 600 {
+			t.Fatalf("one way %v: b got %d frames during the partition, want 600", oneWay, n)
+		}
+
 		w.cutBoth("a", "b", false)
 		w.run(10e9)
 		w.allUp(t, 0)
+
 		frames := w.node("c").d.Stats().Frames
+		if frames < 100 {
+			t.Fatalf("one way %v: the relay forwarded %d frames during the partition, want at least 100",
+				oneWay, frames)
+		}
+
 		a.publish("b", 1, 100)
 		w.run(5e9)
-		if s := w.node("c").d.Stats(); b.got["a"][2] != 601 || s.Frames != frames || frames < 100 || s.Strange != 0 {
-			t.Fatalf("%v: %d, %+v", oneWay, frames, s)
+		if n := b.got["a"][2]; n != 601 {
+			t.Fatalf("one way %v: b has %d frames after the partition, want 601", oneWay, n)
 		}
-		if a.lost+b.lost+w.node("c").lost != 0 || len(a.d.conns)+len(b.d.conns) != 0 {
-			t.Fatalf("lost %d %d, %d and %d virtual connections", a.lost, b.lost, len(a.d.conns), len(b.d.conns))
+
+		stats := w.node("c").d.Stats()
+		if stats.Frames != frames {
+			t.Fatalf("one way %v: the relay forwarded %d frames after the partition, want none",
+				oneWay, stats.Frames-frames)
+		}
+		if stats.Strange != 0 {
+			t.Fatalf("one way %v: the relay counted %d invalid items, want none", oneWay, stats.Strange)
+		}
+		if n := a.lost + b.lost + w.node("c").lost; n != 0 {
+			t.Fatalf("one way %v: the nodes reported %d lossy resets, want none", oneWay, n)
+		}
+		if n := len(a.d.conns) + len(b.d.conns); n != 0 {
+			t.Fatalf("one way %v: %d virtual connections remain, want none", oneWay, n)
 		}
 	}
 }
@@ -67,10 +93,11 @@ func TestRelayIsUsedOnlyWithoutADirectPath(t *testing.T) {
 func TestCallsSurviveIfARelayIsFoundInTime(t *testing.T) {
 	for _, names := range [][]string{{"a", "b", "c"}, {"a", "b"}} {
 		w := meshOf(t, names...)
+
 		w.cutBoth("a", "b", true)
 		w.run(3e9)
 		if failed := w.node("a").calls + w.node("b").calls; (failed == 0) != (len(names) == 3) {
-			t.Errorf("%v: calls failed %d times", names, failed)
+			t.Errorf("%v: calls failed %d times, want failures exactly when there is no relay", names, failed)
 		}
 	}
 }
@@ -86,14 +113,16 @@ func TestCallsToADeadProcessFailAtOnce(t *testing.T) {
 			dials++
 		}
 	}
+
 	w.kill("b", "a")
 	w.run(10e6)
 	if a.calls == 0 {
 		t.Error("calls wait although the redial was refused")
 	}
+
 	w.run(700e6)
 	if dials < 3 {
-		t.Errorf("only %d dials while a relay was tried", dials)
+		t.Errorf("only %d dials while a relay was tried, want at least 3", dials)
 	}
 }
 
@@ -104,6 +133,7 @@ func TestRetransmittedBytesDoNotProveLiveness(t *testing.T) {
 		w := meshOf(t, "a", "b")
 		a := w.node("a")
 		w.run(phase)
+
 		w.cutBoth("a", "b", true)
 		a.feed("b", Input{Kind: InData, Call: true, Bytes: []byte("a call")})
 		for range 15 {
@@ -112,6 +142,7 @@ func TestRetransmittedBytesDoNotProveLiveness(t *testing.T) {
 			}
 			w.run(100e6)
 		}
+
 		if a.calls == 0 {
 			t.Errorf("calls are still pending after 1.5 s without a heartbeat: %s (partition after %d ms)",
 				w.links(), phase/1e6)
@@ -134,8 +165,10 @@ func TestCallDetectsAOneWayPartition(t *testing.T) {
 					w.run(20e6)
 				}
 			}
+
 			talk(2e9)
 			w.run(phase)
+
 			n.number(other, 1, 100, true)
 			w.cut(mute, other, true)
 			talk(280e6)
@@ -146,6 +179,7 @@ func TestCallDetectsAOneWayPartition(t *testing.T) {
 				}
 				talk(100e6)
 			}
+
 			if n.calls == 0 {
 				t.Errorf("%s is muted, but its call is still pending after 1.5 s: %s (partition after %d ms)",
 					mute, w.links(), phase/1e6)
@@ -160,9 +194,10 @@ func TestTheBestNeighbourRelays(t *testing.T) {
 	over := func(w *mesh, want string) {
 		t.Helper()
 		if s := w.links(); !strings.Contains(s, "a>b up(over "+want+")") {
-			t.Fatalf("not over %s: %s", want, s)
+			t.Fatalf("the link from a to b is not relayed by %s: %s", want, s)
 		}
 	}
+
 	w := newMesh(nil, "a", "b", "c", "d", "e")
 	w.fail = t.Fatalf
 	for _, p := range []string{"a", "b"} {
@@ -174,12 +209,15 @@ func TestTheBestNeighbourRelays(t *testing.T) {
 	w.meet()
 	w.run(20e9)
 	w.allUp(t, 0)
+
 	w.cutBoth("a", "b", true)
 	w.run(3e9)
 	over(w, "d")
+
 	w.cutBoth("d", "b", true)
 	w.run(4e9)
 	over(w, "e")
+
 	w.cutBoth("e", "a", true)
 	w.run(4e9)
 	over(w, "c")
@@ -188,7 +226,7 @@ func TestTheBestNeighbourRelays(t *testing.T) {
 	w.cutBoth("a", "b", true)
 	w.run(3e9)
 	if s := w.links(); !strings.Contains(s, "a>b up(over ") {
-		t.Fatal(s)
+		t.Fatalf("the link from a to b uses neither of two equal relays: %s", s)
 	}
 }
 
@@ -201,18 +239,24 @@ func TestOlderNodesGetNoRelayItems(t *testing.T) {
 			if e.Kind == FxWrite && peer == "c" && e.Bytes[1] == kindBatch {
 				for _, item := range itemsOf(e.Bytes[2:]) {
 					if item == itemRelay || item == itemNeighbours {
-						t.Errorf("item %#x for a node that does not know it", item)
+						t.Errorf("the item %#x was sent to a node that does not know it", item)
 					}
 				}
 			}
 		}
 	}
+
 	w.meet()
 	w.run(2e9)
 	w.cutBoth("a", "b", true)
 	w.run(5e9)
-	if s := w.links(); strings.Contains(s, "over") || !strings.Contains(s, "a>b suspect") {
-		t.Fatal(s)
+
+	links := w.links()
+	if strings.Contains(links, "over") {
+		t.Fatalf("a link is relayed by a node without relay support: %s", links)
+	}
+	if !strings.Contains(links, "a>b suspect") {
+		t.Fatalf("a does not suspect b, although there is no path: %s", links)
 	}
 }
 
@@ -241,6 +285,7 @@ func TestAFullNeighbourEndsThePath(t *testing.T) {
 	w.cutBoth("a", "b", true)
 	w.run(3e9)
 	w.allUp(t, 2)
+
 	via := a.d.Via(a.m["b"].conns.current.id)
 	w.node(via).full["b"] = true
 	for range 100 {
@@ -248,11 +293,22 @@ func TestAFullNeighbourEndsThePath(t *testing.T) {
 		w.run(1e7)
 	}
 	w.run(2e9)
-	if now := a.d.Via(a.m["b"].conns.current.id); now == via || now == "" || b.got["a"][2] != 100 {
-		t.Fatalf("over %s, then %s: %d arrived", via, now, b.got["a"][2])
+
+	newVia := a.d.Via(a.m["b"].conns.current.id)
+	if newVia == via {
+		t.Fatalf("the link still uses the full relay %s, want the other one", via)
 	}
-	if s := w.node(via).d.Stats(); s.Crowded == 0 || a.lost+b.lost != 0 {
-		t.Fatalf("%+v", s)
+	if newVia == "" {
+		t.Fatalf("the link uses no relay after %s became full, want the other one", via)
+	}
+	if n := b.got["a"][2]; n != 100 {
+		t.Fatalf("%d frames arrived, want all 100", n)
+	}
+	if w.node(via).d.Stats().Crowded == 0 {
+		t.Fatalf("the relay %s did not count its full queue", via)
+	}
+	if n := a.lost + b.lost; n != 0 {
+		t.Fatalf("changing the relay caused %d lossy resets, want none", n)
 	}
 }
 
@@ -278,21 +334,37 @@ func TestForgedRelayItemsAreNotForwarded(t *testing.T) {
 			receiverName: []byte(to),
 		}, []byte("x"))
 	}
+
 	for _, bad := range [][]byte{
 		item("b", "a"), item("a", "a"), item("a", "nobody"), item("b", "b"), item("nobody", "b"), {0}, nil,
 	} {
 		for _, f := range c.d.Item("a", bad, nil) {
+			if f.Peer != "a" {
+				t.Errorf("the forged item %x caused an input for %s, want only a reply to a", bad, f.Peer)
+			}
+			if f.In.Kind != InRelay {
+				t.Errorf("the forged item %x caused the input %+v, want a relay item", bad, f.In)
+			}
+
 			h, _, ok := readRelayItem(f.In.Bytes)
-			if f.Peer != "a" || f.In.Kind != InRelay || !ok || !h.closesConn {
-				t.Errorf("%x became %+v", bad, f)
+			if !ok {
+				t.Errorf("the forged item %x got the unreadable reply %x", bad, f.In.Bytes)
+			}
+			if !h.closesConn {
+				t.Errorf("the forged item %x got the reply %+v, want it to close the path", bad, h)
 			}
 		}
 	}
-	if fs := c.d.Item("a", item("a", "b"), nil); len(fs) != 1 || fs[0].Peer != "b" {
-		t.Errorf("an honest item became %+v", fs)
+
+	feeds := c.d.Item("a", item("a", "b"), nil)
+	if len(feeds) != 1 {
+		t.Fatalf("a valid item caused the inputs %+v, want one", feeds)
+	}
+	if feeds[0].Peer != "b" {
+		t.Errorf("a valid item was forwarded to %s, want b", feeds[0].Peer)
 	}
 	if s := c.d.Stats(); s.Frames != 1 {
-		t.Errorf("%+v", s)
+		t.Errorf("the relay counts %d forwarded frames, want only the valid one", s.Frames)
 	}
 }
 
@@ -308,6 +380,7 @@ func TestP8_RelaysLoseDoubleAndReorderNothing(t *testing.T) {
 		w.latency = func() int64 { return lat + int64(rnd()%uint64(lat)) }
 		w.meet()
 		w.run(1e9)
+
 		some := func(what string) *meshNode { return w.nodes[rapid.IntRange(0, len(names)-1).Draw(t, what)] }
 		for range rapid.IntRange(5, 30).Draw(t, "steps") {
 			n := some("node")
@@ -316,6 +389,7 @@ func TestP8_RelaysLoseDoubleAndReorderNothing(t *testing.T) {
 				w.run(rapid.Int64Range(1, 5e8).Draw(t, "for"))
 				continue
 			}
+
 			switch rapid.IntRange(0, 6).Draw(t, "what") {
 			case 0, 1, 2:
 				for range rapid.IntRange(1, 20).Draw(t, "frames") {
@@ -332,23 +406,29 @@ func TestP8_RelaysLoseDoubleAndReorderNothing(t *testing.T) {
 			case 6:
 				n.full[p.name] = !n.full[p.name]
 			}
+
 			if w.now > 25e9 { // no outage may outlast the window
 				break
 			}
 		}
+
 		clear(w.cuts)
 		for _, n := range w.nodes {
 			clear(n.full)
 		}
 		w.run(30e9)
+
 		w.allUp(t, 0)
 		for _, n := range w.nodes {
-			if n.lost != 0 || len(n.d.conns) != 0 {
-				t.Fatalf("%s: %d resets, %d virtual connections left", n.name, n.lost, len(n.d.conns))
+			if n.lost != 0 {
+				t.Fatalf("%s reported %d lossy resets, want none", n.name, n.lost)
+			}
+			if len(n.d.conns) != 0 {
+				t.Fatalf("%s keeps %d virtual connections, want none", n.name, len(n.d.conns))
 			}
 			for _, p := range n.peers() {
 				if got := w.node(p).got[n.name]; *n.sent[p] != *got {
-					t.Fatalf("%s>%s: sent %v, arrived %v", n.name, p, *n.sent[p], *got)
+					t.Fatalf("%s sent %v frames per lane to %s, but %v arrived", n.name, *n.sent[p], p, *got)
 				}
 			}
 		}
@@ -367,9 +447,16 @@ func TestHelloWithoutFeatures(t *testing.T) {
 	}
 	b := appendHello(nil, &h)
 	b[0] -= helloFieldCount - minHelloFields
+
 	got, ok := readHello(b[:len(b)-5]) // without the features, the expected incarnation and the empty padding
-	if !ok || got.connGeneration != 7 || got.features != 0 {
-		t.Fatalf("%v %+v", ok, got)
+	if !ok {
+		t.Fatal("a hello without the optional fields is unreadable")
+	}
+	if got.connGeneration != 7 {
+		t.Fatalf("the short hello has the generation %d, want 7", got.connGeneration)
+	}
+	if got.features != 0 {
+		t.Fatalf("the short hello announces the features %#x, want none", got.features)
 	}
 }
 
@@ -379,13 +466,22 @@ func TestFailuresOfOneNeighbourAreRememberedOnce(t *testing.T) {
 	a := w.node("a")
 	hello := appendHello([]byte{0, kindHello},
 		&hello{minProtocol: 1, maxProtocol: 1, nodeName: "b", challenge: make([]byte, challengeLen)})
+
 	for n := range uint64(1000) {
 		h := relayHeader{fromDialer: true, dialNumber: n, senderName: []byte("b"), receiverName: []byte("a")}
 		a.feeds(a.d.Item("c", appendRelayItem(nil, &h, hello), nil))
 		h.closesConn = true
 		a.feeds(a.d.Item("c", appendRelayItem(nil, &h, nil), nil))
 	}
-	if p := a.d.peers["b"]; len(p.triedRelays) > 1 || len(p.conns) != 0 || len(a.d.conns) != 0 {
-		t.Fatalf("%d failures, %d connections", len(p.triedRelays), len(p.conns))
+
+	peer := a.d.peers["b"]
+	if n := len(peer.triedRelays); n > 1 {
+		t.Fatalf("%d failures of one relay are recorded, want at most 1", n)
+	}
+	if n := len(peer.conns); n != 0 {
+		t.Fatalf("the peer keeps %d closed virtual connections, want none", n)
+	}
+	if n := len(a.d.conns); n != 0 {
+		t.Fatalf("the node keeps %d closed virtual connections, want none", n)
 	}
 }

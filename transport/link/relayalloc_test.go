@@ -38,6 +38,7 @@ func (p *relayPump) do(n *meshNode, peer string, out []Effect) {
 				p.step(far, n.name, Input{Kind: InBytes, Conn: e.Conn, Bytes: e.Bytes})
 				continue
 			}
+
 			for _, f := range n.d.Write(e.Conn, e.Bytes, few[:0]) {
 				p.step(n, f.Peer, f.In)
 			}
@@ -56,6 +57,7 @@ func TestAllocRelayedFrames(t *testing.T) {
 	w.cutBoth("a", "b", true)
 	w.run(5e9)
 	w.allUp(t, 2)
+
 	p := &relayPump{w: w, now: w.now, out: map[*Machine]*[]Effect{}}
 	for _, n := range w.nodes {
 		for _, m := range n.m {
@@ -65,6 +67,7 @@ func TestAllocRelayedFrames(t *testing.T) {
 	a := w.node("a")
 	b := w.node("b")
 	frame := make([]byte, 150)
+
 	checkAllocs(t, "64 frames out, passed on, in and acknowledged", func() {
 		for i := range 64 {
 			p.step(a, "b", Input{Kind: InData, Lane: uint64(i), Bytes: frame})
@@ -73,7 +76,8 @@ func TestAllocRelayedFrames(t *testing.T) {
 		p.flush(a, "b")
 		p.flush(b, "a")
 	})
+
 	if p.n < 64*800 {
-		t.Errorf("%d frames arrived", p.n)
+		t.Errorf("%d frames arrived through the relay, want at least %d", p.n, 64*800)
 	}
 }

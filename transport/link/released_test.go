@@ -14,39 +14,49 @@ func TestReleasedFrames(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	seen := map[byte]int{}
 	for line := range strings.Lines(string(b)) {
 		who, text, _ := strings.Cut(strings.TrimSpace(line), " ")
-		f, err := hex.DecodeString(text)
-		if err != nil || len(f) < 2 {
-			t.Fatalf("%s: %v", line, err)
+		frame, err := hex.DecodeString(text)
+		if err != nil {
+			t.Fatalf("decode the recorded line %q: %v", line, err)
 		}
-		ok := f[0] <= ProtocolMin // the first two handshake frames have version 0
-		switch r := (msgpackReader{unread: f[2:]}); f[1] {
+		if len(frame) < 2 {
+			t.Fatalf("the recorded line %q is too short for a version and a kind", line)
+		}
+
+		// The first two handshake frames have version 0.
+		if frame[0] > ProtocolMin {
+			t.Errorf("the %s's frame %x has version %d, want at most %d", who, frame, frame[0], ProtocolMin)
+		}
+
+		var ok bool
+		switch r := (msgpackReader{unread: frame[2:]}); frame[1] {
 		case kindHello:
-			_, fine := readHello(f[2:])
-			ok = ok && fine
+			_, ok = readHello(frame[2:])
 		case kindHelloResponse:
 			r.readArrayHeader()
-			_, fine := readHello(r.readBytes(len(f)))
-			ok = ok && fine && len(r.readBytes(64)) == 32
+			_, ok = readHello(r.readBytes(len(frame)))
+			if proof := r.readBytes(64); len(proof) != 32 {
+				t.Errorf("the %s's response has a proof of %d bytes, want 32", who, len(proof))
+			}
 		case kindProof:
 			r.readArrayHeader()
-			peerProof := r.readBytes(64)
-			_, fine := readHandshakeState(r.readBytes(len(f)))
-			ok = ok && fine && len(peerProof) == 32
+			if proof := r.readBytes(64); len(proof) != 32 {
+				t.Errorf("the %s's proof has %d bytes, want 32", who, len(proof))
+			}
+			_, ok = readHandshakeState(r.readBytes(len(frame)))
 		case kindHandshakeState:
-			_, fine := readHandshakeState(f[2:])
-			ok = ok && fine
+			_, ok = readHandshakeState(frame[2:])
 		case kindBatch:
-			ok = ok && releasedItems(f[2:], seen)
-		default:
-			ok = false
+			ok = releasedItems(frame[2:], seen)
 		}
 		if !ok {
-			t.Errorf("the %s's frame is no longer readable: %x", who, f)
+			t.Errorf("the %s's frame is no longer readable: %x", who, frame)
 		}
 	}
+
 	for _, item := range []byte{itemAck, itemHeartbeat, itemNeighbours, itemGoodbye, itemData, itemData | 1} {
 		if seen[item] == 0 {
 			t.Errorf("no item %#x was read", item)
@@ -66,10 +76,12 @@ func releasedItems(b []byte, seen map[byte]int) bool {
 		size, n := readUvarint(b)
 		body := b[n : n+int(size)]
 		b = b[n+int(size):]
+
 		seen[item]++
 		if item > itemData {
 			seen[itemData|1]++
 		}
+
 		switch {
 		case item&itemData != 0:
 			for len(body) > 0 {

@@ -15,6 +15,7 @@ func TestF3_ControlPassesASaturatedLink(t *testing.T) {
 		n.input(Input{Kind: InMember, Alive: true})
 	}
 	s.run(1e9)
+
 	news := []byte("news of the tables")
 	data := 0
 	before := -1
@@ -26,16 +27,26 @@ func TestF3_ControlPassesASaturatedLink(t *testing.T) {
 			before = data
 		}
 	}
+
 	for i := range frames {
 		a.feed(uint64(i), size, false)
 	}
 	s.run(1) // the first of them are on the wire
 	a.input(Input{Kind: InControl, Bytes: news})
 	s.run(10e9)
-	if before < 0 || before > (minInflightBytes+maxFlushBytes)/size+1 {
-		t.Errorf("the control frame arrived after %d of %d frames", before, frames)
+
+	if before < 0 {
+		t.Error("the control frame never arrived")
 	}
-	if data != frames || a.m.Stats().Ups != 1 || b.m.Stats().Ups != 1 {
-		t.Errorf("%d of %d frames arrived over %d connections", data, frames, a.m.Stats().Ups)
+	if most := (minInflightBytes+maxFlushBytes)/size + 1; before > most {
+		t.Errorf("the control frame arrived after %d data frames, want at most %d", before, most)
+	}
+	if data != frames {
+		t.Errorf("%d data frames arrived, want all %d", data, frames)
+	}
+	for _, n := range []*simNode{a, b} {
+		if ups := n.m.Stats().Ups; ups != 1 {
+			t.Errorf("the link came up %d times at %s, want once", ups, n.name)
+		}
 	}
 }

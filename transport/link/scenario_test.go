@@ -14,8 +14,8 @@ import (
 // TestScenarios runs the data-driven tests in testdata/*.txt. Lines with > are commands, and the
 // indented lines below them are the effects at both ends.
 func TestScenarios(t *testing.T) {
-	golden.RunFiles(t, "testdata/*.txt", func(t *testing.T, peerLane string) string {
-		return string(runScenario(t, peerLane))
+	golden.RunFiles(t, "testdata/*.txt", func(t *testing.T, text string) string {
+		return string(runScenario(t, text))
 	})
 }
 
@@ -60,9 +60,10 @@ func (sc *scenario) number(s string, def int) int {
 	if s == "" {
 		return def
 	}
+
 	n, err := strconv.Atoi(s)
 	if err != nil {
-		sc.t.Fatalf("number %q: %v", s, err)
+		sc.t.Fatalf("the scenario has the invalid number %q: %v", s, err)
 	}
 	return n
 }
@@ -70,7 +71,7 @@ func (sc *scenario) number(s string, def int) int {
 func (sc *scenario) node(name string) *simNode {
 	n := sc.s.nodes[name]
 	if n == nil {
-		sc.t.Fatalf("no node %q", name)
+		sc.t.Fatalf("the scenario names the unknown node %q", name)
 	}
 	return n
 }
@@ -81,11 +82,13 @@ func (sc *scenario) nodes(set map[string]string) {
 	sc.s.logf = sc.logf
 	sc.s.fail = sc.t.Fatalf
 	sc.start = sc.s.now
+
 	cfg := map[string]*Config{}
 	for _, n := range []string{"a", "b"} {
 		c := testConfig(n, map[string]string{"a": "b", "b": "a"}[n])
 		cfg[n] = &c
 	}
+
 	for k, v := range set {
 		n, field, _ := strings.Cut(k, ".")
 		c := cfg[n]
@@ -102,7 +105,8 @@ func (sc *scenario) nodes(set map[string]string) {
 			c.Self = v
 		case "versions":
 			lo, hi, _ := strings.Cut(v, "-")
-			c.VersionMin, c.VersionMax = uint8(sc.number(lo, 1)), uint8(sc.number(hi, 1))
+			c.VersionMin = uint8(sc.number(lo, 1))
+			c.VersionMax = uint8(sc.number(hi, 1))
 		case "dials":
 			c.Dialer = v == "yes"
 		case "window":
@@ -114,6 +118,7 @@ func (sc *scenario) nodes(set map[string]string) {
 			sc.t.Fatalf("unknown setting %q", k)
 		}
 	}
+
 	sc.a, sc.b = sc.s.addPair(*cfg["a"], *cfg["b"])
 	sc.a.onEffect = func(e *Effect) { sc.effect(sc.a, e) }
 	sc.b.onEffect = func(e *Effect) { sc.effect(sc.b, e) }
@@ -127,6 +132,7 @@ func (sc *scenario) command(words []string) {
 		}
 		return ""
 	}
+
 	switch words[0] {
 	case "nodes":
 		sc.nodes(set)
@@ -137,7 +143,8 @@ func (sc *scenario) command(words []string) {
 		}
 		sc.s.run(int64(d))
 	case "network":
-		sc.s.refuse, sc.s.hole = arg(0) == "refuses", arg(0) == "swallows"
+		sc.s.refuse = arg(0) == "refuses"
+		sc.s.hole = arg(0) == "swallows"
 	case "cut":
 		cutAll(sc.s)
 		sc.s.run(0)
@@ -155,6 +162,7 @@ func (sc *scenario) command(words []string) {
 
 func (sc *scenario) nodeCommand(what string, n *simNode, plain []string, set map[string]string) {
 	word := strings.Join(plain, " ")
+
 	switch what {
 	case "member":
 		n.input(Input{Kind: InMember, Alive: word == "alive"})
@@ -171,6 +179,7 @@ func (sc *scenario) nodeCommand(what string, n *simNode, plain []string, set map
 			Call:  set["kind"] == "call",
 			Event: set["kind"] == "event",
 		}
+
 		for i := range sc.number(set["n"], 1) {
 			in.Bytes = []byte(word)
 			if sc.number(set["n"], 1) > 1 {
@@ -221,10 +230,11 @@ func (sc *scenario) stats(n *simNode, names []string) {
 		"window": uint64(s.WindowBytes), "resumed": s.Resumed, "shortened": s.Shortened, "ups": s.Ups,
 		"faults": s.Faults,
 	}
+
 	for _, name := range names {
 		v, ok := all[name]
 		if !ok {
-			sc.t.Fatalf("no counter %q", name)
+			sc.t.Fatalf("the scenario names the unknown counter %q", name)
 		}
 		sc.logf("%s counts %s: %d", n.name, name, v)
 	}
@@ -243,6 +253,7 @@ func (sc *scenario) effect(n *simNode, e *Effect) {
 	if len(text) != len(e.Bytes) {
 		text = fmt.Sprintf("%s and zeros, %d bytes", text, len(e.Bytes))
 	}
+
 	switch e.Kind {
 	case FxWrite:
 		if k := handshakeNames[e.Bytes[1]]; k != "" {

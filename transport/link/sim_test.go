@@ -100,9 +100,11 @@ func (s *sim) addPair(a, b Config) (*simNode, *simNode) {
 	if x.name == y.name {
 		y.name += "'"
 	}
+
 	s.nodes[x.name] = x
 	s.nodes[y.name] = y
-	x.m, y.m = New(a), New(b)
+	x.m = New(a)
+	y.m = New(b)
 	return x, y
 }
 
@@ -137,6 +139,7 @@ func (n *simNode) input(in Input) {
 		n.waiting = append(n.waiting, func() { n.input(in) })
 		return
 	}
+
 	in.Now = n.s.now
 	n.out = n.m.Step(&in, n.out[:0])
 	n.do(n.out)
@@ -148,12 +151,14 @@ func (n *simNode) endTurn() {
 	if n.flushing {
 		return
 	}
+
 	n.flushing = true
 	n.s.at(n.s.now, func() {
 		n.flushing = false
 		if n.stalled {
 			return
 		}
+
 		n.out = n.m.Flush(n.s.now, n.out[:0])
 		n.do(n.out)
 		n.check()
@@ -164,6 +169,7 @@ func (n *simNode) resume() {
 	n.stalled = false
 	w := n.waiting
 	n.waiting = nil
+
 	n.input(Input{Kind: InTick})
 	for _, f := range w {
 		f()
@@ -197,6 +203,7 @@ func (n *simNode) do(out []Effect) {
 		case FxDown:
 			n.down++
 		}
+
 		if n.onEffect != nil {
 			n.onEffect(e)
 		}
@@ -234,6 +241,7 @@ func (s *sim) dial(n *simNode) {
 		})
 		return
 	}
+
 	s.at(s.now+lat, func() {
 		if n.incarnation == inc {
 			s.connect(n)
@@ -245,6 +253,7 @@ func (s *sim) connect(n *simNode) *simConn {
 	s.lastID++
 	c := &simConn{id: s.lastID, end: [2]*simNode{n, n.peer}, incarnations: [2]int{n.incarnation, n.peer.incarnation}}
 	s.conns[c.id] = c
+
 	c.up[0] = true
 	n.input(Input{Kind: InUp, Conn: c.id, Dialed: true})
 	return c
@@ -256,8 +265,9 @@ func (s *sim) write(n *simNode, id uint64, frame []byte) {
 		return
 	}
 	if len(frame) > MaxFrame {
-		s.fail("frame of %d bytes", len(frame))
+		s.fail("%s wrote a frame of %d bytes, want at most %d", n.name, len(frame), MaxFrame)
 	}
+
 	to := 1 - c.side(n)
 	for rest := len(frame); s.bytesPerSecond > 0 && rest > 0; rest -= 1400 {
 		c.last[to] = max(s.now, c.last[to]) + int64(min(rest, 1400))*1e9/s.bytesPerSecond
@@ -266,15 +276,22 @@ func (s *sim) write(n *simNode, id uint64, frame []byte) {
 			c.end[to].endTurn()
 		})
 	}
+
 	s.arrive(c, to, func() {
 		p := c.end[to]
 		if !c.up[to] {
 			if to == 0 || c.ended[to] {
 				return
 			}
-			if name, _, ok := ParseHello(frame); !ok || name == "" {
+
+			name, _, ok := ParseHello(frame)
+			if !ok {
 				s.fail("the first frame of a connection is not a hello: %x", frame)
 			}
+			if name == "" {
+				s.fail("the hello names no node: %x", frame)
+			}
+
 			c.up[to] = true
 			p.input(Input{Kind: InUp, Conn: id})
 		}
@@ -301,6 +318,7 @@ func (s *sim) closeConn(n *simNode, id uint64) {
 	if c.shut {
 		return
 	}
+
 	c.shut = true
 	s.arrive(c, 1-side, func() { s.notifyDown(c, 1-side) })
 }
@@ -310,6 +328,7 @@ func (s *sim) notifyDown(c *simConn, side int) {
 	if !c.up[side] || n.incarnation != c.incarnations[side] {
 		return
 	}
+
 	c.up[side] = false
 	c.ended[side] = true
 	n.input(Input{Kind: InDown, Conn: c.id})
@@ -357,6 +376,7 @@ func (n *simNode) restart(incarnation Life) {
 	n.stalled = false
 	n.wake = 0
 	n.sent = [maxLanesWithControl][]sentFrame{}
+
 	for _, c := range n.s.live() {
 		n.s.cut(c, [2]bool{true, true})
 	}
@@ -381,37 +401,65 @@ func readPayload(b []byte) (id uint64, ok bool) {
 	return id, bytes.Equal(b, payload(id, len(b)))
 }
 
+// failer is what the checks need of a testing.T or a rapid.T.
+type failer interface {
+	Helper()
+	Fatalf(format string, args ...any)
+}
+
+// expectState checks the state of the link at each of the nodes.
+func expectState(t failer, when string, want State, nodes ...*simNode) {
+	t.Helper()
+	for _, n := range nodes {
+		if got := n.m.State(); got != want {
+			t.Fatalf("the link at %s is %v %s, want %v", n.name, got, when, want)
+		}
+	}
+}
+
 // check panics if the machine's internal counters are inconsistent.
 func (n *simNode) check() {
 	if err := n.m.check(); err != nil {
-		n.s.fail("%s: %v", n.name, err)
+		n.s.fail("the machine of %s broke an invariant: %v", n.name, err)
 	}
 }
 
 func (m *Machine) check() error {
 	for i := range m.sendLanes {
 		l := &m.sendLanes[i]
-		if l.firstUnackedRecord > l.firstUnsentRecord || l.firstUnsentRecord > l.nextRecordNumber {
-			return fmt.Errorf("lane %d: acked %d, sent %d, next %d",
-				i, l.firstUnackedRecord, l.firstUnsentRecord, l.nextRecordNumber)
+		if l.firstUnackedRecord > l.firstUnsentRecord {
+			return fmt.Errorf("lane %d is acknowledged up to record %d, but sent only up to %d",
+				i, l.firstUnackedRecord, l.firstUnsentRecord)
 		}
+		if l.firstUnsentRecord > l.nextRecordNumber {
+			return fmt.Errorf("lane %d is sent up to record %d, but ends at %d",
+				i, l.firstUnsentRecord, l.nextRecordNumber)
+		}
+
 		bytes := 0
 		number := l.firstUnackedRecord
 		for k, c := range l.chunks[l.headChunkIndex:] {
-			if (k == 0 && (c.firstRecordNumber > l.firstUnackedRecord ||
-				c.endRecordNumber() <= l.firstUnackedRecord)) || (k > 0 && c.firstRecordNumber != number) {
-				return fmt.Errorf("lane %d: chunk %d holds %d to %d, acked %d",
-					i, k, c.firstRecordNumber, c.endRecordNumber(), l.firstUnackedRecord)
+			hasFirstUnacked := c.firstRecordNumber <= l.firstUnackedRecord && l.firstUnackedRecord < c.endRecordNumber()
+			if k == 0 && !hasFirstUnacked {
+				return fmt.Errorf("lane %d: the first chunk holds the records %d to %d, want the unacknowledged %d",
+					i, c.firstRecordNumber, c.endRecordNumber(), l.firstUnackedRecord)
 			}
+			if k > 0 && c.firstRecordNumber != number {
+				return fmt.Errorf("lane %d: chunk %d begins at record %d, want %d", i, k, c.firstRecordNumber, number)
+			}
+
 			number = c.endRecordNumber()
 			bytes += len(c.encodedRecords)
 		}
-		if bytes != l.bufferedBytes || number != l.nextRecordNumber {
-			return fmt.Errorf("lane %d: %d bytes of %d, to %d of %d",
-				i, bytes, l.bufferedBytes, number, l.nextRecordNumber)
+
+		if bytes != l.bufferedBytes {
+			return fmt.Errorf("lane %d counts %d bytes, but its chunks hold %d", i, l.bufferedBytes, bytes)
+		}
+		if number != l.nextRecordNumber {
+			return fmt.Errorf("lane %d ends at record %d, but its chunks end at %d", i, l.nextRecordNumber, number)
 		}
 		if l.inflightBytes < 0 || l.inflightBytes > l.bufferedBytes {
-			return fmt.Errorf("lane %d: %d in flight of %d", i, l.inflightBytes, l.bufferedBytes)
+			return fmt.Errorf("lane %d has %d bytes in flight, want 0 to %d", i, l.inflightBytes, l.bufferedBytes)
 		}
 	}
 	return nil

@@ -21,6 +21,7 @@ func slowPair(t *testing.T, bytesPerSecond int64) (s *sim, a, b *simNode, suspic
 			}
 		}
 	}
+
 	s.run(int64(5 * time.Second))
 	s.bytesPerSecond = bytesPerSecond
 	return s, a, b, suspicions
@@ -32,15 +33,19 @@ func TestDataOnSlowPathCausesNoSuspicion(t *testing.T) {
 		for _, senders := range []string{"a", "b", "ab"} {
 			t.Run(fmt.Sprint(speed, senders), func(t *testing.T) {
 				s, a, b, suspicions := slowPair(t, speed)
+
 				for _, name := range senders {
 					for i := range frames {
 						s.nodes[string(name)].feed(uint64(i), size, false)
 					}
 				}
 				s.run(int64(3 * time.Minute))
-				if got := a.delivered + b.delivered; got != frames*len(senders) || *suspicions != 0 {
-					t.Errorf("%d frames were delivered with %d suspicions, want %d and 0",
-						got, *suspicions, frames*len(senders))
+
+				if got := a.delivered + b.delivered; got != frames*len(senders) {
+					t.Errorf("%d frames were delivered, want %d", got, frames*len(senders))
+				}
+				if *suspicions != 0 {
+					t.Errorf("the slow path caused %d suspicions, want none", *suspicions)
 				}
 			})
 		}
@@ -54,11 +59,10 @@ func TestFailureOfSlowPathIsDetectedInTime(t *testing.T) {
 			a.feed(uint64(i), 16<<10, false)
 		}
 		s.run(int64(after))
+
 		s.hole = true
 		s.run(max(a.m.rttEstimator.silenceTimeout(), b.m.rttEstimator.silenceTimeout()) + int64(heartbeatInterval))
-		if a.m.State() != Suspect || b.m.State() != Suspect {
-			t.Errorf("after %v of data: the states are %v and %v, want both suspect", after, a.m.State(), b.m.State())
-		}
+		expectState(t, fmt.Sprintf("in an outage that began after %v of data", after), Suspect, a, b)
 	}
 }
 
@@ -71,16 +75,26 @@ func TestLagIsReportedBeforeTheWindowIsFull(t *testing.T) {
 		}
 		return a.m.Backlog()
 	}
+
 	if b := offer(50e3); b.IsLagging {
-		t.Errorf("a path that keeps up: %+v", b)
+		t.Errorf("a path that keeps up counts as lagging: %+v", b)
 	}
-	if b := offer(100e3); !b.IsLagging || b.BytesPerSecond < 60e3 || b.BytesPerSecond > 90e3 ||
-		a.m.Paused(a.m.LaneOf(0)) {
-		t.Errorf("a path that is too slow: %+v", b)
+
+	backlog := offer(100e3)
+	if !backlog.IsLagging {
+		t.Errorf("a path that is too slow does not count as lagging: %+v", backlog)
 	}
+	if speed := backlog.BytesPerSecond; speed < 60e3 || speed > 90e3 {
+		t.Errorf("the path is measured at %v bytes per second, want about 75000", speed)
+	}
+	if a.m.Paused(a.m.LaneOf(0)) {
+		t.Error("the lane is already paused, want the lag reported before that")
+	}
+
 	if b := offer(1e3); b.IsLagging {
-		t.Errorf("a path that has caught up: %+v", b)
+		t.Errorf("a path that has caught up still counts as lagging: %+v", b)
 	}
+
 	s.hole = true
 	a.feed(0, 100, false)
 	for range 100 {

@@ -16,6 +16,7 @@ func TestStaleHandshakeIsRejected(t *testing.T) {
 			arrived := 0
 			b.got = func(uint8, []byte) { arrived++ }
 			data := func() { a.input(Input{Kind: InData, Bytes: []byte("frame")}) }
+
 			a.input(Input{Kind: InMember, Alive: true})
 			b.input(Input{Kind: InMember, Alive: true})
 			s.run(1e9)
@@ -36,11 +37,14 @@ func TestStaleHandshakeIsRejected(t *testing.T) {
 				data()
 			}
 			s.run(1e8)
+
+			// Break the connection that has come up meanwhile, and allow no new one.
 			high := b.m.recvLanes[1].nextRecordNumber
 			s.refuse = true
 			for _, c := range s.live() {
-				if c.up[0] && c.up[1] && ((a.m.conns.current != nil && a.m.conns.current.id == c.id) ||
-					(b.m.conns.current != nil && b.m.conns.current.id == c.id)) {
+				isCurrentAtA := a.m.conns.current != nil && a.m.conns.current.id == c.id
+				isCurrentAtB := b.m.conns.current != nil && b.m.conns.current.id == c.id
+				if c.up[0] && c.up[1] && (isCurrentAtA || isCurrentAtB) {
 					s.cut(c, [2]bool{true, true})
 				}
 			}
@@ -48,12 +52,14 @@ func TestStaleHandshakeIsRejected(t *testing.T) {
 			if got := b.m.recvLanes[1].nextRecordNumber; got < high {
 				t.Errorf("lane 1 went back from %d to %d", high, got)
 			}
+
 			s.refuse = false
 			data()
 			s.run(10e9)
-			if arrived != 7 || a.m.State() != Up {
-				t.Errorf("%d frames of 7 arrived, a is %v", arrived, a.m.State())
+			if arrived != 7 {
+				t.Errorf("%d frames arrived, want each of the 7 once", arrived)
 			}
+			expectState(t, "after the outage", Up, a)
 		})
 	}
 }

@@ -17,14 +17,17 @@ func TestStallIsExcludedFromRTT(t *testing.T) {
 		n.input(Input{Kind: InMember, Alive: true})
 	}
 	s.run(int64(2 * time.Second))
+
 	for _, stall := range []time.Duration{300 * time.Millisecond, 900 * time.Millisecond, 3 * time.Second} {
 		b.stalled = true
 		s.run(int64(stall))
 		b.resume()
 		s.run(int64(20 * time.Millisecond))
+
+		expectState(t, "after a stall of "+stall.String(), Up, a, b)
 		for _, n := range []*simNode{a, b} {
-			if d := time.Duration(n.m.rttEstimator.silenceTimeout()); n.m.State() != Up || d > 1200*time.Millisecond {
-				t.Errorf("after %v: %s is %v, its dead time %v", stall, n.name, n.m.State(), d)
+			if d := time.Duration(n.m.rttEstimator.silenceTimeout()); d > 1200*time.Millisecond {
+				t.Errorf("after a stall of %v, %s has a silence timeout of %v, want at most 1.2s", stall, n.name, d)
 			}
 		}
 	}
@@ -36,6 +39,7 @@ func stalledPair(t *testing.T, prepare func(p *pairUp)) *pairUp {
 	for range 400 {
 		p.turn()
 	}
+
 	prepare(p)
 	p.now = p.a.wakeAt + 2*int64(minSilenceTimeout)
 	return p
@@ -60,15 +64,33 @@ func TestCallThatWasUnreadDuringALongStallDoesNotRun(t *testing.T) {
 		if tickFirst {
 			p.a.Step(&Input{Kind: InTick, Now: p.now}, nil)
 		}
-		if out := p.a.Step(batchWith(p, flagEvent), nil); !hasEffect(out, FxData) || hasEffect(out, FxClose) {
-			t.Fatalf("an event gives %v", out)
+
+		out := p.a.Step(batchWith(p, flagEvent), nil)
+		if !hasEffect(out, FxData) {
+			t.Fatalf("an event after the stall was not delivered: %v", out)
 		}
+		if hasEffect(out, FxClose) {
+			t.Fatalf("an event after the stall closed the connection: %v", out)
+		}
+
 		call := batchWith(p, flagCall)
-		if out := p.a.Step(call, nil); hasEffect(out, FxData) || out[0].Kind != FxClose || !out[0].On {
-			t.Fatalf("a call gives %v", out)
+		out = p.a.Step(call, nil)
+		if hasEffect(out, FxData) {
+			t.Fatalf("a call that was unread during the stall was delivered: %v", out)
 		}
-		if out := p.a.Step(call, nil); hasEffect(out, FxData) || p.a.Stats().Stopped != 1 {
-			t.Errorf("the rest of the connection gives %v, and %+v", out, p.a.Stats())
+		if out[0].Kind != FxClose {
+			t.Fatalf("the stale call had the effects %v, want a close first", out)
+		}
+		if !out[0].On {
+			t.Fatal("the stale call closed the connection gracefully, want a reset")
+		}
+
+		out = p.a.Step(call, nil)
+		if hasEffect(out, FxData) {
+			t.Errorf("the closed connection delivered another call: %v", out)
+		}
+		if n := p.a.Stats().Stopped; n != 1 {
+			t.Errorf("%d connections were closed as stalled, want 1", n)
 		}
 	}
 }
@@ -79,8 +101,13 @@ func TestCallsAreAcceptedOnceThePeerHasHeardOfTheStallsEnd(t *testing.T) {
 	for range 10 {
 		p.turn()
 	}
-	if out := p.a.Step(batchWith(p, flagCall), nil); !hasEffect(out, FxData) || p.a.Stats().Stopped != 0 {
-		t.Errorf("a call gives %v", out)
+
+	out := p.a.Step(batchWith(p, flagCall), nil)
+	if !hasEffect(out, FxData) {
+		t.Errorf("a new call after the stall was not delivered: %v", out)
+	}
+	if n := p.a.Stats().Stopped; n != 0 {
+		t.Errorf("%d connections were closed as stalled, want none", n)
 	}
 }
 
@@ -92,8 +119,9 @@ func TestLongStallClosesAConnectionThatRelays(t *testing.T) {
 		item := []byte{p.a.conns.current.protocolVersion, kindBatch, itemRelay, 1, 0}
 		p.a.Step(&Input{Kind: InBytes, Conn: p.a.conns.current.id, Now: p.now, Bytes: item}, nil)
 	})
+
 	if out := p.a.Step(&Input{Kind: InTick, Now: p.now}, nil); !hasEffect(out, FxClose) {
-		t.Errorf("the stall gives %v", out)
+		t.Errorf("the stall had the effects %v, want the relaying connection closed", out)
 	}
 }
 
@@ -101,6 +129,7 @@ func TestStallDoesNotDelayTheFailureOfCalls(t *testing.T) {
 	p := stalledPair(t, func(*pairUp) {})
 	p.a.Step(&Input{Kind: InTick, Now: p.now}, nil)
 	p.a.Step(&Input{Kind: InData, Now: p.now, Lane: 1, Call: true, Bytes: []byte("a call")}, nil)
+
 	for sent := p.now; p.now-sent < int64(1500*time.Millisecond); {
 		p.a.Flush(p.now, nil)
 		p.now = max(p.now, p.a.wakeAt)
@@ -116,7 +145,12 @@ func TestListOfNeighboursCoversTheLargestCluster(t *testing.T) {
 	for i := range 127 {
 		list = append(list, neighbour{name: fmt.Sprint("node", i)})
 	}
-	if got, ok := readNeighbours(nil, appendNeighbours(nil, list)); !ok || !slices.Equal(got, list) {
-		t.Errorf("%d of %d neighbours are read", len(got), len(list))
+
+	got, ok := readNeighbours(nil, appendNeighbours(nil, list))
+	if !ok {
+		t.Fatalf("a list of %d neighbours is unreadable", len(list))
+	}
+	if !slices.Equal(got, list) {
+		t.Errorf("a round trip changed the neighbours from %v to %v", list, got)
 	}
 }

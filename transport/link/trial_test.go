@@ -38,21 +38,33 @@ func TestLinkThatCarriesNothingTimesOut(t *testing.T) {
 			a.publish("b", 0, 2000)
 			w.run(int64(6 * time.Second))
 			for _, n := range effects {
-				if n[FxCallsFail] == 0 || n[FxStalled] == 0 {
-					t.Errorf("after 6 s, calls have failed %d times, with %d reports", n[FxCallsFail], n[FxStalled])
+				if n[FxCallsFail] == 0 {
+					t.Error("the calls have not failed after 6 s without progress")
+				}
+				if n[FxStalled] == 0 {
+					t.Error("the stall was not reported after 6 s without progress")
 				}
 			}
 
 			w.run(int64(20 * time.Second))
 			for _, n := range effects {
-				if n[FxSuspect] != 1 || n[FxLost] != 0 || n[FxDial] > 30 {
-					t.Errorf("after 26 s: %d outages, %d losses, %d dials", n[FxSuspect], n[FxLost], n[FxDial])
+				if n[FxSuspect] != 1 {
+					t.Errorf("%d outages were reported in 26 s, want 1", n[FxSuspect])
+				}
+				if n[FxLost] != 0 {
+					t.Errorf("%d losses were reported before the timeout, want none", n[FxLost])
+				}
+				if n[FxDial] > 30 {
+					t.Errorf("a node dialed %d times in 26 s, want at most 30", n[FxDial])
 				}
 			}
 
 			w.run(int64(15 * time.Second))
-			if got := w.links(); got != "a>b up b>a up " || a.m["b"].Stats().Lost != 1 {
-				t.Errorf("after the timeout: %s, with %d lost frames, want 1", got, a.m["b"].Stats().Lost)
+			if got := w.links(); got != "a>b up b>a up " {
+				t.Errorf("the links are %q after the timeout, want both up", got)
+			}
+			if n := a.m["b"].Stats().Lost; n != 1 {
+				t.Errorf("%d frames count as lost after the timeout, want 1", n)
 			}
 		})
 	}
@@ -85,11 +97,14 @@ func TestTrafficResumesWithSmallerSegments(t *testing.T) {
 				from.number(to.name, 0, 2000, mtu >= 1280)
 				from.publish(to.name, 0, 20)
 				w.run(int64(7 * time.Second))
-				if got := to.got[from.name][1]; got != 2 || w.links() != "a>b up b>a up " {
-					t.Errorf("%d of 2 frames have arrived: %s", got, w.links())
+				if got := to.got[from.name][1]; got != 2 {
+					t.Errorf("%d frames have arrived over the narrow path, want 2", got)
+				}
+				if got := w.links(); got != "a>b up b>a up " {
+					t.Errorf("the links are %q on the narrow path, want both up", got)
 				}
 				if failed := from.calls + to.calls; mtu >= 1280 && failed != 0 {
-					t.Errorf("calls have failed %d times", failed)
+					t.Errorf("calls have failed %d times, want no failure with an MTU of at least 1280", failed)
 				}
 			})
 		}
@@ -109,14 +124,17 @@ func TestRelayReplacesAPathThatCarriesNothing(t *testing.T) {
 		a.publish("b", 0, 2000)
 		w.run(int64(time.Second))
 	}
-	if b.got["a"][1] != 61 || effects[FxSuspect] != 0 {
-		t.Errorf("%d of 61 frames have arrived, with %d suspicions", b.got["a"][1], effects[FxSuspect])
+	if n := b.got["a"][1]; n != 61 {
+		t.Errorf("%d frames have arrived through the relay, want 61", n)
+	}
+	if n := effects[FxSuspect]; n != 0 {
+		t.Errorf("the relayed peer was suspected %d times, want never", n)
 	}
 
 	w.mtu = nil
 	w.run(int64(15 * time.Second))
 	if a.m["b"].Relayed() {
-		t.Errorf("after the repair: %s", w.links())
+		t.Errorf("the link is still relayed after the direct path was repaired: %s", w.links())
 	}
 }
 
@@ -136,11 +154,15 @@ func TestRelayingLinkUsesSmallerSegments(t *testing.T) {
 
 func TestPartitionCausesNoSmallSegments(t *testing.T) {
 	s, a, b, _ := slowPair(t, 0)
+
 	s.hole = true
 	a.feed(0, 2000, false)
 	s.run(int64(5 * time.Second))
-	if a.m.SegmentLimit() != 0 || b.m.SegmentLimit() != 0 {
-		t.Errorf("the segment limits are %d and %d", a.m.SegmentLimit(), b.m.SegmentLimit())
+
+	for _, n := range []*simNode{a, b} {
+		if limit := n.m.SegmentLimit(); limit != 0 {
+			t.Errorf("%s limits its segments to %d bytes in a partition, want no limit", n.name, limit)
+		}
 	}
 }
 
@@ -167,15 +189,17 @@ func TestWorkingPathPassesItsTrial(t *testing.T) {
 			prepare(s, a, b)
 			cutAll(s)
 			s.run(int64(time.Second))
-			if a.m.State() != Up || b.m.State() != Up {
-				t.Errorf("the states are %v and %v", a.m.State(), b.m.State())
-			}
+			expectState(t, "a second after its connection broke", Up, a, b)
 
 			s.run(int64(8 * time.Second))
-			limit := max(a.m.SegmentLimit(), b.m.SegmentLimit())
-			if *suspicions != 2 || limit != 0 || a.m.Stats().Cancelled != 0 {
-				t.Errorf("%d suspicions, want 2; segment limit %d; %d failed calls",
-					*suspicions, limit, a.m.Stats().Cancelled)
+			if *suspicions != 2 {
+				t.Errorf("the broken connection caused %d suspicions, want one at each end", *suspicions)
+			}
+			if limit := max(a.m.SegmentLimit(), b.m.SegmentLimit()); limit != 0 {
+				t.Errorf("segments are limited to %d bytes on a working path, want no limit", limit)
+			}
+			if n := a.m.Stats().Cancelled; n != 0 {
+				t.Errorf("%d calls have failed on a working path, want none", n)
 			}
 		})
 	}
