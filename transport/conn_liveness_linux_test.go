@@ -37,7 +37,7 @@ func ip(t *testing.T, words ...string) {
 		t.Skip(err)
 	}
 	if err != nil {
-		t.Fatalf("ip %v: %v: %s", words, err, out)
+		t.Fatalf("the command ip %v failed with %v: %s", words, err, out)
 	}
 }
 

@@ -37,8 +37,10 @@ func BenchmarkKeptEvents(b *testing.B) {
 					b.Fatal(err)
 				}
 			}
+
 			publisher := dialMsgPack(b)
 			text := strings.Repeat("a", size)
+
 			b.ReportAllocs()
 			b.ResetTimer()
 			for sent := 0; sent < b.N; sent += subscribers * burst {
@@ -47,6 +49,7 @@ func BenchmarkKeptEvents(b *testing.B) {
 						b.Fatal(err)
 					}
 				}
+
 				for range subscribers * burst {
 					if err := <-decoded; err != nil {
 						b.Fatal(err)

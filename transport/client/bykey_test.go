@@ -19,19 +19,22 @@ func TestCallsByKey(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for name, c := range clients {
 		owners := ""
 		for key := range 10 {
-			var owner string
 			result, err := c.Call(patient(t), "com.test.keyed", &client.CallOptions{Key: strconv.Itoa(key)})
-			if err == nil {
-				err = result.Decode(&owner)
-			}
 			if err != nil {
-				t.Fatal(err)
+				t.Fatalf("call with the key %d: %v", key, err)
+			}
+
+			var owner string
+			if err := result.Decode(&owner); err != nil {
+				t.Fatalf("decode the result for the key %d: %v", key, err)
 			}
 			owners += owner
 		}
+
 		if want := "bbaaccacbc"; owners != want {
 			t.Errorf("the calls of %s reach %s, want %s", name, owners, want)
 		}

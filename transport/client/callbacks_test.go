@@ -266,6 +266,7 @@ func TestRequestsFromCallbacksEnd(t *testing.T) {
 			for _, i := range random.Perm(len(callbackKinds)) {
 				go f.trigger(callbackKinds[i])
 			}
+
 			ended := make(chan struct{})
 			go func() {
 				f.remaining.Wait()

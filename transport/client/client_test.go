@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
+
 	"kleeblatt/internal/node/nodetest"
 	"kleeblatt/internal/testing/certs"
 	"kleeblatt/internal/testing/platform"
@@ -55,6 +57,7 @@ func TestLogins(t *testing.T) {
 		IsCA:                  true,
 		BasicConstraintsValid: true,
 	}, nil)
+
 	dir := platform.SocketDir(t)
 	cert, secret, err := server.Write(dir, "server")
 	if err != nil {
@@ -64,6 +67,7 @@ func TestLogins(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	digest := sha256.Sum256(box.Raw)
 	text := strings.NewReplacer("PUBLIC", hex.EncodeToString(key.Public().(ed25519.PublicKey)),
 		"DIGEST", hex.EncodeToString(digest[:])).Replace(users)
@@ -74,13 +78,15 @@ func TestLogins(t *testing.T) {
 		"--listen", "ws://127.0.0.1:0/ws", "--listen", "wss://127.0.0.1:0/ws", "--listen", "rs://127.0.0.1:0",
 		"--listen", "rss://127.0.0.1:0",
 		"--listen", "quic://127.0.0.1:0", "--listen", "unix://"+filepath.Join(dir, "s"))
+
 	trust := &tls.Config{RootCAs: server.Pool()}
 	boxed := &tls.Config{RootCAs: server.Pool(), Certificates: []tls.Certificate{box.TLS()}}
 	token := func(context.Context) (string, error) { return "no.token.ever", nil }
+
 	for _, url := range n.URLs() {
 		encrypted := !strings.HasPrefix(url, "ws:") && !strings.HasPrefix(url, "rs:") &&
 			!strings.HasPrefix(url, "unix:")
-		for name, c := range map[string]struct {
+		for name, test := range map[string]struct {
 			login client.Login
 			tls   *tls.Config
 			ok    bool
@@ -96,17 +102,19 @@ func TestLogins(t *testing.T) {
 			"no key":        {client.Cryptosign("joe", nil), trust, false},
 			"wrong token":   {client.Token(token), trust, false},
 		} {
-			c2, err := client.Dial(patient(t), []string{url}, &client.Options{Login: c.login, TLS: c.tls})
-			if (err == nil) != c.ok {
-				t.Errorf("%s over %s: %v", name, url, err)
+			c, err := client.Dial(patient(t), []string{url}, &client.Options{Login: test.login, TLS: test.tls})
+			if (err == nil) != test.ok {
+				t.Errorf("logging in with %s over %s returned %v; want success: %v", name, url, err, test.ok)
 			}
+
 			var refused *client.Error
-			if err != nil && name != "no key" &&
-				(!errors.As(err, &refused) || !strings.HasPrefix(refused.URI, "wamp.error.")) {
-				t.Errorf("%s over %s: %v is no answer of the node", name, url, err)
+			isFromNode := errors.As(err, &refused) && strings.HasPrefix(refused.URI, "wamp.error.")
+			if err != nil && name != "no key" && !isFromNode {
+				t.Errorf("logging in with %s over %s returned %v, want a WAMP error from the node", name, url, err)
 			}
+
 			if err == nil {
-				c2.Close()
+				c.Close()
 			}
 		}
 	}
@@ -125,46 +133,71 @@ func TestValues(t *testing.T) {
 	all := []client.Serializer{client.JSON, client.MsgPack, client.CBOR}
 	leaf := shape{"leaf", []float64{1, -2.5, 1e100}, []byte("\x00\xffimage\\\""), nil, 1 << 60}
 	tree := shape{Name: `"\u0000` + "\u2028", More: map[string]*shape{"leaf": &leaf}}
-	for i, s := range all {
-		callee := dial(t, urls[0], &client.Options{Serializer: s})
+
+	for i, serializer := range all {
+		callee := dial(t, urls[0], &client.Options{Serializer: serializer})
 		caller := dial(t, urls[0], &client.Options{Serializer: all[(i+1)%len(all)]})
-		r, err := callee.Register(patient(t), "com.test.echo", nil,
+		registration, err := callee.Register(patient(t), "com.test.echo", nil,
 			func(_ context.Context, inv *client.Invocation) (any, error) { return inv.Values, nil })
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		got, err := caller.Call(patient(t), "com.test.echo", nil, tree, []byte{0, 1, 254}, "ü", nil,
 			client.Keywords{"b": []byte("x"), "n": 3})
 		if err != nil {
-			t.Fatal(err)
+			t.Fatalf("%v: call the echo procedure: %v", serializer, err)
 		}
+
 		var back shape
 		var raw []byte
 		var text string
 		nothing := &text
-		if err := got.Decode(&back, &raw, &text, &nothing); err != nil || !reflect.DeepEqual(back, tree) ||
-			!bytes.Equal(raw, []byte{0, 1, 254}) || text != "ü" || nothing != nil {
-			t.Errorf("%v: %+v, %v, %q, %v: %v", s, back, raw, text, nothing, err)
+		if err := got.Decode(&back, &raw, &text, &nothing); err != nil {
+			t.Fatalf("%v: decode the echo into typed targets: %v", serializer, err)
 		}
+		if diff := cmp.Diff(tree, back); diff != "" {
+			t.Errorf("%v: the echoed struct differs (-want +got):\n%s", serializer, diff)
+		}
+		if want := []byte{0, 1, 254}; !bytes.Equal(raw, want) {
+			t.Errorf("%v: the echoed bytes are %v, want %v", serializer, raw, want)
+		}
+		if text != "ü" {
+			t.Errorf("%v: the echoed text is %q, want ü", serializer, text)
+		}
+		if nothing != nil {
+			t.Errorf("%v: the echoed null left a pointer to %q, want nil", serializer, *nothing)
+		}
+
 		var first, second any
-		if err := got.Decode(&first, &second); err != nil || !reflect.DeepEqual(second, []byte{0, 1, 254}) ||
-			!reflect.DeepEqual(first.(map[string]any)["more"].(map[string]any)["leaf"].(map[string]any)["image"],
-				[]byte(leaf.Image)) {
-			t.Errorf("%v: %v, %v, %v", s, first, second, err)
+		if err := got.Decode(&first, &second); err != nil {
+			t.Fatalf("%v: decode the echo into untyped targets: %v", serializer, err)
 		}
+		if want := []byte{0, 1, 254}; !reflect.DeepEqual(second, want) {
+			t.Errorf("%v: the untyped bytes are %#v, want %#v", serializer, second, want)
+		}
+		image := first.(map[string]any)["more"].(map[string]any)["leaf"].(map[string]any)["image"]
+		if want := []byte(leaf.Image); !reflect.DeepEqual(image, want) {
+			t.Errorf("%v: the nested untyped bytes are %#v, want %#v", serializer, image, want)
+		}
+
 		keywords := client.Keywords{}
-		if err := got.DecodeKeywords(&keywords); err != nil ||
-			!reflect.DeepEqual(keywords, client.Keywords{"b": []byte("x"), "n": 3.0}) {
-			t.Errorf("%v: %v, %v", s, keywords, err)
+		if err := got.DecodeKeywords(&keywords); err != nil {
+			t.Errorf("%v: decode the echoed keywords: %v", serializer, err)
 		}
+		if diff := cmp.Diff(client.Keywords{"b": []byte("x"), "n": 3.0}, keywords); diff != "" {
+			t.Errorf("%v: the echoed keywords differ (-want +got):\n%s", serializer, diff)
+		}
+
 		if got.Len() != 4 {
-			t.Errorf("%d arguments", got.Len())
+			t.Errorf("%v: the echo has %d arguments, want 4", serializer, got.Len())
 		}
 		if err := got.Decode(&back, &raw, &text, &text, &text); err == nil {
-			t.Error("there is no fifth argument")
+			t.Errorf("%v: decoding four arguments into five targets succeeded, want an error", serializer)
 		}
-		if err := r.Unregister(patient(t)); err != nil {
-			t.Error(err)
+
+		if err := registration.Unregister(patient(t)); err != nil {
+			t.Errorf("%v: unregister the echo procedure: %v", serializer, err)
 		}
 	}
 }
@@ -177,19 +210,25 @@ func TestUnencodableValuesAreNotSent(t *testing.T) {
 		{make(chan int)}, {client.Keywords{"f": func() {}}}, {client.Keywords{}, 1}, {1, client.Args(2)},
 	} {
 		if err := c.Publish(patient(t), "com.test", nil, args...); err == nil {
-			t.Errorf("%T was published", args[0])
+			t.Errorf("publishing the arguments %v succeeded, want an error", args)
 		}
-		if _, err := c.Call(patient(t), "com.test", nil, args...); err == nil || errors.As(err, new(*client.Error)) {
-			t.Errorf("%T was sent: %v", args[0], err)
+
+		_, err := c.Call(patient(t), "com.test", nil, args...)
+		if err == nil {
+			t.Errorf("a call with the arguments %v succeeded, want an error", args)
+		}
+		if errors.As(err, new(*client.Error)) {
+			t.Errorf("a call with the arguments %v reached the node (%v), want it refused locally", args, err)
 		}
 	}
+
 	if _, err := c.Register(patient(t), "com.test.channel", nil,
 		func(context.Context, *client.Invocation) (any, error) { return make(chan int), nil }); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Call(patient(t), "com.test.channel", nil); !errors.Is(err,
-		&client.Error{URI: "wamp.error.runtime_error"}) {
-		t.Error(err)
+
+	if _, err := c.Call(patient(t), "com.test.channel", nil); !hasURI(err, "wamp.error.runtime_error") {
+		t.Errorf("a call with an unencodable result returned %v, want runtime_error", err)
 	}
 }
 
@@ -207,14 +246,16 @@ func TestCancel(t *testing.T) {
 		}); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(patient(t))
 	go func() {
 		<-called
 		cancel()
 	}()
 	if _, err := c.Call(ctx, "com.test.wait", nil); !errors.Is(err, context.Canceled) {
-		t.Error(err)
+		t.Errorf("the canceled call returned %v, want context.Canceled", err)
 	}
+
 	select {
 	case <-ended:
 	case <-patient(t).Done():
@@ -231,13 +272,21 @@ func TestPatterns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	id, err := c.PublishAcknowledged(patient(t), "com.test.a.x", &client.PublishOptions{IncludeMe: true})
-	if topic := <-heard; err != nil || id == 0 || topic != "com.test.a.x" {
-		t.Error(id, topic, err)
+	if err != nil {
+		t.Fatalf("publish to the wildcard subscription: %v", err)
+	}
+	if id == 0 {
+		t.Error("the acknowledged publication has no id")
+	}
+	if topic := <-heard; topic != "com.test.a.x" {
+		t.Errorf("the event has the topic %q, want the concrete com.test.a.x", topic)
 	}
 	if err := sub.Unsubscribe(patient(t)); err != nil {
-		t.Error(err)
+		t.Errorf("unsubscribe from the wildcard: %v", err)
 	}
+
 	for range 2 {
 		if _, err := c.Register(patient(t), "com.test.p.", &client.RegisterOptions{
 			Match:  client.Prefix,
@@ -248,19 +297,25 @@ func TestPatterns(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got, err := c.Call(patient(t), "com.test.p.q", nil); err != nil || got.String() != `["com.test.p.q"]` {
-		t.Error(got, err)
+
+	got, err := c.Call(patient(t), "com.test.p.q", nil)
+	if err != nil {
+		t.Errorf("call the prefix registration: %v", err)
 	}
-	if _, err := c.Subscribe(patient(t), "not a topic",
-		nil, nil); !errors.Is(err, &client.Error{URI: "wamp.error.invalid_uri"}) {
-		t.Error(err)
+	if got.String() != `["com.test.p.q"]` {
+		t.Errorf("the callee got the procedure %v, want the concrete com.test.p.q", got)
+	}
+
+	if _, err := c.Subscribe(patient(t), "not a topic", nil, nil); !hasURI(err, "wamp.error.invalid_uri") {
+		t.Errorf("subscribing to a topic with spaces returned %v, want invalid_uri", err)
 	}
 	if _, err := c.Subscribe(patient(t), "a", &client.SubscribeOptions{Match: 7}, nil); err == nil {
-		t.Error("there is no such Match")
+		t.Error("subscribing with an unknown Match succeeded, want an error")
 	}
+
 	c.Close()
 	if err := c.Publish(patient(t), "com.test", nil); !errors.Is(err, client.ErrClosed) {
-		t.Error(err)
+		t.Errorf("publishing after Close returned %v, want ErrClosed", err)
 	}
 }
 
@@ -274,8 +329,9 @@ func TestNewest(t *testing.T) {
 	handler := func(e *client.Event) {
 		var n int
 		if err := e.Decode(&n); err != nil {
-			t.Error(err)
+			t.Errorf("decode the event: %v", err)
 		}
+
 		got = append(got, n)
 		if n%20 == 19 {
 			last <- got
@@ -286,6 +342,7 @@ func TestNewest(t *testing.T) {
 		handler); err != nil {
 		t.Fatal(err)
 	}
+
 	publish := func(from int) []int {
 		for i := range 20 {
 			if err := other.Publish(patient(t), "com.test.value", nil, from+i); err != nil {
@@ -294,9 +351,15 @@ func TestNewest(t *testing.T) {
 		}
 		return <-last
 	}
-	if events := publish(0); len(events) == 20 || events[0] != 0 {
-		t.Errorf("got %v", events)
+
+	events := publish(0)
+	if len(events) == 20 {
+		t.Error("the subscriber with Newest got all 20 events, want some skipped")
 	}
+	if events[0] != 0 {
+		t.Errorf("the subscriber with Newest got %v, want the event 0 first", events)
+	}
+
 	if _, err := c.Subscribe(patient(t), "com.test.value", nil, func(*client.Event) {}); err != nil {
 		t.Fatal(err)
 	}
@@ -307,12 +370,16 @@ func TestNewest(t *testing.T) {
 
 func TestDialErrorNamesURLAndCause(t *testing.T) {
 	_, err := client.Dial(patient(t), []string{"unix:///nonexistent/socket"}, nil)
-	if err == nil || !strings.Contains(err.Error(), "/nonexistent/socket") {
-		t.Error(err)
+	if !mentions(err, "/nonexistent/socket") {
+		t.Errorf("dialing a missing socket returned %v, want an error with its path", err)
 	}
+
 	_, err = client.Dial(patient(t), urls, &client.Options{Realm: "nowhere", Wait: true})
-	if !errors.Is(err, &client.Error{URI: "wamp.error.no_such_realm"}) || !strings.Contains(err.Error(), urls[0]) {
-		t.Error(err)
+	if !hasURI(err, "wamp.error.no_such_realm") {
+		t.Errorf("joining an unknown realm returned %v, want no_such_realm", err)
+	}
+	if !mentions(err, urls[0]) {
+		t.Errorf("joining an unknown realm returned %v, want an error with the URL", err)
 	}
 }
 
@@ -325,12 +392,16 @@ func TestWrongScheme(t *testing.T) {
 	}
 	n := nodetest.Start(t, "--admin", "off", "--gossip", "off", "--cert", cert, "--key", key,
 		"--listen", "ws://127.0.0.1:0/ws", "--listen", "wss://127.0.0.1:0/ws", "--listen", "rs://127.0.0.1:0")
+
 	other := map[string]string{"ws": "wss", "wss": "ws", "rs": "rss"}
 	for _, url := range n.URLs() {
 		scheme, rest, _ := strings.Cut(url, ":")
 		_, err := client.Dial(patient(t), []string{other[scheme] + ":" + rest}, nil)
-		if err == nil || !strings.Contains(err.Error(), "TLS") || !strings.Contains(err.Error(), " "+scheme+"://") {
-			t.Errorf("%s to a port of %s: %v", other[scheme], scheme, err)
+		for _, want := range []string{"TLS", " " + scheme + "://"} {
+			if !mentions(err, want) {
+				t.Errorf("dialing a %s port with %s returned %v, want an error with %q",
+					scheme, other[scheme], err, want)
+			}
 		}
 	}
 }
@@ -342,8 +413,12 @@ func TestRefusedNotice(t *testing.T) {
 		Name: "com.test",
 		Err:  client.NewError("wamp.error.procedure_already_exists", "force_reregister needs the same user"),
 	}
-	if text := n.String(); strings.Contains(text, "force") ||
-		!strings.Contains(text, "another session has registered the procedure") {
-		t.Error(text)
+
+	text := n.String()
+	if strings.Contains(text, "force") {
+		t.Errorf("the notice %q mentions force, which the program has not set", text)
+	}
+	if want := "another session has registered the procedure"; !strings.Contains(text, want) {
+		t.Errorf("the notice is %q, want it to contain %q", text, want)
 	}
 }

@@ -14,6 +14,7 @@ func TestCompression(t *testing.T) {
 	n := nodetest.Start(t, "--compress", "on", "--admin", "off", "--gossip", "off", "--listen", "ws://127.0.0.1:0/ws",
 		"--listen", "rs://127.0.0.1:0")
 	text := strings.Repeat("clover", 1000)
+
 	for _, url := range append(n.URLs(), urls[0]) {
 		for _, mode := range []client.Compression{client.CompressOn, client.CompressContext} {
 			c := dial(t, url, &client.Options{Compression: mode})
@@ -25,21 +26,24 @@ func TestCompression(t *testing.T) {
 			}); err != nil {
 				t.Fatal(err)
 			}
-			if err := dial(t, url, &client.Options{Compression: mode}).Publish(patient(t), "com.compressed", nil,
-				text); err != nil {
+
+			publisher := dial(t, url, &client.Options{Compression: mode})
+			if err := publisher.Publish(patient(t), "com.compressed", nil, text); err != nil {
 				t.Fatal(err)
 			}
+
 			select {
 			case got := <-events:
 				if got != text {
-					t.Errorf("%s, mode %d: got %.40q", url, mode, got)
+					t.Errorf("%s, mode %d: got %.40q, want the published text", url, mode, got)
 				}
 			case <-patient(t).Done():
-				t.Fatalf("%s, mode %d: no event", url, mode)
+				t.Fatalf("%s, mode %d: the published event did not arrive", url, mode)
 			}
 			c.Close()
 		}
 	}
+
 	if _, err := client.Dial(patient(t), urls, &client.Options{Compression: 9}); err == nil {
 		t.Error("Dial accepted an unknown mode")
 	}

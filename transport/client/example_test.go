@@ -71,6 +71,7 @@ func ExampleValues_Decode() {
 	var o order
 	var image []byte
 	fmt.Println(sent.Decode(&o, &image), o, image)
+
 	var options struct{ Urgent bool }
 	fmt.Println(sent.DecodeKeywords(&options), options)
 	// Output:
@@ -87,6 +88,7 @@ func ExampleError() {
 		return
 	}
 	defer c.Close()
+
 	c.Register(ctx, "com.example.pay", nil, func(context.Context, *client.Invocation) (any, error) {
 		return nil, client.NewError("com.example.error.no_money", "there are 3 left", 3)
 	})
@@ -116,6 +118,7 @@ func ExampleInvocation_Progress() {
 		return
 	}
 	defer c.Close()
+
 	c.Register(ctx, "com.example.count", nil, func(ctx context.Context, call *client.Invocation) (any, error) {
 		for i := range 3 {
 			if ctx.Err() != nil {
@@ -153,6 +156,7 @@ func ExampleSubscribeOptions() {
 		return
 	}
 	defer c.Close()
+
 	sales := 0
 	_, err = c.Subscribe(ctx, "com.example.sale", &client.SubscribeOptions{Keep: true}, func(*client.Event) { sales++ })
 	fmt.Println(err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -38,6 +39,7 @@ func (l *line) connect(context.Context) (net.Conn, error) {
 	if l.isDown {
 		return nil, errors.New("the line is down")
 	}
+
 	var err error
 	l.conn, err = l.node.Dial()
 	return l.conn, err
@@ -66,6 +68,7 @@ func (l *line) dial(t *testing.T, o client.Options, timers engine.Timers) *clien
 	if timers.MaxBackoff == 0 {
 		timers.MaxBackoff = 5 * time.Millisecond
 	}
+
 	c, err := client.Dial(engine.WithTimers(patient(t), timers), nil, &o)
 	if err != nil {
 		t.Fatal(err)
@@ -92,3 +95,6 @@ func must[T any](v T, err error) T {
 }
 
 func hasURI(err error, uri string) bool { return errors.Is(err, &client.Error{URI: uri}) }
+
+// mentions reports whether err is an error whose message contains text.
+func mentions(err error, text string) bool { return err != nil && strings.Contains(err.Error(), text) }

@@ -20,6 +20,7 @@ func TestMain(m *testing.M) {
 			return 1
 		}
 		defer n.Close()
+
 		urls = n.URLs()
 		return m.Run()
 	}())
@@ -32,6 +33,7 @@ func start() (*node.Node, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	n, err := node.Start(cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, err

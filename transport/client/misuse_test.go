@@ -53,6 +53,7 @@ func (a arbitrary) value() any {
 	}
 	raw := oneOf(a,
 		"", "{", "\"\xff\"", `"\ud800"`, `{"a":1,"a":2}`, "1e999", "123456789012345678901234567890", `"\u0000!"`)
+
 	values := []any{
 		nil, a.text(), a.number(), 16.5, true, math.NaN(), math.Inf(1), uint64(math.MaxUint64), []byte{0, 255},
 		make(chan int), func() {},
@@ -60,6 +61,7 @@ func (a arbitrary) value() any {
 		make([]float64, 2000),
 		client.Keywords{a.text(): 1, a.text(): 2}, client.Args(1), client.Args(make(chan int)), (*int)(nil), []int{42},
 	}
+
 	if a.IntN(200) == 0 { // encoding/json needs 1,000 levels to detect a cycle
 		return cycle
 	}
@@ -110,6 +112,7 @@ func (a arbitrary) outcome() func() (any, error) {
 // useArbitrarily calls one of the client's methods, and the methods of its result. Each may fail.
 func useArbitrarily(ctx context.Context, c *client.Client, a arbitrary) {
 	flag := func() bool { return a.IntN(2) == 0 }
+
 	switch a.IntN(7) {
 	case 0:
 		o := &client.PublishOptions{
@@ -179,16 +182,17 @@ func useArbitrarily(ctx context.Context, c *client.Client, a arbitrary) {
 		if err == nil {
 			defer r.Unregister(ctx)
 		}
-		if run, err := c.Stream(ctx, procedure, &client.StreamOptions{Key: rarely(a, a.text()), Custom: a.custom()},
-			a.args()...); err == nil {
+
+		options := &client.StreamOptions{Key: rarely(a, a.text()), Custom: a.custom()}
+		if run, err := c.Stream(ctx, procedure, options, a.args()...); err == nil {
 			run.Result()
 			run.Cancel(ctx)
 			c.Call(ctx, privateProcedureOf(run), nil, oneOf[any](a, "read", "cancel", a.value()), a.value(), a.value(),
 				a.value())
 		}
 	case 6:
-		if run, err := c.Attach(ctx, a.uri()+" "+a.text()+" "+a.text(),
-			&client.AttachOptions{From: uint64(a.number())}); err == nil {
+		handle := a.uri() + " " + a.text() + " " + a.text()
+		if run, err := c.Attach(ctx, handle, &client.AttachOptions{From: uint64(a.number())}); err == nil {
 			run.Close()
 			run.Result()
 		}
@@ -202,6 +206,7 @@ func TestArbitraryValues(t *testing.T) {
 	if testing.Short() {
 		seeds = 150
 	}
+
 	for _, serializer := range []client.Serializer{client.JSON, client.MsgPack, client.CBOR} {
 		t.Run(fmt.Sprint("serializer ", serializer), func(t *testing.T) {
 			t.Parallel()
@@ -210,12 +215,20 @@ func TestArbitraryValues(t *testing.T) {
 			c := dial(t, startNode(t, "{}").URLs()[0],
 				&client.Options{Serializer: serializer, Notify: func(client.Notice) {}})
 			session := c.Session()
+
 			for seed := range seeds {
 				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 				useArbitrarily(ctx, c, arbitrary{rand.New(rand.NewPCG(seed, uint64(serializer)))})
+
 				_, err := c.Call(ctx, "wamp.session.count", nil)
-				if err != nil || ctx.Err() != nil || c.Session() != session {
-					t.Fatalf("seed %d: a method has not returned, or the session has ended: %v", seed, err)
+				if ctx.Err() != nil {
+					t.Fatalf("seed %d: a method has not returned before its deadline", seed)
+				}
+				if err != nil {
+					t.Fatalf("seed %d: the next valid call failed: %v", seed, err)
+				}
+				if c.Session() != session {
+					t.Fatalf("seed %d: the client has a new session, want the first one to survive", seed)
 				}
 				cancel()
 			}
@@ -229,13 +242,20 @@ func TestInvalidRequestFailsWhileDisconnected(t *testing.T) {
 	c := l.dial(t, client.Options{Serializer: client.MsgPack, Notify: notify}, engine.Timers{})
 	l.setDown(true)
 	next(t, lost)
+
 	_, call := c.Call(patient(t), "com.test", &client.CallOptions{Custom: &client.Custom{"trace": 1}})
 	_, subscribe := c.Subscribe(patient(t), "\xff", nil, nil)
 	_, register := c.Register(patient(t), "com.test", &client.RegisterOptions{Shard: "\xff"}, nil)
 	publish := c.Publish(patient(t), "com.test", nil, json.RawMessage("\"\xff\""))
-	for _, err := range []error{call, subscribe, register, publish} {
+
+	for name, err := range map[string]error{
+		"Call":      call,
+		"Subscribe": subscribe,
+		"Register":  register,
+		"Publish":   publish,
+	} {
 		if !errors.Is(err, client.ErrInvalidRequest) {
-			t.Errorf("got %v", err)
+			t.Errorf("an invalid %s without a connection returned %v, want ErrInvalidRequest", name, err)
 		}
 	}
 }
@@ -256,8 +276,13 @@ func TestOnlyAWAMPErrorChoosesTheURI(t *testing.T) {
 		must(c.Register(patient(t), procedure, nil, func(context.Context, *client.Invocation) (any, error) {
 			return nil, test.err
 		}))
-		if _, err := c.Call(patient(t), procedure, nil); err == nil || err.Error() != test.want {
-			t.Errorf("got %v, want %s", err, test.want)
+
+		_, err := c.Call(patient(t), procedure, nil)
+		if err == nil {
+			t.Fatalf("the call of %s succeeded, want the error %s", procedure, test.want)
+		}
+		if err.Error() != test.want {
+			t.Errorf("the call of %s returned %v, want %s", procedure, err, test.want)
 		}
 	}
 }
@@ -270,17 +295,22 @@ func TestOversizedRequestIsNotRepeated(t *testing.T) {
 		large := strings.Repeat("a", size)
 		notify, lost := noticesOf(client.Lost)
 		c := dial(t, url, &client.Options{Notify: notify})
-		if err := c.Publish(patient(t), "com.test", &client.PublishOptions{Once: true}, large); !errors.Is(err,
-			client.ErrTooLarge) {
-			t.Errorf("publication of %d bytes: %v", size, err)
+
+		err := c.Publish(patient(t), "com.test", &client.PublishOptions{Once: true}, large)
+		if !errors.Is(err, client.ErrTooLarge) {
+			t.Errorf("a publication of %d bytes returned %v, want ErrTooLarge", size, err)
 		}
-		if _, err := c.Call(patient(t), "com.test", &client.CallOptions{Idempotent: true}, large); !hasURI(err,
-			"wamp.error.payload_size_exceeded") {
-			t.Errorf("call of %d bytes: %v", size, err)
+
+		_, err = c.Call(patient(t), "com.test", &client.CallOptions{Idempotent: true}, large)
+		if !hasURI(err, "wamp.error.payload_size_exceeded") {
+			t.Errorf("a call of %d bytes returned %v, want payload_size_exceeded", size, err)
 		}
-		if err := c.Publish(patient(t), "com.test", &client.PublishOptions{Once: true}, "small"); err != nil ||
-			len(lost) > 2 {
-			t.Errorf("the next publication: %v, after %d lost connections", err, len(lost))
+
+		if err := c.Publish(patient(t), "com.test", &client.PublishOptions{Once: true}, "small"); err != nil {
+			t.Errorf("a small publication after the oversized requests failed: %v", err)
+		}
+		if len(lost) > 2 {
+			t.Errorf("two requests of %d bytes cost %d connections, want at most one each", size, len(lost))
 		}
 	}
 }
@@ -290,6 +320,7 @@ func TestRefusedResultFailsOnlyItsCall(t *testing.T) {
 		"anonymous: guest\nroles: {guest: {rules: [{uri: '', match: prefix, allow: [register, call, subscribe]}], limits: {message: 4KiB}}}").URLs()[0]
 	a := dial(t, url, nil)
 	b := dial(t, url, nil)
+
 	started := make(chan bool)
 	release := make(chan bool)
 	must(b.Register(patient(t), "com.test.slow", nil, func(context.Context, *client.Invocation) (any, error) {
@@ -300,19 +331,22 @@ func TestRefusedResultFailsOnlyItsCall(t *testing.T) {
 	must(a.Register(patient(t), "com.test.large", nil, func(context.Context, *client.Invocation) (any, error) {
 		return strings.Repeat("a", 5000), nil
 	}))
+
 	own := make(chan error)
 	go func() {
 		_, err := a.Call(patient(t), "com.test.slow", nil)
 		own <- err
 	}()
 	next(t, started)
+
 	for range 8 { // one of these invocations has the id of a's own call
 		if _, err := b.Call(patient(t), "com.test.large", nil); !hasURI(err, "wamp.error.payload_size_exceeded") {
-			t.Error(err)
+			t.Errorf("a call with an oversized result returned %v, want payload_size_exceeded", err)
 		}
 	}
+
 	close(release)
 	if err := next(t, own); err != nil {
-		t.Error(err)
+		t.Errorf("the callee's own call failed after its results were refused: %v", err)
 	}
 }

@@ -3,10 +3,11 @@ package client_test
 import (
 	"context"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/google/go-cmp/cmp"
 
 	"kleeblatt/internal/node/nodetest"
 	"kleeblatt/internal/testing/testutil"
@@ -21,6 +22,7 @@ func dialUsers(t *testing.T) (ann, bob, eve *client.Client) {
 	testutil.WriteFile(t, file, text)
 	url := nodetest.Start(t, "--config", file,
 		"--admin", "off", "--gossip", "off", "--listen", "ws://127.0.0.1:0/ws").URLs()[0]
+
 	as := func(name string, s client.Serializer) *client.Client {
 		return dial(t, url, &client.Options{Login: client.Ticket(name, "secret"), Serializer: s})
 	}
@@ -33,13 +35,14 @@ func subscribe(t *testing.T, c *client.Client, topic string, o *client.Subscribe
 	if _, err := c.Subscribe(patient(t), topic, o, func(e *client.Event) { events <- e }); err != nil {
 		t.Fatal(err)
 	}
+
 	return func() *client.Event {
 		t.Helper()
 		select {
 		case e := <-events:
 			return e
 		case <-patient(t).Done():
-			t.Fatal("no event on", topic)
+			t.Fatalf("no event arrived on %s", topic)
 			return nil
 		}
 	}
@@ -54,13 +57,14 @@ func TestIdentityAndCustomOptionsReachTheReceiver(t *testing.T) {
 		"x_more":  map[string]any{"a": true},
 	}
 	own := &client.Custom{"x_barrier": 500, "x_team": "blue"}
-	for _, c := range []struct {
+
+	for _, test := range []struct {
 		sender, receiver *client.Client
 		name, role       string
 	}{{ann, bob, "ann", "staff"}, {bob, eve, "bob", "staff"}, {eve, ann, "eve", "guest"}} {
-		uri := "com.test." + c.name
+		uri := "com.test." + test.name
 		calls := make(chan *client.Invocation, 1)
-		_, err := c.receiver.Register(patient(t), uri, &client.RegisterOptions{DiscloseCaller: true, Custom: own},
+		_, err := test.receiver.Register(patient(t), uri, &client.RegisterOptions{DiscloseCaller: true, Custom: own},
 			func(_ context.Context, inv *client.Invocation) (any, error) {
 				calls <- inv
 				return nil, nil
@@ -68,28 +72,56 @@ func TestIdentityAndCustomOptionsReachTheReceiver(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.sender.Call(patient(t), uri, &client.CallOptions{Custom: &custom}); err != nil {
+
+		if _, err := test.sender.Call(patient(t), uri, &client.CallOptions{Custom: &custom}); err != nil {
 			t.Fatal(err)
 		}
-		if inv := <-calls; inv.Caller != c.sender.Session() || inv.CallerAuthID != c.name ||
-			inv.CallerAuthRole != c.role ||
-			!reflect.DeepEqual(inv.Custom, custom) {
-			t.Errorf("call by %s: %#v", c.name, inv)
+
+		inv := <-calls
+		if inv.Caller != test.sender.Session() {
+			t.Errorf("the call by %s names the session %d, want %d", test.name, inv.Caller, test.sender.Session())
+		}
+		if inv.CallerAuthID != test.name {
+			t.Errorf("the call names the user %q, want %q", inv.CallerAuthID, test.name)
+		}
+		if inv.CallerAuthRole != test.role {
+			t.Errorf("the call by %s names the role %q, want %q", test.name, inv.CallerAuthRole, test.role)
+		}
+		if diff := cmp.Diff(custom, inv.Custom); diff != "" {
+			t.Errorf("the call by %s has other custom options (-want +got):\n%s", test.name, diff)
 		}
 
-		next := subscribe(t, c.receiver, uri, &client.SubscribeOptions{Custom: own})
+		next := subscribe(t, test.receiver, uri, &client.SubscribeOptions{Custom: own})
 		for _, o := range []*client.PublishOptions{{Disclose: true, Once: true, Custom: &custom}, nil} {
-			if _, err := c.sender.PublishAcknowledged(patient(t), uri, o); err != nil {
+			if _, err := test.sender.PublishAcknowledged(patient(t), uri, o); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if e := next(); e.Publisher != c.sender.Session() || e.PublisherAuthID != c.name ||
-			e.PublisherAuthRole != c.role ||
-			!reflect.DeepEqual(e.Custom, custom) {
-			t.Errorf("event by %s: %#v", c.name, e)
+
+		disclosed := next()
+		if disclosed.Publisher != test.sender.Session() {
+			t.Errorf("the event by %s names the session %d, want %d",
+				test.name, disclosed.Publisher, test.sender.Session())
 		}
-		if e := next(); e.PublisherAuthID != "" || e.PublisherAuthRole != "" || e.Custom != nil {
-			t.Errorf("plain event by %s: %#v", c.name, e)
+		if disclosed.PublisherAuthID != test.name {
+			t.Errorf("the event names the user %q, want %q", disclosed.PublisherAuthID, test.name)
+		}
+		if disclosed.PublisherAuthRole != test.role {
+			t.Errorf("the event by %s names the role %q, want %q", test.name, disclosed.PublisherAuthRole, test.role)
+		}
+		if diff := cmp.Diff(custom, disclosed.Custom); diff != "" {
+			t.Errorf("the event by %s has other custom options (-want +got):\n%s", test.name, diff)
+		}
+
+		plain := next()
+		if plain.PublisherAuthID != "" {
+			t.Errorf("the plain event by %s names the user %q, want none", test.name, plain.PublisherAuthID)
+		}
+		if plain.PublisherAuthRole != "" {
+			t.Errorf("the plain event by %s names the role %q, want none", test.name, plain.PublisherAuthRole)
+		}
+		if plain.Custom != nil {
+			t.Errorf("the plain event by %s has the custom options %v, want none", test.name, plain.Custom)
 		}
 	}
 }
@@ -112,11 +144,13 @@ func TestEligibleAndExclude(t *testing.T) {
 		{&to{AuthIDs: []string{}, AuthRoles: []string{"staff"}}, nil, ""},
 		{&to{}, nil, ""},
 	}
+
 	names := []string{"ann", "bob", "eve"}
 	var streams []func() *client.Event
 	for _, c := range []*client.Client{ann, bob, eve} {
 		streams = append(streams, subscribe(t, c, "com.test.to", nil))
 	}
+
 	for i, c := range cases {
 		// the second one ends the case
 		for _, o := range []client.PublishOptions{{Eligible: c.eligible, Exclude: c.exclude}, {Disclose: true}} {
@@ -125,6 +159,7 @@ func TestEligibleAndExclude(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		var got []string
 		for k, next := range streams {
 			for next().Publisher == 0 {
@@ -140,6 +175,7 @@ func TestEligibleAndExclude(t *testing.T) {
 func TestInvalidOptionsFailWithoutEndingTheSession(t *testing.T) {
 	c := dial(t, urls[0], nil)
 	session := c.Session()
+
 	for want, o := range map[string]client.PublishOptions{
 		"must start with x_":  {Custom: &client.Custom{"acknowledge": true}},
 		"use the option Once": {Custom: &client.Custom{"x_once": 1}},
@@ -149,18 +185,26 @@ func TestInvalidOptionsFailWithoutEndingTheSession(t *testing.T) {
 		"not a session ID":    {Exclude: &client.Receivers{Sessions: []uint64{0}}},
 		"the limit is 65536":  {Eligible: &client.Receivers{AuthIDs: make([]string, 1<<16+1)}},
 	} {
-		if err := c.Publish(patient(t), "com.test", &o); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want %q", err, want)
+		if err := c.Publish(patient(t), "com.test", &o); !mentions(err, want) {
+			t.Errorf("publishing with an invalid option returned %v, want an error with %q", err, want)
 		}
 	}
+
 	bad := &client.Custom{"trace": 1}
-	_, call := c.Call(patient(t), "wamp.session.count", &client.CallOptions{Custom: bad})
-	_, sub := c.Subscribe(patient(t), "com.test", &client.SubscribeOptions{Custom: bad}, nil)
-	_, reg := c.Register(patient(t), "com.test", &client.RegisterOptions{Custom: bad}, nil)
-	if call == nil || sub == nil || reg == nil {
-		t.Error(call, sub, reg)
+	if _, err := c.Call(patient(t), "wamp.session.count", &client.CallOptions{Custom: bad}); err == nil {
+		t.Error("Call accepted a custom option without x_, want an error")
 	}
-	if _, err := c.Call(patient(t), "wamp.session.count", nil); err != nil || c.Session() != session {
-		t.Error("the session has ended:", err)
+	if _, err := c.Subscribe(patient(t), "com.test", &client.SubscribeOptions{Custom: bad}, nil); err == nil {
+		t.Error("Subscribe accepted a custom option without x_, want an error")
+	}
+	if _, err := c.Register(patient(t), "com.test", &client.RegisterOptions{Custom: bad}, nil); err == nil {
+		t.Error("Register accepted a custom option without x_, want an error")
+	}
+
+	if _, err := c.Call(patient(t), "wamp.session.count", nil); err != nil {
+		t.Errorf("a valid call after the invalid requests failed: %v", err)
+	}
+	if c.Session() != session {
+		t.Error("the client has a new session after the invalid requests, want the first one to survive")
 	}
 }

@@ -42,18 +42,35 @@ func TestPanicInProcedure(t *testing.T) {
 		}); err != nil {
 		t.Fatal(err)
 	}
+
 	_, err := c.Call(patient(t), "com.test.panic.divide", nil, 0)
 	var response *client.Error
-	if !errors.As(err, &response) || response.URI != "wamp.error.runtime_error" ||
-		response.Values.String() != `["runtime error: integer divide by zero"]` {
-		t.Errorf("the caller got %v", err)
+	if !errors.As(err, &response) {
+		t.Fatalf("the call that panicked returned %v, want a WAMP error", err)
 	}
-	if n := next(t, panics); n.Name != "com.test.panic.divide" || !strings.Contains(n.String(), "divide by zero") ||
-		!strings.Contains(n.String(), "panic_test.go") {
-		t.Errorf("the program got %v", n)
+	if response.URI != "wamp.error.runtime_error" {
+		t.Errorf("the caller got the URI %s, want runtime_error", response.URI)
 	}
-	if got, err := c.Call(patient(t), "com.test.panic.divide", nil, 2); err != nil || got.String() != "[3]" {
-		t.Error(got, err)
+	if want := `["runtime error: integer divide by zero"]`; response.Values.String() != want {
+		t.Errorf("the caller got the arguments %v, want %s", response.Values, want)
+	}
+
+	notice := next(t, panics)
+	if notice.Name != "com.test.panic.divide" {
+		t.Errorf("the notice names %q, want the procedure that panicked", notice.Name)
+	}
+	for _, want := range []string{"divide by zero", "panic_test.go"} {
+		if !strings.Contains(notice.String(), want) {
+			t.Errorf("the notice does not contain %q: %v", want, notice)
+		}
+	}
+
+	got, err := c.Call(patient(t), "com.test.panic.divide", nil, 2)
+	if err != nil {
+		t.Fatalf("the call after the panic failed: %v", err)
+	}
+	if got.String() != "[3]" {
+		t.Errorf("the call after the panic returned %v, want [3]", got)
 	}
 }
 
@@ -68,17 +85,24 @@ func TestPanicInSubscriber(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, n := range []int{0, 2} {
-		if err := c.Publish(patient(t), "com.test.panic.event", &client.PublishOptions{IncludeMe: true}, n); err !=
-			nil {
+		err := c.Publish(patient(t), "com.test.panic.event", &client.PublishOptions{IncludeMe: true}, n)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	if n := next(t, panics); n.Name != "com.test.panic.event" || !strings.Contains(n.Stack, "panic_test.go") {
-		t.Errorf("the program got %v", n)
+
+	notice := next(t, panics)
+	if notice.Name != "com.test.panic.event" {
+		t.Errorf("the notice names %q, want the topic whose handler panicked", notice.Name)
 	}
+	if !strings.Contains(notice.Stack, "panic_test.go") {
+		t.Errorf("the notice's stack does not name the handler's file: %s", notice.Stack)
+	}
+
 	if n := next(t, heard); n != 3 {
-		t.Error(n)
+		t.Errorf("the handler computed %d from the event after the panic, want 3", n)
 	}
 }
 
@@ -96,6 +120,7 @@ func TestPanicWithoutNotify(t *testing.T) {
 	logged := make(lines, 10)
 	defer log.SetOutput(log.Writer())
 	log.SetOutput(logged)
+
 	c := dial(t, urls[0], nil)
 	if _, err := c.Register(patient(t), "com.test.panic.log", nil,
 		func(context.Context, *client.Invocation) (any, error) {
@@ -103,12 +128,15 @@ func TestPanicWithoutNotify(t *testing.T) {
 		}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.Call(patient(t), "com.test.panic.log", nil); !errors.Is(err,
-		&client.Error{URI: "wamp.error.runtime_error"}) {
-		t.Error(err)
+
+	if _, err := c.Call(patient(t), "com.test.panic.log", nil); !hasURI(err, "wamp.error.runtime_error") {
+		t.Errorf("a call that panicked with a WAMP error returned %v, want runtime_error", err)
 	}
-	if line := next(t, logged); !strings.Contains(line, "com.test.panic.log") ||
-		!strings.Contains(line, "panic_test.go") {
-		t.Error(line)
+
+	line := next(t, logged)
+	for _, want := range []string{"com.test.panic.log", "panic_test.go"} {
+		if !strings.Contains(line, want) {
+			t.Errorf("the logged panic does not contain %q: %s", want, line)
+		}
 	}
 }

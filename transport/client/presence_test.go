@@ -27,6 +27,7 @@ roles:
 	testutil.WriteFile(t, file, config)
 	url := nodetest.Start(t, "--config", file,
 		"--admin", "off", "--gossip", "off", "--listen", "rs://127.0.0.1:0").URLs()[0]
+
 	conns := make(chan net.Conn, 10)
 	ann := dial(t, url, &client.Options{Login: client.Ticket("ann", "pencil")})
 	bob := dial(t, url, &client.Options{
@@ -37,6 +38,7 @@ roles:
 			return conn, err
 		},
 	})
+
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -58,29 +60,31 @@ roles:
 
 	annsRoom, annSees := join(ann, nil)
 	expect(t, annSees, `1 {[{ann [{}]}] [] []}`)
+
 	events := make(chan string, 10)
 	_, err := bob.Subscribe(patient(t), "room.a", &client.SubscribeOptions{Keep: true}, func(e *client.Event) {
 		events <- e.String()
 	})
 	must(err)
+
 	bobsRoom, bobSees := join(bob, &client.PresenceOptions{State: status{"here"}})
 	expect(t, annSees, `2 {[{bob [{"status":"here"}]}] [] []}`)
 	expect(t, bobSees, `2 {[{ann [{}]} {bob [{"status":"here"}]}] [] []}`)
+
 	var state status
 	must(annsRoom.Members()[1].State.Decode(&state))
 	if state.Status != "here" {
-		t.Errorf("the state is %+v", state)
+		t.Errorf("ann sees bob's status as %q, want here", state.Status)
 	}
 
 	if _, err := bob.Presence(patient(t), "room.a", nil, nil); err == nil {
 		t.Error("a second Room of one topic is accepted")
 	}
-	if _, err := bob.Presence(patient(t), "secret", nil, nil); !errors.Is(err,
-		&client.Error{URI: "wamp.error.not_authorized"}) {
-		t.Errorf("a forbidden topic: %v", err)
+	if _, err := bob.Presence(patient(t), "secret", nil, nil); !hasURI(err, "wamp.error.not_authorized") {
+		t.Errorf("joining a forbidden room returned %v, want not_authorized", err)
 	}
 	if err := bobsRoom.Update(patient(t), "away"); !errors.Is(err, &client.Error{URI: "wamp.error.invalid_argument"}) {
-		t.Errorf("a state that is no dictionary: %v", err)
+		t.Errorf("an update with a state that is no dictionary returned %v, want invalid_argument", err)
 	}
 
 	// After a reconnect, the next change that either sees is the update.

@@ -59,20 +59,22 @@ func TestRequestsAreNotSentAsAnotherUser(t *testing.T) {
 	l := &line{node: startNode(t, tokenConfig+"realms: {realm1: {disclose: always}}")}
 	observer := dial(t, l.node.URLs()[0], &client.Options{Login: loginAs("joe")})
 	nextEvent := subscribe(t, observer, "com.test.chat", nil)
+
 	var token atomic.Value
 	token.Store(tokenOf("ann"))
 	notices := make(chan client.Notice, 1000)
 	c := l.dial(t, client.Options{
 		Login: client.Token(func(context.Context) (string, error) { return token.Load().(string), nil }),
 		Notify: func(n client.Notice) {
-			if n.Kind == client.Lost || n.Kind == client.UserChanged || n.Kind == client.Revoked ||
-				n.Kind == client.Continued {
+			switch n.Kind {
+			case client.Lost, client.UserChanged, client.Revoked, client.Continued:
 				notices <- n
 			}
 		},
 	}, engine.Timers{})
 	room := must(c.Presence(patient(t), "com.test.room", nil, nil))
 	nextNews := subscribe(t, c, "com.test.news", &client.SubscribeOptions{Keep: true})
+
 	l.setDown(true)
 	next(t, notices)
 
@@ -92,27 +94,51 @@ func TestRequestsAreNotSentAsAnotherUser(t *testing.T) {
 	} {
 		outcomes = append(outcomes, startWaiting(t, request))
 	}
+
+	// The client reconnects as bob while ann's requests wait.
 	token.Store(tokenOf("bob"))
 	l.setDown(false)
 	for i, outcome := range outcomes {
 		if err := next(t, outcome); !errors.Is(err, client.ErrUserChanged) {
-			t.Errorf("request %d: %v", i, err)
+			t.Errorf("ann's waiting request %d returned %v, want ErrUserChanged", i, err)
 		}
 	}
-	if n := next(t, notices); n.Kind != client.UserChanged || n.Name != "bob" || c.AuthID() != "bob" {
-		t.Errorf("got %v", n)
+
+	changed := next(t, notices)
+	if changed.Kind != client.UserChanged {
+		t.Errorf("the first notice after the reconnect is %v, want UserChanged", changed)
 	}
-	if n := next(t, notices); n.Kind != client.Revoked || n.Name != "com.test.room" ||
-		!errors.Is(n.Err, client.ErrUserChanged) {
-		t.Errorf("got %v", n)
+	if changed.Name != "bob" {
+		t.Errorf("the notice names the new user %q, want bob", changed.Name)
 	}
+	if c.AuthID() != "bob" {
+		t.Errorf("the client is logged in as %q after the reconnect, want bob", c.AuthID())
+	}
+
+	revoked := next(t, notices)
+	if revoked.Kind != client.Revoked {
+		t.Errorf("the second notice after the reconnect is %v, want Revoked", revoked)
+	}
+	if revoked.Name != "com.test.room" {
+		t.Errorf("the notice revokes %q, want ann's room", revoked.Name)
+	}
+	if !errors.Is(revoked.Err, client.ErrUserChanged) {
+		t.Errorf("the room was revoked with %v, want ErrUserChanged", revoked.Err)
+	}
+
 	if n := next(t, notices); !slices.Equal(n.Missing, []string{"com.test.news"}) {
-		t.Errorf("got %v", n)
+		t.Errorf("the third notice after the reconnect is %v, want missing events on com.test.news", n)
 	}
+
 	must(c.PublishAcknowledged(patient(t), "com.test.chat", &client.PublishOptions{Once: true}, "from bob"))
-	if e := nextEvent(); e.PublisherAuthID != "bob" || e.String() != `["from bob"]` {
-		t.Errorf("%s has published %v", e.PublisherAuthID, e)
+	event := nextEvent()
+	if event.PublisherAuthID != "bob" {
+		t.Errorf("the observer's first event is by %q, want bob", event.PublisherAuthID)
 	}
+	if event.String() != `["from bob"]` {
+		t.Errorf("the observer's first event is %v, want the one from bob", event)
+	}
+
 	must(observer.PublishAcknowledged(patient(t), "com.test.news", nil))
 	nextNews()
 }
@@ -128,6 +154,7 @@ func TestRetriedCallReportsThatProgressRestarts(t *testing.T) {
 			}
 			return nil, call.Progress("b")
 		}))
+
 	var got []string
 	must(l.dial(t, client.Options{}, engine.Timers{}).Call(patient(t), "com.test.words", &client.CallOptions{
 		Idempotent: true,
@@ -139,8 +166,9 @@ func TestRetriedCallReportsThatProgressRestarts(t *testing.T) {
 			}
 		},
 	}))
+
 	if want := []string{`["a"]`, "restart", `["a"]`, `["b"]`}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
+		t.Errorf("the retried call reported %v, want %v", got, want)
 	}
 }
 
@@ -154,6 +182,7 @@ func TestEndingFreesTheHandler(t *testing.T) {
 			return must(c.Subscribe(patient(t), "com.test.job", o, func(*client.Event) { data[0]++ })).Unsubscribe
 		}
 	}
+
 	for name, begin := range map[string]func(*jobData) (end func(context.Context) error){
 		"subscription":      subscribeWith(nil),
 		"kept subscription": subscribeWith(&client.SubscribeOptions{Keep: true}),
@@ -167,12 +196,14 @@ func TestEndingFreesTheHandler(t *testing.T) {
 			})).Leave
 		},
 	} {
-		data, ctx := new(jobData), patient(t)
+		ctx := patient(t)
+		data := new(jobData)
 		reference := weak.Make(data)
 		end := begin(data)
 		if err := end(ctx); err != nil {
-			t.Fatal(err)
+			t.Fatalf("end the %s: %v", name, err)
 		}
+
 		for reference.Value() != nil && ctx.Err() == nil {
 			runtime.GC()
 		}

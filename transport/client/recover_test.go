@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -15,10 +14,11 @@ func TestGetRetained(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		c := dial(t, urls[0], nil)
 		topic := fmt.Sprint("com.test.retained.", keep)
-		if err := dial(t, urls[0], nil).Publish(patient(t), topic, &client.PublishOptions{Retain: true, Once: true},
-			"state"); err != nil {
+		retain := &client.PublishOptions{Retain: true, Once: true}
+		if err := dial(t, urls[0], nil).Publish(patient(t), topic, retain, "state"); err != nil {
 			t.Fatal(err)
 		}
+
 		var handlers []chan string
 		for _, asks := range []bool{true, false, true} {
 			got := make(chan string, 10)
@@ -33,6 +33,7 @@ func TestGetRetained(t *testing.T) {
 				expect(t, got, `["state"] true`)
 			}
 		}
+
 		if err := c.Publish(patient(t), topic, &client.PublishOptions{IncludeMe: true}, "live"); err != nil {
 			t.Fatal(err)
 		}
@@ -45,21 +46,31 @@ func TestGetRetained(t *testing.T) {
 func TestRetainFor(t *testing.T) {
 	c := dial(t, urls[0], nil)
 	topic := "com.test.expiring"
+
 	if err := c.Publish(patient(t), topic, &client.PublishOptions{RetainFor: -time.Second}); err == nil {
 		t.Error("a negative RetainFor is accepted")
 	}
+
 	if _, err := c.PublishAcknowledged(patient(t), topic, &client.PublishOptions{RetainFor: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
+
 	var page struct {
 		Events []struct{ Timestamp, Expires time.Time }
 	}
 	result, err := c.Call(patient(t), "kleeblatt.retained.list", nil, topic)
-	if err == nil {
-		err = result.Decode(&page)
+	if err != nil {
+		t.Fatalf("list the retained events: %v", err)
 	}
-	if err != nil || len(page.Events) != 1 || page.Events[0].Expires.Sub(page.Events[0].Timestamp) != time.Hour {
-		t.Errorf("got %+v, %v", page, err)
+	if err := result.Decode(&page); err != nil {
+		t.Fatalf("decode the list of retained events: %v", err)
+	}
+
+	if len(page.Events) != 1 {
+		t.Fatalf("the topic has %d retained events, want 1", len(page.Events))
+	}
+	if lifetime := page.Events[0].Expires.Sub(page.Events[0].Timestamp); lifetime != time.Hour {
+		t.Errorf("the retained event expires after %v, want 1h", lifetime)
 	}
 }
 
@@ -68,7 +79,7 @@ func expect(t *testing.T, got <-chan string, want string) {
 	select {
 	case text := <-got:
 		if text != want {
-			t.Errorf("got %s, want %s", text, want)
+			t.Errorf("the handler got %s, want %s", text, want)
 		}
 	case <-patient(t).Done():
 		t.Fatalf("%s did not arrive", want)
@@ -77,16 +88,17 @@ func expect(t *testing.T, got <-chan string, want string) {
 
 func TestTokenFunctionEndsDial(t *testing.T) {
 	signedOut := client.Token(func(context.Context) (string, error) { return "", client.ErrSignedOut })
-	if _, err := client.Dial(patient(t), urls, &client.Options{Login: signedOut, Wait: true}); !errors.Is(err,
-		client.ErrSignedOut) {
-		t.Error(err)
+	_, err := client.Dial(patient(t), urls, &client.Options{Login: signedOut, Wait: true})
+	if !errors.Is(err, client.ErrSignedOut) {
+		t.Errorf("Dial for a user who has signed out returned %v, want ErrSignedOut", err)
 	}
+
 	hangs := client.Token(func(context.Context) (string, error) {
 		<-t.Context().Done()
 		return "", nil
 	})
-	if _, err := client.Dial(patient(t), urls, &client.Options{Login: hangs, TokenTimeout: time.Millisecond}); err ==
-		nil || !strings.Contains(err.Error(), "token function") {
-		t.Error(err)
+	_, err = client.Dial(patient(t), urls, &client.Options{Login: hangs, TokenTimeout: time.Millisecond})
+	if !mentions(err, "token function") {
+		t.Errorf("Dial with a token function that hangs returned %v, want an error that names the function", err)
 	}
 }

@@ -24,13 +24,16 @@ func TestOversizedResultFailsOnlyItsCall(t *testing.T) {
 	must(c.Register(patient(t), "com.test.large", nil, func(context.Context, *client.Invocation) (any, error) {
 		return strings.Repeat("a", 17<<20), nil
 	}))
+
 	go func() { other <- errorOf(c.Call(patient(t), "com.test.slow", nil)) }()
 	next(t, started)
+
 	if _, err := c.Call(patient(t), "com.test.large", nil); !hasURI(err, "wamp.error.payload_size_exceeded") {
-		t.Errorf("the large result: %v", err)
+		t.Errorf("a call with an oversized result returned %v, want payload_size_exceeded", err)
 	}
+
 	close(release)
 	if err := next(t, other); err != nil {
-		t.Errorf("the other call: %v", err)
+		t.Errorf("the concurrent call failed after the oversized result: %v", err)
 	}
 }

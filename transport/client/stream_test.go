@@ -38,6 +38,7 @@ func count(_ context.Context, call *client.Invocation) (any, error) {
 	if err := call.Decode(&n, &padding); err != nil {
 		return nil, err
 	}
+
 	for i := range n {
 		if err := call.Progress(i, strings.Repeat("a", padding)); err != nil {
 			return nil, err
@@ -72,40 +73,58 @@ func TestStreamSurvivesLostConnections(t *testing.T) {
 			lines := []*line{{node: n}, {node: n}}
 			callee := lines[0].dial(t, client.Options{Serializer: client.Serializer(seed % 3)}, engine.Timers{})
 			caller := lines[1].dial(t, client.Options{Serializer: client.Serializer(seed / 3)}, engine.Timers{})
+
 			var starts atomic.Int32
 			registerResumable(t, callee, client.ResumableOptions{Buffer: 8 << 10},
 				func(ctx context.Context, call *client.Invocation) (any, error) {
 					starts.Add(1)
 					return count(ctx, call)
 				})
+
 			var runs []*client.Run
 			for range streams {
 				runs = append(runs, must(caller.Stream(patient(t), "com.test.stream", nil, items, 3000)))
 			}
+
 			var readers sync.WaitGroup
 			for i, run := range runs {
 				readers.Go(func() {
 					random := rand.New(rand.NewPCG(seed, uint64(i)))
 					want := 0
 					for item, err := range run.Items() {
-						var got int
-						if err != nil || item.Decode(&got) != nil || got != want {
-							t.Errorf("item %d: got %d, %v", want, got, err)
+						if err != nil {
+							t.Errorf("read item %d: %v", want, err)
 							return
 						}
+
+						var got int
+						if err := item.Decode(&got); err != nil {
+							t.Errorf("decode item %d: %v", want, err)
+							return
+						}
+						if got != want {
+							t.Errorf("the stream delivered item %d, want %d", got, want)
+							return
+						}
+
 						want++
 						if random.IntN(50) == 0 {
 							lines[random.IntN(2)].cut()
 						}
 					}
-					if result, err := run.Result(); want != items || result.String() != `["done"]` {
-						t.Errorf("after %d items: %v, %v", want, result, err)
+
+					if want != items {
+						t.Errorf("the stream ended after %d items, want %d", want, items)
+					}
+					if result, err := run.Result(); result.String() != `["done"]` {
+						t.Errorf("the stream ended with %v, %v, want the result done", result, err)
 					}
 				})
 			}
 			readers.Wait()
+
 			if starts.Load() != streams {
-				t.Errorf("the handler started %d times for %d streams", starts.Load(), streams)
+				t.Errorf("the handler started %d times for %d streams, want once for each", starts.Load(), streams)
 			}
 		})
 	}
@@ -120,12 +139,14 @@ func TestHandlerStartsAlthoughTheContextEndsAtOnce(t *testing.T) {
 			started <- true
 			return nil, nil
 		})
+
 	caller := dial(t, url, nil)
 	for range streams {
 		ctx, cancel := context.WithCancel(patient(t))
 		must(caller.Stream(ctx, "com.test.stream", nil))
 		cancel()
 	}
+
 	for range streams {
 		next(t, started)
 	}
@@ -142,31 +163,34 @@ func TestLeavingTheLoopDoesNotCancel(t *testing.T) {
 			ended <- call.Progress("too late")
 			return nil, nil
 		})
+
 	run := must(as("ann").Stream(patient(t), "com.test.stream", nil, 3, 0))
 	for range run.Items() {
 		break
 	}
 	if _, err := run.Result(); !errors.Is(err, context.Canceled) {
-		t.Errorf("a closed run: %v", err)
+		t.Errorf("Result after leaving the loop returned %v, want context.Canceled", err)
 	}
+
 	if _, err := must(as("eve").Attach(patient(t), run.Handle(), nil)).Result(); !errors.Is(err, client.ErrRunLost) {
-		t.Errorf("another user: %v", err)
+		t.Errorf("attaching as another user returned %v, want ErrRunLost", err)
 	}
+
 	var got []string
-	for item, err := range must(as("ann").Attach(patient(t), run.Handle(),
-		&client.AttachOptions{From: run.Position()})).Items() {
+	attached := must(as("ann").Attach(patient(t), run.Handle(), &client.AttachOptions{From: run.Position()}))
+	for item, err := range attached.Items() {
 		got = append(got, fmt.Sprint(item, err))
 		if len(got) == 2 {
 			must(0, run.Cancel(patient(t)))
 		}
 	}
-	if want := []string{
-		`[1,""] <nil>`, `[2,""] <nil>`, "[] wamp.error.canceled: the run was canceled",
-	}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+
+	want := []string{`[1,""] <nil>`, `[2,""] <nil>`, "[] wamp.error.canceled: the run was canceled"}
+	if !slices.Equal(got, want) {
+		t.Errorf("the attached run delivered %q, want %q", got, want)
 	}
 	if err := next(t, ended); !hasURI(err, "wamp.error.canceled") {
-		t.Errorf("Progress after the cancel: %v", err)
+		t.Errorf("Progress after the cancel returned %v, want wamp.error.canceled", err)
 	}
 }
 
@@ -182,6 +206,7 @@ func TestOversizedItemOrResultFailsTheRun(t *testing.T) {
 			if transport == "websocket" {
 				callee = dial(t, n.URLs()[0], nil)
 			}
+
 			registerResumable(t, callee, client.ResumableOptions{},
 				func(_ context.Context, call *client.Invocation) (any, error) {
 					call.Progress(0)
@@ -192,11 +217,15 @@ func TestOversizedItemOrResultFailsTheRun(t *testing.T) {
 					}
 					return large, nil
 				})
+
 			for _, args := range [][]any{{"large item"}, {}} {
-				got, err := readNumbers(must(dial(t, n.URLs()[0], nil).Stream(patient(t), "com.test.stream", nil,
-					args...)))
-				if !slices.Equal(got, []int{0}) || !hasURI(err, "wamp.error.payload_size_exceeded") {
-					t.Errorf("%v: got %v, %v", args, got, err)
+				run := must(dial(t, n.URLs()[0], nil).Stream(patient(t), "com.test.stream", nil, args...))
+				got, err := readNumbers(run)
+				if !slices.Equal(got, []int{0}) {
+					t.Errorf("the run with the arguments %v delivered %v, want only the first item", args, got)
+				}
+				if !hasURI(err, "wamp.error.payload_size_exceeded") {
+					t.Errorf("the run with the arguments %v ended with %v, want payload_size_exceeded", args, err)
 				}
 			}
 		})
@@ -207,6 +236,7 @@ func TestEndedRunsOfTheLargestCallerAreForgottenFirst(t *testing.T) {
 	if testing.Short() {
 		t.Skip("moves 70 MiB")
 	}
+
 	url := startNode(t, tokenConfig).URLs()[0]
 	as := func(user string) *client.Client {
 		return dial(t, url, &client.Options{Login: loginAs(user), Serializer: client.MsgPack})
@@ -217,6 +247,7 @@ func TestEndedRunsOfTheLargestCallerAreForgottenFirst(t *testing.T) {
 		must(run.Result())
 		return run.Handle()
 	}
+
 	ann := as("ann")
 	bob := as("bob")
 	oldest := finish(ann, 10)
@@ -224,14 +255,18 @@ func TestEndedRunsOfTheLargestCallerAreForgottenFirst(t *testing.T) {
 	for range 10 {
 		handles = append(handles, finish(bob, 7<<20))
 	}
+
 	attach := func(c *client.Client, handle string) error {
 		return errorOf(must(c.Attach(patient(t), handle, &client.AttachOptions{From: 1})).Result())
 	}
-	if err := errors.Join(attach(ann, oldest), attach(bob, handles[1])); err != nil {
-		t.Error(err)
+	if err := attach(ann, oldest); err != nil {
+		t.Errorf("attaching to ann's small run returned %v, want it kept", err)
+	}
+	if err := attach(bob, handles[1]); err != nil {
+		t.Errorf("attaching to bob's second run returned %v, want it kept", err)
 	}
 	if err := attach(bob, handles[0]); !errors.Is(err, client.ErrRunLost) {
-		t.Errorf("the oldest run of bob: %v", err)
+		t.Errorf("attaching to bob's oldest run returned %v, want ErrRunLost", err)
 	}
 }
 
@@ -239,6 +274,7 @@ func TestUnreadResultsRefuseOnlyTheirCaller(t *testing.T) {
 	if testing.Short() {
 		t.Skip("holds 70 MiB")
 	}
+
 	url := startNode(t, tokenConfig).URLs()[0]
 	as := func(user string) *client.Client {
 		ctx := engine.WithTimers(patient(t), engine.Timers{GiveUpAfter: 1})
@@ -246,6 +282,7 @@ func TestUnreadResultsRefuseOnlyTheirCaller(t *testing.T) {
 		t.Cleanup(func() { c.Close() })
 		return c
 	}
+
 	large := strings.Repeat("a", 14<<20)
 	registerResumable(t, as("service"), client.ResumableOptions{PerCaller: 1},
 		func(_ context.Context, call *client.Invocation) (any, error) {
@@ -256,18 +293,21 @@ func TestUnreadResultsRefuseOnlyTheirCaller(t *testing.T) {
 			call.Progress(0)
 			return large, nil
 		})
+
 	ann := as("ann")
 	bob := as("bob")
 	answer := must(ann.Stream(patient(t), "com.test.stream", nil))
 	must(answer.Result())
+
 	var err error
 	// PerCaller makes the runs end one after the other, and its refusal is retried here.
 	for ctx := patient(t); err == nil || strings.Contains(err.Error(), "unfinished"); {
 		_, err = bob.Stream(ctx, "com.test.stream", nil)
 	}
 	if !hasURI(err, "wamp.error.unavailable") {
-		t.Errorf("bob's stream: %v", err)
+		t.Errorf("a stream of the caller with unread results returned %v, want unavailable", err)
 	}
+
 	must(must(ann.Attach(patient(t), answer.Handle(), nil)).Result())
 	must(must(ann.Stream(patient(t), "com.test.stream", nil)).Result())
 }
@@ -287,12 +327,14 @@ func TestStreamsAreNotLimitedLikeCalls(t *testing.T) {
 			}
 			return nil, nil
 		})
+
 	caller := dial(t, url, nil)
 	ctx := patient(t)
 	var runs []*client.Run
 	for range streams {
 		runs = append(runs, must(caller.Stream(ctx, "com.test.stream", nil)))
 	}
+
 	go func() {
 		started.Wait()
 		close(release)
@@ -315,6 +357,7 @@ func TestDrainWaitsForHandlers(t *testing.T) {
 				<-release
 				return nil, nil
 			}))
+
 		go func() {
 			if resumable == nil {
 				outcome <- errorOf(c.Call(patient(t), "com.test.job", nil))
@@ -323,17 +366,22 @@ func TestDrainWaitsForHandlers(t *testing.T) {
 			}
 		}()
 		next(t, started)
+
 		brief, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 		if err := r.Drain(brief); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("%s: Drain with a running handler: %v", name, err)
+			t.Errorf("%s: Drain with a running handler returned %v, want it to wait until its deadline", name, err)
 		}
 		cancel()
 		if _, err := c.Call(patient(t), "com.test.job", nil); !hasURI(err, "wamp.error.no_such_procedure") {
-			t.Errorf("%s: a new call: %v", name, err)
+			t.Errorf("%s: a call after Drain returned %v, want no_such_procedure", name, err)
 		}
+
 		close(release)
-		if err := errors.Join(r.Drain(patient(t)), next(t, outcome)); err != nil {
-			t.Errorf("%s: %v", name, err)
+		if err := r.Drain(patient(t)); err != nil {
+			t.Errorf("%s: Drain failed after the handler was released: %v", name, err)
+		}
+		if err := next(t, outcome); err != nil {
+			t.Errorf("%s: the call that was running during Drain failed: %v", name, err)
 		}
 	}
 }
@@ -353,10 +401,11 @@ func TestRequestsWaitForABackgroundConnection(t *testing.T) {
 		}),
 		startWaiting(t, func(ctx context.Context) error { return errorOf(c.Call(ctx, "wamp.session.count", nil)) }),
 	}
+
 	l.setDown(false)
 	for i, outcome := range outcomes {
 		if err := next(t, outcome); err != nil {
-			t.Errorf("request %d: %v", i, err)
+			t.Errorf("request %d failed although it should wait for the connection: %v", i, err)
 		}
 	}
 }

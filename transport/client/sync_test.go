@@ -41,17 +41,24 @@ func TestSyncDiscardsTheResultOfAnAbortedLoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer close(results)
+
 	next(t, views)
 	for range 2 {
 		// The timeout is reported although Load has not returned.
 		view := next(t, views)
-		if view.Status != client.SyncLoading || !errors.Is(view.Err, context.DeadlineExceeded) {
-			t.Errorf("got %+v, want a timeout", view)
-		} else if !strings.Contains(view.Err.Error(), "SyncOptions.Timeout") {
+		if view.Status != client.SyncLoading {
+			t.Errorf("the status after a timeout is %v, want SyncLoading", view.Status)
+		}
+		if !errors.Is(view.Err, context.DeadlineExceeded) {
+			t.Errorf("a Load that hangs is reported as %v, want a timeout", view.Err)
+		}
+		if !mentions(view.Err, "SyncOptions.Timeout") {
 			t.Errorf("the error does not name the option to raise: %v", view.Err)
 		}
+
 		results <- 7
 	}
+
 	synced.Close()
 	awaitView(t, views, func(view client.SyncView[int]) bool { return view.Status == client.SyncEnded })
 }
@@ -81,24 +88,33 @@ func TestSyncSurvivesPanicsAndEndsWithItsClient(t *testing.T) {
 		t.Fatal(err)
 	}
 	awaitView(t, views, func(view client.SyncView[int]) bool { return view.State == 2 })
+
 	if err := dial(t, urls[0], nil).Publish(patient(t), "sync.panics", nil, client.Keywords{"version": 1}); err != nil {
 		t.Fatal(err)
 	}
-	if view := next(t, views); view.Status != client.SyncStale || view.State != 2 || view.Err == nil {
-		t.Errorf("after the panic: %+v", view)
+	stale := next(t, views)
+	if stale.Status != client.SyncStale {
+		t.Errorf("the status after the panic in Apply is %v, want SyncStale", stale.Status)
 	}
+	if stale.State != 2 {
+		t.Errorf("the state after the panic in Apply is %d, want the loaded 2", stale.State)
+	}
+	if stale.Err == nil {
+		t.Error("the view after the panic in Apply has no error")
+	}
+
 	ended := client.SyncView[int]{Status: client.SyncEnded}
 	awaitView(t, views, func(view client.SyncView[int]) bool { return view == ended })
 	<-synced.Done()
 	if view := synced.Current(); view != ended {
-		t.Errorf("after the end: %+v", view)
+		t.Errorf("the view after the client was closed is %+v, want %+v", view, ended)
 	}
 }
 
 func TestSyncNeedsLoad(t *testing.T) {
 	_, err := client.Sync(t.Context(), dial(t, urls[0], nil), "sync.invalid", client.SyncOptions[int]{})
 	if !errors.Is(err, client.ErrInvalidRequest) {
-		t.Errorf("got %v", err)
+		t.Errorf("Sync without Load returned %v, want ErrInvalidRequest", err)
 	}
 }
 
@@ -106,6 +122,7 @@ func TestSyncReportsANodeThatKeepsDroppingSessions(t *testing.T) {
 	l := &line{node: startNode(t, "{}")}
 	notify, connected := noticesOf(client.Connected)
 	c := l.dial(t, client.Options{Notify: notify}, engine.Timers{MaxBackoff: 100 * time.Millisecond})
+
 	ctx, reported := context.WithCancel(t.Context())
 	defer reported()
 	synced := must(client.Sync(t.Context(), c, "sync.dropped", client.SyncOptions[int]{
@@ -117,9 +134,10 @@ func TestSyncReportsANodeThatKeepsDroppingSessions(t *testing.T) {
 		},
 	}))
 	defer synced.Close()
+
 	for drops := 0; ctx.Err() == nil; drops++ {
 		if drops == 50 {
-			t.Fatal("the sync reports no error")
+			t.Fatal("the sync reports no error after 50 dropped sessions")
 		}
 		next(t, connected)
 		l.cut()

@@ -7,7 +7,6 @@ import (
 	"net/http/httptest"
 	"path/filepath"
 	"reflect"
-	"strings"
 	"testing"
 
 	"kleeblatt/internal/node/nodetest"
@@ -108,7 +107,7 @@ func TestHandshakeHeader(t *testing.T) {
 	} {
 		url := c.scheme + "://" + server.Listener.Addr().String()
 		_, err := client.Dial(patient(t), []string{url}, &client.Options{Header: c.header})
-		if err == nil || !strings.Contains(err.Error(), c.want) {
+		if !mentions(err, c.want) {
 			t.Errorf("dialing %s with %q returned %v, want %q", url, c.header, err, c.want)
 		}
 	}

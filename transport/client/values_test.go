@@ -25,6 +25,7 @@ func decodeThroughJSON(p engine.Payload, targets ...any) error {
 	if len(args) < len(targets) {
 		return fmt.Errorf("client: got %d arguments, want at least %d", len(args), len(targets))
 	}
+
 	for i, t := range targets {
 		err := p.FindNotFinite().CheckArgument(i, t)
 		if err == nil {
@@ -84,10 +85,12 @@ func checkDecode(t *testing.T, s wamp.Serializer, parts uint8, raw []byte, skip 
 	p := engine.Payload{Serializer: s}
 	p.N = parts
 	p.Raw = bytes.Clone(raw)
+
 	args, _, _ := p.Split()
 	if got := (Values{payload: p}).Len(); got != len(args) {
 		t.Fatalf("%v %q: Len is %d, want %d", s, raw, got, len(args))
 	}
+
 	wantTargets := newTargets()
 	for i, target := range newTargets() {
 		var got, want []any
@@ -97,13 +100,23 @@ func checkDecode(t *testing.T, s wamp.Serializer, parts uint8, raw []byte, skip 
 		}
 		got = append(got, target)
 		want = append(want, wantTargets[i])
+
 		gotErr := Values{payload: p}.Decode(got...)
 		wantErr := decodeThroughJSON(p, want...)
+
+		if !reflect.DeepEqual(gotErr, wantErr) {
+			t.Fatalf("decoding %v %q into %T returned the error %v, want %v", s, raw, target, gotErr, wantErr)
+		}
+
 		gotText, _ := json.Marshal(got) // unlike DeepEqual, JSON distinguishes -0 from 0
 		wantText, _ := json.Marshal(want)
-		if !reflect.DeepEqual(gotErr, wantErr) || !reflect.DeepEqual(got, want) || !bytes.Equal(gotText, wantText) {
-			t.Fatalf("%v %q into %T: got %s (%v), want %s (%v)", s, raw, target, gotText, gotErr, wantText, wantErr)
+		if !bytes.Equal(gotText, wantText) {
+			t.Fatalf("decoding %v %q into %T gave %s, want %s", s, raw, target, gotText, wantText)
 		}
+		if !reflect.DeepEqual(got, want) {
+			t.Fatalf("decoding %v %q into %T gave other Go values for %s than JSON does", s, raw, target, wantText)
+		}
+
 		overwriteBytes(target)
 		if !bytes.Equal(p.Raw, raw) {
 			t.Fatalf("%v %q: the %T shares memory with the payload", s, raw, target)
@@ -155,6 +168,7 @@ func eachEdgePayload(use func(s wamp.Serializer, parts uint8, raw []byte, skip i
 		{2, 0, [3]string{"[1], @", "\x91\x01@", "\x81\x01@"}},
 		{2, 0, [3]string{`[@],{"k":@}`, "\x91@\x81\xa1k@", "\x81@\xa1\x61k@"}},
 	}
+
 	for i, s := range allSerializers {
 		values := edgeValues[s]
 		for _, text := range edgeValues[wamp.JSON] {
@@ -163,6 +177,7 @@ func eachEdgePayload(use func(s wamp.Serializer, parts uint8, raw []byte, skip i
 				values = append(values, string(p.Raw[1:]))
 			}
 		}
+
 		for _, value := range values {
 			for _, l := range layouts {
 				use(s, l.parts, []byte(strings.ReplaceAll(l.formats[i], "@", value)), l.skip)
@@ -195,6 +210,7 @@ func FuzzDecodeMatchesJSON(f *testing.F) {
 			}
 		}
 	}
+
 	f.Fuzz(func(t *testing.T, serializer, parts uint8, raw []byte, skip uint8) {
 		checkDecode(t, allSerializers[serializer%3], parts%3, raw, int(skip%3))
 	})
@@ -228,6 +244,7 @@ func BenchmarkDecode(b *testing.B) {
 					}
 				})
 			}
+
 			run("throughJSON", func() error { return decodeThroughJSON(p, c.target) })
 			run("Decode", func() error { return Values{payload: p}.Decode(c.target) })
 		}
@@ -243,9 +260,11 @@ func TestDecodeFailsForNumbersThatAreNotFinite(t *testing.T) {
 		template, _ := Args(true, []any{1.5, true}, map[string]any{"A": Bytes{1}, "B": true},
 			Keywords{"B": true}).payload.Transcode(s)
 		placeholder := map[wamp.Serializer]string{wamp.MsgPack: "\xc3", wamp.CBOR: "\xf5"}[s]
+
 		for _, number := range numbers {
 			v := Values{payload: template}
 			v.payload.Raw = bytes.ReplaceAll(template.Raw, []byte(placeholder), []byte(number))
+
 			var skipped json.RawMessage
 			var reading struct {
 				A []byte
@@ -256,15 +275,23 @@ func TestDecodeFailsForNumbersThatAreNotFinite(t *testing.T) {
 				v.Decode(&skipped, new([]float32)),
 				v.Decode(&skipped, &skipped, &reading), v.DecodeKeywords(&reading), v.DecodeKeywords(new(Keywords)),
 			} {
-				if err == nil || !strings.Contains(err.Error(), "NaN or infinite") {
-					t.Errorf("%v %x, target %d: %v", s, number, i, err)
+				if err == nil {
+					t.Fatalf("decoding %v %x into target %d succeeded, want an error", s, number, i)
+				}
+				if !strings.Contains(err.Error(), "NaN or infinite") {
+					t.Errorf("decoding %v %x into target %d returned %v, want it to name the cause", s, number, i, err)
 				}
 			}
+
 			var other struct{ A []byte }
-			if err := v.Decode(&skipped, &skipped, &other); err != nil || string(skipped) != "[1.5,null]" ||
-				len(other.A) != 1 {
-				t.Errorf("%v %x: targets that do not receive the number got %s, %v (%v)",
-					s, number, skipped, other, err)
+			if err := v.Decode(&skipped, &skipped, &other); err != nil {
+				t.Errorf("%v %x: decoding into targets that do not receive the number failed: %v", s, number, err)
+			}
+			if string(skipped) != "[1.5,null]" {
+				t.Errorf("%v %x: the raw target got %s, want [1.5,null]", s, number, skipped)
+			}
+			if len(other.A) != 1 {
+				t.Errorf("%v %x: the field beside the number got %v, want one byte", s, number, other.A)
 			}
 		}
 	}

@@ -19,6 +19,7 @@ func ask(path string, headers ...string) *httptest.ResponseRecorder {
 		k, v, _ := strings.Cut(h, ": ")
 		r.Header.Set(k, v)
 	}
+
 	w := httptest.NewRecorder()
 	ServeHTTP(w, r)
 	return w
@@ -29,17 +30,25 @@ func ask(path string, headers ...string) *httptest.ResponseRecorder {
 func TestServedClientIsSmall(t *testing.T) {
 	plain := ask("/kleeblatt.js")
 	gzipped := ask("/kleeblatt.js", "Accept-Encoding: br, gzip")
-	if n := gzipped.Body.Len(); n >= 34_000 || gzipped.Header().Get("Content-Encoding") != "gzip" {
-		t.Errorf("%d bytes, %v", n, gzipped.Header())
+	if n := gzipped.Body.Len(); n >= 34_000 {
+		t.Errorf("the compressed client has %d bytes, want less than 34000", n)
 	}
+	if got := gzipped.Header().Get("Content-Encoding"); got != "gzip" {
+		t.Errorf("the client is served with the encoding %q, want gzip", got)
+	}
+
 	z, err := gzip.NewReader(gzipped.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
 	text, err := io.ReadAll(z)
-	if err != nil || !bytes.Equal(text, plain.Body.Bytes()) {
-		t.Errorf("another text, or none: %v", err)
+	if err != nil {
+		t.Fatalf("decompress the client: %v", err)
 	}
+	if !bytes.Equal(text, plain.Body.Bytes()) {
+		t.Error("the decompressed client differs from the one that is served without compression")
+	}
+
 	if found := regexp.MustCompile(`\bimport\s*["({*]|\bfrom\s*"|\brequire\(`).Find(text); found != nil {
 		t.Errorf("the module is not self-contained: %s", found)
 	}
@@ -53,25 +62,41 @@ func TestFiles(t *testing.T) {
 		"/kleeblatt-outbox.js": "text/javascript", "/kleeblatt-outbox.d.ts": "application/typescript",
 		"/kleeblatt-sync.js": "text/javascript", "/kleeblatt-sync.d.ts": "application/typescript",
 	} {
+		if !Has(path) {
+			t.Errorf("Has does not report the served file %s", path)
+		}
+
 		for _, encoding := range []string{"identity", "gzip"} {
 			w := ask(path, "Accept-Encoding: "+encoding, "Origin: https://app.example")
 			h := w.Header()
-			if !Has(path) || w.Code != http.StatusOK || !strings.HasPrefix(h.Get("Content-Type"), kind) ||
-				h.Get("Access-Control-Allow-Origin") != "*" {
-				t.Errorf("%s: %d %v", path, w.Code, h)
+			if w.Code != http.StatusOK {
+				t.Errorf("%s with %s got status %d, want 200", path, encoding, w.Code)
 			}
-			if types := h.Get("X-TypeScript-Types"); kind == "text/javascript" &&
-				types != "."+strings.TrimSuffix(path, "js")+"d.ts" {
-				t.Errorf("%s has the types %q", path, types)
+			if got := h.Get("Content-Type"); !strings.HasPrefix(got, kind) {
+				t.Errorf("%s with %s has the type %q, want %s", path, encoding, got, kind)
 			}
-			if w := ask(path, "Accept-Encoding: "+encoding, "If-None-Match: "+h.Get("ETag")); w.Code !=
-				http.StatusNotModified || w.Body.Len() > 0 {
-				t.Errorf("%s again, %s: %d, %d bytes", path, encoding, w.Code, w.Body.Len())
+			if got := h.Get("Access-Control-Allow-Origin"); got != "*" {
+				t.Errorf("%s with %s is allowed for the origin %q, want *", path, encoding, got)
+			}
+			wantTypes := "." + strings.TrimSuffix(path, "js") + "d.ts"
+			if types := h.Get("X-TypeScript-Types"); kind == "text/javascript" && types != wantTypes {
+				t.Errorf("%s has the types %q, want %q", path, types, wantTypes)
+			}
+
+			again := ask(path, "Accept-Encoding: "+encoding, "If-None-Match: "+h.Get("ETag"))
+			if again.Code != http.StatusNotModified {
+				t.Errorf("the cached %s with %s got status %d, want 304", path, encoding, again.Code)
+			}
+			if again.Body.Len() > 0 {
+				t.Errorf("the cached %s with %s got %d bytes, want no body", path, encoding, again.Body.Len())
 			}
 		}
 	}
-	if Has("/kleeblatt") || Has("/") || Has("/README.md") {
-		t.Error("other paths are not ours")
+
+	for _, path := range []string{"/kleeblatt", "/", "/README.md"} {
+		if Has(path) {
+			t.Errorf("Has reports %s, want only the client's files", path)
+		}
 	}
 }
 
@@ -80,17 +105,22 @@ func TestFiles(t *testing.T) {
 func TestConditionalRequests(t *testing.T) {
 	whole := ask("/kleeblatt.js")
 	tag := whole.Header().Get("ETag")
+
 	for ifNoneMatch, want := range map[string]int{
 		"W/" + tag: http.StatusNotModified, `"old", ` + tag: http.StatusNotModified, "*": http.StatusNotModified,
 		`"old"`: http.StatusOK, strings.TrimSuffix(tag, `"`) + `-gzip"`: http.StatusOK,
 	} {
 		if w := ask("/kleeblatt.js", "If-None-Match: "+ifNoneMatch); w.Code != want {
-			t.Errorf("%s: %d, want %d", ifNoneMatch, w.Code, want)
+			t.Errorf("a request with If-None-Match: %s got status %d, want %d", ifNoneMatch, w.Code, want)
 		}
 	}
+
 	head := httptest.NewRecorder()
 	ServeHTTP(head, httptest.NewRequest(http.MethodHead, "/kleeblatt.js", nil))
-	if head.Body.Len() > 0 || head.Result().ContentLength != int64(whole.Body.Len()) {
-		t.Errorf("HEAD: %d bytes, %v", head.Body.Len(), head.Header())
+	if head.Body.Len() > 0 {
+		t.Errorf("HEAD got %d bytes, want no body", head.Body.Len())
+	}
+	if got := head.Result().ContentLength; got != int64(whole.Body.Len()) {
+		t.Errorf("HEAD reports the length %d, want %d", got, whole.Body.Len())
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/google/go-cmp/cmp"
 	bolt "go.etcd.io/bbolt"
 
 	"kleeblatt/internal/base/boltfile"
@@ -62,10 +63,12 @@ func dialOffline(t *testing.T) *client.Client {
 func dialWithCallee(t *testing.T, ingest func(key string, value int) error) *client.Client {
 	n := nodetest.Start(t, "--admin", "off", "--gossip", "off", "--workers", "1", "--listen", "ws://127.0.0.1:0/ws")
 	c := dial(t, func(context.Context) (net.Conn, error) { return n.Dial() })
+
 	var mu sync.Mutex
 	must(c.Register(patient(t), procedure, nil, func(_ context.Context, call *client.Invocation) (any, error) {
 		mu.Lock()
 		defer mu.Unlock()
+
 		var value int
 		if err := call.Decode(&value); err != nil {
 			return nil, err
@@ -95,9 +98,16 @@ func TestRecordsFromAnOfflineRunAreDeliveredWithTheirKeys(t *testing.T) {
 	for i := range 20 {
 		want[must(box.Send(i))] = i
 	}
-	if s := box.Status(); s.Pending != 20 || s.Err != nil || s.Oldest.Before(began.Round(0)) ||
-		s.Oldest.After(time.Now()) {
-		t.Errorf("offline: %+v", s)
+
+	status := box.Status()
+	if status.Pending != 20 {
+		t.Errorf("%d records are pending while offline, want 20", status.Pending)
+	}
+	if status.Err != nil {
+		t.Errorf("the offline outbox reports the error %v, want none", status.Err)
+	}
+	if now := time.Now(); status.Oldest.Before(began.Round(0)) || status.Oldest.After(now) {
+		t.Errorf("the oldest record is from %v, want a time between %v and %v", status.Oldest, began, now)
 	}
 	box.Close()
 
@@ -111,8 +121,12 @@ func TestRecordsFromAnOfflineRunAreDeliveredWithTheirKeys(t *testing.T) {
 		return nil
 	}), path, anonymous)
 	must(0, box.Flush(patient(t)))
-	if fmt.Sprint(got) != fmt.Sprint(want) || box.Status() != (Status{}) {
-		t.Errorf("got %v, want %v; %+v", got, want, box.Status())
+
+	if diff := cmp.Diff(want, got); diff != "" {
+		t.Errorf("the delivered records differ (-want +got):\n%s", diff)
+	}
+	if status := box.Status(); status != (Status{}) {
+		t.Errorf("the status after Flush is %+v, want an empty outbox", status)
 	}
 }
 
@@ -129,6 +143,7 @@ func TestRejectedRecordsStayUntilRetriedOrRemoved(t *testing.T) {
 	o := anonymous
 	o.MaxBytes = 2 * 65
 	box := open(t, c, path, o)
+
 	first := must(box.Send(1))
 	second := must(box.Send(2))
 	must(0, box.Flush(patient(t)))
@@ -136,16 +151,29 @@ func TestRejectedRecordsStayUntilRetriedOrRemoved(t *testing.T) {
 
 	box = open(t, c, path, o)
 	rejected := must(box.Rejected())
-	if len(rejected) != 2 || rejected[0].Key != first || rejected[1].String() != "[2]" ||
-		rejected[1].Err.Error() != "kleeblatt.error.rejected: out of range" {
-		t.Fatalf("got %+v", rejected)
+	if len(rejected) != 2 {
+		t.Fatalf("the reopened outbox has the rejected records %+v, want two", rejected)
 	}
+	if rejected[0].Key != first {
+		t.Fatalf("the first rejected record has the key %s, want %s", rejected[0].Key, first)
+	}
+	if got := rejected[1].String(); got != "[2]" {
+		t.Fatalf("the second rejected record is %s, want [2]", got)
+	}
+	if want := "kleeblatt.error.rejected: out of range"; rejected[1].Err.Error() != want {
+		t.Fatalf("the second rejected record has the error %v, want %s", rejected[1].Err, want)
+	}
+
 	if _, err := box.Send(3); !errors.Is(err, ErrFull) {
-		t.Errorf("got %v", err)
+		t.Errorf("Send to an outbox full of rejected records returned %v, want ErrFull", err)
 	}
+
 	must(0, errors.Join(box.Retry(first), box.Remove(second), box.Flush(patient(t))))
-	if err := box.Remove(second); !errors.Is(err, ErrNotFound) || box.Status() != (Status{}) {
-		t.Errorf("got %v, %+v", err, box.Status())
+	if err := box.Remove(second); !errors.Is(err, ErrNotFound) {
+		t.Errorf("removing a record again returned %v, want ErrNotFound", err)
+	}
+	if status := box.Status(); status != (Status{}) {
+		t.Errorf("the status after Retry and Remove is %+v, want an empty outbox", status)
 	}
 }
 
@@ -153,20 +181,24 @@ func TestOpenRefuses(t *testing.T) {
 	c := dialOffline(t)
 	path := newPath(t)
 	box := open(t, c, path, anonymous)
+
 	if !testing.Short() { // waits 1 s for the lock
 		if _, err := Open(c, path, anonymous); !errors.Is(err, ErrLocked) {
-			t.Errorf("a file that is open: %v", err)
+			t.Errorf("opening a file that is open returned %v, want ErrLocked", err)
 		}
 	}
+
 	for _, record := range []any{make(chan int), client.Keywords{"a": 1}, client.Args(1, 2)} {
 		if _, err := box.Send(record); !errors.Is(err, client.ErrInvalidRequest) {
-			t.Errorf("a record of type %T: %v", record, err)
+			t.Errorf("sending a record of type %T returned %v, want ErrInvalidRequest", record, err)
 		}
 	}
+
 	box.Close()
 	if _, err := box.Send(1); !errors.Is(err, ErrClosed) {
-		t.Errorf("after Close: %v", err)
+		t.Errorf("Send after Close returned %v, want ErrClosed", err)
 	}
+
 	for _, test := range []struct {
 		o    Options
 		want error
@@ -178,17 +210,23 @@ func TestOpenRefuses(t *testing.T) {
 		{Options{Procedure: "plant.other", Anonymous: true}, ErrMismatch},
 	} {
 		if _, err := Open(c, path, test.o); !errors.Is(err, test.want) {
-			t.Errorf("%+v: %v", test.o, err)
+			t.Errorf("Open with %+v returned %v, want %v", test.o, err, test.want)
 		}
 	}
+
 	db := must(boltfile.Open(path, boltfile.Options{}))
 	must(0, db.Update(func(tx *bolt.Tx) error {
 		return tx.Bucket([]byte(metaBucket)).Put([]byte(headerKey),
 			boltfile.AddChecksum([]byte(headerKey), []byte{0, 0, 0, 2}))
 	}))
 	db.Close()
-	if _, err := Open(c, path, anonymous); !errors.Is(err, ErrMismatch) || !strings.Contains(err.Error(), "format 2") {
-		t.Errorf("a later format: %v", err)
+
+	_, err := Open(c, path, anonymous)
+	if !errors.Is(err, ErrMismatch) {
+		t.Fatalf("opening a later format returned %v, want ErrMismatch", err)
+	}
+	if !strings.Contains(err.Error(), "format 2") {
+		t.Errorf("opening a later format returned %v, want it to name format 2", err)
 	}
 }
 
@@ -215,6 +253,7 @@ func TestDamageIsNeverSilent(t *testing.T) {
 	path := newPath(t)
 	intact := writeRecords(t, records)
 	used := len(bytes.TrimRight(intact, "\x00"))
+
 	reported := 0
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -229,18 +268,23 @@ func TestDamageIsNeverSilent(t *testing.T) {
 			file[page+random.IntN([]int{32, 100, boltfile.PageSize}[random.IntN(3)])] ^= 1 << random.IntN(8)
 		}
 		must(0, os.WriteFile(path, file, 0o600))
+
 		box, err := Open(c, path, anonymous)
 		if errors.Is(err, ErrDamaged) {
 			reported++
 			continue
 		}
-		if err != nil || box.Status().Pending != records {
-			t.Fatalf("seed %d: %v, or records are missing", seed, err)
+		if err != nil {
+			t.Fatalf("seed %d: opening the damaged file returned %v, want ErrDamaged or success", seed, err)
+		}
+		if n := box.Status().Pending; n != records {
+			t.Fatalf("seed %d: the damaged file opened silently with %d records, want all %d", seed, n, records)
 		}
 		box.Close()
 	}
+
 	if reported < 100 {
-		t.Errorf("only %d kinds of damage had an effect", reported)
+		t.Errorf("only %d kinds of damage had an effect, want at least 100", reported)
 	}
 }
 
@@ -249,14 +293,24 @@ func TestRepairKeepsTheIntactRecords(t *testing.T) {
 	file := writeRecords(t, 200)
 	file[bytes.Index(file, encodeRecord(sender.Record{Key: fmt.Sprintf("%032x", 77), StoredAt: time.Unix(1, 0)}))]++
 	must(0, os.WriteFile(path, file, 0o600))
+
 	var reported error
 	box := open(t, dialOffline(t), path,
 		Options{Procedure: procedure, Anonymous: true, Repair: true, OnError: func(err error) { reported = err }})
-	if !errors.Is(reported, ErrDamaged) || box.Status().Pending != 199 {
-		t.Errorf("got %v, %+v", reported, box.Status())
+
+	if !errors.Is(reported, ErrDamaged) {
+		t.Errorf("the repair reported %v, want ErrDamaged", reported)
 	}
-	if old := must(filepath.Glob(path + ".*")); len(old) != 1 || !bytes.Equal(must(os.ReadFile(old[0])), file) {
-		t.Errorf("the other files are %v", old)
+	if n := box.Status().Pending; n != 199 {
+		t.Errorf("the repair kept %d records, want the 199 intact ones", n)
+	}
+
+	old := must(filepath.Glob(path + ".*"))
+	if len(old) != 1 {
+		t.Fatalf("the repair left the files %v, want one copy of the damaged file", old)
+	}
+	if !bytes.Equal(must(os.ReadFile(old[0])), file) {
+		t.Errorf("%s differs from the damaged file, want an exact copy", old[0])
 	}
 }
 
@@ -273,12 +327,17 @@ func TestDamageWhileOpenFailsSend(t *testing.T) {
 		must(box.Send(0))
 		must(0, os.WriteFile(path+".backup", must(os.ReadFile(path)), 0o600))
 		must(box.Send(1))
+
 		must(0, damage(path))
-		if _, err := box.Send(2); !errors.Is(err, ErrDamaged) || !errors.Is(box.Status().Err, ErrDamaged) {
-			t.Errorf("%s: %v, %+v", name, err, box.Status())
+
+		if _, err := box.Send(2); !errors.Is(err, ErrDamaged) {
+			t.Errorf("after the file was %s, Send returned %v, want ErrDamaged", name, err)
+		}
+		if err := box.Status().Err; !errors.Is(err, ErrDamaged) {
+			t.Errorf("after the file was %s, Status reports %v, want ErrDamaged", name, err)
 		}
 		if err := box.Flush(patient(t)); !errors.Is(err, ErrDamaged) {
-			t.Errorf("%s: Flush: %v", name, err)
+			t.Errorf("after the file was %s, Flush returned %v, want ErrDamaged", name, err)
 		}
 	}
 }
@@ -293,12 +352,14 @@ func TestRecordDamagedWhileOpenFailsFlush(t *testing.T) {
 		return errors.New("the database is busy")
 	}), path, anonymous)
 	must(box.Send(123456789))
+
 	file := must(os.OpenFile(path, os.O_WRONLY, 0))
 	defer file.Close()
 	must(file.WriteAt([]byte("0"), int64(bytes.Index(must(os.ReadFile(path)), []byte("123456789")))))
 	close(damaged)
+
 	if err := box.Flush(patient(t)); !errors.Is(err, ErrDamaged) {
-		t.Errorf("got %v", err)
+		t.Errorf("Flush with a damaged record returned %v, want ErrDamaged", err)
 	}
 }
 
@@ -309,10 +370,10 @@ func TestCopyThatIsRestoredDuringATransactionFailsIt(t *testing.T) {
 	s := must(openStore(path, testOwner))
 	defer s.Close()
 	must(0, s.Delete([]uint64{0}))
-	if err := s.runTransaction(s.db.Update, func(*bolt.Bucket) error {
-		return os.WriteFile(path, older, 0)
-	}); !errors.Is(err, ErrDamaged) {
-		t.Errorf("got %v", err)
+
+	restore := func(*bolt.Bucket) error { return os.WriteFile(path, older, 0) }
+	if err := s.runTransaction(s.db.Update, restore); !errors.Is(err, ErrDamaged) {
+		t.Errorf("a transaction during which a copy was restored returned %v, want ErrDamaged", err)
 	}
 }
 
@@ -346,6 +407,7 @@ func TestFullDiskStopsSendButNotTheDelivery(t *testing.T) {
 		const records = 100
 		path := newPath(t)
 		must(0, os.WriteFile(path, writeRecords(t, records), 0o600))
+
 		var calls [records]atomic.Int32
 		c := dialWithCallee(t, func(_ string, value int) error {
 			switch n := calls[value].Add(1); {
@@ -356,28 +418,48 @@ func TestFullDiskStopsSendButNotTheDelivery(t *testing.T) {
 			}
 			return nil
 		})
+
 		disk := &fullDisk{store: must(openStore(path, testOwner))}
 		disk.isFull.Store(true)
 		box := &Outbox{
 			must(sender.Open(engine.FromPublic(c), disk,
 				sender.Options{Procedure: procedure, Ordered: ordered, OnError: func(error) {}})),
 		}
+
 		must(0, box.Flush(patient(t)))
 		for value := range calls {
-			if n := calls[value].Load(); n != 1 && (value != 5 || n != 2) {
-				t.Errorf("record %d was sent %d times", value, n)
+			n := calls[value].Load()
+			isExpectedRetry := value == 5 && n == 2
+			if n != 1 && !isExpectedRetry {
+				t.Errorf("record %d was sent %d times, want once, and again only after a failure", value, n)
 			}
 		}
-		if s := box.Status(); s.Pending != 0 || s.Failing != 0 || s.Rejected != 1 || !errors.Is(s.Err, ErrFull) {
-			t.Errorf("got %+v", s)
+
+		status := box.Status()
+		if status.Pending != 0 {
+			t.Errorf("%d records are pending after Flush on a full disk, want none", status.Pending)
+		}
+		if status.Failing != 0 {
+			t.Errorf("%d records are failing after Flush on a full disk, want none", status.Failing)
+		}
+		if status.Rejected != 1 {
+			t.Errorf("%d records are rejected after Flush on a full disk, want 1", status.Rejected)
+		}
+		if !errors.Is(status.Err, ErrFull) {
+			t.Errorf("Status on a full disk reports %v, want ErrFull", status.Err)
 		}
 		if _, err := box.Send(1); !errors.Is(err, ErrFull) {
-			t.Errorf("Send: %v", err)
+			t.Errorf("Send on a full disk returned %v, want ErrFull", err)
 		}
+
 		disk.isFull.Store(false)
 		must(0, box.Close())
-		if s := open(t, dialOffline(t), path, anonymous).Status(); s.Pending != 0 || s.Rejected != 1 {
-			t.Errorf("after the disk has recovered: %+v", s)
+		status = open(t, dialOffline(t), path, anonymous).Status()
+		if status.Pending != 0 {
+			t.Errorf("%d records are pending after the disk has recovered, want none", status.Pending)
+		}
+		if status.Rejected != 1 {
+			t.Errorf("%d records are rejected after the disk has recovered, want 1", status.Rejected)
 		}
 	}
 }
@@ -399,11 +481,14 @@ func TestReadsFormat1(t *testing.T) {
 	if _, err := os.Stat(fixture); err != nil && *golden.Rewrite {
 		must(0, os.WriteFile(fixture, must(os.ReadFile(must(writeTemporary(newPath(t), testOwner, want)))), 0o644))
 	}
+
 	var got []sender.Record
-	if err := readIntactRecords(fixture, testOwner, func(r sender.Record) {
-		got = append(got, r)
-	}); err != nil || fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Errorf("got %v, %v", got, err)
+	err := readIntactRecords(fixture, testOwner, func(r sender.Record) { got = append(got, r) })
+	if err != nil {
+		t.Fatalf("read the file of format 1: %v", err)
+	}
+	if fmt.Sprint(got) != fmt.Sprint(want) {
+		t.Errorf("the file of format 1 has the records %v, want %v", got, want)
 	}
 }
 
@@ -413,9 +498,10 @@ func FuzzDecodeRecord(f *testing.F) {
 		Value:   []byte("1"),
 		Failure: &sender.Failure{URI: "a.b", Message: "c"},
 	}))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if r, ok := decodeRecord(encodeSeq(1), b); ok && !bytes.Equal(encodeRecord(r), b) {
-			t.Errorf("%x is encoded as %x", b, encodeRecord(r))
+			t.Errorf("decoding and encoding the record %x gave %x, want the same bytes", b, encodeRecord(r))
 		}
 	})
 }
@@ -424,13 +510,14 @@ func TestOnlyThisPackageLinksBbolt(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs the go command")
 	}
+
 	for pkg, want := range map[string]bool{
 		"kleeblatt/transport/client":        false,
 		"kleeblatt/transport/client/outbox": true,
 	} {
 		deps := must(exec.Command("go", "list", "-deps", pkg).Output())
 		if got := bytes.Contains(deps, []byte("go.etcd.io/bbolt")); got != want {
-			t.Errorf("%s links bbolt: %v", pkg, got)
+			t.Errorf("%s links bbolt: %v, want %v", pkg, got, want)
 		}
 	}
 }

@@ -40,6 +40,7 @@ func deliversFixture(t *testing.T, name string) {
 		received <- r
 		return nil, err
 	}))
+
 	ordered := anonymous
 	ordered.Ordered = true
 	box := open(t, c, path, ordered)
@@ -54,10 +55,11 @@ func deliversFixture(t *testing.T, name string) {
 		must(0, rejected.Decode(&r.Value))
 		got.Rejected = append(got.Rejected, r)
 		if rejected.Err.Error() != "kleeblatt.error.rejected: not a reading" {
-			t.Errorf("the rejected record has the error %v", rejected.Err)
+			t.Errorf("the rejected record has the error %v, want the stored rejection", rejected.Err)
 		}
 	}
+
 	if !reflect.DeepEqual(got, want) {
-		t.Errorf("got %.50v, want %.50v", got, want)
+		t.Errorf("the released outbox had the records %.50v, want %.50v", got, want)
 	}
 }

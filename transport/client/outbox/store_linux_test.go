@@ -27,18 +27,27 @@ func TestStoreRecoversFromFailedWrites(t *testing.T) {
 	defer readOnly.Close()
 
 	must(0, syscall.Dup3(int(readOnly.Fd()), fd, syscall.O_CLOEXEC))
-	if err := s.Put(record); err == nil || errors.Is(err, ErrDamaged) || !strings.Contains(err.Error(), path) {
-		t.Errorf("a failed write: %v", err)
+	err := s.Put(record)
+	if err == nil {
+		t.Fatal("Put succeeded on a read-only file, want an error")
 	}
+	if errors.Is(err, ErrDamaged) {
+		t.Errorf("a failed write was reported as damage: %v", err)
+	}
+	if !strings.Contains(err.Error(), path) {
+		t.Errorf("a failed write returned %v, want an error with the path", err)
+	}
+
 	onFullDisk := func(func(*bolt.Tx) error) error {
 		return &fs.PathError{Op: "write", Path: path, Err: syscall.ENOSPC}
 	}
 	if err := s.runTransaction(onFullDisk, nil); !errors.Is(err, ErrFull) {
-		t.Errorf("a full disk: %v", err)
+		t.Errorf("a transaction on a full disk returned %v, want ErrFull", err)
 	}
+
 	must(0, errors.Join(syscall.Dup3(writable, fd, syscall.O_CLOEXEC), syscall.Close(writable)))
 	must(0, errors.Join(s.Put(record), s.Close()))
 	if s := open(t, dialOffline(t), path, anonymous).Status(); s.Pending != 4 {
-		t.Errorf("after the disk has recovered: %+v", s)
+		t.Errorf("%d records are pending after the disk has recovered, want 4", s.Pending)
 	}
 }

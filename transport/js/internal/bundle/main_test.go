@@ -16,10 +16,12 @@ func TestBundlesAreCurrent(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	current, err := computeChecksums(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if !slices.Equal(strings.Fields(current), strings.Fields(string(recorded))) {
 		t.Errorf("the bundles are stale: run go generate ./transport/js\nrecorded:\n%scurrent:\n%s", recorded, current)
 	}
