@@ -60,7 +60,7 @@ func (t *Tracker) Update(f Facts) (began, ended []Alarm) {
 			}
 
 			e := t.recordCondition(r, &x, f.Now)
-			e.Remedy = r.remedy(&f)
+			e.Remedy = cmp.Or(x.remedy, r.remedy(&f))
 			if !e.isRaised && !f.Ending && f.Now.Sub(e.firstSeen) >= r.raiseAfter {
 				e.isRaised = true
 				e.Raised = f.Now
@@ -105,7 +105,6 @@ func (t *Tracker) recordCondition(r *rule, x *condition, now time.Time) *tracked
 	}
 
 	e.Text = x.text
-	e.Remedy = cmp.Or(x.remedy, e.Remedy)
 	e.lastSeen = now
 	return e
 }

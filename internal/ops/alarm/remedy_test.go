@@ -22,3 +22,28 @@ func TestForgetAfterIsAdvisedOnlyWhereItActs(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyALimitWithASettingIsToBeRaised(t *testing.T) {
+	for limit, want := range map[string]string{
+		"limits.calls":        "raise the limit",
+		"cleared histories":   "raise limits.history_bytes",
+		"retained event size": "This limit is fixed",
+		"bridge_requests":     "This limit is fixed",
+		"http_memory":         "more memory",
+	} {
+		var tracker Tracker
+		f := well()
+		f.Now = noon
+		tracker.Update(f)
+
+		f.Limited = []Count{{limit, 1}}
+		began, _ := tracker.Update(f)
+
+		if len(began) != 1 {
+			t.Fatalf("reaching %s raised %v, want one alarm", limit, began)
+		}
+		if !strings.Contains(began[0].Remedy, want) {
+			t.Errorf("the remedy for %s is %q, want it to contain %q", limit, began[0].Remedy, want)
+		}
+	}
+}
