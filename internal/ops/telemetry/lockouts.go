@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
 )
@@ -20,8 +21,6 @@ const (
 	// lockoutExpiry is how long failures count after the last one. It covers a job that runs once a
 	// minute.
 	lockoutExpiry = 90 * time.Second
-	// bridgeIdleTime is how long the HTTP bridge keeps a session after its last request.
-	bridgeIdleTime = time.Minute
 )
 
 // UserActivity describes a user's sessions in the cluster.
@@ -61,7 +60,7 @@ func (l *Lockouts) recordEnd(e *worker.End, c *Client, now int64) {
 	isFailure := e.Session == 0 && e.Cause != worker.EndAborted && e.Reason != wamp.CloseSystemShutdown
 	lasted := time.Duration(now - int64(c.connectedAtDeciseconds)*tenthOfSecond)
 	// Only the bridge's connections suppress failures.
-	wasIdle := e.Session != 0 && c.suppressLoginFailures && lasted >= bridgeIdleTime
+	wasIdle := e.Session != 0 && c.suppressLoginFailures && lasted >= auth.BridgeIdleTimeout
 	if l == nil || (!isFailure && !wasIdle) {
 		return
 	}

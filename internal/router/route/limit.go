@@ -33,7 +33,7 @@ const (
 )
 
 // LimitCounts counts how often each limit was reached. Its length is part of the released API, so a
-// new limit needs a counter of its own.
+// new limit is an ExtraLimit.
 type LimitCounts [numLimitKinds]uint64
 
 var limitNames = [numLimitKinds]string{
@@ -49,6 +49,66 @@ func (l Limit) String() string { return limitNames[l] }
 
 // Add adds the counts of o.
 func (c *LimitCounts) Add(o *LimitCounts) {
+	for l, n := range o {
+		c[l] += n
+	}
+}
+
+// ExtraLimit identifies a limit that LimitCounts has no place for. To add one, give it a constant
+// and a name. The metric and the alarm then include it.
+type ExtraLimit uint8
+
+// The extra limits.
+const (
+	ExtraLimitSyncedHistoryBytes ExtraLimit = iota
+	ExtraLimitWithheldAcks
+	ExtraLimitRate
+	ExtraLimitMessage
+	ExtraLimitBody
+	ExtraLimitOutboxTotal
+	ExtraLimitCompressors
+	ExtraLimitKeptBytes
+	ExtraLimitHistoryBytes
+	ExtraLimitHistoryEventSize
+	ExtraLimitNewest
+	ExtraLimitHistoryReads
+	ExtraLimitClearedHistories
+	ExtraLimitTableTransfer
+	ExtraLimitRealmRevocations
+	ExtraLimitAllRevocations
+	ExtraLimitLinkTotal
+	numExtraLimits
+)
+
+var extraLimitNames = [numExtraLimits]string{
+	ExtraLimitSyncedHistoryBytes: "limits.synced_history_bytes",
+	ExtraLimitWithheldAcks:       "publications waiting for disks",
+	ExtraLimitRate:               "limits.rate",
+	ExtraLimitMessage:            "limits.message",
+	ExtraLimitBody:               "limits.body",
+	ExtraLimitOutboxTotal:        "limits.outbox_total",
+	ExtraLimitCompressors:        "limits.compressors",
+	ExtraLimitKeptBytes:          "limits.kept_bytes",
+	ExtraLimitHistoryBytes:       "limits.history_bytes",
+	ExtraLimitHistoryEventSize:   "event in a history",
+	ExtraLimitNewest:             "x_newest per session",
+	ExtraLimitHistoryReads:       "history reads",
+	ExtraLimitClearedHistories:   "cleared histories",
+	ExtraLimitTableTransfer:      "changes during a table transfer",
+	ExtraLimitRealmRevocations:   "revocations per realm",
+	ExtraLimitAllRevocations:     "revocations of all realms",
+	ExtraLimitLinkTotal:          "limits.link_total",
+}
+
+// String returns the limit's configuration key, or a description if it has none.
+func (l ExtraLimit) String() string { return extraLimitNames[l] }
+
+// ExtraLimitCounts counts how often each extra limit was reached. Keep it in unexported fields, so
+// that its length does not become part of the released API.
+type ExtraLimitCounts [numExtraLimits]uint64
+
+// Add adds the counts of o.
+func (c *ExtraLimitCounts) Add(o *ExtraLimitCounts) {
 	for l, n := range o {
 		c[l] += n
 	}

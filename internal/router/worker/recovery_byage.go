@@ -44,7 +44,7 @@ func (h *historyReads) queryEventsByAge(now int64, c *dealer.Call, q *route.Quer
 	charge := func(bytes int) bool {
 		fits := h.chargeBytes(x.callID, bytes)
 		if !fits {
-			h.stats.ReadsRefused++
+			h.stats.extraLimited[route.ExtraLimitHistoryReads]++
 		}
 		return fits
 	}

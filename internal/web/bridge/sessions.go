@@ -10,18 +10,14 @@ import (
 	"sync"
 	"time"
 
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/base/reserve"
 	"kleeblatt/internal/web/pool"
 )
 
-const (
-	// maxIdleSessions limits the cached sessions that no request is using. Sessions in use need no
-	// limit of their own, because the number of requests is limited.
-	maxIdleSessions = 256
-	// idleTimeout is how long a session waits for the next request with its credentials, so that a
-	// program that sends a request every few seconds logs in only once.
-	idleTimeout = time.Minute
-)
+// maxIdleSessions limits the cached sessions that no request is using. Sessions in use need no
+// limit of their own, because the number of requests is limited.
+const maxIdleSessions = 256
 
 // Client identifies the sender of a request.
 type Client struct {
@@ -274,9 +270,9 @@ func (s *sessionCache) enterIdle(x *session) {
 	x.isIdle = true
 
 	if x.idleTimer == nil {
-		x.idleTimer = time.AfterFunc(idleTimeout, func() { s.expireSession(x) })
+		x.idleTimer = time.AfterFunc(auth.BridgeIdleTimeout, func() { s.expireSession(x) })
 	} else {
-		x.idleTimer.Reset(idleTimeout)
+		x.idleTimer.Reset(auth.BridgeIdleTimeout)
 	}
 }
 
