@@ -373,6 +373,7 @@ var thirdParties = map[string][]string{
 // testTools are modules that only tests may import, in any package.
 var testTools = []string{
 	"pgregory.net/rapid", "go.uber.org/goleak", "github.com/fxamacker/cbor/v2", "github.com/vmihailenco/msgpack/v5",
+	"github.com/google/go-cmp",
 }
 
 func TestImports(t *testing.T) {
