@@ -78,7 +78,7 @@ func (b *benchFlags) addFlags(fs *flag.FlagSet) {
 	fs.StringVar(&b.serializer, "serializer", wamp.MsgPack.String(), "serializer `NAME`: json, msgpack or cbor")
 	fs.DurationVar(&c.Duration, "duration", 10*time.Second, "`TIME` to measure for, or to wait in the idle test")
 	fs.DurationVar(&c.Warmup, "warmup", time.Second, "warm-up `TIME` before the measurement starts")
-	fs.Float64Var(&c.Rate, "rate", 0,
+	fs.Var((*rateFlag)(&c.Rate), "rate",
 		"open loop: send a total of `N` messages, calls or joins per second")
 
 	fs.IntVar(&b.publishers, "publishers", 1, "run `N` publishers")
@@ -224,4 +224,19 @@ func progressLine(p bench.Progress) string {
 		line += fmt.Sprintf("  p50 %s  p99 %s", bench.FormatDuration(p.P50), bench.FormatDuration(p.P99))
 	}
 	return line
+}
+
+// rateFlag is a number per second, which may end in "/s".
+type rateFlag float64
+
+func (r *rateFlag) String() string { return fmt.Sprint(float64(*r)) }
+
+func (r *rateFlag) Set(text string) error {
+	rate, err := strconv.ParseFloat(strings.TrimSuffix(text, "/s"), 64)
+	if err != nil {
+		return errors.New("use a number, such as 500 or 500/s")
+	}
+
+	*r = rateFlag(rate)
+	return nil
 }

@@ -40,7 +40,7 @@ func parseMinReadRate(v string) (int, error) {
 		return ReadRateNever, nil
 	}
 
-	rate, err := parseBytes(v)
+	rate, err := parseBytes(trimPerSecond(v))
 	if err == nil && rate == 0 {
 		return ReadRateAny, nil
 	}
@@ -122,6 +122,9 @@ func (r *yamlReader) readSessionLimits(n ast.Node) (l SessionLimits) {
 			return
 		}
 
+		if k == "rate" {
+			s = trimPerSecond(s)
+		}
 		count, err := strconv.Atoi(s)
 		if err != nil || count < 1 || count > maxSessionLimitValue {
 			r.parser.addProblem(at, "%s: %s is not a number from 1 to %d", k, quoteForError(s), maxSessionLimitValue)

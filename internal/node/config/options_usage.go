@@ -24,7 +24,8 @@ func usage(w io.Writer) {
 			"In the file, {env: NAME} stands for any single value. The port of a listener may be $PORT. "+
 			"KLEEBLATT_CLUSTER_KEY, KLEEBLATT_IDENTITY and KLEEBLATT_ADMIN_TOKEN hold secrets "+
 			"in place of their files. "+
-			"On SIGHUP the node reloads users, roles, certificates, cluster keys and plugins")
+			"On SIGHUP the node reloads realms, histories, users, roles, anonymous access, authenticators, jwt, "+
+			"certificates, cluster keys, admin_tokens, http_procedures, postgres and plugins")
 
 	group := ""
 	for i := range options {

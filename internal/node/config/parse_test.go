@@ -5,14 +5,12 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"kleeblatt/internal/testing/golden"
 	"kleeblatt/internal/testing/testutil"
@@ -36,40 +34,27 @@ func mustParse(t *testing.T, words ...string) Config {
 	return c
 }
 
+// testdata/defaults.txt lists the fields that have a default. make docs updates it.
 func TestDefaults(t *testing.T) {
-	got := mustParse(t)
-	want := Config{
-		Name:   "box-k7m2q",
-		Listen: []Listener{{URL: "ws://127.0.0.1:8080/ws", Scheme: "ws", Addr: "127.0.0.1:8080", Path: "/ws"}},
-		Realms: []Realm{{Name: "realm1", Conflict: ConflictRevoke}}, Anonymous: "anonymous",
-		SlowConsumer: SlowConsumerDisconnect, LongPoll: LongPollOff, UnlistedRoles: AllowUnlisted,
-		ResumeGrace: 30 * time.Second,
-		Gossip:      "127.0.0.1:7946", Link: "127.0.0.1:7947", SameHost: SameHostUnix, Directory: DirectoryReplicate,
-		LaneConnections: LanesAuto, LinkCongestion: AutoCongestion, SlowLink: PausePublishers,
-		FailingCallee: SkipFailingCallee,
-		Admin:         "127.0.0.1:9090", Workers: 4, LogLevel: slog.LevelInfo, LogFormat: LogFormatAuto,
-		DrainTimeout: 8 * time.Second,
-		DrainClose:   DrainAuto,
-		Compress:     CompressOff, CompressThreshold: 512,
-		Limits: Limits{
-			MessageBytes: 16 << 20, FirstMessageBytes: 64 << 10, HandshakeTimeout: 10 * time.Second,
-			HelloTimeout: 10 * time.Second,
-			Connections:  1 << 20, ConnectionsPerAddress: 4096, FailedLogins: 100, OutboxBytes: 8 << 20,
-			InputTotalBytes: 128 << 20, PauseTime: 50 * time.Millisecond,
-			MinReadRate:             512 << 10,
-			SubscriptionsPerSession: 1 << 16, RegistrationsPerSession: 1 << 16, RealmsOnDemand: 4096,
-			BodyBytes: 1 << 20, CallsPerSession: 1 << 14, InvocationsPerSession: 1 << 16,
-			TestamentsPerSession: 16, TestamentBytes: 64 << 10, RetainedTombstones: 1 << 16, RetainedEvents: 1 << 16,
-			RetainedBytes:  32 << 20,
-			Rate:           200000,
-			Compressors:    128,
-			KeptTopicBytes: 1 << 20,
-			PingInterval:   30 * time.Second, PongTimeout: 30 * time.Second,
-		},
-		Cluster: Cluster{LeaveGrace: 30 * time.Second, Retain: 10 * time.Minute, RetainBytes: 64 << 20},
-	}
-	if !reflect.DeepEqual(got, want) {
-		t.Errorf("got  %+v\nwant %+v", got, want)
+	var fields strings.Builder
+	listNonZeroFields(&fields, "Config", reflect.ValueOf(mustParse(t)))
+
+	golden.ExpectFileContent(t, filepath.Join("testdata", "defaults.txt"), fields.String())
+}
+
+func listNonZeroFields(out *strings.Builder, path string, v reflect.Value) {
+	switch {
+	case v.IsZero():
+	case v.Kind() == reflect.Struct:
+		for i := range v.NumField() {
+			listNonZeroFields(out, path+"."+v.Type().Field(i).Name, v.Field(i))
+		}
+	case v.Kind() == reflect.Slice:
+		for i := range v.Len() {
+			listNonZeroFields(out, fmt.Sprintf("%s[%d]", path, i), v.Index(i))
+		}
+	default:
+		fmt.Fprintf(out, "%s = %v\n", path, v)
 	}
 }
 

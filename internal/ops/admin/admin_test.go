@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -53,13 +54,13 @@ func busy() *fake {
 }
 
 // distinct fills every field of Counters with a different number, which reveals a metric that reads
-// a wrong field, and a field that no metric reads.
+// a wrong field, and a field that no metric reads. Each number is a hash of the field's path, so a
+// new field changes no other number. TestEveryMetric fails if two numbers collide.
 func distinct() Counters {
 	var c Counters
-	n := int64(1000)
 	var fill func(v reflect.Value, path string)
 	fill = func(v reflect.Value, path string) {
-		n++
+		n := 1000 + int64(crc32.ChecksumIEEE([]byte(path))%100_000_000)
 		switch {
 		case v.Type() == reflect.TypeFor[time.Time]():
 			v.Set(reflect.ValueOf(time.Unix(1_700_000_000, 0)))
@@ -77,7 +78,7 @@ func distinct() Counters {
 		case v.CanUint():
 			v.SetUint(uint64(n))
 		case v.Kind() == reflect.String:
-			v.SetString(path)
+			v.SetString(path[strings.LastIndexByte(path, '.')+1:])
 		case v.Kind() == reflect.Slice:
 			v.Set(reflect.MakeSlice(v.Type(), 2, 2))
 			for i := range 2 {
@@ -85,7 +86,7 @@ func distinct() Counters {
 			}
 		case v.Kind() == reflect.Struct:
 			for i := range v.NumField() {
-				fill(v.Field(i), strings.ToLower(v.Type().Field(i).Name))
+				fill(v.Field(i), path+"."+strings.ToLower(v.Type().Field(i).Name))
 			}
 		default:
 			panic(path)

@@ -84,6 +84,7 @@ func defaultOf(o config.OptionInfo) string {
 func (g *generator) ranges() map[string]string {
 	formats := map[string]func(int64) string{
 		"intOption":      formatCount,
+		"rateOption":     formatCount,
 		"bytesOption":    formatSize,
 		"durationOption": formatTime,
 	}
@@ -140,9 +141,10 @@ func (g *generator) key(name string) string {
 	return code(name)
 }
 
-// metrics formats the metrics whose names start with a prefix and that no earlier table lists.
+// metrics formats the metrics whose names start with a prefix and that no earlier table lists. It
+// returns "" if there are none.
 func (g *generator) metrics(prefixes ...string) string {
-	table := header("Metric", "Type", "Label", "Description")
+	rows := ""
 	add := func(name, kind, label, help string) {
 		if g.shown[name] || !slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) }) {
 			return
@@ -151,7 +153,7 @@ func (g *generator) metrics(prefixes ...string) string {
 		if label != "" {
 			label = code(label)
 		}
-		table += row(code(name), kind, label, prose(help))
+		rows += row(code(name), kind, label, prose(help))
 	}
 	for _, e := range g.elements("internal/ops/admin", "metrics") {
 		f := e.(*ast.CompositeLit).Elts
@@ -170,7 +172,11 @@ func (g *generator) metrics(prefixes ...string) string {
 			add(g.text(f[0]), t.kind, t.labels, g.text(f[1]))
 		}
 	}
-	return strings.TrimSpace(table)
+
+	if rows == "" {
+		return ""
+	}
+	return strings.TrimSpace(header("Metric", "Type", "Label", "Description") + rows)
 }
 
 var (
