@@ -46,10 +46,12 @@ func newFaultAimer(w *World) *faultAimer {
 		remainingDisruptions: 30,
 		actionsPerTransition: pickRandom(random, []int{0, 2, 6}),
 	}
+
 	for t := range transitionCount {
 		a.faultProbability[t] = pickRandom(random, []float64{0, 0, 0, 0.1, 0.5})
 		a.disruptionProbability[t] = pickRandom(random, []float64{0, 0, 0.1, 0.5})
 	}
+
 	if w.plan.has(withLargeEvents) { // the links must keep up
 		a.remainingDisruptions = 4
 		a.actionsPerTransition = 0
@@ -57,18 +59,19 @@ func newFaultAimer(w *World) *faultAimer {
 	if w.plan.has(withSteadyResumers) {
 		a.remainingDisruptions = 0
 	}
+
 	return a
 }
 
 // soon runs f within a few round trips, unless the clients have stopped by then.
 func (a *faultAimer) soon(f func()) {
 	w := a.world
-	w.scheduleAfter(w.randomDuration(0, w.params.maxPacketDelay*pickRandom(w.random, []time.Duration{0, 1, 4, 16})),
-		func() {
-			if t, ok := w.trafficDriver.(*workload); !ok || !t.clients.isStopped {
-				f()
-			}
-		})
+	maxDelay := w.params.maxPacketDelay * pickRandom(w.random, []time.Duration{0, 1, 4, 16})
+	w.scheduleAfter(w.randomDuration(0, maxDelay), func() {
+		if load, ok := w.trafficDriver.(*workload); !ok || !load.clients.isStopped {
+			f()
+		}
+	})
 }
 
 // onTransition reports a transition at a site, which is nil if no running node is concerned.
@@ -76,11 +79,13 @@ func (a *faultAimer) onTransition(t transition, at *site) {
 	if a == nil {
 		return
 	}
+
 	w := a.world
 	if f := a.onNextConnection; f != nil && t == connectionOpened {
 		a.onNextConnection = nil
 		f(at)
 	}
+
 	w.hooks.onTransition(t)
 	if t == processReady {
 		a.publishFirst(at)
@@ -88,8 +93,9 @@ func (a *faultAimer) onTransition(t transition, at *site) {
 	if t < connectionOpened { // the others are frequent
 		a.addClientActions()
 	}
-	if !w.options.Calm && w.now-w.startedAt >= int64(faultFreeStartupTime) && a.remainingFaults > 0 &&
-		w.withProbability(a.faultProbability[t]) {
+
+	allowsFaults := !w.options.Calm && w.now-w.startedAt >= int64(faultFreeStartupTime)
+	if allowsFaults && a.remainingFaults > 0 && w.withProbability(a.faultProbability[t]) {
 		a.soon(func() { a.injectFault(at) })
 	}
 }
@@ -97,12 +103,13 @@ func (a *faultAimer) onTransition(t transition, at *site) {
 // publishFirst publishes through a node as soon as it accepts clients.
 func (a *faultAimer) publishFirst(at *site) {
 	w := a.world
-	t, ok := w.trafficDriver.(*workload)
-	if !ok || len(t.clients.resumingClients) == 0 || t.clients.isStopped || at.index >= t.nodeCount() {
+	load, ok := w.trafficDriver.(*workload)
+	if !ok || len(load.clients.resumingClients) == 0 || load.clients.isStopped || at.index >= load.nodeCount() {
 		return
 	}
+
 	for range a.actionsPerTransition / 2 {
-		s := t.clients.newSession(at.index)
+		s := load.clients.newSession(at.index)
 		s.afterWelcome = func() {
 			s.publish(pickRandom(w.random, resumingClientTopics), 0, publication{})
 			s.sendGoodbye()
@@ -112,13 +119,14 @@ func (a *faultAimer) publishFirst(at *site) {
 
 func (a *faultAimer) addClientActions() {
 	w := a.world
-	t, ok := w.trafficDriver.(*workload)
-	if !ok || len(t.clients.resumingClients) == 0 || w.now-a.lastActionsAt < int64(100*time.Millisecond) {
+	load, ok := w.trafficDriver.(*workload)
+	if !ok || len(load.clients.resumingClients) == 0 || w.now-a.lastActionsAt < int64(100*time.Millisecond) {
 		return
 	}
+
 	a.lastActionsAt = w.now
 	for range a.actionsPerTransition {
-		a.soon(pickRandom(w.random, t.clients.resumingClients).runRandomAction)
+		a.soon(pickRandom(w.random, load.clients.resumingClients).runRandomAction)
 	}
 }
 
@@ -127,9 +135,17 @@ func (a *faultAimer) injectFault(target *site) {
 	if w.withProbability(0.4) {
 		target = nil
 	}
+
 	if w.scenario != nil {
 		a.isOperationDue = true
-	} else if !w.faultsStopped && a.remainingFaults > 0 && w.faultInjector.injectFault(target) {
+		return
+	}
+	if w.faultsStopped || a.remainingFaults <= 0 {
+		return
+	}
+
+	wasInjected := w.faultInjector.injectFault(target)
+	if wasInjected {
 		a.remainingFaults--
 	}
 }
@@ -139,8 +155,10 @@ func (a *faultAimer) onClientTransition(t transition, x *resumingConnection) {
 	if a == nil {
 		return
 	}
+
 	w := a.world
 	a.onTransition(t, w.sites[x.node])
+
 	if a.remainingDisruptions > 0 && w.withProbability(a.disruptionProbability[t]) {
 		a.remainingDisruptions--
 		a.soon(pickRandom(w.random,
@@ -159,10 +177,12 @@ func handshakeHooks(*World) featureHooks {
 // isolateDuringHandshake restarts a node, and isolates one end of its first connection within a few
 // round trips.
 func (f *faultInjector) isolateDuringHandshake() string {
-	w, description := f.world, f.restartRandomNode()
+	w := f.world
+	description := f.restartRandomNode()
 	if description == "" {
 		return ""
 	}
+
 	w.aimer.onNextConnection = func(s *site) {
 		w.scheduleAfter(w.randomDuration(0, 6*w.params.maxPacketDelay), func() {
 			if !w.faultsStopped {
@@ -172,6 +192,7 @@ func (f *faultInjector) isolateDuringHandshake() string {
 			}
 		})
 	}
+
 	return description + ", and its handshake is to be interrupted"
 }
 
@@ -187,8 +208,10 @@ func (r *relayInterrupter) forceRelay(f *faultInjector) string {
 	if len(f.pendingRepairs) > 0 {
 		return ""
 	}
+
 	a, b := f.splitSitesRandomly()
 	*r = relayInterrupter{observer: a[0], victim: b[0]}
+
 	w.counters.PairCuts++
 	f.partitionGroups(a[:1], b[:1], w.randomDuration(3*time.Second, 6*time.Second))
 	return "cut: " + a[0].name + " - " + b[0].name + ", and the return from the relay is to be interrupted"
@@ -199,15 +222,17 @@ func (r *relayInterrupter) afterIteration(p *process) {
 	if p.site != r.observer || w.faultsStopped {
 		return
 	}
-	x, found := p.simNode.Peer(r.victim.name)
-	isUp := found && x.Path == link.Up
-	if isUp && r.wasRelayed && !x.Relayed() {
+
+	peer, found := p.simNode.Peer(r.victim.name)
+	isUp := found && peer.Path == link.Up
+	if isUp && r.wasRelayed && !peer.Relayed() {
 		r.observer = nil
 		w.faultInjector.target = r.victim
 		w.logf("fault: %s", w.faultInjector.isolateNode())
 		w.healthHistory.recordFaultLevels()
 	}
-	r.wasRelayed = isUp && x.Relayed()
+
+	r.wasRelayed = isUp && peer.Relayed()
 }
 
 // pauseBetweenOperations advances a scenario by a random time. In a swarm run, a transition may end
@@ -217,13 +242,16 @@ func (w *World) pauseBetweenOperations(limit time.Duration) {
 		w.advanceRandomTime(0, limit)
 		return
 	}
+
 	w.aimer.isOperationDue = false
-	for end := w.now + int64(w.randomDuration(0, limit)); !w.aimer.isOperationDue && !w.isAborted(); {
+	end := w.now + int64(w.randomDuration(0, limit))
+	for !w.aimer.isOperationDue && !w.isAborted() {
 		next, ok := w.eventQueue.nextEventTime()
 		if !ok || next > end {
 			w.now = end
 			return
 		}
+
 		w.runUntil(next)
 	}
 }

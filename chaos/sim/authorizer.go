@@ -69,17 +69,24 @@ type boardService struct {
 func authorizerHooks(w *World) featureHooks {
 	random := w.randomFor("authorizer settings")
 	a := &boardApp{
-		world: w, access: map[boardKey]*boardAccess{}, services: map[*process]*boardService{},
-		usesCallee: random.IntN(5) == 0, isStrict: random.IntN(4) == 0, isCacheable: random.IntN(3) == 0,
+		world:    w,
+		access:   map[boardKey]*boardAccess{},
+		services: map[*process]*boardService{},
+
+		usesCallee:     random.IntN(5) == 0,
+		isStrict:       random.IntN(4) == 0,
+		isCacheable:    random.IntN(3) == 0,
 		keepsOnRenewal: random.IntN(3) == 0,
 		maxDelay:       pickRandom(random, []time.Duration{5 * time.Millisecond, 100 * time.Millisecond, time.Second}),
 		troubleShare:   pickRandom(random, []float64{0, 0.02, 0.1, 0.3}),
 	}
+
 	for _, user := range boardUsers {
 		for i := range boardCount {
 			a.access[boardKey{user, boardURI(i)}] = &boardAccess{}
 		}
 	}
+
 	return featureHooks{
 		configure: a.configure, start: a.start, stopActions: a.stop, runFinalChecks: a.runFinalChecks,
 		onProcessExit: func(*process) { a.exitCount++ },
@@ -96,6 +103,7 @@ func (a *boardApp) configure(p *process, c *simnode.Config) {
 	if err != nil {
 		panic(err)
 	}
+
 	rules := func(list ...auth.Rule) *auth.Rules {
 		compiled, err := auth.NewRules(list)
 		if err != nil {
@@ -103,7 +111,9 @@ func (a *boardApp) configure(p *process, c *simnode.Config) {
 		}
 		return compiled
 	}
-	realm, call := realms[0], auth.ActionsOf(auth.Call)
+
+	realm := realms[0]
+	call := auth.ActionsOf(auth.Call)
 	realm.Strict = a.isStrict
 	realm.Roles = map[string]*route.RoleConfig{
 		auth.RoleAnonymous: {Rules: rules(
@@ -121,12 +131,14 @@ func (a *boardApp) configure(p *process, c *simnode.Config) {
 			},
 		},
 	}
+
 	if !a.usesCallee {
 		route.SetHTTPProcedures(&realm, []*route.HTTPProcedure{
 			{HTTPProcedureKey: route.HTTPProcedureKey{Realm: boardRealm, Procedure: authorizerProcedure}},
 		})
 	}
 	c.ExtraRealms = append(c.ExtraRealms, realm)
+
 	onReady := c.Ready
 	c.Ready = func() {
 		onReady()
@@ -140,11 +152,13 @@ func (a *boardApp) configure(p *process, c *simnode.Config) {
 func (a *boardApp) start(t *workload) {
 	a.workload = t
 	a.needsCallees = a.usesCallee
+
 	a.repeat(time.Second, a.changeMembership)
 	a.repeat(time.Second, func() { a.publish(a.randomBoard()) })
 	if a.world.plan.has(withStrangers) {
 		a.relay.start(a)
 	}
+
 	for i := range 2 + a.world.random.IntN(3) {
 		a.startPages(boardUsers[i%len(boardUsers)])
 	}
@@ -167,6 +181,7 @@ func (a *boardApp) stop() {
 	a.isStopped = true
 	a.troubleShare = 0
 	a.maxDelay = time.Millisecond
+
 	for _, c := range a.callers {
 		c.conn.close()
 	}
@@ -187,13 +202,17 @@ func (a *boardApp) randomBoard() string { return boardURI(a.world.random.IntN(bo
 func (a *boardApp) decide(args []any, timeout time.Duration, respond func(result []any)) {
 	w := a.world
 	key := boardKey{dictValue(args[0], "authid").(string), args[1].(string)}
-	access, delay, fails := a.access[key], w.randomDuration(0, a.maxDelay), false
+	access := a.access[key]
 	isAllowed := access.removal == nil
+
+	delay := w.randomDuration(0, a.maxDelay)
+	fails := false
 	if w.withProbability(a.troubleShare) {
 		delay = pickRandom(w.random, []time.Duration{delay, w.randomDuration(time.Second, timeout), timeout})
 		fails = delay == timeout || delay <= a.maxDelay
 	}
 	w.logf("the authorizer reads %v: %t, responds after %v, fails: %t", key, isAllowed, delay, fails)
+
 	w.scheduleAfter(delay, func() {
 		switch {
 		case fails:
@@ -215,6 +234,7 @@ func (a *boardApp) serveHTTP(p *process, call *route.HTTPCall, done func()) {
 		if cause := call.Validate(&call.Response); cause != "" {
 			call.Response = route.HTTPResponse{ErrorURI: wamp.ErrUnavailable, FailureText: cause, FailureCause: cause}
 		}
+
 		if !p.hasExited {
 			done()
 		}
@@ -232,6 +252,7 @@ func (a *boardApp) connectService(s *site) {
 			service.request(wamp.Register, func(*codec.Message) {}, `{"invoke":"roundrobin"},%q`, authorizerProcedure)
 		}
 	}
+
 	service.onPush = func(m *codec.Message) {
 		args, _ := codec.ReadPayload(wamp.JSON, m.Payload)
 		switch id := m.Request; m.Type {
@@ -248,7 +269,8 @@ func (a *boardApp) connectService(s *site) {
 
 // publish publishes the current time to a board, on a random node.
 func (a *boardApp) publish(board string) {
-	if service := a.services[pickRandom(a.world.random, a.world.sites).process]; service != nil {
+	service := a.services[pickRandom(a.world.random, a.world.sites).process]
+	if service != nil {
 		service.request(wamp.Publish, nil, `{},%q,[%[1]q,%d]`, board, a.world.now)
 	}
 }
@@ -263,6 +285,7 @@ func (a *boardApp) changeMembership() {
 		access.removal = nil
 		return
 	}
+
 	waits := w.withProbability(0.5)
 	a.removeMember(key, waits)
 	if w.withProbability(0.5) { // the second recheck arrives while the first is running
@@ -278,11 +301,14 @@ func (a *boardApp) removeMember(key boardKey, waits bool) {
 	if access.removal != nil || a.isStopped {
 		return
 	}
+
 	w.logf("%v is no longer a member", key)
 	r := &boardRemoval{boardKey: key, waits: waits, exitsBefore: a.exitCount, skewsBefore: w.counters.Skews}
 	access.removal = r
+
 	c := a.connect(pickRandom(w.random, w.sites), "")
 	a.callers = append(slices.DeleteFunc(a.callers, func(c *boardClient) bool { return c.conn.isClosed }), c)
+
 	c.onWelcome = func() {
 		sentAt := w.now
 		c.request(wamp.Call, func(m *codec.Message) {

@@ -46,6 +46,7 @@ func (c *boardClient) request(t wamp.MessageType, onResponse func(*codec.Message
 	if onResponse != nil {
 		c.pending = append(c.pending, boardRequest{c.lastRequestID, t, c.app.world.now, onResponse})
 	}
+
 	msg := fmt.Appendf(nil, "[%d,%d,%s]", t, c.lastRequestID, fmt.Sprintf(fields, args...))
 	c.app.world.logf("%v sends %.100s", c, msg)
 	c.conn.send(msg)
@@ -64,6 +65,7 @@ func (c *boardClient) onOpened() {
 	if c.token != "" {
 		hello.AuthMethods = []string{auth.MethodTicket}
 	}
+
 	c.conn.send(codec.AppendHello(nil, wamp.JSON, boardRealm, &hello))
 }
 
@@ -78,7 +80,9 @@ func (c *boardClient) onMessage(msg []byte) {
 		return
 	}
 	w.logf("%v gets %.200s", c, string(msg))
-	switch i := slices.IndexFunc(c.pending, func(r boardRequest) bool { return r.id == m.Request }); {
+
+	i := slices.IndexFunc(c.pending, func(r boardRequest) bool { return r.id == m.Request })
+	switch {
 	case m.Type == wamp.Challenge:
 		c.conn.send(codec.AppendAuthenticate(nil, wamp.JSON, c.token, nil))
 	case m.Type == wamp.Welcome:
@@ -138,6 +142,7 @@ func (a *boardApp) startPages(user string) {
 	} {
 		actions = append(actions, slices.Repeat([]func(*boardPage){action}, w.random.IntN(3))...)
 	}
+
 	leaveShare := pickRandom(w.random, []float64{0, 0, 0.1, 0.5})
 	var p *boardPage
 	a.repeat(1500*time.Millisecond, func() {
@@ -168,6 +173,7 @@ func (p *boardPage) subscribeToSome() {
 		board := p.app.randomBoard()
 		sentAt := w.now
 		claimChanges := p.claimChangeCount
+
 		p.request(wamp.Subscribe, func(m *codec.Message) {
 			switch {
 			case m.Type == wamp.Subscribed:
@@ -217,6 +223,7 @@ func (p *boardPage) renew() {
 		p.claimChangeCount++
 		p.pendingClaimChanges++
 	}
+
 	p.request(wamp.Call, func(m *codec.Message) {
 		if mayChangeClaims {
 			p.pendingClaimChanges--
@@ -231,12 +238,17 @@ func (p *boardPage) renew() {
 
 // publishNote publishes a numbered event, which the backend's session on the same process must get.
 func (p *boardPage) publishNote() {
-	if service := p.app.services[p.conn.process]; service != nil && service.getsNotes &&
-		(p.noteReader == nil || p.noteReader == service) {
-		p.noteReader = service
-		p.notesSent++
-		p.request(wamp.Publish, nil, `{},%q,[%d,%d]`, noteTopic, p.index, p.notesSent)
+	service := p.app.services[p.conn.process]
+	if service == nil || !service.getsNotes {
+		return
 	}
+	if p.noteReader != nil && p.noteReader != service {
+		return
+	}
+
+	p.noteReader = service
+	p.notesSent++
+	p.request(wamp.Publish, nil, `{},%q,[%d,%d]`, noteTopic, p.index, p.notesSent)
 }
 
 func (p *boardPage) publishToBoard() {
@@ -267,6 +279,7 @@ func (p *boardPage) addTestament() {
 // leave publishes a last note, and closes the connection without waiting for any response.
 func (p *boardPage) leave() {
 	p.publishNote()
+
 	switch p.app.world.random.IntN(4) {
 	case 0:
 		p.wasReset = true
@@ -275,6 +288,7 @@ func (p *boardPage) leave() {
 	case 1:
 		p.conn.send(codec.AppendGoodbye(nil, wamp.JSON, wamp.CloseGoodbyeAndOut, ""))
 	}
+
 	p.conn.isClosed = true
 	p.conn.outgoingPipe.endStream(nil)
 }

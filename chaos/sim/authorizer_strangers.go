@@ -33,6 +33,7 @@ func (r *boardRelay) start(a *boardApp) {
 func (r *boardRelay) passLease() {
 	a := r.app
 	w := r.app.world
+
 	r.term++
 	r.holderID = ""
 	r.beganAt = w.now
@@ -40,8 +41,11 @@ func (r *boardRelay) passLease() {
 	if w.withProbability(0.6) {
 		return
 	}
+
+	// A stranger gets the lease instead, and removes a member.
 	r.holder = nil
 	r.recordWork(fmt.Sprint("stranger ", r.term))
+
 	key := boardKey{pickRandom(w.random, boardUsers), a.randomBoard()}
 	if access := a.access[key]; access.removal == nil {
 		w.logf("a stranger removes %v in term %d", key, r.term)
@@ -56,6 +60,7 @@ func (r *boardRelay) recordWork(id string) {
 		h.BeganAt = r.earlier[i].BeganAt
 		r.earlier = slices.Delete(r.earlier, i, i+1)
 	}
+
 	r.earlier = slices.Insert(r.earlier, 0, h)
 }
 
@@ -66,8 +71,14 @@ func (r *boardRelay) poll() {
 	if service == nil || p.hasExited || p.isPaused || p.isShuttingDown {
 		return
 	}
+
 	p.simNode.Later(0, func() {
-		if r.term == term && r.continueTerm(cluster.StrangerGuard(p.simNode.Cluster())) {
+		if r.term != term {
+			return
+		}
+
+		mayPublish := r.continueTerm(cluster.StrangerGuard(p.simNode.Cluster()))
+		if mayPublish {
 			r.recordWork(r.holderID)
 			service.request(wamp.Publish, nil, `{},%q,[%[1]q,%d,%d]`, r.app.randomBoard(), r.app.world.now, term)
 		}
@@ -77,14 +88,18 @@ func (r *boardRelay) poll() {
 func (r *boardRelay) continueTerm(g *strangers.Guard) (mayPublish bool) {
 	if r.holderID != g.Process() {
 		r.holderID = g.Process()
+
+		// The guard needs the times on the holder's own clock.
 		earlier := slices.Clone(r.earlier)
 		for i := range earlier {
 			earlier[i].BeganAt -= r.holder.clockOrigin()
 			earlier[i].WorkedAt -= r.holder.clockOrigin()
 		}
+
 		r.app.world.logf("%v begins term %d", r.holder, r.term)
 		g.BeginTerm(boardRealm, r.holderID, earlier)
 	}
+
 	return g.ContinueTerm().MayPublish
 }
 
@@ -99,7 +114,8 @@ func (r *boardRelay) mayEnd(c *boardClient, m *codec.Message) bool {
 func (r *boardRelay) mayHaveEnded(p *boardPage) bool { return r.term > 0 && p.conn.isClosed }
 
 func (p *boardPage) checkRelayedEvent(board string, term uint64) {
-	if r := p.app.access[boardKey{p.user, board}].removal; r != nil && r.strangerTerm != 0 && term > r.strangerTerm {
+	r := p.app.access[boardKey{p.user, board}].removal
+	if r != nil && r.strangerTerm != 0 && term > r.strangerTerm {
 		p.app.world.reportViolation("strangers: %v gets an event of %s in term %d, although %s was removed in term %d",
 			p, board, term, p.user, r.strangerTerm)
 	}

@@ -21,9 +21,11 @@ const (
 
 // postponeEndForBacklog moves the end of the run while a link is full, until the deadline.
 func (w *World) postponeEndForBacklog(deadline int64) {
-	if w.now >= deadline || (!w.isDriven && w.now >= w.endsAt-int64(backlogPollInterval)) {
+	isAboutToEnd := !w.isDriven && w.now >= w.endsAt-int64(backlogPollInterval)
+	if w.now >= deadline || isAboutToEnd {
 		return
 	}
+
 	if w.hasFullLink() {
 		endsAt := w.now + int64(idleTimeBeforeRunEnd)
 		if x := w.faultJournal.latestSevereIncident; x != nil && x.until == w.endsAt { // a fault that is never repaired
@@ -31,6 +33,7 @@ func (w *World) postponeEndForBacklog(deadline int64) {
 		}
 		w.endsAt = endsAt
 	}
+
 	w.scheduleAfter(backlogPollInterval, func() { w.postponeEndForBacklog(deadline) })
 }
 
@@ -47,7 +50,8 @@ func (w *World) hasFullLink() (isFull bool) {
 // a sample covers the adjacent ones.
 func (s *site) recordFullLink(x *simnode.PeerView) {
 	const margin = int64(2 * internalCheckInterval)
-	if w := s.world; x.Path == link.Up && x.Full && w.plan.has(withLargeEvents) {
+	w := s.world
+	if x.Path == link.Up && x.Full && w.plan.has(withLargeEvents) {
 		s.fullLinkPeriods.add(timePeriod{w.now - margin, w.now + margin})
 	}
 }
@@ -70,6 +74,7 @@ func (w *World) hasTimedOutBehindBacklog(x *historyRead) bool {
 	if x.limit == 0 || x.receivedAt-x.sentAt < timeout {
 		return false
 	}
+
 	return slices.ContainsFunc(w.sites, func(s *site) bool {
 		var fullTime int64
 		for _, p := range s.fullLinkPeriods.finishedPeriods {
@@ -84,8 +89,11 @@ func (w *World) hasTimedOutBehindBacklog(x *historyRead) bool {
 func (p *process) recordBacklogAtExit() {
 	w := p.site.world
 	p.simNode.EachPeer(func(x *simnode.PeerView) {
-		if w.plan.has(withLargeEvents) && x.Path == link.Up &&
-			(x.Full || x.WindowBytes() >= w.params.linkInFlightBytes) {
+		if !w.plan.has(withLargeEvents) || x.Path != link.Up {
+			return
+		}
+
+		if x.Full || x.WindowBytes() >= w.params.linkInFlightBytes {
 			w.logf("%v is to exit with a backlog of %d bytes for %s", p, x.WindowBytes(), x.Name)
 			p.exitsWithBacklog = true
 		}

@@ -33,19 +33,24 @@ func completedBarrier(requestedAt, respondedAt int64, wait time.Duration) (b bar
 // callBarrier calls kleeblatt.barrier. If all nodes acknowledge the barrier, it records that every
 // node must now know the subscriptions that the session had before the call.
 func (s *session) callBarrier() {
-	c, requestedAt := s.randomClients, s.now()
+	c := s.randomClients
+	requestedAt := s.now()
+
 	s.callBuiltin("kleeblatt.barrier", []any{uint64(barrierTimeout.Milliseconds())}, nil, func(r builtinResponse) {
 		if s.state != sessionOpen {
 			return
 		}
-		if all := c.ledger.checkBarrier(s, r, requestedAt, c.env.nodeCount()); !all {
+
+		allAcked := c.ledger.checkBarrier(s, r, requestedAt, c.env.nodeCount())
+		if !allAcked {
 			return
 		}
-		now := barrierSpan{requestedAt, s.now()}
-		for _, x := range s.subscriptions {
-			if x.grantedAt != 0 && x.grantedAt <= requestedAt && x.barrierSpan.until == 0 {
-				x.barrierSpan = now
-				c.publishFromOtherNode(x)
+
+		span := barrierSpan{requestedAt, s.now()}
+		for _, sub := range s.subscriptions {
+			if sub.grantedAt != 0 && sub.grantedAt <= requestedAt && sub.barrierSpan.until == 0 {
+				sub.barrierSpan = span
+				c.publishFromOtherNode(sub)
 			}
 		}
 	})
@@ -59,13 +64,15 @@ func (l *ledger) checkBarrier(s *session, r builtinResponse, requestedAt int64, 
 		acked, _ = dictValue(r.args[0], "acked").(uint64)
 		total, _ = dictValue(r.args[0], "of").(uint64)
 	}
+
 	reachablePeers := uint64(0)
+	since := requestedAt - l.tolerances.faultRecovery
 	for node := range nodes {
-		if node != s.node &&
-			l.faultLevel(s.node, node, requestedAt-l.tolerances.faultRecovery, l.clock()) == faultLevelHealthy {
+		if node != s.node && l.faultLevel(s.node, node, since, l.clock()) == faultLevelHealthy {
 			reachablePeers++
 		}
 	}
+
 	if l.timedOutInPause(s, r, requestedAt) {
 		return false
 	}
@@ -74,6 +81,7 @@ func (l *ledger) checkBarrier(s *session, r builtinResponse, requestedAt int64, 
 			"the barrier of session %v reports %d of %d nodes (%s), but %d of %d peers were reachable",
 			s, acked, total, r.err, reachablePeers, nodes-1)
 	}
+
 	return r.err == "" && acked == total
 }
 
@@ -93,8 +101,9 @@ func (c *randomClients) publishFromOtherNode(sub *subscription) {
 // none.
 func (c *randomClients) sessionOnOtherNode(node int) *session {
 	for range 3 {
-		if s := pickRandom(c.random, c.clients).session; !c.isStopped && s != nil && s.node != node &&
-			s.state == sessionOpen && s.stalledSince == 0 {
+		s := pickRandom(c.random, c.clients).session
+		isActive := s != nil && s.state == sessionOpen && s.stalledSince == 0
+		if !c.isStopped && isActive && s.node != node {
 			return s
 		}
 	}
@@ -117,6 +126,7 @@ func (c *randomClients) onRegisteredWithBarrier(reg *registration) {
 	if reg.barrierSpan.until == 0 {
 		return
 	}
+
 	for _, uri := range callableURIs {
 		if reg.matches(uri) {
 			if s := c.sessionOnOtherNode(reg.session.node); s != nil {

@@ -20,6 +20,7 @@ func (p *bufferPool) put(b []byte) {
 	if cap(b) == 0 || cap(b) > maxPooledBufferBytes {
 		return
 	}
+
 	for i := range b[:min(len(b), 64)] {
 		b[i] = 0xdd
 	}

@@ -35,6 +35,7 @@ func (s *session) onBuiltinResponse(m *codec.Message) bool {
 		return false
 	}
 	delete(s.pendingRequests, m.Request)
+
 	var r builtinResponse
 	if m.Type == wamp.Error {
 		r.err = string(m.URI)
@@ -42,6 +43,7 @@ func (s *session) onBuiltinResponse(m *codec.Message) bool {
 		r.args, _ = codec.ReadPayload(s.serializer, m.Payload)
 		r.payload = m.Payload
 	}
+
 	s.randomClients.ledger.counters.Inquiries++
 	q.onReply(r)
 	return true

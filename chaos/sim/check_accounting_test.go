@@ -38,13 +38,19 @@ func TestFramesFindEachFlaw(t *testing.T) {
 		}},
 	} {
 		w := NewWorld(Options{Seed: 1, Nodes: 3, Calm: true, Deserted: true})
-		s := &frameChecker{world: w, process: &process{id: 1, site: w.sites[0]}, seenFrames: map[frameKey]bool{}}
-		s.onFrame(good)
+		checker := &frameChecker{world: w, process: &process{id: 1, site: w.sites[0]}, seenFrames: map[frameKey]bool{}}
+		checker.onFrame(good)
+
 		f := good
 		c.change(&f)
-		s.onFrame(f)
-		if got := strings.Join(w.violations, "\n"); (c.text == "" && got != "") || !strings.Contains(got, c.text) {
-			t.Errorf("%q, want %q", got, c.text)
+		checker.onFrame(f)
+
+		got := strings.Join(w.violations, "\n")
+		if c.text == "" && got != "" {
+			t.Errorf("the correct frame %+v is reported as %q, want no violation", f, got)
+		}
+		if !strings.Contains(got, c.text) {
+			t.Errorf("the flawed frame %+v is reported as %q, want a violation with %q", f, got, c.text)
 		}
 	}
 }
@@ -66,9 +72,13 @@ func TestLanesFindEachFlaw(t *testing.T) {
 		{link.LaneStatus{Out: frames(0, 0, 5)}, link.LaneStatus{In: frames(0, 0, 6)}, "6 arrived"},
 	} {
 		_, list := laneCounterMismatches([]link.LaneStatus{{}, c.from}, []link.LaneStatus{{}, c.to})
+
 		got := strings.Join(list, "\n")
-		if (c.text == "" && got != "") || !strings.Contains(got, c.text) {
-			t.Errorf("%q, want %q", got, c.text)
+		if c.text == "" && got != "" {
+			t.Errorf("the lane from %+v to %+v is reported as %q, want no mismatch", c.from, c.to, got)
+		}
+		if !strings.Contains(got, c.text) {
+			t.Errorf("the lane from %+v to %+v is reported as %q, want a mismatch with %q", c.from, c.to, got, c.text)
 		}
 	}
 }
@@ -81,9 +91,9 @@ func frames(events, calls, others uint64) [link.LostKinds]uint64 {
 func TestHoldsTooMuch(t *testing.T) {
 	now := int64(time.Minute)
 	for _, c := range []struct {
-		l       link.LaneStatus
-		running int64
-		text    string
+		lane      link.LaneStatus
+		resumedAt int64
+		text      string
 	}{
 		{link.LaneStatus{}, 0, ""},
 		{link.LaneStatus{HeldBytes: 1 << 20, HeldSince: now - int64(time.Second)}, 0, ""},
@@ -91,9 +101,13 @@ func TestHoldsTooMuch(t *testing.T) {
 		{link.LaneStatus{HeldBytes: 9, HeldSince: now - int64(3*time.Second)}, now, ""},
 		{link.LaneStatus{HeldBytes: 2 << 20, HeldSince: now}, 0, "holds 2097152 bytes"},
 	} {
-		if got := holdLimitViolation(&c.l, now, c.running, 1<<19); (c.text == "" && got != "") ||
-			!strings.Contains(got, c.text) {
-			t.Errorf("%q, want %q", got, c.text)
+		got := holdLimitViolation(&c.lane, now, c.resumedAt, 1<<19)
+
+		if c.text == "" && got != "" {
+			t.Errorf("the lane %+v is reported as %q, want no violation within the limits", c.lane, got)
+		}
+		if !strings.Contains(got, c.text) {
+			t.Errorf("the lane %+v is reported as %q, want a violation with %q", c.lane, got, c.text)
 		}
 	}
 }
@@ -103,8 +117,9 @@ func TestHoldsTooMuch(t *testing.T) {
 func TestClientAndNodeStateAreCompared(t *testing.T) {
 	w := NewWorld(Options{Seed: 3, Nodes: 3, Calm: true, Duration: 30 * time.Second})
 	w.Run()
-	tr := w.trafficDriver.(*workload)
-	for _, s := range tr.ledger.sessions {
+
+	load := w.trafficDriver.(*workload)
+	for _, s := range load.ledger.sessions {
 		if s.state != sessionOpen {
 			continue
 		}
@@ -112,18 +127,24 @@ func TestClientAndNodeStateAreCompared(t *testing.T) {
 			&subscription{pattern: pattern{wamp.Exact, "t.nobody"}, session: s, grantedAt: 1})
 		s.registrations = append(s.registrations,
 			&registration{pattern: pattern{wamp.Exact, "p.nobody"}, session: s, grantedAt: 1})
-		tr.checkGrantsInOwnSet()
+		load.checkGrantsInOwnSet()
 		break
 	}
-	if got := strings.Join(w.violations, "\n"); len(w.violations) != 2 || !strings.Contains(got, "t.nobody") ||
-		!strings.Contains(got, "p.nobody") {
-		t.Errorf("found %q", got)
+
+	if len(w.violations) != 2 {
+		t.Errorf("two grants that only the client has cause the violations %q, want two", w.violations)
 	}
+	for _, uri := range []string{"t.nobody", "p.nobody"} {
+		if got := strings.Join(w.violations, "\n"); !strings.Contains(got, uri) {
+			t.Errorf("the violations are %q, want one that names %s, which only the client has", got, uri)
+		}
+	}
+
 	if got := excessPendingCalls(worker.Stats{CallsPending: 2, InvocationsPending: 3}, 2, 3); len(got) != 0 {
-		t.Errorf("found %q", got)
+		t.Errorf("a node with as many calls and invocations as its clients is reported as %q, want no violation", got)
 	}
 	if got := excessPendingCalls(worker.Stats{CallsPending: 3, InvocationsPending: 4}, 2, 3); len(got) != 2 {
-		t.Errorf("found %q", got)
+		t.Errorf("a node with an extra call and an extra invocation is reported as %q, want two violations", got)
 	}
 }
 
@@ -133,42 +154,61 @@ func TestSetsAndSnapshotsAreCompared(t *testing.T) {
 	w := NewWorld(Options{Seed: 3, Nodes: 3, Calm: true, Duration: 30 * time.Second})
 	w.Run()
 	p := w.sites[0].process
-	v := p.simNode.View()
-	s := p.simNode.Realm(simRealms[0])
-	w.tablesChecker.checkRoutesMatchSets(p, newSlotTable(p, &v))
-	if len(w.violations) > 0 || !v.Settled {
-		t.Fatalf("settled %v, %q", v.Settled, w.violations)
+	view := p.simNode.View()
+	realm := p.simNode.Realm(simRealms[0])
+
+	w.tablesChecker.checkRoutesMatchSets(p, newSlotTable(p, &view))
+	if !view.Settled {
+		t.Fatal("the routes have not settled after a run without faults")
 	}
+	if len(w.violations) > 0 {
+		t.Fatalf("the unchanged routes cause the violations %q, want none", w.violations)
+	}
+
 	callee := func(remote bool) (*dealer.Registration, *dealer.Callee) {
-		for x := range s.Dealer.All {
+		for x := range realm.Dealer.All {
 			for i := range x.Callees {
 				if (x.Callees[i].Node != 0) == remote {
 					return x, &x.Callees[i]
 				}
 			}
 		}
-		t.Fatalf("no callee is registered, remote %v", remote)
+		t.Fatalf("the run has left no callee (remote: %v), want one to alter", remote)
 		return nil, nil
 	}
-	all := s.Dealer
+
+	// Remove a local callee, and then a remote one, from the snapshot.
+	all := realm.Dealer
 	for _, remote := range []bool{false, true} {
 		w.violations = nil
 		x, c := callee(remote)
-		s.Dealer = all.WithoutCallee(x.Key, c.Node, c.Session)
-		w.tablesChecker.checkRoutesMatchSets(p, newSlotTable(p, &v))
-		if got := strings.Join(w.violations, "\n"); len(w.violations) != 1 ||
-			!strings.Contains(got, "does not route to 1 callees") {
-			t.Errorf("remote %v: found %q", remote, got)
+		realm.Dealer = all.WithoutCallee(x.Key, c.Node, c.Session)
+		w.tablesChecker.checkRoutesMatchSets(p, newSlotTable(p, &view))
+
+		if len(w.violations) != 1 {
+			t.Errorf("a missing callee (remote: %v) causes the violations %q, want one", remote, w.violations)
 		}
-		s.Dealer = all
+		const want = "does not route to 1 callees"
+		if got := strings.Join(w.violations, "\n"); !strings.Contains(got, want) {
+			t.Errorf("a missing callee (remote: %v) is reported as %q, want a violation with %q", remote, got, want)
+		}
+
+		realm.Dealer = all
 	}
+
+	// Add a callee to the snapshot alone.
 	w.violations = nil
 	x, c := callee(true)
 	unknown := *c
 	unknown.Session++
-	s.Dealer = all.WithCallee(x.Key, x.ID, x.Invoke, unknown)
-	w.tablesChecker.checkRoutesMatchSets(p, newSlotTable(p, &v))
-	if got := strings.Join(w.violations, "\n"); len(w.violations) != 1 || !strings.Contains(got, "that no OR-Set has") {
-		t.Errorf("unknown callee: found %q", got)
+	realm.Dealer = all.WithCallee(x.Key, x.ID, x.Invoke, unknown)
+	w.tablesChecker.checkRoutesMatchSets(p, newSlotTable(p, &view))
+
+	if len(w.violations) != 1 {
+		t.Errorf("an unknown callee causes the violations %q, want one", w.violations)
+	}
+	const want = "that no OR-Set has"
+	if got := strings.Join(w.violations, "\n"); !strings.Contains(got, want) {
+		t.Errorf("an unknown callee is reported as %q, want a violation with %q", got, want)
 	}
 }

@@ -46,12 +46,15 @@ func (a *boardApp) checkRecheckResult(r *boardRemoval, caller *boardClient, sent
 	if !r.waits {
 		caller.checkDelay("a recheck with wait: false", sentAt)
 	}
+
 	// The result omits the nodes that were forgotten, replaced or never met, so it promises nothing
 	// about their clients.
-	if len(dictValue(result, "unconfirmed").([]any)) > 0 || dictValue(result, "of") != uint64(w.params.nodeCount) ||
-		w.counters.Twins > 0 {
+	hasUnconfirmedNodes := len(dictValue(result, "unconfirmed").([]any)) > 0
+	countsAllNodes := dictValue(result, "of") == uint64(w.params.nodeCount)
+	if hasUnconfirmedNodes || !countsAllNodes || w.counters.Twins > 0 {
 		return
 	}
+
 	if r.waits {
 		r.confirmedAt = w.now
 		a.publish(r.board)
@@ -72,12 +75,13 @@ func (a *boardApp) isPromised(r *boardRemoval) bool {
 // the given time.
 func (c *boardClient) wasServedPromptly(since int64) bool {
 	p := c.conn.process
-	// those fill the links, which pauses publishers
+	// Large events fill the links, which pauses publishers.
 	return !p.isPaused && p.pauseChangedAt < since && !c.app.workload.hasLargeEvents
 }
 
 func (c *boardClient) checkDelay(what string, since int64) {
-	if w := c.app.world; w.now-since > documentedWait+boardTolerance && c.wasServedPromptly(since) {
+	w := c.app.world
+	if w.now-since > documentedWait+boardTolerance && c.wasServedPromptly(since) {
 		w.reportViolation("authorizer: %v has waited for %s for %v", c, what, time.Duration(w.now-since))
 	}
 }
@@ -88,11 +92,13 @@ func (p *boardPage) checkPong(requestID uint64) {
 	overtakes := func(t wamp.MessageType) bool {
 		return slices.ContainsFunc(p.pending[:i], func(r boardRequest) bool { return r.messageType == t })
 	}
+
 	isLeaving := p.conn.process.isShuttingDown // such a node sends PUBLISHED only when its peers have the event
 	if overtakes(wamp.Publish) && !isLeaving && w.now-p.pending[0].sentAt < documentedWait {
 		w.reportViolation("authorizer: a ping of %v has overtaken a publication after %v",
 			p, time.Duration(w.now-p.pending[0].sentAt))
 	}
+
 	if !overtakes(wamp.Register) { // its response may wait for other nodes, long after its decision
 		p.checkDelay("a ping", max(p.pending[i].sentAt, p.lastResponseAt))
 	}
@@ -107,6 +113,7 @@ func (p *boardPage) isRecent(decidedAt, requestedAt int64) bool {
 	if p.app.usesCallee { // its response may have crossed the network, within the timeout
 		oldest -= int64(5 * time.Second)
 	}
+
 	return decidedAt != 0 && (decidedAt >= oldest || p.conn.process.pauseChangedAt >= oldest)
 }
 
@@ -116,6 +123,7 @@ func (p *boardPage) checkGrant(board string, requestedAt int64) {
 	if !p.isRecent(access.allowedAt, requestedAt) {
 		w.reportViolation("authorizer: %v gets %s for %s without a decision", p, board, p.user)
 	}
+
 	if r := access.removal; r != nil && r.confirmedAt != 0 && w.now > r.confirmedAt+boardTolerance {
 		w.reportViolation("authorizer: %v gets %s for %s after the recheck at %v",
 			p, board, p.user, timeSinceRunStart(r.confirmedAt))
@@ -135,6 +143,7 @@ func (p *boardPage) checkPush(m *codec.Message) {
 			p.checkDenial(p.subscriptions[i].board, p.subscriptions[i].requestedAt)
 			p.removeSubscription(m.Options.Subscription)
 		}
+
 	case wamp.Event:
 		args, _ := codec.ReadPayload(wamp.JSON, m.Payload)
 		board := args[0].(string)
@@ -142,8 +151,9 @@ func (p *boardPage) checkPush(m *codec.Message) {
 		if len(args) > 2 {
 			p.checkRelayedEvent(board, args[2].(uint64))
 		}
-		if r := p.app.access[boardKey{p.user, board}].removal; r != nil && r.confirmedAt != 0 &&
-			publishedAt >= r.confirmedAt {
+
+		r := p.app.access[boardKey{p.user, board}].removal
+		if r != nil && r.confirmedAt != 0 && publishedAt >= r.confirmedAt {
 			p.app.world.reportViolation("authorizer: %v gets an event of %s for %s after the recheck at %v",
 				p, board, p.user, timeSinceRunStart(r.confirmedAt))
 		}
@@ -154,6 +164,7 @@ func (p *boardPage) checkNote(reader *boardService, number uint64) {
 	if reader != p.noteReader {
 		return
 	}
+
 	p.notesArrived++
 	if number != p.notesArrived {
 		p.app.world.reportViolation("authorizer: publication %d of %v arrives in place of %d",
@@ -164,9 +175,11 @@ func (p *boardPage) checkNote(reader *boardService, number uint64) {
 // outstanding describes something that the cluster still owes a page or the backend, or returns "".
 func (a *boardApp) outstanding() string {
 	for _, p := range a.pages {
-		if p.notesArrived < p.notesSent && !p.wasReset && !a.relay.mayHaveEnded(p) && !p.noteReader.conn.isClosed {
+		mayHaveLostNotes := p.wasReset || a.relay.mayHaveEnded(p)
+		if p.notesArrived < p.notesSent && !mayHaveLostNotes && !p.noteReader.conn.isClosed {
 			return fmt.Sprintf("publication %d of %v has not arrived", p.notesArrived+1, p)
 		}
+
 		if p.conn.isClosed {
 			continue
 		}
@@ -179,6 +192,7 @@ func (a *boardApp) outstanding() string {
 			}
 		}
 	}
+
 	return ""
 }
 
@@ -187,6 +201,7 @@ func (a *boardApp) runFinalChecks() {
 	if a.outstanding() == "" {
 		return
 	}
+
 	w.faultInjector.repairAll()
 	a.needsCallees = a.usesCallee
 	for _, s := range w.sites {
@@ -194,9 +209,15 @@ func (a *boardApp) runFinalChecks() {
 			a.connectService(s)
 		}
 	}
-	for end := w.now + int64(maxRunTimeAfterFinalRepair); w.runUntil(w.now+int64(time.Second)) && w.now < end &&
-		a.outstanding() != ""; {
+
+	end := w.now + int64(maxRunTimeAfterFinalRepair)
+	for {
+		isRunning := w.runUntil(w.now + int64(time.Second))
+		if !isRunning || w.now >= end || a.outstanding() == "" {
+			break
+		}
 	}
+
 	if text := a.outstanding(); text != "" && !w.isAborted() {
 		w.reportViolation("authorizer: after all repairs, %s", text)
 	}

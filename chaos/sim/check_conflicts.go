@@ -31,15 +31,17 @@ func (l *ledger) checkConflicts() {
 	if l.usesStandbyPolicy {
 		return
 	}
+
 	for _, p := range testProcedures {
-		var list []*registration
+		var granted []*registration
 		for _, r := range l.registrations[p.pattern] {
 			if r.grantedAt != 0 {
-				list = append(list, r)
+				granted = append(granted, r)
 			}
 		}
-		for i, r := range list {
-			for _, o := range list[:i] {
+
+		for i, r := range granted {
+			for _, o := range granted[:i] {
 				if r.session == o.session {
 					continue
 				}
@@ -76,17 +78,26 @@ func (l *ledger) overlongConflictAt(r, o *registration) int64 {
 	if !r.conflictsWith(o) {
 		return 0
 	}
-	from, until := max(r.grantedAt, o.grantedAt)+l.tolerances.tablePropagation,
-		min(r.endTimeCappedAt(l.clock()), o.endTimeCappedAt(l.clock()))
+
+	from := max(r.grantedAt, o.grantedAt) + l.tolerances.tablePropagation
+	until := min(r.endTimeCappedAt(l.clock()), o.endTimeCappedAt(l.clock()))
 	for ; from+maxConflictDuration <= until; from += conflictCheckInterval {
 		end := from + maxConflictDuration
-		if !r.session.stalledWithin(from, end) && !o.session.stalledWithin(from, end) && l.faultLevel(r.session.node,
-			o.session.node, from-l.tolerances.tablePropagation, end) == faultLevelHealthy &&
-			l.wasUpToDate(r.session.node, from, end) && l.wasUpToDate(o.session.node, from, end) &&
-			!l.sharesWithUnseenRegistration(r, o, from-l.tolerances.tablePropagation, end) {
+		if r.session.stalledWithin(from, end) || o.session.stalledWithin(from, end) {
+			continue
+		}
+
+		since := from - l.tolerances.tablePropagation
+		if l.faultLevel(r.session.node, o.session.node, since, end) != faultLevelHealthy {
+			continue
+		}
+
+		wereUpToDate := l.wasUpToDate(r.session.node, from, end) && l.wasUpToDate(o.session.node, from, end)
+		if wereUpToDate && !l.sharesWithUnseenRegistration(r, o, since, end) {
 			return end
 		}
 	}
+
 	return 0
 }
 
@@ -96,10 +107,12 @@ func (l *ledger) overlongConflictAt(r, o *registration) int64 {
 // registration as the winner.
 func (l *ledger) sharesWithUnseenRegistration(r, o *registration, from, until int64) bool {
 	return slices.ContainsFunc(l.registrations[r.pattern], func(x *registration) bool {
-		if x == r || x == o || x.grantedAt == 0 || x.grantedAt > until || !isActiveAt(x.endedAt, from) ||
-			x.conflictsWith(r) == x.conflictsWith(o) {
+		existedInPeriod := x.grantedAt != 0 && x.grantedAt <= until && isActiveAt(x.endedAt, from)
+		sharesWithOnlyOne := x.conflictsWith(r) != x.conflictsWith(o)
+		if x == r || x == o || !existedInPeriod || !sharesWithOnlyOne {
 			return false
 		}
+
 		other := r
 		if x.conflictsWith(o) {
 			other = o
@@ -112,8 +125,9 @@ func (l *ledger) sharesWithUnseenRegistration(r, o *registration, from, until in
 // existed that has since ended, so that r had to wait as a standby.
 func (l *ledger) tookOverFromStandby(r *registration) bool {
 	for _, o := range l.registrations[r.pattern] {
-		if o != r && o.grantedAt != 0 && o.endedAt != 0 && o.endedAt > r.grantedAt && o.grantedAt <= o.endedAt &&
-			o.requestedAt < r.requestedAt && r.conflictsWith(o) {
+		wasHeldAndEnded := o.grantedAt != 0 && o.endedAt != 0 && o.grantedAt <= o.endedAt
+		wasAhead := o.requestedAt < r.requestedAt && o.endedAt > r.grantedAt
+		if o != r && wasHeldAndEnded && wasAhead && r.conflictsWith(o) {
 			return true
 		}
 	}

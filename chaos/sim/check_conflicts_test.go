@@ -11,6 +11,7 @@ import (
 func TestConflictingRegistrationsCoexistOnlyBriefly(t *testing.T) {
 	const end = int64(60 * time.Second)
 	second := func(n int64) int64 { return n * int64(time.Second) }
+
 	for _, c := range []struct {
 		name                 string
 		invoke, other        wamp.Invoke
@@ -39,6 +40,7 @@ func TestConflictingRegistrationsCoexistOnlyBriefly(t *testing.T) {
 				return faultLevelHealthy
 			}
 			l.wasUpToDate = func(node int, from, until int64) bool { return node == 0 || !c.unsettled }
+
 			p := testProcedures[0].pattern
 			r := &registration{pattern: p, session: &session{node: 0}, invoke: c.invoke, grantedAt: second(10)}
 			o := &registration{
@@ -52,9 +54,12 @@ func TestConflictingRegistrationsCoexistOnlyBriefly(t *testing.T) {
 				o.session = r.session
 			}
 			l.registrations[p] = []*registration{r, o}
+
 			l.checkConflicts()
+
 			if got := len(l.violations) > 0; got != c.want {
-				t.Errorf("%v, want %v: %v", got, c.want, l.violations)
+				t.Errorf("the checker reports a conflict: %v, want %v; the violations are %v",
+					got, c.want, l.violations)
 			}
 		})
 	}
@@ -82,6 +87,7 @@ func TestEarlierSharedRegistrationExcusesConflict(t *testing.T) {
 			}
 			return faultLevelHealthy
 		}
+
 		p := testProcedures[0].pattern
 		for node, invoke := range []wamp.Invoke{wamp.First, wamp.Last} {
 			l.registrations[p] = append(l.registrations[p],
@@ -89,8 +95,9 @@ func TestEarlierSharedRegistrationExcusesConflict(t *testing.T) {
 		}
 		third := &registration{pattern: p, session: &session{node: 2}, invoke: c.third, grantedAt: second(10)}
 		l.registrations[p] = append(l.registrations[p], third)
+
 		if got := l.overlongConflictAt(l.registrations[p][0], l.registrations[p][1]) != 0; got != c.want {
-			t.Errorf("%s: %v, want %v", c.name, got, c.want)
+			t.Errorf("%s: the conflict counts as too long: %v, want %v", c.name, got, c.want)
 		}
 	}
 }
@@ -100,18 +107,24 @@ func TestStandbyIsNotRevoked(t *testing.T) {
 	l := play(1, "revoked")
 	l.usesStandbyPolicy = true
 	l.violations = nil
+
 	for _, s := range l.sessions {
 		for _, r := range s.registrations {
 			if r.grantedAt != 0 && r.endedAt == 0 {
 				s.message.Options.Registration = r.id
 				l.onRegistrationRevoked(s, &s.message)
-				if len(l.violations) != 1 || l.violations[0].rule != ruleStandby {
-					t.Errorf("%v", l.violations)
+
+				if len(l.violations) != 1 {
+					t.Fatalf("revoking a standby causes the violations %v, want one", l.violations)
+				}
+				if got := l.violations[0].rule; got != ruleStandby {
+					t.Errorf("revoking a standby violates the rule %q, want %q", got, ruleStandby)
 				}
 				return
 			}
 		}
 	}
+
 	t.Error("no session holds a registration")
 }
 
@@ -132,8 +145,9 @@ func TestDeliveryDeadlineAfterOutage(t *testing.T) {
 			}
 			return faultLevelHealthy
 		}
+
 		if got := l.frameDeliveryDeadline(0, 1, second(100)); got != c.want {
-			t.Errorf("an outage from %v to %v: %v, want %v",
+			t.Errorf("with an outage from %v to %v, the frame is due at %v, want %v",
 				time.Duration(c.from), time.Duration(c.until), time.Duration(got), time.Duration(c.want))
 		}
 	}

@@ -44,6 +44,7 @@ func (w *World) wasUndisturbed(a, b *site, from, until int64) bool {
 		w.faultJournal.faultLevel(a.index, b.index, from, until) != faultLevelHealthy {
 		return false
 	}
+
 	return a == b || w.scenario != nil ||
 		w.healthHistory.worstFaultLevel(a.index, b.index, from, until) == faultLevelHealthy
 }
@@ -71,16 +72,19 @@ func (c copySet) sufficesInMemory(origin *site, sentAt int64) bool {
 
 // checkReplayCopies checks that a replica has an acknowledged publication, if its topic is kept.
 func (c *clientConn) checkReplayCopies(publicationID uint64, sentAt int64) {
-	w, store := c.world, c.nodeEnd.loop.eventStore()
+	w := c.world
+	store := c.nodeEnd.loop.eventStore()
 	number := eventstore.BufferedNumber(store, publicationID, sentAt-c.process.clockOrigin())
 	if number == 0 {
 		return
 	}
+
 	isReplica := func(l *loop) bool { return eventstore.HasCopy(l.eventStore(), store.Source(), number) }
 	copies := w.sitesWith(func(s *site) bool {
 		return s == c.site || s.hasExitedSince(sentAt) ||
 			(s.process != nil && slices.ContainsFunc(s.process.loops, isReplica))
 	})
+
 	w.counters.strictness.ReplayCopiesChecked++
 	if !copies.sufficesInMemory(c.site, sentAt) {
 		w.reportViolation("%s: %v has acknowledged the publication %d, which only %v can replay",
@@ -99,6 +103,7 @@ func (r *storageRun) checkHistoryCopies(a *historyAttempt) {
 	copies := w.sitesWith(func(s *site) bool { return s.hasExitedSince(e.firstSentAt) || r.hasCopy(s, e) })
 	countIf(&w.counters.strictness.DiskCopiesChecked, e.topic.isSynced)
 	countIf(&w.counters.strictness.HistoryCopiesChecked, !e.topic.isSynced)
+
 	switch {
 	case copies.spansZones() || r.mayBeRemoved(e):
 	case e.topic.isSynced:
@@ -127,8 +132,13 @@ func (r *storageRun) checkCopiesRepaired(before int64) {
 // mayBeRemoved reports whether a limit, max_age, a clear or a reload without the histories may have
 // removed a copy of an event.
 func (r *storageRun) mayBeRemoved(e *historyEvent) bool {
-	return (r.hasTightBudgets && !e.topic.isSynced) || r.copiesDiscardedUntil >= e.firstSentAt || e.mayBeCleared() ||
-		r.checker.mayHaveExpired(e, r.world.now) || r.checker.mayBeDisplaced(e, eventOrder{}, true)
+	mayBeEvicted := r.hasTightBudgets && !e.topic.isSynced
+	mayBeDiscarded := r.copiesDiscardedUntil >= e.firstSentAt
+	if mayBeEvicted || mayBeDiscarded || e.mayBeCleared() {
+		return true
+	}
+
+	return r.checker.mayHaveExpired(e, r.world.now) || r.checker.mayBeDisplaced(e, eventOrder{}, true)
 }
 
 // hasCopy reports whether a site has an event in the place that its history promises.
@@ -136,6 +146,7 @@ func (r *storageRun) hasCopy(s *site, e *historyEvent) bool {
 	if !e.topic.isSynced {
 		return s.hasInMemory(e)
 	}
+
 	marker := e.marker()
 	return slices.ContainsFunc(r.hostAt(s).disk.synced.Records(), func(x durable.Record) bool {
 		return strings.Contains(x.Value, marker)
@@ -146,6 +157,7 @@ func (s *site) hasInMemory(e *historyEvent) bool {
 	if s.process == nil {
 		return false
 	}
+
 	marker := e.marker()
 	for key, stored := range s.process.simNode.Cluster().TopicHistoryCopies {
 		if key.Topic == e.topic.name {

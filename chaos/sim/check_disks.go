@@ -34,7 +34,9 @@ type eventRecords struct {
 
 // precedes reports whether every history must order e before other.
 func (e *historyEvent) precedes(other *historyEvent) bool {
-	return (e.ackedAt != 0 && e.ackedAt < other.firstSentAt) || (e.stream == other.stream && e.number < other.number)
+	wasAckedEarlier := e.ackedAt != 0 && e.ackedAt < other.firstSentAt
+	isEarlierInStream := e.stream == other.stream && e.number < other.number
+	return wasAckedEarlier || isEarlierInStream
 }
 
 // mayArriveAfter reports whether a node may have recorded an attempt of e after the other event.
@@ -50,6 +52,7 @@ func (e *historyEvent) mayBeDisplaced() bool {
 		if !other.mayArriveAfter(e) {
 			continue
 		}
+
 		laterCount++
 		if laterCount == e.topic.limits.Events {
 			return true
@@ -87,6 +90,7 @@ func (d *diskScenario) observeSync(h *diskHost, changes []durable.Record) {
 			deleted = append(deleted, e)
 		}
 	}
+
 	for _, e := range deleted {
 		countIf(&d.counters.DeletionsChecked, d.checkZones(e, "after a deletion on "+h.name))
 	}
@@ -96,6 +100,7 @@ func (d *diskScenario) observeSync(h *diskHost, changes []durable.Record) {
 // have each event in two zones.
 func (d *diskScenario) discardDisk(h *diskHost, isFault bool) {
 	d.installBlankDisk(h)
+
 	for _, e := range d.events {
 		if e.recordCounts[h.index] > 0 {
 			e.recordCounts[h.index] = 0
@@ -116,10 +121,12 @@ func (d *diskScenario) checkZones(e *historyEvent, when string) bool {
 	if !e.topic.isSynced || !e.isGuaranteed {
 		return false
 	}
+
 	zoneCount := d.zoneCountOf(e)
 	if zoneCount >= 2 || (zoneCount == 1 && e.hasLostCopy) {
 		return true
 	}
+
 	if !e.mayBeDisplaced() {
 		d.world.reportViolation("%v is synced in %d zones %s (records by node: %v)",
 			e, zoneCount, when, e.recordCounts[:len(d.hosts)])
@@ -134,10 +141,12 @@ func (d *diskScenario) checkRepair(hasCapacity bool) {
 	if d.hadDiskFault {
 		limit = spareCopyRepairTime
 	}
+
 	lacking := slices.Clone(d.events)
 	isRepaired := d.world.waitFor(limit, func() bool {
 		lacking = slices.DeleteFunc(lacking, func(e *historyEvent) bool {
-			return !e.isGuaranteed || (e.topic.isSynced && !hasCapacity) || d.zoneCountOf(e) >= 2 || e.mayBeDisplaced()
+			needsNoRepair := !e.isGuaranteed || (e.topic.isSynced && !hasCapacity)
+			return needsNoRepair || d.zoneCountOf(e) >= 2 || e.mayBeDisplaced()
 		})
 		return len(lacking) == 0
 	})
@@ -149,6 +158,7 @@ func (d *diskScenario) checkRepair(hasCapacity bool) {
 	if !isRepaired || !hasCapacity {
 		return
 	}
+
 	for _, e := range d.events {
 		if e.hasLostCopy && e.isGuaranteed && d.zoneCountOf(e) >= 2 {
 			countIf(&d.counters.RepairsChecked, e.topic.isSynced)
@@ -162,13 +172,16 @@ func (d *diskScenario) checkRepair(hasCapacity bool) {
 func (d *diskScenario) onPublished(a *historyAttempt, _ map[string]any) {
 	w := d.world
 	e := a.event
-	x := d.diskPublishers[a.publisher.index]
+	publisher := d.diskPublishers[a.publisher.index]
+
 	e.isGuaranteed = e.topic.isSynced || d.outageCount <= 1
 	d.observeEffect(e, "acknowledged")
 	countIf(&d.counters.AcksChecked, d.checkZones(e, "at its PUBLISHED"))
 	countIf(&d.counters.WaitsInFaultsChecked,
-		e.topic.isSynced && x.lastUnableAt < e.lastSentAt && (d.outageCount > 0 || d.hadDiskFault))
-	if x.usesDisks() || d.outageCount > 0 || !d.isLoaded {
+		e.topic.isSynced && publisher.lastUnableAt < e.lastSentAt && (d.outageCount > 0 || d.hadDiskFault))
+
+	// A faulty disk must not delay a session that does not use disks.
+	if publisher.usesDisks() || d.outageCount > 0 || !d.isLoaded {
 		return
 	}
 	countIf(&d.counters.OrdinaryWaitsChecked, d.hadDiskFault)
@@ -180,12 +193,14 @@ func (d *diskScenario) onPublished(a *historyAttempt, _ map[string]any) {
 
 // onRefused checks that an ERROR has a cause, and that its publication has had no effect.
 func (d *diskScenario) onRefused(a *historyAttempt, uri any) {
-	e, h := a.event, d.hostAt(a.site)
+	e := a.event
+	h := d.hostAt(a.site)
 	isOverBudget := uri == wamp.ErrUnavailable && e.topic.isSynced && h.hasSmallBudget()
 	if uri != e.requiredError && !isOverBudget {
 		d.world.reportViolation("%s refuses %v with %v", h.name, e, uri)
 	}
 	countIf(&d.counters.BudgetRefusals, isOverBudget)
+
 	if e.attemptCount > 1 { // an earlier attempt may have been accepted
 		return
 	}
@@ -202,16 +217,23 @@ func (d *diskScenario) mustAcknowledge(x *diskPublisher) bool {
 	if !x.isConnected() || !d.hostAt(x.site).acceptsClients() {
 		return false
 	}
-	return !x.usesDisks() || d.zonesWhere(func(h *diskHost) bool {
-		return h.acceptsClients() && !h.hasSmallBudget() && d.world.now >= h.diskHealthyAt &&
-			d.areConnected(d.hostAt(x.site), h)
-	}).count() >= 2
+
+	if !x.usesDisks() {
+		return true
+	}
+
+	usableZones := d.zonesWhere(func(h *diskHost) bool {
+		canStore := h.acceptsClients() && !h.hasSmallBudget() && d.world.now >= h.diskHealthyAt
+		return canStore && d.areConnected(d.hostAt(x.site), h)
+	})
+	return usableZones.count() >= 2
 }
 
 // checkWaitsRepeatedly checks how long each publisher's oldest publication has waited.
 func (d *diskScenario) checkWaitsRepeatedly() {
 	w := d.world
 	w.scheduleAfter(clusterPollInterval, d.checkWaitsRepeatedly)
+
 	for _, x := range d.diskPublishers {
 		if len(x.unackedEvents) == 0 {
 			continue
@@ -219,13 +241,16 @@ func (d *diskScenario) checkWaitsRepeatedly() {
 		if !d.mustAcknowledge(x) {
 			x.lastUnableAt = w.now
 		}
-		switch e := x.unackedEvents[0]; {
-		case w.now-max(e.lastSentAt, x.lastUnableAt, d.lastChangeAt) > int64(maxAckWait):
+
+		e := x.unackedEvents[0]
+		dueSince := max(e.lastSentAt, x.lastUnableAt, d.lastChangeAt)
+		canBeSentAway := x.canMove && x.isConnected() && d.hostAt(x.site).acceptsClients()
+		switch {
+		case w.now-dueSince > int64(maxAckWait):
 			w.reportViolation("%s has not acknowledged %v within %v, although it reaches enough healthy nodes",
 				x.site.name, e, maxAckWait)
 			x.reconnect()
-		case x.canMove && x.isConnected() && d.hostAt(x.site).acceptsClients() && e.topic.isSynced &&
-			w.now-e.lastSentAt > int64(maxWaitBeforeGoodbye):
+		case canBeSentAway && e.topic.isSynced && w.now-e.lastSentAt > int64(maxWaitBeforeGoodbye):
 			w.reportViolation("%s has sent neither PUBLISHED nor GOODBYE within %v for %v",
 				x.site.name, maxWaitBeforeGoodbye, e)
 			x.reconnect()
@@ -233,50 +258,57 @@ func (d *diskScenario) checkWaitsRepeatedly() {
 	}
 }
 
-func (d *diskScenario) onReadResult(x *historyRead) {
+func (d *diskScenario) onReadResult(read *historyRead) {
 	w := d.world
-	t := x.topic
-	isReturned := make(map[*historyEvent]bool, len(x.returned))
+	topic := read.topic
+
+	// Every result must have each event once, in its stream's order and within the limit.
+	isReturned := make(map[*historyEvent]bool, len(read.returned))
 	latest := map[*eventStream]*historyEvent{}
-	for _, returned := range x.returned {
+	for _, returned := range read.returned {
 		e := returned.historyEvent
 		d.observeEffect(e, "returned")
-		if previous := latest[e.stream]; isReturned[e] || e.topic != t {
-			w.reportViolation("%v has %v twice, or in the wrong topic", x, e)
+		if previous := latest[e.stream]; isReturned[e] || e.topic != topic {
+			w.reportViolation("%v has %v twice, or in the wrong topic", read, e)
 		} else if previous != nil && previous.number > e.number {
-			w.reportViolation("%v has %v after %v", x, e, previous)
+			w.reportViolation("%v has %v after %v", read, e, previous)
 		}
+
 		isReturned[e] = true
 		latest[e.stream] = e
 	}
-	if len(x.returned) > t.limits.Events || (x.notice == noticeEvicted && len(t.events) <= t.limits.Events) {
+
+	isEvictedTooEarly := read.notice == noticeEvicted && len(topic.events) <= topic.limits.Events
+	if len(read.returned) > topic.limits.Events || isEvictedTooEarly {
 		w.reportViolation("%v has %d of %d events and the notice %q, with per_topic=%d",
-			x, len(x.returned), len(t.events), x.notice, t.limits.Events)
+			read, len(read.returned), len(topic.events), read.notice, topic.limits.Events)
 	}
-	if x.notice == noticeUnreachable {
+
+	// Unless a node was unreachable, it must also have the events acknowledged before the read.
+	if read.notice == noticeUnreachable {
 		return
 	}
 	d.counters.ReadsChecked++
-	countIf(&d.counters.ReadsInFaultsChecked, x.mayBeIncomplete)
-	for _, e := range t.events {
+	countIf(&d.counters.ReadsInFaultsChecked, read.mayBeIncomplete)
+
+	isFull := len(read.returned) == topic.limits.Events
+	for _, e := range topic.events {
 		switch {
-		case !e.isGuaranteed || e.ackedAt >= x.sentAt:
+		case !e.isGuaranteed || e.ackedAt >= read.sentAt:
 		case isReturned[e]:
-			countIf(&d.counters.EventsChecked, t.isSynced)
-			countIf(&d.counters.OrdinaryEventsChecked, !t.isSynced)
-		case len(x.returned) == t.limits.Events && !slices.ContainsFunc(x.returned, func(other returnedEvent) bool {
-			return other.precedes(e)
-		}):
+			countIf(&d.counters.EventsChecked, topic.isSynced)
+			countIf(&d.counters.OrdinaryEventsChecked, !topic.isSynced)
+		case isFull && !slices.ContainsFunc(read.returned, func(other returnedEvent) bool { return other.precedes(e) }):
 			// the returned events have displaced e
-		case x.notice == noticeEvicted && e.mayBeDisplaced():
+		case read.notice == noticeEvicted && e.mayBeDisplaced():
 			d.counters.ExcusedDisplacements++
 			return
-		case d.mayNotKnowHolders(x, e):
+		case d.mayNotKnowHolders(read, e):
 			d.counters.ExcusedUnknownNodes++
 			return
 		default:
 			w.reportViolation("%v lacks %v, with %d events and the notice %q (records by node: %v)",
-				x, e, len(x.returned), x.notice, e.recordCounts[:len(d.hosts)])
+				read, e, len(read.returned), read.notice, e.recordCounts[:len(d.hosts)])
 			return
 		}
 	}
@@ -288,16 +320,22 @@ func (d *diskScenario) onReadResult(x *historyRead) {
 func (d *diskScenario) mayNotKnowHolders(x *historyRead, e *historyEvent) bool {
 	isOnlyOnUnknownNodes := func(e *historyEvent) bool {
 		return d.zoneCountOf(e) > 0 && !slices.ContainsFunc(d.hosts, func(h *diskHost) bool {
-			return e.recordCounts[h.index] > 0 &&
-				(h == d.hostAt(x.site) || (!d.hostAt(x.site).hasBlankDisk && !h.hasRejoined))
+			if e.recordCounts[h.index] <= 0 {
+				return false
+			}
+
+			reader := d.hostAt(x.site)
+			return h == reader || (!reader.hasBlankDisk && !h.hasRejoined)
 		})
 	}
+
 	switch {
 	case !x.mayBeIncomplete:
 		return false
 	case d.zoneCountOf(e) > 0:
 		return isOnlyOnUnknownNodes(e)
 	}
+
 	return e.mayBeDisplaced() && slices.ContainsFunc(e.topic.events, func(later *historyEvent) bool {
 		return later.mayArriveAfter(e) && !x.contains(later) && isOnlyOnUnknownNodes(later)
 	})

@@ -80,6 +80,7 @@ func (a *platformApp) configure(p *process, c *simnode.Config) {
 	if err != nil {
 		panic(err)
 	}
+
 	realm := realms[0]
 	realm.TopicHistories = route.TopicHistories{{
 		Match: wamp.Prefix, Pattern: roomTopicPrefix,
@@ -93,6 +94,7 @@ func (a *platformApp) configure(p *process, c *simnode.Config) {
 		{HTTPProcedureKey: route.HTTPProcedureKey{Realm: platformRealm, Procedure: authorizerProcedure}},
 	})
 	c.ExtraRealms = append(c.ExtraRealms, realm)
+
 	onReady := c.Ready
 	c.Ready = func() {
 		onReady()
@@ -106,6 +108,7 @@ func (a *platformApp) authorize(p *process, call *route.HTTPCall, done func()) {
 	isDenied := slices.ContainsFunc(a.users, func(u *platformUser) bool {
 		return u.isDenied && u.name == dictValue(args[0], "authid")
 	})
+
 	w.scheduleAfter(w.randomDuration(0, 300*time.Millisecond), func() {
 		_, call.Response.Payload = codec.AppendPayload(nil, wamp.JSON, []any{!isDenied}, nil)
 		if !p.hasExited {
@@ -123,6 +126,7 @@ func (a *platformApp) start() {
 			}
 		}
 	}
+
 	w.repeat(time.Second, onRandomNode(a.publish))
 	w.repeat(5*time.Second, onRandomNode(a.replaceUser))
 }
@@ -143,6 +147,7 @@ func (a *platformApp) publish(x *instance) {
 	n := len(a.publishers)
 	room := n % platformRoomCount
 	a.publishers = append(a.publishers, x.process)
+
 	a.backendOn(x).request(func(reply []any) {
 		if reply[0] == float64(wamp.Published) {
 			a.acked[room] = append(a.acked[room], n)
@@ -162,18 +167,22 @@ func (a *platformApp) replaceUser(via *instance) {
 	if n := len(a.users); n > 0 {
 		a.removeUser(a.users[n-1], via)
 	}
+
 	u := &platformUser{name: fmt.Sprint("user", len(a.users))}
 	a.users = append(a.users, u)
+
 	for _, x := range a.run.replicas() {
 		page := u.logIn(x)
 		page.onEvent = func(event []any) {
-			if n := firstArgumentAsInt(event[4]); a.publishers[n] == u.confirmedBy && n >= u.firstHidden &&
-				slices.Contains(u.coveredOn, x) {
+			n := firstArgumentAsInt(event[4])
+			mustBeHidden := a.publishers[n] == u.confirmedBy && n >= u.firstHidden
+			if mustBeHidden && slices.Contains(u.coveredOn, x) {
 				x.world.reportViolation(
 					"disposable: %s gets event %d on %s, which %v has published after confirming the removal",
 					u.name, n, x.name, u.confirmedBy)
 			}
 		}
+
 		page.request(func([]any) {}, wamp.Subscribe, `{"match":"prefix"},%q`, roomTopicPrefix)
 		u.pages = append(u.pages, page)
 	}
@@ -184,8 +193,11 @@ func (a *platformApp) removeUser(u *platformUser, via *instance) {
 	p := via.process
 	procedure := pickRandom(w.random, []string{wamp.ProcedureRecheckUser, wamp.ProcedureRevokeUser})
 	u.isDenied = procedure == wamp.ProcedureRecheckUser
-	sentAt, hasJoined, replicas := w.now, via.isSettled || p.simNode.Readiness().Reason == cluster.ReasonReady,
-		a.run.replicas()
+
+	sentAt := w.now
+	hasJoined := via.isSettled || p.simNode.Readiness().Reason == cluster.ReasonReady
+	replicas := a.run.replicas()
+
 	a.backendOn(via).request(func(reply []any) {
 		w.logf("%s(%s) on %v returns %v", procedure, u.name, p, reply)
 		confirmed, isComplete := parseConfirmations(reply)
@@ -196,6 +208,8 @@ func (a *platformApp) removeUser(u *platformUser, via *instance) {
 			}
 			return
 		}
+
+		// A complete result must count each node that via had to know and could not have forgotten.
 		replicas = slices.DeleteFunc(replicas, func(x *instance) bool { return !x.isServing() })
 		var required []string
 		for _, x := range replicas {
@@ -212,6 +226,7 @@ func (a *platformApp) removeUser(u *platformUser, via *instance) {
 			w.reportViolation("disposable: %s on %v returns %v, although it has to cover %v",
 				procedure, p, reply[3], required)
 		}
+
 		a.counters.RemovalsConfirmed++
 		countIf(&a.counters.RemovalsBypassingANode, confirmed < len(u.coveredOn))
 		u.confirmedBy = p
@@ -232,13 +247,15 @@ func parseConfirmations(reply []any) (confirmed int, isComplete bool) {
 func (a *platformApp) checkRecovery(operation string) {
 	w := a.run.world
 	deadline := w.now + int64(a.run.dns.maxLag+w.params.maxFailureReportDelay+w.params.leaveGrace+platformRecoveryTime)
+
 	for _, x := range a.run.replicas() {
 		for len(w.violations) == 0 {
-			isOverdue, problem := w.now > deadline, a.problemOf(x)
+			problem := a.problemOf(x)
 			if problem == "" {
 				break
 			}
-			if isOverdue {
+
+			if w.now > deadline {
 				w.reportViolation("disposable: %s does not recover from the %s: %s", x.name, operation, problem)
 			}
 			w.advanceRandomTime(time.Second, 2*time.Second)
@@ -247,6 +264,7 @@ func (a *platformApp) checkRecovery(operation string) {
 	if len(w.violations) > 0 {
 		return
 	}
+
 	a.counters.PlatformRecoveries++
 	for _, x := range a.run.replicas() {
 		a.checkData(x, operation)
@@ -266,11 +284,14 @@ func (a *platformApp) problemOf(x *instance) string {
 	if !isConfirmedByAll(reply, len(a.run.replicas())) {
 		return fmt.Sprint("a recheck returns ", reply)
 	}
+
 	var verdict *safety.Verdict
 	n.Later(0, func() { cluster.CheckStop(n.Cluster(), safety.Options{}, func(v safety.Verdict) { verdict = &v }) })
-	if !w.waitFor(waitTimeout, func() bool { return verdict != nil }) || !verdict.IsSafe() {
+	hasVerdict := w.waitFor(waitTimeout, func() bool { return verdict != nil })
+	if !hasVerdict || !verdict.IsSafe() {
 		return fmt.Sprint("wait reports ", verdict)
 	}
+
 	return ""
 }
 
@@ -279,6 +300,7 @@ func (a *platformApp) checkData(x *instance, operation string) {
 	reader := w.connectJSON(x.site, platformRealm)
 	pendingReads := platformRoomCount
 	defer reader.conn.close()
+
 	for room, acked := range a.acked {
 		acked = slices.Clone(acked)
 		reader.readHistory(fmt.Sprint(roomTopicPrefix, room), func(got historyResult) {
@@ -289,20 +311,24 @@ func (a *platformApp) checkData(x *instance, operation string) {
 				w.reportViolation("disposable: after the %s, room %d on %s lacks %v, and has the notice %v",
 					operation, room, x.name, missing, got.reason)
 			}
+
 			a.counters.PlatformEventsExcused += uint64(len(missing))
 			a.acked[room] = slices.DeleteFunc(a.acked[room], func(n int) bool { return slices.Contains(missing, n) })
 		})
 	}
+
 	var logins []*jsonClient
 	for _, u := range a.users {
 		if u.isBanned {
 			logins = append(logins, u.logIn(x))
 		}
 	}
+
 	isUnrefused := func(c *jsonClient) bool { return c.closeReason != wamp.ErrRevoked }
-	if !w.waitFor(callTimeout, func() bool {
+	isDone := w.waitFor(callTimeout, func() bool {
 		return pendingReads == 0 && !slices.ContainsFunc(logins, isUnrefused)
-	}) && !w.isAborted() {
+	})
+	if !isDone && !w.isAborted() {
 		w.reportViolation("disposable: after the %s, %s has admitted a banned user, or %d reads have no result",
 			operation, x.name, pendingReads)
 	}

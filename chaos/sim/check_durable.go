@@ -91,8 +91,8 @@ func (d *simulatedDisk) clone() *simulatedDisk {
 	return c
 }
 
-func (h *durableHost) backUpDisk(o *durableScenario) {
-	o.markOverdueCommitted(h)
+func (h *durableHost) backUpDisk(scenario *durableScenario) {
+	scenario.markOverdueCommitted(h)
 	h.diskBackups = append(h.diskBackups, h.disk.clone())
 }
 
@@ -102,8 +102,9 @@ type durableLedger struct {
 	retainedTopics, historyTopics, revokedUsers []*durableWriteTarget
 }
 
-func (l *durableLedger) init(o *durableScenario) {
-	l.scenario, l.historyTopics = o, []*durableWriteTarget{{name: logHistoryTopic, historyCapacity: logHistoryCapacity}}
+func (l *durableLedger) init(scenario *durableScenario) {
+	l.scenario = scenario
+	l.historyTopics = []*durableWriteTarget{{name: logHistoryTopic, historyCapacity: logHistoryCapacity}}
 	for i := range stateTopicCount {
 		l.retainedTopics = append(l.retainedTopics, &durableWriteTarget{name: fmt.Sprint(stateTopicPrefix, i)})
 	}
@@ -116,12 +117,16 @@ func (l *durableLedger) init(o *durableScenario) {
 // checkStartedNode checks that a node that has just become ready has every retained event and
 // revocation that its own disk must contain.
 func (l *durableLedger) checkStartedNode(h *durableHost) {
-	p, covers, requestedAt := h.process, maps.Clone(h.disk.requiredWrites), l.scenario.world.now
+	p := h.process
+	covers := maps.Clone(h.disk.requiredWrites)
+	requestedAt := l.scenario.world.now
 	if p == nil {
 		return
 	}
+
 	mustBeOnDisk := func(x *durableWrite) bool { return covers[x] }
 	l.checkRevoked(p, mustBeOnDisk)
+
 	c := l.scenario.world.connectJSON(h.site, durableRealm)
 	c.readRetained(func(got map[string]int) {
 		c.conn.close()
@@ -140,18 +145,21 @@ type nodeStoredData struct {
 // against the recorded writes. It then marks the writes that the nodes returned as received by
 // every node.
 func (l *durableLedger) checkAllNodes() {
-	o := l.scenario
+	hosts := l.scenario.hosts
 	w := l.scenario.world
 	if w.isAborted() {
 		return
 	}
-	contents := make([]nodeStoredData, len(o.hosts))
+
+	// Read everything on all nodes at once.
+	contents := make([]nodeStoredData, len(hosts))
 	requestedAt := w.now
-	pending := len(o.hosts) * (1 + len(l.historyTopics))
-	for i, h := range o.hosts {
+	pending := len(hosts) * (1 + len(l.historyTopics))
+	for i, h := range hosts {
 		c := w.connectJSON(h.site, durableRealm)
 		got := &contents[i]
 		defer c.conn.close()
+
 		got.historyByTopic = map[string]historyResult{}
 		c.readRetained(func(values map[string]int) {
 			got.retainedValueByTopic = values
@@ -164,41 +172,52 @@ func (l *durableLedger) checkAllNodes() {
 			})
 		}
 	}
-	if !w.waitFor(time.Second, func() bool { return pending == 0 }) {
+
+	allResponded := w.waitFor(time.Second, func() bool { return pending == 0 })
+	if !allResponded {
 		w.reportViolation("%d reads have no response", pending)
 		return
 	}
 	w.counters.RestartsChecked++
+
 	mustBeOnDisk := func(x *durableWrite) bool {
-		return slices.ContainsFunc(o.hosts, func(h *durableHost) bool { return h.disk.requiredWrites[x] })
+		return slices.ContainsFunc(hosts, func(h *durableHost) bool { return h.disk.requiredWrites[x] })
 	}
+	onlyInFirst := func(a, b []*durableWrite) []*durableWrite {
+		return slices.DeleteFunc(slices.Clone(a), func(x *durableWrite) bool {
+			expiredDuringReads := x.expiredAt(w.now+maxRequestFlightTime) &&
+				!x.expiredAt(requestedAt-maxRequestFlightTime)
+			return slices.Contains(b, x) || expiredDuringReads
+		})
+	}
+
+	// Check each node's data, and compare it with that of the first node.
 	var agreed []*durableWrite
-	for i, h := range o.hosts {
-		returnedWrites := slices.Concat(l.checkRetained(h.process, contents[i].retainedValueByTopic, requestedAt,
-			mustBeOnDisk), l.checkRevoked(h.process, mustBeOnDisk))
+	for i, h := range hosts {
+		retained := l.checkRetained(h.process, contents[i].retainedValueByTopic, requestedAt, mustBeOnDisk)
+		revoked := l.checkRevoked(h.process, mustBeOnDisk)
+		returnedWrites := slices.Concat(retained, revoked)
 		for _, item := range l.historyTopics {
 			returnedWrites = append(returnedWrites,
 				l.checkHistory(h.process, item, contents[i].historyByTopic[item.name])...)
 		}
+
 		if i == 0 {
 			agreed = returnedWrites
 		} else if !slices.Equal(returnedWrites, agreed) {
-			onlyInFirst := func(a, b []*durableWrite) []*durableWrite {
-				return slices.DeleteFunc(slices.Clone(a), func(x *durableWrite) bool {
-					return slices.Contains(b, x) ||
-						(x.expiredAt(w.now+maxRequestFlightTime) && !x.expiredAt(requestedAt-maxRequestFlightTime))
-				})
-			}
-			if a, b := onlyInFirst(agreed, returnedWrites), onlyInFirst(returnedWrites, agreed); len(a)+len(b) > 0 {
+			missing := onlyInFirst(agreed, returnedWrites)
+			extra := onlyInFirst(returnedWrites, agreed)
+			if len(missing)+len(extra) > 0 {
 				w.reportViolation("the nodes have not converged: only %v has %v, and only %v has %v",
-					o.hosts[0].process, a, h.process, b)
+					hosts[0].process, missing, h.process, extra)
 			}
 		}
 	}
+
 	for _, x := range agreed {
-		x.reachedHosts = slices.Clone(o.hosts)
+		x.reachedHosts = slices.Clone(hosts)
 		x.membershipWasStable = true
-		for _, h := range o.hosts {
+		for _, h := range hosts {
 			h.uncommittedWrites = append(h.uncommittedWrites, writeReceipt{x, w.now})
 		}
 	}
@@ -219,6 +238,7 @@ func (l *durableLedger) checkRetained(
 		for lastRequiredIndex >= 0 && !mustBeOnDisk(item.writes[lastRequiredIndex]) {
 			lastRequiredIndex--
 		}
+
 		value, present := got[item.name]
 		at := slices.IndexFunc(item.writes, func(x *durableWrite) bool { return x.value == value && !x.isClear })
 		switch {
@@ -244,6 +264,7 @@ func (l *durableLedger) checkRetained(
 			seen = append(seen, item.writes[lastRequiredIndex+at])
 		}
 	}
+
 	return seen
 }
 
@@ -253,8 +274,8 @@ func (l *durableLedger) checkRevoked(p *process, mustBeOnDisk func(*durableWrite
 	w := l.scenario.world
 	for _, user := range l.revokedUsers {
 		x := user.writes[0]
-		if p.simNode.Realms().Revoked(tokenRealm,
-			&auth.Principal{AuthID: user.name, AuthProvider: auth.ProviderToken}) {
+		principal := &auth.Principal{AuthID: user.name, AuthProvider: auth.ProviderToken}
+		if p.simNode.Realms().Revoked(tokenRealm, principal) {
 			countIf(&w.counters.StoredRevocationsChecked, mustBeOnDisk(x))
 			seen = append(seen, x)
 		} else if mustBeOnDisk(x) {
@@ -274,10 +295,7 @@ func (l *durableLedger) checkHistory(
 	w := l.scenario.world
 	got := result.values
 	l.checkHistoryNotice(p, item, result)
-	// Only a history per topic can report that it has trimmed an event in favor of one that was
-	// then lost.
-	mayBeShort := result.isIncomplete || item.name == logHistoryTopic
-	rest := got
+
 	if len(got) > item.historyCapacity {
 		w.reportViolation("%v returns more than %d events of %s: %v", p, item.historyCapacity, item.name, got)
 		return nil
@@ -286,18 +304,27 @@ func (l *durableLedger) checkHistory(
 		w.reportViolation("%v returns the history of %s out of order: %v", p, item.name, got)
 		return nil
 	}
+
+	// Only a history per topic can report that it has trimmed an event in favor of one that was
+	// then lost.
+	mayBeShort := result.isIncomplete || item.name == logHistoryTopic
+	isFull := len(got) == item.historyCapacity
+	rest := got
 	for i, x := range item.writes {
+		isBeyondCapacity := len(seen) == 0 && len(item.writes)-i > item.historyCapacity
 		switch {
 		case len(rest) > 0 && rest[0] == x.value:
 			countIf(&w.counters.StoredHistoryChecked, l.mustBeInHistory(x))
-			rest, seen = rest[1:], append(seen, x)
-		case len(seen) == 0 && len(item.writes)-i > item.historyCapacity &&
-			(len(got) == item.historyCapacity || (mayBeShort && l.mayHaveBeenEvicted(item, i))):
+			rest = rest[1:]
+			seen = append(seen, x)
+		case isBeyondCapacity && (isFull || (mayBeShort && l.mayHaveBeenEvicted(item, i))):
+			// later events have displaced x
 		case l.mustBeInHistory(x):
 			w.reportViolation("%v lacks %v in its history: %v", p, x, got)
 			return seen
 		}
 	}
+
 	if len(rest) > 0 {
 		w.reportViolation("%v returns %d twice or without a publication in the history of %s: %v",
 			p, rest[0], item.name, got)
@@ -312,6 +339,7 @@ func (l *durableLedger) checkHistoryNotice(p *process, item *durableWriteTarget,
 	if !result.isIncomplete || item.name == logHistoryTopic || !p.hasReachedPeer {
 		return
 	}
+
 	overflow := len(item.writes) - item.historyCapacity
 	isMissing := func(x *durableWrite) bool { return !slices.Contains(result.values, x.value) }
 	if result.reason != "evicted" || overflow <= 0 || !slices.ContainsFunc(item.writes[overflow:], isMissing) {
@@ -342,9 +370,11 @@ func (l *durableLedger) mustBeInHistory(x *durableWrite) bool {
 		}
 		mayBeMissingOnDisk = mayBeMissingOnDisk || h.lastDiskFaultAt >= x.writtenAt
 	}
+
 	// Only the two replicas record events of this topic, and both may have been down.
 	if x.target.name == logHistoryTopic && !x.membershipWasStable {
 		return false
 	}
+
 	return disksWithWrite > 0 && (disksWithWrite >= len(l.scenario.hosts)-1 || !mayBeMissingOnDisk)
 }

@@ -28,10 +28,12 @@ func TestSubscriptionHiddenByPartitionIsExcused(t *testing.T) {
 			return faultLevelDegraded
 		}
 		l.lastLossPeriodEnd = func(a, b int, at int64) int64 { return 0 }
+
 		p := &publication{session: &session{node: 1}, sentAt: publishes, ackedAt: publishes}
-		if got := l.classifyMissingEvent(p,
-			&subscription{session: &session{node: 2}, grantedAt: int64(c.since)}); got != c.want {
-			t.Errorf("%s: %v, want %v", c.name, got, c.want)
+		sub := &subscription{session: &session{node: 2}, grantedAt: int64(c.since)}
+
+		if got := l.classifyMissingEvent(p, sub); got != c.want {
+			t.Errorf("%s: the missing event is classified as %v, want %v", c.name, got, c.want)
 		}
 	}
 }
@@ -46,10 +48,12 @@ func TestSubscriptionKnownBeforePartitionIsDue(t *testing.T) {
 		return faultLevelHealthy
 	}
 	l.lastLossPeriodEnd = func(a, b int, at int64) int64 { return 0 }
+
 	p := &publication{session: &session{node: 1}, sentAt: int64(60 * time.Second), ackedAt: int64(60 * time.Second)}
-	if got := l.classifyMissingEvent(p,
-		&subscription{session: &session{node: 2}, grantedAt: int64(20 * time.Second)}); got != faultLevelHealthy {
-		t.Errorf("%v", got)
+	sub := &subscription{session: &session{node: 2}, grantedAt: int64(20 * time.Second)}
+
+	if got := l.classifyMissingEvent(p, sub); got != faultLevelHealthy {
+		t.Errorf("the missing event is classified as %v, want %v, which means that it was due", got, faultLevelHealthy)
 	}
 }
 
@@ -66,11 +70,12 @@ func TestSentToAStoppedProcess(t *testing.T) {
 			}
 			return faultLevelDegraded
 		}
-		if got := l.reachedRouter(&publication{
-			session: &session{endedAt: int64(c.over)},
-			sentAt:  int64(45 * time.Second),
-		}); got != c.want {
-			t.Errorf("over at %v: %v, want %v", c.over, got, c.want)
+
+		p := &publication{session: &session{endedAt: int64(c.over)}, sentAt: int64(45 * time.Second)}
+
+		if got := l.reachedRouter(p); got != c.want {
+			t.Errorf("the publication of a session that ended at %v counts as received: %v, want %v",
+				c.over, got, c.want)
 		}
 	}
 }

@@ -10,6 +10,7 @@ func (t *tablesChecker) checkUniqueIDs(p *process) {
 		}
 		ownerByID[id] = description
 	}
+
 	for _, realm := range simRealms {
 		s := p.simNode.Realm(realm)
 		for e := range s.Broker.All {

@@ -37,6 +37,7 @@ func (f *follower) checkLiveEvent(h *pastHandler, e *historyEvent) {
 	precedesPast := slices.ContainsFunc(h.past.returned, func(other returnedEvent) bool {
 		return precedes(other.historyEvent)
 	})
+
 	switch {
 	case h.past.contains(e) || slices.Contains(h.live, e):
 		f.report(h, "shows twice", e)
@@ -53,8 +54,9 @@ func (f *follower) worstFault(from, until int64) faultSeverity {
 	if t.hasLargeEvents {
 		return severeFault
 	}
-	return t.deliveryChecker.worstFault(from-defaultTolerances.faultRecovery-
-		int64(f.world.params.maxRareAliveReportDelay), until)
+
+	since := from - defaultTolerances.faultRecovery - int64(f.world.params.maxRareAliveReportDelay)
+	return t.deliveryChecker.worstFault(since, until)
 }
 
 // checkNoGaps runs at the end of a run.
@@ -72,9 +74,12 @@ func (f *follower) checkNoGap(h *pastHandler) {
 		if e.ackedAt < h.past.sentAt || h.past.contains(e) {
 			continue
 		}
-		isRequired, hasArrived := f.mustFollowPast(h.past, e) && f.mustHaveReceived(h, e), slices.Contains(h.live, e)
+
+		isRequired := f.mustFollowPast(h.past, e) && f.mustHaveReceived(h, e)
+		hasArrived := slices.Contains(h.live, e)
 		countIf(&counters.FollowedEvents, hasArrived)
 		countIf(&counters.FollowedEventsRequired, isRequired)
+
 		if isRequired && !hasArrived {
 			f.report(h, "lacks", e)
 			return
@@ -88,6 +93,7 @@ func (f *follower) mustFollowPast(x *historyRead, e *historyEvent) bool {
 	if e.firstSentAt > x.receivedAt {
 		return true
 	}
+
 	hasPredecessor := slices.ContainsFunc(x.returned, func(other returnedEvent) bool {
 		return other.isFollowedInStreamBy(e)
 	})
@@ -103,6 +109,7 @@ func (f *follower) mustHaveReceived(h *pastHandler, e *historyEvent) bool {
 	dueAt := max(e.ackedAt, h.past.receivedAt) + defaultTolerances.messageDelivery
 	isPassed := slices.ContainsFunc(h.live, e.isFollowedInSessionBy)
 	worst := f.worstFault(e.firstSentAt, dueAt)
+
 	switch {
 	case f.hasGap && (w.params.maxReplayBufferBytes != 0 || f.worstFault(h.past.sentAt, w.now) > gracefulRestart):
 		return false
@@ -113,6 +120,7 @@ func (f *follower) mustHaveReceived(h *pastHandler, e *historyEvent) bool {
 	case w.plan.has(withOneFault) || f.worstFault(e.firstSentAt, dueAt+maxGapNoticeDelay) < severeFault:
 		return isPassed || f.liveUntil > dueAt+maxGapNoticeDelay
 	}
+
 	return isPassed && w.counters.Twins == 0
 }
 
@@ -133,6 +141,7 @@ func (f *follower) hadHealthyPaths(e *historyEvent, until int64) bool {
 	if f.worstFault(e.firstSentAt, until) == crashWithClosedSockets {
 		connections = connections[len(connections)-1:]
 	}
+
 	return !f.owner.workload.hasLargeEvents && !slices.ContainsFunc(connections, func(c *clientConn) bool {
 		return !w.wasUndisturbed(c.site, node, from, until)
 	})

@@ -25,7 +25,8 @@ var patternWithOneKeptSubscriber = pattern{wamp.Exact, "u.kept.once"}
 // client unsubscribes or leaves at a random time.
 func (c *randomClients) startOnlyKeptSubscriber() {
 	c.env.scheduleAfter(time.Second, func() {
-		if s := c.activeSession(); s != nil {
+		s := c.activeSession()
+		if s != nil {
 			s.subscribe(subscription{pattern: patternWithOneKeptSubscriber, isKept: true})
 		} else if !c.isStopped {
 			c.startOnlyKeptSubscriber()
@@ -40,10 +41,12 @@ func (wl *workload) checkKeptTopics() {
 		if s.process == nil || s.process.isPaused || s.isDuplicateNode {
 			continue
 		}
+
 		s.process.simNode.EachKept(func(match wamp.Match, topic string) {
 			if isChatTopic(topic) { // it belongs to a realm that the ledger does not record
 				return
 			}
+
 			wl.world.counters.KeptTopicsSeen++
 			p := pattern{match, topic}
 			if !wl.ledger.mayKeepSubscription(p, wl.world.now) &&
@@ -52,6 +55,7 @@ func (wl *workload) checkKeptTopics() {
 			}
 		})
 	}
+
 	wl.world.scheduleAfter(time.Second, wl.checkKeptTopics)
 }
 
@@ -60,6 +64,7 @@ func (wl *workload) checkKeptTopics() {
 func (wl *workload) recordKeptSubscription(conn *clientConn, topic string) {
 	sub := &subscription{pattern: pattern{wamp.Exact, topic}}
 	wl.ledger.keptSubscriptions[sub.pattern] = append(wl.ledger.keptSubscriptions[sub.pattern], sub)
+
 	var poll func()
 	poll = func() {
 		if conn.isClosed {
@@ -81,12 +86,18 @@ func (l *ledger) mayKeepSubscription(p pattern, at int64) bool {
 		}
 		lastEndedAt = max(lastEndedAt, sub.endedAt)
 	}
+
 	until := lastEndedAt + maxKeptSubscriptionGracePeriods*l.resumeGrace + l.tolerances.messageDelivery
+	if at <= until {
+		return true
+	}
+
 	// After a fault, a kept subscription may last longer, for two reasons. The subscribers on an
 	// unreachable node count as present until that node is purged, and a node that joins the
 	// cluster starts a new grace period.
-	return at <= until || (len(l.keptSubscriptions[p]) > 0 && l.anyFaultActive != nil &&
-		l.anyFaultActive(at-maxKeptSubscriptionGracePeriods*l.resumeGrace-l.deadNodePurgeTime, at))
+	wasEverKept := len(l.keptSubscriptions[p]) > 0
+	since := at - maxKeptSubscriptionGracePeriods*l.resumeGrace - l.deadNodePurgeTime
+	return wasEverKept && l.anyFaultActive != nil && l.anyFaultActive(since, at)
 }
 
 // mayKeepSinceJoin reports whether a node may still have a kept subscription for pattern p that its

@@ -46,10 +46,14 @@ func (d *deliveryChecker) expectedDeliveries(yield func(expectedDelivery) bool) 
 			list = d.expectedDeliveriesForTopic(p.topic)
 			byTopic[p.topic] = list
 		}
+
 		for _, x := range list {
 			x.publication = p
-			if p.sentAt > x.subscription.startedAt && isActiveAt(x.subscription.endedAt, p.sentAt) &&
-				x.application.passesFilters(x.subscription, p) && !yield(x) {
+			wasSubscribed := p.sentAt > x.subscription.startedAt && isActiveAt(x.subscription.endedAt, p.sentAt)
+			if !wasSubscribed || !x.application.passesFilters(x.subscription, p) {
+				continue
+			}
+			if !yield(x) {
 				return
 			}
 		}
@@ -73,12 +77,15 @@ func (d *deliveryChecker) allDeliveriesResolved() bool {
 	if slices.ContainsFunc(d.ledger.oncePublications, func(p *publication) bool { return p.ackedAt == 0 }) {
 		return false
 	}
+
 	for x := range d.expectedDeliveries {
-		if x.subscription.arrivalTimes[x.publication.messageTag] == 0 && x.subscription.endedAt == 0 &&
-			d.acceptanceProvenAt(x.publication) != 0 && x.gapNoticeAt() == 0 && !x.sourceHadDuplicateName() {
+		isAwaited := x.subscription.arrivalTimes[x.publication.messageTag] == 0 && x.subscription.endedAt == 0
+		isOwed := isAwaited && d.acceptanceProvenAt(x.publication) != 0
+		if isOwed && x.gapNoticeAt() == 0 && !x.sourceHadDuplicateName() {
 			return false
 		}
 	}
+
 	return true
 }
 
@@ -91,6 +98,7 @@ func (d *deliveryChecker) checkLosses() {
 			d.ledger.reportViolation("one response per request", "%v is never acknowledged", p.describe())
 		}
 	}
+
 	for x := range d.expectedDeliveries {
 		x.checkArrivedOrAnnounced()
 	}
@@ -99,27 +107,35 @@ func (d *deliveryChecker) checkLosses() {
 func (ed expectedDelivery) checkArrivedOrAnnounced() {
 	d := ed.application.checker
 	l := ed.application.checker.ledger
+
 	arrived := ed.subscription.arrivalTimes[ed.publication.messageTag]
 	countIf(&l.counters.KeptOwedArrived, arrived != 0)
 	if arrived != 0 && arrived-ed.publication.sentAt < maxHealthyGapNoticeDelay {
 		return
 	}
+
 	accepted := d.acceptanceProvenAt(ed.publication)
 	if accepted == 0 {
 		return // the publication may have been lost with its publisher's connection
 	}
+
+	// If the event or a notice has arrived, the earlier of them must have met the deadline.
 	announced := ed.gapNoticeAt()
 	deadline := ed.deadline(accepted)
 	if first := earliestNonZero(arrived, announced); first != 0 {
 		first = earliestNonZero(first, ed.gapNoticeTimeAsOf(ed.publication.sentAt))
 		countIf(&l.counters.KeptLossesAnnounced, arrived == 0)
-		if deadline != 0 && deadline < first && !ed.sourceHadDuplicateName() && !ed.recipientWasForgottenBy(deadline) {
+
+		isLate := deadline != 0 && deadline < first
+		if isLate && !ed.sourceHadDuplicateName() && !ed.recipientWasForgottenBy(deadline) {
 			l.reportViolation(ruleDeliveryDeadline, "%v has neither %v nor a notice for %v from %v until %v",
 				ed.application, ed.publication.describe(), ed.subscription.pattern, timeSinceRunStart(deadline),
 				timeSinceRunStart(first))
 		}
 		return
 	}
+
+	// Neither has arrived, so one of the exceptions must apply.
 	switch {
 	case deadline == 0 && ed.subscription.endedAt != 0 && !ed.laterEventArrived():
 		// the application unsubscribed before the event's deadline
@@ -152,6 +168,7 @@ func (d *deliveryChecker) acceptanceProvenAt(p *publication) (at int64) {
 	if p.oncePublisher != nil {
 		return p.confirmedAt
 	}
+
 	for later := p; later != nil; later = d.ledger.publicationsByTag[messageTag{p.sender, later.number + 1}] {
 		at = earliestNonZero(at, later.confirmedAt)
 	}
@@ -171,15 +188,19 @@ func (ed expectedDelivery) gapNoticeAt() (at int64) {
 // ignores such an arrival if it happened after the given time.
 func (ed expectedDelivery) gapNoticeTimeAsOf(until int64) (at int64) {
 	for _, n := range ed.application.gapNotices {
-		if (n.Complete && ed.publication.ackedAt != 0) || !slices.Contains(n.Subscriptions, ed.subscription) {
+		deniesLoss := n.Complete && ed.publication.ackedAt != 0
+		if deniesLoss || !slices.Contains(n.Subscriptions, ed.subscription) {
 			continue
 		}
-		if slices.ContainsFunc(ed.publication.allAttempts(), func(t *publishAttempt) bool {
+
+		isCovered := slices.ContainsFunc(ed.publication.allAttempts(), func(t *publishAttempt) bool {
 			return ed.isCoveredByNotice(n, t, until)
-		}) {
+		})
+		if isCovered {
 			return n.receivedAt
 		}
 	}
+
 	return 0
 }
 
@@ -189,10 +210,11 @@ func (ed expectedDelivery) isCoveredByNotice(n *receivedGapNotice, t *publishAtt
 	if n.Node != "" && n.Node != nodeName(t.session.node) {
 		return false
 	}
+
 	source := ed.application.checker.receivingIncarnation(t)
 	switch {
 	case n.Complete && isActiveAt(source.exitedAt, n.receivedAt), n.receivedAt < source.startedAt:
-		return false
+		return false // the notice is about an earlier incarnation
 	case n.receivedAt >= t.sentAt:
 		// A notice covers the event only if it arrived before all later events from the same
 		// publisher session. The exception is an out_of_order notice, which by definition follows a
@@ -204,6 +226,7 @@ func (ed expectedDelivery) isCoveredByNotice(n *receivedGapNotice, t *publishAtt
 	case n.Reason != gapReasonUnreachable && n.Reason != gapReasonNoStart:
 		return false
 	}
+
 	// The notice for an unreachable node also covers that node's later events, until one of its
 	// events arrives again.
 	return !slices.ContainsFunc(ed.subscription.events, func(e receivedEvent) bool {
@@ -217,8 +240,8 @@ func (ed expectedDelivery) isCoveredByNotice(n *receivedGapNotice, t *publishAtt
 // isFollowedInSessionBy reports whether other is a later publication by the expected event's
 // publisher, and was sent only in the session of attempt t.
 func (ed expectedDelivery) isFollowedInSessionBy(other *publication, t *publishAttempt) bool {
-	return other.sender == ed.publication.sender && other.number > ed.publication.number && len(other.attempts) <= 1 &&
-		other.session == t.session
+	isLater := other.sender == ed.publication.sender && other.number > ed.publication.number
+	return isLater && len(other.attempts) <= 1 && other.session == t.session
 }
 
 // laterEventArrived reports whether the expected event was sent only once, and the subscription has
@@ -235,8 +258,8 @@ func (ed expectedDelivery) laterEventArrived() bool {
 func (ed expectedDelivery) sourceUnknownToSurvivors() bool {
 	d := ed.application.checker
 	return !slices.ContainsFunc(ed.publication.allAttempts(), func(t *publishAttempt) bool {
-		return (t.ackedAt != 0 || ed.publication.ackedAt == 0) &&
-			!d.faultJournal.unknownToSurvivors(d.receivingIncarnation(t))
+		mayBeAccepted := t.ackedAt != 0 || ed.publication.ackedAt == 0
+		return mayBeAccepted && !d.faultJournal.unknownToSurvivors(d.receivingIncarnation(t))
 	})
 }
 
@@ -262,6 +285,7 @@ func (ed expectedDelivery) recipientWasForgottenBy(deadline int64) bool {
 	if recipient == nil {
 		return false
 	}
+
 	later := ed.application.connections[recipient.connectionIndex+1:]
 	return len(later) > maxRecognizedPastSessions && isActiveAt(deadline, later[maxRecognizedPastSessions].joinedAt)
 }
@@ -278,27 +302,41 @@ func (ed expectedDelivery) sourceHadDuplicateName() bool {
 // or 0 if the subscriber never waited long enough. Waiting time counts only while the subscriber
 // stays in one session and keeps reading, on a running node that knows of the publisher's node.
 func (ed expectedDelivery) deadline(accepted int64) int64 {
-	d, l, tries := ed.application.checker, ed.application.checker.ledger, ed.publication.allAttempts()
+	d := ed.application.checker
+	l := ed.application.checker.ledger
+	tries := ed.publication.allAttempts()
 	accepted = max(accepted, ed.publication.ackedAt, tries[len(tries)-1].sentAt,
 		min(ed.sourceGivenUpUntil(), l.clock()))
+
 	for _, c := range ed.application.connections {
-		until := earliestNonZero(earliestNonZero(c.endStartedAt, c.supersededAt),
-			earliestNonZero(ed.subscription.endedAt, l.clock()))
-		for from := max(c.resumeCompletedAt, accepted); c.resumeCompletedAt != 0 &&
-			from+maxHealthyGapNoticeDelay <= until; from += int64(time.Second) {
+		if c.resumeCompletedAt == 0 {
+			continue
+		}
+
+		// Find the first wait in this session that was long enough and undisturbed.
+		start := max(c.resumeCompletedAt, accepted)
+		sessionEndedAt := earliestNonZero(c.endStartedAt, c.supersededAt)
+		until := earliestNonZero(sessionEndedAt, earliestNonZero(ed.subscription.endedAt, l.clock()))
+		for from := start; from+maxHealthyGapNoticeDelay <= until; from += int64(time.Second) {
 			end := from + maxGapNoticeDelay
 			if ed.isHealthyFrom(from) {
 				end = from + maxHealthyGapNoticeDelay
 			}
-			if end <= until && !c.stalledWithin(from, end) &&
-				l.faultLevel(c.node, c.node, from, end) == faultLevelHealthy &&
-				!slices.ContainsFunc(tries, func(t *publishAttempt) bool {
-					return !d.faultJournal.knowsIncarnation(c.node, d.receivingIncarnation(t), from)
-				}) {
+
+			keptReading := end <= until && !c.stalledWithin(from, end)
+			if !keptReading || l.faultLevel(c.node, c.node, from, end) != faultLevelHealthy {
+				continue
+			}
+
+			hasUnknownSource := slices.ContainsFunc(tries, func(t *publishAttempt) bool {
+				return !d.faultJournal.knowsIncarnation(c.node, d.receivingIncarnation(t), from)
+			})
+			if !hasUnknownSource {
 				return end
 			}
 		}
 	}
+
 	return 0
 }
 

@@ -44,6 +44,7 @@ func (d *deliveryChecker) checkGapNotices() {
 					a, n, n.Subscriptions[0].pattern, timeSinceRunStart(from), d.worstFault(from, n.receivedAt))
 			}
 		}
+
 		a.countResumes()
 	}
 }
@@ -56,6 +57,7 @@ func (a *resumingClientApp) countResumes() {
 		if x.connectionIndex == 0 || x.resumeCompletedAt == 0 {
 			continue
 		}
+
 		switch a.checker.worstFault(a.earliestGapCauseTime(x.resumeCompletedAt), x.resumeCompletedAt) {
 		case noFault:
 			count.ResumesWithoutFault++
@@ -76,6 +78,7 @@ func (a *resumingClientApp) connectedPeriods() (periods []timePeriod) {
 		if x.resumeCompletedAt == 0 {
 			continue
 		}
+
 		until := earliestNonZero(x.endStartedAt, a.checker.ledger.clock())
 		for _, stall := range x.stallPeriods {
 			if stall.from < until && stall.until+a.checker.ledger.tolerances.messageDelivery > until {
@@ -96,11 +99,13 @@ func (a *resumingClientApp) earliestGapCauseTime(at int64) int64 {
 		if s.from >= at {
 			continue
 		}
+
 		remainingTime -= min(s.until, at) - s.from
 		if remainingTime <= 0 {
 			return s.from - remainingTime
 		}
 	}
+
 	return a.connections[0].joinedAt - exitTimeTolerance
 }
 
@@ -123,11 +128,13 @@ func (a *resumingClientApp) longestOfflineDuration(from, until int64) (longest i
 func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) bool {
 	d := a.checker
 	worst := d.worstFault(from, n.receivedAt)
+
 	// If a client reconnects during a partition, the nodes on the other side consider it absent
 	// until the partition heals.
 	absence := a.longestOfflineDuration(from, n.receivedAt)
 	graceExpired := absence > 0 &&
 		absence+d.longestPartition(from, n.receivedAt) > d.ledger.resumeGrace-resumeGraceMargin
+
 	switch n.Reason {
 	case gapReasonCrashed:
 		return worst >= crashWithClosedSockets && d.faultJournal.mayHaveEnded(n.Node, n.receivedAt)
@@ -144,6 +151,7 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 		return worst == severeFault || graceExpired || d.reconnectedDuringPartition(from, n.receivedAt) ||
 			d.resentAcrossSubscribe(n, from) || a.missedRetryOfEvictedEvent(n, from)
 	}
+
 	// No other reason is acceptable, because simulated clients always subscribe again before they
 	// resume, and never drop events.
 	return false
@@ -156,6 +164,7 @@ func (a *resumingClientApp) subscribedWhileSourceIsUnknown(n *receivedGapNotice,
 	wasReported := slices.ContainsFunc(a.gapNotices, func(o *receivedGapNotice) bool {
 		return o.Reason == gapReasonUnreachable && o.Node == "" && o.receivedAt < from
 	})
+
 	return n.Node == "" && wasReported && slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
 		at := earliestNonZero(k.startedAt, k.endedAt)
 		return max(at-n.receivedAt, n.receivedAt-at) < a.checker.ledger.tolerances.messageDelivery
@@ -170,11 +179,13 @@ func (a *resumingClientApp) subscribedAfterUnseenExit(n *receivedGapNotice, from
 	if n.Node == "" {
 		return false
 	}
+
 	exitedAt := d.faultJournal.incarnationAt(hostIndexOf(n.Node), from).exitedAt
-	if exitedAt == 0 || exitedAt >= from ||
-		d.worstFault(exitedAt-exitTimeTolerance, exitedAt+exitTimeTolerance) != severeFault {
+	wasDown := exitedAt != 0 && exitedAt < from
+	if !wasDown || d.worstFault(exitedAt-exitTimeTolerance, exitedAt+exitTimeTolerance) != severeFault {
 		return false
 	}
+
 	return slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
 		at := earliestNonZero(k.requestedAt, k.startedAt)
 		return at != 0 && at <= n.receivedAt && cmp.Or(k.startedAt, k.endedAt, n.receivedAt) >= from
@@ -185,45 +196,60 @@ func (a *resumingClientApp) subscribedAfterUnseenExit(n *receivedGapNotice, from
 // peer that it may still have been copying its large events there. The other nodes then cannot
 // confirm that they have all that it had acknowledged.
 func (d *deliveryChecker) crashedDuringFirstCopy(n *receivedGapNotice, from int64) bool {
-	return n.Node != "" && slices.ContainsFunc(d.endedIncarnations(hostIndexOf(n.Node), timePeriod{from, n.receivedAt}),
-		func(x incarnation) bool {
-			return x.exitedAt >= from && d.worstFault(x.exitedAt-1, x.exitedAt) == crashWithClosedSockets &&
-				d.faultJournal.mayHaveBeenCopying(x)
-		})
+	if n.Node == "" {
+		return false
+	}
+
+	ended := d.endedIncarnations(hostIndexOf(n.Node), timePeriod{from, n.receivedAt})
+	return slices.ContainsFunc(ended, func(x incarnation) bool {
+		hasCrashed := x.exitedAt >= from && d.worstFault(x.exitedAt-1, x.exitedAt) == crashWithClosedSockets
+		return hasCrashed && d.faultJournal.mayHaveBeenCopying(x)
+	})
 }
 
 // addressedToUnverifiedSession reports whether a publication to one of the notice's subscriptions
 // was addressed to a session that a node could not verify. The application knows of that from an
 // earlier notice that names no node.
 func (a *resumingClientApp) addressedToUnverifiedSession(n *receivedGapNotice, from int64) bool {
+	if n.Node != "" {
+		return false
+	}
+
 	isUnverified := func(s *session) bool {
 		return a.connectionOf(s) != nil && slices.ContainsFunc(a.gapNotices, func(o *receivedGapNotice) bool {
 			return o.Reason == gapReasonUnreachable && o.Node == "" && s.joinedAt < o.receivedAt && o.receivedAt < from
 		})
 	}
+
 	ledger := a.checker.ledger
-	return n.Node == "" &&
-		slices.ContainsFunc(slices.Concat(ledger.publications, ledger.oncePublications), func(p *publication) bool {
-			return p.eligibleSession != nil && p.sentAt <= n.receivedAt && isActiveAt(p.ackedAt, from) &&
-				isUnverified(p.eligibleSession) &&
-				slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool { return k.matches(p.topic) })
-		})
+	return slices.ContainsFunc(slices.Concat(ledger.publications, ledger.oncePublications), func(p *publication) bool {
+		isInPeriod := p.sentAt <= n.receivedAt && isActiveAt(p.ackedAt, from)
+		return p.eligibleSession != nil && isInPeriod && isUnverified(p.eligibleSession) &&
+			slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool { return k.matches(p.topic) })
+	})
 }
 
 // replayBufferMayOverflow reports whether the events that the notice's node published after the
 // given time may have exceeded the limits of its replay buffers.
 func (d *deliveryChecker) replayBufferMayOverflow(n *receivedGapNotice, from int64) bool {
-	return d.hasSmallReplayBuffers || slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
+	if d.hasSmallReplayBuffers {
+		return true
+	}
+
+	return slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
 		bytes := 0
 		for _, p := range slices.Concat(d.ledger.publications, d.ledger.oncePublications) {
 			for _, t := range p.allAttempts() {
-				if t.sentAt >= from && t.sentAt <= n.receivedAt && nodeName(t.session.node) == n.Node &&
-					k.matches(p.topic) {
-					bytes += smallEventBytes + p.paddingBytes
-					if smallEventBytes+p.paddingBytes > maxReplayEventBytes {
-						return true
-					}
+				isInPeriod := t.sentAt >= from && t.sentAt <= n.receivedAt
+				if !isInPeriod || nodeName(t.session.node) != n.Node || !k.matches(p.topic) {
+					continue
 				}
+
+				eventBytes := smallEventBytes + p.paddingBytes
+				if eventBytes > maxReplayEventBytes {
+					return true
+				}
+				bytes += eventBytes
 			}
 		}
 		return bytes > replayBufferBytes
@@ -235,11 +261,12 @@ func (d *deliveryChecker) replayBufferMayOverflow(n *receivedGapNotice, from int
 // publication, but a node that replays events cannot detect this and may report a gap.
 func (d *deliveryChecker) resentAcrossSubscribe(n *receivedGapNotice, from int64) bool {
 	return slices.ContainsFunc(d.ledger.oncePublications, func(p *publication) bool {
-		return len(p.attempts) > 1 && p.ackedAt >= from &&
-			slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
-				return k.matches(p.topic) && isActiveAt(k.startedAt, p.sentAt) &&
-					earliestNonZero(k.requestedAt, k.startedAt) <= p.ackedAt
-			})
+		wasResent := len(p.attempts) > 1 && p.ackedAt >= from
+		return wasResent && slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
+			wasSentBeforeStart := isActiveAt(k.startedAt, p.sentAt)
+			wasAckedAfterRequest := earliestNonZero(k.requestedAt, k.startedAt) <= p.ackedAt
+			return k.matches(p.topic) && wasSentBeforeStart && wasAckedAfterRequest
+		})
 	})
 }
 
@@ -254,13 +281,15 @@ func (a *resumingClientApp) missedRetryOfEvictedEvent(n *receivedGapNotice, from
 		if !isRetried || !a.receivedLaterPublication(p, n.receivedAt) {
 			continue
 		}
+
 		for _, k := range n.Subscriptions {
-			if _, arrived := k.arrivalTimes[p.messageTag]; !arrived && k.matches(p.topic) &&
-				a.wasReportedEvicted(k, p, n.receivedAt) {
+			_, arrived := k.arrivalTimes[p.messageTag]
+			if !arrived && k.matches(p.topic) && a.wasReportedEvicted(k, p, n.receivedAt) {
 				return true
 			}
 		}
 	}
+
 	return false
 }
 
@@ -269,8 +298,8 @@ func (a *resumingClientApp) missedRetryOfEvictedEvent(n *receivedGapNotice, from
 func (a *resumingClientApp) receivedLaterPublication(p *publication, until int64) bool {
 	return slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
 		return slices.ContainsFunc(k.events, func(e receivedEvent) bool {
-			return e.receivedAt <= until && e.publication.oncePublisher == p.oncePublisher &&
-				e.publication.number > p.number
+			isLater := e.publication.oncePublisher == p.oncePublisher && e.publication.number > p.number
+			return isLater && e.receivedAt <= until
 		})
 	})
 }

@@ -41,18 +41,20 @@ func (n *receivedGapNotice) precedesSubscriptionStart() bool {
 // A position does not record which subscription a node has yet to confirm, so the others inherit
 // the doubt after a resume, or if that one ends.
 func (a *resumingClientApp) subscribedWhileUnreachable(n *receivedGapNotice, from int64) bool {
-	d, node := a.checker, hostIndexOf(n.Node)
+	d := a.checker
+	node := hostIndexOf(n.Node)
 	return n.Node != "" && slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
 		s := k.startPeriod(n.receivedAt)
 		if s.from == 0 || s.from > n.receivedAt || s.until < from {
 			return false
 		}
+
 		timedOut := s.until-s.from >= maxConfirmationWait && a.anyLinkTo(node, s, d.faultJournal.mayBeCongested)
 		hasResumed := slices.ContainsFunc(a.connections, func(x *resumingConnection) bool {
 			return s.from < x.joinedAt && x.joinedAt <= n.receivedAt
 		})
-		return (timedOut || a.couldNotReach(node, s)) &&
-			(slices.Contains(n.Subscriptions, k) || hasResumed || !isActiveAt(k.endedAt, n.receivedAt))
+		concernsNotice := slices.Contains(n.Subscriptions, k) || hasResumed || !isActiveAt(k.endedAt, n.receivedAt)
+		return (timedOut || a.couldNotReach(node, s)) && concernsNotice
 	})
 }
 
@@ -78,14 +80,16 @@ func (a *resumingClientApp) remainedUnreachable(n *receivedGapNotice, from int64
 // subscriptions from its first publication on.
 func (a *resumingClientApp) endedBeforeConfirming(n *receivedGapNotice, from int64) bool {
 	d := a.checker
-	return slices.ContainsFunc(d.endedIncarnations(hostIndexOf(n.Node), timePeriod{from, n.receivedAt}),
-		func(x incarnation) bool {
-			return x.exitedAt >= from && !slices.ContainsFunc(a.connectedPeriods(), func(s timePeriod) bool {
-				last := min(s.until, x.exitedAt)
-				return last > max(s.from, x.startedAt+maxJoinTime) &&
-					!a.anyLinkTo(x.node, timePeriod{last - membershipExchangeTime, last}, d.faultJournal.wereUnlinked)
-			})
+	wasInContactWith := func(x incarnation) bool {
+		return slices.ContainsFunc(a.connectedPeriods(), func(s timePeriod) bool {
+			last := min(s.until, x.exitedAt)
+			return last > max(s.from, x.startedAt+maxJoinTime) &&
+				!a.anyLinkTo(x.node, timePeriod{last - membershipExchangeTime, last}, d.faultJournal.wereUnlinked)
 		})
+	}
+
+	ended := d.endedIncarnations(hostIndexOf(n.Node), timePeriod{from, n.receivedAt})
+	return slices.ContainsFunc(ended, func(x incarnation) bool { return x.exitedAt >= from && !wasInContactWith(x) })
 }
 
 // couldNotReach reports whether a node was unreachable from the application's node at some time in
@@ -102,7 +106,8 @@ func (a *resumingClientApp) couldNotReach(node int, s timePeriod) bool {
 // application was connected to.
 func (a *resumingClientApp) anyLinkTo(node int, s timePeriod, held func(a, b int, from, until int64) bool) bool {
 	return slices.ContainsFunc(a.connections, func(x *resumingConnection) bool {
-		from, until := max(s.from, x.joinedAt), earliestNonZero(x.endStartedAt, s.until)
+		from := max(s.from, x.joinedAt)
+		until := earliestNonZero(x.endStartedAt, s.until)
 		return x.joinedAt != 0 && from <= until && held(x.node, node, from-linkSettleTime, until)
 	})
 }

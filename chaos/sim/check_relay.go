@@ -12,15 +12,20 @@ func (w *World) checkRelays() {
 	for i, a := range w.sites {
 		for j, b := range w.sites[:i] {
 			degradedPeriods := &w.faultJournal.faultRecordOfPair(a, b).degradedPeriods
-			if degradedPeriods.openCount == 0 || w.now-degradedPeriods.openSince < maxRelayDelay || !w.considersAlive(a,
-				b) || !w.considersAlive(b, a) || !w.hasCommonNeighbor(i, j, degradedPeriods.openSince) {
+			if degradedPeriods.openCount == 0 || w.now-degradedPeriods.openSince < maxRelayDelay {
 				continue
 			}
+
+			knowEachOther := w.considersAlive(a, b) && w.considersAlive(b, a)
+			if !knowEachOther || !w.hasCommonNeighbor(i, j, degradedPeriods.openSince) {
+				continue
+			}
+
 			w.counters.DetoursDue++
-			if up := max(w.healthHistory.lastLinkStates[i][j].lastUpAt, degradedPeriods.openSince); w.now-up >=
-				maxRelayDelay {
+			downSince := max(w.healthHistory.lastLinkStates[i][j].lastUpAt, degradedPeriods.openSince)
+			if w.now-downSince >= maxRelayDelay {
 				w.reportViolation("%v and %v have had no path for %v, and both reach a third node",
-					a.process, b.process, time.Duration(w.now-up))
+					a.process, b.process, time.Duration(w.now-downSince))
 			}
 		}
 	}
@@ -29,10 +34,11 @@ func (w *World) checkRelays() {
 // considersAlive reports whether membership has reported b's process to a as alive for at least
 // maxRelayDelay.
 func (w *World) considersAlive(a, b *site) bool {
-	if a.process == nil || b.process == nil || a.process.hasExited || b.process.hasExited ||
-		w.hasDuplicateNode(a.name) || w.hasDuplicateNode(b.name) {
+	bothRun := a.process != nil && b.process != nil && !a.process.hasExited && !b.process.hasExited
+	if !bothRun || w.hasDuplicateNode(a.name) || w.hasDuplicateNode(b.name) {
 		return false
 	}
+
 	o := w.membership.beliefOf(a, b.name)
 	return o.isAlive && o.incarnation == b.process.simNode.Life() && w.now-o.changedAt >= maxRelayDelay
 }
@@ -44,6 +50,7 @@ func (w *World) hasCommonNeighbor(a, b int, since int64) bool {
 		return w.faultJournal.faultLevel(x, y, since, w.now) == faultLevelHealthy &&
 			w.healthHistory.worstFaultLevel(x, y, since, w.now) == faultLevelHealthy
 	}
+
 	for c := range w.sites {
 		if c != a && c != b && isHealthy(a, c) && isHealthy(c, b) {
 			return true

@@ -34,6 +34,7 @@ func (l *ledger) checkConcurrencyLimit(v *invocation) {
 			countIf(&l.counters.PlacesHeld, other.call.respondedAt != 0 && r.concurrencyLimit > 0)
 		}
 	}
+
 	if r.concurrencyLimit > 0 && running >= r.concurrencyLimit {
 		l.reportViolation("at most concurrency handlers", "%v starts a handler for %v while %d are running",
 			r, v.call.messageTag, running)
@@ -85,6 +86,7 @@ func (r *registration) mayBeSkipped(since int64) bool {
 			lastSuccessAt = max(lastSuccessAt, v.respondedAt)
 		}
 	}
+
 	failures := 0
 	for _, v := range r.invocations {
 		if v.mayHaveFailed() && isActiveAt(v.respondedAt, lastSuccessAt-1) {
@@ -108,6 +110,7 @@ func (sc *serviceChecker) check() {
 		if c.sentAt > l.clock()-2*serviceMessageDelay {
 			break
 		}
+
 		if c.errURI == wamp.ErrUnavailable {
 			sc.checkAllWereBusy(c)
 		}
@@ -141,9 +144,13 @@ func (sc *serviceChecker) registrationsOf(uri string) (list []*registration) {
 func (sc *serviceChecker) wasAvailable(r *registration, c *call) bool {
 	l := sc.ledger
 	s := r.session
-	return l.mustKnowGrant(s, r.grantedAt, c.session.node, c.sentAt, l.clock()) && l.wasUndisturbed(c, r, l.clock()) &&
-		!s.stalledWithin(c.sentAt-serviceMessageDelay, l.clock()) && !s.conn.(*clientConn).process.isShuttingDown &&
-		!c.session.conn.(*clientConn).process.isShuttingDown
+	isReachable := l.mustKnowGrant(s, r.grantedAt, c.session.node, c.sentAt, l.clock()) &&
+		l.wasUndisturbed(c, r, l.clock())
+	if !isReachable || s.stalledWithin(c.sentAt-serviceMessageDelay, l.clock()) {
+		return false
+	}
+
+	return !s.conn.(*clientConn).process.isShuttingDown && !c.session.conn.(*clientConn).process.isShuttingDown
 }
 
 // checkAllWereBusy checks that a call was refused only while the handlers of each callee, skipped
@@ -160,6 +167,7 @@ func (sc *serviceChecker) checkAllWereBusy(c *call) {
 				running++
 			}
 		}
+
 		sc.ledger.counters.BusyJudged++
 		if r.concurrencyLimit == 0 || running < r.concurrencyLimit {
 			sc.ledger.reportViolation("no refusal below concurrency",
@@ -181,16 +189,17 @@ func (sc *serviceChecker) checkNotSkipped(v *invocation) {
 		return
 	}
 
-	// Of the calls since the callee's last result in time, count those whose failure its node knew.
-	var failures int
-	var previous *invocation
-	earlier := r.invocations[:slices.Index(r.invocations, v)]
 	lastResultAt := int64(0)
 	for _, x := range r.invocations {
 		if x.errURI == "" && x.respondedAt != 0 && x.respondedAt <= v.receivedAt && x.call.errURI == "" {
 			lastResultAt = max(lastResultAt, x.respondedAt)
 		}
 	}
+
+	// Of the calls since the callee's last result in time, count those whose failure its node knew.
+	var failures int
+	var previous *invocation
+	earlier := r.invocations[:slices.Index(r.invocations, v)]
 	for _, x := range slices.Backward(earlier) {
 		if x.call.sentAt <= lastResultAt+serviceMessageDelay/2 {
 			break
@@ -198,6 +207,7 @@ func (sc *serviceChecker) checkNotSkipped(v *invocation) {
 		if x.mayHaveReturnedInTime() || !sc.ledger.wasUndisturbed(x.call, r, v.receivedAt) {
 			return
 		}
+
 		if previous == nil {
 			previous = x
 		}
@@ -237,6 +247,7 @@ func (sc *serviceChecker) checkStillCalled(r *registration) {
 		if !wentElsewhere || !sc.wasAvailable(r, c) {
 			continue
 		}
+
 		callsByNode[c.session.node]++
 		if callsByNode[c.session.node] == callsPerRotation {
 			l.reportViolation("callees are probed and return", "%v has had none of node %d's calls since %v",

@@ -10,6 +10,7 @@ import (
 func TestSingleFaultsExcuseOnlyEventsOfAForgottenNode(t *testing.T) {
 	const isolated, other = 0, 1
 	const ordinary, synced = 0, 1
+
 	for name, c := range map[string]struct {
 		topic, ackedBy, readOn int
 		readAt                 time.Duration // in seconds
@@ -60,8 +61,10 @@ func TestSingleFaultsExcuseOnlyEventsOfAForgottenNode(t *testing.T) {
 			receivedAt: w.now,
 			notice:     c.notice,
 		})
+
 		if isAllowed := len(w.violations) == 0; isAllowed != c.isAllowed {
-			t.Errorf("%s: allowed is %v, want %v: %q", name, isAllowed, c.isAllowed, w.violations)
+			t.Errorf("%s: the checker allows the read: %v, want %v; the violations are %q",
+				name, isAllowed, c.isAllowed, w.violations)
 		}
 	}
 }

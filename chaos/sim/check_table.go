@@ -21,9 +21,11 @@ func (r *oneFaultRun) check() {
 	if r.world.isAborted() {
 		return
 	}
+
 	for x := range r.deliveryChecker.expectedDeliveries {
 		r.checkDelivery(x)
 	}
+
 	for _, a := range r.deliveryChecker.applications {
 		if a == r.alternatingPublisher {
 			continue
@@ -38,25 +40,27 @@ func (r *oneFaultRun) check() {
 func (r *oneFaultRun) checkNotices(f *tableFault, a *resumingClientApp) {
 	isDue := f.row == rowKill || f.row == rowMachineFailure ||
 		(f.row == rowLongPartition && f.repairedAt-f.beganAt > maxGapNoticeDelay)
+
 	unconfirmed := map[*resumingConnection][]*keptSubscription{}
 	for _, n := range a.gapNotices {
 		if r.faultAt(n.receivedAt) != f {
 			continue
 		}
 		isDue = isDue && n.receivedAt > min(f.recoveredAt, f.beganAt+maxGapNoticeDelay)
+
+		wasReported := func(k *keptSubscription) bool { return slices.Contains(unconfirmed[n.connection], k) }
 		switch {
 		case f.allowsNotice(a, n), r.isAboutAlternatingPublisher(f, a, n):
 		case !f.isAboutLateSubscription(a, n):
 			r.report(f, "%v gets the notice %v", a, n)
 		case n.Node == "":
-		case slices.ContainsFunc(n.Subscriptions, func(k *keptSubscription) bool {
-			return slices.Contains(unconfirmed[n.connection], k)
-		}):
+		case slices.ContainsFunc(n.Subscriptions, wasReported):
 			r.report(f, "%v gets the notice %v twice for one subscription", a, n)
 		default:
 			unconfirmed[n.connection] = append(unconfirmed[n.connection], n.Subscriptions...)
 		}
 	}
+
 	if isDue {
 		r.report(f, "%v gets no notice in time", a)
 	}
@@ -71,6 +75,7 @@ func (f *tableFault) isAboutLateSubscription(a *resumingClientApp, n *receivedGa
 	case n.Node == "":
 		return n.precedesSubscriptionStart()
 	}
+
 	return f.row == rowKill && f.affects(hostIndexOf(n.Node)) &&
 		slices.ContainsFunc(a.subscriptions, func(k *keptSubscription) bool {
 			s := k.startPeriod(n.receivedAt)
@@ -83,13 +88,16 @@ func (r *oneFaultRun) checkDelivery(x expectedDelivery) {
 	tolerance := r.ledger.tolerances.messageDelivery
 	f := r.faultAt(p.sentAt + tolerance) // the event may have been in flight
 	dueAt := max(f.recoveredAt, p.sentAt+tolerance)
+
 	wasAccepted := p.confirmedAt != 0 || r.deliveryChecker.acceptanceProvenAt(p) != 0
 	mayBeMissing := f.allowsLoss(x) || r.isReplacedByNotice(f, x)
 	isRequired := wasAccepted && !mayBeMissing && (isActiveAt(x.subscription.endedAt, dueAt-1) || x.laterEventArrived())
+
 	if f.beganAt <= p.sentAt && p.sentAt <= f.repairedAt {
 		r.world.counters.strictness.TableDeliveries++
 		countIf(&r.world.counters.strictness.TableDeliveriesRequired, isRequired)
 	}
+
 	switch at := x.subscription.arrivalTimes[p.messageTag]; {
 	case !isRequired:
 	case at == 0:

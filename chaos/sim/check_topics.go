@@ -28,15 +28,18 @@ func (h *historyRead) order() eventOrder {
 
 // checkRead checks the result of a read.
 func (c *historyChecker) checkRead(x *historyRead) {
-	if !c.checkEventsAreValid(x) {
+	areValid := c.checkEventsAreValid(x)
+	if !areValid {
 		return
 	}
+
 	c.checkStreamOrder(x)
 	c.checkNoneRemoved(x)
 	if x.notice != noticeNone {
 		c.checkNotice(x)
 		return
 	}
+
 	c.counters.ReadsChecked++
 	countIf(&c.counters.ReadsCheckedInTrouble, x.mayBeIncomplete)
 	countIf(&c.counters.CursorsChecked, x.cursor != nil)
@@ -59,8 +62,10 @@ func (c *historyChecker) checkEventsAreValid(x *historyRead) bool {
 		}
 		bytes += e.minBytes()
 	}
-	if (x.limit > 0 && len(x.returned) > x.limit) ||
-		(x.limit == 0 && (len(x.returned) > c.limits.Events || bytes > c.limits.Bytes)) {
+
+	exceedsRequest := x.limit > 0 && len(x.returned) > x.limit
+	exceedsHistory := x.limit == 0 && c.exceedsLimits(len(x.returned), bytes)
+	if exceedsRequest || exceedsHistory {
 		c.reportViolation("%v exceeds the limits: %v", x, x.payloadIndexes())
 		return false
 	}
@@ -72,6 +77,7 @@ func (c *historyChecker) checkStreamOrder(x *historyRead) {
 	if x.cursor != nil && x.notice == noticeNone {
 		latest[x.cursor.stream] = x.cursor
 	}
+
 	for _, e := range x.returned {
 		previous := latest[e.stream]
 		if previous != nil && previous.number > e.number {
@@ -87,11 +93,13 @@ func (c *historyChecker) checkStreamOrder(x *historyRead) {
 func (c *historyChecker) checkNoneRemoved(x *historyRead) {
 	lastClear := x.topic.lastClearBefore(x.sentAt)
 	countIf(&c.counters.ClearsChecked, lastClear != nil)
+
+	checksAge := c.limits.MaxAge != 0 && x.clockError == 0
+	oldestAllowed := x.sentAt - maxRequestFlightTime - int64(c.limits.MaxAge)
 	for _, e := range x.returned {
 		switch {
 		case e.isLive:
-		case c.limits.MaxAge != 0 && x.clockError == 0 &&
-			e.timestamp < x.sentAt-maxRequestFlightTime-int64(c.limits.MaxAge):
+		case checksAge && e.timestamp < oldestAllowed:
 			c.reportViolation("%v returns %v, which has expired", x, e)
 		case lastClear == nil || !e.wasAckedBefore(lastClear.sentAt):
 		case x.mayMissClear(lastClear, e.historyEvent):
@@ -109,6 +117,7 @@ func (h *historyRead) mayMissClear(clear *historyClearCall, e *historyEvent) boo
 	if h.order().mayBeForgotten(e) || (wasRetried && h.topic.emptiedAt >= e.firstSentAt) {
 		return true
 	}
+
 	return h.notice == noticeUnreachable && (wasRetried || h.lastDiskLoadAt > clear.sentAt || clear.wasInterrupted)
 }
 
@@ -116,12 +125,12 @@ func (h *historyRead) mayMissClear(clear *historyClearCall, e *historyEvent) boo
 // acknowledgement. A later timestamp means that a retry was recorded as a new event.
 func (c *historyChecker) checkTimestamps(x *historyRead) {
 	for _, e := range x.returned {
+		mayBeDatedByRetry := e.hasUncertainOrder && e.attemptCount > 1
 		switch {
 		case e.isLive || e.clockError != 0:
 		case e.timestamp < e.firstSentAt-wallClockTolerance:
 			c.reportViolation("%v dates %v %v before its publication", x, e, time.Duration(e.firstSentAt-e.timestamp))
-		case e.timestamp > x.order().recordedBy(e.historyEvent)+wallClockTolerance &&
-			!(e.hasUncertainOrder && e.attemptCount > 1):
+		case e.timestamp > x.order().recordedBy(e.historyEvent)+wallClockTolerance && !mayBeDatedByRetry:
 			c.reportViolation("%v returns a late copy of %v, dated %v after its publication: %v",
 				x, e, time.Duration(e.timestamp-e.firstSentAt), x.payloadIndexes())
 		default:
@@ -161,13 +170,20 @@ func (c *historyChecker) checkComplete(x *historyRead) {
 		c.counters.ExcusedClock++
 		return
 	}
+
 	for _, e := range x.returned {
 		countIf(&c.counters.EventsChecked, c.isGuaranteed(e.historyEvent, x))
 	}
+
 	missing, problem := c.findMissing(x, x.mayBeLost)
 	if missing != nil {
 		c.reportViolation("%v has no notice, but lacks %v %s: %v", x, missing, problem, x.payloadIndexes())
-	} else if lost, _ := c.findMissing(x, neverLost); lost != nil {
+		return
+	}
+
+	// Count the reads that pass only because a fault excuses a loss.
+	lost, _ := c.findMissing(x, neverLost)
+	if lost != nil {
 		c.counters.ExcusedLoss++
 		surviving, _ := c.findMissing(x, func(e *historyEvent) bool { return e.holders == 0 })
 		countIf(&c.counters.ExcusedLossWithCopy, surviving != nil)
@@ -201,6 +217,7 @@ func (c *historyChecker) findMissing(
 	if x.cursor != nil && frontier.follows(x.cursor) {
 		return x.firstAfter(x.cursor, missing), "after the cursor"
 	}
+
 	events := 0
 	bytes := 0
 	for _, e := range x.returned {
@@ -210,6 +227,7 @@ func (c *historyChecker) findMissing(
 		events++
 		bytes += e.maxBytes()
 	}
+
 	newest := missing[len(missing)-1]
 	switch {
 	case x.cursor != nil:
@@ -228,9 +246,11 @@ func (c *historyChecker) findMissing(
 			bytes += e.maxBytes()
 		}
 	}
-	if slices.ContainsFunc(missing, func(e *historyEvent) bool {
+
+	isFull := slices.ContainsFunc(missing, func(e *historyEvent) bool {
 		return !frontier.follows(e) && c.exceedsLimits(events+1, bytes+e.maxBytes())
-	}) {
+	})
+	if isFull {
 		c.counters.FullReadsChecked++
 		return nil, ""
 	}
@@ -250,6 +270,7 @@ func (h *historyRead) firstAfter(e *historyEvent, events []*historyEvent) *histo
 // original yet.
 func (c *historyChecker) mayBeDisplaced(e *historyEvent, order eventOrder, countRetries bool) bool {
 	frontier := order.frontierOf(e)
+
 	events := 0
 	bytes := 0
 	for _, other := range slices.Backward(e.topic.events) {
@@ -257,6 +278,7 @@ func (c *historyChecker) mayBeDisplaced(e *historyEvent, order eventOrder, count
 		if other.isOversized || (frontier.follows(other) && !isRetry) {
 			continue
 		}
+
 		events++
 		bytes += other.maxBytes()
 		if c.exceedsLimits(events, bytes) {
@@ -286,6 +308,7 @@ func (c *historyChecker) checkNotice(x *historyRead) {
 			x, x.payloadIndexes())
 		return
 	}
+
 	*notices++
 	missing, _ := c.findMissing(x, neverLost)
 	countIf(needless, missing == nil)
@@ -293,7 +316,8 @@ func (c *historyChecker) checkNotice(x *historyRead) {
 
 // mayLackCursor reports whether the history may no longer have the event of after_publication.
 func (c *historyChecker) mayLackCursor(x *historyRead) bool {
-	return !c.isGuaranteed(x.cursor, x) || x.mayBeLost(x.cursor) || (c.limits.MaxAge != 0 && x.clockError > 0) ||
+	mayLookExpired := c.limits.MaxAge != 0 && x.clockError > 0
+	return !c.isGuaranteed(x.cursor, x) || x.mayBeLost(x.cursor) || mayLookExpired ||
 		c.mayBeDisplaced(x.cursor, x.order(), false)
 }
 
@@ -305,6 +329,7 @@ func (c *historyChecker) mayHaveDroppedEarly(x *historyRead) bool {
 	if causeAt == 0 {
 		return false
 	}
+
 	events := 0
 	bytes := 0
 	for _, e := range slices.Backward(x.topic.events) {
@@ -316,6 +341,7 @@ func (c *historyChecker) mayHaveDroppedEarly(x *historyRead) bool {
 			bytes += e.minBytes()
 		}
 	}
+
 	return !c.exceedsLimits(events, bytes)
 }
 
@@ -327,10 +353,12 @@ func (c *historyChecker) checkReadsAgree(reads []*historyRead, now int64) {
 			return c.mayHaveExpired(e.historyEvent, now)
 		})
 	}
+
 	// Each copy corrects the time of a wrong clock by itself.
 	agree := func(a, b returnedEvent) bool {
 		return a == b || (a.historyEvent == b.historyEvent && a.clockError != 0)
 	}
+
 	reads = slices.DeleteFunc(reads, func(x *historyRead) bool {
 		return x.notice != noticeNone || (c.limits.MaxAge != 0 && x.clockError != 0)
 	})

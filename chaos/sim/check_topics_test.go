@@ -37,6 +37,7 @@ func (s *scriptedHistory) publishConcurrently(publishers string) {
 		if s.streams[name] == nil {
 			s.streams[name] = &eventStream{name: name, usesOnce: true}
 		}
+
 		stream := s.streams[name]
 		stream.lastNumber++
 		s.topic.events = append(s.topic.events, &historyEvent{
@@ -45,6 +46,7 @@ func (s *scriptedHistory) publishConcurrently(publishers string) {
 			ackedAt: s.now + int64(time.Millisecond),
 		})
 	}
+
 	s.wait(time.Second)
 }
 
@@ -82,6 +84,7 @@ func (s *scriptedHistory) read(x historyRead, indexes ...int) {
 		x.returned = append(x.returned,
 			returnedEvent{historyEvent: s.topic.events[i], timestamp: s.topic.events[i].firstSentAt})
 	}
+
 	s.checker.checkRead(&x)
 }
 
@@ -91,6 +94,7 @@ func TestHistoryCheckerFindsPlantedFaults(t *testing.T) {
 	complete := historyRead{}
 	evicted := historyRead{notice: noticeEvicted}
 	unreachable := historyRead{notice: noticeUnreachable, readFaults: readFaults{mayBeIncomplete: true}}
+
 	for _, c := range []struct {
 		name      string
 		script    func(s *scriptedHistory)
@@ -262,9 +266,17 @@ func TestHistoryCheckerFindsPlantedFaults(t *testing.T) {
 	} {
 		s := newScriptedHistory(route.TopicLimits{Events: 3, Bytes: 2000, MaxAge: time.Minute})
 		c.script(s)
-		if (c.violation == "" && len(s.violations) > 0) ||
-			(c.violation != "" && (len(s.violations) != 1 || !strings.Contains(s.violations[0], c.violation))) {
-			t.Errorf("%s: violations %q, want %q", c.name, s.violations, c.violation)
+
+		switch {
+		case c.violation == "":
+			if len(s.violations) > 0 {
+				t.Errorf("%s: the correct read causes the violations %q, want none", c.name, s.violations)
+			}
+		case len(s.violations) != 1:
+			t.Errorf("%s: the faulty read causes the violations %q, want one with %q",
+				c.name, s.violations, c.violation)
+		case !strings.Contains(s.violations[0], c.violation):
+			t.Errorf("%s: the faulty read is reported as %q, want %q in it", c.name, s.violations[0], c.violation)
 		}
 	}
 }
@@ -273,10 +285,17 @@ func TestNeedlessNoticesAreCounted(t *testing.T) {
 	s := newScriptedHistory(route.TopicLimits{Events: 3, Bytes: 2000})
 	s.publish("abcd")
 	s.retry(0)
+
 	s.read(historyRead{notice: noticeEvicted}, 2, 3)
 	s.read(historyRead{notice: noticeEvicted}, 1, 2, 3)
-	if c := s.counters; c.ReadsEvicted != 2 || c.NeedlessEvicted != 1 || len(s.violations) > 0 {
-		t.Errorf("%d notices, %d needless, violations %q; want 2, 1 and none",
-			c.ReadsEvicted, c.NeedlessEvicted, s.violations)
+
+	if got := s.counters.ReadsEvicted; got != 2 {
+		t.Errorf("the checker has counted %d reads with the notice evicted, want 2", got)
+	}
+	if got := s.counters.NeedlessEvicted; got != 1 {
+		t.Errorf("the checker has counted %d needless notices, want 1 for the read that lacks nothing", got)
+	}
+	if len(s.violations) > 0 {
+		t.Errorf("the notices after a retry cause the violations %q, want none", s.violations)
 	}
 }

@@ -62,6 +62,7 @@ func (c *trafficChecker) count(p *pipe, bytes int) {
 func (c *trafficChecker) checkRepeatedly() {
 	w := c.world
 	c.explainLastSecond()
+
 	if c.sent.writes > maxTrafficFactor*c.explained.writes || c.sent.bytes > maxTrafficFactor*c.explained.bytes {
 		w.reportViolation(
 			"no needless traffic: the nodes have recently exchanged %.0f messages with %.0f bytes, but their work explains %.0f with %.0f",
@@ -72,6 +73,7 @@ func (c *trafficChecker) checkRepeatedly() {
 		)
 	}
 	w.logf("traffic: %.0f, of which %.0f is explained", c.sent, c.explained)
+
 	c.sent.fade()
 	c.explained.fade()
 	w.scheduleAfter(time.Second, c.checkRepeatedly)
@@ -90,6 +92,7 @@ func (c *trafficChecker) explainLastSecond() {
 	}
 	peers := max(nodes-1, 1)
 	workersPerNode := workers / max(nodes, 1)
+
 	changeCount := int(w.counters.Starts+w.counters.Partitions) + len(w.faultJournal.incidents)
 	changes := float64(changeCount - c.changeCount)
 	c.storedBytes += c.requests.bytes
@@ -101,6 +104,7 @@ func (c *trafficChecker) explainLastSecond() {
 	if c.mayDeclineCopies != nil && c.mayDeclineCopies() { // the peers send the waiting events again and again
 		c.explained.add(0, peers*c.storedBytes)
 	}
+
 	c.requests = traffic{}
 	c.responseBytes = 0
 	c.changeCount = changeCount

@@ -34,6 +34,7 @@ func (s *script) onMessage(msg []byte) {
 		s.w.reportViolation("a client cannot parse a message: %v", err)
 		return
 	}
+
 	s.got = append(s.got, m.Type)
 	if m.Type == wamp.Welcome {
 		s.c.send(s.request(s.c.serializer))
@@ -53,12 +54,16 @@ func TestClientsReachEachOther(t *testing.T) {
 		return codec.AppendPublish(nil, ser, 1, nil, "t.x", codec.Payload{})
 	}}
 	lost := &script{w: w}
+
 	w.scheduleAfter(time.Microsecond, func() { lost.c = w.openClient(0, lost) })
 	w.scheduleAfter(20*time.Second, func() { sub.c = w.openClient(0, sub) })
 	w.scheduleAfter(25*time.Second, func() { pub.c = w.openClient(1, pub) })
-	if r := w.Run(); len(r.Violations) > 0 {
-		t.Fatal(r.Violations)
+	result := w.Run()
+
+	if len(result.Violations) > 0 {
+		t.Fatalf("the run without faults has the violations %q, want none", result.Violations)
 	}
+
 	if want := []wamp.MessageType{wamp.Welcome, wamp.Subscribed, wamp.Event}; !slices.Equal(sub.got, want) {
 		t.Errorf("the subscriber got %v, want %v", sub.got, want)
 	}

@@ -38,6 +38,7 @@ func (c *randomClients) listSessions(s *session) {
 			l.reportViolation(ruleSessionList, "wamp.session.list of session %v returns %v %s", s, r.args, r.err)
 			return
 		}
+
 		for _, x := range l.sessions {
 			if x.id != 0 {
 				l.checkSessionListed(s, x, requestedAt, listed[x.id])
@@ -52,11 +53,17 @@ func (l *ledger) checkSessionListed(s, x *session, requestedAt int64, listed boo
 	now := l.clock()
 	mustBeListed := x.state == sessionOpen && x.joinedAt+l.tolerances.tablePropagation <= requestedAt
 	mustBeAbsent := x.endedAt != 0 && x.endedAt+l.tolerances.messageDelivery <= requestedAt
-	if (!mustBeListed && !mustBeAbsent) || now-requestedAt >= queryTimeout ||
-		x.stalledWithin(requestedAt-l.tolerances.faultRecovery, now) || l.faultLevel(s.node, x.node,
-		requestedAt-l.tolerances.faultRecovery-l.tolerances.tablePropagation, now) != faultLevelHealthy {
+	mayBePartial := now-requestedAt >= queryTimeout
+	if (!mustBeListed && !mustBeAbsent) || mayBePartial {
 		return
 	}
+
+	since := requestedAt - l.tolerances.faultRecovery
+	if x.stalledWithin(since, now) ||
+		l.faultLevel(s.node, x.node, since-l.tolerances.tablePropagation, now) != faultLevelHealthy {
+		return
+	}
+
 	l.counters.Listed++
 	if listed != mustBeListed {
 		l.reportViolation(ruleSessionList,
@@ -72,6 +79,7 @@ func (c *randomClients) readHistory(s *session) {
 		if s.state != sessionOpen || sub.grantedAt == 0 {
 			return
 		}
+
 		requestedAt := s.now()
 		s.callBuiltin(procedureGetEvents, []any{sub.id}, nil, func(r builtinResponse) {
 			c.checkHistory(s, r, requestedAt)
@@ -83,27 +91,28 @@ func (c *randomClients) readHistory(s *session) {
 // events of other topics, and lack no event that must have been stored.
 func (c *randomClients) checkHistory(s *session, r builtinResponse, requestedAt int64) {
 	l := c.ledger
-	kept := map[messageTag]bool{}
 	if r.err != "" {
 		l.reportViolation(ruleHistory, "the history request of session %v fails with %s", s, r.err)
 		return
 	}
+
+	isRecordable := func(p *publication) bool { return p.topic == patternWithHistory.uri && p.excludedSession == nil }
+	kept := map[messageTag]bool{}
 	for _, e := range r.args {
 		t := tagFromArgs(dictValue(e, "args"))
 		p := l.publicationsByTag[t]
 		id, _ := dictValue(e, "publication").(uint64)
-		if p == nil || kept[t] || p.topic != patternWithHistory.uri || p.excludedSession != nil ||
-			(p.id != 0 && p.id != id) {
+		if p == nil || kept[t] || !isRecordable(p) || (p.id != 0 && p.id != id) {
 			l.reportViolation(ruleHistory, "session %v receives %v as publication %d, which is %v (twice: %v)",
 				s, t, id, p, kept[t])
 			return
 		}
 		kept[t] = true
 	}
-	all := l.clock()-requestedAt < queryTimeout
+
+	allResponded := l.clock()-requestedAt < queryTimeout
 	for _, p := range l.publications {
-		if all && p.topic == patternWithHistory.uri && p.excludedSession == nil && !kept[p.messageTag] &&
-			c.mustBeInHistory(p, requestedAt) {
+		if allResponded && isRecordable(p) && !kept[p.messageTag] && c.mustBeInHistory(p, requestedAt) {
 			l.reportViolation(ruleHistory, "the history of session %v lacks publication %v, and has %d events",
 				s, p, len(kept))
 		}
@@ -116,13 +125,15 @@ func (c *randomClients) checkHistory(s *session, r builtinResponse, requestedAt 
 // those nodes could be the two replicas.
 func (c *randomClients) mustBeInHistory(p *publication, requestedAt int64) bool {
 	l := c.ledger
-	if c.env.nodeCount()-len(c.healedNodes) > 1 || p.sentAt+l.tolerances.messageDelivery > requestedAt ||
-		!slices.Contains(c.healedNodes, p.session.node) || !l.reachedRouter(p) {
+	brokenNodes := c.env.nodeCount() - len(c.healedNodes)
+	mayBeInFlight := p.sentAt+l.tolerances.messageDelivery > requestedAt
+	if brokenNodes > 1 || mayBeInFlight || !slices.Contains(c.healedNodes, p.session.node) || !l.reachedRouter(p) {
 		return false
 	}
+
+	since := p.sentAt - l.tolerances.faultRecovery - l.tolerances.tablePropagation
 	for _, node := range c.healedNodes {
-		if l.faultLevel(p.session.node, node, p.sentAt-l.tolerances.faultRecovery-l.tolerances.tablePropagation,
-			requestedAt) != faultLevelHealthy {
+		if l.faultLevel(p.session.node, node, since, requestedAt) != faultLevelHealthy {
 			return false
 		}
 	}

@@ -33,6 +33,7 @@ func (t *tablesChecker) setConvergenceGoals(healed []int) {
 				t.setPairGoals(w.sites[i], w.sites[j])
 			}
 		}
+
 		a := w.sites[i]
 		t.addGoal(fmt.Sprintf("%s serves clients", a.name), func() bool { return a.process.isServing })
 		t.addGoal(fmt.Sprintf("%s has applied all changes to its routes", a.name), func() bool {
@@ -42,6 +43,7 @@ func (t *tablesChecker) setConvergenceGoals(healed []int) {
 			return a.process.simNode.View().Backlog.Fetches == 0
 		})
 	}
+
 	w.scheduleBeforeEnd(goalSamplingDuration, t.sampleGoals)
 }
 
@@ -62,6 +64,7 @@ func (t *tablesChecker) setPairGoals(a, b *site) {
 		})
 		return x.State == gossip.Reachable && x.Life == own.Life && x.Version == own.Version && x.Hash == own.Hash
 	})
+
 	var progress windowProgress
 	t.addGoal(fmt.Sprintf("%s has a link to %s whose window drains", a.name, b.name), func() bool {
 		x, found := a.process.simNode.Peer(b.name)
@@ -69,11 +72,14 @@ func (t *tablesChecker) setPairGoals(a, b *site) {
 		if !found || !isMutual || x.Path != link.Up || x.Full {
 			return false
 		}
+		if x.WindowBytes() == 0 {
+			return true
+		}
+
 		// On a distant link, the traffic for an unreachable third node can keep some frames in
 		// flight at all times.
 		isDistant := t.world.network.path(a, b).baseDelay+t.world.network.path(b, a).baseDelay > goalSamplingInterval
-		return x.WindowBytes() == 0 ||
-			(isDistant && progress.observe(lanesOf(a.process, x.Slot, nil), lanesOf(b.process, y.Slot, nil)))
+		return isDistant && progress.observe(lanesOf(a.process, x.Slot, nil), lanesOf(b.process, y.Slot, nil))
 	})
 }
 
@@ -89,12 +95,14 @@ func (p *windowProgress) observe(sender, receiver []link.LaneStatus) bool {
 	if len(p.first) != len(sender) {
 		*p = windowProgress{first: sender}
 	}
+
 	for lane, x := range sender {
 		isAcked := x.Acked >= p.first[lane].Records
 		if x.Waiting == 0 || (isAcked && lane < len(receiver) && haveArrived(p.first[lane], x, receiver[lane])) {
 			p.drainedLanes |= 1 << lane
 		}
 	}
+
 	return p.drainedLanes == 1<<len(sender)-1
 }
 
@@ -116,6 +124,7 @@ func (t *tablesChecker) sampleGoals() {
 	for _, x := range t.livenessGoals {
 		x.wasReached = x.wasReached || x.condition()
 	}
+
 	if w.now < w.endsAt-int64(goalSamplingInterval) {
 		w.scheduleAfter(goalSamplingInterval, t.sampleGoals)
 	}

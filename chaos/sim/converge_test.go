@@ -14,6 +14,7 @@ func TestWindowProgressFollowsAcknowledgments(t *testing.T) {
 		}
 	}
 	receiver := func(frames uint64) []link.LaneStatus { return []link.LaneStatus{{In: [link.LostKinds]uint64{frames}}} }
+
 	for name, c := range map[string]struct {
 		arrived, acked uint64
 		want           bool
@@ -24,8 +25,10 @@ func TestWindowProgressFollowsAcknowledgments(t *testing.T) {
 	} {
 		var p windowProgress
 		p.observe(sender(5, 3), receiver(3))
-		if got := p.observe(sender(9, c.acked), receiver(c.arrived)); got != c.want {
-			t.Errorf("%s: drains = %v, want %v", name, got, c.want)
+
+		got := p.observe(sender(9, c.acked), receiver(c.arrived))
+		if got != c.want {
+			t.Errorf("%s: after the second sample, the window counts as draining: %v, want %v", name, got, c.want)
 		}
 	}
 }

@@ -54,6 +54,7 @@ func (c *Counters) missingCoverage(simulated time.Duration) (list []string) {
 		list = append(list, fmt.Sprintf("%d runs and %v simulated, want %d and %v",
 			c.Runs, simulated, uint64(minCoverageRuns), minCoverageSimulatedTime))
 	}
+
 	for _, x := range []struct {
 		name      string
 		sum, each uint64
@@ -67,11 +68,13 @@ func (c *Counters) missingCoverage(simulated time.Duration) (list []string) {
 				fmt.Sprintf("%.1f %s per run, want %d", float64(x.sum)/float64(max(c.Runs, 1)), x.name, x.each))
 		}
 	}
+
 	v := reflect.ValueOf(*c)
 	for _, name := range requiredCounters {
 		if v.FieldByName(name).Uint() == 0 {
 			list = append(list, name+" is 0")
 		}
 	}
+
 	return list
 }

@@ -44,8 +44,8 @@ type scene struct {
 	now         int64
 	journal     fakeJournal
 	d           *deliveryChecker
-	a           *resumingClientApp
-	x           *resumingConnection
+	app         *resumingClientApp
+	connection  *resumingConnection
 	exact, wide *keptSubscription
 	publisher   *session
 }
@@ -55,12 +55,16 @@ func newScene() *scene {
 	l := newLedger(func() int64 { return s.now })
 	l.faultLevel = func(int, int, int64, int64) faultLevel { return faultLevelHealthy }
 	s.d = &deliveryChecker{ledger: l, faultJournal: &s.journal}
-	s.a = s.d.newApplication()
-	s.x = &resumingConnection{session: &session{joinedAt: s.now}, resumeCompletedAt: s.now}
-	s.a.connections = []*resumingConnection{s.x}
-	s.exact, s.wide = s.a.subscribe(pattern{wamp.Exact, "t.a"}), s.a.subscribe(pattern{wamp.Prefix, "u."})
-	s.a.onSubscriptionStarted(s.x, s.exact)
-	s.a.onSubscriptionStarted(s.x, s.wide)
+
+	s.app = s.d.newApplication()
+	s.connection = &resumingConnection{session: &session{joinedAt: s.now}, resumeCompletedAt: s.now}
+	s.app.connections = []*resumingConnection{s.connection}
+
+	s.exact = s.app.subscribe(pattern{wamp.Exact, "t.a"})
+	s.wide = s.app.subscribe(pattern{wamp.Prefix, "u."})
+	s.app.onSubscriptionStarted(s.connection, s.exact)
+	s.app.onSubscriptionStarted(s.connection, s.wide)
+
 	return s
 }
 
@@ -68,6 +72,7 @@ func (s *scene) wait(d int64) { s.now += seconds(d) }
 
 func (s *scene) publish(topic string, acknowledged bool) *publication {
 	s.wait(1)
+
 	l := s.d.ledger
 	p := &publication{
 		messageTag:  messageTag{7, uint32(len(l.publications) + 1)},
@@ -79,6 +84,7 @@ func (s *scene) publish(topic string, acknowledged bool) *publication {
 	if acknowledged {
 		p.ackedAt = s.now
 	}
+
 	l.publications = append(l.publications, p)
 	l.publicationsByTag[p.messageTag] = p
 	return p
@@ -86,7 +92,7 @@ func (s *scene) publish(topic string, acknowledged bool) *publication {
 
 func (s *scene) get(k *keptSubscription, p *publication) {
 	s.wait(1)
-	s.a.recordAndCheckEvent(k, receivedEvent{p, s.now, s.x})
+	s.app.recordAndCheckEvent(k, receivedEvent{p, s.now, s.connection})
 }
 
 func (s *scene) gap(reason, node string, k *keptSubscription) {
@@ -97,7 +103,7 @@ func (s *scene) gap(reason, node string, k *keptSubscription) {
 		Subscriptions: []*keptSubscription{k},
 		Complete:      reason == gapReasonCrashed,
 	}
-	s.a.gapNotices = append(s.a.gapNotices, &receivedGapNotice{Gap: g, receivedAt: s.now})
+	s.app.gapNotices = append(s.app.gapNotices, &receivedGapNotice{Gap: g, receivedAt: s.now})
 }
 
 // fault adds one that starts now and lasts for some seconds.
@@ -117,9 +123,10 @@ func (s *scene) subscribeDuring(kind faultSeverity) *keptSubscription {
 	} else {
 		s.journal.died = s.now
 	}
+
 	s.wait(1)
-	k := s.a.subscribe(pattern{wamp.Exact, "v"})
-	s.a.onSubscriptionStarted(s.x, k)
+	k := s.app.subscribe(pattern{wamp.Exact, "v"})
+	s.app.onSubscriptionStarted(s.connection, k)
 	return k
 }
 
@@ -288,12 +295,12 @@ func TestDeliveryChecker(t *testing.T) {
 			s.gap(gapReasonUnreachable, "n01", s.exact)
 		}, ""},
 		{"evicted after a long absence", func(s *scene) {
-			s.x.endStartedAt = s.now + 1
+			s.connection.endStartedAt = s.now + 1
 			s.wait(40)
 			s.gap(gapReasonEvicted, "n01", s.exact)
 		}, ""},
 		{"evicted after a short absence", func(s *scene) {
-			s.x.endStartedAt = s.now + 1
+			s.connection.endStartedAt = s.now + 1
 			s.wait(20)
 			s.gap(gapReasonEvicted, "n01", s.exact)
 		}, ruleGapNoticeHasCause},
@@ -301,12 +308,20 @@ func TestDeliveryChecker(t *testing.T) {
 		s := newScene()
 		c.history(s)
 		s.wait(100)
+
 		s.d.checkLosses()
 		s.d.checkGapNotices()
+
 		found := s.d.ledger.violations
-		if (c.rule == "" && len(found) > 0) || (c.rule != "" &&
-			(len(found) == 0 || slices.ContainsFunc(found, func(v violation) bool { return v.rule != c.rule }))) {
-			t.Errorf("%s: want a violation of %q, got %v", c.name, c.rule, found)
+		switch {
+		case c.rule == "":
+			if len(found) > 0 {
+				t.Errorf("%s: the checker reports %v, want no violation", c.name, found)
+			}
+		case len(found) == 0:
+			t.Errorf("%s: the checker reports nothing, want a violation of %q", c.name, c.rule)
+		case slices.ContainsFunc(found, func(v violation) bool { return v.rule != c.rule }):
+			t.Errorf("%s: the checker reports %v, want only violations of %q", c.name, found, c.rule)
 		}
 	}
 }
@@ -334,6 +349,7 @@ func TestOutOfOrderNoticeForARetry(t *testing.T) {
 			p.attempts = []*publishAttempt{{session: p.session, sentAt: p.sentAt}}
 		}
 		s.d.ledger.oncePublications = []*publication{first, second}
+
 		if c.arrives {
 			s.get(s.exact, first)
 		}
@@ -343,18 +359,26 @@ func TestOutOfOrderNoticeForARetry(t *testing.T) {
 		}
 		first.attempts = append(first.attempts, &publishAttempt{session: &session{node: 2}, sentAt: s.now})
 		s.gap(gapReasonOutOfOrder, c.noticeFrom, s.exact)
-		if got := s.a.gapNoticeHasCause(s.a.gapNotices[1], 0); got != c.wantCause {
+
+		if got := s.app.gapNoticeHasCause(s.app.gapNotices[1], 0); got != c.wantCause {
 			t.Errorf("%s: the notice has a cause: got %t, want %t", c.name, got, c.wantCause)
 		}
 	}
 }
 
 func TestSubscriptionIsWantedUntilItsGraceEnds(t *testing.T) {
-	l, p := newLedger(func() int64 { return 0 }), pattern{wamp.Exact, "t.a"}
+	l := newLedger(func() int64 { return 0 })
+	p := pattern{wamp.Exact, "t.a"}
 	l.keptSubscriptions[p] = []*subscription{{endedAt: seconds(100)}}
-	if !l.mayKeepSubscription(p, seconds(100)+maxKeptSubscriptionGracePeriods*l.resumeGrace) ||
-		l.mayKeepSubscription(p, seconds(110)+maxKeptSubscriptionGracePeriods*l.resumeGrace) ||
-		l.mayKeepSubscription(pattern{wamp.Exact, "t.b"}, seconds(50)) {
-		t.Error("a subscription is wanted from its first x_keep until three times resume_grace after its last one")
+
+	graceEndsAt := seconds(100) + maxKeptSubscriptionGracePeriods*l.resumeGrace
+	if !l.mayKeepSubscription(p, graceEndsAt) {
+		t.Error("the ledger forbids a kept subscription at three times resume_grace after its end, want it allowed")
+	}
+	if l.mayKeepSubscription(p, graceEndsAt+seconds(10)) {
+		t.Error("the ledger allows a kept subscription 10 s after its grace has ended, want it forbidden")
+	}
+	if l.mayKeepSubscription(pattern{wamp.Exact, "t.b"}, seconds(50)) {
+		t.Error("the ledger allows a kept subscription that no client has requested, want it forbidden")
 	}
 }

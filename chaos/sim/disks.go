@@ -107,15 +107,18 @@ func (w *World) runDiskScenario() Result {
 	w.traffic.mayDeclineCopies = func() bool { return r.countHosts((*diskHost).hasSmallBudget) > 0 }
 	w.healthHistory.world = w
 	r.historyLoad = historyLoad{realm: durableRealm, observer: r}
+
 	r.createHosts()
 	r.createTopics()
 	r.startPublishers()
 	w.repeat(2*time.Second, r.readRandomTopic)
 	r.heal()
+
 	for w.now < w.endsAt && !w.isAborted() {
 		r.injectFaults()
 		r.heal()
 	}
+
 	return w.result()
 }
 
@@ -133,15 +136,18 @@ func (d *diskScenario) createHosts() {
 		if hasBudgets && w.withProbability(0.6) {
 			h.budgetBytes = 8<<10 + w.random.IntN(120<<10)
 		}
+
 		d.installBlankDisk(h)
 		d.hosts = append(d.hosts, h)
 	}
+
 	for d.zonesWhere((*diskHost).isMember).count() < 2 {
 		d.assignZones()
 	}
 	for _, h := range d.hosts {
 		w.logf("%s is in zone %q, with the budget %d", h.name, h.zoneName, h.budgetBytes)
 	}
+
 	labelledCount := len(d.shuffledHostsWhere(func(h *diskHost) bool { return h.zoneName != "" }))
 	countIf(&d.counters.RunsWithoutZones, labelledCount == 0)
 	countIf(&d.counters.RunsWithSomeZones, labelledCount > 0 && labelledCount < len(d.hosts))
@@ -153,6 +159,7 @@ func (d *diskScenario) assignZones() {
 	w := d.world
 	layout := w.random.IntN(5)
 	zoneCount := 2 + w.random.IntN(2)
+
 	for i, h := range d.hosts {
 		zone := w.random.IntN(zoneCount)
 		if layout <= 2 {
@@ -160,6 +167,7 @@ func (d *diskScenario) assignZones() {
 		}
 		h.zoneName = fmt.Sprintf("%c", 'a'+zone)
 		h.zone = 1 << (maxHistoryHosts + zone)
+
 		if layout == 0 || (layout == 4 && w.withProbability(0.4)) {
 			h.zoneName = ""
 			h.zone = 1 << i
@@ -176,6 +184,7 @@ func (d *diskScenario) createTopics() {
 			d.addTopic(d.histories[len(d.histories)-1])
 		}
 	}
+
 	add(syncedTopicPrefix+"long.", 8, 2, route.MaxTopicHistoryEvents, 1<<20)
 	add(syncedTopicPrefix+"short.", 4, 2, 1+d.world.random.IntN(15), maxDiskEventBytes)
 	add(roomTopicPrefix, 6, 0, route.MaxTopicHistoryEvents, 1<<20)
@@ -199,6 +208,7 @@ func (d *diskScenario) zonesWhere(is func(*diskHost) bool) (zones zoneSet) {
 func (d *diskScenario) configure(p *process, c *simnode.Config) {
 	w := d.world
 	h := d.hosts[p.site.index]
+
 	c.Realms = []string{durableRealm}
 	c.TokenLifetimes = nil
 	c.Histories = nil
@@ -206,9 +216,11 @@ func (d *diskScenario) configure(p *process, c *simnode.Config) {
 	c.Rules = historyAuthRules
 	c.TopicHistories = d.histories
 	c.Zone = h.zoneName
+
 	c.Durable = true
 	c.Storage = h.disk
 	c.RetainFor = time.Hour
+
 	c.Ready = func() {
 		w.logf("%v is ready", p)
 		p.isServing = !h.isDraining
@@ -244,6 +256,7 @@ func (d *diskScenario) onProcessExit(p *process) {
 	w := d.world
 	h := d.hosts[p.site.index]
 	p.checkNoFailure()
+
 	switch {
 	case h.isDiskStuck:
 	case p.shutdownComplete:
@@ -251,11 +264,13 @@ func (d *diskScenario) onProcessExit(p *process) {
 	case h.runningCommit != nil:
 		d.interruptCommit(h)
 	}
+
 	if h.isDraining && p.simNode.Cluster().HandoverError() != nil {
 		h.hasFailedHandover = true
-		h.hasFailedLastCommit = h.hasFailedLastCommit || !p.shutdownComplete || h.isDiskStuck ||
-			h.disk.space != spaceAvailable
+		hasCommitted := p.shutdownComplete && !h.isDiskStuck && h.disk.space == spaceAvailable
+		h.hasFailedLastCommit = h.hasFailedLastCommit || !hasCommitted
 	}
+
 	h.runningCommit = nil
 	h.hasLeft = h.isDraining
 	h.isDraining = false
@@ -266,7 +281,8 @@ func (d *diskScenario) onProcessExit(p *process) {
 // sync.
 func (d *diskScenario) interruptCommit(h *diskHost) {
 	d.counters.InterruptedCommits++
-	if progress := d.world.random.IntN(3); progress > 0 {
+	progress := d.world.random.IntN(3)
+	if progress > 0 {
 		h.disk.diesBeforeSync = progress == 1
 		h.runningCommit()
 		h.disk.diesBeforeSync = false
@@ -277,6 +293,7 @@ func (d *diskScenario) startHost(h *diskHost) {
 	if h.isRunning() {
 		return
 	}
+
 	h.hasRejoined = h.hasRejoined || h.hasLeft || h.isRemoved
 	h.isRemoved = false
 	h.powerOn()
@@ -295,9 +312,15 @@ func (d *diskScenario) startStoppedMembers() {
 }
 
 func (d *diskScenario) areConnected(a, b *diskHost) bool {
-	return a.isRunning() && b.isRunning() &&
-		(a == b || (!d.world.network.isTCPBlocked(a.site, b.site) && a.process.canReach(b.process) &&
-			b.process.canReach(a.process)))
+	if !a.isRunning() || !b.isRunning() {
+		return false
+	}
+	if a == b {
+		return true
+	}
+
+	isBlocked := d.world.network.isTCPBlocked(a.site, b.site)
+	return !isBlocked && a.process.canReach(b.process) && b.process.canReach(a.process)
 }
 
 func (d *diskScenario) allMembersAreConnected() bool {
@@ -321,20 +344,25 @@ func (d *diskScenario) heal() {
 		return !slices.ContainsFunc(d.hosts, func(h *diskHost) bool { return h.isDraining })
 	})
 	d.startStoppedMembers()
+
 	d.isLoaded = false
-	if !d.require(replicaRepairTime, "the nodes are not ready and connected", d.allMembersAreConnected) {
+	areConnected := d.require(replicaRepairTime, "the nodes are not ready and connected", d.allMembersAreConnected)
+	if !areConnected {
 		return
 	}
+
 	// A node at its budget confirms nothing, so publications may wait and copies may be missing for
 	// good.
 	hasCapacity := !slices.ContainsFunc(d.hosts, (*diskHost).hasSmallBudget)
 	if hasCapacity {
 		d.require(replicaRepairTime, "publications are not acknowledged", d.publishersAreIdle)
 	}
+
 	w.advanceRandomTime(time.Second, time.Second)
 	d.require(replicaRepairTime, "reads have the notice unreachable", d.readsAreComplete)
 	d.checkRepair(hasCapacity)
 	d.readAllTopics()
+
 	for _, h := range d.hosts {
 		w.waitFor(diskRecoveryTime, func() bool { return w.now >= h.diskHealthyAt })
 		h.hasBlankDisk = h.isRemoved
@@ -342,19 +370,18 @@ func (d *diskScenario) heal() {
 		h.hasFailedHandover = false
 		h.hasFailedLastCommit = false
 	}
+
 	d.outageCount = 0
 	d.hadDiskFault = false
 }
 
 // require waits for a condition that must hold after all faults were repaired.
 func (d *diskScenario) require(limit time.Duration, failure string, holds func() bool) bool {
-	if d.world.waitFor(limit, holds) {
-		return true
-	}
-	if !d.world.isAborted() {
+	hasHeld := d.world.waitFor(limit, holds)
+	if !hasHeld && !d.world.isAborted() {
 		d.world.reportViolation("%v after all faults were repaired, %s", limit, failure)
 	}
-	return false
+	return hasHeld
 }
 
 // readsAreComplete reports whether a read on each node reaches all nodes. If not, it forgets the
@@ -364,12 +391,14 @@ func (d *diskScenario) readsAreComplete() bool {
 		if d.readIsComplete(via) {
 			continue
 		}
+
 		for _, h := range d.hosts {
 			if h.needsForget() {
-				countIf(&d.counters.ForgottenNodes,
-					callSucceeded(d.callInNewSession(via.site, wamp.ProcedureForget, h.name)))
+				reply := d.callInNewSession(via.site, wamp.ProcedureForget, h.name)
+				countIf(&d.counters.ForgottenNodes, callSucceeded(reply))
 			}
 		}
+
 		d.world.advanceRandomTime(time.Second, time.Second)
 		return false
 	}

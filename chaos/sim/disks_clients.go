@@ -37,6 +37,7 @@ func (d *diskScenario) startPublishers() {
 		{historyPublisher: d.addPublisher(w, synced, false)},
 		{historyPublisher: d.addPublisher(w, d.topics[len(synced):], w.withProbability(0.5)), canMove: true},
 	}
+
 	for _, x := range d.diskPublishers {
 		x.maxUnacked = burstEvents / 2
 		x.onSession = func(previous *jsonClient) {
@@ -46,6 +47,7 @@ func (d *diskScenario) startPublishers() {
 		}
 		w.repeat(maxDiskPublishInterval, func() { d.runNextAction(x) })
 	}
+
 	d.checkWaitsRepeatedly()
 }
 
@@ -55,6 +57,7 @@ func (d *diskScenario) subscribe(x *diskPublisher) {
 		x.client.request(func([]any) {}, wamp.Subscribe, `{},%q`, wamp.TopicDrain)
 		return
 	}
+
 	x.client.onEvent = func(event []any) { d.observeEffect(d.eventOf(event[4]), "delivered") }
 	x.client.request(func([]any) {}, wamp.Subscribe, `{"match":"prefix"},%q`, syncedTopicPrefix)
 }
@@ -67,6 +70,7 @@ func (d *diskScenario) runNextAction(x *diskPublisher) {
 	if !d.isLoaded {
 		return
 	}
+
 	x.publish(pickRandom(w.random, x.topics))
 	if w.withProbability(0.03) { // move while publications are in flight
 		w.scheduleAfter(w.randomDuration(0, healthyCommitLatency), x.reconnect)
@@ -85,6 +89,7 @@ func (d *diskScenario) publishBurst() {
 			w.advanceRandomTime(0, pause)
 		}
 	}
+
 	w.advanceRandomTime(0, pickRandom(w.random, []time.Duration{5 * time.Millisecond, 2 * healthyCommitLatency}))
 }
 
@@ -110,7 +115,8 @@ func (d *diskScenario) onReadStart(x *historyRead) {
 }
 
 func (d *diskScenario) readRandomTopic() {
-	if s := d.siteForClient(nil); s != nil && d.isLoaded {
+	s := d.siteForClient(nil)
+	if s != nil && d.isLoaded {
 		d.readOnce(s, pickRandom(d.world.random, d.topics))
 	}
 }
@@ -130,12 +136,14 @@ func (d *diskScenario) readAllTopics() {
 	for _, t := range d.topics {
 		reads = append(reads, d.readOnce(d.siteForClient(nil), t))
 	}
+
 	for _, x := range reads {
 		d.require(callTimeout, "a read has no result", func() bool { return x.receivedAt != 0 })
 		if x.notice == noticeUnreachable {
 			d.world.reportViolation("%v has the notice unreachable, although all faults were repaired", x)
 		}
-		// an ordinary event that has survived several outages has to survive the next one
+
+		// An ordinary event that has survived several outages has to survive the next one.
 		for _, e := range x.returned {
 			e.isGuaranteed = e.isGuaranteed || (e.ackedAt != 0 && d.zoneCountOf(e.historyEvent) >= 2)
 		}

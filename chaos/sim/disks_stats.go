@@ -56,6 +56,7 @@ func (c *diskCounters) summary(out io.Writer) {
 	fmt.Fprintf(out,
 		"%d full, %d slow and %d stuck disks, %d unsynced records dropped, %d graceful stops, %d moves after GOODBYE\n",
 		c.FullDisks+c.NearlyFullDisks, c.SlowDisks, c.StuckDisks, c.DroppedWrites, c.GracefulStops, c.MovesAfterGoodbye)
+
 	fmt.Fprintf(
 		out,
 		"checked: %d acknowledgements, %d deletions, %d repairs, %d refusals, %d reads with %d events; excused: %d reads\n",

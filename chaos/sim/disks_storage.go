@@ -61,6 +61,7 @@ func (d *cachedDisk) Commit(changes []durable.Record) error {
 	if !d.diesBeforeSync && len(fitting) > 0 {
 		d.sync()
 	}
+
 	if len(fitting) < len(changes) {
 		return syscall.ENOSPC
 	}
@@ -74,6 +75,7 @@ func (d *cachedDisk) changesThatFit(changes []durable.Record) []durable.Record {
 	case spaceExhausted:
 		return nil
 	}
+
 	var deletions, urgent, others []durable.Record
 	for _, r := range changes {
 		switch {
@@ -85,6 +87,7 @@ func (d *cachedDisk) changesThatFit(changes []durable.Record) []durable.Record {
 			others = append(others, r)
 		}
 	}
+
 	return slices.Concat(deletions, urgent, others[:min(len(others), d.random.IntN(3))])
 }
 
@@ -100,6 +103,7 @@ func (d *cachedDisk) Replace(records []durable.Record, _ bool) error {
 	if d.space != spaceAvailable {
 		return syscall.ENOSPC
 	}
+
 	deletions := d.content().Records()
 	for i := range deletions {
 		deletions[i].Value = ""

@@ -61,6 +61,7 @@ func (o *Options) conflictWithDisposable() string {
 			return "--with " + string(s.name)
 		}
 	}
+
 	if o.Calm || o.Mode == Liveness || o.Nodes != 0 || o.Duration != 0 {
 		return "--calm, --mode liveness, --nodes or --duration"
 	}
@@ -74,6 +75,7 @@ func (o *Options) restrictForDisposable(speeds map[feature]float64) {
 		delete(speeds, withDisposable)
 		return
 	}
+
 	maps.DeleteFunc(speeds, func(f feature, _ float64) bool { return needsFixedHosts(f) })
 	for f := range speeds { // the run is longer than others
 		speeds[f] /= 2
@@ -84,6 +86,7 @@ func disposableHooks(w *World) featureHooks {
 	r := &platformRun{hostPool: hostPool[instance]{world: w}}
 	r.dns = platformDNS{run: r, maxLag: pickRandom(w.random, []time.Duration{0, 2 * time.Second, 8 * time.Second})}
 	r.app = platformApp{run: r, counters: &w.counters.platformCounters}
+
 	w.faultsStopped = true
 	w.options.Calm = false
 	return featureHooks{adjustParams: r.adjustParams, configure: r.configure, drive: r.drive}
@@ -94,14 +97,17 @@ func (r *platformRun) adjustParams(d *runParams) {
 	d.mode = Safety
 	d.faultRegime = regimeNodeLosses
 	d.restartsWithoutPause = false
+
 	d.packetLossRate = 0
 	d.meanFalseFailureInterval = 0
 	d.dropsSlowLinkEvents = false
 	d.maxUsualAliveReportDelay = fastAliveReportDelay
 	d.maxRareAliveReportDelay = fastAliveReportDelay
 	d.maxFailureReportDelay = 5 * time.Second
+
 	d.nodeCount = min(d.nodeCount, maxPlatformReplicas)
-	d.forgetAfter = d.leaveGrace   // the other checkers take from this how soon a node may be forgotten
+	d.forgetAfter = d.leaveGrace // the other checkers take from this how soon a node may be forgotten
+
 	w.options.Duration = time.Hour // drive ends the run
 	w.endsAt = w.startedAt + int64(w.options.Duration)
 }
@@ -110,11 +116,13 @@ func (r *platformRun) configure(p *process, c *simnode.Config) {
 	for _, s := range r.world.sites[len(r.hosts):] {
 		r.hosts = append(r.hosts, &instance{site: s, listed: timePeriod{r.world.now, never}})
 	}
+
 	adjust := c.Config
 	c.Config = func(c *config.Config) {
 		adjust(c)
 		c.Cluster.Disposable = true
 	}
+
 	r.hostAt(p.site).listed.until = never
 	r.dns.startLookups(p)
 	r.app.configure(p, c)
@@ -128,6 +136,7 @@ func (r *platformRun) drive() {
 	w.advanceRandomTime(faultFreeStartupTime, faultFreeStartupTime)
 	r.app.checkRecovery("start")
 	r.app.start()
+
 	operations := []struct {
 		name        string
 		run         func()
@@ -145,13 +154,16 @@ func (r *platformRun) drive() {
 			r.app.checkRecovery("start of a second replica")
 		}
 		w.advanceRandomTime(time.Second, 5*time.Second)
+
 		w.logf("fault: %s", operation.name)
 		w.counters.Faults++
 		r.dns.drawFaults()
 		operation.run()
 		r.dns.repair()
+
 		r.app.checkRecovery(operation.name)
 	}
+
 	r.app.stop()
 	w.endsAt = w.now + int64(idleTimeBeforeRunEnd)
 	if w.trafficDriver != nil {
@@ -167,6 +179,7 @@ func (r *platformRun) launch() *instance {
 	w := r.world
 	w.params.workerCountBySite = append(w.params.workerCountBySite, 1+w.random.IntN(2))
 	w.params.nodeCount++
+
 	s := w.addSite(nodeName(len(w.sites)))
 	s.clockSkew = 0
 	s.start()
@@ -175,7 +188,9 @@ func (r *platformRun) launch() *instance {
 }
 
 func (r *platformRun) awaitReady(x *instance) {
-	if w := r.world; !w.waitFor(nodesReadyTimeout, x.isServing) && !w.isAborted() {
+	w := r.world
+	isReady := w.waitFor(nodesReadyTimeout, x.isServing)
+	if !isReady && !w.isAborted() {
 		w.reportViolation("disposable: %s does not become ready", x.name)
 	}
 }
@@ -190,20 +205,24 @@ func (r *platformRun) remove(x *instance, losesMachine bool) {
 		x.process.kill()
 		w.healthHistory.recordFaultLevels()
 	}
+
 	x.listed.until = min(x.listed.until, w.now)
 	w.scheduleAfter(w.randomDuration(time.Second, 3*time.Second), func() { x.isPoweredOff = x.process == nil })
 }
 
 // deploy starts the new replicas, and then drains all old ones together.
 func (r *platformRun) deploy() {
-	w, old := r.world, r.replicas()
+	w := r.world
+	old := r.replicas()
 	r.launchReplicas()
+
 	for _, x := range old {
 		if w.withProbability(0.5) {
 			x.listed.until = w.now
 		}
 		x.process.drain(drainTimeout)
 	}
+
 	for _, x := range old {
 		w.waitFor(2*drainTimeout, func() bool { return x.process == nil })
 		r.remove(x, false)
@@ -215,6 +234,7 @@ func (r *platformRun) launchReplicas() {
 	for range 1 + r.world.random.IntN(2) {
 		launched = append(launched, r.launch())
 	}
+
 	for _, x := range launched {
 		r.awaitReady(x)
 	}
@@ -223,15 +243,18 @@ func (r *platformRun) launchReplicas() {
 // deployWithoutGrace kills all old replicas once the new ones are ready, at times in the middle of
 // their drain.
 func (r *platformRun) deployWithoutGrace() {
-	w, old := r.world, r.replicas()
+	w := r.world
+	old := r.replicas()
 	r.launchReplicas()
 	r.app.mayHaveLostCopies = len(old) > 1
+
 	if w.withProbability(0.5) {
 		for _, x := range old {
 			x.process.drain(drainTimeout)
 		}
 		w.advanceRandomTime(0, 200*time.Millisecond)
 	}
+
 	for _, x := range old {
 		r.remove(x, w.withProbability(0.5))
 	}
@@ -243,6 +266,7 @@ func (r *platformRun) loseMachine() {
 	w := r.world
 	r.remove(r.replicas()[0], true)
 	w.advanceRandomTime(0, 2*w.params.leaveGrace)
+
 	switch w.random.IntN(3) {
 	case 0:
 		r.awaitReady(r.launch())
@@ -255,10 +279,12 @@ func (r *platformRun) loseMachine() {
 // crashRepeatedly adds an instance that crashes a few times, and then stays listed without a
 // process.
 func (r *platformRun) crashRepeatedly() {
-	w, x := r.world, r.launch()
+	w := r.world
+	x := r.launch()
 	for range 1 + w.random.IntN(3) {
 		x.start()
 		w.advanceRandomTime(0, 3*time.Second)
+
 		w.counters.Crashes++
 		x.process.kill()
 		w.healthHistory.recordFaultLevels()
@@ -272,6 +298,7 @@ func (r *platformRun) partition() {
 	if len(r.replicas()) < maxPlatformReplicas && r.world.withProbability(0.3) {
 		x = r.launch()
 	}
+
 	r.isolate(x, func() {})
 	r.awaitReady(x)
 }
@@ -279,13 +306,16 @@ func (r *platformRun) partition() {
 // partitionWithWrongList isolates an instance, and hides the other side from the lookups of one
 // side or both.
 func (r *platformRun) partitionWithWrongList() {
-	w, x := r.world, r.replicas()[0]
+	w := r.world
+	x := r.replicas()[0]
 	hidesIsolated := w.withProbability(0.8)
 	hidesOthers := !hidesIsolated || w.withProbability(0.4)
+
 	r.dns.repair()
 	r.dns.hides = func(asker, target *instance) bool {
 		return (hidesIsolated && target == x) || (hidesOthers && asker == x)
 	}
+
 	r.isolate(x, func() {
 		if w.withProbability(0.5) { // the forgotten nodes are listed again before they return
 			r.dns.repair()
@@ -306,12 +336,15 @@ func (r *platformRun) isolate(x *instance, beforeHealing func()) {
 		}
 		w.healthHistory.recordFaultLevels()
 	}
+
 	w.counters.Partitions++
 	incident := w.faultJournal.beginIncident(severeFault)
 	setBlocked(true)
+
 	forgottenAfter := w.params.maxFailureReportDelay + w.params.leaveGrace
 	w.advanceRandomTime(forgottenAfter, forgottenAfter+15*time.Second)
 	beforeHealing()
+
 	setBlocked(false)
 	incident.until = w.now
 }

@@ -30,8 +30,11 @@ func (d *platformDNS) drawFaults() {
 func (d *platformDNS) repair() { *d = platformDNS{run: d.run, maxLag: d.maxLag} }
 
 func (d *platformDNS) startLookups(p *process) {
-	w, x := d.run.world, d.run.hostAt(p.site)
-	x.listedSince, x.omittedSince = map[*instance]int64{}, map[*instance]int64{}
+	w := d.run.world
+	x := d.run.hostAt(p.site)
+	x.listedSince = map[*instance]int64{}
+	x.omittedSince = map[*instance]int64{}
+
 	var next func()
 	next = func() {
 		if !p.hasExited && !p.isExiting {
@@ -49,24 +52,30 @@ func (d *platformDNS) lookUp(asker *instance) *swim.SeedLookup {
 		clear(asker.omittedSince)
 		return &swim.SeedLookup{HasFailed: true}
 	}
-	lookup, at := &swim.SeedLookup{}, w.now-int64(w.randomDuration(0, d.maxLag))
+
+	lookup := &swim.SeedLookup{}
+	at := w.now - int64(w.randomDuration(0, d.maxLag))
 	for _, x := range d.run.hosts {
 		isHidden := x != asker && d.hides != nil && d.hides(asker, x)
-		since := asker.omittedSince
-		other := asker.listedSince
-		if x.listed.from <= at && at < x.listed.until && !isHidden && !w.withProbability(d.omissionRate) {
+		wasListed := x.listed.from <= at && at < x.listed.until
+		if wasListed && !isHidden && !w.withProbability(d.omissionRate) {
 			lookup.Addrs = append(lookup.Addrs, d.contact(asker, x))
-			since, other = other, since
+			delete(asker.omittedSince, x)
+			asker.listedSince[x] = earliestNonZero(asker.listedSince[x], w.now)
+		} else {
+			delete(asker.listedSince, x)
+			asker.omittedSince[x] = earliestNonZero(asker.omittedSince[x], w.now)
 		}
-		delete(other, x)
-		since[x] = earliestNonZero(since[x], w.now)
 	}
+
+	// A lookup that omits the asker itself is not valid, so its omissions do not count.
 	if asker.listedSince[asker] == 0 {
 		clear(asker.omittedSince)
 	}
 	for x, since := range asker.omittedSince {
 		x.mayBeForgotten = x.mayBeForgotten || w.now-since >= int64(w.params.leaveGrace)-lookupTolerance
 	}
+
 	w.logf("%s looks up %v", asker.name, lookup.Addrs)
 	return lookup
 }
@@ -74,10 +83,12 @@ func (d *platformDNS) lookUp(asker *instance) *swim.SeedLookup {
 // contact returns the state of a listed address.
 func (d *platformDNS) contact(asker, x *instance) swim.SeedAddr {
 	w := d.run.world
-	a, belief := swim.SeedAddr{Addr: x.addr}, w.membership.beliefOf(asker.site, x.name)
+	a := swim.SeedAddr{Addr: x.addr}
+	belief := w.membership.beliefOf(asker.site, x.name)
 	if belief.isKnown {
 		a.Name = x.name
 	}
+
 	switch {
 	case x == asker:
 		a.State = swim.SeedSelf
@@ -88,5 +99,6 @@ func (d *platformDNS) contact(asker, x *instance) swim.SeedAddr {
 	case x.process == nil && asker.listedSince[x] != 0:
 		a.State = swim.SeedRefusing
 	}
+
 	return a
 }

@@ -33,12 +33,16 @@ func (p *process) drain(timeout time.Duration) {
 	if p.hasExited || p.isShuttingDown {
 		return
 	}
+
 	if p.isServing {
 		w.faultJournal.recordSiteDown(p.site)
 	}
-	p.isShuttingDown, p.isServing, p.shutdownIncident = true, false, w.faultJournal.beginIncident(gracefulRestart)
+	p.isShuttingDown = true
+	p.isServing = false
+	p.shutdownIncident = w.faultJournal.beginIncident(gracefulRestart)
 	w.counters.Leaves++
 	w.aimer.onTransition(processLeaving, p.site)
+
 	delay := pickRandom(w.random, []time.Duration{0, 0, min(timeout/8, time.Second)})
 	w.logf("%v leaves within %v, after a delay of %v", p, timeout, delay)
 	expiresAt := w.now + int64(timeout)
@@ -60,6 +64,7 @@ func (p *process) reload(change func(*simnode.Config), done func()) {
 			p.system.Sleep(time.Millisecond)
 		}
 		p.isReloading = true
+
 		p.site.world.logf("%v reloads", p)
 		change(&p.config)
 		configs, templates, err := p.config.RealmConfigs()
@@ -67,6 +72,7 @@ func (p *process) reload(change func(*simnode.Config), done func()) {
 			panic(err)
 		}
 		node.ReloadCore(p.simNode.Core, configs, templates, nil)
+
 		p.isReloading = false
 		p.reloadedAt = p.site.world.now
 	}, done)
@@ -77,11 +83,13 @@ func (p *process) reload(change func(*simnode.Config), done func()) {
 func reloadHooks(w *World) featureHooks {
 	var reloadNext func()
 	reloadNext = func() {
-		if p := pickRandom(w.random, w.sites).process; p != nil {
+		p := pickRandom(w.random, w.sites).process
+		if p != nil {
 			p.reload(func(*simnode.Config) {}, func() {})
 		}
 		w.scheduleAfter(w.plan.interval(withReloads, w.randomDuration(0, 4*time.Second)), reloadNext)
 	}
+
 	return featureHooks{start: func(*workload) { reloadNext() }}
 }
 
@@ -112,9 +120,11 @@ func (s *virtualSystem) run(f, done func()) {
 				panic(cause)
 			}
 		}()
+
 		x.yield = yield
 		f()
 	})
+
 	s.coroutines = append(s.coroutines, x)
 	s.resumeAfter(0, x)
 }
@@ -127,7 +137,8 @@ func (s *virtualSystem) resumeAfter(d time.Duration, x *coroutine) {
 			s.resumeAfter(pausePollInterval, x)
 		default:
 			s.current = x
-			if _, isBlocked := x.next(); !isBlocked {
+			_, isBlocked := x.next()
+			if !isBlocked {
 				s.coroutines = slices.DeleteFunc(s.coroutines, func(other *coroutine) bool { return other == x })
 				x.done()
 			}
@@ -136,7 +147,8 @@ func (s *virtualSystem) resumeAfter(d time.Duration, x *coroutine) {
 }
 
 func (s *virtualSystem) block() {
-	if !s.current.yield(struct{}{}) {
+	isResumed := s.current.yield(struct{}{})
+	if !isResumed {
 		panic(coroutineStopped{})
 	}
 }
@@ -159,6 +171,7 @@ func (s *virtualSystem) Sleep(d time.Duration) {
 func (s *virtualSystem) RunAndWait(loop int, f func()) {
 	p := s.process
 	x := s.current
+
 	p.simNode.Later(loop, func() {
 		f()
 		if !p.isExiting && cluster.IsSealed(p.simNode.Cluster()) {
@@ -168,6 +181,7 @@ func (s *virtualSystem) RunAndWait(loop int, f func()) {
 				p.onExiting()
 			}
 		}
+
 		s.resumeAfter(0, x)
 	})
 	s.block()

@@ -80,47 +80,60 @@ func (w *World) randomizeDurableParams(d *runParams) {
 	if w.options.Nodes == 0 {
 		d.nodeCount = min(d.nodeCount, []int{1, 2, 3, 3, 3, 3, 4, 5}[w.random.IntN(8)])
 	}
+
 	d.maxWorkerDelay = min(d.maxWorkerDelay, time.Millisecond)
 	d.maxClusterLoopDelay = min(d.maxClusterLoopDelay, time.Millisecond)
 	d.maxMailboxDelay = min(d.maxMailboxDelay, time.Millisecond)
-	d.minPacketDelay, d.maxPacketDelay, d.packetJitter = 50*time.Microsecond,
-		w.randomDuration(100*time.Microsecond, 5*time.Millisecond), 100*time.Microsecond
+
+	d.minPacketDelay = 50 * time.Microsecond
+	d.maxPacketDelay = w.randomDuration(100*time.Microsecond, 5*time.Millisecond)
+	d.packetJitter = 100 * time.Microsecond
 	d.packetLossRate = 0
+
 	d.meanFalseFailureInterval = 0
 	d.maxUsualAliveReportDelay = time.Second
 	d.maxRareAliveReportDelay = 3 * time.Second
+
 	d.maxRetainedEvents = 0
 	d.idBits = 53
 }
 
 func (w *World) runDurable() Result {
-	o := &durableScenario{
+	scenario := &durableScenario{
 		hostPool:  hostPool[durableHost]{world: w},
 		retainFor: pickRandom(w.random, []time.Duration{0, 2 * time.Minute, 5 * time.Minute, time.Hour}),
 	}
-	w.scenario, w.healthHistory.world = o, w
+	w.scenario = scenario
+	w.healthHistory.world = w
 	for _, s := range w.sites {
 		s.clockSkew = 0 // the checker orders writes by the true time
-		o.hosts = append(o.hosts, &durableHost{site: s, disk: newDisk(), maxCommitLatency: healthyCommitLatency})
+		scenario.hosts = append(scenario.hosts,
+			&durableHost{site: s, disk: newDisk(), maxCommitLatency: healthyCommitLatency})
 	}
-	o.ledger.init(o)
-	o.writeNext()
+
+	scenario.ledger.init(scenario)
+	scenario.writeNext()
+
 	for !w.isAborted() {
-		o.startAll()
-		if w.now >= w.endsAt || !w.withProbability(0.2) {
-			o.awaitMergeAndCheck()
+		scenario.startAll()
+
+		isInterrupted := w.now < w.endsAt && w.withProbability(0.2)
+		if !isInterrupted {
+			scenario.awaitMergeAndCheck()
 			if w.now >= w.endsAt {
 				break
 			}
-			o.writeWithFaults()
+			scenario.writeWithFaults()
 		}
-		o.stopAll()
-		o.replaceDisks()
+
+		scenario.stopAll()
+		scenario.replaceDisks()
 		w.advanceRandomTime(0, 10*time.Second)
 		if w.withProbability(0.05) {
 			w.advanceRandomTime(0, 3*time.Minute)
 		}
 	}
+
 	return w.result()
 }
 
@@ -128,6 +141,7 @@ func (s *durableScenario) configure(p *process, c *simnode.Config) {
 	w := s.world
 	h := s.hosts[p.site.index]
 	s.lastTopologyChangeAt = w.now
+
 	c.RetainFor = s.retainFor
 	c.Rules = durableAuthRules
 	c.Durable = true
@@ -138,14 +152,16 @@ func (s *durableScenario) configure(p *process, c *simnode.Config) {
 		{Match: wamp.Prefix, Pattern: roomTopicPrefix, TopicLimits: route.TopicLimits{Events: roomHistoryCapacity}},
 	}
 	c.Frame = nil
+
 	c.Commit = func(job func()) {
-		w.scheduleAt(max(h.stalledUntil, w.now+int64(w.randomDuration(h.maxCommitLatency/4, h.maxCommitLatency))),
-			func() {
-				if !p.hasExited {
-					job()
-				}
-			})
+		latency := w.randomDuration(h.maxCommitLatency/4, h.maxCommitLatency)
+		w.scheduleAt(max(h.stalledUntil, w.now+int64(latency)), func() {
+			if !p.hasExited {
+				job()
+			}
+		})
 	}
+
 	ready := c.Ready
 	c.Ready = func() {
 		ready()
@@ -162,17 +178,21 @@ func (s *durableScenario) onProcessExit(p *process) {
 	h := s.hosts[p.site.index]
 	p.checkNoFailure()
 	s.markOverdueCommitted(h)
+
 	if p.simNode.Cluster().HandoverError() != nil {
 		h.hasFailedHandover = true
 		h.needsForget = h.needsForget || !p.shutdownComplete || h.disk.Err != nil
 	}
+
 	if p.shutdownComplete {
-		if p.flushStorage(h.disk.Err == nil) {
+		isFlushed := p.flushStorage(h.disk.Err == nil)
+		if isFlushed {
 			h.markCommitted(s.world.now)
 		} else {
 			h.lastDiskFaultAt = s.world.now
 		}
 	}
+
 	h.uncommittedWrites = nil
 	h.client = nil
 	s.lastTopologyChangeAt = s.world.now
@@ -186,6 +206,7 @@ func (s *durableScenario) startAll() {
 	maxPause := pickRandom(w.random, []time.Duration{
 		0, 300 * time.Millisecond, 3 * time.Second, 15 * time.Second, 15 * time.Second, 80 * time.Second,
 	})
+
 	for _, h := range s.shuffledHosts() {
 		if w.withProbability(0.15) {
 			s.breakDisk(h)
@@ -201,17 +222,20 @@ func (s *durableScenario) startAll() {
 func (s *durableScenario) awaitMergeAndCheck() {
 	w := s.world
 	s.writesEnabled = false
-	if !w.waitFor(nodesReadyTimeout, func() bool {
-		return !slices.ContainsFunc(s.hosts, func(h *durableHost) bool {
-			return h.process == nil || !h.process.isServing || h.disk.Err != nil || h.stalledUntil > w.now ||
-				h.maxCommitLatency > healthyCommitLatency
-		})
-	}) {
+
+	isUnready := func(h *durableHost) bool {
+		hasDiskFault := h.disk.Err != nil || h.stalledUntil > w.now || h.maxCommitLatency > healthyCommitLatency
+		return h.process == nil || !h.process.isServing || hasDiskFault
+	}
+	allAreReady := w.waitFor(nodesReadyTimeout, func() bool { return !slices.ContainsFunc(s.hosts, isUnready) })
+	if !allAreReady {
 		w.reportViolation("%v after the last start, not all nodes serve clients", nodesReadyTimeout)
 		return
 	}
+
 	w.advanceRandomTime(stateMergeTime, stateMergeTime)
 	s.forgetLostHandovers()
+
 	for _, h := range s.hosts {
 		s.markOverdueCommitted(h)
 		if h.lastDiskFaultAt == w.now {
@@ -225,7 +249,8 @@ func (s *durableScenario) awaitMergeAndCheck() {
 // an operator would.
 func (s *durableScenario) forgetLostHandovers() {
 	for _, h := range s.hosts {
-		if n := h.process.simNode; h.needsForget {
+		n := h.process.simNode
+		if h.needsForget {
 			s.world.logf("the failed handover of %s is forgotten", h.name)
 			n.Later(0, func() { n.Cluster().Forget(h.name) })
 			s.world.advanceRandomTime(time.Second, time.Second)
@@ -241,7 +266,9 @@ func (s *durableScenario) writeWithFaults() {
 	for range 1 + w.random.IntN(4) {
 		w.advanceRandomTime(0,
 			pickRandom(w.random, []time.Duration{3 * time.Second, 10 * time.Second, 40 * time.Second}))
-		switch h, n := pickRandom(w.random, s.hosts), w.random.IntN(10); {
+
+		h := pickRandom(w.random, s.hosts)
+		switch n := w.random.IntN(10); {
 		case h.process == nil || h.process.isShuttingDown:
 		case n < 3:
 			h.backUpDisk(s)
@@ -257,12 +284,14 @@ func (s *durableScenario) writeWithFaults() {
 			s.setPartition(true)
 		}
 	}
+
 	w.advanceRandomTime(0, 6*time.Second)
 }
 
 func (s *durableScenario) setPartition(on bool) {
 	s.lastTopologyChangeAt = s.world.now
 	s.world.logf("partition of %d nodes, including %s: %v", len(s.partitionedSites), s.partitionedSites[0].name, on)
+
 	for _, a := range s.partitionedSites {
 		for _, b := range s.world.sites {
 			if !slices.Contains(s.partitionedSites, b) {
@@ -274,8 +303,11 @@ func (s *durableScenario) setPartition(on bool) {
 
 // breakDisk makes a disk fail, stall or slow down for a while.
 func (s *durableScenario) breakDisk(h *durableHost) {
-	w, store, duration := s.world, h.disk.MemoryStorage, s.world.randomDuration(500*time.Millisecond, 45*time.Second)
+	w := s.world
+	store := h.disk.MemoryStorage
+	duration := s.world.randomDuration(500*time.Millisecond, 45*time.Second)
 	w.counters.DiskFaults++
+
 	switch w.random.IntN(3) {
 	case 0:
 		w.logf("the disk of %s is full for %v", h.name, duration)
@@ -321,6 +353,7 @@ func (s *durableScenario) stopAll() {
 			return !slices.ContainsFunc(s.hosts, func(h *durableHost) bool { return h.process != nil })
 		})
 	}
+
 	if s.partitionedSites != nil {
 		s.setPartition(false)
 		s.partitionedSites = nil
@@ -331,9 +364,12 @@ func (s *durableScenario) stopAll() {
 // nodes but one.
 func (s *durableScenario) replaceDisks() {
 	w := s.world
-	for _, h := range s.shuffledHosts()[:pickRandom(w.random, []int{0, 0, 1, 1, 1, len(s.hosts) - 1})] {
+	hosts := s.shuffledHosts()
+	count := pickRandom(w.random, []int{0, 0, 1, 1, 1, len(s.hosts) - 1})
+	for _, h := range hosts[:count] {
 		h.lastDiskFaultAt = w.now
 		h.needsForget = h.needsForget || h.hasFailedHandover
+
 		switch n := w.random.IntN(4); {
 		case n < 2 && len(h.diskBackups) > 0:
 			w.logf("%s gets a stale disk", h.name)
@@ -351,7 +387,9 @@ func (s *durableScenario) replaceDisks() {
 			h.disk = newDisk()
 		}
 	}
-	if h := pickRandom(w.random, s.hosts); w.withProbability(0.5) {
+
+	h := pickRandom(w.random, s.hosts)
+	if w.withProbability(0.5) {
 		h.backUpDisk(s)
 	}
 }

@@ -45,56 +45,63 @@ func (s *durableScenario) writeNext() {
 	for _, h := range s.hosts {
 		s.markOverdueCommitted(h)
 	}
+
 	h := pickRandom(w.random, s.hosts)
 	if !s.writesEnabled || h.client == nil || !h.client.hasJoined || !h.process.isServing {
 		return
 	}
-	n := w.random.IntN(100)
-	x := &durableWrite{value: l.writeCount + 1, writtenAt: w.now}
+
+	// One draw selects both the target and the kind of the write.
+	draw := w.random.IntN(100)
+	write := &durableWrite{value: l.writeCount + 1, writtenAt: w.now}
 	switch {
-	case n < 55: // the first topics are overwritten often, and the last ones rarely
-		x.target = l.retainedTopics[w.random.IntN(1+w.random.IntN(stateTopicCount))]
-	case n < 85:
-		x.target = l.historyTopics[1+w.random.IntN(roomTopicCount)]
-	case n < 97:
-		x.target = l.historyTopics[0]
+	case draw < 55: // the first topics are overwritten often, and the last ones rarely
+		write.target = l.retainedTopics[w.random.IntN(1+w.random.IntN(stateTopicCount))]
+	case draw < 85:
+		write.target = l.historyTopics[1+w.random.IntN(roomTopicCount)]
+	case draw < 97:
+		write.target = l.historyTopics[0]
 	default:
-		x.target = &durableWriteTarget{name: fmt.Sprint("user", x.value)}
-		l.revokedUsers = append(l.revokedUsers, x.target)
+		write.target = &durableWriteTarget{name: fmt.Sprint("user", write.value)}
+		l.revokedUsers = append(l.revokedUsers, write.target)
 	}
-	if all := x.target.writes; len(all) > 0 && w.now-all[len(all)-1].writtenAt < int64(writePropagationTime) {
+
+	if all := write.target.writes; len(all) > 0 && w.now-all[len(all)-1].writtenAt < int64(writePropagationTime) {
 		return
 	}
-	l.writeCount = l.writeCount + 1
-	x.target.writes = append(x.target.writes, x)
+	l.writeCount++
+	write.target.writes = append(write.target.writes, write)
+
 	onResponse := func(reply []any) {
 		if reply[0] != float64(wamp.Error) {
-			s.onWriteAcked(h, x)
+			s.onWriteAcked(h, write)
 		}
 	}
 	publish := func(options string) {
-		h.client.request(onResponse, wamp.Publish, `{"acknowledge":true%s},%q,[%d]`, options, x.target.name, x.value)
+		h.client.request(onResponse, wamp.Publish, `{"acknowledge":true%s},%q,[%d]`,
+			options, write.target.name, write.value)
 	}
 	switch {
-	case n < 10:
-		x.isClear = true
-		h.client.request(onResponse, wamp.Call, `{},%q,[%q]`, wamp.ProcedureRetainedClear, x.target.name)
-	case n < 20:
-		x.ttl = w.randomDuration(time.Second, 100*time.Second).Truncate(time.Millisecond)
-		publish(fmt.Sprintf(`,"x_retain_for":%d`, x.ttl.Milliseconds()))
-	case n < 55:
-		x.ttl = s.retainFor
+	case draw < 10:
+		write.isClear = true
+		h.client.request(onResponse, wamp.Call, `{},%q,[%q]`, wamp.ProcedureRetainedClear, write.target.name)
+	case draw < 20:
+		write.ttl = w.randomDuration(time.Second, 100*time.Second).Truncate(time.Millisecond)
+		publish(fmt.Sprintf(`,"x_retain_for":%d`, write.ttl.Milliseconds()))
+	case draw < 55:
+		write.ttl = s.retainFor
 		publish(`,"retain":true`)
-	case n < 97:
+	case draw < 97:
 		publish("")
 	default:
 		c := w.connectJSON(h.site, tokenRealm)
 		c.request(func(reply []any) {
 			onResponse(reply)
 			c.conn.close()
-		}, wamp.Call, `{},%q,[%q]`, wamp.ProcedureRevokeUser, x.target.name)
+		}, wamp.Call, `{},%q,[%q]`, wamp.ProcedureRevokeUser, write.target.name)
 	}
-	w.logf("%v gets %v (clear %v, TTL %v)", h.process, x, x.isClear, x.ttl)
+
+	w.logf("%v gets %v (clear %v, TTL %v)", h.process, write, write.isClear, write.ttl)
 }
 
 // onWriteAcked records that a write was acknowledged. The write then counts as received by the
@@ -106,17 +113,21 @@ func (s *durableScenario) onWriteAcked(from *durableHost, x *durableWrite) {
 	if origin == nil { // the process ended while its response was in flight
 		return
 	}
+
 	w.counters.DurableWrites++
 	x.membershipWasStable = at-s.lastTopologyChangeAt > int64(w.params.maxFailureReportDelay+w.params.hidePeerAfter)
-	from.uncommittedWrites, x.reachedHosts = append(from.uncommittedWrites, writeReceipt{x, at}),
-		append(x.reachedHosts, from)
+	from.uncommittedWrites = append(from.uncommittedWrites, writeReceipt{x, at})
+	x.reachedHosts = append(x.reachedHosts, from)
+
 	for _, h := range s.hosts {
-		if p := h.process; h != from && at-x.writtenAt < int64(writePropagationTime) && s.areConnected(origin, p) {
+		p := h.process
+		if h != from && at-x.writtenAt < int64(writePropagationTime) && s.areConnected(origin, p) {
 			w.scheduleAfter(writePropagationTime, func() {
-				// a leaving node accepts no history events
-				if s.areConnected(origin, p) && !(p.isShuttingDown && x.target.historyCapacity > 0) {
-					h.uncommittedWrites, x.reachedHosts = append(h.uncommittedWrites, writeReceipt{x, at}),
-						append(x.reachedHosts, h)
+				// A leaving node accepts no history events.
+				declines := p.isShuttingDown && x.target.historyCapacity > 0
+				if s.areConnected(origin, p) && !declines {
+					h.uncommittedWrites = append(h.uncommittedWrites, writeReceipt{x, at})
+					x.reachedHosts = append(x.reachedHosts, h)
 				} else {
 					x.membershipWasStable = false
 				}
@@ -126,8 +137,12 @@ func (s *durableScenario) onWriteAcked(from *durableHost, x *durableWrite) {
 }
 
 func (s *durableScenario) areConnected(a, b *process) bool {
-	return b != nil && !a.hasExited && !b.hasExited && slices.Contains(s.partitionedSites, a.site) ==
-		slices.Contains(s.partitionedSites, b.site) && a.canReach(b) && b.canReach(a)
+	if b == nil || a.hasExited || b.hasExited {
+		return false
+	}
+
+	areOnSameSide := slices.Contains(s.partitionedSites, a.site) == slices.Contains(s.partitionedSites, b.site)
+	return areOnSameSide && a.canReach(b) && b.canReach(a)
 }
 
 // canReach reports whether p routes to another process over a link that is up.
@@ -164,7 +179,9 @@ func (c *jsonClient) request(done func(reply []any), t wamp.MessageType, fields 
 		done = c.conn.trackCall(done)
 	}
 	c.responseCallbacks = append(c.responseCallbacks, done)
-	if msg := fmt.Appendf(nil, "[%d,%d,%s]", t, len(c.responseCallbacks), fmt.Sprintf(fields, args...)); c.hasJoined {
+
+	msg := fmt.Appendf(nil, "[%d,%d,%s]", t, len(c.responseCallbacks), fmt.Sprintf(fields, args...))
+	if c.hasJoined {
 		c.conn.send(msg)
 	} else {
 		c.unsentMessages = append(c.unsentMessages, msg)
@@ -176,10 +193,12 @@ func (c *jsonClient) onOpened() {
 	if c.token != "" {
 		methods = `"authmethods":["ticket"],`
 	}
+
 	roles := `"publisher":{},"subscriber":{},"caller":{}`
 	if c.isCallee {
 		roles += `,"callee":{}`
 	}
+
 	c.conn.send(fmt.Appendf(nil, `[1,%q,{%s"roles":{%s}}]`, c.realm, methods, roles))
 }
 
@@ -191,6 +210,7 @@ func (c *jsonClient) onMessage(msg []byte) {
 		c.conn.world.reportViolation("%v sent an unreadable message: %v", c.conn.process, err)
 		return
 	}
+
 	switch wamp.MessageType(m[0].(float64)) {
 	case wamp.Challenge:
 		c.conn.send(fmt.Appendf(nil, `[5,%q,{}]`, c.token))
@@ -232,10 +252,12 @@ func (c *jsonClient) readRetained(done func(map[string]int)) {
 // withholds those and refuses the call, so the client retries until the deadline.
 func (c *jsonClient) awaitRetained(deadline int64, done func(map[string]int)) {
 	c.request(func(reply []any) {
-		if w := c.conn.world; reply[0] == float64(wamp.Error) && reply[4] == wamp.ErrUnavailable && w.now < deadline {
+		w := c.conn.world
+		if reply[0] == float64(wamp.Error) && reply[4] == wamp.ErrUnavailable && w.now < deadline {
 			w.scheduleAfter(100*time.Millisecond, func() { c.awaitRetained(deadline, done) })
 			return
 		}
+
 		got := map[string]int{}
 		for _, e := range c.events {
 			if details := e[3].(map[string]any); details["retained"] == true {
@@ -262,6 +284,7 @@ func (c *jsonClient) readHistory(topic string, done func(historyResult)) {
 				done(historyResult{})
 				return
 			}
+
 			details := result[2].(map[string]any)
 			got := historyResult{isIncomplete: details["complete"] == false, reason: details["reason"]}
 			if len(result) > 3 {

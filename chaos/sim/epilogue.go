@@ -17,11 +17,17 @@ func (wl *workload) repairAndCheckDeliveries() {
 	if !d.allDeliveriesResolved() {
 		w.logf("the epilogue begins")
 		w.faultInjector.repairAll()
-		for end := w.now + int64(maxRunTimeAfterFinalRepair); w.runUntil(w.now+int64(time.Second)) && w.now < end &&
-			!d.allDeliveriesResolved(); {
+
+		end := w.now + int64(maxRunTimeAfterFinalRepair)
+		for {
+			isRunning := w.runUntil(w.now + int64(time.Second))
+			if !isRunning || w.now >= end || d.allDeliveriesResolved() {
+				break
+			}
 		}
 		w.healthHistory.recordFaultLevels()
 	}
+
 	if !w.isAborted() {
 		d.checkLosses()
 		d.checkGapNotices()
@@ -38,17 +44,20 @@ func (f *faultInjector) repairAll() {
 	for _, u := range f.pendingRepairs {
 		u.run()
 	}
+
 	for _, a := range w.sites {
 		for _, b := range w.sites {
 			if a == b {
 				continue
 			}
+
 			for x := w.network.path(a, b); x.tcpBlockCount > 0 || x.udpBlockCount > 0; {
 				w.network.setPathBlocked(a, b, x.tcpBlockCount > 0, x.udpBlockCount > 0, false)
 			}
 			f.repairPath(a, b)
 		}
 	}
+
 	for _, s := range w.sites {
 		switch {
 		case !s.isDuplicateNode:

@@ -22,21 +22,27 @@ var patternForReadsByAge = pattern{wamp.Exact, "t.a.b"}
 // 0.2 do. It checks that only a subscriber receives events, and only if some client has subscribed
 // with x_keep.
 func (rc *randomClient) getEventsByAge() {
-	s, l, p := rc.session, rc.randomClients.ledger, pickRandom(rc.randomClients.random, subscriptionPatterns)
+	s := rc.session
+	l := rc.randomClients.ledger
+	p := pickRandom(rc.randomClients.random, subscriptionPatterns)
 	if rc.randomClients.random.IntN(2) == 0 {
 		p = patternForReadsByAge
 	}
-	id, now := l.subscriptionIDByPattern[p], l.clock()
-	// any session that may subscribe can read a configured history
+
+	id := l.subscriptionIDByPattern[p]
+	now := l.clock()
+	// Any session that may subscribe can read a configured history.
 	if id == 0 || l.usesShortIDs || p == patternWithHistory {
 		return
 	}
+
 	isSubscribed := s.subscriptionByID(id) != nil
 	for _, sub := range s.subscriptions {
 		if sub.pattern == p && (sub.grantedAt == 0 || sub.unsubscribedAt != 0) {
 			return // a SUBSCRIBE or UNSUBSCRIBE for the pattern is pending
 		}
 	}
+
 	kwargs := codec.Dict{{Key: "ago", Value: uint64(time.Minute.Milliseconds())}}
 	s.callBuiltin(procedureGetEvents, []any{id}, kwargs, func(r builtinResponse) {
 		switch {
@@ -65,8 +71,10 @@ func (l *ledger) checkEventsReadByAge(s *session, of pattern, events []any) {
 			l.reportViolation(ruleHistory, "session %v requests the events of %v and gets %v", s, of, t)
 			return
 		}
+
 		id, _ := dictValue(e, "publication").(uint64)
 		l.checkPublicationID(p, id)
+
 		if p.oncePublisher == nil && t.number <= latest[t.sender] {
 			l.reportViolation("order per pair",
 				"session %v requests the events of %v and gets %v after number %d", s, of, t, latest[t.sender])

@@ -48,6 +48,7 @@ func (wl *workload) startExpiry() {
 	if wl.ledger.retainedLimit != 0 {
 		return
 	}
+
 	w := wl.world
 	wl.clients.expiryWorkload = &expiryWorkload{
 		randomClients:    wl.clients,
@@ -63,10 +64,13 @@ func (ew *expiryWorkload) runRandomAction() {
 	}
 	ew.randomClients.env.scheduleAfter(time.Duration(ew.random.Int64N(int64(2*meanExpiryActionInterval))),
 		ew.runRandomAction)
-	s, topic := pickRandom(ew.random, ew.randomClients.clients).session, pickRandom(ew.random, expiryTopics)
+
+	s := pickRandom(ew.random, ew.randomClients.clients).session
+	topic := pickRandom(ew.random, expiryTopics)
 	if s == nil || s.state != sessionOpen || s.stalledSince != 0 {
 		return
 	}
+
 	switch n := ew.random.IntN(12); {
 	case n < 3:
 		p := publication{isRetained: true, wantsAck: true}
@@ -93,6 +97,7 @@ func (ew *expiryWorkload) listAndCheckRetained(s *session) {
 		if len(r.args) == 0 { // the node was paused for longer than the timeout
 			return
 		}
+
 		var listed []*publication
 		eachListItem(dictValue(r.args[0], "events"), func(e any) {
 			id, _ := dictValue(e, "publication").(uint64)
@@ -101,6 +106,7 @@ func (ew *expiryWorkload) listAndCheckRetained(s *session) {
 				listed = append(listed, p)
 			}
 		})
+
 		ew.checkStaysDeleted(s, requestedAt, listed)
 		ew.checkDeleted(s, requestedAt, listed)
 	})
@@ -109,24 +115,29 @@ func (ew *expiryWorkload) listAndCheckRetained(s *session) {
 // checkStaysDeleted checks that once a retained event has disappeared from a process's list, that
 // process never lists the event again. This must hold regardless of faults and clock skew.
 func (ew *expiryWorkload) checkStaysDeleted(s *session, requestedAt int64, listed []*publication) {
-	l, now, fresh := ew.randomClients.ledger, s.now(), slices.Clone(listed)
+	l := ew.randomClients.ledger
+	now := s.now()
+	fresh := slices.Clone(listed)
 	ew.listedEvents = slices.DeleteFunc(ew.listedEvents, func(v *listedRetainedEvent) bool {
 		return v.node == s.node && l.processEnded(v.node, v.requestedAt, now)
 	})
+
 	for _, v := range ew.listedEvents {
 		if v.node != s.node {
 			continue
 		}
+
 		fresh = removeFromList(fresh, v.publication)
-		switch there := slices.Contains(listed, v.publication); {
-		case there && v.firstMissingAt != 0 && v.firstMissingAt < requestedAt:
+		switch isListed := slices.Contains(listed, v.publication); {
+		case isListed && v.firstMissingAt != 0 && v.firstMissingAt < requestedAt:
 			l.reportViolation(ruleDeletedStaysDeleted, "node %d lists %v (%s) again, which was gone at %v",
 				s.node, v.publication, v.publication.topic, time.Duration(v.firstMissingAt))
-		case !there && v.firstMissingAt == 0 && v.respondedAt < requestedAt:
+		case !isListed && v.firstMissingAt == 0 && v.respondedAt < requestedAt:
 			v.firstMissingAt = now
 			l.counters.RetainedGone++
 		}
 	}
+
 	for _, p := range fresh {
 		ew.listedEvents = append(ew.listedEvents,
 			&listedRetainedEvent{publication: p, node: s.node, requestedAt: requestedAt, respondedAt: now})
@@ -139,27 +150,31 @@ func (ew *expiryWorkload) checkDeleted(s *session, requestedAt int64, listed []*
 	l := ew.randomClients.ledger
 	for _, topic := range expiryTopics {
 		at := slices.IndexFunc(listed, func(p *publication) bool { return p.topic == topic })
-		for _, w := range slices.Backward(ew.writes) {
-			if w.topic != topic {
+
+		// Of the writes after the listed event, if any, examine those that the node must know.
+		for _, write := range slices.Backward(ew.writes) {
+			if write.topic != topic {
 				continue
 			}
-			if at >= 0 && w == listed[at] {
+			if at >= 0 && write == listed[at] {
 				break
 			}
-			if !ew.nodeMustKnowWrite(s, w, requestedAt) {
+			if !ew.nodeMustKnowWrite(s, write, requestedAt) {
 				continue
 			}
+
 			if at < 0 {
-				countIf(&l.counters.ClearsJudged, !w.isRetained)
-				countIf(&l.counters.ExpiriesJudged, ew.mustHaveExpired(w, s, requestedAt))
+				countIf(&l.counters.ClearsJudged, !write.isRetained)
+				countIf(&l.counters.ExpiriesJudged, ew.mustHaveExpired(write, s, requestedAt))
 				break
 			}
-			if p := listed[at]; ew.writeReachedNode(p, w.session.node, w.sentAt) {
+			if p := listed[at]; ew.writeReachedNode(p, write.session.node, write.sentAt) {
 				l.reportViolation(ruleDeletedStaysDeleted, "session %v lists %v (%s) at %v, after %v (a clear: %v)",
-					s, p, topic, time.Duration(requestedAt), w, !w.isRetained)
+					s, p, topic, time.Duration(requestedAt), write, !write.isRetained)
 				break
 			}
 		}
+
 		if at >= 0 && ew.mustHaveExpired(listed[at], s, requestedAt) {
 			l.reportViolation(ruleDeletedStaysDeleted, "session %v lists %v (%s) at %v, which expires after %v",
 				s, listed[at], topic, time.Duration(requestedAt), listed[at].retainFor)
@@ -171,25 +186,36 @@ func (ew *expiryWorkload) checkDeleted(s *session, requestedAt int64, listed []*
 // clear before the given time.
 func (ew *expiryWorkload) writeReachedNode(w *publication, node int, at int64) bool {
 	l := ew.randomClients.ledger
-	return w.ackedAt != 0 && w.ackedAt < w.sentAt+l.tolerances.tablePropagation && l.hasLearnedRetained(w, node, at) &&
-		(at-w.sentAt >= l.tolerances.faultRecovery || !l.mayBeDelayed(w.session.node, node, w.sentAt, at))
+	wasAckedPromptly := w.ackedAt != 0 && w.ackedAt < w.sentAt+l.tolerances.tablePropagation
+	if !wasAckedPromptly || !l.hasLearnedRetained(w, node, at) {
+		return false
+	}
+
+	return at-w.sentAt >= l.tolerances.faultRecovery || !l.mayBeDelayed(w.session.node, node, w.sentAt, at)
 }
 
 // nodeMustKnowWrite reports whether the node of session s must have received a retained publication
 // or a clear before the given time. After the final repair of faults, even a node that was
 // unreachable during the write must have received it.
 func (ew *expiryWorkload) nodeMustKnowWrite(s *session, w *publication, at int64) bool {
+	if ew.writeReachedNode(w, s.node, at) {
+		return true
+	}
+
 	c := ew.randomClients
-	return ew.writeReachedNode(w, s.node, at) ||
-		(s.isProbe && c.env.nodeCount() <= maxNodesForSingleRetainedCheck && !c.mayLackRetained(w) &&
-			slices.ContainsFunc(c.healedNodes, func(node int) bool { return ew.writeReachedNode(w, node, at) }))
+	mustHaveMerged := s.isProbe && c.env.nodeCount() <= maxNodesForSingleRetainedCheck && !c.mayLackRetained(w)
+	return mustHaveMerged &&
+		slices.ContainsFunc(c.healedNodes, func(node int) bool { return ew.writeReachedNode(w, node, at) })
 }
 
 func (ew *expiryWorkload) mustHaveExpired(p *publication, s *session, at int64) bool {
 	l := ew.randomClients.ledger
-	end := p.ackedAt + int64(p.retainFor) + l.tolerances.tablePropagation
-	return p.retainFor != 0 && p.ackedAt != 0 && end < at && ew.clocksAreCorrect() &&
-		l.faultLevel(p.session.node, p.session.node, p.sentAt, p.ackedAt+l.tolerances.tablePropagation) ==
-			faultLevelHealthy &&
-		l.faultLevel(s.node, s.node, at-l.tolerances.tablePropagation, s.now()) == faultLevelHealthy
+	margin := l.tolerances.tablePropagation
+	isPastExpiry := p.retainFor != 0 && p.ackedAt != 0 && p.ackedAt+int64(p.retainFor)+margin < at
+	if !isPastExpiry || !ew.clocksAreCorrect() {
+		return false
+	}
+
+	return l.faultLevel(p.session.node, p.session.node, p.sentAt, p.ackedAt+margin) == faultLevelHealthy &&
+		l.faultLevel(s.node, s.node, at-margin, s.now()) == faultLevelHealthy
 }

@@ -32,6 +32,7 @@ func (rc *randomClient) explainThenSend() {
 	if calls {
 		uri = pickRandom(rnd, callableURIs)
 	}
+
 	requestedAt := s.now()
 	s.callBuiltin("kleeblatt.cluster.explain", []any{uri}, nil, func(r builtinResponse) {
 		if s.state != sessionOpen || rc.randomClients.isStopped ||
@@ -43,6 +44,7 @@ func (rc *randomClient) explainThenSend() {
 				s, uri, r.args, r.err)
 			return
 		}
+
 		e := parseExplainResult(r.args[0])
 		e.requestedAt = requestedAt
 		if calls {
@@ -60,6 +62,7 @@ func parseExplainResult(v any) *explainResult {
 			e.sessions[id] = true
 		}
 	}
+
 	eachListItem(dictValue(v, "publication"), func(sub any) {
 		eachListItem(dictValue(sub, "sessions"), addSession)
 		eachListItem(dictValue(sub, "nodes"), func(x any) {
@@ -67,11 +70,13 @@ func parseExplainResult(v any) *explainResult {
 			e.nodes[name] = true
 		})
 	})
+
 	eachListItem(dictValue(dictValue(v, "call"), "callees"), func(x any) {
 		if dictValue(x, "called") == true {
 			addSession(x)
 		}
 	})
+
 	return e
 }
 
@@ -83,17 +88,23 @@ func (l *ledger) checkExplainResults() {
 			l.checkExplainedEvent(p)
 		}
 	}
+
 	for _, c := range l.calls {
-		if v := c.invocation; c.priorExplainResult != nil && v != nil && v.registration != nil &&
-			l.mustAlreadyKnowGrant(v.registration.session, v.registration.grantedAt, c.session.node,
-				c.priorExplainResult.requestedAt) {
-			if !c.priorExplainResult.sessions[v.session.id] && l.explainedCalleesAvailable(c) {
-				l.reportViolation(ruleExplain,
-					"call %v (%s) of session %v runs in session %v, which explain did not list at %v", c.messageTag,
-					c.procedure, c.session, v.session, time.Duration(c.priorExplainResult.requestedAt))
-			}
-			l.counters.Explained++
+		v := c.invocation
+		if c.priorExplainResult == nil || v == nil || v.registration == nil {
+			continue
 		}
+		r := v.registration
+		if !l.mustAlreadyKnowGrant(r.session, r.grantedAt, c.session.node, c.priorExplainResult.requestedAt) {
+			continue
+		}
+
+		if !c.priorExplainResult.sessions[v.session.id] && l.explainedCalleesAvailable(c) {
+			l.reportViolation(ruleExplain,
+				"call %v (%s) of session %v runs in session %v, which explain did not list at %v", c.messageTag,
+				c.procedure, c.session, v.session, time.Duration(c.priorExplainResult.requestedAt))
+		}
+		l.counters.Explained++
 	}
 }
 
@@ -102,8 +113,13 @@ func (l *ledger) checkExplainResults() {
 func (l *ledger) explainedCalleesAvailable(c *call) bool {
 	for id := range c.priorExplainResult.sessions {
 		s := l.sessionsByID[id]
-		if s == nil || l.faultLevel(c.session.node, s.node, c.priorExplainResult.requestedAt-l.tolerances.faultRecovery,
-			c.invocation.receivedAt) != faultLevelHealthy || l.unregisteredAroundCall(s, c) {
+		if s == nil {
+			return false
+		}
+
+		since := c.priorExplainResult.requestedAt - l.tolerances.faultRecovery
+		hadFault := l.faultLevel(c.session.node, s.node, since, c.invocation.receivedAt) != faultLevelHealthy
+		if hadFault || l.unregisteredAroundCall(s, c) {
 			return false
 		}
 	}
@@ -115,11 +131,13 @@ func (l *ledger) explainedCalleesAvailable(c *call) bool {
 func (l *ledger) unregisteredAroundCall(s *session, c *call) bool {
 	from := c.priorExplainResult.requestedAt - l.tolerances.tablePropagation
 	until := c.invocation.receivedAt + l.tolerances.tablePropagation
+	endedInPeriod := func(r *registration) bool {
+		end := cmp.Or(r.unregisteredAt, r.endedAt) // a registration also ends with its session
+		return r.session == s && end >= from && end <= until
+	}
+
 	for p, all := range l.registrations {
-		if p.matches(c.procedure) && slices.ContainsFunc(all, func(r *registration) bool {
-			end := cmp.Or(r.unregisteredAt, r.endedAt) // a registration also ends with its session
-			return r.session == s && end >= from && end <= until
-		}) {
+		if p.matches(c.procedure) && slices.ContainsFunc(all, endedInPeriod) {
 			return true
 		}
 	}
@@ -140,18 +158,25 @@ func (l *ledger) checkExplainedEvent(p *publication) {
 		if !sub.receivedTags[p.messageTag] || !l.mustAlreadyKnowGrant(s, sub.grantedAt, p.session.node, e.requestedAt) {
 			continue
 		}
+
 		l.counters.Explained++
-		if (s.node == p.session.node && !e.sessions[s.id]) || (s.node != p.session.node && !e.nodes[nodeName(s.node)]) {
+		isLocal := s.node == p.session.node
+		isListed := (isLocal && e.sessions[s.id]) || (!isLocal && e.nodes[nodeName(s.node)])
+		if !isListed {
 			l.reportViolation(ruleExplain,
 				"publication %v reaches session %v, subscribed to %v, which explain did not list for session %v at %v",
 				p, s, sub.pattern, p.session, time.Duration(e.requestedAt))
 		}
 	}
+
 	// The result also lists nodes that only have a kept subscription for the topic.
 	for _, name := range slices.Sorted(maps.Keys(e.nodes)) {
-		if node := hostIndexOf(name); !subscribedNodes[name] && !l.wasTopicEverKept(p.topic) &&
-			l.faultLevel(p.session.node, node, e.requestedAt-l.tolerances.faultRecovery, p.sentAt) ==
-				faultLevelHealthy {
+		if subscribedNodes[name] || l.wasTopicEverKept(p.topic) {
+			continue
+		}
+
+		since := e.requestedAt - l.tolerances.faultRecovery
+		if l.faultLevel(p.session.node, hostIndexOf(name), since, p.sentAt) == faultLevelHealthy {
 			l.reportViolation(ruleExplain,
 				"explain for session %v at %v lists a subscriber on %s to %s, but there is none",
 				p.session, time.Duration(e.requestedAt), name, p.topic)

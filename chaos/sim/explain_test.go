@@ -21,6 +21,7 @@ func TestExplainedCalleeUnregisters(t *testing.T) {
 	} {
 		l := newLedger(func() int64 { return at(200) })
 		l.faultLevel = func(int, int, int64, int64) faultLevel { return faultLevelHealthy }
+
 		best := &session{id: 1, node: 1, state: sessionOpen}
 		next := &session{id: 2, node: 2, state: sessionOpen}
 		l.sessionsByID[1] = best
@@ -31,7 +32,9 @@ func TestExplainedCalleeUnregisters(t *testing.T) {
 			unregisteredAt: c.left,
 		}
 		other := &registration{pattern: pattern{wamp.Wildcard, "q..b"}, session: next, grantedAt: at(10)}
-		l.registrations[named.pattern], l.registrations[other.pattern] = []*registration{named}, []*registration{other}
+		l.registrations[named.pattern] = []*registration{named}
+		l.registrations[other.pattern] = []*registration{other}
+
 		x := &call{
 			session:            &session{id: 3},
 			procedure:          "q.x.b",
@@ -40,9 +43,12 @@ func TestExplainedCalleeUnregisters(t *testing.T) {
 		}
 		x.invocation = &invocation{call: x, session: next, registration: other, receivedAt: at(100) + 1}
 		l.calls = append(l.calls, x)
+
 		l.checkExplainResults()
+
 		if len(l.violations) != c.want {
-			t.Errorf("%s: %v, want %d", c.name, l.violations, c.want)
+			t.Errorf("%s: the call to an unlisted callee causes the violations %v, want %d",
+				c.name, l.violations, c.want)
 		}
 	}
 }

@@ -53,12 +53,14 @@ func (f *faultInjector) dropLargePackets() string {
 			w.network.setBlackHole(p[0], p[1], mtu, on)
 		}
 	})
+
 	if t, ok := w.trafficDriver.(*workload); ok {
 		t.useBlackHole(a[0])
 		t.useBlackHole(b[0])
 		from := w.now
 		w.scheduleAfter(d, func() { t.ledger.checkCallsHaveEnded(from, w.sites) })
 	}
+
 	return fmt.Sprintf("packets above %d bytes are dropped from %s to %s, one way: %v",
 		mtu, joinSiteNames(a), joinSiteNames(b), isOneWay)
 }
@@ -69,6 +71,7 @@ func (w *workload) useBlackHole(at *site) {
 	if w.clients.isStopped || at.isDuplicateNode || !w.acceptsClients(at.index) {
 		return
 	}
+
 	s := w.clients.newSession(at.index)
 	s.afterWelcome = func() {
 		for _, topic := range []string{pickRandom(at.world.random, resumingClientTopics), patternWithHistory.uri} {
@@ -92,6 +95,7 @@ func (n *network) setBlackHole(from, to *site, mtu int, on bool) {
 		n.path(from, to).mtu = mtu
 		return
 	}
+
 	n.path(from, to).mtu = 0
 	n.resumeBlockedPipes(from, to)
 }
@@ -102,10 +106,12 @@ func (p *pipe) exceedsMTU(x *packet) bool {
 	if p.client != nil {
 		return false
 	}
+
 	segmentBytes := len(x.bytes)
 	if p.maxSegmentBytes != 0 {
 		segmentBytes = min(segmentBytes, p.maxSegmentBytes)
 	}
+
 	mtu := p.world.network.path(p.senderEnd.loop.process.site, p.receiverEnd.loop.process.site).mtu
 	return mtu != 0 && segmentBytes+packetHeaderBytes > mtu
 }

@@ -17,7 +17,8 @@ func foreignNodeHooks(*World) featureHooks {
 }
 
 func (f *faultInjector) reuseAddress() string {
-	w, s := f.world, f.randomSite()
+	w := f.world
+	s := f.randomSite()
 	if s.process == nil || s.isDuplicateNode {
 		return ""
 	}
@@ -55,6 +56,7 @@ func (s *site) startForeignNode() {
 		if other == s || other.isDuplicateNode {
 			continue
 		}
+
 		addr := "elsewhere"
 		if w.withProbability(0.3) { // this cluster has also reused an address of the other one
 			addr = other.addr
@@ -64,6 +66,7 @@ func (s *site) startForeignNode() {
 			Proto: linkProtocolVersion,
 		})
 	}
+
 	p.simNode.OnMembership(swim.Event{Kind: swim.EvJoined})
 	l.scheduleIteration(w.now)
 }

@@ -18,6 +18,7 @@ func (f *faultInjector) rejectPackets() string {
 	w := f.world
 	a, b := f.splitSitesRandomly()
 	w.healthHistory.recordFaultLevels()
+
 	var paths [][2]*site
 	for _, x := range a {
 		for _, y := range b {
@@ -28,11 +29,13 @@ func (f *faultInjector) rejectPackets() string {
 			paths = append(paths, [2]*site{x, y}, [2]*site{y, x})
 		}
 	}
+
 	w.counters.Partitions++
 	f.partitionGroups(a, b, f.randomFaultDuration())
 	for _, p := range paths {
 		w.network.path(p[0], p[1]).rejectsPackets = true
 	}
+
 	return "a firewall rejects " + joinSiteNames(a) + " | " + joinSiteNames(b)
 }
 
@@ -56,11 +59,14 @@ func (p *process) wasCutOffFrom(s *site, since int64) bool {
 // crashDuringPause pauses all nodes but one, which then acknowledges publications alone. It crashes
 // just before the others continue and read its old frames.
 func (f *faultInjector) crashDuringPause() string {
-	w, s := f.world, f.randomSite()
-	victim, d := s.process, w.randomDuration(2*time.Second, 12*time.Second)
+	w := f.world
+	s := f.randomSite()
+	victim := s.process
+	d := w.randomDuration(2*time.Second, 12*time.Second)
 	if victim == nil || s.isDuplicateNode {
 		return ""
 	}
+
 	for _, other := range w.sites {
 		if p := other.process; p != nil && p != victim && !p.isPaused {
 			w.counters.Stops++
@@ -68,11 +74,13 @@ func (f *faultInjector) crashDuringPause() string {
 			w.scheduleAfter(d+w.randomDuration(0, 500*time.Millisecond), func() { p.setPaused(false) })
 		}
 	}
+
 	w.scheduleAfter(d, func() {
 		if !victim.hasExited && !w.faultsStopped {
 			s.crashAndRestart(false, f.randomFaultDuration())
 			w.healthHistory.recordFaultLevels()
 		}
 	})
+
 	return s.name + " is to crash while the others are stopped"
 }

@@ -37,7 +37,9 @@ func (o *fullBudgetOperator) step() {
 	if len(r.world.violations) > 0 {
 		return
 	}
-	switch h := r.randomHostWhere((*storageHost).isRunning); r.world.random.IntN(6) {
+
+	h := r.randomHostWhere((*storageHost).isRunning)
+	switch r.world.random.IntN(6) {
 	case 0:
 		r.beginFault(&singleFault{name: "restart of the full cluster", allowsNotices: true})
 		r.restartCluster(h)
@@ -51,7 +53,9 @@ func (o *fullBudgetOperator) step() {
 	default:
 		o.rollOut(0)
 	}
-	if o.awaitApproval() {
+
+	isApproved := o.awaitApproval()
+	if isApproved {
 		o.checkHeldEvents()
 	}
 }
@@ -62,6 +66,7 @@ func (o *fullBudgetOperator) fill() {
 	for range fullBudgetInitialEvents {
 		o.publish(true)
 	}
+
 	reads := o.readAfterLastEviction()
 	for _, x := range reads {
 		for _, e := range x.returned {
@@ -69,10 +74,12 @@ func (o *fullBudgetOperator) fill() {
 			o.held = append(o.held, e.historyEvent)
 		}
 	}
+
 	if !slices.ContainsFunc(reads, func(x *historyRead) bool { return x.notice == noticeEvicted }) {
 		return
 	}
-	if x := r.runWait(safety.Options{}); x != nil && !x.IsSafe() {
+	x := r.runWait(safety.Options{})
+	if x != nil && !x.IsSafe() {
 		r.reportUnrepaired("wait fails on a cluster that evicts with all nodes present: %v", x.Verdict)
 	}
 }
@@ -84,9 +91,11 @@ func (o *fullBudgetOperator) readAfterLastEviction() (reads []*historyRead) {
 	const stableRounds = 3
 	var counts []int
 	for len(counts) < stableRounds || counts[len(counts)-stableRounds] != counts[len(counts)-1] {
-		if !o.awaitApproval() {
+		isApproved := o.awaitApproval()
+		if !isApproved {
 			return nil
 		}
+
 		reads = o.readAll()
 		count := 0
 		for _, x := range reads {
@@ -94,6 +103,7 @@ func (o *fullBudgetOperator) readAfterLastEviction() (reads []*historyRead) {
 		}
 		counts = append(counts, count)
 	}
+
 	o.run.world.logf("readable events after each wait: %v", counts)
 	return reads
 }
@@ -107,6 +117,7 @@ func (o *fullBudgetOperator) publish(mayBeEvicted bool) {
 	t := pickRandom(w.random, slices.DeleteFunc(slices.Clone(x.topics), func(t *topicLog) bool {
 		return len(t.events) >= t.limits.Events
 	}))
+
 	countBefore := len(r.events)
 	x.reconnectIfDue()
 	x.publish(t)
@@ -118,7 +129,9 @@ func (o *fullBudgetOperator) publish(mayBeEvicted bool) {
 			o.held = append(o.held, e)
 		}
 	}
-	if !w.waitFor(replicaRepairTime, r.publishersAreIdle) {
+
+	areIdle := w.waitFor(replicaRepairTime, r.publishersAreIdle)
+	if !areIdle {
 		r.reportUnrepaired("a publication to a full history is not acknowledged")
 	}
 }
@@ -128,16 +141,22 @@ func (o *fullBudgetOperator) rollOut(addedBytes int) {
 	r := o.run
 	w := o.run.world
 	for i, h := range r.shuffledHostsWhere((*storageHost).isRunning) {
-		if i > 0 && !o.awaitApproval() {
-			return
+		if i > 0 {
+			isApproved := o.awaitApproval()
+			if !isApproved {
+				return
+			}
 		}
+
 		r.beginFault(&singleFault{name: "restart of the full node " + h.name})
 		r.stop(h)
+
 		// Before its first handover, a node that takes over nothing evicts for a new event as
 		// usual.
 		if i > 1 && len(r.events) < fullBudgetMaxEvents && r.countHosts((*storageHost).isRunning) == 2 {
 			o.publish(false)
 		}
+
 		w.advanceRandomTime(0, 2*time.Second)
 		h.budgets[historyBudgetKey] += addedBytes
 		r.startHost(h)
@@ -160,7 +179,9 @@ func (o *fullBudgetOperator) readAll() (reads []*historyRead) {
 	for _, t := range r.publishers[0].topics {
 		reads = append(reads, r.readOnce(r.siteForClient(nil), t))
 	}
-	if !r.world.awaitReads(reads...) {
+
+	allResponded := r.world.awaitReads(reads...)
+	if !allResponded {
 		r.reportUnrepaired("a read of a full history has no result")
 	}
 	return reads
@@ -172,6 +193,7 @@ func (o *fullBudgetOperator) checkHeldEvents() {
 			if e.topic != x.topic {
 				continue
 			}
+
 			o.run.counters.HeldEventsChecked++
 			if !x.contains(e) {
 				o.run.reportUnrepaired("%v lacks %v, which the cluster held before", x, e)
@@ -188,6 +210,7 @@ func (r *storageRun) checkApprovedStopFits() {
 	if !r.hasTightBudgets || r.fullBudget != nil || r.currentFault().isUnapproved {
 		return
 	}
+
 	for _, h := range r.hosts {
 		if h.isRunning() && h.budgetUsage(false) > 1 {
 			r.reportUnrepaired("%s exceeds %s, although wait has approved the stop", h.name, historyBudgetKey)

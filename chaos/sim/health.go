@@ -86,6 +86,7 @@ func (h *healthHistory) worstFaultLevel(a, b int, from, until int64) faultLevel 
 	if len(r.changes) == 0 {
 		return faultLevelLossy
 	}
+
 	level := faultLevelHealthy
 	for i := len(r.changes) - 1; i >= 0; i-- {
 		x := &r.changes[i]
@@ -126,13 +127,14 @@ func (h *healthHistory) growToSiteCount(sites int) {
 		h.lastNodeStates = append(h.lastNodeStates, observedNodeState{})
 		h.lastLinkStates = append(h.lastLinkStates, nil)
 		h.currentFaultLevels = append(h.currentFaultLevels, nil)
-		h.pairTimelines, h.upToDateTimelines = append(h.pairTimelines,
-			make([]faultLevelTimeline, len(h.lastNodeStates))), append(h.upToDateTimelines, faultLevelTimeline{})
+		h.pairTimelines = append(h.pairTimelines, make([]faultLevelTimeline, len(h.lastNodeStates)))
+		h.upToDateTimelines = append(h.upToDateTimelines, faultLevelTimeline{})
 	}
+
 	for i := range h.lastLinkStates {
 		for len(h.lastLinkStates[i]) < len(h.lastNodeStates) {
-			h.lastLinkStates[i], h.currentFaultLevels[i] = append(h.lastLinkStates[i], observedLinkState{}),
-				append(h.currentFaultLevels[i], faultLevelLossy)
+			h.lastLinkStates[i] = append(h.lastLinkStates[i], observedLinkState{})
+			h.currentFaultLevels[i] = append(h.currentFaultLevels[i], faultLevelLossy)
 		}
 	}
 }
@@ -155,6 +157,7 @@ func (t *faultLevelTimeline) record(level faultLevel, since, now int64) {
 // reachable peers had announced.
 func (h *healthHistory) upToDateDuration(site int, from, until int64) (sum int64) {
 	h.growToSiteCount(site + 1)
+
 	end := until
 	spans := h.upToDateTimelines[site].changes
 	for i := len(spans) - 1; i >= 0 && end > from; i-- {
@@ -190,23 +193,29 @@ func (h *healthHistory) recordFaultLevels() {
 	h.lastSampleAt = w.now
 	h.lastSampleStep = w.handledEventCount
 	h.growToSiteCount(len(w.sites))
+
 	for i, s := range w.sites {
 		h.currentFaultLevels[i][i] = h.observeNode(i, s)
 		h.timelineOfPair(i, i).record(h.currentFaultLevels[i][i], since, w.now)
+
 		view := faultLevelLossy
 		if s.process != nil && s.process.simNode.Settled() {
 			view = faultLevelHealthy
 		}
 		h.upToDateTimelines[i].record(view, since, w.now)
 	}
+
 	for i, a := range w.sites {
 		h.observeLinks(i, a)
 	}
+
+	// A pair has the worst level of its two nodes and the two directions of their link.
 	for i := range w.sites {
 		for j := range i {
 			level := max(h.currentFaultLevels[i][j], h.currentFaultLevels[j][i], h.currentFaultLevels[i][i],
 				h.currentFaultLevels[j][j])
 			h.timelineOfPair(i, j).record(level, since, w.now)
+
 			if level != faultLevelHealthy {
 				w.faultJournal.recordMissingLink(w.sites[i], w.sites[j])
 			}
@@ -220,8 +229,8 @@ func (h *healthHistory) recordFaultLevels() {
 func (h *healthHistory) areUnlinked(a, b int) bool {
 	p := h.world.sites[a].process
 	q := h.world.sites[b].process
-	return p != nil && q != nil && !p.isExiting && !q.isExiting &&
-		!(h.lastLinkStates[a][b].isWorking && h.lastLinkStates[b][a].isWorking)
+	bothRun := p != nil && q != nil && !p.isExiting && !q.isExiting
+	return bothRun && !(h.lastLinkStates[a][b].isWorking && h.lastLinkStates[b][a].isWorking)
 }
 
 func (h *healthHistory) observeNode(i int, s *site) faultLevel {
@@ -230,12 +239,13 @@ func (h *healthHistory) observeNode(i int, s *site) faultLevel {
 		h.lastNodeStates[i] = observedNodeState{}
 		return faultLevelLossy
 	}
+
 	now := observedNodeState{p.id, p.simNode.Life()}
 	before := h.lastNodeStates[i]
 	h.lastNodeStates[i] = now
-	switch {
+
 	// Any pause counts as lossy here. The fault journal distinguishes short pauses from long ones.
-	case now != before || !p.isServing || p.isPaused:
+	if now != before || !p.isServing || p.isPaused {
 		return faultLevelLossy
 	}
 	return faultLevelHealthy
@@ -252,15 +262,18 @@ func (h *healthHistory) recordDroppedSet(a, b int) {
 func (h *healthHistory) observeLinks(i int, a *site) {
 	for j := range h.world.sites {
 		if j != i {
-			h.currentFaultLevels[i][j], h.lastLinkStates[i][j].isWorking = faultLevelLossy, false
+			h.currentFaultLevels[i][j] = faultLevelLossy
+			h.lastLinkStates[i][j].isWorking = false
 		}
 	}
 	if a.process == nil {
 		return
 	}
+
 	a.process.simNode.EachPeer(func(x *simnode.PeerView) {
 		for j, b := range h.world.sites {
-			if o := &h.lastNodeStates[j]; j != i && o.processID != 0 && o.incarnation == x.Life && b.name == x.Name {
+			o := &h.lastNodeStates[j]
+			if j != i && o.processID != 0 && o.incarnation == x.Life && b.name == x.Name {
 				h.currentFaultLevels[i][j] = h.observeLink(a, b, x)
 			}
 		}
@@ -270,39 +283,47 @@ func (h *healthHistory) observeLinks(i int, a *site) {
 // observeLink records the state of the link from site a to site b, and returns the link's current
 // fault level.
 func (h *healthHistory) observeLink(a, b *site, x *simnode.PeerView) faultLevel {
-	k := &h.lastLinkStates[a.index][b.index]
-	before := *k
+	state := &h.lastLinkStates[a.index][b.index]
+	before := *state
 	now := observedLinkState{
 		linkCounters:   x.Marks(),
 		suspicionCount: x.Suspected,
 		endpointStates: [2]observedNodeState{h.lastNodeStates[a.index], h.lastNodeStates[b.index]},
 		lastUpAt:       before.lastUpAt,
 	}
-	routesToPeer := x.State == gossip.Reachable || x.State == gossip.Suspect
 	if x.Path == link.Up {
 		now.lastUpAt = h.world.now
 	}
+
 	framesMayBeDiscarded := x.State == gossip.Forgotten || x.State == gossip.Buried ||
 		h.world.now-now.lastUpAt >= int64(h.world.params.linkDownAfter)-healthSamplingTolerance
-	now.isLossless = routesToPeer || (before.isLossless && !before.droppedPeerSet &&
-		now.endpointStates == before.endpointStates && !framesMayBeDiscarded)
-	*k = now
-	out := h.world.network.path(a, b)
-	back := h.world.network.path(b, a)
-	switch {
-	case now.linkCounters.Resets != before.linkCounters.Resets || now.linkCounters.Lost != before.linkCounters.Lost ||
-		now.linkCounters.Dropped != before.linkCounters.Dropped || !now.isLossless || before.droppedPeerSet:
+	staysLossless := before.isLossless && !before.droppedPeerSet &&
+		now.endpointStates == before.endpointStates && !framesMayBeDiscarded
+	routesToPeer := x.State == gossip.Reachable || x.State == gossip.Suspect
+	now.isLossless = routesToPeer || staysLossless
+	*state = now
+
+	hasCountedLoss := now.linkCounters.Resets != before.linkCounters.Resets ||
+		now.linkCounters.Lost != before.linkCounters.Lost ||
+		now.linkCounters.Dropped != before.linkCounters.Dropped
+	if hasCountedLoss || !now.isLossless || before.droppedPeerSet {
 		return faultLevelLossy
-	case x.State != gossip.Reachable || x.Path != link.Up || now.linkCounters.Ups != before.linkCounters.Ups ||
-		now.suspicionCount != before.suspicionCount:
-		return faultLevelDegraded
-	case out.tcpBlockCount > 0 || back.tcpBlockCount > 0 || out.packetsHeldUntil > h.world.now ||
-		back.packetsHeldUntil > h.world.now:
-		return faultLevelDegraded
-	case h.world.network.hasBlackHole(a, b):
+	}
+
+	wasInterrupted := now.linkCounters.Ups != before.linkCounters.Ups || now.suspicionCount != before.suspicionCount
+	if x.State != gossip.Reachable || x.Path != link.Up || wasInterrupted {
 		return faultLevelDegraded
 	}
-	k.isWorking = true
+
+	out := h.world.network.path(a, b)
+	back := h.world.network.path(b, a)
+	isBlocked := out.tcpBlockCount > 0 || back.tcpBlockCount > 0
+	holdsPackets := out.packetsHeldUntil > h.world.now || back.packetsHeldUntil > h.world.now
+	if isBlocked || holdsPackets || h.world.network.hasBlackHole(a, b) {
+		return faultLevelDegraded
+	}
+
+	state.isWorking = true
 	if x.Full {
 		return faultLevelDegraded
 	}

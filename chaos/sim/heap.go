@@ -47,6 +47,8 @@ func (h *eventHeap) push(e scheduledEvent) {
 		k.eventIndex = uint32(len(h.events))
 		h.events = append(h.events, e)
 	}
+
+	// Sift the new key up from the end.
 	h.keys = append(h.keys, k)
 	i := len(h.keys) - 1
 	for i > 0 {
@@ -66,18 +68,22 @@ func (h *eventHeap) pop() (e scheduledEvent) {
 	e = h.events[eventIndex]
 	h.events[eventIndex] = scheduledEvent{}
 	h.freeIndexes = append(h.freeIndexes, eventIndex)
+
 	last := len(h.keys) - 1
 	k := h.keys[last]
 	h.keys = h.keys[:last]
 	if last == 0 {
 		return e
 	}
+
+	// Sift the former last key down from the root.
 	i := 0
 	for {
 		firstChild := 4*i + 1
 		if firstChild >= last {
 			break
 		}
+
 		earliestChild := firstChild
 		for j := firstChild + 1; j < min(firstChild+4, last); j++ {
 			if h.keys[j].isBefore(&h.keys[earliestChild]) {
@@ -87,9 +93,11 @@ func (h *eventHeap) pop() (e scheduledEvent) {
 		if !h.keys[earliestChild].isBefore(&k) {
 			break
 		}
+
 		h.keys[i] = h.keys[earliestChild]
 		i = earliestChild
 	}
 	h.keys[i] = k
+
 	return e
 }

@@ -19,6 +19,7 @@ func TestEventsInOrder(t *testing.T) {
 	var popped planned
 	number := 0
 	now := int64(0)
+
 	for range 20000 {
 		if len(sorted) == 0 || rnd.IntN(100) < 52 {
 			p := planned{now + rnd.Int64N(20), number}
@@ -28,19 +29,29 @@ func TestEventsInOrder(t *testing.T) {
 			sorted = slices.Insert(sorted, at, p)
 			continue
 		}
+
 		at, ok := h.nextEventTime()
 		e := h.pop()
 		e.callback()
-		if !ok || at != e.dueAt || popped != sorted[0] {
-			t.Fatalf("popped %v (due at %d), want %v", popped, at, sorted[0])
+
+		if !ok {
+			t.Fatalf("the heap reports no next event, want %+v", sorted[0])
 		}
+		if at != e.dueAt {
+			t.Fatalf("the heap announced the time %d, want %d as in the event that it then popped", at, e.dueAt)
+		}
+		if popped != sorted[0] {
+			t.Fatalf("the heap popped %+v, want the earliest event, %+v", popped, sorted[0])
+		}
+
 		now = at
 		sorted = sorted[1:]
 	}
+
 	for range sorted {
 		h.pop()
 	}
 	if _, ok := h.nextEventTime(); ok {
-		t.Error("the heap is not empty")
+		t.Error("the heap has a next event after all were popped, want it empty")
 	}
 }

@@ -52,6 +52,7 @@ func (f *follower) String() string {
 func (l *followerLoad) start(r *storageRun, t *workload, interval time.Duration) {
 	l.run = r
 	l.workload = t
+
 	r.world.repeat(2*interval, l.openTopic)
 	r.world.repeat(interval, l.disturbFollower)
 	r.world.repeat(time.Second, func() {
@@ -66,11 +67,13 @@ func (l *followerLoad) openTopic() {
 	if !r.isLoaded || s == nil {
 		return
 	}
+
 	if len(l.open) == maxOpenFollowers {
 		f := pickRandom(w.random, l.open)
 		f.disconnect()
 		l.open = removeFromList(l.open, f)
 	}
+
 	f := &follower{
 		historyReader: r.newReader(w),
 		owner:         l,
@@ -80,6 +83,7 @@ func (l *followerLoad) openTopic() {
 	f.isKept = !f.topic.isNeverKept && w.withProbability(0.7)
 	l.all = append(l.all, f)
 	l.open = append(l.open, f)
+
 	f.connectTo(s)
 	f.addHandler()
 }
@@ -90,7 +94,9 @@ func (l *followerLoad) disturbFollower() {
 	if len(l.open) == 0 || !l.run.isLoaded {
 		return
 	}
-	switch f := pickRandom(w.random, l.open); {
+
+	f := pickRandom(w.random, l.open)
+	switch {
 	case !f.isConnected() || f.liveSince == 0 || f.pendingRead != nil:
 	case len(f.handlers) == 1 && w.withProbability(0.3):
 		f.addHandler()
@@ -111,11 +117,13 @@ func (l *followerLoad) publishSoon(t *topicLog, n int) {
 		return !slices.Contains(x.topics, t)
 	})
 	x := pickRandom(w.random, publishers)
+
 	for range n {
 		w.scheduleAfter(w.params.maxClientDelay/2+w.randomDuration(0, 10*delay), func() {
 			if !r.isLoaded || r.hasTightBudgets || !x.isConnected() {
 				return
 			}
+
 			x.publish(t)
 			if x.stream.usesOnce && w.withProbability(0.15) {
 				w.scheduleAfter(w.randomDuration(0, 2*delay),
@@ -132,14 +140,18 @@ func (l *followerLoad) readWhileTopicsMove(t transition) {
 	if r == nil || t >= connectionOpened || r.world.now-l.lastMoveAt < int64(200*time.Millisecond) {
 		return
 	}
+
 	w := r.world
 	l.lastMoveAt = w.now
 	l.readers = slices.DeleteFunc(l.readers, func(x *historyReader) bool { return !x.isConnected() })
+
 	if w.withProbability(0.3) {
 		w.aimer.soon(l.openTopic)
 	}
+
 	w.scheduleAfter(0, func() {
-		if s := r.siteForClient(nil); s != nil {
+		s := r.siteForClient(nil)
+		if s != nil {
 			x := r.newReader(w)
 			l.readers = append(l.readers, x)
 			x.connect(s, false)
@@ -154,6 +166,7 @@ func (l *followerLoad) readInSuccession(x *historyReader, remaining int) {
 		x.disconnect()
 		return
 	}
+
 	w.counters.strictness.ReadsDuringMoves++
 	x.read(&historyRead{topic: pickRandom(w.random, l.run.topics)}, func() { l.readInSuccession(x, remaining-1) })
 }
@@ -164,6 +177,7 @@ func (l *followerLoad) leave(s *site) {
 	for _, f := range l.open {
 		readers = append(readers, f.historyReader)
 	}
+
 	for _, x := range readers {
 		if x.client.conn.site == s {
 			x.disconnect()
@@ -182,15 +196,18 @@ func (f *follower) addHandler() {
 	w := f.world
 	h := &pastHandler{past: &historyRead{topic: f.topic, limit: pickRandom(w.random, []int{1, 3, 100, 100})}}
 	f.owner.publishSoon(f.topic, 4)
+
 	f.read(h.past, func() {
 		if h.past.errorURI != "" {
 			f.disconnect()
 			return
 		}
+
 		w.logf("%v has its past", f)
 		w.counters.strictness.PastsJoined++
 		f.handlers = append(f.handlers, h)
 		f.liveSince = earliestNonZero(f.liveSince, w.now)
+
 		if f.isKept && w.withProbability(0.2) {
 			f.disconnect()
 		}
@@ -208,7 +225,8 @@ func (f *follower) stayConnected() bool {
 	case !f.isKept || len(f.handlers) == 0 || f.owner.workload.ledger.usesShortIDs: // resuming relies on equal ids
 		return false
 	default:
-		if s := f.owner.run.siteForClient(nil); s != nil {
+		s := f.owner.run.siteForClient(nil)
+		if s != nil {
 			f.resumeAt(s)
 		}
 	}
@@ -218,6 +236,7 @@ func (f *follower) stayConnected() bool {
 func (f *follower) resumeAt(s *site) {
 	f.connectTo(s)
 	f.hasResumed = true
+
 	f.subscribe(wamp.TopicPosition, true, func(float64) {})
 	f.subscribe(f.topic.name, true, func(id float64) {
 		f.subscriptionIDs[f.topic] = id
@@ -231,6 +250,7 @@ func (f *follower) onResumed(reply []any) {
 		f.disconnect()
 		return
 	}
+
 	f.world.counters.strictness.FollowersResumed++
 	f.liveSince = f.world.now
 }
@@ -242,17 +262,19 @@ func (f *follower) onEvent(event []any) {
 		w.logf("%v gets a position with the gaps %v", f, args[1])
 		f.position = position
 		f.seenEvents = nil
-		if slices.ContainsFunc(args[1].([]any), func(gap any) bool {
-			return gap.(map[string]any)["complete"] == false
-		}) {
+
+		isIncomplete := func(gap any) bool { return gap.(map[string]any)["complete"] == false }
+		if slices.ContainsFunc(args[1].([]any), isIncomplete) {
 			f.hasGap = true
 		}
 		return
 	}
+
 	e := f.load.eventOf(args)
 	w.logf("%v gets %v", f, e)
 	e.recordDelivery(f.client.conn.site)
 	f.seenEvents = append(f.seenEvents, fmt.Sprintf("[%.0f,%.0f]", event[1], event[2]))
+
 	for _, h := range f.handlers {
 		f.checkLiveEvent(h, e)
 		h.live = append(h.live, e)

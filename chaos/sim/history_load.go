@@ -86,10 +86,12 @@ func (w *World) checkPublicationID(e *historyEvent, id float64) {
 // callInNewSession calls a procedure on a site in a new session, and returns the response, or nil
 // if none arrives.
 func (l *historyLoad) callInNewSession(s *site, procedure, argument string) (reply []any) {
-	w, c := s.world, s.world.connectJSON(s, l.realm)
+	w := s.world
+	c := s.world.connectJSON(s, l.realm)
 	c.request(func(m []any) { reply = m }, wamp.Call, `{},%q,[%q]`, procedure, argument)
 	w.waitFor(callTimeout, func() bool { return reply != nil || c.conn.isClosed })
 	c.conn.close()
+
 	w.logf("%s(%s) on %s returns %v", procedure, argument, s.name, reply)
 	return reply
 }

@@ -99,12 +99,14 @@ func (p *historyPublisher) reconnect() {
 	if previous != nil {
 		previous.conn.close()
 	}
+
 	if !p.retriesUnacked {
 		p.unackedEvents = nil
 	}
 	if !p.stream.usesOnce {
 		p.stream = &eventStream{name: p.stream.name}
 	}
+
 	p.site = p.load.observer.siteForClient(p.site)
 	if p.site == nil {
 		return
@@ -112,6 +114,7 @@ func (p *historyPublisher) reconnect() {
 	p.client = p.world.connectJSON(p.site, p.load.realm)
 	p.hasSentReceipt = false
 	p.waitingSince = p.world.now
+
 	if p.onSession != nil {
 		p.onSession(previous)
 	}
@@ -126,9 +129,11 @@ func (p *historyPublisher) publish(t *topicLog) {
 	if !p.isConnected() || len(p.unackedEvents) >= p.maxUnacked {
 		return
 	}
+
 	if len(p.unackedEvents) == 0 {
 		p.waitingSince = now
 	}
+
 	p.stream.lastNumber++
 	e := &historyEvent{
 		topic:        t,
@@ -141,6 +146,7 @@ func (p *historyPublisher) publish(t *topicLog) {
 	l.events = append(l.events, e)
 	t.events = append(t.events, e)
 	p.unackedEvents = append(p.unackedEvents, e)
+
 	p.sendUnacked(len(p.unackedEvents) - 1)
 }
 
@@ -154,6 +160,7 @@ func (p *historyPublisher) sendUnacked(index int) {
 		receipt:      p.receipt,
 		predecessors: slices.Clone(p.unackedEvents[:index]),
 	}
+
 	a.send(p.client, !p.hasSentReceipt, func(reply []any) {
 		p.unackedEvents = slices.DeleteFunc(p.unackedEvents, func(other *historyEvent) bool { return other == e })
 		p.waitingSince = w.now
@@ -167,7 +174,8 @@ func (p *historyPublisher) sendUnacked(index int) {
 // sendLateCopy repeats an acknowledged attempt on a site, as if it arrived late over an abandoned
 // connection.
 func (a *historyAttempt) sendLateCopy(s *site) {
-	late, c := *a, s.world.connectJSON(s, a.publisher.load.realm)
+	late := *a
+	c := s.world.connectJSON(s, a.publisher.load.realm)
 	late.isLateCopy = true
 	late.send(c, true, func([]any) { c.conn.close() })
 }
@@ -177,6 +185,7 @@ func (a *historyAttempt) send(c *jsonClient, withReceipt bool, done func(reply [
 	w := a.publisher.world
 	observer := a.publisher.load.observer
 	e := a.event
+
 	a.site = c.conn.site
 	a.sentAt = w.now
 	e.attemptCount++
@@ -187,6 +196,7 @@ func (a *historyAttempt) send(c *jsonClient, withReceipt bool, done func(reply [
 	if e.attemptCount > 1 {
 		e.topic.lastRetryAt = w.now
 	}
+
 	observer.onAttempt(a)
 	w.logf("%v goes to %s, with %d bytes", e, a.site.name, e.paddingBytes)
 	c.request(func(reply []any) {
@@ -195,10 +205,12 @@ func (a *historyAttempt) send(c *jsonClient, withReceipt bool, done func(reply [
 			observer.onRefused(a, reply[4])
 			return
 		}
+
 		w.logf("%s acknowledges %v", a.site.name, e)
 		if !a.isLateCopy {
 			e.ackedAt = w.now
 		}
+
 		w.checkPublicationID(e, reply[2].(float64))
 		if w.scenario == nil {
 			c.conn.checkReplayCopies(uint64(e.publicationID), a.sentAt)

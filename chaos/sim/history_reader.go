@@ -49,6 +49,7 @@ func (r *historyReader) readRandomTopic(moveProbability float64) {
 	if r.pendingRead != nil && r.isConnected() {
 		return
 	}
+
 	read := &historyRead{topic: pickRandom(w.random, r.load.topics)}
 	switch w.random.IntN(6) {
 	case 0, 1:
@@ -56,11 +57,13 @@ func (r *historyReader) readRandomTopic(moveProbability float64) {
 	case 2:
 		read.cursor = r.cursors[read.topic]
 	}
+
 	// Like a real client, the reader calls kleeblatt.session.last only once for each subscription.
 	repeatsLast := read.limit > 0 && slices.Contains(r.topicsWithLast, read.topic)
 	if !r.isConnected() || repeatsLast || w.withProbability(moveProbability) {
 		r.connect(r.load.observer.siteForClient(nil), w.withProbability(0.5))
 	}
+
 	if r.isConnected() {
 		r.read(read, func() {})
 	}
@@ -78,6 +81,7 @@ func (r *historyReader) connect(s *site, usesKeep bool) {
 	if s == nil {
 		return
 	}
+
 	r.readerSession = readerSession{
 		client:          r.world.connectJSON(s, r.load.realm),
 		usesKeep:        usesKeep,
@@ -95,7 +99,10 @@ func (r *historyReader) read(read *historyRead, done func()) {
 	c := r.client
 	t := read.topic
 	r.pendingRead = read
-	read.site, read.hostName, read.sentAt = c.conn.site, c.conn.site.name, r.world.now
+	read.site = c.conn.site
+	read.hostName = c.conn.site.name
+	read.sentAt = r.world.now
+
 	switch {
 	case r.usesKeep && !r.hasResumed:
 		r.hasResumed = true
@@ -117,6 +124,7 @@ func (r *historyReader) subscribe(topic string, isKept bool, done func(id float6
 	if t, ok := r.world.trafficDriver.(*workload); ok && isKept && isHistoryTopic(topic) {
 		t.recordKeptSubscription(c.conn, topic)
 	}
+
 	c.request(func(reply []any) {
 		if reply[0] == float64(wamp.Error) {
 			r.world.reportViolation("%v refuses a subscription: %v", c.conn.process, reply)
@@ -132,18 +140,21 @@ func (r *historyReader) call(read *historyRead, done func()) {
 	subscription := r.subscriptionIDs[read.topic]
 	w.logf("%v begins, with keep: %v", read, r.usesKeep)
 	r.load.observer.onReadStart(read)
+
 	finish := func(reply []any) {
 		r.pendingRead = nil
 		r.parseResponse(read, reply)
 		if w.tracer.output != nil {
 			w.logf("%v returns %v %v", read, read.payloadIndexes(), reply[2])
 		}
+
 		r.load.observer.onReadResult(read)
 		if n := len(read.returned); n > 0 && w.withProbability(0.5) {
 			r.cursors[read.topic] = read.returned[n-1].historyEvent
 		}
 		done()
 	}
+
 	switch {
 	case read.limit > 0:
 		r.topicsWithLast = append(r.topicsWithLast, read.topic)
@@ -164,6 +175,7 @@ func (r *historyReader) parseResponse(read *historyRead, reply []any) {
 		read.errorURI = reply[4].(string)
 		return
 	}
+
 	details := reply[2].(map[string]any)
 	read.hasMore = details["more"] == true
 	if details["reason"] == string(noticeEvicted) {
@@ -171,6 +183,7 @@ func (r *historyReader) parseResponse(read *historyRead, reply []any) {
 	} else if details["complete"] == false {
 		read.notice = noticeUnreachable
 	}
+
 	if len(reply) <= 3 {
 		return
 	}
@@ -178,6 +191,7 @@ func (r *historyReader) parseResponse(read *historyRead, reply []any) {
 		fields := item.(map[string]any)
 		e := r.load.eventOf(fields["args"])
 		r.world.checkPublicationID(e, fields["publication"].(float64))
+
 		at, _ := time.Parse(time.RFC3339, fields["timestamp"].(string))
 		read.returned = append(read.returned,
 			returnedEvent{historyEvent: e, timestamp: (at.UnixMilli() - startUnixMillis) * 1e6})
@@ -191,6 +205,7 @@ func (h *historyRead) markLiveEvents() {
 	if h.mayBeIncomplete {
 		since = h.sentAt - int64(callTimeout)
 	}
+
 	for i, e := range h.returned {
 		h.returned[i].isLive = h.limit > 0 && e.deliveredAt[h.site] >= since
 	}
@@ -222,8 +237,10 @@ func (l *historyLoad) compareNodes(w *World, checker *historyChecker) {
 			}
 		}
 	}
+
 	for i, reads := range readsByTopic {
-		if w.awaitReads(reads...) {
+		allResponded := w.awaitReads(reads...)
+		if allResponded {
 			checker.checkReadsAgree(reads, w.now)
 		} else if !w.isAborted() {
 			w.reportViolation("a read of %s has no result", l.topics[i].name)

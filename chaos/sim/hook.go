@@ -14,8 +14,10 @@ func (w *World) configureWorker(c *worker.WorkerConfig) {
 	c.StepLimit = w.params.limits.workerStep
 	c.BytesBetweenPositions = w.params.limits.bytesBetweenPositions
 	c.ReaderBatch = w.params.subscribersPerBatch
+
 	// a low limit, so that some payloads are transcoded outside the event loop
 	c.Limits.InlineConversionBytes = largePaddingBytes / 2
+
 	if c.Node[len(c.Node)-1]%2 == 1 {
 		c.Judges = []*worker.InstalledHook{{Name: "copier", Hook: new(payloadCopyHook), Counts: new(worker.HookCounts)}}
 	}
@@ -33,6 +35,7 @@ func (c *payloadCopyHook) Judge(m *hook.Message) hook.Verdict {
 	if c.messageCount%3 != 0 {
 		return hook.Verdict{}
 	}
+
 	c.payloadCopy = append(c.payloadCopy[:0], m.Payload...)
 	return hook.Verdict{Action: hook.Replace, Payload: c.payloadCopy}
 }

@@ -73,13 +73,15 @@ func (p *periodSet) add(s timePeriod) {
 func (p *periodSet) periodsUpTo(now int64) (past []timePeriod, last timePeriod) {
 	past = p.finishedPeriods
 	last = timePeriod{p.openSince, now}
-	if n := len(past) - 1; p.openCount == 0 {
-		if n < 0 {
-			return nil, timePeriod{1, 0}
-		}
-		past, last = past[:n], past[n]
-	} else if n >= 0 && last.from <= past[n].until+p.maxMergeGap {
-		past, last = past[:n], timePeriod{min(past[n].from, last.from), max(past[n].until, last.until)}
+	n := len(past) - 1
+
+	switch {
+	case p.openCount == 0 && n < 0:
+		return nil, timePeriod{1, 0}
+	case p.openCount == 0:
+		return past[:n], past[n]
+	case n >= 0 && last.from <= past[n].until+p.maxMergeGap: // the unfinished period continues the previous one
+		return past[:n], timePeriod{min(past[n].from, last.from), max(past[n].until, last.until)}
 	}
 	return past, last
 }
@@ -144,6 +146,7 @@ func (r *faultRecorder) faultsOf(a, b int, buf *[3]*faultRecord) pairFaults {
 	x := r.world.sites[a]
 	y := r.world.sites[b]
 	r.faultRecordOfSite(r.world.sites[max(a, b)]) // grow the slice first, so that both pointers stay valid
+
 	f := pairFaults{
 		records:        append(buf[:0], r.faultRecordOfSite(x)),
 		reportedDead:   &periodSet{},
@@ -186,11 +189,14 @@ func (f *pairFaults) eachFrameLossPeriod(visit func(timePeriod)) {
 	for _, h := range f.records {
 		h.frameLossPeriods.forEachPeriod(f.now, visit)
 	}
+
+	// An outage also loses frames if it outlasts the link's buffer.
 	f.eachDegradedPeriod(func(s timePeriod) {
 		s = f.extendToWholeOutage(s)
 		if s.until-s.from+maxRedialDelay < f.linkBufferTime {
 			return
 		}
+
 		f.reportedDead.forEachPeriod(f.now, func(d timePeriod) {
 			if d.from <= s.until+maxRedialDelay && d.until >= s.from {
 				s.until = max(s.until, d.until)
@@ -209,6 +215,7 @@ func (r *faultRecorder) faultLevel(a, b int, from, until int64) (worst faultLeve
 			worst = max(worst, level)
 		}
 	}
+
 	f.eachFrameLossPeriod(func(s timePeriod) { note(s, faultLevelLossy) })
 	f.eachDegradedPeriod(func(s timePeriod) { note(s, faultLevelDegraded) })
 	return worst
@@ -229,10 +236,11 @@ func (r *faultRecorder) lastLossPeriodEnd(a, b int, at int64) (end int64) {
 // The simulated network and processes call the following methods to record faults.
 
 func (r *faultRecorder) recordPartition(a, b *site, on bool) {
-	if h := &r.faultRecordOfPair(a, b).degradedPeriods; on {
-		h.beginPeriod(r.world.now)
+	periods := &r.faultRecordOfPair(a, b).degradedPeriods
+	if on {
+		periods.beginPeriod(r.world.now)
 	} else {
-		h.endPeriod(r.world.now)
+		periods.endPeriod(r.world.now)
 	}
 }
 
@@ -249,10 +257,11 @@ func (r *faultRecorder) recordConnectionReset(a, b *site) {
 }
 
 func (r *faultRecorder) recordPause(s *site, on bool) {
-	if h := &r.faultRecordOfSite(s).degradedPeriods; on {
-		h.beginPeriod(r.world.now)
+	periods := &r.faultRecordOfSite(s).degradedPeriods
+	if on {
+		periods.beginPeriod(r.world.now)
 	} else {
-		h.endPeriod(r.world.now)
+		periods.endPeriod(r.world.now)
 	}
 }
 
@@ -261,6 +270,7 @@ func (r *faultRecorder) recordPause(s *site, on bool) {
 func (r *faultRecorder) recordSiteDown(s *site) {
 	r.faultRecordOfSite(s).frameLossPeriods.beginPeriod(r.world.now)
 }
+
 func (r *faultRecorder) recordSiteUp(s *site) {
 	r.faultRecordOfSite(s).frameLossPeriods.endPeriod(r.world.now)
 }
@@ -277,10 +287,12 @@ func (r *faultRecorder) recordProcessStart(s *site) {
 	if s.isDuplicateNode { // peers may confuse the two processes with this name
 		r.eachSiteWithSameName(s, func(o *site) { r.faultRecordOfSite(o).frameLossPeriods.beginPeriod(r.world.now) })
 	}
+
 	for _, o := range r.world.sites {
 		if o == s {
 			continue
 		}
+
 		h := r.faultRecordOfPair(s, o)
 		h.considersAlive[considersAliveIndex(s, o)] = false
 		r.markAwaitingDiscovery(h)
@@ -332,12 +344,14 @@ func (r *faultRecorder) recordMembershipBelief(a, b *site, alive bool) {
 	h := r.faultRecordOfPair(a, b)
 	was := h.considersAlive[considersAliveIndex(a, b)]
 	h.considersAlive[considersAliveIndex(a, b)] = alive
+
 	switch {
 	case was && !alive:
 		h.reportedDeadPeriods.beginPeriod(r.world.now)
 	case !was && alive && h.reportedDeadPeriods.openCount > 0:
 		h.reportedDeadPeriods.endPeriod(r.world.now)
 	}
+
 	if h.awaitingDiscovery && h.considersAlive[0] && h.considersAlive[1] {
 		h.awaitingDiscovery = false
 		h.frameLossPeriods.endPeriod(r.world.now)

@@ -15,6 +15,7 @@ func TestTwinAddressIsLossyUntilCorrected(t *testing.T) {
 	b := w.sites[1]
 	twin := &site{world: w, index: len(w.sites), name: b.name, addr: "elsewhere", isDuplicateNode: true}
 	w.sites = append(w.sites, twin)
+
 	o := w.membership.beliefOf(a, b.name)
 	know := func(s *site) {
 		w.membership.setBelief(a, b.name, o, s, gossip.Life{Epoch: uint64(s.index)}, true)
@@ -24,17 +25,20 @@ func TestTwinAddressIsLossyUntilCorrected(t *testing.T) {
 		t.Helper()
 		w.now += int64(time.Minute)
 		if got := w.faultJournal.faultLevel(a.index, b.index, w.now, w.now); got != want {
-			t.Errorf("%s: %v, want %v", when, got, want)
+			t.Errorf("with the peer %s, the path has the fault level %v, want %v", when, got, want)
 		}
 	}
+
 	a.process = &process{id: 1, site: a, hasExited: true} // receives no membership events
 	w.faultJournal.recordSiteUp(a)
 	w.faultJournal.recordSiteUp(b)
 	w.faultJournal.recordProcessStart(b)
 	know(b)
 	want("known", faultLevelHealthy)
+
 	know(twin)
 	want("known by the duplicate's address", faultLevelLossy)
+
 	know(b)
 	want("known again", faultLevelHealthy)
 }
@@ -49,20 +53,23 @@ func TestFailureReportOutlastsPause(t *testing.T) {
 		t.Helper()
 		w.now += int64(time.Minute)
 		if got := w.faultJournal.faultLevel(a.index, b.index, w.now, w.now); got != want {
-			t.Errorf("%s: %v, want %v", when, got, want)
+			t.Errorf("%s: the path has the fault level %v, want %v", when, got, want)
 		}
 	}
+
 	w.faultJournal.recordSiteUp(a)
 	w.faultJournal.recordSiteUp(b)
 	w.faultJournal.recordProcessStart(b)
 	w.faultJournal.recordMembershipBelief(a, b, true)
 	w.faultJournal.recordMembershipBelief(b, a, true)
 	want("known to each other", faultLevelHealthy)
+
 	w.faultJournal.recordPause(a, true)
 	w.now += int64(w.params.linkDownAfter)
 	w.faultJournal.recordMembershipBelief(b, a, false)
 	w.faultJournal.recordPause(a, false)
 	want("declared dead", faultLevelLossy)
+
 	w.faultJournal.recordMembershipBelief(b, a, true)
 	want("reported alive", faultLevelHealthy)
 }
@@ -78,6 +85,7 @@ func TestPartitionAndPauseAreOneOutage(t *testing.T) {
 		w.faultJournal.recordSiteUp(a)
 		w.faultJournal.recordSiteUp(b)
 		w.now += int64(time.Minute)
+
 		began := w.now
 		w.faultJournal.recordPartition(a, b, true)
 		w.now += int64(17 * time.Second)
@@ -86,8 +94,9 @@ func TestPartitionAndPauseAreOneOutage(t *testing.T) {
 		w.faultJournal.recordPause(b, true)
 		w.now += int64(14 * time.Second)
 		w.faultJournal.recordPause(b, false)
+
 		if got := w.faultJournal.faultLevel(a.index, b.index, began, began+int64(time.Second)); got != want {
-			t.Errorf("with %v between them: %v, want %v", pause, got, want)
+			t.Errorf("a partition and a pause that are %v apart have the fault level %v, want %v", pause, got, want)
 		}
 	}
 }

@@ -241,18 +241,27 @@ func countIf(n *uint64, on bool) {
 
 func newLedger(clock func() int64) *ledger {
 	return &ledger{
-		clock: clock, tolerances: defaultTolerances, counters: new(Counters),
-		publicationsByTag: map[messageTag]*publication{}, callsByTag: map[messageTag]*call{},
-		publicationsByID: map[uint64]*publication{}, retainedByTopic: map[string][]*publication{},
-		subscriptionIDByPattern: map[pattern]uint64{}, registrationIDByPattern: map[pattern]uint64{},
-		wasUpToDate:             func(int, int64, int64) bool { return true },
-		mayBeDelayed:            func(int, int, int64, int64) bool { return false },
-		backlogEnd:              func(_ int, at int64) int64 { return at },
-		hasDuplicateName:        func(string) bool { return false },
-		leftGracefully:          func(int, int64, int64) bool { return false },
-		metaEventPublicationIDs: map[metaEventKey]uint64{}, sessionsByID: map[uint64]*session{},
-		registrations:     map[pattern][]*registration{},
-		keptSubscriptions: map[pattern][]*subscription{}, resumeGrace: int64(defaultResumeGrace),
+		clock:       clock,
+		tolerances:  defaultTolerances,
+		resumeGrace: int64(defaultResumeGrace),
+		counters:    new(Counters),
+
+		wasUpToDate:      func(int, int64, int64) bool { return true },
+		mayBeDelayed:     func(int, int, int64, int64) bool { return false },
+		backlogEnd:       func(_ int, at int64) int64 { return at },
+		hasDuplicateName: func(string) bool { return false },
+		leftGracefully:   func(int, int64, int64) bool { return false },
+
+		publicationsByTag:       map[messageTag]*publication{},
+		callsByTag:              map[messageTag]*call{},
+		publicationsByID:        map[uint64]*publication{},
+		retainedByTopic:         map[string][]*publication{},
+		subscriptionIDByPattern: map[pattern]uint64{},
+		registrationIDByPattern: map[pattern]uint64{},
+		metaEventPublicationIDs: map[metaEventKey]uint64{},
+		sessionsByID:            map[uint64]*session{},
+		registrations:           map[pattern][]*registration{},
+		keptSubscriptions:       map[pattern][]*subscription{},
 	}
 }
 
@@ -279,6 +288,7 @@ func (p pattern) matches(uri string) bool {
 		if len(want) != len(got) {
 			return false
 		}
+
 		for i := range want {
 			if want[i] != "" && want[i] != got[i] {
 				return false

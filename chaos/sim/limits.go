@@ -22,15 +22,21 @@ func limitHooks(w *World) featureHooks {
 		}
 		return pickRandom(random, values)
 	}
+
 	l := shrunkenLimits{
-		mailboxEntries: draw(1, 2, 4), workerStep: draw(1, 2, 4), clusterStep: draw(1, 2, 4), gossipStep: draw(1, 2, 4),
-		historyBatchBytes: draw(256, 1<<10, 4<<10), bytesBetweenPositions: draw(64, 256, 2<<10, 4<<10),
+		mailboxEntries:        draw(1, 2, 4),
+		workerStep:            draw(1, 2, 4),
+		clusterStep:           draw(1, 2, 4),
+		gossipStep:            draw(1, 2, 4),
+		historyBatchBytes:     draw(256, 1<<10, 4<<10),
+		bytesBetweenPositions: draw(64, 256, 2<<10, 4<<10),
 	}
+
 	return featureHooks{
 		adjustParams: func(d *runParams) {
 			d.limits = l
-			if hasSlowLinks := w.plan.has(withRegions) ||
-				d.maxPacketDelay > 20*time.Millisecond; hasSlowLinks && l.historyBatchBytes != 0 {
+			hasSlowLinks := w.plan.has(withRegions) || d.maxPacketDelay > 20*time.Millisecond
+			if hasSlowLinks && l.historyBatchBytes != 0 {
 				// Each batch takes a round trip. With smaller ones, a read of 100 events would need
 				// dozens, and time out.
 				d.limits.historyBatchBytes = 4 << 10

@@ -72,7 +72,12 @@ func (s *loneSite) restartRepeatedly() {
 	w := s.world
 	w.repeat(100*time.Millisecond, s.publish)
 
-	for i := 0; i <= loneRestarts && s.startWithList(); i++ {
+	for i := 0; i <= loneRestarts; i++ {
+		isReady := s.startWithList()
+		if !isReady {
+			return
+		}
+
 		isLast := i == loneRestarts
 		for _, p := range s.pages {
 			if isLast || w.withProbability(0.85) { // the others sleep through this run
@@ -108,7 +113,9 @@ func (s *loneSite) startWithList() bool {
 			w.reportViolation("%v cannot load its list: %v", s.process, err)
 		}
 	}
-	if !w.waitFor(nodesReadyTimeout, func() bool { return s.process.isServing }) {
+
+	isReady := w.waitFor(nodesReadyTimeout, func() bool { return s.process.isServing })
+	if !isReady {
 		w.reportViolation("%v does not become ready", s.process)
 		return false
 	}
@@ -133,7 +140,8 @@ func (s *loneSite) stop(crashes bool) {
 	} else {
 		p.shutDownGracefully()
 	}
-	if !w.waitFor(maxGracefulShutdownTime, func() bool { return p.hasExited }) {
+	hasExited := w.waitFor(maxGracefulShutdownTime, func() bool { return p.hasExited })
+	if !hasExited {
 		w.reportViolation("%v does not finish its drain", p)
 	}
 
