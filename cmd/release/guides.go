@@ -16,12 +16,13 @@ var guidePages = []string{
 	"clients/python-server.md",
 	"clients/javascript.md", "clients/react.md", "clients/vue-svelte.md",
 	"clients/python.md", "clients/python-web.md", "clients/http-bridge.md",
-	"build/sync.md", "build/pubsub.md", "build/calls.md", "build/http-procedures.md", "build/recovery.md",
+	"build/choosing.md", "build/sync.md", "build/pubsub.md", "build/calls.md", "build/services.md",
+	"build/http-procedures.md", "build/recovery.md",
 	"build/presence.md", "build/large-rooms.md", "build/history.md",
 	"build/retained-events.md", "build/streams.md", "build/ai-sdk.md", "build/outbox.md", "build/serialization.md",
 	"build/tracing.md", "build/testing-applications.md",
 	"security/authentication.md", "security/tokens.md", "security/authorization.md",
-	"reference/clients.md", "reference/errors.md", "reference/postgres.md",
+	"reference/clients.md", "reference/errors.md", "reference/exceptions.md", "reference/postgres.md",
 }
 
 const guideIndexHeader = `# Application guides
