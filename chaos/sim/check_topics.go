@@ -16,6 +16,8 @@ import (
 //   - A result without a notice lacks an acknowledged event only if it is full of events that may
 //     be newer. Each publication counts once, however often it was retried.
 //   - A notice has a cause.
+//
+// The exceptions and causes are under "Histories" in docs/reference/exceptions.md.
 type historyChecker struct {
 	limits          route.TopicLimits
 	counters        *topicCounters

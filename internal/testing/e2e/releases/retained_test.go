@@ -13,7 +13,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestReleaseExpiry checks what docs/build/retained-events.md states about 0.2 nodes.
+// TestReleaseExpiry checks what docs/reference/upgrading-older.md states about 0.2 nodes.
 func TestReleaseExpiry(t *testing.T) {
 	t.Parallel()
 	w := found(t, e2e.SecondReleaseBinary, e2e.Build)
