@@ -16,10 +16,12 @@ func Example() {
 	far := crdt.NewPart(own.Life())
 	delta, _ := own.Delta(far.Version(), 64<<10)
 	changes, _ := far.Apply(&delta, nil)
+
 	for _, c := range changes {
 		fmt.Println(c.Add, c.Element)
 	}
 	fmt.Println(far.Version(), far.Len(), far.Hash() == own.Hash())
+
 	// Output:
 	// true com.example.a
 	// true com.example.b

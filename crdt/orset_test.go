@@ -111,6 +111,7 @@ func TestORSetLaws(t *testing.T) {
 		a := &all[0].set
 		b := &all[1].set
 		c := &all[2].set
+
 		if !joined(a, b).Equal(joined(b, a)) {
 			t.Fatal("merge does not commute")
 		}
@@ -121,7 +122,7 @@ func TestORSetLaws(t *testing.T) {
 			t.Fatal("merge is not idempotent")
 		}
 		if ab := joined(a, b); !joined(ab, a).Equal(ab) {
-			t.Fatal("merge forgets")
+			t.Fatal("merging the same set again changed the result")
 		}
 	})
 }
@@ -130,8 +131,9 @@ func TestORSetMatchesReferenceModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		for i, r := range drawHistory(t) {
 			if got, want := r.set.Elements(), r.twin.elements(); !slices.Equal(got, want) {
-				t.Fatalf("replica %d has %q, its twin %q", i, got, want)
+				t.Fatalf("replica %v has %q, want %q as in the reference model", i, got, want)
 			}
+
 			for e, dots := range r.set.dotsByElement {
 				for _, d := range dots {
 					if !r.set.causalContext.Contains(d) {
@@ -156,10 +158,12 @@ func TestF2bORSetDeltas(t *testing.T) {
 		if len(deltas) > 0 {
 			deltas = rapid.Permutation(deltas).Draw(t, "order")
 		}
+
 		var got ORSet
 		for i := range deltas {
 			got.Merge(&deltas[i])
 		}
+
 		if want := joined(&all[0].set, &all[1].set, &all[2].set); !got.Equal(want) {
 			t.Fatalf("deltas lead to %v, the sets to %v", got, want)
 		}
@@ -172,14 +176,24 @@ func TestORSetAddWins(t *testing.T) {
 	var x, y ORSet
 	x.Add(a, "t")
 	y.Merge(&x)
+
 	y.Remove("t") // observes one add …
 	x.Add(b, "t") // … and this add is concurrent
-	if m := joined(&x, &y); !m.Contains("t") || m.Len() != 1 {
-		t.Fatalf("a concurrent add lost: %q", m.Elements())
+	merged := joined(&x, &y)
+	if !merged.Contains("t") {
+		t.Fatalf("a remove won over a concurrent add: the set has %q", merged.Elements())
 	}
+	if merged.Len() != 1 {
+		t.Fatalf("the merged set has %q, want one element", merged.Elements())
+	}
+
 	x.Remove("t")
-	if m := joined(&x, &y); m.Len() != 0 || len(m.causalContext.outOfOrderDots) != 0 {
-		t.Fatalf("something is left: %q, cloud %v", m.Elements(), m.causalContext.outOfOrderDots)
+	merged = joined(&x, &y)
+	if merged.Len() != 0 {
+		t.Fatalf("after both adds were removed, the set has %q, want nothing", merged.Elements())
+	}
+	if dots := merged.causalContext.outOfOrderDots; len(dots) != 0 {
+		t.Fatalf("the merged context has the out-of-order dots %v, want none", dots)
 	}
 }
 
@@ -194,6 +208,7 @@ func TestContextCompact(t *testing.T) {
 		}
 		dots = rapid.Permutation(dots).Draw(t, "order")
 		cut := rapid.IntRange(0, len(dots)).Draw(t, "cut")
+
 		var c, o Context
 		for _, d := range dots[:cut] {
 			c.Add(d)
@@ -201,14 +216,21 @@ func TestContextCompact(t *testing.T) {
 		for _, d := range dots[cut:] {
 			o.Add(d)
 		}
+
 		for i, d := range dots {
 			if c.Contains(d) != (i < cut) {
-				t.Fatalf("%v: contained %v", d, !(i < cut))
+				t.Fatalf("Contains returned %v for the dot %v, want %v", c.Contains(d), d, i < cut)
 			}
 		}
+
 		c.Merge(&o)
-		if len(c.outOfOrderDots) != 0 || c.versionVector[Life{1, 0}] != 8 || c.versionVector[Life{1, 1}] != 8 {
-			t.Fatalf("not compact: %v %v", c.versionVector, c.outOfOrderDots)
+		if len(c.outOfOrderDots) != 0 {
+			t.Fatalf("the merged context has the out-of-order dots %v, want none", c.outOfOrderDots)
+		}
+		for _, writer := range []Life{{1, 0}, {1, 1}} {
+			if got := c.versionVector[writer]; got != 8 {
+				t.Fatalf("the merged context has version %v of %v, want 8", got, writer)
+			}
 		}
 	})
 }
@@ -218,15 +240,20 @@ func TestIncarnationOrder(t *testing.T) {
 	for i, l := range incarnations {
 		for j, o := range incarnations {
 			if l.Less(o) != (i < j) {
-				t.Errorf("%v < %v: %v", l, o, l.Less(o))
+				t.Errorf("Less returned %v for %v and %v, want %v", l.Less(o), l, o, i < j)
 			}
 		}
 	}
-	if !incarnations[0].IsZero() || incarnations[1].IsZero() {
-		t.Error("IsZero")
+
+	if !incarnations[0].IsZero() {
+		t.Error("the zero incarnation is not reported as zero")
 	}
+	if incarnations[1].IsZero() {
+		t.Errorf("the incarnation %v is reported as zero", incarnations[1])
+	}
+
 	if got := (Life{7, 255}).String(); got != "7.ff" {
-		t.Error(got)
+		t.Errorf("the incarnation is formatted as %q, want 7.ff", got)
 	}
 }
 

@@ -15,15 +15,18 @@ func TestSnapshotsAreIsolatedFromLaterChanges(t *testing.T) {
 	const elements = 1000
 	random := rand.New(rand.NewPCG(3, 4))
 	p := NewPart(testIncarnation)
+
 	var snapshots []*Snapshot
 	var want [][]Entry
 	for _, addPercent := range []int{90, 0, 60} {
 		for i := range 5 * elements {
-			if e := fmt.Sprint("e", random.IntN(elements)); random.IntN(100) < addPercent {
+			e := fmt.Sprint("e", random.IntN(elements))
+			if random.IntN(100) < addPercent {
 				_, _ = p.Add(e)
 			} else {
 				p.Remove(e)
 			}
+
 			if i%250 == 0 {
 				check(t, p)
 				snapshots = append(snapshots, p.Snapshot())
@@ -31,6 +34,7 @@ func TestSnapshotsAreIsolatedFromLaterChanges(t *testing.T) {
 			}
 		}
 	}
+
 	for i, s := range snapshots {
 		found := 0
 		for k := range elements {
@@ -38,8 +42,13 @@ func TestSnapshotsAreIsolatedFromLaterChanges(t *testing.T) {
 				found++
 			}
 		}
-		if got := s.Chunk(0, 1<<20); !slices.Equal(got, want[i]) || found != len(got) {
-			t.Fatalf("snapshot %d has %d entries and finds %d, want %d", i, len(got), found, len(want[i]))
+
+		got := s.Chunk(0, 1<<20)
+		if !slices.Equal(got, want[i]) {
+			t.Fatalf("the %v entries of snapshot %v differ from its original %v", len(got), i, len(want[i]))
+		}
+		if found != len(got) {
+			t.Fatalf("snapshot %v finds %v elements, want %v", i, found, len(got))
 		}
 	}
 }
@@ -53,12 +62,15 @@ func TestElementsOfEveryLengthAreStored(t *testing.T) {
 		elements = append(elements, strings.Repeat("x", length))
 		p.Add(strings.Repeat("x", length))
 	}
+
 	runtime.GC() // only the part refers to its copies
+
 	for i, e := range elements {
 		if got := p.At(i); got != (Entry{e, uint64(i + 1)}) {
 			t.Errorf("entry %d has %d bytes and counter %d, want %d bytes", i, len(got.Element), got.Counter, len(e))
 		}
 	}
+
 	for _, e := range elements {
 		if !p.Remove(e) {
 			t.Errorf("the element of %d bytes is not found", len(e))
