@@ -16,7 +16,8 @@ func Example() {
 	var local broker.Local
 	var index *broker.Index
 	for _, slot := range []broker.Slot{7, 3, 5} {
-		if first, _ := local.Add(id, slot); first { // only the first local subscriber changes the index
+		first, _ := local.Add(id, slot)
+		if first { // only the first local subscriber changes the index
 			index = index.WithWorker(key, id, worker, true)
 		}
 	}
@@ -32,6 +33,7 @@ func Example() {
 			fmt.Println("one relay frame to node", node)
 		}
 	}
+
 	// Output:
 	// session 107 true
 	// session 103 false

@@ -24,18 +24,21 @@ func texts(s ...string) [][]byte {
 
 func wantAdmitted(t *testing.T, f Filter, want string) {
 	t.Helper()
+
 	for _, sorted := range []bool{false, true} {
 		if sorted {
 			f.Sort()
 		}
+
 		got := ""
 		for _, name := range []string{"A", "B", "C"} {
 			if s := subs[name]; f.Admits(s.session, s.authid, s.authrole) {
 				got += name
 			}
 		}
+
 		if got != want {
-			t.Errorf("%+v: admits %q, want %q", f, got, want)
+			t.Errorf("the filter %+v admits %q, want %q", f, got, want)
 		}
 	}
 }
@@ -102,6 +105,7 @@ func TestP14FilterAgainstTheSixRules(t *testing.T) {
 			ExcludeAuthID: list("exclude_authid"), ExcludeAuthRole: list("exclude_authrole"),
 			EligibleAuthID: list("eligible_authid"), EligibleAuthRole: list("eligible_authrole"),
 		}
+
 		inIDs := func(l []uint64, id uint64) bool {
 			for _, x := range l {
 				if x == id {
@@ -118,6 +122,7 @@ func TestP14FilterAgainstTheSixRules(t *testing.T) {
 			}
 			return false
 		}
+
 		check := func() {
 			for range 10 {
 				s := sub{rapid.Uint64Range(1, 60).Draw(t, "session"), rapid.SampledFrom(names).Draw(t, "authid"),
@@ -128,11 +133,13 @@ func TestP14FilterAgainstTheSixRules(t *testing.T) {
 					(f.Has&HasExclude == 0 || !inIDs(f.Exclude, s.session)) &&
 					(f.Has&HasExcludeAuthID == 0 || !in(f.ExcludeAuthID, s.authid)) &&
 					(f.Has&HasExcludeAuthRole == 0 || !in(f.ExcludeAuthRole, s.authrole))
+
 				if f.Admits(s.session, s.authid, s.authrole) != want {
-					t.Fatalf("%+v admits %+v: want %v", f, s, want)
+					t.Fatalf("the filter %+v returned %v for the subscriber %+v, want %v", f, !want, s, want)
 				}
 			}
 		}
+
 		check()
 		f.Sort()
 		check()
@@ -143,16 +150,19 @@ func TestFilterAllocatesNothing(t *testing.T) {
 	f := Filter{Has: HasExclude | HasEligibleAuthID | HasExcludeAuthRole, Exclude: make([]uint64, 100),
 		EligibleAuthID: texts("a", "b", "c", "d", "e", "f", "g", "h", "i", "j"), ExcludeAuthRole: texts("x")}
 	authid := string([]byte("j"))
-	if n := testing.AllocsPerRun(1000, func() {
+
+	allocs := testing.AllocsPerRun(1000, func() {
 		g := f
 		g.Sort()
 		if !g.Admits(5, authid, "staff") {
-			t.Fatal("not admitted")
+			t.Fatal("the filter rejects an eligible subscriber")
 		}
-	}); n != 0 {
-		t.Fatalf("%v allocations", n)
+	})
+	if allocs != 0 {
+		t.Fatalf("sorting and applying a filter made %v allocations, want none", allocs)
 	}
-	if (*Filter)(nil).Admits(1, "", "") != true {
+
+	if !(*Filter)(nil).Admits(1, "", "") {
 		t.Fatal("a nil filter must admit every session")
 	}
 }

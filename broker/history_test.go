@@ -25,6 +25,7 @@ func TestHistoryKeepsTheLatest(t *testing.T) {
 			EventsMax: rapid.IntRange(1, 10).Draw(t, "events"),
 			BytesMax:  rapid.IntRange(0, 8000).Draw(t, "bytes"),
 		}
+
 		var all []*HistoryEvent
 		for range rapid.IntRange(0, 30).Draw(t, "n") {
 			e := &HistoryEvent{
@@ -35,11 +36,13 @@ func TestHistoryKeepsTheLatest(t *testing.T) {
 				h.Add(e)
 				continue
 			}
+
 			h.Add(e)
 			if e.size() <= h.BytesMax {
 				all = append(all, e)
 			}
 		}
+
 		want := []*HistoryEvent{}
 		bytes := 0
 		for i := len(all) - 1; i >= 0 && len(want) < h.EventsMax; i-- {
@@ -49,10 +52,17 @@ func TestHistoryKeepsTheLatest(t *testing.T) {
 			}
 			want = slices.Insert(want, 0, all[i])
 		}
+
 		// A large event evicts others, so fewer may remain.
-		if got := h.Events(); len(got) > len(want) || !slices.Equal(got, want[len(want)-len(got):]) ||
-			len(h.publicationIDs) != len(got) {
-			t.Fatalf("got %s, want %s", namesOf(got), namesOf(want))
+		got := h.Events()
+		if len(got) > len(want) {
+			t.Fatalf("the history holds [%v], but only [%v] fit its limits", namesOf(got), namesOf(want))
+		}
+		if !slices.Equal(got, want[len(want)-len(got):]) {
+			t.Fatalf("the history holds [%v], want a suffix of [%v]", namesOf(got), namesOf(want))
+		}
+		if len(h.publicationIDs) != len(got) {
+			t.Fatalf("the history indexes %v ids, want %v", len(h.publicationIDs), len(got))
 		}
 	})
 }
@@ -66,6 +76,7 @@ func TestMergedHistoriesKeepTheOrder(t *testing.T) {
 		for i := range rapid.IntRange(0, 30).Draw(t, "n") {
 			e := &HistoryEvent{ID: uint64(i + 1)}
 			all = append(all, e)
+
 			targets := rapid.IntRange(0, 7).Draw(t, "who") // both, most of the time
 			if targets != 1 {
 				a = append(a, e)
@@ -74,20 +85,25 @@ func TestMergedHistoriesKeepTheOrder(t *testing.T) {
 				b = append(b, e)
 			}
 		}
-		for _, m := range [][]*HistoryEvent{MergeHistories(a, b), MergeHistories(b, a)} {
+
+		for _, merged := range [][]*HistoryEvent{MergeHistories(a, b), MergeHistories(b, a)} {
 			ids := map[uint64]bool{}
-			for _, e := range m {
+			for _, e := range merged {
 				ids[e.ID] = true
 			}
-			if len(m) != len(all) || len(ids) != len(all) {
-				t.Fatalf("%s of %s", namesOf(m), namesOf(all))
+			if len(merged) != len(all) {
+				t.Fatalf("the merge returned [%v], want the events [%v]", namesOf(merged), namesOf(all))
 			}
+			if len(ids) != len(all) {
+				t.Fatalf("the merged history [%v] has %v distinct ids, want %v", namesOf(merged), len(ids), len(all))
+			}
+
 			for _, part := range [][]*HistoryEvent{a, b} {
-				either = slices.DeleteFunc(slices.Clone(m), func(e *HistoryEvent) bool {
+				either = slices.DeleteFunc(slices.Clone(merged), func(e *HistoryEvent) bool {
 					return !slices.Contains(part, e)
 				})
 				if !slices.Equal(either, part) {
-					t.Fatalf("%s disturbs %s", namesOf(m), namesOf(part))
+					t.Fatalf("the merged history [%v] does not keep the order of [%v]", namesOf(merged), namesOf(part))
 				}
 			}
 		}
@@ -103,10 +119,12 @@ func TestMergedHistoriesOfAnyOrder(t *testing.T) {
 			}
 			return l
 		})
+
 		h := History{EventsMax: 100, BytesMax: 1 << 20}
 		for _, e := range some.Draw(t, "own") {
 			h.Add(e)
 		}
+
 		want := map[uint64]bool{}
 		for _, e := range h.Events() {
 			want[e.ID] = true
@@ -115,9 +133,14 @@ func TestMergedHistoriesOfAnyOrder(t *testing.T) {
 		for _, e := range others {
 			want[e.ID] = true
 		}
+
 		h.Merge(others)
-		if len(h.Events()) != len(want) || len(h.publicationIDs) != len(want) {
-			t.Fatalf("%s", namesOf(h.Events()))
+
+		if len(h.Events()) != len(want) {
+			t.Fatalf("after the merge, the history holds [%v], want %v events", namesOf(h.Events()), len(want))
+		}
+		if len(h.publicationIDs) != len(want) {
+			t.Fatalf("after the merge, the history indexes %v ids, want %v", len(h.publicationIDs), len(want))
 		}
 	})
 }
@@ -133,6 +156,7 @@ func TestHistoryQueries(t *testing.T) {
 	}
 	events[2].Filter = Filter{Has: HasEligibleAuthRole, EligibleAuthRole: [][]byte{[]byte("admin")}}
 	ms := int64(1_000_000)
+
 	for _, c := range []struct {
 		q    HistoryQuery
 		want string
@@ -161,7 +185,7 @@ func TestHistoryQueries(t *testing.T) {
 		{HistoryQuery{Topic: "none"}, ""},
 	} {
 		if got := namesOf(c.q.Select(events)); got != c.want {
-			t.Errorf("%+v: %s, not %s", c.q, got, c.want)
+			t.Errorf("the query %+v selected [%v], want [%v]", c.q, got, c.want)
 		}
 	}
 }
@@ -173,13 +197,15 @@ func TestMergeKeepsTheNewestEvents(t *testing.T) {
 		}
 		return list
 	}
+
 	for _, c := range [][3][]uint64{{{1, 2, 3}, {7, 8, 9}, {7, 8, 9}}, {{1, 4, 6}, {1, 5, 7}, {5, 6, 7}}} {
 		for i := range 2 {
 			h := History{EventsMax: 3, BytesMax: 1 << 20}
 			h.Merge(events(c[i]...))
 			h.Merge(events(c[1-i]...))
+
 			if !slices.EqualFunc(h.Events(), c[2], func(e *HistoryEvent, id uint64) bool { return e.ID == id }) {
-				t.Errorf("%v and %v became %s", c[i], c[1-i], namesOf(h.Events()))
+				t.Errorf("merging %v and %v gave [%v], want %v", c[i], c[1-i], namesOf(h.Events()), c[2])
 			}
 		}
 	}
@@ -188,6 +214,7 @@ func TestMergeKeepsTheNewestEvents(t *testing.T) {
 func TestOversizedEventDisplacesNothing(t *testing.T) {
 	small := func(id uint64) *HistoryEvent { return &HistoryEvent{ID: id, At: int64(id)} }
 	large := &HistoryEvent{ID: 2, At: 2, Body: strings.Repeat("x", 5000)}
+
 	for name, addLarge := range map[string]func(h *History){
 		"added":  func(h *History) { h.Add(large) },
 		"merged": func(h *History) { h.Merge([]*HistoryEvent{large}) },
@@ -199,10 +226,12 @@ func TestOversizedEventDisplacesNothing(t *testing.T) {
 	} {
 		h := History{EventsMax: 10, BytesMax: 4000}
 		h.Add(small(1))
+
 		addLarge(&h)
 		h.Add(small(3))
+
 		if got := namesOf(h.Events()); got != "1 3" {
-			t.Errorf("%s: the history has the events %q", name, got)
+			t.Errorf("%v: the history has the events [%v], want [1 3]", name, got)
 		}
 	}
 }
@@ -213,15 +242,19 @@ func TestReplacedEventKeepsItsPlaceAndSurvivesAMerge(t *testing.T) {
 		h.Add(&HistoryEvent{ID: id + 1, Filter: Filter{Has: HasExcludeAuthID, ExcludeAuthID: [][]byte{[]byte("bob")}}})
 	}
 	outdated := append([]*HistoryEvent(nil), h.Events()...)
+
 	for _, id := range []uint64{4, 1, 2} {
 		h.Replace(id, func(e *HistoryEvent) *HistoryEvent { return &HistoryEvent{ID: e.ID} })
 	}
+
 	for _, merged := range [][]*HistoryEvent{
 		MergeHistories(outdated, h.Events()), MergeHistories(h.Events(), outdated),
 	} {
-		if got := (&HistoryQuery{AuthID: "bob"}).Select(merged); len(merged) != 3 || len(got) != 2 || got[0].ID != 2 ||
-			got[1].ID != 4 {
-			t.Errorf("bob reads %v of %v", got, merged)
+		if len(merged) != 3 {
+			t.Errorf("the merge returned [%v], want 3 events", namesOf(merged))
+		}
+		if got := namesOf((&HistoryQuery{AuthID: "bob"}).Select(merged)); got != "2 4" {
+			t.Errorf("after the merge, bob reads [%v], want the replaced events [2 4]", got)
 		}
 	}
 }
@@ -242,6 +275,7 @@ func TestMergeKeepsTheOrderOfEachPublisher(t *testing.T) {
 			}
 			return events
 		}
+
 		var firstOfNew, lastOfOld [publishers]int
 		for p := range publishers {
 			firstOfNew[p] = rapid.IntRange(1, eventsEach).Draw(t, "first")
@@ -249,15 +283,23 @@ func TestMergeKeepsTheOrderOfEachPublisher(t *testing.T) {
 		}
 		older := record([...]int{1, 1, 1}, lastOfOld)
 		newer := record(firstOfNew, [...]int{eventsEach, eventsEach, eventsEach})
+
 		for _, pair := range [][2][]*HistoryEvent{{older, newer}, {newer, older}} {
 			merged := MergeHistories(pair[0], pair[1])
+			if want := publishers * eventsEach; len(merged) != want {
+				t.Fatalf("merging [%s] and [%s] gave [%s], want %d events",
+					namesOf(pair[0]), namesOf(pair[1]), namesOf(merged), want)
+			}
+
 			latest := map[uint64]uint64{}
 			for _, e := range merged {
-				if e.ID <= latest[e.Publisher] || len(merged) != publishers*eventsEach {
-					t.Fatalf("%s and %s give %s", namesOf(pair[0]), namesOf(pair[1]), namesOf(merged))
+				if e.ID <= latest[e.Publisher] {
+					t.Fatalf("merging [%v] and [%v] gave [%v], in which %v is out of order",
+						namesOf(pair[0]), namesOf(pair[1]), namesOf(merged), e.ID)
 				}
 				latest[e.Publisher] = e.ID
 			}
+
 			own := slices.DeleteFunc(merged, func(e *HistoryEvent) bool { return !slices.Contains(pair[0], e) })
 			if !slices.Equal(own, pair[0]) {
 				t.Fatalf("the merge changes %s to %s", namesOf(pair[0]), namesOf(own))

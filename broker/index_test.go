@@ -22,6 +22,7 @@ func matched(x *Index, topic string) (l []Key) {
 func wantMatch(t *testing.T, k Key, yes, no []string) {
 	t.Helper()
 	x := (*Index)(nil).WithWorker(k, 1, 0, true)
+
 	for _, topic := range yes {
 		if !slices.Equal(matched(x, topic), []Key{k}) {
 			t.Errorf("%v does not match %q", k, topic)
@@ -29,7 +30,7 @@ func wantMatch(t *testing.T, k Key, yes, no []string) {
 	}
 	for _, topic := range no {
 		if len(matched(x, topic)) != 0 {
-			t.Errorf("%v matches %q", k, topic)
+			t.Errorf("the subscription %v matches %q, want no match", k, topic)
 		}
 	}
 }
@@ -64,8 +65,9 @@ func TestPBS05OncePerSubscription(t *testing.T) {
 		x = x.WithWorker(k, uint64(i+1), 0, true)
 		x = x.WithWorker(k, uint64(i+1), 1, true)
 	}
+
 	if got := matched(x, "a.b.c"); !slices.Equal(got, keys) {
-		t.Fatal(got)
+		t.Fatalf("a.b.c matches %v, want each of %v once", got, keys)
 	}
 }
 
@@ -73,7 +75,7 @@ func TestP7TopicsAreNotTheirHashes(t *testing.T) {
 	x := (*Index)(nil).WithWorker(Key{wamp.Exact, "a.b"}, 1, 0, true)
 	for _, topic := range []string{"b.a", "a.a", "b.b", "ab.", "a.b.", "ba"} {
 		if got := matched(x, topic); got != nil {
-			t.Errorf("%q: %v", topic, got)
+			t.Errorf("the topic %q matches %v, want no subscription", topic, got)
 		}
 	}
 }
@@ -88,24 +90,43 @@ func TestP6LatestChangeWins(t *testing.T) {
 			on = rapid.Bool().Draw(t, "on")
 			x = x.WithNode(k, 1, 5, on)
 		}
+
 		if (len(matched(x, "t")) == 1) != on {
-			t.Fatalf("on is %v, matched %v", on, matched(x, "t"))
+			t.Fatalf("the latest change set the interest to %v, but the topic matches %v", on, matched(x, "t"))
 		}
 	})
 }
 
 func TestIndexEditsThatChangeNothing(t *testing.T) {
-	k := Key{wamp.Prefix, "p"}
-	var x *Index
-	if x.WithNode(k, 1, 2, false) != x || x.WithWorker(k, 1, 2, false) != x || x.Len() != 0 || x.Get(k) != nil {
-		t.Fatal("the empty index")
+	key := Key{wamp.Prefix, "p"}
+	var index *Index
+	if index.WithNode(key, 1, 2, false) != index {
+		t.Fatal("removing a node from the empty index made a new index")
 	}
-	x = x.WithNode(k, 7, 2, true)
-	if x.WithNode(k, 8, 2, true) != x || x.WithoutNode(3) != x {
-		t.Fatal("an edit without a change made a new index")
+	if index.WithWorker(key, 1, 2, false) != index {
+		t.Fatal("removing a worker from the empty index made a new index")
 	}
-	if y := x.WithWorker(k, 8, 0, true); y.Get(k).ID != 7 || x.Get(k).Workers != 0 {
-		t.Fatal("the subscription's id changed, or the old index was modified")
+	if index.Len() != 0 {
+		t.Fatalf("the empty index has %v subscriptions, want none", index.Len())
+	}
+	if got := index.Get(key); got != nil {
+		t.Fatalf("the empty index returned the entry %v, want none", got)
+	}
+
+	index = index.WithNode(key, 7, 2, true)
+	if index.WithNode(key, 8, 2, true) != index {
+		t.Fatal("adding a node again made a new index")
+	}
+	if index.WithoutNode(3) != index {
+		t.Fatal("removing an unknown node made a new index")
+	}
+
+	edited := index.WithWorker(key, 8, 0, true)
+	if got := edited.Get(key).ID; got != 7 {
+		t.Fatalf("adding a worker changed the subscription's id from 7 to %v", got)
+	}
+	if index.Get(key).Workers != 0 {
+		t.Fatal("adding a worker modified the old index")
 	}
 }
 
@@ -116,52 +137,67 @@ func TestIndexMatchesReferenceModel(t *testing.T) {
 		n NodeSet
 	}
 	topics := []string{"", "a", "b", "a.b", "a.", ".b", "."}
+
 	rapid.Check(t, func(t *rapid.T) {
-		var x *Index
+		var index *Index
 		twin := map[Key]holders{}
 		for range rapid.IntRange(1, 80).Draw(t, "edits") {
-			k := Key{wamp.Match(rapid.IntRange(0, 2).Draw(t, "match")), rapid.SampledFrom(topics).Draw(t, "topic")}
+			key := Key{wamp.Match(rapid.IntRange(0, 2).Draw(t, "match")), rapid.SampledFrom(topics).Draw(t, "topic")}
 			n := rapid.IntRange(0, 63).Draw(t, "holder")
 			on := rapid.Bool().Draw(t, "on")
-			h := twin[k]
+
+			h := twin[key]
 			switch rapid.IntRange(0, 9).Draw(t, "edit") {
 			case 0:
-				x = x.WithoutNode(uint8(n))
-				for k, h := range twin {
+				index = index.WithoutNode(uint8(n))
+				for key, h := range twin {
 					h.n.Remove(uint8(n))
-					twin[k] = h
+					twin[key] = h
 				}
-				h = twin[k]
+				h = twin[key]
 			case 1, 2, 3, 4:
-				x = x.WithWorker(k, idOf(k), n, on)
+				index = index.WithWorker(key, idOf(key), n, on)
 				h.w.Remove(n)
 				if on {
 					h.w.Add(n)
 				}
 			default:
 				n = 2*n + 1
-				x = x.WithNode(k, idOf(k), uint8(n), on)
+				index = index.WithNode(key, idOf(key), uint8(n), on)
 				h.n.Remove(uint8(n))
 				if on {
 					h.n.Add(uint8(n))
 				}
 			}
-			twin[k] = h
+
+			twin[key] = h
 			if h == (holders{}) {
-				delete(twin, k)
+				delete(twin, key)
 			}
-			for k, h := range twin {
+			for key, h := range twin {
 				if h == (holders{}) {
-					delete(twin, k)
+					delete(twin, key)
 				}
 			}
-			if x.Len() != len(twin) {
-				t.Fatalf("%d subscriptions, want %d", x.Len(), len(twin))
+
+			if index.Len() != len(twin) {
+				t.Fatalf("after an edit, the index has %v subscriptions, want %v", index.Len(), len(twin))
 			}
 		}
-		for e := range x.All {
-			if h := twin[e.Key]; h.w != e.Workers || h.n != e.Nodes || e.ID != idOf(e.Key) || x.Get(e.Key) != e {
-				t.Fatalf("%v, want %v", e, h)
+
+		for e := range index.All {
+			want := twin[e.Key]
+			if e.Workers != want.w {
+				t.Fatalf("%v has the workers %v, want %v", e.Key, e.Workers, want.w)
+			}
+			if e.Nodes != want.n {
+				t.Fatalf("%v has the nodes %v, want %v", e.Key, e.Nodes, want.n)
+			}
+			if e.ID != idOf(e.Key) {
+				t.Fatalf("%v has the id %v, want %v", e.Key, e.ID, idOf(e.Key))
+			}
+			if got := index.Get(e.Key); got != e {
+				t.Fatalf("Get returned %v, want the entry %v that All yields", got, e)
 			}
 		}
 	})
@@ -169,44 +205,68 @@ func TestIndexMatchesReferenceModel(t *testing.T) {
 
 func TestSets(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		var n NodeSet
-		var w WorkerSet
+		var nodeSet NodeSet
+		var workerSet WorkerSet
 		nodes := map[uint8]bool{}
 		workers := map[int]bool{}
+
 		for range rapid.IntRange(0, 40).Draw(t, "edits") {
 			i := rapid.IntRange(1, MaxNodes-1).Draw(t, "i")
 			if rapid.Bool().Draw(t, "add") {
-				n.Add(uint8(i))
-				w.Add(i % MaxWorkers)
+				nodeSet.Add(uint8(i))
+				workerSet.Add(i % MaxWorkers)
 				nodes[uint8(i)] = true
 				workers[i%MaxWorkers] = true
 			} else {
-				n.Remove(uint8(i))
-				w.Remove(i % MaxWorkers)
+				nodeSet.Remove(uint8(i))
+				workerSet.Remove(i % MaxWorkers)
 				delete(nodes, uint8(i))
 				delete(workers, i%MaxWorkers)
 			}
 		}
+
 		for i := range uint8(255) {
-			if n.Has(i) != nodes[i] {
-				t.Fatal("node ", i)
+			if nodeSet.Has(i) != nodes[i] {
+				t.Fatalf("the set reports the membership of node %v as %v, want %v", i, nodeSet.Has(i), nodes[i])
 			}
-			if w.Has(int(i)) != workers[int(i)] {
-				t.Fatal("worker ", i)
+			if workerSet.Has(int(i)) != workers[int(i)] {
+				t.Fatalf("the set reports the membership of worker %v as %v, want %v",
+					i, workerSet.Has(int(i)), workers[int(i)])
 			}
 		}
-		ns := slices.Collect(n.Each)
-		ws := slices.Collect(w.Each)
-		if len(ns) != n.Len() || len(ws) != w.Len() || !slices.IsSorted(ns) || !slices.IsSorted(ws) ||
-			n.Empty() != (len(nodes) == 0) || w.Empty() != (len(workers) == 0) {
-			t.Fatal(ns, ws)
+
+		listedNodes := slices.Collect(nodeSet.Each)
+		if len(listedNodes) != nodeSet.Len() {
+			t.Fatalf("the set lists the nodes %v, but its length is %v", listedNodes, nodeSet.Len())
 		}
+		if !slices.IsSorted(listedNodes) {
+			t.Fatalf("the set lists the nodes %v, want ascending order", listedNodes)
+		}
+		if nodeSet.Empty() != (len(nodes) == 0) {
+			t.Fatalf("Empty returned %v for a set of %v nodes", nodeSet.Empty(), len(nodes))
+		}
+
+		listedWorkers := slices.Collect(workerSet.Each)
+		if len(listedWorkers) != workerSet.Len() {
+			t.Fatalf("the set lists the workers %v, but its length is %v", listedWorkers, workerSet.Len())
+		}
+		if !slices.IsSorted(listedWorkers) {
+			t.Fatalf("the set lists the workers %v, want ascending order", listedWorkers)
+		}
+		if workerSet.Empty() != (len(workers) == 0) {
+			t.Fatalf("Empty returned %v for a set of %v workers", workerSet.Empty(), len(workers))
+		}
+
 		var both NodeSet
-		both.Or(n)
+		both.Or(nodeSet)
 		both.Add(1)
-		both.AndNot(n)
-		if both.Has(1) == n.Has(1) || both.Len() > 1 {
-			t.Fatal(both)
+		both.AndNot(nodeSet)
+		if both.Has(1) == nodeSet.Has(1) {
+			t.Fatalf("after subtracting %v, the membership of node 1 is %v, want the opposite",
+				listedNodes, both.Has(1))
+		}
+		if both.Len() > 1 {
+			t.Fatalf("subtracting %v left %v nodes, want at most 1", listedNodes, both.Len())
 		}
 	})
 }
@@ -216,7 +276,8 @@ func TestMatchAllocatesNothing(t *testing.T) {
 		WithWorker(Key{wamp.Wildcard, "a."}, 3, 0, true)
 	dst := make([]*Entry, 0, 8)
 	topic := []byte("a.b")
-	if n := testing.AllocsPerRun(1000, func() {
+
+	allocs := testing.AllocsPerRun(1000, func() {
 		dst = x.Match(topic, dst[:0])
 		var nodes NodeSet
 		for _, e := range dst {
@@ -224,11 +285,16 @@ func TestMatchAllocatesNothing(t *testing.T) {
 		}
 		for n := range nodes.Each {
 			if n != 1 {
-				t.Fatal(n)
+				t.Fatalf("the match names node %v, want only node 1", n)
 			}
 		}
-	}); n != 0 || len(dst) != 3 {
-		t.Fatal(n, dst)
+	})
+
+	if allocs != 0 {
+		t.Fatalf("a match made %v allocations, want none", allocs)
+	}
+	if len(dst) != 3 {
+		t.Fatalf("the topic matches %v subscriptions, want 3", len(dst))
 	}
 }
 
@@ -251,6 +317,7 @@ func BenchmarkIndexMatch(b *testing.B) {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
 			x, topics := once()
 			dst := make([]*Entry, 0, 8)
+
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
 				dst = x.Match(topics[i%len(topics)], dst[:0])
@@ -265,6 +332,7 @@ func TestP18ReadersWhileWriting(t *testing.T) {
 	var now atomic.Pointer[Index]
 	keep := Key{wamp.Prefix, "a"}
 	now.Store(now.Load().WithWorker(keep, 1, 0, true))
+
 	var done sync.WaitGroup
 	for range 3 {
 		done.Go(func() {
@@ -272,13 +340,18 @@ func TestP18ReadersWhileWriting(t *testing.T) {
 			for range 2000 {
 				x := now.Load()
 				dst = x.Match([]byte("a.b"), dst[:0])
-				if len(dst) == 0 || (dst[0].Key != keep && dst[0].Match != wamp.Exact) {
-					t.Error("lost ", keep)
+				if len(dst) == 0 {
+					t.Errorf("a reader found no subscription during an edit, want at least %v", keep)
+					return
+				}
+				if dst[0].Key != keep && dst[0].Match != wamp.Exact {
+					t.Errorf("a reader's first match is %v, want %v or an exact subscription", dst[0].Key, keep)
 					return
 				}
 			}
 		})
 	}
+
 	x := now.Load()
 	for i := range 2000 {
 		x = x.WithNode(Key{wamp.Match(i % 3), "a.b"}, 2, 1, i%2 == 0)
@@ -292,12 +365,28 @@ func TestP18ReadersWhileWriting(t *testing.T) {
 func TestPublishedIndexIsImmutable(t *testing.T) {
 	a := Key{Topic: "a"}
 	b := Key{Topic: "b"}
+
 	x := new(Index).With(&Entry{Key: a, ID: 1, Workers: 1})
 	first := x.Publish(1)
+
 	x = x.With(&Entry{Key: b, ID: 2, Workers: 1}).Without(a)
 	second := x.Publish(2)
+
 	x = x.Without(b)
-	if first.Len() != 1 || first.Get(a) == nil || second.Len() != 1 || second.Get(b) == nil || x.Len() != 0 {
-		t.Errorf("the first has %d entries, the second %d, their editor %d", first.Len(), second.Len(), x.Len())
+
+	if first.Len() != 1 {
+		t.Errorf("after later edits, the first version has %v entries, want 1", first.Len())
+	}
+	if first.Get(a) == nil {
+		t.Error("a later edit removed topic a from the first version")
+	}
+	if second.Len() != 1 {
+		t.Errorf("after a later edit, the second version has %v entries, want 1", second.Len())
+	}
+	if second.Get(b) == nil {
+		t.Error("a later edit removed topic b from the second version")
+	}
+	if x.Len() != 0 {
+		t.Errorf("the edited index has %v entries, want none", x.Len())
 	}
 }

@@ -16,8 +16,9 @@ import (
 func TestRetainedAgainstAListOfAll(t *testing.T) {
 	topics := []string{"a", "a.b", "a.b.c", "b", "b.b.c"}
 	roles := []string{"user", "admin"}
+
 	rapid.Check(t, func(t *rapid.T) {
-		var r *Retained
+		var retained *Retained
 		var all []*RetainedEvent
 		for i := range rapid.IntRange(1, 30).Draw(t, "events") {
 			e := &RetainedEvent{
@@ -36,11 +37,13 @@ func TestRetainedAgainstAListOfAll(t *testing.T) {
 				e.Filter.Has |= HasExclude
 				e.Filter.Exclude = rapid.SliceOfN(rapid.Uint64Range(1, 3), 0, 2).Draw(t, "ids")
 			}
+
 			all = append(all, e)
-			if old := r.Get(e.Topic, &e.Filter); old == nil || e.Newer(old) {
-				r = r.With(e)
+			if old := retained.Get(e.Topic, &e.Filter); old == nil || e.Newer(old) {
+				retained = retained.With(e)
 			}
 		}
+
 		// latest holds the newest event for each topic and receiver filter.
 		latest := map[string]*RetainedEvent{}
 		for _, e := range all {
@@ -53,9 +56,18 @@ func TestRetainedAgainstAListOfAll(t *testing.T) {
 		for _, e := range latest {
 			size += e.Size()
 		}
-		if r.Len() != len(latest) || r.Bytes() != size || len(slices.Collect(r.All)) != len(latest) {
-			t.Fatalf("%d events of %d bytes, want %d of %d", r.Len(), r.Bytes(), len(latest), size)
+
+		if retained.Len() != len(latest) {
+			t.Fatalf("the store counts %v events, want %v", retained.Len(), len(latest))
 		}
+		if retained.Bytes() != size {
+			t.Fatalf("the store counts %v bytes, want %v", retained.Bytes(), size)
+		}
+		if got := len(slices.Collect(retained.All)); got != len(latest) {
+			t.Fatalf("the store lists %v events, want %v", got, len(latest))
+		}
+
+		// A new subscriber gets the newest event of each topic that admits it, unless that is void.
 		session := rapid.Uint64Range(1, 3).Draw(t, "session")
 		role := rapid.SampledFrom(roles).Draw(t, "role")
 		k := rapid.SampledFrom([]Key{
@@ -63,32 +75,34 @@ func TestRetainedAgainstAListOfAll(t *testing.T) {
 			{wamp.Wildcard, ".b"}, {wamp.Wildcard, "..c"},
 		}).Draw(t, "subscription")
 		matches := map[Key]func(string) bool{
-			{wamp.Exact, "a.b"}: func(s string) bool { return s == "a.b" }, {wamp.Exact, "none"}: func(string) bool {
-				return false
-			},
-			{wamp.Prefix, ""}: func(string) bool { return true }, {wamp.Prefix, "a"}: func(s string) bool {
-				return s[0] == 'a'
-			},
+			{wamp.Exact, "a.b"}:    func(s string) bool { return s == "a.b" },
+			{wamp.Exact, "none"}:   func(string) bool { return false },
+			{wamp.Prefix, ""}:      func(string) bool { return true },
+			{wamp.Prefix, "a"}:     func(s string) bool { return s[0] == 'a' },
 			{wamp.Prefix, "a."}:    func(s string) bool { return strings.HasPrefix(s, "a.") },
 			{wamp.Wildcard, ".b"}:  func(s string) bool { return s == "a.b" },
 			{wamp.Wildcard, "..c"}: func(s string) bool { return strings.HasSuffix(s, ".c") },
 		}[k]
+
 		want := map[string]*RetainedEvent{}
 		for _, e := range latest {
-			if x := want[e.Topic]; matches(e.Topic) && e.Admits(session, "", role) && (x == nil || e.Newer(x)) {
+			isVisible := matches(e.Topic) && e.Admits(session, "", role)
+			if newest := want[e.Topic]; isVisible && (newest == nil || e.Newer(newest)) {
 				want[e.Topic] = e
 			}
 		}
 		maps.DeleteFunc(want, func(_ string, e *RetainedEvent) bool { return e.Void })
-		got := r.AppendFor(nil, k, session, "", role)
-		if !slices.IsSortedFunc(got, func(a, b *RetainedEvent) int {
-			return strings.Compare(a.Topic, b.Topic)
-		}) || len(got) != len(want) {
-			t.Fatalf("%d events, want %d", len(got), len(want))
+
+		got := retained.AppendFor(nil, k, session, "", role)
+		if !slices.IsSortedFunc(got, func(a, b *RetainedEvent) int { return strings.Compare(a.Topic, b.Topic) }) {
+			t.Fatalf("the events for a subscriber of %v are not sorted by topic", k)
+		}
+		if len(got) != len(want) {
+			t.Fatalf("a subscriber of %v gets %v events, want %v", k, len(got), len(want))
 		}
 		for _, e := range got {
 			if want[e.Topic] != e {
-				t.Fatalf("%s: got %+v, want %+v", e.Topic, e, want[e.Topic])
+				t.Fatalf("the retained event of %v is %+v, want %+v", e.Topic, e, want[e.Topic])
 			}
 		}
 	})
@@ -105,8 +119,9 @@ func TestRetainedIsImmutable(t *testing.T) {
 		}
 		r = next
 	}
+
 	if r.Len() != 3 {
-		t.Errorf("%d events", r.Len())
+		t.Errorf("the store holds %v events, want one for each of 3 topics", r.Len())
 	}
 }
 
@@ -121,18 +136,21 @@ func TestPrefersSpreads(t *testing.T) {
 			return 1
 		})
 	}
+
 	share := map[string]int{}
 	for i := range 1000 {
 		what := fmt.Sprint("com.topic.", i)
 		b := best(what, nodes)
 		share[b]++
+
 		if now := best(what, nodes[1:]); b != nodes[0] && now != b {
-			t.Errorf("%s moves from %s to %s", what, b, now)
+			t.Errorf("removing another node moved %v from %v to %v", what, b, now)
 		}
 	}
+
 	for _, n := range slices.Sorted(maps.Keys(share)) {
 		if share[n] < 140 || share[n] > 260 { // 200 expected, standard deviation 13
-			t.Errorf("%s is preferred for %d of 1000", n, share[n])
+			t.Errorf("%v is preferred for %v of 1000 keys, want 140 to 260", n, share[n])
 		}
 	}
 }

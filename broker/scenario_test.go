@@ -29,16 +29,17 @@ func act(x *Index, cmd []string) (*Index, []string) {
 	key := func() Key {
 		match, ok := wamp.ParseMatch([]byte(cmd[2]))
 		if !ok {
-			panic(cmd[2])
+			panic("unknown match policy: " + cmd[2])
 		}
 		return Key{match, strings.Trim(cmd[3], `"`)}
 	}
 	number := func() (n int) {
 		if _, err := fmt.Sscan(cmd[1], &n); err != nil {
-			panic(cmd[1])
+			panic("not a number: " + cmd[1])
 		}
 		return n
 	}
+
 	switch cmd[0] {
 	case "subscribe", "unsubscribe":
 		return x.WithWorker(key(), idOf(key()), number(), cmd[0] == "subscribe"), nil
@@ -56,7 +57,7 @@ func act(x *Index, cmd []string) (*Index, []string) {
 		}
 		return x, answers
 	}
-	panic(cmd[0])
+	panic("unknown command: " + cmd[0])
 }
 
 func holders(e *Entry) (s string) {

@@ -16,23 +16,26 @@ import (
 func TestScanAgainstASortedList(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		name := rapid.StringMatching(`[ab]{1,2}(\.[ab]){0,2}`)
-		var r *Retained
+		var retained *Retained
 		live := map[string]bool{}
+
 		for _, topic := range rapid.SliceOfN(name, 1, 100).Draw(t, "edits") {
 			delete(live, topic)
 			switch how := rapid.IntRange(0, 3).Draw(t, "how"); {
-			case how == 0 && r.Of(topic) != nil:
-				r = r.Without(r.Of(topic)[0])
+			case how == 0 && retained.Of(topic) != nil:
+				retained = retained.Without(retained.Of(topic)[0])
 			case how <= 1:
-				r = r.With(&RetainedEvent{Topic: topic, Void: true})
+				retained = retained.With(&RetainedEvent{Topic: topic, Void: true})
 			default:
-				r = r.With(&RetainedEvent{Topic: topic})
+				retained = retained.With(&RetainedEvent{Topic: topic})
 				live[topic] = true
 			}
 		}
-		if height := r.topicsByName.height(); 2*height > 3*bits.Len(uint(len(live))) {
-			t.Fatalf("%d topics take %d levels", len(live), height)
+
+		if height := retained.topicsByName.height(); 2*height > 3*bits.Len(uint(len(live))) {
+			t.Fatalf("the tree is unbalanced: %v topics take %v levels", len(live), height)
 		}
+
 		after := name.Draw(t, "after")
 		for k, matches := range map[Key]func(string) bool{
 			{Match: wamp.Prefix, Topic: "a"}: func(s string) bool { return s[0] == 'a' },
@@ -43,16 +46,17 @@ func TestScanAgainstASortedList(t *testing.T) {
 			{Match: wamp.Wildcard, Topic: "b..a"}: func(s string) bool { return s == "b.a.a" || s == "b.b.a" },
 		} {
 			var got []string
-			for topic, events := range r.Scan(k, after) {
+			for topic, events := range retained.Scan(k, after) {
 				if events != nil {
 					got = append(got, topic)
 				}
 			}
+
 			want := slices.DeleteFunc(slices.Sorted(maps.Keys(live)), func(s string) bool {
 				return s <= after || !matches(s)
 			})
 			if !slices.Equal(got, want) {
-				t.Fatalf("%v: got %v, want %v", k, got, want)
+				t.Fatalf("scanning %v after %q returned %v, want %v", k, after, got, want)
 			}
 		}
 	})
