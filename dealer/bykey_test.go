@@ -30,37 +30,47 @@ func TestRemovingACalleeMovesOnlyItsKeys(t *testing.T) {
 				Shard:   uint64(random.IntN(2) * (i + 1)),
 			}
 		}
+
 		all := indexOfCallees(callees)
 		gone := callees[0]
 		before := all.Get(keyed)
 		after := all.WithoutCallee(keyed, gone.Node, gone.Session).Get(keyed)
+
 		for i := range callees { // another node has other numbers for the nodes
-			callees[i].Node, callees[i].Order = uint8(random.IntN(3)), random.Uint64()
+			callees[i].Node = uint8(random.IntN(3))
+			callees[i].Order = random.Uint64()
 		}
 		elsewhere := indexOfCallees(callees).Get(keyed)
+
 		owned := map[uint64]int{}
 		inherited := map[uint64]int{}
 		for key := range uint64(keys) {
-			was, is := before.PickByKey(key, nil).Session, after.PickByKey(key, nil).Session
-			if (was == gone.Session) == (was == is) {
+			was := before.PickByKey(key, nil).Session
+			is := after.PickByKey(key, nil).Session
+			ownerLeft := was == gone.Session
+			moved := was != is
+			if moved != ownerLeft {
 				t.Fatalf("seed %d: when %d leaves, key %d goes from %d to %d", seed, gone.Session, key, was, is)
 			}
-			if next := before.PickByKey(key, func(c *Callee) bool {
-				return c.Session != gone.Session
-			}); next.Session != is {
+
+			next := before.PickByKey(key, func(c *Callee) bool { return c.Session != gone.Session })
+			if next.Session != is {
 				t.Fatalf("seed %d: skipping a callee differs from removing it", seed)
 			}
+
 			if other := elsewhere.PickByKey(key, nil).Session; other != was {
 				t.Fatalf("seed %d: key %d has the owners %d and %d", seed, key, was, other)
 			}
+
 			owned[was]++
-			if was != is {
+			if moved {
 				inherited[is]++
 			}
 		}
+
 		for _, c := range callees {
 			if n, share := owned[c.Session], keys/len(callees); n < share*3/4 || n > share*5/4 {
-				t.Errorf("seed %d: one of %d callees owns %d of %d keys", seed, len(callees), n, keys)
+				t.Errorf("seed %v: a callee owns %v of %v keys, want about %v", seed, n, keys, share)
 			}
 		}
 		if len(inherited) != len(callees)-1 {

@@ -33,6 +33,7 @@ func Example() {
 			invocations.Close(v)
 		}
 	}
+
 	fmt.Println(calls.Len(), invocations.Len())
 	// Output:
 	// CALL 1 is INVOCATION 1 of session 10

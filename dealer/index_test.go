@@ -20,6 +20,7 @@ func register(x *Index, match wamp.Match, procedures ...string) *Index {
 
 func wantRouted(t *testing.T, x *Index, procedure, want string) {
 	t.Helper()
+
 	got := "none"
 	if r := x.Match([]byte(procedure)); r != nil {
 		got = fmt.Sprintf("%v %s", r.Match, r.Procedure)
@@ -70,10 +71,13 @@ func TestPBR04WildcardTies(t *testing.T) {
 	x := register(nil, wamp.Wildcard, "a1...d4", "a1.b2..d4")
 	wantRouted(t, x, "a1.b2.c3.d4", "wildcard a1.b2..d4")
 	wantRouted(t, x, "a1.b9.c3.d4", "wildcard a1...d4")
+
 	x = register(nil, wamp.Wildcard, "a1.b2..d4.e5", "a1.b2.c33..e5")
 	wantRouted(t, x, "a1.b2.c33.d4.e5", "wildcard a1.b2.c33..e5")
+
 	x = register(nil, wamp.Wildcard, "a..c.d.", "a.b...")
 	wantRouted(t, x, "a.b.c.d.e", "wildcard a.b...") // the first portion decides, not the sum
+
 	x = register(nil, wamp.Wildcard, "....", "...d.", "..c..", ".b...", "....e")
 	wantRouted(t, x, "a.b.c.d.e", "wildcard .b...")
 }
@@ -83,6 +87,7 @@ func TestPBR05OneRegistration(t *testing.T) {
 		uri := rapid.SampledFrom([]string{"a.b.c", "a.b", "a"})
 		x := register(nil, wamp.Exact, rapid.SliceOf(uri).Draw(t, "exact")...)
 		x = register(x, wamp.Prefix, rapid.SliceOf(uri).Draw(t, "prefix")...)
+
 		if r := x.Match([]byte("a.b.c")); r != nil && r.Pick(0, nil) == nil {
 			t.Fatal("a matching registration has no callee")
 		}
@@ -95,7 +100,7 @@ func TestPBR06PatternCalleeReceivesProcedure(t *testing.T) {
 	x := specTable()
 	for _, p := range []string{"a1.b2.c3.d4.e55", "a1.b2.c3.x", "a1.b2.q.d4.e5"} {
 		if r := x.Match([]byte(p)); (r.Match == wamp.Exact) != (r.Procedure == p) {
-			t.Errorf("%s: %v", p, r.Key)
+			t.Errorf("a call of %v matches %v, want equal URIs if and only if the match is exact", p, r.Key)
 		}
 	}
 }
@@ -105,8 +110,9 @@ func TestPBR09OneTextThreeRegistrations(t *testing.T) {
 	x = register(x, wamp.Prefix, "a.b")
 	x = register(x, wamp.Wildcard, "a.b")
 	if x.Len() != 3 {
-		t.Fatal(x.Len())
+		t.Fatalf("the index has %v registrations, want one for each of 3 policies", x.Len())
 	}
+
 	for _, want := range []wamp.Match{wamp.Exact, wamp.Prefix, wamp.Wildcard} {
 		wantRouted(t, x, "a.b", fmt.Sprintf("%v a.b", want))
 		x = x.WithoutCallee(Key{want, "a.b"}, 0, 1)
@@ -137,17 +143,38 @@ func TestP7ProceduresAreNotTheirHashes(t *testing.T) {
 
 func TestIndexEditsThatChangeNothing(t *testing.T) {
 	k := Key{wamp.Exact, "p"}
-	var x *Index
-	if x.WithoutCallee(k, 0, 1) != x || x.Get(k) != nil || x.Len() != 0 || x.Match([]byte("p")) != nil {
-		t.Fatal("the empty index")
+	var index *Index
+	if index.WithoutCallee(k, 0, 1) != index {
+		t.Fatal("removing a callee from the empty index made a new index")
 	}
+	if index.Get(k) != nil {
+		t.Fatal("the empty index returned a registration")
+	}
+	if index.Len() != 0 {
+		t.Fatalf("the empty index has %v registrations, want none", index.Len())
+	}
+	if index.Match([]byte("p")) != nil {
+		t.Fatal("the empty index matches a call")
+	}
+
 	c := Callee{Node: 1, NodeName: "n", Session: 5, Order: 9, Concurrency: 2}
-	x = x.WithCallee(k, 3, wamp.Random, c)
-	if x.WithCallee(k, 4, wamp.Random, c) != x || x.WithoutCallee(k, 0, 5) != x || x.WithoutNode(2) != x {
-		t.Fatal("an edit without a change made a new index")
+	index = index.WithCallee(k, 3, wamp.Random, c)
+	if index.WithCallee(k, 4, wamp.Random, c) != index {
+		t.Fatal("adding a callee again made a new index")
 	}
-	if y := x.WithCallee(k, 4, wamp.Random, Callee{Session: 6}); y.Get(k).ID != 3 || len(x.Get(k).Callees) != 1 {
-		t.Fatal("a registration keeps its id, an index its contents")
+	if index.WithoutCallee(k, 0, 5) != index {
+		t.Fatal("removing an unknown callee made a new index")
+	}
+	if index.WithoutNode(2) != index {
+		t.Fatal("removing an unknown node made a new index")
+	}
+
+	edited := index.WithCallee(k, 4, wamp.Random, Callee{Session: 6})
+	if got := edited.Get(k).ID; got != 3 {
+		t.Fatalf("adding a callee changed the registration's id from 3 to %v", got)
+	}
+	if got := len(index.Get(k).Callees); got != 1 {
+		t.Fatalf("after an edit, the old index has %v callees, want 1", got)
 	}
 }
 
@@ -159,8 +186,9 @@ func TestIndexMatchesReferenceModel(t *testing.T) {
 		n uint8
 		s uint64
 	}
+
 	rapid.Check(t, func(t *rapid.T) {
-		var x *Index
+		var index *Index
 		twin := map[who]Callee{}
 		for range rapid.IntRange(1, 60).Draw(t, "edits") {
 			k := Key{
@@ -169,33 +197,36 @@ func TestIndexMatchesReferenceModel(t *testing.T) {
 			}
 			n := uint8(rapid.IntRange(0, 3).Draw(t, "node"))
 			s := rapid.Uint64Range(1, 4).Draw(t, "session")
+
 			switch rapid.IntRange(0, 9).Draw(t, "edit") {
 			case 0:
-				x = x.WithoutNode(n)
+				index = index.WithoutNode(n)
 				for w := range twin {
 					if w.n == n {
 						delete(twin, w)
 					}
 				}
 			case 1, 2, 3:
-				x = x.WithoutCallee(k, n, s)
+				index = index.WithoutCallee(k, n, s)
 				delete(twin, who{k, n, s})
 			default:
 				c := Callee{Node: n, NodeName: fmt.Sprint(n), Session: s,
 					Order:  rapid.Uint64Range(1, 5).Draw(t, "order"),
 					Invoke: wamp.Invoke(rapid.IntRange(0, 4).Draw(t, "invoke"))}
-				x = x.WithCallee(k, 1, c.Invoke, c)
+				index = index.WithCallee(k, 1, c.Invoke, c)
 				twin[who{k, n, s}] = c
 			}
 		}
+
 		byKey := map[Key][]Callee{}
 		for w, c := range twin {
 			byKey[w.k] = append(byKey[w.k], c)
 		}
-		if x.Len() != len(byKey) {
-			t.Fatalf("%d registrations, want %d", x.Len(), len(byKey))
+		if index.Len() != len(byKey) {
+			t.Fatalf("the index has %v registrations, want %v", index.Len(), len(byKey))
 		}
-		for r := range x.All {
+
+		for r := range index.All {
 			want := byKey[r.Key]
 			slices.SortFunc(want, func(a, b Callee) int { return a.compare(&b) })
 			policy := want[0].Invoke
@@ -203,12 +234,19 @@ func TestIndexMatchesReferenceModel(t *testing.T) {
 			if policy == wamp.Single {
 				called = called[:1]
 			}
-			if r.Invoke != policy || !slices.Equal(r.Called(), called) || len(r.Callees) != len(want) {
-				t.Fatalf("%v: %v calls %v, want %v %v", r.Key, r.Invoke, r.Called(), policy, called)
+
+			if r.Invoke != policy {
+				t.Fatalf("%v has the policy %v, want %v", r.Key, r.Invoke, policy)
+			}
+			if !slices.Equal(r.Called(), called) {
+				t.Fatalf("%v routes calls to %v, want %v", r.Key, r.Called(), called)
+			}
+			if len(r.Callees) != len(want) {
+				t.Fatalf("%v has %v callees, want %v", r.Key, len(r.Callees), len(want))
 			}
 			for _, c := range want {
 				if got := r.Callee(c.Node, c.Session); got == nil || *got != c {
-					t.Fatalf("%v is not there", c)
+					t.Fatalf("looking up a callee of %v returned %v, want %v", r.Key, got, c)
 				}
 			}
 		}
@@ -218,15 +256,28 @@ func TestIndexMatchesReferenceModel(t *testing.T) {
 func FuzzMatch(f *testing.F) {
 	f.Add("a1.b2..d4.e5 a1.b2.c33..e5", "a1.b2.c33.d4.e5")
 	f.Add(".. .a a. ", "a.b")
+
 	f.Fuzz(func(t *testing.T, registered, called string) {
 		patterns := strings.Split(registered, " ")
 		x := register(register(nil, wamp.Wildcard, patterns...), wamp.Prefix, patterns...)
+
 		r := x.Match([]byte(called))
+
 		for _, p := range patterns {
-			if strings.HasPrefix(called, p) && (r == nil || r.Match != wamp.Prefix || len(r.Procedure) < len(p)) {
-				t.Fatalf("%q matches prefix %q, routed to %v", called, p, r)
+			if !strings.HasPrefix(called, p) {
+				continue
+			}
+			if r == nil {
+				t.Fatalf("%q is not routed, although it matches the prefix %q", called, p)
+			}
+			if r.Match != wamp.Prefix {
+				t.Fatalf("%q is routed to %v, although the prefix %q takes precedence", called, r.Key, p)
+			}
+			if len(r.Procedure) < len(p) {
+				t.Fatalf("%q is routed to %v, although the prefix %q is longer", called, r.Key, p)
 			}
 		}
+
 		if r != nil && r.Pick(0, nil) == nil {
 			t.Fatal("a matching registration has no callee")
 		}

@@ -18,6 +18,7 @@ func TestNotesAgainstAMap(t *testing.T) {
 		kept := map[uint64]*Invocation{}
 		request := uint64(0)
 		some := func(of int) uint64 { return uint64(rapid.IntRange(1, of).Draw(t, "which")) }
+
 		t.Repeat(map[string]func(*rapid.T){
 			"open": func(t *rapid.T) {
 				request++
@@ -30,11 +31,15 @@ func TestNotesAgainstAMap(t *testing.T) {
 				if request == 0 {
 					return
 				}
+
 				r := some(int(request))
 				if c := under[r]; c != nil {
 					b := []byte(fmt.Sprint("note of ", r, rapid.StringN(0, 200, -1).Draw(t, "text")))
-					if !calls.Note(c, b) || !invs.Note(kept[r], b) {
-						t.Fatal("no room")
+					if !calls.Note(c, b) {
+						t.Fatalf("call %v refused a note of only %v bytes", r, len(b))
+					}
+					if !invs.Note(kept[r], b) {
+						t.Fatalf("invocation %v refused a note of only %v bytes", r, len(b))
 					}
 					notes[r] = append(notes[r], b...)
 				}
@@ -43,6 +48,7 @@ func TestNotesAgainstAMap(t *testing.T) {
 				if request == 0 {
 					return
 				}
+
 				r := some(int(request))
 				if c := under[r]; c != nil {
 					but := rapid.IntRange(0, 300).Draw(t, "but")
@@ -57,6 +63,7 @@ func TestNotesAgainstAMap(t *testing.T) {
 				if request == 0 {
 					return
 				}
+
 				r := some(int(request))
 				if c := under[r]; c != nil {
 					calls.Close(c)
@@ -69,14 +76,20 @@ func TestNotesAgainstAMap(t *testing.T) {
 			"": func(t *rapid.T) {
 				total := 0
 				for r, c := range under {
-					if !bytes.Equal(calls.Noted(c), notes[r]) || !bytes.Equal(invs.Noted(kept[r]), notes[r]) {
-						t.Fatalf("of %d is noted %q and %q, want %q", r, calls.Noted(c), invs.Noted(kept[r]), notes[r])
+					if got := calls.Noted(c); !bytes.Equal(got, notes[r]) {
+						t.Fatalf("call %v has the note %q, want %q", r, got, notes[r])
+					}
+					if got := invs.Noted(kept[r]); !bytes.Equal(got, notes[r]) {
+						t.Fatalf("invocation %v has the note %q, want %q", r, got, notes[r])
 					}
 					total += len(notes[r])
 				}
-				if calls.attachedBuffers.totalBytes != total || invs.attachedBuffers.totalBytes != total {
-					t.Fatalf("%d and %d bytes are counted, there are %d",
-						calls.attachedBuffers.totalBytes, invs.attachedBuffers.totalBytes, total)
+
+				if got := calls.attachedBuffers.totalBytes; got != total {
+					t.Fatalf("the calls count %v bytes of notes, want %v", got, total)
+				}
+				if got := invs.attachedBuffers.totalBytes; got != total {
+					t.Fatalf("the invocations count %v bytes of notes, want %v", got, total)
 				}
 			},
 		})
@@ -84,38 +97,48 @@ func TestNotesAgainstAMap(t *testing.T) {
 }
 
 func TestNotesAreBounded(t *testing.T) {
-	b := NewCalls(1)
+	calls := NewCalls(1)
 	half := make([]byte, maxTotalBufferBytes/2)
-	one, _ := b.Open(0, 1)
-	two, _ := b.Open(0, 2)
-	if !b.Note(one, half) || !b.Note(two, half) || b.Note(one, []byte{1}) {
-		t.Error("the bound is elsewhere")
+	one, _ := calls.Open(0, 1)
+	two, _ := calls.Open(0, 2)
+
+	if !calls.Note(one, half) {
+		t.Error("a note of half the limit was refused")
 	}
-	if len(b.Noted(one)) != len(half) {
-		t.Error("what was refused is there")
+	if !calls.Note(two, half) {
+		t.Error("a note that exactly reaches the limit was refused")
 	}
-	b.Close(one)
-	if !b.Note(two, []byte{1}) {
-		t.Error("what is over counts")
+	if calls.Note(one, []byte{1}) {
+		t.Error("a note beyond the limit was accepted")
 	}
-	b.Close(two)
-	if len(b.attachedBuffers.spareBuffers) != 0 {
-		t.Error("a burst's memory is kept")
+	if len(calls.Noted(one)) != len(half) {
+		t.Errorf("after a refused addition, the note has %v bytes, want %v", len(calls.Noted(one)), len(half))
+	}
+
+	calls.Close(one)
+	if !calls.Note(two, []byte{1}) {
+		t.Error("a note was refused, although closing a call had made room")
+	}
+
+	calls.Close(two)
+	if len(calls.attachedBuffers.spareBuffers) != 0 {
+		t.Error("a large buffer is kept after its call was closed")
 	}
 }
 
 func TestNotesAllocNothing(t *testing.T) {
-	b := NewCalls(1)
+	calls := NewCalls(1)
 	buffer := make([]byte, 1000)
 	once := func() {
-		c, _ := b.Open(0, 1)
-		b.Note(c, buffer)
-		b.Forget(c, 10)
-		b.Note(c, buffer)
-		b.Close(c)
+		c, _ := calls.Open(0, 1)
+		calls.Note(c, buffer)
+		calls.Forget(c, 10)
+		calls.Note(c, buffer)
+		calls.Close(c)
 	}
+
 	once()
 	if n := testing.AllocsPerRun(100, once); n != 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("a call with notes made %v allocations, want none", n)
 	}
 }

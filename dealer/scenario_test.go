@@ -57,6 +57,7 @@ func (s *indexScenario) act(cmd []string) []string {
 		}
 		return Key{m, strings.Trim(procedure, `"`)}
 	}
+
 	node := uint8(number(opt("node", "0")))
 	switch cmd[0] {
 	case "register":
@@ -64,6 +65,7 @@ func (s *indexScenario) act(cmd []string) []string {
 		if !ok {
 			panic("no invocation policy: " + cmd[2])
 		}
+
 		s.clock += 10
 		order := number(opt("order", fmt.Sprint(s.clock)))
 		c := Callee{Node: node, NodeName: fmt.Sprint("node", node), Session: uint64(cmd[1][0]), Order: order}
@@ -77,6 +79,7 @@ func (s *indexScenario) act(cmd []string) []string {
 		if r == nil {
 			return []string{"no such procedure"}
 		}
+
 		without := opt("without", "")
 		line := ""
 		for range number(opt("times", "1")) {
@@ -93,6 +96,7 @@ func (s *indexScenario) act(cmd []string) []string {
 	default:
 		panic("no such command: " + cmd[0])
 	}
+
 	return nil
 }
 
@@ -115,6 +119,7 @@ func TestCallScenarios(t *testing.T) {
 func (w *world) act(cmd []string) []string {
 	w.log = nil
 	rest := strings.Join(cmd, " ")
+
 	switch cmd[0] {
 	case "session":
 		limit := uint32(0)
@@ -151,5 +156,6 @@ func (w *world) act(cmd []string) []string {
 	default:
 		panic("no such command: " + cmd[0])
 	}
+
 	return w.log
 }

@@ -16,6 +16,7 @@ func TestP27RandomOperationsLeaveNoRecords(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld()
 		w.held = true
+
 		var names []string
 		join := func() {
 			name := fmt.Sprint("s", len(names))
@@ -29,6 +30,7 @@ func TestP27RandomOperationsLeaveNoRecords(t *testing.T) {
 		some := func() *worldSession { return w.sessions[rapid.SampledFrom(names).Draw(t, "session")] }
 		join()
 		join()
+
 		called := map[string]*worldSession{}
 		requests := map[string]uint64{}
 		for range rapid.IntRange(1, 120).Draw(t, "steps") {
@@ -62,6 +64,7 @@ func TestP27RandomOperationsLeaveNoRecords(t *testing.T) {
 				}
 			}
 		}
+
 		// Every callee responds to its remaining invocations, or leaves.
 		w.held = false
 		w.flow()
@@ -74,13 +77,19 @@ func TestP27RandomOperationsLeaveNoRecords(t *testing.T) {
 				w.leave(s)
 				continue
 			}
+
 			invs := w.nodes[s.node].invs
 			for id := range invs.Issued(s.slot) {
 				w.answer(s, id+1, "RESULT")
 			}
 		}
-		if calls, invocations := w.records(); calls != 0 || invocations != 0 {
-			t.Fatalf("left over: %d calls, %d invocations", calls, invocations)
+
+		calls, invocations := w.records()
+		if calls != 0 {
+			t.Fatalf("%v calls remain after every callee responded or left, want none", calls)
+		}
+		if invocations != 0 {
+			t.Fatalf("%v invocations remain after every callee responded or left, want none", invocations)
 		}
 		for _, n := range w.nodes {
 			if n.up {
@@ -88,9 +97,13 @@ func TestP27RandomOperationsLeaveNoRecords(t *testing.T) {
 				wantEmptyInvocations(t, n.invs)
 			}
 		}
+
 		for call, s := range called {
-			if n := w.finals[call]; n > 1 || (n == 0 && !s.gone) {
-				t.Fatalf("%s has %d final answers", call, n)
+			if n := w.finals[call]; n > 1 {
+				t.Fatalf("call %v got %v final responses, want at most one", call, n)
+			}
+			if w.finals[call] == 0 && !s.gone {
+				t.Fatalf("call %v got no final response, although its caller is connected", call)
 			}
 		}
 	})

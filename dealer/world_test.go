@@ -82,6 +82,7 @@ func (w *world) join(name string, node int, interruptible bool, limit uint32) {
 	for n.slots[slot] != nil {
 		slot++
 	}
+
 	s := &worldSession{
 		name:          name,
 		id:            uint64(len(w.sessions) + 1),
@@ -120,6 +121,7 @@ func (w *world) deliver(from, to int) bool {
 	if len(*l) == 0 {
 		return false
 	}
+
 	f := (*l)[0]
 	*l = (*l)[1:]
 	w.receive(uint8(from), uint8(to), f)
@@ -133,6 +135,7 @@ func (w *world) call(s *worldSession, request uint64, callee *worldSession) {
 		w.log = append(w.log, s.name+": the request is under way")
 		return
 	}
+
 	calls.Bind(c, numberOf(callee.node), callee.id, 7)
 	w.send(s.node, callee.node, worldFrame{kind: "invoke", call: c.ID, caller: s.id, callee: callee, registration: 7})
 }
@@ -150,34 +153,42 @@ func (w *world) receive(from, to uint8, f worldFrame) {
 			w.send(to, from, worldFrame{kind: "answer", call: f.call, what: "ERROR canceled"})
 			return
 		}
-		switch v, how := n.invs.Open(f.callee.slot, Origin{numberOf(from), 0, f.call, f.caller}, f.registration,
-			f.callee.limit); how {
+
+		origin := Origin{numberOf(from), 0, f.call, f.caller}
+		v, how := n.invs.Open(f.callee.slot, origin, f.registration, f.callee.limit)
+		switch how {
 		case Opened:
 			w.logReceived(f.callee, "INVOCATION %d", v.ID)
 		case AtLimit:
 			w.send(to, from, worldFrame{kind: "answer", call: f.call, what: "ERROR unavailable"})
 		}
+
 	case "answer":
 		c := n.calls.FindByID(f.call)
 		if c == nil {
 			w.log = append(w.log, "a late answer is dropped")
 			return
 		}
+
 		s := n.slots[c.Caller]
 		if f.what == "PROGRESS" {
 			w.logReceived(s, "PROGRESS %d", c.Request)
 			return
 		}
+
 		request := c.Request
 		n.calls.Close(c)
 		w.final(s, request, f.what)
+
 	case "cancel":
 		v := n.invs.FindByOrigin(numberOf(from), 0, f.call)
 		if v == nil {
 			return
 		}
+
 		s := n.slots[v.Callee]
-		switch was, what := n.invs.Cancel(v, f.mode, s.interruptible); what {
+		was, what := n.invs.Cancel(v, f.mode, s.interruptible)
+		switch what {
 		case Interrupt:
 			w.logReceived(s, "INTERRUPT %d %v", was.ID, f.mode)
 		case AnswerCanceled:
@@ -208,6 +219,7 @@ func (w *world) cancel(s *worldSession, request uint64, mode wamp.CancelMode) {
 	if what == NotCancelled {
 		return
 	}
+
 	if what == CancelNow {
 		w.final(s, request, "ERROR canceled")
 	}
@@ -217,12 +229,14 @@ func (w *world) cancel(s *worldSession, request uint64, mode wamp.CancelMode) {
 func (w *world) leave(s *worldSession) {
 	n := w.nodes[s.node]
 	s.gone = true
+
 	n.calls.DropSession(s.slot, func(c Call) {
 		w.send(s.node, nodeOf(c.Node), worldFrame{kind: "cancel", call: c.ID, mode: wamp.CancelKillNoWait})
 	})
 	n.invs.DropSession(s.slot, func(v Invocation) {
 		w.send(s.node, nodeOf(v.Node), worldFrame{kind: "answer", call: v.Call, what: "ERROR canceled"})
 	})
+
 	delete(n.slots, s.slot)
 }
 
@@ -235,12 +249,14 @@ func (w *world) lose(lost int) {
 			s.gone = true
 		}
 	}
+
 	for n := range w.nodes {
 		w.links[n][lost] = nil
 		w.links[lost][n] = nil
 		if n == lost || !w.nodes[n].up {
 			continue
 		}
+
 		w.nodes[n].calls.DropNode(numberOf(uint8(lost)), func(c Call) {
 			w.final(w.nodes[n].slots[c.Caller], c.Request, "ERROR canceled")
 		})
