@@ -39,18 +39,26 @@ func (nw *network) checkBarrier(h *host, e *Effect) {
 		nw.t.Fatalf("%s: %s, but no such barrier is pending", h.name, describe(e))
 	}
 	delete(h.barriers, e.Token)
+
 	have := 0
 	for _, o := range nw.hosts {
 		if o == h {
 			continue
 		}
-		if p := o.m.servableSet(h.name, h.m.localSet.Life()); o.born > b.since ||
-			(p != nil && (p.Version() >= b.version || h.restarted > 0)) {
+
+		replica := o.m.servableSet(h.name, h.m.localSet.Life())
+		restartedSince := o.born > b.since
+		hasVersion := replica != nil && (replica.Version() >= b.version || h.restarted > 0)
+		if restartedSince || hasVersion {
 			have++
 		}
 	}
-	if (e.Acked > have && !nw.forged) || e.Acked > e.Of {
-		nw.t.Fatalf("%s: %s, but only %d nodes have the change", h.name, describe(e), have)
+
+	if e.Acked > have && !nw.forged {
+		nw.t.Fatalf("%v: %v, but only %v nodes have the change", h.name, describe(e), have)
+	}
+	if e.Acked > e.Of {
+		nw.t.Fatalf("%v: %v counts more acks than nodes", h.name, describe(e))
 	}
 }
 
@@ -63,6 +71,7 @@ func TestBarriers(t *testing.T) {
 		w := newNetwork(t, rapid.Uint64().Draw(t, "seed"), names...)
 		w.acks = true
 		who := func(label string) string { return rapid.SampledFrom(names).Draw(t, label) }
+
 		for range rapid.IntRange(1, 25).Draw(t, "steps") {
 			switch rapid.IntRange(0, 9).Draw(t, "what") {
 			case 0, 1, 2, 3, 4:
@@ -81,23 +90,36 @@ func TestBarriers(t *testing.T) {
 				h := w.host(who("rival"))
 				w.feed(h, Input{Kind: InMember, Name: h.name, Life: Life{Epoch: h.m.Self().Life.Epoch, Nonce: 7}})
 			}
+
 			w.run(time.Duration(rapid.SampledFrom([]int{0, 5, 20, 100, 700, 3000}).Draw(t, "ms")) * time.Millisecond)
 			w.check()
 		}
+
+		// Every barrier ends by its deadline, even while the faults last.
 		w.run(limit + time.Duration(2*step))
 		for _, h := range w.hosts {
-			if len(h.barriers) > 0 || len(h.m.barrierGroups) > 0 || h.m.barrierDeadline != 0 {
-				t.Fatalf("%s: barriers that never end: %v", h.name, h.barriers)
+			if len(h.barriers) > 0 {
+				t.Fatalf("%v: the barriers %v are pending after their deadline", h.name, h.barriers)
+			}
+			if n := len(h.m.barrierGroups); n > 0 {
+				t.Fatalf("%v: %v barrier groups remain after the deadline, want none", h.name, n)
+			}
+			if h.m.barrierDeadline != 0 {
+				t.Fatalf("%v: the barrier deadline is still %v, want none", h.name, h.m.barrierDeadline)
 			}
 		}
+
+		// Without faults, a barrier ends long before its deadline.
 		w.healAll()
 		w.loss = 0
 		w.within(healTime)
+
 		for _, h := range w.hosts {
 			w.propose(h.name, true, "last")
 			w.barrier(h.name, time.Hour)
 		}
 		w.run(100 * time.Millisecond)
+
 		for _, h := range w.hosts {
 			if len(h.barriers) > 0 {
 				t.Fatalf("%s: a barrier is pending although all nodes have the change: %v\n%s",
@@ -117,6 +139,7 @@ func TestRefusalAheadOfAck(t *testing.T) {
 	a := partOf(incarnation(1), "x", "y")
 	s.up("a", incarnation(1), 2)
 	s.control("a", deltaOf("a", a, 0))
+
 	fx := s.step(Input{Kind: InRefuse, Name: "a", Element: "y"})
 	s.step(Input{Kind: InSettled, Name: "a", Life: incarnation(1), Version: 1})
 	s.step(Input{Kind: InSettled, Name: "a", Life: incarnation(1), Version: 2})
@@ -125,16 +148,23 @@ func TestRefusalAheadOfAck(t *testing.T) {
 	if s.m.Unsent() {
 		t.Fatal("frames are still unsent")
 	}
+
 	s.step(Input{Kind: InLink, Name: "a", Life: incarnation(1)})
 	fx = s.m.Flush(s.now, s.up("a", incarnation(1), 2))
 	all := lines(fx)
-	if r, k := strings.Index(all, "refusal 1.1 y"), strings.Index(all, "ack 1.1:2"); r < 0 || k < r {
-		t.Fatalf("after the link broke:\n%s", all)
+	refusalAt := strings.Index(all, "refusal 1.1 y")
+	if refusalAt < 0 {
+		t.Fatalf("the refusal was not repeated after the link broke:\n%v", all)
 	}
+	if strings.Index(all, "ack 1.1:2") < refusalAt {
+		t.Fatalf("the ack does not follow the refusal after the link broke:\n%v", all)
+	}
+
 	a.Remove("y")
 	s.control("a", deltaOf("a", a, 2))
 	s.step(Input{Kind: InLink, Name: "a", Life: incarnation(1)})
-	if all := lines(s.up("a", incarnation(1), 3)); strings.Contains(all, "refusal") {
+	all = lines(s.up("a", incarnation(1), 3))
+	if strings.Contains(all, "refusal") {
 		t.Fatalf("a withdrawn element was refused again:\n%s", all)
 	}
 }
@@ -153,6 +183,7 @@ func TestAckOfAnotherIncarnationIsIgnored(t *testing.T) {
 		}
 		return n
 	}
+
 	n := barriers(s.step(Input{Kind: InBarrier, Token: 1, Until: s.now + int64(time.Second)}))
 	n += barriers(s.control("a", appendAck(nil, incarnation(9), 1)))
 	n += barriers(s.control("a", appendAck(nil, incarnation(10), 2)))
@@ -160,15 +191,23 @@ func TestAckOfAnotherIncarnationIsIgnored(t *testing.T) {
 	if n != 0 {
 		t.Fatal("the barrier ended although no peer has the change")
 	}
-	if barriers(s.control("a", appendAck(nil, incarnation(10), 1))) != 1 {
+
+	n = barriers(s.control("a", appendAck(nil, incarnation(10), 1)))
+	if n != 1 {
 		t.Fatal("the barrier is pending although all peers have the change")
 	}
+
 	refusals := func(b []byte) int {
 		return len(slices.DeleteFunc(s.control("a", b), func(e Effect) bool { return e.Kind != FxRefusal }))
 	}
-	if refusals(appendRefusal(nil, incarnation(9), "x"))+refusals(appendRefusal(nil, incarnation(10), "z")) != 0 ||
-		refusals(appendRefusal(nil, incarnation(10), "x")) != 1 {
-		t.Fatal("an invalid refusal was reported, or a valid one was not")
+	if refusals(appendRefusal(nil, incarnation(9), "x")) != 0 {
+		t.Fatal("a refusal for another incarnation was reported")
+	}
+	if refusals(appendRefusal(nil, incarnation(10), "z")) != 0 {
+		t.Fatal("a refusal of an unknown element was reported")
+	}
+	if got := refusals(appendRefusal(nil, incarnation(10), "x")); got != 1 {
+		t.Fatalf("a valid refusal was reported %v times, want once", got)
 	}
 }
 
@@ -177,13 +216,16 @@ func TestAckOfAnotherIncarnationIsIgnored(t *testing.T) {
 func TestUnknownFrameKindIsSkipped(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", incarnation(1), 0)
+
 	for kind := byte(firstUnknownKind); kind != 0; kind++ {
 		s.want("nothing", s.control("a", []byte{1, kind, 1, 2, 3}))
 	}
 	if got := s.m.Stats().Unknown; got != 256-firstUnknownKind {
-		t.Fatalf("%d frames counted", got)
+		t.Fatalf("%v unknown frames were counted, want %v", got, 256-firstUnknownKind)
 	}
-	if all := lines(s.control("a", []byte{1, kindVersionAck})); !strings.Contains(all, "alarm") {
+
+	all := lines(s.control("a", []byte{1, kindVersionAck}))
+	if !strings.Contains(all, "alarm") {
 		t.Fatalf("a malformed ack raised no alarm: %s", all)
 	}
 }
@@ -195,14 +237,16 @@ func TestManyBarriers(t *testing.T) {
 	for i := range 60 {
 		s.up(fmt.Sprint("node", i), incarnation(1), 0)
 	}
+
 	const many = 10_000
 	for i := range many {
 		s.step(Input{Kind: InPropose, Add: true, Element: fmt.Sprint(i)})
 		s.step(Input{Kind: InBarrier, Token: uint64(i), Until: s.now + int64(time.Second)})
 	}
 	if len(s.m.barrierGroups) != 1 {
-		t.Fatalf("%d barrier groups, want 1", len(s.m.barrierGroups))
+		t.Fatalf("the barriers form %v groups, want 1", len(s.m.barrierGroups))
 	}
+
 	ended := 0
 	for i := range 60 {
 		for _, e := range s.control(fmt.Sprint("node", i), appendAck(nil, incarnation(10), many)) {
@@ -211,7 +255,11 @@ func TestManyBarriers(t *testing.T) {
 			}
 		}
 	}
-	if ended != many || len(s.m.barrierGroups) != 0 {
-		t.Fatalf("%d barriers have ended", ended)
+
+	if ended != many {
+		t.Fatalf("the acks of all peers ended %v barriers, want %v", ended, many)
+	}
+	if n := len(s.m.barrierGroups); n != 0 {
+		t.Fatalf("%v barrier groups remain after all acks, want none", n)
 	}
 }

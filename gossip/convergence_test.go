@@ -28,6 +28,7 @@ func TestF2b_AllTablesConverge(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	rapid.Check(t, func(t *rapid.T) {
 		names := []string{"a", "b", "c", "d"}[:rapid.IntRange(2, 4).Draw(t, "nodes")]
 		w := newNetwork(t, rapid.Uint64().Draw(t, "seed"), names...)
@@ -42,6 +43,7 @@ func TestF2b_AllTablesConverge(t *testing.T) {
 		for _, h := range w.hosts {
 			w.start(h, w.epoch)
 		}
+
 		who := func(label string) string { return rapid.SampledFrom(names).Draw(t, label) }
 		for range rapid.IntRange(1, 25).Draw(t, "steps") {
 			switch rapid.IntRange(0, 12).Draw(t, "what") {
@@ -73,10 +75,12 @@ func TestF2b_AllTablesConverge(t *testing.T) {
 				w.run(20 * time.Millisecond)
 				w.restart(name)
 			}
+
 			w.run(time.Duration(rapid.SampledFrom([]int{0, 5, 20, 100, 700, 3000, 32000}).Draw(t, "ms")) *
 				time.Millisecond)
 			w.check()
 		}
+
 		w.healAll()
 		w.loss = 0
 		w.within(healTime)
@@ -103,21 +107,27 @@ func TestP5_SplitHeal(t *testing.T) {
 	}
 	churn()
 	w.within(healTime)
+
 	for _, a := range left {
 		for _, b := range right {
 			w.cut(a, b)
 		}
 	}
+
 	for i := range 300 {
 		churn()
 		w.run(2 * time.Second)
 		if i == 20 {
 			w.check()
-			if len(w.host("a").routed) != 1 || len(w.host("c").routed) != 2 {
-				t.Fatalf("routes cross the partition: %v", w.dump())
+			if got := len(w.host("a").routed); got != 1 {
+				t.Fatalf("during the partition, a routes to %v peers, want 1: %v", got, w.dump())
+			}
+			if got := len(w.host("c").routed); got != 2 {
+				t.Fatalf("during the partition, c routes to %v peers, want 2: %v", got, w.dump())
 			}
 		}
 	}
+
 	w.healAll()
 	t.Log("converged after", w.within(time.Second))
 }
@@ -128,21 +138,30 @@ func TestChangesTravelThroughThirdNode(t *testing.T) {
 	w := newNetwork(t, 7, "a", "b", "c")
 	w.propose("a", true, "before")
 	w.within(healTime)
+
 	w.cut("a", "c")
 	w.run(time.Second)
 	w.propose("a", true, "suspect")
 	w.run(2 * time.Second)
-	if c := w.host("c"); !c.routed["a"]["suspect"] || c.m.nodes["a"].state != Suspect {
-		t.Fatal("the change did not arrive through b", w.dump())
+	c := w.host("c")
+	if !c.routed["a"]["suspect"] {
+		t.Fatalf("the change did not arrive through b: %v", w.dump())
 	}
+	if got := c.m.nodes["a"].state; got != Suspect {
+		t.Fatalf("c sees a as %v, want %v: %v", got, Suspect, w.dump())
+	}
+
 	w.run(time.Minute)
 	w.propose("a", true, "hidden")
 	w.run(3 * time.Second)
-	c := w.host("c")
-	if c.routed["a"] != nil || !c.m.nodes["a"].set.Contains("hidden") {
-		t.Fatal("the replica of a hidden node is not updated", w.dump())
+	if c.routed["a"] != nil {
+		t.Fatalf("c still routes to a after a minute without a link: %v", w.dump())
+	}
+	if !c.m.nodes["a"].set.Contains("hidden") {
+		t.Fatalf("the replica of a hidden node is not updated: %v", w.dump())
 	}
 	w.check()
+
 	w.healAll()
 	w.within(time.Second)
 }
@@ -156,9 +175,11 @@ func TestVersionAnnouncedBySWIMTriggersFetch(t *testing.T) {
 	w.run(time.Second)
 	w.propose("a", true, "x")
 	w.run(50 * time.Millisecond)
+
 	self := w.host("a").m.Self()
 	w.feed(w.host("c"), Input{Kind: InHead, Name: "a", Life: self.Life, Version: self.Version})
 	w.run(100 * time.Millisecond)
+
 	if !w.host("c").routed["a"]["x"] {
 		t.Fatal("the change did not arrive", w.dump())
 	}
@@ -171,6 +192,7 @@ func TestJoinLarge(t *testing.T) {
 	w := newNetwork(t, 9, "a", "b", "c")
 	w.cut("a", "c")
 	w.cut("b", "c")
+
 	size := atScale(200_000)
 	for i := range size {
 		w.propose("a", true, fmt.Sprint("com.example.topic-", i))
@@ -178,12 +200,14 @@ func TestJoinLarge(t *testing.T) {
 	for !w.host("b").m.shows("a") || w.host("b").m.nodes["a"].set.Len() != size {
 		w.run(20 * time.Millisecond)
 	}
+
 	for _, source := range []string{"from its owner", "by a third party"} {
 		w.restart("c")
 		w.healAll()
 		if source != "from its owner" {
 			w.cut("a", "c")
 		}
+
 		c := w.host("c")
 		begin := w.now
 		for i := 0; ; i++ {
@@ -193,16 +217,18 @@ func TestJoinLarge(t *testing.T) {
 				break
 			}
 			if w.now-begin > int64(20*time.Second) {
-				t.Fatal(source, "not after 20 s", w.dump())
+				t.Fatalf("the set did not arrive %v within 20 s: %v", source, w.dump())
 			}
 		}
 		t.Log(source, "after", time.Duration(w.now-begin))
 	}
+
 	w.healAll()
 	w.run(3 * time.Second)
 	if !w.converged() {
-		t.Fatal("not converged", w.dump())
+		t.Fatalf("the tables differ 3 s after the network healed: %v", w.dump())
 	}
+
 	w.run(15 * time.Second)
 	for _, h := range w.hosts {
 		if len(h.m.servedSnapshots) != 0 {
@@ -225,6 +251,7 @@ func TestReplicaBehindLogReceivesSnapshot(t *testing.T) {
 	}
 	w.propose("a", true, "goes")
 	w.within(healTime)
+
 	w.loss = 1
 	w.propose("a", false, "goes")
 	for i := range 20_000 {
@@ -232,14 +259,20 @@ func TestReplicaBehindLogReceivesSnapshot(t *testing.T) {
 	}
 	w.propose("a", true, "comes")
 	w.run(50 * time.Millisecond)
+
 	w.loss = 0
 	var reported []string
 	w.trace = func(format string, args ...any) { reported = append(reported, fmt.Sprintf(format, args...)) }
 	w.within(2 * time.Second)
+
 	reported = slices.DeleteFunc(reported, func(s string) bool { return !strings.HasPrefix(s, "b: ") })
 	want := "b: remove a goes, b: add a comes, b: reached a:"
-	if got := strings.Join(reported, ", "); !strings.HasPrefix(got, want) || len(reported) != 3 {
-		t.Errorf("got %.200s, want %s", got, want)
+	got := strings.Join(reported, ", ")
+	if !strings.HasPrefix(got, want) {
+		t.Errorf("the snapshot had the effects %.200s, want %s", got, want)
+	}
+	if len(reported) != 3 {
+		t.Errorf("the snapshot had %v effects, want 3", len(reported))
 	}
 }
 
@@ -250,6 +283,7 @@ func TestF2bOldReplicaIsRoutedWhileSnapshotIsBuilt(t *testing.T) {
 		w.propose("a", true, fmt.Sprint("old-", i))
 	}
 	w.within(healTime)
+
 	b := w.host("b")
 	w.loss = 1
 	for i := range 40_000 {
@@ -257,6 +291,7 @@ func TestF2bOldReplicaIsRoutedWhileSnapshotIsBuilt(t *testing.T) {
 	}
 	w.propose("a", true, "new")
 	w.run(20 * time.Millisecond)
+
 	w.loss = 0
 	for !b.routed["a"]["new"] {
 		if len(b.routed["a"]) < 3000 {

@@ -15,10 +15,12 @@ func Example() {
 		Rand: func() uint64 { return 4 }, // the caller's seeded source
 	})
 	m.Step(&gossip.Input{Kind: gossip.InLink, Name: "south", Life: crdt.Life{Epoch: 1, Nonce: 9}, Up: true}, nil)
+
 	var out []gossip.Effect
 	out = m.Step(&gossip.Input{Kind: gossip.InPropose, Add: true, Element: "com.example.a", Token: 1}, out)
 	out = m.Step(&gossip.Input{Kind: gossip.InPropose, Add: true, Element: "com.example.b", Token: 2}, out)
 	out = m.Flush(0, out)
+
 	for _, e := range out {
 		switch e.Kind {
 		case gossip.FxApplied:
@@ -27,6 +29,7 @@ func Example() {
 			fmt.Println("to", e.Name+":", gossip.Describe(e.Bytes))
 		}
 	}
+
 	// Output:
 	// applied 1
 	// applied 2

@@ -13,11 +13,13 @@ func TestOwnerIsAskedWhenAThirdNodeHasSentAllItHas(t *testing.T) {
 	a := partOf(incarnation(1), "1", "2")
 	s.up("b", incarnation(1), 0)
 	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
+
 	s.want("the report",
 		s.control("b",
 			appendSummariesFrame(nil, []setSummary{
 				{Head: crdt.Head{Owner: "a", Life: a.Life(), Version: a.Version(), Hash: a.Hash()}},
 			})), "→b ask a@1.1 have 0")
+
 	s.up("a", incarnation(1), 3)
 	s.want("the response", s.control("b", deltaOf("a", a, 0)), "→a ask a@1.1 have 2")
 }

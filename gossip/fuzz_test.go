@@ -14,6 +14,7 @@ func someFrames() [][]byte {
 	a.Remove("x")
 	s := a.Snapshot()
 	h := setSummary{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 3, Hash: a.Hash()}}
+
 	return [][]byte{
 		appendDigest(nil, a.Hash()),
 		appendSummariesFrame(nil,
@@ -40,12 +41,14 @@ func FuzzParseFrame(f *testing.F) {
 	for _, b := range someFrames() {
 		f.Add(b)
 	}
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		fr, err := parseFrame(b)
 		if err != nil {
 			return
 		}
 		_ = Describe(b)
+
 		var again []byte
 		switch fr.kind {
 		case kindSetSummaries:
@@ -63,12 +66,31 @@ func FuzzParseFrame(f *testing.F) {
 		default:
 			return
 		}
+
 		second, err := parseFrame(again)
-		if err != nil || !slices.Equal(second.setSummaries, fr.setSummaries) ||
-			!slices.Equal(second.delta.Ops, fr.delta.Ops) ||
-			second.setOwner != fr.setOwner || second.incarnation != fr.incarnation || second.setVersion !=
-			fr.setVersion || second.hash != fr.hash || second.refusedElement != fr.refusedElement {
-			t.Fatalf("%+v read as %+v, %v", fr, second, err)
+		if err != nil {
+			t.Fatalf("parsing the re-encoded frame %+v failed: %v", fr, err)
+		}
+		if !slices.Equal(second.setSummaries, fr.setSummaries) {
+			t.Fatalf("re-encoding changed the summaries from %+v to %+v", fr.setSummaries, second.setSummaries)
+		}
+		if !slices.Equal(second.delta.Ops, fr.delta.Ops) {
+			t.Fatalf("re-encoding changed the operations from %+v to %+v", fr.delta.Ops, second.delta.Ops)
+		}
+		if second.setOwner != fr.setOwner {
+			t.Fatalf("re-encoding changed the owner from %q to %q", fr.setOwner, second.setOwner)
+		}
+		if second.incarnation != fr.incarnation {
+			t.Fatalf("re-encoding changed the incarnation from %v to %v", fr.incarnation, second.incarnation)
+		}
+		if second.setVersion != fr.setVersion {
+			t.Fatalf("re-encoding changed the version from %v to %v", fr.setVersion, second.setVersion)
+		}
+		if second.hash != fr.hash {
+			t.Fatalf("re-encoding changed the hash from %v to %v", fr.hash, second.hash)
+		}
+		if second.refusedElement != fr.refusedElement {
+			t.Fatalf("re-encoding changed the refused element from %q to %q", fr.refusedElement, second.refusedElement)
 		}
 	})
 }
@@ -77,9 +99,10 @@ func TestTruncated(t *testing.T) {
 	for _, b := range someFrames() {
 		for i := range b {
 			if _, err := parseFrame(b[:i]); err == nil {
-				t.Errorf("%d of %d bytes read as %s", i, len(b), Describe(b[:i]))
+				t.Errorf("%v of %v bytes were parsed as %v, want an error", i, len(b), Describe(b[:i]))
 			}
 		}
+
 		if _, err := parseFrame(append(bytes.Clone(b), "later version"...)); err != nil {
 			t.Errorf("trailing fields of a later version make %s unreadable", Describe(b))
 		}
@@ -90,9 +113,10 @@ func FuzzProbeDigest(f *testing.F) {
 	m := New(Config{Name: "me", Life: incarnation(10)})
 	f.Add(m.AppendDigest(nil))
 	f.Add(make([]byte, digestRootBytes))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if _, heads, err := parseProbeDigest(b); err != nil && heads != nil {
-			t.Fatal("heads and an error")
+			t.Fatalf("parsing failed with %q but returned the heads %v, want none", err, heads)
 		}
 	})
 }
@@ -113,6 +137,7 @@ func FuzzStep(f *testing.F) {
 			Nodes:         4,
 			BufferedBytes: 100,
 		})
+
 		frames := someFrames()
 		names := []string{"a", "b", "c", "me", "d", "e", ""}
 		for len(b) >= 3 {
@@ -120,6 +145,7 @@ func FuzzStep(f *testing.F) {
 			x := b[1]
 			y := b[2]
 			b = b[3:]
+
 			in := Input{
 				Kind: InputKind(what%14) + 1, Name: names[int(x)%len(names)], Life: incarnation(uint64(y % 4)),
 				Version: uint64(x % 5),
@@ -138,6 +164,7 @@ func FuzzStep(f *testing.F) {
 					in.Bytes[int(b[0])%len(in.Bytes)] ^= 1 << (x % 8)
 				}
 			}
+
 			w.now += int64(y) * ms * 8
 			if in.Kind == InBarrier { // each barrier needs a unique token
 				h.token++
@@ -145,14 +172,17 @@ func FuzzStep(f *testing.F) {
 				in.Until = w.now + int64(x)*ms
 				h.barriers[h.token] = wanted{h.m.localSet.Version(), w.now}
 			}
+
 			w.feed(h, in)
 			h.fx = h.m.Flush(w.now, h.fx[:0])
 			w.perform(h, h.fx)
 			_ = h.m.AppendDigest(nil)
+
 			if len(h.m.nodes) > 4 {
-				t.Fatal("too many names")
+				t.Fatalf("the machine knows %v nodes, want at most 4", len(h.m.nodes))
 			}
 		}
+
 		w.check()
 	})
 }

@@ -23,6 +23,7 @@ func newJoining(t *testing.T) *joining {
 	j := &joining{solo: newSolo(t), owner: partOf(incarnation(1))}
 	j.m.cfg.BufferedBytes = 1000
 	j.m.cfg.Portion = joiningPortion
+
 	for range 2000 {
 		j.grow()
 	}
@@ -47,6 +48,7 @@ func (j *joining) transfer(upTo int) {
 	if j.snapshot == nil {
 		j.snapshot = j.owner.Snapshot()
 	}
+
 	for j.offset < min(upTo, j.snapshot.Len()) {
 		entries := j.snapshot.Chunk(j.offset, 1000)
 		j.now++
@@ -57,24 +59,42 @@ func (j *joining) transfer(upTo int) {
 
 func (j *joining) version() uint64 { return j.m.nodes["a"].set.Version() }
 
+func (j *joining) wantCaughtUpWithOneRequest() {
+	j.t.Helper()
+	if j.version() != j.owner.Version() {
+		j.t.Errorf("the replica is at version %d, want the owner's %d", j.version(), j.owner.Version())
+	}
+	if got := j.m.Stats().Asks; got != 1 {
+		j.t.Errorf("the transfer took %d requests, want 1", got)
+	}
+}
+
 func TestChangesDuringSnapshotNeedNoSecondOne(t *testing.T) {
 	j := newJoining(t)
+
 	j.change(50) // these overflow the buffer before the snapshot begins
 	j.transfer(1000)
 	j.change(800)
 	j.transfer(crdt.EntriesMax)
+
 	for range 1000 {
 		before := j.version()
 		j.after(time.Microsecond)
 		if applied := j.version() - before; applied > entryInsertsPerBudgetUnit*joiningPortion {
-			t.Fatalf("%d changes were applied in one loop iteration", applied)
+			t.Fatalf("%v changes were applied in one loop iteration, want at most %v",
+				applied, entryInsertsPerBudgetUnit*joiningPortion)
 		}
 	}
-	stats := j.m.Stats()
-	if j.version() != j.owner.Version() || stats.Asks != 1 || stats.Overflows != 0 || !j.m.Settled() ||
-		j.m.HeldBytes() != 0 {
-		t.Errorf("at version %d of %d, with %d bytes buffered: %+v",
-			j.version(), j.owner.Version(), j.m.HeldBytes(), stats)
+
+	j.wantCaughtUpWithOneRequest()
+	if got := j.m.Stats().Overflows; got != 0 {
+		t.Errorf("%v buffer overflows were counted, want none", got)
+	}
+	if !j.m.Settled() {
+		t.Error("the machine is not settled after the transfer")
+	}
+	if held := j.m.HeldBytes(); held != 0 {
+		t.Errorf("%v bytes are buffered after the transfer, want none", held)
 	}
 }
 
@@ -83,28 +103,40 @@ func TestBufferShrinksHoweverFastDeltasArrive(t *testing.T) {
 	j.transfer(1000)
 	j.change(1000)
 	j.transfer(crdt.EntriesMax)
+
 	before := j.m.HeldBytes()
 	j.change(3000)
-	if held := j.m.HeldBytes(); before == 0 || held > before {
-		t.Errorf("the buffer went from %d to %d bytes", before, held)
+	if before == 0 {
+		t.Error("no deltas were buffered during the transfer")
 	}
+	if held := j.m.HeldBytes(); held > before {
+		t.Errorf("after the transfer, the buffer grew from %v to %v bytes", before, held)
+	}
+
 	for range 1000 {
 		j.after(time.Microsecond)
 	}
-	if j.version() != j.owner.Version() || j.m.Stats().Asks != 1 {
-		t.Errorf("at version %d of %d: %+v", j.version(), j.owner.Version(), j.m.Stats())
-	}
+	j.wantCaughtUpWithOneRequest()
 }
 
 func TestBufferIsBoundedByTheSnapshot(t *testing.T) {
 	j := newJoining(t)
+
 	j.transfer(1000)
 	j.change(5000)
+
 	const size = 2000 * (100 + opOverheadBytes)
-	if held := j.m.HeldBytes(); held > size || held < size*9/10 || held != j.m.Backlog().HeldBytes ||
-		j.m.Stats().Overflows != 1 {
-		t.Errorf("%d bytes are buffered for a snapshot of %d: %+v", held, size, j.m.Stats())
+	held := j.m.HeldBytes()
+	if held > size || held < size*9/10 {
+		t.Errorf("%v bytes are buffered, want %v to %v", held, size*9/10, size)
 	}
+	if got := j.m.Backlog().HeldBytes; got != held {
+		t.Errorf("the backlog reports %v buffered bytes, want %v", got, held)
+	}
+	if got := j.m.Stats().Overflows; got != 1 {
+		t.Errorf("%v buffer overflows were counted, want 1", got)
+	}
+
 	j.after(defaultRequestTimeout)
 	if held := j.m.HeldBytes(); held != 0 {
 		t.Errorf("%d bytes are buffered after the transfer has failed", held)
@@ -115,12 +147,14 @@ func TestBufferIsBoundedByTheSnapshot(t *testing.T) {
 func TestQueuedTransfersTakeTurnsAndDoNotExpire(t *testing.T) {
 	s := newSolo(t)
 	s.m.cfg.Portion = 1
+
 	names := []string{"a", "b", "c"}
 	for i, name := range names {
 		owner := partOf(incarnation(uint64(i + 1)))
 		for n := range 2 * snapshotChunksPerRequest {
 			_, _ = owner.Add(fmt.Sprint(strings.Repeat("x", 96), 1000+n))
 		}
+
 		s.up(name, owner.Life(), owner.Version())
 		snapshot := owner.Snapshot()
 		for offset := 0; offset < snapshot.Len(); {
@@ -129,6 +163,7 @@ func TestQueuedTransfersTakeTurnsAndDoNotExpire(t *testing.T) {
 			offset += len(entries)
 		}
 	}
+
 	for range 2 * len(names) {
 		s.after(defaultRequestTimeout)
 	}
@@ -137,11 +172,15 @@ func TestQueuedTransfersTakeTurnsAndDoNotExpire(t *testing.T) {
 			t.Errorf("the transfer from %s has not begun, or was given up", name)
 		}
 	}
+
 	for range 100 {
 		s.after(time.Microsecond)
 	}
-	if stats := s.m.Stats(); stats.SnapshotsIn != 3 || stats.Asks != 3 {
-		t.Errorf("want three requests and three snapshots: %+v", stats)
+	if got := s.m.Stats().SnapshotsIn; got != 3 {
+		t.Errorf("%v snapshots were completed, want 3", got)
+	}
+	if got := s.m.Stats().Asks; got != 3 {
+		t.Errorf("the transfers took %v requests, want 3", got)
 	}
 }
 
@@ -150,15 +189,16 @@ func TestDeltasBehindAQueuedFirstChunkAreBuffered(t *testing.T) {
 	j.change(50) // these overflow the buffer before the snapshot begins
 	j.snapshot = j.owner.Snapshot()
 	entries := j.snapshot.Chunk(0, 1000)
+
 	// other transfers have used this loop iteration up
 	j.m.entriesInsertedThisIteration = entryInsertsPerBudgetUnit * joiningPortion
 	j.control("a", appendSnapshotChunk(nil, "a", j.snapshot, 0, entries))
 	j.offset = len(entries)
+
 	j.change(2)
 	j.after(time.Microsecond)
 	j.transfer(crdt.EntriesMax)
 	j.after(time.Microsecond)
-	if j.version() != j.owner.Version() || j.m.Stats().Asks != 1 {
-		t.Errorf("at version %d of %d: %+v", j.version(), j.owner.Version(), j.m.Stats())
-	}
+
+	j.wantCaughtUpWithOneRequest()
 }

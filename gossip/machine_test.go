@@ -69,7 +69,7 @@ func (s *solo) want(what string, fx []Effect, parts ...string) {
 	s.t.Helper()
 	got := lines(fx)
 	if want := strings.Join(parts, "; "); got != want {
-		s.t.Errorf("%s:\n got %s\nwant %s", what, got, want)
+		s.t.Errorf("after the step %q, the effects differ:\n got %v\nwant %v", what, got, want)
 	}
 }
 
@@ -93,12 +93,17 @@ func TestUnsubscribeOvertakenBySubscribe(t *testing.T) {
 	a.Remove("t")
 	_, _ = a.Add("t")
 	s.up("a", incarnation(1), 0)
+
 	s.want("the later add first", s.control("a", deltaOf("a", a, 2)), "→a ask a@1.1 have 0")
 	s.want("the earlier deltas", s.control("a", deltaOf("a", a, 0)),
 		"add a t", "remove a t", "add a t", "reached a:3")
 	s.want("again", s.control("a", deltaOf("a", a, 1)))
-	if !s.m.nodes["a"].set.Contains("t") || len(s.m.nodes["a"].bufferedDeltas) != 0 {
-		t.Error("the element is missing, or deltas are still buffered")
+
+	if !s.m.nodes["a"].set.Contains("t") {
+		t.Error("the replica lacks the element that was added last")
+	}
+	if got := len(s.m.nodes["a"].bufferedDeltas); got != 0 {
+		t.Errorf("%v deltas are buffered after the gap has closed, want none", got)
 	}
 }
 
@@ -112,6 +117,7 @@ func TestDeltasBeyondGapAreBuffered(t *testing.T) {
 		d.Ops = d.Ops[:to-from]
 		return appendDelta(nil, "a", &d, a.Hash(), to == a.Version())
 	}
+
 	s.control("a", frame(1, 2))
 	s.want("the next", s.control("a", frame(2, 3)))
 	s.want("a delta within the buffered range", s.control("a", frame(1, 3)))
@@ -127,13 +133,21 @@ func TestDeltasBeyondGapAreBuffered(t *testing.T) {
 	for v := uint64(5); v < a.Version(); v++ {
 		s.control("a", frame(v, v+1))
 	}
+
 	n := s.m.nodes["a"]
 	if n.bufferedDeltaBytes > 1000 || n.bufferedDeltaBytes < 900 {
-		t.Errorf("%d bytes are buffered", n.bufferedDeltaBytes)
+		t.Errorf("the full buffer holds %v bytes, want 900 to 1000", n.bufferedDeltaBytes)
 	}
+
 	s.control("a", frame(4, 5))
-	if n.bufferedDeltaBytes != 0 || n.set.Version() <= 5 || !n.isReplicaOutdated() {
-		t.Errorf("%d bytes are buffered at version %d", n.bufferedDeltaBytes, n.set.Version())
+	if n.bufferedDeltaBytes != 0 {
+		t.Errorf("%v bytes are buffered after the gap has closed, want none", n.bufferedDeltaBytes)
+	}
+	if n.set.Version() <= 5 {
+		t.Errorf("the buffered deltas led to version %v, want more than 5", n.set.Version())
+	}
+	if !n.isReplicaOutdated() {
+		t.Error("the replica counts as current, although the full buffer has dropped deltas")
 	}
 }
 
@@ -146,26 +160,38 @@ func TestStaleIncarnation(t *testing.T) {
 	s.up("b", incarnation(5), 0)
 	s.up("a", incarnation(1), 0)
 	s.control("a", deltaOf("a", old, 0))
+
 	s.want("membership reports a newer incarnation",
 		s.step(Input{Kind: InMember, Name: "a", Life: incarnation(2), Alive: true}),
 		"hide a", "unroute a old", "a is hidden", "gone a@1.1", "→a heads a@2.1:0")
 	s.want("a late delta by the old link", s.control("a", deltaOf("a", old, 0)))
 	s.want("and by another", s.control("b", deltaOf("a", old, 0)))
+
 	s.want("the new incarnation's delta", s.control("b", deltaOf("a", young, 0)))
 	s.want("its link", s.up("a", incarnation(2), 1),
 		"→a heads me@10.1:0 a@2.1:1 b@5.1:0", "show a", "add a young", "a is reachable", "reached a:1")
+
 	s.want("the old incarnation's link", s.up("a", incarnation(1), 1), "a is suspect", "→a heads a@2.1:1")
 	s.want("an old delta on that link", s.control("a", deltaOf("a", old, 0)))
 	s.want("the new one's link again",
 		s.up("a", incarnation(2), 1), "→a heads me@10.1:0 a@2.1:1 b@5.1:0", "a is reachable")
+
 	s.want("membership calls the old one alive",
 		s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true}))
 	s.want("or dead", s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1)}))
 	s.want("late again", s.control("b", deltaOf("a", old, 0)))
 	s.want("the old incarnation's failure hides nothing", s.step(Input{Kind: InLinkSuspect, Name: "a"}), "a is suspect")
 	s.want("after all", s.up("a", incarnation(2), 1), "→a heads me@10.1:0 a@2.1:1 b@5.1:0", "a is reachable")
-	if got := s.m.Parts()[0]; got.Life != incarnation(2) || got.Entries != 1 || got.State != Reachable {
-		t.Errorf("%+v", got)
+
+	got := s.m.Parts()[0]
+	if got.Life != incarnation(2) {
+		t.Errorf("the replica has the incarnation %v, want %v", got.Life, incarnation(2))
+	}
+	if got.Entries != 1 {
+		t.Errorf("the replica has %v entries, want 1", got.Entries)
+	}
+	if got.State != Reachable {
+		t.Errorf("the node is %v, want %v", got.State, Reachable)
 	}
 }
 
@@ -176,11 +202,13 @@ func TestSetsOfNonMembersAreRejected(t *testing.T) {
 	s.up("b", incarnation(5), 0)
 	news := appendSummariesFrame(nil,
 		[]setSummary{{Head: crdt.Head{Owner: "c", Life: incarnation(3), Version: 1, Hash: c.Hash()}}})
+
 	s.want("a summary of a non-member", s.control("b", news))
 	s.want("a delta of the non-member", s.control("b", deltaOf("c", c, 0)))
 	if len(s.m.Parts()) != 1 {
 		t.Error("a non-member's OR-Set was stored")
 	}
+
 	s.step(Input{Kind: InMember, Name: "c", Life: incarnation(3), Alive: true})
 	s.want("news of a member", s.control("b", news), "→b ask c@3.1 have 0")
 	s.want("its delta", s.control("b", deltaOf("c", c, 0)))
@@ -188,6 +216,7 @@ func TestSetsOfNonMembersAreRejected(t *testing.T) {
 	if s.m.nodes["c"].set.Len() != 1 {
 		t.Error("a member's OR-Set was not accepted")
 	}
+
 	s.step(Input{Kind: InMember, Name: "c", Life: incarnation(3)})
 	_, _ = c.Add("y")
 	s.control("b", deltaOf("c", c, 1))
@@ -200,6 +229,7 @@ func TestSetsOfNonMembersAreRejected(t *testing.T) {
 func TestHiddenNodeIsShownAtHandshakeVersion(t *testing.T) {
 	s := newSolo(t)
 	a := partOf(incarnation(1), "1", "2", "3")
+
 	s.want("up", s.up("a", incarnation(1), 3), "→a heads me@10.1:0 a@1.1:0", "→a ask a@1.1 have 0")
 	d, _ := a.Delta(0, 1)
 	s.want("a part of it", s.control("a", appendDelta(nil, "a", &d, crdt.Hash{}, false)))
@@ -244,13 +274,16 @@ func TestHashMismatchRefetchesFromOwner(t *testing.T) {
 		return appendSummariesFrame(nil,
 			[]setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 2, Hash: p.Hash()}}})
 	}
+
 	alarm := "alarm: two replicas of the table of a (incarnation 1.1) differ at version 2: fetching the table from its owner"
 	s.want("a third party differs", s.control("b", encodeState(right)), alarm, "→a ask a@1.1 have 2 full")
 	s.want("again", s.control("b", encodeState(right)))
+
 	snap := right.Snapshot()
 	chunk := appendSnapshotChunk(nil, "a", snap, 0, snap.Chunk(0, math.MaxInt))
 	s.want("an unrequested chunk", s.control("b", chunk))
 	s.want("the owner's", s.control("a", chunk), "remove a wrong", "add a right", "reached a:2")
+
 	s.now += int64(time.Minute)
 	s.want("now the third party is known to be wrong", s.control("b", encodeState(wrong)))
 
@@ -264,6 +297,7 @@ func TestHashMismatchRefetchesFromOwner(t *testing.T) {
 	s.want("only the owner is queried", s.after(5*time.Second))
 	s.want("the owner is linked again", s.up("a", incarnation(1), 3), "→a heads me@10.1:0 a@1.1:0 b@5.1:0",
 		"a is reachable", "→a ask a@1.1 have 3 full")
+
 	// The owner's snapshot is older than the deltas applied since. The version must not decrease,
 	// and a third node's later deltas cannot repair the replica.
 	snap = right.Snapshot()
@@ -274,6 +308,7 @@ func TestHashMismatchRefetchesFromOwner(t *testing.T) {
 	s.want("an untrusted replica is not served",
 		s.control("b", appendFetchRequest(nil,
 			&frame{setOwner: "a", incarnation: incarnation(1), requesterSetVersion: 2})), "→b heads a@1.1:0")
+
 	s.want("the snapshot",
 		s.control("a", appendSnapshotChunk(nil, "a", snap, 0, snap.Chunk(0, math.MaxInt))), "→a ask a@1.1 have 3")
 	s.want("the owner's changes since", s.control("a", deltaOf("a", right, 3)),
@@ -289,18 +324,22 @@ func TestFailedRequestGoesToAnotherPeer(t *testing.T) {
 	s.up("b", incarnation(5), 0)
 	s.up("c", incarnation(6), 0)
 	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
+
 	s.want("b knows", s.control("b",
 		appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 7}}})),
 		"→b ask a@1.1 have 0")
 	s.want("one request at a time", s.control("c",
 		appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 7}}})))
+
 	s.want("b does not respond", s.after(defaultRequestTimeout))
 	s.want("c is queried", s.after(defaultDelayBeforeFetch), "→c ask a@1.1 have 0")
 	s.want("c has nothing",
 		s.control("c", appendSummariesFrame(nil, []setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1)}}})))
 	s.want("b again", s.after(defaultDelayBeforeFetch), "→b ask a@1.1 have 0")
+
 	s.want("b goes", s.step(Input{Kind: InLink, Name: "b", Life: incarnation(5)}), "b is suspect")
 	s.want("c again", s.after(defaultDelayBeforeFetch), "→c ask a@1.1 have 0")
+
 	s.want("the owner is back", s.up("a", incarnation(1), 0),
 		"→a heads me@10.1:0 a@1.1:0 b@5.1:0 c@6.1:0", "show a", "a is reachable", "reached a:0")
 	s.want("c does not respond", s.after(defaultRequestTimeout))
@@ -321,26 +360,36 @@ func TestChunks(t *testing.T) {
 		return appendSnapshotChunk(nil, "a", of, offset, of.Chunk(offset, 1))
 	}
 	n := s.m.nodes["a"]
+
 	built := func(what string, want int) {
 		t.Helper()
-		if b := n.fetch.snapshotBuilder; (b == nil && want != 0) || (b != nil && b.Len() != want) {
-			t.Errorf("%s: builder %+v, want %d entries", what, b, want)
+		got := 0
+		if builder := n.fetch.snapshotBuilder; builder != nil {
+			got = builder.Len()
+		}
+		if got != want {
+			t.Errorf("%v: the partial snapshot has %v entries, want %v", what, got, want)
 		}
 	}
+
 	s.control("a", chunk(snap, 1))
 	built("it does not begin at the beginning", 0)
+
 	s.control("a", chunk(snap, 0))
 	s.control("a", chunk(snap, 2))
 	s.control("a", chunk(snap, 0))
 	built("a gap and a repetition", 1)
+
 	s.control("a", chunk(snap, 1))
 	built("the next", 2)
+
 	a.Remove("1")
 	later := a.Snapshot()
 	s.control("a", chunk(later, 1))
 	built("the middle of another version", 2)
 	s.control("a", chunk(later, 0))
 	built("its beginning", 1)
+
 	s.control("a", chunk(later, 1))
 	s.want("the last chunk, with newer changes left", s.control("a", chunk(later, 2)), "→a ask a@1.1 have 5")
 	a.Remove("2")
@@ -350,23 +399,29 @@ func TestChunks(t *testing.T) {
 	s.want("news",
 		s.control("a", appendSummariesFrame(nil,
 			[]setSummary{{Head: crdt.Head{Owner: "a", Life: incarnation(1), Version: 9}}})), "→a ask a@1.1 have 6")
+
 	bad := crdt.NewPart(incarnation(1))
 	for range 4 {
 		_, _ = bad.Add("x")
 		bad.Remove("x")
 	}
 	_, _ = bad.Add("y")
+
 	b := appendSnapshotChunk(nil, "a", bad.Snapshot(), 0, []crdt.Entry{{Element: "z", Counter: 9}})
 	got := lines(s.control("a", b))
-	if !strings.HasPrefix(got, "alarm: the snapshot of the table of a received from a does not match its hash") ||
-		n.set.Version() != 6 {
-		t.Error(got)
+	if !strings.HasPrefix(got, "alarm: the snapshot of the table of a received from a does not match its hash") {
+		t.Errorf("a snapshot with a wrong hash had the effects %q, want an alarm about the hash", got)
 	}
+	if n.set.Version() != 6 {
+		t.Errorf("a snapshot with a wrong hash changed the version from 6 to %v", n.set.Version())
+	}
+
 	s.want("the request is repeated", s.after(defaultDelayBeforeFetch), "→a ask a@1.1 have 6")
 	s.now += int64(time.Second)
 	b = appendSnapshotChunk(nil, "a", bad.Snapshot(), 0, []crdt.Entry{{Element: "z", Counter: 10}})
-	if got := lines(s.control("a", b)); !strings.HasPrefix(got, "alarm: a sent an invalid snapshot of the table of a") {
-		t.Error(got)
+	got = lines(s.control("a", b))
+	if !strings.HasPrefix(got, "alarm: a sent an invalid snapshot of the table of a") {
+		t.Errorf("an entry beyond the snapshot's version had the effects %q, want an alarm", got)
 	}
 }
 
@@ -378,6 +433,7 @@ func TestSnapshotIsOvertaken(t *testing.T) {
 	snap := a.Snapshot()
 	_, _ = a.Add("3")
 	s.up("a", incarnation(1), 4)
+
 	s.control("a", appendSnapshotChunk(nil, "a", snap, 0, snap.Chunk(0, 1)))
 	s.control("a", deltaOf("a", a, 0))
 	s.want("the last chunk",
@@ -394,11 +450,13 @@ func TestReadersShareServedSnapshot(t *testing.T) {
 			s.step(Input{Kind: InPropose, Element: "x"})
 		}
 	}
+
 	s.step(Input{Kind: InPropose, Add: true, Element: "stays"})
 	churn()
 	for _, name := range []string{"a", "b"} {
 		s.up(name, incarnation(1), 0)
 	}
+
 	ask := func(from string, have, version, offset uint64) string {
 		f := frame{
 			setOwner:            "me",
@@ -415,27 +473,32 @@ func TestReadersShareServedSnapshot(t *testing.T) {
 	wantSame := func(what, got, want string) {
 		t.Helper()
 		if got != want {
-			t.Errorf("%s: got %s, want %s", what, got, want)
+			t.Errorf("%v: the response is %q, want %q", what, got, want)
 		}
 	}
+
 	v := 2*crdt.LogOpsMax + 1
 	wantSame("too far behind", ask("a", 0, 0, 0), chunk("a", v))
 	s.step(Input{Kind: InPropose, Add: true, Element: "y"})
 	wantSame("the copy is shared", ask("b", 0, 0, 0), chunk("b", v))
 	wantSame("by a delta", ask("a", uint64(v), 0, 0), fmt.Sprintf("→a delta me@10.1 %d..%d", v, v+1))
 	wantSame("nothing newer", ask("a", uint64(v+1), 0, 0), fmt.Sprintf("→a heads me@10.1:%d", v+1))
+
 	s.step(Input{Kind: InPropose, Element: "y"})
 	churn()
 	v = 4*crdt.LogOpsMax + 3
 	wantSame("no delta leads on from the copy", ask("b", 0, 0, 0), chunk("b", v))
 	if len(s.m.servedSnapshots) != 2 {
-		t.Fatalf("%d snapshots, want 2", len(s.m.servedSnapshots))
+		t.Fatalf("after the log was trimmed, %v snapshots are served, want 2", len(s.m.servedSnapshots))
 	}
+
 	f := frame{setOwner: "me", incarnation: incarnation(10), requesterSetVersion: uint64(v), forceSnapshot: true}
 	wantSame("a copy that is no newer does not do", lines(s.control("a", appendFetchRequest(nil, &f))), chunk("a", v))
 	if len(s.m.servedSnapshots) != 3 {
-		t.Fatalf("%d snapshots, want 3", len(s.m.servedSnapshots))
+		t.Fatalf("after a forced snapshot, %v snapshots are served, want 3", len(s.m.servedSnapshots))
 	}
+
+	// Reading the oldest snapshot again makes the second one the next to be evicted.
 	first := s.m.servedSnapshots[0].snapshot.Version()
 	second := s.m.servedSnapshots[1]
 	s.now += ms
@@ -445,11 +508,16 @@ func TestReadersShareServedSnapshot(t *testing.T) {
 		churn()
 		ask("a", 0, 0, 0)
 	}
-	if len(s.m.servedSnapshots) != maxServedSnapshots || s.m.servedSnapshots[0].snapshot.Version() != first ||
-		slices.Contains(s.m.servedSnapshots, second) {
-		t.Errorf("%d snapshots, the first at version %d",
-			len(s.m.servedSnapshots), s.m.servedSnapshots[0].snapshot.Version())
+	if got := len(s.m.servedSnapshots); got != maxServedSnapshots {
+		t.Errorf("after an eviction, %v snapshots are served, want %v", got, maxServedSnapshots)
 	}
+	if got := s.m.servedSnapshots[0].snapshot.Version(); got != first {
+		t.Errorf("the oldest snapshot has version %v, want the recently read %v", got, first)
+	}
+	if slices.Contains(s.m.servedSnapshots, second) {
+		t.Error("the least recently read snapshot was not evicted")
+	}
+
 	v = int(s.m.Self().Version)
 	wantSame("going on with one that is gone", ask("a", 0, 7, 5), chunk("a", v))
 	wantSame("another life",
@@ -458,9 +526,10 @@ func TestReadersShareServedSnapshot(t *testing.T) {
 	wantSame("a stranger",
 		lines(s.control("a", appendFetchRequest(nil, &frame{setOwner: "who", incarnation: incarnation(9)}))),
 		"→a heads who@9.1:0")
+
 	s.after(time.Duration(servedSnapshotTTL))
 	if len(s.m.servedSnapshots) != 0 {
-		t.Errorf("%d snapshots are still held", len(s.m.servedSnapshots))
+		t.Errorf("%v snapshots are held after their expiry, want none", len(s.m.servedSnapshots))
 	}
 }
 
@@ -474,35 +543,54 @@ func TestRivalIncarnationRaisesEpoch(t *testing.T) {
 	s.step(Input{Kind: InPropose, Element: "x"})
 	s.up("a", incarnation(1), 0)
 	other := func(l Life) Input { return Input{Kind: InMember, Name: "me", Life: l} }
+
 	s.want("one of our past", s.step(other(incarnation(9))))
 	s.want("ourselves", s.step(other(incarnation(10))))
+
 	fx := s.step(other(Life{Epoch: 10}))
-	if got := lines(fx); !strings.HasPrefix(got, "a is suspect; reborn as 11.") || len(fx) < 2 {
-		t.Error(got)
+	if got := lines(fx); !strings.HasPrefix(got, "a is suspect; reborn as 11.") {
+		t.Errorf("a rival with the same epoch had the effects %q, want a suspect peer and epoch 11", got)
 	}
+	if len(fx) < 2 {
+		t.Errorf("a rival with the same epoch had %v effects, want at least 2", len(fx))
+	}
+
 	s.step(Input{Kind: InPropose, Add: true, Element: "v"})
 	s.want("nothing is sent on links of the old incarnation", s.m.Flush(s.now, nil))
-	if self := s.m.Self(); self.Life.Epoch != 11 || self.Entries != 3 || self.Version != 3 {
-		t.Errorf("%+v", self)
+	self := s.m.Self()
+	if self.Life.Epoch != 11 {
+		t.Errorf("the new incarnation has epoch %v, want 11", self.Life.Epoch)
 	}
+	if self.Entries != 3 {
+		t.Errorf("the new incarnation has %v entries, want 3", self.Entries)
+	}
+	if self.Version != 3 {
+		t.Errorf("the new incarnation is at version %v, want 3", self.Version)
+	}
+
 	s.want("at most once a second", s.step(other(incarnation(30))))
 	s.want("until then", s.after(999*time.Millisecond))
 	s.after(time.Millisecond)
 	if e := s.m.Self().Life.Epoch; e != 31 {
-		t.Errorf("epoch %d, want 31", e)
+		t.Errorf("a second after a rival with epoch 30 appeared, the epoch is %v, want 31", e)
 	}
 
 	s.now += int64(time.Minute)
 	s.up("a", incarnation(1), 0)
 	s.control("a", appendSummariesFrame(nil, []setSummary{{crdt.Head{Owner: "me", Life: s.m.Self().Life}, true}}))
 	if e := s.m.Self().Life.Epoch; e != 32 {
-		t.Errorf("no new incarnation after being tombstoned: epoch %d", e)
+		t.Errorf("after a tombstone for this incarnation, the epoch is %v, want 32", e)
 	}
+
 	s.now += int64(time.Minute)
 	fx = s.step(Input{Kind: InHead, Name: "me", Life: s.m.Self().Life, Version: 1000})
-	if got := lines(fx); !strings.HasPrefix(got, "alarm: peers have table changes") || s.m.Self().Life.Epoch != 33 {
-		t.Error(got)
+	if got := lines(fx); !strings.HasPrefix(got, "alarm: peers have table changes") {
+		t.Errorf("a head beyond the own version had the effects %q, want an alarm", got)
 	}
+	if e := s.m.Self().Life.Epoch; e != 33 {
+		t.Errorf("after a head beyond the own version, the epoch is %v, want 33", e)
+	}
+
 	s.now += int64(time.Minute)
 	s.step(Input{Kind: InTick})
 	s.want("an epoch that cannot be", s.step(other(incarnation(math.MaxUint64))))
@@ -517,6 +605,7 @@ func TestRetire(t *testing.T) {
 	s.control("a", deltaOf("a", a, 0))
 	goodbye := appendShutdownNotice(nil, "a", incarnation(1), 1)
 	s.up("c", incarnation(6), 0)
+
 	s.want("goodbye", s.control("b", goodbye), "hide a", "unroute a x", "a is hidden", "gone a@1.1", "a is buried",
 		"→a heads a@1.1:0†", "→c retire a@1.1 at 1")
 	s.want("twice", s.control("b", goodbye))
@@ -524,6 +613,7 @@ func TestRetire(t *testing.T) {
 	s.want("its link", s.up("a", incarnation(1), 1), "→a heads a@1.1:0†")
 	s.want("other peers are notified", s.up("c", incarnation(6), 0),
 		"→c heads me@10.1:0 a@1.1:0† b@5.1:0 c@6.1:0")
+
 	s.want("a new incarnation", s.up("a", incarnation(2), 0), "a is hidden",
 		"→a heads me@10.1:0 a@2.1:0 b@5.1:0 c@6.1:0", "show a", "a is reachable", "reached a:0")
 	s.want("its shutdown, learned from a summary",
@@ -543,6 +633,7 @@ func TestIterationSendsOneDelta(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", incarnation(1), 0)
 	s.up("b", incarnation(2), 0)
+
 	for i := range 100 {
 		s.want("applied at once",
 			s.step(Input{Kind: InPropose, Add: true, Element: fmt.Sprint(i), Token: uint64(i)}), "applied")
@@ -551,27 +642,31 @@ func TestIterationSendsOneDelta(t *testing.T) {
 	s.want("no change", s.step(Input{Kind: InPropose, Element: "none"}), "applied")
 	s.want("flush", s.m.Flush(s.now, nil), "→a delta me@10.1 0..100", "→b delta me@10.1 0..100")
 	s.want("nothing new", s.m.Flush(s.now, nil))
+
 	s.want("too long", s.step(Input{Kind: InPropose, Add: true, Element: strings.Repeat("x", crdt.ElementBytesMax+1)}),
 		"refused: crdt: element too long")
+
 	for range crdt.LogOpsMax {
 		s.step(Input{Kind: InPropose, Add: true, Element: "x"})
 		s.step(Input{Kind: InPropose, Element: "x"})
 	}
 	s.want("more than the log holds", s.m.Flush(s.now, nil), "→a heads me@10.1:32868", "→b heads me@10.1:32868")
+
 	for i := range 20_000 {
 		s.step(Input{Kind: InPropose, Add: true, Element: strings.Repeat("y", 40) + fmt.Sprint(i)})
 	}
 	s.m.Flush(s.now, nil)
+
 	for i := range 10 {
 		s.step(Input{Kind: InPropose, Add: true, Element: strings.Repeat("z", crdt.ElementBytesMax-i)})
 	}
 	fx := s.m.Flush(s.now, nil)
 	if len(fx) < 10 {
-		t.Errorf("%d frames", len(fx))
+		t.Errorf("ten large elements were sent in %v frames, want at least 10", len(fx))
 	}
 	for _, e := range fx {
 		if len(e.Bytes) > defaultMaxFrameBytes {
-			t.Errorf("a frame of %d bytes", len(e.Bytes))
+			t.Errorf("a frame has %v bytes, want at most %v", len(e.Bytes), defaultMaxFrameBytes)
 		}
 	}
 }
@@ -582,11 +677,13 @@ func TestChurnFlat(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	owner := newSolo(t)
 	copyOf := newSolo(t)
 	copyOf.m = New(Config{Name: "copy", Life: incarnation(1), Rand: owner.m.cfg.Rand})
 	owner.up("copy", incarnation(1), 0)
 	copyOf.up("me", incarnation(10), 0)
+
 	var in Input
 	var fx, far []Effect
 	cycles := func(n int) {
@@ -603,15 +700,18 @@ func TestChurnFlat(t *testing.T) {
 			}
 		}
 	}
+
 	cycles(50_000)
 	before := testutil.LiveHeap()
+
 	n := atScale(1_000_000)
 	cycles(n)
+
 	if grown := testutil.LiveHeap() - before; grown > int64(2*n) {
-		t.Errorf("the heap grew by %d bytes", grown)
+		t.Errorf("the churn grew the heap by %v bytes, want at most %v", grown, 2*n)
 	}
 	if v := copyOf.m.nodes["me"].set.Version(); v < uint64(2*n) {
-		t.Errorf("the replica is only at version %d", v)
+		t.Errorf("the replica is at version %v, want at least %v", v, 2*n)
 	}
 	runtime.KeepAlive(owner)
 	runtime.KeepAlive(copyOf)
@@ -628,20 +728,35 @@ func atScale(n int) int {
 // Known nodes are bounded. A new name evicts the non-member unlinked for longest, never a member.
 func TestNodeNamesAreBounded(t *testing.T) {
 	s := newSolo(t)
+
 	for i := range 2 * defaultMaxKnownNodes {
 		s.now++
 		s.step(Input{Kind: InMember, Name: fmt.Sprint("n", i), Life: incarnation(1), Alive: true})
 	}
-	if len(s.m.nodes) != defaultMaxKnownNodes || len(s.m.sortedNodes) != defaultMaxKnownNodes ||
-		s.m.nodes["n0"] == nil {
-		t.Fatalf("%d names", len(s.m.nodes))
+
+	if got := len(s.m.nodes); got != defaultMaxKnownNodes {
+		t.Fatalf("the machine knows %v nodes, want the limit of %v", got, defaultMaxKnownNodes)
 	}
+	if got := len(s.m.sortedNodes); got != defaultMaxKnownNodes {
+		t.Fatalf("the sorted list has %v nodes, want the limit of %v", got, defaultMaxKnownNodes)
+	}
+	if s.m.nodes["n0"] == nil {
+		t.Fatal("a new name evicted the live member n0")
+	}
+
 	s.step(Input{Kind: InMember, Name: "n7", Life: incarnation(1)})
 	s.step(Input{Kind: InMember, Name: "n3", Life: incarnation(1)})
 	s.step(Input{Kind: InMember, Name: "late", Life: incarnation(1), Alive: true})
-	if s.m.nodes["n3"] != nil || s.m.nodes["n7"] == nil || s.m.nodes["late"] == nil {
-		t.Error("the wrong node was evicted")
+	if s.m.nodes["n3"] != nil {
+		t.Error("n3 was not evicted, although it is the non-member that was unlinked for longest")
 	}
+	if s.m.nodes["n7"] == nil {
+		t.Error("n7 was evicted, although n3 was unlinked for longer")
+	}
+	if s.m.nodes["late"] == nil {
+		t.Error("a new member was refused, although a non-member could be evicted")
+	}
+
 	for _, name := range []string{"", "me", strings.Repeat("x", NameBytesMax+1)} {
 		s.up(name, incarnation(1), 0)
 		s.step(Input{Kind: InMember, Name: name, Life: incarnation(1), Alive: true})
@@ -662,16 +777,28 @@ func TestDigest(t *testing.T) {
 			Alive: true,
 		})
 	}
+
 	reported := map[string]bool{}
 	for range 20 {
 		b := s.m.AppendDigest([]byte("before"))
-		if !bytes.HasPrefix(b, []byte("before")) || len(b) > 6+DigestBytesMax {
-			t.Fatalf("%d bytes", len(b))
+		if !bytes.HasPrefix(b, []byte("before")) {
+			t.Fatalf("appending the digest overwrote the start of the buffer: %q", b)
 		}
+		if len(b) > 6+DigestBytesMax {
+			t.Fatalf("the digest has %v bytes, want at most %v", len(b)-6, DigestBytesMax)
+		}
+
 		root, heads, err := parseProbeDigest(b[6:])
-		if err != nil || root != s.m.DigestRoot() || heads[0].Owner != "me" {
-			t.Fatal(err, heads)
+		if err != nil {
+			t.Fatalf("parsing the digest failed: %v", err)
 		}
+		if root != s.m.DigestRoot() {
+			t.Fatalf("the digest has the root %x, want %x", root, s.m.DigestRoot())
+		}
+		if heads[0].Owner != "me" {
+			t.Fatalf("the digest begins with the head of %v, want the node's own", heads[0].Owner)
+		}
+
 		for _, h := range heads {
 			reported[h.Owner] = true
 		}
@@ -679,12 +806,14 @@ func TestDigest(t *testing.T) {
 	if len(reported) != 65 {
 		t.Errorf("the digests contained %d of 65 heads", len(reported))
 	}
+
 	s.up("node-1.example.com", Life{Epoch: 1 << 41, Nonce: math.MaxUint64}, 0)
 	s.now += int64(time.Second)
 	fx := s.step(Input{Kind: InDigest, Name: "node-1.example.com", Bytes: make([]byte, digestRootBytes)})
 	if got := lines(fx); !strings.HasPrefix(got, "→node-1.example.com heads me@10.1:0") {
 		t.Error("a different root did not start a comparison:", got)
 	}
+
 	root := s.m.DigestRoot()
 	s.want("an equal root", s.step(Input{Kind: InDigest, Name: "node-1.example.com", Bytes: root[:]}))
 }
@@ -693,6 +822,7 @@ func TestDigest(t *testing.T) {
 func TestMalformed(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", incarnation(1), 0)
+
 	for _, b := range [][]byte{nil, {0}, {1}, {1, 0}, {1, kindSetSummaries, 0xdd, 0xff, 0xff, 0xff, 0xff}} {
 		s.now += int64(time.Second)
 		s.want(fmt.Sprint(b), s.control("a", b), "alarm: a sent an unreadable frame: malformed control frame")
@@ -703,9 +833,11 @@ func TestMalformed(t *testing.T) {
 // A machine requests a tick only for pending work, and none while it is idle without peers.
 func TestTickIsRequestedOnlyWhenDue(t *testing.T) {
 	s := newSolo(t)
-	if fx := s.after(time.Hour); len(fx) != 0 {
-		t.Errorf("idle: %s", lines(fx))
+	idle := s.after(time.Hour)
+	if len(idle) != 0 {
+		t.Errorf("a tick without peers had the effects %+v, want none", idle)
 	}
+
 	wake := func(fx []Effect) (at int64) {
 		for _, e := range fx {
 			if e.Kind == FxWakeAt {
@@ -714,19 +846,23 @@ func TestTickIsRequestedOnlyWhenDue(t *testing.T) {
 		}
 		return at
 	}
+
 	at := wake(s.up("a", incarnation(1), 0))
 	if d := time.Duration(at - s.now); d < 800*time.Millisecond || d > 1200*time.Millisecond {
-		t.Errorf("the comparison is due after %v", d)
+		t.Errorf("the comparison is due after %v, want 0.8 to 1.2 s", d)
 	}
+
 	s.now = at
 	fx := s.step(Input{Kind: InTick})
-	if fx[0].Kind != FxControl || fx[0].Bytes[1] != kindDigest || wake(fx) <= s.now {
-		t.Errorf("no comparison: %v", fx)
+	if isDigest := fx[0].Kind == FxControl && fx[0].Bytes[1] == kindDigest; !isDigest {
+		t.Errorf("the tick's first effect is %+v, want a digest frame", fx[0])
 	}
+	if wake(fx) <= s.now {
+		t.Errorf("the comparison requested no later tick: %+v", fx)
+	}
+
 	s.step(Input{Kind: InLink, Name: "a", Life: incarnation(1)})
-	if got := lines(s.after(30 * time.Second)); got != "hide a; a is hidden" {
-		t.Error(got)
-	}
+	s.want("30 s without a link", s.after(30*time.Second), "hide a", "a is hidden")
 }
 
 // A response is ignored while its sender is not a member, which happens during a one-way partition.
@@ -735,13 +871,16 @@ func TestRequestIsRepeatedWhenNodeRejoins(t *testing.T) {
 	s := newSolo(t)
 	a := partOf(incarnation(1), "1", "2")
 	s.want("up", s.up("a", incarnation(1), 2), "→a heads me@10.1:0 a@1.1:0", "→a ask a@1.1 have 0")
+
 	s.want("one way only", s.step(Input{Kind: InLinkSuspect, Name: "a"}))
 	s.want("the response", s.control("a", deltaOf("a", a, 0)))
 	s.want("both ways", s.up("a", incarnation(1), 2), "→a heads me@10.1:0 a@1.1:0", "→a ask a@1.1 have 0")
+
 	s.want("one way only", s.step(Input{Kind: InLinkSuspect, Name: "a"}))
 	s.want("the response", s.control("a", deltaOf("a", a, 0)))
 	s.want("a member again",
 		s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true}), "→a ask a@1.1 have 0")
+
 	s.want("both ways again", s.up("a", incarnation(1), 2), "→a heads me@10.1:0 a@1.1:0")
 	s.want("the repeated response",
 		s.control("a", deltaOf("a", a, 0)), "show a", "add a 1", "add a 2", "a is reachable", "reached a:2")

@@ -11,6 +11,7 @@ import (
 func TestFailureReportWaitsForAReconnect(t *testing.T) {
 	failure := Input{Kind: InMember, Name: "a", Life: incarnation(1)}
 	linkBreaks := Input{Kind: InLinkSuspect, Name: "a"}
+
 	for name, inputs := range map[string][]Input{
 		"report first": {failure, linkBreaks},
 		"break first":  {linkBreaks, failure},
@@ -19,13 +20,26 @@ func TestFailureReportWaitsForAReconnect(t *testing.T) {
 			s := newSolo(t)
 			s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
 			s.up("a", incarnation(1), 0)
-			if hides(s.step(inputs[0])) || hides(s.step(inputs[1])) || hides(s.after(200*time.Millisecond)) {
+
+			if hides(s.step(inputs[0])) {
+				t.Fatal("the first of the report and the break hides the peer at once")
+			}
+			if hides(s.step(inputs[1])) {
+				t.Fatal("the second of the report and the break hides the peer at once")
+			}
+			if hides(s.after(200 * time.Millisecond)) {
 				t.Fatal("the peer is hidden before its link can reconnect")
 			}
+
 			s.up("a", incarnation(1), 0)
-			if hides(s.after(time.Minute)) || hides(s.step(linkBreaks)) {
+			if hides(s.after(time.Minute)) {
 				t.Fatal("the peer is hidden although its link has reconnected")
 			}
+
+			if hides(s.step(linkBreaks)) {
+				t.Fatal("the peer is hidden as soon as its link breaks again")
+			}
+
 			if !hides(s.after(250 * time.Millisecond)) {
 				t.Fatal("the peer is not hidden although SWIM reports its failure and its link stays down")
 			}
@@ -41,6 +55,7 @@ func TestFailureReportOfAnEarlierIncarnationHidesAnUnreportedOne(t *testing.T) {
 	restartReport := Input{Kind: InMember, Name: "a", Life: incarnation(2), Alive: true}
 	// A peer that restarts with an earlier clock first appears with an outdated incarnation.
 	outdatedReport := Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true}
+
 	for name, c := range map[string]struct {
 		inputs   []Input
 		isHidden bool
@@ -57,12 +72,15 @@ func TestFailureReportOfAnEarlierIncarnationHidesAnUnreportedOne(t *testing.T) {
 			s := newSolo(t)
 			s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: true})
 			s.up("a", incarnation(1), 0)
+
 			for _, in := range c.inputs {
 				s.step(in)
 			}
 			s.step(Input{Kind: InLinkSuspect, Name: "a"})
-			if isHidden := hides(s.after(time.Second)); isHidden != c.isHidden {
-				t.Errorf("hidden: %v", isHidden)
+
+			isHidden := hides(s.after(time.Second))
+			if isHidden != c.isHidden {
+				t.Errorf("a second after the link broke, the peer has hidden=%v, want %v", isHidden, c.isHidden)
 			}
 		})
 	}

@@ -99,6 +99,7 @@ func newNetwork(t failer, seed uint64, names ...string) *network {
 		cuts:  map[[2]string]bool{},
 		delay: 10 * ms, trace: func(string, ...any) {}, epoch: 1,
 	}
+
 	slices.Sort(names)
 	for _, name := range names {
 		w.hosts = append(w.hosts, &host{name: name})
@@ -108,6 +109,7 @@ func newNetwork(t failer, seed uint64, names ...string) *network {
 			w.links[[2]string{a, b}] = &wire{}
 		}
 	}
+
 	for _, h := range w.hosts {
 		w.start(h, w.epoch)
 	}
@@ -120,7 +122,7 @@ func (nw *network) host(name string) *host {
 			return h
 		}
 	}
-	nw.t.Fatalf("no host %q", name)
+	nw.t.Fatalf("the network has no host named %q", name)
 	return nil
 }
 
@@ -132,8 +134,11 @@ func (nw *network) start(h *host, epoch uint64) {
 		reported: map[string]Life{}, tombstoned: map[string]Life{}, seen: map[string]version{},
 		member: map[string]Life{}, ops: map[uint64]Op{}, barriers: map[uint64]wanted{}, born: nw.now,
 	}
+
 	c := nw.cfg
-	c.Name, c.Life, c.Rand = h.name, Life{Epoch: epoch, Nonce: nw.rng.Uint64() % 1000}, nw.rng.Uint64
+	c.Name = h.name
+	c.Life = Life{Epoch: epoch, Nonce: nw.rng.Uint64() % 1000}
+	c.Rand = nw.rng.Uint64
 	h.m = New(c)
 }
 
@@ -183,6 +188,7 @@ func (nw *network) perform(h *host, fx []Effect) {
 	for _, e := range fx {
 		elements, shown := h.routed[e.Name]
 		ok := true
+
 		switch e.Kind {
 		case FxApplied:
 			op := h.ops[e.Token]
@@ -240,11 +246,13 @@ func (nw *network) perform(h *host, fx []Effect) {
 			}
 			continue
 		}
+
 		nw.trace("%s: %s", h.name, describe(&e))
 		if !ok {
 			nw.t.Fatalf("%s: %s is invalid in this state", h.name, describe(&e))
 		}
 	}
+
 	if repeatHandshake {
 		for _, o := range nw.hosts {
 			nw.breakLink(h.name, o.name)
@@ -255,12 +263,14 @@ func (nw *network) perform(h *host, fx []Effect) {
 
 func (nw *network) post(from, to string, b []byte) {
 	if len(b) > defaultMaxFrameBytes {
-		nw.t.Fatalf("%s sends a frame of %d bytes", from, len(b))
+		nw.t.Fatalf("%v sends a frame of %v bytes, want at most %v", from, len(b), defaultMaxFrameBytes)
 	}
+
 	l := nw.links[[2]string{from, to}]
 	if l == nil || !l.up || nw.rng.Float64() < nw.loss {
 		return
 	}
+
 	at := nw.now + step + nw.rng.Int64N(nw.delay)
 	if n := len(l.queue); n > 0 {
 		at = max(at, l.queue[n-1].at) // each link preserves order
@@ -276,6 +286,7 @@ func (nw *network) breakLink(a, b string) {
 		if !l.up {
 			continue
 		}
+
 		*l = wire{dead: nw.now + int64(defaultHideAfter)}
 		if h := nw.host(p[0]); h.alive && a != b {
 			nw.feed(h, Input{Kind: InLinkSuspect, Name: p[1]})
@@ -286,6 +297,7 @@ func (nw *network) breakLink(a, b string) {
 func (nw *network) connect(a, b *host) {
 	nw.links[[2]string{a.name, b.name}].up = true
 	nw.links[[2]string{b.name, a.name}].up = true
+
 	as := a.m.Self()
 	bs := b.m.Self()
 	nw.feed(a, Input{Kind: InLink, Name: b.name, Life: bs.Life, Version: bs.Version, Up: true})
@@ -309,6 +321,7 @@ func (nw *network) next() int64 {
 			next = min(next, at)
 		}
 	}
+
 	for _, h := range nw.hosts {
 		if h.alive {
 			due(h.wakeAt)
@@ -317,6 +330,7 @@ func (nw *network) next() int64 {
 			}
 		}
 	}
+
 	for _, l := range nw.links {
 		due(l.dead)
 		if len(l.queue) > 0 {
@@ -332,10 +346,12 @@ func (nw *network) tick() {
 			nw.tickLink(a, b)
 		}
 	}
+
 	if nw.now >= nw.swim {
 		nw.swim = nw.now + 500*ms
 		nw.gossipMembers()
 	}
+
 	for _, h := range nw.hosts {
 		if !h.alive {
 			continue
@@ -344,6 +360,7 @@ func (nw *network) tick() {
 			h.wakeAt = 0
 			nw.feed(h, Input{Kind: InTick})
 		}
+
 		nw.settle(h)
 		h.fx = h.m.Flush(nw.now, h.fx[:0])
 		nw.perform(h, h.fx)
@@ -367,6 +384,7 @@ func (nw *network) tickLink(a, b *host) {
 	case a.alive && !nw.cuts[pair(a.name, b.name)] && a.name < b.name:
 		nw.connect(a, b)
 	}
+
 	l = nw.links[[2]string{b.name, a.name}]
 	if !l.up && l.dead != 0 && nw.now >= l.dead && b.alive {
 		// This direction also holds b's view of its link to a.
@@ -401,6 +419,7 @@ func (nw *network) gossipMembers() {
 			if h == o || !h.alive {
 				continue
 			}
+
 			was := h.member[o.name]
 			now := Life{}
 			if o.alive && nw.reachable(h, o) {
@@ -409,6 +428,7 @@ func (nw *network) gossipMembers() {
 			if was == now {
 				continue
 			}
+
 			h.member[o.name] = now
 			if !was.IsZero() {
 				nw.feed(h, Input{Kind: InMember, Name: o.name, Life: was})
@@ -424,7 +444,7 @@ func (nw *network) gossipMembers() {
 func (nw *network) probe(h, o *host) {
 	d := o.m.AppendDigest(nil)
 	if len(d) > DigestBytesMax {
-		nw.t.Fatalf("digest of %d bytes", len(d))
+		nw.t.Fatalf("the digest of %v has %v bytes, want at most %v", o.name, len(d), DigestBytesMax)
 	}
 	nw.feed(h, Input{Kind: InDigest, Name: o.name, Bytes: d})
 }
@@ -452,6 +472,7 @@ func (nw *network) checkVersions(h *host) {
 		if n.set == nil {
 			continue
 		}
+
 		now := moment{n.name, version{n.incarnation, n.set.Version()}}
 		if then, known := nw.past[now]; known && then != elementsOf(n.set) {
 			nw.t.Fatalf("%s: the replica of %s at %v is %q, but the owner had %q",
@@ -462,6 +483,7 @@ func (nw *network) checkVersions(h *host) {
 				h.name, n.name, now.n, n.minRoutableVersion)
 		}
 	}
+
 	self := h.m.Self()
 	for _, p := range append(h.m.Parts(), self) {
 		was := h.seen[p.Owner]
@@ -469,9 +491,14 @@ func (nw *network) checkVersions(h *host) {
 		if n := h.m.nodes[p.Owner]; n != nil && n.minRoutableVersion > is.n && is.incarnation == was.incarnation {
 			continue // the replica was restarted and has not caught up
 		}
-		if is.incarnation.Less(was.incarnation) ||
-			(is.incarnation == was.incarnation && is.n < was.n && !h.m.isRetired(p.Owner)) {
-			nw.t.Fatalf("%s: the replica of %s regressed from %v to %v", h.name, p.Owner, was, is)
+
+		if is.incarnation.Less(was.incarnation) {
+			nw.t.Fatalf("%v: the incarnation of %v regressed from %v to %v",
+				h.name, p.Owner, was.incarnation, is.incarnation)
+		}
+		hasRegressed := is.incarnation == was.incarnation && is.n < was.n
+		if hasRegressed && !h.m.isRetired(p.Owner) {
+			nw.t.Fatalf("%v: the replica of %v regressed from %v to %v", h.name, p.Owner, was, is)
 		}
 		h.seen[p.Owner] = is
 	}
@@ -510,12 +537,17 @@ func (nw *network) check() {
 				nw.t.Fatalf("%s: %q is in the OR-Set, but was not applied", h.name, e.Element)
 			}
 		}
+
 		for _, n := range h.m.sortedNodes {
 			if len(n.queuedRoutingUpdates) > 0 {
 				continue
 			}
-			if _, shown := h.routed[n.name]; shown != n.isRoutedTo() || len(h.left[n.name]) > 0 {
-				nw.t.Fatalf("%s: effects and state of %s disagree: %v", h.name, n.name, n.state)
+
+			if _, shown := h.routed[n.name]; shown != n.isRoutedTo() {
+				nw.t.Fatalf("%v: %v is %v, but the effects left it with shown=%v", h.name, n.name, n.state, shown)
+			}
+			if left := h.left[n.name]; len(left) > 0 {
+				nw.t.Fatalf("%v: %v elements of %v were not unrouted after it was hidden", h.name, len(left), n.name)
 			}
 			if n.isFullyRouted() && n.set.Len() != len(h.routed[n.name]) {
 				nw.t.Fatalf("%s: %s has %d elements, but %d are routed",
@@ -526,15 +558,19 @@ func (nw *network) check() {
 					nw.t.Fatalf("%s: %q of %s is routed, but is not in the replica", h.name, e, n.name)
 				}
 			}
-			if n.bufferedDeltaBytes > max(h.m.cfg.BufferedBytes, n.estimatedSnapshotBytes) ||
-				len(h.m.servedSnapshots) > maxServedSnapshots {
-				nw.t.Fatalf("%s: too many buffered deltas or served snapshots", h.name)
+
+			if limit := max(h.m.cfg.BufferedBytes, n.estimatedSnapshotBytes); n.bufferedDeltaBytes > limit {
+				nw.t.Fatalf("%v buffers %v bytes for %v, want at most %v", h.name, n.bufferedDeltaBytes, n.name, limit)
+			}
+			if got := len(h.m.servedSnapshots); got > maxServedSnapshots {
+				nw.t.Fatalf("%v serves %v snapshots, want at most %v", h.name, got, maxServedSnapshots)
 			}
 		}
+
 		for _, o := range live {
 			same := maps.Equal(h.tables(), o.tables())
 			if same != (h.m.DigestRoot() == o.m.DigestRoot()) {
-				nw.t.Fatalf("%s and %s: tables equal %v, roots %x %x",
+				nw.t.Fatalf("the tables of %v and %v have equal=%v, but their roots are %x and %x",
 					h.name, o.name, same, h.m.DigestRoot(), o.m.DigestRoot())
 			}
 		}
@@ -548,13 +584,15 @@ func (nw *network) converged() bool {
 			if !h.alive || !o.alive || h == o {
 				continue
 			}
+
 			n := h.m.nodes[o.name]
-			if h.m.DigestRoot() != o.m.DigestRoot() || n == nil || n.state != Reachable ||
-				n.incarnation != o.m.Self().Life {
+			reachesOwner := n != nil && n.state == Reachable && n.incarnation == o.m.Self().Life
+			if h.m.DigestRoot() != o.m.DigestRoot() || !reachesOwner {
 				return false
 			}
+
 			for e, in := range o.own {
-				if (in && !h.routed[o.name][e]) || (!in && h.routed[o.name][e]) {
+				if in != h.routed[o.name][e] {
 					return false
 				}
 			}
@@ -569,10 +607,11 @@ func (nw *network) within(d time.Duration) time.Duration {
 	begin := nw.now
 	for !nw.converged() {
 		if nw.now-begin > int64(d) {
-			nw.t.Fatalf("not converged after %v\n%s", d, nw.dump())
+			nw.t.Fatalf("the tables have not converged after %v\n%v", d, nw.dump())
 		}
 		nw.run(time.Duration(step))
 	}
+
 	nw.check()
 	return time.Duration(nw.now - begin)
 }
@@ -583,6 +622,7 @@ func (nw *network) dump() string {
 		if !h.alive {
 			continue
 		}
+
 		self := h.m.Self()
 		fmt.Fprintf(&b, "%s@%v:%d %d entries root %x\n",
 			h.name, self.Life, self.Version, self.Entries, h.m.DigestRoot())

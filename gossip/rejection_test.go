@@ -21,22 +21,30 @@ func TestRejectionOfTombstonedIncarnationIsRepeated(t *testing.T) {
 			if e.Kind != FxControl || e.Name != "a" {
 				continue
 			}
+
 			f, err := parseFrame(e.Bytes)
-			reported = reported || (err == nil && f.kind == kindSetSummaries && f.setSummaries[0].Owner == "a" &&
-				f.setSummaries[0].Life == Life{Epoch: 2, Nonce: 900})
+			if err != nil || f.kind != kindSetSummaries {
+				continue
+			}
+			if first := f.setSummaries[0]; first.Owner == "a" && first.Life == (Life{Epoch: 2, Nonce: 900}) {
+				reported = true
+			}
 		}
 		return reported
 	}
+
 	step(Input{Kind: InMember, Name: "a", Life: Life{Epoch: 2, Nonce: 900}, Alive: true})
 	if !step(Input{Kind: InLink, Name: "a", Life: Life{Epoch: 2, Nonce: 3}, Up: true}) {
 		t.Fatal("the older incarnation was not notified of the newer one")
 	}
+
 	digest := appendDigest(nil, crdt.Hash{1})
 	for range 2 {
 		if !step(Input{Kind: InControl, Name: "a", Bytes: digest}) {
 			t.Fatal("the notice was not repeated")
 		}
 	}
+
 	step(Input{Kind: InLink, Name: "a", Life: Life{Epoch: 3, Nonce: 1}, Up: true})
 	if step(Input{Kind: InControl, Name: "a", Bytes: digest}) {
 		t.Fatal("the notice was repeated after the peer had raised its epoch")

@@ -17,6 +17,7 @@ func TestReleasedFrames(t *testing.T) {
 			t.Errorf("%x is no longer readable: %v", b, err)
 			continue
 		}
+
 		var now []byte
 		switch f.kind {
 		case kindDigest:
@@ -30,6 +31,7 @@ func TestReleasedFrames(t *testing.T) {
 		case kindVersionAck:
 			now = appendAck(nil, f.incarnation, f.setVersion)
 		}
+
 		if !bytes.Equal(now, b) {
 			t.Errorf("%s was encoded as\n%x, but is now\n%x", kindNames[f.kind], b, now)
 		}
@@ -41,6 +43,7 @@ func releasedFrames(t testing.TB) (all [][]byte) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for line := range strings.Lines(string(text)) {
 		b, err := hex.DecodeString(strings.TrimSpace(line))
 		if err != nil {
@@ -56,10 +59,12 @@ func releasedFrames(t testing.TB) (all [][]byte) {
 func TestProbeDigestFormatIsStable(t *testing.T) {
 	s := newSolo(t)
 	s.up("a", incarnation(1), 0)
+
 	root := s.m.DigestRoot()
 	own := s.m.localSetSummary()
 	other := s.m.nodes["a"].advertisedSummary()
 	want := appendSetSummary(appendSetSummary(append(append([]byte{1}, root[:]...), 0x92), &own), &other)
+
 	if got := s.m.AppendDigest(nil); !bytes.Equal(got, want) {
 		t.Errorf("the digest is\n%x, want\n%x", got, want)
 	}

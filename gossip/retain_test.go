@@ -19,18 +19,24 @@ func TestRetainBytesOfNodesNeverShown(t *testing.T) {
 	}
 	c.CompareEvery = time.Hour // so that no comparison causes a tick
 	s := &solo{t, New(c), int64(time.Hour)}
+
 	s.up("b", incarnation(1), 0)
 	s.step(Input{Kind: InMember, Name: "c", Life: incarnation(1), Alive: true})
 	s.control("b", deltaOf("c", partOf(incarnation(1), "x", "y"), 0))
 	if len(s.m.Elements("c")) != 2 {
 		t.Fatal("c's OR-Set did not arrive through b")
 	}
+
 	begun := s.now
 	s.step(Input{Kind: InLink, Name: "b", Life: incarnation(1), Up: false}) // and no further input arrives
 	for s.m.Elements("c") != nil {
 		next := s.m.earliestDeadline()
-		if next == 0 || next > begun+int64(c.LeaveGrace) {
-			t.Fatalf("the replica is still held, and the next check is %v after its arrival", time.Duration(next-begun))
+		if next == 0 {
+			t.Fatal("the replica is still held, and no check is scheduled")
+		}
+		if next > begun+int64(c.LeaveGrace) {
+			t.Fatalf("the replica's next check is %v after its arrival, want at most %v",
+				time.Duration(next-begun), c.LeaveGrace)
 		}
 		s.now = max(next, s.now+1)
 		s.step(Input{Kind: InTick})
@@ -50,18 +56,24 @@ func TestOldSnapshotOfForgottenSetIsNotRouted(t *testing.T) {
 		Retain:     time.Second,
 	}
 	s := &solo{t, New(c), int64(time.Hour)}
+
 	a := partOf(incarnation(1), "x", "y")
 	old := a.Snapshot()
 	_, _ = a.Add("z")
 	s.up("a", incarnation(1), 0)
 	s.control("a", deltaOf("a", a, 0))
+
 	s.step(Input{Kind: InLink, Name: "a", Life: incarnation(1), Up: false})
 	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: false})
 	s.after(2 * time.Second)
 	s.after(2 * time.Second)
-	if n := s.m.nodes["a"]; n.state != Forgotten || n.minRoutableVersion != 3 {
-		t.Fatalf("state %v, minimum routable version %d", n.state, n.minRoutableVersion)
+	if got := s.m.nodes["a"].state; got != Forgotten {
+		t.Fatalf("after the retention time, the node is %v, want %v", got, Forgotten)
 	}
+	if got := s.m.nodes["a"].minRoutableVersion; got != 3 {
+		t.Fatalf("the forgotten node's minimum routable version is %v, want 3", got)
+	}
+
 	_, _ = a.Add("w")
 	s.up("a", incarnation(1), 4)
 	s.want("the snapshot",
@@ -69,9 +81,13 @@ func TestOldSnapshotOfForgottenSetIsNotRouted(t *testing.T) {
 	if n := s.m.nodes["a"]; n.state != Hidden {
 		t.Errorf("the node is %v after an outdated snapshot, want it hidden", n.state)
 	}
+
 	s.control("a", deltaOf("a", a, 2))
-	if n := s.m.nodes["a"]; n.state != Reachable || n.set.Version() != 4 {
-		t.Errorf("%v at version %d", n.state, n.set.Version())
+	if got := s.m.nodes["a"].state; got != Reachable {
+		t.Errorf("after the missing deltas, the node is %v, want %v", got, Reachable)
+	}
+	if got := s.m.nodes["a"].set.Version(); got != 4 {
+		t.Errorf("after the missing deltas, the replica is at version %v, want 4", got)
 	}
 }
 
@@ -88,19 +104,22 @@ func TestLeaveGraceStartsAtLastPathLoss(t *testing.T) {
 	s := &solo{t, New(c), int64(time.Hour)}
 	s.up("a", incarnation(1), 0)
 	s.control("a", deltaOf("a", partOf(incarnation(1), "x"), 0))
+
 	down := Input{Kind: InLink, Name: "a", Life: incarnation(1), Up: false}
 	s.step(down)
 	s.step(Input{Kind: InMember, Name: "a", Life: incarnation(1), Alive: false})
 	s.after(4 * time.Second)
+
 	s.up("a", incarnation(1), 9)
 	s.after(3 * time.Second)
 	s.step(down)
 	s.after(4 * time.Second)
 	if x := s.m.nodes["a"].state; x != Hidden {
-		t.Errorf("4 s after the last link loss, the node is %v", x)
+		t.Errorf("4 s after the last link loss, the node is %v, want %v", x, Hidden)
 	}
+
 	s.after(time.Second)
 	if x := s.m.nodes["a"].state; x != Gone {
-		t.Errorf("5 s after the last link loss, the node is %v", x)
+		t.Errorf("5 s after the last link loss, the node is %v, want %v", x, Gone)
 	}
 }

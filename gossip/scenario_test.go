@@ -50,6 +50,7 @@ func play(t *testing.T, text string) string {
 	for _, paragraph := range strings.Split(strings.TrimRight(text, "\n"), "\n\n") {
 		commands, _, _ := strings.Cut(paragraph, "\n----")
 		result.WriteString(commands + "\n")
+
 		s.out.Reset()
 		acted := false
 		for _, line := range strings.Split(commands, "\n") {
@@ -58,11 +59,13 @@ func play(t *testing.T, text string) string {
 				s.command(strings.Fields(line))
 			}
 		}
+
 		if acted {
 			result.WriteString("----\n" + s.out.String())
 		}
 		result.WriteString("\n")
 	}
+
 	return strings.TrimRight(result.String(), "\n") + "\n"
 }
 
@@ -71,14 +74,16 @@ func (s *scenarioRun) logf(format string, args ...any) { fmt.Fprintf(&s.out, for
 func (s *scenarioRun) command(words []string) {
 	s.t.Helper()
 	if len(words) == 0 {
-		s.t.Fatal("an empty command")
+		s.t.Fatal("the scenario contains an empty command")
 	}
+
 	switch args := words[1:]; words[0] {
 	case "nodes":
 		s.w = newNetwork(s.t, 1, args...)
 		for i, h := range s.w.hosts {
 			h.m = New(s.config(h.name, Life{Epoch: 1, Nonce: uint64(i + 1)}))
 		}
+
 		begin := s.w.now
 		s.w.trace = func(format string, args ...any) {
 			line := fmt.Sprintf(format, args...)
@@ -145,6 +150,7 @@ func (s *scenarioRun) command(words []string) {
 	default:
 		s.t.Fatalf("unknown command %q", words)
 	}
+
 	s.w.check()
 }
 
@@ -162,6 +168,7 @@ func (s *scenarioRun) tables() {
 		if !h.alive {
 			continue
 		}
+
 		own := slices.Sorted(maps.Keys(h.own))
 		own = slices.DeleteFunc(own, func(e string) bool { return !h.own[e] })
 		self := h.m.Self()

@@ -15,27 +15,38 @@ import (
 // routing table ends up equal to the replica or empty.
 func TestQueuedUpdatesSurviveHidingAtAnyPoint(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		incarnation, portion := Life{Epoch: 1, Nonce: 1}, rapid.IntRange(1, 6).Draw(t, "portion")
+		incarnation := Life{Epoch: 1, Nonce: 1}
+		portion := rapid.IntRange(1, 6).Draw(t, "portion")
 		m := New(Config{Name: "a", Life: incarnation, Portion: portion})
-		n := m.getOrAddNode("b")
-		n.incarnation, n.set = incarnation, crdt.NewPart(incarnation)
+		peer := m.getOrAddNode("b")
+		peer.incarnation = incarnation
+		peer.set = crdt.NewPart(incarnation)
+
 		routed := map[string]bool{}
 		shown := false
 		step := func(f func()) {
 			m.beginStep(1, nil)
 			f()
+
 			count := 0
 			for _, e := range m.endStep() {
 				switch e.Kind {
 				case FxShow, FxHide:
-					if shown == (e.Kind == FxShow) || (!shown && len(routed) > 0) {
-						t.Fatalf("effect %d while shown is %v, with %v", e.Kind, shown, routed)
+					if shown == (e.Kind == FxShow) {
+						t.Fatalf("the effect %q does not change whether the peer is shown", describe(&e))
+					}
+					if !shown && len(routed) > 0 {
+						t.Fatalf("the peer is shown again before %v were unrouted", routed)
 					}
 					shown = !shown
 				case FxAdd, FxRemove, FxUnroute:
-					if routed[e.Element] == (e.Kind == FxAdd) || shown == (e.Kind == FxUnroute) {
-						t.Fatalf("effect %d of %s while shown is %v, with %v", e.Kind, e.Element, shown, routed)
+					if routed[e.Element] == (e.Kind == FxAdd) {
+						t.Fatalf("the effect %q does not change the routing table %v", describe(&e), routed)
 					}
+					if shown == (e.Kind == FxUnroute) {
+						t.Fatalf("the effect %q is invalid while the peer has shown=%v", describe(&e), shown)
+					}
+
 					count++
 					if e.Kind == FxAdd {
 						routed[e.Element] = true
@@ -44,49 +55,55 @@ func TestQueuedUpdatesSurviveHidingAtAnyPoint(t *testing.T) {
 					}
 				}
 			}
+
 			if count > portion {
-				t.Fatalf("%d elements in one step", count)
+				t.Fatalf("one step changed %v elements, want at most %v", count, portion)
 			}
 		}
+
 		element := rapid.Map(rapid.IntRange(0, 19), func(i int) string { return fmt.Sprint(i) })
 		for range rapid.IntRange(1, 60).Draw(t, "steps") {
 			switch rapid.IntRange(0, 5).Draw(t, "action") {
 			case 0:
 				step(func() {
-					if n.isRoutedTo() {
-						m.stopRouting(n)
+					if peer.isRoutedTo() {
+						m.stopRouting(peer)
 					} else {
-						m.startRouting(n)
+						m.startRouting(peer)
 					}
 				})
 			case 1:
-				d := crdt.Delta{Life: incarnation, From: n.set.Version()}
+				d := crdt.Delta{Life: incarnation, From: peer.set.Version()}
 				for _, e := range rapid.SliceOfN(element, 1, 12).Draw(t, "changed") {
 					d.Ops = append(d.Ops, crdt.Op{Element: e, Add: rapid.Bool().Draw(t, "add")})
 				}
-				step(func() { m.applyDelta(n, &bufferedDelta{delta: d}) })
+				step(func() { m.applyDelta(peer, &bufferedDelta{delta: d}) })
 			case 2:
 				p := crdt.NewPart(incarnation)
 				for _, e := range rapid.SliceOfN(element, 0, 30).Draw(t, "snapshot") {
 					_, _ = p.Add(e)
 				}
-				step(func() { m.replaceSet(n, p, "b") })
+				step(func() { m.replaceSet(peer, p, "b") })
 			default:
-				step(func() { m.emitQueuedUpdates(n) })
+				step(func() { m.emitQueuedUpdates(peer) })
 			}
 		}
+
 		for m.Backlog().Tellings > 0 {
-			step(func() { m.emitQueuedUpdates(n) })
+			step(func() { m.emitQueuedUpdates(peer) })
 		}
+
 		want := map[string]bool{}
-		if n.isRoutedTo() {
-			for _, e := range n.set.Entries() {
+		if peer.isRoutedTo() {
+			for _, e := range peer.set.Entries() {
 				want[e.Element] = true
 			}
 		}
-		if !maps.Equal(routed, want) || len(n.queuedRoutingUpdates) > 0 {
-			t.Fatalf("the routing table has %v, want %v; %d updates are queued",
-				routed, want, len(n.queuedRoutingUpdates))
+		if !maps.Equal(routed, want) {
+			t.Fatalf("the routing table has %v, want %v", routed, want)
+		}
+		if got := len(peer.queuedRoutingUpdates); got > 0 {
+			t.Fatalf("%v updates are queued, although the backlog is empty", got)
 		}
 	})
 }

@@ -25,6 +25,7 @@ func Example() {
 		return
 	}
 	defer service.Close()
+
 	service.Register(ctx, "com.example.upper", nil, func(_ context.Context, call *client.Invocation) (any, error) {
 		var text string
 		err := call.Decode(&text)
@@ -37,6 +38,7 @@ func Example() {
 		return
 	}
 	defer other.Close()
+
 	fmt.Println(other.Call(ctx, "com.example.upper", nil, "leaf"))
 	// Output: ["LEAF"] <nil>
 }
@@ -51,12 +53,14 @@ func ExampleNode_GossipAddr() {
 		return
 	}
 	defer first.Close()
+
 	cfg.Join = []string{first.GossipAddr()}
 	second, err := node.Start(ctx, cfg)
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
+
 	fmt.Println(second.Ready(), second.Drain(ctx))
 	// Output: <nil> <nil>
 }
@@ -84,16 +88,19 @@ func ExampleConfig_hook() {
 		return
 	}
 	defer n.Close()
+
 	c, err := client.Dial(ctx, n.URLs(), nil)
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
 	defer c.Close()
+
 	for _, value := range []any{"warm", 21.5} {
 		_, err := c.PublishAcknowledged(ctx, "com.example.temperature", nil, value)
 		fmt.Println(err)
 	}
+
 	// Output:
 	// com.example.error.no_number: a temperature is a number
 	// <nil>

@@ -23,6 +23,7 @@ func TestPublicationFromHookArrivesOrFails(t *testing.T) {
 		}
 		return Verdict{}
 	}
+
 	s := &site{t: t, node: start(t, Config{YAML: "{workers: 1, limits: {outbox: 64MiB}}", Hook: audit})}
 	own.Store(s.mustDial(client.Options{Connect: s.node.Dial}))
 	shop := s.mustDial(client.Options{Connect: s.node.Dial})

@@ -17,40 +17,49 @@ func TestEmbeddedHookReplacesPayload(t *testing.T) {
 	var asked atomic.Int32
 	n := start(t, Config{Hook: func(m *Message) Verdict {
 		asked.Add(1)
+
 		var first string
 		var second []int
 		var keywords map[string]any
 		if m.Kind != Call || m.Decode(&first, &second) != nil || m.DecodeKeywords(&keywords) != nil {
 			return Verdict{Action: Refuse}
 		}
+
 		p, err := Payload([]any{len(second), m.AuthID == ""}, keywords)
 		if err != nil {
-			t.Error(err)
+			t.Errorf("encoding the hook's replacement failed: %v", err)
 		}
 		return Verdict{Action: Replace, Payload: p}
 	}})
+
 	for _, s := range []wamp.Serializer{wamp.JSON, wamp.MsgPack, wamp.CBOR} {
 		c, err := dial(t, client.Config{Dial: n.Dial, Serializer: s})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		echo := func(_ context.Context, i *client.Invocation) (client.Payload, error) { return i.Payload, nil }
 		if _, err := c.Register(contextOf(t), "com.echo", nil, echo); err != nil {
 			t.Fatal(err)
 		}
+
 		p, err := client.NewPayload([]any{"x", []int{1, 2, 3}, nil}, map[string]any{"k": "v"})
 		if err != nil {
 			t.Fatal(err)
 		}
 		r, err := c.Call(contextOf(t), "com.echo", p, nil)
-		if err != nil || r.Payload.String() != `[3,false] {"k":"v"}` {
-			t.Errorf("%v: %v, %v", s, r.Payload, err)
+		if err != nil {
+			t.Errorf("%v: the call through the hook failed: %v", s, err)
+		} else if want := `[3,false] {"k":"v"}`; r.Payload.String() != want {
+			t.Errorf("%v: the call returned %v, want the hook's replacement %s", s, r.Payload, want)
 		}
+
 		if _, err := c.Call(contextOf(t), "com.echo", client.Payload{}, nil); err == nil {
 			t.Errorf("%v: a call without arguments was allowed", s)
 		}
 		c.Close()
 	}
+
 	if asked.Load() != 6 {
 		t.Errorf("the hook ran %d times, want 6", asked.Load())
 	}
@@ -66,6 +75,7 @@ func TestHookAllocatesNothing(t *testing.T) {
 		got = *m
 		return hookVerdict
 	}}).hookFactory(guard)()
+
 	m := hook.Message{
 		Kind:    hook.Testament,
 		Session: 1,
@@ -77,15 +87,18 @@ func TestHookAllocatesNothing(t *testing.T) {
 		Payload: []byte("\x91\x01"),
 		Now:     2,
 	}
+
 	v := j.Judge(&m)
 	if !reflect.DeepEqual(v, hook.Verdict{Action: hook.Refuse, Error: "e", Text: "t", Payload: []byte("p")}) {
-		t.Errorf("the verdict becomes %+v", v)
+		t.Errorf("the converted verdict is %+v, want %+v", v, hookVerdict)
 	}
+
 	want, _ := json.Marshal(m)
 	if have, _ := json.Marshal(got); string(have) != string(want) {
 		t.Errorf("the hook received %s, want %s", have, want)
 	}
+
 	if n := testing.AllocsPerRun(100, func() { j.Judge(&m) }); n > 0 {
-		t.Errorf("%v allocations", n)
+		t.Errorf("running the hook made %v allocations, want none", n)
 	}
 }

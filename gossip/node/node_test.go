@@ -89,49 +89,65 @@ func TestNodesOfOneProcess(t *testing.T) {
 		Join:   []string{a.GossipAddr()},
 		Listen: []string{"rs://127.0.0.1:0", "ws://127.0.0.1:0/ws"},
 	})
-	if urls := b.URLs(); len(urls) != 2 || strings.HasSuffix(urls[0], ":0") ||
-		!strings.HasPrefix(urls[1], "ws://127.0.0.1:") {
-		t.Errorf("unexpected URLs %s", urls)
+
+	urls := b.URLs()
+	if len(urls) != 2 {
+		t.Fatalf("the node reports the URLs %v, want one for each of 2 listeners", urls)
 	}
-	at, err := dial(t, client.Config{URLs: a.URLs(), SubscribeBarrierTimeout: patience})
+	if strings.HasSuffix(urls[0], ":0") {
+		t.Errorf("the first URL is %v, want the port that was bound", urls[0])
+	}
+	if !strings.HasPrefix(urls[1], "ws://127.0.0.1:") {
+		t.Errorf("the second URL is %v, want the WebSocket listener's", urls[1])
+	}
+
+	subscriber, err := dial(t, client.Config{URLs: a.URLs(), SubscribeBarrierTimeout: patience})
 	if err != nil {
 		t.Fatal(err)
 	}
 	got := make(chan string, 1)
 	ctx := contextOf(t)
-	if _, err := at.Subscribe(ctx, "com.example.greeting", wamp.Exact, func(e client.Event) {
+	if _, err := subscriber.Subscribe(ctx, "com.example.greeting", wamp.Exact, func(e client.Event) {
 		got <- e.Payload.String()
 	}); err != nil {
 		t.Fatal(err)
 	}
-	within, err := dial(t, client.Config{Dial: b.Dial})
+
+	publisher, err := dial(t, client.Config{Dial: b.Dial})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := within.Publish(ctx, "com.example.greeting", client.Args("hello"),
+	if _, err := publisher.Publish(ctx, "com.example.greeting", client.Args("hello"),
 		&client.PublishOptions{Acknowledge: true}); err != nil {
 		t.Fatal(err)
 	}
+
 	select {
 	case text := <-got:
 		if !strings.Contains(text, "hello") {
-			t.Errorf("got %s", text)
+			t.Errorf("the subscriber received %v, want hello", text)
 		}
 	case <-ctx.Done():
 		t.Fatal("the event did not arrive")
 	}
-	if err := b.Drain(ctx); err != nil || b.Err() != nil {
-		t.Errorf("drained with %v, ended with %v", err, b.Err())
+
+	if err := b.Drain(ctx); err != nil {
+		t.Errorf("draining the node failed: %v", err)
 	}
-	<-within.Done()
+	if err := b.Err(); err != nil {
+		t.Errorf("the drained node ended with %v, want no error", err)
+	}
+	<-publisher.Done()
+
 	if err := b.Ready(); !errors.Is(err, ErrNotReady) {
-		t.Errorf("Ready on a stopped node returned %v", err)
+		t.Errorf("Ready on a stopped node returned %v, want ErrNotReady", err)
 	}
 	if _, err := b.Dial(ctx); err == nil {
 		t.Error("a stopped node accepted a connection")
 	}
+
 	if err := a.Ready(); err != nil {
-		t.Error(err)
+		t.Errorf("the remaining node is not ready after the drain: %v", err)
 	}
 }
 
@@ -143,6 +159,7 @@ func TestConfigErrorsNameKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer taken.Close()
+
 	for _, c := range []struct {
 		cfg      Config
 		wantText []string
@@ -163,13 +180,17 @@ func TestConfigErrorsNameKeys(t *testing.T) {
 		n, err := Start(contextOf(t), free(c.cfg))
 		if err == nil {
 			n.Close()
-			t.Errorf("%+v was accepted", c.cfg)
+			t.Errorf("the configuration %+v was accepted, want an error", c.cfg)
 			continue
 		}
+
 		for _, want := range c.wantText {
-			if !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "--") {
-				t.Errorf("got the error %q, want %q and no flag", err, want)
+			if !strings.Contains(err.Error(), want) {
+				t.Errorf("Start returned the error %q, want it to contain %q", err, want)
 			}
+		}
+		if strings.Contains(err.Error(), "--") {
+			t.Errorf("Start returned the error %q, want no command-line flag in it", err)
 		}
 	}
 }
@@ -189,12 +210,14 @@ func TestReloadUsersFromYAML(t *testing.T) {
 		for name, secret := range secrets {
 			all.Users = append(all.Users, user{name, "app", secret})
 		}
+
 		text, err := json.Marshal(all)
 		if err != nil {
 			t.Fatal(err)
 		}
 		return Config{YAML: string(text)}
 	}
+
 	secrets := map[string]string{"joe": "it's: {a} #1 “secret” \u2028 \\ \"<&>\" \t日本", "ann": "~", "bob": "no"}
 	n := start(t, users(secrets))
 	joins := func(name, secret string) bool {
@@ -205,19 +228,29 @@ func TestReloadUsersFromYAML(t *testing.T) {
 		})
 		return err == nil
 	}
+
 	for name, secret := range secrets {
 		if !joins(name, secret) {
 			t.Errorf("%s cannot join with %q", name, secret)
 		}
 	}
+
 	if err := n.Reload(users(map[string]string{"zoe": "new"})); err != nil {
 		t.Fatal(err)
 	}
-	if !joins("zoe", "new") || joins("bob", "no") {
-		t.Error("the new users were not applied")
+	if !joins("zoe", "new") {
+		t.Error("a user that the reload added cannot join")
 	}
-	if err := n.Reload(Config{}); err == nil || strings.HasPrefix(err.Error(), ":") {
-		t.Errorf("a reload without users returned %v", err)
+	if joins("bob", "no") {
+		t.Error("a user that the reload removed can still join")
+	}
+
+	err := n.Reload(Config{})
+	if err == nil {
+		t.Fatal("a reload without users succeeded, want an error")
+	}
+	if strings.HasPrefix(err.Error(), ":") {
+		t.Errorf("a reload without users returned %q, want no leading colon", err)
 	}
 	if !joins("zoe", "new") {
 		t.Error("an invalid configuration changed the users")
@@ -229,10 +262,11 @@ func TestReloadUsersFromYAML(t *testing.T) {
 func TestFieldsOverrideConfigFile(t *testing.T) {
 	file := testutil.TempFile(t, "node.yaml", "name: of-the-file\nrealm: [a, b]\nlisten: ws://127.0.0.1:1/ws\n")
 	t.Setenv("KLEEBLATT_REALM", "of-the-environment")
+
 	n := start(t, Config{File: file})
 	for realm, there := range map[string]bool{"a": true, "b": true, "realm1": false, "of-the-environment": false} {
 		if _, err := dial(t, client.Config{Dial: n.Dial, Realm: realm}); (err == nil) != there {
-			t.Errorf("realm %s: %v", realm, err)
+			t.Errorf("joining the realm %v returned %v, want success=%v", realm, err, there)
 		}
 	}
 }
@@ -241,12 +275,14 @@ func TestFieldsOverrideConfigFile(t *testing.T) {
 // reason, and leaves the original running.
 func TestNameConflictStopsNode(t *testing.T) {
 	a := start(t, Config{Name: "n1", Gossip: "127.0.0.1:0"})
+
 	_, err := Start(contextOf(t), free(Config{Name: "n1", Gossip: "127.0.0.1:0", Join: []string{a.GossipAddr()}}))
 	if err == nil || !strings.Contains(err.Error(), "a different name") {
-		t.Errorf("a second node of that name: %v", err)
+		t.Errorf("starting a second node of that name returned %v, want the advice to use a different name", err)
 	}
+
 	if err := a.Ready(); err != nil {
-		t.Error(err)
+		t.Errorf("the original node is not ready after the conflict: %v", err)
 	}
 }
 
@@ -258,11 +294,16 @@ func TestStartEndsWithContext(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
+
 	ctx, cancel := context.WithCancelCause(t.Context())
 	time.AfterFunc(100*time.Millisecond, func() { cancel(errors.New("enough")) })
+
 	_, err = Start(ctx, free(Config{Gossip: "127.0.0.1:0", Join: []string{silent.LocalAddr().String()}}))
-	if !errors.Is(err, ErrNotReady) || !strings.HasSuffix(fmt.Sprint(err), "enough") {
-		t.Error(err)
+	if !errors.Is(err, ErrNotReady) {
+		t.Errorf("the canceled Start returned %v, want ErrNotReady", err)
+	}
+	if !strings.HasSuffix(fmt.Sprint(err), "enough") {
+		t.Errorf("the canceled Start returned %v, want it to end with the context's cause", err)
 	}
 }
 
@@ -273,6 +314,7 @@ func TestCanceledDrainStopsNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	asked := make(chan struct{})
 	hang := func(ctx context.Context, _ *client.Invocation) (client.Payload, error) {
 		close(asked)
@@ -282,15 +324,17 @@ func TestCanceledDrainStopsNode(t *testing.T) {
 	if _, err := c.Register(contextOf(t), "com.example.hang", nil, hang); err != nil {
 		t.Fatal(err)
 	}
+
 	go c.Call(t.Context(), "com.example.hang", client.Payload{}, nil)
 	<-asked
+
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if err := n.Drain(ctx); !errors.Is(err, context.Canceled) {
-		t.Error(err)
+		t.Errorf("the canceled Drain returned %v, want context.Canceled", err)
 	}
 	if !closed(n.Done()) {
-		t.Error("the node is still running")
+		t.Error("the node is still running after the canceled Drain")
 	}
 }
 

@@ -29,6 +29,7 @@ func (l *faultyLog) Write(line []byte) (int, error) {
 	if l.failOn != "" && strings.Contains(string(line), `msg="`+l.failOn) {
 		l.fail()
 	}
+
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(line)
@@ -38,6 +39,7 @@ func (l *faultyLog) Write(line []byte) (int, error) {
 func (l *faultyLog) stacks(part string) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	for line := range strings.Lines(l.text.String()) {
 		if strings.Contains(line, "recovered from a panic in "+part) && strings.Contains(line, "panics_test.go") {
 			n++
@@ -53,24 +55,28 @@ func awaitAlarm(t *testing.T, n *Node, text string) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		body, _ := io.ReadAll(response.Body)
 		response.Body.Close()
 		if strings.Contains(string(body), text+" has panicked") {
 			return
 		}
+
 		select {
 		case <-poll:
 		case <-ctx.Done():
-			t.Fatalf("no alarm for %s: %s", text, body)
+			t.Fatalf("no alarm reports the panic of %v: %s", text, body)
 		}
 	}
 }
 
 func TestPanicsOfTheProgramAreContained(t *testing.T) {
 	t.Setenv("GODEBUG", "panicnil=1")
-	for name, fail := range map[string]func(){"panic": func() { panic("bug") }, "nil": func() {
-		panic(nil)
-	}, "Goexit": runtime.Goexit} {
+	for name, fail := range map[string]func(){
+		"panic":  func() { panic("bug") },
+		"nil":    func() { panic(nil) },
+		"Goexit": runtime.Goexit,
+	} {
 		log := &faultyLog{failOn: "the hook of this program failed", fail: fail}
 		n := start(t,
 			Config{Admin: "127.0.0.1:0", Log: slog.New(slog.NewTextHandler(log, nil)), Hook: func(m *Message) Verdict {
@@ -79,6 +85,7 @@ func TestPanicsOfTheProgramAreContained(t *testing.T) {
 				}
 				return Verdict{}
 			}})
+
 		var notices atomic.Int32
 		ctx := contextOf(t)
 		c, err := client.Dial(ctx, nil, &client.Options{Connect: n.Dial, Notify: func(client.Notice) {
@@ -88,6 +95,7 @@ func TestPanicsOfTheProgramAreContained(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		events := make(chan struct{}, 2)
 		_, errSubscribe := c.Subscribe(ctx, "com.event", nil, func(*client.Event) {
 			events <- struct{}{}
@@ -101,6 +109,8 @@ func TestPanicsOfTheProgramAreContained(t *testing.T) {
 		if err := errors.Join(errSubscribe, errRegister, errDial); err != nil {
 			t.Fatal(err)
 		}
+
+		// The second round shows that each callback still runs after it has failed.
 		for range 2 {
 			for procedure, want := range map[string]string{
 				"com.hook":      "wamp.error.unavailable",
@@ -110,6 +120,7 @@ func TestPanicsOfTheProgramAreContained(t *testing.T) {
 					t.Errorf("%s: %s returns %v, want %s", name, procedure, err, want)
 				}
 			}
+
 			if err := publisher.Publish(ctx, "com.event", nil); err != nil {
 				t.Fatal(err)
 			}
@@ -119,6 +130,7 @@ func TestPanicsOfTheProgramAreContained(t *testing.T) {
 				t.Fatalf("%s: the subscriber gets no event", name)
 			}
 		}
+
 		if notices.Load() < 2 {
 			t.Errorf("%s: Notify was not called again", name)
 		}
@@ -127,6 +139,7 @@ func TestPanicsOfTheProgramAreContained(t *testing.T) {
 				awaitAlarm(t, n, part)
 			}
 		}
+
 		c.Close()
 		publisher.Close()
 		n.Close()
@@ -141,8 +154,9 @@ func TestPanicsOfTheProgramAreContained(t *testing.T) {
 func TestPanicInTokenFunctionFailsTheLogin(t *testing.T) {
 	n := start(t, Config{})
 	login := client.Token(func(context.Context) (string, error) { panic("bug") })
-	if _, err := client.Dial(contextOf(t), nil, &client.Options{Connect: n.Dial, Login: login}); err == nil ||
-		!strings.Contains(err.Error(), "the token function panicked: bug") {
-		t.Errorf("Dial returns %v", err)
+
+	_, err := client.Dial(contextOf(t), nil, &client.Options{Connect: n.Dial, Login: login})
+	if err == nil || !strings.Contains(err.Error(), "the token function panicked: bug") {
+		t.Errorf("Dial returned %v, want an error that reports the token function's panic", err)
 	}
 }

@@ -34,6 +34,7 @@ func TestChooseAddr(t *testing.T) {
 		for p := range strings.FieldsSeq(c.peers) {
 			peers = append(peers, netip.MustParseAddrPort(p))
 		}
+
 		source := func(peer netip.AddrPort) netip.Addr {
 			for _, p := range own {
 				if p.Contains(peer.Addr()) {
@@ -45,11 +46,13 @@ func TestChooseAddr(t *testing.T) {
 			}
 			return netip.Addr{}
 		}
+
 		if got := chooseAdvertisedAddr(own, source, peers, c.want6); got.String() != c.want {
-			t.Errorf("%s: got %s, want %s", c.name, got, c.want)
+			t.Errorf("%v: the advertised address is %v, want %v", c.name, got, c.want)
 		}
 	}
+
 	if got := localAddrForRoute(netip.MustParseAddrPort("127.0.0.1:7946")); got.String() != "127.0.0.1" {
-		t.Errorf("the route to loopback starts at %s", got)
+		t.Errorf("the route to loopback starts at %v, want 127.0.0.1", got)
 	}
 }

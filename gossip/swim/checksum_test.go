@@ -11,9 +11,11 @@ func TestMissedGossipIsRepaired(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	bubble(t, func(t *testing.T) {
 		f := launch(t, newMemNet(), 1, 33)
 		pass(5 * time.Second) // lets the initial gossip die down
+
 		who := f.fleetNodes[20]
 		f.net.dropNewsTo(who.addr)
 		f.add(2, 1)
@@ -23,6 +25,7 @@ func TestMissedGossipIsRepaired(t *testing.T) {
 			a, _ := unseen(others)
 			return a == nil
 		})
+
 		pass(time.Second) // gossip about the newcomer has ended
 		f.net.dropNewsTo("")
 		t.Logf("seen by all after %v more",

@@ -25,6 +25,7 @@ func TestClustersWithDifferentKeysDoNotMerge(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	for what, keys := range map[string][2][]byte{
 		"two keys": {DeriveKey([]byte("one")), DeriveKey([]byte("two"))},
 		"one key":  {DeriveKey([]byte("one")), nil},
@@ -36,12 +37,15 @@ func TestClustersWithDifferentKeysDoNotMerge(t *testing.T) {
 				b := newFleet(t, net, 3)
 				a.key = keys[0]
 				b.key = keys[1]
+
 				a.add(1, 5)
 				b.add(2, 5)
 				a.allSee(joinBound)
 				b.allSee(joinBound)
+
 				meet(a, b)
 				pass(90 * time.Second)
+
 				// A node takes over the address of a dead node of the other cluster, as can happen
 				// in a container network.
 				gone := a.fleetNodes[4]
@@ -53,9 +57,11 @@ func TestClustersWithDifferentKeysDoNotMerge(t *testing.T) {
 				b.boot(moved)
 				b.allSee(rejoinBound)
 				pass(90 * time.Second)
+
 				for _, f := range []*fleet{a, b} {
 					f.ledgers()
 					f.allSee(0)
+
 					reported := 0
 					for _, s := range f.up() {
 						if want := len(f.fleetNodes) - 1; len(s.entries) != want {
@@ -67,9 +73,13 @@ func TestClustersWithDifferentKeysDoNotMerge(t *testing.T) {
 						t.Error("no node reported the key mismatch")
 					}
 				}
+
 				for _, s := range a.up() {
-					if slices.Contains(s.died(), moved.name) || s.knows(moved.name) {
-						t.Errorf("%s knows %s, which belongs to the other cluster", s.name, moved.name)
+					if slices.Contains(s.died(), moved.name) {
+						t.Errorf("%v reported the death of %v, which belongs to the other cluster", s.name, moved.name)
+					}
+					if s.knows(moved.name) {
+						t.Errorf("%v knows %v, which belongs to the other cluster", s.name, moved.name)
 					}
 				}
 			})
@@ -82,20 +92,24 @@ func TestClustersWithSameKeyMerge(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	bubble(t, func(t *testing.T) {
 		net := newMemNet()
 		a := newFleet(t, net, 3)
 		b := newFleet(t, net, 3)
 		a.key = DeriveKey([]byte("one"))
 		b.key = a.key
+
 		a.add(1, 6)
 		b.add(2, 5)
 		a.allSee(joinBound)
 		b.allSee(joinBound)
 		pass(5 * time.Minute)
+
 		meet(a, b)
 		both := &fleet{t: t, net: net, fleetNodes: slices.Concat(a.fleetNodes, b.fleetNodes)}
 		t.Logf("merged after %v", both.allSee(2*idleRetryInterval))
+
 		if d := both.died(); len(d) > 0 {
 			t.Errorf("members reported dead during the merge: %v", d)
 		}

@@ -18,7 +18,7 @@ func deadAddrs(count int) (list []string) {
 	return list
 }
 
-// silence drops all traffic to and from graves, and partitions side from the other addresses.
+// silence drops all traffic to and from deadAddrs, and partitions side from the other addresses.
 func silence(m *memNet, deadAddrs []string, side ...string) {
 	dead := set(deadAddrs)
 	in := set(side)
@@ -48,23 +48,30 @@ func TestRestartWithManyDeadAddresses(t *testing.T) {
 	} {
 		t.Run(what, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				m, d, dead := newMemNet(), &disk{}, deadAddrs(KnownMax-3)
+				m := newMemNet()
+				d := &disk{}
+				dead := deadAddrs(KnownMax - 3)
 				silence(m, dead)
 				a := start(t, m, "a", addrA, nil, nil)
 				b := start(t, m, "b", addrB, []string{addrA}, nil)
 				c := start(t, m, "c", addrC, []string{addrA}, d.in)
 				allSee(t, 5*time.Second, a, b, c)
+
 				addDeadAddresses(c.Swim, dead)
-				eventually(t, 3*time.Second, "kept", func() bool { return len(d.read()) == len(dead)+2 })
+				eventually(t, 3*time.Second, "the addresses are saved", func() bool {
+					return len(d.read()) == len(dead)+2
+				})
+
 				c.Shutdown()
 				eventually(t, time.Minute, "the other nodes detect the crash", func() bool {
 					return !a.sees("c", c.incarnation()) && !b.sees("c", c.incarnation())
 				})
+
 				if what == "alive long ago" {
 					d.keep(append(dead, addrA, addrB))
 				}
 				c = start(t, m, "c", addrC, []string{dead[0]}, d.in)
-				eventually(t, within, "back", c.joined)
+				eventually(t, within, "the restarted node rejoins", c.joined)
 				allSee(t, 5*time.Second, a, b, c)
 			})
 		})
@@ -75,17 +82,21 @@ func TestRestartWithManyDeadAddresses(t *testing.T) {
 // recent ones are saved, newest first.
 func TestMostRecentlyLostMembersAreSaved(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		m, d, dead := newMemNet(), &disk{}, deadAddrs(maxFailedMembers+KnownMax)
+		m := newMemNet()
+		d := &disk{}
+		dead := deadAddrs(maxFailedMembers + KnownMax)
 		a := start(t, m, "a", addrA, nil, d.in)
+
 		for i := range dead {
 			addDeadAddresses(a.Swim, dead[i:i+1])
 			pass(time.Millisecond)
 		}
 		pass(2 * minAddrSaveInterval)
+
 		want := slices.Clone(dead[maxFailedMembers:])
 		slices.Reverse(want)
 		if got := d.read(); !slices.Equal(got, want) {
-			t.Errorf("saved %v", got)
+			t.Errorf("the node saved the addresses %v, want %v", got, want)
 		}
 	})
 }
@@ -97,8 +108,9 @@ func TestDeadAddressesDoNotDelayRunningAlone(t *testing.T) {
 		m := newMemNet()
 		d := &disk{known: deadAddrs(KnownMax)}
 		silence(m, d.known)
+
 		a := start(t, m, "a", addrA, nil, d.in)
-		eventually(t, AloneAfter+time.Second, "alone", func() bool { return len(a.events(EvJoined)) > 0 })
+		eventually(t, AloneAfter+time.Second, "the node runs alone", func() bool { return len(a.events(EvJoined)) > 0 })
 		if !a.events(EvJoined)[0].Alone {
 			t.Error("reported a join, although no peer exists")
 		}
@@ -110,6 +122,7 @@ func TestF5_PartitionsHealWithManyDeadAddresses(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	bubble(t, func(t *testing.T) {
 		f := launch(t, newMemNet(), 1, 5)
 		var dead []string
@@ -125,10 +138,12 @@ func TestF5_PartitionsHealWithManyDeadAddresses(t *testing.T) {
 				for _, s := range doomed {
 					f.kill(s)
 				}
+
 				f.fleetNodes = f.fleetNodes[:survivors]
 				f.await(deathBound, "all see the crash", func() bool { return lost(f.fleetNodes, doomed) })
 			}
 		}
+
 		// all seeds are on the near side
 		near := f.fleetNodes[:3]
 		far := f.fleetNodes[3:]
@@ -137,6 +152,7 @@ func TestF5_PartitionsHealWithManyDeadAddresses(t *testing.T) {
 			f.await(deathBound, "each side declares the other dead", func() bool {
 				return lost(near, far) && lost(far, near)
 			})
+
 			pass(time.Minute)
 			silence(f.net, dead)
 			t.Logf("healed after %v", f.allSee(healBound))

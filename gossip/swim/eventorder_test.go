@@ -17,12 +17,14 @@ func TestMemberEventIsQueuedBeforeMemberIsVisible(t *testing.T) {
 		rejoinSignal: make(chan struct{}, 1), saveAddrsSignal: make(chan struct{}, 1),
 	}
 	b := tags{Tags: Tags{Life: Life{1, 1}, Proto: 1}, initialIncarnation: Life{1, 1}}
+
 	n.mailbox.mu.Lock() // blocks the queueing of events
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
 		n.onMemberAlive(&serf.Member{Name: "b", Tags: b.encode(), Addr: []byte{10, 0, 0, 2}, Port: 7946})
 	}()
+
 	for range 100_000 {
 		runtime.Gosched()
 		if !n.mu.TryLock() {
@@ -35,11 +37,19 @@ func TestMemberEventIsQueuedBeforeMemberIsVisible(t *testing.T) {
 			break
 		}
 	}
+
 	n.mailbox.mu.Unlock()
 	<-ended
-	if reported := n.mailbox.takeQueuedEvents(nil); len(reported) != 1 || reported[0].Name != "b" ||
-		!reported[0].Alive {
-		t.Errorf("unexpected events: %+v", reported)
+
+	reported := n.mailbox.takeQueuedEvents(nil)
+	if len(reported) != 1 {
+		t.Fatalf("the queued events are %+v, want one", reported)
+	}
+	if reported[0].Name != "b" {
+		t.Errorf("the event names the member %q, want b", reported[0].Name)
+	}
+	if !reported[0].Alive {
+		t.Error("the event reports the new member as dead")
 	}
 }
 
@@ -52,7 +62,7 @@ func TestJoinedFollowsAllMemberEvents(t *testing.T) {
 		b := start(t, m, "b", addrB, []string{addrA}, nil)
 		c := start(t, m, "c", addrC, []string{addrA}, nil)
 		allSee(t, 2*time.Second, a, b, c)
-		eventually(t, time.Second, "joined", c.joined)
+		eventually(t, time.Second, "the node joins", c.joined)
 		reported := len(c.events(EvJoined))
 
 		// Repeat the join with the event for b delayed.
@@ -62,11 +72,13 @@ func TestJoinedFollowsAllMemberEvents(t *testing.T) {
 		c.localTags.hasJoined = false
 		c.joinReported = false
 		c.Swim.mu.Unlock()
+
 		c.maybeReportJoined(nil, true, 0)
 		pass(time.Millisecond)
 		if len(c.events(EvJoined)) != reported {
 			t.Error("EvJoined was reported before member b")
 		}
+
 		c.Swim.mu.Lock()
 		c.members = all
 		c.Swim.mu.Unlock()

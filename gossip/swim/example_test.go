@@ -19,6 +19,7 @@ func Example() {
 		return
 	}
 	defer first.Shutdown()
+
 	met := make(chan string, 16)
 	second, err := swim.New(swim.Config{
 		Name: "second", BindAddr: "127.0.0.1:0", Key: swim.DeriveKey([]byte("our secret")),
@@ -35,6 +36,7 @@ func Example() {
 		return
 	}
 	defer second.Shutdown()
+
 	fmt.Println(<-met)
 	// Output: met first, whose links are at 127.0.0.1:7947
 }

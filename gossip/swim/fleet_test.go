@@ -44,6 +44,7 @@ type entry struct {
 func (l *ledger) hear(e Event) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	l.count[e.Kind]++
 	switch e.Kind {
 	case EvMember:
@@ -62,6 +63,7 @@ func (l *ledger) member(e Event) {
 		m = &entry{}
 		l.entries[e.Name] = m
 	}
+
 	odd := func(what string) {
 		l.wrong = append(l.wrong, fmt.Sprintf("%s: %s: reported %v for incarnation %v, after %v for %v",
 			e.Name, what, e.Alive, e.Life, m.alive, m.incarnation))
@@ -76,6 +78,7 @@ func (l *ledger) member(e Event) {
 	case !e.Alive && !m.alive && (!e.Left || m.left):
 		odd("a second death")
 	}
+
 	if !e.Alive && m.alive {
 		l.deaths = append(l.deaths, e.Name)
 	}
@@ -167,6 +170,7 @@ func (f *fleet) add(subnet, count int) {
 		f.fleetNodes = append(f.fleetNodes, s)
 		f.name(s)
 	}
+
 	for _, s := range f.fleetNodes[len(f.fleetNodes)-count:] {
 		f.boot(s)
 	}
@@ -184,16 +188,17 @@ func (f *fleet) boot(s *fleetNode) {
 	f.t.Helper()
 	s.ledger = &ledger{entries: map[string]*entry{}, count: map[EventKind]int{}}
 	s.begun = Life{Epoch: max(uint64(time.Now().UnixMilli()), s.begun.Epoch+1), Nonce: 7}
+
 	n, err := New(Config{
 		Name: s.name, BindAddr: s.addr, Seeds: f.seeds, Key: f.key,
-		Tags: Tags{Life: s.begun, LinkAddr: ":7947", Proto: 1},
-		Digest: func() []byte {
-			return make([]byte, 32)
-		}, OnEvent: s.hear, transport: f.net.listen(s.addr), dnsResolver: f.dns, intervalScale: f.calm,
+		Tags:    Tags{Life: s.begun, LinkAddr: ":7947", Proto: 1},
+		Digest:  func() []byte { return make([]byte, 32) },
+		OnEvent: s.hear, transport: f.net.listen(s.addr), dnsResolver: f.dns, intervalScale: f.calm,
 	})
 	if err != nil {
 		f.t.Fatal(err)
 	}
+
 	s.Swim = n
 	s.down = false
 	f.t.Cleanup(func() { n.Shutdown() })
@@ -235,6 +240,7 @@ func (f *fleet) allSee(within time.Duration) time.Duration {
 	f.t.Helper()
 	began := time.Now()
 	fleetNodes := f.up()
+
 	for {
 		a, b := unseen(fleetNodes)
 		if a == nil {
@@ -262,6 +268,7 @@ func (f *fleet) ledgers() {
 		if s.ledger == nil {
 			continue
 		}
+
 		s.ledger.mu.Lock()
 		if len(s.wrong) > 0 {
 			f.t.Errorf("%s received %d inconsistent events, the first: %s", s.name, len(s.wrong), s.wrong[0])

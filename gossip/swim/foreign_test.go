@@ -20,6 +20,7 @@ func threesome(t *testing.T, m *memNet, subnet int) (all []*probe) {
 	for i := range seeds {
 		all = append(all, start(t, m, fmt.Sprintf("n%d", i+1), seeds[i], seeds, nil))
 	}
+
 	allSee(t, 12*time.Second, all...)
 	pass(2 * time.Second)
 	return all
@@ -36,6 +37,7 @@ func apart(t *testing.T, clusters ...[]*probe) {
 			if slices.ContainsFunc(p.events(EvConflict), func(e Event) bool { return e.Yield }) {
 				t.Errorf("%s at %s had to yield its name", p.name, p.addr)
 			}
+
 			p.Swim.mu.Lock()
 			for name, m := range p.members {
 				if !slices.ContainsFunc(these, func(o *probe) bool {
@@ -46,6 +48,7 @@ func apart(t *testing.T, clusters ...[]*probe) {
 			}
 			p.Swim.mu.Unlock()
 		}
+
 		allSee(t, time.Second, these...)
 	}
 }
@@ -66,17 +69,23 @@ func TestForeignClusterOfTheSameNames(t *testing.T) {
 		m := newMemNet()
 		ours := threesome(t, m, 1)
 		theirs := threesome(t, m, 2)
+
 		names := &fakeDNS{hosts: map[string][]netip.Addr{}}
 		wrong := start(t, m, "n4", trioAddr(1, 4), []string{trioAddr(1, 1), "more.example:7946"}, func(c *Config) {
 			c.dnsResolver = names
 		})
 		ours = append(ours, wrong)
 		allSee(t, 5*time.Second, ours...)
+
 		names.set("more.example", netip.MustParseAddr("10.2.0.2"))
 		pass(3 * time.Minute)
+
 		apart(t, ours, theirs)
-		if !warned(2, wrong) || !warned(1, theirs...) {
-			t.Error("only one cluster, or neither, reported the other")
+		if !warned(2, wrong) {
+			t.Error("the node with the foreign seed did not report the other cluster")
+		}
+		if !warned(1, theirs...) {
+			t.Error("the contacted cluster did not report the foreign node")
 		}
 	})
 }
@@ -89,11 +98,13 @@ func TestRestartWithAForeignSeed(t *testing.T) {
 			m := newMemNet()
 			ours := threesome(t, m, 1)
 			theirs := threesome(t, m, 2)
+
 			ours[2].Shutdown()
 			pass(time.Duration(round) * 2 * time.Second) // its old incarnation may not have been declared dead yet
 			ours[2] = start(t, m, "n3", trioAddr(1, 3), []string{trioAddr(2, 1), trioAddr(1, 1)}, nil)
 			allSee(t, 15*time.Second, ours...)
 			pass(time.Minute)
+
 			apart(t, ours, theirs)
 			if !warned(2, ours[2]) {
 				t.Error("the node did not report the foreign seed")
@@ -108,6 +119,7 @@ func TestStartInAForeignCluster(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
 		theirs := threesome(t, m, 2)
+
 		lost := start(t, m, "n3", trioAddr(1, 3), []string{trioAddr(2, 1), trioAddr(2, 2)}, nil)
 		eventually(t, 8*time.Second, "the node has to yield", func() bool {
 			es := lost.events(EvConflict)
@@ -115,8 +127,9 @@ func TestStartInAForeignCluster(t *testing.T) {
 				strings.Contains(es[0].Text, "--join")
 		})
 		if lost.joined() {
-			t.Error("the node has joined")
+			t.Error("the node has joined a cluster that already has its name")
 		}
+
 		lost.Shutdown()
 		pass(30 * time.Second)
 		apart(t, theirs)
@@ -131,8 +144,10 @@ func TestForeignClustersOfOne(t *testing.T) {
 		pass(5 * time.Second)
 		other := start(t, m, "n0", addrB, nil, nil)
 		pass(5 * time.Second)
+
 		between := start(t, m, "new", addrC, []string{addrA, addrB}, nil)
 		pass(2 * time.Minute)
+
 		for _, p := range []*probe{one, other, between} {
 			if slices.ContainsFunc(p.events(EvConflict), func(e Event) bool { return e.Yield }) {
 				t.Errorf("%s at %s had to yield its name", p.name, p.addr)
@@ -141,8 +156,11 @@ func TestForeignClustersOfOne(t *testing.T) {
 		if len(between.events(EvRefused)) == 0 {
 			t.Error("the newcomer reported no refusal")
 		}
-		if len(one.events(EvGhost))+len(other.events(EvGhost)) != 0 {
-			t.Errorf("unexpected EvGhost: %+v %+v, %+v", one.events(EvGhost), other.events(EvGhost), between.all)
+		for _, p := range []*probe{one, other} {
+			if ghosts := p.events(EvGhost); len(ghosts) != 0 {
+				t.Errorf("the node at %v got the ghosts %+v, want none; the newcomer got %+v",
+					p.addr, ghosts, between.all)
+			}
 		}
 	})
 }
@@ -154,6 +172,7 @@ func TestRefusedClusterDoesNotTakeOwnMembersAlong(t *testing.T) {
 		m := newMemNet()
 		ours := threesome(t, m, 1)
 		theirs := threesome(t, m, 2)
+
 		local := ours[0]
 		isN3 := func(p listedProcess) bool { return p.name == "n3" }
 		list := slices.DeleteFunc(local.mustReadList(theirs[0]), isN3)

@@ -16,10 +16,12 @@ type forgetting struct {
 
 func newForgetting(t *testing.T) *forgetting {
 	f := &forgetting{t: t, net: newMemNet(), disks: map[string]*disk{"a": {}, "b": {}}}
-	f.a, f.b = f.start("a", addrA), f.start("b", addrB, addrA)
+	f.a = f.start("a", addrA)
+	f.b = f.start("b", addrB, addrA)
 	c := start(t, f.net, "c", addrC, []string{addrA}, nil)
 	allSee(t, 5*time.Second, f.a, f.b, c)
 	pass(5 * time.Second)
+
 	f.crash(c)
 	return f
 }
@@ -39,13 +41,18 @@ func (f *forgetting) restartAll() {
 	f.a.Shutdown()
 	f.b.Shutdown()
 	pass(time.Second)
-	f.a, f.b = f.start("a", addrA), f.start("b", addrB)
+
+	f.a = f.start("a", addrA)
+	f.b = f.start("b", addrB)
 	allSee(f.t, 15*time.Second, f.a, f.b)
 }
 
 func (f *forgetting) forgetEverywhere() {
-	if !f.a.Forget("c") || !f.b.Forget("c") {
-		f.t.Error("the address of c was unknown")
+	if !f.a.Forget("c") {
+		f.t.Error("a did not know the address of c when it was to forget it")
+	}
+	if !f.b.Forget("c") {
+		f.t.Error("b did not know the address of c when it was to forget it")
 	}
 }
 
@@ -62,6 +69,7 @@ func TestAddressOfALostMember(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	for name, c := range map[string]struct {
 		then        func(f *forgetting)
 		isContacted bool
@@ -139,14 +147,16 @@ func TestAddressOfALostMember(t *testing.T) {
 				f := newForgetting(t)
 				c.then(f)
 				pass(100 * time.Millisecond)
+
 				outsider := start(t, f.net, "stranger", addrC, nil, nil)
 				pass(40 * time.Second)
+
 				if found := len(outsider.events(EvMember)) > 0; found != c.isContacted {
-					t.Errorf("the node at the address was contacted: %v", found)
+					t.Errorf("the node at the lost member's address has contacted=%v, want %v", found, c.isContacted)
 				}
 				for name, d := range f.disks {
 					if slices.Contains(d.read(), addrC) != c.isContacted {
-						t.Errorf("%s has saved %v", name, d.read())
+						t.Errorf("%v has saved %v, want %v included=%v", name, d.read(), addrC, c.isContacted)
 					}
 				}
 			})
@@ -159,9 +169,11 @@ func TestForgottenMemberReturnsFromAPartition(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := newForgetting(t)
 		c := f.join("c", addrC)
+
 		f.net.split(addrC)
 		pass(15 * time.Second)
 		f.forgetEverywhere()
+
 		f.net.heal()
 		allSee(t, 15*time.Second, f.a, f.b, c)
 	})
@@ -173,14 +185,17 @@ func FuzzForgottenMembers(f *testing.F) {
 			`[{"name":"c","addr":"10.0.0.3:7946","age_ms":5,"forgotten":1},{"name":"d","addr":"10.0.0.4:7946","responded":-9}]`,
 		),
 	)
+
 	f.Fuzz(func(t *testing.T, input []byte) {
 		n := &Swim{tombstones: map[string]tombstone{}, savedAddrs: parseSavedAddrs([]string{addrC, addrD})}
+
 		n.loadDetails(input)
 		n.MergeForgotten(input)
 		n.Forgotten()
 		n.encodeDetails(n.knownAddrs())
+
 		if len(n.tombstones) > maxTombstones {
-			t.Errorf("%d tombstones", len(n.tombstones))
+			t.Errorf("the node keeps %v tombstones, want at most %v", len(n.tombstones), maxTombstones)
 		}
 	})
 }

@@ -74,6 +74,7 @@ func randomHistory(r *rand.Rand) string {
 	add("data", pick("", strings.Join(some(size), " "), strings.Join(some(r.IntN(size)), " ")))
 	add("start", strings.Join(some(size), " "))
 	add("settle")
+
 	for range 2 + r.IntN(5) {
 		if r.IntN(4) == 0 {
 			add("partition", strings.Join(some(1+r.IntN(size-1)), " "))
@@ -188,6 +189,7 @@ func (oc *operatedCluster) play(words []string) {
 			oc.alter(verb, m)
 		}
 	}
+
 	oc.updateNetwork(nil)
 }
 
@@ -205,6 +207,7 @@ func (oc *operatedCluster) end(verb string, group []*operatedMachine) {
 		m.node = nil
 		m.isOff = verb == "poweroff"
 	}
+
 	oc.updateNetwork(nil)
 	leaves.Wait()
 }
@@ -224,6 +227,7 @@ func (oc *operatedCluster) alter(verb string, m *operatedMachine) {
 		m.isOff = verb == "startoffline"
 		m.met = nil
 		oc.updateNetwork(m)
+
 		started := make(chan struct{})
 		var p *probe
 		p = start(oc.t, oc.net, m.name, m.addr(), oc.seedsOf(m), func(c *Config) {
@@ -306,12 +310,13 @@ func (oc *operatedCluster) settle() {
 	began := time.Now()
 	for problem := oc.problem(); problem != ""; problem = oc.problem() {
 		if time.Since(began) > 10*mergeLimit {
-			oc.t.Fatal("split: ", problem)
+			oc.t.Fatalf("the cluster is still split after %v: %v", 10*mergeLimit, problem)
 		}
 		pass(200 * time.Millisecond)
 	}
+
 	if took := time.Since(began); took > mergeLimit {
-		oc.t.Error("slow: one cluster only after ", took)
+		oc.t.Errorf("the nodes became one cluster after %v, want at most %v", took, mergeLimit)
 	}
 
 	for _, a := range oc.machines {
@@ -335,10 +340,14 @@ func (oc *operatedCluster) problem() string {
 			continue
 		}
 		for _, e := range a.node.events(EvConflict) {
-			if e.Yield || !a.hasHadTwin {
-				oc.t.Fatal("exit: ", e.Text)
+			if e.Yield {
+				oc.t.Fatalf("%v had to yield its name: %v", a.name, e.Text)
+			}
+			if !a.hasHadTwin {
+				oc.t.Fatalf("%v reported an unexpected name conflict: %v", a.name, e.Text)
 			}
 		}
+
 		for _, b := range oc.groupOf(a)[1:] {
 			if !a.node.joined() || !a.node.sees(b.name, b.node.incarnation()) {
 				return fmt.Sprintf("%s (joined: %v) lacks %s", a.name, a.node.joined(), b.name)

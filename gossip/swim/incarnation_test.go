@@ -17,6 +17,7 @@ func TestGossipAboutOlderIncarnation(t *testing.T) {
 		allSee(t, 2*time.Second, a, b)
 		pass(5 * time.Second)
 		a.forget()
+
 		older := b.localTags
 		older.Life.Epoch -= 1000
 		older.initialIncarnation = older.Life
@@ -27,9 +28,11 @@ func TestGossipAboutOlderIncarnation(t *testing.T) {
 			Tags: older.encode(),
 		})
 		pass(5 * time.Second)
+
 		if es := a.events(EvMember); len(es) != 0 {
-			t.Errorf("unexpected events: %+v", es)
+			t.Errorf("gossip about an older incarnation caused the events %+v, want none", es)
 		}
+
 		b.SetTags(Tags{Life: older.Life, LinkAddr: "10.9.9.9:1"})
 		allSee(t, 5*time.Second, a, b)
 	})

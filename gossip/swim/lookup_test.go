@@ -59,6 +59,7 @@ func TestSingleReplicaStopsBeingAloneOnceItIsListed(t *testing.T) {
 		if a.joined() {
 			t.Fatal("the node is not alone, although its seed does not resolve")
 		}
+
 		f.list(addrA)
 		eventually(t, 3*time.Second, "the node is no longer alone", a.joined)
 	})
@@ -69,10 +70,13 @@ func TestRefusingSeedsLeaveANodeAloneUnlessTheyListAll(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			f := newPlatform(t)
 			f.list(addrA, addrB)
+
 			a := f.start("a", addrA, listsAll)
 			pass(2 * AloneAfter)
+
 			if a.joined() != listsAll {
-				t.Errorf("SeedsListAll is %t, and the events are %+v", listsAll, a.events(EvJoined))
+				t.Errorf("with SeedsListAll=%v, the node reported %+v, want joined=%v",
+					listsAll, a.events(EvJoined), listsAll)
 			}
 		})
 	}
@@ -84,14 +88,19 @@ func TestNewInstancesDoNotSettleForEachOther(t *testing.T) {
 		f.list(addrA)
 		old := f.start("old", addrA, true)
 		eventually(t, time.Second, "the first instance joins", old.joined)
+
 		f.net.split(addrA)
 		f.list(addrA, addrB, addrC)
 		b := f.start("b", addrB, true)
 		c := f.start("c", addrC, true)
 		pass(3 * time.Second)
-		if b.joined() || c.joined() {
-			t.Error("a new instance has joined without the old one")
+
+		for _, p := range []*probe{b, c} {
+			if p.joined() {
+				t.Errorf("the new instance %v has joined without the old one", p.name)
+			}
 		}
+
 		f.net.heal()
 		eventually(t, 5*time.Second, "the new instances join", func() bool { return b.joined() && c.joined() })
 	})
@@ -101,6 +110,7 @@ func TestColdStartDoesNotWaitForRefusingInstances(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		f := newPlatform(t)
 		f.list(addrA, addrB, addrC)
+
 		a := f.start("a", addrA, true)
 		b := f.start("b", addrB, true)
 		eventually(t, 4*time.Second, "both join", func() bool { return a.joined() && b.joined() })
@@ -136,10 +146,12 @@ func TestSecondAddressOfAMemberIsNoSilentSeed(t *testing.T) {
 			a := f.start("a", addrA, false)
 			b := f.start("b", addrB, false)
 			allSee(t, AloneAfter, a, b)
+
 			f.net.mu.Lock()
 			f.net.ends[c.alias] = f.net.ends[addrB]
 			f.net.mu.Unlock()
 			pass(20 * time.Second)
+
 			if got := a.SilentSeeds(); !slices.Equal(got, c.want) {
 				t.Errorf("%s: the silent seeds are %q, want %q", name, got, c.want)
 			}
@@ -167,8 +179,12 @@ func TestLookupsFollowTheList(t *testing.T) {
 
 		f.list()
 		pass(lookupInterval + time.Millisecond)
-		if l := a.reportedLookup(); !l.HasFailed || !slices.Equal(l.FormerMembers, []string{"b"}) {
-			t.Errorf("the lookup is %+v", l)
+		lookup := a.reportedLookup()
+		if !lookup.HasFailed {
+			t.Errorf("the lookup of a name without records is %+v, want a failure", lookup)
+		}
+		if !slices.Equal(lookup.FormerMembers, []string{"b"}) {
+			t.Errorf("the lookup lists the former members %v, want only b", lookup.FormerMembers)
 		}
 	})
 }
@@ -187,15 +203,18 @@ func TestSeedStaysForgottenUntilAMemberRespondsThere(t *testing.T) {
 				pass(time.Second)
 				return f.a.reportedLookup().Addrs[0].IsForgotten
 			}
+
 			f.a.Forget(forgotten)
 			if !isForgottenAfterRestart() {
 				t.Errorf("forget %s has not lasted", forgotten)
 			}
+
 			d := start(t, f.net, "d", addrC, []string{addrA}, nil)
 			pass(10 * time.Second)
 			d.Leave()
 			d.Shutdown()
 			pass(5 * time.Second)
+
 			if isForgottenAfterRestart() {
 				t.Errorf("forget %s has outlasted the next node at that address", forgotten)
 			}

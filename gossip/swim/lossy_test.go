@@ -12,6 +12,7 @@ func TestF2SlowAndLossyNetwork(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	sizes := []int{5}
 	watch := 4 * time.Minute
 	if long() {
@@ -21,13 +22,16 @@ func TestF2SlowAndLossyNetwork(t *testing.T) {
 	if raced {
 		watch = 2 * time.Minute
 	}
+
 	for _, nodes := range sizes {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				net := newMemNet()
 				net.slow(150*time.Millisecond, 50*time.Millisecond, 0.02)
 				f := launch(t, net, 1, nodes)
+
 				pass(watch)
+
 				if d := f.died(); len(d) > 0 {
 					t.Errorf("live nodes were declared dead: %v", d)
 				}
@@ -55,30 +59,36 @@ func TestF3BytesPerNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	sizes := []int{5}
 	if long() {
 		sizes = []int{20, 64}
 	}
+
 	for _, nodes := range sizes {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				f := launch(t, newMemNet(), 1, nodes)
 				pass(10 * time.Second)
+
 				measure := func(what string, budget int64, over time.Duration, do func()) {
 					before := f.bytes()
 					do()
+
 					worst := int64(0)
 					sum := int64(0)
 					for i, b := range f.bytes() {
 						worst = max(worst, b-before[i])
 						sum = sum + b - before[i]
 					}
+
 					s := int64(over / time.Second)
 					t.Logf("%s: %d bytes/s per node, maximum %d", what, sum/s/int64(nodes), worst/s)
 					if worst/s > budget {
 						t.Errorf("%s: a node sent %d bytes/s, the budget is %d", what, worst/s, budget)
 					}
 				}
+
 				measure("at rest", quietBudget(nodes), time.Minute, func() { pass(time.Minute) })
 				measure("with heads", busyBudget, time.Minute, func() {
 					for v := range uint64(600) {
@@ -95,6 +105,7 @@ func TestF3BytesPerNode(t *testing.T) {
 					f.net.heal()
 					pass(20 * time.Second)
 				})
+
 				f.allSee(0)
 				f.ledgers()
 			})

@@ -28,14 +28,22 @@ func TestReadingAMemberListMergesNothing(t *testing.T) {
 			b := start(t, m, "b", addrB, nil, configure)
 
 			list := a.mustReadList(b)
-			if len(list) != 1 || list[0].name != "b" || list[0].addr.String() != addrB || !list[0].isAlive {
-				t.Errorf("unexpected list %+v", list)
+			if len(list) != 1 {
+				t.Fatalf("the member list of a single node is %+v, want one entry", list)
+			}
+			if list[0].name != "b" {
+				t.Errorf("the listed member is named %q, want b", list[0].name)
+			}
+			if list[0].addr.String() != addrB {
+				t.Errorf("the listed member has the address %v, want %v", list[0].addr, addrB)
+			}
+			if !list[0].isAlive {
+				t.Error("the running member is listed as dead")
 			}
 
 			pass(time.Minute)
-			if len(a.events(EvMember))+len(b.events(EvMember)) != 0 {
-				t.Error("the nodes have joined each other")
-			}
+			a.expectNoEvents(EvMember, "reading a member list")
+			b.expectNoEvents(EvMember, "serving a member list")
 		})
 	}
 }
@@ -59,13 +67,13 @@ func TestNodeWithAnEmptyListIsNotInvited(t *testing.T) {
 				_, err = io.CopyN(conn, request, 2)
 			}
 			if err != nil {
-				t.Error(err)
+				t.Errorf("echoing the request for the member list failed: %v", err)
 			}
 		}()
 
 		err := a.checkOccupant(joinTarget{addr: netip.MustParseAddrPort(addrB)})
 		if !errors.Is(err, errEmptyMemberList) {
-			t.Errorf("got the error %v, want %v", err, errEmptyMemberList)
+			t.Errorf("checking a node with an empty list returned %v, want %v", err, errEmptyMemberList)
 		}
 	})
 }
@@ -78,8 +86,11 @@ func FuzzParseMemberList(f *testing.F) {
 
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, p := range parseMemberList(b) {
-			if !ValidName(p.name) || !p.addr.IsValid() {
-				t.Errorf("invalid entry %+v", p)
+			if !ValidName(p.name) {
+				t.Errorf("the parser accepted the invalid name in %+v", p)
+			}
+			if !p.addr.IsValid() {
+				t.Errorf("the parser accepted the invalid address in %+v", p)
 			}
 		}
 	})

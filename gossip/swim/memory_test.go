@@ -67,7 +67,8 @@ func (m *memNet) deafen(side ...string) {
 func (m *memNet) slow(d, spread time.Duration, loss float64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.delay, m.loss = func() time.Duration { return d - spread + time.Duration(m.rnd.Int64N(int64(2*spread))) }, loss
+	m.delay = func() time.Duration { return d - spread + time.Duration(m.rnd.Int64N(int64(2*spread))) }
+	m.loss = loss
 }
 
 func set(list []string) map[string]bool {
@@ -106,10 +107,16 @@ type trip struct {
 func (m *memNet) trip(from, to string, bytes int) trip {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.sent[from] += int64(bytes + packetOverhead)
-	return trip{to: m.ends[to], cut: m.cut(from, to), lost: m.loss > 0 && m.rnd.Float64() < m.loss, delay: m.delay(),
+	return trip{
+		to:     m.ends[to],
+		cut:    m.cut(from, to),
+		lost:   m.loss > 0 && m.rnd.Float64() < m.loss,
+		delay:  m.delay(),
 		noNews: to == m.rumourless,
-		noUDP:  m.hasNoUDP}
+		noUDP:  m.hasNoUDP,
+	}
 }
 
 // hasNews reports whether an unencrypted memberlist packet contains more than a probe or its
@@ -143,7 +150,9 @@ func (e *memEnd) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 }
 
 func (e *memEnd) WriteTo(b []byte, to string) (time.Time, error) {
-	if t := e.net.trip(e.addr, to, len(b)); t.to != nil && !t.cut && !t.lost && !t.noUDP && !(t.noNews && hasNews(b)) {
+	t := e.net.trip(e.addr, to, len(b))
+	canArrive := t.to != nil && !t.cut && !t.lost && !t.noUDP
+	if canArrive && !(t.noNews && hasNews(b)) {
 		from := net.UDPAddrFromAddrPort(netip.MustParseAddrPort(e.addr))
 		b := append([]byte(nil), b...)
 		time.AfterFunc(t.delay, func() {
@@ -159,15 +168,17 @@ func (e *memEnd) WriteTo(b []byte, to string) (time.Time, error) {
 func (e *memEnd) DialTimeout(to string, timeout time.Duration) (net.Conn, error) {
 	there := e.net.trip(e.addr, to, 0)
 	back := e.net.trip(to, e.addr, 0)
-	if wait := there.wait() + back.wait(); there.cut || back.cut || wait > timeout {
+	wait := there.wait() + back.wait()
+	if there.cut || back.cut || wait > timeout {
 		<-time.After(timeout)
 		return nil, os.ErrDeadlineExceeded
-	} else {
-		<-time.After(wait)
 	}
+
+	<-time.After(wait)
 	if there.to == nil {
 		return nil, errors.New("connection refused")
 	}
+
 	ours, theirs := net.Pipe()
 	select {
 	case there.to.streams <- &memConn{Conn: theirs, net: e.net, from: to, to: e.addr}:
@@ -222,6 +233,7 @@ func (c *memConn) RemoteAddr() net.Addr {
 func (c *memConn) left() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.deadline.IsZero() {
 		c.Conn.SetWriteDeadline(time.Now().Add(streamTimeout))
 		return streamTimeout
@@ -236,6 +248,7 @@ func (c *memConn) Write(b []byte) (int, error) {
 		<-time.After(left)
 		return 0, os.ErrDeadlineExceeded
 	}
+
 	<-time.After(t.wait())
 	return c.Conn.Write(b)
 }

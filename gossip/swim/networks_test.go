@@ -23,6 +23,7 @@ func (p *probe) expectJoinedAfter(member string) {
 	p.t.Helper()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for _, e := range p.all {
 		if e.Kind == EvMember && e.Name == member {
 			return
@@ -163,11 +164,21 @@ func TestCopyOfANodeExits(t *testing.T) {
 
 				duplicate := start(t, m, "b", addrC, []string{addrA}, c.change)
 				pass(5 * time.Second)
-				if e := duplicate.events(EvConflict); len(e) != 1 || !e[0].Yield || duplicate.joined() {
-					t.Errorf("the copy has the conflicts %+v, and has joined: %t", e, duplicate.joined())
+
+				conflicts := duplicate.events(EvConflict)
+				if len(conflicts) != 1 {
+					t.Fatalf("the copy reported the conflicts %+v, want one", conflicts)
 				}
-				if len(b.events(EvGhost)) > 0 || !a.sees("b", b.incarnation()) {
-					t.Error("the copy has disturbed the original")
+				if !conflicts[0].Yield {
+					t.Errorf("the copy reported %+v, want it to yield", conflicts[0])
+				}
+				if duplicate.joined() {
+					t.Error("the copy has joined the cluster")
+				}
+
+				b.expectNoEvents(EvGhost, "the start of its copy")
+				if !a.sees("b", b.incarnation()) {
+					t.Error("a has lost the original after the start of the copy")
 				}
 			})
 		})
@@ -200,9 +211,10 @@ func FuzzOpenMessage(f *testing.F) {
 	key := DeriveKey([]byte("key"))
 	f.Add(sealMessage(DeriveKey([]byte("another key")), []byte{messageTypeAck}))
 	f.Add([]byte{messageTypeEncrypted, 0, 0, 0, 1, encryptionVersion})
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if message := openMessage([][]byte{key}, b); message != nil {
-			t.Errorf("%q opens as %q", b, message)
+			t.Errorf("the forged message %q opens as %q, want it rejected", b, message)
 		}
 	})
 }

@@ -2,7 +2,7 @@ package swim
 
 import (
 	"fmt"
-	"slices"
+	"strings"
 	"testing"
 	"time"
 )
@@ -23,6 +23,7 @@ func TestF5_PartitionsHeal(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	type run struct {
 		nodes     int
 		cut, calm time.Duration
@@ -38,6 +39,7 @@ func TestF5_PartitionsHeal(t *testing.T) {
 			{64, 30 * time.Second, 1}, {64, 5 * time.Minute, 1}, {64, time.Hour, 10}, {64, 25 * time.Hour, 100},
 		}
 	}
+
 	for _, r := range runs {
 		t.Run(fmt.Sprintf("%d nodes, %v", r.nodes, r.cut), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -45,6 +47,7 @@ func TestF5_PartitionsHeal(t *testing.T) {
 				f.calm = r.calm
 				f.add(1, r.nodes)
 				f.allSee(joinBound * r.calm)
+
 				// all seeds are on the near side
 				near := f.fleetNodes[:(r.nodes+1)/2]
 				far := f.fleetNodes[(r.nodes+1)/2:]
@@ -53,12 +56,14 @@ func TestF5_PartitionsHeal(t *testing.T) {
 				f.await(deathBound*r.calm, "each side holds the other for dead", func() bool {
 					return lost(near, far) && lost(far, near)
 				})
+
 				pass(r.cut - time.Since(cut))
 				for _, side := range [][]*fleetNode{near, far} {
 					if a, b := unseen(side); a != nil {
 						t.Errorf("during the partition, %s lost %s on its own side", a.name, b.name)
 					}
 				}
+
 				f.net.heal()
 				t.Logf("healed after %v", f.allSee(healBound*r.calm))
 				f.ledgers()
@@ -88,6 +93,7 @@ func TestF1_ShortBreaksAreRefuted(t *testing.T) {
 			f.net.split(f.fleetNodes[i%9].addr)
 			pass(time.Duration(500+i*137%1500) * time.Millisecond)
 			f.net.heal()
+
 			// all suspicions from the partition have expired
 			pass(2 * suspicionMult * suspicionMaxTimeoutMult * probeInterval)
 			f.allSee(0)
@@ -102,6 +108,7 @@ func TestOneWayPartition(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	for nodes, cuts := range map[int][]time.Duration{
 		// long enough to be declared dead
 		5: {4 * time.Second, 20 * time.Second, 2 * time.Minute}, 16: {20 * time.Second},
@@ -116,15 +123,18 @@ func TestOneWayPartition(t *testing.T) {
 						f := launch(t, newMemNet(), 1, nodes)
 						one := f.fleetNodes[nodes-1:]
 						rest := f.fleetNodes[:nodes-1]
+
 						if deaf {
 							f.net.deafen(addrs(one)...)
 						} else {
 							f.net.deafen(addrs(rest)...)
 						}
 						pass(cut)
+
 						if a, b := unseen(rest); a != nil {
 							t.Errorf("%s lost %s, although both are unaffected", a.name, b.name)
 						}
+
 						f.net.heal()
 						t.Logf("healed after %v", f.allSee(healBound))
 						f.ledgers()
@@ -140,6 +150,7 @@ func TestFlapping(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow")
 	}
+
 	bubble(t, func(t *testing.T) {
 		f := launch(t, newMemNet(), 1, 7)
 		for i := range 40 {
@@ -150,9 +161,11 @@ func TestFlapping(t *testing.T) {
 				f.net.split(addrs(side)...)
 			}
 			pass(time.Duration(1+i*5%11) * time.Second)
+
 			f.net.heal()
 			pass(time.Duration(i*3%7) * time.Second / 2)
 		}
+
 		t.Logf("healed after %v", f.allSee(healBound))
 		f.ledgers()
 	})
@@ -165,20 +178,27 @@ func TestF1_CrashIsSeenByAll(t *testing.T) {
 	if long() {
 		sizes = []int{5, 50}
 	}
+
 	for _, nodes := range sizes {
 		bubble(t, func(t *testing.T) {
 			f := launch(t, newMemNet(), 1, nodes)
 			f.died()
+
 			dead := f.fleetNodes[nodes-1]
 			f.net.split(dead.addr) // like a power failure: packets are dropped, not refused
 			f.kill(dead)
 			t.Logf("%d nodes: seen by all after %v", nodes, f.await(crashBound, "all see the crash", func() bool {
 				return lost(f.up(), f.fleetNodes[nodes-1:])
 			}))
-			if d := f.died(); len(d) != nodes-1 || slices.ContainsFunc(d, func(s string) bool {
-				return s[len(s)-len(dead.name):] != dead.name
-			}) {
-				t.Errorf("%d deaths reported: %v", len(d), d)
+
+			deaths := f.died()
+			if len(deaths) != nodes-1 {
+				t.Errorf("the reported deaths are %v, want one from each of %v survivors", deaths, nodes-1)
+			}
+			for _, death := range deaths {
+				if !strings.HasSuffix(death, dead.name) {
+					t.Errorf("%v, although only %v has crashed", death, dead.name)
+				}
 			}
 			f.ledgers()
 		})

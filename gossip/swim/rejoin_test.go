@@ -15,6 +15,7 @@ func TestRejoinWithoutSeeds(t *testing.T) {
 		b := start(t, m, "b", addrB, []string{addrA}, nil)
 		c := start(t, m, "c", addrC, []string{addrA}, nil)
 		allSee(t, 2*time.Second, a, b, c)
+
 		for quiet := 16 * time.Second; quiet <= 40*time.Second; quiet += 4 * time.Second {
 			pass(quiet) // varies the phase within the idle retry interval
 			old := a.incarnation()
@@ -25,6 +26,7 @@ func TestRejoinWithoutSeeds(t *testing.T) {
 			eventually(t, 6*time.Second, "the end is seen", func() bool {
 				return !b.sees("a", old) && !c.sees("a", old)
 			})
+
 			a = start(t, m, "a", addrA, nil, nil)
 			allSee(t, 4*time.Second, a, b, c)
 		}
@@ -39,21 +41,30 @@ func TestRejoinAfterGracefulLeave(t *testing.T) {
 		a := start(t, m, "a", addrA, nil, nil)
 		b := start(t, m, "b", addrB, []string{addrA}, nil)
 		allSee(t, 2*time.Second, a, b)
+
 		b.Leave()
 		b.Shutdown()
 		pass(time.Second)
+
 		c := start(t, m, "c", addrC, []string{addrA}, nil)
 		allSee(t, 2*time.Second, a, c)
 		a.Shutdown()
 		eventually(t, 10*time.Second, "c sees the end of a", func() bool { return !c.sees("a", a.incarnation()) })
+
 		b = start(t, m, "b", addrB, []string{addrC}, nil)
 		allSee(t, 2*time.Second, b, c)
 		pass(5 * time.Second)
+
 		c.forget()
 		b.Shutdown()
 		eventually(t, 10*time.Second, "c sees the crash", func() bool { return len(c.events(EvMember)) > 0 })
-		if e := c.events(EvMember)[0]; e.Alive || e.Left {
-			t.Errorf("the crash was reported as %+v", e)
+
+		e := c.events(EvMember)[0]
+		if e.Alive {
+			t.Errorf("the crashed member was reported as alive: %+v", e)
+		}
+		if e.Left {
+			t.Errorf("the crash was reported as a graceful leave: %+v", e)
 		}
 	})
 }

@@ -63,7 +63,7 @@ func TestLastNodeRemembersItsClusterUnlessItsAddressesAreDeleted(t *testing.T) {
 			pass(time.Second)
 
 			if a.joined() == isDeleted {
-				t.Errorf("b's addresses were deleted: %t; a has joined b: %t", isDeleted, a.joined())
+				t.Errorf("with b's addresses deleted=%v, a has joined=%v, want %v", isDeleted, a.joined(), !isDeleted)
 			}
 		})
 	}

@@ -64,9 +64,10 @@ func (d *deployment) checkIsolated() {
 			}
 		}
 		if conflicts := p.events(EvConflict); len(conflicts) > 0 {
-			d.t.Fatalf("%s of cluster %d: %s", p.name, d.subnet, conflicts[0].Text)
+			d.t.Fatalf("%v of cluster %v reported an unexpected name conflict: %v", p.name, d.subnet, conflicts[0].Text)
 		}
 	}
+
 	allSee(d.t, 30*time.Second, d.nodes...)
 }
 
@@ -150,6 +151,7 @@ func (r addressReuse) play(t *testing.T, delay time.Duration) {
 
 	lost.Shutdown()
 	pass(delay)
+
 	reusedAt := time.Now()
 	m.setCut(func(from, to string) bool {
 		if from == reused || to == reused {
@@ -159,6 +161,7 @@ func (r addressReuse) play(t *testing.T, delay time.Duration) {
 	})
 	staging.aloneAfter = r.aloneAfter
 	staging.add("n2", reused)
+
 	if r.isGrowing {
 		production.add("n9", trioAddr(1, 9))
 	}
@@ -292,7 +295,7 @@ func TestRestartedNodeIsFoundWhileItsSeedIsDown(t *testing.T) {
 				})
 				eventually(t, c.limit, "the node joins", restarted.joined)
 				if restarted.events(EvJoined)[0].Alone {
-					t.Error("the node has run alone")
+					t.Error("the node has run alone, although its cluster can reach it")
 				}
 				allSee(t, time.Second, restarted, d.nodes[2])
 			})
@@ -355,6 +358,7 @@ func TestSavedAddressDoesNotLeadToAnotherCluster(t *testing.T) {
 					c.Tags.Life.Nonce = uint64(production.subnet)
 				})
 			}
+
 			pass(time.Second)
 			p := startWithDisk(trioAddr(1, 1))
 			pass(5 * time.Second)

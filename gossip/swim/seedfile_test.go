@@ -18,11 +18,13 @@ func TestSeedFileEncodings(t *testing.T) {
 	for _, r := range strings.ReplaceAll(text, "\n", "\r\n") {
 		wide += string([]byte{byte(r), 0})
 	}
+
 	path := filepath.Join(t.TempDir(), "seeds")
 	read := func(saved string) ([]string, error) {
 		testutil.WriteFile(t, path, saved)
 		return readSeedFile(path)
 	}
+
 	want := []string{"10.0.0.2:7946", "node3.example:7946", "srv+_k._tcp.example"}
 	for form, saved := range map[string]string{
 		"plain": text, "Windows": "\ufeff" + strings.ReplaceAll(text, "\n", "\r\n"),
@@ -30,13 +32,18 @@ func TestSeedFileEncodings(t *testing.T) {
 		"no newline at the end":    strings.TrimSpace(text),
 		"spaces that do not break": strings.ReplaceAll(text, "  ", "\u00a0"),
 	} {
-		if got, err := read(saved); err != nil || !slices.Equal(got, want) {
-			t.Errorf("%s: %q, %v", form, got, err)
+		got, err := read(saved)
+		if err != nil {
+			t.Errorf("%v: reading the seed file failed: %v", form, err)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%v: the file yields the seeds %q, want %q", form, got, want)
 		}
 	}
-	if got, err := read("10.0.0.2:7946\n" + strings.Repeat("\x00", 100)); err == nil ||
-		!strings.Contains(err.Error(), "zero bytes starting on line 2") {
-		t.Errorf("%q, %v", got, err)
+
+	got, err := read("10.0.0.2:7946\n" + strings.Repeat("\x00", 100))
+	if want := "zero bytes starting on line 2"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("a padded file yields %q and the error %v, want an error with %q", got, err, want)
 	}
 }
 
@@ -44,8 +51,9 @@ func TestSeedFileEncodings(t *testing.T) {
 func TestSeedFileProblems(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "seeds")
 	if err := CheckSeedFile(filePrefix + path); !os.IsNotExist(err) {
-		t.Errorf("a missing file: %v", err)
+		t.Errorf("checking a missing file returned %v, want an error that it does not exist", err)
 	}
+
 	for _, c := range []struct {
 		text, problem string
 		seeds         int
@@ -58,9 +66,15 @@ func TestSeedFileProblems(t *testing.T) {
 	} {
 		testutil.WriteFile(t, path, c.text)
 		seeds, err := readSeedFile(path)
-		if len(seeds) != c.seeds || err == nil || !strings.Contains(err.Error(), c.problem) ||
-			strings.Contains(err.Error(), "hush") {
-			t.Errorf("%.40q: %d seeds, %v", c.text, len(seeds), err)
+
+		if len(seeds) != c.seeds {
+			t.Errorf("the file %.40q yields %d seeds, want %d", c.text, len(seeds), c.seeds)
+		}
+		if err == nil || !strings.Contains(err.Error(), c.problem) {
+			t.Errorf("reading the file %.40q returned %v, want an error with %q", c.text, err, c.problem)
+		}
+		if err != nil && strings.Contains(err.Error(), "hush") {
+			t.Errorf("the error %q reveals the content of the invalid line", err)
 		}
 	}
 }

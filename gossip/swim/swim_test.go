@@ -34,6 +34,7 @@ func start(t *testing.T, m *memNet, name, addr string, seeds []string, change fu
 	if change != nil {
 		change(&cfg)
 	}
+
 	var err error
 	p.Swim, err = New(cfg)
 	if err != nil {
@@ -53,6 +54,15 @@ func (p *probe) events(kind EventKind) []Event {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(p.all), func(e Event) bool { return e.Kind != kind })
+}
+
+// expectNoEvents checks that the node has recorded no event of a kind. after names the action that
+// must not have caused one.
+func (p *probe) expectNoEvents(kind EventKind, after string) {
+	p.t.Helper()
+	if got := p.events(kind); len(got) != 0 {
+		p.t.Errorf("after %s, %s got the events %+v, want none", after, p.name, got)
+	}
 }
 
 // forget clears the recorded events.
@@ -135,14 +145,22 @@ func TestJoin(t *testing.T) {
 		m := newMemNet()
 		a := start(t, m, "a", addrA, nil, nil)
 		eventually(t, time.Second, "ready at once without seeds", a.joined)
+
 		b := start(t, m, "b", addrB, []string{addrA}, nil)
 		c := start(t, m, "c", addrC, []string{addrA, addrB, addrC}, nil) // skips its own address
 		allSee(t, 2*time.Second, a, b, c)
 		eventually(t, time.Second, "both report EvJoined", func() bool { return b.joined() && c.joined() })
+
 		es := a.events(EvMember)
 		e := es[slices.IndexFunc(es, func(e Event) bool { return e.Name == "b" })]
-		if e.Addr != addrB || e.LinkAddr != "10.0.0.2:7947" || e.Proto != 1 {
-			t.Errorf("unexpected member event %+v", e)
+		if e.Addr != addrB {
+			t.Errorf("b is reported at %v, want %v", e.Addr, addrB)
+		}
+		if e.LinkAddr != "10.0.0.2:7947" {
+			t.Errorf("b is reported with the link address %v, want 10.0.0.2:7947", e.LinkAddr)
+		}
+		if e.Proto != 1 {
+			t.Errorf("b is reported with protocol %v, want 1", e.Proto)
 		}
 		if n := len(c.events(EvJoined)); n != 1 {
 			t.Errorf("EvJoined was reported %d times, want 1", n)
@@ -155,14 +173,17 @@ func TestLateSeed(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
 		b := start(t, m, "b", addrB, []string{addrA}, nil)
+
 		pass(AloneAfter - time.Second)
 		if len(b.events(EvJoined)) != 0 {
 			t.Error("reported EvJoined without a peer before AloneAfter")
 		}
-		eventually(t, 3*time.Second, "alone", func() bool {
+
+		eventually(t, 3*time.Second, "the node runs alone", func() bool {
 			es := b.events(EvJoined)
 			return len(es) == 1 && es[0].Alone
 		})
+
 		pass(10 * time.Minute)
 		a := start(t, m, "a", addrA, nil, nil)
 		allSee(t, 5*time.Second, a, b)
@@ -178,6 +199,7 @@ func TestSeedRestart(t *testing.T) {
 		b := start(t, m, "b", addrB, []string{addrA}, nil)
 		c := start(t, m, "c", addrC, []string{addrA}, nil)
 		allSee(t, 2*time.Second, a, b, c)
+
 		old := a.incarnation()
 		for _, down := range []time.Duration{10 * time.Millisecond, time.Second, time.Minute, 10 * time.Minute} {
 			a.Shutdown()
@@ -185,15 +207,19 @@ func TestSeedRestart(t *testing.T) {
 			a = start(t, m, "a", addrA, nil, nil)
 			allSee(t, 15*time.Second, a, b, c)
 		}
+
 		es := b.events(EvMember)
 		died := slices.IndexFunc(es, func(e Event) bool { return e.Name == "a" && e.Life == old && !e.Alive })
 		born := slices.IndexFunc(es, func(e Event) bool { return e.Name == "a" && e.Life != old && e.Alive })
-		if died < 0 || born < died {
-			t.Errorf("the old incarnation's death is event %d, and the new incarnation event %d", died, born)
+		if died < 0 {
+			t.Error("the old incarnation's death was not reported")
 		}
-		if len(a.events(EvConflict))+len(b.events(EvConflict)) != 0 {
-			t.Error("a restart was reported as a name conflict")
+		if born < died {
+			t.Errorf("the new incarnation is event %v, want it after the old one's death, event %v", born, died)
 		}
+
+		a.expectNoEvents(EvConflict, "its restart")
+		b.expectNoEvents(EvConflict, "the seed's restart")
 	})
 }
 
@@ -204,17 +230,22 @@ func TestGhostIsReportedBeforeJoined(t *testing.T) {
 		a := start(t, m, "a", addrA, nil, nil)
 		b := start(t, m, "b", addrB, []string{addrA}, nil)
 		allSee(t, 2*time.Second, a, b)
+
 		old := b.incarnation()
 		b.Shutdown()
 		pass(50 * time.Millisecond)
 		b = start(t, m, "b", addrB, []string{addrA}, nil)
-		eventually(t, 3*time.Second, "joined", b.joined)
+		eventually(t, 3*time.Second, "the node joins", b.joined)
+
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		ghost := slices.IndexFunc(b.all, func(e Event) bool { return e.Kind == EvGhost && e.Life == old })
 		joined := slices.IndexFunc(b.all, func(e Event) bool { return e.Kind == EvJoined })
-		if ghost < 0 || ghost > joined {
-			t.Errorf("EvGhost is event %d, and EvJoined event %d", ghost, joined)
+		if ghost < 0 {
+			t.Error("the restarted node got no EvGhost for its earlier incarnation")
+		}
+		if ghost > joined {
+			t.Errorf("EvGhost is event %v, want it before EvJoined, event %v", ghost, joined)
 		}
 	})
 }
@@ -229,15 +260,21 @@ func TestPartitionHeals(t *testing.T) {
 		c := start(t, m, "c", addrC, []string{addrA}, quick)
 		d := start(t, m, "d", addrD, []string{addrC}, quick)
 		allSee(t, 3*time.Second, a, b, c, d)
+
 		m.split(addrA, addrB)
 		eventually(t, 20*time.Second, "both sides detect the partition", func() bool {
 			return !a.sees("c", c.incarnation()) && !b.sees("d", d.incarnation()) && !c.sees("a", a.incarnation()) &&
 				!d.sees("b", b.incarnation())
 		})
+
 		pass(10 * time.Minute)
-		if !a.sees("b", b.incarnation()) || !c.sees("d", d.incarnation()) {
-			t.Error("nodes on the same side lost each other")
+		if !a.sees("b", b.incarnation()) {
+			t.Error("a lost b on its own side of the partition")
 		}
+		if !c.sees("d", d.incarnation()) {
+			t.Error("c lost d on its own side of the partition")
+		}
+
 		m.heal()
 		allSee(t, 15*time.Second, a, b, c, d)
 	})
@@ -251,10 +288,12 @@ func TestFailureAndLeave(t *testing.T) {
 		b := start(t, m, "b", addrB, []string{addrA}, nil)
 		c := start(t, m, "c", addrC, []string{addrA}, nil)
 		allSee(t, 2*time.Second, a, b, c)
+
 		b.Shutdown()
 		eventually(t, 5*time.Second, "a and c see the crash", func() bool {
 			return !a.sees("b", b.incarnation()) && !c.sees("b", b.incarnation())
 		})
+
 		a.forget()
 		if err := c.Leave(); err != nil {
 			t.Fatal(err)
@@ -276,6 +315,7 @@ func TestLeaveDuringAnExchangeOfMemberLists(t *testing.T) {
 		b := start(t, m, "b", addrB, []string{addrA}, nil)
 		allSee(t, 2*time.Second, a, b)
 		pass(10 * time.Second)
+
 		m.dropNewsTo(addrA)
 		left := make(chan error)
 		go func() { left <- b.Leave() }()
@@ -283,11 +323,13 @@ func TestLeaveDuringAnExchangeOfMemberLists(t *testing.T) {
 		if _, err := a.serf.Memberlist().Join([]string{addrB}); err != nil {
 			t.Fatal(err)
 		}
+
 		m.dropNewsTo("")
 		if err := <-left; err != nil {
 			t.Fatal(err)
 		}
 		b.Shutdown()
+
 		eventually(t, time.Second, "a sees a graceful leave", func() bool {
 			es := a.events(EvMember)
 			return es[len(es)-1].Left
@@ -298,20 +340,26 @@ func TestLeaveDuringAnExchangeOfMemberLists(t *testing.T) {
 func TestKeys(t *testing.T) {
 	right := DeriveKey([]byte("the right one"))
 	wrong := DeriveKey([]byte("another"))
+
 	for _, c := range []struct{ of, joiner []byte }{{right, wrong}, {right, nil}, {nil, right}} {
 		t.Run(fmt.Sprintf("%v,%v", c.of != nil, c.joiner != nil), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				m := newMemNet()
 				a := start(t, m, "a", addrA, nil, func(cfg *Config) { cfg.Key = c.of })
 				b := start(t, m, "b", addrB, []string{addrA}, func(cfg *Config) { cfg.Key = c.joiner })
-				eventually(t, 5*time.Second, "refused", func() bool { return len(b.events(EvRefused)) > 0 })
+
+				eventually(t, 5*time.Second, "the join is refused", func() bool { return len(b.events(EvRefused)) > 0 })
 				pass(5 * time.Second)
-				if len(a.events(EvMember))+len(b.events(EvMember)) != 0 || b.joined() {
-					t.Error("joined with another key")
+
+				a.expectNoEvents(EvMember, "a join attempt with another key")
+				b.expectNoEvents(EvMember, "a join attempt with another key")
+				if b.joined() {
+					t.Error("the node has joined a cluster with another key")
 				}
 			})
 		})
 	}
+
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
 		withKey := func(cfg *Config) { cfg.Key = right }
@@ -344,16 +392,24 @@ func TestKeysAndAlone(t *testing.T) {
 				m := newMemNet()
 				silence(m, []string{addrC, addrD})
 				start(t, m, "a", addrA, nil, func(cfg *Config) { cfg.Key = DeriveKey([]byte("another")) })
+
 				b := start(t, m, "b", addrB, c.seeds, func(cfg *Config) {
 					cfg.Known = c.known
 					cfg.dnsResolver = &fakeDNS{}
 				})
-				eventually(t, AloneAfter+2*maxInitialRetryInterval, "alone", func() bool {
+				eventually(t, AloneAfter+2*maxInitialRetryInterval, "the node runs alone", func() bool {
 					return len(b.events(EvJoined)) > 0
 				})
-				if e := b.events(EvJoined)[0]; !e.Alone || (e.Text == "") != c.serves ||
-					(!c.serves && !strings.Contains(e.Text, "--cluster-key-file")) {
-					t.Errorf("unexpected event %+v", e)
+
+				e := b.events(EvJoined)[0]
+				if !e.Alone {
+					t.Errorf("the node reported %+v, want it to be alone", e)
+				}
+				if c.serves && e.Text != "" {
+					t.Errorf("the node reported the problem %q, want it to serve alone", e.Text)
+				}
+				if !c.serves && !strings.Contains(e.Text, "--cluster-key-file") {
+					t.Errorf("the node reported %q, want a problem that names --cluster-key-file", e.Text)
 				}
 			})
 		})
@@ -365,12 +421,14 @@ func TestKeysAndAlone(t *testing.T) {
 func TestSetKeys(t *testing.T) {
 	past := DeriveKey([]byte("the old one"))
 	next := DeriveKey([]byte("the new one"))
+
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
 		withKey := func(key []byte) func(*Config) { return func(cfg *Config) { cfg.Key = key } }
 		a := start(t, m, "a", addrA, nil, withKey(past))
 		b := start(t, m, "b", addrB, []string{addrA}, withKey(past))
 		allSee(t, 2*time.Second, a, b)
+
 		for _, step := range [][][]byte{{past, next}, {next, past}, {next}} {
 			for _, n := range []*probe{a, b} {
 				if err := n.SetKeys(step[0], step[1:]); err != nil {
@@ -379,10 +437,12 @@ func TestSetKeys(t *testing.T) {
 				pass(20 * time.Second)
 			}
 		}
+
 		lost := func(e Event) bool { return !e.Alive }
 		if slices.ContainsFunc(append(a.events(EvMember), b.events(EvMember)...), lost) {
 			t.Error("a member was lost during the rotation")
 		}
+
 		c := start(t, m, "c", addrC, []string{addrA}, withKey(past))
 		eventually(t, 5*time.Second, "the old key is refused", func() bool { return len(c.events(EvRefused)) > 0 })
 		allSee(t, 2*time.Second, a, b, start(t, m, "d", addrD, []string{addrA}, withKey(next)))
@@ -403,6 +463,7 @@ func TestNameConflict(t *testing.T) {
 				pass(2 * time.Second) // lets the gossip about b's join spread
 				a.forget()
 				c.forget()
+
 				b2 := start(t, m, "b", addrD, []string{addrA}, func(cfg *Config) { cfg.Tags.Life = Life{epoch, 1} })
 				eventually(t, 5*time.Second, "the newcomer has to yield", func() bool {
 					es := b2.events(EvConflict)
@@ -411,16 +472,25 @@ func TestNameConflict(t *testing.T) {
 				if b2.joined() {
 					t.Error("the newcomer joined before it yielded")
 				}
+
 				if err := b2.Leave(); err != nil {
-					t.Error(err)
+					t.Errorf("the newcomer failed to leave after it yielded: %v", err)
 				}
 				b2.Shutdown()
 				pass(30 * time.Second)
-				if len(a.events(EvMember))+len(c.events(EvMember)) != 0 || !c.sees0("b", b.incarnation()) {
-					t.Error("the conflict affected the other nodes")
+
+				a.expectNoEvents(EvMember, "a conflict between other nodes")
+				c.expectNoEvents(EvMember, "a conflict between other nodes")
+				if !c.sees0("b", b.incarnation()) {
+					t.Error("c has lost the original node after the conflict")
 				}
-				if es := b.events(EvConflict); len(es) > 1 || (len(es) == 1 && es[0].Yield) {
-					t.Errorf("the original node got %+v", es)
+
+				conflicts := b.events(EvConflict)
+				if len(conflicts) > 1 {
+					t.Errorf("the original node got the conflicts %+v, want at most one", conflicts)
+				}
+				if len(conflicts) == 1 && conflicts[0].Yield {
+					t.Errorf("the original node had to yield its name: %+v", conflicts[0])
 				}
 				if len(b.events(EvGhost)) != 0 {
 					t.Error("the original node got EvGhost, which would raise its epoch and end its calls")
@@ -447,9 +517,11 @@ func TestGhostElsewhere(t *testing.T) {
 		b := start(t, m, "b", addrB, []string{addrA}, nil)
 		c := start(t, m, "c", addrC, []string{addrA}, nil)
 		allSee(t, 2*time.Second, a, b, c)
+
 		b.Shutdown()
 		b = start(t, m, "b", addrD, []string{addrA}, nil)
 		allSee(t, 15*time.Second, a, b, c)
+
 		if es := b.events(EvConflict); len(es) != 0 {
 			t.Errorf("conflict with its own previous incarnation: %+v", es)
 		}
@@ -469,6 +541,7 @@ func TestNameConflictAfterPartition(t *testing.T) {
 		allSee(t, 3*time.Second, a, x1)
 		allSee(t, 3*time.Second, c, x2)
 		pass(AloneAfter + 5*time.Second)
+
 		m.heal()
 		// Other nodes ignore the second address, so the two meet only when one of them syncs its
 		// state with a node of the other side.
@@ -478,6 +551,7 @@ func TestNameConflictAfterPartition(t *testing.T) {
 		if slices.ContainsFunc(x1.events(EvConflict), func(e Event) bool { return e.Yield }) {
 			t.Error("the older node yielded")
 		}
+
 		x2.Shutdown()
 		allSee(t, 40*time.Second, a, x1, c)
 	})
@@ -491,18 +565,32 @@ func TestSetTags(t *testing.T) {
 		allSee(t, 2*time.Second, a, b)
 		pass(2 * time.Second)
 		a.forget()
+
 		old := b.incarnation()
 		restarted := Life{b.incarnation().Epoch + 1000, 99}
 		b.SetTags(Tags{Life: restarted, LinkAddr: "10.9.9.9:1", Proto: 2})
 		allSee(t, 2*time.Second, a, b)
+
 		es := a.events(EvMember)
-		if len(es) != 2 || es[0].Alive || es[0].Life != old || es[1].LinkAddr != "10.9.9.9:1" || es[1].Proto != 2 {
-			t.Errorf("unexpected events: %+v", es)
+		if len(es) != 2 {
+			t.Fatalf("a new incarnation caused the events %+v, want 2", es)
 		}
+		if es[0].Alive {
+			t.Errorf("the first event is %+v, want a death", es[0])
+		}
+		if es[0].Life != old {
+			t.Errorf("the first event has the incarnation %v, want the old %v", es[0].Life, old)
+		}
+		if es[1].LinkAddr != "10.9.9.9:1" {
+			t.Errorf("the new incarnation has the link address %v, want 10.9.9.9:1", es[1].LinkAddr)
+		}
+		if es[1].Proto != 2 {
+			t.Errorf("the new incarnation has protocol %v, want 2", es[1].Proto)
+		}
+
 		pass(30 * time.Second)
-		if len(b.events(EvGhost))+len(b.events(EvConflict)) != 0 {
-			t.Error("the node mistook its own earlier incarnation for another node")
-		}
+		b.expectNoEvents(EvGhost, "changing its own incarnation")
+		b.expectNoEvents(EvConflict, "changing its own incarnation")
 	})
 }
 
@@ -517,13 +605,25 @@ func TestDigest(t *testing.T) {
 			c.Digest = func() []byte { return make([]byte, DigestMax+1) } // too long: none is sent
 			c.Key = DeriveKey([]byte("k"))
 		})
+
 		eventually(t, 5*time.Second, "digests come with probes", func() bool {
 			return len(b.events(EvProbe)) > 1 && len(a.events(EvProbe)) > 1
 		})
-		if e := b.events(EvProbe)[0]; e.Name != "a" || len(e.Digest) != DigestMax || e.Life != a.incarnation() ||
-			e.RTT != 2*memDelay {
-			t.Errorf("the probe event has %s, %d bytes, %v", e.Name, len(e.Digest), e.RTT)
+
+		got := b.events(EvProbe)[0]
+		if got.Name != "a" {
+			t.Errorf("the probe event names %q, want a", got.Name)
 		}
+		if len(got.Digest) != DigestMax {
+			t.Errorf("the probe event has a digest of %v bytes, want %v", len(got.Digest), DigestMax)
+		}
+		if got.Life != a.incarnation() {
+			t.Errorf("the probe event has the incarnation %v, want %v", got.Life, a.incarnation())
+		}
+		if got.RTT != 2*memDelay {
+			t.Errorf("the probe event has a round trip of %v, want %v", got.RTT, 2*memDelay)
+		}
+
 		if e := a.events(EvProbe)[0]; len(e.Digest) != 0 {
 			t.Errorf("received a digest of %d bytes, want none", len(e.Digest))
 		}
@@ -538,6 +638,7 @@ func TestHeads(t *testing.T) {
 		b := start(t, m, "b", addrB, []string{addrA}, nil)
 		c := start(t, m, "c", addrC, []string{addrA}, nil)
 		allSee(t, 2*time.Second, a, b, c)
+
 		const last = 5000
 		for v := range uint64(last) {
 			a.Announce(v + 1)
@@ -545,16 +646,25 @@ func TestHeads(t *testing.T) {
 				pass(time.Millisecond)
 			}
 		}
+
 		for _, p := range []*probe{b, c} {
 			eventually(t, 2*time.Second, "the newest head", func() bool {
 				es := p.events(EvHead)
 				return len(es) > 0 && es[len(es)-1].Version == last
 			})
+
 			es := p.events(EvHead)
-			if len(es) > 10 || es[0].Name != "a" || es[0].Life != a.incarnation() {
-				t.Errorf("received %d heads, the first %+v", len(es), es[0])
+			if len(es) > 10 {
+				t.Errorf("%v received %v heads, want at most 10", p.name, len(es))
+			}
+			if es[0].Name != "a" {
+				t.Errorf("%v received a head of %q, want one of a", p.name, es[0].Name)
+			}
+			if es[0].Life != a.incarnation() {
+				t.Errorf("%v received a head of the incarnation %v, want %v", p.name, es[0].Life, a.incarnation())
 			}
 		}
+
 		if len(a.events(EvHead)) != 0 {
 			t.Error("the announcer received its own heads")
 		}
@@ -570,6 +680,7 @@ func TestHeadsOfALoneNode(t *testing.T) {
 			a.Announce(v + 1)
 			pass(time.Second)
 		}
+
 		if n := a.serf.Stats()["event_queue"]; n != "0" {
 			t.Errorf("%s heads are queued, want 0", n)
 		}
@@ -586,6 +697,7 @@ func TestRollingRestart(t *testing.T) {
 			nodes[i] = start(t, m, name, seeds[i], seeds, nil)
 		}
 		allSee(t, 5*time.Second, nodes...)
+
 		for round := range 6 {
 			i := round % 3
 			p := nodes[i]
@@ -594,15 +706,17 @@ func TestRollingRestart(t *testing.T) {
 			}
 			p.Shutdown()
 			pass([]time.Duration{time.Millisecond, 3 * time.Second}[round%2])
+
 			addr := p.addr
 			if round >= 3 {
 				addr = fmt.Sprintf("10.0.1.%d:7946", round)
 			}
 			seeds[i] = addr // simulates a DNS update
 			nodes[i] = start(t, m, p.name, addr, seeds, nil)
+
 			allSee(t, 20*time.Second, nodes...)
 			if es := nodes[i].events(EvConflict); len(es) != 0 {
-				t.Errorf("round %d: %+v", round, es)
+				t.Errorf("restart %v caused the name conflicts %+v, want none", round, es)
 			}
 		}
 	})
@@ -619,6 +733,7 @@ func TestManyNodesStartTogether(t *testing.T) {
 			nodes = append(nodes, start(t, m, fmt.Sprintf("n%d", i), fmt.Sprintf("10.1.0.%d:7946", i), seeds, nil))
 		}
 		allSee(t, 10*time.Second, nodes...)
+
 		last := nodes[count-1]
 		last.Shutdown()
 		eventually(t, 10*time.Second, "all see the crash", func() bool {
@@ -634,6 +749,7 @@ func TestForeignSerfClusterIsRejected(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		m := newMemNet()
 		a := start(t, m, "a", addrA, nil, nil)
+
 		sc := serf.DefaultConfig()
 		sc.NodeName = "stranger"
 		sc.Logger = newLibraryLog(nil).stdLogger
@@ -645,10 +761,10 @@ func TestForeignSerfClusterIsRejected(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer s.Shutdown()
+
 		s.Join([]string{addrA}, false)
 		pass(30 * time.Second)
-		if es := a.events(EvMember); len(es) != 0 {
-			t.Errorf("unexpected events: %+v", es)
-		}
+
+		a.expectNoEvents(EvMember, "another program's join attempt")
 	})
 }

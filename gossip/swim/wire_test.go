@@ -34,9 +34,10 @@ func TestLoopback(t *testing.T) {
 			}
 		}
 		if err != nil {
-			t.Error(err)
+			t.Errorf("goroutines remain after all nodes have shut down: %v", err)
 		}
 	}()
+
 	reported := make(chan string, 1024)
 	node := func(name string, seeds ...string) *Swim {
 		n, err := New(Config{
@@ -53,9 +54,11 @@ func TestLoopback(t *testing.T) {
 		}
 		return n
 	}
+
 	a := node("a")
 	b := node("b", a.Addr())
 	c := node("c", "127.0.0.1:1", b.Addr())
+
 	want := map[string]bool{
 		"a sees b": true,
 		"a sees c": true,
@@ -67,10 +70,11 @@ func TestLoopback(t *testing.T) {
 	for len(want) > 0 {
 		delete(want, <-reported)
 	}
+
 	c.Leave()
 	for _, n := range []*Swim{a, b, c} {
 		if err := n.Shutdown(); err != nil {
-			t.Error(err)
+			t.Errorf("shutting down the node failed: %v", err)
 		}
 		if err := errors.Join(n.Shutdown(), n.Leave()); err != nil {
 			t.Error("stopping the node again:", err)
@@ -92,9 +96,10 @@ func TestNewRefuses(t *testing.T) {
 	} {
 		c := good
 		change(&c)
+
 		if n, err := New(c); err == nil {
 			n.Shutdown()
-			t.Errorf("%s: taken", what)
+			t.Errorf("%v: New accepted the invalid configuration, want an error", what)
 		}
 	}
 }
@@ -108,7 +113,7 @@ func TestCheckSeed(t *testing.T) {
 		"srv+":      false, "file:": false, "::1:7946": false,
 	} {
 		if err := CheckSeed(seed); (err == nil) != ok {
-			t.Errorf("%q: %v", seed, err)
+			t.Errorf("checking the seed %q returned %v, want valid=%v", seed, err, ok)
 		}
 	}
 }
@@ -150,6 +155,7 @@ func TestSeeds(t *testing.T) {
 		testutil.WriteFile(t, file, s)
 	}
 	write("# ours\n\n10.0.0.9:1\n  two.example:7946 \nfile:/etc/passwd\n")
+
 	two := []netip.Addr{netip.MustParseAddr("10.0.0.2"), netip.MustParseAddr("fd00::2")}
 	dns := &fakeDNS{
 		hosts: map[string][]netip.Addr{"two.example": two},
@@ -168,27 +174,37 @@ func TestSeeds(t *testing.T) {
 			},
 		},
 	}
+
 	addrs, allSeedsResolved := n.resolveSeeds(n.ctx)
 	var got []string
 	for _, a := range addrs {
 		got = append(got, a.String())
 	}
 	want := []string{"10.0.0.2:7946", "[fd00::2]:7946", "10.0.0.1:7946", "10.0.0.2:77", "[fd00::2]:77", "10.0.0.9:1"}
-	if !slices.Equal(got, want) || allSeedsResolved {
-		t.Errorf("got %v, %v", got, allSeedsResolved)
+	if !slices.Equal(got, want) {
+		t.Errorf("the seeds resolve to %v, want %v", got, want)
 	}
+	if allSeedsResolved {
+		t.Error("all seeds count as resolved, although some are invalid or have no address")
+	}
+
 	missing, _ := n.findMissingTargets()
-	if len(missing) != len(want)-1 || slices.ContainsFunc(missing, func(t joinTarget) bool {
-		return t.addr == n.advertisedAddr
-	}) {
-		t.Errorf("missing %v", missing)
+	if len(missing) != len(want)-1 {
+		t.Errorf("the join targets are %v, want %v of them", missing, len(want)-1)
 	}
+	if slices.ContainsFunc(missing, func(target joinTarget) bool { return target.addr == n.advertisedAddr }) {
+		t.Errorf("the join targets %v include the node itself", missing)
+	}
+
 	write("10.0.0.9:1\n")
 	dns.hosts["two.example"] = two[:1]
 	dns.srv["_k._tcp.example"] = dns.srv["_k._tcp.example"][:1]
 	addrs, allSeedsResolved = n.resolveSeeds(n.ctx)
-	if len(addrs) != 4 || !allSeedsResolved {
-		t.Errorf("after the change: %v, %v", addrs, allSeedsResolved)
+	if len(addrs) != 4 {
+		t.Errorf("after the change, the seeds resolve to %v, want 4 addresses", addrs)
+	}
+	if !allSeedsResolved {
+		t.Error("a seed counts as unresolved after the faulty ones were removed")
 	}
 }
 
@@ -212,7 +228,7 @@ func TestIsSelf(t *testing.T) {
 			advertisedAddr: netip.MustParseAddrPort("192.168.7.1:7946"),
 		}
 		if got := n.isSelf(netip.MustParseAddrPort(c.addr), local); got != c.self {
-			t.Errorf("bound to %s, %s: %v", c.bind, c.addr, got)
+			t.Errorf("for a node bound to %v, %v has self=%v, want %v", c.bind, c.addr, got, c.self)
 		}
 	}
 }
@@ -221,6 +237,7 @@ func TestIsSelf(t *testing.T) {
 // seed, it waits.
 func TestOwnSeeds(t *testing.T) {
 	port := ports.New(t)
+
 	// forwards back to the node, as a container's port mapping or a load balancer does
 	forward, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -229,10 +246,12 @@ func TestOwnSeeds(t *testing.T) {
 	proxy := faultproxy.New(nil)
 	defer proxy.Close()
 	proxy.Add(forward, "a", fmt.Sprintf("127.0.0.1:%d", port))
+
 	file := filepath.Join(t.TempDir(), "seeds")
 	if err := os.WriteFile(file, fmt.Appendf(nil, "both.example:%d\n", port), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	both := []netip.Addr{netip.MustParseAddr("127.0.0.1"), netip.IPv6Loopback()}
 	for seed, own := range map[string]bool{
 		fmt.Sprintf("both.example:%d", port): true,
@@ -256,15 +275,17 @@ func TestOwnSeeds(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
+		timeout := 2 * maxInitialRetryInterval
+		if own {
+			timeout = AloneAfter - time.Second
+		}
 		select {
 		case <-joined:
 			if !own {
 				t.Errorf("%s: the node does not wait for its seed", seed)
 			}
-		case <-time.After(map[bool]time.Duration{
-			true:  AloneAfter - time.Second,
-			false: 2 * maxInitialRetryInterval,
-		}[own]):
+		case <-time.After(timeout):
 			if own {
 				t.Errorf("%s: the node waits for itself", seed)
 			}
@@ -280,11 +301,15 @@ func TestMustYield(t *testing.T) {
 	youngJoined := young
 	oldJoined.hasJoined = true
 	youngJoined.hasJoined = true
+
 	for _, c := range []struct{ staying, leaving tags }{
 		{old, young}, {oldJoined, youngJoined}, {oldJoined, young}, {youngJoined, old},
 	} {
-		if losesNameConflict(c.staying, c.leaving) || !losesNameConflict(c.leaving, c.staying) {
-			t.Errorf("%+v and %+v disagree", c.staying, c.leaving)
+		if losesNameConflict(c.staying, c.leaving) {
+			t.Errorf("%+v yields to %+v, want it to stay", c.staying, c.leaving)
+		}
+		if !losesNameConflict(c.leaving, c.staying) {
+			t.Errorf("%+v stays despite %+v, want it to yield", c.leaving, c.staying)
 		}
 	}
 }
@@ -298,18 +323,22 @@ func TestMailboxCoalesces(t *testing.T) {
 	}
 	m.put(Event{Kind: EvMember, Name: "a", Alive: true})
 	m.put(Event{Kind: EvMember, Name: "a"})
+
 	want := []Event{
 		{Kind: EvProbe, Name: "a", RTT: 99},
 		{Kind: EvHead, Name: "a", Life: Life{1, 1}, Version: 99},
 		{Kind: EvHead, Name: "b", Life: Life{100, 1}},
 		{Kind: EvMember, Name: "a", Alive: true}, {Kind: EvMember, Name: "a"},
 	}
-	if got := m.takeQueuedEvents(nil); !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v", got)
+	got := m.takeQueuedEvents(nil)
+	if !reflect.DeepEqual(got, want) {
+		t.Errorf("the mailbox coalesced the events to %+v, want %+v", got, want)
 	}
+
 	m.put(Event{Kind: EvProbe, Name: "a"})
-	if got := m.takeQueuedEvents(nil); len(got) != 1 {
-		t.Errorf("after take: %+v", got)
+	got = m.takeQueuedEvents(nil)
+	if len(got) != 1 {
+		t.Errorf("after one more probe, the emptied mailbox holds %+v, want one event", got)
 	}
 }
 
@@ -321,7 +350,7 @@ func TestHeadInterval(t *testing.T) {
 		64: 3200 * time.Millisecond,
 	} {
 		if got := versionAnnouncementInterval(members); got != want {
-			t.Errorf("%d members: %v, want %v", members, got, want)
+			t.Errorf("with %v members, the announcement interval is %v, want %v", members, got, want)
 		}
 	}
 }
@@ -329,22 +358,35 @@ func TestHeadInterval(t *testing.T) {
 func TestLibraryLog(t *testing.T) {
 	var buf bytes.Buffer
 	l := newLibraryLog(slog.New(slog.NewTextHandler(&buf, &slog.HandlerOptions{Level: slog.LevelInfo})))
+
 	l.stdLogger.Print("[ERR] memberlist: broken")
 	l.stdLogger.Print("[INFO] serf: chatter")
 	l.stdLogger.Print("no level")
 	for range 100 {
 		l.stdLogger.Print("[WARN] memberlist: flood")
 	}
+
 	out := buf.String()
-	if !strings.Contains(out, `level=WARN msg="memberlist: broken"`) || strings.Contains(out, "chatter") ||
-		!strings.Contains(out, `level=INFO msg="no level"`) {
-		t.Error(out)
+	if !strings.Contains(out, `level=WARN msg="memberlist: broken"`) {
+		t.Errorf("the library's error was not logged as a warning:\n%v", out)
 	}
+	if strings.Contains(out, "chatter") {
+		t.Errorf("the library's INFO line was logged, want it omitted:\n%v", out)
+	}
+	if !strings.Contains(out, `level=INFO msg="no level"`) {
+		t.Errorf("a line without a level was not logged as INFO:\n%v", out)
+	}
+
 	if n := strings.Count(out, "flood"); n > 2*maxLogLinesPerSecond { // the loop may span two seconds
-		t.Errorf("%d lines were logged", n)
+		t.Errorf("%v lines of a flood were logged, want at most %v", n, 2*maxLogLinesPerSecond)
 	}
-	if d, ok := l.allowLine(1); d == 0 || !ok {
-		t.Errorf("a new second: %d dropped, %v", d, ok)
+
+	dropped, ok := l.allowLine(1)
+	if dropped == 0 {
+		t.Error("the first line of a new second reports no dropped lines after a flood")
+	}
+	if !ok {
+		t.Error("the first line of a new second was suppressed")
 	}
 }
 
@@ -352,8 +394,15 @@ func TestLibraryLog(t *testing.T) {
 func TestDeriveKeyIsStable(t *testing.T) {
 	a := DeriveKey([]byte("k"))
 	b := DeriveKey([]byte("k"))
-	if !bytes.Equal(a, b) || len(a) != 32 || bytes.Equal(a, DeriveKey([]byte("l"))) {
-		t.Errorf("%x, %x", a, b)
+
+	if !bytes.Equal(a, b) {
+		t.Errorf("one secret yields the different keys %x and %x", a, b)
+	}
+	if len(a) != 32 {
+		t.Errorf("the derived key has %v bytes, want 32", len(a))
+	}
+	if bytes.Equal(a, DeriveKey([]byte("l"))) {
+		t.Errorf("two different secrets yield the same key %x", a)
 	}
 }
 
@@ -368,15 +417,21 @@ func TestTagsFit(t *testing.T) {
 		initialIncarnation: Life{1<<64 - 1, 1},
 		hasJoined:          true,
 	}
+
 	size := 8
 	for k, v := range big.encode() {
 		size += len(k) + len(v) + 6
 	}
 	if size > 512 {
-		t.Errorf("tags may need %d bytes", size)
+		t.Errorf("the largest tags may need %v bytes, want at most 512", size)
 	}
-	if got, err := parseTags(big.encode()); err != nil || got != big {
-		t.Errorf("%+v, %v", got, err)
+
+	got, err := parseTags(big.encode())
+	if err != nil {
+		t.Fatalf("parsing the largest tags failed: %v", err)
+	}
+	if got != big {
+		t.Errorf("the largest tags are parsed as %+v, want %+v", got, big)
 	}
 }
 
@@ -388,7 +443,7 @@ func TestLinkAddr(t *testing.T) {
 		"tls://name:5": "tls://name:5",
 	} {
 		if got := linkAddr(tag, "10.0.0.1"); got != want {
-			t.Errorf("%q: %q, want %q", tag, got, want)
+			t.Errorf("the tag %q yields the link address %q, want %q", tag, got, want)
 		}
 	}
 }
@@ -397,14 +452,26 @@ func FuzzHead(f *testing.F) {
 	f.Add(appendVersionAnnouncement(nil, "node-1", Life{1 << 60, 77}, 12))
 	f.Add([]byte{1, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1})
 	f.Add([]byte{})
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		owner, incarnation, version, err := parseVersionAnnouncement(b)
 		if err != nil {
 			return
 		}
-		o, l, v, err := parseVersionAnnouncement(appendVersionAnnouncement(nil, owner, incarnation, version))
-		if o != owner || l != incarnation || v != version || err != nil {
-			t.Errorf("%x: %q %v %d, again %q %v %d %v", b, owner, incarnation, version, o, l, v, err)
+
+		encoded := appendVersionAnnouncement(nil, owner, incarnation, version)
+		gotOwner, gotIncarnation, gotVersion, err := parseVersionAnnouncement(encoded)
+		if err != nil {
+			t.Fatalf("parsing the re-encoded head %x failed: %v", encoded, err)
+		}
+		if gotOwner != owner {
+			t.Errorf("re-encoding changed the owner from %q to %q", owner, gotOwner)
+		}
+		if gotIncarnation != incarnation {
+			t.Errorf("re-encoding changed the incarnation from %v to %v", incarnation, gotIncarnation)
+		}
+		if gotVersion != version {
+			t.Errorf("re-encoding changed the version from %v to %v", version, gotVersion)
 		}
 	})
 }
@@ -412,6 +479,7 @@ func FuzzHead(f *testing.F) {
 func FuzzTags(f *testing.F) {
 	f.Add("18f.9ac3", "18f.9ac3", "10.0.0.1:1", "1")
 	f.Add(".", "1.", "", "-1")
+
 	f.Fuzz(func(t *testing.T, incarnation, born, link, proto string) {
 		a, err := parseTags(map[string]string{
 			tagIncarnation:        incarnation,
@@ -422,9 +490,15 @@ func FuzzTags(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if b, err := parseTags(a.encode()); err != nil || a != b {
-			t.Errorf("%+v, again %+v %v", a, b, err)
+
+		b, err := parseTags(a.encode())
+		if err != nil {
+			t.Fatalf("parsing the re-encoded tags %+v failed: %v", a, err)
 		}
+		if a != b {
+			t.Errorf("re-encoding changed the tags from %+v to %+v", a, b)
+		}
+
 		linkAddr(a.LinkAddr, "10.0.0.1")
 	})
 }
@@ -432,10 +506,15 @@ func FuzzTags(f *testing.F) {
 func FuzzAck(f *testing.F) {
 	f.Add(appendProbeAck(nil, Life{1, 2}, 3, []byte("digest")))
 	f.Add([]byte{1})
+
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if incarnation, view, digest, ok := parseProbeAck(b); ok &&
-			!bytes.Equal(appendProbeAck(nil, incarnation, view, digest), b) {
-			t.Errorf("%x: %v %x %x", b, incarnation, view, digest)
+		incarnation, view, digest, ok := parseProbeAck(b)
+		if !ok {
+			return
+		}
+
+		if got := appendProbeAck(nil, incarnation, view, digest); !bytes.Equal(got, b) {
+			t.Errorf("re-encoding changed the probe ack from %x to %x", b, got)
 		}
 	})
 }
@@ -443,13 +522,14 @@ func FuzzAck(f *testing.F) {
 func FuzzDecodeTags(f *testing.F) {
 	f.Add([]byte("\xff\x82\xa1l\xa31.2\xa1v\xa14"))
 	f.Add([]byte("\xff\xdf\xff\xff\xff\xff"))
+
 	f.Fuzz(func(t *testing.T, meta []byte) {
 		size := 0
 		for key, value := range decodeTags(meta) {
 			size += len(key) + len(value)
 		}
 		if size > len(meta) {
-			t.Errorf("%d bytes of tags from %d", size, len(meta))
+			t.Errorf("decoding produced %v bytes of tags from an input of only %v", size, len(meta))
 		}
 	})
 }
@@ -465,13 +545,20 @@ func TestZoneTag(t *testing.T) {
 			Life: Life{1, 1}, Zone: c.zone, LinkAddr: c.linkAddr, LinkUnix: strings.Repeat("u", maxLinkUnixSocketBytes),
 			Traits: strings.Repeat("t", maxTraitsBytes),
 		}}
-		if err := config.validate(); (err == nil) != (c.problem == "") ||
-			(err != nil && !strings.Contains(err.Error(), c.problem)) {
-			t.Errorf("zone %q: %v", c.zone, err)
+
+		err := config.validate()
+		if c.problem == "" {
+			if err != nil {
+				t.Errorf("the valid zone %q was rejected: %v", c.zone, err)
+			}
+		} else if err == nil || !strings.Contains(err.Error(), c.problem) {
+			t.Errorf("validating the zone %q returned %v, want an error with %q", c.zone, err, c.problem)
 		}
-		if got, err := parseTags(tags{Tags: config.Tags}.encode()); (err == nil && got.Zone == c.zone) !=
-			ValidName(c.zone) {
-			t.Errorf("zone %q is parsed as %q, %v", c.zone, got.Zone, err)
+
+		got, err := parseTags(tags{Tags: config.Tags}.encode())
+		isPreserved := err == nil && got.Zone == c.zone
+		if want := ValidName(c.zone); isPreserved != want {
+			t.Errorf("the zone %q is parsed as %q with the error %v, want preserved=%v", c.zone, got.Zone, err, want)
 		}
 	}
 }
