@@ -26,16 +26,17 @@ const (
 	appPings       = "pings of idle pages"
 	appHiddenPings = "pings of hidden pages"
 	appPages       = 2000
-	// appClusterRounds limits the rounds with several nodes, which take most of the time.
-	appClusterRounds = 3
+	// With fewer idle pages, a server's fixed background work would distort the cost of one.
+	appIdlePages  = 10_000
+	appIdleRounds = 3
 	// appArrivalTime is Centrifugo's ping interval, so that its pings have an even rate afterwards.
 	// kleeblatt's pages ping about as often.
 	appArrivalTime = 25 * time.Second
 	// appSettleTime lets the last page ask for heartbeats, and get the position with which its
 	// period begins.
 	appSettleTime = 11 * time.Second
-	// appIdleTime is the longest period of either server, that of an idle page's positions.
-	appIdleTime = time.Minute
+	// appIdleTime is the longest period of either server, that of Go's forced garbage collection.
+	appIdleTime = 2 * time.Minute
 	// appTail is the time after a step whose CPU use still counts, because servers defer some work.
 	appTail = 100 * time.Millisecond
 	// appCloseTail replaces appTail when pages close, because Centrifugo unsubscribes from its
@@ -143,18 +144,18 @@ func moduleVersion(path string) string {
 	return strings.TrimPrefix(info.Main.Version, "v")
 }
 
-// measureApp runs the rounds of the workload, and measures the pings once.
+// measureApp runs the rounds of the workload, and then those of the idle pages.
 func (r *run) measureApp(ctx context.Context) error {
 	return r.runExperiments(ctx, []experiment{
 		{figures: []figure{{what: appName}}, measure: (*trial).compareApp},
-		{figures: []figure{{what: appPings}}, measure: (*trial).comparePings, rounds: 1},
+		{figures: []figure{{what: appPings}}, measure: (*trial).comparePings, rounds: appIdleRounds},
 	})
 }
 
 // compareApp runs the servers in turn, and records their values.
 func (t *trial) compareApp(ctx context.Context) ([]float64, error) {
 	for _, nodes := range appSizes {
-		if (nodes > 1 && t.round > appClusterRounds) || (nodes > appRivalNodes && t.round > 1) {
+		if nodes > appRivalNodes && t.round > 1 {
 			break
 		}
 		servers, err := t.appServers(nodes)
@@ -188,6 +189,7 @@ func (t *trial) comparePings(ctx context.Context) ([]float64, error) {
 	servers = append(servers, hidden[0]) // Centrifugo treats all pages alike
 
 	for _, s := range servers { // concurrent starts could choose the same ports
+		s.config.Pages = t.scaled(appIdlePages)
 		s.config.ArrivalTime = appArrivalTime
 		s.config.SettleTime = appSettleTime
 		s.config.IdleTime = appIdleTime

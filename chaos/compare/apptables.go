@@ -2,6 +2,7 @@ package compare
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"kleeblatt/chaos/internal/blocks"
@@ -129,10 +130,10 @@ func appMemoryTable(results []Result) string {
 	})
 }
 
-// appPingsTable has the cost of an idle page, as far as the results have it.
+// appPingsTable has the median cost of an idle page, as far as the results have it.
 func appPingsTable(results []Result) string {
 	head := []string{"per idle page and minute"}
-	var columns [][]float64
+	var columns []Result
 	for _, r := range results {
 		if r.Values == nil || (r.What != appPings && r.What != appHiddenPings) {
 			continue
@@ -142,8 +143,10 @@ func appPingsTable(results []Result) string {
 		if r.What == appHiddenPings {
 			name += ", hidden page"
 		}
-		head = append(head, name)
-		columns = append(columns, *r.Values)
+		if !slices.Contains(head, name) {
+			head = append(head, name)
+			columns = append(columns, r)
+		}
 	}
 
 	var rows [][]string
@@ -151,9 +154,9 @@ func appPingsTable(results []Result) string {
 		idleBytes: "bytes, without TCP headers", idleMicroseconds: "server CPU time (µs)", idlePackets: "packets",
 	} {
 		row := []string{what}
-		for _, values := range columns {
-			if i < len(values) {
-				row = append(row, fmt.Sprintf("%.0f", values[i]))
+		for _, c := range columns {
+			if rounds := sorted(valuesByRound(results, c.What, c.Program, i)); len(rounds) > 0 {
+				row = append(row, fmt.Sprintf("%.0f", stats.Median(rounds)))
 			}
 		}
 		if len(row) > 1 {

@@ -68,8 +68,7 @@ func appHeadline(app *journal) string {
 		fmt.Sprintf("\nOn one node, an open page takes %s KB of memory in kleeblatt, and %s KB in %s.\n",
 			memory(oneNode.name), memory(rival), rival) +
 		fmt.Sprintf(
-			"The idle page is a single run, and the other measurements are medians. "+
-				"All are from commit `%.8s`, with %d worker per kleeblatt node, on a machine with %d CPUs.\n",
+			"All figures are medians from commit `%.8s`, with %d worker per kleeblatt node, on a machine with %d CPUs.\n",
 			app.Commit,
 			oneNode.cpus,
 			app.Machine.Processors,

@@ -121,7 +121,7 @@ func New(cfg Config) *Generator {
 
 // Run runs a step, and waits for all its deliveries.
 func (g *Generator) Run(ctx context.Context, step Step) (Report, error) {
-	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout+g.cfg.IdleTime)
 	defer cancel()
 	n, err := steps[step](g, ctx)
 	g.ledger.fail(err)
