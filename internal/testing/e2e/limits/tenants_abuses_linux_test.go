@@ -118,7 +118,8 @@ var abuses = [][]abuse{{
 		}
 	}},
 	{pool: "longpoll_transports", run: func(s *scene) {
-		for s.eve.openLongPoll() == "" {
+		for refusal := ""; refusal == ""; {
+			_, refusal = s.eve.openLongPoll()
 		}
 	}},
 	{pool: "limits.connections", run: func(s *scene) {
@@ -180,7 +181,39 @@ var abuses = [][]abuse{{
 }, {
 	{pool: "revocations per realm", run: abuseRevocations, use: (*tenantUser).checkRevocation},
 	{pool: "revocations of all realms", run: abuseAllRevocations, use: (*tenantUser).checkRevocation},
+}, {
+	{pool: "longpoll_forwarding", run: abuseForwardedPolls},
 }}
+
+// abuseForwardedPolls opens all the transports that the peer allows, and polls each through the
+// other node. Sends whose bodies never end then ask for more.
+func abuseForwardedPolls(s *scene) {
+	var paths []string
+	for eve := s.eve.on(s.peer); ; {
+		path, refusal := eve.openLongPoll()
+		if refusal != "" {
+			break
+		}
+		paths = append(paths, path)
+	}
+
+	for _, path := range paths {
+		s.eve.sendHTTP("POST", path+"/receive", "", 0)
+	}
+	for range 300 {
+		s.eve.sendHTTP("POST", paths[0]+"/send", "[", 3)
+	}
+	s.awaitAlarm("longpoll_forwarding")
+
+	path, refusal := s.bob.on(s.peer).openLongPoll()
+	if refusal != "" {
+		s.T.Fatalf("the other tenant cannot log in on the peer: %s", refusal)
+	}
+	s.bob.http("POST", path+"/send", `[32,1,{},"app.news"]`)
+	if status, text := s.bob.http("POST", path+"/receive", ""); !strings.HasPrefix(text, "[33,") {
+		s.T.Errorf("the other tenant's forwarded poll returned %d %s, want SUBSCRIBED", status, text)
+	}
+}
 
 func abuseCompressors(s *scene) {
 	for s.eve.compressesWithContext() {

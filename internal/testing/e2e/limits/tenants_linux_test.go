@@ -146,24 +146,30 @@ func (u *tenantUser) http(method, path, body string) (status int, text string) {
 	return response.StatusCode, string(content)
 }
 
-// openLongPoll logs in by long polling. It returns the first response that is a refusal.
-func (u *tenantUser) openLongPoll() (refusal string) {
+// openLongPoll logs in by long polling. It returns the transport's path, or the first response that
+// is a refusal.
+func (u *tenantUser) openLongPoll() (path, refusal string) {
 	keep := len(u.conns)
 	defer u.closeFrom(keep)
 	status, text := u.http("POST", "/longpoll/open", `{"protocols":["wamp.2.json"]}`)
 	_, id, _ := strings.Cut(text, `"transport":"`)
 	id, _, _ = strings.Cut(id, `"`)
 	if status != http.StatusOK {
-		return fmt.Sprint(status, " ", text)
+		return "", fmt.Sprint(status, " ", text)
 	}
 	for _, step := range [][2]string{{u.hello(), "[4,"}, {fmt.Sprintf(`[5,%q,{}]`, u.token()), "[2,"}} {
 		u.http("POST", "/longpoll/"+id+"/send", step[0])
 		status, text = u.http("POST", "/longpoll/"+id+"/receive", "")
 		if !strings.HasPrefix(text, step[1]) {
-			return fmt.Sprint(status, " ", text)
+			return "", fmt.Sprint(status, " ", text)
 		}
 	}
-	return ""
+	return "/longpoll/" + id, ""
+}
+
+// on returns the same user as a client of another node.
+func (u *tenantUser) on(node *e2e.Node) *tenantUser {
+	return &tenantUser{t: u.t, node: node, realm: u.realm, name: u.name}
 }
 
 func (u *tenantUser) closeFrom(first int) {

@@ -78,7 +78,7 @@ func (u *tenantUser) checkOrdinaryRequests(round int) {
 			u.t.Errorf("the ordinary request to %s returned %d %q, want 200", request[1], status, text)
 		}
 	}
-	if refusal := u.openLongPoll(); refusal != "" {
+	if _, refusal := u.openLongPoll(); refusal != "" {
 		u.t.Errorf("long polling: %s", refusal)
 	}
 }
