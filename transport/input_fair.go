@@ -67,6 +67,7 @@ type fairScheduler struct {
 	// cancels it, because such requests gain little from it, and a light client's requests need
 	// several iterations.
 	batchingNanos int64
+	rebateNanos   int64 // see input_rebate.go
 
 	isResting        bool         // the last pass has stopped because of a backlog
 	backlog          func() int64 // the unfinished work for which the queue rests; see Charger
@@ -124,7 +125,7 @@ func (l *loop) readOrQueue(c *conn) {
 	case c.isInFairQueue: // leaving the poller only now saves two system calls if the wait is short
 		c.flags |= flagReadDisarmed
 		l.updatePolledEvents(c)
-	case f.queue.usedBy(c) > f.times.shortTurn || l.runShortTurn(c):
+	case (f.queue.usedBy(c) > f.times.shortTurn && !f.spendRebate(c, l.now)) || l.runShortTurn(c):
 		f.queue.push(c)
 	}
 }

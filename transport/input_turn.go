@@ -122,7 +122,9 @@ func (l *loop) runTurn(c *conn, maxNanos int64, readBytes int, maxWait int64) (h
 		nanos = max(nanos, min(4*nanos, f.times.shortTurn))
 	}
 
-	f.queue.charge(c, min(nanos, max(maxWait/int64(f.queue.len()+1), maxNanos)))
+	nanos = min(nanos, max(maxWait/int64(f.queue.len()+1), maxNanos))
+	f.queue.charge(c, nanos)
+	f.earnRebate(c, l.now, nanos)
 	return hasMore
 }
 
