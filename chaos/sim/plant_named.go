@@ -197,6 +197,9 @@ var killingTestsByMutant = map[string]namedTest{
 	"the position with an orphaned retry follows the result": {
 		"internal/store/pertopic", "TestUnrecordedEventIsReportedAfterAnImmediateResume",
 	},
+	"a delayed page ends the skipping of the past": {
+		"internal/store/eventstore", "TestLateConfirmationDoesNotLetOlderEventsFollowThePast",
+	},
 	"an unknown source gets no floor": {
 		"internal/store/pertopic", "TestPastOfANodeThatSeemedDeadIsNotReplayed",
 	},

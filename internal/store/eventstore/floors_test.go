@@ -99,3 +99,36 @@ func TestForgottenValueIsNotReplaced(t *testing.T) {
 		}
 	}
 }
+
+// A source behind a slow link confirms a subscription, and then publishes events that reach the
+// history sooner than that confirmation reaches the subscriber's node.
+func TestLateConfirmationDoesNotLetOlderEventsFollowThePast(t *testing.T) {
+	const id, confirmedUpTo, pastUpTo = 1, 10, 13
+	s := New(Config{}, silentHost{})
+	r, _ := s.Resume(1, &Resume{})
+	r.AddSubscription(1, id, id, 0)
+	feed := &sourceFeed{Source: wire.Source{Node: 7}, node: &sourceNode{}}
+	c := r.newCursor(feed, 0)
+
+	confirm := func(number uint64) {
+		r.applyFetchResponse(c, &fetchResponsePage{latestNumber: number}, &cursorResult{readUpToNumber: number}, true)
+	}
+	admitsLive := func(number uint64) bool {
+		s.currentDelivery = currentPublication{sourceFeed: feed, publicationNumber: number}
+		return r.AdmitEvent(&wire.Frame{Node: feed.Node, Number: number}, id)
+	}
+
+	s.floors.RecordPast(1, r.subscriber(id), r, Past{
+		Events:             []PastEvent{{PublicationKey: wire.PublicationKey{N: 99}, Source: feed.Source}},
+		UnreachableSources: []wire.OnceStreamDependency{{Source: feed.Source, Number: pastUpTo}},
+	})
+	confirm(confirmedUpTo)
+	if admitsLive(pastUpTo - 1) {
+		t.Error("an event that is older than the past is delivered after it")
+	}
+
+	confirm(pastUpTo)
+	if !admitsLive(pastUpTo + 1) {
+		t.Error("the event after the past is not delivered live")
+	}
+}
