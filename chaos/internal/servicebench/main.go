@@ -128,11 +128,11 @@ func startCluster(ctx context.Context, c *column, binary, natsServer, dir string
 // report prints the manual's table, and returns an error if kleeblatt has missed a goal.
 func report(columns []column, cells []*cell) error {
 	var table strings.Builder
-	table.WriteString("| calls that fail | goal |")
+	table.WriteString("| calls that fail |")
 	for _, c := range columns {
 		fmt.Fprintf(&table, " %s |", c.title)
 	}
-	table.WriteString("\n|---|---|" + strings.Repeat("---|", len(columns)))
+	table.WriteString("\n|---|" + strings.Repeat("---|", len(columns)))
 
 	var missed []error
 	for i, c := range cells {
@@ -140,11 +140,7 @@ func report(columns []column, cells []*cell) error {
 		failures := c.failures.Load()
 		percent := 100 * float64(failures) / float64(calls)
 		if i%len(columns) == 0 {
-			goal := fmt.Sprintf("%g %%", c.scenario.goalPercent)
-			if c.scenario.goalPercent == noGoal {
-				goal = "–"
-			}
-			fmt.Fprintf(&table, "\n| %s | %s |", c.scenario.title, goal)
+			fmt.Fprintf(&table, "\n| %s |", c.scenario.title)
 			if percent > c.scenario.goalPercent {
 				missed = append(missed, fmt.Errorf("%s: %d of %d calls failed; the last was %v",
 					c.scenario.title, failures, calls, c.lastFailure.Load()))
