@@ -171,6 +171,12 @@ func (d *stallDetector) check(timer *time.Timer) (<-chan struct{}, error) {
 	return d.check(timer)
 }
 
+// BeginResponseWait records that a goroutine waits for the attempts of other goroutines, until it
+// calls end. It may be a handler, so it must give up with [ErrHandlerStuck] when stuck is closed.
+func (c *Client) BeginResponseWait() (stuck <-chan struct{}, end func()) {
+	return c.backlog.beginResponseWait(), c.backlog.endResponseWait
+}
+
 // Backoff returns the pause before a request is retried, after the given number of earlier
 // failures.
 func (c *Client) Backoff(failures int) time.Duration { return c.backoff(failures, maxBackoff) }

@@ -448,8 +448,13 @@ func (b *Box) Flush(ctx context.Context) error {
 	case damageErr != nil:
 		return damageErr
 	}
+
+	stuck, endWait := b.client.BeginResponseWait()
+	defer endWait()
 	select {
 	case <-emptied:
+	case <-stuck:
+		return client.ErrHandlerStuck
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-b.client.Done():

@@ -177,7 +177,8 @@ func (o *Outbox) Retry(key string) error { return o.box.Retry(key) }
 func (o *Outbox) Remove(key string) error { return o.box.Remove(key) }
 
 // Flush waits until every record has been delivered, rejected or removed. It fails with
-// [ErrDamaged] if damage to the file keeps the pending records from being delivered.
+// [ErrDamaged] if damage to the file keeps the pending records from being delivered. Like a
+// request, it fails with [client.ErrMayHaveRun] behind a stuck handler. The delivery continues.
 func (o *Outbox) Flush(ctx context.Context) error { return o.box.Flush(ctx) }
 
 // Close stops sending and closes the file. Undelivered records are sent after the next Open.
