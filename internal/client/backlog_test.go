@@ -130,8 +130,8 @@ func TestEndedContextSendsOnlyPublications(t *testing.T) {
 		ctx, cancel := context.WithCancel(s.Context())
 		cancel()
 
-		if err := receive(s, s.startCall(ctx, nil)); !errors.Is(err, ErrWithdrawn) {
-			s.Errorf("the call returned %v, want ErrWithdrawn", err)
+		if err := receive(s, s.startCall(ctx, nil)); err != context.Canceled {
+			s.Errorf("the call returned %v, want context.Canceled", err)
 		}
 		n.idle()
 

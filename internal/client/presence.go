@@ -152,7 +152,7 @@ func (r *Room) Update(ctx context.Context, state Payload) error {
 	case r.updateLock <- struct{}{}:
 		defer func() { <-r.updateLock }()
 	case <-ctx.Done():
-		return withdrawn(context.Cause(ctx))
+		return context.Cause(ctx)
 	}
 
 	var value any = encoded

@@ -107,7 +107,7 @@ func (s *session) awaitOwnProcedure(ctx context.Context, procedure string) error
 	case <-stuck:
 		return ErrHandlerStuck
 	case <-ctx.Done():
-		return withdrawn(context.Cause(ctx))
+		return context.Cause(ctx)
 	case <-s.client.ctx.Done():
 		return s.client.Err()
 	}

@@ -65,6 +65,9 @@ func (s *session) lockWriterAndAddQueuedRequests() {
 // not read. It fails if ctx ends first.
 func (s *session) lockWriterWithCapacity(ctx context.Context) error {
 	if err := s.writer.lockWithCapacity(ctx); err != nil {
+		if ctx.Err() == context.Canceled {
+			return err
+		}
 		return withdrawn(err)
 	}
 
@@ -241,7 +244,7 @@ func (c *Client) awaitResponse(ctx context.Context, r *response) (uint64, error)
 	case <-r.done:
 		return r.id, r.err
 	case <-ctx.Done():
-		err = abandoned(ctx)
+		err = c.unanswered(ctx)
 	case <-stuck:
 		err = ErrHandlerStuck
 	case <-c.ctx.Done():
