@@ -61,6 +61,17 @@ async def test_request_behind_a_full_queue_ends_the_subscription(url, uri, monke
             await events.wait_ended()
 
 
+async def test_handler_that_stays_far_behind_ends_the_subscription(url, uri, monkeypatch):
+    monkeypatch.setattr("kleeblatt._listener.CATCH_UP_SECONDS", 0.1)
+    async with kleeblatt.connect(url) as session, kleeblatt.connect(url) as camera:
+        frames = await session.subscribe(uri, lambda _: asyncio.sleep(0.3))
+        for _ in range(ROWS):
+            await camera.publish(uri, ROW)
+
+        with pytest.raises(kleeblatt.WampError, match="too slow"):
+            await frames.wait_ended()
+
+
 async def test_timeout_states_whether_the_call_was_sent(url, unreachable, uri):
     async with kleeblatt.connect(url) as session:
         await session.register(uri, asyncio.Event().wait)
