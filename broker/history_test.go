@@ -53,13 +53,9 @@ func TestHistoryKeepsTheLatest(t *testing.T) {
 			want = slices.Insert(want, 0, all[i])
 		}
 
-		// A large event evicts others, so fewer may remain.
 		got := h.Events()
-		if len(got) > len(want) {
-			t.Fatalf("the history holds [%v], but only [%v] fit its limits", namesOf(got), namesOf(want))
-		}
-		if !slices.Equal(got, want[len(want)-len(got):]) {
-			t.Fatalf("the history holds [%v], want a suffix of [%v]", namesOf(got), namesOf(want))
+		if !slices.Equal(got, want) {
+			t.Fatalf("the history holds [%v], want [%v]", namesOf(got), namesOf(want))
 		}
 		if len(h.publicationIDs) != len(got) {
 			t.Fatalf("the history indexes %v ids, want %v", len(h.publicationIDs), len(got))

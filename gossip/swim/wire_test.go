@@ -3,6 +3,7 @@ package swim
 import (
 	"bytes"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -392,14 +393,11 @@ func TestLibraryLog(t *testing.T) {
 
 // Nodes of different versions must derive the same key, so the derivation has to be deterministic.
 func TestDeriveKeyIsStable(t *testing.T) {
+	const released = "5685f53c6409631dede20a920f4c3287fac8d2ffedacb2bc47ba54739fdd6f2e"
 	a := DeriveKey([]byte("k"))
-	b := DeriveKey([]byte("k"))
 
-	if !bytes.Equal(a, b) {
-		t.Errorf("one secret yields the different keys %x and %x", a, b)
-	}
-	if len(a) != 32 {
-		t.Errorf("the derived key has %v bytes, want 32", len(a))
+	if hex.EncodeToString(a) != released {
+		t.Errorf("the derived key is %x, but earlier releases gossip with %s", a, released)
 	}
 	if bytes.Equal(a, DeriveKey([]byte("l"))) {
 		t.Errorf("two different secrets yield the same key %x", a)
