@@ -54,10 +54,13 @@ export function shareDocument(session: Session, room: string, doc: Y.Doc) {
     view.showSaving(false);
   }
 
-  doc.on("update", (update, origin) => {
-    if (origin === "remote") return;
+  function send(update: Uint8Array) {
     unsaved.push(update);
     if (unsaved.length === 1) save();
-  });
+  }
+
+  const hasEarlyEdits = Y.decodeStateVector(Y.encodeStateVector(doc)).size > 0;
+  if (hasEarlyEdits) send(Y.encodeStateAsUpdate(doc));
+  doc.on("update", (update, origin) => origin !== "remote" && send(update));
   addEventListener("beforeunload", (event) => unsaved.length > 0 && event.preventDefault());
 }

@@ -7,6 +7,13 @@ import * as view from "./view.ts";
 
 const {user, room} = await view.signIn();
 
+// The board is visible now, so accept lines before waiting for the network.
+const doc = new Y.Doc();
+const lines = doc.getArray<view.Line>("lines");
+lines.observe(() => view.showLines(lines.toArray()));
+view.onDraw((points) => lines.push([{user, points}]));
+view.onErase((index) => lines.delete(index));
+
 async function ticket() {
   const response = await fetch("/token", {method: "POST", body: new URLSearchParams({user, room})});
   if (response.status === 403) throw new SignedOut(await response.text());
@@ -20,12 +27,6 @@ const session = await connect(nodes, {auth: {ticket}, background: true, onstatus
 // Leave the room at once, and start again if the browser restores the page from its cache.
 addEventListener("pagehide", () => session.close());
 addEventListener("pageshow", ({persisted}) => persisted && location.reload());
-
-const doc = new Y.Doc();
-const lines = doc.getArray<view.Line>("lines");
-lines.observe(() => view.showLines(lines.toArray()));
-view.onDraw((points) => lines.push([{user, points}]));
-view.onErase((index) => lines.delete(index));
 
 shareDocument(session, room, doc);
 playGame(session, room);

@@ -1,6 +1,7 @@
 // A user in Chromium who draws, erases and catches. It uses only what the page shows.
 import assert from "node:assert/strict";
-import type {Browser, Page} from "playwright-core";
+import type {TestContext} from "node:test";
+import {type Browser, chromium, type Page} from "playwright-core";
 import {patience} from "./backend.ts";
 
 /** The score after a catch, 0 after a miss, or null if the page got no confirmation. */
@@ -8,6 +9,14 @@ type Move = number | null;
 type Activity = {moves: Move[]; lines: string[]; isStopped: boolean; finished?: Promise<unknown>};
 
 declare const window: Window & {activity: Activity};
+
+const onlyLoopback = ["--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];
+
+export async function launchBrowser(t: TestContext): Promise<Browser> {
+  const browser = await chromium.launch({executablePath: process.env.CHROMIUM, args: onlyLoopback, timeout: patience});
+  t.after(() => browser.close());
+  return browser;
+}
 
 /** Runs in the page. The lines of each seat have their own end point. */
 function startActivity(seat: number) {

@@ -4,14 +4,12 @@ import assert from "node:assert/strict";
 import {test} from "node:test";
 import {isDeepStrictEqual} from "node:util";
 import {connect} from "kleeblatt";
-import {type Browser, chromium} from "playwright-core";
+import type {Browser} from "playwright-core";
 import {Backend, patience, preferring, type Program, psql, until} from "./backend.ts";
-import {Player} from "./player.ts";
+import {launchBrowser, Player} from "./player.ts";
 
 /** The hash gives the room "red" to a replica of this name, rather than to "a" or "b". */
 const favorite = "f";
-
-const onlyLoopback = ["--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];
 
 /** Waits for more catches and a confirmed move of every player, and checks all moves so far. */
 async function play(players: Player[]) {
@@ -164,8 +162,7 @@ async function runScenario(backend: Backend, browser: Browser, report: (step: st
 
 test("no acknowledged move is lost, and all documents converge", {timeout: 4 * patience}, async (t) => {
   const backend = await Backend.start(t);
-  const browser = await chromium.launch({executablePath: process.env.CHROMIUM, args: onlyLoopback, timeout: patience});
-  t.after(() => browser.close());
+  const browser = await launchBrowser(t);
 
   const report = (step: string) => console.log(`${Math.round(performance.now() / 1000)} s: ok after ${step}`);
   try {
