@@ -214,6 +214,7 @@ var mayImport = map[string][]string{
 		"chaos", "cmd/release", "transport/js", "internal/testing/task", "internal/testing/testbed",
 	},
 	"cmd/release":              nil,
+	".ci/site":                 {"cmd/release"},
 	"docs/examples/chat":       {"transport/client", "transport/js"}, // only what other modules can import
 	"docs/examples/webapp":     {"gossip/node", "transport/client"},
 	"docs/examples/whiteboard": {"transport/client"},
