@@ -14,7 +14,7 @@ const (
 	outputPatience = 600 * time.Millisecond
 	// readerPatience applies once a client has shown that it reads, because a slow reader's TCP
 	// window opens in large steps.
-	readerPatience = DefaultLinger
+	readerPatience = 3 * time.Second
 )
 
 // ClosingWatch finds out whether a server that is about to stop still has clients that read or
@@ -92,12 +92,20 @@ func (w *ClosingWatch) observeLoop(l *loop, now int64) {
 				known.last.receivedBytes = p.receivedBytes
 			}
 
-			// Fewer bytes may only have filled the kernels' buffers.
-			isReading := c.outputBacklog != nil && l.sinceLastWrite(c) < readerPatience &&
-				c.outputBacklog.readMeter.socketAcceptedBytes > 4*maxKernelUnsentBytes
-			w.observe(c, p, isReading, now)
+			w.observe(c, p, l.isReadingBacklog(c), now)
 		}
 	}
+}
+
+// isReadingBacklog reports whether the client on c has recently read a part of its backlog.
+func (l *loop) isReadingBacklog(c *conn) bool {
+	if c.outputBacklog == nil || l.sinceLastWrite(c) >= readerPatience {
+		return false
+	}
+
+	// Fewer bytes at the start of a backlog may only have filled the kernels' buffers.
+	m := &c.outputBacklog.readMeter
+	return m.socketAcceptedBytes > 4*maxKernelUnsentBytes || m.pace.IsReadingSlowly()
 }
 
 func (w *ClosingWatch) observe(key any, p clientProgress, isReading bool, now int64) {

@@ -3,6 +3,7 @@
 package transport
 
 import (
+	"math"
 	"net"
 	"strings"
 	"syscall"
@@ -75,6 +76,17 @@ func (l *loop) selectCongestionControl(c *conn) {
 		request(uintptr(c.fd))
 	} else {
 		c.controlStream(request)
+	}
+}
+
+// liftUnsentLimit lets the socket accept as much output as fits in its send buffer. The kernel
+// delivers that even after the process has exited, unless the client sends something first.
+func (c *conn) liftUnsentLimit() {
+	lift := func(fd uintptr) { unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, math.MaxInt32) }
+	if c.fd >= 0 {
+		lift(uintptr(c.fd))
+	} else {
+		c.controlStream(lift)
 	}
 }
 

@@ -36,3 +36,5 @@ func descriptorLimit() int { return 0 }
 func descriptorOf(net.Conn) int { return -1 }
 
 func (l *loop) selectCongestionControl(*conn) {}
+
+func (c *conn) liftUnsentLimit() {}
