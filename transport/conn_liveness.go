@@ -20,9 +20,10 @@ import (
 // tcpStatus is the state of a TCP connection, as reported by TCP_INFO.
 type tcpStatus struct {
 	sinceLastAck  time.Duration
-	ackedBytes    uint64 // bytes that were acknowledged since the connection began
-	receivedBytes uint64 // bytes that have arrived since the connection began
-	zeroWindow    bool   // the client's window is 0, and it has acknowledged the last probe
+	sinceLastSend time.Duration // probes of a closed window do not count
+	ackedBytes    uint64        // bytes that were acknowledged since the connection began
+	receivedBytes uint64        // bytes that have arrived since the connection began
+	zeroWindow    bool          // the client's window is 0, and it has acknowledged the last probe
 
 	unsentBytes             int64 // bytes that the kernel has accepted but not sent
 	hasUnackedData          bool  // data is unacknowledged

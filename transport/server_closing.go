@@ -61,7 +61,7 @@ func (w *ClosingWatch) HasActiveClients(runOnLoop func(index int, f func())) boo
 		if socket, isTCP := tcpSocketOf(key.(*detachedConn).Conn); isTCP {
 			status, _ = tcpStatusOfSocket(socket)
 		}
-		w.observe(key, progressOf(status), false, now)
+		w.observe(key, progressOf(status), status.mayBeReading(), now)
 	}
 	return now < w.activeUntil
 }
@@ -92,9 +92,16 @@ func (w *ClosingWatch) observeLoop(l *loop, now int64) {
 				known.last.receivedBytes = p.receivedBytes
 			}
 
-			w.observe(c, p, l.isReadingBacklog(c), now)
+			w.observe(c, p, status.mayBeReading() || l.isReadingBacklog(c), now)
 		}
 	}
+}
+
+// mayBeReading reports whether output waits behind a TCP window that has closed recently. A slow
+// reader and a client that has just fallen asleep then look the same, and the reader must not lose
+// its events. A phone that has left the network causes retransmissions instead.
+func (s tcpStatus) mayBeReading() bool {
+	return s.unsentBytes > 0 && s.retransmitTimeouts == 0 && s.sinceLastSend < readerPatience
 }
 
 // isReadingBacklog reports whether the client on c has recently read a part of its backlog.

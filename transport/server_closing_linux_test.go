@@ -58,3 +58,25 @@ func TestClosingWatchWaitsForTheNextStepOfASlowReader(t *testing.T) {
 		t.Errorf("the server waits for %v, although the client reads every %v", wait, stepInterval)
 	}
 }
+
+func TestClosingWatchWaitsForTheFirstStepOfASlowReader(t *testing.T) {
+	h := &hooks{}
+	waits := make(chan time.Duration, 1)
+	h.received = func(c ConnID, _ []byte) {
+		l := h.l.(*loop)
+		l.Send(c, make([]byte, 2<<20), false)
+		l.flush()
+
+		watch := &ClosingWatch{clients: map[any]*watchedClient{}}
+		watch.observeLoop(l, l.now)
+		waits <- time.Duration(watch.activeUntil - l.now)
+	}
+
+	c := connect(t, serve(t, Config{}, h).Addrs()[0])
+	c.rawHello(15, 2)
+	c.put(rawFrame(0, nil)...)
+
+	if wait := recv(t, waits); wait < 2*time.Second {
+		t.Errorf("the server waits for only %v after a client's window has closed", wait)
+	}
+}

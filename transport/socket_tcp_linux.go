@@ -138,6 +138,7 @@ func readTCPStatus(fd uintptr, i *unix.TCPInfo) (tcpStatus, bool) {
 
 	return tcpStatus{
 		sinceLastAck:  time.Duration(i.Last_ack_recv) * time.Millisecond,
+		sinceLastSend: time.Duration(i.Last_data_sent) * time.Millisecond,
 		ackedBytes:    i.Bytes_acked,
 		receivedBytes: i.Bytes_received,
 		zeroWindow:    i.Unacked == 0 && i.Notsent_bytes > 0 && i.Probes == 0,
