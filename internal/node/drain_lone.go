@@ -82,6 +82,7 @@ func (n *Node) deliverLastEvents(callsDeadline time.Time) {
 
 	// A client that uses long polling needs the port to fetch its last events.
 	waitBriefly(func() bool { return !n.webHandlers.hasLongPollClients() })
+	n.awaitLastPolls(callsDeadline)
 }
 
 // closeSessionsTogether closes all sessions, and waits for the clients that are still reading.

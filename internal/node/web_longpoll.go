@@ -6,11 +6,15 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"time"
 
 	"kleeblatt/gossip"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/web/longpoll"
 )
+
+// lastPollsTimeout allows for a few slow round trips at the end of a drain.
+const lastPollsTimeout = 2 * time.Second
 
 // longPollCluster adapts a Node to longpoll.Cluster.
 type longPollCluster struct{ node *Node }
@@ -77,3 +81,15 @@ func (n *Node) serveLongPoll(_ string, body []byte, respond func([]byte, bool)) 
 }
 
 func (w *webHandlers) hasPollingSessions() bool { return w.longpoll != nil && w.longpoll.HasSessions() }
+
+// awaitLastPolls lets polling clients fetch their queued messages before the node stops. Unlike the
+// data in a socket's buffer, those would be lost when the process exits.
+func (n *Node) awaitLastPolls(deadline time.Time) {
+	server := n.webHandlers.longpoll
+	if server == nil {
+		return
+	}
+
+	end := n.system.Now().Add(min(lastPollsTimeout, n.timeUntil(deadline)))
+	n.waitUntil(end, func() bool { return !server.IsDelivering(lastPollsTimeout) })
+}

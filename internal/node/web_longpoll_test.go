@@ -1,0 +1,47 @@
+//go:build !slim
+
+package node
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
+)
+
+func TestDrainWaitsForTheLastPoll(t *testing.T) {
+	t.Parallel()
+	for name, size := range map[string]int{"alone": 1, "in a cluster": 2} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			nodes := runCluster(t, size, "--listen", "ws://127.0.0.1:0/ws", "--longpoll", "on",
+				"--drain-close", "close", "--drain-timeout", patience.String())
+			callee := join(t, nodes[0])
+			callee.register("t.slow", nil)
+
+			page, path := dialLongPoll(t, nodes[0].URLs()[0])
+			page.login("realm1", "", "")
+			page.send(48, 1, dict{}, "t.slow")
+			id := callee.expect(wamp.Invocation).Request
+
+			stopped := startDrain(t, nodes[0])
+			callee.send(codec.AppendYield(nil, ser, id, false, number(1, 0)))
+			callee.conn.Close()
+
+			const roundTrip = 600 * time.Millisecond
+			select {
+			case <-stopped:
+				t.Fatal("the node stopped before the page had fetched its result")
+			case <-time.After(roundTrip):
+			}
+
+			status, text := post(t, nodes[size-1].URLs()[0], path+"/receive", "")
+			if !strings.HasPrefix(string(text), "[50,") {
+				t.Errorf("the last poll returned %d %q, want the call's result", status, text)
+			}
+			<-stopped
+		})
+	}
+}
