@@ -45,3 +45,21 @@ func TestDrainWaitsForTheLastPoll(t *testing.T) {
 		})
 	}
 }
+
+func TestLongPollTransportsFollowTheSetting(t *testing.T) {
+	t.Parallel()
+	const limit = 3
+	n := runCluster(t, 1, "--listen", "ws://127.0.0.1:0/ws", "--longpoll", "on", "--limit-longpoll-transports", "3")[0]
+
+	accepted := 0
+	for range 2 * limit {
+		page, _ := dialLongPoll(t, n.URLs()[0])
+		if page.login("realm1", "", "") != "unavailable" {
+			accepted++
+		}
+	}
+
+	if accepted != limit {
+		t.Errorf("the node accepted %d polling clients, want %d", accepted, limit)
+	}
+}

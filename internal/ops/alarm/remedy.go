@@ -34,7 +34,10 @@ func limitRemedy(limit string) string {
 		return raiseAdvice + "limits.outbox_total, from which the memory for these events is derived, or add nodes"
 	case "cleared histories":
 		return raiseAdvice + "limits.history_bytes, from which this limit is derived"
-	case "http_memory", "bridge_logins", "event_streams", "longpoll_transports", "longpoll_forwarding":
+	case "longpoll_transports", "longpoll_forwarding":
+		return "Spread the HTTP clients over more nodes, give the node more memory if it has little, " +
+			"or raise limits.longpoll_transports if you have lowered it"
+	case "http_memory", "bridge_logins", "event_streams":
 		return "This limit has no setting. Spread the HTTP clients over more nodes, " +
 			"or give the node more memory if it has little"
 	case "event in a history":

@@ -1,6 +1,7 @@
 package longpoll
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,7 +29,7 @@ const forwardingLabel = "longpoll_forwarding"
 var errShuttingDown = errors.New("this router is shutting down")
 
 func (s *Server) initPools() {
-	size := int64(maxTransports)
+	size := int64(cmp.Or(s.cfg.MaxTransports, defaultMaxTransports))
 	if s.cfg.TransportBudgetBytes > 0 {
 		size = min(size, max(s.cfg.TransportBudgetBytes/transportOverheadBytes, 1))
 	}
