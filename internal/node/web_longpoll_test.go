@@ -21,9 +21,12 @@ func TestDrainWaitsForTheLastPoll(t *testing.T) {
 			callee := join(t, nodes[0])
 			callee.register("t.slow", nil)
 
-			page, path := dialLongPoll(t, nodes[0].URLs()[0])
-			page.login("realm1", "", "")
-			page.send(48, 1, dict{}, "t.slow")
+			const noKeepAlive = "Connection: close" // an idle connection would prolong the drain
+			url := nodes[0].URLs()[1]
+			_, path := dialLongPoll(t, url, noKeepAlive)
+			post(t, url, path+"/send", `[1,"realm1",{"roles":{"caller":{}}}]`, noKeepAlive)
+			post(t, url, path+"/receive", "", noKeepAlive)
+			post(t, url, path+"/send", `[48,1,{},"t.slow"]`, noKeepAlive)
 			id := callee.expect(wamp.Invocation).Request
 
 			stopped := startDrain(t, nodes[0])
@@ -37,7 +40,7 @@ func TestDrainWaitsForTheLastPoll(t *testing.T) {
 			case <-time.After(roundTrip):
 			}
 
-			status, text := post(t, nodes[size-1].URLs()[0], path+"/receive", "")
+			status, text := post(t, nodes[size-1].URLs()[1], path+"/receive", "")
 			if !strings.HasPrefix(string(text), "[50,") {
 				t.Errorf("the last poll returned %d %q, want the call's result", status, text)
 			}
@@ -53,7 +56,7 @@ func TestLongPollTransportsFollowTheSetting(t *testing.T) {
 
 	accepted := 0
 	for range 2 * limit {
-		page, _ := dialLongPoll(t, n.URLs()[0])
+		page, _ := dialLongPoll(t, n.URLs()[1])
 		if page.login("realm1", "", "") != "unavailable" {
 			accepted++
 		}
