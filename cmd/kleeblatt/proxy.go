@@ -4,7 +4,9 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"flag"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
@@ -54,4 +56,19 @@ func adminProxy(option string) (func(*http.Request) (*url.URL, error), error) {
 		wasReached.Store(true)
 		return nil, nil
 	}, nil
+}
+
+// checkTunnelResponse explains a proxy's refusal. net/http would report only the proxy's own
+// words, such as "Forbidden", which seem to come from the node and could repeat the password.
+func checkTunnelResponse(_ context.Context, proxy *url.URL, connect *http.Request, response *http.Response) error {
+	code := response.StatusCode
+	if code == http.StatusOK {
+		return nil
+	}
+
+	remedy := "check that the proxy allows and reaches " + connect.Host
+	if code == http.StatusProxyAuthRequired {
+		remedy = "check the user and password in the proxy's URL"
+	}
+	return fmt.Errorf("through the proxy %s: status %d %s: %s", proxy.Host, code, http.StatusText(code), remedy)
 }
