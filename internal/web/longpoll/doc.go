@@ -42,6 +42,9 @@
 // The responses to open and probe announce this with "numbered", and the size limit of a send
 // with "max_body". With ?heartbeat=1, an idle receive ends after heartbeatTimeout.
 //
+// A page that is unloading cannot wait for responses, so its close may overtake its last sends.
+// With ?linger=1, a close therefore takes effect after lingerTimeout.
+//
 // # Forwarding
 //
 // An ID begins with the [NodeTag] of its node. Any other node passes a request on to that one

@@ -224,6 +224,18 @@ func TestAbandonedTransportEndsEarly(t *testing.T) {
 	})
 }
 
+func TestLingeringCloseEndsTransportLater(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		want(t, c.post("close?linger=1", ""), http.StatusNoContent)
+		closedAt := time.Now()
+
+		want(t, c.post("receive?at=1", ""), http.StatusNotFound)
+		if elapsed := time.Since(closedAt); elapsed != lingerTimeout {
+			t.Errorf("the transport ended after %v, want %v", elapsed, lingerTimeout)
+		}
+	})
+}
+
 func TestLostUnnumberedResponseEndsTransport(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		c.router.Write(nil, []byte("[1]"))

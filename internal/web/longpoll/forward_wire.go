@@ -15,6 +15,7 @@ import (
 const (
 	flagNumbered = 1 << iota
 	flagHeartbeat
+	flagLinger
 )
 
 // maxReplyBodyBytes is above the size of any batch.
@@ -38,6 +39,9 @@ func (r *request) encode() []byte {
 	if r.wantsHeartbeat {
 		flags |= flagHeartbeat
 	}
+	if r.wantsLinger {
+		flags |= flagLinger
+	}
 
 	b := make([]byte, 0, 64+len(r.listenerName)+len(r.body))
 	for _, n := range []uint64{uint64(r.op), flags, r.position, r.forwardID} {
@@ -55,6 +59,7 @@ func decodeRequest(b []byte) (*request, error) {
 	flags := d.uint()
 
 	q := &request{op: operation(op), isNumbered: flags&flagNumbered != 0, wantsHeartbeat: flags&flagHeartbeat != 0}
+	q.wantsLinger = flags&flagLinger != 0
 	q.position = d.uint()
 	q.forwardID = d.uint()
 	q.transportID = d.string()

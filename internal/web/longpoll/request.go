@@ -36,13 +36,15 @@ type request struct {
 	position       uint64
 	isNumbered     bool
 	wantsHeartbeat bool
+	wantsLinger    bool
 	forwardID      uint64 // identifies a forwarded request
 	body           []byte
 }
 
-// parseQuery reads the parameters "at" and "heartbeat", and ignores all others (LPL-05).
+// parseQuery reads the parameters "at", "heartbeat" and "linger", and ignores all others (LPL-05).
 func (r *request) parseQuery(query url.Values) (err error) {
 	r.wantsHeartbeat = query.Get("heartbeat") == "1"
+	r.wantsLinger = query.Get("linger") == "1"
 	r.isNumbered = query.Has("at")
 	if !r.isNumbered {
 		return nil

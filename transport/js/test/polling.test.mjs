@@ -176,3 +176,35 @@ describe("long polling", {concurrency: true}, () => {
     await assert.rejects(open(t, {url}), /a proxy blocks WebSocket/);
   });
 });
+
+// These tests replace globals, so they run one at a time.
+for (const order of ["before", "after"]) {
+  test(`a page leaves its room if it closes its session ${order} the client's own pagehide listener`, async (t) => {
+    const {url} = await startOffice(t);
+    const room = uniqueUri();
+    let count = 0;
+    const observer = await open(t, {url: urls[0]});
+    await observer.presence(room, (members) => {
+      count = members.length;
+    });
+
+    const page = new EventTarget();
+    Object.assign(globalThis, {addEventListener: page.addEventListener.bind(page)});
+    t.after(() => Reflect.deleteProperty(globalThis, "addEventListener"));
+
+    if (order === "before") page.addEventListener("pagehide", () => session.close());
+    const session = await open(t, {url, auth: {ticket: tokenFor("ann")}});
+    if (order === "after") page.addEventListener("pagehide", () => session.close());
+    await session.presence(room, () => {});
+    await until(() => count === 2);
+
+    // A browser cancels the other requests of a page that unloads.
+    const {fetch} = globalThis;
+    /** @type {typeof fetch} */
+    const fetchWhileUnloading = (target, init) => (init?.keepalive ? fetch(target, init) : Promise.reject(new Error()));
+    t.mock.method(globalThis, "fetch", fetchWhileUnloading);
+    page.dispatchEvent(new Event("pagehide"));
+
+    await until(() => count === 1);
+  });
+}
