@@ -212,6 +212,9 @@ var killingTestsByMutant = map[string]namedTest{
 	"a burst of results precedes its position": {
 		"internal/store/pertopic", "TestPositionPrecedesResultBeyondTheAllowance",
 	},
+	"a new incarnation gets a retry without its x_once id": {
+		"internal/store/eventstore", "TestRetryDuringTheHandshakeOfANewIncarnation",
+	},
 	"a new link strips the history flag of an event": {
 		"internal/store/pertopic", "TestPastIsNotRepeatedByALinkThatComesUpLater",
 	},
