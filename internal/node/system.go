@@ -17,7 +17,8 @@ type System interface {
 	StopAccepting()
 	// ExtendLinger is described at transport.Server.
 	ExtendLinger(period time.Duration)
-	// Connections returns the number of open connections, including those of links.
+	// Connections returns the number of open connections, including those of links. It omits HTTP
+	// connections that have been idle for unusedConnectionTime.
 	Connections() int64
 	// WatchClosingClients returns a function that reports whether a client still reads or responds.
 	WatchClosingClients() (hasActiveClients func() bool)
@@ -41,7 +42,11 @@ func (s operatingSystem) RunAndWait(loop int, f func()) {
 func (s operatingSystem) StopAcceptingClients()             { s.node.server.StopAcceptingClients() }
 func (s operatingSystem) StopAccepting()                    { s.node.server.StopAccepting() }
 func (s operatingSystem) ExtendLinger(period time.Duration) { s.node.server.ExtendLinger(period) }
-func (s operatingSystem) Connections() int64                { return s.node.server.Stats().Connections }
+
+func (s operatingSystem) Connections() int64 {
+	server := s.node.server
+	return server.Stats().Connections - server.IdleHTTPConnections(unusedConnectionTime)
+}
 
 func (s operatingSystem) WatchClosingClients() func() bool {
 	watch := s.node.server.WatchClosing()

@@ -3,6 +3,10 @@
 package node
 
 import (
+	"bufio"
+	"fmt"
+	"net"
+	"net/http"
 	"strings"
 	"testing"
 	"time"
@@ -47,6 +51,31 @@ func TestDrainWaitsForTheLastPoll(t *testing.T) {
 			<-stopped
 		})
 	}
+}
+
+func TestDrainDoesNotWaitForAnUnusedHTTPConnection(t *testing.T) {
+	t.Parallel()
+	n := runCluster(t, 2, "--listen", "ws://127.0.0.1:0/ws", "--longpoll", "on",
+		"--drain-timeout", (2 * patience).String())[0]
+
+	address, _, _ := strings.Cut(strings.TrimPrefix(n.URLs()[1], "ws://"), "/")
+	proxy, err := net.Dial("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer proxy.Close()
+
+	fmt.Fprintf(proxy, "POST /longpoll/probe HTTP/1.1\r\nHost: %s\r\nContent-Length: 0\r\n\r\n", address)
+	response, err := http.ReadResponse(bufio.NewReader(proxy), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if response.Close {
+		t.Fatal("the node does not keep the connection alive")
+	}
+
+	stopped := startDrain(t, n)
+	eventually(t, "the drain has ended", func() bool { return isClosed(stopped) })
 }
 
 func TestLongPollTransportsFollowTheSetting(t *testing.T) {
