@@ -9,6 +9,7 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/node"
+	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/store/safety"
 	"kleeblatt/internal/wamp"
@@ -290,6 +291,11 @@ func (a *platformApp) problemOf(x *instance) string {
 	hasVerdict := w.waitFor(waitTimeout, func() bool { return verdict != nil })
 	if !hasVerdict || !verdict.IsSafe() {
 		return fmt.Sprint("wait reports ", verdict)
+	}
+
+	// Three outages in quick succession make a peer late, which has to end by the same deadline.
+	if w.drawSlowLinkPolicy() != config.PausePublishers && x.site.hasLatePeer() {
+		return "its reads go on without a late peer"
 	}
 
 	return ""
