@@ -99,8 +99,17 @@ func (p *boardPage) checkPong(requestID uint64) {
 			p, time.Duration(w.now-p.pending[0].sentAt))
 	}
 
+	// A ping passes when one request has waited for long. Responses show when the next request's
+	// turn comes, except for those that a leaving node withholds.
+	since := max(p.pending[i].sentAt, p.lastResponseAt)
+	for _, r := range p.pending[:i] {
+		if isLeaving && r.messageType == wamp.Publish {
+			since += documentedWait
+		}
+	}
+
 	if !overtakes(wamp.Register) { // its response may wait for other nodes, long after its decision
-		p.checkDelay("a ping", max(p.pending[i].sentAt, p.lastResponseAt))
+		p.checkDelay("a ping", since)
 	}
 }
 
