@@ -200,6 +200,9 @@ var killingTestsByMutant = map[string]namedTest{
 	"a delayed page ends the skipping of the past": {
 		"internal/store/eventstore", "TestLateConfirmationDoesNotLetOlderEventsFollowThePast",
 	},
+	"a history read waits behind the backlog of a thin path": {
+		"transport/link", "TestRequestOvertakesTheBacklogOfAThinPath",
+	},
 	"an unknown source gets no floor": {
 		"internal/store/pertopic", "TestPastOfANodeThatSeemedDeadIsNotReplayed",
 	},

@@ -333,11 +333,19 @@ func (m *Machine) hasSendableRecords(inflightBudget int) bool {
 		return false
 	}
 	for i := 1; i <= m.cfg.Lanes; i++ {
-		if l := &m.sendLanes[i]; l.hasUnsent() && !l.stoppedByPeer && !m.detachedLanes.outgoing.contains(uint8(i)) {
+		if m.sendLanes[i].hasUnsent() && m.mayWriteLane(i) {
 			return true
 		}
 	}
 	return false
+}
+
+// mayWriteLane reports whether the link's connection may take more records of a data lane.
+func (m *Machine) mayWriteLane(lane int) bool {
+	l := &m.sendLanes[lane]
+	limit := m.backlog.laneInflightLimit
+	return !l.stoppedByPeer && !m.detachedLanes.outgoing.contains(uint8(lane)) &&
+		(limit == 0 || l.inflightBytes < limit)
 }
 
 // fillBatchFrame appends unsent records to the link frame at w[start:], until the frame is full or
@@ -357,7 +365,7 @@ func (m *Machine) fillBatchFrame(w []byte, start, inflightBudget int) (_ []byte,
 	for idle := 0; idle < lanes && inflightBudget > 0; {
 		i := 1 + m.batch.nextLane
 		l := &m.sendLanes[i]
-		if !l.hasUnsent() || l.stoppedByPeer || m.detachedLanes.outgoing.contains(uint8(i)) {
+		if !l.hasUnsent() || !m.mayWriteLane(i) {
 			idle++
 			m.batch.nextLane = (m.batch.nextLane + 1) % lanes
 			continue

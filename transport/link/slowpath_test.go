@@ -104,3 +104,37 @@ func TestLagIsReportedBeforeTheWindowIsFull(t *testing.T) {
 		}
 	}
 }
+
+func TestRequestOvertakesTheBacklogOfAThinPath(t *testing.T) {
+	const lineRate, eventBytes, feedLane, requestLane = 250_000, 10_000, 0, 1
+	s, a, b, _ := slowPair(t, lineRate)
+	bytesByLane := map[uint8]int{}
+	b.got = func(lane uint8, frame []byte) { bytesByLane[lane] += len(frame) }
+
+	const events = 2000
+	for range events {
+		a.feed(feedLane, eventBytes, false)
+	}
+	s.run(int64(12 * time.Second))
+
+	const requests = 20
+	feedBytes := func() int { return bytesByLane[a.m.LaneOf(feedLane)] }
+	before := feedBytes()
+	for n := 1; n <= requests; n++ {
+		a.feed(requestLane, 100, false)
+		s.run(int64(500 * time.Millisecond))
+
+		if bytesByLane[a.m.LaneOf(requestLane)] != n*100 {
+			t.Fatalf("request %d has not arrived within half a second", n)
+		}
+	}
+	if rate := (feedBytes() - before) / (requests / 2); rate < lineRate*8/10 {
+		t.Errorf("the feed gets %d bytes per second of a line that carries %d", rate, lineRate)
+	}
+
+	s.bytesPerSecond = 0
+	s.run(int64(10 * time.Second))
+	if feedBytes() != events*eventBytes {
+		t.Errorf("10 s after the line has recovered, %d of %d bytes have arrived", feedBytes(), events*eventBytes)
+	}
+}
