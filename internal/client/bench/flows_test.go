@@ -49,7 +49,14 @@ func mustRun(t *testing.T, cfg Config) *Report {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()
+
+	// On a busy machine, the messages of the warm-up can outlast a short measurement.
 	rep, err := Run(ctx, cfg)
+	for err == nil && rep.Clean() && rep.Sent == 0 && cfg.Duration < time.Second {
+		cfg.Duration *= 4
+		rep, err = Run(ctx, cfg)
+	}
+
 	if err != nil {
 		t.Fatal(err)
 	}
