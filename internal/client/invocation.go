@@ -10,9 +10,13 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
-// maxWaitingResultBytes is the size of the results that may wait for the connection before new
-// invocations are declined.
-const maxWaitingResultBytes = 64 << 20
+const (
+	// maxWaitingResultBytes is the size of the results that may wait for the connection before new
+	// invocations are declined.
+	maxWaitingResultBytes = 64 << 20
+	// resultOverheadBytes is about the memory of the goroutine that waits with a result.
+	resultOverheadBytes = 4 << 10
+)
 
 // Invocation is one INVOCATION. It owns its memory.
 type Invocation struct {
@@ -89,20 +93,39 @@ func (s *session) onInvocation(m *codec.Message) {
 		return
 	}
 
-	select {
-	case s.client.invocationSemaphore <- struct{}{}:
-	default:
+	if !s.acquireHandlerSlot() {
 		s.dropInvocation(inv)
 		s.failInvocation(m.Request, wamp.ErrUnavailable, Args("too many concurrent invocations"))
 		return
 	}
 
 	reg.runningHandlers.Begin()
+	s.startingHandlers.Add(1)
 	s.client.goroutines.Go(func() {
 		defer reg.runningHandlers.End()
-		defer func() { <-s.client.invocationSemaphore }()
-		inv.run(handlers.handle)
+		s.startingHandlers.Done()
+
+		inv.run(func(ctx context.Context, inv *Invocation) (Payload, error) {
+			defer func() { <-s.client.invocationSemaphore }() // waiting results have their own limit
+			return handlers.handle(ctx, inv)
+		})
 	})
+}
+
+// acquireHandlerSlot reports whether another handler may run. In a burst, the reader can take all
+// slots before the first handler has started, so it lets them start before it refuses a call.
+func (s *session) acquireHandlerSlot() bool {
+	slots := s.client.invocationSemaphore
+	if len(slots) == cap(slots) {
+		s.startingHandlers.Wait()
+	}
+
+	select {
+	case slots <- struct{}{}:
+		return true
+	default:
+		return false
+	}
 }
 
 // declineInvocation responds with wamp.error.unavailable. It queues the response, because the
@@ -180,8 +203,18 @@ func (inv *Invocation) finish(result Payload, err error) {
 		err = canceled
 	}
 	e := ErrorForCaller(err)
+	waitingBytes := inv.session.addWaitingResult(e.Payload.Payload)
+	defer inv.session.waitingResultBytes.Add(-waitingBytes)
+
 	inv.session.failInvocation(inv.requestID, e.URI, e.Payload)
 	inv.session.flush()
+}
+
+// addWaitingResult counts a result or error in s.waitingResultBytes, and returns its share.
+func (s *session) addWaitingResult(p codec.Payload) int64 {
+	size := int64(resultOverheadBytes + min(len(p.Raw), maxMessageBytes))
+	s.waitingResultBytes.Add(size)
+	return size
 }
 
 // ErrorForCaller returns the ERROR that a caller receives when a handler fails with err.
@@ -214,8 +247,7 @@ func (inv *Invocation) sendYield(p Payload, progress bool) error {
 		return err
 	}
 
-	waitingBytes := int64(min(len(payload.Raw), maxMessageBytes))
-	s.waitingResultBytes.Add(waitingBytes)
+	waitingBytes := s.addWaitingResult(payload)
 	defer s.waitingResultBytes.Add(-waitingBytes)
 
 	s.mu.Lock()
