@@ -4,6 +4,7 @@ import (
 	"maps"
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/serf/serf"
@@ -63,9 +64,11 @@ func TestJoinedFollowsAllMemberEvents(t *testing.T) {
 		c := start(t, m, "c", addrC, []string{addrA}, nil)
 		allSee(t, 2*time.Second, a, b, c)
 		eventually(t, time.Second, "the node joins", c.joined)
+		synctest.Wait()
 		reported := len(c.events(EvJoined))
 
-		// Repeat the join with the event for b delayed.
+		// Repeat the join with the event for b delayed. No time may pass meanwhile, because
+		// gossip about b would add it again.
 		c.Swim.mu.Lock()
 		all := maps.Clone(c.members)
 		delete(c.members, "b")
@@ -74,7 +77,7 @@ func TestJoinedFollowsAllMemberEvents(t *testing.T) {
 		c.Swim.mu.Unlock()
 
 		c.maybeReportJoined(nil, true, 0)
-		pass(time.Millisecond)
+		synctest.Wait()
 		if len(c.events(EvJoined)) != reported {
 			t.Error("EvJoined was reported before member b")
 		}
