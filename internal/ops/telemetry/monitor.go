@@ -64,16 +64,16 @@ func NewMonitor(log *slog.Logger, certificates []alarm.Certificate) *Monitor {
 	}
 }
 
-// Start starts the goroutine that samples the node and evaluates the alarms. It takes the first
-// sample itself, because that is the baseline of the counters: a failure after Start must not be
-// part of it.
+// Start starts the goroutines that sample the node, evaluate the alarms and detect stalls. It takes
+// the first sample itself, because that is the baseline of the counters: a failure after Start must
+// not be part of it.
 func (m *Monitor) Start(n Node) {
 	first := n.Sample()
 	m.runWaitGroup.Go(func() { m.run(n, first) })
 	m.runWaitGroup.Go(func() { m.stalls.run(m.stop) })
 }
 
-// Stop stops the goroutine. It must be called once, before the node's loops stop.
+// Stop stops the goroutines. It must be called once, before the node's loops stop.
 func (m *Monitor) Stop() {
 	close(m.stop)
 	m.runWaitGroup.Wait()
