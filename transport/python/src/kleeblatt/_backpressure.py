@@ -17,7 +17,7 @@ class Consumer(Protocol):
     # When it has last taken one, on the clock of `time.monotonic`.
     taken_at: float
 
-    def is_full(self) -> bool: ...
+    def needs_pause(self) -> bool: ...
 
 
 def _is_advancing(consumer: Consumer) -> bool:
@@ -44,7 +44,7 @@ class Backpressure:
         return True
 
     def _poll(self) -> None:
-        self._slow = {consumer for consumer in self._slow if _is_advancing(consumer) and consumer.is_full()}
+        self._slow = {consumer for consumer in self._slow if _is_advancing(consumer) and consumer.needs_pause()}
         if self._slow:
             asyncio.get_running_loop().call_later(POLL_SECONDS, self._poll)
         elif self.set_paused is not None:
