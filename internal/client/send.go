@@ -230,7 +230,7 @@ func (r *response) complete(m *codec.Message, err error) (final bool) {
 }
 
 // awaitResponse blocks until the response r arrives, and returns its id or error. It gives up when
-// ctx or the client ends.
+// ctx or the client ends, or a handler is stuck.
 func (c *Client) awaitResponse(ctx context.Context, r *response) (uint64, error) {
 	if c.isCalledByHook() {
 		return 0, errHookAwaitsResponse
@@ -270,7 +270,7 @@ func (s *session) sendAndWait(ctx context.Context, build requestBuilder) error {
 }
 
 // awaitFirstResponse waits for the outcome of the first SUBSCRIBE or REGISTER of a subscription,
-// registration or Room. It gives up when ctx or the client ends.
+// registration or Room. It gives up when ctx or the client ends, or a handler is stuck.
 func (c *Client) awaitFirstResponse(ctx context.Context, first <-chan error) error {
 	stuck := c.backlog.beginResponseWait()
 	defer c.backlog.endResponseWait()
