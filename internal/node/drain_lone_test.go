@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -28,11 +29,44 @@ func invoke(caller, callee *client, procedure string) (finish func()) {
 	}
 }
 
+// invokeOnEachWorker is like invoke, with a new caller on each worker.
+func invokeOnEachWorker(t *testing.T, n *Node, callee *client, procedure string) (callers []*client, finish func()) {
+	var finishes []func()
+	for _, h := range n.executors {
+		countCalls := func() (calls int) {
+			h.runAndWait(func() { calls = int(h.worker.Stats().CallsPending) })
+			return calls
+		}
+
+		before := countCalls()
+		eventually(t, "a new caller has joined the worker", func() bool {
+			caller := join(t, n)
+			callers = append(callers, caller)
+			finishes = append(finishes, invoke(caller, callee, procedure))
+			return countCalls() > before
+		})
+	}
+
+	return callers, func() {
+		for _, finishCall := range finishes {
+			finishCall()
+		}
+	}
+}
+
+// awaitNextLoneStage waits until all workers have entered the drain's next stage. Each needs a call
+// in flight that no earlier stage waits for.
+func awaitNextLoneStage(t *testing.T, n *Node) {
+	t.Helper()
+	awaitsCalls := func(w *worker.Worker) bool { return !worker.HasFinishedLoneStage(w) }
+	eventually(t, "each worker waits for its calls", func() bool { return n.holdsForAllWorkers(awaitsCalls) })
+}
+
 func TestLoneDrainServesUntilCallsEnd(t *testing.T) {
 	t.Parallel()
 	n := run(t, embedderSettings{}, "--workers", "2", "--drain-timeout", "1h")
 	settle(t, n)
-	callee, caller, reader, helper := join(t, n), join(t, n), join(t, n), join(t, n)
+	callee, reader, helper := join(t, n), join(t, n), join(t, n)
 	callee.register("t.slow", nil)
 	helper.register("t.quick", nil)
 	helper.serve(0)
@@ -40,16 +74,17 @@ func TestLoneDrainServesUntilCallsEnd(t *testing.T) {
 	// The read of a stream never ends, and must not delay the drain.
 	reader.register(wamp.RunPrefix+"t.stream.name", nil)
 	invoke(reader, reader, wamp.RunPrefix+"t.stream.name")
-	finishFirst := invoke(caller, callee, "t.slow")
+	early, finishFirst := invokeOnEachWorker(t, n, callee, "t.slow")
 
 	stopped := startDrain(t, n)
-	late := join(t, n)
-	finishSecond := invoke(late, callee, "t.slow")
+	awaitNextLoneStage(t, n)
+	late, finishSecond := invokeOnEachWorker(t, n, callee, "t.slow")
 	finishFirst()
+	awaitNextLoneStage(t, n)
 
-	eventually(t, "new calls are refused", func() bool {
-		return string(caller.call("t.quick", 1).URI) == wamp.ErrUnavailable
-	})
+	if m := early[0].call("t.quick", 1); string(m.URI) != wamp.ErrUnavailable {
+		t.Errorf("a new call got %v %s, want a refusal", m.Type, m.URI)
+	}
 	if m := join(t, n).call("t.quick", 1); !strings.Contains(string(m.Pass.Raw), wamp.CauseShuttingDown) {
 		t.Errorf("a new session's call got %v %s, want a refusal with its cause", m.Type, m.URI)
 	}
@@ -61,7 +96,7 @@ func TestLoneDrainServesUntilCallsEnd(t *testing.T) {
 	}
 
 	finishSecond()
-	for _, c := range []*client{callee, caller, late} {
+	for _, c := range []*client{callee, early[0], late[0]} {
 		c.expect(wamp.Goodbye)
 	}
 	<-stopped
