@@ -25,7 +25,9 @@ func TestDrainWaitsForTheLastPoll(t *testing.T) {
 			callee := join(t, nodes[0])
 			callee.register("t.slow", nil)
 
-			const noKeepAlive = "Connection: close" // an idle connection would prolong the drain
+			// An idle connection would keep the node running for up to unusedConnectionTime, even
+			// if the node did not wait for the poll.
+			const noKeepAlive = "Connection: close"
 			url := nodes[0].URLs()[1]
 			_, path := dialLongPoll(t, url, noKeepAlive)
 			post(t, url, path+"/send", `[1,"realm1",{"roles":{"caller":{}}}]`, noKeepAlive)
