@@ -57,6 +57,9 @@ func (n *Node) serveUntilCallsEnd(delay time.Duration, callsDeadline time.Time) 
 	if !stageHasEnded() {
 		n.log.Warn(drainExpiredMessage, "clients", n.countOpenClients())
 	}
+	if !isAlone { // the gradual drain refuses calls by its own rules
+		n.enterLoneStage(worker.LoneDrainServing)
+	}
 	return isAlone
 }
 

@@ -102,6 +102,31 @@ func TestLoneDrainServesUntilCallsEnd(t *testing.T) {
 	<-stopped
 }
 
+func TestLoneDrainAcceptsCallsAgainWhenPeerJoins(t *testing.T) {
+	t.Parallel()
+	n := run(t, embedderSettings{}, "--workers", "1", "--drain-timeout", patience.String())
+	settle(t, n)
+	callee, caller := join(t, n), join(t, n)
+	callee.register("t.slow", nil)
+	isRefused := func() bool { return string(caller.call("t.missing", 1).URI) == wamp.ErrUnavailable }
+
+	// A call that starts after the signal keeps the drain in the stage that refuses calls.
+	finishFirst := invoke(caller, callee, "t.slow")
+	stopped := startDrain(t, n)
+	awaitNextLoneStage(t, n)
+	finishSecond := invoke(caller, callee, "t.slow")
+	finishFirst()
+	eventually(t, "new calls are refused", isRefused)
+
+	runNext(t, []*Node{n})
+
+	eventually(t, "a caller that waits for a result may call again", func() bool { return !isRefused() })
+	finishSecond()
+	caller.conn.Close()
+	callee.conn.Close()
+	<-stopped
+}
+
 func TestDrainFailsHealthCheck(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) *Node{
