@@ -19,8 +19,8 @@ var (
 	// call instead. Any request also fails with it if a handler is stuck: see "Limits" in the
 	// package documentation.
 	ErrMayHaveRun = engine.ErrMayHaveRun
-	// ErrNotSent accompanies the error of a context that has ended while a call or publication
-	// waited for a connection or for the node to read, so the request has no effect. After a
+	// ErrNotSent can accompany the error of a context that has ended while a call or publication
+	// waited for a connection or for the node to read. The request then has no effect. After a
 	// context's error without ErrNotSent, the message may have been sent, or may still be.
 	ErrNotSent = engine.ErrWithdrawn
 	// ErrTooLarge means that the message exceeds the node's size limit, so the request had no
