@@ -68,3 +68,25 @@ func TestSingleFaultsExcuseOnlyEventsOfAForgottenNode(t *testing.T) {
 		}
 	}
 }
+
+func TestLatePeerExcusesNoticesOnlyBriefly(t *testing.T) {
+	for sinceSafety, wantAllowed := range map[time.Duration]bool{10 * time.Second: true, 13 * time.Second: false} {
+		w := NewWorld(Options{Seed: 2, singleFaults: true})
+		r := w.newSingleFaultScenario()
+		r.faults = []*singleFault{{safeAt: int64(time.Minute), allowsNotices: true, leavesLatePeer: true}}
+		host := r.addHost("")
+
+		w.now = int64(time.Minute + sinceSafety)
+		r.onReadResult(&historyRead{
+			site:       host.site,
+			topic:      r.topics[0],
+			sentAt:     w.now,
+			receivedAt: w.now,
+			notice:     noticeUnreachable,
+		})
+
+		if isAllowed := len(w.violations) == 0; isAllowed != wantAllowed {
+			t.Errorf("after %v, the checker allows the notice: %v, want %v", sinceSafety, isAllowed, wantAllowed)
+		}
+	}
+}

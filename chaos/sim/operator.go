@@ -142,7 +142,10 @@ func (r *storageRun) awaitSafety() {
 	}
 
 	for _, f := range r.faults {
-		countIf(&r.counters.RepairsChecked, f.safeAt == never)
+		if f.safeAt == never {
+			r.counters.RepairsChecked++
+			f.leavesLatePeer = f.allowsNotices && r.world.readsSkipLatePeer()
+		}
 		f.safeAt = min(f.safeAt, r.world.now)
 	}
 	r.lastWaitBeganAt = x.beganAt

@@ -18,6 +18,9 @@ type singleFault struct {
 	safeAt        int64 // when a node reported that it is safe to stop the next one; never until then
 	allowsNotices bool  // a node is absent, so reads may have the notice unreachable until safeAt
 	isUnapproved  bool  // nodes stop without the approval of kleeblatt wait, so handovers may fail
+	// leavesLatePeer is set if a peer was late at safeAt, as after three outages in quick
+	// succession. Under auto and drop, the notices then continue for lateVerdictTime.
+	leavesLatePeer bool
 	// losses is set if this entry stands for all ordinary faults of a swarm run.
 	losses *lossCount
 

@@ -24,8 +24,8 @@ import (
 const (
 	slowNodeRealm = "slow"
 
+	lateVerdictTime    = 12 * time.Second // outlasts a verdict that nothing renews
 	slowNodeNoticeTime = 10 * time.Second
-	slowNodeCheckTime  = 12 * time.Second // outlasts a verdict that nothing renews
 	slowNodeStep       = 200 * time.Millisecond
 	slowFeedEventBytes = 40_000
 	// slowNodePauseBytes makes the link full by the end of slowNodeNoticeTime.
@@ -83,10 +83,11 @@ func (w *World) redialTime() time.Duration {
 // awaitEndOfLateVerdicts follows a repair. Under auto and drop, reads have a notice until a late
 // peer has been on time for 10 s.
 func (w *World) awaitEndOfLateVerdicts() {
-	const limit = 12 * time.Second
-	if w.drawSlowLinkPolicy() != config.PausePublishers {
-		w.waitFor(limit, func() bool { return !slices.ContainsFunc(w.sites, (*site).hasLatePeer) })
-	}
+	w.waitFor(lateVerdictTime, func() bool { return !w.readsSkipLatePeer() })
+}
+
+func (w *World) readsSkipLatePeer() bool {
+	return slices.ContainsFunc(w.sites, (*site).hasLatePeer) && w.drawSlowLinkPolicy() != config.PausePublishers
 }
 
 func (s *site) hasLatePeer() bool {
@@ -96,7 +97,9 @@ func (s *site) hasLatePeer() bool {
 
 	c := s.process.simNode.Cluster()
 	for m := range c.Members {
-		if m.Link().IsLate() || m.Link().Link().Punctuality(c.Now()) == link.Late {
+		// A peer whose link is down never catches up, but gets no verdict either.
+		mayBecomeLate := m.Link().State() < link.Down && m.Link().Link().Punctuality(c.Now()) == link.Late
+		if m.Link().IsLate() || mayBecomeLate {
 			return true
 		}
 	}
@@ -170,7 +173,7 @@ func (s *slowNodeScene) play() {
 
 	s.injectFault()
 	s.run(slowNodeNoticeTime+2*w.redialTime(), false)
-	s.run(slowNodeCheckTime, true)
+	s.run(lateVerdictTime, true)
 	s.awaitResponses()
 
 	s.hasFault = false
