@@ -6,7 +6,8 @@ import (
 )
 
 // This file judges a run with the feature one-fault by the table of faults in
-// docs/build/recovery.md. It uses none of the exceptions of check_loss.go and check_notices.go.
+// docs/build/recovery.md. For subscriptions from before the fault, it uses none of the exceptions
+// of check_loss.go and check_notices.go.
 
 // report reports the first violation of each fault.
 func (r *oneFaultRun) report(f *tableFault, format string, args ...any) {
@@ -51,6 +52,9 @@ func (r *oneFaultRun) checkNotices(f *tableFault, a *resumingClientApp) {
 		wasReported := func(k *keptSubscription) bool { return slices.Contains(unconfirmed[n.connection], k) }
 		switch {
 		case f.allowsNotice(a, n), r.isAboutAlternatingPublisher(f, a, n):
+		case n.Reason == gapReasonOutOfOrder && f.row == rowKill &&
+			r.deliveryChecker.resentAcrossSubscribe(n, f.beganAt):
+			// Only the killed node knew that the retried event precedes the subscription.
 		case !f.isAboutLateSubscription(a, n):
 			r.report(f, "%v gets the notice %v", a, n)
 		case n.Node == "":
