@@ -28,8 +28,8 @@ async function openPage(t, {hidden = false, isOldNode = false, ...options} = {})
   let runTick = () => {};
   const {setInterval} = globalThis;
   t.mock.method(performance, "now", () => now);
-  t.mock.method(globalThis, "setInterval", (/** @type {() => void} */ tick, /** @type {number} */ ms) => {
-    if (!new Error().stack?.split("\n").slice(1, 5).join().includes("kleeblatt.js")) return setInterval(tick, ms);
+  t.mock.method(globalThis, "setInterval", (/** @type {() => void} */ tick, /** @type {number} */ ms, /** @type {[]} */ ...args) => {
+    if (!new Error().stack?.split("\n").slice(1, 5).join().includes("kleeblatt.js")) return setInterval(tick, ms, ...args);
     runTick = tick;
     return setInterval(() => {}, ms).unref();
   });

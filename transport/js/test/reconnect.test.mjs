@@ -18,10 +18,10 @@ function replaceDelays(t, replacement) {
   const {setTimeout} = globalThis;
   /** @type {number[]} */
   const delays = [];
-  t.mock.method(globalThis, "setTimeout", (/** @type {() => void} */ callback, /** @type {number} */ ms) => {
-    if (!new Error().stack?.split("\n").slice(1, 5).join().includes("kleeblatt.js")) return setTimeout(callback, ms);
+  t.mock.method(globalThis, "setTimeout", (/** @type {() => void} */ callback, /** @type {number} */ ms, /** @type {[]} */ ...args) => {
+    if (!new Error().stack?.split("\n").slice(1, 5).join().includes("kleeblatt.js")) return setTimeout(callback, ms, ...args);
     delays.push(ms);
-    return setTimeout(callback, replacement);
+    return setTimeout(callback, replacement, ...args);
   });
   return delays;
 }
@@ -183,8 +183,8 @@ function controlTicks(t) {
   t.mock.method(performance, "now", () => now);
 
   const {setInterval} = globalThis;
-  t.mock.method(globalThis, "setInterval", (/** @type {() => void} */ tick, /** @type {number} */ ms) => {
-    if (!new Error().stack?.split("\n").slice(1, 5).join().includes("kleeblatt.js")) return setInterval(tick, ms);
+  t.mock.method(globalThis, "setInterval", (/** @type {() => void} */ tick, /** @type {number} */ ms, /** @type {[]} */ ...args) => {
+    if (!new Error().stack?.split("\n").slice(1, 5).join().includes("kleeblatt.js")) return setInterval(tick, ms, ...args);
     callback = tick;
     return setInterval(() => {}, ms);
   });

@@ -23,8 +23,8 @@ async function withTimers(body, {skipDelays = false} = {}) {
   };
 
   // The test calls the function of an interval itself.
-  globals.setInterval = (f, ms) => {
-    if (!fromClient()) return real.setInterval(f, ms);
+  globals.setInterval = (f, ms, ...rest) => {
+    if (!fromClient()) return real.setInterval(f, ms, ...rest);
     const timer = real.setInterval(() => {}, ms);
     timers.intervals.push({tick: f, ms});
     timers.active.add(timer);

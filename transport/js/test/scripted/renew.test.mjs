@@ -9,7 +9,7 @@ const fromClient = () => new Error().stack.split("\n")[3].includes("kleeblatt.js
 let now = 0;
 const timers = [];
 performance.now = () => (fromClient() ? now : real.now());
-globals.setTimeout = (f, ms) => (fromClient() ? void timers.push({at: now + ms, ms, f}) : real.setTimeout(f, ms));
+globals.setTimeout = (f, ms, ...rest) => (fromClient() ? void timers.push({at: now + ms, ms, f}) : real.setTimeout(f, ms, ...rest));
 
 /**
  * Runs a session for some virtual time. The token function returns its results in order, and then repeats the last one.

@@ -136,7 +136,7 @@ await test("in a planned move without a position, the old node delivers until th
 
 await test("a subscription that keeps failing delays the others only for a while, and gets a gap when it is back", async (c) => {
   const realTimeout = setTimeout;
-  globals.setTimeout = (f, ms) => realTimeout(f, ms > 1000 ? ms / 20 : ms);
+  globals.setTimeout = (f, ms, ...rest) => realTimeout(f, ms > 1000 ? ms / 20 : ms, ...rest);
   try {
     const {session, statuses} = await open(c);
     const [a, b] = [await keep(session, "com.a"), await keep(session, "com.b")];
