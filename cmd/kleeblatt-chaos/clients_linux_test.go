@@ -38,6 +38,7 @@ func TestClientSuite(t *testing.T) {
 	t.Run("clients", func(t *testing.T) { testClients(t, binary) })
 	t.Run("longpoll", func(t *testing.T) { testLongPolling(t, binary) })
 	t.Run("failures", func(t *testing.T) { testSuiteFailures(t, binary) })
+	t.Run("answers", func(t *testing.T) { testLateAnswer(t, binary) })
 }
 
 // testClients plays all scenarios with the Go client, and with the others whose interpreters are
@@ -156,5 +157,30 @@ func testSuiteFailures(t *testing.T, binary string) {
 		if out := play(adapter); !strings.Contains(out, want) {
 			t.Errorf("%s: got %s, want %s", adapter, out, want)
 		}
+	}
+}
+
+// testLateAnswer checks that the statement "answers" reaches a callback that is already waiting.
+func testLateAnswer(t *testing.T, binary string) {
+	const scenario = `== late answer
+a = connect
+r = a register {procedure: app.echo}
+p = peer
+c = p CALL {} app.echo &
+a receives INVOCATION
+a call {procedure: wamp.session.count}
+r answers return {value: 1}
+c => RESULT _ _ [1]
+`
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "late.txt"), []byte(scenario), 0o644); err != nil {
+		t.Fatal(err)
+	}
+
+	var out strings.Builder
+	status := run([]string{"clients", "--kleeblatt", binary, "--scenarios", dir, "--adapter", "go"}, &out, &out)
+
+	if status != 0 {
+		t.Errorf("the suite ended with status %d, want 0:\n%s", status, &out)
 	}
 }

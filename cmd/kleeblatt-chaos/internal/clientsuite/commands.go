@@ -114,7 +114,7 @@ func (p *player) playCommand(ctx context.Context, subject *scenarioObject, st st
 	}
 	fields["op"] = words[0]
 	if automatic {
-		subject.autoReplyCommand.Store(&fields)
+		p.setAutoReply(subject, fields)
 		return nil
 	}
 	if subject.callbackRef != nil {
@@ -139,15 +139,47 @@ func (o *scenarioObject) sendCommand(t *transcript, command map[string]any) {
 			kind = kindReply
 		}
 		delete(output, "event")
-		if answer := o.autoReplyCommand.Load(); answer != nil &&
-			(kind == "invocation" || kind == "token" || kind == "load") {
-			command := maps.Clone(*answer)
-			command["ref"] = output["ref"]
-			// The adapter may be blocked until this goroutine reads more of its output.
-			go o.process.send(command, func(map[string]any) {})
-		}
-		t.add(transcriptEntry{source: o, kind: kind, values: []any{output}})
+		e := transcriptEntry{source: o, kind: kind, values: []any{output}}
+
+		o.autoReplyMu.Lock()
+		defer o.autoReplyMu.Unlock()
+		t.add(e)
+		o.autoReplyTo(e)
 	})
+}
+
+// setAutoReply answers the later callbacks of o with a command, and the waiting ones that no step
+// has matched. An adapter can start a callback before the next step is played.
+func (p *player) setAutoReply(o *scenarioObject, command map[string]any) {
+	o.autoReplyMu.Lock()
+	defer o.autoReplyMu.Unlock()
+
+	wasAnswering := o.autoReplyCommand != nil
+	o.autoReplyCommand = command
+	if wasAnswering {
+		return
+	}
+
+	entries, _ := p.transcript.snapshot()
+	for i, e := range entries {
+		if e.source == o && i >= p.nextEntryIndexes[selector{source: o, kind: e.kind}] {
+			o.autoReplyTo(e)
+		}
+	}
+}
+
+// autoReplyTo sends the automatic reply, if there is one and e is a callback. The caller holds
+// autoReplyMu.
+func (o *scenarioObject) autoReplyTo(e transcriptEntry) {
+	isCallback := e.kind == "invocation" || e.kind == "token" || e.kind == "load"
+	if o.autoReplyCommand == nil || !isCallback {
+		return
+	}
+
+	command := maps.Clone(o.autoReplyCommand)
+	command["ref"] = dictOf(e.values[0])["ref"]
+	// The adapter may be blocked until more of its output is read.
+	go o.process.send(command, func(map[string]any) {})
 }
 
 // checkOutcome waits for the next reply to o, and compares it with the step's outcome.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"syscall"
 	"time"
 
@@ -28,8 +28,11 @@ type scenarioObject struct {
 	commandID   int    // of the command
 	callbackRef any    // set instead of id for a callback
 	proxy       *proxy // set for a client
+
+	// autoReplyMu is also held while an event is recorded, so that each callback is answered once.
+	autoReplyMu sync.Mutex
 	// If it is set, the runner sends this command to each new callback of the object.
-	autoReplyCommand atomic.Pointer[map[string]any]
+	autoReplyCommand map[string]any
 
 	peer      *peerSession
 	requestID float64 // set for a peer's request
