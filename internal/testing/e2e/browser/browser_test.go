@@ -46,6 +46,10 @@ func startBrowser(t *testing.T, flags ...string) *browser {
 		"--remote-debugging-pipe", "--user-data-dir="+t.TempDir())
 	cmd.Args = append(cmd.Args, flags...)
 	cmd.ExtraFiles = []*os.File{theirIn, theirOut} // Chromium expects file descriptors 3 and 4
+	// Chromium's children can outlive it and write to the profile. They inherit the pipe for this
+	// writer, so Wait returns only when they have exited too.
+	cmd.Stderr = io.Discard
+	cmd.WaitDelay = e2e.Patience
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -65,6 +69,14 @@ func startBrowser(t *testing.T, flags ...string) *browser {
 
 // call sends a DevTools command and decodes its response into result. It skips events.
 func (b *browser) call(method string, params map[string]any, result any) {
+	b.t.Helper()
+	if err := b.tryCall(method, params, result); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// tryCall is like call, but returns an error if the browser refuses the command.
+func (b *browser) tryCall(method string, params map[string]any, result any) error {
 	b.t.Helper()
 	b.calls++
 	if params == nil {
@@ -98,14 +110,14 @@ func (b *browser) call(method string, params map[string]any, result any) {
 			continue
 		}
 		if answer.Error != nil {
-			b.t.Fatalf("the browser refused %s: %s", method, answer.Error.Message)
+			return fmt.Errorf("the browser refused %s: %s", method, answer.Error.Message)
 		}
 		if result != nil {
 			if err := json.Unmarshal(answer.Result, result); err != nil {
 				b.t.Fatal(err)
 			}
 		}
-		return
+		return nil
 	}
 }
 
@@ -118,9 +130,7 @@ func (b *browser) open(url string) {
 	var attached struct{ SessionID string }
 	b.call("Target.attachToTarget", map[string]any{"targetId": target.TargetID, "flatten": true}, &attached)
 	b.session = attached.SessionID
-	e2e.Eventually(b.t, "the browser shows "+url, func() bool {
-		return b.eval(`document.readyState === "complete" && location.href !== "about:blank"`) == "true"
-	})
+	b.awaitAs("the browser shows "+url, `document.readyState === "complete" && location.href !== "about:blank"`)
 }
 
 // see sets the window size and the color scheme.
@@ -132,29 +142,61 @@ func (b *browser) see(width, height int, scheme string) {
 		map[string]any{"features": []map[string]string{{"name": "prefers-color-scheme", "value": scheme}}}, nil)
 }
 
-// eval evaluates an expression in the page and returns the result as a string.
+// eval evaluates an expression in the page and returns the result as a string. While the page may
+// be navigating, use await instead.
 func (b *browser) eval(expression string) string {
+	b.t.Helper()
+	text, err := b.tryEval(expression)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	return text
+}
+
+// tryEval is like eval, but returns a refusal or an exception as an error.
+func (b *browser) tryEval(expression string) (string, error) {
 	b.t.Helper()
 	var answer struct {
 		Result           struct{ Value any }
 		ExceptionDetails json.RawMessage
 	}
-	b.call("Runtime.evaluate", map[string]any{
+	err := b.tryCall("Runtime.evaluate", map[string]any{
 		"expression":    "String(" + expression + ")",
 		"awaitPromise":  true,
 		"returnByValue": true,
 	}, &answer)
+	if err != nil {
+		return "", err
+	}
 	if answer.ExceptionDetails != nil {
-		b.t.Fatalf("evaluating %s threw an exception: %s", expression, answer.ExceptionDetails)
+		return "", fmt.Errorf("evaluating %s threw an exception: %s", expression, answer.ExceptionDetails)
 	}
 	text, _ := answer.Result.Value.(string)
-	return text
+	return text, nil
 }
 
 // await waits until an expression is truthy.
 func (b *browser) await(expression string) {
 	b.t.Helper()
-	e2e.Eventually(b.t, expression, func() bool { return b.eval("!!("+expression+")") == "true" })
+	b.awaitAs(expression, expression)
+}
+
+// awaitAs is like await, with a description for the failure. An error counts as false, because a
+// navigation aborts an evaluation, and the new document lacks its elements and scripts at first.
+func (b *browser) awaitAs(what, expression string) {
+	b.t.Helper()
+	var err error
+	defer func() {
+		if err != nil {
+			b.t.Logf("the last poll failed: %v", err)
+		}
+	}()
+
+	e2e.Eventually(b.t, what, func() bool {
+		var value string
+		value, err = b.tryEval("!!(" + expression + ")")
+		return value == "true"
+	})
 }
 
 // awaitText waits until the element is visible and contains the text.

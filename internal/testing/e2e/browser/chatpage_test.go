@@ -143,7 +143,8 @@ func (p *chatPage) shows(condition string) bool {
 
 func (p *chatPage) await(what, condition string) {
 	p.T.Helper()
-	e2e.Eventually(p.T, fmt.Sprintf("%s shows %s", p, what), func() bool { return p.shows(condition) })
+	p.browser.session = p.session
+	p.browser.awaitAs(fmt.Sprintf("%s shows %s", p, what), condition)
 }
 
 func (p *chatPage) picture(name string, width, height int, scheme string) {
