@@ -125,6 +125,11 @@ func TestChatInBrowser(t *testing.T) {
 	eve.eval(`(window.signedIn = true, document.querySelector('[data-user="acme/eve"]').click())`)
 	eve.await("that she is still banned", "!window.signedIn && "+banNotice)
 
+	// bob may still be reconnecting, with messages to send.
+	for _, p := range c.pages {
+		p.awaitMessages()
+	}
+
 	// A new tab gets the history from the restarted node, and does not change the member lists.
 	second := c.open("acme", "bob.smith").signIn(1)
 	c.pages = c.pages[:len(c.pages)-1]
@@ -252,9 +257,6 @@ func (p *chatPage) checkQuiet(want ...string) {
 // one.
 func (p *chatPage) checkHistory() {
 	p.T.Helper()
-	for _, other := range p.pages {
-		other.awaitMessages()
-	}
 	panels := p.panels()
 	for _, panel := range []string{"room-general", "room-random", "inbox"} {
 		sent := 0
