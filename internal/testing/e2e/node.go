@@ -71,12 +71,22 @@ func (nd *Node) Run(args []string) {
 // Kill sends SIGKILL and waits for the process to exit.
 func (nd *Node) Kill() { nd.WaitOrKill(0) }
 
-// Signal sends a signal to the node's process.
+// Signal sends a signal to the node's process. After SIGSTOP it waits until the process has
+// stopped, because its threads keep serving until one of them has been scheduled to take the
+// signal. The process must not be stopped already.
 func (nd *Node) Signal(s syscall.Signal) {
 	nd.T.Helper()
 	if err := nd.Cmd.Process.Signal(s); err != nil {
 		nd.T.Fatal(err)
 	}
+	if s != syscall.SIGSTOP {
+		return
+	}
+
+	testutil.Eventually(nd.T, Patience, time.Millisecond, nd.Name+" has stopped", func() bool {
+		pid, err := syscall.Wait4(nd.PID(), nil, syscall.WUNTRACED|syscall.WNOHANG, nil)
+		return err == nil && pid == nd.PID()
+	})
 }
 
 // Stop sends SIGTERM and waits for a clean exit.

@@ -119,10 +119,6 @@ func TestProcessUnitRestarts(t *testing.T) {
 	e2e.Output(t, "pub", "--ack", "--url", leaver.WS(), "room", "1")
 	stalled.Signal(syscall.SIGSTOP)
 	defer stalled.Kill()
-	// the signal takes effect later
-	if _, err := syscall.Wait4(stalled.Cmd.Process.Pid, nil, syscall.WUNTRACED, nil); err != nil {
-		t.Fatal(err)
-	}
 	leaver.Signal(syscall.SIGTERM)
 	if restarts(leaver) || leaver.Cmd.ProcessState.ExitCode() != e2e.ExitHandoverFailed {
 		t.Errorf("after a failed handover, the node ended with %v", leaver.Wait())
