@@ -127,7 +127,9 @@ func TestProcessRestartsInAnyOrder(t *testing.T) {
 		c.Nodes[at].Start()
 	}
 	c.AwaitMesh()
-	becomeKnown(t, "com.known", c.Nodes[0].WS()).knownAt(c.Nodes[2])
+	k := becomeKnown(t, "com.known", c.Nodes[0].WS())
+	c.AwaitMesh() // a node that has already joined learns of the subscription only after SUBSCRIBED
+	k.knownAt(c.Nodes[2])
 }
 
 // TestProcessDuplicateNodeName checks that a node with a duplicate name or data directory exits and

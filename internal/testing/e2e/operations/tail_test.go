@@ -229,9 +229,9 @@ func TestTailProtectsPayloadsAndCredentials(t *testing.T) {
 	}
 	plain := n.Tail("--admin", n.Admin, "--token-file", readOnly, "-o", "json")
 	full := n.Tail("--admin", n.Admin, "--token-file", tokens, "--payloads")
-	if log := (e2e.Tail{Process: n.Process}); !log.Shows("admin action completed", "/tail?payloads=true", "anna") {
-		t.Error("the audit log lacks the request for payloads")
-	}
+	e2e.Eventually(t, "the audit log has the request for payloads", func() bool {
+		return e2e.Tail{Process: n.Process}.Shows("admin action completed", "/tail?payloads=true", "anna")
+	})
 
 	ann := connectUser(n, "realm1", "ann")
 	backend := connectWithPassword(n, "backend")

@@ -52,7 +52,10 @@ func TestRevocations(t *testing.T) {
 	s.recheck(token("a"))
 	s.awaitSQL("SELECT count(*) FROM kleeblatt.refused WHERE reason LIKE '%a whole token%'", "1")
 	s.sql("DELETE FROM kleeblatt.refused")
-	if log := node.Log.String(); !strings.Contains(log, "(a token)") || strings.Contains(log, "eyJ") {
+	e2e.Eventually(t, "the log reports the refused recheck", func() bool {
+		return strings.Contains(node.Log.String(), "(a token)")
+	})
+	if log := node.Log.String(); strings.Contains(log, "eyJ") {
 		t.Errorf("after the recheck of a token, the log has:\n%s", log)
 	}
 	s.expectSQLError("SELECT kleeblatt.revoke_token(NULL)", "takes a jti")

@@ -78,7 +78,7 @@ func startProxy(t *testing.T, address, name, conf string, args ...string) *proxi
 }
 
 // peers returns the peer address of every session, queried through the HTTP bridge.
-func (p *proxied) peers(header ...string) (peers []string) {
+func (p *proxied) peers(c *e2e.Cluster, header ...string) (peers []string) {
 	p.t.Helper()
 	call := func(procedure string, args any, to any) {
 		p.t.Helper()
@@ -94,6 +94,7 @@ func (p *proxied) peers(header ...string) (peers []string) {
 	}
 	var list struct{ Args [][]uint64 }
 	call("wamp.session.list", []any{}, &list)
+	c.AwaitMesh() // the next calls reach other nodes, which must know the session of this one
 	for _, id := range list.Args[0] {
 		var session struct {
 			Args []struct{ Transport struct{ Peer string } }
@@ -180,8 +181,8 @@ func TestNginx(t *testing.T) {
 	if a, _ := p.ask("POST", "/publish", "{}", "Origin", "https://evil.example"); a.StatusCode != http.StatusForbidden {
 		t.Errorf("cross-origin publish: %s, want 403", a.Status)
 	}
-	if peers := p.peers("X-Forwarded-For", "192.0.2.1, 203.0.113.7"); !slices.Contains(peers, "tcp4:203.0.113.7") ||
-		!slices.Contains(peers, "tcp4:127.0.0.1") {
+	peers := p.peers(c, "X-Forwarded-For", "192.0.2.1, 203.0.113.7")
+	if !slices.Contains(peers, "tcp4:203.0.113.7") || !slices.Contains(peers, "tcp4:127.0.0.1") {
 		t.Errorf("unexpected peer addresses %q", peers)
 	}
 	c.Nodes[2].Stop()
@@ -264,7 +265,7 @@ func TestHaproxy(t *testing.T) {
 		p := haproxy(t, c.Nodes, options)
 		from := net.IPv4(127, 0, 1, byte(i+1)) // haproxy itself connects from 127.0.0.1
 		p.web.Transport = &http.Transport{DialContext: (&net.Dialer{LocalAddr: &net.TCPAddr{IP: from}}).DialContext}
-		if peers := p.peers(); !slices.Contains(peers, "tcp4:"+from.String()) {
+		if peers := p.peers(c); !slices.Contains(peers, "tcp4:"+from.String()) {
 			t.Errorf("%q: peer addresses %q, want one to be %s", options, peers, from)
 		}
 		if status := p.handshake(); status != http.StatusSwitchingProtocols {
