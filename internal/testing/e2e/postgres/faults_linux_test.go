@@ -78,7 +78,7 @@ func TestHolderFreezesAndDatabaseCrashesBehindPgBouncer(t *testing.T) {
 
 func TestConnectionGoesSilent(t *testing.T) {
 	s := newSite(t)
-	listener, err := net.Listen("tcp", ports.Address(t))
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	s.must(err)
 	proxy := faultproxy.New(nil)
 	t.Cleanup(proxy.Close)
