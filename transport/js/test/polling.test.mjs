@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import {once} from "node:events";
 import http from "node:http";
 import net from "node:net";
-import {describe, test} from "node:test";
+import {after, describe, test} from "node:test";
 import {startCluster} from "../kleeblatt-testing.js";
 import {binary} from "./environment.mjs";
 import {open, seededRandom, tokenFor, uniqueUri, until, url as urlWithoutPolling} from "./helpers.mjs";
@@ -12,11 +12,12 @@ const {urls} = await startCluster({binary, nodes: 2, config: new URL("polling.ya
 
 /** @typedef {"refuse" | "lose" | "hang" | "page" | "gone" | undefined} Fault */
 
-/**
- * Starts a proxy. `upgrade` is its response to a WebSocket, and `fault` decides about each other request.
- * @param {import("node:test").TestContext} t
- */
-async function startOffice(t, upgrade = "refuse", nodes = urls) {
+/** The proxies outlive their tests, because a session that closes still sends requests. @type {(() => void)[]} */
+const proxyClosers = [];
+after(() => proxyClosers.forEach((close) => close()));
+
+/** Starts a proxy. `upgrade` is its response to a WebSocket, and `fault` decides about each other request. */
+async function startOffice(upgrade = "refuse", nodes = urls) {
   const office = {
     url: "",
     upgrade,
@@ -57,17 +58,18 @@ async function startOffice(t, upgrade = "refuse", nodes = urls) {
 
   await once(server.listen(0, "127.0.0.1"), "listening");
   office.url = `ws://127.0.0.1:${/** @type {net.AddressInfo} */ (server.address()).port}/ws`;
-  t.after(() => {
+  proxyClosers.push(() => {
     server.close();
     office.cut();
   });
   return office;
 }
 
-describe("long polling", {concurrency: true}, () => {
+// The tests run one at a time, because the client abandons a probe after 3 s, and concurrent probes delay each other.
+describe("long polling", () => {
   for (const upgrade of ["refuse", "hang"]) {
     test(`the client falls back with one token and no error if WebSocket handshakes ${upgrade}`, async (t) => {
-      const {url} = await startOffice(t, upgrade);
+      const {url} = await startOffice(upgrade);
       const ticket = t.mock.fn(() => tokenFor("ann"));
 
       const session = await open(t, {url, auth: {ticket}, wait: true, silenceTimeout: undefined});
@@ -79,7 +81,7 @@ describe("long polling", {concurrency: true}, () => {
 
   for (const serializer of /** @type {const} */ (["json", "msgpack"])) {
     test(`a proxy's errors lose and repeat no message in ${serializer}`, async (t) => {
-      const office = await startOffice(t);
+      const office = await startOffice();
       const session = await open(t, {url: office.url, serializer});
       const topic = uniqueUri();
       /** @type {unknown[]} */
@@ -98,7 +100,7 @@ describe("long polling", {concurrency: true}, () => {
   }
 
   test("a request that hangs is repeated", async (t) => {
-    const office = await startOffice(t);
+    const office = await startOffice();
     const session = await open(t, {url: office.url});
 
     let sends = 0;
@@ -108,7 +110,7 @@ describe("long polling", {concurrency: true}, () => {
   });
 
   test("a session continues through another URL when its own fails", async (t) => {
-    const [first, second] = [await startOffice(t), await startOffice(t)];
+    const [first, second] = [await startOffice(), await startOffice()];
     const session = await open(t, {url: /** @type {any} */ ([first.url, second.url])});
 
     (session.url === first.url ? first : second).fault = () => "refuse";
@@ -118,7 +120,7 @@ describe("long polling", {concurrency: true}, () => {
   });
 
   test("messages up to the announced limit pass, and a larger one fails alone", async (t) => {
-    const session = await open(t, {url: (await startOffice(t)).url});
+    const session = await open(t, {url: (await startOffice()).url});
     const uri = uniqueUri();
     await session.register(uri, ({args}) => args[0].length);
     const size = session.details.x_limits.message - 100;
@@ -128,7 +130,7 @@ describe("long polling", {concurrency: true}, () => {
   });
 
   test("the next reconnect returns to WebSocket, and a later one falls back again", async (t) => {
-    const office = await startOffice(t);
+    const office = await startOffice();
     const session = await open(t, {url: office.url});
 
     office.upgrade = "pass";
@@ -143,7 +145,7 @@ describe("long polling", {concurrency: true}, () => {
   });
 
   test("an outage that ends before the probe causes no fallback", async (t) => {
-    const office = await startOffice(t);
+    const office = await startOffice();
     office.fault = () => {
       office.upgrade = "pass";
       return undefined;
@@ -155,7 +157,7 @@ describe("long polling", {concurrency: true}, () => {
   });
 
   test("a refused login causes no fallback", async (t) => {
-    const {url, requests} = await startOffice(t, "pass");
+    const {url, requests} = await startOffice("pass");
 
     await assert.rejects(open(t, {url, auth: {ticket: "wrong"}}), /wamp\.error\./);
 
@@ -163,7 +165,7 @@ describe("long polling", {concurrency: true}, () => {
   });
 
   test("longpoll: false turns the fallback off", async (t) => {
-    const {url, requests} = await startOffice(t);
+    const {url, requests} = await startOffice();
 
     await assert.rejects(open(t, {url, longpoll: false}), /proxy/);
 
@@ -171,16 +173,15 @@ describe("long polling", {concurrency: true}, () => {
   });
 
   test("the error mentions proxies if the node offers no long polling", async (t) => {
-    const {url} = await startOffice(t, "refuse", [urlWithoutPolling]);
+    const {url} = await startOffice("refuse", [urlWithoutPolling]);
 
     await assert.rejects(open(t, {url}), /a proxy blocks WebSocket/);
   });
 });
 
-// These tests replace globals, so they run one at a time.
 for (const order of ["before", "after"]) {
   test(`a page leaves its room if it closes its session ${order} the client's own pagehide listener`, async (t) => {
-    const {url} = await startOffice(t);
+    const {url} = await startOffice();
     const room = uniqueUri();
     let count = 0;
     const observer = await open(t, {url: urls[0]});
