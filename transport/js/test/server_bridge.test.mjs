@@ -5,7 +5,7 @@ import {connect, Result, WampError} from "../kleeblatt.js";
 import {createBackend} from "../kleeblatt-server.js";
 import {startCluster} from "../kleeblatt-testing.js";
 import {binary} from "./environment.mjs";
-import {bridgeUrl, freeUrl, serveHandler} from "./http.mjs";
+import {bridgeUrl, serveHandler} from "./http.mjs";
 
 const config = new URL("server.yaml", import.meta.url);
 const cluster = await startCluster({binary, config});
@@ -115,7 +115,15 @@ test("a recheck rejects while a node is missing, and completes when it is back",
 });
 
 test("a request goes to the next URL if a node refuses the connection, but not if it may have had an effect", async (t) => {
-  const down = await freeUrl();
+  // The port of a killed node stays reserved, so no other test can listen on it.
+  const killed = await startCluster({binary, config});
+  t.after(killed.close);
+  await killed.kill();
+  const down = bridgeUrl(killed);
+
+  // An attempt that times out has an unknown outcome. The retries still end at their deadline.
+  t.mock.method(AbortSignal, "timeout", () => new AbortController().signal);
+
   const backend = createBackend({...settings, url: [down, settings.url]});
   assert((await backend.publish("app.a")).id);
   await backend.call("kleeblatt.user.revoke", ["mallory"]);
