@@ -281,7 +281,8 @@ test("a node that lacks disks is left for the next address of its host name", {s
   });
 
   // The name is not that of the previous test, whose connections Node.js may have pooled.
-  const session = await open(t, {url: url.replace("127.0.0.1", "zones.test"), serializer: "json"});
+  // After a slow handshake, the probe for long polling would count as a client.
+  const session = await open(t, {url: url.replace("127.0.0.1", "zones.test"), serializer: "json", longpoll: false});
   const goodbye = Buffer.from(JSON.stringify([6, {}, "kleeblatt.close.disks_unavailable"]));
   await session.call("wamp.session.count");
 

@@ -38,7 +38,7 @@ const tests = {
   },
 
   async "what the client publishes itself does not come back"(c) {
-    const session = await connect(c.urls, {serializer: "json"});
+    const {session} = await open(c);
     const got = [];
     await session.subscribe("com.kept", ({args}) => got.push(args[0]), {keep: true});
     await session.subscribe("com.plain", ({args}) => got.push(args[0]));
