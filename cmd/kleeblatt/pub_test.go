@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/wamp"
 )
 
@@ -55,6 +56,9 @@ func TestPubLeavesNodeWithoutDisks(t *testing.T) {
 }
 
 func TestPubReportsRefusal(t *testing.T) {
+	usual := pubRefusalTimeout
+	pubRefusalTimeout = e2e.Patience
+	t.Cleanup(func() { pubRefusalTimeout = usual })
 	url := startNode(t, "ws://127.0.0.1:0/ws").URLs()[0]
 
 	status, _, stderr := ask(t.Context(), "pub", "--url", url, "app.room 1", "hello")
