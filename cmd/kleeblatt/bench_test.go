@@ -12,14 +12,15 @@ import (
 	"kleeblatt/internal/testing/golden"
 )
 
-// TestBench runs each benchmark flow against a real node.
+// TestBench runs each benchmark flow against a real node. Only messages from the measured period
+// have latencies, so that period has to outlast a pause of the node.
 func TestBench(t *testing.T) {
 	url := startNode(t, "ws://127.0.0.1:0/ws").URLs()[0]
 	for _, line := range []string{
-		"pubsub --subscribers 2 --in-flight 4 --warmup 0s --duration 100ms",
-		"pubsub --subscribers 2 --rate 200 --ack --duration 100ms --warmup 10ms",
-		"rpc --callers 2 --duration 100ms --warmup 10ms --serializer json",
-		"connect --clients 2 --duration 100ms --warmup 10ms",
+		"pubsub --subscribers 2 --in-flight 4 --warmup 0s --duration 1s",
+		"pubsub --subscribers 2 --rate 200 --ack --duration 1s --warmup 10ms",
+		"rpc --callers 2 --rate 200 --duration 1s --warmup 10ms --serializer json",
+		"connect --clients 2 --rate 200 --duration 1s --warmup 10ms",
 		"idle --sessions 5 --duration 10ms",
 	} {
 		words := append([]string{"bench", "--url", url + "," + url}, strings.Fields(line)...)
