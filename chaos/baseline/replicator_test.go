@@ -130,6 +130,7 @@ func TestPipeline(t *testing.T) {
 	s := newHarness(style{})
 	s.Propose(true, interest("a"), 1)
 	s.runTasks()
+	s.lastProposal = time.Now().Add(time.Hour) // keeps the batching period from ending
 	s.Propose(true, interest("b"), 2)
 	s.runTasks()
 	s.Propose(true, interest("c"), 3)

@@ -3,10 +3,10 @@ package baseline
 import (
 	"encoding/json"
 	"net/http"
-	"net/http/httptest"
 	"slices"
-	"strings"
 	"testing"
+
+	"kleeblatt/internal/testing/ports"
 )
 
 // A node is ready before it becomes a voter, so /settled reports separately
@@ -14,9 +14,7 @@ import (
 func TestStatus(t *testing.T) { overBoth(t, status) }
 
 func status(t *testing.T, tables string) {
-	probe := httptest.NewServer(nil)
-	at := strings.TrimPrefix(probe.URL, "http://")
-	probe.Close() // its port is free now
+	at := ports.Address(t)
 	l := newLab(t, Config{Tables: tables, Voters: 3, Status: at}, 1)
 	ask := func(query string) (status int, s logStatus) {
 		t.Helper()
