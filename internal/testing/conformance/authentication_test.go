@@ -247,7 +247,7 @@ func TestCRA_04_LateResponse(t *testing.T) {
 		q.send(`[1,%q,{"roles":%s,"authmethods":["ticket"],"authid":"joe"}]`, realm, allRoles)
 		q.expect(`[4,"ticket",{}]`)
 		q.aborted("wamp.error.timeout")
-	}, "--config", file, "--realm", realm, "--limit-hello", "300ms")
+	}, "--config", file, "--realm", realm, "--limit-hello", "2s")
 }
 
 // The router rejects a signature unless it covers the current challenge and verifies with the

@@ -149,6 +149,8 @@ func TestEVH_05_EVH_07_EVH_08_Bounds(t *testing.T) {
 		var ids []uint64
 		for i := range 6 {
 			ids = append(ids, a.publish("h.order.x", "", fmt.Sprintf(`,[%d]`, i)))
+			p.kept(b, id, "", ids) // a replica may set the timestamp after PUBLISHED
+
 			for stop := time.Now().Add(3 * time.Millisecond); time.Now().Before(stop); { // ensures distinct timestamps
 			}
 		}

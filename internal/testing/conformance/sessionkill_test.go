@@ -13,6 +13,7 @@ func (p *place) killers(names ...string) (k *peer, others []*peer) {
 	for _, name := range names {
 		others = append(others, p.joinAs(name, killRealm, allRoles))
 	}
+	p.settle() // or a session of an earlier test could be counted in place of a new one
 	p.knows(k, len(others)+1)
 	return k, others
 }

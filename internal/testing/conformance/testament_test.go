@@ -130,6 +130,7 @@ func TestTST_09_TheSessionsNodeDies(t *testing.T) {
 		topic := p.uri("end")
 		sb := b.subscribe(topic, `{}`)
 		sc := c.subscribe(topic, `{}`)
+		p.settle()
 		gone := p.joinOn("gone", 2)
 		gone.leaves(topic, `,["of one that is gone"]]`)
 		gone.goodbye()

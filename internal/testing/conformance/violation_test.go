@@ -167,6 +167,7 @@ func TestPVI_17_PVI_18_NothingIsProcessedAfterViolation(t *testing.T) {
 					return false
 				})
 				b.unregister(b.register(procedure, `{}`))
+				p.settle() // the next session may join a node that still has B's registration
 			}
 		}
 		p.fence(a, b)
