@@ -233,7 +233,7 @@ func TestSetLimit(t *testing.T) {
 // Batched subprotocols preserve order and send at least one frame per iteration. An empty or
 // malformed batch fails the connection.
 func TestBAT01to05(t *testing.T) {
-	s := serve(t, Config{}, nil)
+	s := serve(t, Config{Limits: Limits{TurnTime: patience}}, nil) // a late iteration splits a batch
 	for protocol, test := range map[string]struct {
 		op    ws.OpCode
 		batch string
