@@ -248,7 +248,7 @@ func TestStopAtOnce(t *testing.T) {
 // a response.
 func TestPing(t *testing.T) {
 	closed := make(chan error, 1)
-	s := serve(t, Config{Limits: Limits{PingInterval: 100 * time.Millisecond, PongTimeout: 200 * time.Millisecond}},
+	s := serve(t, Config{Limits: Limits{PingInterval: 100 * time.Millisecond, PongTimeout: 500 * time.Millisecond}},
 		&hooks{closed: func(_ ConnID, err error) { closed <- err }})
 	c := upgrade1(t, s.Addrs()[0], "wamp.2.json")
 

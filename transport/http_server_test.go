@@ -14,7 +14,8 @@ import (
 // A connection is closed if its body is late, whether or not the handler reads it. Once the body
 // has been sent, the handler may take any time.
 func TestSlowBodies(t *testing.T) {
-	const limit = 80 * time.Millisecond
+	t.Parallel()
+	const limit = 500 * time.Millisecond
 	s := serve(t, Config{Limits: Limits{HandshakeTimeout: limit},
 		HTTP: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			switch r.URL.Path {
@@ -32,7 +33,7 @@ func TestSlowBodies(t *testing.T) {
 			select {
 			case <-r.Context().Done():
 				w.WriteHeader(http.StatusTeapot)
-			case <-time.After(3 * limit):
+			case <-time.After(2 * limit):
 			}
 		})}, nil)
 

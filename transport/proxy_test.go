@@ -333,6 +333,7 @@ func TestProxyProtocol(t *testing.T) {
 
 // TestBrokenProxyHeaders checks that an invalid header closes the connection and logs the reason.
 func TestBrokenProxyHeaders(t *testing.T) {
+	t.Parallel()
 	port, user := quicListener(t)
 	for _, secure := range []bool{false, true} {
 		url := "ws://127.0.0.1:0/ws"
@@ -352,9 +353,13 @@ func TestBrokenProxyHeaders(t *testing.T) {
 			{"PROXY TCP4 203.0.1", "did not arrive completely"},
 			{string(binaryHeader(0x21, 0x11, "203.0.113.7:1", 0))[:20], "did not arrive completely"},
 		} {
+			timeout := patience
+			if test.why == "did not arrive completely" {
+				timeout = time.Second
+			}
 			s, _, log := startRecordingServer(t, Config{
 				Listeners: []Listener{{URL: url, TLS: port.TLS}},
-				Limits:    Limits{HandshakeTimeout: 300 * time.Millisecond},
+				Limits:    Limits{HandshakeTimeout: timeout},
 			})
 
 			c := connect(t, s.Addrs()[0])

@@ -167,10 +167,12 @@ func TestQUICStops(t *testing.T) {
 // TestQUICConnectionWithoutAStream checks that such a connection times out, and counts against the
 // limits.
 func TestQUICConnectionWithoutAStream(t *testing.T) {
+	t.Parallel()
+	const timeout = 2 * time.Second // a QUIC handshake fails if it pauses for half of this
 	port, user := quicListener(t)
 	s := serve(t, Config{
 		Listeners: []Listener{port},
-		Limits:    Limits{HandshakeTimeout: 200 * time.Millisecond, ConnectionsMax: 1},
+		Limits:    Limits{HandshakeTimeout: timeout, ConnectionsMax: 1},
 	}, nil)
 
 	first := dialQUIC(t, s, user)
@@ -204,8 +206,9 @@ func TestQUICAfterARestart(t *testing.T) {
 	p.socket.Close()
 	serve(t, Config{Listeners: []Listener{port}}, nil)
 
-	// packets as small as a reset get none (RFC 9000 section 10.3.3)
-	c.put(append([]byte{0, 0, 0, 100}, make([]byte, 100)...)...)
+	// Packets as small as a reset get none (RFC 9000 section 10.3.3). The write fails if an earlier
+	// packet has already caused the reset.
+	c.Write(append([]byte{0, 0, 0, 100}, make([]byte, 100)...))
 	_, err := c.Read(make([]byte, 1))
 	if reset := (*quic.StatelessResetError)(nil); !errors.As(err, &reset) {
 		t.Errorf("reading after the restart returned %v, want a stateless reset", err)

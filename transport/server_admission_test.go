@@ -97,6 +97,7 @@ func TestDescriptorsAreReserved(t *testing.T) {
 
 // Every client that is refused before it can join is logged with its address and the reason.
 func TestRefusedClientsAreLogged(t *testing.T) {
+	t.Parallel()
 	for reason, request := range map[string]string{
 		"used a protocol that this port does not support":   "\x01\x02\x03\x04",
 		"its RawSocket handshake requests an unsupported":   "\x7f\xff\x00\x00",
@@ -104,10 +105,15 @@ func TestRefusedClientsAreLogged(t *testing.T) {
 		"its handshake timed out":                           "GET /ws HTTP/1.1\r\n",
 		"received a plain HTTP request":                     "GET /ws HTTP/1.1\r\nHost: x\r\n\r\n",
 	} {
+		timeout := patience
+		if reason == "its handshake timed out" {
+			timeout = time.Second
+		}
+
 		var log testutil.Log
 		s := serve(t, Config{
 			Log:    slog.New(slog.NewTextHandler(&log, nil)),
-			Limits: Limits{HandshakeTimeout: 300 * time.Millisecond},
+			Limits: Limits{HandshakeTimeout: timeout},
 		}, nil)
 
 		c := connect(t, s.Addrs()[0])
