@@ -118,9 +118,12 @@ function renderConnection() {
   document.title = `${stale ? "✕ " : problems ? `(${problems}) ` : ""}${nodeName(name)} – kleeblatt`;
 }
 
+/** A response for an earlier token is dropped, because the current one may not be allowed to see its payloads. */
+let tokenChanges = 0;
+
 async function fetchTraffic() {
   const {realm = ""} = ["explain", "tail"].includes(view()) ? {} : params();
-  const named = hasToken();
+  const named = hasToken(), changesBefore = tokenChanges;
   try {
     const [sample, realmSample] = await Promise.all([
       named ? get("/traffic", {limit: rowLimit}) : get("/traffic/nodes"),
@@ -129,7 +132,7 @@ async function fetchTraffic() {
       named && view() === "topics" ? refreshTopic() : undefined,
       named && ["topics", "procedures"].includes(view()) ? refreshQuiet() : undefined,
     ]);
-    if (named !== hasToken()) return;
+    if (changesBefore !== tokenChanges) return;
     /** @type {import("./types.js").Summary} */
     const summary = sample, at = Date.parse(summary.at);
     const history = state.history.filter((p) => p.at > at - maxSpan && p.at < at);
@@ -137,7 +140,7 @@ async function fetchTraffic() {
     Object.assign(state, {summary, history, traffic: named ? sample : undefined, trafficError: ""});
     state.realmTraffic = realm === params().realm ? realmSample : undefined;
   } catch (err) {
-    if (named === hasToken()) Object.assign(state, {summary: undefined, trafficError: reason(err)});
+    if (changesBefore === tokenChanges) Object.assign(state, {summary: undefined, trafficError: reason(err)});
   }
 }
 
@@ -187,6 +190,7 @@ addEventListener("hashchange", navigate);
 addEventListener("resize", render);
 auth.addEventListener("change", () => {
   if (guarded) lastEvent = Date.now(); // the stream waits for the token
+  tokenChanges++;
   forgetTopic();
   navigate();
 });

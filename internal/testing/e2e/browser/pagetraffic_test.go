@@ -217,6 +217,37 @@ func TestPageDebuggingInBrowser(t *testing.T) {
 		}
 		b.click("#logout")
 	}
+
+	checkLateSampleIsDropped(b, markup)
+}
+
+// checkLateSampleIsDropped delays a response for the full token until the page has the read-only
+// one.
+func checkLateSampleIsDropped(b *browser, payload string) {
+	b.t.Helper()
+	b.eval(`location.hash = "#overview"`)
+	b.login(e2e.DebugFull)
+	b.awaitText("#attention", payload)
+	b.eval(`((fetch) => {
+		window.held = [];
+		window.fetch = async (url, options) => {
+			const response = await fetch(url, options);
+			if (!url.startsWith("./traffic?")) return response;
+			const body = await response.text();
+			await new Promise((release) => held.push(release));
+			return new Response(body);
+		};
+	})(fetch)`)
+	b.await("held.length === 1")
+
+	b.click("#logout")
+	b.login(e2e.DebugReadOnly)
+	b.eval("held[0]()")
+	b.await("held.length === 2") // the page polls again only after it has handled the response
+
+	if strings.Contains(b.eval("document.body.innerText"), payload) {
+		b.t.Error("the page shows a payload that it has requested with the previous token")
+	}
 }
 
 // The page's table and name abbreviation work on any data, so these cases feed them directly.
