@@ -197,9 +197,12 @@ func deliversIndexedDBOf(t *testing.T, old e2e.Release) {
 func TestOutboxWithoutWritesInBrowser(t *testing.T) {
 	t.Parallel()
 	page := openModulePage(t)
+	page.run(`await start("unreachable"); window.sent = 0`)
+	// Each record waits for the disk, so one timeout for all of them would be too short.
+	for range 10 {
+		page.run(`await Promise.all(Array.from({length: 10}, () => box.send(sent++)))`)
+	}
 	page.run(`
-		await start("unreachable");
-		await Promise.all(Array.from({length: 100}, (_, n) => box.send(n)));
 		await box.status();
 		IDBIndex.prototype.count = undefined;
 		await box.send(100)`)
