@@ -57,6 +57,7 @@ type run struct {
 	outOfOrderCount    atomic.Uint64
 	failedCount        atomic.Uint64
 	acknowledgedCount  atomic.Uint64
+	runningSenderCount atomic.Int64
 
 	// the number of received messages that were scheduled within the measured period
 	receivedInMeasuredPeriod atomic.Uint64
@@ -312,7 +313,8 @@ func (r *run) warmUpAndMeasure(allArrived func() bool) {
 	}
 
 	r.stopSenders(nil)
-	r.awaitInFlightMessages(allArrived)
+	// A sender that has not stopped yet may still count another message.
+	r.awaitInFlightMessages(func() bool { return r.runningSenderCount.Load() == 0 && allArrived() })
 }
 
 func (r *run) awaitInFlightMessages(allArrived func() bool) {

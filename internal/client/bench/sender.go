@@ -218,7 +218,11 @@ func (r *run) startSenders(senders []*sender) {
 	start := r.elapsedNanos()
 	for _, s := range senders {
 		s.lastSendNanos = start
-		r.goroutines.Go(func() { s.runWriter(start) })
+		r.runningSenderCount.Add(1)
+		r.goroutines.Go(func() {
+			defer r.runningSenderCount.Add(-1)
+			s.runWriter(start)
+		})
 	}
 
 	if r.cfg.Rate > 0 {
