@@ -154,7 +154,8 @@ class Relay:
             except Exception:
                 log.exception("the database has failed; retrying")
             with suppress(TimeoutError):
-                await asyncio.wait_for(waker.wait(), self.poll)
+                async with asyncio.timeout(self.poll):  # in Python 3.11, wait_for can lose a cancellation
+                    await waker.wait()
 
     async def _upgrade_once(self) -> None:
         async with self._upgrading:

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 import sqlalchemy as sa
@@ -101,6 +102,14 @@ async def test_several_workers_publish_every_version(relay: Relay, topic: str) -
         await wait_for_rows(relay, 0)
     assert sorted(events) == list(range(1, 13))
     assert sorted(events.values()) == [[i] for i in range(12)]
+
+
+async def test_relay_stops_right_after_a_change(relay: Relay, topic: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(relay, "_relay_batch", AsyncMock(return_value=0))
+    relay.poll = 3600
+
+    async with asyncio.timeout(60), relay.running():
+        await write(relay, topic)
 
 
 async def test_rollback_uses_no_version(relay: Relay, topic: str) -> None:
