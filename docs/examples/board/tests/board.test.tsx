@@ -26,6 +26,7 @@ async function openBoard() {
   vi.stubGlobal("fetch", fetch);
   const {result} = renderHook(() => useBoard(7), {wrapper: ({children}) => <KleeblattProvider urls={cluster.urls}>{children}</KleeblattProvider>});
   await waitFor(() => expect(result.current.status).toBe("live"), patiently);
+  fetch.mockClear(); // a slow subscription causes a second load
   return {fetch, result};
 }
 
@@ -38,7 +39,7 @@ test("events change the tasks in the order of their versions, without a load", a
     backend.publish("app.board.7", [1, null], {kwargs: {version: 7}}),
   ]);
   await waitFor(() => expect(result.current.state?.tasks).toEqual({2: {...added, stage: "done"}}), patiently);
-  expect(fetch).toHaveBeenCalledOnce();
+  expect(fetch).not.toHaveBeenCalled();
 });
 
 test("an empty event ends the board of a removed member", async () => {
