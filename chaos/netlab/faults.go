@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"syscall"
@@ -67,6 +68,10 @@ func (l *lab) runFault(ctx context.Context, f Fault) error {
 	lasted := time.Since(began)
 	healed, err := l.heal(ctx)
 	if err != nil {
+		return err
+	}
+	// The routes of a restarted node can work before all of its clients have set up their sessions.
+	if err := l.awaitClients(ctx, slices.Collect(maps.Keys(l.roleClients))); err != nil {
 		return err
 	}
 	<-churned
