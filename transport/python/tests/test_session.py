@@ -11,6 +11,7 @@ import ssl
 import subprocess
 import sys
 import threading
+import time
 import uuid
 import weakref
 from pathlib import Path
@@ -66,7 +67,7 @@ async def test_canceled_connect_leaves_nothing(unreachable):
 
 
 @pytest.mark.parametrize("how", ["cancel", "timeout"])
-async def test_cancellation_reaches_the_callee(url, uri, how):
+async def test_cancellation_reaches_the_callee(url, uri, how, monkeypatch):
     started = asyncio.Event()
     canceled = asyncio.Event()
 
@@ -79,11 +80,13 @@ async def test_cancellation_reaches_the_callee(url, uri, how):
 
     async with kleeblatt.connect(url) as service, kleeblatt.connect(url) as caller:
         await service.register(uri, work)
-        call = asyncio.create_task(caller.call(uri, timeout=0.5 if how == "timeout" else float("inf")))
+        call = asyncio.create_task(caller.call(uri, timeout=10 if how == "timeout" else float("inf")))
         await started.wait()
 
         if how == "cancel":
             call.cancel()
+        else:
+            monkeypatch.setattr(asyncio.get_running_loop(), "time", lambda: time.monotonic() + 10)
 
         with pytest.raises(asyncio.CancelledError if how == "cancel" else TimeoutError):
             await call
