@@ -1,5 +1,6 @@
 import {once} from "node:events";
 import {createServer} from "node:http";
+import {connect} from "node:net";
 import {text} from "node:stream/consumers";
 
 /**
@@ -20,8 +21,11 @@ export async function serveHandler(t, handler) {
 
 /** Returns a URL with a free port, for a server whose address must be known before it starts. */
 export async function freeUrl() {
-  const server = createServer();
+  const server = createServer().on("connection", (socket) => socket.destroy());
   const url = await listen(server);
+
+  // This connection leaves the port in TIME_WAIT, so for a minute Linux gives it only to a server that asks for it.
+  await once(connect(Number(new URL(url).port), "127.0.0.1").resume(), "close");
   await once(server.close(), "close");
   return url;
 }
