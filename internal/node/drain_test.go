@@ -10,6 +10,23 @@ import (
 	"kleeblatt/internal/wamp/codec"
 )
 
+// joinEachWorker opens at least one new session on each worker.
+func joinEachWorker(t *testing.T, n *Node) (clients []*client) {
+	for _, h := range n.executors {
+		countSessions := func() (sessions int) {
+			h.runAndWait(func() { sessions = h.worker.Sessions() })
+			return sessions
+		}
+
+		before := countSessions()
+		eventually(t, "a new session has joined the worker", func() bool {
+			clients = append(clients, join(t, n))
+			return countSessions() > before
+		})
+	}
+	return clients
+}
+
 // TestDrainWaitsForCalls checks that a draining node lets running calls finish, including their
 // progressive results, for callers on all nodes. Idle clients get GOODBYE immediately. New calls go
 // to other callees, or fail with a retryable error.
@@ -27,7 +44,7 @@ func TestDrainWaitsForCalls(t *testing.T) {
 	second.serve(0)
 	settle(t, nodes...)
 
-	idle := join(t, leaving)
+	idle := joinEachWorker(t, leaving) // their GOODBYEs show that the callee's worker drains too
 	near := join(t, leaving)
 	far := join(t, stays)
 	progress := codec.Dict{{Key: "receive_progress", Value: true}}
@@ -43,8 +60,10 @@ func TestDrainWaitsForCalls(t *testing.T) {
 		leaving.Close()
 		close(done)
 	}()
-	if m := idle.expect(wamp.Goodbye); string(m.URI) != wamp.CloseSystemShutdown {
-		t.Errorf("GOODBYE %s", m.URI)
+	for _, c := range idle {
+		if m := c.expect(wamp.Goodbye); string(m.URI) != wamp.CloseSystemShutdown {
+			t.Errorf("GOODBYE %s", m.URI)
+		}
 	}
 	if s := leaving.Status(); s.Ready {
 		t.Error("the draining node is still ready")
@@ -66,10 +85,9 @@ func TestDrainWaitsForCalls(t *testing.T) {
 			}
 		}
 	}
-	for _, c := range []*client{idle, callee, near} {
-		if c != idle {
-			c.expect(wamp.Goodbye)
-		}
+	callee.expect(wamp.Goodbye)
+	near.expect(wamp.Goodbye)
+	for _, c := range append(idle, callee, near) {
 		c.send(codec.AppendGoodbye(nil, ser, wamp.CloseGoodbyeAndOut, ""))
 		c.ended()
 	}
