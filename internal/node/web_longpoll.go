@@ -3,6 +3,7 @@
 package node
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"slices"
@@ -74,9 +75,13 @@ func (n *Node) serveLongPoll(_ string, body []byte, respond func([]byte, bool)) 
 	}
 
 	request := slices.Clone(body)
+	n.webHandlers.forwardedPolls.Add(1)
 	go func() {
 		reply, err := server.ServeForwarded(request)
-		n.clusterExecutor.RunLater(func() { respond(reply, err == nil) })
+		n.clusterExecutor.RunLater(func() {
+			respond(reply, err == nil)
+			n.webHandlers.forwardedPolls.Add(-1)
+		})
 	}()
 }
 
@@ -85,11 +90,24 @@ func (w *webHandlers) hasPollingSessions() bool { return w.longpoll != nil && w.
 // awaitLastPolls lets polling clients fetch their queued messages before the node stops. Unlike the
 // data in a socket's buffer, those would be lost when the process exits.
 func (n *Node) awaitLastPolls(deadline time.Time) {
-	server := n.webHandlers.longpoll
-	if server == nil {
+	n.awaitPollsWhile(deadline, n.webHandlers.longpoll.IsDelivering)
+}
+
+// awaitLastForwardedPolls is like awaitLastPolls, for a node that has closed its sessions. It also
+// waits for the messages that have not reached their queue yet, or have left it but are not on a
+// link yet.
+func (n *Node) awaitLastForwardedPolls(deadline time.Time) {
+	n.awaitPollsWhile(deadline, func(maxSilence time.Duration) bool {
+		return n.webHandlers.longpoll.MayDeliver(maxSilence) || n.webHandlers.forwardedPolls.Load() > 0
+	})
+}
+
+func (n *Node) awaitPollsWhile(deadline time.Time, isDelivering func(maxSilence time.Duration) bool) {
+	if n.webHandlers.longpoll == nil {
 		return
 	}
 
-	end := n.system.Now().Add(min(lastPollsTimeout, n.timeUntil(deadline)))
-	n.waitUntil(end, func() bool { return !server.IsDelivering(lastPollsTimeout) })
+	timeout := cmp.Or(n.embedderSettings.drainStepTimeout, lastPollsTimeout)
+	end := n.system.Now().Add(min(timeout, n.timeUntil(deadline)))
+	n.waitUntil(end, func() bool { return !isDelivering(timeout) })
 }

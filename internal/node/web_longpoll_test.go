@@ -20,8 +20,16 @@ func TestDrainWaitsForTheLastPoll(t *testing.T) {
 	for name, size := range map[string]int{"alone": 1, "in a cluster": 2} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			nodes := runCluster(t, size, "--listen", "ws://127.0.0.1:0/ws", "--longpoll", "on",
-				"--drain-close", "close", "--drain-timeout", patience.String())
+			flags := []string{
+				"--workers", "2", "--listen", "ws://127.0.0.1:0/ws", "--longpoll", "on",
+				"--drain-close", "close", "--drain-timeout", patience.String(),
+			}
+			nodes := []*Node{run(t, embedderSettings{drainStepTimeout: patience}, append(flags, "--name", "n1")...)}
+			for len(nodes) < size {
+				nodes = append(nodes, runNext(t, nodes, flags...))
+			}
+			settle(t, nodes...)
+
 			callee := join(t, nodes[0])
 			callee.register("t.slow", nil)
 
@@ -34,9 +42,15 @@ func TestDrainWaitsForTheLastPoll(t *testing.T) {
 			post(t, url, path+"/receive", "", noKeepAlive)
 			post(t, url, path+"/send", `[48,1,{},"t.slow"]`, noKeepAlive)
 			id := callee.expect(wamp.Invocation).Request
+			invoke(callee, callee, "t.slow") // holds the drain until the callee leaves
 
 			stopped := startDrain(t, nodes[0])
 			callee.send(codec.AppendYield(nil, ser, id, false, number(1, 0)))
+			if size == 1 { // a lone node allows only lastRequestsTimeout for this step
+				eventually(t, "the result is queued", func() bool {
+					return nodes[0].webHandlers.longpoll.IsDelivering(patience)
+				})
+			}
 			callee.conn.Close()
 
 			const roundTrip = 600 * time.Millisecond

@@ -236,6 +236,26 @@ func TestLingeringCloseEndsTransportLater(t *testing.T) {
 	})
 }
 
+func TestMayDeliverUntilTheLastMessageIsFetched(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		if !c.owner.MayDeliver(time.Second) {
+			t.Error("MayDeliver is false before the transport has read its connection to the end")
+		}
+
+		c.router.Write(nil, []byte("[1]"))
+		c.router.Close()
+		synctest.Wait()
+		if !c.owner.MayDeliver(time.Second) {
+			t.Error("MayDeliver is false although a message is queued")
+		}
+
+		want(t, c.post("receive", ""), http.StatusOK)
+		if c.owner.MayDeliver(time.Second) {
+			t.Error("MayDeliver is true after the client has fetched the last message")
+		}
+	})
+}
+
 func TestLostUnnumberedResponseEndsTransport(t *testing.T) {
 	withCluster(t, func(t *testing.T, c *testCluster) {
 		c.router.Write(nil, []byte("[1]"))
