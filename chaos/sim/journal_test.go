@@ -100,3 +100,23 @@ func TestPartitionAndPauseAreOneOutage(t *testing.T) {
 		}
 	}
 }
+
+// A foreign node hides a crash only if it takes the address before a peer's dial is refused.
+func TestForeignNodeHidesOnlyUnconfirmedCrash(t *testing.T) {
+	for delay, want := range map[time.Duration]faultSeverity{0: severeFault, 2 * time.Second: crashWithClosedSockets} {
+		w := NewWorld(Options{Seed: 1, Nodes: 3, Calm: true, Deserted: true, Duration: time.Minute})
+		s := w.sites[0]
+
+		var crash *faultIncident
+		w.scheduleAfter(15*time.Second, func() {
+			s.crashAndRestart(false, 8*time.Second)
+			crash = w.faultJournal.incidents[len(w.faultJournal.incidents)-1]
+			w.scheduleAfter(delay, s.startForeignNode)
+		})
+		w.Run()
+
+		if got := crash.faultSeverity; got != want {
+			t.Errorf("with a foreign node after %v, the fault is %v, want %v", delay, got, want)
+		}
+	}
+}
