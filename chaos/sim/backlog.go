@@ -67,15 +67,22 @@ func (w *World) backlogEnd(node int, at int64) int64 {
 }
 
 // hasTimedOutBehindBacklog reports whether a call of kleeblatt.session.last has waited its whole
-// time while a link was full for most of it. A node's confirmation and its replay have to follow
-// its earlier events.
+// time while a link was full, or a slow start starved a worker, for most of it. A node's
+// confirmation and its replay have to follow its earlier events and mailbox entries.
 func (w *World) hasTimedOutBehindBacklog(x *historyRead) bool {
 	const timeout = int64(5 * time.Second)
 	if x.limit == 0 || x.receivedAt-x.sentAt < timeout {
 		return false
 	}
 
+	wasStarved := func(l *loop) bool {
+		return min(l.lastStarvedAt, x.receivedAt)-max(l.lastStarvedFrom, x.sentAt) > timeout/2
+	}
 	return slices.ContainsFunc(w.sites, func(s *site) bool {
+		if s.process != nil && slices.ContainsFunc(s.process.loops, wasStarved) {
+			return true
+		}
+
 		var fullTime int64
 		for _, p := range s.fullLinkPeriods.finishedPeriods {
 			fullTime += max(min(p.until, x.receivedAt)-max(p.from, x.sentAt), 0)
