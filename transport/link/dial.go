@@ -77,12 +77,17 @@ func (m *Machine) planRedial(now int64) {
 // new connection.
 func (m *Machine) isUpDirectly() bool { return m.state == Up && m.conns.isOpen() && !m.Relayed() }
 
-// isNeedlessDial reports whether this end has dialed c, but the link has come up directly without
-// it. Replacing that connection would interrupt the links that it relays. Only the dialer can
+// isNeedlessDial reports whether this end has dialed c, but the link has found a path without it.
+// Replacing a direct connection would also interrupt the links that it relays. Only the dialer can
 // decide this, because the acceptor may not have noticed a failure yet.
 func (m *Machine) isNeedlessDial(c *conn) bool {
 	if !c.isOutgoing {
 		return false
+	}
+
+	// Another relayed path is no better than the one on trial, and would prolong the outage.
+	if c.isRelayed && m.Relayed() && m.OnTrial() {
+		return true
 	}
 
 	// New credentials need a new connection, but do not justify a relay.

@@ -204,3 +204,36 @@ func TestWorkingPathPassesItsTrial(t *testing.T) {
 		})
 	}
 }
+
+// Both ends look for a relay after a connection has broken. If the slower handshake replaced the
+// faster one, the trial would start again.
+func TestRelayedDialLeavesRelayedTrialAlone(t *testing.T) {
+	for lag := time.Duration(0); lag < time.Second; lag += 25 * time.Millisecond {
+		w := newMesh(nil, "a", "b", "c")
+		w.fail = t.Fatalf
+		w.latency = func() int64 { return int64(100 * time.Millisecond) }
+		w.meet()
+		w.run(int64(5 * time.Second))
+
+		a := w.node("a")
+		b := w.node("b")
+		effects := countEffects(a, "b")
+		broken := a.m["b"].conns.current.id
+		w.cut("a", "b", true)
+		w.cut("b", "a", true)
+		a.publish("b", 0, 2000)
+		b.publish("a", 0, 2000)
+
+		b.feed("a", Input{Kind: InDown, Conn: broken})
+		w.run(int64(lag))
+		a.feed("b", Input{Kind: InDown, Conn: broken})
+		w.run(int64(5 * time.Second))
+
+		if b.got["a"][1] != 1 {
+			t.Errorf("with a lag of %v, the frame has not arrived: %s", lag, w.links())
+		}
+		if n := effects[FxTrial]; n > 1 {
+			t.Errorf("with a lag of %v, %d connections went on trial, want at most 1", lag, n)
+		}
+	}
+}
