@@ -25,6 +25,7 @@ type handler struct {
 	// planned moves.
 	subscriptionStarts []moment
 	followsRemoval     bool // see Checker.SubscriptionBegan
+	hasIncompletePast  bool // the notice unreachable has preceded its past events
 }
 
 // A delivery is one call of a handler.
@@ -148,8 +149,11 @@ func (c *Checker) mustPrecede(h *handler, a, b *publication) bool {
 func (c *Checker) reorderings(deliveries []delivery) (found []string) {
 	for i, d := range deliveries {
 		for _, earlier := range slices.Backward(deliveries[:i]) {
-			if !d.isRetained && !earlier.isRetained && c.mustPrecede(d.handler, d.publication, earlier.publication) &&
-				c.isOneSequence(earlier, d) {
+			if d.isRetained || earlier.isRetained || fillsIncompletePast(earlier, d) {
+				continue
+			}
+
+			if c.mustPrecede(d.handler, d.publication, earlier.publication) && c.isOneSequence(earlier, d) {
 				found = append(found, fmt.Sprintf("%s gets the event %d after %s got %d",
 					d.handler.name, d.publication.number, earlier.handler.name, earlier.publication.number))
 				break
@@ -157,6 +161,14 @@ func (c *Checker) reorderings(deliveries []delivery) (found []string) {
 		}
 	}
 	return found
+}
+
+// fillsIncompletePast reports whether an ordinary handler gets a live event after a past that was
+// reported as incomplete. The router hides only the events of that past, because an earlier handler
+// may need the others. See "Past and live events" in docs/reference/exceptions.md.
+func fillsIncompletePast(past, live delivery) bool {
+	h := live.handler
+	return past.isPast && !live.isPast && h.hasIncompletePast && !h.isKept()
 }
 
 func (c *Checker) missingEvents(h *handler) (found []string) {

@@ -6,9 +6,15 @@ import (
 )
 
 func (c *Checker) recordNotice(h *handler, gap Fields) {
-	if reason := text(gap["reason"]); !c.explainsNotice(h, reason) {
+	reason := text(gap["reason"])
+	if !c.explainsNotice(h, reason) {
 		c.violate("%s gets the notice %s, which no fault explains", h.name, reason)
 	}
+
+	if reason == "unreachable" && len(h.deliveries) == 0 {
+		h.hasIncompletePast = true
+	}
+
 	// The application reloads its state on a notice, so the notice covers nothing that is published
 	// later.
 	if gap["complete"] != true {
