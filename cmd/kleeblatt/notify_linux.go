@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"kleeblatt/internal/node"
@@ -36,13 +37,29 @@ func notifySystemd(states ...string) {
 }
 
 // reportToSystemd notifies systemd when the node accepts clients and when it starts to shut down,
-// and periodically sends the cluster's status in between. A node whose loops are stalled sends
-// nothing, so that the unit's watchdog restarts it.
-func reportToSystemd(ctx context.Context, n *node.Node) {
+// and periodically sends the cluster's status in between. The caller must call flush before the
+// process exits, because a node without peers can stop before the background report has been sent.
+func reportToSystemd(ctx context.Context, n *node.Node) (flush func()) {
 	if os.Getenv("NOTIFY_SOCKET") == "" {
-		return
+		return func() {}
 	}
 
+	reportStopping := sync.OnceFunc(func() { notifySystemd("STOPPING=1", "STATUS=The node is shutting down.") })
+	go func() {
+		reportStatusToSystemd(ctx, n)
+		reportStopping()
+	}()
+
+	return func() {
+		if ctx.Err() != nil {
+			reportStopping()
+		}
+	}
+}
+
+// reportStatusToSystemd sends readiness, the cluster's status and watchdog pings until ctx ends. A
+// node whose loops are stalled sends nothing, so that the unit's watchdog restarts it.
+func reportStatusToSystemd(ctx context.Context, n *node.Node) {
 	interval := systemdReportInterval
 	if limit, err := strconv.Atoi(os.Getenv("WATCHDOG_USEC")); err == nil && limit > 0 {
 		interval = min(interval, time.Duration(limit)*time.Microsecond/2)
@@ -53,7 +70,6 @@ func reportToSystemd(ctx context.Context, n *node.Node) {
 	for opened := n.Opened(); ; {
 		select {
 		case <-ctx.Done():
-			notifySystemd("STOPPING=1", "STATUS=The node is shutting down.")
 			return
 		case <-opened:
 			opened = nil // a nil channel blocks, so readiness is reported only once

@@ -9,6 +9,6 @@ import (
 )
 
 // reportToSystemd does nothing, because only Linux has systemd.
-func reportToSystemd(context.Context, *node.Node) {}
+func reportToSystemd(context.Context, *node.Node) (flush func()) { return func() {} }
 
 func notifySystemdOfReload(*node.Node) (done func()) { return func() {} }
