@@ -92,6 +92,9 @@ func (l *loop) setInputBytes(c *conn, n int) {
 		l.unchargeInput(c)
 	case c.inputLedgerNode != nil:
 		s.inputLedger.charge(c.inputLedgerNode, deltaBytes, deltaBytes)
+		if l.hasLoggedInSince(c, c.inputLedgerNode) {
+			c.inputLedgerNode = s.inputLedger.moveConn(l, c, c.inputLedgerNode, int64(n))
+		}
 	case c.framing != Link && (n > maxPartialFrameCopyBytes || s.inputBytes.Load() > s.maxInputBytes.Load()/8):
 		c.inputLedgerNode = s.inputLedger.addConn(l, c)
 		s.inputLedger.charge(c.inputLedgerNode, int64(n), int64(n))

@@ -23,6 +23,12 @@ func (l *loop) ownerOf(c *conn) reserve.Owner {
 	return l.optionalHandlers.owners.Owner(c.id())
 }
 
+// hasLoggedInSince reports whether the client of c has logged in since its ledger entry was added.
+// The entry is nil for a link.
+func (l *loop) hasLoggedInSince(c *conn, entry *ledgerNode) bool {
+	return entry != nil && entry.realm().name == "" && l.ownerOf(c).Realm != ""
+}
+
 // maxSpareLedgerNodes is how many unused ledgerNode structs a memoryLedger stores for reuse.
 const maxSpareLedgerNodes = 1024
 
@@ -40,7 +46,7 @@ type memoryLedger struct {
 
 // ledgerNode is a node in the tree of a memoryLedger: a realm, a user or a connection. Only
 // connections that hold memory have one. memoryLedger.mu guards all fields, but the connection's
-// loop may read the parent pointers without it.
+// loop may read the connection's bytes, the parent pointers and the parents' names without it.
 type ledgerNode struct {
 	bytes         int64
 	parent        *ledgerNode
@@ -113,6 +119,18 @@ func (m *memoryLedger) removeConn(h *ledgerNode) {
 		}
 		h = parent
 	}
+}
+
+// moveConn moves the charges of c from its entry h to its current owner, and returns the new entry.
+// The parameter memory is what the realm is charged for c, in bytes.
+func (m *memoryLedger) moveConn(l *loop, c *conn, h *ledgerNode, memory int64) *ledgerNode {
+	weight := h.bytes
+	m.charge(h, -weight, -memory)
+	m.removeConn(h)
+
+	h = m.addConn(l, c)
+	m.charge(h, weight, memory)
+	return h
 }
 
 // charge adds weight to the connection h and its user, and adds the parameter memory to its realm

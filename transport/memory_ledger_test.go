@@ -133,6 +133,45 @@ func TestLargeMessageIsQueuedOnce(t *testing.T) {
 	waitFor(t, "empty outboxes", func() bool { return s.Stats().OutboxBytes == 0 })
 }
 
+// The response to a handshake can still be queued when its client logs in.
+func TestLargeMessageIsQueuedOnceBehindOutputFromBeforeLogin(t *testing.T) {
+	s := serveTenants(t, Config{Loops: 1, Limits: Limits{NodeOutboxBytesMax: 6 << 20}})
+	sentEarly := map[*tenantClient][][]byte{}
+	var clients []*tenantClient
+	var ids []ConnID
+
+	// The two larger sizes are queued in shared blocks.
+	for _, size := range []int{4 << 10, 8 << 10, 20 << 10, 40 << 10} {
+		c := s.join(reserve.Owner{})
+		for queued := 0; queued < 64<<10; {
+			early := noise(byte(len(sentEarly[c])), size)
+			sentEarly[c] = append(sentEarly[c], early)
+			c.send(early)
+			c.do(func(l Loop) { queued = l.Queued(c.id) })
+		}
+		c.do(func(Loop) { c.owner = eve })
+
+		other := s.join(eve)
+		clients = append(clients, c, other)
+		ids = append(ids, c.id, other.id)
+	}
+
+	msg := noise(1, 2_000_000)
+	clients[0].do(func(l Loop) { l.Fanout(ids, msg) })
+
+	if n := s.Stats().OutboxEvicted; n != 0 {
+		t.Fatalf("%d connections were evicted, although one copy of the message fits into the budget", n)
+	}
+
+	for _, c := range clients {
+		for _, early := range sentEarly[c] {
+			c.receive(early)
+		}
+		c.receive(msg)
+	}
+	waitFor(t, "empty outboxes", func() bool { return s.Stats().OutboxBytes == 0 })
+}
+
 // Messages of all sizes arrive intact while the clients that share their blocks read at different
 // times, or leave.
 func TestBacklogsKeepTheirContents(t *testing.T) {
@@ -285,6 +324,36 @@ func TestLargestHolderPaysForInputTotal(t *testing.T) {
 	}
 	if !errors.Is(evicted.err, ErrInputFull) {
 		t.Errorf("the connection was closed with %v, want %v", evicted.err, ErrInputFull)
+	}
+}
+
+// Input that began before the login counts for the user once more of it arrives.
+func TestInputFromBeforeLoginIsChargedToItsUser(t *testing.T) {
+	s := serveTenants(t, Config{Loops: 1, Limits: Limits{MessageBytesMax: 1 << 20}})
+	s.BoundInput(4 << 20)
+	frame := rawFrame(0, noise(4, 900<<10))
+	awaitBuffered := func(n int64) {
+		waitFor(t, "buffered input", func() bool { return s.inputBytes.Load() >= n })
+	}
+
+	// Only together do these users hold more than Eve when the budget is full.
+	for _, user := range []string{"a", "b", "c"} {
+		before := s.inputBytes.Load()
+		c := s.join(reserve.Owner{})
+		c.put(frame[:100<<10]...)
+		awaitBuffered(before + 100<<10)
+
+		c.do(func(Loop) { c.owner = reserve.Owner{Realm: "realm of " + user, User: user} })
+		c.put(frame[100<<10 : 800<<10]...)
+		awaitBuffered(before + 800<<10)
+	}
+
+	for len(s.ended) == 0 {
+		s.join(eve).put(frame[:100<<10]...)
+	}
+
+	if evicted := recv(t, s.ended); evicted.owner != eve {
+		t.Errorf("a connection of %v was closed, want one of the largest holder %v", evicted.owner, eve)
 	}
 }
 

@@ -40,6 +40,7 @@ func TestGoroutinePath(t *testing.T) {
 		"slow reader": TestSlowReader, "budget": TestNodeBudget, "unread pongs": TestUnreadPongs,
 		"pause": TestPauseResume, "paused": TestPausedIsNotRead,
 		"shared copy": TestLargeMessageIsQueuedOnce, "backlogs": TestBacklogsKeepTheirContents,
+		"login": TestLargeMessageIsQueuedOnceBehindOutputFromBeforeLogin,
 		"total": TestLargestHolderPaysForOutboxTotal,
 		"turn":  TestIterationTimeIsBounded, "http": TestHTTP, "links": TestLinks, "dial failures": TestDialFailures,
 		"heartbeat": TestHeartbeatBetweenCompressedMessages,
@@ -73,6 +74,7 @@ func TestTLSOnLoopPath(t *testing.T) {
 		"unread pongs": TestUnreadPongs, "pause": TestPauseResume,
 		"paused": TestPausedIsNotRead, "turn": TestIterationTimeIsBounded,
 		"shared copy": TestLargeMessageIsQueuedOnce, "backlogs": TestBacklogsKeepTheirContents,
+		"login":     TestLargeMessageIsQueuedOnceBehindOutputFromBeforeLogin,
 		"total":     TestLargestHolderPaysForOutboxTotal,
 		"heartbeat": TestHeartbeatBetweenCompressedMessages,
 	} {
