@@ -8,6 +8,8 @@ const search = createSearch(JSON.parse(readFileSync("site/search.json", "utf8"))
 
 for (const [query, page] of [
   ["How do I renew certificates?", "security/tls.html"],
+  ["What if a proxy blocks WebSocket?", "operate/troubleshooting.html"],
+  ["How do I log a user out everywhere?", "security/tokens.html"],
   ["retained event", "build/retained-events.html"],
   ["kuberntes", "operate/docker-kubernetes.html"],
   ["limits.min_read_rate", "reference/configuration.html"],
