@@ -94,7 +94,21 @@ func (m *Machine) isNeedlessDial(c *conn) bool {
 	if c.isRelayed {
 		return m.state == Up && !m.Relayed()
 	}
+
+	// A direct handshake is faster, so it would keep replacing a relayed path before that has
+	// passed its trial.
+	if m.trial.distrustsDirectPath() && m.isTryingRelay() {
+		return true
+	}
 	return m.isUpDirectly() && !m.Reauthenticating()
+}
+
+// isTryingRelay reports whether a relayed connection is in its handshake or on trial.
+func (m *Machine) isTryingRelay() bool {
+	if m.Relayed() && (m.OnTrial() || m.conns.current.phase != phaseEstablished) {
+		return true
+	}
+	return slices.ContainsFunc(m.conns.pendingConns, func(c *conn) bool { return c.isRelayed })
 }
 
 // abandonDials closes the handshakes that this end has begun, if the link has recovered without

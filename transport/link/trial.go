@@ -33,12 +33,19 @@ type connTrial struct {
 	receivedBefore uint64  // the total of received records at the handshake
 	startedAt      int64   // when the trial of the current connection began; 0 if it has ended
 
-	failures    int   // the trials that have failed since records last made progress
-	outageSince int64 // Machine.noPathSince at the first of them
-	callsFailAt int64 // replaces Config.CallGrace from the first trial of an outage on, unless 0
+	failures        int   // the trials that have failed since records last made progress
+	relayFailedLast bool  // the latest of them was that of a relayed connection
+	outageSince     int64 // Machine.noPathSince at the first failed trial
+	callsFailAt     int64 // replaces Config.CallGrace from the first trial of an outage on, unless 0
 }
 
 func (t *connTrial) awaitsProgress() bool { return t.awaitsAck || t.awaitedLanes != 0 }
+
+// distrustsDirectPath reports whether a relayed path should be tried before the next direct one.
+// They take turns, because the relay's own links may stall too.
+func (t *connTrial) distrustsDirectPath() bool {
+	return t.failures >= failuresUntilReport && !t.relayFailedLast
+}
 
 // OnTrial reports whether a suspect link has a new connection that has yet to deliver records.
 func (m *Machine) OnTrial() bool { return m.state == Suspect && m.trial.startedAt != 0 }
@@ -185,6 +192,7 @@ func (m *Machine) countStalledConn(c *conn, out []Effect) []Effect {
 		t.outageSince = m.noPathSince
 	}
 	t.failures++
+	t.relayFailedLast = c.isRelayed
 	if !c.isRelayed {
 		m.dial.stalledConns++
 	}

@@ -2,6 +2,7 @@ package link
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"time"
 )
@@ -135,6 +136,32 @@ func TestRelayReplacesAPathThatCarriesNothing(t *testing.T) {
 	w.run(int64(15 * time.Second))
 	if a.m["b"].Relayed() {
 		t.Errorf("the link is still relayed after the direct path was repaired: %s", w.links())
+	}
+}
+
+// A direct handshake is faster than a relayed one. Between distant nodes, it must not keep
+// replacing the only path that works.
+func TestStalledDirectPathDoesNotDisplaceTheRelay(t *testing.T) {
+	for seed := range uint64(300) {
+		random := rand.New(rand.NewPCG(seed, 1))
+		delay := int64(10+random.IntN(140)) * int64(time.Millisecond)
+		w := newMesh(nil, "a", "b", "c")
+		w.fail = t.Fatalf
+		w.latency = func() int64 { return delay - random.Int64N(delay/2) }
+		w.meet()
+		w.run(int64(5*time.Second) + random.Int64N(int64(time.Second)))
+
+		a := w.node("a")
+		b := w.node("b")
+		w.mtu = map[[2]string]int{{"a", "b"}: 400, {"b", "a"}: 400}
+		a.publish("b", 0, 2000)
+		b.publish("a", 0, 2000)
+		w.run(int64(9 * time.Second)) // a second to notice the silence, and eight to find a path
+
+		if b.got["a"][1] != 1 {
+			t.Errorf("seed %d: with a delay of %v, the frame has not arrived: %s",
+				seed, time.Duration(delay), w.links())
+		}
 	}
 }
 
