@@ -141,7 +141,7 @@ func (a *resumingClientApp) gapNoticeHasCause(n *receivedGapNotice, from int64) 
 	case gapReasonUnreachable:
 		return worst == severeFault || a.addressedToUnverifiedSession(n, from) ||
 			a.subscribedWhileSourceIsUnknown(n, from) || a.subscribedAfterUnseenExit(n, from) ||
-			d.crashedDuringFirstCopy(n, from)
+			d.crashedDuringFirstCopy(n, from) || a.missedStopAndCrashOfOnlyPeer(n, from)
 	case gapReasonEvicted:
 		return worst == severeFault || graceExpired || d.replayBufferMayOverflow(n, from) ||
 			(worst >= shortPartition && a.subscribedWhileUnreachable(n, from))
@@ -204,6 +204,30 @@ func (d *deliveryChecker) crashedDuringFirstCopy(n *receivedGapNotice, from int6
 	return slices.ContainsFunc(ended, func(x incarnation) bool {
 		hasCrashed := x.exitedAt >= from && d.worstFault(x.exitedAt-1, x.exitedAt) == crashWithClosedSockets
 		return hasCrashed && d.faultJournal.mayHaveBeenCopying(x)
+	})
+}
+
+// missedStopAndCrashOfOnlyPeer reports whether, during one absence of the application, the notice's
+// node has stopped and then its only peer has crashed. That peer had the only copy of its events.
+func (a *resumingClientApp) missedStopAndCrashOfOnlyPeer(n *receivedGapNotice, from int64) bool {
+	d := a.checker
+	if n.Node == "" || d.faultJournal.nodeCount() != 2 {
+		return false
+	}
+
+	absence := timePeriod{from, n.receivedAt}
+	for _, s := range a.connectedPeriods() {
+		if s.until < n.receivedAt {
+			absence.from = max(absence.from, s.until)
+		}
+	}
+
+	node := hostIndexOf(n.Node)
+	return slices.ContainsFunc(d.endedIncarnations(node, absence), func(x incarnation) bool {
+		return x.exitedAt >= absence.from && d.worstFault(x.exitedAt, n.receivedAt) == crashWithClosedSockets &&
+			slices.ContainsFunc(d.endedIncarnations(1-node, absence), func(peer incarnation) bool {
+				return peer.exitedAt > x.exitedAt
+			})
 	})
 }
 

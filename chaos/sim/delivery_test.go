@@ -19,11 +19,13 @@ type fakeJournal struct {
 	unknown   bool
 	returnsAt int64      // of node 1, if it was given up
 	unlinked  timePeriod // when nodes 0 and 1 had no link
+	stopped   int64      // of node 0
+	nodes     int
 }
 
 func (j *fakeJournal) faultIncidents() []*faultIncident { return j.list }
 func (j *fakeJournal) incarnationAt(node int, _ int64) incarnation {
-	return incarnation{node: node, startedAt: -seconds(60), exitedAt: map[int]int64{1: j.died}[node]}
+	return incarnation{node: node, startedAt: -seconds(60), exitedAt: map[int]int64{0: j.stopped, 1: j.died}[node]}
 }
 func (j *fakeJournal) mayHaveEnded(name string, at int64) bool {
 	return name == "n01" && !isActiveAt(j.died, at)
@@ -33,6 +35,7 @@ func (j *fakeJournal) knowsIncarnation(int, incarnation, int64) bool { return !j
 func (j *fakeJournal) unknownToSurvivors(incarnation) bool           { return j.unknown }
 func (j *fakeJournal) givenUpUntil(int, incarnation, int64) int64    { return j.returnsAt }
 func (j *fakeJournal) mayBeCongested(int, int, int64, int64) bool    { return false }
+func (j *fakeJournal) nodeCount() int                                { return j.nodes }
 func (j *fakeJournal) mayHaveBeenCopying(incarnation) bool           { return false }
 func (j *fakeJournal) wereUnlinked(a, b int, from, until int64) bool {
 	return a+b == 1 && j.unlinked.from <= until && j.unlinked.until > max(from, 0)
@@ -380,5 +383,35 @@ func TestSubscriptionIsWantedUntilItsGraceEnds(t *testing.T) {
 	}
 	if l.mayKeepSubscription(pattern{wamp.Exact, "t.b"}, seconds(50)) {
 		t.Error("the ledger allows a kept subscription that no client has requested, want it forbidden")
+	}
+}
+
+func TestUnreachableAfterStopAndCrashOfOnlyPeer(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		nodes    int
+		leavesAt int64 // node 0 stops at 6 s, and node 1 crashes at 20 s
+		hasCause bool
+	}{
+		{name: "absent for both", nodes: 2, leavesAt: 3, hasCause: true},
+		{name: "connected at the stop", nodes: 2, leavesAt: 15},
+		{name: "a third node has a copy", nodes: 3, leavesAt: 3},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := newScene()
+			s.journal.nodes = c.nodes
+			s.connection.endStartedAt = seconds(c.leavesAt)
+
+			s.wait(4)
+			s.fault(gracefulRestart, 1)
+			s.journal.stopped = seconds(6)
+			s.wait(15)
+			s.fault(crashWithClosedSockets, 0)
+			s.gap(gapReasonUnreachable, "n00", s.exact)
+
+			if got := s.app.gapNoticeHasCause(s.app.gapNotices[0], 0); got != c.hasCause {
+				t.Errorf("the notice has a cause: %v, want %v", got, c.hasCause)
+			}
+		})
 	}
 }
