@@ -77,9 +77,9 @@ func (m *Machine) planRedial(now int64) {
 // new connection.
 func (m *Machine) isUpDirectly() bool { return m.state == Up && m.conns.isOpen() && !m.Relayed() }
 
-// isNeedlessDial reports whether this end has dialed c, but the link has found a path without it.
-// Replacing a direct connection would also interrupt the links that it relays. Only the dialer can
-// decide this, because the acceptor may not have noticed a failure yet.
+// isNeedlessDial reports whether this end has dialed c, but the link has found another path or is
+// trying a more promising one. Replacing a direct connection would also interrupt the links that it
+// relays. Only the dialer can decide this, because the acceptor may not have noticed a failure yet.
 func (m *Machine) isNeedlessDial(c *conn) bool {
 	if !c.isOutgoing {
 		return false
