@@ -37,7 +37,7 @@ type History struct {
 	EventsMax, BytesMax int
 
 	events         []*HistoryEvent
-	publicationIDs map[uint64]struct{}
+	publicationIDs map[uint64]bool // true for the events that were added since the last Resume
 	totalBytes     int
 	temporaryBytes int // not included in totalBytes
 	checkedBytes   int // the value of BytesMax that every single event is known to fit in
@@ -54,6 +54,13 @@ func (h *History) MaxBodyBytes(topic string) int {
 // themselves are immutable.
 func (h *History) Events() []*HistoryEvent { return h.events }
 
+// Resume tells the history that it may have missed events since the last Add.
+func (h *History) Resume() {
+	for id := range h.publicationIDs {
+		h.publicationIDs[id] = false
+	}
+}
+
 // Add appends e unless it is too large, or the history already contains its publication ID. The
 // history takes ownership of e.
 func (h *History) Add(e *HistoryEvent) {
@@ -62,10 +69,10 @@ func (h *History) Add(e *HistoryEvent) {
 	}
 
 	if h.publicationIDs == nil {
-		h.publicationIDs = map[uint64]struct{}{}
+		h.publicationIDs = map[uint64]bool{}
 	}
 
-	h.publicationIDs[e.ID] = struct{}{}
+	h.publicationIDs[e.ID] = true
 	h.events = append(h.events, e)
 	h.account(e, 1)
 
@@ -102,13 +109,14 @@ func (h *History) Replace(id uint64, change func(*HistoryEvent) *HistoryEvent) {
 // Merge adds the events of another replica of the same history, and then evicts the oldest events
 // that exceed the limits.
 func (h *History) Merge(others []*HistoryEvent) {
-	h.events = MergeHistories(h.events, others)
+	isLive := h.publicationIDs
+	h.events = mergeWithLiveEvents(h.events, others, isLive)
 
 	h.temporaryBytes = 0
 	h.totalBytes = 0
-	h.publicationIDs = make(map[uint64]struct{}, len(h.events))
+	h.publicationIDs = make(map[uint64]bool, len(h.events))
 	for _, e := range h.events {
-		h.publicationIDs[e.ID] = struct{}{}
+		h.publicationIDs[e.ID] = isLive[e.ID]
 		h.account(e, 1)
 	}
 

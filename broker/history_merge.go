@@ -5,6 +5,10 @@ import (
 	"slices"
 )
 
+// maxReplicaLagMillis is how much later than this node another replica is assumed to date an event,
+// through delay or a clock that is ahead.
+const maxReplicaLagMillis = 2000
+
 // MergeHistories returns the union of two replicas of a history, without duplicates. Events in both
 // replicas preserve their order in a. An event that is only in b is placed before the next event
 // that both have, which preserves both orders. The nodes' clocks differ, so timestamps decide only
@@ -14,9 +18,15 @@ import (
 // Two replicas can have the events of different publishers in opposite orders. An event that is
 // only in b then has no place that agrees with both, and the order of its own publisher decides.
 func MergeHistories(a, b []*HistoryEvent) []*HistoryEvent {
+	return mergeWithLiveEvents(a, b, nil)
+}
+
+// mergeWithLiveEvents is MergeHistories for a replica a that is recording. isLive has the IDs of
+// the events that have arrived there since it began to.
+func mergeWithLiveEvents(a, b []*HistoryEvent, isLive map[uint64]bool) []*HistoryEvent {
 	merged := mergeHistories(a, b, true)
 	if len(a) > 0 && len(merged) > len(a) {
-		restorePublisherOrder(merged, a, b)
+		restorePublisherOrder(merged, a, b, isLive)
 	}
 	return merged
 }
@@ -24,7 +34,7 @@ func MergeHistories(a, b []*HistoryEvent) []*HistoryEvent {
 // restorePublisherOrder moves each event that is only in b between its neighbors from the same
 // publisher. The events of a do not move relative to each other, because readers may be paging
 // through them.
-func restorePublisherOrder(merged, a, b []*HistoryEvent) {
+func restorePublisherOrder(merged, a, b []*HistoryEvent, isLive map[uint64]bool) {
 	// The events of a get the odd ranks, and the others the even ranks between them.
 	ranks := make(map[uint64]int, len(merged))
 	for i, e := range a {
@@ -59,6 +69,8 @@ func restorePublisherOrder(merged, a, b []*HistoryEvent) {
 	publishersOfA := groupByPublisher(a)
 	for publisher, fromB := range groupByPublisher(b) {
 		if fromA := publishersOfA[publisher]; len(fromA) > 0 {
+			postdateFirstLiveEvent(fromA, isLive)
+
 			// One session's events reach all replicas in the same order, so this merge has no
 			// conflicts.
 			events := mergeHistories(fromA, fromB, true)
@@ -68,6 +80,17 @@ func restorePublisherOrder(merged, a, b []*HistoryEvent) {
 	}
 
 	slices.SortStableFunc(merged, func(x, y *HistoryEvent) int { return cmp.Compare(ranks[x.ID], ranks[y.ID]) })
+}
+
+// postdateFirstLiveEvent replaces the first live event of a publisher with a copy that has a later
+// timestamp. The replica has missed only what came before that event, even if another replica got
+// it later. An event that is later still was missed in a partition.
+func postdateFirstLiveEvent(events []*HistoryEvent, isLive map[uint64]bool) {
+	if i := slices.IndexFunc(events, func(e *HistoryEvent) bool { return isLive[e.ID] }); i >= 0 {
+		postdated := *events[i]
+		postdated.At += maxReplicaLagMillis
+		events[i] = &postdated
+	}
 }
 
 func groupByPublisher(events []*HistoryEvent) map[uint64][]*HistoryEvent {

@@ -303,3 +303,37 @@ func TestMergeKeepsTheOrderOfEachPublisher(t *testing.T) {
 		}
 	})
 }
+
+// Neither replica has both events of the publisher, so only their timestamps relate them.
+func TestMissedEventsPrecedeTheLiveOnes(t *testing.T) {
+	tests := []struct {
+		name       string
+		hasResumed bool
+		fetchedAt  int64
+		want       string
+	}{
+		{"the other replica got it earlier", false, 999, "2 1"},
+		{"the other replica lags", false, 1500, "2 1"},
+		{"it was published in a later partition", false, 9000, "1 2"},
+		{"it was published after the recording stopped", true, 1500, "1 2"},
+	}
+
+	for _, test := range tests {
+		h := History{EventsMax: 10, BytesMax: 1 << 20}
+		h.Add(&HistoryEvent{ID: 1, At: 1000, Publisher: 7})
+		if test.hasResumed {
+			h.Resume()
+		}
+
+		h.Merge([]*HistoryEvent{{ID: 2, At: test.fetchedAt, Publisher: 7}})
+
+		if got := namesOf(h.Events()); got != test.want {
+			t.Errorf("%s: the history is [%s], want [%s]", test.name, got, test.want)
+		}
+		if i := slices.IndexFunc(h.Events(), func(e *HistoryEvent) bool {
+			return e.ID == 1
+		}); h.Events()[i].At != 1000 {
+			t.Errorf("%s: the live event has the timestamp %d, want 1000", test.name, h.Events()[i].At)
+		}
+	}
+}

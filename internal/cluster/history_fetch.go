@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kleeblatt/broker"
+	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/router/wire"
@@ -98,9 +99,23 @@ func (hf *historyFetcher) fetchHistory(f *historyFetch) {
 			hf.confirmAndFinish(f)
 			return
 		}
-		hf.waitingFetches = append(hf.waitingFetches, f)
-		hf.startFetches()
+
+		hf.awaitEventsInFlight(f.peerName, func() {
+			hf.waitingFetches = append(hf.waitingFetches, f)
+			hf.startFetches()
+		})
 	})
+}
+
+// awaitEventsInFlight calls done after a round trip to all peers except the one that has just
+// responded. That peer may have events which are still on their way to this node. If they were
+// merged first, their publisher's earlier events could arrive after them.
+func (hf *historyFetcher) awaitEventsInFlight(responder string, done func()) {
+	c := hf.cluster
+	to := func(p peer.Info) bool {
+		return p.Name != responder && p.State == gossip.Reachable && !c.Member(p.Name).isSkippedByReads()
+	}
+	peer.Request{Kind: wire.RequestPing, To: to}.Gather(c, func([]byte) {}, func(bool) { done() })
 }
 
 // startFetches starts waiting fetches until maxConcurrentFetches are running. Fetches of the same

@@ -44,7 +44,9 @@ func (s *Store) Start(realm *route.Realm, c *route.HistoryConfig) *Log {
 	if l.isStarted {
 		return nil
 	}
+
 	l.isStarted = true
+	l.events.Resume()
 	return l
 }
 
