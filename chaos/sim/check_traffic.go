@@ -94,6 +94,11 @@ func (c *trafficChecker) explainLastSecond() {
 	workersPerNode := workers / max(nodes, 1)
 
 	changeCount := int(w.counters.Starts+w.counters.Partitions) + len(w.faultJournal.incidents)
+	if w.counters.Twins > 0 {
+		// Two processes with one name displace each other until one exits, and each new incarnation
+		// joins like a node that has started.
+		changeCount += int(w.counters.Rebirths)
+	}
 	changes := float64(changeCount - c.changeCount)
 	c.storedBytes += c.requests.bytes
 
