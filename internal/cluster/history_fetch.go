@@ -107,9 +107,12 @@ func (hf *historyFetcher) fetchHistory(f *historyFetch) {
 	})
 }
 
-// awaitEventsInFlight calls done after a round trip to all peers except the one that has just
-// responded. That peer may have events which are still on their way to this node. If they were
-// merged first, their publisher's earlier events could arrive after them.
+// awaitEventsInFlight calls done after a round trip to the peers other than the responder, or after
+// peer.RequestTimeout. The responder may have events that those peers are still sending to this
+// node. If they were merged first, their publisher's earlier events could arrive after them.
+//
+// This does not prove that all have arrived: a ping overtakes a link's backlog, and peers that
+// reads skip are not awaited.
 func (hf *historyFetcher) awaitEventsInFlight(responder string, done func()) {
 	c := hf.cluster
 	to := func(p peer.Info) bool {
