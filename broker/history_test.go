@@ -330,10 +330,10 @@ func TestMissedEventsPrecedeTheLiveOnes(t *testing.T) {
 		if got := namesOf(h.Events()); got != test.want {
 			t.Errorf("%s: the history is [%s], want [%s]", test.name, got, test.want)
 		}
-		if i := slices.IndexFunc(h.Events(), func(e *HistoryEvent) bool {
-			return e.ID == 1
-		}); h.Events()[i].At != 1000 {
-			t.Errorf("%s: the live event has the timestamp %d, want 1000", test.name, h.Events()[i].At)
+
+		i := slices.IndexFunc(h.Events(), func(e *HistoryEvent) bool { return e.ID == 1 })
+		if got := h.Events()[i].At; got != 1000 {
+			t.Errorf("%s: the live event has the timestamp %d, want 1000", test.name, got)
 		}
 	}
 }
