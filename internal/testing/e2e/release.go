@@ -39,6 +39,9 @@ const eighthRelease = "513084392f14cf50c0d04416ad9c8f761406403a"
 // ninthRelease is the commit of version 0.9.
 const ninthRelease = "9e3f03ca57bcf4bd6e501275b66c1a38967a2fa2"
 
+// tenthRelease is the commit of version 0.10.
+const tenthRelease = "df145d275c7ef89d0105541a1e19d1ed0583e448"
+
 // These functions return the paths of the programs of the releases.
 var (
 	FirstReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(firstRelease) })
@@ -50,6 +53,7 @@ var (
 	SeventhReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(SeventhRelease) })
 	EighthReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(eighthRelease) })
 	NinthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(ninthRelease) })
+	TenthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(tenthRelease) })
 )
 
 // Release is a released version that has to work beside this one.
@@ -69,6 +73,7 @@ var releases = []Release{
 	{"0.7", SeventhRelease, SeventhReleaseBinary},
 	{"0.8", eighthRelease, EighthReleaseBinary},
 	{"0.9", ninthRelease, NinthReleaseBinary},
+	{"0.10", tenthRelease, TenthReleaseBinary},
 }
 
 func releaseIndex(version string) int {

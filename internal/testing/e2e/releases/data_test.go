@@ -192,7 +192,7 @@ func rollingUpgrade(t *testing.T, r e2e.Release) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c, a := newArchive(t, r, 3, s.realm, s.config)
-			if r.Before("0.9") || r.Version == "0.9" {
+			if r.Before("0.10") {
 				// These releases can swap two events of a publisher when they merge the copies of a
 				// history without per_topic.
 				a.unorderedTopic = "com.log"
