@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -356,19 +357,36 @@ func (c *historyChecker) checkReadsAgree(reads []*historyRead, now int64) {
 		})
 	}
 
-	// Each copy corrects the time of a wrong clock by itself.
-	agree := func(a, b returnedEvent) bool {
-		return a == b || (a.historyEvent == b.historyEvent && a.clockError != 0)
-	}
-
 	reads = slices.DeleteFunc(reads, func(x *historyRead) bool {
 		return x.notice != noticeNone || (c.limits.MaxAge != 0 && x.clockError != 0)
 	})
 	for i := 1; i < len(reads); i++ {
 		c.counters.AgreementsChecked++
-		if !slices.EqualFunc(unexpired(reads[0]), unexpired(reads[i]), agree) {
-			c.reportViolation("%v returns %v, but %v returns %v",
-				reads[0], reads[0].payloadIndexes(), reads[i], reads[i].payloadIndexes())
+		if difference := firstDifference(unexpired(reads[0]), unexpired(reads[i])); difference != "" {
+			c.reportViolation("%v returns %v, but %v returns %v: %s",
+				reads[0], reads[0].payloadIndexes(), reads[i], reads[i].payloadIndexes(), difference)
 		}
 	}
+}
+
+// firstDifference describes where two results begin to differ. It returns "" if they agree.
+func firstDifference(first, second []returnedEvent) string {
+	for i := range min(len(first), len(second)) {
+		a, b := first[i], second[i]
+		switch {
+		case a.historyEvent != b.historyEvent:
+			return fmt.Sprintf("the first has %v where the second has %v", a, b)
+		case a.timestamp != b.timestamp && a.clockError == 0: // each copy corrects a wrong clock's time by itself
+			return fmt.Sprintf("the first dates %v at %v, and the second at %v",
+				a, time.Duration(a.timestamp), time.Duration(b.timestamp))
+		}
+	}
+
+	switch {
+	case len(first) > len(second):
+		return fmt.Sprintf("only the first has %v", first[len(second)])
+	case len(second) > len(first):
+		return fmt.Sprintf("only the second has %v", second[len(first)])
+	}
+	return ""
 }

@@ -299,3 +299,29 @@ func TestNeedlessNoticesAreCounted(t *testing.T) {
 		t.Errorf("the notices after a retry cause the violations %q, want none", s.violations)
 	}
 }
+
+func TestHistoryCheckerShowsHowTwoReadsDiffer(t *testing.T) {
+	s := newScriptedHistory(route.TopicLimits{Events: 3, Bytes: 2000})
+	s.publish("ab")
+	a := returnedEvent{historyEvent: s.topic.events[0], timestamp: int64(time.Second)}
+	b := returnedEvent{historyEvent: s.topic.events[1], timestamp: int64(2 * time.Second)}
+	redated := b
+	redated.timestamp += int64(time.Millisecond)
+
+	for want, second := range map[string][]returnedEvent{
+		"the first dates event 1 (b/1 in room) at 2s, and the second at 2.001s":          {a, redated},
+		"the first has event 0 (a/1 in room) where the second has event 1 (b/1 in room)": {b, a},
+		"only the first has event 1 (b/1 in room)":                                       {a},
+		"only the second has event 0 (a/1 in room)":                                      {a, b, a},
+	} {
+		s.violations = nil
+		s.checker.checkReadsAgree([]*historyRead{
+			{topic: &s.topic, returned: []returnedEvent{a, b}},
+			{topic: &s.topic, returned: second},
+		}, s.now)
+
+		if len(s.violations) != 1 || !strings.HasSuffix(s.violations[0], want) {
+			t.Errorf("got the violations %q, want one that ends with %q", s.violations, want)
+		}
+	}
+}

@@ -53,16 +53,22 @@
 //
 // An event gets its ordering timestamp once, on the publisher's node, so all copies sort it into
 // the same place. A merge is the sorted union of the events, and the maximum of each of the Bounds
-// (edit.go). Of two attempts at one x_once publication, the earlier one stays. A copy trims its
-// oldest events only when it is itself full, never because another copy has trimmed. So a sender
-// can repeat any failed request, and an old disk or a backup is just another copy.
+// (edit.go). Of two attempts at one x_once publication, the earlier one stays, or the one with the
+// lower frame if their timestamps are equal. A copy trims its oldest events only when it is itself
+// full, never because another copy has trimmed. So a sender can repeat any failed request, and an
+// old disk or a backup is just another copy.
 //
 // The order matters in one case: retries that are not yet recognized can fill a log, and displace
 // an event that would fit. No bounded log can prevent that, so reads detect and report it
 // (window.go).
 //
-// Checked by TestCopiesMergeToTheNewestEventsInAnyOrder, TestCopiesWithMarksMergeInAnyOrder and
-// checkReadsAgree.
+// Digests cover only the positions of events, as those of older releases do. If a fault keeps a
+// replica from receiving one of two attempts with equal timestamps, no comparison sends it later.
+// The copies then have the same events in the same order, but can differ in that event's time and
+// publisher session.
+//
+// Checked by TestCopiesMergeToTheNewestEventsInAnyOrder, TestCopiesWithMarksMergeInAnyOrder,
+// TestCopiesKeepTheSameOfTwoSimultaneousAttempts and checkReadsAgree.
 //
 // # Moving topics (2)
 //

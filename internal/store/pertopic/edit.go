@@ -111,6 +111,7 @@ func (e logEditor) renewIfMisdated(s *lastDroppedPublication) {
 func (e logEditor) add(r wire.HistoryRecord) {
 	i, found := e.findRecord(r)
 	if found {
+		e.breakTie(i, r)
 		return
 	}
 	if s := e.dropSummary.droppedStreamCovering(r); s != nil {
@@ -148,6 +149,25 @@ func (e logEditor) add(r wire.HistoryRecord) {
 	e.releases.account(&r, 1)
 	if isRelease(&r) {
 		e.dropReplacedReleases(r)
+	}
+}
+
+// breakTie chooses between r and the record at index i, which has the same position. They are
+// usually the same record, but two nodes can also stamp their attempts at one publication in the
+// same microsecond. Each frame names its node, so all copies choose the same attempt by keeping the
+// lower frame. The time cannot decide, because each copy may redate it.
+func (e logEditor) breakTie(i int, r wire.HistoryRecord) {
+	stored := &e.records[i]
+	if r.Key != stored.Key || r.Frame >= stored.Frame {
+		return
+	}
+
+	e.payloadBytes += len(r.Frame) - len(stored.Frame)
+	e.releases.account(stored, -1)
+	e.releases.account(&r, 1)
+	*stored = r
+	if e.changeListener != nil {
+		e.changeListener.EventRewritten(e.key, r)
 	}
 }
 

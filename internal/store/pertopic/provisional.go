@@ -42,7 +42,7 @@ func (h *Histories) redateFutureEvents(wallMillis int64, t *Topic) {
 			}
 			future[i].At = wallMillis
 			if e.changeListener != nil {
-				e.changeListener.EventRedated(e.key, future[i])
+				e.changeListener.EventRewritten(e.key, future[i])
 			}
 		}
 	})

@@ -195,6 +195,59 @@ func TestRetriedBurstsLoseNoEventSilently(t *testing.T) {
 	}
 }
 
+// rewriteRecorder is a ChangeListener that expects only rewritten events.
+type rewriteRecorder struct {
+	ChangeListener
+	rewritten []wire.HistoryRecord
+}
+
+func (r *rewriteRecorder) EventRewritten(_ Key, e wire.HistoryRecord) {
+	r.rewritten = append(r.rewritten, e)
+}
+
+// Two nodes stamp a publication and its retry in the same microsecond, but with different times and
+// frames. Their copies, their disks and all reads must end with the same attempt.
+func TestCopiesKeepTheSameOfTwoSimultaneousAttempts(t *testing.T) {
+	limits := route.TopicLimits{Events: 5, Bytes: 100}
+	winner := attempt(1, 1, 1, 10)
+	loser := attempt(1, 1, 1, 14)
+	loser.At--
+	want := []wire.HistoryRecord{winner}
+
+	for _, c := range []struct {
+		name             string
+		stored, received wire.HistoryRecord
+		wantRewritten    []wire.HistoryRecord
+	}{
+		{"the winner is first", winner, loser, nil},
+		{"the winner is second", loser, winner, want},
+		{"the winner is repeated", winner, winner, nil},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			local := newCopy(limits, c.stored)
+			remote := newCopy(limits, c.received)
+			disk := new(rewriteRecorder)
+
+			read := readCopies(local, remote)
+			local.changeListener = disk
+			local.receive(remote)
+
+			if !slices.Equal(read.Records, want) {
+				t.Errorf("a read of both copies returns %+v, want %+v", read.Records, want)
+			}
+			if !slices.Equal(local.records, want) {
+				t.Errorf("the merged copy has %+v, want %+v", local.records, want)
+			}
+			if got := local.eventBytes(); got != len(winner.Frame) {
+				t.Errorf("the merged copy counts %d bytes, want %d", got, len(winner.Frame))
+			}
+			if !slices.Equal(disk.rewritten, c.wantRewritten) {
+				t.Errorf("the merge rewrites %+v on disk, want %+v", disk.rewritten, c.wantRewritten)
+			}
+		})
+	}
+}
+
 func TestEventThatADiscardedRetryHasDisplacedIsReported(t *testing.T) {
 	limits := route.TopicLimits{Events: 1, Bytes: 100, MaxAge: time.Hour}
 	cleared := newCopy(limits, attempt(-10, 1, 1, 1))

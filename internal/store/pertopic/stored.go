@@ -14,8 +14,9 @@ import (
 // Store.
 type ChangeListener interface {
 	EventAdded(Key, wire.HistoryRecord)
-	// EventRedated reports that the wall-clock time of an event has changed.
-	EventRedated(Key, wire.HistoryRecord)
+	// EventRewritten reports that the wall-clock time or the frame of an event has changed. Its
+	// position is the same.
+	EventRewritten(Key, wire.HistoryRecord)
 	// EventDropped reports that an event has left the store. handedOver is true if the event
 	// continues to exist on its replicas.
 	EventDropped(k Key, r wire.HistoryRecord, handedOver bool)
