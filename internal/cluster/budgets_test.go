@@ -177,8 +177,10 @@ func TestRetainRequired(t *testing.T) {
 	}
 	publisher.Loop.Due = true
 	w.Run()
-	if got := publisher.Received; len(got) != 3 || !strings.HasPrefix(got[0], "[17,1,") ||
-		!strings.Contains(got[1], "limits.retained_events") || !strings.HasPrefix(got[2], "[17,3,") {
+
+	// The ERROR does not wait for the peer, unlike PUBLISHED.
+	if got := publisher.Received; len(got) != 3 || !strings.Contains(got[0], "limits.retained_events") ||
+		!strings.HasPrefix(got[1], "[17,1,") || !strings.HasPrefix(got[2], "[17,3,") {
 		t.Errorf("the publisher got %q", got)
 	}
 	publisher.Must("wamp.error.payload_size_exceeded", `[16,4,%s,"t.a",[%q]]`, mustRetain, strings.Repeat("x", 30<<10))

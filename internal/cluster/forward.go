@@ -63,9 +63,9 @@ func (m *Member) sendStoreMessage(lane uint64, msg []byte) {
 		return // the link was lost, and the event stores of both nodes learn about that separately
 	}
 
-	if eventstore.IsFetch(msg) && c.tableReplication.hasUnannouncedChanges() {
-		// The fetch request carries this node's table version. Announce pending changes first, so
-		// that this version includes the subscriptions that the request refers to.
+	if (eventstore.IsFetch(msg) || eventstore.IsSyncRequest(msg)) && c.tableReplication.hasUnannouncedChanges() {
+		// The request carries this node's table version. Announce pending changes first, so that
+		// this version includes the entries that the response is to confirm.
 		c.sendTableChanges()
 	}
 

@@ -70,7 +70,7 @@ func TestRealmsOfPeersAreOpenedAboveTheLimit(t *testing.T) {
 	for i := range maxTemplated {
 		w.Join(0, fmt.Sprint("tenant.a", i))
 	}
-	w.Join(1, "tenant.b").Must("[33,", `[32,1,{},"t"]`)
+	w.Join(1, "tenant.b").Must("[33,", `[32,1,{"x_barrier":0},"t"]`)
 	w.Release("a", "b")
 	w.Release("b", "a")
 	w.Advance(time.Second)

@@ -48,8 +48,10 @@ func (w *configWorld) expectValues(messages, want string) {
 
 func TestValueRetainedWhileSubscribingArrives(t *testing.T) {
 	t.Parallel()
-	const exact = `[32,1,{"get_retained":true},"config.1"]`
-	const prefix = `[32,1,{"get_retained":true,"match":"prefix"},"config."]`
+
+	// Without x_barrier 0, the responses would wait for the held link.
+	const exact = `[32,1,{"get_retained":true,"x_barrier":0},"config.1"]`
+	const prefix = `[32,1,{"get_retained":true,"match":"prefix","x_barrier":0},"config."]`
 	for name, test := range map[string]struct {
 		subscribe    string
 		handlerCount int
@@ -85,7 +87,7 @@ func TestCatchUpRespectsSubscribersAndFilters(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct{ subscribeOptions, publishOptions string }{
 		"without get_retained": {`{}`, `{"retain":true}`},
-		"not eligible":         {`{"get_retained":true}`, `{"retain":true,"eligible_authid":["other"]}`},
+		"not eligible":         {`{"get_retained":true,"x_barrier":0}`, `{"retain":true,"eligible_authid":["other"]}`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newConfigWorld(t)

@@ -104,7 +104,7 @@ func (diag *diagnostics) Delivery(session uint64, topic string) (d TopicDelivery
 		}
 	}
 
-	d.Slow = diag.slots.sessions[slot].countsAsSlow
+	d.Slow = diag.slots.sessions[slot].paceFlags&countsAsSlowFlag != 0
 	d.Resuming = diag.isResuming(slot)
 	d.Permission = diag.permissionOf(slot, auth.Subscribe, topic)
 	return d

@@ -17,9 +17,9 @@ type transcodingState struct {
 	cachedSerializers serializerSet // the serializers to which the current publication has been transcoded
 	needsReset        bool          // payloadBuffers or events were used since the last reset
 	// inspectArenaThreshold is the arena size above which a step ends by calling postprocessOutput.
-	// It is normally minAnnouncedMessageBytes. While payloads are being converted in the background
-	// it is -1, so that every step makes the call. A single comparison per step thus detects both
-	// large messages and running conversions.
+	// It is normally minAnnouncedMessageBytes. While payloads are being converted in the
+	// background, or responses wait for near peers, it is -1, so that every step makes the call. A
+	// single comparison per step thus detects both large messages and held output.
 	inspectArenaThreshold int
 	currentLargeEvent     largeEvent
 	backgroundResult      *transcodedEvent // set while sendEvents sends the result of a Conversion

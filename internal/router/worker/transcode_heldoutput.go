@@ -133,7 +133,7 @@ func (w *Worker) onConverted() {
 
 // postprocessOutput post-processes the effects of a step, which start at w.out[from]. It holds back
 // the effects that must wait for a payload conversion, releases those whose conversion has
-// completed, and announces large messages.
+// completed, and announces large messages. Last, it applies the gates of heldResponses.
 func (w *Worker) postprocessOutput(in *Input, from int) {
 	h := &w.transcoding.heldOutput
 	if len(h.conversions) > 0 {
@@ -153,7 +153,6 @@ func (w *Worker) postprocessOutput(in *Input, from int) {
 
 		if len(h.conversions) == 0 {
 			*h = heldOutput{runningConversion: h.runningConversion}
-			w.transcoding.inspectArenaThreshold = minAnnouncedMessageBytes
 		} else {
 			h.connOverLimit = 0
 			if h.runningConversion == nil {
@@ -164,6 +163,13 @@ func (w *Worker) postprocessOutput(in *Input, from int) {
 	}
 
 	w.announceLargeMessages(from)
+	if len(w.near.responses.byConn) > 0 {
+		w.near.responses.filterOutput(from)
+	}
+
+	if len(h.conversions) == 0 && len(w.near.responses.byConn) == 0 {
+		w.transcoding.inspectArenaThreshold = minAnnouncedMessageBytes
+	}
 }
 
 // holdOutput moves the placeholders in w.out[from:], and the effects that must not overtake them,
