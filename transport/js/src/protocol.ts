@@ -38,6 +38,8 @@ export const runFailed = "kleeblatt.error.run_failed";
 export const timedOut = "wamp.error.timeout";
 export const unavailable = "wamp.error.unavailable";
 
+export const drainTopic = "kleeblatt.node.on_drain";
+
 /** The router's errors for a call whose callee, or the callee's node, was lost. */
 export const calleeLostErrors = [canceled, networkFailure];
 /** Errors after which the same request may succeed later. */

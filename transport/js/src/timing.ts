@@ -9,6 +9,10 @@ export class Timing {
   maxBackoff = Infinity;
   /** How long a planned move waits for a URL before it tries the next one too. */
   headStart = 1000;
+  /** A WebSocket that breaks within this time after opening may have been ended by a middlebox. */
+  probation = 5000;
+  /** How long a client polls before it tries WebSocket again. Firefox delays a WebSocket by up to a minute. */
+  pollingTime = 60_000;
   /** The first timeout of a step of a stream. */
   stepTimeout = 10_000;
   /** How long a stream's caller retries an open, or waits for an absent callee. */

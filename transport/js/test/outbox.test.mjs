@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import {execFile} from "node:child_process";
 import {copyFileSync, cpSync, readFileSync, renameSync, rmSync, statSync, writeFileSync} from "node:fs";
+import {Server} from "node:net";
 import {join} from "node:path";
 import {DatabaseSync} from "node:sqlite";
 import {test} from "node:test";
@@ -299,6 +300,19 @@ test("the lock survives a copy of the directory, and ends with the process", asy
 
   cpSync(dir, temporaryDir(t), {recursive: true});
   await assert.rejects(openInAnotherProcess(), {code: 3});
+  await box.close();
+});
+
+test("a file opens in a sandbox that throws for the socket of its lock, as Deno does", async (t) => {
+  const session = await offlineSession(t);
+  t.mock.method(Server.prototype, "listen", () => {
+    throw new Error("Requires net access");
+  });
+
+  const box = await openOutbox(session, "a.b", {anonymous: true, file: temporaryFile(t)});
+  await box.send(1);
+
+  assert.equal((await box.status()).pending, 1);
   await box.close();
 });
 

@@ -4,6 +4,7 @@ import {once} from "node:events";
 import http from "node:http";
 import net from "node:net";
 import {after, describe, test} from "node:test";
+import {SignedOut} from "../kleeblatt.js";
 import {startCluster} from "../kleeblatt-testing.js";
 import {binary} from "./environment.mjs";
 import {open, seededRandom, tokenFor, uniqueUri, until, url as urlWithoutPolling} from "./helpers.mjs";
@@ -16,11 +17,15 @@ const {urls} = await startCluster({binary, nodes: 2, config: new URL("polling.ya
 const proxyClosers = [];
 after(() => proxyClosers.forEach((close) => close()));
 
-/** Starts a proxy. `upgrade` is its response to a WebSocket, and `fault` decides about each other request. */
+/**
+ * Starts a proxy. `upgrade` is its response to a WebSocket, and `fault` decides about each other request.
+ * The response "cut" passes the WebSocket on, and ends it after the node's first message.
+ */
 async function startOffice(upgrade = "refuse", nodes = urls) {
   const office = {
     url: "",
     upgrade,
+    webSockets: 0,
     /** @type {(path: string) => Fault} */
     fault: () => undefined,
     /** @type {string[]} */
@@ -47,13 +52,23 @@ async function startOffice(upgrade = "refuse", nodes = urls) {
 
   server.on("connection", (socket) => sockets.add(socket.on("error", () => {})));
   server.on("upgrade", ({headers}, socket) => {
+    office.webSockets++;
     if (office.upgrade === "refuse") socket.end("HTTP/1.1 403 Forbidden\r\nContent-Length: 0\r\n\r\n");
-    if (office.upgrade !== "pass") return;
+    if (office.upgrade !== "pass" && office.upgrade !== "cut") return;
 
     const node = net.connect(Number(new URL(nodes[0]).port), "127.0.0.1").on("error", () => {});
     sockets.add(node);
     node.write(["GET /ws HTTP/1.1", ...Object.entries(headers).map((pair) => pair.join(": ")), "\r\n"].join("\r\n"));
-    socket.pipe(node).pipe(socket);
+    socket.pipe(node);
+    if (office.upgrade === "pass") return void node.pipe(socket);
+
+    node.once("data", (handshake) => {
+      socket.write(handshake);
+      node.once("data", (message) => {
+        socket.end(message);
+        node.destroy();
+      });
+    });
   });
 
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -176,6 +191,198 @@ describe("long polling", () => {
     const {url} = await startOffice("refuse", [urlWithoutPolling]);
 
     await assert.rejects(open(t, {url}), /a proxy blocks WebSocket/);
+  });
+});
+
+describe("the return to WebSocket", () => {
+  /**
+   * Opens a session that polls. Its trial of WebSocket waits for a token until the test calls `startTrial`.
+   * @param {import("node:test").TestContext} t
+   * @param {Awaited<ReturnType<typeof startOffice>>} office
+   */
+  async function openPolling(t, office) {
+    const trial = Promise.withResolvers();
+    const ticket = t.mock.fn(async () => tokenFor("ann"));
+    ticket.mock.mockImplementationOnce(() => trial.promise, 1);
+
+    const session = await open(t, {url: office.url, auth: {ticket}, tokenTimeout: 0, timing: {pollingTime: 1, probation: 1}});
+    await until(() => ticket.mock.callCount() === 2);
+    office.webSockets = 0;
+    return Object.assign(session, {startTrial: (/** @type {unknown} */ token = tokenFor("ann")) => trial.resolve(token)});
+  }
+
+  /** Makes enough requests for a further trial to start. @param {import("../kleeblatt.js").Session} session */
+  async function keepBusy(session) {
+    for (let i = 0; i < 20; i++) await session.call("wamp.session.count");
+  }
+
+  test("the move loses no event, call or testament", async (t) => {
+    const office = await startOffice();
+    const [session, peer] = [await openPolling(t, office), await open(t, {url: urls[0]})];
+    const [topic, keptTopic, testament, incoming, outgoing] = Array.from({length: 5}, uniqueUri);
+    /** @type {Record<string, unknown[]>} */
+    const events = {[topic]: [], [keptTopic]: [], [testament]: []};
+    const record = (/** @type {import("../kleeblatt.js").Event} */ event) => events[event.topic].push(event.args[0]);
+
+    await session.subscribe(topic, record, {x_barrier: 5000});
+    await session.subscribe(keptTopic, record, {keep: true, x_barrier: 5000});
+    await peer.subscribe(testament, record, {x_barrier: 5000});
+    await session.call("wamp.session.add_testament", [testament, ["gone"], {}]);
+
+    const result = Promise.withResolvers();
+    const handler = t.mock.fn(() => result.promise);
+    await session.register(incoming, handler, {x_barrier: 5000});
+    await peer.register(outgoing, handler, {x_barrier: 5000});
+    const calls = Promise.all([peer.call(incoming), session.call(outgoing)]);
+    await until(() => handler.mock.callCount() === 2);
+
+    office.upgrade = "pass";
+    session.startTrial();
+    /** @type {number[]} */
+    const sent = [];
+    await until(async () => {
+      await Promise.all([topic, keptTopic].map((uri) => peer.publish(uri, [sent.length], {acknowledge: true})));
+      sent.push(sent.length);
+      if (session.status.transport === "websocket") result.resolve("done");
+      return office.requests.some((path) => path.includes("/close"));
+    });
+    await until(() => events[topic].includes(sent.at(-1)) && events[keptTopic].includes(sent.at(-1)));
+
+    assert.deepEqual(await calls, ["done", "done"]);
+    assert.deepEqual(events, {[topic]: sent, [keptTopic]: sent, [testament]: []});
+    assert.equal(session.losses(), 0);
+  });
+
+  for (const upgrade of ["refuse", "cut"]) {
+    test(`a session keeps polling after one trial if the proxy's response is ${upgrade}`, async (t) => {
+      const office = await startOffice();
+      const session = await openPolling(t, office);
+
+      office.upgrade = upgrade;
+      session.startTrial();
+      await until(() => office.webSockets);
+      await keepBusy(session);
+
+      assert.equal(office.webSockets, 1);
+      assert.deepEqual(session.statuses.map(({transport}) => transport), ["longpoll"]);
+    });
+  }
+
+  test("a reconnect abandons the trial, and the next polling connection makes its own", async (t) => {
+    const office = await startOffice();
+    const session = await openPolling(t, office);
+
+    office.fault = (path) => {
+      if (path.endsWith("/open")) office.upgrade = "pass";
+      return office.upgrade === "refuse" ? "gone" : undefined;
+    };
+    office.cut();
+    await until(() => session.status.transport === "websocket");
+    const {webSockets} = office;
+    session.startTrial();
+    await keepBusy(session);
+
+    assert.deepEqual(session.statuses.map(({state, transport}) => transport ?? state), ["longpoll", "lost", "longpoll", "websocket"]);
+    assert.equal(office.webSockets, webSockets);
+  });
+
+  test("a user who has signed out closes the session in the trial", async (t) => {
+    const session = await openPolling(t, await startOffice());
+
+    session.startTrial(Promise.reject(new SignedOut()));
+
+    await until(() => session.status.error instanceof SignedOut);
+  });
+});
+
+describe("WebSockets that are cut after opening", () => {
+  // On a slow machine, a cut must still fall into the probation.
+  const probation = 60_000;
+
+  test("the client polls after three sessions have been cut", async (t) => {
+    const office = await startOffice("cut");
+
+    const session = await open(t, {url: office.url, timing: {probation}});
+    await until(() => session.status.transport === "longpoll");
+
+    await session.call("wamp.session.count");
+    assert(office.webSockets >= 3, `the client has tried ${office.webSockets} WebSockets, want at least 3`);
+  });
+
+  test("the first connect succeeds if logins are cut, and uses no token twice", async (t) => {
+    const office = await startOffice("cut");
+    const ticket = t.mock.fn(() => tokenFor("ann"));
+
+    const session = await open(t, {url: office.url, auth: {ticket}, timing: {probation}});
+
+    assert.equal(session.status.transport, "longpoll");
+    assert.equal(ticket.mock.callCount(), office.webSockets + 1);
+  });
+
+  test("failed trials cost the session nothing, and it returns when the cuts end, as after a crash loop", async (t) => {
+    const office = await startOffice("cut");
+    const session = await open(t, {url: office.url, timing: {probation, pollingTime: 100}});
+    await until(() => session.status.transport === "longpoll");
+    const {webSockets} = office;
+    const statuses = session.statuses.length;
+
+    await until(() => office.webSockets > webSockets);
+    Reflect.get(session, Symbol.for("kleeblatt.host")).timing.probation = 1;
+    office.upgrade = "pass";
+    await until(() => session.status.transport === "websocket");
+
+    assert.deepEqual(session.statuses.slice(statuses).map(({transport}) => transport), ["websocket"]);
+  });
+
+  test("the client tries WebSocket again if long polling fails too", async (t) => {
+    const office = await startOffice("cut");
+    const session = await open(t, {url: office.url, timing: {probation}});
+    await until(() => session.status.transport === "longpoll");
+
+    office.upgrade = "pass";
+    office.fault = () => "gone";
+    office.cut();
+
+    await until(() => session.status.transport === "websocket");
+  });
+
+  test("sessions that the node ends cause no fallback", async (t) => {
+    const office = await startOffice("pass");
+    const session = await open(t, {url: office.url, timing: {probation}});
+
+    for (let losses = 1; losses <= 4; losses++) {
+      await assert.rejects(session.call(uniqueUri(), [], /** @type {any} */ ({disclose_me: "yes"})), {uri: "wamp.error.protocol_violation"});
+      await until(() => session.losses() === losses && session.status.state === "connected");
+    }
+
+    assert.deepEqual(office.requests, []);
+  });
+});
+
+describe("a WebSocket constructor that throws", () => {
+  /** Forbids WebSockets as Safari does. @param {import("node:test").TestContext} t */
+  function forbidWebSockets(t) {
+    const {WebSocket} = globalThis;
+    t.after(() => Object.assign(globalThis, {WebSocket}));
+    Object.assign(globalThis, {
+      WebSocket: function () {
+        throw new DOMException("The operation is insecure.", "SecurityError");
+      },
+    });
+  }
+
+  test("the client falls back", async (t) => {
+    forbidWebSockets(t);
+
+    const session = await open(t, {url: urls[0]});
+
+    assert.equal(session.status.transport, "longpoll");
+  });
+
+  test("without long polling, the error names connect-src", async (t) => {
+    forbidWebSockets(t);
+
+    await assert.rejects(open(t), {uri: "wamp.error.network_failure", message: /operation is insecure.*connect-src/});
   });
 });
 

@@ -42,13 +42,58 @@ test("a failing token function is retried at least every 2 s", async (t) => {
   assert(retries[11] >= 1000, `the retries waited ${retries} ms, want the last to back off to at least 1000`);
 });
 
-test("a page reconnects at once when it goes online or becomes visible", async (t) => {
+/** Gives this process a window and a document until the test ends. @param {import("node:test").TestContext} t */
+function imitatePage(t) {
   const window = new EventTarget();
-  const document = Object.assign(new EventTarget(), {visibilityState: "visible"});
-  const globals = {document, addEventListener: window.addEventListener.bind(window), removeEventListener: window.removeEventListener.bind(window)};
+  const document = Object.assign(new EventTarget(), {visibilityState: "visible", hidden: false});
+  const globals = {
+    document,
+    addEventListener: window.addEventListener.bind(window),
+    // Node.js ignores a third argument that is not an object.
+    removeEventListener: (/** @type {string} */ type, /** @type {any} */ listener, capture = false) => window.removeEventListener(type, listener, {capture}),
+  };
+
   Object.assign(globalThis, globals);
   t.after(() => Object.keys(globals).forEach((name) => Reflect.deleteProperty(globalThis, name)));
+  return {window, document};
+}
 
+for (const type of ["resume", "visibilitychange", "pageshow"]) {
+  test(`when a page returns from the back/forward cache with ${type}, its requests wait for a new connection`, async (t) => {
+    const topic = uniqueUri();
+    /** @type {unknown[]} */
+    const received = [];
+    await (await open(t)).subscribe(topic, ({args}) => received.push(args[0]));
+
+    const {window, document} = imitatePage(t);
+    const proxy = await Proxy.start(t);
+    const session = await open(t, {url: proxy.url});
+
+    window.dispatchEvent(new Event("pagehide"));
+    document.hidden = true;
+    window.dispatchEvent(new Event("visibilitychange"));
+    await session.publish(topic, ["leaving"], {acknowledge: true});
+    assert.equal(session.losses(), 0, "the connection has closed while the page was leaving");
+
+    // The client learns of the cut only in a later task.
+    proxy.cut();
+    document.hidden = false;
+    window.dispatchEvent(new Event(type));
+    await Promise.all([session.publish(topic, ["back"]), session.call("wamp.session.count")]);
+    window.dispatchEvent(new Event("pageshow"));
+    await session.call("wamp.session.count");
+
+    await until(() => received.length === 2);
+    assert.deepEqual(received, ["leaving", "back"]);
+    assert.equal(session.losses(), 1);
+
+    await session.close();
+    assert.deepEqual(getEventListeners(window, type), []);
+  });
+}
+
+test("a page reconnects at once when it goes online or becomes visible", async (t) => {
+  const {window, document} = imitatePage(t);
   const proxy = await Proxy.start(t);
   const session = await open(t, {url: proxy.url});
   const delays = replaceDelays(t, 3600_000);

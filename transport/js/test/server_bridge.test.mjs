@@ -6,6 +6,7 @@ import {createBackend} from "../kleeblatt-server.js";
 import {startCluster} from "../kleeblatt-testing.js";
 import {binary} from "./environment.mjs";
 import {bridgeUrl, serveHandler} from "./http.mjs";
+import {until} from "./wait.mjs";
 
 const config = new URL("server.yaml", import.meta.url);
 const cluster = await startCluster({binary, config});
@@ -100,6 +101,48 @@ test("a request is repeated after a failed lookup or connection, but not after a
 
   failOnce({...noRoute, syscall: "read"});
   await assert.rejects(live.publish("app.a"), {uri: "wamp.error.network_failure", message: /EHOSTUNREACH/});
+});
+
+test("the errors of Bun and Deno show whether a request was sent", async (t) => {
+  const {mock} = t.mock.method(globalThis, "fetch");
+  const failOnce = (/** @type {Error} */ error) => mock.mockImplementationOnce(() => Promise.reject(error));
+  const inBun = (/** @type {string} */ code) => Object.assign(new TypeError(code), {code});
+  const inDeno = (/** @type {string} */ text) => new TypeError("fetch failed", {cause: new Error(`error sending request: ${text}`)});
+
+  for (const error of [inBun("ECONNREFUSED"), inBun("ConnectionRefused"), inDeno("client error (Connect): tcp connect error")]) {
+    failOnce(error);
+    assert((await live.publish("app.a")).id);
+  }
+
+  for (const error of [inBun("ECONNRESET"), inDeno("client error (SendRequest): connection closed")]) {
+    failOnce(error);
+    await assert.rejects(live.publish("app.a"), {uri: "wamp.error.network_failure"});
+  }
+});
+
+test("in workerd, whose errors have no cause, a single URL is probed until it responds", async (t) => {
+  Object.assign(globalThis, {WebSocketPair: {}});
+  t.after(() => Reflect.deleteProperty(globalThis, "WebSocketPair"));
+  const {mock} = t.mock.method(globalThis, "fetch");
+  mock.mockImplementationOnce(() => Promise.reject(new Error("Network connection lost.")));
+
+  await createBackend(settings).publish("app.a");
+
+  assert.deepEqual(mock.calls.map((call) => call.arguments[1]?.method), ["OPTIONS", "OPTIONS", "POST"]);
+});
+
+test("a publication waits for the only node to restart", async (t) => {
+  const single = await startCluster({binary, config});
+  t.after(single.close);
+  const backend = createBackend({...settings, url: bridgeUrl(single)});
+  await single.kill();
+
+  const {mock} = t.mock.method(globalThis, "fetch");
+  const published = backend.publish("app.a", [], {timeout: 60_000});
+  await Promise.race([published, until(() => mock.callCount() > 1)]);
+  await single.restart();
+
+  assert((await published).id);
 });
 
 test("a recheck rejects while a node is missing, and completes when it is back", async (t) => {

@@ -219,6 +219,26 @@ func TestOutboxWithoutWritesInBrowser(t *testing.T) {
 		"101,101,0,kleeblatt.error.outbox_full")
 }
 
+// TestOutboxOpensThroughFrameInBrowser imitates WebKit after the end of its network process, when
+// only a new frame can open a database. make platforms tests WebKit itself.
+func TestOutboxOpensThroughFrameInBrowser(t *testing.T) {
+	t.Parallel()
+	page := openModulePage(t)
+	page.run(`
+		indexedDB.open = () => { throw new DOMException("Connection to Indexed Database server lost", "UnknownError"); };
+		await start("unreachable");
+		await box.send(1)`)
+	page.expect(`return [(await box.status()).pending, frames.length]`, "1,1")
+
+	// An application may remove elements that it does not know, also during a transaction.
+	page.run(`
+		const status = box.status().catch(() => {});
+		document.querySelector("iframe").remove();
+		await status;
+		await box.send(2)`)
+	page.expect(`return [(await box.status()).pending, frames.length]`, "2,1")
+}
+
 // TestOutboxQuotaInBrowser checks that send fails when the browser's storage is full, and stores
 // nothing.
 func TestOutboxQuotaInBrowser(t *testing.T) {

@@ -6,24 +6,17 @@
 // runs the adapter in a frame for as long as that connection lasts, so the end of a process releases its locks and sockets.
 import {spawn} from "node:child_process";
 import {once} from "node:events";
-import {mkdtempSync, readFileSync, rmSync} from "node:fs";
+import {readFileSync} from "node:fs";
 import http from "node:http";
 import net from "node:net";
-import {tmpdir} from "node:os";
-import {join} from "node:path";
 import {createInterface} from "node:readline";
 import {json} from "node:stream/consumers";
 import {fileURLToPath} from "node:url";
+import {browsers, launch} from "./launch.mjs";
 
 const startTimeout = 120_000;
 const [name, program, ...args] = process.argv.slice(2);
 
-/** The command that opens a URL with a new profile. @type {Record<string, (profile: string) => string[]>} */
-const browsers = {
-  firefox: (profile) => [process.env.KLEEBLATT_FIREFOX ?? "firefox-esr", "--headless", "--no-remote", "--profile", profile],
-  webkit: () => ["xvfb-run", "--auto-servernum", process.env.KLEEBLATT_WEBKIT ?? "MiniBrowser"],
-  chromium: (profile) => ["chromium", "--headless", "--no-sandbox", "--remote-debugging-port=0", `--user-data-dir=${profile}`],
-};
 if (!Object.hasOwn(browsers, name) || !program) {
   console.error("usage: node run.mjs firefox|webkit|chromium bin/kleeblatt-chaos clients [FLAG]…");
   process.exit(2);
@@ -74,22 +67,7 @@ async function listen(server) {
   return /** @type {net.AddressInfo} */ (server.address()).port;
 }
 
-const profile = mkdtempSync(join(tmpdir(), "kleeblatt-browser-"));
-const [command, ...flags] = browsers[name](profile);
-const env = {...process.env, HOME: profile, WEBKIT_DISABLE_COMPOSITING_MODE: "1"};
-const browser = spawn(command, [...flags, `http://127.0.0.1:${await listen(site)}/conformance/browser/page.html`], {env, stdio: "ignore", detached: true});
-process.on("exit", () => {
-  if (browser.pid && browser.exitCode === null) process.kill(-browser.pid, "SIGKILL");
-  rmSync(profile, {recursive: true, force: true, maxRetries: 5});
-});
-for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => process.exit(1));
-for (const event of ["error", "exit"]) {
-  browser.on(event, (reason) => {
-    console.error(`${[command, ...flags].join(" ")} has failed (${reason}): install the browser as docs/internals/testing.md describes`);
-    process.exit(1);
-  });
-}
-
+launch(name, `http://127.0.0.1:${await listen(site)}/conformance/browser/page.html`);
 const [userAgent] = await once(site, "page", {signal: AbortSignal.timeout(startTimeout)});
 console.log(userAgent);
 const relay = `${process.execPath} ${fileURLToPath(new URL("relay.mjs", import.meta.url))} ${await listen(relayServer)}`;

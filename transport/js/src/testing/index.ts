@@ -90,12 +90,13 @@ class Supervisor {
   async #wait<T>(promise: Promise<T>): Promise<T> {
     const handles = [this.#child, this.#child.stdin, this.#child.stdout];
     this.#waiters++;
-    for (const handle of handles) handle.ref();
+    // In Bun, a pipe may lack these methods.
+    for (const handle of handles) handle.ref?.();
     try {
       return await promise;
     } finally {
       this.#waiters--;
-      if (!this.#waiters) for (const handle of handles) handle.unref();
+      if (!this.#waiters) for (const handle of handles) handle.unref?.();
     }
   }
 }

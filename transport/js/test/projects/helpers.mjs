@@ -6,6 +6,7 @@ import {cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlin
 import {homedir} from "node:os";
 import {delimiter, join} from "node:path";
 import {after} from "node:test";
+import {onlyLoopback} from "../../conformance/browser/launch.mjs";
 import {modules} from "../environment.mjs";
 import {open, url} from "../helpers.mjs";
 
@@ -13,8 +14,7 @@ import {open, url} from "../helpers.mjs";
 
 const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), ".cache"), "kleeblatt-ci");
 
-/** The flags that keep Chromium off the network. */
-export const onlyLoopback = ["--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"];
+export {onlyLoopback};
 
 /** Runs a program, and returns its output. @param {string[]} words @param {{cwd: string, env?: NodeJS.ProcessEnv}} options @returns {Promise<string>} */
 function execute([program, ...args], options) {

@@ -9,7 +9,13 @@ const fromClient = () => new Error().stack.split("\n")[3].includes("kleeblatt.js
 let now = 0;
 const timers = [];
 performance.now = () => (fromClient() ? now : real.now());
-globals.setTimeout = (f, ms, ...rest) => (fromClient() ? void timers.push({at: now + ms, ms, f}) : real.setTimeout(f, ms, ...rest));
+globals.setTimeout = (f, ms, ...rest) => {
+  if (!fromClient()) return real.setTimeout(f, ms, ...rest);
+
+  timers.push({at: now + ms, ms, f});
+  timers.sort((a, b) => a.at - b.at);
+  return undefined;
+};
 
 /**
  * Runs a session for some virtual time. The token function returns its results in order, and then repeats the last one.
