@@ -31,9 +31,10 @@ func NeedProgram(t *testing.T, name string) string {
 
 // StartProxy runs a program whose last argument is a file with its configuration, and waits until
 // it listens on address.
-func StartProxy(t *testing.T, address, name, conf string, args ...string) {
+func StartProxy(t *testing.T, address, name, conf string, args ...string) Process {
 	t.Helper()
-	StartProcess(t, name, exec.Command(NeedProgram(t, name), append(args, testutil.TempFile(t, name+".conf", conf))...),
+	p := StartProcess(t, name,
+		exec.Command(NeedProgram(t, name), append(args, testutil.TempFile(t, name+".conf", conf))...),
 		os.Kill)
 	Eventually(t, name+" takes connections", func() bool {
 		c, err := net.Dial("tcp", address)
@@ -42,6 +43,7 @@ func StartProxy(t *testing.T, address, name, conf string, args ...string) {
 		}
 		return err == nil
 	})
+	return p
 }
 
 // NginxConfig returns the configuration of the manual and of init. Its three addresses are replaced

@@ -32,7 +32,7 @@ var (
 // foreignWords lists names from other programs, such as nginx, Apache, nats-server and Crossbar,
 // that pages may mention.
 var foreignWords = map[string]bool{
-	"ip_hash": true, "server_name": true, "mod_proxy_http": true, "authorized_keys": true, "sync_interval": true,
+	"server_name": true, "mod_proxy_http": true, "authorized_keys": true, "sync_interval": true,
 	"mod_alias": true, "mod_asis": true, "mod_headers": true,
 	"least_conn": true, "proxy_read_timeout": true, "mod_proxy_balancer": true, "mod_proxy_hcheck": true,
 	"mod_lbmethod_byrequests": true,

@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -22,7 +23,8 @@ import (
 // proxied is an HTTP client for a cluster behind a reverse proxy.
 type proxied struct {
 	t       *testing.T
-	address string // of the proxy
+	address string        // of the proxy
+	logs    func() string // returns the proxy's access log and error log
 	web     http.Client
 }
 
@@ -58,23 +60,36 @@ func nginx(t *testing.T, nodes []*e2e.Node) *proxied {
 // port 80.
 func nginxWith(t *testing.T, conf string) *proxied {
 	t.Helper()
-	return &proxied{t: t, address: e2e.StartNginx(t, conf)}
+	log := filepath.Join(t.TempDir(), "log")
+	conf = strings.Replace(conf, "\nserver {", fmt.Sprintf("\nserver { access_log %s; error_log %[1]s;", log), 1)
+	return &proxied{t: t, address: e2e.StartNginx(t, conf), logs: func() string { return e2e.ReadFile(t, log) }}
 }
 
 // haproxy starts HAProxy in front of two nodes, and appends options to each server line.
 func haproxy(t *testing.T, nodes []*e2e.Node, options string) *proxied {
 	t.Helper()
 	address := ports.Address(t)
-	return startProxy(t, address, "haproxy", edited(t, "haproxy", "bind :80", "bind "+address,
-		"10.0.0.1:8080 check",
-		nodes[0].Client+" check"+options, "10.0.0.2:8080 check", nodes[1].Client+" check"+options), "-db", "-f")
+	conf := edited(t, "haproxy",
+		"bind :80", "bind "+address+"\n    log stdout format raw daemon\n    option httplog",
+		"10.0.0.1:8080", nodes[0].Client+options,
+		"10.0.0.2:8080", nodes[1].Client+options)
+	process := e2e.StartProxy(t, address, "haproxy", conf, "-db", "-f")
+	return &proxied{t: t, address: address, logs: process.Log.String}
 }
 
-// startProxy runs a program whose last argument is a file with its configuration.
-func startProxy(t *testing.T, address, name, conf string, args ...string) *proxied {
-	t.Helper()
-	e2e.StartProxy(t, address, name, conf, args...)
-	return &proxied{t: t, address: address}
+// forEachProxy runs a parallel subtest for nginx and for HAProxy. start runs the proxy in front of
+// two nodes.
+func forEachProxy(t *testing.T, test func(t *testing.T, start func(a, b *e2e.Node) *proxied)) {
+	e2e.NeedProcesses(t)
+	t.Parallel()
+	t.Run("nginx", func(t *testing.T) {
+		t.Parallel()
+		test(t, func(a, b *e2e.Node) *proxied { return nginx(t, []*e2e.Node{a, b, {Client: ports.Address(t)}}) })
+	})
+	t.Run("HAProxy", func(t *testing.T) {
+		t.Parallel()
+		test(t, func(a, b *e2e.Node) *proxied { return haproxy(t, []*e2e.Node{a, b}, "") })
+	})
 }
 
 // peers returns the peer address of every session, queried through the HTTP bridge.
@@ -153,7 +168,7 @@ func TestNginx(t *testing.T) {
 	}
 	c.AwaitMesh()
 	p := nginx(t, c.Nodes)
-	// nginx spreads the publications over all nodes.
+	// The publications may reach another node than the subscriber's.
 	events := e2e.Subscribe(t, e2e.Connect(t, client.Config{SubscribeBarrierTimeout: 10 * time.Second},
 		"ws://"+p.address+"/ws"), "com.example.news")
 	mixed := func() {
