@@ -17,6 +17,7 @@ func TestClientsGuides(t *testing.T) {
 	dir, node := javaScript(t)
 	for _, e := range []struct{ mode, page, heading string }{
 		{"open", "build/history.md", "Event history"},
+		{"history", "build/history.md", "History per topic"},
 		{"authentication", "security/authentication.md", "Authenticators"},
 		{"authorization", "security/authorization.md", "Authorizers"},
 	} {

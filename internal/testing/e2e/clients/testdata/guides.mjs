@@ -1,4 +1,4 @@
-// usage: node guides.mjs open|authentication|authorization URL
+// usage: node guides.mjs open|history|authentication|authorization URL
 //
 // Runs the JavaScript examples of the guides against a real node. The node has the configuration that the guide shows for
 // the history, the authenticator or the authorizer, and every password is "pencil".
@@ -112,6 +112,19 @@ const tests = {
 
     async serialization() {
       await expectOutput(await run("build/serialization.md", "Serialization"), [new Uint8Array([202, 254])]);
+    },
+  },
+
+  history: {
+    async "catching up shows an event that precedes the last one shown"() {
+      const publisher = await connect();
+      const publish = (text) => publisher.publish("app.room.lobby", [text], {acknowledge: true});
+      const [first, , last] = [await publish("first"), await publish("inserted"), await publish("last")];
+
+      const scope = {session: await connect(), storedIds: [first, last], showGap: assert.fail};
+      const page = await run("build/history.md", "Catching up", scope);
+      await publish("live");
+      await expectOutput(page, ["inserted"], ["live"]);
     },
   },
 
