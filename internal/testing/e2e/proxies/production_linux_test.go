@@ -48,7 +48,7 @@ func (m debianMachine) run(dir, commands string) string {
 	cmd := exec.CommandContext(ctx, "nsenter", fmt.Sprint("--target=", m.PID()),
 		"--mount", "--net", fmt.Sprintf("--pid=/proc/%d/ns/pid_for_children", m.PID()),
 		"/bin/sh", "-ec", "cd \"$0\"\n"+commands, dir)
-	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin"}
+	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "TMPDIR=/run/tmp"} // as in machine.sh
 	cmd.WaitDelay = e2e.Patience
 	out, err := cmd.CombinedOutput()
 	if err != nil {

@@ -9,6 +9,9 @@ for dir in /etc /usr/bin /var/lib /var/log; do
 	mount -t overlay overlay -o "lowerdir=$dir,upperdir=$1/upper$dir,workdir=$1/work$dir" "$dir"
 done
 mount -t tmpfs tmpfs /run
+# /tmp is the host's, because the test's files are there. Commands look for nodes in TMPDIR, and must not find the host's.
+export TMPDIR=/run/tmp
+mkdir -m 1777 "$TMPDIR"
 install "$2" /usr/bin/kleeblatt
 install -D -m 644 "$3/default.yaml" /etc/kleeblatt/node.yaml
 cp "$3/kleeblatt.service" /run/unit
@@ -25,7 +28,7 @@ install -d -m 700 -o "$(unit User)" "/var/lib/$(unit StateDirectory)" "/run/$(un
 umask "$(unit UMask)"
 cd /
 setpriv --reuid "$(unit User)" --regid "$(unit Group)" --clear-groups \
-	env -i RUNTIME_DIRECTORY="/run/$(unit RuntimeDirectory)" $(unit ExecStart) >/proc/1/fd/1 2>&1 &
+	env -i TMPDIR="$TMPDIR" RUNTIME_DIRECTORY="/run/$(unit RuntimeDirectory)" $(unit ExecStart) >/proc/1/fd/1 2>&1 &
 until kleeblatt status >/dev/null 2>&1; do
 	kill -0 $!
 	sleep 0.5
