@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/chaos/simnode"
 	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/store/durable"
 )
@@ -115,4 +116,111 @@ func TestDeviceStatusAfterCrashes(t *testing.T) {
 			w.expect(want)
 		})
 	}
+}
+
+// fallAsleep withdraws the device's testament, and retains a last status.
+func (w *durableWorld) fallAsleep(device *simtest.Tenant, options string) {
+	device.Must("[50,", flushTestaments)
+	device.Must("[17,", `[16,4,{"acknowledge":true,"retain":true%s},"t.device",["asleep"]]`, options)
+	device.Leave()
+	w.Advance(3 * time.Second)
+}
+
+// In each scenario, node c has been stopped with the testament of a device of node a on its disk.
+func TestOldDiskDoesNotBringBackATestament(t *testing.T) {
+	t.Parallel()
+	for name, scenario := range map[string]func(w *durableWorld, device *simtest.Tenant) (want string){
+		"the device's node has restarted": func(w *durableWorld, device *simtest.Tenant) string {
+			w.fallAsleep(device, "")
+			w.stop("a")
+			w.start("a", "c")
+			return "asleep"
+		},
+		"all nodes start together": func(w *durableWorld, device *simtest.Tenant) string {
+			w.fallAsleep(device, "")
+			w.stop("a", "b")
+			w.boot("c", "b", "a")
+			return "asleep"
+		},
+		"the old disk starts first": func(w *durableWorld, device *simtest.Tenant) string {
+			w.fallAsleep(device, "")
+			w.stop("a", "b")
+			w.start("c")
+			w.Advance(time.Minute)
+			w.start("b", "a")
+			return "asleep"
+		},
+		"it restarts while it waits for the device's node": func(w *durableWorld, device *simtest.Tenant) string {
+			w.fallAsleep(device, "")
+			w.stop("a")
+			w.start("c")
+			w.crash("c")
+			w.start("c")
+			return "asleep"
+		},
+		"the last status has another filter": func(w *durableWorld, device *simtest.Tenant) string {
+			w.fallAsleep(device, `,"exclude_authid":["x"]`)
+			w.stop("a")
+			w.start("a", "c")
+			return "asleep"
+		},
+		"the last status has expired": func(w *durableWorld, device *simtest.Tenant) string {
+			w.fallAsleep(device, `,"x_retain_for":1000`)
+			w.stop("a")
+			w.start("a", "c")
+			return ""
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newDurableWorld(t, "a", "b", "c")
+			device := w.announceDevice("a")
+			w.stop("c")
+			want := scenario(w, device)
+
+			w.Advance(time.Minute)
+			w.expect(want)
+		})
+	}
+}
+
+func TestLoadedTestamentIsDroppedAfterRetainFor(t *testing.T) {
+	t.Parallel()
+	for name, comeBack := range map[string]func(w *durableWorld){
+		"its own node": func(w *durableWorld) { w.start("a") },
+		"another node": func(w *durableWorld) { w.start("b") },
+		"another node, twice": func(w *durableWorld) {
+			w.start("b")
+			w.crash()
+			w.start("b")
+		},
+		"with a longer retain_for": func(w *durableWorld) {
+			w.change = func(c *simnode.Config) { c.RetainFor = 100 * time.Hour }
+			w.start("a")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newDurableWorld(t, "a", "b")
+			w.announceDevice("a")
+			w.crash()
+			w.Advance(25 * time.Hour)
+
+			comeBack(w)
+			w.Advance(time.Minute)
+			w.expect("")
+		})
+	}
+}
+
+// The tombstone of the event that was stored with a testament is no news from a peer.
+func TestLoadedTestamentOutlivesItsExpiredStatus(t *testing.T) {
+	t.Parallel()
+	w := newDurableWorld(t, "a", "b")
+	device := w.announceDevice("b")
+	device.Must("[17,", `[16,4,{"acknowledge":true,"x_retain_for":10000},"t.device",["online"]]`)
+	w.Advance(3 * time.Second)
+
+	w.crash()
+	w.start("a")
+	w.Advance(time.Minute)
+	w.expect("offline")
 }

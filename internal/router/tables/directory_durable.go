@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"kleeblatt/broker"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/wamp"
@@ -25,6 +26,20 @@ func ParseRetainedTestament(item HandoffItem) (t RetainedTestament, ok bool) {
 
 	_, _, _, topic, err := wire.ParseDestination(wamp.UnsafeBytes(e.Frame))
 	return RetainedTestament{item, e.Realm, wamp.UnsafeString(topic)}, err == nil
+}
+
+// Affects reports whether the testament could replace or hide e, which is an event or tombstone of
+// its topic, or bring back what e has cleared.
+func (t RetainedTestament) Affects(e *broker.RetainedEvent) bool {
+	x, _ := wire.ParseElement(t.Element)
+	own, err := decodeRetainedEvent(&wire.Element{Realm: x.Realm, Frame: x.Frame})
+	if err != nil {
+		return false
+	}
+
+	// A testament is sorted after the events of its own session, whatever their filters are.
+	isOfSameSession := e.Publisher == x.Session && !isTestament(e)
+	return isOfSameSession || isClearTombstone(e) || own.Key() == e.Key()
 }
 
 // RetainedTestaments returns the pending retained testaments of all nodes, in no particular order.
