@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/goccy/go-yaml/ast"
 
@@ -320,8 +322,30 @@ func (r *yamlReader) readPositiveInt(key string, at location, n ast.Node) int {
 	return v
 }
 
-// readSecret reads a literal secret, or a reference to one: {env: NAME} or {file: PATH}.
-func (r *yamlReader) readSecret(key string, at location, n ast.Node) (s auth.Secret) {
+// readSecret is readRawSecret for a secret whose surrounding spaces are a part of it. It warns
+// about those in a file or variable, where they are invisible, and where echo on Windows leaves
+// one.
+func (r *yamlReader) readSecret(key string, at location, n ast.Node) auth.Secret {
+	secret := r.readRawSecret(key, at, n)
+
+	_, isReference := n.(ast.MapNode)
+	_, isVariable := r.parser.variableReferences[n]
+	if (isReference || isVariable) && hasSurroundingSpace(string(secret)) {
+		r.parser.addWarning(at, "%s begins or ends with white space, which counts as a part of the secret: "+
+			"remove it from the file or variable, unless the other side uses it too", key)
+	}
+	return secret
+}
+
+// hasSurroundingSpace reports whether a secret is text that begins or ends with white space. In a
+// binary secret, such a byte is as likely as any other.
+func hasSurroundingSpace(secret string) bool {
+	trimmed := strings.TrimSpace(secret)
+	return trimmed != secret && utf8.ValidString(trimmed) && !strings.ContainsFunc(trimmed, unicode.IsControl)
+}
+
+// readRawSecret reads a literal secret, or a reference to one: {env: NAME} or {file: PATH}.
+func (r *yamlReader) readRawSecret(key string, at location, n ast.Node) (s auth.Secret) {
 	if _, ok := n.(ast.MapNode); !ok {
 		r.parser.secretYAMLNodes[n] = true
 		text := r.readString(key, at, n)

@@ -180,7 +180,7 @@ func (r *yamlReader) readSigningKeys(at location, n ast.Node) (keys []auth.Secre
 	}
 
 	for _, n := range nodes {
-		for secret := range strings.FieldsSeq(string(r.readSecret("secret", at, n))) {
+		for secret := range strings.FieldsSeq(string(r.readRawSecret("secret", at, n))) {
 			encoded, hasPrefix := strings.CutPrefix(secret, signingSecretPrefix)
 			key, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
 			if !hasPrefix || err != nil || len(key) < minSigningKeyBytes || len(key) > maxSigningKeyBytes {
@@ -212,7 +212,7 @@ func (r *yamlReader) readHeaders(at location, n ast.Node) map[string]auth.Secret
 	for it := m.MapRange(); it.Next(); {
 		name, at := r.readKey(it.KeyValue())
 		name = textproto.CanonicalMIMEHeaderKey(name)
-		value := r.readSecret("a header", at, it.Value())
+		value := r.readRawSecret("a header", at, it.Value())
 
 		switch _, isDuplicate := headers[name]; {
 		case checkHostName(name) != nil:

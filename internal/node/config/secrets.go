@@ -60,7 +60,7 @@ func (r *yamlReader) readSecretOption(o *option, at location, n ast.Node) {
 	}
 	for _, v := range values {
 		r.assignments = append(r.assignments,
-			optionAssignment{option: o, value: string(r.readSecret(o.key, at, v)), location: at})
+			optionAssignment{option: o, value: string(r.readRawSecret(o.key, at, v)), location: at})
 	}
 }
 
