@@ -28,8 +28,9 @@ may be incomplete, the exit status is 1.
 get prints the stored events, oldest first, one line of JSON each. If a node that may have further events is absent, it
 prints the others, and the exit status is 1.
 
-clear deletes a history with per_topic on all nodes and disks, without notifying subscribers. It fails while such a
-node is absent.
+clear deletes a history with per_topic on all nodes, without notifying subscribers. It fails while a node that may
+have events is absent. The text can remain in free pages of store.db and in the files store.db.aside-N. To erase it on
+a node, make a backup, stop the node, replace store.db with the backup, and delete those files.
 ` + nodeSelectionHelp,
 }
 
