@@ -75,7 +75,8 @@
 // Backlogs share one memory budget (outbox_budget.go), and partially received messages another
 // (input_budget.go). When one is exhausted, the loops close connections of the realm and user that
 // hold the most (memory_ledger.go). Some file descriptors are reserved for uses other than clients
-// (server_admission.go).
+// (server_admission.go), and some connections for the requests of long polling sessions
+// (server_polling.go).
 //
 // # Framing
 //

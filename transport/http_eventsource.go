@@ -38,6 +38,17 @@ func eventSourceRetryResponse(h http.Header, r *http.Request, reason string) []b
 	return sse.FirstEvent("end", data, time.Second+rand.N(2*time.Second), sse.LastEventID(r))
 }
 
+// respondLimitReached refuses a request because of a connection limit.
+func respondLimitReached(w http.ResponseWriter, r *http.Request, reason string) {
+	if isEventSource(r) {
+		w.Write(eventSourceRetryResponse(w.Header(), r, reason))
+		return
+	}
+
+	w.Header().Set("Retry-After", "1")
+	http.Error(w, reason, http.StatusServiceUnavailable)
+}
+
 // connLimitResponse returns the HTTP response for a client that exceeds a connection limit. head
 // holds the client's request line and headers.
 func connLimitResponse(head []byte, reason string) []byte {

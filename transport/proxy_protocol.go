@@ -164,8 +164,23 @@ func (l *loop) consumeProxyHeader(c *conn, p []byte) int {
 // applyProxyHeader records the client for which the proxy has opened c. If that address has too
 // many connections, the client gets an error as soon as its protocol is known.
 func (l *loop) applyProxyHeader(c *conn, client clientAddr) {
+	s := l.server
+	key := s.proxiedClientKey(client)
+
+	// The first request may belong to a polling session, which the limit must not refuse.
+	mayPoll := c.listener.servesPolling && key != 0 && c.addressKey == 0
+	if mayPoll && s.addToAddressHeadroom(key) {
+		l.markProxied(c, client)
+		c.addressKey = key
+		if s.exceedsAddressLimit(key) {
+			l.deferRefusal(c, RefusedAddress)
+		}
+		return
+	}
+
 	if l.admitProxiedClient(c, client) != "" {
 		c.flags |= flagOverLimit
+		delete(l.deferredRefusals, c.slot) // this refusal is final, and has been reported
 	}
 }
 

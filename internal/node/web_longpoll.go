@@ -85,6 +85,21 @@ func (n *Node) serveLongPoll(_ string, body []byte, respond func([]byte, bool)) 
 	}()
 }
 
+// pollingRequestMatcher returns transport.Config.IsPollingRequest.
+func (w *webHandlers) pollingRequestMatcher() func(path string) bool {
+	if w.longpoll == nil {
+		return nil
+	}
+	return longpoll.IsTransportPath
+}
+
+func (w *webHandlers) pollingSessionCount() int {
+	if w.longpoll == nil {
+		return 0
+	}
+	return w.longpoll.Sessions()
+}
+
 func (w *webHandlers) hasPollingSessions() bool { return w.longpoll != nil && w.longpoll.HasSessions() }
 
 // awaitLastPolls lets polling clients fetch their queued messages before the node stops. Unlike the

@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -109,5 +111,62 @@ func TestLongPollTransportsFollowTheSetting(t *testing.T) {
 
 	if accepted != limit {
 		t.Errorf("the node accepted %d polling clients, want %d", accepted, limit)
+	}
+}
+
+func TestPollingSessionsAreListedAndCounted(t *testing.T) {
+	t.Parallel()
+	n := runCluster(t, 1, "--listen", "ws://127.0.0.1:0/ws", "--longpoll", "on")[0]
+	url := n.URLs()[1]
+	join(t, n)
+	dialLongPoll(t, url) // a transport without a session
+	page, path := dialLongPoll(t, url)
+	page.login("realm1", "", "")
+
+	var transports []string
+	for _, e := range n.executors {
+		e.runAndWait(func() {
+			e.worker.EachSession(0, 100, func(session *worker.OpenSession) {
+				framing, _, _ := strings.Cut(e.DescribeSession(session).Transport, " ")
+				transports = append(transports, framing)
+			})
+		})
+	}
+	slices.Sort(transports)
+	if want := []string{"longpoll", "rawsocket"}; !slices.Equal(transports, want) {
+		t.Errorf("the sessions have the transports %q, want %q", transports, want)
+	}
+
+	eventually(t, "one polling session is counted", func() bool { return n.Counters().PollingSessions == 1 })
+	post(t, url, path+"/close", "")
+	eventually(t, "no polling session is counted", func() bool { return n.Counters().PollingSessions == 0 })
+}
+
+func TestStatusOfUnreadableBodies(t *testing.T) {
+	t.Parallel()
+	n := runCluster(t, 1, "--listen", "ws://127.0.0.1:0/ws", "--longpoll", "on", "--bridge", "realm1")[0]
+
+	for _, path := range []string{"/longpoll/open", "/publish"} {
+		for name, rest := range map[string]string{
+			"broken chunks":   "Transfer-Encoding: chunked\r\n\r\nxyz\r\n",
+			"a premature end": "Content-Length: 10\r\n\r\n{",
+		} {
+			c, err := net.Dial("tcp", n.server.Addrs()[1].String())
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+
+			fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n%s", path, rest)
+			c.(*net.TCPConn).CloseWrite()
+			response, err := http.ReadResponse(bufio.NewReader(c), nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+
+			if response.StatusCode != http.StatusBadRequest {
+				t.Errorf("%s with %s returned status %d, want 400", path, name, response.StatusCode)
+			}
+		}
 	}
 }

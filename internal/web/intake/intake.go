@@ -1,7 +1,9 @@
 package intake
 
 import (
+	"errors"
 	"io"
+	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -89,6 +91,16 @@ func (b *BodyReader) Read(
 		return nil, nil, err
 	}
 	return body, u.memoryCharge, nil
+}
+
+// DescribeReadError returns the response to an error of Read that no limit has caused.
+func DescribeReadError(err error) (status int, text string) {
+	var netErr net.Error
+	if errors.As(err, &netErr) && netErr.Timeout() {
+		return http.StatusRequestTimeout, "timed out reading the request body"
+	}
+	return http.StatusBadRequest, "the request body is incomplete or malformed; " +
+		"check its Content-Length or its chunked encoding"
 }
 
 // readAll reads the body, and charges each part as it arrives.

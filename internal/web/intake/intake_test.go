@@ -3,8 +3,10 @@ package intake
 import (
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -96,5 +98,16 @@ func TestBodiesThatFail(t *testing.T) {
 	}
 	if used := in.MemoryPool().Used(); used != 0 || len(in.uploads) != 0 {
 		t.Errorf("failed bodies still hold %d bytes", used)
+	}
+}
+
+func TestOnlyATimeoutGetsStatus408(t *testing.T) {
+	for err, want := range map[error]int{
+		&net.OpError{Op: "read", Err: os.ErrDeadlineExceeded}: http.StatusRequestTimeout,
+		io.ErrUnexpectedEOF: http.StatusBadRequest,
+	} {
+		if status, _ := DescribeReadError(err); status != want {
+			t.Errorf("the error %q gets status %d, want %d", err, status, want)
+		}
 	}
 }

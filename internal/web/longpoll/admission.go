@@ -43,14 +43,10 @@ func (s *Server) initPools() {
 		Label:     transportsLabel,
 		LimitText: fmt.Sprintf("%d long polling transports", size),
 	})
-	s.addressLimitRefusals = pool.New(0, pool.FullError{
-		Label:     "limits.connections_per_address",
-		LimitText: fmt.Sprintf("%d long polling transports from one address", s.cfg.MaxTransportsPerAddress),
-	})
 
-	s.forwardingSlots = pool.New(size, pool.FullError{
+	s.foreignTransports.slots = pool.New(size, pool.FullError{
 		Label:     forwardingLabel,
-		LimitText: fmt.Sprintf("%d forwarded long polling requests", size),
+		LimitText: fmt.Sprintf("%d long polling transports whose requests it forwards", size),
 	})
 	transitFull := pool.FullError{
 		Label:     forwardingLabel,
@@ -64,8 +60,7 @@ func (s *Server) initPools() {
 // among them.
 func (s *Server) Pools() []*pool.Pool {
 	return []*pool.Pool{
-		s.unauthenticatedSlots, s.authenticatedSlots, s.addressLimitRefusals,
-		s.forwardingSlots, s.uploadTransit, s.downloadTransit,
+		s.unauthenticatedSlots, s.authenticatedSlots, s.foreignTransports.slots, s.uploadTransit, s.downloadTransit,
 	}
 }
 
@@ -97,11 +92,8 @@ func (s *Server) admitTransport(t *transport) (displaced []*transport, err error
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	switch {
-	case s.isClosed:
+	if s.isClosed {
 		return nil, errShuttingDown
-	case t.addressKey != 0 && s.transportsPerAddress[t.addressKey] >= s.cfg.MaxTransportsPerAddress:
-		return nil, s.addressLimitRefusals.RecordRefusal()
 	}
 
 	t.admissionSlot = s.unauthenticatedSlots.NewHold(t.chargedTo)
@@ -119,7 +111,6 @@ func (s *Server) admitTransport(t *transport) (displaced []*transport, err error
 
 	s.unauthenticatedTransports = append(s.unauthenticatedTransports, t)
 	s.transports[t.id] = t
-	s.transportsPerAddress[t.addressKey]++
 	s.readerGoroutines.Add(1)
 	return displaced, nil
 }
@@ -159,7 +150,7 @@ func (s *Server) ownerOf(t *transport) reserve.Owner {
 }
 
 // unregister removes a transport from the server, so that requests no longer find it, and releases
-// its slot.
+// its slot and its reserved connections.
 func (s *Server) unregister(t *transport) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -173,9 +164,5 @@ func (s *Server) unregisterLocked(t *transport) {
 
 	delete(s.transports, t.id)
 	s.releaseSlot(t)
-
-	s.transportsPerAddress[t.addressKey]--
-	if s.transportsPerAddress[t.addressKey] == 0 {
-		delete(s.transportsPerAddress, t.addressKey)
-	}
+	t.releaseConns()
 }

@@ -27,7 +27,8 @@
 // channel bindings are not available, because the requests may use different connections.
 //
 // Transports and queued messages are charged to pools (admission.go), by the user that WELCOME
-// names.
+// names. Each transport also reserves the connections for its requests (Config.Admit), so that a
+// full node refuses only new ones.
 //
 // # Numbered requests
 //
@@ -48,8 +49,9 @@
 // # Forwarding
 //
 // An ID begins with the [NodeTag] of its node. Any other node passes a request on to that one
-// (forward.go, forward_serve.go), and keeps no state between requests. Load balancers therefore
-// need no sticky sessions, and a draining node stays reachable after it has closed its ports.
+// (forward.go, forward_serve.go), and keeps only capacity for the next one (forward_admission.go).
+// Load balancers therefore need no sticky sessions, and a draining node stays reachable after it
+// has closed its ports.
 //
 // # Concurrency
 //

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -295,6 +296,62 @@ func TestForwardedRequestsAreLimited(t *testing.T) {
 		if w := c.post("receive", ""); !strings.Contains(w.Body.String(), forwardingLabel) {
 			t.Errorf("a request beyond the limit got %d %q, want a refusal that names the limit", w.Code, w.Body)
 		}
+	})
+}
+
+func TestPendingReceivesLeaveCapacityForForwardedSends(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		c.link = func(encoded []byte) ([]byte, error) {
+			if q, _ := decodeRequest(encoded); q.op == opReceive {
+				<-time.After(pollTimeout)
+			}
+			return reply{status: http.StatusNoContent}.encode(), nil
+		}
+
+		go c.post("receive", "")
+		synctest.Wait()
+		for range 20 {
+			go post(c.entry, home, newTransportID(NodeTag{1})+"/receive", "")
+			synctest.Wait()
+		}
+		want(t, post(c.entry, home, newTransportID(NodeTag{1})+"/receive", ""), http.StatusServiceUnavailable)
+
+		want(t, c.post("send", "[1]\x1e"), http.StatusNoContent)
+	})
+}
+
+func TestForwardingReservesConnectionsForOpenTransports(t *testing.T) {
+	withCluster(t, func(t *testing.T, c *testCluster) {
+		var reserved atomic.Int32
+		c.entry.cfg.ReserveForForwarding = func(*http.Request) func() {
+			reserved.Add(1)
+			return func() { reserved.Add(-1) }
+		}
+		expect := func(want int32, when string) {
+			t.Helper()
+			synctest.Wait()
+			if got := reserved.Load(); got != want {
+				t.Errorf("%d reservations are held %s, want %d", got, when, want)
+			}
+		}
+
+		for _, verb := range []string{"/receive", "/close"} {
+			post(c.entry, home, newTransportID(NodeTag{1})+verb, "")
+			expect(0, "after a request with an invented ID")
+		}
+
+		go c.post("receive", "")
+		expect(1, "during the first receive")
+		<-time.After(pollTimeout + forwardingIdleTimeout - time.Second)
+		expect(1, "between two requests")
+		c.post("receive", "")
+		expect(1, "after the second receive")
+		<-time.After(forwardingIdleTimeout)
+		expect(0, "after the client has gone to another node")
+
+		c.post("receive", "")
+		c.post("close", "")
+		expect(0, "after the close")
 	})
 }
 

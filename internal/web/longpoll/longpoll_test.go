@@ -2,6 +2,7 @@ package longpoll
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"net"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -83,7 +85,7 @@ func post(s *Server, addressKey, path, body string) *httptest.ResponseRecorder {
 	return w
 }
 
-const home, away, neighbour = "127.0.0.1:9", "192.0.2.7:9", "192.0.2.6:9"
+const home, away = "127.0.0.1:9", "192.0.2.7:9"
 
 func open(t *testing.T, s *Server, addressKey string) string {
 	t.Helper()
@@ -186,26 +188,22 @@ func TestQueueIsBounded(t *testing.T) {
 	})
 }
 
-// Transports are limited per address, except on loopback. Cross-origin pages cannot open any.
-func TestPerAddressLimit(t *testing.T) {
+// A transport holds its admission until it ends. Cross-origin pages cannot open any.
+func TestAdmission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := new(far)
-		s := newServer(Config{Dial: f.dial, MaxBodyBytes: 1 << 20, MaxTransportsPerAddress: 2,
-			AddressKey: func(r *http.Request) uint64 {
-				a := netip.MustParseAddrPort(r.RemoteAddr).Addr()
-				if a.IsLoopback() {
-					return 0
-				}
-				return uint64(a.As4()[3]) &^ 1 // adjacent addresses share a key
-			}})
-		for range 5 {
-			open(t, s, home)
+		var admitted atomic.Int32
+		admit := func(*http.Request) (func(), error) {
+			if admitted.Load() == 2 {
+				return nil, errors.New("the node is full")
+			}
+			admitted.Add(1)
+			return func() { admitted.Add(-1) }, nil
 		}
+		s := newServer(Config{Dial: new(far).dial, MaxBodyBytes: 1 << 20, Admit: admit})
+
 		id := open(t, s, away)
 		open(t, s, away)
 		want(t, post(s, away, "open", `{"protocols":["wamp.2.json"]}`), http.StatusServiceUnavailable)
-		want(t, post(s, neighbour, "open", `{"protocols":["wamp.2.json"]}`), http.StatusServiceUnavailable)
-		open(t, s, "192.0.2.10:9")
 		want(t, post(s, away, id+"/close", ""), http.StatusNoContent)
 		open(t, s, away)
 		want(t, post(s, away, "open", strings.Repeat(" ", maxOpenBodyBytes+1)), http.StatusRequestEntityTooLarge)
@@ -218,7 +216,12 @@ func TestPerAddressLimit(t *testing.T) {
 		w = httptest.NewRecorder()
 		s.ServeHTTP(w, httptest.NewRequest(http.MethodGet, PathPrefix+"open", nil))
 		want(t, w, http.StatusMethodNotAllowed)
+
 		s.Close()
+		want(t, post(s, away, "open", `{"protocols":["wamp.2.json"]}`), http.StatusServiceUnavailable)
+		if n := admitted.Load(); n != 0 {
+			t.Errorf("%d admissions are still held after the server has closed, want none", n)
+		}
 	})
 }
 
