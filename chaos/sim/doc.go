@@ -75,6 +75,9 @@
 // application with a slow authorizer removes and rechecks its users (authorizer.go), and a backend
 // publishes to viewers on slow lines (viewers.go).
 //
+// Visitors log in, join and leave through one node, and the lists of a near node must show each
+// confirmed step at once (lists.go).
+//
 // The replicas of a service freeze, slow down, fail and respond late (services.go).
 // check_services.go checks their concurrency limits, and that calls skip them only while they fail.
 //

@@ -61,6 +61,8 @@ func (m *mutant) generalSearchPlan() []runSeries {
 		return []runSeries{{"--swarm --" + prefix, 200}, {"--" + prefix, 200}}
 	case "services":
 		return []runSeries{{"--swarm --calm --with services", 50}, {"--swarm --with services", 200}}
+	case "lists":
+		return []runSeries{{"--swarm --calm --with lists", 50}, {"--swarm --with lists", 200}}
 	case "swarm":
 		return []runSeries{{"--swarm", 3000}}
 	}

@@ -21,6 +21,7 @@
 //	retained*.go       retained events, and the clock by which they expire
 //	history*.go        event histories, with and without per_topic
 //	presence*.go       members of topics, recent users and bans
+//	listreads.go       the wait for the near peers' changes before a list is read
 //	revocations.go     revoked users and tokens
 //	storage*.go        the durable realms on disk, and backups
 //	readiness.go       the conditions under which the node serves clients

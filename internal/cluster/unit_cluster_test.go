@@ -63,6 +63,7 @@ func (w *fakeWorkers) IsBacklogged(bool) bool                               { re
 func (w *fakeWorkers) FeedUntilDone(int, worker.Input, func() bool, func()) {}
 
 func (w *fakeWorkers) RunIfNoCallsInFlight(route.NodeSlot, func()) {}
+func (w *fakeWorkers) RunAfterPendingEdits(f func())               { f() }
 func (w *fakeWorkers) Histories() cluster.HistoryStore             { return nil }
 
 // fakeNode is the cluster loop of node "a", with a join timeout of 3 s.

@@ -166,7 +166,9 @@ func (n *Node) Explain(realm, uri string) ([]byte, error) {
 
 func (n *Node) callMeta(q *route.Query) (route.Response, error) {
 	return queryClusterLoop(n, func(done func(route.Response, error)) {
-		n.metaAPI.Call(q, func(a route.Response) { done(a, nil) })
+		n.metaAPI.AfterNearPeers(q.Realm, func() {
+			n.metaAPI.Call(q, func(a route.Response) { done(a, nil) })
+		})
 	})
 }
 

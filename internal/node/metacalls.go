@@ -16,6 +16,10 @@ const (
 	// default of the setting limits.calls. The reserve.Pool that enforces the limit has extra
 	// capacity for users with low usage.
 	maxBarrierCalls = 16384
+	// maxCallsAwaitingNearPeers limits the number of meta API calls that wait for the table changes
+	// of the near peers. Further calls read the tables at once. The reserve.Pool that enforces the
+	// limit has extra capacity for users with low usage.
+	maxCallsAwaitingNearPeers = 2048
 	// maxPendingListResponses limits the number of meta API responses with long lists that wait to
 	// be encoded. The reserve.Pool that enforces the limit has extra capacity for users with low
 	// usage.
@@ -28,6 +32,7 @@ type metaCalls struct {
 	node            *Node
 	peerCallPool    reserve.Pool
 	barrierCallPool reserve.Pool
+	nearPeersPool   reserve.Pool
 	pendingListPool reserve.Pool
 	listsToEncode   listEncodingQueue
 	refusalCounts   route.LimitCounts
@@ -38,6 +43,7 @@ func newMetaCalls(n *Node) *metaCalls {
 		node:            n,
 		peerCallPool:    reserve.NewSlotPool(maxPeerMetaCalls),
 		barrierCallPool: reserve.NewSlotPool(maxBarrierCalls),
+		nearPeersPool:   reserve.NewSlotPool(maxCallsAwaitingNearPeers),
 		pendingListPool: reserve.NewSlotPool(maxPendingListResponses),
 	}
 }
@@ -58,6 +64,33 @@ func (c metaCaller) responseInput(a route.Response) worker.Input {
 
 func (m *metaCalls) call(from *executor, token uint64, q *route.Query) {
 	caller := metaCaller{executor: from, callCorrelationID: token, chargedTo: q.Owner, queryKind: q.Kind}
+	if !m.performAfterNearPeers(caller, q) {
+		m.perform(caller, q)
+	}
+}
+
+// performAfterNearPeers postpones a call that reads a replicated list, until that list has the
+// changes that the near peers have confirmed. It returns false if the call should not wait.
+func (m *metaCalls) performAfterNearPeers(caller metaCaller, q *route.Query) (isWaiting bool) {
+	if !m.mayRequestPeers(q) || !m.node.metaAPI.ReadsListsOfPeers(q) || !m.nearPeersPool.Take(caller.chargedTo, 1) {
+		return false
+	}
+
+	isWaiting = m.node.cluster.AwaitNearPeers(q.Realm, func() {
+		caller.executor.meter.peerQueries.Add(-1)
+		m.nearPeersPool.Release(caller.chargedTo, 1)
+		m.perform(caller, q)
+	})
+	if !isWaiting {
+		m.nearPeersPool.Release(caller.chargedTo, 1)
+		return false
+	}
+
+	caller.executor.meter.peerQueries.Add(1)
+	return true
+}
+
+func (m *metaCalls) perform(caller metaCaller, q *route.Query) {
 	switch {
 	case q.Kind == route.QueryBarrier, q.Kind == route.QueryRetainedClear:
 		m.callWithinPool(&m.barrierCallPool, route.LimitBarriers, caller, q)

@@ -4,7 +4,8 @@
 //
 // A node responds from its own tables if the data is replicated. For data that only a session's
 // node has, it requests a partial result from each peer (gather.go). If a peer that may have
-// sessions does not respond, the result is marked incomplete.
+// sessions does not respond, the result is marked incomplete. Before a node reads a replicated
+// list, it waits for the changes that its near peers have confirmed (currentlists.go).
 //
 // Operators can also request the details of a session (sessiondetail.go) or a topic
 // (topicdetail.go), a history (historyadmin.go), the reason that a client misses events or cannot
@@ -15,7 +16,7 @@
 //  1. Add its URI to internal/wamp, and parse its arguments into a route.Query in
 //     internal/router/worker/meta.go.
 //  2. Handle the new query in Service.Call. A query on the local tables alone belongs in
-//     internal/router/tables.
+//     internal/router/tables. If it reads a replicated list, add it to Service.ReadsListsOfPeers.
 //  3. If the query needs results from peers, compute each result in Service.runQueryLocally. No new
 //     request kind is needed.
 //  4. Run make docs.

@@ -26,6 +26,7 @@ type Cluster interface {
 	Rooms() *tables.Rooms
 	Propose(from uint8, op route.Op, token uint64)
 	Barrier(timeout time.Duration, done func(acked, of int))
+	AwaitNearPeers(realm string, proceed func()) (isWaiting bool)
 	ReadHistory(realm string, h *route.HistoryConfig, done func(events []*broker.HistoryEvent, complete bool))
 	ReadTopicHistory(realm, topic, user string, done func(pertopic.Result))
 	ClearTopicHistory(realm, topic, user string, done func(error))

@@ -16,6 +16,10 @@ type PresenceUpdate struct {
 	// Members is the list of members after these changes. It is nil unless a worker has requested
 	// it.
 	Members codec.EncodedValue
+	// WaitingSessions lists, in ascending order, the new members that must not get this list,
+	// because it may lack a change that another node had confirmed before they joined. A later
+	// update has their list.
+	WaitingSessions []uint64
 	// Partial is true if the member list may be incomplete, because this node started less than
 	// resume_grace ago. The list may lack users who disconnected before the node started and are
 	// about to return. The cluster loop sends the list again when it is complete.

@@ -40,6 +40,12 @@ type RoomsHost interface {
 	ClusterTimeMillis() uint64
 	// AnyPeerUnreachable reports whether a peer that may have members is unreachable.
 	AnyPeerUnreachable() bool
+	// AwaitNearPeers calls proceed later, when this node has applied the joins and leaves that its
+	// near peers have confirmed so far. The waits end in the order in which they began. If there is
+	// nothing to wait for, it returns false and never calls proceed.
+	AwaitNearPeers(realm string, proceed func()) (isWaiting bool)
+	// Now returns the time of the current loop iteration.
+	Now() int64
 }
 
 // Rooms holds the members of all topics. It belongs to the cluster loop.
@@ -83,6 +89,8 @@ type room struct {
 	pendingChanges      *roomChanges // the users that have changed since the last update; nil if there are none
 	encodedMemberList   []byte       // the cached encoding of the member list; nil after a change
 	nextUpdateAt        int64        // the earliest time of the next update
+	// the local sessions whose first member list waits for the near peers, oldest first
+	waitingSessions []uint64
 }
 
 // memberGracePeriod is the grace period during which a disconnected session still counts as a
@@ -146,7 +154,7 @@ func (rs *Rooms) Propose(op *route.Op, token uint64, now int64, out []Effect) []
 	}
 	if op.Kind == route.OpJoinRoom && response.Err == "" {
 		r.workersWithMembers.Add(int(op.Worker))
-		r.memberListRequested = true
+		rs.requestFirstList(r, m.Session)
 	}
 
 	return append(out, response)

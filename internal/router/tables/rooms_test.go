@@ -51,6 +51,11 @@ func TestSmallRoomsAreCompact(t *testing.T) {
 	runtime.KeepAlive(elements)
 }
 
+// hostWithoutPeers has no peers to wait for.
+type hostWithoutPeers struct{ tables.RoomsHost }
+
+func (hostWithoutPeers) AwaitNearPeers(string, func()) bool { return false }
+
 // BenchmarkRoomOfFailedNode measures the cluster loop's work when 10,000 members of another node
 // join and are lost.
 func BenchmarkRoomOfFailedNode(b *testing.B) {
@@ -72,7 +77,7 @@ func BenchmarkRoomOfFailedNode(b *testing.B) {
 		elements[i] = member(i)
 	}
 	now := int64(1)
-	rooms := tables.NewRooms(nil, realms, time.Second, now)
+	rooms := tables.NewRooms(hostWithoutPeers{}, realms, time.Second, now)
 	rooms.Propose(&route.Op{Kind: route.OpJoinRoom, Element: member(len(elements))}, 1, now, nil)
 	flush := func() {
 		for rooms.WakeAt() != 0 {

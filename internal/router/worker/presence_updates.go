@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"slices"
+
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -45,7 +47,8 @@ func (r *presenceRooms) onUpdate(u *route.PresenceUpdate) {
 		}
 
 		sendsMemberList := m.subscribedSent && u.Members != nil &&
-			(!m.hasCurrentMemberList || (m.hasPartialMemberList && !u.Partial))
+			(!m.hasCurrentMemberList || (m.hasPartialMemberList && !u.Partial)) &&
+			!r.awaitsLaterList(m, u)
 		if sendsMemberList && listBytesLeft <= 0 {
 			sendsMemberList = false
 			waiting = m
@@ -77,6 +80,11 @@ func (r *presenceRooms) onUpdate(u *route.PresenceUpdate) {
 			}
 		}
 	}
+}
+
+func (r *presenceRooms) awaitsLaterList(m *presenceMember, u *route.PresenceUpdate) bool {
+	_, isWaiting := slices.BinarySearch(u.WaitingSessions, r.sessions.sessions[m.slot].id)
+	return isWaiting
 }
 
 // completePartialList reports whether a member gets a notice in place of a second list, and records

@@ -26,9 +26,13 @@ func (c *Cluster) FlushPresenceUpdates() {
 }
 
 // stubPresenceHost is a stub for the interface through which a test node's presence state queries
-// its node. It has no wall clock, and reports all nodes as reachable.
+// its node. It has no clocks, reports all nodes as reachable, and waits for none.
 type stubPresenceHost struct{}
 
 func (stubPresenceHost) ClusterTimeMillis() uint64 { return 0 }
 
 func (stubPresenceHost) AnyPeerUnreachable() bool { return false }
+
+func (stubPresenceHost) AwaitNearPeers(string, func()) bool { return false }
+
+func (stubPresenceHost) Now() int64 { return 0 }
