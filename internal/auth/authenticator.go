@@ -92,6 +92,10 @@ var (
 	}
 	authenticatorFailed = &Refusal{wamp.ErrAuthenticationFailed,
 		"the authenticator did not respond; try again later"}
+	// AuthenticatorExceptionRefusal tells the HTTP bridge that the authenticator has raised an
+	// exception. It counts as a failed login, because some authenticators deny in this way.
+	AuthenticatorExceptionRefusal = &Refusal{wamp.ErrAuthenticationDenied,
+		"the authenticator raised an exception; the node's log has the cause"}
 	errInvalidResponse = errors.New("auth: the authenticator's response is invalid")
 )
 

@@ -33,6 +33,7 @@ type loginState struct {
 	keyWaits             map[uint32]*issuerKeyWait // the logins that wait for an issuer's keys, by slot
 	// limits the log messages about unusable responses of authenticators
 	badResponseLogLimiter logLimiter
+	exceptionLogLimiter   logLimiter // limits the log messages about their exceptions
 	renewalLogLimiter     logLimiter // limits the log messages about refused token renewals
 
 	brokerFeatures, dealerFeatures []string // the features that WELCOME announces; never modified
