@@ -160,3 +160,31 @@ func TestPanicInTokenFunctionFailsTheLogin(t *testing.T) {
 		t.Errorf("Dial returned %v, want an error that reports the token function's panic", err)
 	}
 }
+
+func TestHiddenErrorsAreLoggedByTheNode(t *testing.T) {
+	log := new(faultyLog)
+	n := start(t, Config{Log: slog.New(slog.NewTextHandler(log, nil))})
+	ctx := contextOf(t)
+	c, err := client.Dial(ctx, nil, &client.Options{Connect: n.Dial, HideErrors: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+
+	fail := func(context.Context, *client.Invocation) (any, error) { return nil, errors.New("host=10.3.0.7") }
+	if _, err := c.Register(ctx, "com.procedure", nil, fail); err != nil {
+		t.Fatal(err)
+	}
+
+	for range 3 {
+		if _, err := c.Call(ctx, "com.procedure", nil); err == nil || strings.Contains(err.Error(), "10.3.0.7") {
+			t.Errorf("the caller got %v, want an error without the handler's text", err)
+		}
+	}
+
+	log.mu.Lock()
+	defer log.mu.Unlock()
+	if count := strings.Count(log.text.String(), "10.3.0.7"); count != 1 {
+		t.Errorf("the log has the error %d times, want once:\n%s", count, &log.text)
+	}
+}

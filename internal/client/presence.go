@@ -316,9 +316,7 @@ func (s *session) joinRoom(r *Room) {
 			s.leaveRoom(m.ID)
 		case r.isRemoved:
 			return true
-		// Retry after a transient error. The exception is wamp.error.unavailable on the first join:
-		// it means that a limit is exceeded, which waiting is unlikely to fix.
-		case resume.IsTransientError(URIOf(err)) && (r.members.Load() != nil || !HasURI(err, wamp.ErrUnavailable)):
+		case r.members.Load() != nil && mayRetryRestore(err), mayRetryFirstRequest(err):
 			c.notifyAfterUnlock(Notice{Kind: Refused, Name: r.topic, URL: s.url, Err: err})
 			s.retryWithBackoff(&r.consecutiveRefusals, maxBackoff, func() {
 				c.mu.Lock()

@@ -97,17 +97,50 @@ func (s *session) unlockAfterLatePublication() error {
 	return nil
 }
 
-// checkSendQueue refuses a publication with Once while the node does not read. Publications whose
-// callers have given up stay in the writer, but no longer count towards the limits of Once.
-func (c *Client) checkSendQueue() error {
-	s := c.currentSession()
-	if s == nil {
-		return nil
+// latePublication is a publication whose context has ended before a session could take it.
+type latePublication struct {
+	publishMessage
+	userEpoch UserEpoch
+}
+
+// publishLater queues a publication until a session can take it. It returns false if the queue is
+// full.
+func (c *Client) publishLater(m publishMessage, epoch UserEpoch) bool {
+	options := *m.options
+	options.Acknowledge = true // a session expects a response to each request in its queue
+	m.options = &options
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	bytes := eventOverheadBytes + len(m.topic) + len(m.payload.Raw) + len(options.ExtraOptions.Raw)
+	if len(c.latePublications) > 0 && c.latePublicationBytes+bytes > maxUnwrittenBytes {
+		return false
 	}
 
-	if !s.writer.lockIfBelow(2 * maxUnwrittenBytes) {
-		return ErrQueueFull
+	c.latePublications = append(c.latePublications, latePublication{m, epoch})
+	c.latePublicationBytes += bytes
+	c.sendLatePublications()
+	return true
+}
+
+// sendLatePublications passes the queue of publishLater to the current session, unless publishing
+// is paused. They then precede all later publications. The caller holds c.mu.
+func (c *Client) sendLatePublications() {
+	s := c.activeSession
+	if s == nil || s.hasEnded() || c.publishingResumed != nil {
+		return
 	}
-	s.writer.unlock(false)
-	return nil
+
+	for _, p := range c.latePublications {
+		if p.userEpoch != s.userEpoch {
+			continue
+		}
+		s.enqueueRequest(ignoreResponse, func(dst []byte, request uint64) []byte {
+			s.hasPublished = true
+			return p.appendTo(dst, request)
+		})
+	}
+	c.latePublications = nil
+	c.latePublicationBytes = 0
 }

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"kleeblatt/internal/wamp"
 )
@@ -38,6 +40,7 @@ func TestOnceIsRepeatedUntilAcknowledged(t *testing.T) {
 		d := s.publishOnce("d")
 		p.send(`[17,%d,2,{"x_receipt":"r2"}]`,
 			p.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",2],"x_after":"r1"},"b"]`))
+		p.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",3]},"given up"]`)
 		p.refuse(16, p.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",4]},"c"]`), wamp.ErrNotAuthorized)
 		p.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",5]},"d"]`)
 		s.succeeds(b)
@@ -49,6 +52,72 @@ func TestOnceIsRepeatedUntilAcknowledged(t *testing.T) {
 		s.c.Close()
 		if err := receive(s, d); !errors.Is(err, ErrClosed) {
 			t.Error(err)
+		}
+	})
+}
+
+func endedContext() context.Context {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	return ctx
+}
+
+func TestOnceIsSentAfterItsContextHasEnded(t *testing.T) {
+	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+		done := s.publish(endedContext(), "a", PublishOptions{Once: true})
+
+		p.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",1]},"a"]`)
+		if err := receive(s, done); err != context.Canceled {
+			t.Errorf("Publish returned %v, want the context's error", err)
+		}
+	})
+}
+
+func TestOnlyADeadlineWithdrawsAPublicationDuringAReconnect(t *testing.T) {
+	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+		p.conn.Close()
+		synctest.Wait()
+
+		limited, stop := context.WithTimeout(s.Context(), time.Millisecond)
+		defer stop()
+		if err := receive(s, s.publish(limited, "withdrawn", PublishOptions{})); !errors.Is(err, ErrWithdrawn) {
+			t.Errorf("Publish returned %v at its deadline, want ErrWithdrawn", err)
+		}
+
+		ctx, cancel := context.WithCancel(s.Context())
+		results := []<-chan error{
+			s.publish(endedContext(), "once", PublishOptions{Once: true}),
+			s.publish(endedContext(), "plain", PublishOptions{}),
+			s.publish(ctx, "acknowledged", PublishOptions{Acknowledge: true}),
+		}
+		cancel()
+		for i, done := range results {
+			if err := receive(s, done); err != context.Canceled {
+				t.Errorf("publication %d returned %v, want the context's error", i, err)
+			}
+		}
+		s.publish(s.Context(), "later", PublishOptions{})
+
+		p = s.accept(newRouter, false)
+		p.expect(`[16,#,{"acknowledge":true,"x_once":["$stream",1]},"once"]`)
+		p.expect(`[16,#,{"acknowledge":true},"plain"]`)
+		p.expect(`[16,#,{"acknowledge":true},"acknowledged"]`)
+		p.expect(`[16,#,{},"later"]`)
+		p.idle()
+	})
+}
+
+func TestLatePublicationsAreLimited(t *testing.T) {
+	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+		p.conn.Close()
+		synctest.Wait()
+		half := Args(strings.Repeat("x", maxUnwrittenBytes/2))
+
+		if _, err := s.c.Publish(endedContext(), "a", half, nil); errors.Is(err, ErrWithdrawn) {
+			t.Errorf("the first publication returned %v, want it to be queued", err)
+		}
+		if _, err := s.c.Publish(endedContext(), "a", half, nil); !errors.Is(err, ErrWithdrawn) {
+			t.Errorf("the publication beyond the limit returned %v, want ErrWithdrawn", err)
 		}
 	})
 }

@@ -71,6 +71,10 @@ type Options struct {
 	// HTTP_PROXY and NO_PROXY, but only after a direct attempt has failed or hung for 2 s, and
 	// never for a URL that it has reached directly.
 	Proxy string
+	// HideErrors logs the errors of procedures, and sends their callers a fixed text instead. Set
+	// it if the callers are browsers, because a database's errors can contain hosts, users and
+	// data. [Handler] lists the errors that still reach the caller.
+	HideErrors bool
 }
 
 const defaultTokenTimeout = 10 * time.Second
@@ -110,6 +114,7 @@ type Client struct {
 	guard   *panicGuard
 
 	onNotRecorded func(NotRecorded) // the value of Options.OnNotRecorded
+	hidesErrors   bool              // the value of Options.HideErrors
 }
 
 func init() {
@@ -174,7 +179,7 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 		return nil, toPublicError(err)
 	}
 	guard.engine.Store(c)
-	return &Client{c, stream.NewCaller(c), guard, o.OnNotRecorded}, nil
+	return &Client{c, stream.NewCaller(c), guard, o.OnNotRecorded, o.HideErrors}, nil
 }
 
 // Close leaves the realm and waits for running handlers to return, so it must not be called from a

@@ -127,8 +127,8 @@
 // The client recovers from a panic in a handler, so that one bad message cannot take down a
 // service:
 //
-//   - The caller of a procedure receives wamp.error.runtime_error with the panic's message but no
-//     stack trace.
+//   - The caller of a procedure receives wamp.error.runtime_error with a fixed text. The panic
+//     is logged.
 //   - An event is treated as handled, and delivery continues with the next one.
 //   - A panic in a token function or in [Options.Connect] fails that attempt to connect or to
 //     renew.
@@ -153,6 +153,8 @@
 //   - While the node does not read, up to 16 MiB of publications are queued for hooks and for
 //     contexts that are already done. Further ones fail with [ErrNotSent], except that those with a
 //     canceled context wait.
+//   - While the client reconnects, up to 16 MiB of publications are queued for contexts that are
+//     done. Further ones fail with [ErrNotSent].
 //   - During a drain, up to 16 MiB of events are queued while the old session delivers its last
 //     ones.
 //   - Up to 4,096 publications with Once, or 16 MiB, may be unacknowledged. Further ones fail with

@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"strings"
 
 	engine "kleeblatt/internal/client"
 	"kleeblatt/internal/wamp"
@@ -101,10 +102,30 @@ func toPublicError(err error) error {
 }
 
 func wrapError(err, cause error, response *Error) error {
+	response.receivedIn = response
 	if err == cause {
 		return response
 	}
 	return wrappedError{err, response}
+}
+
+// errHidden replaces a panic or an error whose text is not for the caller.
+var errHidden = errors.New("the procedure failed; the callee's log has the cause")
+
+// isMeantForCaller reports whether a handler's error is sent in spite of Options.HideErrors.
+func isMeantForCaller(err error) bool {
+	e, isError := errors.AsType[*Error](err)
+	if !isError || e.err != nil {
+		return false
+	}
+	if e.receivedIn != e {
+		return true
+	}
+
+	// The caller would take an error of the router, such as not_authorized, for that of its own
+	// call.
+	hasReservedURI := strings.HasPrefix(e.URI, "wamp.") || strings.HasPrefix(e.URI, "kleeblatt.")
+	return err == error(e) && !hasReservedURI
 }
 
 // toEngineError converts a handler's error to the form that internal/client sends to the caller. It

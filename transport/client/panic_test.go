@@ -30,9 +30,10 @@ func next[T any](t *testing.T, from chan T) (v T) {
 	return v
 }
 
-// TestPanicInProcedure checks that the caller gets an error without the stack, the program gets the
-// stack, and the next call succeeds.
+// TestPanicInProcedure checks that the caller gets an error without the panic's value, the program
+// gets the stack, and the next call succeeds.
 func TestPanicInProcedure(t *testing.T) {
+	logged := captureLog(t)
 	c, panics := watched(t)
 	if _, err := c.Register(patient(t), "com.test.panic.divide", nil,
 		func(_ context.Context, inv *client.Invocation) (any, error) {
@@ -51,8 +52,12 @@ func TestPanicInProcedure(t *testing.T) {
 	if response.URI != "wamp.error.runtime_error" {
 		t.Errorf("the caller got the URI %s, want runtime_error", response.URI)
 	}
-	if want := `["runtime error: integer divide by zero"]`; response.Values.String() != want {
+	if want := `["` + hiddenText + `"]`; response.Values.String() != want {
 		t.Errorf("the caller got the arguments %v, want %s", response.Values, want)
+	}
+
+	if line := next(t, logged); !strings.Contains(line, "divide by zero") {
+		t.Errorf("the log does not have the panic's value: %s", line)
 	}
 
 	notice := next(t, panics)
@@ -114,13 +119,19 @@ func (l lines) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
+// captureLog redirects the standard logger until the end of the test.
+func captureLog(t *testing.T) lines {
+	logged := make(lines, 100)
+	previous := log.Writer()
+	t.Cleanup(func() { log.SetOutput(previous) })
+	log.SetOutput(logged)
+	return logged
+}
+
 // TestPanicWithoutNotify checks that the panic is logged if Notify is not set. A panic with an
 // Error does not count as the handler's error.
 func TestPanicWithoutNotify(t *testing.T) {
-	logged := make(lines, 10)
-	defer log.SetOutput(log.Writer())
-	log.SetOutput(logged)
-
+	logged := captureLog(t)
 	c := dial(t, urls[0], nil)
 	if _, err := c.Register(patient(t), "com.test.panic.log", nil,
 		func(context.Context, *client.Invocation) (any, error) {

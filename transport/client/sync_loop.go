@@ -25,6 +25,7 @@ type syncLoop[S any] struct {
 
 	cancelLoad  func()
 	offline     bool
+	isRestoring bool // the machine is suspended until the engine has restored the subscription
 	failedLoads int
 	shown       syncChange
 
@@ -107,6 +108,19 @@ func (l *syncLoop[S]) setDelay(field *error, err error) {
 	l.machine.SetOutage(l.now(), l.connectErr != nil || l.subscribeErr != nil)
 }
 
+// onSubscriptionNotice handles a refusal that the engine retries, or a confirmation.
+func (l *syncLoop[S]) onSubscriptionNotice(n engine.Notice) {
+	switch {
+	case engine.IsAuthorizerException(n.Err):
+		l.suspend(n.Err)
+		l.isRestoring = true
+	case n.Kind == engine.Subscribed && l.isRestoring:
+		l.onSubscribed()
+	default:
+		l.setDelay(&l.subscribeErr, n.Err)
+	}
+}
+
 func (l *syncLoop[S]) onSubscribed() {
 	l.setRefusal(nil)
 	l.machine.Subscribed(l.now())
@@ -125,6 +139,7 @@ func (l *syncLoop[S]) suspend(cause error) {
 
 func (l *syncLoop[S]) setRefusal(err error) {
 	l.refusal = err
+	l.isRestoring = false
 	l.setDelay(&l.subscribeErr, nil)
 }
 

@@ -32,7 +32,7 @@ func (l *syncLoop[S]) holdSubscription() {
 			backOff()
 		case !errors.As(err, &denial) || denial.URI != wamp.ErrNotAuthorized:
 			l.stop(err)
-		case denial.Cause == wamp.CauseAuthorizerException:
+		case engine.IsAuthorizerException(denial):
 			hasTriedNewToken = false
 			l.post(func() { l.suspend(denial) })
 			backOff()
@@ -70,7 +70,7 @@ func (l *syncLoop[S]) follow() (wasGranted bool, err error) {
 			if n.Kind == engine.Revoked {
 				end(n.Err)
 			} else {
-				l.postWhile(ctx, func() { l.setDelay(&l.subscribeErr, n.Err) })
+				l.postWhile(ctx, func() { l.onSubscriptionNotice(n) })
 			}
 		},
 	}

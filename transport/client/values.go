@@ -16,6 +16,9 @@ import (
 type Values struct {
 	payload engine.Payload
 	err     error // the encoding error from Args
+	// receivedIn is the response that the values have arrived in, if that is an error. It is not a
+	// field of Error, because programs write that type without field names.
+	receivedIn *Error
 }
 
 // Keywords holds keyword arguments. In an argument list it must come last.

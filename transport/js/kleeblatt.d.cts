@@ -52,6 +52,8 @@ export interface Options {
   longpoll?: boolean;
   /** Make the session id the default `shard`, so that keys move to other callees with every reconnect. */
   shardBySession?: boolean;
+  /** Log the exceptions of procedures, and send their callers a fixed text. A `WampError` of your own is still sent. */
+  hideErrors?: boolean;
 }
 
 /** A secret, or a function that returns it for each connection attempt. The function may throw `SignedOut`. */

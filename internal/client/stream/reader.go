@@ -188,11 +188,13 @@ func (r *Reader) Cancel(ctx context.Context) error {
 
 // readAll reads until the run ends or a read fails for good.
 func (r *Reader) readAll() runOutcome {
+	wasGranted := false
 	for mismatches := 0; ; {
 		began := time.Now()
 		from := r.nextNeededItemNumber()
 		result, err := r.caller.callWithRetries(r.ctx, r.userEpoch, runRequest{
 			prepareCall:     r.prepareRead,
+			wasGranted:      wasGranted,
 			onItem:          r.onItem,
 			onQueued:        r.signalFirstRead,
 			hasReceivedItem: func() bool { return r.nextNeededItemNumber() != from },
@@ -200,6 +202,7 @@ func (r *Reader) readAll() runOutcome {
 		r.stopKeepalive()
 		end, count, hasEnded := decodeReadResponse(result.Payload, err)
 		r.hasResponse = r.hasResponse || err == nil || hasEnded
+		wasGranted = wasGranted || r.hasResponse || err == errInterrupted
 		switch {
 		case hasEnded && count == r.nextNeededItemNumber():
 			return end

@@ -99,6 +99,8 @@ func (c *Caller) preparePrivateCall(h Handle, readMode string, args ...any) *cli
 // runRequest is an open, a read or a cancel.
 type runRequest struct {
 	opensRun bool
+	// set for a read if the callee has responded to an earlier one
+	wasGranted bool
 	// set for a cancel, which must not wait for the reads that it ends
 	skipsTurn   bool
 	prepareCall func(client.Connection) *client.PreparedCall // returns the call for the next attempt
@@ -129,12 +131,13 @@ func (c *Caller) callWithRetries(ctx context.Context, epoch client.UserEpoch, s 
 			conn.EndTurn()
 		}
 		isAbsent := client.HasURI(err, wamp.ErrNoSuchProcedure)
+		isUndecided := client.IsAuthorizerException(err) && s.wasGranted
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return result, err
 		// The first attempt of an open fails like any call. After a failure, the callee may be
 		// reconnecting.
-		case !isTransient(err) && !isAbsent, isAbsent && s.opensRun && failures == 0:
+		case !isTransient(err) && !isAbsent && !isUndecided, isAbsent && s.opensRun && failures == 0:
 			return result, err
 		case s.hasReceivedItem != nil && s.hasReceivedItem():
 			return result, errInterrupted

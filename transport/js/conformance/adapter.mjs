@@ -205,6 +205,7 @@ const operations = {
       background,
       rotateUrls: command.rotate_urls,
       shardBySession: command.shard_by_session,
+      hideErrors: command.hide_errors,
       auth: auth?.token ? {ticket: () => new Callback(id, "token").result()} : auth,
       silenceTimeout: timers.silence,
       tokenTimeout: timers.token,

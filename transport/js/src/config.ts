@@ -11,7 +11,15 @@ import {checkRuntime} from "./runtime.ts";
 import {Timing, timingKey} from "./timing.ts";
 
 type PlainOption =
-  "wait" | "background" | "onstatus" | "onnotrecorded" | "signal" | "rotateUrls" | "longpoll" | "shardBySession";
+  | "wait"
+  | "background"
+  | "onstatus"
+  | "onnotrecorded"
+  | "signal"
+  | "rotateUrls"
+  | "longpoll"
+  | "shardBySession"
+  | "hideErrors";
 
 export interface Config extends Pick<api.Options, PlainOption> {
   urls: string[];

@@ -1,3 +1,4 @@
+import {detailsKey, isAuthorizerException} from "./host.ts";
 import {type Dict, maxRequests, transientErrors, unavailable} from "./protocol.ts";
 
 export class WampError extends Error {
@@ -40,6 +41,18 @@ export function uriOf(error: unknown): string {
 
 export function isTransient(error: unknown): boolean {
   return transientErrors.includes(uriOf(error));
+}
+
+/** Some authorizers deny by throwing, so only a request that restores an earlier grant is repeated after that. */
+export function mayRetryRestore(error: unknown): boolean {
+  return isTransient(error) || isAuthorizerException(error);
+}
+
+/** Marks the error of a request as if the router had sent it, so that `hideErrors` knows it from a handler's own. */
+export function markAsReceived<T>(error: T): T {
+  if (error instanceof WampError && !(detailsKey in error))
+    Reflect.defineProperty(error, detailsKey, {value: undefined});
+  return error;
 }
 
 /** Returns the message of an exception. It accepts any value, including one that cannot be converted to a string. */

@@ -153,6 +153,7 @@ export const connectOptions = new OptionSchema(
     rotateUrls: flag,
     longpoll: flag,
     shardBySession: flag,
+    hideErrors: flag,
   },
   false,
 );

@@ -2,6 +2,7 @@
 
 import {type Codec, Encoded} from "./codec.ts";
 import {messageOf, WampError} from "./errors.ts";
+import {detailsKey} from "./host.ts";
 import {type Dict, invalidArgument} from "./protocol.ts";
 
 /** The last elements of a message: none, args, or args and kwargs. */
@@ -74,6 +75,21 @@ export function encodeError(codec: Codec, error: unknown): [string, ...Payload] 
     text = `cannot encode the procedure's error: ${messageOf(e)}`;
   }
   return ["wamp.error.runtime_error", ...encodePayload(codec, [wellFormed(text)], {})];
+}
+
+/** Applies the option `hideErrors`: returns a handler's error if it is meant for the caller, and otherwise logs it. */
+export function hideError(error: unknown, procedure: string, signal: AbortSignal): unknown {
+  if (signal.aborted && error === signal.reason) return error;
+
+  // The caller would take the router's error for a nested request for that of its own call.
+  const isForCaller =
+    error instanceof WampError &&
+    isValidUri(error.uri) &&
+    !(detailsKey in error && /^(wamp|kleeblatt)\./.test(error.uri));
+  if (isForCaller) return error;
+
+  console.error("the procedure %s failed:", JSON.stringify(procedure), error);
+  return new Error("the procedure failed; the callee's log has the cause");
 }
 
 export function payloadBytes(payload: Payload): number {

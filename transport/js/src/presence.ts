@@ -3,7 +3,7 @@ import {callApplication, deferred, ignore, onAbort} from "./async.ts";
 import {randomToken} from "./bytes.ts";
 import {Encoded} from "./codec.ts";
 import type {Connection} from "./connection.ts";
-import {isTransient, uriOf, WampError} from "./errors.ts";
+import {isTransient, mayRetryRestore, uriOf, WampError} from "./errors.ts";
 import type {Host} from "./host.ts";
 import {json} from "./json.ts";
 import {type Dict, featureNotSupported, type Message, Type, unavailable} from "./protocol.ts";
@@ -182,7 +182,7 @@ export class Memberships {
     connection: Connection,
     membership: Membership,
     newState?: Encoded,
-    isRetryable = isTransient,
+    isRetryable = mayRetryRestore,
   ): Promise<void> {
     if (!connection.hasFeature("broker", "x_presence")) {
       throw new WampError(featureNotSupported, `${connection.url} does not support presence: upgrade the node`);
@@ -199,6 +199,7 @@ export class Memberships {
     };
 
     const subscribe = () => {
+      if (!membership.listeners.size) return undefined;
       membership.joinCount++;
       const options = {
         x_presence: newState ?? membership.state,

@@ -5,7 +5,7 @@ import {WampError} from "./errors.ts";
 import {drainGenerator} from "./generator.ts";
 import type {Host} from "./host.ts";
 import type {IncomingCall, ProcedureHandler} from "./invocation.ts";
-import {encodeError, encodeResult, type Payload, payloadBytes} from "./payload.ts";
+import {encodeError, encodeResult, hideError, type Payload, payloadBytes} from "./payload.ts";
 import {confirmBytes, invalidArgument, payloadSizeExceeded, runFailed} from "./protocol.ts";
 import {itemBytes, RunBuffer} from "./runbuffer.ts";
 
@@ -100,7 +100,7 @@ export class ServedRun {
       const value = await drainGenerator(await handler(invocation), signal, (item) => this.#append(item));
       if (!this.#end) this.#setEnd(undefined, encodeResult(this.#owner.host.codec, value));
     } catch (e) {
-      if (!this.#end) this.#setError(e);
+      if (!this.#end) this.#setError(this.#owner.host.hideErrors ? hideError(e, invocation.procedure, signal) : e);
     }
   }
 

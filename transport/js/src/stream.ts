@@ -3,7 +3,7 @@
 import type * as api from "../kleeblatt.js";
 import {deferred, ignore, Notifier, onAbort, Timers} from "./async.ts";
 import type {Connection} from "./connection.ts";
-import {uriOf, WampError} from "./errors.ts";
+import {markAsReceived, uriOf, WampError} from "./errors.ts";
 import {maxWindowBytes, nextWindow} from "./flow.ts";
 import type {Host} from "./host.ts";
 import {toWireOptions} from "./options.ts";
@@ -334,7 +334,7 @@ export class Run implements api.Run {
       const [count, uri, args, kwargs] = (e as WampError).args;
       if (count !== this.#nextNumber) return;
       this.#hasFinished = true;
-      this.fail(new WampError(uri, args, kwargs));
+      this.fail(markAsReceived(new WampError(uri, args, kwargs)));
     } finally {
       stopKeepalive();
     }

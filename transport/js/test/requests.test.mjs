@@ -152,6 +152,33 @@ test("only a WampError chooses the URI and the arguments of an error", async (t)
   assert.equal(session.losses(), 0);
 });
 
+test("hideErrors logs an exception, and hides the router's error for a nested request", async (t) => {
+  const logged = t.mock.method(console, "error", () => {});
+  const session = await open(t, {hideErrors: true});
+  const [soldOut, slow] = [uniqueUri(), uniqueUri()];
+  await session.register(soldOut, () => Promise.reject(new WampError("com.example.sold_out", [7])));
+  await session.register(slow, ({signal}) => new Promise((resolve) => signal.addEventListener("abort", resolve)));
+
+  const hidden = {uri: "wamp.error.runtime_error", args: ["the procedure failed; the callee's log has the cause"]};
+  /** @type {[() => unknown, object, RegExp?][]} */
+  const cases = [
+    [() => Promise.reject(new Error("host=10.3.0.7")), hidden, /10\.3\.0\.7/],
+    [() => session.call(uniqueUri()), hidden, /no_such_procedure/],
+    [() => session.call(slow, [], {timeout: 1}), hidden, /timeout/],
+    [() => session.call(soldOut), {uri: "com.example.sold_out", args: [7]}],
+  ];
+
+  for (const [handler, expected, logText] of cases) {
+    const uri = uniqueUri();
+    await session.register(uri, handler);
+    logged.mock.resetCalls();
+
+    await assert.rejects(session.call(uri), expected);
+
+    assert.match(logged.mock.calls.map((call) => call.arguments.at(-1)).join(), logText ?? /^$/);
+  }
+});
+
 test("the progress handler of a retried call is told that it starts over", async (t) => {
   const proxy = await Proxy.start(t);
   const [caller, callee] = [await open(t, {url: proxy.url}), await open(t)];

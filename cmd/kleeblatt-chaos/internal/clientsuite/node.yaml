@@ -13,7 +13,11 @@ users:
     cryptosign: 1adfc8bfe1d35616e64dffbd900096f23b066f914c8c2ffbb66f6075b96e116d
   - {authid: eva, role: user, ticket: ticket2, wampcra: secret2, scram: pencil}
   - {authid: tim, role: limited, ticket: ticket3}
+  - {authid: ida, role: member, ticket: ticket4}
+  - {authid: max, role: former_member, ticket: ticket5}
 roles:
   limited:
     rules: [{uri: "", match: prefix, allow: [call, register, publish, subscribe]}]
     limits: {calls: 4}
+  member: {authorizer: {procedure: auth.member, timeout: 1m}}
+  former_member: {authorizer: {procedure: auth.former_member, timeout: 1m}}

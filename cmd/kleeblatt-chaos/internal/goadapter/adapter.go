@@ -29,6 +29,7 @@ type command struct {
 
 	RotateURLs     bool `json:"rotate_urls"`
 	ShardBySession bool `json:"shard_by_session"`
+	HideErrors     bool `json:"hide_errors"`
 
 	Topic     string
 	Procedure string

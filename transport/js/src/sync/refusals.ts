@@ -3,7 +3,7 @@
 
 import type {WampError} from "../../kleeblatt.js";
 import {onAbort, Timers} from "../async.ts";
-import {detailsKey, type Host} from "../host.ts";
+import {detailsKey, type Host, isAuthorizerException} from "../host.ts";
 import type {Dict} from "../protocol.ts";
 
 const maxRetryDelay = 10_000;
@@ -15,10 +15,6 @@ export function isNotAuthorized(error: unknown): boolean {
 /** Returns the details of a denied request. A revocation has none. */
 function denialDetails(error: unknown): Dict | undefined {
   return isNotAuthorized(error) ? (error as {[detailsKey]?: Dict})[detailsKey] : undefined;
-}
-
-export function isAuthorizerException(error: unknown): boolean {
-  return denialDetails(error)?.x_cause === "authorizer_exception";
 }
 
 /** The consecutive refusals of one request. */

@@ -1,9 +1,9 @@
 import type * as api from "../../kleeblatt-sync.js";
 import type {Event, Gap, Session, Status} from "../../kleeblatt.js";
 import {callApplication, ignore, onAbort, startTimer, toError} from "../async.ts";
-import type {Host} from "../host.ts";
+import {type Host, isAuthorizerException} from "../host.ts";
 import {isVersion, Machine, type Settings} from "./machine.ts";
-import {isAuthorizerException, Refusals} from "./refusals.ts";
+import {Refusals} from "./refusals.ts";
 
 export interface Config<State> extends Settings<State> {
   load: api.SyncOptions<State>["load"];
@@ -24,6 +24,8 @@ export class Synced<State> implements api.Synced<State> {
   #machine?: Machine<State>;
   /** The reason why the subscription is going to be requested again. */
   #refusal?: Error;
+  /** The machine is suspended until the session has restored the subscription. */
+  #isRestoring = false;
   /** Aborts the subscription of the current user. */
   #subscription = new AbortController();
   #load?: AbortController;
@@ -75,6 +77,7 @@ export class Synced<State> implements api.Synced<State> {
     const refusals = new Refusals(this.#host, signal, this.#onrefusal);
     this.#machine = new Machine(this.#config, performance.now());
     this.#refusal = undefined;
+    this.#isRestoring = false;
     this.#poll();
 
     let error;
@@ -97,6 +100,7 @@ export class Synced<State> implements api.Synced<State> {
 
   #onrefusal = (error: Error): void => {
     this.#refusal = error;
+    this.#isRestoring = false;
     if (isAuthorizerException(error)) {
       this.#load?.abort();
       this.#step((machine) => machine.suspend());
@@ -104,6 +108,21 @@ export class Synced<State> implements api.Synced<State> {
       this.#step((machine) => machine.unsubscribed());
     }
   };
+
+  /** Loads nothing while the session retries the subscription after an exception in the authorizer. */
+  #followObstacle(machine: Machine<State>, now: number): void {
+    const obstacle = this.#host.obstacles?.find(this.#topic, machine.isSubscribed || this.#isRestoring);
+    machine.setObstacle(now, obstacle);
+
+    if (machine.isSubscribed && isAuthorizerException(obstacle)) {
+      this.#isRestoring = true;
+      machine.suspend();
+      this.#load?.abort();
+    } else if (this.#isRestoring && !obstacle) {
+      this.#isRestoring = false;
+      machine.subscribed(now);
+    }
+  }
 
   /** Gives the machine an input, and carries out its decisions. */
   #step(input: (machine: Machine<State>, now: number) => void): void {
@@ -115,7 +134,7 @@ export class Synced<State> implements api.Synced<State> {
     input(machine, now);
     // `apply` may have called close.
     if (machine !== this.#machine) return;
-    machine.setObstacle(now, this.#host.obstacles?.find(this.#topic, machine.isSubscribed));
+    this.#followObstacle(machine, now);
     if (machine.poll(now)) this.#runLoad();
     this.#setTimer(machine.deadline);
 

@@ -61,22 +61,17 @@ class OnceStream:
         return self._blocking is not None
 
     async def publish(self, topic: str, options: dict[str, Any], body: bytes, is_ready: Condition) -> int:
-        """Returns the publication id. Cancellation withdraws a publication only if it has not been sent."""
+        """Returns the publication id. Cancellation ends only the wait, and not the attempts."""
         count = len(self._unacknowledged)
         if count >= MAX_UNACKNOWLEDGED or (count and self._bytes + len(body) > MAX_BUFFERED_BYTES):
             text = f"{count} publications ({self._bytes} bytes) are unacknowledged: await some of them first"
-            raise WampError(errors.UNAVAILABLE, text)
+            raise errors._request_error(errors.UNAVAILABLE, text)
         publication = Publication(topic, options, body, self._loop.create_future())
         self._unacknowledged[publication] = None
         self._bytes += len(body)
         send = functools.partial(self._send, publication)
         self._requests.add(publication, is_ready, send, functools.partial(self._fail, publication))
-        try:
-            return await publication.outcome
-        except asyncio.CancelledError:
-            if self._requests.withdraw(publication):
-                self._forget(publication)
-            raise
+        return await publication.outcome
 
     def _send(self, publication: Publication, connection: Connection) -> None:
         options = {**publication.options, "acknowledge": True}

@@ -4,13 +4,10 @@ from collections.abc import Callable
 
 from . import errors
 from ._client import Client
+from ._connection import is_authorizer_exception
 from .errors import WampError
 
 MAX_SYNC_BACKOFF = 10
-
-
-def is_authorizer_exception(error: WampError) -> bool:
-    return error.uri == errors.NOT_AUTHORIZED and error._router_cause == "authorizer_exception"
 
 
 class Refusals:

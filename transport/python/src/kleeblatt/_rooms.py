@@ -9,7 +9,15 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from . import errors
-from ._connection import CALL, SUBSCRIBE, UNDECODABLE, UNSUBSCRIBE, Connection, is_transient
+from ._connection import (
+    CALL,
+    SUBSCRIBE,
+    UNDECODABLE,
+    UNSUBSCRIBE,
+    Connection,
+    may_retry_first_request,
+    may_retry_restore,
+)
 from ._queue import RequestQueue
 from ._tasks import CallbackQueue, Tasks, reject, resolve, wait_any
 from ._values import Member, Message, PresenceChange
@@ -95,7 +103,7 @@ class Rooms:
         """Returns when the first list has arrived."""
         room = self._rooms.setdefault(watcher.topic, Membership(watcher.topic))
         room.watchers.append(watcher)
-        join = functools.partial(self._join, room, state, lambda error: error.uri != errors.UNAVAILABLE)
+        join = functools.partial(self._join, room, state, may_retry_first_request)
         try:
             while not watcher.ended.done():
                 connection, joined = await self._requests.run(join)
@@ -117,7 +125,7 @@ class Rooms:
         retryable: Callable[[WampError], bool],
         connection: Connection,
     ) -> "asyncio.Future[Any]":
-        """Sends SUBSCRIBE, and repeats it after transient errors."""
+        """Sends SUBSCRIBE, and repeats it after the errors that are retryable."""
         if not connection.has_feature("broker", "x_presence"):
             refused: asyncio.Future[Any] = connection.loop.create_future()
             text = f"{connection.url} does not support presence: upgrade the node"
@@ -155,7 +163,7 @@ class Rooms:
             )
 
         warning = f"still trying to join {room.topic}"
-        return connection.retry(attempt, lambda error: is_transient(error) and retryable(error), warning)
+        return connection.retry(attempt, retryable, warning)
 
     def _receive(self, connection: Connection, room: Membership, event: Message) -> None:
         if event[4] is UNDECODABLE:
@@ -257,7 +265,7 @@ class Rooms:
         requests = []
         for room in list(self._rooms.values()):
             if room.id:
-                joined = self._join(room, None, lambda _: True, connection)
+                joined = self._join(room, None, may_retry_restore, connection)
                 joined.add_done_callback(functools.partial(finish, room))
                 requests.append(joined)
         return requests

@@ -27,7 +27,7 @@ class Service:
     def __init__(self, client: Client, settings: ServiceSettings, function: Callable[..., Any]) -> None:
         self.uri = settings.uri
         self._client = client
-        self._handler: Handler | None = Handler(client.tasks, function)
+        self._handler: Handler | None = Handler(client.tasks, function, client.settings.hide_errors)
         self._public = Procedure(settings.uri, settings.options, self._invoke)
         self.ended = self._public.ended
         self._running: set[asyncio.Task[None]] = set()

@@ -12,7 +12,7 @@ from typing import Any, Self, TypeAlias
 
 from . import errors
 from ._client import Client
-from ._connection import CALL, MAX_SENT_BYTES, Connection, Request
+from ._connection import CALL, MAX_SENT_BYTES, Connection, Request, is_authorizer_exception
 from ._flow import CONFIRM_BYTES, MAX_WINDOW_BYTES, next_window
 from ._procedures import require_runs
 from ._requests import BulkCall
@@ -46,6 +46,8 @@ class Steps:
         # The connected time since the last response from the callee, counted from the start of the failing step.
         self.failing_for = 0.0
         self._began = 0.0
+        # The callee has responded, so an exception in the authorizer does not end the run.
+        self._was_granted = False
 
     async def send(
         self,
@@ -85,6 +87,7 @@ class Steps:
         return response
 
     def _succeed(self) -> None:
+        self._was_granted = True
         self._failures = 0
         self.failing_for = 0
 
@@ -114,11 +117,12 @@ class Steps:
             except WampError as error:
                 self._client.requests.check_open()
                 absent = error.uri == errors.NO_SUCH_PROCEDURE
-                if not (absent or is_retryable(error)) or not wanted():
+                is_undecided = self._was_granted and is_authorizer_exception(error)
+                if not (absent or is_undecided or is_retryable(error)) or not wanted():
                     raise
                 if absent and self.failing_for >= self._timings.give_up:
                     text = f"the callee has been absent for {self._timings.give_up} s. The handle may work later"
-                    raise WampError(errors.RUN_UNREACHABLE, text) from None
+                    raise errors._request_error(errors.RUN_UNREACHABLE, text) from None
             await self.pause(counts=absent)
 
 

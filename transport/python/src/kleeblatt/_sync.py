@@ -10,8 +10,9 @@ from typing import Any, Generic, Self, TypeAlias, TypedDict, TypeVar
 
 from . import _checks, errors
 from ._client import Client
+from ._connection import is_authorizer_exception
 from ._listener import Listener
-from ._refusals import MAX_SYNC_BACKOFF, Refusals, is_authorizer_exception
+from ._refusals import MAX_SYNC_BACKOFF, Refusals
 from ._sync_machine import Machine, SyncSettings, is_version
 from ._tasks import ends_task, is_async, log_failure, logger, resolve, wait_any
 from ._values import Event, Gap, Snapshot, Status, SyncView
@@ -186,14 +187,12 @@ class Synced(Generic[S]):
             tasks, self._topic, match="exact", keep=True, last=0, newest=0, get_retained=False, on_gap=on_gap
         )
         self._listener = listener
-        listener.on_retry = self._on_retry
+        listener.on_retry = functools.partial(self._on_retry, machine, listener)
         try:
             await self._client.topics.add(listener, {})
             listener.release_order()
             refusals.reset()
-            self._refusal = None
-            machine.subscribed(self._loop.time())
-            self._step()
+            self._on_subscribed(machine)
             while True:
                 event = await listener.next()
                 self._step(changed=machine.receive(self._loop.time(), event))
@@ -202,10 +201,21 @@ class Synced(Generic[S]):
         except WampError as error:
             return error
 
-    def _on_retry(self, error: WampError | None) -> None:
-        if str(error) != str(self._subscribe_error):
+    def _on_retry(self, machine: Machine[S], listener: Listener, error: WampError | None) -> None:
+        """Handles a refusal that the client retries, or with None a confirmation."""
+        if error is not None and is_authorizer_exception(error):
+            self._on_refusal(machine, error)
+        elif error is None and listener.confirmed and self._refusal is not None:
+            self._on_subscribed(machine)
+        elif str(error) != str(self._subscribe_error):
             self._subscribe_error = error
             self._step()
+
+    def _on_subscribed(self, machine: Machine[S]) -> None:
+        self._subscribe_error = None
+        self._refusal = None
+        machine.subscribed(self._loop.time())
+        self._step()
 
     def _on_refusal(self, machine: Machine[S], error: WampError) -> None:
         self._subscribe_error = None

@@ -182,6 +182,7 @@ def error_of(uri: str, args: list[Any], kwargs: dict[str, Any]) -> WampError:
     """Returns a received error."""
     error = WampError(uri, *args)
     error.kwargs = kwargs
+    error._is_from_request = True
     return error
 
 

@@ -114,7 +114,14 @@ class _Methods(abc.ABC):
             topic,
             timeout,
             lambda session: session.publish(
-                topic, *args, kwargs=kwargs, acknowledge=acknowledge, once=once, volatile=volatile, **options
+                topic,
+                *args,
+                kwargs=kwargs,
+                acknowledge=acknowledge,
+                once=once,
+                volatile=volatile,
+                timeout=timeout,
+                **options,
             ),
         )
 

@@ -48,6 +48,8 @@ class WampError(Exception):
     _fixed_uri = ""
     # The detail x_cause of an ERROR message, or "". It is None for other errors, such as a revocation.
     _router_cause: str | None = None
+    # A request has failed with it, so `hide_errors` does not take it for a handler's own error.
+    _is_from_request = False
 
     def __init__(self, uri: str, /, *args: Any, **kwargs: Any) -> None:
         if self._fixed_uri and not args and " " in str(uri):
@@ -73,6 +75,13 @@ class WampError(Exception):
         return _unpickle, (type(self), self.args), self.__dict__
 
 
+def _request_error(uri: str, text: str) -> WampError:
+    """Returns an error with which the client itself fails a request."""
+    error = WampError(uri, text)
+    error._is_from_request = True
+    return error
+
+
 def _unpickle(cls: type[WampError], args: tuple[Any, ...]) -> WampError:
     error = cls.__new__(cls)
     error.args = args
@@ -83,22 +92,27 @@ class Timeout(WampError, TimeoutError):
     """The `timeout` of a request has expired. The request may still have taken effect."""
 
     _fixed_uri = TIMEOUT
+    _is_from_request = True
 
 
 class ConnectionLost(WampError):
     """The connection closed before the response arrived, so the request may have taken effect."""
 
     _fixed_uri = MAY_HAVE_RUN
+    _is_from_request = True
 
 
 class SessionAborted(WampError):
     """The router has closed the connection because of this request, or would close it. The request is not repeated."""
+
+    _is_from_request = True
 
 
 class SessionClosed(WampError):
     """The session is closed, or has not been opened."""
 
     _fixed_uri = CLOSED
+    _is_from_request = True
 
 
 class SignedOut(WampError):
@@ -110,6 +124,8 @@ class SignedOut(WampError):
 
 class UserChanged(WampError):
     """The client has logged in as another user, so it does not send what the previous user had requested."""
+
+    _is_from_request = True
 
     def __init__(self, message: str) -> None:
         super().__init__(USER_CHANGED, message)
