@@ -214,5 +214,6 @@ func printSigningSteps(w io.Writer, backend, httpSecret, tokenSecret string) {
 	fmt.Fprintf(w, `
 Your backend signs its users' tokens with HS256 and %s. Their claims are:
   {"iss": "app", "aud": "kleeblatt", "sub": USER, "iat": NOW, "exp": NOW + 900%s}
+NOW is the Unix time in seconds. Keep its fraction, so that a token is valid right after a revocation.
 `, tokenSecret, roomsClaim)
 }

@@ -34,7 +34,8 @@ func run(ctx context.Context, router chi.Router) error {
 	defer n.Close()
 
 	self := node.Identity{AuthID: "chat.backend", Role: "backend"}
-	backend, err := client.Dial(ctx, nil, &client.Options{Connect: n.DialAs(self)})
+	options := &client.Options{Connect: n.DialAs(self), HideErrors: true}
+	backend, err := client.Dial(ctx, nil, options)
 	if err != nil {
 		return err
 	}

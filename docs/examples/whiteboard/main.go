@@ -51,7 +51,8 @@ func runReplica(name string) error {
 	login := client.Token(func(context.Context) (string, error) {
 		return signToken(name, "backend", "")
 	})
-	session, err := client.Dial(ctx, nodes, &client.Options{Login: login, Wait: true})
+	dialOptions := &client.Options{Login: login, Wait: true, HideErrors: true}
+	session, err := client.Dial(ctx, nodes, dialOptions)
 	if err != nil {
 		return err
 	}

@@ -270,6 +270,7 @@ func anyCovers(names []string, path string) bool {
 
 // testsMayImport lists the additional imports of a package's tests, besides testHelpers.
 var testsMayImport = map[string][]string{
+	"docs/examples/chat":      {"gossip/node"},
 	"transport":               {"internal/client", "internal/wamp/codec"},
 	"gossip/node":             {"transport/client", "internal/client", "internal/auth", "internal/wamp"},
 	"transport/client/outbox": {"internal/node"},
