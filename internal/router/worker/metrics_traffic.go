@@ -208,7 +208,7 @@ func (w *Worker) countSampledEvent(conns []Conn, subscribers []broker.Slot, byte
 // recordClosedSessionTraffic adds a session that is ending to the traffic reports, if it was slow
 // or had a request denied.
 func (w *Worker) recordClosedSessionTraffic(slot uint32) {
-	isSlow := w.pendingEndReason.Cause == EndSlowConsumer
+	isSlow := w.sessions.pendingEndReason.Cause == EndSlowConsumer
 	if w.sessions.sessions[slot].state == stateOpen && (isSlow || w.diagnostics.denialCount(slot) > 0) {
 		row := w.sessionTrafficRow(slot, 0, w.now)
 		row.Slow = isSlow

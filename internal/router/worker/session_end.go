@@ -35,8 +35,8 @@ type End struct {
 // setEndReason records why a session ends, for the next call of Worker.terminateSession. If it is
 // called several times, the first reason is used, because that is the most specific one.
 func (w *Worker) setEndReason(e End) {
-	if w.pendingEndReason.Cause == 0 {
-		w.pendingEndReason = e
+	if w.sessions.pendingEndReason.Cause == 0 {
+		w.sessions.pendingEndReason = e
 	}
 }
 
@@ -44,8 +44,8 @@ func (w *Worker) setEndReason(e End) {
 // a client that only disconnects before it has joined.
 func (w *Worker) reportSessionEnd(slot uint32) {
 	s := &w.sessions.sessions[slot]
-	e := w.pendingEndReason
-	w.pendingEndReason = End{}
+	e := w.sessions.pendingEndReason
+	w.sessions.pendingEndReason = End{}
 	if s.state != stateOpen && (s.state != stateOpening || e.Reason == "") {
 		return
 	}
