@@ -78,6 +78,8 @@
 // Visitors log in, join and leave through one node, and the lists of a near node must show each
 // confirmed step at once (lists.go).
 //
+// Other clients await a response, and then expect its effect on another node (causality.go).
+//
 // The replicas of a service freeze, slow down, fail and respond late (services.go).
 // check_services.go checks their concurrency limits, and that calls skip them only while they fail.
 //

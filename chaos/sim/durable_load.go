@@ -163,6 +163,11 @@ type jsonClient struct {
 	events            [][]any
 	closeReason       string            // the reason of the GOODBYE or ABORT that has ended the session
 	onEvent           func(event []any) // if set, it gets each EVENT in place of the events field
+
+	// These fields are optional.
+	agent        string
+	onInvocation func()
+	onEnd        func(message []any) // gets the GOODBYE or ABORT
 }
 
 func (w *World) connectJSON(s *site, realm string) *jsonClient {
@@ -189,9 +194,12 @@ func (c *jsonClient) request(done func(reply []any), t wamp.MessageType, fields 
 }
 
 func (c *jsonClient) onOpened() {
-	methods := ""
+	details := ""
 	if c.token != "" {
-		methods = `"authmethods":["ticket"],`
+		details = `"authmethods":["ticket"],`
+	}
+	if c.agent != "" {
+		details += fmt.Sprintf(`"agent":%q,`, c.agent)
 	}
 
 	roles := `"publisher":{},"subscriber":{},"caller":{}`
@@ -199,7 +207,7 @@ func (c *jsonClient) onOpened() {
 		roles += `,"callee":{}`
 	}
 
-	c.conn.send(fmt.Appendf(nil, `[1,%q,{%s"roles":{%s}}]`, c.realm, methods, roles))
+	c.conn.send(fmt.Appendf(nil, `[1,%q,{%s"roles":{%s}}]`, c.realm, details, roles))
 }
 
 func (c *jsonClient) closed() { c.hasJoined = false }
@@ -227,8 +235,11 @@ func (c *jsonClient) onMessage(msg []byte) {
 			c.events = append(c.events, m)
 		}
 	case wamp.Invocation:
+		if c.onInvocation != nil {
+			c.onInvocation()
+		}
 		c.conn.send(fmt.Appendf(nil, "[70,%.0f,{}]", m[1]))
-	case wamp.Published, wamp.Subscribed, wamp.Registered, wamp.Result:
+	case wamp.Published, wamp.Subscribed, wamp.Registered, wamp.Unregistered, wamp.Result:
 		c.responseCallbacks[int(m[1].(float64))-1](m)
 	case wamp.Error:
 		c.conn.world.logf("%v responds with %s", c.conn.process, msg)
@@ -237,6 +248,9 @@ func (c *jsonClient) onMessage(msg []byte) {
 		c.closeReason, _ = m[len(m)-1].(string)
 		c.conn.close()
 		c.closed()
+		if c.onEnd != nil {
+			c.onEnd(m)
+		}
 	}
 }
 

@@ -59,6 +59,8 @@ func (m *mutant) generalSearchPlan() []runSeries {
 	switch prefix, _, _ := strings.Cut(m.bugDescription, ": "); prefix {
 	case "histories", "disks", "single-faults":
 		return []runSeries{{"--swarm --" + prefix, 200}, {"--" + prefix, 200}}
+	case "causality":
+		return []runSeries{{"--swarm --calm --with causality", 200}}
 	case "services":
 		return []runSeries{{"--swarm --calm --with services", 50}, {"--swarm --with services", 200}}
 	case "lists":

@@ -26,6 +26,8 @@ type strictnessCounters struct {
 	// These count the restarts of a node without peers by their list of kept topics, and the events
 	// that a page was owed from before its return.
 	LoneSavedLists, LoneStaleLists, LoneEventsBuffered uint64
+
+	CausalScenesJudged uint64 // the scenes of the feature causality to which its rules applied
 }
 
 func (c *strictnessCounters) summary(out io.Writer) {
@@ -35,6 +37,10 @@ func (c *strictnessCounters) summary(out io.Writer) {
 		fmt.Fprintf(out,
 			"nodes without peers: %d restarts with the saved list, %d with a stale one, %d events replayed\n",
 			c.LoneSavedLists, c.LoneStaleLists, c.LoneEventsBuffered)
+	}
+
+	if c.CausalScenesJudged > 0 {
+		fmt.Fprintf(out, "responses that mean an effect on all near nodes: %d scenes checked\n", c.CausalScenesJudged)
 	}
 
 	if c.OneFaultRuns > 0 {
