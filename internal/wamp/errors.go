@@ -92,8 +92,8 @@ const (
 	// ErrNoSuchProcedure means that the node knows no reachable callee for the procedure.
 	//
 	// Remedy: Check the URI and the realm, and that the callee is connected. `kleeblatt explain
-	// URI` shows how the node routes the call. If the call directly follows a registration on
-	// another node, register with `x_barrier`.
+	// URI` shows how the node routes the call. If the call directly follows a registration in
+	// another region, register with `x_barrier`.
 	ErrNoSuchProcedure = "wamp.error.no_such_procedure"
 
 	// ErrNoSuchRealm means that the node does not serve the realm, or templates have already
