@@ -10,6 +10,7 @@ import (
 
 	"kleeblatt/chaos/simnode"
 	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/worker"
@@ -19,12 +20,12 @@ import (
 )
 
 const (
-	nearLatency   = 5 * time.Millisecond
-	nearRoundTrip = 2 * nearLatency
-	nearWaitLimit = time.Duration(worker.NearWaitLimit)
+	shortLatency   = 5 * time.Millisecond
+	shortRoundTrip = 2 * shortLatency
+	nearWaitLimit  = time.Duration(worker.NearWaitLimit)
 )
 
-// nearWorld has the nodes a, b and c, and the realms realm1, strict, off and explicit.
+// nearWorld has the nodes a, b and c, and realm1 beside realms whose names describe them.
 type nearWorld struct{ *simtest.TenantWorld }
 
 func newNearWorld(t *testing.T, latency time.Duration) nearWorld {
@@ -36,6 +37,7 @@ func newNearWorld(t *testing.T, latency time.Duration) nearWorld {
 		c.Config = func(c *config.Config) { c.Limits.Rate = 0 }
 		c.ExtraRealms = []route.RealmConfig{
 			{Name: "strict", Strict: true}, {Name: "off", BarrierIsOff: true}, {Name: "explicit", BarrierMillis: 1000},
+			guardedRealm(t, "guarded", false), guardedRealm(t, "guarded.strict", true),
 		}
 	}
 
@@ -119,22 +121,22 @@ func TestResponseTimesOfNearWaits(t *testing.T) {
 		latency              time.Duration
 		roundTrips           int
 	}{
-		{"HTTP publication", "realm1", publish, true, nearLatency, 1},
-		{"HTTP publication without subscribers", "realm1", `[16,1,{"acknowledge":true},"x"]`, true, nearLatency, 0},
+		{"HTTP publication", "realm1", publish, true, shortLatency, 1},
+		{"HTTP publication without subscribers", "realm1", `[16,1,{"acknowledge":true},"x"]`, true, shortLatency, 0},
 		{"HTTP publication to a far node", "realm1", publish, true, 20 * time.Millisecond, 0},
-		{"HTTP publication with barrier off", "off", publish, true, nearLatency, 0},
-		{"WebSocket publication", "realm1", publish, false, nearLatency, 0},
-		{"WebSocket publication with a realm's barrier", "explicit", publish, false, nearLatency, 0},
-		{"retained publication", "realm1", retain, false, nearLatency, 1},
-		{"retained publication with barrier off", "off", retain, false, nearLatency, 0},
-		{"SUBSCRIBE", "realm1", `[32,1,{},"t"]`, false, nearLatency, 1},
+		{"HTTP publication with barrier off", "off", publish, true, shortLatency, 0},
+		{"WebSocket publication", "realm1", publish, false, shortLatency, 0},
+		{"WebSocket publication with a realm's barrier", "explicit", publish, false, shortLatency, 0},
+		{"retained publication", "realm1", retain, false, shortLatency, 1},
+		{"retained publication with barrier off", "off", retain, false, shortLatency, 0},
+		{"SUBSCRIBE", "realm1", `[32,1,{},"t"]`, false, shortLatency, 1},
 		{"SUBSCRIBE with far nodes", "realm1", `[32,1,{},"t"]`, false, 20 * time.Millisecond, 0},
-		{"SUBSCRIBE with x_barrier 0", "realm1", `[32,1,{"x_barrier":0},"t"]`, false, nearLatency, 0},
+		{"SUBSCRIBE with x_barrier 0", "realm1", `[32,1,{"x_barrier":0},"t"]`, false, shortLatency, 0},
 		{"SUBSCRIBE with a realm's barrier", "explicit", `[32,1,{},"t"]`, false, 20 * time.Millisecond, 1},
-		{"SUBSCRIBE with barrier off", "off", `[32,1,{},"t"]`, false, nearLatency, 0},
-		{"REGISTER", "realm1", `[64,1,{},"p"]`, false, nearLatency, 2},
-		{"REGISTER with barrier off", "off", `[64,1,{},"p"]`, false, nearLatency, 1},
-		{"GOODBYE without registrations", "realm1", `[6,{},"wamp.close.normal"]`, false, nearLatency, 0},
+		{"SUBSCRIBE with barrier off", "off", `[32,1,{},"t"]`, false, shortLatency, 0},
+		{"REGISTER", "realm1", `[64,1,{},"p"]`, false, shortLatency, 2},
+		{"REGISTER with barrier off", "off", `[64,1,{},"p"]`, false, shortLatency, 1},
+		{"GOODBYE without registrations", "realm1", `[6,{},"wamp.close.normal"]`, false, shortLatency, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			w := newNearWorld(t, test.latency)
@@ -159,14 +161,14 @@ func TestResponseTimesOfNearWaits(t *testing.T) {
 
 func TestOnlyUnconfirmedSubscriptionsWait(t *testing.T) {
 	t.Parallel()
-	w := newNearWorld(t, nearLatency)
+	w := newNearWorld(t, shortLatency)
 	w.Join(0, "realm1").Must("[33,", `[32,1,{"x_barrier":0},"t"]`)
 
 	_, second := w.request(w.Join(0, "realm1"), `[32,1,{},"t"]`)
 	_, third := w.request(w.Join(0, "realm1"), `[32,1,{},"t"]`)
 
-	if second != nearRoundTrip {
-		t.Errorf("the second subscriber waited for %v, want %v", second, nearRoundTrip)
+	if second != shortRoundTrip {
+		t.Errorf("the second subscriber waited for %v, want %v", second, shortRoundTrip)
 	}
 	if third != 0 {
 		t.Errorf("the third subscriber waited for %v, although the peers had confirmed the topic", third)
@@ -180,12 +182,12 @@ func TestWaitingSubscribedLosesNoEvent(t *testing.T) {
 		wantWait     time.Duration
 		wantTimeouts uint64
 	}{
-		"within the bound": {10, nearRoundTrip, 0},
+		"within the bound": {10, shortRoundTrip, 0},
 		"beyond the bound": {100 << 10, 0, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			const events = 20
-			w := newNearWorld(t, nearLatency)
+			w := newNearWorld(t, shortLatency)
 			page := w.Join(0, "realm1")
 			bystander := w.Join(0, "realm1")
 			publisher := w.Join(0, "realm1")
@@ -221,7 +223,7 @@ func TestWaitingSubscribedLosesNoEvent(t *testing.T) {
 
 func TestWaitingResponsesKeepTheirOrder(t *testing.T) {
 	t.Parallel()
-	w := newNearWorld(t, nearLatency)
+	w := newNearWorld(t, shortLatency)
 	callee := w.Join(0, "realm1")
 	registered, _ := w.request(callee, `[64,1,{"invoke":"roundrobin"},"p"]`)
 	id := lastNumber.FindStringSubmatch(registered)[1]
@@ -237,8 +239,8 @@ func TestWaitingResponsesKeepTheirOrder(t *testing.T) {
 	if got := typesOf(last); got != "67 17 6" {
 		t.Errorf("UNREGISTER, PUBLISH and GOODBYE got the types %s, want 67 17 6", got)
 	}
-	if took != nearRoundTrip {
-		t.Errorf("the last responses took %v, want %v", took, nearRoundTrip)
+	if took != shortRoundTrip {
+		t.Errorf("the last responses took %v, want %v", took, shortRoundTrip)
 	}
 }
 
@@ -257,12 +259,15 @@ func TestGoodbyeCoversAllRegistrations(t *testing.T) {
 		w.Advance(50 * time.Microsecond)
 	}
 
-	w.Join(1, "realm1").Must(`"exact":[]`, `[48,1,{},"wamp.registration.list"]`)
+	// The cleanup removes the oldest registration last.
+	if got, _ := w.request(w.Join(1, "realm1"), `[64,1,{},"p.0"]`); !strings.HasPrefix(got, "[65,") {
+		t.Errorf("the successor got %s, want REGISTERED", got)
+	}
 }
 
 func TestSilentPeerDelaysANodeOnce(t *testing.T) {
 	t.Parallel()
-	w := newNearWorld(t, nearLatency)
+	w := newNearWorld(t, shortLatency)
 	client := w.Join(0, "realm1")
 	otherWorker := w.World.Join(w.Nodes[0], 0)
 	w.Hold("c", "a")
@@ -273,8 +278,8 @@ func TestSilentPeerDelaysANodeOnce(t *testing.T) {
 	if first != nearWaitLimit {
 		t.Errorf("the first SUBSCRIBED took %v, want %v", first, nearWaitLimit)
 	}
-	if second != nearRoundTrip {
-		t.Errorf("the second SUBSCRIBED took %v, want the other peer's %v", second, nearRoundTrip)
+	if second != shortRoundTrip {
+		t.Errorf("the second SUBSCRIBED took %v, want the other peer's %v", second, shortRoundTrip)
 	}
 	if got := w.timeouts(0); got != 1 {
 		t.Errorf("counted %d timeouts, want 1", got)
@@ -284,7 +289,7 @@ func TestSilentPeerDelaysANodeOnce(t *testing.T) {
 	hasResponse := false
 	otherWorker.Loop.OnSend = func(transport.ConnID, []byte) { hasResponse = true }
 	otherWorker.Send(codec.AppendSubscribe(nil, simtest.Serializer, 1, "t.3", wamp.Exact))
-	w.Advance(nearRoundTrip)
+	w.Advance(shortRoundTrip)
 	if !hasResponse {
 		t.Error("a client of another worker waits for the silent peer")
 	}
@@ -300,7 +305,7 @@ func TestSilentPeerDelaysANodeOnce(t *testing.T) {
 
 func TestBothSidesOfAPartitionRespond(t *testing.T) {
 	t.Parallel()
-	w := newNearWorld(t, nearLatency)
+	w := newNearWorld(t, shortLatency)
 	clients := []*simtest.Tenant{w.Join(0, "realm1"), w.Join(2, "realm1")}
 	w.Isolated["c"] = true
 
@@ -317,7 +322,7 @@ func TestBothSidesOfAPartitionRespond(t *testing.T) {
 		}
 	}
 
-	if want := 2*nearWaitLimit + 2*nearRoundTrip; total > want {
+	if want := 2*nearWaitLimit + 2*shortRoundTrip; total > want {
 		t.Errorf("the requests of both sides took %v, want at most %v", total, want)
 	}
 }
@@ -328,7 +333,7 @@ func TestRequestsWaitForEarlierSubscriptions(t *testing.T) {
 	for _, realm := range []string{"realm1", "strict", "explicit"} {
 		for _, options := range []string{`{}`, `{"x_keep":true}`} {
 			t.Run(realm+options, func(t *testing.T) {
-				w := newNearWorld(t, nearLatency)
+				w := newNearWorld(t, shortLatency)
 				page := w.Join(0, realm)
 				var messages []string
 				for i := range pairs {
@@ -348,7 +353,7 @@ func TestRequestsWaitForEarlierSubscriptions(t *testing.T) {
 						t.Fatalf("event %d is %s", i, event)
 					}
 				}
-				if took > 3*nearRoundTrip {
+				if took > 3*shortRoundTrip {
 					t.Errorf("%d pairs took %v, want at most three round trips", pairs, took)
 				}
 			})
@@ -359,7 +364,7 @@ func TestRequestsWaitForEarlierSubscriptions(t *testing.T) {
 func TestSubscribeDoesNotPassAPublicationToItsTopic(t *testing.T) {
 	t.Parallel()
 	for _, subscribe := range []string{`[32,3,{},"t.2"]`, `[32,3,{"match":"prefix"},"t."]`} {
-		w := newNearWorld(t, nearLatency)
+		w := newNearWorld(t, shortLatency)
 		page := w.Join(0, "realm1")
 
 		w.sendAtOnce(page, `[32,1,{},"other"]`, `[16,2,{"exclude_me":false},"t.2"]`, subscribe)
@@ -380,7 +385,7 @@ func TestFarOrSilentPeerDoesNotStallRequests(t *testing.T) {
 		want     time.Duration
 	}{
 		"far":    {40 * time.Millisecond, false, 0},
-		"silent": {nearLatency, true, nearWaitLimit},
+		"silent": {shortLatency, true, nearWaitLimit},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newNearWorld(t, test.latency)
@@ -412,7 +417,7 @@ func TestWaitingPublicationsOutliveTheirConnection(t *testing.T) {
 		"GOODBYE": func(c *simtest.Tenant) { c.Request(`[6,{},"wamp.close.normal"]`) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newNearWorld(t, nearLatency)
+			w := newNearWorld(t, shortLatency)
 			reader := w.Join(1, "realm1")
 			w.request(reader, `[32,1,{},"report"]`)
 			script := w.Join(0, "realm1")
@@ -429,6 +434,57 @@ func TestWaitingPublicationsOutliveTheirConnection(t *testing.T) {
 			w.Advance(time.Second)
 			if !script.Loop.Worker().Empty() {
 				t.Error("the worker still holds state of the script's session")
+			}
+		})
+	}
+}
+
+// guardedRealm returns a realm in which an authorizer decides about the topics below "guarded.".
+func guardedRealm(t *testing.T, name string, isStrict bool) route.RealmConfig {
+	rules, err := auth.NewRules([]auth.Rule{
+		{URI: "open.", Match: wamp.Prefix, Allow: auth.ActionsOf(auth.Publish, auth.Subscribe, auth.Register)},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	authorizer := &route.Authorizer{Procedure: "open.authorize", Timeout: time.Minute}
+	return route.RealmConfig{
+		Name:   name,
+		Strict: isStrict,
+		Roles:  map[string]*route.RoleConfig{auth.RoleAnonymous: {Rules: rules, Authorizer: authorizer}},
+	}
+}
+
+func TestQueuedRequestsAndASlowAuthorizer(t *testing.T) {
+	t.Parallel()
+	for _, realm := range []string{"guarded", "guarded.strict"} {
+		t.Run(realm, func(t *testing.T) {
+			w := newNearWorld(t, shortLatency)
+			authorizer := w.Join(0, realm)
+			w.request(authorizer, `[64,1,{},"open.authorize"]`)
+			reader := w.Join(0, realm)
+			w.request(reader, `[32,1,{},"open.report"]`)
+			page := w.Join(0, realm)
+
+			// The first PUBLISH waits, so everything else is queued when the authorizer is called.
+			w.sendAtOnce(page, `[32,1,{},"open.a"]`, `[16,2,{},"open.report",[1]]`, `[32,3,{},"guarded.b"]`,
+				`[16,4,{},"open.report",[2]]`, `[34,5,1]`)
+			w.await(reader, 1)
+			w.Advance(3 * time.Second)
+			if got := typesOf(page.Received); got != "33 8" {
+				t.Errorf("while the authorizer is silent, the page got the types %s, want 33 and the ping's 8", got)
+			}
+
+			authorizer.Request(`[70,1,{},[true]]`)
+			_, took := w.await(reader, 1)
+
+			if took != shortRoundTrip {
+				t.Errorf("the second PUBLISH waited for %v after the decision, want %v", took, shortRoundTrip)
+			}
+			page.Must("[17,6,", `[16,6,{"acknowledge":true},"open.report"]`)
+			if got := w.timeouts(0); got != 0 {
+				t.Errorf("counted %d timeouts, want none", got)
 			}
 		})
 	}
