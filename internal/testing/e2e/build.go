@@ -19,13 +19,18 @@ var (
 		if prebuilt := os.Getenv("KLEEBLATT_PREBUILT"); prebuilt != "" {
 			return prebuilt, nil
 		}
-		return compile("kleeblatt")
+		return compile("kleeblatt", "kleeblatt")
 	})
 	BuildSlim = sync.OnceValues(func() (string, error) {
-		return compile("kleeblatt-slim",
+		return compile("kleeblatt-slim", "kleeblatt",
 			append(strings.Fields(SlimFlags), "-trimpath", "-ldflags=-s -w -funcalign=16")...)
 	})
 )
+
+// BuildChaos compiles kleeblatt-chaos, once per test run.
+var BuildChaos = sync.OnceValues(func() (string, error) {
+	return compile("kleeblatt-chaos", "kleeblatt-chaos", "-ldflags=-s -w")
+})
 
 // binaryDir holds the compiled binaries while Main runs.
 var binaryDir string
@@ -44,10 +49,11 @@ func Main(m *testing.M, parallel int) {
 	m.Run()
 }
 
-func compile(name string, flags ...string) (string, error) {
+// compile builds a command of the directory cmd, and returns the path of a binary with this name.
+func compile(name, command string, flags ...string) (string, error) {
 	binary := filepath.Join(binaryDir, name)
 	cmd := exec.Command("go",
-		slices.Concat([]string{"build", "-o", binary}, flags, []string{"kleeblatt/cmd/kleeblatt"})...)
+		slices.Concat([]string{"build", "-o", binary}, flags, []string{"kleeblatt/cmd/" + command})...)
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("go build: %w\n%s", err, out)

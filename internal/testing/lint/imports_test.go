@@ -159,6 +159,10 @@ var mayImport = map[string][]string{
 		"internal/testing/platform", "internal/testing/ports", "internal/testing/procfs", "internal/testing/scrape",
 		"internal/testing/task", "internal/testing/testutil",
 	},
+	"internal/testing/e2e/internal/patterns": {
+		"chaos/degrade", "internal/testing/child", "internal/testing/e2e", "internal/testing/task",
+		"internal/testing/testutil",
+	},
 	"internal/testing/faultproxy": {"internal/testing/task"},
 	"internal/testing/golden":     nil,
 	"internal/testing/layout":     nil,

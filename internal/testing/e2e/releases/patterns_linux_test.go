@@ -1,0 +1,15 @@
+package releases
+
+import (
+	"testing"
+
+	"kleeblatt/internal/testing/e2e"
+	"kleeblatt/internal/testing/e2e/internal/patterns"
+)
+
+// TestApplicationPatternsBesideTenthRelease checks that a node's responses also wait for a peer of
+// release 0.10.
+func TestApplicationPatternsBesideTenthRelease(t *testing.T) {
+	t.Parallel()
+	patterns.BesideRelease(t, e2e.TenthReleaseBinary).Play(t, patterns.JavaScript, patterns.HTTP)
+}
