@@ -194,6 +194,25 @@ func TestMemberListHasJoinsAndLeavesOfAnotherNode(t *testing.T) {
 	}
 }
 
+func TestMemberListHasLeaveThatAWorkerHasNotPassedOn(t *testing.T) {
+	w := newListWorld(t, nearLatency, nil, "a", "b")
+	reader, _ := w.login(0)
+	member, _ := w.login(1)
+	subscriptionID := w.join(member)
+	w.Advance(time.Second)
+
+	// The member's loop responds, but does not finish its iteration until something wakes it.
+	member.Loop.Handler.Received(member.Conn, fmt.Appendf(nil, `[34,2,%s]`, subscriptionID))
+	if got := member.Take(); !strings.Contains(got, "[35,2]") {
+		t.Fatalf("the member got %s, want UNSUBSCRIBED", got)
+	}
+	got, _ := w.call(reader, listMembersCall)
+
+	if countMembers(got) != 0 {
+		t.Errorf("after the leave, got %s, want no member", got)
+	}
+}
+
 func TestFirstMemberListHasJoinOfAnotherNode(t *testing.T) {
 	w := newListWorld(t, nearLatency, nil, "a", "b")
 	first, _ := w.login(1)
@@ -247,6 +266,24 @@ func TestConcurrentListReadsShareRequests(t *testing.T) {
 		if got := reader.Take(); !strings.HasPrefix(got, "[50,1,") {
 			t.Fatalf("reader %d has %q after two round trips, want its result", i, got)
 		}
+	}
+}
+
+// The request shares a write with the new member's element, and the response with its
+// acknowledgment.
+func TestWaitOfJoinTakesNoExtraWrite(t *testing.T) {
+	w := newListWorld(t, nearLatency, nil, "a", "b")
+	member, _ := w.login(0)
+	w.Advance(2 * nearRoundTrip)
+	countWrites := func() uint64 {
+		return w.Nodes[0].Member("b").Link().Stats().Writes + w.Nodes[1].Member("a").Link().Stats().Writes
+	}
+
+	before := countWrites()
+	w.await(member, `"members"`, joinLobby)
+
+	if got := countWrites() - before; got != 2 {
+		t.Errorf("the join took %d writes on the link, want one in each direction", got)
 	}
 }
 
