@@ -256,6 +256,9 @@ type forgettingTransport struct {
 }
 
 func (t forgettingTransport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
+	if to.Name == discardName { // without an error, the sender would wait for a response
+		return time.Now(), net.ErrClosed
+	}
 	if t.swim.isForgottenAt(to.Name, to.Addr) || t.swim.isDisplacedAt(to.Name, to.Addr) {
 		return time.Now(), nil
 	}

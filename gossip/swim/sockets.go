@@ -2,6 +2,7 @@ package swim
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"log"
 	"net"
@@ -33,8 +34,8 @@ type socketTransport struct {
 	log              *log.Logger
 	packets          chan *memberlist.Packet
 	streams          chan net.Conn
-	closed           chan struct{}
-	closeOnce        sync.Once
+	ctx              context.Context // ends with Shutdown
+	cancel           context.CancelFunc
 	readerGoroutines sync.WaitGroup
 }
 
@@ -44,7 +45,6 @@ func listen(bind netip.AddrPort, logger *log.Logger) (*socketTransport, error) {
 		log:     logger,
 		packets: make(chan *memberlist.Packet),
 		streams: make(chan net.Conn),
-		closed:  make(chan struct{}),
 	}
 	err := s.bind(bind)
 	for try := 1; err != nil && bind.Port() == 0 && try < maxBindAttempts; try++ {
@@ -58,6 +58,7 @@ func listen(bind netip.AddrPort, logger *log.Logger) (*socketTransport, error) {
 		size /= 2 // some systems refuse a large buffer instead of capping it
 	}
 
+	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.readerGoroutines.Go(s.acceptLoop)
 	s.readerGoroutines.Go(s.readPacketsLoop)
 	return s, nil
@@ -89,8 +90,8 @@ func (s *socketTransport) acceptLoop() {
 		}
 
 		select {
-		case s.streams <- conn:
-		case <-s.closed:
+		case s.streams <- s.closeAtShutdown(conn):
+		case <-s.ctx.Done():
 			conn.Close()
 		}
 	}
@@ -109,7 +110,7 @@ func (s *socketTransport) readPacketsLoop() {
 
 		select {
 		case s.packets <- &memberlist.Packet{Buf: bytes.Clone(buffer[:n]), From: from, Timestamp: time.Now()}:
-		case <-s.closed:
+		case <-s.ctx.Done():
 		}
 	}
 }
@@ -120,7 +121,7 @@ func (s *socketTransport) pauseAfterError(err error) bool {
 		return false
 	}
 	s.log.Printf("[ERR] swim: %v", err)
-	return sleep(socketRetryDelay, s.closed)
+	return sleep(socketRetryDelay, s.ctx.Done())
 }
 
 // FinalAdvertiseAddr returns the address that Config.bindAndAdvertiseAddrs has chosen.
@@ -138,7 +139,28 @@ func (s *socketTransport) WriteTo(b []byte, addr string) (time.Time, error) {
 }
 
 func (s *socketTransport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	return net.DialTimeout("tcp", addr, timeout)
+	dialer := net.Dialer{Timeout: timeout}
+	conn, err := dialer.DialContext(s.ctx, "tcp", addr)
+	if err != nil {
+		return nil, err
+	}
+	return s.closeAtShutdown(conn), nil
+}
+
+// closeAtShutdown makes Shutdown close conn, so that no goroutine keeps waiting for a silent peer.
+func (s *socketTransport) closeAtShutdown(conn net.Conn) net.Conn {
+	return streamConn{conn, context.AfterFunc(s.ctx, func() { conn.Close() })}
+}
+
+// streamConn is a connection that its transport closes at Shutdown.
+type streamConn struct {
+	net.Conn
+	unregister func() bool
+}
+
+func (c streamConn) Close() error {
+	c.unregister()
+	return c.Conn.Close()
 }
 
 func (s *socketTransport) PacketCh() <-chan *memberlist.Packet { return s.packets }
@@ -146,7 +168,7 @@ func (s *socketTransport) PacketCh() <-chan *memberlist.Packet { return s.packet
 func (s *socketTransport) StreamCh() <-chan net.Conn { return s.streams }
 
 func (s *socketTransport) Shutdown() error {
-	s.closeOnce.Do(func() { close(s.closed) })
+	s.cancel()
 	s.tcpListener.Close()
 	s.udpConn.Close()
 	s.readerGoroutines.Wait()
