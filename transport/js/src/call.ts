@@ -48,6 +48,9 @@ export function call(
   let wasSent = false;
   const detail = () => `: the message ${wasSent ? "may have been" : "was not"} sent`;
 
+  // A signal aborts its calls one by one, and the later ones must not take the places of the earlier ones.
+  const isReady = (connection: Connection) => connection.hasFreeCall && !signal?.aborted && (hooks.isReady?.() ?? true);
+
   function send(connection: Connection, attempt: number, deadline: AbortSignal): Promise<any> {
     wasSent = true;
     let first = true;
@@ -75,7 +78,7 @@ export function call(
     for (let attempt = 1; ; attempt++) {
       try {
         return await requests.run((connection) => send(connection, attempt, deadline), {
-          isReady: hooks.isReady,
+          isReady,
           signal: deadline,
           bytes,
           login,

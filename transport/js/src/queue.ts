@@ -63,7 +63,7 @@ export class RequestQueue {
       if (bytes && this.#waitingBytes && this.#waitingBytes + bytes > maxBufferedBytes) {
         throw new WampError(
           unavailable,
-          `${this.#waitingBytes} bytes of requests wait for a connection: await some of them first`,
+          `${this.#waitingBytes} bytes of requests wait to be sent: await some of them first`,
         );
       }
 
@@ -84,9 +84,13 @@ export class RequestQueue {
     while (!done) done = await this.run(action, {isReady, signal, login});
   }
 
-  /** Sends the requests that have become ready. Call it whenever a condition may have changed. */
-  flush(): void {
+  /**
+   * Sends the requests that have become ready. Call it whenever a condition may have changed. It
+   * stops early once `mayContinue` returns false.
+   */
+  flush(mayContinue = () => true): void {
     for (const attempt of this.#waiting.keys()) {
+      if (!mayContinue()) return;
       if (attempt()) this.#remove(attempt);
     }
   }
