@@ -26,4 +26,7 @@ type Callee struct {
 	// Superseded is true if a later session of the same client has registered the procedure and
 	// receives the calls instead.
 	Superseded bool
+	// Preferred is true for a callee of the local node to which the router first offers the calls
+	// that have [Call.PrefersLocal].
+	Preferred bool
 }

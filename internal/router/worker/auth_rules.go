@@ -25,13 +25,13 @@ type authzCache struct {
 	ruleVerdicts        verdictCache                                   // the cached verdicts of the roles' rules
 	authorizerDecisions map[authorizerCacheKey]*cachedDecision         // the cached decisions of authorizers
 	crossbarDecisions   map[crossbarAuthorizerCacheKey]*cachedDecision // the same for realms that imitate Crossbar
-	quotasByRole        map[*route.Role]*roleQuota
+	quotasByRole        map[quotaKey]*roleQuota
 }
 
 func (c *authzCache) init() {
 	c.ruleVerdicts = verdictCache{}
 	c.authorizerDecisions = map[authorizerCacheKey]*cachedDecision{}
-	c.quotasByRole = map[*route.Role]*roleQuota{}
+	c.quotasByRole = map[quotaKey]*roleQuota{}
 	c.crossbarDecisions = map[crossbarAuthorizerCacheKey]*cachedDecision{}
 }
 

@@ -14,6 +14,7 @@ const (
 	defaultMaxSubscriptions   = 1 << 16  // subscriptions per session
 	defaultMaxRegistrations   = 1 << 16  // registrations per session
 	defaultMaxCalls           = 1 << 14  // pending calls per calling session
+	defaultMaxPageCalls       = 128      // pending calls per page; a Go client runs 1,024 handlers for all callers
 	defaultMaxInvocations     = 1 << 16  // pending invocations per callee session, from all callers
 	defaultMaxPendingRequests = 1 << 12  // SUBSCRIBEs and REGISTERs of one session that wait for the tables
 	defaultMaxTestaments      = 16       // testaments per session
@@ -61,6 +62,7 @@ type Limits struct {
 	Subscriptions  int // the most subscriptions per session
 	Registrations  int // the most registrations per session
 	Calls          int // the most pending calls per calling session
+	PageCalls      int // replaces Calls for the pages of an embedding program
 	Invocations    int // the most pending invocations per callee session
 	Waiting        int // the number of pending SUBSCRIBEs and REGISTERs at which a session is paused
 	Testaments     int // the most testaments per session
@@ -112,6 +114,7 @@ func (l Limits) withDefaults() Limits {
 	setDefaultInt(&l.Subscriptions, defaultMaxSubscriptions)
 	setDefaultInt(&l.Registrations, defaultMaxRegistrations)
 	setDefaultInt(&l.Calls, defaultMaxCalls)
+	setDefaultInt(&l.PageCalls, defaultMaxPageCalls)
 	setDefaultInt(&l.Invocations, defaultMaxInvocations)
 	setDefaultInt(&l.Waiting, defaultMaxPendingRequests)
 	setDefaultInt(&l.Testaments, defaultMaxTestaments)

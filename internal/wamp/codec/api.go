@@ -68,6 +68,7 @@ const (
 	OptShard
 	OptLateResponse
 	OptTimedOut // the CANCEL option x_timeout
+	OptRotate
 )
 
 // OptFilters is the set of the six PUBLISH options that select the receivers of an event
@@ -89,6 +90,8 @@ type Options struct {
 	// LateResponse is the REGISTER option x_late_response, and TimedOut the CANCEL option
 	// x_timeout. A value of another type counts as false.
 	LateResponse, TimedOut bool
+	// Rotate is the REGISTER option x_rotate. A value of another type counts as false.
+	Rotate bool
 	// Keep is x_keep, which requests a kept subscription. RetainRequired is x_retain_required, with
 	// which an event is published only if it can be retained.
 	ForceReregister, Keep, RetainRequired bool

@@ -19,7 +19,7 @@ var optionNames = [...]string{
 	"publisher_authid", "publisher_authrole", "caller_authid", "caller_authrole", "runmode", "rkey", "force_reregister",
 	wamp.OptionKeep, wamp.OptionNewest, wamp.OptionPresence, wamp.OptionOwner, wamp.OptionOnce, wamp.OptionAfter,
 	wamp.OptionRetainRequired,
-	wamp.OptionRetainFor, wamp.OptionShard, wamp.OptionLateResponse, wamp.OptionTimeout,
+	wamp.OptionRetainFor, wamp.OptionShard, wamp.OptionLateResponse, wamp.OptionTimeout, wamp.OptionRotate,
 }
 
 // String returns the name of the option that the lowest set bit of o stands for.
@@ -132,6 +132,8 @@ func optionBitOf(key []byte) Opt {
 		return OptLateResponse
 	case wamp.OptionTimeout:
 		return OptTimedOut
+	case wamp.OptionRotate:
+		return OptRotate
 	}
 	return 0
 }
@@ -253,6 +255,8 @@ func (p *Parser) readOptionValue(o *Options, opt Opt) {
 		o.LateResponse = c.readIsTrue()
 	case OptTimedOut:
 		o.TimedOut = c.readIsTrue()
+	case OptRotate:
+		o.Rotate = c.readIsTrue()
 
 	case OptMatch:
 		o.Match = c.readText()

@@ -107,6 +107,7 @@ func typed(s wamp.Serializer, m *Message) []byte {
 			ForwardTimeout:       o.ForwardTimeout,
 			BarrierTimeoutMillis: o.Barrier, ForceReregister: o.ForceReregister, OwnerToken: string(o.Owner),
 			LateResponse: o.LateResponse,
+			Rotate:       o.Rotate,
 		}
 		return AppendRegister(nil, s, m.Request, &r, uri)
 	case wamp.Registered:
@@ -179,7 +180,7 @@ func (o *Options) values() func(yield func(Opt, any) bool) {
 		o.Has&OptRKey != 0 /* any value may stand there */, o.ForceReregister, o.Keep, o.Newest, o.Has&OptPresence != 0,
 		o.Owner,
 		[]any{string(o.Stream), o.StreamNumber}, o.After, o.RetainRequired, o.RetainFor, o.Shard,
-		o.LateResponse, o.TimedOut}
+		o.LateResponse, o.TimedOut, o.Rotate}
 	return func(yield func(Opt, any) bool) {
 		for i, v := range all {
 			if !yield(1<<i, v) {
