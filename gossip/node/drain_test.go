@@ -1,8 +1,11 @@
 package node
 
 import (
+	"errors"
 	"testing"
 	"time"
+
+	"go.uber.org/goleak"
 
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/transport/client"
@@ -86,5 +89,68 @@ func TestDrainReportsFailedHandover(t *testing.T) {
 
 	if err := n.Drain(contextOf(t)); err == nil {
 		t.Error("Drain returned nil, although the frozen peer has not received the history")
+	}
+}
+
+func TestOwnClientEndsWithItsNode(t *testing.T) {
+	const events = 50
+	n := start(t, Config{})
+	own := (&site{t: t}).mustDial(client.Options{Connect: n.Dial})
+
+	// The first handler waits for the end of the node, and the other events queue behind it.
+	stopped := make(chan struct{})
+	outcomes := make(chan error, events)
+	ctx := contextOf(t)
+	_, err := own.Subscribe(ctx, "app.news", nil, func(*client.Event) {
+		<-stopped
+		_, err := own.Call(ctx, "app.missing", &client.CallOptions{Idempotent: true})
+		outcomes <- err
+	})
+	if err != nil {
+		t.Fatalf("subscribe: %v", err)
+	}
+	for range events {
+		own.PublishAcknowledged(ctx, "app.news", &client.PublishOptions{IncludeMe: true})
+	}
+	own.PublishAcknowledged(ctx, "app.other", nil) // all events have then arrived
+
+	n.Drain(ctx)
+	close(stopped)
+
+	select {
+	case <-own.Done():
+	case <-ctx.Done():
+		t.Fatal("the client outlives its node")
+	}
+	if len(outcomes) != events {
+		t.Fatalf("the client has handled %d events before its end, want %d", len(outcomes), events)
+	}
+	for _, err := range []error{<-outcomes, own.Publish(ctx, "app.news", nil), own.Err()} {
+		if !errors.Is(err, client.ErrClosed) || !errors.Is(err, ErrNotReady) {
+			t.Errorf("without a node, the client returned %v, want ErrClosed and ErrNotReady", err)
+		}
+	}
+}
+
+func TestStoppedClusterLeavesNoGoroutine(t *testing.T) {
+	for name, stop := range map[string]func(*Node){
+		"Drain": func(n *Node) { n.Drain(t.Context()) },
+		"Close": (*Node).Close,
+	} {
+		earlier := goleak.IgnoreCurrent()
+		first, _ := startReplica(t)
+		second, _ := startReplica(t, first.GossipAddr())
+
+		stop(second)
+		stop(first)
+
+		// Package swim tests in virtual time how soon its goroutines end.
+		err := goleak.Find(earlier)
+		for ctx := contextOf(t); err != nil && ctx.Err() == nil; {
+			err = goleak.Find(earlier)
+		}
+		if err != nil {
+			t.Errorf("after %s: %v", name, err)
+		}
 	}
 }

@@ -2,7 +2,10 @@ package node_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 
 	"kleeblatt/gossip/node"
@@ -41,6 +44,64 @@ func Example() {
 
 	fmt.Println(other.Call(ctx, "com.example.upper", nil, "leaf"))
 	// Output: ["LEAF"] <nil>
+}
+
+// Pages connect to the program's own HTTP server, and log in with its own cookie.
+func ExampleNode_Handler() {
+	ctx := context.Background()
+	const settings = "{listen: off, gossip: off, admin: off, roles: {member: [{uri: news, allow: subscribe}]}}"
+	n, err := node.Start(ctx, node.Config{YAML: settings})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer n.Close()
+
+	usersByCookie := map[string]string{"login=secret": "ann"} // the program's database
+	identify := func(r *http.Request) (node.Identity, error) {
+		user, found := usersByCookie[r.Header.Get("Cookie")]
+		if !found {
+			return node.Identity{}, errors.New("not logged in")
+		}
+		return node.Identity{AuthID: user, Role: "member"}, nil
+	}
+	server := httptest.NewServer(n.Handler(identify))
+	defer server.Close()
+
+	page, err := client.Dial(ctx, []string{server.URL},
+		&client.Options{Header: http.Header{"Cookie": {"login=secret"}}})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer page.Close()
+
+	fmt.Println(page.AuthID())
+	// Output: ann
+}
+
+// The program's own client has a role, and needs no credentials.
+func ExampleNode_DialAs() {
+	ctx := context.Background()
+	const settings = "{listen: off, gossip: off, admin: off, roles: {backend: [{uri: news, allow: publish}]}}"
+	n, err := node.Start(ctx, node.Config{YAML: settings})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer n.Close()
+
+	self := node.Identity{AuthID: "app.backend", Role: "backend"}
+	backend, err := client.Dial(ctx, nil, &client.Options{Connect: n.DialAs(self)})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer backend.Close()
+
+	_, err = backend.PublishAcknowledged(ctx, "news", nil, "hello")
+	fmt.Println(backend.AuthID(), err)
+	// Output: app.backend <nil>
 }
 
 // Two nodes in one program form a cluster, as they would on two machines.

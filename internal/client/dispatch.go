@@ -12,7 +12,7 @@ const maxExtraCallbacks = 1 << 17
 
 // runDispatcher runs the queued callbacks one at a time, until the client ends.
 func (c *Client) runDispatcher() {
-	defer context.AfterFunc(c.ctx, func() { wake(c.callbacks.ready) })()
+	defer context.AfterFunc(c.dispatchCtx, func() { wake(c.callbacks.ready) })()
 
 	hasEnded := false
 	defer func() {
@@ -21,7 +21,7 @@ func (c *Client) runDispatcher() {
 		}
 	}()
 
-	for c.ctx.Err() == nil {
+	for c.dispatchCtx.Err() == nil {
 		if run, ok := c.callbacks.take(); ok {
 			run()
 		} else {
@@ -34,6 +34,13 @@ func (c *Client) runDispatcher() {
 	if err := c.Err(); errors.Is(err, ErrSignedOut) {
 		c.notifyNow(Notice{Kind: SignedOut, Err: err})
 	}
+}
+
+// endAfterQueuedCallbacks ends the client when the callbacks that are queued now have run. Requests
+// fail at once, because a callback might otherwise wait for one for ever.
+func (c *Client) endAfterQueuedCallbacks(cause error) {
+	c.cancelRequests(cause)
+	c.callbacks.put(func() { c.cancel(cause) }, 0)
 }
 
 // QueueCallback queues a callback on the goroutine that runs the event handlers, behind all earlier

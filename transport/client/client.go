@@ -7,6 +7,8 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"slices"
+	"strings"
 	"time"
 
 	engine "kleeblatt/internal/client"
@@ -130,6 +132,8 @@ func init() {
 //	quic://HOST:PORT                             QUIC
 //	unix:///PATH/OF/SOCKET                       Unix socket
 //
+// http:// and https:// stand for ws:// and wss://, so a test can pass the URL of its server.
+//
 // ctx applies to Dial only: the client runs until [Client.Close] is called. o may be nil.
 func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 	if o == nil {
@@ -150,7 +154,7 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 
 	guard := &panicGuard{notify: o.Notify}
 	cfg := engine.Config{
-		URLs: urls, Realm: o.Realm, Serializer: serializers[o.Serializer], TLS: o.TLS, Agent: o.Agent,
+		URLs: toWebSocketURLs(urls), Realm: o.Realm, Serializer: serializers[o.Serializer], TLS: o.TLS, Agent: o.Agent,
 		GetCredentials: guardFunc(guard, "the token function", o.Login.fetchCredentials),
 		Dial:           guard.guardConnect(o.Connect),
 		Credentials:    o.Login.staticCredentials, WaitForRouter: o.Wait, ConnectInBackground: o.Background,
@@ -182,15 +186,28 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 	return &Client{c, stream.NewCaller(c), guard, o.OnNotRecorded, o.HideErrors}, nil
 }
 
+// toWebSocketURLs returns a copy of urls in which ws and wss replace the schemes http and https.
+func toWebSocketURLs(urls []string) []string {
+	urls = slices.Clone(urls)
+	for i, url := range urls {
+		if strings.HasPrefix(url, "http://") || strings.HasPrefix(url, "https://") {
+			urls[i] = "ws" + strings.TrimPrefix(url, "http")
+		}
+	}
+	return urls
+}
+
 // Close leaves the realm and waits for running handlers to return, so it must not be called from a
 // handler. Events that were received but not yet handled are dropped.
 func (c *Client) Close() error { return c.engine.Close() }
 
 // Done returns a channel that is closed when the client stops, because of Close or [ErrSignedOut].
-func (c *Client) Done() <-chan struct{} { return c.engine.Done() }
+// An in-process client also stops with its node, once it has handled the events that have arrived.
+// Its error then matches [ErrClosed].
+func (c *Client) Done() <-chan struct{} { return c.engine.DispatchContext().Done() }
 
 // Err returns the reason why the client stopped, or nil if it is still running.
-func (c *Client) Err() error { return c.engine.Err() }
+func (c *Client) Err() error { return context.Cause(c.engine.DispatchContext()) }
 
 // URL returns the URL of the current node, or "" while the client is reconnecting.
 func (c *Client) URL() string { return c.engine.URL() }

@@ -10,7 +10,7 @@ import (
 
 // Errors returned by the client. Test for them with [errors.Is].
 var (
-	// ErrClosed means that the client has been closed.
+	// ErrClosed means that the client has been closed, or that its embedded node has stopped.
 	ErrClosed = engine.ErrClosed
 	// ErrLost means that the connection was lost before the response arrived. The request may have
 	// taken effect.

@@ -163,3 +163,55 @@ func ExampleSubscribeOptions() {
 	// Output:
 	// <nil>
 }
+
+func ExampleFunc() {
+	ctx := context.Background()
+	c, err := client.Dial(ctx, urls, nil)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer c.Close()
+
+	type bid struct {
+		Cents int `json:"cents"`
+	}
+	placeBid := func(_ context.Context, _ *client.Invocation, b bid) (string, error) {
+		if b.Cents < 100 {
+			return "", client.NewError("com.example.error.too_low", "bid at least 100 cents")
+		}
+		return "accepted", nil
+	}
+	if _, err := c.Register(ctx, "com.example.bid", nil, client.Func(placeBid)); err != nil {
+		fmt.Println(err)
+		return
+	}
+
+	fmt.Println(c.Call(ctx, "com.example.bid", nil, bid{Cents: 500}))
+	_, err = c.Call(ctx, "com.example.bid", nil, bid{Cents: 5})
+	fmt.Println(err)
+	// Output:
+	// ["accepted"] <nil>
+	// com.example.error.too_low: bid at least 100 cents
+}
+
+// The node calls this procedure for a role with "authorizer: {procedure: com.example.authorize}".
+func ExampleAuthorizer() {
+	ctx := context.Background()
+	c, err := client.Dial(ctx, urls, nil)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer c.Close()
+
+	// Users may subscribe to their own inbox. Decision{} denies a request.
+	decide := func(_ context.Context, a client.Access) (client.Decision, error) {
+		isOwnInbox := a.Match == client.Exact && a.URI == "com.example.inbox."+client.URIComponent(a.AuthID)
+		return client.Decision{Allow: a.Action == "subscribe" && isOwnInbox}, nil
+	}
+	shared := &client.RegisterOptions{Invoke: client.RoundRobin}
+	_, err = c.Register(ctx, "com.example.authorize", shared, client.Authorizer(decide))
+	fmt.Println(err)
+	// Output: <nil>
+}
