@@ -33,26 +33,34 @@ func run(ctx context.Context, router chi.Router) error {
 	}
 	defer n.Close()
 
-	self := node.Identity{AuthID: "chat.backend", Role: "backend"}
-	options := &client.Options{Connect: n.DialAs(self), HideErrors: true}
-	backend, err := client.Dial(ctx, nil, options)
+	backend, err := mount(ctx, n, router)
 	if err != nil {
 		return err
 	}
 	defer backend.Close()
 
+	err = serve(ctx, router, n.Done()) // returns after SIGTERM and http.Server.Shutdown
+	return errors.Join(err, n.Drain(context.Background()))
+}
+
+func mount(ctx context.Context, n *node.Node, router chi.Router) (*client.Client, error) {
+	self := node.Identity{AuthID: "chat.backend", Role: "backend"}
+	options := &client.Options{Connect: n.DialAs(self), HideErrors: true}
+	backend, err := client.Dial(ctx, nil, options)
+	if err != nil {
+		return nil, err
+	}
+
 	c := chat{backend}
 	shared := &client.RegisterOptions{Invoke: client.RoundRobin, DiscloseCaller: true}
 	if _, err := backend.Register(ctx, "chat.post", shared, client.Func(c.post)); err != nil {
-		return err
+		return nil, err
 	}
 
 	router.Handle("/live/*", n.Handler(identify))
 	router.Post("/logout", c.logOut)
 	router.Get("/metrics", func(w http.ResponseWriter, _ *http.Request) { n.WriteMetrics(w) })
-
-	err = serve(ctx, router, n.Done()) // returns after SIGTERM and http.Server.Shutdown
-	return errors.Join(err, n.Drain(context.Background()))
+	return backend, nil
 }
 
 func identify(r *http.Request) (node.Identity, error) {

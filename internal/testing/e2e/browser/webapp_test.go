@@ -36,23 +36,28 @@ type webAppReplica struct {
 	process         e2e.Process
 }
 
+// runGoInWebApp runs the go command in the example's module.
+func runGoInWebApp(t *testing.T, workspace string, args ...string) {
+	t.Helper()
+	cmd := exec.Command("go", args...)
+	cmd.Dir = e2e.Path("docs/examples/webapp")
+	cmd.Env = append(os.Environ(), "GOWORK="+workspace)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("go %s: %v\n%s", args[0], err, out)
+	}
+}
+
+// webAppWorkspace returns the path of a workspace, without which the example would not find the
+// router in the build cache.
+func webAppWorkspace(t *testing.T) string {
+	workspace := fmt.Sprintf("go 1.26.0\nuse %q\nuse %q\n", e2e.Path("docs/examples/webapp"), e2e.Path("."))
+	return testutil.TempFile(t, "go.work", workspace)
+}
+
 func buildWebApp(t *testing.T) *webApp {
 	a := &webApp{t: t, binary: filepath.Join(t.TempDir(), "webapp"), loginDir: t.TempDir()}
-	module := e2e.Path("docs/examples/webapp")
-	goTool := func(workspace string, args ...string) {
-		cmd := exec.Command("go", args...)
-		cmd.Dir = module
-		cmd.Env = append(os.Environ(), "GOWORK="+workspace)
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("go %s: %v\n%s", args[0], err, out)
-		}
-	}
-
-	// The module must be complete by itself. But only a workspace finds the router in the build
-	// cache.
-	goTool("off", "list", "-deps")
-	workspace := fmt.Sprintf("go 1.26.0\nuse %q\nuse %q\n", module, e2e.Path("."))
-	goTool(testutil.TempFile(t, "go.work", workspace), "build", "-o", a.binary)
+	runGoInWebApp(t, "off", "list", "-deps", "-test") // the module must be complete by itself
+	runGoInWebApp(t, webAppWorkspace(t), "build", "-o", a.binary)
 
 	for i := range a.replicas {
 		a.replicas[i] = webAppReplica{address: ports.Address(t), gossip: gossipAddress(t)}

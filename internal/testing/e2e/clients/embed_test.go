@@ -23,6 +23,11 @@ func TestEmbeddingGuideShowsTheExample(t *testing.T) {
 			t.Errorf("the guide's first %s block is not a part of %s", language, file)
 		}
 	}
+
+	shown := e2e.GuideBlocks(t, "build/testing-applications.md", "", "go")[0]
+	if !strings.Contains(e2e.ReadFile(t, e2e.Path("docs/examples/webapp/chat_test.go")), shown) {
+		t.Error("the Go block of the testing guide is not a part of chat_test.go")
+	}
 }
 
 // TestProcessClientExampleBuilds builds the program in the client's package documentation with only
