@@ -58,9 +58,6 @@ func TestReleasedOptions(t *testing.T) {
 			file = section + ": {" + last + ": " + def + "}\n"
 		}
 		for from, c := range map[string]Config{"as a flag": mustParse(t, name, def), "in the file": fromText(t, file)} {
-			// An embedded node applies these limits to its pages only if they are set.
-			c.Limits.CallsSaid = false
-			c.Limits.ConnectionsPerAddressSaid = false
 			if !reflect.DeepEqual(c, usual) {
 				t.Errorf("%s %s %s differs from the default configuration", name, def, from)
 			}

@@ -33,6 +33,9 @@ func ParseEmbedded(file []byte, fileName string, args []string) (Config, error) 
 		return Config{}, err
 	}
 
+	p.config.CallsSaid = len(p.locationsByKey["limits.calls"]) > 0
+	p.config.ConnectionsPerAddressSaid = len(p.locationsByKey["limits.connections_per_address"]) > 0
+
 	for i, w := range p.config.Warnings {
 		p.config.Warnings[i] = FlagsToKeys(w)
 	}

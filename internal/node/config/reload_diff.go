@@ -16,6 +16,7 @@ var reloadableFields = []string{
 	"ClientCACerts", "TLS", "LinkCert", "LinkKey", "LinkCA", "LinkCACerts", "LinkTLS", "ClusterKeyFile", "ClusterKey",
 	"AcceptedKeys", "IdentityFile", "Identity", "Warnings", "Name", "NameSaid", "File", "Text", "IncludedFile",
 	"IncludedText", "Overrides", "Guarded", "Plugins", "Judged", "httpProcedures", "postgres", "adminTokens",
+	"CallsSaid", "ConnectionsPerAddressSaid",
 }
 
 // ChangedForLater returns the keys of the options that differ between the two configurations and
@@ -41,6 +42,15 @@ func (c *Config) ChangedForLater(other *Config) (keys []string) {
 	}
 	if !reflect.DeepEqual(c.adminTokens, other.adminTokens) {
 		keys = append(keys, adminTokenKey)
+	}
+
+	// For the pages of an embedded node, setting a limit to its default is a change too.
+	if c.CallsSaid != other.CallsSaid && c.Limits.CallsPerSession == other.Limits.CallsPerSession {
+		keys = append(keys, "limits.calls")
+	}
+	if c.ConnectionsPerAddressSaid != other.ConnectionsPerAddressSaid &&
+		c.Limits.ConnectionsPerAddress == other.Limits.ConnectionsPerAddress {
+		keys = append(keys, "limits.connections_per_address")
 	}
 
 	oldValue := reflect.ValueOf(*c)

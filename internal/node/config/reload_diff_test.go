@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 
 	"kleeblatt/internal/testing/testutil"
@@ -46,6 +47,27 @@ func TestRestartRequiredKeys(t *testing.T) {
 	}{{&one, &another, "[]"}, {&one, was, "[cert link_cert]"}, {was, &one, "[cert link_cert]"}} {
 		if got := fmt.Sprint(c.was.ChangedForLater(c.is)); got != c.want {
 			t.Errorf("certificate %q after %q: got %s, want %s", c.is.Cert, c.was.Cert, got, c.want)
+		}
+	}
+}
+
+func TestExplicitPageLimitsNeedARestart(t *testing.T) {
+	read := func(text string) *Config {
+		c, err := ParseEmbedded([]byte(text), "node.yaml", nil)
+		if err != nil {
+			t.Fatalf("parse %q: %v", text, err)
+		}
+		return &c
+	}
+
+	for _, text := range []string{
+		"limits: {calls: 16384, connections_per_address: 4096}", "limits: {calls: 5, connections_per_address: 5}",
+	} {
+		keys := read("admin: off").ChangedForLater(read("admin: off\n" + text))
+
+		slices.Sort(keys)
+		if want := []string{"limits.calls", "limits.connections_per_address"}; !slices.Equal(keys, want) {
+			t.Errorf("adding %q needs a restart for %q, want %q", text, keys, want)
 		}
 	}
 }

@@ -295,7 +295,7 @@ func TestOptionTable(t *testing.T) {
 			t.Errorf("the option %s and bit %d do not map to each other", name, i)
 		}
 	}
-	if OptTimedOut != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionBitOf([]byte("x_foo")) != 0 {
+	if OptRotate != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionBitOf([]byte("x_foo")) != 0 {
 		t.Error("the table's end")
 	}
 	n := 0
