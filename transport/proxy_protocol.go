@@ -173,14 +173,14 @@ func (l *loop) applyProxyHeader(c *conn, client clientAddr) {
 		l.markProxied(c, client)
 		c.addressKey = key
 		if s.exceedsAddressLimit(key) {
-			l.deferRefusal(c, RefusedAddress)
+			c.deferRefusal(RefusedAddress)
 		}
 		return
 	}
 
 	if l.admitProxiedClient(c, client) != "" {
 		c.flags |= flagOverLimit
-		delete(l.deferredRefusals, c.slot) // this refusal is final, and has been reported
+		c.isRefusalDeferred = false // this refusal is final, and has been reported
 	}
 }
 

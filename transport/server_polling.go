@@ -146,18 +146,16 @@ func (s *Server) addToAddressHeadroom(key uint64) bool {
 }
 
 // deferRefusal marks c as over a limit, and postpones the report until its first request is known.
-func (l *loop) deferRefusal(c *conn, reason Refusal) {
-	if l.deferredRefusals == nil {
-		l.deferredRefusals = map[uint32]Refusal{}
-	}
-	l.deferredRefusals[c.slot] = reason
+func (c *conn) deferRefusal(reason Refusal) {
+	c.isRefusalDeferred = true
+	c.exceededLimit = reason
 	c.flags |= flagOverLimit
 }
 
 // isExemptFromRefusal reports whether c is served although it exceeds a limit, because its first
 // request belongs to a polling session.
 func (l *loop) isExemptFromRefusal(c *conn, head []byte) bool {
-	if _, isDeferred := l.deferredRefusals[c.slot]; !isDeferred || wantsUpgrade(head) {
+	if !c.isRefusalDeferred || wantsUpgrade(head) {
 		return false
 	}
 
@@ -169,9 +167,9 @@ func (l *loop) isExemptFromRefusal(c *conn, head []byte) bool {
 
 // reportDeferredRefusal counts and logs the refusal of c if it was deferred.
 func (l *loop) reportDeferredRefusal(c *conn) {
-	if reason, isDeferred := l.deferredRefusals[c.slot]; isDeferred {
-		delete(l.deferredRefusals, c.slot)
-		l.server.reportLimit(reason, l.clientAddrOf(c), c.addressKey)
+	if c.isRefusalDeferred {
+		c.isRefusalDeferred = false
+		l.server.reportLimit(c.exceededLimit, l.clientAddrOf(c), c.addressKey)
 	}
 }
 
