@@ -302,6 +302,9 @@ func TestListReadsBeyondTheLimitDoNotWait(t *testing.T) {
 	if atOnce == 0 || later == 0 || atOnce+later != calls {
 		t.Errorf("got %d results at once and %d later, want some of each and %d in all", atOnce, later, calls)
 	}
+	if got := w.Nodes[0].Sample().Counters().NearWaitTimeouts; got == 0 {
+		t.Error("the metric does not count the reads that have not waited")
+	}
 }
 
 func TestFrozenPeerDelaysListReadsOnce(t *testing.T) {
