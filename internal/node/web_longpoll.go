@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"errors"
+	"net/http"
 	"slices"
 	"time"
 
@@ -83,6 +84,41 @@ func (n *Node) serveLongPoll(_ string, body []byte, respond func([]byte, bool)) 
 			n.webHandlers.forwardedPolls.Add(-1)
 		})
 	}()
+}
+
+// pollingRequestConns is how many connections the requests of a polling session take.
+const pollingRequestConns = 2
+
+// admitPollingSession implements longpoll.Config.Admit.
+func (n *Node) admitPollingSession(r *http.Request) (release func(), err error) {
+	release, err = n.server.AdmitPollingSession(r)
+	if err != nil {
+		return nil, err
+	}
+
+	// The session's pipe counts as a connection, but needs no file descriptor. That matters only if
+	// polling sessions reach the limit on descriptors first.
+	extra := int64(pollingRequestConns)
+	if room := n.server.Room(); room > 0 &&
+		room/pollingRequestConns < n.cfg.Limits.Connections/(pollingRequestConns+1) {
+		extra--
+	}
+	return n.holdExtraConnections(extra, release), nil
+}
+
+// reserveForForwardedPolling implements longpoll.Config.ReserveForForwarding.
+func (n *Node) reserveForForwardedPolling(r *http.Request) (release func()) {
+	return n.holdExtraConnections(pollingRequestConns, n.server.ReserveForForwardedPolling(r))
+}
+
+// holdExtraConnections counts connections in the pool of sessions, so that one user's polling pages
+// cannot take those that are reserved for other users. The result undoes that, and calls release.
+func (n *Node) holdExtraConnections(count int64, release func()) func() {
+	n.realms.AddExtraConnections(count)
+	return func() {
+		n.realms.AddExtraConnections(-count)
+		release()
+	}
 }
 
 // pollingRequestMatcher returns transport.Config.IsPollingRequest.

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -168,5 +169,32 @@ func TestStatusOfUnreadableBodies(t *testing.T) {
 				t.Errorf("%s with %s returned status %d, want 400", path, name, response.StatusCode)
 			}
 		}
+	}
+}
+
+func TestPollingPagesOfOneUserLeaveConnectionsForOthers(t *testing.T) {
+	t.Parallel()
+	const limit = 120
+	users := configFile(t, "users: [{authid: eve, role: r, ticket: eves}, {authid: bob, role: r, ticket: bobs}]")
+	n := runCluster(t, 1, "--listen", "ws://127.0.0.1:0/ws", "--longpoll", "on", "--config", users,
+		"--limit-connections", strconv.Itoa(limit))[0]
+	url := n.URLs()[1]
+	welcome := dialWebSocket(t, url).login("realm1", "bob", "bobs")
+
+	pages := 0
+	for {
+		page, _ := dialLongPoll(t, url)
+		if page.login("realm1", "eve", "eves") == "unavailable" {
+			break
+		}
+		pages++
+	}
+
+	if pages > limit/4 {
+		t.Errorf("one user has %d polling pages, want them to take at most three quarters of %d connections",
+			pages, limit)
+	}
+	if got := dialWebSocket(t, url).login("realm1", "bob", "bobs"); got != welcome {
+		t.Errorf("the other user's login ended with %q, want %q", got, welcome)
 	}
 }

@@ -15,9 +15,11 @@ const guaranteedSessionsPerUser = 16
 // the transport, not here.
 type sessionPool struct {
 	maxSessions, sessionCount atomic.Int64
-	sessionsByUser            UserCounts
-	realmsSeen                multipleKeysDetector
-	usersSeen                 multipleKeysDetector
+	// the connections that are taken in addition to one per session; see AddExtraConnections
+	extraConnections atomic.Int64
+	sessionsByUser   UserCounts
+	realmsSeen       multipleKeysDetector
+	usersSeen        multipleKeysDetector
 }
 
 // multipleKeysDetector records whether it has been given at least two different keys.
@@ -45,6 +47,11 @@ type Login struct {
 
 // SetSessionLimit sets the number of clients that the node can serve; 0 means no limit.
 func (r *Realms) SetSessionLimit(sessions int) { r.sessionPool.maxSessions.Store(int64(sessions)) }
+
+// AddExtraConnections records that clients have taken n connections besides the one of each
+// session, or returned them if n is negative. The reserve for other users then begins that much
+// earlier.
+func (r *Realms) AddExtraConnections(n int64) { r.sessionPool.extraConnections.Add(n) }
 
 // AdmitSession counts a new session and returns NoLimit, or returns the limit that refuses the
 // session. The bytes parameter is the size of the session's table entry. Reserving connections for
@@ -98,7 +105,7 @@ func (r *Realms) checkSessionLimits(l Login, bytes int64) Limit {
 	}
 
 	rule := reserve.Rule{Limit: p.maxSessions.Load(), UserWeight: reserve.SlotPoolUserWeight}
-	if !rule.Admits(p.sessionCount.Load(), connectionRequest) {
+	if !rule.Admits(p.sessionCount.Load()+p.extraConnections.Load(), connectionRequest) {
 		return LimitConnections
 	}
 
