@@ -21,6 +21,7 @@ var mayImport = map[string][]string{
 	"gossip/node": {
 		"internal/node", "internal/node/config", "internal/base/contain", "internal/base/logsample",
 		"internal/ops/admin", "internal/ops/alarm", "internal/router/hook", "internal/wamp/codec", "internal/wamp",
+		"transport",
 	},
 	"transport": {
 		"internal/wamp", "internal/base/deflate", "internal/base/logsample", "internal/base/mempipe",
