@@ -63,6 +63,8 @@
 //	                                                  ▲
 //	                                   incidents: the faults by severity, and which node knew which
 //
+// The order of a replay across publishers has scenes of its own (replays.go).
+//
 // At the end of a run, an epilogue repairs all faults before check_loss and check_notices run, so
 // that they can distinguish a late event from a lost one.
 //

@@ -61,6 +61,8 @@ func (m *mutant) generalSearchPlan() []runSeries {
 		return []runSeries{{"--swarm --" + prefix, 200}, {"--" + prefix, 200}}
 	case "causality":
 		return []runSeries{{"--swarm --calm --with causality", 200}}
+	case "replays":
+		return []runSeries{{"--swarm --calm --with replays,small-limits", 200}}
 	case "services":
 		return []runSeries{{"--swarm --calm --with services", 50}, {"--swarm --with services", 200}}
 	case "lists":

@@ -23,6 +23,12 @@ type strictnessCounters struct {
 	FollowersResumed                                    uint64
 	ReadsDuringMoves                                    uint64
 
+	// These count the scenes of the feature replays whose order was checked, and their pairs of
+	// events from different publishers that had to be in order.
+	ReplaysJudged, ReplayPairsJudged uint64
+	// These count how often the merges of all resumes have reached each of their limits.
+	MergeTimeouts, MergeOverflows, MergePauses, MergeSlices uint64
+
 	// These count the restarts of a node without peers by their list of kept topics, and the events
 	// that a page was owed from before its return.
 	LoneSavedLists, LoneStaleLists, LoneEventsBuffered uint64
@@ -32,6 +38,13 @@ type strictnessCounters struct {
 
 func (c *strictnessCounters) summary(out io.Writer) {
 	percent := func(part, all uint64) float64 { return 100 * float64(part) / float64(max(all, 1)) }
+
+	if c.ReplaysJudged > 0 {
+		fmt.Fprintf(out, "order of replays: %d scenes and %d pairs of events checked\n",
+			c.ReplaysJudged, c.ReplayPairsJudged)
+		fmt.Fprintf(out, "limits that merges reached: %d time, %d memory, %d congestion, %d bytes per step\n",
+			c.MergeTimeouts, c.MergeOverflows, c.MergePauses, c.MergeSlices)
+	}
 
 	if c.LoneSavedLists > 0 {
 		fmt.Fprintf(out,
