@@ -27,7 +27,8 @@
 //
 // [Retained] holds the latest event for each topic and filter. The last writer wins, by clock and
 // then by node name, so the result does not depend on the order of arrival. [History] holds the
-// most recent events of a subscription on one replica, limited by count and by size.
+// most recent events of a subscription on one replica, sorted by date, and limited by count and by
+// size.
 //
 // # Determinism
 //

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"math"
 	"slices"
 )
@@ -8,13 +9,16 @@ import (
 // HistoryEvent is a publication in an event history (advanced/pubsub_event_history.md).
 type HistoryEvent struct {
 	ID     uint64 // the publication ID
-	At     int64  // the time of arrival, in Unix milliseconds
+	At     int64  // the time of publication, or of arrival if there is no Date, in Unix milliseconds
 	Topic  string
 	Filter Filter // the authid and authrole lists that restrict who may receive the event
 	Body   string // the event's other details and its payload, in an encoding that is opaque to this package
 
 	// Publisher is the ID of the publisher's session, or 0 if it is unknown.
 	Publisher uint64
+	// Date orders the event among those that have one. It is the time that the publisher's node has
+	// given the event, in Unix microseconds, or 0 if that is unknown.
+	Date int64
 }
 
 // historyEventOverhead approximates an event's memory besides its strings: the struct and the
@@ -25,19 +29,24 @@ const historyEventOverhead = 400
 // to its limit.
 const maxTemporaryBytes = 16 << 20
 
+// compareDates orders events by date. The ID breaks a tie, so that all replicas agree.
+func compareDates(a, b *HistoryEvent) int {
+	return cmp.Or(cmp.Compare(a.Date, b.Date), cmp.Compare(a.ID, b.ID))
+}
+
 func (e *HistoryEvent) size() int {
 	return historyEventOverhead + len(e.Topic) + len(e.Body) - e.Filter.TemporaryBytes()
 }
 
-// History holds the most recent events of one subscription in order of arrival. It evicts the
-// oldest events when it exceeds EventsMax or BytesMax. An event that alone exceeds BytesMax is
-// discarded, and displaces no other event.
+// History holds the most recent events of one subscription in the order of their dates, or else of
+// their arrival. It evicts the oldest events when it exceeds EventsMax or BytesMax. An event that
+// alone exceeds BytesMax is discarded, and displaces no other event.
 type History struct {
 	// The maximum number of events, and their maximum approximate size in bytes.
 	EventsMax, BytesMax int
 
 	events         []*HistoryEvent
-	publicationIDs map[uint64]bool // true for the events that were added since the last Resume
+	publicationIDs map[uint64]bool
 	totalBytes     int
 	temporaryBytes int // not included in totalBytes
 	checkedBytes   int // the value of BytesMax that every single event is known to fit in
@@ -54,15 +63,13 @@ func (h *History) MaxBodyBytes(topic string) int {
 // themselves are immutable.
 func (h *History) Events() []*HistoryEvent { return h.events }
 
-// Resume tells the history that it may have missed events since the last Add.
-func (h *History) Resume() {
-	for id := range h.publicationIDs {
-		h.publicationIDs[id] = false
-	}
-}
+// Resume does nothing.
+//
+// Deprecated: The order of events follows from [HistoryEvent.Date].
+func (h *History) Resume() {}
 
-// Add appends e unless it is too large, or the history already contains its publication ID. The
-// history takes ownership of e.
+// Add inserts e by its date, or appends it if it has none. It does nothing if e is too large, or
+// the history already contains its publication ID. The history takes ownership of e.
 func (h *History) Add(e *HistoryEvent) {
 	if _, known := h.publicationIDs[e.ID]; known || e.size() > h.BytesMax {
 		return
@@ -73,10 +80,21 @@ func (h *History) Add(e *HistoryEvent) {
 	}
 
 	h.publicationIDs[e.ID] = true
-	h.events = append(h.events, e)
+	h.events = slices.Insert(h.events, h.placeOf(e), e)
 	h.account(e, 1)
 
 	h.evictOverLimit()
+}
+
+// placeOf returns the index for a new event. Events without a date count as earlier.
+func (h *History) placeOf(e *HistoryEvent) int {
+	n := len(h.events)
+	if e.Date == 0 || n == 0 || compareDates(h.events[n-1], e) < 0 {
+		return n
+	}
+
+	i, _ := slices.BinarySearchFunc(h.events, e, compareDates)
+	return i
 }
 
 // account adds an event's size to the totals, or subtracts it if sign is -1.
@@ -109,14 +127,13 @@ func (h *History) Replace(id uint64, change func(*HistoryEvent) *HistoryEvent) {
 // Merge adds the events of another replica of the same history, and then evicts the oldest events
 // that exceed the limits.
 func (h *History) Merge(others []*HistoryEvent) {
-	isLive := h.publicationIDs
-	h.events = mergeWithLiveEvents(h.events, others, isLive)
+	h.events = MergeHistories(h.events, others)
 
 	h.temporaryBytes = 0
 	h.totalBytes = 0
 	h.publicationIDs = make(map[uint64]bool, len(h.events))
 	for _, e := range h.events {
-		h.publicationIDs[e.ID] = isLive[e.ID]
+		h.publicationIDs[e.ID] = true
 		h.account(e, 1)
 	}
 

@@ -256,7 +256,7 @@ func TestReplacedEventKeepsItsPlaceAndSurvivesAMerge(t *testing.T) {
 }
 
 // A new replica begins to get each publisher's events at another point, and interleaves them in its
-// own way.
+// own way. The events have no dates.
 func TestMergeKeepsTheOrderOfEachPublisher(t *testing.T) {
 	const publishers, eventsEach = 3, 6
 	rapid.Check(t, func(t *rapid.T) {
@@ -295,45 +295,47 @@ func TestMergeKeepsTheOrderOfEachPublisher(t *testing.T) {
 				}
 				latest[e.Publisher] = e.ID
 			}
-
-			own := slices.DeleteFunc(merged, func(e *HistoryEvent) bool { return !slices.Contains(pair[0], e) })
-			if !slices.Equal(own, pair[0]) {
-				t.Fatalf("the merge changes %s to %s", namesOf(pair[0]), namesOf(own))
-			}
 		}
 	})
 }
 
-// Neither replica has both events of the publisher, so only their timestamps relate them.
-func TestMissedEventsPrecedeTheLiveOnes(t *testing.T) {
-	tests := []struct {
-		name       string
-		hasResumed bool
-		fetchedAt  int64
-		want       string
-	}{
-		{"the other replica got it earlier", false, 999, "2 1"},
-		{"the other replica lags", false, 1500, "2 1"},
-		{"it was published in a later partition", false, 9000, "1 2"},
-		{"it was published after the recording stopped", true, 1500, "1 2"},
-	}
-
-	for _, test := range tests {
-		h := History{EventsMax: 10, BytesMax: 1 << 20}
-		h.Add(&HistoryEvent{ID: 1, At: 1000, Publisher: 7})
-		if test.hasResumed {
-			h.Resume()
+// Replicas that get dated events in any order, live or by a merge, end with the newest ones.
+func TestDatedEventsAreSortedInAnyOrderOfArrival(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		var all []*HistoryEvent
+		for i := range rapid.IntRange(1, 20).Draw(t, "n") {
+			all = append(all, &HistoryEvent{ID: uint64(i + 1), Date: int64(1 + i/2)}) // with ties
 		}
+		limit := rapid.IntRange(1, len(all)).Draw(t, "limit")
+		want := namesOf(all[len(all)-limit:])
 
-		h.Merge([]*HistoryEvent{{ID: 2, At: test.fetchedAt, Publisher: 7}})
-
-		if got := namesOf(h.Events()); got != test.want {
-			t.Errorf("%s: the history is [%s], want [%s]", test.name, got, test.want)
+		replicas := [2]History{{EventsMax: limit, BytesMax: 1 << 20}, {EventsMax: limit, BytesMax: 1 << 20}}
+		live := History{EventsMax: limit, BytesMax: 1 << 20}
+		for _, e := range rapid.Permutation(all).Draw(t, "arrivals") {
+			replicas[rapid.IntRange(0, 1).Draw(t, "replica")].Add(e)
+			live.Add(e)
 		}
+		replicas[0].Merge(replicas[1].Events())
 
-		i := slices.IndexFunc(h.Events(), func(e *HistoryEvent) bool { return e.ID == 1 })
-		if got := h.Events()[i].At; got != 1000 {
-			t.Errorf("%s: the live event has the timestamp %d, want 1000", test.name, got)
+		if got := namesOf(live.Events()); got != want {
+			t.Errorf("a replica that got all events has [%s], want [%s]", got, want)
+		}
+		if got := namesOf(replicas[0].Events()); got != want {
+			t.Errorf("the merged replicas have [%s], want [%s]", got, want)
+		}
+	})
+}
+
+func TestMergeKeepsTheEarliestDateOfAnEvent(t *testing.T) {
+	original := []*HistoryEvent{{ID: 1, Date: 10}}
+	for name, other := range map[string][]*HistoryEvent{
+		"a late retry":  {{ID: 2, Date: 20}, {ID: 1, Date: 30}},
+		"an older node": {{ID: 2, Date: 20}, {ID: 1}},
+	} {
+		for _, merged := range [][]*HistoryEvent{MergeHistories(original, other), MergeHistories(other, original)} {
+			if got := namesOf(merged); got != "1 2" {
+				t.Errorf("%s: the merge returned [%s], want [1 2]", name, got)
+			}
 		}
 	}
 }

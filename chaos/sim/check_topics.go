@@ -14,6 +14,8 @@ import (
 //
 //   - Every result has each event once, in its stream's order, within the limits, and neither
 //     cleared nor expired.
+//   - In a result without a notice, an event that was acknowledged before another one was sent
+//     precedes it.
 //   - A result without a notice lacks an acknowledged event only if it is full of events that may
 //     be newer. Each publication counts once, however often it was retried.
 //   - A notice has a cause.
@@ -46,6 +48,7 @@ func (c *historyChecker) checkRead(x *historyRead) {
 	c.counters.ReadsChecked++
 	countIf(&c.counters.ReadsCheckedInTrouble, x.mayBeIncomplete)
 	countIf(&c.counters.CursorsChecked, x.cursor != nil)
+	c.checkPublicationOrder(x)
 	c.checkTimestamps(x)
 	c.checkComplete(x)
 }
@@ -89,6 +92,22 @@ func (c *historyChecker) checkStreamOrder(x *historyRead) {
 		}
 		countIf(&c.counters.OrdersChecked, previous != nil)
 		latest[e.stream] = e.historyEvent
+	}
+}
+
+// checkPublicationOrder checks the order of the events of different streams. Live events are in the
+// order of their arrival.
+func (c *historyChecker) checkPublicationOrder(x *historyRead) {
+	var newest *historyEvent // of the events so far, the one that must follow the most others
+	for _, e := range x.returned {
+		switch {
+		case e.isLive:
+		case newest != nil && x.order().recordedBy(e.historyEvent)+orderTolerance < newest.orderedAfter:
+			c.reportViolation("%v returns %v after %v, which was published later: %v", x, e, newest, x.payloadIndexes())
+			return
+		case newest == nil || e.orderedAfter > newest.orderedAfter:
+			newest = e.historyEvent
+		}
 	}
 }
 

@@ -77,6 +77,9 @@
 // application with a slow authorizer removes and rechecks its users (authorizer.go), and a backend
 // publishes to viewers on slow lines (viewers.go).
 //
+// Writers on several nodes share a history without per_topic, whose reads must have the order of
+// publication (history_order.go).
+//
 // Visitors log in, join and leave through one node, and the lists of a near node must show each
 // confirmed step at once (lists.go).
 //

@@ -63,6 +63,8 @@ func (m *mutant) generalSearchPlan() []runSeries {
 		return []runSeries{{"--swarm --calm --with causality", 200}}
 	case "replays":
 		return []runSeries{{"--swarm --calm --with replays,small-limits", 200}}
+	case "history-order":
+		return []runSeries{{"--swarm --with history-order", 200}}
 	case "services":
 		return []runSeries{{"--swarm --calm --with services", 50}, {"--swarm --with services", 200}}
 	case "lists":

@@ -240,12 +240,6 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/store/history", "TestEventThatIsDisplacedDuringTheReadDoesNotEndThePast",
 	},
 	"a merge of histories reorders a publisher's events": {"broker", "TestMergeKeepsTheOrderOfEachPublisher"},
-	"a new replica orders missed events by their timestamps": {
-		"broker", "TestMissedEventsPrecedeTheLiveOnes",
-	},
-	"a replica merges events that are still on their way": {
-		"internal/cluster", "TestRollingRestartKeepsEachSessionsOrderInAHistory",
-	},
 	"a peer's history has no publishers": {
 		"internal/store/history", "TestHistoriesOfPeersMergeInPublisherOrder",
 	},

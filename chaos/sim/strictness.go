@@ -33,6 +33,8 @@ type strictnessCounters struct {
 	// that a page was owed from before its return.
 	LoneSavedLists, LoneStaleLists, LoneEventsBuffered uint64
 
+	HistoryOrdersChecked uint64 // the reads of the feature history-order to which its rules applied
+
 	CausalScenesJudged uint64 // the scenes of the feature causality to which its rules applied
 }
 
@@ -50,6 +52,10 @@ func (c *strictnessCounters) summary(out io.Writer) {
 		fmt.Fprintf(out,
 			"nodes without peers: %d restarts with the saved list, %d with a stale one, %d events replayed\n",
 			c.LoneSavedLists, c.LoneStaleLists, c.LoneEventsBuffered)
+	}
+
+	if c.HistoryOrdersChecked > 0 {
+		fmt.Fprintf(out, "the order of a history without per_topic: %d reads checked\n", c.HistoryOrdersChecked)
 	}
 
 	if c.CausalScenesJudged > 0 {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"kleeblatt/broker"
-	"kleeblatt/gossip"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/router/wire"
@@ -100,25 +99,9 @@ func (hf *historyFetcher) fetchHistory(f *historyFetch) {
 			return
 		}
 
-		hf.awaitEventsInFlight(f.peerName, func() {
-			hf.waitingFetches = append(hf.waitingFetches, f)
-			hf.startFetches()
-		})
+		hf.waitingFetches = append(hf.waitingFetches, f)
+		hf.startFetches()
 	})
-}
-
-// awaitEventsInFlight calls done after a round trip to the peers other than the responder, or after
-// peer.RequestTimeout. The responder may have events that those peers are still sending to this
-// node. If they were merged first, their publisher's earlier events could arrive after them.
-//
-// This does not prove that all have arrived: a ping overtakes a link's backlog, and peers that
-// reads skip are not awaited.
-func (hf *historyFetcher) awaitEventsInFlight(responder string, done func()) {
-	c := hf.cluster
-	to := func(p peer.Info) bool {
-		return p.Name != responder && p.State == gossip.Reachable && !c.Member(p.Name).isSkippedByReads()
-	}
-	peer.Request{Kind: wire.RequestPing, To: to}.Gather(c, func([]byte) {}, func(bool) { done() })
 }
 
 // startFetches starts waiting fetches until maxConcurrentFetches are running. Fetches of the same
@@ -171,7 +154,9 @@ func (hf *historyFetcher) fetchNextChunk(f *historyFetch) {
 
 func (hf *historyFetcher) mergeFetchedEvents(f *historyFetch, events []*broker.HistoryEvent) {
 	if h := &hf.byIndex[f.historyIndex]; hf.replicas.IsReplica(f.historyIndex) {
-		hf.cluster.workers.Histories().MergeHistory(h.realm, &h.HistoryConfig, events)
+		c := hf.cluster
+		maxDate := c.realms.HistoryClock.MaxDate(c.Now())
+		c.workers.Histories().HistoryStore().Merge(c.realms.Get(h.realm), &h.HistoryConfig, events, maxDate)
 	}
 }
 

@@ -158,3 +158,48 @@ func TestRollingRestartKeepsEachSessionsOrderInAHistory(t *testing.T) {
 		})
 	}
 }
+
+// A node's events reach the others late. They belong before the newer ones, in memory and on disk.
+func TestLateEventsDisplaceNoNewerOnes(t *testing.T) {
+	t.Parallel()
+	names := []string{"a", "b", "c"}
+	for i, late := range names {
+		w := newDurableWorld(t, names...)
+		other, third := names[(i+1)%3], names[(i+2)%3]
+		w.publish(other, "realm1", "", "log", "1")
+		w.Advance(time.Second)
+
+		w.Hold(late, other)
+		w.Hold(late, third)
+		w.publish(late, "realm1", "", "log", "2", "3")
+		w.Advance(10 * time.Millisecond)
+		w.publish(other, "realm1", "", "log", "4", "5")
+		w.Advance(900 * time.Millisecond)
+		w.Release(late, other)
+		w.Release(late, third)
+		w.Advance(3 * time.Second)
+		w.expectHistory("log", "3 4 5")
+
+		w.crash()
+		w.start(names...)
+		w.expectHistory("log", "3 4 5")
+	}
+}
+
+// The nodes date events by their median clock, so one wrong clock does not affect the order.
+func TestOneWrongClockDoesNotReorderAHistory(t *testing.T) {
+	t.Parallel()
+	for _, skew := range []time.Duration{-time.Hour, -10 * time.Second, 10 * time.Second, time.Hour} {
+		for _, names := range [][]string{{"a", "b"}, {"a", "b", "c"}} {
+			w := newDurableWorld(t)
+			w.Skew["a"] = today + skew
+			w.start(names...)
+
+			for i, node := range []string{"b", "a", "b", "a"} {
+				w.publish(node, "realm1", "", "log", strconv.Itoa(i))
+				w.Advance(10 * time.Millisecond)
+			}
+			w.expectHistory("log", "1 2 3")
+		}
+	}
+}

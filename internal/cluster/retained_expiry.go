@@ -107,10 +107,14 @@ func (c *expiryClock) isFarFromMedian(offset int64) bool {
 	return max(difference, -difference) > minClockJumpMillis
 }
 
-// tick observes the wall clock. When a wrong clock has been corrected, the peers measure it again
-// at once. Otherwise its old reading and the next wrong clock could form a majority.
+// tick observes the wall clock, and passes the time for new events to the workers. When a wrong
+// clock has been corrected, the peers measure it again at once. Otherwise its old reading and the
+// next wrong clock could form a majority.
 func (cc *clusterClock) tick(now, wall int64) {
 	cc.observeWallClock(now, wall)
+	lead, _ := cc.stampLead()
+	cc.realms.HistoryClock.SetWall(now, toMillis(now)+cc.clusterOffset()+lead)
+
 	wasOutvoted := cc.isOutvoted
 	cc.isOutvoted = cc.isFarFromMedian(wall - toMillis(now))
 	if wasOutvoted && !cc.isOutvoted {

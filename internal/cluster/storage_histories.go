@@ -11,8 +11,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// The events of a history without per_topic are ordered by arrival, so they are stored under
-// consecutive numbers. To keep worker 0's publish path fast, the cluster loop compares each history
+// The events of a history without per_topic are stored under consecutive numbers, because not all
+// of them have a date. To keep worker 0's publish path fast, the cluster loop compares each history
 // with its stored copy only once per commit to disk.
 
 // storedHistories records the events of each history that have been passed to the durable.Writer.
@@ -65,23 +65,32 @@ func (s *storage) writeHistoryChanges() {
 			continue
 		}
 
-		// Delete all stored events, unless the check below finds that only the oldest were dropped.
+		// Delete the events before the first one that is still there, or all if that one is new.
 		dropped := len(stored.events)
 		if len(events) > 0 {
-			at := slices.Index(stored.events, events[0])
-			rest := stored.events[max(at, 0):]
-			if at >= 0 && len(rest) <= len(events) && slices.Equal(rest, events[:len(rest)]) {
+			if at := slices.Index(stored.events, events[0]); at >= 0 {
 				dropped = at
 			}
 		}
-
 		for range dropped {
 			s.writer.Delete(h.eventStorageKey(stored.firstEventNumber))
 			stored.firstEventNumber++
 		}
-		for n := len(stored.events) - dropped; n < len(events); n++ {
-			r := h.eventStorageRecord(stored.firstEventNumber+uint64(n), events[n])
-			s.writer.Insert(r.Key, r.Value)
+
+		// A late event moves the ones after it to other numbers.
+		rest := stored.events[dropped:]
+		for n := range max(len(events), len(rest)) {
+			number := stored.firstEventNumber + uint64(n)
+			switch {
+			case n >= len(events):
+				s.writer.Delete(h.eventStorageKey(number))
+			case n >= len(rest):
+				r := h.eventStorageRecord(number, events[n])
+				s.writer.Insert(r.Key, r.Value)
+			case events[n] != rest[n]:
+				r := h.eventStorageRecord(number, events[n])
+				s.writer.Put(r.Key, r.Value)
+			}
 		}
 		stored.events = slices.Clone(events)
 	}

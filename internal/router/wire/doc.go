@@ -4,6 +4,7 @@
 //
 //	frame.go      a message in transit to another worker, encoded alike for local and remote workers
 //	sequence.go   the sequence number and the x_once stream of a publication
+//	date.go       the date that orders a publication in the histories without per_topic
 //	element.go    one entry of a node's set in the routing tables
 //	member.go     the element of a session that is a member of a topic
 //	request.go    a request from one node to another, and its response
@@ -31,5 +32,6 @@
 //	                nodes without a direct link, and survive upgrades and downgrades. The encoding of existing
 //	                elements, and of the frames inside them, must therefore never change.
 //
-// TestVersions in protocol_test.go shows a field and a kind that version 1 does not have.
+// TestVersions in protocol_test.go shows a field and a kind that version 1 does not have. A field
+// that older nodes decode and ignore needs no version (date.go, heldcopy.go).
 package wire

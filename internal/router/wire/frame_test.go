@@ -55,6 +55,10 @@ var anyFrame = rapid.Custom(func(t *rapid.T) Frame {
 			f.Filter.Exclude = rapid.SliceOfN(rapid.Uint64(), 1, 5).Draw(t, "exclude")
 			f.Filter.EligibleAuthRole = rapid.SliceOfN(some, 1, 5).Draw(t, "roles")
 		}
+		if f.Filter.Has&broker.HasEligible == 0 && rapid.Bool().Draw(t, "dated") {
+			f.Flags |= FlagDated | flagFilter
+			f.Date = rapid.Int64Min(0).Draw(t, "date")
+		}
 		source := func() Source {
 			return Source{rapid.Uint64().Draw(t, "node"), uint8(rapid.IntRange(0, 63).Draw(t, "worker"))}
 		}

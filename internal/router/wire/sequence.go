@@ -90,12 +90,12 @@ func (k PublicationKey) Compare(other PublicationKey) int {
 // FlagInReplayBuffer or FlagRecordedInHistory.
 func (f *Frame) Source() Source { return Source{f.Node, f.Worker} }
 
-// AppendWithoutSequenceFields appends the encoded publication without its sequence number and its
-// x_once fields. Retained events and histories store publications in this form, which every
-// protocol version can decode.
+// AppendWithoutSequenceFields appends the encoded publication without its sequence number, its
+// x_once fields and its date. Retained events and histories store publications in this form, which
+// every protocol version can decode.
 func AppendWithoutSequenceFields(dst []byte, f *Frame) []byte {
 	flags := f.Flags
-	f.Flags &^= sequenceFlags
+	f.Flags &^= sequenceFlags | FlagDated
 	dst = AppendFrame(dst, f)
 	f.Flags = flags
 	return dst

@@ -7,6 +7,11 @@
 // that receives a query fetches the events from those nodes (encoding.go), merges them, selects
 // events (query.go) and encodes the result (result.go).
 //
+// The publisher's node dates each event once (route.HistoryClock), and replicas and reads sort by
+// that date. An event has no date if it comes from a node of 0.10 or earlier, if no worker has
+// published it, as with meta events, or if its date is far ahead of the replica's clock. Such an
+// event stays where it has arrived.
+//
 // A new replica fetches the events that it lacks in batches (pieces.go).
 //
 // Histories with per_topic are stored by package pertopic. This package encodes their events too,

@@ -10,7 +10,7 @@ import (
 )
 
 // parseEvent returns the event in a publication frame, or nil if body is not one.
-func parseEvent(at int64, body string) *broker.HistoryEvent {
+func parseEvent(at, date int64, body string) *broker.HistoryEvent {
 	var f wire.Frame
 	if err := f.Parse(wamp.UnsafeBytes(body)); err != nil || !f.Kind.Publishes() {
 		return nil
@@ -24,12 +24,19 @@ func parseEvent(at int64, body string) *broker.HistoryEvent {
 		Filter:    f.Filter,
 		Body:      body,
 		Publisher: f.From.Session,
+		Date:      date,
 	}
 }
 
-// AppendEvents encodes events for another node.
+// AppendEvents encodes events for another node or the disk, as pairs of a time and a frame. An
+// event's date precedes it as a pair with an empty frame, which releases before 0.11 skip.
 func AppendEvents(dst []byte, events []*broker.HistoryEvent) []byte {
 	for _, e := range events {
+		if e.Date != 0 {
+			dst = msgp.AppendInt64(dst, e.Date)
+			dst = msgp.AppendString(dst, "")
+		}
+
 		dst = msgp.AppendInt64(dst, e.At)
 		dst = msgp.AppendString(dst, e.Body)
 	}
@@ -39,6 +46,7 @@ func AppendEvents(dst []byte, events []*broker.HistoryEvent) []byte {
 // ParseEvents decodes the output of AppendEvents up to the first error. The result does not alias
 // b.
 func ParseEvents(b []byte) (events []*broker.HistoryEvent) {
+	var date int64
 	for len(b) > 0 {
 		at, rest, err := msgp.ReadInt64Bytes(b)
 		if err != nil {
@@ -51,9 +59,15 @@ func ParseEvents(b []byte) (events []*broker.HistoryEvent) {
 			return events
 		}
 
-		if e := parseEvent(at, body); e != nil {
+		if body == "" {
+			date = max(at, 0)
+			continue
+		}
+
+		if e := parseEvent(at, date, body); e != nil {
 			events = append(events, e)
 		}
+		date = 0
 	}
 	return events
 }

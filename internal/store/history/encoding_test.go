@@ -13,7 +13,7 @@ import (
 func FuzzHistory(f *testing.F) {
 	x := wire.AppendFrame(nil,
 		&wire.Frame{Kind: wire.Publish, Realm: []byte("r"), URI: []byte("t"), ID: 7, Serializer: wamp.MsgPack})
-	f.Add(AppendEvents(nil, []*broker.HistoryEvent{parseEvent(1, string(x))}))
+	f.Add(AppendEvents(nil, []*broker.HistoryEvent{parseEvent(1, 0, string(x))}))
 	f.Add(AppendName(nil, "r", &route.HistoryConfig{Topic: "t", Match: wamp.Prefix}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		events := ParseEvents(b)

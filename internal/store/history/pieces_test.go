@@ -14,7 +14,7 @@ func someEvents(n, bytes int) (events []*broker.HistoryEvent) {
 		f := wire.Frame{Kind: wire.Publish, ID: uint64(i + 1), Serializer: wamp.MsgPack}
 		f.Payload.N = 1
 		f.Payload.Raw = make([]byte, bytes)
-		events = append(events, parseEvent(1, string(wire.AppendFrame(nil, &f))))
+		events = append(events, parseEvent(1, 0, string(wire.AppendFrame(nil, &f))))
 	}
 	return events
 }

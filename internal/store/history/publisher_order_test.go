@@ -24,7 +24,7 @@ func TestHistoriesOfPeersMergeInPublisherOrder(t *testing.T) {
 	for _, e := range broker.MergeHistories(fromPeer(102, 201), fromPeer(201, 101, 102)) {
 		got = append(got, e.ID)
 	}
-	if want := []uint64{101, 102, 201}; !slices.Equal(got, want) {
+	if want := []uint64{101, 201, 102}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

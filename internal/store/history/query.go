@@ -101,7 +101,7 @@ func RespondFromReplay(q *route.Query, match wamp.Match, epoch int64, result eve
 		for _, e := range result.Events {
 			// Omit events that are addressed by session id. The client's earlier session ids in
 			// q.Was are not authenticated, so they must not grant access to such events.
-			h := parseEvent(epoch+e.PublishedAt/1e6, e.Frame)
+			h := parseEvent(epoch+e.PublishedAt/1e6, 0, e.Frame)
 			if h != nil && !FiltersBySessionID(&h.Filter) && !isExcludedFromReplay(q, h) {
 				events = append(events, h)
 			}

@@ -28,7 +28,7 @@ func jsonFrame(n uint64, values ...string) *wire.Frame {
 }
 
 func eventOf(f *wire.Frame) *broker.HistoryEvent {
-	return parseEvent(1500, string(AppendRecordFrame(nil, f)))
+	return parseEvent(1500, 0, string(AppendRecordFrame(nil, f)))
 }
 
 func TestResultHasTheSameContentInAllSerializers(t *testing.T) {

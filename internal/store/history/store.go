@@ -1,6 +1,9 @@
 package history
 
 import (
+	"math"
+	"slices"
+
 	"kleeblatt/broker"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
@@ -34,6 +37,7 @@ type Log struct {
 	subscriptionID uint64 // the id of the subscription whose events are recorded; 0 if the history is not recording
 	isStarted      bool
 	isDurable      bool
+	latestDate     int64 // no event has a later date
 }
 
 // Start creates the history if necessary and applies its limits. It returns nil if the history is
@@ -46,7 +50,6 @@ func (s *Store) Start(realm *route.Realm, c *route.HistoryConfig) *Log {
 	}
 
 	l.isStarted = true
-	l.events.Resume()
 	return l
 }
 
@@ -68,10 +71,11 @@ func (s *Store) getOrCreateLog(realm *route.Realm, c *route.HistoryConfig) *Log 
 	return l
 }
 
-// Restore is Merge for events from a disk or backup. It creates the history if necessary.
+// Restore is Merge for events from a disk or backup. It creates the history if necessary, and
+// accepts any date, because a starting node does not know the cluster's time yet.
 func (s *Store) Restore(realm *route.Realm, c *route.HistoryConfig, events []*broker.HistoryEvent) {
 	s.getOrCreateLog(realm, c)
-	s.Merge(realm, c, events)
+	s.Merge(realm, c, events, math.MaxInt64)
 }
 
 // DurableChanges returns a number that grows whenever a history of a durable realm may have
@@ -116,12 +120,18 @@ func (s *Store) Recording() int { return len(s.logsBySubscription) }
 // Records reports whether a history is recording the events of the subscription with this id.
 func (s *Store) Records(subscription uint64) bool { return s.logsBySubscription[subscription] != nil }
 
-// Record adds a publication to the histories of the subscriptions that it matches. at is in Unix
-// milliseconds. A history for which the publication is too large stays unchanged. Record then
-// returns false, and LastSkipped has the sizes.
-func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) bool {
+// Record adds a publication to the histories of the subscriptions that it matches. A history for
+// which the publication is too large stays unchanged. Record then returns false, and LastSkipped
+// has the sizes.
+func (s *Store) Record(now int64, clock *route.HistoryClock, f *wire.Frame, matches []*broker.Entry) bool {
 	if FiltersBySessionID(&f.Filter) {
 		return true
+	}
+
+	maxDate := clock.MaxDate(now)
+	at, date := clock.WallMicros(now)/1e3, int64(0)
+	if f.Flags&wire.FlagDated != 0 && f.Date <= maxDate {
+		at, date = f.Date/1e3, f.Date
 	}
 
 	fitsAll := true
@@ -148,9 +158,11 @@ func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) bool {
 		}
 
 		if e == nil {
-			e = parseEvent(at, string(body))
+			e = parseEvent(at, date, string(body))
 		}
+		l.dropDatesAfter(maxDate)
 		l.events.Add(e)
+		l.latestDate = max(l.latestDate, date)
 		s.countDurableChange(l)
 	}
 	return fitsAll
@@ -161,7 +173,7 @@ func (s *Store) release(l *Log, heldCopy *wire.Frame) {
 	isRecipient := func(authID []byte) bool { return heldCopy.Filter.Admits(0, wamp.UnsafeString(authID), "") }
 	l.events.Replace(heldCopy.ID, func(e *broker.HistoryEvent) *broker.HistoryEvent {
 		s.countDurableChange(l)
-		return parseEvent(e.At, wire.LiftExclusion(e.Body, isRecipient))
+		return parseEvent(e.At, e.Date, wire.LiftExclusion(e.Body, isRecipient))
 	})
 }
 
@@ -183,10 +195,45 @@ func (s *Store) Events(realm *route.Realm, c *route.HistoryConfig) []*broker.His
 	return nil
 }
 
-// Merge adds the events of another node to a history, if the store has that history.
-func (s *Store) Merge(realm *route.Realm, c *route.HistoryConfig, events []*broker.HistoryEvent) {
-	if l := s.logs[historyKeyOf(realm, c)]; l != nil {
-		l.events.Merge(events)
-		s.countDurableChange(l)
+// Merge adds the events of another node to a history, if the store has that history. Dates after
+// maxDate are dropped.
+func (s *Store) Merge(realm *route.Realm, c *route.HistoryConfig, events []*broker.HistoryEvent, maxDate int64) {
+	l := s.logs[historyKeyOf(realm, c)]
+	if l == nil {
+		return
 	}
+
+	l.dropDatesAfter(maxDate)
+	accepted := make([]*broker.HistoryEvent, len(events))
+	for i, e := range events {
+		if e.Date > maxDate {
+			e = withoutDate(e)
+		}
+		accepted[i] = e
+		l.latestDate = max(l.latestDate, e.Date)
+	}
+
+	l.events.Merge(accepted)
+	s.countDurableChange(l)
+}
+
+// dropDatesAfter removes the dates that a wrong clock has issued. Their events stay in place, and
+// new events follow them.
+func (l *Log) dropDatesAfter(maxDate int64) {
+	if l.latestDate <= maxDate {
+		return
+	}
+
+	l.latestDate = maxDate
+	for _, e := range slices.Clone(l.events.Events()) {
+		if e.Date > maxDate {
+			l.events.Replace(e.ID, withoutDate)
+		}
+	}
+}
+
+func withoutDate(e *broker.HistoryEvent) *broker.HistoryEvent {
+	undated := *e
+	undated.Date = 0
+	return &undated
 }

@@ -76,7 +76,13 @@ var releases = []Release{
 	{"0.10", tenthRelease, TenthReleaseBinary},
 }
 
+// ThisRelease is the program under test, as a release that follows all others.
+var ThisRelease = Release{Version: "this", Program: Build}
+
 func releaseIndex(version string) int {
+	if version == ThisRelease.Version {
+		return len(releases)
+	}
 	return slices.IndexFunc(releases, func(r Release) bool { return r.Version == version })
 }
 

@@ -176,6 +176,12 @@ func TestReleaseRollingUpgradeLosesNothing(t *testing.T) {
 	e2e.EachReleaseSince(t, "0.3", rollingUpgrade)
 }
 
+// Here all nodes date their events, which those of 0.10 and earlier do not.
+func TestReleaseRolloutOfThisOneKeepsTheOrderOfHistories(t *testing.T) {
+	t.Parallel()
+	rollingUpgrade(t, e2e.ThisRelease)
+}
+
 func rollingUpgrade(t *testing.T, r e2e.Release) {
 	type setup struct{ realm, config string }
 	setups := map[string]setup{

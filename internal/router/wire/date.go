@@ -1,0 +1,60 @@
+package wire
+
+import (
+	"math"
+
+	"kleeblatt/broker"
+)
+
+// A publication's date travels as the only item of Filter.Eligible, without broker.HasEligible.
+// That list is free, because no history records a publication that is filtered by session id.
+// Every release decodes such a frame and ignores the date, so it needs no protocol version, and can
+// be sent before a link has negotiated one, or in a page of a replay buffer.
+
+// FlagDated in a publication means that the frame includes the Date field. It cannot be combined
+// with broker.HasEligible. It shares its bit with a flag of calls, so releases before 0.11 accept
+// and ignore it.
+const FlagDated = FlagCallerSupportsPassthru
+
+// appendFilterAndDate encodes a publication that has a filter, a date or both.
+func appendFilterAndDate(dst []byte, f *Frame) []byte {
+	var filter broker.Filter
+	if f.Filter.Has != 0 { // otherwise the lists may be left over from another frame
+		filter = f.Filter
+	}
+
+	dst = appendUint(dst, uint64(filter.Has))
+	dst = AppendIDs(dst, filter.Exclude)
+	if f.Flags&FlagDated != 0 {
+		dst = AppendIDs(dst, []uint64{uint64(f.Date)})
+	} else {
+		dst = AppendIDs(dst, filter.Eligible)
+	}
+
+	for _, l := range identityFilterLists(&filter) {
+		dst = appendTexts(dst, *l)
+	}
+	return dst
+}
+
+// readFilterAndDate decodes the output of appendFilterAndDate. An older node that encodes a frame
+// again keeps FlagDated, but drops the lists of an empty filter. The publication then has no date.
+func (r *Reader) readFilterAndDate(f *Frame) {
+	if f.Flags&flagFilter == 0 {
+		f.Flags &^= FlagDated
+		return
+	}
+
+	r.readFilter(&f.Filter)
+	if f.Flags&FlagDated == 0 {
+		return
+	}
+
+	list := f.Filter.Eligible
+	if f.Filter.Has&broker.HasEligible != 0 || len(list) != 1 || list[0] > math.MaxInt64 {
+		f.Flags &^= FlagDated
+		return
+	}
+	f.Date = int64(list[0])
+	f.Filter.Eligible = list[:0]
+}
