@@ -19,6 +19,7 @@
 //	forward*.go        frames between the workers and the links
 //	roster.go          the event store's roster
 //	retained*.go       retained events, and the clock by which they expire
+//	testaments.go      the publication of a lost node's testaments by one survivor
 //	history*.go        event histories, with and without per_topic
 //	presence*.go       members of topics, recent users and bans
 //	listreads.go       the wait for the near peers' changes before a list is read

@@ -5,6 +5,7 @@ import (
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/store/eventstore"
+	"kleeblatt/internal/wamp"
 )
 
 // Forward sends a worker's frame to the peers whose slots are in the set to.
@@ -18,6 +19,8 @@ func (c *Cluster) Forward(to *broker.NodeSet, lane uint64, frame []byte) {
 			continue // the peer's subscriptions are being removed
 		case eventstore.ProtocolHasEventStore(frame[0]):
 			m.sendSequenced(lane, frame)
+		case m.withholdsTestament(frame):
+			continue
 		case isEvent && m.link.OverBudget():
 			c.counters.OverBudget++
 		default:
@@ -40,6 +43,8 @@ func (m *Member) sendSequenced(lane uint64, frame []byte) {
 	switch {
 	case m.link.OverBudget():
 		c.counters.OverBudget++
+	case m.withholdsTestament(frame):
+		// Kept subscriptions fetch it if the peer returns.
 	case m.mayDuplicate(frame):
 		c.counters.Dropped++
 	default:
@@ -73,6 +78,18 @@ func (m *Member) sendStoreMessage(lane uint64, msg []byte) {
 		c.flushRoster()
 	}
 	m.link.SendStore(lane, msg)
+}
+
+// withholdsTestament reports whether a frame is an orphaned testament that must not wait in the
+// link to a hidden peer. The session may be open on the peer's side of a partition, and otherwise
+// that side publishes the testament itself.
+func (m *Member) withholdsTestament(frame []byte) bool {
+	if !m.hiddenState.isUnrouted || !wire.IsTestament(wamp.UnsafeString(frame)) {
+		return false
+	}
+
+	var f wire.Frame
+	return f.Parse(frame) == nil && f.IsOrphanedTestament()
 }
 
 // mayDuplicate reports whether sending a frame now could cause a duplicate delivery. Until a link

@@ -40,6 +40,8 @@ type Directory struct {
 	metaEventQueue       metaEventQueue
 	// the encoded testaments of lost nodes that must be stored as retained events
 	testamentsToRetain []string
+	// the testaments of lost nodes that some survivor must publish
+	orphanedTestaments []HandoffItem
 	// the number of stored testaments with the retain option, by session and topic
 	retainTestamentCounts map[sessionTopic]int
 	handoffTestaments     []*inheritedTestaments // the testaments received as handoff state, sorted by node name

@@ -134,18 +134,18 @@ func (d *Directory) forgetOutdatedTestaments(node route.NodeSlot) {
 	}
 }
 
-// publishTestaments queues the testaments of a lost node for the local subscribers. They are
-// ordered by realm, session and scope, and then by when they were added.
+// publishTestaments queues the testaments of a lost node for TakeOrphaned, and for the local
+// subscribers. They are ordered by realm, session and scope, and then by when they were added.
 func (d *Directory) publishTestaments(node route.NodeSlot) {
 	n := &d.sessionsByNode[node]
-	d.queueTestaments(n.testaments)
+	d.queueTestaments(n.incarnation, n.testaments)
 	for id := range n.testaments {
 		d.forgetTestament(node, id)
 	}
 	n.testaments = nil
 }
 
-func (d *Directory) queueTestaments(l testamentsByID) {
+func (d *Directory) queueTestaments(owner Incarnation, l testamentsByID) {
 	if len(l) == 0 {
 		return
 	}
@@ -167,8 +167,10 @@ func (d *Directory) queueTestaments(l testamentsByID) {
 			continue
 		}
 
+		element := string(wire.AppendTestament(nil, all[i]))
+		d.orphanedTestaments = append(d.orphanedTestaments, HandoffItem{Element: element, Owner: owner})
 		if hasRetainFlag(all[i].Frame) {
-			d.testamentsToRetain = append(d.testamentsToRetain, string(wire.AppendTestament(nil, all[i])))
+			d.testamentsToRetain = append(d.testamentsToRetain, element)
 		}
 		if d.hasSubscriberIn(r.Index, wamp.UnsafeString(topic)) {
 			d.metaEventQueue.events = append(d.metaEventQueue.events,
@@ -190,6 +192,39 @@ func (d *Directory) TakeUnretained() (elements []string) {
 	elements = d.testamentsToRetain
 	d.testamentsToRetain = nil
 	return elements
+}
+
+// TakeOrphaned returns and clears the list of lost nodes' testaments, in the order of their
+// publication. The caller must have one survivor publish them.
+func (d *Directory) TakeOrphaned() (testaments []HandoffItem) {
+	testaments = d.orphanedTestaments
+	d.orphanedTestaments = nil
+	return testaments
+}
+
+// HasOrphaned reports whether TakeOrphaned would return anything.
+func (d *Directory) HasOrphaned() bool { return len(d.orphanedTestaments) > 0 }
+
+// HoldTestaments makes NextEvent stop at the next testament, or continue. That lets the publication
+// precede both the local copy and the leave events.
+func (d *Directory) HoldTestaments(on bool) { d.metaEventQueue.holdsTestaments = on }
+
+// OpenTestament returns the frame of a testament's element, and opens its realm. It returns "" if
+// that is not possible.
+func (d *Directory) OpenTestament(element string) (frame string) {
+	e, err := wire.ParseElement(element)
+	if err != nil || e.Kind != wire.Testament || d.openRealm(e.Realm) == nil {
+		return ""
+	}
+	return e.Frame
+}
+
+// IsOutdatedTestament reports whether a newer retained event has superseded an orphaned testament.
+// The caller must already have tried to retain the testaments from TakeUnretained.
+func (d *Directory) IsOutdatedTestament(element string) bool {
+	e, _ := wire.ParseElement(element)
+	r := d.openRealm(e.Realm)
+	return r != nil && d.isOutdatedTestament(&queuedMetaEvent{realmIndex: r.Index, testamentFrame: e.Frame})
 }
 
 // testamentID reads the publication id of a testament's frame.

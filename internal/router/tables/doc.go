@@ -60,8 +60,9 @@
 //
 // # Testaments and retained events
 //
-// All nodes know the testaments of all sessions, and publish them to their own subscribers when a
-// session's node is permanently lost (directory_testaments.go).
+// All nodes know the testaments of all sessions. When a session's node is permanently lost, they
+// are orphaned (directory_testaments.go). Package cluster has one survivor publish them, and each
+// node queues a copy for those of its own subscribers that the publication does not reach.
 //
 // A retained event is an element in the set of the node that owns it (retention.go,
 // retention_orphans.go). Each node enforces the limits, whichever node an event comes from. An

@@ -175,8 +175,8 @@ func (ret *Retention) Inherit(element string, now int64, out []Effect) (_ []Effe
 }
 
 // inheritedTestaments holds the testaments, received as handoff state, of an absent node that this
-// node has never been connected to. If the absent node does not return, this node publishes them to
-// its own subscribers, as its peers do.
+// node has never been connected to. If the absent node does not return, they are orphaned like
+// the copies that its peers hold.
 type inheritedTestaments struct {
 	absentNode Incarnation
 	testaments testamentsByID
@@ -297,7 +297,7 @@ func (d *Directory) releaseInheritedTestaments(matches func(*inheritedTestaments
 					delete(h.testaments, id)
 				}
 			}
-			d.queueTestaments(h.testaments)
+			d.queueTestaments(h.absentNode, h.testaments)
 		}
 		return true
 	})

@@ -36,6 +36,8 @@ type metaEventQueue struct {
 	scratchFrame wire.Frame
 	matchScratch []*broker.Entry
 	encodeBuffer []byte
+
+	holdsTestaments bool // see Directory.HoldTestaments
 }
 
 // queuedMetaEvent is one event of one realm. It has either a session's element, explicit arguments,
@@ -48,7 +50,7 @@ type queuedMetaEvent struct {
 	args              []any
 	excludedSessionID uint64 // the session that caused the event and does not receive it; 0: none
 	publicationIDSeed uint64 // the session id from which the publication id is derived; 0: none
-	testamentFrame    string // a testament's frame, which is published unchanged
+	testamentFrame    string // the frame of an orphaned testament
 }
 
 // maxIdleQueueCapacity is the largest buffer, in events, that an empty metaEventQueue holds on to
@@ -117,7 +119,7 @@ func (d *Directory) queueRealmEvent(realm int, topic string, args []any) {
 }
 
 // Pending reports whether events are queued for NextEvent.
-func (d *Directory) Pending() bool { return d.metaEventQueue.headIndex < len(d.metaEventQueue.events) }
+func (d *Directory) Pending() bool { return d.metaEventQueue.hasNext() }
 
 // NextEvent removes the next event from the queue, or returns false if there is none. The result is
 // a frame for the workers that Realms.WorkersFor selects, and is valid until the next call. The
@@ -133,7 +135,10 @@ func (d *Directory) NextEvent(random uint64) ([]byte, bool) {
 		return nil, false
 	}
 	if item.testamentFrame != "" {
-		n.encodeBuffer = append(n.encodeBuffer[:0], item.testamentFrame...)
+		var f wire.Frame
+		_ = f.Parse(wamp.UnsafeBytes(item.testamentFrame)) // it was parsed when it was stored
+		f.Flags |= wire.FlagOrphaned
+		n.encodeBuffer = wire.AppendFrame(n.encodeBuffer[:0], &f)
 		return n.encodeBuffer, true
 	}
 
@@ -170,8 +175,12 @@ func (d *Directory) NextEvent(random uint64) ([]byte, bool) {
 	return n.encodeBuffer[len(b):], true
 }
 
+func (q *metaEventQueue) hasNext() bool {
+	return q.headIndex < len(q.events) && (!q.holdsTestaments || q.events[q.headIndex].testamentFrame == "")
+}
+
 func (q *metaEventQueue) pop() (item queuedMetaEvent, ok bool) {
-	if q.headIndex == len(q.events) {
+	if !q.hasNext() {
 		return item, false
 	}
 

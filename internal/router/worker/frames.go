@@ -53,6 +53,9 @@ func (w *Worker) onFrame(node route.NodeSlot, frame []byte) {
 	w.peers.unreachableNodes.Remove(uint8(node)) // a frame shows that the node is reachable
 	switch f.Kind {
 	case wire.Publish, wire.PublishTestament:
+		if f.Kind == wire.PublishTestament && !w.testaments.copies.recordArrival(w.now, f) {
+			return
+		}
 		f.Filter.Sort()
 		w.onPublishFrame(node, f)
 	case wire.Invoke:

@@ -13,9 +13,9 @@ import (
 // ends, for whatever reason. A testament is validated and gets its publication id when it is added.
 // The session's worker stores it and adds it to the session directory. When the session ends, the
 // worker publishes the testament in the session's lane, after all its earlier publications, and
-// removes it from the directory. If a node is gone, each other node publishes the testaments that
-// remain in the directory to its own subscribers (package tables). A subscriber that receives a
-// testament twice sees the same publication id.
+// removes it from the directory. If a node is gone, a survivor publishes the testaments that remain
+// in the directory (testament_orphans.go). Every copy of a testament has the same publication id,
+// by which the subscribers' workers drop duplicates (testament_copies.go).
 
 // maxEncodedTestamentBytes limits one testament, because it must fit in a table element of 32 KiB.
 const maxEncodedTestamentBytes = 24 << 10
@@ -25,6 +25,9 @@ const maxEncodedTestamentBytes = 24 << 10
 type testaments struct {
 	// each session's testaments, by slot; only sessions that added one have an entry
 	bySlot map[uint32]*sessionTestaments
+
+	orphans orphanedPublications
+	copies  testamentCopies
 
 	worker       *Worker
 	slots        *sessionTable // the worker's sessions, which testaments only reads
@@ -249,7 +252,7 @@ func (t *testaments) publishAll(slot uint32, unresponsive bool) {
 		}
 
 		if !waitsForClusterLoop {
-			t.publish(realm, f)
+			t.publish(realm, f, false)
 		}
 
 		if f.Flags&wire.FlagRetain != 0 {
@@ -276,7 +279,7 @@ func (t *testaments) publishAll(slot uint32, unresponsive bool) {
 // newer retained event has superseded it.
 func (t *testaments) publishUnlessSuperseded(realm *route.Realm, op route.Op) {
 	if f, _ := t.parse(op.Element); route.RetainedEventCompetingWith(realm, f) == nil {
-		t.publish(realm, f)
+		t.publish(realm, f, false)
 	}
 	op.Kind = route.OpTestamentRemove
 	t.worker.notifyTables(op)

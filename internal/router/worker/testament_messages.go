@@ -110,11 +110,14 @@ func (t *testaments) proposeTestamentDue(realm *route.Realm, op route.Op) {
 	t.worker.proposeTableChange(op, p.proposalID)
 }
 
-// publish delivers a testament to the subscribers on all workers and nodes.
-func (t *testaments) publish(realm *route.Realm, f *wire.Frame) {
+// publish delivers a testament to the subscribers on all workers and nodes. With confirm, a
+// per-topic history without the option disks reports when a peer has the record.
+func (t *testaments) publish(realm *route.Realm, f *wire.Frame, confirm bool) {
 	w := t.worker
 	to := w.matchesOf(realm, f.URI)
-	w.assignSequenceNumber(f, to, false)
+	w.assignSequenceNumber(f, to, confirm && to.historyDisks == 0)
+	t.copies.recordArrival(w.now, f)
+
 	w.tail.isPublishingTestament = true
 	w.deliverPublication(f, realm, to, noSlot, 0)
 	w.tail.isPublishingTestament = false
