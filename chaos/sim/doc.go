@@ -85,6 +85,9 @@
 //
 // Other clients await a response, and then expect its effect on another node (causality.go).
 //
+// A crashed node's testaments must reach resuming pages and histories once, also after a second
+// crash or a partition (orphans.go).
+//
 // The replicas of a service freeze, slow down, fail and respond late (services.go).
 // check_services.go checks their concurrency limits, and that calls skip them only while they fail.
 //

@@ -65,6 +65,8 @@ func (m *mutant) generalSearchPlan() []runSeries {
 		return []runSeries{{"--swarm --calm --with replays,small-limits", 200}}
 	case "history-order":
 		return []runSeries{{"--swarm --with history-order", 200}}
+	case "orphans":
+		return []runSeries{{"--swarm --calm --with orphans", 200}}
 	case "services":
 		return []runSeries{{"--swarm --calm --with services", 50}, {"--swarm --with services", 200}}
 	case "lists":

@@ -14,6 +14,8 @@ type Frame struct {
 	// the publisher's session id if it uses x_once, whose retries have the same publication id;
 	// otherwise 0
 	Repeater uint64
+	// the frame is the testament of a lost node, which several survivors may publish
+	IsOrphaned bool
 	// the number of EVENTs that the worker must send, counted by a walk over all its subscriptions
 	Owed     int
 	Optional int    // the number of further EVENTs that resumable sessions may get
@@ -41,6 +43,7 @@ func observeStep(w *worker.Worker, index int, report func(Frame)) func(*worker.I
 		if frame.Parse(in.Bytes) == nil && frame.Flags&wire.FlagOnceStream != 0 {
 			f.Repeater = frame.From.Session
 		}
+		f.IsOrphaned = frame.IsOrphanedTestament()
 		before := w.Stats()
 		at := len(out)
 		out = w.Step(in, out)

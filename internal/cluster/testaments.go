@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -86,6 +87,7 @@ type orphanBatch struct {
 func (o *orphanedTestaments) advance(now int64) {
 	if o.directory.HasOrphaned() {
 		o.enqueue(now, o.directory.TakeOrphaned())
+		o.directory.ExpectPublication(!o.hasOlderPeer())
 		o.holdsCopiesUntil = now + localCopyDelay
 	}
 	if machine.IsDue(o.checkPostponedAt, now) {
@@ -120,8 +122,9 @@ func (o *orphanedTestaments) wakeAt() int64 {
 func (o *orphanedTestaments) enqueue(now int64, testaments []tables.HandoffItem) {
 	var b *orphanBatch
 	bytes := 0
+	limit := cmp.Or(o.config.StepLimit, maxOrphansPerBatch)
 	for _, t := range testaments {
-		if b == nil || b.owner != t.Owner || len(b.testaments) == maxOrphansPerBatch || bytes >= maxOrphanBatchBytes {
+		if b == nil || b.owner != t.Owner || len(b.testaments) == limit || bytes >= maxOrphanBatchBytes {
 			b = &orphanBatch{owner: t.Owner, orphanedAt: now}
 			bytes = 0
 			o.queue = append(o.queue, b)

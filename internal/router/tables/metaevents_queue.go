@@ -38,6 +38,7 @@ type metaEventQueue struct {
 	encodeBuffer []byte
 
 	holdsTestaments bool // see Directory.HoldTestaments
+	testamentsAreCopies bool // see Directory.ExpectPublication
 }
 
 // queuedMetaEvent is one event of one realm. It has either a session's element, explicit arguments,
@@ -138,6 +139,9 @@ func (d *Directory) NextEvent(random uint64) ([]byte, bool) {
 		var f wire.Frame
 		_ = f.Parse(wamp.UnsafeBytes(item.testamentFrame)) // it was parsed when it was stored
 		f.Flags |= wire.FlagOrphaned
+		if n.testamentsAreCopies {
+			f.Flags |= wire.FlagLocalCopy
+		}
 		n.encodeBuffer = wire.AppendFrame(n.encodeBuffer[:0], &f)
 		return n.encodeBuffer, true
 	}

@@ -59,8 +59,7 @@ func (c *testamentCopies) entryOf(now int64, id uint64) knownTestament {
 // It need not deliver a node's own copy of a testament that a survivor has just published.
 func (c *testamentCopies) recordArrival(now int64, f *wire.Frame) (isNeeded bool) {
 	t := c.entryOf(now, f.ID)
-	// The event store must see every sequence number.
-	if f.IsOrphanedTestament() && f.Flags&wire.FlagInReplayBuffer == 0 && isInSameRound(t.arrivedAt, now) {
+	if f.Flags&wire.FlagLocalCopy != 0 && isInSameRound(t.arrivedAt, now) {
 		return false
 	}
 
@@ -97,11 +96,19 @@ func (t *testaments) admit(slot uint32, subscription uint64, f *wire.Frame) bool
 		c.byID.put(f.ID, known)
 	}
 
-	key := deliveryWord{t.slots.sessions[slot].id, subscription, known.serial / testamentsPerWord}
-	bit := uint64(1) << (known.serial % testamentsPerWord)
+	key, bit := known.deliveryBit(t.slots.sessions[slot].id, subscription)
 	word := c.deliveries.get(key)
 	c.deliveries.put(key, word|bit)
 	return word&bit == 0
+}
+
+func (c *testamentCopies) wasDelivered(session, subscription, id uint64) bool {
+	key, bit := c.byID.get(id).deliveryBit(session, subscription)
+	return c.deliveries.get(key)&bit != 0
+}
+
+func (t knownTestament) deliveryBit(session, subscription uint64) (key deliveryWord, bit uint64) {
+	return deliveryWord{session, subscription, t.serial / testamentsPerWord}, 1 << (t.serial % testamentsPerWord)
 }
 
 // recentMap holds the entries that were stored last. When the current generation is full, it

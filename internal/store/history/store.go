@@ -124,7 +124,7 @@ func (s *Store) Records(subscription uint64) bool { return s.logsBySubscription[
 // which the publication is too large stays unchanged. Record then returns false, and LastSkipped
 // has the sizes.
 func (s *Store) Record(now int64, clock *route.HistoryClock, f *wire.Frame, matches []*broker.Entry) bool {
-	if FiltersBySessionID(&f.Filter) {
+	if FiltersBySessionID(&f.Filter) || f.Flags&wire.FlagLocalCopy != 0 {
 		return true
 	}
 
