@@ -64,7 +64,9 @@ func orphanHooks(outer *World) featureHooks {
 		w.hooks = append(w.hooks, featureHooks{configure: func(_ *process, c *simnode.Config) {
 			limits := route.TopicLimits{Events: 100, Bytes: 1 << 20}
 			c.TopicHistories = route.TopicHistories{{Match: wamp.Exact, Pattern: orphanTopics[0], TopicLimits: limits}}
-			c.Histories = []route.HistoryConfig{{Match: wamp.Exact, Topic: orphanTopics[1], Events: 100, Bytes: 1 << 20}}
+			c.Histories = []route.HistoryConfig{
+				{Match: wamp.Exact, Topic: orphanTopics[1], Events: 100, Bytes: 1 << 20},
+			}
 			c.ClusterStepLimit = 2 + int(outer.options.Seed%16) // the size of a batch
 		}})
 

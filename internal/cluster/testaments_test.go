@@ -120,7 +120,8 @@ func (w *orphanWorld) expectAllOnce(pages ...*orphanPage) {
 	for i, p := range pages {
 		distinct := len(slices.Compact(slices.Sorted(slices.Values(p.got))))
 		if len(p.got) != w.count || distinct != w.count {
-			w.T.Errorf("page %d has %d events with %d testaments, want each of %d once", i, len(p.got), distinct, w.count)
+			w.T.Errorf("page %d has %d events with %d testaments, want each of %d once",
+				i, len(p.got), distinct, w.count)
 		}
 	}
 }

@@ -37,7 +37,7 @@ type metaEventQueue struct {
 	matchScratch []*broker.Entry
 	encodeBuffer []byte
 
-	holdsTestaments bool // see Directory.HoldTestaments
+	holdsTestaments     bool // see Directory.HoldTestaments
 	testamentsAreCopies bool // see Directory.ExpectPublication
 }
 

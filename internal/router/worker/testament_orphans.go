@@ -6,10 +6,10 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// The cluster loop passes the testaments of a lost node to worker 0 of one survivor, which publishes
-// them like those of its own sessions. The other survivors hold their copies until the worker
-// reports what PUBLISHED would: that the replay buffers and histories have a second copy, and that
-// the near peers have the events.
+// The cluster loop passes the testaments of a lost node to worker 0 of one survivor, which
+// publishes them like those of its own sessions. The other survivors hold their copies until the
+// worker reports what PUBLISHED would: that the replay buffers and histories have a second copy,
+// and that the near peers have the events.
 
 // orphanedPublications tracks the orphaned testaments that a worker has published.
 type orphanedPublications struct {
