@@ -29,7 +29,8 @@ type orphanWorld struct {
 	count     int
 }
 
-// orphanPage subscribes to t.end, and does not drop duplicates itself.
+// orphanPage subscribes to t.end, and does not drop duplicates itself. A loop can have only one
+// connected page, because it has one event handler.
 type orphanPage struct {
 	*simtest.Client
 	position string
@@ -45,6 +46,7 @@ func newOrphanWorld(t *testing.T, count int) *orphanWorld {
 		c.Config = func(cfg *config.Config) {
 			cfg.Cluster.LeaveGrace = orphanGrace
 			cfg.ResumeGrace = 5 * time.Minute
+			cfg.Limits.KeptTopicBytes = 4 << 20
 		}
 	}
 	w.StartCluster(2, "a", "b", "c", "x")
@@ -203,7 +205,7 @@ func TestBothSidesOfAPartitionPublishTestaments(t *testing.T) {
 	w := newOrphanWorld(t, 5000)
 	a, b := w.survivors[0], w.survivors[1]
 	pages := []*orphanPage{w.open(a), w.open(b), w.resume(&orphanPage{}, a), w.resume(&orphanPage{}, b)}
-	absent := w.absentPage(b)
+	absent := w.absentPage(w.survivors[2])
 
 	w.crash(w.owner)
 	w.Advance(time.Second)
@@ -216,7 +218,7 @@ func TestBothSidesOfAPartitionPublishTestaments(t *testing.T) {
 
 	w.Restore(a)
 	w.Advance(20 * time.Second)
-	w.expectAllOnce(append(pages, w.resume(absent, b))...)
+	w.expectAllOnce(append(pages, w.resume(absent, w.survivors[2]))...)
 }
 
 func TestIsolatedNodeDoesNotPublishTestamentsOfTheMajority(t *testing.T) {
