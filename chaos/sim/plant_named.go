@@ -96,7 +96,7 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/store/eventstore", "TestReturningClientMayBeAheadOfItsNewNode",
 	},
 	"events between two slices are lost": {
-		"internal/store/eventstore", "TestManyReadersCatchUpTogetherInShortSteps",
+		"internal/store/eventstore", "TestSliceOfAPageIsOutdated",
 	},
 	"a batch follows an unconfirmed loss report": {
 		"internal/store/eventstore", "TestReplicaLearnsOfLossesDespiteALostReport",
