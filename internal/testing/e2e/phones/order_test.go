@@ -17,10 +17,11 @@ func TestReplayHasTheOrderOfPublication(t *testing.T) {
 	for range 6 {
 		users = append(users, connectBackend(t, n))
 	}
-	a := newApp(t, "ann", "topic=app.chat&keep=true").connect(n.Client).await("alive", "")
-	a.disconnect()
+	a := newApp(t, "ann", "topic=app.chat&keep=true").connect(n.Client)
+	e2e.Publish(t, users[0], "app.chat", 1)
+	a.awaitValue(1).disconnect()
 
-	for _, value := range upTo(events) {
+	for _, value := range upTo(events)[1:] {
 		e2e.Publish(t, users[value%len(users)], "app.chat", value)
 	}
 	a.connect(n.Client)
