@@ -48,7 +48,6 @@ func (c *historyChecker) checkRead(x *historyRead) {
 	c.counters.ReadsChecked++
 	countIf(&c.counters.ReadsCheckedInTrouble, x.mayBeIncomplete)
 	countIf(&c.counters.CursorsChecked, x.cursor != nil)
-	c.checkPublicationOrder(x)
 	c.checkTimestamps(x)
 	c.checkComplete(x)
 }
@@ -186,7 +185,7 @@ func (c *historyChecker) exceedsLimits(events, bytes int) bool {
 	return events > c.limits.Events || bytes > c.limits.Bytes
 }
 
-// checkComplete checks a result without a notice for missing events.
+// checkComplete checks a result without a notice for missing events, and then for its order.
 func (c *historyChecker) checkComplete(x *historyRead) {
 	if c.limits.MaxAge != 0 && x.clockError > 0 { // every event may look expired to the reader's node
 		c.counters.ExcusedClock++
@@ -202,6 +201,8 @@ func (c *historyChecker) checkComplete(x *historyRead) {
 		c.reportViolation("%v has no notice, but lacks %v %s: %v", x, missing, problem, x.payloadIndexes())
 		return
 	}
+
+	c.checkPublicationOrder(x)
 
 	// Count the reads that pass only because a fault excuses a loss.
 	lost, _ := c.findMissing(x, neverLost)

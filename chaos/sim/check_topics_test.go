@@ -325,3 +325,19 @@ func TestHistoryCheckerShowsHowTwoReadsDiffer(t *testing.T) {
 		}
 	}
 }
+
+func TestHistoryCheckerFindsSwappedPublishers(t *testing.T) {
+	s := newScriptedHistory(route.TopicLimits{Events: 3, Bytes: 2000})
+	s.publish("a")
+	s.wait(time.Second)
+	s.publish("b")
+	a := returnedEvent{historyEvent: s.topic.events[0]}
+	b := returnedEvent{historyEvent: s.topic.events[1]}
+
+	s.checker.checkPublicationOrder(&historyRead{topic: &s.topic, returned: []returnedEvent{a, b}})
+	s.checker.checkPublicationOrder(&historyRead{topic: &s.topic, returned: []returnedEvent{b, a}})
+
+	if len(s.violations) != 1 || !strings.HasSuffix(s.violations[0], "which was published later: [1 0]") {
+		t.Errorf("got the violations %q, want one for the swapped read", s.violations)
+	}
+}
