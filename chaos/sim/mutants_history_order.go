@@ -5,7 +5,7 @@ var historyOrderMutants = []mutant{
 	{
 		"internal/store/history/store.go",
 		"at, date = f.Date/1e3, f.Date",
-		"date = clock.NextDate(now)",
+		"date = 0",
 		"history-order: events are misordered by dates of arrival",
 	},
 	{
@@ -13,12 +13,6 @@ var historyOrderMutants = []mutant{
 		"date = latest + 1",
 		"date = latest",
 		"history-order: a burst is misordered by equal dates",
-	},
-	{
-		"internal/store/history/encoding.go",
-		"date = max(at, 0)",
-		"date = 0",
-		"history-order: a peer's events are misordered without dates",
 	},
 	{
 		"internal/store/pertopic/clock.go",

@@ -7,6 +7,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/internal/base/machine"
 	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/store/history"
 )
@@ -155,8 +156,10 @@ func (hf *historyFetcher) fetchNextChunk(f *historyFetch) {
 func (hf *historyFetcher) mergeFetchedEvents(f *historyFetch, events []*broker.HistoryEvent) {
 	if h := &hf.byIndex[f.historyIndex]; hf.replicas.IsReplica(f.historyIndex) {
 		c := hf.cluster
-		maxDate := c.realms.HistoryClock.MaxDate(c.Now())
-		c.workers.Histories().HistoryStore().Merge(c.realms.Get(h.realm), &h.HistoryConfig, events, maxDate)
+		maxDate := route.HistoryClockOf(c.realms).MaxDate(c.Now())
+		local := c.workers.Histories()
+		local.HistoryStore().DropDatesAfter(maxDate)
+		local.MergeHistory(h.realm, &h.HistoryConfig, history.WithoutDatesAfter(events, maxDate))
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 
 	"kleeblatt/internal/cluster/peer"
+	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/tables"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/transport/link"
@@ -113,7 +114,7 @@ func (c *expiryClock) isFarFromMedian(offset int64) bool {
 func (cc *clusterClock) tick(now, wall int64) {
 	cc.observeWallClock(now, wall)
 	lead, _ := cc.stampLead()
-	cc.realms.HistoryClock.SetWall(now, toMillis(now)+cc.clusterOffset()+lead)
+	route.HistoryClockOf(cc.realms).SetWall(now, toMillis(now)+cc.clusterOffset()+lead)
 
 	wasOutvoted := cc.isOutvoted
 	cc.isOutvoted = cc.isFarFromMedian(wall - toMillis(now))

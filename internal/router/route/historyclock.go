@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// maxDateLeadMicros is how far a date may be ahead of a HistoryClock. A later one comes from a
+// MaxDateLeadMicros is how far a date may be ahead of a HistoryClock. A later one comes from a
 // wrong clock, and would keep its event at the end of a history while newer ones are evicted.
-const maxDateLeadMicros = int64(time.Minute / time.Microsecond)
+const MaxDateLeadMicros = int64(time.Minute / time.Microsecond)
 
 // HistoryClock dates the events of the histories without per_topic, in Unix microseconds. It is a
 // hybrid logical clock: it follows the cluster's wall clock, and each date is later than those that
@@ -18,6 +18,10 @@ type HistoryClock struct {
 	offsetMicros atomic.Int64 // the wall clock minus the monotonic clock
 	latestDate   atomic.Int64
 }
+
+// HistoryClockOf returns the clock of a node. It is not a method, because Realms is part of the
+// released API.
+func HistoryClockOf(r *Realms) *HistoryClock { return &r.historyClock }
 
 // SetWall tells the clock the wall-clock time in whole milliseconds. Each reading is up to a
 // millisecond early, so the best one counts for as long as the others agree with it.
@@ -32,7 +36,7 @@ func (c *HistoryClock) SetWall(now, wallMillis int64) {
 func (c *HistoryClock) WallMicros(now int64) int64 { return now/1e3 + c.offsetMicros.Load() }
 
 // MaxDate returns the latest date that is plausible.
-func (c *HistoryClock) MaxDate(now int64) int64 { return c.WallMicros(now) + maxDateLeadMicros }
+func (c *HistoryClock) MaxDate(now int64) int64 { return c.WallMicros(now) + MaxDateLeadMicros }
 
 // NextDate returns the date of a new event, which is positive. Dates go back only after the wall
 // clock has been set back so far that the earlier ones exceed MaxDate.
@@ -41,7 +45,7 @@ func (c *HistoryClock) NextDate(now int64) int64 {
 	for {
 		latest := c.latestDate.Load()
 		date := wall
-		if latest >= wall && latest <= wall+maxDateLeadMicros {
+		if latest >= wall && latest <= wall+MaxDateLeadMicros {
 			date = latest + 1
 		}
 

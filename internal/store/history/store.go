@@ -1,7 +1,6 @@
 package history
 
 import (
-	"math"
 	"slices"
 
 	"kleeblatt/broker"
@@ -71,11 +70,10 @@ func (s *Store) getOrCreateLog(realm *route.Realm, c *route.HistoryConfig) *Log 
 	return l
 }
 
-// Restore is Merge for events from a disk or backup. It creates the history if necessary, and
-// accepts any date, because a starting node does not know the cluster's time yet.
+// Restore is Merge for events from a disk or backup. It creates the history if necessary.
 func (s *Store) Restore(realm *route.Realm, c *route.HistoryConfig, events []*broker.HistoryEvent) {
 	s.getOrCreateLog(realm, c)
-	s.Merge(realm, c, events, math.MaxInt64)
+	s.Merge(realm, c, events)
 }
 
 // DurableChanges returns a number that grows whenever a history of a durable realm may have
@@ -120,16 +118,16 @@ func (s *Store) Recording() int { return len(s.logsBySubscription) }
 // Records reports whether a history is recording the events of the subscription with this id.
 func (s *Store) Records(subscription uint64) bool { return s.logsBySubscription[subscription] != nil }
 
-// Record adds a publication to the histories of the subscriptions that it matches. A history for
-// which the publication is too large stays unchanged. Record then returns false, and LastSkipped
-// has the sizes.
-func (s *Store) Record(now int64, clock *route.HistoryClock, f *wire.Frame, matches []*broker.Entry) bool {
+// Record adds a publication to the histories of the subscriptions that it matches. at is the time
+// of its arrival, in Unix milliseconds. A history for which the publication is too large stays
+// unchanged. Record then returns false, and LastSkipped has the sizes.
+func (s *Store) Record(at int64, f *wire.Frame, matches []*broker.Entry) bool {
 	if FiltersBySessionID(&f.Filter) || f.Flags&wire.FlagLocalCopy != 0 {
 		return true
 	}
 
-	maxDate := clock.MaxDate(now)
-	at, date := clock.WallMicros(now)/1e3, int64(0)
+	var date int64
+	maxDate := at*1e3 + route.MaxDateLeadMicros
 	if f.Flags&wire.FlagDated != 0 && f.Date <= maxDate {
 		at, date = f.Date/1e3, f.Date
 	}
@@ -195,26 +193,33 @@ func (s *Store) Events(realm *route.Realm, c *route.HistoryConfig) []*broker.His
 	return nil
 }
 
-// Merge adds the events of another node to a history, if the store has that history. Dates after
-// maxDate are dropped.
-func (s *Store) Merge(realm *route.Realm, c *route.HistoryConfig, events []*broker.HistoryEvent, maxDate int64) {
-	l := s.logs[historyKeyOf(realm, c)]
-	if l == nil {
-		return
+// Merge adds the events of another node to a history, if the store has that history.
+func (s *Store) Merge(realm *route.Realm, c *route.HistoryConfig, events []*broker.HistoryEvent) {
+	if l := s.logs[historyKeyOf(realm, c)]; l != nil {
+		for _, e := range events {
+			l.latestDate = max(l.latestDate, e.Date)
+		}
+		l.events.Merge(events)
+		s.countDurableChange(l)
 	}
+}
 
-	l.dropDatesAfter(maxDate)
-	accepted := make([]*broker.HistoryEvent, len(events))
+// DropDatesAfter removes the dates after maxDate from all histories.
+func (s *Store) DropDatesAfter(maxDate int64) {
+	for _, l := range s.logs {
+		l.dropDatesAfter(maxDate)
+	}
+}
+
+// WithoutDatesAfter returns a copy of events that lacks the dates after maxDate.
+func WithoutDatesAfter(events []*broker.HistoryEvent, maxDate int64) []*broker.HistoryEvent {
+	events = slices.Clone(events)
 	for i, e := range events {
 		if e.Date > maxDate {
-			e = withoutDate(e)
+			events[i] = withoutDate(e)
 		}
-		accepted[i] = e
-		l.latestDate = max(l.latestDate, e.Date)
 	}
-
-	l.events.Merge(accepted)
-	s.countDurableChange(l)
+	return events
 }
 
 // dropDatesAfter removes the dates that a wrong clock has issued. Their events stay in place, and

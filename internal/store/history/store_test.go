@@ -14,20 +14,18 @@ func TestDatesInTheFutureDisplaceNoNewerEvent(t *testing.T) {
 	const wallMillis, wall, future = 1_700_000_000_000, 1_700_000_000_000_000, 1_800_000_000_000_000
 	realm := new(route.Realm)
 	config := &route.HistoryConfig{Topic: "t", Events: 2}
-	var clock route.HistoryClock
-	clock.SetWall(0, wallMillis)
 
 	record := func(s *Store, id uint64, date int64) {
 		f := numberedFrame(id)
 		f.Flags |= wire.FlagDated
 		f.Date = date
-		s.Record(0, &clock, f, []*broker.Entry{{ID: 1}})
+		s.Record(wallMillis, f, []*broker.Entry{{ID: 1}})
 	}
 	misdated := []*broker.HistoryEvent{{ID: 1, Date: future}, {ID: 2, Date: future + 1}}
 
 	for name, addMisdated := range map[string]func(*Store){
 		"restored": func(s *Store) { s.Restore(realm, config, misdated) },
-		"fetched":  func(s *Store) { s.Merge(realm, config, misdated, clock.MaxDate(0)) },
+		"fetched":  func(s *Store) { s.Merge(realm, config, WithoutDatesAfter(misdated, wall)) },
 		"received": func(s *Store) {
 			record(s, 1, future)
 			record(s, 2, future+1)
