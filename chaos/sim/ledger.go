@@ -41,6 +41,8 @@ type ledger struct {
 	// declaredGone reports whether node a declared node b, or an incarnation of it, gone between
 	// two times.
 	declaredGone func(a, b int, from, until int64) bool
+	// orphanedByAnyPeer is workload.orphanedByAnyPeer, or nil.
+	orphanedByAnyPeer func(s *session, until int64) bool
 	// inheritedHandoffState reports whether node a started without ever reaching node b, and
 	// fetched b's handoff state from nodes that declared b gone during the given period. The field
 	// may be nil.

@@ -6,9 +6,9 @@ import (
 )
 
 // This file checks testaments. A session's testaments are published when the session ends, for any
-// reason. If the session's node dies, each other node publishes them to its own subscribers when it
-// declares that node gone. No testament is published for the sessions of a node that is partitioned
-// and returns within leave_grace.
+// reason. If the session's node dies, they are published when the first other node declares it
+// gone. No testament is published for the sessions of a node that is partitioned and returns within
+// leave_grace.
 
 const (
 	// testamentNumberBase is the base of the sequence numbers in the payloads of testaments. It is
@@ -94,6 +94,17 @@ func (l *ledger) hasDeclaredNodeGone(node int, p *session, from, until int64) bo
 		(l.inheritedHandoffState != nil && l.inheritedHandoffState(node, p.node, p.joinedAt, until))
 }
 
+// orphanedByAnyPeer reports whether some other node has treated a session as ended by the given
+// time, and may thus have had its testaments published.
+func (wl *workload) orphanedByAnyPeer(s *session, until int64) bool {
+	for node := range wl.world.sites {
+		if node != s.node && wl.ledger.hasDeclaredNodeGone(node, s, s.joinedAt, until) {
+			return true
+		}
+	}
+	return false
+}
+
 // checkTestaments checks at the end of a run that no testament was published early, and that none
 // is missing.
 func (l *ledger) checkTestaments() {
@@ -102,7 +113,9 @@ func (l *ledger) checkTestaments() {
 		to := x.subscription.session
 		until := x.deliveredAt + l.tolerances.messageDelivery
 		staysOpen := isActiveAt(p.endedAt, until) && until <= l.clock() && !p.stalledWithin(x.deliveredAt, until)
-		if staysOpen && (to.node == p.node || !l.hasDeclaredNodeGone(to.node, p, to.dialedAt, x.deliveredAt)) {
+		isLocalCopy := to.node != p.node && l.hasDeclaredNodeGone(to.node, p, to.dialedAt, x.deliveredAt)
+		isPublication := l.orphanedByAnyPeer != nil && l.orphanedByAnyPeer(p, x.deliveredAt)
+		if staysOpen && !isLocalCopy && !isPublication {
 			l.reportViolation(
 				ruleTestament,
 				"session %v receives the testament of session %v at %v, which is open, and whose node was not declared gone",
