@@ -36,6 +36,7 @@ var requiredCounters = []string{
 	"BansPartial", "BansHandedOver", "BansProbed", "BannedLogins", "BannedSessions", "BannedSessionsLate",
 	"MembersAbsent", "MembersInGrace", "MemberStates", "MembersHealed", "MemberViews",
 	"Stalls", "CutOff", "JoinsHeard", "LeavesHeard", "LeavesWhileAlive", "Rejoins",
+	"LastValuesJudged", "Corrections",
 	"RetainedJudged", "RetainedSame", "RetainedRefused", "RetainedExcused", "RetainedAdopted", "ClearsJudged",
 	"ExpiriesJudged", "RetainedGone",
 	"Barred", "Explained", "Listed", "ReadBack", "Testaments", "TestamentsDue", "TestamentsOfDead",

@@ -73,6 +73,8 @@ type ledger struct {
 	// reportedRetainedDrop reports whether any node counted a retained event as dropped between two
 	// times.
 	reportedRetainedDrop func(from, until int64) bool
+	// storedValue returns the event that a node retains for a topic. It may be nil.
+	storedValue func(node int, topic string) (messageTag, bool)
 	// wasUpToDate reports whether, for most of a period, a node had all changes that its reachable
 	// peers had announced.
 	wasUpToDate func(node int, from, until int64) bool

@@ -486,9 +486,9 @@ var routingMutants = []mutant{
 		"a retained event comes again as a live one",
 	},
 	{
-		"internal/router/worker/retained_queue.go",
-		"\ts.catchUp.watch(r, now)\n",
-		"",
+		"internal/router/worker/retained_values.go",
+		"\t\tif isFollowed {\n",
+		"\t\tif isFollowed && change.Publication == 0 {\n",
 		"a value that is retained during a subscribe is missed",
 	},
 	{

@@ -50,6 +50,9 @@ var killingTestsByMutant = map[string]namedTest{
 	"a value that is retained during a subscribe is missed": {
 		"internal/cluster", "TestValueRetainedWhileSubscribingArrives",
 	},
+	"values: a correction goes back while the table lags": {
+		"internal/router/worker", "TestSubscriberEndsWithTheRetainedValue",
+	},
 	"a retained event comes again as a live one": {
 		"internal/router/worker", "TestP15_LiveCopyOfReplayedEventIsDropped",
 	},

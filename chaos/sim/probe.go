@@ -93,6 +93,7 @@ func (l *ledger) countActiveCallees(p pattern) (n int) {
 func (c *randomClients) checkProbes() {
 	l := c.ledger
 	c.checkSameRetained()
+	c.checkFinalValues()
 	c.checkHealedNodesSeenUp()
 
 	for _, p := range testProcedures {

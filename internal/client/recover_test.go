@@ -237,7 +237,7 @@ func TestIdempotentRepeatsOnlyLosses(t *testing.T) {
 
 func TestRetainedEventReachesEachNewHandlerOnce(t *testing.T) {
 	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
-		const asks = `[32,#,{"get_retained":true},"t"]`
+		const asks = `[32,#,{"get_retained":true,"x_corrections":true},"t"]`
 		subscribe := func(pattern string, retained int) {
 			p.grant(p.expect(pattern), 10)
 			if retained != 0 {
@@ -269,6 +269,26 @@ func TestRetainedEventReachesEachNewHandlerOnce(t *testing.T) {
 	})
 }
 
+func TestCorrectionReachesEveryHandlerThatWantsRetainedEvents(t *testing.T) {
+	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
+		const asks = `[32,#,{"get_retained":true,"x_corrections":true},"t"]`
+		plain := s.listen("t", SubscribeOptions{})
+		p.grant(p.expect(`[32,#,{},"t"]`), 10)
+		first := s.listen("t", SubscribeOptions{GetRetained: true})
+		p.grant(p.expect(asks), 10)
+		p.events(10, 1)
+		second := s.listen("t", SubscribeOptions{GetRetained: true})
+		p.grant(p.expect(asks), 10)
+
+		p.send(`[36,10,2,{"retained":true,"x_correction":true}]`)
+		p.events(10, 3)
+
+		plain.has("1 3")
+		first.has("1 r2 3")
+		second.has("r2 3")
+	})
+}
+
 func TestInterruptedRetainedEventsAreRequestedAgain(t *testing.T) {
 	play(t, Config{MoveOnDrain: true}, newRouter, func(s *scene, p *mockNode) {
 		const asks, confirms = `[32,#,{…"get_retained":true…},"t."]`, `[32,#,{"match":"prefix"},"t."]`
@@ -280,7 +300,7 @@ func TestInterruptedRetainedEventsAreRequestedAgain(t *testing.T) {
 		p.grant(p.expect(asks), 10)
 		old.send(`[50,%d,{}]`, old.expect(`[48,#,{},"kleeblatt.session.flush",[],{"incoming":true}]`))
 		p.grant(p.expect(confirms), 10)
-		p.drain(newRouter).expect(`[32,#,{"match":"prefix","x_barrier":#},"t."]`)
+		p.drain(newRouter).expect(`[32,#,{"match":"prefix","x_corrections":true,"x_barrier":#},"t."]`)
 	})
 }
 

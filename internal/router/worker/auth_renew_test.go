@@ -436,3 +436,28 @@ func BenchmarkTemplateRules(b *testing.B) {
 		})
 	}
 }
+
+// Another timer of the same tick can deliver an event that replaces a waiting one of x_newest, and
+// that does not fit in its place. Here it is the testament of a session whose token expires.
+func TestNewestIsReplacedWhileDue(t *testing.T) {
+	w := newTokenWorld(t, customerRole())
+	device := w.login("ann", tokenWith("ann", `"rooms":[]`))
+	viewer := w.login("boss", "sesame")
+	testament := strings.Repeat("r", 10_000)
+	w.SendAndSettle(device,
+		fmt.Sprintf(`[48,1,{},%q,["user.ann.status",[%q],{}]]`, wamp.ProcedureAddTestament, testament))
+	w.SendAndSettle(viewer, `[32,1,{"match":"prefix","x_newest":100},"user."]`)
+	w.SendAndSettle(w.boss,
+		`[16,2,{},"user.ann.status",[1]]`, `[16,3,{},"user.ann.status",[2]]`, `[16,4,{},"user.ann.large",[1]]`,
+		fmt.Sprintf(`[16,5,{},"user.ann.large",[%q]]`, strings.Repeat("x", worker.MaxNewestBytes-len(testament)/2)))
+	viewer.Received = nil
+
+	w.Now += int64(61 * time.Second)
+	w.FeedAllWorkers(worker.Input{Kind: worker.InTick})
+	w.Settle()
+
+	got := viewer.Received
+	if len(got) != 2 || !strings.Contains(got[0], testament) || !strings.Contains(got[1], "user.ann.large") {
+		t.Errorf("got %.100q, want the testament and the large event", got)
+	}
+}

@@ -79,30 +79,6 @@ func TestNewestIsSentOnce(t *testing.T) {
 	}
 }
 
-// Another timer of the same tick can deliver an event that replaces a waiting one, and that does
-// not fit in its place.
-func TestNewestIsReplacedWhileDue(t *testing.T) {
-	c := routertest.New(t, 1, 1, 0, worker.Limits{})
-	a := c.Join("a", 0, 0, wamp.MsgPack)
-	b := c.Join("b", 0, 0, wamp.MsgPack)
-	retained := strings.Repeat("r", 10_000)
-	c.SendAndSettle(a, fmt.Sprintf(`[16,1,{"retain":true},"a.status",[%q]]`, retained))
-	c.SendAndSettle(b, `[32,1,{"match":"prefix","x_newest":100},"a"]`)
-	c.SendAndSettle(a, `[16,2,{},"a.status",[1]]`, `[16,3,{},"a.status",[2]]`, `[16,4,{},"a.large",[1]]`)
-	c.SendAndSettle(a,
-		fmt.Sprintf(`[16,5,{},"a.large",[%q]]`, strings.Repeat("x", worker.MaxNewestBytes-len(retained)/2)))
-	c.FeedAllWorkers(worker.Input{Kind: worker.InRetainedMissed, Realm: "r", Text: "a.status"})
-	c.Settle()
-	b.Received = nil
-	c.Now += int64(time.Second)
-	c.FeedAllWorkers(worker.Input{Kind: worker.InTick})
-	c.Settle()
-	if len(b.Received) != 2 || !strings.Contains(b.Received[0], retained) ||
-		!strings.Contains(b.Received[1], "a.large") {
-		t.Errorf("got %.100q, want the retained event and the large one", b.Received)
-	}
-}
-
 // The line carries half of the feed, and all topics are published in the same order each time.
 func TestNewestIsFreshOnASlowLineAndStarvesNoTopic(t *testing.T) {
 	const (

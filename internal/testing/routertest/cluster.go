@@ -416,6 +416,10 @@ func (n *Node) execEffect(index int, e *worker.Effect) {
 		c.enqueueAction(queueKey{n.Index, index, n.Index, -1, 0}, nil, func() {
 			if op.Kind == route.OpSubscribed || op.Kind == route.OpUnsubscribed {
 				n.tableEffects = n.Tables.Subscriber(&op, n.tableEffects)
+			} else if op.Kind == route.OpCheckSettled {
+				c.enqueueAction(queueKey{n.Index, -1, n.Index, index, 0}, nil, func() {
+					n.Feed(index, worker.Input{Kind: worker.InTablesSettled, On: true})
+				})
 			} else if op.Kind >= route.OpLeaveRoom && op.Kind <= route.OpUnwatchRoom {
 				n.tableEffects = n.Rooms.Notify(&op, c.Now, n.tableEffects)
 			} else if e := n.Directory.OwnTestament([]byte(op.Element)); op.Kind == route.OpRetain && e != "" {

@@ -69,6 +69,8 @@ const (
 	OptLateResponse
 	OptTimedOut // the CANCEL option x_timeout
 	OptRotate
+	OptCorrections
+	OptCorrection
 )
 
 // OptFilters is the set of the six PUBLISH options that select the receivers of an event
@@ -92,6 +94,9 @@ type Options struct {
 	LateResponse, TimedOut bool
 	// Rotate is the REGISTER option x_rotate. A value of another type counts as false.
 	Rotate bool
+	// Corrections is the SUBSCRIBE option x_corrections, and Correction the EVENT detail
+	// x_correction. A value of another type counts as false.
+	Corrections, Correction bool
 	// Keep is x_keep, which requests a kept subscription. RetainRequired is x_retain_required, with
 	// which an event is published only if it can be retained.
 	ForceReregister, Keep, RetainRequired bool
@@ -164,6 +169,7 @@ type EventDetails struct {
 	Retained          bool
 	TrustLevelPlusOne uint64      // the event's trustlevel plus 1; 0 omits the trustlevel key
 	Passthrough       Passthrough // the publisher's passthrough options, encoded in the EVENT's serializer
+	Correction        bool        // x_correction: the retained event replaces the subscriber's last value
 }
 
 // InvocationDetails are the keys that a router writes into INVOCATION.Details; zero values are left

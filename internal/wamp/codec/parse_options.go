@@ -20,6 +20,7 @@ var optionNames = [...]string{
 	wamp.OptionKeep, wamp.OptionNewest, wamp.OptionPresence, wamp.OptionOwner, wamp.OptionOnce, wamp.OptionAfter,
 	wamp.OptionRetainRequired,
 	wamp.OptionRetainFor, wamp.OptionShard, wamp.OptionLateResponse, wamp.OptionTimeout, wamp.OptionRotate,
+	wamp.OptionCorrections, wamp.DetailCorrection,
 }
 
 // String returns the name of the option that the lowest set bit of o stands for.
@@ -130,6 +131,10 @@ func optionBitOf(key []byte) Opt {
 		return OptShard
 	case wamp.OptionLateResponse:
 		return OptLateResponse
+	case wamp.OptionCorrections:
+		return OptCorrections
+	case wamp.DetailCorrection:
+		return OptCorrection
 	case wamp.OptionTimeout:
 		return OptTimedOut
 	case wamp.OptionRotate:
@@ -251,6 +256,10 @@ func (p *Parser) readOptionValue(o *Options, opt Opt) {
 		c.validateAndSkipValue(1)
 	case OptKeep:
 		o.Keep = c.readBool()
+	case OptCorrections:
+		o.Corrections = c.readIsTrue()
+	case OptCorrection:
+		o.Correction = c.readIsTrue()
 	case OptLateResponse:
 		o.LateResponse = c.readIsTrue()
 	case OptTimedOut:

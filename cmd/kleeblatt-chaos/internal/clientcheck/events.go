@@ -83,13 +83,40 @@ func (h *handler) has(p *publication) bool { return h.firstDelivery[p].at != 0 }
 
 func (c *Checker) duplicates(h *handler) (found []string) {
 	previous := map[*publication]delivery{}
-	for _, d := range h.deliveries {
-		if first, ok := previous[d.publication]; ok && c.isOneSequence(first, d) {
+	for i, d := range h.deliveries {
+		if first, ok := previous[d.publication]; ok && c.isOneSequence(first, d) && !c.isCorrection(h, i) {
 			found = append(found, fmt.Sprintf("%s gets the event %d twice", h.name, d.publication.number))
 		}
 		previous[d.publication] = d
 	}
 	return found
+}
+
+// isCorrection reports whether a handler's delivery with the given index is a retained event that
+// replaces another value. The handler has either received that value last, or its client
+// has published it.
+func (c *Checker) isCorrection(h *handler, index int) bool {
+	d := h.deliveries[index]
+	isValue := func(p *publication) bool { return p.option("retain") == true && p.topic() == d.publication.topic() }
+	if !d.isRetained {
+		return false
+	}
+
+	for _, earlier := range slices.Backward(h.deliveries[:index]) {
+		if earlier.publication == d.publication {
+			break
+		}
+		if isValue(earlier.publication) {
+			return true
+		}
+	}
+
+	for _, p := range c.byNumber {
+		if p != nil && p != d.publication && p.client == h.client && isValue(p) && p.option("exclude_me") != false {
+			return true
+		}
+	}
+	return false
 }
 
 // isOneSequence reports whether the guarantees against duplicates and reordering span two

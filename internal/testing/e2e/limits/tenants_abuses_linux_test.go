@@ -165,7 +165,7 @@ var abuses = [][]abuse{{
 	{pool: "pending lists", run: abuseLists},
 }, {
 	{
-		pool:  "checks after a retained testament",
+		pool:  "checks for corrections",
 		alarm: noAlarm,
 		run:   abuseTestamentChecks,
 		use:   (*tenantUser).checkRetainedTestament,

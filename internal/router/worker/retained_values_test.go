@@ -29,10 +29,9 @@ func TestSubscriberEndsWithTheRetainedValue(t *testing.T) {
 		"subscribe table2 wait live2":              "2",
 		"table2 subscribe live2":                   "2",
 		"table2 subscribe live1 live2":             "2 1 2",
-		// The live events of two publishers can cross. None of them was missed, so none is
-		// repeated.
-		"subscribe live2 live1 table1 table2":      "2 1",
-		"subscribe live2 table1 poll live1 table2": "2 1",
+		// The live events of two publishers can cross.
+		"subscribe live2 live1 table1 table2":      "2 1 2",
+		"subscribe live2 table1 poll live1 table2": "2 1 2",
 	} {
 		t.Run(steps, func(t *testing.T) {
 			c := routertest.New(t, 1, 1, 0, worker.Limits{})
@@ -81,5 +80,46 @@ func TestSubscriberEndsWithTheRetainedValue(t *testing.T) {
 				t.Errorf("got %v, want the values %s with different ids", subscriber.Received[1:], want)
 			}
 		})
+	}
+}
+
+// One tick must not send all corrections of a topic with many subscribers.
+func TestCorrectionsArePaced(t *testing.T) {
+	c := routertest.New(t, 1, 1, 0, worker.Limits{})
+	subscribers := make([]*routertest.Client, 40)
+	for i := range subscribers {
+		subscribers[i] = c.Join(fmt.Sprint("subscriber", i), 0, 0, wamp.JSON)
+		c.SendAndSettle(subscribers[i], `[32,1,{"get_retained":true},"t"]`)
+	}
+
+	frame := wire.AppendFrame(nil, &wire.Frame{
+		Kind: wire.Publish, Flags: wire.FlagRetain, Realm: []byte("r"), URI: []byte("t"), ID: 1, Serializer: wamp.JSON,
+		Payload: codec.Payload{N: 1, Raw: fmt.Appendf(nil, "[%q]", strings.Repeat("x", 20<<10))},
+	})
+	x := wire.Element{Realm: "r", HybridClock: 1, PublisherNodeName: "far", Frame: string(frame)}
+	if _, _, err := c.Nodes[0].Retention.RemoteAdd(1, string(wire.AppendRetained(nil, &x)), nil); err != nil {
+		t.Fatal(err)
+	}
+
+	var total, mostPerTick int
+	for range 40 {
+		c.Now += int64(60 * time.Millisecond)
+		c.FeedAllWorkers(worker.Input{Kind: worker.InTick})
+
+		for isBusy := true; isBusy; isBusy = c.Step() {
+			before := total
+			total = 0
+			for _, s := range subscribers {
+				total += len(s.Received) - 1
+			}
+			mostPerTick = max(mostPerTick, total-before)
+		}
+	}
+
+	if total != len(subscribers) {
+		t.Errorf("%d subscribers got %d corrections, want one each", len(subscribers), total)
+	}
+	if mostPerTick > len(subscribers)/2 {
+		t.Errorf("one tick sent %d corrections of 20 KiB, want at most a page", mostPerTick)
 	}
 }
