@@ -83,6 +83,10 @@ func (c *testamentCopies) claimPublication(now int64, id uint64) bool {
 
 // admit reports whether a subscription has yet to get a testament, and records that it gets it.
 func (t *testaments) admit(slot uint32, subscription uint64, f *wire.Frame) bool {
+	if t.isPrematureFor(slot, f) {
+		return false
+	}
+
 	c := &t.copies
 	now := t.worker.now
 	known := c.byID.get(f.ID)
@@ -100,6 +104,12 @@ func (t *testaments) admit(slot uint32, subscription uint64, f *wire.Frame) bool
 	word := c.deliveries.get(key)
 	c.deliveries.put(key, word|bit)
 	return word&bit == 0
+}
+
+// isPrematureFor reports whether f is the session's own testament, which a peer has published
+// during a partition.
+func (t *testaments) isPrematureFor(slot uint32, f *wire.Frame) bool {
+	return f.IsOrphanedTestament() && f.From.Session == t.slots.sessions[slot].id
 }
 
 func (c *testamentCopies) wasDelivered(session, subscription, id uint64) bool {
