@@ -159,6 +159,28 @@ func TestResponseTimesOfNearWaits(t *testing.T) {
 	}
 }
 
+func TestHTTPPublicationWaitsForOtherWorkers(t *testing.T) {
+	t.Parallel()
+	w := newNearWorld(t, shortLatency)
+	subscriber := w.World.Join(w.Nodes[0], 0)
+	subscriber.Send(codec.AppendSubscribe(nil, simtest.Serializer, 1, "news", wamp.Exact))
+	backend := w.joinBridge(0, "realm1")
+	w.Advance(time.Second)
+
+	// Only the backend's loop runs, so the event stays in the mailbox of the subscriber's worker.
+	backend.Loop.Handler.Received(backend.Conn, []byte(`[16,1,{"acknowledge":true},"news"]`))
+	backend.Loop.Turn()
+	early := backend.Take()
+	w.Run()
+
+	if early != "" {
+		t.Errorf("got %s before the subscriber's worker had the event", early)
+	}
+	if got := backend.Take(); !strings.HasPrefix(got, "[17,1,") {
+		t.Errorf("got %q after the other worker has run, want PUBLISHED", got)
+	}
+}
+
 func TestOnlyUnconfirmedSubscriptionsWait(t *testing.T) {
 	t.Parallel()
 	w := newNearWorld(t, shortLatency)

@@ -11,9 +11,10 @@ import (
 
 // syncState tracks the sync requests. Callers in the same loop iteration share one.
 type syncState struct {
-	lastSerial uint64         // of the last request that was sent
-	dueNodes   broker.NodeSet // the nodes that get the next request
-	isDueToAll bool
+	lastSerial   uint64         // of the last request that was sent
+	dueNodes     broker.NodeSet // the nodes that get the next request
+	isDueToAll   bool           // all peers get it
+	isDueLocally bool           // the workers of this node get it
 
 	// These fields describe the last request that went to all nodes.
 	lastSerialToAll          uint64
@@ -42,12 +43,32 @@ func (s *Store) RequestSyncFrom(now int64, nodes broker.NodeSet) ConfirmationSer
 	return s.NextSync()
 }
 
+// RequestLocalSync is like RequestSyncFrom for the workers of this node.
+func (s *Store) RequestLocalSync(now int64) ConfirmationSerial {
+	s.syncs.isDueLocally = true
+	return s.RequestSyncFrom(now, broker.NodeSet{})
+}
+
+// LocalSyncConfirmed reports whether the workers of this node have confirmed the sync request t.
+func (s *Store) LocalSyncConfirmed(t ConfirmationSerial) bool {
+	return len(s.nodeList) == 0 || s.nodeList[0].hasConfirmedSync(t)
+}
+
+func (n *sourceNode) hasConfirmedSync(t ConfirmationSerial) bool {
+	for _, f := range n.feedsByWorker {
+		if f.confirmedSyncSerial < uint64(t) {
+			return false
+		}
+	}
+	return true
+}
+
 // NextSync returns the serial of the next sync request.
 func (s *Store) NextSync() ConfirmationSerial { return ConfirmationSerial(s.syncs.lastSerial + 1) }
 
 func (s *Store) sendPendingSyncRequest() {
 	p := &s.syncs
-	if !p.isDueToAll && p.dueNodes.Empty() {
+	if !p.isDueToAll && !p.isDueLocally && p.dueNodes.Empty() {
 		return
 	}
 
@@ -55,7 +76,9 @@ func (s *Store) sendPendingSyncRequest() {
 	s.beginMessage(msgSyncRequest, AllWorkers).writeUint(p.lastSerial)
 	for _, o := range s.nodeList {
 		switch {
-		case !p.isDueToAll && !p.dueNodes.Has(o.Slot):
+		case o.Slot == 0 && p.isDueLocally:
+			s.sendEncodedMessage(0, s.sourceLane())
+		case o.Slot == 0, !p.isDueToAll && !p.dueNodes.Has(o.Slot):
 			continue
 		case s.awaitsSync(o):
 			s.sendEncodedMessage(o.Slot, s.sourceLane())
@@ -72,6 +95,7 @@ func (s *Store) sendPendingSyncRequest() {
 		s.host.OnProgress()
 	}
 	p.isDueToAll = false
+	p.isDueLocally = false
 	p.dueNodes = broker.NodeSet{}
 }
 
@@ -98,14 +122,8 @@ func (s *Store) SyncConfirmed(t ConfirmationSerial) bool {
 // request t nor a later one.
 func (s *Store) Unsynced(t ConfirmationSerial, nodes broker.NodeSet) (unsynced broker.NodeSet) {
 	for _, o := range s.nodeList {
-		if !nodes.Has(o.Slot) || !o.Up || !o.canConfirmSync() {
-			continue
-		}
-
-		for _, f := range o.feedsByWorker {
-			if f.confirmedSyncSerial < uint64(t) {
-				unsynced.Add(o.Slot)
-			}
+		if nodes.Has(o.Slot) && o.Up && o.canConfirmSync() && !o.hasConfirmedSync(t) {
+			unsynced.Add(o.Slot)
 		}
 	}
 	return unsynced
