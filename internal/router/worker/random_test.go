@@ -69,6 +69,9 @@ func TestRandomOperationsP8P20P27(t *testing.T) {
 					s.Step()
 				}
 			}
+
+			// The clock has passed deadlines, for which an event loop would have sent a tick.
+			s.FeedAllWorkers(worker.Input{Kind: worker.InTick})
 			s.Settle()
 			for _, c := range s.clients {
 				c.atRest()
