@@ -76,7 +76,7 @@ func TestOneUserCannotTakeAllBarriers(t *testing.T) {
 	bob := w.login(0, "tenant.globex", "bob")
 	for round := range 2 {
 		w.Hold("b", "a")
-		bob.Must("[33,", `[32,1,{},"unconfirmed.%d"]`, round)
+		bob.Must("[33,", `[32,1,{"x_barrier":0},"unconfirmed.%d"]`, round)
 		if pending := w.callUntilRefused("pending barriers and claims", "kleeblatt.barrier"); pending != 16384 {
 			t.Errorf("a sole user gets %d pending barriers", pending)
 		}
