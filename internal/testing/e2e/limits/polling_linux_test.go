@@ -35,7 +35,7 @@ func TestPollingPagesAtALimit(t *testing.T) {
 	connections := []string{"--limit-connections", strconv.Itoa(3*pages + 30)}
 	descriptors := 2*pages + min(pages, 450)
 
-	for name, c := range map[string]struct {
+	for name, c := range map[string]*struct {
 		flags       []string
 		descriptors int
 		reason      string // the label of the refusals in the metrics

@@ -28,7 +28,7 @@ realms: {"tenant.*": {}}
 bridge: tenant.acme
 longpoll: on
 resume_grace: 1m
-limits: {connections: 6800, testaments: 256, testament_bytes: 1MiB}
+limits: {connections: 8000, testaments: 256, testament_bytes: 1MiB}
 history: ["tenant.*,app.chat.,match=prefix,per_topic=50"]
 jwt: {secret: ` + tenantSecret + `, issuer: app, audience: kleeblatt, roles: [member], claims: {realms: realm}}
 authenticator: {procedure: app.authenticate, methods: [wampcra], roles: [member], timeout: 5s}
