@@ -20,4 +20,16 @@ var valueMutants = []mutant{
 		"\tif x.last.isLive || x.last.isOvertaken ||",
 		"values: a correction goes back while the table lags",
 	},
+	{
+		"internal/router/worker/retained_resume.go",
+		"last.isLive && !hasWon(last) {",
+		"!last.isLive && !hasWon(last) {",
+		"values: a position omits the value that has lost",
+	},
+	{
+		"internal/store/eventstore/resume.go",
+		"orderOfFirstReportedEvent + SeenOrder(i)",
+		"orderOfFirstReportedEvent + SeenOrder(len(seen)-i)",
+		"values: a resume reverses the seen values",
+	},
 }

@@ -53,6 +53,12 @@ var killingTestsByMutant = map[string]namedTest{
 	"values: a correction goes back while the table lags": {
 		"internal/router/worker", "TestSubscriberEndsWithTheRetainedValue",
 	},
+	"values: a position omits the value that has lost": {
+		"internal/cluster", "TestResumedSubscriberEndsWithTheRetainedValue",
+	},
+	"values: a resume reverses the seen values": {
+		"internal/cluster", "TestResumedSubscriberEndsWithTheRetainedValue",
+	},
 	"a retained event comes again as a live one": {
 		"internal/router/worker", "TestP15_LiveCopyOfReplayedEventIsDropped",
 	},

@@ -220,3 +220,18 @@ func TestLaterAcknowledgedValueWins(t *testing.T) {
 		w.expectValues(w.Join(node, "realm1").Request(`[32,1,{"get_retained":true},"switch"]`), "second*")
 	}
 }
+
+// The event "second" waits for its x_newest interval when the page replaces it.
+func TestWaitingEventDoesNotFollowTheOwnValue(t *testing.T) {
+	t.Parallel()
+	w := newValueWorld(t, `{"get_retained":true,"x_newest":5000}`)
+	w.backends[0].Request(`[16,2,{"retain":true},"switch",["first"]]`)
+	w.backends[0].Request(`[16,3,{"retain":true},"switch",["second"]]`)
+	w.Advance(time.Second)
+
+	w.pages[0].Send([]byte(`[16,2,{"retain":true},"switch",["own"]]`))
+	w.Advance(time.Minute)
+
+	w.expectValues(w.pages[0].Take(), "first")
+	w.expectValues(w.pages[1].Take(), "first own")
+}

@@ -39,12 +39,14 @@ func (r *SessionReader) appendOnceStreams(e *messageEncoder) {
 	}
 
 	seen := r.seenEventsForPosition()
-	e.writeCount(len(seen))
+	values := r.encodeLastValues(maxSeenEntriesInPosition - len(seen))
+	e.writeCount(len(seen) + len(values)/valueChunkBytes)
 	for _, x := range seen {
 		e.writeID(x.Subscription)
 		e.writeID(x.Publication)
 		e.writeAge(x.reportedAt, s.now)
 	}
+	e.writeValueChunks(values)
 }
 
 func (e *messageEncoder) writeStream(x streamEntry, now int64) {
@@ -68,7 +70,10 @@ func (p *Position) readStreams(d *messageDecoder, now int64) {
 	}
 
 	for range d.readUintUpTo(maxSeenEntriesInPosition) {
-		p.seenEvents = append(p.seenEvents,
-			seenEventEntry{SeenEvent: SeenEvent{d.readID(), d.readID()}, reportedAt: d.readTime(now)})
+		p.seenEvents = append(p.seenEvents, seenEventEntry{
+			SeenEvent:  SeenEvent{d.readID(), d.readID()},
+			reportedAt: d.readTime(now),
+			order:      OrderOfCarriedEvents,
+		})
 	}
 }
