@@ -75,6 +75,20 @@
 // A joining node fetches the retained events and testaments of absent nodes from its peers
 // (handoff.go).
 //
+// All nodes end with the same retained event, but it is not the latest one in these cases:
+//
+//   - The nodes have exceeded a limit together, and have dropped the event. Only the publisher's
+//     node can refuse one with x_retain_required, and in a testament that option acts like retain.
+//   - A retry of an x_once publication replaces a newer event if maxRecentPublications others have
+//     followed the original.
+//   - A testament is discarded if the event is newer than its session's last sign of life: the time
+//     when the connection closed, the session stopped responding to pings, or its node was last
+//     heard from. It is also discarded if another session with a retained testament for the topic
+//     has retained an event that is newer than the old testament.
+//   - A partition outlasts cluster.leave_grace, so the other side retains the testament of an open
+//     session. That session's node restores the previous event when the partition heals.
+//   - A tombstone was dropped at a limit, and a node that was away brings back the event.
+//
 // # Queries
 //
 // internal/router/metaapi implements the meta procedures, and takes the local results from here:
