@@ -55,7 +55,11 @@
 // On Linux, plain TCP and Unix sockets are served by level-triggered epoll. QUIC streams (quic.go)
 // and all connections on other systems each have a reader and a writer goroutine (stream.go), which
 // exchange buffers with the loop through its mailbox. TLS connections start with goroutines and
-// move to the loop after the handshake (tls.go). All code above the socket is shared.
+// move to the loop after the handshake (tls.go). An in-process pipe has only the writer (pipe.go).
+// All code above the socket is shared.
+//
+// Plain HTTP requests are served by net/http (http_server.go). On Linux their sockets use raw
+// system calls, and a guard keeps the handlers preemptible (http_socket_linux.go).
 //
 // Link connections are accepted on loop 0, whose handler can pass them on (see [Mover]).
 //

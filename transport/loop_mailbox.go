@@ -16,6 +16,7 @@ const (
 	cmdUnlisten             // stop accepting, and then close the command's channel
 	// the stream's reader goroutine has read a chunk, or reached the end of the input
 	cmdStreamRead
+	cmdPipeReadable // the stream is a pipe, and has input or has ended
 	// the stream's writer goroutine is blocked, because the socket is full
 	cmdStreamSocketFull
 	// the stream's writer goroutine has written the chunk in the buf field
@@ -102,12 +103,23 @@ func (l *loop) postCommand(m loopCommand) bool {
 	return true
 }
 
+// handOverCommand is postCommand for a goroutine that usually blocks next, so that the loop can
+// continue on that goroutine's thread.
+func (l *loop) handOverCommand(m loopCommand) {
+	if l.inbox.put(m) && l.inbox.notify() {
+		l.poller.handOver()
+	}
+}
+
 // requestIteration makes the loop run an iteration soon.
 func (l *loop) requestIteration() {
-	if !l.inbox.wasNotified.Swap(true) && l.inbox.loopIsSleeping.Load() {
+	if l.inbox.notify() {
 		l.poller.wake()
 	}
 }
+
+// notify requests an iteration, and reports whether the caller must wake the loop.
+func (mb *mailbox) notify() bool { return !mb.wasNotified.Swap(true) && mb.loopIsSleeping.Load() }
 
 // Wake implements Loop.
 func (l *loop) Wake() {
@@ -139,6 +151,8 @@ func (l *loop) runCommand(m *loopCommand) {
 		close(m.doneSignal)
 	case cmdStreamRead:
 		l.onStreamRead(m)
+	case cmdPipeReadable:
+		l.onPipeReadable(m)
 	case cmdStreamSocketFull:
 		l.onStreamSocketFull(m)
 	case cmdStreamBufferWritten:

@@ -18,6 +18,13 @@ func New() (*Conn, *Conn) {
 // Read implements net.Conn.
 func (c *Conn) Read(p []byte) (int, error) { return c.in.read(p) }
 
+// TryRead is Read, but returns 0 and no error instead of blocking.
+func (c *Conn) TryRead(p []byte) (int, error) { return c.in.tryRead(p) }
+
+// NotifyWhenReadable calls f once, as soon as there is data to read or either end is closed. f runs
+// in the goroutine that causes this, and must neither block nor use the connection.
+func (c *Conn) NotifyWhenReadable(f func()) { c.in.notifyWhenReadable(f) }
+
 // Write implements net.Conn. If p does not fit in the buffer, it blocks until the other end has
 // read p.
 func (c *Conn) Write(p []byte) (int, error) { return c.out.write(p) }

@@ -89,3 +89,36 @@ func TestSmallWritesDoNotOvertakeABlockedOne(t *testing.T) {
 		}
 	})
 }
+
+func TestNotifiedReaderGetsAllWritesAndTheEnd(t *testing.T) {
+	want := make([]byte, 1<<20)
+	rand.NewChaCha8([32]byte{}).Read(want)
+	a, b := New()
+	go func() {
+		defer a.Close()
+		for rest, size := bytes.NewBuffer(want), 0; rest.Len() > 0; size += 997 {
+			a.Write(rest.Next(size % (2 * bufferBytes)))
+		}
+	}()
+
+	var got []byte
+	isReadable := make(chan struct{}, 1)
+	buf := make([]byte, 1000)
+	for {
+		b.NotifyWhenReadable(func() { isReadable <- struct{}{} })
+		<-isReadable
+
+		n, err := b.TryRead(buf)
+		if err == io.EOF {
+			break
+		}
+		if n == 0 {
+			t.Fatalf("after a notification, TryRead returned no data and the error %v", err)
+		}
+		got = append(got, buf[:n]...)
+	}
+
+	if !bytes.Equal(got, want) {
+		t.Errorf("read %d bytes that differ from the %d written", len(got), len(want))
+	}
+}

@@ -19,6 +19,7 @@ type queue struct {
 	buffer         *[bufferBytes]byte // nil while nothing is buffered
 	start, end     int                // the unread part of buffer
 	blockedWrite   []byte             // the unread part of a write that did not fit; nil once that write has returned
+	onReadable     func()             // see Conn.NotifyWhenReadable; nil once it has been called
 }
 
 // side is the state of a queue's readers or writers. queue.mu guards it.
@@ -39,25 +40,60 @@ func (q *queue) read(p []byte) (int, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	for {
-		switch {
-		case q.reader.isClosed:
-			return 0, io.ErrClosedPipe
-		case q.reader.hasTimedOut():
-			return 0, os.ErrDeadlineExceeded
-		case q.buffer != nil:
-			return q.readBuffered(p), nil
-		case q.writer.isClosed:
-			return 0, io.EOF
-		case len(q.blockedWrite) > 0:
-			n := copy(p, q.blockedWrite)
-			q.blockedWrite = q.blockedWrite[n:]
-			if len(q.blockedWrite) == 0 {
-				q.writer.changed.Broadcast()
-			}
-			return n, nil
-		}
+	for !q.isReadable() && !q.reader.hasTimedOut() {
 		q.reader.wait()
+	}
+	return q.readAvailable(p)
+}
+
+func (q *queue) tryRead(p []byte) (int, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.readAvailable(p)
+}
+
+// isReadable reports whether a read would return data or the end of the connection.
+func (q *queue) isReadable() bool { return q.isClosed() || q.buffer != nil || len(q.blockedWrite) > 0 }
+
+// readAvailable returns 0 and no error if a read would have to wait.
+func (q *queue) readAvailable(p []byte) (int, error) {
+	switch {
+	case q.reader.isClosed:
+		return 0, io.ErrClosedPipe
+	case q.reader.hasTimedOut():
+		return 0, os.ErrDeadlineExceeded
+	case q.buffer != nil:
+		return q.readBuffered(p), nil
+	case q.writer.isClosed:
+		return 0, io.EOF
+	case len(q.blockedWrite) == 0:
+		return 0, nil
+	}
+
+	n := copy(p, q.blockedWrite)
+	q.blockedWrite = q.blockedWrite[n:]
+	if len(q.blockedWrite) == 0 {
+		q.writer.changed.Broadcast()
+	}
+	return n, nil
+}
+
+func (q *queue) notifyWhenReadable(f func()) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	q.onReadable = f
+	if q.isReadable() {
+		q.wakeReaders()
+	}
+}
+
+func (q *queue) wakeReaders() {
+	q.reader.changed.Broadcast()
+
+	if f := q.onReadable; f != nil {
+		q.onReadable = nil
+		f()
 	}
 }
 
@@ -92,7 +128,7 @@ func (q *queue) write(p []byte) (int, error) {
 		q.blockedWrite = nil
 		q.writer.changed.Broadcast()
 	}()
-	q.reader.changed.Broadcast()
+	q.wakeReaders()
 
 	for len(q.blockedWrite) > 0 {
 		if err := q.writeError(); err != nil {
@@ -118,7 +154,7 @@ func (q *queue) appendIfFits(p []byte) bool {
 		q.buffer = spareBuffers.Get().(*[bufferBytes]byte)
 	}
 	q.end += copy(q.buffer[q.end:], p)
-	q.reader.changed.Broadcast()
+	q.wakeReaders()
 	return true
 }
 
@@ -138,7 +174,7 @@ func (q *queue) close(s *side) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	s.isClosed = true
-	q.reader.changed.Broadcast()
+	q.wakeReaders()
 	q.writer.changed.Broadcast()
 }
 
