@@ -32,8 +32,7 @@ const (
 	// appArrivalTime is Centrifugo's ping interval, so that its pings have an even rate afterwards.
 	// kleeblatt's pages ping about as often.
 	appArrivalTime = 25 * time.Second
-	// appSettleTime lets the last page ask for heartbeats, and get the position with which its
-	// period begins.
+	// appSettleTime lets the last page ask for heartbeats.
 	appSettleTime = 11 * time.Second
 	// appIdleTime is the longest period of either server, that of Go's forced garbage collection.
 	appIdleTime = 2 * time.Minute
@@ -85,15 +84,20 @@ const (
 // appLoad names the results of one cluster size.
 func appLoad(nodes int) string { return fmt.Sprintf("app on %d", nodes) }
 
+// appOnTwoCPUs names the results of one node that has two CPUs. It shares them with the generator
+// unless the machine has more.
+const appOnTwoCPUs = "app on 1, two CPUs"
+
 // appServer is a server of the part. Its broker, cluster and generator are set while it runs.
 type appServer struct {
-	system    *systems.System
-	redis     *systems.System // nil: the server needs no broker
-	broker    *systems.Cluster
-	nodes     int
-	config    app.Config
-	cluster   *systems.Cluster
-	generator *stepGenerator[app.Report]
+	system     *systems.System
+	redis      *systems.System // nil: the server needs no broker
+	broker     *systems.Cluster
+	nodes      int
+	hasTwoCPUs bool
+	config     app.Config
+	cluster    *systems.Cluster
+	generator  *stepGenerator[app.Report]
 }
 
 // appServers returns the installed servers that run with a number of nodes.
@@ -158,20 +162,30 @@ func (t *trial) compareApp(ctx context.Context) ([]float64, error) {
 		if nodes > appRivalNodes && t.round > 1 {
 			break
 		}
-		servers, err := t.appServers(nodes)
-		if err != nil {
+		if err := t.compareAppLoad(ctx, appLoad(nodes), nodes); err != nil {
 			return nil, err
 		}
-		for _, s := range servers {
-			values, err := s.measureOperations(ctx, t.run)
-			if err != nil {
-				return nil, fmt.Errorf("%s, %s: %w", s.system.Name, appLoad(nodes), err)
-			}
-			t.record(Result{Round: t.round, What: appLoad(nodes), Program: s.system.Name, Values: &values})
-			fmt.Fprintf(t.Progress, "  %s, %s: %.0f\n", s.system.Name, appLoad(nodes), values)
-		}
 	}
-	return nil, nil
+	return nil, t.compareAppLoad(ctx, appOnTwoCPUs, 1)
+}
+
+func (t *trial) compareAppLoad(ctx context.Context, what string, nodes int) error {
+	servers, err := t.appServers(nodes)
+	if err != nil {
+		return err
+	}
+
+	for _, s := range servers {
+		s.hasTwoCPUs = what == appOnTwoCPUs
+		values, err := s.measureOperations(ctx, t.run)
+		if err != nil {
+			return fmt.Errorf("%s, %s: %w", s.system.Name, what, err)
+		}
+
+		t.record(Result{Round: t.round, What: what, Program: s.system.Name, Values: &values})
+		fmt.Fprintf(t.Progress, "  %s, %s: %.0f\n", s.system.Name, what, values)
+	}
+	return nil
 }
 
 // comparePings runs the servers at the same time, because they are nearly idle, and records their
@@ -228,8 +242,14 @@ func (s *appServer) start(ctx context.Context, r *run) (err error) {
 	} else if s.nodes > 1 {
 		await = testbed.AwaitMesh
 	}
+
+	cpus := firstCPUs(1, 1)
+	if s.hasTwoCPUs {
+		cpus = firstCPUs(2, 2)
+	}
+
 	s.system.Files = map[string]string{"app.yaml": s.config.ServerSettings()}
-	s.cluster, err = r.startIn(ctx, firstCPUs(1, 1), s.system, s.nodes, await)
+	s.cluster, err = r.startIn(ctx, cpus, s.system, s.nodes, await)
 	if err != nil {
 		return err
 	}
@@ -300,6 +320,10 @@ func (s *appServer) measureOperations(ctx context.Context, r *run) ([]float64, e
 			return values, nil
 		}
 	}
+	if s.hasTwoCPUs {
+		return values[:appClosing], nil
+	}
+
 	report, cpu, err := s.runStep(ctx, app.ClosePages)
 	if err != nil {
 		return nil, err

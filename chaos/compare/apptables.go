@@ -69,23 +69,40 @@ func appRatios(results []Result, nodes, i int) []float64 {
 	return ratios(appValues(results, oneNode.name, nodes, i), appValues(results, appRival(results), nodes, i))
 }
 
-// appTable compares kleeblatt with Centrifugo, on one node and, if Redis was installed, in a
-// cluster.
+// appRatiosOnTwoCPUs is appRatios for one node that has two CPUs.
+func appRatiosOnTwoCPUs(results []Result, i int) []float64 {
+	return ratios(valuesByRound(results, appOnTwoCPUs, oneNode.name, i),
+		valuesByRound(results, appOnTwoCPUs, appRival(results), i))
+}
+
+// appTable compares kleeblatt with Centrifugo: on one node, in a cluster if Redis was installed,
+// and on one node with two CPUs.
 func appTable(results []Result) string {
 	rival := appRival(results)
 	head := []string{"operations per CPU second", oneNode.name, rival, "ratio"}
 	if len(appRatios(results, appRivalNodes, appTotals)) > 0 {
 		head = append(head, "ratio, "+nodeCount(appRivalNodes))
 	}
+	clusterColumns := len(head)
+	hasTwoCPUs := len(appRatiosOnTwoCPUs(results, 0)) > 0
+	if hasTwoCPUs {
+		head = append(head, "ratio, two CPUs")
+	}
+
 	row := func(r appRow, format func(float64) string) []string {
-		return []string{
+		cells := []string{
 			r.what,
 			withRange(sorted(appValues(results, oneNode.name, 1, r.alone)), format),
 			withRange(sorted(appValues(results, rival, 1, r.alone)), format),
 			withRange(appRatios(results, 1, r.alone), twoDecimals),
 			withRange(appRatios(results, appRivalNodes, r.cluster), twoDecimals),
-		}[:len(head)]
+		}[:clusterColumns]
+		if hasTwoCPUs {
+			cells = append(cells, withRange(appRatiosOnTwoCPUs(results, r.alone), twoDecimals))
+		}
+		return cells
 	}
+
 	var rows [][]string
 	for _, r := range appRows(results) {
 		rows = append(rows, row(r, short))
