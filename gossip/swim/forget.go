@@ -119,14 +119,20 @@ func (s *Swim) applyTombstone(name string) (removed bool) {
 		delete(s.members, name)
 	}
 
-	s.savedAddrs = slices.DeleteFunc(s.savedAddrs, func(saved savedAddr) bool {
-		if saved.name != name && (saved.name != "" || saved.addr != t.addr) {
-			return false
+	// A member from an earlier run may be known only by its saved address. The tombstone takes that
+	// address, because an entry that was saved without a name can be recognized by nothing else.
+	kept := s.savedAddrs[:0]
+	for _, saved := range s.savedAddrs {
+		isMember := saved.name == name || saved.name == "" && saved.addr == t.addr
+		if !isMember {
+			kept = append(kept, saved)
+			continue
 		}
+
 		t.addr = saved.addr
 		removed = true
-		return true
-	})
+	}
+	s.savedAddrs = kept
 
 	s.tombstones[name] = t
 	return removed

@@ -224,7 +224,9 @@ func (l *sendLane) acknowledge(p *chunkPool, n uint64) bool {
 	return true
 }
 
-// compactChunks moves the chunks to the front of q once most of it is unused.
+// compactChunks reuses the slots of released chunks, so that l.chunks does not grow forever. It
+// moves the remaining chunks to the front only when half of the slots are free, so that an
+// acknowledgement takes constant time on average.
 func (l *sendLane) compactChunks() {
 	if l.headChunkIndex == len(l.chunks) {
 		l.chunks = l.chunks[:0]

@@ -169,8 +169,14 @@ func (m *Mesh) Closed(id transport.ConnID, err error) {
 		p.path.blockedConn = 0
 	}
 
-	wasWorking := p.State() == link.Up || p.link.OnTrial()
-	if p.path.conn == id && wasWorking && p.contact.lastHeardBeforeClose != p.contact.heardAt {
+	// The close of a working connection is evidence that the peer's process has ended (see
+	// ClosedAfter). That of a spare connection, or of one that had fallen silent, proves nothing.
+	wasWorking := p.path.conn == id && (p.State() == link.Up || p.link.OnTrial())
+
+	// Only the first close since the peer was last heard counts. A later one may belong to the
+	// peer's successor, whose reconnect would then erase the evidence of the crash (see useConn).
+	isFirstClose := p.contact.lastHeardBeforeClose != p.contact.heardAt
+	if wasWorking && isFirstClose {
 		p.contact.lastHeardBeforeClose = p.contact.heardAt
 		p.contact.closedIncarnation = p.incarnation
 	}
