@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/wamp"
 )
 
@@ -398,6 +399,8 @@ func TestPausedPublishersDoNotExhaustTheInputBudget(t *testing.T) {
 // A slow subscriber pauses and resumes all of its publishers together, and their buffered messages
 // pause most of them again.
 func TestResumedPublishersDoNotDelayALightClient(t *testing.T) {
+	platform.NeedOpenFiles(t, 4*maxEvents+256)
+
 	w := newCrowd(t)
 	light := w.connect(1, cheapMessage, 0)[0]
 	w.onMessage = func(c *crowdClient) {

@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/testing/platform"
+
 	"github.com/gobwas/ws"
 	"golang.org/x/sys/unix"
 )
@@ -114,6 +116,8 @@ func TestP32AnnouncedLengths(t *testing.T) {
 // TestIdleMemory checks that an idle connection costs only a table entry, and no buffer.
 func TestIdleMemory(t *testing.T) {
 	const n = 2000
+	platform.NeedOpenFiles(t, 2*n+512) // both ends, and the server's reserve
+
 	s := serve(t, Config{}, nil)
 	a := s.Addrs()[0]
 

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
@@ -241,6 +242,8 @@ func TestAllocFlushQueue(t *testing.T) {
 // More clients are ready than one poll returns, and they stay ready. Each iteration must still read
 // the link.
 func TestLinkIsReadInEverySaturatedIteration(t *testing.T) {
+	platform.NeedOpenFiles(t, 2*maxEvents+512)
+
 	var link ConnID
 	heartbeats := 0
 	reads := linkReadCount(0)

@@ -13,6 +13,7 @@ import (
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/ops/admin"
 	"kleeblatt/internal/router/worker"
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/testing/ports"
 	"kleeblatt/internal/testing/testutil"
 
@@ -31,10 +32,11 @@ func reduced() bool { return raced || testing.Short() }
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
-		f.Value.Set("12") // most tests wait for timers
+		parallel := 12 // most tests wait for timers
 		if raced {
-			f.Value.Set("5") // under the race detector, they are CPU-bound
+			parallel = 5 // under the race detector, they are CPU-bound
 		}
+		f.Value.Set(fmt.Sprint(platform.LimitParallel(parallel)))
 	}
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(400) // the tests need little memory

@@ -54,8 +54,8 @@ users:
   - {authid: service, role: auth, listeners: [inside], ticket: services}
 `
 
+// The test is not parallel, because its connections would leave too few descriptors for others.
 func TestLoginsDifferByListener(t *testing.T) {
-	t.Parallel()
 	n, _ := runFile(t, listenersFile)
 	const denied, required = "authentication_denied", "authentication_required"
 	for _, c := range []struct {

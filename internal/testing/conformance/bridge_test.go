@@ -334,7 +334,8 @@ func TestHTTP_01_SessionEndsDuringCall(t *testing.T) {
 // Requests that never send their body do not block other clients, regardless of their number and
 // realms.
 func TestHTTP_01_MissingBodiesBlockNoOtherClient(t *testing.T) {
-	alone(t, func(p *place) {
+	// The test is not parallel, because its 600 descriptors would leave too few for other tests.
+	single(t, func(p *place) {
 		for i := range 300 {
 			p.announce("/publish?realm="+p.tenant(fmt.Sprint(i)), 1000+i%2*2_000_000)
 		}

@@ -19,6 +19,7 @@ import (
 
 	"kleeblatt/internal/node"
 	"kleeblatt/internal/node/config"
+	"kleeblatt/internal/testing/platform"
 	"kleeblatt/internal/testing/task"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
@@ -66,7 +67,8 @@ const (
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
-		f.Value.Set("8") // tests with their own nodes spend most of their time waiting
+		// Tests with their own nodes spend most of their time waiting.
+		f.Value.Set(fmt.Sprint(platform.LimitParallel(8)))
 	}
 	var err error
 	rulesPath, err = writeRules()

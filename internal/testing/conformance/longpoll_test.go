@@ -325,7 +325,8 @@ func TestLPL_06_LaterReceiveReplacesEarlier(t *testing.T) {
 
 // Send requests that never send their body do not block other clients.
 func TestLPL_03_MissingBodiesBlockNoOtherClient(t *testing.T) {
-	alone(t, func(p *place) {
+	// The test is not parallel, because its 600 descriptors would leave too few for other tests.
+	single(t, func(p *place) {
 		unknown, err := url.Parse(p.openPoll(0, wamp.JSON, false).base)
 		if err != nil {
 			p.Fatal(err)

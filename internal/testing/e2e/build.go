@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"log"
@@ -74,10 +75,28 @@ func NeedProcesses(t *testing.T) {
 	}
 }
 
-// Built returns the path of a program, after building it if necessary.
+var errNoHistory = errors.New("the test needs the git history")
+
+// skipWithoutHistory skips a test if err is errNoHistory. In CI the test fails instead, so that a
+// shallow clone cannot pass without the tests of older releases.
+func skipWithoutHistory(t *testing.T, err error) {
+	t.Helper()
+	if !errors.Is(err, errNoHistory) {
+		return
+	}
+
+	if os.Getenv("CI") != "" {
+		t.Fatal(err)
+	}
+	t.Skip(err)
+}
+
+// Built returns the path of a program, after building it if necessary. It skips the test if the
+// program is a release that is not in the git history.
 func Built(t *testing.T, program func() (string, error)) string {
 	t.Helper()
 	binary, err := program()
+	skipWithoutHistory(t, err)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -129,10 +129,7 @@ func (nd *Node) AwaitFailure(words ...string) {
 // Operate runs a command of a release against a node.
 func (nd *Node) Operate(program func() (string, error), words ...string) string {
 	nd.T.Helper()
-	binary, err := program()
-	if err != nil {
-		nd.T.Fatal(err)
-	}
+	binary := Built(nd.T, program)
 	node := []string{"--admin", nd.Admin, "--token-file", testutil.TempFile(nd.T, "token", ArchiveToken)}
 	out, err := Execute("", slices.Concat([]string{binary}, words, node)...)
 	if err != nil {

@@ -89,15 +89,33 @@ func releaseIndex(version string) int {
 // Before reports whether r is older than the release with the given version.
 func (r Release) Before(version string) bool { return releaseIndex(r.Version) < releaseIndex(version) }
 
-// EachReleaseSince runs a test for a released version and every later one, in parallel.
+// EachReleaseSince runs a test for a released version and every later one, in parallel. It skips
+// the releases that are not in the git history.
 func EachReleaseSince(t *testing.T, version string, test func(*testing.T, Release)) {
 	t.Parallel()
 	for _, r := range releases[releaseIndex(version):] {
 		t.Run(r.Version, func(t *testing.T) {
 			t.Parallel()
+			NeedCommit(t, r.Commit)
 			test(t, r)
 		})
 	}
+}
+
+// findCommit returns errNoHistory if git or the commit is missing, as in a source archive or a
+// shallow clone.
+func findCommit(commit string) error {
+	if _, err := Execute("", "git", "cat-file", "-e", commit+"^{commit}"); err != nil {
+		return fmt.Errorf("%w: commit %.7s is missing; use a full clone, or run git fetch --unshallow",
+			errNoHistory, commit)
+	}
+	return nil
+}
+
+// NeedCommit skips a test unless the git history has the commit.
+func NeedCommit(t *testing.T, commit string) {
+	t.Helper()
+	skipWithoutHistory(t, findCommit(commit))
 }
 
 // buildCommit builds the program from the repository's history, and keeps it in the user's cache
@@ -119,16 +137,12 @@ func buildCommit(commit string) (string, error) {
 		return "", err
 	}
 	defer os.RemoveAll(source)
+	if err := findCommit(commit); err != nil {
+		return "", err
+	}
 	top, err := Execute("", "git", "rev-parse", "--show-toplevel")
 	if err != nil {
 		return "", err
-	}
-	if _, err := Execute(top, "git", "cat-file", "-e", commit+"^{commit}"); err != nil {
-		return "",
-			fmt.Errorf(
-				"this release is built from commit %.7s, which this clone does not have: fetch the whole history (git fetch --unshallow)",
-				commit,
-			)
 	}
 	archive := filepath.Join(source, "source.tar")
 	if _, err := Execute(top, "git", "archive", "--output", archive, commit); err != nil {

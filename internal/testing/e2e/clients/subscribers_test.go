@@ -164,14 +164,12 @@ func shippedSubscribers(t *testing.T, old bool, nodes ...*e2e.Node) []*e2e.Subsc
 	module := "./kleeblatt/kleeblatt.js"
 	name := "current"
 	if old {
+		e2e.NeedCommit(t, e2e.SecondRelease)
 		program = e2e.SecondReleaseBinary
 		module = "./released.mjs"
 		name = "0.2"
 	}
-	binary, err := program()
-	if err != nil {
-		t.Fatal(err)
-	}
+	binary := e2e.Built(t, program)
 	if old {
 		source, err := e2e.Execute("", "git", "show", e2e.SecondRelease+":transport/js/kleeblatt.js")
 		if err == nil {
