@@ -68,6 +68,7 @@ func replaceEveryMachine(t *testing.T, flags []string) {
 	}
 	state := &sharedState{t: t, retained: map[string]string{}}
 
+	var stalls *stallCounter
 	for i, lost := range first {
 		state.change(lost, load.dial(lost))
 		lost.AwaitSafeToStop(time.Minute)
@@ -75,17 +76,18 @@ func replaceEveryMachine(t *testing.T, flags []string) {
 		// a stopped process never refuses a connection
 		lost.Signal([]syscall.Signal{syscall.SIGKILL, syscall.SIGSTOP}[i%2])
 		lostAt := time.Now()
+		stalls = countStalls(c.Nodes[i+1:][:replacedMachines])
 		successors[i].Start()
 		successors[i].AwaitSafeToStop(replacementForgetAfter + time.Minute)
 		t.Logf("it is safe %v after the loss of %s", time.Since(lostAt).Round(time.Millisecond), lost.Name)
 		for _, p := range c.Nodes[i+1:][:replacedMachines] {
-			load.expectComplete(p, 1)
+			load.expectComplete(p, 1, stalls)
 			state.expect(p, load.dial(p))
 		}
 		load.start(successors[i])
 	}
 	load.stop()
-	load.expectComplete(successors[0], load.roomCount())
+	load.expectComplete(successors[0], load.roomCount(), stalls)
 	t.Logf("checked %d acknowledged events", len(slices.Concat(slices.Collect(maps.Values(load.acknowledged))...)))
 }
 
@@ -197,15 +199,53 @@ func (l *roomLoad) read(ctx context.Context, c *client.Client, room int) (notice
 }
 
 // expectComplete checks that a node returns the first rooms without a notice.
-func (l *roomLoad) expectComplete(p *e2e.Node, rooms int) {
+//
+// A busy machine can stall a running node until its peers suspect it, and a read of its rooms then
+// rightly has the notice unreachable. Each such stall allows one more read, which has to be
+// complete.
+func (l *roomLoad) expectComplete(p *e2e.Node, rooms int, stalls *stallCounter) {
 	l.t.Helper()
 	c := l.dial(p)
 	defer c.Close()
 	for room := range rooms {
-		if notices, err := l.read(l.t.Context(), c, room); err != nil || len(notices) > 0 {
+		notices, err := l.read(l.t.Context(), c, room)
+		for err == nil && len(notices) == 1 && notices[0].Reason == "unreachable" && stalls.hasRisen() {
+			l.t.Logf("reading room %d on %s again, because a running node has stalled", room, p.Name)
+			p.AwaitSafeToStop(time.Minute)
+			notices, err = l.read(l.t.Context(), c, room)
+		}
+
+		if err != nil || len(notices) > 0 {
 			l.t.Fatalf("room %d on %s: error %v, notices %v", room, p.Name, err, notices)
 		}
 	}
+}
+
+// stallCounter counts how often some nodes, which the test leaves running, have suspected each
+// other. The suspicions of a lost node do not count.
+type stallCounter struct {
+	nodes []*e2e.Node
+	count int
+}
+
+// countStalls starts to count. Some of the nodes may start later.
+func countStalls(nodes []*e2e.Node) *stallCounter {
+	s := &stallCounter{nodes: nodes}
+	s.hasRisen()
+	return s
+}
+
+// hasRisen reports whether there was a suspicion since the previous call.
+func (s *stallCounter) hasRisen() bool {
+	previous := s.count
+	s.count = 0
+	running := e2e.Running(s.nodes)
+	for _, p := range running {
+		for _, peer := range running {
+			s.count += int(p.Metric("kleeblatt_link_suspects_total", peer.Name))
+		}
+	}
+	return s.count > previous
 }
 
 // readNumbers returns the last events of a topic, whose payloads are numbers.
