@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
+	"flag"
 	"io"
 	"net"
 	"strings"
@@ -20,7 +21,13 @@ import (
 	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
+		f.Value.Set("8") // the parallel tests wait for timeouts
+	}
+	goleak.VerifyTestMain(m)
+}
 
 // patience is the timeout for events that must happen. No test measures time with it.
 const patience = 20 * time.Second
@@ -110,6 +117,16 @@ func (c *commands) run() {
 // onStreams makes serve use the goroutine path for plain connections too. onTLS makes clients and
 // ports speak TLS where a test has plain TCP.
 var onStreams, onTLS bool
+
+// parallel replaces t.Parallel in this package. A parallel test continues only after onStreams and
+// onTLS have been reset, so it cannot be repeated on those paths.
+func parallel(t *testing.T) {
+	t.Helper()
+	if onStreams || onTLS {
+		t.Fatal("a test that is repeated on other paths must not be parallel")
+	}
+	t.Parallel()
+}
 
 var (
 	authority  = certs.Loopback()

@@ -14,7 +14,7 @@ import (
 // A connection is closed if its body is late, whether or not the handler reads it. Once the body
 // has been sent, the handler may take any time.
 func TestSlowBodies(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	const limit = 500 * time.Millisecond
 	s := serve(t, Config{Limits: Limits{HandshakeTimeout: limit},
 		HTTP: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

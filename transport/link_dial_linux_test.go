@@ -13,6 +13,7 @@ import (
 
 // The accepting end must use small segments too, although it has not asked for them.
 func TestSegmentLimitReachesTheOtherEnd(t *testing.T) {
+	parallel(t)
 	const limit = 1200
 	for _, network := range []string{"tcp", "tls"} {
 		t.Run(network, func(t *testing.T) {

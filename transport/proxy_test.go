@@ -157,7 +157,8 @@ func TestProxyOnUnixSocket(t *testing.T) {
 			},
 		}, &hooks{opened: func(_ ConnID, info *Info) { opened <- *info }})
 
-		connect(t, s.Addrs()[0]).request("/ws", "wamp.2.json", "X-Forwarded-For: 203.0.113.7")
+		c := connect(t, s.Addrs()[0])
+		c.request("/ws", "wamp.2.json", "X-Forwarded-For: 203.0.113.7")
 
 		info := recv(t, opened)
 		if trust != (info.Peer == "203.0.113.7") {
@@ -167,6 +168,8 @@ func TestProxyOnUnixSocket(t *testing.T) {
 		if trust == info.Local {
 			t.Errorf("trusted %v: the client counts as local: %v, want %v", trust, info.Local, !trust)
 		}
+
+		c.Close() // or the server waits for it
 		s.Stop(t.Context())
 	}
 }
@@ -333,7 +336,7 @@ func TestProxyProtocol(t *testing.T) {
 
 // TestBrokenProxyHeaders checks that an invalid header closes the connection and logs the reason.
 func TestBrokenProxyHeaders(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	port, user := quicListener(t)
 	for _, secure := range []bool{false, true} {
 		url := "ws://127.0.0.1:0/ws"
@@ -397,6 +400,7 @@ func TestBrokenProxyHeaders(t *testing.T) {
 // TestLimitBehindProxies checks that the per-address limit counts clients instead of their proxy,
 // and that excess clients get an error response.
 func TestLimitBehindProxies(t *testing.T) {
+	parallel(t)
 	hold := make(chan bool)
 	held := make(chan bool)
 	s, opened, log := startRecordingServer(t, Config{

@@ -167,7 +167,7 @@ func TestQUICStops(t *testing.T) {
 // TestQUICConnectionWithoutAStream checks that such a connection times out, and counts against the
 // limits.
 func TestQUICConnectionWithoutAStream(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	const timeout = 2 * time.Second // a QUIC handshake fails if it pauses for half of this
 	port, user := quicListener(t)
 	s := serve(t, Config{

@@ -97,7 +97,7 @@ func TestDescriptorsAreReserved(t *testing.T) {
 
 // Every client that is refused before it can join is logged with its address and the reason.
 func TestRefusedClientsAreLogged(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	for reason, request := range map[string]string{
 		"used a protocol that this port does not support":   "\x01\x02\x03\x04",
 		"its RawSocket handshake requests an unsupported":   "\x7f\xff\x00\x00",

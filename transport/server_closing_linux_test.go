@@ -15,6 +15,7 @@ import (
 
 // A slow reader can look asleep, because its TCP window stays closed for seconds.
 func TestClientReadsItsBacklogAfterTheStop(t *testing.T) {
+	parallel(t)
 	const backlogBytes = 1 << 20
 	h := &hooks{}
 	queued := make(chan bool, 1)

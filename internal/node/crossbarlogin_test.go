@@ -228,16 +228,18 @@ func TestOnlyOneAuthenticatorMayChooseTheRealm(t *testing.T) {
 			"protocol_violation", "protocol_violation",
 		},
 	} {
-		n, _ := runFile(
-			t,
-			"listen: [inside=ws://127.0.0.1:0, ws://127.0.0.1:0]\nrealms: {a: {like: crossbar}, b: {}}\nauthenticator: ["+authenticators+"]",
-		)
-		for i, address := range n.URLs() {
-			if got := dialWebSocket(t, address).login(nil, "ann", "anns"); got != want[i] {
-				t.Errorf("%s, on listener %d: %s, want %s", authenticators, i, got, want[i])
+		// A subtest closes its clients first, so that its node does not wait for them.
+		t.Run(authenticators, func(t *testing.T) {
+			n, _ := runFile(
+				t,
+				"listen: [inside=ws://127.0.0.1:0, ws://127.0.0.1:0]\nrealms: {a: {like: crossbar}, b: {}}\nauthenticator: ["+authenticators+"]",
+			)
+			for i, address := range n.URLs() {
+				if got := dialWebSocket(t, address).login(nil, "ann", "anns"); got != want[i] {
+					t.Errorf("%s, on listener %d: %s, want %s", authenticators, i, got, want[i])
+				}
 			}
-		}
-		n.Close()
+		})
 	}
 }
 

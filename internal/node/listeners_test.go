@@ -212,35 +212,37 @@ func TestReloadAppliesListeners(t *testing.T) {
 		{"[ticket], listeners: [outside]", "[ticket], listeners: [inside]", "zoe"},
 		{"shop: {}", "shop: {login_roles: [backend, admin, clerk, auth]}", "ann"},
 	} {
-		n, file := runFile(t, listenersFile+authenticator)
-		sessions := map[string]*jsonPeer{}
-		join := func(name string, listener int, authID, ticket string) {
-			sessions[name] = dialWebSocket(t, n.URLs()[listener])
-			sessions[name].startLogin("shop", authID, ticket)
-			if name == "zoe" {
-				sessions["service"].answer("clerk")
+		// A subtest closes its clients first, so that its node does not wait for them.
+		t.Run(c.new, func(t *testing.T) {
+			n, file := runFile(t, listenersFile+authenticator)
+			sessions := map[string]*jsonPeer{}
+			join := func(name string, listener int, authID, ticket string) {
+				sessions[name] = dialWebSocket(t, n.URLs()[listener])
+				sessions[name].startLogin("shop", authID, ticket)
+				if name == "zoe" {
+					sessions["service"].answer("clerk")
+				}
+				if got := loginOutcome(sessions[name].receive()); !strings.HasPrefix(got, "shop") {
+					t.Fatalf("the login of %s gave %q, want it admitted to shop", name, got)
+				}
 			}
-			if got := loginOutcome(sessions[name].receive()); !strings.HasPrefix(got, "shop") {
-				t.Fatalf("the login of %s gave %q, want it admitted to shop", name, got)
+			join("anonymous", 0, "", "")
+			join("joe inside", 0, "joe", "inner")
+			join("joe outside", 1, "joe", "outer")
+			join("ann", 2, "ann", "any")
+			join("service", 0, "service", "services")
+			sessions["service"].register("who")
+			join("zoe", 1, "zoe", "zoes")
+			if err := reload(t, n, file, strings.Replace(listenersFile+authenticator, c.old, c.new, 1)); err != nil {
+				t.Fatal(err)
 			}
-		}
-		join("anonymous", 0, "", "")
-		join("joe inside", 0, "joe", "inner")
-		join("joe outside", 1, "joe", "outer")
-		join("ann", 2, "ann", "any")
-		join("service", 0, "service", "services")
-		sessions["service"].register("who")
-		join("zoe", 1, "zoe", "zoes")
-		if err := reload(t, n, file, strings.Replace(listenersFile+authenticator, c.old, c.new, 1)); err != nil {
-			t.Fatal(err)
-		}
-		for name, peer := range sessions {
-			response := peer.ask(32, 2, dict{}, "t")
-			if ended := fmt.Sprint(response[0]) == "6"; ended != (name == c.ends) {
-				t.Errorf("after the change to %s, %s got %v", c.new, name, response)
+			for name, peer := range sessions {
+				response := peer.ask(32, 2, dict{}, "t")
+				if ended := fmt.Sprint(response[0]) == "6"; ended != (name == c.ends) {
+					t.Errorf("after the change to %s, %s got %v", c.new, name, response)
+				}
 			}
-		}
-		n.Close()
+		})
 	}
 }
 
