@@ -20,7 +20,7 @@ type namedTest struct {
 // test for them, instead of the simulator.
 var killingTestsByMutant = map[string]namedTest{
 	"a leave during a partition is not applied when it heals": {
-		"internal/cluster", "TestRoomHealsAfterPartition",
+		"internal/cluster/integration", "TestRoomHealsAfterPartition",
 	},
 	"a peer that fails while its connection is replaced is not suspected": {
 		"transport/link", "TestPeerThatFailsWhileItsConnectionIsReplacedIsSuspected",
@@ -32,13 +32,13 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/store/eventstore", "TestFlappingSourceCausesOneBatchAtATime",
 	},
 	"a subscription does not wait for a busy source": {
-		"internal/store/eventstore", "TestSubscribeWaitsForABusySource",
+		"internal/store/eventstore/integration", "TestSubscribeWaitsForABusySource",
 	},
 	"calls from a lost node keep running": {
 		"internal/router/worker", "TestOneSidedLossEndsCallsOnBothSidesLEV04",
 	},
 	"a drain leaves retained events without an owner behind": {
-		"internal/cluster", "TestRetainedEventsWithoutAnOwnerOutliveTheirNode",
+		"internal/cluster/integration", "TestRetainedEventsWithoutAnOwnerOutliveTheirNode",
 	},
 	"links never look for a relay": {
 		"transport/link", "TestCallsSurviveIfARelayIsFoundInTime",
@@ -48,16 +48,16 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/router/tables", "TestRetainedEventsConverge",
 	},
 	"a value that is retained during a subscribe is missed": {
-		"internal/cluster", "TestValueRetainedWhileSubscribingArrives",
+		"internal/cluster/integration", "TestValueRetainedWhileSubscribingArrives",
 	},
 	"values: a correction goes back while the table lags": {
 		"internal/router/worker", "TestSubscriberEndsWithTheRetainedValue",
 	},
 	"values: a position omits the value that has lost": {
-		"internal/cluster", "TestResumedSubscriberEndsWithTheRetainedValue",
+		"internal/cluster/integration", "TestResumedSubscriberEndsWithTheRetainedValue",
 	},
 	"values: a resume reverses the seen values": {
-		"internal/cluster", "TestResumedSubscriberEndsWithTheRetainedValue",
+		"internal/cluster/integration", "TestResumedSubscriberEndsWithTheRetainedValue",
 	},
 	"a retained event comes again as a live one": {
 		"internal/router/worker", "TestP15_LiveCopyOfReplayedEventIsDropped",
@@ -66,43 +66,43 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/store/revocation/replica", "TestJoiningNodeHasRevocationsBeforeItIsReady",
 	},
 	"a publisher's previous node is not awaited": {
-		"internal/store/eventstore", "TestPublisherMovesTwice",
+		"internal/store/eventstore/integration", "TestPublisherMovesTwice",
 	},
 	"the debt of a crashed node is ignored": {
-		"internal/store/eventstore", "TestNodeDiesBeforeNewReplicasCatchUp",
+		"internal/store/eventstore/integration", "TestNodeDiesBeforeNewReplicasCatchUp",
 	},
 	"a stalled node vouches for a crashed one": {
-		"internal/store/eventstore", "TestStalledNodeIsNoWitness",
+		"internal/store/eventstore/integration", "TestStalledNodeIsNoWitness",
 	},
 	"a refused connection proves a crash": {
-		"internal/store/eventstore", "TestRejectingFirewallIsAPartition",
+		"internal/store/eventstore/integration", "TestRejectingFirewallIsAPartition",
 	},
 	"events for a node behind a firewall vanish": {
-		"internal/cluster", "TestOutageBehindRejectingFirewall",
+		"internal/cluster/integration", "TestOutageBehindRejectingFirewall",
 	},
 	"unnamed predecessors are not awaited": {
-		"internal/store/eventstore", "TestReplayWaitsForUnnamedPredecessors",
+		"internal/store/eventstore/integration", "TestReplayWaitsForUnnamedPredecessors",
 	},
 	"the wait for a running replay times out": {
-		"internal/store/eventstore", "TestReplayOfAPredecessorHasNoTimeout",
+		"internal/store/eventstore/integration", "TestReplayOfAPredecessorHasNoTimeout",
 	},
 	"an orderly shutdown is reported as a gap": {
-		"internal/store/eventstore", "TestPositionFollowsALateConfirmation",
+		"internal/store/eventstore/integration", "TestPositionFollowsALateConfirmation",
 	},
 	"on_partition lists a returning node after its on_up": {
-		"internal/cluster", "TestPartitionListsNoNodeThatIsUp",
+		"internal/cluster/integration", "TestPartitionListsNoNodeThatIsUp",
 	},
 	"skipping a source without events is reported as a gap": {
-		"internal/store/eventstore", "TestSkippingAQuietSourceCausesNoGap",
+		"internal/store/eventstore/integration", "TestSkippingAQuietSourceCausesNoGap",
 	},
 	"a late confirmation undoes a reset": {
 		"internal/store/eventstore", "TestLateConfirmationDoesNotUndoAReset",
 	},
 	"the first reader starts at a stale number": {
-		"internal/store/eventstore", "TestFirstReaderNeedsANewConfirmation",
+		"internal/store/eventstore/integration", "TestFirstReaderNeedsANewConfirmation",
 	},
 	"a returning client starts behind its events": {
-		"internal/store/eventstore", "TestReturningClientMayBeAheadOfItsNewNode",
+		"internal/store/eventstore/integration", "TestReturningClientMayBeAheadOfItsNewNode",
 	},
 	"events between two slices are lost": {
 		"internal/store/eventstore", "TestSliceOfAPageIsOutdated",
@@ -111,100 +111,104 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/store/eventstore", "TestReplicaLearnsOfLossesDespiteALostReport",
 	},
 	"an early read is not repeated": {
-		"internal/store/pertopic", "TestEarlyReadIsRepeatedIfItLacksAnEvent",
+		"internal/store/pertopic/integration", "TestEarlyReadIsRepeatedIfItLacksAnEvent",
 	},
 	"a failed poll counts as a repair": {
 		"internal/store/roll", "TestFailedPollDoesNotCountAsRepair",
 	},
 	"a failed query counts as an older release": {
-		"internal/store/pertopic", "TestFailedQueriesDoNotMakeAPeerAnOlderRelease",
+		"internal/store/pertopic/integration", "TestFailedQueriesDoNotMakeAPeerAnOlderRelease",
 	},
 	"evictions count as sent after a failure": {
-		"internal/store/pertopic", "TestFailedRequestsDoNotHandOverEvictions",
+		"internal/store/pertopic/integration", "TestFailedRequestsDoNotHandOverEvictions",
 	},
 	"a lost link counts as a handover": {
-		"internal/cluster", "TestLostLinkToAnOlderPeerIsNoHandover",
+		"internal/cluster/integration", "TestLostLinkToAnOlderPeerIsNoHandover",
 	},
 	"a refused connection completes a read": {
-		"internal/store/pertopic", "TestNodeThatStartsBehindARejectingFirewallGivesANotice",
+		"internal/store/pertopic/integration", "TestNodeThatStartsBehindARejectingFirewallGivesANotice",
 	},
 	"an older release's guess completes a read": {
 		"internal/store/roll", "TestOlderReleaseDoesNotEndTheWaitForARefusingNode",
 	},
 	"a refusing node is awaited for ever after its peers have left": {
-		"internal/store/pertopic", "TestRefusingNodeIsGivenUpAfterAllItsPeersAreReplaced",
+		"internal/store/pertopic/integration", "TestRefusingNodeIsGivenUpAfterAllItsPeersAreReplaced",
 	},
 	"a restart cancels forget_after": {
-		"internal/store/pertopic", "TestLaterFaultsDoNotCancelForgetting",
+		"internal/store/pertopic/integration", "TestLaterFaultsDoNotCancelForgetting",
 	},
 	"a proof outlasts the return of its node": {
 		"internal/store/roll", "TestAnyReturnSupersedesAProof",
 	},
 	"events are stamped by the slow clock": {
-		"internal/store/pertopic", "TestOneWrongClockWhileANodeIsAbsent",
+		"internal/store/pertopic/integration", "TestOneWrongClockWhileANodeIsAbsent",
 	},
 	"a restarted node does not learn of its earlier kept subscriptions": {
-		"internal/store/eventstore", "TestRestartedNodeKeepsItsEarlierSubscriptions",
+		"internal/store/eventstore/integration", "TestRestartedNodeKeepsItsEarlierSubscriptions",
 	},
 	"a joining node misses a subscriber that leaves": {
 		"internal/store/eventstore", "TestSubscriberDisconnectsBetweenTheListAndTheTables",
 	},
 	"a delta of one change is ignored as old": {"crdt", "TestApplySkipsOnlyKnownChanges"},
 	"histories: a log is copied to new replicas only": {
-		"internal/store/pertopic", "TestSecondCopyIsMadeAfterANodeLeavesWithAnOutdatedView",
+		"internal/store/pertopic/integration", "TestSecondCopyIsMadeAfterANodeLeavesWithAnOutdatedView",
 	},
 	"histories: a read trusts the reader's view": {
-		"internal/store/pertopic", "TestReadFollowsALogThatMovesToNewNodes",
+		"internal/store/pertopic/integration", "TestReadFollowsALogThatMovesToNewNodes",
 	},
 	"histories: a read trusts every trim": {
 		"internal/store/pertopic", "TestEventThatADiscardedRetryHasDisplacedIsReported",
 	},
 	"single-faults: wait proves a commit only with disks": {
-		"internal/cluster", "TestCheckFindsBadDisksAndListingDoesNotTouchThem",
+		"internal/cluster/integration", "TestCheckFindsBadDisksAndListingDoesNotTouchThem",
 	},
 	"single-faults: wait ignores retained events": {
-		"internal/cluster", "TestCheckFailsIfAStoreCannotCompare",
+		"internal/cluster/integration", "TestCheckFailsIfAStoreCannotCompare",
 	},
 	"single-faults: wait ignores revocations": {
-		"internal/cluster", "TestCheckFailsIfAStoreCannotCompare",
+		"internal/cluster/integration", "TestCheckFailsIfAStoreCannotCompare",
 	},
 	"single-faults: wait ignores limits.history_bytes": {
-		"internal/store/pertopic", "TestVerdictPredictsWhetherAStopExceedsABudget",
+		"internal/store/pertopic/integration", "TestVerdictPredictsWhetherAStopExceedsABudget",
 	},
 	"single-faults: a full budget keeps a node on its own disk unready": {
-		"internal/store/pertopic", "TestOnlyAHealthyOwnDiskExcusesAMissingShare",
+		"internal/store/pertopic/integration", "TestOnlyAHealthyOwnDiskExcusesAMissingShare",
 	},
 
 	// The join between the past and the live events, retries, and resumes.
-	"older events follow the past":                         {"internal/store/pertopic", "TestFloorDiscardsRetries"},
-	"a retry repeats the past of an ordinary subscription": {"internal/store/pertopic", "TestFloorDiscardsRetries"},
+	"older events follow the past": {
+		"internal/store/pertopic/integration", "TestFloorDiscardsRetries",
+	},
+	"a retry repeats the past of an ordinary subscription": {
+		"internal/store/pertopic/integration", "TestFloorDiscardsRetries",
+	},
 	"a floor costs an ordinary handler events": {
-		"internal/store/pertopic", "TestFloorWithAnEarlierHandler",
+		"internal/store/pertopic/integration", "TestFloorWithAnEarlierHandler",
 	},
 	"a floor hides a hole in an incomplete past": {
-		"internal/store/pertopic", "TestFloorReportsAHoleInAnIncompletePast",
+		"internal/store/pertopic/integration", "TestFloorReportsAHoleInAnIncompletePast",
 	},
-	"a resume discards the floors": {"internal/store/pertopic", "TestFloorDiscardsRetries"},
+	"a resume discards the floors": {"internal/store/pertopic/integration", "TestFloorDiscardsRetries"},
 	"a retry doubles when a subscription becomes kept": {
-		"internal/store/eventstore", "TestRetryAfterASubscriptionBecomesKept",
+		"internal/store/eventstore/integration", "TestRetryAfterASubscriptionBecomesKept",
 	},
 	"a retry doubles when resume makes a subscription kept": {
-		"internal/store/eventstore", "TestRetryBeforeTheFirstResume",
+		"internal/store/eventstore/integration", "TestRetryBeforeTheFirstResume",
 	},
 	"the past is forgotten when its subscription becomes kept": {
-		"internal/store/pertopic", "TestResultCountsAfterItsSubscriptionBecomesKept",
+		"internal/store/pertopic/integration", "TestResultCountsAfterItsSubscriptionBecomesKept",
 	},
 	"an inherited floor hides an unrecorded event": {
-		"internal/store/pertopic", "TestUnrecordedEventOfASubscriptionThatBecomesKept",
+		"internal/store/pertopic/integration", "TestUnrecordedEventOfASubscriptionThatBecomesKept",
 	},
 	"a full table of awaited retries delivers one twice": {
 		"internal/router/worker", "TestAwaitedRetriesAreRefusedAtTheLimitUntilASubscriberLeaves",
 	},
 	"the position that skips a source follows the result": {
-		"internal/store/pertopic", "TestPastOfAnUnreachableNodeIsNotReplayedAfterAResume",
+		"internal/store/pertopic/integration", "TestPastOfAnUnreachableNodeIsNotReplayedAfterAResume",
 	},
 	"the position with an orphaned retry follows the result": {
-		"internal/store/pertopic", "TestUnrecordedEventIsReportedAfterAnImmediateResume",
+		"internal/store/pertopic/integration", "TestUnrecordedEventIsReportedAfterAnImmediateResume",
 	},
 	"a delayed page ends the skipping of the past": {
 		"internal/store/eventstore", "TestLateConfirmationDoesNotLetOlderEventsFollowThePast",
@@ -213,37 +217,37 @@ var killingTestsByMutant = map[string]namedTest{
 		"transport/link", "TestRequestOvertakesTheBacklogOfAThinPath",
 	},
 	"an unknown source gets no floor": {
-		"internal/store/pertopic", "TestPastOfANodeThatSeemedDeadIsNotReplayed",
+		"internal/store/pertopic/integration", "TestPastOfANodeThatSeemedDeadIsNotReplayed",
 	},
 	"a replay ignores its source's floor": {
-		"internal/store/pertopic", "TestPastOfANodeThatSeemedDeadIsNotReplayed",
+		"internal/store/pertopic/integration", "TestPastOfANodeThatSeemedDeadIsNotReplayed",
 	},
 	"the floors of recent events stay out of positions": {
-		"internal/store/pertopic", "TestFloorsTravelDespiteAWrongTimestamp",
+		"internal/store/pertopic/integration", "TestFloorsTravelDespiteAWrongTimestamp",
 	},
 	"a burst of results precedes its position": {
-		"internal/store/pertopic", "TestPositionPrecedesResultBeyondTheAllowance",
+		"internal/store/pertopic/integration", "TestPositionPrecedesResultBeyondTheAllowance",
 	},
 	"a new incarnation gets a retry without its x_once id": {
-		"internal/store/eventstore", "TestRetryDuringTheHandshakeOfANewIncarnation",
+		"internal/store/eventstore/integration", "TestRetryDuringTheHandshakeOfANewIncarnation",
 	},
 	"a new link strips the history flag of an event": {
-		"internal/store/pertopic", "TestPastIsNotRepeatedByALinkThatComesUpLater",
+		"internal/store/pertopic/integration", "TestPastIsNotRepeatedByALinkThatComesUpLater",
 	},
 	"a read ignores that its topic has moved": {
-		"internal/store/pertopic", "TestReadFollowsAnEventThatMovesBetweenKnownNodes",
+		"internal/store/pertopic/integration", "TestReadFollowsAnEventThatMovesBetweenKnownNodes",
 	},
 	"no position follows the replay of old events": {
-		"internal/store/eventstore", "TestPositionFollowsTheReplayOfOldEvents",
+		"internal/store/eventstore/integration", "TestPositionFollowsTheReplayOfOldEvents",
 	},
 	"last skips a replay without a notice": {
-		"internal/store/pertopic", "TestPastOfAnUnreachableNodeIsNotReplayedAfterAResume",
+		"internal/store/pertopic/integration", "TestPastOfAnUnreachableNodeIsNotReplayedAfterAResume",
 	},
 	"last does not wait for the replay of a stopped node": {
-		"internal/store/pertopic", "TestLastWaitsForTheReplayOfAStoppedNode",
+		"internal/store/pertopic/integration", "TestLastWaitsForTheReplayOfAStoppedNode",
 	},
 	"last does not wait for an overtaken event": {
-		"internal/store/pertopic", "TestEarlierHandlerGetsAnOvertakenEventOfThePast",
+		"internal/store/pertopic/integration", "TestEarlierHandlerGetsAnOvertakenEventOfThePast",
 	},
 	"a displaced event ends the past": {
 		"internal/store/history", "TestEventThatIsDisplacedDuringTheReadDoesNotEndThePast",
@@ -253,31 +257,31 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/store/history", "TestHistoriesOfPeersMergeInPublisherOrder",
 	},
 	"ordinary subscribers lose overtaken events": {
-		"internal/store/eventstore", "TestOvertakenEventsArriveLateButReplaceNoNewerValue",
+		"internal/store/eventstore/integration", "TestOvertakenEventsArriveLateButReplaceNoNewerValue",
 	},
 	"a publisher that alternates between nodes loses events": {
 		"internal/store/eventstore", "TestAlternatingPublisherLosesNothingWithinTheLimits",
 	},
 	"a late event replaces a newer retained value": {
-		"internal/store/eventstore", "TestOvertakenEventsArriveLateButReplaceNoNewerValue",
+		"internal/store/eventstore/integration", "TestOvertakenEventsArriveLateButReplaceNoNewerValue",
 	},
 	"a late event replaces a newer x_newest value": {
-		"internal/store/eventstore", "TestOvertakenEventsArriveLateButReplaceNoNewerValue",
+		"internal/store/eventstore/integration", "TestOvertakenEventsArriveLateButReplaceNoNewerValue",
 	},
 	"a late event follows a new subscriber's retained event": {
-		"internal/store/eventstore", "TestLateValueDoesNotFollowTheRetainedEventOfANewSubscriber",
+		"internal/store/eventstore/integration", "TestLateValueDoesNotFollowTheRetainedEventOfANewSubscriber",
 	},
 	"a late event with a fast clock is retained": {
-		"internal/store/eventstore", "TestLateEventWithAFastClockIsNotRetained",
+		"internal/store/eventstore/integration", "TestLateEventWithAFastClockIsNotRetained",
 	},
 	"a young node does not wait for earlier events": {
-		"internal/store/eventstore", "TestYoungNodeWaitsForUnnamedPredecessors",
+		"internal/store/eventstore/integration", "TestYoungNodeWaitsForUnnamedPredecessors",
 	},
 	"a young node counts an outage from its own start": {
-		"internal/store/eventstore", "TestYoungNodeCountsAnOutageFromItsBeginning",
+		"internal/store/eventstore/integration", "TestYoungNodeCountsAnOutageFromItsBeginning",
 	},
 	"a crash before the first session is replayed": {
-		"internal/store/eventstore", "TestCrashBeforeTheFirstSessionIsNotReplayed",
+		"internal/store/eventstore/integration", "TestCrashBeforeTheFirstSessionIsNotReplayed",
 	},
 	"every change of replicas raises the debt": {
 		"internal/store/eventstore", "TestCrashRightAfterAChangeOfReplicas",
@@ -286,43 +290,43 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/store/eventstore", "TestCrashRightAfterAChangeOfReplicas",
 	},
 	"an orphaned retry is reported on other topics": {
-		"internal/store/pertopic", "TestLastAfterACrashCausesNoNoticeOnAnotherTopic",
+		"internal/store/pertopic/integration", "TestLastAfterACrashCausesNoNoticeOnAnotherTopic",
 	},
 	"a resume widens the skipped ranges to all topics": {
 		"internal/store/eventstore", "TestSkippedRangesSurviveAResume",
 	},
 	"a retry from before the subscription is reported": {
-		"internal/store/eventstore", "TestRetryFromBeforeTheSubscriptionCausesNoNoticeAfterAResume",
+		"internal/store/eventstore/integration", "TestRetryFromBeforeTheSubscriptionCausesNoNoticeAfterAResume",
 	},
 	"a subscription after a resume is told of an old retry": {
-		"internal/store/eventstore", "TestRetryCausesNoNoticeOnASubscriptionThatFollowsTheResume",
+		"internal/store/eventstore/integration", "TestRetryCausesNoNoticeOnASubscriptionThatFollowsTheResume",
 	},
 	"a past after a resume lacks an unrecorded event silently": {
-		"internal/store/pertopic", "TestUnrecordedEventIsReportedToASubscriptionThatFollowsTheResume",
+		"internal/store/pertopic/integration", "TestUnrecordedEventIsReportedToASubscriptionThatFollowsTheResume",
 	},
 	"subscribing on a slow link starves other topics": {
-		"internal/store/eventstore", "TestSubscribingOnASlowLinkStopsNoOtherTopic",
+		"internal/store/eventstore/integration", "TestSubscribingOnASlowLinkStopsNoOtherTopic",
 	},
 	"a page confirms a later subscription": {
-		"internal/store/eventstore", "TestPageDoesNotConfirmALaterSubscription",
+		"internal/store/eventstore/integration", "TestPageDoesNotConfirmALaterSubscription",
 	},
 	"a page is discarded after its timeout": {
-		"internal/store/eventstore", "TestSubscribingOnASlowLinkStopsNoOtherTopic",
+		"internal/store/eventstore/integration", "TestSubscribingOnASlowLinkStopsNoOtherTopic",
 	},
 	"kept subscriptions expire in steps of 50 ms": {
 		"internal/store/eventstore", "TestKeptSubscriptionsExpireOnceASecond",
 	},
 	"flush does not wait for incoming events": {
-		"internal/store/eventstore", "TestFlushWaitsForIncomingEvents",
+		"internal/store/eventstore/integration", "TestFlushWaitsForIncomingEvents",
 	},
 	"a subscription misses a resume without a notice": {
 		"internal/client/resume", "TestMissedResumeIsReportedInALaterSession",
 	},
 	"flush leaves waiting x_newest values behind": {
-		"internal/store/eventstore", "TestWaitingNewestValuesPrecedeTheEndOfASession",
+		"internal/store/eventstore/integration", "TestWaitingNewestValuesPrecedeTheEndOfASession",
 	},
 	"a shutdown discards waiting x_newest values": {
-		"internal/store/eventstore", "TestWaitingNewestValuesPrecedeTheEndOfASession",
+		"internal/store/eventstore/integration", "TestWaitingNewestValuesPrecedeTheEndOfASession",
 	},
 }
 

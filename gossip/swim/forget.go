@@ -123,7 +123,7 @@ func (s *Swim) applyTombstone(name string) (removed bool) {
 	// address, because an entry that was saved without a name can be recognized by nothing else.
 	kept := s.savedAddrs[:0]
 	for _, saved := range s.savedAddrs {
-		isMember := saved.name == name || saved.name == "" && saved.addr == t.addr
+		isMember := saved.name == name || (saved.name == "" && saved.addr == t.addr)
 		if !isMember {
 			kept = append(kept, saved)
 			continue

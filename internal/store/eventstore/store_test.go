@@ -10,7 +10,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Delivery across nodes is tested on whole nodes, in resume_test.go and by the simulator.
+// Delivery across nodes is tested on whole nodes, in integration/resume_test.go and by the
+// simulator.
 
 // testNode is a node with one worker and no peers.
 type testNode struct {

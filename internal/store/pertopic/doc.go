@@ -46,8 +46,9 @@
 //  8. One wrong wall clock does not expire the events of the other nodes. That node may delete its
 //     own copies early, and stamps its events with the wrong time while it reaches no peer.
 //
-// The following sections argue each invariant, and name its checks. The tests are in this package.
-// The functions whose names begin with "check" are in the simulator, chaos/sim.
+// The following sections argue each invariant, and name its checks. The tests are in this package
+// and in its directory integration. The functions whose names begin with "check" are in the
+// simulator, chaos/sim.
 //
 // # Merging (1)
 //

@@ -1,0 +1,178 @@
+package integration
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"kleeblatt/broker"
+	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/gossip"
+	"kleeblatt/gossip/swim"
+	"kleeblatt/internal/cluster"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
+	"kleeblatt/transport/link"
+)
+
+// routes returns how many topics a node routes to node b.
+func routes(a *simtest.Node) (n int) {
+	p := a.Member("b")
+	for _, r := range a.Realms().All() {
+		for e := range r.Cell.Load().Broker.All {
+			if e.Nodes.Has(p.Slot()) {
+				n++
+			}
+		}
+	}
+	return n
+}
+
+func routesTopic(a *simtest.Node, topic string) bool {
+	p := a.Member("b")
+	e := a.Realm("realm1").Broker.Get(broker.Key{Topic: topic})
+	return e != nil && e.Nodes.Has(p.Slot())
+}
+
+// A peer with more entries than one loop iteration handles is hidden, changes its subscriptions and
+// returns. No topic loses its route in between, and the changes take effect. When the peer is
+// forgotten, nothing of it is left.
+func TestLargeTableSurvivesOutage(t *testing.T) {
+	t.Parallel()
+	const topics = 3 * cluster.MaxSweep
+	w := simtest.NewWorld(t, 1, "a", "b")
+	a := w.Nodes[0]
+	b := w.Nodes[1]
+	s := w.Join(b, 0)
+	subscribe := func(i int) {
+		s.Send(codec.AppendSubscribe(nil, simtest.Serializer, uint64(i+1), fmt.Sprint("t.", i), wamp.Exact))
+	}
+	for i := range topics {
+		subscribe(i)
+	}
+	w.Advance(time.Second)
+	if n := routes(a); n != topics {
+		t.Fatalf("%d topics are routed", n)
+	}
+	p := a.Member("b")
+	first := b.Realm("realm1").Broker.Get(broker.Key{Topic: "t.0"}).ID
+
+	w.Isolated["b"] = true
+	w.Advance(simtest.IdleDetection)
+	w.SetMember(a, b, false)
+	w.Advance(time.Second)
+	if n := routes(a); n != topics || !p.Lingers() || p.State() != gossip.Hidden ||
+		p.Machine().State() != link.Suspect {
+		t.Fatalf("%d topics are routed to b, which is %v, lingers %v", n, p.State(), p.Lingers())
+	}
+	s.Send(codec.AppendUnsubscribe(nil, simtest.Serializer, topics+1, first))
+	subscribe(topics)
+	w.Isolated["b"] = false
+	w.SetMember(a, b, true)
+	for range 10_000 {
+		if p.State() == gossip.Reachable && p.Kept() == 0 {
+			break
+		}
+		w.Advance(time.Millisecond)
+		if n := routes(a); n < topics-1 {
+			t.Fatalf("%d of %d topics are routed on the way back", n, topics)
+		}
+	}
+	w.Advance(time.Second)
+	if n := routes(a); n != topics || routesTopic(a, "t.0") || !routesTopic(a, fmt.Sprint("t.", topics)) {
+		t.Fatalf("%d of %d topics are routed; t.0 %v, the new one %v",
+			n, topics, routesTopic(a, "t.0"), routesTopic(a, fmt.Sprint("t.", topics)))
+	}
+	if p.Kept() != 0 {
+		t.Errorf("%d kept", p.Kept())
+	}
+
+	// The peer returns a few times before all its entries are removed, and then stays away until it
+	// is forgotten.
+	for range 3 {
+		w.Isolated["b"] = true
+		w.Refusing["b"] = true
+		w.Advance(2 * time.Second)
+		w.SetMember(a, b, false)
+		w.Run()
+		w.Isolated["b"] = false
+		w.Refusing["b"] = false
+		w.SetMember(a, b, true)
+		w.Advance(5 * time.Second)
+		if n := routes(a); n != topics {
+			t.Fatalf("%d of %d topics are routed", n, topics)
+		}
+	}
+	w.Isolated["b"] = true
+	w.Advance(simtest.IdleDetection)
+	w.SetMember(a, b, false)
+	w.Advance(time.Minute)
+	if p.State() != gossip.Gone || !p.Lingers() {
+		t.Errorf("b is %v, lingers %v", p.State(), p.Lingers())
+	}
+	w.Advance(10 * time.Minute)
+	if n := routes(a); n != 0 || p.Kept() != 0 || p.State() != gossip.Forgotten ||
+		len(a.Cluster().Gossip().Parts()) != 0 {
+		t.Errorf("%d topics are routed to b, which is %v; %d kept, parts %v",
+			n, p.State(), p.Kept(), a.Cluster().Gossip().Parts())
+	}
+}
+
+func TestLargeTableIsShownAndHiddenInBatches(t *testing.T) {
+	if testing.Short() {
+		t.Skip("slow")
+	}
+	t.Parallel()
+	const topics = 4 * cluster.MaxSweep
+	w := simtest.NewWorld(t, 1, "a", "b")
+	a := w.Nodes[0]
+	b := w.Nodes[1]
+	w.Isolated["b"] = true
+	w.Refusing["b"] = true
+	w.Advance(31 * time.Second)
+	s := w.Join(b, 0)
+	for i := range topics {
+		s.Send(codec.AppendSubscribe(nil, simtest.Serializer, uint64(i+1), fmt.Sprint("t.", i), wamp.Exact))
+	}
+	w.Isolated["b"] = false
+	w.Refusing["b"] = false
+	loop := a.Loops[0]
+	before := routes(a)
+	turns := func(what string, want int) {
+		t.Helper()
+		for range 100_000 {
+			if before == want {
+				return
+			}
+			loop.Turn()
+			now := routes(a)
+			if d := max(now-before, before-now); d > 2*cluster.MaxSweep {
+				t.Fatalf("%s: %d elements in one turn", what, d)
+			}
+			before = now
+			if now != want {
+				w.Now += int64(time.Millisecond)
+				for _, l := range w.Loops {
+					if l != loop {
+						l.Turn()
+					}
+				}
+			}
+		}
+		t.Fatalf("%s: %d of %d", what, before, want)
+	}
+	w.SetMember(a, b, true)
+	turns("showing", topics)
+	w.Advance(time.Second)
+	w.Isolated["b"] = true
+	w.Advance(simtest.IdleDetection)
+	w.SetMember(a, b, false)
+	w.Run()
+	w.Kill(b)
+	w.Restore(b)
+	b = w.Start("b", 1)
+	w.SetMember(a, b, true)
+	w.SetMember(b, a, true)
+	b.OnMembership(swim.Event{Kind: swim.EvJoined})
+	turns("hiding", 0)
+}

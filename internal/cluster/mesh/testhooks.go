@@ -1,0 +1,12 @@
+package mesh
+
+// This file exports what the tests in the directory integration need. The node does not use it.
+
+// The limits that tests approach.
+const (
+	MaxRequests         = maxRequestsPerPeer
+	BudgetCheckInterval = budgetCheckInterval
+)
+
+// SetProtocol overrides the negotiated protocol version.
+func (p *Peer) SetProtocol(version uint8) { p.protocolVersion = version }
