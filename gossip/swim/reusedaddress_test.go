@@ -105,6 +105,7 @@ func TestReusedAddressKeepsClustersApart(t *testing.T) {
 		"quick return": {productionSize: 3, stagingSize: 3, returnsAtOnce: true},
 	} {
 		t.Run(name, func(t *testing.T) {
+			testutil.ShortSample(t, "three nodes", "no UDP", "silent seed", "firewall", "new member")
 			delays := []time.Duration{0, 2 * time.Second, time.Second, 5 * time.Second, time.Minute}
 			for _, delay := range delays[:testutil.Workload(len(delays), 2)] {
 				bubble(t, func(t *testing.T) { c.play(t, delay) })
@@ -114,7 +115,7 @@ func TestReusedAddressKeepsClustersApart(t *testing.T) {
 }
 
 func TestReusedAddressWithCombinedFaults(t *testing.T) {
-	for seed := range uint64(testutil.Workload(30, 5)) {
+	for seed := range uint64(testutil.Workload(30, 2)) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		sometimes := func() bool { return rng.IntN(3) == 0 }
 		r := addressReuse{
@@ -230,7 +231,7 @@ func TestOldAddressOfAMovedMemberIsNotInvited(t *testing.T) {
 
 // Starting nodes keep contacting each other while they search for the running cluster.
 func TestStartingNodeChecksTheAddressOfAMember(t *testing.T) {
-	for range 10 { // a probe often detects the change first
+	for range testutil.Workload(10, 3) { // a probe often detects the change first
 		bubble(t, func(t *testing.T) {
 			m := newMemNet()
 			m.setCut(func(_, to string) bool { return to == trioAddr(1, 1) }) // production's seed is silent

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 func TestReplacementExitsWhenTheMachineReturns(t *testing.T) {
@@ -17,6 +19,7 @@ func TestReplacementExitsWhenTheMachineReturns(t *testing.T) {
 		"two at once": "cluster 4 star; start 1 2 3 4; %s 3 4; %s 3 4; start 5 6; %s 3 5; onetwin 4 6",
 	} {
 		t.Run(name, func(t *testing.T) {
+			testutil.ShortSample(t, "two nodes", "three nodes")
 			playHistory(t,
 				fmt.Sprintf(steps, "settle; wait 3; partition", "wait 45; replace", "wait 15; heal; onetwin"))
 		})

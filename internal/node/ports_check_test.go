@@ -8,6 +8,7 @@ import (
 
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/testing/ports"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // A platform's TCP probe would take the node for ready, and stop the instance that it replaces.
@@ -16,7 +17,7 @@ func TestPortCheckAcceptsNoConnection(t *testing.T) {
 	finished := make(chan error, 1)
 	go func() {
 		var err error
-		for i := 0; i < 20000 && err == nil; i++ {
+		for i := 0; i < testutil.Workload(20000, 2000) && err == nil; i++ {
 			err = checkPortAvailable(l)
 		}
 		finished <- err

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"testing"
 	"time"
+
+	"kleeblatt/internal/testing/testutil"
 )
 
 // narrowMesh returns linked nodes, of which a and b have a path that drops packets above mtu.
@@ -142,7 +144,7 @@ func TestRelayReplacesAPathThatCarriesNothing(t *testing.T) {
 // A direct handshake is faster than a relayed one. Between distant nodes, it must not keep
 // replacing the only path that works.
 func TestStalledDirectPathDoesNotDisplaceTheRelay(t *testing.T) {
-	for seed := range uint64(300) {
+	for seed := range uint64(testutil.Workload(300, 30)) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		delay := int64(10+random.IntN(140)) * int64(time.Millisecond)
 		w := newMesh(nil, "a", "b", "c")

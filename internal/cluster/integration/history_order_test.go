@@ -139,7 +139,7 @@ func TestRollingRestartKeepsEachSessionsOrderInAHistory(t *testing.T) {
 	t.Parallel()
 	seeds := uint64(150)
 	if testing.Short() {
-		seeds = 20
+		seeds = 6
 	}
 
 	for seed := range seeds {

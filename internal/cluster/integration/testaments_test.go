@@ -14,6 +14,7 @@ import (
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
@@ -260,7 +261,7 @@ func TestPostponedTestamentsArePublishedAfterThePartition(t *testing.T) {
 
 func TestManyTestamentsArePublishedInSteps(t *testing.T) {
 	t.Parallel()
-	w := newOrphanWorld(t, 10_000)
+	w := newOrphanWorld(t, testutil.Workload(10_000, 2000))
 	live := w.open(w.survivors[0])
 	absent := w.absentPage(w.survivors[1])
 

@@ -9,6 +9,7 @@ import (
 
 	"kleeblatt/chaos/simnode/simtest"
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -157,6 +158,9 @@ func TestRemovedUserGetsNothingWhenForgottenNodeReturns(t *testing.T) {
 		for _, procedure := range []string{wamp.ProcedureRecheckUser, wamp.ProcedureRevokeUser} {
 			for name, route := range accessRoutes {
 				t.Run(outage+"/"+procedure+"/"+name, func(t *testing.T) {
+					if testing.Short() && outage != "short stall" {
+						t.Skip("not in the sample for -short")
+					}
 					testRemovedUser(t, disappear, procedure, route)
 				})
 			}
@@ -261,7 +265,7 @@ func TestGrantStaysQuarantinedWhileItsAuthorizerFails(t *testing.T) {
 // afterwards.
 func TestRecheckWhileForgottenNodeReturns(t *testing.T) {
 	t.Parallel()
-	for removalStep := range 30 {
+	for removalStep := 0; removalStep < 30; removalStep += testutil.Workload(1, 5) {
 		w := newAbsentWorld(t)
 		w.addAuthorizer(absentNode, "boards")
 		bob := w.member(absentNode, "bob", "chat.1")

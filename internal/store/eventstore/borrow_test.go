@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"kleeblatt/internal/router/wire"
+	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
 
@@ -74,7 +75,7 @@ func (n *sharingNode) totalBytes() (bytes int) {
 
 func TestWorkersShareTheReplayBudget(t *testing.T) {
 	const budget = 1 << 20
-	for seed := range uint64(20) {
+	for seed := range uint64(testutil.Workload(20, 4)) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		workers := 2 + random.IntN(31)
 		n := newSharingNode(t, workers, budget)
