@@ -20,6 +20,9 @@ const (
 	// then, the events that were published before all peers knew of the new replica have reached
 	// the other replicas.
 	refetchDelay = int64(2 * time.Second)
+	// recordingOverlap is how long a former replica continues to record. Until all peers know of
+	// the new replica, their events would otherwise reach only one node, which may be unreachable.
+	recordingOverlap = refetchDelay
 	// formerReplicaRetention is how long a former replica stores the events, so that the new
 	// replicas can fetch them.
 	formerReplicaRetention = int64(time.Minute)
@@ -64,6 +67,7 @@ type replicaState struct {
 	isReplica        bool
 	activeFetchCount int // the number of fetches of earlier events that are in progress
 	refetchAt        int64
+	stopRecordingAt  int64
 	dropAt           int64
 }
 
@@ -124,6 +128,7 @@ func (r *Replicas) SetEnabled(now int64, i int, enabled bool) {
 	if !enabled {
 		h.isReplica = false
 		h.refetchAt = 0
+		h.stopRecordingAt = 0
 		h.dropAt = 0
 		r.host.ApplyReplicaAction(i, DropEvents)
 	} else if r.peersKnown {
@@ -191,13 +196,14 @@ func (r *Replicas) updateRole(now int64, i int, peers []placement.Node, peerAppe
 	switch {
 	case becomesReplica:
 		h.isReplica = true
+		h.stopRecordingAt = 0
 		h.dropAt = 0
 		r.host.ApplyReplicaAction(i, StartRecording)
 	case !isReplica && h.isReplica:
 		h.isReplica = false
 		h.refetchAt = 0
+		h.stopRecordingAt = now + recordingOverlap
 		h.dropAt = now + formerReplicaRetention
-		r.host.ApplyReplicaAction(i, StopRecording)
 	}
 
 	if becomesReplica || (isReplica && peerAppeared) {
@@ -241,6 +247,10 @@ func (r *Replicas) Tick(now int64) {
 			h.refetchAt = 0
 			r.host.Fetch(i, "", func() {})
 		}
+		if machine.IsDue(h.stopRecordingAt, now) {
+			h.stopRecordingAt = 0
+			r.host.ApplyReplicaAction(i, StopRecording)
+		}
 		if machine.IsDue(h.dropAt, now) {
 			h.dropAt = 0
 			r.host.ApplyReplicaAction(i, DropEvents)
@@ -250,8 +260,10 @@ func (r *Replicas) Tick(now int64) {
 
 // WakeAt returns when Tick is due, or 0.
 func (r *Replicas) WakeAt() (at int64) {
-	for i := range r.states {
-		at = machine.EarlierDeadline(at, machine.EarlierDeadline(r.states[i].refetchAt, r.states[i].dropAt))
+	for _, h := range r.states {
+		at = machine.EarlierDeadline(at, h.refetchAt)
+		at = machine.EarlierDeadline(at, h.stopRecordingAt)
+		at = machine.EarlierDeadline(at, h.dropAt)
 	}
 	return at
 }

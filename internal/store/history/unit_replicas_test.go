@@ -139,8 +139,13 @@ func TestFormerReplicaDropsEventsLater(t *testing.T) {
 		k := history.NewReplicas(placement.Node{Name: "a"}, []string{historyKeptBy(false)}, host)
 		k.SetPeers(1, nil)
 		host.reset()
+
+		// The node records until the peers know of the new replica.
 		k.SetPeers(2, nodesNamed("b", "c"))
+		host.expect(t, "")
+		k.Tick(k.WakeAt())
 		host.expect(t, "stop")
+
 		dropAt := 2 + int64(time.Minute)
 		k.Tick(dropAt - 1)
 		host.expect(t, "")
@@ -152,6 +157,19 @@ func TestFormerReplicaDropsEventsLater(t *testing.T) {
 		k.Tick(dropAt)
 		host.expect(t, want)
 	}
+}
+
+func TestReplicaThatReturnsAtOnceKeepsRecording(t *testing.T) {
+	host := &fakeReplicaHost{}
+	k := history.NewReplicas(placement.Node{Name: "a"}, []string{historyKeptBy(false)}, host)
+	k.SetPeers(1, nil)
+	k.SetPeers(2, nodesNamed("b", "c"))
+	k.SetPeers(3, nodesNamed("b"))
+	host.reset()
+
+	k.Tick(int64(time.Hour))
+
+	host.expect(t, "fetch(0,)")
 }
 
 func TestTakeOverFetchesHistoriesFromLeavingPeer(t *testing.T) {
