@@ -253,8 +253,11 @@ func (o *orphanedTestaments) mayBeRunning(owner tables.Incarnation) bool {
 func (o *orphanedTestaments) isOutnumbered() bool {
 	lead := 1 // this node
 	for m := range o.peers.all {
-		if m.isRoutable() {
+		switch m.state {
+		case gossip.Reachable:
 			lead++
+		case gossip.Suspect: // the peers beyond a partition are declared gone one after the other
+			lead--
 		}
 	}
 	for _, a := range o.roll.Absences() {

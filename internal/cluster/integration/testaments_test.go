@@ -241,6 +241,24 @@ func TestIsolatedNodeDoesNotPublishTestamentsOfTheMajority(t *testing.T) {
 	w.expectRecorded(b, 0)
 }
 
+// An isolated node gives up its peers one after the other.
+func TestSuspectPeerDoesNotMakeAnIsolatedNodePublish(t *testing.T) {
+	t.Parallel()
+	w := newOrphanWorld(t, 3)
+	a := w.survivors[0]
+	local := w.open(a)
+
+	w.Isolated[a.Name()] = true
+	w.SetMember(a, w.owner, false)
+	w.SetMember(a, w.survivors[1], false)
+	w.Advance(15 * time.Second)
+
+	w.expectAllOnce(local)
+	if publishedBy(a) != 0 {
+		t.Errorf("the isolated node has published %d testaments of an open session", publishedBy(a))
+	}
+}
+
 func TestPostponedTestamentsArePublishedAfterThePartition(t *testing.T) {
 	t.Parallel()
 	w := newOrphanWorld(t, 3)
