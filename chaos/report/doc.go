@@ -11,9 +11,9 @@
 // of such numbers, except for the bound from the busiest loop, which is the quotient of two.
 // Invalid runs are listed but not used. The same input always produces the same bytes.
 //
-// docs/internals/evaluation.md and docs/internals/evaluation-figures.md are written by hand, around
-// generated blocks. TestPagesMatchResults checks the blocks and charts against the raw results in
-// testdata, and updates them with -rewrite.
+// docs/internals/evaluation.md and this directory's evaluation-figures.md are written by hand,
+// around generated blocks. TestPagesMatchResults checks the blocks and charts against the raw
+// results in testdata, and updates them with -rewrite.
 //
 // Imports: chaos/raw, chaos/scenario (titles), the standard library.
 package report

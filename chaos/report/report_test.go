@@ -47,7 +47,7 @@ func TestPagesMatchResults(t *testing.T) {
 	if commit := book.environment().Rows[0][0]; !regexp.MustCompile(`^[0-9a-f]+$`).MatchString(commit) {
 		t.Errorf("the results must be of one commit without changes, not of %s", commit)
 	}
-	for _, file := range []string{"../../docs/internals/evaluation.md", "../../docs/internals/evaluation-figures.md"} {
+	for _, file := range []string{"../../docs/internals/evaluation.md", "evaluation-figures.md"} {
 		page, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)

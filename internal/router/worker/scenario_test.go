@@ -22,7 +22,7 @@ import (
 // messages in all of them.
 //
 //	== ROW ROW: title      starts a scenario in a new cluster, and names the subtest; the optional
-//	                       rows, such as TST-01, are those of docs/internals/conformance.md
+//	                       rows, such as TST-01, are those of conformance.md
 //	only 2x1               runs it only on two nodes of one worker
 //	join A [SERIALIZER] [max=BYTES] [realm=R] [plain] [+FEATURE]
 //	                       connects and sends HELLO with all roles and the usual features;

@@ -146,7 +146,8 @@ func TestANN_01_FeaturePageMatchesWelcome(t *testing.T) {
 		_, line, _ := strings.Cut(string(text), "| `"+a.key+"` |")
 		line, _, _ = strings.Cut(line, "\n")
 		anchor := strings.ReplaceAll(strings.ToLower(headings(t, "rows.txt")[a.rows+"-01"]), " ", "-")
-		if link := "[" + a.rows + "](../internals/conformance.md#" + anchor + ")"; !strings.Contains(line, link) {
+		link := "[" + a.rows + "](../../internal/testing/conformance/conformance.md#" + anchor + ")"
+		if !strings.Contains(line, link) {
 			t.Errorf("wamp-features.md does not link %s to %s", a.key, link)
 		}
 	}

@@ -6,8 +6,8 @@
 //
 // A test is named after the rows that it covers: PUB_04 in a name means the row PUB-04.
 // testdata/rows.txt states each row's requirement, and testdata/rules.txt has the other rules that
-// comments cite. docs/internals/conformance.md shows both, with the results. TestEveryRowHasATest
-// compares the names of the tests with the rows.
+// comments cite. conformance.md shows both, with the results. TestEveryRowHasATest compares the
+// names of the tests with the rows.
 //
 // Messages are written and expected as JSON text, regardless of a session's serializer. The
 // sessions of a test use different serializers and transports, so payloads are always transcoded.
