@@ -12,7 +12,7 @@ import (
 // This file checks the guarantee in docs/operate/durability.md. A disk covers (must contain) a
 // write once its node has had that write for 2 s without the disk alarm, or has shut down
 // gracefully. A copy of a disk covers the same writes as the original did, and a damaged or empty
-// disk covers none. The exceptions are under "Durable realms" in docs/reference/exceptions.md.
+// disk covers none. See "Exceptions" in internal/store/durable/doc.go.
 //
 //   - A node that becomes ready has the retained events, clears and revocations that its own disk
 //     covers, or later ones.

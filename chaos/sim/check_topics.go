@@ -20,7 +20,7 @@ import (
 //     be newer. Each publication counts once, however often it was retried.
 //   - A notice has a cause.
 //
-// The exceptions and causes are under "Histories" in docs/reference/exceptions.md.
+// The exceptions and causes are in the doc.go of internal/store/pertopic and internal/store/roll.
 type historyChecker struct {
 	limits          route.TopicLimits
 	counters        *topicCounters

@@ -2,8 +2,8 @@ package sim
 
 import "time"
 
-// topicLifetimeAfterMaxAge is how long docs/reference/storage.md lets a node hold a topic whose
-// events have all expired, plus a margin for the steps of the periodic checks.
+// topicLifetimeAfterMaxAge is how long internal/store/pertopic/doc.go lets a node hold a topic
+// whose events have all expired, plus a margin for the steps of the periodic checks.
 const topicLifetimeAfterMaxAge = 12*time.Minute + 5*time.Second
 
 // checkEmptyInTheEnd lets an idle cluster run until nothing may remain of a history with max_age.

@@ -12,6 +12,11 @@
 // published it, as with meta events, or if its date is far ahead of the replica's clock. Such an
 // event stays where it has arrived.
 //
+// The dates come from the median of the nodes' clocks. Each session's events keep their order, and
+// an event follows those that its node had already received. Events of different nodes can swap
+// within about a round trip. If a node runs alone with a wrong clock, or most clocks are wrong, its
+// events can be out of order, and the limits can drop them early.
+//
 // A new replica fetches the events that it lacks in batches (pieces.go).
 //
 // Histories with per_topic are stored by package pertopic. This package encodes their events too,

@@ -184,6 +184,88 @@
 // Checked by TestOrderDoesNotDependOnWallClocks, TestOneWrongClockExpiresNothing and
 // TestIsolatedNodeWithWrongClockErasesNothingAfterPartition.
 //
+// # Cases that readers see
+//
+// The checkers excuse only the exceptions of the invariants, and the cases of this and the
+// following sections. A new case must fit one of the situations that docs/build/history.md names,
+// or add one there.
+//
+//   - A publisher's node tries a further peer after 250 ms of silence. If it reaches none, it
+//     acknowledges alone and copies the event later.
+//   - Publishers that publish at about the same time, or on two sides of a partition, can have
+//     another order than in live delivery. The end of a partition, a restore and the return of a
+//     forgotten node insert events in the middle.
+//   - The loss of every copy also loses the record of dropped events, so an old disk or a retry can
+//     bring back displaced or cleared ones. While that record is only unreachable, the read has a
+//     notice.
+//   - If a node is lost after the other replica has evicted older events, reads of those have the
+//     notice evicted.
+//   - A power cut of all nodes loses the last 2 s of a durable topic that is not synced, without a
+//     notice.
+//   - Reads do not wait for the disk of a node that has handed over and stopped. If the other
+//     copies are then lost, its events return when it starts again.
+//   - Reads lack the events of a node that is not on the roll, and their retries count as new
+//     events.
+//   - Events with a wrong time can be ordered before older events of other publishers, which the
+//     limits then drop later.
+//   - A wrong clock can change the order of different publishers' events, but that order is the
+//     same on all nodes. For a synced topic, a node that awaits its peers stamps no earlier than
+//     its last commit before the start.
+//   - Raising per_topic, bytes or max_age brings no event back.
+//
+// # Past and live events
+//
+//   - The result of kleeblatt.session.last counts as a delivery. A subscriber does not get the
+//     retry of an x_once event from that result for five minutes, and across reconnects only with
+//     x_keep.
+//   - A delayed event that reaches the subscriber's node during the read becomes part of the past,
+//     even if the history has dropped or cleared it meanwhile.
+//   - After an incomplete past, an x_once event can follow a later one from the history. So can the
+//     retry of an event that a crashed node did not record, after newer events of other topics.
+//     With x_keep, the notice out_of_order replaces the event in both cases.
+//   - Without x_keep, any event that an outage has delayed can follow a later one from an
+//     incomplete past. Live events can be missing while the subscriber's node is partitioned or
+//     authorizes its sessions again.
+//   - Handlers of one client share a subscription. If a node is unreachable when one of them reads
+//     the past, the others can miss that node's last events. With x_keep they get the notice
+//     unreachable, and without it they can also get the retries.
+//
+// # Causes of notices
+//
+// Package roll lists the absences that cause the notice unreachable. A read also has that notice in
+// these cases:
+//
+//   - A peer is late under slow_link auto or drop, until it has been on time for 10 s. Three
+//     outages that are less than 10 s apart also make it late.
+//   - The session's own replay is more than 5 s behind.
+//   - For kleeblatt.session.last: a lost node has delivered an x_once event without recording it,
+//     until the publisher has retried it, and for at most a minute.
+//
+// A read has the notice evicted in these cases:
+//
+//   - It reaches events that a budget, or a smaller per_topic or bytes than today's, has dropped.
+//     That ends when newer events have displaced them.
+//   - A node has dropped events to make space for retries before it could recognize them, or cannot
+//     tell a retry from an event that a wrong clock has stamped. That ends at the latest when newer
+//     events have filled the topic.
+//   - The history lacks the event of after_publication or from_publication.
+//   - The evictionTable is full, and a new topic of the same realm and entry passes for an evicted
+//     one.
+//
+// # Budget and repair
+//
+// A full node picks its largest realm, then that realm's largest entry, and evicts the oldest event
+// of the entry's largest topic. Topics below 2 KiB count as equal, and the one that has been idle
+// longest goes first. The evictionTable takes up to 1/32 of the budget in addition. It overflows
+// beyond about 11,000 realms and entries at the default budget, and 220 at the smallest, and then
+// forgets the realm whose last eviction is oldest. Reads omit an expired event at once, but its
+// topic can stay in memory for 12 minutes more, or longer while nodes keep joining.
+//
+// Digests are compared every 10 s, for at most 1,000 topics per second. A replica of a synced topic
+// is also skipped if its disk fails, or confirms nothing for 5 s. An evicted event gets another
+// copy only if the other replica uses at most half of its limit, and a third node has memory to
+// spare.
+//
 // # Structure
 //
 // Histories moves the topics, and New connects its parts. Store owns the events and the memory

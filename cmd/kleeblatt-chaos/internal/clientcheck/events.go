@@ -192,7 +192,7 @@ func (c *Checker) reorderings(deliveries []delivery) (found []string) {
 
 // fillsIncompletePast reports whether an ordinary handler gets a live event after a past that was
 // reported as incomplete. The router hides only the events of that past, because an earlier handler
-// may need the others. See "Past and live events" in docs/reference/exceptions.md.
+// may need the others. See "Past and live events" in internal/store/pertopic/doc.go.
 func fillsIncompletePast(past, live delivery) bool {
 	h := live.handler
 	return past.isPast && !live.isPast && h.hasIncompletePast && !h.isKept()

@@ -49,7 +49,7 @@ func (c *Checker) explainsNotice(h *handler, reason string) bool {
 
 // sharesIncompletePast reports whether a kept handler's client has read the past of its topic
 // during an outage. A client's handlers of one topic share a subscription at the router, and thus
-// its notices. See "Past and live events" in docs/reference/exceptions.md.
+// its notices. See "Past and live events" in internal/store/pertopic/doc.go.
 func (c *Checker) sharesIncompletePast(h *handler) bool {
 	return h.isKept() && slices.ContainsFunc(c.commands, func(other *command) bool {
 		read := period{other.issuedAt, cmp.Or(other.repliedAt, never)}
