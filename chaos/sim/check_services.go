@@ -8,8 +8,8 @@ import (
 )
 
 // This file checks "Load balancing and failover" of docs/build/calls.md against what the handlers
-// and callers of the feature services have seen. Its exceptions are under "Callees" in
-// docs/reference/exceptions.md.
+// and callers of the feature services have seen. Its exceptions are under "Cases that callees see"
+// in dealer/doc.go.
 
 const (
 	// The manual's figures.

@@ -14,6 +14,16 @@
 // router's own calls are therefore paced (pace.go): they wait in the node, where their expiry costs
 // the backend nothing.
 //
+// A call therefore cannot always use the whole timeout and concurrency of its entry:
+//
+//   - The node does not send a call that has waited for four fifths of its time, or a paced one
+//     that would probably time out.
+//   - Pacing starts with four requests, and underuses a large backend that suddenly becomes slow.
+//   - One user, or one realm of a template, gets at most about three quarters of the requests. For
+//     logins and anonymous sessions, each address counts as a user.
+//   - An eighth of an authorizer's requests is reserved for rechecks. Retries of hanging rechecks
+//     use at most half of the rechecks' capacity.
+//
 // A call is never repeated once a byte of it may have left the node. Its error is
 // wamp.error.unavailable only if none has.
 package backend
