@@ -35,6 +35,16 @@
 // client (kept.go). The state that this needs travels in the event ids (eventid.go), so any node
 // can serve the next request.
 //
+// An id must fit the 8 KiB that nginx allows for a header. It records only the 16 publishers that
+// have most recently used x_once, and for histories the 16 latest pairs of a publisher and a topic.
+// An id that would still exceed 6 KiB is sent as 0, which causes the gap not_resumed at the next
+// reconnect.
+//
+// A request with Accept: text/event-stream gets a transient failure as an end event with status
+// 200, because an EventSource stops at any other status. That replaces the statuses 429, 502, 503
+// and 504, the refusal at limits.realms, and those after an exception in an authorizer or in an
+// authenticator of tickets.
+//
 // The resources that a request holds are charged to a [pool.Pool]: to the client's IP network
 // during the login (login.go), and then to the realm and user. The pools and the cache of sessions
 // (sessions.go) are the only shared state. A Bridge is safe for concurrent use.
