@@ -27,6 +27,33 @@
 // The relay does not use NOTIFY, which would serialize the application's commits. It does not parse
 // payloads, so that a bad one cannot block the queue.
 //
+// # The lease
+//
+//   - A node with more reachable peers than the holder takes the lease at once. Any other waits
+//     until the holder stops, or has not renewed it for 3 s.
+//   - After a cluster has held the lease, a node without peers waits for 30 s, unless it was part
+//     of that cluster.
+//   - The database refuses a cluster whose identity differs from that of the first cluster that
+//     used it.
+//   - A node that takes the lease first applies all earlier revocations, oldest first, except those
+//     that the cluster refuses. Otherwise a revocation holds back no events.
+//
+// Every node that served clients while a stranger held the lease authorizes its sessions again,
+// even without the setting postgres. Restarting some or all nodes does not cause that, even if they
+// return under new names.
+//
+// # Held events
+//
+// An event waits only for the rechecks that were already committed when the relay read it. Rechecks
+// that are committed together share the authorizer's capacity, and those that hang do not delay
+// later rechecks of other users. A history stores a held event at the position of its first
+// delivery, with the list of users whose rechecks were pending. That list counts towards the node's
+// budget, but not towards the history's option bytes.
+//
+// While a dump or a long query runs, PostgreSQL cannot vacuum deleted rows. The queries normally
+// skip these dead rows, but have to scan those that are newer than an open transaction that has
+// written something.
+//
 // # Versions
 //
 // The schema is a stored format, and kleeblatt.schema_version returns its version. Applications run
