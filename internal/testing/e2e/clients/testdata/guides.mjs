@@ -111,7 +111,7 @@ const tests = {
     },
 
     async serialization() {
-      await expectOutput(await run("build/serialization.md", "Serialization"), [new Uint8Array([202, 254])]);
+      await expectOutput(await run("reference/serialization.md", "Serialization"), [new Uint8Array([202, 254])]);
     },
   },
 
