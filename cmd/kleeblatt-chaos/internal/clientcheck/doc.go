@@ -6,8 +6,7 @@
 // connections on which each publication was sent. It knows nothing about positions, replays or the
 // clients' internals.
 //
-// The rules are those of docs/build/recovery.md, and docs/internals/client-suite.md lists them with
-// their exceptions. They rely on these conventions of the runner:
+// The checks rely on these conventions of the runner:
 //
 //   - The first argument of a publication is a number that is unique in the run and increases.
 //   - The database of a sync is the list of those numbers on its topic.
@@ -15,4 +14,43 @@
 //     count.
 //   - The value of an outbox record is a unique number.
 //   - A connect command has the field "user".
+//
+// # Rules
+//
+// The rules are those of docs/build/recovery.md. An ordinary handler is one without keep.
+//
+// A handler gets no event twice or out of order, counting past and live events together. A client's
+// kept handlers share one order. Exceptions:
+//
+//   - Retained events may overtake, and a correction may repeat one.
+//   - Across a publisher's connections, the order needs once and keep.
+//   - For an ordinary handler, the rule restarts after a lost connection or a node's outage, and
+//     for a retried event after a planned move.
+//   - If a client reconnects and was without any kept subscription, a new handler can get older
+//     events than an ended one: retries, or its first events if it starts in an outage.
+//
+// An acknowledged event that follows the confirmation or a past event arrives, or a later notice
+// does. Ordinary handlers miss nothing in a planned move. Exceptions:
+//
+//   - For an ordinary handler, the rule starts with its first event of each topic, unless it has
+//     x_barrier. It restarts after an outage, or when the client has noticed a lost connection.
+//   - An event that was in transit at SUBSCRIBED does not start it. If another subscriber has just
+//     left, it starts only when the first event has arrived.
+//
+// Every command succeeds. Exceptions: it is canceled, its client closes, a publication without once
+// is lost, a stream finds no callee, or a second join is refused (clause 9.6).
+//
+// In the end, every handler gets new events, and members, retained values, syncs, streams and
+// outboxes are up to date. A user who has lost a connection may stay listed after leaving. Ordinary
+// handlers of retained events always use x_barrier.
+//
+// After unsubscribing and closing, the proxy sees no subscription and no connection.
+//
+// # Outages
+//
+// A client that reads a topic with last during an outage gets an incomplete past. All its kept
+// handlers of that topic may then get unreachable, and out_of_order for a late or retried once
+// event. An ordinary handler can get a late event after a newer one of that past. An outage can
+// also outlast the wait for a publisher's previous node, so that out_of_order replaces a missing
+// event from there.
 package clientcheck

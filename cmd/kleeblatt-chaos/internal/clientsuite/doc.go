@@ -11,7 +11,7 @@
 //
 // Everything that happens is appended to the scenario's transcript, and every expectation is a
 // query on it. Scenarios run concurrently, each in its own realm. docs/internals/client-suite.md
-// describes the adapter protocol and the scenario language.
+// describes the adapter protocol, and README.md the scenario language.
 //
 // The files whose names start with "random" replace the scenario with a seeded generator. A batch
 // of runs shares a stage, which is a cluster with one scene of node faults. In each run, an
