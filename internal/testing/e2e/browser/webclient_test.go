@@ -75,14 +75,14 @@ func TestClientInBrowser(t *testing.T) {
 	}
 }
 
-// TestExamplesInBrowser runs the README's page and the JavaScript guide's example as printed.
+// TestExamplesInBrowser runs the first script of the README and of the JavaScript guide as printed.
 func TestExamplesInBrowser(t *testing.T) {
 	c := e2e.StartCluster(t, 2)
 	ports := strings.NewReplacer("127.0.0.1:8080", c.Nodes[0].Client, "127.0.0.1:8081", c.Nodes[1].Client,
 		"console.log(", "document.body.append(")
 	publisher := e2e.Connect(t, client.Config{}, c.Nodes[1].WS())
 	for path, e := range map[string]struct{ from, before, behind, shows string }{
-		e2e.Path("README.md"):                  {"```html\n", "", "", "Connected clients: "},
+		e2e.Path("README.md"):                  {"```js\n", `<script type="module">`, "</script>", "Good morning"},
 		e2e.Path("docs/clients/javascript.md"): {"```js\n", `<script type="module">`, "</script>", "HELLO"},
 	} {
 		text, err := os.ReadFile(path)
