@@ -9,7 +9,7 @@ const search = createSearch(JSON.parse(readFileSync("site/search.json", "utf8"))
 for (const [query, page] of [
   ["How do I renew certificates?", "security/tls.html"],
   ["What if a proxy blocks WebSocket?", "operate/troubleshooting.html"],
-  ["How do I log a user out everywhere?", "security/tokens.html"],
+  ["How do I log a user out everywhere?", "security/withdrawing-access.html"],
   ["retained event", "build/retained-events.html"],
   ["kuberntes", "operate/docker-kubernetes.html"],
   ["limits.min_read_rate", "reference/configuration.html"],
@@ -20,3 +20,8 @@ for (const [query, page] of [
     assert(first.includes(page), `the first hits are ${first.join(", ")}`);
   });
 }
+
+test("the pages for contributors are not found", () => {
+  const hits = search("simulator architecture").filter(({location}) => location.startsWith("internals/"));
+  assert.deepEqual(hits, []);
+});

@@ -8,11 +8,13 @@ export type Section = {location: string; title: string; text: string; path: stri
 
 /** The first pattern that matches a section's location multiplies its score. The guides have a weight of 1. */
 const weights: [RegExp, number][] = [
-  [/^(index\.html|internals\/conformance)/, 0.1],
+  [/^index\.html/, 0.1],
   [/^(files\/|reference\/upgrading-older)/, 0.3],
-  [/^(reference\/|internals\/guarantees|operate\/upgrading\.html#|start\/.*-tutorial)/, 0.6],
-  [/^internals\//, 0.4],
+  [/^(reference\/|operate\/upgrading\.html#|start\/.*-tutorial|examples\/)/, 0.6],
 ];
+
+/** The pages for contributors, and the reports that they link to, are not searched. */
+const contributorPages = /^(internals\/|files\/(chaos\/|cmd\/kleeblatt-chaos\/|internal\/testing\/|\.github\/CONTRIBUTING))/;
 
 const stopWords = new Set(
   `a an and are be can do does for from happen happens how i if in is it me my need of on or s should that the there to
@@ -34,7 +36,8 @@ function processTerm(word: string): string | null {
 }
 
 /** Returns a function that finds the sections for a query, with the best one first. */
-export function createSearch(sections: Section[]): (query: string) => Section[] {
+export function createSearch(allSections: Section[]): (query: string) => Section[] {
+  const sections = allSections.filter(({location}) => !contributorPages.test(location));
   const index = new MiniSearch({fields: ["title", "page", "text"], tokenize, processTerm});
   for (const [id, {title, path, text}] of sections.entries()) {
     index.add({id, title: withoutTags(title), page: path.at(-1), text: withoutTags(text)});

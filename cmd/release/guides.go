@@ -11,18 +11,16 @@ import (
 // guidePages lists the pages of the manual that the clients' packages include, in the order of
 // their index. Both packages have all of them, because an application often uses both clients.
 var guidePages = []string{
-	"start/wamp.md", "start/installation.md", "start/production.md", "start/postgres.md", "start/board-tutorial.md",
-	"start/nextjs.md", "start/django.md", "start/http-backend.md", "clients/javascript-server.md",
-	"clients/python-server.md",
-	"clients/javascript.md", "clients/react.md", "clients/vue-svelte.md",
-	"clients/python.md", "clients/python-web.md", "clients/http-bridge.md",
+	"start/wamp.md", "start/guarantees.md", "start/installation.md", "start/production.md",
+	"start/http-backend.md", "start/nextjs.md", "start/django.md", "start/postgres.md", "start/board-tutorial.md",
+	"clients/javascript.md", "clients/react.md", "clients/vue-svelte.md", "clients/javascript-server.md",
+	"clients/python.md", "clients/python-web.md", "clients/http-bridge.md", "clients/phones.md",
 	"build/choosing.md", "build/sync.md", "build/pubsub.md", "build/calls.md", "build/services.md",
-	"build/http-procedures.md", "build/recovery.md",
-	"build/presence.md", "build/large-rooms.md", "build/history.md",
-	"build/retained-events.md", "build/streams.md", "build/ai-sdk.md", "build/outbox.md", "build/serialization.md",
+	"build/http-procedures.md", "build/recovery.md", "build/presence.md", "build/history.md",
+	"build/retained-events.md", "build/streams.md", "build/ai-sdk.md", "build/outbox.md",
 	"build/tracing.md", "build/testing-applications.md",
-	"security/authentication.md", "security/tokens.md", "security/authorization.md",
-	"reference/clients.md", "reference/errors.md", "reference/exceptions.md", "reference/postgres.md",
+	"security/authentication.md", "security/tokens.md", "security/authorization.md", "security/withdrawing-access.md",
+	"reference/clients.md", "reference/errors.md", "reference/serialization.md", "reference/postgres.md",
 }
 
 const guideIndexHeader = `# Application guides
