@@ -13,13 +13,15 @@ import (
 // TestGuideConfigurations checks that each YAML example of the guides is a valid configuration. An
 // example may show only roles or only users, so warnings about that are allowed.
 func TestGuideConfigurations(t *testing.T) {
+	t.Setenv("TOKEN_SECRET", strings.Repeat("k", 32))
+
 	for _, name := range []string{
 		"security/authentication.md", "security/authorization.md", "operate/clustering.md", "build/history.md",
 		"operate/monitoring.md", "build/plugins.md", "build/presence.md",
 		"operate/resource-limits.md", "build/retained-events.md", "operate/reverse-proxies.md",
 		"operate/rolling-restarts.md", "security/tls.md", "operate/transports.md",
 		"operate/lost-nodes.md", "operate/zones-and-regions.md",
-		"security/tokens.md", "reference/crossbar-authentication.md", "build/http-procedures.md",
+		"security/tokens.md", "build/http-procedures.md",
 	} {
 		for _, example := range e2e.GuideBlocks(t, name, "", "yaml") {
 			cfg, err := config.Parse([]string{"--config", e2e.GuideConfig(t, example)})

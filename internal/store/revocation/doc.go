@@ -6,8 +6,14 @@
 // expired, so there are no tombstones. Realms are keyed by name, so an entry does not depend on its
 // realm being open on a node.
 //
+// A revocation lasts for the lifetime of a token, twice the leeway and 10 minutes, with the longest
+// values among the realm's issuers. A user's revocation covers the tokens whose iat is not later
+// than the clock of the node that takes the call. Because the issuer's clock may be ahead, it also
+// covers the tokens of the user's sessions on the confirming nodes, and all older ones.
+//
 // The set also carries the rechecks that no caller waits for (recheck.go). They have limits of
-// their own.
+// their own, and are stored for 30 minutes, only in memory. A node that was separated for more than
+// 10 minutes while rechecks were stored may therefore recheck all of its sessions.
 //
 // The owner of a Set publishes immutable [Snapshot]s, which workers read without locks. [Set.All],
 // [AppendEntry], [ParseEntries] and [Set.Merge] are enough to transfer or store a set. Package
