@@ -52,7 +52,37 @@
 // Several conflicting names at once indicate a different cluster. Its gossip is rejected, and both
 // clusters keep running (foreign.go). Gossip admits no member whose cluster has not passed that
 // check (origin.go), so a node that takes over a member's address does not pass for a restart
-// (reusedaddress.go, seedpreference.go). docs/reference/exceptions.md lists the exceptions.
+// (reusedaddress.go, seedpreference.go).
+//
+// Clusters with the same key and the same node names therefore stay separate, with these
+// exceptions:
+//
+//   - The node at the reused address has no seed but itself, or reaches none before the last 2 s of
+//     cluster.alone_after. It looks like a restart, and joins the crashed node's cluster. Attempts
+//     are up to 3.5 s apart, so that setting must exceed an outage of the seeds by 6 s.
+//   - No other name has been in use in both clusters for a minute. They merge like the sides of a
+//     partition. A node that runs alone counts as a cluster.
+//   - A node of either cluster runs 0.8 or older, or has a link address so long that its metadata
+//     nearly fills the limit of 512 bytes.
+//   - Release 0.8 or older has saved the address in the data directory of a starting node.
+//
+// Conversely, the sides of a partition look like two clusters if all nodes of one side have
+// restarted without data directories, and a name is in use on both. They merge a minute after one
+// of its two nodes has stopped. Two nodes with one name also look like two clusters if they have at
+// most one peer in common, and some node first ran alone, or restarted without seeds and a data
+// directory. Both then keep running, and the nodes that see both raise name_conflict.
+//
+// # Joining
+//
+// A starting node contacts its seeds and saved peers. It joins at once if it finds only itself, or
+// a node that has joined a cluster or runs alone. If it finds only other starting nodes, it joins
+// when every seed of these nodes has resolved, and has led to a node or refused the connection.
+// Otherwise it waits for cluster.alone_after, and reports that it is alone if it has found no node.
+// A disposable node whose other addresses all refuse connections waits at most 10 s, and does not
+// report that.
+//
+// A seed with another cluster key prevents the start, unless another address leads to the node's
+// cluster. A saved peer with another key only causes a warning.
 //
 // # Testing
 //

@@ -37,6 +37,75 @@
 // Cluster.Turn defines the order of the steps within one loop iteration. Table changes are sent
 // ahead of the messages that depend on them.
 //
+// # Wrong clocks
+//
+// Events are stamped and expire by the median of the nodes' clocks, without those before 2020. One
+// wrong clock of two can delay an expiry, but cannot advance it. The cases are:
+//
+//   - If a minority of the clocks is wrong, or one of two is in 1970, events expire on time. After
+//     a clock was ahead, tombstones stay longer by that amount.
+//   - If the known clocks have no majority, events expire late, by up to the difference. Once most
+//     clocks agree within a minute, those stamped in the future age from then; retained ones also
+//     from each restart of all nodes.
+//   - If a single node's clock jumps forward by more than a minute, the node waits 10 minutes
+//     before it expires events by the new time.
+//   - If one of two nodes whose clocks disagree shuts down, its clock still counts if it is the
+//     earlier one, or if a history has disks=2. Otherwise the remaining node dates the events by
+//     its own clock.
+//   - If a node starts with a wrong clock and reaches no peer, or most clocks are wrong, new events
+//     carry the wrong time, and expire early or late once it is corrected. With disks=2, a node
+//     that awaits its peers stamps no earlier than its last commit before the start.
+//   - If a durable node starts with its clock behind, new events still replace the stored ones.
+//     Nothing expires until the clock is set or a peer supplies the time.
+//   - If a durable node starts more than 180 days after its last commit, it keeps a copy of its
+//     store, raises store_set_aside, and for 10 minutes counts time from that commit. With a
+//     smaller jump or an empty store, a lone node follows its clock at once.
+//
+// # Handover and headroom
+//
+// A handover has failed if some events have fewer than two copies, or two zones with disks=2,
+// although the peers that are not draining allow two. The node's own disk counts as a copy.
+//
+// The peers may exceed limits.history_bytes until an hour after they were last offered topics, and
+// after a node with events was last absent. A starting node loads its store with the same headroom.
+// On a nearly full volume, the histories stop growing while about a quarter of the budget is still
+// free, plus space for a peer's topics with disks. A full limits.synced_history_bytes does not keep
+// a node unready on a healthy disk on which it was ready before, unless that limit was lowered.
+//
+// # Silent seeds
+//
+// Rechecks and revocations list a silent seed as unconfirmed (seeds.go) in two cases. On a node
+// that is alone, that excludes a seed that no longer resolves and the address of a forgotten node.
+// The wait ends after cluster.forget_after, or when an operator forgets the address, until a node
+// responds there. On a disposable node, the addresses of the last successful lookup count,
+// including those of forgotten nodes. Only an operator ends that wait, and only while the address
+// stays listed and silent. Of a dual-stack name, only the addresses of the node's own IP version
+// count, unless the name lists more peers in the other version.
+//
+// # Bypassed nodes
+//
+// Rechecks and revocations do not wait for a node that was forgotten, is presumed dead, or was
+// replaced under its name. If it is still running, its clients keep their access to each other.
+// When it returns, it fetches the revocations, discards its cached decisions and rechecks all
+// sessions (quarantine.go). Until a grant is allowed again, it gets nothing from other nodes:
+//
+//   - A subscription misses their events, which count as dropped with the reason
+//     event_awaiting_recheck. Those of a kept one wait for up to 5 s, and are then skipped with the
+//     notice "dropped".
+//   - Retained events and the members of topics arrive afterwards.
+//   - Their calls go to another callee, or fail with wamp.error.unavailable.
+//   - History reads fail with that error. So do meta calls and calls to other nodes, until the
+//     revocations have arrived.
+//
+// If the node was bypassed for longer than revocations are stored, at least 10 minutes, it closes
+// the equally old sessions of configured users and authenticators. Anonymous sessions whose role
+// has neither rules nor an authorizer are not interrupted, and neither is a node that was presumed
+// dead while no access was withdrawn.
+//
+// Behind a firewall that refuses connections, each side presumes the other dead. A recheck on the
+// smaller side then bypasses all nodes of the larger one, which also withhold each other's events
+// when the partition ends.
+//
 // Owner: the first event loop. The package has no goroutines, locks or clocks of its own: it
 // reaches the workers and the process through the Workers and Host interfaces.
 package cluster

@@ -9,6 +9,10 @@
 // When one node joins or leaves, at least one of the two copies stays where it is. The first copy
 // does not depend on zones, so nodes that disagree about zones still agree on it.
 //
+// A node accepts confirmations from its own zone 250 ms after its last link to another zone has
+// become suspect. The events that it then acknowledges do not survive the loss of its zone until a
+// link is back.
+//
 // # Older nodes
 //
 // Releases 0.2 to 0.4 ignore zones. Two nodes that place a history differently would each pass it
