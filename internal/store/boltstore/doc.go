@@ -11,6 +11,9 @@
 //
 // Later formats must keep the header, so that this version recognizes them.
 //
+// The identity derives from identity_file, or else from the cluster key. Any cluster accepts a
+// store that was written without either, so that a single node can grow into one.
+//
 // # Damage
 //
 // bbolt is not safe on damaged files. So read.go loads and checks the file with
@@ -29,6 +32,10 @@
 // The file ends with a reserve of zeros for deletions (space.go). A commit that does not fit is
 // split, so that its deletions succeed (full.go). Some file systems report a full volume only from
 // fsync, so a readable record is not always stored (write.go).
+//
+// While the volume is full, deletions are committed first, then tombstones and revocations, and new
+// events last. A node that stops meanwhile loses the rest, but its deletions stay. A file that is
+// set aside is not changed, so its successor needs space of its own.
 //
 // Owner: the goroutine that starts the node, and afterwards the committing goroutine.
 package boltstore
