@@ -82,6 +82,16 @@
 // (server_admission.go), and some connections for the requests of long polling sessions
 // (server_polling.go).
 //
+// The budget for backlogs acts in stages on the realms and users that hold the most. Above one
+// half, their publishers are paused. Above three quarters, they lose events if the policy is to
+// drop. Above 15/16, their largest client is disconnected, until the rest fits. In the budget for
+// input, the anonymous sessions of a realm count as one user, and the clients that have not logged
+// in as one realm. It always allows one message of the maximum size.
+//
+// A paused client is not read, so its pings are not answered. Instead, it gets a sign of life every
+// second: kleeblatt.session.on_large with the size 0 if it has subscribed to that, and otherwise an
+// unsolicited pong. A RawSocket client gets the pong only if it has sent a PING before.
+//
 // # Framing
 //
 // There are three framings:
@@ -103,6 +113,12 @@
 // and [SetCompression]. A loop has one decompressor and one compressor per window size for all its
 // connections. Only a connection in the mode [CompressContext] owns a compressor
 // (compress_pool.go).
+//
+// Messages from 16 KiB are always compressed without a context. If a role uses one, the node keeps
+// up to 4 KiB for each client that offers client_max_window_bits. It honors
+// server_no_context_takeover and server_max_window_bits. For a session's rate limit, a message
+// counts once more for every 64 KiB by which inflation enlarges it. The limit of an outbox counts
+// compressed bytes.
 //
 // # Dependencies
 //

@@ -13,6 +13,10 @@
 // was created from a template, the free capacity is reduced by 1/16 of the pool, because a client
 // may be able to create any number of such realms.
 //
+// As a result, one user gets three quarters of a pool, and all users of a realm together get 8/9. A
+// fixed pool is a third larger than its documented size, so that one user can have that size. Pools
+// that evict instead of refusing take from the largest realm first.
+//
 // [Rule] is the rule alone, for pools that do their own accounting. [Pool] adds the accounting by
 // [Owner]. Neither uses locks, so a pool that several goroutines share needs a mutex. [RoundRobin]
 // serves the queued requests of realms or users round-robin.

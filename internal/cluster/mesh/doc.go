@@ -22,6 +22,38 @@
 // Links are either all plain or all TLS (tls.go). Nodes on one host prefer a Unix socket (unix.go).
 // A link whose key or CA is withdrawn authenticates again or closes (withdraw.go).
 //
+// # Windows
+//
+// Each worker, up to 12, has its own window, and a publisher uses only one. The sender counts the
+// events that an outage loses in kleeblatt_lost_total, also for a crashed peer, until that peer is
+// purged after cluster.retain. All windows of a node share limits.link_total. At that limit, events
+// for the slowest peers are dropped and counted. At 25% over it, all unacknowledged messages for
+// disconnected peers are discarded.
+//
+// # Full links and late peers
+//
+// The policy slow_link applies to a full link, on which a worker has a backlog of 1 MiB, or up to 8
+// MiB to a distant node. A full link still takes one message from each sender. Every policy drops
+// events if those messages together exceed limits.link_total. So it does if the link makes no
+// progress for a second, or for 20 times limits.pause if that is longer. A peer that reports a
+// backlog gets 10 s. Senders of calls and results wait under every policy, and so does a publisher
+// that also makes calls to that peer.
+//
+// A peer becomes late (late.go) after three delays of 600 ms beyond its distance, over at least 3
+// s, and stays late for 10 s after the last one. At least as many other peers must be on time. Then
+// the following applies:
+//
+//   - Revocations, rechecks, clearing a history, kleeblatt wait, barriers, REGISTER and queries of
+//     all nodes still wait for it.
+//   - Presence, testaments, retained events, and non-progressive calls and results below 32 KiB
+//     wait only beyond an allowance, which the workers share and which refills at half the link's
+//     rate. Under "wait", a retained event with subscribers on that node has no allowance.
+//   - Under "wait", kept subscriptions and history reads wait for the peer's response, but may
+//     overtake the backlog of a link with little bandwidth.
+//   - Under "auto", publishers wait only in a transfer: they have sent a quarter of limits.outbox
+//     to one topic, and the link carries limits.min_read_rate or leads to all subscribers. A
+//     transfer loses events only if other publishers fill the backlog.
+//
 // Owner: the cluster loop. A LaneHost belongs to its own loop, and Certificates may be used from
 // any goroutine.
 package mesh

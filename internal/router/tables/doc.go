@@ -72,6 +72,14 @@
 // expire (retention_expiry.go) and can be cleared (retention_tombstones.go). A tombstone then hides
 // the older events that other nodes may still have.
 //
+// A topic's next event replaces its tombstone, unless that is from clear. At the limit, the realm's
+// oldest tombstones that are not from clear are dropped. If the budget of all realms is full, clear
+// also drops those of deleted realms, as long as they outnumber those of its own.
+//
+// A wrong clock can change which of two conflicting registrations or retained events wins, but all
+// nodes choose the same one. Between two events of one once publisher, the later one wins if its
+// node is still running when they meet.
+//
 // A joining node fetches the retained events and testaments of absent nodes from its peers
 // (handoff.go).
 //

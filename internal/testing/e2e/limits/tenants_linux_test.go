@@ -281,7 +281,7 @@ func TestProcessOneUserCannotExhaustAPool(t *testing.T) {
 }
 
 func TestEveryPoolOfTheManualIsAbused(t *testing.T) {
-	manual, err := os.ReadFile(e2e.Path("docs/reference/resources.md"))
+	manual, err := os.ReadFile(e2e.Path("docs/operate/resource-limits.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
