@@ -40,11 +40,11 @@ func TestManualConfig(t *testing.T) {
 	}
 }
 
-// TestManualCommands checks that the overview of commands is complete.
+// TestManualCommands checks that the reference has a section for each command.
 func TestManualCommands(t *testing.T) {
-	text := strings.ReplaceAll(e2e.ReadFile(t, "../../docs/operate/command-line.md"), `\|`, "|")
+	text := e2e.ReadFile(t, "../../docs/reference/commands.md")
 	for _, c := range commands() {
-		if !strings.Contains(text, "| `"+c.name+" ") && !strings.Contains(text, "| `"+c.name+"` |") {
+		if !strings.Contains(text, "\n## "+c.name+"\n") {
 			t.Errorf("the manual does not name %s", c.name)
 		}
 	}
