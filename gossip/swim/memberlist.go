@@ -9,7 +9,8 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-// maxMemberListBytes limits a list that this package reads. A member takes less than 1 KiB.
+// maxMemberListBytes limits a list that this package reads. A member takes less than 1 KiB. With a
+// larger list, a reused address is not detected, and only the checks for name conflicts apply.
 const maxMemberListBytes = 1 << 20
 
 var errEmptyMemberList = errors.New("its member list is still empty")

@@ -25,8 +25,10 @@ import (
 const (
 	fetchTimeout     = 10 * time.Second // the time limit for fetching the discovery document and the keys together
 	maxDocumentBytes = 1 << 20          // the maximum size of a response body after decompression
-	maxHeaderBytes   = 64 << 10
-	maxRedirects     = 3
+	// maxHeaderBytes and maxRedirects limit a response too. A fetch that exceeds a limit fails, and
+	// the node keeps the previous keys.
+	maxHeaderBytes = 64 << 10
+	maxRedirects   = 3
 )
 
 // keySet is a key document that was parsed successfully. It has no keys if the issuer has withdrawn

@@ -9,6 +9,8 @@ import (
 const Never time.Duration = 1 << 61
 
 const (
+	// maxHeldEvents limits the events that a Machine holds until it can apply them. Beyond it, the
+	// Machine drops them and treats them as missed.
 	maxHeldEvents = 1024
 	// suspectPeriod is how long events may go missing without a further notice after unreachable or
 	// no_start.

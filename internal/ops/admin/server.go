@@ -54,7 +54,8 @@ type Config struct {
 const (
 	requestTimeout = 10 * time.Second // the time limit for reading a request, and separately for writing the response
 	// how long an idle connection stays open; long enough for a metrics scraper to reuse it
-	idleTimeout     = 2 * time.Minute
+	idleTimeout = 2 * time.Minute
+	// maxHeaderBytes limits the headers of a request.
 	maxHeaderBytes  = 16 << 10
 	maxConnections  = 64
 	shutdownTimeout = time.Second // how long Close waits for responses in flight

@@ -8,7 +8,8 @@ import (
 	"kleeblatt/internal/store/eventstore"
 )
 
-// maxAwaitedRetryEntries limits the subscriptions and streams in a worker's awaitedRetries.
+// maxAwaitedRetryEntries limits the subscriptions and streams in a worker's awaitedRetries. Beyond
+// it, a result of kleeblatt.session.last has the notice unreachable.
 const maxAwaitedRetryEntries = 1 << 20
 
 // awaitedRetries lets a subscription that is not kept accept the retries that its result of

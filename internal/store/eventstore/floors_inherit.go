@@ -8,7 +8,8 @@ import "kleeblatt/internal/router/wire"
 // stream that has delivered to it. Such a floor only hides what the worker would take for a repeat,
 // so it costs an earlier handler no event.
 
-// maxOrdinaryDeliveries is the capacity of each of the two generations of ordinaryDeliveries.
+// maxOrdinaryDeliveries is the capacity of each of the two generations of ordinaryDeliveries. If a
+// pair of a subscription and a stream has been dropped, a retry can arrive twice.
 const maxOrdinaryDeliveries = 1 << 15
 
 // ordinaryDeliveries holds the latest delivery of each x_once stream to the ordinary subscribers of

@@ -26,7 +26,8 @@ import (
 const (
 	hashBytes = 8
 	// maxPageBytes is the approximate size limit of a response.
-	maxPageBytes     = 256 << 10
+	maxPageBytes = 256 << 10
+	// maxPagesInFlight limits the responses in flight in one comparison. The others follow.
 	maxPagesInFlight = 8
 	pageTimeout      = 10 * time.Second
 )

@@ -11,6 +11,8 @@ import (
 // known in advance, so each fetch counts as its largest batch.
 
 const (
+	// initialFetchWindowBytes is how much may be in flight from one replica at first. Further
+	// fetches wait.
 	initialFetchWindowBytes = maxPushBytes
 	// A response that takes less than promptFetchTime enlarges the window by its own size, and at
 	// least by smallFetchBytes.
