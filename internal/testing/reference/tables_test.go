@@ -22,6 +22,8 @@ type generator struct {
 	shown  map[string]bool // the constants, URIs, x_ keys and metrics that the pages describe
 	keys   map[string]bool // the nested keys that they describe, as "LIST KEY"
 	list   string          // the parser's key list that the current table describes
+
+	sectionSeverity string // the severity of the alarms that the current section describes
 }
 
 // limit returns a template function that formats a constant, multiplied by the optional factors.
