@@ -27,6 +27,9 @@ var waitCommand = &command{
 It is safe when stopping any one node loses no retained event, clear, testament, revocation or history event, and
 makes no other node evict or refuse events. Run the command before each step of a rollout or scale-in. It also waits
 for NODE itself to start. It prints each obstacle and its remedy. If the time runs out, the exit status is 1.
+
+--accept-lack-of-capacity waives three obstacles: a node would evict or refuse events if another stayed away, a node
+will evict events when its headroom ends, or a node has evicted events that it shares with a node whose limit is higher.
 ` + nodeSelectionHelp,
 }
 
