@@ -114,6 +114,62 @@
 // check_join.go). check_copies.go counts an event's copies at its PUBLISHED, and check_traffic.go
 // compares the messages between the nodes with the work that they do.
 //
+// # Allowances
+//
+// Besides the cases that the product's packages list in their doc.go, the checkers allow the
+// following. --stats prints how often each has applied. A new allowance must fit one of the
+// situations in which the manual says that a guarantee does not hold, or else the manual needs
+// another situation.
+//
+//   - Delivery. An event or its notice may take 15 s, or 45 s with a fault. A short partition may
+//     cause a notice if a subscription starts or a client reconnects during it. A node without
+//     peers may lose the events of the second before a crash. While it drains, it may also refuse
+//     calls that have no callee. A crash counts as a failed machine if a node of another cluster
+//     takes the address before any peer's dial has been refused.
+//   - Responses. The rule is not checked for 10 s after a fault, or while a node counts waits that
+//     have ended by their limit. Without faults, large events and slow starts, no node may count
+//     one.
+//   - Replays. Two publishers' events may be swapped if they are closer than the page's wait for
+//     its first event, or if its node has counted a limit of a replay. The rule is not checked
+//     after a gap notice, or for 10 s after a fault. A batch prints how often the replays have
+//     reached each limit.
+//   - Order of histories. Events of different sessions may be swapped within 2 ms, or 50 ms with
+//     per_topic. Without it, the order is not checked once a clock has been wrong.
+//   - Copies. A second copy or zone is due only once the node has had such a peer for 10 s, except
+//     with disks=2. A repair may take 20 s, or 80 s after a disk fault.
+//   - Presence and tokens. A list of members may be wrong while its node recovers from a fault with
+//     theirs. A session may get events for 2 s after its token has expired.
+//   - Authorizers. On a draining node, a ping may wait another 2 s for each earlier publication
+//     whose acknowledgement is still withheld.
+//   - Durable realms. The clocks are correct. A history may lose events that more than one disk
+//     lacks, and have the notice evicted if a lost event has displaced an earlier one.
+//   - Histories. While a whole cluster without disks stops, reads may lack the events of the exited
+//     nodes. A handover may report a failure on a slow link. unreachable may follow a fault for 20
+//     s, a handover during a fault, or a durable node's handover that no running node knows of.
+//     evicted may follow an eviction, retry or fault until new events have filled the topic.
+//   - Two disks. The clocks are correct, and no history is cleared. A read may lack an event if it
+//     has the notice evicted and retries or unacknowledged events may have displaced that event, or
+//     if its node may not have met any node that holds it. A node at its budget need not confirm or
+//     repair anything.
+//   - Self-repair. A repair may take forget_after plus a minute, and critical alarms another
+//     minute. After a power cut, reads may lack events that neither wait nor disks covered. --with
+//     storage usually overlaps its faults, and excuses data that two losses may have destroyed.
+//     last may have the notice unreachable after waiting its full 5 s, if for most of that time a
+//     link was full, or slow-starts with small-limits kept a worker's mailbox from emptying.
+//   - Disposable nodes. A node that crashes before it is ready may cause any gap notice. These runs
+//     omit the features that need a fixed set of hosts.
+//   - Slow nodes. The clients of healthy nodes may be delayed for the first 10 s, and the final
+//     reads wait up to 12 s until no peer is late. Disposable nodes count as recovered only then,
+//     within their usual deadline. If single faults have made a peer late, reads under auto and
+//     drop may have the notice unreachable for 12 s after wait has succeeded.
+//
+// In runs with one fault at a time, the options roaming and latecomers inject only kills and
+// rolling restarts. With the first, clients reconnect more often. With the second, a client
+// subscribes during the fault, and may get one no_start per subscription and session about a killed
+// node. After a kill, out_of_order may also replace a retried event from before the subscription.
+// With alternating, a once publisher changes its node with each event. Only its events from the
+// other side of a partition, or from a failed machine, may be replaced by out_of_order.
+//
 // # Testing the simulator
 //
 // The mutants are stored as data (mutants.go). [Plant] runs the simulator with one mutant at a time
