@@ -12,21 +12,12 @@ import (
 
 const fleetDir = "../../docs/examples/fleet"
 
-// TestFleetTutorial checks that the snippets of the tutorial are in the example.
+// TestFleetTutorial checks that the snippets of the example's README are in the example.
 func TestFleetTutorial(t *testing.T) {
-	for language, names := range map[string][]string{
-		"yaml":   {"node.yaml"},
-		"python": {"device.py", "backend.py", "configure.py"},
-		"js":     {"page/fleet.js"},
-	} {
-		var code string
-		for _, name := range names {
-			code += e2e.ReadFile(t, filepath.Join(fleetDir, name))
-		}
-		for _, snippet := range e2e.GuideBlocks(t, "start/fleet-tutorial.md", "", language) {
-			if !strings.Contains(code, snippet) {
-				t.Errorf("the tutorial has a snippet that is not in %v:\n%s", names, snippet)
-			}
+	backend := e2e.ReadFile(t, filepath.Join(fleetDir, "backend.py"))
+	for _, snippet := range e2e.GuideBlocks(t, "examples/fleet/README.md", "", "python") {
+		if !strings.Contains(backend, snippet) {
+			t.Errorf("the README has a snippet that is not in backend.py:\n%s", snippet)
 		}
 	}
 }

@@ -10,30 +10,18 @@ import (
 	"kleeblatt/internal/testing/e2e"
 )
 
-// TestChatTutorial checks that each snippet of the tutorial is in the example, and that the
-// snippets add up to the files that the tutorial claims to show in full.
+// TestChatTutorial checks that the snippets of the example's README are in the example, and that
+// its command is that of the Makefile.
 func TestChatTutorial(t *testing.T) {
-	for language, name := range map[string]string{
-		"yaml": "node.yaml",
-		"go":   "main.go",
-		"js":   "chat.js",
-		"html": "index.html",
-	} {
-		rest := e2e.ReadFile(t, filepath.Join(e2e.ChatDir, name))
-		for _, snippet := range e2e.GuideBlocks(t, "start/chat-tutorial.md", "", language) {
-			before, after, found := strings.Cut(rest, snippet)
-			if !found {
-				t.Errorf("the tutorial has a snippet that is not in %s:\n%s", name, snippet)
-			}
-			rest = before + after
-		}
-		rest = strings.TrimSpace(rest)
-		if rest != "" && language != "html" {
-			t.Errorf("the tutorial omits this part of %s:\n%s", name, rest)
+	config := e2e.ReadFile(t, filepath.Join(e2e.ChatDir, "node.yaml"))
+	for _, snippet := range e2e.GuideBlocks(t, "examples/chat/README.md", "", "yaml") {
+		if !strings.Contains(config, snippet) {
+			t.Errorf("the README has a snippet that is not in node.yaml:\n%s", snippet)
 		}
 	}
+
 	const command = "bin/kleeblatt demo --config docs/examples/chat/node.yaml --exec bin/chat\n"
-	for _, name := range []string{"../../Makefile", "../../docs/start/chat-tutorial.md"} {
+	for _, name := range []string{"../../Makefile", "../../docs/examples/chat/README.md"} {
 		if !strings.Contains(e2e.ReadFile(t, name), command) {
 			t.Errorf("%s does not start the chat with %s", name, command)
 		}

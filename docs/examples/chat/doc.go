@@ -1,3 +1,2 @@
-// Chat is the backend of the multi-tenant chat that docs/start/chat-tutorial.md builds. Run it with
-// "make example".
+// Chat is the backend of the multi-tenant chat that README.md explains. Run it with "make example".
 package main

@@ -1,3 +1,3 @@
-// Whiteboard is the backend of the application that docs/start/multiplayer-tutorial.md builds. Run
-// it with "make example-whiteboard".
+// Whiteboard is the backend of the application that README.md explains. Run it with
+// "make example-whiteboard".
 package main
