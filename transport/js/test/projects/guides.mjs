@@ -1,6 +1,6 @@
 // Helpers for the tests that follow a guide in docs/start.
 import assert from "node:assert/strict";
-import {mkdirSync, readFileSync, writeFileSync} from "node:fs";
+import {cpSync, mkdirSync, readFileSync, writeFileSync} from "node:fs";
 import {dirname, join} from "node:path";
 import {startCluster} from "../../kleeblatt-testing.js";
 
@@ -17,14 +17,27 @@ export function blockWith(page, text) {
   return codeBlocks(page, "\\w+").find((code) => code.includes(text)) ?? assert.fail(`no code in ${page} contains ${text}`);
 }
 
-/** Saves each code block whose first line is a comment with a path. @param {string} page @param {Project} project */
-export function saveFiles(page, {directory}) {
-  for (const code of codeBlocks(page, "\\w+")) {
+/** Returns the code blocks whose first line is a comment with a path. @param {string} page */
+function filesOf(page) {
+  return codeBlocks(page, "\\w+").flatMap((code) => {
     const path = /^(?:\/\/|--|#|<!--) (\S+\.\w+)(?: -->)?\n/.exec(code)?.[1];
-    if (!path) continue;
+    return path ? [{path, code}] : [];
+  });
+}
 
+/** Saves the files that a guide shows. @param {string} page @param {Project} project */
+export function saveFiles(page, {directory}) {
+  for (const {path, code} of filesOf(page)) {
     mkdirSync(dirname(join(directory, path)), {recursive: true});
     writeFileSync(join(directory, path), code);
+  }
+}
+
+/** Copies an example of docs/examples, and checks that a guide shows its files as they are. @param {string} name @param {string} page @param {Project} project */
+export function copyExample(name, page, {directory}) {
+  cpSync(new URL(`../../../../docs/examples/${name}`, import.meta.url), directory, {recursive: true});
+  for (const {path, code} of filesOf(page)) {
+    assert.equal(code, readFileSync(join(directory, path), "utf8"), `${page} does not show ${path} as it is in the example`);
   }
 }
 

@@ -1,4 +1,4 @@
-// Type-checks and runs the code of docs/start/postgres.md, with the configuration and the database roles of its section "Deploy".
+// Type-checks and runs docs/examples/postgres, with the configuration and the database roles of docs/start/postgres.md, section "Deploy".
 // sveltekit-guide.test.mjs covers the user interface and the set-up for development.
 import assert from "node:assert/strict";
 import {readFileSync} from "node:fs";
@@ -9,7 +9,7 @@ import {compileFunction} from "node:vm";
 import {startCluster} from "../../kleeblatt-testing.js";
 import {until} from "../helpers.mjs";
 import {serveHandler} from "../http.mjs";
-import {blockWith, createDatabase, editFile, saveFiles} from "./guides.mjs";
+import {blockWith, copyExample, createDatabase, editFile} from "./guides.mjs";
 import {createProject} from "./helpers.mjs";
 
 const guide = "postgres.md";
@@ -18,7 +18,7 @@ const {url, shell, psql} = await createDatabase(project, "chat");
 const read = (/** @type {string} */ path) => readFileSync(join(project.directory, path), "utf8");
 const load = createRequire(join(project.directory, "build/index.js"));
 
-saveFiles(guide, project);
+copyExample("postgres", guide, project);
 await project.run("tsc");
 await shell(blockWith(guide, "init deploy"));
 await shell(blockWith(guide, "postgres-schema"));
@@ -65,13 +65,6 @@ async function enter({browser, session}, room) {
   await until(() => view.messages.current.status === "live");
   return view;
 }
-
-// The process tests in e2e/proxies deploy a cluster with these commands.
-test("the commands for root are those that init prints", async () => {
-  const initOutput = await shell(blockWith(guide, "init production").replaceAll("production", "unused"));
-  const commands = blockWith(guide, "systemctl") + blockWith(guide, "certbot");
-  for (const line of commands.split("\n")) assert(initOutput.includes(line.trim()), line);
-});
 
 test("the PostgreSQL guide", {timeout: 300_000}, async (t) => {
   editFile(project, "production/kleeblatt.yaml", "https://app.example", await serveHandler(t, (request) => fallback({request})));

@@ -4,13 +4,13 @@ import {createRequire} from "node:module";
 import {join} from "node:path";
 import {test} from "node:test";
 import {freeUrl} from "../http.mjs";
-import {blockWith, createDatabase, editFile, saveFiles, startNodes} from "./guides.mjs";
+import {blockWith, copyExample, createDatabase, editFile, startNodes} from "./guides.mjs";
 import {createProject, onlyLoopback} from "./helpers.mjs";
 
 const guide = "postgres.md";
 const project = await createProject("sveltekit-guide");
 const {url, bash, shell, psql} = await createDatabase(project, "sveltekit");
-saveFiles(guide, project);
+copyExample("postgres", guide, project);
 
 test("the components pass svelte-check", async () => {
   await shell("svelte-kit sync && svelte-check --fail-on-warnings");

@@ -1,0 +1,4 @@
+// src/lib/server/db.ts
+import postgres from "postgres";
+
+export const sql = postgres(process.env.DATABASE_URL!);
