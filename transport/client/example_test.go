@@ -215,3 +215,88 @@ func ExampleAuthorizer() {
 	fmt.Println(err)
 	// Output: <nil>
 }
+
+// Several processes can register this procedure. Calls with the same key go to the same one.
+func ExampleRegisterOptions() {
+	ctx := context.Background()
+	c, err := client.Dial(ctx, urls, nil)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer c.Close()
+
+	isDisclosed := func(_ context.Context, call *client.Invocation) (any, error) {
+		return call.CallerAuthID != "", nil
+	}
+	registration, err := c.Register(ctx, "com.example.disclosed", &client.RegisterOptions{
+		Invoke:         client.RoundRobin,
+		Concurrency:    10,          // further calls go to another process, or fail
+		Shard:          "replica-1", // a process that restarts with this name gets the same keys
+		DiscloseCaller: true,        // fills in call.CallerAuthID
+	}, isDisclosed)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+
+	fmt.Println(c.Call(ctx, "com.example.disclosed", &client.CallOptions{Key: "ann"}))
+	fmt.Println(registration.Drain(ctx))
+	// Output:
+	// [true] <nil>
+	// <nil>
+}
+
+func ExampleReceivers() {
+	ctx := context.Background()
+	c, err := client.Dial(ctx, urls, nil)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer c.Close()
+
+	// The event reaches the subscribers with the role staff, except for joe.
+	err = c.Publish(ctx, "com.example.notices", &client.PublishOptions{
+		Eligible: &client.Receivers{AuthRoles: []string{"staff"}},
+		Exclude:  &client.Receivers{AuthIDs: []string{"joe"}},
+	}, "The shop closes at noon")
+	fmt.Println(err)
+	// Output: <nil>
+}
+
+func ExampleClient_Presence() {
+	ctx := context.Background()
+	c, err := client.Dial(ctx, urls, nil)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer c.Close()
+
+	type profile struct {
+		Status string `json:"status"`
+	}
+	statuses := make(chan string, 1)
+	onChange := func(_ []client.Member, change client.PresenceChange) {
+		for _, member := range change.Joined {
+			var p profile
+			if member.State.Decode(&p) == nil {
+				statuses <- p.Status
+			}
+		}
+	}
+	room, err := c.Presence(ctx, "com.example.lobby", &client.PresenceOptions{State: profile{"online"}}, onChange)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	fmt.Println("a member has joined and is", <-statuses)
+
+	fmt.Println(room.Update(ctx, profile{"away"}))
+	fmt.Println(room.Leave(ctx))
+	// Output:
+	// a member has joined and is online
+	// <nil>
+	// <nil>
+}
