@@ -31,6 +31,11 @@ import (
 //   - The node may be running, and this one is outnumbered by the nodes that it cannot reach.
 //     Otherwise one isolated node would record the testaments of the whole cluster in the
 //     histories. It postpones them, in case the node does not return with the others.
+//
+// After a long partition, the testament of a session that is still open can have been published. It
+// keeps its publication id, so histories do not record it again when the session ends, and workers
+// drop it within their testamentMemory, unless it is retained. If the publisher crashes too, a
+// history with disks can lack its last testaments.
 
 const (
 	maxOrphansPerBatch  = 256

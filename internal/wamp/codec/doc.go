@@ -17,8 +17,8 @@
 // Some values exist in only one serializer, such as MessagePack extensions, CBOR tags, indefinite
 // lengths and big numbers. They pass unchanged to receivers that use the same serializer. For other
 // receivers, the Transcoder writes the nearest value that they can read, as listed in
-// docs/build/serialization.md, or returns a TranscodeError if there is none. It never writes bytes
-// that the receiver cannot read.
+// docs/reference/serialization.md, or returns a TranscodeError if there is none. It never writes
+// bytes that the receiver cannot read.
 //
 // The parser is deliberately lenient in these cases:
 //   - null, an empty list in place of a dict, and an empty dict in place of a list are read as

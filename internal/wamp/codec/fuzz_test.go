@@ -212,7 +212,7 @@ func acrossSerializers(t *testing.T, s wamp.Serializer, m *Message) {
 }
 
 // FuzzTranscode checks that well-formed input transcodes to well-formed output, except for the
-// cases in docs/build/serialization.md. A lossless conversion must preserve the value in both
+// cases in docs/reference/serialization.md. A lossless conversion must preserve the value in both
 // directions.
 func FuzzTranscode(f *testing.F) {
 	addValueSeeds(f, func(s wamp.Serializer, v []byte) {

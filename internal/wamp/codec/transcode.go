@@ -10,7 +10,7 @@ type LossPolicy uint8
 
 const (
 	// LossUseNearest writes the nearest value that the receiver can read, as listed in
-	// docs/build/serialization.md. If there is none, it fails with a *TranscodeError.
+	// docs/reference/serialization.md. If there is none, it fails with a *TranscodeError.
 	LossUseNearest LossPolicy = iota
 	// LossUseNearestOrNull is like LossUseNearest, but writes null if there is no nearest value.
 	LossUseNearestOrNull
@@ -19,8 +19,9 @@ const (
 	LossForbidden
 )
 
-// Transcoder converts payloads between serializers, as docs/build/serialization.md specifies. It
-// holds only scratch memory, and the zero value is ready to use. It is not safe for concurrent use.
+// Transcoder converts payloads between serializers, as docs/reference/serialization.md specifies.
+// It holds only scratch memory, and the zero value is ready to use. It is not safe for concurrent
+// use.
 type Transcoder struct {
 	// NotFiniteJSON, if set, is written to JSON for NaN and the infinities, in place of null.
 	NotFiniteJSON string

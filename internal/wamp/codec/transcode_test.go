@@ -7,7 +7,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// TestTranscode checks each conversion listed in docs/build/serialization.md (SER-02, SER-04,
+// TestTranscode checks each conversion listed in docs/reference/serialization.md (SER-02, SER-04,
 // SER-05, SER-08, TRP-08, P34). A reason in loss marks a lossy conversion, which exact mode
 // refuses. "!" and a reason in want mark a value that cannot be converted.
 func TestTranscode(t *testing.T) {
