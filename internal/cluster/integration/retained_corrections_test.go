@@ -153,6 +153,24 @@ func (w *valueWorld) race(publishers [2]*simtest.Tenant, options string) {
 	w.Advance(time.Minute)
 }
 
+// Node b receives the event, but applies no table change of a node that it has hidden.
+func TestValueOverAOneWayLinkIsNotCorrected(t *testing.T) {
+	t.Parallel()
+	w := newValueWorld(t, `{"get_retained":true}`)
+	a, b := w.Nodes[0], w.Nodes[1]
+	w.Hold("b", "a")
+	w.Advance(3 * time.Second)
+	w.SetMember(b, a, false)
+
+	w.backends[0].Send([]byte(`[16,2,{"retain":true},"switch",["on"]]`))
+	w.Advance(2 * time.Second)
+	w.SetMember(b, a, true)
+	w.Release("b", "a")
+	w.Advance(time.Minute)
+
+	w.expectValues(w.pages[1].Take(), "on")
+}
+
 func TestRaceEndsWithTheRetainedValue(t *testing.T) {
 	t.Parallel()
 	const retain = `{"retain":true}`
