@@ -49,7 +49,8 @@ type client struct {
 	connect *command
 	// interruptions are the moments at which a session ended without the client's GOODBYE.
 	interruptions []moment
-	// sessionChanges are the moments at which a session began or a connection ended.
+	// sessionChanges are the moments at which a session began or took over subscriptions, or a
+	// connection ended.
 	sessionChanges []moment
 	// keptDeliveries are the live events of all handlers with keep.
 	keptDeliveries []delivery
@@ -218,7 +219,8 @@ func (c *Checker) Sent(number, connection int) {
 	p.lastConnection = connection
 }
 
-// SessionChanged records that a session of a client has begun, or that a connection has ended.
+// SessionChanged records that a session of a client has begun or has taken over the ordinary
+// subscriptions, or that a connection has ended.
 func (c *Checker) SessionChanged(name string) {
 	cl := c.byName[name].client
 	cl.sessionChanges = append(cl.sessionChanges, c.tick())

@@ -159,6 +159,8 @@ func (l *line) observe(e transcriptEntry) {
 		topic := fmt.Sprint(request.at(3))
 		l.run.checker.SubscriptionBegan(c.clientName, topic, options, l.run.removals.hasRecent(topic, e.sinceStart))
 		c.observe(e.kind, m)
+	case m.typeName() == "RESULT" && isHandover(c.requests[m.at(1)]):
+		l.run.checker.SessionChanged(c.clientName)
 	case m.typeName() == "UNSUBSCRIBE":
 		if topic, ok := c.subscriptions[m.at(2)]; ok {
 			l.run.removals[topic] = e.sinceStart
@@ -167,6 +169,13 @@ func (l *line) observe(e transcriptEntry) {
 	default:
 		c.observe(e.kind, m)
 	}
+}
+
+// isHandover reports whether a request is the call in a planned move after whose result the client
+// passes on the new session's events.
+func isHandover(request message) bool {
+	kwargs, _ := request.at(5).(Fields)
+	return request.at(3) == wamp.ProcedureFlush && kwargs["incoming"] == true
 }
 
 // removalTimes holds when a subscription to each topic or pattern has last ended.
@@ -196,7 +205,7 @@ func (l *line) hasSubscription(id any) bool {
 
 func (c *lineConnection) observe(direction string, m message) {
 	switch m.typeName() {
-	case "SUBSCRIBE", "UNSUBSCRIBE":
+	case "SUBSCRIBE", "UNSUBSCRIBE", "CALL":
 		c.requests[m.at(1)] = m
 	case "SUBSCRIBED":
 		c.subscriptions[m.at(2)] = fmt.Sprint(c.requests[m.at(1)].at(3))
