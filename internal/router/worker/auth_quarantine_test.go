@@ -1,11 +1,13 @@
 package worker_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"kleeblatt/internal/router/route"
+	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/testing/routertest"
 	"kleeblatt/internal/wamp"
@@ -52,6 +54,32 @@ func TestQuarantineSparesOpenRealms(t *testing.T) {
 	beginQuarantine(c.Nodes[0])
 	if !getsRemoteEvent(c, a) {
 		t.Error("an anonymous session without rules misses events")
+	}
+}
+
+// A peer publishes the testament of an open session during a partition. That session would never
+// get it, so the quarantine has not cost it an event.
+func TestQuarantineDoesNotCountOwnTestamentAsMissed(t *testing.T) {
+	c := routertest.New(t, 2, 1, 0, worker.Limits{})
+	n := c.Nodes[0]
+	n.Reload(realmWith(allowing("hr.")))
+	owner := c.Connect("owner", 0, 0, wamp.JSON, 0)
+	c.SendAndSettle(owner, revocable, `[32,1,{},"hr.left"]`)
+	joined(c, revocable, `[32,1,{},"hr.left"]`)
+
+	f := wire.Frame{
+		Kind: wire.PublishTestament, Flags: wire.FlagOrphaned, Realm: []byte("r"), URI: []byte("hr.left"), ID: 7,
+		Serializer: wamp.JSON,
+	}
+	if _, err := fmt.Sscanf(owner.Received[0], "[2,%d", &f.From.Session); err != nil {
+		t.Fatal(err)
+	}
+
+	beginQuarantine(n)
+	n.Feed(0, worker.Input{Kind: worker.InFrame, Node: routertest.SlotOf(0, 1), Bytes: wire.AppendFrame(nil, &f)})
+
+	if got := n.Workers[0].Stats().EventsQuarantined; got != 1 {
+		t.Errorf("%d events are counted as withheld, want only that of the other subscriber", got)
 	}
 }
 
