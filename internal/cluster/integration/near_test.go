@@ -511,3 +511,29 @@ func TestQueuedRequestsAndASlowAuthorizer(t *testing.T) {
 		})
 	}
 }
+
+// The first PUBLISH waits for its subscription, so the rest is queued when it suspends the session.
+func TestSuspensionDoesNotUseUpTheWaitsOfQueuedRequests(t *testing.T) {
+	t.Parallel()
+	w := newNearWorld(t, shortLatency)
+	page := w.Join(0, "realm1")
+	w.sendAtOnce(page, `[32,1,{},"t.a"]`, `[16,2,{"retain":true,"x_retain_required":true},"t.b",[1]]`,
+		`[32,3,{},"t.b"]`, `[16,4,{"exclude_me":false},"t.b",["own"]]`)
+
+	hasStalled := false
+	w.AroundTurn = func(turn func()) {
+		turn()
+		if !hasStalled && len(page.Received) > 0 {
+			hasStalled = true
+			w.Now += int64(nearWaitLimit)
+		}
+	}
+	w.Advance(time.Second)
+
+	if got := typesOf(page.Received); got != "33 33 36" {
+		t.Errorf("the page got the types %s, want 33 33 36", got)
+	}
+	if got := w.timeouts(0); got != 0 {
+		t.Errorf("counted %d timeouts, want none", got)
+	}
+}

@@ -354,6 +354,26 @@ func TestRenewalCanKeepTheAuthorizersGrants(t *testing.T) {
 	w.expect(w.boss)
 }
 
+// The requests arrive while the authorizer is slow, so the renewal tries to overtake them. When its
+// turn comes, they wait for the first subscription.
+func TestPostponedRenewalFollowsRequestsThatWaitForASubscription(t *testing.T) {
+	w := withAuthorizer(t)
+	role := customerRole()
+	role.Authorizer = &route.Authorizer{Procedure: "auth.decide", Timeout: time.Minute}
+	w.reload(role)
+	a := w.login("joe", tokenWith("joe", `"rooms":["red"]`), `[32,1,{},"news"]`)
+	w.advance(2 * time.Second)
+
+	w.SendAndSettle(a, `[16,2,{"acknowledge":true},"room.red"]`, `[32,3,{},"user.joe.b"]`,
+		`[16,4,{"exclude_me":false},"user.joe.b",["own"]]`, renewWith(tokenWith("joe", `"rooms":["blue"]`)))
+	w.respond(`"news"`, `true`)
+	w.advance(3 * time.Second)
+	w.expect(a, `[33,1,`, `[17,2,`, `[33,3,`, `[36,…"own"`)
+
+	w.respond(`"news"`, `true`)
+	w.expect(a, renewed)
+}
+
 func TestAuthenticatorReturnsClaims(t *testing.T) {
 	w := newTokenWorld(t, customerRole())
 	w.SendAndSettle(w.boss, `[64,1,{},"auth.login"]`)
