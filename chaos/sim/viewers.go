@@ -11,7 +11,8 @@ import (
 // has new clients on random nodes, in a realm that the ledger does not record. These rules apply
 // while no fault affects the nodes of a scene:
 //
-//   - A healthy viewer of the same backend gets every event in order, and never waits long for one.
+//   - A healthy viewer of the same backend gets every event in order, and never waits long for one,
+//     unless the run's large events fill a link that the feed needs.
 //   - In a transfer, the slow viewer gets every event in order, and stays connected.
 //
 // Whatever happens to other nodes, a paused backend must not take its own node for dead.
@@ -86,6 +87,7 @@ type viewerScene struct {
 	backend, slowViewer *viewerClient
 	healthyViewer       *viewerClient // nil in a transfer
 	eventCount          int
+	linkWasFullAt       int64
 }
 
 func startViewerScene(t *workload) *viewerScene {
@@ -155,11 +157,27 @@ func (s *viewerScene) step() {
 
 	if s.isUndisturbed() {
 		s.publish()
-		if v := s.healthyViewer; v != nil && w.now-v.lastMessageAt > maxViewerSilence {
+		s.sampleLinks()
+		if v := s.healthyViewer; v != nil && w.now-max(v.lastMessageAt, s.linkWasFullAt) > maxViewerSilence {
 			s.fail("the healthy viewer has got no event for %v", time.Duration(maxViewerSilence))
 		}
 	}
 	w.scheduleAfter(feedEventInterval, s.step)
+}
+
+// sampleLinks records whether large events fill a link from the backend to a viewer. A full link
+// pauses all of its publishers.
+func (s *viewerScene) sampleLinks() {
+	p := s.backend.conn.site.process
+	if !s.workload.world.plan.has(withLargeEvents) || p == nil {
+		return
+	}
+
+	for _, c := range s.clients() {
+		if x, ok := p.simNode.Peer(c.conn.site.name); ok && x.Full {
+			s.linkWasFullAt = s.workload.world.now
+		}
+	}
 }
 
 func (s *viewerScene) publish() {
