@@ -19,6 +19,9 @@ type namedTest struct {
 // produce, or that make a run hang, keyed by mutant.bugDescription. A mutation test runs the named
 // test for them, instead of the simulator.
 var killingTestsByMutant = map[string]namedTest{
+	"causality: a sync request overtakes its table change": {
+		"internal/cluster/integration", "TestConfirmationDoesNotOvertakeItsTableChanges",
+	},
 	"a leave during a partition is not applied when it heals": {
 		"internal/cluster/integration", "TestRoomHealsAfterPartition",
 	},

@@ -10,6 +10,7 @@ import (
 
 	"kleeblatt/chaos/simnode"
 	"kleeblatt/chaos/simnode/simtest"
+	"kleeblatt/gossip"
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/node/config"
 	"kleeblatt/internal/router/route"
@@ -28,7 +29,7 @@ const (
 // nearWorld has the nodes a, b and c, and realm1 beside realms whose names describe them.
 type nearWorld struct{ *simtest.TenantWorld }
 
-func newNearWorld(t *testing.T, latency time.Duration) nearWorld {
+func newNearWorld(t *testing.T, latency time.Duration, changes ...func(*simnode.Config)) nearWorld {
 	w := nearWorld{&simtest.TenantWorld{
 		World:   simtest.NewWorld(t, 2),
 		Clients: map[*simtest.Loop]map[transport.ConnID]*simtest.Tenant{},
@@ -38,6 +39,9 @@ func newNearWorld(t *testing.T, latency time.Duration) nearWorld {
 		c.ExtraRealms = []route.RealmConfig{
 			{Name: "strict", Strict: true}, {Name: "off", BarrierIsOff: true}, {Name: "explicit", BarrierMillis: 1000},
 			guardedRealm(t, "guarded", false), guardedRealm(t, "guarded.strict", true),
+		}
+		for _, change := range changes {
+			change(c)
 		}
 	}
 
@@ -535,5 +539,44 @@ func TestSuspensionDoesNotUseUpTheWaitsOfQueuedRequests(t *testing.T) {
 	}
 	if got := w.timeouts(0); got != 0 {
 		t.Errorf("counted %d timeouts, want none", got)
+	}
+}
+
+// The peer needs many loop iterations for the changes, and only a few for a confirmation.
+func TestConfirmationDoesNotOvertakeItsTableChanges(t *testing.T) {
+	t.Parallel()
+	const count = 100
+	w := newNearWorld(t, 0, func(c *simnode.Config) { c.Gossip = func(c *gossip.Config) { c.Portion = 1 } })
+	owner := w.Join(0, "realm1")
+	successor := w.Join(1, "realm1")
+
+	var requests [][]byte
+	for i := range count {
+		registered, _ := w.request(owner, fmt.Sprintf(`[64,%d,{},"p.%d"]`, i+1, i+1))
+		requests = append(requests,
+			fmt.Appendf(nil, `[66,%d,%s]`, count+i+1, lastNumber.FindStringSubmatch(registered)[1]))
+	}
+
+	// The worker runs ahead, so its cluster loop gets the changes and the sync request together.
+	for _, request := range requests {
+		owner.Loop.Handler.Received(owner.Conn, request)
+	}
+	for range 3 {
+		owner.Loop.Due = true
+		owner.Loop.Turn()
+	}
+
+	hasSent := false
+	w.AroundTurn = func(turn func()) {
+		turn()
+		if !hasSent && len(owner.Received) == count {
+			hasSent = true
+			successor.Loop.Handler.Received(successor.Conn, fmt.Appendf(nil, `[64,1,{},"p.%d"]`, count))
+			successor.Loop.Due = true
+		}
+	}
+
+	if messages, _ := w.await(successor, 1); typesOf(messages) != "65" {
+		t.Errorf("a REGISTER right after the last UNREGISTERED got %q", messages)
 	}
 }
