@@ -48,7 +48,7 @@ func (b *Book) Verdicts() []*Verdict {
 		},
 		{ID: "T1b", Property: "Owners of a procedure during a partition", Sheet: b.allFigures("A2", ownerScenario)},
 		{ID: "T2", Property: "Session churn with more nodes", Sheet: b.allFigures("C1", capacityScenario)},
-		{ID: "T3", Property: "Events right after SUBSCRIBED", Sheet: b.allFigures("C2", latencyScenario)},
+		{ID: "T3", Property: "Events right after SUBSCRIBED", Sheet: b.allFigures("C2", farScenario)},
 		{ID: "T4", Property: "Frames between nodes per publication", Sheet: b.allFigures("S1")},
 		{ID: "T5", Property: "Memory after subscription churn", Sheet: b.allFigures("M1")},
 		{ID: "T5b", Property: "Unexpected node exits", Sheet: b.allFigures("A1")},

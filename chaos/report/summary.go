@@ -6,7 +6,8 @@ const (
 	noMajorityScenario = "A5"
 	leaderScenario     = "A6"
 	frozenScenario     = "A7"
-	latencyScenario    = "C3"
+	farScenario        = "C3"
+	nearScenario       = "C5"
 	capacityScenario   = "C4"
 )
 
@@ -35,6 +36,8 @@ var ownerItems = []item{
 
 var minorityItems = []item{
 	{label: "SUBSCRIBE accepted", id: ownerScenario, figure: "owner side: SUBSCRIBE accepted"},
+	{label: "median time until SUBSCRIBED", id: ownerScenario, figure: "owner side: SUBSCRIBE accepted p50"},
+	{label: "longest time until SUBSCRIBED", id: ownerScenario, figure: "owner side: SUBSCRIBE accepted max"},
 	{label: "SUBSCRIBE gets an error", id: ownerScenario, figure: "owner side: SUBSCRIBE error"},
 	{label: "SUBSCRIBE times out", id: ownerScenario, figure: "owner side: SUBSCRIBE timeout"},
 	{label: "median time until the error", id: ownerScenario, figure: "owner side: SUBSCRIBE error p50"},
@@ -77,25 +80,20 @@ var otherFaultItems = []item{
 	},
 }
 
-var latencyItems = []item{
-	{label: "plain: median time until SUBSCRIBED", id: latencyScenario, figure: "plain: SUBSCRIBED p50"},
-	{label: "plain: the same on the leader", id: latencyScenario, figure: "plain: SUBSCRIBED p50 on the leader"},
-	{
-		label:  "plain: events missed right afterwards",
-		id:     latencyScenario,
-		figure: "plain: missed right after SUBSCRIBED",
-	},
-	{label: "`x_barrier`: median time until SUBSCRIBED", id: latencyScenario, figure: "barrier: SUBSCRIBED p50"},
-	{
-		label:  "`x_barrier`: the same on the leader",
-		id:     latencyScenario,
-		figure: "barrier: SUBSCRIBED p50 on the leader",
-	},
-	{
-		label:  "`x_barrier`: events missed right afterwards",
-		id:     latencyScenario,
-		figure: "barrier: missed right after SUBSCRIBED",
-	},
+// latencyItems returns the rows for a scenario that measures the latency of SUBSCRIBE.
+func latencyItems(id string) []item {
+	return []item{
+		{label: "plain: median time until SUBSCRIBED", id: id, figure: "plain: SUBSCRIBED p50"},
+		{label: "plain: the same on the leader", id: id, figure: "plain: SUBSCRIBED p50 on the leader"},
+		{label: "plain: events missed right afterwards", id: id, figure: "plain: missed right after SUBSCRIBED"},
+		{label: "`x_barrier`: median time until SUBSCRIBED", id: id, figure: "barrier: SUBSCRIBED p50"},
+		{label: "`x_barrier`: the same on the leader", id: id, figure: "barrier: SUBSCRIBED p50 on the leader"},
+		{
+			label:  "`x_barrier`: events missed right afterwards",
+			id:     id,
+			figure: "barrier: missed right after SUBSCRIBED",
+		},
+	}
 }
 
 // summary returns the main tables. Those of scenarios that have not run are empty.
@@ -107,7 +105,8 @@ func (b *Book) summary() []section {
 		},
 		{"raft-minority", "Clients of the minority", b.sheet("on the minority side", minorityItems)},
 		{"raft-faults", "No majority, and no leader", b.sheet("other faults", otherFaultItems)},
-		{"raft-latency", "SUBSCRIBE latency", b.sheet("80 ms RTT between nodes", latencyItems)},
+		{"raft-near", "SUBSCRIBE latency, near nodes", b.sheet("10 ms RTT between nodes", latencyItems(nearScenario))},
+		{"raft-latency", "SUBSCRIBE latency, far nodes", b.sheet("80 ms RTT between nodes", latencyItems(farScenario))},
 		{"raft-capacity", "Capacity for session churn", b.capacity()},
 		{"raft-paper", "Scenarios of the 2019 paper", b.paper()},
 	}

@@ -13,6 +13,8 @@ const (
 	publishedSeeds = 5
 	// controlSystem is the gossip system under another name.
 	controlSystem = "gossip-control"
+	// noWaitSystem is the gossip system without the waits for near nodes.
+	noWaitSystem = "gossip-barrier-off"
 	// concurrentRuns is how many wait-bound runs of the published matrix share the machine.
 	concurrentRuns = 5
 	// publishedStagger separates their starts, because starting a cluster takes more CPU time than
@@ -29,11 +31,11 @@ type selection struct {
 	nodes    []int
 	duration time.Duration
 	// the minimum duration per node, so that nodes that share a CPU get enough profile samples
-	perNode      time.Duration
-	controlNodes []int         // the cluster sizes at which controlSystem runs; nil means all
-	repeats      int           // 0: publishedSeeds
-	overhead     time.Duration // the duration of a run in addition to its load
-	concurrent   bool          // the runs mostly wait, so several run at a time
+	perNode    time.Duration
+	onlyAt     map[string][]int // the cluster sizes at which a system runs, if not at all of them
+	repeats    int              // 0: publishedSeeds
+	overhead   time.Duration    // the duration of a run in addition to its load
+	concurrent bool             // the runs mostly wait, so several run at a time
 }
 
 // published is the matrix behind docs/internals/evaluation.md.
@@ -42,13 +44,15 @@ var published = []selection{
 	{part: "faults", id: "A5", overhead: 11 * time.Second, concurrent: true},
 	{part: "faults", id: "A6", overhead: 11 * time.Second, concurrent: true},
 	{part: "faults", id: "A7", concurrent: true},
-	{part: "latency", id: "C3", overhead: 3 * time.Second},
+	{part: "latency", id: "C3", duration: 4 * time.Second, overhead: 3 * time.Second},
+	{part: "latency", id: "C5", overhead: 3 * time.Second},
 	{
-		part:         "capacity",
-		id:           "C4",
-		controlNodes: []int{1, 16},
-		perNode:      625 * time.Millisecond,
-		overhead:     2500 * time.Millisecond,
+		part:     "capacity",
+		id:       "C4",
+		nodes:    []int{1, 4, 8, 16},
+		onlyAt:   map[string][]int{controlSystem: {1, 16}, noWaitSystem: {4}},
+		perNode:  625 * time.Millisecond,
+		overhead: 2500 * time.Millisecond,
 	},
 	{part: "paper", id: "L1", systems: []string{"gossip", "raft-etcd"}, duration: 30 * time.Second, concurrent: true},
 	{part: "paper", id: "L2", systems: []string{"kleeblatt-tcp"}, repeats: 1},
@@ -111,7 +115,7 @@ func (s *selection) cells(commit string, repeats int) (cells []Cell) {
 		for _, nodes := range sizes {
 			for i := range names {
 				system := names[(i+round-1)%len(names)] // no system always runs first
-				if system == controlSystem && s.controlNodes != nil && !slices.Contains(s.controlNodes, nodes) {
+				if only, ok := s.onlyAt[system]; ok && !slices.Contains(only, nodes) {
 					continue
 				}
 				cells = append(cells, Cell{

@@ -101,22 +101,37 @@ func Names() []string {
 	return entries
 }
 
-// controlSuffix turns the name of a built-in system into that of its control, which is the same
-// system under another name.
-const controlSuffix = "-control"
+// variants maps a suffix of a system's name to the change that it makes to that system.
+var variants = map[string]func(s *System){
+	"-control": func(s *System) {
+		s.About = "identical to " + s.Name + ", to show the spread between runs"
+	},
+	"-barrier-off": func(s *System) {
+		s.About = s.Name + " with `barrier: off`, so that no response waits for near nodes"
+		s.Command = append(s.Command, "--realm", s.Realm+",barrier=off")
+	},
+}
 
 // Load reads a system by its name, or from a file whose name ends in .yaml. NAME-control is the
 // system NAME again: the difference between the results of the two is the noise of a measurement.
+// NAME-barrier-off is NAME with barrier=off in its realm.
 func Load(name string) (*System, error) {
-	if original, ok := strings.CutSuffix(name, controlSuffix); ok {
+	for suffix, change := range variants {
+		original, ok := strings.CutSuffix(name, suffix)
+		if !ok {
+			continue
+		}
+
 		s, err := Load(original)
 		if err != nil {
 			return nil, err
 		}
-		s.Name += controlSuffix
-		s.About = "identical to " + original + ", to show the spread between runs"
+
+		change(s)
+		s.Name += suffix
 		return s, nil
 	}
+
 	var text []byte
 	var err error
 	if strings.HasSuffix(name, ".yaml") {
