@@ -97,7 +97,11 @@ func appTable(results []Result) string {
 			withRange(appRatios(results, 1, r.alone), twoDecimals),
 			withRange(appRatios(results, appRivalNodes, r.cluster), twoDecimals),
 		}[:clusterColumns]
-		if hasTwoCPUs {
+		switch {
+		case !hasTwoCPUs:
+		case r.alone >= appClosing: // the load on two CPUs ends before this operation
+			cells = append(cells, "not run")
+		default:
 			cells = append(cells, withRange(appRatiosOnTwoCPUs(results, r.alone), twoDecimals))
 		}
 		return cells
