@@ -170,6 +170,8 @@ func (p *player) playStep(ctx context.Context, st step) error {
 		return p.signalNode(numberAt(st.words, 1), syscall.SIGKILL)
 	case "terminate":
 		return p.signalNode(numberAt(st.words, 1), syscall.SIGTERM)
+	case "restart":
+		return p.restartNode(ctx, numberAt(st.words, 1))
 	}
 	name, number, _ := strings.Cut(fmt.Sprint(st.words[0]), "#")
 	conn, _ := strconv.Atoi(number)
@@ -211,6 +213,18 @@ func (p *player) signalNode(number int, signal syscall.Signal) error {
 		go p.cluster.End(number-1, signal, p.run.Timeout)
 	}
 	return nil
+}
+
+// restartNode kills a node of the scenario's own cluster if it is still running, starts it again,
+// and waits until it has its links.
+func (p *player) restartNode(ctx context.Context, number int) error {
+	if err := p.signalNode(number, syscall.SIGKILL); err != nil {
+		return err
+	}
+	if err := p.cluster.Restart(number - 1); err != nil {
+		return err
+	}
+	return testbed.AwaitMesh(ctx, p.cluster)
 }
 
 // newObject returns an object, which later steps can use if the step names it.
