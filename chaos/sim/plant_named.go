@@ -35,7 +35,7 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/store/eventstore", "TestFlappingSourceCausesOneBatchAtATime",
 	},
 	"a subscription does not wait for a busy source": {
-		"internal/store/eventstore/integration", "TestSubscribeWaitsForABusySource",
+		"internal/store/integration", "TestSubscribeWaitsForABusySource",
 	},
 	"calls from a lost node keep running": {
 		"internal/router/worker", "TestOneSidedLossEndsCallsOnBothSidesLEV04",
@@ -66,46 +66,46 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/router/worker", "TestP15_LiveCopyOfReplayedEventIsDropped",
 	},
 	"a node is ready before it has the revocations": {
-		"internal/store/revocation/replica", "TestJoiningNodeHasRevocationsBeforeItIsReady",
+		"internal/store/integration", "TestJoiningNodeHasRevocationsBeforeItIsReady",
 	},
 	"a publisher's previous node is not awaited": {
-		"internal/store/eventstore/integration", "TestPublisherMovesTwice",
+		"internal/store/integration", "TestPublisherMovesTwice",
 	},
 	"the debt of a crashed node is ignored": {
-		"internal/store/eventstore/integration", "TestNodeDiesBeforeNewReplicasCatchUp",
+		"internal/store/integration", "TestNodeDiesBeforeNewReplicasCatchUp",
 	},
 	"a stalled node vouches for a crashed one": {
-		"internal/store/eventstore/integration", "TestStalledNodeIsNoWitness",
+		"internal/store/integration", "TestStalledNodeIsNoWitness",
 	},
 	"a refused connection proves a crash": {
-		"internal/store/eventstore/integration", "TestRejectingFirewallIsAPartition",
+		"internal/store/integration", "TestRejectingFirewallIsAPartition",
 	},
 	"events for a node behind a firewall vanish": {
 		"internal/cluster/integration", "TestOutageBehindRejectingFirewall",
 	},
 	"unnamed predecessors are not awaited": {
-		"internal/store/eventstore/integration", "TestReplayWaitsForUnnamedPredecessors",
+		"internal/store/integration", "TestReplayWaitsForUnnamedPredecessors",
 	},
 	"the wait for a running replay times out": {
-		"internal/store/eventstore/integration", "TestReplayOfAPredecessorHasNoTimeout",
+		"internal/store/integration", "TestReplayOfAPredecessorHasNoTimeout",
 	},
 	"an orderly shutdown is reported as a gap": {
-		"internal/store/eventstore/integration", "TestPositionFollowsALateConfirmation",
+		"internal/store/integration", "TestPositionFollowsALateConfirmation",
 	},
 	"on_partition lists a returning node after its on_up": {
 		"internal/cluster/integration", "TestPartitionListsNoNodeThatIsUp",
 	},
 	"skipping a source without events is reported as a gap": {
-		"internal/store/eventstore/integration", "TestSkippingAQuietSourceCausesNoGap",
+		"internal/store/integration", "TestSkippingAQuietSourceCausesNoGap",
 	},
 	"a late confirmation undoes a reset": {
 		"internal/store/eventstore", "TestLateConfirmationDoesNotUndoAReset",
 	},
 	"the first reader starts at a stale number": {
-		"internal/store/eventstore/integration", "TestFirstReaderNeedsANewConfirmation",
+		"internal/store/integration", "TestFirstReaderNeedsANewConfirmation",
 	},
 	"a returning client starts behind its events": {
-		"internal/store/eventstore/integration", "TestReturningClientMayBeAheadOfItsNewNode",
+		"internal/store/integration", "TestReturningClientMayBeAheadOfItsNewNode",
 	},
 	"events between two slices are lost": {
 		"internal/store/eventstore", "TestSliceOfAPageIsOutdated",
@@ -114,50 +114,50 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/store/eventstore", "TestReplicaLearnsOfLossesDespiteALostReport",
 	},
 	"an early read is not repeated": {
-		"internal/store/pertopic/integration", "TestEarlyReadIsRepeatedIfItLacksAnEvent",
+		"internal/store/integration", "TestEarlyReadIsRepeatedIfItLacksAnEvent",
 	},
 	"a failed poll counts as a repair": {
 		"internal/store/roll", "TestFailedPollDoesNotCountAsRepair",
 	},
 	"a failed query counts as an older release": {
-		"internal/store/pertopic/integration", "TestFailedQueriesDoNotMakeAPeerAnOlderRelease",
+		"internal/store/integration", "TestFailedQueriesDoNotMakeAPeerAnOlderRelease",
 	},
 	"evictions count as sent after a failure": {
-		"internal/store/pertopic/integration", "TestFailedRequestsDoNotHandOverEvictions",
+		"internal/store/integration", "TestFailedRequestsDoNotHandOverEvictions",
 	},
 	"a lost link counts as a handover": {
 		"internal/cluster/integration", "TestLostLinkToAnOlderPeerIsNoHandover",
 	},
 	"a refused connection completes a read": {
-		"internal/store/pertopic/integration", "TestNodeThatStartsBehindARejectingFirewallGivesANotice",
+		"internal/store/integration", "TestNodeThatStartsBehindARejectingFirewallGivesANotice",
 	},
 	"an older release's guess completes a read": {
 		"internal/store/roll", "TestOlderReleaseDoesNotEndTheWaitForARefusingNode",
 	},
 	"a refusing node is awaited for ever after its peers have left": {
-		"internal/store/pertopic/integration", "TestRefusingNodeIsGivenUpAfterAllItsPeersAreReplaced",
+		"internal/store/integration", "TestRefusingNodeIsGivenUpAfterAllItsPeersAreReplaced",
 	},
 	"a restart cancels forget_after": {
-		"internal/store/pertopic/integration", "TestLaterFaultsDoNotCancelForgetting",
+		"internal/store/integration", "TestLaterFaultsDoNotCancelForgetting",
 	},
 	"a proof outlasts the return of its node": {
 		"internal/store/roll", "TestAnyReturnSupersedesAProof",
 	},
 	"events are stamped by the slow clock": {
-		"internal/store/pertopic/integration", "TestOneWrongClockWhileANodeIsAbsent",
+		"internal/store/integration", "TestOneWrongClockWhileANodeIsAbsent",
 	},
 	"a restarted node does not learn of its earlier kept subscriptions": {
-		"internal/store/eventstore/integration", "TestRestartedNodeKeepsItsEarlierSubscriptions",
+		"internal/store/integration", "TestRestartedNodeKeepsItsEarlierSubscriptions",
 	},
 	"a joining node misses a subscriber that leaves": {
 		"internal/store/eventstore", "TestSubscriberDisconnectsBetweenTheListAndTheTables",
 	},
 	"a delta of one change is ignored as old": {"crdt", "TestApplySkipsOnlyKnownChanges"},
 	"histories: a log is copied to new replicas only": {
-		"internal/store/pertopic/integration", "TestSecondCopyIsMadeAfterANodeLeavesWithAnOutdatedView",
+		"internal/store/integration", "TestSecondCopyIsMadeAfterANodeLeavesWithAnOutdatedView",
 	},
 	"histories: a read trusts the reader's view": {
-		"internal/store/pertopic/integration", "TestReadFollowsALogThatMovesToNewNodes",
+		"internal/store/integration", "TestReadFollowsALogThatMovesToNewNodes",
 	},
 	"histories: a read trusts every trim": {
 		"internal/store/pertopic", "TestEventThatADiscardedRetryHasDisplacedIsReported",
@@ -172,46 +172,46 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/cluster/integration", "TestCheckFailsIfAStoreCannotCompare",
 	},
 	"single-faults: wait ignores limits.history_bytes": {
-		"internal/store/pertopic/integration", "TestVerdictPredictsWhetherAStopExceedsABudget",
+		"internal/store/integration", "TestVerdictPredictsWhetherAStopExceedsABudget",
 	},
 	"single-faults: a full budget keeps a node on its own disk unready": {
-		"internal/store/pertopic/integration", "TestOnlyAHealthyOwnDiskExcusesAMissingShare",
+		"internal/store/integration", "TestOnlyAHealthyOwnDiskExcusesAMissingShare",
 	},
 
 	// The join between the past and the live events, retries, and resumes.
 	"older events follow the past": {
-		"internal/store/pertopic/integration", "TestFloorDiscardsRetries",
+		"internal/store/integration", "TestFloorDiscardsRetries",
 	},
 	"a retry repeats the past of an ordinary subscription": {
-		"internal/store/pertopic/integration", "TestFloorDiscardsRetries",
+		"internal/store/integration", "TestFloorDiscardsRetries",
 	},
 	"a floor costs an ordinary handler events": {
-		"internal/store/pertopic/integration", "TestFloorWithAnEarlierHandler",
+		"internal/store/integration", "TestFloorWithAnEarlierHandler",
 	},
 	"a floor hides a hole in an incomplete past": {
-		"internal/store/pertopic/integration", "TestFloorReportsAHoleInAnIncompletePast",
+		"internal/store/integration", "TestFloorReportsAHoleInAnIncompletePast",
 	},
-	"a resume discards the floors": {"internal/store/pertopic/integration", "TestFloorDiscardsRetries"},
+	"a resume discards the floors": {"internal/store/integration", "TestFloorDiscardsRetries"},
 	"a retry doubles when a subscription becomes kept": {
-		"internal/store/eventstore/integration", "TestRetryAfterASubscriptionBecomesKept",
+		"internal/store/integration", "TestRetryAfterASubscriptionBecomesKept",
 	},
 	"a retry doubles when resume makes a subscription kept": {
-		"internal/store/eventstore/integration", "TestRetryBeforeTheFirstResume",
+		"internal/store/integration", "TestRetryBeforeTheFirstResume",
 	},
 	"the past is forgotten when its subscription becomes kept": {
-		"internal/store/pertopic/integration", "TestResultCountsAfterItsSubscriptionBecomesKept",
+		"internal/store/integration", "TestResultCountsAfterItsSubscriptionBecomesKept",
 	},
 	"an inherited floor hides an unrecorded event": {
-		"internal/store/pertopic/integration", "TestUnrecordedEventOfASubscriptionThatBecomesKept",
+		"internal/store/integration", "TestUnrecordedEventOfASubscriptionThatBecomesKept",
 	},
 	"a full table of awaited retries delivers one twice": {
 		"internal/router/worker", "TestAwaitedRetriesAreRefusedAtTheLimitUntilASubscriberLeaves",
 	},
 	"the position that skips a source follows the result": {
-		"internal/store/pertopic/integration", "TestPastOfAnUnreachableNodeIsNotReplayedAfterAResume",
+		"internal/store/integration", "TestPastOfAnUnreachableNodeIsNotReplayedAfterAResume",
 	},
 	"the position with an orphaned retry follows the result": {
-		"internal/store/pertopic/integration", "TestUnrecordedEventIsReportedAfterAnImmediateResume",
+		"internal/store/integration", "TestUnrecordedEventIsReportedAfterAnImmediateResume",
 	},
 	"a delayed page ends the skipping of the past": {
 		"internal/store/eventstore", "TestLateConfirmationDoesNotLetOlderEventsFollowThePast",
@@ -220,37 +220,37 @@ var killingTestsByMutant = map[string]namedTest{
 		"transport/link", "TestRequestOvertakesTheBacklogOfAThinPath",
 	},
 	"an unknown source gets no floor": {
-		"internal/store/pertopic/integration", "TestPastOfANodeThatSeemedDeadIsNotReplayed",
+		"internal/store/integration", "TestPastOfANodeThatSeemedDeadIsNotReplayed",
 	},
 	"a replay ignores its source's floor": {
-		"internal/store/pertopic/integration", "TestPastOfANodeThatSeemedDeadIsNotReplayed",
+		"internal/store/integration", "TestPastOfANodeThatSeemedDeadIsNotReplayed",
 	},
 	"the floors of recent events stay out of positions": {
-		"internal/store/pertopic/integration", "TestFloorsTravelDespiteAWrongTimestamp",
+		"internal/store/integration", "TestFloorsTravelDespiteAWrongTimestamp",
 	},
 	"a burst of results precedes its position": {
-		"internal/store/pertopic/integration", "TestPositionPrecedesResultBeyondTheAllowance",
+		"internal/store/integration", "TestPositionPrecedesResultBeyondTheAllowance",
 	},
 	"a new incarnation gets a retry without its x_once id": {
-		"internal/store/eventstore/integration", "TestRetryDuringTheHandshakeOfANewIncarnation",
+		"internal/store/integration", "TestRetryDuringTheHandshakeOfANewIncarnation",
 	},
 	"a new link strips the history flag of an event": {
-		"internal/store/pertopic/integration", "TestPastIsNotRepeatedByALinkThatComesUpLater",
+		"internal/store/integration", "TestPastIsNotRepeatedByALinkThatComesUpLater",
 	},
 	"a read ignores that its topic has moved": {
-		"internal/store/pertopic/integration", "TestReadFollowsAnEventThatMovesBetweenKnownNodes",
+		"internal/store/integration", "TestReadFollowsAnEventThatMovesBetweenKnownNodes",
 	},
 	"no position follows the replay of old events": {
-		"internal/store/eventstore/integration", "TestPositionFollowsTheReplayOfOldEvents",
+		"internal/store/integration", "TestPositionFollowsTheReplayOfOldEvents",
 	},
 	"last skips a replay without a notice": {
-		"internal/store/pertopic/integration", "TestPastOfAnUnreachableNodeIsNotReplayedAfterAResume",
+		"internal/store/integration", "TestPastOfAnUnreachableNodeIsNotReplayedAfterAResume",
 	},
 	"last does not wait for the replay of a stopped node": {
-		"internal/store/pertopic/integration", "TestLastWaitsForTheReplayOfAStoppedNode",
+		"internal/store/integration", "TestLastWaitsForTheReplayOfAStoppedNode",
 	},
 	"last does not wait for an overtaken event": {
-		"internal/store/pertopic/integration", "TestEarlierHandlerGetsAnOvertakenEventOfThePast",
+		"internal/store/integration", "TestEarlierHandlerGetsAnOvertakenEventOfThePast",
 	},
 	"a displaced event ends the past": {
 		"internal/store/history", "TestEventThatIsDisplacedDuringTheReadDoesNotEndThePast",
@@ -260,31 +260,31 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/store/history", "TestHistoriesOfPeersMergeInPublisherOrder",
 	},
 	"ordinary subscribers lose overtaken events": {
-		"internal/store/eventstore/integration", "TestOvertakenEventsArriveLateButReplaceNoNewerValue",
+		"internal/store/integration", "TestOvertakenEventsArriveLateButReplaceNoNewerValue",
 	},
 	"a publisher that alternates between nodes loses events": {
 		"internal/store/eventstore", "TestAlternatingPublisherLosesNothingWithinTheLimits",
 	},
 	"a late event replaces a newer retained value": {
-		"internal/store/eventstore/integration", "TestOvertakenEventsArriveLateButReplaceNoNewerValue",
+		"internal/store/integration", "TestOvertakenEventsArriveLateButReplaceNoNewerValue",
 	},
 	"a late event replaces a newer x_newest value": {
-		"internal/store/eventstore/integration", "TestOvertakenEventsArriveLateButReplaceNoNewerValue",
+		"internal/store/integration", "TestOvertakenEventsArriveLateButReplaceNoNewerValue",
 	},
 	"a late event follows a new subscriber's retained event": {
-		"internal/store/eventstore/integration", "TestLateValueDoesNotFollowTheRetainedEventOfANewSubscriber",
+		"internal/store/integration", "TestLateValueDoesNotFollowTheRetainedEventOfANewSubscriber",
 	},
 	"a late event with a fast clock is retained": {
-		"internal/store/eventstore/integration", "TestLateEventWithAFastClockIsNotRetained",
+		"internal/store/integration", "TestLateEventWithAFastClockIsNotRetained",
 	},
 	"a young node does not wait for earlier events": {
-		"internal/store/eventstore/integration", "TestYoungNodeWaitsForUnnamedPredecessors",
+		"internal/store/integration", "TestYoungNodeWaitsForUnnamedPredecessors",
 	},
 	"a young node counts an outage from its own start": {
-		"internal/store/eventstore/integration", "TestYoungNodeCountsAnOutageFromItsBeginning",
+		"internal/store/integration", "TestYoungNodeCountsAnOutageFromItsBeginning",
 	},
 	"a crash before the first session is replayed": {
-		"internal/store/eventstore/integration", "TestCrashBeforeTheFirstSessionIsNotReplayed",
+		"internal/store/integration", "TestCrashBeforeTheFirstSessionIsNotReplayed",
 	},
 	"every change of replicas raises the debt": {
 		"internal/store/eventstore", "TestCrashRightAfterAChangeOfReplicas",
@@ -293,43 +293,43 @@ var killingTestsByMutant = map[string]namedTest{
 		"internal/store/eventstore", "TestCrashRightAfterAChangeOfReplicas",
 	},
 	"an orphaned retry is reported on other topics": {
-		"internal/store/pertopic/integration", "TestLastAfterACrashCausesNoNoticeOnAnotherTopic",
+		"internal/store/integration", "TestLastAfterACrashCausesNoNoticeOnAnotherTopic",
 	},
 	"a resume widens the skipped ranges to all topics": {
 		"internal/store/eventstore", "TestSkippedRangesSurviveAResume",
 	},
 	"a retry from before the subscription is reported": {
-		"internal/store/eventstore/integration", "TestRetryFromBeforeTheSubscriptionCausesNoNoticeAfterAResume",
+		"internal/store/integration", "TestRetryFromBeforeTheSubscriptionCausesNoNoticeAfterAResume",
 	},
 	"a subscription after a resume is told of an old retry": {
-		"internal/store/eventstore/integration", "TestRetryCausesNoNoticeOnASubscriptionThatFollowsTheResume",
+		"internal/store/integration", "TestRetryCausesNoNoticeOnASubscriptionThatFollowsTheResume",
 	},
 	"a past after a resume lacks an unrecorded event silently": {
-		"internal/store/pertopic/integration", "TestUnrecordedEventIsReportedToASubscriptionThatFollowsTheResume",
+		"internal/store/integration", "TestUnrecordedEventIsReportedToASubscriptionThatFollowsTheResume",
 	},
 	"subscribing on a slow link starves other topics": {
-		"internal/store/eventstore/integration", "TestSubscribingOnASlowLinkStopsNoOtherTopic",
+		"internal/store/integration", "TestSubscribingOnASlowLinkStopsNoOtherTopic",
 	},
 	"a page confirms a later subscription": {
-		"internal/store/eventstore/integration", "TestPageDoesNotConfirmALaterSubscription",
+		"internal/store/integration", "TestPageDoesNotConfirmALaterSubscription",
 	},
 	"a page is discarded after its timeout": {
-		"internal/store/eventstore/integration", "TestSubscribingOnASlowLinkStopsNoOtherTopic",
+		"internal/store/integration", "TestSubscribingOnASlowLinkStopsNoOtherTopic",
 	},
 	"kept subscriptions expire in steps of 50 ms": {
 		"internal/store/eventstore", "TestKeptSubscriptionsExpireOnceASecond",
 	},
 	"flush does not wait for incoming events": {
-		"internal/store/eventstore/integration", "TestFlushWaitsForIncomingEvents",
+		"internal/store/integration", "TestFlushWaitsForIncomingEvents",
 	},
 	"a subscription misses a resume without a notice": {
 		"internal/client/resume", "TestMissedResumeIsReportedInALaterSession",
 	},
 	"flush leaves waiting x_newest values behind": {
-		"internal/store/eventstore/integration", "TestWaitingNewestValuesPrecedeTheEndOfASession",
+		"internal/store/integration", "TestWaitingNewestValuesPrecedeTheEndOfASession",
 	},
 	"a shutdown discards waiting x_newest values": {
-		"internal/store/eventstore/integration", "TestWaitingNewestValuesPrecedeTheEndOfASession",
+		"internal/store/integration", "TestWaitingNewestValuesPrecedeTheEndOfASession",
 	},
 }
 

@@ -1,6 +1,6 @@
 package mesh
 
-// This file exports what the tests in the directory integration need. The node does not use it.
+// This file exports what the tests in internal/cluster/integration need. The node does not use it.
 
 // The limits that tests approach.
 const (

@@ -10,7 +10,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// Delivery across nodes is tested on whole nodes, in integration/resume_test.go and by the
+// Delivery across nodes is tested on whole nodes, in internal/store/integration and by the
 // simulator.
 
 // testNode is a node with one worker and no peers.

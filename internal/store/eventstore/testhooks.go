@@ -2,7 +2,7 @@ package eventstore
 
 import "slices"
 
-// This file exports what the tests in the directory integration need. The node does not use it.
+// This file exports what the tests in internal/store/integration need. The node does not use it.
 
 // Replicas returns the names of the nodes that hold copies of this node's buffers.
 func (r *Roster) Replicas() (names []string) {

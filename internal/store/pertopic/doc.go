@@ -47,7 +47,7 @@
 //     own copies early, and stamps its events with the wrong time while it reaches no peer.
 //
 // The following sections argue each invariant, and name its checks. The tests are in this package
-// and in its directory integration. The functions whose names begin with "check" are in the
+// and in internal/store/integration. The functions whose names begin with "check" are in the
 // simulator, chaos/sim.
 //
 // # Merging (1)

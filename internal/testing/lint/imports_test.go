@@ -65,6 +65,7 @@ var mayImport = map[string][]string{
 		"internal/router/route", "internal/router/tables", "internal/wamp", "internal/router/wire",
 		"internal/router/worker", "internal/store/safety",
 	},
+	"internal/cluster/integration": nil,
 	"internal/cluster/mesh": {
 		"internal/base/errno", "broker", "transport", "internal/auth", "internal/base/machine", "internal/router/wire",
 	},
@@ -131,6 +132,7 @@ var mayImport = map[string][]string{
 		"broker", "gossip", "internal/cluster/peer", "internal/base/machine", "internal/router/tables",
 		"internal/router/wire",
 	},
+	"internal/store/integration": nil,
 	"internal/store/history": {
 		"broker", "internal/store/placement", "internal/store/eventstore", "internal/base/machine",
 		"internal/router/route", "internal/router/wire", "internal/wamp", "internal/wamp/codec",
@@ -296,28 +298,25 @@ var testsMayImport = map[string][]string{
 		"github.com/goccy/go-yaml",
 	},
 	// yaml: the alert rules
-	"cmd/release": {"internal/node/config", "internal/ops/alarm", "github.com/goccy/go-yaml"},
+	"cmd/release":             {"internal/node/config", "internal/ops/alarm", "github.com/goccy/go-yaml"},
+	"internal/cluster/mesh":   {"internal/wamp"},
+	"internal/store/handover": {"internal/wamp/codec", "internal/router/route", "internal/wamp"},
 	// These tests run whole nodes with chaos/simnode/simtest.
-	"internal/cluster": {
-		"internal/ops/alarm", "internal/auth", "internal/store/boltstore", "internal/wamp/codec",
-		"internal/node/config", "internal/client/resume",
+	"internal/cluster/integration": {
+		"broker", "crdt", "gossip", "internal/auth", "internal/base/machine", "internal/client/resume",
+		"internal/cluster", "internal/cluster/mesh", "internal/node", "internal/node/config", "internal/ops/admin",
+		"internal/ops/alarm", "internal/ops/telemetry", "internal/router/hook", "internal/router/metaapi",
+		"internal/router/route", "internal/router/tables", "internal/router/traffic", "internal/router/wire",
+		"internal/router/worker", "internal/store/boltstore", "internal/store/durable", "internal/store/eventstore",
+		"internal/store/pertopic", "internal/store/revocation", "internal/store/safety", "internal/wamp",
+		"internal/wamp/codec", "transport",
 	},
-	"internal/cluster/mesh": {
-		"gossip", "internal/ops/alarm", "internal/cluster/peer", "internal/wamp/codec", "internal/node/config",
-		"internal/wamp",
+	"internal/store/integration": {
+		"gossip", "internal/auth", "internal/cluster", "internal/node/config", "internal/router/route",
+		"internal/router/tables", "internal/router/wire", "internal/router/worker", "internal/store/durable",
+		"internal/store/eventstore", "internal/store/handover", "internal/store/pertopic",
+		"internal/store/revocation", "internal/store/safety", "internal/wamp", "internal/wamp/codec", "transport",
 	},
-	"internal/ops/telemetry":  {"internal/node/config"},
-	"internal/router/metaapi": {"internal/node", "internal/node/config", "internal/router/hook", "transport"},
-	"internal/store/eventstore": {
-		"gossip/swim", "internal/auth", "internal/wamp/codec", "internal/node/config", "internal/router/route",
-		"internal/router/worker", "transport",
-	},
-	"internal/store/revocation/replica": {"internal/router/tables", "internal/wamp", "transport"},
-	"internal/store/pertopic": {
-		"internal/cluster", "gossip/swim", "internal/wamp/codec", "internal/node/config", "internal/store/durable",
-		"internal/store/eventstore", "internal/router/worker", "transport",
-	},
-	"internal/store/handover": {"internal/wamp/codec", "internal/router/route", "internal/wamp", "transport"},
 }
 
 // testHelpers may be imported by the tests of any package.

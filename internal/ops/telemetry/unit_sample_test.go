@@ -1,4 +1,4 @@
-package integration
+package telemetry_test
 
 import (
 	"reflect"

@@ -1,4 +1,4 @@
-package metaapi_test
+package integration
 
 import (
 	"encoding/json"

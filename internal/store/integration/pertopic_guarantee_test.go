@@ -13,7 +13,7 @@ import (
 )
 
 // Each of these tests is a history that breaks a simpler design. Those of clear are in
-// clear_test.go.
+// pertopic_clear_test.go.
 
 func TestSecondCopyIsMadeAfterThePublishersNodeCrashes(t *testing.T) {
 	w := newWorld(t, five, 0, "a", "b", "c")

@@ -1,4 +1,4 @@
-package replica_test
+package integration
 
 import (
 	"fmt"
@@ -12,7 +12,7 @@ import (
 )
 
 func TestRevokeUser(t *testing.T) {
-	w := newWorld(t, "a", "b", "c")
+	w := newRevocationWorld(t, "a", "b", "c")
 	phone := w.token("joe", "1")
 	laptop := w.token("joe", "2")
 	unused := w.token("joe", "3")
@@ -35,7 +35,7 @@ func TestRevokeUser(t *testing.T) {
 }
 
 func TestRevokeToken(t *testing.T) {
-	w := newWorld(t, "a", "b")
+	w := newRevocationWorld(t, "a", "b")
 	phone := w.token("joe", "phone")
 	numbered := simnode.Token(fmt.Sprintf(`{"sub":"joe","jti":17,"exp":%d}`, w.seconds(lifetime)))
 	withoutJTI := simnode.Token(fmt.Sprintf(`{"sub":"joe","exp":%d}`, w.seconds(lifetime)))
@@ -55,7 +55,7 @@ func TestRevokeToken(t *testing.T) {
 }
 
 func TestRevokeEndsSessionsWithoutToken(t *testing.T) {
-	w := newWorld(t, "a", "b")
+	w := newRevocationWorld(t, "a", "b")
 	c := w.hello("b", shop, "anonymous")
 	_, rest, _ := strings.Cut(c.Take(), `"authid":"`)
 	authID, _, _ := strings.Cut(rest, `"`)
@@ -64,7 +64,7 @@ func TestRevokeEndsSessionsWithoutToken(t *testing.T) {
 }
 
 func TestRevokeEndsMoreSessionsThanFitOneStep(t *testing.T) {
-	w := newWorld(t, "a")
+	w := newRevocationWorld(t, "a")
 	token := w.token("joe", "1")
 	var sessions []*simtest.Tenant
 	for range 600 {
@@ -75,7 +75,7 @@ func TestRevokeEndsMoreSessionsThanFitOneStep(t *testing.T) {
 }
 
 func TestRevokeNeedsRuleAndArgument(t *testing.T) {
-	w := newWorld(t, "a")
+	w := newRevocationWorld(t, "a")
 	joe := w.admitted("a", shop, w.token("joe", "1")) // its role has no rules, so it may call anything else
 	for _, procedure := range []string{wamp.ProcedureRevokeUser, wamp.ProcedureRevokeToken} {
 		joe.Must(wamp.ErrNotAuthorized, `[48,1,{},%q,["1"]]`, procedure)
@@ -88,7 +88,7 @@ func TestRevokeNeedsRuleAndArgument(t *testing.T) {
 }
 
 func TestIssueTimes(t *testing.T) {
-	w := newWorld(t, "a")
+	w := newRevocationWorld(t, "a")
 	w.Advance(time.Duration(1500e6 - w.Now%1e9)) // the middle of a second
 	now := w.seconds(0)
 	w.revokeUser("a", shop, "joe")
@@ -114,7 +114,7 @@ func TestIssueTimes(t *testing.T) {
 
 // A token that is too long-lived at first comes within lifetime after its revocation has expired.
 func TestTokenWithExpFarBeyondLifetimeStaysRefused(t *testing.T) {
-	w := newWorld(t, "a")
+	w := newRevocationWorld(t, "a")
 	var tokens []string
 	for _, valid := range []time.Duration{
 		lifetime + 5*time.Minute, lifetime + 10*time.Minute + 30*time.Second, lifetime + 12*time.Minute, 2 * lifetime,
@@ -141,7 +141,7 @@ func TestTokenWithExpFarBeyondLifetimeStaysRefused(t *testing.T) {
 // The login advances by one loop iteration at a time, and the revocation arrives at each point in
 // between.
 func TestRevocationDuringLogin(t *testing.T) {
-	w := newWorld(t, "a")
+	w := newRevocationWorld(t, "a")
 	loops := w.running["a"].Loops
 	outcomes := map[bool]int{}
 	for turns := range 8 {
@@ -169,7 +169,7 @@ func TestRevocationDuringLogin(t *testing.T) {
 }
 
 func TestRevokingNodeHasSlowClock(t *testing.T) {
-	w := newWorld(t, "a", "b", "c")
+	w := newRevocationWorld(t, "a", "b", "c")
 	w.Skew["a"] = -20 * time.Second
 	older := w.token("joe", "1")
 	w.Advance(5 * time.Second)
@@ -184,7 +184,7 @@ func TestRevokingNodeHasSlowClock(t *testing.T) {
 }
 
 func TestNodeRecoversEntriesThatItsClockExpired(t *testing.T) {
-	w := newWorld(t, "a", "b")
+	w := newRevocationWorld(t, "a", "b")
 	token := w.token("joe", "1")
 	w.revokeUser("a", shop, "joe")
 	w.Skew["b"] = 10 * time.Hour
@@ -197,7 +197,7 @@ func TestNodeRecoversEntriesThatItsClockExpired(t *testing.T) {
 }
 
 func TestTemplatedRealmKeepsRevocationsWhileFreed(t *testing.T) {
-	w := newWorld(t, "a", "b")
+	w := newRevocationWorld(t, "a", "b")
 	token := w.token("joe", "1")
 	w.revokeUser("a", "tenant.x", "joe")
 	w.Advance(time.Minute)
@@ -218,7 +218,7 @@ func renew(c *simtest.Tenant, want, token string) {
 }
 
 func TestRenewRefusesRevokedTokens(t *testing.T) {
-	w := newWorld(t, "a", "b")
+	w := newRevocationWorld(t, "a", "b")
 	old := w.token("joe", "old")
 	w.revokeUser("a", shop, "joe")
 	w.Advance(time.Second)
@@ -231,7 +231,7 @@ func TestRenewRefusesRevokedTokens(t *testing.T) {
 }
 
 func TestSessionFollowsItsLatestToken(t *testing.T) {
-	w := newWorld(t, "a", "b")
+	w := newRevocationWorld(t, "a", "b")
 	c := w.admitted("b", shop, w.token("joe", "first"))
 	renew(c, "expires_in", w.token("joe", "second"))
 	w.expectResult(w.call("a", shop, wamp.ProcedureRevokeToken, `["first"]`))

@@ -1,4 +1,4 @@
-package replica_test
+package integration
 
 import (
 	"errors"
@@ -14,7 +14,7 @@ import (
 )
 
 func TestRevocationSurvivesDeathOfItsNode(t *testing.T) {
-	w := newWorld(t, "a", "b", "c")
+	w := newRevocationWorld(t, "a", "b", "c")
 	token := w.token("joe", "1")
 	c := w.admitted("c", shop, token)
 	moderator := w.hello("a", shop, "anonymous")
@@ -28,7 +28,7 @@ func TestRevocationSurvivesDeathOfItsNode(t *testing.T) {
 }
 
 func TestRollingRestartKeepsRevocations(t *testing.T) {
-	w := newWorld(t, "a", "b")
+	w := newRevocationWorld(t, "a", "b")
 	token := w.token("joe", "1")
 	w.revokeUser("a", shop, "joe")
 	w.Latency = 20 * time.Millisecond
@@ -55,7 +55,7 @@ func TestRollingRestartKeepsRevocations(t *testing.T) {
 // The set needs several swaps, which take longer than the rest of the join.
 func TestJoiningNodeHasRevocationsBeforeItIsReady(t *testing.T) {
 	const count = 6000
-	w := newWorld(t, "a")
+	w := newRevocationWorld(t, "a")
 	for i := range count {
 		e := revocation.Entry{
 			Key:   revocation.Key{Realm: shop, Kind: revocation.Token, ID: fmt.Sprintf("%0100d", i)},
@@ -80,7 +80,7 @@ func TestJoiningNodeHasRevocationsBeforeItIsReady(t *testing.T) {
 func TestPartitionHeals(t *testing.T) {
 	for _, lasts := range []time.Duration{time.Second, 2 * time.Minute} {
 		t.Run(lasts.String(), func(t *testing.T) {
-			w := newWorld(t, "a", "b", "c")
+			w := newRevocationWorld(t, "a", "b", "c")
 			joe := w.token("joe", "1")
 			ann := w.token("ann", "2")
 			w.SetPartitioned(w.running["c"], true)
@@ -101,7 +101,7 @@ func TestPartitionHeals(t *testing.T) {
 }
 
 func TestOlderNodeDoesNotConfirmOrDelayJoins(t *testing.T) {
-	w := newWorld(t, "a", "old")
+	w := newRevocationWorld(t, "a", "old")
 	unknown := func(_ string, _ []byte, respond func([]byte, bool)) { respond(nil, false) }
 	for kind := wire.RequestKind(80); kind <= 82; kind++ {
 		w.running["old"].Cluster().Mesh().RemoveHandler(kind)
@@ -120,7 +120,7 @@ func TestOlderNodeDoesNotConfirmOrDelayJoins(t *testing.T) {
 // Release 0.2 stops reading a handover response at an item that is no retained event or testament,
 // and loses the rest.
 func TestHandoverResponseHasNoRevocations(t *testing.T) {
-	w := newWorld(t, "a", "b", "old")
+	w := newRevocationWorld(t, "a", "b", "old")
 	w.hello("b", "realm1", "anonymous").Request(`[16,1,{"retain":true},"t.x",["state"]]`)
 	w.revokeUser("a", shop, "the revoked user")
 	w.Advance(time.Second)
@@ -146,7 +146,7 @@ func TestHandoverResponseHasNoRevocations(t *testing.T) {
 }
 
 func TestMalformedRequestsAreRefused(t *testing.T) {
-	w := newWorld(t, "a", "b")
+	w := newRevocationWorld(t, "a", "b")
 	refusals := 0
 	for kind := wire.RequestKind(80); kind <= 82; kind++ {
 		for _, body := range []string{

@@ -1,4 +1,4 @@
-package replica_test
+package integration
 
 import (
 	"fmt"
@@ -20,18 +20,18 @@ const (
 	lifetime = time.Hour
 )
 
-// world is a cluster whose realms shop and tenant.* accept tokens. A node named old speaks the link
-// protocol of 0.2.
-type world struct {
+// revocationWorld is a cluster whose realms shop and tenant.* accept tokens. A node named old
+// speaks the link protocol of 0.2.
+type revocationWorld struct {
 	*simtest.World
 	clients map[*simtest.Loop]map[transport.ConnID]*simtest.Tenant
 	running map[string]*simtest.Node
 	onReady func(name string)
 }
 
-func newWorld(t *testing.T, names ...string) *world {
+func newRevocationWorld(t *testing.T, names ...string) *revocationWorld {
 	t.Parallel()
-	w := &world{
+	w := &revocationWorld{
 		World:   simtest.NewWorld(t, 2),
 		clients: map[*simtest.Loop]map[transport.ConnID]*simtest.Tenant{},
 		running: map[string]*simtest.Node{},
@@ -59,7 +59,7 @@ func newWorld(t *testing.T, names ...string) *world {
 }
 
 // start starts a node, or its next incarnation.
-func (w *world) start(name string) *simtest.Node {
+func (w *revocationWorld) start(name string) *simtest.Node {
 	n := w.Start(name, 2)
 	w.Restore(n)
 	for _, other := range w.Nodes {
@@ -73,7 +73,7 @@ func (w *world) start(name string) *simtest.Node {
 	return n
 }
 
-func (w *world) crash(name string) {
+func (w *revocationWorld) crash(name string) {
 	n := w.running[name]
 	delete(w.running, name)
 	w.Kill(n)
@@ -84,16 +84,16 @@ func (w *world) crash(name string) {
 }
 
 // seconds returns the issuer's clock plus an offset, as a claim.
-func (w *world) seconds(offset time.Duration) int64 { return (w.Now + int64(offset)) / 1e9 }
+func (w *revocationWorld) seconds(offset time.Duration) int64 { return (w.Now + int64(offset)) / 1e9 }
 
 // token returns a token that is issued now.
-func (w *world) token(user, jti string) string {
+func (w *revocationWorld) token(user, jti string) string {
 	return simnode.Token(fmt.Sprintf(`{"sub":%q,"jti":%q,"iat":%d,"exp":%d}`,
 		user, jti, w.seconds(0), w.seconds(lifetime)))
 }
 
 // hello sends HELLO to one of the node's workers, which take turns.
-func (w *world) hello(node, realm, method string) *simtest.Tenant {
+func (w *revocationWorld) hello(node, realm, method string) *simtest.Tenant {
 	loops := w.running[node].Loops
 	l := loops[(len(w.clients[loops[0]])+len(w.clients[loops[1]]))%2]
 	if w.clients[l] == nil {
@@ -111,13 +111,13 @@ func (w *world) hello(node, realm, method string) *simtest.Tenant {
 }
 
 // login returns the client and the response to its AUTHENTICATE.
-func (w *world) login(node, realm, token string) (*simtest.Tenant, string) {
+func (w *revocationWorld) login(node, realm, token string) (*simtest.Tenant, string) {
 	c := w.hello(node, realm, "ticket")
 	c.Take()
 	return c, c.Request(`[5,%q,{}]`, token)
 }
 
-func (w *world) admitted(node, realm, token string) *simtest.Tenant {
+func (w *revocationWorld) admitted(node, realm, token string) *simtest.Tenant {
 	w.T.Helper()
 	c, response := w.login(node, realm, token)
 	if !strings.HasPrefix(response, "[2,") {
@@ -127,7 +127,7 @@ func (w *world) admitted(node, realm, token string) *simtest.Tenant {
 }
 
 // refused expects every named node to refuse the token as revoked.
-func (w *world) refused(realm, token string, nodes ...string) {
+func (w *revocationWorld) refused(realm, token string, nodes ...string) {
 	w.T.Helper()
 	for _, node := range nodes {
 		if _, response := w.login(node, realm, token); !isRevoked(response, "[3,") {
@@ -141,7 +141,7 @@ func isRevoked(message, prefix string) bool {
 }
 
 // ended expects that the sessions have been revoked.
-func (w *world) ended(sessions ...*simtest.Tenant) {
+func (w *revocationWorld) ended(sessions ...*simtest.Tenant) {
 	w.T.Helper()
 	for i, c := range sessions {
 		if got := c.Take(); !isRevoked(got, "[6,") {
@@ -150,7 +150,7 @@ func (w *world) ended(sessions ...*simtest.Tenant) {
 	}
 }
 
-func (w *world) open(sessions ...*simtest.Tenant) {
+func (w *revocationWorld) open(sessions ...*simtest.Tenant) {
 	w.T.Helper()
 	if i := slices.IndexFunc(sessions, func(c *simtest.Tenant) bool { return len(c.Received) > 0 }); i >= 0 {
 		w.T.Fatalf("session %d got %s", i, sessions[i].Take())
@@ -158,7 +158,7 @@ func (w *world) open(sessions ...*simtest.Tenant) {
 }
 
 // call calls a procedure from a new anonymous session, and returns the response.
-func (w *world) call(node, realm, procedure, args string) string {
+func (w *revocationWorld) call(node, realm, procedure, args string) string {
 	c := w.hello(node, realm, "anonymous")
 	c.Take()
 	defer c.Leave()
@@ -171,12 +171,12 @@ func (w *world) call(node, realm, procedure, args string) string {
 }
 
 // revokeUser expects all nodes but the named ones to confirm.
-func (w *world) revokeUser(node, realm, user string, unconfirmed ...string) {
+func (w *revocationWorld) revokeUser(node, realm, user string, unconfirmed ...string) {
 	w.T.Helper()
 	w.expectResult(w.call(node, realm, wamp.ProcedureRevokeUser, fmt.Sprintf("[%q]", user)), unconfirmed...)
 }
 
-func (w *world) expectResult(response string, unconfirmed ...string) {
+func (w *revocationWorld) expectResult(response string, unconfirmed ...string) {
 	w.T.Helper()
 	want := fmt.Sprintf(`[{"confirmed":%d,"of":%d,"unconfirmed":%s}]]`, len(w.running)-len(unconfirmed), len(w.running),
 		strings.ReplaceAll(fmt.Sprintf("%q", unconfirmed), " ", ","))

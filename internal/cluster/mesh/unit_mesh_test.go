@@ -1,4 +1,4 @@
-package integration
+package mesh_test
 
 import (
 	"fmt"
