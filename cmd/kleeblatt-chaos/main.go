@@ -14,7 +14,7 @@ import (
 )
 
 // version is set by the linker for releases.
-var version = "0.11"
+var version = "0.12"
 
 const usage = `usage: kleeblatt-chaos COMMAND
 

@@ -42,18 +42,22 @@ const ninthRelease = "9e3f03ca57bcf4bd6e501275b66c1a38967a2fa2"
 // tenthRelease is the commit of version 0.10.
 const tenthRelease = "df145d275c7ef89d0105541a1e19d1ed0583e448"
 
+// eleventhRelease is the commit of version 0.11.
+const eleventhRelease = "c0e03c7691f0ffc2d5b465784668d0a64ea86f4d"
+
 // These functions return the paths of the programs of the releases.
 var (
-	FirstReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(firstRelease) })
-	SecondReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(SecondRelease) })
-	ThirdReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(thirdRelease) })
-	FourthReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(fourthRelease) })
-	FifthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(fifthRelease) })
-	SixthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(sixthRelease) })
-	SeventhReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(SeventhRelease) })
-	EighthReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(eighthRelease) })
-	NinthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(ninthRelease) })
-	TenthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(tenthRelease) })
+	FirstReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(firstRelease) })
+	SecondReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(SecondRelease) })
+	ThirdReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(thirdRelease) })
+	FourthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(fourthRelease) })
+	FifthReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(fifthRelease) })
+	SixthReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(sixthRelease) })
+	SeventhReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(SeventhRelease) })
+	EighthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(eighthRelease) })
+	NinthReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(ninthRelease) })
+	TenthReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(tenthRelease) })
+	EleventhReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(eleventhRelease) })
 )
 
 // Release is a released version that has to work beside this one.
@@ -74,6 +78,7 @@ var releases = []Release{
 	{"0.8", eighthRelease, EighthReleaseBinary},
 	{"0.9", ninthRelease, NinthReleaseBinary},
 	{"0.10", tenthRelease, TenthReleaseBinary},
+	{"0.11", eleventhRelease, EleventhReleaseBinary},
 }
 
 // ThisRelease is the program under test, as a release that follows all others.

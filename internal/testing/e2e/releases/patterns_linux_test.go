@@ -13,3 +13,9 @@ func TestApplicationPatternsBesideTenthRelease(t *testing.T) {
 	t.Parallel()
 	patterns.BesideRelease(t, e2e.TenthReleaseBinary).Play(t, patterns.JavaScript, patterns.HTTP)
 }
+
+// TestApplicationPatternsBesideEleventhRelease does the same for a peer of release 0.11.
+func TestApplicationPatternsBesideEleventhRelease(t *testing.T) {
+	t.Parallel()
+	patterns.BesideRelease(t, e2e.EleventhReleaseBinary).Play(t, patterns.JavaScript, patterns.HTTP)
+}

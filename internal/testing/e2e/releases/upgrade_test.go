@@ -299,7 +299,7 @@ func TestReleaseAllVersions(t *testing.T) {
 	t.Parallel()
 	w := found(t, e2e.FirstReleaseBinary, e2e.SecondReleaseBinary, e2e.ThirdReleaseBinary, e2e.FourthReleaseBinary,
 		e2e.FifthReleaseBinary, e2e.SixthReleaseBinary, e2e.SeventhReleaseBinary, e2e.EighthReleaseBinary,
-		e2e.NinthReleaseBinary, e2e.TenthReleaseBinary, e2e.Build)
+		e2e.NinthReleaseBinary, e2e.TenthReleaseBinary, e2e.EleventhReleaseBinary, e2e.Build)
 	w.settle()
 	w.works("with all versions")
 }
