@@ -264,10 +264,21 @@ func (l *ledger) mustReceiveMetaEvent(w, x *session, at, since int64) bool {
 }
 
 // checkLeaveEventHasCause checks that an on_leave event which session w received about session x
-// was justified: either x has ended, or w's node has declared x's node gone.
+// was justified: x has ended or sent GOODBYE, or w's node has declared x's node gone.
 func (l *ledger) checkLeaveEventHasCause(w, x *session, since, at int64) {
 	until := at + l.tolerances.messageDelivery
 	if !isActiveAt(x.endedAt, until) || until > l.clock() || x.stalledWithin(at, until) {
+		return
+	}
+
+	// A session ends when its node reads the GOODBYE. The reply may wait for the near peers, and is
+	// late if the node is paused meanwhile.
+	if x.hadBegunToEnd(at) {
+		if l.faultLevel(x.node, x.node, at, until) == faultLevelHealthy {
+			l.reportViolation("one response per request",
+				"session %v has no reply to its GOODBYE by %v, although on_leave arrived at %v",
+				x, time.Duration(until), time.Duration(at))
+		}
 		return
 	}
 
