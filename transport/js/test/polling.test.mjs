@@ -11,7 +11,7 @@ import {open, seededRandom, tokenFor, uniqueUri, until, url as urlWithoutPolling
 
 const {urls} = await startCluster({binary, nodes: 2, config: new URL("polling.yaml", import.meta.url)});
 
-/** @typedef {"refuse" | "lose" | "hang" | "page" | "gone" | undefined} Fault */
+/** @typedef {"refuse" | "lose" | "hang" | "page" | "gone" | "large" | undefined} Fault */
 
 /** The proxies outlive their tests, because a session that closes still sends requests. @type {(() => void)[]} */
 const proxyClosers = [];
@@ -40,7 +40,7 @@ async function startOffice(upgrade = "refuse", nodes = urls) {
     const {port} = new URL(nodes[office.requests.push(path) % nodes.length]);
     const fault = office.fault(path);
     if (fault === "hang") return;
-    if (fault && fault !== "lose") return void response.writeHead({refuse: 502, page: 200, gone: 404}[fault]).end("<html>");
+    if (fault && fault !== "lose") return void response.writeHead({refuse: 502, page: 200, gone: 404, large: 413}[fault]).end("<html>");
 
     const upstream = http.request({host: "127.0.0.1", port, path, method, headers, agent: false}, (reply) => {
       if (fault === "lose") response.writeHead(502).end();
@@ -142,6 +142,18 @@ describe("long polling", () => {
 
     await assert.rejects(session.call(uri, ["x".repeat(size + 100)]), /accepts at most 1048572/);
     assert.deepEqual(await Promise.all([1000, size, size].map((n) => session.call(uri, ["x".repeat(n)]))), [1000, size, size]);
+  });
+
+  test("a message that is too large for a proxy fails, and the error names both limits", async (t) => {
+    const office = await startOffice();
+    const session = await open(t, {url: office.url});
+    await session.publish(uniqueUri(), [], {acknowledge: true});
+
+    let sends = 0;
+    office.fault = (path) => (path.includes("/send") && !sends++ ? "large" : undefined);
+    const published = session.publish(uniqueUri(), ["x".repeat(10_000)], {once: true});
+
+    await assert.rejects(published, {uri: "wamp.error.payload_size_exceeded", message: /proxy or limits\.body/});
   });
 
   test("the next reconnect returns to WebSocket, and a later one falls back again", async (t) => {

@@ -131,6 +131,18 @@ test("in workerd, whose errors have no cause, a single URL is probed until it re
   assert.deepEqual(mock.calls.map((call) => call.arguments[1]?.method), ["OPTIONS", "OPTIONS", "POST"]);
 });
 
+test("the status of a proxy names its cause", async (t) => {
+  for (const error of [
+    {status: 413, uri: "wamp.error.payload_size_exceeded", message: /client_max_body_size.*limits\.body/},
+    {status: 429, uri: "wamp.error.unavailable", message: /rate limit/},
+    {status: 504, uri: "wamp.error.network_failure", message: /outcome is unknown/},
+  ]) {
+    const proxy = await serveHandler(t, async () => new Response("<html>", {status: error.status}));
+
+    await assert.rejects(createBackend({...settings, url: proxy}).publish("app.a"), error);
+  }
+});
+
 test("a publication waits for the only node to restart", async (t) => {
   const single = await startCluster({binary, config});
   t.after(single.close);

@@ -120,6 +120,27 @@ def test_request_that_may_have_arrived_is_not_repeated(node, serve):
     assert backend.publish("app.a")["id"]
 
 
+@pytest.mark.parametrize(
+    ("status", "error"),
+    [
+        (413, r"payload_size_exceeded.*client_max_body_size.*limits\.body"),
+        (429, "unavailable.*rate limit"),
+        (504, "network_failure.*outcome is unknown"),
+    ],
+)
+def test_status_of_a_proxy_names_its_cause(serve, status, error):
+    backend = Backend(serve(lambda *_: (b"<html>", "text/html", status)), **SECRETS)
+
+    with pytest.raises(BridgeError, match=error):
+        backend.publish("app.a")
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems may discard the response with the connection")
+def test_refusal_is_read_although_the_body_could_not_be_sent(live):
+    with pytest.raises(BridgeError, match="payload_size_exceeded"):
+        live.publish("app.a", "x" * (32 << 20))
+
+
 @pytest.mark.skipif(sys.platform == "win32", reason="needs fork")
 def test_needs_no_package_or_thread_and_survives_a_fork(node):
     program = f"""
