@@ -1,8 +1,9 @@
 import {callApplication} from "./async.ts";
 import type {Connection} from "./connection.ts";
 import {withDeadline} from "./deadline.ts";
+import {detailsKey} from "./details.ts";
 import {ConnectionLost, uriOf} from "./errors.ts";
-import {detailsKey, type Host} from "./host.ts";
+import type {Host} from "./host.ts";
 import {toWireOptions} from "./options.ts";
 import {encodePayload, payloadBytes, resultValue} from "./payload.ts";
 import {calleeLostErrors, type Dict, type Message, noSuchProcedure, timedOut, Type, unavailable} from "./protocol.ts";

@@ -1,4 +1,4 @@
-import {detailsKey, isAuthorizerException} from "./host.ts";
+import {detailsKey, isAuthorizerException} from "./details.ts";
 import {type Dict, maxRequests, transientErrors, unavailable} from "./protocol.ts";
 
 export class WampError extends Error {

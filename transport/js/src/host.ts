@@ -37,14 +37,6 @@ export const hostKey: unique symbol = /* @__PURE__ */ Symbol.for("kleeblatt.host
 
 export type HostedSession = Session & {readonly [hostKey]: Host};
 
-/** The property of a WampError that has the details of its ERROR message. */
-export const detailsKey: unique symbol = /* @__PURE__ */ Symbol.for("kleeblatt.details");
-
-/** Reports whether the router has refused a request because the authorizer has thrown an exception. */
-export function isAuthorizerException(error: any): boolean {
-  return error?.[detailsKey]?.x_cause === "authorizer_exception";
-}
-
 /** The property of `connect` through which the React module gets a session synchronously. */
 export const prepareKey: unique symbol = /* @__PURE__ */ Symbol.for("kleeblatt.prepare");
 

@@ -1,8 +1,8 @@
 // The arguments of requests, results and errors.
 
 import {type Codec, Encoded} from "./codec.ts";
+import {detailsKey} from "./details.ts";
 import {messageOf, WampError} from "./errors.ts";
-import {detailsKey} from "./host.ts";
 import {type Dict, invalidArgument} from "./protocol.ts";
 
 /** The last elements of a message: none, args, or args and kwargs. */

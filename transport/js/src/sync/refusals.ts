@@ -3,7 +3,8 @@
 
 import type {WampError} from "../../kleeblatt.js";
 import {onAbort, Timers} from "../async.ts";
-import {detailsKey, type Host, isAuthorizerException} from "../host.ts";
+import {detailsKey, isAuthorizerException} from "../details.ts";
+import type {Host} from "../host.ts";
 import type {Dict} from "../protocol.ts";
 
 const maxRetryDelay = 10_000;

@@ -1,7 +1,8 @@
 import type * as api from "../../kleeblatt-sync.js";
 import type {Event, Gap, Session, Status} from "../../kleeblatt.js";
 import {callApplication, ignore, onAbort, startTimer, toError} from "../async.ts";
-import {type Host, isAuthorizerException} from "../host.ts";
+import {isAuthorizerException} from "../details.ts";
+import type {Host} from "../host.ts";
 import {isVersion, Machine, type Settings} from "./machine.ts";
 import {Refusals} from "./refusals.ts";
 
