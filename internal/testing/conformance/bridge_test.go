@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -298,6 +299,33 @@ func TestHTTP_01_UnavailableAuthenticator(t *testing.T) {
 		p.failed(http.StatusServiceUnavailable, failed)(as("ann", "wrong"))
 		p.failed(http.StatusServiceUnavailable, failed)(as("nobody", "ink"))
 	}, "--config", file, "--bridge", "realm1")
+}
+
+// A client that closes only its sending side still reads the response, which must not invite it to
+// repeat a call that has run.
+func TestHTTP_01_HalfClosedCallHasAnUnknownOutcome(t *testing.T) {
+	here(t, func(p *place) {
+		a := p.join("A")
+		procedure := p.uri("proc")
+		r := a.register(procedure, `{}`)
+
+		c := p.connection(0)
+		if err := p.request(0, http.MethodPost, "/call", fmt.Sprintf(`{"procedure":%q}`, procedure)).Write(c); err !=
+			nil {
+			p.Fatal(err)
+		}
+		a.expect(`[68,"*",%d,{}]`, r)
+		c.(*net.TCPConn).CloseWrite()
+
+		answer, err := http.ReadResponse(bufio.NewReader(c), nil)
+		if err != nil {
+			p.Fatal(err)
+		}
+		if again := answer.Header.Get("Retry-After"); again != "" {
+			p.Errorf("unexpected Retry-After: %s", again)
+		}
+		p.failed(http.StatusBadGateway, "wamp.error.network_failure")(p.answer(answer))
+	})
 }
 
 // If the bridge session ends during a call, the call may already have run, so the response must not

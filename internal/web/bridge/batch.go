@@ -17,7 +17,7 @@ var (
 		fmt.Sprintf("the array has more than %d publications, so none was published; split it into several requests",
 			maxBatchPublications)}
 	errNotSent = httpError{http.StatusServiceUnavailable,
-		"the request timed out before this message was sent; send it again"}
+		"the request timed out, or its client closed the connection, before this message was sent; send it again"}
 )
 
 // readBatch reads an array of publications into o. It fails only if the array is too long. The

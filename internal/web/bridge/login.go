@@ -90,15 +90,21 @@ func (o *sessionOpener) openSession(
 
 	creds.client = reportedClient
 	j, err := o.tryAuthMethods(ctx, creds, realm)
+	if err == nil {
+		return j, nil
+	}
+
+	a, isAbort := errors.AsType[*client.AbortError](err)
+	if !isAbort {
+		return nil, fmt.Errorf("%w: %w", errNoSession, err)
+	}
 
 	// The router sends no_such_realm both for an unknown realm and when limits.realms is reached.
 	// If a template matches the realm, the cause is the limit, so a later attempt can succeed.
-	a, isAbort := errors.AsType[*client.AbortError](err)
-	lacksRealm := isAbort && a.Reason == wamp.ErrNoSuchRealm
-	if lacksRealm && o.isTemplatedRealm != nil && o.isTemplatedRealm(realm) {
+	if a.Reason == wamp.ErrNoSuchRealm && o.isTemplatedRealm != nil && o.isTemplatedRealm(realm) {
 		return nil, realmLimitError{a}
 	}
-	return j, err
+	return nil, err
 }
 
 // realmLimitError wraps the ABORT for a templated realm that the node cannot create now, because

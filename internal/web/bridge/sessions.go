@@ -3,6 +3,7 @@ package bridge
 import (
 	"context"
 	"crypto/sha256"
+	"fmt"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -174,7 +175,7 @@ func (s *sessionCache) getOrLogInByKey(ctx context.Context, key sessionKey, cred
 		switch {
 		case !x.isReady():
 			s.release(x)
-			return nil, context.Cause(ctx)
+			return nil, fmt.Errorf("%w: %w", errNotSent, context.Cause(ctx))
 		case x.err != nil:
 			s.releaseFailed(x)
 			return nil, x.err
