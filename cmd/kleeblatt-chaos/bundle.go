@@ -43,25 +43,7 @@ func runBundleCommand(args []string, out, stderr io.Writer) error {
 }
 
 func writeBundles(files []string, extrasDir, outDir string, o release.Options, out io.Writer) error {
-	binaries := make([][]byte, len(files))
-	var modules []string
-	for i, name := range files {
-		b, err := os.ReadFile(name)
-		if err != nil {
-			return err
-		}
-		linkedModules, err := release.Modules(b)
-		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
-		}
-		binaries[i] = b
-		for _, m := range linkedModules {
-			if !slices.Contains(modules, m) {
-				modules = append(modules, m)
-			}
-		}
-	}
-	licences, err := release.Licences(modules)
+	binaries, licences, err := readBinaries(files)
 	if err != nil {
 		return err
 	}
@@ -99,6 +81,36 @@ func writeBundles(files []string, extrasDir, outDir string, o release.Options, o
 		fmt.Fprintf(out, "%s: the binary has %d bytes, the archive %d\n", name, len(b), len(packed))
 	}
 	return nil
+}
+
+// readBinaries returns the contents of the files, and the licences of all modules that they link.
+func readBinaries(files []string) (binaries [][]byte, licences []byte, err error) {
+	var modules []string
+	for _, name := range files {
+		b, err := os.ReadFile(name)
+		if err != nil {
+			return nil, nil, err
+		}
+		linkedModules, err := release.Modules(b)
+		if err != nil {
+			return nil, nil, fmt.Errorf("%s: %w", name, err)
+		}
+
+		binaries = append(binaries, b)
+		for _, m := range linkedModules {
+			if !slices.Contains(modules, m) {
+				modules = append(modules, m)
+			}
+		}
+	}
+
+	licences, err = release.Licences(modules)
+	if err != nil {
+		return nil, nil,
+			fmt.Errorf("cannot collect the licences, which needs Go and the source tree as the working directory: %w",
+				err)
+	}
+	return binaries, licences, nil
 }
 
 // writeLicencesAndManual writes the licences and the manual into folder. It returns all files in

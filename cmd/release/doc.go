@@ -7,8 +7,8 @@
 // and [Licences] the licences of all linked modules. [ClientPackages] packs the clients, and
 // [ServerPackages] a binary for pip and npm.
 //
-// [Write] builds an OCI image archive without a container engine. The image has one layer, with the
-// static binary and a configuration that listens on all addresses.
+// [WriteWithLicences] builds an OCI image archive without a container engine. The image has one
+// layer, with the static binary, its licences and a configuration that listens on all addresses.
 //
 //	binary (its ELF header gives the architecture) ─▶ layer ─▶ config ─▶ manifest ─▶ [multi-platform index] ─▶ tar
 //

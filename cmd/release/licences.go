@@ -11,6 +11,10 @@ import (
 	"strings"
 )
 
+// serverLicence is the SPDX expression for the binary, which includes its linked modules.
+// deb/nfpm.yaml repeats it.
+const serverLicence = "MIT AND Apache-2.0 AND BSD-3-Clause AND MPL-2.0"
+
 const licencesHeader = `The program consists of the parts below. Each has its own licence.
 "go mod download PATH@VERSION" gets the source of a part.
 `

@@ -48,10 +48,12 @@ func ServerPackages(binary []byte, platform string, licences []byte, o Options) 
 
 	distribution := o.Name + "_server-" + o.Version
 	metadata := fmt.Sprintf(
-		"Metadata-Version: 2.4\nName: %s-server\nVersion: %s\nSummary: %s\nRequires-Python: >=3.8\nLicense-File: LICENSES\n",
+		"Metadata-Version: 2.4\nName: %s-server\nVersion: %s\nSummary: %s\nRequires-Python: >=3.8\n"+
+			"License-Expression: %s\nLicense-File: LICENSES\n",
 		o.Name,
 		o.Version,
 		serverSummary,
+		serverLicence,
 	)
 	wheelName, wheel, err := packWheel(distribution, names.wheelTags, o, []File{
 		{"kleeblatt_server/__init__.py", 0o644, serverPythonModule},
@@ -70,7 +72,7 @@ func ServerPackages(binary []byte, platform string, licences []byte, o Options) 
 		npmVersion += ".0"
 	}
 	manifest := mustMarshalJSON(map[string]any{
-		"name": npmName, "version": npmVersion, "description": serverSummary, "license": "MIT",
+		"name": npmName, "version": npmVersion, "description": serverSummary, "license": serverLicence,
 		"bin":             map[string]string{o.Name: "launcher.cjs"},
 		"preferUnplugged": true, // Yarn cannot run a binary inside its zip files
 	})

@@ -8,7 +8,7 @@ description: |-
   clustered WAMP router for publish/subscribe and RPC
   Routes events and remote procedure calls over WebSocket and RawSocket.
   The cluster needs no leader, quorum or database.
-license: MIT
+license: MIT AND Apache-2.0 AND BSD-3-Clause AND MPL-2.0
 depends: [passwd]
 scripts:
   postinstall: cmd/release/deb/postinst
