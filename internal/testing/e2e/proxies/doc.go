@@ -1,3 +1,3 @@
-// Package proxies tests nginx and HAProxy in front of a cluster, with the configurations of the
-// manual.
+// Package proxies tests nginx, HAProxy, Caddy and Apache in front of a cluster, with the
+// configurations of the manual.
 package proxies

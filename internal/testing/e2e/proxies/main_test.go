@@ -6,4 +6,4 @@ import (
 	"kleeblatt/internal/testing/e2e"
 )
 
-func TestMain(m *testing.M) { e2e.Main(m, 2) }
+func TestMain(m *testing.M) { e2e.Main(m, 4) }

@@ -26,6 +26,8 @@ type proxied struct {
 	address string        // of the proxy
 	logs    func() string // returns the proxy's access log and error log
 	web     http.Client
+
+	timeoutStatus int // the status after a node's timeout, if it is not 504
 }
 
 // edited returns the proxy configuration from docs/operate/reverse-proxies.md. words are pairs of a
@@ -75,21 +77,6 @@ func haproxy(t *testing.T, nodes []*e2e.Node, options string) *proxied {
 		"10.0.0.2:8080", nodes[1].Client+options)
 	process := e2e.StartProxy(t, address, "haproxy", conf, "-db", "-f")
 	return &proxied{t: t, address: address, logs: process.Log.String}
-}
-
-// forEachProxy runs a parallel subtest for nginx and for HAProxy. start runs the proxy in front of
-// two nodes.
-func forEachProxy(t *testing.T, test func(t *testing.T, start func(a, b *e2e.Node) *proxied)) {
-	e2e.NeedProcesses(t)
-	t.Parallel()
-	t.Run("nginx", func(t *testing.T) {
-		t.Parallel()
-		test(t, func(a, b *e2e.Node) *proxied { return nginx(t, []*e2e.Node{a, b, {Client: ports.Address(t)}}) })
-	})
-	t.Run("HAProxy", func(t *testing.T) {
-		t.Parallel()
-		test(t, func(a, b *e2e.Node) *proxied { return haproxy(t, []*e2e.Node{a, b}, "") })
-	})
 }
 
 // peers returns the peer address of every session, queried through the HTTP bridge.
@@ -246,23 +233,6 @@ func TestNginxAdmitsClientsAfterAnOutage(t *testing.T) {
 		if status := p.handshake(); status != http.StatusSwitchingProtocols {
 			t.Fatalf("handshake %d: status %d", i, status)
 		}
-	}
-}
-
-// While no node is up, an EventSource gets a response after which it reconnects with the same id.
-func TestHaproxyKeepsEventSourcesRetrying(t *testing.T) {
-	e2e.NeedProcesses(t)
-	t.Parallel()
-	p := haproxy(t, []*e2e.Node{{Client: ports.Address(t)}, {Client: ports.Address(t)}}, "")
-
-	a, body := p.ask("GET", "/subscribe?topic=a", "", "Accept", "text/event-stream")
-	isStream := a.StatusCode == http.StatusOK && a.Header.Get("Content-Type") == "text/event-stream"
-	if !isStream || a.Header.Get("Access-Control-Allow-Origin") != "http://app.example" || body != "retry: 2000\n" {
-		t.Errorf("an EventSource got %s %v %q", a.Status, a.Header, body)
-	}
-
-	if status := p.handshake(); status != http.StatusServiceUnavailable {
-		t.Errorf("a WebSocket client got status %d", status)
 	}
 }
 

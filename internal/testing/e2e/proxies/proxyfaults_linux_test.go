@@ -1,6 +1,7 @@
 package proxies
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"net/http"
@@ -8,7 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/e2e"
+	"kleeblatt/internal/wamp"
 )
 
 // frozenNode returns a node whose process is stopped. Its kernel still accepts connections.
@@ -60,30 +63,40 @@ func TestNginxAvoidsSilentNodes(t *testing.T) {
 	}
 }
 
-// With the manual's configuration, the health check removes a node that does not respond.
-func TestHaproxyAvoidsSilentNodes(t *testing.T) {
-	t.Parallel()
-	healthy := e2e.StartCluster(t, 1).Nodes[0]
-	for _, p := range []*proxied{
-		haproxy(t, []*e2e.Node{frozenNode(t), healthy}, ""), haproxy(t, []*e2e.Node{vanishedNode(t), healthy}, ""),
-	} {
-		probe := http.Client{Timeout: time.Second}
-		responses := 0
-		e2e.Eventually(t, "haproxy sends all requests to the healthy node", func() bool {
-			response, err := probe.Get("http://" + p.address + "/healthz")
-			if err != nil {
-				responses = 0
-				return false
-			}
-			response.Body.Close()
-			responses++
-			return responses == 4
-		})
-		p.web.Timeout = clientPatience
-		for i := range 12 {
-			if status := p.handshake(); status != http.StatusSwitchingProtocols {
-				t.Fatalf("handshake %d: status %d", i, status)
+// With the manual's configuration, the health check removes a node that does not respond. A
+// WebSocket that is idle meanwhile outlasts the timeouts of that check.
+func TestProxiesStopUsingASilentNode(t *testing.T) {
+	forEachProxy(t, func(t *testing.T, start func(a, b *e2e.Node) *proxied) {
+		healthy := e2e.StartCluster(t, 1).Nodes[0]
+		idle := e2e.Connect(t, client.Config{NoReconnect: true}, "ws://"+start(healthy, healthy).address+"/ws")
+
+		for _, p := range []*proxied{start(frozenNode(t), healthy), start(vanishedNode(t), healthy)} {
+			logins := 0
+			e2e.Eventually(t, "the proxy sends all pages to the healthy node", func() bool {
+				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+				defer cancel()
+				c, err := client.Dial(ctx,
+					client.Config{URLs: []string{"ws://" + p.address + "/ws"}, NoReconnect: true})
+				if err != nil {
+					logins = 0
+					return false
+				}
+
+				c.Close()
+				logins++
+				return logins == 4
+			})
+
+			p.web.Timeout = clientPatience
+			for i := range 12 {
+				if status := p.handshake(); status != http.StatusSwitchingProtocols {
+					t.Fatalf("handshake %d: status %d", i, status)
+				}
 			}
 		}
-	}
+
+		if _, err := e2e.Call(t, idle, wamp.ProcedureSessionCount); err != nil {
+			t.Errorf("a call on the idle connection has failed: %v", err)
+		}
+	})
 }

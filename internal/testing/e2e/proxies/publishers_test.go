@@ -3,6 +3,7 @@
 package proxies
 
 import (
+	"cmp"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -34,7 +35,8 @@ type fakeNode struct {
 func startFakeNode(t *testing.T) *fakeNode {
 	n := new(fakeNode)
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodPost {
+		// Reading the body would send 100 Continue, which a frozen process does not do.
+		if r.Method == http.MethodPost && !n.isFrozen.Load() {
 			n.record(r.Body)
 		}
 		if n.isFrozen.Load() {
@@ -103,8 +105,9 @@ func TestProxiesMoveABackendOnlyWhenItsNodeFreezes(t *testing.T) {
 		used, other := p.publishThroughOneNode(a, b)
 
 		used.freezesAtNextPost.Store(true)
-		if r, body := p.ask("POST", "/publish", "in flight"); r.StatusCode != http.StatusGatewayTimeout {
-			t.Fatalf("a publication on a frozen node got %s %s, want status 504", r.Status, body)
+		if r, body := p.ask("POST", "/publish", "in flight"); r.StatusCode !=
+			cmp.Or(p.timeoutStatus, http.StatusGatewayTimeout) {
+			t.Fatalf("a publication on a frozen node got %s %s, want the status of a timeout", r.Status, body)
 		}
 
 		// HAProxy's health checks may need a little longer than the publication's timeout.

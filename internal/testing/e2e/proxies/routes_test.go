@@ -95,7 +95,7 @@ func TestProxiesLogNoKeyOfAPollingSession(t *testing.T) {
 
 		p.ask("GET", "/kleeblatt.js", "")
 		e2e.Eventually(t, "the proxy logs a later request", func() bool {
-			return strings.Contains(p.logs(), "GET /kleeblatt.js")
+			return strings.Contains(p.logs(), "/kleeblatt.js")
 		})
 		if logs := p.logs(); strings.Contains(logs, opened.Transport) {
 			t.Errorf("the logs have the key %s:\n%s", opened.Transport, logs)
