@@ -35,7 +35,7 @@ realms:
 const containerClusterSettings = `listen: [ws://0.0.0.0:8080/ws]
 gossip: 0.0.0.0:7946                        # links use the next port; KLEEBLATT_JOIN names the seeds
 cluster_key: {env: KLEEBLATT_CLUSTER_KEY}
-identity: {env: KLEEBLATT_IDENTITY}
+identity: {env: KLEEBLATT_IDENTITY}         # never change it: the nodes recognize their stores by it
 admin_token: {env: KLEEBLATT_ADMIN_TOKEN}   # for the status page`
 
 // nginxMainTemplate makes a complete configuration of nginx.conf, because the image's own allows

@@ -41,7 +41,7 @@ const machineClusterSettings = `data: data
 join: [%s]
 cluster: {forget_after: 5m}                 # stop waiting for a lost node once the others have copied its data
 cluster_key_file: secrets/cluster.key
-identity_file: secrets/identity.key
+identity_file: secrets/identity.key         # never change it: the nodes recognize their stores by it
 admin_token_file: secrets/admin.token       # for the status page
 trusted_proxies: [%s]`
 

@@ -45,7 +45,7 @@ func ReadFile(t *testing.T, path string) string {
 }
 
 // SecretFile matches the paths of key and password files in the manual.
-var SecretFile = regexp.MustCompile(`/etc/kleeblatt/[\w-]+\.(key|password)`)
+var SecretFile = regexp.MustCompile(`/etc/kleeblatt/[\w-]+\.(key|password)|secrets/\w+\.key`)
 
 // GuideBlocks returns the code blocks in a language that follow a heading of a guide. An empty
 // heading selects all of them.
@@ -84,9 +84,9 @@ func GuideConfig(t *testing.T, example string) string {
 		"/etc/kleeblatt/site.pem", cert, "/etc/kleeblatt/site.key", key,
 		"/etc/kleeblatt/node1.pem", cert, "/etc/kleeblatt/node1.key", key, "/etc/kleeblatt/ca.pem", cert,
 		"/etc/kleeblatt/cluster.key", secret("cluster"),
-		"/etc/kleeblatt/identity.key", secret("cluster"),
+		"secrets/cluster.key", secret("cluster"), "secrets/next.key", secret("next"),
+		"secrets/identity.key", secret("identity"),
 		"/etc/kleeblatt/http.secret", testutil.TempFile(t, "http", "whsec_"+strings.Repeat("A", 32)),
-		"/etc/kleeblatt/next.key", secret("next"),
 		"/etc/kleeblatt/admin.tokens", secret("token"),
 		"/etc/kleeblatt/issuer.json", testutil.TempFile(t, "issuer.json", keys),
 		"/etc/kleeblatt/schema.wasm", filepath.Join(plugins, "schema/schema.wasm"),
