@@ -53,11 +53,12 @@
 //   - Calls use the new session at once. Publications wait until the old session is flushed
 //     (publish.go).
 //   - Registrations move with x_owner, and testaments are added to the new session and flushed in
-//     the old one (testament.go).
+//     the old one (testament.go). If that flush fails, the client reports Lost.
 //   - Kept subscriptions switch at the resume call.
 //   - For ordinary subscriptions, and for kept ones on a router without x_resume, the new session's
 //     events are held until the old session has received everything that its node has sent
 //     (handover.go).
+//   - Retained events are requested again after that, as after a gap (retained_recover.go).
 //
 // The old session sends GOODBYE when its calls and invocations have ended.
 //

@@ -7,7 +7,8 @@ type NoticeKind uint8
 const (
 	Connected NoticeKind = iota + 1 // URL, Session: a session has been established
 	// URL, Err: the session ended; the client reconnects unless it is closed or has
-	// Config.NoReconnect
+	// Config.NoReconnect. It also follows the Connected of a planned move if the testaments could
+	// not be moved, and Connected is then repeated
 	Lost
 	Unreached // URL, Err: dialing failed
 	// Name, URL: a subscription has been established, for the first time or after a reconnect

@@ -291,16 +291,19 @@ func TestCorrectionReachesEveryHandlerThatWantsRetainedEvents(t *testing.T) {
 
 func TestInterruptedRetainedEventsAreRequestedAgain(t *testing.T) {
 	play(t, Config{MoveOnDrain: true}, newRouter, func(s *scene, p *mockNode) {
-		const asks, confirms = `[32,#,{…"get_retained":true…},"t."]`, `[32,#,{"match":"prefix"},"t."]`
+		const asks = `[32,#,{…"get_retained":true…},"t."]`
 		s.listen("t.", SubscribeOptions{Match: wamp.Prefix, GetRetained: true})
 		p.grant(p.expect(asks), 10)
-		p.expect(confirms)
+
+		// They would follow newer events of the old session, so the request waits for the handover.
 		old := p
 		p = p.drain(newRouter)
-		p.grant(p.expect(asks), 10)
-		old.send(`[50,%d,{}]`, old.expect(`[48,#,{},"kleeblatt.session.flush",[],{"incoming":true}]`))
-		p.grant(p.expect(confirms), 10)
-		p.drain(newRouter).expect(`[32,#,{"match":"prefix","x_corrections":true,"x_barrier":#},"t."]`)
+		p.grant(p.expect(`[32,#,{"match":"prefix","x_corrections":true,"x_barrier":#},"t."]`), 10)
+		flush := old.expect(`[48,#,{},"kleeblatt.session.flush",[],{"incoming":true}]`)
+		p.idle()
+
+		old.send(`[50,%d,{}]`, flush)
+		p.expect(asks)
 	})
 }
 

@@ -50,6 +50,7 @@ type restoreStage uint8
 const (
 	stageSendingSubscribes restoreStage = iota // ends when restoreSubscriptions has queued its SUBSCRIBE requests
 	stageResumingKept                          // resuming all kept subscriptions; ends with the action resume.Recovered
+	stageMovingTestaments                      // only in a planned move with testaments; ends with testamentMove.finish
 )
 
 func newRestoreProgress(subs []*Subscription, regs []*Registration) *restoreProgress {

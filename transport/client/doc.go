@@ -71,8 +71,9 @@
 // When a node announces a drain, the client moves to another node before the first one shuts down.
 // Its procedures stay callable, its subscriptions miss no events, and its publications stay in
 // order. Testaments added with wamp.session.add_testament move to the new session without being
-// published. Nodes of version 0.2 ignore the ownership token, so calls to an anonymous client can
-// fail briefly while it moves away from such a node.
+// published. If the old session ends first, the client reports [Lost] and [Connected] as after a
+// lost connection. Nodes of version 0.2 ignore the ownership token, so calls to an anonymous client
+// can fail briefly while it moves away from such a node.
 //
 // If Notify is nil, the client writes [Revoked], [UserChanged] and [SignedOut] notices and reports
 // of missing events to the standard [log] package.

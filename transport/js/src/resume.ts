@@ -129,7 +129,7 @@ export class Resumer {
     for (const topic of topics) {
       topic.finishHandover();
       if (this.#position || topic.subscribed !== connection) topic.source = connection;
-      else if (topic.source !== connection) topic.holdEvents(resumed);
+      else if (topic.source !== connection) topic.handover = topic.holdEvents(resumed);
     }
   }
 }

@@ -429,6 +429,21 @@ async def test_payload_that_python_cannot_decode_does_not_end_the_session(url, u
         assert session.id == first
 
 
+async def test_retained_event_that_python_cannot_decode_is_not_requested_forever(url, uri):
+    gaps = []
+    async with kleeblatt.connect(url) as sender, kleeblatt.connect(url) as session:
+        invalid_timestamp = b"\x92" + msgpack.packb(uri) + b"\x91\xd4\xff\x00"
+        sender._client.requests.connection.publish({"retain": True}, invalid_timestamp)
+        await sender.publish(uri, acknowledge=True)
+
+        events = await session.subscribe(uri, keep=True, get_retained=True, on_gap=gaps.append)
+        for number in range(5):
+            await sender.publish(uri, number, acknowledge=True)
+            assert (await anext(events)).args == [number]
+
+        assert [gap.reason for gap in gaps] == ["dropped"]
+
+
 async def test_oversized_request_fails_and_is_not_repeated(url, uri):
     async with kleeblatt.connect(url) as session:
         with pytest.raises(kleeblatt.WampError) as raised:

@@ -84,12 +84,21 @@ func (h *handler) has(p *publication) bool { return h.firstDelivery[p].at != 0 }
 func (c *Checker) duplicates(h *handler) (found []string) {
 	previous := map[*publication]delivery{}
 	for i, d := range h.deliveries {
-		if first, ok := previous[d.publication]; ok && c.isOneSequence(first, d) && !c.isCorrection(h, i) {
+		first, isRepeated := previous[d.publication]
+		if isRepeated && c.isOneSequence(first, d) && !c.isCorrection(h, i) && !h.replacesOvertaken(first, i) {
 			found = append(found, fmt.Sprintf("%s gets the event %d twice", h.name, d.publication.number))
 		}
 		previous[d.publication] = d
 	}
 	return found
+}
+
+// replacesOvertaken reports whether the delivery with the given index is the live copy of the
+// retained event first, and follows an older event that first has overtaken.
+func (h *handler) replacesOvertaken(first delivery, index int) bool {
+	d := h.deliveries[index]
+	isOvertaken := h.deliveries[index-1].publication.number < d.publication.number
+	return first.isRetained && !d.isRetained && isOvertaken
 }
 
 // isCorrection reports whether a handler's delivery with the given index is a retained event that

@@ -325,21 +325,21 @@ for (const keep of [false, true]) {
   });
 }
 
-await test("a move requests the retained events of a pattern again, until the router has sent them all", async (c) => {
+await test("a resume requests the retained events of a pattern again, until the router has sent them all", async (c) => {
   const {session} = await open(c);
   c.nodes[0].intercept = (_, m) => m[3] === "com." && !m[2].get_retained;
-  await session.subscribe("com.", () => {}, {match: "prefix", getRetained: true});
+  await session.subscribe("com.", () => {}, {match: "prefix", getRetained: true, keep: true});
   const requests = (i) => heard(c.nodes[i], 32, "com.").map((m) => !!m[2].get_retained);
 
   for (const i of [0, 1]) {
-    await until(() => requests(i).length === 2, "the repeated SUBSCRIBE");
-    await session.publish("other", [], {acknowledge: true});
-    c.nodes[i].up = false;
-    c.drain(c.nodes[i]);
+    await until(() => requests(i).length === 2 + i, "the repeated SUBSCRIBE");
+    await session.call("com.slow");
+    c.cut(c.nodes[i], true);
   }
-  await until(() => requests(2).length, "the third node");
+  await until(() => session.url === c.urls[2], "the third node");
+  await session.call("com.any");
 
-  assert.deepEqual([0, 1, 2].map(requests), [[true, false], [true, false], [false]]);
+  assert.deepEqual([0, 1, 2].map(requests), [[true, false], [false, true, false], [false]]);
 });
 
 await test("duplicates are skipped however long a drain takes", async (c) => {

@@ -1,0 +1,196 @@
+package client
+
+import (
+	"slices"
+
+	"kleeblatt/internal/wamp/codec"
+)
+
+// This file requests the retained events again for handlers that may have missed a value.
+//
+// After a planned move, a handler has probably missed nothing. But a retained event can overtake
+// live ones, and the handler would go back to older values. The first request is therefore a probe,
+// whose events are not delivered. A second one follows only if one of those does not arrive as a
+// live event either.
+
+// afterRetainedEvents calls done, with client.mu held, once all retained events of a subscription
+// have arrived, or with an error. To detect that, it sends SUBSCRIBE again, because the router
+// responds only after the last retained event. The caller holds client.mu.
+func (s *session) afterRetainedEvents(sub *Subscription, done func(error)) {
+	c := s.client
+	opt := codec.SubscribeOptions{
+		Match:                sub.match,
+		NewestIntervalMillis: c.shortestNewestIntervalMillis(sub),
+		ExtraOptions:         sub.customOptions.passthrough,
+	}
+
+	s.enqueueRequest(func(_ *codec.Message, err error) bool {
+		c.mu.Lock()
+		defer c.unlockAndRunDeferred()
+		done(err)
+		return true
+	}, func(dst []byte, request uint64) []byte {
+		return codec.AppendSubscribeWithOptions(dst, s.serializer, request, &opt, sub.topic)
+	})
+}
+
+// confirmAllRetainedArrived clears sub.retainedEventsPending once all its retained events have
+// arrived. If the session ends first, the next one requests them again. The caller holds client.mu.
+func (s *session) confirmAllRetainedArrived(sub *Subscription) {
+	s.afterRetainedEvents(sub, func(err error) {
+		if err == nil && sub.session == s {
+			sub.retainedEventsPending = false
+		}
+	})
+}
+
+// updateStaleness decides at a new session's SUBSCRIBED whether the retained events have yet to be
+// requested. sub.session is still the previous session. The caller holds client.mu.
+func (sub *Subscription) updateStaleness(resumed, requestedRetained bool) {
+	wasProbing := sub.retainedFilter.endProbe()
+	wasInterrupted := sub.isStale || sub.retainedEventsPending || wasProbing
+
+	// A resume makes up for a loss. A move can also lose a correction that is due on the old node.
+	isMove := sub.session != nil && sub.session.isReplaced
+	sub.isStale = sub.retainedFilter != nil && !requestedRetained && (isMove || !resumed || wasInterrupted)
+	sub.needsProbe = isMove
+
+	// Any other subscription requests the retained events in each session.
+	sub.retainedEventsPending = requestedRetained && sub.isKept
+}
+
+// markStale records that the handlers of a subscription id may have missed a value, and requests
+// the retained events for those that want them. The caller holds client.mu.
+func (s *session) markStale(id uint64) {
+	handlers := s.handlersOf(id)
+	for _, sub := range handlers {
+		sub.isStale = sub.retainedFilter != nil
+		sub.needsProbe = false
+	}
+	for _, sub := range handlers {
+		s.recoverRetained(sub)
+	}
+}
+
+func (s *session) handlersOf(id uint64) []*Subscription {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.subscriptionsByID[id]
+}
+
+// mayRecoverIn reports whether s is to request the retained events for the subscription now. During
+// a resume or a handover, they would be newer than some events of the replay, or older than some of
+// the old session. The caller holds client.mu.
+func (sub *Subscription) mayRecoverIn(s *session) bool {
+	return sub.isStale && sub.takenOverBy == s && !sub.isRemoved && sub.client.activeSession == s
+}
+
+// recoverRetained requests the retained events if the subscription is stale. One request covers all
+// handlers of the topic, and all gaps before its response. The caller holds client.mu.
+func (s *session) recoverRetained(sub *Subscription) {
+	c := s.client
+	id := sub.id
+	if !sub.mayRecoverIn(s) || s.recoveringRetained[id] {
+		return
+	}
+	if s.recoveringRetained == nil {
+		s.recoveringRetained = map[uint64]bool{}
+	}
+	s.recoveringRetained[id] = true
+
+	opt := codec.SubscribeOptions{
+		Match:                sub.match,
+		GetRetained:          true,
+		Corrections:          true,
+		NewestIntervalMillis: c.shortestNewestIntervalMillis(sub),
+		ExtraOptions:         sub.customOptions.passthrough,
+	}
+	s.enqueueRequest(func(_ *codec.Message, err error) bool {
+		if mayRetryRestore(err) {
+			s.retryWithBackoff(&sub.consecutiveRefusals, maxBackoff, func() {
+				c.mu.Lock()
+				defer c.unlockAndRunDeferred()
+				s.continueRecovery(id)
+			})
+			return true
+		}
+
+		c.mu.Lock()
+		defer c.unlockAndRunDeferred()
+		if err == nil {
+			s.onRetainedRecovered(sub, id)
+		} else {
+			delete(s.recoveringRetained, id)
+		}
+		return true
+	}, func(dst []byte, request uint64) []byte {
+		return codec.AppendSubscribeWithOptions(dst, s.serializer, request, &opt, sub.topic)
+	})
+}
+
+// onRetainedRecovered handles the SUBSCRIBED of a request that recoverRetained has sent for sub.
+// The caller holds client.mu.
+func (s *session) onRetainedRecovered(sub *Subscription, id uint64) {
+	// The router may have granted the request after an UNSUBSCRIBE that followed it.
+	if sub.isRemoved {
+		s.releaseSubscription(sub)
+	}
+
+	var probing []*Subscription
+	for _, o := range s.handlersOf(id) {
+		if !o.mayRecoverIn(s) {
+			continue
+		}
+
+		o.isStale = false
+		s.setRetainedRecipient(o, nil)
+		switch {
+		case o.needsProbe:
+			o.needsProbe = false
+			o.retainedFilter.startProbe()
+			probing = append(probing, o)
+		case o.isKept:
+			o.retainedEventsPending = true
+			s.confirmAllRetainedArrived(o)
+		}
+	}
+
+	if len(probing) == 0 {
+		s.continueRecovery(id)
+		return
+	}
+	s.afterRetainedEvents(probing[0], func(err error) {
+		s.client.goroutines.Go(func() { s.finishProbe(id, probing, err) })
+	})
+}
+
+// finishProbe marks the handlers as stale that still lack a retained event when the live events
+// have caught up. err is set if the probe's events may not all have arrived.
+func (s *session) finishProbe(id uint64, handlers []*Subscription, err error) {
+	lacksEvent := func(sub *Subscription) bool { return sub.retainedFilter.hasUnseenEvents() }
+	if slices.ContainsFunc(handlers, lacksEvent) {
+		s.catchUp()
+	}
+
+	c := s.client
+	c.mu.Lock()
+	defer c.unlockAndRunDeferred()
+	if c.activeSession != s { // onSubscribed ends the probe in the next session
+		return
+	}
+
+	for _, sub := range handlers {
+		sub.isStale = sub.isStale || err != nil || lacksEvent(sub)
+		sub.retainedFilter.endProbe()
+	}
+	s.continueRecovery(id)
+}
+
+// continueRecovery ends a subscription's request, and sends the next one if a handler is stale. The
+// caller holds client.mu.
+func (s *session) continueRecovery(id uint64) {
+	delete(s.recoveringRetained, id)
+	for _, sub := range s.handlersOf(id) {
+		s.recoverRetained(sub)
+	}
+}
