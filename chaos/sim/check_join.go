@@ -113,6 +113,8 @@ func (f *follower) mustHaveReceived(h *pastHandler, e *historyEvent) bool {
 	switch {
 	case f.hasGap && (w.params.maxReplayBufferBytes != 0 || f.worstFault(h.past.sentAt, w.now) > gracefulRestart):
 		return false
+	case !f.isKept && f.hasReadFromCrashedNode(e):
+		return false
 	case !f.isKept:
 		return (worst <= gracefulRestart || f.hadHealthyPaths(e, dueAt)) && (isPassed || f.liveUntil > dueAt)
 	case worst <= gracefulRestart:
@@ -122,6 +124,21 @@ func (f *follower) mustHaveReceived(h *pastHandler, e *historyEvent) bool {
 	}
 
 	return isPassed && w.counters.Twins == 0
+}
+
+// hasReadFromCrashedNode reports whether a handler has got an event in its past, after the node of
+// the first attempt had crashed. That counts as the delivery to the shared subscription, so the
+// other handlers do not get the retry.
+func (f *follower) hasReadFromCrashedNode(e *historyEvent) bool {
+	return slices.ContainsFunc(f.handlers, func(h *pastHandler) bool {
+		if !h.past.contains(e) {
+			return false
+		}
+
+		source := e.connections[0].site
+		hasExited := anyTimeWithinPeriod(source.exitTimes, e.firstSentAt, h.past.receivedAt)
+		return hasExited && !anyTimeWithinPeriod(source.gracefulExitTimes, e.firstSentAt, h.past.receivedAt)
+	})
 }
 
 // hadHealthyPaths reports whether no fault lay between the follower's only session and any attempt
