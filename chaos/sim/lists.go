@@ -23,8 +23,7 @@ const (
 	listRoundInterval = 2 * time.Second
 	listRoundTimeout  = 5 * time.Second
 
-	// With these delays, the nodes of a local network are near each other, and respond in time.
-	maxNearPacketDelay      = time.Millisecond
+	// With these delays, the nodes of a near network respond in time.
 	maxNearClusterLoopDelay = time.Millisecond
 	maxNearWorkerDelay      = 20 * time.Millisecond
 )
@@ -188,8 +187,7 @@ func (r *listRound) check(list, response string, isListed, mustBeListed bool) {
 func (r *listRound) isGuaranteed() bool {
 	wl := r.workload
 	w := wl.world
-	isFastNetwork := w.params.maxPacketDelay <= maxNearPacketDelay && w.params.packetLossRate == 0
-	if !isFastNetwork || wl.hasLargeEvents {
+	if !w.params.hasNearNetwork() || wl.hasLargeEvents {
 		return false
 	}
 

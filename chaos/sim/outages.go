@@ -75,10 +75,9 @@ func lastEventHooks(*World) featureHooks {
 	return featureHooks{faults: []faultKind{{24, (*faultInjector).crashWithEventsInFlight}}}
 }
 
-// crashWithEventsInFlight publishes through a node whose packets are briefly delayed, and crashes
-// it meanwhile.
+// crashWithEventsInFlight is the fault of last-events. A run with one-fault has it in its rows with
+// a crash instead.
 func (f *faultInjector) crashWithEventsInFlight() string {
-	const delay = 300 * time.Millisecond
 	w := f.world
 	victim := f.randomSite()
 	t, ok := w.trafficDriver.(*workload)
@@ -87,11 +86,24 @@ func (f *faultInjector) crashWithEventsInFlight() string {
 	}
 
 	p := victim.process
-	s := t.clients.newSession(victim.index)
+	t.publishLastEvents(victim, func() {
+		if !p.hasExited && !w.faultsStopped {
+			victim.crashAndRestart(false, f.randomFaultDuration())
+			w.healthHistory.recordFaultLevels()
+		}
+	})
+	return victim.name + " is to crash with events in flight"
+}
+
+// publishLastEvents publishes through a node whose packets are briefly delayed, and calls crash
+// meanwhile.
+func (wl *workload) publishLastEvents(victim *site, crash func()) {
+	w := wl.world
+	s := wl.clients.newSession(victim.index)
 	s.afterWelcome = func() {
 		for _, peer := range w.sites {
 			if peer != victim && w.withProbability(0.8) {
-				w.network.holdPacketsUntil(victim, peer, w.now+int64(delay))
+				w.network.holdPacketsUntil(victim, peer, w.now+int64(w.briefPacketDelay()))
 			}
 		}
 
@@ -99,12 +111,6 @@ func (f *faultInjector) crashWithEventsInFlight() string {
 			s.publish(topic, 0, publication{wantsAck: true})
 		}
 
-		w.scheduleAfter(w.randomDuration(0, delay), func() {
-			if !p.hasExited && !w.faultsStopped {
-				victim.crashAndRestart(false, f.randomFaultDuration())
-				w.healthHistory.recordFaultLevels()
-			}
-		})
+		w.scheduleAfter(w.randomDuration(0, w.briefPacketDelay()), crash)
 	}
-	return victim.name + " is to crash with events in flight"
 }

@@ -66,6 +66,12 @@ type runParams struct {
 	convergenceTimeout      time.Duration // the time that the repaired nodes have to converge after healAt
 }
 
+// hasNearNetwork reports whether every path is at least as fast as in a run with causality, so that
+// the nodes wait for each other.
+func (p *runParams) hasNearNetwork() bool {
+	return p.maxPacketDelay <= maxCausalPacketDelay && p.packetJitter <= maxCausalJitter && p.packetLossRate == 0
+}
+
 // One run in standbyOneInNRuns uses conflict: standby.
 const standbyOneInNRuns = 5
 
