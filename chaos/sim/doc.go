@@ -109,10 +109,14 @@
 // (aim.go), and checks the nodes' links, requests and timeouts (check_internals.go).
 //
 // Overlapping faults excuse most losses, so two of five swarm runs inject one fault at a time
-// (one_fault.go), and accept only what the manual's table of faults allows (check_table.go). Every
-// swarm run has histories, whose followers join the past to the live events (history_follower.go,
-// check_join.go). check_copies.go counts an event's copies at its PUBLISHED, and check_traffic.go
-// compares the messages between the nodes with the work that they do.
+// (one_fault.go), and accept only what the manual's table of faults allows (check_table.go). They
+// draw every feature whose row gives no reason against that, and end with the checks of a repaired
+// cluster. With forget-after, a crash usually outlasts that setting, but no partition does. Some of
+// them end with a slow node (slow_nodes.go), beside which the scenes of causality must still pass.
+//
+// Every swarm run has histories, whose followers join the past to the live events
+// (history_follower.go, check_join.go). check_copies.go counts an event's copies at its PUBLISHED,
+// and check_traffic.go compares the messages between the nodes with the work that they do.
 //
 // # Allowances
 //
@@ -147,6 +151,8 @@
 //     nodes. A handover may report a failure on a slow link. unreachable may follow a fault for 20
 //     s, a handover during a fault, or a durable node's handover that no running node knows of.
 //     evicted may follow an eviction, retry or fault until new events have filled the topic.
+//     Without x_keep, a handler may miss a crashed node's event that another handler has got in its
+//     past.
 //   - Two disks. The clocks are correct, and no history is cleared. A read may lack an event if it
 //     has the notice evicted and retries or unacknowledged events may have displaced that event, or
 //     if its node may not have met any node that holds it. A node at its budget need not confirm or

@@ -35,7 +35,9 @@ func limitHooks(w *World) featureHooks {
 	return featureHooks{
 		adjustParams: func(d *runParams) {
 			d.limits = l
-			hasSlowLinks := w.plan.has(withRegions) || d.maxPacketDelay > 20*time.Millisecond
+			// The hooks of these two features set their delays later.
+			hasSlowLinks := w.plan.has(withRegions) || w.plan.has(withIdleLinks) ||
+				d.maxPacketDelay > 20*time.Millisecond
 			if hasSlowLinks && l.historyBatchBytes != 0 {
 				// Each batch takes a round trip. With smaller ones, a read of 100 events would need
 				// dozens, and time out.

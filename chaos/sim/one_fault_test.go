@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"maps"
 	"testing"
 	"time"
 )
@@ -22,27 +23,11 @@ func TestAThirdOfTheSwarmHasOneFault(t *testing.T) {
 	}
 
 	for _, o := range []Options{
-		{Calm: true}, {Mode: Liveness}, {Duration: time.Minute}, {forcedFeatures: "presence"}, {checkDisks: true},
+		{Calm: true}, {Mode: Liveness}, {Duration: time.Minute}, {forcedFeatures: "churn"}, {checkDisks: true},
 	} {
 		if count(o) > 0 {
 			t.Errorf("one-fault overrides the options %+v", o)
 		}
-	}
-}
-
-// The runs with one-fault cannot have an authorizer, so the others have to make up for them.
-func TestAFifthOfTheSwarmHasAnAuthorizer(t *testing.T) {
-	const seeds = 500
-	count := 0
-	for seed := range uint64(seeds) {
-		w := &World{options: Options{Seed: seed, swarm: true}}
-		if w.drawFeatures()[withAuthorizer] > 0 {
-			count++
-		}
-	}
-
-	if count < seeds/5 {
-		t.Errorf("%d of %d runs have an authorizer, want at least a fifth", count, seeds)
 	}
 }
 
@@ -67,6 +52,31 @@ func TestOneFaultRunRequiresItsDeliveriesAndCopies(t *testing.T) {
 	}
 	if c.ReadsDuringMoves == 0 {
 		t.Error("the run never read a history while it was moving")
+	}
+}
+
+// A feature proves nothing in these runs if its checks never apply there.
+func TestOneFaultRunChecksTheFeaturesOfProduction(t *testing.T) {
+	const maxSeeds = 8
+	var c Counters
+	counts := map[string]*uint64{
+		"a scene of causality":                 &c.strictness.CausalScenesJudged,
+		"such a scene beside a slow node":      &c.strictness.CausalScenesBesideSlowNode,
+		"a list":                               &c.ConfirmedListReads,
+		"the order of a replay":                &c.strictness.ReplaysJudged,
+		"the state of a member":                &c.MemberStates,
+		"a renewal":                            &c.Renewals,
+		"a busy service":                       &c.BusyJudged,
+		"an outage that outlasts forget_after": &c.strictness.TableNodesForgotten,
+	}
+
+	for seed := uint64(1); seed <= maxSeeds && len(counts) > 0; seed++ {
+		c = run(t, Options{Seed: seed, Nodes: 3, swarm: true, forcedFeatures: "slow-node," + productionFeatures}).Count
+		maps.DeleteFunc(counts, func(_ string, count *uint64) bool { return *count > 0 })
+	}
+
+	for name := range counts {
+		t.Errorf("none of %d runs has checked %s", maxSeeds, name)
 	}
 }
 

@@ -19,7 +19,8 @@ import (
 //     and a caller of the same service.
 //   - Under auto and drop, so do the feed's publications and history reads.
 //
-// Before the fault, no read has a notice. Under wait, the slow node's viewer gets every event.
+// Before the fault, no read has a notice. Under wait, the slow node's viewer gets every event. With
+// causality, its rules hold among the other nodes throughout (slow_nodes_causality.go).
 
 const (
 	slowNodeRealm = "slow"
@@ -77,7 +78,11 @@ func (w *World) starve(p *process, lasts func() bool) {
 // redialTime is what distance adds to a starved node's turns. If they were too short to connect,
 // the node would be unreachable and not slow.
 func (w *World) redialTime() time.Duration {
-	return 8 * (w.params.maxPacketDelay + w.params.packetJitter)
+	hops := time.Duration(8)
+	if w.plan.has(withIdleLinks) { // all paths are long, so a relay can replace a new direct connection
+		hops *= 2
+	}
+	return hops * (w.params.maxPacketDelay + w.params.packetJitter)
 }
 
 // awaitEndOfLateVerdicts follows a repair. Under auto and drop, reads have a notice until a late
@@ -136,6 +141,7 @@ type slowNodeScene struct {
 
 	publishedEvents, slowViewerEvents int
 	awaitedResponses                  int
+	causalScenes                      []*causalScene
 }
 
 func ignoreResponse([]any) {}
@@ -172,12 +178,14 @@ func (s *slowNodeScene) play() {
 	s.awaitResponses()
 
 	s.injectFault()
+	s.startCausalScenes()
 	s.run(slowNodeNoticeTime+2*w.redialTime(), false)
 	s.run(lateVerdictTime, true)
 	s.awaitResponses()
 
 	s.hasFault = false
 	w.network.path(s.healthy, s.slow).delayPerByte = 0
+	s.checkCausalScenes()
 	if s.waits && !w.waitFor(time.Minute, func() bool { return s.slowViewerEvents == s.publishedEvents }) {
 		s.fail("under wait, the slow viewer got %d of %d events", s.slowViewerEvents, s.publishedEvents)
 	}

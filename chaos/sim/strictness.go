@@ -12,6 +12,8 @@ type strictnessCounters struct {
 	// These count the runs with the feature one-fault, their faults, and the deliveries of the
 	// events published during those.
 	OneFaultRuns, TableFaults, TableDeliveries, TableDeliveriesRequired uint64
+	// the faults of those runs that have outlasted forget_after
+	TableNodesForgotten uint64
 	// These count a sample of the deliveries in the other runs.
 	SampledDeliveries, SampledRequired, SampledInFaults, SampledInFaultsRequired uint64
 
@@ -35,7 +37,8 @@ type strictnessCounters struct {
 
 	HistoryOrdersChecked uint64 // the reads of the feature history-order to which its rules applied
 
-	CausalScenesJudged uint64 // the scenes of the feature causality to which its rules applied
+	CausalScenesJudged         uint64 // the scenes of the feature causality to which its rules applied
+	CausalScenesBesideSlowNode uint64 // the scenes that slow-node has added
 }
 
 func (c *strictnessCounters) summary(out io.Writer) {
