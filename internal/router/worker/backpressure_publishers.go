@@ -79,7 +79,7 @@ func (p *publisherLimit) pausePublisher(session uint64, node route.NodeSlot) (un
 
 	if isLocal {
 		if added {
-			w.pauseSession(slot)
+			w.pauseSession(slot, pauseForOverload)
 		}
 		return math.MaxInt64
 	}

@@ -295,7 +295,7 @@ func (p *pausedCallees) onPressureFrame(f *wire.Frame, node route.NodeSlot) {
 	x.checkedAt = w.now
 	p.pauseCountByCallee[x.calleeSessionID]++
 	if p.pauseCountByCallee[x.calleeSessionID] == 1 {
-		w.pauseSession(uint32(v.Callee))
+		w.pauseSession(uint32(v.Callee), pauseForSlowCaller)
 	}
 
 	w.pauses.resultBackpressure.scheduleCheck(w)

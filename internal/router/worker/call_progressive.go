@@ -173,7 +173,7 @@ func (w *Worker) queueChunk(c *dealer.Call, moreChunksFollow bool, p codec.Paylo
 
 	if !c.Waits {
 		c.Waits = true
-		w.pauseSession(uint32(c.Caller))
+		w.pauseSession(uint32(c.Caller), pauseForChunks)
 	}
 }
 

@@ -59,8 +59,7 @@ func (rs *readScheduler) startRead(c *dealer.Call, q *route.Query) bool {
 
 // hasUnreadResults reports whether large results congest the session's output.
 func (rs *readScheduler) hasUnreadResults(slot uint32) bool {
-	return rs.worker.sessions.sessions[slot].hasUnreadLargeResult &&
-		rs.worker.pauses.resultBackpressure.slowCallers.isCallerLagging(slot)
+	return rs.worker.sessions.sessions[slot].hasUnreadLargeResult && rs.worker.isBackedUp(slot)
 }
 
 func (rs *readScheduler) isAtCallLimit(slot uint32) bool {
@@ -69,7 +68,7 @@ func (rs *readScheduler) isAtCallLimit(slot uint32) bool {
 
 func (rs *readScheduler) setPaused(slot uint32, paused bool) {
 	if paused {
-		rs.worker.pauseSession(slot)
+		rs.worker.pauseSession(slot, pauseForHistoryRead)
 	} else {
 		rs.worker.unpauseSession(slot, 1)
 	}

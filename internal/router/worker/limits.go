@@ -16,7 +16,7 @@ const (
 	defaultMaxCalls           = 1 << 14  // pending calls per calling session
 	defaultMaxPageCalls       = 128      // pending calls per page; a Go client runs 1,024 handlers for all callers
 	defaultMaxInvocations     = 1 << 16  // pending invocations per callee session, from all callers
-	defaultMaxPendingRequests = 1 << 12  // SUBSCRIBEs and REGISTERs of one session that wait for the tables
+	defaultMaxPendingRequests = 1 << 12  // see Limits.Waiting
 	defaultMaxTestaments      = 16       // testaments per session
 	defaultMaxTestamentBytes  = 64 << 10 // the total size of a session's testaments, which every node stores
 
@@ -64,7 +64,7 @@ type Limits struct {
 	Calls          int // the most pending calls per calling session
 	PageCalls      int // replaces Calls for the pages of an embedding program
 	Invocations    int // the most pending invocations per callee session
-	Waiting        int // the number of pending SUBSCRIBEs and REGISTERs at which a session is paused
+	Waiting        int // the pending table changes, or acknowledgements, at which a session is paused
 	Testaments     int // the most testaments per session
 	TestamentBytes int // the maximum total size of a session's testaments
 

@@ -28,7 +28,7 @@ const (
 func (w *Worker) trackLargeQuery(slot uint32, c *dealer.Call) {
 	if w.outgoingCalls.FindByID(w.resourceUsage.largeQueryCallBySlot[slot]) != nil {
 		c.Waits = true
-		w.pauseSession(slot)
+		w.pauseSession(slot, pauseForMetaCall)
 	}
 	w.resourceUsage.largeQueryCallBySlot[slot] = c.ID
 }

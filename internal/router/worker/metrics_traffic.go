@@ -42,6 +42,7 @@ type operatorMetrics struct {
 	errorTextExtractor *errorTextExtractor // nil until a callee returns an error
 
 	diagnostics // embedded, so that its exported reports are methods of Worker
+	crossings   crossings
 }
 
 // errorTextExtractor holds the buffer into which the text of a callee's error is extracted for

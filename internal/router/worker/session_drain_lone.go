@@ -55,7 +55,7 @@ func (d *drainState) enterLoneStage(stage uint8) {
 		case state == stateOpening && stage >= LoneDrainNoInput:
 			w.closeForShutdown(slot)
 		case state == stateOpen && stage == LoneDrainNoInput:
-			w.pauseSession(slot)
+			w.pauseSession(slot, pauseForLoneDrain)
 		case state == stateOpen && stage == LoneDrainClosing:
 			w.queueGoodbye(slot)
 		}

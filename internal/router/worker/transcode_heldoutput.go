@@ -267,18 +267,19 @@ func (w *Worker) holdEffect(e heldEffect) {
 	h.bytes += heldEffectOverheadBytes + len(e.Bytes) + e.sharedPayload.lenWithoutHead() + 8*len(e.Conns)
 }
 
-// pauseInputSender stops reading from the session whose message caused this step, until less output
+// pauseInputSender pauses the sessions whose messages caused this step, until less output
 // is held for the given receiver. A result or error from another worker does not identify the
 // callee that sent it, so that callee cannot be paused, and only Limits.HeldBytes bounds such
 // output.
 func (w *Worker) pauseInputSender(in *Input, receiver receiverKey) {
+	for _, session := range w.inboxes.sendersOfIteration() {
+		w.pauseForHeldOutput(session, receiver)
+	}
+
 	switch f := &w.scratch.receivedFrame; {
 	case in.Kind == InMessage:
-		if slot, ok := w.sessions.byConn.get(uint64(in.Conn)); ok && w.sessions.sessions[slot].state == stateOpen {
-			from := pausedSender{session: w.sessions.sessions[slot].id, isLocal: true}
-			if _, joined := w.pauses.addPausedSender(receiver, from); joined {
-				w.pauseSession(slot)
-			}
+		if slot, ok := w.sessions.byConn.get(uint64(in.Conn)); ok {
+			w.pauseForHeldOutput(w.sessions.sessions[slot].id, receiver)
 		}
 	case in.Kind == InFrame && !wire.IsEventStoreMessage(in.Bytes) &&
 		(f.Kind == wire.Publish || f.Kind == wire.Invoke) && f.From.Session != 0:
@@ -286,6 +287,14 @@ func (w *Worker) pauseInputSender(in *Input, receiver receiverKey) {
 		if _, joined := w.pauses.addPausedSender(receiver, from); joined {
 			w.sendBackpressureFrame(&from, pressureOn)
 			w.sendBackpressureFrame(&from, pressureExtend)
+		}
+	}
+}
+
+func (w *Worker) pauseForHeldOutput(session uint64, receiver receiverKey) {
+	if slot, ok := w.sessionByID(session); ok {
+		if _, joined := w.pauses.addPausedSender(receiver, pausedSender{session: session, isLocal: true}); joined {
+			w.pauseSession(slot, pauseForConversion)
 		}
 	}
 }
@@ -380,6 +389,7 @@ func (w *Worker) updateSendersAfterRelease(slot uint32) {
 		x.lastEventSentAt = w.now // lets mustEndAfterOutboxDrop detect that this step has filled the outbox
 	}
 	if !w.isHeldOutputOverLimit(slot) {
+		w.onOutputReleased(slot)
 		w.resumeSenders(heldOutputReceiverKey(slot))
 		w.pauses.resultBackpressure.slowCallers.onOutboxDrained(slot)
 	} else if e := w.pauses.recordsByReceiver[heldOutputReceiverKey(slot)]; e != nil {

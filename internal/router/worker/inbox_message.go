@@ -1,0 +1,102 @@
+package worker
+
+import (
+	"kleeblatt/internal/auth"
+	"kleeblatt/internal/wamp"
+	"kleeblatt/internal/wamp/codec"
+)
+
+// queuedMessageOverhead is the estimated memory of a queuedMessage without its bytes.
+const queuedMessageOverhead = 96
+
+// queuedKind is what an inbox needs to know about a message before its turn.
+type queuedKind uint8
+
+const (
+	queuedOther queuedKind = iota // that includes a message that will be refused
+	queuedCall
+	queuedPublish
+	queuedResponse  // YIELD or ERROR
+	queuedTruncated // the start of an oversized message
+	queuedLast      // it may end the session, so nothing is read after it
+
+	// The following concern only their own session.
+	queuedSubscribe
+	queuedRegister
+	queuedPing
+	queuedRenewal
+	queuedHandled // only its request id is left
+)
+
+// outlivesConnection reports whether a message may concern other sessions.
+func (k queuedKind) outlivesConnection() bool { return k < queuedSubscribe }
+
+func queuedKindOf(m *codec.Message) queuedKind {
+	switch {
+	case m.Type == wamp.Goodbye || m.Type == wamp.Abort:
+		return queuedLast
+	case m.Type == wamp.Subscribe:
+		return queuedSubscribe
+	case m.Type == wamp.Register:
+		return queuedRegister
+	case m.Type == wamp.Unsubscribe && isPingID(m.ID):
+		return queuedPing
+	case m.Type == wamp.Call && string(m.URI) == wamp.ProcedureRenew && m.Options.Has&codec.OptProgress == 0:
+		return queuedRenewal
+	case m.Type == wamp.Call && !wamp.IsReservedURI(m.URI):
+		return queuedCall
+	case m.Type == wamp.Publish && !wamp.IsReservedURI(m.URI):
+		return queuedPublish
+	}
+	return queuedOther
+}
+
+// queuedMessage is a message in an inbox.
+type queuedMessage struct {
+	encoded   []byte
+	kind      queuedKind
+	mayPass   bool // it is a SUBSCRIBE that no other session can observe
+	requestID uint64
+	// permission is set for a queuedPublish, and for a queuedSubscribe that is valid.
+	permission permission
+	// waitLimit is the value of subscriptionWait.waitedTime at which it stops waiting, or 0.
+	waitLimit int64
+	early     *earlyDecision // of a queuedSubscribe; may be nil
+	renewal   *tokenRenewal  // of a queuedRenewal that has tried to overtake, but changes the claims
+}
+
+func (m *queuedMessage) size() int { return len(m.encoded) + queuedMessageOverhead }
+
+// kindOf parses a message into inboxes.parsed, and returns its kind.
+func (ib *inboxes) kindOf(slot uint32, encoded []byte) queuedKind {
+	s := ib.session(slot)
+	m := &ib.parsed
+	err := ib.parser.Parse(ib.worker.sessions.receivers[slot].serializer, encoded, m)
+
+	switch {
+	case m.Type == wamp.Yield || m.Type == wamp.Error: // even its refusal ends a call
+		return queuedResponse
+	case err != nil || s.state != stateOpen || len(encoded) > s.role.maxRoleMessageBytes,
+		s.realm.Strict && ib.parser.CheckStrict(m.Type) != nil:
+		return queuedOther
+	}
+	return queuedKindOf(m)
+}
+
+// classify returns the entry for a message. The entry keeps the slice.
+func (ib *inboxes) classify(slot uint32, encoded []byte) *queuedMessage {
+	queued := &queuedMessage{encoded: encoded, kind: ib.kindOf(slot, encoded)}
+	m := &ib.parsed
+	queued.requestID = m.Request
+
+	switch queued.kind {
+	case queuedPublish:
+		queued.permission = permission{auth.Publish, wamp.Exact, string(m.URI)}
+	case queuedSubscribe:
+		if match, ok := parseMatch(&m.Options); ok && validURI(m.URI, match, ib.session(slot).realm.StrictURI) {
+			queued.permission = permission{auth.Subscribe, match, string(m.URI)}
+			queued.mayPass = m.Options.Has&codec.OptPresence == 0 && !wamp.IsReservedURI(m.URI)
+		}
+	}
+	return queued
+}
