@@ -85,6 +85,9 @@
 //
 // Other clients await a response, and then expect its effect on another node (causality.go).
 //
+// Devices send bursts of requests, in which waits meet limits and pauses (bursts.go). The workers
+// count those pairs (crossings.go).
+//
 // A crashed node's testaments must reach resuming pages and histories once, also after a second
 // crash or a partition (orphans.go).
 //

@@ -80,5 +80,6 @@ func (e *connEnd) reportPace() {
 
 func (e *connEnd) reportPressure(level transport.Level) {
 	e.loop.inbox = append(e.loop.inbox, loopInput{kind: inputOutboxPressure, connEnd: e, pressureLevel: level})
+	e.loop.hasPressureReport = true
 	e.loop.scheduleIteration(e.loop.world.now)
 }

@@ -61,6 +61,8 @@ func (m *mutant) generalSearchPlan() []runSeries {
 		return []runSeries{{"--swarm --" + prefix, 200}, {"--" + prefix, 200}}
 	case "causality":
 		return []runSeries{{"--swarm --calm --with causality", 200}}
+	case "inbox":
+		return []runSeries{{"--swarm --calm --with bursts,causality", 200}}
 	case "replays":
 		return []runSeries{{"--swarm --calm --with replays,small-limits", 200}}
 	case "history-order":

@@ -39,6 +39,10 @@ type strictnessCounters struct {
 
 	CausalScenesJudged         uint64 // the scenes of the feature causality to which its rules applied
 	CausalScenesBesideSlowNode uint64 // the scenes that slow-node has added
+
+	// These count the scenes of the feature bursts to which all rules applied, the final responses,
+	// the progressive calls that have succeeded, and the readings that a collector has got.
+	BurstScenesJudged, BurstResponses, BurstUploads, BurstReadings uint64
 }
 
 func (c *strictnessCounters) summary(out io.Writer) {
