@@ -3,6 +3,7 @@ package worker
 import (
 	"math"
 
+	"kleeblatt/internal/router/crossing"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
 )
@@ -79,7 +80,7 @@ func (p *publisherLimit) pausePublisher(session uint64, node route.NodeSlot) (un
 
 	if isLocal {
 		if added {
-			w.pauseSession(slot, pauseForOverload)
+			w.pauseSession(slot, crossing.Overload)
 		}
 		return math.MaxInt64
 	}

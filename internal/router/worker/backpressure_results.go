@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"kleeblatt/dealer"
+	"kleeblatt/internal/router/crossing"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/wamp"
@@ -295,7 +296,7 @@ func (p *pausedCallees) onPressureFrame(f *wire.Frame, node route.NodeSlot) {
 	x.checkedAt = w.now
 	p.pauseCountByCallee[x.calleeSessionID]++
 	if p.pauseCountByCallee[x.calleeSessionID] == 1 {
-		w.pauseSession(uint32(v.Callee), pauseForSlowCaller)
+		w.pauseSession(uint32(v.Callee), crossing.SlowCaller)
 	}
 
 	w.pauses.resultBackpressure.scheduleCheck(w)

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 
 	"kleeblatt/dealer"
+	"kleeblatt/internal/router/crossing"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/wamp"
@@ -173,7 +174,7 @@ func (w *Worker) queueChunk(c *dealer.Call, moreChunksFollow bool, p codec.Paylo
 
 	if !c.Waits {
 		c.Waits = true
-		w.pauseSession(uint32(c.Caller), pauseForChunks)
+		w.pauseSession(uint32(c.Caller), crossing.Chunks)
 	}
 }
 

@@ -3,6 +3,7 @@ package worker
 import (
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
+	"kleeblatt/internal/router/crossing"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/wamp"
 )
@@ -68,7 +69,7 @@ func (rs *readScheduler) isAtCallLimit(slot uint32) bool {
 
 func (rs *readScheduler) setPaused(slot uint32, paused bool) {
 	if paused {
-		rs.worker.pauseSession(slot, pauseForHistoryRead)
+		rs.worker.pauseSession(slot, crossing.HistoryRead)
 	} else {
 		rs.worker.unpauseSession(slot, 1)
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"kleeblatt/dealer"
+	"kleeblatt/internal/router/crossing"
 )
 
 // Some meta procedures return lists that grow with the tables. For such a large response, the
@@ -28,7 +29,7 @@ const (
 func (w *Worker) trackLargeQuery(slot uint32, c *dealer.Call) {
 	if w.outgoingCalls.FindByID(w.resourceUsage.largeQueryCallBySlot[slot]) != nil {
 		c.Waits = true
-		w.pauseSession(slot, pauseForMetaCall)
+		w.pauseSession(slot, crossing.MetaCall)
 	}
 	w.resourceUsage.largeQueryCallBySlot[slot] = c.ID
 }

@@ -6,6 +6,7 @@ import (
 	"kleeblatt/broker"
 	"kleeblatt/dealer"
 	"kleeblatt/internal/auth"
+	"kleeblatt/internal/router/crossing"
 	"kleeblatt/internal/router/route"
 	"kleeblatt/internal/router/traffic"
 	"kleeblatt/internal/router/wire"
@@ -42,7 +43,7 @@ type operatorMetrics struct {
 	errorTextExtractor *errorTextExtractor // nil until a callee returns an error
 
 	diagnostics // embedded, so that its exported reports are methods of Worker
-	crossings   crossings
+	crossings   crossing.Counts
 }
 
 // errorTextExtractor holds the buffer into which the text of a callee's error is extracted for

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"kleeblatt/dealer"
+	"kleeblatt/internal/router/crossing"
 	"kleeblatt/internal/wamp"
 )
 
@@ -55,7 +56,7 @@ func (d *drainState) enterLoneStage(stage uint8) {
 		case state == stateOpening && stage >= LoneDrainNoInput:
 			w.closeForShutdown(slot)
 		case state == stateOpen && stage == LoneDrainNoInput:
-			w.pauseSession(slot, pauseForLoneDrain)
+			w.pauseSession(slot, crossing.LoneDrain)
 		case state == stateOpen && stage == LoneDrainClosing:
 			w.queueGoodbye(slot)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"kleeblatt/internal/router/crossing"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
@@ -294,7 +295,7 @@ func (w *Worker) pauseInputSender(in *Input, receiver receiverKey) {
 func (w *Worker) pauseForHeldOutput(session uint64, receiver receiverKey) {
 	if slot, ok := w.sessionByID(session); ok {
 		if _, joined := w.pauses.addPausedSender(receiver, pausedSender{session: session, isLocal: true}); joined {
-			w.pauseSession(slot, pauseForConversion)
+			w.pauseSession(slot, crossing.Conversion)
 		}
 	}
 }

@@ -93,9 +93,10 @@ var mayImport = map[string][]string{
 		"internal/store/eventstore", "internal/router/hook", "internal/base/logsample", "internal/router/route",
 		"internal/ops/timeline", "internal/router/traffic", "internal/wamp", "internal/router/worker",
 	},
-	"internal/ops/timeline": nil,
-	"internal/ops/top":      {"internal/ops/admin"},
-	"internal/router/hook":  nil,
+	"internal/ops/timeline":    nil,
+	"internal/ops/top":         {"internal/ops/admin"},
+	"internal/router/hook":     nil,
+	"internal/router/crossing": nil,
 	"internal/router/metaapi": {
 		"broker", "dealer", "gossip", "internal/ops/admin", "internal/auth", "internal/cluster/peer",
 		"internal/wamp/codec", "internal/store/history", "internal/store/pertopic", "internal/base/machine",
@@ -118,7 +119,7 @@ var mayImport = map[string][]string{
 		"broker", "dealer", "internal/base/pagedarray", "internal/store/revocation", "internal/router/route",
 		"internal/store/eventstore", "internal/store/history", "internal/router/wire", "internal/wamp",
 		"internal/wamp/codec", "internal/auth", "internal/router/hook", "internal/router/traffic",
-		"internal/base/reserve", "internal/router/tail",
+		"internal/base/reserve", "internal/router/tail", "internal/router/crossing",
 	},
 	"internal/store/boltstore": {
 		"internal/base/errno", "internal/base/boltfile", "internal/store/durable", "internal/store/eventstore",
