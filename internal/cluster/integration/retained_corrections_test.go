@@ -253,3 +253,29 @@ func TestWaitingEventDoesNotFollowTheOwnValue(t *testing.T) {
 	w.expectValues(w.pages[0].Take(), "first")
 	w.expectValues(w.pages[1].Take(), "first own")
 }
+
+// The dashboards of two realms follow the same topic. The worker has had no follower in between.
+func TestCorrectionsStayInTheirRealm(t *testing.T) {
+	t.Parallel()
+	w := newConfigWorld(t)
+	follow := func(realm string) *simtest.Tenant {
+		dashboard := w.Join(1, realm)
+		dashboard.Request(`[32,1,{"get_retained":true},"status"]`)
+		return dashboard
+	}
+	follow("tenant.a").Leave()
+	w.Advance(time.Second)
+	dashboards := []*simtest.Tenant{follow("tenant.a"), follow("tenant.b")}
+	follow("tenant.c").Leave()
+
+	w.SetPartitioned(w.Nodes[1], true)
+	w.Advance(5 * time.Minute)
+	for _, name := range []string{"a", "b", "c"} {
+		w.Join(0, "tenant."+name).Request(`[16,2,{"retain":true},"status",[%q]]`, name)
+	}
+	w.SetPartitioned(w.Nodes[1], false)
+	w.Advance(time.Minute)
+
+	w.expectValues(dashboards[0].Take(), "a*")
+	w.expectValues(dashboards[1].Take(), "b*")
+}

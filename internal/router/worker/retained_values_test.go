@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"kleeblatt/internal/router/tables"
 	"kleeblatt/internal/router/wire"
 	"kleeblatt/internal/router/worker"
 	"kleeblatt/internal/testing/routertest"
@@ -121,5 +122,50 @@ func TestCorrectionsArePaced(t *testing.T) {
 	}
 	if mostPerTick > len(subscribers)/2 {
 		t.Errorf("one tick sent %d corrections of 20 KiB, want at most a page", mostPerTick)
+	}
+}
+
+// A partition has hidden a change of as many retained events as a realm may have by default.
+func TestAllRetainedEventsMayChangeAtOnce(t *testing.T) {
+	const topics = 1 << 16
+	for name, test := range map[string]struct {
+		retainedTotal int64
+		skipsChecks   bool
+	}{
+		"within limits.retained_total": {topics * 1100, false},
+		"beyond it":                    {1 << 20, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := routertest.New(t, 1, 1, 0, worker.Limits{})
+			n, dashboard := c.Nodes[0], c.Join("dashboard", 0, 0, wamp.JSON)
+			n.Realms.Retained.SetLimit(test.retainedTotal)
+			retention := tables.NewRetention(tables.RetentionConfig{NodeName: "near", Realms: n.Realms})
+			c.SendAndSettle(dashboard, `[32,1,{"get_retained":true,"match":"prefix"},"status."]`)
+
+			for id := uint64(1); id <= topics; id++ {
+				frame := wire.AppendFrame(nil, &wire.Frame{
+					Kind: wire.Publish, Flags: wire.FlagRetain, Realm: []byte("r"),
+					URI: fmt.Append(nil, "status.", id), ID: id, Serializer: wamp.JSON,
+				})
+				x := wire.Element{Realm: "r", HybridClock: id, PublisherNodeName: "far", Frame: string(frame)}
+				if _, _, err := retention.RemoteAdd(1, string(wire.AppendRetained(nil, &x)), nil); err != nil {
+					t.Fatal(err)
+				}
+			}
+			for range 200 {
+				c.Now += int64(60 * time.Millisecond)
+				c.FeedAllWorkers(worker.Input{Kind: worker.InTick})
+				c.Settle()
+			}
+
+			corrections, skipped := len(dashboard.Received)-1, int(n.Workers[0].Stats().CatchUpsSkipped)
+			if corrections+skipped != topics {
+				t.Errorf("%d corrections were sent and %d counted as skipped, want %d in all",
+					corrections, skipped, topics)
+			}
+			if (skipped > 0) != test.skipsChecks {
+				t.Errorf("%d checks were skipped, want any: %v", skipped, test.skipsChecks)
+			}
+		})
 	}
 }
