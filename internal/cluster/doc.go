@@ -15,7 +15,7 @@
 //	membership.go      SWIM events, and a new incarnation of this node
 //	seeds*.go          silent seeds, and forgetting the disposable nodes that the seeds no longer list
 //	peer*.go           each peer's state, slot, link events, stale entries, traits and health
-//	near.go            the peers for which responses wait
+//	near*.go           the peers for which responses wait
 //	forward*.go        frames between the workers and the links
 //	roster.go          the event store's roster
 //	retained*.go       retained events, and the clock by which they expire

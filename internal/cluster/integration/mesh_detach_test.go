@@ -202,7 +202,9 @@ func TestDetachedFramesWaitForTheTables(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(p *pair) *simtest.Client{
 		"a confirmed subscription": func(p *pair) *simtest.Client {
-			p.publishers[1].Send(codec.AppendSubscribe(nil, simtest.Serializer, 1, "t.progress", wamp.Exact))
+			// Without a barrier, the call does not wait for the subscription on its own node.
+			subscribe, _ := codec.FromJSON(nil, simtest.Serializer, []byte(`[32,1,{"x_barrier":0},"t.progress"]`))
+			p.publishers[1].Send(subscribe)
 			return p.publishers[1]
 		},
 		"a session that the cluster loop has yet to hear of": func(p *pair) *simtest.Client {

@@ -307,8 +307,8 @@ func TestSilentPeerDelaysANodeOnce(t *testing.T) {
 	if second != shortRoundTrip {
 		t.Errorf("the second SUBSCRIBED took %v, want the other peer's %v", second, shortRoundTrip)
 	}
-	if got := w.timeouts(0); got != 1 {
-		t.Errorf("counted %d timeouts, want 1", got)
+	if got := w.timeouts(0); got != 2 {
+		t.Errorf("counted %d timeouts, want one for each wait", got)
 	}
 
 	// All workers skip the peer.
@@ -320,9 +320,9 @@ func TestSilentPeerDelaysANodeOnce(t *testing.T) {
 		t.Error("a client of another worker waits for the silent peer")
 	}
 
-	// The peer is awaited again once it has responded in time.
+	// The peer is awaited for the full time once it has earned back its allowance.
 	w.Release("c", "a")
-	w.Advance(time.Second)
+	w.Advance(3 * time.Second)
 	w.Hold("c", "a")
 	if _, took := w.request(client, `[32,3,{},"t.4"]`); took != nearWaitLimit {
 		t.Errorf("after the peer's return, SUBSCRIBED took %v, want %v", took, nearWaitLimit)
@@ -545,6 +545,13 @@ func TestSuspensionDoesNotUseUpTheWaitsOfQueuedRequests(t *testing.T) {
 // The peer needs many loop iterations for the changes, and only a few for a confirmation.
 func TestConfirmationDoesNotOvertakeItsTableChanges(t *testing.T) {
 	t.Parallel()
+	t.Run("UNREGISTERED", func(t *testing.T) { endRegistrationsAtOnce(t, false) })
+	t.Run("GOODBYE", func(t *testing.T) { endRegistrationsAtOnce(t, true) })
+}
+
+// endRegistrationsAtOnce lets a successor register the last of many procedures as soon as their
+// owner has its last response.
+func endRegistrationsAtOnce(t *testing.T, saysGoodbye bool) {
 	const count = 100
 	w := newNearWorld(t, 0, func(c *simnode.Config) { c.Gossip = func(c *gossip.Config) { c.Portion = 1 } })
 	owner := w.Join(0, "realm1")
@@ -555,6 +562,10 @@ func TestConfirmationDoesNotOvertakeItsTableChanges(t *testing.T) {
 		registered, _ := w.request(owner, fmt.Sprintf(`[64,%d,{},"p.%d"]`, i+1, i+1))
 		requests = append(requests,
 			fmt.Appendf(nil, `[66,%d,%s]`, count+i+1, lastNumber.FindStringSubmatch(registered)[1]))
+	}
+
+	if saysGoodbye {
+		requests = [][]byte{[]byte(`[6,{},"wamp.close.normal"]`)}
 	}
 
 	// The worker runs ahead, so its cluster loop gets the changes and the sync request together.
@@ -569,7 +580,7 @@ func TestConfirmationDoesNotOvertakeItsTableChanges(t *testing.T) {
 	hasSent := false
 	w.AroundTurn = func(turn func()) {
 		turn()
-		if !hasSent && len(owner.Received) == count {
+		if !hasSent && len(owner.Received) == len(requests) {
 			hasSent = true
 			successor.Loop.Handler.Received(successor.Conn, fmt.Appendf(nil, `[64,1,{},"p.%d"]`, count))
 			successor.Loop.Due = true
@@ -577,6 +588,6 @@ func TestConfirmationDoesNotOvertakeItsTableChanges(t *testing.T) {
 	}
 
 	if messages, _ := w.await(successor, 1); typesOf(messages) != "65" {
-		t.Errorf("a REGISTER right after the last UNREGISTERED got %q", messages)
+		t.Errorf("a REGISTER right after the last response got %q", messages)
 	}
 }

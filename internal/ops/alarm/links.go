@@ -21,9 +21,20 @@ var slowLinkRule = rule{
 			isDropping := i >= 0 && n.Dropped > before.Nodes[i].Dropped
 			if isDropping || n.IsLate || (n.SlowLink && !isOwnFault) {
 				found(describeSlowLink(f, &n, isDropping))
+			} else if n.IsOftenOverdue && !isOwnFault {
+				found(describeOverduePeer(f, &n))
 			}
 		}
 	},
+}
+
+func describeOverduePeer(f *Facts, n *Node) condition {
+	return condition{
+		subject: n.Name,
+		text: fmt.Sprintf("node %s often takes too long to confirm requests, so the responses of %s skip it, "+
+			"and new subscribers can miss its events", n.Name, f.Name),
+		remedy: "Check the packet loss to " + n.Name + ", and on that node, " + starvationChecks,
+	}
 }
 
 func describeSlowLink(f *Facts, n *Node, isDropping bool) condition {
