@@ -84,6 +84,7 @@
 // confirmed step at once (lists.go).
 //
 // Other clients await a response, and then expect its effect on another node (causality.go).
+// paused_peer.go checks that rare pauses keep that rule, and that frequent ones cost little.
 //
 // Devices send bursts of requests, in which waits meet limits and pauses (bursts.go). The workers
 // count those pairs (crossings.go).
@@ -133,9 +134,9 @@
 //     peers may lose the events of the second before a crash. While it drains, it may also refuse
 //     calls that have no callee. A crash counts as a failed machine if a node of another cluster
 //     takes the address before any peer's dial has been refused.
-//   - Responses. The rule is not checked for 10 s after a fault, or while a node counts waits that
-//     have ended by their limit. Without faults, large events and slow starts, no node may count
-//     one.
+//   - Responses. The rule is not checked for 10 s after a fault, or if a node has counted a
+//     timeout during the scene. No node may count one in a run with no fault or one at a time,
+//     apart from held packets, large events and slow starts.
 //   - Replays. Two publishers' events may be swapped if they are closer than the page's wait for
 //     its first event, or if its node has counted a limit of a replay. The rule is not checked
 //     after a gap notice, or for 10 s after a fault. A batch prints how often the replays have

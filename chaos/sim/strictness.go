@@ -40,6 +40,8 @@ type strictnessCounters struct {
 	CausalScenesJudged         uint64 // the scenes of the feature causality to which its rules applied
 	CausalScenesBesideSlowNode uint64 // the scenes that slow-node has added
 
+	RarePausesJudged, FrequentPausesJudged uint64 // the pauses of the feature paused-peer
+
 	// These count the scenes of the feature bursts to which all rules applied, the final responses,
 	// the progressive calls that have succeeded, and the readings that a collector has got.
 	BurstScenesJudged, BurstResponses, BurstUploads, BurstReadings uint64
