@@ -564,7 +564,9 @@ func endRegistrationsAtOnce(t *testing.T, saysGoodbye bool) {
 			fmt.Appendf(nil, `[66,%d,%s]`, count+i+1, lastNumber.FindStringSubmatch(registered)[1]))
 	}
 
+	lastEnded := count
 	if saysGoodbye {
+		lastEnded = 1 // a session's newest registration ends first
 		requests = [][]byte{[]byte(`[6,{},"wamp.close.normal"]`)}
 	}
 
@@ -582,7 +584,7 @@ func endRegistrationsAtOnce(t *testing.T, saysGoodbye bool) {
 		turn()
 		if !hasSent && len(owner.Received) == len(requests) {
 			hasSent = true
-			successor.Loop.Handler.Received(successor.Conn, fmt.Appendf(nil, `[64,1,{},"p.%d"]`, count))
+			successor.Loop.Handler.Received(successor.Conn, fmt.Appendf(nil, `[64,1,{},"p.%d"]`, lastEnded))
 			successor.Loop.Due = true
 		}
 	}
