@@ -141,8 +141,10 @@
 //     its first event, or if its node has counted a limit of a replay. The rule is not checked
 //     after a gap notice, or for 10 s after a fault. A batch prints how often the replays have
 //     reached each limit.
-//   - Order of histories. Events of different sessions may be swapped within 2 ms, or 50 ms with
-//     per_topic. Without it, the order is not checked once a clock has been wrong.
+//   - Order of histories. The result of last has the events that arrive during the call in the
+//     order and with the time of their arrival, also if an outage has delayed them. Other events of
+//     different sessions may be swapped within 2 ms, or 50 ms with per_topic. Without it, the order
+//     is not checked once a clock has been wrong.
 //   - Copies. A second copy or zone is due only once the node has had such a peer for 10 s, except
 //     with disks=2. A repair may take 20 s, or 80 s after a disk fault.
 //   - Presence and tokens. A list of members may be wrong while its node recovers from a fault with

@@ -207,8 +207,22 @@ func (h *historyRead) markLiveEvents() {
 	}
 
 	for i, e := range h.returned {
-		h.returned[i].isLive = h.limit > 0 && e.deliveredAt[h.site] >= since
+		h.returned[i].isLive = h.limit > 0 && (e.deliveredAt[h.site] >= since || h.followsOutage(e, since))
 	}
+}
+
+// followsOutage reports whether an event may have waited in a link that has resumed during the
+// read. It is then live, although a kept subscription that has not started on its node skips it.
+func (h *historyRead) followsOutage(e returnedEvent, since int64) bool {
+	for _, times := range h.site.peerReachedTimes {
+		for _, at := range times {
+			if at >= h.sentAt-maxRequestFlightTime && e.firstSentAt < at &&
+				e.timestamp >= max(since, at-wallClockTolerance) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // readOnce starts to read a whole topic in a session of its own.
