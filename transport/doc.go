@@ -76,6 +76,10 @@
 // that takes too long, so the loop also polls the kernel (outbox_readmeter.go). A client whose
 // machine has died is detected by missing TCP acknowledgments (conn_liveness.go).
 //
+// A proxy's buffers hide a slow client from all of that. For output that can be skipped,
+// [WindowBytes] therefore measures the whole path to a WebSocket client with pings
+// (window_estimate.go).
+//
 // Backlogs share one memory budget (outbox_budget.go), and partially received messages another
 // (input_budget.go). When one is exhausted, the loops close connections of the realm and user that
 // hold the most (memory_ledger.go). Some file descriptors are reserved for uses other than clients

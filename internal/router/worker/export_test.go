@@ -178,6 +178,9 @@ func (w *Worker) SetOutboxBytes(bytes int) { w.config.OutboxBytes = bytes }
 
 func (w *Worker) SetBacklogBytes(f func(Conn) int) { w.config.BacklogBytes = f }
 
+// SetWindowBytes replaces WorkerConfig.WindowBytes.
+func (w *Worker) SetWindowBytes(f func(Conn) int) { w.config.WindowBytes = f }
+
 // The levels of InOutboxPressure.
 const (
 	OutboxDrained     = outboxDrained

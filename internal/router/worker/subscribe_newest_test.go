@@ -81,6 +81,20 @@ func TestNewestIsSentOnce(t *testing.T) {
 
 // The line carries half of the feed, and all topics are published in the same order each time.
 func TestNewestIsFreshOnASlowLineAndStarvesNoTopic(t *testing.T) {
+	t.Run("seen in the outbox", func(t *testing.T) {
+		playSlowLine(t, func(w *worker.Worker, queuedBytes func() int) {
+			w.SetBacklogBytes(func(worker.Conn) int { return queuedBytes() })
+		})
+	})
+	t.Run("seen in the window", func(t *testing.T) {
+		playSlowLine(t, func(w *worker.Worker, queuedBytes func() int) {
+			w.SetWindowBytes(func(worker.Conn) int { return max(20_000-queuedBytes(), 0) })
+		})
+	})
+}
+
+// playSlowLine calls connect to show the worker how much output waits for the line.
+func playSlowLine(t *testing.T, connect func(w *worker.Worker, queuedBytes func() int)) {
 	const (
 		topics, eventBytes = 200, 1000
 		step               = 50 * time.Millisecond
@@ -92,7 +106,7 @@ func TestNewestIsFreshOnASlowLineAndStarvesNoTopic(t *testing.T) {
 	viewer := c.Join("viewer", 0, 0, wamp.JSON)
 	c.SendAndSettle(viewer, `[32,1,{"match":"prefix","x_newest":100},"a"]`)
 	viewer.Received = nil
-	c.Nodes[0].Workers[0].SetBacklogBytes(func(worker.Conn) int { return len(viewer.Received) * eventBytes })
+	connect(c.Nodes[0].Workers[0], func() int { return len(viewer.Received) * eventBytes })
 
 	padding := strings.Repeat("x", eventBytes-100)
 	var shown [topics]time.Duration

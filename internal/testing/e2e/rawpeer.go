@@ -30,6 +30,7 @@ type RawPeer struct {
 	Serializer wamp.Serializer
 	parser     codec.Parser
 	LastID     uint64
+	SendsPongs bool // Next responds to each WebSocket ping that it reads
 }
 
 // Protocol is the transport and serializer of a connection.
@@ -156,6 +157,8 @@ const (
 	opText         = 0x1
 	opBinary       = 0x2
 	OpClose        = 0x8
+	opPing         = 0x9
+	opPong         = 0xA
 	FinBit         = 0x80
 )
 
@@ -205,6 +208,11 @@ func (p *RawPeer) Next() (*codec.Message, error) {
 		switch {
 		case p.WebSocket && op == OpClose:
 			return nil, io.EOF
+		case p.SendsPongs && op == opPing:
+			if err := p.Raw(append([]byte{FinBit | opPong, 0x80 | byte(size), 0, 0, 0, 0}, body...)); err != nil {
+				return nil, err
+			}
+			continue
 		case op != 0 && op != p.Opcode():
 			continue // a ping
 		}
