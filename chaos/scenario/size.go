@@ -1,8 +1,9 @@
 package scenario
 
 import (
-	"bytes"
 	"context"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -29,13 +30,12 @@ func sizes(_ context.Context, l *lab) error {
 		if runtime.GOOS != "linux" {
 			continue
 		}
-		var b bytes.Buffer
-		made, err := release.Write(&b, [][]byte{binary}, release.Options{Name: "kleeblatt", Version: "0"})
+		image, err := imageSize(binary)
 		if err != nil {
 			return err
 		}
-		l.figure(name+"image, uncompressed", float64(made[0].LayerUnpacked), "bytes", 1)
-		l.figure(name+"image, as it is stored", float64(made[0].Stored()), "bytes", 1)
+		l.figure(name+"image, uncompressed", float64(image.LayerUnpacked), "bytes", 1)
+		l.figure(name+"image, as it is stored", float64(image.Stored()), "bytes", 1)
 		if name == "" {
 			continue
 		}
@@ -48,4 +48,24 @@ func sizes(_ context.Context, l *lab) error {
 		}
 	}
 	return nil
+}
+
+// imageSize returns the size of a binary's image as it is shipped, with the licences.
+func imageSize(binary []byte) (release.Size, error) {
+	modules, err := release.Modules(binary)
+	if err != nil {
+		return release.Size{}, err
+	}
+	licences, err := release.Licences(modules)
+	if err != nil {
+		return release.Size{}, fmt.Errorf(
+			"cannot collect the licences, which needs Go and the source tree as the working directory: %w", err)
+	}
+
+	options := release.Options{Name: "kleeblatt", Version: "0"}
+	made, err := release.WriteWithLicences(io.Discard, [][]byte{binary}, licences, options)
+	if err != nil {
+		return release.Size{}, err
+	}
+	return made[0], nil
 }
