@@ -12,6 +12,8 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"kleeblatt/internal/ops/admin"
@@ -250,6 +252,11 @@ func runRestore(ctx context.Context, args []string, io stdio) error {
 	}
 
 	_, err = fmt.Fprint(io.stdout, restoreSummary(total))
+	if len(total.Unconfirmed) > 0 {
+		io.printErr("warning: these nodes have not confirmed the restored revocations: %s. "+
+			"They may accept revoked tokens until they reach this node. Repeat the command to check again",
+			escapeNonGraphic(strings.Join(total.Unconfirmed, ", ")))
+	}
 	if total.Skipped > 0 {
 		return fmt.Errorf("skipped %d records whose realm is not durable on this node "+
 			"or whose history is not configured, for example in realm %s",
@@ -352,9 +359,13 @@ func (c *adminClient) uploadRecords(
 		total.Expired += part.Expired
 		total.Outdated += part.Outdated
 		total.OverLimit += part.OverLimit
+		total.Unconfirmed = append(total.Unconfirmed, part.Unconfirmed...)
 
 		done += durable.CountDataRecords(next)
 		p.printProgress("restoring", int64(done), int64(count))
 	}
+
+	slices.Sort(total.Unconfirmed)
+	total.Unconfirmed = slices.Compact(total.Unconfirmed)
 	return total, nil
 }

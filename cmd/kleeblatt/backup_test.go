@@ -247,3 +247,35 @@ func TestStoreOfFormat1(t *testing.T) {
 		t.Errorf("%d tombstones and %d revocations", k.RetainedTombstones, k.Revocations)
 	}
 }
+
+func TestRestoreNamesNodesThatHaveNotConfirmedItsBans(t *testing.T) {
+	sockets(t)
+	file := filepath.Join(t.TempDir(), "backup.db")
+	config := testutil.TempFile(t, "node.yaml", `
+realms: {realm1: {durable: yes, retain_for: never}}
+jwt: {secret: "a secret that has at least 32 bytes", issuer: app, audience: kleeblatt, role: anonymous}
+anonymous: yes
+roles: {anonymous: [{uri: kleeblatt.user.revoke, allow: call}]}
+`)
+	n := operated(t, "n1", "--data", t.TempDir(), "--config", config)
+	c := e2e.Connect(t, client.Config{NoReconnect: true}, n.URLs()[0])
+	if _, err := e2e.Call(t, c, "kleeblatt.user.revoke", "joe"); err != nil {
+		t.Fatalf("cannot ban a user: %v", err)
+	}
+	does(t, "backup", file)
+	n.Close()
+
+	n = operated(t, "n2", "--data", t.TempDir(), "--config", config)
+	lost := operated(t, "n3", "--data", t.TempDir(), "--config", config, "--join", n.GossipAddr())
+	does(t, "wait", "--admin", "n3", "--timeout", "2m")
+	lost.Close()
+
+	status, _, messages := ask(t.Context(), "restore", "--admin", "n2", file)
+
+	if status != exitOK {
+		t.Errorf("restore exited with %d, want success: %s", status, messages)
+	}
+	if !strings.Contains(messages, "not confirmed the restored revocations: n3.") {
+		t.Errorf("restore prints %q, want a warning about n3", messages)
+	}
+}

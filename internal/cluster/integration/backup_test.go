@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"kleeblatt/chaos/simnode"
+	"kleeblatt/internal/auth"
 	"kleeblatt/internal/cluster"
 	"kleeblatt/internal/store/durable"
 )
@@ -155,5 +156,60 @@ func TestBackupDoesNotListOtherNodes(t *testing.T) {
 		return !durable.BelongsInBackup(r.Key)
 	}); i >= 0 {
 		t.Errorf("record %d describes the store", i)
+	}
+}
+
+func TestRestoreWaitsUntilThePeersHaveItsBans(t *testing.T) {
+	t.Parallel()
+	source := newDurableWorld(t, "a")
+	source.fill("a")
+	backup := durable.SortByKey(source.backup("a"))
+	banned := &auth.Principal{AuthID: joe.ID, AuthProvider: auth.ProviderToken}
+
+	tests := []struct {
+		name            string
+		disturb         func(w *durableWorld)
+		wantBanning     []string
+		wantUnconfirmed []string
+	}{
+		{"without a fault", func(*durableWorld) {}, []string{"x", "y", "z"}, nil},
+		{
+			"with a silent node", func(w *durableWorld) { w.Isolated["z"] = true },
+			[]string{"x", "y"}, []string{"z"},
+		},
+		{
+			"with an absent node",
+			func(w *durableWorld) {
+				w.SetPartitioned(w.node("z"), true)
+				w.Advance(20 * time.Second)
+			},
+			[]string{"x", "y"}, []string{"z"},
+		},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			w := newDurableWorld(t, "x", "y", "z")
+			tt.disturb(w)
+
+			var banning, unconfirmed []string
+			w.node("x").Later(0, func() {
+				cluster.RestoreAndConfirm(w.node("x").Cluster(), backup, func(_ cluster.MergeResult, names []string) {
+					unconfirmed = names
+					banning = slices.DeleteFunc(w.names(), func(name string) bool {
+						return !w.node(name).Realms().Revoked(joe.Realm, banned)
+					})
+				})
+			})
+			w.Advance(3 * time.Second)
+
+			// An unconfirmed node may have got the ban from another peer.
+			banning = slices.DeleteFunc(banning, func(name string) bool { return slices.Contains(unconfirmed, name) })
+			if !slices.Equal(banning, tt.wantBanning) {
+				t.Errorf("when the restore ended, %q had the ban, want %q", banning, tt.wantBanning)
+			}
+			if !slices.Equal(unconfirmed, tt.wantUnconfirmed) {
+				t.Errorf("the restore reports %q as unconfirmed, want %q", unconfirmed, tt.wantUnconfirmed)
+			}
+		})
 	}
 }

@@ -37,6 +37,8 @@ type RestoreResult struct {
 	// realm
 	Skipped      int    `json:"skipped"`
 	SkippedRealm string `json:"skipped_realm,omitempty"` // the realm of the first skipped record
+	// the nodes that have not confirmed the restored revocations
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
 }
 
 // OtherHistoryHoldersHeader, in the response of /backup, lists the nodes that hold further
@@ -99,5 +101,8 @@ func (h *handler) serveRestore(w http.ResponseWriter, r *http.Request) {
 
 	auditEntryOf(r).addLogFields("merged", result.Merged, "expired", result.Expired,
 		"outdated", result.Outdated, "over_limit", result.OverLimit, "skipped", result.Skipped)
+	if len(result.Unconfirmed) > 0 {
+		auditEntryOf(r).addLogFields("unconfirmed", result.Unconfirmed)
+	}
 	writeJSON(w, http.StatusOK, result)
 }

@@ -1,8 +1,9 @@
 // Package replica keeps the revocations of all nodes equal.
 //
 // The node that accepts a revocation pushes it to every peer, and counts the confirmations
-// (revoke.go). Anti-entropy repairs missed pushes (exchange.go): two nodes compare the digests of
-// their sets, and swap the shards that differ. A node starts such an exchange
+// (revoke.go). So does a node that restores a backup. Anti-entropy repairs missed pushes
+// (exchange.go): two nodes compare the digests of their sets, and swap the shards that differ. A
+// node starts such an exchange
 //
 //   - with a peer that has become reachable, which covers joins, restarts and healed partitions;
 //   - with all peers shortly after its set has grown, because the source of the change may die

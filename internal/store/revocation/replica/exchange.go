@@ -3,6 +3,7 @@ package replica
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"kleeblatt/internal/cluster/peer"
 	"kleeblatt/internal/router/wire"
@@ -93,6 +94,32 @@ func (r *Replica) exchangeShards(
 				done(false)
 			}
 		})
+}
+
+// PushRestored sends the stored versions of restored entries to all peers, and calls done once
+// every reachable peer has responded or timed out. A peer that has confirmed rejects the revoked
+// tokens. The request is an exchange of no shards, so its size does not depend on the size of the
+// set.
+func (r *Replica) PushRestored(entries []revocation.Entry, done func(Result)) {
+	body := binary.BigEndian.AppendUint16(nil, 0)
+	for _, e := range entries {
+		if stored, found := r.set.Get(e.Key); found {
+			body = revocation.AppendEntry(body, stored)
+		}
+	}
+
+	result := Result{Confirmed: 1}
+	request := peer.Request{Kind: wire.RequestRevocationExchange, Body: body, To: peer.SelectAll}
+	request.GatherByName(r.host, func(name string, _ []byte, err error) {
+		if err == nil {
+			result.Confirmed++
+		} else {
+			result.Unconfirmed = append(result.Unconfirmed, name)
+		}
+	}, func() {
+		slices.Sort(result.Unconfirmed)
+		done(result)
+	})
 }
 
 func (r *Replica) serveShardExchange(from string, body []byte, respond func([]byte, bool)) {

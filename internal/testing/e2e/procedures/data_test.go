@@ -31,11 +31,6 @@ func TestShrinkToOneNode(t *testing.T) {
 func (s *site) restoreBackups() {
 	s.T.Helper()
 	s.Shell(s.Nodes[0], "for file in n?.db; do kleeblatt restore $file; done")
-
-	// As the manual notes, the command does not wait until the peers have the revocations.
-	for _, nd := range s.Nodes[1:] {
-		e2e.Eventually(s.T, nd.Name+" has the ban", func() bool { return s.logIn(nd, s.token(bannedUser)) != nil })
-	}
 }
 
 func TestRestoreOnNewMachines(t *testing.T) {
