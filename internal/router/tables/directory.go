@@ -46,7 +46,7 @@ type Directory struct {
 	retainTestamentCounts map[sessionTopic]int
 	handoffTestaments     []*inheritedTestaments // the testaments received as handoff state, sorted by node name
 	metaEvents            *metaEvents            // derives subscription and registration events; may be nil
-	wakeAt                int64                  // the time at which Tick must next be called; 0 if it has no work
+	realmTimers           realmTimers
 }
 
 // DirectoryConfig configures a Directory.

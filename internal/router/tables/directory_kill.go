@@ -55,7 +55,7 @@ func (d *Directory) Silence(q *route.Query, until int64) {
 
 	l := &d.sessionsByRealm[r.Index]
 	l.suppressLeaveEventsUntil = max(l.suppressLeaveEventsUntil, until)
-	d.scheduleTickBy(until)
+	d.realmTimers.setBy(r.Index, until)
 
 	for id, x := range l.byID.all {
 		if id != q.Caller && x.isVisible() {
@@ -66,27 +66,22 @@ func (d *Directory) Silence(q *route.Query, until int64) {
 }
 
 // WakeAt returns the time at which Tick must next be called, or 0 if Tick has no work.
-func (d *Directory) WakeAt() int64 { return d.wakeAt }
-
-func (d *Directory) scheduleTickBy(at int64) {
-	if d.wakeAt == 0 || at < d.wakeAt {
-		d.wakeAt = at
+func (d *Directory) WakeAt() int64 {
+	if !d.sessionSweep.nodesToSweep.Empty() {
+		return 1
 	}
+	return d.realmTimers.earliest()
 }
 
 // Tick continues the sweep over outdated sessions, ends expired suppressions of leave events, and
 // takes the users offline whose grace period has ended.
 func (d *Directory) Tick(now int64) {
-	if d.wakeAt == 0 || now < d.wakeAt {
-		return
-	}
-	d.wakeAt = 0
 	d.continueSweep()
 
-	for i := range d.sessionsByRealm {
+	for _, i := range d.realmTimers.takeDue(now) {
 		l := &d.sessionsByRealm[i]
 		if l.suppressLeaveEventsUntil > now {
-			d.scheduleTickBy(l.suppressLeaveEventsUntil)
+			d.realmTimers.setBy(i, l.suppressLeaveEventsUntil)
 		} else if l.suppressLeaveEventsUntil != 0 {
 			l.suppressLeaveEventsUntil = 0
 			l.unsuppressLeaveEvents()

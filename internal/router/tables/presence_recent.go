@@ -64,7 +64,7 @@ func (d *Directory) MergeRecentUsers(b []byte, now int64) bool {
 			u = realmUsers
 			next = u.gracePeriodQueue.Back()
 		}
-		d.scheduleTickBy(1)
+		d.realmTimers.setBy(realm.Index, 1)
 
 		isOnline := u.graceEntryByAuthID[name] != nil || u.sessionCountByAuthID[name] > 0
 		if isOnline || len(u.graceEntryByAuthID) == maxUsersInGracePeriod {

@@ -116,7 +116,7 @@ func (d *Directory) ensureUsersCounted(realm int) *onlineUsers {
 			snapshot:                l.visibleSessions.snapshot(),
 			departedSessionElements: map[uint64]string{},
 		}
-		d.scheduleTickBy(1)
+		d.realmTimers.setBy(realm, 1)
 	}
 	return u
 }
@@ -154,7 +154,7 @@ func (d *Directory) continueUserCount(realm int) {
 		l.users.countSession(authIDOf(element))
 	}
 	if c.nextSessionIndex < c.snapshot.length {
-		d.scheduleTickBy(1)
+		d.realmTimers.setBy(realm, 1)
 		return
 	}
 
@@ -236,7 +236,7 @@ func (d *Directory) beginUserGracePeriod(k sessionKey, name string) {
 
 	name = strings.Clone(name)
 	u.graceEntryByAuthID[name] = u.gracePeriodQueue.PushBack(&userInGracePeriod{authID: name, lastSession: k.session})
-	d.scheduleTickBy(1)
+	d.realmTimers.setBy(k.realmIndex, 1)
 }
 
 // endGracePeriods takes the named users offline at once if they are in their grace period.
@@ -302,7 +302,7 @@ func (d *Directory) tickUsers(realm int, now int64) {
 		e := u.gracePeriodQueue.Front()
 		due := e.Value.(*userInGracePeriod).graceStartedAt + d.resumeGraceNanos
 		if now < due || expired == maxOfflineUsersPerTick {
-			d.scheduleTickBy(due)
+			d.realmTimers.setBy(realm, due)
 			break
 		}
 		d.markUserOffline(realm, e)
@@ -321,7 +321,7 @@ func (d *Directory) tickUsers(realm int, now int64) {
 	}
 
 	if u.sessionCountByAuthID != nil {
-		d.scheduleTickBy(u.nextListDemandCheckAt)
+		d.realmTimers.setBy(realm, u.nextListDemandCheckAt)
 	} else if len(u.graceEntryByAuthID) == 0 {
 		d.sessionsByRealm[realm].users = nil
 	}
