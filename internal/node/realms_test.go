@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"strings"
 	"testing"
@@ -144,4 +145,56 @@ func TestReloadAddsAndRemovesRealms(t *testing.T) {
 		t.Fatal(err)
 	}
 	expectServed("realm1 two")
+}
+
+// subscribeUntilRefused returns how many further subscriptions a session gets, up to 20.
+func subscribeUntilRefused(t *testing.T, c *client) (count int) {
+	t.Helper()
+	for ; count < 20; count++ {
+		id := c.next()
+		c.send(codec.AppendSubscribe(nil, ser, id, fmt.Sprint("topic", id), wamp.Exact))
+
+		m, err := c.read()
+		if err != nil {
+			t.Fatalf("subscription %d: %v", id, err)
+		}
+		if m.Type != wamp.Subscribed {
+			break
+		}
+	}
+	return count
+}
+
+func TestReloadChangesTheLimitsOfARealm(t *testing.T) {
+	t.Parallel()
+	const template = `
+users: [{authid: joe, role: r, ticket: t}]
+realms:
+  "tenant.*": &tenant {retain_for: 90d, limits: {subscriptions: 3}}
+`
+	const entry = "  tenant.a: {<<: *tenant, limits: {subscriptions: %d, sessions: %d}}"
+	file := configFile(t, template)
+	n := runCluster(t, 1, "--config", file)[0]
+	open := ticketSession(t, n, "tenant.a", "joe", "t")
+	subscriptions := subscribeUntilRefused(t, open)
+
+	for _, plan := range []struct{ subscriptions, sessions int }{{5, 1}, {10, 2}} {
+		if err := reload(t, n, file, template+fmt.Sprintf(entry, plan.subscriptions, plan.sessions)); err != nil {
+			t.Fatal(err)
+		}
+
+		subscriptions += subscribeUntilRefused(t, open)
+		if subscriptions != plan.subscriptions {
+			t.Errorf("with the plan %+v, the open session has %d subscriptions", plan, subscriptions)
+		}
+		err := login(t, n, "tenant.a", wamp.JSON,
+			&auth.Credentials{AuthID: "joe", Method: auth.MethodTicket, Secret: "t"})
+		if isAdmitted := err == nil; isAdmitted != (plan.sessions == 2) {
+			t.Errorf("with the plan %+v, a second login has the result %v", plan, err)
+		}
+	}
+
+	if got := subscribeUntilRefused(t, ticketSession(t, n, "tenant.b", "joe", "t")); got != 3 {
+		t.Errorf("another customer gets %d subscriptions, want the template's 3", got)
+	}
 }

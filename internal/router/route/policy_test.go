@@ -1,7 +1,9 @@
 package route
 
 import (
+	"runtime"
 	"testing"
+	"weak"
 
 	"kleeblatt/internal/auth"
 )
@@ -52,5 +54,44 @@ func TestEnterFreedRealm(t *testing.T) {
 	}
 	if len(r.Free([]*Realm{entered})) != 0 {
 		t.Error("a pinned realm was freed")
+	}
+}
+
+func TestQuietRealmDoesNotKeepAnOldConfigurationInMemory(t *testing.T) {
+	users, err := auth.NewRealm(auth.RealmConfig{Name: "t.*", Anonymous: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := NewRealmsWithTemplates(nil, []RealmTemplate{{Pattern: "t.*", RealmConfig: RealmConfig{Auth: users}}}, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	oldUsers, oldPolicy := weak.Make(users), weak.Make(r.Policy())
+	quiet := r.Open("t.quiet")
+
+	r.Reload(nil, []RealmTemplate{{Pattern: "t.*"}}, nil)
+	runtime.GC()
+
+	if oldPolicy.Value() != nil {
+		t.Error("the old policy is still in memory")
+	}
+	if oldUsers.Value() != nil {
+		t.Error("the old users are still in memory")
+	}
+	runtime.KeepAlive(quiet)
+}
+
+func TestFreeingARealmKeepsItsSuccessor(t *testing.T) {
+	old := newRealm(RealmConfig{Name: "t.a"}, realmTemplated, new(Policy))
+	successor := newRealm(RealmConfig{Name: "t.a"}, realmTemplated, new(Policy))
+	set := new(realmSet).copyWithRealm(old).copyWithRealm(successor)
+
+	set = set.copyWithoutRealms([]*Realm{old})
+
+	if set.get([]byte("t.a")) != successor {
+		t.Error("the realm that has taken over the name is gone")
+	}
+	if x := set.byIndex[old.Index]; x == old || !x.Freed() {
+		t.Error("the freed realm is still in memory, or its index counts as in use")
 	}
 }

@@ -129,7 +129,7 @@ func (r *Realms) openWithinLimit(x *Realm, limit int) *Realm {
 			r.countByState[state].Add(1)
 			// If the policy has changed since x was created, the reload may have run before x was
 			// in the set. Apply the new policy to x here.
-			if p := r.policy.Load(); p != x.policyAtCreation {
+			if p := r.policy.Load(); p.number != x.policyAtCreation {
 				r.applyPolicy(p, x)
 			}
 			return x
@@ -214,8 +214,7 @@ func (r *Realms) Free(unused []*Realm) []*Realm {
 // may not be open yet.
 func (r *Realm) Opened() bool { return r.Index != unopenedRealmIndex }
 
-// Freed reports whether the realm is closed. It stays in Realms.All until another realm takes its
-// index.
+// Freed reports whether the realm is closed.
 func (r *Realm) Freed() bool { return r.refCount.Load() == refCountOfFreedRealm }
 
 // Unused reports whether the realm can be freed: it is not configured by name, and has no

@@ -35,7 +35,7 @@ type Meter struct {
 
 	topicsEvictedRecently, proceduresEvictedRecently inexactFlag
 
-	countsByRealm                    []*recentRealmCounts // the counts of each realm, by realm index
+	countsByRealm                    []*recentRealmCounts // the counts of each active realm, by realm index
 	denialCounts, droppedEventCounts recentPeriods[uint64]
 	// the recently ended sessions that were slow consumers or had a request denied, the oldest
 	// first
@@ -47,8 +47,9 @@ type Meter struct {
 type realmCounts struct{ publications, deliveries, calls, errors, ignoredErrors uint64 }
 
 type recentRealmCounts struct {
-	counts recentPeriods[realmCounts]
-	name   string
+	counts    recentPeriods[realmCounts]
+	name      string
+	isTracked bool // used only within startPeriodOfRealms
 }
 
 func (r *recentRealmCounts) addEvents(c TopicCounts) {
@@ -100,10 +101,29 @@ func (m *Meter) StartPeriodIfDue(now int64) {
 	m.eventSampler.startNewPeriod()
 	m.denialCounts.startNewPeriod()
 	m.droppedEventCounts.startNewPeriod()
-	for _, r := range m.countsByRealm {
-		if r != nil {
-			r.counts.startNewPeriod()
+	m.startPeriodOfRealms()
+}
+
+// startPeriodOfRealms also forgets the idle realms, except those to which a tracked topic or
+// procedure still points.
+func (m *Meter) startPeriodOfRealms() {
+	for e := range m.topics.All {
+		e.Value.realm.isTracked = true
+	}
+	for e := range m.procedures.All {
+		e.Value.realmCounts.isTracked = true
+	}
+
+	for i, r := range m.countsByRealm {
+		if r == nil {
+			continue
 		}
+
+		hasCounts := r.counts.startNewPeriod()
+		if !hasCounts && !r.isTracked {
+			m.countsByRealm[i] = nil
+		}
+		r.isTracked = false
 	}
 }
 

@@ -191,6 +191,26 @@ func TestIdleEntriesExpire(t *testing.T) {
 	}
 }
 
+func TestIdleRealmIsForgottenUnlessACallIsInFlight(t *testing.T) {
+	m := NewMeter(Config{})
+	idle := Realm{Name: "idle", Index: shop.Index + 1}
+	m.CountEvent(idle, []byte("t"), TopicCounts{1, 1, 1})
+	waiting := m.FindProcedure(shop, []byte("waiting"))
+	waiting.BeginCall()
+
+	for s := range int64(21) {
+		m.StartPeriodIfDue(s * second)
+	}
+	waiting.BeginCall()
+
+	if m.countsByRealm[idle.Index] != nil {
+		t.Error("the idle realm still has counters")
+	}
+	if r := m.Report(everything, 21*second); len(r.Realms) != 1 || r.Realms[0].Calls == 0 {
+		t.Errorf("got the realms %+v, want one with the new call", r.Realms)
+	}
+}
+
 // The model counts each session's messages by second, while sessions come, go and fall idle.
 func TestSessionRatesMatchAModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {

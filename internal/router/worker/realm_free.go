@@ -7,18 +7,21 @@ import (
 	"kleeblatt/internal/router/route"
 )
 
-// onRealmsFreed drops the worker's counters, cached quotas and idle internal sessions for realms
-// that have been freed.
+// onRealmsFreed drops the worker's counters, cached matches and quotas, and idle internal sessions
+// for realms that have been freed.
 func (w *Worker) onRealmsFreed(realms []*route.Realm) {
 	for _, r := range realms {
 		if r.Index < MaxRealmsWithOwnCounters {
 			w.stats.Realms[r.Index] = RealmStats{}
 		}
+		if c := &w.topicMatchCache; r.Index < len(c.realms) {
+			c.realms[r.Index] = nil
+		}
 	}
 
 	// Clearing the whole cache is safe, because open sessions hold their own pointers to their
 	// quotas.
-	clear(w.authorization.cache.quotasByRole)
+	w.authorization.cache.quotasByRole = map[quotaKey]*roleQuota{}
 
 	var idle []uint32
 	for r, slot := range w.callouts.internalSessionSlots {

@@ -32,8 +32,11 @@ func PollTail(w *Worker, now int64, q tail.Request) tail.Section {
 	section, wantsMore := w.tail.Poll(now, q, w.config.Count)
 	if wantsMore {
 		w.fanout.batch.end()
-		for i := range w.topicMatchCache.realms {
-			for _, m := range w.topicMatchCache.realms[i].topics {
+		for _, x := range w.topicMatchCache.realms {
+			if x == nil {
+				continue
+			}
+			for _, m := range x.topics {
 				m.trafficCounters = traffic.TopicRef{}
 			}
 		}
