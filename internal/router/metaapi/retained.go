@@ -20,9 +20,9 @@ const (
 	// events, not counting its topic.
 	retainedListEntryOverheadBytes = 160
 
-	tombstoneLimitText = "the realm has too many tombstones " +
-		"(limits.retained_tombstones, and half of limits.retained_total for all realms); " +
-		"raise the limit, or set the realm's retain_for so that they expire"
+	tombstoneLimitText = "there are too many tombstones, in this realm (limits.retained_tombstones) " +
+		"or in all realms together, including closed ones (half of limits.retained_total); " +
+		"raise the limit, or give the realms that clear most a short retain_for, after which tombstones expire"
 )
 
 func (s *Service) clearRetained(q *route.Query, respond func(route.Response)) {
