@@ -3,9 +3,12 @@ package broker
 import (
 	"maps"
 	"math/bits"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"unsafe"
+	"weak"
 
 	"pgregory.net/rapid"
 
@@ -60,4 +63,32 @@ func TestScanAgainstASortedList(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestReplacingAnEventLeavesTheTreeUnchanged(t *testing.T) {
+	before := new(Retained).With(&RetainedEvent{Topic: "price"})
+
+	after := before.With(&RetainedEvent{Topic: "price", Clock: 1})
+
+	if after.topicsByName != before.topicsByName {
+		t.Error("the tree was copied")
+	}
+}
+
+// The topic of an event points into its body.
+func TestTreeDoesNotKeepAReplacedEventInMemory(t *testing.T) {
+	for _, topicBytes := range []int{maxCopiedTopicBytes, maxCopiedTopicBytes + 1} {
+		oldBody := strings.Repeat("a", 1000)
+		newBody := strings.Repeat("a", 1001)
+		weakOldBody := weak.Make(unsafe.StringData(oldBody))
+
+		retained := new(Retained).With(&RetainedEvent{Topic: oldBody[:topicBytes], Body: oldBody})
+		retained = retained.With(&RetainedEvent{Topic: newBody[:topicBytes], Body: newBody, Clock: 1})
+		runtime.GC()
+
+		if weakOldBody.Value() != nil {
+			t.Errorf("with a topic of %d bytes, the replaced event is still in memory", topicBytes)
+		}
+		runtime.KeepAlive(retained)
+	}
 }
