@@ -143,6 +143,20 @@ const tests = {
       await assert.rejects(follow(page, "app.room.green"), denied);
     },
 
+    async "leave a room"() {
+      const page = await login("lea");
+      const before = [];
+      const subscription = await page.subscribe("app.room.red", ({args}) => before.push(args[0]), {keep: true});
+
+      await subscription.unsubscribe();
+      await publish("app.room.red", ["away"]);
+
+      const after = await follow(page, "app.room.red");
+      await publish("app.room.red", ["back"]);
+      await expectEvents(after, "back");
+      assert.deepEqual(before, []);
+    },
+
     async "the server joins a user to a room"() {
       const page = await login("kim");
       const hints = await follow(page, "app.user.kim");
