@@ -154,7 +154,7 @@ var routingMutants = []mutant{
 		"a worker posts delivered events to itself",
 	},
 	{
-		"internal/router/worker/publish.go",
+		"internal/router/wire/options.go",
 		"\tif o.Has&codec.OptExcludeMe == 0 || o.ExcludeMe {\n",
 		"\tif o.Has&codec.OptExcludeMe != 0 && o.ExcludeMe {\n",
 		"publishers get their own events",
@@ -481,7 +481,7 @@ var routingMutants = []mutant{
 	},
 	{
 		"internal/router/worker/retained_replay.go",
-		"\t\tw.retainedReplays.sentEvents.add(replayKey{to.sessionID, to.subscriptionID, e.ID})\n",
+		"\t\tw.retainedReplays.sentEvents.Put(replayKey{to.sessionID, to.subscriptionID, e.ID}, true)\n",
 		"",
 		"a retained event comes again as a live one",
 	},

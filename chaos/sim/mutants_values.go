@@ -16,8 +16,8 @@ var valueMutants = []mutant{
 	},
 	{
 		"internal/router/worker/retained_corrections.go",
-		"\tif !x.last.isLive || x.last.isOvertaken ||",
-		"\tif x.last.isLive || x.last.isOvertaken ||",
+		"\tif !x.last.isLive || hasLost ||",
+		"\tif x.last.isLive || hasLost ||",
 		"values: a correction goes back while the table lags",
 	},
 	{

@@ -262,7 +262,9 @@ func (t *Tables) observeClock(node route.NodeSlot, peerTimestamp uint64) {
 		t.wakeAt = 1
 	}
 
-	if peerTimestamp < maxHybridClock {
+	clock := route.HybridClockOf(t.realms)
+	clock.Observe(peerTimestamp)
+	if peerTimestamp <= clock.Latest() {
 		t.hybridClock = max(t.hybridClock, peerTimestamp)
 	}
 }

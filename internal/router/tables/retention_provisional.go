@@ -3,7 +3,7 @@ package tables
 import "slices"
 
 // The time of a retained event is provisional if the nodes' clocks had no majority. Such a time is
-// one millisecond after the event's hybrid clock, which no other time exceeds. Elements are
+// one millisecond after the event's hybrid clock, which no other time is. Elements are
 // immutable, so each node corrects only its own deadline. The tombstone then ends the event on the
 // others.
 

@@ -16,7 +16,10 @@ import (
 // and ignore it.
 const FlagDated = FlagCallerSupportsPassthru
 
-// appendFilterAndDate encodes a publication that has a filter, a date or both.
+// filterFlags are the flags whose fields are encoded among the lists of the filter.
+const filterFlags = FlagDated | FlagVersioned
+
+// appendFilterAndDate encodes a publication that has a filter, or one of filterFlags.
 func appendFilterAndDate(dst []byte, f *Frame) []byte {
 	var filter broker.Filter
 	if f.Filter.Has != 0 { // otherwise the lists may be left over from another frame
@@ -31,21 +34,21 @@ func appendFilterAndDate(dst []byte, f *Frame) []byte {
 		dst = AppendIDs(dst, filter.Eligible)
 	}
 
-	for _, l := range identityFilterLists(&filter) {
-		dst = appendTexts(dst, *l)
-	}
-	return dst
+	dst = appendTexts(dst, filter.ExcludeAuthID)
+	dst = appendRolesAndVersion(dst, filter.ExcludeAuthRole, f)
+	dst = appendTexts(dst, filter.EligibleAuthID)
+	return appendTexts(dst, filter.EligibleAuthRole)
 }
 
 // readFilterAndDate decodes the output of appendFilterAndDate. An older node that encodes a frame
 // again keeps FlagDated, but drops the lists of an empty filter. The publication then has no date.
 func (r *Reader) readFilterAndDate(f *Frame) {
 	if f.Flags&flagFilter == 0 {
-		f.Flags &^= FlagDated
+		f.Flags &^= filterFlags
 		return
 	}
 
-	r.readFilter(&f.Filter)
+	r.readFilter(f)
 	if f.Flags&FlagDated == 0 {
 		return
 	}

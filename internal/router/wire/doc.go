@@ -3,8 +3,10 @@
 // packages decide when and where to send them.
 //
 //	frame.go      a message in transit to another worker, encoded alike for local and remote workers
+//	options.go    the flags and the filter that the options of a PUBLISH select
 //	sequence.go   the sequence number and the x_once stream of a publication
 //	date.go       the date that orders a publication in the histories without per_topic
+//	version.go    the version that orders the retained publications of a topic
 //	element.go    one entry of a node's set in the routing tables
 //	member.go     the element of a session that is a member of a topic
 //	request.go    a request from one node to another, and its response
@@ -33,5 +35,5 @@
 //	                elements, and of the frames inside them, must therefore never change.
 //
 // TestVersions in protocol_test.go shows a field and a kind that version 1 does not have. A field
-// that older nodes decode and ignore needs no version (date.go, heldcopy.go).
+// that older nodes decode and ignore needs no version (date.go, version.go, heldcopy.go).
 package wire

@@ -54,10 +54,16 @@ var anyFrame = rapid.Custom(func(t *rapid.T) Frame {
 			f.Flags |= flagFilter
 			f.Filter.Exclude = rapid.SliceOfN(rapid.Uint64(), 1, 5).Draw(t, "exclude")
 			f.Filter.EligibleAuthRole = rapid.SliceOfN(some, 1, 5).Draw(t, "roles")
+			f.Filter.ExcludeAuthRole = rapid.SliceOfN(some, 0, 2).Draw(t, "excluded roles")
 		}
 		if f.Filter.Has&broker.HasEligible == 0 && rapid.Bool().Draw(t, "dated") {
 			f.Flags |= FlagDated | flagFilter
 			f.Date = rapid.Int64Min(0).Draw(t, "date")
+		}
+		if rapid.Bool().Draw(t, "versioned") {
+			f.SetVersion(rapid.Uint64().Draw(t, "version"))
+			f.OriginalID = id.Draw(t, "original")
+			f.Flags |= flagFilter
 		}
 		source := func() Source {
 			return Source{rapid.Uint64().Draw(t, "node"), uint8(rapid.IntRange(0, 63).Draw(t, "worker"))}
@@ -125,8 +131,7 @@ func same(a, b *Frame) bool {
 }
 
 func textListsOf(f *broker.Filter) []*[][]byte {
-	l := identityFilterLists(f)
-	return l[:]
+	return []*[][]byte{&f.ExcludeAuthID, &f.ExcludeAuthRole, &f.EligibleAuthID, &f.EligibleAuthRole}
 }
 
 func clean(bs ...*[]byte) {

@@ -161,13 +161,15 @@ func (r *Reader) readTexts(dst [][]byte) [][]byte {
 	return dst
 }
 
-func (r *Reader) readFilter(f *broker.Filter) {
-	f.Has = broker.Lists(r.ReadUint(0xff))
-	f.Exclude = r.ReadIDs(f.Exclude[:0], maxFilterItems)
-	f.Eligible = r.ReadIDs(f.Eligible[:0], maxFilterItems)
-	for _, l := range identityFilterLists(f) {
-		*l = r.readTexts((*l)[:0])
-	}
+func (r *Reader) readFilter(f *Frame) {
+	filter := &f.Filter
+	filter.Has = broker.Lists(r.ReadUint(0xff))
+	filter.Exclude = r.ReadIDs(filter.Exclude[:0], maxFilterItems)
+	filter.Eligible = r.ReadIDs(filter.Eligible[:0], maxFilterItems)
+	filter.ExcludeAuthID = r.readTexts(filter.ExcludeAuthID[:0])
+	r.readRolesAndVersion(f)
+	filter.EligibleAuthID = r.readTexts(filter.EligibleAuthID[:0])
+	filter.EligibleAuthRole = r.readTexts(filter.EligibleAuthRole[:0])
 }
 
 func (r *Reader) readPayload(f *Frame) {

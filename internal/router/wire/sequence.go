@@ -91,11 +91,11 @@ func (k PublicationKey) Compare(other PublicationKey) int {
 func (f *Frame) Source() Source { return Source{f.Node, f.Worker} }
 
 // AppendWithoutSequenceFields appends the encoded publication without its sequence number, its
-// x_once fields and its date. Retained events and histories store publications in this form, which
-// every protocol version can decode.
+// x_once fields, its date and its version. Retained events and histories store publications in this
+// form, which every protocol version can decode.
 func AppendWithoutSequenceFields(dst []byte, f *Frame) []byte {
 	flags := f.Flags
-	f.Flags &^= sequenceFlags | FlagDated
+	f.Flags &^= sequenceFlags | filterFlags
 	dst = AppendFrame(dst, f)
 	f.Flags = flags
 	return dst

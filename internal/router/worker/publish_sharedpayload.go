@@ -91,7 +91,7 @@ func (w *Worker) sendSharedEvents(
 	p *codec.Payload,
 	pass *codec.Passthrough,
 ) {
-	w.setEventDetails(f, a.entry.Match)
+	w.setEventDetails(f, a.entry.ID, a.entry.Match)
 	w.fanout.eventDetails.Passthrough = *pass
 
 	at := len(w.arena)

@@ -15,7 +15,9 @@ import (
 )
 
 // Another node retains the values 1 and 2. Their table changes and live events arrive in each order
-// around the subscription, and the subscriber must end with the value 2.
+// around the subscription, and the subscriber must end with the value 2. The step "old" is a live
+// event without a version, "tie" one with the version 2, and "plain" a SUBSCRIBE without
+// get_retained.
 func TestSubscriberEndsWithTheRetainedValue(t *testing.T) {
 	for steps, want := range map[string]string{
 		"live1 live2 subscribe table1 table2":      "2",
@@ -29,10 +31,18 @@ func TestSubscriberEndsWithTheRetainedValue(t *testing.T) {
 		"subscribe table1 table2 poll live1":       "1 2",
 		"subscribe table2 wait live2":              "2",
 		"table2 subscribe live2":                   "2",
-		"table2 subscribe live1 live2":             "2 1 2",
+		"table1 subscribe table2 live1 live2":      "1 2",
+		// A new follower skips older events, unless an earlier handler needs them.
+		"table2 subscribe live1 live2":             "2",
+		"table2 subscribe wait live1":              "2",
+		"table2 subscribe old1 old2":               "2 1 2",
+		"table2 plain subscribe live1 live2":       "2 1 2",
+		"table2 subscribe unsubscribe plain live1": "2 1",
 		// The live events of two publishers can cross.
 		"subscribe live2 live1 table1 table2":      "2 1 2",
 		"subscribe live2 table1 poll live1 table2": "2 1 2",
+		"subscribe live2 tie1 table2":              "2 1 2",
+		"subscribe old2 old1 table1 table2":        "2 1 2",
 	} {
 		t.Run(steps, func(t *testing.T) {
 			c := routertest.New(t, 1, 1, 0, worker.Limits{})
@@ -45,22 +55,23 @@ func TestSubscriberEndsWithTheRetainedValue(t *testing.T) {
 
 			for _, step := range strings.Fields(steps + " wait") {
 				value := uint64(step[len(step)-1] - '0')
-				frame := wire.AppendFrame(nil, &wire.Frame{
-					Kind: wire.Publish, Flags: wire.FlagRetain, Realm: []byte("r"), URI: []byte("t"), ID: value,
-					Serializer: wamp.JSON, Payload: codec.Payload{N: 1, Raw: fmt.Appendf(nil, "[%d]", value)},
-				})
+				f := valueFrame("t", value)
 
 				switch strings.TrimRight(step, "12") {
 				case "subscribe":
 					c.SendAndSettle(subscriber, `[32,1,{"get_retained":true},"t"]`)
+				case "plain":
+					c.SendAndSettle(subscriber, `[32,2,{},"t"]`)
+				case "unsubscribe":
+					c.SendAndSettle(subscriber, `[34,3,`+strings.Split(subscriber.Received[0], ",")[2])
 				case "live":
-					n.Feed(0, worker.Input{Kind: worker.InFrame, Node: 1, Bytes: frame})
-					c.Settle()
+					feedLiveValue(c, f, value)
+				case "old":
+					feedLiveValue(c, f, 0)
+				case "tie":
+					feedLiveValue(c, f, 2)
 				case "table":
-					x := wire.Element{Realm: "r", HybridClock: value, PublisherNodeName: "far", Frame: string(frame)}
-					if _, _, err := n.Retention.RemoteAdd(1, string(wire.AppendRetained(nil, &x)), nil); err != nil {
-						t.Fatal(err)
-					}
+					addRemoteValue(t, n.Retention, f, value)
 				case "poll":
 					poll()
 				case "wait":
@@ -70,18 +81,49 @@ func TestSubscriberEndsWithTheRetainedValue(t *testing.T) {
 				}
 			}
 
-			var values []string
-			ids := map[string]bool{}
-			for _, event := range subscriber.Received[1:] {
-				fields := strings.Split(fmt.Sprint(event), ",")
-				values = append(values, strings.Trim(fields[len(fields)-1], "[]"))
-				ids[fields[2]] = true
+			if got := valuesOf(subscriber); got != want {
+				t.Errorf("got %v, want the values %s", subscriber.Received, want)
 			}
-			if got := strings.Join(values, " "); got != want || len(ids) != len(values) {
-				t.Errorf("got %v, want the values %s with different ids", subscriber.Received[1:], want)
+
+			// Only an earlier handler gets the live copy of a retained event.
+			ids := map[string]bool{}
+			for _, m := range subscriber.Received {
+				if strings.HasPrefix(m, "[36,") {
+					ids[strings.Split(m, ",")[2]] = true
+				}
+			}
+			if len(ids) != len(strings.Fields(want)) && !strings.Contains(steps, "plain subscribe") {
+				t.Errorf("got %v, want different ids", subscriber.Received)
 			}
 		})
 	}
+}
+
+// valueFrame returns a retained publication whose id and argument are value.
+func valueFrame(topic string, value uint64) *wire.Frame {
+	return &wire.Frame{
+		Kind: wire.Publish, Flags: wire.FlagRetain, Realm: []byte("r"), URI: []byte(topic), ID: value,
+		Serializer: wamp.JSON, Payload: codec.Payload{N: 1, Raw: fmt.Appendf(nil, "[%d]", value)},
+	}
+}
+
+func addRemoteValue(t *testing.T, retention *tables.Retention, f *wire.Frame, version uint64) {
+	frame := wire.AppendWithoutSequenceFields(nil, f)
+	x := wire.Element{Realm: "r", HybridClock: version, PublisherNodeName: "far", Frame: string(frame)}
+	if _, _, err := retention.RemoteAdd(1, string(wire.AppendRetained(nil, &x)), nil); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// valuesOf returns the last arguments of a client's events.
+func valuesOf(c *routertest.Client) string {
+	var values []string
+	for _, m := range c.Received {
+		if strings.HasPrefix(m, "[36,") {
+			values = append(values, strings.Trim(m[strings.LastIndex(m, ",")+1:], "[]"))
+		}
+	}
+	return strings.Join(values, " ")
 }
 
 // One tick must not send all corrections of a topic with many subscribers.
@@ -143,14 +185,7 @@ func TestAllRetainedEventsMayChangeAtOnce(t *testing.T) {
 			c.SendAndSettle(dashboard, `[32,1,{"get_retained":true,"match":"prefix"},"status."]`)
 
 			for id := uint64(1); id <= topics; id++ {
-				frame := wire.AppendFrame(nil, &wire.Frame{
-					Kind: wire.Publish, Flags: wire.FlagRetain, Realm: []byte("r"),
-					URI: fmt.Append(nil, "status.", id), ID: id, Serializer: wamp.JSON,
-				})
-				x := wire.Element{Realm: "r", HybridClock: id, PublisherNodeName: "far", Frame: string(frame)}
-				if _, _, err := retention.RemoteAdd(1, string(wire.AppendRetained(nil, &x)), nil); err != nil {
-					t.Fatal(err)
-				}
+				addRemoteValue(t, retention, valueFrame(fmt.Sprint("status.", id), id), id)
 			}
 			for range 200 {
 				c.Now += int64(60 * time.Millisecond)

@@ -143,7 +143,7 @@ func (t *testaments) parseAddTestamentCall(
 
 	*f = wire.Frame{
 		Kind:       wire.PublishTestament,
-		Flags:      publishFlags(&o, disclose || roleDiscloses),
+		Flags:      wire.PublishFlags(&o, disclose || roleDiscloses),
 		Realm:      wamp.UnsafeBytes(s.realm.Name),
 		URI:        wamp.UnsafeBytes(topic),
 		ID:         t.worker.randomID(),
@@ -152,7 +152,7 @@ func (t *testaments) parseAddTestamentCall(
 	}
 	f.From = s.publisherIdentity(f.Flags)
 	if o.Has&codec.OptFilters != 0 {
-		f.Filter = filterOf(&o)
+		f.Filter = wire.FilterOf(&o)
 	}
 
 	values = append(values, nil, nil)

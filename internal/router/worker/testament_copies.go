@@ -3,6 +3,7 @@ package worker
 import (
 	"time"
 
+	"kleeblatt/internal/base/recent"
 	"kleeblatt/internal/router/wire"
 )
 
@@ -17,16 +18,14 @@ const (
 	// testamentRoundTime is how far apart the survivors may notice the same loss of a node. A later
 	// copy may belong to a second loss, after a partition that the session has survived.
 	testamentRoundTime = int64(15 * time.Second)
-	// recentMapEntries is the number of entries that a recentMap holds at least.
-	recentMapEntries = 1 << 15
 	// testamentsPerWord is the number of bits in a value of testamentCopies.deliveries.
 	testamentsPerWord = 64
 )
 
 // testamentCopies recognizes the testaments that have reached a worker before.
 type testamentCopies struct {
-	byID       recentMap[uint64, knownTestament]
-	deliveries recentMap[deliveryWord, uint64]
+	byID       recent.Map[uint64, knownTestament]
+	deliveries recent.Map[deliveryWord, uint64]
 	lastSerial uint64
 }
 
@@ -45,7 +44,7 @@ func isInSameRound(at, now int64) bool { return at != 0 && now-at < testamentRou
 
 // entryOf returns the entry of a publication id with a new expiry. The caller must store it.
 func (c *testamentCopies) entryOf(now int64, id uint64) knownTestament {
-	t := c.byID.get(id)
+	t := c.byID.Get(id)
 	if now >= t.expiresAt {
 		c.lastSerial++
 		t = knownTestament{serial: c.lastSerial}
@@ -64,7 +63,7 @@ func (c *testamentCopies) recordArrival(now int64, f *wire.Frame) (isNeeded bool
 	}
 
 	t.arrivedAt = now
-	c.byID.put(f.ID, t)
+	c.byID.Put(f.ID, t)
 	return true
 }
 
@@ -77,7 +76,7 @@ func (c *testamentCopies) claimPublication(now int64, id uint64) bool {
 	}
 
 	t.publishedAt = now
-	c.byID.put(id, t)
+	c.byID.Put(id, t)
 	return true
 }
 
@@ -89,7 +88,7 @@ func (t *testaments) admit(slot uint32, subscription uint64, f *wire.Frame) bool
 
 	c := &t.copies
 	now := t.worker.now
-	known := c.byID.get(f.ID)
+	known := c.byID.Get(f.ID)
 	if now >= known.expiresAt {
 		// A live testament has passed recordArrival, so this is a replay, or else a repeated
 		// retained event that only has the kind of a testament.
@@ -97,12 +96,12 @@ func (t *testaments) admit(slot uint32, subscription uint64, f *wire.Frame) bool
 			return true
 		}
 		known = c.entryOf(now, f.ID)
-		c.byID.put(f.ID, known)
+		c.byID.Put(f.ID, known)
 	}
 
 	key, bit := known.deliveryBit(t.slots.sessions[slot].id, subscription)
-	word := c.deliveries.get(key)
-	c.deliveries.put(key, word|bit)
+	word := c.deliveries.Get(key)
+	c.deliveries.Put(key, word|bit)
 	return word&bit == 0
 }
 
@@ -113,30 +112,10 @@ func (t *testaments) isPrematureFor(slot uint32, f *wire.Frame) bool {
 }
 
 func (c *testamentCopies) wasDelivered(session, subscription, id uint64) bool {
-	key, bit := c.byID.get(id).deliveryBit(session, subscription)
-	return c.deliveries.get(key)&bit != 0
+	key, bit := c.byID.Get(id).deliveryBit(session, subscription)
+	return c.deliveries.Get(key)&bit != 0
 }
 
 func (t knownTestament) deliveryBit(session, subscription uint64) (key deliveryWord, bit uint64) {
 	return deliveryWord{session, subscription, t.serial / testamentsPerWord}, 1 << (t.serial % testamentsPerWord)
-}
-
-// recentMap holds the entries that were stored last. When the current generation is full, it
-// replaces the previous one. The zero value is empty.
-type recentMap[K comparable, V any] struct{ current, previous map[K]V }
-
-// get returns the zero value for an unknown key.
-func (m *recentMap[K, V]) get(key K) V {
-	if value, ok := m.current[key]; ok {
-		return value
-	}
-	return m.previous[key]
-}
-
-func (m *recentMap[K, V]) put(key K, value V) {
-	if m.current == nil || len(m.current) >= recentMapEntries {
-		m.previous = m.current
-		m.current = map[K]V{}
-	}
-	m.current[key] = value
 }

@@ -48,6 +48,7 @@ var mayImport = map[string][]string{
 	"internal/base/pagedarray": nil,
 	"internal/base/portblock":  nil,
 	"internal/base/pace":       nil,
+	"internal/base/recent":     nil,
 	"internal/base/reserve":    nil,
 	"internal/base/spelling":   nil,
 	"internal/base/textfile":   nil,
@@ -119,7 +120,7 @@ var mayImport = map[string][]string{
 		"broker", "dealer", "internal/base/pagedarray", "internal/store/revocation", "internal/router/route",
 		"internal/store/eventstore", "internal/store/history", "internal/router/wire", "internal/wamp",
 		"internal/wamp/codec", "internal/auth", "internal/router/hook", "internal/router/traffic",
-		"internal/base/reserve", "internal/router/tail", "internal/router/crossing",
+		"internal/base/recent", "internal/base/reserve", "internal/router/tail", "internal/router/crossing",
 	},
 	"internal/store/boltstore": {
 		"internal/base/errno", "internal/base/boltfile", "internal/store/durable", "internal/store/eventstore",

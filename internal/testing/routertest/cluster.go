@@ -426,8 +426,8 @@ func (n *Node) execEffect(index int, e *worker.Effect) {
 				n.tableEffects = n.Retention.RetainTestament(n.Directory, e, n.Cluster.Now,
 					n.Tables.Stamp(n.Cluster.Now/1e6), n.tableEffects)
 			} else if op.Kind == route.OpRetain {
-				n.tableEffects = n.Retention.Retain(op.Realm, []byte(op.Element), op.RetainFor,
-					n.Tables.Stamp(n.Cluster.Now/1e6), n.tableEffects)
+				n.tableEffects = n.Retention.Retain(op.Realm, []byte(op.Element), op.RetainFor, op.Version,
+					n.tableEffects)
 			} else {
 				n.tableEffects = n.Directory.Propose(&op, n.tableEffects)
 			}

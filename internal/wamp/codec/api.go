@@ -71,6 +71,8 @@ const (
 	OptRotate
 	OptCorrections
 	OptCorrection
+	OptVersion
+	OptOriginal
 )
 
 // OptFilters is the set of the six PUBLISH options that select the receivers of an event
@@ -97,6 +99,9 @@ type Options struct {
 	// Corrections is the SUBSCRIBE option x_corrections, and Correction the EVENT detail
 	// x_correction. A value of another type counts as false.
 	Corrections, Correction bool
+	// Version and Original are the EVENT details _ver and _original. A value that is no id counts
+	// as 0.
+	Version, Original uint64
 	// Keep is x_keep, which requests a kept subscription. RetainRequired is x_retain_required, with
 	// which an event is published only if it can be retained.
 	ForceReregister, Keep, RetainRequired bool
@@ -170,6 +175,7 @@ type EventDetails struct {
 	TrustLevelPlusOne uint64      // the event's trustlevel plus 1; 0 omits the trustlevel key
 	Passthrough       Passthrough // the publisher's passthrough options, encoded in the EVENT's serializer
 	Correction        bool        // x_correction: the retained event replaces the subscriber's last value
+	Version, Original uint64      // _ver and _original
 }
 
 // InvocationDetails are the keys that a router writes into INVOCATION.Details; zero values are left

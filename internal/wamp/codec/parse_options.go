@@ -20,7 +20,7 @@ var optionNames = [...]string{
 	wamp.OptionKeep, wamp.OptionNewest, wamp.OptionPresence, wamp.OptionOwner, wamp.OptionOnce, wamp.OptionAfter,
 	wamp.OptionRetainRequired,
 	wamp.OptionRetainFor, wamp.OptionShard, wamp.OptionLateResponse, wamp.OptionTimeout, wamp.OptionRotate,
-	wamp.OptionCorrections, wamp.DetailCorrection,
+	wamp.OptionCorrections, wamp.DetailCorrection, wamp.DetailVersion, wamp.DetailOriginal,
 }
 
 // String returns the name of the option that the lowest set bit of o stands for.
@@ -135,6 +135,10 @@ func optionBitOf(key []byte) Opt {
 		return OptCorrections
 	case wamp.DetailCorrection:
 		return OptCorrection
+	case wamp.DetailVersion:
+		return OptVersion
+	case wamp.DetailOriginal:
+		return OptOriginal
 	case wamp.OptionTimeout:
 		return OptTimedOut
 	case wamp.OptionRotate:
@@ -314,6 +318,10 @@ func (p *Parser) readOptionValue(o *Options, opt Opt) {
 		o.Barrier = c.readUint()
 	case OptNewest:
 		o.Newest = c.readUint()
+	case OptVersion:
+		o.Version = c.readIDOrZero()
+	case OptOriginal:
+		o.Original = c.readIDOrZero()
 	case OptCaller:
 		o.Caller = c.readID()
 	case OptPublisher:
@@ -336,6 +344,17 @@ func (p *Parser) readOptionValue(o *Options, opt Opt) {
 	case OptEligibleAuthRole:
 		o.EligibleAuthRole = p.readTextList(MaxFilterEntries)
 	}
+}
+
+// readIDOrZero reads a value of any type, and returns it if it is an id. It is for details that
+// another router may use in another way.
+func (r *valueReader) readIDOrZero() uint64 {
+	probe := *r
+	r.validateAndSkipValue(1)
+	if id := probe.readID(); probe.ok() {
+		return id
+	}
+	return 0
 }
 
 // readIsTrue reads a value of any type, and reports whether it is true. It is for options that

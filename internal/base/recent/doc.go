@@ -1,0 +1,2 @@
+// Package recent provides a map of bounded size that forgets its oldest entries.
+package recent

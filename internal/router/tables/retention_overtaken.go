@@ -1,0 +1,34 @@
+package tables
+
+import (
+	"kleeblatt/broker"
+	"kleeblatt/internal/router/route"
+)
+
+// A worker assigns the version of a local publication, so an event with a higher one can reach the
+// tables first: from another worker, or from a peer.
+
+// eventAhead returns the event or Clear tombstone that replaces a local event with the given stamp,
+// or nil.
+func eventAhead(r *route.Realm, e, stamp *broker.RetainedEvent) *broker.RetainedEvent {
+	sameFilter := r.Retained().Get(e.Topic, &e.Filter)
+	for _, other := range r.Retained().Of(e.Topic) {
+		if (other == sameFilter || isClearTombstone(other)) && other.Newer(stamp) {
+			return other
+		}
+	}
+	return nil
+}
+
+// replicateWinner adds an event that has replaced a local one to this node's set. PUBLISHED waits
+// only for the changes of that set, and the near peers must have no older value afterwards.
+func (ret *Retention) replicateWinner(e *broker.RetainedEvent, out []Effect) []Effect {
+	k := ret.entries[e]
+	if k.ownedLocally {
+		return out
+	}
+
+	k.ownedLocally = true
+	k.lostOwnerAt = 0
+	return ret.proposeSetChange(true, k.element, out)
+}
