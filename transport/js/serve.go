@@ -4,7 +4,6 @@ package js
 
 import (
 	"bytes"
-	"compress/gzip"
 	"crypto/sha256"
 	"embed"
 	"encoding/hex"
@@ -13,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+
+	"github.com/klauspost/compress/gzip" // its output is smaller than that of the standard library
 )
 
 //go:embed kleeblatt*.js kleeblatt*.cjs kleeblatt*.d.ts kleeblatt*.d.cts

@@ -351,7 +351,7 @@ var thirdParties = map[string][]string{
 	"github.com/go-chi/chi/v5":      {"docs/examples/webapp"},
 	"github.com/gobwas/ws":          {"transport", "cmd/kleeblatt-chaos/internal/clientsuite"},
 	"github.com/gobwas/httphead":    {"transport"}, // the type of an extension in gobwas/ws
-	"github.com/klauspost/compress": {"internal/base/deflate"},
+	"github.com/klauspost/compress": {"internal/base/deflate", "transport/js"},
 	"github.com/quic-go/quic-go":    {"transport", "internal/client", "cmd/kleeblatt-chaos/internal/capacity"},
 	"github.com/goccy/go-yaml": {
 		"internal/node/config", "internal/node/crossbar", "internal/router/plugin", "chaos/systems",

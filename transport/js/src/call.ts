@@ -17,6 +17,8 @@ const calleeReturnTime = 5000;
 export interface CallHooks {
   /** A further condition on the connection. */
   isReady?: () => boolean;
+  /** Reports whether the CALL succeeds without being sent. */
+  isDone?: (message: Message) => boolean;
   /** Called with the CALL when its result arrives. */
   onresult?: (connection: Connection, login: Login, message: Message) => void;
 }
@@ -44,6 +46,8 @@ export function call(
   const wireOptions = {...toWireOptions(codec, options), receive_progress: !!onprogress};
   const payload = encodePayload(codec, args, kwargs);
   const message = [Type.Call, 0, wireOptions, procedure, ...payload];
+  if (hooks.isDone?.(message)) return Promise.resolve();
+
   const bytes = payloadBytes(payload);
   const {login} = requests;
   let wasSent = false;

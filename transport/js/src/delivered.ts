@@ -1,0 +1,66 @@
+import type * as api from "../kleeblatt.js";
+import {type Dict, maxEvents} from "./protocol.ts";
+import {RecentSet} from "./recentset.ts";
+
+/** The detail `_ver` of a live event from a node before release 0.12. */
+const unknownVersion = 1;
+/** How much the detail `_ver` grows in about a minute, which is the longest interval of newest. */
+const versionsPerMinute = 6e7;
+
+/** The last event of a topic that was published with retain. */
+interface Value {
+  /** The publication id, which for a correction is the original one. */
+  id: number;
+  version: number;
+  /** The session that has received it. */
+  source: number;
+  /** An event without a version has followed. */
+  isFollowed?: boolean;
+}
+
+/** The recent events of a listener with getRetained, which can receive a publication several times. */
+export class DeliveredEvents {
+  #live: RecentSet<number>;
+  #retained: RecentSet<number>;
+  #values = new Map<string, Value>();
+  #newest: boolean;
+
+  constructor(limit: number, newest: boolean) {
+    this.#live = new RecentSet(limit);
+    this.#retained = new RecentSet(limit);
+    this.#newest = newest;
+  }
+
+  /** Reports whether the listener needs an event that the session `source` has received. */
+  lacks({topic, publication, details}: api.Event, source: number): boolean {
+    const {_ver: version, _original: id = publication, retained}: Dict = details;
+    const last = this.#values.get(topic);
+    const isNew = !this.#live.has(publication) && !this.#retained.has(publication);
+    // With newest, a handover may have to repeat the latest event.
+    const mayRepeat = this.#newest && !retained;
+
+    if (last?.id === publication) return mayRepeat && !!last.isFollowed;
+    if (!last || !(version > unknownVersion && last.version > unknownVersion)) return isNew || mayRepeat;
+    // The last value has lost a race, or was a premature testament.
+    if (version >= last.version) return isNew || last.id !== id;
+
+    // An older value can be the stored one, unless an earlier session has skipped it for a newer one.
+    const wasSkipped = this.#newest && last.source !== source && last.version - version < versionsPerMinute;
+    return isNew && !wasSkipped;
+  }
+
+  add({topic, publication, details}: api.Event, source: number): void {
+    const {_ver: version, _original: id = publication, retained}: Dict = details;
+    const last = this.#values.get(topic);
+    const ids = retained ? this.#retained : this.#live;
+    ids.add(publication);
+    ids.add(id);
+
+    if (version || retained) {
+      if (!last && this.#values.size >= maxEvents) this.#values.clear();
+      this.#values.set(topic, {id, version, source});
+    } else if (last) {
+      last.isFollowed = true;
+    }
+  }
+}

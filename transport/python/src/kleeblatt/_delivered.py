@@ -1,0 +1,96 @@
+"""The recent events of a listener, by which it recognizes a repeated one."""
+
+from collections.abc import Hashable
+from dataclasses import dataclass
+
+from ._values import Event
+
+# The detail `_ver` of a live event from a node before release 0.12.
+UNKNOWN_VERSION = 1
+# How much that detail grows in about a minute, which is the longest interval of `newest`.
+VERSIONS_PER_MINUTE = 60_000_000
+MAX_TOPICS = 65536
+
+
+class RecentSet:
+    """A set that remembers at least its latest `limit` values, and at most twice as many."""
+
+    def __init__(self, limit: int) -> None:
+        self._limit = limit
+        self._older: set[Hashable] = set()
+        self._newer: set[Hashable] = set()
+
+    def __contains__(self, value: Hashable) -> bool:
+        return value in self._newer or value in self._older
+
+    def add(self, value: Hashable) -> None:
+        if len(self._newer) >= self._limit:
+            self._older = self._newer
+            self._newer = set()
+        self._newer.add(value)
+
+
+@dataclass(slots=True)
+class Value:
+    """The last event of a topic that was published with retain."""
+
+    # The publication id, which for a correction is the original one.
+    id: int
+    version: int
+    # The session that has received it.
+    source: int
+    # An event without a version has followed.
+    is_followed: bool = False
+
+
+class DeliveredEvents:
+    """The recent events of a listener with get_retained, which can receive a publication several times."""
+
+    def __init__(self, limit: int, newest: bool) -> None:
+        self._newest = newest
+        self._live = RecentSet(limit)
+        self._retained = RecentSet(limit)
+        self._values: dict[str, Value] = {}
+
+    def lacks(self, event: Event, source: int) -> bool:
+        """Reports whether the listener needs an event that the session `source` has received."""
+        version = _number(event, "_ver")
+        last = self._values.get(event.topic)
+        is_new = event.publication not in self._live and event.publication not in self._retained
+        # With `newest`, a handover may have to repeat the latest event.
+        may_repeat = self._newest and not event.details.get("retained")
+
+        if last is not None and last.id == event.publication:
+            return may_repeat and last.is_followed
+        if last is None or min(version, last.version) <= UNKNOWN_VERSION:
+            return is_new or may_repeat
+        if version >= last.version:  # the last value has lost a race, or was a premature testament
+            return is_new or last.id != _original_id(event)
+
+        # An older value can be the stored one, unless an earlier session has skipped it for a newer one.
+        was_skipped = self._newest and last.source != source and last.version - version < VERSIONS_PER_MINUTE
+        return is_new and not was_skipped
+
+    def add(self, event: Event, source: int) -> None:
+        version = _number(event, "_ver")
+        is_retained = event.details.get("retained")
+        last = self._values.get(event.topic)
+        ids = self._retained if is_retained else self._live
+        ids.add(event.publication)
+        ids.add(_original_id(event))
+
+        if version or is_retained:
+            if last is None and len(self._values) >= MAX_TOPICS:
+                self._values.clear()
+            self._values[event.topic] = Value(_original_id(event), version, source)
+        elif last is not None:
+            last.is_followed = True
+
+
+def _number(event: Event, detail: str) -> int:
+    value = event.details.get(detail)
+    return value if isinstance(value, int) else 0
+
+
+def _original_id(event: Event) -> int:
+    return _number(event, "_original") or event.publication
