@@ -89,6 +89,9 @@
 // Devices send bursts of requests, in which waits meet limits and pauses (bursts.go). The workers
 // count those pairs (crossings.go).
 //
+// Followers start with retained values while a worker's lane stalls, and must neither go back nor
+// lose a later event (followers.go). Other runs have that fault among theirs (faults_lanes.go).
+//
 // A crashed node's testaments must reach resuming pages and histories once, also after a second
 // crash or a partition (orphans.go).
 //

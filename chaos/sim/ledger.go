@@ -147,6 +147,7 @@ type subscription struct {
 
 	wantsRetained   bool
 	retainedByTopic map[string]*publication // the last retained event that followed SUBSCRIBED, by topic
+	firstByTopic    map[string]*publication // the same without corrections
 	valueByTopic    map[string]*publication // the last event with the option retain, live or retained, by topic
 	onSubscribed    func(*subscription)     // called when SUBSCRIBED has arrived; may be nil
 	isKept          bool                    // the SUBSCRIBE had x_keep

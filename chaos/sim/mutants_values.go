@@ -1,6 +1,6 @@
 package sim
 
-// valueMutants break the corrections of retained values.
+// valueMutants break the corrections and the versions of retained values.
 var valueMutants = []mutant{
 	{
 		"internal/router/worker/retained_corrections.go",
@@ -31,5 +31,77 @@ var valueMutants = []mutant{
 		"orderOfFirstReportedEvent + SeenOrder(i)",
 		"orderOfFirstReportedEvent + SeenOrder(len(seen)-i)",
 		"values: a resume reverses the seen values",
+	},
+	{
+		"internal/router/worker/retained_replay.go",
+		"return version < start.version && (",
+		"return version < start.version/2 && (",
+		"followers: older events follow the retained one",
+	},
+	{
+		"internal/router/worker/retained_replay.go",
+		"(f.From.Session == start.publisher || !w.isKept(slot, id))",
+		"f.From.Session == start.publisher",
+		"followers: another publisher's older events follow the retained one",
+	},
+	{
+		"internal/router/worker/retained_replay.go",
+		"startValue{min(e.Clock, to.maxStartVersion), e.Publisher}",
+		"startValue{to.maxStartVersion, e.Publisher}",
+		"followers: the retained event hides newer ones",
+	},
+	{
+		"internal/router/worker/retained_replay.go",
+		"if to.suppressLiveCopies && x != nil && x.isCreator {",
+		"if x != nil {",
+		"followers: an earlier handler loses older events",
+	},
+	{
+		"internal/router/wire/version.go",
+		"return f.Flags&FlagVersioned != 0 && !isFull",
+		"return f.Flags&FlagVersioned != 0 && isFull",
+		"followers: a frame omits its version",
+	},
+	{
+		"internal/cluster/retained.go",
+		"if op.Version == 0 {",
+		"if op.Version != 0 {",
+		"followers: the tables assign another version",
+	},
+	{
+		"internal/router/worker/retained_corrections.go",
+		"case !x.check.isConfirmed:",
+		"case !x.check.isConfirmed && x.stored == nil:",
+		"followers: a correction overtakes the events of a stalled lane",
+	},
+	{
+		"internal/router/worker/retained_replay.go",
+		"start.publisher || !w.isKept(slot, id))",
+		"start.publisher || start.publisher != 0)",
+		"values: a kept follower skips another publisher's event",
+	},
+	{
+		"internal/router/worker/retained_queue.go",
+		"r.maxStartVersion = route.HybridClockOf(s.worker.config.Realms).Latest()",
+		"r.maxStartVersion |= route.HybridClockOf(s.worker.config.Realms).Latest()",
+		"values: a later page hides what was published after SUBSCRIBED",
+	},
+	{
+		"internal/router/worker/publish_deliver.go",
+		"Observe(f.KnownVersion())",
+		"Observe(0)",
+		"values: a worker does not observe the versions of events",
+	},
+	{
+		"internal/router/worker/retained_corrections.go",
+		"x.last.version > x.stored.Clock",
+		"x.last.version >= x.stored.Clock",
+		"values: the loser of a tie waits for the table",
+	},
+	{
+		"internal/router/tables/retention.go",
+		"return ret.replicateWinner(ahead, out)",
+		"return out",
+		"values: the winner against a local publication is not replicated",
 	},
 }

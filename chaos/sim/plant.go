@@ -71,6 +71,8 @@ func (m *mutant) generalSearchPlan() []runSeries {
 		return []runSeries{{"--swarm --with history-order", 200}}
 	case "orphans":
 		return []runSeries{{"--swarm --calm --with orphans", 200}}
+	case "followers":
+		return []runSeries{{"--swarm --calm --with followers", 50}}
 	case "services":
 		return []runSeries{{"--swarm --calm --with services", 50}, {"--swarm --with services", 200}}
 	case "lists":

@@ -56,6 +56,21 @@ var killingTestsByMutant = map[string]namedTest{
 	"values: a correction goes back while the table lags": {
 		"internal/router/worker", "TestSubscriberEndsWithTheRetainedValue",
 	},
+	"values: a kept follower skips another publisher's event": {
+		"internal/cluster/integration", "TestKeptFollowerGetsAConcurrentValue",
+	},
+	"values: a later page hides what was published after SUBSCRIBED": {
+		"internal/router/worker", "TestLaterPageHidesOnlyEarlierEvents",
+	},
+	"values: a worker does not observe the versions of events": {
+		"internal/router/worker", "TestResponseToAnEventHasAHigherVersion",
+	},
+	"values: the loser of a tie waits for the table": {
+		"internal/router/worker", "TestSubscriberEndsWithTheRetainedValue",
+	},
+	"values: the winner against a local publication is not replicated": {
+		"internal/router/tables", "TestOvertakenPublicationReplicatesTheWinner",
+	},
 	"values: a position omits the value that has lost": {
 		"internal/cluster/integration", "TestResumedSubscriberEndsWithTheRetainedValue",
 	},

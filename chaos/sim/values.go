@@ -133,6 +133,17 @@ func (l *ledger) onCorrection(s *session, sub *subscription, p *publication) {
 	l.counters.Corrections++
 }
 
+// checkFollowsFirstValue checks that a live value is not older than the retained event with
+// which the subscription has begun, if both are from the same publisher.
+func (l *ledger) checkFollowsFirstValue(sub *subscription, p *publication) {
+	first := sub.firstByTopic[p.topic]
+	if first != nil && p.isRetained && !p.isTestament && !first.isTestament && first.session == p.session &&
+		p.number < first.number {
+		l.reportViolation(ruleFollowers, "session %v gets %v of %s, although it has begun with %v",
+			sub.session, p, p.topic, first)
+	}
+}
+
 // hasReplaced reports whether a publication must replace an earlier one on a node. It need not if
 // its own node has ended, because its table change may then be lost.
 func (l *ledger) hasReplaced(later, earlier *publication, node int) bool {

@@ -279,3 +279,29 @@ func TestCorrectionsStayInTheirRealm(t *testing.T) {
 	w.expectValues(dashboards[0].Take(), "a*")
 	w.expectValues(dashboards[1].Take(), "b*")
 }
+
+// The clock of node a is ahead, and node c publishes before it has heard of a's value.
+func TestKeptFollowerGetsAConcurrentValue(t *testing.T) {
+	t.Parallel()
+	w := &configWorld{TenantWorld: simtest.NewTenantWorld(t, nil, "a", "b", "c")}
+	w.Skew = map[string]time.Duration{"a": time.Minute}
+	w.Hold("a", "c")
+	w.Join(0, "realm1").Send([]byte(`[16,1,{"retain":true},"switch",["won"]]`))
+	w.Advance(10 * time.Millisecond)
+
+	kept, ordinary := w.Join(1, "realm1"), w.Join(1, "realm1")
+	kept.Send([]byte(`[32,1,{"x_keep":true},"kleeblatt.session.on_position"]`))
+	kept.Send([]byte(`[48,2,{},"kleeblatt.session.resume",[null,[],[]]]`))
+	w.Advance(50 * time.Millisecond)
+	kept.Send([]byte(`[32,3,{"x_keep":true,"get_retained":true},"switch"]`))
+	ordinary.Send([]byte(`[32,1,{"get_retained":true},"switch"]`))
+	w.Advance(100 * time.Millisecond)
+
+	w.Join(2, "realm1").Send([]byte(`[16,1,{"retain":true},"switch",["lost"]]`))
+	w.Advance(10 * time.Millisecond)
+	w.Release("a", "c")
+	w.Advance(time.Minute)
+
+	w.expectValues(kept.Take(), "won* lost won*")
+	w.expectValues(ordinary.Take(), "won*")
+}

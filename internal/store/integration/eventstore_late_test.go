@@ -99,21 +99,27 @@ func TestLateValueDoesNotReplaceALessLateOne(t *testing.T) {
 	sub.has("3 2")
 }
 
+// With a fast clock, the late value has the higher version.
 func TestLateValueDoesNotFollowTheRetainedEventOfANewSubscriber(t *testing.T) {
 	t.Parallel()
-	w := newResumeWorld(t, 2, "a", "b")
-	w.listener("b", 0)
-	pub := &oncePublisher{w: w, options: codec.Dict{retain}}
-	w.Hold("a", "b")
-	for i, node := range []string{"a", "b"} {
-		pub.connect(node)
-		pub.publish("t.x", i+1)
-		w.Advance(10 * time.Millisecond)
+	for _, skew := range []time.Duration{0, 5 * time.Second} {
+		w := newResumeWorld(t, 2, "a", "b")
+		w.Skew = map[string]time.Duration{"a": skew}
+		w.listener("b", 0)
+		pub := &oncePublisher{w: w, options: codec.Dict{retain}}
+		w.Hold("a", "b")
+		for i, node := range []string{"a", "b"} {
+			pub.connect(node)
+			pub.publish("t.x", i+1)
+			w.Advance(10 * time.Millisecond)
+		}
+
+		sub := w.listener("b", 1, getRetained)
+		w.Release("a", "b")
+		w.Advance(time.Second)
+
+		sub.has("2")
 	}
-	sub := w.listener("b", 1, getRetained)
-	w.Release("a", "b")
-	w.Advance(time.Second)
-	sub.has("2")
 }
 
 func TestLateEventWithAFastClockIsNotRetained(t *testing.T) {
