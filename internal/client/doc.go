@@ -58,7 +58,8 @@
 //   - For ordinary subscriptions, and for kept ones on a router without x_resume, the new session's
 //     events are held until the old session has received everything that its node has sent
 //     (handover.go).
-//   - Retained events are requested again after that, as after a gap (retained_recover.go).
+//   - Retained events are requested again after that, as after a gap (retained_recover.go). Their
+//     versions decide whether a handler needs one again (retained.go).
 //
 // The old session sends GOODBYE when its calls and invocations have ended.
 //

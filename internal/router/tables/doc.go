@@ -68,7 +68,8 @@
 // retention_orphans.go). Each node enforces the limits, whichever node an event comes from. An
 // event that exceeds them is refused, and hides the older event of its topic. If the two sides of a
 // partition exceed a limit together, all nodes drop the same events, chosen by topic. Late
-// testaments and repeated publications do not replace newer events (retention_late.go). Events
+// testaments and repeated publications do not replace newer events (retention_late.go), and neither
+// does a publication whose version has been overtaken (retention_overtaken.go). Events
 // expire (retention_expiry.go) and can be cleared (retention_tombstones.go). A tombstone then hides
 // the older events that other nodes may still have.
 //
