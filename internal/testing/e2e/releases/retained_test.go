@@ -86,3 +86,57 @@ func TestReleaseExpiry(t *testing.T) {
 		return current.Metric("kleeblatt_retained_tombstones", "") == 2
 	})
 }
+
+// A frame carries its version in a list of the filter, which an older node must ignore.
+func TestReleaseExchangesRetainedValues(t *testing.T) {
+	e2e.EachReleaseSince(t, "0.2", exchangesRetainedValues)
+}
+
+func exchangesRetainedValues(t *testing.T, r e2e.Release) {
+	w := found(t, r.Program, e2e.Build)
+	for _, p := range w.Nodes {
+		p.Start()
+	}
+	w.AwaitMesh()
+
+	follow := func(p *e2e.Node) chan string {
+		values := make(chan string, 16)
+		c := e2e.Connect(t, client.Config{SubscribeBarrierTimeout: e2e.Patience}, p.WS())
+		_, err := c.SubscribeWith(t.Context(), "com.price", &client.SubscribeOptions{GetRetained: true},
+			func(e client.Event) {
+				args, _, _ := e.Payload.JSON()
+				values <- string(args)
+			})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return values
+	}
+	followers := []chan string{follow(w.Nodes[0]), follow(w.Nodes[1])}
+
+	value := 0
+	for _, excluded := range [][]string{nil, {"other"}, nil} {
+		for _, p := range w.Nodes {
+			value++
+			options := &client.PublishOptions{Acknowledge: true, Retain: true}
+			options.Exclude.AuthRoles = excluded
+			publisher := e2e.Connect(t, client.Config{}, p.WS())
+			if _, err := publisher.Publish(t.Context(), "com.price", client.Args(value), options); err != nil {
+				t.Fatal(err)
+			}
+
+			want := fmt.Sprintf("[%d]", value)
+			for i, node := range w.Nodes {
+				if got := e2e.NextEvent(t, followers[i]); got != want {
+					t.Fatalf("the follower on %s gets %s from %s, want %s", node.Name, got, p.Name, want)
+				}
+				if value == 1 { // a node may not have any value for a new subscriber yet
+					continue
+				}
+				e2e.Eventually(t, node.Name+" retains "+want, func() bool {
+					return e2e.NextEvent(t, follow(node)) == want
+				})
+			}
+		}
+	}
+}
