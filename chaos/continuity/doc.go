@@ -25,5 +25,19 @@
 // The crowd is a separate measurement on a cluster of its own: how soon thousands of clients of a
 // killed node are back, and what that costs the other nodes (crowd.go).
 //
+// # Rules
+//
+// A rolling restart may cause no gap notice. After a kill, join, move or delay, or a partition or
+// client outage of up to 24 s, no client may report complete: false, and no acknowledged event may
+// be missing. Longer outages, suspended nodes and overlapping faults may lose events, but must
+// announce that. In addition:
+//
+//   - Without once, the order is checked for each session of a publisher, and across a drain.
+//   - A notice must arrive in the same scene and after the publication, although unreachable may
+//     come earlier in the same outage. It must name only nodes that the publisher used. A gap
+//     within one publisher session needs its notice within 3 s of the next event.
+//   - Calls may fail during a fault, but never run twice or return another call's result.
+//   - No once publication fails. Within 45 s, events and calls flow between all clients again.
+//
 // Imports: transport/client, chaos/systems for the nodes, and chaos/netlab for their network.
 package continuity

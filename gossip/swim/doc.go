@@ -87,5 +87,11 @@
 // # Testing
 //
 // Unlike package gossip, this package uses real time and randomness. Its tests run in
-// testing/synctest on an in-memory network, and include random operator histories.
+// testing/synctest on an in-memory network, and include random operator histories, without links or
+// clients. In those, nodes that can find each other must form one cluster within 30 s, and no
+// running node may count as shut down. The later of two nodes with one name must exit. If they look
+// like two clusters, a node must report them instead, and merging may take another minute.
+//
+// The simulator runs no code of this package. Its model of membership joins all nodes that can
+// reach each other, and always ends the later of two nodes with one name.
 package swim

@@ -37,6 +37,17 @@
 // Cluster.Turn defines the order of the steps within one loop iteration. Table changes are sent
 // ahead of the messages that depend on them.
 //
+// # Large tables
+//
+// The loop adds and withdraws a peer's elements in batches. Sets consist of copy-on-write pages
+// (crdt/table.go), so gossip can serve a joining node from a frozen copy. These cases still visit a
+// whole table in one iteration:
+//
+//   - A peer is gone or returns while a client listens to subscription meta events.
+//   - A peer with testaments or Crossbar's session details is gone or returns.
+//   - A user is banned, or sessions are killed by user, role or realm.
+//   - A running node starts a new incarnation.
+//
 // # Wrong clocks
 //
 // Events are stamped and expire by the median of the nodes' clocks, without those before 2020. One

@@ -26,5 +26,23 @@
 // A setting that reaches a worker or a realm passes through wiring.go, or through reload.go if it
 // can change at run time.
 //
+// # Memory copies
+//
+// The publisher's node copies an EVENT for its own clients twice, and a forward frame for N other
+// nodes 2 + 3N times:
+//
+//   - Into the worker's buffer, once per EVENT or frame, because the payload gets a new header.
+//   - An EVENT into the loop's buffer, once per framing format. It waits there until the iteration
+//     ends.
+//   - A frame into the batch for another loop, once for all nodes and once per other worker,
+//     because the worker reuses its buffer before the iteration ends.
+//   - Into the link's window, once per node, because the link may have to retransmit it.
+//   - From the window into a write batch, once per node, because the lanes are interleaved.
+//   - That batch into the loop's buffer, once per node, so that one system call writes all output
+//     for a socket.
+//
+// One more copy is needed for data that a socket does not accept immediately
+// (transport/outbox_backlog.go), and for all TLS and QUIC traffic.
+//
 // Owner: Start's caller, until Close.
 package node

@@ -13,8 +13,27 @@
 // query on it. Scenarios run concurrently, each in its own realm. docs/internals/client-suite.md
 // describes the adapter protocol, and README.md the scenario language.
 //
-// The files whose names start with "random" replace the scenario with a seeded generator. A batch
-// of runs shares a stage, which is a cluster with one scene of node faults. In each run, an
-// application uses the clients, and a line injects the faults of each client. Package clientcheck
-// evaluates the transcript.
+// # Random runs
+//
+// The files whose names start with "random" replace the scenario with a seeded generator. In each
+// run, an application uses the clients, and a line injects the faults of each client. Package
+// clientcheck evaluates the transcript.
+//
+// The pages subscribe, cancel and unsubscribe all the time. The seed selects the features: kept and
+// ordinary handlers, patterns, last, retained events, once, presence, sync, streams, the outbox,
+// short tokens, an authorizer and page reloads.
+//
+// A fault is a cut or a planned move, followed by up to three traps. A trap waits for a message,
+// such as the result of resume. It then cuts the connection before or after that message, or delays
+// it and lets the application act.
+//
+// Twelve consecutive seeds share a stage, which is a cluster of three nodes with one scene of node
+// faults. Some clusters have delayed links or reload their configuration. The scenes may cause
+// these gap notices:
+//
+//   - Healthy nodes, and a rolling restart: none.
+//   - A killed node: crashed. Subscriptions that are confirmed after the fault began may also get
+//     no_start, and unreachable before the result of last.
+//   - A stopped process or stalled links, for 1 to 4 s: the same, without crashed.
+//   - Replay buffers of 2 KiB: evicted.
 package clientsuite
