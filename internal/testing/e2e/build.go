@@ -33,6 +33,15 @@ var BuildChaos = sync.OnceValues(func() (string, error) {
 	return compile("kleeblatt-chaos", "kleeblatt-chaos", "-ldflags=-s -w")
 })
 
+// BuildCounting compiles a binary that counts how often each statement of the router has run, and
+// writes the counts to $GOCOVERDIR when it exits.
+var BuildCounting = sync.OnceValues(func() (string, error) {
+	const packages = "kleeblatt/cmd/kleeblatt,kleeblatt/broker,kleeblatt/dealer,kleeblatt/internal/router/...," +
+		"kleeblatt/internal/cluster/...,kleeblatt/internal/store/...,kleeblatt/internal/node," +
+		"kleeblatt/internal/ops/...,kleeblatt/internal/base/reserve"
+	return compile("kleeblatt-counting", "kleeblatt", "-covermode=count", "-coverpkg="+packages, "-ldflags=-s -w")
+})
+
 // binaryDir holds the compiled binaries while Main runs.
 var binaryDir string
 
