@@ -27,6 +27,11 @@ export const enum Type {
   Yield = 70,
 }
 
+/** Reports whether a request subscribes, registers or does the reverse. A ping is an UNSUBSCRIBE for the id 1 or 2. */
+export function changesTables([type, , id]: Message): boolean {
+  return type === Type.Unsubscribe ? id > 2 : type !== Type.Publish && type !== Type.Call;
+}
+
 export const canceled = "wamp.error.canceled";
 export const featureNotSupported = "wamp.error.feature_not_supported";
 export const invalidArgument = "wamp.error.invalid_argument";

@@ -358,3 +358,24 @@ test("AbortSignal.timeout is reported to the router as a timeout", async (t) => 
   const cancel = send.mock.calls.map((call) => `${call.arguments[0]}`).find((text) => text.startsWith("[49,"));
   assert.deepEqual(JSON.parse(`${cancel}`)[2], {mode: "killnowait", x_timeout: true});
 });
+
+// The role has 200 changes at once, and then one per second. A throttled session would exceed the timeout by minutes.
+test("a call does not wait behind subscriptions that exceed the rate", async (t) => {
+  const procedure = uniqueUri();
+  await (await open(t)).register(procedure, () => "filled");
+  const page = await open(t, {auth: {authid: "limited", ticket: "pencil"}});
+  const order = async () => assert.equal(await page.call(procedure, [], {timeout: 30_000}), "filled");
+
+  const list = new AbortController();
+  const options = {getRetained: true, signal: list.signal};
+  const rows = Array.from({length: 1000}, () => page.subscribe(uniqueUri(), () => {}, options));
+  const outcomes = Promise.allSettled(rows);
+  await rows[150];
+  await order();
+
+  list.abort();
+  await order();
+
+  const confirmed = (await outcomes).filter(({status}) => status === "fulfilled");
+  assert.ok(confirmed.length < 300, `${confirmed.length} rows were subscribed`);
+});

@@ -1,0 +1,55 @@
+import type {Timers} from "./async.ts";
+import type {Dict} from "./protocol.ts";
+
+/** The connection to which an allowance belongs. */
+interface AllowanceHost {
+  readonly details: Dict;
+  readonly timers: Timers;
+  onrefill(): void;
+}
+
+/** New subscriptions leave a tenth of the allowance to the requests that end subscriptions. */
+export const subscribeShare = 0.9;
+/** From this share on, the node takes changes from the burst of the session's other messages. */
+export const unsubscribeShare = 0.95;
+
+/**
+ * Follows the node's token bucket for subscribing, registering and their reverse. When that is empty, the node stops
+ * reading from the session, which also delays its calls.
+ */
+export class ChangeAllowance {
+  /** Resolves when the changes that are held back may try again. */
+  refilled?: Promise<void>;
+
+  #host: AllowanceHost;
+  #fullAt = 0;
+  /** While changes are held back, the allowance stays as it was at this time, so that no later one overtakes them. */
+  #heldAt = 0;
+
+  constructor(host: AllowanceHost) {
+    this.#host = host;
+  }
+
+  /** A negative number returns changes that were reserved. */
+  chargeChanges(changes: number): void {
+    const interval = this.#host.details.x_limits?.change_interval ?? 0;
+    this.#fullAt = Math.max(this.#fullAt, performance.now()) + changes * interval;
+  }
+
+  /** Reports whether a change must wait, because this share of the allowance is used. */
+  holdsBack(share: number): boolean {
+    const {details, timers} = this.#host;
+    const {change_interval: interval, change_burst: burst} = details.x_limits ?? {};
+    const now = this.#heldAt || performance.now();
+    const isUsedUp = this.#fullAt - now > share * burst * interval; // false if the node has announced none
+
+    if (isUsedUp && !this.#heldAt) {
+      this.#heldAt = now;
+      this.refilled = timers.sleep(Math.max(interval, 50)).then(() => {
+        this.#heldAt = 0;
+        this.#host.onrefill();
+      });
+    }
+    return isUsedUp;
+  }
+}

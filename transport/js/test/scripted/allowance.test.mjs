@@ -1,0 +1,130 @@
+// How kleeblatt.js holds back the subscriptions that would exceed the node's rate, against the scripted cluster.
+import assert from "node:assert/strict";
+import {heard, open, test, until, upTo} from "./harness.mjs";
+
+const burst = 100;
+const never = 3_600_000;
+const ignore = () => {};
+
+/** Makes the nodes announce an allowance. */
+function announce(c, interval) {
+  for (const n of c.nodes) {
+    n.intercept = (s, m) => {
+      if (m[0] !== 1) return false;
+      n.sessions.add(s);
+      s.send(2, s.id, {roles: {broker: {features: {x_resume: true}}}, x_limits: {change_burst: burst, change_interval: interval}});
+      return true;
+    };
+  }
+}
+
+/** Resolves when the node has received everything that the session has sent. */
+const roundTrip = (session) => session.call("com.echo");
+const rowsOf = (node) => heard(node, 32).flatMap((m) => (m[3].startsWith("row.") ? [Number(m[3].slice(4))] : []));
+const unsubscribes = (node) => heard(node, 34).filter((m) => m[2] > 2);
+const subscribeRows = (session, rows, options = {}) => rows.map((i) => session.subscribe(`row.${i}`, ignore, options));
+
+await test("subscriptions above the allowance wait, and calls pass them", async (c) => {
+  announce(c, never);
+  const {session} = await open(c);
+
+  Promise.allSettled(subscribeRows(session, upTo(500)));
+  await roundTrip(session);
+
+  const sent = rowsOf(c.nodes[0]);
+  assert.ok(sent.length > 0.8 * burst && heard(c.nodes[0], 32).length <= 0.9 * burst + 1, `${sent.length} were sent`);
+  assert.deepEqual(sent, upTo(sent.length));
+});
+
+await test("a call follows an unawaited subscription within the allowance", async (c) => {
+  announce(c, never);
+  const {session} = await open(c);
+
+  const subscribed = session.subscribe("row.0", ignore);
+  await roundTrip(session);
+  await subscribed;
+
+  const uris = c.nodes[0].heard.map((m) => m[3]).filter((uri) => uri === "row.0" || uri === "com.echo");
+  assert.deepEqual(uris, ["row.0", "com.echo"]);
+});
+
+await test("waiting subscriptions are sent in order, except for canceled ones", async (c) => {
+  announce(c, 2);
+  const {session} = await open(c);
+  const controller = new AbortController();
+
+  const first = subscribeRows(session, upTo(150));
+  const canceled = Promise.allSettled(subscribeRows(session, [1000, 1001], {signal: controller.signal}));
+  controller.abort();
+
+  // Each further subscription arrives while earlier ones wait.
+  const later = [];
+  for (const i of upTo(30)) {
+    await roundTrip(session);
+    later.push(...subscribeRows(session, [150 + i]));
+  }
+  await Promise.all([...first, ...later, canceled]);
+
+  assert.deepEqual(rowsOf(c.nodes[0]), upTo(180));
+  assert.deepEqual(unsubscribes(c.nodes[0]), []);
+});
+
+await test("closing a long list ends its handlers at once, and stays within the allowance", async (c) => {
+  announce(c, never);
+  const {session} = await open(c);
+  const [node] = c.nodes;
+  const received = [];
+  const rows = await Promise.all(upTo(80).map((i) => session.subscribe(`row.${i}`, () => received.push(i))));
+  await session.subscribe("com.marker", () => received.push("marker"));
+
+  const ended = Promise.all(rows.map((row) => row.unsubscribe()));
+  c.publish("row.79", []);
+  c.publish("com.marker", []);
+  await until(() => received.length);
+  await roundTrip(session);
+
+  assert.deepEqual(received, ["marker"]);
+  assert.ok(unsubscribes(node).length && heard(node, 32).length + unsubscribes(node).length < burst);
+
+  c.cut(node, true);
+  await ended;
+  await until(() => heard(c.nodes[1], 32, "com.marker").length + heard(c.nodes[2], 32, "com.marker").length);
+  assert.deepEqual([...rowsOf(c.nodes[1]), ...rowsOf(c.nodes[2])], []);
+});
+
+await test("a row that returns while its UNSUBSCRIBE waits keeps its events", async (c) => {
+  announce(c, 2);
+  const {session} = await open(c);
+  const rows = await Promise.all(subscribeRows(session, upTo(300)));
+  const received = [];
+
+  const ended = Promise.all(rows.map((row) => row.unsubscribe()));
+  await session.subscribe("row.299", ({args}) => received.push(args[0]));
+  await ended;
+
+  c.publish("row.299", ["price"]);
+  await until(() => received.length);
+  assert.equal(unsubscribes(c.nodes[0]).length, 299);
+});
+
+for (const [name, leave] of Object.entries({
+  "a reconnect": (c) => c.cut(c.nodes[0], true),
+  "a planned move": (c) => c.drain(c.nodes[0]),
+})) {
+  await test(`the restore after ${name} is never held back, and precedes new subscriptions`, async (c) => {
+    announce(c, 1);
+    const {session} = await open(c);
+    await Promise.all(subscribeRows(session, upTo(150)));
+
+    announce(c, never);
+    Promise.allSettled(subscribeRows(session, upTo(5000).slice(150)));
+    leave(c);
+    const restored = () => [...rowsOf(c.nodes[1]), ...rowsOf(c.nodes[2])];
+    await until(() => restored().length >= 150);
+    await roundTrip(session);
+
+    const subscribedBefore = new Set(rowsOf(c.nodes[0]));
+    assert.deepEqual(restored().slice(0, 150), upTo(150));
+    assert.ok(restored().every((row) => subscribedBefore.has(row)));
+  });
+}
