@@ -8,10 +8,11 @@ interface AllowanceHost {
   onrefill(): void;
 }
 
-/** New subscriptions leave a tenth of the allowance to the requests that end subscriptions. */
+/** Changes that nobody waits for leave some of the allowance to new subscriptions. */
+export const backgroundShare = 0.8;
 export const subscribeShare = 0.9;
 /** From this share on, the node takes changes from the burst of the session's other messages. */
-export const unsubscribeShare = 0.95;
+export const fullShare = 0.95;
 
 /**
  * Follows the node's token bucket for subscribing, registering and their reverse. When that is empty, the node stops
@@ -25,6 +26,9 @@ export class ChangeAllowance {
   #fullAt = 0;
   /** While changes are held back, the allowance stays as it was at this time, so that no later one overtakes them. */
   #heldAt = 0;
+  /** The UNSUBSCRIBEs that wait for `refilled`. */
+  #heldUnsubscribes = 0;
+  #reservedUnsubscribes = 0;
 
   constructor(host: AllowanceHost) {
     this.#host = host;
@@ -34,6 +38,26 @@ export class ChangeAllowance {
   chargeChanges(changes: number): void {
     const interval = this.#host.details.x_limits?.change_interval ?? 0;
     this.#fullAt = Math.max(this.#fullAt, performance.now()) + changes * interval;
+  }
+
+  /** Lets one held UNSUBSCRIBE follow a new subscription, so that the session's subscriptions do not pile up. */
+  reserveUnsubscribe(): void {
+    if (this.#reservedUnsubscribes >= this.#heldUnsubscribes) return;
+    this.#reservedUnsubscribes++;
+    this.chargeChanges(1);
+  }
+
+  /** Reports whether an UNSUBSCRIBE must wait. Otherwise it uses up a reservation, if there is one. */
+  holdsUnsubscribe(): boolean {
+    if (this.#reservedUnsubscribes) {
+      this.#reservedUnsubscribes--;
+      this.chargeChanges(-1);
+      return false;
+    }
+
+    const isHeld = this.holdsBack(backgroundShare);
+    if (isHeld) this.#heldUnsubscribes++;
+    return isHeld;
   }
 
   /** Reports whether a change must wait, because this share of the allowance is used. */
@@ -48,6 +72,7 @@ export class ChangeAllowance {
       this.refilled = timers.sleep(Math.max(interval, 50)).then(() => {
         this.#heldAt = 0;
         this.#host.onrefill();
+        this.#heldUnsubscribes = 0; // they ask again
       });
     }
     return isUsedUp;

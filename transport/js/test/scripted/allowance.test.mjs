@@ -74,11 +74,11 @@ await test("closing a long list ends its handlers at once, and stays within the 
   const {session} = await open(c);
   const [node] = c.nodes;
   const received = [];
-  const rows = await Promise.all(upTo(80).map((i) => session.subscribe(`row.${i}`, () => received.push(i))));
+  const rows = await Promise.all(upTo(70).map((i) => session.subscribe(`row.${i}`, () => received.push(i))));
   await session.subscribe("com.marker", () => received.push("marker"));
 
   const ended = Promise.all(rows.map((row) => row.unsubscribe()));
-  c.publish("row.79", []);
+  c.publish("row.69", []);
   c.publish("com.marker", []);
   await until(() => received.length);
   await roundTrip(session);
@@ -90,6 +90,48 @@ await test("closing a long list ends its handlers at once, and stays within the 
   await ended;
   await until(() => heard(c.nodes[1], 32, "com.marker").length + heard(c.nodes[2], 32, "com.marker").length);
   assert.deepEqual([...rowsOf(c.nodes[1]), ...rowsOf(c.nodes[2])], []);
+});
+
+await test("the next view does not wait for the UNSUBSCRIBEs of a closed list", async (c) => {
+  announce(c, never);
+  const {session} = await open(c);
+  const rows = await Promise.all(subscribeRows(session, upTo(70)));
+
+  for (const row of rows) row.unsubscribe();
+  Promise.allSettled(subscribeRows(session, [1000, 1001]));
+  await roundTrip(session);
+
+  assert.deepEqual(rowsOf(c.nodes[0]).slice(70), [1000, 1001]);
+});
+
+await test("a page that keeps scrolling does not pile up subscriptions", async (c) => {
+  announce(c, 2);
+  const {session} = await open(c);
+  const [node] = c.nodes;
+
+  let most = 0;
+  let rows = await Promise.all(subscribeRows(session, upTo(20)));
+  for (const page of upTo(12)) {
+    for (const row of rows) row.unsubscribe();
+    rows = await Promise.all(subscribeRows(session, upTo(20).map((i) => 20 * (page + 1) + i)));
+    most = Math.max(most, rowsOf(node).length - unsubscribes(node).length);
+  }
+
+  assert.ok(most <= 60, `the session had ${most} subscriptions for 20 rows`);
+});
+
+await test("the checks of retained events after a move stay within the allowance", async (c) => {
+  announce(c, never);
+  const {session} = await open(c);
+  await Promise.all(subscribeRows(session, upTo(50), {getRetained: true}));
+
+  c.drain(c.nodes[0]);
+  const requests = () => [...rowsOf(c.nodes[1]), ...rowsOf(c.nodes[2])];
+  await until(() => requests().length > 50 && !c.nodes[0].sessions.size);
+  for (const _ of upTo(3)) await roundTrip(session);
+  assert.ok(requests().length < 0.9 * burst, `${requests().length} were sent`);
+
+  await session.subscribe("row.1000", ignore);
 });
 
 await test("a row that returns while its UNSUBSCRIBE waits keeps its events", async (c) => {
