@@ -85,9 +85,6 @@ func startCluster(ctx context.Context, spec results.Spec, binaries binaries, dir
 	}
 	for node := range spec.Nodes() {
 		c.all = append(c.all, node)
-		if spec.DelayMillis > 0 {
-			network.Delay(node, time.Duration(spec.DelayMillis)*time.Millisecond/2)
-		}
 		if spec.Scene == results.Distance {
 			if err := netns.Network("").Bypass(node); err != nil {
 				return nil, err
@@ -100,6 +97,7 @@ func startCluster(ctx context.Context, spec results.Spec, binaries binaries, dir
 	c.system = &jetStream{cluster: c, binary: binaries.NATSServer}
 	if spec.System.IsKleeblatt() {
 		c.system = &kleeblatt{cluster: c, binary: binaries.Kleeblatt, topics: map[historyTopic]bool{}}
+		c.addDelay() // from the start, because a node remembers a short round trip for 10 s
 	}
 	if spec.Scene == results.PowerLoss || spec.Scene == results.LostDisk {
 		if err := forNodes(c.all, func(node int) error { return c.disk(node).create() }); err != nil {
@@ -115,7 +113,19 @@ func startCluster(ctx context.Context, spec results.Spec, binaries binaries, dir
 	if err := task.RetryWithin(ctx, startTimeout, 100*time.Millisecond, c.system.prepare); err != nil {
 		return nil, fmt.Errorf("preparing the cluster: %w", err)
 	}
+
+	c.addDelay() // NATS cannot form stable routes over a long delay; see system_jetstream_routes.go
 	return c, c.awaitReady(ctx)
+}
+
+// addDelay gives the network the delay of the run, if it has one.
+func (c *cluster) addDelay() {
+	if c.spec.DelayMillis == 0 {
+		return
+	}
+	for _, node := range c.all {
+		c.network.Delay(node, time.Duration(c.spec.DelayMillis)*time.Millisecond/2)
+	}
 }
 
 func forNodes(nodes []int, action func(node int) error) error {

@@ -37,11 +37,6 @@ const (
 	// requestTimeout bounds a request to the JetStream API, which gets no response while there is
 	// no leader.
 	requestTimeout = 2 * time.Second
-
-	// routeSettleTime is the time that a new cluster gets before its streams are created. A server
-	// that starts before its peers dials them again after 1 s, and the duplicate routes then
-	// replace each other.
-	routeSettleTime = 1500 * time.Millisecond
 )
 
 // serverConfig has the defaults of nats-server, except that routes detect a silent peer in about 4
@@ -125,7 +120,10 @@ func (j *jetStream) streamConfig(stream int) jetstream.StreamConfig {
 }
 
 func (j *jetStream) prepare(ctx context.Context) error {
-	task.Pause(ctx, routeSettleTime)
+	if err := j.checkRoutes(ctx); err != nil {
+		return err
+	}
+
 	c, err := j.dial(j.addresses(0))
 	if err != nil {
 		return err
