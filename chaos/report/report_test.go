@@ -212,6 +212,34 @@ func TestSummaryShowsAbsentFigures(t *testing.T) {
 	}
 }
 
+func TestSlowLeaderHasARowForTheRunsThatDeposedIt(t *testing.T) {
+	const failed, changes = "requests failed", "changes of the leader"
+	b := Bind([]*raw.Run{
+		newRun(slowFollowerScenario, "gossip", 3, failed, 0.0),
+		newRun(slowFollowerScenario, "raft-lan", 3, failed, 0.0, changes, 0.0),
+		newRun(slowLeaderScenario, "raft-etcd", 3, failed, 0.0, changes, 0.0),
+		newRun(slowLeaderScenario, "raft-etcd", 3, failed, 0.0, changes, 1.0,
+			"leader deposed after", 0.2, "new leader: SUBSCRIBE p50", 1.5),
+		newRun(slowLeaderScenario, "raft-etcd-1s", 3, failed, 0.0, changes, 0.0),
+	})
+
+	contents := b.manualBlocks()
+
+	for block, wanted := range map[string][]string{
+		"raft-slow": {
+			"| gossip | – |", "| raft-etcd-1s, leader, never deposed |",
+			"| the same once deposed, from second 0.2 [1 of 2 runs] | 1.5 |",
+		},
+		"raft-slow-variants": {"| raft-lan, follower |"},
+	} {
+		for _, want := range wanted {
+			if !strings.Contains(contents[block], want) {
+				t.Errorf("%s lacks %q:\n%s", block, want, contents[block])
+			}
+		}
+	}
+}
+
 func TestOwnersChartHasABarForEachChangeOfOutcome(t *testing.T) {
 	r := newRun(ownerScenario, "gossip", 5)
 	for i, outcome := range []string{"first owner", "first owner", "timeout", "second owner", "second owner"} {

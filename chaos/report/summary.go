@@ -105,6 +105,8 @@ func (b *Book) summary() []section {
 		},
 		{"raft-minority", "Clients of the minority", b.sheet("on the minority side", minorityItems)},
 		{"raft-faults", "No majority, and no leader", b.sheet("other faults", otherFaultItems)},
+		{"raft-slow", "A slow node", b.slowNode(true)},
+		{"raft-slow-variants", "A slow node, with the other Raft variants", b.slowNode(false)},
 		{"raft-near", "SUBSCRIBE latency, near nodes", b.sheet("10 ms RTT between nodes", latencyItems(nearScenario))},
 		{"raft-latency", "SUBSCRIBE latency, far nodes", b.sheet("80 ms RTT between nodes", latencyItems(farScenario))},
 		{"raft-capacity", "Capacity for session churn", b.capacity()},

@@ -68,7 +68,10 @@ func (c *Chapter) markdown() string {
 // file beside the pages.
 func (b *Book) manualBlocks() map[string]string {
 	contents := map[string]string{}
-	for _, s := range b.sections() {
+	for _, s := range b.summary() {
+		contents[s.Block] = cmp.Or(s.Sheet.markdown(), "The stored results do not include this scenario.")
+	}
+	for _, s := range b.conditions() {
 		contents[s.Block] = s.Sheet.markdown()
 	}
 	contents["raft-invalid"] = cmp.Or(contents["raft-invalid"], "No run was invalid.")

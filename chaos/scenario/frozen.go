@@ -13,7 +13,7 @@ func frozenLeader(ctx context.Context, l *lab) error {
 	if l.cell.Nodes < 2 {
 		return errors.New("the scenario needs at least two nodes")
 	}
-	if err := l.pauseUntil(ctx, sidesLeadIn+time.Duration(l.newRand(0).Int64N(int64(sidesJitter)))); err != nil {
+	if err := l.pauseUntil(ctx, faultLeadIn+time.Duration(l.newRand(0).Int64N(int64(sidesJitter)))); err != nil {
 		return err
 	}
 	leader := l.leader(ctx)

@@ -200,15 +200,24 @@ func (l *lab) leader(ctx context.Context) int {
 	if l.system.Settled == "" {
 		return -1
 	}
-	for i := range l.cell.Nodes {
-		var at struct{ Leader string }
-		if b, err := l.cluster.Get(ctx, i, l.system.Settled); err == nil && json.Unmarshal(b, &at) == nil &&
-			len(at.Leader) > 1 {
-			var n int
-			if _, err := fmt.Sscanf(at.Leader, "n%d", &n); err == nil && n < l.cell.Nodes {
-				return n
-			}
+	for node := range l.cell.Nodes {
+		if leader := l.leaderKnownTo(ctx, node); leader >= 0 {
+			return leader
 		}
 	}
 	return -1
+}
+
+// leaderKnownTo returns the index of the leader that a Raft node reports, or -1.
+func (l *lab) leaderKnownTo(ctx context.Context, node int) (leader int) {
+	var status struct{ Leader string }
+	body, err := l.cluster.Get(ctx, node, l.system.Settled)
+	if err != nil || json.Unmarshal(body, &status) != nil {
+		return -1
+	}
+
+	if _, err := fmt.Sscanf(status.Leader, "n%d", &leader); err != nil || leader >= l.cell.Nodes {
+		return -1
+	}
+	return leader
 }

@@ -40,10 +40,12 @@ type selection struct {
 
 // published is the matrix behind docs/internals/evaluation.md.
 var published = []selection{
-	{part: "owner", id: "A4", overhead: 11 * time.Second, concurrent: true},
-	{part: "faults", id: "A5", overhead: 11 * time.Second, concurrent: true},
-	{part: "faults", id: "A6", overhead: 11 * time.Second, concurrent: true},
-	{part: "faults", id: "A7", concurrent: true},
+	{part: "owner", id: "A4", overhead: 12500 * time.Millisecond, concurrent: true},
+	{part: "faults", id: "A5", overhead: 12500 * time.Millisecond, concurrent: true},
+	{part: "faults", id: "A6", overhead: 12500 * time.Millisecond, concurrent: true},
+	{part: "faults", id: "A7", overhead: 5500 * time.Millisecond, concurrent: true},
+	{part: "slow", id: "A8", overhead: 6 * time.Second, concurrent: true},
+	{part: "slow", id: "A9", overhead: 6 * time.Second, concurrent: true},
 	{part: "latency", id: "C3", duration: 4 * time.Second, overhead: 3 * time.Second},
 	{part: "latency", id: "C5", overhead: 3 * time.Second},
 	{

@@ -14,7 +14,7 @@ import (
 // The published matrix keeps the rules that the method states.
 func TestPublished(t *testing.T) {
 	cells := Published("abc", 0)
-	if total := Takes(cells); total > 25*time.Minute {
+	if total := Takes(cells); total > 29*time.Minute {
 		t.Errorf("the matrix takes %v", total)
 	}
 	files := map[string]bool{}
@@ -34,7 +34,7 @@ func TestPublished(t *testing.T) {
 			(c.Nodes > 1 && !strings.Contains(set["command"], "--same-host tcp")) {
 			t.Errorf("%s has the settings %v", c.File(), set)
 		}
-		hasFaults := c.Spec.Network || c.Spec.ID == "L1" || c.Spec.ID == "A7"
+		hasFaults := c.Spec.Network || slices.Contains([]string{"L1", "A7", "A8", "A9"}, c.Spec.ID)
 		isFifthSeed := func(o Cell) bool {
 			return o.Spec == c.Spec && o.System == c.System && o.Nodes == c.Nodes && o.Seed == 5
 		}

@@ -15,10 +15,11 @@ import (
 )
 
 const (
-	// sidesLeadIn is how long the clients run before the cut, plus a share of sidesJitter that the
-	// seed selects.
-	sidesLeadIn = time.Second
-	// sidesJitter varies the phase of the cut against heartbeats and lease renewals.
+	// faultLeadIn precedes a fault. It lets the nodes earn the allowance of a healthy peer, without
+	// which gossip would wait less long for the node that is hit.
+	faultLeadIn = 2500 * time.Millisecond
+	// A share of sidesJitter, which the seed selects, follows faultLeadIn. It varies the phase of
+	// the cut against heartbeats and lease renewals.
 	sidesJitter = time.Second
 	// sidesLeadOut is how long the clients run after the heal.
 	sidesLeadOut = 6 * time.Second
@@ -110,7 +111,7 @@ func twoSides(choose layoutFunc) func(context.Context, *lab) error {
 		if leader >= 0 {
 			l.flag("leader on the owner side", slices.Contains(s.layout.sides[0], leader))
 		}
-		if err := s.run(ctx, sidesLeadIn+time.Duration(random.Int64N(int64(sidesJitter)))); err != nil {
+		if err := s.run(ctx, faultLeadIn+time.Duration(random.Int64N(int64(sidesJitter)))); err != nil {
 			return err
 		}
 		s.mu.Lock()

@@ -26,7 +26,7 @@ Runs the published scenarios and generates the report. It skips runs that alread
 result file from this commit, so an interrupted evaluation resumes where it stopped. Runs are sequential,
 except in scenarios whose clients are mostly idle.
 
-The parts are owner, faults, latency, capacity and paper. Each scenario runs briefly and once, or as published
+The parts are owner, faults, slow, latency, capacity and paper. Each scenario runs briefly and once, or as published
 with --full. The other scenarios and systems run with --all, or when --only or --systems names one of them.
 
 Partitions need root, iproute2 and nftables. The report begins with the runs that were skipped, and the reasons.
