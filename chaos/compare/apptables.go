@@ -2,7 +2,6 @@ package compare
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"kleeblatt/chaos/internal/blocks"
@@ -14,13 +13,15 @@ import (
 const usableTableBytes = 0.75 * (8 << 30) / 6
 
 func appTables(results []Result) string {
-	return strings.Join(
-		[]string{appTable(results), wholePageTable(results), appMemoryTable(results), appPingsTable(results)}, "\n")
+	return strings.Join([]string{
+		appTable(results), appClusterTable(results), wholePageTable(results), appMemoryTable(results),
+		appPingsTable(results),
+	}, "\n")
 }
 
 // appValues returns value i of a server's loads, by round.
-func appValues(results []Result, server string, nodes, i int) map[int]float64 {
-	return valuesByRound(results, appLoad(nodes), server, i)
+func appValues(results []Result, server string, shape appShape, i int) map[int]float64 {
+	return valuesByRound(results, shape.name(), server, i)
 }
 
 func valuesByRound(results []Result, what, server string, i int) map[int]float64 {
@@ -35,83 +36,69 @@ func valuesByRound(results []Result, what, server string, i int) map[int]float64
 
 func kilobytes(bytes float64) string { return fmt.Sprintf("%.1f", bytes/1e3) }
 
-// appRow is an operation that is compared with Centrifugo, with the indexes of its rates on one
-// node and in a cluster.
-type appRow struct {
-	what           string
-	alone, cluster int
-}
-
-// appRows returns the operations that the results have.
-func appRows(results []Result) (rows []appRow) {
-	for i, o := range appOperations {
-		rows = append(rows, appRow{o.what, i, appTotals + i})
-	}
-	if len(appValues(results, oneNode.name, 1, appCrowd)) > 0 {
-		rows = append(rows, appRow{"large room message", appCrowd, appCrowd})
-	}
-	if len(appValues(results, oneNode.name, 1, appClosing)) > 0 {
-		rows = append(rows, appRow{"page close", appClosing, appClosing})
-	}
-	return rows
-}
+// asInstalled is the shape of one node that a user has started.
+var asInstalled = appShape{1, defaultWorkers}
 
 // appRival returns Centrifugo's name in the results, which includes its version.
 func appRival(results []Result) string {
-	if servers := measuredServers(results, appLoad(1)); len(servers) > 1 {
-		return servers[1]
+	for _, r := range results {
+		if strings.HasPrefix(r.Program, centrifugoName) {
+			return strings.TrimSuffix(r.Program, fastPings)
+		}
 	}
-	return "Centrifugo"
+	return centrifugoName
 }
 
-// appRatios returns kleeblatt's value i divided by Centrifugo's, for each round.
-func appRatios(results []Result, nodes, i int) []float64 {
-	return ratios(appValues(results, oneNode.name, nodes, i), appValues(results, appRival(results), nodes, i))
+// appRatios returns a server's value i divided by Centrifugo's, for each round.
+func appRatios(results []Result, server string, shape appShape, i int) []float64 {
+	return ratios(appValues(results, server, shape, i), appValues(results, appRival(results), shape, i))
 }
 
-// appRatiosOnTwoCPUs is appRatios for one node that has two CPUs.
-func appRatiosOnTwoCPUs(results []Result, i int) []float64 {
-	return ratios(valuesByRound(results, appOnTwoCPUs, oneNode.name, i),
-		valuesByRound(results, appOnTwoCPUs, appRival(results), i))
+// appRatioHead names the cells of appRatioCells.
+var appRatioHead = []string{"ratio", "with 1 worker", "with 8 workers", "floor's ratio"}
+
+// appRatioCells compares value i with Centrifugo's: for kleeblatt with each allotment, and for the
+// floor.
+func appRatioCells(results []Result, nodes, i int) (cells []string) {
+	for _, a := range appAllotments {
+		cells = append(cells, withRange(appRatios(results, oneNode.name, appShape{nodes, a}, i), twoDecimals))
+	}
+	return append(cells, withRange(appRatios(results, floorName, appShape{nodes, oneWorker}, i), twoDecimals))
 }
 
-// appTable compares kleeblatt with Centrifugo: on one node, in a cluster if Redis was installed,
-// and on one node with two CPUs.
+// appRows returns a row for each operation, and one for the memory.
+func appRows(cells func(i int, format func(float64) string) []string) (rows [][]string) {
+	for i, o := range appOperations {
+		rows = append(rows, append([]string{o.what}, cells(i, short)...))
+	}
+	return append(rows, append([]string{"memory per page (KB)"}, cells(appResident, kilobytes)...))
+}
+
+// appTable compares one node of kleeblatt with one of Centrifugo.
 func appTable(results []Result) string {
 	rival := appRival(results)
-	head := []string{"operations per CPU second", oneNode.name, rival, "ratio"}
-	if len(appRatios(results, appRivalNodes, appTotals)) > 0 {
-		head = append(head, "ratio, "+nodeCount(appRivalNodes))
-	}
-	clusterColumns := len(head)
-	hasTwoCPUs := len(appRatiosOnTwoCPUs(results, 0)) > 0
-	if hasTwoCPUs {
-		head = append(head, "ratio, two CPUs")
-	}
+	head := append([]string{"operations per CPU second, 1 node", oneNode.name, rival}, appRatioHead...)
 
-	row := func(r appRow, format func(float64) string) []string {
-		cells := []string{
-			r.what,
-			withRange(sorted(appValues(results, oneNode.name, 1, r.alone)), format),
-			withRange(sorted(appValues(results, rival, 1, r.alone)), format),
-			withRange(appRatios(results, 1, r.alone), twoDecimals),
-			withRange(appRatios(results, appRivalNodes, r.cluster), twoDecimals),
-		}[:clusterColumns]
-		switch {
-		case !hasTwoCPUs:
-		case r.alone >= appClosing: // the load on two CPUs ends before this operation
-			cells = append(cells, "not run")
-		default:
-			cells = append(cells, withRange(appRatiosOnTwoCPUs(results, r.alone), twoDecimals))
+	return blocks.Table(head, appRows(func(i int, format func(float64) string) (cells []string) {
+		for _, server := range []string{oneNode.name, rival} {
+			cells = append(cells, median(appValues(results, server, asInstalled, i), format))
 		}
-		return cells
-	}
+		return append(cells, appRatioCells(results, 1, i)...)
+	}))
+}
 
-	var rows [][]string
-	for _, r := range appRows(results) {
-		rows = append(rows, row(r, short))
+// appClusterTable compares their clusters.
+func appClusterTable(results []Result) string {
+	return blocks.Table(append([]string{nodeCount(appRivalNodes)}, appRatioHead...),
+		appRows(func(i int, _ func(float64) string) []string { return appRatioCells(results, appRivalNodes, i) }))
+}
+
+// median formats the median of the rounds.
+func median(rounds map[int]float64, format func(float64) string) string {
+	if len(rounds) == 0 {
+		return absent
 	}
-	return blocks.Table(head, append(rows, row(appRow{"memory per page (KB)", appResident, appResident}, kilobytes)))
+	return format(stats.Median(sorted(rounds)))
 }
 
 // bySize returns a row with a cell for each cluster size.
@@ -135,11 +122,7 @@ func nodeCount(nodes int) string {
 func appMemoryTable(results []Result) string {
 	row := func(what string, i int, format func(float64) string) []string {
 		return bySize(what, appSizes, func(nodes int) string {
-			values := sorted(appValues(results, oneNode.name, nodes, i))
-			if len(values) == 0 {
-				return absent
-			}
-			return format(stats.Median(values))
+			return median(appValues(results, oneNode.name, appShape{nodes, oneWorker}, i), format)
 		})
 	}
 	return blocks.Table(bySize("cluster", appSizes, nodeCount), [][]string{
@@ -151,39 +134,21 @@ func appMemoryTable(results []Result) string {
 	})
 }
 
-// appPingsTable has the median cost of an idle page, as far as the results have it.
+// appPingsTable has the median cost of an idle page.
 func appPingsTable(results []Result) string {
-	head := []string{"per idle page and minute"}
-	var columns []Result
-	for _, r := range results {
-		if r.Values == nil || (r.What != appPings && r.What != appHiddenPings) {
-			continue
-		}
-
-		name := r.Program
-		if r.What == appHiddenPings {
-			name += ", hidden page"
-		}
-		if !slices.Contains(head, name) {
-			head = append(head, name)
-			columns = append(columns, r)
-		}
-	}
-
+	rival := appRival(results)
 	var rows [][]string
-	for i, what := range []string{
-		idleBytes: "bytes, without TCP headers", idleMicroseconds: "server CPU time (µs)", idlePackets: "packets",
-	} {
-		row := []string{what}
-		for _, c := range columns {
-			if rounds := sorted(valuesByRound(results, c.What, c.Program, i)); len(rounds) > 0 {
-				row = append(row, fmt.Sprintf("%.0f", stats.Median(rounds)))
-			}
+	for _, server := range []string{oneNode.name, oneNode.name + hiddenPages, rival, rival + fastPings, floorName} {
+		row := []string{server}
+		for _, i := range []int{idleMicroseconds, idleBytes, idlePackets} {
+			row = append(row, median(valuesByRound(results, appPings, server, i), func(v float64) string {
+				return fmt.Sprintf("%.0f", v)
+			}))
 		}
-		if len(row) > 1 {
-			rows = append(rows, row)
-		}
+		rows = append(rows, row)
 	}
+
+	head := []string{"per idle page and minute", "server CPU time (µs)", "bytes, without TCP headers", "packets"}
 	return blocks.Table(head, rows)
 }
 
@@ -200,12 +165,12 @@ func wholePageSeconds(results []Result, server string) float64 {
 	seconds := wholePageMinutes * stats.Median(idle) / 1e6
 
 	counts := map[string]float64{"page load": 1, "room message": wholePageMessages, "page close": 1}
-	for _, row := range appRows(results) {
-		rates := sorted(appValues(results, server, 1, row.alone))
+	for i, o := range appOperations {
+		rates := sorted(appValues(results, server, asInstalled, i))
 		if len(rates) == 0 {
 			return 0
 		}
-		seconds += counts[row.what] / stats.Median(rates)
+		seconds += counts[o.what] / stats.Median(rates)
 	}
 	return seconds
 }

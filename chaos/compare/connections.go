@@ -101,7 +101,7 @@ func (t *trial) compareConnections(ctx context.Context) error {
 
 // loadServer starts a server, and returns its values for connectionFigures.
 func (t *trial) loadServer(ctx context.Context, s *systems.System, protocol string) ([]float64, error) {
-	cluster, err := t.startIn(ctx, firstCPUs(1, 1), s, 1, scenario.Settled)
+	cluster, err := t.startIn(ctx, t.network(oneWorker), s, 1, scenario.Settled)
 	defer cluster.Stop()
 	defer cluster.Kill()
 	if err != nil {

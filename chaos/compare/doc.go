@@ -18,6 +18,9 @@
 // generator for throughput, and a stream where it needs single events or fixed batches. Both check
 // that every message arrives once and in order.
 //
+// With Options.Against, each part runs its contests instead, which compare two kleeblatt binaries
+// with their default workers (contest.go).
+//
 // testdata/results has the raw results behind the manual. TestPagesMatchResults checks the manual's
 // generated tables against them, and updates the tables with -rewrite.
 //
@@ -27,6 +30,7 @@
 // Imports: chaos/systems starts the programs, chaos/scenario detects a complete cluster and
 // describes the machine, internal/client/bench generates the load, and chaos/nats is its client for
 // nats-server. The parts rooms and connections have their own generator,
-// chaos/compare/internal/rooms, and the part app has chaos/compare/internal/app. The part capacity
-// runs simulated clusters, with chaos/compare/internal/lockstep.
+// chaos/compare/internal/rooms, and the part app has chaos/compare/internal/app, whose lower bound
+// is chaos/compare/internal/floor. The part capacity runs simulated clusters, with
+// chaos/compare/internal/lockstep.
 package compare

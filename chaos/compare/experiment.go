@@ -38,9 +38,10 @@ type figure struct{ what, unit string }
 // experimentPart returns a part whose table has the given title above its first column.
 func experimentPart(name, title string, experiments []experiment) part {
 	return part{
-		name:    name,
-		measure: func(r *run, ctx context.Context) error { return r.runExperiments(ctx, experiments) },
-		table:   func(results []Result) string { return experimentTable(title, experiments, results) },
+		name:     name,
+		measure:  func(r *run, ctx context.Context) error { return r.runExperiments(ctx, experiments) },
+		table:    func(results []Result) string { return experimentTable(title, experiments, results) },
+		contests: experimentContests(experiments),
 	}
 }
 
@@ -106,19 +107,20 @@ func experimentTable(title string, experiments []experiment, results []Result) s
 			rows = append(rows, f.row(column(measured, i)))
 		}
 	}
-	return blocks.Table([]string{title, "median", "range", "rounds"}, rows)
+	return blocks.Table([]string{title, "median"}, rows)
 }
 
-// row returns the table row for sorted values.
+// row returns the table row for sorted values. It has their range if there are several.
 func (f figure) row(values []float64) []string {
 	if len(values) == 0 {
-		return []string{f.what, "failed", absent, "0"}
+		return []string{f.what, "failed"}
 	}
-	span := absent
+
+	cell := rounded(stats.Median(values)) + f.unit
 	if len(values) > 1 {
-		span = rounded(values[0]) + " to " + rounded(values[len(values)-1])
+		cell += fmt.Sprintf(" (%s–%s)", rounded(values[0]), rounded(values[len(values)-1]))
 	}
-	return []string{f.what, rounded(stats.Median(values)) + f.unit, span, fmt.Sprint(len(values))}
+	return []string{f.what, cell}
 }
 
 // valuesOf returns the values of each round that has succeeded.

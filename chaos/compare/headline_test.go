@@ -38,41 +38,46 @@ func headlineRatio(ratios []float64) string {
 // appHeadline returns the ratios to Centrifugo, the memory per page and the conditions of the run.
 func appHeadline(app *journal) string {
 	var rows [][]string
-	for _, r := range appRows(app.results) {
+	for i, o := range appOperations {
 		rows = append(rows, []string{
-			r.what + appDescriptions[r.what],
-			headlineRatio(appRatios(app.results, 1, r.alone)),
-			headlineRatio(appRatios(app.results, appRivalNodes, r.cluster)),
+			o.what + appDescriptions[o.what],
+			headlineRatio(appRatios(app.results, oneNode.name, asInstalled, i)),
+			headlineRatio(appRatios(app.results, oneNode.name, appShape{appRivalNodes, defaultWorkers}, i)),
 		})
 	}
+
 	rival := appRival(app.results)
-	idleCPU := func(server string) map[int]float64 {
-		return valuesByRound(app.results, appPings, server, idleMicroseconds)
+	idleRatio := func(server string) string {
+		return headlineRatio(ratios(valuesByRound(app.results, appPings, server, idleMicroseconds),
+			valuesByRound(app.results, appPings, oneNode.name, idleMicroseconds)))
 	}
 	rows = append(rows,
-		[]string{"idle page, visible", headlineRatio(ratios(idleCPU(rival), idleCPU(oneNode.name))), absent})
+		[]string{"idle page, visible, with each server's defaults", idleRatio(rival), absent},
+		[]string{"the same, with Centrifugo set to notice a dead node as soon", idleRatio(rival + fastPings), absent})
 
 	var wholePage []float64
 	if ours := wholePageSeconds(app.results, oneNode.name); ours > 0 {
 		wholePage = append(wholePage, wholePageSeconds(app.results, rival)/ours)
 	}
 	what := fmt.Sprintf(
-		"whole page, calculated from these rows: load, stay %d minutes, send %d room messages and close",
+		"whole page, calculated with the defaults: load, stay %d minutes, send %d room messages and close",
 		wholePageMinutes, wholePageMessages)
 	rows = append(rows, []string{what, headlineRatio(wholePage), absent})
 
 	memory := func(server string) string {
-		return kilobytes(stats.Median(sorted(appValues(app.results, server, 1, appResident))))
+		return median(appValues(app.results, server, asInstalled, appResident), kilobytes)
 	}
 	return blocks.Table([]string{"workload", "by CPU, " + nodeCount(1), "by CPU, " + nodeCount(appRivalNodes)}, rows) +
 		fmt.Sprintf("\nOn one node, an open page takes %s KB of memory in kleeblatt, and %s KB in %s.\n",
 			memory(oneNode.name), memory(rival), rival) +
 		fmt.Sprintf(
-			"All figures are medians from commit `%.8s`, with %d worker per kleeblatt node, on a machine with %d CPUs.\n",
-			app.Commit,
-			oneNode.cpus,
-			app.Machine.Processors,
-		)
+			"All figures are medians from commit `%.8s`, on %d CPUs, where a node starts %s workers by default.\n",
+			app.Commit, app.Machine.Processors, defaultWorkerCount(app))
+}
+
+// defaultWorkerCount returns the number of workers that the nodes have reported.
+func defaultWorkerCount(app *journal) string {
+	return median(appValues(app.results, oneNode.name, asInstalled, appWorkers), rounded)
 }
 
 // routingHeadline returns the ratios to the rivals that only route. It names their commit if
@@ -87,10 +92,10 @@ func routingHeadline(app, connections, node *journal) string {
 		// At a fixed rate, all servers deliver the same number of events per second.
 		byCPU := headlineRatio(ratios(deliveries(oneNode.name), deliveries(rival)))
 		paced = append(paced,
-			[]string{"18,000 clients in small rooms, at a fixed rate", strings.Fields(rival)[0], byCPU, absent, absent})
+			[]string{"18,000 clients in small rooms, at a fixed rate", strings.Fields(rival)[0], byCPU, absent})
 	}
-	head := []string{"workload", "rival", "by CPU", "by the clock", "generator limited kleeblatt"}
-	table := blocks.Table(head, append(saturated, paced...))
+	table := blocks.Table([]string{"workload", "rival", "by CPU", "by the clock"}, append(saturated, paced...))
+	table += generatorLimit(node.results)
 
 	if connections.Commit != app.Commit {
 		table += fmt.Sprintf("\nThese figures are from commit `%.8s`.\n", connections.Commit)
@@ -98,14 +103,17 @@ func routingHeadline(app, connections, node *journal) string {
 	return table
 }
 
-// saturatedRows returns the rows of the workloads that ran as fast as possible against a rival.
+// saturatedWorkloads ran as fast as possible.
+var saturatedWorkloads = []struct{ what, description string }{
+	{fanOutRow.what, "one publisher sends to 100 subscribers"},
+	{pairsRow.what, "100 publishers send to one subscriber each"},
+	{callsRow.what, "10 clients call a procedure that 4 others serve"},
+}
+
+// saturatedRows compares saturatedWorkloads with a rival.
 func saturatedRows(results []Result, rival string) (rows [][]string) {
 	byClock := func(r *bench.Report) float64 { return r.ReceivedRate }
-	for _, w := range []struct{ what, description string }{
-		{fanOutRow.what, "one publisher sends to 100 subscribers"},
-		{pairsRow.what, "100 publishers send to one subscriber each"},
-		{callsRow.what, "10 clients call a procedure that 4 others serve"},
-	} {
+	for _, w := range saturatedWorkloads {
 		paired := func(value func(*bench.Report) float64) []float64 {
 			return ratios(rounds(results, w.what, oneNode.name, value), rounds(results, w.what, rival, value))
 		}
@@ -115,23 +123,35 @@ func saturatedRows(results []Result, rival string) (rows [][]string) {
 				strings.Fields(rival)[0],
 				headlineRatio(paired(perSecond)),
 				headlineRatio(paired(byClock)),
-				limitedRounds(results, w.what),
 			})
 		}
 	}
 	return rows
 }
 
-// limitedRounds reports in how many of kleeblatt's rounds of a workload the load generator was the
-// bottleneck.
-func limitedRounds(results []Result, what string) string {
-	limited := rounds(results, what, oneNode.name, func(r *bench.Report) float64 {
-		if r.Bottleneck == "" {
-			return 0
-		}
-		return perSecond(r)
-	})
-	return fmt.Sprintf("in %d of %d rounds", len(limited), len(rounds(results, what, oneNode.name, perSecond)))
+// generatorLimit returns a sentence if the load generator was the bottleneck in any of kleeblatt's
+// runs of saturatedWorkloads.
+func generatorLimit(results []Result) string {
+	var limited, all int
+	for _, w := range saturatedWorkloads {
+		all += len(rounds(results, w.what, oneNode.name, perSecond))
+		limited += len(rounds(results, w.what, oneNode.name, func(r *bench.Report) float64 {
+			if r.Bottleneck == "" {
+				return 0
+			}
+			return perSecond(r)
+		}))
+	}
+
+	share := fmt.Sprintf("%d of its %d runs", limited, all)
+	switch limited {
+	case 0:
+		return ""
+	case all:
+		share = "all of its runs"
+	}
+	return "\nBy the clock, kleeblatt may be faster than shown, because the load generator could not keep up in " +
+		share + ".\n"
 }
 
 func TestHeadlineHasPairedRatiosAndTheirCommits(t *testing.T) {
@@ -142,10 +162,12 @@ func TestHeadlineHasPairedRatiosAndTheirCommits(t *testing.T) {
 			j.results = append(j.results, Result{Round: round + 1, What: what, Program: server, Values: &values})
 		}
 	}
-	record(&app, appLoad(1), "kleeblatt", 1200, 3000, 3600) // the ratio of the medians is 1.5
-	record(&app, appLoad(1), "Centrifugo 6", 1000, 2000, 3000)
-	record(&app, appLoad(3), "kleeblatt", 1)
-	record(&app, appLoad(3), "Centrifugo 6", 2)
+	record(&app, asInstalled.name(), "kleeblatt", 1200, 3000, 3600) // the ratio of the medians is 1.5
+	record(&app, asInstalled.name(), "Centrifugo 6", 1000, 2000, 3000)
+	record(&app, appShape{3, defaultWorkers}.name(), "kleeblatt", 1)
+	record(&app, appShape{3, defaultWorkers}.name(), "Centrifugo 6", 2)
+	record(&app, appPings, "kleeblatt", 2)
+	record(&app, appPings, "Centrifugo 6"+fastPings, 5)
 	record(&connections, connectionsName, "kleeblatt", 4)
 	record(&connections, connectionsName, "NATS 2", 5)
 	for server, report := range map[string]*bench.Report{
@@ -159,8 +181,10 @@ func TestHeadlineHasPairedRatiosAndTheirCommits(t *testing.T) {
 	for _, want := range []string{
 		"| page close | 1.2 | **0.5** |",
 		"3.0 KB of memory in kleeblatt, and 2.0 KB in Centrifugo 6",
-		"| NATS | **0.8** | – | – |",
-		"| NATS | 3.0 | **0.9** | in 1 of 1 rounds |",
+		"| NATS | **0.8** | – |\n",
+		"| NATS | 3.0 | **0.9** |\n",
+		"could not keep up in all of its runs",
+		"notice a dead node as soon | 2.5 |",
 	} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in:\n%s", want, got)

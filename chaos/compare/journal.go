@@ -23,6 +23,7 @@ type conditions struct {
 	Format  int         `json:"format"`
 	Commit  string      `json:"commit"` // followed by " with changes" if the tree was dirty
 	Program string      `json:"program,omitempty"`
+	Against string      `json:"against,omitempty"`
 	Rounds  int         `json:"rounds"`
 	Seconds float64     `json:"seconds"` // of a run
 	Scale   float64     `json:"scale"`

@@ -56,7 +56,8 @@ func publishedBlocks(t *testing.T) map[string]string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !regexp.MustCompile(`^[0-9a-f]+$`).MatchString(j.Commit) || j.Scale != 1 || j.Program != "" {
+		if !regexp.MustCompile(`^[0-9a-f]+$`).MatchString(j.Commit) || j.Scale != 1 || j.Program != "" ||
+			j.Against != "" {
 			t.Fatalf("part %s is not a full-size run of a commit without changes: %+v", p.name, j.conditions)
 		}
 		journals[p.name] = j
@@ -81,14 +82,11 @@ func publishedBlocks(t *testing.T) map[string]string {
 		t.Fatalf("part %s is incomplete:\n%s\n%s", appName, appTables(j.results), j.summary())
 	}
 	contents[appName] = appTable(j.results)
+	contents["app-cluster"] = appClusterTable(j.results) + "\n" + workersNote(j)
 	contents["app-page"] = wholePageTable(j.results)
 	contents["app-memory"] = appMemoryTable(j.results)
 	contents["app-pings"] = appPingsTable(j.results)
-	contents["conditions"] = fmt.Sprintf(
-		"**[An application](#an-application):** Measured at commit %s, on %d CPUs (%s), with %d rounds.\n\n",
-		j.Commit, j.Machine.Processors, j.Machine.Model, j.Rounds) +
-		"**[Many connections](#many-connections) and [One node](#one-node):** " + rivals.summary() +
-		"\n**The other tables:** " + strings.TrimSpace(others.summary())
+	contents["conditions"] = conditionsText(j, &rivals, &others)
 
 	capacity := journals[capacityName]
 	if strings.Contains(capacityTables(capacity.results), absent) {
@@ -102,6 +100,42 @@ func publishedBlocks(t *testing.T) map[string]string {
 	contents["headline"] = appHeadline(j)
 	contents["headline-routing"] = routingHeadline(j, journals[connectionsName], journals["node"])
 	return contents
+}
+
+// conditionsText has the conditions of the published tables, and names the groups whose conditions
+// differ from those of the others.
+func conditionsText(app, rivals, others *journal) string {
+	rest := journal{conditions: others.conditions, results: slices.Clone(others.results)}
+	text := ""
+	for _, group := range []struct {
+		links string
+		*journal
+	}{
+		{"[An application](#an-application)", app},
+		{"[Many connections](#many-connections) and [One node](#one-node)", rivals},
+	} {
+		if group.conditions == rest.conditions {
+			rest.results = append(rest.results, group.results...)
+		} else {
+			text += "**" + group.links + ":** " + group.summary() + "\n"
+		}
+	}
+
+	if text != "" {
+		text += "**The other tables:** "
+	}
+	return text + rest.summary()
+}
+
+// workersNote states how many real CPUs the workers of the part app had.
+func workersNote(app *journal) string {
+	cpus := app.Machine.Processors
+	note := fmt.Sprintf("The default was %s workers per node. Nodes and generator shared %d CPUs",
+		defaultWorkerCount(app), cpus)
+	if cpus < manyLoops {
+		note += ", so **eight workers lacked real CPUs**"
+	}
+	return note + "."
 }
 
 // TestSectionKeepsOtherSummaries: rewriting one table leaves the commit of the others as it is.

@@ -12,24 +12,26 @@ type part struct {
 	name    string
 	measure func(*run, context.Context) error
 	table   func([]Result) string
+	// contests compare two binaries on the part's workloads, for Options.Against.
+	contests []contest
 }
 
 // pageParts are the parts of docs/internals/performance.md, in order.
 var pageParts = []part{
-	{appName, (*run).measureApp, appTables},
-	{capacityName, (*run).measureCapacity, capacityTables},
-	{connectionsName, (*run).measureConnections, connectionsTable},
+	{appName, (*run).measureApp, appTables, appContests()},
+	{capacityName, (*run).measureCapacity, capacityTables, nil},
+	{connectionsName, (*run).measureConnections, connectionsTable, connectionsContests()},
 	againstNull.part("node"),
 	againstOneNode.part("cluster"),
-	againstOneWorker.part("workers"),
+	{"workers", againstOneWorker.measure, againstOneWorker.text, nil},
 	againstMsgPack.part("transports"),
 	againstPlain.part("recovery"),
-	{"latency", pacedRooms.measure, pacedRooms.latencyText},
-	{roomsName, (*run).measureRooms, roomsTable},
+	{"latency", pacedRooms.measure, pacedRooms.latencyText, pacedRooms.contests(pacedRooms.programs)},
+	{roomsName, (*run).measureRooms, roomsTable, roomsContests()},
 	experimentPart("overhead", "overhead", overheadExperiments),
 	experimentPart("stress", "measurement", stressExperiments),
 	experimentPart("streams", "streams and outboxes", streamExperiments),
-	{pythonName, (*run).measurePython, pythonTable},
+	{pythonName, (*run).measurePython, pythonTable, nil},
 }
 
 // diagnostics are for work on the router, and are not published.

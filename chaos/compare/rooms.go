@@ -49,7 +49,9 @@ const (
 
 // measureRooms runs the rounds of the rooms workload.
 func (r *run) measureRooms(ctx context.Context) error {
-	return r.runRoomTrials(ctx, roomsName, (*trial).raiseRoomRate)
+	return r.runRoomTrials(ctx, roomsName, func(t *trial, ctx context.Context) error {
+		return t.withRooms(ctx, t.raiseRoomRate)
+	})
 }
 
 // runRoomTrials runs the rounds of a part that records its own results.
@@ -60,9 +62,9 @@ func (r *run) runRoomTrials(ctx context.Context, name string, measure func(*tria
 	}})
 }
 
-// raiseRoomRate connects the clients, and raises the rate until it is not sustained. It always ends
-// with the full rate.
-func (t *trial) raiseRoomRate(ctx context.Context) error {
+// withRooms starts the nodes, connects the clients, and calls measure with a function that runs one
+// step at a rate.
+func (t *trial) withRooms(ctx context.Context, measure func(runStep roomStepFunc) error) error {
 	c, err := t.launch(ctx, setup{nodes: roomProcesses})
 	if err != nil {
 		return err
@@ -92,8 +94,16 @@ func (t *trial) raiseRoomRate(ctx context.Context) error {
 			return err
 		}
 	}
+
+	return measure(func(rate int) ([]float64, error) { return t.runRoomStep(ctx, c, generators, t.scaled(rate)) })
+}
+
+type roomStepFunc func(rate int) (values []float64, err error)
+
+// raiseRoomRate raises the rate until it is not sustained. It always ends with the full rate.
+func (t *trial) raiseRoomRate(runStep roomStepFunc) error {
 	for rate := firstRoomRate; rate <= fullRoomRate; rate += roomRateStep {
-		values, err := t.runRoomStep(ctx, c, generators, t.scaled(rate))
+		values, err := runStep(rate)
 		if err != nil {
 			return fmt.Errorf("at %d deliveries a second: %w", rate, err)
 		}

@@ -8,7 +8,6 @@ import (
 	"io"
 	"math"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"runtime"
@@ -51,6 +50,7 @@ type Options struct {
 	NoMain   bool              // omits the part node, unless Parts has it
 	Scale    float64           // multiplies the client and subscription counts of the experiments and rooms; 0: 1
 	Program  string            // path of the kleeblatt to measure; "": the one beside this program, or on PATH
+	Against  string            // path of a kleeblatt to compare Program with, instead of the rivals; "": none
 	Port     int               // the first port to use; 0: derived from the process id
 	Also     []*systems.System // routers beside the null router; nil: none
 	Commit   string            // the commit of the measured binary
@@ -106,6 +106,9 @@ func Run(ctx context.Context, o Options, out io.Writer) (clean bool, err error) 
 	defer os.RemoveAll(home)
 	var results []Result
 	for _, p := range parts {
+		if o.Against != "" {
+			p = contestPart(p)
+		}
 		r := &run{Options: o, home: home, generator: chaos.Path()}
 		if err := r.runPart(ctx, p, out); err != nil {
 			return false, err
@@ -121,8 +124,9 @@ func Run(ctx context.Context, o Options, out io.Writer) (clean bool, err error) 
 // runPart measures the rounds of a part that are not recorded yet, and prints its table.
 func (r *run) runPart(ctx context.Context, p part, out io.Writer) (err error) {
 	now := conditions{
-		Format: journalFormat, Commit: r.Commit, Program: r.Program, Machine: scenario.ThisMachine(),
-		Rounds: r.Rounds, Seconds: r.Duration.Seconds(), Scale: cmp.Or(r.Scale, 1), Seed: roomsSeed,
+		Format: journalFormat, Commit: r.Commit, Program: r.Program, Against: r.Against,
+		Machine: scenario.ThisMachine(),
+		Rounds:  r.Rounds, Seconds: r.Duration.Seconds(), Scale: cmp.Or(r.Scale, 1), Seed: roomsSeed,
 	}
 	r.journal = &journal{conditions: now}
 	if r.Results != "" {
@@ -251,21 +255,13 @@ type startedProgram struct {
 	*program
 }
 
-// firstCPUs returns a network that runs nodes on that many CPUs, starting with the first. The nodes
-// have a fixed number of threads, and this program's working directory.
-func firstCPUs(cpus, threads int) systems.Net {
-	return testbed.Editing(systems.Pinned(fmt.Sprintf("0-%d", cpus-1)), func(_ int, cmd *exec.Cmd) {
-		cmd.Dir, cmd.Env = "", append(os.Environ(), fmt.Sprintf("GOMAXPROCS=%d", threads))
-	})
-}
-
 // start starts a program on the first cpus CPUs, and waits until it is ready.
 func (r *run) start(ctx context.Context, s *systems.System, nodes, cpus int) (*systems.Cluster, error) {
 	await := scenario.Complete
 	if strings.HasPrefix(s.URL, "nats:") {
 		await = scenario.Settled
 	}
-	return r.startIn(ctx, firstCPUs(cpus, cpus), s, nodes, await)
+	return r.startIn(ctx, r.network(allotment{cpus: cpus, threads: cpus}), s, nodes, await)
 }
 
 // startIn starts a program and waits until await returns. The cluster is never nil.

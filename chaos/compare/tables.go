@@ -22,7 +22,15 @@ type table struct {
 	showsBaseline bool // the baseline's throughput is in no other table
 }
 
-func (t *table) part(name string) part { return part{name, t.measure, t.text} }
+func (t *table) part(name string) part {
+	contestants := t.programs[1:] // the part node has the baseline
+	if t.hasRivals {
+		contestants = t.programs[:1]
+	} else if t.showsBaseline {
+		contestants = t.programs
+	}
+	return part{name, t.measure, t.text, t.contests(contestants)}
+}
 
 type program struct {
 	name       string // in the table

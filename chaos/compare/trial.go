@@ -66,9 +66,11 @@ func (t *trial) launch(ctx context.Context, u setup) (startedProgram, error) {
 	}
 	s.Name = cmp.Or(u.name, "kleeblatt")
 	s.Files = map[string]string{}
-	s.Command = slices.Concat(s.Command, []string{
-		"--limit-rate", "0", "--limit-ping", "0", "--same-host", "tcp", "--workers", fmt.Sprint(workers),
-	}, u.flags)
+	s.Command = slices.Concat(s.Command, []string{"--limit-rate", "0", "--limit-ping", "0", "--same-host", "tcp"},
+		u.flags)
+	if u.workers > 0 {
+		s.Command = append(s.Command, "--workers", fmt.Sprint(u.workers))
+	}
 	if u.clientTLS != nil {
 		cert, key := u.clientTLS()
 		s.Command = append(s.Command, "--listen", secure)
@@ -86,7 +88,8 @@ func (t *trial) launch(ctx context.Context, u setup) (startedProgram, error) {
 		s.Join = nil
 		await = scenario.Settled
 	}
-	c, err := t.startIn(ctx, firstCPUs(min(workers, runtime.NumCPU()-1), workers), s, nodes, await)
+	c, err := t.startIn(ctx, t.network(allotment{cpus: min(workers, runtime.NumCPU()-1), threads: workers}), s, nodes,
+		await)
 	t.own(c)
 	return startedProgram{c, &program{}}, err
 }

@@ -20,13 +20,20 @@ const compareUsage = `usage: kleeblatt-chaos compare [--FLAG VALUE]…
 Benchmarks kleeblatt against the null router, a baseline that only forwards messages. Both get the same
 workloads as from "kleeblatt bench", and the result is messages per CPU second of the router. The routers run
 on the first CPU and the load generator on the last, so keep the machine otherwise idle. The exit status
-is 1 if any message was lost, duplicated or reordered. If nats-server, centrifugo or bun is installed, it is measured too.
+is 1 if any message was lost, duplicated or reordered. If nats-server, centrifugo, bun or kleeblatt-floor is installed, it is measured too.
 A cluster of Centrifugo also needs redis-server.
 
 The parts of docs/internals/performance.md are app, capacity, connections, node, cluster, workers, transports, recovery, latency, rooms,
 overhead, stress, streams and python. The part diagnostics has further experiments for work on the router.
+Its JavaScript row needs Node.js 22 in KLEEBLATT_NODE, and a node_modules directory with autobahn in KLEEBLATT_NODE_MODULES.
+The part python runs only in the repository.
+
+With --against, it compares two kleeblatt binaries instead, each with its default number of workers and without the rivals.
+It prints their CPU times, latencies and memory, and marks those that are more than a tenth worse in the median.
+The parts capacity, workers and python are left out.
 
   kleeblatt-chaos compare --parts all --results bin/compare
+  kleeblatt-chaos compare --against /tmp/before/kleeblatt --parts app,node,cluster --rounds 7 --duration 1s
   kleeblatt-chaos compare --parts diagnostics --rows busiest --rounds 1
   kleeblatt-chaos compare --rows 'pairs|calls' --also "mine ws://127.0.0.1:9000/ws ./myrouter --port 9000"
 
@@ -59,6 +66,7 @@ func compareRouters(ctx context.Context, args []string, out, stderr io.Writer) e
 		"multiply the client and subscription counts of the large experiments by `FACTOR`, for a quick trial")
 	flags.StringVar(&o.Program,
 		"program", "", "`PATH` of the kleeblatt to measure (default: the one beside this program)")
+	flags.StringVar(&o.Against, "against", "", "compare with the kleeblatt at `PATH` instead of the rivals")
 	flags.IntVar(&o.Port, "port", 0,
 		"use free ports from `PORT` upwards, below 31000 (default: derived from the process id)")
 	flags.StringVar(&format,
@@ -87,8 +95,8 @@ func compareRouters(ctx context.Context, args []string, out, stderr io.Writer) e
 		err = errors.New("--rounds and --duration must be greater than 0")
 	case !(o.Scale > 0 && o.Scale <= 1):
 		err = errors.New("--scale must be greater than 0 and at most 1")
-	case page != "" && (o.Scale != 1 || o.Program != ""):
-		err = errors.New("--page needs full-size runs of this commit: remove --scale and --program")
+	case page != "" && (o.Scale != 1 || o.Program != "" || o.Against != ""):
+		err = errors.New("--page needs full-size runs of this commit: remove --scale, --program and --against")
 	case format != "text" && format != "json":
 		err = fmt.Errorf("unknown format -o %s: use text or json", format)
 	case page != "" && o.Rows.String() != "":

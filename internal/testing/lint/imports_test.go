@@ -374,6 +374,7 @@ var thirdParties = map[string][]string{
 	"golang.org/x/sys": {
 		"transport", "internal/store/boltstore", "internal/wamp/codec", "internal/store/datadir",
 		"internal/testing/netns", "chaos/netlab", "chaos/null", "chaos/compare/internal/app",
+		"chaos/compare/internal/floor",
 	},
 	"golang.org/x/term": {"cmd/kleeblatt"},
 }

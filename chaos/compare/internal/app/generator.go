@@ -14,26 +14,40 @@ import (
 
 const stepTimeout = 2 * time.Minute
 
+// Product is a kind of server.
+type Product int
+
+// Floor is chaos/compare/internal/floor.
+const (
+	Kleeblatt Product = iota
+	Centrifugo
+	Floor
+)
+
 // Config describes the servers and the size of the load.
 type Config struct {
-	Centrifugo bool     // false: kleeblatt
-	Redis      string   // the address of the broker of several Centrifugo nodes
-	URLs       []string // the WebSocket address of each node
-	Secret     string   // signs the tokens
-	Pages      int      // all other counts are proportional to it
+	Server Product
+	Redis  string   // the address of the broker of several Centrifugo nodes
+	URLs   []string // the WebSocket address of each node
+	Secret string   // signs the tokens
+	Pages  int      // all other counts are proportional to it
 
 	// Idle pages arrive evenly during ArrivalTime. After SettleTime, they are measured for
 	// IdleTime.
 	ArrivalTime, SettleTime, IdleTime time.Duration
 	Hidden                            bool // the pages are in background tabs
+	FastPings                         bool // Centrifugo pings every 5 s instead of every 25 s
 }
 
 // ServerSettings returns the server's configuration file. That of Centrifugo has the placeholders
 // {host} and {port}.
 func (c Config) ServerSettings() string {
 	settings := kleeblattSettings
-	if c.Centrifugo {
+	if c.Server == Centrifugo {
 		settings = centrifugoSettings
+	}
+	if c.FastPings { // Centrifugo requires a timeout below the interval
+		settings = strings.Replace(settings, "\nclient:\n", "\nclient:\n  ping_interval: 5s\n  pong_timeout: 4s\n", 1)
 	}
 	if c.Redis != "" {
 		settings += fmt.Sprintf("engine: {type: redis, redis: {address: %q}}\n", c.Redis)
@@ -111,9 +125,12 @@ func New(cfg Config) *Generator {
 		members: make([]member, roomSize*max(1, cfg.Pages/pagesPerRoom)),
 	}
 	b := backend{cfg.Secret, g.http}
-	if cfg.Centrifugo {
+	switch cfg.Server {
+	case Centrifugo:
 		g.server = centrifugo{b, g.ledger}
-	} else {
+	case Floor:
+		g.server = floor{b, g.ledger}
+	default:
 		g.server = kleeblatt{b, g.ledger, "Bearer " + b.token("backend", object{"role": "backend"}), cfg.Hidden}
 	}
 	return g

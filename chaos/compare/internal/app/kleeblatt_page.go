@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"time"
 
 	"kleeblatt/chaos/compare/internal/browser"
 	"kleeblatt/chaos/compare/internal/websocket"
@@ -101,20 +100,7 @@ func (p *kleeblattPage) handleEvent(uri string, args []any) error {
 	return nil
 }
 
-// keepAlive runs the client's timer until the connection ends.
-func (p *kleeblattPage) keepAlive() {
-	ticks := time.NewTicker(browser.Tick)
-	defer ticks.Stop()
-
-	for {
-		select {
-		case <-ticks.C:
-			p.tick()
-		case <-p.ended:
-			return
-		}
-	}
-}
+func (p *kleeblattPage) keepAlive() { p.everyTick(p.tick) }
 
 func (p *kleeblattPage) tick() {
 	p.mu.Lock()

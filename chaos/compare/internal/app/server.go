@@ -87,11 +87,15 @@ func (b backend) token(subject string, claims object) string {
 // request posts JSON to the host of a WebSocket address. Both products report a refused publication
 // with the key "error".
 func (b backend) request(ctx context.Context, address, path, authorization string, body any) error {
-	u, err := url.Parse(address)
+	text, err := json.Marshal(body)
 	if err != nil {
 		return err
 	}
-	text, err := json.Marshal(body)
+	return b.requestText(ctx, address, path, authorization, text)
+}
+
+func (b backend) requestText(ctx context.Context, address, path, authorization string, text []byte) error {
+	u, err := url.Parse(address)
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"kleeblatt/chaos/compare/internal/browser"
 	"kleeblatt/chaos/compare/internal/websocket"
 )
 
@@ -17,7 +18,7 @@ const browserKeepAlive = 45 * time.Second
 // dialed counts the sockets, to spread them over source addresses.
 var dialed atomic.Int32
 
-// socket is the WebSocket of a page, for either server.
+// socket is the WebSocket of a page, for any server.
 type socket struct {
 	conn      *websocket.Conn
 	replies   chan struct{} // gets a value for each response
@@ -71,6 +72,21 @@ func (s *socket) ask(ctx context.Context, responses int, messages ...[]byte) err
 		}
 	}
 	return nil
+}
+
+// everyTick runs the timer of kleeblatt.js until the connection ends.
+func (s *socket) everyTick(tick func()) {
+	ticks := time.NewTicker(browser.Tick)
+	defer ticks.Stop()
+
+	for {
+		select {
+		case <-ticks.C:
+			tick()
+		case <-s.ended:
+			return
+		}
+	}
 }
 
 // leave closes the connection as a browser does when its tab closes.
