@@ -121,6 +121,35 @@ func TestOnlyBusyLanesGetConnections(t *testing.T) {
 	}
 }
 
+// A burst must not leave light traffic on a connection per worker, and no event may be lost or
+// reordered when a lane returns.
+func TestQuietLanesReturnToTheirLink(t *testing.T) {
+	t.Parallel()
+	p := newPair(t, 3, config.LanesAuto)
+	p.Latency = 60 * time.Millisecond // frames are in flight when the lanes return
+
+	for _, phase := range []struct {
+		rate         int
+		duration     time.Duration
+		wantDetached int
+	}{
+		{2000, time.Second, 2},
+		{100, 8 * time.Second, 2},
+		{2000, time.Second, 2},
+		{100, 8 * time.Second, 2},
+		{100, 4 * time.Second, 0},
+		{2000, 2 * time.Second, 2},
+	} {
+		p.load(phase.rate, phase.duration)
+		if got := p.detached(); got != phase.wantDetached {
+			t.Fatalf("%d lanes are detached after the phase %+v", got, phase)
+		}
+	}
+
+	p.Advance(time.Second)
+	p.expectAllEvents()
+}
+
 // Both nodes must detach a lane, although the one that only responds to heartbeats sets no timer of
 // its own while calls arrive.
 func TestCallsDetachLanesInBothDirections(t *testing.T) {

@@ -14,7 +14,7 @@
 //
 // The data path is in data.go. A busy lane is detached: it gets a connection of its own, which a
 // LaneHost serves on a worker's loop (lanehost.go). The cluster loop decides when, and takes the
-// lane back on any fault (detach.go).
+// lane back on any fault, and when it has become quiet (detach.go).
 //
 // A node connects to only a few peers at a time (attempts.go), and announces to its peers which
 // nodes it can relay to (neighbours.go).
