@@ -22,14 +22,21 @@
 // for Pressure(Full), which is called from within Send and Fanout. Closed, DialFailed and the other
 // backpressure levels are queued, and delivered after the current Handler call returns.
 //
-// An idle loop keeps its CPU for up to half a millisecond while it waits for events, unless one of
-// its connections is served by goroutines. A timer in its epoll set ends that wait
-// (loop_poll_linux.go).
+// After several short waits in a row, a loop keeps its CPU for up to half a millisecond while it
+// waits for events, unless one of its connections is served by goroutines. A timer in its epoll set
+// ends that wait (loop_poll_linux.go).
 //
 // # Ownership and memory
 //
-// A loop's goroutine owns its connections, buffers, timers and Handler, so they need no locks.
-// Other goroutines reach a loop through its mailbox (loop_mailbox.go) and through Wake.
+// A loop's connections, buffers, timers and Handler have one owner at a time, so they need no locks
+// of their own. Other goroutines reach a loop through its mailbox (loop_mailbox.go) and through
+// Wake.
+//
+// The owner is the goroutine that holds the loop's mutex. That is the loop's own goroutine, with
+// one exception: it releases the mutex while it waits for events, if [SetLendable] has marked the
+// loop. Another loop may then take the mutex and run whole iterations, which saves a thread's
+// wakeup (loop_borrow.go). A borrower never waits for the mutex, and tries it only after its own
+// Handler.Turn has returned, so no Handler holds a lock at that time.
 //
 // A connection is a struct in a paged table (conn_table.go). While idle it has no goroutine and no
 // buffer. Input is read into the loop's shared buffer and unmasked in place. Only a partial frame

@@ -11,12 +11,12 @@
 //	                                       └──────────────────▲──────────────────┘
 //	                                     swim, admin port, telemetry.Monitor
 //
-// An executor (executor.go) belongs to the goroutine of one event loop. It converts transport
-// events into inputs for its worker, and executes the worker's effects. Executor 0 also runs the
-// cluster loop (clusterloop.go). Executors exchange batches through mailboxes once per iteration
-// (mailbox.go). Apart from the mailboxes, they share only two things: the realms' immutable
-// snapshots, which the cluster loop stores and the workers load, and the links whose detached lanes
-// they serve (uplink.go, downlink.go).
+// An executor (executor.go) belongs to one event loop, on whichever goroutine that runs. It
+// converts transport events into inputs for its worker, and executes the worker's effects. Executor
+// 0 also runs the cluster loop (clusterloop.go). Executors exchange batches through mailboxes once
+// per iteration (mailbox.go). Apart from the mailboxes, they share only two things: the realms'
+// immutable snapshots, which the cluster loop stores and the workers load, and the links whose
+// detached lanes they serve (uplink.go, downlink.go).
 //
 //	node.go      Start, Serve, Close          wiring.go   component configurations
 //	assemble.go  a node on given loops        ports.go    client ports; web.go: HTTP; links.go: the link port

@@ -14,6 +14,7 @@ import (
 	"kleeblatt/internal/router/hook"
 	"kleeblatt/internal/router/plugin"
 	"kleeblatt/internal/router/worker"
+	"kleeblatt/transport"
 )
 
 // Plugins, and the hook of a Go program that embeds the node, evaluate the clients' messages. Each
@@ -217,6 +218,13 @@ func (e *executor) installHooks(all []runningPlugin) {
 		hookList[i] = e.installedHooks[i].hook
 	}
 	e.worker.SetJudges(hookList)
+	e.updateLendable()
+}
+
+// updateLendable lets other event loops borrow the executor's loop, unless it has hooks. A slow
+// hook would otherwise stall their clients too.
+func (e *executor) updateLendable() {
+	transport.SetLendable(e.loop, e.node.cfg.Workers > 1 && len(e.installedHooks) == 0)
 }
 
 // patternRules converts a plugin's URI patterns to the rules that the worker matches. It returns
