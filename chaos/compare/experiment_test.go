@@ -33,7 +33,7 @@ func TestFailedRoundFailsTheRun(t *testing.T) {
 			[]error{errors.New("an event was lost"), nil, nil}[t.round-1]
 	}}
 	out, err := runRounds(t.Context(), "", "a", e)
-	if err != nil || !strings.Contains(out, "| row | 2 ms | – | 1 |") ||
+	if err != nil || !strings.Contains(out, "| row | 2 ms |") ||
 		!strings.Contains(out, "Failed: 2 of 3 results") {
 		t.Errorf("with two failed rounds, want the good round's row and 2 of 3 failed, got error %v and:\n%s", err, out)
 	}
@@ -58,7 +58,7 @@ func TestInterruptedPartResumesOnlyAtTheSameCommit(t *testing.T) {
 		t.Errorf("another commit: %v", err)
 	}
 	out, err := runRounds(t.Context(), dir, "a", e)
-	if err != nil || !slices.Equal(started, []int{1, 2, 2, 3}) || !strings.Contains(out, "| row | 2 | 1 to 3 | 3 |") {
+	if err != nil || !slices.Equal(started, []int{1, 2, 2, 3}) || !strings.Contains(out, "| row | 2 (1–3) |") {
 		t.Errorf("%v, rounds %v\n%s", err, started, out)
 	}
 }
