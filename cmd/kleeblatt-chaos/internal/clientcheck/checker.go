@@ -54,6 +54,8 @@ type client struct {
 	sessionChanges []moment
 	// keptDeliveries are the live events of all handlers with keep.
 	keptDeliveries []delivery
+	// receivedValues are the live events with retain on all connections. They have no handler.
+	receivedValues []delivery
 	// hasUnnoticedLoss is set from an interruption until the client reports it.
 	hasUnnoticedLoss bool
 }
@@ -217,6 +219,15 @@ func (c *Checker) Sent(number, connection int) {
 		p.firstConnection = connection
 	}
 	p.lastConnection = connection
+}
+
+// Received records that the live copy of a publication with retain has reached a client's
+// connection.
+func (c *Checker) Received(name string, number int) {
+	if p := c.byNumber[number]; p != nil {
+		cl := c.byName[name].client
+		cl.receivedValues = append(cl.receivedValues, delivery{publication: p, at: c.tick()})
+	}
 }
 
 // SessionChanged records that a session of a client has begun or has taken over the ordinary

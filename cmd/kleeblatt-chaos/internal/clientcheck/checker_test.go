@@ -93,6 +93,8 @@ func playLine(t *testing.T, c *Checker, line string) {
 			fields["args"] = []any{float64(number(n))}
 			c.Event(words[1], "event", fields)
 		}
+	case "receive":
+		c.Received("a", number(words[1]))
 	case "move":
 		c.SessionChanged(words[1])
 	case "cut":

@@ -102,8 +102,8 @@ func (h *handler) replacesOvertaken(first delivery, index int) bool {
 }
 
 // isCorrection reports whether a handler's delivery with the given index is a retained event that
-// replaces another value. The handler has either received that value last, or its client
-// has published it.
+// replaces another value. The handler has received that value last, or its client has published
+// it, or has received it before the handler started.
 func (c *Checker) isCorrection(h *handler, index int) bool {
 	d := h.deliveries[index]
 	isValue := func(p *publication) bool { return p.option("retain") == true && p.topic() == d.publication.topic() }
@@ -123,6 +123,26 @@ func (c *Checker) isCorrection(h *handler, index int) bool {
 	for _, p := range c.byNumber {
 		if p != nil && p != d.publication && p.client == h.client && isValue(p) && p.option("exclude_me") != false {
 			return true
+		}
+	}
+	return h.correctsEarlierHandlers(index)
+}
+
+// correctsEarlierHandlers reports whether the delivery with the given index repeats the handler's
+// first value of its topic, and the session's last live value was another one. The router cannot
+// tell which of a session's handlers have seen that.
+func (h *handler) correctsEarlierHandlers(index int) bool {
+	d := h.deliveries[index]
+	hasTopic := func(other delivery) bool { return other.publication.topic() == d.publication.topic() }
+
+	first := slices.IndexFunc(h.deliveries, hasTopic)
+	if slices.ContainsFunc(h.deliveries[first+1:index], hasTopic) {
+		return false
+	}
+
+	for _, received := range slices.Backward(h.client.receivedValues) {
+		if hasTopic(received) && received.at < h.deliveries[first].at {
+			return received.publication != d.publication
 		}
 	}
 	return false

@@ -161,6 +161,10 @@ func (l *line) observe(e transcriptEntry) {
 		c.observe(e.kind, m)
 	case m.typeName() == "RESULT" && isHandover(c.requests[m.at(1)]):
 		l.run.checker.SessionChanged(c.clientName)
+	case m.typeName() == "EVENT" && isLiveValue(m):
+		args, _ := m.at(4).([]any)
+		l.run.checker.Received(c.clientName, numberAt(args, 0))
+		c.observe(e.kind, m)
 	case m.typeName() == "UNSUBSCRIBE":
 		if topic, ok := c.subscriptions[m.at(2)]; ok {
 			l.run.removals[topic] = e.sinceStart
@@ -176,6 +180,12 @@ func (l *line) observe(e transcriptEntry) {
 func isHandover(request message) bool {
 	kwargs, _ := request.at(5).(Fields)
 	return request.at(3) == wamp.ProcedureFlush && kwargs["incoming"] == true
+}
+
+// isLiveValue reports whether an EVENT is the live copy of a publication with retain.
+func isLiveValue(event message) bool {
+	details, _ := event.at(3).(Fields)
+	return details["_ver"] != nil && details["retained"] != true
 }
 
 // removalTimes holds when a subscription to each topic or pattern has last ended.
