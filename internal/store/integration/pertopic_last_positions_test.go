@@ -87,7 +87,7 @@ func TestPastIsNotRepeatedByALinkThatComesUpLater(t *testing.T) {
 	source.OnMembership(swim.Event{Kind: swim.EvGhost, Life: swim.Life{Epoch: 9}})
 	w.Advance(100 * time.Millisecond)
 	p.send(wamp.Publish, dict{}, room, []string{"1"})
-	w.Advance(100 * time.Millisecond)
+	w.Advance(10 * time.Millisecond)
 
 	w.Hold(source.Name(), replicas[1].Name()) // prevents a relayed link
 	c := w.join(reader, 0, tenant).open(false)
