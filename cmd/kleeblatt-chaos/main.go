@@ -14,7 +14,7 @@ import (
 )
 
 // version is set by the linker for releases.
-var version = "0.12"
+var version = "0.13"
 
 const usage = `usage: kleeblatt-chaos COMMAND
 

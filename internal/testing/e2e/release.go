@@ -45,6 +45,9 @@ const tenthRelease = "df145d275c7ef89d0105541a1e19d1ed0583e448"
 // eleventhRelease is the commit of version 0.11.
 const eleventhRelease = "c0e03c7691f0ffc2d5b465784668d0a64ea86f4d"
 
+// twelfthRelease is the commit of version 0.12.
+const twelfthRelease = "5ede54dbf921e8de0ed5cc48631881eaeda6f534"
+
 // These functions return the paths of the programs of the releases.
 var (
 	FirstReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(firstRelease) })
@@ -58,6 +61,7 @@ var (
 	NinthReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(ninthRelease) })
 	TenthReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(tenthRelease) })
 	EleventhReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(eleventhRelease) })
+	TwelfthReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(twelfthRelease) })
 )
 
 // Release is a released version that has to work beside this one.
@@ -79,6 +83,7 @@ var releases = []Release{
 	{"0.9", ninthRelease, NinthReleaseBinary},
 	{"0.10", tenthRelease, TenthReleaseBinary},
 	{"0.11", eleventhRelease, EleventhReleaseBinary},
+	{"0.12", twelfthRelease, TwelfthReleaseBinary},
 }
 
 // ThisRelease is the program under test, as a release that follows all others.
