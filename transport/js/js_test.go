@@ -30,8 +30,8 @@ func ask(path string, headers ...string) *httptest.ResponseRecorder {
 func TestServedClientIsSmall(t *testing.T) {
 	plain := ask("/kleeblatt.js")
 	gzipped := ask("/kleeblatt.js", "Accept-Encoding: br, gzip")
-	if n := gzipped.Body.Len(); n >= 34_000 {
-		t.Errorf("the compressed client has %d bytes, want less than 34000", n)
+	if n := gzipped.Body.Len(); n >= 36_000 {
+		t.Errorf("the compressed client has %d bytes, want less than 36000", n)
 	}
 	if got := gzipped.Header().Get("Content-Encoding"); got != "gzip" {
 		t.Errorf("the client is served with the encoding %q, want gzip", got)

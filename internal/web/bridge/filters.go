@@ -53,10 +53,10 @@ func resemblesFilter(key string) bool {
 	})
 }
 
-// findFilter returns the path of a key in f that resembles a recipient filter and has a value, or
-// "".
+// findFilter returns the path of a key in f that resembles a recipient filter, or "".
 func findFilter(f jsonField, depth int) string {
-	if resemblesFilter(f.key) && !isAbsent(f.value) {
+	excludesNoSubscriber := isAbsent(f.value) && strings.HasPrefix(strings.ToLower(f.key), "ex")
+	if resemblesFilter(f.key) && !excludesNoSubscriber {
 		return excerptForError([]byte(f.key))
 	}
 
@@ -79,6 +79,18 @@ func (p *requestParser) checkIgnoredField(prefix string, f jsonField) error {
 	}
 	if path := findFilter(f, filterSearchDepth); path != "" {
 		return ignoredFilterError("the key", prefix+path)
+	}
+	return nil
+}
+
+// checkEligibleLists rejects a list of recipients that is null, which the router would treat as no
+// filter. Some encoders, such as Go's, write an empty list that way.
+func (l optionList) checkEligibleLists() error {
+	for _, key := range [...]string{"eligible", "eligible_authid", "eligible_authrole"} {
+		if string(l.get(key)) == "null" {
+			return badRequest("options." + key + " is null, so nothing was published; " +
+				"send [] for no subscriber, or omit the option for all")
+		}
 	}
 	return nil
 }

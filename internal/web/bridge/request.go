@@ -111,6 +111,9 @@ func (p *requestParser) readMessage(o *operation) ([]byte, error) {
 
 	p.addTraceparent(&q)
 	if p.msgType == wamp.Publish {
+		if err := p.options.checkEligibleLists(); err != nil {
+			return nil, err
+		}
 		p.options.set(acknowledgeOption)
 	} else {
 		timeout, err := p.options.limitCallTimeout()

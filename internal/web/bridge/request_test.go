@@ -137,7 +137,7 @@ func TestIgnoredKeys(t *testing.T) {
 			publishPath, `{"topic":"a","options":{"excludeMe":true,"exclusive":1,"x_eligible":1}}`,
 			"options.excludeMe options.exclusive",
 		},
-		{publishPath, `{"topic":"a","eligible":null,"include":1,"kwargs":{"exclude":[1]}}`, "eligible include"},
+		{publishPath, `{"topic":"a","exclude":null,"include":1,"kwargs":{"exclude":[1]}}`, "exclude include"},
 		{callPath, `{"procedure":"a","exclude":[1]}`, "exclude"},
 		{
 			publishPath, `{"topic":"a"` + strings.Repeat(`,"k":1`, 2*maxReportedKeys) + `}`,
@@ -155,6 +155,30 @@ func TestIgnoredKeys(t *testing.T) {
 	}
 }
 
+func TestMissingRecipientsAreRefused(t *testing.T) {
+	for _, key := range []string{"eligible", "eligible_authid", "eligible_authrole"} {
+		private := `{"topic":"a","options":{"` + key + `": null}}`
+		want := "options." + key + " is null"
+
+		_, err := parseOperation([]byte(private), publishPath, "")
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got the error %v, want %q", private, err, want)
+		}
+
+		valid := `{"topic":"a","options":{"` + key + `":[],"exclude":null}}`
+		batch, err := parseOperation([]byte("["+private+","+valid+"]"), publishPath, "")
+		if err != nil {
+			t.Fatalf("parse an array with %s: %v", private, err)
+		}
+		if err := batch.messages[0].err; err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s in an array: got the error %v, want %q", private, err, want)
+		}
+		if err := batch.messages[1].err; err != nil {
+			t.Errorf("%s in an array was refused: %v", valid, err)
+		}
+	}
+}
+
 func TestIneffectiveRecipientFiltersAreRefused(t *testing.T) {
 	for keys, want := range map[string]string{
 		`"options":{"eligibleAuthid":["ann"]}`:   "options.eligibleAuthid",
@@ -165,6 +189,8 @@ func TestIneffectiveRecipientFiltersAreRefused(t *testing.T) {
 		`"options":{"options":{"eligible":[1]}}`: "options.options.eligible",
 		`"opts":{"eligible_authid":["ann"]}`:     "opts.eligible_authid",
 		`"eligible_authid":["ann"]`:              "eligible_authid",
+		`"eligible_authid":null`:                 "eligible_authid",
+		`"options":{"eligibleAuthid":null}`:      "options.eligibleAuthid",
 	} {
 		for _, others := range []string{"", strings.Repeat(`"k":1,`, maxReportedKeys)} {
 			_, err := parseOperation([]byte(`{"topic":"a",`+others+keys+`}`), publishPath, "")

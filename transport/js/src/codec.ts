@@ -1,5 +1,3 @@
-import type {LossHandler} from "./content.ts";
-
 export type Data = string | Uint8Array<ArrayBuffer>;
 
 /** A serializer. It accepts the values that JSON.stringify accepts, and also binary data, bigint and Encoded. */
@@ -7,10 +5,10 @@ export interface Codec {
   /** The WebSocket subprotocol. */
   protocol: string;
   /**
-   * Calls onLoss for each value whose content is left out. The default warns once for each type.
+   * Throws a TypeError for a value whose content would be left out.
    * With mayShare, the result may be a view of a larger buffer, so it should not be stored.
    */
-  encode(value: unknown, onLoss?: LossHandler, mayShare?: boolean): Data;
+  encode(value: unknown, mayShare?: boolean): Data;
   /** Decodes a message from the socket, or a result of encode. */
   decode(data: any): any;
   /** Returns the type of an encoded container, and undefined for any other value. */

@@ -1,21 +1,10 @@
-// Finds the values whose content the serializers cannot see, such as a Map or a Blob.
+// Refuses the values whose content the serializers cannot see, such as a Map or a Blob.
 
-/** Receives the name of the type of such a value. */
-export type LossHandler = (type: string) => void;
-
-const warnedTypes = new Set<string>();
-
-export function describeLoss(type: string): string {
-  return (
+export function refuseLoss(type: string): never {
+  throw new TypeError(
     `a value of type ${type} loses its content when it is sent: ` +
-    "convert it to a plain object, an array, a string or a Uint8Array"
+      "convert it to a plain object, an array, a string or a Uint8Array",
   );
-}
-
-export function warnOnce(type: string): void {
-  if (warnedTypes.has(type)) return;
-  warnedTypes.add(type);
-  console.warn(describeLoss(type));
 }
 
 /** Returns the built-in type of an object, also if it comes from another realm. */
@@ -35,12 +24,12 @@ function hasGetters(object: object): boolean {
 }
 
 /** Checks an object that is about to be encoded as its enumerable properties. */
-export function checkContent(object: object, onLoss: LossHandler): void {
+export function checkContent(object: object): void {
   if (object.constructor === Object && !(Symbol.toStringTag in object)) return;
 
   const tag = tagOf(object);
   const isLost = Object.keys(object).length
     ? /^(Map|Set|Error|Blob|File|Promise)$/.test(tag)
     : tag !== "Object" || Symbol.iterator in object || hasGetters(object);
-  if (isLost && !isBoxed(object)) onLoss(tag === "Object" ? object.constructor?.name : tag);
+  if (isLost && !isBoxed(object)) refuseLoss(tag === "Object" ? object.constructor?.name : tag);
 }

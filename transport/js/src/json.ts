@@ -5,7 +5,7 @@
 
 import {asBytes, fromBase64, randomToken, toBase64} from "./bytes.ts";
 import {type Codec, Encoded, narrowInteger} from "./codec.ts";
-import {checkContent, warnOnce} from "./content.ts";
+import {checkContent, refuseLoss} from "./content.ts";
 
 let marker = "";
 let placeholderPattern: RegExp;
@@ -16,7 +16,7 @@ function initMarker(): void {
   placeholderPattern = new RegExp(`"${marker}(\\d+)"`, "g");
 }
 
-function encode(root: unknown, onLoss = warnOnce): string {
+function encode(root: unknown): string {
   initMarker();
   const fragments: string[] = [];
   const placeholder = (fragment: string) => marker + (fragments.push(fragment) - 1);
@@ -26,8 +26,8 @@ function encode(root: unknown, onLoss = warnOnce): string {
     const bytes = asBytes(this[key]);
     if (bytes) return "\0" + toBase64(bytes);
     if (value instanceof Encoded) return placeholder(value.data as string);
-    if (typeof value === "symbol" || (typeof value === "function" && Array.isArray(this))) onLoss(typeof value);
-    if (value && typeof value === "object" && !Array.isArray(value)) checkContent(value, onLoss);
+    if (typeof value === "symbol" || (typeof value === "function" && Array.isArray(this))) refuseLoss(typeof value);
+    if (value && typeof value === "object" && !Array.isArray(value)) checkContent(value);
     return typeof value === "bigint" ? placeholder(`${value}`) : value;
   }
 

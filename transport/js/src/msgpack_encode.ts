@@ -2,7 +2,7 @@
 
 import {asBytes, type Bytes, utf8} from "./bytes.ts";
 import {Encoded} from "./codec.ts";
-import {checkContent, isBoxed, type LossHandler, warnOnce} from "./content.ts";
+import {checkContent, isBoxed, refuseLoss} from "./content.ts";
 
 const initialBufferBytes = 4096;
 const maxIdleBufferBytes = 1 << 20;
@@ -11,7 +11,6 @@ const slabBytes = 16 << 10;
 let output = new Uint8Array(initialBufferBytes);
 let outputView = new DataView(output.buffer);
 let outputLength = 0;
-let onLoss: LossHandler;
 /** Short messages are views of a common buffer, because an allocation costs more than their encoding. */
 let slab: Bytes;
 let slabLength = slabBytes;
@@ -126,7 +125,7 @@ function writeObject(object: any): void {
   } else if (isBoxed(object)) {
     writeValue(object.valueOf());
   } else {
-    checkContent(object, onLoss);
+    checkContent(object);
     const keys = Object.keys(object).filter((key) => object[key] !== undefined && typeof object[key] !== "function");
     writeContainerHeader(0x80, 0xde, keys.length);
     for (const key of keys) {
@@ -144,10 +143,7 @@ function writeValue(value: unknown): void {
   else if (value === null || value === undefined) writeHeader(0xc0);
   else if (Array.isArray(value)) writeArray(value);
   else if (typeof value === "object") writeObject(value);
-  else {
-    onLoss(typeof value);
-    writeHeader(0xc0);
-  }
+  else refuseLoss(typeof value);
 }
 
 /** Copies the end of the output. A full slab is never reused, because a WebSocket library may read its data later. */
@@ -163,18 +159,15 @@ function copyToSlab(start: number): Bytes {
   return slab.subarray(slabLength - size, slabLength);
 }
 
-export function encodeMsgpack(value: unknown, handler = warnOnce, mayShare?: boolean): Bytes {
+export function encodeMsgpack(value: unknown, mayShare?: boolean): Bytes {
   // The buffer is not empty if a getter or toJSON has made a request of its own.
   const start = outputLength;
-  const outerHandler = onLoss;
-  onLoss = handler;
 
   try {
     writeValue(value);
     return mayShare && outputLength - start < slabBytes / 8 ? copyToSlab(start) : output.slice(start, outputLength);
   } finally {
     outputLength = start;
-    onLoss = outerHandler;
     if (!start && output.length > maxIdleBufferBytes) replaceBuffer(initialBufferBytes);
   }
 }

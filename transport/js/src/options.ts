@@ -233,12 +233,16 @@ export function parseString(name: string, value: unknown): string {
   return text;
 }
 
-/** Returns parsed options as they are sent: excludeMe becomes exclude_me, and objects are encoded at once. */
+/** Returns the name of an option as it is sent: excludeMe becomes exclude_me. */
+export function toWireName(name: string): string {
+  return wellFormed(name).replace(/[A-Z]/g, (letter) => "_" + letter.toLowerCase());
+}
+
+/** Returns parsed options as they are sent. Objects are encoded at once. */
 export function toWireOptions(codec: Codec, options: Dict): Dict {
   const wire: Dict = hasUncheckedOptions in options ? {[hasUncheckedOptions]: true} : {};
   for (const [name, value] of Object.entries(options)) {
-    const wireName = wellFormed(name).replace(/[A-Z]/g, (letter) => "_" + letter.toLowerCase());
-    wire[wireName] = value && /object|bigint/.test(typeof value) ? new Encoded(codec, value) : value;
+    wire[toWireName(name)] = value && /object|bigint/.test(typeof value) ? new Encoded(codec, value) : value;
   }
   return wire;
 }

@@ -252,7 +252,7 @@ class Account {
   }
 }
 
-test("send refuses values whose content would vanish, and other requests warn once", async (t) => {
+test("send refuses values whose content would vanish", async (t) => {
   const [session, uri] = [await open(t), uniqueUri()];
   const box = await openOutbox(session, uri, {anonymous: true, file: temporaryFile(t)});
   const lossy = [
@@ -272,14 +272,6 @@ test("send refuses values whose content would vanish, and other requests warn on
   await box.flush();
   await box.close();
   assert.deepEqual(values, [JSON.parse(JSON.stringify(kept))]);
-
-  const warn = t.mock.method(console, "warn", () => {});
-  for (const [serializer, value] of /** @type {const} */ ([["json", new Map()], ["msgpack", new Blob([])]])) {
-    const caller = await open(t, {serializer});
-    for (const args of [kept, [value], [{value}]]) await caller.call(uri, args);
-  }
-
-  assert.deepEqual(warn.mock.calls.map((call) => /type (\w+)/.exec(call.arguments[0])?.[1]), ["Map", "Blob"]);
 });
 
 test("the lock survives a copy of the directory, and ends with the process", async (t) => {

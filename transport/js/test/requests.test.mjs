@@ -22,6 +22,51 @@ test("loosely typed options that routers accept still work", async (t) => {
   await session.publish(uri, [], {acknowledge: true, eligibleAuthid: [objectId], exclude: [7n], excludeMe: null, other_router: {}});
 });
 
+test("a publication fails if the router would ignore its recipients", async (t) => {
+  /** @type {any} */
+  const session = await open(t);
+  const [stranger, topic] = [await open(t), uniqueUri()];
+  /** @type {unknown[]} */
+  const events = [];
+  await stranger.subscribe(topic, ({args}) => events.push(args[0]));
+
+  const names = ["eligible", "eligibleAuthid", "eligibleAuthrole", "eligible_authid", "eligible_authrole"];
+  const missing = names.flatMap((name) => [undefined, null, () => ["ann"], {toJSON() {}}].map((value) => ({[name]: value})));
+  const misspelled = ["eligible_authId", "eligible_authids", "elligible_authid", "exclude_users"].map((name) => ({[name]: ["ann"]}));
+  for (const options of [...missing, ...misspelled]) {
+    await assert.rejects(session.publish(topic, ["private"], options), TypeError, Object.keys(options)[0]);
+  }
+
+  // The options of a testament are not converted to snake case.
+  for (const options of [{eligible_authid: undefined}, {eligibleAuthid: ["ann"]}]) {
+    const added = session.call("wamp.session.add_testament", [topic, [], {}], {kwargs: {publish_options: options}});
+    await assert.rejects(added, TypeError);
+  }
+
+  await session.publish(topic, ["for nobody"], {eligibleAuthid: []});
+  await session.publish(topic, ["public"], {excludeAuthid: undefined, exclude_me: true});
+  await until(() => events.length);
+  assert.deepEqual(events, ["public"]);
+});
+
+test("a value that would lose its content fails its request", async (t) => {
+  for (const serializer of serializers) {
+    const session = await open(t, {serializer});
+    const uri = uniqueUri();
+    await session.register(uri, () => new Map([["tea", 2]]));
+
+    const loss = /TypeError.*loses its content/;
+    for (const value of [new Map([["tea", 2]]), new Set([1]), new Error("failed"), new Blob(["a"])]) {
+      await assert.rejects(session.publish(uri, [value]), loss);
+      await assert.rejects(session.publish(uri, [], {kwargs: {cart: [value]}, once: true}), loss);
+      await assert.rejects(session.call(uri, [{value}]), loss);
+    }
+
+    await assert.rejects(session.call(uri), {uri: "wamp.error.runtime_error"});
+    assert.equal(session.losses(), 0);
+  }
+});
+
 test("connect rejects options with which no attempt can succeed, even with wait", async () => {
   /** @type {any[]} */
   const mistakes = [{realm: 1}, {auth: {tickt: "a"}}, {auth: {ticket: undefined}}, {auth: {ticket: 1}}, {auth: {authid: 1}}, {auth: "a"}];

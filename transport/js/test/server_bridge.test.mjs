@@ -67,6 +67,9 @@ test("mistakes name their cause", async () => {
   await assert.rejects(untyped.token("ann", {rooms: []}), /no option "rooms"/);
   await assert.rejects(untyped.publish("app.a", {text: "a"}), /args must be an array/);
   await assert.rejects(untyped.publish("app.a", [], {retain: true}), /no option "retain"/);
+  await assert.rejects(live.publish("app.a", [], {options: {eligible_authid: undefined}}), /TypeError: eligible_authid must be an array/);
+  await assert.rejects(live.publish("app.a", [], {options: {eligibleAuthid: undefined}}), /TypeError: eligibleAuthid is not a/);
+  await assert.rejects(live.publish("app.a", [new Set([1])]), /TypeError.*loses its content/);
 
   await assert.rejects(createBackend({}).token("ann"), /lacks tokenSecret/);
   await assert.rejects(createBackend({...settings, url: cluster.url}).publish("app.a"), /HTTP URL/);

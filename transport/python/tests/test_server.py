@@ -77,6 +77,7 @@ def test_mistakes_name_their_cause(node, live, url):
         "lacks token_secret": lambda: Backend().token("ann"),
         "lacks url": lambda: Backend().publish("app.a"),
         "HTTP URL": lambda: Backend([http_url(node), node], **SECRETS).publish("app.a"),
+        "eligible_authid must be a list": lambda: live.publish("app.a", options={"eligible_authid": None}),
         "at most 300 seconds": lambda: live.publish("app.a", timeout=5000),
         "authentication_denied": lambda: Backend(http_url(node), password="wrong").recheck("ann"),
         "status 426 and .*bridge.*, but": lambda: Backend(http_url(url), **SECRETS).publish("app.a"),

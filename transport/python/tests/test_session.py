@@ -151,6 +151,15 @@ async def test_handler_can_close_its_session(url, uri, kind):
     await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
 
 
+@pytest.mark.parametrize("options", [{"eligible_authid": None}, {"eligibleAuthid": ["ann"]}, {"exclude_authids": []}])
+async def test_filter_that_the_router_would_ignore_is_refused(url, uri, options):
+    async with kleeblatt.connect(url) as session:
+        with pytest.raises((TypeError, ValueError), match=next(iter(options))):
+            await session.publish(uri, "private", options=options)
+        with pytest.raises((TypeError, ValueError), match=next(iter(options))):
+            await session.call("wamp.session.add_testament", uri, [], {}, kwargs={"publish_options": options})
+
+
 async def test_leaving_the_loop_unsubscribes(url, uri):
     async with kleeblatt.connect(url) as session:
         await session.publish(uri, "first", retain=True, acknowledge=True, exclude_me=False)

@@ -2,7 +2,6 @@ import type * as api from "../../kleeblatt-outbox.js";
 import {abortable, callApplication, Notifier} from "../async.ts";
 import {type Bytes, randomToken} from "../bytes.ts";
 import type {Connection} from "../connection.ts";
-import {describeLoss} from "../content.ts";
 import type {Host} from "../host.ts";
 import {Sender} from "./sender.ts";
 import {type Delivery, type Identity, type State, type Store, StoreFull} from "./store.ts";
@@ -12,10 +11,6 @@ const defaultMaxBytes = 256 << 20;
 const defaultListLimit = 1000;
 /** The time between attempts to write the outcomes that the store has refused. */
 const catchUpInterval = 1000;
-
-function refuseLoss(type: string): never {
-  throw new TypeError(describeLoss(type));
-}
 
 export class Outbox implements api.Outbox {
   #host: Host;
@@ -67,7 +62,7 @@ export class Outbox implements api.Outbox {
     const record = {
       key: randomToken(),
       time: Date.now(),
-      data: this.#host.library.msgpack.encode(value, refuseLoss) as Bytes,
+      data: this.#host.library.msgpack.encode(value) as Bytes,
     };
     await this.#useStore(() => this.#store.add(record, this.#settings.maxBytes ?? defaultMaxBytes));
     this.#onChange();

@@ -1,6 +1,7 @@
 """Validates the application's arguments, because a router aborts the session of a client that sends a wrong type."""
 
 import math
+import re
 from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any
 from urllib.parse import urlsplit
@@ -100,6 +101,24 @@ def ids(name: str, value: Any) -> list[int]:
 
 def names(name: str, value: Any) -> list[str]:
     return [text(f"each entry of {name}", entry) for entry in _entries(name, value)]
+
+
+_RESEMBLES_FILTER = re.compile("el+[ie]g|exclud", re.IGNORECASE)
+_KNOWN_OPTION = re.compile("(eligible|exclude)(_authid|_authrole)?|exclude(_m|M)e")
+
+
+def recipients(options: Any) -> None:
+    """Rejects the options of a publication if the router would ignore a recipient filter, and send the event to all."""
+    if not isinstance(options, Mapping):
+        return
+
+    for name, value in options.items():
+        if not _RESEMBLES_FILTER.match(str(name)):
+            continue
+        if not _KNOWN_OPTION.fullmatch(name):
+            raise ValueError(f"{name} is not a recipient filter: use eligible or exclude, or add _authid or _authrole")
+        if name.startswith("eligible") and value is None:
+            raise TypeError(f"{name} must be a list: pass [] for no subscriber, or omit the option for all")
 
 
 # The router's options that have no parameter of their own.

@@ -161,6 +161,7 @@ _PUBLISH_CHECKS: dict[str, Callable[[str, Any], Any]] = {
 def publish_options(codec: Codec, given: PublishOptions) -> dict[str, Any]:
     _check_names("publish", given, PublishOptions.__annotations__)
     options = _checks.custom_options(codec, given.get("options"))
+    _checks.recipients(options)
     for name, value in given.items():
         if name in _PUBLISH_CHECKS:
             options[name] = _PUBLISH_CHECKS[name](name, value)

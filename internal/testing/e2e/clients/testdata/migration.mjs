@@ -235,7 +235,7 @@ const tests = {
 
       for (const topic of ["app.user.ian", "app.user.ian.x"]) {
         await publish(topic, ["for the tab"], {eligible: [id]});
-        await publish(topic, ["for all"], {eligible: undefined});
+        await publish(topic, ["for all"]);
       }
       await expectEvents(kept, "for the tab", "for all");
       await expectEvents(plain, "for all");

@@ -6,6 +6,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import Any, NotRequired, TypedDict
 
+from .. import _checks
 from .._values import value_of
 from ._bridge import Bridge
 from ._handler import Authenticator, Dispatcher, Handler, Procedure
@@ -87,6 +88,7 @@ class Backend:
 
         `options` has WAMP's names, such as `exclude_authid`. `timeout` is in seconds, for all attempts together.
         """
+        _checks.recipients(options)
         message = {"topic": topic, "args": args, "kwargs": kwargs, "options": options}
         published: Published = self._bridge.send("publish", message, timeout)
         return published
