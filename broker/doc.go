@@ -1,6 +1,8 @@
 // Package broker implements the data structures for publish/subscribe: it finds the subscriptions
 // that match a topic and the sessions that hold them.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	PUBLISH topic
 //	     │
 //	     ▼            one per realm, immutable, read by every worker

@@ -3,6 +3,8 @@
 // routing table. Each node updates its own set without coordination, and replicas that have
 // received the same changes are equal.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	      multiple writers                          single writer
 //	┌──────────────────────────┐         ┌─────────────────────────────────┐
 //	│ ORSet                    │         │ Part                            │

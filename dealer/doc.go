@@ -2,6 +2,8 @@
 // registration that matches a procedure and selects a callee. The [Calls] and [Invocations] tables
 // track calls in flight on the caller's and the callee's side.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	CALL procedure                                          one per realm, immutable
 //	     │                                                      ┌─────────┐
 //	     ├───────────────── Match ─────────────────────────────▶│  Index  │

@@ -2,6 +2,8 @@
 // one per node, whose union is the routing table. Exported names call a node's set a Part; see
 // [kleeblatt/crdt.Part].
 //
+// This package is not a public API, so its names can change in any release.
+//
 // The protocol is a pure state machine, and each node runs one [Machine]. Its inputs come from
 // membership, the links and the local node. Its effects are frames to send and updates to the
 // routing table.

@@ -3,6 +3,8 @@
 // interpreting it. Applications that need a WAMP client should use [kleeblatt/transport/client]
 // instead. For operating a node, see docs/operate/transports.md in the repository.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	           one Server                        one goroutine per loop
 //	┌──────────┐  least    ┌──────────────────────────────────────────────────────┐
 //	│ acceptor ├─ loaded ──▶ wait ─▶ read ─▶ scan ─▶ Handler.Received ─▶ Send     │

@@ -5,6 +5,8 @@
 // internal/node as a Replicator. The kleeblatt binary links none of this
 // package, and no other package imports the Raft libraries.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	SUBSCRIBE ─ Tables ─ Propose ─▶ batch ─▶ leader ─▶ log ─▶ each node's cluster loop ─▶ table ─▶ Applied (own), Add and Remove (others')
 //
 // # Proposals

@@ -2,6 +2,8 @@
 // against a single node. It implements `kleeblatt-chaos compare`, which generates the tables of
 // docs/internals/performance.md.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	table: programs × rows, alternating in each round
 //	                 │
 //	        first CPU│                      last CPU

@@ -1,6 +1,8 @@
 // Package continuity tests the delivery guarantee of kept subscriptions with real node processes
 // and the shipped Go, JavaScript and Python clients.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	seed ─▶ plan: scenes of faults ─▶ signals, packet filters, delays, gates
 //	                                        │
 //	client processes ──────────────── gates ──▶ nodes, each in a network namespace

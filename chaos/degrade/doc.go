@@ -2,6 +2,8 @@
 // proxy in front of a node's ports that delays, stalls, drops, duplicates and
 // reorders traffic. It needs no privileges, so it works with any cluster.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	profile, seed ─▶ schedule (outages, clogs) ─▶ line, one per direction: bottleneck, delay ─▶ flow: jitter, loss, …
 //	                                                                                             │ release times
 //	peer ──TCP──▶ pump: read, wait, write ──▶ node            peer ──UDP──▶ courier: a heap of datagrams ──▶ node

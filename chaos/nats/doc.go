@@ -2,6 +2,8 @@
 // implements only the part of the documented client protocol that benchmarks
 // and scenarios need: INFO, CONNECT, PING, PONG, SUB, UNSUB, PUB and MSG.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	bench.Run ──▶ Session ─┐
 //	                       ├─▶ conn: batches writes, parses in place ──▶ nats-server
 //	scenarios ──▶ Client ──┘

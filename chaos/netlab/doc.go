@@ -3,6 +3,8 @@
 // on the bridge partition them. Real clients check the router's delivery
 // guarantees.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	clients ── bridge ──┬── eth0 n1: kleeblatt serve     rules on the bridge drop packets
 //	(our own namespace) ├── eth0 n2: kleeblatt serve     from one node to another: all of
 //	                    └── eth0 n5: kleeblatt serve     them, only UDP or only TCP

@@ -1,6 +1,8 @@
 // Package null is a minimal router that only forwards messages. It is the baseline for kleeblatt's
 // throughput.
 //
+// This package is not a public API, so its names can change in any release.
+//
 // It forwards publications to subscribers, calls to callees and results to callers, on one thread.
 // It has no realms, roles, patterns, cancellation, limits on calls or clustering, and no option
 // except acknowledge. It supports only MessagePack over WebSocket, and trusts its clients.

@@ -4,6 +4,8 @@
 // `kleeblatt-chaos price`, and CI compares its results with a committed
 // baseline.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	client ── a batch ──▶ node under valgrind's callgrind ── the batch's replies ──▶ client
 //	            ▲                                                             │
 //	            └──────────── the next batch, after all replies ◀─────────────┘

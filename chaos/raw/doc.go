@@ -1,6 +1,8 @@
 // Package raw defines the format of a scenario's results. Each run has one JSON
 // Lines file, which is written during the run and never modified.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	header                        system, nodes, seed, commit, versions, offered load, machine and units
 //	attempt, fault, sample, …     observations as they occurred; t is in seconds since the load began
 //	figure, point                 derived results: the values of tables and the points of curves

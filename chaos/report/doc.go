@@ -1,6 +1,8 @@
 // Package report turns the raw result files of an evaluation into tables and charts. It draws no
 // conclusions.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	raw files ─▶ Load ─▶ Book: cells (scenario × length × nodes × system), each with its runs
 //	                        ├─▶ Markdown: the main tables
 //	                        ├─▶ Chart: the main chart

@@ -2,6 +2,8 @@
 // and records the results. Each run is one cell of the matrix scenario × system
 // × node count.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	Cell ─▶ Run ─▶ systems.Cluster (real processes)        seeded faults: kill -9, SIGTERM, SIGSTOP, partitions
 //	           ├─▶ clients over sockets, the same for all     │
 //	           └─▶ raw file ◀── attempts, faults, samples, figures

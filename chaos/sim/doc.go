@@ -3,6 +3,8 @@
 // directions. Membership is slow, inconsistent and sometimes wrong. Checkers compare the
 // observations of nodes and clients with the guarantees.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	seed ─▶ runParams ─▶ World: events in virtual time
 //	                   │
 //	   clients ─▶ loop ┼ loop ─▶ pipes, datagrams ─▶ network (delay, loss, partitions, held packets)

@@ -3,6 +3,8 @@
 // clients connect, and how to check readiness. Adding a system takes only such
 // a file, and no Go code.
 //
+// This package is not a public API, so its names can change in any release.
+//
 //	*.yaml ─▶ Parse ─▶ System ─▶ Cluster: processes, ports, memory and CPU time from /proc
 //
 // A node is a process group: the process and its children are measured

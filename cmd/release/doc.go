@@ -3,6 +3,8 @@
 // configuration and scripts, the Kubernetes manifest, the Prometheus alert rules and the Grafana
 // dashboard.
 //
+// This package is not a public API, so its names can change in any release.
+//
 // [Bundle] packs a binary and its accompanying files into an archive. [Manual] collects the manual,
 // and [Licences] the licences of all linked modules. [ClientPackages] packs the clients, and
 // [ServerPackages] a binary for pip and npm.

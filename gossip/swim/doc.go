@@ -1,6 +1,8 @@
 // Package swim provides cluster membership and failure detection. It wraps serf and memberlist
 // (SWIM with Lifeguard), and is the only package that imports them.
 //
+// This package is not a public API, so its names can change in any release.
+//
 // SWIM carries only hints: members and their failures, each member's tags (incarnation, link
 // address, protocol version), a table digest in each probe response, and table versions as
 // coalesced, rate-limited user events. The tables themselves are replicated only over the links

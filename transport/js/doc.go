@@ -11,6 +11,8 @@
 // The guide is docs/clients/javascript.md. npm test runs the tests in the folder test against real
 // nodes.
 //
+// Only [ServeHTTP] is a public Go API. The other names can change in any release.
+//
 // The files are immutable and safe for concurrent use. The package imports no other package of this
 // module.
 package js

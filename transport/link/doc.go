@@ -1,6 +1,8 @@
 // Package link implements the reliable, ordered link between two nodes as a pure state machine: it
 // takes inputs and clock ticks, and returns effects.
 //
+// This package is not a public API, so its names can change in any release.
+//
 // A [Machine] represents one peer for one incarnation ([Life]) of the local node. It owns all state
 // that must survive a reconnect: sequence numbers, the windows of unacknowledged frames, reassembly
 // buffers, and frames that wait for a table version.
