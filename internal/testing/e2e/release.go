@@ -8,83 +8,38 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 	"testing"
 )
 
-// firstRelease is the commit of version 0.1. Its nodes, clients, scripts and data directories must
-// keep working with this version.
-const firstRelease = "f47e725e47d0c8bc2ea9fe7d597050349a9c4893"
-
-// SecondRelease is the commit of version 0.2.
-const SecondRelease = "19fa379288f1215e363ce5b9ff8733ebeb71fb6c"
-
-// thirdRelease is the commit of version 0.3.
-const thirdRelease = "1bb8d74b200b985d56ecfe503fa8769593a285c8"
-
-// fourthRelease is the commit of version 0.4.
-const fourthRelease = "0a2be3c301995d448efcc7d4aee57dd45dfd95ca"
-
-// fifthRelease is the commit of version 0.5.
-const fifthRelease = "3827751044e71aece2083bf5e8628829455f8433"
-
-// sixthRelease is the commit of version 0.6.
-const sixthRelease = "ffd37c08cdc60ca5d600e36a3ac6d6e7b954763a"
-
-// SeventhRelease is the commit of version 0.7.
-const SeventhRelease = "719492351d545dff44e1e71db5efcfce1526e7c2"
-
-// eighthRelease is the commit of version 0.8.
-const eighthRelease = "513084392f14cf50c0d04416ad9c8f761406403a"
-
-// ninthRelease is the commit of version 0.9.
-const ninthRelease = "9e3f03ca57bcf4bd6e501275b66c1a38967a2fa2"
-
-// tenthRelease is the commit of version 0.10.
-const tenthRelease = "df145d275c7ef89d0105541a1e19d1ed0583e448"
-
-// eleventhRelease is the commit of version 0.11.
-const eleventhRelease = "c0e03c7691f0ffc2d5b465784668d0a64ea86f4d"
-
-// twelfthRelease is the commit of version 0.12.
-const twelfthRelease = "5ede54dbf921e8de0ed5cc48631881eaeda6f534"
-
-// These functions return the paths of the programs of the releases.
-var (
-	FirstReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(firstRelease) })
-	SecondReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(SecondRelease) })
-	ThirdReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(thirdRelease) })
-	FourthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(fourthRelease) })
-	FifthReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(fifthRelease) })
-	SixthReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(sixthRelease) })
-	SeventhReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(SeventhRelease) })
-	EighthReleaseBinary   = sync.OnceValues(func() (string, error) { return buildCommit(eighthRelease) })
-	NinthReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(ninthRelease) })
-	TenthReleaseBinary    = sync.OnceValues(func() (string, error) { return buildCommit(tenthRelease) })
-	EleventhReleaseBinary = sync.OnceValues(func() (string, error) { return buildCommit(eleventhRelease) })
-	TwelfthReleaseBinary  = sync.OnceValues(func() (string, error) { return buildCommit(twelfthRelease) })
-)
-
-// Release is a released version that has to work beside this one.
+// Release is a released version, whose stored data this version must open.
 type Release struct {
 	Version, Commit string
-	Program         func() (string, error)
+	Program         func() (string, error) // returns the path of its binary
 }
 
 // releases lists the released versions, oldest first.
 var releases = []Release{
-	{"0.1", firstRelease, FirstReleaseBinary},
-	{"0.2", SecondRelease, SecondReleaseBinary},
-	{"0.3", thirdRelease, ThirdReleaseBinary},
-	{"0.4", fourthRelease, FourthReleaseBinary},
-	{"0.5", fifthRelease, FifthReleaseBinary},
-	{"0.6", sixthRelease, SixthReleaseBinary},
-	{"0.7", SeventhRelease, SeventhReleaseBinary},
-	{"0.8", eighthRelease, EighthReleaseBinary},
-	{"0.9", ninthRelease, NinthReleaseBinary},
-	{"0.10", tenthRelease, TenthReleaseBinary},
-	{"0.11", eleventhRelease, EleventhReleaseBinary},
-	{"0.12", twelfthRelease, TwelfthReleaseBinary},
+	newRelease("0.1", "f47e725e47d0c8bc2ea9fe7d597050349a9c4893"),
+	newRelease("0.2", "19fa379288f1215e363ce5b9ff8733ebeb71fb6c"),
+	newRelease("0.3", "1bb8d74b200b985d56ecfe503fa8769593a285c8"),
+	newRelease("0.4", "0a2be3c301995d448efcc7d4aee57dd45dfd95ca"),
+	newRelease("0.5", "3827751044e71aece2083bf5e8628829455f8433"),
+	newRelease("0.6", "ffd37c08cdc60ca5d600e36a3ac6d6e7b954763a"),
+	newRelease("0.7", "719492351d545dff44e1e71db5efcfce1526e7c2"),
+	newRelease("0.8", "513084392f14cf50c0d04416ad9c8f761406403a"),
+	newRelease("0.9", "9e3f03ca57bcf4bd6e501275b66c1a38967a2fa2"),
+	newRelease("0.10", "df145d275c7ef89d0105541a1e19d1ed0583e448"),
+	newRelease("0.11", "c0e03c7691f0ffc2d5b465784668d0a64ea86f4d"),
+	newRelease("0.12", "5ede54dbf921e8de0ed5cc48631881eaeda6f534"),
 }
+
+func newRelease(version, commit string) Release {
+	return Release{version, commit, sync.OnceValues(func() (string, error) { return buildCommit(commit) })}
+}
+
+// LastRelease is the only release that must work in one cluster with this version.
+var LastRelease = releases[len(releases)-1]
 
 // ThisRelease is the program under test, as a release that follows all others.
 var ThisRelease = Release{Version: "this", Program: Build}
@@ -96,8 +51,29 @@ func releaseIndex(version string) int {
 	return slices.IndexFunc(releases, func(r Release) bool { return r.Version == version })
 }
 
+// ReleaseOf returns a released version. It panics if there is none with that number.
+func ReleaseOf(version string) Release { return releases[releaseIndex(version)] }
+
 // Before reports whether r is older than the release with the given version.
 func (r Release) Before(version string) bool { return releaseIndex(r.Version) < releaseIndex(version) }
+
+// RestartAllWith stops every node before it starts any with another program, so that the two
+// versions never meet. It waits for a full mesh.
+func (c *Cluster) RestartAllWith(program func() (string, error)) {
+	c.T.Helper()
+	for _, p := range c.Nodes {
+		p.Signal(syscall.SIGTERM)
+	}
+	for _, p := range c.Nodes {
+		p.AwaitExit()
+	}
+
+	for _, p := range c.Nodes {
+		p.Program = program
+		p.Start()
+	}
+	c.AwaitMesh()
+}
 
 // EachReleaseSince runs a test for a released version and every later one, in parallel. It skips
 // the releases that are not in the git history.

@@ -11,7 +11,7 @@ import (
 
 // pagesAboutReleases may name any release: the upgrade notes, and the measurements.
 var pagesAboutReleases = []string{
-	"docs/operate/upgrading.md", "docs/reference/upgrading-older.md",
+	"docs/CHANGELOG.md", "docs/operate/upgrading.md", "docs/reference/upgrading-older.md",
 	"docs/internals/performance.md", "docs/internals/evaluation.md",
 }
 
@@ -25,7 +25,7 @@ var (
 	afterRelease = regexp.MustCompile(`^ (nodes?|clients?|peers?|(or|and) (later|newer|older|earlier))\b`)
 	unitInText   = regexp.MustCompile(`^ (%|(m?s|[KMG]i?B|CPUs?|times)\b)`)
 
-	releaseComment = regexp.MustCompile(`is the commit of version (\d+\.\d+)`)
+	releaseEntry = regexp.MustCompile(`newRelease\("(\d+\.\d+)"`)
 
 	hexWord        = regexp.MustCompile(`\b[0-9a-f]{7,40}\b`)
 	urlInText      = regexp.MustCompile(`\w+://\S+`)
@@ -87,11 +87,11 @@ func exceptionsLinksIn(line string) []string { return exceptionsLink.FindAllStri
 func TestGuidesNameNoEarlierRelease(t *testing.T) {
 	// A number that no earlier release had is the current version, or that of another program.
 	earlier := map[string]bool{}
-	for _, m := range releaseComment.FindAllStringSubmatch(read(t, "internal/testing/e2e/release.go"), -1) {
+	for _, m := range releaseEntry.FindAllStringSubmatch(read(t, "internal/testing/e2e/release.go"), -1) {
 		earlier[m[1]] = true
 	}
 	if len(earlier) == 0 {
-		t.Fatal("found no releases in internal/testing/e2e/release.go: check releaseComment")
+		t.Fatal("found no releases in internal/testing/e2e/release.go: check releaseEntry")
 	}
 	earlierReleasesIn := func(line string) []string {
 		return slices.DeleteFunc(releasesIn(line), func(release string) bool { return !earlier[release] })
@@ -99,7 +99,7 @@ func TestGuidesNameNoEarlierRelease(t *testing.T) {
 
 	for _, page := range files(t, isManualPage) {
 		if !slices.Contains(pagesAboutReleases, page) {
-			checkProse(t, page, earlierReleasesIn, "describe today's release, and move the remark to the upgrade notes")
+			checkProse(t, page, earlierReleasesIn, "describe today's release, and move the remark to the changelog")
 		}
 	}
 }

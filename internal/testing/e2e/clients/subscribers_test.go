@@ -48,9 +48,8 @@ func awaitOrder(t *testing.T, subscribers []*e2e.Subscriber, n int) {
 }
 
 // checkDelivery publishes numbered events at a node before, during and after a fault. Every
-// subscriber has to receive all of them once and in order. With gapsAllowed it may miss some if it
-// reports a gap.
-func checkDelivery(t *testing.T, subscribers []*e2e.Subscriber, at *e2e.Node, gapsAllowed bool, fault func()) {
+// subscriber has to receive all of them once and in order.
+func checkDelivery(t *testing.T, subscribers []*e2e.Subscriber, at *e2e.Node, fault func()) {
 	t.Helper()
 	publisher := e2e.Connect(t, client.Config{}, at.WS())
 	defer publisher.Close()
@@ -81,10 +80,8 @@ func checkDelivery(t *testing.T, subscribers []*e2e.Subscriber, at *e2e.Node, ga
 		}
 		text := s.Out.String()
 		gap := strings.Contains(text[s.From:], "may be missing")
-		if (missing > 0 && !gap) || (gap && !gapsAllowed) {
+		if missing > 0 || gap {
 			t.Errorf("%s missed %d of %d events, gap reported: %v", s.Name, missing, last, gap)
-		} else if gap {
-			t.Logf("%s reported a gap, and missed %d of %d events", s.Name, missing, last)
 		}
 		s.From = len(text)
 	}
@@ -120,7 +117,7 @@ func thirdPartySubscribers(t *testing.T, first, second string) []*e2e.Subscriber
 func TestClientsThirdPartyResume(t *testing.T) {
 	t.Parallel()
 	c := e2e.StartCluster(t, 3)
-	checkDelivery(t, thirdPartySubscribers(t, c.Nodes[0].Client, c.Nodes[1].Client), c.Nodes[2], false, c.Nodes[0].Kill)
+	checkDelivery(t, thirdPartySubscribers(t, c.Nodes[0].Client, c.Nodes[1].Client), c.Nodes[2], c.Nodes[0].Kill)
 }
 
 func TestClientsThirdPartySkipDeadNodes(t *testing.T) {
@@ -128,7 +125,7 @@ func TestClientsThirdPartySkipDeadNodes(t *testing.T) {
 	n := e2e.StartCluster(t, 1).Nodes[0]
 	subscribers := thirdPartySubscribers(t, deadAddress(t), n.Client)
 	subscribers = append(subscribers, thirdPartySubscribers(t, ports.Address(t), n.Client)...) // it refuses connections
-	checkDelivery(t, subscribers, n, false, func() {})
+	checkDelivery(t, subscribers, n, func() {})
 }
 
 // deadAddress returns a loopback address whose backlog is full, so it ignores connection attempts
@@ -155,8 +152,8 @@ func deadAddress(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// shippedSubscribers starts kleeblatt.js and `kleeblatt sub --keep` of release 0.2 or of this
-// version. They connect to the nodes in the given order.
+// shippedSubscribers starts kleeblatt.js and `kleeblatt sub --keep` of the last release or of
+// this version. They connect to the nodes in the given order.
 func shippedSubscribers(t *testing.T, old bool, nodes ...*e2e.Node) []*e2e.Subscriber {
 	t.Helper()
 	dir, node := javaScript(t)
@@ -164,14 +161,14 @@ func shippedSubscribers(t *testing.T, old bool, nodes ...*e2e.Node) []*e2e.Subsc
 	module := "./kleeblatt/kleeblatt.js"
 	name := "current"
 	if old {
-		e2e.NeedCommit(t, e2e.SecondRelease)
-		program = e2e.SecondReleaseBinary
+		e2e.NeedCommit(t, e2e.LastRelease.Commit)
+		program = e2e.LastRelease.Program
 		module = "./released.mjs"
-		name = "0.2"
+		name = e2e.LastRelease.Version
 	}
 	binary := e2e.Built(t, program)
 	if old {
-		source, err := e2e.Execute("", "git", "show", e2e.SecondRelease+":transport/js/kleeblatt.js")
+		source, err := e2e.Execute("", "git", "show", e2e.LastRelease.Commit+":transport/js/kleeblatt.js")
 		if err == nil {
 			err = os.WriteFile(filepath.Join(dir, module), []byte(source), 0o600)
 		}
@@ -191,24 +188,15 @@ func shippedSubscribers(t *testing.T, old bool, nodes ...*e2e.Node) []*e2e.Subsc
 	}
 }
 
-// TestClientsOfVersion02Resume checks that the clients of release 0.2 miss nothing when their
-// current node is killed.
-func TestClientsOfVersion02Resume(t *testing.T) {
-	t.Parallel()
-	javaScript(t)
-	c := e2e.StartCluster(t, 3)
-	checkDelivery(t, shippedSubscribers(t, true, c.Nodes...), c.Nodes[2], false, c.Nodes[0].Kill)
-}
-
-// TestClientsInRollingUpgrade upgrades a cluster of release 0.2 node by node. Old and current
-// clients move between old and current nodes, and none may miss an event without reporting a gap.
+// TestClientsInRollingUpgrade upgrades a cluster of the last release node by node. Old and current
+// clients move between old and current nodes, and none may miss an event.
 func TestClientsInRollingUpgrade(t *testing.T) {
 	t.Parallel()
 	javaScript(t)
 	// A short drain_timeout shortens the time over which the clients of a node spread their moves.
 	c := e2e.NewCluster(t, 3, "--drain-timeout", "4s")
 	for _, p := range c.Nodes {
-		p.Program = e2e.SecondReleaseBinary
+		p.Program = e2e.LastRelease.Program
 		p.Start()
 	}
 	c.AwaitMesh()
@@ -217,14 +205,14 @@ func TestClientsInRollingUpgrade(t *testing.T) {
 	n3 := c.Nodes[2]
 	var subscribers []*e2e.Subscriber
 	for _, old := range []bool{true, false} {
-		// The first ones move twice, or with every upgrade if they are old. The others reach
-		// a current node while the cluster is still mixed.
+		// The first ones move to an old node, and the others to a current node while the cluster
+		// is still mixed.
 		subscribers = append(subscribers, shippedSubscribers(t, old, n1, n2, n3)...)
 		subscribers = append(subscribers, shippedSubscribers(t, old, n2, n1, n3)...)
 	}
 	for i, p := range c.Nodes {
 		t.Log("upgrading", p.Name)
-		checkDelivery(t, subscribers, c.Nodes[(i+1)%3], true, func() {
+		checkDelivery(t, subscribers, c.Nodes[(i+1)%3], func() {
 			p.Stop()
 			p.Program = e2e.Build
 			p.Start()

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"testing"
 
-	"kleeblatt/internal/testing/e2e"
-	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/transport/client"
 )
 
@@ -166,21 +164,6 @@ func TestPastJoinsLiveEventsDuringARelease(t *testing.T) {
 	for _, g := range pages {
 		g.expect(numbers(1, s.last))
 	}
-}
-
-func TestEventsWaitForAnOlderNodeWithHistories(t *testing.T) {
-	const history = `history: ["realm1,app.room.7,per_topic=10"]`
-	s := newSite(t)
-	node, _ := s.start(1, s.db.URL(), history)
-	ann := s.open(node, "ann", room)
-	old := s.ExtraNode("old", "--config", testutil.TempFile(t, "old.yaml", baseConfig+history))
-	old.Program = e2e.SixthReleaseBinary
-	old.Start()
-	s.awaitAlarm(node, "postgres_failing", "node old runs release 0.6", "upgrade it")
-	events := s.publish(room, 3)
-	s.awaitSQL("SELECT count(*) FROM kleeblatt.events", "3")
-	old.Stop()
-	ann.expect(events)
 }
 
 // pendingRechecks returns a statement that adds rechecks which the relay leaves pending.

@@ -27,7 +27,8 @@ func (s *site) runTool(program, user string, args ...string) {
 
 func TestMigrationFromRelease07(t *testing.T) {
 	s := newSite(t)
-	oldSchema, err := e2e.Execute("", e2e.Built(t, e2e.SeventhReleaseBinary), "postgres-schema")
+	old := e2e.ReleaseOf("0.7")
+	oldSchema, err := e2e.Execute("", e2e.Built(t, old.Program), "postgres-schema")
 	s.must(err)
 	s.sql(`DROP SCHEMA kleeblatt CASCADE;
 		CREATE USER owner; CREATE USER app; CREATE USER nodes; CREATE USER backup; CREATE USER auditor; CREATE USER anon;
@@ -38,19 +39,22 @@ func TestMigrationFromRelease07(t *testing.T) {
 		GRANT SELECT ON ALL TABLES IN SCHEMA kleeblatt TO auditor; GRANT SELECT ON ALL SEQUENCES IN SCHEMA kleeblatt TO auditor;
 		GRANT EXECUTE ON FUNCTION kleeblatt.publish, kleeblatt.recheck TO app;
 		GRANT EXECUTE ON FUNCTION kleeblatt.advance_v1, kleeblatt.work_v1 TO nodes`)
-	current, _ := s.start(1, s.urlOf("nodes"), withTokens)
-	s.awaitAlarm(current, "postgres_schema", "version 1", "kleeblatt postgres-schema")
-	old := s.ExtraNode("old", "--config", s.configFile)
-	old.Program = e2e.SeventhReleaseBinary
-	old.Start()
-	s.Nodes = append(s.Nodes, old)
-	s.AwaitMesh()
-	s.startAuthorizer(old)
-	ann := s.open(old, "ann", news, room, "other.news", "other.refused")
-	bob := s.open(old, "bob", news, room)
 
+	c := e2e.NewCluster(t, 1)
+	node := c.Nodes[0]
+	node.Program = old.Program
+	s.startCluster(c, s.urlOf("nodes"), withTokens)
 	s.denied.Store(relayUser+" other.refused", true)
 	refused := s.publish("other.refused", 1)
+	s.awaitSQL("SELECT count(*) FROM kleeblatt.refused", "1")
+
+	c.RestartAllWith(e2e.Build)
+	s.startAuthorizer(node)
+	s.awaitAlarm(node, "postgres_schema", "version 1", "kleeblatt postgres-schema")
+	ann := s.open(node, "ann", news, room, "other.news", "other.refused")
+	bob := s.open(node, "bob", news, room)
+
+	// The migration finds held events, a refused one and an open batch.
 	s.denied.Store("bob "+room, true)
 	s.holdBack("bob")
 	held := s.publish(news, 5)
@@ -63,9 +67,7 @@ func TestMigrationFromRelease07(t *testing.T) {
 
 	s.sql(pgrelay.Schema) // as the superuser, although the owner has installed version 1
 	s.sql("SET LOCAL ROLE app; SELECT kleeblatt.revoke_token('first')")
-	s.awaitRevoked(old, "first")
-	current.Stop()
-	s.sql("SET LOCAL ROLE app; SELECT kleeblatt.revoke_token('second')")
+	s.awaitRevoked(node, "first")
 	s.failing.Delete(relayUser)
 	ann.expect(held, secret, blocked, pending)
 	bob.expect()
@@ -74,19 +76,6 @@ func TestMigrationFromRelease07(t *testing.T) {
 	s.denied.Clear()
 	s.sql("SELECT kleeblatt.requeue()")
 	ann.expect(held, secret, blocked, pending, refused)
-
-	current.Start()
-	s.awaitRevoked(old, "second")
-	s.AwaitMesh()
-	s.startAuthorizer(current)
-	cat := s.open(current, "cat", news)
-	first := s.publish(news, 1)
-	cat.expect(first)
-	old.Stop()
-	cat.expect(first, s.publish(news, 1))
-	if cat.gaps.Load() > 0 {
-		t.Error("a peer of release 0.7 has counted as a stranger")
-	}
 
 	s.runTool("pg_dump", "backup")
 	s.runTool("pg_dump", "auditor")

@@ -23,6 +23,9 @@ import (
 // These tests check that the stored events and revocations of a release reach this version, by
 // disk, backup and handover.
 
+// memoryRealm is a value of --realm that stores nothing in the data directory.
+const memoryRealm = "realm1,durable=no"
+
 // archive is the state that a cluster has acknowledged.
 type archive struct {
 	t       *testing.T
@@ -30,10 +33,6 @@ type archive struct {
 	events  map[string][]string // by topic: PUBLISHER/NUMBER, each publisher's in order
 	states  []string            // the topics of retained events
 	revoked []string            // tokens
-
-	// unorderedTopic is the topic, if any, whose events have to be present exactly once, but in no
-	// particular order.
-	unorderedTopic string
 }
 
 // newArchive returns a cluster of a release that has not been started yet.
@@ -106,12 +105,8 @@ func (a *archive) expect(p *e2e.Node, when string) {
 		for _, e := range events {
 			got = append(got, e.Args[0])
 		}
-		order := byPublisher
-		if topic == a.unorderedTopic {
-			order = strings.Compare
-		}
-		slices.SortStableFunc(got, order)
-		slices.SortStableFunc(acknowledged, order)
+		slices.SortStableFunc(got, byPublisher)
+		slices.SortStableFunc(acknowledged, byPublisher)
 		if !slices.Equal(got, acknowledged) {
 			missing := slices.DeleteFunc(slices.Clone(acknowledged), func(value string) bool {
 				return slices.Contains(got, value)
@@ -120,10 +115,12 @@ func (a *archive) expect(p *e2e.Node, when string) {
 				when, p.Name, len(got), len(acknowledged), topic, missing)
 		}
 	}
-	e2e.Eventually(t, when+": "+p.Name+" has all retained events", func() bool {
-		return int(p.Metric("kleeblatt_retained_events", "")) == len(a.states)
-	})
+	e2e.Eventually(t, when+": "+p.Name+" has all retained events", func() bool { return a.hasStates(p) })
 	p.ExpectBanned(a.revoked)
+}
+
+func (a *archive) hasStates(p *e2e.Node) bool {
+	return int(p.Metric("kleeblatt_retained_events", "")) == len(a.states)
 }
 
 func TestReleaseStoreAndBackupOpen(t *testing.T) { e2e.EachReleaseSince(t, "0.3", storeAndBackupOpen) }
@@ -172,37 +169,63 @@ func storeAndBackupOpen(t *testing.T, r e2e.Release) {
 	a.expect(p, "with a backup as the store")
 }
 
-func TestReleaseRollingUpgradeLosesNothing(t *testing.T) {
-	e2e.EachReleaseSince(t, "0.3", rollingUpgrade)
+// twoDisksConfig makes the rooms wait for two disks, which releases since 0.5 support.
+var twoDisksConfig = strings.Replace(e2e.ArchiveConfig, "per_topic=1000", "per_topic=1000,max_age=7d,disks=2", 1)
+
+// TestReleaseStoresOfAClusterOpen stops a cluster of each release, and starts this version on its
+// stores.
+func TestReleaseStoresOfAClusterOpen(t *testing.T) {
+	e2e.EachReleaseSince(t, "0.3", func(t *testing.T, r e2e.Release) {
+		configs := map[string]string{"durable": e2e.ArchiveConfig}
+		if !r.Before("0.5") {
+			configs["two disks"] = twoDisksConfig
+		}
+
+		for name, config := range configs {
+			t.Run(name, func(t *testing.T) {
+				t.Parallel()
+				storesOfClusterOpen(t, r, config)
+			})
+		}
+	})
 }
 
-// Here all nodes date their events, which those of 0.10 and earlier do not.
-func TestReleaseRolloutOfThisOneKeepsTheOrderOfHistories(t *testing.T) {
+func storesOfClusterOpen(t *testing.T, r e2e.Release, config string) {
+	c, a := newArchive(t, r, 3, e2e.DurableRealm, config)
+	for _, p := range c.Nodes {
+		p.Start()
+	}
+	c.AwaitMesh()
+	a.fill(c.Nodes[0], "old")
+	for _, p := range c.Nodes {
+		e2e.Eventually(t, p.Name+" has all retained events", func() bool { return a.hasStates(p) })
+	}
+
+	c.RestartAllWith(e2e.Build)
+	for _, p := range c.Nodes {
+		a.expect(p, "after the upgrade")
+	}
+}
+
+func TestReleaseRollingUpgradeLosesNothing(t *testing.T) {
+	t.Parallel()
+	rollingUpgrade(t, e2e.LastRelease)
+}
+
+func TestRollingRestartLosesNothing(t *testing.T) {
 	t.Parallel()
 	rollingUpgrade(t, e2e.ThisRelease)
 }
 
 func rollingUpgrade(t *testing.T, r e2e.Release) {
-	type setup struct{ realm, config string }
-	setups := map[string]setup{
+	for name, s := range map[string]struct{ realm, config string }{
 		"durable":   {e2e.DurableRealm, e2e.ArchiveConfig},
-		"in memory": {"realm1", e2e.ArchiveConfig},
-	}
-	if !r.Before("0.5") {
-		setups["two disks"] = setup{
-			e2e.DurableRealm,
-			strings.Replace(e2e.ArchiveConfig, "per_topic=1000", "per_topic=1000,max_age=7d,disks=2", 1),
-		}
-	}
-	for name, s := range setups {
+		"in memory": {memoryRealm, e2e.ArchiveConfig},
+		"two disks": {e2e.DurableRealm, twoDisksConfig},
+	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c, a := newArchive(t, r, 3, s.realm, s.config)
-			if r.Before("0.10") {
-				// These releases can swap two events of a publisher when they merge the copies of a
-				// history without per_topic.
-				a.unorderedTopic = "com.log"
-			}
 			if _, err := e2e.Build(); err != nil { // the publishers would fill the histories while it compiles
 				t.Fatal(err)
 			}
@@ -235,15 +258,7 @@ func rollingUpgrade(t *testing.T, r e2e.Release) {
 					}
 				})
 			}
-			if r.Before("0.6") {
-				for _, p := range c.Nodes {
-					restartWith(p, e2e.Build)
-					c.AwaitMesh()
-				}
-				c.Nodes[0].AwaitSafeToStop(time.Minute)
-			} else {
-				upgradeAndRollBackWithWait(t, c, a, r)
-			}
+			upgradeAndRollBackWithWait(c, a, r)
 			stop()
 			publishers.Wait()
 			for _, p := range c.Nodes {
@@ -261,14 +276,12 @@ func restartWith(p *e2e.Node, program func() (string, error)) {
 
 // upgradeAndRollBackWithWait follows the manual: after each restart, it runs only the kleeblatt
 // wait that is installed on that node.
-func upgradeAndRollBackWithWait(t *testing.T, c *e2e.Cluster, a *archive, r e2e.Release) {
-	for i, p := range c.Nodes {
+func upgradeAndRollBackWithWait(c *e2e.Cluster, a *archive, r e2e.Release) {
+	for _, p := range c.Nodes {
 		restartWith(p, e2e.Build)
-		out := p.Operate(e2e.Build, "wait", "--timeout", "1m")
-		if older := len(c.Nodes) - 1 - i; r.Version == "0.6" && strings.Count(out, "Not verified") != older {
-			t.Errorf("with %d older nodes, wait prints %q", older, out)
-		}
+		p.Operate(e2e.Build, "wait", "--timeout", "1m")
 	}
+
 	a.revoked = append(a.revoked, c.Nodes[0].BanUser("after the upgrade"))
 	for _, p := range c.Nodes {
 		restartWith(p, r.Program)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,17 +15,17 @@ import (
 	"kleeblatt/internal/testing/testutil"
 )
 
-// eachRelease runs a test for every released version, in parallel.
-func eachRelease(t *testing.T, test func(*testing.T, e2e.Release)) {
-	e2e.EachReleaseSince(t, "0.1", test)
-}
+// documentedPackages are the Go packages that the manual presents as an API.
+var documentedPackages = []string{"gossip/node", "transport/client", "transport/client/outbox", "transport/js"}
 
-// TestReleaseExamples checks that the examples of each release still build and print the same
-// output.
-func TestReleaseExamples(t *testing.T) { eachRelease(t, examplesWork) }
-
-func examplesWork(t *testing.T, r e2e.Release) {
+// TestReleaseExamples checks that the last release's examples of the documented packages still
+// build and print the same output.
+func TestReleaseExamples(t *testing.T) {
+	t.Parallel()
+	r := e2e.LastRelease
 	e2e.NeedProcesses(t)
+	e2e.NeedCommit(t, r.Commit)
+
 	top, err := e2e.Execute("", "git", "rev-parse", "--show-toplevel")
 	if err != nil {
 		t.Fatal(err)
@@ -37,8 +38,7 @@ func examplesWork(t *testing.T, r e2e.Release) {
 	words := []string{"go", "test", "-count=1", "-run", "^Example", "-v", "-overlay", ""}
 	overlay := struct{ Replace map[string]string }{map[string]string{}}
 	for i, file := range strings.Fields(files) {
-		// Other modules cannot import internal packages.
-		if filepath.Base(file) != "example_test.go" || strings.HasPrefix(file, "internal/") {
+		if filepath.Base(file) != "example_test.go" || !slices.Contains(documentedPackages, filepath.Dir(file)) {
 			continue
 		}
 		text, err := e2e.Execute(top, "git", "show", r.Commit+":"+file)

@@ -24,8 +24,8 @@ const (
 var largePadding = strings.Repeat("x", 24<<10)
 
 // newSmallArchive starts nodes of release 0.8 that see a small machine in /proc/meminfo.
-func newSmallArchive(t *testing.T, nodes int, realm, config string) (*e2e.Cluster, *archive) {
-	c, a := newArchive(t, e2e.Release{Program: e2e.EighthReleaseBinary}, nodes, realm, config)
+func newSmallArchive(t *testing.T, nodes int, config string) (*e2e.Cluster, *archive) {
+	c, a := newArchive(t, e2e.ReleaseOf("0.8"), nodes, e2e.DurableRealm, config)
 	meminfo := testutil.TempFile(t, "meminfo", fmt.Sprintf("MemTotal: %d kB\n", smallMachineKiB))
 	prefix := []string{
 		"unshare", "--mount", "sh", "-c",
@@ -76,7 +76,7 @@ func TestReleaseFullStoreOpensWholeOnASmallMachine(t *testing.T) {
 	} {
 		t.Run(key, func(t *testing.T) {
 			t.Parallel()
-			c, a := newSmallArchive(t, 1, e2e.DurableRealm, config)
+			c, a := newSmallArchive(t, 1, config)
 			p := c.Nodes[0]
 			a.fillWithLargeEvents(p, eventsBeyondSmallBudgets)
 
@@ -88,7 +88,7 @@ func TestReleaseFullStoreOpensWholeOnASmallMachine(t *testing.T) {
 				awaitKeptBudgets(p, key, "limits.retained_total")
 			}
 
-			restartWith(p, e2e.EighthReleaseBinary)
+			restartWith(p, e2e.ReleaseOf("0.8").Program)
 			c.AwaitMesh()
 			a.expect(p, "after a rollback")
 		})
@@ -97,7 +97,7 @@ func TestReleaseFullStoreOpensWholeOnASmallMachine(t *testing.T) {
 
 func TestReleaseSmallStoreGetsTheBudgetsOfItsMachine(t *testing.T) {
 	t.Parallel()
-	c, a := newSmallArchive(t, 1, e2e.DurableRealm, e2e.ArchiveConfig)
+	c, a := newSmallArchive(t, 1, e2e.ArchiveConfig)
 	p := c.Nodes[0]
 	a.fillWithLargeEvents(p, 2)
 	restartWith(p, e2e.Build)
@@ -115,16 +115,18 @@ func TestReleaseSmallStoreGetsTheBudgetsOfItsMachine(t *testing.T) {
 	}
 }
 
-// Without a durable realm, the data is only on the peers. The last restarts find no node of 0.8 any
-// more.
-func TestReleaseRollingUpgradeOnSmallMachinesEvictsNothing(t *testing.T) {
+// A node that has lost its disk finds the data, and the budgets that it needs, only on its peer.
+func TestReleaseFullStoreReachesAnEmptyPeerOnASmallMachine(t *testing.T) {
 	t.Parallel()
-	c, a := newSmallArchive(t, 2, "realm1", e2e.ArchiveConfig)
+	c, a := newSmallArchive(t, 2, e2e.ArchiveConfig)
 	a.fillWithLargeEvents(c.Nodes[0], eventsBeyondSmallBudgets)
+	c.RestartAllWith(e2e.Build)
 
-	for _, p := range append(c.Nodes, c.Nodes[0]) {
-		restartWith(p, e2e.Build)
-		c.AwaitMesh()
+	emptied := c.Nodes[1]
+	emptied.Data = t.TempDir()
+	restartWith(emptied, e2e.Build)
+	c.AwaitMesh()
+	for _, p := range c.Nodes {
 		awaitKeptBudgets(p, "limits.history_bytes", "limits.retained_total")
 	}
 

@@ -6,8 +6,9 @@ import (
 	"kleeblatt/internal/testing/e2e"
 )
 
-// TestReleaseNetworkPartition is the same with a released version on both sides of the partition,
-// and this version on one.
+// TestReleaseNetworkPartition has the last release on both sides of a partition, and this version
+// on one.
 func TestReleaseNetworkPartition(t *testing.T) {
-	eachRelease(t, func(t *testing.T, r e2e.Release) { e2e.CheckPartition(t, r.Program, e2e.Build, r.Program) })
+	t.Parallel()
+	e2e.CheckPartition(t, e2e.LastRelease.Program, e2e.Build, e2e.LastRelease.Program)
 }

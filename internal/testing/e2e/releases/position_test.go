@@ -22,6 +22,7 @@ type movingPage struct {
 	position      any
 	sincePosition [][2]uint64 // the subscription and publication ids of the events that have followed the position
 	shown         []string
+	allowedGaps   []string // the reasons of the gap notices that are no error
 }
 
 // receive reads one message, and records it if it is an event or a position.
@@ -45,8 +46,10 @@ func (p *movingPage) receive() (message []any) {
 	}
 	p.position = args[0]
 	p.sincePosition = [][2]uint64{}
-	if gaps := args[1].([]any); len(gaps) > 0 {
-		p.T.Errorf("gap notices after the events %q: %v", p.shown, gaps)
+	for _, gap := range args[1].([]any) {
+		if reason := gap.(map[string]any)["reason"].(string); !slices.Contains(p.allowedGaps, reason) {
+			p.T.Errorf("a gap notice after the events %q: %v", p.shown, gap)
+		}
 	}
 	return message
 }
@@ -70,25 +73,55 @@ func (p *movingPage) resumeOn(n *e2e.Node) {
 	p.request(`[48,%d,{},"kleeblatt.session.resume",%s]`, args)
 }
 
-func TestReleaseSharesPositions(t *testing.T) { e2e.EachReleaseSince(t, "0.7", sharesPositions) }
+// openPage returns a page that has begun with a call of last, so that its positions have floors.
+func openPage(n *e2e.Node) *movingPage {
+	page := &movingPage{sincePosition: [][2]uint64{}}
+	page.resumeOn(n)
+	page.request(`[48,%d,{},"kleeblatt.session.last",[%.0f,2]]`, page.subscription)
+	for page.position == nil {
+		page.receive()
+	}
 
-// sharesPositions moves a page between this version and a release. Both publish while the page is
-// away. The page begins with a call of last, so that its positions have floors.
-func sharesPositions(t *testing.T, r e2e.Release) {
+	page.shown = nil
+	return page
+}
+
+// TestReleasePositionsStayValid resumes a page after its node has been upgraded.
+func TestReleasePositionsStayValid(t *testing.T) {
+	e2e.EachReleaseSince(t, "0.7", func(t *testing.T, r e2e.Release) {
+		c := startDurableNode(t, r)
+		n := c.Nodes[0]
+		receipt := publishOnceThrough(n, 1, "")
+		page := openPage(n)
+		page.Conn.Close()
+
+		c.RestartAllWith(e2e.Build)
+		page.allowedGaps = []string{"evicted", "unreachable"} // the replay buffers have ended with the node
+		page.resumeOn(n)
+		publishOnceThrough(n, 2, receipt)
+		for len(page.shown) == 0 {
+			page.receive()
+		}
+
+		if want := []string{"2"}; !slices.Equal(page.shown, want) {
+			t.Errorf("after the upgrade, the page shows %q, want %q", page.shown, want)
+		}
+	})
+}
+
+// TestReleaseSharesPositions moves a page between this version and the last release. Both publish
+// while the page is away.
+func TestReleaseSharesPositions(t *testing.T) {
+	t.Parallel()
 	c := e2e.NewCluster(t, 2, "--config", testutil.TempFile(t, "node.yaml", retriesConfig))
-	c.Nodes[1].Program = r.Program
+	c.Nodes[1].Program = e2e.LastRelease.Program
 	for _, n := range c.Nodes {
 		n.Start()
 	}
 	c.AwaitMesh()
 	receipt := publishOnceThrough(c.Nodes[0], 1, "")
-	page := &movingPage{sincePosition: [][2]uint64{}}
-	page.resumeOn(c.Nodes[0])
-	page.request(`[48,%d,{},"kleeblatt.session.last",[%.0f,2]]`, page.subscription)
-	for page.position == nil {
-		page.receive()
-	}
-	page.shown = nil
+	page := openPage(c.Nodes[0])
+
 	var want []string
 	publishOnEachNode := func() {
 		for _, n := range c.Nodes {

@@ -15,8 +15,8 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// These tests check that a release and this version read each other's receipts, and each other's
-// stored records of dropped events.
+// These tests check that this version reads the receipts of the releases, and their stored records
+// of dropped events.
 
 const retriesConfig = `
 limits: {history_bytes: 1MiB}
@@ -76,11 +76,33 @@ func expectHistory(p *e2e.Node, when, topic string, reason any, want ...string) 
 	}
 }
 
-func TestReleaseAcceptsReceipts(t *testing.T) { e2e.EachReleaseSince(t, "0.3", acceptsReceipts) }
+// TestReleaseReceiptsStayValid continues a publisher's sequence after its node has been upgraded.
+func TestReleaseReceiptsStayValid(t *testing.T) {
+	e2e.EachReleaseSince(t, "0.3", func(t *testing.T, r e2e.Release) {
+		c := startDurableNode(t, r)
+		p := c.Nodes[0]
+		receipt := publishOnceThrough(p, 1, "")
 
-func acceptsReceipts(t *testing.T, r e2e.Release) {
+		c.RestartAllWith(e2e.Build)
+		publishOnceThrough(p, 2, receipt)
+		expectHistory(p, "after the upgrade", "com.short", nil, "1", "2")
+	})
+}
+
+// startDurableNode starts a single node of a release, with retriesConfig.
+func startDurableNode(t *testing.T, r e2e.Release) *e2e.Cluster {
+	c := e2e.NewCluster(t, 1, "--realm", e2e.DurableRealm, "--config", testutil.TempFile(t, "node.yaml", retriesConfig))
+	c.Nodes[0].Program = r.Program
+	c.Nodes[0].Start()
+	c.AwaitMesh()
+	return c
+}
+
+// TestReleaseAcceptsReceipts moves a publisher between this version and the last release.
+func TestReleaseAcceptsReceipts(t *testing.T) {
+	t.Parallel()
 	c := e2e.NewCluster(t, 2, "--config", testutil.TempFile(t, "node.yaml", retriesConfig))
-	c.Nodes[1].Program = r.Program
+	c.Nodes[1].Program = e2e.LastRelease.Program
 	for _, p := range c.Nodes {
 		p.Start()
 	}
@@ -99,16 +121,8 @@ func TestReleaseSharesStoredRetryMarks(t *testing.T) {
 }
 
 func sharesStoredRetryMarks(t *testing.T, r e2e.Release) {
-	c := e2e.NewCluster(t, 1, "--realm", e2e.DurableRealm, "--config", testutil.TempFile(t, "node.yaml", retriesConfig))
+	c := startDurableNode(t, e2e.ThisRelease)
 	p := c.Nodes[0]
-	restart := func(program func() (string, error)) {
-		p.Stop()
-		p.Program = program
-		p.Start()
-		c.AwaitMesh()
-	}
-	p.Start()
-	c.AwaitMesh()
 	for n := 1; n <= 3; n++ {
 		publishOnceThrough(p, n, "")
 	}
@@ -117,18 +131,18 @@ func sharesStoredRetryMarks(t *testing.T, r e2e.Release) {
 		exchange(publisher, `[16,%d,{"acknowledge":true},"com.room.%d",[%q]]`, room, strings.Repeat("x", 1200))
 	}
 	publisher.Conn.Close()
-	restart(e2e.Build)
+	c.RestartAllWith(e2e.Build)
 	expectHistory(p, "after a restart", "com.room.0", "evicted")
 
-	restart(r.Program)
+	c.RestartAllWith(r.Program)
 	publishOnceThrough(p, 1, "")
 	expectHistory(p, "the release with this version's marks", "com.short", nil, "2", "3")
 	publishOnceThrough(p, 4, "")
 
-	restart(e2e.Build)
+	c.RestartAllWith(e2e.Build)
 	expectHistory(p, "with the marks of the release", "com.short", nil, "3", "4")
 	publishOnceThrough(p, 5, "")
-	restart(e2e.Build)
+	c.RestartAllWith(e2e.Build)
 	publishOnceThrough(p, 2, "")
 	expectHistory(p, "after a late retry", "com.short", nil, "4", "5")
 }

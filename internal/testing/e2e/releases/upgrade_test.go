@@ -17,7 +17,7 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// These tests run released versions and this one in the same cluster.
+// These tests check routing before, during and after an upgrade.
 
 // town is a cluster with one client per node, each of which is a subscriber and a callee.
 type town struct {
@@ -25,7 +25,8 @@ type town struct {
 	at    map[*e2e.Node]*client.Client
 	heard map[*e2e.Node]chan string
 	sent  int
-	news  bool // the tables have elements unknown to version 0.1
+
+	epochs map[*e2e.Node]uint64 // at the last check
 }
 
 // found returns a cluster that has not been started yet, a node for each program.
@@ -35,6 +36,7 @@ func found(t *testing.T, programs ...func() (string, error)) *town {
 		Cluster: e2e.NewCluster(t, len(programs)),
 		at:      map[*e2e.Node]*client.Client{},
 		heard:   map[*e2e.Node]chan string{},
+		epochs:  map[*e2e.Node]uint64{},
 	}
 	for i, p := range w.Nodes {
 		p.Program = programs[i]
@@ -58,6 +60,13 @@ func (tw *town) settle() {
 		e2e.Register(t, c, "com.any", wamp.RoundRobin, p.Name)
 	}
 	tw.awaitRoutes()
+	tw.retain()
+}
+
+// retain publishes the event that hasKept expects.
+func (tw *town) retain() {
+	t := tw.T
+	t.Helper()
 	ctx, cancel := e2e.Context(t)
 	defer cancel()
 	keep := &client.PublishOptions{Acknowledge: true, RawOptions: json.RawMessage(`{"acknowledge":true,"retain":true}`)}
@@ -183,14 +192,11 @@ func (tw *town) complained(when string) {
 		for _, m := range [][2]string{
 			{"kleeblatt_dropped_total", "frame_unreadable"}, {"kleeblatt_dropped_total", "node_too_old"},
 			{"kleeblatt_gossip_alarms_total", ""}, {"kleeblatt_link_refused_total", ""},
-			{"kleeblatt_name_conflicts_total", ""},
+			{"kleeblatt_name_conflicts_total", ""}, {"kleeblatt_dropped_total", "table_entry_unknown"},
 		} {
 			if n := p.Metric(m[0], m[1]); n != 0 {
 				tw.T.Errorf("%s: %s counts %v of %s %s", when, p.Name, n, m[0], m[1])
 			}
-		}
-		if n := p.Metric("kleeblatt_dropped_total", "table_entry_unknown"); n != 0 && !tw.news {
-			tw.T.Errorf("%s: %s has skipped %v elements of the tables", when, p.Name, n)
 		}
 		e2e.Eventually(tw.T, p.Name+" understands the answers to its probes", func() bool {
 			return p.Metric("kleeblatt_swim_probes_answered_total", "") > 0
@@ -223,53 +229,74 @@ func metricTypes(p *e2e.Node) []string {
 	return types
 }
 
-// TestReleaseUpgrade upgrades a cluster of each release node by node, and downgrades it again.
-// Clients miss nothing, and the metrics keep their names and types.
-func TestReleaseUpgrade(t *testing.T) { eachRelease(t, upgrades) }
+// checkEpochs checks that each node has kept its name, and that its epoch has not gone back.
+func (tw *town) checkEpochs(when string) {
+	tw.T.Helper()
+	for _, p := range tw.Nodes {
+		s, err := p.Status()
+		if err != nil || s.Node != p.Name || s.Epoch < tw.epochs[p] {
+			tw.T.Errorf("%s: %s is %s, of epoch %d after %d: %v", when, p.Name, s.Node, s.Epoch, tw.epochs[p], err)
+		}
+		tw.epochs[p] = s.Epoch
+	}
+}
 
-func upgrades(t *testing.T, r e2e.Release) {
+// TestReleaseDataDirectoriesOpen stops a cluster of each release, and starts this version on its
+// data directories.
+func TestReleaseDataDirectoriesOpen(t *testing.T) {
+	e2e.EachReleaseSince(t, "0.1", func(t *testing.T, r e2e.Release) {
+		w := found(t, r.Program, r.Program, r.Program)
+		w.settle()
+		w.checkEpochs("before the upgrade")
+
+		w.RestartAllWith(e2e.Build)
+		w.awaitRoutes()
+		w.retain() // the releases kept it only in memory
+		w.works("after the upgrade")
+		w.checkEpochs("after the upgrade")
+	})
+}
+
+// TestReleaseUpgrade upgrades a cluster of the last release node by node, and rolls it back.
+// Clients miss nothing, and the metrics keep their names and types.
+func TestReleaseUpgrade(t *testing.T) {
+	t.Parallel()
+	r := e2e.LastRelease
 	w := found(t, r.Program, r.Program, r.Program)
 	w.settle()
-	epochs := map[*e2e.Node]uint64{}
-	grows := func(when string) {
-		for _, p := range w.Nodes {
-			s, err := p.Status()
-			if err != nil || s.Node != p.Name || s.Epoch < epochs[p] {
-				t.Errorf("%s: %s is %s, of epoch %d after %d: %v", when, p.Name, s.Node, s.Epoch, epochs[p], err)
-			}
-			epochs[p] = s.Epoch
-		}
-	}
+	w.checkEpochs("before the upgrade")
 	w.works("before the upgrade")
 	before := metricTypes(w.Nodes[0])
+
 	for i, p := range w.Nodes {
 		w.becomes(p, e2e.Build, i == 1)
 		when := fmt.Sprint(i+1, " upgraded")
 		w.works(when)
-		grows(when)
+		w.checkEpochs(when)
 	}
+
 	after := metricTypes(w.Nodes[0])
 	if lost := slices.DeleteFunc(before, func(line string) bool {
 		return slices.Contains(after, line)
 	}); len(lost) > 0 {
 		t.Errorf("metrics of release %s are missing: %q", r.Version, lost)
 	}
+
 	back := slices.Clone(w.Nodes)
 	slices.Reverse(back)
 	for i, p := range back {
 		w.becomes(p, r.Program, i == 1)
 		when := fmt.Sprint(i+1, " on the way back")
 		w.works(when)
-		grows(when)
+		w.checkEpochs(when)
 	}
 }
 
 // TestReleaseLink checks that an interrupted link between two versions resumes without loss,
 // regardless of which node was unavailable.
-func TestReleaseLink(t *testing.T) { eachRelease(t, linkResumes) }
-
-func linkResumes(t *testing.T, r e2e.Release) {
-	w := found(t, r.Program, e2e.Build)
+func TestReleaseLink(t *testing.T) {
+	t.Parallel()
+	w := found(t, e2e.LastRelease.Program, e2e.Build)
 	w.settle()
 	for _, p := range w.Nodes {
 		other := w.Others(p)[0]
@@ -291,32 +318,5 @@ func linkResumes(t *testing.T, r e2e.Release) {
 		}
 		w.AwaitMesh()
 		w.works("after " + p.Name + " was away")
-	}
-}
-
-// TestReleaseAllVersions runs all releases and this version in one cluster.
-func TestReleaseAllVersions(t *testing.T) {
-	t.Parallel()
-	w := found(t, e2e.FirstReleaseBinary, e2e.SecondReleaseBinary, e2e.ThirdReleaseBinary, e2e.FourthReleaseBinary,
-		e2e.FifthReleaseBinary, e2e.SixthReleaseBinary, e2e.SeventhReleaseBinary, e2e.EighthReleaseBinary,
-		e2e.NinthReleaseBinary, e2e.TenthReleaseBinary, e2e.EleventhReleaseBinary, e2e.Build)
-	w.settle()
-	w.works("with all versions")
-}
-
-// TestReleaseSkipsUnknownElements checks that 0.1 nodes count unknown table elements, forward them
-// unchanged and keep working. A like=crossbar realm supplies such elements, because it replicates
-// additional session details.
-func TestReleaseSkipsUnknownElements(t *testing.T) {
-	t.Parallel()
-	w := found(t, e2e.FirstReleaseBinary, e2e.Build, e2e.FirstReleaseBinary)
-	w.news = true
-	w.Nodes[1].Flags = append(w.Nodes[1].Flags, "--realm", client.DefaultRealm+",like=crossbar")
-	w.settle()
-	w.works("with news in the tables")
-	for _, p := range w.Nodes {
-		if n := p.Metric("kleeblatt_dropped_total", "table_entry_unknown"); (n > 0) != (p != w.Nodes[1]) {
-			t.Errorf("%s has skipped %v elements", p.Name, n)
-		}
 	}
 }

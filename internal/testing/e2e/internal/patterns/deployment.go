@@ -34,9 +34,8 @@ const (
 // A Deployment is a running cluster and the addresses at which clients reach it.
 type Deployment struct {
 	cluster *e2e.Cluster
-	// addresses are those of nodes of this version, or of a proxy in front of them. olderAddresses
-	// are those of earlier releases, whose responses do not wait.
-	addresses, olderAddresses []string
+	// addresses are those of the nodes, or of a proxy in front of them.
+	addresses []string
 
 	timeouts     float64   // the waits that had reached their limit at the last check
 	skippedUntil time.Time // until then, a node may be skipping a peer
@@ -52,28 +51,16 @@ func OneNode(t *testing.T) *Deployment {
 // BehindProxy starts three nodes behind the manual's nginx, which takes them in turn. The third is
 // behind a slow link.
 func BehindProxy(t *testing.T) *Deployment {
-	c := startWithSlowLink(t, nil)
+	c := startWithSlowLink(t)
 	proxy := e2e.StartNginx(t, e2e.NginxConfig(t, c.Nodes))
 	return &Deployment{cluster: c, addresses: slices.Repeat([]string{proxy}, len(c.Nodes))}
 }
 
-// BesideRelease starts two nodes, and a node of an earlier release behind a slow link. Only the
-// clients of the first two rely on their responses.
-func BesideRelease(t *testing.T, release func() (string, error)) *Deployment {
-	c := startWithSlowLink(t, release)
-	return &Deployment{
-		cluster:        c,
-		addresses:      []string{c.Nodes[0].Client, c.Nodes[1].Client},
-		olderAddresses: []string{c.Nodes[2].Client},
-	}
-}
-
-// startWithSlowLink starts three nodes, of which the last runs the given program. A proxy in front
-// of each node delays its links. The first two nodes bypass it, by linking over a Unix socket.
-func startWithSlowLink(t *testing.T, program func() (string, error)) *e2e.Cluster {
+// startWithSlowLink starts three nodes. A proxy in front of each node delays its links. The first
+// two nodes bypass it, by linking over a Unix socket.
+func startWithSlowLink(t *testing.T) *e2e.Cluster {
 	c := e2e.NewCluster(t, 3, "--bridge", "realm1", "--workers", "2", "--advertise", linkProxyHost)
 	slow := c.Nodes[2]
-	slow.Program = program
 	slow.Flags = append(slow.Flags, "--same-host", "tcp")
 
 	var pairs []degrade.Pair
@@ -130,12 +117,12 @@ func (d *Deployment) playWith(t *testing.T, c Client) {
 
 	// Consecutive connections reach different nodes through the proxy.
 	var parties []party
-	for _, address := range slices.Concat(d.addresses, d.olderAddresses) {
+	for _, address := range d.addresses {
 		parties = append(parties, connect(t, address))
 	}
 
 	var pairs [][2]party
-	for i, a := range parties[:len(d.addresses)] {
+	for i, a := range parties {
 		for j, b := range parties {
 			if i != j {
 				pairs = append(pairs, [2]party{a, b})
