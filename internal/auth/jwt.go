@@ -17,7 +17,7 @@ const ProviderToken = "jwt"
 // may be dotted paths; see claimOf.
 type TokenRules struct {
 	Issuer   string        // the required value of the iss claim; "" accepts any issuer
-	Audience []string      // the accepted audiences, one of which a token must have; nil accepts any
+	Audience []string      // a token must have one of these audiences; if nil, it must have no aud
 	Lifetime time.Duration // the longest validity that a token may have
 
 	AuthIDClaim string // the name of the claim whose value becomes the user's authid

@@ -4,6 +4,7 @@ package auth
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -38,7 +39,7 @@ func nonLoginTokenKind(header, claims map[string]any) string {
 // checkAudience returns an error if the token was issued for another application.
 func (r *TokenRules) checkAudience(claims map[string]any) error {
 	if r.Audience == nil {
-		return nil
+		return checkNoAudience(claims)
 	}
 
 	name, value, found := r.audienceOf(claims)
@@ -49,6 +50,41 @@ func (r *TokenRules) checkAudience(claims map[string]any) error {
 		return fmt.Errorf("the token has %s %.200v, but jwt.audience is %.200q", name, value, r.Audience)
 	}
 	return nil
+}
+
+// checkNoAudience returns an error if the token has an aud claim, as RFC 7519 section 4.1.3
+// requires of a recipient without an audience. The error contains the line that admits the token.
+func checkNoAudience(claims map[string]any) error {
+	if !hasAudClaim(claims) {
+		return nil
+	}
+
+	switch audiences := claimStrings(claims["aud"]); len(audiences) {
+	case 0:
+		return errors.New("the token's aud claim is not a string or a list of strings")
+	case 1:
+		return fmt.Errorf("the token has aud, but jwt has no audience: "+
+			"if the token is meant for this router, set audience: %.200q", audiences[0])
+	default:
+		const maxShown = 8
+		return fmt.Errorf("the token has aud %.200q, but jwt has no audience: "+
+			"if one of them names this router, set it, as in audience: %.200q",
+			audiences[:min(len(audiences), maxShown)], audiences[0])
+	}
+}
+
+// hasAudClaim reports whether a token has an aud claim that is not empty. Some libraries write an
+// empty one if the application sets none.
+func hasAudClaim(claims map[string]any) bool {
+	switch aud := claims["aud"].(type) {
+	case nil:
+		return false
+	case string:
+		return aud != ""
+	case []any:
+		return slices.ContainsFunc(aud, func(entry any) bool { return entry != "" })
+	}
+	return true
 }
 
 // audienceOf returns the claim that holds a token's audience.

@@ -51,6 +51,7 @@ func (r *TokenRules) originOf(
 	o := originDetails{
 		signingKeyDigest: digestOf(keys[0]),
 		audienceClaim:    r.AudienceClaim,
+		hasAudClaim:      hasAudClaim(claims),
 		authIDPrefix:     r.AuthIDPrefix,
 		role:             role,
 	}

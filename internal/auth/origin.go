@@ -27,6 +27,7 @@ type originDetails struct {
 	signingKeyDigest KeyDigest
 	issuer           string
 	audience         string // the token's audiences, separated by NUL
+	hasAudClaim      bool   // false if the audience, if any, is from another claim
 	// audienceClaim is the setting TokenRules.AudienceClaim at the time of the login. If a reload
 	// changes that setting, the token's audience under the new setting is unknown, so the session
 	// is not closed because of its audience.
@@ -122,10 +123,14 @@ func (r *TokenRules) acceptsOrigin(o *originDetails) bool {
 	if !r.matchesIssuer(o.issuer) || r.AuthIDPrefix != o.authIDPrefix || !slices.Contains(r.GivenRoles(), o.role) {
 		return false
 	}
+	if r.Audience == nil {
+		return !o.hasAudClaim
+	}
+
 	for audience := range strings.SplitSeq(o.audience, "\x00") {
 		if slices.Contains(r.Audience, audience) {
 			return true
 		}
 	}
-	return r.Audience == nil || r.AudienceClaim != o.audienceClaim
+	return r.AudienceClaim != o.audienceClaim
 }

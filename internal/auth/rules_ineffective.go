@@ -123,3 +123,21 @@ func (r *Rules) hasDifferingOverlap(x *compiledRule) bool {
 	}
 	return false
 }
+
+// DenialBelowPrefix returns the indexes of a wildcard rule that denies an action, and of a prefix
+// rule that allows it for some of the same URIs. With PrefixFirst, the prefix rule wins.
+func (r *Rules) DenialBelowPrefix() (deny, allow int, found bool) {
+	for i, x := range r.compiledRules {
+		// Without an empty component, a wildcard rule ranks as an exact one.
+		if x.Match != wamp.Wildcard || !hasEmptyComponent(x.URI) {
+			continue
+		}
+
+		for j, y := range r.compiledRules {
+			if y.Match == wamp.Prefix && x.Deny&y.Allow != 0 && y.uriSet.overlaps(x.uriSet) {
+				return i, j, true
+			}
+		}
+	}
+	return 0, 0, false
+}

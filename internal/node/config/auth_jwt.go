@@ -2,6 +2,8 @@ package config
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/goccy/go-yaml/ast"
 
@@ -17,11 +19,18 @@ type JWT struct {
 
 	Secrets []auth.Secret `shared:"omitzero"` // the shared secrets for HS256, HS384 and HS512
 	URLs    KeyURLs       `shared:"omitzero"` // where the node fetches the issuer's keys
+
+	// keysSetToOff lists those of issuer, audience and claims.realms that are off. Such a key has
+	// the effect of an absent one, and shows that the omission is intended.
+	keysSetToOff []string `shared:"-"`
 }
 
 // jwtKey is the top-level YAML key under which token issuers are listed. It has no command-line
 // flag.
 const jwtKey = "jwt"
+
+// realmsClaimKey is the key of an issuer that names the claim with a token's realms.
+const realmsClaimKey = "claims.realms"
 
 var (
 	jwtKeys = []string{"keys", "issuer", "audience", "role", "roles", "claims", "realms", "lifetime", "secret",
@@ -74,11 +83,15 @@ func (r *yamlReader) readIssuer(at location, n ast.Node) {
 		case "leeway":
 			j.Rules.Leeway = r.readClockSkewLeeway(at, v)
 		case "issuer":
-			j.Rules.Issuer = r.readString(k, at, v)
+			if !j.recordOff(k, v) {
+				j.Rules.Issuer = r.readString(k, at, v)
+			}
 		case "authid_prefix":
 			j.Rules.AuthIDPrefix = r.readAuthIDPrefix(at, v)
 		case "audience":
-			j.Rules.Audience = nonEmptyList(k, at, v)
+			if !j.recordOff(k, v) {
+				j.Rules.Audience = nonEmptyList(k, at, v)
+			}
 		case "role":
 			fixedRole = r.recordAssignableRole(at, r.readString(k, at, v))
 		case "roles":
@@ -86,7 +99,7 @@ func (r *yamlReader) readIssuer(at location, n ast.Node) {
 				j.Rules.Roles = append(j.Rules.Roles, r.recordAssignableRole(at, name))
 			}
 		case "claims":
-			r.readClaimNames(v, &j.Rules)
+			r.readClaimNames(v, j)
 		case "realms":
 			j.Realms = nonEmptyList(k, at, v)
 		case "lifetime":
@@ -97,9 +110,10 @@ func (r *yamlReader) readIssuer(at location, n ast.Node) {
 	if len(r.parser.problems) == earlierProblemCount {
 		r.applyKeyURLDefaults(at, j, discovery)
 	}
+	isComplete := len(r.parser.problems) == earlierProblemCount
 
 	switch {
-	case len(r.parser.problems) > earlierProblemCount:
+	case !isComplete:
 		// The settings may be incomplete, so they are not checked any further.
 	case !j.hasKeys():
 		r.parser.addProblem(at,
@@ -122,14 +136,38 @@ func (r *yamlReader) readIssuer(at location, n ast.Node) {
 		j.Rules.RoleClaim = "role"
 	}
 
-	if j.Rules.Audience == nil {
-		r.parser.addWarning(at,
-			"jwt has no audience, so it also accepts tokens that were issued for other applications")
+	if isComplete {
+		r.requireIssuerAndAudience(at, j)
 	}
-	if j.Rules.Issuer == "" {
-		r.parser.addWarning(at,
-			"jwt has no issuer, so it accepts tokens of every tenant that shares the signing keys: set issuer "+
-				"to the iss claim of your tokens")
+}
+
+// recordOff reports whether a key has the value off, and records that. The other offWords stay
+// ordinary values here, because they could be an issuer's name.
+func (j *JWT) recordOff(key string, n ast.Node) bool {
+	if s, _ := scalarText(n); !strings.EqualFold(s, offValue) {
+		return false
+	}
+
+	j.keysSetToOff = append(j.keysSetToOff, key)
+	return true
+}
+
+func (j *JWT) isSetToOff(key string) bool { return slices.Contains(j.keysSetToOff, key) }
+
+// requireIssuerAndAudience rejects an issuer with keys that lacks one of the two settings, because
+// providers sign the tokens of all their tenants and applications with the same keys.
+func (r *yamlReader) requireIssuerAndAudience(at location, j *JWT) {
+	if j.Keys == nil && !j.URLs.Any() {
+		return
+	}
+
+	if j.Rules.Issuer == "" && !j.isSetToOff("issuer") {
+		r.parser.addProblem(at, "jwt has no issuer, so the tokens of every tenant that shares the keys could log in: "+
+			"add issuer: ISS with the iss claim of your tokens, or issuer: off if they have none")
+	}
+	if j.Rules.Audience == nil && !j.isSetToOff("audience") {
+		r.parser.addProblem(at, "jwt has no audience, so tokens for other applications could log in: "+
+			"add audience: AUD with the aud claim of your tokens, or audience: off if they have none")
 	}
 }
 
@@ -174,7 +212,8 @@ func (r *yamlReader) readClockSkewLeeway(at location, n ast.Node) *duration {
 
 // readClaimNames reads the names of the JWT claims that hold a client's authid, role, audience and
 // realms. If the configuration names the claim for realms, every token must contain that claim.
-func (r *yamlReader) readClaimNames(n ast.Node, t *auth.TokenRules) {
+func (r *yamlReader) readClaimNames(n ast.Node, j *JWT) {
+	t := &j.Rules
 	r.forEachKey(n, "claims", claimKeys, func(k string, at location, v ast.Node) {
 		name := r.readString(k, at, v)
 		switch k {
@@ -185,8 +224,10 @@ func (r *yamlReader) readClaimNames(n ast.Node, t *auth.TokenRules) {
 		case "audience":
 			t.AudienceClaim = name
 		case "realms":
-			t.RealmsClaim = name
-			t.RealmsNeeded = true
+			if !j.recordOff(realmsClaimKey, v) {
+				t.RealmsClaim = name
+				t.RealmsNeeded = true
+			}
 		}
 	})
 }

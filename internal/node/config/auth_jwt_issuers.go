@@ -66,6 +66,8 @@ func (p *parser) validateIssuers() {
 			}
 		}
 
+		p.requireRealmsClaim(at, &all[i])
+
 		for k := range i {
 			realm := p.commonRealmOfIssuers(&all[k], &all[i])
 			if realm != "" && !p.checkIssuersDistinguishable(k, i, realm) {
@@ -73,6 +75,19 @@ func (p *parser) validateIssuers() {
 			}
 		}
 	}
+}
+
+// requireRealmsClaim rejects an issuer that serves a realm template, unless it specifies whether
+// its tokens must name their realms.
+func (p *parser) requireRealmsClaim(at location, j *JWT) {
+	realms := p.realmsOfIssuer(j)
+	i := slices.IndexFunc(realms, wamp.IsRealmTemplate)
+	if i < 0 || j.Rules.RealmsNeeded || j.isSetToOff(realmsClaimKey) {
+		return
+	}
+
+	p.addProblem(at, "a token without the claim realms could join every realm of %s: add claims: {realms: realms} "+
+		"to require that claim, or claims: {realms: off} to allow such tokens", escapeForError(realms[i]))
 }
 
 const tenantPlaceholderMessage = "the issuer contains the placeholder {tenantid}, so no token matches it: " +
@@ -172,8 +187,8 @@ func (p *parser) intersectRealms(x, y string) string {
 }
 
 // issuerRestrictions lists the YAML keys of a token issuer that a reload must not remove, because
-// the node would then accept more tokens. The consequence field, if not empty, replaces that
-// explanation in the error message.
+// the node would then accept more tokens. It may set them to off. The consequence field, if not
+// empty, replaces that explanation in the error message.
 var issuerRestrictions = []struct {
 	key, consequence string
 	set              func(*JWT) bool
@@ -181,7 +196,7 @@ var issuerRestrictions = []struct {
 	{key: "issuer", set: func(j *JWT) bool { return j.Rules.Issuer != "" }},
 	{key: "audience", set: func(j *JWT) bool { return j.Rules.Audience != nil }},
 	{key: "realms", set: func(j *JWT) bool { return j.Realms != nil }},
-	{key: "claims.realms", set: func(j *JWT) bool { return j.Rules.RealmsNeeded }},
+	{key: realmsClaimKey, set: func(j *JWT) bool { return j.Rules.RealmsNeeded }},
 	{"authid_prefix", "its users could take the names of others", func(j *JWT) bool {
 		return j.Rules.AuthIDPrefix != ""
 	}},
@@ -200,7 +215,8 @@ func (c *Config) lostIssuerRestrictions(next *Config) (problems []string) {
 		previousIssuers := c.replacedIssuers(j, next)
 		for _, r := range issuerRestrictions {
 			lacksKey := func(old *JWT) bool { return !r.set(old) }
-			if !r.set(j) && len(previousIssuers) > 0 && !slices.ContainsFunc(previousIssuers, lacksKey) {
+			isOmitted := !r.set(j) && !j.isSetToOff(r.key)
+			if isOmitted && len(previousIssuers) > 0 && !slices.ContainsFunc(previousIssuers, lacksKey) {
 				problems = append(problems,
 					name+" no longer has "+r.key+", so "+cmp.Or(r.consequence, "it would accept more tokens"))
 			}

@@ -13,10 +13,12 @@ func issuersFile(t *testing.T, entries ...string) string {
 	text := `realms: {shop: {}, bank: {}, "tenant.*": {}, "*.eu": {}, "tenant.*.test": {}, tenant.admin: {}}` +
 		"\njwt:\n"
 	for _, e := range entries {
-		text += fmt.Sprintf("  - {keys: %s, audience: a, role: x, %s}\n",
-			testutil.TempFile(t, "keys.json", issuerKey), e)
+		if !strings.Contains(e, "claims:") && !strings.Contains(e, "realms: bank") {
+			e += ", claims: {realms: off}"
+		}
+		text += fmt.Sprintf("  - {secret: %s, audience: a, role: x, %s}\n", sharedSecret, e)
 	}
-	return text
+	return text + "roles: {x: []}\n"
 }
 
 func TestIssuersInOneRealm(t *testing.T) {
@@ -65,7 +67,8 @@ func TestIssuerListChecksums(t *testing.T) {
 		return c.Shared(nil)["jwt"]
 	}
 	one := "{secret: " + sharedSecret + ", role: x}"
-	if sum("jwt: "+one) != sum("jwt: ["+one+"]") {
+	const roles = "\nroles: {x: []}"
+	if sum("jwt: "+one+roles) != sum("jwt: ["+one+"]"+roles) {
 		t.Error("a list of one issuer differs from the mapping")
 	}
 	if got := sum("name: n"); got != 0xf375180aba928884 {
@@ -82,7 +85,7 @@ func TestIssuerListChecksums(t *testing.T) {
 
 func TestIssuerListHidesSecrets(t *testing.T) {
 	_, settings, err := Check([]string{
-		"--config", testutil.TempFile(t, "k.yaml", "jwt:\n  - role: x\n    secret: "+sharedSecret+"\n"),
+		"--config", testutil.TempFile(t, "k.yaml", "jwt:\n  - role: x\n    secret: "+sharedSecret+"\nroles: {x: []}"),
 	})
 	if err != nil || strings.Contains(settings, sharedSecret) {
 		t.Errorf("check should succeed and hide secrets, but gave error %v and the settings\n%s", err, settings)

@@ -52,15 +52,65 @@ func TestJWT(t *testing.T) {
 		}
 	}
 	odd := testutil.TempFile(t, "odd.json", strings.Replace(issuerKey, "[", `[{"kty":"AKP","kid":"next"},`, 1))
-	for text, want := range map[string]string{
-		keys + ", issuer: i":             "k.yaml:1: jwt has no audience",
-		keys + ", audience: a":           "k.yaml:1: jwt has no issuer",
-		odd + ", issuer: i, audience: a": `odd.json: key "next" is skipped`,
+	c := fromText(t, "jwt: {role: x, issuer: i, audience: a, keys: "+odd+"}\nroles: {x: []}")
+	if len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], `odd.json: key "next" is skipped`) {
+		t.Errorf("a key set with an unusable key gave the warnings %q, want one that names the key", c.Warnings)
+	}
+}
+
+func TestKeysNeedIssuerAndAudience(t *testing.T) {
+	keys := "keys: " + testutil.TempFile(t, "keys.json", issuerKey)
+	for settings, want := range map[string]string{
+		keys + ", issuer: i":                          "k.yaml:1: jwt has no audience",
+		keys + ", audience: a":                        "k.yaml:1: jwt has no issuer",
+		keys + ", issuer: off":                        "k.yaml:1: jwt has no audience",
+		"keys: 'https://a.example/keys', audience: a": "k.yaml:1: jwt has no issuer",
+		"issuer: 'https://a.example'":                 "k.yaml:1: jwt has no audience",
+		keys + ", issuer: off, audience: off":         "",
+		"secret: " + sharedSecret:                     "",
 	} {
-		if c := fromText(t, "jwt: {role: x, keys: "+text+"}\nroles: {x: []}"); len(c.Warnings) != 1 ||
-			!strings.Contains(c.Warnings[0], want) {
-			t.Errorf("%s: warnings %q, want %s", text, c.Warnings, want)
-		}
+		expectRefusal(t, "jwt: {role: x, "+settings+"}\nroles: {x: []}", want)
+	}
+}
+
+func TestTemplateNeedsRealmsClaim(t *testing.T) {
+	const (
+		want      = "could join every realm of tenant.*: add claims: {realms: realms}"
+		templates = "realms: {shop: {}, 'tenant.*': {}}\n"
+	)
+	file := func(settings string) string {
+		return "roles: {x: []}\njwt: {role: x, secret: " + sharedSecret + settings + "}\n"
+	}
+
+	expectRefusal(t, templates+file(""), want)
+	expectRefusal(t, templates+file(", realms: [shop, 'tenant.*']"), want)
+	expectRefusal(t, templates+file(", claims: {authid: email}"), want)
+	expectRefusal(t, file(""), want, "--realm", "tenant.*")
+
+	expectRefusal(t, templates+file(", realms: [shop, tenant.a]"), "")
+	expectRefusal(t, templates+file(", claims: {realms: realms}"), "")
+	expectRefusal(t, templates+file(", claims: {realms: off}"), "")
+}
+
+// A node with off must agree with a node of 0.12, whose file omits these keys.
+func TestOffEqualsAnAbsentKey(t *testing.T) {
+	const start = "roles: {x: []}\njwt: {role: x, secret: " + sharedSecret
+	absent := fromText(t, start+"}")
+	off := fromText(t, start+", issuer: off, audience: Off, claims: {realms: off}}")
+
+	if !reflect.DeepEqual(off.JWT[0].Rules, absent.JWT[0].Rules) {
+		t.Errorf("off gives the rules %+v, want %+v", off.JWT[0].Rules, absent.JWT[0].Rules)
+	}
+	if off.Shared(nil)["jwt"] != absent.Shared(nil)["jwt"] {
+		t.Error("off changes the checksum")
+	}
+}
+
+func TestOnlyOffTurnsATokenCheckOff(t *testing.T) {
+	c := fromText(t, "roles: {x: []}\njwt: {role: x, secret: "+sharedSecret+", issuer: none, audience: [off]}")
+
+	if got := c.JWT[0].Rules; got.Issuer != "none" || !reflect.DeepEqual(got.Audience, []string{"off"}) {
+		t.Errorf("got the issuer %q and the audience %q, want none and off as names", got.Issuer, got.Audience)
 	}
 }
 
@@ -69,14 +119,14 @@ func TestJWT(t *testing.T) {
 func TestJWTSecretStaysHidden(t *testing.T) {
 	for _, value := range []string{" " + sharedSecret, " [" + sharedSecret + "]", "\n    - " + sharedSecret} {
 		_, settings, err := Check([]string{
-			"--config", testutil.TempFile(t, "k.yaml", "jwt:\n  role: x\n  secret:"+value+"\n"),
+			"--config", testutil.TempFile(t, "k.yaml", "roles: {x: []}\njwt:\n  role: x\n  secret:"+value+"\n"),
 		})
 		if err != nil || strings.Contains(settings, sharedSecret) {
 			t.Errorf("check should succeed and hide secrets, but gave error %v and the settings\n%s", err, settings)
 		}
 	}
-	a := fromText(t, "jwt: {role: x, secret: "+sharedSecret+"}")
-	b := fromText(t, "jwt: {role: x, secret: other-"+sharedSecret+"}")
+	a := fromText(t, "roles: {x: []}\njwt: {role: x, secret: "+sharedSecret+"}")
+	b := fromText(t, "roles: {x: []}\njwt: {role: x, secret: other-"+sharedSecret+"}")
 	if key := []byte("key"); a.Shared(nil)["jwt"] != b.Shared(nil)["jwt"] ||
 		a.Shared(key)["jwt"] == b.Shared(key)["jwt"] {
 		t.Error("the checksum has to depend on the secret with a cluster key, and only then")
@@ -128,7 +178,9 @@ func TestJWTReload(t *testing.T) {
 	read := func(text string) Config {
 		return mustParse(t, "--config", testutil.TempFile(t, "k.yaml", strings.ReplaceAll(text, "KEYS", keys)))
 	}
-	const was = "jwt: {keys: KEYS, issuer: i, audience: a, realms: realm1, claims: {realms: r}, roles: [x]}\nroles: {x: [{uri: a.b, allow: call}]}\n"
+	const source = "secret: " + sharedSecret
+	const was = "jwt: {" + source + ", issuer: i, audience: a, realms: realm1, claims: {realms: r}, roles: [x]}\n" +
+		"roles: {x: [{uri: a.b, allow: call}]}\n"
 	before := read(was)
 	for _, c := range []struct{ old, now, want string }{
 		{"", "", ""},
@@ -137,7 +189,10 @@ func TestJWTReload(t *testing.T) {
 		{"audience: a, ", "", "jwt no longer has audience"},
 		{"realms: realm1, ", "", "jwt no longer has realms"},
 		{"claims: {realms: r}, ", "", "jwt no longer has claims.realms"},
-		{"x: [{uri: a.b, allow: call}]", "y: []", "role x no longer has rules"},
+		{"issuer: i", "issuer: off", ""},
+		{"audience: a", "audience: off", ""},
+		{"{realms: r}", "{realms: off}", ""},
+		{"x: [{uri: a.b, allow: call}]}", "y: []}\nunlisted_roles: allow", "role x no longer has rules"},
 		{was, "name: n1\n", "users is missing"},
 	} {
 		now := read(strings.Replace(was, c.old, c.now, 1))
@@ -153,12 +208,13 @@ func TestJWTReload(t *testing.T) {
 	if before.Shared(nil)["jwt"] == other.Shared(nil)["jwt"] {
 		t.Error("nodes that want other tokens do not notice")
 	}
-	moved := read(strings.ReplaceAll(was, "KEYS", testutil.TempFile(t, "moved.json", issuerKey)))
-	if before.Shared(nil)["jwt"] != moved.Shared(nil)["jwt"] {
+	withKeys := read(strings.Replace(was, source, "keys: KEYS", 1))
+	moved := read(strings.Replace(was, source, "keys: "+testutil.TempFile(t, "moved.json", issuerKey), 1))
+	if withKeys.Shared(nil)["jwt"] != moved.Shared(nil)["jwt"] {
 		t.Error("nodes that have the same keys in other files seem to differ")
 	}
 	closed := read(
-		"unlisted_roles: refuse\njwt: {keys: KEYS, audience: a, roles: [x, y]}\nroles: {x: {limits: {calls: 5}}}\n",
+		"unlisted_roles: refuse\njwt: {keys: KEYS, issuer: i, audience: a, roles: [x, y]}\nroles: {x: []}\n",
 	)
 	if got := fmt.Sprint(closed.Roles[len(closed.Roles)-1]); len(closed.Roles) != 2 ||
 		!strings.HasPrefix(got, "{y []") {

@@ -12,6 +12,7 @@ import (
 // Parsing fetches nothing, so these tests need no server.
 func TestKeyURLs(t *testing.T) {
 	const discovered = "https://a.example/x/.well-known/openid-configuration"
+	const start = "roles: {x: []}\njwt: {issuer: 'https://a.example/x/', audience: a, role: x"
 	keys := testutil.TempFile(t, "keys.json", issuerKey)
 	for text, want := range map[string]KeyURLs{
 		"":                                     {Discovery: discovered, Refresh: 5 * time.Minute},
@@ -22,12 +23,11 @@ func TestKeyURLs(t *testing.T) {
 		", discovery: 'http://localhost/d'":    {Discovery: "http://localhost/d", Refresh: 5 * time.Minute},
 		", keys: [KEYS, 'https://b.example/']": {Keys: []string{"https://b.example/"}, Refresh: 5 * time.Minute},
 	} {
-		c := fromText(t, "jwt: {issuer: 'https://a.example/x/', role: x"+strings.ReplaceAll(text, "KEYS", keys)+"}")
+		c := fromText(t, start+strings.ReplaceAll(text, "KEYS", keys)+"}")
 		if got := c.JWT[0].URLs; !reflect.DeepEqual(got, want) {
 			t.Errorf("with %q, the key URLs are %+v, want %+v", text, got, want)
 		}
-		if file := fromText(t, "jwt: {issuer: 'https://a.example/x/', role: x, keys: "+keys+
-			"}"); file.Shared(nil)["jwt"] != c.Shared(nil)["jwt"] {
+		if file := fromText(t, start+", keys: "+keys+"}"); file.Shared(nil)["jwt"] != c.Shared(nil)["jwt"] {
 			t.Errorf("%s: the checksum differs from that of a node with a key file", text)
 		}
 	}

@@ -9,31 +9,10 @@ import (
 // This file warns about configurations that start, but give the public more access than they appear
 // to.
 
-// assignsRoleToUnknownUsers reports whether a token issuer or an authenticator lists the role. Such
-// a role usually goes to all users of an application, whereas the users in the file are known to
-// the operator.
-func (c *Config) assignsRoleToUnknownUsers(role string) bool {
-	return slices.ContainsFunc(c.JWT, func(j JWT) bool { return slices.Contains(j.Rules.GivenRoles(), role) }) ||
-		slices.ContainsFunc(c.Authenticators, func(a Authenticator) bool { return slices.Contains(a.Roles, role) })
-}
-
 // isUnrestrictedInAnyRealm reports whether some realm has neither rules nor an authorizer for the
 // role.
 func (c *Config) isUnrestrictedInAnyRealm(role string) bool {
 	return slices.ContainsFunc(c.Realms, func(r Realm) bool { return !c.withRealmRoles(&r).restrictsRole(role) })
-}
-
-// warnOfListedRolesWithoutRules warns if tokens or an authenticator assign a role whose entry has
-// only other settings, such as limits. validateRoles covers the roles without an entry.
-func (p *parser) warnOfListedRolesWithoutRules() {
-	c := &p.config
-	for _, r := range c.Roles {
-		if !r.isRestricted() && c.assignsRoleToUnknownUsers(r.Name) && c.isUnrestrictedInAnyRealm(r.Name) {
-			p.addWarning(p.roleLocations[r.Name],
-				"role %s may do everything, because it has no rules: add rules or an authorizer",
-				escapeForError(r.Name))
-		}
-	}
 }
 
 // warnOfExposedLocalListeners warns if a proxy or the pages of other sites can reach a listener on

@@ -10,8 +10,6 @@ import (
 
 func TestWarnsOfOpenAccess(t *testing.T) {
 	const (
-		issuer   = "jwt: {secret: '0123456789012345678901234567890123456789', issuer: boards, audience: live, "
-		tokens   = issuer + "role: customer}\n"
 		proxy    = "trusted_proxies: [127.0.0.1]\n"
 		rules    = "[{uri: com.example., match: prefix, allow: subscribe}]"
 		user     = "users: [{authid: app, role: app, ticket: secret}]\n"
@@ -21,36 +19,16 @@ func TestWarnsOfOpenAccess(t *testing.T) {
 		text string
 		want []string // a substring of each warning
 	}{
-		{tokens, []string{"role customer may do everything"}},
-		{
-			issuer + "roles: [staff], default_role: customer}",
-			[]string{"role staff may do everything", "role customer may do everything"},
-		},
-		{
-			tokens + "roles: {customer: {limits: {calls: 5}}}",
-			[]string{"role customer may do everything, because it has no rules"},
-		},
-		{
-			tokens + "roles: {customer: {trustlevel: 1}}\nrealms: {a: {roles: {customer: []}}, b: {}}",
-			[]string{"role customer may do everything"},
-		},
-		{tokens + "unlisted_roles: refuse", []string{"role customer may do nothing"}},
-		{"authenticator: {procedure: com.login, roles: [customer]}", []string{"role customer may do everything"}},
-		{tokens + "roles: {customer: " + rules + "}", nil},
-		{tokens + "roles: {customer: {authorizer: com.authorize}}", nil},
-		{tokens + "roles: {customer: {trustlevel: 1}}\nrealms: {a: {roles: {customer: []}}}", nil},
-		{user + "realms: {a: {login_roles: [app]}}", nil},
-
 		{proxy, []string{viaProxy}},
 		{proxy + "allowed_origins: ['https://app.example']", []string{viaProxy}},
-		{proxy + user + "anonymous: guest", []string{"role guest may do everything"}},
+		{proxy + user + "unlisted_roles: allow\nanonymous: guest", []string{"role guest may do everything"}},
 		{
 			proxy + "listen: ['unix:///run/k.sock', 'rs://[::1]:8081']",
 			[]string{"unix:///run/k.sock", "rs://[::1]:8081"},
 		},
 		{
 			proxy + user +
-				"listen: ['web=ws://127.0.0.1:8080/ws', 'api=ws://127.0.0.1:8081/ws']\nanonymous: {web: guest}",
+				"listen: ['web=ws://127.0.0.1:8080/ws', 'api=ws://127.0.0.1:8081/ws']\nanonymous: {web: guest}\nunlisted_roles: allow",
 			[]string{viaProxy},
 		},
 		{
@@ -65,7 +43,7 @@ func TestWarnsOfOpenAccess(t *testing.T) {
 		{"allowed_origins: ['*']\nlisten: ['rs://127.0.0.1:8081']", nil},
 		{proxy + user, nil},
 		{proxy + "insecure: yes", nil},
-		{proxy + "unlisted_roles: refuse", nil},
+		{proxy + "unlisted_roles: refuse", []string{"role anonymous may do nothing"}},
 		{proxy + "roles: {anonymous: " + rules + "}", nil},
 	} {
 		got := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", c.text)).Warnings

@@ -9,7 +9,6 @@ import (
 	"github.com/goccy/go-yaml/ast"
 
 	"kleeblatt/internal/auth"
-	"kleeblatt/internal/base/spelling"
 	"kleeblatt/internal/wamp"
 )
 
@@ -88,6 +87,7 @@ func (r *yamlReader) readRoles(at location, n ast.Node) (roles []Role, places ma
 func (r *yamlReader) readRole(name string, at location, n ast.Node) Role {
 	role := Role{Name: name}
 	rulesAt := at
+	hasPrecedence := false
 	var validRules *ast.SequenceNode
 	if _, ok := n.(ast.MapNode); ok {
 		r.forEachKey(n, "a role", roleKeys, func(k string, at location, v ast.Node) {
@@ -97,6 +97,7 @@ func (r *yamlReader) readRole(name string, at location, n ast.Node) Role {
 				role.Rules, validRules = r.readRules(name, at, v)
 			case "precedence":
 				role.Precedence = r.readPrecedence(at, v)
+				hasPrecedence = true
 			case "authorizer":
 				role.Authorizer = r.readAuthorizer(at, v)
 			case "limits":
@@ -112,7 +113,7 @@ func (r *yamlReader) readRole(name string, at location, n ast.Node) Role {
 	}
 
 	if validRules != nil {
-		r.checkRules(&role, rulesAt, validRules)
+		r.checkRules(&role, rulesAt, validRules, hasPrecedence)
 	}
 	return role
 }
@@ -138,16 +139,17 @@ func (r *yamlReader) readTrustLevel(at location, n ast.Node) *uint32 {
 	return &trust
 }
 
-// readRules reads a list of rules. It also returns that list if all of its rules are valid.
+// readRules reads a list of rules. It also returns that list if all of its rules are valid. The
+// rules are never nil, so an invalid list is not also reported as a missing one.
 func (r *yamlReader) readRules(role string, at location, n ast.Node) (_ []auth.Rule, validList *ast.SequenceNode) {
 	seq, ok := n.(*ast.SequenceNode)
 	switch {
 	case !ok:
 		r.parser.addProblem(at, "role %s takes a list of rules: - {uri: URI, allow: [call]}; [] allows nothing", role)
-		return nil, nil
+		return []auth.Rule{}, nil
 	case len(seq.Values) > auth.MaxRules:
 		r.parser.addProblem(at, "role %s has %d rules, but the maximum is %d", role, len(seq.Values), auth.MaxRules)
-		return nil, nil
+		return []auth.Rule{}, nil
 	}
 
 	rules := []auth.Rule{}
@@ -278,10 +280,7 @@ func (r *yamlReader) readRule(n ast.Node) (x auth.Rule) {
 		x.URI = template
 		invalid = auth.CheckTemplate(x.Match, template)
 	} else if strings.ContainsAny(x.URI, "{}") {
-		r.parser.addWarning(at,
-			"uri: the braces in %s are literal characters: "+
-				"for placeholders such as {authid}, use the key template instead of uri",
-			quoteForError(x.URI))
+		r.reportLiteralBraces(at, &x)
 	}
 
 	switch {
@@ -306,14 +305,36 @@ func (r *yamlReader) readRule(n ast.Node) (x auth.Rule) {
 	return x
 }
 
+// reportLiteralBraces reports a rule whose uri looks like a template. If the rule only allows, the
+// mistake grants too little, and its first request shows that.
+func (r *yamlReader) reportLiteralBraces(at location, x *auth.Rule) {
+	uri := quoteForError(x.URI)
+	if x.Deny != 0 {
+		r.parser.addProblem(at, "uri: the braces in %s are literal characters, so the rule would deny nothing: "+
+			"for placeholders such as {authid}, write template: %[1]s", uri)
+		return
+	}
+
+	r.parser.addWarning(at, "uri: the braces in %s are literal characters: "+
+		"for placeholders such as {authid}, use the key template instead of uri", uri)
+}
+
 // globWildcard is the wildcard of shells and other routers. It is not a wildcard in a rule's URI.
 const globWildcard = "*"
 
 // suggestPattern returns advice for a URI that contains * wildcards: the "uri" and "match" settings
 // that express the same pattern in WAMP.
 func suggestPattern(uri string) string {
+	if pattern, match, ok := patternForGlob(uri); ok {
+		return "uri: " + quoteForError(pattern) + ", match: " + match.String()
+	}
+	return "match: wildcard with an empty component for each wildcard, as in com..log"
+}
+
+// patternForGlob returns the WAMP pattern for a URI with * wildcards, if there is one.
+func patternForGlob(uri string) (pattern string, match wamp.Match, ok bool) {
 	if prefix := strings.TrimRight(uri, globWildcard); !strings.Contains(prefix, globWildcard) {
-		return "uri: " + quoteForError(prefix) + ", match: prefix"
+		return prefix, wamp.Prefix, true
 	}
 
 	parts := strings.Split(uri, ".")
@@ -322,10 +343,8 @@ func suggestPattern(uri string) string {
 			parts[i] = ""
 		}
 	}
-	if pattern := strings.Join(parts, "."); !strings.Contains(pattern, globWildcard) {
-		return "uri: " + quoteForError(pattern) + ", match: wildcard"
-	}
-	return "match: wildcard with an empty component for each wildcard, as in com..log"
+	pattern = strings.Join(parts, ".")
+	return pattern, wamp.Wildcard, !strings.Contains(pattern, globWildcard)
 }
 
 func (r *yamlReader) readMatchPolicy(at location, n ast.Node) wamp.Match {
@@ -365,133 +384,4 @@ func (r *yamlReader) readChoiceIndexes(key string, at location, n ast.Node, name
 		}
 	}
 	return out
-}
-
-// denyUnlistedRoles implements the setting "unlisted_roles: refuse" by giving each unlisted role an
-// empty list of rules. It can enumerate these roles, because each user names its role, and
-// authenticators and tokens may assign only roles that the file mentions.
-func (p *parser) denyUnlistedRoles() {
-	c := &p.config
-	if c.UnlistedRoles != RefuseUnlisted {
-		return
-	}
-
-	names := c.AnonymousRoles()
-	for _, u := range c.Users {
-		names = append(names, u.Role)
-	}
-
-	for _, name := range append(names, c.GivenRoles()...) {
-		if name != "" && !slices.ContainsFunc(c.Roles, func(r Role) bool { return r.Name == name }) {
-			c.Roles = append(c.Roles, Role{Name: name, Rules: []auth.Rule{}})
-		}
-	}
-}
-
-// roleAssignment is a location where the configuration assigns a role to clients.
-type roleAssignment struct {
-	name     string
-	location location
-	// byAuthenticatorOrToken is true if an authenticator or a JSON Web Token assigns the role.
-	byAuthenticatorOrToken bool
-}
-
-// recordAssignableRole records a role that an authenticator or a token may assign, and returns its
-// trimmed name.
-func (r *yamlReader) recordAssignableRole(at location, name string) string {
-	name = trimInvisibleSpace(name)
-	r.parser.roleAssignments = append(r.parser.roleAssignments,
-		roleAssignment{name: name, location: at, byAuthenticatorOrToken: true})
-	return name
-}
-
-// validateRoles looks for misspelled role names, both in the "roles" section and where roles are
-// assigned to clients. This matters because a misspelled role counts as unlisted, and by default an
-// unlisted role may do everything.
-func (p *parser) validateRoles() {
-	c := &p.config
-	uses := p.roleAssignments
-	for _, name := range c.AnonymousRoles() {
-		uses = append(uses, roleAssignment{name: name, location: p.locationOf("anonymous", 0)})
-	}
-
-	used := map[string]bool{}
-	names := []string{}
-	suggested := map[string]bool{}
-	for _, u := range uses {
-		if !used[u.name] {
-			used[u.name] = true
-			names = append(names, u.name)
-		}
-	}
-
-	listedRoleNames := []string{}
-	for _, r := range c.Roles {
-		listedRoleNames = append(listedRoleNames, r.Name)
-	}
-
-	reported := map[string]bool{"": true}
-	for _, u := range p.roleAssignments {
-		if !reported[u.name] && resemblesOff(u.name) && c.findRole(u.name) == nil && c.UnlistedRoles != RefuseUnlisted {
-			reported[u.name] = true
-			p.addProblem(u.location,
-				"the name of role %s suggests that it has no permissions, but it could do everything: list it "+
-					"under roles, as %s: [] to deny everything", escapeForError(u.name), escapeForError(u.name))
-		}
-	}
-
-	for _, u := range uses {
-		if reported[u.name] || c.findRole(u.name) != nil {
-			continue
-		}
-		if len(listedRoleNames) == 0 && !c.assignsRoleToUnknownUsers(u.name) {
-			continue // the node uses no rules at all, which is common if only the operator's own services connect
-		}
-
-		reported[u.name] = true
-
-		// With an authenticator, a role that the file never assigns may still be in use.
-		isUnused := func(name string) bool {
-			return !used[name] && (u.byAuthenticatorOrToken || len(c.Authenticators) == 0)
-		}
-		isLikelyMeant := func(l string) bool { return isUnused(l) && isMisspelling(u.name, l) }
-		if i := slices.IndexFunc(listedRoleNames, isLikelyMeant); i >= 0 {
-			suggested[listedRoleNames[i]] = true
-			p.addProblem(u.location,
-				"role %s is not listed under roles, but the unused role %s is: correct the spelling, or also "+
-					"list the first role: %s: [%s]",
-				escapeForError(u.name), escapeForError(listedRoleNames[i]), escapeForError(u.name), allowAllRule)
-			continue
-		}
-
-		permissions := "may do everything"
-		if c.UnlistedRoles == RefuseUnlisted {
-			permissions = "may do nothing"
-		}
-		advice := didYouMean(u.name, listedRoleNames)
-		if len(listedRoleNames) == 0 {
-			advice = ": add its rules there"
-		}
-		p.addWarning(u.location, "role %s %s, because it is not listed under roles%s",
-			escapeForError(u.name), permissions, advice)
-	}
-
-	if len(c.Authenticators) > 0 || p.isEmbedded {
-		return // an authenticator or the program may assign the roles that seem unused
-	}
-	for _, r := range c.Roles {
-		if !used[r.Name] && !suggested[r.Name] {
-			p.addWarning(p.roleLocations[r.Name], "role %s has rules but is not assigned to any client%s",
-				r.Name, didYouMean(r.Name, names))
-		}
-	}
-}
-
-// isMisspelling reports whether two names are probably meant to be the same. They must differ by at
-// most two edits, and by at most half of their length.
-func isMisspelling(a, b string) bool {
-	const maxEdits, minLength = 2, 3
-	d := spelling.Distance(strings.ToLower(a), strings.ToLower(b))
-	long := max(len(a), len(b))
-	return d <= maxEdits && 2*d <= long && long >= minLength
 }

@@ -67,10 +67,10 @@ func TestUnlistedRoles(t *testing.T) {
 anonymous: public
 users: [{authid: joe, role: backend, ticket: x}, {authid: ann, role: backend, ticket: x}, {authid: zoe, role: known, ticket: x}]
 authenticator: {procedure: com.who, roles: [customer, known]}
-roles: {known: {limits: {calls: 5}}}
+roles: {known: {rules: [], limits: {calls: 5}}}
 `
-	known := Role{Name: "known", Limits: SessionLimits{Calls: 5}}
 	nothing := []auth.Rule{}
+	known := Role{Name: "known", Rules: nothing, Limits: SessionLimits{Calls: 5}}
 	for rule, want := range map[string][]Role{
 		"allow": {known},
 		"refuse": {

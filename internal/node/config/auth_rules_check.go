@@ -10,13 +10,21 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// checkRules checks a role's rules as a whole, and warns about those that one other rule makes
-// ineffective. Each rule must be valid by itself. list is the YAML list from which the rules were
-// read, and at is its location.
-func (r *yamlReader) checkRules(role *Role, at location, list *ast.SequenceNode) {
+// checkRules checks a role's rules as a whole. It rejects a denial that the default precedence
+// would override, and warns about the rules that one other rule makes ineffective. Each rule must
+// be valid by itself. list is the YAML list from which the rules were read, and at is its location.
+func (r *yamlReader) checkRules(role *Role, at location, list *ast.SequenceNode, hasPrecedence bool) {
 	rules, err := auth.NewRulesWithPrecedence(role.Rules, role.Precedence)
 	if err != nil {
 		r.parser.addProblem(at, "role %s: %s", role.Name, strings.TrimPrefix(err.Error(), "auth: "))
+		return
+	}
+
+	if deny, allow, found := rules.DenialBelowPrefix(); found && !hasPrecedence {
+		r.parser.addProblem(r.locationOf(list.Values[deny]),
+			"role %s: the prefix rule %s would allow what the wildcard rule %s denies: "+
+				"write %[1]s: {precedence: wildcard_first, rules: [...]}, or prefix_first if the prefix should win",
+			escapeForError(role.Name), quoteForError(role.Rules[allow].URI), quoteForError(role.Rules[deny].URI))
 		return
 	}
 

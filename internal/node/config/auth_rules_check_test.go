@@ -64,3 +64,38 @@ func TestWarningsAboutIneffectiveRules(t *testing.T) {
 		})
 	}
 }
+
+func TestDenialWithoutEffectIsRefused(t *testing.T) {
+	const (
+		allowApp   = `{uri: app., match: prefix, allow: subscribe}, `
+		denySecret = `{uri: app..secret, match: wildcard, deny: subscribe}`
+		overridden = `would allow what the wildcard rule`
+	)
+	for _, c := range []struct{ name, role, want string }{
+		{
+			"wildcard below a prefix", "[" + allowApp + denySecret + "]",
+			`the prefix rule "app." would allow what the wildcard rule "app..secret" denies`,
+		},
+		{"partial overlap", `[{uri: app.billing., match: prefix, allow: subscribe}, ` + denySecret + "]", overridden},
+		{
+			"prefix template", `[{template: "app.{authid}", match: prefix, allow: subscribe}, ` + denySecret + "]",
+			overridden,
+		},
+		{
+			"wildcard template", "[" + allowApp + `{template: "app..{authid}", match: wildcard, deny: subscribe}]`,
+			overridden,
+		},
+		{"wildcard_first", "{precedence: wildcard_first, rules: [" + allowApp + denySecret + "]}", ""},
+		{"prefix_first", "{rules: [" + allowApp + denySecret + "], precedence: prefix_first}", ""},
+		{"other action", `[{uri: app., match: prefix, allow: call}, ` + denySecret + "]", ""},
+		{"other URIs", `[{uri: com., match: prefix, allow: subscribe}, ` + denySecret + "]", ""},
+		{"no empty component", "[" + allowApp + `{uri: app.a.secret, match: wildcard, deny: subscribe}]`, ""},
+		{"braces", "[" + allowApp + `{uri: "app.{authid}", deny: subscribe}]`, `write template: "app.{authid}"`},
+		{"braces in a rule that only allows", `[{uri: "app.{authid}", allow: subscribe}]`, ""},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			expectRefusal(t, "roles: {anonymous: "+c.role+"}", c.want)
+			expectRefusal(t, "realms: {a: {roles: {anonymous: "+c.role+"}}}", c.want)
+		})
+	}
+}

@@ -58,6 +58,7 @@ func TestFlagsAndNamedListeners(t *testing.T) {
 func TestListenerRestrictionsSurviveCheckAndReload(t *testing.T) {
 	const was = `listen: [public=ws://127.0.0.1:8080/ws, local=unix:///run/a.sock]
 anonymous: {local: backend}
+roles: {backend: [], r: []}
 realms: {a: {login_roles: [backend, r]}, b: {}}
 users:
   - {authid: joe, role: r, ticket: t, listeners: [public]}

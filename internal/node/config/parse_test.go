@@ -68,7 +68,7 @@ func TestFlagsAndFileAreTheSame(t *testing.T) {
 		--link 127.0.0.1:8000 --advertise node1.example --join node2.example:7946 --join srv+_k._tcp.example --cluster-key-file ` + key + `
 		--admin off --admin-hosts node1 --insecure --log-level debug --log-format json --limit-message 1MiB --limit-first-message 4096
 		--limit-outbox 2MiB --limit-hello 3s --limit-ping 0s --limit-connections-per-address 0
-		--leave-grace 5s --retain 1h --retain-bytes 1MiB --directory query --trusted-proxies 10.1.2.3/8 --trusted-proxies ::1 --unlisted-roles refuse
+		--leave-grace 5s --retain 1h --retain-bytes 1MiB --directory query --trusted-proxies 10.1.2.3/8 --trusted-proxies ::1 --unlisted-roles allow
 		--drain-timeout 0s --limit-input-total 1GiB`,
 	)
 	file := testutil.TempFile(t, "kleeblatt.yaml", `# everything
@@ -85,7 +85,7 @@ realm:
     conflict: standby
     like: crossbar
 trusted_proxies: [10.0.0.0/8, "::1/128"]
-unlisted_roles: refuse
+unlisted_roles: allow
 drain_timeout: 0s
 allowed_origins: [https://app.example]
 slow_consumer: drop

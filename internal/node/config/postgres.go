@@ -59,7 +59,6 @@ func (r *yamlReader) readPostgres(at location, n ast.Node) {
 
 	r.parser.config.postgres = x
 	r.parser.postgresLocation = at
-	r.parser.roleAssignments = append(r.parser.roleAssignments, roleAssignment{name: x.Role, location: at})
 }
 
 // validatePostgres checks the relay's realm and role. A missing rule is only a warning, because an

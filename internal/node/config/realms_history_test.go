@@ -84,16 +84,18 @@ func TestDisksBehindABroaderEntryAreRefused(t *testing.T) {
 	}
 }
 
-func TestHistoryTopicThatLooksLikeAPatternIsWarnedAbout(t *testing.T) {
-	for topic, want := range map[string]bool{
-		"app.room.*":             true,
-		"app.{authid}.inbox":     true,
-		"app.room.,match=prefix": false,
+func TestHistoryTopicThatLooksLikeAPatternIsRefused(t *testing.T) {
+	for topic, want := range map[string]string{
+		"app.room.*":             `"app.room.*" would record nothing: use app.room.,match=prefix`,
+		"app.{authid}.inbox":     "use app..inbox,match=wildcard",
+		"app.*.log,match=prefix": "use app..log,match=wildcard",
+		"app.a*b.c":              "use match=prefix, or match=wildcard",
+		"app.{room":              "use match=prefix, or match=wildcard",
+		"app.room.,match=prefix": "",
 	} {
-		c := mustParse(t, "--realm", "tenant.*", "--history", "tenant.*,"+topic+",per_topic=5")
-		if strings.Contains(strings.Join(c.Warnings, "\n"), "literal characters") != want {
-			t.Errorf("%s: got the warnings %q", topic, c.Warnings)
-		}
+		history := "realm1," + topic + ",per_topic=5"
+		expectRefusal(t, "history: ['"+history+"']", want)
+		expectRefusal(t, "{}", want, "--history", history)
 	}
 }
 
@@ -110,11 +112,11 @@ func TestListedRealmKeepsTheHistoriesOfItsTemplate(t *testing.T) {
 
 func TestListedRealmThatLosesLoginsIsWarnedAbout(t *testing.T) {
 	for _, entry := range []string{
-		`jwt: {secret: "a secret of at least thirty-two bytes", role: user, realms: REALMS}`,
+		`jwt: {secret: "a secret of at least thirty-two bytes", role: user, realms: REALMS, claims: {realms: r}}`,
 		`users: [{authid: joe, role: user, ticket: sesame, realms: REALMS}]`,
 	} {
 		for realms, want := range map[string]bool{`["tenant.*"]`: true, `["tenant.*", tenant.a]`: false} {
-			text := `realms: {"tenant.*": {}, tenant.a: {}, shop: {}}` + "\n" +
+			text := `realms: {"tenant.*": {}, tenant.a: {}, shop: {}}` + "\nroles: {user: []}\n" +
 				strings.Replace(entry, "REALMS", realms, 1)
 			c := mustParse(t, "--config", testutil.TempFile(t, "k.yaml", text))
 			if got := strings.Join(c.Warnings, "\n"); strings.Contains(got, "add tenant.a to their realms") != want ||

@@ -5,8 +5,6 @@ import (
 	"slices"
 
 	"github.com/goccy/go-yaml/ast"
-
-	"kleeblatt/internal/auth"
 )
 
 // realmRoles holds the roles that the configuration file defines for one realm, under
@@ -35,10 +33,7 @@ func (p *parser) rolesOf(realm string) *realmRoles {
 	return nil
 }
 
-// assignRealmRoles copies the roles under realms.NAME.roles into their realms. If such a role is
-// not listed globally, it also adds a global role of that name without permissions, because an
-// unlisted role could do everything in the other realms. The global role is added even if the
-// --realm flag has replaced the file's realms.
+// assignRealmRoles copies the roles under realms.NAME.roles into their realms.
 func (p *parser) assignRealmRoles() {
 	c := &p.config
 	for _, x := range p.realmRoles {
@@ -51,15 +46,6 @@ func (p *parser) assignRealmRoles() {
 			if a := role.Authorizer; a != nil && a.Realm != "" && !p.servesRealm(a.Realm) {
 				p.addProblem(at, "role %s uses an authorizer in realm %s, which this node does not serve",
 					escapeForError(role.Name), escapeForError(a.Realm))
-			}
-			if c.findRole(role.Name) == nil {
-				c.Roles = append(c.Roles, Role{Name: role.Name, Rules: []auth.Rule{}})
-				p.roleLocations[role.Name] = at
-			}
-			if !role.isRestricted() && c.restrictsRole(role.Name) {
-				p.addWarning(at,
-					"role %s may do everything in realm %s, because its entry there has no rules and inherits none: "+
-						"add its rules", escapeForError(role.Name), escapeForError(x.realm))
 			}
 		}
 	}

@@ -20,7 +20,11 @@ func TestCheckOfRealmRoles(t *testing.T) {
 		{old: "{roles: {", now: "{roles: {teller: [], ", problem: "roles.teller is specified twice"},
 		{old: "{roles: {", now: "{roles: {}, roles: {", problem: "roles is specified twice in this realm"},
 		{old: "shop: {}", now: "shop: {roles: [teller]}", problem: "k.yaml:3: roles takes a mapping"},
-		{old: "role: teller", now: "role: teler", problem: "the unused role teller is"},
+		{
+			old:     "role: teller",
+			now:     "role: teler",
+			problem: "role teler is not listed under roles (did you mean teller?)",
+		},
 		{
 			old:     "shop: {}",
 			now:     "shop: {roles: {teller: {authorizer: {procedure: a.b, realm: c}}}}",
@@ -30,7 +34,7 @@ func TestCheckOfRealmRoles(t *testing.T) {
 		{
 			old:     "shop: {}",
 			now:     "shop: {roles: {teller: {limits: {calls: 1}}}}",
-			warning: "role teller may do everything in realm shop",
+			problem: "k.yaml:3: role teller could do everything in realm shop",
 		},
 	} {
 		cfg, err := Parse([]string{
@@ -59,6 +63,7 @@ func TestRealmRolesAreShownAndCompared(t *testing.T) {
 		return c.Shared(nil)["realms"]
 	}
 	_, realms, _ := strings.Cut(tellerFile, "\n") // check hides the ticket
+	realms += "anonymous: teller"
 	_, shown, err := Check([]string{"--config", testutil.TempFile(t, "k.yaml", realms)})
 	if err != nil {
 		t.Fatal(err)
@@ -69,7 +74,8 @@ func TestRealmRolesAreShownAndCompared(t *testing.T) {
 	if sum(strings.Replace(tellerFile, "com.bank.", "com.", 1)) == sum(tellerFile) {
 		t.Error("other rules have the same checksum")
 	}
-	if sum("realms: {a: {roles: {x: [], y: []}}}") != sum("realms: {a: {roles: {y: [], x: []}}}") {
+	if sum("anonymous: x\nrealms: {a: {roles: {x: [], y: []}}}") !=
+		sum("anonymous: x\nrealms: {a: {roles: {y: [], x: []}}}") {
 		t.Error("the order of the roles changes the checksum")
 	}
 }
@@ -77,7 +83,7 @@ func TestRealmRolesAreShownAndCompared(t *testing.T) {
 func TestReloadDoesNotOpenRealmRoles(t *testing.T) {
 	const (
 		joe    = "users: [{authid: joe, role: teller, ticket: x}]\n"
-		global = "roles: {teller: {limits: {calls: 9}}}\n"
+		global = "unlisted_roles: allow\nroles: {teller: {limits: {calls: 9}}}\n"
 	)
 	for _, c := range []struct{ was, now, want string }{
 		{tellerFile, tellerFile, ""},

@@ -105,8 +105,10 @@ roles:
 		a := mustParse(t)
 		b := mustParse(t)
 		if c.was != "" {
-			a, b = mustParse(t, "--config", testutil.TempFile(t, "k.yaml", c.was)),
-				mustParse(t, "--config", testutil.TempFile(t, "k.yaml", c.now))
+			a = fromText(t, c.was)
+
+			// Without this flag, most of these files would not even be valid.
+			b = mustParse(t, "--config", testutil.TempFile(t, "k.yaml", c.now), "--unlisted-roles", "allow")
 		}
 		switch err := a.MayBecome(&b); {
 		case c.want == "" && err != nil:

@@ -64,11 +64,11 @@ func TestAnonymousNegativeWordIsNotARole(t *testing.T) {
 			t.Errorf("--anonymous %q: %q", word, got)
 		}
 		name := trimInvisibleSpace(word)
-		if c := fromText(t, joe+"anonymous: '"+word+"'\nroles: {'"+name+"': []}\n"); c.Anonymous != name {
+		if c := fromText(t, joe+"anonymous: '"+word+"'\nroles: {r: [], '"+name+"': []}\n"); c.Anonymous != name {
 			t.Errorf("%q is a listed role, but the anonymous role is %q", word, c.Anonymous)
 		}
 	}
-	if c := fromText(t, joe+"anonymous: ' guest '\nroles: {guest: []}\n"); c.Anonymous != "guest" {
+	if c := fromText(t, joe+"anonymous: ' guest '\nroles: {r: [], guest: []}\n"); c.Anonymous != "guest" {
 		t.Errorf(`the anonymous role ' guest ' was parsed as %q, want "guest"`, c.Anonymous)
 	}
 }

@@ -158,7 +158,7 @@ func TestBooleanWords(t *testing.T) {
 	}
 	for _, word := range []string{"true", "True", "yes", "YES", "on", "On", `"true"`, "'yes'"} {
 		c := fromText(t,
-			joe+"anonymous: "+word+"\nlongpoll: "+word+"\ninsecure: "+word+"\nrealms: {realm1: {strict: "+word+"}}")
+			"anonymous: "+word+"\nlongpoll: "+word+"\ninsecure: "+word+"\nrealms: {realm1: {strict: "+word+"}}")
 		if c.Anonymous != "anonymous" || c.LongPoll != LongPollOn || !c.Insecure || !c.Realms[0].Strict {
 			t.Errorf("setting the switches to %s gave %+v, want all of them on", word, c)
 		}
@@ -174,10 +174,10 @@ func TestBooleanWords(t *testing.T) {
 		t.Errorf("empty flags gave %+v, want anonymous access and the bridge off", c)
 	}
 	// The word names a role if the file has rules for that role.
-	if c := fromText(t, joe+"anonymous: no\nroles: {no: []}"); c.Anonymous != "no" {
+	if c := fromText(t, joe+"anonymous: no\nroles: {r: [], no: []}"); c.Anonymous != "no" {
 		t.Errorf(`with a role named no, anonymous: no gave the role %q, want "no"`, c.Anonymous)
 	}
-	if c := fromText(t, joe+"anonymous: No\nroles: {no: []}"); c.Anonymous != "" {
+	if c := fromText(t, joe+"anonymous: No\nroles: {r: [], no: []}"); c.Anonymous != "" {
 		t.Errorf("with a role named no, anonymous: No gave the role %q, want anonymous access off", c.Anonymous)
 	}
 }
