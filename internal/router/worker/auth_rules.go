@@ -111,7 +111,7 @@ func (w *Worker) authorize(slot uint32, a auth.Action, match wamp.Match, m *code
 	err := wamp.ErrNotAuthorized
 	denier := deniedByRules
 	var reason, detail, cause string
-	if v.Silent && s.role.Authorizer != nil && !auth.NeedsExactRule(a, wamp.UnsafeString(m.URI)) {
+	if v.Silent && s.defersToAuthorizer(permission{a, match, wamp.UnsafeString(m.URI)}) {
 		d := w.authorization.authorizerDecision(slot, a, match, m)
 		if d == nil {
 			return false, false
@@ -163,6 +163,24 @@ func (w *Worker) authorize(slot uint32, a auth.Action, match wamp.Match, m *code
 	return false, false
 }
 
+// defersToAuthorizer reports whether the session's authorizer decides about a permission to which
+// no rule applies. Otherwise the permission is denied.
+func (s *session) defersToAuthorizer(p permission) bool {
+	return s.role.Authorizer != nil && !auth.NeedsExactRule(p.action, p.uri) && !s.prefixNeedsRule(p.match, p.uri)
+}
+
+// prefixNeedsRule reports whether the session has an authorizer that must not decide about a
+// pattern, because it is a prefix that ends within a component. An authorizer that ignores the
+// match policy would take the prefix app.inbox.ann for ann's own topic, although it also covers
+// app.inbox.anna. Crossbar passes such prefixes to its authorizers, and so do realms like it.
+func (s *session) prefixNeedsRule(match wamp.Match, uri string) bool {
+	endsWithinComponent := match == wamp.Prefix && uri != "" && !strings.HasSuffix(uri, ".")
+	return endsWithinComponent && s.role.Authorizer != nil && !s.realm.LikeCrossbar
+}
+
+// partialPrefixText explains a denial that is due to prefixNeedsRule.
+const partialPrefixText = "end the prefix with a dot, because an authorizer decides only about whole components"
+
 var permissionTextPrefix = [auth.NumActions]string{
 	auth.Publish:   "this call needs the right to publish to ",
 	auth.Subscribe: "this call needs the right to subscribe to ",
@@ -178,6 +196,8 @@ func (w *Worker) denialText(slot uint32, a auth.Action, match wamp.Match, uri st
 	case auth.NeedsExactRule(a, uri) && (rules == nil || !rules.AllowsExactly(a, uri)):
 		reason = "add the rule {uri: " + uri +
 			", allow: call} to the role, because only an exact rule can allow this procedure"
+	case s.prefixNeedsRule(match, uri) && w.authorization.verdictOf(slot, a, match, uri).Silent:
+		reason = partialPrefixText
 	case rules != nil && rules.Personal(a):
 		subject := w.authorization.credentials.subjectOf(slot)
 		reason = rules.Diagnose(&subject, a, match, uri)
@@ -211,7 +231,7 @@ func (st *authorizationState) isGrantStillAllowed(q *waitingRequest, a auth.Acti
 		return v.Allowed
 	case st.worker.isAlwaysPermitted(a, match, wamp.UnsafeBytes(uri)):
 		return true
-	case role.Authorizer == nil || q.role.Authorizer == nil:
+	case !s.defersToAuthorizer(permission{a, match, uri}) || q.role.Authorizer == nil:
 		return false
 	case !sameClaims:
 		return q.tokenRenewal != nil && q.tokenRenewal.authorizerAllows[permission{a, match, uri}]

@@ -192,6 +192,10 @@ func (diag *diagnostics) describeDenial(
 	}
 
 	text := "no rule of " + role + " allows it"
+	if s.prefixNeedsRule(match, uri) {
+		text += ", and its authorizer decides only about prefixes that end with a dot"
+	}
+
 	rules := s.role.Rules
 	if rules == nil {
 		return text

@@ -98,7 +98,16 @@ func (w *Worker) mayListRetained(slot uint32, m *codec.Message) bool {
 		return true
 	}
 
-	d := w.authorizerDecisionForPrefix(slot, q.Retained.Prefix)
+	prefix := q.Retained.Prefix
+	if w.sessions.sessions[slot].prefixNeedsRule(wamp.Prefix, prefix) {
+		hasRule := !w.authorization.verdictOf(slot, auth.Subscribe, wamp.Prefix, prefix).Silent
+		if !hasRule {
+			w.denyRequest(slot, m, wamp.ErrNotAuthorized, partialPrefixText)
+		}
+		return hasRule
+	}
+
+	d := w.authorizerDecisionForPrefix(slot, prefix)
 	if d != nil && d.hasFailed {
 		w.denyRequest(slot, m, wamp.ErrAuthorizationFailed, d.failureText())
 	}
@@ -127,7 +136,8 @@ func (w *Worker) restrictRetainedList(slot uint32, q *route.RetainedQuery) {
 	}
 
 	// mayListRetained has already obtained this decision.
-	granted := s.role.Authorizer != nil && w.authorizerDecisionForPrefix(slot, q.Prefix).Allowed
+	granted := s.defersToAuthorizer(permission{auth.Subscribe, wamp.Prefix, q.Prefix}) &&
+		w.authorizerDecisionForPrefix(slot, q.Prefix).Allowed
 	if rules == nil {
 		q.Visible = func(string) bool { return granted }
 		return
