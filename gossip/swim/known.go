@@ -32,11 +32,21 @@ func (s *Swim) saveMemberAddrsLoop() {
 	// Do not start from the current members, which may already differ from the saved ones.
 	lastKnown := s.cfg.Known
 	lastDetails := s.cfg.Details
+	// After a wait for former peers, even an empty list is saved, so that the next run need not
+	// wait.
+	lacksList := s.cfg.contactWait() > 0
+	hasJoined := func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.localTags.hasJoined
+	}
+
 	save := func() {
 		known := s.knownAddrs()
-		if !slices.Equal(known, lastKnown) {
+		if !slices.Equal(known, lastKnown) || (lacksList && hasJoined()) {
 			s.cfg.Keep(slices.Clone(known))
 			lastKnown = known
+			lacksList = false
 		}
 		if details := s.encodeDetails(known); s.cfg.KeepDetails != nil && !bytes.Equal(details, lastDetails) {
 			s.cfg.KeepDetails(bytes.Clone(details))

@@ -68,3 +68,68 @@ func TestRejoinAfterGracefulLeave(t *testing.T) {
 		}
 	})
 }
+
+func awaitFormerPeers(c *Config) { c.AwaitsFormerPeers = true }
+
+// A node that restarts without seeds reports that it has joined only when it knows its cluster
+// again, even if another starting node reaches it first.
+func TestNodeWithoutSeedsWaitsForFormerPeers(t *testing.T) {
+	for _, hasNewcomer := range []bool{false, true} {
+		bubble(t, func(t *testing.T) {
+			m := newMemNet()
+			a := start(t, m, "a", addrA, nil, nil)
+			b := start(t, m, "b", addrB, []string{addrA}, nil)
+			allSee(t, 2*time.Second, a, b)
+
+			old := a.incarnation()
+			a.Shutdown()
+			eventually(t, 10*time.Second, "b sees the crash", func() bool { return !b.sees("a", old) })
+			pass(5 * time.Second)
+
+			a = start(t, m, "a", addrA, nil, awaitFormerPeers)
+			if hasNewcomer {
+				start(t, m, "c", addrC, []string{addrA}, nil)
+			}
+
+			eventually(t, formerPeersWait, "a joins", a.joined)
+			if !a.sees("b", b.incarnation()) {
+				t.Errorf("with newcomer=%v, a has joined before it knew b", hasNewcomer)
+			}
+		})
+	}
+}
+
+func TestOnlyNodeWaitsForFormerPeersOnce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		m := newMemNet()
+		var saved []string
+		wasSaved := false
+		configure := func(c *Config) {
+			c.AwaitsFormerPeers = true
+			c.Known = saved
+			c.KnownWasSaved = wasSaved
+			c.Keep = func(known []string) {
+				saved = known
+				wasSaved = true
+			}
+		}
+
+		a := start(t, m, "a", addrA, nil, configure)
+		pass(formerPeersWait - time.Millisecond)
+		if a.joined() {
+			t.Fatal("the first run has not waited")
+		}
+		pass(2 * time.Millisecond)
+		if joined := a.events(EvJoined); len(joined) != 1 || joined[0].Alone {
+			t.Fatalf("after the wait, got the events %+v, want one of a complete cluster", joined)
+		}
+
+		pass(2 * minAddrSaveInterval)
+		a.Shutdown()
+		a = start(t, m, "a", addrA, nil, configure)
+		pass(time.Millisecond)
+		if !a.joined() {
+			t.Error("the second run waits, although it knows that it had no peers")
+		}
+	})
+}
