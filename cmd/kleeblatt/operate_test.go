@@ -293,3 +293,34 @@ func TestVisible(t *testing.T) {
 		}
 	}
 }
+
+// Production and staging share a machine, and both have a node n1.
+func TestCommandsRefuseAnAmbiguousName(t *testing.T) {
+	folder := sockets(t)
+	production := filepath.Join(folder, "kleeblatt-n1.sock")
+	staging := filepath.Join(folder, "kleeblatt-n1@2.sock")
+	first := operated(t, "n1", "--realm", "production")
+	second := operated(t, "n1", "--realm", "staging")
+
+	for _, command := range []string{
+		"drain", "reload", "wait", "sessions", "tail", "top", "forget n2", "end 1", "retained list",
+		"history list app.", "backup " + filepath.Join(t.TempDir(), "backup.db"),
+	} {
+		for _, words := range [][]string{strings.Fields(command), append(strings.Fields(command), "--admin", "n1")} {
+			declines(t, production, words...)
+			declines(t, staging, words...)
+		}
+	}
+	declines(t, staging, "status", "--admin", "n1")
+	declines(t, staging, "explain", "--admin", "n1", "app.news")
+	does(t, "explain", "--admin", staging, "--realm", "staging", "app.news")
+
+	second.Close()
+	does(t, "explain", "--admin", "n1", "--realm", "production", "app.news")
+
+	// The file of this node is n1.yaml too.
+	operated(t, "n1.staging.example")
+	declines(t, production+", or n1.staging.example", "drain", "--admin", "n1")
+	first.Close()
+	declines(t, "no local node named n1 (local nodes: n1.staging.example)", "drain", "--admin", "n1")
+}

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"net/http"
@@ -60,6 +61,11 @@ func runStatus(ctx context.Context, args []string, io stdio) error {
 	if err := json.Unmarshal(response, &s); err != nil {
 		return fmt.Errorf("the response from %s is not from a kleeblatt node: %w", node.address, err)
 	}
+	if !adminFlagSet { // the output names the node, which must not mislead the user
+		if err := checkUnambiguous(s.Node, admin.FindNodeSockets(socketFolders())); err != nil {
+			return err
+		}
+	}
 
 	if asJSON {
 		_, err = fmt.Fprintf(io.stdout, "%s\n", bytes.TrimSpace(response))
@@ -102,8 +108,12 @@ func fetchStatus(ctx context.Context, node adminAPIFlags, adminFlagSet bool) ([]
 	}
 
 	node.address = ""
-	if n, localErr := node.newClient(); localErr == nil {
+	n, localErr := node.newClient()
+	switch {
+	case localErr == nil:
 		return n.request(ctx, http.MethodGet, "/cluster", query)
+	case errors.As(localErr, new(*usageError)): // there are several local nodes
+		return nil, localErr
 	}
 	return nil, err
 }

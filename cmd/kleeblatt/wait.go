@@ -63,7 +63,7 @@ func runWait(ctx context.Context, args []string, io stdio) error {
 		case err == nil:
 			_, err = io.stdout.Write(response)
 			return err
-		case errors.As(err, new(noRouteError)), errors.As(err, new(accessError)):
+		case errors.As(err, new(noRouteError)), errors.As(err, new(accessError)), errors.As(err, new(*usageError)):
 			return err
 		case ctx.Err() == nil && err.Error() != reason:
 			reason = err.Error()

@@ -27,7 +27,7 @@ type loopbackListener struct {
 	commandSecret, nodeSecret string
 }
 
-// listenOnLoopback writes the socket file as tempPath, and renames it to path.
+// listenOnLoopback writes the socket file as tempPath, and moves it to path.
 func listenOnLoopback(tempPath, path string) (net.Listener, error) {
 	ln, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {
@@ -37,7 +37,7 @@ func listenOnLoopback(tempPath, path string) (net.Listener, error) {
 	l := &loopbackListener{Listener: ln, path: path, commandSecret: rand.Text(), nodeSecret: rand.Text()}
 	err = os.WriteFile(tempPath, fmt.Appendln(nil, ln.Addr().(*net.TCPAddr).Port, l.commandSecret, l.nodeSecret), 0o600)
 	if err == nil {
-		err = os.Rename(tempPath, path)
+		err = moveIntoPlace(tempPath, path)
 	}
 	if err != nil {
 		ln.Close()

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -16,24 +15,47 @@ import (
 	"kleeblatt/internal/testing/platform"
 )
 
-// Commands find each node of this machine, in whatever folder its socket lies.
+// Commands find each node of this machine once, in whatever folder its socket lies, and even if
+// another node has the same name.
 func TestSockets(t *testing.T) {
 	longName := strings.Repeat("n", 100) // too long for a Unix socket
-	var folders []string
-	for _, node := range []string{"n1", "n2", longName} {
-		folder := platform.SocketDir(t)
-		ln, err := listenInDirectory(folder, node)
-		if err != nil {
-			t.Fatal(err)
+	first := platform.SocketDir(t)
+	second := platform.SocketDir(t)
+	for folder, nodes := range map[string][]string{first: {"n1", "n1", "n2"}, second: {"n1", longName, longName}} {
+		for _, node := range nodes {
+			ln, err := listenInDirectory(folder, node)
+			if err != nil {
+				t.Fatalf("listen as %s: %v", node, err)
+			}
+			defer serve(ln, nil, http.NotFoundHandler(), slog.Default()).Close()
 		}
-		defer serve(ln, nil, http.NotFoundHandler(), slog.Default()).Close()
-		if _, err := listenInDirectory(folder, node); err == nil {
-			t.Errorf("two processes listen as %s", node)
-		}
-		folders = append(folders, folder, filepath.Join(folder, "missing"))
 	}
-	if got := slices.Sorted(maps.Keys(FindNodeSockets(folders))); !slices.Equal(got, []string{"n1", "n2", longName}) {
-		t.Errorf("found are %v", got)
+
+	var got []string
+	for _, s := range FindNodeSockets([]string{first, filepath.Join(first, "missing"), second, first}) {
+		got = append(got, s.Node)
+	}
+
+	if want := []string{"n1", "n1", "n1", "n2", longName, longName}; !slices.Equal(got, want) {
+		t.Errorf("found the nodes %v, want %v", got, want)
+	}
+}
+
+func TestSocketOfKilledNodeIsReplaced(t *testing.T) {
+	folder := platform.SocketDir(t)
+	path := filepath.Join(folder, "kleeblatt-n1.sock")
+	if err := os.WriteFile(path, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	ln, err := listenInDirectory(folder, "n1")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ln.Close()
+
+	if got := ln.Addr().String(); got != path {
+		t.Errorf("the node listens on %s, want %s", got, path)
 	}
 }
 
