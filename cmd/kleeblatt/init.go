@@ -28,6 +28,8 @@ It creates only the files that are missing, and never changes one. Run it once, 
 all nodes need the same secrets. If kleeblatt.yaml exists, init adds no files for nodes. It refuses a directory
 in which a power cut has left empty files.
 
+Two set-ups, such as production and staging, can share a machine and one nginx if their domains and ports differ.
+
 With --containers, init writes one configuration without secrets, a private .env, a Compose file with nginx, and a
 Kubernetes Deployment. It adds .env to .gitignore. One directory cannot hold both kinds of set-up.
 `,
@@ -43,7 +45,7 @@ func runInit(_ context.Context, args []string, io stdio) error {
 		"private IP `ADDRESSES` of the nodes, separated by commas")
 	proxies := fs.String("proxy", "",
 		"IP `ADDRESSES` of the machines that run nginx, if these are not the nodes' machines")
-	fs.StringVar(&o.Domain, "domain", "localhost", "host `NAME` of the site")
+	fs.StringVar(&o.Domain, "domain", scaffold.LocalDomain, "host `NAME` of the site, which also names the nodes")
 	fs.StringVar(&o.Backend, "backend", "",
 		"`URL` at which your backend authorizes users, instead of listing their rooms in tokens")
 	fs.BoolVar(&o.Postgres, "postgres", false,
@@ -75,6 +77,12 @@ func runInit(_ context.Context, args []string, io stdio) error {
 	if *containers {
 		return initContainers(io.stdout, dir, o, fs)
 	}
+
+	absoluteDir, err := filepath.Abs(dir)
+	if err != nil {
+		return err
+	}
+	o.DirName = filepath.Base(absoluteDir)
 
 	setup, err := scaffold.New(o)
 	if err != nil {
@@ -158,7 +166,7 @@ const (
   ln -sfT /var/lib/kleeblatt /etc/kleeblatt/data
   systemctl enable kleeblatt && systemctl restart kleeblatt
 `
-	nginxCommands = `  cp nginx.conf /etc/nginx/conf.d/kleeblatt.conf
+	nginxCommands = `  cp nginx.conf %s
   sed -i 's/worker_connections 768;/worker_connections 16000;/' /etc/nginx/nginx.conf
   grep -q ^worker_rlimit_nofile /etc/nginx/nginx.conf ||
     echo 'worker_rlimit_nofile 20000;' >>/etc/nginx/nginx.conf
@@ -178,7 +186,8 @@ func printDeploymentSteps(w io.Writer, nodes []scaffold.Node, domain string) {
 			"For that, run init in a new directory, with the machines' addresses in --nodes.\n")
 	} else {
 		fmt.Fprint(w, "\nFor production, install the Debian package on each machine, and copy this directory there. "+
-			"Then run as root,\nwith that machine's file in the first line:\n"+serviceCommands)
+			"Then run as root,\nwith that machine's file in the first line. "+
+			"This replaces any other set-up that the service runs:\n"+serviceCommands)
 	}
 
 	isPublic := func(n scaffold.Node) bool { return !n.Client.Addr().IsLoopback() && !n.Client.Addr().IsPrivate() }
@@ -187,10 +196,11 @@ func printDeploymentSteps(w io.Writer, nodes []scaffold.Node, domain string) {
 			"set up TLS on the nodes.\n")
 	}
 
-	fmt.Fprint(w, "\nPut nginx in front and raise its connection limits, as root:\n"+nginxCommands)
-	if domain != "localhost" {
+	nginxFile := "/etc/nginx/conf.d/kleeblatt-" + domain + ".conf"
+	fmt.Fprintf(w, "\nPut nginx in front and raise its connection limits, as root:\n"+nginxCommands, nginxFile)
+	if domain != scaffold.LocalDomain {
 		fmt.Fprintf(w, "  certbot --nginx -d %s\n", domain)
-		fmt.Fprintln(w, "  sed -i 's/443 ssl;/443 ssl http2;/' /etc/nginx/conf.d/kleeblatt.conf && nginx -s reload")
+		fmt.Fprintf(w, "  sed -i 's/443 ssl;/443 ssl http2;/' %s && nginx -s reload\n", nginxFile)
 	}
 
 	fmt.Fprintf(w, "\nThe status page at http://%s/ asks for the token in secrets/admin.token.\n", nodes[0].Admin)

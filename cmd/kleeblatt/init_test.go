@@ -34,6 +34,7 @@ func TestInitPassesCheck(t *testing.T) {
 		"--backend https://app.example/live?a=1,b":                                 3,
 		"--backend http://[::1]:3000/live":                                         3,
 		"--nodes fd00::1,fd00::1":                                                  2,
+		"--domain " + strings.Repeat("long.", 13) + "example":                      3,
 		"--nodes 127.0.0.1":                                                        1,
 	} {
 		t.Run(flags, func(t *testing.T) {
@@ -80,7 +81,8 @@ func TestInitKeepsAnEarlierSetUp(t *testing.T) {
 
 func TestManualShowsTheCommandsOfInit(t *testing.T) {
 	steps := e2e.DeploymentSteps(t)
-	out := strings.ReplaceAll(runInitOK(t, t.TempDir(), "--nodes", "10.0.0.1,10.0.0.2,10.0.0.3"), "\n  ", "\n")
+	out := runInitOK(t, t.TempDir(), "--nodes", "10.0.0.1,10.0.0.2,10.0.0.3", "--domain", "app.example")
+	out = strings.ReplaceAll(out, "\n  ", "\n")
 	for _, commands := range steps[1:3] {
 		if !strings.Contains(out, commands) {
 			t.Errorf("init does not print:\n%s", commands)

@@ -32,7 +32,7 @@ const machineConfigHeader = `# All nodes share this file. Each node's own file i
 #
 %s
 #
-# After a change, copy it to all nodes, and run: kleeblatt reload --all --admin n1
+# After a change, copy it to all nodes, and run: kleeblatt reload --all --admin %s
 
 realms:
   realm1: {durable: yes, retain_for: 30d}   # bans and retained events survive a restart of all nodes`
@@ -48,7 +48,7 @@ trusted_proxies: [%s]`
 const nodeTemplate = `# The settings of one node, which override the included ones. Paths are relative to this file.
 include: %s
 name: %s
-data: data/%[2]s
+data: data/%s
 listen: [%q]
 gossip: %q
 admin: %s
@@ -77,7 +77,8 @@ const postgresSection = `
 type Options struct {
 	Hosts    []netip.Addr // the address of each node; nodes on the same machine get different ports
 	Proxies  []netip.Addr // the addresses from which nginx connects; the default is Hosts
-	Domain   string       // the site's host name
+	Domain   string       // the site's host name, or LocalDomain
+	DirName  string       // the name of the set-up's directory, without its parents
 	Backend  string       // the URL that serves the authorizer; "" if tokens list the users' rooms
 	Postgres bool         // the nodes relay from a database
 	// HasConfig is true if the directory has a configuration already. The set-up then has no files
@@ -89,7 +90,8 @@ type Options struct {
 
 // Node is one node of a set-up.
 type Node struct {
-	Name                  string
+	Name                  string // unique among the set-ups of different domains, as in n1.app.example
+	ShortName             string // the name of its file and data directory, as in n1
 	Client, Gossip, Admin netip.AddrPort
 }
 
@@ -97,7 +99,7 @@ type Node struct {
 func (n Node) URL() string { return "ws://" + n.Client.String() + "/ws" }
 
 // ConfigFile returns the name of the node's own configuration, which includes the shared one.
-func (n Node) ConfigFile() string { return n.Name + ".yaml" }
+func (n Node) ConfigFile() string { return n.ShortName + ".yaml" }
 
 // Command returns the command line that starts the node in the set-up's directory.
 func (n Node) Command() string { return "kleeblatt serve --config " + n.ConfigFile() }
@@ -143,14 +145,14 @@ func New(o Options) (Setup, error) {
 	var files []File
 	if !o.HasConfig {
 		for _, n := range nodes {
-			text := fmt.Sprintf(nodeTemplate, ConfigFile, n.Name, n.URL(), n.Gossip, n.Admin)
+			text := fmt.Sprintf(nodeTemplate, ConfigFile, n.Name, n.ShortName, n.URL(), n.Gossip, n.Admin)
 			files = append(files, File{n.ConfigFile(), 0o644, text})
 		}
 	}
 
 	files = append(files,
 		File{ConfigFile, 0o644, renderMachineConfig(nodes, o)},
-		File{"nginx.conf", 0o644, renderNginx(clientAddresses(nodes), o.Domain)},
+		File{"nginx.conf", 0o644, o.qualifyNginxNames(renderNginx(clientAddresses(nodes), o.Domain))},
 		File{"secrets", fs.ModeDir | 0o700, ""},
 		File{"secrets/.gitignore", 0o600, ignoreAll},
 	)
@@ -163,7 +165,7 @@ func New(o Options) (Setup, error) {
 
 	files = append(files, File{"data", fs.ModeDir | 0o700, ""}, File{"data/.gitignore", 0o600, ignoreAll})
 	for _, n := range nodes {
-		files = append(files, File{"data/" + n.Name, fs.ModeDir | 0o700, ""})
+		files = append(files, File{"data/" + n.ShortName, fs.ModeDir | 0o700, ""})
 	}
 	return Setup{Nodes: nodes, Files: files}, nil
 }
@@ -244,11 +246,13 @@ func placeNodes(o Options) ([]Node, error) {
 			usedPorts[machine] = append(usedPorts[machine], port)
 		}
 
+		shortName := fmt.Sprintf("n%d", i+1)
 		nodes = append(nodes, Node{
-			Name:   fmt.Sprintf("n%d", i+1),
-			Client: netip.AddrPortFrom(host, uint16(client)),
-			Gossip: netip.AddrPortFrom(host, uint16(gossip)),
-			Admin:  netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(admin)),
+			Name:      o.nodeName(shortName),
+			ShortName: shortName,
+			Client:    netip.AddrPortFrom(host, uint16(client)),
+			Gossip:    netip.AddrPortFrom(host, uint16(gossip)),
+			Admin:     netip.AddrPortFrom(netip.AddrFrom4([4]byte{127, 0, 0, 1}), uint16(admin)),
 		})
 	}
 	return nodes, nil
@@ -264,7 +268,7 @@ func renderMachineConfig(nodes []Node, o Options) string {
 		trusted = append(trusted, strconv.Quote(a.String()))
 	}
 
-	header := fmt.Sprintf(machineConfigHeader, strings.Join(commands, "\n"))
+	header := fmt.Sprintf(machineConfigHeader, strings.Join(commands, "\n"), nodes[0].Name)
 	clusterSettings := fmt.Sprintf(machineClusterSettings, strings.Join(seeds, ", "), strings.Join(trusted, ", "))
 	return renderConfig(header, clusterSettings, o)
 }

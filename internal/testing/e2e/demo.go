@@ -96,8 +96,8 @@ func (d *Demo) AwaitExit(status int, words ...string) {
 // init.
 func InitForDemo(d *Demo, flags ...string) (dir, out string) {
 	dir = d.T.TempDir()
-	args := append([]string{"init"}, flags...)
-	status, out, stderr := Command(d.T, append(args, dir, "--domain", "app.example",
+	args := append([]string{"init", "--domain", "app.example"}, flags...)
+	status, out, stderr := Command(d.T, append(args, dir,
 		"--port", strconv.Itoa(d.Port), "--admin-port", strconv.Itoa(d.Port+3),
 		"--gossip-port", strconv.Itoa(d.Port+6))...)
 	if status != ExitOK || stderr != "" {

@@ -124,6 +124,7 @@ func PrintedCommands(text, subcommand string) (commands [][]string) {
 func DeploymentSteps(t *testing.T) []string {
 	t.Helper()
 	steps := GuideBlocks(t, "start/production.md", "Deploy", "sh")
+	steps = steps[:len(steps)-len(GuideBlocks(t, "start/production.md", "Staging", "sh"))]
 	if len(steps) != 5 {
 		t.Fatalf("the manual has %d steps with commands, want 5", len(steps))
 	}

@@ -69,7 +69,7 @@ func StartNginx(t *testing.T, conf string) string {
 	if !strings.Contains(conf, "listen 80") {
 		t.Fatalf("the configuration does not listen on port 80:\n%s", conf)
 	}
-	conf = strings.Replace(conf, "listen 80", "listen "+address, 1)
+	conf = strings.ReplaceAll(conf, "listen 80", "listen "+address)
 	dir := t.TempDir()
 	temp := ""
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {

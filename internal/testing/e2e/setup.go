@@ -25,7 +25,8 @@ type Setup struct {
 func NewSetup(t *testing.T, flags ...string) *Setup {
 	t.Helper()
 	d := NewDemo(t)
-	dir, _ := InitForDemo(d, flags...)
+	// Without a domain, the nodes have the names of their files.
+	dir, _ := InitForDemo(d, append([]string{"--domain", "localhost"}, flags...)...)
 
 	s := &Setup{Cluster: Cluster{T: t}, Dir: dir}
 	for i := range DemoNodes {

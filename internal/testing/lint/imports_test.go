@@ -77,7 +77,7 @@ var mayImport = map[string][]string{
 		"internal/auth", "internal/cluster/strangers", "internal/ops/alarm", "internal/wamp", "internal/wamp/codec",
 		"internal/web/pipe",
 	},
-	"internal/node/scaffold": {"internal/base/boltfile"},
+	"internal/node/scaffold": {"internal/base/boltfile", "gossip/swim"},
 	"internal/node/crossbar": {"internal/wamp", "internal/auth", "internal/base/textfile", "internal/node/config"},
 	// swim: validates node names and seeds
 	"internal/node/config": {

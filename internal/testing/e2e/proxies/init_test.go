@@ -3,6 +3,8 @@
 package proxies
 
 import (
+	"fmt"
+	"net/http"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -14,6 +16,7 @@ import (
 	"kleeblatt/internal/auth"
 	"kleeblatt/internal/client"
 	"kleeblatt/internal/testing/e2e"
+	"kleeblatt/internal/testing/ports"
 	"kleeblatt/internal/testing/testutil"
 )
 
@@ -87,5 +90,69 @@ func TestNginxAndNodesOfInit(t *testing.T) {
 		if (status == e2e.ExitOK) != (want == "") || !strings.Contains(complaints, want) {
 			t.Errorf("%s: status %d, %s, want %q", request, status, complaints, want)
 		}
+	}
+}
+
+// TestNginxServesTwoSetupsOfInit runs production and staging on one machine and behind one nginx.
+// Each site reaches its own node, and a command for staging leaves production running.
+func TestNginxServesTwoSetupsOfInit(t *testing.T) {
+	e2e.NeedProcesses(t)
+	t.Parallel()
+	binary := e2e.Built(t, e2e.Build)
+	socketDir := t.TempDir()
+
+	// The domains differ only in a character that nginx does not allow in a variable's name. They
+	// are also too long for one.
+	const production, staging = "live.a-long-name-of-a-shop.example", "live-a-long-name-of-a-shop.example"
+	nodes := map[string]*e2e.Node{}
+	passwords := map[string]string{}
+	conf := ""
+	for _, domain := range []string{production, staging} {
+		dir := filepath.Join(t.TempDir(), "deploy")
+		admin := strconv.Itoa(ports.New(t))
+		e2e.Output(t, "init", dir, "--nodes", "127.0.0.1", "--domain", domain, "--admin-port", admin,
+			"--port", strconv.Itoa(ports.New(t)), "--gossip-port", strconv.Itoa(ports.New(t)))
+
+		node := &e2e.Node{T: t, Name: domain, Admin: "127.0.0.1:" + admin, Temp: socketDir}
+		node.Run([]string{binary, "serve", "--config", dir + "/n1.yaml", "--link", ports.Address(t)})
+		(&e2e.Cluster{T: t, Nodes: []*e2e.Node{node}}).AwaitMesh()
+
+		nodes[domain] = node
+		passwords[domain] = e2e.ReadFile(t, dir+"/secrets/backend.password")
+		conf += e2e.ReadFile(t, dir+"/nginx.conf")
+	}
+	proxy := e2e.StartNginx(t, conf)
+
+	publish := func(domain, password string) int {
+		body := strings.NewReader(`{"topic": "app.public.news"}`)
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+proxy+"/publish", body)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Host = domain
+		r.Header.Set("Content-Type", "application/json")
+		r.SetBasicAuth("backend", password)
+
+		response, err := http.DefaultClient.Do(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+		return response.StatusCode
+	}
+	for domain, password := range passwords {
+		if status := publish(domain, password); status != http.StatusOK {
+			t.Errorf("a publication at %s with its own password got status %d, want 200", domain, status)
+		}
+	}
+	if status := publish(production, passwords[staging]); status != http.StatusUnauthorized {
+		t.Errorf("a publication at production with staging's password got status %d, want 401", status)
+	}
+
+	script := fmt.Sprintf("! %q drain --admin n1 && %[1]q drain --admin n1.%s", binary, staging)
+	e2e.Shell(t, socketDir, script, "TMPDIR="+socketDir, "XDG_RUNTIME_DIR="+socketDir)
+	nodes[staging].AwaitExit()
+	if status := publish(production, passwords[production]); status != http.StatusOK {
+		t.Errorf("after the drain of staging, a publication at production got status %d, want 200", status)
 	}
 }
