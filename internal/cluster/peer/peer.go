@@ -47,6 +47,7 @@ type Info struct {
 	// that may serve sessions.
 	ListsProcesses   bool
 	HasGeneratedName bool // set if the peer cannot restart under its name
+	IsUnnamed        bool // set if the peer can restart under its name, but not be replaced under it
 
 	release Release
 }
