@@ -24,9 +24,9 @@ const (
 	neighborInterval = 200 * time.Millisecond
 
 	benchSettings = `realms:
-  plant: {durable: yes, retain_for: 30d}
-  volatile: {retain_for: 30d}
-  other: {retain_for: 30d}
+  plant: {retain_for: 30d}
+  volatile: {durable: no, retain_for: 30d}
+  other: {durable: no, retain_for: 30d}
 history: ["plant,room.,match=prefix,per_topic=10"]
 limits: {rate: 0}
 `

@@ -64,7 +64,7 @@ func newBank(name string, nodes int) *bank {
 // settings returns the configuration that the banks need.
 func settings(banks ...*bank) string {
 	text := fmt.Sprintf(`realms:
-  %s: {durable: yes, retain_for: 30d}
+  %s: {retain_for: 30d}
 jwt: {secret: %q, role: user, lifetime: 24h}
 roles:
   user:

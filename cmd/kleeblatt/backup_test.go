@@ -79,7 +79,6 @@ func TestBackupAndRestore(t *testing.T) {
 	operated(t, "n3")
 	declines(t, "no durable realm", "backup", file)
 	declines(t, "no durable realm", "restore", file)
-	declines(t, "needs retain_for", "check", "--data", data, "--name", "n1", "--realm", "realm1,durable")
 	declines(t, "needs a data directory", "check", "--realm", "tenant.*,durable,retain-for=1d")
 }
 

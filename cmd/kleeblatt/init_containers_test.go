@@ -64,7 +64,7 @@ func TestInitContainersKeepsSecretsInEnvFile(t *testing.T) {
 		}
 	}
 	for name, value := range setVariables(t, ".env", envFileLine) {
-		if name != "REALM_DURABLE" && strings.Contains(public, value) {
+		if strings.Contains(public, value) {
 			t.Errorf("the value of %s is also outside .env", name)
 		}
 	}

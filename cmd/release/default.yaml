@@ -14,5 +14,5 @@ gossip: off
 #listen: [ws://0.0.0.0:8080/ws]
 #users:
 #  - {authid: app, role: app, scram: {file: /etc/kleeblatt/app.password}}
-#data: /var/lib/kleeblatt              # stores the node's identity and its peers' addresses
+#data: /var/lib/kleeblatt              # stores histories, retained events and bans
 #admin: 127.0.0.1:9090

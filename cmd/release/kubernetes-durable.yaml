@@ -1,4 +1,4 @@
-# A three-node kleeblatt cluster with a durable realm on persistent volumes.
+# A three-node kleeblatt cluster that stores its data on persistent volumes.
 # Push the image to a registry that your cluster can read, and set image: below.
 # Then create the secret and apply this file:
 #
@@ -29,7 +29,7 @@ metadata:
 data:
   node.yaml: |
     data: /data
-    realms: {realm1: {durable: yes, retain_for: 30d}}
+    realms: {realm1: {retain_for: 30d}}
     listen: [ws://0.0.0.0:8080/ws]
     gossip: 0.0.0.0:7946
     join: [kleeblatt-nodes:7946]

@@ -9,7 +9,8 @@
 #     --from-literal=cluster.key="$(openssl rand -base64 32)" --from-literal=app.password="$(openssl rand -base64 18)"
 #   kubectl apply -f kubernetes.yaml
 #
-# /data is deleted with its pod. For durable realms, use kubernetes-durable.yaml, which has persistent volumes.
+# Histories, retained events and bans end when all pods stop. To keep them, use kubernetes-durable.yaml, which has
+# persistent volumes.
 #
 # Clients connect to ws://kleeblatt:8080/ws as app. Commands need no token: kubectl exec kleeblatt-0 -- kleeblatt status
 #
@@ -29,7 +30,6 @@ metadata:
   name: kleeblatt
 data:
   node.yaml: |
-    data: /data
     listen: [ws://0.0.0.0:8080/ws]
     gossip: 0.0.0.0:7946
     join: [kleeblatt-nodes:7946]
@@ -151,4 +151,4 @@ spec:
         - name: secrets
           secret: {secretName: kleeblatt, defaultMode: 0440}
         - name: data
-          emptyDir: {}
+          emptyDir: {} # holds only the socket for local commands

@@ -1,6 +1,6 @@
 # Default configuration of the container image. Flags after the image name override it. The node listens on all
 # addresses, so it needs users and a cluster key, or --insecure.
-data: /data
+data: /data # stores histories, retained events and bans; mount a volume here to keep them
 listen: [ws://0.0.0.0:8080/ws]
 gossip: 0.0.0.0:7946 # links use the next port
 admin: 127.0.0.1:9090 # for kleeblatt status inside the container

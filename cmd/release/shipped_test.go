@@ -95,7 +95,7 @@ func TestKubernetes(t *testing.T) {
 
 func TestManifestsDifferOnlyInStorage(t *testing.T) {
 	storage := regexp.MustCompile(
-		`(?m)^#.*\n|^ +(realms|fsGroupChangePolicy):.*\n|^ +- name: data\n +emptyDir.*\n|^  volumeClaimTemplates:\n(    .*\n)+`,
+		`(?m)^#.*\n|^ +(realms|fsGroupChangePolicy):.*\n|^    data: /data\n|^ +- name: data\n +emptyDir.*\n|^  volumeClaimTemplates:\n(    .*\n)+`,
 	)
 	if storage.ReplaceAllString(shipped(t, "kubernetes.yaml"), "") !=
 		storage.ReplaceAllString(shipped(t, "kubernetes-durable.yaml"), "") {

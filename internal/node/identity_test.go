@@ -11,10 +11,10 @@ import (
 func TestReloadRefusesAnIdentityThatWouldDiscardTheStore(t *testing.T) {
 	t.Parallel()
 	const (
-		durable  = "realms: {realm1: {durable: yes, retain_for: never}}\n"
-		template = "realms: {\"tenant.*\": {durable: yes, retain_for: never}}\n"
-		added    = "realms: {realm1: {}, shop: {durable: yes, retain_for: never}}\n"
-		inMemory = "realms: [realm1]\n"
+		durable  = "realms: [realm1]\n"
+		template = "realms: [tenant.*]\n"
+		added    = "realms: {realm1: {durable: no}, shop: {}}\n"
+		inMemory = "realms: {realm1: {durable: no}}\n"
 	)
 	secrets := strings.NewReplacer("$A", strings.Repeat("a", 32), "$B", strings.Repeat("b", 32),
 		"$C", strings.Repeat("c", 32))

@@ -64,6 +64,8 @@ func (k *kleeblatt) config(dataDir string) testbed.Config {
 	}
 	if k.spec.System == results.Disks || k.spec.Scene == results.KillAll || k.spec.Scene == results.PowerLoss {
 		flags = append(flags, "--realm", "realm1,durable,retain-for=never")
+	} else {
+		flags = append(flags, "--realm", "realm1,durable=no")
 	}
 	switch k.spec.Scene {
 	case results.Steady:

@@ -3,6 +3,7 @@ package config
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -136,9 +137,7 @@ func (r *yamlReader) readRealmOptions(value string, at location, m ast.MapNode) 
 			if err := setBool(&on, s); err != nil {
 				r.parser.addProblem(kat, "%s: %v", k, err)
 			}
-			if on {
-				flags += "," + strings.ReplaceAll(k, "_", "-")
-			}
+			flags += "," + strings.ReplaceAll(k, "_", "-") + "=" + strconv.FormatBool(on)
 		}
 	}
 
@@ -188,6 +187,41 @@ func (p *parser) assignRealmLimits() {
 	}
 }
 
+// realmHasOption reports whether the realm with index i has an option, whatever its value. The
+// option is spelled as in the flag --realm.
+func (p *parser) realmHasOption(i int, option string) bool {
+	values := p.rawValues["realm"]
+	if i >= len(values) { // the default realm
+		return false
+	}
+
+	return slices.ContainsFunc(strings.Split(values[i], ",")[1:], func(flag string) bool {
+		key, _, _ := strings.Cut(flag, "=")
+		return key == option
+	})
+}
+
+// makeRealmsDurable applies the default of the option durable.
+func (p *parser) makeRealmsDurable() {
+	c := &p.config
+	// The directory of a disposable node ends with it.
+	if c.Data == "" || c.Cluster.Disposable {
+		return
+	}
+
+	for i := range c.Realms {
+		if !p.realmHasOption(i, "durable") {
+			c.Realms[i].Durable = true
+			c.Realms[i].DurableByDefault = true
+		}
+	}
+}
+
+// HasDurableRealm reports whether one of the realms or templates is durable.
+func HasDurableRealm(realms []Realm) bool {
+	return slices.ContainsFunc(realms, func(r Realm) bool { return r.Durable })
+}
+
 // validateRealms checks the list of realms, and the realms that the bridge and the users refer to.
 func (p *parser) validateRealms() {
 	c := &p.config
@@ -198,10 +232,7 @@ func (p *parser) validateRealms() {
 		}
 		seen[r.Name] = true
 
-		if r.Durable && r.RetainFor == 0 {
-			p.addProblem(p.locationOf("realm", i),
-				"realm %s is durable, so it needs retain_for: set a duration such as 30d, or never", r.Name)
-		}
+		p.checkTemplateOptions(i)
 		if r.Durable && c.Data == "" {
 			p.addProblem(p.locationOf("realm", i), "realm %s is durable, so the node needs a data directory: set data",
 				r.Name)

@@ -52,8 +52,10 @@ func TestDisksFailsClosed(t *testing.T) {
 		},
 		"requires per_topic= and max_age=": {"--realm", durable, "--history", "tenant.*,a,per_topic=5,disks=2"},
 		"disks= requires per_topic=":       {"--realm", durable, "--history", "tenant.*,a,disks=1"},
-		"realm tenant.* is not durable":    {"--realm", "tenant.*", "--history", history},
-		"realm tenant.a is not durable":    {"--realm", durable, "--realm", "tenant.a", "--history", history},
+		"realm tenant.* is not durable":    {"--realm", "tenant.*,durable=no", "--history", history},
+		"realm tenant.a is not durable": {
+			"--realm", durable, "--realm", "tenant.a,durable=no", "--history", history,
+		},
 	} {
 		if _, err := parse(append(args, "--data", t.TempDir()), testEnv()); err == nil ||
 			!strings.Contains(err.Error(), want) {

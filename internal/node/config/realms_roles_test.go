@@ -96,7 +96,7 @@ func TestReloadDoesNotOpenRealmRoles(t *testing.T) {
 		{global + tellerFile, global + joe + `realms: ["*"]`, "role teller would have no rules in realm bank"},
 		{
 			global + joe + `realms: {"t.*": {roles: {teller: []}}}`,
-			global + joe + `realms: {t.a: {}, "t.*": {roles: {teller: []}}}`, "in realm t.a",
+			global + joe + `realms: {t.a: {roles: {}}, "t.*": {roles: {teller: []}}}`, "in realm t.a",
 		},
 		{"realms: [shop]", "name: x", "realms is missing"},
 		{"realms: [shop]", "realms: [realm1]", ""},

@@ -220,7 +220,7 @@ func (t *translator) readEventHistories(r *realm, store *configValue) {
 
 	if storeType := t.asString(store.get("type")); storeType != "memory" {
 		t.addTodo(store, "The store of type %q is not translated, so histories are kept in memory. "+
-			"To keep them on disk, make the realm durable.", storeType)
+			"To keep them on disk, set data to a directory.", storeType)
 	}
 	if queue := store.get("call-queue"); queue != nil {
 		t.addTodo(queue,

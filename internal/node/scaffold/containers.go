@@ -27,9 +27,8 @@ const containerConfigHeader = `# Written by ` + containersMarker +
 # After a change, with Compose:    docker compose exec n1 kleeblatt reload --all
 #                 with Kubernetes: kubectl apply -k .
 
-# In a durable realm, bans, histories and retained events survive a stop of all nodes. That needs volumes.
 realms:
-  realm1: {durable: {env: REALM_DURABLE}, retain_for: 30d}
+  realm1: {retain_for: 30d}                 # the lifetime of retained events
 # history: ["realm1,app.public.,match=prefix,per_topic=100,max_age=24h"]`
 
 const containerClusterSettings = `listen: [ws://0.0.0.0:8080/ws]
@@ -67,7 +66,6 @@ func NewForContainers(o Options, image string) (Setup, error) {
 		config = strings.ReplaceAll(config, "{file: "+s.path+"}", "{env: "+s.variable+"}")
 		env += s.variable + "=" + s.generate() + "\n"
 	}
-	env += "# compose.yaml overrides this, because its nodes have volumes.\nREALM_DURABLE=no\n"
 	if o.Postgres {
 		env += "# The database's URL, as the containers reach it. Put it in single quotes, or Compose cuts it at a $.\n" +
 			"# Write a quote within the URL as %27.\nDATABASE_URL=\n"

@@ -35,7 +35,7 @@ const machineConfigHeader = `# All nodes share this file. Each node's own file i
 # After a change, copy it to all nodes, and run: kleeblatt reload --all --admin %s
 
 realms:
-  realm1: {durable: yes, retain_for: 30d}   # bans and retained events survive a restart of all nodes`
+  realm1: {retain_for: 30d}                 # the lifetime of retained events`
 
 const machineClusterSettings = `data: data
 join: [%s]

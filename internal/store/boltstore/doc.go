@@ -12,7 +12,8 @@
 // Later formats must keep the header, so that this version recognizes them.
 //
 // The identity derives from identity_file, or else from the cluster key. Any cluster accepts a
-// store that was written without either, so that a single node can grow into one.
+// store that was written without either, so that a single node can grow into one. A node does not
+// start with the store of another identity (check.go).
 //
 // # Damage
 //

@@ -157,8 +157,8 @@ func TestUnusableFilesAreSetAside(t *testing.T) {
 		{"truncated", "c1", "truncated", file[:5*boltfile.PageSize+100], 0, len(current) - 1},
 		{"text", "c1", "damaged", bytes.Repeat([]byte("text"), 9000), 0, 0},
 		{"altered key", "c1", "damaged", flipped, len(current) * 9 / 10, len(current) - 1},
-		{"other cluster", "c2", "another identity_file", file, 0, 0},
-		{"no secret", "", "another identity_file", file, 0, 0},
+		{"other cluster", "c2", "another identity", file, 0, 0},
+		{"no secret", "", "another identity", file, 0, 0},
 		{"later format", "c1", "format 2", laterFile, 0, 0},
 	} {
 		check(t, os.WriteFile(filepath.Join(dir, FileName), c.file, 0o600))

@@ -11,20 +11,6 @@ import (
 	"kleeblatt/internal/store/eventstore"
 )
 
-// CheckReadable returns the error with which Load would fail because it cannot open the store in
-// dir. It changes nothing, so the node may be running.
-func CheckReadable(dir string) error {
-	path := filepath.Join(dir, FileName)
-	f, _, err := openForReading(path)
-	switch {
-	case err == nil:
-		return f.Close()
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	}
-	return describeUnreadable(path, err)
-}
-
 // openForReading opens a store file. Its error wraps fs.ErrNotExist or
 // eventstore.ErrStorageUnreadable.
 func openForReading(path string) (f *os.File, size int64, err error) {

@@ -25,6 +25,7 @@ type Dir struct {
 	previousEpoch uint64 // the epoch in the identity file at Open
 	lockFile      *os.File
 	warnings      []error
+	writeErr      error // see WriteError
 }
 
 const (

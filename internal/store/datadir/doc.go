@@ -16,7 +16,7 @@
 //
 // The directory is optional. Without it, only the wall clock makes epochs increase across restarts.
 // A directory that is unusable therefore causes warnings ([Dir.Warnings]) instead of a failed
-// start, as long as the clock is correct.
+// start, as long as the clock is correct. A node with durable realms also checks [Dir.WriteError].
 //
 // The package imports gossip/swim to validate node names.
 package datadir

@@ -11,5 +11,8 @@ func lockDir(path string) (*os.File, error) { return os.OpenFile(path, os.O_RDWR
 // syncDir does nothing, because these systems cannot sync a directory.
 func syncDir(string) error { return nil }
 
+// checkWriteAccess reports no error, because on these systems only a write can find one.
+func checkWriteAccess(string) error { return nil }
+
 // fileOwner reports no owner, because these systems have no numeric user ids.
 func fileOwner(os.FileInfo) (user int, ok bool) { return 0, false }

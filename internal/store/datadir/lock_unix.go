@@ -41,6 +41,9 @@ func syncDir(dir string) error {
 	return d.Sync()
 }
 
+// checkWriteAccess returns an error if this process may not create files in dir.
+func checkWriteAccess(dir string) error { return unix.Access(dir, unix.W_OK|unix.X_OK) }
+
 // fileOwner returns the id of the user who owns a file.
 func fileOwner(st os.FileInfo) (user int, ok bool) {
 	s, ok := st.Sys().(*syscall.Stat_t)

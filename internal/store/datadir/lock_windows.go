@@ -36,5 +36,8 @@ func lockDir(path string) (*os.File, error) {
 // syncDir does nothing, because Windows cannot sync a directory.
 func syncDir(string) error { return nil }
 
+// checkWriteAccess reports no error, because on Windows only a write can find one.
+func checkWriteAccess(string) error { return nil }
+
 // fileOwner reports no owner, because Windows has no numeric user ids.
 func fileOwner(os.FileInfo) (user int, ok bool) { return 0, false }

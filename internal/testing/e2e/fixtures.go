@@ -15,6 +15,10 @@ import (
 // DurableRealm is a value of --realm whose retained events never expire.
 const DurableRealm = "realm1,durable,retain-for=never"
 
+// MemoryRealm is a value of --realm with which a node stores nothing, although it has a data
+// directory.
+const MemoryRealm = "realm1,durable=no"
+
 // The settings of the chat example in tests.
 const (
 	ChatSecret = "a secret for the tests of the chat example"

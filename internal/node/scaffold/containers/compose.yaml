@@ -13,7 +13,6 @@ x-node: &node
   entrypoint: [/kleeblatt, serve, --config, /etc/kleeblatt/kleeblatt.yaml]
   env_file: .env
   environment:
-    REALM_DURABLE: "yes"
     KLEEBLATT_DATA: /data
     KLEEBLATT_JOIN: n1:7946,n2:7946,n3:7946
     KLEEBLATT_ADVERTISE: $SUBNET.0/24

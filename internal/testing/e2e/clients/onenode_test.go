@@ -24,7 +24,7 @@ const oneNodeConfig = `identity_file: %s
 bridge: realm1
 anonymous: user
 users: [{authid: backend, role: backend, scram: a-long-password}]
-realms: {realm1: {durable: yes, retain_for: 30d}}
+realms: {realm1: {retain_for: 30d}}
 history: ["realm1,app.room.,match=prefix,per_topic=200"]
 `
 

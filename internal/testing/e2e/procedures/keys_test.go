@@ -4,6 +4,7 @@ package procedures
 
 import (
 	"crypto/rand"
+	"fmt"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -100,13 +101,21 @@ func TestReplaceTheIdentity(t *testing.T) {
 	s := startSite(t)
 
 	s.Write("secrets/identity.key", rand.Text())
-	s.restartOneAtATime(s.Nodes[0])
+	restartWithoutStore := func(nd *e2e.Node) {
+		s.Shell(nd, "kleeblatt wait")
+		nd.Stop()
+		s.Shell(nd, fmt.Sprintf("mv data/%s/store.db %[1]s.db", nd.Name))
+		s.Start(nd)
+	}
+
+	restartWithoutStore(s.Nodes[0])
 	s.expectData("while the nodes have different identities")
 	events := e2e.Subscribe(t, s.backend(s.Nodes[0]), "app.public.news")
 	e2e.Publish(t, s.backend(s.Nodes[1]), "app.public.news")
 	e2e.NextEvent(t, events)
 
-	s.restartOneAtATime(s.Nodes[1:]...)
+	restartWithoutStore(s.Nodes[1])
+	restartWithoutStore(s.Nodes[2])
 	s.finish()
 }
 
@@ -115,8 +124,9 @@ func TestReplaceTheIdentityWhileAllNodesAreStopped(t *testing.T) {
 	s.StopAll()
 
 	s.Write("secrets/identity.key", rand.Text())
+	s.Shell(s.Nodes[0], "for node in n1 n2 n3; do mv data/$node/store.db $node.db; done")
 	s.Start(s.Nodes...)
-	s.onEachNode("kleeblatt restore data/$NODE/store.db.aside-1")
+	s.restoreBackups()
 	s.finish()
 }
 
@@ -132,7 +142,7 @@ func TestRotateTheClusterKeyOfContainers(t *testing.T) {
 	s.secret = func(name string) string { return variable(strings.ToUpper(strings.ReplaceAll(name, ".", "_"))) }
 
 	for _, nd := range s.Nodes {
-		nd.Prefix = []string{"sh", "-ac", `. "$0"/.env; REALM_DURABLE=yes; exec "$@"`, s.Dir}
+		nd.Prefix = []string{"sh", "-ac", `. "$0"/.env; exec "$@"`, s.Dir}
 		nd.Flags = []string{
 			"--config", filepath.Join(s.Dir, "kleeblatt.yaml"), "--name", nd.Name, "--listen", nd.WS(),
 			"--data", filepath.Join(s.Dir, "data", nd.Name), "--admin", nd.Admin, "--gossip", nd.Gossip,

@@ -18,8 +18,8 @@ func TestHistoriesInDeployments(t *testing.T) {
 	ephemeral := kubernetes(t, "kubernetes.yaml")
 	durable := kubernetes(t, "kubernetes-durable.yaml")
 	unit := systemd(t)
-	durableUnit := unit
-	durableUnit.config += "realms: {realm1: {durable: yes, retain_for: 30d}}\n"
+	unitInMemory := unit
+	unitInMemory.config += "realms: {realm1: {durable: no}}\n"
 	for _, scene := range []struct {
 		name string
 		deployment
@@ -32,11 +32,11 @@ func TestHistoriesInDeployments(t *testing.T) {
 		{"new names/kubernetes", ephemeral, (*chatSite).replaceEachNode},
 		{"new names/durable", durable, (*chatSite).replaceEachNode},
 		{"crashes/kubernetes", ephemeral, (*chatSite).crash},
-		{"crashes/systemd", unit, (*chatSite).crash},
+		{"crashes/systemd in memory", unitInMemory, (*chatSite).crash},
 		{"scale-down/kubernetes", ephemeral, (*chatSite).scaleDown},
 		{"scale-down/durable", durable, (*chatSite).scaleDown},
 		{"full stop/durable", durable, (*chatSite).returnWithAllDisks},
-		{"full stop/systemd", durableUnit, (*chatSite).returnWithAllDisks},
+		{"full stop/systemd", unit, (*chatSite).returnWithAllDisks},
 		{"fewer disks/durable", durable, (*chatSite).returnWithFewerDisks},
 		{"power cut/durable", durable, (*chatSite).losePowerAndADisk},
 	} {

@@ -35,7 +35,7 @@ func TestEveryMachineIsReplaced(t *testing.T) {
 	t.Parallel()
 	history := fmt.Sprint("realm1,room.,match=prefix,per_topic=", eventsPerRoom)
 	for name, flags := range map[string][]string{
-		"in memory": {"--history", history},
+		"in memory": {"--history", history, "--realm", e2e.MemoryRealm},
 		"two disks": {"--history", history + ",max_age=1d,disks=2", "--realm", e2e.DurableRealm},
 	} {
 		t.Run(name, func(t *testing.T) {

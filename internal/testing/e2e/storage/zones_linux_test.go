@@ -38,7 +38,7 @@ const (
 // subscribers.
 func TestProcessLosesAZone(t *testing.T) {
 	t.Parallel()
-	c := e2e.NewCluster(t, 6,
+	c := e2e.NewCluster(t, 6, "--realm", e2e.MemoryRealm,
 		"--history", "realm1,com.room.,match=prefix,per_topic=1000", "--workers", "1", "--insecure")
 	lost := c.Nodes[:2]
 	survivors := c.Nodes[2:]
