@@ -25,6 +25,20 @@ type Authenticator struct {
 	// Timeout is how long the node waits for the authenticator's response, at most half of
 	// Limits.HelloTimeout. Zero selects the default.
 	Timeout time.Duration
+
+	// omitsCryptosign takes cryptosign out of the default Methods of an authenticator that a URL
+	// serves. Such a login has no ticket, and succeeds with any key if the backend returns a role,
+	// as one that was written for tickets may do. The field is separate from Methods so that the
+	// checksum of a file equals that of release 0.12.
+	omitsCryptosign bool `shared:"-"`
+}
+
+// HandledMethods returns the methods whose logins the authenticator gets.
+func (a *Authenticator) HandledMethods() []string {
+	if !a.omitsCryptosign {
+		return a.Methods
+	}
+	return slices.DeleteFunc(slices.Clone(a.Methods), func(m string) bool { return m == auth.MethodCryptosign })
 }
 
 // authenticatorKey is the top-level YAML key under which authenticators are listed. It has no
@@ -106,22 +120,22 @@ func (r *yamlReader) readAuthMethods(at location, n ast.Node) (out []string) {
 }
 
 // validateAuthenticators checks that at most one authenticator handles each realm, listener and
-// method. It warns if limits.hello shortens an authenticator's timeout, or if a URL would get
-// logins by methods that it may not expect.
+// method. It warns if limits.hello shortens an authenticator's timeout, and narrows the default
+// methods of one that a URL serves.
 func (p *parser) validateAuthenticators() {
 	type realmMethod struct{ realm, method string }
 	earlier := map[realmMethod][]Authenticator{}
-	for i, a := range p.config.Authenticators {
+	for i := range p.config.Authenticators {
+		a := &p.config.Authenticators[i]
 		at := p.authenticatorLocations[i]
 		if limit := p.config.Limits.HelloTimeout / 2; a.Timeout > limit {
 			p.config.Warnings = append(p.config.Warnings, fmt.Sprintf("%v: the timeout of authenticator %s is %v "+
 				"instead of %v, because it cannot exceed half of limits.hello", at, a.Procedure, limit, a.Timeout))
 		}
-		if !p.authenticatorHasMethods[i] && p.config.isServedByURL(&a) {
-			p.addWarning(at,
-				"%s has no methods, so its URL also gets wampcra, wamp-scram and cryptosign logins, "+
-					"which have no ticket: "+
-					"list those that the backend verifies, as in {procedure: %[1]s, methods: [ticket]}",
+		if !p.authenticatorHasMethods[i] && p.config.isServedByURL(a) {
+			a.omitsCryptosign = true
+			p.addWarning(at, "%s has no methods, so its URL gets ticket, wampcra and wamp-scram logins, but no "+
+				"cryptosign: list those that the backend verifies, as in {procedure: %[1]s, methods: [ticket]}",
 				escapeForError(a.Procedure))
 		}
 
@@ -133,7 +147,7 @@ func (p *parser) validateAuthenticators() {
 		}
 
 		for _, r := range p.config.Realms {
-			for _, m := range a.Methods {
+			for _, m := range a.HandledMethods() {
 				if !a.For(r.Name) {
 					continue
 				}
@@ -144,7 +158,7 @@ func (p *parser) validateAuthenticators() {
 					p.addProblem(at, "in realm %s, both %s and %s handle %s: list the method in only one of them",
 						r.Name, earlier[k][j].Procedure, a.Procedure, m)
 				}
-				earlier[k] = append(earlier[k], a)
+				earlier[k] = append(earlier[k], *a)
 			}
 		}
 	}
