@@ -146,6 +146,7 @@ func TestErrorsGivePositionAndCause(t *testing.T) {
 	change := func(old, new string) string { return strings.Replace(plain, old, new, 1) }
 	for _, c := range []struct{ text, want string }{
 		{change(`"router"`, `"Router"`), `the workers have the types ["Router"]`},
+		{change(`}}]}`, `}}, {"uri": "com.{user}", "allow": {"call": false}}]}`), "only URIs with literal braces"},
 		{"", "config.json is empty"},
 		{"[1]", "config.json:1:1: this is not a Crossbar configuration"},
 		{`{"workers": []}`, "config.json:1:1: there is nothing to import"},

@@ -98,6 +98,14 @@ func (t *translator) translatePermissions(roleValue *configValue, s *permissionS
 	}
 
 	rules = withoutRedundantRules(rules)
+	for _, r := range rules {
+		// A node refuses such a rule, and omitting it would allow more than Crossbar does.
+		if r.Deny != 0 && strings.ContainsAny(r.URI, "{}") {
+			t.fail(roleValue, "the permission for %q denies only URIs with literal braces, which kleeblatt does not "+
+				"support: remove it, import again, and add a rule with a template if you meant a placeholder", r.URI)
+		}
+	}
+
 	limitsPatterns := func(r rule) bool {
 		return r.Deny&patternActions != 0 || (r.Match != wamp.Prefix && r.Allow&patternActions != 0)
 	}
