@@ -534,3 +534,53 @@ func TestNotATokenWithAuthID(t *testing.T) {
 		t.Errorf("the log gets %q", unknown.Cause)
 	}
 }
+
+func TestTokenWithAudNeedsAnAudience(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		claims map[string]any
+		cause  string // "" if the token logs in
+	}{
+		{"no aud", map[string]any{"aud": nil}, ""},
+		{"empty string", map[string]any{"aud": ""}, ""},
+		{"empty list", map[string]any{"aud": []string{}}, ""},
+		{"only client_id", map[string]any{"aud": nil, "client_id": "shop"}, ""},
+		{"one value", map[string]any{"aud": "password-reset"}, `set audience: "password-reset"`},
+		{"several values", map[string]any{"aud": []string{"a", "b"}}, `aud ["a" "b"], but jwt has no audience`},
+		{"control characters", map[string]any{"aud": "a\"\nrole: \x1b"}, `set audience: "a\"\nrole: \x1b"`},
+		{"object", map[string]any{"aud": map[string]any{"a": true}}, "not a string"},
+		{"list of objects", map[string]any{"aud": []any{map[string]any{}}}, "not a string"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			rules := defaultTokenRules()
+			rules.Audience = nil
+			d := newTokenFixture(t, rules, keysOf(t, pemOf(t, joeKey.Public()))...)
+
+			o := d.show(t, tokenOf(t, "EdDSA", "", joeKey, claimsOfZoe(c.claims)))
+
+			if isAdmitted := o.Principal != nil; isAdmitted != (c.cause == "") {
+				t.Errorf("the token logs in: %t, want %t", isAdmitted, c.cause == "")
+			}
+			if !strings.Contains(d.err, c.cause) {
+				t.Errorf("the logged cause is %q, want %q", d.err, c.cause)
+			}
+		})
+	}
+}
+
+// A reload to audience: off ends exactly the sessions whose tokens could not log in again.
+func TestSessionWithAudEndsWithoutAnAudience(t *testing.T) {
+	d := newTokenFixture(t, defaultTokenRules(), keysOf(t, pemOf(t, joeKey.Public()))...)
+	reloaded := defaultTokenRules()
+	reloaded.Audience = nil
+
+	for claim, wantOpen := range map[string]bool{"aud": false, "client_id": true} {
+		claims := claimsOfZoe(map[string]any{"aud": nil})
+		claims[claim] = "kleeblatt"
+		origin := d.show(t, tokenOf(t, "EdDSA", "", joeKey, claims)).Principal.Origin.handle.Value()
+
+		if isOpen := reloaded.acceptsOrigin(&origin); isOpen != wantOpen {
+			t.Errorf("a session with the audience in %s stays open: %t, want %t", claim, isOpen, wantOpen)
+		}
+	}
+}

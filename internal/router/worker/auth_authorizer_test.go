@@ -184,3 +184,50 @@ func TestRecheckPassesTheOriginalOptions(t *testing.T) {
 		w.expect(w.boss)
 	}
 }
+
+func TestPrefixWithinAComponentNeedsARule(t *testing.T) {
+	for name, request := range map[string]string{
+		"subscription":    `[32,1,{"match":"prefix"},"inbox.ann"]`,
+		"registration":    `[64,1,{"match":"prefix"},"inbox.ann"]`,
+		"retained events": `[48,1,{},"kleeblatt.retained.list",["inbox.ann"]]`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := withAuthorizer(t)
+			ann := w.login("ann", tokenWith("ann", `"plan":"free"`))
+
+			w.SendAndSettle(ann, request)
+
+			w.expect(w.boss)
+			w.expect(ann, refused+"…end the prefix with a dot")
+		})
+	}
+}
+
+func TestCrossbarAuthorizerDecidesAboutAnyPrefix(t *testing.T) {
+	w := withCrossbarAuthorizer(t)
+	guest := joined(w.Cluster, revocable)
+
+	w.SendAndSettle(guest, `[32,1,{"match":"prefix"},"inbox.ann"]`)
+	w.respond(`"inbox.ann","subscribe",{"match":"prefix"}`, `true`)
+
+	w.expect(guest, `[33,1,`)
+}
+
+// The authorizer cannot keep a prefix that only the rule for the old claims has allowed.
+func TestRenewalEndsAPrefixThatHasLostItsRule(t *testing.T) {
+	w := newTokenWorld(t, &route.RoleConfig{
+		Rules: routertest.MustCompileRules(
+			auth.Rule{URI: "team.{claim.team}.", Template: true, Match: wamp.Prefix, Allow: allActions}),
+		Authorizer: &route.Authorizer{Procedure: "auth.decide"},
+	})
+	w.SendAndSettle(w.boss, `[64,1,{},"auth.decide"]`)
+	w.expect(w.boss, `[65,1,`)
+	ann := w.login("ann", tokenWith("ann", `"team":"red"`))
+	w.SendAndSettle(ann, `[32,1,{"match":"prefix"},"team.red.ann"]`)
+	w.expect(ann, `[33,1,`)
+
+	w.SendAndSettle(ann, renewWith(tokenWith("ann", `"team":"blue"`)))
+
+	w.expect(w.boss)
+	w.expect(ann, `[35,0,`, renewed)
+}
