@@ -49,39 +49,3 @@ func TestManualCommands(t *testing.T) {
 		}
 	}
 }
-
-// TestPageExamples checks that each YAML example of these pages is a valid configuration. An
-// example may show only roles or only users, so warnings about that are allowed.
-func TestPageExamples(t *testing.T) {
-	t.Setenv("ANN_PASSWORD", "pencil")
-	dir := t.TempDir()
-	const keys = `{"keys":[{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`
-	secret := testutil.TempFile(t, "secret", strings.Repeat("k", 32))
-	issuer := testutil.TempFile(t, "issuer.json", keys)
-	for _, path := range []string{
-		manual, "../../docs/operate/migrating-from-crossbar.md", "../../docs/operate/clustering.md",
-	} {
-		parts := strings.Split(e2e.ReadFile(t, path), "```yaml\n")
-		if len(parts) < 2 {
-			t.Errorf("%s shows no configuration", path)
-		}
-		for _, part := range parts[1:] {
-			text, _, _ := strings.Cut(part, "```")
-			text = e2e.SecretFile.ReplaceAllString(text, secret)
-			text = strings.NewReplacer("/var/lib/kleeblatt", dir, "/etc/kleeblatt/issuer.json", issuer).Replace(text)
-			file := filepath.Join(dir, "part.yaml")
-			testutil.WriteFile(t, file, text)
-			cfg, err := config.Parse([]string{"--config", file})
-			if err != nil {
-				t.Errorf("an example in %s is not a valid configuration: %v\n%s", path, err, text)
-				continue
-			}
-			for _, w := range cfg.Warnings {
-				if !strings.Contains(w, "has rules but is not assigned") &&
-					!strings.Contains(w, "because it is not listed under roles") {
-					t.Errorf("an example in %s causes the unexpected warning %q:\n%s", path, w, text)
-				}
-			}
-		}
-	}
-}

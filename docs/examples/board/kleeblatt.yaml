@@ -8,7 +8,6 @@ jwt:
   role: user
   lifetime: 1h
 
-unlisted_roles: refuse
 roles:
   backend:
     - {uri: app., match: prefix, allow: [publish, register]}

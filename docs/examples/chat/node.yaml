@@ -10,7 +10,6 @@ jwt:
   lifetime: 2m              # refuse tokens that expire later than this
   leeway: 0                 # the backend and the nodes share a clock
 
-unlisted_roles: refuse
 roles:
   member:
     - &use_rooms

@@ -1,5 +1,4 @@
 anonymous: viewer
-unlisted_roles: refuse
 roles:
   device:
     - {uri: fleet.ingest, allow: call}

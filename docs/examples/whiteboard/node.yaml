@@ -6,7 +6,6 @@ jwt:
 
 limits: {ping: 5s, pong: 5s}   # a frozen replica loses its rooms after 10 s instead of 60 s
 
-unlisted_roles: refuse
 roles:
   user:
     limits: {rate: 200, burst: 4000}   # messages per second
