@@ -13,7 +13,7 @@ import (
 // returns the node's peak memory in bytes, and the time until it was ready.
 func (t *trial) tenantStart(ctx context.Context, users int) (peak float64, took time.Duration, err error) {
 	var config strings.Builder
-	config.WriteString("anonymous: guest\nrealm: [realm1, \"t.*\"]\n")
+	config.WriteString("anonymous: guest\nunlisted_roles: allow\nrealm: [realm1, \"t.*\"]\n")
 	if users > 0 {
 		config.WriteString("users:\n")
 	}

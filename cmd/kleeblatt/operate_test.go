@@ -108,7 +108,7 @@ func TestOperateBySocket(t *testing.T) {
 	}
 	reload.New(reload.Config{Node: n, StartupConfig: &started, Log: slog.New(slog.DiscardHandler),
 		ReadConfig: func() (config.Config, error) {
-			return config.Parse([]string{"--history", "realm1,room.*"})
+			return config.Parse([]string{"--history", "realm1,room", "--unlisted-roles", "refuse"})
 		}})
 	if out := does(t, "reload"); !strings.Contains(out, "realms, history") || !strings.Contains(out, "\nwarning: ") {
 		t.Errorf("a reload with a warning prints %q", out)

@@ -3,3 +3,4 @@ longpoll: on
 anonymous: user
 jwt: {secret: "0123456789012345678901234567890123456789", issuer: test, audience: test, role: user}
 resume_grace: 1m
+unlisted_roles: allow

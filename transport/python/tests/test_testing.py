@@ -28,6 +28,7 @@ health: 10.0.0.1:8081
 data: /dev/null/kleeblatt
 realms: {shop: {durable: yes, retain_for: never}}
 anonymous: {local: backend}
+unlisted_roles: allow
 users:
   - {authid: ann, role: backend, ticket: {file: ann.ticket}}
   - {authid: joe, role: backend, ticket: {env: JOE_TICKET}}

@@ -4,7 +4,13 @@ history: ["suite.*,room.,match=prefix,per_topic=50"]
 anonymous: anonymous
 workers: 1
 limits: {message: 512KiB, rate: 0, failed_logins: 0, connections_per_address: 0}
-jwt: {secret: the-tokens-of-the-client-suite-use-this-secret, issuer: suite, audience: suite, role: user, leeway: 0s}
+jwt:
+  secret: the-tokens-of-the-client-suite-use-this-secret
+  issuer: suite
+  audience: suite
+  role: user
+  leeway: 0s
+  claims: {realms: off}   # a token is valid in the realm of every scenario
 users:
   - authid: joe
     role: user
@@ -15,6 +21,7 @@ users:
   - {authid: tim, role: limited, ticket: ticket3}
   - {authid: ida, role: member, ticket: ticket4}
   - {authid: max, role: former_member, ticket: ticket5}
+unlisted_roles: allow     # for anonymous and user
 roles:
   limited:
     rules: [{uri: "", match: prefix, allow: [call, register, publish, subscribe]}]

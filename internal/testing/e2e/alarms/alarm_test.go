@@ -70,7 +70,7 @@ func awaitAlarm(p *e2e.Node, shown bool, alarm, text string) {
 // alarm that needs a skewed clock.
 func TestProcessAlarms(t *testing.T) {
 	user := func(name string) string {
-		return "users: [{authid: " + name + ", role: r, ticket: t1}]\nanonymous: guest\n"
+		return "users: [{authid: " + name + ", role: r, ticket: t1}]\nanonymous: guest\nunlisted_roles: allow\n"
 	}
 	for _, c := range []struct {
 		alarm, text string

@@ -100,6 +100,7 @@ func TestClientsAuthenticate(t *testing.T) {
   - {authid: ann, role: guest, wampcra: secret2, scram: {password: ink, kdf: argon2id13, iterations: 1, memory: 64}}
   - {authid: "eva=1,2", role: guest, scram: pencil}
 anonymous: anonymous
+unlisted_roles: allow
 `
 	testutil.WriteFile(t, file, users)
 	c := e2e.StartCluster(t, 3, "--config", file)

@@ -23,6 +23,7 @@ import (
 const oneNodeConfig = `identity_file: %s
 bridge: realm1
 anonymous: user
+unlisted_roles: allow
 users: [{authid: backend, role: backend, scram: a-long-password}]
 realms: {realm1: {retain_for: 30d}}
 history: ["realm1,app.room.,match=prefix,per_topic=200"]

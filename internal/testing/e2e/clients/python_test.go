@@ -156,7 +156,8 @@ func postOrder(address string, number int) string {
 func TestClientsPythonDevice(t *testing.T) {
 	t.Parallel()
 	wheel := writeWheel(t)
-	config := e2e.GuideBlocks(t, "clients/python.md", "A device", "yaml")[0] + "anonymous: backend\n"
+	config := e2e.GuideBlocks(t, "clients/python.md", "A device", "yaml")[0] +
+		"anonymous: backend\nunlisted_roles: allow\n"
 	c := e2e.NewCluster(t, 2, "--config", testutil.TempFile(t, "node.yaml", config))
 	dir, python := pipInstall(t, wheel)
 	writePythonExample(t, "clients/python.md", "A device", dir+"/meter.py", c)

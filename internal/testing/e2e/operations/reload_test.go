@@ -13,7 +13,7 @@ import (
 
 // The reload command works like SIGHUP, but also reports the outcome.
 func TestProcessOperateReload(t *testing.T) {
-	const user = "users: [{authid: joe, role: r, ticket: t1}]\nanonymous: guest\n"
+	const user = "users: [{authid: joe, role: r, ticket: t1}]\nanonymous: guest\nunlisted_roles: allow\n"
 	file := testutil.TempFile(t, "k.yaml", user)
 	token := testutil.TempFile(t, "token", "the token of this test")
 	n := e2e.StartCluster(t, 1, "--config", file, "--admin-token-file", token).Nodes[0]

@@ -28,7 +28,7 @@ const (
 bridge: realm1
 anonymous: backend
 resume_grace: 60s
-jwt: {secret: ` + secret + `, role: user, leeway: 1s}
+jwt: {secret: ` + secret + `, issuer: app, audience: kleeblatt, role: user, leeway: 1s}
 history: ["realm1,app.room.,match=prefix,per_topic=1000"]
 roles:
   backend:
@@ -54,6 +54,8 @@ func connectBackend(t *testing.T, n *e2e.Node) *client.Client {
 func tokenOf(user string, lifetime time.Duration) string {
 	now := time.Now()
 	token, _ := jwt.NewWithClaims(jwt.SigningMethodHS256, jwt.MapClaims{
+		"iss":   "app",
+		"aud":   "kleeblatt",
 		"sub":   user,
 		"rooms": []string{"red"},
 		"iat":   now.Unix() - 1,

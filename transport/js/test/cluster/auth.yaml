@@ -8,3 +8,4 @@ users:
   - {authid: "eva=1,2", role: guest, scram: pencil}
   - {authid: late, role: guest, ticket: ticket2}
 anonymous: anonymous
+unlisted_roles: allow
