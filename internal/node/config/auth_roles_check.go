@@ -118,6 +118,8 @@ func adviceForMissingRules(role string) string {
 func (p *parser) reportUnlistedRole(a roleAssignment, listed []string, needsRules bool) {
 	c := &p.config
 	name := escapeForError(a.name)
+	isDefaultRole := a.name == c.Anonymous && !c.AnonymousSaid
+
 	similar := ""
 	if meant := didYouMean(a.name, listed); meant != "" {
 		similar = " (" + meant[len("; "):] + ")"
@@ -132,7 +134,9 @@ func (p *parser) reportUnlistedRole(a roleAssignment, listed []string, needsRule
 				"under roles, as %[1]s: [] to deny everything", name)
 	case !needsRules:
 		// The node treats all clients alike, or has unlisted_roles: allow.
-	case a.name == c.Anonymous && !c.AnonymousSaid:
+	case isDefaultRole && p.isEmbedded && len(c.Listen) == 0:
+		// Without a listener, only the program itself can connect without a login.
+	case isDefaultRole:
 		at := a.location
 		if len(listed) > 0 {
 			at = p.locationOfRole(listed[0])

@@ -114,7 +114,9 @@ func TestAdviceForMissingRulesWorks(t *testing.T) {
 
 func TestRolesOfAnEmbeddingProgramNeedRules(t *testing.T) {
 	for text, want := range map[string]string{
-		"anonymous: off": "",
+		"listen: off\nroles: {member: " + someRules + "}":       "",
+		"roles: {member: " + someRules + "}":                    "set anonymous: off",
+		"anonymous: off":                                        "",
 		"anonymous: off\nroles: {member: " + someRules + "}":    "",
 		"roles: {anonymous: {limits: {calls: 5}}}":              "",
 		"anonymous: off\nroles: {member: {limits: {calls: 5}}}": "role member has neither rules nor an authorizer",
