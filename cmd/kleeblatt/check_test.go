@@ -32,7 +32,8 @@ roles:
 			strings.Fields("--gossip 127.0.0.1:7946 --join seed.test:7946 --directory query --leave-grace 1s --retain 1s --bridge realm1 " +
 				"--allowed-origins capacitor://localhost --trusted-proxies 127.0.0.1 --limit-outbox-total 200MiB --limit-connections-per-address 5 --limit-ping 1s"), nil},
 		{"", nil, []string{"--config: FILE is empty"}},
-		{"listen: [ws://0.0.0.0:8080/ws, wss://127.0.0.1:8443/ws]\nlimts: {}\n" + joe + "anonymous: guest\n", nil,
+		{"listen: [ws://0.0.0.0:8080/ws, wss://127.0.0.1:8443/ws]\nlimts: {}\n" + joe +
+			"anonymous: guest\nunlisted_roles: allow\n", nil,
 			[]string{
 				"FILE:1: listen: anyone who can reach ws://0.0.0.0:8080/ws",
 				"FILE:1: listen: wss://127.0.0.1:8443/ws requires --cert",

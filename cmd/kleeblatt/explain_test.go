@@ -53,6 +53,7 @@ func TestExplainCommand(t *testing.T) {
 func TestExplainShowsTheRolesOfTheRealm(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "k.yaml")
 	text := `
+unlisted_roles: allow
 roles: {clerk: [{uri: inbox.ann, allow: call}], guest: {authorizer: com.ask}, teller: [{uri: inbox.ann, allow: call}]}
 realms:
   bank: {roles: {teller: [{template: "inbox.{authid}", allow: subscribe}, {uri: inbox., match: prefix, allow: publish}]}}

@@ -190,13 +190,13 @@ func TestPagePrefersItsOwnReplica(t *testing.T) {
 }
 
 func TestPageIsToldItsCallLimit(t *testing.T) {
-	const member = "roles: {member: []}\n"
+	const member = "anonymous: off\nroles: {member: []}\n"
 	for settings, want := range map[string]int{
 		member:                            128,
 		member + "limits: {calls: 16384}": 16384,
 		member + "limits: {calls: 5}":     5,
-		member + "realms: {realm1: {limits: {calls: 300}}}":  300,
-		"roles: {member: {rules: [], limits: {calls: 400}}}": 400,
+		member + "realms: {realm1: {limits: {calls: 300}}}":                  300,
+		"anonymous: off\nroles: {member: {rules: [], limits: {calls: 400}}}": 400,
 	} {
 		s := &site{t: t, node: start(t, free(Config{YAML: settings}))}
 		s.server = httptest.NewServer(s.node.Handler(func(*http.Request) (Identity, error) { return ann, nil }))

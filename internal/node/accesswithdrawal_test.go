@@ -55,6 +55,7 @@ longpoll: on
 cert: %s/server.pem
 key: %[1]s/server.key
 client_ca: %[1]s/ca.pem
+unlisted_roles: allow
 authenticator: {procedure: com.app.who, methods: [tls]}
 users:
   - {authid: service, role: r, ticket: t}

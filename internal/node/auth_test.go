@@ -22,6 +22,7 @@ import (
 )
 
 const usersFile = `
+unlisted_roles: allow
 users:
   - authid: joe
     role: backend
@@ -128,6 +129,7 @@ func TestAuthenticatorHangs(t *testing.T) {
 	}
 	t.Parallel()
 	text := `
+unlisted_roles: allow
 users: [{authid: boss, role: admin, ticket: ticket1}, {authid: ann, role: guest, wampcra: secret1}, {authid: joe, role: guest, scram: ink}]
 authenticator: {procedure: com.app.who, timeout: 1m}
 limits: {hello: 3s}
@@ -187,8 +189,10 @@ func TestLoginByCertificate(t *testing.T) {
 	print := sha256.Sum256(client.Certificate[0])
 	file := filepath.Join(dir, "k.yaml")
 	text := fmt.Sprintf(
-		"users:\n  - {authid: box, role: meter, certificate: %x}\n  - {authid: joe, role: backend, cryptosign: %s}\n",
-		print, publicKey)
+		"unlisted_roles: allow\nusers:\n  - {authid: box, role: meter, certificate: %x}\n  - {authid: joe, role: backend, cryptosign: %s}\n",
+		print,
+		publicKey,
+	)
 	testutil.WriteFile(t, file, text)
 	n, err := launch(slog.New(slog.DiscardHandler), embedderSettings{}, "--name", "n1", "--config", file,
 		"--listen", "rss://127.0.0.1:0",

@@ -168,7 +168,7 @@ func TestHTTPAuthenticatorOpensATemplatedRealm(t *testing.T) {
 		}[c.Args[1]]
 	})
 	n, _ := runWithBackend(t, `realms: [realm1, "t.*"]`+
-		"\nauthenticator: {procedure: app.login, methods: [ticket], roles: [customer]}\nhttp_procedures:\n"+
+		"\nauthenticator: {procedure: app.login, methods: [ticket], roles: [customer]}\nroles: {customer: []}\nhttp_procedures:\n"+
 		httpEntry(url, `realm: "t.*", procedure: app.login`))
 	for user, want := range map[string]string{
 		"ann": "<nil>",
@@ -296,7 +296,7 @@ func TestAnonymousSessionsOfOneAddressLeaveBackendSlots(t *testing.T) {
 		}
 		return "{}"
 	})
-	n, _ := runWithBackend(t, backendUsers+"anonymous: guest\nhttp_procedures:\n"+
+	n, _ := runWithBackend(t, backendUsers+"unlisted_roles: allow\nanonymous: guest\nhttp_procedures:\n"+
 		httpEntry(url, fmt.Sprint(appPrefixEntry, ", timeout: 5m, concurrency: ", concurrency)))
 	for range concurrency {
 		c := join(t, n)

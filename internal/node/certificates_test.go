@@ -33,7 +33,7 @@ func TestExpiringCAsRaiseTheAlarm(t *testing.T) {
 	writeCAs(t, dir, lasting, expiring)
 	text := fmt.Sprintf(
 		`{name: n1, cert: %s/n1.pem, key: %[1]s/n1.key, client_ca: %[1]s/ca.pem, link_cert: %[1]s/n1.pem, link_key: %[1]s/n1.key,
-  link_ca: %[1]s/ca.pem, jwt: {issuer: i, audience: a, role: r, keys: "https://127.0.0.1:1/keys", ca: %[1]s/ca.pem}}`,
+  link_ca: %[1]s/ca.pem, roles: {r: []}, jwt: {issuer: i, audience: a, role: r, keys: "https://127.0.0.1:1/keys", ca: %[1]s/ca.pem}}`,
 		dir,
 	)
 	file := configFile(t, text)

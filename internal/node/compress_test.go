@@ -159,6 +159,7 @@ func TestCompressionByRoleAndClient(t *testing.T) {
 	t.Parallel()
 	n := runCompressing(t, configFile(t, `
 compress: on
+unlisted_roles: allow
 users: [{authid: plain, role: plain, ticket: t}, {authid: other, role: other, ticket: t}, {authid: device, role: device, ticket: t}]
 roles: {plain: {compress: off}, device: {compress: context}}
 `))
@@ -197,6 +198,7 @@ func TestCredentialsAreNeverCompressed(t *testing.T) {
 compress: on
 compress_threshold: 32
 jwt: {keys: `+keys+`, issuer: shop, audience: kleeblatt, role: device}
+unlisted_roles: allow
 roles: {device: {compress: context}}
 `))
 	token := roomToken(strings.Repeat("red", 300))
@@ -222,7 +224,7 @@ roles: {device: {compress: context}}
 
 func TestReloadChangesCompression(t *testing.T) {
 	t.Parallel()
-	const users = "users: [{authid: joe, role: r, ticket: t}]\n"
+	const users = "unlisted_roles: allow\nusers: [{authid: joe, role: r, ticket: t}]\n"
 	const off, on, own = users + "roles: {r: {compress: off}}\n", users + "roles: {r: {compress: on}}\n", users +
 		"roles: {r: {compress: context}}\n"
 	file := configFile(t, off)
@@ -256,7 +258,10 @@ func TestReloadChangesCompression(t *testing.T) {
 func TestAuthenticatorIsNotCompressed(t *testing.T) {
 	t.Parallel()
 	n := runCompressing(t,
-		configFile(t, "compress: on\nusers: [{authid: joe, role: r, ticket: t}]\nauthenticator: com.login\n"))
+		configFile(
+			t,
+			"unlisted_roles: allow\ncompress: on\nusers: [{authid: joe, role: r, ticket: t}]\nauthenticator: com.login\n",
+		))
 	c, tap := joinTapped(t, n, wampclient.Config{Compression: wampclient.CompressOn}, "joe", "t")
 	echo := registerEcho(t, c, "com.echo")
 	echo(1000)

@@ -58,7 +58,7 @@ func TestDrainClose(t *testing.T) {
 		"another one, logging in": {"realm1", append(login, agent("other")...), false},
 		"no HELLO yet":            {closed: true},
 	}
-	file := configFile(t, "users: [{authid: joe, role: r, ticket: secret}]\nanonymous: guest\n")
+	file := configFile(t, "unlisted_roles: allow\nusers: [{authid: joe, role: r, ticket: secret}]\nanonymous: guest\n")
 	for mode, args := range map[string][]string{
 		"auto":    nil,
 		"goodbye": {"--drain-close", "goodbye"},

@@ -15,6 +15,7 @@ history:
   - realm1,com.log
   - realm1,com.room.,match=prefix,per_topic=5
   - other,com.room.,match=prefix,per_topic=5
+unlisted_roles: allow
 users:
   - {authid: member, role: member, ticket: sesame}
   - {authid: clear, role: member, ticket: sesame}

@@ -34,7 +34,7 @@ const sameKid = `"kid":"same"`
 // same kid.
 func runWithIssuers(t *testing.T) (n *Node, file, text string) {
 	t.Helper()
-	text = `realms: {shop: {}, "tenant.*": {}, tenant.admin: {}, "eu.*": {}}` + "\njwt:\n"
+	text = `realms: {shop: {}, "tenant.*": {}, tenant.admin: {}, "eu.*": {}}` + "\nunlisted_roles: allow\njwt:\n"
 	for i, entry := range []string{
 		`issuer: a, roles: [customer], realms: [shop, "tenant.*"], authid_prefix: "a:"`,
 		`issuer: b, roles: [customer, clerk], realms: [shop, tenant.b], authid_prefix: "b:"`,
@@ -42,7 +42,7 @@ func runWithIssuers(t *testing.T) (n *Node, file, text string) {
 		`issuer: d, role: customer, realms: eu.d`,
 	} {
 		keys := testutil.TempFile(t, "keys.json", keySetOf("same", byte(i+1)))
-		text += "  - {" + entry + ", keys: " + keys + "}\n"
+		text += "  - {" + entry + ", audience: off, claims: {realms: off}, keys: " + keys + "}\n"
 	}
 	file = configFile(t, text)
 	return runCluster(t, 1, "--config", file)[0], file, text

@@ -196,7 +196,9 @@ func TestBadKeyFile(t *testing.T) {
 	showKeys(t, first, 1)
 	showKeys(t, second, 2)
 	n, log := runLogged(t, embedderSettings{},
-		"--config", configFile(t, "jwt: {keys: ["+first+", "+second+"], role: customer}"))
+		"--config",
+		configFile(t, "jwt: {keys: ["+first+", "+second+"], issuer: off, audience: kleeblatt, role: customer}\n"+
+			"roles: {customer: []}"))
 	if err := n.WaitReady(patience); err != nil {
 		t.Fatal(err)
 	}
@@ -228,7 +230,7 @@ func TestBadKeyFile(t *testing.T) {
 func TestSharedSecretAndDefaultRole(t *testing.T) {
 	t.Parallel()
 	const secret = "a-shared-secret-of-at-least-32-bytes"
-	const text = "jwt: {secret: " + secret + ", roles: operator, default_role: customer}\n"
+	const text = "unlisted_roles: allow\njwt: {secret: " + secret + ", roles: operator, default_role: customer}\n"
 	file := configFile(t, text)
 	n, _ := runLogged(t, embedderSettings{}, "--config", file)
 	if err := n.WaitReady(patience); err != nil {

@@ -60,7 +60,8 @@ func startIssuer(t *testing.T) *loopbackIssuer {
 	i.Config.ErrorLog = log.New(io.Discard, "", 0) // a node that closes may interrupt a handshake
 	i.StartTLS()
 	t.Cleanup(i.Close)
-	i.config = fmt.Sprintf("jwt:\n  issuer: %s\n  ca: %s\n  role: customer\n", i.URL, ca)
+	i.config = fmt.Sprintf("unlisted_roles: allow\njwt:\n  issuer: %s\n  audience: off\n  ca: %s\n  role: customer\n",
+		i.URL, ca)
 	return i
 }
 

@@ -45,6 +45,7 @@ listen: [inside=ws://127.0.0.1:0/a, outside=ws://127.0.0.1:0/b, ws://127.0.0.1:0
 bridge: shop
 longpoll: on
 realms: {shop: {}, bank: {login_roles: [teller]}, "tenant.*": {}}
+unlisted_roles: allow
 anonymous: {inside: backend}
 users:
   - {authid: joe, role: admin, listeners: [inside], ticket: inner}
@@ -113,7 +114,8 @@ func TestEveryKindOfListenerHasItsName(t *testing.T) {
 	}
 	n, _ := runFile(t,
 		fmt.Sprintf("listen: [%s]\ncert: %s/server.pem\nkey: %[2]s/server.key\nanonymous: {inside: guest}\n"+
-			"users: [{authid: joe, role: clerk, listeners: outside, ticket: t}]", strings.Join(listen, ", "), dir))
+			"unlisted_roles: allow\nusers: [{authid: joe, role: clerk, listeners: outside, ticket: t}]",
+			strings.Join(listen, ", "), dir))
 	for i, address := range n.URLs() {
 		addresses := []string{address}
 		if host, isWebSocket := strings.CutPrefix(address, "ws://"); isWebSocket {

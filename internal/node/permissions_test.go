@@ -100,6 +100,7 @@ func TestSessionsEndWithTheirUsers(t *testing.T) {
 	t.Parallel()
 	const text = `
 realms: {realm1: {}, "tenant.*": {}}
+unlisted_roles: allow
 anonymous: guest
 authenticator: {procedure: com.app.who, methods: [ticket], roles: [silver, gold]}
 users:
@@ -177,7 +178,7 @@ users:
 // An anonymous callee is not invoked when a reload makes its procedure the authenticator.
 func TestAnonymousCalleeIsNotUsedAsAuthenticatorAfterReload(t *testing.T) {
 	t.Parallel()
-	text := "anonymous: anonymous\nusers: [{authid: boss, role: admin, ticket: t1}]\n"
+	text := "unlisted_roles: allow\nanonymous: anonymous\nusers: [{authid: boss, role: admin, ticket: t1}]\n"
 	file := configFile(t, text)
 	n := runCluster(t, 1, "--config", file)[0]
 	ctx, cancel := context.WithTimeout(t.Context(), patience)

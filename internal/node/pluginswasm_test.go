@@ -81,6 +81,7 @@ func mappedOutsideRuntime(m *runtime.MemStats) (bytes uint64) {
 }
 
 const shopAndBank = `
+unlisted_roles: allow
 users:
   - {authid: anna, role: teller, ticket: t1}
   - {authid: bert, role: manager, ticket: t2}

@@ -21,7 +21,8 @@ import (
 func TestNoClientLogsInAsThePostgresRelay(t *testing.T) {
 	t.Parallel()
 	const secret = "a secret of at least thirty-two bytes"
-	text := fmt.Sprintf("jwt: {secret: %s, role: backend}\npostgres: {url: 'postgres://app@%s/down'}",
+	text := fmt.Sprintf(
+		"unlisted_roles: allow\njwt: {secret: %s, role: backend}\npostgres: {url: 'postgres://app@%s/down'}",
 		secret, ports.Address(t))
 	n := runCluster(t, 1, "--config", configFile(t, text))[0]
 	token := func(user string) string {
@@ -82,7 +83,7 @@ func TestMistakesInThePostgresSetting(t *testing.T) {
 			"}\nroles: {anonymous: []}": "role backend is not listed",
 		"postgres: {url: " + url +
 			"}\nunlisted_roles: refuse": "role backend is not listed",
-		"postgres: {url: " + url + "}\nroles: {backend: []}": "allow: publish}",
+		"postgres: {url: " + url + "}\nroles: {backend: [], anonymous: []}": "allow: publish}",
 		"postgres: {url: " + url +
 			"}": "{uri: kleeblatt.user.recheck, allow: call}",
 		"users: [{authid: kleeblatt.postgres, role: backend, ticket: a-long-ticket-for-this-user}]": "is reserved",

@@ -17,7 +17,7 @@ func TestPresenceAcrossNodes(t *testing.T) {
 	t.Parallel()
 	file := configFile(
 		t,
-		"anonymous: guest\nusers: [{authid: ann, role: r, ticket: t1}, {authid: joe, role: r, ticket: t2}, {authid: zoe, role: r, ticket: t3}]\n",
+		"unlisted_roles: allow\nanonymous: guest\nusers: [{authid: ann, role: r, ticket: t1}, {authid: joe, role: r, ticket: t2}, {authid: zoe, role: r, ticket: t3}]\n",
 	)
 	a := run(t, embedderSettings{}, "--config", file, "--name", "a")
 	b := run(t, embedderSettings{}, "--config", file, "--name", "b", "--join", a.GossipAddr())

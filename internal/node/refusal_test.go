@@ -9,6 +9,7 @@ import (
 
 const refusalConfig = `
 jwt: {secret: "` + revocationSecret + `", role: member, authid_prefix: "c:"}
+unlisted_roles: allow
 users:
   - {authid: member, role: member, ticket: sesame}
   - {authid: asked, role: asked, ticket: sesame}

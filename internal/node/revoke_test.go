@@ -50,7 +50,9 @@ func TestReloadEndsTokenSessions(t *testing.T) {
 	keys := filepath.Join(t.TempDir(), "keys")
 	writePEMKeys(t, keys, 1, 2, 3)
 	text := `realms: {shop: {}, "bank.*": {}}
-jwt: {keys: ` + keys + `, role: customer, realms: [shop, "bank.*"]}`
+unlisted_roles: allow
+jwt: {keys: ` + keys +
+		`, role: customer, claims: {realms: off}, audience: kleeblatt, realms: [shop, "bank.*"], issuer: off}`
 	file := configFile(t, text)
 	n := runCluster(t, 1, "--config", file)[0]
 	change := func(from, to string) {
@@ -66,7 +68,8 @@ jwt: {keys: ` + keys + `, role: customer, realms: [shop, "bank.*"]}`
 	third := enter("shop", 3)
 	bank := enter("bank.a", 1)
 
-	change(`[shop, "bank.*"]`, `[shop], issuer: "https://login.example/", audience: [other, kleeblatt]`)
+	change(`kleeblatt, realms: [shop, "bank.*"], issuer: off`,
+		`[other, kleeblatt], realms: [shop], issuer: "https://login.example/"`)
 	bank.expect(wamp.Goodbye)
 	showKeys(t, keys, 3, 1) // the same keys in another order and format
 	change("", "")
@@ -101,6 +104,7 @@ func TestWithdrawnKeyEndsSessionsWithoutReload(t *testing.T) {
 func TestReloadEndsAuthenticatorSessions(t *testing.T) {
 	t.Parallel()
 	const text = `realms: {realm1: {}, shop: {}, bank: {}}
+unlisted_roles: allow
 users: [{authid: service, role: backend, ticket: t}]
 authenticator: {procedure: com.app.who, realm: realm1, realms: [shop, bank], methods: [ticket], roles: [customer]}`
 	file := configFile(t, text)
@@ -130,7 +134,7 @@ func TestRemovedSecretEndsItsSessions(t *testing.T) {
 	t.Parallel()
 	old := strings.Repeat("o", 32)
 	current := strings.Repeat("c", 32)
-	text := "jwt: {secret: [" + old + ", " + current + "], role: customer}"
+	text := "unlisted_roles: allow\njwt: {secret: [" + old + ", " + current + "], role: customer}"
 	file := configFile(t, text)
 	n := runCluster(t, 1, "--config", file)[0]
 	enter := func(secret string) *client {

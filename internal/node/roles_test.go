@@ -14,6 +14,7 @@ import (
 )
 
 const rolesFile = `
+unlisted_roles: allow
 users:
   - {authid: joe, role: limited, ticket: ticket1}
   - {authid: boss, role: boss, ticket: ticket2}
@@ -201,7 +202,7 @@ func until(t *testing.T, ctx context.Context, from <-chan string, last string) (
 // without failing other requests that share its credentials and session.
 func TestOversizedByTheBridge(t *testing.T) {
 	t.Parallel()
-	text := "anonymous: anonymous\nusers: [{authid: boss, role: admin, ticket: ticket1}]\nroles: {anonymous: {limits: {message: 1KiB}}}\n"
+	text := "unlisted_roles: allow\nanonymous: anonymous\nusers: [{authid: boss, role: admin, ticket: ticket1}]\nroles: {anonymous: {limits: {message: 1KiB}}}\n"
 	file := configFile(t, text)
 	n := run(t, embedderSettings{}, "--config", file, "--listen", "ws://127.0.0.1:0/ws", "--bridge", "realm1")
 	if err := n.WaitReady(patience); err != nil {

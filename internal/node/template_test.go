@@ -15,6 +15,7 @@ const tenantsFile = `
 realms:
   realm1: {}
   "tenant.*": {strict: true}
+unlisted_roles: allow
 users:
   - {authid: boss, role: admin, ticket: t0}
   - {authid: all, role: tenant, realms: ["tenant.*"], ticket: t1}

@@ -25,7 +25,8 @@ func runThrottled(t *testing.T, limit string) *Node {
 	file := configFile(t, `
 anonymous: guest
 users: [{authid: joe, role: backend, ticket: right}, {authid: ann, role: backend, wampcra: right}]
-jwt: {keys: `+keys+`, role: customer}`)
+unlisted_roles: allow
+jwt: {keys: `+keys+`, issuer: off, audience: kleeblatt, role: customer}`)
 	return runCluster(t, 1, "--config", file,
 		"--listen", "ws://127.0.0.1:0/ws", "--bridge", "realm1", "--longpoll", "on",
 		"--trusted-proxies", "127.0.0.1", "--limit-failed-logins", limit)[0]

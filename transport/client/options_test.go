@@ -18,7 +18,8 @@ import (
 // guest.
 func dialUsers(t *testing.T) (ann, bob, eve *client.Client) {
 	file := filepath.Join(t.TempDir(), "k.yaml")
-	text := `users: [{authid: ann, role: staff, ticket: secret}, {authid: bob, role: staff, ticket: secret}, {authid: eve, role: guest, ticket: secret}]`
+	text := `users: [{authid: ann, role: staff, ticket: secret}, {authid: bob, role: staff, ticket: secret}, {authid: eve, role: guest, ticket: secret}]
+unlisted_roles: allow`
 	testutil.WriteFile(t, file, text)
 	url := nodetest.Start(t, "--config", file,
 		"--admin", "off", "--gossip", "off", "--listen", "ws://127.0.0.1:0/ws").URLs()[0]

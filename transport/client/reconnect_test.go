@@ -18,7 +18,8 @@ import (
 
 const (
 	tokenSecret = "0123456789012345678901234567890123456789"
-	tokenConfig = "jwt: {secret: '" + tokenSecret + "', issuer: shop, audience: chat, role: user}\n"
+	tokenConfig = "jwt: {secret: '" + tokenSecret +
+		"', issuer: shop, audience: chat, role: user}\nunlisted_roles: allow\n"
 )
 
 func tokenOf(user string) string {

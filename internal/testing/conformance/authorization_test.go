@@ -12,6 +12,7 @@ const ruledRealm = "ruled.realm"
 // rulesFile holds the settings that have no command-line flag. Each test uses URIs below t.NAME.
 const rulesFile = `
 anonymous: anonymous
+unlisted_roles: allow
 users:
   - {authid: joe, role: ruled, realms: ruled.realm, ticket: sesame}
   - {authid: amy, role: asked, realms: ruled.realm, ticket: sesame}

@@ -284,7 +284,8 @@ func TestHTTP_01_BadRequests(t *testing.T) {
 // While the authenticator is unavailable, configured users can still authenticate with any of their
 // methods. Unknown users and wrong secrets get status 503, so that they retry.
 func TestHTTP_01_UnavailableAuthenticator(t *testing.T) {
-	file := configFile(t, "users: [{authid: ann, role: r, scram: ink}]\nauthenticator: com.app.who\n")
+	file := configFile(t,
+		"unlisted_roles: allow\nusers: [{authid: ann, role: r, scram: ink}]\nauthenticator: com.app.who\n")
 	alone(t, func(p *place) {
 		as := func(authID, secret string) (int, map[string]any) {
 			r := p.request(0, http.MethodPost, "/call", `{"procedure":"wamp.session.count"}`)
