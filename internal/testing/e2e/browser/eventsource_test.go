@@ -12,7 +12,7 @@ import (
 // An EventSource behind init's nginx loses its node, finds no other at first, and then resumes
 // without any code of the page.
 func TestEventSourceResumesOnAnotherNode(t *testing.T) {
-	c := e2e.NewCluster(t, 3,
+	c := e2e.NewCluster(t, 3, "--realm", e2e.MemoryRealm,
 		"--bridge", "realm1", "--resume-grace", "60s", "--history", "realm1,app.room.,match=prefix,per_topic=50")
 	first := c.Nodes[0]
 	second := c.Nodes[1]

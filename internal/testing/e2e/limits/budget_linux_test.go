@@ -38,7 +38,7 @@ func sendBatch(p *e2e.RawPeer, n int, limit, format string) (refused int) {
 func TestProcessBudgets(t *testing.T) {
 	const memoryLimit, realms, batch = 256, 36, 150 // MiB; requests
 	t.Parallel()
-	c := e2e.NewCluster(t, 3, "--realm", "realm1", "--realm", "tenant.*")
+	c := e2e.NewCluster(t, 3, "--realm", e2e.MemoryRealm, "--realm", "tenant.*,durable=no")
 	for _, p := range c.Nodes {
 		p.Prefix = []string{"env", fmt.Sprintf("GOMEMLIMIT=%dMiB", memoryLimit)}
 		p.Start()

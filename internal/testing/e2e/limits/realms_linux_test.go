@@ -31,7 +31,7 @@ const (
 	customersAdminToken = "0123456789abcdef0123456789abcdef"
 	customersConfig     = `
 workers: 1 # so that the busy customer leaves no worker of its realm quiet
-realms: {"tenant.*": {durable: yes, retain_for: 3s}}
+realms: {"tenant.*": {retain_for: 3s}}
 history: ["tenant.*,chat.,match=prefix,per_topic=10,max_age=3s"]
 resume_grace: 1s
 admin_token: ` + customersAdminToken

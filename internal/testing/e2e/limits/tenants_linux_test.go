@@ -24,7 +24,7 @@ import (
 const (
 	tenantSecret = "0123456789abcdef0123456789abcdef"
 	tenantConfig = `
-realms: {"tenant.*": {}}
+realms: {"tenant.*": {durable: no}}
 bridge: tenant.acme
 longpoll: on
 resume_grace: 1m
@@ -191,7 +191,7 @@ type scene struct {
 // durableTenants turns tenantConfig into a configuration with durable realms and a history with the
 // option disks.
 var durableTenants = strings.NewReplacer(
-	`"tenant.*": {}`, `"tenant.*": {durable: yes, retain_for: never}`,
+	`"tenant.*": {durable: no}`, `"tenant.*": {}`,
 	`history: [`, `history: ["tenant.*,app.ledger.,match=prefix,per_topic=50,max_age=1h,disks=2", `,
 )
 

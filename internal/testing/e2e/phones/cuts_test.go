@@ -142,7 +142,9 @@ func (r *cutRun) awaitTraffic(readers []*app) {
 // retry. Some readers start with a history in the middle of the traffic. A gap notice excuses
 // nothing.
 func TestResponsesCutAtRandomBytes(t *testing.T) {
-	r := &cutRun{Cluster: startCluster(t, 3, "workers: 2"), acknowledged: map[string][]int{}}
+	// In a durable realm, every read has a notice while a node is down.
+	const settings = "workers: 2\nrealms: {realm1: {durable: no}}"
+	r := &cutRun{Cluster: startCluster(t, 3, settings), acknowledged: map[string][]int{}}
 	random := rand.New(rand.NewPCG(*seed, 0))
 	fork := func() *rand.Rand { return rand.New(rand.NewPCG(random.Uint64(), 0)) }
 	var reading, sending sync.WaitGroup

@@ -1,3 +1,4 @@
+realms: {realm1: {durable: no}} # some tests lose the history in a restart
 users:
   - {authid: backend, role: backend, ticket: secret}
   - {authid: guest, role: guest, ticket: secret}
