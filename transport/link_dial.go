@@ -10,6 +10,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"kleeblatt/internal/base/tcpdial"
 )
 
 // dialState is the state of an outgoing link connection that is being established.
@@ -111,6 +113,8 @@ func (l *loop) dialStream(network, address string, id ConnID, timeout time.Durat
 		nc, m.err = l.server.dialQUIC(address, timeout)
 	case "tls":
 		nc, m.err = l.server.dialTLS(&d, address, state)
+	case "tcp":
+		nc, m.err = tcpdial.Dial(l.server.dialContext, d, address)
 	default:
 		nc, m.err = d.DialContext(l.server.dialContext, network, address)
 	}
@@ -129,7 +133,7 @@ func (l *loop) dialStream(network, address string, id ConnID, timeout time.Durat
 func (s *Server) dialTLS(d *net.Dialer, address string, state *dialState) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(s.dialContext, d.Timeout)
 	defer cancel()
-	nc, err := d.DialContext(ctx, "tcp", address)
+	nc, err := tcpdial.Dial(ctx, *d, address)
 	if err != nil {
 		return nil, err
 	}

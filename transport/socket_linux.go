@@ -11,6 +11,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"kleeblatt/internal/base/tcpdial"
 )
 
 // System calls on non-blocking descriptors return at once, so this file uses RawSyscall, which
@@ -186,6 +188,7 @@ func (l *loop) connect(c *conn, network, address string) {
 	if family != unix.AF_UNIX {
 		setTCPOptions(fd, linkKeepAlive)
 		limitSegments(uintptr(fd), c.extraState.dial.maxSegmentBytes)
+		tcpdial.Begin(fd)
 	}
 
 	c.fd = int32(fd)
@@ -194,6 +197,10 @@ func (l *loop) connect(c *conn, network, address string) {
 	}
 
 	err = unix.Connect(fd, sa)
+	if err != unix.EINPROGRESS {
+		err = tcpdial.End(fd, err)
+	}
+
 	switch err {
 	case unix.EINPROGRESS:
 		c.polledEvents = pollWritable
@@ -218,7 +225,7 @@ func (l *loop) onConnectResult(c *conn) {
 	if err == nil && n != 0 {
 		err = syscall.Errno(n)
 	}
-	l.onDialAttemptEnded(c, err)
+	l.onDialAttemptEnded(c, tcpdial.End(int(c.fd), err))
 }
 
 func sockaddr(network, address string) (int, unix.Sockaddr, error) {

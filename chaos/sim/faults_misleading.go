@@ -11,8 +11,8 @@ func misleadingFaultHooks(*World) featureHooks {
 	}
 }
 
-// rejectPackets makes a partition in which dials are refused, as by a firewall that sends ICMP
-// errors. The links must be healthy, because no node can distinguish a close that is followed by a
+// rejectPackets makes a partition in which dials are refused, as by a firewall that sends TCP
+// resets. The links must be healthy, because no node can distinguish a close that is followed by a
 // refusal from a crash.
 func (f *faultInjector) rejectPackets() string {
 	w := f.world

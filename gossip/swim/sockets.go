@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"kleeblatt/internal/base/tcpdial"
 )
 
 const (
@@ -139,8 +141,7 @@ func (s *socketTransport) WriteTo(b []byte, addr string) (time.Time, error) {
 }
 
 func (s *socketTransport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
-	dialer := net.Dialer{Timeout: timeout}
-	conn, err := dialer.DialContext(s.ctx, "tcp", addr)
+	conn, err := tcpdial.Dial(s.ctx, net.Dialer{Timeout: timeout}, addr)
 	if err != nil {
 		return nil, err
 	}

@@ -16,7 +16,7 @@ var mayImport = map[string][]string{
 	"dealer": {"internal/wamp", "internal/base/pagedarray"},
 	"gossip": {"crdt"},
 	// reads the seed file
-	"gossip/swim": {"internal/base/errno", "internal/base/textfile"},
+	"gossip/swim": {"internal/base/errno", "internal/base/tcpdial", "internal/base/textfile"},
 	// codec: hooks decode payloads
 	"gossip/node": {
 		"internal/node", "internal/node/config", "internal/base/contain", "internal/base/logsample",
@@ -25,7 +25,7 @@ var mayImport = map[string][]string{
 	},
 	"transport": {
 		"internal/wamp", "internal/base/deflate", "internal/base/logsample", "internal/base/mempipe",
-		"internal/base/pace", "internal/base/reserve", "internal/web/cors", "internal/web/sse",
+		"internal/base/pace", "internal/base/reserve", "internal/base/tcpdial", "internal/web/cors", "internal/web/sse",
 	},
 	"transport/js":     nil,
 	"transport/link":   nil,
@@ -51,6 +51,7 @@ var mayImport = map[string][]string{
 	"internal/base/recent":     nil,
 	"internal/base/reserve":    nil,
 	"internal/base/spelling":   nil,
+	"internal/base/tcpdial":    nil,
 	"internal/base/textfile":   nil,
 	// auth: also holds the client side of each method
 	"internal/client": {
@@ -373,7 +374,7 @@ var thirdParties = map[string][]string{
 	"golang.org/x/net":              {"internal/ops/admin"},
 	"golang.org/x/sys": {
 		"transport", "internal/store/boltstore", "internal/wamp/codec", "internal/store/datadir",
-		"internal/testing/netns", "chaos/netlab", "chaos/null", "chaos/compare/internal/app",
+		"internal/base/tcpdial", "internal/testing/netns", "chaos/netlab", "chaos/null", "chaos/compare/internal/app",
 		"chaos/compare/internal/floor",
 	},
 	"golang.org/x/term": {"cmd/kleeblatt"},

@@ -109,6 +109,16 @@ func DropMatching(matches ...string) error {
 	return nft(script)
 }
 
+// Reject makes the caller's namespace respond to all packets from other nodes with the ICMP error
+// "port unreachable", and drop its own TCP and UDP packets to them.
+func Reject() error {
+	return nft(`table inet firewall {
+chain in { type filter hook input priority 0; iifname eth0 reject; }
+chain out { type filter hook output priority 0; oifname eth0 meta l4proto { tcp, udp } drop; }
+}
+`)
+}
+
 // Restore removes all rules.
 func Restore() error { return nft("table bridge lab\nflush table bridge lab\n") }
 
