@@ -16,6 +16,8 @@ type connTable struct {
 	usedSlotCount int      // the number of slots in use
 	streamCount   int      // the number of connections that are served by goroutines
 	links         []ConnID // the link connections, including some that have closed
+	// the accepted link connections that are in their TLS handshake, or were recently; oldest first
+	linkHandshakes []ConnID
 }
 
 func (t *connTable) connAt(slot uint32) *conn { return &t.pages[slot>>connPageBits][slot&connPageMask] }

@@ -215,6 +215,7 @@ func TestLinks(t *testing.T) {
 	for i, test := range []struct{ listen, network string }{
 		{"127.0.0.1:0", "tcp"}, {"tcp://localhost:0", "tcp"},
 		{"unix://" + platform.SocketDir(t) + "/link.sock", "unix"}, {"tls://127.0.0.1:0", "tls"},
+		{"127.0.0.1:0", "tls"},
 	} {
 		a, err := far.ListenLink(test.listen)
 		if err != nil {

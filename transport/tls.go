@@ -17,12 +17,12 @@ import (
 // So an idle connection has no goroutine and no buffer of its own, the messages of an iteration
 // share as few records as possible, and TLS clients have the same limits and timing as all others.
 
-// tlsAdapter is the net.Conn below a tls.Conn. It uses the socket until takeOverTLS, and the loop's
-// buffers afterwards.
+// tlsAdapter is the net.Conn below a tls.Conn. It uses the socket until takeOverStream, and the
+// loop's buffers afterwards.
 type tlsAdapter struct {
-	net.Conn                   // the socket; nil after takeOverTLS
-	loop             *loop     // the loop that serves the connection; nil before takeOverTLS
-	tls              *tls.Conn // the TLS connection above this adapter; nil before takeOverTLS
+	net.Conn                   // the socket; nil after takeOverStream
+	loop             *loop     // the loop that serves the connection; nil before takeOverStream
+	tls              *tls.Conn // the TLS connection above this adapter; nil before takeOverStream
 	unreadCiphertext []byte    // ciphertext that the loop has read and TLS has not consumed
 	partialRecord    []byte    // the start of an incomplete record, saved between two reads; see tls_input.go
 	reachedEOF       bool      // the socket has reached EOF
@@ -45,12 +45,12 @@ func (wouldBlockError) Temporary() bool { return true }
 
 func (a *tlsAdapter) Read(p []byte) (int, error) {
 	switch {
-	case a.loop == nil:
-		return a.Conn.Read(p)
 	case len(a.unreadCiphertext) > 0:
 		n := copy(p, a.unreadCiphertext)
 		a.unreadCiphertext = a.unreadCiphertext[n:]
 		return n, nil
+	case a.loop == nil:
+		return a.Conn.Read(p)
 	case a.reachedEOF:
 		return 0, io.EOF
 	}
@@ -65,7 +65,7 @@ func (a *tlsAdapter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// SetWriteDeadline does nothing after takeOverTLS. crypto/tls calls it before it sends
+// SetWriteDeadline does nothing after takeOverStream. crypto/tls calls it before it sends
 // close_notify.
 func (a *tlsAdapter) SetWriteDeadline(t time.Time) error {
 	if a.loop == nil {
@@ -82,16 +82,21 @@ func (c *conn) tlsAdapter() *tlsAdapter {
 	return c.extraState.tlsAdapter
 }
 
-// takeOverTLS moves an open TLS connection from the goroutines of s to the loop. The reader
-// goroutine must be waiting for the loop. If the writer goroutine is busy or the connection cannot
-// be polled, takeOverTLS returns false, and the goroutines continue to serve the connection.
-func (l *loop) takeOverTLS(c *conn, s *stream) bool {
-	t, ok := s.netConn.(*tls.Conn)
-	if !ok || c.state != stateOpen || s.isStopped || s.inFlightBytes > 0 || c.outputBacklog != nil {
+// takeOverStream moves an open TLS connection, or a plain one on a port where TLS is optional, from
+// the goroutines of s to the loop. The reader goroutine must be waiting for the loop. If the writer
+// goroutine is busy or the connection cannot be polled, takeOverStream returns false, and the
+// goroutines continue to serve the connection.
+func (l *loop) takeOverStream(c *conn, s *stream) bool {
+	if c.state != stateOpen || s.isStopped || s.inFlightBytes > 0 || c.outputBacklog != nil {
 		return false
 	}
-	adapter, ok := t.NetConn().(*tlsAdapter)
-	if !ok {
+
+	var adapter *tlsAdapter
+	t, usesTLS := s.netConn.(*tls.Conn)
+	if usesTLS {
+		adapter, _ = t.NetConn().(*tlsAdapter)
+	}
+	if adapter == nil && !s.isTLSOptional {
 		return false
 	}
 
@@ -111,13 +116,16 @@ func (l *loop) takeOverTLS(c *conn, s *stream) bool {
 	s.stopGoroutines()
 	s.rawConn.Close() // the socket stays open, because fd is a duplicate of its descriptor
 
+	c.extraState.stream = nil
+	l.connTable.streamCount--
+	if adapter == nil {
+		return true
+	}
+
 	adapter.Conn = nil
 	adapter.loop = l
 	adapter.tls = t
-
-	c.extraState.stream = nil
 	c.extraState.tlsAdapter = adapter
-	l.connTable.streamCount--
 
 	l.decryptInput(c) // TLS may have buffered records already
 	return true

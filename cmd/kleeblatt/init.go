@@ -192,7 +192,7 @@ func printDeploymentSteps(w io.Writer, nodes []scaffold.Node, domain string) {
 
 	isPublic := func(n scaffold.Node) bool { return !n.Client.Addr().IsLoopback() && !n.Client.Addr().IsPrivate() }
 	if slices.ContainsFunc(nodes, isPublic) {
-		fmt.Fprint(w, "The nodes' addresses are not private, and traffic to and between them is not encrypted: "+
+		fmt.Fprint(w, "The nodes' addresses are not private, and the clients' traffic to them is not encrypted: "+
 			"set up TLS on the nodes.\n")
 	}
 

@@ -29,6 +29,10 @@ func (k clusterKeys) linkKeys() (key []byte, accepted [][]byte) {
 	return k.deriveAll(func(secret []byte) []byte { return deriveKeyForPurpose(secret, "links") })
 }
 
+func (k clusterKeys) linkCASeeds() (seed []byte, accepted [][]byte) {
+	return k.deriveAll(func(secret []byte) []byte { return deriveKeyForPurpose(secret, "link CA") })
+}
+
 func (k clusterKeys) gossipKeys() (key []byte, accepted [][]byte) { return k.deriveAll(swim.DeriveKey) }
 
 // updateClusterKeys applies the cluster keys of cfg to gossip and links. Whether the node uses a

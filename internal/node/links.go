@@ -34,22 +34,49 @@ func (l *linkListeners) close() {
 	}
 }
 
+// linkEncryption returns how the node encrypts its links, which is fixed at startup.
+func (n *Node) linkEncryption() mesh.Encryption {
+	switch {
+	case n.cfg.LinkTLS != nil:
+		return mesh.ConfiguredCertificates
+	case len(n.cfg.ClusterKey) > 0:
+		return mesh.DerivedCertificates
+	}
+	return mesh.NoEncryption
+}
+
+// linkCertificatesOf returns the certificate and the CAs that cfg provides for the node's kind of
+// encryption, or nil.
+func (n *Node) linkCertificatesOf(cfg *config.Config) *tls.Config {
+	keys := clusterKeysOf(cfg)
+	switch encryption := n.linkEncryption(); {
+	case encryption == mesh.ConfiguredCertificates:
+		return cfg.LinkTLS
+	case encryption == mesh.DerivedCertificates && keys != nil:
+		seed, accepted := keys.linkCASeeds()
+		return mesh.DeriveCertificates(n.name, seed, accepted)
+	}
+	return nil
+}
+
 // linkTLSConfig returns the TLS configuration of the links, or nil if links are not encrypted.
 func (n *Node) linkTLSConfig() *tls.Config {
-	if n.cfg.LinkTLS == nil {
+	certificates := n.linkCertificatesOf(&n.cfg)
+	if certificates == nil {
 		return nil
 	}
-	n.linkListeners.certificates.Set(n.cfg.LinkTLS)
+
+	n.linkListeners.certificates.Set(certificates)
 	return n.linkListeners.certificates.TLSConfig(func(r mesh.RejectedConnection) {
 		n.executors[0].RunLater(func() { n.cluster.Mesh().Rejected(r) })
 	})
 }
 
-// updateLinkCertificates applies the link certificate and CAs of cfg. Whether links use TLS at all
-// is fixed at startup.
+// updateLinkCertificates applies the link certificate and CAs of cfg.
 func (n *Node) updateLinkCertificates(cfg *config.Config) {
-	if cfg.LinkTLS != nil && n.linkListeners.certificates.Set(cfg.LinkTLS) {
-		n.clusterExecutor.runAndWait(func() { n.cluster.Mesh().SetCAs(cfg.LinkTLS.RootCAs) })
+	certificates := n.linkCertificatesOf(cfg)
+	if certificates != nil && n.linkListeners.certificates.Set(certificates) {
+		n.clusterExecutor.runAndWait(func() { n.cluster.Mesh().SetCAs(certificates.RootCAs) })
 	}
 }
 

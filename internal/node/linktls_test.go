@@ -17,7 +17,7 @@ import (
 
 // These are the reasons that internal/cluster/mesh logs when a link fails.
 const (
-	kindsDiffer = "only one of the two nodes uses TLS for links: set --link-cert on all nodes or on none"
+	kindsDiffer = "only one of the two nodes has link certificates: set --link-cert on all nodes or on none"
 	untrusted   = "its certificate is not signed by this node's link CA"
 )
 

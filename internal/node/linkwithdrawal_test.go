@@ -32,6 +32,15 @@ func startTCPPair(t *testing.T, flags func(string) []string) []*Node {
 	return startPair(t, embedderSettings{disableUnixLinks: true}, flags, "--workers", "1")
 }
 
+func startPairWithLanes(t *testing.T, flags func(string) []string) []*Node {
+	nodes := startPair(t, embedderSettings{disableUnixLinks: true}, flags,
+		"--workers", "2", "--lane-connections", "always")
+	for _, n := range nodes {
+		n.server.ReserveFirstLoop(true) // so that the clients are on the worker with a lane of its own
+	}
+	return nodes
+}
+
 var linkKinds = map[string]linkKind{
 	"tcp": {start: startTCPPair},
 	"tls": {usesTLS: true, start: startTCPPair},
@@ -44,14 +53,8 @@ var linkKinds = map[string]linkKind{
 		}}
 		return startPair(t, h, flags, "--workers", "1")
 	}},
-	"detached lanes": {usesTLS: true, start: func(t *testing.T, flags func(string) []string) []*Node {
-		nodes := startPair(t, embedderSettings{disableUnixLinks: true}, flags,
-			"--workers", "2", "--lane-connections", "always")
-		for _, n := range nodes {
-			n.server.ReserveFirstLoop(true) // so that the clients are on the worker with a lane of its own
-		}
-		return nodes
-	}},
+	"detached lanes":                      {usesTLS: true, start: startPairWithLanes},
+	"detached lanes without certificates": {start: startPairWithLanes},
 	"relay": {start: func(t *testing.T, flags func(string) []string) []*Node {
 		nodes, net := runOverPairNet(t, 3, patience, flags("n1")[2:]...)
 		net.Refuse(fromTo("n1", "n2"))

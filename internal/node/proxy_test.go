@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -87,6 +88,11 @@ func runOverPairNet(
 		h := embedderSettings{disableUnixLinks: true, rewriteLinkAddr: func(bound string) string {
 			return proxyTo(t, proxies, "tcp", name, bound)
 		}}
+		if slices.Contains(words, "--cluster-key-file") { // over TCP, TLS hides the dialer's name
+			h.disableUnixLinks = false
+			h.rewriteLinkSocket = func(path string) string { return proxyTo(t, proxies, "unix", name, path) }
+		}
+
 		h.Link = func(c *link.Config) { c.CallGrace = grace }
 		nodes = append(nodes, run(t, h, w...))
 	}

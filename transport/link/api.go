@@ -11,7 +11,7 @@ const Lanes = 4
 type InputKind uint8
 
 const (
-	// InUp (Conn, Dialed, Relay) reports a new connection to or from the peer and starts its
+	// InUp (Conn, Dialed, Relay, Plain) reports a new connection to or from the peer and starts its
 	// handshake.
 	InUp InputKind = iota + 1
 	// InDown (Conn, Refused, Relay) reports that a connection has closed. If Conn is 0, it reports
@@ -77,6 +77,7 @@ type Input struct {
 	Dialed  bool   // in InUp, this node opened the connection
 	Refused bool   // in InDown, the dial was refused or failed immediately
 	Relay   bool   // the connection is virtual: a node that is connected to both ends relays it
+	Plain   bool   // in InUp, the connection crosses a network without encryption
 	// Alive is set if SWIM considers the peer alive.
 	Alive bool
 	// On is a flag whose meaning depends on Kind.

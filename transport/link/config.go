@@ -130,6 +130,9 @@ type Config struct {
 	// Detach specifies whether the caller can serve lanes on connections of their own; see
 	// [Sender]. Lanes are detached only if both ends can.
 	Detach bool
+	// Encrypts specifies whether the caller can accept both plain and encrypted connections, and
+	// dials encrypted ones. If both ends can, they refuse connections with Input.Plain.
+	Encrypts bool
 
 	// Health lets the links of a process share one record of its stalls (periods in which the
 	// process did not run). Links that share it must be used by one goroutine at a time. If Health

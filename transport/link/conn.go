@@ -21,6 +21,7 @@ type conn struct {
 	id          uint64
 	isOutgoing  bool
 	isRelayed   bool // set for a virtual connection through a neighbor
+	isPlain     bool // see Input.Plain
 	phase       handshakePhase
 	startedAt   int64 // when InUp reported the connection
 	helloSentAt int64 // when the local hello was sent, for the first round-trip sample
@@ -62,6 +63,7 @@ func (m *Machine) onConnOpened(in *Input, out []Effect) []Effect {
 		id:                  in.Conn,
 		isOutgoing:          in.Dialed,
 		isRelayed:           in.Relay,
+		isPlain:             in.Plain,
 		startedAt:           in.Now,
 		dialedBySmallerName: in.Dialed == (m.cfg.Self < m.cfg.Peer),
 	}
@@ -94,6 +96,9 @@ func (m *Machine) buildHello(c *conn, now int64) {
 	}
 	if m.cfg.Detach {
 		c.localHello.features |= featureDetach
+	}
+	if m.cfg.Encrypts {
+		c.localHello.features |= featureEncrypts
 	}
 
 	c.localHello.challenge = binary.BigEndian.AppendUint64(nil, m.cfg.Nonce())

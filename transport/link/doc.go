@@ -68,6 +68,9 @@
 // of a connection is withdrawn, the machine replaces the connection while the link stays up, or
 // else closes it (withdraw.go).
 //
+// Two ends with [Config.Encrypts] refuse a plain connection, and a relay without that setting
+// (encryption.go). Plain text therefore takes a node that has the key and cannot encrypt.
+//
 // # Protocol versions
 //
 // The two ends use the latest protocol version that both support ([Machine.Protocol]). If there is

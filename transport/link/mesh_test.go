@@ -16,8 +16,10 @@ type mesh struct {
 	gone  map[string]bool    // killed: dials are refused
 	delay map[[2]string]int64
 	mtu   map[[2]string]int // larger packets from the first node to the second are dropped
-	last  uint64
-	logf  func(n *meshNode, peer string, format string, args ...any)
+	// isPlain reports whether a dial opens a connection without encryption. nil means never.
+	isPlain func(from, to string) bool
+	last    uint64
+	logf    func(n *meshNode, peer string, format string, args ...any)
 }
 
 type meshNode struct {
@@ -46,6 +48,7 @@ type meshConn struct {
 	at   [2]int64
 
 	segmentLimit int
+	isPlain      bool
 }
 
 func newMesh(cfg func(self, peer string, c *Config), names ...string) *mesh {
@@ -266,8 +269,9 @@ func (m *mesh) dialTo(n, to *meshNode) {
 
 		m.last++
 		c := &meshConn{id: m.last, end: [2]*meshNode{n, to}, up: [2]bool{true, false}, segmentLimit: limit}
+		c.isPlain = m.isPlain != nil && m.isPlain(n.name, to.name)
 		m.conns[c.id] = c
-		n.feed(to.name, Input{Kind: InUp, Conn: c.id, Dialed: true})
+		n.feed(to.name, Input{Kind: InUp, Conn: c.id, Dialed: true, Plain: c.isPlain})
 	})
 }
 
@@ -305,7 +309,7 @@ func (m *mesh) send(n *meshNode, id uint64, frame []byte) {
 				return
 			}
 			c.up[1] = true
-			c.end[1].feed(n.name, Input{Kind: InUp, Conn: id})
+			c.end[1].feed(n.name, Input{Kind: InUp, Conn: id, Plain: c.isPlain})
 		}
 		c.end[to].feed(n.name, Input{Kind: InBytes, Conn: id, Bytes: frame})
 	})

@@ -24,6 +24,8 @@ type peerState struct {
 	unknownIncarnation Life
 	unknownSince       int64
 
+	refusesPlainText bool // both ends of the latest handshake had featureEncrypts
+
 	isAlive         bool // SWIM considers the peer alive
 	isReportedDead  bool // SWIM has reported that the peer failed or left; false before SWIM's first report
 	goodbyeReceived bool // the batch being read contained itemGoodbye

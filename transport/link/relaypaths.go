@@ -177,7 +177,8 @@ func (r *RelayPaths) Open(name string, avoid uint64, out []Feed) []Feed {
 	p.markTried(via)
 	r.lastDialNumber++
 	v := r.addVirtualConn(p, via, r.lastDialNumber, true)
-	return append(out, Feed{name, Input{Kind: InUp, Conn: v.id, Dialed: true, Relay: true}})
+	up := Input{Kind: InUp, Conn: v.id, Dialed: true, Relay: true, Plain: via.machine.relaysInPlainText()}
+	return append(out, Feed{name, up})
 }
 
 // markTried excludes via from the next attempts to reach p.
@@ -193,6 +194,9 @@ func (r *RelayPaths) bestRelay(p *relayPathPeer) (via *relayPathPeer) {
 	lowestRTT := int64(0)
 	for _, c := range r.sortedPeers {
 		if c == p || !c.machine.Relays() || slices.Contains(p.triedRelays, c) {
+			continue
+		}
+		if p.machine.RefusesPlainText() && c.machine.relaysInPlainText() {
 			continue
 		}
 
@@ -359,7 +363,8 @@ func (r *RelayPaths) deliverItem(via *relayPathPeer, h *relayHeader, frame []byt
 	}
 
 	v = r.addVirtualConn(p, via, h.dialNumber, false)
-	out = append(out, Feed{p.name, Input{Kind: InUp, Conn: v.id, Relay: true}})
+	up := Input{Kind: InUp, Conn: v.id, Relay: true, Plain: via.machine.relaysInPlainText()}
+	out = append(out, Feed{p.name, up})
 	return append(out, Feed{p.name, Input{Kind: InBytes, Conn: v.id, Bytes: frame}})
 }
 

@@ -52,11 +52,15 @@ func (m *Machine) OnTrial() bool { return m.state == Suspect && m.trial.startedA
 
 // SegmentLimit returns the largest TCP segment that a new connection to the peer should use, or 0
 // if there is no reason for a limit.
-func (m *Machine) SegmentLimit() int {
-	switch {
-	case m.dial.stalledConns >= stallsUntilMinSegments:
+func (m *Machine) SegmentLimit() int { return m.SegmentLimitAfter(0) }
+
+// SegmentLimitAfter is like SegmentLimit, but also counts connections that have stalled before the
+// caller could report them with InUp.
+func (m *Machine) SegmentLimitAfter(stalledDials int) int {
+	switch stalls := m.dial.stalledConns + stalledDials; {
+	case stalls >= stallsUntilMinSegments:
 		return minSegmentBytes
-	case m.dial.stalledConns > 0:
+	case stalls > 0:
 		return smallSegmentBytes
 	}
 	return 0

@@ -55,6 +55,10 @@ type connection struct {
 	laneHello *link.LaneHello
 }
 
+// isPlain reports whether the connection may cross a network without encryption. That includes
+// loopback addresses, behind which there can be a tunnel or a container's published port.
+func (c *connection) isPlain() bool { return c.transportKind == "tcp" }
+
 // Owns reports whether a connection belongs to the mesh, rather than to a client.
 func (m *Mesh) Owns(id transport.ConnID) bool {
 	all := m.conns.connsBySlot
@@ -111,7 +115,7 @@ func (m *Mesh) Opened(id transport.ConnID, info *transport.Info) {
 	c.isOutgoing = true
 	c.segmentLimit = d.segmentLimit
 	p.connectAttempt.activeUntil = m.loop.Now() + handshakeSlotTimeout
-	p.feedLink(link.Input{Kind: link.InUp, Conn: uint64(id), Dialed: true})
+	p.feedLink(link.Input{Kind: link.InUp, Conn: uint64(id), Dialed: true, Plain: c.isPlain()})
 }
 
 func transportKindOf(info *transport.Info) string {
@@ -159,7 +163,7 @@ func (m *Mesh) Closed(id transport.ConnID, err error) {
 	}
 
 	if rejectedByTLS(err) {
-		p.logLinkProblem(msgRejectsCertificate + err.Error())
+		p.logLinkProblem(m.explainUntrusted(msgRejectsCertificate + err.Error()))
 	}
 
 	if c.isOutgoing && p.path.conn != id {
@@ -234,7 +238,7 @@ func (m *Mesh) identifyPeer(c *connection, msg []byte) bool {
 	c.peer = p
 	c.helloFrame = nil
 	c.segmentLimit = p.segmentLimit()
-	p.feedLink(link.Input{Kind: link.InUp, Conn: uint64(c.id)})
+	p.feedLink(link.Input{Kind: link.InUp, Conn: uint64(c.id), Plain: c.isPlain()})
 	return true
 }
 

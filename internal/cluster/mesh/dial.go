@@ -20,15 +20,17 @@ const msgForeign = "the node at its address has the same name and key, but belon
 
 // peerAddresses holds the addresses at which a peer is dialled.
 type peerAddresses struct {
-	advertisedAddr  string // the link address that the peer advertises, or "" if it cannot be dialled
-	unixSocket      string // the peer's Unix socket on this host, or "" if there is none or dialling it has failed
-	tlsMismatch     bool   // set if only one of the two nodes uses TLS
-	isForgotten     bool   // set from StopDialing until the peer advertises an address again
-	tryQUIC         bool   // makes the next dial use QUIC
-	linkProblem     string // the last logged reason why no link can be set up; cleared when a link comes up
-	hasDialFailed   bool   // set from a failed dial until one opens a connection
-	hasStalledTLS   bool   // set from a stalled TLS handshake until a link comes up
-	segmentLogLimit machine.OncePerMinuteLimiter
+	advertisedAddr      string // the link address that the peer advertises, or "" if it cannot be dialled
+	unixSocket          string // the peer's Unix socket on this host, or "" if there is none or dialling it has failed
+	tlsMismatch         bool   // set if only one of the two nodes uses TLS
+	derivesCertificates bool   // set if both nodes use DerivedCertificates
+	isForgotten         bool   // set from StopDialing until the peer advertises an address again
+	tryQUIC             bool   // makes the next dial use QUIC
+	linkProblem         string // the last logged reason why no link can be set up; cleared when a link comes up
+	hasDialFailed       bool   // set from a failed dial until one opens a connection
+	isAlive             bool   // set while SWIM considers the peer alive
+	stalledTLSCount     int    // the TLS handshakes that have stalled since a link was last up
+	segmentLogLimit     machine.OncePerMinuteLimiter
 }
 
 // pendingDial is a dial in progress. Another dial to the same peer may start before this one has
@@ -39,18 +41,20 @@ type pendingDial struct {
 	segmentLimit int
 }
 
-// SetAddress sets the link address and the Unix socket that the peer advertises.
-func (p *Peer) SetAddress(remote, unix string) {
+// SetAddress sets the link address and the Unix socket that the peer advertises, and whether it
+// uses DerivedCertificates.
+func (p *Peer) SetAddress(remote, unix string, derivesCertificates bool) {
 	a := &p.addresses
 	c := &p.mesh.config
 	a.advertisedAddr = remote
 	a.unixSocket = ""
 	a.isForgotten = false
+	a.derivesCertificates = derivesCertificates && c.Encryption == DerivedCertificates
 	if c.Unix {
 		a.unixSocket = localSocket(unix)
 	}
 
-	a.tlsMismatch = remote != "" && strings.HasPrefix(remote, TLSScheme) != c.TLS
+	a.tlsMismatch = remote != "" && strings.HasPrefix(remote, TLSScheme) != (c.Encryption == ConfiguredCertificates)
 	if a.tlsMismatch {
 		a.advertisedAddr = ""
 		a.unixSocket = ""
@@ -89,7 +93,7 @@ func (p *Peer) logLinkProblem(reason string) {
 
 // forgetProblemsOfOpenConns drops the diagnoses that apply only while the peer accepts connections.
 func (a *peerAddresses) forgetProblemsOfOpenConns() {
-	a.hasStalledTLS = false
+	a.stalledTLSCount = 0
 	switch a.linkProblem {
 	case msgStalled, msgStalledTLS, msgForeign:
 		a.linkProblem = ""
@@ -128,7 +132,7 @@ func (a *peerAddresses) nextDialTarget(quic bool) (network, target string) {
 
 // tcpDialTarget returns where to dial over TCP, with or without TLS.
 func (a *peerAddresses) tcpDialTarget() (network, target string) {
-	if target, secure := strings.CutPrefix(a.advertisedAddr, TLSScheme); secure {
+	if target, secure := strings.CutPrefix(a.advertisedAddr, TLSScheme); secure || a.derivesCertificates {
 		return "tls", target
 	}
 	return "tcp", a.advertisedAddr
@@ -159,9 +163,9 @@ func (m *Mesh) DialFailed(tag uint64, err error) {
 	untrusted := errors.Is(err, errUntrusted) || rejectedByTLS(err)
 	switch {
 	case rejectedByTLS(err):
-		p.logLinkProblem(msgRejectsCertificate + err.Error())
+		p.logLinkProblem(m.explainUntrusted(msgRejectsCertificate + err.Error()))
 	case untrusted:
-		p.logLinkProblem(err.Error())
+		p.logLinkProblem(m.explainUntrusted(err.Error()))
 	}
 
 	refused := d.network != "quic" && (errno.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist))

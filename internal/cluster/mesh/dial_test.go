@@ -14,7 +14,8 @@ import (
 func TestDialAlternatesTLSAndQUIC(t *testing.T) {
 	t.Parallel()
 	m := New(Config{
-		Name: "n1", Loop: frozenLoop{}, Log: slog.New(slog.DiscardHandler), TLS: true, QUIC: true,
+		Name: "n1", Loop: frozenLoop{}, Log: slog.New(slog.DiscardHandler), QUIC: true,
+		Encryption:   ConfiguredCertificates,
 		NewRelaySeed: func() uint64 { return 1 },
 		NewLinkConfig: func(peer string) link.Config {
 			return link.Config{Self: "n1", Peer: peer, Life: link.Life{Epoch: 1, Nonce: 1}, Nonce: func() uint64 {
@@ -23,7 +24,7 @@ func TestDialAlternatesTLSAndQUIC(t *testing.T) {
 		},
 	})
 	p := m.Add("n2", 1, vacantHandler{})
-	p.SetAddress(TLSScheme+"127.0.0.1:1", "")
+	p.SetAddress(TLSScheme+"127.0.0.1:1", "", false)
 	next := func(want string) {
 		t.Helper()
 		if got, address := p.addresses.nextDialTarget(m.config.QUIC); got != want || address != "127.0.0.1:1" {

@@ -37,6 +37,7 @@ type lane struct {
 	host       *LaneHost
 	laneNumber uint8
 	isOutgoing bool
+	isPlain    bool // set if this node dials the connection over TCP without TLS
 	createdAt  int64
 
 	// The cluster loop sets sender or receiver before the LaneHost uses it. peer.detachedLanes.mu

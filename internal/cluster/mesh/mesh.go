@@ -23,9 +23,9 @@ type Config struct {
 	// TableDigest returns the digest of the routing tables that is sent in heartbeats.
 	TableDigest func() [16]byte
 
-	TLS  bool // makes links use TLS
-	QUIC bool // makes TLS links fall back to QUIC
-	Unix bool // makes links to peers on the same host use Unix sockets
+	Encryption Encryption
+	QUIC       bool // makes TLS links fall back to QUIC
+	Unix       bool // makes links to peers on the same host use Unix sockets
 
 	OutboxBytes int   // the size limit of one connection's outbox
 	WindowBytes int64 // the size limit of the windows of all links together

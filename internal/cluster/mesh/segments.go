@@ -8,10 +8,6 @@ import (
 // Some overlay networks and tunnels silently drop the packets that exceed their MTU. Connections
 // then open but carry no data, and the link requests smaller TCP segments for the next ones.
 
-// stalledTLSSegmentBytes is the segment limit after a stalled TLS handshake. Such a handshake needs
-// full packets, so it fails before the link gets a connection to try.
-const stalledTLSSegmentBytes = 1200
-
 const (
 	msgStalled = "connections to it open, but carry no data. The likely cause is a network that silently drops " +
 		"large packets: lower the MTU of both machines or containers to that of the network between them"
@@ -23,15 +19,17 @@ const (
 
 // segmentLimit returns the largest TCP segment for a new connection to the peer, or 0 for any.
 func (p *Peer) segmentLimit() int {
-	if limit := p.link.SegmentLimit(); limit != 0 || !p.addresses.hasStalledTLS {
-		return limit
-	}
-	return stalledTLSSegmentBytes
+	// A TLS handshake needs full packets, so it stalls before the link gets a connection to try.
+	return p.link.SegmentLimitAfter(p.addresses.stalledTLSCount)
 }
 
 // onStalledTLS handles a dial with the given limit whose TLS handshake has timed out.
 func (p *Peer) onStalledTLS(segmentLimit int) {
-	p.addresses.hasStalledTLS = true
+	// A peer that does not respond to gossip either is frozen, and smaller segments do not help.
+	if p.addresses.isAlive {
+		p.addresses.stalledTLSCount++
+	}
+
 	if segmentLimit != 0 && p.State() != link.Up {
 		p.logLinkProblem(msgStalledTLS)
 	}

@@ -10,22 +10,38 @@ import (
 	"time"
 
 	"kleeblatt/internal/auth"
+	"kleeblatt/transport/link"
 )
 
-// With certificates, links use mutual TLS 1.3. The handshake checks that the other end's
-// certificate is signed by the link CA. The name in it is checked later, once the dial or the hello
-// has identified the node.
+// Links use mutual TLS 1.3, with the operator's certificates or derived ones. The handshake checks
+// that the other end's certificate is signed by the link CA. The name in it is checked later, once
+// the dial or the hello has identified the node.
 //
-// Some networks block TCP, so the link port also accepts QUIC, on the UDP port with the same
-// number. QUIC support is not advertised, because older versions would not understand that. A node
-// tries QUIC when a TLS dial gets no response.
+// Some networks block TCP, so with the operator's certificates the link port also accepts QUIC, on
+// the UDP port with the same number. QUIC support is not advertised, because older versions would
+// not understand that. A node tries QUIC when a TLS dial gets no response.
 
-// TLSScheme is the prefix of the link address of a node whose links use TLS. A node with TLS and
-// one without do not dial each other.
+// Encryption specifies how a node encrypts its links over TCP.
+type Encryption uint8
+
+const (
+	// NoEncryption is for a node with neither a cluster key nor link certificates.
+	NoEncryption Encryption = iota
+	// DerivedCertificates uses the result of DeriveCertificates with each peer that also does, and
+	// plain TCP with the peers of release 0.12.
+	DerivedCertificates
+	// ConfiguredCertificates uses the operator's certificates with every peer.
+	ConfiguredCertificates
+)
+
+// TLSScheme is the prefix of the link address of a node with ConfiguredCertificates. Such a node
+// and one of another kind do not dial each other.
 const TLSScheme = "tls://"
 
 const (
-	msgTLSMismatch        = "only one of the two nodes uses TLS for links: set --link-cert on all nodes or on none"
+	msgTLSMismatch = "only one of the two nodes has link certificates: set --link-cert on all nodes or on none"
+	msgOtherKey    = "wrong cluster key: the two nodes derive their link certificates from different keys; " +
+		"give all nodes the same cluster_key or --cluster-key-file"
 	msgRejectsCertificate = "it rejects this node's certificate: "
 	// tlsAlertBadCertificate is the alert (RFC 8446, section 6) that crypto/tls sends automatically
 	// over TCP, but not over QUIC.
@@ -101,11 +117,32 @@ func verifyChain(s *tls.ConnectionState, roots *x509.CertPool, at time.Time) err
 func (m *Mesh) Rejected(r RejectedConnection) {
 	for p := range m.peers {
 		if len(r.Chain) > 0 && auth.VerifyNodeName(r.Chain[0], p.name) == nil {
-			p.logLinkProblem(r.Err.Error())
+			p.logLinkProblem(m.explainUntrusted(r.Err.Error()))
 			return
 		}
 	}
-	m.logUnknownClient(msgNotAPeer+": "+r.Err.Error(), r.From.String())
+	m.logUnknownClient(msgNotAPeer+": "+m.explainUntrusted(r.Err.Error()), r.From.String())
+}
+
+// explainUntrusted returns the operator's view of a certificate that either end has rejected.
+func (m *Mesh) explainUntrusted(reason string) string {
+	if m.config.Encryption == DerivedCertificates {
+		return msgOtherKey
+	}
+	return reason
+}
+
+// Encrypted reports whether the link is up, and encrypted wherever it crosses a network. A link
+// over a Unix socket is not encrypted.
+func (p *Peer) Encrypted() bool {
+	isTCPOrRelayed := p.State() == link.Up && p.path.transportKind != "unix"
+	return isTCPOrRelayed && !p.link.Plain() && p.mesh.config.Encryption != NoEncryption
+}
+
+// LacksEncryption reports whether the link is up and crosses a network in plain text, although this
+// node encrypts its links.
+func (p *Peer) LacksEncryption() bool {
+	return p.State() == link.Up && p.link.Plain() && p.mesh.config.Encryption != NoEncryption
 }
 
 // verifyTLSIdentity returns why a connection cannot be the peer's, or "". state is nil without TLS.
@@ -117,7 +154,7 @@ func (p *Peer) verifyTLSIdentity(state *tls.ConnectionState) (reason string) {
 	}
 	if roots := p.mesh.changedCAs; state != nil && roots != nil {
 		if err := verifyChain(state, roots, time.Now()); err != nil {
-			return err.Error()
+			return p.mesh.explainUntrusted(err.Error())
 		}
 	}
 	if p.addresses.tlsMismatch {

@@ -75,7 +75,7 @@ func (s *Status) Print(out io.Writer) error {
 		if m.RTTus > 0 {
 			rtt = (time.Duration(m.RTTus) * time.Microsecond).String()
 		}
-		printRow(m.Name, m.Zone, m.State, m.Link, rtt, m.Epoch)
+		printRow(m.Name, m.Zone, m.State, m.describeLink(), rtt, m.Epoch)
 	}
 	for _, name := range s.AbsentHistoryNodes {
 		if !slices.ContainsFunc(s.Members, func(m Member) bool { return m.Name == name }) {
@@ -83,6 +83,14 @@ func (s *Status) Print(out io.Writer) error {
 		}
 	}
 	return w.Flush()
+}
+
+// describeLink returns the link's transport. For a relay, that does not imply the encryption.
+func (m *Member) describeLink() string {
+	if m.Link == "relay" && m.Encrypted {
+		return "relay+tls"
+	}
+	return m.Link
 }
 
 func (s *Status) formatUptime() string {

@@ -77,7 +77,7 @@ func TestProcessRelay(t *testing.T) {
 		w.AtBridge(netns.Restore)
 		e2e.Eventually(t, what+": the links are direct again", func() bool {
 			calls(what)
-			return linkedBy(a, b) == "tcp" && linkedBy(b, a) == "tcp"
+			return linkedBy(a, b) == "tls" && linkedBy(b, a) == "tls"
 		})
 	}
 	c.AwaitMesh()
