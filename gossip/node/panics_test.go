@@ -165,7 +165,7 @@ func TestHiddenErrorsAreLoggedByTheNode(t *testing.T) {
 	log := new(faultyLog)
 	n := start(t, Config{Log: slog.New(slog.NewTextHandler(log, nil))})
 	ctx := contextOf(t)
-	c, err := client.Dial(ctx, nil, &client.Options{Connect: n.Dial, HideErrors: true})
+	c, err := client.Dial(ctx, nil, &client.Options{Connect: n.Dial})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -310,6 +310,6 @@ const (
 
 	// ErrRuntime means that the callee's handler failed with an error that has no URI of its own.
 	//
-	// Remedy: See the first argument, which is the handler's error message.
+	// Remedy: See the callee's log. Some libraries send the error message as the first argument.
 	ErrRuntime = "wamp.error.runtime_error"
 )

@@ -73,9 +73,11 @@ type Options struct {
 	// HTTP_PROXY and NO_PROXY, but only after a direct attempt has failed or hung for 2 s, and
 	// never for a URL that it has reached directly.
 	Proxy string
-	// HideErrors logs the errors of procedures, and sends their callers a fixed text instead. Set
-	// it if the callers are browsers, because a database's errors can contain hosts, users and
-	// data. [Handler] lists the errors that still reach the caller.
+	// ShowErrors sends the text of a procedure's error to its caller. By default, the client logs
+	// the error and sends a fixed text, because a database's errors can contain hosts, users and
+	// data. [Handler] lists the errors that always reach the caller.
+	ShowErrors bool
+	// HideErrors selects the default, even if ShowErrors is set.
 	HideErrors bool
 }
 
@@ -116,7 +118,7 @@ type Client struct {
 	guard   *panicGuard
 
 	onNotRecorded func(NotRecorded) // the value of Options.OnNotRecorded
-	hidesErrors   bool              // the value of Options.HideErrors
+	hidesErrors   bool              // see Options.ShowErrors
 }
 
 func init() {
@@ -183,7 +185,7 @@ func Dial(ctx context.Context, urls []string, o *Options) (*Client, error) {
 		return nil, toPublicError(err)
 	}
 	guard.engine.Store(c)
-	return &Client{c, stream.NewCaller(c), guard, o.OnNotRecorded, o.HideErrors}, nil
+	return &Client{c, stream.NewCaller(c), guard, o.OnNotRecorded, o.HideErrors || !o.ShowErrors}, nil
 }
 
 // toWebSocketURLs returns a copy of urls in which ws and wss replace the schemes http and https.

@@ -112,7 +112,7 @@ func wrapError(err, cause error, response *Error) error {
 // errHidden replaces a panic or an error whose text is not for the caller.
 var errHidden = errors.New("the procedure failed; the callee's log has the cause")
 
-// isMeantForCaller reports whether a handler's error is sent in spite of Options.HideErrors.
+// isMeantForCaller reports whether a handler's error is sent even without Options.ShowErrors.
 func isMeantForCaller(err error) bool {
 	e, isError := errors.AsType[*Error](err)
 	if !isError || e.err != nil {

@@ -12,9 +12,9 @@ import (
 
 const hiddenText = "the procedure failed; the callee's log has the cause"
 
-func TestHideErrors(t *testing.T) {
+func TestErrorsAreHiddenByDefault(t *testing.T) {
 	logged := captureLog(t)
-	c := dial(t, urls[0], &client.Options{HideErrors: true})
+	c := dial(t, urls[0], nil)
 	register := func(procedure string, err error) {
 		must(c.Register(patient(t), procedure, nil, func(context.Context, *client.Invocation) (any, error) {
 			return nil, err

@@ -261,8 +261,8 @@ func TestInvalidRequestFailsWhileDisconnected(t *testing.T) {
 }
 
 func TestOnlyAWAMPErrorChoosesTheURI(t *testing.T) {
-	c := (&line{node: startNode(t, "limits: {message: 4KiB, first_message: 4KiB}")}).dial(t, client.Options{},
-		engine.Timers{})
+	c := (&line{node: startNode(t, "limits: {message: 4KiB, first_message: 4KiB}")}).dial(t,
+		client.Options{ShowErrors: true}, engine.Timers{})
 	for i, test := range []struct {
 		err  error
 		want string

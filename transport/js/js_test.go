@@ -25,7 +25,7 @@ func ask(path string, headers ...string) *httptest.ResponseRecorder {
 	return w
 }
 
-// TestServedClientIsSmall: a page gets the client in less than 34 KB, as one module that imports
+// TestServedClientIsSmall: a page gets the client in less than 36 KB, as one module that imports
 // nothing.
 func TestServedClientIsSmall(t *testing.T) {
 	plain := ask("/kleeblatt.js")

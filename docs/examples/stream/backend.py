@@ -13,7 +13,7 @@ import kleeblatt
 import model
 
 log = logging.getLogger("backend")
-session = kleeblatt.Session(os.environ["STREAM_NODES"].split(), wait=True, hide_errors=True)
+session = kleeblatt.Session(os.environ["STREAM_NODES"].split(), wait=True)
 
 
 @session.procedure("ai.answer", resumable=True, invoke="roundrobin", concurrency=100)

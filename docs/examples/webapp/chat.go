@@ -45,7 +45,7 @@ func run(ctx context.Context, router chi.Router) error {
 
 func mount(ctx context.Context, n *node.Node, router chi.Router) (*client.Client, error) {
 	self := node.Identity{AuthID: "chat.backend", Role: "backend"}
-	options := &client.Options{Connect: n.DialAs(self), HideErrors: true}
+	options := &client.Options{Connect: n.DialAs(self)}
 	backend, err := client.Dial(ctx, nil, options)
 	if err != nil {
 		return nil, err

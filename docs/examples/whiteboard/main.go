@@ -51,7 +51,7 @@ func runReplica(name string) error {
 	login := client.Token(func(context.Context) (string, error) {
 		return signToken(name, "backend", "")
 	})
-	dialOptions := &client.Options{Login: login, Wait: true, HideErrors: true}
+	dialOptions := &client.Options{Login: login, Wait: true}
 	session, err := client.Dial(ctx, nodes, dialOptions)
 	if err != nil {
 		return err

@@ -50,6 +50,7 @@ test("a publication fails if the router would ignore its recipients", async (t) 
 });
 
 test("a value that would lose its content fails its request", async (t) => {
+  t.mock.method(console, "error", () => {});
   for (const serializer of serializers) {
     const session = await open(t, {serializer});
     const uri = uniqueUri();
@@ -174,7 +175,7 @@ test("the error for a refused result does not fail the call with the same number
 });
 
 test("only a WampError chooses the URI and the arguments of an error", async (t) => {
-  const session = await open(t);
+  const session = await open(t, {hideErrors: false});
   const runtimeError = "wamp.error.runtime_error";
   const huge = "x".repeat(17 << 20);
   /** @type {[() => unknown, object][]} */
@@ -197,9 +198,9 @@ test("only a WampError chooses the URI and the arguments of an error", async (t)
   assert.equal(session.losses(), 0);
 });
 
-test("hideErrors logs an exception, and hides the router's error for a nested request", async (t) => {
+test("a callee logs and hides an exception, and the router's error for a nested request", async (t) => {
   const logged = t.mock.method(console, "error", () => {});
-  const session = await open(t, {hideErrors: true});
+  const session = await open(t);
   const [soldOut, slow] = [uniqueUri(), uniqueUri()];
   await session.register(soldOut, () => Promise.reject(new WampError("com.example.sold_out", [7])));
   await session.register(slow, ({signal}) => new Promise((resolve) => signal.addEventListener("abort", resolve)));

@@ -105,7 +105,7 @@ test("a signal stops the reader and not the run, which expires when no reader is
 });
 
 test("progress throws in a run, and works in an ordinary call", async (t) => {
-  const session = await open(t);
+  const session = await open(t, {hideErrors: false});
   const uri = uniqueUri();
   await session.register(uri, ({progress}) => progress(1), resumable);
 

@@ -21,7 +21,7 @@ HIDDEN = (errors.RUNTIME_ERROR, ("the procedure failed; the callee's log has the
         ("sold_out", ("com.example.sold_out", (7,)), ""),
     ],
 )
-async def test_hide_errors(url, uri, caplog, failure, expected, logged):
+async def test_errors_are_hidden_by_default(url, uri, caplog, failure, expected, logged):
     async def sold_out():
         raise kleeblatt.WampError("com.example.sold_out", 7)
 
@@ -30,7 +30,7 @@ async def test_hide_errors(url, uri, caplog, failure, expected, logged):
             raise OSError("host=10.3.0.7")
         await session.call(f"{uri}.{failure}", timeout=0.01 if failure == "slow" else None)
 
-    async with kleeblatt.connect(url, hide_errors=True) as session:
+    async with kleeblatt.connect(url) as session:
         await session.register(f"{uri}.sold_out", sold_out)
         await session.register(f"{uri}.slow", asyncio.Event().wait)
         await session.register(uri, handler)

@@ -77,7 +77,7 @@ const tests = {
       throw own ? new WampError("com.example.oops", [5], {why: "so"}) : new TypeError("a mistake");
     });
     await assert.rejects(settled(a, "js.bad", [true]), {uri: "com.example.oops", args: [5], kwargs: {why: "so"}});
-    await assert.rejects(a.call("js.bad"), {uri: "wamp.error.runtime_error", args: ["a mistake"]});
+    await assert.rejects(a.call("js.bad"), {uri: "wamp.error.runtime_error", message: /the callee's log has the cause/});
 
     await assert.rejects(a.subscribe("js..bad", () => {}), {uri: "wamp.error.invalid_uri"});
     await assert.rejects(async () => {

@@ -51,7 +51,7 @@ class ConnectOptions(TypedDict, total=False):
     backpressure: bool
     """Stop reading while a slow handler has a full queue, instead of ending its subscription. Default: True."""
     hide_errors: bool
-    """Send a fixed text to the caller of a procedure that raises anything but a `WampError` of its own."""
+    """Send a fixed text to the caller of a procedure that raises anything but its own `WampError`. Default: True."""
 
 
 class PublishOptions(TypedDict, total=False):
@@ -141,7 +141,7 @@ def connect_settings(urls: Any, given: ConnectOptions) -> Settings:
         rotate_urls=_checks.flag("rotate_urls", given.get("rotate_urls", False)),
         backpressure=_checks.flag("backpressure", given.get("backpressure", True)),
         shard_by_session=_checks.flag("shard_by_session", given.get("shard_by_session", False)),
-        hide_errors=_checks.flag("hide_errors", given.get("hide_errors", False)),
+        hide_errors=_checks.flag("hide_errors", given.get("hide_errors", True)),
     )
 
 

@@ -65,4 +65,4 @@ class Settings:
     rotate_urls: bool = False
     shard_by_session: bool = False
     backpressure: bool = True
-    hide_errors: bool = False
+    hide_errors: bool = True
