@@ -23,7 +23,7 @@ var errSendQueueFull = errors.New("the node has yet to read 16 MiB of messages, 
 
 // publish sends a PUBLISH. Without a handler, it waits for the write and returns ErrLost if that
 // fails.
-func (s *session) publish(ctx context.Context, a responseHandler, build requestBuilder) error {
+func (s *session) publish(ctx context.Context, a responseHandler, m *publishMessage) error {
 	isHook := contain.InRunner()
 	if err := s.lockWriterForPublication(ctx, isHook); err != nil {
 		return withdrawn(err)
@@ -37,7 +37,11 @@ func (s *session) publish(ctx context.Context, a responseHandler, build requestB
 			s.writer.addRawSocketPing()
 		}
 		s.hasPublished = true
-		_, err = s.addRequest(a, build)
+		onResponse := a
+		if a == nil {
+			onResponse = m.onUnawaitedResponse
+		}
+		_, err = s.addRequest(onResponse, m.appendTo)
 	}
 
 	switch {
@@ -109,6 +113,9 @@ func (c *Client) publishLater(m publishMessage, epoch UserEpoch) bool {
 	options := *m.options
 	options.Acknowledge = true // a session expects a response to each request in its queue
 	m.options = &options
+	if m.onUnawaitedResponse == nil {
+		m.onUnawaitedResponse = ignoreResponse
+	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -136,7 +143,7 @@ func (c *Client) sendLatePublications() {
 		if p.userEpoch != s.userEpoch {
 			continue
 		}
-		s.enqueueRequest(ignoreResponse, func(dst []byte, request uint64) []byte {
+		s.enqueueRequest(p.onUnawaitedResponse, func(dst []byte, request uint64) []byte {
 			s.hasPublished = true
 			return p.appendTo(dst, request)
 		})

@@ -193,6 +193,8 @@ func TestEveryPublishOptionDiffersFromTheDefault(t *testing.T) {
 				value.Set(reflect.MakeSlice(field.Type, 0, 0))
 			case reflect.Map:
 				value.Set(reflect.ValueOf(map[string]any{"x_a": 1}))
+			case reflect.Func:
+				value.Set(reflect.ValueOf(func(error) {}))
 			default:
 				value.SetInt(1)
 			}

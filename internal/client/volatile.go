@@ -3,7 +3,7 @@ package client
 import "context"
 
 // publishVolatile sends a PUBLISH if a session can take it now, and otherwise drops it.
-func (c *Client) publishVolatile(ctx context.Context, build requestBuilder) error {
+func (c *Client) publishVolatile(ctx context.Context, m *publishMessage) error {
 	c.mu.Lock()
 	s := c.activeSession
 	isPaused := c.publishingResumed != nil
@@ -12,7 +12,7 @@ func (c *Client) publishVolatile(ctx context.Context, build requestBuilder) erro
 	if s == nil || isPaused {
 		return c.Err()
 	}
-	if err := s.publish(ctx, nil, build); err != ErrNotSent && err != ErrLost {
+	if err := s.publish(ctx, nil, m); err != ErrNotSent && err != ErrLost {
 		return err
 	}
 	return c.Err()

@@ -64,6 +64,26 @@ func TestBridgeRefusalsReachTheAlarm(t *testing.T) {
 	}
 }
 
+func TestBridgeRefusesAnEventThatCannotBeRetained(t *testing.T) {
+	t.Parallel()
+	n, _ := runWithBackend(t, backendUsers)
+	large := `{"topic":"a","args":["` + strings.Repeat("x", 30<<10) + `"],"options":`
+	list := `{"procedure":"kleeblatt.retained.list","args":["a"]}`
+
+	for i, c := range []struct{ path, body, want string }{
+		{"/publish", `{"topic":"a","options":{"retain":true}}`, `{"id":`},
+		{"/publish", large + `{"retain":true}}`, "payload_size_exceeded"},
+		{"/publish", "[" + large + `{"x_retain_for":60000}}]`, "payload_size_exceeded"},
+		{"/publish", large + `{"retain":false,"x_retain_for":0}}`, `{"id":`},
+		{"/call", list, `"topic":"a"`},
+		{"/publish", large + `{"retain":true,"x_retain_required":false}}`, `{"id":`},
+	} {
+		if _, got := postTo(t, n, c.path, c.body, asBackend); !strings.Contains(got, c.want) {
+			t.Errorf("request %d: got %s, want %s", i, got, c.want)
+		}
+	}
+}
+
 func TestBridgeNamesIgnoredKeysAndRefusesIgnoredFilters(t *testing.T) {
 	t.Parallel()
 	n, _ := runWithBackend(t, backendUsers)

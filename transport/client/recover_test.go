@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -39,6 +40,22 @@ func TestGetRetained(t *testing.T) {
 		}
 		for _, got := range handlers {
 			expect(t, got, `["live"] false`)
+		}
+	}
+}
+
+func TestUnawaitedEventThatCannotBeRetainedIsLogged(t *testing.T) {
+	logged := captureLog(t)
+	c := dial(t, urls[0], nil)
+
+	for _, o := range []client.PublishOptions{{Retain: true}, {RetainFor: time.Hour, Volatile: true}} {
+		if err := c.Publish(patient(t), "com.test.large", &o, make([]byte, 30<<10)); err != nil {
+			t.Fatalf("publish with %+v: %v", o, err)
+		}
+
+		const want = `"com.test.large": wamp.error.payload_size_exceeded`
+		if line := next(t, logged); !strings.Contains(line, want) {
+			t.Errorf("with %+v, the log has %q, want it to contain %q", o, line, want)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"kleeblatt/internal/wamp"
 	"kleeblatt/internal/wamp/codec"
 )
 
@@ -18,6 +19,8 @@ const maxOptions = 2 * codec.MaxOptionKeys
 // acknowledgeOption is added to every publication, because the router does not report a refusal
 // otherwise.
 var acknowledgeOption = newOption("acknowledge", "true")
+
+var retainRequiredOption = newOption(wamp.OptionRetainRequired, "true")
 
 func newOption(key, encodedValue string) jsonField {
 	return jsonField{key, []byte(`"` + key + `"`), []byte(encodedValue)}
@@ -82,6 +85,16 @@ func (l optionList) checkFeatures() error {
 func unsupportedOption(key, feature string) error {
 	return httpError{
 		http.StatusNotImplemented, fmt.Sprintf("options.%s: the HTTP bridge does not support %s", key, feature),
+	}
+}
+
+// requireRetention makes x_retain_required the default of a retained publication. Otherwise one
+// that cannot be retained would succeed, and delete the topic's value.
+func (l *optionList) requireRetention() {
+	lifetime, _ := strconv.ParseFloat(string(l.get(wamp.OptionRetainFor)), 64)
+	isRetained := string(l.get("retain")) == "true" || lifetime > 0
+	if isRetained && isAbsent(l.get(wamp.OptionRetainRequired)) {
+		l.set(retainRequiredOption)
 	}
 }
 

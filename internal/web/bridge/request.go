@@ -115,6 +115,7 @@ func (p *requestParser) readMessage(o *operation) ([]byte, error) {
 			return nil, err
 		}
 		p.options.set(acknowledgeOption)
+		p.options.requireRetention()
 	} else {
 		timeout, err := p.options.limitCallTimeout()
 		if err != nil {

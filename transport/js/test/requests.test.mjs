@@ -68,6 +68,22 @@ test("a value that would lose its content fails its request", async (t) => {
   }
 });
 
+test("an unacknowledged event that cannot be retained is logged, also after a burst", async (t) => {
+  const {mock} = t.mock.method(console, "error", () => {});
+  const [session, topic] = [await open(t), uniqueUri()];
+
+  // These are more than the requests that may be in flight.
+  await Promise.all(Array.from({length: 5000}, (_, i) => session.publish(topic, [i], {retain: true})));
+  for (const options of [{retain: true}, {retainFor: 60_000, volatile: true}]) await session.publish(topic, ["x".repeat(30_000)], options);
+
+  await until(() => mock.callCount() === 2);
+  for (const call of mock.calls) assert.match(call.arguments.join(), new RegExp(`${topic}.*payload_size_exceeded`));
+
+  const retained = Promise.withResolvers();
+  await (await open(t)).subscribe(topic, retained.resolve, {getRetained: true});
+  assert.deepEqual((await retained.promise).args, [4999]);
+});
+
 test("connect rejects options with which no attempt can succeed, even with wait", async () => {
   /** @type {any[]} */
   const mistakes = [{realm: 1}, {auth: {tickt: "a"}}, {auth: {ticket: undefined}}, {auth: {ticket: 1}}, {auth: {authid: 1}}, {auth: "a"}];

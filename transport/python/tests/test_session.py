@@ -160,6 +160,17 @@ async def test_filter_that_the_router_would_ignore_is_refused(url, uri, options)
             await session.call("wamp.session.add_testament", uri, [], {}, kwargs={"publish_options": options})
 
 
+@pytest.mark.parametrize("options", [{"retain": True}, {"retain_for": 60, "volatile": True}])
+async def test_unacknowledged_event_that_cannot_be_retained_is_logged(url, uri, caplog, options):
+    async with kleeblatt.connect(url) as session:
+        await session.publish(uri, "small", **options)
+        await session.publish(uri, "x" * 30_000, **options)
+        await session.call("wamp.session.count")
+
+    [line] = [record.getMessage() for record in caplog.records if record.levelname == "ERROR"]
+    assert f"{uri}: wamp.error.payload_size_exceeded" in line
+
+
 async def test_leaving_the_loop_unsubscribes(url, uri):
     async with kleeblatt.connect(url) as session:
         await session.publish(uri, "first", retain=True, acknowledge=True, exclude_me=False)
@@ -431,7 +442,7 @@ async def test_payload_that_python_cannot_decode_does_not_end_the_session(url, u
         events = await session.subscribe(uri, keep=True, on_gap=gaps.append)
 
         for value in (invalid_timestamp, list_as_key):
-            sender._client.requests.connection.publish({}, b"\x92" + msgpack.packb(uri) + b"\x91" + value)
+            sender._client.requests.connection.publish(uri, {}, b"\x92" + msgpack.packb(uri) + b"\x91" + value)
 
         assert (await anext(events)).args == [{"[1]": 2}]
         assert [gap.reason for gap in gaps] == ["dropped"]
@@ -442,7 +453,7 @@ async def test_retained_event_that_python_cannot_decode_is_not_requested_forever
     gaps = []
     async with kleeblatt.connect(url) as sender, kleeblatt.connect(url) as session:
         invalid_timestamp = b"\x92" + msgpack.packb(uri) + b"\x91\xd4\xff\x00"
-        sender._client.requests.connection.publish({"retain": True}, invalid_timestamp)
+        sender._client.requests.connection.publish(uri, {"retain": True}, invalid_timestamp)
         await sender.publish(uri, acknowledge=True)
 
         events = await session.subscribe(uri, keep=True, get_retained=True, on_gap=gaps.append)

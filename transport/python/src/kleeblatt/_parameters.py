@@ -60,7 +60,7 @@ class PublishOptions(TypedDict, total=False):
     disclose_me: bool
     """Reveal this session's id, authid and role to the subscribers."""
     retain: bool
-    """Store the event as the topic's retained event."""
+    """Store the event as the topic's retained event. The router refuses an event that it cannot store."""
     retain_for: float | None
     """Retain the event for this many seconds. Implies `retain`."""
     exclude: Collection[int]
@@ -168,6 +168,8 @@ def publish_options(codec: Codec, given: PublishOptions) -> dict[str, Any]:
     if given.get("retain_for") is not None:
         options["retain"] = True
         options["x_retain_for"] = _checks.milliseconds("retain_for", given["retain_for"])
+    if options.get("retain"):
+        options.setdefault("x_retain_required", True)
     return options
 
 

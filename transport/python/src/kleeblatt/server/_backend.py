@@ -89,6 +89,10 @@ class Backend:
         `options` has WAMP's names, such as `exclude_authid`. `timeout` is in seconds, for all attempts together.
         """
         _checks.recipients(options)
+        if options and (options.get("retain") or options.get("x_retain_for")):
+            # The bridge of release 0.12 lacks this default.
+            options = {"x_retain_required": True, **options}
+
         message = {"topic": topic, "args": args, "kwargs": kwargs, "options": options}
         published: Published = self._bridge.send("publish", message, timeout)
         return published
