@@ -195,6 +195,18 @@ type HistoryQuery struct {
 
 	Session          uint64 // the requesting session, to which each event's filter is applied
 	AuthID, AuthRole string // the identity of the requesting session, for the same filters
+	// EarlierSessions are the sessions that the requesting one has resumed. An event that excludes
+	// one of them is omitted.
+	EarlierSessions []uint64
+}
+
+// MayRead reports whether an event's filter admits the requesting client.
+func (q *HistoryQuery) MayRead(f *Filter) bool {
+	isExcluded := func(session uint64) bool { return f.listContainsID(f.Exclude, session) }
+	if f.Has&HasExclude != 0 && slices.ContainsFunc(q.EarlierSessions, isExcluded) {
+		return false
+	}
+	return f.Admits(q.Session, q.AuthID, q.AuthRole)
 }
 
 // Select returns the matching events in the requested order. A bound on a publication ID that is
@@ -244,7 +256,7 @@ func (q *HistoryQuery) matchesEvent(e *HistoryEvent) bool {
 		return false
 	}
 
-	return e.Filter.Admits(q.Session, q.AuthID, q.AuthRole)
+	return q.MayRead(&e.Filter)
 }
 
 func millisToNanos(millis int64) int64 {

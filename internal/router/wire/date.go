@@ -7,7 +7,7 @@ import (
 )
 
 // A publication's date travels as the only item of Filter.Eligible, without broker.HasEligible.
-// That list is free, because no history records a publication that is filtered by session id.
+// That list is free, because no history records a publication with the option eligible.
 // Every release decodes such a frame and ignores the date, so it needs no protocol version, and can
 // be sent before a link has negotiated one, or in a page of a replay buffer.
 

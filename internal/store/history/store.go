@@ -179,8 +179,8 @@ func (s *Store) release(l *Log, heldCopy *wire.Frame) {
 // it exceeded.
 func (s *Store) LastSkipped() (bytes, limit int) { return s.lastSkipped.Bytes, s.lastSkipped.Limit }
 
-// FiltersBySessionID reports whether a publication includes or excludes sessions by id. Such events
-// are never returned (EVH-10), because the sessions may be gone by then.
+// FiltersBySessionID reports whether a publication includes or excludes sessions by id. A history
+// without per_topic never returns such events (EVH-10), because the sessions may be gone by then.
 func FiltersBySessionID(f *broker.Filter) bool {
 	return f.Has&(broker.HasExclude|broker.HasEligible) != 0
 }

@@ -221,6 +221,21 @@ func TestAcknowledgedEventThatHasNotReachedTheReplicas(t *testing.T) {
 	expect(t, c.last(5).texts(), "0", "1")
 }
 
+func TestPastOmitsAnEventThatExcludesAnEarlierSession(t *testing.T) {
+	w := newWorld(t, route.TopicLimits{Events: 10}, 0, "a", "b")
+	author := w.join(w.live[0], 0, tenant)
+	tab := w.join(w.live[0], 1, tenant).keep()
+	author.publish(room, "all", dict{})
+	author.publish(room, "for the others", dict{"exclude": []uint64{tab.session}})
+
+	tab.connect(w.live[1], 0, tenant)
+	tab.keep()
+
+	expect(t, tab.last(10).texts(), "all")
+	expect(t, tab.getEvents(dict{}).texts(), "all")
+	expect(t, w.read(w.live[1], tenant, room), "all", "for the others")
+}
+
 func TestPastAppliesFiltersAndDisclosure(t *testing.T) {
 	w := newWorld(t, route.TopicLimits{Events: 10}, 0, "a", "b", "c")
 	author := w.join(w.live[0], 0, tenant)
@@ -239,7 +254,8 @@ func TestPastAppliesFiltersAndDisclosure(t *testing.T) {
 		t.Errorf("the details are %v and %v", disclosed, anonymous)
 	}
 	expect(t, reader.getEvents(dict{"reverse": true, "limit": 1}).texts(), "for the reader")
-	expect(t, author.subscribe(room, dict{}).last(10).texts(), "all", "not for the reader") // despite exclude_me
+	// The author reads its own events, despite exclude_me.
+	expect(t, author.subscribe(room, dict{}).last(10).texts(), "all", "not for the reader", "not for a session")
 	expect(t, w.read(w.live[2], "tenant.b", room))
 }
 

@@ -254,14 +254,15 @@ func TestUnstorableEventsAreRefusedBeforeDelivery(t *testing.T) {
 	w.expectRefused(c.begin(room, strings.Repeat("x", 256<<10), nil), wamp.ErrPayloadSizeExceeded, "256 KiB")
 	w.expectRefused(c.begin(room, "filtered", dict{"eligible": []uint64{subscriber.session}}), wamp.ErrInvalidArgument,
 		"options.eligible")
-	w.expectRefused(c.begin(room, "retained", dict{"exclude": []int{1}, "x_retain_required": true}),
-		wamp.ErrInvalidArgument, "options.exclude")
-	c.begin(room, "unacknowledged", dict{"exclude": []int{1}, "acknowledge": false})
+	w.expectRefused(c.begin(room, "retained", dict{"eligible": []int{1}, "x_retain_required": true}),
+		wamp.ErrInvalidArgument, "options.eligible")
+	c.begin(room, "unacknowledged", dict{"eligible": []int{1}, "acknowledge": false})
 	if len(subscriber.seen) != 0 {
 		t.Fatal("a refused event was delivered")
 	}
 	w.expectPublished(c.begin(room, "by role", dict{"exclude_authrole": []string{"guest"}, "x_retain_required": true}),
 		0)
+	w.expectPublished(c.begin(room, "by session", dict{"exclude": []uint64{subscriber.session}}), 0)
 }
 
 func TestRetryNeedsTwoFreshConfirmations(t *testing.T) {

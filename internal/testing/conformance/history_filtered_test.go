@@ -6,9 +6,10 @@ import (
 	"testing"
 )
 
-func TestEventThatExcludesASessionIsReportedAsNotRecorded(t *testing.T) {
+func TestOnlyAHistoryPerTopicRecordsAnEventThatExcludesASession(t *testing.T) {
 	withNewCluster(t, func(p *place) {
-		for _, topic := range []string{"plain.a", "room.a"} {
+		for topic, reason := range map[string]any{"plain.a": "filtered", "room.a": nil} {
+			recordsExcluding := reason == nil
 			publisher := p.connectOn("publisher", 0).hello(realm, detailsRoles)
 			once := fmt.Sprintf(`,"exclude":[7],"x_once":[%q,1]`, topic)
 			var recorded []uint64
@@ -20,11 +21,11 @@ func TestEventThatExcludesASessionIsReportedAsNotRecorded(t *testing.T) {
 			}{
 				{``, nil, true},
 				{`,"exclude_authid":["ann"]`, nil, true},
-				{`,"exclude":[7]`, "filtered", false},
-				{`,"exclude":[]`, "filtered", false},
-				{`,"exclude":[7],"x_retain_required":true`, "filtered", false},
-				{once, "filtered", false},
-				{once, "filtered", false}, // a retry
+				{`,"exclude":[7]`, reason, recordsExcluding},
+				{`,"exclude":[]`, reason, recordsExcluding},
+				{`,"exclude":[7],"x_retain_required":true`, reason, recordsExcluding},
+				{once, reason, recordsExcluding},
+				{once, reason, false}, // a retry
 				{`,"eligible":[7]`, nil, false},
 				{`,"eligible":[7,8],"exclude":[7]`, nil, false},
 			} {
@@ -37,6 +38,12 @@ func TestEventThatExcludesASessionIsReportedAsNotRecorded(t *testing.T) {
 				}
 			}
 
+			p.eventually("the recorded events in the history of "+topic, func() bool {
+				reader, subscription := p.openHistory(topic)
+				defer reader.hangUp()
+				return slices.Equal(idsOfPast(reader.history(subscription, "")), recorded)
+			})
+
 			if _, details := p.join("other library").publishText(topic, `,"exclude":[7]`, 10); details != nil {
 				p.Errorf("%s: a publisher that did not opt in gets the details %v", topic, details)
 			}
@@ -45,15 +52,9 @@ func TestEventThatExcludesASessionIsReportedAsNotRecorded(t *testing.T) {
 			}
 
 			body := fmt.Sprintf(`{"topic":%q,"options":{"exclude":[7]}}`, topic)
-			if out := p.ok(p.post(0, "/publish", body)); out["not_recorded"] != "filtered" {
-				p.Errorf("%s: the bridge returns %v, want not_recorded: filtered", topic, out)
+			if out := p.ok(p.post(0, "/publish", body)); out["not_recorded"] != reason {
+				p.Errorf("%s: the bridge returns %v, want not_recorded: %v", topic, out, reason)
 			}
-
-			p.eventually("only the events without a session filter in the history of "+topic, func() bool {
-				reader, subscription := p.openHistory(topic)
-				defer reader.hangUp()
-				return slices.Equal(idsOfPast(reader.history(subscription, "")), recorded)
-			})
 		}
 	}, smallHistoryFlags...)
 }

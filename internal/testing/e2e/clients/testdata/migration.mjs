@@ -210,8 +210,8 @@ const tests = {
       await publish("app.room.logged", ["to all"]);
       await expectEvents(other, "to the others", "to all");
       await expectEvents(own, "to all");
-      await expectEvents(await follow(await login("bob"), "app.room.logged", {last: 50}), "to all");
-      assert.deepEqual(reasons, ["filtered"]);
+      await expectEvents(await follow(await login("bob"), "app.room.logged", {last: 50}), "to the others", "to all");
+      assert.deepEqual(reasons, []);
     },
 
     async "emit to several rooms"() {
