@@ -178,7 +178,7 @@ const tests = {
     await session.subscribe("com.any", () => {}, null);
     // @ts-expect-error the declarations leave out the router's other options
     await session.register("com.any", () => {}, {...all("RegisterOptions"), forwardTimeout: true});
-    await session.publish("com.any", [], all("PublishOptions"));
+    await session.publish("com.any", [], {...all("PublishOptions"), eligible: [], eligibleAuthid: [], eligibleAuthrole: []});
 
     // @ts-expect-error the declarations leave out the router's other options
     await session.publish("com.any", [], {acknowledge: true, exclude_me: false, x_trace: 1, pptScheme: "x_own"});
