@@ -106,7 +106,7 @@ test("a request that makes the router abort fails, and is never sent again", asy
     () => session.register(uniqueUri(), () => {}, {x_barrier: -1}),
     () => session.call(slow, [], {idempotent: true, x_note: tooLong}),
     () => session.call(slow, [], /** @type {any} */ ({idempotent: true, ppt_scheme: "x_own"})),
-    () => session.publish(topic, [], {once: true, x_retain_required: "yes"}),
+    () => session.publish(topic, [], /** @type {any} */ ({once: true, x_retain_required: "yes"})),
   ];
 
   for (const [i, mistake] of mistakes.entries()) {
