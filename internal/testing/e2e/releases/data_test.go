@@ -23,9 +23,6 @@ import (
 // These tests check that the stored events and revocations of a release reach this version, by
 // disk, backup and handover.
 
-// memoryRealm is a value of --realm that stores nothing in the data directory.
-const memoryRealm = "realm1,durable=no"
-
 // archive is the state that a cluster has acknowledged.
 type archive struct {
 	t       *testing.T
@@ -220,7 +217,7 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 func rollingUpgrade(t *testing.T, r e2e.Release) {
 	for name, s := range map[string]struct{ realm, config string }{
 		"durable":   {e2e.DurableRealm, e2e.ArchiveConfig},
-		"in memory": {memoryRealm, e2e.ArchiveConfig},
+		"in memory": {e2e.MemoryRealm, e2e.ArchiveConfig},
 		"two disks": {e2e.DurableRealm, twoDisksConfig},
 	} {
 		t.Run(name, func(t *testing.T) {

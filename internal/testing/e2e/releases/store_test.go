@@ -68,7 +68,7 @@ func TestReleaseLeavesTheStoreAlone(t *testing.T) {
 	}
 	run(withoutStore, "realm1")
 	p.Stop()
-	run(e2e.Build, memoryRealm)
+	run(e2e.Build, e2e.MemoryRealm)
 	p.Stop()
 	warns("the store is neither loaded nor updated")
 	list, err := e2e.Call(t, run(e2e.Build, e2e.DurableRealm), wamp.ProcedureRetainedList)
