@@ -41,7 +41,8 @@ func useConfigFile(path string) []string {
 // peekConfig returns the configuration that the options of serve result in. It returns an empty one
 // if they are invalid, because the nodes then report the errors.
 func peekConfig(args []string) config.Config {
-	cfg, err := config.Parse(append(slices.Clone(args), "--insecure"))
+	// The nodes get loopback addresses, so the public ones of the file need no protection.
+	cfg, err := config.Parse(append(slices.Clone(args), "--insecure", "--gossip", "127.0.0.1:0"))
 	if err != nil {
 		return config.Config{}
 	}

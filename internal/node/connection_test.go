@@ -36,7 +36,8 @@ func TestSessionDetailsIncludeConnection(t *testing.T) {
 	t.Parallel()
 	for _, directory := range []string{"replicate", "query"} {
 		nodes := runCluster(t, 2,
-			"--trusted-proxies", "127.0.0.1", "--listen", "rs://127.0.0.1:0", "--listen", "ws://127.0.0.1:0/ws",
+			"--trusted-proxies", "127.0.0.1", "--insecure", "--listen", "rs://127.0.0.1:0", "--listen",
+			"ws://127.0.0.1:0/ws",
 			"--bridge", "realm1", "--longpoll", "on", "--directory", directory)
 		direct := join(t, nodes[0])
 		proxied := join(t, nodes[0], "PROXY TCP4 203.0.113.7 192.0.2.1 4711 443\r\n")

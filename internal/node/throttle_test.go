@@ -29,7 +29,7 @@ unlisted_roles: allow
 jwt: {keys: `+keys+`, issuer: off, audience: kleeblatt, role: customer}`)
 	return runCluster(t, 1, "--config", file,
 		"--listen", "ws://127.0.0.1:0/ws", "--bridge", "realm1", "--longpoll", "on",
-		"--trusted-proxies", "127.0.0.1", "--limit-failed-logins", limit)[0]
+		"--trusted-proxies", "127.0.0.1", "--insecure", "--limit-failed-logins", limit)[0]
 }
 
 // A loginFunc returns the URI with which a login was refused, or "".

@@ -158,7 +158,7 @@ func TestStatusOfUnreadableBodies(t *testing.T) {
 			}
 			defer c.Close()
 
-			fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\n%s", path, rest)
+			fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\n%s", path, rest)
 			c.(*net.TCPConn).CloseWrite()
 			response, err := http.ReadResponse(bufio.NewReader(c), nil)
 			if err != nil {

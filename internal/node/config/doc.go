@@ -14,7 +14,7 @@
 //
 // The package never silently clamps or ignores a value. It reports all unknown keys, invalid values
 // and failed checks at once, each with its line. The checks protect the operator: an address that
-// other machines can reach requires a key or authentication, unless --insecure is set.
+// other machines can reach requires logins, rules or a key (auth_open.go, cluster_access.go).
 //
 // A file has the same meaning regardless of the editor that saved it. textfile.Decode handles
 // encodings and line endings, yamlNormalizer repairs indentation and quotes, and yamlExpander

@@ -33,7 +33,7 @@ func TestParseEmbeddedErrorsNameKeys(t *testing.T) {
 		"YAML", []string{"--gossip", "10.0.0.1:7946", "--slow-consumer", "wait"})
 	const want = `3 problems:
   slow_consumer: "wait" is not one of disconnect, drop
-  gossip: any node that can reach 10.0.0.1:7946 could join the cluster: set cluster_key or cluster_key_file: FILE, or allow it with insecure: true
+  gossip: any node that can reach 10.0.0.1:7946 could join the cluster, and bypass all logins and rules: set cluster_key or cluster_key_file: FILE, or run a single node with gossip: off
   YAML:3: listen: wss://0.0.0.0:1/ws requires cert: FILE and key: FILE`
 	if err == nil || err.Error() != want {
 		t.Errorf("%v\nwant\n%s", err, want)

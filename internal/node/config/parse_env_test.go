@@ -31,7 +31,7 @@ func TestIgnoredVariables(t *testing.T) {
 	for name, advice := range map[string]string{
 		"KLEEBLATT_REALMS": "KLEEBLATT_REALM?", "KLEEBLATT_LIMITS_OUTBOX": "KLEEBLATT_LIMIT_OUTBOX?",
 		"KLEEBLATT_CLUSTER_RETAIN": "KLEEBLATT_RETAIN?",
-		"KLEEBLATT_LOGLEVEL":       "KLEEBLATT_LOG_LEVEL?", "kleeblatt_join": "KLEEBLATT_JOIN?",
+		"KLEEBLATT_LOGLEVEL":       "KLEEBLATT_LOG_LEVEL?", "kleeblatt_zone": "KLEEBLATT_ZONE?",
 		"KLEEBLATT_LSITEN": "KLEEBLATT_LISTEN?",
 		"KLEEBLATT_USERS":  "only in the configuration file", "KLEEBLATT_JWT_ISSUER": "only in the configuration file",
 		"KLEEBLATT_CLUSTER_KEYS": "KLEEBLATT_CLUSTER_KEY?", "KLEEBLATT_YML": "KLEEBLATT_YAML?",

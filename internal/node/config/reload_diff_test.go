@@ -14,7 +14,7 @@ func TestRestartRequiredKeys(t *testing.T) {
 	read := func(text string) *Config {
 		t.Helper()
 		file := testutil.TempFile(t, "k.yaml", text)
-		c, err := Parse([]string{"--config", file})
+		c, err := Parse([]string{"--config", file, "--gossip", "off"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -23,7 +23,7 @@ func TestRestartRequiredKeys(t *testing.T) {
 	was := read("users: [{authid: joe, role: r, ticket: x}]")
 	for text, want := range map[string]string{
 		"users: [{authid: ann, role: s, ticket: y}]\nroles: {s: []}\nanonymous: s":                      "[]",
-		"realms: {a: {}}\nallowed_origins: [x.example]\nlimits: {outbox: 9MiB}":                         "[allowed_origins limits.outbox]",
+		"realms: {a: {}}\nallowed_origins: [x.localhost]\nlimits: {outbox: 9MiB}":                       "[allowed_origins limits.outbox]",
 		"realms: {realm1: {strict: true}}":                                                              "[realms]",
 		"realms: {realm1: {roles: {anonymous: []}}}":                                                    "[]",
 		"name: n2\nhistory: ['realm1,com.a']\ncluster: {retain: 1h}\nlimits: {calls: 5, rate_burst: 7}": "[name cluster.retain limits.calls limits.rate_burst]",

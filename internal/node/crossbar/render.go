@@ -225,9 +225,7 @@ func (w *yamlWriter) writeAnonymous() {
 		w.writeLine("roles: {%s}", strings.Join(keywordRoles, ", "))
 	}
 	if isPublic {
-		w.writeComment("#", "As in Crossbar, anonymous clients can connect from other machines. "+
-			"This setting also lets gossip and admin use public addresses without a key or token.")
-		w.writeLine("insecure: yes")
+		w.writeComment("#", "As in Crossbar, anonymous clients can connect from other machines.")
 	}
 }
 

@@ -177,7 +177,7 @@ func TestHTTP_01_LEV_01_DisconnectCancelsCall(t *testing.T) {
 		c := p.connection(1 % len(p.nodes))
 		body := fmt.Sprintf(`{"procedure":%q}`, procedure)
 		fmt.Fprintf(c,
-			"POST /call HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s",
+			"POST /call HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s",
 			len(body), body)
 		m := a.expect(`[68,"*",%d,{}]`, r)
 		c.Close()
@@ -377,7 +377,8 @@ func TestHTTP_01_MissingBodiesBlockNoOtherClient(t *testing.T) {
 func (p *place) announce(path string, length int) {
 	p.Helper()
 	c := p.connection(0)
-	fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: x\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n", path, length)
+	fmt.Fprintf(c, "POST %s HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n",
+		path, length)
 	if line, err := bufio.NewReader(c).ReadString('\n'); !strings.HasPrefix(line, "HTTP/1.1 100 ") {
 		p.Fatalf("%s: got %q, %v, want 100 Continue", path, line, err)
 	}
@@ -403,14 +404,14 @@ func TestHTTP_01_Origins(t *testing.T) {
 			!strings.Contains(a.Header.Get("Access-Control-Allow-Headers"), "Content-Type") {
 			p.Errorf("preflight: %d %v", a.StatusCode, a.Header)
 		}
-	}, "--bridge", "realm1", "--allowed-origins", "https://app.example")
+	}, "--bridge", "realm1", "--allowed-origins", "https://app.example", "--insecure")
 }
 
 // The bridge is disabled unless --bridge is set.
 func TestHTTP_01_Off(t *testing.T) {
 	alone(t, func(p *place) {
 		c := p.connection(0)
-		fmt.Fprintf(c, "POST /publish HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n")
+		fmt.Fprintf(c, "POST /publish HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n")
 		c.SetReadDeadline(time.Now().Add(patience))
 		a, err := http.ReadResponse(bufio.NewReader(c), nil)
 		if err != nil {

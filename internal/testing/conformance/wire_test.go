@@ -123,7 +123,7 @@ var errNoUpgrade = errors.New("no upgrade")
 // extra holds additional header lines.
 func upgrade(c net.Conn, r *bufio.Reader, offer string, extra ...string) (*http.Response, error) {
 	b := bytes.NewBufferString(
-		"GET /ws HTTP/1.1\r\nHost: router.example\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n" +
+		"GET /ws HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n" +
 			"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Version: 13\r\n",
 	)
 	if offer != "" {

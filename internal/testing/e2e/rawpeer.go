@@ -117,10 +117,12 @@ func (p *RawPeer) Hello() {
 }
 
 func (p *RawPeer) upgrade() error {
-	if _, err := fmt.Fprintf(p.Conn,
-		"GET /ws HTTP/1.1\r\nHost: x\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"+
+	if _, err := fmt.Fprintf(
+		p.Conn,
+		"GET /ws HTTP/1.1\r\nHost: localhost\r\nUpgrade: websocket\r\nConnection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"+
 			"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\nSec-WebSocket-Protocol: wamp.2.%s\r\n\r\n",
-		p.Serializer); err != nil {
+		p.Serializer,
+	); err != nil {
 		return err
 	}
 	answer, err := http.ReadResponse(p.In, nil)

@@ -81,3 +81,9 @@ func isLocalHost(host string) bool {
 	}
 	return host == "localhost" || strings.HasSuffix(host, ".localhost") // RFC 6761 section 6.3
 }
+
+// NamesLocalHost reports whether the value of a Host header refers to the client's own machine.
+func NamesLocalHost(header string) bool {
+	host, _ := splitHost(header)
+	return isLocalHost(host)
+}

@@ -267,7 +267,7 @@ test("a slow name server does not count as a silent node", async (t) => {
   });
   const tick = controlTicks(t);
 
-  const opening = open(t, {url: url.replace("127.0.0.1", "nodes.test"), silenceTimeout: 10_000});
+  const opening = open(t, {url: url.replace("127.0.0.1", "nodes.localhost"), silenceTimeout: 10_000});
   await until(() => lookups.length);
   for (let i = 0; i < 12; i++) tick(1000);
   for (const respond of lookups) respond();
@@ -284,7 +284,7 @@ test("a frozen node at the first address of a host name is skipped", {skip: proc
   t.mock.method(dns, "lookup", (/** @type {any[]} */ ...args) => process.nextTick(args.at(-1), null, addresses));
   const tick = controlTicks(t);
 
-  const opening = open(t, {url: url.replace("127.0.0.1", "nodes.test"), silenceTimeout: 10_000});
+  const opening = open(t, {url: url.replace("127.0.0.1", "nodes.localhost"), silenceTimeout: 10_000});
   const [socket] = await once(frozen, "connection");
   t.after(() => socket.destroy());
   for (let i = 0; i < 5; i++) {
@@ -321,13 +321,13 @@ test("a node that lacks disks is left for the next address of its host name", {s
   const found = addresses.map((address) => ({address, family: 4}));
   const {lookup} = dns;
   t.mock.method(dns, "lookup", (/** @type {any[]} */ ...args) => {
-    if (args[0] === "zones.test") process.nextTick(args.at(-1), null, found);
+    if (args[0] === "zones.localhost") process.nextTick(args.at(-1), null, found);
     else Reflect.apply(lookup, dns, args);
   });
 
   // The name is not that of the previous test, whose connections Node.js may have pooled.
   // After a slow handshake, the probe for long polling would count as a client.
-  const session = await open(t, {url: url.replace("127.0.0.1", "zones.test"), serializer: "json", longpoll: false});
+  const session = await open(t, {url: url.replace("127.0.0.1", "zones.localhost"), serializer: "json", longpoll: false});
   const goodbye = Buffer.from(JSON.stringify([6, {}, "kleeblatt.close.disks_unavailable"]));
   await session.call("wamp.session.count");
 

@@ -52,8 +52,8 @@ async def serve(handle):
 
 async def test_address_that_is_switched_off_is_skipped(hosts, port):
     with switched_off() as dead:
-        hosts["nodes.test"] = lambda: [dead, port]
-        async with kleeblatt.connect("ws://nodes.test/ws", silence_timeout=None) as session:
+        hosts["nodes.localhost"] = lambda: [dead, port]
+        async with kleeblatt.connect("ws://nodes.localhost/ws", silence_timeout=None) as session:
             assert session.id
 
 
@@ -63,29 +63,29 @@ async def test_address_that_fails_the_handshake_is_skipped(hosts, port):
         writer.write(b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\n\r\n")
 
     async with serve(refuse) as draining:
-        hosts["nodes.test"] = lambda: [draining, port]
-        async with kleeblatt.connect("ws://nodes.test/ws") as session:
+        hosts["nodes.localhost"] = lambda: [draining, port]
+        async with kleeblatt.connect("ws://nodes.localhost/ws") as session:
             assert session.id
 
 
 async def test_slow_lookup_lets_other_urls_go_first_and_is_then_awaited(hosts, port):
     second_tried = threading.Event()
-    hosts["slow.test"] = lambda: [port] if second_tried.wait(30) else []
+    hosts["slow.localhost"] = lambda: [port] if second_tried.wait(30) else []
 
     async def hang_up(reader, writer):
         second_tried.set()
 
     async with serve(hang_up) as second:
-        session = kleeblatt.Session(["ws://slow.test/ws", f"ws://127.0.0.1:{second}/ws"], silence_timeout=None)
+        session = kleeblatt.Session(["ws://slow.localhost/ws", f"ws://127.0.0.1:{second}/ws"], silence_timeout=None)
         session._settings.timings.lookup = 0.01
 
         async with session:
-            assert session.url == "ws://slow.test/ws"
+            assert session.url == "ws://slow.localhost/ws"
 
 
 async def test_unknown_name_is_reported(hosts):
-    with pytest.raises(kleeblatt.WampError, match=r"ws://nodes.test/ws.*cannot resolve") as raised:
-        await kleeblatt.connect("ws://nodes.test/ws")
+    with pytest.raises(kleeblatt.WampError, match=r"ws://nodes.localhost/ws.*cannot resolve") as raised:
+        await kleeblatt.connect("ws://nodes.localhost/ws")
     assert raised.value.uri == errors.NETWORK_FAILURE
 
 
@@ -107,8 +107,8 @@ async def test_node_that_lacks_disks_is_left_for_the_next_address(hosts, port, m
         await asyncio.gather(copy(reader, node_writer), copy(node_reader, writer))
 
     async with serve(forward) as first, serve(forward) as second, serve(forward) as third:
-        hosts["nodes.test"] = lambda: [first, second, third]
-        async with kleeblatt.connect("ws://nodes.test/ws", serializer="json", silence_timeout=None) as session:
+        hosts["nodes.localhost"] = lambda: [first, second, third]
+        async with kleeblatt.connect("ws://nodes.localhost/ws", serializer="json", silence_timeout=None) as session:
             client = await clients.get()
 
             for expected in (second, third, first):
@@ -133,10 +133,10 @@ async def test_proxy_gets_the_name_and_the_credentials(hosts, port):
     requests = []
     async with serve(tunnel_to(port, requests)) as proxy:
         options = {"proxy": f"http://joe:p%40ss@127.0.0.1:{proxy}"}
-        async with kleeblatt.connect("ws://nodes.test:8080/ws", **options) as session:
+        async with kleeblatt.connect("ws://nodes.localhost:8080/ws", **options) as session:
             assert await session.call("wamp.session.count")
 
-    assert requests[0].startswith("CONNECT nodes.test:8080 HTTP/1.1\r\n")
+    assert requests[0].startswith("CONNECT nodes.localhost:8080 HTTP/1.1\r\n")
     assert f"Proxy-Authorization: Basic {base64.b64encode(b'joe:p@ss').decode()}\r\n" in requests[0]
 
 

@@ -56,7 +56,8 @@ func TestPollingPagesAtALimit(t *testing.T) {
 				size = 2
 			}
 			flags := []string{
-				"--longpoll", "on", "--trusted-proxies", "127.0.0.1", "--limit-hello", "1h", "--limit-ping", "0s",
+				"--longpoll", "on", "--trusted-proxies", "127.0.0.1", "--insecure", "--limit-hello", "1h",
+				"--limit-ping", "0s",
 			}
 			if c.reason != "address" {
 				flags = append(flags, "--limit-connections-per-address", "0")

@@ -149,7 +149,7 @@ func (p *proxied) handshake(header ...string) int {
 // nginx, which reuses its upstream connections for all of them. Service continues when a node
 // stops.
 func TestNginx(t *testing.T) {
-	c := e2e.NewCluster(t, 3, "--bridge", "realm1", "--trusted-proxies", "127.0.0.1")
+	c := e2e.NewCluster(t, 3, "--bridge", "realm1", "--trusted-proxies", "127.0.0.1", "--insecure")
 	for _, n := range c.Nodes {
 		n.Start()
 	}
@@ -197,7 +197,7 @@ func TestNginx(t *testing.T) {
 // it has forgotten the failures.
 func TestNginxAdmitsClientsAfterAnOutage(t *testing.T) {
 	t.Parallel()
-	c := e2e.StartCluster(t, 1)
+	c := e2e.StartCluster(t, 1, "--insecure")
 	n := c.Nodes[0]
 	n.Kill()
 	p := nginx(t, []*e2e.Node{{Client: ports.Address(t)}, n, {Client: ports.Address(t)}})
@@ -239,7 +239,7 @@ func TestNginxAdmitsClientsAfterAnOutage(t *testing.T) {
 // TestHaproxy checks that nodes learn the client's address with every forwarding method of HAProxy,
 // and that its health checks keep passing.
 func TestHaproxy(t *testing.T) {
-	c := e2e.NewCluster(t, 2, "--bridge", "realm1", "--trusted-proxies", "127.0.0.1")
+	c := e2e.NewCluster(t, 2, "--bridge", "realm1", "--trusted-proxies", "127.0.0.1", "--insecure")
 	for _, n := range c.Nodes {
 		n.Start()
 	}

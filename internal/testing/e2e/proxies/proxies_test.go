@@ -107,7 +107,7 @@ LogFormat "%%h %%r %%>s" combined
 
 func TestProxiesServePagesAndBackends(t *testing.T) {
 	forEachProxy(t, func(t *testing.T, start func(a, b *e2e.Node) *proxied) {
-		c := e2e.StartCluster(t, 2, "--bridge", "realm1", "--trusted-proxies", "127.0.0.1")
+		c := e2e.StartCluster(t, 2, "--bridge", "realm1", "--trusted-proxies", "127.0.0.1", "--insecure")
 		p := start(c.Nodes[0], c.Nodes[1])
 		expectEvents := func() {
 			t.Helper()

@@ -16,7 +16,7 @@ import (
 
 // frozenNode returns a node whose process is stopped. Its kernel still accepts connections.
 func frozenNode(t *testing.T) *e2e.Node {
-	p := e2e.StartCluster(t, 1).Nodes[0]
+	p := e2e.StartCluster(t, 1, "--insecure").Nodes[0]
 	p.Signal(syscall.SIGSTOP)
 	return p
 }
@@ -54,7 +54,7 @@ const clientPatience = 9 * time.Second
 // With the manual's configuration, no new client is sent to a node that does not respond.
 func TestNginxAvoidsSilentNodes(t *testing.T) {
 	t.Parallel()
-	p := nginx(t, []*e2e.Node{frozenNode(t), vanishedNode(t), e2e.StartCluster(t, 1).Nodes[0]})
+	p := nginx(t, []*e2e.Node{frozenNode(t), vanishedNode(t), e2e.StartCluster(t, 1, "--insecure").Nodes[0]})
 	p.web.Timeout = clientPatience
 	for i := range 12 {
 		if status := p.handshake(); status != http.StatusSwitchingProtocols {
@@ -67,7 +67,7 @@ func TestNginxAvoidsSilentNodes(t *testing.T) {
 // WebSocket that is idle meanwhile outlasts the timeouts of that check.
 func TestProxiesStopUsingASilentNode(t *testing.T) {
 	forEachProxy(t, func(t *testing.T, start func(a, b *e2e.Node) *proxied) {
-		healthy := e2e.StartCluster(t, 1).Nodes[0]
+		healthy := e2e.StartCluster(t, 1, "--insecure").Nodes[0]
 		idle := e2e.Connect(t, client.Config{NoReconnect: true}, "ws://"+start(healthy, healthy).address+"/ws")
 
 		for _, p := range []*proxied{start(frozenNode(t), healthy), start(vanishedNode(t), healthy)} {

@@ -42,7 +42,7 @@ func pathsInSource(t *testing.T) []string {
 func TestProxiesPassEveryRouteOfANode(t *testing.T) {
 	forEachProxy(t, func(t *testing.T, start func(a, b *e2e.Node) *proxied) {
 		node := e2e.StartCluster(t, 1,
-			"--bridge", "realm1", "--longpoll", "on", "--trusted-proxies", "127.0.0.1").Nodes[0]
+			"--bridge", "realm1", "--longpoll", "on", "--trusted-proxies", "127.0.0.1", "--insecure").Nodes[0]
 		direct := &proxied{t: t, address: node.Client}
 		p := start(node, node)
 		_, unknownPath := direct.ask("GET", "/unknown", "")
@@ -74,7 +74,7 @@ func TestProxiesPassEveryRouteOfANode(t *testing.T) {
 // to the access log, and to the error log when no node responds.
 func TestProxiesLogNoKeyOfAPollingSession(t *testing.T) {
 	forEachProxy(t, func(t *testing.T, start func(a, b *e2e.Node) *proxied) {
-		node := e2e.StartCluster(t, 1, "--longpoll", "on", "--trusted-proxies", "127.0.0.1").Nodes[0]
+		node := e2e.StartCluster(t, 1, "--longpoll", "on", "--trusted-proxies", "127.0.0.1", "--insecure").Nodes[0]
 		p := start(node, node)
 		_, body := p.ask("POST", "/longpoll/open", `{"protocols":["wamp.2.json"]}`)
 		var opened struct{ Transport string }
