@@ -156,10 +156,11 @@ func (a *platformApp) publish(x *instance) {
 	}, wamp.Publish, `{"acknowledge":true},"%s%d",[%d]`, roomTopicPrefix, room, n)
 }
 
+// logIn uses a token without iat, so that the horizon cannot hide the loss of a ban.
 func (u *platformUser) logIn(x *instance) *jsonClient {
 	const start = startUnixMillis / 1000
 	c := x.world.connectJSON(x.site, platformRealm)
-	c.token = simnode.Token(fmt.Sprintf(`{"sub":%q,"iat":%d,"exp":%d}`, u.name, start-1, start+3600))
+	c.token = simnode.Token(fmt.Sprintf(`{"sub":%q,"exp":%d}`, u.name, start+3600))
 	return c
 }
 

@@ -73,11 +73,12 @@
 // # Other workloads
 //
 // One workload revokes users and tokens while token clients continue to log in with them
-// (revocations.go). Presence clients join and leave a room, and every node's list of members is
-// compared with the true one (presence.go). Chat clients renew their tokens with other claims, and
-// must never receive an event that their latest token forbids (renewals.go). In swarm runs, an
-// application with a slow authorizer removes and rechecks its users (authorizer.go), and a backend
-// publishes to viewers on slow lines (viewers.go).
+// (revocations.go). horizon.go checks that a ban outlasts the loss of all its copies, and that
+// other restarts refuse no valid token. Presence clients join and leave a room, and every node's
+// list of members is compared with the true one (presence.go). Chat clients renew their tokens with
+// other claims, and must never receive an event that their latest token forbids (renewals.go). In
+// swarm runs, an application with a slow authorizer removes and rechecks its users (authorizer.go),
+// and a backend publishes to viewers on slow lines (viewers.go).
 //
 // Writers on several nodes share a history without per_topic, whose reads must have the order of
 // publication (history_order.go).

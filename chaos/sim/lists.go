@@ -246,9 +246,8 @@ func (c *listClient) onMessage(msg []byte) {
 
 	switch m.Type {
 	case wamp.Challenge:
-		const issued = startUnixMillis/1000 - int64(durationAboveMaxClockSkew/time.Second)
 		const expires = startUnixMillis/1000 + int64(2*durationAboveMaxClockSkew/time.Second)
-		token := simnode.Token(fmt.Sprintf(`{"sub":%q,"iat":%d,"exp":%d}`, c.user, issued, expires))
+		token := simnode.Token(fmt.Sprintf(`{"sub":%q,"exp":%d}`, c.user, expires))
 		c.conn.send(codec.AppendAuthenticate(nil, c.conn.serializer, token, nil))
 	case c.awaitedType:
 		c.awaitedType = 0

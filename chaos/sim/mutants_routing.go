@@ -513,8 +513,8 @@ var routingMutants = []mutant{
 	},
 	{
 		"internal/store/revocation/replica/replica.go",
-		"\tif !r.isServing || r.isRefreshing || r.set.Len() > 0 {\n",
-		"\tif !r.isServing || r.isRefreshing {\n",
+		"r.isRefreshing || r.set.Len() > 0 || r.needsHorizonSwap(p)",
+		"r.isRefreshing || r.needsHorizonSwap(p)",
 		"a revocation does not heal after a partition",
 	},
 	{
@@ -525,9 +525,27 @@ var routingMutants = []mutant{
 	},
 	{
 		"internal/router/worker/auth_revocation.go",
-		"\tif !w.config.Realms.Revoked(realm.Name, p) {\n",
-		"\tif !w.config.Realms.Revoked(\"\", p) {\n",
+		"\tif realms.Revoked(realm.Name, p) {\n",
+		"\tif realms.Revoked(\"\", p) {\n",
 		"a revocation refuses no login",
+	},
+	{
+		"internal/store/revocation/horizon.go",
+		"\treturn issuedAt < horizon\n",
+		"\treturn issuedAt < horizon-3600_000\n",
+		"horizon: a ban ends with its last copy",
+	},
+	{
+		"internal/store/revocation/replica/horizon.go",
+		"\t\t\tif ok && r.droppedCount == droppedBefore {\n",
+		"\t\t\tif ok && r.droppedCount != droppedBefore {\n",
+		"horizon: a rolling restart refuses valid tokens",
+	},
+	{
+		"internal/cluster/storage_revocations.go",
+		"\ts.writer.AfterAttempt(w.finish)\n",
+		"\tw.finish(nil)\n",
+		"horizon: a ban is confirmed before its commit",
 	},
 
 	// Members of topics.

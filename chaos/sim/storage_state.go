@@ -178,8 +178,8 @@ func (l *stateLoad) checkRetained(s *site) *jsonClient {
 	return c
 }
 
-// checkRevoked starts to log in with an old token of a revoked user. The client closes when it has
-// finished.
+// checkRevoked starts to log in as a revoked user. The token has no iat, so only the revocation can
+// refuse it. The client closes when it has finished.
 func (l *stateLoad) checkRevoked(s *site, user int) *jsonClient {
 	const start, margin = startUnixMillis / 1000, int64(durationAboveMaxClockSkew / time.Second)
 	w := s.world
@@ -187,7 +187,7 @@ func (l *stateLoad) checkRevoked(s *site, user int) *jsonClient {
 	countIf(&l.run.counters.RevocationsChecked, isSecured)
 
 	c := w.connectJSON(s, tokenRealm)
-	c.token = simnode.Token(fmt.Sprintf(`{"sub":"banned%d","iat":%d,"exp":%d}`, user, start-margin, start+2*margin))
+	c.token = simnode.Token(fmt.Sprintf(`{"sub":"banned%d","exp":%d}`, user, start+2*margin))
 	c.request(func([]any) {
 		c.conn.close()
 		if isSecured {

@@ -35,6 +35,9 @@ type strictnessCounters struct {
 	// that a page was owed from before its return.
 	LoneSavedLists, LoneStaleLists, LoneEventsBuffered uint64
 
+	// These count the losses of all revocations in the feature horizon, and its checked logins.
+	HorizonTotalLosses, HorizonTokensRefused, HorizonTokensAdmitted uint64
+
 	HistoryOrdersChecked uint64 // the reads of the feature history-order to which its rules applied
 
 	CausalScenesJudged         uint64 // the scenes of the feature causality to which its rules applied
@@ -61,6 +64,12 @@ func (c *strictnessCounters) summary(out io.Writer) {
 		fmt.Fprintf(out,
 			"nodes without peers: %d restarts with the saved list, %d with a stale one, %d events replayed\n",
 			c.LoneSavedLists, c.LoneStaleLists, c.LoneEventsBuffered)
+	}
+
+	if c.HorizonTokensRefused > 0 {
+		fmt.Fprintf(out,
+			"the horizon of the revocations: %d total losses, %d banned tokens refused, %d others admitted\n",
+			c.HorizonTotalLosses, c.HorizonTokensRefused, c.HorizonTokensAdmitted)
 	}
 
 	if c.HistoryOrdersChecked > 0 {

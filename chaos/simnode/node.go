@@ -64,6 +64,8 @@ type Config struct {
 	// ExpectedPeers is how many peers a node with an empty or damaged Storage waits for, up to the
 	// join timeout.
 	ExpectedPeers int
+	// PreviousEpoch is the epoch of the last run on the same data directory, or 0 if it is unknown.
+	PreviousEpoch uint64
 	// SaveRoll stores the list of the cluster's nodes, as a data directory does. SavedRoll is its
 	// last argument in an earlier run.
 	SaveRoll  func(encoded []byte)
@@ -147,6 +149,7 @@ func New(c Config) *Node {
 	p.StorageConfig = cluster.StorageConfig{Storage: c.Storage, Commit: c.Commit, ExpectedPeers: func() int {
 		return c.ExpectedPeers
 	}}
+	p.PreviousEpoch = c.PreviousEpoch
 	p.SaveRoll = c.SaveRoll
 	p.SavedRoll = c.SavedRoll
 	if p.Commit == nil {

@@ -73,7 +73,7 @@ func printContainerSteps(w io.Writer, dir, image string) {
 
 For Kubernetes, push the image to your registry, set image: in deployment.yaml, and run:
   kubectl apply -k .
-There, histories and bans end when all replicas stop. To keep them, use the repository's kubernetes-durable.yaml.
+There, histories end when all replicas stop. To keep them, use the repository's kubernetes-durable.yaml.
 `)
 }
 

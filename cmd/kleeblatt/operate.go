@@ -59,7 +59,8 @@ var forgetCommand = &command{
 	summary:      "remove a permanently lost node from the cluster",
 	help: `
 All reachable nodes are notified and stop reporting the node LOST as unreachable. Reads of histories no longer report
-that they may lack its events. If that node does return, it joins like any other node.
+that they may lack its events, and revocations no longer list it. If that node does return, it joins like any
+other node.
 
 The command also gives up the events that LOST has failed to hand over, even if that node is running again.
 

@@ -97,6 +97,7 @@
 //
 // Rechecks and revocations do not wait for a node that was forgotten, is presumed dead, or was
 // replaced under its name. If it is still running, its clients keep their access to each other.
+// The results name it if it was merely silent for Config.ForgetAfter, which proves nothing.
 // When it returns, it fetches the revocations, discards its cached decisions and rechecks all
 // sessions (quarantine.go). Until a grant is allowed again, it gets nothing from other nodes:
 //

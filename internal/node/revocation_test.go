@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -18,6 +20,7 @@ import (
 	"kleeblatt/internal/auth"
 	wampclient "kleeblatt/internal/client"
 	"kleeblatt/internal/testing/certs"
+	"kleeblatt/internal/testing/ports"
 	"kleeblatt/internal/testing/testutil"
 	"kleeblatt/internal/wamp"
 )
@@ -255,4 +258,76 @@ func TestTokenInPlaceOfAUserIsRefused(t *testing.T) {
 	if log.contains("eyJ") {
 		t.Errorf("the log has:\n%s", log)
 	}
+}
+
+// The client's token function returns a cached token at first, as an identity provider's SDK does.
+func TestClientFetchesANewTokenAfterTheRevocationsAreLost(t *testing.T) {
+	t.Parallel()
+	words := []string{
+		"--config", configFile(t, revocationConfig), "--listen", "ws://" + ports.Address(t) + "/ws",
+	}
+	first := run(t, embedderSettings{}, words...)
+	cached := issuePreciseToken("zoe")
+
+	var isRefused atomic.Bool
+	c, err := wampclient.Dial(t.Context(), wampclient.Config{
+		URLs: first.URLs(), Serializer: wamp.JSON,
+		GetCredentials: func(context.Context) (*auth.Credentials, error) {
+			token := cached
+			if isRefused.Load() {
+				token = issuePreciseToken("zoe")
+			}
+			return &auth.Credentials{Method: auth.MethodTicket, Secret: auth.Secret(token)}, nil
+		},
+		Notify: func(n wampclient.Notice) {
+			if wampclient.HasURI(n.Err, wamp.ErrRevoked) {
+				isRefused.Store(true)
+			}
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+
+	first.Close()
+	run(t, embedderSettings{}, words...)
+
+	eventually(t, "the client is back with a new token", func() bool { return isRefused.Load() && c.SessionID() != 0 })
+}
+
+func TestFailedStartRefusesNoToken(t *testing.T) {
+	t.Parallel()
+	address := ports.Address(t)
+	words := []string{
+		"--config", configFile(t, revocationConfig), "--listen", "ws://" + address + "/ws",
+		"--name", "n1", "--data", t.TempDir(), "--gossip", ports.Address(t),
+	}
+	n := run(t, embedderSettings{}, words...)
+	settle(t, n)
+	token := issuePreciseToken("zoe")
+	n.Close()
+
+	other, err := net.Listen("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if failed, err := launch(slog.New(slog.DiscardHandler), embedderSettings{}, words...); err == nil {
+		failed.Close()
+		t.Fatal("the node starts although its port is in use")
+	}
+	other.Close()
+	n = run(t, embedderSettings{}, words...)
+	settle(t, n)
+
+	if err := showToken(t, n, token); err != nil {
+		t.Errorf("the login with a token from before the failed start returns %v, want success", err)
+	}
+}
+
+// issuePreciseToken is like issueToken, but the token's iat has a fraction.
+func issuePreciseToken(user string) string {
+	now := time.Now()
+	return certs.Token(revocationSecret,
+		fmt.Sprintf(`{"sub":%q,"iat":%d.%06d,"exp":%d}`, user, now.Unix(), now.Nanosecond()/1000, now.Unix()+3600))
 }

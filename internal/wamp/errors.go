@@ -33,9 +33,11 @@ const (
 
 	// ErrRevoked means that `kleeblatt.user.revoke` or `kleeblatt.token.revoke` has revoked the
 	// client's user or token. It is the reason in GOODBYE for an open session, and in ABORT for a
-	// login. A node that is mounted in a Go application also sends it if the user is not logged in.
+	// login. It also refuses a token that was issued before the cluster started without its earlier
+	// revocations. A node that is mounted in a Go application sends it if the user is not logged
+	// in.
 	//
-	// Remedy: Get a new token or cookie. Retrying with the same one never succeeds.
+	// Remedy: Get a new token or cookie. Do not retry with the same one.
 	ErrRevoked = "kleeblatt.error.revoked"
 
 	// ErrCanceled means that the caller canceled the call, the callee disconnected, the callee's

@@ -367,7 +367,8 @@ func TestEventsExpireWhileAllNodesAreOff(t *testing.T) {
 	w.expect("")
 	w.expectHistory("room.1", "")
 	w.Advance(61 * time.Second)
-	if left := w.disks["a"].Records(); len(left) != 2+3 { // the clock, the settings, and the history without max_age
+	// the clock, the settings, the horizon, and the history without max_age
+	if left := w.disks["a"].Records(); len(left) != 3+3 {
 		t.Errorf("the disk still has %q", left)
 	}
 }
@@ -526,7 +527,7 @@ func TestRealmStopsBeingDurable(t *testing.T) {
 	w.node("a").Later(0, func() { w.node("a").Cluster().ReloadRealms([]route.RealmConfig{{Name: "other"}}, nil, nil) })
 	w.Run()
 	w.Advance(time.Second)
-	if len(w.disks["a"].Records()) != 2 || w.disks["a"].SetAsideCount != 2 {
+	if len(w.disks["a"].Records()) != 3 || w.disks["a"].SetAsideCount != 2 {
 		t.Errorf("after a reload without the realm, the disk has %q", w.disks["a"].Records())
 	}
 }

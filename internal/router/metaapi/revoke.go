@@ -48,8 +48,9 @@ func (s *Service) recheckUser(q *route.Query, respond func(route.Response)) {
 		return
 	}
 
+	forgotten := s.cluster.ForgottenNodes()
 	err := s.cluster.StartRecheck(q.Realm, q.Name, func(stored, of int, unconfirmed []string) {
-		respond(nodeCountResponse(q, "stored", stored, of, unconfirmed))
+		respond(nodeCountResponse(q, "stored", stored, of, unconfirmed, forgotten))
 	})
 	if err != nil {
 		respond(route.Response{Err: wamp.ErrUnavailable, Text: "nothing was rechecked because " + err.Error() +
@@ -58,12 +59,12 @@ func (s *Service) recheckUser(q *route.Query, respond func(route.Response)) {
 }
 
 func confirmationResponse(q *route.Query, r replica.Result) route.Response {
-	return nodeCountResponse(q, "confirmed", r.Confirmed, r.Confirmed+len(r.Unconfirmed), r.Unconfirmed)
+	return nodeCountResponse(q, "confirmed", r.Confirmed, r.Confirmed+len(r.Unconfirmed), r.Unconfirmed, r.Forgotten)
 }
 
 // nodeCountResponse returns the response to a revocation or recheck that has been applied to its
 // first argument.
-func nodeCountResponse(q *route.Query, countKey string, count, of int, unconfirmed []string) route.Response {
+func nodeCountResponse(q *route.Query, countKey string, count, of int, unconfirmed, forgotten []string) route.Response {
 	if q.IgnoredArguments != "" {
 		text := fmt.Sprintf("the call was applied only to %s (%s by %d of %d nodes), and ignored %s: "+
 			"make one call for each, and pass options as keyword arguments",
@@ -71,16 +72,24 @@ func nodeCountResponse(q *route.Query, countKey string, count, of int, unconfirm
 		return route.Response{Err: wamp.ErrInvalidArgument, Text: text}
 	}
 
-	names := make([]any, len(unconfirmed))
-	for i, name := range unconfirmed {
-		names[i] = name
+	result := codec.Dict{
+		{Key: countKey, Value: count}, {Key: "of", Value: of}, {Key: "unconfirmed", Value: nodeList(unconfirmed)},
+	}
+	if len(forgotten) > 0 {
+		result = append(result, codec.Dict{{Key: "forgotten", Value: nodeList(forgotten)}}...)
 	}
 
-	a := q.Return([]any{
-		codec.Dict{{Key: countKey, Value: count}, {Key: "of", Value: of}, {Key: "unconfirmed", Value: names}},
-	}, nil)
-	a.Incomplete = len(names) > 0
+	a := q.Return([]any{result}, nil)
+	a.Incomplete = len(unconfirmed) > 0
 	return a
+}
+
+func nodeList(names []string) []any {
+	list := make([]any, len(names))
+	for i, name := range names {
+		list[i] = name
+	}
+	return list
 }
 
 func (s *Service) missingIssuerPrefixes(q *route.Query) []string {

@@ -39,6 +39,7 @@ type Cluster interface {
 	Revoke(k revocation.Key, done func(replica.Result)) error
 	RecheckUser(realm, authID string, done func(replica.Result))
 	StartRecheck(realm, authID string, done func(stored, of int, unconfirmed []string)) error
+	ForgottenNodes() []string
 	DiscardDecisions(realm, authID string, done func())
 	DiscardLocalDecisions(realm, authID, role string, done func())
 }

@@ -116,6 +116,8 @@ func (c *fakeCluster) Peer(name string) (peer.Info, bool) {
 
 func (c *fakeCluster) DiscardDecisions(_, _ string, done func()) { done() }
 
+func (c *fakeCluster) ForgottenNodes() []string { return nil }
+
 func (c *fakeCluster) DiscardLocalDecisions(_, _, _ string, done func()) { done() }
 
 func (c *fakeCluster) Forget(name string) bool {

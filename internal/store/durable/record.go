@@ -52,6 +52,10 @@ const SettingsKey = string(rune(KindClock)) + "\x00\x00settings"
 // package roll defines its value.
 const RollKey = string(rune(KindClock)) + "\x00\x00roll"
 
+// HorizonKey is the key of the optional record that holds since when the store has all revocations.
+// Package cluster defines its value.
+const HorizonKey = string(rune(KindClock)) + "\x00\x00horizon"
+
 // maxIDBytes is the length beyond which a record's id is replaced by its hash. Only ids that
 // contain a long recipient filter are that long.
 const maxIDBytes = 8 << 10

@@ -11,6 +11,10 @@
 // than the clock of the node that takes the call. Because the issuer's clock may be ahead, it also
 // covers the tokens of the user's sessions on the confirming nodes, and all older ones.
 //
+// A cluster cannot know the revocations that it has lost, but it knows since when it has all of
+// them. That time is its [Horizon]. A login is refused if the iat of its token precedes the
+// horizon, and a role of its realm may revoke. Open sessions are not affected.
+//
 // The set also carries the rechecks that no caller waits for (recheck.go). They have limits of
 // their own, and are stored for 30 minutes, only in memory. A node that was separated for more than
 // 10 minutes while rechecks were stored may therefore recheck all of its sessions.

@@ -85,6 +85,24 @@ func (r *Roll) ReleasedNodes() (names []string) {
 	return names
 }
 
+// IsReleased reports whether a node was forgotten after Config.ForgetAfter, and has neither
+// returned nor been forgotten by an operator.
+func (r *Roll) IsReleased(name string) bool {
+	p := r.processes.get(name)
+	return p != nil && p.state == released
+}
+
+// ReleasedSilentNodes returns the sorted names of the released nodes that may still serve sessions,
+// because nothing but their silence is known.
+func (r *Roll) ReleasedSilentNodes() (names []string) {
+	for _, p := range r.processes.records {
+		if p.state == released && !p.endedBeforeRelease && r.isAbsent(p.Name) {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
 // applyForgetting gives up the events of an entry that is new to this node, if its process was
 // forgotten. The nodes may not have had the entry at that time.
 func (r *Roll) applyForgetting(e *entry) {

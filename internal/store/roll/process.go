@@ -18,6 +18,8 @@ import (
 //
 // processRecord.isReplaced is this bit of discardCount. Release 0.6 therefore reads and stores it,
 // and a returning process of that release supersedes it too, because the count exceeds its own.
+// In the state released, the bit is processRecord.endedBeforeRelease, which releases before 0.13
+// drop.
 const replacedBit = 1 << 61
 
 // maxProcessRecords bounds the records. Beyond it, the oldest one of a node that is not expected
@@ -53,6 +55,8 @@ type processRecord struct {
 	// isReplaced is true if the other nodes have replaced the copies of the process during its
 	// current absence (replaced.go). changedAt is then the start of that absence.
 	isReplaced bool
+	// endedBeforeRelease is true if the state is released, and the process had crashed or stopped.
+	endedBeforeRelease bool
 
 	isFromDisk bool // this node has loaded the record, and has not heard of a change since
 }
@@ -148,7 +152,7 @@ func (t *processTable) appendEncoded(dst []byte, now int64) []byte {
 			dst = msgp.AppendUint64(dst, n)
 		}
 
-		if p.isReplaced {
+		if p.isReplaced || p.endedBeforeRelease {
 			p.discardCount |= replacedBit
 		}
 		dst = msgp.AppendUint64(appendFlag(dst, p.hasGeneratedName), p.discardCount)
@@ -169,6 +173,7 @@ func parseProcessRecords(b []byte, now int64) (records []processRecord, ok bool)
 		count := r.ReadUint(maxEpoch)
 		p.discardCount = count &^ replacedBit
 		p.isReplaced = count&replacedBit != 0 && p.state < released
+		p.endedBeforeRelease = count&replacedBit != 0 && p.state == released
 		p.changedAt = now - readAge(&r)
 
 		records = append(records, p)

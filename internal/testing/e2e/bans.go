@@ -12,12 +12,13 @@ import (
 	"kleeblatt/internal/wamp"
 )
 
-// BanUser revokes a user on a node with ArchiveSecret, and returns one of the user's tokens.
+// BanUser revokes a user on a node with ArchiveSecret, and returns one of the user's tokens. The
+// token has no iat, so that a node which has lost the ban does not refuse it for its age.
 func (nd *Node) BanUser(name string) (token string) {
 	nd.T.Helper()
 	c := Connect(nd.T, client.Config{NoReconnect: true}, nd.WS())
 	defer c.Close()
-	claims := jwt.MapClaims{"sub": name, "iat": time.Now().Unix() - 1, "exp": time.Now().Unix() + 600}
+	claims := jwt.MapClaims{"sub": name, "exp": time.Now().Unix() + 600}
 	token, err := jwt.NewWithClaims(jwt.SigningMethodHS256, claims).SignedString([]byte(ArchiveSecret))
 	if err == nil {
 		_, err = Call(nd.T, c, wamp.ProcedureRevokeUser, name)

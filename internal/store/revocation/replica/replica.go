@@ -23,6 +23,8 @@ const (
 // Host is the cluster loop.
 type Host interface {
 	peer.Set
+	// NodeName returns the name of this node.
+	NodeName() string
 	Now() int64
 	// WallMillis returns the wall clock in milliseconds.
 	WallMillis() int64
@@ -36,6 +38,12 @@ type Host interface {
 	IsTemplatedRealm(realm string) bool
 	// PublishSnapshot makes the workers check logins against a snapshot.
 	PublishSnapshot(*revocation.Snapshot)
+	// PublishHorizon makes the workers check logins against a horizon, and stores it behind the
+	// entries that the set has got so far.
+	PublishHorizon(revocation.Horizon)
+	// AwaitCommit calls done once the revocations of a realm are on disk, or with false if the disk
+	// has failed or is too slow. If the realm is not durable, it calls done with true at once.
+	AwaitCommit(realm string, done func(ok bool))
 	// EndSessions ends the local sessions whose tokens the entries revoke, and starts their
 	// rechecks. It then calls done with the latest token issue time among all sessions that match
 	// the key of an entry, including the sessions that were not ended.
@@ -56,19 +64,25 @@ type Replica struct {
 	refusalCounts RefusalCounts
 	droppedCount  uint64 // the number of entries of peers that a limit has dropped
 	rechecks      recheckState
+	horizon       revocation.Horizon
 
 	nextExchangeAt    int64 // the earliest peerState.nextExchangeAt of any peer
 	nextMaintenanceAt int64 // when entries next expire and all peers are compared; 0 while the set is empty
+	nextClockCheckAt  int64 // see limitHorizonToPresent; it needs no timer
 }
 
 type peerState struct {
 	nextExchangeAt int64 // when the next exchange with the peer starts; 0 if none is needed
 	exchange       peer.Retrier
 	isSynced       bool // an exchange has completed since the peer became reachable
+	horizon        peerHorizon
 }
 
 // New returns the replica of a node that is about to join. All nodes should use the same salt.
-func New(host Host, salt []byte) *Replica { return &Replica{host: host, set: revocation.NewSet(salt)} }
+// Its horizon is the present time, which the caller has to publish.
+func New(host Host, salt []byte) *Replica {
+	return &Replica{host: host, set: revocation.NewSet(salt), horizon: revocation.Horizon{All: host.WallMillis()}}
+}
 
 // Set returns the revocations, for reading only.
 func (r *Replica) Set() *revocation.Set { return r.set }
@@ -80,6 +94,7 @@ func (r *Replica) RegisterHandlers(
 	handle(wire.RequestRevocationPush, r.servePush)
 	handle(wire.RequestRevocationCompare, r.serveDigestComparison)
 	handle(wire.RequestRevocationExchange, r.serveShardExchange)
+	handle(wire.RequestRevocationHorizon, r.serveHorizonSwap)
 }
 
 // MarkPeerReachable records that the peer in a slot has become reachable, and may have missed
@@ -122,6 +137,7 @@ func (r *Replica) WakeAt() int64 {
 
 // Tick expires entries and starts the exchanges that are due.
 func (r *Replica) Tick(now int64) {
+	r.limitHorizonToPresent(now)
 	if machine.IsDue(r.nextMaintenanceAt, now) {
 		r.nextMaintenanceAt = 0
 		r.maintainRechecks(now)
@@ -140,11 +156,11 @@ func (r *Replica) Tick(now int64) {
 			continue
 		case !machine.IsDue(s.nextExchangeAt, now):
 			r.nextExchangeAt = machine.EarlierDeadline(r.nextExchangeAt, s.nextExchangeAt)
-		case r.canExchange(p):
+		case r.canExchange(p) && r.needsExchange(p):
 			s.nextExchangeAt = 0
 			attempt := s.exchange.Begin()
-			r.compareDigests(p, func(ok bool) { r.finishExchange(p, attempt, ok) })
-		default: // MarkPeerReachable schedules an exchange when the peer returns
+			r.exchange(p, func(ok bool) { r.finishExchange(p, attempt, ok) })
+		default: // a change or the peer's return schedules the next exchange
 			s.nextExchangeAt = 0
 		}
 	}
@@ -154,15 +170,18 @@ func (r *Replica) canExchange(p peer.Info) bool {
 	return p.State == gossip.Reachable && !peer.ReleaseOf(p).IsBefore(peer.Release03)
 }
 
-// scheduleExchange schedules an exchange with the peer in slot. It does nothing if this node
-// already serves clients and has no revocations, because a peer that has revocations starts the
-// exchange itself.
+// needsExchange reports whether a scheduled exchange has to take place. A node that already serves
+// clients and has no revocations needs one only for the horizon, because a peer that has
+// revocations starts the exchange itself.
+func (r *Replica) needsExchange(p peer.Info) bool {
+	return !r.isServing || r.isRefreshing || r.set.Len() > 0 || r.needsHorizonSwap(p)
+}
+
+// scheduleExchange schedules an exchange with the peer in slot.
 func (r *Replica) scheduleExchange(slot uint8, at int64) {
-	if !r.isServing || r.isRefreshing || r.set.Len() > 0 {
-		s := &r.peers[slot]
-		s.nextExchangeAt = machine.EarlierDeadline(s.nextExchangeAt, at)
-		r.nextExchangeAt = machine.EarlierDeadline(r.nextExchangeAt, s.nextExchangeAt)
-	}
+	s := &r.peers[slot]
+	s.nextExchangeAt = machine.EarlierDeadline(s.nextExchangeAt, at)
+	r.nextExchangeAt = machine.EarlierDeadline(r.nextExchangeAt, s.nextExchangeAt)
 }
 
 // finishExchange ends the exchange with a peer.

@@ -18,8 +18,21 @@ const pushResponseBytes = 9
 type Result struct {
 	// the number of nodes, including this one, that have stored the revocation and ended the
 	// affected sessions
-	Confirmed   int
-	Unconfirmed []string // the other nodes that may have sessions, sorted
+	Confirmed int
+	// the other nodes that may have sessions, and those whose disk has not committed the
+	// revocation, sorted
+	Unconfirmed []string
+	// Forgotten lists the silent nodes that the cluster has given up after cluster.forget_after,
+	// and that may still be running. Package cluster sets it.
+	Forgotten []string
+}
+
+func (r *Result) count(node string, hasConfirmed bool) {
+	if hasConfirmed {
+		r.Confirmed++
+	} else {
+		r.Unconfirmed = append(r.Unconfirmed, node)
+	}
 }
 
 // RefusalCounts counts the calls of Revoke that have failed, by limit.
@@ -28,8 +41,8 @@ type RefusalCounts struct{ RealmFull, NodeFull uint64 }
 // RefusalCounts returns the counters.
 func (r *Replica) RefusalCounts() RefusalCounts { return r.refusalCounts }
 
-// Revoke revokes a user or token on all nodes. Unless it returns an error, it calls done once every
-// reachable peer has responded or timed out.
+// Revoke revokes a user or token on all nodes. Unless it returns an error, it calls done once this
+// node's disk and every reachable peer have responded or timed out.
 //
 // If the issuer's clock is ahead of this node's, a token can appear to be issued after its
 // revocation. So the nodes report the latest token issue time among the affected sessions, and a
@@ -64,7 +77,7 @@ func (r *Replica) Revoke(k revocation.Key, done func(Result)) error {
 // pushToPeers sends an entry that this node has stored to all peers, and ends the revoked sessions
 // on every node.
 func (r *Replica) pushToPeers(e revocation.Entry, done func(result Result, latestIssuedAt int64)) {
-	result := Result{Confirmed: 1}
+	var result Result
 	latestIssuedAt := int64(0)
 	join := machine.NewCompletionGroup(func() {
 		slices.Sort(result.Unconfirmed)
@@ -72,8 +85,9 @@ func (r *Replica) pushToPeers(e revocation.Entry, done func(result Result, lates
 	})
 
 	join.Add()
-	r.host.EndSessions([]revocation.Entry{e}, func(issued int64) {
+	r.enforce(e, func(isCommitted bool, issued int64) {
 		latestIssuedAt = max(latestIssuedAt, issued)
+		result.count(r.host.NodeName(), isCommitted)
 		join.Done()
 	})
 
@@ -83,12 +97,29 @@ func (r *Replica) pushToPeers(e revocation.Entry, done func(result Result, lates
 		if ok {
 			latestIssuedAt = max(latestIssuedAt, int64(binary.BigEndian.Uint64(response[1:])))
 		}
-		if ok && response[0] == 1 {
-			result.Confirmed++
-		} else {
-			result.Unconfirmed = append(result.Unconfirmed, name)
-		}
+		result.count(name, ok && response[0] == 1)
 	}, join.Done)
+}
+
+// enforce ends the local sessions that an entry covers, and meanwhile commits it. It then calls
+// done with the outcome of Host.AwaitCommit and that of Host.EndSessions.
+func (r *Replica) enforce(e revocation.Entry, done func(isCommitted bool, latestIssuedAt int64)) {
+	isCommitted := true
+	var latestIssuedAt int64
+	join := machine.NewCompletionGroup(func() { done(isCommitted, latestIssuedAt) })
+
+	if !e.Kind.IsRecheck() { // rechecks stay in memory
+		join.Add()
+		r.host.AwaitCommit(e.Realm, func(ok bool) {
+			isCommitted = ok
+			join.Done()
+		})
+	}
+
+	r.host.EndSessions([]revocation.Entry{e}, func(issued int64) {
+		latestIssuedAt = issued
+		join.Done()
+	})
 }
 
 // servePush stores a revocation that a peer has pushed, and ends the affected sessions. It checks
@@ -102,18 +133,21 @@ func (r *Replica) servePush(from string, body []byte, respond func([]byte, bool)
 	}
 
 	e := entries[0]
-	response := []byte{0}
 	if err := r.storeEntry(e); err != nil {
 		r.host.ReportDroppedEntries(from, err)
 	}
 
-	if held, found := r.set.Get(e.Key); found && held.Includes(e) {
-		response[0] = 1
-	} else {
+	held, found := r.set.Get(e.Key)
+	isStored := found && held.Includes(e)
+	if !isStored {
 		r.rechecks.addUnstored(e, r.host.Now())
 	}
 
-	r.host.EndSessions(entries, func(latestIssuedAt int64) {
+	r.enforce(e, func(isCommitted bool, latestIssuedAt int64) {
+		response := []byte{0}
+		if isStored && isCommitted {
+			response[0] = 1
+		}
 		respond(binary.BigEndian.AppendUint64(response, uint64(latestIssuedAt)), true)
 	})
 }

@@ -11,7 +11,7 @@ import (
 // Inspect reports nothing, because only a comparison reveals a missing revocation.
 func (r *Replica) Inspect(*safety.Report) {}
 
-// Verify exchanges the differing revocations with all routed peers.
+// Verify exchanges the differing revocations and horizons with all routed peers.
 func (r *Replica) Verify(done func(obstacles []safety.Finding)) {
 	var obstacles []safety.Finding
 	droppedBefore := r.droppedCount
@@ -31,7 +31,7 @@ func (r *Replica) Verify(done func(obstacles []safety.Finding)) {
 		}
 
 		join.Add()
-		r.compareDigests(p, func(ok bool) {
+		r.exchange(p, func(ok bool) {
 			if !ok {
 				obstacles = append(obstacles,
 					safety.Finding{Kind: safety.Pending, Text: "cannot compare the revocations with node " + p.Name})

@@ -58,7 +58,7 @@ func tokenOf(user string, lifetime time.Duration) string {
 		"aud":   "kleeblatt",
 		"sub":   user,
 		"rooms": []string{"red"},
-		"iat":   now.Unix() - 1,
+		"iat":   now.Unix(),
 		"exp":   now.Add(lifetime).Unix(),
 	}).SignedString([]byte(secret))
 	return token

@@ -29,9 +29,8 @@ const (
 // site is a running set-up with data.
 type site struct {
 	*e2e.Setup
-	secret   func(name string) string // returns the current value of a file in secrets
-	texts    map[string]string        // by topic, the retained event and the only event in its history
-	bannedAt time.Time
+	secret func(name string) string // returns the current value of a file in secrets
+	texts  map[string]string        // by topic, the retained event and the only event in its history
 }
 
 // startSite runs init with additional flags, and starts its nodes.
@@ -56,7 +55,6 @@ func (s *site) open() {
 		s.store(backend, fmt.Sprint("app.room.", i))
 	}
 
-	s.bannedAt = time.Now()
 	s.revoke(backend, bannedUser)
 }
 
@@ -83,10 +81,10 @@ func (s *site) password() *auth.Credentials {
 	return &auth.Credentials{Method: auth.MethodScram, AuthID: "backend", Secret: password}
 }
 
-// token returns a token with the current secret, which was issued before the ban.
+// token returns a token with the current secret. It has no iat, so a ban covers it, and a
+// node that has lost the ban does not refuse it for its age.
 func (s *site) token(user string) *auth.Credentials {
-	claims := fmt.Sprintf(`{"iss": "app", "aud": "kleeblatt", "sub": %q, "iat": %d, "exp": %d}`,
-		user, s.bannedAt.Unix()-1, s.bannedAt.Unix()+900)
+	claims := fmt.Sprintf(`{"iss": "app", "aud": "kleeblatt", "sub": %q, "exp": %d}`, user, time.Now().Unix()+900)
 	return &auth.Credentials{
 		Method: auth.MethodTicket,
 		Secret: auth.Secret(certs.Token(s.secret("token.secret"), claims)),
