@@ -16,7 +16,7 @@ const LocalDomain = "localhost"
 
 // maxNginxLabelBytes keeps the longest variable within the 46 bytes that nginx accepts with its
 // default variables_hash_bucket_size.
-const maxNginxLabelBytes = 46 - len("kleeblatt__last_tried")
+const maxNginxLabelBytes = 46 - len("kleeblatt") - len("__last_tried")
 
 var (
 	// nginxNamePattern matches the upstream, its zone and the variables of the template. The named
