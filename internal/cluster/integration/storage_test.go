@@ -418,6 +418,20 @@ func TestEmptyNodeWithAClockAheadDeletesNothing(t *testing.T) {
 	w.expectFilled()
 }
 
+func TestClusterThatStoresNothingRestartsWithoutAllPeers(t *testing.T) {
+	t.Parallel()
+	w := newDurableWorld(t, "a", "b", "c")
+	w.crash()
+
+	w.change = func(c *simnode.Config) { c.ExpectedPeers = 2 }
+	w.boot("a", "b")
+	w.Advance(time.Second)
+
+	if r := w.node("a").Readiness(); !r.Ready {
+		t.Errorf("a node with an intact store without records waits for a third node: %+v", r)
+	}
+}
+
 func TestFirstNodeWithoutDataWaitsForItsPeers(t *testing.T) {
 	t.Parallel()
 	for _, damaged := range []bool{false, true} {

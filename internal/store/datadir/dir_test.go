@@ -202,6 +202,29 @@ func TestNotADirectory(t *testing.T) {
 	}
 }
 
+func TestCheckWritable(t *testing.T) {
+	dir := t.TempDir()
+	missing := filepath.Join(dir, "a", "b")
+	if err := CheckWritable(missing); err != nil {
+		t.Errorf("a directory that can be created has the error %v", err)
+	}
+	if _, err := os.Stat(filepath.Dir(missing)); err == nil {
+		t.Error("the check has created a directory")
+	}
+
+	if os.Getuid() <= 0 {
+		return // permissions stop neither root nor a user of Windows
+	}
+	if err := os.Chmod(dir, 0o500); err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]string{dir: "cannot be written", missing: "cannot be created"} {
+		if err := CheckWritable(path); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s has the error %v, want %q", path, err, want)
+		}
+	}
+}
+
 func FuzzIdentity(f *testing.F) {
 	f.Add("kleeblatt life 1\nname a\nepoch 1\n")
 	f.Fuzz(func(t *testing.T, s string) {
