@@ -35,8 +35,8 @@ roles:
 		{"listen: [ws://0.0.0.0:8080/ws, wss://127.0.0.1:8443/ws]\nlimts: {}\n" + joe +
 			"anonymous: guest\nunlisted_roles: allow\n", nil,
 			[]string{
-				"FILE:1: listen: anyone who can reach ws://0.0.0.0:8080/ws",
 				"FILE:1: listen: wss://127.0.0.1:8443/ws requires --cert",
+				"FILE:1: listen: anyone who can reach ws://0.0.0.0:8080/ws",
 				"FILE:2: unknown key limts; did you mean limits?",
 			}},
 		// detected by the node, not by the parser

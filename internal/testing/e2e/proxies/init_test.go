@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -109,9 +110,13 @@ func TestNginxServesTwoSetupsOfInit(t *testing.T) {
 	conf := ""
 	for _, domain := range []string{production, staging} {
 		dir := filepath.Join(t.TempDir(), "deploy")
-		admin := strconv.Itoa(ports.New(t))
+
+		// Gossip gets the highest port, because init reserves the next one for links.
+		free := []int{ports.New(t), ports.New(t), ports.New(t)}
+		slices.Sort(free)
+		admin := strconv.Itoa(free[0])
 		e2e.Output(t, "init", dir, "--nodes", "127.0.0.1", "--domain", domain, "--admin-port", admin,
-			"--port", strconv.Itoa(ports.New(t)), "--gossip-port", strconv.Itoa(ports.New(t)))
+			"--port", strconv.Itoa(free[1]), "--gossip-port", strconv.Itoa(free[2]))
 
 		node := &e2e.Node{T: t, Name: domain, Admin: "127.0.0.1:" + admin, Temp: socketDir}
 		node.Run([]string{binary, "serve", "--config", dir + "/n1.yaml", "--link", ports.Address(t)})
