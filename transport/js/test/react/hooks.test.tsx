@@ -1,6 +1,6 @@
 import {QueryClient, QueryClientProvider, useQuery} from "@tanstack/react-query";
 import {render} from "@testing-library/react";
-import {SignedOut} from "kleeblatt";
+import {SignedOut, WampError} from "kleeblatt";
 import {KleeblattProvider, useEvents, useHistory, useLatest, usePresence, useStream, useSync} from "kleeblatt/react";
 import {useEffect} from "react";
 import {hydrateRoot} from "react-dom/client";
@@ -329,7 +329,7 @@ describe("useStream", () => {
 
     page.value().start(["c"]);
     await eventually(() => page.value().items).toEqual(["c"]);
-    runs[2].finish(new Error("out of tokens"));
+    runs[2].finish(new WampError("app.error.quota", ["out of tokens"]));
     await eventually(page.value).toMatchObject({status: "failed", items: ["c"], error: {args: ["out of tokens"]}});
   });
 });
