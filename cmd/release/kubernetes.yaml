@@ -9,7 +9,7 @@
 #     --from-literal=cluster.key="$(openssl rand -base64 32)" --from-literal=app.password="$(openssl rand -base64 18)"
 #   kubectl apply -f kubernetes.yaml
 #
-# Histories, retained events and bans end when all pods stop. To keep them, use kubernetes-durable.yaml, which has
+# Histories and retained events end when all pods stop. To keep them, use kubernetes-durable.yaml, which has
 # persistent volumes.
 #
 # Clients connect to ws://kleeblatt:8080/ws as app. Commands need no token: kubectl exec kleeblatt-0 -- kleeblatt status

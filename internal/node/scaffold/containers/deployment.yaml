@@ -2,9 +2,8 @@
 # read, and set image: below. Then run kubectl apply -k . which also creates the ConfigMap from kleeblatt.yaml, and the
 # Secret from .env. Clients connect to ws://kleeblatt:8080/ws.
 #
-# Histories and bans end when all replicas stop, and so do retained events. A banned user's token then works until it
-# expires, so issue short-lived tokens. To keep this data, use cmd/release/kubernetes-durable.yaml of the kleeblatt
-# repository, which has persistent volumes.
+# Histories and retained events end when all replicas stop, and clients then need new tokens. To avoid that, use
+# cmd/release/kubernetes-durable.yaml of the kleeblatt repository, which has persistent volumes.
 
 # Lists every node, even before it is ready. The cluster forgets the nodes that are no longer listed.
 apiVersion: v1
