@@ -42,7 +42,8 @@ func useConfigFile(path string) []string {
 // if they are invalid, because the nodes then report the errors.
 func peekConfig(args []string) config.Config {
 	// The nodes get loopback addresses, so the public ones of the file need no protection.
-	cfg, err := config.Parse(append(slices.Clone(args), "--insecure", "--gossip", "127.0.0.1:0"))
+	loopback := []string{"--insecure", "--gossip", "127.0.0.1:0", "--link", "127.0.0.1:0"}
+	cfg, err := config.Parse(slices.Concat(args, loopback))
 	if err != nil {
 		return config.Config{}
 	}
