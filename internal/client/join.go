@@ -139,6 +139,7 @@ func (s *session) onWelcome(m *codec.Message, verifier string) error {
 	}
 
 	s.routerSupportsResume = slices.Contains(w.BrokerFeatures, resume.Feature)
+	s.routerSupportsVolatile = slices.Contains(w.BrokerFeatures, wamp.OptionVolatile)
 	s.routerSupportsPresence = slices.Contains(w.BrokerFeatures, wamp.OptionPresence)
 	s.routerSupportsResumableCalls = slices.Contains(w.DealerFeatures, wamp.OptionRun)
 	s.turns = newTurns(w.Limits.Calls)

@@ -12,6 +12,10 @@ func (c *Client) publishVolatile(ctx context.Context, m *publishMessage) error {
 	if s == nil || isPaused {
 		return c.Err()
 	}
+
+	// Other routers would pass the option on to subscribers. The options of a volatile publication
+	// are not shared.
+	m.options.Volatile = s.routerSupportsVolatile
 	if err := s.publish(ctx, nil, m); err != ErrNotSent && err != ErrLost {
 		return err
 	}

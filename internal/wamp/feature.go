@@ -17,6 +17,7 @@ func BrokerFeatures() []string {
 		"event_history",
 		DetailResume,
 		OptionPresence,
+		OptionVolatile,
 		DetailHeartbeat,
 	}
 }

@@ -7,6 +7,7 @@
 //	sequence.go   the sequence number and the x_once stream of a publication
 //	date.go       the date that orders a publication in the histories without per_topic
 //	version.go    the version that orders the retained publications of a topic
+//	volatile.go   the flag and the id of a publication that no replay buffer stores
 //	element.go    one entry of a node's set in the routing tables
 //	member.go     the element of a session that is a member of a topic
 //	request.go    a request from one node to another, and its response

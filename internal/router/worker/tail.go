@@ -314,7 +314,7 @@ func describePublication(f *wire.Frame) string {
 		return "the topic has a history"
 	case f.Flags&wire.FlagRetain != 0:
 		return "with retain"
-	case f.Flags&wire.FlagInReplayBuffer != 0:
+	case f.Flags&wire.FlagInReplayBuffer != 0 && !f.IsVolatile():
 		return "kept for clients that resume"
 	}
 	return ""

@@ -65,6 +65,7 @@ const (
 	OptAfter
 	OptRetainRequired
 	OptRetainFor
+	OptVolatile
 	OptShard
 	OptLateResponse
 	OptTimedOut // the CANCEL option x_timeout
@@ -105,6 +106,8 @@ type Options struct {
 	// Keep is x_keep, which requests a kept subscription. RetainRequired is x_retain_required, with
 	// which an event is published only if it can be retained.
 	ForceReregister, Keep, RetainRequired bool
+	// Volatile is the PUBLISH option x_volatile. A value of another type counts as false.
+	Volatile bool
 	// set in the details of an EVENT that delivers a retained event
 	Retained bool
 	// string options; Msg is the option "message", and Mode is the cancel mode

@@ -19,7 +19,8 @@ var optionNames = [...]string{
 	"publisher_authid", "publisher_authrole", "caller_authid", "caller_authrole", "runmode", "rkey", "force_reregister",
 	wamp.OptionKeep, wamp.OptionNewest, wamp.OptionPresence, wamp.OptionOwner, wamp.OptionOnce, wamp.OptionAfter,
 	wamp.OptionRetainRequired,
-	wamp.OptionRetainFor, wamp.OptionShard, wamp.OptionLateResponse, wamp.OptionTimeout, wamp.OptionRotate,
+	wamp.OptionRetainFor, wamp.OptionVolatile,
+	wamp.OptionShard, wamp.OptionLateResponse, wamp.OptionTimeout, wamp.OptionRotate,
 	wamp.OptionCorrections, wamp.DetailCorrection, wamp.DetailVersion, wamp.DetailOriginal,
 }
 
@@ -121,6 +122,8 @@ func optionBitOf(key []byte) Opt {
 		return OptRetainRequired
 	case wamp.OptionRetainFor:
 		return OptRetainFor
+	case wamp.OptionVolatile:
+		return OptVolatile
 	case wamp.OptionNewest:
 		return OptNewest
 	case wamp.OptionPresence:
@@ -242,6 +245,8 @@ func (p *Parser) readOptionValue(o *Options, opt Opt) {
 		o.RetainRequired = c.readBool()
 	case OptRetainFor:
 		o.RetainFor = c.readUint()
+	case OptVolatile:
+		o.Volatile = c.readIsTrue()
 	case OptGetRetained:
 		o.GetRetained = c.readBool()
 	case OptRetained:

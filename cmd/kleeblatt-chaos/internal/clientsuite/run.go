@@ -52,7 +52,7 @@ type suiteRun struct {
 	launcher   *clusterLauncher
 	sharedNode *systems.Cluster
 	processes  []*adapterProcess // one for each of Adapters
-	// nodeFeatures are the details and the dealer features of the nodes' WELCOME. Scenarios can
+	// nodeFeatures are the details and the features of the nodes' WELCOME. Scenarios can
 	// need them like the features of an adapter.
 	nodeFeatures map[string]any
 }
@@ -89,6 +89,8 @@ func Run(ctx context.Context, cfg Config) error {
 	r.nodeFeatures = probe.welcomeDetails
 	dealer := dictOf(dictOf(probe.welcomeDetails["roles"])["dealer"])
 	maps.Copy(r.nodeFeatures, dictOf(dealer["features"]))
+	broker := dictOf(dictOf(probe.welcomeDetails["roles"])["broker"])
+	maps.Copy(r.nodeFeatures, dictOf(broker["features"]))
 	if !cfg.BlocksWebSocket {
 		r.nodeFeatures["websocket"] = true
 	}
