@@ -9,13 +9,11 @@ const (
 	maxFloorsInCompactPosition    = 16
 )
 
-// streamsForPosition returns the number of x_once streams that the next position lists, and the
+// streamsForPosition returns the number of x_once streams that the next position carries, and the
 // number of floors that it has space for.
 func (r *SessionReader) streamsForPosition() (streamCount, floorSlots int) {
 	if r.isCompact {
 		return min(r.onceStreams.count, maxStreamsInCompactPosition), maxFloorsInCompactPosition
 	}
-
-	streamCount = min(r.onceStreams.count, maxStreamsInPosition)
-	return streamCount, maxStreamsInPosition - streamCount
+	return min(r.onceStreams.count, maxStreamsPerReader), maxFloorsInPosition
 }

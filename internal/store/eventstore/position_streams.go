@@ -23,11 +23,15 @@ func (r *SessionReader) appendOnceStreams(e *messageEncoder) {
 	s := r.store
 	streamCount, floorSlots := r.streamsForPosition()
 	floors := r.floorsForPosition(floorSlots)
+	listedCount := min(streamCount, maxListedStreams-len(floors))
 	var buffer [maxFloorsInPosition]streamEntry
-	ranges := r.appendSkippedRanges(buffer[:0], streamCount, min(floorSlots, maxFloorsInPosition)-len(floors))
+	ranges := r.appendSkippedRanges(buffer[:0], streamCount, min(floorSlots, maxListedStreams-listedCount)-len(floors))
+	if s.config.StepLimit != 0 {
+		listedCount = min(listedCount, s.config.StepLimit)
+	}
 
-	e.writeCount(streamCount + len(floors) + len(ranges))
-	r.onceStreams.eachLatest(streamCount, &s.streamStates, func(x *onceStreamState, lastUsedAt int64) {
+	e.writeCount(listedCount + len(floors) + len(ranges))
+	r.onceStreams.eachLatest(listedCount, &s.streamStates, func(x *onceStreamState, lastUsedAt int64) {
 		entry := streamEntry{x.idInPositions, x.highestDeliveredSeq, x.skippedAfter, x.skippedUpTo, lastUsedAt}
 		e.writeStream(entry, s.now)
 	})
@@ -40,13 +44,17 @@ func (r *SessionReader) appendOnceStreams(e *messageEncoder) {
 
 	seen := r.seenEventsForPosition()
 	values := r.encodeLastValues(maxSeenEntriesInPosition - len(seen))
-	e.writeCount(len(seen) + len(values)/valueChunkBytes)
+	entryCount := len(seen) + len(values)/chunkBytes
+	packed := r.encodePackedStreams(listedCount, streamCount, maxSeenEntriesInPosition-entryCount)
+
+	e.writeCount(entryCount + len(packed)/chunkBytes)
 	for _, x := range seen {
 		e.writeID(x.Subscription)
 		e.writeID(x.Publication)
 		e.writeAge(x.reportedAt, s.now)
 	}
-	e.writeValueChunks(values)
+	e.writeChunks(valueChunkMarker, values)
+	e.writeChunks(streamChunkMarker, packed)
 }
 
 func (e *messageEncoder) writeStream(x streamEntry, now int64) {
@@ -58,7 +66,7 @@ func (e *messageEncoder) writeStream(x streamEntry, now int64) {
 }
 
 func (p *Position) readStreams(d *messageDecoder, now int64) {
-	p.onceStreams = make([]streamEntry, d.readUintUpTo(maxStreamsInPosition))
+	p.onceStreams = make([]streamEntry, d.readUintUpTo(maxListedStreams))
 	for i := range p.onceStreams {
 		p.onceStreams[i] = streamEntry{
 			id:                  d.readID(),
@@ -75,5 +83,9 @@ func (p *Position) readStreams(d *messageDecoder, now int64) {
 			reportedAt: d.readTime(now),
 			order:      OrderOfCarriedEvents,
 		})
+	}
+
+	if !p.readPackedStreams(now) {
+		d.hasFailed = true
 	}
 }

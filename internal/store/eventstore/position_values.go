@@ -1,25 +1,16 @@
 package eventstore
 
-import (
-	"encoding/binary"
-	"slices"
-)
+import "slices"
 
 // A client can lose its connection while its last retained publication of a topic is not the one
 // that the tables store. The next node must know that publication in order to correct it. If it
 // precedes the position, the position lists it as a LastValue. Otherwise it is one of the seen
 // events, whose order the reader therefore remembers.
 //
-// Older releases reject a position with further fields, but ignore seen events with orderMarker.
-// So the list is split into chunks, each of which takes the place of a seen event:
-//
-//	list    issuing node, count, and for each value: subscription, publication, its node, topic
-//	chunk   8 bytes as Subscription, and valueChunkMarker with 7 more bytes as Publication
+// The list is written as chunks (position_chunks.go). It has the issuing node, a count, and for
+// each value the subscription, the publication, its node and the topic.
 
 const (
-	valueChunkMarker = 0xff // the first byte of a chunk's Publication; it includes orderMarker
-	valueChunkBytes  = 15
-
 	// The limits of the list. A value that does not fit is left out, so the next node cannot
 	// correct it.
 	maxValueBytesInPosition        = 8 << 10
@@ -94,7 +85,7 @@ func (r *SessionReader) encodeLastValues(maxChunks int) []byte {
 	if r.isCompact {
 		space = maxValueBytesInCompactPosition
 	}
-	space = min(space, (maxChunks-1)*valueChunkBytes) // one chunk is for the issuer and the count
+	space = min(space, (maxChunks-1)*chunkBytes) // one chunk is for the issuer and the count
 
 	fitting := values[:0]
 	for _, v := range values {
@@ -118,37 +109,13 @@ func (r *SessionReader) encodeLastValues(maxChunks int) []byte {
 		e.writeText(v.Topic)
 	}
 
-	for len(e.buf)%valueChunkBytes != 0 {
-		e.buf = append(e.buf, 0)
-	}
-	return e.buf
-}
-
-// writeValueChunks appends a result of encodeLastValues in the format of seen events.
-func (e *messageEncoder) writeValueChunks(list []byte) {
-	for ; len(list) > 0; list = list[valueChunkBytes:] {
-		e.buf = append(e.buf, list[:8]...)
-		e.buf = append(e.buf, valueChunkMarker)
-		e.buf = append(e.buf, list[8:valueChunkBytes]...)
-		e.writeUint(0) // the age
-	}
+	return e.padToChunks()
 }
 
 // LastValuesOf returns the values that a position lists. It must precede Resume.
 func (s *Store) LastValuesOf(p *Position) []LastValue {
-	var list []byte
-	for _, x := range p.seenEvents {
-		isChunk := x.Publication>>56 == valueChunkMarker && x.Publication != orderMarker|p.issuerNodeID
-		if isChunk {
-			var last [8]byte
-			binary.BigEndian.PutUint64(last[:], x.Publication)
-			list = append(binary.BigEndian.AppendUint64(list, x.Subscription), last[1:]...)
-		}
-	}
-
-	// Releases before 0.9 pass the chunks on, so they may be outdated or out of order.
-	d := messageDecoder{unread: list}
-	if len(list) == 0 || d.readID() != p.issuerNodeID {
+	d, ok := p.listOfChunks(valueChunkMarker)
+	if !ok {
 		return nil
 	}
 

@@ -36,7 +36,6 @@ func TestSharedStreamsAgainstAListPerViewer(t *testing.T) {
 				c.readers[i].sendPosition()
 				c.reconnect(i)
 				c.settle()
-				promised[i] = promised[i][max(len(promised[i])-maxStreamsInPosition, 0):]
 			case 2:
 				c.now += random.Int64N(7 * minute)
 				c.settle()

@@ -1,0 +1,81 @@
+package eventstore
+
+import (
+	"slices"
+	"testing"
+)
+
+// Such a room's positions accompany fewer events, so their share of the traffic does not grow.
+func TestPositionBytesPerEventInALargeRoom(t *testing.T) {
+	const events, limit = 10_000, 20
+	c := newCrowd(t, 1)
+	publish := c.writersInTurn(1000)
+	before := c.store.sessionReaders.positionBytes
+
+	for range events {
+		publish()
+	}
+
+	if got := (c.store.sessionReaders.positionBytes - before) / events; got > limit {
+		t.Errorf("positions take %d bytes per event, want at most %d", got, limit)
+	}
+}
+
+func TestFloorsTravelBesideManyStreams(t *testing.T) {
+	const writers, floors = 1000, 10
+	c := newCrowd(t, 1)
+	r := c.readers[0]
+	c.store.floors.RecordPast(c.now, r.subscriber(1), r, pastOfStreams(floors))
+	c.writers = 1 << 20 // these are not the streams of the past
+	c.chat(writers)
+
+	r.sendPosition()
+	c.reconnect(0)
+
+	if got := c.readers[0].onceStreams.count; got != writers {
+		t.Errorf("the next session has %d streams, want %d", got, writers)
+	}
+	if got := len(c.readers[0].floorsForPosition(maxFloorsInPosition)); got != floors {
+		t.Errorf("the next session has %d floors, want %d", got, floors)
+	}
+}
+
+func TestPackedStreamsLeaveTheirSpaceToSeenEvents(t *testing.T) {
+	for seen := maxSeenEntriesInPosition - 8; seen <= maxSeenEntriesInPosition; seen++ {
+		c := newCrowd(t, 1)
+		c.chat(1000)
+		for n := range uint64(seen) {
+			c.readers[0].receivedEvents.add(1, n+1, c.now)
+		}
+
+		c.readers[0].sendPosition()
+		c.reconnect(0)
+
+		if got := c.readers[0].receivedEvents.unmatchedCount; got != seen {
+			t.Errorf("the next session has %d seen events, want %d", got, seen)
+		}
+	}
+}
+
+func FuzzPackedStreams(f *testing.F) {
+	c := newCrowd(f, 1)
+	c.chat(10)
+	f.Add(slices.Clone(c.readers[0].encodePackedStreams(0, 10, maxSeenEntriesInPosition)[8:]))
+
+	f.Fuzz(func(t *testing.T, streams []byte) {
+		var list, e messageEncoder
+		list.writeID(1)
+		list.buf = append(list.buf, streams...)
+		chunks := list.padToChunks()
+		e.writeCount(0)
+		e.writeCount(len(chunks) / chunkBytes)
+		e.writeChunks(streamChunkMarker, chunks)
+
+		p := Position{issuerNodeID: 1}
+		p.readStreams(&messageDecoder{unread: e.buf}, second)
+
+		if got := len(p.onceStreams); got > maxStreamsPerReader {
+			t.Errorf("the position has %d streams, want at most %d", got, maxStreamsPerReader)
+		}
+	})
+}
