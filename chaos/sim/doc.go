@@ -83,6 +83,9 @@
 // Writers on several nodes share a history without per_topic, whose reads must have the order of
 // publication (history_order.go).
 //
+// A page resumes in a room with many writers, and must get neither a retry nor a volatile event
+// that it has missed (rooms.go).
+//
 // Visitors log in, join and leave through one node, and the lists of a near node must show each
 // confirmed step at once (lists.go).
 //

@@ -67,6 +67,8 @@ func (m *mutant) generalSearchPlan() []runSeries {
 		return []runSeries{{"--swarm --calm --with bursts,causality", 200}}
 	case "replays":
 		return []runSeries{{"--swarm --calm --with replays,small-limits", 200}}
+	case "rooms":
+		return []runSeries{{"--swarm --calm --with rooms", 50}}
 	case "history-order":
 		return []runSeries{{"--swarm --with history-order", 200}}
 	case "orphans":

@@ -101,7 +101,7 @@ type replayTurn struct {
 func startReplayScene(t *workload) *replayScene {
 	w := t.world
 	s := &replayScene{world: w, workload: t, startedAt: w.now}
-	if !s.isUndisturbed() {
+	if !t.areAllNodesHealthySince(s.startedAt) {
 		return nil
 	}
 
@@ -253,9 +253,11 @@ func (s *replayScene) mergeLimits() (count uint64) {
 	return count
 }
 
-func (s *replayScene) isUndisturbed() bool {
-	w := s.world
-	since := s.startedAt - s.workload.ledger.tolerances.faultRecovery
+// areAllNodesHealthySince reports whether no fault, and no recovery from one, has affected any
+// node.
+func (wl *workload) areAllNodesHealthySince(at int64) bool {
+	w := wl.world
+	since := at - wl.ledger.tolerances.faultRecovery
 	for _, a := range w.sites {
 		for _, b := range w.sites {
 			if w.faultJournal.faultLevel(a.index, b.index, since, w.now) != faultLevelHealthy {
@@ -273,7 +275,7 @@ func (s *replayScene) end() {
 	}
 
 	s.hasEnded = true
-	if len(s.received) > 0 && !s.hasGap && !s.page.conn.isClosed && s.isUndisturbed() {
+	if len(s.received) > 0 && !s.hasGap && !s.page.conn.isClosed && s.workload.areAllNodesHealthySince(s.startedAt) {
 		s.checkEachUser()
 		if s.mergeLimits() == s.limitsAtResume {
 			s.checkOrder()

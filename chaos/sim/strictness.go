@@ -38,6 +38,8 @@ type strictnessCounters struct {
 	// These count the losses of all revocations in the feature horizon, and its checked logins.
 	HorizonTotalLosses, HorizonTokensRefused, HorizonTokensAdmitted uint64
 
+	RoomsJudged uint64 // the scenes of the feature rooms to which all rules applied
+
 	HistoryOrdersChecked uint64 // the reads of the feature history-order to which its rules applied
 
 	CausalScenesJudged         uint64 // the scenes of the feature causality to which its rules applied
@@ -53,6 +55,9 @@ type strictnessCounters struct {
 func (c *strictnessCounters) summary(out io.Writer) {
 	percent := func(part, all uint64) float64 { return 100 * float64(part) / float64(max(all, 1)) }
 
+	if c.RoomsJudged > 0 {
+		fmt.Fprintf(out, "rooms: %d scenes checked\n", c.RoomsJudged)
+	}
 	if c.ReplaysJudged > 0 {
 		fmt.Fprintf(out, "order of replays: %d scenes and %d pairs of events checked\n",
 			c.ReplaysJudged, c.ReplayPairsJudged)
