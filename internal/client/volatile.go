@@ -7,6 +7,7 @@ func (c *Client) publishVolatile(ctx context.Context, m *publishMessage) error {
 	c.mu.Lock()
 	s := c.activeSession
 	isPaused := c.publishingResumed != nil
+	c.wantsToPublish = true
 	c.mu.Unlock()
 
 	if s == nil || isPaused {
