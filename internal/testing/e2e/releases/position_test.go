@@ -144,3 +144,44 @@ func TestReleaseSharesPositions(t *testing.T) {
 		}
 	}
 }
+
+// TestReleaseSharesALargeRoom moves a page of a room with 1,000 writers to the last release, which
+// must accept its position and deliver this version's volatile events.
+func TestReleaseSharesALargeRoom(t *testing.T) {
+	t.Parallel()
+	const writers = 1000
+	c := e2e.NewCluster(t, 2, "--config", testutil.TempFile(t, "node.yaml", retriesConfig))
+	c.Nodes[1].Program = e2e.LastRelease.Program
+	for _, n := range c.Nodes {
+		n.Start()
+	}
+	c.AwaitMesh()
+
+	page := openPage(c.Nodes[0])
+	publisher := e2e.JoinRealm(t, c.Nodes[0], "realm1")
+	publish := func(option, text string) {
+		exchange(publisher, `[16,%d,{"acknowledge":true,%s},"com.short",[%q]]`, option, text)
+	}
+	for i := range writers {
+		publish(fmt.Sprintf(`"x_once":["writer%d",1]`, i), "message")
+		for len(page.shown) <= i {
+			page.receive()
+		}
+	}
+	page.Conn.Close()
+	page.resumeOn(c.Nodes[0]) // for a position with all writers
+	page.Conn.Close()
+	t.Logf("the position has %d bytes", len(page.position.(string)))
+
+	publish(`"x_volatile":true`, "missed cursor")
+	page.resumeOn(c.Nodes[1])
+	publish(fmt.Sprintf(`"x_once":["writer%d",1]`, writers-1), "retry")
+	publish(`"x_volatile":true`, "live cursor")
+	for len(page.shown) == writers {
+		page.receive()
+	}
+
+	if got, want := page.shown[writers:], []string{"live cursor"}; !slices.Equal(got, want) {
+		t.Errorf("on the last release, the page shows %q, want %q", got, want)
+	}
+}
