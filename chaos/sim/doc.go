@@ -97,6 +97,7 @@
 //
 // Followers start with retained values while a worker's lane stalls, and must neither go back nor
 // lose a later event (followers.go). Other runs have that fault among theirs (faults_lanes.go).
+// Pages in the same world must end with the stored value or with none (followers_pages.go).
 //
 // A crashed node's testaments must reach resuming pages and histories once, also after a second
 // crash or a partition (orphans.go).

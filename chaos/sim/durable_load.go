@@ -165,9 +165,10 @@ type jsonClient struct {
 	onEvent           func(event []any) // if set, it gets each EVENT in place of the events field
 
 	// These fields are optional.
-	agent        string
-	onInvocation func()
-	onEnd        func(message []any) // gets the GOODBYE or ABORT
+	agent          string
+	subscriberRole string // the entries of roles.subscriber in HELLO
+	onInvocation   func()
+	onEnd          func(message []any) // gets the GOODBYE or ABORT
 }
 
 func (w *World) connectJSON(s *site, realm string) *jsonClient {
@@ -202,7 +203,7 @@ func (c *jsonClient) onOpened() {
 		details += fmt.Sprintf(`"agent":%q,`, c.agent)
 	}
 
-	roles := `"publisher":{},"subscriber":{},"caller":{}`
+	roles := `"publisher":{},"subscriber":{` + c.subscriberRole + `},"caller":{}`
 	if c.isCallee {
 		roles += `,"callee":{}`
 	}

@@ -81,6 +81,7 @@ func followerHooks(outer *World) featureHooks {
 		playFollowerRounds(w)
 		outer.counters.LanesStalled += w.counters.LanesStalled
 		outer.counters.StartsAhead += w.counters.StartsAhead
+		outer.counters.ValuesCleared += w.counters.ValuesCleared
 		for _, v := range w.result().Violations {
 			outer.reportViolation("%s: at %s", ruleFollowers, v)
 		}
@@ -105,6 +106,11 @@ func playFollowerRounds(w *World) {
 			versions:       map[int]float64{},
 			hasArrivedLive: map[int]bool{},
 		}
+		r.play()
+	}
+
+	for i := range pageRounds {
+		r := &pageRound{world: w, topic: fmt.Sprint("banner.", i)}
 		r.play()
 	}
 }

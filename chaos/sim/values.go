@@ -64,7 +64,7 @@ func (l *ledger) checkLastValues(topic string, quietSince int64) {
 		}
 
 		// A client cannot know in which order the router saw its own publication and the others.
-		// See "A publisher does not get its own events" in docs/build/retained-events.md.
+		// See "Another library lacks x_stored_value" in docs/build/retained-events.md.
 		tag, isStored := l.storedValue(s.node, topic)
 		stored := l.publicationsByTag[tag]
 		if !isStored || stored == nil || (stored.session == s && !stored.includeMe) {

@@ -61,6 +61,7 @@ var clientFeatureKeys = [...]struct {
 	{FeatureCallReroute, "call_reroute"},
 	{FeaturePayloadPassthru, "payload_passthru_mode"},
 	{FeaturePublishedDetails, OptionPublishedDetails},
+	{FeatureStoredValue, OptionStoredValue},
 }
 
 // ParseFeature returns the bit of a key in HELLO.Details.roles.<role>.features, or false for a

@@ -154,3 +154,25 @@ func TestResumedCorrectionWaitsForTheNodeOfTheValue(t *testing.T) {
 	w.Advance(time.Minute)
 	w.expectValues(page.take(), "won*")
 }
+
+// The page has had the winning value when it resumes on a node that is cut off, and gets that
+// node's value. The event that it has already seen arrives there last.
+func TestValueOfAnEarlierSessionDoesNotHideACorrection(t *testing.T) {
+	t.Parallel()
+	w := newValueWorld(t, `{}`)
+	page := w.newResumingPage(0, "exact")
+	w.Hold("a", "b")
+	w.Hold("b", "a")
+	w.publish(w.backends[1], "lost")
+	w.publish(w.backends[0], "won")
+	w.expectValues(page.take(), "won")
+
+	page.Leave()
+	page.resume(1)
+	w.expectValues(page.take(), "lost")
+
+	w.Release("a", "b")
+	w.Release("b", "a")
+	w.Advance(time.Minute)
+	w.expectValues(page.take(), "won*")
+}

@@ -10,9 +10,10 @@ import "kleeblatt/internal/router/route"
 //	realm is freed                              RealmsFreed ─▶ the tombstones move to a placeholder
 //	tombstone arrives for a closed realm        realmFor ─▶ a placeholder
 //	event or tombstone arrives in an open one   realmFor ─▶ the tombstones move to the open realm
+//	client subscribes                           RestoreTombstones ─▶ the same
 //
 // A client can open a realm before its tombstones have moved back. Workers do not miss them,
-// because the realm has no event yet that they could hide.
+// because the realm has neither an event that they could hide nor a subscriber to notify.
 
 // realmFor returns the realm in which an event or tombstone belongs, with all tombstones of that
 // name. An event opens the realm, and a tombstone does not. The result is nil if the name is
@@ -42,6 +43,9 @@ func (ret *Retention) existingRealm(name string) *route.Realm {
 	}
 	return nil
 }
+
+// RestoreTombstones returns the tombstones of a realm that has been opened again to the workers.
+func (ret *Retention) RestoreTombstones(name string) { ret.existingRealm(name) }
 
 // RealmsFreed keeps the tombstones of realms that have just been freed.
 func (ret *Retention) RealmsFreed(freed []*route.Realm) {

@@ -74,6 +74,8 @@ const (
 	OptCorrection
 	OptVersion
 	OptOriginal
+	OptCleared
+	OptMissing
 )
 
 // OptFilters is the set of the six PUBLISH options that select the receivers of an event
@@ -100,9 +102,13 @@ type Options struct {
 	// Corrections is the SUBSCRIBE option x_corrections, and Correction the EVENT detail
 	// x_correction. A value of another type counts as false.
 	Corrections, Correction bool
+	// Cleared is the EVENT detail _cleared. A value of another type counts as false.
+	Cleared bool
 	// Version and Original are the EVENT details _ver and _original. A value that is no id counts
 	// as 0.
 	Version, Original uint64
+	// Missing is the SUBSCRIBE option x_missing.
+	Missing [][]byte
 	// Keep is x_keep, which requests a kept subscription. RetainRequired is x_retain_required, with
 	// which an event is published only if it can be retained.
 	ForceReregister, Keep, RetainRequired bool
@@ -179,6 +185,7 @@ type EventDetails struct {
 	Passthrough       Passthrough // the publisher's passthrough options, encoded in the EVENT's serializer
 	Correction        bool        // x_correction: the retained event replaces the subscriber's last value
 	Version, Original uint64      // _ver and _original
+	Cleared           bool        // _cleared: the topic's value is gone
 }
 
 // InvocationDetails are the keys that a router writes into INVOCATION.Details; zero values are left

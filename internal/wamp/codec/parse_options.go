@@ -21,8 +21,12 @@ var optionNames = [...]string{
 	wamp.OptionRetainRequired,
 	wamp.OptionRetainFor, wamp.OptionVolatile,
 	wamp.OptionShard, wamp.OptionLateResponse, wamp.OptionTimeout, wamp.OptionRotate,
-	wamp.OptionCorrections, wamp.DetailCorrection, wamp.DetailVersion, wamp.DetailOriginal,
+	wamp.OptionCorrections, wamp.DetailCorrection, wamp.DetailVersion, wamp.DetailOriginal, wamp.DetailCleared,
+	wamp.OptionMissing,
 }
+
+// MaxMissingTopics is the maximum length of the option x_missing.
+const MaxMissingTopics = 256
 
 // String returns the name of the option that the lowest set bit of o stands for.
 func (o Opt) String() string {
@@ -142,6 +146,10 @@ func optionBitOf(key []byte) Opt {
 		return OptVersion
 	case wamp.DetailOriginal:
 		return OptOriginal
+	case wamp.DetailCleared:
+		return OptCleared
+	case wamp.OptionMissing:
+		return OptMissing
 	case wamp.OptionTimeout:
 		return OptTimedOut
 	case wamp.OptionRotate:
@@ -269,6 +277,8 @@ func (p *Parser) readOptionValue(o *Options, opt Opt) {
 		o.Corrections = c.readIsTrue()
 	case OptCorrection:
 		o.Correction = c.readIsTrue()
+	case OptCleared:
+		o.Cleared = c.readIsTrue()
 	case OptLateResponse:
 		o.LateResponse = c.readIsTrue()
 	case OptTimedOut:
@@ -348,6 +358,8 @@ func (p *Parser) readOptionValue(o *Options, opt Opt) {
 		o.EligibleAuthID = p.readTextList(MaxFilterEntries)
 	case OptEligibleAuthRole:
 		o.EligibleAuthRole = p.readTextList(MaxFilterEntries)
+	case OptMissing:
+		o.Missing = p.readTextList(MaxMissingTopics)
 	}
 }
 

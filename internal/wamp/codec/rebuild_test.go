@@ -71,6 +71,7 @@ func typed(s wamp.Serializer, m *Message) []byte {
 			GetRetained:          o.GetRetained,
 			Corrections:          o.Corrections,
 			Keep:                 o.Keep,
+			Missing:              stringsOf(o.Missing),
 			BarrierTimeoutMillis: o.Barrier,
 			NewestIntervalMillis: o.Newest,
 		}, uri)
@@ -86,7 +87,7 @@ func typed(s wamp.Serializer, m *Message) []byte {
 	case wamp.Event:
 		d := EventDetails{
 			o.Topic, o.Publisher, string(o.PublisherAuthID), string(o.PublisherAuthRole), o.Retained, 0, m.Pass,
-			o.Correction, o.Version, o.Original,
+			o.Correction, o.Version, o.Original, o.Cleared,
 		}
 		return AppendEvent(nil, s, m.Request, m.ID, &d, m.Payload)
 	case wamp.Call:
@@ -182,7 +183,8 @@ func (o *Options) values() func(yield func(Opt, any) bool) {
 		o.Has&OptRKey != 0 /* any value may stand there */, o.ForceReregister, o.Keep, o.Newest, o.Has&OptPresence != 0,
 		o.Owner,
 		[]any{string(o.Stream), o.StreamNumber}, o.After, o.RetainRequired, o.RetainFor, o.Volatile, o.Shard,
-		o.LateResponse, o.TimedOut, o.Rotate, o.Corrections, o.Correction, o.Version, o.Original}
+		o.LateResponse, o.TimedOut, o.Rotate, o.Corrections, o.Correction, o.Version, o.Original, o.Cleared,
+		o.Missing}
 	return func(yield func(Opt, any) bool) {
 		for i, v := range all {
 			if !yield(1<<i, v) {
@@ -297,7 +299,7 @@ func TestOptionTable(t *testing.T) {
 			t.Errorf("the option %s and bit %d do not map to each other", name, i)
 		}
 	}
-	if OptOriginal != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionBitOf([]byte("x_foo")) != 0 {
+	if OptMissing != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionBitOf([]byte("x_foo")) != 0 {
 		t.Error("the table's end")
 	}
 	n := 0
