@@ -23,6 +23,9 @@ import (
 //	the two lists of the retainedFilter
 //	a checksum of the user, the preceding fields and the position
 //
+// A topic with retained events has no history, so the version of its value takes the place of the
+// count, plus valueVersionOffset.
+//
 // Clients store ids across upgrades of the router, so another format needs another version.
 //
 // The checksum detects a damaged id and one of another user, but a client can compute it. Forging
@@ -38,6 +41,8 @@ const (
 	// they are incremented.
 	maxEventIDNumber = 1 << 52
 	maxPublicationID = 1 << 53
+	// valueVersionOffset exceeds every history count.
+	valueVersionOffset = 1 << 32
 	// topicIndexShift is the offset of the topic's index in a topicEvent.
 	topicIndexShift = 56
 )
@@ -71,6 +76,7 @@ type topicProgress struct {
 	historyIsStale bool   // a gap has followed that history
 	hasRetained    bool   // the client has all retained events
 	retainedCursor string // until then, it has those up to this topic; see keptTopic.cursorOf
+	valueVersion   uint64 // the version of the client's value of an exact topic; 0 if it has none
 }
 
 // topicEvent is a publication id together with an index into eventID.topics.
@@ -138,7 +144,11 @@ func (p *topicProgress) appendTo(dst []byte) []byte {
 	}
 
 	dst = append(binary.BigEndian.AppendUint32(dst, p.topicDigest), flags)
-	dst = binary.AppendUvarint(dst, p.historyCount)
+	if p.valueVersion != 0 {
+		dst = binary.AppendUvarint(dst, min(p.valueVersion+valueVersionOffset, maxEventIDNumber))
+	} else {
+		dst = binary.AppendUvarint(dst, p.historyCount)
+	}
 	dst = binary.AppendUvarint(dst, p.stateOrder)
 
 	if p.stateOrder != 0 {
@@ -227,7 +237,12 @@ func (r *eventIDReader) readTopic() (p topicProgress) {
 	p.historyIsStale = flags&historyIsStaleFlag != 0
 	p.hasRetained = flags&hasRetainedFlag != 0
 
-	p.historyCount = r.readNumber(maxEventIDNumber)
+	if n := r.readNumber(maxEventIDNumber); n > valueVersionOffset {
+		p.valueVersion = n - valueVersionOffset
+	} else {
+		p.historyCount = n
+	}
+
 	p.stateOrder = r.readNumber(maxEventIDNumber)
 	if p.stateOrder != 0 {
 		p.stateDigest = binary.BigEndian.Uint32(r.readBytes(4))

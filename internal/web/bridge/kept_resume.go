@@ -111,6 +111,7 @@ func (t *keptTopic) inherit(p topicProgress) {
 	if t.getRetained {
 		t.hasRetained = p.hasRetained
 		t.retainedCursor = p.retainedCursor
+		t.valueVersion = p.valueVersion
 		t.defersRetained = true
 	}
 }

@@ -287,3 +287,29 @@ func TestRetainedEventsContinueAfterTheCursor(t *testing.T) {
 		}
 	})
 }
+
+func TestResumedStreamLosesOnlyAValueThatIsGone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const parameters = "&get_retained=true"
+		cleared := func(version int) string {
+			return fmt.Sprintf(`[36,2,%d,{"retained":true,"x_correction":true,"_cleared":true,"_ver":%[1]d}]`, version)
+		}
+
+		first := openScripted(t, parameters, "")
+		first.resume("null")
+		first.expectRequest(`{},"a"`)
+		first.send(`[36,2,7,{"retained":true,"_ver":20},["on"]]`, `[33,4,2]`)
+		first.expectEvents("message")
+
+		next := openScripted(t, parameters, first.lastID)
+		next.resume(`"p1"`)
+		next.expectRequest(`"x_missing":["a"]`)
+		next.send(cleared(19), `[33,4,2]`)
+		next.expectEvents("")
+
+		next.send(cleared(20))
+		if got := next.expectEvents("message"); !strings.Contains(got, `"cleared":true,"args":[]`) {
+			t.Errorf("got %s, want a cleared message without arguments", got)
+		}
+	})
+}
