@@ -8,18 +8,32 @@ import (
 
 // This file requests the retained events again for handlers that may have missed a value.
 //
-// After a planned move, a handler has probably missed nothing. But a retained event can overtake
-// live ones, and the handler would go back to older values. The first request is therefore a probe,
-// whose events are not delivered. A second one follows only if one of those does not arrive as a
-// live event either.
+// After a planned move or a resume, a handler has probably missed nothing. But a retained event can
+// overtake live ones, and the handler would go back to older values. The first request is therefore
+// a probe, whose events are not delivered. A second one follows only if one of those does not
+// arrive as a live event either.
+//
+// In the end, the client lists the values that the new session has not confirmed. The router knows
+// which of them are gone.
+
+// missingPerRequest is the number of topics in one x_missing, which has to fit a small limit on
+// messages.
+const missingPerRequest = 64
 
 // afterRetainedEvents calls done, with client.mu held, once all retained events of a subscription
 // have arrived, or with an error. To detect that, it sends SUBSCRIBE again, because the router
 // responds only after the last retained event. The caller holds client.mu.
 func (s *session) afterRetainedEvents(sub *Subscription, done func(error)) {
+	s.repeatSubscribe(sub, nil, done)
+}
+
+// repeatSubscribe sends SUBSCRIBE again without requesting the retained events, and calls done with
+// client.mu held. missing is the option x_missing. The caller holds client.mu.
+func (s *session) repeatSubscribe(sub *Subscription, missing []string, done func(error)) {
 	c := s.client
 	opt := codec.SubscribeOptions{
 		Match:                sub.match,
+		Missing:              missing,
 		NewestIntervalMillis: c.shortestNewestIntervalMillis(sub),
 		ExtraOptions:         sub.customOptions.passthrough,
 	}
@@ -50,10 +64,10 @@ func (sub *Subscription) updateStaleness(resumed, requestedRetained bool) {
 	wasProbing := sub.retainedFilter.endProbe()
 	wasInterrupted := sub.isStale || sub.retainedEventsPending || wasProbing
 
-	// A resume makes up for a loss. A move can also lose a correction that is due on the old node.
+	// A move or a resume loses no event, but it can lose a correction or a cleared event.
 	isMove := sub.session != nil && sub.session.isReplaced
-	sub.isStale = sub.retainedFilter != nil && !requestedRetained && (isMove || !resumed || wasInterrupted)
-	sub.needsProbe = isMove
+	sub.isStale = sub.retainedFilter != nil && !requestedRetained
+	sub.needsProbe = isMove || (resumed && !wasInterrupted)
 
 	// Any other subscription requests the retained events in each session.
 	sub.retainedEventsPending = requestedRetained && sub.isKept
@@ -82,7 +96,11 @@ func (s *session) handlersOf(id uint64) []*Subscription {
 // a resume or a handover, they would be newer than some events of the replay, or older than some of
 // the old session. The caller holds client.mu.
 func (sub *Subscription) mayRecoverIn(s *session) bool {
-	return sub.isStale && sub.takenOverBy == s && !sub.isRemoved && sub.client.activeSession == s
+	return sub.isStale && sub.isDeliveredBy(s)
+}
+
+func (sub *Subscription) isDeliveredBy(s *session) bool {
+	return sub.takenOverBy == s && !sub.isRemoved && sub.client.activeSession == s
 }
 
 // recoverRetained requests the retained events if the subscription is stale. One request covers all
@@ -90,9 +108,14 @@ func (sub *Subscription) mayRecoverIn(s *session) bool {
 func (s *session) recoverRetained(sub *Subscription) {
 	c := s.client
 	id := sub.id
-	if !sub.mayRecoverIn(s) || s.recoveringRetained[id] {
+	if !sub.isDeliveredBy(s) || s.recoveringRetained[id] {
 		return
 	}
+	if !sub.isStale {
+		s.checkMissing(sub)
+		return
+	}
+
 	if s.recoveringRetained == nil {
 		s.recoveringRetained = map[uint64]bool{}
 	}
@@ -193,4 +216,50 @@ func (s *session) continueRecovery(id uint64) {
 	for _, sub := range s.handlersOf(id) {
 		s.recoverRetained(sub)
 	}
+}
+
+// checkMissing waits for the retained events that are on their way, and then reports the values
+// that they have not confirmed. The caller holds client.mu.
+func (s *session) checkMissing(sub *Subscription) {
+	if len(sub.retainedFilter.missingIn(s)) > 0 {
+		s.reportMissing(sub, nil, func() {
+			if missing := sub.retainedFilter.missingIn(s); len(missing) > 0 {
+				s.reportAllMissing(sub, missing)
+			}
+		})
+	}
+}
+
+func (s *session) reportAllMissing(sub *Subscription, missing []string) {
+	n := min(len(missing), missingPerRequest)
+	s.reportMissing(sub, missing[:n], func() {
+		if n < len(missing) {
+			s.reportAllMissing(sub, missing[n:])
+		}
+	})
+}
+
+// reportMissing repeats one SUBSCRIBE with x_missing until it succeeds, and then calls done with
+// client.mu held. The caller holds client.mu.
+func (s *session) reportMissing(sub *Subscription, missing []string, done func()) {
+	c := s.client
+	if !sub.isDeliveredBy(s) {
+		return
+	}
+
+	s.repeatSubscribe(sub, missing, func(err error) {
+		switch {
+		case err == nil && sub.isRemoved:
+			// The router may have granted the request after an UNSUBSCRIBE that followed it.
+			s.releaseSubscription(sub)
+		case err == nil:
+			done()
+		case mayRetryRestore(err):
+			s.retryWithBackoff(&sub.consecutiveRefusals, maxBackoff, func() {
+				c.mu.Lock()
+				defer c.unlockAndRunDeferred()
+				s.reportMissing(sub, missing, done)
+			})
+		}
+	})
 }

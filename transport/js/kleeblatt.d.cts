@@ -384,7 +384,7 @@ export interface SubscribeOptions {
   ongap?: (gap: Gap) => void;
   /** Deliver only the newest event of each topic per interval of this many milliseconds. Cannot be combined with `keep`. */
   newest?: number;
-  /** Start with the topic's retained event. Each `subscribe` call receives it once. */
+  /** Start with the topic's retained event. Each `subscribe` call receives it once, and a `cleared` event when it is gone. */
   getRetained?: boolean;
   /** Unsubscribes. If the subscription is not confirmed yet, `subscribe` and `ready` reject with the signal's reason. */
   signal?: AbortSignal;
@@ -446,6 +446,8 @@ export interface Run<Item = any, Value = any> extends AsyncIterable<Item> {
 
 export interface Event<Args = any[]> {
   args: Args;
+  /** With `getRetained`: the topic's value was cleared or has expired, and `args` is empty. */
+  cleared?: true;
   kwargs: Record<string, any>;
   /** The topic that the event was published to, also for a pattern subscription. */
   topic: string;

@@ -34,7 +34,8 @@ async def measure(outbox: Outbox) -> None:
 
 async def follow_config() -> None:
     async for event in session.subscribe(f"fleet.config.{NAME}", get_retained=True):
-        config.update(event.args[0])
+        if not event.cleared:
+            config.update(event.args[0])
 
 
 def installed() -> str:

@@ -224,7 +224,7 @@ const operations = {
 
   async subscribe({id, topic, options}, session) {
     const onevent = (/** @type {import("../kleeblatt.js").Event} */ {details, ...event}) =>
-      emit(id, "event", {...event, retained: !!details.retained, past: !!details.past});
+      emit(id, "event", {...event, cleared: !!event.cleared, retained: !!details.retained, past: !!details.past});
     const ongap = (/** @type {object} */ gap) => emit(id, "gap", gap);
     const subscription = await session.subscribe(topic, onevent, {...camelCase(options), ongap, signal: cancelSignal(id)});
     keep(id, subscription);

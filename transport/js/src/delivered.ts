@@ -9,11 +9,13 @@ const versionsPerMinute = 6e7;
 
 /** The last event of a topic that was published with retain. */
 interface Value {
-  /** The publication id, which for a correction is the original one. */
+  /** The publication id, which for a correction is the original one. It is 0 if the value is gone. */
   id: number;
   version: number;
   /** The session that has received it. */
   source: number;
+  /** The latest session that has sent a value of the topic, and that therefore reports its end. */
+  confirmedBy: number;
   /** An event without a version has followed. */
   isFollowed?: boolean;
 }
@@ -24,6 +26,8 @@ export class DeliveredEvents {
   #retained: RecentSet<number>;
   #values = new Map<string, Value>();
   #newest: boolean;
+  /** The limit of `#values` was reached, so the listener can have a value that is not listed. */
+  #hasForgotten = false;
 
   constructor(limit: number, newest: boolean) {
     this.#live = new RecentSet(limit);
@@ -33,8 +37,12 @@ export class DeliveredEvents {
 
   /** Reports whether the listener needs an event that the session `source` has received. */
   lacks({topic, publication, details}: api.Event, source: number): boolean {
-    const {_ver: version, _original: id = publication, retained}: Dict = details;
+    const {_ver: version, _original: id = publication, _cleared: cleared, retained}: Dict = details;
     const last = this.#values.get(topic);
+
+    if (cleared) return last ? !!last.id && (last.version <= version || last.id === id) : this.#hasForgotten;
+    if (last?.id === 0 && details.x_correction) return true;
+
     const isNew = !this.#live.has(publication) && !this.#retained.has(publication);
     // With newest, a handover may have to repeat the latest event.
     const mayRepeat = this.#newest && !retained;
@@ -50,17 +58,38 @@ export class DeliveredEvents {
   }
 
   add({topic, publication, details}: api.Event, source: number): void {
-    const {_ver: version, _original: id = publication, retained}: Dict = details;
+    const {_ver: version, _original: id = publication, _cleared: cleared, retained}: Dict = details;
     const last = this.#values.get(topic);
     const ids = retained ? this.#retained : this.#live;
     ids.add(publication);
     ids.add(id);
 
     if (version || retained) {
-      if (!last && this.#values.size >= maxEvents) this.#values.clear();
-      this.#values.set(topic, {id, version, source});
+      if (!last && this.#values.size >= maxEvents) {
+        this.#values.clear();
+        this.#hasForgotten = true;
+      }
+      this.#values.set(topic, {id: cleared ? 0 : id, version, source, confirmedBy: source});
     } else if (last) {
       last.isFollowed = true;
     }
+  }
+
+  /** Starts with the value of an earlier subscription. Its id is left out, so that it can be delivered again. */
+  continueFrom(event: api.Event): void {
+    this.add({...event, publication: -1, details: {...event.details, _original: -1}}, 0);
+  }
+
+  /** Records that the session `source` has sent an event, whether or not the listener needs it. */
+  confirmValue({topic, details: {_ver: version}}: api.Event, source: number): void {
+    const last = this.#values.get(topic);
+    if (last && version) last.confirmedBy = source;
+  }
+
+  /** Returns the topics that have a value, but none from the session `source`. Other routers send no versions. */
+  missingIn(source: number): string[] {
+    return [...this.#values].flatMap(([topic, last]) =>
+      last.id && last.version && last.confirmedBy !== source ? topic : [],
+    );
   }
 }

@@ -203,7 +203,7 @@ async def do_publish(command: Command, session: kleeblatt.Session) -> None:
 async def do_subscribe(command: Command, session: kleeblatt.Session) -> dict[str, Any]:
     async def on_event(event: kleeblatt.Event) -> None:
         flags = {name: bool(event.details.get(name)) for name in ("retained", "past")}
-        emit(command, "event", topic=event.topic, args=event.args, kwargs=event.kwargs, **flags)
+        emit(command, "event", topic=event.topic, args=event.args, kwargs=event.kwargs, cleared=event.cleared, **flags)
 
     async def on_gap(gap: kleeblatt.Gap) -> None:
         emit(command, "gap", reason=gap.reason, complete=gap.complete)

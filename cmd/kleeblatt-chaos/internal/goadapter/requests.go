@@ -99,6 +99,7 @@ func (s *session) subscribe(ctx context.Context, c *command) (fields, error) {
 		event := exportPayload(e.Values)
 		event["topic"] = e.Topic
 		event["retained"] = e.Retained
+		event["cleared"] = e.Cleared
 		event["past"] = e.Past
 		s.emitEvent(c.ID, "event", event)
 	})

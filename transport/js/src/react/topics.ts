@@ -39,15 +39,23 @@ export const events: Source<
   }),
 };
 
+/** The last retained publication of each store, with which its next subscription can learn that the value is gone. */
+const lastValues = new WeakMap<object, Event>();
+
 export const latest: Source<Stored<api.LatestView<any>>, {topic: string; options: SubscribeOptions}> = {
   name: "latest",
   ...emptyViews({value: undefined}),
   run: untilRefused(async (session, feed, onsubscribed) => {
     const {topic, options} = feed.props;
-    const show = ({args}: Event) => feed.update({value: args[0], status: "live"});
+    const show = (event: Event) => {
+      if ("_ver" in event.details) lastValues.set(feed.store, event);
+      feed.update({value: event.args[0], status: "live"});
+    };
+
+    show.shownEvent = feed.view.value === undefined ? undefined : lastValues.get(feed.store);
     const subscription = await session.subscribe(topic, show, {...options, getRetained: true, signal: feed.signal});
     onsubscribed();
-    // The value of a previous subscription stays stale until an event replaces it.
+    // The value of a previous subscription stays stale until an event replaces or clears it.
     if (feed.view.value === undefined) feed.update({status: "live"});
     return subscription.ended;
   }),

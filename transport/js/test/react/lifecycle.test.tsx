@@ -263,6 +263,21 @@ describe("a hidden hook", () => {
     expect(page.renders.filter((all) => data(all).length < 4)).toEqual([]);
   });
 
+  test("learns that its value was cleared meanwhile", async () => {
+    const topic = uniqueUri();
+    await publish(topic, "old", {retain: true});
+    const page = probe(() => useLatest(topic));
+    const {rerender} = render(provide(visibleIf(true, page.element)));
+    await eventually(() => page.value().value).toBe("old");
+
+    rerender(provide(visibleIf(false, page.element)));
+    await eventually(() => isSubscribed(topic)).toBe(false);
+    await backend.call("kleeblatt.retained.clear", [topic]);
+    rerender(provide(visibleIf(true, page.element)));
+
+    await eventually(() => page.value()).toMatchObject({value: undefined, status: "live"});
+  });
+
   test("continues its stream", async () => {
     const procedure = uniqueUri();
     const next = backend.subscribe(procedure);

@@ -325,7 +325,7 @@ for (const keep of [false, true]) {
   });
 }
 
-await test("a resume requests the retained events of a pattern again, until the router has sent them all", async (c) => {
+await test("a resume requests the retained events of a pattern again, and only checks them once the router has sent them all", async (c) => {
   const {session} = await open(c);
   c.nodes[0].intercept = (_, m) => m[3] === "com." && !m[2].get_retained;
   await session.subscribe("com.", () => {}, {match: "prefix", getRetained: true, keep: true});
@@ -337,9 +337,10 @@ await test("a resume requests the retained events of a pattern again, until the 
     c.cut(c.nodes[i], true);
   }
   await until(() => session.url === c.urls[2], "the third node");
+  await until(() => requests(2).length === 3, "the check");
   await session.call("com.any");
 
-  assert.deepEqual([0, 1, 2].map(requests), [[true, false], [false, true, false], [false]]);
+  assert.deepEqual([0, 1, 2].map(requests), [[true, false], [false, true, false], [false, true, false]]);
 });
 
 await test("duplicates are skipped however long a drain takes", async (c) => {

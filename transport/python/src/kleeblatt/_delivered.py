@@ -34,11 +34,13 @@ class RecentSet:
 class Value:
     """The last event of a topic that was published with retain."""
 
-    # The publication id, which for a correction is the original one.
+    # The publication id, which for a correction is the original one. It is 0 if the value is gone.
     id: int
     version: int
     # The session that has received it.
     source: int
+    # The latest session that has sent a value of the topic, and that therefore reports its end.
+    confirmed_by: int
     # An event without a version has followed.
     is_followed: bool = False
 
@@ -51,11 +53,21 @@ class DeliveredEvents:
         self._live = RecentSet(limit)
         self._retained = RecentSet(limit)
         self._values: dict[str, Value] = {}
+        # MAX_TOPICS was reached, so the listener can have a value that is not listed.
+        self._has_forgotten = False
 
     def lacks(self, event: Event, source: int) -> bool:
         """Reports whether the listener needs an event that the session `source` has received."""
         version = _number(event, "_ver")
         last = self._values.get(event.topic)
+
+        if event.cleared:
+            if last is None:
+                return self._has_forgotten
+            return last.id != 0 and (last.version <= version or last.id == _original_id(event))
+        if last is not None and last.id == 0 and event.details.get("x_correction"):
+            return True
+
         is_new = event.publication not in self._live and event.publication not in self._retained
         # With `newest`, a handover may have to repeat the latest event.
         may_repeat = self._newest and not event.details.get("retained")
@@ -82,9 +94,20 @@ class DeliveredEvents:
         if version or is_retained:
             if last is None and len(self._values) >= MAX_TOPICS:
                 self._values.clear()
-            self._values[event.topic] = Value(_original_id(event), version, source)
+                self._has_forgotten = True
+            self._values[event.topic] = Value(0 if event.cleared else _original_id(event), version, source, source)
         elif last is not None:
             last.is_followed = True
+
+    def confirm_value(self, event: Event, source: int) -> None:
+        """Records that the session `source` has sent an event, whether or not the listener needs it."""
+        last = self._values.get(event.topic)
+        if last is not None and _number(event, "_ver"):
+            last.confirmed_by = source
+
+    def missing_in(self, source: int) -> list[str]:
+        """Returns the topics that have a value, but none from the session `source`. Other routers send no versions."""
+        return [uri for uri, last in self._values.items() if last.id and last.version and last.confirmed_by != source]
 
 
 def _number(event: Event, detail: str) -> int:

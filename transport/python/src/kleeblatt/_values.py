@@ -59,6 +59,11 @@ class Event:
     details: dict[str, Any]
     """WAMP details such as `retained`, `publisher_authid` and `x_` options. Past events have `past` and `timestamp`."""
 
+    @property
+    def cleared(self) -> bool:
+        """With `get_retained`: the topic's value was cleared or has expired, and `args` is empty."""
+        return self.details.get("_cleared") is True
+
 
 @dataclass(frozen=True, slots=True)
 class Gap:
