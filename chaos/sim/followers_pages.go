@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"kleeblatt/broker"
 	"kleeblatt/internal/wamp"
 )
 
@@ -145,12 +146,28 @@ func (r *pageRound) check() {
 }
 
 // mayBeGone reports whether a value has expired, or a clear or an expired value may have followed
-// it.
+// it. With wrong clocks, an earlier clear can win.
 func (r *pageRound) mayBeGone(value int) bool {
+	if !r.world.clocksWereCorrect() {
+		return true
+	}
+
 	sentAt := r.writes[value-1].sentAt
 	return slices.ContainsFunc(r.writes, func(x pageWrite) bool {
 		return x.sentAt > sentAt-writeOrderMargin && x.endsAt != 0 && x.endsAt < r.world.now+writeOrderMargin
 	})
+}
+
+// isWinning reports whether a publication is the newest event or tombstone that any node has.
+func (r *pageRound) isWinning(publication uint64) bool {
+	var newest *broker.RetainedEvent
+	for _, x := range r.world.sites {
+		events := x.process.simNode.Realms().Get("realm1").Retained().Of(r.topic)
+		if len(events) > 0 && (newest == nil || events[0].Newer(newest)) {
+			newest = events[0]
+		}
+	}
+	return newest != nil && !newest.Void && newest.ID == publication
 }
 
 func (p *valuePage) connect(at *site) {
@@ -182,7 +199,10 @@ func (p *valuePage) onEvent(event []any) {
 		p.version = version
 		p.publication = publication
 	case p.value != 0 && (p.version <= version || p.publication == publication):
-		if !r.mayBeGone(p.value) {
+		// After a clock was ahead, both sides of a partition count up from the same version. See
+		// "Clocks are wrong" in docs/build/retained-events.md.
+		isTie := p.version == version && p.publication != publication && !r.world.clocksWereCorrect()
+		if (r.isWinning(uint64(p.publication)) && !isTie) || !r.mayBeGone(p.value) {
 			r.world.reportViolation("%v clears the value %d of %s, which is not gone: %v",
 				p.client.conn.process, p.value, r.topic, event)
 		}

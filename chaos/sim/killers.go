@@ -62,6 +62,7 @@ var killingRunsByMutant = map[string]mutantRun{
 	"evictions are not reported":                                               {5, ""},
 	"followers: a correction overtakes the events of a stalled lane":           {1, "--swarm --calm --with followers"},
 	"followers: a frame omits its version":                                     {1, "--swarm --calm --with followers"},
+	"followers: a node that is behind clears a value":                          {18, "--swarm --calm --with followers"},
 	"followers: an earlier handler loses older events":                         {1, "--swarm --calm --with followers"},
 	"followers: another publisher's older events follow the retained one":      {1, "--swarm --calm --with followers"},
 	"followers: older events follow the retained one":                          {1, "--swarm --calm --with followers"},

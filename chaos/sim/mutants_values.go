@@ -75,6 +75,12 @@ var valueMutants = []mutant{
 		"followers: a correction overtakes the events of a stalled lane",
 	},
 	{
+		"internal/router/worker/retained_cleared.go",
+		"goneValues{version: route.ExpiredVersion(",
+		"goneValues{version: ^route.ExpiredVersion(",
+		"followers: a node that is behind clears a value",
+	},
+	{
 		"internal/router/worker/retained_replay.go",
 		"start.publisher || !w.isKept(slot, id))",
 		"start.publisher || start.publisher != 0)",
