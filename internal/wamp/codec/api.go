@@ -76,6 +76,7 @@ const (
 	OptOriginal
 	OptCleared
 	OptMissing
+	OptEarly
 )
 
 // OptFilters is the set of the six PUBLISH options that select the receivers of an event
@@ -104,6 +105,9 @@ type Options struct {
 	Corrections, Correction bool
 	// Cleared is the EVENT detail _cleared. A value of another type counts as false.
 	Cleared bool
+	// Early is x_early, an option of SUBSCRIBE and a detail of SUBSCRIBED. A value of another type
+	// counts as false.
+	Early bool
 	// Version and Original are the EVENT details _ver and _original. A value that is no id counts
 	// as 0.
 	Version, Original uint64

@@ -22,7 +22,7 @@ var optionNames = [...]string{
 	wamp.OptionRetainFor, wamp.OptionVolatile,
 	wamp.OptionShard, wamp.OptionLateResponse, wamp.OptionTimeout, wamp.OptionRotate,
 	wamp.OptionCorrections, wamp.DetailCorrection, wamp.DetailVersion, wamp.DetailOriginal, wamp.DetailCleared,
-	wamp.OptionMissing,
+	wamp.OptionMissing, wamp.OptionEarly,
 }
 
 // MaxMissingTopics is the maximum length of the option x_missing.
@@ -138,6 +138,8 @@ func optionBitOf(key []byte) Opt {
 		return OptShard
 	case wamp.OptionLateResponse:
 		return OptLateResponse
+	case wamp.OptionEarly:
+		return OptEarly
 	case wamp.OptionCorrections:
 		return OptCorrections
 	case wamp.DetailCorrection:
@@ -273,6 +275,8 @@ func (p *Parser) readOptionValue(o *Options, opt Opt) {
 		c.validateAndSkipValue(1)
 	case OptKeep:
 		o.Keep = c.readBool()
+	case OptEarly:
+		o.Early = c.readIsTrue()
 	case OptCorrections:
 		o.Corrections = c.readIsTrue()
 	case OptCorrection:

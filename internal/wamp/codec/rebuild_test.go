@@ -72,10 +72,14 @@ func typed(s wamp.Serializer, m *Message) []byte {
 			Corrections:          o.Corrections,
 			Keep:                 o.Keep,
 			Missing:              stringsOf(o.Missing),
+			Early:                o.Early,
 			BarrierTimeoutMillis: o.Barrier,
 			NewestIntervalMillis: o.Newest,
 		}, uri)
 	case wamp.Subscribed:
+		if o.Early {
+			return AppendEarlySubscribed(nil, s, m.Request, m.ID)
+		}
 		return AppendSubscribed(nil, s, m.Request, m.ID)
 	case wamp.Unsubscribe:
 		return AppendUnsubscribe(nil, s, m.Request, m.ID)
@@ -184,7 +188,7 @@ func (o *Options) values() func(yield func(Opt, any) bool) {
 		o.Owner,
 		[]any{string(o.Stream), o.StreamNumber}, o.After, o.RetainRequired, o.RetainFor, o.Volatile, o.Shard,
 		o.LateResponse, o.TimedOut, o.Rotate, o.Corrections, o.Correction, o.Version, o.Original, o.Cleared,
-		o.Missing}
+		o.Missing, o.Early}
 	return func(yield func(Opt, any) bool) {
 		for i, v := range all {
 			if !yield(1<<i, v) {
@@ -299,7 +303,7 @@ func TestOptionTable(t *testing.T) {
 			t.Errorf("the option %s and bit %d do not map to each other", name, i)
 		}
 	}
-	if OptMissing != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionBitOf([]byte("x_foo")) != 0 {
+	if OptEarly != 1<<(len(optionNames)-1) || Opt(0).String() != "no option" || optionBitOf([]byte("x_foo")) != 0 {
 		t.Error("the table's end")
 	}
 	n := 0
