@@ -17,6 +17,10 @@ const (
 	subscribePositions = `[32,#,{"x_keep":true},"kleeblatt.session.on_position"]`
 	subscribeT         = `[32,#,{"x_keep":true},"t"]`
 	subscribeU         = `[32,#,{"x_keep":true},"u"]`
+
+	// the first SUBSCRIBE of a handler
+	subscribeNewT = `[32,#,{"x_keep":true,"x_early":true},"t"]`
+	subscribeNewU = `[32,#,{"x_keep":true,"x_early":true},"u"]`
 )
 
 func resumeCall(arguments string) string {
@@ -43,7 +47,7 @@ func (n *mockNode) keepTwo() (t, u *inbox) {
 	t = n.listen("t", SubscribeOptions{Keep: true})
 	positions := n.expect(subscribePositions)
 	call := n.expect(resumeCall(`[null,[],[]]`))
-	subscribe := n.expect(subscribeT)
+	subscribe := n.expect(subscribeNewT)
 	n.grant(positions, positionID)
 	n.grant(subscribe, 10)
 	if len(t.ready) > 0 {
@@ -52,7 +56,7 @@ func (n *mockNode) keepTwo() (t, u *inbox) {
 	n.resumed(call, 0, false)
 	n.succeeds(t.ready)
 	u = n.listen("u", SubscribeOptions{Keep: true})
-	n.grant(n.expect(subscribeU), 11)
+	n.grant(n.expect(subscribeNewU), 11)
 	n.succeeds(u.ready)
 	n.position("p1", "")
 	return t, u
@@ -103,7 +107,7 @@ func TestEventsBetweenTwoKeptHandlersAreNotReplayed(t *testing.T) {
 	play(t, Config{}, newRouter, func(s *scene, p *mockNode) {
 		_, first := p.keepTwo()
 		second := p.listen("u", SubscribeOptions{Keep: true})
-		request := p.expect(subscribeU)
+		request := p.expect(subscribeNewU)
 		p.succeeds(s.start(func() error { return first.sub.Unsubscribe(s.Context()) }))
 		p.events(11, 1)
 		p.events(10, 2)
@@ -241,7 +245,7 @@ func TestKeepWorksIfResumeIsDenied(t *testing.T) {
 		in := s.listen("t", SubscribeOptions{Keep: true})
 		p.grant(p.expect(subscribePositions), positionID)
 		p.refuse(48, p.expect(resumeCall(`[null,[],[]]`)), wamp.ErrNotAuthorized)
-		p.grant(p.expect(subscribeT), 10)
+		p.grant(p.expect(subscribeNewT), 10)
 		p.send(`[35,%v]`, p.expect(`[34,#,98]`))
 		s.succeeds(in.ready)
 		p.events(10, 1)
@@ -254,7 +258,7 @@ func TestResumeDoesNotRequestTheRetainedEventAgain(t *testing.T) {
 		in := s.listen("t", SubscribeOptions{Keep: true, GetRetained: true})
 		p.grant(p.expect(subscribePositions), positionID)
 		p.resumed(p.expect(resumeCall(`[null,[],[]]`)), 0, false)
-		p.grant(p.expect(`[32,#,{"get_retained":true,"x_corrections":true,"x_keep":true},"t"]`), 10)
+		p.grant(p.expect(`[32,#,{"get_retained":true,"x_corrections":true,"x_keep":true,"x_early":true},"t"]`), 10)
 		p.position("p1", "")
 		p.send(`[36,10,1,{"retained":true}]`)
 		in.has("r1")

@@ -56,7 +56,7 @@ func TestLastForASecondHandlerOfAKeptTopic(t *testing.T) {
 	play(t, Config{NotifyInOrder: true, MoveOnDrain: true}, newRouter, func(s *scene, p *mockNode) {
 		first, _ := p.keepTwo()
 		second := p.listen("t", SubscribeOptions{MaxHistoryEvents: 5, Keep: true})
-		p.grant(p.expect(subscribeT), 10)
+		p.grant(p.expect(subscribeNewT), 10)
 		call := p.expect(lastCall)
 		p.events(10, 2)
 		p.past(call, `{}`)

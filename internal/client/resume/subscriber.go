@@ -74,7 +74,8 @@ const (
 	// Report the response to [Session.OnPositionsUnsubscribed].
 	UnsubscribePositions
 	// Subscribe: send SUBSCRIBE with x_keep for Key. Report the response to [Session.OnSubscribed],
-	// [Session.OnSubscribeRetry] or [Subscriber.Remove].
+	// [Session.OnSubscribeRetry] or [Subscriber.Remove]. If the router has never granted Key, add
+	// x_early, and report a response with that detail to [Session.OnEarlySubscribed].
 	Subscribe
 	// CallResume: call [Procedure] with Request. Report the response to [Session.OnResumed] or
 	// [Session.OnResumeFailed].

@@ -15,6 +15,7 @@ export const enum Type {
   Error = 8,
   Publish = 16,
   Subscribe = 32,
+  Subscribed = 33,
   Unsubscribe = 34,
   Event = 36,
   Call = 48,

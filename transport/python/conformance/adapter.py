@@ -17,7 +17,18 @@ from kleeblatt import errors
 
 Command = dict[str, Any]
 
-FEATURES = ["streams", "outbox", "not_recorded", "sync", "volatile", "dynamic", "scram", "wampcra", "cryptosign"]
+FEATURES = [
+    "streams",
+    "outbox",
+    "not_recorded",
+    "sync",
+    "volatile",
+    "pipelining",
+    "dynamic",
+    "scram",
+    "wampcra",
+    "cryptosign",
+]
 PATTERN = bytes(range(251))
 
 # What each command has made, and the task of each command in flight, by its id.

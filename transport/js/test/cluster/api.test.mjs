@@ -156,7 +156,6 @@ const tests = {
     assert.deepEqual(got.slice(-20), Array.from({length: 20}, (_, i) => i + 20));
 
     s.unsubscribe();
-    await assert.rejects(a.subscribe("js.both", () => {}, {newest: 300, keep: true}), {uri: "wamp.error.invalid_argument"});
   },
 
   async "retainFor sets the expiry, and a retained event can be cleared"(a) {

@@ -1,7 +1,7 @@
 // How kleeblatt.js resumes subscriptions, reports gaps and retries publications, against the scripted cluster.
 import assert from "node:assert/strict";
 import {idOf, positionTopic, resumeProcedure} from "./cluster.mjs";
-import {globals, heard, open, test, until, upTo} from "./harness.mjs";
+import {globals, heard, open, test, until, upTo, warnings} from "./harness.mjs";
 
 /** Subscribes with keep, and collects the events and gaps in their order. */
 async function keep(session, topic) {
@@ -30,7 +30,7 @@ await test("a client without kept subscriptions does not resume; the first kept 
   assert.deepEqual(c.nodes[1].heard.map((m) => m.slice(2, 5)), [
     [{x_keep: true}, positionTopic],
     [{}, resumeProcedure, [null, [], []]],
-    [{match: "exact", x_keep: true}, "com.kept"],
+    [{match: "exact", x_keep: true, x_early: true}, "com.kept"],
   ]);
   c.nodes[1].intercept = undefined;
 });
@@ -109,6 +109,19 @@ for (const [title, gaps, behavior] of /** @type {const} */ ([
     });
   }
 }
+
+await test("a gap without ongap is logged", async (c) => {
+  const {session} = await open(c);
+  await session.subscribe("wamp.session.on_join", () => {}, {keep: true});
+  await session.subscribe("wamp.session.on_leave", () => {}, {keep: true, ongap() {}});
+  await session.subscribe("com.plain", () => {});
+
+  c.cut(c.nodes[0]);
+  await arrives(session, c.urls[1]);
+
+  assert.equal(session.status.complete, false);
+  assert.deepEqual(warnings, ["events of wamp.session.on_join may be missing (not_resumed): pass ongap to subscribe"]);
+});
 
 /** Makes the scripted node treat a subscription as an ordinary one. */
 function plain([type, , options]) {

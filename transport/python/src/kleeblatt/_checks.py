@@ -133,8 +133,8 @@ _FURTHER_OPTIONS: dict[str, Callable[[str, Any], Any]] = {
 _RESERVED_OPTIONS = frozenset(
     """acknowledge concurrency disclose_caller disclose_me eligible eligible_authid eligible_authrole exclude
     exclude_authid exclude_authrole exclude_me force_reregister get_retained invoke match ppt_scheme progress
-    receive_progress retain rkey x_after x_keep x_member x_newest x_once x_order x_owner x_presence x_retain_for
-    x_shard x_volatile""".split()  # noqa: SIM905
+    receive_progress retain rkey x_after x_early x_keep x_member x_newest x_once x_order x_owner x_presence
+    x_retain_for x_shard x_volatile""".split()  # noqa: SIM905
 )
 
 
