@@ -90,7 +90,9 @@
 // confirmed step at once (lists.go).
 //
 // Other clients await a response, and then expect its effect on another node (causality.go).
-// paused_peer.go checks that rare pauses keep that rule, and that frequent ones cost little.
+// Beside far nodes, they call a procedure without awaiting the subscription to its events
+// (early.go). paused_peer.go checks that rare pauses keep that rule, and that frequent ones cost
+// little.
 //
 // Devices send bursts of requests, in which waits meet limits and pauses (bursts.go). The workers
 // count those pairs (crossings.go).

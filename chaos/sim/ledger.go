@@ -139,6 +139,7 @@ type subscription struct {
 	id             uint64
 	requestedAt    int64
 	grantedAt      int64 // when SUBSCRIBED arrived
+	earlyAt        int64 // when a SUBSCRIBED with x_early arrived
 	unsubscribedAt int64 // when UNSUBSCRIBE was sent
 	endedAt        int64 // when UNSUBSCRIBED arrived, or the session ended
 	receivedTags   map[messageTag]bool
@@ -151,6 +152,9 @@ type subscription struct {
 	valueByTopic    map[string]*publication // the last event with the option retain, live or retained, by topic
 	onSubscribed    func(*subscription)     // called when SUBSCRIBED has arrived; may be nil
 	isKept          bool                    // the SUBSCRIBE had x_keep
+	// called when a SUBSCRIBED with x_early has arrived; the SUBSCRIBE has that option unless it is
+	// nil
+	onEarly func(*subscription)
 	// receives the subscription's events instead of the ledger; set for resuming clients
 	eventHandler func(*codec.Message)
 }

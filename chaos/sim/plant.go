@@ -61,6 +61,8 @@ func (m *mutant) generalSearchPlan() []runSeries {
 		return []runSeries{{"--swarm --" + prefix, 200}, {"--" + prefix, 200}}
 	case "causality":
 		return []runSeries{{"--swarm --calm --with causality", 200}}
+	case "regions":
+		return []runSeries{{"--swarm --calm --with regions", 50}}
 	case "paused-peer":
 		return []runSeries{{"--swarm --calm --with paused-peer", 1000}}
 	case "inbox":

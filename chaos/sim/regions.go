@@ -12,14 +12,16 @@ const (
 	maxChurnedSubscriptions = 4
 )
 
-// regionHooks gives each path between two nodes a delay of its own.
+// regionHooks gives each path between two nodes a delay of its own, and plays the scenes of
+// early.go.
 func regionHooks(w *World) featureHooks {
-	return featureHooks{adjustParams: func(d *runParams) {
+	scenes := &earlyScenePlayer{causalityChecker{world: w, timeouts: map[*process]uint64{}}}
+	return scenes.addTo(featureHooks{adjustParams: func(d *runParams) {
 		d.minPacketDelay = 50 * time.Microsecond
 		d.maxPacketDelay = maxRegionRoundTrip / 2
 		d.packetJitter = w.randomDuration(0, 10*time.Millisecond)
 		d.eventStorePageBytes = max(d.eventStorePageBytes, minDistantPageBytes)
-	}}
+	}})
 }
 
 // idleLinkHooks lets the links become idle while heartbeats are in flight. drawFeatures slows the

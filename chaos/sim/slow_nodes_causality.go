@@ -9,8 +9,8 @@ import (
 // A slow node makes waits end by their limit, and is then skipped. The other nodes still wait for
 // each other, so the scenes of causality.go must pass among them. A timeout excuses nothing here.
 
-// patternsBesideSlowNode omits the patterns with a kept subscription, for which a request waits
-// only while no peer is skipped.
+// patternsBesideSlowNode omits the patterns with a kept subscription that lacks x_early, for
+// which a request waits only while no peer is skipped.
 var patternsBesideSlowNode = []func(*causalScene){
 	(*causalScene).postTwice,
 	(*causalScene).retainThenRead,
@@ -18,6 +18,7 @@ var patternsBesideSlowNode = []func(*causalScene){
 	(*causalScene).registerThenCall,
 	(*causalScene).unregisterThenRegister,
 	(*causalScene).leaveThenRegister,
+	(*causalScene).subscribeEarlyAndCall,
 }
 
 // maxCausalSceneDelay is how long a scene may outlast the fault. Its claims wait for the slow node.
