@@ -40,7 +40,7 @@ func (r *SessionReader) AddEarlySubscription(now int64, id, key uint64) {
 func (r *SessionReader) MayAddEarlySubscription(now int64) bool {
 	// During a replay, only a source's response shows which events precede a new subscription.
 	// Clients subscribe after the result of their resume.
-	isReplaying := r.resume != nil && r.resume.resumedSubscriptionCount > 0
+	isReplaying := r.resume != nil && (r.resume.resumedSubscriptionCount > 0 || r.resume.awaitsNewSubscriptions)
 	exceedsAllowance := r.uncovered.hasRemovals && now < r.NextSubscriptionAt()
 	return !isReplaying && !exceedsAllowance
 }
@@ -84,31 +84,21 @@ func (c *sourceCursor) skipLossesBeforeStart(losses []lostEventsOfBuffer, p *fet
 	})
 }
 
-// mayDeliverEarly reports whether the current publication, which is live, is known to follow all
-// events that the client has had from its source, and to precede those that it has yet to get.
-func (r *SessionReader) mayDeliverEarly(f *wire.Frame) bool {
+// isLiveForCurrentNode reports whether the reader has had all earlier events from the node of the
+// current publication, which has no number. Its source forwards the topic, but does not keep it
+// yet. The event cannot be fetched later, and its frame names no worker.
+func (r *SessionReader) isLiveForCurrentNode(f *wire.Frame) bool {
 	s := r.store
-	if feed := s.currentDelivery.sourceFeed; feed != nil {
-		return r.cursors[feed.Source] != nil || !r.mayLagBehindClient(feed)
-	}
-
-	// The source forwards the topic, but does not keep it yet. Its frame has no number, so the
-	// event cannot be fetched later, and it names no worker.
 	i := slices.IndexFunc(s.nodeList, func(o *sourceNode) bool {
 		return o.Slot == s.currentDelivery.nodeSlot && o.Up && !o.Ended
 	})
 	if i < 0 || f.Flags&wire.FlagInReplayBuffer != 0 {
 		return false
 	}
-	return !slices.ContainsFunc(s.nodeList[i].feedsByWorker, func(feed *sourceFeed) bool {
-		return r.cursors[feed.Source] != nil || r.mayLagBehindClient(feed)
-	})
-}
 
-// mayLagBehindClient reports whether a feed may still bring events that the client has had in an
-// earlier session.
-func (r *SessionReader) mayLagBehindClient(f *sourceFeed) bool {
-	return r.firstSessionAt == 0 && !f.hasConfirmed(r.oldestUsableTicket)
+	return !slices.ContainsFunc(s.nodeList[i].feedsByWorker, func(feed *sourceFeed) bool {
+		return r.cursors[feed.Source] != nil
+	})
 }
 
 // reportMissedEarlyEvent sends an early subscription a gap notice in place of the current
