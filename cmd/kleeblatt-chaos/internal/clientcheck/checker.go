@@ -260,6 +260,24 @@ func (c *Checker) SubscriptionBegan(name, topic string, options Fields, followsR
 	}
 }
 
+// RespondedEarly records a SUBSCRIBED with x_early.
+func (c *Checker) RespondedEarly(name, topic string) {
+	for _, cmd := range c.commands {
+		if cmd.handler != nil && cmd.client == c.byName[name].client && cmd.topic() == topic {
+			cmd.handler.isEarly = true
+		}
+	}
+}
+
+// ResumeSent records a call of kleeblatt.session.resume.
+func (c *Checker) ResumeSent(name string) {
+	for _, cmd := range c.commands {
+		if h := cmd.handler; h != nil && cmd.client == c.byName[name].client && h.isEarly && cmd.repliedAt == 0 {
+			h.wasResumedEarly = true
+		}
+	}
+}
+
 func matchPolicy(options Fields) string { return cmp.Or(text(options["match"]), "exact") }
 
 // RestartBegan records the start of a rolling restart.

@@ -26,6 +26,8 @@ type handler struct {
 	subscriptionStarts []moment
 	followsRemoval     bool // see Checker.SubscriptionBegan
 	hasIncompletePast  bool // the notice unreachable has preceded its past events
+	// A handler that is resumed between its early response and its confirmation gets no_start.
+	isEarly, wasResumedEarly bool
 }
 
 // A delivery is one call of a handler.

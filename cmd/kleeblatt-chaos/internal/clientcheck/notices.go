@@ -29,6 +29,12 @@ func (c *Checker) explainsNotice(h *handler, reason string) bool {
 		return true
 	}
 	switch reason {
+	case "no_start":
+		// A client's handlers of one topic share a subscription, and thus its notices.
+		return slices.ContainsFunc(c.commands, func(other *command) bool {
+			return other.handler != nil && other.handler.wasResumedEarly && other.client == h.client &&
+				other.topic() == h.topic() && h.issuedAt < cmp.Or(other.repliedAt, never)
+		})
 	case "unreachable":
 		precedesPast := followsFault && h.option("last") != nil && len(h.deliveries) == 0 && len(c.outages) > 0
 		return precedesPast || c.sharesIncompletePast(h)

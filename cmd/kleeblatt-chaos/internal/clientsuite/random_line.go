@@ -117,6 +117,13 @@ func (l *line) connect(tokenLifetime time.Duration) *randomObject {
 func (l *line) observe(e transcriptEntry) {
 	m := message(e.values)
 	c := l.connections[e.connNumber]
+	if m.typeName() == "SUBSCRIBED" && m.at(3) != nil {
+		l.run.checker.RespondedEarly(c.clientName, fmt.Sprint(c.requests[m.at(1)].at(3)))
+	}
+	if m.typeName() == "CALL" && m.at(3) == "kleeblatt.session.resume" {
+		l.run.checker.ResumeSent(c.clientName)
+	}
+
 	switch {
 	case e.kind == "holds":
 		l.springTrap(e.connNumber)
