@@ -157,7 +157,7 @@ func TestClusterShape(t *testing.T) {
 	src.status.Members = src.status.Members[:1]
 	src.status.Parts = src.status.Parts[1:]
 	_, body := get(t, src, "/cluster", "")
-	const want = `{"node":"n1","epoch":7,"ready":true,"members":[{"name":"n2","epoch":3,"state":"reachable","link":"tcp","rtt_us":210}],` +
+	const want = `{"node":"n1","epoch":7,"ready":true,"members":[{"name":"n2","epoch":3,"state":"reachable","link":"tcp","rtt_us":210,"encrypted":false}],` +
 		`"parts":[{"owner":"n2","epoch":3,"version":41,"hash":"9f","entries":12}],"digest":"c0ffee","sessions":3,"summary":"","alarms":[]}` + "\n"
 	if body != want {
 		t.Errorf("got  %swant %s", body, want)
