@@ -230,7 +230,7 @@ func (a *historyAttempt) options(withReceipt bool) string {
 		options += fmt.Sprintf(`,"x_after":%q`, a.receipt.token)
 	}
 	if e.requiredError == wamp.ErrInvalidArgument {
-		options += `,"exclude":[1]`
+		options += `,"eligible":[1]`
 	}
 	return options
 }
