@@ -80,11 +80,13 @@ func testClients(t *testing.T, binary string) {
 		Binary: binary, Adapters: adapters, Scenarios: scenarios,
 		Parallel: clientsuite.DefaultParallel, Timeout: clientsuite.DefaultTimeout, Stderr: stderr,
 		Report: func(r clientsuite.Result) {
+			// Go's compiler rejects values of the wrong type, and its Subscribe blocks.
+			cannotOccur := r.AdapterNames == "go" && (r.MissingFeature == "dynamic" || r.MissingFeature == "pipelining")
+
 			switch {
 			case r.Err != nil:
 				t.Errorf("%s failed the scenario %s: %v\n%s", r.AdapterNames, r.Scenario.Name, r.Err, r.Transcript)
-			case r.MissingFeature != "" && (r.AdapterNames != "go" || r.MissingFeature != "dynamic"):
-				// Go's compiler rejects values of the wrong type
+			case r.MissingFeature != "" && !cannotOccur:
 				t.Errorf("%s: %s: the adapter lacks the feature %s", r.AdapterNames, r.Scenario.Name, r.MissingFeature)
 			}
 		},
