@@ -75,6 +75,12 @@ func (l *ledger) checkEventsReadByAge(s *session, of pattern, events []any) {
 		id, _ := dictValue(e, "publication").(uint64)
 		l.checkPublicationID(p, id)
 
+		// After a long partition, a peer publishes the testament of a session that goes on
+		// publishing.
+		if p.isTestament && l.orphanedByAnyPeer != nil && l.orphanedByAnyPeer(p.session, l.clock()) {
+			continue
+		}
+
 		if p.oncePublisher == nil && t.number <= latest[t.sender] {
 			l.reportViolation("order per pair",
 				"session %v requests the events of %v and gets %v after number %d", s, of, t, latest[t.sender])
