@@ -181,7 +181,7 @@ func runDemoNodes(ctx context.Context, nodes []*localNode, hasConfig bool, statu
 	// use other realms, and the examples would then fail.
 	if !hasConfig {
 		io.printErr("try this in two other terminals:\n"+
-			"  %s sub --keep --url %s --url %s com.example.greeting\n"+
+			"  %s sub --url %s --url %s com.example.greeting\n"+
 			"  %s pub --url %s com.example.greeting hello",
 			os.Args[0], nodes[0].url, nodes[1].url, os.Args[0], nodes[demoNodeCount-1].url)
 	}

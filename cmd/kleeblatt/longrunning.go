@@ -54,7 +54,7 @@ func cancelCause(ctx context.Context) error {
 }
 
 // noticePrinter returns a function that prints the client's connection events. That function prints
-// a repeated failure only once. If the --keep flag is set, it also prints every gap notice, and
+// a repeated failure only once. With keep, it also prints every gap notice, and
 // reports after each reconnect whether events may be missing.
 func noticePrinter(io stdio, cancel context.CancelCauseFunc, keep bool) func(client.Notice) {
 	printed := map[string]bool{}
@@ -88,7 +88,7 @@ func noticePrinter(io stdio, cancel context.CancelCauseFunc, keep bool) func(cli
 	}
 }
 
-// describeRecovery returns the line that the command sub --keep prints after a reconnect or a gap
+// describeRecovery returns the line that the command sub prints after a reconnect or a gap
 // notice.
 func describeRecovery(n client.Notice) string {
 	text := "at " + n.URL

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/wamp"
 )
 
@@ -46,19 +45,24 @@ func TestPubLeavesNodeWithoutDisks(t *testing.T) {
 	defer listener.Close()
 	go serveWithoutDisks(listener)
 	healthy := startNode(t, "ws://127.0.0.1:0/ws").URLs()[0]
+	sub := startTool(t, "sub", "--url", healthy, "com.x")
+	sub.expectDiagnostic("subscribed com.x")
 
-	status, out, stderr := ask(t.Context(), "pub", "--ack", "--url", "rs://"+listener.Addr().String(), "--url", healthy,
+	status, out, stderr := ask(t.Context(), "pub", "--url", "rs://"+listener.Addr().String(), "--url", healthy,
 		"com.x", "1")
-	if status != exitOK || !strings.Contains(out, `"publication"`) ||
-		!strings.Contains(stderr, wamp.CloseDisksUnavailable) {
-		t.Errorf("status %d, output %q, errors %q", status, out, stderr)
+
+	if status != exitOK || out != "" {
+		t.Errorf("pub exited with %d and printed %q, want success without output", status, out)
+	}
+	if !strings.Contains(stderr, wamp.CloseDisksUnavailable) {
+		t.Errorf("pub reported %q, want the reason for leaving the first node", stderr)
+	}
+	if got := sub.prints(); !strings.HasPrefix(got, `{"topic":"com.x","args":[1],`) {
+		t.Errorf("the subscriber printed %s, want the event [1] on com.x", got)
 	}
 }
 
 func TestPubReportsRefusal(t *testing.T) {
-	usual := pubRefusalTimeout
-	pubRefusalTimeout = e2e.Patience
-	t.Cleanup(func() { pubRefusalTimeout = usual })
 	url := startNode(t, "ws://127.0.0.1:0/ws").URLs()[0]
 
 	status, _, stderr := ask(t.Context(), "pub", "--url", url, "app.room 1", "hello")
@@ -68,24 +72,5 @@ func TestPubReportsRefusal(t *testing.T) {
 	}
 	if !strings.Contains(stderr, wamp.ErrInvalidURI) {
 		t.Errorf("pub printed %q, want the node's error", stderr)
-	}
-}
-
-func TestPubSucceedsWithoutResponse(t *testing.T) {
-	t.Parallel()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	go serveWithoutDisks(listener)
-
-	status, out, stderr := ask(t.Context(), "pub", "--url", "rs://"+listener.Addr().String(), "com.x", "1")
-
-	if status != exitOK {
-		t.Errorf("pub exited with %d, want success", status)
-	}
-	if out+stderr != "" {
-		t.Errorf("pub printed %q, want nothing", out+stderr)
 	}
 }

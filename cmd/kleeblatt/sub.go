@@ -12,15 +12,15 @@ import (
 
 var subCommand = &command{
 	name:         "sub",
-	argsSynopsis: "[--url URL]… [--realm REALM] [--match exact|prefix|wildcard] [--keep] TOPIC",
+	argsSynopsis: "[--url URL]… [--realm REALM] [--match exact|prefix|wildcard] [--keep=false] TOPIC",
 	summary:      "subscribe to a topic and print each event as a line of JSON",
 	help: `
 Each line has the form {"topic":…,"args":[…],"kwargs":{…},"publication":…}. When the connection is lost, sub
 reports it on standard error, connects to the next URL and subscribes again. It retries indefinitely.
 
-Events published while sub is disconnected are lost unless you use --keep, which makes the cluster replay them.
-With --keep, sub reports on standard error after each reconnect whether events may be missing. It also reports
-every gap with its reason, even if there was no reconnect.
+The cluster replays the events that were published in between. After each reconnect, sub reports on standard error
+whether events may be missing. It also reports every gap with its reason, even if there was no reconnect. With
+--keep=false, those events are lost without a report.
 `,
 }
 
@@ -41,7 +41,7 @@ func runSub(ctx context.Context, args []string, io stdio) error {
 	dial.addLongRunningFlags(fs)
 	matchName := fs.String("match", "exact",
 		"match policy for TOPIC: exact, prefix or wildcard (an empty component matches anything)")
-	fs.BoolVar(&dial.keepSubscriptions, "keep", false, "replay missed events after a reconnect, and report gaps")
+	fs.BoolVar(&dial.keepSubscriptions, "keep", true, "replay missed events after a reconnect, and report gaps")
 
 	args, err := parseFlags(fs, args)
 	if err != nil {

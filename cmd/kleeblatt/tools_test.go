@@ -148,7 +148,7 @@ func TestCallTools(t *testing.T) {
 func TestToolsFailOver(t *testing.T) {
 	first, second := startNode(t, "ws://127.0.0.1:0/ws"), startNode(t, "ws://127.0.0.1:0/ws")
 	a, b := first.URLs()[0], second.URLs()[0]
-	sub := startTool(t, "sub", "--url", a, "--url", b, "com.x")
+	sub := startTool(t, "sub", "--keep=false", "--url", a, "--url", b, "com.x")
 	sub.expectDiagnostic("subscribed com.x at " + a)
 	first.Drain()
 	first.Close()
@@ -162,11 +162,11 @@ func TestToolsFailOver(t *testing.T) {
 	}
 }
 
-// TestToolsKeep checks that sub --keep reports after a failover whether events may be missing.
+// TestToolsKeep checks that sub reports after a failover whether events may be missing.
 func TestToolsKeep(t *testing.T) {
 	first, second := startNode(t, "ws://127.0.0.1:0/ws"), startNode(t, "ws://127.0.0.1:0/ws")
 	a, b := first.URLs()[0], second.URLs()[0]
-	sub := startTool(t, "sub", "--keep", "--url", a, "--url", b, "com.x")
+	sub := startTool(t, "sub", "--url", a, "--url", b, "com.x")
 	sub.expectDiagnostic("subscribed com.x at " + a)
 	first.Close()
 	for !strings.HasPrefix(sub.err.Text(), "reconnected from "+a+" to "+b+": ") {
@@ -178,7 +178,7 @@ func TestToolsKeep(t *testing.T) {
 		t.Fatalf("publishing on the second node exited with %d, want success: %s", status, complaints)
 	}
 	if got := sub.prints(); !strings.HasPrefix(got, `{"topic":"com.x","args":[1],`) {
-		t.Errorf("after the reconnect, sub --keep printed %s, want the event [1] on com.x", got)
+		t.Errorf("after the reconnect, sub printed %s, want the event [1] on com.x", got)
 	}
 }
 
