@@ -2,7 +2,7 @@ package eventstore
 
 // The HTTP bridge repeats a session's position, and the events seen since, in the id of every
 // server-sent event. Its sessions therefore get compact positions, which have the ordinary format,
-// but come more often and list fewer x_once streams.
+// but come more often and list fewer x_once streams. recall.go restores the others.
 const (
 	eventsBetweenCompactPositions = 16
 	maxStreamsInCompactPosition   = 16

@@ -35,8 +35,12 @@
 // client (kept.go). The state that this needs travels in the event ids (eventid.go), so any node
 // can serve the next request.
 //
+// That is the default for a request with Accept: text/event-stream. If its role may not resume,
+// such a request gets an ordinary stream, and a gap notice at each reconnect.
+//
 // An id must fit the 8 KiB that nginx allows for a header. It records only the 16 publishers that
-// have most recently used x_once, and for histories the 16 latest pairs of a publisher and a topic.
+// have most recently used x_once, and the router recalls the others from its replay buffers. For
+// histories, it records the 16 latest pairs of a publisher and a topic.
 // An id that would still exceed 6 KiB is sent as 0, which causes the gap not_resumed at the next
 // reconnect.
 //

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 	"strings"
 
 	"kleeblatt/internal/base/reserve"
@@ -19,6 +20,7 @@ import (
 //	the join number and, unless that is 0, the member token
 //	the topics, each with its digest, its flags, its history count and the order of its presence state;
 //	    then the digest of that state, unless the order is 0; then the cursor of its retained events, if a flag announces one
+//	in the same form, the valueList of each pattern that has one (kept_values.go)
 //	the events seen since the position
 //	the two lists of the retainedFilter
 //	a checksum of the user, the preceding fields and the position
@@ -77,6 +79,7 @@ type topicProgress struct {
 	hasRetained    bool   // the client has all retained events
 	retainedCursor string // until then, it has those up to this topic; see keptTopic.cursorOf
 	valueVersion   uint64 // the version of the client's value of an exact topic; 0 if it has none
+	patternValues  valueList
 }
 
 // topicEvent is a publication id together with an index into eventID.topics.
@@ -122,9 +125,21 @@ func (e *eventID) appendBody(dst []byte) []byte {
 		dst = append(dst, e.memberToken[:]...)
 	}
 
-	dst = binary.AppendUvarint(dst, uint64(len(e.topics)))
+	count := len(e.topics)
+	for i := range e.topics {
+		if e.topics[i].patternValues.exists() {
+			count++
+		}
+	}
+
+	dst = binary.AppendUvarint(dst, uint64(count))
 	for i := range e.topics {
 		dst = e.topics[i].appendTo(dst)
+	}
+	for i := range e.topics {
+		if p := &e.topics[i]; p.patternValues.exists() {
+			dst = p.patternValues.appendTo(dst, p.topicDigest)
+		}
 	}
 
 	dst = appendTopicEvents(dst, e.seen)
@@ -191,9 +206,7 @@ func parseEventID(text string, userDigest uint32) (eventID, bool) {
 	if id.joinNumber != 0 {
 		copy(id.memberToken[:], r.readBytes(memberTokenBytes))
 	}
-	for range r.readNumber(maxStreamTopics) {
-		id.topics = append(id.topics, r.readTopic())
-	}
+	id.topics = r.readTopics()
 
 	id.seen = r.readEvents(len(id.topics))
 	id.retained.ahead = r.readEvents(len(id.topics))
@@ -229,6 +242,23 @@ func (r *eventIDReader) readNumber(limit uint64) uint64 {
 	}
 	r.unread = r.unread[size:]
 	return number
+}
+
+// readTopics reads the topics, and the value lists that follow them.
+func (r *eventIDReader) readTopics() (topics []topicProgress) {
+	for range r.readNumber(2 * maxStreamTopics) {
+		p := r.readTopic()
+		owner := slices.IndexFunc(topics, func(t topicProgress) bool { return t.topicDigest == ^p.topicDigest })
+		if owner < 0 {
+			topics = append(topics, p)
+			continue
+		}
+
+		list, ok := parseValueList(p.retainedCursor)
+		topics[owner].patternValues = list
+		r.hasFailed = r.hasFailed || !ok
+	}
+	return topics
 }
 
 func (r *eventIDReader) readTopic() (p topicProgress) {

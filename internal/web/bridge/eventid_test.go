@@ -3,6 +3,7 @@ package bridge
 import (
 	"encoding/binary"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -34,6 +35,19 @@ func TestEventIDFormat(t *testing.T) {
 	buffer := make([]byte, 0, 1<<10)
 	if n := testing.AllocsPerRun(10, func() { sampleID.appendText(buffer, testUser) }); n > 0 {
 		t.Errorf("%v allocations per id", n)
+	}
+}
+
+func TestEventIDListsTheValuesOfPatterns(t *testing.T) {
+	id := sampleID
+	id.topics = slices.Clone(id.topics)
+	id.topics[1].patternValues.values = []listedValue{{"b", 1 << 50}, {"", 7}, {strings.Repeat("c", 200), 1 << 51}}
+	id.topics[2].patternValues.isOverflown = true
+
+	got, ok := parseEventID(string(id.appendText(nil, testUser)), testUser)
+
+	if !ok || !reflect.DeepEqual(got, id) {
+		t.Errorf("decoded as %+v, want %+v", got, id)
 	}
 }
 
@@ -69,6 +83,8 @@ func FuzzEventID(f *testing.F) {
 	f.Add(sampleID.appendBody(nil), sampleID.position)
 	f.Add(sampleID.appendBody(nil), "a\nevent: end")
 	f.Add([]byte{}, sampleIDText)
+	withValues := eventID{topics: []topicProgress{{patternValues: valueList{values: []listedValue{{"a", 7}}}}}}
+	f.Add(withValues.appendBody(nil), sampleID.position)
 	f.Fuzz(func(t *testing.T, body []byte, position string) {
 		parseEventID(position, testUser)
 		body = binary.BigEndian.AppendUint32(body[:len(body):len(body)], eventIDChecksum(testUser, body, position))

@@ -29,6 +29,7 @@ func (k *keptStream) subscribeAndResume(all []subscription, lastEventID string) 
 		return err
 	}
 	k.positionSubscriptionID = all[0].id
+	k.reportUnlistedValues()
 
 	checkpoint := resume.Checkpoint{Position: previous.position}
 	for _, e := range previous.seen {
@@ -112,6 +113,7 @@ func (t *keptTopic) inherit(p topicProgress) {
 		t.hasRetained = p.hasRetained
 		t.retainedCursor = p.retainedCursor
 		t.valueVersion = p.valueVersion
+		t.patternValues = p.patternValues
 		t.defersRetained = true
 	}
 }
@@ -162,7 +164,7 @@ func (k *keptStream) callResume(r *resume.Request) {
 		case string(m.URI) == wamp.ErrInvalidArgument && r.Position != "":
 			k.recoverySession.OnResumeFailed(wamp.ErrInvalidArgument)
 		default:
-			return routerErrorOf(m)
+			return resumeErrorOf(m)
 		}
 		k.runRecoveryActions()
 		return nil

@@ -71,6 +71,7 @@ type event struct {
 
 	Topic, Reason string
 	Complete      bool
+	Cleared       bool
 	Args          []int
 	Events        []event
 	Left          []string
@@ -105,6 +106,7 @@ type app struct {
 	t           *testing.T
 	web         *http.Client
 	user, query string
+	accept      string
 	lastID      string
 	events      []event
 	response    *http.Response
@@ -122,6 +124,7 @@ func (a *app) request(ctx context.Context, address string) (*http.Response, erro
 	}
 	r.Header.Set("Authorization", "Bearer "+tokenOf(a.user, 10*time.Minute))
 	r.Header.Set("Last-Event-ID", a.lastID)
+	r.Header.Set("Accept", a.accept)
 	return a.web.Do(r)
 }
 
