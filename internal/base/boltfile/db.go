@@ -25,13 +25,16 @@ type Options struct {
 	OpenFile func(string, int, os.FileMode) (*os.File, error)
 }
 
-// DB is an open bbolt file.
+// DB is an open bbolt file. [DB.ShrinkIfMostlyFree] replaces Bolt and File.
 type DB struct {
 	Bolt *bolt.DB
 	File *os.File
 
+	path               string
 	errDamaged         error
 	panicLeftLocksHeld bool // a panic has left bbolt's locks held
+	needsDirectorySync bool // the file has replaced another, which a power failure could bring back
+	nextShrinkID       int  // the first transaction after which the file may be rewritten
 }
 
 // Open opens a bbolt file, and waits up to 1 s for its lock. The file must be new or have passed
@@ -41,7 +44,7 @@ func Open(path string, o Options) (*DB, error) {
 		o.OpenFile = os.OpenFile
 	}
 
-	d := &DB{errDamaged: o.ErrDamaged}
+	d := &DB{path: path, errDamaged: o.ErrDamaged}
 	options := &bolt.Options{
 		PageSize:     PageSize,
 		FreelistType: bolt.FreelistMapType,
@@ -64,6 +67,10 @@ func Open(path string, o Options) (*DB, error) {
 		return nil, err
 	}
 
+	if !o.ReadOnly {
+		os.Remove(path + copySuffix) // left by a crash
+	}
+
 	d.Bolt.AllocSize = fileGrowthBytes
 	return d, nil
 }
@@ -81,7 +88,15 @@ func (d *DB) recoverPanicAsDamage(f func() error) (err error) {
 
 // Update runs f in a transaction and commits it. An error of f counts as damage, because Put and
 // Delete do no I/O.
-func (d *DB) Update(f func(*bolt.Tx) error) error { return d.transact(true, f) }
+func (d *DB) Update(f func(*bolt.Tx) error) error {
+	if d.needsDirectorySync {
+		if err := SyncDirectoryOf(d.path); err != nil {
+			return err
+		}
+		d.needsDirectorySync = false
+	}
+	return d.transact(true, f)
+}
 
 // View is like Update for a transaction that only reads.
 func (d *DB) View(f func(*bolt.Tx) error) error { return d.transact(false, f) }

@@ -8,6 +8,9 @@
 // others are lost. bbolt gets to write only to a file that has passed that check. A [DB] also
 // recovers from panics and faults, because the file can be damaged while it is open.
 //
+// A mostly free file is replaced with a compact copy of the same format (shrink.go). The copy is
+// synced before it gets the file's name, and the name before the next commit.
+//
 // A file has pages of 4 KiB and no nested buckets. Each value begins with a 4-byte CRC-32C of the
 // key and the rest of the value.
 package boltfile

@@ -148,7 +148,7 @@ func (d *database) commitKeepingReserve(t transaction) error {
 			return errAllocate
 		}
 
-		// The file never shrinks, so a guess must not take all free space.
+		// Only a rewrite shrinks the file, so a guess must not take all free space.
 		if free, isKnown := freeVolumeBytes(d.File); isKnown {
 			step = min(step, max(free/4, minReserveBytes))
 		}

@@ -263,3 +263,32 @@ func FuzzRead(f *testing.F) {
 		})
 	})
 }
+
+func TestLargeDeletionShrinksTheFile(t *testing.T) {
+	dir := t.TempDir()
+	s := unsynced(t, New(dir, "c1"))
+	var bulk, deletions []durable.Record
+	for i := range 1200 {
+		key := fmt.Sprintf("bulk%04d", i)
+		bulk = append(bulk, durable.Record{Key: key, Value: strings.Repeat("x", 10_000)})
+		deletions = append(deletions, durable.Record{Key: key})
+	}
+	later := durable.Record{Key: "later", Value: "1"}
+	check(t, s.Commit(bulk))
+
+	check(t, s.Commit(deletions[1:]))
+	check(t, s.Commit([]durable.Record{later}))
+
+	if s.Size() > 1<<20 {
+		t.Errorf("the file has %d bytes after the deletion, want at most 1 MiB", s.Size())
+	}
+	s.Close()
+	_, got, err := load(t, dir, "c1")
+	check(t, err)
+	if !slices.Equal(got, []durable.Record{bulk[0], later}) {
+		t.Errorf("the file has %d records, want the one that was kept and the later one", len(got))
+	}
+	if _, _, err := load(t, dir, "c2"); !errors.Is(err, errOtherCluster) {
+		t.Errorf("another cluster got the error %v, want a refusal", err)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -57,12 +58,30 @@ func (s *store) open(o fileOwner) error {
 	if err != nil {
 		return err
 	}
-	s.fileInfo, err = s.db.File.Stat()
-	err = errors.Join(err, s.readTxID())
+
+	// A crash may have come between a rewrite and the sync of the new file's name.
+	boltfile.SyncDirectoryOf(path)
+
+	err = s.adoptFile()
+	if err == nil && s.isReplaced() { // the holder of the lock has rewritten it while Open waited
+		err = bolterrors.ErrTimeout
+	}
 	if err != nil {
 		s.db.Close()
 	}
 	return err
+}
+
+// adoptFile notes the state of the open file, so that changes by other programs are noticed.
+func (s *store) adoptFile() (err error) {
+	s.fileInfo, err = s.db.File.Stat()
+	return errors.Join(err, s.readTxID())
+}
+
+// isReplaced reports whether the path no longer names the open file.
+func (s *store) isReplaced() bool {
+	info, err := os.Stat(s.path)
+	return errors.Is(err, fs.ErrNotExist) || (err == nil && !os.SameFile(info, s.fileInfo))
 }
 
 func (s *store) readTxID() error {
@@ -142,8 +161,7 @@ func (s *store) runTransaction(transact func(func(*bolt.Tx) error) error, f func
 func (s *store) Put(r sender.Record) error {
 	return s.runTransaction(s.db.Update, func(b *bolt.Bucket) error {
 		// A write to a deleted file would succeed, and the record would be lost at the next start.
-		if info, err := os.Stat(s.path); errors.Is(err, fs.ErrNotExist) ||
-			(err == nil && !os.SameFile(info, s.fileInfo)) {
+		if s.isReplaced() {
 			return errors.New("it was deleted or replaced while it was open")
 		}
 		return errors.Join(putRecord(b, r), metaOf(b).Delete(failureKey(r.Seq)))
@@ -157,7 +175,7 @@ func putRecord(b *bolt.Bucket, r sender.Record) error {
 }
 
 func (s *store) Delete(seqs []uint64) error {
-	return s.runTransaction(s.db.Update, func(b *bolt.Bucket) error {
+	err := s.runTransaction(s.db.Update, func(b *bolt.Bucket) error {
 		meta := metaOf(b)
 		for _, seq := range seqs {
 			if err := errors.Join(b.Delete(encodeSeq(seq)), meta.Delete(failureKey(seq))); err != nil {
@@ -166,6 +184,11 @@ func (s *store) Delete(seqs []uint64) error {
 		}
 		return nil
 	})
+
+	if err == nil && s.db.ShrinkIfMostlyFree(func() int64 { return math.MaxInt64 }) {
+		s.adoptFile() // after a failure, the next write reports a changed file
+	}
+	return err
 }
 
 func (s *store) FirstAtOrAfter(seq uint64) (r sender.Record, found bool, err error) {
