@@ -215,6 +215,19 @@ func TestQUICAfterARestart(t *testing.T) {
 	}
 }
 
+// A reset from a server with the same key would end a connection whose packet went astray.
+func TestServersWithOneCertificateHaveOwnResetKeys(t *testing.T) {
+	port, _ := quicListener(t)
+	startServer := func() quic.StatelessResetKey {
+		s := serve(t, Config{Listeners: []Listener{port}}, nil)
+		return *s.listeners[0].netListener.(*quicEndpoint).transport.StatelessResetKey
+	}
+
+	if first, second := startServer(), startServer(); first == second {
+		t.Error("two servers have the same key for stateless resets")
+	}
+}
+
 // TestStopWaitsForQUICConnections checks that Stop waits for a listener's connections, which can
 // still update the address counts.
 func TestStopWaitsForQUICConnections(t *testing.T) {
