@@ -19,6 +19,9 @@ const (
 	systemdReportInterval = 10 * time.Second
 	// systemdNotifyTimeout limits the write of one message to systemd.
 	systemdNotifyTimeout = time.Second
+	// systemdStopMargin is how much longer than drain_timeout systemd waits for the node's exit. It
+	// covers the last commits to a slow disk.
+	systemdStopMargin = time.Minute
 )
 
 // notifySystemd sends state lines such as "READY=1" to systemd with the sd_notify(3) protocol, if a
@@ -36,30 +39,66 @@ func notifySystemd(states ...string) {
 	}
 }
 
-// reportToSystemd notifies systemd when the node accepts clients and when it starts to shut down,
-// and periodically sends the cluster's status in between. The caller must call flush before the
-// process exits, because a node without peers can stop before the background report has been sent.
-func reportToSystemd(ctx context.Context, n *node.Node) (flush func()) {
+// systemdReporter reports the state of a node to systemd.
+type systemdReporter struct {
+	node         *node.Node
+	drainTimeout time.Duration
+
+	mu         sync.Mutex
+	isStopping bool
+}
+
+func newSystemdReporter(n *node.Node, drainTimeout time.Duration) *systemdReporter {
+	return &systemdReporter{node: n, drainTimeout: drainTimeout}
+}
+
+// notify sends states, unless the node has reported its shutdown, which READY=1 would revoke.
+func (r *systemdReporter) notify(states ...string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.isStopping {
+		notifySystemd(states...)
+	}
+}
+
+// reportStopping reports the shutdown once, and extends the unit's TimeoutStopSec to cover it.
+func (r *systemdReporter) reportStopping() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.isStopping {
+		timeout := strconv.FormatInt((r.drainTimeout + systemdStopMargin).Microseconds(), 10)
+		notifySystemd("STOPPING=1", "EXTEND_TIMEOUT_USEC="+timeout, "STATUS=The node is shutting down.")
+	}
+	r.isStopping = true
+}
+
+// start notifies systemd when the node accepts clients and when it starts to shut down, and
+// periodically sends the cluster's status in between. The caller must call flush before the process
+// exits, because a node without peers can stop before the background report has been sent.
+func (r *systemdReporter) start(ctx context.Context) (flush func()) {
 	if os.Getenv("NOTIFY_SOCKET") == "" {
 		return func() {}
 	}
 
-	reportStopping := sync.OnceFunc(func() { notifySystemd("STOPPING=1", "STATUS=The node is shutting down.") })
 	go func() {
-		reportStatusToSystemd(ctx, n)
-		reportStopping()
+		r.reportStatus(ctx)
+		r.reportStopping()
 	}()
 
 	return func() {
-		if ctx.Err() != nil {
-			reportStopping()
+		select {
+		case <-ctx.Done():
+			r.reportStopping()
+		case <-r.node.DrainRequested():
+			r.reportStopping()
+		default:
 		}
 	}
 }
 
-// reportStatusToSystemd sends readiness, the cluster's status and watchdog pings until ctx ends. A
-// node whose loops are stalled sends nothing, so that the unit's watchdog restarts it.
-func reportStatusToSystemd(ctx context.Context, n *node.Node) {
+// reportStatus sends readiness, the cluster's status and watchdog pings until the shutdown begins.
+// A node whose loops are stalled sends nothing, so that the unit's watchdog restarts it.
+func (r *systemdReporter) reportStatus(ctx context.Context) {
 	interval := systemdReportInterval
 	if limit, err := strconv.Atoi(os.Getenv("WATCHDOG_USEC")); err == nil && limit > 0 {
 		interval = min(interval, time.Duration(limit)*time.Microsecond/2)
@@ -67,30 +106,32 @@ func reportStatusToSystemd(ctx context.Context, n *node.Node) {
 
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
-	for opened := n.Opened(); ; {
+	for opened := r.node.Opened(); ; {
 		select {
 		case <-ctx.Done():
 			return
+		case <-r.node.DrainRequested():
+			return
 		case <-opened:
 			opened = nil // a nil channel blocks, so readiness is reported only once
-			notifySystemd("READY=1", "STATUS=The node is accepting clients.")
+			r.notify("READY=1", "STATUS=The node is accepting clients.")
 		case <-tick.C:
-			if n.Live() == nil {
-				summary, _ := n.Alarms()
-				notifySystemd("WATCHDOG=1", "STATUS="+summary)
+			if r.node.Live() == nil {
+				summary, _ := r.node.Alarms()
+				r.notify("WATCHDOG=1", "STATUS="+summary)
 			}
 		}
 	}
 }
 
-// notifySystemdOfReload notifies systemd that a configuration reload has begun. The caller must
+// reportReload notifies systemd that a configuration reload has begun. The caller must
 // call done when the reload ends, which sends READY=1. A node that is still starting sends neither
 // message, because systemd would conclude from READY=1 that the node accepts clients.
-func notifySystemdOfReload(n *node.Node) (done func()) {
+func (r *systemdReporter) reportReload() (done func()) {
 	select {
-	case <-n.Opened():
-		notifySystemd("RELOADING=1")
-		return func() { notifySystemd("READY=1") }
+	case <-r.node.Opened():
+		r.notify("RELOADING=1")
+		return func() { r.notify("READY=1") }
 	default:
 		return func() {}
 	}

@@ -4,11 +4,16 @@ package main
 
 import (
 	"context"
+	"time"
 
 	"kleeblatt/internal/node"
 )
 
-// reportToSystemd does nothing, because only Linux has systemd.
-func reportToSystemd(context.Context, *node.Node) (flush func()) { return func() {} }
+// systemdReporter does nothing, because only Linux has systemd.
+type systemdReporter struct{}
 
-func notifySystemdOfReload(*node.Node) (done func()) { return func() {} }
+func newSystemdReporter(*node.Node, time.Duration) *systemdReporter { return &systemdReporter{} }
+
+func (*systemdReporter) start(context.Context) (flush func()) { return func() {} }
+
+func (*systemdReporter) reportReload() (done func()) { return func() {} }

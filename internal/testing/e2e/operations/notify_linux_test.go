@@ -5,6 +5,7 @@ package operations
 import (
 	"net"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -12,32 +13,15 @@ import (
 
 	"kleeblatt/internal/testing/e2e"
 	"kleeblatt/internal/testing/platform"
+	"kleeblatt/internal/testing/testutil"
 )
 
 // TestProcessSystemd checks the sd_notify messages for readiness, the watchdog, reloads and
 // shutdown.
 func TestProcessSystemd(t *testing.T) {
 	c := e2e.NewCluster(t, 1)
-	socket := filepath.Join(platform.SocketDir(t), "notify")
-	heard, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer heard.Close()
-	heard.SetReadDeadline(time.Now().Add(e2e.Patience))
-	expectNotification := func(want string) {
-		t.Helper()
-		for b := make([]byte, 4096); ; {
-			n, err := heard.Read(b)
-			if err != nil {
-				t.Fatalf("the node did not send %s: %v", want, err)
-			}
-			if strings.Contains("\n"+string(b[:n])+"\n", "\n"+want+"\n") {
-				return
-			}
-		}
-	}
-	t.Setenv("NOTIFY_SOCKET", socket)
+	notifications := listenAsSystemd(t)
+	expectNotification := func(want string) { notifications.readUntil(t, want) }
 	t.Setenv("WATCHDOG_USEC", "100000")
 	p := c.Nodes[0]
 	p.Start()
@@ -53,4 +37,49 @@ func TestProcessSystemd(t *testing.T) {
 	p.Signal(syscall.SIGTERM)
 	expectNotification("STOPPING=1")
 	p.AwaitExit()
+}
+
+// After kleeblatt drain, the node reports its shutdown, as it does after SIGTERM.
+func TestProcessSystemdDrain(t *testing.T) {
+	token := testutil.TempFile(t, "token", "the token of this test")
+	c := e2e.NewCluster(t, 1, "--drain-timeout", "5m", "--admin-token-file", token)
+	notifications := listenAsSystemd(t)
+	p := c.Nodes[0]
+	p.Start()
+	notifications.readUntil(t, "READY=1")
+
+	e2e.Output(t, "drain", "--admin", p.Admin, "--token-file", token)
+
+	if got := notifications.readUntil(t, "STOPPING=1"); !slices.Contains(got, "EXTEND_TIMEOUT_USEC=360000000") {
+		t.Errorf("the node sent %q, want it to extend the timeout to 6 minutes", got)
+	}
+}
+
+// systemdSocket receives the notifications of nodes.
+type systemdSocket struct{ *net.UnixConn }
+
+func listenAsSystemd(t *testing.T) systemdSocket {
+	socket := filepath.Join(platform.SocketDir(t), "notify")
+	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: socket, Net: "unixgram"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { conn.Close() })
+
+	conn.SetReadDeadline(time.Now().Add(e2e.Patience))
+	t.Setenv("NOTIFY_SOCKET", socket)
+	return systemdSocket{conn}
+}
+
+// readUntil returns all states up to the end of the message that has the wanted one.
+func (s systemdSocket) readUntil(t *testing.T, want string) (states []string) {
+	t.Helper()
+	for b := make([]byte, 4096); !slices.Contains(states, want); {
+		n, err := s.Read(b)
+		if err != nil {
+			t.Fatalf("the node did not send %s: %v", want, err)
+		}
+		states = append(states, strings.Split(string(b[:n]), "\n")...)
+	}
+	return states
 }
