@@ -165,10 +165,19 @@ func (t *translator) regionsOf(s *permissionSet) regionsByPrefix {
 	}
 
 	// A rule cannot contain a star. The region before the star takes over the denials of such a
-	// permission.
+	// permission. In Crossbar, it also hides broader ones from longer URIs with the same literal
+	// star. That is ignored, because the region would lose everything for the sake of those URIs.
 	for _, p := range s.exactAndPrefix {
 		prefix, _, hasStar := strings.Cut(p.uri, "*")
 		if !hasStar || strings.HasPrefix(p.uri, ".") {
+			continue
+		}
+
+		r := rs.regionOfURI(prefix)
+		changesNothing := r.allowedActions == p.allow && r.disclosedActions == p.disclose
+		if changesNothing && p.match != wamp.Exact {
+			t.addRemark(p.definedAt, "The permission is omitted, because Crossbar reads * as an ordinary character "+
+				"if match is set, and the broader permission allows the same.")
 			continue
 		}
 
@@ -177,13 +186,9 @@ func (t *translator) regionsOf(s *permissionSet) regionsByPrefix {
 				"and its denials apply to all URIs that start with %q. Remove match or the star, and import again.",
 			prefix)
 
-		r := rs.regionOfURI(prefix)
 		r.comment = fmt.Sprintf("narrowed by the permission on line %d", p.definedAt.line)
 		r.allowedActions &= p.allow
 		r.disclosedActions &= p.disclose
-		if p.match != wamp.Prefix {
-			r.allowedActions = 0
-		}
 		rs[prefix] = r
 	}
 	return rs

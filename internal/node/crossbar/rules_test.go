@@ -85,6 +85,10 @@ func TestRulesNeverAllowMore(t *testing.T) {
 		parsed, _ := model.parse(role)
 		original := model.readPermissions(parsed.get("permissions"))
 		for _, uri := range requests {
+			if isHiddenByLiteralStar(original, uri) {
+				continue
+			}
+
 			want := original.permissionFor(uri)
 			for _, match := range []wamp.Match{wamp.Exact, wamp.Prefix, wamp.Wildcard} {
 				for action := range auth.NumActions {
@@ -107,6 +111,34 @@ func TestRulesNeverAllowMore(t *testing.T) {
 	}
 	if complete < int(seeds/5) {
 		t.Errorf("only %d of %d imports are complete, so too few verdicts were compared", complete, seeds)
+	}
+}
+
+// isHiddenByLiteralStar reports whether Crossbar denies a URI only because it starts with the whole
+// text of a permission that has a literal star. No rule can express that.
+func isHiddenByLiteralStar(s *permissionSet, uri string) bool {
+	p := findByLongestStem(s.exactAndPrefix, uri)
+	isHidden := p != nil && p.match != wamp.Prefix && p.uri != uri && s.permissionFor(uri).definedAt == nil
+	return isHidden && strings.Contains(p.uri, "*")
+}
+
+func TestLiteralStarKeepsWhatBothPermissionsAllow(t *testing.T) {
+	const both = `{"call": true, "publish": true}`
+	for starAllows, allowsBoth := range map[string]bool{both: true, `{"call": true}`: false} {
+		result, c := mustImport(t, router(`{"name": "clerk", "permissions": [
+			{"uri": "", "match": "prefix", "allow": `+both+`},
+			{"uri": "*", "match": "wildcard", "allow": `+starAllows+`}]}`, joeTicket), testOptions())
+		rules := rulesOf(t, c.Realms[0].Roles[0])
+
+		if !rules.Decide(auth.Call, wamp.Exact, "com.app.get").Allowed {
+			t.Errorf("with %s, the role may not call:\n%s", starAllows, result.YAML)
+		}
+		if got := rules.Decide(auth.Publish, wamp.Exact, "com.app.news").Allowed; got != allowsBoth {
+			t.Errorf("with %s, publishing is allowed: %v, want %v", starAllows, got, allowsBoth)
+		}
+		if result.Complete() != allowsBoth {
+			t.Errorf("with %s, the import is complete: %v, want %v", starAllows, result.Complete(), allowsBoth)
+		}
 	}
 }
 
